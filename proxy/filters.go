@@ -102,7 +102,12 @@ func (x *exchange) filterRequest() fault {
 
 // checkNewPath refuses a path or host of a filter that routing would have refused, or taken for another tenant's.
 func (r *request) checkNewPath() fault {
-	path := r.filters.Target(r.head.Path)
+	path, query, hasQuery := bytes.Cut(r.filters.Target(r.head.Path), []byte("?"))
+	if hasQuery { // of the filter
+		sent := r.routing.Query
+		defer func() { r.routing.Query = sent }()
+		r.routing.Query = slices.Concat(query, []byte("&"), sent)
+	}
 	if string(path) != "*" && (!http1.ValidPath(path) || tenant.PathAmbiguity(path) != "" || bytes.HasPrefix(path, []byte("//"))) {
 		return badPath
 	}

@@ -206,6 +206,34 @@ func TestURLRewrite(t *testing.T) {
 	}
 }
 
+// TestGroups: a group is as the client has spelled it, and cannot leave its place in the new URL.
+func TestGroups(t *testing.T) {
+	t.Parallel()
+	rewrite := func(regex, to string) filter.Rule {
+		return filter.Rule{Match: filter.Match{Regex: regex}, Filters: filter.Config{URLRewrite: &filter.URLRewrite{Path: filter.NewPath{Full: to}}}}
+	}
+	redirect := func(regex, to string) filter.Rule {
+		return filter.Rule{Match: filter.Match{Regex: regex}, Filters: filter.Config{Redirect: &filter.Redirect{URL: to, Status: "301"}}}
+	}
+	p := startRuled(t, filter.Config{Rules: filter.Rules{rewrite(`^/api(/|$)(.*)`, "/$2"), rewrite(`^/cut(.*)`, "$1"), rewrite(`^/wiki/(.*)`, "/index.php?title=$1"), rewrite(`^/as/(\w+)`, "/?tenant=$1"),
+		rewrite(`^/swap/([^/]+)/([^/]+)(/x)?`, "/$2/$1$3"), redirect(`^(/old.+)\.html$`, "$1"), redirect(`^/go(.*)`, "https://b.test$1"), redirect(`^/find/(.*)`, "https://b.test?q=$1"),
+		responding(filter.Match{HeaderRegexes: map[string]string{"accept": `(activity|ld)\+json`}}, "header"), responding(filter.Match{QueryRegexes: map[string]string{"dl": "^a b"}}, "query")}}, mirrorMember(""))
+	for sent, want := range map[string]string{"/api": "/", "/api/?a": "/?a", "/%61pi//g%2fp/a%20b%3F%2541;v?q": "/g%2fp/a%20b%3F%2541;v?q", "/cut/a": "/a", "/cuta": "/a", "/swap/%c3%a9;p/b/y": "/b/%c3%a9",
+		"/wiki/A&tenant=b+c%26?x=1": "/index.php?title=A%26tenant%3Db%2Bc%26&x=1", "/wiki/?": "/index.php?title="} {
+		p.expect(t, "GET "+sent, "\nGET "+want+" HTTP")
+	}
+	for sent, want := range map[string]string{"/old/a%20b.html?q": "http://a.test/old/a%20b?q", "/go": "https://b.test/", "/go.other.test/a": "https://b.test/.other.test/a", "/go@other.test": "https://b.test/@other.test",
+		"/find/a&b?c": "https://b.test/find/a&b?q=a%26b"} {
+		p.expect(t, "GET "+sent, "\nLocation: "+want+"\n")
+	}
+	for _, path := range []string{"/cut..", "/cut%2e%2e/x", "/api/private", "/api/t/beta/", "/as/beta"} {
+		p.expect(t, "GET "+path, "!HTTP/1.1 200")
+	}
+	p.expect(t, "GET /\nAccept: text/html\nAccept: application/ld+json; a=b", "<header>")
+	p.expect(t, "GET /?x&d%6c=a+bc", "<query>")
+	p.expect(t, "GET /?dl=ca+b\nAccept: application/json", "\nGET /?dl")
+}
+
 // TestRewriteOnce: a retry has the same path as the first attempt.
 func TestRewriteOnce(t *testing.T) {
 	t.Parallel()

@@ -126,6 +126,43 @@ func AppendNormalPath(b, path []byte) []byte {
 	return b
 }
 
+// SentPart returns the part of a path that has become the bytes from begin to end in AppendNormalPath. An encoded slash
+// is never cut, and the parameters of the last segment belong to the end.
+func SentPart(path []byte, begin, end int) []byte {
+	if begin >= end {
+		return nil
+	}
+	if isPlainPath(path) {
+		return path[begin:end]
+	}
+	from, to, n := len(path), 0, 0
+	take := func(at, width, normal int) {
+		if n >= begin && n < end {
+			from, to = min(from, at), at+width
+		}
+		n += normal
+	}
+	for rest := path; len(rest) > 0; {
+		var segment []byte
+		segment, rest = nextSegment(rest)
+		at := bytes.LastIndexByte(path[:len(path)-len(rest)], '/')
+		take(at, 1, 1)
+		for at++; len(segment) > 0; {
+			c, w := unescapeByte(segment)
+			if c == '/' {
+				take(at, w, len("%2F"))
+			} else {
+				take(at, w, 1)
+			}
+			segment, at = segment[w:], at+w
+		}
+	}
+	if end == n {
+		to = len(path)
+	}
+	return path[min(from, to):to]
+}
+
 // AfterSegments returns the rest of a path after its first n segments, as IsBelow counts them. The parameters of the
 // last one stay if the path ends there.
 func AfterSegments(path []byte, n int) []byte {

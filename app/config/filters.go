@@ -19,8 +19,9 @@ import (
 
 // writtenFilter is a filter at the level of the file that sets it.
 type writtenFilter struct {
-	at    *yaml.Node
-	entry filter.Entry
+	at     *yaml.Node
+	entry  filter.Entry
+	inRule bool
 }
 
 // filter reads the key of a filter. v is the struct with its field.
@@ -47,7 +48,7 @@ func (d *decoder) filter(k *key, n *yaml.Node, v reflect.Value) {
 	}
 	for _, e := range owner.Entries() {
 		if e.Key == k.name && e.Settings != nil {
-			d.filters = append(d.filters, writtenFilter{n, e})
+			d.filters = append(d.filters, writtenFilter{n, e, v.Type() == reflect.TypeFor[filter.Rule]()})
 		}
 	}
 }
@@ -149,7 +150,7 @@ func (d *decoder) checkFiltersOfHost(clusters []*clusterAt) {
 func (d *decoder) tryFilters() {
 	chains := filter.NewSet(zerolog.Nop()).Prepare(readSmallFile)
 	for _, f := range d.filters {
-		if err := chains.Add(balancer.ClusterID{}, []filter.Entry{f.entry}); err != nil {
+		if err := chains.Try(f.entry, f.inRule); err != nil {
 			e := problem.Of(err)
 			d.problem(f.at, e.What, e.Want)
 		}

@@ -126,7 +126,7 @@ func TestFilterChecks(t *testing.T) {
 			filters: []filter.Entry{{Key: "login", Settings: &sectionFilter{URL: url}, PerHost: true}, {Key: "other", Settings: &sectionFilter{URL: domain}}}}
 	}
 	d.checkFiltersOfHost([]*clusterAt{cluster("a", "x"), cluster("b", "x"), cluster("c", "y")})
-	d.filters = []writtenFilter{{d.root, cluster("a", t.TempDir()).filters[0]}}
+	d.filters = []writtenFilter{{at: d.root, entry: cluster("a", t.TempDir()).filters[0]}}
 	d.tryFilters()
 	if p := d.problems; len(p) != 2 || !strings.HasPrefix(p[0].String(), `f:3:4: a/w and c/w share a host, but differ in "login"`) ||
 		!strings.HasPrefix(p[1].String(), "f:3:4: cannot use login: ") || !strings.Contains(p[1].String(), "is a directory") {

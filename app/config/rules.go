@@ -47,7 +47,7 @@ func sizeOrNoneKind() kind {
 }
 
 // conditionsKind returns the kind of a section with "NAME: value" that requests must have.
-func conditionsKind(ofHeaders bool) kind {
+func conditionsKind(ofHeaders bool, parse func(string) (string, error)) kind {
 	read := func(d *decoder, k *key, n *yaml.Node, field, _ any) {
 		if !d.isSection(n, "the section "+k.name) {
 			return
@@ -60,7 +60,7 @@ func conditionsKind(ofHeaders bool) kind {
 			}
 			if _, twice := all[name]; twice || name == "" || ofHeaders && !isWord(name, "-_") {
 				d.problem(at, quote(at.Value)+" cannot be a name in "+k.name, "plain names, each once")
-			} else if readValue(d, value, k.name, textKind("text", parseText), &text) {
+			} else if readValue(d, value, k.name, textKind("text", parse), &text) {
 				all[name] = text
 			}
 		}
@@ -150,7 +150,7 @@ func (d *decoder) checkHiddenRules(rules filter.Rules) {
 		path, left := [3]string{m.Path, m.Folder(), m.Regex}, slices.Clone(m.Methods)
 		for _, other := range earlier[path] {
 			o := &other.Match
-			if !hasAll(m.Headers, o.Headers) || !hasAll(m.Query, o.Query) {
+			if !hasAll(m.Headers, o.Headers) || !hasAll(m.Query, o.Query) || !hasAll(m.HeaderRegexes, o.HeaderRegexes) || !hasAll(m.QueryRegexes, o.QueryRegexes) {
 				continue
 			}
 			if left = slices.DeleteFunc(left, func(method string) bool { return slices.Contains(o.Methods, method) }); o.Methods == nil || m.Methods != nil && len(left) == 0 {

@@ -85,6 +85,14 @@ func (c *Chains) Add(id balancer.ClusterID, entries []Entry) error {
 	return nil
 }
 
+// Try creates a filter only to find its mistakes. Unless it is in a rule, it cannot have the groups of one.
+func (c *Chains) Try(e Entry, inRule bool) error {
+	if _, err := c.newChain([]Entry{e}); err != nil || inRule {
+		return err
+	}
+	return checkGroups([]Entry{e}, 0)
+}
+
 // Fill puts the filters into a configuration for routing.
 func (c *Chains) Fill(routing *balancer.Config) {
 	routing.Filters = c.noHost

@@ -32,8 +32,8 @@ type Config struct {
 	// them
 	ResponseHeaders ResponseHeaders `key:"response_headers" is:"headers"`
 	// `NAME: value`, set in the requests to members, in place of the client's headers with these names; also
-	// `add: {NAME: value}` and `remove: [NAME]`; a value can contain `{tenant}`, `{tenant_id}`, `{plan}`, `{client}` and
-	// `{request_id}`
+	// `add: {NAME: value}` and `remove: [NAME]`; a value can contain `{tenant}`, `{tenant_id}`, `{plan}`, `{client}`,
+	// `{host}`, `{scheme}` and `{request_id}`
 	RequestHeaders RequestHeaders `key:"request_headers,optional" is:"header changes"`
 	// Jetway responds with a [redirect](routing.md#redirects); a single value is the `url`
 	Redirect *Redirect `key:"redirect_to" short:"url" whole:"respond"`

@@ -105,6 +105,7 @@ func (e *edit) appendLine(b, lines []byte) []byte {
 type pathChange struct {
 	isSet, isPrefix bool
 	old, new        string
+	query           string // comes before that of the client
 }
 
 // SetPath gives the member another path, in its escaped form. The query stays. Jetway refuses the
@@ -114,7 +115,7 @@ func (x *Exchange) SetPath(path string) { x.path = pathChange{isSet: true, new: 
 // ReplacePrefix is like SetPath for the first segments of the path, which must be a spelling of old; new can
 // be empty. Location and the paths of cookies get the old prefix back.
 func (x *Exchange) ReplacePrefix(old, new string) {
-	x.path = pathChange{true, true, strings.TrimSuffix(old, "/"), strings.TrimSuffix(new, "/")}
+	x.path = pathChange{isSet: true, isPrefix: true, old: strings.TrimSuffix(old, "/"), new: strings.TrimSuffix(new, "/")}
 }
 
 // afterPrefix counts segments, because the path can have another spelling of the prefix.
@@ -143,7 +144,14 @@ func (r *Runner) Target(target []byte) []byte {
 	} else {
 		r.target = append(r.target[:0], p.new...)
 	}
-	r.target = append(r.target, target[len(path):]...)
+	rest := target[len(path):]
+	if p.query != "" {
+		if r.target = append(append(r.target, '?'), p.query...); len(rest) > 1 {
+			r.target = append(r.target, '&')
+		}
+		rest = rest[min(1, len(rest)):]
+	}
+	r.target = append(r.target, rest...)
 	return r.target
 }
 

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"fmt"
 	"net/url"
+	"regexp"
 	"strconv"
 	"strings"
 
@@ -14,7 +15,7 @@ import (
 // Redirect sends clients to another URL. The parts that it does not name stay as they are.
 type Redirect struct {
 	// in place of all keys but `status`: `https://example.com` keeps the path, `https://example.com/new` and `/new` replace
-	// it; the query stays, unless this has a `?`
+	// it; the query stays, unless this has a `?`; `$1` to `$9` are the groups of the rule's `path_regex`
 	URL string `key:"url,optional"`
 	// such as https
 	Scheme string `key:"scheme,optional" is:"scheme" missing:"that of the request"`
@@ -56,9 +57,11 @@ func (s *Redirect) New(*Env) (Filter, error) {
 }
 
 func (r *redirect) parseURL() error {
-	u, err := url.Parse(r.URL)
-	if err != nil || u.User != nil || strings.ContainsAny(r.URL, ` \{}$*`) || (u.Scheme == "") != (u.Hostname() == "") || u.Scheme == "" && (r.URL[0] != '/' || strings.HasPrefix(r.URL, "//")) {
-		return problem.New("this is no URL and no path", "https://example.com, https://example.com/new or /new, without spaces and placeholders")
+	text := regexp.MustCompile(`^(\$\d)|^(\w+://[^/?#$]*[^/?#$.:-])(\$\d(?:$|[/?#$]))`).ReplaceAllString(r.URL, "$2/$1$3") // a group begins the path
+	u, err := url.Parse(text)
+	if err != nil || u.User != nil || strings.ContainsAny(text, ` \{}*`) || regexp.MustCompile(`\$($|[^1-9])`).MatchString(text) || strings.Contains(u.Host+u.Fragment, "$") ||
+		(u.Scheme == "") != (u.Hostname() == "") || u.Scheme == "" && (text[0] != '/' || strings.HasPrefix(text, "//")) {
+		return problem.New("this is no URL and no path", "https://example.com, https://example.com/new or /new, without spaces and placeholders other than $1 to $9 in path and query")
 	}
 	if u.Port() != "" {
 		port, err := strconv.ParseUint(u.Port(), 10, 16)
@@ -94,12 +97,13 @@ func (r *redirect) reply(x *Exchange) *Reply {
 	} else if r.Path.Prefix != "" {
 		path = string(replacePrefix(nil, x.Path, x.matchedPrefix(), strings.TrimSuffix(r.Path.Prefix, "/")))
 	}
-	if r.query == "?" {
+	full, own := x.withGroups(r.Path.Full, r.query)
+	if own == "?" {
 		query = ""
-	} else if r.query != "" {
-		query = r.query
+	} else if own != "" {
+		query = own
 	}
-	target := joinOrigin(cmp.Or(r.Scheme, scheme), cmp.Or(r.Hostname, host), port) + cmp.Or(r.Path.Full, path) + query
+	target := joinOrigin(cmp.Or(r.Scheme, scheme), cmp.Or(r.Hostname, host), port) + cmp.Or(full, path) + query
 	if target == requested {
 		x.Note("the request is for this URL already")
 		return nil
@@ -117,10 +121,14 @@ func (x *Exchange) origin() (scheme, host, port string) {
 	if i := bytes.LastIndexByte(raw, ':'); i > bytes.LastIndexByte(raw, ']') {
 		raw, port = raw[:i], string(raw[i+1:])
 	}
-	if scheme = "http"; x.HTTPS {
-		scheme = "https"
+	return x.scheme(), string(raw), port
+}
+
+func (x *Exchange) scheme() string {
+	if x.HTTPS {
+		return "https"
 	}
-	return scheme, string(raw), port
+	return "http"
 }
 
 // query returns that of the request with its question mark; empty: it has none.

@@ -75,7 +75,7 @@ func parseValue(value string) (parts []part, err error) {
 		}
 		p := placeholder(name)
 		if p == nil {
-			return nil, problem.New("{"+name+"} is no placeholder", "{tenant}, {tenant_id}, {plan}, {client} or {request_id}, or {{"+name+"}} for this text")
+			return nil, problem.New("{"+name+"} is no placeholder", "{tenant}, {tenant_id}, {plan}, {client}, {host}, {scheme} or {request_id}, or {{"+name+"}} for this text")
 		}
 		parts = append(parts, p)
 	}
@@ -108,6 +108,10 @@ func placeholder(name string) part {
 		})
 	case "client":
 		return func(b []byte, x *Exchange) []byte { return x.Client.AppendTo(b) }
+	case "host":
+		return func(b []byte, x *Exchange) []byte { return append(b, x.Request.Host...) }
+	case "scheme":
+		return func(b []byte, x *Exchange) []byte { return append(b, x.scheme()...) }
 	case "request_id":
 		return func(b []byte, x *Exchange) []byte { return append(b, x.ID...) }
 	}

@@ -42,13 +42,18 @@ type Match struct {
 	Headers map[string]string `key:"headers,optional" is:"header conditions"`
 	// `NAME: value`; the query has all these parameters, with exactly these values
 	Query map[string]string `key:"query_params,optional" is:"query conditions"`
+	// like `headers`, with a regular expression that matches somewhere in the value
+	HeaderRegexes map[string]string `key:"headers_regex,optional" is:"header patterns"`
+	// like `query_params`, with a regular expression that matches somewhere in the decoded value
+	QueryRegexes map[string]string `key:"query_params_regex,optional" is:"query patterns"`
 }
 
 // String describes the conditions, without values that could be secret.
 func (m *Match) String() string {
 	var words []string
 	for _, part := range [][2]string{{"path", m.Path}, {"path_prefix", m.Prefix}, {"path_regex", m.Regex}, {"methods", strings.Join(m.Methods, " ")},
-		{"headers", strings.Join(slices.Sorted(maps.Keys(m.Headers)), " ")}, {"query_params", strings.Join(slices.Sorted(maps.Keys(m.Query)), " ")}} {
+		{"headers", strings.Join(slices.Sorted(maps.Keys(m.Headers)), " ")}, {"query_params", strings.Join(slices.Sorted(maps.Keys(m.Query)), " ")},
+		{"headers_regex", strings.Join(slices.Sorted(maps.Keys(m.HeaderRegexes)), " ")}, {"query_params_regex", strings.Join(slices.Sorted(maps.Keys(m.QueryRegexes)), " ")}} {
 		if part[1] != "" {
 			words = append(words, part[0]+" "+part[1])
 		}
@@ -63,7 +68,8 @@ func (m *Match) Folder() string { return strings.TrimSuffix(m.Prefix, "/") }
 func (m *Match) Compare(other *Match) int {
 	return cmp.Or(cmp.Compare(len(other.Path), len(m.Path)), cmp.Compare(len(other.Folder()), len(m.Folder())),
 		cmp.Compare(min(len(other.Regex), 1), min(len(m.Regex), 1)), cmp.Compare(min(len(other.Methods), 1), min(len(m.Methods), 1)),
-		cmp.Compare(len(other.Headers), len(m.Headers)), cmp.Compare(len(other.Query), len(m.Query)))
+		cmp.Compare(len(other.Headers)+len(other.HeaderRegexes), len(m.Headers)+len(m.HeaderRegexes)),
+		cmp.Compare(len(other.Query)+len(other.QueryRegexes), len(m.Query)+len(m.QueryRegexes)))
 }
 
 // protects reports whether the rule keeps clients out. Some members ignore the case of letters, so such a rule does too.
@@ -77,7 +83,7 @@ type rule struct {
 	number         int
 	prefix         string // as in a URL
 	regex          *regexp.Regexp
-	headers, query [][2]string
+	headers, query []condition
 	chain          *Chain
 }
 
@@ -116,13 +122,14 @@ func (list Rules) New(env *Env) (Filter, error) {
 func newRule(settings Rule, number int, env *Env) (r *rule, err error) {
 	m := &settings.Match
 	r = &rule{Rule: settings, number: number, prefix: (&url.URL{Path: m.Folder()}).EscapedPath()}
-	r.Route.ID = fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, m.String(), m.Headers, m.Query)))
-	for name, value := range m.Headers {
-		r.headers = append(r.headers, [2]string{name, value})
+	r.Route.ID = fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, m.String(), m.Headers, m.Query, m.HeaderRegexes, m.QueryRegexes)))
+	if r.headers, err = newConditions(m.Headers, m.HeaderRegexes); err != nil {
+		return nil, err
 	}
-	for name, value := range m.Query {
-		r.query = append(r.query, [2]string{name, value})
+	if r.query, err = newConditions(m.Query, m.QueryRegexes); err != nil {
+		return nil, err
 	}
+	groups := 0
 	if pattern := m.Regex; pattern != "" {
 		flags := "(?s)" // a path can have %0A
 		if r.protects() {
@@ -131,8 +138,12 @@ func newRule(settings Rule, number int, env *Env) (r *rule, err error) {
 		if r.regex, err = regexp.Compile(flags + pattern); err != nil {
 			return nil, err
 		}
+		groups = r.regex.NumSubexp()
 	}
 	entries := r.Filters.Entries()
+	if err := checkGroups(entries, groups); err != nil {
+		return nil, err
+	}
 	for i := range entries { // a rule that redirects or responds does neither as its service does
 		e := &entries[i]
 		e.Off = e.Off || e.Settings == nil && (e.Key == "respond" && r.Filters.Redirect != nil || e.Key == "redirect_to" && r.Filters.Respond != nil)
@@ -211,32 +222,6 @@ func (r *rule) matches(x *Exchange, path []byte) bool {
 	return (string(have) == want || r.protects() && bytes.EqualFold(have, []byte(want))) &&
 		(m.Methods == nil || slices.ContainsFunc(m.Methods, func(method string) bool { return bytes.EqualFold(x.Request.Method, []byte(method)) })) &&
 		!slices.ContainsFunc(r.headers, x.lacksHeader) && !slices.ContainsFunc(r.query, x.lacksParameter) && (r.regex == nil || r.regex.Match(path))
-}
-
-func (x *Exchange) lacksHeader(want [2]string) bool {
-	for value, next := x.Request.Field(want[0], 0); next >= 0; value, next = x.Request.Field(want[0], next) {
-		if string(value) == want[1] {
-			return false
-		}
-	}
-	return true
-}
-
-func (x *Exchange) lacksParameter(want [2]string) bool {
-	for parameter := range bytes.SplitSeq(x.Request.Query, []byte("&")) {
-		if name, value, _ := bytes.Cut(parameter, []byte("=")); decodesTo(name, want[0]) && decodesTo(value, want[1]) {
-			return false
-		}
-	}
-	return true
-}
-
-func decodesTo(sent []byte, want string) bool {
-	if !bytes.ContainsAny(sent, "%+") {
-		return string(sent) == want
-	}
-	text, err := url.QueryUnescape(string(sent))
-	return err == nil && text == want
 }
 
 // HasRules reports whether the chain has rules.

@@ -14,12 +14,18 @@ import (
 type NewPath struct {
 	// replaces the `path_prefix` of the rule, or else the path of the host pattern; `/` removes it
 	Prefix string `key:"replace_prefix_match,optional" is:"URL path"`
-	// replaces the whole path; the query stays
-	Full string `key:"replace_full_path,optional" is:"URL path"`
+	// replaces the whole path; `$1` to `$9` are the groups of the rule's `path_regex`; the query stays
+	Full string `key:"replace_full_path,optional" is:"new path"`
 }
 
 func (p NewPath) check() error {
-	switch path := p.Prefix + p.Full; {
+	path := p.Prefix + p.Full
+	if strings.HasPrefix(path, "$") {
+		path = "/" + path
+	}
+	switch {
+	case lastGroup(p.Prefix) > 0:
+		return problem.New("replace_prefix_match cannot have the group of a regular expression", "replace_full_path")
 	case p.Prefix != "" && p.Full != "":
 		return problem.New("it has replace_prefix_match and replace_full_path", "one of them")
 	case path != "" && (!http1.ValidPath([]byte(path)) || tenant.PathAmbiguity([]byte(path)) != "" || strings.Contains(path, "//") || strings.ContainsAny(path, `\{}`)):
@@ -59,6 +65,11 @@ func (s *URLRewrite) New(*Env) (Filter, error) {
 	if i := bytes.LastIndexByte(name, ':'); i > bytes.LastIndexByte(name, ']') {
 		name = name[:i]
 	}
+	path := s.Path
+	full, query, _ := strings.Cut(path.Full, "?")
+	if path.Full = full; strings.ContainsAny(query, "{}") {
+		return Filter{}, problem.New("the query has a placeholder", "plain text, and $1 to $9")
+	}
 	return Filter{About: strings.Join(about, ", "), Request: func(x *Exchange) *Reply {
 		if s.Hostname != "" {
 			x.host = name
@@ -67,7 +78,9 @@ func (s *URLRewrite) New(*Env) (Filter, error) {
 		switch old := x.matchedPrefix(); {
 		case x.Path[0] != '/': // OPTIONS *
 		case s.Path.Full != "":
-			x.SetPath(s.Path.Full)
+			path, query := x.withGroups(full, query)
+			x.SetPath(path)
+			x.path.query = query
 		case s.Path.Prefix == "":
 		case s.Path.Prefix == "/" && x.opensFolderWithoutSlash(old):
 			return redirectTo(302, joinOrigin(x.origin())+string(x.SentPath)+"/"+x.query())
@@ -76,7 +89,7 @@ func (s *URLRewrite) New(*Env) (Filter, error) {
 			x.SetHeader("X-Forwarded-Prefix", old)
 		}
 		return nil
-	}}, s.Path.check()
+	}}, path.check()
 }
 
 // opensFolderWithoutSlash reports whether a browser asks for the page /app. If it got the member's page /, the

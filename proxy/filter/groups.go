@@ -1,0 +1,90 @@
+package filter
+
+import (
+	"fmt"
+	"strings"
+
+	"jetway/internal/problem"
+	"jetway/tenant"
+)
+
+// This file puts the groups of a rule's path_regex, $1 to $9, into a new path or query.
+
+// groupUser is the settings of a filter that can have groups.
+type groupUser interface{ textWithGroups() string }
+
+func (s *Redirect) textWithGroups() string   { return s.URL + s.Path.Full }
+func (s *URLRewrite) textWithGroups() string { return s.Path.Full }
+
+// groupAt returns the number of the group at text[i]; 0: there is none.
+func groupAt(text string, i int) int {
+	if text[i] == '$' && i+1 < len(text) && text[i+1] >= '1' && text[i+1] <= '9' {
+		return int(text[i+1] - '0')
+	}
+	return 0
+}
+
+// lastGroup returns the highest number of a group in text; 0: it has none.
+func lastGroup(text string) (n int) {
+	for i := range len(text) {
+		n = max(n, groupAt(text, i))
+	}
+	return n
+}
+
+// checkGroups requires that filters use at most this number of groups.
+func checkGroups(entries []Entry, groups int) error {
+	for _, e := range entries {
+		if user, ok := e.Settings.(groupUser); ok {
+			if n := lastGroup(user.textWithGroups()); n > groups {
+				return problem.New(fmt.Sprintf("%s has $%d, but no path_regex has this group", e.Key, n), "a rule whose path_regex has it, in parentheses, or %24 for a dollar sign")
+			}
+		}
+	}
+	return nil
+}
+
+// groups returns the groups of the rule, from index 1, as the client has spelled them. So nothing is decoded twice.
+func (x *Exchange) groups() (list [10][]byte) {
+	if x.rule == nil || x.rule.regex == nil {
+		return list
+	}
+	at := x.rule.regex.FindSubmatchIndex(x.normalize(x.Path))
+	for i := 1; i < min(len(at)/2, len(list)); i++ {
+		list[i] = tenant.SentPart(x.Path, at[2*i], at[2*i+1])
+	}
+	return list
+}
+
+// withGroups returns a path and a query with the groups in their places. The path begins with one slash, and the
+// text of a group stays one value in the query.
+func (x *Exchange) withGroups(path, query string) (_, _ string) {
+	if lastGroup(path)+lastGroup(query) == 0 {
+		return path, query
+	}
+	groups := x.groups()
+	fill := func(text string, write func(*strings.Builder, []byte)) string {
+		var b strings.Builder
+		for i := 0; i < len(text); i++ {
+			if n := groupAt(text, i); n > 0 {
+				write(&b, groups[n])
+				i++
+			} else {
+				b.WriteByte(text[i])
+			}
+		}
+		return b.String()
+	}
+	if path != "" {
+		path = "/" + strings.TrimLeft(fill(path, func(b *strings.Builder, group []byte) { b.Write(group) }), "/")
+	}
+	return path, fill(query, func(b *strings.Builder, group []byte) {
+		for _, c := range group {
+			if strings.IndexByte("&+=;", c) >= 0 {
+				fmt.Fprintf(b, "%%%X", c)
+			} else {
+				b.WriteByte(c)
+			}
+		}
+	})
+}
