@@ -5,6 +5,7 @@ package main
 import (
 	"bytes"
 	"fmt"
+	"strconv"
 	"syscall"
 	"time"
 )
@@ -53,6 +54,8 @@ type conn struct {
 	last    bool  // the response says that the connection closes
 	done    bool  // the response is complete, and the client waits for the end of the connection
 	retried int
+	length  int    // of a compressed body; 0: it has chunks
+	tail    []byte // its last bytes so far
 }
 
 // runClient sends requests to a proxy and returns the results.
@@ -270,6 +273,14 @@ func (c *client) take(k *conn, b []byte) {
 		}
 		k.last = c.Patient && bytes.EqualFold(value(head, "connection"), []byte("close"))
 		k.inBody, b = true, b[end+4:]
+		if c.Encoding != "" {
+			k.length, _ = strconv.Atoi(string(value(head, "content-length")))
+			k.tail = k.tail[:0]
+		}
+	}
+	if c.Encoding != "" {
+		c.takeCompressed(k, b)
+		return
 	}
 	want := c.body
 	if !c.Socket {

@@ -29,10 +29,12 @@ type load struct {
 	// HostVary is the number of hosts. The requests use them in turn. 0: as
 	// many as Vary.
 	HostVary int
-	Sticky   bool // requests have the cookie that the proxy has set for them
-	Learned  bool // requests belong to sessions of the application, which the client starts first
-	Upload   int  // bytes of the request's body
-	Length   int  // bytes of the expected response body
+	Sticky   bool   // requests have the cookie that the proxy has set for them
+	Learned  bool   // requests belong to sessions of the application, which the client starts first
+	Upload   int    // bytes of the request's body
+	Length   int    // bytes of the expected response body
+	Encoding string // that the response must have; then its length is unknown
+	Fields   string // more headers, each with CRLF
 	Conns    int
 	Close    bool    // each request has its own connection
 	Socket   bool    // upgraded connections that echo messages of Length bytes
@@ -54,6 +56,7 @@ type outcome struct {
 	Requests   int64
 	Errors     int64
 	FirstError string
+	BodyBytes  int   // of a compressed response, with its chunks
 	Reconnects int64 // connections that the proxy ended between requests, with or without notice
 	Unanswered int64 // those that ended with a request in flight, which was sent again
 	Usage      usage
@@ -98,6 +101,9 @@ func (l *load) requestWith(number int, fields string) []byte {
 	host := fill(l.Host)
 	if l.HostVary > 0 {
 		host = strings.ReplaceAll(l.Host, "%d", fmt.Sprint(number%l.HostVary))
+	}
+	if fields += l.Fields; l.Encoding != "" {
+		fields += "Accept-Encoding: " + l.Encoding + "\r\n"
 	}
 	method, more := "GET", fields
 	if l.Learned {
@@ -162,6 +168,12 @@ func frame(n int) []byte {
 func (l *load) judge(head []byte) error {
 	if !bytes.HasPrefix(head, []byte("HTTP/1.1 200 ")) {
 		return fmt.Errorf("unexpected answer: %.120q", head)
+	}
+	if l.Encoding != "" {
+		if string(value(head, "content-encoding")) != l.Encoding {
+			return fmt.Errorf("answer is not compressed with %s: %.300q", l.Encoding, head)
+		}
+		return nil
 	}
 	length, err := strconv.Atoi(string(value(head, "content-length")))
 	if err != nil || length != l.Length {

@@ -249,6 +249,9 @@ func (b *bench) beside(ctx context.Context, points []*point, out io.Writer, r *r
 	for _, result := range all {
 		result.table(out)
 	}
+	if len(all) > 1 && points[0].Feature != (feature{}) {
+		compareGroup(out, all)
+	}
 	r.Results = append(r.Results, all...)
 	return nil
 }

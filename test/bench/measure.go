@@ -125,7 +125,7 @@ func (b *bench) runBeside(ctx context.Context, points []*point) (all []*result, 
 
 // begin starts one proxy and checks that it works correctly.
 func (b *bench) begin(ctx context.Context, pt *point, k *kind, members []int) (*proxy, error) {
-	if (pt.Tenants > 0 || pt.Load.Learned) && !k.tenants {
+	if (pt.Tenants > 0 || pt.Load.Learned) && !k.tenants || !pt.Feature.isKnownTo(k) {
 		return nil, errNoEquivalent
 	}
 	if b.sparing && k.Name == "caddy" && strings.Contains("chjkl", pt.Scenario) {

@@ -35,6 +35,7 @@ type memberSpec struct {
 // one:
 //
 //	bN    N bytes
+//	pN    N bytes of real text
 //	up    100 bytes, after the whole request body
 //	echo  the headers of the request
 //	hold  no response
@@ -46,6 +47,7 @@ type members struct {
 	answers   map[int][]byte
 	file      int // has answerMax bytes of the pattern
 	buf       []byte
+	text      []byte // see realText; nil until it is needed
 }
 
 // memberConn is one connection from a proxy.
@@ -210,6 +212,16 @@ func (s *members) request(c *memberConn, head []byte, body int64) bool {
 			return false
 		}
 		return s.send(c, n)
+	case len(what) > 1 && what[0] == 'p':
+		if s.text == nil {
+			s.text = realText()
+		}
+		n, err := strconv.Atoi(string(what[1:]))
+		if err != nil || n > len(s.text) {
+			return false
+		}
+		c.out = append(append(c.out, answerHead(n)...), s.text[:n]...)
+		return s.flush(c)
 	case string(what) == "session":
 		// Like an application that starts a session with the ID from the
 		// client.

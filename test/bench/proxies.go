@@ -42,6 +42,7 @@ type kind struct {
 
 // setup has the values for the templates of the configurations.
 type setup struct {
+	feature
 	Dir               string
 	HTTP, HTTPS       int
 	Admin             int
@@ -240,7 +241,7 @@ func (p *proxy) verify(l load) error {
 	if i := strings.LastIndexByte(l.Path, '/'); i > 0 {
 		path = l.Path[:i] + path
 	}
-	ask := load{Target: p.addr(), Host: l.Host, Path: path, Vary: l.Vary, HostVary: l.HostVary, TLS: l.TLS}
+	ask := load{Target: p.addr(), Host: l.Host, Path: path, Vary: l.Vary, HostVary: l.HostVary, TLS: l.TLS, Fields: l.Fields}
 	conn, err := ask.connect()
 	if err != nil {
 		return fmt.Errorf("cannot connect to %s: %w", p.Name, err)

@@ -112,6 +112,9 @@ func (r *result) table(w io.Writer) {
 			fmt.Fprintf(w, "\nVoid run of %s: %.600s\n", m.Name, why)
 		}
 		m.interruptions(w)
+		if len(m.Closed) > 0 && m.Closed[0].BodyBytes > 0 {
+			fmt.Fprintf(w, "\nThe body of %s has %d bytes.\n", m.Name, m.Closed[0].BodyBytes)
+		}
 	}
 }
 

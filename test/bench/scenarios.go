@@ -23,6 +23,7 @@ type point struct {
 	Log      string // format of the access log; empty: no log
 	Group    string // points of a group are measured together, see runBeside; empty: alone
 	Anew     bool   // a new process in each round, because two processes can differ by more than the points do
+	Feature  feature
 	Load     load
 }
 
@@ -60,6 +61,8 @@ func scenarios() []scenario {
 		{"l", "cost as work grows", slices.Concat(memberCounts(1, 10, 1000), hostCounts(1, 100, 10_000),
 			tenantCounts(10, 10_000, 1_000_000), sessionCounts(10, 100_000)), ""},
 		{"m", "HTTP/2: 32 connections with 10 requests at a time", http2Streams(), "The client is h2load."},
+		{"n", "rules and filters", rulePoints(), ""},
+		{"o", "compression", compressionPoints(), ""},
 	}
 }
 
