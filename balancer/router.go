@@ -159,6 +159,7 @@ func (r *Router) rebuildLocked() {
 		byKey[cc.Key], states[cc.Key] = c, c.State
 		t.clusters = append(t.clusters, c)
 	}
+	t.byKey = byKey
 	linkSubDomains(t.clusters)
 	upstreams := r.assignMembersLocked(t, byKey)
 	for _, c := range t.clusters {

@@ -9,6 +9,12 @@ import (
 // Rule is what a rule of a host changes in routing. Package filter finds the rule of a request.
 type Rule struct {
 	ID string // from its conditions, so it is the same after a reload and on peers
+	// the domain of this service that gets the request, for all tenants
+	Domain string `key:"domain,optional" is:"name" missing:"that of the tenant"`
+	// `DOMAIN: weight`; divides the requests between these domains, see [splits](routing.md#splits)
+	Split Split `key:"split,optional" is:"split"`
+	// tenant: all requests of a tenant go to the same domain of the split; request: its sessions are divided, too
+	SplitByRequest bool `key:"split_by" words:"tenant,request"`
 	// the sub-domain of the tenant's domain that gets the request; its `listeners` and `allow_from` apply too
 	SubDomain string `key:"sub_domain,optional" is:"name" missing:"that of the host"`
 	// replace those of the service
@@ -25,6 +31,14 @@ type Rule struct {
 	TenantBurst int `key:"limits.tenant_burst" max:"1000000"`
 	// requests of one client address per second, as an average of 10 s; 0: no limit
 	SourceRate float64 `key:"limits.source_rate" is:"rate"`
+}
+
+// Portions returns Domain as a Split, or else Split. Routing reads only Split.
+func (r *Rule) Portions() Split {
+	if r.Domain != "" {
+		return Split{{r.Domain, 1}}
+	}
+	return r.Split
 }
 
 // NoSizeLimit is the Body of a Rule that allows any size.

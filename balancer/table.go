@@ -21,6 +21,7 @@ type Table struct {
 	hosts      map[string]*Host   // by pattern, without "*" at its beginning
 	folders    map[string][]*Host // the patterns with a path, by the part before it; the longest path first
 	clusters   []*Cluster         // sorted by service, then key
+	byKey      map[ClusterID]*Cluster
 	unused     []Member
 	upstreams  []*Upstream // sorted by domain, then ID
 	checks     []*Check
@@ -59,6 +60,7 @@ const (
 	NeedsLookup          RouteResult = "needs_lookup"          // not an error: call Table.RouteWithLookup
 	DirectoryUnavailable RouteResult = "directory_unavailable" // the tenant directory is not available
 	NoDomainForTenant    RouteResult = "no_domain"             // no tenant range includes the tenant
+	InvalidBackend       RouteResult = "invalid_backend"       // the split of the rule has chosen a domain that does not exist
 	NoMember             RouteResult = "no_member"             // the cluster has no available member
 	NoPortForListener    RouteResult = "no_port"               // no member has a port for this listener
 )
@@ -88,7 +90,9 @@ type RoutingDecision struct {
 	Host    *Host
 	Cluster *Cluster
 	Candidates
-	Tenant tenant.Found
+	Tenant   tenant.Found
+	Portion  int  // index of the domain in the split of the rule; -1: no split has chosen it
+	byChance bool // see SplitByChance
 	// Set by Admit.
 	ExceededLimit tenant.ExceededLimit // of a refused request
 	BodyLimit     int64                // 0: no limit
@@ -140,7 +144,7 @@ func (t *Table) Route(r *Request, d *RoutingDecision) RouteResult {
 
 // FindHost is the first half of Route: it finds the host pattern.
 func (t *Table) FindHost(r *Request, d *RoutingDecision) RouteResult {
-	d.Cluster, d.View, d.Hash = nil, nil, 0
+	d.Cluster, d.View, d.Hash, d.Portion, d.byChance = nil, nil, 0, -1, false
 	d.Host = t.host(r.Host, r.Path)
 	if d.Host == nil || d.Host.restricted && !d.Host.allowsClient(r.Listener, r.Client) || r.Owner != "" && (d.Host.restricted || d.Host.hasAnyName()) {
 		d.Host = nil
@@ -156,7 +160,7 @@ func (t *Table) FindHost(r *Request, d *RoutingDecision) RouteResult {
 func (t *Table) FindCluster(r *Request, d *RoutingDecision) RouteResult {
 	named := tenant.Request{Host: r.Host, Path: r.Path, Query: r.Query, Fields: r.Fields, Trusted: r.FromTrustedProxy, Now: r.Now}
 	switch c := d.Host.anyTenant; {
-	case c != nil && !c.Config.HasDomain(): // it responds also if the directory does not
+	case c != nil && !c.Config.HasDomain() && (r.Rule == nil || r.Rule.Split == nil): // it responds also if the directory does not
 		d.Tenant = tenant.Found{}
 		return d.useCluster(c, r)
 	case r.Owner != "" && r.Proven != "" && r.Owner != r.Proven:
@@ -220,11 +224,14 @@ func (t *Table) routeTenant(r *Request, d *RoutingDecision) RouteResult {
 	if d.move = nil; len(t.moves) > 0 && d.Tenant.Outcome == tenant.Known {
 		c = d.clusterOfMove(t.moveOf(d.Host, &d.Tenant), c)
 	}
+	if c != nil && d.Host.restricted && !c.allowsClient(r.Listener, r.Client) {
+		return UnknownHost
+	}
+	if d.splitTakes(r.Rule, c) {
+		return t.routeSplit(r, d)
+	}
 	if c == nil {
 		return NoDomainForTenant
-	}
-	if d.Host.restricted && !c.allowsClient(r.Listener, r.Client) {
-		return UnknownHost
 	}
 	return d.useCluster(c, r)
 }

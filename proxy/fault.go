@@ -46,6 +46,7 @@ const (
 	siteRefused
 	drainTimeout
 	inMaintenance
+	invalidBackend
 	faultCount // number of faults
 
 	filterReplied // no fault of its own: request.reply says what it is
@@ -97,6 +98,7 @@ func (f fault) info() (i faultInfo) {
 		siteRefused:          {503, "site_refused", "This site takes no requests of other sites now."},
 		drainTimeout:         {503, "drain_timeout", "The load balancer stopped before the request was complete."},
 		inMaintenance:        {503, "maintenance", "This service is closed for maintenance. Try again later."},
+		invalidBackend:       {500, "invalid_backend", "The route for this request names a backend that is not valid."},
 		certificateChallenge: {200, "certificate_challenge", "Jetway proves to the certificate authority that this host is yours."},
 	}[f]
 }

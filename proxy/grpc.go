@@ -88,6 +88,9 @@ func (r *request) appendGRPCStatus(b []byte, f fault) []byte {
 	if f == filterReplied || f == inMaintenance {
 		i.text, i.code = url.PathEscape(cmp.Or(i.text, http.StatusText(i.status))), cmp.Or(i.code, strconv.Itoa(i.status)) // clients undo the escapes
 	}
+	if f == invalidBackend {
+		i.status = http.StatusServiceUnavailable // the Gateway API wants UNAVAILABLE
+	}
 	b = fmt.Appendf(b, "Grpc-Status: %d\r\nGrpc-Message: %s (%s, request %s)\r\n", r.grpc.status(i.status), i.text, i.code, r.id())
 	return http1.AppendField(b, "X-Request-Id", r.id())
 }

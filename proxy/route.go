@@ -65,6 +65,9 @@ func (x *exchange) findDomain() fault {
 	if x.routed = faultOf(reason); r.decision.IsMoving() && (reason == balancer.OK || reason == balancer.NoMember) {
 		x.routed = r.routeMove(table)
 	}
+	if r.decision.SplitByChance() != nil {
+		x.routed = r.routeSplit(table)
+	}
 	r.chooseFilters()
 	return noFault
 }

@@ -97,7 +97,8 @@ type ExplainedTenant struct {
 type ExplainedDomain struct {
 	Name           string `json:"name"`
 	SubDomain      string `json:"sub_domain"`
-	Range          string `json:"range"` // the part of tenant_range that includes the tenant
+	Range          string `json:"range"`          // the part of tenant_range that includes the tenant
+	Rule           string `json:"rule,omitempty"` // how a rule has chosen the domain, in place of the range
 	Balance        string `json:"balance"`
 	LowerScoreWins bool   `json:"lower_score_wins"`
 }

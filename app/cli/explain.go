@@ -195,7 +195,7 @@ func printRoute(say func(what, format string, args ...any), e *admin.Explanation
 		if e.Host != nil && !slices.Contains(strings.Split(e.Host.SubDomain, ","), d.SubDomain) {
 			chosen = "; the rule chooses sub-domain " + d.SubDomain
 		}
-		say("domain", "%s, tenant_range %s%s", d.Name, d.Range, chosen)
+		say("domain", "%s, %s%s", d.Name, cmp.Or(d.Rule, "tenant_range "+d.Range), chosen)
 	}
 	if l := e.Limits; l != nil {
 		dry := ""

@@ -103,6 +103,7 @@ func kinds() map[string]kind {
 		"tenant name":       textKind("tenant name", parseTenantName),
 		"super tenant":      textKind("tenant name", parseSuperTenant),
 		"tenant range":      newKind("tenant range", tenant.ParseRanges, nil),
+		"split":             splitKind(),
 		"policy":            policy,
 		"port mapping":      {name: "section", isList: true, read: readPortMappings, print: printPortMappings},
 		"headers":           {name: "section", isList: true, read: readHeaders, print: printHeaders},

@@ -101,6 +101,9 @@ func (d *decoder) checkHostRules(clusters []clusterAt) {
 		for i := range rules {
 			r := &rules[i]
 			d.checkRulePath(r, list)
+			for _, c := range d.checkSplit(r, list, func(id balancer.ClusterID) *clusterAt { return all[subDomain{list[0].Service, id}] }) {
+				chosen[c], r.Restricted = true, r.Restricted || len(c.Listeners)+len(c.AllowFrom) > 0
+			}
 			for _, c := range list {
 				if name := r.Route.SubDomain; name == "" {
 					break

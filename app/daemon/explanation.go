@@ -144,6 +144,7 @@ func addDomainAndChoice(v *admin.Explanation, e *proxy.Explanation) {
 	if i := tenant.FindIDRange(c.TenantRanges.IDRanges(), d.Tenant.ID); d.Tenant.Outcome == tenant.Known && i >= 0 {
 		v.Domain.Range = c.TenantRanges.IDRanges()[i].String()
 	}
+	v.Domain.Rule = d.DescribeSplit()
 	if l := e.Limits; l != (tenant.Limits{}) {
 		v.Limits = &admin.ExplainedLimits{Rate: l.Rate, Burst: l.BurstSize(), InFlight: l.InFlight, Body: l.Body, DryRun: c.LimitsDryRun,
 			Result: [...]string{"admitted", "in_flight", "rate"}[e.LimitResult]}

@@ -123,6 +123,7 @@ func newRule(settings Rule, number int, env *Env) (r *rule, err error) {
 	m := &settings.Match
 	r = &rule{Rule: settings, number: number, prefix: (&url.URL{Path: m.Folder()}).EscapedPath()}
 	r.Route.ID = fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, m.String(), m.Headers, m.Query, m.HeaderRegexes, m.QueryRegexes)))
+	r.Route.Split = r.Route.Portions()
 	if r.headers, err = newConditions(m.Headers, m.HeaderRegexes); err != nil {
 		return nil, err
 	}

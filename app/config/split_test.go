@@ -1,0 +1,44 @@
+package config
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+)
+
+func TestSplits(t *testing.T) {
+	f := func(rule, want string) {
+		t.Helper()
+		c, err := Parse("f", []byte(`loadbalancer: {listeners: [{address: ":8080"}]}
+membership: {static: [{domain: d, host: 10.0.0.1, http: 80}]}
+services:
+  other: {hosts: [b.test], domains: {foreign: {}}}
+  app:
+    hosts: [a.test]
+    rules: [{path: /x, domain: apart}, `+rule+`]
+    domains: {d: {}, new: {tenant_range: none}, apart: {hosts: []}}
+`), os.LookupEnv)
+		if err == nil {
+			printed := c.EffectiveYAML()
+			if again, err := Parse("f", printed, os.LookupEnv); err != nil || string(again.EffectiveYAML()) != string(printed) {
+				t.Fatalf("%v in\n%s", err, printed)
+			}
+			err = fmt.Errorf("%v", c.filters[c.Clusters[1].Key].Rules[1].Route.Portions())
+		}
+		if !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v", rule, err)
+		}
+	}
+	f("{split: {d: 90, new: 10, apart: 0}, split_by: request}", "[{d 90} {new 10} {apart 0}]")
+	f("{domain: new}", "[{new 1}]")
+	f("{split: {d: 0}}", "weight above 0")
+	f("{split: {}}", "weight above 0")
+	f("{split: {d: 10%}}", "a whole number")
+	f("{split: {d: 1, d: 2}}", "twice")
+	f("{split: [d, new]}", "instead of the section")
+	f("{split: {d: 1, nwe: 1}}", `no domain "nwe"`)
+	f("{domain: foreign}", `no domain "foreign"`)
+	f("{domain: d, split: {d: 1}}", "one of them")
+	f("{split_by: request}", "both or none")
+}
