@@ -30,7 +30,7 @@ func (t *Table) Admit(d *RoutingDecision, now int64) tenant.AdmitResult {
 		v, d.ExceededLimit = t.admission.Enter(&d.ruleTicket, name, d.Tenant.ID, &own, c.Config.LimitsDryRun, now)
 	}
 	if v == tenant.Admitted {
-		v, d.ExceededLimit = t.admission.Enter(&d.ticket, c.Config.Service, d.Tenant.ID, &limits, c.Config.LimitsDryRun, now)
+		v, d.ExceededLimit = t.admission.Enter(&d.ticket, d.allowance(), d.Tenant.ID, &limits, c.Config.LimitsDryRun, now)
 	}
 	if d.Tenant.Outcome == tenant.Known {
 		t.admission.Usage.Count(d.Tenant.ID, d.Tenant.Name(), v != tenant.Admitted)

@@ -132,6 +132,6 @@ func (t *Table) PeekAdmission(d *RoutingDecision, now int64) (tenant.Limits, ten
 			return own, v, a
 		}
 	}
-	v, a := t.admission.Peek(d.Cluster.Config.Service, d.Tenant.ID, &limits, now)
+	v, a := t.admission.Peek(d.allowance(), d.Tenant.ID, &limits, now)
 	return limits, v, a
 }

@@ -56,6 +56,9 @@ func (t *Table) claimOf(d *RoutingDecision, now int64) (c fair.Claim, guaranteed
 		if p := t.tenants.Plan(&d.Tenant); p != nil {
 			c.Weight, guaranteed = max(p.Weight, 1), p.Guaranteed
 		}
+		if d.onlyNamed { // a second share of the same weight
+			c.Tenant, guaranteed = -c.Tenant, 0
+		}
 	case d.Tenant.Outcome != tenant.Unknown && t.tenants.HasDirectory() && now-d.Cluster.State.sharing.knownAt.Load() > tenantsMemory:
 		c.Tenant, c.Weight = noTenant+1+int64(hashClient(d.client)%clientGroups), 1
 	}

@@ -59,7 +59,7 @@ func (t *Table) tenantLimitsOfRule(d *RoutingDecision) (limits tenant.Limits, na
 	if r == nil || r.TenantInFlight == 0 && r.TenantRate == 0 || !t.tenants.HasLimits(&d.Tenant) {
 		return limits, ""
 	}
-	return tenant.Limits{InFlight: r.TenantInFlight, Rate: r.TenantRate, Burst: r.TenantBurst}, d.Cluster.Config.Service + " " + r.ID
+	return tenant.Limits{InFlight: r.TenantInFlight, Rate: r.TenantRate, Burst: r.TenantBurst}, d.allowance() + " " + r.ID
 }
 
 // subDomainFor returns another sub-domain of the cluster's domain; nil: the client may not use it.

@@ -32,18 +32,20 @@ type Table struct {
 
 // Host is a host pattern, with the clusters that list it.
 type Host struct {
-	Pattern       string
-	folder        []byte // its path; nil: all paths
-	Service       string
-	SubDomains    string  // with commas between them; usually one
-	Filters       Filters // that all its clusters have; nil: none
-	RedirectPort  uint16  // to which all its clusters redirect; 0: some do not
-	clusters      []*Cluster
-	tenantRanges  []tenant.IDRange // tenant ranges, sorted, without overlap
-	rangeClusters []*Cluster       // cluster of each span
-	anyTenant     *Cluster
-	restricted    bool // at least one cluster has listeners or allow_from
-	identify      *tenant.Identifier
+	Pattern        string
+	folder         []byte // its path; nil: all paths
+	Service        string
+	SubDomains     string  // with commas between them; usually one
+	Filters        Filters // that all its clusters have; nil: none
+	RedirectPort   uint16  // to which all its clusters redirect; 0: some do not
+	clusters       []*Cluster
+	tenantRanges   []tenant.IDRange // tenant ranges, sorted, without overlap
+	rangeClusters  []*Cluster       // cluster of each span
+	anyTenant      *Cluster
+	restricted     bool   // at least one cluster has listeners or allow_from
+	hasLogin       bool   // at least one cluster asks who the client is
+	namedAllowance string // see RoutingDecision.allowance
+	identify       *tenant.Identifier
 }
 
 // RouteResult says why routing did not find a member. Logs and responses show
@@ -80,6 +82,7 @@ type Request struct {
 	Owner            string        // the tenant to which the client's host belongs, see OwnHost; empty: none
 	SentPath         []byte        // with Owner: the path without that of OwnHost
 	Proven           string        // the tenant that a filter has named, in lower case; empty: none
+	CanProve         bool          // some requests of the service prove their tenant
 	Rule             *Rule         // of the host, for this request; nil: none
 	Now              int64         // Unix nanoseconds
 }
@@ -102,6 +105,7 @@ type RoutingDecision struct {
 	move          *activeMove // of the tenant, see IsMoving
 	share         share       // see BeginShare
 	client        netip.Addr
+	onlyNamed     bool
 }
 
 // Generation returns the number of the Table. Each rebuild adds one.
@@ -159,6 +163,7 @@ func (t *Table) FindHost(r *Request, d *RoutingDecision) RouteResult {
 // FindCluster is the second half of Route: it finds the tenant, the cluster and the view.
 func (t *Table) FindCluster(r *Request, d *RoutingDecision) RouteResult {
 	named := tenant.Request{Host: r.Host, Path: r.Path, Query: r.Query, Fields: r.Fields, Trusted: r.FromTrustedProxy, Now: r.Now}
+	d.onlyNamed = r.CanProve && r.Proven == ""
 	switch c := d.Host.anyTenant; {
 	case c != nil && !c.Config.HasDomain() && (r.Rule == nil || r.Rule.Split == nil): // it responds also if the directory does not
 		d.Tenant = tenant.Found{}
@@ -299,7 +304,7 @@ func (t *Table) host(name, path []byte) *Host {
 // for a restricted path.
 func (t *Table) hostFor(name, path []byte) *Host {
 	for _, h := range t.folders[string(name)] {
-		if path == nil || tenant.IsBelow(path, h.folder, h.restricted) {
+		if path == nil || tenant.IsBelow(path, h.folder, h.restricted || h.hasLogin) {
 			return h
 		}
 	}
@@ -363,7 +368,7 @@ func (t *Table) addHost(pattern string, c *Cluster) {
 	if h == nil {
 		h = &Host{Pattern: pattern, Service: c.Config.Service, SubDomains: c.Config.Key.SubDomain,
 			Filters: c.Config.Filters, RedirectPort: c.Config.RedirectPort, identify: t.tenants.Identifier(c.Config.Service)}
-		t.hosts[key] = h
+		t.hosts[key], h.namedAllowance = h, h.Service+" named"
 		if i := strings.IndexByte(key, '/'); i >= 0 {
 			h.folder = []byte(key[i:])
 			t.folders[key[:i]] = append(t.folders[key[:i]], h)
@@ -384,7 +389,7 @@ func (t *Table) addHost(pattern string, c *Cluster) {
 		h.RedirectPort = 0
 	}
 	h.clusters = append(h.clusters, c)
-	h.restricted = h.restricted || c.IsRestricted()
+	h.restricted, h.hasLogin = h.restricted || c.IsRestricted(), h.hasLogin || c.Config.hasLogin()
 	if c.Config.TenantRanges.HasWildcard() {
 		h.anyTenant = c
 	}

@@ -34,7 +34,7 @@ func (r *request) chooseFilters() bool {
 		f.ID, f.Client, f.CertSubject, f.Now = r.id(), r.forwarding.Client, r.clientCert().subject, r.startedAt
 		f.HTTPS, f.SelfSigned, f.FromSite, f.DryRun = r.clientUsesHTTPS(), r.conn.awaitsCertificate, r.isPassedOn(), r.dryRun
 		if f.Table = r.table; r.decision.Host != nil {
-			f.Path = r.routing.Path
+			f.Path, f.FromProxy, f.Owner = r.routing.Path, r.routing.FromTrustedProxy, r.routing.Owner
 		}
 		if f.SentPath = f.Path; r.decision.Host != nil && r.ownHost.OwnHost != nil {
 			f.SentPath = r.routing.SentPath
@@ -66,6 +66,7 @@ func (x *exchange) filterEarly() fault {
 	if r.reply, r.routing.Proven, agree = r.filters.RunEarly(); r.reply != nil {
 		return filterReplied
 	}
+	r.routing.CanProve = chain.CanProve()
 	rule, isClear := r.filters.Rule()
 	if r.routing.Rule = rule; !isClear {
 		return badPath

@@ -228,6 +228,9 @@ func (r *request) appendTenant(b []byte) []byte {
 		if name := r.config.TenantHeaders.Name; name != "" {
 			b = http1.AppendField(b, name, found.Name())
 		}
+		if name, proof := r.config.TenantHeaders.Proof, r.filters.Proof(); proof != "" && name != "" {
+			b = http1.AppendField(b, name, proof)
+		}
 	}
 	return b
 }

@@ -132,7 +132,8 @@ func newActiveConfig(cfg Config, listeners []*listenerState, out *journal.Writer
 		cfg.Limits.HeaderFields = 100
 	}
 	st := &activeConfig{Config: cfg, connectionsMax: cfg.Limits.Connections, accessLog: accesslog.New(cfg.AccessLog, out), headerRules: http1.Rules{
-		FieldsMax: cfg.Limits.HeaderFields, TenantHeaders: [2]string{strings.ToLower(cfg.TenantHeaders.ID), strings.ToLower(cfg.TenantHeaders.Name)}}}
+		FieldsMax: cfg.Limits.HeaderFields, ProofHeader: strings.ToLower(cfg.TenantHeaders.Proof),
+		TenantHeaders: [2]string{strings.ToLower(cfg.TenantHeaders.ID), strings.ToLower(cfg.TenantHeaders.Name)}}}
 	for _, l := range listeners {
 		if l.certs != nil {
 			st.secure = append(st.secure, l)

@@ -276,6 +276,7 @@ func (d *decoder) decodeConfig(path string) (*Config, *decoder) {
 	d.checkStaticMembers(c)
 	d.checkClusters(clusters, d.at(&c.Tenants.Directory) != nil)
 	d.checkHostRules(clusters)
+	d.checkAuthDomains(clusters)
 	clusters = slices.DeleteFunc(clusters, func(c clusterAt) bool { return !c.HasDomain() })
 	d.requireSharedCookieKey(c, clusters)
 	d.checkMembers(c, clusters)

@@ -138,7 +138,7 @@ func (d *decoder) checkFiltersOfHost(clusters []*clusterAt) {
 	first := clusters[0].filters
 	for _, c := range clusters[1:] {
 		for i, e := range c.filters {
-			if e.PerHost && !reflect.DeepEqual(e.Settings, first[i].Settings) {
+			if (e.PerHost || first[i].PerHost) && !reflect.DeepEqual(e.Settings, first[i].Settings) {
 				d.problem(c.at, fmt.Sprintf("%s and %s share a host, but differ in %s, which applies before the domain is known", clusters[0].Key, c.Key, quote(e.Key)),
 					quote(e.Key)+" only on their service")
 			}

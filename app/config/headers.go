@@ -135,7 +135,7 @@ func (l *headerList) put(h filter.Header, isSame func(name string) bool) {
 func (d *decoder) checkChangedHeaders(c *Config) {
 	h := &c.Proxy.TenantHeaders
 	for _, at := range d.changedHeaders {
-		if slices.ContainsFunc(append([]string{h.ID, h.Name}, h.FromTrustedProxies...), func(name string) bool { return http1.SameHeader([]byte(at.Value), name) }) {
+		if slices.ContainsFunc(append([]string{h.ID, h.Name, h.Proof}, h.FromTrustedProxies...), func(name string) bool { return http1.SameHeader([]byte(at.Value), name) }) {
 			d.problem(at, "Jetway cannot change the header "+quote(at.Value)+", because it names the tenant", "another header, or another name in tenants.headers or identify")
 		}
 	}

@@ -17,7 +17,7 @@ func readPages(d *decoder, k *key, n *yaml.Node, field, _ any) {
 	if !d.isSection(n, "the section "+k.name) {
 		return
 	}
-	pages, reasons := field.(*[]filter.PageFile), append(proxy.ErrorReasons(), filter.MemberError)
+	pages, reasons := field.(*[]filter.PageFile), slices.Concat(proxy.ErrorReasons(), filter.LoginReasons(), []string{filter.MemberError})
 	*pages = slices.Clone(*pages)
 	for name, value := range entries(n) {
 		if !slices.Contains(reasons, name.Value) && !regexp.MustCompile(`^[45](\d\d|xx)$`).MatchString(name.Value) {

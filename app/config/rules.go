@@ -116,7 +116,7 @@ func (d *decoder) checkHostRules(clusters []clusterAt) {
 		}
 	}
 	for i := range clusters {
-		if c := &clusters[i]; len(c.Hosts) == 0 && !chosen[c] {
+		if c := &clusters[i]; len(c.Hosts) == 0 && !chosen[c] && !d.isAuthDomain(c.Key) {
 			d.problem(c.at, fmt.Sprintf("%s has no hosts", c.Key), "hosts on the sub-domain, its domain or its service")
 		}
 	}

@@ -196,6 +196,7 @@ func newLoadBalancer(cfg *config.Config, self identity, files *files.Watcher, lo
 		return nil, err
 	}
 	lb.filters.UseBudget(lb.server)
+	lb.filters.UseMembers(filter.Members{Dial: proxy.DialMemberTCP, TLS: proxy.MemberTLSConfig})
 	if err := lb.newMembership(cfg); err != nil {
 		return nil, err
 	}

@@ -14,7 +14,9 @@ type Chain struct {
 	filters []*instance // one slot for each field of Config; nil: no filter
 	off     []bool      // see Entry.Off
 
-	rules *ruleIndex // nil: none
+	rules    *ruleIndex // nil: none
+	proves   bool       // as in Filter, for all of them
+	identity []string
 
 	hasEarly, hasRequest, hasDone bool // one of the filters has this step
 }
@@ -27,6 +29,7 @@ func (c *Chain) put(i int, f *instance) {
 	if c.filters[i] = f; f.rules != nil {
 		c.rules = f.rules
 	}
+	c.proves, c.identity = c.proves || f.proves, addNames(c.identity, f.identity)
 	c.hasEarly, c.hasRequest, c.hasDone = c.hasEarly || f.Early != nil, c.hasRequest || f.Request != nil, c.hasDone || f.Done != nil
 }
 

@@ -13,7 +13,8 @@ import (
 //
 //   - short:"KEY" lets a single value stand for a section with this key.
 //   - whole:"KEY" says that a section inherits no keys, and switches off the filter KEY, if it names one.
-//   - per:"host" says that all domains of a host must have the same settings.
+//   - per:"host" says that all domains of a host must have the same settings. If that depends on
+//     the settings, they have a method isPerHost.
 //   - also:"no host" says that the settings of services.defaults apply to requests that no host matches.
 type Config struct {
 	// other settings for some requests of a host, by path, method, header or query, see [rules](routing.md#rules); a lower
@@ -21,6 +22,10 @@ type Config struct {
 	Rules Rules `key:"rules,optional" per:"host"`
 	// lets scripts of other sites call this one, see [CORS](routing.md#cors); a list stands for allow_origins
 	CORS *CORS `key:"cors" short:"allow_origins"`
+	// asks for a [password](logins.md#passwords); a single value stands for file
+	BasicAuth *BasicAuth `key:"basic_auth" short:"file"`
+	// [a service](logins.md#forward-auth) decides about each request; a single value is the `url`
+	ForwardAuth *ForwardAuth `key:"forward_auth" short:"url"`
 	// `true` compresses the responses of members, see [compression](routing.md#compression)
 	Compress *Compress `key:"compress" short:"encodings"`
 	// HTML that browsers get for errors, see [pages](routing.md#error-pages); a single value stands for file
@@ -63,6 +68,9 @@ func (c Config) Entries() (list []Entry) {
 		e := Entry{Key: key, Off: slices.Contains(c.Off, key), PerHost: field.Tag.Get("per") == "host"}
 		if !value.IsZero() {
 			e.Settings = value.Interface().(Settings)
+		}
+		if s, ok := e.Settings.(interface{ isPerHost() bool }); ok {
+			e.PerHost = s.isPerHost()
 		}
 		list = append(list, e)
 	}

@@ -34,6 +34,8 @@ type Exchange struct {
 	HTTPS       bool             // the client uses HTTPS
 	SelfSigned  bool             // with a certificate that the authority has not issued yet
 	FromSite    bool             // another site has passed it on; its filters run too, except Response
+	FromProxy   bool             // it comes from a trusted proxy
+	Owner       string           // the tenant whose own host it is for; empty: none
 	DryRun      bool             // for explain: change and count nothing
 
 	// In Response. It is valid until the first write of the body, and has its last form by then, but
@@ -56,6 +58,8 @@ type Exchange struct {
 	host      []byte // the name that the member gets, in lower case; nil: that of the client
 	tenant    string
 	conflict  bool // filters have named different tenants
+	login     login
+	ofHost    *Chain // the filters of the step Early; nil: it has not run
 	path      pathChange
 	edits     []edit
 	text      []byte // the values of edits, and the lines of added response headers

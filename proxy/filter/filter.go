@@ -52,6 +52,10 @@ type Filter struct {
 
 	rules *ruleIndex // of the filter Rules
 	adds  bool       // in a rule, it runs after the filter of the service, and not in place of it
+
+	isLogin  bool     // it keeps out clients that it does not know
+	proves   bool     // it names tenants by their credentials
+	identity []string // headers that tell members who the client is, and that no client may send
 }
 
 // Reply is a response without a member. Jetway only reads it, so many requests can share one. A gRPC

@@ -73,7 +73,9 @@ func (m *Match) Compare(other *Match) int {
 }
 
 // protects reports whether the rule keeps clients out. Some members ignore the case of letters, so such a rule does too.
-func (r *Rule) protects() bool { return r.Restricted || r.refuses() }
+func (r *Rule) protects() bool { return r.Restricted || r.refuses() || r.hasLogin() }
+
+func (r *Rule) hasLogin() bool { return r.Filters.BasicAuth != nil || r.Filters.ForwardAuth != nil }
 
 func (r *Rule) refuses() bool { return r.Filters.Respond != nil && r.Filters.Respond.Status >= 400 }
 
@@ -116,7 +118,11 @@ func (list Rules) New(env *Env) (Filter, error) {
 			index.others = append(index.others, r)
 		}
 	}
-	return Filter{About: fmt.Sprintf("chooses among %d", len(list)), Early: index.choose, rules: index}, nil
+	f := Filter{About: fmt.Sprintf("chooses among %d", len(list)), Early: index.choose, rules: index}
+	for _, r := range all {
+		f.proves, f.identity = f.proves || r.chain.proves, addNames(f.identity, r.chain.identity)
+	}
+	return f, nil
 }
 
 func newRule(settings Rule, number int, env *Env) (r *rule, err error) {
@@ -249,7 +255,7 @@ func (r *Runner) Guard(filters balancer.Filters, path []byte) (subDomain string,
 		return "", balancer.BadPath
 	case found == nil, !found.protects(), filters == r.Route.Host.Filters && found.matches(&r.Exchange, r.normalize(r.Path)):
 		return "", balancer.OK
-	case found.refuses():
+	case found.refuses(), !r.hasLoginsOf(found):
 		return "", balancer.UnknownHost
 	default:
 		return found.Route.SubDomain, balancer.OK

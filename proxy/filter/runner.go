@@ -1,6 +1,7 @@
 package filter
 
 import (
+	"cmp"
 	"io"
 	"slices"
 	"strings"
@@ -54,6 +55,7 @@ func (r *Runner) addedTo(i int) *instance {
 
 // RunEarly runs the step Early. It returns the tenant that filters have named, and whether they agree.
 func (r *Runner) RunEarly() (reply *Reply, tenant string, agree bool) {
+	r.ofHost = r.chain
 	for i := 0; i < len(r.chain.filters) && reply == nil; i++ {
 		if f := r.at(i); f != nil && f.Early != nil {
 			reply = r.ask(i, f.Early)
@@ -67,14 +69,20 @@ func (r *Runner) RunEarly() (reply *Reply, tenant string, agree bool) {
 func (r *Runner) RunRouted() (reply *Reply) {
 	for i := 0; i < len(r.chain.filters) && reply == nil; i++ {
 		if f := r.at(i); f != nil && f.Routed != nil {
+			if f.isLogin && r.login.refusal != nil {
+				break
+			}
 			reply = r.ask(i, f.Routed)
 		}
 	}
-	return reply
+	return cmp.Or(reply, r.login.refusal)
 }
 
 // RunRequest runs the step Request.
 func (r *Runner) RunRequest() (reply *Reply) {
+	if r.removeForged(r.chain); r.ofHost != nil && r.ofHost != r.chain {
+		r.removeForged(r.ofHost)
+	}
 	for i := 0; i < len(r.chain.filters) && reply == nil; i++ {
 		if f := r.at(i); f != nil && f.Request != nil {
 			if first := r.addedTo(i); first != nil {

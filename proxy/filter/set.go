@@ -14,6 +14,7 @@ import (
 
 	"jetway/balancer"
 	"jetway/internal/metrics"
+	"jetway/tenant/proof"
 )
 
 // Set has the filters of a load balancer, from reload to reload.
@@ -21,8 +22,11 @@ type Set struct {
 	log     zerolog.Logger
 	client  *fasthttp.Client
 	budget  Budget
+	members Members
 	current atomic.Pointer[Chains]
 	changed chan struct{} // capacity 1: current is another one
+
+	passwordGate *proof.Gate
 
 	mu       sync.Mutex          // guards counters
 	counters map[string]*counter // by name
@@ -45,6 +49,7 @@ func NewSet(log zerolog.Logger) *Set {
 	s := &Set{log: log, changed: make(chan struct{}, 1), counters: map[string]*counter{}, client: &fasthttp.Client{
 		Name: "jetway", MaxIdemponentCallAttempts: 1, DisablePathNormalizing: true, DialDualStack: true,
 		ReadTimeout: clientTimeout, WriteTimeout: clientTimeout, ReadBufferSize: clientHeaderBytes, MaxResponseBodySize: clientBodyBytes}}
+	s.passwordGate = proof.NewGate(2, 60)
 	s.current.Store(s.Prepare(nil))
 	return s
 }

@@ -303,6 +303,9 @@ func classifyRequestHeader(name []byte, rules *Rules) (k kind, drop bool) {
 	k = kindOf(name)
 	misspelled := k != kindOther && hasOddCharacter(name)
 	if k == kindOther {
+		if sameVariable(name, rules.ProofHeader) {
+			return kindAlwaysDropped, true
+		}
 		for _, tenantName := range rules.TenantHeaders {
 			if sameVariable(name, tenantName) {
 				k, misspelled = kindTenant, !EqualFold(name, tenantName)

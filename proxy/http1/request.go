@@ -57,6 +57,7 @@ type Rules struct {
 	Trusted            bool      // the client is a trusted proxy: accept its forwarding headers
 	FromSite           bool      // the client is a load balancer of another site: accept SiteHeader, too
 	TenantHeaders      [2]string // lower-case names of the headers that tell members the tenant
+	ProofHeader        string    // lower-case name of the header that not even a trusted proxy may send
 	ProxyTenantHeaders []string  // lower-case names of the headers in which trusted proxies name tenants
 }
 

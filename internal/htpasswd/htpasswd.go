@@ -1,0 +1,112 @@
+// Package htpasswd reads files of users and the hashes of their passwords, as Apache's htpasswd and
+// "openssl passwd" write them.
+package htpasswd
+
+import (
+	"crypto/sha1"
+	"crypto/sha256"
+	"crypto/sha512"
+	"crypto/subtle"
+	"encoding/base64"
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"golang.org/x/crypto/bcrypt"
+
+	"jetway/internal/problem"
+	"jetway/internal/text"
+)
+
+// Users are users with their passwords. The zero value has none.
+type Users struct {
+	checks map[string]check
+	decoy  check // that of the first user
+}
+
+// check reports whether a password is the right one.
+type check func(password []byte) bool
+
+// The limits of the time for one check.
+const (
+	passwordMax   = 256
+	bcryptCostMax = 15
+	roundsMax     = 1_000_000
+)
+
+// Add adds the users of a file. Its error has no hash, and continues a sentence that begins with the file.
+func (u *Users) Add(content string) error {
+	form := regexp.MustCompile(`^(?:\$(1|apr1|5|6)\$(?:rounds=(\d{4,7})\$)?([^$]{0,16})\$([./\w]{22,86})|\{SHA\}[+/\w]{27}=|\$2[aby]\$\d\d\$[./\w]{53})$`)
+	for i, line := range strings.Split(content, "\n") {
+		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
+			continue
+		}
+		name, rest, _ := strings.Cut(line, ":")
+		hash, _, _ := strings.Cut(rest, ":") // a comment can follow
+		c := newCheck(form.FindStringSubmatch(hash))
+		switch {
+		case name == "" || c == nil:
+			return problem.New(fmt.Sprintf("has no user with a usable hash in line %d", i+1),
+				fmt.Sprintf(`USER:HASH, as "htpasswd -B" writes it: bcrypt up to cost %d, or apr1, SHA-1, SHA-256 or SHA-512`, bcryptCostMax))
+		case u.checks[name] != nil:
+			return problem.New(fmt.Sprintf("has the user %s again in line %d", text.Quote(name), i+1), "each user once")
+		case u.checks == nil:
+			u.checks, u.decoy = map[string]check{}, c
+		}
+		u.checks[name] = c
+	}
+	return nil
+}
+
+// newCheck returns the check for the parts of a hash; nil: there is none.
+func newCheck(parts []string) check {
+	if parts == nil {
+		return nil
+	}
+	hash, kind, salt, want := parts[0], parts[1], []byte(parts[3]), parts[4]
+	rounds := 5000
+	if parts[2] != "" {
+		rounds, _ = strconv.Atoi(parts[2])
+	}
+	var sum func(password []byte) string
+	switch {
+	case hash[0] == '{':
+		want, sum = hash[len("{SHA}"):], func(p []byte) string {
+			s := sha1.Sum(p)
+			return base64.StdEncoding.EncodeToString(s[:])
+		}
+	case kind == "":
+		if cost, err := bcrypt.Cost([]byte(hash)); err != nil || cost > bcryptCostMax {
+			return nil
+		}
+		return func(p []byte) bool { return bcrypt.CompareHashAndPassword([]byte(hash), p) == nil }
+	case rounds > roundsMax:
+		return nil
+	case kind == "5" && len(want) == 43:
+		sum = func(p []byte) string { return shaCrypt(sha256.New, p, salt, rounds) }
+	case kind == "6" && len(want) == 86:
+		sum = func(p []byte) string { return shaCrypt(sha512.New, p, salt, rounds) }
+	case (kind == "1" || kind == "apr1") && len(want) == 22:
+		sum = func(p []byte) string { return md5Crypt("$"+kind+"$", p, salt) }
+	default:
+		return nil
+	}
+	return func(p []byte) bool { return subtle.ConstantTimeCompare([]byte(sum(p)), []byte(want)) == 1 }
+}
+
+// Len returns the number of users.
+func (u *Users) Len() int { return len(u.checks) }
+
+// Check reports whether a user has this password. It takes as long for a user who does not exist.
+func (u *Users) Check(name string, password []byte) bool {
+	c := u.checks[name]
+	switch {
+	case len(password) > passwordMax, u.decoy == nil:
+		return false
+	case c == nil:
+		u.decoy(password)
+		return false
+	}
+	return c(password)
+}

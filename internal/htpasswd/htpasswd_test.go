@@ -1,0 +1,40 @@
+package htpasswd
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+// TestHashes: they are from "openssl passwd" and crypt(3).
+func TestHashes(t *testing.T) {
+	const long = "pä55 word that is longer than sixty-four bytes, to cover all loops...."
+	for hash, password := range map[string]string{
+		"$apr1$s4lt.X$SsvTug9EDPx2pN8KfGMCd.":                   long,
+		"$apr1$ab$eIePjsejfBGR8ITtu2z0U1":                       "x",
+		"$1$ab$e2KlfqG5YBMTjSz7XF.Eu1":                          "x",
+		"$5$s4lt.X$/jfrgkvFup10NVqEulc0hwTNVNWLK2sbL42VNqn5N52": long,
+		"$6$s4lt.X$LCGu1h0mxnhiGEzr9yZD8vvx5Es.DUpFkGui6vF2YSmLx8ZiQvSx3fx2RWqRlR74qYxVkBVYQ3UUtwWZSC1Q1/":         long,
+		"$6$rounds=1000$ab$PjG1Vkf5LHNL84dByLtuSYjVz6Hy575FC7tz8wX4DtJ2WMsZQu0/miZCNEiAa8uwa8QG5xPQJgcyUioQ0Ac/G/": "x",
+		"$2y$04$abcdefghijklmnopqrstuuPp7HPfoAs8I2dCQCQ/fW7zEJv8I8C8e":                                             "x",
+		"{SHA}EfatjsUqKYSrqv18O1FlA3hcIHI=":                                                                        "x",
+	} {
+		var u Users
+		if err := u.Add("# users\r\n\r\nann:" + hash + ":Ann Smith\r\n"); err != nil {
+			t.Fatal(hash, err)
+		}
+		if !u.Check("ann", []byte(password)) || u.Check("ann", []byte(password+"!")) || u.Check("ann", nil) || u.Check("Ann", []byte(password)) {
+			t.Errorf("%s: wrong result", hash)
+		}
+	}
+}
+
+func TestMistakes(t *testing.T) {
+	const good = "ann:{SHA}EfatjsUqKYSrqv18O1FlA3hcIHI=\n"
+	for _, line := range []string{"bob:s3cret", "bob", "bob:", good[3:], good, "bob:s3cretAbCdEfG", "bob:$5$s3cret$eIePjsejfBGR8ITtu2z0U1",
+		"bob:$2y$31$s3cretghijklmnopqrstuuPp7HPfoAs8I2dCQCQ/fW7zEJv8I8C8e"} {
+		if got := fmt.Sprint(new(Users).Add(good + line)); !strings.Contains(got, "in line 2") || strings.Contains(got, "s3cret") {
+			t.Errorf("%q: %s", line, got)
+		}
+	}
+}

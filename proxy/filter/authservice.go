@@ -1,0 +1,211 @@
+package filter
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/rs/zerolog"
+	"github.com/valyala/fasthttp"
+
+	"jetway/balancer"
+	"jetway/internal/loop"
+	"jetway/internal/pemfile"
+	"jetway/internal/problem"
+)
+
+// Members is how filters reach members.
+type Members struct {
+	Dial func(context.Context, *balancer.Endpoint) (net.Conn, error)
+	TLS  func(*balancer.Endpoint) (*tls.Config, error)
+}
+
+// UseMembers sets how filters reach members. Call it before the first request.
+func (s *Set) UseMembers(m Members) { s.members = m }
+
+// authService sends the requests of ForwardAuth, to a URL or to the members of a domain.
+type authService struct {
+	name, host, target string // host is empty for a domain, whose members get that of the client
+	timeout            time.Duration
+	log                zerolog.Logger
+	loggedAt           atomic.Int64
+
+	client  *fasthttp.HostClient // nil: it is a domain
+	cluster balancer.ClusterID
+	members *Members
+	clients sync.Map // from *balancer.Endpoint to *fasthttp.HostClient
+}
+
+// The limits for a service.
+const (
+	authBodyBytes   = 64 << 10
+	authConnections = 512 // to one address
+	authAttempts    = 3   // at different members
+)
+
+// errNotConnected says that the service has got nothing.
+var errNotConnected = errors.New("cannot connect")
+
+// ClusterID returns the cluster that is asked, if there is a Domain.
+func (s *ForwardAuth) ClusterID() balancer.ClusterID {
+	return balancer.ClusterID{Domain: s.Domain, SubDomain: cmp.Or(s.SubDomain, balancer.DefaultSubDomain)}
+}
+
+func newAuthService(s *ForwardAuth, env *Env) (*authService, error) {
+	a := &authService{timeout: s.Timeout, log: env.Log, members: &env.set.members}
+	if s.Domain != "" {
+		a.name, a.cluster, a.target = "domain "+s.Domain, s.ClusterID(), cmp.Or(s.Path, "/")
+		return a, nil
+	}
+	u, err := url.Parse(s.URL)
+	if err != nil || u.Hostname() == "" || u.User != nil {
+		return nil, problem.New("url is no address of a service", "one without a password, such as http://127.0.0.1:4180/oauth2/auth")
+	}
+	a.name, a.host, a.target = u.Scheme+"://"+u.Host+u.EscapedPath(), u.Host, u.RequestURI()
+	var secure *tls.Config
+	port := "80"
+	if u.Scheme == "https" {
+		secure, port = &tls.Config{MinVersion: tls.VersionTLS12, ServerName: u.Hostname()}, "443"
+		if secure.RootCAs, err = env.readAuthorities(s.CAFile); err != nil {
+			return nil, err
+		}
+	}
+	address := net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), port))
+	a.client = a.newClient(a.timeout, secure, func(ctx context.Context) (net.Conn, error) { return new(net.Dialer).DialContext(ctx, "tcp", address) })
+	return a, nil
+}
+
+// readAuthorities reads a ca_file, in New; nil: the path is empty, so those of the system count.
+func (e *Env) readAuthorities(path string) (*x509.CertPool, error) {
+	if path == "" {
+		return nil, nil
+	}
+	if _, err := e.ReadFile(path); err != nil {
+		return nil, err
+	}
+	roots, _, err := pemfile.ReadAuthorities(path)
+	return roots, err
+}
+
+// newClient returns a client for one address. secure is nil for plain HTTP.
+func (a *authService) newClient(connectTimeout time.Duration, secure *tls.Config, dial func(context.Context) (net.Conn, error)) *fasthttp.HostClient {
+	c := &fasthttp.HostClient{Addr: "auth:80", NoDefaultUserAgentHeader: true, DisablePathNormalizing: true, MaxConns: authConnections, MaxConnWaitTimeout: a.timeout,
+		ReadBufferSize: clientHeaderBytes, MaxResponseBodySize: authBodyBytes, MaxIdemponentCallAttempts: 3}
+	c.Dial = func(string) (net.Conn, error) {
+		ctx, cancel := context.WithTimeout(context.Background(), connectTimeout)
+		defer cancel()
+		conn, err := dial(ctx)
+		if err == nil && secure != nil {
+			encrypted := tls.Client(conn, secure)
+			if conn, err = encrypted, encrypted.HandshakeContext(ctx); err != nil {
+				conn.Close()
+			}
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%w: %w", errNotConnected, err)
+		}
+		return conn, nil
+	}
+	c.RetryIfErr = func(_ *fasthttp.Request, _ int, err error) (resetTimeout, retry bool) {
+		if errors.Is(err, errNotConnected) || errors.Is(err, fasthttp.ErrTimeout) || errors.Is(err, fasthttp.ErrBodyTooLarge) {
+			return false, false
+		}
+		c.CloseIdleConnections() // after a restart of the service, all are closed
+		return false, true
+	}
+	return c
+}
+
+// ask sends a request. Status 5xx is an error.
+func (a *authService) ask(x *Exchange, req *fasthttp.Request, res *fasthttp.Response) (err error) {
+	req.Header.SetRequestURI(a.target)
+	req.Header.SetHost("auth")
+	req.UseHostHeader = true
+	if by := time.Now().Add(a.timeout); a.client != nil {
+		err = send(a.client, req, res, by)
+	} else {
+		err = a.askMembers(x, req, res, by)
+	}
+	if last := a.loggedAt.Load(); err != nil && !x.DryRun && x.Now.Unix()-last >= 10 && a.loggedAt.CompareAndSwap(last, x.Now.Unix()) {
+		a.log.Warn().Str("service", a.name).Err(err).Msg("the auth service has failed; its requests are refused")
+	}
+	return err
+}
+
+func send(c *fasthttp.HostClient, req *fasthttp.Request, res *fasthttp.Response, by time.Time) error {
+	err := c.DoDeadline(req, res, by)
+	switch status := res.StatusCode(); {
+	case errors.Is(err, fasthttp.ErrBodyTooLarge):
+		return fmt.Errorf("its response is larger than %d KiB", authBodyBytes>>10)
+	case errors.Is(err, errNotConnected), errors.Is(err, fasthttp.ErrTimeout), errors.Is(err, fasthttp.ErrNoFreeConns), errors.Is(err, fasthttp.ErrConnectionClosed):
+		return err
+	case err != nil: // its text can quote cookies
+		return fmt.Errorf("its response is invalid, incomplete, or has more than %d KiB of headers", clientHeaderBytes>>10)
+	case status < 200 || status >= 500:
+		return fmt.Errorf("it responded with status %d", status)
+	}
+	return nil
+}
+
+// askMembers tries members until one decides. Each but the last gets half of the time that is left.
+func (a *authService) askMembers(x *Exchange, req *fasthttp.Request, res *fasthttp.Response, by time.Time) error {
+	err, members := errors.New("it has no available member"), x.Table.CandidatesOf(a.cluster)
+	var tried []*balancer.Upstream
+	for members.View != nil && len(tried) < authAttempts && time.Now().Before(by) {
+		begun, until := time.Now(), by
+		e := members.Pick(begun.UnixNano(), tried)
+		if e == nil {
+			break
+		}
+		if tried = append(tried, e.Upstream); len(tried) < min(members.Len(), authAttempts) {
+			until = begun.Add(by.Sub(begun) / 2)
+		}
+		var c *fasthttp.HostClient
+		if c, err = a.clientFor(e); err != nil {
+			continue
+		}
+		e.BeginRequest()
+		err = send(c, req, res, until)
+		if e.EndRequest(); err == nil {
+			break
+		}
+		if errors.Is(err, errNotConnected) && !x.DryRun {
+			members.View.RecordUnreachable(e, begun.UnixNano(), time.Now().UnixNano(), "forward_auth cannot connect")
+		}
+	}
+	return err
+}
+
+func (a *authService) clientFor(e *balancer.Endpoint) (*fasthttp.HostClient, error) {
+	c, ok := a.clients.Load(e)
+	if !ok {
+		var secure *tls.Config
+		if e.TLS {
+			var err error
+			if secure, err = a.members.TLS(e); err != nil {
+				return nil, err
+			}
+		}
+		c, _ = a.clients.LoadOrStore(e, a.newClient(a.timeout/2, secure, func(ctx context.Context) (net.Conn, error) { return a.members.Dial(ctx, e) }))
+	}
+	return c.(*fasthttp.HostClient), nil
+}
+
+// closeUnused forgets the clients of members that have gone, until ctx ends. Idle connections close by themselves.
+func (a *authService) closeUnused(ctx context.Context) {
+	for loop.Pause(ctx, time.Minute) {
+		for e, c := range a.clients.Range {
+			if c.(*fasthttp.HostClient).ConnsCount() == 0 {
+				a.clients.Delete(e)
+			}
+		}
+	}
+}

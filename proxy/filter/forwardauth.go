@@ -1,0 +1,303 @@
+package filter
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/valyala/fasthttp"
+
+	"jetway/internal/problem"
+	"jetway/proxy/http1"
+	"jetway/tenant"
+	"jetway/tenant/proof"
+)
+
+// ForwardAuth lets a service decide about each request.
+type ForwardAuth struct {
+	// the address that Jetway asks with GET; 2xx lets the request pass
+	URL string `key:"url,optional" is:"URL"`
+	// in place of `url`: a domain whose members Jetway asks, with its health checks and retries
+	Domain string `key:"domain,optional" is:"name"`
+	// with `domain`: its sub-domain
+	SubDomain string `key:"sub_domain,optional" is:"name" missing:"worker"`
+	// with `domain`: the path and query that Jetway asks for
+	Path string `key:"path,optional" is:"URL path" missing:"/"`
+	// with `url`: PEM, the CAs of the service
+	CAFile string `key:"ca_file,optional" is:"file" check:"certificates" missing:"the system's CAs"`
+	// headers of its response that members get; Jetway always removes the client's headers with these names
+	Headers []string `key:"headers,optional" is:"header field"`
+	// header of its response that names the tenant
+	TenantHeader string `key:"tenant_header,optional" is:"header field"`
+	// where browsers are sent after a 401, such as `/oauth2/start?rd={url}`; `{url}` is the address that they wanted
+	SignIn string `key:"sign_in,optional"`
+	// longest wait for the service; then the client gets 503
+	Timeout time.Duration `key:"timeout" default:"5s" min:"1ms" max:"1m"`
+	// how long a 2xx counts for requests with the same credentials, client address, host, tenant, method and path; 0s: no cache
+	Cache time.Duration `key:"cache" max:"1h"`
+	// with `cache`: the headers with credentials; the service gets no others that it could decide by
+	CacheHeaders []string `key:"cache_headers" is:"name" default:"Authorization, Cookie"`
+	// with `cache`: true if the service decides alike for all methods, paths and queries
+	CacheAllPaths bool `key:"cache_all_paths"`
+}
+
+const verdictsKept = 1 << 16
+
+// isPerHost is true if the service names the tenant, because then the domain depends on it.
+func (s *ForwardAuth) isPerHost() bool { return s.TenantHeader != "" }
+
+type forwardAuth struct {
+	*ForwardAuth
+	service *authService
+	known   *proof.Memo[verdict]
+}
+
+// verdict is a response that lets a request pass.
+type verdict struct {
+	by      *forwardAuth
+	tenant  string   // empty: it names none
+	values  []string // for Headers
+	cookies []string // for the client
+}
+
+// New implements Settings.
+func (s *ForwardAuth) New(env *Env) (f Filter, err error) {
+	switch {
+	case (s.URL == "") == (s.Domain == ""):
+		return f, problem.New("it needs one of url and domain", `one of them; to change from one to the other on a lower level, set forward_auth only there`)
+	case s.URL != "" && s.Path+s.SubDomain != "", s.Domain != "" && s.CAFile != "":
+		return f, problem.New("path and sub_domain are for domain, and ca_file is for url", "the path in url, or member_tls on the domain")
+	case s.SignIn != "" && !strings.HasPrefix(s.SignIn, "/") && !strings.HasPrefix(s.SignIn, "https://") && !strings.HasPrefix(s.SignIn, "http://"),
+		strings.ContainsAny(strings.ReplaceAll(s.SignIn, "{url}", ""), "{} "):
+		return f, problem.New("sign_in is no address", "a path or URL, whose only placeholder is {url}")
+	}
+	a := &forwardAuth{ForwardAuth: s, known: proof.NewMemo[verdict](verdictsKept)}
+	if a.service, err = newAuthService(s, env); err != nil {
+		return f, err
+	}
+	f = Filter{About: "asks " + a.service.name, Routed: a.routed, Response: a.addCookies, Run: a.service.closeUnused, isLogin: true, identity: s.Headers}
+	if s.TenantHeader != "" {
+		f.proves, f.identity = true, append(slices.Clone(s.Headers), s.TenantHeader)
+		f.Early = func(x *Exchange) *Reply {
+			if x.login.refusal == nil {
+				x.login.refusal = a.check(x, true)
+			}
+			return nil
+		}
+	}
+	return f, checkIdentityHeaders(f.identity)
+}
+
+// routed checks a request unless Early has. A rule can lead to a sub-domain with other filters than its host.
+func (a *forwardAuth) routed(x *Exchange) *Reply {
+	if v, _ := x.State.(*verdict); v != nil && v.by == a {
+		return nil
+	}
+	return a.check(x, false)
+}
+
+func (a *forwardAuth) check(x *Exchange, early bool) *Reply {
+	if tenant.PathAmbiguity(x.Request.Path) != "" { // the service could read another path than the member
+		return &Reply{Status: 400, Reason: "bad_path", Text: "The request path is ambiguous: it contains dot segments, encoded slashes or backslashes, or invalid escapes."}
+	}
+	named := string(x.Route.Tenant.Name())
+	if early {
+		named = x.namedTenant()
+	} else if x.Route.Tenant.Outcome == tenant.None {
+		named = ""
+	}
+	v, refusal := a.verdictFor(x, named)
+	switch {
+	case refusal != nil:
+		return refusal
+	case v.tenant == "":
+	case early:
+		x.prove(v.tenant, "forward_auth")
+	case v.tenant != named:
+		return &Reply{Status: 400, Reason: "ambiguous_tenant", Text: "The login is of another tenant than the request."}
+	}
+	x.State, x.login.passed = v, true
+	for i, name := range a.Headers {
+		value := v.values[i]
+		if lower := strings.ToLower(name); x.DryRun && value != "" && (lower == "authorization" || lower == "cookie" || strings.Contains(lower, "token")) {
+			value = Hidden
+		}
+		x.SetHeader(name, value)
+	}
+	return nil
+}
+
+// Hidden stands for a secret in what explain says.
+const Hidden = "******"
+
+// namedTenant returns the tenant of a request before routing has found it; empty: none.
+func (x *Exchange) namedTenant() string {
+	var f tenant.Found
+	x.Tenants.Identifier(x.Route.Host.Service).Find(&f, &tenant.Request{Host: x.Request.Host, Path: x.Path, Query: x.Request.Query, Fields: x.Request, Trusted: x.FromProxy})
+	return cmp.Or(x.tenant, x.Owner, string(f.Name()))
+}
+
+// verdictFor returns the verdict from the cache or from the service, or else the refusal.
+func (a *forwardAuth) verdictFor(x *Exchange, named string) (*verdict, *Reply) {
+	var digest proof.Digest
+	if a.Cache > 0 {
+		digest = a.digest(x, named)
+		if v := a.known.Get(digest, x.Now.UnixNano()); v != nil {
+			x.Note("the cache has its consent")
+			return v, nil
+		}
+	}
+	req, res := fasthttp.AcquireRequest(), fasthttp.AcquireResponse()
+	defer fasthttp.ReleaseRequest(req)
+	defer fasthttp.ReleaseResponse(res)
+	a.describe(&req.Header, x, named)
+	if err := a.service.ask(x, req, res); err != nil {
+		x.Note("it has failed: " + err.Error())
+		return nil, undecided(err)
+	}
+	if x.DryRun {
+		x.Note(fmt.Sprintf("the service responds with status %d", res.StatusCode()))
+	}
+	if res.StatusCode()/100 != 2 {
+		return nil, a.refusal(x, res)
+	}
+	v, size := a.readVerdict(&res.Header)
+	if v.tenant != "" {
+		name, ok := tenant.CleanName(v.tenant)
+		if v.tenant = name; !ok {
+			x.Note(a.TenantHeader + " is not the name of one tenant")
+			return nil, &Reply{Status: 403, Reason: loginRefused, Text: "The login does not belong to one tenant."}
+		}
+		x.Note("it names the tenant " + name)
+	}
+	if a.Cache > 0 && len(v.cookies) == 0 && !x.DryRun {
+		a.known.Put(digest, *v, size, x.Now.Add(a.Cache).UnixNano())
+	}
+	return v, nil
+}
+
+// digest returns the key for the cache. No part can contain a line break.
+func (a *forwardAuth) digest(x *Exchange, named string) proof.Digest {
+	begin, r := len(x.text), x.Request
+	b := append(append(x.Client.AppendTo(x.text), '\n'), x.scheme()...)
+	b = append(append(append(append(append(append(b, r.RawHost...), '\n'), named...), '\n'), x.CertSubject...), '\n')
+	if !a.CacheAllPaths {
+		b = append(append(append(append(b, r.Method...), ' '), r.Target...), '\n')
+	}
+	for i := range r.Fields {
+		if f := &r.Fields[i]; !f.Drop && isOneOf(f.Name, a.CacheHeaders...) {
+			b = append(append(append(append(b, f.Name...), ':'), f.Value...), '\n')
+		}
+	}
+	x.text = b[:begin]
+	return a.known.Digest(b[begin:])
+}
+
+// url returns the address that the client has asked for.
+func (x *Exchange) url() string {
+	return x.scheme() + "://" + string(x.Request.RawHost) + string(x.Request.Target)
+}
+
+func isOneOf(name []byte, names ...string) bool {
+	return slices.ContainsFunc(names, func(other string) bool { return http1.SameHeader(name, other) })
+}
+
+func beginsWithOneOf(name []byte, prefixes ...string) bool {
+	return slices.ContainsFunc(prefixes, func(p string) bool { return len(name) > len(p) && http1.SameHeader(name[:len(p)], p) })
+}
+
+// describe writes the headers for the service: those of Traefik and those of ingress-nginx.
+func (a *forwardAuth) describe(h *fasthttp.RequestHeader, x *Exchange, named string) {
+	r := x.Request
+	h.DisableSpecialHeader() // cookies stay as they are
+	h.Add("Host", cmp.Or(a.service.host, string(r.RawHost)))
+	for i := range r.Fields {
+		if f := &r.Fields[i]; !f.Drop && a.passesOn(f.Name) {
+			h.AddBytesKV(f.Name, f.Value)
+		}
+	}
+	for _, f := range [...][2]string{{"X-Forwarded-Method", string(r.Method)}, {"X-Forwarded-Proto", x.scheme()}, {"X-Forwarded-Host", string(r.RawHost)},
+		{"X-Forwarded-Uri", string(r.Target)}, {"X-Forwarded-For", x.Client.String()}, {"X-Forwarded-Tenant", named}, {"X-Real-IP", x.Client.String()},
+		{"X-Original-Method", string(r.Method)}, {"X-Original-URL", x.url()}, {"X-Request-Id", string(x.ID)}, {"X-Client-Cert-Subject", x.CertSubject}} {
+		if f[1] != "" {
+			h.Add(f[0], f[1])
+		}
+	}
+}
+
+// passesOn reports whether the service gets a header of the client.
+func (a *forwardAuth) passesOn(name []byte) bool {
+	switch {
+	case !http1.MaySet(string(name)), beginsWithOneOf(name, "x-forwarded-", "x-original-", "content-", "if-"),
+		isOneOf(name, "host", "forwarded", "x-real-ip", "x-request-id", "range", "accept-encoding", "client-cert", "client-cert-chain"),
+		(isOneOf(name, a.Headers...) || isOneOf(name, a.TenantHeader)) && !isOneOf(name, "authorization", "cookie"):
+		return false
+	}
+	return a.Cache == 0 || isOneOf(name, a.CacheHeaders...) || isOneOf(name, "accept", "x-requested-with") // these two choose the form of a refusal
+}
+
+// readVerdict returns what a response with status 2xx says, and the size of that.
+func (a *forwardAuth) readVerdict(h *fasthttp.ResponseHeader) (v *verdict, size int) {
+	v = &verdict{by: a, values: make([]string, len(a.Headers))}
+	for name, value := range h.All() {
+		if http1.EqualFold(name, "set-cookie") {
+			v.cookies = append(v.cookies, string(value))
+		}
+		if http1.EqualFold(name, a.TenantHeader) {
+			v.tenant = string(appendItem([]byte(v.tenant), 0, a.TenantHeader, value))
+		}
+		for i, want := range a.Headers {
+			if http1.EqualFold(name, want) {
+				v.values[i], size = string(appendItem([]byte(v.values[i]), 0, want, value)), size+len(value)
+			}
+		}
+	}
+	return v, size + len(v.tenant) + 16*len(v.values)
+}
+
+// refusal returns the response of the service for the client, or a redirect to SignIn.
+func (a *forwardAuth) refusal(x *Exchange, res *fasthttp.Response) *Reply {
+	reply := &Reply{Status: res.StatusCode(), Reason: loginRefused, Text: "The login was refused."}
+	contentType, _ := x.Request.Field("content-type", 0)
+	_, next := x.Request.Field("authorization", 0)
+	isGRPC := bytes.HasPrefix(contentType, []byte("application/grpc"))
+	switch {
+	case reply.Status == 401 && a.SignIn != "" && next < 0 && !isGRPC && !x.Request.AcceptsJSON():
+		reply.Status, reply.Header = 302, [][2]string{{"Location", strings.ReplaceAll(a.SignIn, "{url}", url.QueryEscape(x.url()))}}
+	case reply.Status/100 == 3 && isGRPC:
+		reply.Status = 401
+	case len(res.Body()) > 0:
+		reply.Body = bytes.Clone(res.Body())
+	}
+	res.Header.SetNoDefaultContentType(true)
+	for name, value := range res.Header.All() {
+		isOfBody := beginsWithOneOf(name, "content-")
+		if reply.Status == res.StatusCode() && !isOneOf(name, "date", "server") && (reply.Body != nil || !isOfBody) || isOneOf(name, "set-cookie") {
+			reply.Header = append(reply.Header, [2]string{string(name), string(value)})
+		}
+	}
+	if reply.Status == 401 && len(res.Header.Peek("WWW-Authenticate")) == 0 {
+		reply.Header = append(reply.Header, [2]string{"WWW-Authenticate", bearerChallenge})
+	}
+	return reply
+}
+
+const bearerChallenge = `Bearer realm="api"`
+
+// addCookies passes on what the service has set, such as a refreshed session.
+func (a *forwardAuth) addCookies(x *Exchange) {
+	v, _ := x.State.(*verdict)
+	if v == nil || len(v.cookies) == 0 {
+		return
+	}
+	for _, c := range v.cookies {
+		x.AddResponseHeader("Set-Cookie", c)
+	}
+	if value, _ := x.Response.Field("cache-control", 0); !bytes.Contains(value, []byte("no-store")) && !bytes.Contains(value, []byte("private")) {
+		x.SetResponseHeader("Cache-Control", "private, no-cache") // a cache in front must not give the session to others
+	}
+}

@@ -1,0 +1,139 @@
+package filter
+
+import (
+	"errors"
+	"slices"
+	"strings"
+
+	"jetway/proxy/http1"
+	"jetway/tenant"
+	"jetway/tenant/proof"
+)
+
+// This file has what all filters share that check who the client is.
+//
+// They refuse in the step Routed, below CORS. So a preflight is answered if the request has that filter, and is
+// checked like any other request if not.
+
+// The reasons of their refusals.
+const (
+	credentialRequired = "credential_required"
+	invalidCredential  = "invalid_credential"
+	loginRefused       = "login_refused"
+	authUnavailable    = "auth_unavailable"
+)
+
+// LoginReasons returns the reason codes of the filters that check who the client is.
+func LoginReasons() []string {
+	return []string{credentialRequired, invalidCredential, loginRefused, authUnavailable}
+}
+
+// login is what the filters of a request know about its client.
+type login struct {
+	refusal *Reply // from the step Early; it ends the request in Routed
+	missing *Reply // for a request without a credential of identify, if it needs one
+	proof   string // how it has proved its tenant; empty: it has not
+
+	ignored  bool // credentials of identify are not checked
+	carries  bool // it has one of them
+	verified bool // one of them is good
+	passed   bool // a password or an auth service has let it in
+}
+
+// HasCredential reports whether the response can be meant for this client alone: the request has a credential, even one
+// that Jetway does not check, or has passed a login. It is complete from the step Request on.
+func (x *Exchange) HasCredential() bool {
+	_, next := x.Request.Field("authorization", 0)
+	return next >= 0 || x.login.carries || x.login.passed || x.CertSubject != ""
+}
+
+// Proof returns how the request has proved its tenant, such as "jwt"; empty: it has not.
+func (x *Exchange) Proof() string { return x.login.proof }
+
+// prove names the tenant of a credential. If there are several, the first kind counts.
+func (x *Exchange) prove(name, kind string) {
+	if x.SetTenant(name); x.login.proof == "" {
+		x.login.proof = kind
+	}
+}
+
+// CanProve reports whether some requests with these filters prove their tenant.
+func (c *Chain) CanProve() bool { return c.proves }
+
+// HasLogin reports whether all requests with these filters must say who they are, unless a rule exempts them.
+func (c *Chain) HasLogin() bool {
+	return slices.ContainsFunc(c.filters, func(f *instance) bool { return f != nil && f.isLogin })
+}
+
+// hasLoginsOf reports whether the request has all logins of a rule.
+func (r *Runner) hasLoginsOf(other *rule) bool {
+	for i, f := range other.chain.filters {
+		if f != nil && f.isLogin && f != r.at(i) {
+			return false
+		}
+	}
+	return true
+}
+
+// removeForged removes the headers that tell members who the client is, unless a filter has set them. That includes
+// those of logins that this request does not have.
+func (r *Runner) removeForged(c *Chain) {
+	for _, name := range c.identity {
+		if !slices.ContainsFunc(r.edits, func(e edit) bool { return e.name == name || http1.SameHeader([]byte(e.name), name) }) {
+			r.edits = append(r.edits, edit{name: name})
+		}
+	}
+}
+
+// addNames adds those names to a list that it does not have.
+func addNames(list, names []string) []string {
+	for _, name := range names {
+		if !slices.Contains(list, name) {
+			list = append(list, name)
+		}
+	}
+	return list
+}
+
+// checkIdentityHeaders returns an error unless a login may set these headers for members.
+func checkIdentityHeaders(names []string) error {
+	for _, name := range names {
+		if err := RequestHeaders(nil).Check(Header{Name: name}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// challenge returns a response with status 401.
+func challenge(reason, text string, challenges ...string) *Reply {
+	r := &Reply{Status: 401, Reason: reason, Text: text}
+	for _, c := range challenges {
+		r.Header = append(r.Header, [2]string{"WWW-Authenticate", c})
+	}
+	return r
+}
+
+// undecided returns the response if a check had no result.
+func undecided(err error) *Reply {
+	switch {
+	case errors.Is(err, proof.ErrTooManyFailures):
+		return &Reply{Status: 429, Reason: "limited", Text: "Too many wrong credentials came from your address. Try again in a moment.", Header: [][2]string{{"Retry-After", "1"}}}
+	case errors.Is(err, tenant.ErrLookupFailed):
+		return &Reply{Status: 503, Reason: "directory_unavailable", Text: "The tenant directory is unavailable. Try again in a moment."}
+	}
+	return &Reply{Status: 503, Reason: authUnavailable, Text: "Credentials cannot be checked now. Try again in a moment."}
+}
+
+// afterScheme returns what follows a scheme, in lower case, in the value of Authorization.
+func afterScheme(value []byte, scheme string) (rest []byte, ok bool) {
+	if len(value) < len(scheme) || !http1.EqualFold(value[:len(scheme)], scheme) {
+		return nil, false
+	}
+	return http1.Trim(value[len(scheme):]), true
+}
+
+// quoted returns a text as the value of a parameter (RFC 9110, 5.6.4).
+func quoted(s string) string {
+	return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(s) + `"`
+}
