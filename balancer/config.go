@@ -32,9 +32,10 @@ type Listener struct {
 // ClusterConfig is the configuration of one cluster, which is a sub-domain of a
 // domain. Inherited values are filled in.
 type ClusterConfig struct {
-	Service      string
-	Key          ClusterID
-	TenantRanges tenant.Ranges
+	Service        string
+	Key            ClusterID
+	TenantRanges   tenant.Ranges
+	Tenants, Plans []string // that its domain lists
 	// host names: exact, or `*.` and a suffix, or `*` for all other hosts and for HTTP/1.0 requests without Host; each
 	// can have a path, see [routing](routing.md#paths); required on the service, domain or sub-domain, not allowed in defaults
 	Hosts []string `key:"hosts,optional" is:"host pattern"`

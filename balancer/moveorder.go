@@ -130,7 +130,7 @@ func (p *movePlan) chooseUndo() error {
 
 // planService adds the move in one service, if there is one.
 func (p *movePlan) planService(service string, hosts []*Host) error {
-	found := knownTenant(p.ID)
+	found, _ := p.table.knownTenant(p.Tenant, p.ID)
 	var current *activeMove
 	for _, h := range hosts {
 		current = cmp.Or(current, p.table.moveOf(h, &found))
@@ -143,7 +143,7 @@ func (p *movePlan) planService(service string, hosts []*Host) error {
 	var abandoned []string // hosts that only the current move has
 	replaces := false
 	for _, h := range hosts {
-		old, next, moving := p.table.destination(h, &found), h.clusterOf(m.To, &found), p.table.moveOf(h, &found) != nil
+		old, next, moving := p.table.PlaceOf(h, &found).Cluster, h.clusterOf(m.To, &found), p.table.moveOf(h, &found) != nil
 		switch {
 		case !chosen || next == nil && old == nil:
 		case next == nil && moving:

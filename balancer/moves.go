@@ -54,10 +54,6 @@ type MoveProgress struct {
 	OldAt    time.Time // zero: no request has gone to the old domain
 }
 
-func knownTenant(id tenant.ID) tenant.Found {
-	return tenant.Found{Outcome: tenant.Known, Facts: tenant.Facts{ID: id}}
-}
-
 // movesByTenant returns the moves of each tenant, the latest first.
 func movesByTenant(moves map[string]*activeMove) map[tenant.ID][]*activeMove {
 	all := map[tenant.ID][]*activeMove{}
@@ -89,14 +85,6 @@ func (t *Table) moveOf(h *Host, f *tenant.Found) *activeMove {
 	return nil
 }
 
-// destination returns the cluster in which new sessions of a tenant begin; nil: there is none.
-func (t *Table) destination(h *Host, f *tenant.Found) *Cluster {
-	if m := t.moveOf(h, f); m != nil && f.Outcome == tenant.Known {
-		return m.target(h, f)
-	}
-	return h.cluster(f)
-}
-
 // servicesOf returns the services that a move concerns, sorted.
 func (t *Table) servicesOf(m *Move) (services []string) {
 	for _, c := range t.clusters {
@@ -106,18 +94,6 @@ func (t *Table) servicesOf(m *Move) (services []string) {
 	}
 	slices.Sort(services)
 	return slices.Compact(services)
-}
-
-// clusterOf returns the cluster of a domain that has this host; nil: there is none. If several
-// sub-domains have it, it is the one whose range includes the tenant, or else the first one.
-func (h *Host) clusterOf(domain string, f *tenant.Found) *Cluster {
-	if c := h.cluster(f); c != nil && c.Config.Key.Domain == domain {
-		return c
-	}
-	if i := slices.IndexFunc(h.clusters, func(c *Cluster) bool { return c.Config.Key.Domain == domain }); i >= 0 {
-		return h.clusters[i]
-	}
-	return nil
 }
 
 // AwaitMove waits until a move from OrderMove has begun, or ctx ends. It updates Begun, and returns how
@@ -221,13 +197,14 @@ func (r *Router) isCompleteLocked(m *activeMove) bool {
 	if !m.Begun || time.Now().Before(m.StayTill) {
 		return false
 	}
-	found := knownTenant(m.ID)
-	for _, h := range r.Table().hosts {
-		if next := m.target(h, &found); next != nil && h.cluster(&found) != next {
+	t := r.Table()
+	found, isWhole := t.knownTenant(m.Tenant, m.ID)
+	for _, h := range t.hosts {
+		if next := m.target(h, &found); next != nil && t.ConfiguredPlace(h, &found).Cluster != next {
 			return false
 		}
 	}
-	return true
+	return isWhole
 }
 
 // applySharedMove applies a move that a peer has changed, or that was restored.
@@ -281,6 +258,14 @@ func (r *Router) syncMoves() {
 // IsMoving reports whether the tenant of a routed request moves to another domain. Then the cluster
 // is that of the old domain. Look for the session there. If there is none, call FollowMove.
 func (d *RoutingDecision) IsMoving() bool { return d.move != nil }
+
+// PlacedBy returns what has decided the domain of a routed request.
+func (d *RoutingDecision) PlacedBy() PlacedBy {
+	if d.move != nil {
+		return ByMove
+	}
+	return d.Place.By
+}
 
 // MayStay reports whether sessions may still stay in the old domain.
 func (d *RoutingDecision) MayStay(now int64) bool { return now < d.move.StayTill.UnixNano() }

@@ -69,7 +69,8 @@ type Router struct {
 
 	mu           sync.Mutex // serialises writers; guards all below
 	cfg          Config
-	zone         string // of this load balancer, see SetZone
+	places       placeIndex // of cfg
+	zone         string     // of this load balancer, see SetZone
 	members      []Member
 	upstreams    map[upstreamKey]*Upstream
 	states       map[ClusterID]*ClusterState
@@ -120,7 +121,7 @@ func (r *Router) Sessions() *session.Store { return r.sessions }
 func (r *Router) Configure(cfg Config) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.cfg = cfg
+	r.cfg, r.places = cfg, indexPlaces(cfg.Clusters)
 	r.rebuildLocked()
 }
 
@@ -148,6 +149,7 @@ func (r *Router) SetMembers(members []Member) {
 // use, and closes the others.
 func (r *Router) rebuildLocked() {
 	t := &Table{zone: r.zone, failOver: r.cfg.FailOver, filters: r.cfg.Filters, tenants: r.cfg.Tenants, admission: r.admission, hosts: map[string]*Host{}, folders: map[string][]*Host{}, moves: movesByTenant(r.moves)}
+	t.places = r.places
 	if old := r.table.Load(); old != nil {
 		t.generation = old.generation + 1
 	}

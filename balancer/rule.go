@@ -121,7 +121,7 @@ func (t *Table) CheckRewrite(r *Request, d *RoutingDecision, host, path []byte, 
 // checkAccess says whether the client could have sent the changed request itself. h is its pattern.
 func (t *Table) checkAccess(r *Request, d *RoutingDecision, h *Host, guards Guards) RouteResult {
 	if h != nil {
-		c := h.cluster(&d.Tenant)
+		c := t.PlaceOf(h, &d.Tenant).Cluster
 		if h != d.Host && h.restricted && (c == nil || c.subDomainFor(c.Config.Key.SubDomain, r) == nil || r.Owner != "" || r.FromSite) {
 			return UnknownHost
 		}

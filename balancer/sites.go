@@ -102,10 +102,10 @@ func (t *Table) OtherSites(now int64) (list []*Cluster) {
 	return list
 }
 
-// SiteOfLastResort returns one of the sites that count as unreachable and do not drain; nil: there is none.
-func (t *Table) SiteOfLastResort(now int64) *Cluster {
+// SiteOfLastResort returns one of the allowed sites that count as unreachable and do not drain; nil: there is none.
+func (t *Table) SiteOfLastResort(now int64, allowed func(site string) bool) *Cluster {
 	list := slices.DeleteFunc(slices.Clone(t.sites), func(c *Cluster) bool {
-		return c.HealthyMembers(now) > 0 || slices.ContainsFunc(c.Upstreams, (*Upstream).Draining)
+		return !allowed(c.Config.Site) || c.HealthyMembers(now) > 0 || slices.ContainsFunc(c.Upstreams, (*Upstream).Draining)
 	})
 	if len(list) == 0 {
 		return nil

@@ -25,6 +25,7 @@ type Table struct {
 	unused     []Member
 	upstreams  []*Upstream // sorted by domain, then ID
 	checks     []*Check
+	places     placeIndex
 	moves      map[tenant.ID][]*activeMove
 	sites      []*Cluster // the other sites
 	ownSite    *Upstream  // shows whether this site drains; nil: there are no sites
@@ -46,6 +47,8 @@ type Host struct {
 	hasLogin       bool   // at least one cluster asks who the client is
 	namedAllowance string // see RoutingDecision.allowance
 	identify       *tenant.Identifier
+	byDomain       map[string]*Cluster // the first one of each
+	listed         listedTenants
 }
 
 // RouteResult says why routing did not find a member. Logs and responses show
@@ -63,6 +66,7 @@ const (
 	DirectoryUnavailable RouteResult = "directory_unavailable" // the tenant directory is not available
 	NoDomainForTenant    RouteResult = "no_domain"             // no tenant range includes the tenant
 	InvalidBackend       RouteResult = "invalid_backend"       // the split of the rule has chosen a domain that does not exist
+	UnknownDomain        RouteResult = "unknown_domain"        // the tenant is placed in a domain that does not exist
 	NoMember             RouteResult = "no_member"             // the cluster has no available member
 	NoPortForListener    RouteResult = "no_port"               // no member has a port for this listener
 )
@@ -94,8 +98,10 @@ type RoutingDecision struct {
 	Cluster *Cluster
 	Candidates
 	Tenant   tenant.Found
-	Portion  int  // index of the domain in the split of the rule; -1: no split has chosen it
-	byChance bool // see SplitByChance
+	Portion  int      // index of the domain in the split of the rule; -1: no split has chosen it
+	byChance bool     // see SplitByChance
+	Place    Place    // without a move
+	Sites    []string // that may serve the tenant; nil: all
 	// Set by Admit.
 	ExceededLimit tenant.ExceededLimit // of a refused request
 	BodyLimit     int64                // 0: no limit
@@ -149,6 +155,7 @@ func (t *Table) Route(r *Request, d *RoutingDecision) RouteResult {
 // FindHost is the first half of Route: it finds the host pattern.
 func (t *Table) FindHost(r *Request, d *RoutingDecision) RouteResult {
 	d.Cluster, d.View, d.Hash, d.Portion, d.byChance = nil, nil, 0, -1, false
+	d.Place, d.Sites, d.move = Place{}, nil, nil
 	d.Host = t.host(r.Host, r.Path)
 	if d.Host == nil || d.Host.restricted && !d.Host.allowsClient(r.Listener, r.Client) || r.Owner != "" && (d.Host.restricted || d.Host.hasAnyName()) {
 		d.Host = nil
@@ -217,7 +224,7 @@ func (t *Table) routeTenant(r *Request, d *RoutingDecision) RouteResult {
 	case tenant.LookupFailed:
 		// A tenant with its own domain must not end in the shared one. Unknown
 		// tenants must not get in if the configuration refuses them.
-		if len(d.Host.tenantRanges) > 0 || len(t.moves) > 0 && len(d.Host.clusters) > 1 || t.tenants.RefuseUnknown() {
+		if t.needsDirectory(d.Host) || t.tenants.RefuseUnknown() {
 			return DirectoryUnavailable
 		}
 	case tenant.Unknown:
@@ -225,9 +232,13 @@ func (t *Table) routeTenant(r *Request, d *RoutingDecision) RouteResult {
 			return UnknownTenant
 		}
 	}
-	c := d.Host.cluster(&d.Tenant)
+	d.Place, d.Sites = t.placeWithoutMove(d.Host, &d.Tenant), t.tenants.Sites(&d.Tenant)
+	c := d.Place.Cluster
 	if d.move = nil; len(t.moves) > 0 && d.Tenant.Outcome == tenant.Known {
 		c = d.clusterOfMove(t.moveOf(d.Host, &d.Tenant), c)
+	}
+	if c == nil && d.Place.Missing != "" {
+		return UnknownDomain
 	}
 	if c != nil && d.Host.restricted && !c.allowsClient(r.Listener, r.Client) {
 		return UnknownHost
@@ -242,13 +253,14 @@ func (t *Table) routeTenant(r *Request, d *RoutingDecision) RouteResult {
 }
 
 // clusterOfMove returns the cluster to which a request of a moving tenant goes first. c is that of
-// its tenant range.
+// its place without the move.
 func (d *RoutingDecision) clusterOfMove(m *activeMove, c *Cluster) *Cluster {
 	if m == nil {
 		return c
 	}
 	from, to := d.Host.clusterOf(m.From, &d.Tenant), d.Host.clusterOf(m.To, &d.Tenant)
 	if from == nil {
+		d.Place = Place{Cluster: to, By: ByMove}
 		return to
 	}
 	d.move = m
@@ -340,18 +352,6 @@ func (h *Host) Folder() string {
 // hasAnyName reports whether the pattern is "*", with or without a path.
 func (h *Host) hasAnyName() bool { return h.Pattern == "*" || strings.HasPrefix(h.Pattern, "*/") }
 
-// cluster returns the cluster whose tenant range includes the tenant, or the
-// one with range "*".
-func (h *Host) cluster(f *tenant.Found) *Cluster {
-	if f.Outcome != tenant.Known {
-		return h.anyTenant
-	}
-	if i := tenant.FindIDRange(h.tenantRanges, f.ID); i >= 0 {
-		return h.rangeClusters[i]
-	}
-	return h.anyTenant
-}
-
 func (h *Host) allowsClient(listener string, addr netip.Addr) bool {
 	for _, c := range h.clusters {
 		if c.allowsClient(listener, addr) {
@@ -367,7 +367,8 @@ func (t *Table) addHost(pattern string, c *Cluster) {
 	h := t.hosts[key]
 	if h == nil {
 		h = &Host{Pattern: pattern, Service: c.Config.Service, SubDomains: c.Config.Key.SubDomain,
-			Filters: c.Config.Filters, RedirectPort: c.Config.RedirectPort, identify: t.tenants.Identifier(c.Config.Service)}
+			Filters: c.Config.Filters, RedirectPort: c.Config.RedirectPort, identify: t.tenants.Identifier(c.Config.Service),
+			byDomain: map[string]*Cluster{}, listed: t.places.services[c.Config.Service]}
 		t.hosts[key], h.namedAllowance = h, h.Service+" named"
 		if i := strings.IndexByte(key, '/'); i >= 0 {
 			h.folder = []byte(key[i:])
@@ -390,6 +391,7 @@ func (t *Table) addHost(pattern string, c *Cluster) {
 	}
 	h.clusters = append(h.clusters, c)
 	h.restricted, h.hasLogin = h.restricted || c.IsRestricted(), h.hasLogin || c.Config.hasLogin()
+	h.byDomain[c.Config.Key.Domain] = cmp.Or(h.byDomain[c.Config.Key.Domain], c)
 	if c.Config.TenantRanges.HasWildcard() {
 		h.anyTenant = c
 	}

@@ -9,8 +9,8 @@ import (
 
 // TenantRoute is the cluster that serves a tenant for one host pattern.
 type TenantRoute struct {
-	Host    *Host
-	Cluster *Cluster // nil: no tenant range includes the tenant
+	Host *Host
+	Place
 }
 
 // RoutesOf returns the routes of a tenant for all host patterns, sorted by
@@ -19,7 +19,7 @@ func (t *Table) RoutesOf(f *tenant.Found) []TenantRoute {
 	var all []TenantRoute
 	for _, h := range t.hosts {
 		if h.clusters[0].Config.HasDomain() {
-			all = append(all, TenantRoute{h, t.destination(h, f)})
+			all = append(all, TenantRoute{h, t.PlaceOf(h, f)})
 		}
 	}
 	slices.SortStableFunc(all, func(a, b TenantRoute) int {

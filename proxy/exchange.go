@@ -93,6 +93,9 @@ func (x *exchange) endCount() {
 // available member, for example because all are draining, the request waits for a new one.
 func (x *exchange) forwardHere(table *balancer.Table) fault {
 	r := &x.request
+	if r.isForeign() {
+		return wrongSite
+	}
 	if f := r.awaitShortBody(); f != noFault {
 		return f
 	}

@@ -112,6 +112,9 @@ func (s *Server) Explain(q ExplainRequest) (*Explanation, error) {
 // predict fills in what forwardHere would do.
 func (x *exchange) predict(e *Explanation) fault {
 	r, f := &x.request, x.routed
+	if r.isForeign() {
+		return wrongSite
+	}
 	if f == noFault {
 		f = r.predictMember(e)
 	}

@@ -47,6 +47,8 @@ const (
 	drainTimeout
 	inMaintenance
 	invalidBackend
+	unknownDomain
+	wrongSite
 	faultCount // number of faults
 
 	filterReplied // no fault of its own: request.reply says what it is
@@ -99,6 +101,8 @@ func (f fault) info() (i faultInfo) {
 		drainTimeout:         {503, "drain_timeout", "The load balancer stopped before the request was complete."},
 		inMaintenance:        {503, "maintenance", "This service is closed for maintenance. Try again later."},
 		invalidBackend:       {500, "invalid_backend", "The route for this request names a backend that is not valid."},
+		unknownDomain:        {503, "unknown_domain", "The servers of this tenant are not set up. Try again later."},
+		wrongSite:            {503, "wrong_site", "No data centre that may serve this tenant is available. Try again in a moment."},
 		certificateChallenge: {200, "certificate_challenge", "Jetway proves to the certificate authority that this host is yours."},
 	}[f]
 }

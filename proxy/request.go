@@ -221,7 +221,7 @@ func (r *request) appendForwardedHeaders(b []byte) []byte {
 // appendTenant adds the headers that tell the member the tenant.
 func (r *request) appendTenant(b []byte) []byte {
 	if found := &r.decision.Tenant; found.Outcome == tenant.Known {
-		if name := r.config.TenantHeaders.ID; name != "" {
+		if name := r.config.TenantHeaders.ID; name != "" && found.ID > 0 {
 			b = append(append(b, name...), ": "...)
 			b = append(strconv.AppendInt(b, int64(found.ID), 10), "\r\n"...)
 		}

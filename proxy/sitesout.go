@@ -23,6 +23,9 @@ func (r *request) mayLeave(table *balancer.Table) bool {
 // reasonToLeave returns why other sites are asked before the members here; empty: they are not.
 func (r *request) reasonToLeave(table *balancer.Table) string {
 	now := r.startedAt.UnixNano()
+	if r.isForeign() {
+		return "the tenant is bound to other sites"
+	}
 	if r.affinity.sessionEndpoint != nil && !table.OwnSiteLeft(r.decision.Cluster, now) {
 		return ""
 	}
@@ -49,7 +52,7 @@ func (a *affinity) staysIfBusy() bool {
 // predictSite names the other site that explain's request goes to first. f is what the members here would
 // make of it, which is no fault if there is such a site.
 func (x *exchange) predictSite(e *Explanation, f fault) fault {
-	if r := &x.request; r.mayLeave(r.table) && (f == noFault || f == noMember || f == noPortForListener) {
+	if r := &x.request; r.mayLeave(r.table) && (f == noFault || f == noMember || f == noPortForListener || f == wrongSite) {
 		if e.Site, e.SiteReason = r.firstSite(r.table); e.Site != "" {
 			return noFault
 		}
@@ -60,11 +63,11 @@ func (x *exchange) predictSite(e *Explanation, f fault) fault {
 // firstSite returns the other site that is asked before the members here, and why; empty: none.
 func (r *request) firstSite(table *balancer.Table) (name, reason string) {
 	now := r.startedAt.UnixNano()
-	if site := table.SiteOfSession(r.affinity.otherSite, now); site != nil {
+	if site, _ := r.siteOfSession(table, now); site != nil {
 		return site.Config.Site, "it has the session"
 	}
 	if reason = r.reasonToLeave(table); reason != "" {
-		if sites := table.OtherSites(now); len(sites) > 0 {
+		if sites := r.otherSites(table, now); len(sites) > 0 {
 			return sites[0].Config.Site, reason
 		}
 	}
@@ -78,8 +81,9 @@ func (x *exchange) forward() fault {
 		return x.forwardHere(table)
 	}
 	if session.otherSite != 0 {
-		ended := session.otherEnded
-		if site := table.SiteOfSession(session.otherSite, r.startedAt.UnixNano()); site != nil {
+		site, mayNot := r.siteOfSession(table, r.startedAt.UnixNano())
+		ended := session.otherEnded || mayNot
+		if site != nil {
 			if served, f := x.trySite(site, true); served {
 				session.result = balancer.SessionKept
 				return f
@@ -112,11 +116,11 @@ func (x *exchange) forward() fault {
 // tryLastResort tries a site whose checks get no response, if no member here could be reached. On a slow
 // or lossy line, requests can still get through. f is the result here.
 func (x *exchange) tryLastResort(table *balancer.Table, f fault) fault {
-	if f != noMember && f != noPortForListener && f != connectFailed && f != connectTimeout || !x.mayTryOtherSites(table, f) {
+	if f != noMember && f != noPortForListener && f != connectFailed && f != connectTimeout && f != wrongSite || !x.mayTryOtherSites(table, f) {
 		return f
 	}
 	r := &x.request
-	if site := table.SiteOfLastResort(r.conn.readClock().UnixNano()); site != nil {
+	if site := table.SiteOfLastResort(r.conn.readClock().UnixNano(), r.mayUseSite); site != nil {
 		r.decision.EndShare(time.Now)
 		if served, elsewhere := x.trySite(site, false); served {
 			return elsewhere
@@ -134,7 +138,7 @@ func (x *exchange) mayTryOtherSites(table *balancer.Table, f fault) bool {
 	switch f {
 	case overShare, overloaded:
 		return !r.affinity.staysIfBusy()
-	case noMember, noPortForListener, connectFailed, connectTimeout:
+	case noMember, noPortForListener, connectFailed, connectTimeout, wrongSite:
 		return true
 	case memberDisconnected: // see tryMembers
 		return !r.affinity.hasSessionOn(a.endpoint) && r.decision.TakeRetryToken()
@@ -160,8 +164,8 @@ func (x *exchange) tryOtherSites(table *balancer.Table, reason string) (served b
 	r := &x.request
 	r.decision.EndShare(time.Now)
 	c, now := r.decision.Cluster, r.conn.readClock().UnixNano()
-	ordered := !r.canQueue(noMember) || !table.MayOrderMembers(&r.decision)
-	for _, site := range table.OtherSites(now) {
+	ordered := !r.canQueue(noMember) || !table.MayOrderMembers(&r.decision) || r.isForeign()
+	for _, site := range r.otherSites(table, now) {
 		key := siteCluster{site.Config.Site, c.Config.Key}
 		if v, ok := r.server.fullSites.Load(key); ok {
 			full := v.(fullSite)
@@ -176,7 +180,7 @@ func (x *exchange) tryOtherSites(table *balancer.Table, reason string) (served b
 			r.server.queues.orderMember(c)
 		}
 		if served, f = x.trySite(site, false); served {
-			if c.BeginsToLeave(now) {
+			if !r.isForeign() && c.BeginsToLeave(now) {
 				r.server.log.Warn().Str("domain", c.Config.Key.Domain).Str("sub_domain", c.Config.Key.SubDomain).Str("site", site.Config.Site).
 					Str("reason", reason).Msg("requests go to another site")
 			}

@@ -247,7 +247,7 @@ func (c *Cache) saveLocal(name string, e Entry, err error, mayRemove bool) (_ Fa
 	known := sh.known.get(&k)
 	switch {
 	case err == nil:
-		facts := Facts{ID: e.ID, Plan: c.planNumbers.FindOrAdd(e.Plan), Inactive: e.Inactive}
+		facts := c.planNumbers.facts(&e)
 		if evicted := sh.known.put(&k, facts, now+c.lifetime(&k), recentlyUsed); evicted != 0 {
 			c.stats.evicted.Add(1)
 			sh.addNoRoomLocked(evicted)

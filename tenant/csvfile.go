@@ -19,6 +19,7 @@ import (
 // A removed tenant keeps its line as a comment. So no other tenant gets its ID.
 type CSVFile struct {
 	sheet   *sheet.Editor
+	columns *Columns
 	rows    []*csvRow
 	byName  map[string]*csvRow // also the removed ones
 	maxID   ID
@@ -33,10 +34,11 @@ type csvRow struct {
 }
 
 // ParseCSVFile parses a tenants file as ReadCSV does.
-func ParseCSVFile(content string) (*CSVFile, error) {
-	f := &CSVFile{sheet: sheet.NewEditor(content, csvSchema(nil)), byName: map[string]*csvRow{}}
+func ParseCSVFile(content string, columns *Columns) (*CSVFile, error) {
+	columns = cmp.Or(columns, &Columns{})
+	f := &CSVFile{sheet: sheet.NewEditor(content, csvSchema(columns, content)), columns: columns, byName: map[string]*csvRow{}}
 	for at, removed := f.sheet.Next(); at >= 0; at, removed = f.sheet.Next() {
-		e, err := parseEntry(f.sheet.Values)
+		e, err := parseEntry(f.sheet.Reader, columns)
 		if err != nil {
 			f.sheet.Fail(err)
 		}
@@ -61,7 +63,7 @@ func (f *CSVFile) current(name string) *csvRow {
 }
 
 // Add adds a tenant and returns its ID. A tenant that was removed before gets its old hosts
-// if e has none, and its old ID if e.ID is 0. Any other gets the next free ID.
+// if e has none, and its old ID if e.ID is 0. Any other gets the next free ID, if the file has IDs.
 func (f *CSVFile) Add(e Entry) (ID, error) {
 	if old := f.current(e.Name); old != nil {
 		return 0, fmt.Errorf("tenant %q already exists, with the id %d", old.Name, old.ID)
@@ -69,10 +71,15 @@ func (f *CSVFile) Add(e Entry) (ID, error) {
 	if old := f.byName[strings.ToLower(e.Name)]; old != nil {
 		e.ID = cmp.Or(e.ID, old.ID)
 	}
-	e.ID = cmp.Or(e.ID, f.maxID+1)
+	if f.sheet.Has(idColumn) {
+		e.ID = cmp.Or(e.ID, f.maxID+1)
+	}
 	f.Put(e, e.Hosts != "")
 	return e.ID, nil
 }
+
+// Get returns the entry of a tenant; the zero value: there is none.
+func (f *CSVFile) Get(name string) Entry { return cmp.Or(f.current(name), &csvRow{}).Entry }
 
 // Set changes a tenant. It calls change with the current entry.
 func (f *CSVFile) Set(name string, change func(*Entry)) error {
@@ -113,7 +120,7 @@ func (f *CSVFile) Put(e Entry, withHosts bool) {
 	if !withHosts {
 		e.Hosts = row.Hosts
 	}
-	if e.ID != row.ID {
+	if e.ID = cmp.Or(e.ID, row.ID); e.ID != row.ID {
 		f.sheet.Set(row.at, idColumn, strconv.FormatInt(int64(e.ID), 10))
 	}
 	if e.Inactive != row.Inactive || !exists && f.sheet.Has(activeColumn) {
@@ -133,8 +140,26 @@ func (f *CSVFile) Put(e Entry, withHosts bool) {
 		}
 		f.refuse(e.Name, err)
 	}
+	if e.Domain != row.Domain {
+		f.setNamed(row.at, domainColumn, f.columns.Domain, "domain_column", &e, e.Domain)
+	}
+	if e.State != row.State {
+		f.setNamed(row.at, stateColumn, f.columns.State, "state_column", &e, e.State.String())
+	}
 	f.err = cmp.Or(f.err, e.Check())
 	row.Entry, row.removed, f.maxID = e, false, max(f.maxID, e.ID)
+}
+
+// setNamed changes a cell of a column that has its name from a key of the configuration.
+func (f *CSVFile) setNamed(row, column int, name, key string, e *Entry, value string) {
+	switch {
+	case name == "":
+		f.refuse(e.Name, problem.New("the configuration names no column for "+text.Quote(value), "tenants.directory."+key))
+	case sheet.Harmless(value) != value:
+		f.refuse(e.Name, problem.New(text.Quote(value)+" has a control character, or a spreadsheet would run it as a formula", "the name of a domain"))
+	default:
+		f.sheet.Set(row, column, value)
+	}
 }
 
 func (f *CSVFile) refuse(name string, err error) {
@@ -171,7 +196,7 @@ func (f *CSVFile) Text() (string, error) {
 	ids := make(map[ID]string, len(f.rows))
 	var want []Entry
 	for _, row := range f.rows {
-		if other, taken := ids[row.ID]; taken && other != row.Name {
+		if other, taken := ids[row.ID]; taken && other != row.Name && row.ID != 0 {
 			return "", fmt.Errorf("tenants %q and %q would have the same id %d; removed tenants keep their ids", other, row.Name, row.ID)
 		}
 		if ids[row.ID] = row.Name; !row.removed {
@@ -180,11 +205,13 @@ func (f *CSVFile) Text() (string, error) {
 	}
 	// Never write what Jetway would refuse or read differently.
 	content := f.sheet.String()
-	got, err := ReadCSV(content, nil)
+	got, err := ReadCSV(content, f.columns)
 	if err != nil {
 		return "", err
 	}
-	if !slices.EqualFunc(got.Entries, want, func(a, b Entry) bool { return a.Name == b.Name && a.ID == b.ID && a.Inactive == b.Inactive }) {
+	if !slices.EqualFunc(got.Entries, want, func(a, b Entry) bool {
+		return a.Name == b.Name && a.ID == b.ID && a.Inactive == b.Inactive && a.State == b.State
+	}) {
 		return "", errors.New("it would have other tenants than it should; change it with an editor")
 	}
 	return content, nil

@@ -7,7 +7,7 @@ import "testing"
 func TestCSVFileKeepsTheRest(t *testing.T) {
 	f := func(before string, edit func(*CSVFile) error, after string) {
 		t.Helper()
-		file, err := ParseCSVFile(before)
+		file, err := ParseCSVFile(before, nil)
 		if err == nil {
 			err = edit(file)
 		}
@@ -44,7 +44,7 @@ func TestCSVFileRefuses(t *testing.T) {
 	for _, e := range []Entry{{Name: "b", ID: 7}, {Name: "b", ID: 8}, {Name: "no good", ID: 9}, {Name: "b", ID: -1},
 		{Name: "b", ID: 9, Plan: "x\ny"}, {Name: "b", ID: 9, Plan: "=1+1"}, {Name: "b", ID: 9, Plan: "x; @SUM(1)"}, {Name: "b", ID: 9, Plan: "\x1b[2J"},
 		{Name: "b", ID: 9, Hosts: "b.test"}, {Name: "b", ID: 9, Hosts: "b.test=c.test/a,=1"}} {
-		file, err := ParseCSVFile("a,7\n#removed r,8\n")
+		file, err := ParseCSVFile("a,7\n#removed r,8\n", nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -53,7 +53,7 @@ func TestCSVFileRefuses(t *testing.T) {
 			t.Errorf("%+v was accepted: %q", e, text)
 		}
 	}
-	if _, err := ParseCSVFile("a,7\nb\n"); err == nil || err.Error() != `line 2: "b" has no id; expected name,id` {
+	if _, err := ParseCSVFile("a,7\nb\n", nil); err == nil || err.Error() != `line 2: "b" has no id; expected name,id` {
 		t.Errorf("error %v", err)
 	}
 }

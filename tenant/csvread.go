@@ -18,26 +18,32 @@ const (
 	activeColumn
 	planColumn
 	hostsColumn
+	domainColumn
+	stateColumn
 )
 
 // csvSchema describes a tenants file. Existing files have other columns, which mean
 // something else: a new optional one must not get a name that they may have. UM_ are the
 // columns of the table UM_TENANT of WSO2.
-func csvSchema(ignored []string) sheet.Schema {
-	return sheet.Schema{
-		Row: "tenant", Unnamed: hostsColumn, Ignored: ignored, HowToIgnore: ", and the columns in tenants.directory.ignore_columns",
+func csvSchema(c *Columns, content string) sheet.Schema {
+	s := sheet.Schema{
+		Row: "tenant", Unnamed: hostsColumn, Ignored: c.Ignored, HowToIgnore: ", and the columns in tenants.directory.ignore_columns",
 		Columns: []sheet.Column{
 			{Name: "name", Aliases: []string{"UM_DOMAIN_NAME", "tenant domain", "tenant name", "tenant"}, Required: true},
 			{Name: "id", Aliases: []string{"UM_ID", "tenant id"}, Required: true},
 			{Name: "active", Aliases: []string{"UM_ACTIVE"}},
 			{Name: "plan"},
 			{Name: "hosts"},
+			{Name: c.Domain},
+			{Name: c.State},
 		},
 		Check: func(values []string) error {
-			_, err := parseNameAndID(values)
+			_, err := parseNameAndID(values, false) // without an ID, any title would be a tenant
 			return err
 		},
 	}
+	s.Columns[idColumn].Required = !c.IDColumnOptional || sheet.NewReader(content, s).Err() == nil
+	return s
 }
 
 // File is the content of a tenants file.
@@ -45,22 +51,25 @@ type File struct {
 	Entries  []Entry
 	Lines    []int32 // of each entry
 	HasHosts bool    // it has a column for hosts
-	Warnings []*sheet.LineError
+	// It has those that Columns names.
+	HasDomains, HasStates bool
+	Warnings              []*sheet.LineError
 }
 
 // ReadCSV reads a table with the columns name, id, active, plan and hosts, in any form that
-// package sheet knows. Without a header it has the first four. ignored are other columns that
-// need no warning. The entries keep parts of content. The error is a *sheet.LineError.
-func ReadCSV(content string, ignored []string) (*File, error) {
+// package sheet knows. Without a header it has the first four. columns can be nil.
+// The entries keep parts of content. The error is a *sheet.LineError.
+func ReadCSV(content string, columns *Columns) (*File, error) {
+	columns = cmp.Or(columns, &Columns{})
 	size := min(strings.Count(content, "\n")+1, 1<<20) // the lines can be empty
 	f := &File{Entries: make([]Entry, 0, size), Lines: make([]int32, 0, size)}
-	r := sheet.NewReader(content, csvSchema(ignored))
+	r := sheet.NewReader(content, csvSchema(columns, content))
 	var hosts []OwnHost
 	for r.Next() {
 		if r.IsComment() {
 			continue
 		}
-		e, err := parseEntry(r.Values)
+		e, err := parseEntry(r, columns)
 		if err == nil {
 			hosts, err = appendOwnHosts(hosts[:0], e.Name, e.Hosts)
 		}
@@ -73,7 +82,7 @@ func ReadCSV(content string, ignored []string) (*File, error) {
 	if err := r.Err(); err != nil {
 		return nil, err
 	}
-	f.HasHosts, f.Warnings = r.Has(hostsColumn), r.Warnings
+	f.HasHosts, f.HasDomains, f.HasStates, f.Warnings = r.Has(hostsColumn), r.Has(domainColumn), r.Has(stateColumn), r.Warnings
 	if last := len(f.Entries) - 1; last > 1 && slices.Contains([]string{"total", "totals", "sum", "summe", "gesamt", "totale", "totaal"}, f.Entries[last].Name) {
 		f.Warnings = append(f.Warnings, &sheet.LineError{Line: int(f.Lines[last]), Err: problem.New(text.Quote(f.Entries[last].Name)+" counts as a tenant, but looks like a row of totals", "only tenants")})
 	}
@@ -86,8 +95,13 @@ func (e *Entry) isDisabledBy(cell string) bool {
 	return known && !active && !e.Inactive
 }
 
-func parseEntry(values []string) (Entry, error) {
-	e, err := parseNameAndID(values)
+func parseEntry(r *sheet.Reader, c *Columns) (Entry, error) {
+	values := r.Values
+	e, err := parseNameAndID(values, c.IDCellOptional || !r.Has(idColumn))
+	if err == nil {
+		e.Domain = values[domainColumn]
+		e.State, err = ParseState(values[stateColumn])
+	}
 	if err != nil {
 		return e, err
 	}
@@ -96,11 +110,14 @@ func parseEntry(values []string) (Entry, error) {
 	return e, err
 }
 
-func parseNameAndID(values []string) (e Entry, err error) {
+func parseNameAndID(values []string, idOptional bool) (e Entry, err error) {
 	name, id := values[nameColumn], values[idColumn]
 	switch {
 	case name == "":
 		return e, problem.New("the name is empty", "name,id")
+	case id == "" && idOptional:
+		e.Name = strings.ToLower(name)
+		return e, e.Check()
 	case id == "":
 		return e, problem.New(text.Quote(name)+" has no id", "name,id")
 	}

@@ -11,7 +11,7 @@ import (
 
 // readCSV returns the tenants and the warnings of a file in short, or its error.
 func readCSV(content string) string {
-	f, err := ReadCSV(content, []string{"Note"})
+	f, err := ReadCSV(content, &Columns{Ignored: []string{"Note"}})
 	if err != nil {
 		return "error " + err.Error()
 	}
@@ -144,12 +144,12 @@ func TestAnyFormReadsTheSame(t *testing.T) {
 		want, content := randomTable(r)
 		check := func(content string) {
 			t.Helper()
-			if f, err := ReadCSV(content, []string{"note"}); err != nil || !slices.Equal(f.Entries, want) || len(f.Warnings) > 0 {
+			if f, err := ReadCSV(content, &Columns{Ignored: []string{"note"}}); err != nil || !slices.Equal(f.Entries, want) || len(f.Warnings) > 0 {
 				t.Fatalf("seed %d: %q\n got %s\nwant %v", seed, content, readCSV(content), want)
 			}
 		}
 		check(content)
-		f, err := ParseCSVFile(content)
+		f, err := ParseCSVFile(content, nil)
 		if err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
@@ -186,7 +186,7 @@ func FuzzReadCSV(f *testing.F) {
 			}
 			return
 		}
-		file, err := ParseCSVFile(content)
+		file, err := ParseCSVFile(content, nil)
 		if err != nil {
 			return // a removed tenant is invalid
 		}

@@ -14,6 +14,7 @@ type directoryRecord struct {
 	Entry
 	freshFor time.Duration // how long it is fresh; 0: it is stale
 	removed  bool          // the directory no longer has the tenant; only Name is valid
+	columns  string        // see DirectoryExchange.SetPlaces
 }
 
 // recentNamesMax is how many names are remembered, in the order in which they
@@ -30,6 +31,7 @@ const recentNamesMax = 1 << 13
 type DirectoryExchange struct {
 	mu          sync.Mutex // guards all below
 	cache       *Cache     // the current cache; nil: the directory has none
+	columns     string     // see SetPlaces
 	sequence    uint64
 	recentNames []string // name number n is at n-1 modulo recentNamesMax
 }
@@ -47,10 +49,18 @@ func (a *DirectoryExchange) SetCache(c *Cache) {
 	}
 }
 
-func (a *DirectoryExchange) currentCache() *Cache {
+// SetPlaces makes the records have the domain and the state, and ignores those from other columns. Earlier
+// releases cannot read such records, so they need an exchange of their own. Call it while there is no cache.
+func (a *DirectoryExchange) SetPlaces(c *Columns) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.cache
+	a.columns = c.Domain + "\n" + c.State
+}
+
+func (a *DirectoryExchange) currentCache() (_ *Cache, columns string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.cache, a.columns
 }
 
 func (a *DirectoryExchange) add(name string) {
@@ -85,7 +95,7 @@ func (a *DirectoryExchange) LocalChanges(_ int, after uint64, b *replica.Batch) 
 		return a.sequence, true
 	}
 	now, plans := time.Now().UnixNano(), a.cache.planNumbers.names()
-	for upTo = after; upTo < a.sequence && b.Append(a.cache.record(a.recentNames[upTo%recentNamesMax], plans, now).encode()); {
+	for upTo = after; upTo < a.sequence && b.Append(a.cache.record(a.recentNames[upTo%recentNamesMax], plans, now).from(a.columns).encode()); {
 		upTo++
 	}
 	return upTo, true
@@ -93,22 +103,25 @@ func (a *DirectoryExchange) LocalChanges(_ int, after uint64, b *replica.Batch) 
 
 // Walk implements replica.State.
 func (a *DirectoryExchange) Walk(_ int, from uint64, b *replica.Batch) (next uint64, more bool) {
-	cache := a.currentCache()
+	cache, columns := a.currentCache()
 	if cache == nil {
 		return from, false
 	}
 	now, plans := time.Now().UnixNano(), cache.planNumbers.names()
-	return cache.walk(from, func(name string, l *tableEntry) bool { return b.Append(l.record(name, plans, now).encode()) })
+	return cache.walk(from, func(name string, l *tableEntry) bool {
+		return b.Append(cache.recordOf(l, name, plans, now).from(columns).encode())
+	})
 }
 
 // Apply implements replica.State. This load balancer uses the entries only if its
 // own are not fresh, and until it has looked up the tenants itself.
 func (a *DirectoryExchange) Apply(_, n int, records []byte) (changed int, err error) {
-	cache, now := a.currentCache(), time.Now().UnixNano()
+	cache, columns := a.currentCache()
+	now := time.Now().UnixNano()
 	r := &replica.Decoder{Bytes: records}
 	for range n {
 		e := decodeRecord(r)
-		if cache != nil && !r.Invalid && cache.applyRecord(&e, now) {
+		if cache != nil && !r.Invalid && e.columns == columns && cache.applyRecord(&e, now) {
 			changed++
 		}
 	}
@@ -121,10 +134,16 @@ func (a *DirectoryExchange) Apply(_, n int, records []byte) (changed int, err er
 const (
 	recordRemoved = 1 << iota
 	recordInactive
+	recordWithPlace
 )
 
 // freshTimeMax is the longest time that a record can be fresh.
 const freshTimeMax = 30 * 24 * time.Hour
+
+func (a directoryRecord) from(columns string) directoryRecord {
+	a.columns = columns
+	return a
+}
 
 func (a directoryRecord) encode() []byte {
 	flags := uint64(0)
@@ -134,12 +153,20 @@ func (a directoryRecord) encode() []byte {
 	if a.Inactive {
 		flags |= recordInactive
 	}
+	if a.columns != "" {
+		flags |= recordWithPlace
+	}
 	var w replica.Encoder
 	w.Uint(flags)
 	w.Uint(uint64(a.ID))
 	w.Uint(uint64(a.freshFor.Milliseconds()))
 	w.Text(a.Name)
 	w.Text(a.Plan)
+	if a.columns != "" {
+		w.Text(a.columns)
+		w.Text(a.Domain)
+		w.Uint(uint64(a.State))
+	}
 	return w.Bytes
 }
 
@@ -149,6 +176,9 @@ func decodeRecord(r *replica.Decoder) (a directoryRecord) {
 	a.ID = ID(r.Uint()) // applyRecord refuses invalid IDs
 	a.freshFor = time.Duration(min(r.Uint(), uint64(freshTimeMax.Milliseconds()))) * time.Millisecond
 	a.Name, a.Plan = string(r.Text()), string(r.Text())
+	if flags&recordWithPlace != 0 {
+		a.columns, a.Domain, a.State = string(r.Text()), string(r.Text()), State(r.Int(int(Suspended)))
+	}
 	return a
 }
 
@@ -159,14 +189,13 @@ func (c *Cache) record(name string, plans map[uint8]string, now int64) directory
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	if l := sh.known.get(&k); l != nil {
-		return l.record(name, plans, now)
+		return c.recordOf(l, name, plans, now)
 	}
 	return directoryRecord{Entry: Entry{Name: name}, removed: true}
 }
 
-func (l *tableEntry) record(name string, plans map[uint8]string, now int64) directoryRecord {
-	f := l.facts()
-	a := directoryRecord{Entry: Entry{Name: name, ID: f.ID, Inactive: f.Inactive, Plan: plans[f.Plan]}}
+func (c *Cache) recordOf(l *tableEntry, name string, plans map[uint8]string, now int64) directoryRecord {
+	a := directoryRecord{Entry: c.planNumbers.entry(name, l.facts(), plans)}
 	if l.flags()&refreshFailed == 0 {
 		a.freshFor = max(0, time.Duration(l.freshUntil.Load()-now))
 	}
@@ -226,7 +255,7 @@ func (c *Cache) applyRecord(a *directoryRecord, now int64) bool {
 		l.freshUntil.Store(0) // look it up again: a peer's report alone does not remove a tenant
 		return true
 	}
-	facts := Facts{ID: a.ID, Plan: c.planNumbers.FindOrAdd(a.Plan), Inactive: a.Inactive}
+	facts := c.planNumbers.facts(&a.Entry)
 	until := now + min(int64(a.freshFor), c.lifetime(&k))
 	if a.freshFor <= 0 {
 		until = 0

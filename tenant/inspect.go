@@ -5,6 +5,7 @@ import (
 	"encoding/csv"
 	"io"
 	"strconv"
+	"strings"
 	"time"
 
 	"jetway/internal/sheet"
@@ -29,7 +30,12 @@ type Inspector interface {
 	Inspect(name []byte, now int64) CacheInfo
 	// Each calls f for all known tenants, in any order, until f returns false.
 	Each(f func(name []byte, facts Facts) bool)
+	// Numbers has the names of its plans and domains.
+	Numbers() *PlanNumbers
 }
+
+// Numbers implements Inspector.
+func (c *Cache) Numbers() *PlanNumbers { return c.planNumbers }
 
 // Inspect implements Inspector.
 func (l *List) Inspect(name []byte, now int64) CacheInfo {
@@ -104,6 +110,11 @@ func (r *Resolver) Inspect(f *Found, now int64) CacheInfo {
 // Super returns the name of the super tenant; empty: there is none.
 func (r *Resolver) Super() string { return r.super }
 
+// WrittenColumns returns the columns with which ReadCSV reads what WriteCSV has written.
+func WrittenColumns() *Columns {
+	return &Columns{Domain: "domain", State: "state", IDCellOptional: true}
+}
+
 // WriteCSV writes all known tenants in the format of ReadCSV. plans has the
 // names of the plans.
 func WriteCSV(w io.Writer, d Inspector, plans *PlanNumbers) error {
@@ -113,16 +124,20 @@ func WriteCSV(w io.Writer, d Inspector, plans *PlanNumbers) error {
 	for n, name := range names {
 		names[n] = sheet.Harmless(name) // a directory can call a plan anything
 	}
+	width := 4
 	d.Each(func(name []byte, f Facts) bool {
-		all = append(all, Entry{Name: string(name), ID: f.ID, Inactive: f.Inactive, Plan: names[f.Plan]})
+		if all = append(all, plans.entry(string(name), f, names)); f.Domain != 0 || f.State != Active {
+			width = 6
+		}
 		return true
 	})
 	buffered := bufio.NewWriterSize(w, 64<<10)
 	out := csv.NewWriter(buffered)
-	out.Write([]string{"name", "id", "active", "plan"})
+	out.Write([]string{"name", "id", "active", "plan", "domain", "state"}[:width])
 	for i := range all {
 		e := &all[i]
-		out.Write([]string{e.Name, strconv.FormatInt(int64(e.ID), 10), strconv.FormatBool(!e.Inactive), e.Plan})
+		id := strings.TrimPrefix(strconv.FormatInt(int64(e.ID), 10), "0")
+		out.Write([]string{e.Name, id, strconv.FormatBool(!e.Inactive), e.Plan, sheet.Harmless(e.Domain), e.State.String()}[:width])
 	}
 	out.Flush()
 	if err := out.Error(); err != nil {

@@ -14,11 +14,13 @@ import (
 
 // Entry is one tenant of the directory.
 type Entry struct {
-	Name     string `key:"name,required"` // lower case, see ValidName
-	ID       ID     `key:"id,required" min:"1" max:"4611686018427387903"`
+	Name     string `key:"name,required"`                                 // lower case, see ValidName
+	ID       ID     `key:"id,optional" min:"1" max:"4611686018427387903"` // 0: none, which only a file allows
 	Inactive bool   `key:"active" words:"true,false"`
 	Plan     string `key:"plan" is:"name"` // "": none
 	Hosts    string `key:"hosts"`          // see ParseOwnHosts; "": none
+	Domain   string // see Columns; "": none
+	State    State
 }
 
 // List is a directory that is completely in memory. It is immutable.
@@ -26,6 +28,16 @@ type List struct {
 	seed  maphash.Seed
 	table *table
 	hosts *HostList // own hosts of the tenants; nil: there are none
+
+	numbers *PlanNumbers
+}
+
+// Numbers implements Inspector.
+func (l *List) Numbers() *PlanNumbers {
+	if l == nil {
+		return nil
+	}
+	return l.numbers
 }
 
 // EntryError is a mistake in an entry of a list.
@@ -39,20 +51,23 @@ func (e *EntryError) Error() string { return fmt.Sprintf("entry %d: %v", e.Index
 
 // NewList creates the directory. It converts names to lower case. It returns an
 // *EntryError if a name or ID is invalid or occurs twice. numbers may be nil if no
-// entry has a plan.
+// entry has a plan or a domain.
 func NewList(entries []Entry, numbers *PlanNumbers) (*List, error) {
-	l := &List{seed: maphash.MakeSeed(), table: newTable(len(entries))}
+	l := &List{seed: maphash.MakeSeed(), table: newTable(len(entries)), numbers: numbers}
+	ids := make([]ID, len(entries))
 	for i := range entries {
 		e := &entries[i]
 		name := strings.ToLower(e.Name)
 		if err := checkEntry(name, e.ID); err != nil {
 			return nil, &EntryError{i, err}
 		}
-		if !l.insert(name, Facts{e.ID, numbers.FindOrAdd(e.Plan), e.Inactive}) {
+		facts := numbers.facts(e)
+		facts.ID = KeyOf(name, int64(e.ID))
+		if ids[i] = facts.ID; !l.insert(name, facts) {
 			return nil, &EntryError{i, fmt.Errorf("tenant %q is listed twice", name)}
 		}
 	}
-	err := checkUniqueIDs(entries)
+	err := checkUniqueIDs(entries, ids)
 	if err == nil {
 		l.hosts, err = newHostList(entries)
 	}
@@ -71,19 +86,19 @@ func (l *List) insert(name string, f Facts) bool {
 }
 
 // checkUniqueIDs returns an error if two entries have the same ID.
-func checkUniqueIDs(entries []Entry) error {
+func checkUniqueIDs(entries []Entry, ids []ID) error {
 	sorted := make([]int32, len(entries))
 	ascending := true
 	for i := range sorted {
 		sorted[i] = int32(i)
-		ascending = ascending && (i == 0 || entries[i-1].ID < entries[i].ID)
+		ascending = ascending && (i == 0 || ids[i-1] < ids[i])
 	}
 	if ascending {
 		return nil
 	}
-	slices.SortFunc(sorted, func(a, b int32) int { return cmp.Or(cmp.Compare(entries[a].ID, entries[b].ID), cmp.Compare(a, b)) })
+	slices.SortFunc(sorted, func(a, b int32) int { return cmp.Or(cmp.Compare(ids[a], ids[b]), cmp.Compare(a, b)) })
 	for i := 1; i < len(sorted); i++ {
-		if a, b := &entries[sorted[i-1]], &entries[sorted[i]]; a.ID == b.ID {
+		if a, b := &entries[sorted[i-1]], &entries[sorted[i]]; ids[sorted[i-1]] == ids[sorted[i]] {
 			return &EntryError{int(sorted[i]), fmt.Errorf("tenants %q and %q have the same id %d", strings.ToLower(a.Name), strings.ToLower(b.Name), a.ID)}
 		}
 	}
@@ -97,7 +112,7 @@ func checkEntry(name string, id ID) error {
 	if !ValidName(name) {
 		return problem.New(text.Quote(name)+" is not a tenant name", fmt.Sprintf("letters, digits, dots, hyphens and underscores, beginning with a letter or digit, at most %d characters", MaxName))
 	}
-	if id < 1 || id > maxID {
+	if id < 0 || id > maxID {
 		return problem.New(fmt.Sprintf("tenant %q has the id %d", name, id), fmt.Sprintf("a number from 1 to %d", int64(maxID)))
 	}
 	return nil

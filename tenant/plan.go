@@ -39,12 +39,14 @@ const plansMax = 255
 
 // PlanNumbers gives each plan name a short number, which saves memory for
 // millions of tenants. It never removes a name. It has at most 255; tenants
-// with further plans have no plan.
+// with further plans have no plan. It does the same for the domains that a
+// directory names.
 type PlanNumbers struct {
 	mu      sync.Mutex // guards numbers
 	numbers map[string]uint8
 	// anyCase has for each number the first one whose name differs at most in case.
 	anyCase [plansMax + 1]atomic.Uint32
+	domains domainNumbers
 }
 
 // FindOrAdd returns the number of a plan, and gives it one if it is new; 0 for

@@ -78,7 +78,7 @@ func (s *store) put(k *key, f Facts, until int64, flags entryFlags) (evicted uin
 		s.seqlock.Add(1)
 		l.id.Store(int64(f.ID))
 		l.freshUntil.Store(until)
-		l.meta.Store(meta(k.hash, len(k.name), f.Plan, withInactive(f, flags)))
+		l.meta.Store(meta(k.hash, len(k.name), f, flags))
 		s.seqlock.Add(1)
 		return 0
 	}

@@ -16,7 +16,7 @@ const inlineMax = 40
 // garbage collector. Its fields are atomic, because Caches read them without a
 // lock.
 type tableEntry struct {
-	meta       atomic.Uint64 // length of the name (0: free entry), plan, entryFlags, tag
+	meta       atomic.Uint64 // length of the name (0: free entry), plan, entryFlags, state, domain, tag
 	id         atomic.Int64
 	freshUntil atomic.Int64                 // end of its lifetime, in Unix nanoseconds
 	name       [inlineMax / 8]atomic.Uint64 // padded with zeros; for a long name: its index in table.longNames
@@ -35,19 +35,21 @@ const (
 )
 
 const (
-	planShift  = 8 // number of bits to shift
-	flagsShift = 16
-	hashShift  = 32 // part of the hash, so that most other names are recognized without comparing them
+	planShift   = 8 // number of bits to shift
+	flagsShift  = 16
+	stateShift  = 24
+	domainShift = 26
+	hashShift   = 42 // part of the hash, so that most other names are recognized without comparing them
 )
 
-func meta(hash uint64, n int, plan uint8, flags entryFlags) uint64 {
-	return hash<<hashShift | uint64(flags)<<flagsShift | uint64(plan)<<planShift | uint64(n)
+func meta(hash uint64, n int, f Facts, flags entryFlags) uint64 {
+	return hash<<hashShift | uint64(f.Domain)<<domainShift | uint64(f.State)<<stateShift | uint64(withInactive(f, flags))<<flagsShift | uint64(f.Plan)<<planShift | uint64(n)
 }
 
 func flagsOf(meta uint64) entryFlags { return entryFlags(meta >> flagsShift) }
 
 func factsOf(meta uint64, id int64) Facts {
-	return Facts{ID: ID(id), Plan: uint8(meta >> planShift), Inactive: flagsOf(meta)&inactive != 0}
+	return Facts{ID: ID(id), Plan: uint8(meta >> planShift), Inactive: flagsOf(meta)&inactive != 0, State: State(meta>>stateShift) & Suspended, Domain: uint16(meta >> domainShift)}
 }
 
 // key is a name in the form that tables compare.
@@ -105,8 +107,8 @@ func (t *table) home(hash uint64) int {
 
 // find returns the entry of a name, or the free entry where it belongs.
 func (t *table) find(k *key) (i int, there bool) {
-	want := meta(k.hash, len(k.name), 0, 0)
-	const mask = 0xffffffff<<hashShift | 0xff
+	want := k.hash<<hashShift | uint64(len(k.name))
+	const mask = 1<<64 - 1<<hashShift | 0xff
 	for i = t.home(k.hash); ; {
 		m := t.entries[i].meta.Load()
 		if m&mask == want && t.same(&t.entries[i], k) {
@@ -142,7 +144,7 @@ func (t *table) insert(i int, k *key, f Facts, until int64, flags entryFlags) {
 	}
 	l.id.Store(int64(f.ID))
 	l.freshUntil.Store(until)
-	l.meta.Store(meta(k.hash, len(k.name), f.Plan, withInactive(f, flags)))
+	l.meta.Store(meta(k.hash, len(k.name), f, flags))
 	t.count++
 }
 

@@ -48,6 +48,8 @@ type Facts struct {
 	ID       ID
 	Plan     uint8 // number of its plan, see PlanNumbers; 0: none
 	Inactive bool
+	State    State
+	Domain   uint16 // see PlanNumbers.DomainsOf; 0: the directory names none
 }
 
 // Found is the tenant of a request, from Resolver.Resolve. Callers reuse it for
@@ -94,6 +96,11 @@ type Config struct {
 	RefuseUnknown bool `key:"unknown" words:"default,refuse"`
 	// all requests without a known tenant [share](sharing.md) a busy cluster like one tenant with this weight
 	UnknownWeight int `key:"unknown_weight" default:"1" min:"1" max:"1000"`
+	// tenants that only some sites may serve, see [residency](placement.md#residency)
+	Residency []Residency `key:"residency"`
+
+	PlacesByName    bool // the configuration lists tenants, so their names matter also without a directory
+	DirectoryPlaces bool // the directory can name domains
 }
 
 // Values of Config.Super.
@@ -114,11 +121,15 @@ type Resolver struct {
 	ownHosts          Directory // of host names, see OwnHosts; nil: tenants have no own hosts
 	hosts             *OwnHosts // the hosts of ownHosts
 	plans             planIndex
+	residencies       residencies
+	placesByName      bool
+	directoryPlaces   bool
 }
 
 // NewResolver compiles the rules. d may be nil if there is no directory.
 func NewResolver(cfg Config, d Directory) (*Resolver, error) {
 	r := &Resolver{super: cfg.Super, refuseUnknown: cfg.RefuseUnknown, unknownWeight: cfg.UnknownWeight, directory: d, services: map[string]*Identifier{}}
+	r.residencies, r.placesByName, r.directoryPlaces = indexResidencies(cfg.Residency), cfg.PlacesByName, cfg.DirectoryPlaces
 	// Any client can name the super tenant. So it is free of limits and of refusal only if the operator names it.
 	switch {
 	case r.super == NoSuper:
@@ -152,7 +163,7 @@ func (r *Resolver) Identifier(service string) *Identifier {
 func (r *Resolver) Resolve(f *Found, id *Identifier, req *Request) {
 	f.Outcome, f.Facts = None, Facts{}
 	switch found := id.Find(f, req); {
-	case found && f.ambiguous && r.directory != nil:
+	case found && f.ambiguous && (r.directory != nil || r.placesByName):
 		f.Outcome = Ambiguous
 	case found:
 		f.Facts, f.Outcome = r.lookup(f.Name(), req.Now)
@@ -190,7 +201,7 @@ func (r *Resolver) UnknownWeight() int { return max(r.unknownWeight, 1) }
 
 // NamesMatter reports whether it makes a difference which tenant a request names.
 func (r *Resolver) NamesMatter() bool {
-	return r.directory != nil || r.ownHosts != nil || r.refuseUnknown
+	return r.directory != nil || r.ownHosts != nil || r.refuseUnknown || r.placesByName
 }
 
 // PathsMatter reports whether the path of a request can decide about its tenant.

@@ -2,6 +2,8 @@ package admin
 
 import (
 	"net/http"
+
+	"jetway/balancer"
 )
 
 // ExplainRequest describes a request to explain.
@@ -81,26 +83,29 @@ type ExplainedHost struct {
 
 // ExplainedTenant is the tenant of the request.
 type ExplainedTenant struct {
-	Name       string `json:"name,omitempty"`
-	Outcome    string `json:"outcome"`        // none, super, known, unknown, inactive, failed
-	Rule       string `json:"rule,omitempty"` // the rule in tenants.identify that found the name
-	ID         int64  `json:"id,omitempty"`
-	Directory  string `json:"directory,omitempty"`     // kind of directory
-	Age        string `json:"age,omitempty"`           // age of the entry, or time since the file was read
-	FromPeer   bool   `json:"from_peer,omitempty"`     // the entry is from a peer
-	Stale      bool   `json:"stale,omitempty"`         // the directory could not confirm the entry
-	RefreshDue bool   `json:"refresh_due,omitempty"`   // the entry is due for a refresh
-	LookedUp   bool   `json:"looked_up_now,omitempty"` // looked up for this explanation
+	Name          string   `json:"name,omitempty"`
+	Outcome       string   `json:"outcome"`        // none, super, known, unknown, inactive, failed
+	Rule          string   `json:"rule,omitempty"` // the rule in tenants.identify that found the name
+	ID            int64    `json:"id,omitempty"`
+	Directory     string   `json:"directory,omitempty"`      // kind of directory
+	Age           string   `json:"age,omitempty"`            // age of the entry, or time since the file was read
+	FromPeer      bool     `json:"from_peer,omitempty"`      // the entry is from a peer
+	Stale         bool     `json:"stale,omitempty"`          // the directory could not confirm the entry
+	RefreshDue    bool     `json:"refresh_due,omitempty"`    // the entry is due for a refresh
+	LookedUp      bool     `json:"looked_up_now,omitempty"`  // looked up for this explanation
+	Sites         []string `json:"sites,omitempty"`          // to which it is bound
+	MissingDomain string   `json:"missing_domain,omitempty"` // it is placed in this domain, which does not exist
 }
 
 // ExplainedDomain is the cluster that gets the request.
 type ExplainedDomain struct {
-	Name           string `json:"name"`
-	SubDomain      string `json:"sub_domain"`
-	Range          string `json:"range"`          // the part of tenant_range that includes the tenant
-	Rule           string `json:"rule,omitempty"` // how a rule has chosen the domain, in place of the range
-	Balance        string `json:"balance"`
-	LowerScoreWins bool   `json:"lower_score_wins"`
+	Name           string            `json:"name"`
+	SubDomain      string            `json:"sub_domain"`
+	Range          string            `json:"range"`          // the part of tenant_range that includes the tenant; empty: none does
+	PlacedBy       balancer.PlacedBy `json:"placed_by"`      // move, cutover, release, tenants, directory, tenant_range, plans or default
+	Rule           string            `json:"rule,omitempty"` // how a rule has chosen the domain, in place of the range
+	Balance        string            `json:"balance"`
+	LowerScoreWins bool              `json:"lower_score_wins"`
 }
 
 // ExplainedLimits are the limits of the tenant. 0 means no limit.

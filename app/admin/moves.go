@@ -76,7 +76,7 @@ func (s *Server) moveTenant(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	moves, notes, err := s.deps.Router.OrderMove(balancer.MoveOrder{Tenant: t.Name, ID: tenant.ID(t.ID), To: r.URL.Query().Get("to"),
+	moves, notes, err := s.deps.Router.OrderMove(balancer.MoveOrder{Tenant: t.Name, ID: tenant.KeyOf(t.Name, t.ID), To: r.URL.Query().Get("to"),
 		Service: r.URL.Query().Get("service"), Stay: stay, DryRun: isDryRun(r)})
 	if err != nil {
 		fail(err)

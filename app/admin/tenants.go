@@ -4,6 +4,8 @@ import (
 	"net/http"
 	"strconv"
 	"time"
+
+	"jetway/balancer"
 )
 
 // TenantsOverview has the state of the tenant directory and the busiest
@@ -69,15 +71,18 @@ type TenantView struct {
 	State         string        `json:"state"` // known, inactive, unknown, super, or failed if the directory is not available
 	ID            int64         `json:"id,omitempty"`
 	Plan          string        `json:"plan,omitempty"`
-	Routes        []TenantRoute `json:"domains"` // routes of its requests by host pattern
+	Routes        []TenantRoute `json:"domains"`         // routes of its requests by host pattern
+	Sites         []string      `json:"sites,omitempty"` // to which it is bound
 }
 
 // TenantRoute is the cluster that serves a tenant for one host pattern.
 type TenantRoute struct {
-	Service   string `json:"service"`
-	Host      string `json:"host"`
-	Domain    string `json:"domain"` // empty: no tenant range includes the tenant
-	SubDomain string `json:"sub_domain"`
+	Service       string            `json:"service"`
+	Host          string            `json:"host"`
+	Domain        string            `json:"domain"` // empty: no tenant range includes the tenant
+	SubDomain     string            `json:"sub_domain"`
+	PlacedBy      balancer.PlacedBy `json:"placed_by"`                // move, cutover, release, tenants, directory, tenant_range, plans or default
+	MissingDomain string            `json:"missing_domain,omitempty"` // it is placed in this domain, which does not exist
 }
 
 // topTenantsMax is the largest number of tenants in the list.

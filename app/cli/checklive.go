@@ -100,7 +100,7 @@ func (a *configComparison) loadBefore(c *cobra.Command) (*diff.Side, error) {
 	if err != nil {
 		return nil, err
 	}
-	list, err := tenant.NewList(entries, nil)
+	list, err := tenant.NewList(entries, new(tenant.PlanNumbers))
 	if err != nil {
 		return nil, fmt.Errorf("cannot use the tenants that the running Jetway knows: %w", err)
 	}
@@ -113,7 +113,7 @@ func (cl *client) knownTenants(ctx context.Context) ([]tenant.Entry, error) {
 	if err != nil {
 		return nil, err
 	}
-	f, err := tenant.ReadCSV(string(text), nil)
+	f, err := tenant.ReadCSV(string(text), tenant.WrittenColumns())
 	if err != nil {
 		return nil, fmt.Errorf("invalid list of tenants from the admin API: %w", err)
 	}
@@ -156,7 +156,7 @@ func (a *configComparison) print(w io.Writer, d *diff.Changes) error {
 		if m.Count > 0 {
 			who = fmt.Sprintf("%d tenants (%s)", m.Count, firstNames(m.Tenants))
 		}
-		say("  %s: %s -> %s, for %s", who, m.Before, m.After, firstNames(m.Hosts))
+		say("  %s: %s -> %s, for %s%s", who, m.Before, m.After, firstNames(m.Hosts), whatDecides(m.BeforeBy, m.AfterBy))
 	}
 	for _, m := range d.MemberChanges {
 		say("member %s", m)

@@ -189,13 +189,19 @@ func printRoute(say func(what, format string, args ...any), e *admin.Explanation
 	}
 	if t := e.Tenant; t != nil {
 		say("tenant", "%s", tenantLine(t))
+		if t.Sites != nil {
+			say("sites", "only %s, by tenants.residency", strings.Join(t.Sites, ", "))
+		}
+		if t.MissingDomain != "" {
+			say("domain", "%s, which does not exist", t.MissingDomain)
+		}
 	}
 	if d := e.Domain; d != nil {
 		chosen := ""
 		if e.Host != nil && !slices.Contains(strings.Split(e.Host.SubDomain, ","), d.SubDomain) {
 			chosen = "; the rule chooses sub-domain " + d.SubDomain
 		}
-		say("domain", "%s, %s%s", d.Name, cmp.Or(d.Rule, "tenant_range "+d.Range), chosen)
+		say("domain", "%s, %s%s", d.Name, cmp.Or(d.Rule, whyPlaced(d.PlacedBy, d.Range)), chosen)
 	}
 	if l := e.Limits; l != nil {
 		dry := ""

@@ -138,14 +138,19 @@ Jetway looks up the tenant as it does for a request.`,
 		if v.Plan != "" {
 			fmt.Fprintf(w, ", plan %s", printable(v.Plan))
 		}
+		if v.Sites != nil {
+			fmt.Fprintf(w, ", only at %s", printable(strings.Join(v.Sites, ", ")))
+		}
 		fmt.Fprint(w, "\n\n")
-		t := newTable(w, "SERVICE", "HOST", "DOMAIN", "SUB-DOMAIN")
+		t := newTable(w, "SERVICE", "HOST", "DOMAIN", "SUB-DOMAIN", "PLACED BY")
 		for _, d := range v.Routes {
 			domain := d.Domain
-			if domain == "" {
+			if d.MissingDomain != "" {
+				domain = d.MissingDomain + " does not exist: 503"
+			} else if domain == "" {
 				domain = "none: 404"
 			}
-			t.row(d.Service, d.Host, domain, d.SubDomain)
+			t.row(d.Service, d.Host, domain, d.SubDomain, string(d.PlacedBy))
 		}
 		return t.flush()
 	})

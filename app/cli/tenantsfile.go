@@ -41,7 +41,7 @@ Exit codes: 0 success, 1 failure, 2 the command line is wrong.`
 
 // editTenantsFile changes the tenants file of a configuration. Other processes
 // see the old or the new file, never a part of it.
-func editTenantsFile(path string, edit func(*tenant.CSVFile) error) error {
+func editTenantsFile(path string, columns *tenant.Columns, edit func(*tenant.CSVFile) error) error {
 	if err := compat.MigrateTenants(path); err != nil {
 		return err
 	}
@@ -52,7 +52,7 @@ func editTenantsFile(path string, edit func(*tenant.CSVFile) error) error {
 	defer unlock()
 	saved, err := text.ReadSaved(path, config.TenantsFileSizeMax)
 	if errors.Is(err, fs.ErrNotExist) {
-		saved, err = "name,id,active,plan\n", nil
+		saved, err = strings.Join(slices.DeleteFunc([]string{"name,id,active,plan", columns.Domain, columns.State}, func(s string) bool { return s == "" }), ",")+"\n", nil
 		if strings.EqualFold(filepath.Ext(path), ".tsv") {
 			saved = strings.ReplaceAll(saved, ",", "\t")
 		}
@@ -64,7 +64,7 @@ func editTenantsFile(path string, edit func(*tenant.CSVFile) error) error {
 	if err != nil {
 		return fmt.Errorf("tenants file %q %w", path, err)
 	}
-	f, err := tenant.ParseCSVFile(content)
+	f, err := tenant.ParseCSVFile(content, columns)
 	if err != nil {
 		return fmt.Errorf("cannot read tenants file %q: %w", path, err)
 	}
@@ -130,7 +130,7 @@ func editsTenants(c *cobra.Command, args cobra.PositionalArgs, edit func(f *tena
 			return err
 		}
 		var result string
-		err = editTenantsFile(t.Directory.TenantsFile, func(f *tenant.CSVFile) (err error) {
+		err = editTenantsFile(t.Directory.TenantsFile, &t.Directory.Columns, func(f *tenant.CSVFile) (err error) {
 			result, err = edit(f, t, args)
 			return err
 		})
@@ -187,8 +187,14 @@ func tenantsAdd() *cobra.Command {
 	c.Flags().StringVar(&plan, "plan", "", "`name` of its plan")
 	c.Flags().StringArrayVar(&hosts, "hosts", nil, hostsFlagHelp)
 	c.Flags().BoolVar(&inactive, "inactive", false, "disable the tenant: Jetway refuses its requests")
+	setPlace := placeFlags(c)
 	return editsTenants(c, requireTenantName, func(f *tenant.CSVFile, _ *config.Tenants, args []string) (string, error) {
-		got, err := f.Add(tenant.Entry{Name: args[0], ID: tenant.ID(id), Plan: plan, Inactive: inactive, Hosts: strings.Join(hosts, " ")})
+		e := tenant.Entry{Name: args[0], ID: tenant.ID(id), Plan: plan, Inactive: inactive, Hosts: strings.Join(hosts, " ")}
+		setPlace(&e)
+		got, err := f.Add(e)
+		if got == 0 {
+			return "", err
+		}
 		return fmt.Sprintln(got), err
 	})
 }
@@ -204,13 +210,15 @@ func tenantsSet() *cobra.Command {
 	c.Flags().StringVar(&plan, "plan", "", "`name` of its plan")
 	c.Flags().StringArrayVar(&hosts, "hosts", nil, hostsFlagHelp)
 	c.Flags().BoolVar(&active, "active", true, "whether its requests are served")
+	setPlace := placeFlags(c)
 	return editsTenants(c, func(c *cobra.Command, args []string) error {
-		if !slices.ContainsFunc([]string{"id", "plan", "active", "hosts"}, c.Flags().Changed) {
-			return errors.New("nothing to change; expected --id, --plan, --hosts or --active")
+		if !slices.ContainsFunc([]string{"id", "plan", "active", "hosts", "domain", "state"}, c.Flags().Changed) {
+			return errors.New("nothing to change; expected --id, --plan, --hosts, --domain, --state or --active")
 		}
 		return requireTenantName(c, args)
 	}, func(f *tenant.CSVFile, _ *config.Tenants, args []string) (string, error) {
 		return "", f.Set(args[0], func(e *tenant.Entry) {
+			setPlace(e)
 			if c.Flags().Changed("id") {
 				e.ID = tenant.ID(id)
 			}
@@ -239,7 +247,7 @@ func tenantsImport() *cobra.Command {
 	c := &cobra.Command{Use: "import FILE", Short: "Add or replace many tenants",
 		Long: `Adds the tenants of a file, .csv or .yaml as tenants.directory.file has it, and
 replaces those of the same name: all of them, or none if something is wrong.
-If the file has no column for hosts, tenants keep theirs.`,
+If the file has no column for hosts, domains or states, tenants keep theirs.`,
 		Example: "  jetway tenants import tenants.csv"}
 	one := func(_ *cobra.Command, args []string) error {
 		if len(args) != 1 {
@@ -253,6 +261,12 @@ If the file has no column for hosts, tenants keep theirs.`,
 			return "", err
 		}
 		for _, e := range more.Entries {
+			if !more.HasDomains {
+				e.Domain = f.Get(e.Name).Domain
+			}
+			if !more.HasStates {
+				e.State = f.Get(e.Name).State
+			}
 			f.Put(e, more.HasHosts)
 		}
 		return fmt.Sprintf("%d tenants imported\n", len(more.Entries)), nil
@@ -281,19 +295,28 @@ that the running Jetway knows.`,
 				if e.Hosts != "" {
 					fields["hosts"] = strings.Fields(e.Hosts)
 				}
+				if e.Domain != "" {
+					fields["domain"] = e.Domain
+				}
+				if e.State != tenant.Active {
+					fields["state"] = e.State
+				}
 				if err := enc.Encode(fields); err != nil {
 					return err
 				}
 			}
 			return nil
 		}
-		heads := []any{"ID", "NAME", "ACTIVE", "PLAN", nil}
+		heads := []any{"ID", "NAME", "ACTIVE", "PLAN", nil, nil, nil}
 		if slices.ContainsFunc(list, func(e tenant.Entry) bool { return e.Hosts != "" }) {
 			heads[4] = "HOSTS"
 		}
+		if slices.ContainsFunc(list, func(e tenant.Entry) bool { return e.Domain != "" || e.State != tenant.Active }) {
+			heads[5], heads[6] = "DOMAIN", "STATE"
+		}
 		t := newTable(c.OutOrStdout(), heads...)
 		for _, e := range list {
-			t.row(e.ID, e.Name, !e.Inactive, e.Plan, e.Hosts)
+			t.row(e.ID, e.Name, !e.Inactive, e.Plan, e.Hosts, e.Domain, e.State.String())
 		}
 		return t.flush()
 	}

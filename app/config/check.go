@@ -14,6 +14,7 @@ func (d *decoder) checkClusters(clusters []clusterAt, hasDirectory bool) {
 	d.checkDuplicateClusters(clusters)
 	for _, sharing := range d.checkAndGroupByHost(clusters) {
 		d.checkRanges(sharing)
+		d.checkListsOfHost(sharing)
 		d.checkFiltersOfHost(sharing)
 	}
 	if !hasDirectory {

@@ -271,6 +271,7 @@ func (d *decoder) decodeConfig(path string) (*Config, *decoder) {
 	c.markFreeBind()
 	d.checkTenants(c)
 	clusters := d.clusters(&f)
+	d.checkPlaces(c)
 	c.setKubernetesDomains()
 	c.Autoscale.StateDir = c.StateDir
 	d.checkStaticMembers(c)

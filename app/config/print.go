@@ -194,7 +194,7 @@ func remove(section *yaml.Node, names ...string) {
 func (c *Config) printServices(p printer) *yaml.Node {
 	section := func() *yaml.Node { return &yaml.Node{Kind: yaml.MappingNode} }
 	ruleKeys, keys := keysOf(reflect.TypeFor[serviceRules]()), keysOf(reflect.TypeFor[block]())
-	services := section()
+	services, listKeys := section(), keysOf(reflect.TypeFor[domainLists]())
 	c.printDefaultFilters(p, services)
 	var domains, subs *yaml.Node
 	var domainRange string
@@ -224,7 +224,8 @@ func (c *Config) printServices(p printer) *yaml.Node {
 			domains = add(add(services, cl.Service, service), "domains", section())
 		}
 		if newService || c.Clusters[i-1].Key.Domain != cl.Key.Domain {
-			domain := add(domains, cl.Key.Domain, section())
+			domain, _ := printer{written: p.written, omitDefaults: true}.section(listKeys, reflect.ValueOf(&domainLists{cl.Tenants, cl.Plans}).Elem())
+			add(domains, cl.Key.Domain, domain)
 			domainRange = cl.TenantRanges.String()
 			add(domain, "tenant_range", p.text("tenant_range", domainRange))
 			subs = add(domain, "sub_domains", section())

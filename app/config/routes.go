@@ -33,11 +33,63 @@ func (c *Config) PrintRoutes(w io.Writer) error {
 			fmt.Fprintf(b, "  %-21s -> %s\n", "all requests", "Jetway itself")
 			continue
 		}
-		for _, r := range routes(clusters[p], c.Tenants.RefuseUnknown) {
+		for _, r := range c.withNamedRoutes(clusters[p], routes(clusters[p], c.Tenants.RefuseUnknown)) {
 			fmt.Fprintf(b, "  %-21s -> %s\n", r.tenants, r.destination)
 		}
 	}
+	c.printResidency(b)
 	return b.Flush()
+}
+
+// withNamedRoutes adds the places that do not depend on IDs to the routes of a host pattern.
+func (c *Config) withNamedRoutes(clusters []*balancer.ClusterConfig, byID []route) []route {
+	var first, plans []route
+	for i, cl := range clusters {
+		if i > 0 && clusters[i-1].Key.Domain == cl.Key.Domain {
+			continue
+		}
+		if len(cl.Tenants) > 0 {
+			first = append(first, route{fewOf(cl.Tenants), cl.Key.Domain})
+		}
+		for _, plan := range cl.Plans {
+			plans = append(plans, route{"plan " + plan, cl.Key.Domain + ", unless its ID is in a range"})
+		}
+	}
+	if column := c.Tenants.Directory.Columns.Domain; column != "" {
+		first = append(first, route{"column " + column, "the domain that it names (503 unknown_domain if there is none)"})
+	}
+	return slices.Concat(first, plans, byID)
+}
+
+func fewOf(names []string) string {
+	const few = 5
+	if len(names) > few {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:few], ", "), len(names)-few)
+	}
+	return strings.Join(names, ", ")
+}
+
+// printResidency prints what this load balancer does with the tenants that are bound to sites.
+func (c *Config) printResidency(w io.Writer) {
+	if len(c.Tenants.Residency) > 0 {
+		fmt.Fprintf(w, "residency, at site %s\n", c.Proxy.Site)
+	}
+	for _, r := range c.Tenants.Residency {
+		others := strings.Join(slices.DeleteFunc(slices.Clone(r.Sites), func(s string) bool { return s == c.Proxy.Site }), ", ")
+		where := "members here, or at " + others + "; never another site"
+		switch {
+		case others == "":
+			where = "members here; never another site"
+		case !slices.Contains(r.Sites, c.Proxy.Site):
+			where = "passed on to " + others + ", or else 503 wrong_site; never members here"
+		}
+		if len(r.Tenants) > 0 {
+			fmt.Fprintf(w, "  %-21s -> %s\n", fewOf(r.Tenants), where)
+		}
+		for _, plan := range r.Plans {
+			fmt.Fprintf(w, "  %-21s -> %s\n", "plan "+plan, where)
+		}
+	}
 }
 
 // ServiceAndSubDomains returns to what a host pattern leads, such as

@@ -57,8 +57,9 @@ type domain struct {
 	Name  string
 	Block block `key:",inline"`
 	// tenants of this domain: IDs and ranges such as `1-100,200`; `"*"` means all tenants that no other domain of the
-	// same host serves, and `none` only those that `jetway move` sends here
+	// same host serves, and `none` only those that are [placed](placement.md) here in another way
 	TenantRanges tenant.Ranges `key:"tenant_range" default:"*"`
+	Lists        domainLists   `key:",inline"`
 	// parts of the domain, by name; if missing: one, called worker
 	_ struct{} `key:"sub_domains"`
 	// a <block>
@@ -111,6 +112,7 @@ func (d *decoder) clusters(f *configFile) (list []clusterAt) {
 		for i := range s.Domains {
 			domain := &s.Domains[i]
 			d.checkBlock(&domain.Block, c)
+			d.checkDomainLists(c, domain)
 			at := d.at(domain)
 			subs := domain.SubDomains
 			if d.at(&domain.SubDomains) == nil {
@@ -122,6 +124,7 @@ func (d *decoder) clusters(f *configFile) (list []clusterAt) {
 				d.checkBlock(&subs[i].Block, c)
 				cl := clusterAt{subs[i].Block.Cluster, subs[i].Block.Filters.Entries(), subs[i].Block.Filters.Rules, cmp.Or(d.at(&subs[i]), at), cmp.Or(d.at(&subs[i].TenantRanges), d.at(&domain.TenantRanges), at)}
 				cl.Service, cl.Key, cl.TenantRanges = s.Name, balancer.ClusterID{Domain: domain.Name, SubDomain: subs[i].Name}, subs[i].TenantRanges
+				cl.Tenants, cl.Plans = domain.Lists.Tenants, domain.Lists.Plans
 				d.completeCluster(c, &cl, &subs[i].Block)
 				list, c.Clusters = append(list, cl), append(c.Clusters, cl.ClusterConfig)
 			}

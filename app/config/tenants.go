@@ -33,12 +33,8 @@ func (d *decoder) checkTenants(c *Config) {
 		d.problem(d.at(&t.Plans), "there are too many plans", fmt.Sprintf("at most %d", plansMax))
 	}
 	d.checkDirectory(&t.Directory)
-	switch {
-	case hasDirectory:
-	case t.RefuseUnknown:
+	if !hasDirectory && t.RefuseUnknown {
 		d.warn(d.at(&t.RefuseUnknown), "Jetway will refuse every request that names a tenant, because there is no tenant directory", "tenants.directory")
-	case identify != nil:
-		d.warn(identify, "no tenant can be found, because there is no tenant directory", "tenants.directory")
 	}
 }
 

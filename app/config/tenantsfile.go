@@ -42,11 +42,20 @@ type TenantsFile struct {
 	HasHosts bool // it says which hosts tenants have, even if they have none
 	List     *tenant.List
 	Warnings []Problem
+	// It has the columns that the configuration names.
+	HasDomains, HasStates bool
+
+	lines []int32 // of each entry
 }
 
 // ReadTenantList reads the tenants file, and adds its warnings to those of c. It returns nil if
 // there is none. Call it before other goroutines get c.
 func (c *Config) ReadTenantList(numbers *tenant.PlanNumbers) (*tenant.List, error) {
+	if c.Tenants.DirectoryPlaces {
+		for name := range c.domainNames() {
+			numbers.KeepDomain(name)
+		}
+	}
 	if c.tenantsFile == "" {
 		return nil, nil
 	}
@@ -54,7 +63,11 @@ func (c *Config) ReadTenantList(numbers *tenant.PlanNumbers) (*tenant.List, erro
 	if err != nil {
 		return nil, err
 	}
-	for _, w := range f.Warnings {
+	warnings, err := c.checkFilePlaces(c.tenantsFile, f)
+	if err != nil {
+		return nil, err
+	}
+	for _, w := range append(f.Warnings, warnings...) {
 		if !slices.Contains(c.Warnings, w) {
 			c.Warnings = append(c.Warnings, w)
 		}
@@ -76,7 +89,7 @@ func (t *Tenants) LoadFile(path string, numbers *tenant.PlanNumbers) (*TenantsFi
 	if wrong, ok := errors.AsType[*tenant.EntryError](err); ok {
 		return nil, Problems{problemInLine(path, &sheet.LineError{Line: int(f.Lines[wrong.Index]), Err: wrong.Err})}
 	}
-	result := &TenantsFile{Entries: f.Entries, HasHosts: f.HasHosts, List: list}
+	result := &TenantsFile{Entries: f.Entries, HasHosts: f.HasHosts, List: list, HasDomains: f.HasDomains, HasStates: f.HasStates, lines: f.Lines}
 	for _, w := range slices.Concat(f.Warnings, t.unknownPlans(f), repeatedHosts(f, list)) {
 		result.Warnings = append(result.Warnings, problemInLine(path, w))
 	}
@@ -104,13 +117,13 @@ func (t *Tenants) readFile(path string) (*tenant.File, error) {
 		return nil, fmt.Errorf("cannot read tenants file: %w", err)
 	}
 	if !IsTable(path) {
-		return parseTenantsYAML(path, []byte(saved))
+		return parseTenantsYAML(path, []byte(saved), &t.Directory.Columns)
 	}
 	content, _, err := text.Decode(saved)
 	if err != nil {
 		return nil, fmt.Errorf("tenants file %q %w", path, err)
 	}
-	f, err := tenant.ReadCSV(content, t.Directory.IgnoreColumns)
+	f, err := tenant.ReadCSV(content, &t.Directory.Columns)
 	if wrong, ok := errors.AsType[*sheet.LineError](err); ok {
 		return nil, Problems{problemInLine(path, wrong)}
 	}
@@ -157,7 +170,7 @@ func repeatedHosts(f *tenant.File, list *tenant.List) []*sheet.LineError {
 	return []*sheet.LineError{{Line: int(f.Lines[at]), Err: problem.New(what, "each host once")}}
 }
 
-func parseTenantsYAML(path string, data []byte) (*tenant.File, error) {
+func parseTenantsYAML(path string, data []byte, columns *tenant.Columns) (*tenant.File, error) {
 	d := newDecoder(path, os.LookupEnv)
 	root, problems := parseTree(path, data, "a list of tenants, each with name and id")
 	d.problems = problems
@@ -170,17 +183,26 @@ func parseTenantsYAML(path string, data []byte) (*tenant.File, error) {
 	var file struct {
 		Tenants []tenant.Entry `key:"tenants"`
 	}
+	f, places := &tenant.File{}, make([]tenant.Entry, len(root.Content))
 	if root.Kind == yaml.SequenceNode {
+		hasIDs := !columns.IDColumnOptional || slices.ContainsFunc(root.Content, func(n *yaml.Node) bool { return valueOf(n, "id") != nil })
+		for i, n := range root.Content {
+			places[i].Domain, places[i].State = d.takePlace(n, columns)
+		}
 		v := reflect.ValueOf(&file).Elem()
-		d.value(keysOf(v.Type()).keys[0], root, v)
+		k := keysOf(v.Type()).keys[0]
+		k.find("id").required = hasIDs && !columns.IDCellOptional
+		d.value(k, root, v)
 	} else {
 		d.problem(root, "found "+kindName(root)+" instead of the list of tenants", "- {name: acme.com, id: 1}")
 	}
 	if len(d.problems) > 0 {
 		return nil, d.problems.sortAndCompact()
 	}
-	f := &tenant.File{Entries: file.Tenants}
-	for _, n := range root.Content {
+	f.Entries = file.Tenants
+	for i, n := range root.Content {
+		f.Entries[i].Domain, f.Entries[i].State = places[i].Domain, places[i].State
+		f.HasDomains, f.HasStates = f.HasDomains || places[i].Domain != "", f.HasStates || places[i].State != tenant.Active
 		f.Lines, f.HasHosts = append(f.Lines, int32(n.Line)), f.HasHosts || valueOf(n, "hosts") != nil
 	}
 	return f, nil

@@ -108,9 +108,10 @@ func (lb *loadBalancer) tenant(_ context.Context, name string) (admin.TenantView
 	if err := t.Tenants().ResolveName(&f, name, time.Now().UnixNano()); err != nil {
 		return admin.TenantView{}, err
 	}
-	v := admin.TenantView{Name: string(f.Name()), State: f.Outcome.String(), ID: int64(f.ID), Plan: lb.tenants.plans.PlanOf(&f.Facts)}
+	v := admin.TenantView{Name: string(f.Name()), State: f.Outcome.String(), ID: f.ID.Public(), Plan: lb.tenants.plans.PlanOf(&f.Facts)}
+	v.Sites = t.Tenants().Sites(&f)
 	for _, p := range t.RoutesOf(&f) {
-		route := admin.TenantRoute{Service: p.Host.Service, Host: p.Host.Pattern, SubDomain: p.Host.SubDomains}
+		route := admin.TenantRoute{Service: p.Host.Service, Host: p.Host.Pattern, SubDomain: p.Host.SubDomains, PlacedBy: p.By, MissingDomain: p.Missing}
 		if p.Cluster != nil {
 			route.Domain, route.SubDomain = p.Cluster.Config.Key.Domain, p.Cluster.Config.Key.SubDomain
 		}

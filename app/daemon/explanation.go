@@ -54,6 +54,7 @@ func (lb *loadBalancer) explain(q admin.ExplainRequest) (admin.Explanation, erro
 		return v, nil
 	}
 	v.Tenant = lb.explainedTenant(e, time.Since(began))
+	v.Tenant.Sites, v.Tenant.MissingDomain = d.Sites, d.Place.Missing
 	if d.Cluster == nil {
 		return v, nil
 	}
@@ -120,7 +121,7 @@ func (lb *loadBalancer) explainedTenant(e *proxy.Explanation, took time.Duration
 	f, k := &e.RoutingDecision.Tenant, e.TenantInfo
 	t := &admin.ExplainedTenant{Name: string(f.Name()), Outcome: f.Outcome.String(), Rule: e.RoutingDecision.TenantRule(), Stale: k.RefreshFailed, FromPeer: k.FromPeer}
 	if f.Outcome == tenant.Known || f.Outcome == tenant.Inactive {
-		t.ID = int64(f.ID)
+		t.ID = f.ID.Public()
 	}
 	if f.Outcome == tenant.None || f.Outcome == tenant.Super || t.Name == "" {
 		return t
@@ -140,9 +141,11 @@ func (lb *loadBalancer) explainedTenant(e *proxy.Explanation, took time.Duration
 func addDomainAndChoice(v *admin.Explanation, e *proxy.Explanation) {
 	d := e.RoutingDecision
 	c := d.Cluster.Config
-	v.Domain = &admin.ExplainedDomain{Name: c.Key.Domain, SubDomain: c.Key.SubDomain, Range: "*", Balance: c.Balance, LowerScoreWins: true}
+	v.Domain = &admin.ExplainedDomain{Name: c.Key.Domain, SubDomain: c.Key.SubDomain, Range: "*", PlacedBy: d.PlacedBy(), Balance: c.Balance, LowerScoreWins: true}
 	if i := tenant.FindIDRange(c.TenantRanges.IDRanges(), d.Tenant.ID); d.Tenant.Outcome == tenant.Known && i >= 0 {
 		v.Domain.Range = c.TenantRanges.IDRanges()[i].String()
+	} else if !c.TenantRanges.HasWildcard() {
+		v.Domain.Range = ""
 	}
 	v.Domain.Rule = d.DescribeSplit()
 	if l := e.Limits; l != (tenant.Limits{}) {

@@ -51,11 +51,12 @@ func cachedTenants(d tenant.Directory) (names []string, list *tenant.List, err e
 		return nil, nil, nil
 	}
 	var entries []tenant.Entry
+	numbers := known.Numbers()
 	ids := map[tenant.ID]bool{} // a tenant that was renamed can be cached with both names
 	known.Each(func(name []byte, f tenant.Facts) bool {
 		if !ids[f.ID] {
 			ids[f.ID] = true
-			entries = append(entries, tenant.Entry{Name: string(name), ID: f.ID, Inactive: f.Inactive})
+			entries = append(entries, tenant.Entry{Name: string(name), ID: tenant.ID(f.ID.Public()), Inactive: f.Inactive, Plan: numbers.PlanOf(&f), Domain: strings.Join(numbers.DomainsOf(&f), " ")})
 			if !f.Inactive {
 				names = append(names, string(name))
 			}

@@ -58,6 +58,7 @@ func (lb *loadBalancer) shareStates() {
 	}
 	lb.mesh.Share("sessions", lb.sessions.store)
 	lb.mesh.Share("tenants", &lb.tenants.exchange)
+	lb.mesh.Share("placed_tenants", &lb.tenants.withPlaces)
 	lb.mesh.Share("overrides", &lb.router.Shared.Overrides)
 	lb.mesh.Share("ejections", &lb.router.Shared.Ejections)
 	lb.mesh.Share("slow_starts", &lb.router.Shared.SlowStarts)

@@ -30,7 +30,7 @@ func (lb *loadBalancer) findSession(q admin.ExplainRequest) (admin.SessionView, 
 		v.Tenant = string(d.Tenant.Name())
 	}
 	if o := d.Tenant.Outcome; d.Host != nil && (o == tenant.Known || o == tenant.Inactive) {
-		v.TenantID = int64(d.Tenant.ID)
+		v.TenantID = d.Tenant.ID.Public()
 	}
 	if d.Cluster == nil {
 		return v, nil

@@ -29,7 +29,8 @@ type tenantComponent struct {
 	ownHosts  tenant.OwnHosts
 	changed   chan struct{} // capacity 1: inUse is another one
 
-	exchange tenant.DirectoryExchange // with the peers; uses the cache of the directory in use
+	exchange   tenant.DirectoryExchange // with the peers; uses the cache of the directory in use
+	withPlaces tenant.DirectoryExchange // in its place, if the directory has domains or states
 
 	mu    sync.Mutex // guards all below
 	inUse *tenantDirectory
@@ -59,6 +60,7 @@ func (t *tenantComponent) prepare(cfg *config.Config) (*tenantDirectory, error) 
 	if err != nil {
 		return nil, err
 	}
+	dir.Columns.IDColumnOptional, dir.Columns.IDCellOptional = false, false // they change with the domains, which keeps the cache
 	now := t.current()
 	next := &tenantDirectory{cfg: dir, loadedAt: time.Now()}
 	if next.list, err = cfg.ReadTenantList(&t.plans); err != nil {
@@ -182,7 +184,14 @@ func (t *tenantComponent) commit(next *tenantDirectory) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.inUse = next
-	t.exchange.SetCache(next.cache)
+	t.exchange.SetCache(nil)
+	t.withPlaces.SetCache(nil)
+	if c := &next.cfg.Columns; c.Domain+c.State == "" {
+		t.exchange.SetCache(next.cache)
+	} else {
+		t.withPlaces.SetPlaces(c)
+		t.withPlaces.SetCache(next.cache)
+	}
 	select {
 	case t.changed <- struct{}{}:
 	default:

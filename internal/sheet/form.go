@@ -111,7 +111,7 @@ func (s *Schema) find(cells []string) (places []int, missing []string) {
 		for _, name := range append([]string{c.Name}, c.Aliases...) {
 			name = fold(name)
 			for at := range folded {
-				if folded[at] == name && (place < 0 || !c.Required) { // a column that is added at the end replaces an optional one
+				if folded[at] == name && name != "" && (place < 0 || !c.Required) { // a column that is added at the end replaces an optional one
 					place = at
 				}
 			}
@@ -129,7 +129,9 @@ func (s *Schema) find(cells []string) (places []int, missing []string) {
 func (s *Schema) names(n int, separator string) string {
 	var names []string
 	for _, c := range s.Columns[:n] {
-		names = append(names, c.Name)
+		if c.Name != "" {
+			names = append(names, c.Name)
+		}
 	}
 	return strings.Join(names, separator)
 }

@@ -18,7 +18,7 @@ import (
 
 // Column is a column that the caller uses.
 type Column struct {
-	Name     string   // case, spaces, hyphens and underscores do not count
+	Name     string   // case, spaces, hyphens and underscores do not count; empty: no table has it
 	Aliases  []string // count only if no column has Name
 	Required bool     // a row is the header if it names all of these
 }

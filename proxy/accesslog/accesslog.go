@@ -125,5 +125,5 @@ func tenantID(f *tenant.Found) (tenant.ID, bool) {
 	if f == nil || f.Outcome != tenant.Known && f.Outcome != tenant.Inactive {
 		return 0, false
 	}
-	return f.ID, true
+	return f.ID, f.ID > 0
 }

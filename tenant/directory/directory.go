@@ -20,10 +20,9 @@ import (
 // may be set; if none is, there are no tenants.
 type Config struct {
 	// a table (.csv, .tsv, .txt) with the columns name, id, active, plan and hosts, or a .yaml file with a list of sections
-	// with these keys; only name and id are required
-	TenantsFile string `key:"file,optional" is:"file" check:"tenants"` // read by package config
-	// other columns of the file; Jetway warns of those that it ignores, unless they are listed here
-	IgnoreColumns []string `key:"ignore_columns" is:"text"`
+	// with these keys; only name is required, and id if ranges place the tenants
+	TenantsFile string         `key:"file,optional" is:"file" check:"tenants"` // read by package config
+	Columns     tenant.Columns `key:",inline"`
 	// a table in a database
 	SQL *SQL `key:"sql"`
 	// a service that responds to GET with `{"id": 42, "active": true, "plan": "gold"}`, or 404
@@ -99,9 +98,17 @@ func Open(cfg Config) (Source, error) {
 	case cfg.SQL != nil && cfg.SQL.Driver == SQLite:
 		return openSQLite(*cfg.SQL)
 	case cfg.SQL != nil:
-		return openSQL(*cfg.SQL, cfg.Cache.Timeout)
+		s, err := openSQL(*cfg.SQL, cfg.Cache.Timeout)
+		if err == nil {
+			s.columns = cfg.Columns
+		}
+		return s, err
 	case cfg.HTTP != nil:
-		return openHTTP(*cfg.HTTP, cfg.Cache)
+		s, err := openHTTP(*cfg.HTTP, cfg.Cache)
+		if err == nil {
+			s.columns = cfg.Columns
+		}
+		return s, err
 	}
 	return nil, nil
 }

@@ -34,6 +34,7 @@ type httpSource struct {
 	hostsURL string // with tenantPlaceholder; empty: tenants have no own hosts
 	token    string
 	client   *http.Client
+	columns  tenant.Columns
 }
 
 func openHTTP(cfg HTTP, cache tenant.CacheConfig) (*httpSource, error) {
@@ -121,7 +122,11 @@ func (s *httpSource) Lookup(ctx context.Context, name string) (tenant.Entry, err
 	if err != nil {
 		return tenant.Entry{}, err
 	}
-	return parseEntry(name, body)
+	e, err := parseEntry(name, body)
+	if err == nil {
+		err = readPlace(&e, &s.columns, body)
+	}
+	return e, err
 }
 
 // LookupHost implements tenant.HostSource.

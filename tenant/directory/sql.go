@@ -28,6 +28,7 @@ type sqlSource struct {
 	db         *sql.DB
 	query      string
 	hostsQuery string // empty: tenants have no own hosts
+	columns    tenant.Columns
 }
 
 func openSQL(cfg SQL, timeout time.Duration) (*sqlSource, error) {
@@ -151,8 +152,10 @@ func (d *sqlSource) Lookup(ctx context.Context, name string) (tenant.Entry, erro
 	if err != nil {
 		return tenant.Entry{}, err
 	}
-	if len(columns) < 1 || len(columns) > 3 {
-		return tenant.Entry{}, invalidResponse("the query returns %d columns, expected 1 to 3", len(columns))
+	e := tenant.Entry{Name: name}
+	values, err := scanners(&e, columns, &d.columns)
+	if err != nil {
+		return tenant.Entry{}, err
 	}
 	if !rows.Next() {
 		if err := rows.Err(); err != nil {
@@ -160,9 +163,7 @@ func (d *sqlSource) Lookup(ctx context.Context, name string) (tenant.Entry, erro
 		}
 		return tenant.Entry{}, tenant.ErrNotFound
 	}
-	e := tenant.Entry{Name: name}
-	values := [3]any{&idColumn{&e}, &activeColumn{&e}, &planColumn{&e}}
-	if err := rows.Scan(values[:len(columns)]...); err != nil {
+	if err := rows.Scan(values...); err != nil {
 		return tenant.Entry{}, invalidResponse("%v", err)
 	}
 	if rows.Next() {

@@ -57,6 +57,9 @@ type Move struct {
 	After      string   `json:"after"`
 	Tenants    []string `json:"tenants,omitempty"` // the first of them
 	Count      int      `json:"count"`             // of tenants
+	// What decides the domain, see balancer.PlacedBy; empty: the request is refused before.
+	BeforeBy balancer.PlacedBy `json:"before_by,omitempty"`
+	AfterBy  balancer.PlacedBy `json:"after_by,omitempty"`
 }
 
 // moveTenantsMax limits the tenants that a Move names.
@@ -77,11 +80,12 @@ func NewSide(cfg *config.Config, list *tenant.List) (*Side, error) {
 	if err != nil {
 		return nil, err
 	}
+	resolver.SetPlans(cfg.Tenants.Plans, cmp.Or(list.Numbers(), new(tenant.PlanNumbers)))
 	s := &Side{cfg: cfg, List: list, hosts: map[string][]*balancer.ClusterConfig{}}
 	b := balancer.Config{Tenants: resolver, Listeners: []balancer.Listener{{Name: "any", PublicPort: 80}}}
 	for i := range cfg.Clusters {
 		c := &cfg.Clusters[i]
-		b.Clusters = append(b.Clusters, balancer.ClusterConfig{Service: c.Service, Key: c.Key, Hosts: c.Hosts, TenantRanges: c.TenantRanges})
+		b.Clusters = append(b.Clusters, balancer.ClusterConfig{Service: c.Service, Key: c.Key, Hosts: c.Hosts, TenantRanges: c.TenantRanges, Tenants: c.Tenants, Plans: c.Plans})
 		for _, p := range c.Hosts {
 			s.hosts[p] = append(s.hosts[p], c)
 		}
@@ -113,7 +117,7 @@ const noDestination = "nowhere: "
 func Compare(before, after *Side) *Changes {
 	d := newChanges()
 	d.compareHosts(before, after)
-	d.compareTenants(before, after, allTenantNames(before.List, after.List))
+	d.compareTenants(before, after, allTenantNames(before, after))
 	d.compareFilters(before, after)
 	d.compareMembers(before, after)
 	d.compareSessions(before, after)
@@ -184,11 +188,13 @@ func (d *Changes) compareTenants(before, after *Side, names []string) {
 	moved := map[string]bool{}
 	// Where the routes stay the same, only a tenant whose entry changes can move. So thousands of
 	// services do not multiply the work.
-	sameRules := len(d.Hosts) == 0 && reflect.DeepEqual(before.cfg.Tenants.Config, after.cfg.Tenants.Config)
+	sameRules := len(d.Hosts) == 0 && reflect.DeepEqual(before.cfg.Tenants.Config, after.cfg.Tenants.Config) &&
+		reflect.DeepEqual(before.cfg.Tenants.Plans, after.cfg.Tenants.Plans) && (!after.cfg.Tenants.DirectoryPlaces || len(DomainChanges(before.cfg, after.cfg))+len(DomainChanges(after.cfg, before.cfg)) == 0)
 	changed := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
 		b, was := before.List.Lookup([]byte(name), 0)
 		a, is := after.List.Lookup([]byte(name), 0)
-		return b.ID == a.ID && was == is
+		old, next := before.List.Numbers(), after.List.Numbers()
+		return b.ID == a.ID && was == is && old.PlanOf(&b) == next.PlanOf(&a) && slices.Equal(old.DomainsOf(&b), next.DomainsOf(&a))
 	})
 	for _, k := range slices.Sorted(maps.Keys(groups)) {
 		g, compared := newHostGroup(groups[k], before, after), names
@@ -207,7 +213,7 @@ func (d *Changes) compareTenants(before, after *Side, names []string) {
 }
 
 func hasSameTenants(a, b *balancer.ClusterConfig) bool {
-	return a.Key == b.Key && reflect.DeepEqual(a.TenantRanges, b.TenantRanges)
+	return a.Key == b.Key && reflect.DeepEqual(a.TenantRanges, b.TenantRanges) && slices.Equal(a.Tenants, b.Tenants) && slices.Equal(a.Plans, b.Plans)
 }
 
 func routesKey(clusters []*balancer.ClusterConfig) string {
@@ -219,11 +225,14 @@ func routesKey(clusters []*balancer.ClusterConfig) string {
 	return strings.Join(parts, ";")
 }
 
-// allTenantNames returns the tenants of all lists, sorted.
-func allTenantNames(lists ...*tenant.List) []string {
+// allTenantNames returns the tenants that the directories and the domains list, sorted.
+func allTenantNames(sides ...*Side) []string {
 	var names []string
-	for _, l := range lists {
-		l.Each(func(name []byte, _ tenant.Facts) bool {
+	for _, s := range sides {
+		for i := range s.cfg.Clusters {
+			names = append(names, s.cfg.Clusters[i].Tenants...)
+		}
+		s.List.Each(func(name []byte, _ tenant.Facts) bool {
 			names = append(names, string(name))
 			return true
 		})
@@ -238,14 +247,14 @@ type hostGroup struct {
 	hosts                         []string
 	before, after                 *Side
 	tenantRules                   []tenant.Rule
-	moves                         map[[3]string]*Move // by kind of tenant, before and after
+	moves                         map[[5]string]*Move // by kind of tenant, before and after
 	beforeDecision, afterDecision balancer.RoutingDecision
 	movedTenantsByOldDomain       map[string]tenantIDs // as in Changes
 	tenantsWithNewIDByDomain      map[string]tenantIDs
 }
 
 func newHostGroup(hosts []string, before, after *Side) *hostGroup {
-	g := &hostGroup{hosts: hosts, before: before, after: after, moves: map[[3]string]*Move{}, movedTenantsByOldDomain: map[string]tenantIDs{}, tenantsWithNewIDByDomain: map[string]tenantIDs{}}
+	g := &hostGroup{hosts: hosts, before: before, after: after, moves: map[[5]string]*Move{}, movedTenantsByOldDomain: map[string]tenantIDs{}, tenantsWithNewIDByDomain: map[string]tenantIDs{}}
 	for _, s := range []*Side{before, after} {
 		rules := s.cfg.Tenants.Identify
 		if c := s.hosts[hosts[0]]; len(c) > 0 && s.cfg.Tenants.Services[c[0].Service] != nil {
@@ -290,10 +299,11 @@ func (g *hostGroup) compareRequest(who, name string, form tenant.Rule, tenantNam
 	if who != name || name == "" {
 		kind = who
 	}
-	k := [3]string{kind, b, a}
+	was, is := g.beforeDecision.PlacedBy(), g.afterDecision.PlacedBy()
+	k := [5]string{kind, b, a, string(was), string(is)}
 	m := g.moves[k]
 	if m == nil {
-		m = &Move{Hosts: g.hosts, TenantKind: kind, Before: b, After: a}
+		m = &Move{Hosts: g.hosts, TenantKind: kind, Before: b, After: a, BeforeBy: was, AfterBy: is}
 		g.moves[k] = m
 	}
 	if kind == "tenants" && (len(m.Tenants) == 0 || m.Tenants[len(m.Tenants)-1] != name) {
@@ -313,7 +323,7 @@ func (g *hostGroup) collectMoves(moved map[string]bool) []Move {
 		list = append(list, *m)
 	}
 	slices.SortStableFunc(list, func(a, b Move) int {
-		return cmp.Or(cmp.Compare(a.TenantKind, b.TenantKind), cmp.Compare(a.Before, b.Before), cmp.Compare(a.After, b.After))
+		return cmp.Or(cmp.Compare(a.TenantKind, b.TenantKind), cmp.Compare(a.Before, b.Before), cmp.Compare(a.After, b.After), cmp.Compare(a.BeforeBy, b.BeforeBy), cmp.Compare(a.AfterBy, b.AfterBy))
 	})
 	return list
 }

@@ -104,7 +104,7 @@ func LargeMoves(before, after *Side, names []string) (changes []string) {
 		return append(changes, fmt.Sprintf("about %d %% of the active tenants move to another domain", 100*moved/len(names)))
 	}
 	d = newChanges() // the numbers that "jetway check --against" has, too
-	d.compareTenants(before, after, allTenantNames(before.List, after.List))
+	d.compareTenants(before, after, allTenantNames(before, after))
 	return append(changes, fmt.Sprintf("%d of %d tenants move to another domain", d.MovedTenants, d.KnownTenants))
 }
 

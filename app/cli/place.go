@@ -1,0 +1,57 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"jetway/balancer"
+	"jetway/tenant"
+)
+
+// whyPlaced says what has decided the domain of a tenant. ids is the part of tenant_range that includes it.
+func whyPlaced(by balancer.PlacedBy, ids string) string {
+	switch by {
+	case balancer.ByMove, balancer.ByCutover, balancer.ByRelease:
+		return "by a " + string(by)
+	case balancer.ByName:
+		return "which lists the tenant"
+	case balancer.ByDirectory:
+		return "which the directory names"
+	case balancer.ByPlan:
+		return "which lists its plan"
+	}
+	return "tenant_range " + ids
+}
+
+// whatDecides says what places a tenant before and after a change, unless these are only ranges.
+func whatDecides(before, after balancer.PlacedBy) string {
+	isRange := func(by balancer.PlacedBy) bool { return by == "" || by == balancer.ByRange || by == balancer.ByDefault }
+	if isRange(before) && isRange(after) {
+		return ""
+	}
+	return fmt.Sprintf(" (placed by: %s -> %s)", cmp.Or(before, "nothing"), cmp.Or(after, "nothing"))
+}
+
+// placeFlags adds --domain and --state to a command that edits the tenants file. set gives an entry those that are used.
+func placeFlags(c *cobra.Command) (set func(*tenant.Entry)) {
+	var domain string
+	var state stateFlag
+	c.Flags().StringVar(&domain, "domain", "", "the `domain` that serves it; needs tenants.directory.domain_column")
+	c.Flags().Var(&state, "state", "active, read-only, maintenance or suspended; needs tenants.directory.state_column")
+	return func(e *tenant.Entry) {
+		if c.Flags().Changed("domain") {
+			e.Domain = domain
+		}
+		if c.Flags().Changed("state") {
+			e.State = state.State
+		}
+	}
+}
+
+// stateFlag implements pflag.Value.
+type stateFlag struct{ tenant.State }
+
+func (s *stateFlag) Set(word string) error { return s.UnmarshalText([]byte(word)) }
+func (s *stateFlag) Type() string          { return "state" }
