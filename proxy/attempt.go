@@ -85,6 +85,10 @@ func (a *attempt) run(e *balancer.Endpoint, first bool) (f fault, sent bool) {
 		r.conn.readClock()
 	}
 	a.startedAt = r.conn.recentTime.UnixNano()
+	if r.trace.settings != nil {
+		a.beginSpan()
+		defer a.endSpan(&f)
+	}
 	for forceNew := false; ; forceNew = true {
 		if f := a.connect(p, forceNew); f != noFault {
 			return f, sent

@@ -46,6 +46,9 @@ func (x *exchange) record() {
 	case x.clientSeesFault():
 		x.logFailure()
 	}
+	if r.trace.settings != nil {
+		x.recordTrace(total)
+	}
 	log := r.config.accessLog
 	logs, tellsFilters := log != nil && log.ShouldLog(x.response.status, total), r.filters.HasDone()
 	if !logs && !tellsFilters {
@@ -60,6 +63,9 @@ func (x *exchange) record() {
 		HeaderReadTime: c.headerReadTime, TimeBeforeFirstAttempt: r.waited, ConnectTime: a.connectTime, ResponseTime: a.responseTime, TotalTime: total,
 		BytesFromClient: int64(r.headBytes) + r.body.Received, BytesToClient: x.response.bytes,
 		Status: x.response.status, Phase: r.phase.String(), EndedBy: x.fault.endedBy(), Reason: r.describe(x.fault).code, BrokenRule: a.brokenRule,
+	}
+	if r.trace.settings != nil {
+		x.outcome.TraceID = r.trace.Trace[:]
 	}
 	if a.endpoint != nil {
 		if p, ok := a.endpoint.ConnPool.(*endpointPool); ok {

@@ -52,6 +52,7 @@ type request struct {
 	collected int64 // memory of the body, see collectBody
 
 	site    siteState
+	trace   requestTrace
 	filters filter.Runner
 	reply   *filter.Reply // for fault filterReplied
 
@@ -101,6 +102,7 @@ func (r *request) end() {
 		r.collected = 0
 	}
 	r.conn, r.config, r.table, r.reply = nil, nil, nil, nil
+	r.trace.settings = nil
 	r.affinity.sessionState = sessionState{}
 	r.decision.Host, r.decision.Cluster, r.decision.View = nil, nil, nil
 	if cap(r.toMember) > resendBytesMax {
@@ -171,7 +173,7 @@ func (r *request) writeHead() {
 	}
 	body := r.bufferedBody() // if another site has refused the request
 	r.head.WithTrailers = r.memberGetsTrailers()
-	b := r.appendExpect(r.head.AppendHead(r.toMember[:0], r.filters.Target(target), r.decision.Tenant.Outcome == tenant.None))
+	b := r.appendExpect(r.appendHead(r.toMember[:0], r.filters.Target(target), r.decision.Tenant.Outcome == tenant.None))
 	if c := r.decision.Cluster; c != nil && c.Config.NoKeepAlive && r.head.Upgrade == "" {
 		b = append(b, "Connection: close\r\n"...)
 	}

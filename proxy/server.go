@@ -41,6 +41,7 @@ import (
 	"jetway/proxy/certs"
 	"jetway/proxy/http1"
 	"jetway/proxy/tcp"
+	"jetway/proxy/trace"
 )
 
 // Server accepts clients and forwards their requests to members. It is safe for
@@ -71,6 +72,7 @@ type Server struct {
 	memoryGroup         *cgroup.Group
 	uploads             uploadCounts
 	ordered             certs.Ordered // set before Listen
+	tracer              *trace.Tracer // set before Run; nil: none
 	fullSites           sync.Map      // from siteCluster to fullSite
 
 	mu             sync.Mutex // serialises Listen, Prepare and the start of Run; guards all below

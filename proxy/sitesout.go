@@ -245,7 +245,7 @@ func (r *request) leave(site *balancer.Cluster, hasSession bool) (stay func()) {
 	r.ownHost.OwnHost, r.affinity.config, r.site.elsewhere = nil, nil, true
 	body := r.bufferedBody()
 	r.head.RestoreCookies()
-	b := r.appendSiteExpect(r.head.AppendHead(r.toMember[:0], r.head.Target, true))
+	b := r.appendSiteExpect(r.appendHead(r.toMember[:0], r.head.Target, true))
 	b = r.appendArrival(r.appendForwardedHeaders(b), hasSession)
 	r.setHead(append(b, "\r\n"...), body)
 	return func() {

@@ -54,6 +54,7 @@ func (x *exchange) parse(head []byte, f fault) fault {
 	if f == noFault {
 		f = r.findClient()
 	}
+	r.beginTrace()
 	if r.conn.carrier != nil || r.isPassedOn() {
 		x.findGRPCCall() // also after a fault, which the client must understand
 	}

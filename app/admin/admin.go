@@ -39,6 +39,7 @@ import (
 	"jetway/internal/compat"
 	"jetway/internal/connlimit"
 	"jetway/internal/metrics"
+	"jetway/proxy/trace"
 )
 
 // DefaultAddress is the address of the API if none is configured.
@@ -110,6 +111,7 @@ type Dependencies struct {
 	ConfigTransaction ConfigTransaction
 	Scaler            *autoscale.Scaler
 	Certificates      Certificates
+	Tracer            *trace.Tracer
 	// OrderMaintenance returns notes for the operator.
 	OrderMaintenance func(balancer.Maintenance) ([]string, error)
 	// FindSession finds one session and changes nothing.

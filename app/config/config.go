@@ -33,6 +33,7 @@ import (
 	"jetway/internal/compat"
 	"jetway/proxy"
 	"jetway/proxy/filter"
+	"jetway/proxy/trace"
 	"jetway/tenant"
 	"jetway/tenant/directory"
 )
@@ -79,6 +80,8 @@ type Config struct {
 	ACME *certificate.Config `key:"loadbalancer.acme"`
 	// API and metrics for operators
 	Admin Admin `key:"loadbalancer.admin"`
+	// OpenTelemetry traces, see [traces](traces.md); a single value is the `endpoint`; if missing: as the `OTEL_*` variables say
+	Tracing *trace.Config `key:"loadbalancer.tracing" short:"endpoint"`
 	// how long a session lasts without requests; default for affinity.timeout
 	SessionTimeout time.Duration `key:"loadbalancer.session_timeout" default:"10m" min:"1s"`
 	// false: after a failed connection, do not try another member; respond with 503 if the member of a session is not

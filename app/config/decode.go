@@ -142,6 +142,11 @@ func (d *decoder) plainValue(k *key, n *yaml.Node, v reflect.Value) {
 		}
 		return
 	}
+	if short := k.tag.Get("short"); short != "" && n.Kind == yaml.ScalarNode {
+		section := &yaml.Node{Kind: yaml.MappingNode, Line: n.Line, Column: n.Column}
+		add(section, short, n)
+		n = section
+	}
 	field := v.FieldByIndex(k.index)
 	switch {
 	case k.kind.read != nil:

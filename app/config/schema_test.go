@@ -292,6 +292,8 @@ func TestEditorSchema(t *testing.T) {
 					}
 				}
 				v = map[string]any{"anyOf": forms}
+			} else if k.tag.Get("short") != "" {
+				v = map[string]any{"anyOf": []any{v, map[string]any{"type": "string"}}}
 			}
 			v["description"] = d.comment
 			if k.name[0] == '<' {

@@ -43,6 +43,7 @@ func (lb *loadBalancer) adminDependencies(cfg *config.Config) admin.Dependencies
 		CheckReload:       lb.reloader.dryRun,
 		ConfigTransaction: admin.ConfigTransaction{Prepare: lb.reloader.prepareConfig, Commit: lb.reloader.commitConfig, Rollback: lb.reloader.rollbackConfig},
 		FindSession:       lb.findSession,
+		Tracer:            lb.tracer,
 		Scaler:            lb.scaler,
 		Certificates:      lb.certificateFuncs(),
 		Collectors:        []metrics.Collector{lb.server.Metrics(), lb.filters, lb.prober.Metrics(), lb.tenantMetrics(), lb.members.Metrics(config.SourceKinds()), lb.panicMetrics(), lb.certificates.Metrics()},
@@ -50,6 +51,7 @@ func (lb *loadBalancer) adminDependencies(cfg *config.Config) admin.Dependencies
 		Explain:           lb.explain,
 		WriteKnownTenants: lb.tenants.writeKnownTenants,
 	}
+	s.Collectors = append(s.Collectors, lb.tracer.Metrics())
 	if lb.gossip != nil {
 		s.Gossip = lb.gossip
 		s.Collectors = append(s.Collectors, lb.gossip.Metrics())
@@ -89,6 +91,7 @@ func (lb *loadBalancer) effectiveConfig(short bool) string {
 func (lb *loadBalancer) runtimeWarnings() []string {
 	lines := append(lb.server.Warnings(time.Now()), lb.certificates.Warnings()...)
 	lines = append(append(lines, lb.mesh.Warnings()...), lb.maintenanceWarnings()...)
+	lines = append(lines, lb.tracer.Warnings()...)
 	for _, line := range lb.members.Warnings() {
 		lines = append(lines, lb.logging.withoutSecrets(line))
 	}

@@ -37,6 +37,7 @@ import (
 	"jetway/proxy"
 	"jetway/proxy/filter"
 	"jetway/proxy/http1"
+	"jetway/proxy/trace"
 )
 
 // ErrLogged says that the load balancer has stopped with an error, which is in the
@@ -124,6 +125,7 @@ type loadBalancer struct {
 	router       *balancer.Router
 	server       *proxy.Server
 	filters      *filter.Set
+	tracer       *trace.Tracer
 	maintenance  maintenanceStorage
 	members      *discovery.Membership
 	gossip       *gossip.Gossip // nil: not configured
@@ -197,6 +199,7 @@ func newLoadBalancer(cfg *config.Config, self identity, files *files.Watcher, lo
 	}
 	lb.filters.UseBudget(lb.server)
 	lb.filters.UseMembers(filter.Members{Dial: proxy.DialMemberTCP, TLS: proxy.MemberTLSConfig})
+	lb.newTracer(cfg)
 	if err := lb.newMembership(cfg); err != nil {
 		return nil, err
 	}
@@ -253,6 +256,7 @@ func (lb *loadBalancer) components() []component {
 			return lb.server.Prepare(c.next.Proxy)
 		}},
 		{"traffic", stageBackground, lb.traffic.Run, nil},
+		{"traces", stageBackground, lb.tracer.Run, lb.prepareTraces},
 		{"readiness", stageBackground, lb.becomeReady, nil},
 		{"checks", stageBackground, lb.prober.Run, nil},
 		{"reload", stageBackground, lb.exclusively(lb.reloader.Run), nil},

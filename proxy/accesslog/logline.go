@@ -1,6 +1,7 @@
 package accesslog
 
 import (
+	"encoding/hex"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -43,6 +44,9 @@ func (l *Log) appendJSON(b []byte, o *Outcome) []byte {
 	b = appendInt(append(b, `,"bytes_in":`...), o.BytesFromClient)
 	b = appendInt(append(b, `,"bytes_out":`...), o.BytesToClient)
 	b = append(escapeJSON(append(b, `,"request_id":"`...), o.RequestID), '"')
+	if o.TraceID != nil {
+		b = append(hex.AppendEncode(append(b, `,"trace_id":"`...), o.TraceID), '"')
+	}
 	b = l.appendDecision(b, o)
 	b = appendSeconds(append(b, `,"t_client":`...), o.HeaderReadTime)
 	b = appendSeconds(append(b, `,"t_queue":`...), o.TimeBeforeFirstAttempt)
@@ -84,8 +88,8 @@ func (l *Log) appendDecision(b []byte, o *Outcome) []byte {
 // the place of the user. After that it appends: host, service,
 // domain/sub-domain, member, session result, reason, attempts, times
 // client/queue/connect/response/total, bytes received, request ID, member
-// connection ("kept" or "new"), "tls" or "plain", SNI name and table
-// generation. A missing value is "-".
+// connection ("kept" or "new"), "tls" or "plain", SNI name, table
+// generation, and the trace ID if there are traces. A missing value is "-".
 func (l *Log) appendText(b []byte, o *Outcome) []byte {
 	if o.Client.IsValid() {
 		b = o.Client.AppendTo(b)
@@ -132,7 +136,10 @@ func (l *Log) appendText(b []byte, o *Outcome) []byte {
 	} else {
 		b = append(b, "plain - "...)
 	}
-	return append(appendInt(b, int64(o.Generation)), '\n')
+	if b = appendInt(b, int64(o.Generation)); o.TraceID != nil {
+		b = hex.AppendEncode(append(b, ' '), o.TraceID)
+	}
+	return append(b, '\n')
 }
 
 // routeText is the formatted text that is the same for all requests with this

@@ -22,6 +22,7 @@ type Outcome struct {
 	Host      []byte // lower case, without port
 	Protocol  string // HTTP/1.0, HTTP/1.1 or HTTP/2.0
 	RequestID []byte // request ID
+	TraceID   []byte // 16 bytes; nil: there are no traces
 
 	// Routing.
 	Generation      uint64 // generation of the routing table

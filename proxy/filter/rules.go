@@ -243,6 +243,14 @@ func (r *Runner) Rule() (_ *balancer.Rule, ok bool) {
 	return &r.rule.Route, !r.ambiguous
 }
 
+// RulePath returns the path or prefix of the request's rule; empty: there is none.
+func (r *Runner) RulePath() string {
+	if r.rule == nil {
+		return ""
+	}
+	return cmp.Or(r.rule.Match.Path, r.rule.Match.Folder())
+}
+
 // Guard is balancer.Guards for a rewritten path. A rule does not count if it also matches the original path, because
 // then a more specific one has overruled it.
 func (r *Runner) Guard(filters balancer.Filters, path []byte) (subDomain string, result balancer.RouteResult) {

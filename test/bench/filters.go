@@ -15,6 +15,7 @@ import (
 // feature is what a point adds to the configurations. Only the proxies that have a text for it run the point.
 type feature struct {
 	Top, Service string // lines for Jetway: at the top level, and in its service
+	Traces       string // the share that Jetway samples; empty: no traces
 	Nginx        string // directives within http
 }
 

@@ -138,6 +138,9 @@ func TestEveryEndpoint(t *testing.T) {
 		f("POST", at+"/eject?for=1m", "", 200, `"state": "ejected"`)
 		f("POST", at+"/restore", "", 200, `"state": "up"`)
 	}
+	f("POST", "/api/v1/tenants/acme/trace", "", 409, "no collector")
+	f("POST", "/api/v1/tenants/acme/trace?for=0s", "", 200, `"tenants": []`)
+	f("GET", "/api/v1/traces", "", 200, `"tenants": []`)
 	f("POST", "/api/v1/services/nothing/maintenance/on", "", 422, "nothing")
 	f("POST", "/api/v1/services/shop/maintenance/on?message=Back+soon", "", 200, `"shop"`)
 	f("GET", "/api/v1/maintenance", "", 200, "Back soon")

@@ -1,0 +1,247 @@
+package trace
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/klauspost/compress/gzip"
+	"github.com/rs/zerolog"
+
+	"jetway/internal/loop"
+	"jetway/internal/metrics"
+	"jetway/proxy/http1"
+)
+
+const (
+	queueRequestsMax = 4096
+	batchSpans       = 512
+	triesMax         = 4
+	retryAfterMax    = 30 * time.Second
+	flushTimeout     = 2 * time.Second // when Jetway stops
+)
+
+// Tracer collects the spans of one process, and sends them. It is safe for concurrent use.
+type Tracer struct {
+	Tenants Tenants
+
+	log      zerolog.Logger
+	self     []Attribute
+	settings atomic.Pointer[Settings]
+	notes    atomic.Pointer[[]string] // about the variables
+	failure  atomic.Pointer[string]   // of the last batch; nil: none
+	queue    chan []Span
+	filled   chan struct{} // the queue has enough for a batch
+
+	sent, dropped, failed atomic.Uint64
+
+	body    []byte // these three belong to Run
+	zipped  bytes.Buffer
+	zipping *gzip.Writer
+}
+
+// New returns a Tracer without settings. self describes this process.
+func New(log zerolog.Logger, self ...Attribute) *Tracer {
+	t := &Tracer{log: log, self: self, queue: make(chan []Span, queueRequestsMax), filled: make(chan struct{}, 1)}
+	t.notes.Store(new([]string))
+	t.Tenants.Shared.Lifetime, t.Tenants.Shared.OnPeerChange = FollowMax, t.Tenants.apply
+	return t
+}
+
+// Configure sets the configuration, which can be nil. variable looks into the environment.
+func (t *Tracer) Configure(cfg *Config, variable func(string) string) {
+	v := variables{get: func(name string) string { return strings.TrimSpace(variable(name)) }}
+	if cfg == nil {
+		cfg = &Config{}
+	}
+	s := v.resolve(*cfg, slices.Clone(t.self))
+	if s == nil && *cfg != (Config{}) && v.notes == nil {
+		v.notes = []string{"tracing is off; expected tracing.endpoint or OTEL_EXPORTER_OTLP_ENDPOINT"}
+	}
+	if old := t.settings.Swap(s); old != nil {
+		old.client.CloseIdleConnections()
+	}
+	if s == nil {
+		t.failure.Store(nil)
+	}
+	if old := t.notes.Swap(&v.notes); !slices.Equal(*old, v.notes) {
+		for _, note := range v.notes {
+			t.log.Warn().Str("problem", note).Msg("a setting for traces has no effect")
+		}
+	}
+}
+
+// Settings returns the current settings; nil: there are no traces. t can be nil.
+func (t *Tracer) Settings() *Settings {
+	if t == nil {
+		return nil
+	}
+	return t.settings.Load()
+}
+
+// Begin fills in the context of a request. Only a trusted client decides what is stored: neither the flag of another
+// one counts, nor its trace ID, which it could choose.
+func (s *Settings) Begin(c *Context, h *http1.Header, trusted bool) {
+	if c.read(h); c.Parent == (SpanID{}) || !trusted || !s.followsParent {
+		c.Sampled = rand.Float64() < s.share
+	}
+}
+
+// HasRoom reports whether Add would probably keep so many spans. If not, it counts them as dropped.
+func (t *Tracer) HasRoom(spans int) bool {
+	if len(t.queue) < cap(t.queue) {
+		return true
+	}
+	t.dropped.Add(uint64(spans))
+	return false
+}
+
+// Add queues the spans of one request, or drops them. It never blocks.
+func (t *Tracer) Add(spans []Span) {
+	select {
+	case t.queue <- spans:
+		if len(t.queue) >= batchSpans/2 {
+			loop.Signal(t.filled)
+		}
+	default:
+		t.dropped.Add(uint64(len(spans)))
+	}
+}
+
+// Run sends spans until ctx ends, and then the rest if the collector is quick.
+func (t *Tracer) Run(ctx context.Context) error {
+	sending, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(flushTimeout, cancel) })()
+	var batch []Span
+	for last := false; !last; {
+		delay := time.Second
+		if s := t.Settings(); s != nil {
+			delay = s.delay
+		}
+		select {
+		case <-ctx.Done():
+			last = true
+		case <-t.filled:
+		case <-time.After(delay):
+		}
+		for more := true; more; more = len(batch) >= batchSpans {
+			for batch = batch[:0]; len(batch) < batchSpans && len(t.queue) > 0; {
+				batch = append(batch, <-t.queue...)
+			}
+			if s := t.Settings(); s != nil && len(batch) > 0 {
+				t.export(ctx, sending, s, batch)
+			}
+			clear(batch)
+		}
+	}
+	return nil
+}
+
+// export sends one batch within sending. It tries again only until running ends.
+func (t *Tracer) export(running, sending context.Context, s *Settings, batch []Span) {
+	body, backoff := t.encode(s, batch), loop.Backoff{First: time.Second, Max: retryAfterMax}
+	for try := 1; ; try++ {
+		rejected, again, err := s.post(sending, body)
+		if err == nil {
+			rejected = min(rejected, uint64(len(batch)))
+			t.sent.Add(uint64(len(batch)) - rejected)
+			t.failed.Add(rejected)
+			if t.failure.Swap(nil) != nil {
+				t.log.Info().Msg("the collector takes spans again")
+			}
+			return
+		}
+		if text := fmt.Sprintf("cannot send spans to %s: %v", s.url.Host, err); t.failure.Swap(&text) == nil {
+			t.log.Warn().Err(err).Str("collector", s.url.Host).Msg("cannot send spans; dropping them until the collector works again")
+		}
+		if again < 0 || try == triesMax || !loop.Pause(running, max(again, backoff.Next())) || t.Settings() != s {
+			t.failed.Add(uint64(len(batch)))
+			return
+		}
+	}
+}
+
+func (t *Tracer) encode(s *Settings, batch []Span) []byte {
+	if s.protobuf {
+		t.body = appendProtobuf(t.body[:0], s.resource, batch)
+	} else {
+		t.body = appendJSON(t.body[:0], s.resource, batch)
+	}
+	if !s.gzip {
+		return bytes.Clone(t.body) // net/http can read it even after the response
+	}
+	if t.zipping == nil {
+		t.zipping, _ = gzip.NewWriterLevel(nil, gzip.BestSpeed) // the level is valid
+	}
+	t.zipped.Reset()
+	t.zipping.Reset(&t.zipped)
+	t.zipping.Write(t.body) // a Buffer does not fail
+	t.zipping.Close()
+	return bytes.Clone(t.zipped.Bytes())
+}
+
+// post sends a body once. After an error, again is the least time before another try; negative: there must be none.
+func (s *Settings) post(ctx context.Context, body []byte) (rejected uint64, again time.Duration, err error) {
+	r, err := http.NewRequestWithContext(ctx, http.MethodPost, s.url.String(), bytes.NewReader(body))
+	if err != nil {
+		return 0, -1, errors.New("its URL is invalid")
+	}
+	r.Header = s.headers.Clone()
+	r.Header.Set("User-Agent", "jetway")
+	if r.Header.Set("Content-Type", "application/json"); s.protobuf {
+		r.Header.Set("Content-Type", "application/x-protobuf")
+	}
+	if s.gzip {
+		r.Header.Set("Content-Encoding", "gzip")
+	}
+	response, err := s.client.Do(r)
+	if failed, ok := errors.AsType[*url.Error](err); ok {
+		return 0, 0, failed.Err // without the URL, which can have a secret
+	} else if err != nil {
+		return 0, 0, err
+	}
+	defer response.Body.Close()
+	answer, _ := io.ReadAll(io.LimitReader(response.Body, 64<<10)) // the status decides
+	switch status := response.StatusCode; {
+	case status/100 == 2:
+		return rejectedSpans(answer, s.protobuf), 0, nil
+	case status == http.StatusTooManyRequests, status >= http.StatusBadGateway && status <= http.StatusGatewayTimeout:
+		seconds, _ := strconv.ParseUint(response.Header.Get("Retry-After"), 10, 16)
+		again = min(time.Duration(seconds)*time.Second, retryAfterMax)
+	default:
+		again = -1
+	}
+	return 0, again, fmt.Errorf("status %d", response.StatusCode)
+}
+
+// Warnings returns the current problems, for operators.
+func (t *Tracer) Warnings() []string {
+	lines := slices.Clone(*t.notes.Load())
+	if text := t.failure.Load(); text != nil {
+		lines = append(lines, *text)
+	}
+	return lines
+}
+
+// Metrics returns the metrics of the Tracer.
+func (t *Tracer) Metrics() metrics.Collector {
+	return metrics.New(func() *Tracer { return t },
+		metrics.Counters("spans_total{result}", "Spans of traces: sent, dropped because the queue was full, or failed at the collector.", func(t *Tracer, send metrics.Send) {
+			if t.Settings() != nil {
+				send(float64(t.sent.Load()), "sent")
+				send(float64(t.dropped.Load()), "dropped")
+				send(float64(t.failed.Load()), "failed")
+			}
+		}))
+}
