@@ -174,10 +174,11 @@ func (a *attempt) connect(p *endpointPool, forceNew bool) fault {
 // returns the connection to the pool or closes it.
 func (a *attempt) roundTrip() (f fault, sent bool) {
 	r, mc, c := a.request, a.mc, a.request.conn
-	reuse, respondedAt := false, time.Time{}
+	reuse, from, respondedAt := false, c.recentTime, time.Time{}
 	a.connectionLost, a.neverSent, a.brokenRule, r.grpc.resetStatus = false, false, "", 0
 	defer func() {
 		a.stopHelpers() // they must not use the connection or its buffer any more
+		r.addMemberTime(from, respondedAt)
 		a.mc = nil
 		a.input.Release()
 		mc.resetReceiveBuffer()
@@ -192,7 +193,6 @@ func (a *attempt) roundTrip() (f fault, sent bool) {
 			mc.returnToPool(c.recentTime)
 		}
 	}()
-	from := c.recentTime
 	n, err, responseErr := a.send(from)
 	sent = n > 0 || err == nil || mc.pool.tls != nil && !mc.isStream // TLS reports 0 bytes if it could not send a whole record
 	a.notProcessed = errors.Is(err, http2.ErrNotProcessed)

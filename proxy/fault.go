@@ -42,6 +42,7 @@ const (
 	tooManyUploads
 	certificateChallenge
 	overShare
+	overQuota
 	siteCheck
 	siteRefused
 	drainTimeout
@@ -95,6 +96,7 @@ func (f fault) info() (i faultInfo) {
 		tenantLimitReached:   {429, "limited", "Too many requests. Try again later."},
 		redirected:           {308, "redirect_https", "This site uses HTTPS."},
 		overShare:            {429, "over_share", "The servers are busy, and this tenant already uses more than its share. Try again in a moment."},
+		overQuota:            {429, "over_quota", "This tenant has used up its quota."},
 		tooManyUploads:       {503, "upload_limit", "Too many uploads from your address are unfinished. Try again in a moment."},
 		siteCheck:            {503, "site_check", "A load balancer of another site checks this one."},
 		siteRefused:          {503, "site_refused", "This site takes no requests of other sites now."},

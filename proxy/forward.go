@@ -161,6 +161,7 @@ func (a *attempt) awaitMore() fault {
 	if f := w.flush(); f != noFault {
 		return f
 	}
+	a.countSent(0)
 	a.useLargeBuffersIfFast(a.body.Received, a.body.Remaining())
 	if f := a.splice(); f != noFault || a.body.Done {
 		return f
@@ -208,6 +209,7 @@ func (a *attempt) splice() fault {
 		if now.Sub(r.startedAt) >= placeTimeMax {
 			a.leavePlace(now)
 		}
+		a.countSent(moved)
 		a.useLargeBuffersIfFast(received+moved, remaining-moved)
 		c.setWaitingForClientSince(now)
 		return r.endBy.IsZero() || now.Before(r.endBy)

@@ -121,6 +121,7 @@ func (r *request) wait(needsMember bool, await func(size, now int64, done func(f
 	r.server.queues.watch(cluster, needsMember && r.decision.OrdersMembers())
 	is := r.awaitResult(cancel, result)
 	r.recordWait()
+	r.counted.queueTime += r.conn.recentTime.Sub(began)
 	cluster.State.QueueWaits.Observe(r.conn.shardKey, r.conn.recentTime.Sub(began))
 	return is, true
 }

@@ -26,8 +26,8 @@ func (p phase) String() string {
 	return [...]string{"headers", "route", "connect", "wait", "response", "tunnel", "done"}[p]
 }
 
-// record updates latency metrics and the access log after the last byte was
-// written, and tells the filters.
+// record updates latency metrics, the counts of the tenant and the access log after the
+// last byte was written, and tells the filters.
 func (x *exchange) record() {
 	r, c := &x.request, x.request.conn
 	if x.fault == siteCheck {
@@ -49,6 +49,7 @@ func (x *exchange) record() {
 	if r.trace.settings != nil {
 		x.recordTrace(total)
 	}
+	x.countEnd(total)
 	log := r.config.accessLog
 	logs, tellsFilters := log != nil && log.ShouldLog(x.response.status, total), r.filters.HasDone()
 	if !logs && !tellsFilters {

@@ -106,6 +106,8 @@ func (r *request) appendRefusal(b []byte, f fault, brokenRule string) (head, bod
 		b = append(b, "Retry-After: 1\r\n"...)
 	case f == tenantLimitReached:
 		b = r.appendRateLimitHeaders(b)
+	case f == overQuota:
+		b = r.appendQuotaHeaders(b)
 	case f == redirected:
 		b = r.appendHTTPSOrigin(append(b, "Location: "...), r.redirectPort)
 		b = append(append(b, r.head.Target...), "\r\n"...)

@@ -51,6 +51,8 @@ type request struct {
 
 	collected int64 // memory of the body, see collectBody
 
+	counted counted
+
 	site    siteState
 	trace   requestTrace
 	filters filter.Runner
@@ -74,7 +76,7 @@ func (r *request) begin(c *clientConn, cfg *activeConfig) {
 	r.forwarding = http1.Forwarding{Client: c.addr}
 	r.toMember, r.headLength, r.complete, r.grpc = r.toMember[:0], 0, false, grpcCall{}
 	r.site, r.kept.rewound, r.asksMember = siteState{}, false, false
-	r.affinity.request = r
+	r.affinity.request, r.counted = r, counted{}
 	r.head.Reset()
 	r.head.StartBody(&r.body)
 	for i, n := 0, uint64(0); i < len(r.generatedID); i++ {

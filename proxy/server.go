@@ -42,6 +42,7 @@ import (
 	"jetway/proxy/http1"
 	"jetway/proxy/tcp"
 	"jetway/proxy/trace"
+	"jetway/tenant/meter"
 )
 
 // Server accepts clients and forwards their requests to members. It is safe for
@@ -51,6 +52,7 @@ type Server struct {
 	log                 zerolog.Logger
 	activeConfig        atomic.Pointer[activeConfig]
 	stats               stats
+	meter               *meter.Meter
 	buffers             sync.Pool // of *[]byte, bufferSize each
 	exchanges           sync.Pool // of *exchange
 	largeBuffers        sync.Pool // of *[]byte, largeBufferSize each
@@ -105,7 +107,7 @@ const yieldCPUCoresMax = 4
 // New validates the configuration and reads certificates. It starts nothing.
 func New(cfg Config, router *balancer.Router, log zerolog.Logger) (*Server, error) {
 	s := &Server{router: router, log: log, accessLogWriter: journal.New(), splicer: tcp.Splicer{Limit: tcp.PipeLimit(connlimit.DescriptorLimit())}}
-	s.queues.server = s
+	s.queues.server, s.meter = s, meter.New(time.Now())
 	limit, group := cgroup.FindMemoryLimit("/")
 	s.memory.start(limit)
 	s.memoryGroup = group

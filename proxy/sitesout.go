@@ -237,6 +237,7 @@ func (x *exchange) trySite(site *balancer.Cluster, hasSession bool) (served bool
 // leave writes the request for another site: as the client has sent it, because that site looks for tenant, domain
 // and session itself. It sets r.decision to the load balancers there. stay undoes all this.
 func (r *request) leave(site *balancer.Cluster, hasSession bool) (stay func()) {
+	r.site.homeDomain = r.decision.Cluster.Config.Key.Domain
 	undo := r.decision.UseSite(site, hasSession)
 	own, session, target, path := r.ownHost.OwnHost, r.affinity.config, r.head.Target, r.head.Path
 	if own != nil && len(r.ownHost.joined) > 0 {

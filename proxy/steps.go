@@ -30,6 +30,7 @@ func (x *exchange) decide(head []byte, f fault) fault {
 		(*exchange).requireMember,
 		(*exchange).useClusterTimeouts,
 		(*exchange).dropClientCert,
+		(*exchange).checkQuota,
 		(*exchange).admit,
 		(*exchange).filterRequest,
 		(*exchange).selectUpgrade,

@@ -27,10 +27,12 @@ func (a *attempt) tunnel() {
 		return
 	}
 	w.releaseBuffer()
+	r.countReceived(0)
+	a.countSent(0)
 	c.setWaitingForClientSince(time.Time{}) // a tunnel may be silent for long
 	t := tunnel{idleTimeout: r.config.Timeouts.UpgradeIdle}
 	t.lastDataAt.Store(time.Now().UnixNano())
-	run := func(dst, src *tcp.Conn, in *tcp.Buffer, moved *int64) {
+	run := func(dst, src *tcp.Conn, in *tcp.Buffer, moved func(int)) {
 		defer func() {
 			if c.server.logPanic("tunnel", recover()) {
 				c.socket.Close()
@@ -45,9 +47,9 @@ func (a *attempt) tunnel() {
 	up, sent := make(chan struct{}), int64(0)
 	go func() {
 		defer close(up)
-		run(&mc.Conn, &c.stream, &c.in, &sent)
+		run(&mc.Conn, &c.stream, &c.in, func(n int) { sent += int64(n); r.countReceived(sent) })
 	}()
-	run(&c.stream, &mc.Conn, &a.input, &w.bytes)
+	run(&c.stream, &mc.Conn, &a.input, func(n int) { w.bytes += int64(n); a.countSent(0) })
 	<-up
 	r.body.Received += sent
 }
@@ -58,15 +60,15 @@ type tunnel struct {
 	lastDataAt  atomic.Int64  // when the last data arrived in either direction, in Unix nanoseconds
 }
 
-// copy copies data until src ends, then closes dst for writing. It adds the
-// number of bytes to moved. If it returns false, the tunnel failed or timed
+// copy copies data until src ends, then closes dst for writing. It calls moved
+// with the number of bytes of each write. If it returns false, the tunnel failed or timed
 // out, and both connections must be closed.
-func (t *tunnel) copy(dst, src *tcp.Conn, in *tcp.Buffer, moved *int64) bool {
+func (t *tunnel) copy(dst, src *tcp.Conn, in *tcp.Buffer, moved func(int)) bool {
 	for now := time.Now(); ; {
 		if in.Len() > 0 {
 			dst.SetWriteTimeout(t.idleTimeout, now)
 			n, err := dst.Write(in.Unread())
-			if *moved += int64(n); err != nil {
+			if moved(n); err != nil {
 				return false
 			}
 			in.Take(n)

@@ -251,6 +251,7 @@ func (u *upload) send(first [][]byte) fault {
 			started = started.Add(time.Since(begun)) // the client was fast, or this was tried only once
 			r.useLargeReadBuffer()
 		default:
+			r.countReceived(0)
 			now := time.Now()
 			if silent.IsZero() {
 				silent = now
@@ -354,8 +355,9 @@ func (u *upload) splice() (clientErr, memberErr error) {
 			mc.SetWriteDeadline(time.Unix(1, 0))
 		}
 	}
-	moved, clientErr, memberErr := r.server.splicer.Splice(&mc.Conn, &c.stream, r.body.Remaining(), func(now time.Time, _ int64) bool {
+	moved, clientErr, memberErr := r.server.splicer.Splice(&mc.Conn, &c.stream, r.body.Remaining(), func(now time.Time, moved int64) bool {
 		checkStop()
+		r.countReceived(moved)
 		return r.endBy.IsZero() || now.Before(r.endBy)
 	}, func() {
 		now := time.Now()

@@ -27,6 +27,7 @@ import (
 	"jetway/app/autoscale"
 	"jetway/app/certificate"
 	"jetway/app/standby"
+	"jetway/app/usage"
 	"jetway/balancer"
 	"jetway/discovery"
 	"jetway/discovery/gossip"
@@ -78,6 +79,8 @@ type Config struct {
 	// Jetway gets certificates for all hosts by itself and renews them (ACME), see [certificates](https.md#automatic-certificates); if missing: only those
 	// of listeners
 	ACME *certificate.Config `key:"loadbalancer.acme"`
+	// records of what each tenant has used, in state_dir, see [usage](usage.md)
+	Usage usage.Config `key:"loadbalancer.usage"`
 	// API and metrics for operators
 	Admin Admin `key:"loadbalancer.admin"`
 	// OpenTelemetry traces, see [traces](traces.md); a single value is the `endpoint`; if missing: as the `OTEL_*` variables say
@@ -273,6 +276,7 @@ func (d *decoder) decodeConfig(path string) (*Config, *decoder) {
 	d.checkSites(c, &claims)
 	c.markFreeBind()
 	d.checkTenants(c)
+	d.checkUsage(c)
 	clusters := d.clusters(&f)
 	d.checkPlaces(c)
 	c.setKubernetesDomains()

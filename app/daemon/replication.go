@@ -74,6 +74,7 @@ func (lb *loadBalancer) shareStates() {
 	lb.mesh.Share(certificate.SharedName, lb.certificates.Shared())
 	if lb.replication != nil {
 		lb.mesh.Share("cookie_keys", &lb.sessions.earlierKeysOfAll)
+		lb.mesh.Share("sufferers", &lb.usage.Sufferers)
 		lb.mesh.Share("load", &lb.traffic.Reports)
 		lb.mesh.Share("ticket_keys", &lb.replication.tickets.Shared)
 	}

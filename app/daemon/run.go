@@ -27,6 +27,7 @@ import (
 	"jetway/app/certificate"
 	"jetway/app/config"
 	"jetway/app/standby"
+	"jetway/app/usage"
 	"jetway/balancer"
 	"jetway/discovery"
 	"jetway/discovery/gossip"
@@ -131,6 +132,7 @@ type loadBalancer struct {
 	gossip       *gossip.Gossip // nil: not configured
 	admin        *admin.Server
 	traffic      *admin.TrafficMeter
+	usage        *usage.Keeper
 	prober       *probe.Prober
 	reloader     *reloader
 	tenants      *tenantComponent
@@ -213,6 +215,7 @@ func newLoadBalancer(cfg *config.Config, self identity, files *files.Watcher, lo
 		return nil, err
 	}
 	lb.traffic = admin.NewTrafficMeter(lb.router, cfg.Name)
+	lb.newUsage(cfg)
 	lb.shareStates()
 	listener := cfg.Admin.Config
 	if listener.ConfigFile, err = filepath.Abs(cfg.File); err != nil {
@@ -234,6 +237,7 @@ func (lb *loadBalancer) components() []component {
 			commit, err = lb.sessions.prepare(c.next, &c.routing)
 			return commit, nil, err
 		}},
+		{"usage", stageBackground, lb.usage.Run, lb.prepareUsage},
 		{"routes", 0, nil, lb.prepareRoutes},
 		{"filters", stageBackground, lb.filters.Run, nil},
 		{"members", stageGossip, lb.members.Run, lb.prepareMembership},
@@ -383,6 +387,7 @@ func (lb *loadBalancer) serve(ctx context.Context) error {
 	case <-lb.membersKnown:
 	case <-ctx.Done():
 	}
+	lb.usage.AwaitQuotas(ctx)
 	return lb.server.Run(ctx)
 }
 

@@ -20,6 +20,7 @@ import (
 type conn struct {
 	net.Conn
 	link      *link
+	talk      *talk
 	dialled   bool          // by this load balancer
 	isProcess bool          // to another process of this load balancer, see ServeProcess: the system closes it if that one dies
 	wake      chan struct{} // capacity 1: there may be data to send
@@ -129,7 +130,7 @@ func (m *Mesh) handshake(ctx context.Context, raw net.Conn, dialled bool, addres
 }
 
 func newConn(c net.Conn, dialled bool) *conn {
-	return &conn{Conn: c, dialled: dialled, wake: make(chan struct{}, 1), done: make(chan struct{})}
+	return &conn{Conn: c, dialled: dialled, talk: newTalk(), wake: make(chan struct{}, 1), done: make(chan struct{})}
 }
 
 // exchangeHello sends our hello frame and returns that of the other side. The side that has
@@ -325,6 +326,8 @@ var errReplaced = errors.New("replaced by another connection")
 
 // serve runs a link until its connection ends, and returns the reason.
 func (m *Mesh) serve(ctx context.Context, c *conn) error {
+	c.talk.mesh = m
+	defer c.talk.close()
 	written := make(chan error, 1)
 	go func() {
 		defer close(written)
@@ -392,7 +395,11 @@ func (c *conn) read() error {
 		case t == frameBye:
 			return fmt.Errorf("connection closed by the peer: %s", body)
 		}
-		buf = body
+		if buf = body; t == frameMessage {
+			if err := c.talk.receive(body); err != nil {
+				return err
+			}
+		}
 		if err := c.link.receive(time.Now(), t, body); err != nil {
 			return err
 		}
@@ -429,6 +436,13 @@ func (c *conn) write(ctx context.Context) error {
 		select {
 		case <-tick.C:
 		case <-c.wake:
+		case f := <-c.talk.frames:
+			if !c.isProcess {
+				c.SetWriteDeadline(time.Now().Add(writeTimeout))
+			}
+			if _, err := out.Write(f); err != nil {
+				return err
+			}
 		case <-ctx.Done():
 			c.endWith(errStopping)
 		}

@@ -58,7 +58,8 @@ type Options struct {
 type Mesh struct {
 	cfg      Config
 	ownHello hello
-	kinds    []kind // set by Share
+	kinds    []kind             // set by Share
+	handlers map[string]Handler // set by Handle
 	clock    replica.Clock
 	opts     Options
 	tls      *tls.Config

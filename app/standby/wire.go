@@ -29,6 +29,7 @@ const (
 	frameShardRequest  frameType = 8  // requests a whole shard
 	frameDigest        frameType = 9  // checksums of shards
 	frameBye           frameType = 10 // why the connection ends; the last frame
+	frameMessage       frameType = 11 // part of a question or an answer, see ask.go
 )
 
 const (

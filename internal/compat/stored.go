@@ -33,6 +33,9 @@ func storedVersions() map[string]int {
 		"maintenance.json":    1,
 		"overrides.json":      1,
 		"certificates/*.json": 1,
+		"usage/*.open":        1,
+		"usage/*.closing":     1,
+		"usage/peers/*.spent": 1,
 	}
 }
 

@@ -1,0 +1,325 @@
+package usage
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"jetway/internal/files"
+	"jetway/tenant/meter"
+)
+
+// The folder has these files for a period:
+//
+//	PERIOD.open        the journal, to which counts are appended
+//	PERIOD[_N].closing the journal, while its records are written
+//	PERIOD[_N].jsonl   the records; they never change
+//
+// Counts that come after the records were written, as after a full disk, get a new journal, and their
+// records a number N from 2. A lock on the folder lets both processes of an upgrade use it.
+const (
+	openSuffix    = ".open"
+	closingSuffix = ".closing"
+	recordsSuffix = ".jsonl"
+
+	// closeAfter is how long after its end a period is closed.
+	closeAfter = 2 * flushEvery
+	// A journal is summed up when it is compactFactor times as large as after the last time.
+	compactFactor, compactSizeMin = 8, 1 << 20
+)
+
+// folder has the usage of one load balancer. Only one goroutine may write.
+type folder struct {
+	path       string
+	name, node string // of the load balancer
+	compacted  int64  // size of the last journal that was summed up
+}
+
+// file is a file of the folder.
+type file struct {
+	period
+	stem, suffix string
+	journal      *os.File // see snapshot
+	size         int64
+}
+
+func (f *folder) pathOf(stem, suffix string) string { return filepath.Join(f.path, stem+suffix) }
+
+// lock waits until no other process uses the folder.
+func (f *folder) lock() (unlock func(), err error) {
+	dir, err := os.Open(f.path)
+	if err != nil {
+		return nil, err
+	}
+	if err := syscall.Flock(int(dir.Fd()), syscall.LOCK_EX); err != nil {
+		dir.Close()
+		return nil, fmt.Errorf("cannot lock %q: %w", f.path, err)
+	}
+	return func() { syscall.Flock(int(dir.Fd()), syscall.LOCK_UN); dir.Close() }, nil // a child that is being started can have a copy
+}
+
+// list returns the files with usage, in the order of their periods.
+func (f *folder) list() (list []file, err error) {
+	entries, err := os.ReadDir(f.path)
+	for _, e := range entries {
+		suffix := filepath.Ext(e.Name())
+		stem := strings.TrimSuffix(e.Name(), suffix)
+		times, part, _ := strings.Cut(stem, "_")
+		first, last, _ := strings.Cut(times, "-")
+		from, err1 := time.Parse(periodLayout, first)
+		to, err2 := time.Parse(periodLayout, last)
+		if err1 == nil && err2 == nil && strings.Trim(part, "0123456789") == "" && (suffix == openSuffix || suffix == closingSuffix || suffix == recordsSuffix) {
+			list = append(list, file{period: period{from.Unix(), to.Unix()}, stem: stem, suffix: suffix})
+		}
+	}
+	return list, err
+}
+
+// add appends counts to the journal of a period: all of them, or none.
+func (f *folder) add(p period, t tally) error {
+	if err := files.CreateFolder(f.path); err != nil {
+		return err
+	}
+	unlock, err := f.lock()
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	journal, err := os.OpenFile(f.pathOf(p.String(), openSuffix), os.O_RDWR|os.O_CREATE, 0o640)
+	if err != nil {
+		return err
+	}
+	defer journal.Close()
+	size, err := endOfLines(journal)
+	if err != nil {
+		return err
+	}
+	var text []byte
+	if size == 0 {
+		files.GiveToFolderOwner(journal)
+		text = []byte(journalMark)
+	}
+	text = t.appendLines(text)
+	if _, err = journal.WriteAt(text, size); err == nil {
+		err = journal.Sync()
+	}
+	if err != nil {
+		return errors.Join(err, journal.Truncate(size))
+	}
+	if size += int64(len(text)); size > max(compactFactor*f.compacted, compactSizeMin) {
+		f.compact(&file{journal: journal, size: size, suffix: openSuffix})
+	}
+	return nil
+}
+
+// endOfLines removes what a crash has left of a last line, and returns the size.
+func endOfLines(journal *os.File) (int64, error) {
+	size, err := journal.Seek(0, io.SeekEnd)
+	buffer := make([]byte, 512)
+	for end := size; err == nil; {
+		part := buffer[:min(end, int64(len(buffer)))]
+		end -= int64(len(part))
+		_, err = journal.ReadAt(part, end)
+		if i := bytes.LastIndexByte(part, '\n'); err == nil && (i >= 0 || end == 0) {
+			if end += int64(i) + 1; end < size {
+				err = journal.Truncate(end)
+			}
+			return end, err
+		}
+	}
+	return 0, err
+}
+
+// compact replaces a journal by its sums. If this fails, the journal only stays longer.
+func (f *folder) compact(journal *file) {
+	f.compacted = journal.size
+	t := tally{}
+	if damaged, err := f.read(journal, t.add); err != nil || damaged > 0 {
+		return
+	}
+	text := t.appendLines([]byte(journalMark))
+	if files.ReplaceText(journal.journal.Name(), 0o640, time.Time{}, string(text)) == nil {
+		f.compacted = int64(len(text))
+	}
+}
+
+// read calls add for each line of a file, and returns the number of those that it cannot read.
+func (f *folder) read(in *file, add func(payer, *meter.Counts)) (damaged int, err error) {
+	var source io.Reader = io.NewSectionReader(in.journal, 0, in.size)
+	if in.journal == nil {
+		opened, err := os.Open(f.pathOf(in.stem, in.suffix))
+		if err != nil {
+			return 0, err
+		}
+		defer opened.Close()
+		source = opened
+	}
+	for lines := bufio.NewReaderSize(source, 64<<10); ; {
+		line, err := lines.ReadSlice('\n')
+		var r Record
+		switch {
+		case err == io.EOF && (len(line) == 0 || in.suffix != recordsSuffix): // a crash can leave a part of a line in a journal
+			return damaged, nil
+		case err == bufio.ErrBufferFull:
+			damaged++
+		case err != nil && err != io.EOF:
+			return damaged, err
+		case in.suffix == recordsSuffix:
+			if json.Unmarshal(line, &r) != nil || r.Version != formatVersion {
+				damaged++
+				continue
+			}
+			c := r.Counts()
+			add(payer{r.Tenant, r.Service}, &c)
+		case string(line) != journalMark:
+			if p, c, ok := parseJournalLine(line[:len(line)-1]); ok {
+				add(p, &c)
+			} else {
+				damaged++
+			}
+		}
+	}
+}
+
+// snapshot returns the files whose periods overlap a time, as they are now. Call release after reading them.
+func (f *folder) snapshot(of period) (list []file, release func(), err error) {
+	release = func() {
+		for _, in := range list {
+			if in.journal != nil {
+				in.journal.Close()
+			}
+		}
+	}
+	unlock, err := f.lock()
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, release, nil
+	} else if err != nil {
+		return nil, release, err
+	}
+	defer unlock()
+	all, err := f.list()
+	for _, in := range all {
+		if err != nil || in.to <= of.from || in.from >= of.to || in.suffix == closingSuffix && exists(f.pathOf(in.stem, recordsSuffix)) {
+			continue
+		}
+		if in.suffix != recordsSuffix {
+			if in.journal, err = os.Open(f.pathOf(in.stem, in.suffix)); err == nil {
+				in.size, err = in.journal.Seek(0, io.SeekEnd)
+			}
+		}
+		list = append(list, in)
+	}
+	return list, release, err
+}
+
+func exists(path string) bool {
+	_, err := os.Lstat(path)
+	return err == nil
+}
+
+// tidy writes the records of the periods that are over, and removes those that ended before a time. It
+// returns the journals that had damaged lines.
+func (f *folder) tidy(now, removeBefore time.Time) (damaged []string, err error) {
+	unlock, err := f.lock()
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	defer unlock()
+	list, err := f.list()
+	for _, in := range list {
+		switch {
+		case in.suffix == recordsSuffix && in.to < removeBefore.Unix():
+			err = errors.Join(err, f.remove(in))
+		case in.suffix == closingSuffix, in.suffix == openSuffix && in.to <= now.Add(-closeAfter).Unix():
+			keptAs, closeErr := f.close(in)
+			if err = errors.Join(err, closeErr); keptAs != "" {
+				damaged = append(damaged, keptAs)
+			}
+		}
+	}
+	return damaged, err
+}
+
+// removedFile is empty. Its time is the end of the newest period whose records were removed.
+const removedFile = "removed"
+
+func (f *folder) removedUntil() (until time.Time, ok bool) {
+	info, err := os.Stat(filepath.Join(f.path, removedFile))
+	if err != nil {
+		return until, false
+	}
+	return info.ModTime().UTC(), true
+}
+
+func (f *folder) remove(in file) error {
+	err := os.Remove(f.pathOf(in.stem, in.suffix)) // first, because the disk can be full
+	if until, _ := f.removedUntil(); err == nil && until.Unix() < in.to {
+		err = files.ReplaceText(filepath.Join(f.path, removedFile), 0o640, time.Unix(in.to, 0), "")
+	}
+	return err
+}
+
+// close turns a journal into records. A crash at any point neither loses nor repeats a count.
+func (f *folder) close(in file) (damagedKeptAs string, err error) {
+	if in.suffix == openSuffix {
+		from := f.pathOf(in.stem, openSuffix)
+		for n := 2; exists(f.pathOf(in.stem, recordsSuffix)) || exists(f.pathOf(in.stem, closingSuffix)); n++ {
+			in.stem = fmt.Sprintf("%s_%d", in.period, n)
+		}
+		in.suffix = closingSuffix
+		err = os.Rename(from, f.pathOf(in.stem, in.suffix))
+	}
+	damaged := 0
+	if records := f.pathOf(in.stem, recordsSuffix); err == nil && !exists(records) {
+		err = files.Replace(records, 0o640, time.Time{}, func(to *os.File) (err error) {
+			out := bufio.NewWriter(to)
+			damaged, err = f.writeRecords(out, &in, true)
+			return errors.Join(err, out.Flush())
+		})
+	}
+	switch {
+	case err != nil:
+		return "", err
+	case damaged > 0:
+		return files.KeepDamaged(f.pathOf(in.stem, in.suffix)), nil
+	}
+	return "", os.Remove(f.pathOf(in.stem, in.suffix))
+}
+
+// writeRecords writes the records of a file. final says that they get IDs.
+func (f *folder) writeRecords(w io.Writer, in *file, final bool) (damaged int, err error) {
+	t := tally{}
+	damaged, err = f.read(in, t.add)
+	out := json.NewEncoder(w)
+	for _, p := range t.payers() {
+		r := Record{Version: formatVersion, LoadBalancer: f.name, Tenant: p.tenant, Service: p.service, Amounts: AmountsOf(t[p])}
+		if r.From, r.To = in.times(); final {
+			r.ID = f.node + "/" + in.stem + "/" + p.service + "/" + p.tenant
+		}
+		if err == nil {
+			err = out.Encode(&r)
+		}
+	}
+	return damaged, err
+}
+
+// payers returns the keys, sorted.
+func (t tally) payers() []payer {
+	return slices.SortedFunc(maps.Keys(t), func(a, b payer) int {
+		return cmp.Or(cmp.Compare(a.tenant, b.tenant), cmp.Compare(a.service, b.service))
+	})
+}

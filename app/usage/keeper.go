@@ -1,0 +1,279 @@
+// Package usage does everything with the counts of a meter.Meter that needs time, files or peers: figures of
+// all load balancers (figures.go), records for bills (folder.go, sums.go), and quotas that hold for all of
+// them and across restarts (quotas.go).
+package usage
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"jetway/app/standby"
+	"jetway/internal/loop"
+	"jetway/internal/replica"
+	"jetway/tenant"
+	"jetway/tenant/meter"
+)
+
+// Config says which usage records Jetway writes.
+type Config struct {
+	// time that one record covers, in UTC; whole minutes, and a day must be a multiple of it
+	Period time.Duration `key:"period" default:"1d" min:"1m" max:"1d"`
+	// how long the records are kept; 0s: none are written
+	Keep time.Duration `key:"keep" default:"365d"`
+}
+
+// Peers reaches the other load balancers, and the other process of an upgrade. It is a standby.Mesh.
+type Peers interface {
+	Handle(name string, h standby.Handler)
+	Ask(ctx context.Context, name string, question []byte) []standby.Answer
+	AskProcesses(ctx context.Context, newer bool, name string, question []byte) []standby.Answer
+	Unreached() []string
+}
+
+// Options connect a Keeper.
+type Options struct {
+	Meter      *meter.Meter
+	Peers      Peers
+	Name, Node string          // of this load balancer
+	StateDir   string          // empty: nothing is saved
+	Replaced   context.Context // ends when a new process has taken over
+	Log        zerolog.Logger
+}
+
+// Folder is where the usage is, in state_dir.
+const Folder = "usage"
+
+const (
+	flushEvery  = 5 * time.Second // a crash loses the usage of this time
+	reviewEvery = 3 * time.Second
+	askTimeout  = 5 * time.Second // for what peers have in memory
+)
+
+// Keeper looks after the Meter of a process. It is safe for concurrent use.
+type Keeper struct {
+	Options
+	// Sufferers has the tenants that suffer on each load balancer.
+	Sufferers replica.Reports[[]meter.Sufferer]
+
+	suffering atomic.Pointer[[]meter.Sufferer] // here
+	failure   atomic.Pointer[string]           // why the files cannot be written; nil: they can
+	wake      chan struct{}                    // for keepFiles
+	figures   figureSource
+	quotas    quotaState
+
+	writing sync.Mutex // guards folder and all below it; locked before mu
+	folder  folder
+	written bool // something, which the next process does not know yet
+
+	mu      sync.Mutex // guards all below
+	cfg     Config
+	takenAt time.Time
+	pending map[period]tally // taken from the meter, and not written yet
+}
+
+// New returns a Keeper. Call Configure before Run.
+func New(o Options) *Keeper {
+	k := &Keeper{Options: o, wake: make(chan struct{}, 1), takenAt: time.Now(), pending: map[period]tally{}, written: true,
+		folder: folder{path: filepath.Join(o.StateDir, Folder), name: o.Name, node: o.Node}}
+	k.figures.epoch = time.Now().UnixNano()
+	k.quotas.peers, k.quotas.loaded = map[string]*peerBook{}, make(chan struct{})
+	o.Peers.Handle(askFigures, k.answerFigures)
+	o.Peers.Handle(askTakeOver, k.takeOverFigures)
+	o.Peers.Handle(askUsage, k.answerUsage)
+	o.Peers.Handle(askFlush, func(ctx context.Context, _ []byte) ([]byte, error) { return nil, k.flushAll(ctx) })
+	o.Peers.Handle(askReread, k.noteOtherWriter)
+	o.Peers.Handle(askSpent, k.answerSpent)
+	return k
+}
+
+// Configure puts a configuration into effect.
+func (k *Keeper) Configure(cfg Config, plans []tenant.Plan) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.takeLocked(time.Now())
+	k.cfg = cfg
+	on := slices.ContainsFunc(plans, func(p tenant.Plan) bool { return p.HasQuota() })
+	if k.quotas.on.Swap(on) != on {
+		k.quotas.reread.Store(on)
+		k.setDateLocked()
+		loop.Signal(k.wake)
+	}
+}
+
+// savesLocked reports whether usage is written.
+func (k *Keeper) savesLocked() bool { return k.StateDir != "" && k.cfg.Keep > 0 }
+
+// takeLocked moves the usage from the meter to pending. It belongs to the period of the last call, because there
+// is one at the end of each period.
+func (k *Keeper) takeLocked(now time.Time) {
+	var t tally
+	k.Meter.TakeUsage(func(tenant, service string, c *meter.Counts) {
+		if !k.savesLocked() {
+			return
+		}
+		if t == nil {
+			t = k.pendingLocked(periodAt(k.takenAt, k.cfg.Period))
+		}
+		t.add(payer{tenant, service}, c)
+	})
+	k.takenAt = now
+	k.setDateLocked()
+}
+
+func (k *Keeper) pendingLocked(p period) tally {
+	if k.pending[p] == nil {
+		k.pending[p] = tally{}
+	}
+	return k.pending[p]
+}
+
+// Run does the periodic work until ctx ends. Then it writes what is left, so requests must have ended.
+func (k *Keeper) Run(ctx context.Context) error {
+	var jobs sync.WaitGroup
+	for name, job := range map[string]func(context.Context){"figures": k.keepFigures, "usage": k.keepTime, "usage files": k.keepFiles, "quotas": k.keepPeersSpent} {
+		jobs.Go(func() {
+			loop.RunThroughPanics(ctx, k.Log, name, func(ctx context.Context) error { job(ctx); return nil })
+		})
+	}
+	jobs.Wait()
+	k.quotas.reading.Wait()
+	if err := k.flush(nil); err != nil {
+		k.Log.Error().Err(err).Msg("cannot write the usage before the stop; what was not written is lost")
+	}
+	k.tellNextProcess()
+	k.handOverFigures()
+	return nil
+}
+
+// pauseUntilNext waits until the clock shows the next multiple of d, and reports whether ctx is still running.
+func pauseUntilNext(ctx context.Context, d time.Duration) bool {
+	now := time.Now()
+	return loop.Pause(ctx, now.Truncate(d).Add(d).Sub(now))
+}
+
+// keepTime takes the usage in time, however slow the disk is.
+func (k *Keeper) keepTime(ctx context.Context) {
+	defer context.AfterFunc(k.Replaced, func() { loop.Signal(k.wake) })()
+	for pauseUntilNext(ctx, flushEvery) {
+		k.mu.Lock()
+		k.takeLocked(time.Now())
+		k.mu.Unlock()
+		loop.Signal(k.wake)
+	}
+}
+
+// keepFiles writes the usage, and the records of the periods that are over.
+func (k *Keeper) keepFiles(ctx context.Context) {
+	var tidied time.Time
+	var tidyErr error
+	for {
+		err := k.flushAndReread(ctx)
+		// Periods end with a minute. What is not written yet belongs into their records.
+		if due := time.Now().Add(-closeAfter).Truncate(time.Minute); err == nil && (tidyErr != nil || !due.Equal(tidied)) && k.Replaced.Err() == nil {
+			tidied, tidyErr = due, k.tidy(time.Now())
+		}
+		if err == nil {
+			err = tidyErr
+		}
+		k.noteFailure(err)
+		k.tellNextProcess()
+		select {
+		case <-ctx.Done():
+			return
+		case <-k.wake:
+		}
+	}
+}
+
+// flush writes all usage so far. If it fails, the usage stays in memory. around, if it is not nil, is called
+// when the meter and the files are to have the same, and its result when they do.
+func (k *Keeper) flush(around func() (after func())) (err error) {
+	k.writing.Lock()
+	defer k.writing.Unlock()
+	after := func() {}
+	k.mu.Lock()
+	if k.takeLocked(time.Now()); around != nil {
+		after = around()
+	}
+	batch := k.pending
+	k.pending = map[period]tally{}
+	k.mu.Unlock()
+	for p, t := range batch {
+		if err == nil {
+			err = k.folder.add(p, t)
+		}
+		if err == nil {
+			k.written = true
+			continue
+		}
+		k.mu.Lock()
+		for who, c := range k.pending[p] {
+			t.add(who, c)
+		}
+		k.pending[p] = t
+		k.mu.Unlock()
+	}
+	if err == nil {
+		after()
+	}
+	return err
+}
+
+func (k *Keeper) tidy(now time.Time) error {
+	k.mu.Lock()
+	removeBefore := now.Add(-k.cfg.Keep)
+	if month, _ := meter.Bounds(meter.DateOf(now), true); k.quotas.on.Load() && month.Before(removeBefore) {
+		removeBefore = month // a restart reads the quotas from them
+	}
+	if k.cfg.Keep == 0 {
+		removeBefore = time.Time{} // turning the records off removes none
+	}
+	k.mu.Unlock()
+	if k.StateDir == "" {
+		return nil
+	}
+	k.writing.Lock()
+	defer k.writing.Unlock()
+	damaged, err := k.folder.tidy(now, removeBefore)
+	for _, path := range damaged {
+		k.Log.Error().Str("kept_as", path).Msg("a journal of usage has damaged lines; the records of its period lack them")
+	}
+	return err
+}
+
+func (k *Keeper) noteFailure(err error) {
+	if err == nil {
+		if k.failure.Swap(nil) != nil {
+			k.Log.Info().Msg("usage can be written again; nothing was lost")
+		}
+		return
+	}
+	if text := err.Error(); k.failure.Swap(&text) == nil {
+		k.Log.Error().Err(err).Msg("cannot write the usage; Jetway keeps it in memory and tries again, but a stop would lose it")
+	}
+}
+
+// Failure says why the usage cannot be written; empty: it can.
+func (k *Keeper) Failure() string {
+	if text := k.failure.Load(); text != nil {
+		return *text
+	}
+	return ""
+}
+
+// flushAll is flush for this process and those that it has replaced.
+func (k *Keeper) flushAll(ctx context.Context) error {
+	for _, a := range k.Peers.AskProcesses(ctx, false, askFlush, nil) {
+		if a.Err != nil && a.Err != standby.ErrOlderPeer && a.Err != standby.ErrNotConnected { // one that has ended has written everything
+			return fmt.Errorf("the process before the upgrade cannot write its usage: %w", a.Err)
+		}
+	}
+	return k.flush(nil)
+}

@@ -1,0 +1,119 @@
+package usage
+
+import (
+	"bytes"
+	"math"
+	"strconv"
+	"time"
+
+	"jetway/tenant/meter"
+)
+
+// formatVersion is the mark of journals and records.
+const formatVersion = 1
+
+// Amounts are meter.Counts for users.
+type Amounts struct {
+	Requests      uint64  `json:"requests"`
+	Status1xx     uint64  `json:"status_1xx"`
+	Status2xx     uint64  `json:"status_2xx"`
+	Status3xx     uint64  `json:"status_3xx"`
+	Status4xx     uint64  `json:"status_4xx"`
+	Status5xx     uint64  `json:"status_5xx"`
+	Refused       uint64  `json:"refused"` // Jetway itself responded with an error; they also count by their status
+	BytesIn       uint64  `json:"bytes_in"`
+	BytesOut      uint64  `json:"bytes_out"`
+	MemberSeconds float64 `json:"member_seconds"`
+	QueueSeconds  float64 `json:"queue_seconds"`
+}
+
+// AmountsOf converts counts.
+func AmountsOf(c *meter.Counts) Amounts {
+	return Amounts{c.Requests(), c[meter.Status1xx], c[meter.Status2xx], c[meter.Status3xx], c[meter.Status4xx], c[meter.Status5xx], c[meter.Refused],
+		c[meter.BytesIn], c[meter.BytesOut], float64(c[meter.MemberMicros]) / 1e6, float64(c[meter.QueueMicros]) / 1e6}
+}
+
+// Counts converts the amounts back.
+func (a *Amounts) Counts() meter.Counts {
+	return meter.Counts{a.Status1xx, a.Status2xx, a.Status3xx, a.Status4xx, a.Status5xx, a.Refused,
+		a.BytesIn, a.BytesOut, uint64(math.Round(a.MemberSeconds * 1e6)), uint64(math.Round(a.QueueSeconds * 1e6))}
+}
+
+// Record is the usage of one tenant of one service on one load balancer in one period.
+type Record struct {
+	Version      int       `json:"version"`
+	ID           string    `json:"id,omitempty"` // missing while the period is open; a record with an ID never changes
+	LoadBalancer string    `json:"load_balancer"`
+	From         time.Time `json:"from"`
+	To           time.Time `json:"to"`
+	Tenant       string    `json:"tenant"`  // empty: requests without a known tenant
+	Service      string    `json:"service"` // empty: requests for no service
+	Amounts
+}
+
+// payer is what has one record in each period.
+type payer struct{ tenant, service string }
+
+// tally has counts by payer.
+type tally map[payer]*meter.Counts
+
+func (t tally) add(p payer, c *meter.Counts) {
+	if t[p] == nil {
+		t[p] = new(meter.Counts)
+	}
+	t[p].Add(c)
+}
+
+// period is a time from one Unix second up to another.
+type period struct{ from, to int64 }
+
+func periodAt(t time.Time, length time.Duration) period {
+	n := int64(length / time.Second)
+	return period{t.Unix() / n * n, t.Unix()/n*n + n}
+}
+
+func (p period) times() (from, to time.Time) {
+	return time.Unix(p.from, 0).UTC(), time.Unix(p.to, 0).UTC()
+}
+
+const periodLayout = "20060102T1504Z"
+
+// String returns the period as names of files and IDs have it.
+func (p period) String() string {
+	from, to := p.times()
+	return from.Format(periodLayout) + "-" + to.Format(periodLayout)
+}
+
+// journalMark is the first line of a journal. Each further one adds counts: tenant, service and numbers,
+// with tabs between them.
+const journalMark = "jetway usage 1\n"
+
+func (t tally) appendLines(b []byte) []byte {
+	for p, c := range t {
+		b = append(append(append(b, p.tenant...), '\t'), p.service...)
+		for _, n := range c {
+			b = strconv.AppendUint(append(b, '\t'), n, 10)
+		}
+		b = append(b, '\n')
+	}
+	return b
+}
+
+func parseJournalLine(line []byte) (p payer, c meter.Counts, ok bool) {
+	i := -2
+	for field := range bytes.SplitSeq(line, []byte{'\t'}) {
+		var err error
+		switch {
+		case i == -2:
+			p.tenant = string(field)
+		case i == -1:
+			p.service = string(field)
+		case i < len(c):
+			c[i], err = strconv.ParseUint(string(field), 10, 64)
+		}
+		if i++; err != nil {
+			return p, c, false
+		}
+	}
+	return p, c, i == len(c) && bytes.IndexByte(line, 0) < 0
+}

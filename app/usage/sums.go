@@ -1,0 +1,246 @@
+package usage
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"jetway/app/standby"
+	"jetway/tenant/meter"
+)
+
+// Query selects usage.
+type Query struct {
+	From, To time.Time
+	Tenant   *string // nil: all
+	Records  bool    // the records themselves, instead of their sums
+}
+
+// Sum is the usage of one tenant of one service.
+type Sum struct {
+	Tenant  string `json:"tenant"`  // empty: requests without a known tenant
+	Service string `json:"service"` // empty: requests for no service
+	Amounts
+}
+
+// Result is the usage of all load balancers.
+type Result struct {
+	From          time.Time `json:"from"`
+	To            time.Time `json:"to"`
+	LoadBalancers []string  `json:"load_balancers"` // whose usage is included
+	Missing       []Missing `json:"missing"`        // if there are any, the numbers are too low
+	Sums          []Sum     `json:"usage"`
+	Total         Amounts   `json:"total"`
+	Records       []Record  `json:"records,omitempty"` // only on request
+}
+
+// part is the answer of one load balancer.
+type part struct {
+	Sums    []Sum    `json:",omitempty"`
+	Records []Record `json:",omitempty"`
+	Gaps    []string `json:",omitempty"` // why it may be too low
+	Refusal string   `json:",omitempty"` // what is wrong with the query
+}
+
+// recordsMax limits the records in the answer of one load balancer.
+const recordsMax = 500_000
+
+// ParseTime reads a month, a day, or a time as in RFC 3339. Without a zone, it is in UTC. For an end, a month or a
+// day counts as a whole.
+func ParseTime(text string, isEnd bool) (time.Time, error) {
+	for _, form := range []struct {
+		layout       string
+		months, days int
+	}{{"2006-01", 1, 0}, {time.DateOnly, 0, 1}, {time.RFC3339, 0, 0}, {"2006-01-02T15:04Z07:00", 0, 0}, {"2006-01-02T15:04:05", 0, 0}, {"2006-01-02T15:04", 0, 0}} {
+		if t, err := time.Parse(form.layout, text); err == nil && isEnd {
+			return t.AddDate(0, form.months, form.days).UTC(), nil
+		} else if err == nil {
+			return t.UTC(), nil
+		}
+	}
+	return time.Time{}, errors.New("expected a month, a day or a time, such as 2026-03, 2026-03-31 or 2026-03-31T22:00+02:00")
+}
+
+// NewQuery returns the query for a beginning and an end as users write them. Empty: this month, and up to now.
+func NewQuery(from, to string, now time.Time) (q Query, err error) {
+	q.From, _ = meter.Bounds(meter.DateOf(now), true)
+	if from != "" {
+		if q.From, err = ParseTime(from, false); err != nil {
+			return q, fmt.Errorf("from is %q; %w", from, err)
+		}
+	}
+	if to == "" {
+		if q.From.After(now) {
+			err = fmt.Errorf("from is %q, which is in the future", from)
+		}
+		return q, err
+	}
+	if q.To, err = ParseTime(to, true); err != nil {
+		return q, fmt.Errorf("to is %q; %w", to, err)
+	}
+	if !q.To.After(q.From) {
+		return q, fmt.Errorf("the time from %s to %s is empty; expected from before to", q.From.Format(time.RFC3339), q.To.Format(time.RFC3339))
+	}
+	return q, nil
+}
+
+// Usage returns the usage of all load balancers. The error says what is wrong with q.
+func (k *Keeper) Usage(ctx context.Context, q Query) (Result, error) {
+	question, _ := json.Marshal(q) // never fails for the times of NewQuery
+	own := standby.Answer{Name: k.Name, Node: k.Node}
+	own.Body, own.Err = k.answerUsage(ctx, question)
+	answers := append([]standby.Answer{own}, k.Peers.Ask(ctx, askUsage, question)...)
+	r, err := sumUp(q, answers)
+	seen := k.seenPeers()
+	for _, a := range answers {
+		delete(seen, a.Node)
+	}
+	maps.DeleteFunc(seen, func(_ string, at time.Time) bool { return at.Add(allSpentEvery).Before(q.From) })
+	for _, node := range slices.Sorted(maps.Keys(seen)) {
+		r.Missing = append(r.Missing, Missing{node, fmt.Sprintf("it was a peer until %s; if it is gone for good, remove %s", seen[node].UTC().Format(time.RFC3339), k.peerPath(node))})
+	}
+	if unreached := k.Peers.Unreached(); len(unreached) > 0 && len(seen) == 0 {
+		r.Missing = append(r.Missing, Missing{strings.Join(unreached, " or "), "it is not connected"})
+	}
+	return r, err
+}
+
+// ReadFolder is Usage for the folder of a load balancer that need not run.
+func ReadFolder(path string, q Query) (Result, error) {
+	f := folder{path: path}
+	if list, err := f.list(); err != nil {
+		return Result{}, err
+	} else if len(list) == 0 {
+		return Result{}, fmt.Errorf("%q has no usage; expected the folder %q in the state_dir of a load balancer", path, Folder)
+	}
+	p, err := f.answer(context.Background(), q, time.Now())
+	body, _ := json.Marshal(p) // never fails
+	return sumUp(q, []standby.Answer{{Name: path, Body: body, Err: err}})
+}
+
+func sumUp(q Query, answers []standby.Answer) (Result, error) {
+	r, all := Result{From: q.From, To: q.To, LoadBalancers: []string{}, Missing: []Missing{}}, tally{}
+	if r.To.IsZero() {
+		r.To = time.Now().UTC().Truncate(time.Second)
+	}
+	var total meter.Counts
+	for _, a := range answers {
+		var p part
+		if a.Err == nil {
+			a.Err = json.Unmarshal(a.Body, &p)
+		}
+		switch {
+		case a.Err != nil:
+			r.Missing = append(r.Missing, Missing{a.Name, a.Err.Error()})
+			continue
+		case p.Refusal != "":
+			return r, fmt.Errorf("%s: %s", a.Name, p.Refusal)
+		}
+		r.LoadBalancers, r.Records = append(r.LoadBalancers, a.Name), append(r.Records, p.Records...)
+		for _, gap := range p.Gaps {
+			r.Missing = append(r.Missing, Missing{a.Name, gap})
+		}
+		for _, s := range p.Sums {
+			c := s.Counts()
+			all.add(payer{s.Tenant, s.Service}, &c)
+			total.Add(&c)
+		}
+	}
+	r.Sums, r.Total = all.sums(), AmountsOf(&total)
+	return r, nil
+}
+
+func (t tally) sums() []Sum {
+	list := make([]Sum, 0, len(t))
+	for _, p := range t.payers() {
+		list = append(list, Sum{p.tenant, p.service, AmountsOf(t[p])})
+	}
+	return list
+}
+
+func (k *Keeper) answerUsage(ctx context.Context, question []byte) ([]byte, error) {
+	var q Query
+	if err := json.Unmarshal(question, &q); err != nil {
+		return nil, err
+	}
+	k.mu.Lock()
+	saves, keep := k.savesLocked(), k.cfg.Keep
+	k.mu.Unlock()
+	if !saves {
+		return nil, errors.New("it writes no usage, because usage.keep is 0s or it has no state_dir")
+	}
+	unwritten, now := k.flushAll(ctx), time.Now()
+	p, err := (&folder{path: k.folder.path, name: k.Name}).answer(ctx, q, now)
+	if unwritten != nil {
+		p.Gaps = append(p.Gaps, "it cannot write its newest usage: "+unwritten.Error())
+	}
+	if removed, ok := k.folder.removedUntil(); ok && q.From.Before(removed) {
+		p.Gaps = append(p.Gaps, fmt.Sprintf("it has removed the records up to %s, because it keeps them for %.4g days", removed.Format(time.RFC3339), keep.Hours()/24))
+	}
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(p)
+}
+
+// answer reads the usage that q selects.
+func (f *folder) answer(ctx context.Context, q Query, now time.Time) (p part, err error) {
+	wanted := period{q.From.Unix(), q.To.Unix()}
+	if q.To.IsZero() || q.To.After(now) {
+		wanted.to = 1 << 62 // nothing has been counted after now
+	}
+	list, release, err := f.snapshot(wanted)
+	defer release()
+	all := tally{}
+	for i := 0; i < len(list) && err == nil; i++ {
+		in := &list[i]
+		if from, to := in.times(); in.from < wanted.from || in.to > wanted.to {
+			return part{Refusal: fmt.Sprintf("the records from %s to %s cannot be divided; expected times at which a period begins or ends, see usage.period",
+				from.Format(time.RFC3339), to.Format(time.RFC3339))}, nil
+		}
+		damaged := 0
+		damaged, err = f.read(in, func(who payer, c *meter.Counts) {
+			if q.Tenant == nil || *q.Tenant == who.tenant {
+				all.add(who, c)
+			}
+		})
+		if damaged > 0 {
+			p.Gaps = append(p.Gaps, fmt.Sprintf("%d lines of %s are damaged", damaged, f.pathOf(in.stem, in.suffix)))
+		}
+		if err == nil && q.Records {
+			p.Records, err = f.appendRecords(p.Records, in, q.Tenant)
+		}
+		if len(p.Records) > recordsMax {
+			return part{Refusal: fmt.Sprintf("there are more than %d records; ask for a shorter time, or read the files in %s", recordsMax, f.path)}, nil
+		}
+		err = errors.Join(err, ctx.Err())
+	}
+	p.Sums = all.sums()
+	return p, err
+}
+
+// appendRecords appends the records of a file as they are stored, or as they would be.
+func (f *folder) appendRecords(list []Record, in *file, only *string) (_ []Record, err error) {
+	var text []byte
+	if in.suffix == recordsSuffix {
+		text, err = os.ReadFile(f.pathOf(in.stem, in.suffix))
+	} else {
+		var b bytes.Buffer
+		_, err = f.writeRecords(&b, in, false)
+		text = b.Bytes()
+	}
+	for line := range bytes.Lines(text) {
+		var r Record
+		if json.Unmarshal(line, &r) == nil && r.Version == formatVersion && (only == nil || *only == r.Tenant) {
+			list = append(list, r)
+		}
+	}
+	return list, err
+}

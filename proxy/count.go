@@ -1,0 +1,164 @@
+package proxy
+
+import (
+	"strconv"
+	"time"
+
+	"jetway/tenant"
+	"jetway/tenant/meter"
+)
+
+// This file counts requests for their tenants, see package meter. A request is counted when it ends. A
+// long one also counts its bytes as they pass, so that they are in the right period, and a crash loses few.
+//
+// A request that goes to another site counts only at the site that has its client.
+
+// counted says what the meter already has of a request.
+type counted struct {
+	in       int64 // bytes from the client; while an upload or a tunnel runs, its goroutine owns this
+	out      int64 // bytes to the client
+	status   bool
+	admitted bool // by a quota
+
+	queueTime, memberTime time.Duration
+	longAfter             time.Duration // when the response of a tunnel or a long stream began; 0: it is none
+	over                  meter.Exceeded
+}
+
+// Meter returns the counts of the tenants.
+func (s *Server) Meter() *meter.Meter { return s.meter }
+
+// count adds a sample for the tenant of the request. Names that are no tenants count as none, because
+// clients can invent any number of them. So does a name without the proof that its service takes, or
+// anybody could run up the bill of a tenant.
+func (r *request) count(s *meter.Sample) {
+	if r.conn.fromSite {
+		return
+	}
+	d := &r.decision
+	var name []byte
+	if o := d.Tenant.Outcome; (o == tenant.Known || o == tenant.Inactive || o == tenant.Super) && !d.IsOnlyNamed() {
+		name = d.Tenant.Name()
+	}
+	if d.Host != nil {
+		s.Service = d.Host.Service
+	}
+	if r.site.elsewhere {
+		s.Domain = r.site.homeDomain
+	} else if d.Cluster != nil {
+		s.Domain = d.Cluster.Config.Key.Domain
+	}
+	r.server.meter.Count(name, r.conn.shardKey, s)
+}
+
+// countReceived counts the bytes from the client so far. more are those of the body that r.body does not know yet.
+func (r *request) countReceived(more int64) {
+	var s meter.Sample
+	if r.addReceived(&s, more); s.Counts[meter.BytesIn] > 0 {
+		r.count(&s)
+	}
+}
+
+func (r *request) addReceived(s *meter.Sample, more int64) {
+	if all := int64(r.headBytes) + r.body.Received + more; all > r.counted.in {
+		s.Counts[meter.BytesIn], r.counted.in = uint64(all-r.counted.in), all
+	}
+}
+
+// countSent counts a response that has begun, and its bytes so far. more are those that the response does not know yet.
+func (a *attempt) countSent(more int64) {
+	var s meter.Sample
+	r := a.request
+	if !a.upload.started && r.phase != phaseTunnel {
+		r.addReceived(&s, 0)
+	}
+	if r.addSent(&s, a.response, more); s.Counts != (meter.Counts{}) {
+		r.count(&s)
+	}
+}
+
+func (r *request) addSent(s *meter.Sample, w *response, more int64) {
+	c := &r.counted
+	if all := w.bytes + more; all > c.out {
+		s.Counts[meter.BytesOut], c.out = uint64(all-c.out), all
+	}
+	if !c.status {
+		s.Counts[meter.ClassOf(w.status)], s.Admitted, c.status = 1, c.admitted, true
+	}
+}
+
+// addMemberTime notes the time of an attempt that began at from. respondedAt is zero if the member
+// has not responded. As for fair sharing, a tunnel or a long stream keeps no member busy.
+func (r *request) addMemberTime(from, respondedAt time.Time) {
+	took := time.Since(from)
+	if wait := respondedAt.Sub(from); !respondedAt.IsZero() && (r.phase == phaseTunnel || took-wait > placeTimeMax) {
+		took, r.counted.longAfter = wait, respondedAt.Sub(r.startedAt)
+		if r.phase != phaseTunnel {
+			took += placeTimeMax
+		}
+	}
+	r.counted.memberTime += took
+}
+
+// countEnd counts all that is left of a request. total is its duration.
+func (x *exchange) countEnd(total time.Duration) {
+	r, c, status := &x.request, &x.request.counted, x.response.status
+	s := meter.Sample{Ended: true, Took: total, Failed: status >= 500 && x.fault != inMaintenance}
+	if c.longAfter > 0 {
+		s.Took = r.conn.headerReadTime + c.longAfter
+	}
+	switch {
+	case x.fault == noFault:
+	case x.fault == clientGone:
+		s.Reason = x.fault.code()
+	case x.response.started:
+		s.Reason, s.Failed = r.describe(x.fault).code, x.fault.endedBy() == "member"
+	case status >= 400:
+		if s.Reason = r.describe(x.fault).code; !c.status {
+			s.Counts[meter.Refused] = 1
+		}
+	}
+	s.Counts[meter.MemberMicros], s.Counts[meter.QueueMicros] = micros(c.memberTime), micros(c.queueTime)
+	r.addReceived(&s, 0)
+	r.addSent(&s, &x.response, 0)
+	r.count(&s)
+}
+
+func micros(d time.Duration) uint64 {
+	return uint64((max(d, 0) + time.Microsecond/2) / time.Microsecond)
+}
+
+// checkQuota refuses the request of a tenant that has used up a quota of its plan.
+func (x *exchange) checkQuota() fault {
+	r, tenants := &x.request, x.request.table.Tenants()
+	if !tenants.HasLimits(&r.decision.Tenant) || r.conn.fromSite || r.decision.IsOnlyNamed() {
+		return noFault
+	}
+	plan := tenants.Plan(&r.decision.Tenant)
+	if !plan.HasQuota() {
+		return noFault
+	}
+	over, admitted := r.server.meter.Admit(r.decision.Tenant.Name(), plan, !r.dryRun)
+	r.counted.over, r.counted.admitted = over, admitted
+	return faultIf(!admitted && !r.decision.Cluster.Config.LimitsDryRun, overQuota)
+}
+
+// appendQuotaHeaders says which quota is used up, and when it begins again. See appendRateLimitHeaders.
+func (r *request) appendQuotaHeaders(b []byte) []byte {
+	over := &r.counted.over
+	from, to := meter.Bounds(over.Date, over.Monthly)
+	wait := strconv.FormatInt(max(to.Unix()-r.startedAt.Unix(), 1), 10)
+	b = append(b, "Retry-After: "+wait+"\r\n"...)
+	if over.Kind == meter.UseMemberMicros { // the fields have no unit for it
+		return b
+	}
+	name, unit := `"daily"`, ""
+	if over.Monthly {
+		name = `"monthly"`
+	}
+	if over.Kind == meter.UseBytes {
+		unit = `;qu="content-bytes"`
+	}
+	return append(b, "RateLimit-Policy: "+name+";q="+strconv.FormatInt(over.Limit, 10)+unit+";w="+strconv.FormatInt(to.Unix()-from.Unix(), 10)+
+		"\r\nRateLimit: "+name+";r=0;t="+wait+"\r\n"...)
+}

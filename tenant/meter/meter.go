@@ -1,0 +1,183 @@
+// Package meter counts the requests of each tenant, once, for three purposes: the figures of the
+// last hour (history.go), usage for bills (TakeUsage) and quotas (quota.go).
+//
+// A tenant needs memory from its first request until an hour after its last one. A request locks
+// only the shard of its tenant. This package knows no files and no peers, and starts no goroutines:
+// app/usage calls its periodic work.
+package meter
+
+import (
+	"hash/maphash"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const shardCount = 256
+
+// Meter has the counts of one process. It is safe for concurrent use.
+type Meter struct {
+	seed   maphash.Seed
+	minute atomic.Int64 // the one that is being counted, since 1970
+	day    atomic.Int32 // of the quotas, since 1970; 0: there are none
+	shards [shardCount]shard
+}
+
+type shard struct {
+	mu      sync.Mutex // guards all below, and what they point to
+	tenants map[string]*entry
+	spent   map[string]*account // of all tenants with usage in this month, if there are quotas
+	_       [40]byte            // a cache line of its own
+}
+
+// entry is an active tenant. Requests without a tenant have one in each shard, with the name "".
+type entry struct {
+	name     string
+	rows     []*row
+	pulse    pulse
+	running  int32 // requests that Admit has let in, and that are not counted yet
+	hasQuota bool  // Admit has seen it since the last RecentlySpent
+	byMinute bool  // its history keeps single minutes
+}
+
+// row has the counts of a tenant in one domain of one service.
+type row struct {
+	service, domain string
+	now             Figures // of this minute
+	total           []byte  // packed Figures of all earlier minutes
+	past            []byte  // the spans of the last hour
+	unbilled        Counts  // since the last TakeUsage
+}
+
+// New returns a Meter that has counted nothing.
+func New(now time.Time) *Meter {
+	m := &Meter{seed: maphash.MakeSeed()}
+	m.minute.Store(now.Unix() / 60)
+	return m
+}
+
+// Sample is what a request adds. A long one can be counted in several parts.
+type Sample struct {
+	Service, Domain string // empty: the request did not get that far
+	Counts          Counts
+	Ended           bool          // this is its last part, to which the other fields belong
+	Took            time.Duration // response time
+	Reason          string        // why Jetway refused it or cut it off; empty: it did not
+	Failed          bool          // the tenant has suffered an error
+	Admitted        bool          // Admit has let it in; set it in the part that counts its status
+}
+
+// Count adds a sample. tenant is empty for requests without a known tenant. They are spread over the
+// shards by spread, which can be any number that stays the same for a while.
+func (m *Meter) Count(tenant []byte, spread uint32, s *Sample) {
+	const anonymousShards = 16 // each can have a row for each domain
+	sh, bucket := &m.shards[spread%anonymousShards], 0
+	if len(tenant) > 0 {
+		sh = &m.shards[maphash.Bytes(m.seed, tenant)%shardCount]
+	}
+	if s.Ended {
+		bucket = bucketOf(s.Took)
+	}
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	e := sh.entry(tenant)
+	r := e.row(s.Service, s.Domain)
+	r.now.Counts.Add(&s.Counts)
+	r.unbilled.Add(&s.Counts)
+	if s.Admitted {
+		e.running--
+	}
+	if !s.Ended {
+		return
+	}
+	r.now.Times.add(bucket, 1)
+	if s.Reason != "" {
+		r.now.addReason(s.Reason, 1)
+	}
+	e.pulse.count(bucket, s.Failed)
+}
+
+func (m *Meter) shardOf(tenant string) *shard {
+	if tenant == "" {
+		return &m.shards[0]
+	}
+	return &m.shards[maphash.String(m.seed, tenant)%shardCount]
+}
+
+// eachShard calls f for all shards, each with its lock held.
+func (m *Meter) eachShard(f func(*shard)) {
+	for i := range m.shards {
+		m.shards[i].locked(f)
+	}
+}
+
+func (sh *shard) locked(f func(*shard)) {
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	f(sh)
+}
+
+// entry returns the entry of a tenant, and adds it if it is new.
+func (sh *shard) entry(tenant []byte) *entry {
+	e := sh.tenants[string(tenant)]
+	if e == nil {
+		if sh.tenants == nil {
+			sh.tenants = map[string]*entry{}
+		}
+		e = &entry{name: string(tenant)}
+		sh.tenants[e.name] = e
+	}
+	return e
+}
+
+// row returns a row, and adds it if it is new. Without tenants, one entry has thousands of them, so
+// they are sorted.
+func (e *entry) row(service, domain string) *row {
+	lo, hi := 0, len(e.rows)
+	for lo < hi {
+		mid := (lo + hi) / 2
+		switch r := e.rows[mid]; {
+		case r.service == service && r.domain == domain:
+			return r
+		case r.service < service || r.service == service && r.domain < domain:
+			lo = mid + 1
+		default:
+			hi = mid
+		}
+	}
+	e.rows = append(e.rows, nil)
+	copy(e.rows[lo+1:], e.rows[lo:])
+	e.rows[lo] = &row{service: service, domain: domain}
+	return e.rows[lo]
+}
+
+// Active returns the number of tenants with requests in the last hour.
+func (m *Meter) Active() (n int) {
+	m.eachShard(func(sh *shard) {
+		if n += len(sh.tenants); sh.tenants[""] != nil {
+			n--
+		}
+	})
+	return n
+}
+
+// TakeUsage calls bill for all that was counted since the last call. It can call it several times
+// for one tenant and service. bill must not block or call the Meter.
+func (m *Meter) TakeUsage(bill func(tenant, service string, c *Counts)) {
+	day := m.day.Load()
+	m.eachShard(func(sh *shard) {
+		for _, e := range sh.tenants {
+			for _, r := range e.rows {
+				if r.unbilled == (Counts{}) {
+					continue
+				}
+				bill(e.name, r.service, &r.unbilled)
+				if day != 0 && e.name != "" {
+					use := UseOf(&r.unbilled)
+					sh.account(e.name).own.Add(Spent{day, use, use})
+				}
+				r.unbilled = Counts{}
+			}
+		}
+	})
+}

@@ -1,0 +1,136 @@
+package meter
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"time"
+)
+
+// pulse says how a tenant is at the moment. Older requests weigh less and less.
+type pulse struct {
+	requests, failed float32 // of about the last recentTime
+	buckets          float32 // sum of their buckets, so the mean is that of the logarithms of their times
+	usual            float32 // mean bucket of about the last usualTime; 0: not known
+	load             float32 // requests of about the last hour
+	sufferedFor      uint8   // minutes for which it still counts as one that has suffered
+}
+
+const (
+	recentTime = 30 * time.Second
+	usualTime  = 15 * time.Minute
+	// A tenant is slow if its requests take slowTime, and slowFactor times as long as usual.
+	slowTime   = 300 * time.Millisecond
+	slowFactor = 4
+)
+
+func (p *pulse) count(bucket int, failed bool) {
+	p.requests++
+	p.load++
+	p.buckets += float32(bucket)
+	if failed {
+		p.failed++
+	}
+}
+
+func (p *pulse) endMinute() {
+	p.load *= 1 - 1.0/HistoryMinutes
+	p.sufferedFor -= min(p.sufferedFor, 1)
+}
+
+// fails reports whether there are too many errors for bad luck.
+func (p *pulse) fails() bool {
+	return p.failed >= 3 && p.failed >= p.requests/2 || p.failed >= 10 && p.failed >= p.requests/20
+}
+
+func (p *pulse) isSlow() bool {
+	if p.requests < 4 || p.usual == 0 {
+		return false
+	}
+	took := middleOf(float64(p.buckets / p.requests))
+	return took >= slowTime && took >= slowFactor*middleOf(float64(p.usual))
+}
+
+// Sufferer is a tenant that has many errors, or is much slower than usual.
+type Sufferer struct {
+	Tenant   string
+	Requests float64       // of about the last 30 s
+	Failed   float64       // share of them; 0: errors are not its problem
+	Took     time.Duration // typical time of its requests; 0: time is not its problem
+	Usual    time.Duration
+}
+
+// WorstFirst orders by the number of errors, then by time.
+func WorstFirst(a, b Sufferer) int {
+	return cmp.Or(cmp.Compare(b.Failed*b.Requests, a.Failed*a.Requests), cmp.Compare(b.Took, a.Took), cmp.Compare(a.Tenant, b.Tenant))
+}
+
+// sufferersMax limits the result of Review.
+const sufferersMax = 20
+
+// Review returns the tenants that suffer while the others are well, the worst first. passed is the time
+// since the last call.
+func (m *Meter) Review(passed time.Duration) []Sufferer {
+	keep, learn := float32(math.Exp(-passed.Seconds()/recentTime.Seconds())), float32(1-math.Exp(-passed.Seconds()/usualTime.Seconds()))
+	typical := m.typicalBucket()
+	var list []Sufferer
+	var well int
+	var nameless pulse // counts as one tenant
+	m.eachShard(func(sh *shard) {
+		for name, e := range sh.tenants {
+			p := &e.pulse
+			if p.usual == 0 && p.requests > 0 { // until it has a past, it is compared with the others
+				p.usual = typical
+			}
+			switch fails, slow := p.fails(), p.isSlow(); {
+			case name == "":
+				nameless.requests, nameless.failed = nameless.requests+p.requests, nameless.failed+p.failed
+			case fails || slow:
+				list, p.sufferedFor = append(list, p.describe(name, fails, slow)), HistoryMinutes
+			case p.isWell():
+				well++
+			}
+			if p.requests >= 1 {
+				p.usual += learn * (p.buckets/p.requests - p.usual)
+			}
+			if p.requests, p.failed, p.buckets = p.requests*keep, p.failed*keep, p.buckets*keep; p.requests < 0.01 {
+				p.requests, p.failed, p.buckets = 0, 0, 0
+			}
+		}
+	})
+	if nameless.isWell() {
+		well++
+	}
+	if well < len(list) { // then it is no matter of single tenants
+		return nil
+	}
+	slices.SortFunc(list, WorstFirst)
+	return slices.Clone(list[:min(len(list), sufferersMax)])
+}
+
+// isWell reports whether the tenant has requests, and hardly any errors.
+func (p *pulse) isWell() bool { return p.requests >= 0.1 && p.failed < p.requests/50 }
+
+func (p *pulse) describe(tenant string, fails, slow bool) Sufferer {
+	s := Sufferer{Tenant: tenant, Requests: float64(p.requests)}
+	if fails {
+		s.Failed = float64(p.failed / p.requests)
+	}
+	if slow {
+		s.Took, s.Usual = middleOf(float64(p.buckets/p.requests)), middleOf(float64(p.usual))
+	}
+	return s
+}
+
+// typicalBucket returns the median of the tenants' recent times.
+func (m *Meter) typicalBucket() float32 {
+	var all Histogram
+	m.eachShard(func(sh *shard) {
+		for _, e := range sh.tenants {
+			if p := &e.pulse; p.requests > 0 {
+				all.add(min(int(p.buckets/p.requests), buckets-1), 1)
+			}
+		}
+	})
+	return float32(max(bucketOf(all.Quantile(0.5)), 1))
+}

@@ -1,0 +1,205 @@
+package meter
+
+import (
+	"hash/maphash"
+	"time"
+
+	"jetway/tenant"
+)
+
+// Use has what quotas limit: requests, bytes, and microseconds at members.
+type Use [3]int64
+
+// Indexes of Use.
+const (
+	UseRequests = iota
+	UseBytes
+	UseMemberMicros
+)
+
+// UseOf returns what counts for quotas.
+func UseOf(c *Counts) Use {
+	return Use{int64(c.Requests() - c[Refused]), int64(c[BytesIn] + c[BytesOut]), int64(c[MemberMicros])}
+}
+
+// LimitsOf returns the limits of a quota; 0: no limit.
+func LimitsOf(q *tenant.Quota) Use {
+	return Use{int64(q.Requests), q.Bytes, q.MemberTime.Microseconds()}
+}
+
+// Spent is what a tenant has used on a day, and in its month up to then. Days are those of UTC.
+type Spent struct {
+	Date       int32 // see DateOf
+	Day, Month Use
+}
+
+const secondsPerDay = 24 * 60 * 60
+
+// DateOf returns the number of a day, since 1970.
+func DateOf(t time.Time) int32 { return int32(t.Unix() / secondsPerDay) }
+
+// Bounds returns the beginning and the end of the day or the month of a date.
+func Bounds(date int32, monthly bool) (from, to time.Time) {
+	from = time.Unix(int64(date)*secondsPerDay, 0).UTC()
+	if !monthly {
+		return from, from.AddDate(0, 0, 1)
+	}
+	from = from.AddDate(0, 0, 1-from.Day())
+	return from, from.AddDate(0, 1, 0)
+}
+
+// On returns what still counts on another day.
+func (s Spent) On(date int32) Spent {
+	if date == s.Date {
+		return s
+	}
+	if from, to := Bounds(date, true); s.Date >= DateOf(from) && s.Date < DateOf(to) {
+		return Spent{Date: date, Month: s.Month}
+	}
+	return Spent{Date: date}
+}
+
+// Add adds more. The result is for the date of more.
+func (s *Spent) Add(more Spent) {
+	*s = s.On(more.Date)
+	for i := range s.Day {
+		s.Day[i] += more.Day[i]
+		s.Month[i] += more.Month[i]
+	}
+}
+
+// Negative returns what must be added to take s away.
+func (s Spent) Negative() Spent {
+	for i := range s.Day {
+		s.Day[i], s.Month[i] = -s.Day[i], -s.Month[i]
+	}
+	return s
+}
+
+// account is what a tenant has spent: on this load balancer up to the last TakeUsage, and on all peers.
+type account struct{ own, peers Spent }
+
+func (sh *shard) account(tenant string) *account {
+	a := sh.spent[tenant]
+	if a == nil {
+		if sh.spent == nil {
+			sh.spent = map[string]*account{}
+		}
+		a = &account{}
+		sh.spent[tenant] = a
+	}
+	return a
+}
+
+// Date returns the day of SetDate.
+func (m *Meter) Date() int32 { return m.day.Load() }
+
+// SetDate says which day it is for quotas; 0: there are none, and nothing is remembered for them.
+func (m *Meter) SetDate(date int32) {
+	if m.day.Swap(date) == date {
+		return
+	}
+	m.eachShard(func(sh *shard) {
+		for name, a := range sh.spent {
+			if a.own, a.peers = a.own.On(date), a.peers.On(date); a.own.Month == (Use{}) && a.peers.Month == (Use{}) {
+				delete(sh.spent, name)
+			}
+		}
+	})
+}
+
+// AddSpent adds what this Meter has not counted itself. own says that an earlier process of this load
+// balancer has, and not a peer.
+func (m *Meter) AddSpent(tenant string, more Spent, own bool) {
+	more = more.On(m.day.Load())
+	m.shardOf(tenant).locked(func(sh *shard) {
+		if a := sh.account(tenant); own {
+			a.own.Add(more)
+		} else {
+			a.peers.Add(more)
+		}
+	})
+}
+
+// EachSpent calls f with what each tenant has spent on this load balancer, up to the last TakeUsage. f must
+// not block or call the Meter.
+func (m *Meter) EachSpent(f func(tenant string, s Spent)) {
+	m.eachShard(func(sh *shard) {
+		for name, a := range sh.spent {
+			if a.own.Month != (Use{}) {
+				f(name, a.own)
+			}
+		}
+	})
+}
+
+// RecentlySpent is EachSpent up to now, but only for the tenants with a quota that have had requests
+// since the last call, or have some running.
+func (m *Meter) RecentlySpent(f func(tenant string, s Spent)) {
+	date := m.day.Load()
+	m.eachShard(func(sh *shard) {
+		for name, e := range sh.tenants {
+			if e.hasQuota {
+				e.hasQuota = e.running > 0
+				f(name, e.spent(sh.spent[name], date, false))
+			}
+		}
+	})
+}
+
+// spent returns what a tenant has spent up to now. e and a can be nil.
+func (e *entry) spent(a *account, date int32, withPeers bool) Spent {
+	s := Spent{Date: date}
+	if a != nil {
+		if s = a.own.On(date); withPeers {
+			s.Add(a.peers.On(date))
+		}
+	}
+	for i := 0; e != nil && i < len(e.rows); i++ {
+		use := UseOf(&e.rows[i].unbilled)
+		s.Add(Spent{date, use, use})
+	}
+	return s
+}
+
+// Spent returns what a tenant has spent on all load balancers.
+func (m *Meter) Spent(tenant string) (s Spent) {
+	m.shardOf(tenant).locked(func(sh *shard) { s = sh.tenants[tenant].spent(sh.spent[tenant], m.day.Load(), true) })
+	return s
+}
+
+// Exceeded is a quota that a tenant has used up.
+type Exceeded struct {
+	Monthly bool
+	Kind    int // index of Use
+	Limit   int64
+	Date    int32
+}
+
+// Admit checks the quotas of a tenant. If the request may go on and reserve is set, it counts as one
+// request from now on, and one of its samples must have Admitted.
+func (m *Meter) Admit(name []byte, plan *tenant.Plan, reserve bool) (over Exceeded, admitted bool) {
+	sh, date := &m.shards[maphash.Bytes(m.seed, name)%shardCount], m.day.Load()
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	e := sh.tenants[string(name)]
+	s := e.spent(sh.spent[string(name)], date, true)
+	if e != nil {
+		s.Day[UseRequests] += int64(e.running)
+		s.Month[UseRequests] += int64(e.running)
+	}
+	for i, limits := range [...]Use{LimitsOf(&plan.Monthly), LimitsOf(&plan.Daily)} { // the month ends later
+		used := [...]Use{s.Month, s.Day}[i]
+		for kind, limit := range limits {
+			if limit > 0 && used[kind] >= limit {
+				return Exceeded{i == 0, kind, limit, date}, false
+			}
+		}
+	}
+	if reserve {
+		e = sh.entry(name)
+		e.running++
+		e.hasQuota = true
+	}
+	return Exceeded{}, true
+}
