@@ -20,6 +20,7 @@ func (RequestHeaders) Check(h Header) error {
 		return slices.ContainsFunc(names, func(name string) bool { return http1.SameHeader([]byte(h.Name), name) })
 	}
 	switch {
+	case is("proxy") && h.Value == "": // members never get it
 	case !http1.MaySet(h.Name), is("host"):
 		return problem.New(fmt.Sprintf("Jetway cannot change the header %q in requests", h.Name), "another header, such as X-Environment")
 	case h.Add && is("x-forwarded-proto", "x-forwarded-host", "x-forwarded-port", "x-real-ip", "x-request-id", "x-client-cert-subject"):

@@ -18,11 +18,12 @@ import (
 	"jetway/test/harness"
 )
 
-// TestMigrating runs the examples of docs/migrating.md as they are there. HAProxy, nginx
-// and Jetway get the same requests, and clients must see the same.
+// TestMigrating runs the examples of docs/migrating.md as they are there. All programs
+// of an example get the same requests, and clients must see the same. Traefik takes part if it is installed.
 func TestMigrating(t *testing.T) {
 	harness.Thorough(t)
 	haproxy, nginx := harness.RequireTool(t, "haproxy"), harness.RequireTool(t, "nginx")
+	traefik, _ := exec.LookPath("traefik")
 	const inside = "JETWAY_TEST_MIGRATING"
 	if os.Getenv(inside) == "" {
 		t.Parallel()
@@ -43,6 +44,7 @@ func TestMigrating(t *testing.T) {
 		if !ok {
 			t.Fatalf("the page has no section %q", section)
 		}
+		text, _, _ = strings.Cut(text, "\n### ")
 		dir := t.TempDir() + "/"
 		files := map[string]string{"site.crt": certificate, "site.key": key, "site.pem": certificate + key, "tenants.csv": "acme,1\nzed,2\n"}
 		for name, content := range files {
@@ -62,7 +64,15 @@ func TestMigrating(t *testing.T) {
 				write(t, dir+"nginx.conf", "daemon off;\nuser root;\npid "+dir+"pid;\nerror_log stderr;\nevents {}\nhttp {\n"+example("nginx")+"}\n")
 				return harness.StartTool(t, nginx, "-e", "stderr", "-c", dir+"nginx.conf")
 			},
-			"jetway": func() interface{ Stop() int } {
+			"caddyfile": func() interface{ Stop() int } {
+				write(t, dir+"Caddyfile", "{\nadmin off\n}\n"+example("caddyfile"))
+				return harness.StartTool(t, "/usr/bin/env", "XDG_CONFIG_HOME="+dir, "XDG_DATA_HOME="+dir, harness.RequireTool(t, "caddy"), "run", "--config", dir+"Caddyfile")
+			},
+			"toml": func() interface{ Stop() int } {
+				write(t, dir+"traefik.toml", example("toml"))
+				return harness.StartTool(t, traefik, "--entrypoints.web.address=:80", "--providers.file.filename="+dir+"traefik.toml", "--global.checknewversion=false")
+			},
+			"yaml": func() interface{ Stop() int } {
 				var options []harness.Option
 				for name, content := range files {
 					options = append(options, harness.WithFile(name, content))
@@ -71,12 +81,15 @@ func TestMigrating(t *testing.T) {
 			},
 		}
 		for name, start := range start {
+			if name != "yaml" && example(name) == "" || name == "toml" && traefik == "" {
+				continue
+			}
 			members := []*harness.TestMember{serveAt(t, "w1", "10.0.0.21"), serveAt(t, "w2", "10.0.0.22")}
 			balancer := start()
 			c := newVisitor(t, members)
 			harness.Eventually(t, name+" responds", func() bool {
 				got := c.get("http://shop.example.com/")
-				return got != "error" && !strings.HasPrefix(got, "50")
+				return got != "error" && !strings.HasPrefix(got, "50") && !strings.HasPrefix(got, "404")
 			})
 			if got := visit(newVisitor(t, members)); got != want {
 				t.Errorf("%s, %s:\n got %s\nwant %s", section, name, got, want)
@@ -104,6 +117,20 @@ func TestMigrating(t *testing.T) {
 		got := c.get("http://shop.example.com/", "http://shop.example.com/api/x?y=z", "http://shop.example.com/apis")
 		a := c.send("GET /api/ HTTP/1.1\r\nHost: shop.example.com\r\n\r\n")
 		return got + ", " + strings.Join(harness.Values(a.Fields, "X-Frame-Options"), " and ")
+	})
+	f("A redirect, a stripped prefix, compression and CORS", "301 http://shop.example.com/a?b, 200 w1, [gzip], w2 GET /items?a HTTP/1.1, [https://app.example.com]", func(c *visitor) string {
+		got := c.get("http://www.shop.example.com/a?b", "http://shop.example.com/")
+		c.members[0].SetScript(func(c *harness.MemberConn, _ *harness.Request) {
+			c.Send("HTTP/1.1 200 OK\r\nContent-Type: text/html\r\nContent-Length: 5000\r\n\r\n" + strings.Repeat("text ", 1000))
+		})
+		page := c.send("GET / HTTP/1.1\r\nHost: shop.example.com\r\nAccept-Encoding: gzip\r\n\r\n")
+		preflight := c.send("OPTIONS /api/items HTTP/1.1\r\nHost: shop.example.com\r\nOrigin: https://app.example.com\r\nAccess-Control-Request-Method: PUT\r\n\r\n")
+		c.get("http://shop.example.com/api/items?a")
+		var lines []string
+		for _, r := range c.members[1].Take() {
+			lines = append(lines, strings.Replace(r.Line, "HTTP/1.0", "HTTP/1.1", 1))
+		}
+		return fmt.Sprintf("%s, %s, w2 %s, %s", got, harness.Values(page.Fields, "Content-Encoding"), strings.Join(lines, " and "), harness.Values(preflight.Fields, "Access-Control-Allow-Origin"))
 	})
 	f("A server for one customer, and limits for all", "200 w1, 200 w2, large: 413, many: 429", func(c *visitor) string {
 		got := c.get("http://zed.shop.example.com/", "http://acme.shop.example.com/")

@@ -6,9 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"net"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -26,6 +28,7 @@ type flood struct {
 	more  string // sent from time to time, so that the connection looks active
 	conns int    // how many connections
 	tls   bool   // on the listener with TLS
+	lines string // of the service
 	group int64  // memory limit in MiB; 0: 256
 }
 
@@ -119,7 +122,16 @@ func TestMemoryGroup(t *testing.T) {
 		t.Skip("the race detector needs several times as much memory; JETWAY_REQUIRE_ALL=1 runs it without")
 	}
 	large := strings.Repeat("x", 600<<10)
+	random := rand.New(rand.NewPCG(1, 1))
+	var page []byte
+	for len(page) < 600<<10 {
+		page = strconv.AppendUint(page, random.Uint64N(1000), 10)
+	}
 	script := func(c *harness.MemberConn, r *harness.Request) {
+		if strings.HasPrefix(r.Line, "GET /page") {
+			c.Send(fmt.Sprintf("HTTP/1.1 200 OK\r\nContent-Type: text/html\r\nContent-Length: %d\r\n\r\n%s", len(page), page))
+			return
+		}
 		if strings.HasPrefix(r.Line, "GET /large") {
 			c.Send("HTTP/1.1 200 OK\r\nContent-Length: 614400\r\n\r\n" + large)
 			return
@@ -137,6 +149,7 @@ func TestMemoryGroup(t *testing.T) {
 			group := harness.NewMemoryGroup(t, cmp.Or(f.group, 256)<<20)
 			s := newSite(t, harness.StartMember(t, "m", script))
 			secure := harness.FreePort(t)
+			s.service = f.lines
 			s.listeners = fmt.Sprintf("    - {name: tls, address: \"127.0.0.1:%d\", tls: {certificates: [{cert_file: %s, key_file: %s}]}}\n", secure, certFile, keyFile)
 			target := s.addr()
 			if f.tls {
@@ -163,6 +176,11 @@ func TestMemoryGroup(t *testing.T) {
 	f(halfHeaders(8000), 1000)
 	f(flood{name: "bodies without an end", text: post(1<<20) + strings.Repeat("a", 20<<10), more: "a", conns: 3000}, 100)
 	f(flood{name: "clients that do not read", text: get("/large"), conns: 480, group: 64}, 100) // more would need much memory of the kernel
+	if harness.Long() {
+		for _, encoding := range []string{"gzip", "zstd", "br"} {
+			f(flood{name: "slow readers of " + encoding, text: get("/page", "Accept-Encoding: "+encoding), conns: 5000, lines: "    compress: true\n"}, 5000)
+		}
+	}
 	f(flood{name: "idle connections", text: get("/"), conns: 8000}, 100)
 	record := "\x16\x03\x01\x40\x00" // a handshake record of 16 KiB
 	f(flood{name: "TLS handshakes without an end", text: record + "\x01\x00\xff\xff" + strings.Repeat("a", 16<<10-4) +

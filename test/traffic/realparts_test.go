@@ -113,6 +113,7 @@ func TestMembers(t *testing.T) {
 		fmt.Fprintf(&members, "    - {id: %s, domain: %s, host: 127.0.0.1, http: %d}\n", kind, kind, s.ports[kind])
 		fmt.Fprintf(&services, "  %s: {hosts: [%s.test], domains: {%s: {tenant_range: \"*\"}}}\n", kind, kind, kind)
 	}
+	services.WriteString(belowPrefix(&members, s))
 	harness.Start(t, fmt.Sprintf(`
 loadbalancer:
   name: lb1
@@ -136,6 +137,7 @@ membership:
 		}
 	}
 	t.Logf("%d scenes", n)
+	t.Run("below a stripped prefix", func(t *testing.T) { s.testBelowPrefix(t, listen) })
 	t.Run("WebDAV", func(t *testing.T) {
 		direct, through := litmus(t, s.dir, s.ports["apache"]), litmus(t, s.dir, listen)
 		if direct != through || strings.Count(through, " 0 failed") != 5 {
