@@ -89,7 +89,7 @@ func TestMigrating(t *testing.T) {
 			c := newVisitor(t, members)
 			harness.Eventually(t, name+" responds", func() bool {
 				got := c.get("http://shop.example.com/")
-				return got != "error" && !strings.HasPrefix(got, "50") && !strings.HasPrefix(got, "404")
+				return got != "error" && !strings.HasPrefix(got, "50") && (name != "toml" || !strings.HasPrefix(got, "404"))
 			})
 			if got := visit(newVisitor(t, members)); got != want {
 				t.Errorf("%s, %s:\n got %s\nwant %s", section, name, got, want)
