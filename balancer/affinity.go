@@ -281,3 +281,9 @@ func (c *Cluster) CountBrokenSession(now int64) (toLog uint64) {
 
 // BrokenSessions returns how many sessions had to leave their member.
 func (s *ClusterState) BrokenSessions() uint64 { return s.brokenSessions.total.Load() }
+
+// IsJetwayCookie reports whether name is that of a Jetway cookie, for any cluster and tenant, which members do not get.
+func (a *Affinity) IsJetwayCookie(name []byte) bool {
+	stem := a.Cookie.Name
+	return a.Mode == AffinityCookie && len(name) == len(stem)+1+session.CookieNameSuffixSize && name[len(stem)] == '-' && string(name[:len(stem)]) == stem
+}

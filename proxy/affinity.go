@@ -42,10 +42,6 @@ type sessionState struct {
 // cookieLookupsMax is how many session cookies of one request are looked up.
 const cookieLookupsMax = 8
 
-// cookieSuffixSize is how much longer the name of a Jetway cookie is than the
-// configured name.
-const cookieSuffixSize = 1 + session.CookieNameSuffixSize
-
 // findSession finds the member of the request's session, if the cluster has
 // affinity. It returns noMember if that member is not available and the session
 // must not move.
@@ -203,7 +199,7 @@ func (a *affinity) readJetwayCookie() {
 func (a *affinity) findJetwayCookie() (value []byte, count int) {
 	r := a.request
 	for name, v := range r.head.Cookies() {
-		if !isJetwayCookie(name, a.config) {
+		if !a.config.IsJetwayCookie(name) {
 			continue
 		}
 		a.stripCookies = true
@@ -213,13 +209,6 @@ func (a *affinity) findJetwayCookie() (value []byte, count int) {
 		}
 	}
 	return value, count
-}
-
-// isJetwayCookie reports whether name is that of a Jetway cookie, for any
-// cluster and tenant.
-func isJetwayCookie(name []byte, cfg *balancer.Affinity) bool {
-	stem := cfg.Cookie.Name
-	return len(name) == len(stem)+cookieSuffixSize && name[len(stem)] == '-' && string(name[:len(stem)]) == stem
 }
 
 // removeSessionData removes Jetway's cookies and routes from the headers for the
@@ -255,7 +244,7 @@ func (a *affinity) appendCookiesForMember(b []byte, f *http1.Field) (_ []byte, c
 		cut := 0
 		switch a.config.Mode {
 		case balancer.AffinityCookie:
-			if isJetwayCookie(name, a.config) {
+			if a.config.IsJetwayCookie(name) {
 				cookie = nil
 			}
 		case balancer.AffinityLearn:

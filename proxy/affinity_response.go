@@ -32,9 +32,11 @@ func (a *affinity) update(e *balancer.Endpoint, head *http1.Response) bool {
 		a.mustSetCookie = false
 		return true
 	}
-	if a.config.Mode == balancer.AffinityCookie && !a.hasSessionCookie && head.IsPublicFile() {
-		a.mustSetCookie = false // a CDN could not store the file with the cookie
-		return true
+	if a.config.Mode == balancer.AffinityCookie && (a.mustSetCookie || a.memberLost) {
+		if isFile, immutable := head.IsPublicFile(); isFile && !a.hasSessionCookie || immutable {
+			a.mustSetCookie = false // a CDN could not store the file with the cookie
+			return true
+		}
 	}
 	if a.memberLost {
 		a.result = balancer.SessionBroken
@@ -75,7 +77,7 @@ func (a *affinity) editSetCookie(buf []byte, f *http1.Field, e *balancer.Endpoin
 	value = http1.Unquote(value)
 	switch mode := a.config.Mode; {
 	case mode == balancer.AffinityCookie:
-		f.Drop = isJetwayCookie(name, a.config) // the client must get only the cookie that Jetway sets
+		f.Drop = a.config.IsJetwayCookie(name) // the client must get only the cookie that Jetway sets
 	case !a.config.IsSessionCookie(name):
 	case http1.DeletesCookie(f.Value, a.request.startedAt):
 		if mode == balancer.AffinityLearn {

@@ -463,7 +463,7 @@ func FuzzCookiesForMember(f *testing.F) {
 					continue
 				}
 				_, route := cutRoute(http1.Unquote(value))
-				if mode == balancer.AffinityCookie && isJetwayCookie(name, a.config) || mode == balancer.AffinityLearn && string(name) == "JSESSIONID" ||
+				if mode == balancer.AffinityCookie && a.config.IsJetwayCookie(name) || mode == balancer.AffinityLearn && string(name) == "JSESSIONID" ||
 					mode == balancer.AffinityRoute && string(name) == "JSESSIONID" && balancer.IsCookieRoute(route) && !bytes.Contains(b, append(bytes.Clone(http1.Unquote(value)), ".r"...)) {
 					t.Fatalf("%s: %q is left of %q", mode, out, b)
 				}

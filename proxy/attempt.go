@@ -245,6 +245,12 @@ func (a *attempt) roundTrip() (f fault, sent bool) {
 		a.tunnel()
 		return noFault, true
 	}
+	if a.isReplaced() {
+		a.reportComplete()
+		a.stopHelpers()
+		reuse = err == nil && a.head.Status == 304 && a.head.KeepAlive() && a.input.Len() == 0 && !a.head.AnnouncesForbiddenBody() && mc.hasNothingDecrypted()
+		return filterReplied, true
+	}
 	if f = a.forwardResponse(); f == noFault {
 		a.reportComplete()
 	}

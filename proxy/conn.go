@@ -60,6 +60,7 @@ type clientConn struct {
 	cert                  *clientCert   // nil: the client has shown none
 	tlsInFrontPort        uint16        // the port at which a proxy in front of Jetway has ended TLS; 0: none has
 	fromSite              bool          // the client is a load balancer of another site: it has the site key
+	background            bool          // there is no client, see repeatInBackground
 	awaitsCertificate     bool          // the TLS certificate was self-signed, until the authority has issued one
 	sourceNetwork         netip.Prefix  // for which connSet has counted it; zero: not yet
 	headerRulesConfig     *activeConfig // the configuration that headerRules belong to

@@ -32,7 +32,7 @@ func (s *Server) Meter() *meter.Meter { return s.meter }
 // clients can invent any number of them. So does a name without the proof that its service takes, or
 // anybody could run up the bill of a tenant.
 func (r *request) count(s *meter.Sample) {
-	if r.conn.fromSite {
+	if r.conn.fromSite || r.conn.background {
 		return
 	}
 	d := &r.decision
@@ -131,7 +131,7 @@ func micros(d time.Duration) uint64 {
 // checkQuota refuses the request of a tenant that has used up a quota of its plan.
 func (x *exchange) checkQuota() fault {
 	r, tenants := &x.request, x.request.table.Tenants()
-	if !tenants.HasLimits(&r.decision.Tenant) || r.conn.fromSite || r.decision.IsOnlyNamed() {
+	if !tenants.HasLimits(&r.decision.Tenant) || r.conn.fromSite || r.conn.background || r.decision.IsOnlyNamed() {
 		return noFault
 	}
 	plan := tenants.Plan(&r.decision.Tenant)

@@ -223,7 +223,7 @@ func (x *exchange) tryMembers(table *balancer.Table) fault {
 			state.RetryResults[balancer.RetryFailed].Add(1)
 		}
 		switch {
-		case last == noFault, last == invalidResponse, last == responseTimeout, a.notProcessed, !a.mayRepeat(sent):
+		case last == noFault, last == filterReplied, last == invalidResponse, last == responseTimeout, a.notProcessed, !a.mayRepeat(sent):
 			return last
 		case last == memberDisconnected && x.attempts > 1 && r.affinity.hasSessionOn(a.endpoint):
 			return last // another member does not know the session, and could end it
@@ -243,6 +243,7 @@ func (x *exchange) fail(f fault) (keep bool) {
 		x.abort(f)
 		return false
 	}
+	f = r.replaceFault(f)
 	x.fault, w.status = f, r.describe(f).status
 	c.setWaitingForClientSince(c.readClock())
 	r.server.stats.countRefusal(f, r.reply)

@@ -33,8 +33,9 @@ func (r *request) chooseFilters() bool {
 		f.Request, f.Path, f.Route, f.Tenants = &r.head, r.head.Path, &r.decision, r.table.Tenants()
 		f.ID, f.Client, f.CertSubject, f.Now = r.id(), r.forwarding.Client, r.clientCert().subject, r.startedAt
 		f.HTTPS, f.SelfSigned, f.FromSite, f.DryRun = r.clientUsesHTTPS(), r.conn.awaitsCertificate, r.isPassedOn(), r.dryRun
+		f.Forwarding, f.Cache, f.Background = &r.forwarding, r.server.cache, r.conn.background
 		if f.Table = r.table; r.decision.Host != nil {
-			f.Path, f.FromProxy, f.Owner = r.routing.Path, r.routing.FromTrustedProxy, r.routing.Owner
+			f.Path, f.FromProxy, f.Owner, f.PublicPort = r.routing.Path, r.routing.FromTrustedProxy, r.routing.Owner, r.routing.PublicPort
 		}
 		if f.SentPath = f.Path; r.decision.Host != nil && r.ownHost.OwnHost != nil {
 			f.SentPath = r.routing.SentPath
@@ -97,6 +98,9 @@ func (x *exchange) filterRequest() fault {
 		if f := r.checkNewPath(); f != noFault {
 			return f
 		}
+	}
+	if f := r.filterServe(); f != noFault {
+		return f
 	}
 	return x.lacksMember()
 }

@@ -188,6 +188,9 @@ func (s *Server) makeRoomLocked() {
 	m := &s.memory
 	goal, total := m.percent(clientsPercent), s.clientMemory()
 	if total > goal {
+		total -= s.cache.Shrink(total - goal + goal/8)
+	}
+	if total > goal {
 		total -= s.shedLocked(total - goal + goal/8)
 	}
 	// If there are too few to close, do not search again for each new connection.

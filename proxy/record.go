@@ -33,6 +33,12 @@ func (x *exchange) record() {
 	if x.fault == siteCheck {
 		return // there is one every second
 	}
+	if c.background {
+		if r.filters.HasDone() {
+			r.filters.RunDone(&accesslog.Outcome{RoutingDecision: &r.decision, Status: x.response.status})
+		}
+		return
+	}
 	total := c.headerReadTime + time.Since(r.startedAt)
 	if cluster := r.decision.Cluster; cluster != nil && r.phase != phaseTunnel { // a tunnel's duration is not a latency
 		cluster.State.Latency.Observe(c.shardKey, total)
@@ -67,6 +73,9 @@ func (x *exchange) record() {
 	}
 	if r.trace.settings != nil {
 		x.outcome.TraceID = r.trace.Trace[:]
+	}
+	if r.filters.HasServe() {
+		x.outcome.Cache = r.filters.CacheResult()
 	}
 	if a.endpoint != nil {
 		if p, ok := a.endpoint.ConnPool.(*endpointPool); ok {

@@ -32,6 +32,8 @@ func (x *exchange) writeOwnHead(f fault, keep bool) (body []byte) {
 	switch {
 	case r.grpc.is:
 		b = r.appendGRPCRefusal(b, f)
+	case f == filterReplied && r.reply.Head != nil:
+		b, body = append(b, r.reply.Head...), r.reply.Body
 	case f == filterReplied && (r.reply.Reason == "" || r.reply.Body != nil):
 		b, body = r.appendStatus(b, r.reply.Status), r.reply.Body
 		if hasBody(r.reply.Status) {

@@ -26,6 +26,7 @@ type request struct {
 	phase       phase
 	generatedID [32]byte // request ID in hexadecimal
 	headBytes   int      // size of the request line and headers
+	sentHead    []byte   // these
 	dryRun      bool     // for explain: read sessions, change nothing
 
 	head         http1.Request
@@ -103,7 +104,7 @@ func (r *request) end() {
 		c.addMemory(-largeBufferSize - r.collected)
 		r.collected = 0
 	}
-	r.conn, r.config, r.table, r.reply = nil, nil, nil, nil
+	r.conn, r.config, r.table, r.reply, r.sentHead = nil, nil, nil, nil, nil
 	r.trace.settings = nil
 	r.affinity.sessionState = sessionState{}
 	r.decision.Host, r.decision.Cluster, r.decision.View = nil, nil, nil

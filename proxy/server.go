@@ -38,6 +38,7 @@ import (
 	"jetway/internal/journal"
 	"jetway/internal/systemd"
 	"jetway/proxy/accesslog"
+	"jetway/proxy/cache"
 	"jetway/proxy/certs"
 	"jetway/proxy/http1"
 	"jetway/proxy/tcp"
@@ -73,6 +74,8 @@ type Server struct {
 	memory              memoryBudget
 	memoryGroup         *cgroup.Group
 	uploads             uploadCounts
+	cache               *cache.Store
+	refreshes           atomic.Int64  // requests in the background
 	ordered             certs.Ordered // set before Listen
 	tracer              *trace.Tracer // set before Run; nil: none
 	fullSites           sync.Map      // from siteCluster to fullSite
@@ -110,7 +113,8 @@ func New(cfg Config, router *balancer.Router, log zerolog.Logger) (*Server, erro
 	s.queues.server, s.meter = s, meter.New(time.Now())
 	limit, group := cgroup.FindMemoryLimit("/")
 	s.memory.start(limit)
-	s.memoryGroup = group
+	s.memoryGroup, s.cache = group, cache.NewStore(s)
+	s.resizeCache(&cfg)
 	s.yieldsCPU = runtime.GOMAXPROCS(0) <= yieldCPUCoresMax
 	s.buffers.New = func() any { b := make([]byte, bufferSize); return &b }
 	s.largeBuffers.New = func() any { b := make([]byte, largeBufferSize); return &b }
@@ -349,6 +353,7 @@ func (s *Server) Prepare(cfg Config) (commit, abort func(), err error) {
 	commit = func() {
 		defer s.mu.Unlock()
 		useLog()
+		s.resizeCache(&cfg)
 		s.activeConfig.Store(newActiveConfig(cfg, states, s.accessLogWriter))
 		for i, l := range next {
 			l.state.Store(states[i])

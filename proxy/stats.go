@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"jetway/internal/metrics"
+	"jetway/proxy/cache"
 	"jetway/proxy/certs"
 	"jetway/proxy/filter"
 )
@@ -87,6 +88,14 @@ func (s *Server) Metrics() metrics.Collector {
 				send(float64(p.Loaded.Leaf.NotAfter.Unix()), listener, p.CertFile)
 			})
 		}),
+		metrics.Counters("cache_requests_total{result}", "Requests that the cache has seen, by result.", func(s *Server, send metrics.Send) {
+			for result, n := range s.cache.Stats().Results {
+				send(float64(n), cache.Result(result).String())
+			}
+		}),
+		metrics.Gauge("cache_bytes", "Memory of the responses in the cache.", func(s *Server) float64 { return float64(s.cache.Stats().Bytes) }),
+		metrics.Gauge("cache_entries", "Responses in the cache.", func(s *Server) float64 { return float64(s.cache.Stats().Entries) }),
+		metrics.Counter("cache_evictions_total", "Responses that the cache has removed to make room.", func(s *Server) uint64 { return s.cache.Stats().Evictions }),
 		metrics.Counter("access_log_lines_total", "Lines accepted for the access log.", func(s *Server) uint64 { return s.accessLogWriter.Stats().Lines }),
 		metrics.Counter("access_log_dropped_total", "Lines of the access log that were dropped, because writing was too slow or failed.", func(s *Server) uint64 { return s.accessLogWriter.Stats().Dropped }),
 		metrics.Counters("requests_refused_total{reason}", "Requests that Jetway refused or cut off, by reason code.", func(s *Server, send metrics.Send) {

@@ -32,8 +32,8 @@ func (x *exchange) decide(head []byte, f fault) fault {
 		(*exchange).dropClientCert,
 		(*exchange).checkQuota,
 		(*exchange).admit,
-		(*exchange).filterRequest,
 		(*exchange).selectUpgrade,
+		(*exchange).filterRequest,
 		(*exchange).findSession,
 		(*exchange).admitFromSite,
 		(*exchange).collectBody,
@@ -48,7 +48,7 @@ func (x *exchange) decide(head []byte, f fault) fault {
 // parse parses the headers, finds the client, and loads the routing table.
 func (x *exchange) parse(head []byte, f fault) fault {
 	r := &x.request
-	r.headBytes = len(head)
+	r.headBytes, r.sentHead = len(head), head
 	if f == noFault {
 		f = fault(r.head.Parse(head, r.conn.headerRulesFor(r.config)))
 	}

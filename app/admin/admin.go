@@ -39,6 +39,7 @@ import (
 	"jetway/internal/compat"
 	"jetway/internal/connlimit"
 	"jetway/internal/metrics"
+	"jetway/proxy/cache"
 	"jetway/proxy/trace"
 )
 
@@ -112,6 +113,9 @@ type Dependencies struct {
 	Scaler            *autoscale.Scaler
 	Certificates      Certificates
 	Tracer            *trace.Tracer
+	CacheStats        func() cache.Stats
+	// PurgeCache returns how many responses it has removed here, and notes for the operator.
+	PurgeCache func(cache.Purge) (int, []string)
 	// OrderMaintenance returns notes for the operator.
 	OrderMaintenance func(balancer.Maintenance) ([]string, error)
 	// FindSession finds one session and changes nothing.

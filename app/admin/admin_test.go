@@ -23,6 +23,7 @@ import (
 	"jetway/discovery"
 	"jetway/discovery/gossip"
 	"jetway/internal/connlimit"
+	"jetway/proxy/cache"
 	"jetway/tenant"
 	"jetway/test/harness"
 )
@@ -85,6 +86,7 @@ func newFixture(t *testing.T, cfg Config) *fixture {
 		InFlight:   func() int64 { return 7 },
 		Listeners:  func() []net.Addr { return []net.Addr{&net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 8280}} },
 		Gossip:     fakeGossip{},
+		CacheStats: func() cache.Stats { return cache.Stats{Size: 1 << 20} },
 		Scaler:     scaler,
 		Standby:    StandbyFuncs{Health: func() Health { return Health{OK: true, State: Ready, Listeners: []string{}} }},
 		Events:     NewEvents(time.Now()),

@@ -104,7 +104,7 @@ ended the process.`
 		}
 		root.AddCommand(commands...)
 	}
-	add("Run Jetway and change its configuration", runCommand("run"), checkCommand(), reloadCommand(), applyCommand(), upgradeCommand(), maintenanceCommand(), demo.Command())
+	add("Run Jetway and change its configuration", runCommand("run"), checkCommand(), reloadCommand(), applyCommand(), upgradeCommand(), maintenanceCommand(), cacheCommand(), demo.Command())
 	add("See what Jetway does", statusCommand(), topCommand(), dashboardCommand(), membersCommand(), servicesCommand(), explainCommand(), eventsCommand(),
 		sessionsCommand(), logLevelCommand())
 	add("Change members", drainCommand(true), drainCommand(false), weightCommand(), ejectCommand(), restoreCommand(), scaleCommand())

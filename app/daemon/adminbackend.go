@@ -32,6 +32,8 @@ func (lb *loadBalancer) adminDependencies(cfg *config.Config) admin.Dependencies
 		RejectedNodes:     lb.members.Rejected,
 		LostMembers:       lb.members.LostMembers,
 		SaveOverrides:     lb.saveOverrides,
+		PurgeCache:        lb.purgeCache,
+		CacheStats:        lb.server.Cache().Stats,
 		OrderMaintenance:  lb.orderMaintenance,
 		RuntimeWarnings:   lb.runtimeWarnings,
 		Tenants:           lb.installationTenants,

@@ -95,6 +95,11 @@ func (lb *loadBalancer) orderMaintenance(m balancer.Maintenance) (notes []string
 	} else if lb.reloader.current.Load().StateDir == "" {
 		notes = append(notes, "a restart would forget this: there is no state_dir")
 	}
+	return append(notes, lb.awaitPeers()...), nil
+}
+
+// awaitPeers returns when the peers have all changes. notes say if some do not.
+func (lb *loadBalancer) awaitPeers() (notes []string) {
 	begin := time.Now()
 	if lb.mesh.AwaitPeers(maintenancePeersTimeout); time.Since(begin) >= maintenancePeersTimeout {
 		notes = append(notes, "not all peers have confirmed this; see jetway peers")
@@ -105,7 +110,7 @@ func (lb *loadBalancer) orderMaintenance(m balancer.Maintenance) (notes []string
 			break
 		}
 	}
-	return notes, nil
+	return notes
 }
 
 // maintenanceWarnings has a line for each service in maintenance, so that none is forgotten.

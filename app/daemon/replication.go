@@ -70,6 +70,7 @@ func (lb *loadBalancer) shareStates() {
 	if lb.reloader.current.Load().Compatibility != compat.First { // in that release, each one counted for itself
 		lb.mesh.Share("tenant_demand", &lb.router.Admission().Demand)
 	}
+	lb.sharePurges()
 	lb.mesh.Share("scaling", &lb.scaler.Reports)
 	lb.mesh.Share(certificate.SharedName, lb.certificates.Shared())
 	if lb.replication != nil {

@@ -34,6 +34,7 @@ import (
 	"jetway/discovery/probe"
 	"jetway/internal/compat"
 	"jetway/internal/files"
+	"jetway/internal/replica"
 	"jetway/internal/systemd"
 	"jetway/proxy"
 	"jetway/proxy/filter"
@@ -128,6 +129,7 @@ type loadBalancer struct {
 	filters      *filter.Set
 	tracer       *trace.Tracer
 	maintenance  maintenanceStorage
+	purges       replica.Map // of the cache
 	members      *discovery.Membership
 	gossip       *gossip.Gossip // nil: not configured
 	admin        *admin.Server

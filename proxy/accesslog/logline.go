@@ -73,6 +73,9 @@ func (l *Log) appendDecision(b []byte, o *Outcome) []byte {
 	}
 	b = append(append(b, `,"session":"`...), l.Compatibility.Value(compat.Sessions, o.Session.String())...)
 	b = append(append(append(b, `","sticky":"`...), compat.Sessions.Old(o.Session.String())...), '"') // its old name
+	if o.Cache != "" {
+		b = append(append(append(b, `,"cache":"`...), o.Cache...), '"')
+	}
 	if o.Reason != "" {
 		b = append(append(b, `,"reason":"`...), l.Compatibility.Value(compat.Reasons, o.Reason)...)
 		b = append(append(b, `","ended_by":"`...), o.EndedBy...)

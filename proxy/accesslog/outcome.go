@@ -29,6 +29,8 @@ type Outcome struct {
 	RoutingDecision *balancer.RoutingDecision
 	Session         balancer.SessionResult
 
+	Cache string // how the cache has handled it; empty: there is none
+
 	// Forwarding.
 	Endpoint         *balancer.Endpoint // of the last attempt; nil: there was none
 	RouteTexts       *RouteTexts        // of Endpoint; nil: it has none

@@ -3,6 +3,7 @@ package filter
 import (
 	"encoding/json"
 	"fmt"
+	"math/rand/v2"
 	"reflect"
 	"slices"
 
@@ -18,7 +19,9 @@ type Chain struct {
 	proves   bool       // as in Filter, for all of them
 	identity []string
 
-	hasEarly, hasRequest, hasDone bool // one of the filters has this step
+	id uint64 // the same for chains with the same filters, also after a reload
+
+	hasEarly, hasRequest, hasServe, hasDone bool // one of the filters has this step
 }
 
 // HasEarly reports whether one of the filters has the step Early.
@@ -30,7 +33,8 @@ func (c *Chain) put(i int, f *instance) {
 		c.rules = f.rules
 	}
 	c.proves, c.identity = c.proves || f.proves, addNames(c.identity, f.identity)
-	c.hasEarly, c.hasRequest, c.hasDone = c.hasEarly || f.Early != nil, c.hasRequest || f.Request != nil, c.hasDone || f.Done != nil
+	c.hasEarly, c.hasRequest, c.hasDone = c.hasEarly || f.Early != nil, c.hasRequest || f.Request != nil || f.Serve != nil, c.hasDone || f.Done != nil
+	c.hasServe, c.id = c.hasServe || f.Serve != nil, c.id^f.random
 }
 
 // Common implements balancer.Filters.
@@ -63,6 +67,7 @@ type instance struct {
 	settings Settings
 	id       string // key and settings as text
 	env      *Env
+	random   uint64 // see Chain.id
 }
 
 // Chains are the filters of one configuration. They are of no effect until Set.Commit.
@@ -130,7 +135,7 @@ func (c *Chains) instance(e Entry) (f *instance, err error) {
 		c.keep(f)
 		return f, nil
 	}
-	f = &instance{key: e.Key, settings: e.Settings, id: id, env: newEnv(c, e.Key)}
+	f = &instance{key: e.Key, settings: e.Settings, id: id, env: newEnv(c, e.Key), random: rand.Uint64()}
 	f.Filter, err = e.Settings.New(f.env)
 	if f.env.chains = nil; err != nil {
 		return nil, err

@@ -26,6 +26,8 @@ type Config struct {
 	BasicAuth *BasicAuth `key:"basic_auth" short:"file"`
 	// [a service](logins.md#forward-auth) decides about each request; a single value is the `url`
 	ForwardAuth *ForwardAuth `key:"forward_auth" short:"url"`
+	// `true` [stores responses](cache.md) that members allow a shared cache to store; a single value stands for ttl
+	Cache *Cache `key:"cache" short:"ttl"`
 	// `true` compresses the responses of members, see [compression](routing.md#compression)
 	Compress *Compress `key:"compress" short:"encodings"`
 	// HTML that browsers get for errors, see [pages](routing.md#error-pages); a single value stands for file

@@ -34,6 +34,14 @@ func (x *Exchange) changeHeader(name, value string, add bool) {
 	}
 }
 
+// Edit returns the change of a header with this index, as far as filters have made them.
+func (x *Exchange) Edit(i int) (name string, value []byte, ok bool) {
+	if i >= len(x.edits) {
+		return "", nil, false
+	}
+	return x.edits[i].name, x.edits[i].value, true
+}
+
 // addEdit adds an edit whose value is the end of x.text, from begin. A header has at most one.
 func (x *Exchange) addEdit(name string, begin int, add bool) {
 	e := edit{name, http1.CleanValue(x.text[begin:]), add}

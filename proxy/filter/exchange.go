@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"jetway/balancer"
+	"jetway/proxy/cache"
 	"jetway/proxy/http1"
 	"jetway/tenant"
 )
@@ -25,18 +26,23 @@ type Exchange struct {
 	// Route is the result of routing, as far as it got. Early has only its Host. Host and Cluster can be nil
 	// in Response and Done.
 	Route       *balancer.RoutingDecision
-	Tenants     *tenant.Resolver // for plans and own hosts
-	Table       *balancer.Table  // by which it is routed
-	ID          []byte           // request ID
-	Client      netip.Addr       // from trusted proxies or the connection
-	CertSubject string           // of the client's verified certificate
-	Now         time.Time        // when the request began
-	HTTPS       bool             // the client uses HTTPS
-	SelfSigned  bool             // with a certificate that the authority has not issued yet
-	FromSite    bool             // another site has passed it on; its filters run too, except Response
-	FromProxy   bool             // it comes from a trusted proxy
-	Owner       string           // the tenant whose own host it is for; empty: none
-	DryRun      bool             // for explain: change and count nothing
+	Tenants     *tenant.Resolver  // for plans and own hosts
+	Table       *balancer.Table   // by which it is routed
+	ID          []byte            // request ID
+	Client      netip.Addr        // from trusted proxies or the connection
+	CertSubject string            // of the client's verified certificate
+	Now         time.Time         // when the request began
+	HTTPS       bool              // the client uses HTTPS
+	SelfSigned  bool              // with a certificate that the authority has not issued yet
+	FromSite    bool              // another site has passed it on; its filters run too, except Response
+	FromProxy   bool              // it comes from a trusted proxy
+	Owner       string            // the tenant whose own host it is for; empty: none
+	Forwarding  *http1.Forwarding // what a trusted proxy says
+	PublicPort  uint16
+	Cache       *cache.Store
+	Background  bool // no client gets the response; it comes from Refresh
+	Refresh     bool // a filter sets it in Serve, so that the request is sent again after its reply
+	DryRun      bool // for explain: change and count nothing
 
 	// In Response. It is valid until the first write of the body, and has its last form by then, but
 	// for Jetway's session cookie.
@@ -49,23 +55,25 @@ type Exchange struct {
 	// allocation.
 	State any
 
-	budget    Budget
-	reserved  int64
-	override  *Chain
-	rule      *rule  // nil: none
-	ambiguous bool   // members could take the path for one of another rule
-	normal    []byte // see normalize
-	host      []byte // the name that the member gets, in lower case; nil: that of the client
-	tenant    string
-	conflict  bool // filters have named different tenants
-	login     login
-	ofHost    *Chain // the filters of the step Early; nil: it has not run
-	path      pathChange
-	edits     []edit
-	text      []byte // the values of edits, and the lines of added response headers
-	bodies    []Body // the first one gets the bytes of the member
-	resized   bool   // one of them can change the length
-	notes     []string
+	budget       Budget
+	reserved     int64
+	override     *Chain
+	chainID      uint64 // see Chain.id
+	memberFields int    // in Response: how many of the headers were there before all filters
+	rule         *rule  // nil: none
+	ambiguous    bool   // members could take the path for one of another rule
+	normal       []byte // see normalize
+	host         []byte // the name that the member gets, in lower case; nil: that of the client
+	tenant       string
+	conflict     bool // filters have named different tenants
+	login        login
+	ofHost       *Chain // the filters of the step Early; nil: it has not run
+	path         pathChange
+	edits        []edit
+	text         []byte // the values of edits, and the lines of added response headers
+	bodies       []Body // the first one gets the bytes of the member
+	resized      bool   // one of them can change the length
+	notes        []string
 }
 
 // Budget is the memory that Jetway can spare.

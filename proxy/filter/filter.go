@@ -13,6 +13,7 @@ import (
 	"io"
 
 	"jetway/proxy/accesslog"
+	"jetway/proxy/http1"
 )
 
 // Settings is what each field of Config implements.
@@ -39,6 +40,12 @@ type Filter struct {
 	// Request runs when the limits have admitted the request, before a member is chosen, and
 	// also if there is none. A Reply ends the request.
 	Request func(x *Exchange) *Reply
+	// Serve runs when all filters have let the request pass, and its new path is checked. A Reply stands for the
+	// response of a member.
+	Serve func(x *Exchange) *Reply
+	// Replace gets the headers of a member before all other filters; nil if no member has responded. A Reply
+	// stands for that response, or for Jetway's error. It needs Serve.
+	Replace func(x *Exchange, h *http1.Response) *Reply
 	// Response gets the final headers, of a member or of Jetway. A filter sees them only if its
 	// Early and Request have let the request pass. If the body of a member is invalid from the
 	// start, Response runs again for the error.
@@ -66,6 +73,7 @@ type Reply struct {
 	// refusal looks like those of Jetway, with Text as the message.
 	Reason, Text string
 	Header       [][2]string // names and values; Jetway adds the date and the length
+	Head         []byte      // in place of Header: the status line and all headers, without the empty line
 	Body         []byte
 }
 

@@ -95,6 +95,32 @@ func (r *Runner) RunRequest() (reply *Reply) {
 	return reply
 }
 
+// HasServe reports whether the request may have a filter with the step Serve.
+func (r *Runner) HasServe() bool {
+	return r.chain != nil && (r.chain.hasServe || r.override != nil && r.override.hasServe)
+}
+
+// RunServe runs the step Serve.
+func (r *Runner) RunServe() (reply *Reply) {
+	r.chainID = r.chain.id
+	for i := 0; i < len(r.chain.filters) && reply == nil; i++ {
+		if f := r.at(i); f != nil && f.Serve != nil {
+			reply = r.ask(i, f.Serve)
+		}
+	}
+	return reply
+}
+
+// RunReplace runs the step Replace.
+func (r *Runner) RunReplace(h *http1.Response) (reply *Reply) {
+	for i := 0; i < len(r.chain.filters) && reply == nil; i++ {
+		if f := r.at(i); f != nil && f.Replace != nil {
+			reply = r.ask(i, func(x *Exchange) *Reply { return f.Replace(x, h) })
+		}
+	}
+	return reply
+}
+
 func (r *Runner) ask(i int, step func(*Exchange) *Reply) *Reply {
 	s := &r.slots[i]
 	r.State = s.state
@@ -121,7 +147,7 @@ func (r *Runner) HasDone() bool {
 
 // RunResponse runs the step Response. It reports whether the length of the body is no longer known.
 func (r *Runner) RunResponse(h *http1.Response, own bool, reason string) (resized bool) {
-	r.Response, r.Own, r.Reason = h, own, reason
+	r.Response, r.Own, r.Reason, r.memberFields = h, own, reason, len(h.Fields)
 	r.DropBodies()
 	for i := len(r.chain.filters) - 1; i >= 0; i-- {
 		f, s := r.at(i), &r.slots[i]

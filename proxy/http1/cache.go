@@ -16,7 +16,7 @@ func (h *Response) KeepPrivate(buf []byte) (_ []byte, private bool) {
 			begin := len(buf)
 			buf = append(append(buf, f.Name...), ':')
 			f.Drop = true // unless a directive is left
-			for token, rest, ok := nextDirective(f.Value); ok; token, rest, ok = nextDirective(rest) {
+			for token, rest, ok := NextDirective(f.Value); ok; token, rest, ok = NextDirective(rest) {
 				name, _, qualified := bytes.Cut(token, []byte("="))
 				name = Trim(name)
 				if len(token) == 0 || EqualFold(name, "public") || EqualFold(name, "s-maxage") {
@@ -36,34 +36,38 @@ func (h *Response) KeepPrivate(buf []byte) (_ []byte, private bool) {
 	return buf, private
 }
 
-// IsPublicFile reports whether shared caches may store the response and use it again, and it is
-// neither a page nor sets a cookie. Then it is the same for all clients, such as an image.
-func (h *Response) IsPublicFile() bool {
-	public, lasts := false, false
+// IsPublicFile reports whether shared caches may store the response and use it again, it sets no cookie, and it is the
+// same for all clients: it is public and no page, or immutable.
+func (h *Response) IsPublicFile() (is, immutable bool) {
+	public, lasts, page := false, false, false
 	for i := range h.Fields {
 		switch f := &h.Fields[i]; {
 		case f.Drop:
-		case EqualFold(f.Name, "set-cookie"), EqualFold(f.Name, "content-type") && len(f.Value) >= 9 && EqualFold(f.Value[:9], "text/html"):
-			return false
+		case EqualFold(f.Name, "set-cookie"):
+			return false, false
+		case EqualFold(f.Name, "content-type"):
+			page = page || len(f.Value) >= 9 && EqualFold(f.Value[:9], "text/html")
 		case EqualFold(f.Name, "cache-control"):
-			for token, rest, ok := nextDirective(f.Value); ok; token, rest, ok = nextDirective(rest) {
+			for token, rest, ok := NextDirective(f.Value); ok; token, rest, ok = NextDirective(rest) {
 				name, value, _ := bytes.Cut(token, []byte("="))
 				switch {
 				case EqualFold(name, "public"):
 					public = true
+				case EqualFold(name, "immutable"):
+					immutable = true
 				case EqualFold(name, "max-age"), EqualFold(name, "s-maxage"):
 					lasts = lasts || string(value) != "0"
 				case EqualFold(name, "private"), EqualFold(name, "no-store"), EqualFold(name, "no-cache"):
-					return false
+					return false, false
 				}
 			}
 		}
 	}
-	return public && lasts
+	return lasts && (public && !page || immutable), lasts && immutable
 }
 
-// nextDirective is like nextItem, but ignores commas in quoted strings.
-func nextDirective(list []byte) (token, rest []byte, ok bool) {
+// NextDirective is like nextItem, but ignores commas in quoted strings.
+func NextDirective(list []byte) (token, rest []byte, ok bool) {
 	if list == nil {
 		return nil, nil, false
 	}

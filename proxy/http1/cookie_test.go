@@ -118,7 +118,7 @@ func TestIsPublicFile(t *testing.T) {
 		for i := 0; i < len(fields); i += 2 {
 			h.Fields = append(h.Fields, Field{Name: []byte(fields[i]), Value: []byte(fields[i+1])})
 		}
-		if h.IsPublicFile() != want {
+		if is, _ := h.IsPublicFile(); is != want {
 			t.Errorf("%q: expected %v", fields, want)
 		}
 	}
@@ -126,6 +126,8 @@ func TestIsPublicFile(t *testing.T) {
 	f(true, "cache-control", "Public", "cache-control", "max-age=0, s-maxage=60")
 	f(false)
 	f(false, "Cache-Control", "max-age=60")
+	f(true, "Content-Type", "text/html", "Cache-Control", "max-age=60, immutable")
+	f(false, "Cache-Control", "max-age=60, immutable", "Set-Cookie", "a=b")
 	f(false, "Cache-Control", "public, max-age=0")
 	f(false, "Cache-Control", "public, max-age=60, no-cache")
 	f(false, "Cache-Control", "public, max-age=60", "Content-Type", "Text/HTML; charset=utf-8")
@@ -167,7 +169,7 @@ func FuzzCookies(f *testing.F) {
 		}
 		h := &Response{Header: Header{Fields: []Field{{Name: []byte("Cache-Control"), Value: Trim(b)}}}}
 		h.KeepPrivate(nil)
-		for token, rest, ok := nextDirective(bytes.TrimSpace(bytes.TrimPrefix(h.Fields[0].Line, []byte("Cache-Control:")))); ok; token, rest, ok = nextDirective(rest) {
+		for token, rest, ok := NextDirective(bytes.TrimSpace(bytes.TrimPrefix(h.Fields[0].Line, []byte("Cache-Control:")))); ok; token, rest, ok = NextDirective(rest) {
 			if EqualFold(token, "public") {
 				t.Fatalf("%q stays public: %q", b, h.Fields[0].Line)
 			}

@@ -254,7 +254,7 @@ func (s *members) request(c *memberConn, head []byte, body int64) bool {
 }
 
 func answerHead(n int) []byte {
-	return fmt.Appendf(nil, "HTTP/1.1 200 OK\r\nDate: Thu, 01 Jan 2026 00:00:00 GMT\r\nServer: member\r\n"+
+	return fmt.Appendf(nil, "HTTP/1.1 200 OK\r\nDate: Fri, 01 Jan 2100 00:00:00 GMT\r\nServer: member\r\n"+
 		"Content-Type: text/plain\r\nContent-Length: %d\r\n\r\n", n)
 }
 

@@ -97,7 +97,7 @@ func kinds(jetways map[string]string, order []string) (found []*kind, missing []
 			k.reload = func(p *proxy) error { return p.proc.cmd.Process.Signal(syscall.SIGUSR2) }
 		case name == "nginx":
 			k.config, about = "nginx.conf", []string{"-v"}
-			k.args = func(_ *setup, config string) []string { return []string{"-e", "stderr", "-c", config} }
+			k.args = func(s *setup, config string) []string { return []string{"-e", "stderr", "-p", s.Dir, "-c", config} }
 		case name == "caddy":
 			k.config, about, k.tenants = "Caddyfile", []string{"version"}, false
 			k.env = []string{"GOMAXPROCS=1"}

@@ -63,6 +63,7 @@ func scenarios() []scenario {
 		{"m", "HTTP/2: 32 connections with 10 requests at a time", http2Streams(), "The client is h2load."},
 		{"n", "rules and filters", rulePoints(), ""},
 		{"o", "compression", compressionPoints(), ""},
+		{"p", "hits of the cache", cachePoints(), ""},
 		{"s", "traces", tracePoints(), ""},
 	}
 }

@@ -1,0 +1,257 @@
+package cache
+
+import (
+	"bytes"
+	"cmp"
+	"io"
+	"slices"
+	"time"
+
+	"jetway/proxy/http1"
+)
+
+// This file makes entries from the responses of members.
+
+// fill is an entry whose body is on its way.
+type fill struct {
+	stores   bool   // the headers allow it
+	next     *entry // nil: none
+	reserved int64  // for the body
+	to       io.Writer
+	blocked  time.Duration // how long the client has held the body up
+}
+
+// blockedMax is how long a slow client can hold up those who wait for its response. Then one of them asks a member.
+const blockedMax = 250 * time.Millisecond
+
+// Receive gets the headers of a member's response as the client gets them. The first ofMember of them are the member's own,
+// of which filters can have dropped some. If it returns true, the body must pass through the Visit.
+func (v *Visit) Receive(h *http1.Response, ofMember int) (needsBody bool) {
+	v.dropFill()
+	if v.changesURL && h.Status < 400 {
+		v.Store.invalidate(v.key, v.hash)
+	}
+	if v.Result == Bypass || !v.mayStore() {
+		return false
+	}
+	now := time.Now()
+	e := &entry{}
+	if why := v.judge(e, h, ofMember, now); why != none {
+		if v.entry != nil && h.Status < 500 && h.Status != 304 && h.Status != 429 {
+			v.Store.remove(v.entry)
+		}
+		v.refuse(why, h.Status < 500 && h.Status != 206 && h.Status != 304, now)
+		return false
+	}
+	e.key, e.hash, e.context, e.owner, e.shared, e.accepted = string(v.key), v.hash, string(v.Context), v.owner(), v.SharedAs != "", v.accepted
+	e.setHead(h, v.ID, now)
+	e.keepOfMember(h.Fields[:ofMember])
+	v.next, v.stores = e, true
+	if h.Status == 204 || h.ContentLength == 0 {
+		v.Close()
+	} else if _, stays := h.Field("content-length", 0); stays >= 0 {
+		v.grow(h.ContentLength)
+	}
+	return v.next != nil
+}
+
+func (v *Visit) owner() string {
+	if v.IsKnown && v.SharedAs == "" {
+		return string(v.Tenant)
+	}
+	return " " + v.Group // no name of a tenant
+}
+
+// judge fills in what the headers allow.
+func (v *Visit) judge(e *entry, h *http1.Response, ofMember int, now time.Time) (why refusal) {
+	if e.policy, why = v.Options.judge(h.Status, h.Fields[:ofMember], v.askedAt, now); why != none {
+		return why
+	}
+	_, stays := h.Field("content-length", 0)
+	switch why = readDirectives(h.Fields[ofMember:], "cache-control").forbids; { // filters can forbid, but not allow
+	case why != none:
+		return why
+	case v.Personal && !e.public:
+		return notPublic
+	case h.ContentLength < 0 && !h.Chunked && h.Status != 204: // it would look complete if the member died
+		return isStream
+	case stays >= 0 && h.ContentLength > v.Options.MaxBody:
+		return tooLarge
+	}
+	for coding, next := h.Field("content-encoding", 0); next >= 0; coding, next = h.Field("content-encoding", next) {
+		if e.encoding != 0 {
+			e.encoding = otherEncoding
+		} else {
+			e.encoding = encodingOf(coding)
+		}
+	}
+	e.vary, why = namesOfVary(h.Status, h.Fields, e.encoding)
+	return why
+}
+
+// refuse sends those who wait to members. lasts says that the next response will probably be like this one.
+func (v *Visit) refuse(why refusal, lasts bool, now time.Time) {
+	if v.why = why; lasts {
+		v.Store.noteRefusal(v.kind, why, now)
+	}
+	v.dropFill()
+	v.land(why == changedMeanwhile)
+}
+
+// Failed tells the Visit that the client gets an error of Jetway.
+func (v *Visit) Failed() {
+	v.dropFill()
+	v.land(false)
+}
+
+// grow makes room for a body of n bytes, or gives the entry up.
+func (v *Visit) grow(n int64) {
+	e := v.next
+	switch {
+	case n <= v.reserved:
+		return
+	case n > v.Options.MaxBody:
+		v.refuse(tooLarge, true, time.Now())
+		return
+	}
+	if n = min(max(n, 2*v.reserved), v.Options.MaxBody); !v.Store.reserve(e.owner, n-v.reserved) {
+		v.refuse(noRoom, true, time.Now())
+		return
+	}
+	e.body, v.reserved = append(make([]byte, 0, n), e.body...), n
+}
+
+func (v *Visit) dropFill() {
+	if v.reserved > 0 {
+		v.Store.release(v.next.owner, v.reserved)
+	}
+	v.stores, v.next, v.reserved = false, nil, 0
+}
+
+// Reset sets where Write passes the body on.
+func (v *Visit) Reset(to io.Writer) { v.to = to }
+
+// Flush does nothing, because Write keeps nothing back.
+func (v *Visit) Flush() error { return nil }
+
+// Write gets a piece of the body.
+func (v *Visit) Write(b []byte) (int, error) {
+	if v.next != nil {
+		v.grow(int64(len(v.next.body) + len(b)))
+	}
+	if v.next != nil {
+		v.next.body = append(v.next.body, b...)
+	}
+	if s, f := v.Store, v.flight; f != nil {
+		began, slow := time.Now(), time.AfterFunc(blockedMax-v.blocked, func() { s.land(f, true) })
+		defer func() {
+			slow.Stop()
+			v.blocked += time.Since(began)
+		}()
+	}
+	return v.to.Write(b)
+}
+
+// Close stores the entry, whose body is complete.
+func (v *Visit) Close() error {
+	e := v.next
+	if e == nil {
+		return nil
+	}
+	if cap(e.body) > len(e.body)+len(e.body)/8 {
+		e.body = bytes.Clone(e.body)
+	}
+	body := e.plainBody(v.Options.MaxBody)
+	if hasID(body, v.ID) {
+		v.refuse(hasRequestID, true, time.Now())
+		return nil
+	}
+	reserved := v.reserved
+	v.next, v.reserved = nil, 0
+	v.put(e, reserved, e.head, body)
+	return nil
+}
+
+// put stores an entry. texts are its parts that are new.
+func (v *Visit) put(e *entry, reserved int64, texts ...[]byte) {
+	e.vary = slices.Compact(slices.Sorted(slices.Values(v.appendEchoes(e.vary, texts...))))
+	e.variant, e.storedAt = string(v.appendVariant(nil, e.vary)), time.Now()
+	e.measure()
+	if why := v.Store.put(e, v.entry, reserved, v.since); why != none {
+		v.refuse(why, why == noRoom, e.storedAt)
+		return
+	}
+	if v.Store.lastRefusal(v.kind, e.storedAt) != none {
+		v.Store.noteRefusal(v.kind, none, e.storedAt)
+	}
+	v.land(true)
+}
+
+// Replace reports whether the client gets Response in place of what a member has sent, before any filter has seen it. h is
+// nil if no member has responded.
+func (v *Visit) Replace(h *http1.Response) bool {
+	old, now := v.entry, time.Now()
+	switch {
+	case v.Result != Expired:
+		return false
+	case h != nil && h.Status == 304 && v.asks:
+		v.Result = Revalidated
+		v.renew(h, now)
+	case h != nil && h.Status != 500 && (h.Status < 502 || h.Status > 504), old.overdue(now) >= old.ifError, v.Store.isGone(old):
+		return false
+	default:
+		v.Result = Stale
+		v.land(false)
+	}
+	if h != nil {
+		v.memberStatus = h.Status
+	}
+	return true
+}
+
+// isGone reports whether an entry was purged or removed in another way.
+func (s *Store) isGone(e *entry) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return e.place == nil
+}
+
+// renew makes v.entry one with the headers of a 304 (RFC 9111, 3.2), and stores it if they allow this.
+func (v *Visit) renew(update *http1.Response, now time.Time) {
+	old := v.entry
+	e := &entry{key: old.key, hash: old.hash, context: old.context, owner: old.owner, shared: old.shared, encoding: old.encoding, accepted: old.accepted, body: old.body}
+	var h http1.Response
+	new(http1.ResponseParser).Parse(&h, slices.Concat(old.head, []byte("\r\n"))) // it was valid before
+	var news []http1.Field
+	for _, f := range update.Fields {
+		if !f.Drop && !isOneOf(f.Name, "content-length", "content-encoding", "content-range", "content-type", "etag", "vary", "location", "content-location", "accept-ranges") {
+			h.Drop(string(bytes.ToLower(f.Name)))
+			news = append(news, f)
+		}
+	}
+	h.Drop("date")
+	h.Fields = append(h.Fields, news...)
+	e.setHead(&h, v.ID, now)
+
+	fields := slices.DeleteFunc(slices.Clone(update.Fields), func(f http1.Field) bool { return isOneOf(f.Name, "etag") })
+	for _, f := range old.ofMember {
+		if _, n := find(update.Fields, string(bytes.ToLower(f.Name))); n == 0 || isOneOf(f.Name, "etag") {
+			fields = append(fields, f)
+		}
+	}
+	e.keepOfMember(fields)
+	var why, varies refusal
+	e.policy, why = v.Options.judge(old.status, fields, v.askedAt, now)
+	if e.vary, varies = namesOfVary(200, append(fields, h.Fields...), e.encoding); why == none && v.Personal && !e.public {
+		why = notPublic
+	}
+	if why = cmp.Or(why, varies); why != none {
+		e.policy = policy{born: now}
+		v.Store.remove(old)
+		v.refuse(why, true, now)
+	} else {
+		e.vary = append(e.vary, old.vary...)
+		v.put(e, 0, e.head)
+	}
+	v.entry = e
+}

@@ -1,0 +1,274 @@
+package cache
+
+import (
+	"bytes"
+	"encoding/binary"
+	"hash/maphash"
+	"slices"
+	"strings"
+
+	"jetway/proxy/http1"
+)
+
+// This file decides which requests may share a response. They need the same
+//
+//   - key: tenant, host, path and query. A change of the URL and a purge remove all entries of a key.
+//   - context: the route, and the headers that the cache does not know. Nobody can know what a member does with those.
+//   - variant: the values of the usual headers on which this response depends. The member names them in Vary, and the
+//     cache adds those that it may have forgotten.
+
+// headerClass says where a header of a request counts.
+type headerClass uint8
+
+const (
+	unknownHeader headerClass = iota // name and value are in the context
+	tracingHeader                    // its value differs for each request or client, so only its name is in the context
+	usualHeader                      // it can be in the variant
+)
+
+// classOf takes a name in lower case.
+func classOf(name []byte) headerClass {
+	switch string(name) {
+	case "host", "accept", "accept-encoding", "accept-language", "user-agent", "referer", "cookie", "authorization", "cache-control", "pragma", "priority", "te",
+		"if-none-match", "if-modified-since", "if-range", "range", "content-length", "upgrade-insecure-requests", "dnt", "sec-gpc", "sec-purpose", "purpose", "from",
+		"sec-fetch-dest", "sec-fetch-mode", "sec-fetch-site", "sec-fetch-user", "sec-fetch-storage-access", "sec-ch-ua", "sec-ch-ua-mobile", "sec-ch-ua-platform",
+		"traceparent", "tracestate":
+		return usualHeader
+	case "via", "x-real-ip", "true-client-ip", "cf-connecting-ip", "fastly-client-ip", "x-azure-clientip", "x-azure-socketip", "x-envoy-external-address", "x-original-forwarded-for",
+		"cf-ray", "x-amz-cf-id", "x-azure-ref", "x-varnish", "x-timer", "x-cloud-trace-context", "sentry-trace", "baggage", "b3", "newrelic":
+		return tracingHeader
+	}
+	// Such as X-Correlation-Id, X-B3-TraceId, X-Request-Start and Req-Number.
+	for _, end := range [...]string{"id", "number", "num", "start"} {
+		if rest, ok := bytes.CutSuffix(name, []byte(end)); ok {
+			rest = bytes.TrimSuffix(rest, []byte("-"))
+			switch string(rest[bytes.LastIndexByte(rest, '-')+1:]) {
+			case "req", "request", "trace", "span", "parentspan", "correlation":
+				return tracingHeader
+			}
+		}
+	}
+	return unknownHeader
+}
+
+func (v *Visit) classOf(lowerName []byte) headerClass {
+	if slices.ContainsFunc(v.Options.IgnoreHeaders, func(name string) bool { return bytes.EqualFold(lowerName, []byte(name)) }) {
+		return usualHeader
+	}
+	return classOf(lowerName)
+}
+
+func (v *Visit) buildKey() {
+	b := v.key[:0]
+	if v.SharedAs == "" {
+		b = append(append(append(b, v.Tenant...), '\n'), v.Head.Host...)
+	} else {
+		b = append(append(b, "\n "...), v.SharedAs...)
+	}
+	v.key = append(append(append(b, '\n'), v.Path...), v.Head.Target[len(v.Head.Path):]...)
+	v.hash = maphash.Bytes(v.Store.seed, v.key)
+}
+
+// buildContext adds the headers to what the caller has put into Context. It also finds the credentials among cookies.
+func (v *Visit) buildContext() {
+	for i := range v.Head.Fields {
+		f, begin := &v.Head.Fields[i], len(v.Context)
+		if f.Drop { // members do not get it
+			continue
+		}
+		switch v.Context = appendLower(append(v.Context, '\n'), f.Name); v.classOf(v.Context[begin+1:]) {
+		case usualHeader:
+			v.Context = v.Context[:begin]
+		case unknownHeader:
+			v.Context = append(append(v.Context, ':'), f.Value...)
+		}
+	}
+	for name := range v.Head.Cookies() {
+		v.Personal = v.Personal || !v.OwnCookies.IsJetwayCookie(name)
+	}
+	v.accepted, v.refused = readEncodings(v.Head)
+	v.kind = v.hash ^ maphash.Bytes(v.Store.seed, v.Context)
+	if v.Personal {
+		v.kind = ^v.kind
+	}
+}
+
+// Parts of a variant that are no headers.
+const varyClient, varyTenant = ":client", ":tenant"
+
+// appendVariant appends what the request has for these names.
+func (v *Visit) appendVariant(b []byte, names []string) []byte {
+	for _, name := range names {
+		switch name {
+		case varyClient:
+			b = v.Client.AppendTo(b)
+		case varyTenant:
+			b = append(append(append(b, v.Tenant...), ' '), v.Head.RawHost...)
+		case "accept-encoding": // browsers spell the same in many ways
+			b = append(b, byte(v.accepted))
+		case "cookie":
+			for name, value := range v.Head.Cookies() {
+				if !v.OwnCookies.IsJetwayCookie(name) {
+					b = appendText(appendText(b, name), value)
+				}
+			}
+		default:
+			for value, next := v.Head.Field(name, 0); next >= 0; value, next = v.Head.Field(name, next) {
+				b = appendText(b, value)
+			}
+		}
+		for i := 0; ; i++ {
+			edited, value, ok := v.Edits.Edit(i)
+			if !ok {
+				break
+			} else if strings.EqualFold(edited, name) {
+				b = appendText(append(b, 0), value)
+			}
+		}
+		b = append(b, 0, 0)
+	}
+	return b
+}
+
+// appendText appends a text so that its end is certain. Its first byte is not 0.
+func appendText(b, text []byte) []byte {
+	return append(binary.AppendUvarint(b, uint64(len(text)+1)), text...)
+}
+
+// suits reports whether an entry of the request's key may be its response.
+func (v *Visit) suits(e *entry) bool {
+	if v.Personal && !e.public || e.encoding != 0 && e.accepted != v.accepted && e.encoding&v.accepted&^otherEncoding == 0 || e.encoding&v.refused != 0 {
+		return false
+	}
+	v.scratch = v.appendVariant(v.scratch[:0], e.vary)
+	return e.variant == string(v.scratch)
+}
+
+// encodings is a set of content codings.
+type encodings uint8
+
+const otherEncoding encodings = 1 << 7
+
+func encodingOf(name []byte) encodings {
+	for i, known := range [...]string{"gzip", "br", "zstd", "deflate"} {
+		if http1.EqualFold(name, known) {
+			return 1 << i
+		}
+	}
+	if len(name) == 0 || http1.EqualFold(name, "identity") {
+		return 0
+	}
+	return otherEncoding
+}
+
+// readEncodings returns those that Accept-Encoding names, with a weight above 0 and without.
+func readEncodings(r *http1.Request) (accepted, refused encodings) {
+	for list, next := r.Field("accept-encoding", 0); next >= 0; list, next = r.Field("accept-encoding", next) {
+		for item := range bytes.SplitSeq(list, []byte(",")) {
+			name, weight, hasWeight := bytes.Cut(item, []byte(";"))
+			if hasWeight && !bytes.ContainsAny(weight, "123456789") {
+				refused |= encodingOf(http1.Trim(name))
+			} else {
+				accepted |= encodingOf(http1.Trim(name))
+			}
+		}
+	}
+	return accepted, refused &^ otherEncoding
+}
+
+// namesOfVary returns the headers on which a response depends, by its Vary and its kind.
+func namesOfVary(status int, fields []http1.Field, encoding encodings) (names []string, why refusal) {
+	for i := range fields {
+		if http1.EqualFold(fields[i].Name, "vary") {
+			names = append(names, strings.FieldsFunc(strings.ToLower(string(fields[i].Value)), func(c rune) bool { return c == ',' || c == ' ' || c == '\t' })...)
+		}
+	}
+	if slices.Contains(names, "*") {
+		return nil, variesOnAll
+	}
+	if encoding != 0 { // it suits all clients that can read it
+		names = slices.DeleteFunc(names, func(name string) bool { return name == "accept-encoding" })
+	}
+	for i, name := range names {
+		switch name { // Jetway writes these headers
+		case "x-forwarded-for", "x-real-ip", "forwarded", "x-request-id", "x-client-cert-subject", "x-tenant-proof":
+			return nil, variesOnAll
+		case "host", "x-forwarded-host", "x-tenant-name", "x-tenant-id":
+			names[i] = varyTenant
+		}
+	}
+	kind, _ := find(fields, "content-type")
+	if status != 200 || !isFile(kind) { // many applications choose pages by these, and do not say so
+		names = append(names, "accept", "accept-language")
+	}
+	if status >= 300 { // one client must not cause an error or a redirect for all, by a value that is too long or blocked
+		names = append(names, "user-agent", "referer", "cookie", "authorization", "range")
+	}
+	return names, none
+}
+
+// isFile reports whether a Content-Type is that of a script, a style, an image or the like.
+func isFile(kind []byte) bool {
+	return slices.ContainsFunc([]string{"image/", "font/", "video/", "audio/", "text/css", "text/javascript", "application/javascript", "application/x-javascript", "application/wasm"},
+		func(prefix string) bool { return hasPrefix(kind, prefix) })
+}
+
+const (
+	// echoMin is the length from which a value counts as repeated. Shorter ones are found by chance.
+	echoMin = 8
+	// echoesMax is how many values are looked for. All others count as found.
+	echoesMax = 48
+)
+
+// appendEchoes appends the names of those parts of the request that are not in its key, but in one of the texts.
+func (v *Visit) appendEchoes(names []string, texts ...[]byte) []string {
+	searches := 0
+	check := func(name string, value []byte, least int) {
+		if len(value) < least || slices.Contains(names, name) {
+			return
+		}
+		if searches++; searches > echoesMax || slices.ContainsFunc(texts, func(text []byte) bool { return bytes.Contains(text, value) }) {
+			names = append(names, name)
+		}
+	}
+	if v.SharedAs != "" {
+		check(varyTenant, v.Head.Host, 1)
+		check(varyTenant, v.Head.RawHost, 1)
+		check(varyTenant, v.Tenant, 3)
+	}
+	if !v.Client.IsLoopback() { // scripts have that address for their own reasons
+		check(varyClient, v.Client.AppendTo(nil), 1)
+	}
+	for i := range v.Head.Fields {
+		f := &v.Head.Fields[i]
+		switch name := appendLower(nil, f.Name); string(name) {
+		case "host", "accept-encoding", "cookie", "if-none-match", "if-modified-since", "if-range", "cache-control", "pragma":
+		case "authorization":
+			check("authorization", f.Value, echoMin)
+			check("authorization", f.Value[bytes.IndexByte(f.Value, ' ')+1:], echoMin)
+		default:
+			if !f.Drop && v.classOf(name) != unknownHeader && !isWord(f.Value) {
+				check(string(name), f.Value, echoMin)
+			}
+		}
+	}
+	for i := 0; ; i++ {
+		name, value, ok := v.Edits.Edit(i)
+		if !ok {
+			break
+		} else if name = strings.ToLower(name); !strings.HasPrefix(name, "if-") && !hasID(value, v.ID) {
+			check(name, value, 3) // such as the name of a user
+		}
+	}
+	for name, value := range v.Head.Cookies() {
+		if !v.OwnCookies.IsJetwayCookie(name) && !isWord(value) {
+			check("cookie", value, echoMin)
+		}
+	}
+	return names
+}
+
+// isWord reports whether a value is a short word, such as "document" or "same-origin". Many scripts have those.
+func isWord(value []byte) bool {
+	return len(value) < 13 && !bytes.ContainsFunc(value, func(c rune) bool { return (c < 'a' || c > 'z') && c != '-' })
+}

@@ -1,0 +1,144 @@
+package cache
+
+import (
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/netip"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"jetway/proxy/http1"
+)
+
+// surroundings are a budget, and a request without filters.
+type surroundings struct{ reserved, limit int64 }
+
+func (b *surroundings) ReserveMemory(n int64) bool {
+	fits := b.reserved+n <= b.limit
+	if fits {
+		b.reserved += n
+	}
+	return fits
+}
+
+func (b *surroundings) ReleaseMemory(n int64)                       { b.reserved -= n }
+func (*surroundings) IsJetwayCookie([]byte) bool                    { return false }
+func (*surroundings) Edit(int) (name string, value []byte, ok bool) { return "", nil, false }
+
+// begin takes a request through the cache, up to the end of its response, which has size bytes.
+func begin(t *testing.T, s *Store, tenant, path string, size int) *Visit {
+	t.Helper()
+	var request http1.Request
+	if err := request.Parse([]byte("GET "+path+" HTTP/1.1\r\nHost: "+tenant+".test\r\n\r\n"), &http1.Rules{FieldsMax: 10}); err != 0 {
+		t.Fatal(err)
+	}
+	v := &Visit{Request: Request{Store: s, Options: &Options{MaxBody: 1 << 20}, Head: &request, Path: request.Path, Tenant: []byte(tenant), IsKnown: true,
+		OwnCookies: &surroundings{}, Edits: &surroundings{}, Client: netip.IPv6Loopback(), Now: time.Now()}}
+	if v.Begin(); v.Result < Hit {
+		var h http1.Response
+		new(http1.ResponseParser).Parse(&h, fmt.Appendf(nil, "HTTP/1.1 200 OK\r\nCache-Control: max-age=86400\r\nContent-Length: %d\r\n\r\n", size))
+		if v.Receive(&h, len(h.Fields)) {
+			v.Reset(io.Discard)
+			v.Write(make([]byte, size))
+			v.Close()
+		}
+	}
+	return v
+}
+
+func get(t *testing.T, s *Store, tenant, path string, size int) Result {
+	t.Helper()
+	v := begin(t, s, tenant, path, size)
+	defer v.End(true)
+	return v.Result
+}
+
+// TestNobodyIsPushedOut: tenants within an equal share keep all their entries, whatever the others store and hold.
+func TestNobodyIsPushedOut(t *testing.T) {
+	for seed := range uint64(10) {
+		random, budget := rand.New(rand.NewPCG(seed, 0)), &surroundings{limit: 1 << 40}
+		s := NewStore(budget)
+		const size = 2 << 20
+		s.Resize(size)
+		small, large := 1+random.IntN(8), 1+random.IntN(4)
+		var held []*Visit
+		flood := func(requests int) {
+			for range requests {
+				v := begin(t, s, fmt.Sprint("large", random.IntN(large)), fmt.Sprint("/", random.IntN(200)), random.IntN(1<<random.IntN(19)))
+				if len(held) < 3 && v.holds != nil && len(v.holds.body) < 40<<10 { // a slow reader
+					held = append(held, v)
+				} else {
+					v.End(true)
+				}
+				if stats := s.Stats(); stats.Bytes > size || stats.Bytes != budget.reserved {
+					t.Fatalf("seed %d: %d bytes, %d reserved", seed, stats.Bytes, budget.reserved)
+				}
+			}
+		}
+		flood(random.IntN(500))
+		each := (size*2/3 - 3*42<<10) / (small + large) / (5 << 10)
+		for _, want := range []Result{Miss, Hit} {
+			for i := range small * each {
+				if got := get(t, s, fmt.Sprint("small", i%small), fmt.Sprint("/", i), 3000); got != want {
+					t.Fatalf("seed %d: entry %d of %d tenants beside %d large ones: %v", seed, i, small, large, got)
+				}
+			}
+			flood(1000)
+		}
+		s.Purge(Purge{})
+		for _, v := range held {
+			if budget.reserved == 0 {
+				t.Errorf("seed %d: a body that is being read does not count", seed)
+			}
+			v.End(true)
+		}
+		if budget.reserved != 0 || len(s.owners) != 0 {
+			t.Errorf("seed %d: %d bytes and %d owners are left", seed, budget.reserved, len(s.owners))
+		}
+	}
+}
+
+func TestUsedEntriesStay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		budget := &surroundings{limit: 100 << 10}
+		s := NewStore(budget)
+		s.Resize(1 << 30)
+		get(t, s, "a", "/hot", 100)
+		for i := range 1000 {
+			if get(t, s, "a", fmt.Sprint("/", i), 100); get(t, s, "a", "/hot", 100) != Hit {
+				t.Fatalf("it is gone after %d others", i)
+			}
+		}
+		if before := budget.reserved; s.Shrink(50<<10) < 50<<10 || budget.reserved > before-50<<10 {
+			t.Errorf("%d of %d bytes are left", budget.reserved, before)
+		}
+		time.Sleep(2*sweepEvery + time.Second)
+		if stats := s.Stats(); stats.Bytes != 0 {
+			t.Errorf("unused entries stay: %+v", stats)
+		}
+	})
+}
+
+func TestPurge(t *testing.T) {
+	for p, want := range map[Purge]string{{}: "", {Tenant: "a"}: "b/x/1", {Host: "b.test"}: "a/x/1 a/caf%C3%A9?q a/y", {Prefix: "/x/"}: "a/caf%C3%A9?q a/y",
+		{Tenant: "a", Prefix: "/café"}: "a/x/1 a/y b/x/1", {Prefix: "/café?r"}: "a/x/1 a/caf%C3%A9?q a/y b/x/1"} {
+		s, all := NewStore(&surroundings{limit: 1 << 30}), strings.Fields("a/x/1 a/caf%C3%A9?q a/y b/x/1")
+		s.Resize(1 << 20)
+		for _, url := range all {
+			get(t, s, url[:1], url[1:], 10)
+		}
+		var left []string
+		s.Purge(p)
+		for _, url := range all {
+			if get(t, s, url[:1], url[1:], 10) == Hit {
+				left = append(left, url)
+			}
+		}
+		if got := strings.Join(left, " "); got != want {
+			t.Errorf("%+v leaves %q", p, got)
+		}
+	}
+}

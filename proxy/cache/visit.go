@@ -1,0 +1,367 @@
+package cache
+
+import (
+	"fmt"
+	"hash/maphash"
+	"net/netip"
+	"strconv"
+	"sync"
+	"time"
+
+	"jetway/proxy/http1"
+)
+
+// Request is what the caller knows about a request.
+type Request struct {
+	Store      *Store
+	Options    *Options
+	Head       *http1.Request
+	Path       []byte // as the client has sent it
+	Tenant     []byte // its name, also one that the directory does not have
+	IsKnown    bool   // the directory has the tenant, so it has its own share of the Store
+	Group      string // otherwise all requests of this group have one share
+	SharedAs   string // stands for tenant and host if all tenants get the same; empty: they do not
+	Personal   bool   // it has a credential; Begin adds cookies
+	OwnCookies interface{ IsJetwayCookie(name []byte) bool }
+	Edits      interface {
+		Edit(i int) (name string, value []byte, ok bool)
+	} // headers that filters give the member
+	ID         []byte
+	Client     netip.Addr
+	Now        time.Time
+	Background bool // it only renews an entry
+}
+
+// Visit is one request at the cache. After End, it can be used for another one.
+type Visit struct {
+	Request
+	// Context is what else decides about the response, such as the domain. The caller appends it, without line breaks.
+	Context []byte
+	Result  Result
+	// Refresh says that the caller must repeat the request with Background, because the entry is old.
+	Refresh bool
+
+	key, scratch, out []byte
+	hash              uint64 // of key
+	kind              uint64 // hash of key, context and Personal
+	accepted, refused encodings
+	why               refusal
+	changesURL        bool
+	since             moment    // when it left for a member
+	askedAt           time.Time // the same
+	entry             *entry    // the response, or the old one that a member is asked about; nil: none
+	holds             *entry    // it is among its users
+	asks              bool      // the member gets the validators of entry
+	memberStatus      int       // of the response in whose place the client gets entry; 0: none
+	flight            *flight   // for which others wait; nil: none
+	fill
+}
+
+// flight is a request to a member for whose response others wait.
+type flight struct {
+	hash  uint64
+	once  sync.Once
+	done  chan struct{}
+	again bool // it is worth looking again: there is an entry, or the request has given up
+}
+
+// missesMax is how often a request waits for a response that turns out to be for another variant.
+const missesMax = 3
+
+// Begin looks for the response, and can wait for it. If Result is then Hit or above, call Response.
+func (v *Visit) Begin() {
+	if !v.prepare() {
+		return
+	}
+	now, by, waited := v.Now, v.Now.Add(v.Options.Wait), false
+	for misses, patient := 0, true; ; {
+		v.since = v.Store.now(v.hash)
+		variant, had := v.find()
+		if v.isUsable(now, waited) {
+			v.land(true) // another flight has ended just before this one began
+			return
+		}
+		if waited && had {
+			misses++
+		}
+		if v.flight != nil || !patient || misses >= missesMax || v.Store.lastRefusal(v.kind, now) != none {
+			break
+		}
+		f := v.join(v.kind ^ variant)
+		if f == nil {
+			break
+		} else if f == v.flight {
+			continue
+		} else if v.Background {
+			v.Result = Bypass
+			return
+		}
+		patient, waited = f.wait(time.Until(by)), true
+		now = time.Now()
+	}
+	if v.Result, v.askedAt = Miss, now; v.entry != nil {
+		v.Result = Expired
+	}
+}
+
+// prepare reports whether the request can use the cache.
+func (v *Visit) prepare() bool {
+	r := v.Head
+	has := func(name string) bool { _, next := r.Field(name, 0); return next >= 0 }
+	v.buildKey()
+	switch method := string(r.Method); {
+	case method != "GET" && method != "HEAD":
+		v.why, v.changesURL = otherMethod, method != "OPTIONS" && v.SharedAs == ""
+	case r.ContentLength > 0 || r.Chunked || r.Upgrade != "" || has("if-match") || has("if-unmodified-since"):
+		v.why = notPlain
+	default:
+		if v.buildContext(); v.forbidsToStore() {
+			v.why = clientForbids
+		}
+		return true
+	}
+	return false
+}
+
+func (v *Visit) forbidsToStore() bool {
+	for list, next := v.Head.Field("cache-control", 0); next >= 0; list, next = v.Head.Field("cache-control", next) {
+		for token, rest, ok := http1.NextDirective(list); ok; token, rest, ok = http1.NextDirective(rest) {
+			if http1.EqualFold(token, "no-store") {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// find sets v.entry to the newest one that suits the request. It returns a hash of the request's variant, as far as
+// the entries of its context tell it, and whether there are such entries.
+func (v *Visit) find() (variant uint64, had bool) {
+	v.letGo()
+	sh := v.Store.shardOf(v.hash)
+	sh.mu.RLock()
+	defer sh.mu.RUnlock()
+	for _, e := range sh.entries[string(v.key)] {
+		if e.context != string(v.Context) {
+			continue
+		}
+		if v.suits(e) {
+			if v.entry = e; len(e.body) > heldFrom {
+				e.users.Add(1) // the Store is still one of them
+				v.holds = e
+			}
+			return maphash.String(v.Store.seed, e.variant) + uint64(e.encoding), true
+		}
+		if !had {
+			v.scratch = v.appendVariant(v.scratch[:0], e.vary)
+			variant, had = maphash.Bytes(v.Store.seed, v.scratch)+uint64(v.accepted)<<8, true
+		}
+	}
+	return variant, had
+}
+
+// heldFrom is the size of a body from which its memory counts until its last reader is done. Each request has about that
+// much in the budget anyway.
+const heldFrom = 16 << 10
+
+func (v *Visit) letGo() {
+	if e := v.holds; e != nil && e.users.Add(-1) == 0 {
+		v.Store.release(e.owner, e.size)
+	}
+	v.entry, v.holds = nil, nil
+}
+
+// isUsable reports whether the client gets v.entry without a member, and sets Result then.
+func (v *Visit) isUsable(now time.Time, waited bool) bool {
+	e := v.entry
+	switch {
+	case e == nil:
+		return false
+	case waited && e.fresh > 0 && e.storedAt.After(v.Now): // its own response would be no newer
+		v.Result = Collapsed
+	case e.overdue(now) < 0:
+		v.Result = Hit
+	case e.overdue(now) < e.whileRevalidate && !v.Background:
+		last := e.refreshedAt.Load()
+		v.Result = Stale
+		v.Refresh = v.mayStore() && now.UnixNano()-last > int64(time.Second) && e.refreshedAt.CompareAndSwap(last, now.UnixNano())
+	default:
+		return false
+	}
+	if e.marks.Load() != usedSinceTurn|usedSinceSweep {
+		e.marks.Store(usedSinceTurn | usedSinceSweep)
+	}
+	return true
+}
+
+func (v *Visit) mayStore() bool { return v.why == none && string(v.Head.Method) == "GET" }
+
+// join returns the flight with this hash. If there is none, the request begins it, unless its response would be of no use
+// to others; then the result is nil.
+func (v *Visit) join(hash uint64) *flight {
+	leads := v.mayStore()
+	for _, name := range [...]string{"range", "if-none-match", "if-modified-since"} {
+		if _, next := v.Head.Field(name, 0); next >= 0 && v.entry == nil {
+			leads = false
+		}
+	}
+	sh := v.Store.shardOf(hash)
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	if sh.flights[hash] == nil && leads {
+		if sh.flights == nil {
+			sh.flights = map[uint64]*flight{}
+		}
+		v.flight = &flight{hash: hash, done: make(chan struct{})}
+		sh.flights[hash] = v.flight
+	}
+	return sh.flights[hash]
+}
+
+// wait reports whether it makes sense to wait for another flight.
+func (f *flight) wait(patience time.Duration) bool {
+	timer := time.NewTimer(patience)
+	defer timer.Stop()
+	select {
+	case <-f.done:
+		return f.again
+	case <-timer.C:
+		return false
+	}
+}
+
+// land ends the flight of the request, if it has one.
+func (v *Visit) land(again bool) {
+	if v.flight != nil {
+		v.Store.land(v.flight, again)
+		v.flight = nil
+	}
+}
+
+func (s *Store) land(f *flight, again bool) {
+	f.once.Do(func() {
+		sh := s.shardOf(f.hash)
+		sh.mu.Lock()
+		defer sh.mu.Unlock()
+		delete(sh.flights, f.hash)
+		f.again = again
+		close(f.done)
+	})
+}
+
+// Conditions calls set for each header that the member must get in place of the client's; "" removes it.
+func (v *Visit) Conditions(set func(name, value string)) {
+	var tag, modified string
+	if v.entry != nil && v.mayStore() {
+		tag, modified = v.entry.validator("etag"), v.entry.validator("last-modified")
+	}
+	if v.asks = tag+modified != ""; v.asks || v.Background {
+		set("If-None-Match", tag)
+		set("If-Modified-Since", modified)
+	}
+	if v.Background {
+		set("Range", "")
+	}
+}
+
+// Response returns the stored response. head has no empty line, and is valid until End.
+func (v *Visit) Response() (status int, head, body []byte) {
+	now := v.Now
+	if v.Result != Hit {
+		now = time.Now()
+	}
+	v.out, status, body = v.entry.appendResponse(v.out[:0], v.Head, now)
+	v.out = append(v.out, "Cache-Status: Jetway; "...)
+	switch {
+	case v.Result == Collapsed:
+		v.out = append(v.out, "fwd=miss; collapsed"...)
+	case v.askedAt.IsZero():
+		v.out = append(v.out, "hit"...)
+	case v.memberStatus == 0:
+		v.out = append(v.out, "fwd=stale"...)
+	default:
+		v.out = strconv.AppendInt(append(v.out, "fwd=stale; fwd-status="...), int64(v.memberStatus), 10)
+	}
+	left := -v.entry.overdue(now)
+	if left <= 0 {
+		left -= time.Second - 1 // so that a stale one is never 0
+	}
+	v.out = append(strconv.AppendInt(append(v.out, "; ttl="...), int64(left/time.Second), 10), "\r\n"...)
+	return status, v.out, body
+}
+
+// Status returns the value of Cache-Status (RFC 9211) for a response that is not from the cache.
+func (v *Visit) Status() string {
+	text := "Jetway; fwd=miss"
+	switch {
+	case v.why == otherMethod:
+		return "Jetway; fwd=method"
+	case v.Result == Bypass:
+		text = "Jetway; fwd=bypass"
+	case v.Result == Expired:
+		text = "Jetway; fwd=stale"
+	}
+	if word, _ := v.why.describe(); word != "" {
+		return text + "; detail=" + word
+	} else if v.stores {
+		return text + "; stored"
+	}
+	return text
+}
+
+// Explain says what Begin would do, and changes nothing. If Result is then Hit or above, the client would get Response.
+func (v *Visit) Explain() (lines []string) {
+	if !v.prepare() {
+		_, text := v.why.describe()
+		return []string{"it is not used: " + text}
+	}
+	if v.SharedAs != "" {
+		lines = append(lines, "all tenants share this path")
+	}
+	if v.Personal {
+		lines = append(lines, "the request has a credential, so it uses only responses with Cache-Control: public")
+	}
+	for i := range v.Head.Fields {
+		if f := &v.Head.Fields[i]; !f.Drop && v.classOf(appendLower(nil, f.Name)) == unknownHeader {
+			lines = append(lines, fmt.Sprintf("the value of %s is part of the key", f.Name))
+		}
+	}
+	v.Result = Miss
+	if v.find(); v.entry != nil {
+		overdue := v.entry.overdue(v.Now)
+		if overdue < 0 {
+			v.Result = Hit
+			return append(lines, fmt.Sprintf("it has the response, which is fresh for %v", -overdue.Round(time.Second)))
+		}
+		if overdue < v.entry.whileRevalidate {
+			v.Result = Stale
+		}
+		return append(lines, fmt.Sprintf("its response has been stale for %v, so a member is asked", overdue.Round(time.Second)))
+	}
+	if _, text := v.Store.lastRefusal(v.kind, v.Now).describe(); text != "" {
+		return append(lines, "the last response to such a request was not stored: "+text)
+	} else if _, text := v.why.describe(); text != "" {
+		return append(lines, "the response will not be stored: "+text)
+	}
+	return append(lines, "it has no response for this request, and has seen none with these headers in the last two minutes")
+}
+
+// keptMax is the size of the largest buffer that a Visit keeps for the next request.
+const keptMax = 4 << 10
+
+// End gives back all that the request has. counts is false for one that no client has sent.
+func (v *Visit) End(counts bool) {
+	v.dropFill()
+	v.land(true)
+	v.letGo()
+	if counts {
+		v.Store.shardOf(v.hash).results[v.Result].Add(1)
+	}
+	keep := func(b []byte) []byte {
+		if cap(b) > keptMax {
+			return nil
+		}
+		return b[:0]
+	}
+	*v = Visit{Context: keep(v.Context), key: keep(v.key), scratch: keep(v.scratch), out: keep(v.out)}
+}

@@ -1,0 +1,148 @@
+package filter
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"strconv"
+	"sync"
+
+	"jetway/internal/problem"
+	"jetway/proxy/accesslog"
+	"jetway/proxy/cache"
+	"jetway/proxy/http1"
+	"jetway/tenant"
+)
+
+// Cache stores the responses of members that allow it.
+type Cache struct {
+	cache.Options `key:",inline"`
+	// paths, with all below them, that are the same for all tenants and hosts of a domain, such as `/static`
+	SharedPaths []string `key:"shared_paths,optional" is:"rule path"`
+}
+
+// cacheVisit is the state of a request.
+type cacheVisit struct {
+	cache.Visit
+	reply Reply
+}
+
+// New implements Settings.
+func (c *Cache) New(*Env) (Filter, error) {
+	for _, name := range c.IgnoreHeaders {
+		if http1.SameHeader([]byte(name), "origin") {
+			return Filter{}, problem.New("Origin cannot be ignored, because members repeat it for CORS", "other headers in ignore_headers")
+		}
+	}
+	visits := &sync.Pool{New: func() any { return new(cacheVisit) }}
+	about := "stores what members allow"
+	if c.TTL > 0 {
+		about += fmt.Sprint(", for ", c.TTL, " if they name no time")
+	}
+	return Filter{About: about,
+		Serve: func(x *Exchange) *Reply {
+			v := visits.Get().(*cacheVisit)
+			x.State = v
+			if c.describe(x, &v.Visit); x.DryRun {
+				for _, line := range v.Explain() {
+					x.Note(line)
+				}
+				defer v.End(false)
+			} else {
+				v.Begin()
+			}
+			switch x.Refresh = v.Refresh; {
+			case v.Result >= cache.Hit:
+				return v.respond()
+			case x.Background && v.Result == cache.Bypass:
+				return &Reply{Status: 204}
+			}
+			v.Conditions(x.SetHeader)
+			return nil
+		},
+		Replace: func(x *Exchange, h *http1.Response) *Reply {
+			if v, ok := x.State.(*cacheVisit); ok && v.Replace(h) {
+				return v.respond()
+			}
+			return nil
+		},
+		Response: func(x *Exchange) {
+			switch v, ok := x.State.(*cacheVisit); {
+			case !ok, v.Result >= cache.Hit:
+			case x.Own:
+				v.Failed()
+			default:
+				if v.Receive(x.Response, x.memberFields) {
+					x.bodies = append(x.bodies, v)
+				}
+				x.AddResponseHeader("Cache-Status", v.Status())
+			}
+		},
+		Done: func(x *Exchange, _ *accesslog.Outcome) {
+			if v, ok := x.State.(*cacheVisit); ok {
+				v.reply = Reply{}
+				v.End(!x.Background)
+				visits.Put(v)
+			}
+		}}, nil
+}
+
+// CacheResult returns how the cache has handled the request; empty: it has not seen it.
+func (r *Runner) CacheResult() string {
+	for i := range r.slots {
+		if v, ok := r.slots[i].state.(*cacheVisit); ok {
+			return v.Result.String()
+		}
+	}
+	return ""
+}
+
+func (v *cacheVisit) respond() *Reply {
+	v.reply.Status, v.reply.Head, v.reply.Body = v.Response()
+	v.reply.Text = "A response from the cache."
+	return &v.reply
+}
+
+// describe tells the cache all that routing and other filters have decided.
+func (c *Cache) describe(x *Exchange, v *cache.Visit) {
+	d := x.Route
+	cluster := d.Cluster.Config
+	v.Request = cache.Request{Store: x.Cache, Options: &c.Options, Head: x.Request, Path: x.SentPath, Tenant: d.Tenant.Name(), IsKnown: x.hasTenant(), Group: cluster.Key.Domain,
+		Personal: x.HasCredential(), OwnCookies: &cluster.Affinity, Edits: x, ID: x.ID, Client: x.Client, Now: x.Now, Background: x.Background}
+	b := v.Context
+	if c.isShared(x) {
+		v.SharedAs = d.Host.Pattern
+	} else {
+		b = strconv.AppendInt(append(append(b, x.Request.RawHost...), ' ', '0'+byte(d.Tenant.Outcome)), int64(tenantID(x)), 10)
+		b = append(append(b, ' '), x.Path[:len(x.Path)-min(len(x.Path), len(x.SentPath))]...) // the path of an own host
+	}
+	if b = append(b, ' '); !bytes.Equal(x.Forwarding.Host, x.Request.RawHost) {
+		b = append(b, x.Forwarding.Host...)
+	}
+	for _, text := range [...]string{cluster.Key.Domain, cluster.Key.SubDomain, d.Host.Pattern, x.scheme(), x.Proof()} {
+		b = append(append(b, ' '), text...)
+	}
+	b = append(append(append(append(b, ' '), x.Forwarding.Proto...), ' '), x.Forwarding.Port...)
+	b = strconv.AppendUint(append(b, ' '), uint64(x.PublicPort), 10)
+	b = strconv.AppendUint(append(b, ' '), x.chainID, 16) // other filters make other responses
+	if x.rule != nil {
+		b = strconv.AppendInt(append(b, ' '), int64(x.rule.number), 10)
+	}
+	v.Context = b
+}
+
+// tenantID keeps a new tenant from the responses of an earlier one with its name.
+func tenantID(x *Exchange) tenant.ID {
+	if x.hasTenant() {
+		return x.Route.Tenant.ID
+	}
+	return 0
+}
+
+// isShared reports whether the path is below one of SharedPaths, in a spelling that no member can read in another way.
+func (c *Cache) isShared(x *Exchange) bool {
+	path := x.SentPath
+	return slices.ContainsFunc(c.SharedPaths, func(folder string) bool {
+		return len(path) >= len(folder) && string(path[:len(folder)]) == folder && (folder[len(folder)-1] == '/' || http1.IsBelow(path, folder))
+	}) && len(x.Path) == len(path) && !bytes.ContainsAny(path, `;\`) && tenant.PathAmbiguity(path) == "" && tenant.OtherReadings(path) == nil
+}
