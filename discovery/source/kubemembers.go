@@ -69,7 +69,7 @@ func (v *kubeView) find() (*discovery.Found, error) {
 	var forbidden []string
 	known, incomplete := 0, false
 	for _, n := range v.namespaces {
-		services, endpoints := n.services.snapshot(), n.slices.snapshot()
+		services, endpoints := n.services.Snapshot(), n.slices.Snapshot()
 		err := n.problem()
 		problem = cmp.Or(problem, err)
 		if services == nil || endpoints == nil {
@@ -81,8 +81,8 @@ func (v *kubeView) find() (*discovery.Found, error) {
 			continue
 		}
 		known++
-		n.services.age(&found.At)
-		n.slices.age(&found.At)
+		n.services.Age(&found.At)
+		n.slices.Age(&found.At)
 		for _, s := range v.settings.Services {
 			if namespace, name := kubernetes.SplitName(s.Name, v.own); n.covers(namespace) {
 				if _, ok := services[namespace+"/"+name]; !ok {
@@ -91,7 +91,7 @@ func (v *kubeView) find() (*discovery.Found, error) {
 			}
 		}
 		sorted := slices.SortedStableFunc(maps.Values(endpoints), func(a, b kubeSlice) int { // by Service, IPv4 first
-			return cmp.Or(strings.Compare(a.Metadata.Labels.Service, b.Metadata.Labels.Service), strings.Compare(a.AddressType, b.AddressType), strings.Compare(a.key(), b.key()))
+			return cmp.Or(strings.Compare(a.Metadata.Labels.Service, b.Metadata.Labels.Service), strings.Compare(a.AddressType, b.AddressType), strings.Compare(a.Key(), b.Key()))
 		})
 		for _, s := range sorted {
 			if service, ok := services[s.Metadata.Namespace+"/"+s.Metadata.Labels.Service]; ok {
@@ -143,7 +143,7 @@ func (f *kubeFinder) add(service *kubeService, s *kubeSlice) {
 	if tags == nil && peerPort < 0 {
 		return
 	}
-	name := service.key()
+	name := service.Key()
 	var template balancer.Member
 	if tags != nil && len(s.Endpoints) > 0 { // a slice without pods has no ports
 		template = f.template(service, tags, s)
@@ -231,13 +231,13 @@ func (f *kubeFinder) template(service *kubeService, tags map[string]string, s *k
 		m, err = use.member(s)
 	}
 	if err == nil {
-		if len(f.lastValid) >= kubeObjectsMax { // Services that no longer exist
+		if len(f.lastValid) >= kubernetes.ObjectsMax { // Services that no longer exist
 			clear(f.lastValid)
 		}
-		f.lastValid[service.key()] = use
+		f.lastValid[service.Key()] = use
 		return m
 	}
-	if last, ok := f.lastValid[service.key()]; ok {
+	if last, ok := f.lastValid[service.Key()]; ok {
 		if m, failed := last.member(s); failed == nil {
 			f.warn(service, fmt.Errorf("%w; still using its previous settings", err))
 			return m
@@ -252,7 +252,7 @@ func (f *kubeFinder) template(service *kubeService, tags map[string]string, s *k
 }
 
 func (f *kubeFinder) warn(service *kubeService, err error) {
-	f.Warnings = append(f.Warnings, fmt.Sprintf("Service %s: %s", service.key(), err))
+	f.Warnings = append(f.Warnings, fmt.Sprintf("Service %s: %s", service.Key(), err))
 }
 
 // tags returns how the pods of a Service are used, or nil if they are not members.
@@ -266,7 +266,7 @@ func (v *kubeView) tags(s *kubeService) map[string]string {
 	}
 	i := slices.IndexFunc(v.settings.Services, func(c KubernetesService) bool {
 		namespace, name := kubernetes.SplitName(c.Name, v.own)
-		return namespace+"/"+name == s.key()
+		return namespace+"/"+name == s.Key()
 	})
 	if i >= 0 {
 		maps.Copy(tags, v.settings.Services[i].tags())

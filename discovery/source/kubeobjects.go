@@ -43,8 +43,8 @@ type (
 	kubeTags map[string]string
 )
 
-func (s kubeService) key() string { return s.Metadata.Namespace + "/" + s.Metadata.Name }
-func (s kubeSlice) key() string   { return s.Metadata.Namespace + "/" + s.Metadata.Name }
+func (s kubeService) Key() string { return s.Metadata.Namespace + "/" + s.Metadata.Name }
+func (s kubeSlice) Key() string   { return s.Metadata.Namespace + "/" + s.Metadata.Name }
 
 // UnmarshalJSON keeps only the annotations for Jetway, because others can be large.
 func (t *kubeTags) UnmarshalJSON(data []byte) error {

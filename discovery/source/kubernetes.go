@@ -103,8 +103,8 @@ func (k *Kubernetes) Run(ctx context.Context, env discovery.Env, publish func(di
 	}
 	view := newKubeView(k, access)
 	for _, n := range view.namespaces {
-		watch(n.services.run)
-		watch(n.slices.run)
+		watch(n.services.Run)
+		watch(n.slices.Run)
 	}
 	problem := ""
 	loop.Debounce(ctx, changed, kubeQuietTime, kubeBurstTime, func() {
@@ -131,8 +131,8 @@ func (k *Kubernetes) Run(ctx context.Context, env discovery.Env, publish func(di
 // kubeNamespace is the copy of a namespace, or of all.
 type kubeNamespace struct {
 	name     string
-	services kubeResource[kubeService]
-	slices   kubeResource[kubeSlice]
+	services kubernetes.Watch[kubeService]
+	slices   kubernetes.Watch[kubeSlice]
 }
 
 func newKubeNamespace(name string) *kubeNamespace {
@@ -141,8 +141,8 @@ func newKubeNamespace(name string) *kubeNamespace {
 		in = ""
 	}
 	n := &kubeNamespace{name: name}
-	n.services.path = "/api/v1" + in + "/services"
-	n.slices.path = "/apis/discovery.k8s.io/v1" + in + "/endpointslices"
+	n.services.Path = "/api/v1" + in + "/services"
+	n.slices.Path = "/apis/discovery.k8s.io/v1" + in + "/endpointslices"
 	return n
 }
 
@@ -152,7 +152,7 @@ func (n *kubeNamespace) covers(namespace string) bool {
 
 // problem returns why the copy may be out of date; nil: it is not.
 func (n *kubeNamespace) problem() error {
-	err := cmp.Or(n.services.currentProblem(), n.slices.currentProblem())
+	err := cmp.Or(n.services.Problem(), n.slices.Problem())
 	if kubernetes.IsRefused(err, http.StatusForbidden) {
 		return fmt.Errorf("%w; give Jetway the right to list and watch services and endpointslices, see docs/kubernetes.md", err)
 	}

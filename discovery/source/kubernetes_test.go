@@ -429,13 +429,6 @@ func TestKubernetesPaces(t *testing.T) {
 	})
 }
 
-func TestLimitedReader(t *testing.T) {
-	r := &limitedReader{r: strings.NewReader(strings.Repeat("x", 100)), left: 10}
-	if data, err := io.ReadAll(r); len(data) != 10 || err == nil {
-		t.Fatalf("read %d bytes, %v", len(data), err)
-	}
-}
-
 func FuzzKubernetes(f *testing.F) {
 	f.Add([]byte(`{"metadata": {"annotations": {"jetway.dev/domain": "d"}}}`),
 		[]byte(`{"metadata": {}, "endpoints": [{"addresses": ["10.0.0.1"], "conditions": {"ready": true}}], "ports": [{"name": "http", "port": 80}]}`))
@@ -447,8 +440,8 @@ func FuzzKubernetes(f *testing.F) {
 			return
 		}
 		n := v.namespaces[0]
-		n.services.objects = map[string]kubeService{e.Metadata.Namespace + "/" + e.Metadata.Labels.Service: s}
-		n.slices.objects = map[string]kubeSlice{e.key(): e}
+		n.services.Replace(map[string]kubeService{e.Metadata.Namespace + "/" + e.Metadata.Labels.Service: s})
+		n.slices.Replace(map[string]kubeSlice{e.Key(): e})
 		found, err := v.find()
 		if err != nil {
 			t.Fatal(err)

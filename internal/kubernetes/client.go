@@ -132,7 +132,7 @@ func RetryAfter(err error) time.Duration {
 }
 
 // Do sends a request and returns the body of the response. path can have a query.
-// patch is a JSON merge patch; nil: none. The error is a *StatusError if the server
+// patch is a JSON merge patch, or the object of a POST; nil: none. The error is a *StatusError if the server
 // refused the request.
 func (c *Client) Do(ctx context.Context, method, path string, patch []byte) (io.ReadCloser, error) {
 	req, err := http.NewRequestWithContext(ctx, method, c.server+path, bytes.NewReader(patch))
@@ -141,7 +141,9 @@ func (c *Client) Do(ctx context.Context, method, path string, patch []byte) (io.
 	}
 	req.Header.Set("Accept", "application/json")
 	req.Header.Set("User-Agent", "jetway")
-	if patch != nil {
+	if method == http.MethodPost {
+		req.Header.Set("Content-Type", "application/json")
+	} else if patch != nil {
 		req.Header.Set("Content-Type", "application/merge-patch+json")
 	}
 	if c.tokenFile != "" {
