@@ -134,7 +134,7 @@ type ListenerView struct {
 // member has a port for it.
 func (c *Cluster) view(public uint16, tls bool) *ListenerView {
 	for i := range c.views {
-		if v := &c.views[i]; v.publicPort == public && v.tls == tls && len(v.slots) > 0 {
+		if v := &c.views[i]; (v.publicPort == public && v.tls == tls || c.Config.IsAdded) && len(v.slots) > 0 {
 			return v
 		}
 	}

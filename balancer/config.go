@@ -3,6 +3,7 @@ package balancer
 import (
 	"net/netip"
 	"time"
+	"unique"
 
 	"jetway/tenant"
 )
@@ -100,6 +101,7 @@ type ClusterConfig struct {
 	GuaranteedLoadOnly bool `key:"autoscale.borrowed" words:"true,false"`
 	Queue              QueueLimits
 	Filters            Filters // nil: none
+	IsAdded            bool    // see Added
 	Site               string  // the members are the load balancers of this site, see SiteCluster; empty: they are applications
 }
 
@@ -136,8 +138,23 @@ type MemberTLS struct {
 	KeyFile string `key:"key_file" is:"file" check:"any"`
 	// the server name that Jetway sends; member: server_name; host: the host of the request, as virtual hosts of Apache
 	// need it; the certificate can then be for either name
-	HostAsSNI bool `key:"sni" words:"member,host"`
-	Site      bool // the members are load balancers of another site, and CAFile has the shared key
+	HostAsSNI bool                       `key:"sni" words:"member,host"`
+	Texts     unique.Handle[MemberTexts] // zero: none
+	Site      bool                       // the members are load balancers of another site, and CAFile has the shared key
+}
+
+// MemberTexts is the part of MemberTLS that no configuration file has.
+type MemberTexts struct {
+	CA, Cert, Key string // PEM, in place of the files
+	AltNames      string // names and URIs with spaces between them: the certificate needs one of them, in place of ServerName
+}
+
+// Text returns the value of Texts.
+func (m *MemberTLS) Text() (t MemberTexts) {
+	if m.Texts != (unique.Handle[MemberTexts]{}) {
+		t = m.Texts.Value()
+	}
+	return t
 }
 
 // CertHeader is the form in which members get the certificate of a client.

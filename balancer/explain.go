@@ -106,7 +106,7 @@ func (d *RoutingDecision) Predict(choose func() *Endpoint) Prediction {
 // HostIgnoringRestrictions returns the pattern that matches the host of a
 // request, even if its listener or client may not use it. It returns nil if no
 // pattern matches. Use it to explain why Route returned UnknownHost.
-func (t *Table) HostIgnoringRestrictions(r *Request) *Host { return t.host(r.Host, r.Path) }
+func (t *Table) HostIgnoringRestrictions(r *Request) *Host { return t.host(r.name(), r.Path) }
 
 // TenantRule returns the rule that found the tenant's name, "" if none did.
 func (d *RoutingDecision) TenantRule() string {

@@ -72,6 +72,8 @@ type Router struct {
 	places       placeIndex // of cfg
 	zone         string     // of this load balancer, see SetZone
 	members      []Member
+	added        Added
+	addedHosts   addedHosts
 	upstreams    map[upstreamKey]*Upstream
 	states       map[ClusterID]*ClusterState
 	domainsSince map[string]int64       // since when they have members, in Unix nanoseconds
@@ -122,6 +124,7 @@ func (r *Router) Configure(cfg Config) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.cfg, r.places = cfg, indexPlaces(cfg.Clusters)
+	r.indexAddedLocked()
 	r.rebuildLocked()
 }
 
@@ -129,19 +132,26 @@ func (r *Router) Configure(cfg Config) {
 func (r *Router) SetMembers(members []Member) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.members = slices.Clone(members)
-	for i := range r.members {
-		m := &r.members[i]
+	r.members = preparedMembers(members)
+	r.rebuildLocked()
+}
+
+// preparedMembers returns a sorted copy with defaults.
+func preparedMembers(members []Member) []Member {
+	members = slices.Clone(members)
+	for i := range members {
+		m := &members[i]
 		m.Weight = min(max(m.Weight, 1), MaxWeight)
 		if len(m.SubDomains) == 0 {
 			m.SubDomains = []string{DefaultSubDomain}
 		}
 	}
-	sort.Slice(r.members, func(i, j int) bool {
-		a, b := &r.members[i], &r.members[j]
-		return cmp.Or(cmp.Compare(a.Domain, b.Domain), cmp.Compare(a.ID, b.ID), cmp.Compare(a.Host, b.Host)) < 0
-	})
-	r.rebuildLocked()
+	sort.Slice(members, func(i, j int) bool { return compareMembers(&members[i], &members[j]) < 0 })
+	return members
+}
+
+func compareMembers(a, b *Member) int {
+	return cmp.Or(cmp.Compare(a.Domain, b.Domain), cmp.Compare(a.ID, b.ID), cmp.Compare(a.Host, b.Host))
 }
 
 // rebuildLocked creates a new Table from the configuration and the members, and
@@ -155,18 +165,21 @@ func (r *Router) rebuildLocked() {
 	}
 	byKey := make(map[ClusterID]*Cluster, len(r.cfg.Clusters))
 	states := make(map[ClusterID]*ClusterState, len(r.cfg.Clusters))
-	for i := range r.cfg.Clusters {
-		cc := &r.cfg.Clusters[i]
-		c := &Cluster{Config: cc, State: r.clusterStateLocked(cc.Key)}
-		byKey[cc.Key], states[cc.Key] = c, c.State
-		t.clusters = append(t.clusters, c)
+	for _, list := range [][]ClusterConfig{r.cfg.Clusters, r.added.Clusters} {
+		for i := range list {
+			cc := &list[i]
+			c := &Cluster{Config: cc, State: r.clusterStateLocked(cc.Key)}
+			byKey[cc.Key], states[cc.Key] = c, c.State
+			t.clusters = append(t.clusters, c)
+		}
 	}
+	t.added = r.addedHosts
 	t.byKey = byKey
 	linkSubDomains(t.clusters)
 	upstreams := r.assignMembersLocked(t, byKey)
 	for _, c := range t.clusters {
 		c.checkAt = make([]*Endpoint, len(c.Upstreams))
-		for _, l := range r.cfg.listenersOf(c.Config) {
+		for _, l := range r.listenersOfLocked(c.Config) {
 			c.addView(l, r)
 		}
 		t.addSite(c)
@@ -204,8 +217,7 @@ func (r *Router) rebuildLocked() {
 // upstreams in use.
 func (r *Router) assignMembersLocked(t *Table, byKey map[ClusterID]*Cluster) map[upstreamKey]*Upstream {
 	upstreams := make(map[upstreamKey]*Upstream, len(r.members))
-	for i := range r.members {
-		m := &r.members[i]
+	for _, m := range r.allMembersLocked() {
 		if upstreams[keyOf(m)] != nil {
 			continue // listed twice
 		}

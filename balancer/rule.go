@@ -8,7 +8,8 @@ import (
 
 // Rule is what a rule of a host changes in routing. Package filter finds the rule of a request.
 type Rule struct {
-	ID string // from its conditions, so it is the same after a reload and on peers
+	Added *AddedRule // nil: it is one of the configuration
+	ID    string     // from its conditions, so it is the same after a reload and on peers
 	// the domain of this service that gets the request, for all tenants
 	Domain string `key:"domain,optional" is:"name" missing:"that of the tenant"`
 	// `DOMAIN: weight`; divides the requests between these domains, see [splits](routing.md#splits)
@@ -93,12 +94,14 @@ type Guards func(Filters) (subDomain string, result RouteResult)
 func (t *Table) CheckRewrite(r *Request, d *RoutingDecision, host, path []byte, guards Guards) RouteResult {
 	changed := *r
 	changed.Path = path
-	if result := t.checkAccess(&changed, d, t.host(r.Host, path), guards); result != OK {
+	if d.Host.isAdded { // its rules say nothing about the paths of each other's members
+		guards = nil
+	} else if result := t.checkAccess(&changed, d, t.host(r.name(), path), guards); result != OK {
 		return result
 	}
 	if host != nil {
-		changed.Host = host
-		if h := t.host(host, path); h != nil && !h.hasAnyName() {
+		changed.Host, changed.As = host, nil
+		if h := t.host(host, path); h != nil && !h.hasAnyName() && guards != nil {
 			if result := t.checkAccess(&changed, d, h, guards); result != OK {
 				return result
 			}

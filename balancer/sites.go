@@ -52,9 +52,12 @@ func SiteMembers(site string, addresses []string) (list []Member) {
 
 // A site has two views, which differ in the field TLS: for new requests, and for those with a session
 // there. A draining site gets only the latter.
-func (cfg *Config) listenersOf(c *ClusterConfig) []Listener {
+func (r *Router) listenersOfLocked(c *ClusterConfig) []Listener {
+	if c.IsAdded { // one view for all listeners
+		return []Listener{{}}
+	}
 	if c.Site == "" {
-		return cfg.Listeners
+		return append(slices.Clip(r.cfg.Listeners), r.added.Listeners...)
 	}
 	return []Listener{{TLS: false}, {TLS: true}}
 }

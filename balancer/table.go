@@ -22,6 +22,7 @@ type Table struct {
 	folders    map[string][]*Host // the patterns with a path, by the part before it; the longest path first
 	clusters   []*Cluster         // sorted by service, then key
 	byKey      map[ClusterID]*Cluster
+	added      addedHosts
 	unused     []Member
 	upstreams  []*Upstream // sorted by domain, then ID
 	checks     []*Check
@@ -49,6 +50,9 @@ type Host struct {
 	identify       *tenant.Identifier
 	byDomain       map[string]*Cluster // the first one of each
 	listed         listedTenants
+
+	isAdded, oneLabel bool // see AddedHost
+	next              *Host
 }
 
 // RouteResult says why routing did not find a member. Logs and responses show
@@ -87,6 +91,8 @@ type Request struct {
 	SentPath         []byte        // with Owner: the path without that of OwnHost
 	Proven           string        // the tenant that a filter has named, in lower case; empty: none
 	CanProve         bool          // some requests of the service prove their tenant
+	OnlyAdded        bool          // the listener has no hosts of the configuration
+	As               []byte        // see AddedRule; nil: none
 	Rule             *Rule         // of the host, for this request; nil: none
 	Now              int64         // Unix nanoseconds
 }
@@ -154,17 +160,21 @@ func (t *Table) Route(r *Request, d *RoutingDecision) RouteResult {
 
 // FindHost is the first half of Route: it finds the host pattern.
 func (t *Table) FindHost(r *Request, d *RoutingDecision) RouteResult {
-	d.Cluster, d.View, d.Hash, d.Portion, d.byChance = nil, nil, 0, -1, false
-	d.Place, d.Sites, d.move = Place{}, nil, nil
-	d.Host = t.host(r.Host, r.Path)
+	d.begin(t.host(r.name(), r.Path))
 	if d.Host == nil || d.Host.restricted && !d.Host.allowsClient(r.Listener, r.Client) || r.Owner != "" && (d.Host.restricted || d.Host.hasAnyName()) {
 		d.Host = nil
 		return UnknownHost
 	}
-	if t.tenants.NamesMatter() && d.Host.identify.EncodedSlashesAmbiguous(r.Path) || t.folderAmbiguous(r, d.Host) {
+	if t.HasAmbiguousTenant(r, d) || t.folderAmbiguous(r, d.Host) {
 		return BadPath
 	}
 	return OK
+}
+
+// begin forgets the decision for the last request.
+func (d *RoutingDecision) begin(h *Host) {
+	d.Host, d.Cluster, d.View, d.Hash, d.Portion, d.byChance = h, nil, nil, 0, -1, false
+	d.Place, d.Sites, d.move = Place{}, nil, nil
 }
 
 // FindCluster is the second half of Route: it finds the tenant, the cluster and the view.
@@ -194,7 +204,7 @@ func (t *Table) OwnHost(name []byte, client netip.Addr, now int64) (*tenant.OwnH
 	if !t.tenants.HasOwnHosts() {
 		return nil, OK
 	}
-	if h := t.host(name, nil); h != nil && !h.hasAnyName() {
+	if t.NamesHost(name) {
 		return nil, OK
 	}
 	own, outcome := t.tenants.OwnHost(name, hashClient(client), now)
@@ -338,7 +348,7 @@ func (t *Table) ReadsPaths() bool { return t.tenants.PathsMatter() || len(t.fold
 // folderAmbiguous reports whether members could take the path for one of another pattern. For some,
 // /\ begins a host name.
 func (t *Table) folderAmbiguous(r *Request, h *Host) bool {
-	return len(t.folders) > 0 && (bytes.HasPrefix(r.Path, []byte(`/\`)) || slices.ContainsFunc(tenant.OtherReadings(r.Path), func(path []byte) bool { return t.host(r.Host, path) != h }))
+	return len(t.folders) > 0 && (bytes.HasPrefix(r.Path, []byte(`/\`)) || slices.ContainsFunc(tenant.OtherReadings(r.Path), func(path []byte) bool { return t.host(r.name(), path) != h }))
 }
 
 // Folder returns the path of the pattern; empty: it has none.

@@ -93,8 +93,8 @@ type Endpoint struct {
 	endpointKind
 	// UsesOtherAddress says that the last connection was to OtherAddress.
 	UsesOtherAddress atomic.Bool
-	Socket           string  // path of the Unix socket; empty: it uses TCP
-	_                [8]byte // with 184 or 192 bytes, the allocator aligns it to cache lines
+	Socket           string // path of the Unix socket; empty: it uses TCP
+	// With 184 or 192 bytes, the allocator aligns it to cache lines.
 }
 
 // endpointKind tells the endpoints of a member apart.

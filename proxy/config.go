@@ -82,6 +82,8 @@ type ListenerConfig struct {
 	// FreeBind: this host need not have Address yet, for example a virtual address
 	// that another host holds.
 	FreeBind bool
+	// OnlyAdded: it serves no host of the configuration, see Server.SetAddedListeners.
+	OnlyAdded bool
 }
 
 // isSecure reports whether all clients use HTTPS.
@@ -105,6 +107,9 @@ type TLSConfig struct {
 	TicketKeyFile string `key:"ticket_key_file" is:"file" check:"ticket keys"`
 	// respond with 421 if Host is not the server name of the TLS connection
 	StrictSNI bool `key:"strict_sni"`
+	// ClientCAText is PEM, in place of ClientCAFile. Without RequireClientCert, Jetway then accepts any certificate, and
+	// believes none.
+	ClientCAText string
 }
 
 // Timeouts limit every wait. 0 means no limit, unless package config sets a

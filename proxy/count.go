@@ -41,7 +41,7 @@ func (r *request) count(s *meter.Sample) {
 		name = d.Tenant.Name()
 	}
 	if d.Host != nil {
-		s.Service = d.Host.Service
+		s.Service = d.Service()
 	}
 	if r.site.elsewhere {
 		s.Domain = r.site.homeDomain

@@ -61,6 +61,7 @@ type Explanation struct {
 	LimitResult     tenant.AdmitResult        // whether a limit would reject the request now
 	ExceededLimit   tenant.ExceededLimit
 
+	Origin  string // the object that has made the route; empty: the configuration
 	Filters []filter.Explained
 
 	Affinity        balancer.AffinityMode // empty: the request has no session
@@ -85,7 +86,10 @@ func (s *Server) Explain(q ExplainRequest) (*Explanation, error) {
 	st := r.conn.listener.state.Load()
 	e := &Explanation{Listener: st.Name, PublicPort: st.PublicPort, TLS: r.conn.tls, Client: q.Client, Trusted: r.conn.headerRulesFor(r.config).Trusted,
 		Host: string(r.head.Host), Now: r.startedAt, RoutingDecision: &r.decision}
-	if f == unknownHost {
+	if r.added != nil {
+		e.Origin = r.added.Origin
+	}
+	if f == unknownHost && !st.OnlyAdded {
 		e.Client, e.ForbiddenHost = r.routing.Client, table.HostIgnoringRestrictions(&r.routing)
 	}
 	if r.decision.Host != nil {

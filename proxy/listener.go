@@ -72,7 +72,9 @@ func (s *Server) newListenerState(lc ListenerConfig, before *listenerState) (*li
 	if st.certs, err = certs.NewStore(lc.Name, lc.TLS.Certificates, before.certs, s.log); err != nil {
 		return nil, err
 	}
-	st.certs.Ordered = &s.ordered
+	if st.certs.Ordered, st.certs.Added = &s.ordered, s.addedCertificates(lc); lc.OnlyAdded {
+		st.certs.Ordered = &certs.Ordered{}
+	}
 	st.tls, err = newServerTLS(&lc, st.certs, before)
 	return st, err
 }

@@ -7,6 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/url"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -55,7 +58,9 @@ func MemberTLSConfig(e *balancer.Endpoint) (*tls.Config, error) {
 	if c.ServerName == "" {
 		c.ServerName = e.Upstream.Member().CertificateName()
 	}
-	if cfg.CAFile != "" {
+	if cfg.Text().CA != "" {
+		c.RootCAs = poolOf(cfg.Text().CA)
+	} else if cfg.CAFile != "" {
 		var err error
 		if c.RootCAs, err = certs.ReadCAs(cfg.CAFile, "member_tls.ca_file", ""); err != nil {
 			return nil, err
@@ -67,11 +72,9 @@ func MemberTLSConfig(e *balancer.Endpoint) (*tls.Config, error) {
 			return nil, fmt.Errorf("cannot read the system's certificate authorities: %w", err)
 		}
 	}
-	if cfg.CertFile != "" {
-		pair, _, err := pemfile.ReadPair(cfg.CertFile, cfg.KeyFile)
-		if err != nil {
-			return nil, fmt.Errorf("cannot use member_tls.cert_file %q: %w", cfg.CertFile, err)
-		}
+	if pair, err := certificateForMembers(cfg); err != nil {
+		return nil, err
+	} else if pair != nil {
 		// Also if the member names other authorities: its own error says more than a missing certificate.
 		c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return pair, nil }
 	}
@@ -83,7 +86,38 @@ func MemberTLSConfig(e *balancer.Endpoint) (*tls.Config, error) {
 			return verifyMember(s, c.RootCAs, own, s.ServerName)
 		}
 	}
+	if names := strings.Fields(cfg.Text().AltNames); len(names) > 0 {
+		c.InsecureSkipVerify, c.VerifyConnection = true, func(s tls.ConnectionState) error {
+			if slices.ContainsFunc(s.PeerCertificates[0].URIs, func(u *url.URL) bool { return slices.Contains(names, u.String()) }) {
+				return verifyMember(s, c.RootCAs, "")
+			}
+			return verifyMember(s, c.RootCAs, names...)
+		}
+	}
 	return c, nil
+}
+
+// certificateForMembers returns the certificate that Jetway shows; nil: none.
+func certificateForMembers(cfg *balancer.MemberTLS) (*tls.Certificate, error) {
+	if cfg.Text().Cert != "" {
+		pair, err := tls.X509KeyPair([]byte(cfg.Text().Cert), []byte(cfg.Text().Key))
+		return &pair, err
+	}
+	if cfg.CertFile == "" {
+		return nil, nil
+	}
+	pair, _, err := pemfile.ReadPair(cfg.CertFile, cfg.KeyFile)
+	if err != nil {
+		return nil, fmt.Errorf("cannot use member_tls.cert_file %q: %w", cfg.CertFile, err)
+	}
+	return pair, nil
+}
+
+// poolOf returns the authorities in a text of PEM. Without any, nobody is trusted.
+func poolOf(text string) *x509.CertPool {
+	pool := x509.NewCertPool()
+	pool.AppendCertsFromPEM([]byte(text))
+	return pool
 }
 
 // verifyMember verifies a certificate as crypto/tls does, but for any of these names. An empty one

@@ -36,7 +36,8 @@ type request struct {
 	decision     balancer.RoutingDecision
 	generation   uint64 // of the routing table
 	ownHost      ownHost
-	redirectPort uint16 // where fault redirected sends the client
+	added        *balancer.AddedRule // nil: the configuration has the route
+	redirectPort uint16              // where fault redirected sends the client
 	// challengeResponse is the body of the response for fault certificateChallenge.
 	challengeResponse string
 	affinity          affinity
@@ -77,7 +78,7 @@ func (r *request) begin(c *clientConn, cfg *activeConfig) {
 	r.forwarding = http1.Forwarding{Client: c.addr}
 	r.toMember, r.headLength, r.complete, r.grpc = r.toMember[:0], 0, false, grpcCall{}
 	r.site, r.kept.rewound, r.asksMember = siteState{}, false, false
-	r.affinity.request, r.counted = r, counted{}
+	r.affinity.request, r.counted, r.added = r, counted{}, nil
 	r.head.Reset()
 	r.head.StartBody(&r.body)
 	for i, n := 0, uint64(0); i < len(r.generatedID); i++ {

@@ -32,13 +32,20 @@ func (x *exchange) findHost() fault {
 	st := r.conn.listener.state.Load()
 	r.routing = balancer.Request{Host: r.head.Host, Path: r.head.Path, Query: r.head.Query,
 		Listener: st.Name, PublicPort: st.PublicPort, TLS: r.conn.tls, Client: r.forwarding.Client,
-		Fields: &r.head, FromTrustedProxy: r.conn.headerRules.Trusted, Now: r.startedAt.UnixNano()}
+		Fields: &r.head, FromTrustedProxy: r.conn.headerRules.Trusted, Now: r.startedAt.UnixNano(), OnlyAdded: st.OnlyAdded}
 	r.routeAsArrived()
 	if r.conn.misdirected(st, r.head.Host) {
 		return misdirected
 	}
-	if f := r.routeOwnHost(table); f != noFault {
-		return f
+	if r.ownHost.OwnHost = nil; !st.OnlyAdded {
+		if f := r.routeOwnHost(table); f != noFault {
+			return f
+		}
+	}
+	if table.FindAddedHost(&r.routing, &r.decision) {
+		return x.followAdded()
+	} else if st.OnlyAdded {
+		return unknownHost
 	}
 	if bytes.HasPrefix(r.routing.Path, []byte("//")) && table.HasPaths(r.routing.Host) {
 		r.joinFirstSlashes()

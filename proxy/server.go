@@ -78,11 +78,13 @@ type Server struct {
 	refreshes           atomic.Int64  // requests in the background
 	ordered             certs.Ordered // set before Listen
 	tracer              *trace.Tracer // set before Run; nil: none
-	fullSites           sync.Map      // from siteCluster to fullSite
+	addedCerts          atomic.Pointer[map[string]certs.Added]
+	fullSites           sync.Map // from siteCluster to fullSite
 
 	mu             sync.Mutex // serialises Listen, Prepare and the start of Run; guards all below
 	drainBy        time.Time  // end of the time for running requests; zero: timeouts.drain from the end of Run's context
 	listeners      []*listener
+	listens        bool            // from Listen until Run ends
 	startAccepting func(*listener) // starts the accept loop; nil before Run
 }
 
@@ -180,10 +182,11 @@ func (s *Server) Listen() (err error) {
 	}
 	s.serviceManager.CloseUnused() // before bind, because the configuration can have ":80" instead of "10.0.0.1:80" now
 	for _, l := range s.listeners {
-		if err := l.bind(); err != nil {
+		if err := l.bind(); err != nil && !l.isAdded() {
 			return err
 		}
 	}
+	s.listeners, s.listens = slices.DeleteFunc(s.listeners, func(l *listener) bool { return l.socket == nil }), true
 	useLog, _, err := s.accessLogWriter.Prepare(s.activeConfig.Load().AccessLog.Path)
 	if err != nil {
 		return err
@@ -245,7 +248,7 @@ func (s *Server) Run(ctx context.Context) error {
 
 	s.draining.Store(true)
 	s.mu.Lock()
-	s.startAccepting = nil
+	s.startAccepting, s.listens = nil, false
 	closeAll(s.listeners)
 	wait := s.activeConfig.Load().Timeouts.Drain
 	if !s.drainBy.IsZero() {
@@ -359,7 +362,9 @@ func (s *Server) Prepare(cfg Config) (commit, abort func(), err error) {
 			l.state.Store(states[i])
 		}
 		for _, old := range s.listeners {
-			if !slices.Contains(next, old) {
+			if old.isAdded() {
+				next = append(next, old)
+			} else if !slices.Contains(next, old) {
 				s.removeListener(old, cfg.Timeouts.Drain)
 			}
 		}

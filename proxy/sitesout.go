@@ -17,7 +17,7 @@ func (r *request) goesElsewhere() bool { return r.site.elsewhere }
 
 // mayLeave reports whether another site may serve the request. This is the only way out of this site.
 func (r *request) mayLeave(table *balancer.Table) bool {
-	return table.HasOtherSites() && r.site.from == nil && !r.site.stays && !r.decision.Cluster.IsRestricted()
+	return table.HasOtherSites() && r.site.from == nil && !r.site.stays && !r.decision.Cluster.IsRestricted() && r.added == nil
 }
 
 // reasonToLeave returns why other sites are asked before the members here; empty: they are not.

@@ -145,7 +145,7 @@ func (r *request) commonAttributes(method string) []trace.Attribute {
 	list := append(make([]trace.Attribute, 0, 6), trace.Text("http.request.method", method), trace.Number("jetway.queue_us", r.waited.Microseconds()))
 	d := &r.decision
 	if d.Host != nil {
-		list = append(list, trace.Text("jetway.service", d.Host.Service))
+		list = append(list, trace.Text("jetway.service", d.Service()))
 	}
 	if d.Host != nil && d.Tenant.Outcome != tenant.None {
 		list = append(list, trace.Text("jetway.tenant", d.Tenant.Name()))

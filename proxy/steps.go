@@ -103,7 +103,7 @@ func (x *exchange) checkPath() fault {
 // checkMaintenance keeps clients out of a service that an operator has closed.
 func (x *exchange) checkMaintenance() fault {
 	r := &x.request
-	r.maintenance = r.server.router.ClosedFor(r.decision.Host.Service, r.forwarding.Client)
+	r.maintenance = r.server.router.ClosedFor(r.decision.Service(), r.forwarding.Client)
 	return faultIf(r.maintenance != nil && x.routed != unknownHost, inMaintenance)
 }
 

@@ -38,6 +38,12 @@ func newServerTLS(lc *ListenerConfig, store *certs.Store, before *listenerState)
 			c.ClientAuth = tls.RequireAndVerifyClientCert
 		}
 	}
+	if lc.TLS.ClientCAText != "" {
+		c.ClientCAs, c.ClientAuth = poolOf(lc.TLS.ClientCAText), tls.RequestClientCert
+		if lc.TLS.RequireClientCert {
+			c.ClientAuth = tls.RequireAndVerifyClientCert
+		}
+	}
 	if lc.TLS.TicketKeyFile != "" {
 		keys, err := certs.ReadTicketKeys(lc.TLS.TicketKeyFile)
 		if err != nil {
@@ -68,6 +74,9 @@ func (c *clientConn) setTLSInfo(st *listenerState, state tls.ConnectionState) {
 func (c *clientConn) misdirected(st *listenerState, host []byte) bool {
 	if !c.tls || st.TLS == nil || string(host) == c.sni {
 		return false
+	}
+	if st.OnlyAdded {
+		return c.belongsElsewhere(st, host)
 	}
 	if !st.TLS.StrictSNI {
 		return c.carrier != nil && c.sni != "" && !st.certs.AllowsHost(c.sni, string(host))

@@ -75,6 +75,9 @@ step "admin abuse, a blocked log, 100,000 tenants; 20 upgrades under load; the d
 step "install a control plane of Kubernetes" install_kubernetes
 step "membership: noise for a minute, gossip blocked, signatures that run out, Kubernetes" env JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 \
   go test -count=1 -timeout 30m -v ./test/membership
+step "Gateway API: the official suite" test/conformance.sh
+step "Ingress: the chart with two peers; 5,000 routes that change under load" test/conformance.sh 'TestCluster(Ingress|Many)'
+step "routes beside the specification, and broken ones" env JETWAY_ROUNDS=5000 go test -count=1 ./app/ingress
 step "membership: 500 memberlists, 2,000 members" env JETWAY_LONG=1 go test -count=1 -timeout 30m -v -run TestMany ./discovery/gossip
 step "HTTP cases beside HAProxy and nginx" env JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 go test -count=1 -parallel 1 -timeout 30m -skip LikeDirect ./test/httpcases -rivals
 step "gRPC and HTTP in 6,000 random rounds, with and without Jetway" env JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 go test -count=1 -timeout 60m -run LikeDirect ./test/httpcases

@@ -29,6 +29,7 @@ type Explanation struct {
 	SiteReason       string               `json:"site_reason,omitempty"` // why
 	Queued           *ExplainedQueue      `json:"queued,omitempty"`      // until an elastic domain has a member; nil: it does not wait
 	Host             *ExplainedHost       `json:"host,omitempty"`        // nil: no pattern matches
+	Route            string               `json:"route,omitempty"`       // the object of Kubernetes that has made the route; empty: the configuration has it
 	Tenant           *ExplainedTenant     `json:"tenant,omitempty"`      // nil: not looked up
 	Domain           *ExplainedDomain     `json:"domain,omitempty"`      // nil: no tenant range includes the tenant
 	Limits           *ExplainedLimits     `json:"limits,omitempty"`      // nil: none

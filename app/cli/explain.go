@@ -185,7 +185,13 @@ func printRoute(say func(what, format string, args ...any), e *admin.Explanation
 		if h.SubDomain != "" {
 			reach = ", sub-domain " + h.SubDomain + reach
 		}
-		say("host", "%s matches %q of service %s%s", h.Name, h.Pattern, h.Service, reach)
+		if h.Service != "" {
+			reach = " of service " + h.Service + reach
+		}
+		say("host", "%s matches %q%s", h.Name, h.Pattern, reach)
+	}
+	if e.Route != "" {
+		say("route", "%s", e.Route)
 	}
 	if t := e.Tenant; t != nil {
 		say("tenant", "%s", tenantLine(t))
@@ -198,7 +204,7 @@ func printRoute(say func(what, format string, args ...any), e *admin.Explanation
 	}
 	if d := e.Domain; d != nil {
 		chosen := ""
-		if e.Host != nil && !slices.Contains(strings.Split(e.Host.SubDomain, ","), d.SubDomain) {
+		if e.Host != nil && e.Host.SubDomain != "" && !slices.Contains(strings.Split(e.Host.SubDomain, ","), d.SubDomain) {
 			chosen = "; the rule chooses sub-domain " + d.SubDomain
 		}
 		say("domain", "%s, %s%s", d.Name, cmp.Or(d.Rule, whyPlaced(d.PlacedBy, d.Range)), chosen)

@@ -14,7 +14,7 @@ import (
 // certificates can use them.
 func (d *decoder) checkACME(c *Config) {
 	for i := range c.Proxy.Listeners {
-		if t := c.Proxy.Listeners[i].TLS; t != nil && len(t.Certificates) == 0 && c.ACME == nil && d.at(t) != nil {
+		if t := c.Proxy.Listeners[i].TLS; t != nil && len(t.Certificates) == 0 && c.ACME == nil && c.Ingress == nil && d.at(t) != nil {
 			d.problem(d.at(t), `key "certificates" is missing in tls`, "a list of certificates, or the section loadbalancer.acme, with which Jetway gets them")
 		}
 	}

@@ -26,6 +26,7 @@ import (
 
 	"jetway/app/autoscale"
 	"jetway/app/certificate"
+	"jetway/app/ingress"
 	"jetway/app/standby"
 	"jetway/app/usage"
 	"jetway/balancer"
@@ -58,6 +59,9 @@ type Config struct {
 	StaticMembers []balancer.Member `key:"membership.static"`
 	// the other load balancers of the installation, and the virtual address; if missing: no peers
 	Standby *standby.Config `key:"standby,restart"`
+	// Jetway also serves the Ingress and Gateway API objects of Kubernetes, see [Ingress](ingress.md); {} is enough in a pod
+	Ingress     *ingress.Settings `key:"ingress,restart"`
+	IngressBase *ingress.Base     // nil: there is no Ingress
 	// how Jetway identifies the tenant of a request
 	Tenants Tenants `key:"tenants"`
 
@@ -108,11 +112,12 @@ type Config struct {
 	Clusters          []balancer.ClusterConfig      // in the order of the file; clusters of a service are next to each other
 	Warnings          []Problem                     // valid, but probably a mistake
 
-	scaling     map[balancer.ClusterID]clusterScaling // of all clusters, also those that are not elastic
-	filters     map[balancer.ClusterID]filter.Config  // the zero ClusterID has those for requests without a host
-	environment environment
-	text        []byte   // of the file
-	files       []string // that the configuration names, and that can change its meaning
+	scaling         map[balancer.ClusterID]clusterScaling // of all clusters, also those that are not elastic
+	filters         map[balancer.ClusterID]filter.Config  // the zero ClusterID has those for requests without a host
+	routeNamespaces map[string][]string                   // by service
+	environment     environment
+	text            []byte   // of the file
+	files           []string // that the configuration names, and that can change its meaning
 	// tenantsFile is where the tenants are: the file that the configuration names,
 	// or its copy, see LoadSaved.
 	tenantsFile string
@@ -258,7 +263,9 @@ func (d *decoder) decodeConfig(path string) (*Config, *decoder) {
 		return nil, d
 	}
 	var f configFile
-	d.decode(d.root, "the configuration", d.withOldDefaults(keysOf(reflect.TypeFor[configFile]())), &f)
+	keys := d.withOldDefaults(keysOf(reflect.TypeFor[configFile]()))
+	keys.find("services").required = valueOf(d.root, "ingress") == nil
+	d.decode(d.root, "the configuration", keys, &f)
 	c := &f.Config
 	c.File, c.environment, c.SignatureKeyFiles, c.scaling = path, d.environment, map[balancer.ClusterID]string{}, map[balancer.ClusterID]clusterScaling{}
 	d.checkCompatibility(c)
@@ -280,6 +287,7 @@ func (d *decoder) decodeConfig(path string) (*Config, *decoder) {
 	clusters := d.clusters(&f)
 	d.checkPlaces(c)
 	c.setKubernetesDomains()
+	d.checkIngress(&f, claims)
 	c.Autoscale.StateDir = c.StateDir
 	d.checkStaticMembers(c)
 	d.checkClusters(clusters, d.at(&c.Tenants.Directory) != nil)

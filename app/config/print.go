@@ -217,7 +217,7 @@ func (c *Config) printServices(p printer) *yaml.Node {
 		newService := i == 0 || c.Clusters[i-1].Service != cl.Service
 		if newService {
 			own, hasOwn := c.Tenants.Services[cl.Service]
-			service, _ := p.section(ruleKeys, reflect.ValueOf(&serviceRules{own}).Elem())
+			service, _ := p.section(ruleKeys, reflect.ValueOf(&serviceRules{own, c.routeNamespaces[cl.Service]}).Elem())
 			if !hasOwn {
 				remove(service, "identify")
 			}

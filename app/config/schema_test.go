@@ -304,7 +304,9 @@ func TestEditorSchema(t *testing.T) {
 				v["default"] = d.standard()
 			}
 			properties[k.name] = v
-			if k.required {
+			if at == "services" {
+				all["anyOf"] = []any{map[string]any{"required": []string{at}}, map[string]any{"required": []string{"ingress"}}}
+			} else if k.required {
 				required = append(required, k.name)
 			}
 		}

@@ -17,7 +17,7 @@ import (
 // with the Block of the level above.
 type configFile struct {
 	Config Config `key:",inline"`
-	// your products behind Jetway, by name
+	// your products behind Jetway, by name; not needed with the section `ingress`
 	_ struct{} `key:"services,required"`
 	// a <block> for all services
 	Block block `key:"services.defaults"`
@@ -51,6 +51,8 @@ type service struct {
 type serviceRules struct {
 	// like tenants.identify, which it replaces for this service
 	Identify []tenant.Rule `key:"identify" missing:"tenants.identify"`
+	// namespaces of Kubernetes whose [routes](ingress.md#tenants) may lead to this service; `"*"`: all
+	RouteNamespaces []string `key:"route_namespaces,optional" is:"namespace"`
 }
 
 type domain struct {
@@ -89,13 +91,15 @@ func (d *decoder) clusters(f *configFile) (list []clusterAt) {
 	if at := d.at(&f.Block.Cluster.Hosts); at != nil {
 		d.problem(at, `"hosts" is not allowed in defaults`, "hosts on a service, domain or sub-domain")
 	}
-	if at := d.at(&f.Services); at != nil && len(f.Services) == 0 {
+	if at := d.at(&f.Services); at != nil && len(f.Services) == 0 && c.Ingress == nil {
 		d.problem(at, "services is empty", "at least one service with its domains")
 	}
 	d.checkBlock(&f.Block, c)
 	c.filters = map[balancer.ClusterID]filter.Config{{}: f.Block.Filters.ForNoHost()}
+	c.routeNamespaces = map[string][]string{}
 	for i := range f.Services {
 		s := &f.Services[i]
+		c.routeNamespaces[s.Name] = s.Rules.RouteNamespaces
 		d.checkBlock(&s.Block, c)
 		if d.at(&s.Rules.Identify) != nil {
 			if c.Tenants.Services == nil {

@@ -37,6 +37,8 @@ func isCompared(section, key string) bool {
 	switch section {
 	case "membership":
 		return key == "static"
+	case "ingress": // peers of earlier releases do not know it
+		return false
 	case "standby":
 		return key == "virtual_address"
 	}
@@ -142,6 +144,7 @@ func (c *Config) sharedTree() *yaml.Node {
 			cl.Listeners[j] = names[name]
 		}
 	}
+	other.Ingress = nil
 	root := other.tree(printer{omitDefaults: true}) // with file names that come from the environment; SharedParts masks secrets
 	for section, settings := range entries(root) {
 		for i := len(settings.Content) - 2; i >= 0 && section.Value != "services"; i -= 2 {

@@ -94,7 +94,7 @@ func (lb *loadBalancer) runtimeWarnings() []string {
 	lines := append(lb.server.Warnings(time.Now()), lb.certificates.Warnings()...)
 	lines = append(append(lines, lb.mesh.Warnings()...), lb.maintenanceWarnings()...)
 	lines = append(lines, lb.tracer.Warnings()...)
-	for _, line := range lb.members.Warnings() {
+	for _, line := range append(lb.members.Warnings(), lb.ingress.Warnings()...) {
 		lines = append(lines, lb.logging.withoutSecrets(line))
 	}
 	if lb.program.changed() { // and the package could not upgrade Jetway

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"net"
@@ -29,7 +30,7 @@ func (lb *loadBalancer) explain(q admin.ExplainRequest) (admin.Explanation, erro
 	}
 	v := admin.Explanation{Live: lb.ready.Load(), Site: e.Site, SiteReason: e.SiteReason, TableGeneration: lb.router.Table().Generation(), Request: q,
 		Arrival: admin.ExplainedArrival{Listener: e.Listener, PublicPort: e.PublicPort, TLS: e.TLS, Client: e.Client.String(), FromTrustedProxy: e.Trusted}}
-	if e.Status != 0 {
+	if v.Route = e.Origin; e.Status != 0 {
 		v.Response = &admin.ExplainedResponse{Status: e.Status, Reason: e.Reason, Text: e.Text}
 		if e.LimitResult != tenant.Admitted {
 			v.Response.RetryAfter = max(int((e.ExceededLimit.RetryAfter+time.Second-1)/time.Second), 1)
@@ -49,7 +50,7 @@ func (lb *loadBalancer) explain(q admin.ExplainRequest) (admin.Explanation, erro
 	if h == nil {
 		return v, nil
 	}
-	v.Host = &admin.ExplainedHost{Name: e.Host, Pattern: h.Pattern, Service: h.Service, SubDomain: h.SubDomains, Restricted: e.ForbiddenHost != nil}
+	v.Host = &admin.ExplainedHost{Name: e.Host, Pattern: h.Pattern, Service: cmp.Or(h.Service, d.Service()), SubDomain: h.SubDomains, Restricted: e.ForbiddenHost != nil}
 	if d.Host == nil || d.Cluster != nil && !d.Cluster.Config.HasDomain() {
 		return v, nil
 	}

@@ -26,6 +26,7 @@ import (
 	"jetway/app/autoscale"
 	"jetway/app/certificate"
 	"jetway/app/config"
+	"jetway/app/ingress"
 	"jetway/app/standby"
 	"jetway/app/usage"
 	"jetway/balancer"
@@ -145,7 +146,8 @@ type loadBalancer struct {
 	overrides    overrideStorage
 	scaler       *autoscale.Scaler
 	certificates *certificate.Manager
-	panicked     sync.Map // the names of components that ended in a panic
+	ingress      *ingress.Controller // nil: not configured
+	panicked     sync.Map            // the names of components that ended in a panic
 	*succession
 
 	membersKnown chan struct{} // closed when the first list of members is complete
@@ -216,6 +218,7 @@ func newLoadBalancer(cfg *config.Config, self identity, files *files.Watcher, lo
 	if err := lb.newCertificates(cfg); err != nil {
 		return nil, err
 	}
+	lb.newIngress(cfg)
 	lb.traffic = admin.NewTrafficMeter(lb.router, cfg.Name)
 	lb.newUsage(cfg)
 	lb.shareStates()
@@ -276,7 +279,7 @@ func (lb *loadBalancer) components() []component {
 	if lb.replication != nil {
 		list = append(list, component{"peers", stageBackground, lb.exclusively(lb.replication.run), nil}, component{"ready connections", stageBackground, lb.server.KeepMembersConnected, nil})
 	}
-	return list
+	return append(list, lb.ingressComponents()...)
 }
 
 // prepareRoutes prepares the routing table, and the filters and static members with it.
@@ -322,6 +325,7 @@ func (lb *loadBalancer) renewCookieKeys() error {
 	useKeys()
 	lb.filters.Current().Fill(&routing)
 	lb.router.Configure(routing)
+	lb.ingress.SetBase(cfg.IngressBase)
 	return nil
 }
 
@@ -340,6 +344,7 @@ func (lb *loadBalancer) run(ctx context.Context) error {
 	lb.sessions.saveKey()
 	lb.configureSources(cfg)
 	lb.certificates.Restore()
+	lb.ingress.Restore()
 	lb.restoreMoves(cfg.StateDir)
 	lb.restoreMaintenance(cfg.StateDir)
 	useAudit, _, err := lb.logging.audit.Prepare(cfg.Admin.AuditLog)
@@ -401,6 +406,7 @@ const (
 // becomeReady waits for the first complete list of members. Then Jetway is
 // ready.
 func (lb *loadBalancer) becomeReady(ctx context.Context) error {
+	lb.ingress.Await(ctx)
 	step := time.NewTicker(membersPoll)
 	defer step.Stop()
 	began := time.Now()

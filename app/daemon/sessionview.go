@@ -26,7 +26,7 @@ func (lb *loadBalancer) findSession(q admin.ExplainRequest) (admin.SessionView, 
 		v.Refused = &admin.ExplainedResponse{Status: f.Status, Reason: f.Reason, Text: f.Text}
 	}
 	if d.Host != nil {
-		v.Service, v.SubDomain = d.Host.Service, d.Host.SubDomains
+		v.Service, v.SubDomain = d.Service(), d.Host.SubDomains
 		v.Tenant = string(d.Tenant.Name())
 	}
 	if o := d.Tenant.Outcome; d.Host != nil && (o == tenant.Known || o == tenant.Inactive) {

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"net/http"
 	"net/netip"
-	"net/url"
 	"slices"
 	"strings"
 
@@ -39,10 +38,7 @@ type kubeView struct {
 
 func newKubeView(k *Kubernetes, access kubernetes.Access) *kubeView {
 	v := &kubeView{settings: k, own: access.Namespace, interfaces: discovery.LocalNetworks(), lastValid: map[string]kubeUse{}}
-	if server, err := url.Parse(access.Server); err == nil { // a cluster on this machine, for tests
-		host, err := netip.ParseAddr(server.Hostname())
-		v.policy.AllowLoopback = err == nil && host.IsLoopback()
-	}
+	v.policy.AllowLoopback = access.IsOnLoopback()
 	names := slices.Clone(k.Namespaces)
 	if !slices.Contains(names, AllNamespaces) {
 		for _, s := range k.Services {
@@ -151,7 +147,7 @@ func (f *kubeFinder) add(service *kubeService, s *kubeSlice) {
 	for i := range s.Endpoints {
 		e := &s.Endpoints[i]
 		id := f.podID(service, &template, e)
-		serves, terminating := e.state()
+		serves, terminating := e.State()
 		if !serves || len(e.Addresses) == 0 {
 			continue
 		}
@@ -194,7 +190,7 @@ func (f *kubeFinder) add(service *kubeService, s *kubeSlice) {
 // podID returns the ID of a member: the name of its pod, and the namespace if that is
 // not the one of Jetway. If the pod serves other sub-domains of the same domain through
 // another Service, the name of this Service follows. It returns "" for endpoints that are no pods.
-func (f *kubeFinder) podID(service *kubeService, template *balancer.Member, e *kubeEndpoint) string {
+func (f *kubeFinder) podID(service *kubeService, template *balancer.Member, e *kubernetes.Endpoint) string {
 	id, name := e.TargetRef.Name, service.Metadata.Name
 	if service.Metadata.Namespace != f.own {
 		id += "." + service.Metadata.Namespace

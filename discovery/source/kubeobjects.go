@@ -3,6 +3,8 @@ package source
 import (
 	"encoding/json"
 	"strings"
+
+	"jetway/internal/kubernetes"
 )
 
 // These types have the fields of Kubernetes objects that Jetway needs.
@@ -15,7 +17,7 @@ type (
 	kubeSlice struct { // an EndpointSlice: some of the pods of a Service
 		Metadata    kubeMetadata
 		AddressType string
-		Endpoints   []kubeEndpoint
+		Endpoints   []kubernetes.Endpoint
 		Ports       []kubePort
 	}
 
@@ -25,13 +27,6 @@ type (
 		Labels          struct {
 			Service string `json:"kubernetes.io/service-name"`
 		}
-	}
-
-	kubeEndpoint struct {
-		Addresses  []string
-		Conditions struct{ Ready, Serving, Terminating *bool }
-		TargetRef  struct{ Kind, Name string }
-		Zone       string
 	}
 
 	kubePort struct {
@@ -59,18 +54,4 @@ func (t *kubeTags) UnmarshalJSON(data []byte) error {
 		}
 	}
 	return err
-}
-
-// state reports whether the pod gets requests, and whether it is ending. A pod that
-// ends can still serve its sessions.
-func (e *kubeEndpoint) state() (serves, terminating bool) {
-	is := func(condition *bool, missing bool) bool {
-		if condition == nil {
-			return missing
-		}
-		return *condition
-	}
-	ready := is(e.Conditions.Ready, true)
-	terminating = is(e.Conditions.Terminating, false)
-	return ready || terminating && is(e.Conditions.Serving, true), terminating
 }

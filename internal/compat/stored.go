@@ -29,6 +29,7 @@ func storedVersions() map[string]int {
 		"processes.json":      1,
 		"moves.json":          2,
 		"members.json":        1,
+		"routes.json":         1,
 		"sizes.json":          1,
 		"maintenance.json":    1,
 		"overrides.json":      1,

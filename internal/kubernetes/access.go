@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -46,6 +47,12 @@ func SplitName(text, own string) (namespace, name string) {
 		return namespace, name
 	}
 	return own, text
+}
+
+// IsOnLoopback reports whether the cluster runs on this machine, as in tests.
+func (a *Access) IsOnLoopback() bool {
+	server, err := url.Parse(a.Server)
+	return err == nil && net.ParseIP(server.Hostname()).IsLoopback()
 }
 
 // InPod returns the Access of the service account, if a has no server.

@@ -1,5 +1,5 @@
 // Package kubernetes is a small client for the API server of Kubernetes. It knows
-// how to reach the server and how to authenticate, and nothing about the objects. Of
+// how to reach the server, how to authenticate and how to watch, and little about the objects. Of
 // client-go it uses the reader of kubeconfigs and the settings of the transport.
 //
 // It starts no goroutine. Everything that the server sends is

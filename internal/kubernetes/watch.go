@@ -59,7 +59,7 @@ func (r *Watch[T]) Run(ctx context.Context, connector *Connector, changed func()
 		if ctx.Err() != nil {
 			return
 		}
-		if r.Optional && listedAt.IsZero() && IsRefused(err, http.StatusNotFound) {
+		if r.Optional && listedAt.IsZero() && IsRefused(err, http.StatusNotFound) && len(r.Snapshot()) == 0 { // a server that starts can say so, too
 			r.Replace(map[string]T{})
 			r.setProblem(nil)
 			if changed(); !loop.Pause(ctx, retryMax) {

@@ -60,7 +60,7 @@ func (o *Outcome) Service() string {
 	if o.RoutingDecision == nil || o.RoutingDecision.Host == nil {
 		return ""
 	}
-	return o.RoutingDecision.Host.Service
+	return o.RoutingDecision.Service()
 }
 
 // Cluster returns domain and sub-domain, empty if none was found.

@@ -33,6 +33,12 @@ func (o *Ordered) find(name string, client netip.Addr, wait bool) (c *tls.Certif
 	return o.Certificate(name, client, wait)
 }
 
+// Has reports whether Jetway orders the certificate for a host name.
+func (o *Ordered) Has(name string) bool {
+	c, _ := o.find(name, netip.Addr{}, false)
+	return name != "" && c != nil
+}
+
 // ACMEProtocol is the ALPN protocol with which an authority checks a host (RFC 8737).
 const ACMEProtocol = "acme-tls/1"
 

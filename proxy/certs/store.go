@@ -26,9 +26,11 @@ type Certificate struct {
 // Store is the certificates of one listener, indexed by server name. It is
 // immutable.
 type Store struct {
-	Pairs   []Pair
-	byName  map[string][]*tls.Certificate // a wildcard name is without its "*", so it begins with a dot
-	Ordered *Ordered                      // for all other names
+	Pairs  []Pair
+	byName map[string][]*tls.Certificate // a wildcard name is without its "*", so it begins with a dot
+	// Added is like Added.Find, for the names that no pair has; nil: there are none.
+	Added   func(name string) (string, []*tls.Certificate)
+	Ordered *Ordered // for all other names
 }
 
 // Pair is a loaded certificate with its key.
@@ -132,7 +134,11 @@ func (cs *Store) named(name string) []*tls.Certificate {
 	if i := strings.IndexByte(name, '.'); i > 0 && len(cs.byName[name[i:]]) > 0 {
 		return slices.Concat(cs.byName[name], cs.byName[name[i:]])
 	}
-	return cs.byName[name]
+	if list := cs.byName[name]; len(list) > 0 || cs.Added == nil {
+		return list
+	}
+	_, list := cs.Added(name)
+	return list
 }
 
 // bestFor returns the first certificate whose key the client can use, if possible one that has not

@@ -29,6 +29,8 @@ type CORS struct {
 	AllowCredentials bool `key:"allow_credentials"`
 	// how long browsers may remember the response to a preflight
 	MaxAge time.Duration `key:"max_age" default:"10m" max:"1d"`
+
+	OfGatewayAPI bool // allow_credentials may stand beside the origin "*", and preflights get expose_headers too
 }
 
 const ownHosts = "own_hosts"
@@ -55,7 +57,7 @@ func (c *CORS) New(*Env) (Filter, error) {
 	switch {
 	case len(c.AllowOrigins) == 0:
 		return Filter{}, problem.New("allow_origins is empty", "at least one origin, or cors: off")
-	case c.AllowCredentials && all:
+	case c.AllowCredentials && all && !c.OfGatewayAPI:
 		return Filter{}, problem.New(`with allow_credentials, the origin "*" would let every site act for your users`, "a list of origins")
 	case c.AllowCredentials && slices.Contains(c.ExposeHeaders, "*"):
 		return Filter{}, problem.New(`with allow_credentials, browsers ignore "*" in expose_headers`, "a list of headers")
@@ -91,7 +93,7 @@ func (c *CORS) New(*Env) (Filter, error) {
 			if ok, _ := x.State.(bool); !ok && (next < 0 || !c.lists(origin)) { // the request can end before Routed
 				return
 			}
-			if all {
+			if all && !c.AllowCredentials {
 				x.AddResponseHeader("Access-Control-Allow-Origin", "*")
 			} else {
 				x.AddResponseHeader("Access-Control-Allow-Origin", string(origin))
@@ -99,14 +101,15 @@ func (c *CORS) New(*Env) (Filter, error) {
 			if c.AllowCredentials {
 				x.AddResponseHeader("Access-Control-Allow-Credentials", "true")
 			}
-			if isPreflight(x.Request) {
+			preflight := isPreflight(x.Request)
+			if exposed != "" && (!preflight || c.OfGatewayAPI) {
+				x.AddResponseHeader("Access-Control-Expose-Headers", exposed)
+			}
+			if preflight {
 				allow(x, "Access-Control-Allow-Methods", methods, "Access-Control-Request-Method")
 				allow(x, "Access-Control-Allow-Headers", headers, "Access-Control-Request-Headers")
 				x.SetResponseHeader("Access-Control-Max-Age", age)
 				return
-			}
-			if exposed != "" {
-				x.AddResponseHeader("Access-Control-Expose-Headers", exposed)
 			}
 			if x.Reason != "" {
 				x.AddResponseHeader("Access-Control-Expose-Headers", "Retry-After, RateLimit, RateLimit-Policy, X-Request-Id")

@@ -26,6 +26,8 @@ type Redirect struct {
 	Path NewPath `key:",inline"`
 	// 301 and 308 are permanent; after 307 and 308, a POST stays a POST
 	Status string `key:"status" is:"redirect status" default:"302"`
+
+	Always bool // also a request for the target itself, as the Gateway API wants it
 }
 
 // redirect is a Redirect whose URL is taken apart.
@@ -104,7 +106,7 @@ func (r *redirect) reply(x *Exchange) *Reply {
 		query = own
 	}
 	target := joinOrigin(cmp.Or(r.Scheme, scheme), cmp.Or(r.Hostname, host), port) + cmp.Or(full, path) + query
-	if target == requested {
+	if target == requested && !r.Always {
 		x.Note("the request is for this URL already")
 		return nil
 	}

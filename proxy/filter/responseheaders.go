@@ -50,7 +50,11 @@ func (list ResponseHeaders) New(*Env) (Filter, error) {
 			return
 		}
 		for i := range list {
-			x.SetResponseHeader(list[i].Name, list[i].Value)
+			if h := &list[i]; h.Add {
+				x.AddResponseHeader(h.Name, h.Value)
+			} else {
+				x.SetResponseHeader(h.Name, h.Value)
+			}
 		}
 	}}, nil
 }

@@ -26,6 +26,7 @@ type Rule struct {
 	Filters Config        `key:",inline"`
 
 	Restricted bool // not all clients may use its sub-domain
+	Rank       int  // among regular expressions, the lowest comes first, whatever the other conditions are
 }
 
 // Match is the conditions of a rule.
@@ -105,7 +106,7 @@ func (list Rules) New(env *Env) (Filter, error) {
 			return Filter{}, problem.New(fmt.Sprintf("rule %d: %s", i+1, problem.Of(err).What), problem.Of(err).Want)
 		}
 	}
-	slices.SortStableFunc(all, func(a, b *rule) int { return a.Match.Compare(&b.Match) })
+	slices.SortStableFunc(all, func(a, b *rule) int { return cmp.Or(cmp.Compare(a.Rank, b.Rank), a.Match.Compare(&b.Match)) })
 	index := &ruleIndex{exact: map[string][]*rule{}, below: map[string][]*rule{}}
 	for _, r := range all {
 		key := string(appendLower(nil, []byte(r.Match.Path+r.Match.Folder())))

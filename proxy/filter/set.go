@@ -28,7 +28,7 @@ type Set struct {
 
 	passwordGate *proof.Gate
 
-	mu       sync.Mutex          // guards counters
+	mu       *sync.Mutex         // guards counters
 	counters map[string]*counter // by name
 }
 
@@ -46,7 +46,7 @@ const (
 
 // NewSet returns a Set without filters.
 func NewSet(log zerolog.Logger) *Set {
-	s := &Set{log: log, changed: make(chan struct{}, 1), counters: map[string]*counter{}, client: &fasthttp.Client{
+	s := &Set{log: log, mu: new(sync.Mutex), changed: make(chan struct{}, 1), counters: map[string]*counter{}, client: &fasthttp.Client{
 		Name: "jetway", MaxIdemponentCallAttempts: 1, DisablePathNormalizing: true, DialDualStack: true,
 		ReadTimeout: clientTimeout, WriteTimeout: clientTimeout, ReadBufferSize: clientHeaderBytes, MaxResponseBodySize: clientBodyBytes}}
 	s.passwordGate = proof.NewGate(2, 60)

@@ -3,6 +3,7 @@ package harness
 import (
 	"encoding/json"
 	"fmt"
+	"io"
 	"net/http"
 	"slices"
 	"strconv"
@@ -20,6 +21,7 @@ type Kubernetes struct {
 	misbehave func(w http.ResponseWriter, r *http.Request) bool
 	broken    int // number of calls of Misbehave
 	lists     int
+	writes    string
 }
 
 type kubeChange struct {
@@ -92,6 +94,28 @@ func (k *Kubernetes) Pods(namespace, service, slice, ports string, pods ...strin
 		"addressType": "IPv4", "endpoints": endpoints, "ports": kubePorts(ports)})
 }
 
+// Apply creates or replaces any object, and fills in what the API server would.
+func (k *Kubernetes) Apply(object map[string]any) {
+	m, api, kind := object["metadata"].(map[string]any), fmt.Sprint(object["apiVersion"]), strings.ToLower(fmt.Sprint(object["kind"]))
+	if api = "/apis/" + api; api == "/apis/v1" {
+		api = "/api/v1"
+	}
+	plural := strings.NewReplacer("sss", "sses", "cys", "cies").Replace(kind + "s")
+	namespace, _ := m["namespace"].(string)
+	k.mu.Lock()
+	version := len(k.changes) + 1
+	k.mu.Unlock()
+	m["uid"], m["resourceVersion"], m["generation"] = fmt.Sprint(kind, namespace, m["name"]), strconv.Itoa(version), version
+	k.set(api+"/namespaces/"+namespace+"/"+plural, fmt.Sprint(m["name"]), object)
+}
+
+// Writes returns method, path and body of the requests that would have changed something.
+func (k *Kubernetes) Writes() string {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.writes
+}
+
 // Delete removes an object, such as "services/web".
 func (k *Kubernetes) Delete(namespace, object string) {
 	kind, name, _ := strings.Cut(object, "/")
@@ -128,6 +152,11 @@ func (k *Kubernetes) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	k.mu.Unlock()
 	switch {
 	case misbehave != nil && misbehave(w, r):
+	case r.Method != http.MethodGet:
+		body, _ := io.ReadAll(r.Body)
+		k.mu.Lock()
+		k.writes += fmt.Sprintf("%s %s %s\n", r.Method, r.URL.Path, body)
+		k.mu.Unlock()
 	case r.FormValue("watch") != "":
 		k.watch(w, r)
 	default:

@@ -1,4 +1,4 @@
-# docs/kubernetes.md explains how to use this chart. image and config.services have no default.
+# docs/kubernetes.md explains how to use this chart. Set image, and config.services or ingress.enabled.
 
 # An image of Jetway, such as registry.example.com/jetway:1.0
 #image:
@@ -17,11 +17,16 @@ config:
   standby:
     listen: "0.0.0.0:7947"
     key_file: peer.key
-  #services:
+  services: {}
     #shop:
       #hosts: [shop.example.com]
       #domains:
         #shop: {}                           # the pods of the Service "shop"
+
+# Serve Ingress and Gateway API objects, see docs/ingress.md. Their class has the name of the release.
+ingress:
+  enabled: false
+  default: false                            # true: also Ingress objects without a class
 
 # More files for the folder of loadbalancer.conf, such as certificates and tenants.csv.
 # These are the "sources" of a projected volume of Kubernetes.

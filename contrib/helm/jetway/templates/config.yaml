@@ -1,4 +1,4 @@
-{{- $config := deepCopy .Values.config }}
+{{- $config := include "jetway.config" . | fromYaml }}
 {{- if .Values.serviceMonitor.enabled }}
 {{- $admin := dict "address" "0.0.0.0:9280" "tls" (dict "cert_file" "admin.crt" "key_file" "admin.key") "token_file" "admin.tokens" }}
 {{- $_ := mergeOverwrite $config.loadbalancer (dict "admin" $admin) }}

@@ -8,7 +8,7 @@ name: jetway
 image: {{ .Values.image }}
 args: [run]
 ports:
-  {{- range .Values.config.loadbalancer.listeners }}
+  {{- range (include "jetway.config" . | fromYaml).loadbalancer.listeners }}
   {{- $port := regexFind "[0-9]+$" .address }}
   - containerPort: {{ $port }}
     {{- if $.Values.daemonSet }}
@@ -83,6 +83,9 @@ spec:
       annotations:
         # Pods are replaced if this changes: Jetway cannot change these keys while it runs.
         jetway.dev/restart: {{ list .Values.config.standby (dig "membership" "gossip" "" .Values.config) .Values.serviceMonitor.enabled (pick .Values.config.loadbalancer "installation" "state_dir" "admin" "limits") | toJson | sha256sum }}
+        {{- with (include "jetway.config" . | fromYaml).ingress }}
+        jetway.dev/restart-ingress: {{ toJson . | sha256sum }}
+        {{- end }}
     spec: {{- mergeOverwrite (include "jetway.pod" . | fromYaml) .Values.pod | toYaml | nindent 6 }}
 {{- if not .Values.daemonSet }}
 ---

@@ -11,7 +11,7 @@ spec:
   {{- toYaml $spec | nindent 2 }}
   selector: {{- include "jetway.labels" . | nindent 4 }}
   ports:
-    {{- range .Values.config.loadbalancer.listeners }}
+    {{- range (include "jetway.config" . | fromYaml).loadbalancer.listeners }}
     {{- $port := regexFind "[0-9]+$" .address }}
     {{- $public := .public_port | default $port }}
     - {name: port-{{ $public }}, port: {{ $public }}, targetPort: {{ $port }}}

@@ -1,0 +1,50 @@
+package config
+
+import (
+	"strings"
+
+	"jetway/app/ingress"
+	"jetway/balancer"
+)
+
+// checkIngress checks the section ingress, and collects what its routes take from the rest of the file. claims has the
+// addresses on which Jetway listens.
+func (d *decoder) checkIngress(f *configFile, claims listenAddresses) {
+	c := &f.Config
+	if c.Ingress == nil {
+		for i := range f.Services {
+			if at := d.at(&f.Services[i].Rules.RouteNamespaces); at != nil {
+				d.warn(at, `"route_namespaces" has no effect, because Jetway reads no routes from Kubernetes`, "the section ingress as well")
+			}
+		}
+		return
+	}
+	d.readKubeconfig(&c.Ingress.Access)
+	if domain, name, _ := strings.Cut(c.Ingress.Controller, "/"); name == "" || !isWord(domain, ".-") {
+		d.problem(d.at(&c.Ingress.Controller), quote(c.Ingress.Controller)+` is wrong for "controller"`, "a domain and a name, such as example.com/jetway")
+	}
+	b := &ingress.Base{Cluster: f.Block.Cluster, Filters: f.Block.Filters, ReadFile: readSmallFile, Listeners: c.Proxy.Listeners, HTTPSPort: c.Proxy.HTTPSPort(),
+		Addresses: []string{c.Admin.Address}, Hosts: map[string]bool{}, Services: map[string]ingress.FileService{}}
+	b.Filters.Rules, b.Filters.Redirect, b.Filters.Respond, b.Filters.URLRewrite = nil, nil, nil, nil // they are about the paths of the file's hosts
+	if d.at(&f.Block.Cluster.Affinity.Mode) == nil {
+		b.Cluster.Affinity.Mode = balancer.AffinityNone
+	}
+	if b.Cluster.Affinity.Timeout == 0 {
+		b.Cluster.Affinity.Timeout = c.SessionTimeout
+	}
+	if b.Cluster.RedirectPort > 0 {
+		b.Cluster.RedirectPort = b.HTTPSPort
+	}
+	for _, claim := range claims {
+		b.Addresses = append(b.Addresses, claim.address)
+	}
+	for _, cl := range c.Clusters {
+		for _, pattern := range cl.Hosts {
+			host, _, _ := strings.Cut(pattern, "/")
+			if b.Hosts[host] = host != "*"; b.Services[cl.Service].Host == "" {
+				b.Services[cl.Service] = ingress.FileService{Host: host, Namespaces: c.routeNamespaces[cl.Service]}
+			}
+		}
+	}
+	c.IngressBase = b
+}

@@ -1,0 +1,43 @@
+package daemon
+
+import (
+	"jetway/app/config"
+	"jetway/app/ingress"
+	"jetway/balancer"
+)
+
+// newIngress connects the routes of Kubernetes, if the configuration wants them.
+func (lb *loadBalancer) newIngress(cfg *config.Config) {
+	if cfg.Ingress == nil {
+		return
+	}
+	lb.ingress = ingress.New(*cfg.Ingress, cfg.IngressBase, ingress.Options{Router: lb.router, Server: lb.server, Filters: lb.filters.Beside(),
+		AddKeys: lb.addCookieKeys, Leads: scalingCoordinator{lb}.Leader, OwnsDisk: lb.ownsState.Load, StateDir: cfg.StateDir, Log: lb.log})
+}
+
+// ingressComponents returns what runs for the routes of Kubernetes.
+func (lb *loadBalancer) ingressComponents() []component {
+	if lb.ingress == nil {
+		return nil
+	}
+	return []component{
+		{"routes of Kubernetes", stageBackground, lb.ingress.Run, func(c *change) (commit, abort func(), err error) {
+			return func() { lb.ingress.SetBase(c.next.IngressBase) }, nil, nil
+		}},
+		{"filters of Kubernetes", stageBackground, lb.ingress.Filters.Run, nil},
+	}
+}
+
+// addCookieKeys sets the cookie keys of clusters whose members are pods.
+func (lb *loadBalancer) addCookieKeys(clusters []balancer.ClusterConfig) error {
+	if _, err := lb.sessions.prepare(lb.reloader.current.Load(), &balancer.Config{Clusters: clusters}); err != nil {
+		return err
+	}
+	for i := range clusters {
+		clusters[i].Affinity.SetCookieEvenForOneMember = true
+	}
+	if lb.ownsState.Load() {
+		lb.sessions.saveKey()
+	}
+	return nil
+}

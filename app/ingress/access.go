@@ -1,0 +1,143 @@
+package ingress
+
+import (
+	"cmp"
+	"errors"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"jetway/internal/kubernetes"
+	"jetway/proxy/filter"
+)
+
+// This file has the annotations that decide who gets in, and whom Jetway trusts.
+
+// secrets is those that depend on a Secret or on the host.
+type secrets struct {
+	authURL, signIn string
+	authHeaders     []string
+	usersSecret     string
+	realm           string
+	tlsSecret       string // for connections to the pods
+
+	checked *secret           // of which basic and problem are made
+	basic   *filter.BasicAuth // nil: it is wrong
+	problem error
+}
+
+func (s *secrets) hasLogin() bool { return s.authURL != "" || s.usersSecret != "" }
+
+func network(s string) (netip.Prefix, error) {
+	if ip, err := netip.ParseAddr(s); err == nil {
+		return netip.PrefixFrom(ip.Unmap(), ip.Unmap().BitLen()), nil
+	}
+	p, err := netip.ParsePrefix(s)
+	if err != nil {
+		return p, errors.New("addresses or networks, such as 10.0.0.0/8")
+	}
+	return p.Masked(), nil
+}
+
+func (r reader) readAccess() {
+	if r.allow = read(r, "allowlist-source-range", listOf(network)); r.allow == nil {
+		r.allow = read(r, "whitelist-source-range", listOf(network))
+	}
+	r.deny = read(r, "denylist-source-range", listOf(network))
+	r.authURL, r.signIn, r.authHeaders = read(r, "auth-url", anyText), read(r, "auth-signin", anyText), read(r, "auth-response-headers", listOf(plain("-_")))
+	read(r, "auth-method", oneOf("GET"))
+	if read(r, "auth-type", oneOf("basic")) != "" {
+		read(r, "auth-secret-type", oneOf("auth-file"))
+		if r.usersSecret, r.realm = read(r, "auth-secret", plain("/.-")), read(r, "auth-realm", anyText); r.usersSecret == "" {
+			r.reject(nginxPrefix+"auth-type", "basic", errors.New("auth-secret is missing"))
+		}
+	}
+	read(r, "satisfy", oneOf("all")) // Jetway always wants all, which keeps out more
+}
+
+// readMemberTLS reads how to connect to pods with HTTPS. As in ingress-nginx, they are not verified by default.
+func (r reader) readMemberTLS() {
+	t := &r.options.TLS
+	verify, name := read(r, "proxy-ssl-verify", oneOf("on", "off")) == "on", read(r, "proxy-ssl-name", plain(".-"))
+	read(r, "proxy-ssl-server-name", oneOf("on", "off"))
+	read(r, "proxy-ssl-verify-depth", number)
+	if secret := read(r, "proxy-ssl-secret", plain("/.-")); r.options.HTTPS {
+		t.Insecure, t.ServerName, r.tlsSecret = !verify, name, secret
+	}
+}
+
+// addForwardAuth adds the filter that asks auth-url, for a host.
+func (s *secrets) addForwardAuth(f *filter.Config, host string) error {
+	if s.authURL == "" {
+		return nil
+	}
+	withHost := func(text string) string {
+		if !isPlain(host, ".-") { // clients must not choose whom Jetway asks
+			return text
+		}
+		return strings.NewReplacer("$host", host, "$http_host", host, "$best_http_host", host).Replace(text)
+	}
+	signIn := strings.NewReplacer("$scheme://$host$escaped_request_uri", "{url}", "$scheme://$host$request_uri", "{url}", "$scheme://$http_host$request_uri", "{url}",
+		"https://$host$escaped_request_uri", "{url}", "https://$host$request_uri", "{url}", "=$escaped_request_uri", "={url}", "=$request_uri", "={url}").Replace(s.signIn)
+	if signIn != "" && !strings.Contains(signIn, "rd=") && !strings.Contains(signIn, "{url}") {
+		if strings.Contains(signIn, "?") {
+			signIn += "&rd={url}"
+		} else {
+			signIn += "?rd={url}"
+		}
+	}
+	a := &filter.ForwardAuth{URL: withHost(s.authURL), SignIn: withHost(signIn), Headers: s.authHeaders, Timeout: 5 * time.Second}
+	if u, err := url.Parse(a.URL); err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || strings.Contains(a.URL+a.SignIn, "$") {
+		return errors.New("auth-url or auth-signin is no URL, or has a variable that Jetway does not know; expected only $host, and $escaped_request_uri in auth-signin")
+	}
+	f.ForwardAuth = a
+	return nil
+}
+
+// secretOf returns a Secret that an annotation names.
+func (t *translation) secretOf(in *ingress, name string) (*secret, *fault) {
+	namespace, name := kubernetes.SplitName(name, in.Metadata.Namespace)
+	from := reference{Group: "networking.k8s.io", Kind: "Ingress", Namespace: in.Metadata.Namespace}
+	if !t.permits(from, reference{Kind: "Secret", Namespace: namespace, Name: name}) {
+		return nil, faultf("Refused", "the Ingress is not served: no ReferenceGrant lets it use the Secret %s/%s", namespace, name)
+	}
+	if s := find(t, "Secret", t.Secrets, namespace+"/"+name); s != nil {
+		return s, nil
+	}
+	return nil, faultf("Refused", "the Ingress is not served: there is no Secret %s/%s", namespace, name)
+}
+
+// useSecrets returns the login of an Ingress, and the options for its backends. With a fault, it must not be served.
+func (t *translation) useSecrets(in *ingress) (login *filter.BasicAuth, options backendOptions, _ *fault) {
+	p, options := in.parsed, in.parsed.options
+	if p.tlsSecret != "" {
+		s, f := t.secretOf(in, p.tlsSecret)
+		if f != nil {
+			return nil, options, f
+		}
+		if options.Texts.CA, options.Source = string(s.Data.CA), s.Key(); s.Data.Cert != nil {
+			if _, err := t.certificate(s.Key()); err != nil {
+				return nil, options, faultf("Refused", "the Ingress is not served: %v", err)
+			}
+			options.Texts.Cert, options.Texts.Key = string(s.Data.Cert), string(s.Data.Key)
+		}
+	}
+	if p.usersSecret == "" {
+		return nil, options, nil
+	}
+	s, f := t.secretOf(in, p.usersSecret)
+	if f != nil {
+		return nil, options, f
+	}
+	if p.checked != s {
+		users := slices.DeleteFunc(strings.Split(string(s.Data.Users), "\n"), func(line string) bool { return strings.TrimSpace(line) == "" })
+		p.checked, p.basic = s, &filter.BasicAuth{Users: users, Realm: cmp.Or(p.realm, "Restricted")}
+		p.problem = checkRule(filter.Rule{Filters: filter.Config{BasicAuth: p.basic}})
+	}
+	if p.problem != nil {
+		return nil, options, faultf("Refused", "the Ingress is not served: the key auth of the Secret %s is wrong: %v", s.Key(), p.problem)
+	}
+	return p.basic, options, nil
+}

@@ -1,0 +1,174 @@
+package ingress
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+	"unique"
+
+	"jetway/balancer"
+	"jetway/proxy/filter"
+)
+
+// fileGroup is the API group in which routes find the services of the configuration.
+const fileGroup = "jetway.dev"
+
+// backend is the pods of one port of a Service, as a cluster.
+type backend struct {
+	cluster balancer.ClusterConfig
+	members []balancer.Member
+	options backendOptions
+}
+
+// backendOptions is how a route wants to use a Service. Routes with equal ones share the cluster.
+type backendOptions struct {
+	HTTPS, HTTP2    bool
+	TLS             balancer.MemberTLS
+	Texts           balancer.MemberTexts
+	Source          string // the objects that have the Texts
+	Sticky          bool
+	Cookie          balancer.StickyCookie // only the fields that differ from the defaults
+	RequestHeaders  filter.RequestHeaders
+	ResponseHeaders filter.ResponseHeaders
+}
+
+// fault is what is wrong with an object.
+type fault struct{ reason, message string }
+
+func faultf(reason, format string, args ...any) *fault {
+	return &fault{reason, fmt.Sprintf(format, args...)}
+}
+
+// servicePort finds a port of a Service by its name, or else by its number.
+func (t *translation) servicePort(key, name string, number int) (*service, *servicePort, *fault) {
+	s := find(t, "Service", t.Services, key)
+	switch {
+	case s == nil:
+		return nil, nil, faultf("BackendNotFound", "there is no Service %s", key)
+	case s.Spec.Type == "ExternalName":
+		return nil, nil, faultf("UnsupportedValue", "the Service %s has the type ExternalName, which could lead to any host; expected one with EndpointSlices", key)
+	}
+	for i := range s.Spec.Ports {
+		if p := &s.Spec.Ports[i]; cmp.Or(p.Protocol, "TCP") == "TCP" && (name != "" && p.Name == name || name == "" && p.Port == number) {
+			return s, p, nil
+		}
+	}
+	return nil, nil, faultf("BackendNotFound", "the Service %s has no TCP port %s", key, cmp.Or(name, strconv.Itoa(number)))
+}
+
+// domainOf returns the domain for a port of a Service. Neither the configuration nor a member can have its name.
+func (t *translation) domainOf(s *service, port *servicePort, o backendOptions) string {
+	name := "svc@" + s.Metadata.Name + "." + s.Metadata.Namespace
+	domain := name + ":" + strconv.Itoa(port.Port)
+	if o.HTTPS || o.HTTP2 || o.Sticky || o.RequestHeaders != nil || o.ResponseHeaders != nil {
+		same := o // a renewed certificate must not end the sessions
+		same.Texts = balancer.MemberTexts{}
+		domain += fmt.Sprintf("-%.5x", sha256.Sum256(fmt.Appendf(nil, "%#v", same)))
+	}
+	if t.backends[domain] != nil {
+		return domain
+	}
+	c := t.base.Cluster
+	c.IsAdded, c.Service, c.Key, c.Listeners = true, name, balancer.ClusterID{Domain: domain, SubDomain: balancer.DefaultSubDomain}, nil
+	c.MemberScheme, c.MemberProtocol, c.MemberTLS = balancer.SchemeHTTP, balancer.MemberHTTP1, o.TLS
+	c.Health.Type, c.Health.Port = balancer.CheckNone, 0 // Kubernetes checks the pods
+	if o.HTTPS {
+		c.MemberScheme, c.MemberTLS.Texts = balancer.SchemeHTTPS, unique.Make(o.Texts)
+	}
+	if o.HTTP2 {
+		c.MemberProtocol, c.NoKeepAlive = balancer.MemberHTTP2, false
+	}
+	if a := &c.Affinity; o.Sticky {
+		own, d := o.Cookie, a.Cookie
+		a.Mode, a.Cookie = balancer.AffinityCookie, balancer.StickyCookie{Name: cmp.Or(own.Name, d.Name), Path: cmp.Or(own.Path, d.Path),
+			Domain: cmp.Or(own.Domain, d.Domain), SameSite: cmp.Or(own.SameSite, d.SameSite), MaxAge: cmp.Or(own.MaxAge, d.MaxAge)}
+		a.Timeout = max(a.Timeout, own.MaxAge)
+	} else if s.Spec.SessionAffinity == "ClientIP" {
+		a.Mode, a.SourceHeader = balancer.AffinitySource, ""
+	}
+	t.backends[domain] = &backend{c, t.members(s, port, domain, o.HTTPS), o}
+	return domain
+}
+
+// members returns the pods that serve a port of a Service. One that ends keeps its sessions.
+func (t *translation) members(s *service, port *servicePort, domain string, https bool) (list []balancer.Member) {
+	all, known := t.slices[s.Key()], map[string]int{}
+	slices.SortFunc(all, func(a, b *endpointSlice) int { // IPv4 first
+		return cmp.Or(strings.Compare(a.AddressType, b.AddressType), strings.Compare(a.Metadata.Name, b.Metadata.Name))
+	})
+	for _, slice := range all {
+		i := slices.IndexFunc(slice.Ports, func(p servicePort) bool { return p.Name == port.Name && p.Port > 0 && p.Port < 1<<16 })
+		if i < 0 {
+			continue
+		}
+		for _, e := range slice.Endpoints {
+			serves, ends := e.State()
+			if !serves || len(e.Addresses) == 0 {
+				continue
+			}
+			addr, _ := netip.ParseAddr(e.Addresses[0])
+			at := netip.AddrPortFrom(addr.Unmap(), uint16(slice.Ports[i].Port))
+			if !t.mayBeMember(at) {
+				continue
+			}
+			m := balancer.Member{ID: at.String(), Domain: domain, Host: at.Addr().String(), HTTP: at.Port(), Zone: e.Zone, Draining: ends, Source: balancer.SourceKubernetes}
+			if e.TargetRef.Kind == "Pod" && isPlain(e.TargetRef.Name, ".-") {
+				m.ID = e.TargetRef.Name
+			}
+			if https {
+				m.HTTP, m.HTTPS = 0, m.HTTP
+			}
+			if first, ok := known[m.ID]; ok { // a pod can be in two slices for a moment, and has one for each IP version
+				list[first].Draining = list[first].Draining || ends
+				continue
+			}
+			known[m.ID], list = len(list), append(list, m)
+		}
+	}
+	if !slices.ContainsFunc(list, func(m balancer.Member) bool { return !m.Draining }) { // as kube-proxy does, use them rather than none
+		for i := range list {
+			list[i].Draining = false
+		}
+	}
+	return list
+}
+
+// mayBeMember refuses addresses of Jetway itself, and those that only have a meaning on this host. Loopback is for a
+// cluster on this machine.
+func (t *translation) mayBeMember(at netip.AddrPort) bool {
+	ip := at.Addr()
+	if !ip.IsGlobalUnicast() && !(ip.IsLoopback() && t.settings.Access.IsOnLoopback()) {
+		return false
+	}
+	return !slices.Contains(t.ownIPs, ip) || !t.isTaken(ip.String(), int(at.Port()))
+}
+
+// isTaken reports whether the configuration listens on an address. An empty host means all.
+func (t *translation) isTaken(ip string, port int) bool {
+	return slices.ContainsFunc(t.base.Addresses, func(address string) bool {
+		host, own, _ := net.SplitHostPort(address)
+		return own == strconv.Itoa(port) && (ip == "" || host == ip || host == "" || host == "0.0.0.0" || host == "::")
+	})
+}
+
+// passOn lets a rule continue with a service of the configuration.
+func (t *translation) passOn(r *filter.Rule, namespace, name string) *fault {
+	s, ok := t.base.Services[name]
+	if !ok || !slices.Contains(s.Namespaces, namespace) && !slices.Contains(s.Namespaces, "*") {
+		return faultf("RefNotPermitted", "the configuration of Jetway has no service %q with the namespace %s in route_namespaces", name, namespace)
+	}
+	r.Route.Split, r.Route.Added.Service, r.Route.Added.As = nil, name, s.Host
+	return nil
+}
+
+// isPlain reports whether a text has only letters, digits and some other characters.
+func isPlain(text, others string) bool {
+	return text != "" && !strings.ContainsFunc(text, func(c rune) bool {
+		return (c < 'a' || c > 'z') && (c < 'A' || c > 'Z') && (c < '0' || c > '9') && !strings.ContainsRune(others, c)
+	})
+}

@@ -1,0 +1,87 @@
+package ingress
+
+import (
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"jetway/balancer"
+	"jetway/proxy/filter"
+)
+
+// canaryRules says which requests a canary takes from the Ingress with the same host and path.
+type canaryRules struct {
+	header, value, pattern, cookie string
+	weight, total                  int
+}
+
+// canary is a path of an Ingress with canaryRules.
+type canary struct {
+	ingress *ingress
+	path    *parsedPath
+}
+
+// whyNotFor returns why a canary cannot share the requests of an Ingress; nil: it can. It has the settings of that
+// Ingress, so it must not want others for access.
+func (c canary) whyNotFor(main *ingress) *fault {
+	own := &c.ingress.Metadata
+	if main == nil || main.Metadata.Namespace != own.Namespace {
+		return faultf("Refused", "the canary gets no requests: no other Ingress of its namespace has the path %s of %s", c.path.path, c.path.host)
+	}
+	for _, name := range slices.Sorted(maps.Keys(own.Annotations)) {
+		if restrictsAccess(name, own.Annotations[name]) && own.Annotations[name] != main.Metadata.Annotations[name] {
+			return faultf("Refused", "the canary gets no requests: its annotation %s differs from that of Ingress %s", name, main.Key())
+		}
+	}
+	return nil
+}
+
+// checkCanary reports why an Ingress that is a canary gets no requests.
+func (all *ingresses) checkCanary(in *ingress) {
+	for i := 0; in.parsed.canary != nil && i < len(in.parsed.paths); i++ {
+		c := canary{in, &in.parsed.paths[i]}
+		all.report("Ingress", &in.Metadata, c.whyNotFor(all.owners[c.path.place]))
+	}
+}
+
+// withCanary returns the rules that take the place of r: those by header, by cookie, and last by weight.
+func (all *ingresses) withCanary(r *filter.Rule, in *ingress, path *parsedPath, options backendOptions) (rules []*filter.Rule) {
+	list := slices.DeleteFunc(slices.Clone(all.canaries[path.place]), func(c canary) bool { return c.whyNotFor(in) != nil })
+	if len(list) == 0 || len(r.Route.Split) == 0 {
+		return []*filter.Rule{r}
+	}
+	c, by := list[0], list[0].ingress.parsed.canary
+	for _, later := range list[1:] {
+		all.report("Ingress", &later.ingress.Metadata, faultf("PathConflict", "the older canary %s has the path %s of %s", c.ingress.Key(), path.path, path.host))
+	}
+	domain, f := all.domainOfPath(c.ingress, c.path, options)
+	if all.report("Ingress", &c.ingress.Metadata, f); f != nil || len(all.backends[domain].members) == 0 {
+		return []*filter.Rule{r}
+	}
+	r.Route.Added.Origin += ", with the canary " + c.ingress.Key()
+	main, other := r.Route.Split, balancer.Split{{Domain: domain, Weight: 1}}
+	add := func(header, pattern string, to balancer.Split) {
+		one := *r
+		one.Match.HeaderRegexes, one.Route.Split = map[string]string{strings.ToLower(header): pattern}, to
+		rules = append(rules, &one)
+	}
+	switch {
+	case by.header == "":
+	case by.value != "":
+		add(by.header, "^"+regexp.QuoteMeta(by.value)+"$", other)
+	case by.pattern != "":
+		add(by.header, by.pattern, other)
+	default:
+		add(by.header, "^always$", other)
+		add(by.header, "^never$", main)
+	}
+	if name := `(^|;)\s*` + regexp.QuoteMeta(by.cookie); by.cookie != "" {
+		add("cookie", name+`=always\s*(;|$)`, other)
+		add("cookie", name+`=never\s*(;|$)`, main)
+	}
+	if weight := min(by.weight, by.total); weight > 0 {
+		r.Route.Split, r.Route.SplitByRequest = balancer.Split{{Domain: main[0].Domain, Weight: by.total - weight}, {Domain: domain, Weight: weight}}, true
+	}
+	return append(rules, r)
+}

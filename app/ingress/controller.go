@@ -1,0 +1,310 @@
+package ingress
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/netip"
+	"reflect"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"jetway/balancer"
+	"jetway/discovery"
+	"jetway/internal/kubernetes"
+	"jetway/internal/loop"
+	"jetway/proxy"
+	"jetway/proxy/filter"
+)
+
+const (
+	// A change is used when no other one came for quietTime, and after burstTime at the latest.
+	quietTime = 10 * time.Millisecond
+	burstTime = 100 * time.Millisecond
+	// lazyTime is the interval for what is not urgent: a status that has changed, ports that were in use.
+	lazyTime     = 2 * time.Second
+	saveInterval = 5 * time.Second
+	// How long a start waits for the first list of objects, with saved ones and without.
+	waitWithSaved, waitWithout = 3 * time.Second, 60 * time.Second
+	warningsMax                = 10
+)
+
+// Options connect a Controller with the load balancer.
+type Options struct {
+	Router   *balancer.Router
+	Server   *proxy.Server
+	Filters  *filter.Set                          // only for these routes
+	AddKeys  func([]balancer.ClusterConfig) error // gives clusters the keys for their cookies
+	Leads    func() bool                          // this load balancer writes the status
+	OwnsDisk func() bool                          // it may write to StateDir
+	StateDir string                               // empty: nothing is saved
+	Log      zerolog.Logger
+}
+
+// Controller keeps the routes of a load balancer in step with Kubernetes. A nil Controller has none.
+type Controller struct {
+	Options
+	settings  Settings
+	namespace string
+	store     *store
+	writer    writer
+	base      atomic.Pointer[Base]
+	current   atomic.Pointer[translation] // nil: there are no objects yet
+	listed    atomic.Bool                 // they are from the API server
+	problem   atomic.Pointer[error]       // why the latest ones are not in use; nil: they are
+
+	// Only one goroutine at a time uses these.
+	chains   map[hostKey]hostChain
+	unbound  map[string]error
+	isBehind bool // the status of objects has changed since the last translation
+}
+
+// hostChain is the filters of a host, and what they were made of.
+type hostChain struct {
+	rules   []*filter.Rule
+	filters balancer.Filters
+}
+
+// New returns a Controller without routes.
+func New(settings Settings, base *Base, o Options) *Controller {
+	access, _ := settings.Access.InPod() // the watches report the error
+	c := &Controller{Options: o, settings: settings, namespace: access.Namespace, store: newStore(&settings, access.Namespace)}
+	c.writer.leads, c.writer.changed = o.Leads, make(chan struct{}, 1)
+	c.base.Store(base)
+	return c
+}
+
+// SetBase makes all routes again, after a reload or with other keys for cookies.
+func (c *Controller) SetBase(base *Base) {
+	if c == nil {
+		return
+	}
+	other := *base
+	c.base.Store(&other)
+	loop.Signal(c.store.changed)
+}
+
+// Restore uses the objects of the previous process. Call it before the listeners are opened.
+func (c *Controller) Restore() {
+	if c == nil || c.StateDir == "" {
+		return
+	}
+	if o, err := restore(c.StateDir, time.Now()); err != nil {
+		c.Log.Warn().Err(err).Msg("cannot read the saved routes of Kubernetes; starting without them")
+	} else if o != nil {
+		c.use(o)
+	}
+}
+
+// Await waits until there are routes, or until it is better to start without the latest ones.
+func (c *Controller) Await(ctx context.Context) {
+	for began := time.Now(); c != nil && !c.listed.Load() && loop.Pause(ctx, quietTime); {
+		if waited := time.Since(began); waited > waitWithout || waited > waitWithSaved && (c.current.Load() != nil || c.store.problem() != nil) {
+			return
+		}
+	}
+}
+
+// Run follows the objects until ctx ends.
+func (c *Controller) Run(ctx context.Context) error {
+	var all sync.WaitGroup
+	defer all.Wait()
+	connector := &kubernetes.Connector{Access: c.settings.Access}
+	all.Go(func() { c.store.run(ctx, connector, c.Log) })
+	all.Go(func() { c.writer.run(ctx, connector) })
+	all.Go(func() { c.keepSaved(ctx) })
+	all.Go(func() {
+		for loop.Pause(ctx, lazyTime) {
+			loop.Signal(c.store.changed)
+		}
+	})
+	var usedAt time.Time
+	problem := ""
+	return loop.RunThroughPanics(ctx, c.Log, "routes of Kubernetes", func(ctx context.Context) error {
+		loop.Debounce(ctx, c.store.changed, quietTime, burstTime, func() {
+			if c.update(time.Since(usedAt) > lazyTime) {
+				usedAt = time.Now()
+			}
+			if err := c.store.problem(); err == nil {
+				problem = ""
+			} else if problem == "" {
+				problem = err.Error()
+				c.Log.Warn().Err(err).Msg("cannot watch the routes in Kubernetes; still using the last ones, if there are any")
+			}
+		})
+		return nil
+	})
+}
+
+// update uses the latest objects if something that matters has changed, and reports whether it has.
+func (c *Controller) update(lazy bool) bool {
+	changes, last := c.store.takeChanges(), c.current.Load()
+	c.isBehind = c.isBehind || changes.status
+	needed := last == nil || last.base != c.base.Load() || lazy && (c.isBehind || len(c.unbound) > 0 || c.problem.Load() != nil)
+	matters := needed || changes.spec || !c.listed.Load()
+	for name := range changes.named {
+		matters = matters || last.wanted[name]
+	}
+	if !matters {
+		return false
+	}
+	o := c.store.snapshot()
+	if o == nil {
+		if last != nil && needed {
+			c.use(last.objects)
+		}
+		return needed
+	}
+	c.isBehind = false
+	c.writer.set(c.use(o).writes)
+	c.listed.Store(true)
+	return true
+}
+
+// use translates objects and puts the result into effect.
+func (c *Controller) use(o *objects) *translation {
+	in := input{objects: o, settings: &c.settings, base: c.base.Load(), namespace: c.namespace, unbound: c.unbound, now: time.Now().UTC().Format(time.RFC3339)}
+	for _, network := range discovery.LocalNetworks() {
+		in.ownIPs = append(in.ownIPs, network.Addr())
+	}
+	in.ownIPs = append(in.ownIPs, netip.AddrFrom4([4]byte{127, 0, 0, 1}))
+	last, t := c.current.Load(), translate(in)
+	if last == nil || last.base != t.base {
+		c.chains = nil
+	}
+	if err := c.apply(t); err != nil {
+		if c.problem.Swap(&err) == nil {
+			c.Log.Error().Err(err).Msg("cannot use the latest routes of Kubernetes; still using the previous ones")
+		}
+		return &translation{}
+	}
+	if !maps.EqualFunc(in.unbound, c.unbound, func(a, b error) bool { return a.Error() == b.Error() }) {
+		in.unbound = c.unbound
+		t = translate(in) // for the status
+	}
+	c.logNews(last, t)
+	c.problem.Store(nil)
+	c.current.Store(t)
+	return t
+}
+
+// apply puts a translation into effect. Hosts whose rules have not changed keep their filters.
+func (c *Controller) apply(t *translation) error {
+	chains := c.Filters.Prepare(t.base.ReadFile)
+	added := balancer.Added{Hosts: make([]balancer.AddedHost, 0, len(t.hosts)), Clusters: make([]balancer.ClusterConfig, 0, len(t.backends))}
+	defaults, err := chains.New(t.base.Filters)
+	if err != nil {
+		return err
+	}
+	for _, b := range t.backends {
+		if b.cluster.Filters = defaults; b.options.RequestHeaders != nil || b.options.ResponseHeaders != nil {
+			own := t.base.Filters
+			own.RequestHeaders, own.ResponseHeaders = slices.Concat(own.RequestHeaders, b.options.RequestHeaders), slices.Concat(own.ResponseHeaders, b.options.ResponseHeaders)
+			if b.cluster.Filters, err = chains.New(own); err != nil {
+				return err
+			}
+		}
+		added.Clusters, added.Members = append(added.Clusters, b.cluster), append(added.Members, b.members...)
+	}
+	if err := c.AddKeys(added.Clusters); err != nil {
+		return err
+	}
+	made := make(map[hostKey]hostChain, len(t.hosts))
+	for key, h := range t.hosts {
+		chain := c.chains[key]
+		if slices.EqualFunc(chain.rules, h.rules, func(a, b *filter.Rule) bool { return a == b || reflect.DeepEqual(a, b) }) {
+			chains.Keep(chain.filters)
+		} else if chain.filters, err = chains.New(withRules(t.base.Filters, h.rules)); err != nil {
+			return fmt.Errorf("host %s: %w", key.pattern, err)
+		}
+		made[key] = hostChain{h.rules, chain.filters}
+		added.Hosts = append(added.Hosts, balancer.AddedHost{Listener: key.listener, Pattern: key.pattern, OneLabel: !h.ofGateway, Filters: chain.filters, Next: t.next(key)})
+	}
+	for _, l := range t.listeners {
+		added.Listeners = append(added.Listeners, balancer.Listener{Name: l.Name, PublicPort: l.PublicPort, TLS: l.TLS != nil})
+	}
+	c.Server.SetAddedCertificates(t.certs)
+	c.Router.SetAdded(added)
+	c.Filters.Commit(chains)
+	c.chains, c.unbound = made, c.Server.SetAddedListeners(t.listeners)
+	return nil
+}
+
+func withRules(defaults filter.Config, rules []*filter.Rule) filter.Config {
+	for _, r := range rules {
+		defaults.Rules = append(defaults.Rules, *r)
+	}
+	return defaults
+}
+
+// logNews logs the first problems that the last translation did not have.
+func (c *Controller) logNews(last, t *translation) {
+	known := map[string]bool{}
+	if last != nil {
+		for _, p := range last.problems {
+			known[p] = true
+		}
+	}
+	logged := 0
+	for _, p := range t.problems {
+		if !known[p] && logged < warningsMax {
+			known[p], logged = true, logged+1
+			c.Log.Warn().Str("problem", p).Msg("an object in Kubernetes has a problem; the others are not affected")
+		}
+	}
+}
+
+// keepSaved saves the objects in use at intervals, and when ctx ends.
+func (c *Controller) keepSaved(ctx context.Context) {
+	var last *translation
+	var lastAt, rightAt time.Time
+	failed := false
+	for running := c.StateDir != ""; running; {
+		running = loop.Pause(ctx, saveInterval)
+		if rightAt.IsZero() || c.store.problem() == nil {
+			rightAt = time.Now().Truncate(time.Hour)
+		}
+		t := c.current.Load()
+		if t == nil || !c.listed.Load() || t == last && rightAt.Equal(lastAt) || !c.OwnsDisk() {
+			continue
+		}
+		err := save(c.StateDir, t.inUse(), rightAt)
+		if err == nil {
+			last, lastAt = t, rightAt
+		} else if !failed {
+			c.Log.Warn().Err(err).Msg("cannot save the routes of Kubernetes; if Jetway restarts while the API server is down, it has none")
+		}
+		failed = err != nil
+	}
+}
+
+// Warnings returns the problems that an operator should solve.
+func (c *Controller) Warnings() (lines []string) {
+	if c == nil {
+		return nil
+	}
+	t := c.current.Load()
+	if err := c.store.problem(); err != nil && t != nil {
+		lines = append(lines, fmt.Sprintf("cannot watch the routes in Kubernetes; using the last ones: %v", err))
+	} else if err != nil {
+		lines = append(lines, fmt.Sprintf("there are no routes from Kubernetes: %v", err))
+	}
+	if err := c.problem.Load(); err != nil {
+		lines = append(lines, fmt.Sprintf("cannot use the latest routes of Kubernetes: %v", *err))
+	}
+	if err := c.writer.problem.Load(); err != nil {
+		lines = append(lines, fmt.Sprintf("cannot write the status of objects in Kubernetes: %v", *err))
+	}
+	if t == nil {
+		return lines
+	}
+	lines = append(lines, t.problems[:min(len(t.problems), warningsMax)]...)
+	if more := len(t.problems) - warningsMax; more > 0 {
+		lines = append(lines, fmt.Sprintf("objects in Kubernetes have %d more problems; see their status and events", more))
+	}
+	return lines
+}

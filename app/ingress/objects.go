@@ -1,0 +1,352 @@
+package ingress
+
+import (
+	"cmp"
+	"crypto/tls"
+	"encoding/json"
+	"maps"
+	"slices"
+	"strings"
+
+	"jetway/internal/kubernetes"
+)
+
+// These types have the fields that Jetway needs. Only those that it writes back have tags.
+
+// objects is a copy of the cluster, by NAMESPACE/NAME. No object changes, except for what it remembers of its own content.
+type objects struct {
+	IngressClasses map[string]*ingressClass
+	Ingresses      map[string]*ingress
+	GatewayClasses map[string]*gatewayClass
+	Gateways       map[string]*gateway
+	ListenerSets   map[string]*listenerSet
+	HTTPRoutes     map[string]*route
+	GRPCRoutes     map[string]*route
+	Grants         map[string]*referenceGrant
+	TLSPolicies    map[string]*tlsPolicy
+	Namespaces     map[string]*namespace
+	Services       map[string]*service
+	Slices         map[string]*endpointSlice
+	Secrets        map[string]*secret
+	ConfigMaps     map[string]*configMap
+}
+
+// object is a pointer to any of these types.
+type object interface {
+	comparable
+	Key() string
+	meta() *metadata
+}
+
+type header struct{ Metadata metadata }
+
+type metadata struct {
+	Namespace, Name, UID, ResourceVersion, CreationTimestamp string
+	Generation                                               int64
+	Labels                                                   map[string]string `json:",omitempty"`
+	Annotations                                              annotations       `json:",omitempty"`
+}
+
+func (h *header) Key() string     { return h.Metadata.Namespace + "/" + h.Metadata.Name }
+func (h *header) meta() *metadata { return &h.Metadata }
+
+// oldestFirst returns objects in the order in which they win conflicts.
+func oldestFirst[T object](all map[string]T) []T {
+	return slices.SortedFunc(maps.Values(all), func(a, b T) int { return a.meta().compare(b.meta()) })
+}
+
+func (m *metadata) compare(other *metadata) int {
+	if c := strings.Compare(m.CreationTimestamp, other.CreationTimestamp); c != 0 {
+		return c
+	}
+	return cmp.Or(strings.Compare(m.Namespace, other.Namespace), strings.Compare(m.Name, other.Name))
+}
+
+// annotations has only those for controllers of Ingress objects, because others can be large or secret.
+type annotations map[string]string
+
+func (a *annotations) UnmarshalJSON(data []byte) error {
+	var all map[string]string
+	err := json.Unmarshal(data, &all)
+	maps.DeleteFunc(all, func(name, _ string) bool {
+		prefix, _, _ := strings.Cut(name, "/")
+		return name != classAnnotation && !slices.ContainsFunc([]string{"ingress", "nginx", "haproxy"}, func(word string) bool { return strings.Contains(prefix, word) })
+	})
+	if len(all) > 0 {
+		*a = all
+	}
+	return err
+}
+
+type (
+	namespace struct{ header }
+
+	service struct {
+		header
+		Spec struct {
+			Type, ClusterIP, SessionAffinity string
+			ExternalIPs                      []string
+			Ports                            []servicePort
+		}
+		Status balancerStatus
+	}
+
+	servicePort struct {
+		Name, Protocol, AppProtocol string
+		Port                        int
+	}
+
+	balancerStatus struct {
+		LoadBalancer struct {
+			Ingress []balancerAddress `json:"ingress"`
+		} `json:"loadBalancer"`
+	}
+
+	balancerAddress struct {
+		IP       string `json:"ip,omitempty"`
+		Hostname string `json:"hostname,omitempty"`
+	}
+
+	endpointSlice struct {
+		header
+		AddressType string
+		Ports       []servicePort
+		Endpoints   []kubernetes.Endpoint
+	}
+
+	secret struct {
+		header
+		Data struct {
+			Cert  []byte `json:"tls.crt,omitempty"`
+			Key   []byte `json:"tls.key,omitempty"`
+			CA    []byte `json:"ca.crt,omitempty"`
+			Users []byte `json:"auth,omitempty"`
+		}
+
+		pair    *tls.Certificate // see certificate
+		problem error
+	}
+
+	configMap struct {
+		header
+		Data struct {
+			CA string `json:"ca.crt,omitempty"`
+		}
+	}
+)
+
+// service returns the key of the Service to which the slice belongs.
+func (s *endpointSlice) service() string {
+	return s.Metadata.Namespace + "/" + s.Metadata.Labels["kubernetes.io/service-name"]
+}
+
+type (
+	ingressClass struct {
+		header
+		Spec struct{ Controller string }
+	}
+
+	ingress struct {
+		header
+		Spec struct {
+			IngressClassName string
+			DefaultBackend   *ingressBackend
+			TLS              []struct {
+				Hosts      []string
+				SecretName string
+			}
+			Rules []struct {
+				Host string
+				HTTP struct{ Paths []ingressPath }
+			}
+		}
+		Status balancerStatus
+
+		parsed *parsedIngress
+	}
+
+	ingressPath struct {
+		Path, PathType string
+		Backend        ingressBackend
+	}
+
+	ingressBackend struct {
+		Service struct {
+			Name string
+			Port struct {
+				Name   string
+				Number int
+			}
+		}
+		Resource *struct{ APIGroup, Kind, Name string }
+	}
+)
+
+type (
+	// reference names another object. The API server has filled in group and kind.
+	reference struct {
+		Group       string `json:"group"`
+		Kind        string `json:"kind"`
+		Namespace   string `json:"namespace,omitempty"`
+		Name        string `json:"name"`
+		SectionName string `json:"sectionName,omitempty"`
+		Port        int    `json:"port,omitempty"`
+	}
+
+	gatewayClass struct {
+		header
+		Spec struct {
+			ControllerName string
+			ParametersRef  *reference
+		}
+		Status classStatus
+	}
+
+	gateway struct {
+		header
+		Spec struct {
+			GatewayClassName string
+			Listeners        []listenerSpec
+			Addresses        []gatewayAddress
+			AllowedListeners struct{ Namespaces namespaceFilter }
+			Infrastructure   struct{ ParametersRef *reference }
+			TLS              struct {
+				Backend  struct{ ClientCertificateRef *reference }
+				Frontend struct {
+					Default frontendTLS
+					PerPort []struct {
+						Port int
+						TLS  frontendTLS
+					}
+				}
+			}
+		}
+		Status gatewayStatus
+	}
+
+	gatewayAddress struct {
+		Type  string `json:"type"`
+		Value string `json:"value"`
+	}
+
+	frontendTLS struct {
+		Validation *struct {
+			CACertificateRefs []reference
+			Mode              string
+		}
+	}
+
+	listenerSet struct {
+		header
+		Spec struct {
+			ParentRef reference
+			Listeners []listenerSpec
+		}
+		Status listenersStatus
+	}
+
+	listenerSpec struct {
+		Name, Hostname, Protocol string
+		Port                     int
+		TLS                      struct{ CertificateRefs []reference }
+		AllowedRoutes            struct {
+			Namespaces namespaceFilter
+			Kinds      []routeKind
+		}
+	}
+
+	routeKind struct {
+		Group string `json:"group"`
+		Kind  string `json:"kind"`
+	}
+
+	namespaceFilter struct {
+		From     string
+		Selector *struct {
+			MatchLabels      map[string]string
+			MatchExpressions []struct {
+				Key, Operator string
+				Values        []string
+			}
+		}
+	}
+
+	referenceGrant struct {
+		header
+		Spec struct{ From, To []reference }
+	}
+
+	tlsPolicy struct {
+		header
+		Spec struct {
+			TargetRefs []reference
+			Validation struct {
+				CACertificateRefs                 []reference
+				WellKnownCACertificates, Hostname string
+				SubjectAltNames                   []struct{ Hostname, URI string }
+			}
+		}
+		Status policyStatus
+	}
+)
+
+type (
+	// route is an HTTPRoute or a GRPCRoute.
+	route struct {
+		header
+		Spec struct {
+			ParentRefs []reference
+			Hostnames  []string
+			Rules      []routeRule
+		}
+		Status routeStatus
+
+		parsed []parsedRule
+	}
+
+	routeRule struct {
+		Name               string
+		Matches            []routeMatch
+		Filters            []routeFilter
+		BackendRefs        []backendRef
+		Timeouts           struct{ Request, BackendRequest string }
+		Retry              *struct{}              `json:",omitempty"`
+		SessionPersistence *struct{ Type string } `json:",omitempty"`
+	}
+
+	routeMatch struct {
+		Path                 valueMatch
+		Headers, QueryParams []valueMatch
+		Method               json.RawMessage `json:",omitempty"` // a text for HTTP, an object for gRPC
+	}
+
+	valueMatch struct{ Type, Name, Value string }
+
+	backendRef struct {
+		reference
+		Weight  *int
+		Filters []routeFilter
+	}
+
+	headerModifier struct {
+		Set, Add []valueMatch
+		Remove   []string
+	}
+
+	pathModifier struct{ Type, ReplaceFullPath, ReplacePrefixMatch string }
+
+	routeFilter struct {
+		Type                                          string
+		RequestHeaderModifier, ResponseHeaderModifier headerModifier
+		RequestRedirect, URLRewrite                   struct {
+			Scheme, Hostname string
+			Port, StatusCode int
+			Path             pathModifier
+		}
+		CORS struct {
+			AllowOrigins, AllowMethods, AllowHeaders, ExposeHeaders []string
+			AllowCredentials                                        bool
+			MaxAge                                                  int
+		}
+	}
+)

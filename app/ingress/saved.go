@@ -1,0 +1,72 @@
+package ingress
+
+import (
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"maps"
+	"path/filepath"
+	"time"
+
+	"jetway/internal/files"
+)
+
+const (
+	savedFile    = "routes.json"
+	savedSizeMax = 512 << 20
+	savedPodsTTL = 24 * time.Hour // after this time the addresses can belong to other pods
+)
+
+// saved is the objects in use, for a start without the API server. It has the keys of certificates.
+type saved struct {
+	Version int       `json:"version"`
+	At      time.Time `json:"at"` // when they were last known to be right; rounded, so that the file rarely changes
+	Objects *objects  `json:"objects"`
+}
+
+// inUse returns the objects without those that no route names.
+func (t *translation) inUse() *objects {
+	o := *t.objects
+	o.Namespaces, o.Services = only(t, "Namespace", o.Namespaces), only(t, "Service", o.Services)
+	o.Secrets, o.ConfigMaps, o.Slices = only(t, "Secret", o.Secrets), only(t, "ConfigMap", o.ConfigMaps), maps.Clone(o.Slices)
+	maps.DeleteFunc(o.Slices, func(_ string, s *endpointSlice) bool { return !t.wanted[lookup{"Service", s.service()}] })
+	return &o
+}
+
+func only[T object](t *translation, kind string, all map[string]T) map[string]T {
+	all = maps.Clone(all)
+	maps.DeleteFunc(all, func(key string, _ T) bool { return !t.wanted[lookup{kind, key}] })
+	return all
+}
+
+func save(dir string, o *objects, at time.Time) error {
+	text, err := json.Marshal(saved{1, at, o})
+	if err != nil {
+		return err
+	}
+	return files.ReplaceText(filepath.Join(dir, savedFile), 0o600, time.Time{}, string(text))
+}
+
+// restore returns the saved objects; nil: there are none.
+func restore(dir string, now time.Time) (*objects, error) {
+	path := filepath.Join(dir, savedFile)
+	var s saved
+	text, err := files.ReadMax(path, savedSizeMax)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err == nil {
+		err = json.Unmarshal(text, &s)
+	}
+	if err == nil && s.Objects == nil {
+		err = errors.New("it has no objects")
+	}
+	if err != nil {
+		files.KeepDamaged(path)
+		return nil, err
+	}
+	if now.Sub(s.At) > savedPodsTTL {
+		s.Objects.Slices = nil
+	}
+	return s.Objects, nil
+}

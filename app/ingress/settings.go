@@ -1,0 +1,54 @@
+// Package ingress makes routes from the objects of Kubernetes: Ingress, and those of the Gateway API.
+//
+// A store (store.go) has a copy of the objects. After each change, translate (translation.go) turns all of them into hosts
+// with rules, clusters, listeners and certificates, and into the status that each object should have. It only computes.
+// The Controller puts the result into effect, and the leader writes the status (writer.go).
+//
+// Objects are untrusted: what is wrong with one is reported at this object, and changes nothing for the others.
+package ingress
+
+import (
+	"net/netip"
+
+	"jetway/balancer"
+	"jetway/internal/kubernetes"
+	"jetway/proxy"
+	"jetway/proxy/filter"
+)
+
+// Settings is the section ingress of the configuration.
+type Settings struct {
+	// Jetway serves the IngressClasses and GatewayClasses that name this controller
+	Controller string `key:"controller" default:"jetway.dev/controller"`
+	// more classes of Ingress objects to serve, such as nginx
+	Classes []string `key:"classes" is:"name"`
+	// where Jetway reads objects; empty: in all namespaces
+	Namespaces []string `key:"namespaces" is:"name"`
+	// false: only Ingress objects
+	GatewayAPI bool `key:"gateway_api" default:"true"`
+	// the Service in front of Jetway, as NAME or NAMESPACE/NAME; its address is written into the status of objects
+	Service string `key:"service,optional" is:"Kubernetes name"`
+	// IP addresses or names for the status, in place of those of `service`
+	Addresses []string `key:"addresses" is:"host"`
+	// each Gateway gets its own address from these networks, which must lead to this host; empty: Gateways share the listeners
+	GatewayAddresses []netip.Prefix    `key:"gateway_addresses"`
+	Access           kubernetes.Access `key:",inline"`
+}
+
+// Base is what routes take from the rest of the configuration. A reload replaces it.
+type Base struct {
+	Cluster   balancer.ClusterConfig // services.defaults
+	Filters   filter.Config          // of services.defaults
+	ReadFile  func(path string) ([]byte, error)
+	Listeners []proxy.ListenerConfig
+	HTTPSPort uint16
+	Addresses []string               // all on which Jetway listens, also for peers and operators
+	Hosts     map[string]bool        // the patterns of all services without their paths, except "*"
+	Services  map[string]FileService // by name
+}
+
+// FileService is a service of the configuration that routes can name as their backend.
+type FileService struct {
+	Host       string   // its first pattern, without the path
+	Namespaces []string // whose routes may use it; "*": all
+}

@@ -1,0 +1,178 @@
+package ingress
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"sync"
+
+	"github.com/rs/zerolog"
+
+	"jetway/internal/kubernetes"
+	"jetway/internal/loop"
+)
+
+const (
+	gatewayGroup = "gateway.networking.k8s.io"
+	gatewayAPI   = "/apis/" + gatewayGroup + "/v1"
+	ingressAPI   = "/apis/networking.k8s.io/v1"
+)
+
+// store watches all kinds of objects.
+type store struct {
+	watches []watch
+	changed chan struct{} // capacity 1
+
+	mu      sync.Mutex // guards pending
+	pending changes
+}
+
+// changes is what has happened to the objects.
+type changes struct {
+	spec   bool            // an object that makes routes has changed
+	status bool            // only its status has
+	named  map[lookup]bool // objects that matter only if another one names them
+}
+
+// lookup is an object that another one can name.
+type lookup struct{ kind, key string }
+
+// watch is a kubernetes.Watch of any kind.
+type watch struct {
+	run     func(context.Context, *kubernetes.Connector, func())
+	problem func() error
+	copyTo  func(*objects) bool // false: there is no list yet
+}
+
+// newStore returns a store for the objects that the settings need. own is the namespace of Jetway.
+func newStore(settings *Settings, own string) *store {
+	s := &store{changed: make(chan struct{}, 1)}
+	whole, spaces := []string{""}, settings.Namespaces
+	if len(spaces) == 0 {
+		spaces = whole
+	}
+	addWatch(s, whole, ingressAPI, "ingressclasses", "", func(o *objects) *map[string]*ingressClass { return &o.IngressClasses }, nil)
+	addWatch(s, spaces, ingressAPI, "ingresses", "", func(o *objects) *map[string]*ingress { return &o.Ingresses }, nil)
+	withService := spaces
+	if namespace, _ := kubernetes.SplitName(settings.Service, own); settings.Service != "" && spaces[0] != "" {
+		withService = append([]string{namespace}, spaces...)
+	}
+	addWatch(s, withService, "/api/v1", "services", "", func(o *objects) *map[string]*service { return &o.Services }, named[*service]("Service"))
+	addWatch(s, spaces, "/apis/discovery.k8s.io/v1", "endpointslices", "", func(o *objects) *map[string]*endpointSlice { return &o.Slices },
+		func(e *endpointSlice) lookup { return lookup{"Service", e.service()} })
+	addWatch(s, spaces, "/api/v1", "secrets", "type!=helm.sh/release.v1,type!=kubernetes.io/service-account-token",
+		func(o *objects) *map[string]*secret { return &o.Secrets }, named[*secret]("Secret"))
+	if !settings.GatewayAPI {
+		return s
+	}
+	addWatch(s, whole, "/api/v1", "namespaces", "", func(o *objects) *map[string]*namespace { return &o.Namespaces }, named[*namespace]("Namespace"))
+	addWatch(s, spaces, "/api/v1", "configmaps", "", func(o *objects) *map[string]*configMap { return &o.ConfigMaps }, named[*configMap]("ConfigMap"))
+	addWatch(s, whole, gatewayAPI, "gatewayclasses", "", func(o *objects) *map[string]*gatewayClass { return &o.GatewayClasses }, nil)
+	addWatch(s, spaces, gatewayAPI, "gateways", "", func(o *objects) *map[string]*gateway { return &o.Gateways }, nil)
+	addWatch(s, spaces, gatewayAPI, "listenersets", "", func(o *objects) *map[string]*listenerSet { return &o.ListenerSets }, nil)
+	addWatch(s, spaces, gatewayAPI, "httproutes", "", func(o *objects) *map[string]*route { return &o.HTTPRoutes }, nil)
+	addWatch(s, spaces, gatewayAPI, "grpcroutes", "", func(o *objects) *map[string]*route { return &o.GRPCRoutes }, nil)
+	addWatch(s, spaces, gatewayAPI, "backendtlspolicies", "", func(o *objects) *map[string]*tlsPolicy { return &o.TLSPolicies }, nil)
+	addWatch(s, spaces, gatewayAPI+"beta1", "referencegrants", "", func(o *objects) *map[string]*referenceGrant { return &o.Grants }, nil)
+	return s
+}
+
+func named[T object](kind string) func(T) lookup {
+	return func(o T) lookup { return lookup{kind, o.Key()} }
+}
+
+// pathOf returns the path of all objects of a kind in a namespace; empty: in all.
+func pathOf(api, namespace, plural string) string {
+	if namespace == "" {
+		return api + "/" + plural
+	}
+	return api + "/namespaces/" + namespace + "/" + plural
+}
+
+// addWatch watches a kind in some namespaces. nameOf is nil if all its objects matter.
+func addWatch[T object](s *store, namespaces []string, api, plural, fields string, field func(*objects) *map[string]T, nameOf func(T) lookup) {
+	for _, namespace := range namespaces {
+		w := &kubernetes.Watch[T]{Path: pathOf(api, namespace, plural), Fields: fields, Optional: api == gatewayAPI || api == gatewayAPI+"beta1",
+			OnChange: func(before, after T) { noteChange(s, before, after, nameOf) }}
+		s.watches = append(s.watches, watch{w.Run, w.Problem, func(o *objects) bool {
+			list := w.Snapshot()
+			if *field(o) == nil {
+				*field(o) = list
+			} else {
+				maps.Copy(*field(o), list)
+			}
+			return list != nil
+		}})
+	}
+}
+
+func noteChange[T object](s *store, before, after T, nameOf func(T) lookup) {
+	var none T
+	both := before != none && after != none && before.meta().UID == after.meta().UID
+	if both && before.meta().ResourceVersion == after.meta().ResourceVersion {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch p := &s.pending; {
+	case nameOf != nil:
+		if p.named == nil {
+			p.named = map[lookup]bool{}
+		}
+		for _, o := range []T{before, after} {
+			if o != none {
+				p.named[nameOf(o)] = true
+			}
+		}
+	case both && before.meta().Generation == after.meta().Generation && maps.Equal(before.meta().Annotations, after.meta().Annotations):
+		p.status = true
+	default:
+		p.spec = true
+	}
+}
+
+// run keeps the copy up to date until ctx ends.
+func (s *store) run(ctx context.Context, connector *kubernetes.Connector, log zerolog.Logger) {
+	var all sync.WaitGroup
+	for _, w := range s.watches {
+		all.Go(func() {
+			loop.RunThroughPanics(ctx, log, "watch of Kubernetes", func(ctx context.Context) error {
+				w.run(ctx, connector, func() { loop.Signal(s.changed) })
+				return nil
+			})
+		})
+	}
+	all.Wait()
+}
+
+// takeChanges returns what has happened since the last call.
+func (s *store) takeChanges() (c changes) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	c, s.pending = s.pending, changes{}
+	return c
+}
+
+// snapshot returns all objects; nil: some kind has no list yet.
+func (s *store) snapshot() *objects {
+	o := new(objects)
+	for _, w := range s.watches {
+		if !w.copyTo(o) {
+			return nil
+		}
+	}
+	return o
+}
+
+// problem returns why the copy may be out of date; nil: it is not.
+func (s *store) problem() (err error) {
+	for _, w := range s.watches {
+		err = cmp.Or(err, w.problem())
+	}
+	if kubernetes.IsRefused(err, http.StatusForbidden) {
+		return fmt.Errorf("%w; give Jetway the rights that docs/ingress.md lists", err)
+	}
+	return err
+}

@@ -1,0 +1,95 @@
+{{- /* The configuration, with what Ingress objects need: a listener for HTTPS, and gRPC without TLS. */}}
+{{- define "jetway.config" -}}
+{{- $config := deepCopy .Values.config }}
+{{- if .Values.ingress.enabled }}
+{{- $own := dict "controller" (printf "jetway.dev/%s" (eq .Release.Name "jetway" | ternary "controller" .Release.Name)) }}
+{{- if not .Values.daemonSet }}{{ $_ := set $own "service" .Release.Name }}{{ end }}
+{{- $_ := set $config "ingress" (mergeOverwrite $own ($config.ingress | default dict)) }}
+{{- $secure := false }}
+{{- range $config.loadbalancer.listeners }}
+{{- if or (hasKey . "tls") .tls_in_front }}{{ $secure = true }}{{ else if not .http2 }}{{ $_ := set . "http2" "always" }}{{ end }}
+{{- end }}
+{{- if not $secure }}
+{{- $_ := set $config.loadbalancer "listeners" (append $config.loadbalancer.listeners (dict "address" ":8443" "public_port" 443 "tls" dict)) }}
+{{- end }}
+{{- else if not $config.services }}
+{{- fail "set config.services, or ingress.enabled" }}
+{{- end }}
+{{- toYaml $config }}
+{{- end }}
+
+{{- define "jetway.routeRules" }}
+  - {apiGroups: [""], resources: [services, secrets{{ if .gateways }}, configmaps{{ end }}], verbs: [list, watch]}
+  - {apiGroups: [""], resources: [events], verbs: [create]}
+  - {apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [list, watch]}
+  - {apiGroups: [networking.k8s.io], resources: [ingresses], verbs: [list, watch]}
+  - {apiGroups: [networking.k8s.io], resources: [ingresses/status], verbs: [patch]}
+  {{- if .gateways }}
+  - apiGroups: [gateway.networking.k8s.io]
+    resources: [gateways, listenersets, httproutes, grpcroutes, backendtlspolicies, referencegrants]
+    verbs: [list, watch]
+  - apiGroups: [gateway.networking.k8s.io]
+    resources: [gateways/status, listenersets/status, httproutes/status, grpcroutes/status, backendtlspolicies/status]
+    verbs: [patch]
+  {{- end }}
+{{- end }}
+
+{{- if .Values.ingress.enabled }}
+{{- $ingress := (include "jetway.config" . | fromYaml).ingress }}
+{{- $with := dict "gateways" (dig "gateway_api" true $ingress) }}
+{{- $name := printf "%s-%s-routes" .Release.Namespace .Release.Name }}
+apiVersion: networking.k8s.io/v1
+kind: IngressClass
+metadata:
+  name: {{ .Release.Name }}
+  labels: {{- include "jetway.labels" . | nindent 4 }}
+  annotations:
+    ingressclass.kubernetes.io/is-default-class: {{ .Values.ingress.default | quote }}
+spec:
+  controller: {{ $ingress.controller }}
+{{- if and $with.gateways (.Capabilities.APIVersions.Has "gateway.networking.k8s.io/v1") }}
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: GatewayClass
+metadata:
+  name: {{ .Release.Name }}
+  labels: {{- include "jetway.labels" . | nindent 4 }}
+spec:
+  controllerName: {{ $ingress.controller }}
+{{- end }}
+{{- /* The empty namespace stands for the cluster. */}}
+{{- range prepend ($ingress.namespaces | default list | uniq) "" }}
+{{- $cluster := empty . | ternary "Cluster" "" }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: {{ $cluster }}Role
+metadata:
+  name: {{ $name }}
+  {{- with . }}
+  namespace: {{ . }}
+  {{- end }}
+  labels: {{- include "jetway.labels" $ | nindent 4 }}
+rules:
+  {{- if $cluster }}
+  - {apiGroups: [networking.k8s.io], resources: [ingressclasses], verbs: [list, watch]}
+  {{- if $with.gateways }}
+  - {apiGroups: [""], resources: [namespaces], verbs: [list, watch]}
+  - {apiGroups: [gateway.networking.k8s.io], resources: [gatewayclasses], verbs: [list, watch]}
+  - {apiGroups: [gateway.networking.k8s.io], resources: [gatewayclasses/status], verbs: [patch]}
+  {{- end }}
+  {{- end }}
+  {{- if or . (not $ingress.namespaces) }}{{ include "jetway.routeRules" $with }}{{ end }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: {{ $cluster }}RoleBinding
+metadata:
+  name: {{ $name }}
+  {{- with . }}
+  namespace: {{ . }}
+  {{- end }}
+  labels: {{- include "jetway.labels" $ | nindent 4 }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: {{ $cluster }}Role, name: {{ $name }}}
+subjects:
+  - {kind: ServiceAccount, name: {{ $.Release.Name }}, namespace: {{ $.Release.Namespace }}}
+{{- end }}
+{{- end }}

@@ -1,0 +1,109 @@
+package proxy
+
+import (
+	"crypto/tls"
+	"slices"
+
+	"jetway/proxy/certs"
+	"jetway/proxy/filter"
+)
+
+// This file has what routes that are added at run time need, see balancer.Added.
+
+// followAdded goes from an added host to the one that has a rule for the request. That rule can refuse the client, want
+// HTTPS, or pass the request on to a service of the configuration.
+func (x *exchange) followAdded() fault {
+	r := &x.request
+	r.joinFirstSlashes()
+	for d := &r.decision; d.Host != nil; d.Host = d.Host.Next() {
+		chain, _ := d.Host.Filters.(*filter.Chain)
+		rule, isClear := r.filters.PeekAddedRule(chain, &r.head)
+		if !isClear {
+			return badPath
+		} else if rule == nil {
+			continue
+		}
+		switch r.added = rule; {
+		case !rule.Allows(r.routing.Client):
+			d.Host = nil
+			return unknownHost
+		case r.redirects(rule.RedirectPort):
+			return redirected
+		case rule.As == "":
+			return faultIf(r.table.HasAmbiguousTenant(&r.routing, d), badPath)
+		}
+		r.routing.As = []byte(rule.As)
+		f := faultOf(r.table.FindHost(&r.routing, d))
+		if d.Host != nil && d.Host.Service != rule.Service { // another one has this path
+			d.Host, f = nil, unknownHost
+		}
+		return f
+	}
+	return unknownHost
+}
+
+// SetAddedListeners opens and closes listeners beside those of the configuration. It returns why some cannot be
+// opened, by their address. The others do not depend on them.
+func (s *Server) SetAddedListeners(list []ListenerConfig) map[string]error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	failed := map[string]error{}
+	next := slices.DeleteFunc(slices.Clone(s.listeners), (*listener).isAdded)
+	for _, lc := range list {
+		lc.OnlyAdded = true
+		l := &listener{}
+		if i := slices.IndexFunc(s.listeners, func(l *listener) bool { return l.isAdded() && l.state.Load().Address == lc.Address }); i >= 0 {
+			l = s.listeners[i]
+		}
+		before := l.state.Load()
+		state, err := s.newListenerState(lc, before)
+		if err == nil {
+			if l.state.Store(state); s.listens {
+				err = l.bind()
+			}
+		}
+		if err != nil {
+			failed[lc.Address] = err
+			continue
+		}
+		if next = append(next, l); before == nil && s.startAccepting != nil {
+			s.startAccepting(l)
+		}
+	}
+	for _, old := range s.listeners {
+		if !slices.Contains(next, old) {
+			s.removeListener(old, s.activeConfig.Load().Timeouts.Drain)
+		}
+	}
+	s.listeners = next
+	return failed
+}
+
+func (l *listener) isAdded() bool { return l.state.Load().OnlyAdded }
+
+// SetAddedCertificates replaces the certificates that listeners have beside those of the configuration, by the name of
+// the listener.
+func (s *Server) SetAddedCertificates(all map[string]certs.Added) { s.addedCerts.Store(&all) }
+
+// addedCertificates returns the function for certs.Store.Added. They replace neither the default certificate, nor
+// that of a host of the configuration or of a tenant.
+func (s *Server) addedCertificates(lc ListenerConfig) func(string) (string, []*tls.Certificate) {
+	return func(name string) (string, []*tls.Certificate) {
+		all := s.addedCerts.Load()
+		if all == nil {
+			return "", nil
+		}
+		pattern, list := (*all)[lc.Name].Find(name)
+		if list == nil || pattern == "*" && len(lc.TLS.Certificates) > 0 || s.router.Table().NamesHost([]byte(name)) || s.ordered.Has(name) {
+			return "", nil
+		}
+		return pattern, list
+	}
+}
+
+// belongsElsewhere reports whether another pattern of an added listener has the host than the server name of the connection.
+func (c *clientConn) belongsElsewhere(st *listenerState, host []byte) bool {
+	ofHost, _ := st.certs.Added(string(host))
+	ofConn, _ := st.certs.Added(c.sni)
+	return ofHost != "" && ofHost != ofConn
+}
