@@ -185,7 +185,8 @@ func (t *Table) FindCluster(r *Request, d *RoutingDecision) RouteResult {
 	case c != nil && !c.Config.HasDomain() && (r.Rule == nil || r.Rule.Split == nil): // it responds also if the directory does not
 		d.Tenant = tenant.Found{}
 		return d.useCluster(c, r)
-	case r.Owner != "" && r.Proven != "" && r.Owner != r.Proven:
+	case r.Proven != "" && (r.Owner != "" && r.Owner != r.Proven || d.Host.identify.NamesOther(&d.Tenant, &named, r.Proven)):
+		d.Tenant.Outcome = tenant.Ambiguous
 		return AmbiguousTenant
 	case r.Owner != "":
 		t.tenants.ResolveOwner(&d.Tenant, d.Host.identify, &named, r.Owner, r.SentPath)

@@ -164,7 +164,7 @@ type Limits struct {
 type TenantHeaders struct {
 	ID   string `key:"id" is:"header field" default:"X-Tenant-Id"`     // empty: not sent
 	Name string `key:"name" is:"header field" default:"X-Tenant-Name"` // empty: not sent
-	// says how a request has proved its tenant, such as `jwt`; empty: not sent
+	// says how a request has [proved](credentials.md) its tenant, such as `jwt`; empty: not sent
 	Proof string `key:"proof" is:"header field" default:"X-Tenant-Proof"`
 	// FromTrustedProxies are headers in which trusted proxies name the tenant.
 	// Jetway removes them from the requests of all other clients.

@@ -63,6 +63,7 @@ type Explanation struct {
 
 	Origin  string // the object that has made the route; empty: the configuration
 	Filters []filter.Explained
+	Proof   string // see filter.Exchange.Proof
 
 	Affinity        balancer.AffinityMode // empty: the request has no session
 	Session         balancer.SessionResult
@@ -106,7 +107,7 @@ func (s *Server) Explain(q ExplainRequest) (*Explanation, error) {
 	if f == noFault {
 		f = x.predictSite(e, x.predict(e))
 	}
-	if e.Filters = r.filters.Explain(); f != noFault {
+	if e.Filters, e.Proof = r.filters.Explain(), r.filters.Proof(); f != noFault {
 		i := r.describe(f)
 		e.Status, e.Reason, e.Text = i.status, i.code, i.text
 	}

@@ -68,15 +68,16 @@ const (
 // If the source is down, slow, empty or sends invalid responses, the cache
 // keeps its entries. It is safe for concurrent use.
 type Cache struct {
-	cfg            CacheConfig
-	source         Source
-	planNumbers    *PlanNumbers
-	seed           maphash.Seed
-	shards         [cacheShards]cacheShard
-	namesToRefresh chan string
-	queue          lookupQueue // names for which requests wait
-	ctx            context.Context
-	cancel         context.CancelFunc
+	cfg             CacheConfig
+	source          Source
+	planNumbers     *PlanNumbers
+	believesMissing bool // an entry that the source lacks ends, however many others are missing too
+	seed            maphash.Seed
+	shards          [cacheShards]cacheShard
+	namesToRefresh  chan string
+	queue           lookupQueue // names for which requests wait
+	ctx             context.Context
+	cancel          context.CancelFunc
 
 	failures             atomic.Int32                      // number of failures in a row
 	sourceRetryAt        atomic.Int64                      // when the source is tried again, in Unix nanoseconds; 0: it is not down

@@ -29,7 +29,7 @@ func csvSchema(c *Columns, content string) sheet.Schema {
 	s := sheet.Schema{
 		Row: "tenant", Unnamed: hostsColumn, Ignored: c.Ignored, HowToIgnore: ", and the columns in tenants.directory.ignore_columns",
 		Columns: []sheet.Column{
-			{Name: "name", Aliases: []string{"UM_DOMAIN_NAME", "tenant domain", "tenant name", "tenant"}, Required: true},
+			nameOfTenant(),
 			{Name: "id", Aliases: []string{"UM_ID", "tenant id"}, Required: true},
 			{Name: "active", Aliases: []string{"UM_ACTIVE"}},
 			{Name: "plan"},
@@ -44,6 +44,10 @@ func csvSchema(c *Columns, content string) sheet.Schema {
 	}
 	s.Columns[idColumn].Required = !c.IDColumnOptional || sheet.NewReader(content, s).Err() == nil
 	return s
+}
+
+func nameOfTenant() sheet.Column {
+	return sheet.Column{Name: "name", Aliases: []string{"UM_DOMAIN_NAME", "tenant domain", "tenant name", "tenant"}, Required: true}
 }
 
 // File is the content of a tenants file.

@@ -81,7 +81,7 @@ func (c *Cache) allowSourceQuery(now int64) bool {
 // least one of the known tenants. Otherwise, if a table was emptied, tenants
 // with their own domain would end in the shared one.
 func (c *Cache) sourceSeemsComplete(ctx context.Context, started int64) bool {
-	if started <= c.lastSuccessStartedAt.Load() {
+	if c.believesMissing || started <= c.lastSuccessStartedAt.Load() {
 		return true
 	}
 	if time.Now().UnixNano() < c.incompleteUntil.Load() {

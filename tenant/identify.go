@@ -19,6 +19,12 @@ type Rule struct {
 	Cookie string `key:"cookie,optional"`
 	// name of a query parameter; used only if no other rule finds a name
 	Query string `key:"query,optional"`
+	// a claim of a verified [token](credentials.md#tokens)
+	JWT *JWT `key:"jwt"`
+	// an [API key](credentials.md#api-keys) that the directory knows
+	APIKey *APIKey `key:"api_key"`
+	// a part of the client's verified [certificate](credentials.md#client-certificates)
+	ClientCert *ClientCert `key:"client_cert"`
 }
 
 // String returns the kind and the value, such as "path **/t/{tenant}/".
@@ -83,6 +89,9 @@ func NewIdentifier(rules []Rule) (*Identifier, error) {
 	id := &Identifier{}
 	var last []rule
 	for _, c := range rules {
+		if c.Proves() {
+			continue
+		}
 		compiled, err := compileRule(c)
 		if err != nil {
 			return nil, err
@@ -106,7 +115,7 @@ func compileRule(c Rule) (rule, error) {
 		}
 	}
 	if set != 1 {
-		return rule{}, fmt.Errorf("cannot use identify rule %+v: expected exactly one of path, host, header, cookie and query", struct{ Path, Host, Header, Cookie, Query string }(c))
+		return rule{}, fmt.Errorf("cannot use identify rule %+v: expected exactly one of path, host, header, cookie and query", struct{ Path, Host, Header, Cookie, Query string }{c.Path, c.Host, c.Header, c.Cookie, c.Query})
 	}
 	switch {
 	case c.Query != "":

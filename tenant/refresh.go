@@ -41,7 +41,7 @@ func (c *Cache) refreshOne(ctx context.Context, name string) {
 		return
 	}
 	e, err := c.queryForRefresh(ctx, name)
-	gone := errors.Is(err, ErrNotFound) && c.othersExist(ctx, name)
+	gone := errors.Is(err, ErrNotFound) && (c.believesMissing || c.othersExist(ctx, name))
 	if err != nil && !gone {
 		c.stats.refreshFailures.Add(1)
 	}

@@ -18,6 +18,7 @@ type store struct {
 	seed          maphash.Seed
 	evictPosition int
 	entriesMax    int
+	isDense       bool // it saves memory: 70 to 80 % of the table are used
 }
 
 func (s *store) init(most int, seed maphash.Seed) {
@@ -86,7 +87,7 @@ func (s *store) put(k *key, f Facts, until int64, flags entryFlags) (evicted uin
 	if t.count >= s.entriesMax {
 		evicted = s.evict(t)
 	}
-	if t.mustGrow() {
+	if t.mustGrow() && (!s.isDense || 5*(t.count+1) > 4*len(t.entries)) {
 		t = s.grow(t)
 	}
 	i, _ := t.find(k)
@@ -100,7 +101,11 @@ func (s *store) full() bool { return s.len() >= s.entriesMax }
 // grow replaces the table with a larger one. Readers may still use the old one
 // for a moment.
 func (s *store) grow(old *table) *table {
-	t := newTable(old.count + 16)
+	room := old.count
+	if s.isDense {
+		room = room * 5 / 7
+	}
+	t := newTable(room + 16)
 	t.longNames, t.freeLongNames = old.longNames, old.freeLongNames
 	var buf [MaxName]byte
 	for i := range old.entries {

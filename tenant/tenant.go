@@ -14,6 +14,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 )
 
 // Outcome is the result of the search for a request's tenant.
@@ -121,6 +122,8 @@ type Resolver struct {
 	ownHosts          Directory // of host names, see OwnHosts; nil: tenants have no own hosts
 	hosts             *OwnHosts // the hosts of ownHosts
 	plans             planIndex
+	credentials       Credentials
+	buffers           sync.Pool // see borrow
 	residencies       residencies
 	placesByName      bool
 	directoryPlaces   bool

@@ -72,6 +72,9 @@ step "certificates: 10,000 hosts, a flood of names, pauses of the authority" env
   go test -count=1 -parallel 1 -timeout 30m -v ./app/certificate ./test/certificates
 step "admin abuse, a blocked log, 100,000 tenants; 20 upgrades under load; the dashboard: 20 times each change on the screen within 1 s, 8,000 members, a day in the browser" \
   env JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 go test -count=1 -timeout 60m -v -skip 'Explain|AgainstLive' ./test/operate
+step "install an OpenID issuer and oauth2-proxy" install_login
+step "credentials: rotated keys, a login in the browser, a flood of bad ones, a million keys" env JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 \
+  go test -p 1 -count=1 -timeout 30m -v -run 'RealIssuer|InBrowser|InPostgres|BadCredentials|MemoryOfKeys' ./test/credentials ./tenant
 step "install a control plane of Kubernetes" install_kubernetes
 step "membership: noise for a minute, gossip blocked, signatures that run out, Kubernetes" env JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 \
   go test -count=1 -timeout 30m -v ./test/membership

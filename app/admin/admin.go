@@ -41,6 +41,7 @@ import (
 	"jetway/internal/metrics"
 	"jetway/proxy/cache"
 	"jetway/proxy/trace"
+	"jetway/tenant"
 )
 
 // DefaultAddress is the address of the API if none is configured.
@@ -118,6 +119,9 @@ type Dependencies struct {
 	PurgeCache func(cache.Purge) (int, []string)
 	// OrderMaintenance returns notes for the operator.
 	OrderMaintenance func(balancer.Maintenance) ([]string, error)
+	// RevokeKey ends an API key. It returns its tenant, and notes for the operator.
+	RevokeKey   func(tenant.KeyHash) (string, []string, error)
+	RevokedKeys func() map[string]time.Time
 	// FindSession finds one session and changes nothing.
 	FindSession func(ExplainRequest) (SessionView, error)
 	Traffic     *TrafficMeter // nil: one that does not measure

@@ -103,6 +103,7 @@ func newFixture(t *testing.T, cfg Config) *fixture {
 		LostMembers:       func() []balancer.MemberStatus { return nil },
 		RuntimeWarnings:   func() []string { return nil },
 		Tenants:           func(int) TenantsOverview { return TenantsOverview{DirectoryUp: true} },
+		RevokedKeys:       func() map[string]time.Time { return map[string]time.Time{} },
 		WriteKnownTenants: func(io.Writer) error { return nil },
 		RejectedNodes: func() []discovery.Rejection {
 			return []discovery.Rejection{{Node: discovery.Node{Name: "bad"}, Reason: "no port"}}

@@ -39,6 +39,8 @@ type ConfigFile struct {
 	// TenantsText is the content of the tenants file. It replaces the one in use.
 	// If it is empty, that file does not change.
 	TenantsText string `json:"tenants,omitempty"`
+	// KeysText is the same for the file with the hashes of API keys.
+	KeysText string `json:"keys,omitempty"`
 	// These replace Text and TenantsText for a file that is not UTF-8, which JSON would damage.
 	Bytes        []byte `json:"text_base64,omitempty"`
 	TenantsBytes []byte `json:"tenants_base64,omitempty"`

@@ -85,8 +85,10 @@ type ExplainedHost struct {
 // ExplainedTenant is the tenant of the request.
 type ExplainedTenant struct {
 	Name          string   `json:"name,omitempty"`
-	Outcome       string   `json:"outcome"`        // none, super, known, unknown, inactive, failed
-	Rule          string   `json:"rule,omitempty"` // the rule in tenants.identify that found the name
+	Outcome       string   `json:"outcome"`              // none, super, known, unknown, inactive, failed
+	Rule          string   `json:"rule,omitempty"`       // the rule in tenants.identify that found the name
+	Proof         string   `json:"proof,omitempty"`      // jwt, api_key, client_cert or forward_auth; empty: none
+	OnlyNamed     bool     `json:"only_named,omitempty"` // without the proof that others give, so it counts in the second allowance
 	ID            int64    `json:"id,omitempty"`
 	Directory     string   `json:"directory,omitempty"`      // kind of directory
 	Age           string   `json:"age,omitempty"`            // age of the entry, or time since the file was read

@@ -28,7 +28,7 @@ func (s *Server) protect(next http.Handler) http.Handler {
 		most := int64(bodySizeMax)
 		switch r.URL.Path {
 		case preparePath:
-			most = configBodySizeMax + 2*TenantsFileSizeMax // JSON can double the size
+			most = configBodySizeMax + 3*TenantsFileSizeMax // JSON can double the size
 		case countSessionsPath:
 			most = configBodySizeMax
 		}

@@ -39,7 +39,8 @@ go back to their previous configuration.
 
 The new file replaces the file with which each load balancer was started. If it
 names a tenants file (tenants.directory.file) and this machine has it, that file
-is applied as well. It replaces only the tenants file in use.
+is applied as well. It replaces only the tenants file in use. The same holds for
+the file with API keys.
 
 Jetway finds the other load balancers through the one that --admin names. To
 name them yourself, use --also. If one of them cannot be reached, nothing
@@ -77,6 +78,9 @@ it from the environment: name: ${JETWAY_NAME}.`,
 			}
 		}
 		a := rollout{targets: all, file: admin.NewConfigFile(saved, tenants)}
+		if a.file.KeysText, err = keysToApply(config.KeysFileOf(cl.file, []byte(saved))); err != nil {
+			return err
+		}
 		ctx, stop := signal.NotifyContext(c.Context(), os.Interrupt, syscall.SIGTERM)
 		defer stop()
 		err = a.run(ctx, dry)

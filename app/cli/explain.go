@@ -15,6 +15,7 @@ import (
 	"jetway/app/config"
 	"jetway/app/daemon"
 	"jetway/internal/compat"
+	"jetway/internal/text"
 )
 
 // explainFlags are the flags of "jetway explain".
@@ -33,13 +34,15 @@ func explainCommand() *cobra.Command {
 		Long: `Shows how Jetway would handle a request: the matching host pattern, the tenant,
 the domain, the session, all members with their scores, the chosen member, and
 the headers that it would receive. Jetway sends nothing to the member and counts
-nothing.
+nothing. For a token or key in a header or cookie it shows each check, but never
+the secret. It does ask the service of forward_auth.
 
 The running Jetway decides as for a real request. With --offline the decision
 uses only the configuration file: it knows only static members and does not
 check their health. It still queries the tenant directory.`,
 		Example: `  jetway explain GET http://as.example.com/t/acme.com/cart
   jetway explain GET https://as.example.com/ --cookie JSESSIONID=5F2A -H "Accept: text/html"
+  jetway explain GET https://api.example.com/ -H "Authorization: Bearer $TOKEN"
   jetway explain POST /t/acme.com/ -H "Host: as.example.com" --client 10.0.0.9 --listener http
   jetway explain GET http://as.example.com/ --offline -c new.conf -o json`,
 		Args: func(_ *cobra.Command, args []string) error {
@@ -50,7 +53,7 @@ check their health. It still queries the tenant directory.`,
 		},
 	}
 	cl := clientFlags(c)
-	c.Flags().StringArrayVarP(&f.headers, "header", "H", nil, "a header, \"`Name: value`\"; may be repeated")
+	c.Flags().StringArrayVarP(&f.headers, "header", "H", nil, "a header, \"`Name: value`\", or @FILE with such lines; may be repeated")
 	c.Flags().StringArrayVar(&f.cookies, "cookie", nil, "a cookie, `name=value`; may be repeated")
 	c.Flags().StringVar(&f.listener, "listener", "", "`name` of the listener that receives the request (default: by scheme and port of the URL)")
 	c.Flags().StringVar(&f.client, "client", "", "`address` of the client (default 127.0.0.1)")
@@ -93,11 +96,21 @@ check their health. It still queries the tenant directory.`,
 func (f *explainFlags) request(method, url string) (admin.ExplainRequest, error) {
 	q := admin.ExplainRequest{Method: method, URL: url, Listener: f.listener, Client: f.client}
 	for _, h := range f.headers {
-		name, value, ok := strings.Cut(h, ":")
-		if !ok {
-			return q, fmt.Errorf("cannot use header %q: expected \"Name: value\"", h)
+		lines := h
+		if path, ok := strings.CutPrefix(h, "@"); ok {
+			data, err := text.Read(path, text.SmallFile)
+			if err != nil {
+				return q, fmt.Errorf("cannot read headers from %q: %w", path, err)
+			}
+			lines = strings.TrimSpace(string(data))
 		}
-		q.Headers = append(q.Headers, [2]string{name, strings.TrimSpace(value)})
+		for line := range strings.SplitSeq(lines, "\n") {
+			name, value, ok := strings.Cut(line, ":")
+			if !ok {
+				return q, fmt.Errorf("cannot use header %.12q: expected \"Name: value\"", h) // the rest can be a secret
+			}
+			q.Headers = append(q.Headers, [2]string{name, strings.TrimSpace(value)})
+		}
 	}
 	for _, c := range f.cookies {
 		if !strings.Contains(c, "=") {
@@ -241,6 +254,10 @@ func tenantLine(t *admin.ExplainedTenant) string {
 		line += fmt.Sprintf(", id %d", t.ID)
 	}
 	switch {
+	case t.Proof != "":
+		line += ", proved by " + t.Proof
+	case t.OnlyNamed:
+		line += ", only named by " + cmp.Or(t.Rule, "its host") + ", so in the second allowance"
 	case t.Rule != "":
 		line += ", named by " + t.Rule
 	case t.Outcome == "none":

@@ -43,8 +43,9 @@ import (
 // Config is the content of loadbalancer.conf, with defaults filled in and
 // absolute file names.
 type Config struct {
-	File       string    // as given by the caller
-	ModifiedAt time.Time // when the file or the tenants file was last written; zero: not known
+	File       string             // as given by the caller
+	ModifiedAt time.Time          // when the file or the tenants file was last written; zero: not known
+	OfFiles    tenant.Credentials // see ReadAliases
 
 	// listeners, limits and timeouts of this process
 	_ struct{} `key:"loadbalancer,required"`
@@ -292,7 +293,7 @@ func (d *decoder) decodeConfig(path string) (*Config, *decoder) {
 	d.checkStaticMembers(c)
 	d.checkClusters(clusters, d.at(&c.Tenants.Directory) != nil)
 	d.checkHostRules(clusters)
-	d.checkAuthDomains(clusters)
+	d.checkLogins(c, clusters)
 	clusters = slices.DeleteFunc(clusters, func(c clusterAt) bool { return !c.HasDomain() })
 	d.requireSharedCookieKey(c, clusters)
 	d.checkMembers(c, clusters)

@@ -28,6 +28,7 @@ func (d *decoder) checkDirectory(t *directory.Config) {
 	if file := d.at(&t.TenantsFile); file != nil && !isTenantsFileName(t.TenantsFile) {
 		d.problem(file, d.quoteAsWritten(file, t.TenantsFile)+" has no known format", tenantsFileNames)
 	}
+	d.checkAliases(t)
 	if t.SQL != nil {
 		d.checkSQL(t.SQL)
 	}

@@ -58,6 +58,7 @@ func fileChecks() map[string]func(path string) error {
 		"cookie keys":  sharedKeys("cookie", session.ParseKeyring),
 		"domain keys":  fileContent(announce.ParseDomainPublicKeys),
 		"gossip keys":  sharedKeys("gossip", gossip.ParseKeys),
+		"keys":         checkKeysFile,
 		"log":          checkLogPath,
 		"page":         fileContent(filter.ParsePage),
 		"peer keys":    sharedKeys("peer", sharedkey.Peers.Parse),

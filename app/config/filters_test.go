@@ -70,6 +70,9 @@ func TestHeaderMistakes(t *testing.T) {
 // TestFiltersOff: every filter can be switched off.
 func TestFiltersOff(t *testing.T) {
 	for i, e := range (filter.Config{}).Entries() {
+		if e.Key == "identify" { // it is no key of a filter
+			continue
+		}
 		for _, word := range []string{"off", "false", "${UNSET:-off}"} {
 			c, err := Parse("f", withFilters("response_headers: {A: b}\n    request_headers: {A: b}", e.Key+": "+word), nil)
 			if err != nil {

@@ -10,11 +10,20 @@ import (
 
 // This file checks what logins need from the rest of the configuration.
 
-// checkAuthDomains requires that the domains of forward_auth exist, and can be asked.
-func (d *decoder) checkAuthDomains(clusters []clusterAt) {
+// checkLogins requires that logins set no header of Jetway, and that the domains of forward_auth can be asked.
+func (d *decoder) checkLogins(c *Config, clusters []clusterAt) {
 	for _, f := range d.filters {
+		if s, ok := f.entry.Settings.(*filter.BasicAuth); ok {
+			d.refuseTenantHeader(f.at, s.UserHeader, c)
+		}
 		s, ok := f.entry.Settings.(*filter.ForwardAuth)
-		if !ok || s.Domain == "" {
+		if !ok {
+			continue
+		}
+		for _, name := range s.Headers {
+			d.refuseTenantHeader(f.at, name, c)
+		}
+		if s.Domain == "" {
 			continue
 		}
 		switch i := slices.IndexFunc(clusters, func(c clusterAt) bool { return c.Key == s.ClusterID() }); {

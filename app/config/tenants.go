@@ -49,11 +49,14 @@ func (d *decoder) checkRules(rules []tenant.Rule, c *Config) {
 			d.problem(at, "identify has too many rules", fmt.Sprintf("at most %d", identifyRulesMax))
 		}
 		if len(at.Content) != 2 {
-			d.problem(at, "a rule needs one of path, host, header, cookie and query", "a rule such as {path: ...} or {host: ...}")
+			d.problem(at, "a rule needs one of path, host, header, cookie, query, jwt, api_key and client_cert", "a rule such as {path: ...} or {host: ...}")
 			continue
 		}
 		if value := at.Content[1]; r == (tenant.Rule{}) && (value.Kind != yaml.ScalarNode || value.Tag == "!!null" || value.Value != "") {
 			continue // its only key is invalid
+		}
+		if r.Proves() {
+			d.checkProofRule(r, at.Content[0], c)
 		}
 		if _, err := tenant.NewIdentifier([]tenant.Rule{r}); err != nil {
 			d.problem(at.Content[1], err.Error(), "") // the error already says what was expected

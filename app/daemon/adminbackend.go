@@ -35,6 +35,8 @@ func (lb *loadBalancer) adminDependencies(cfg *config.Config) admin.Dependencies
 		PurgeCache:        lb.purgeCache,
 		CacheStats:        lb.server.Cache().Stats,
 		OrderMaintenance:  lb.orderMaintenance,
+		RevokeKey:         lb.revokeKey,
+		RevokedKeys:       lb.tenants.revoked.All,
 		RuntimeWarnings:   lb.runtimeWarnings,
 		Tenants:           lb.installationTenants,
 		Tenant:            lb.tenant,
@@ -93,6 +95,7 @@ func (lb *loadBalancer) effectiveConfig(short bool) string {
 func (lb *loadBalancer) runtimeWarnings() []string {
 	lines := append(lb.server.Warnings(time.Now()), lb.certificates.Warnings()...)
 	lines = append(append(lines, lb.mesh.Warnings()...), lb.maintenanceWarnings()...)
+	lines = append(lines, lb.filters.Issuers.Warnings()...)
 	lines = append(lines, lb.tracer.Warnings()...)
 	for _, line := range append(lb.members.Warnings(), lb.ingress.Warnings()...) {
 		lines = append(lines, lb.logging.withoutSecrets(line))

@@ -36,6 +36,7 @@ type stagedFile struct {
 	content      []byte
 	previous     []byte    // previous content
 	previousTime time.Time // modification time of previous
+	isNew        bool      // it does not exist yet
 }
 
 // newStagedFile reads the current content of a file.
@@ -179,6 +180,13 @@ func (r *reloader) prepareConfig(o admin.ConfigFile) (admin.PreparedConfig, erro
 		}
 		st.files = append(st.files, tenants...)
 	}
+	if o.KeysText != "" {
+		keys, err := r.prepareKeys(old, next, o.KeysText)
+		if err != nil {
+			return admin.PreparedConfig{}, err
+		}
+		st.files = append(st.files, keys...)
+	}
 	r.staged = st
 	p := admin.PreparedConfig{ID: st.id, CurrentVersion: configVersion(old), NewVersion: configVersion(next), Changed: st.hasChanges(), CurrentEpoch: configEpoch(old)}
 	for _, w := range next.Warnings {
@@ -275,6 +283,9 @@ func (r *reloader) commitConfig(o admin.ApplyStepRequest) (admin.PreparedConfig,
 		return p, err
 	}
 	for i, f := range st.files { // they may have changed since
+		if f.isNew {
+			continue
+		}
 		if st.files[i], err = newStagedFile(f.path, string(f.content)); err != nil {
 			return p, err
 		}

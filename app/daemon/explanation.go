@@ -18,7 +18,8 @@ import (
 )
 
 // explain simulates a request. The load balancer does not have to run.
-func (lb *loadBalancer) explain(q admin.ExplainRequest) (admin.Explanation, error) {
+func (lb *loadBalancer) explain(q admin.ExplainRequest) (v admin.Explanation, err error) {
+	defer lb.hideCredentials(&v)
 	asked, err := toProxyRequest(q)
 	if err != nil {
 		return admin.Explanation{}, err
@@ -28,7 +29,7 @@ func (lb *loadBalancer) explain(q admin.ExplainRequest) (admin.Explanation, erro
 	if err != nil {
 		return admin.Explanation{}, err
 	}
-	v := admin.Explanation{Live: lb.ready.Load(), Site: e.Site, SiteReason: e.SiteReason, TableGeneration: lb.router.Table().Generation(), Request: q,
+	v = admin.Explanation{Live: lb.ready.Load(), Site: e.Site, SiteReason: e.SiteReason, TableGeneration: lb.router.Table().Generation(), Request: q,
 		Arrival: admin.ExplainedArrival{Listener: e.Listener, PublicPort: e.PublicPort, TLS: e.TLS, Client: e.Client.String(), FromTrustedProxy: e.Trusted}}
 	if v.Route = e.Origin; e.Status != 0 {
 		v.Response = &admin.ExplainedResponse{Status: e.Status, Reason: e.Reason, Text: e.Text}
@@ -121,6 +122,10 @@ func portOf(host string, tls bool) uint16 {
 func (lb *loadBalancer) explainedTenant(e *proxy.Explanation, took time.Duration) *admin.ExplainedTenant {
 	f, k := &e.RoutingDecision.Tenant, e.TenantInfo
 	t := &admin.ExplainedTenant{Name: string(f.Name()), Outcome: f.Outcome.String(), Rule: e.RoutingDecision.TenantRule(), Stale: k.RefreshFailed, FromPeer: k.FromPeer}
+	t.Proof, t.OnlyNamed = e.Proof, e.RoutingDecision.IsOnlyNamed() && f.Outcome == tenant.Known
+	if f.Outcome == tenant.Ambiguous {
+		t.Proof = "" // the name is the other one
+	}
 	if f.Outcome == tenant.Known || f.Outcome == tenant.Inactive {
 		t.ID = f.ID.Public()
 	}

@@ -90,12 +90,17 @@ func (lb *loadBalancer) orderMaintenance(m balancer.Maintenance) (notes []string
 	if err := lb.router.OrderMaintenance(m); err != nil {
 		return nil, err
 	}
-	if err := lb.saveMaintenance(); err != nil {
-		notes = append(notes, "a restart would forget this: "+err.Error())
+	return lb.awaitOrder(lb.saveMaintenance()), nil
+}
+
+// awaitOrder returns when the peers have an order. notes say what has failed; notSaved is the error of saving it.
+func (lb *loadBalancer) awaitOrder(notSaved error) (notes []string) {
+	if notSaved != nil {
+		notes = append(notes, "a restart would forget this: "+notSaved.Error())
 	} else if lb.reloader.current.Load().StateDir == "" {
 		notes = append(notes, "a restart would forget this: there is no state_dir")
 	}
-	return append(notes, lb.awaitPeers()...), nil
+	return append(notes, lb.awaitPeers()...)
 }
 
 // awaitPeers returns when the peers have all changes. notes say if some do not.

@@ -15,6 +15,7 @@ import (
 	"jetway/app/config"
 	"jetway/internal/compat"
 	"jetway/internal/metrics"
+	"jetway/proxy/filter"
 	"jetway/test/promised"
 )
 
@@ -56,12 +57,14 @@ func TestPromisedMetrics(t *testing.T) {
 		reasons = append(reasons, string(m[1]))
 	}
 	promised.Names(t, "metric", names)
-	promised.Names(t, "reason", reasons)
+	promised.Names(t, "reason", append(reasons, filter.LoginReasons()...))
 }
 
 func TestPromisedFiles(t *testing.T) {
 	promised.Stored(t, "moves.json", decodeMoves)
 	promised.Names(t, "maintenance.json", promised.Fields("", reflect.TypeFor[savedMaintenance]()))
+	promised.Names(t, "issuer-keys.json", promised.Fields("", reflect.TypeFor[savedIssuers]()))
+	promised.Names(t, "revoked-keys.json", promised.Fields("", reflect.TypeFor[savedRevoked]()))
 	promised.Names(t, "overrides.json", promised.Fields("", reflect.TypeFor[savedOverrides]()))
 }
 

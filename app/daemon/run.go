@@ -131,6 +131,7 @@ type loadBalancer struct {
 	tracer       *trace.Tracer
 	maintenance  maintenanceStorage
 	purges       replica.Map // of the cache
+	credentials  credentialStorage
 	members      *discovery.Membership
 	gossip       *gossip.Gossip // nil: not configured
 	admin        *admin.Server
@@ -274,6 +275,7 @@ func (lb *loadBalancer) components() []component {
 		{"moves", stageBackground, lb.exclusively(lb.keepMoves), nil},
 		{"sizes", stageBackground, lb.exclusively(lb.keepSizes), nil},
 		{"maintenance", stageBackground, lb.exclusively(lb.keepMaintenance), nil},
+		{"credentials", stageBackground, lb.exclusively(lb.keepCredentials), nil},
 		{"overrides", stageBackground, lb.exclusively(lb.keepOverrides), nil},
 	}
 	if lb.replication != nil {
@@ -347,6 +349,7 @@ func (lb *loadBalancer) run(ctx context.Context) error {
 	lb.ingress.Restore()
 	lb.restoreMoves(cfg.StateDir)
 	lb.restoreMaintenance(cfg.StateDir)
+	lb.restoreCredentials(cfg.StateDir)
 	useAudit, _, err := lb.logging.audit.Prepare(cfg.Admin.AuditLog)
 	if err != nil {
 		return err

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -27,6 +28,7 @@ type tenantComponent struct {
 	admission *tenant.Admission
 	plans     tenant.PlanNumbers
 	ownHosts  tenant.OwnHosts
+	revoked   *tenant.RevokedKeys
 	changed   chan struct{} // capacity 1: inUse is another one
 
 	exchange   tenant.DirectoryExchange // with the peers; uses the cache of the directory in use
@@ -46,10 +48,12 @@ type tenantDirectory struct {
 
 	hostList  *tenant.HostList // own hosts of tenants, from the file; nil: there are none
 	hostCache *tenant.Cache    // the same from source
+
+	aliases tenant.Credentials // from source
 }
 
 func newTenants(log zerolog.Logger) *tenantComponent {
-	return &tenantComponent{log: log, changed: make(chan struct{}, 1), inUse: &tenantDirectory{}}
+	return &tenantComponent{log: log, revoked: tenant.NewRevokedKeys(), changed: make(chan struct{}, 1), inUse: &tenantDirectory{}}
 }
 
 // prepare does the part of a configuration change that can fail: it reads the
@@ -64,6 +68,9 @@ func (t *tenantComponent) prepare(cfg *config.Config) (*tenantDirectory, error) 
 	now := t.current()
 	next := &tenantDirectory{cfg: dir, loadedAt: time.Now()}
 	if next.list, err = cfg.ReadTenantList(&t.plans); err != nil {
+		return nil, err
+	}
+	if err := cfg.ReadAliases(); err != nil {
 		return nil, err
 	}
 	next.hostList = next.list.Hosts(now.hostList)
@@ -81,12 +88,16 @@ func (t *tenantComponent) prepare(cfg *config.Config) (*tenantDirectory, error) 
 		if hosts, ok := next.source.(tenant.HostSource); ok && dir.HasOwnHosts() {
 			next.hostCache = tenant.NewCache(dir.Cache, t.ownHosts.Source(hosts), nil)
 		}
+		var old tenant.Credentials
 		if before := now.cfg; now.cache != nil {
 			before.Cache = dir.Cache
 			if reflect.DeepEqual(before, dir) { // only limits have changed
 				next.cache.CopyFrom(now.cache)
+				old = now.aliases
 			}
 		}
+		keys, ids := dir.AliasSources(next.source)
+		next.aliases.Keys, next.aliases.IssuerIDs = tenant.NewAliasCache(dir.Cache, keys, old.Keys), tenant.NewAliasCache(dir.Cache, ids, old.IssuerIDs)
 	}
 	return next, nil
 }
@@ -100,7 +111,7 @@ func (t *tenantComponent) prepareChange(c *change) (commit, abort func(), err er
 	if c.routing, err = t.routingConfig(c.next, c.directory); err == nil && c.careful {
 		err = checkLargeChange(c.old, c.next, t.current(), c.directory)
 	}
-	if err != nil {
+	if err = cmp.Or(err, checkKeysShrink(c.old, c.next)); err != nil {
 		abort()
 		return nil, nil, err
 	}
@@ -169,6 +180,7 @@ func (t *tenantComponent) routingConfig(cfg *config.Config, u *tenantDirectory) 
 	routing, err := cfg.RoutingConfig(u.directory(), &t.plans)
 	if err == nil {
 		routing.Tenants.SetOwnHosts(u.hosts(), &t.ownHosts)
+		routing.Tenants.SetCredentials(tenant.Credentials{Keys: cmp.Or(cfg.OfFiles.Keys, u.aliases.Keys), IssuerIDs: cmp.Or(cfg.OfFiles.IssuerIDs, u.aliases.IssuerIDs), Revoked: t.revoked})
 	}
 	return routing, err
 }
@@ -237,7 +249,13 @@ func (t *tenantComponent) runDirectory(ctx context.Context, u *tenantDirectory, 
 		defer u.close()
 		u.cache.Run(ctx)
 	})
-	wg.Go(func() { t.logAvailability(ctx, u.cache) })
+	wg.Go(func() { t.logAvailability(ctx, u.cache, t.log) })
+	for lookup, a := range map[string]*tenant.Aliases{"API keys": u.aliases.Keys, "issuer's IDs": u.aliases.IssuerIDs} {
+		if a != nil {
+			wg.Go(func() { a.Cache().Run(ctx) })
+			wg.Go(func() { t.logAvailability(ctx, a.Cache(), t.log.With().Str("lookup", lookup).Logger()) })
+		}
+	}
 	if u.hostCache != nil {
 		wg.Go(func() { u.hostCache.Run(ctx) })
 	}
@@ -252,7 +270,7 @@ func (t *tenantComponent) runDirectory(ctx context.Context, u *tenantDirectory, 
 
 // logAvailability logs when the directory becomes unavailable and when it works
 // again.
-func (t *tenantComponent) logAvailability(ctx context.Context, c *tenant.Cache) {
+func (t *tenantComponent) logAvailability(ctx context.Context, c *tenant.Cache, log zerolog.Logger) {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	was := c.Status()
@@ -265,16 +283,16 @@ func (t *tenantComponent) logAvailability(ctx context.Context, c *tenant.Cache) 
 		now := c.Status()
 		switch {
 		case was.Up && !now.Up:
-			e := t.log.Warn().Int("known", now.Known)
+			e := log.Warn().Int("known", now.Known)
 			if now.LastError != nil {
 				e = e.Str("error", now.LastError.Text)
 			}
 			e.Msg("tenant directory is unavailable; using the cached tenants")
 		case !was.Up && now.Up:
-			t.log.Info().Msg("tenant directory is available again")
+			log.Info().Msg("tenant directory is available again")
 		}
 		if now.Incomplete && !was.Incomplete {
-			t.log.Warn().Int("known", now.Known).Msg("many tenants are missing from the directory; keeping the cached ones")
+			log.Warn().Int("known", now.Known).Msg("many tenants are missing from the directory; keeping the cached ones")
 		}
 		was = now
 	}

@@ -32,6 +32,8 @@ func storedVersions() map[string]int {
 		"routes.json":         1,
 		"sizes.json":          1,
 		"maintenance.json":    1,
+		"issuer-keys.json":    1,
+		"revoked-keys.json":   1,
 		"overrides.json":      1,
 		"certificates/*.json": 1,
 		"usage/*.open":        1,

@@ -94,3 +94,22 @@ func escape(value string) string {
 	}
 	return string(b)
 }
+
+// Value returns the value of an attribute in a text of Of or Sorted, with its escapes; empty: it is not there exactly once.
+func Value(subject, attribute string) (value string) {
+	begin, count := 0, 0
+	for i := 0; i <= len(subject); i++ {
+		if i+1 < len(subject) && subject[i] == '\\' {
+			i++
+		} else if i == len(subject) || subject[i] == ',' || subject[i] == '+' {
+			if name, text, _ := strings.Cut(subject[begin:i], "="); name == attribute {
+				value, count = text, count+1
+			}
+			begin = i + 1
+		}
+	}
+	if count != 1 {
+		return ""
+	}
+	return value
+}

@@ -1,6 +1,7 @@
 package filter
 
 import (
+	"cmp"
 	"reflect"
 	"slices"
 	"strings"
@@ -15,6 +16,7 @@ import (
 //   - whole:"KEY" says that a section inherits no keys, and switches off the filter KEY, if it names one.
 //   - per:"host" says that all domains of a host must have the same settings. If that depends on
 //     the settings, they have a method isPerHost.
+//   - from:"KEY" stands in place of key, if package config sets the field from another one.
 //   - also:"no host" says that the settings of services.defaults apply to requests that no host matches.
 type Config struct {
 	// other settings for some requests of a host, by path, method, header or query, see [rules](routing.md#rules); a lower
@@ -22,6 +24,9 @@ type Config struct {
 	Rules Rules `key:"rules,optional" per:"host"`
 	// lets scripts of other sites call this one, see [CORS](routing.md#cors); a list stands for allow_origins
 	CORS *CORS `key:"cors" short:"allow_origins"`
+	// required: 401 without a [credential](credentials.md) of `identify`; ignored: Jetway checks none
+	Credential Credential `key:"credential,optional" words:"optional,required,ignored" missing:"optional"`
+	Identify   Identify   `from:"identify" per:"host"`
 	// asks for a [password](logins.md#passwords); a single value stands for file
 	BasicAuth *BasicAuth `key:"basic_auth" short:"file"`
 	// [a service](logins.md#forward-auth) decides about each request; a single value is the `url`
@@ -64,7 +69,7 @@ type Entry struct {
 func (c Config) Entries() (list []Entry) {
 	for field, value := range reflect.ValueOf(c).Fields() {
 		key, _, _ := strings.Cut(field.Tag.Get("key"), ",")
-		if key == "" {
+		if key = cmp.Or(key, field.Tag.Get("from")); key == "" {
 			continue
 		}
 		e := Entry{Key: key, Off: slices.Contains(c.Off, key), PerHost: field.Tag.Get("per") == "host"}

@@ -76,7 +76,9 @@ func (m *Match) Compare(other *Match) int {
 // protects reports whether the rule keeps clients out. Some members ignore the case of letters, so such a rule does too.
 func (r *Rule) protects() bool { return r.Restricted || r.refuses() || r.hasLogin() }
 
-func (r *Rule) hasLogin() bool { return r.Filters.BasicAuth != nil || r.Filters.ForwardAuth != nil }
+func (r *Rule) hasLogin() bool {
+	return r.Filters.BasicAuth != nil || r.Filters.ForwardAuth != nil || r.Filters.Credential == CredentialRequired
+}
 
 func (r *Rule) refuses() bool { return r.Filters.Respond != nil && r.Filters.Respond.Status >= 400 }
 

@@ -26,7 +26,8 @@ type Set struct {
 	current atomic.Pointer[Chains]
 	changed chan struct{} // capacity 1: current is another one
 
-	passwordGate *proof.Gate
+	Issuers                 *proof.Issuers // of tokens
+	passwordGate, tokenGate *proof.Gate
 
 	mu       *sync.Mutex         // guards counters
 	counters map[string]*counter // by name
@@ -49,7 +50,7 @@ func NewSet(log zerolog.Logger) *Set {
 	s := &Set{log: log, mu: new(sync.Mutex), changed: make(chan struct{}, 1), counters: map[string]*counter{}, client: &fasthttp.Client{
 		Name: "jetway", MaxIdemponentCallAttempts: 1, DisablePathNormalizing: true, DialDualStack: true,
 		ReadTimeout: clientTimeout, WriteTimeout: clientTimeout, ReadBufferSize: clientHeaderBytes, MaxResponseBodySize: clientBodyBytes}}
-	s.passwordGate = proof.NewGate(2, 60)
+	s.Issuers, s.passwordGate, s.tokenGate = proof.NewIssuers(log), proof.NewGate(2, 60), proof.NewGate(20, 200)
 	s.current.Store(s.Prepare(nil))
 	return s
 }
@@ -83,6 +84,7 @@ func (s *Set) Commit(next *Chains) {
 func (s *Set) Run(ctx context.Context) error {
 	var work sync.WaitGroup
 	defer work.Wait()
+	work.Go(func() { s.Issuers.Run(ctx) })
 	running := map[*instance]context.CancelFunc{}
 	for {
 		inUse := s.Current().all()

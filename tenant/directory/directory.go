@@ -23,6 +23,10 @@ type Config struct {
 	// with these keys; only name is required, and id if ranges place the tenants
 	TenantsFile string         `key:"file,optional" is:"file" check:"tenants"` // read by package config
 	Columns     tenant.Columns `key:",inline"`
+	// a table with the columns tenant and sha256, see [API keys](credentials.md#api-keys)
+	KeysFile string `key:"keys_file,optional" is:"file" check:"keys" missing:"api-keys.csv beside the tenants file"`
+	// the column of the file with the IDs that the issuer of tokens has for the tenants
+	IssuerIDColumn string `key:"issuer_id_column,optional"`
 	// a table in a database
 	SQL *SQL `key:"sql"`
 	// a service that responds to GET with `{"id": 42, "active": true, "plan": "gold"}`, or 404
@@ -62,6 +66,10 @@ type SQL struct {
 	// returns the name of a tenant and a TARGET/PATH for one of its own hosts, in place of the single `?`, see
 	// [own hosts](tenants.md#own-hosts); empty: tenants have no own hosts
 	HostsQuery string `key:"hosts_query"`
+	// returns the name of a tenant for the SHA-256 of an API key, in lower-case hexadecimal, in place of the single `?`
+	KeysQuery string `key:"keys_query,optional"`
+	// returns the name of a tenant for the ID that the issuer of tokens has for it, in place of the single `?`
+	IssuerIDQuery string `key:"issuer_id_query,optional"`
 	// the default query also reads UM_ACTIVE
 	ReadActive bool `key:"active"`
 	// largest number of connections to the database
@@ -77,11 +85,15 @@ type HTTP struct {
 	URL string `key:"url,required"` // with `{tenant}` in place of the name
 	// the same for the own hosts of tenants, with `{host}`; it returns `{"tenant": "acme.com", "target": "TARGET/PATH"}`,
 	// see [own hosts](tenants.md#own-hosts); empty: tenants have no own hosts
-	HostsURL  string `key:"hosts_url"`
-	CAFile    string `key:"ca_file" is:"file" check:"certificates"` // PEM; empty: the system's CAs
-	CASum     string // hash of its content, so that a new CA gets new connections
-	Token     string `key:"token,optional" is:"secret"`       // sent as bearer token
-	TokenFile string `key:"token_file" is:"file" check:"any"` // a file with the token, instead of token
+	HostsURL string `key:"hosts_url"`
+	// the same for API keys, with `{sha256}`; it returns `{"tenant": "acme.com"}`
+	KeysURL string `key:"keys_url,optional"`
+	// the same for the IDs that the issuer of tokens has for tenants, with `{id}`
+	IssuerIDURL string `key:"issuer_id_url,optional"`
+	CAFile      string `key:"ca_file" is:"file" check:"certificates"` // PEM; empty: the system's CAs
+	CASum       string // hash of its content, so that a new CA gets new connections
+	Token       string `key:"token,optional" is:"secret"`       // sent as bearer token
+	TokenFile   string `key:"token_file" is:"file" check:"any"` // a file with the token, instead of token
 }
 
 // Source is a tenant.Source with connections to close.

@@ -17,10 +17,12 @@ type feature struct {
 	Top, Service string // lines for Jetway: at the top level, and in its service
 	Traces       string // the share that Jetway samples; empty: no traces
 	Nginx        string // directives within http
+	HAProxy      string // lines of the frontend
+	Credentials  bool   // it needs the files of writeCredentials
 }
 
 func (f feature) isKnownTo(k *kind) bool {
-	return f == feature{} || k.config == jetwayConfig || k.Name == "nginx" && f.Nginx != ""
+	return f == feature{} || k.config == jetwayConfig || k.Name == "nginx" && f.Nginx != "" || k.Name == "haproxy" && f.HAProxy != ""
 }
 
 // rulePoints returns points that are compared with the first of their group.

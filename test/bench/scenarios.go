@@ -64,6 +64,7 @@ func scenarios() []scenario {
 		{"n", "rules and filters", rulePoints(), ""},
 		{"o", "compression", compressionPoints(), ""},
 		{"p", "hits of the cache", cachePoints(), ""},
+		{"q", "tokens and API keys", credentialPoints(), "HAProxy checks the signature, issuer, audience and end of each token."},
 		{"s", "traces", tracePoints(), ""},
 	}
 }

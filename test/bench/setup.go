@@ -49,6 +49,11 @@ func (b *bench) newSetup(pt *point, proxy string, members []int) (setup, error) 
 	if err := s.writeList("hosts.lst", len(s.Hosts), func(i int) string { return s.Hosts[i] }); err != nil {
 		return s, err
 	}
+	if s.Credentials {
+		if err := s.writeCredentials(); err != nil {
+			return s, err
+		}
+	}
 	return s, s.writeTenants()
 }
 

@@ -40,12 +40,14 @@ func serve(t *testing.T, h http.Handler) (port int, s *httptest.Server) {
 	return s.Listener.Addr().(*net.TCPAddr).Port, s
 }
 
-// start starts Jetway with the tenants acme (1), beta (2) and big (3). Each of domains gets a member; an element can also
+const tenants = "name,id,active,org_id\nacme,1,,\nbeta,2,,org_B2\nbig,3,,\noff,4,false,\n"
+
+// start starts Jetway with these tenants. Each of domains gets a member; an element can also
 // be DOMAIN:PORT. text is the rest of the file, and can continue the section tenants.
 func start(t *testing.T, domains, text string, opts ...harness.Option) *site {
 	t.Helper()
 	s := &site{address: harness.Loopback(harness.FreePort(t)), reached: new(atomic.Int64)}
-	s.config = fmt.Sprintf("loadbalancer:\n  admin: {address: %q}\n  listeners: [{address: %q}]\nmembership:\n  static:\n", harness.Loopback(harness.FreePort(t)), s.address)
+	s.config = fmt.Sprintf("loadbalancer:\n  admin: {address: %q}\n  listeners: [{address: %q, http2: always}]\nmembership:\n  static:\n", harness.Loopback(harness.FreePort(t)), s.address)
 	for i, domain := range strings.Fields(domains) {
 		domain, port, _ := strings.Cut(domain, ":")
 		if port == "" {
@@ -59,7 +61,7 @@ func start(t *testing.T, domains, text string, opts ...harness.Option) *site {
 		s.config += "  directory: {file: tenants.csv}\n"
 	}
 	s.config += strings.TrimPrefix(text, "\n")
-	s.Jetway = harness.Start(t, s.config, append([]harness.Option{harness.WithFile("tenants.csv", "name,id\nacme,1\nbeta,2\nbig,3\n")}, opts...)...)
+	s.Jetway = harness.Start(t, s.config, append([]harness.Option{harness.WithFile("tenants.csv", tenants)}, opts...)...)
 	return s
 }
 

@@ -48,7 +48,7 @@ func runChecks(ctx context.Context, k *checks) error {
 	defer elastic.stop()
 	scaled := func(context.Context) error { return k.printScalingResults(elastic) }
 	k.checkRouting()
-	for _, f := range []func(context.Context) error{k.checkFlood, k.checkBothWorkers, k.checkKilledMember, k.checkRestartedMember, k.checkNewMember, k.checkDrainedMember, k.checkLeavingMember, scaled, k.checkFailover} {
+	for _, f := range []func(context.Context) error{k.checkFlood, k.checkAPI, k.checkBothWorkers, k.checkKilledMember, k.checkRestartedMember, k.checkNewMember, k.checkDrainedMember, k.checkLeavingMember, scaled, k.checkFailover} {
 		if err := f(ctx); err != nil {
 			k.printResult("the check itself", "no error", err.Error())
 		}

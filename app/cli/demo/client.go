@@ -43,9 +43,10 @@ func newClient(timeout time.Duration) *client {
 type request struct {
 	port             int
 	host, path       string
-	forgedTenantID   string // forged header X-Tenant-Id; empty: none
-	fromOtherAddress bool   // send it from otherSource
-	session          string // session of the sample application; empty: none
+	forgedTenantID   string    // forged header X-Tenant-Id; empty: none
+	fromOtherAddress bool      // send it from otherSource
+	header           [2]string // name and value of one more; empty: none
+	session          string    // session of the sample application; empty: none
 }
 
 // reply is the response of the sample application or of Jetway itself.
@@ -78,6 +79,9 @@ func (q request) prepare(req *fasthttp.Request) {
 	req.Header.Set(fasthttp.HeaderAccept, "application/json")
 	if q.forgedTenantID != "" {
 		req.Header.Set("X-Tenant-Id", q.forgedTenantID)
+	}
+	if q.header[0] != "" {
+		req.Header.Set(q.header[0], q.header[1])
 	}
 	if q.session != "" {
 		req.Header.SetCookie(sessionCookie, q.session)

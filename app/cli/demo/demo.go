@@ -43,9 +43,10 @@ func Command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "demo",
 		Short: "Run two load balancers with sample members on this machine",
-		Long: `Starts two load balancers and four sample members on this machine. It shows them
+		Long: `Starts two load balancers and five sample members on this machine. It shows them
 and every change until you press Ctrl-C. You need nothing else. It prints commands
-to try; with one of them, a tenant floods the members beside a quiet tenant.
+to try; with one of them, a tenant floods the members beside a quiet tenant. Others
+call an API with a key and a token.
 
 Another domain begins without members. On Linux, the load balancers start and
 stop its members according to the load.
@@ -132,6 +133,9 @@ func run(ctx context.Context, o options, out io.Writer) (err error) {
 // startAll starts the load balancers and the first members. It waits until both
 // load balancers know all of them.
 func startAll(ctx context.Context, t *topology, ps *processes, c *client) error {
+	if err := t.startAPI(ps); err != nil {
+		return err
+	}
 	for i := range t.balancers {
 		if err := t.startBalancer(ps, &t.balancers[i]); err != nil {
 			return err

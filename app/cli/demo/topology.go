@@ -48,6 +48,7 @@ type topology struct {
 	balancers   []balancer
 	members     []member // started at once
 	spare       member   // started by the check
+	api         api
 	jetRange    string
 	capacity    int    // member_capacity of the shared workers; 0: Jetway measures it
 	tenantsFile string // path of the tenants file
@@ -92,6 +93,10 @@ func newTopology(dir string, broken bool) (*topology, error) {
 		t.ports.releaseAll()
 		return nil, fmt.Errorf("cannot write the tenants file: %w", err)
 	}
+	if err := t.api.writeFiles(dir); err != nil {
+		t.ports.releaseAll()
+		return nil, fmt.Errorf("cannot write the keys of the API: %w", err)
+	}
 	return t, nil
 }
 
@@ -117,7 +122,7 @@ func (t *topology) takePorts() error {
 			return err
 		}
 	}
-	return nil
+	return t.ports.reserveAll(map[*int]int{&t.api.port: 9863})
 }
 
 // confText is the configuration of both load balancers, which differ only in
@@ -133,6 +138,7 @@ const confText = `loadbalancer:
   timeouts: {drain: 2s}
 membership:
   gossip: {bind: "127.0.0.1:{{.B.Gossip}}", join: ["127.0.0.1:{{.B.Join}}"]}
+  static: [{id: ` + apiMember + `, domain: ` + apiDomain + `, host: 127.0.0.1, http: {{.APIPort}}}]
 standby: {listen: "127.0.0.1:{{.B.Standby}}", key_file: "{{.PeerKey}}"}
 tenants:
   identify: [{path: "**/t/{tenant}/"}, {query: tenantDomain}]
@@ -168,7 +174,7 @@ services:
 func (t *topology) confPath(b *balancer) string { return filepath.Join(t.dir, b.Name+".conf") }
 
 func (t *topology) writeConf(b *balancer) error {
-	text := confText
+	text := confText + apiConf
 	if supportsScaling() {
 		text += elasticConf
 	}
@@ -188,7 +194,7 @@ func (t *topology) writeConf(b *balancer) error {
 		"B": b, "MappedPort": mappedPort, "Tenants": filepath.ToSlash(t.tenantsFile), "PeerKey": filepath.ToSlash(t.peerKeyFile), "Shared": sharedDomain, "Jet": jetDomain,
 		"MgtHost": mgtHost, "WorkerHost": workerHost, "JetRange": t.jetRange, "Capacity": t.capacity,
 		"StateDir": filepath.ToSlash(filepath.Join(t.dir, b.Name)), "Elastic": elasticDomain, "ElasticHost": elasticHost,
-		"ElasticMax": elasticMembersMax, "ElasticTarget": elasticInFlightPerMember, "WorkerCommand": worker,
+		"ElasticMax": elasticMembersMax, "ElasticTarget": elasticInFlightPerMember, "WorkerCommand": worker, "APIPort": t.api.port, "APIRate": apiRate,
 	})
 	if closed := f.Close(); err == nil {
 		err = closed
@@ -227,7 +233,7 @@ func (t *topology) memberNames() []string {
 	for i := range t.members {
 		names = append(names, t.members[i].name)
 	}
-	return names
+	return append(names, apiMember)
 }
 
 // print shows the processes, grouped by domain.
@@ -252,6 +258,7 @@ func (t *topology) print(out io.Writer, ps *processes) {
 		fmt.Fprintf(out, "  %-8s pid %-7d agent pid %-7d %-6s %s:%d, mapped port %d\n",
 			m.name, ps.pid(m.name), ps.pid(m.agentName()), m.subDomain, loopback, m.http, m.mapped)
 	}
+	t.printAPI(out, ps)
 	t.printElastic(out)
 	fmt.Fprintf(out, "configuration and logs: %s\n\n", t.dir)
 }
@@ -299,6 +306,7 @@ func (t *topology) printCurl(out io.Writer, ps *processes) {
 	}
 	line("the second load balancer", t.balancers[1].HTTP, workerHost, "/")
 	fmt.Fprintf(out, "  %s explain GET http://%s/t/%s/ --admin %s:%d   # why the request goes there\n", t.command(), workerHost, jetTenant, loopback, b.Admin)
+	t.printAPICommands(out)
 	m := &t.members[0]
 	fmt.Fprintf(out, "  kill -9 %d %d   # kill %s and its agent: the others take over\n\n", ps.pid(m.name), ps.pid(m.agentName()), m.name)
 }

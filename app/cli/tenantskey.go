@@ -1,0 +1,248 @@
+package cli
+
+import (
+	"cmp"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/http"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"jetway/app/admin"
+	"jetway/app/config"
+	"jetway/internal/files"
+	"jetway/internal/text"
+	"jetway/tenant"
+)
+
+// keyIDLength is how many digits of its hash name a key for people; a command accepts keyIDMin or more.
+const keyIDLength, keyIDMin = 12, 8
+
+func tenantsKey() *cobra.Command {
+	c := commandGroup("key", "Add, list and revoke the API keys of tenants", tenantsKeyAdd(), tenantsKeyList(), tenantsKeyRevoke())
+	c.Long = `Edits the keys file of this machine, which has only the SHA-256 of each key. A
+running Jetway uses a new key within two seconds, and "jetway apply" copies the
+file to the other load balancers. "revoke" works with every directory.`
+	c.Example = "  jetway tenants key add acme.com\n  jetway tenants key list"
+	return c
+}
+
+// keysFileOf returns the section tenants of a configuration that has a keys file.
+func keysFileOf(file string) (*config.Tenants, error) {
+	cfg, err := config.Outline(file)
+	switch {
+	case err != nil:
+		return nil, err
+	case cfg.Tenants.Directory.KeysFile != "":
+		return &cfg.Tenants, nil
+	case cfg.Tenants.Directory.SQL != nil || cfg.Tenants.Directory.HTTP != nil:
+		return nil, fmt.Errorf("%s has no keys file; store the SHA-256 of each key in your directory, or set tenants.directory.keys_file", file)
+	}
+	return nil, fmt.Errorf("%s uses no API keys; expected a tenants file, and identify: [{api_key: {header: X-Api-Key}}]", file)
+}
+
+func readKeysFile(path string) (*tenant.KeysFile, text.Encoding, error) {
+	saved, err := text.ReadSaved(path, config.TenantsFileSizeMax)
+	if errors.Is(err, fs.ErrNotExist) || err == nil && saved == "" {
+		saved, err = tenant.EmptyKeysFile, nil
+	}
+	content, encoding, wrong := text.Decode(saved)
+	var f *tenant.KeysFile
+	if err = cmp.Or(err, wrong); err == nil {
+		f, err = tenant.ParseKeysFile(content)
+	}
+	if err != nil {
+		err = fmt.Errorf("cannot read keys file %q: %w", path, err)
+	}
+	return f, encoding, err
+}
+
+// editKeysFile is like editTenantsFile.
+func editKeysFile(path string, edit func(*tenant.KeysFile) error) error {
+	unlock, err := lockFolder(filepath.Dir(path))
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	f, encoding, err := readKeysFile(path)
+	if err != nil {
+		return err
+	}
+	if err := edit(f); err != nil {
+		return err
+	}
+	content, err := f.Text()
+	if err != nil {
+		return fmt.Errorf("keys file %q not changed: %w", path, err)
+	}
+	return files.ReplaceText(path, 0o640, time.Time{}, encoding.Encode(content))
+}
+
+func tenantsKeyAdd() *cobra.Command {
+	var file, name string
+	c := &cobra.Command{Use: "add TENANT", Short: "Make a key for a tenant", Args: requireTenantName,
+		Long:    "Makes a key and prints it. Nobody can show it again. A tenant can have several.",
+		Example: "  jetway tenants key add acme.com --name billing"}
+	configFlag(c, &file)
+	c.Flags().StringVar(&name, "name", "", "`text` that says what the key is for")
+	c.RunE = func(c *cobra.Command, args []string) error {
+		t, err := keysFileOf(file)
+		if err != nil {
+			return err
+		}
+		secret := "jw_" + rand.Text() + rand.Text()[:14] // 200 bits
+		k := tenant.Key{Tenant: strings.ToLower(args[0]), Hash: sha256.Sum256([]byte(secret)), Name: name, Created: time.Now().UTC().Format(time.DateOnly)}
+		if path := t.Directory.TenantsFile; path != "" {
+			all, err := t.LoadFile(path, nil)
+			if err != nil {
+				return err
+			}
+			if !slices.ContainsFunc(all.Entries, func(e tenant.Entry) bool { return strings.EqualFold(e.Name, k.Tenant) }) {
+				return fmt.Errorf("there is no tenant %q; add it with \"jetway tenants add %s\"", k.Tenant, k.Tenant)
+			}
+		}
+		if err := editKeysFile(t.Directory.KeysFile, func(f *tenant.KeysFile) error { return f.Add(k) }); err != nil {
+			return err
+		}
+		fmt.Fprintln(c.OutOrStdout(), secret)
+		fmt.Fprintf(c.ErrOrStderr(), "this is key %.*s of %s; it is not shown again\n", keyIDLength, k.Hash, k.Tenant)
+		warnIfNotReloading(c, file)
+		return nil
+	}
+	return c
+}
+
+func tenantsKeyList() *cobra.Command {
+	var file string
+	var output outputFormat
+	c := &cobra.Command{Use: "list [TENANT]", Short: "Show the keys, without their secrets", Args: cobra.MaximumNArgs(1),
+		Long: "Shows the keys in the keys file; as JSON, one per line. The ID of a key is the\nbeginning of its SHA-256.", Example: "  jetway tenants key list acme.com"}
+	configFlag(c, &file)
+	outputFlag(c, &output)
+	c.RunE = func(c *cobra.Command, args []string) error {
+		t, err := keysFileOf(file)
+		if err != nil {
+			return err
+		}
+		f, _, err := readKeysFile(t.Directory.KeysFile)
+		if err != nil {
+			return err
+		}
+		keys := slices.DeleteFunc(f.Keys, func(k tenant.Key) bool { return len(args) > 0 && !strings.EqualFold(k.Tenant, args[0]) })
+		if output == outputJSON {
+			enc := json.NewEncoder(c.OutOrStdout())
+			for _, k := range keys {
+				if err := enc.Encode(map[string]string{"tenant": k.Tenant, "sha256": k.Hash.String(), "name": k.Name, "created": k.Created}); err != nil {
+					return err
+				}
+			}
+			return nil
+		}
+		table := newTable(c.OutOrStdout(), "ID", "TENANT", "CREATED", "NAME")
+		for _, k := range keys {
+			table.row(k.Hash.String()[:keyIDLength], k.Tenant, k.Created, k.Name)
+		}
+		return table.flush()
+	}
+	return c
+}
+
+func tenantsKeyRevoke() *cobra.Command {
+	c := &cobra.Command{Use: "revoke ID|SHA256|-", Short: "End a key on all load balancers",
+		Long: `Ends a key for good. The running Jetway tells its peers the hash, so the key ends
+at once, whatever their directories and caches say. If there is a keys file, the
+command also removes the key there, even if Jetway does not run.
+
+Name the key by its ID in the keys file, or by its whole SHA-256. With "-", the
+command reads the key itself from standard input.`,
+		Example: "  jetway tenants key revoke 9f86d081884c\n  jetway tenants key revoke - < leaked.txt"}
+	c.Args = func(_ *cobra.Command, args []string) error {
+		if len(args) != 1 || args[0] != "-" && (len(args[0]) < keyIDMin || len(args[0]) > 64 || strings.Trim(strings.ToLower(args[0]), "0123456789abcdef") != "") {
+			return errors.New(`expected the ID of one key (see "jetway tenants key list"), its SHA-256, or - to read the key from standard input`)
+		}
+		return nil
+	}
+	cl := clientFlags(c)
+	locate := c.PreRunE
+	c.PreRunE = nil // the file can be changed without a running Jetway
+	c.RunE = func(c *cobra.Command, args []string) error {
+		id := strings.ToLower(args[0])
+		if id == "-" {
+			key, err := io.ReadAll(io.LimitReader(c.InOrStdin(), 64<<10))
+			if len(strings.Fields(string(key))) != 1 {
+				return cmp.Or(err, errors.New("standard input does not have exactly one key"))
+			}
+			id = tenant.KeyHash(sha256.Sum256([]byte(strings.TrimSpace(string(key))))).String()
+		}
+		hash, isWhole := tenant.ParseKeyHash(id)
+		var path string // of the file that has the key
+		if t, err := keysFileOf(cl.file); err == nil {
+			found, err := findKey(t.Directory.KeysFile, id)
+			if err == nil {
+				hash, path = found, t.Directory.KeysFile
+			} else if !isWhole {
+				return err
+			}
+		} else if !isWhole {
+			return errors.New("without a keys file, an ID is not enough; expected the 64 digits of the key's SHA-256, or - to read the key from standard input")
+		}
+		var v admin.RevokedKey
+		err := locate(c, args)
+		if err == nil {
+			_, err = cl.callJSON(c.Context(), http.MethodPost, "/api/v1/api-keys/"+hash.String()+"/revoke", &v)
+		}
+		if err == nil {
+			fmt.Fprintln(c.OutOrStdout(), strings.Join(append([]string{fmt.Sprintf("key %.*s is revoked", keyIDLength, hash)}, v.Notes...), "\n  "))
+		}
+		if path == "" {
+			return err
+		}
+		if failed := editKeysFile(path, func(f *tenant.KeysFile) error { f.Remove(hash); return nil }); failed != nil {
+			return errors.Join(err, failed)
+		}
+		fmt.Fprintf(c.OutOrStdout(), "key %.*s is removed from %s\n", keyIDLength, hash, path)
+		if err != nil {
+			fmt.Fprintf(c.ErrOrStderr(), "no running Jetway was told, so peers still accept the key: %v; run \"jetway tenants key revoke %s\" on one of them (warning)\n", err, hash)
+		}
+		return nil
+	}
+	return c
+}
+
+// findKey returns the hash that begins with id.
+func findKey(path, id string) (hash tenant.KeyHash, err error) {
+	f, _, err := readKeysFile(path)
+	if err != nil {
+		return hash, err
+	}
+	found := slices.DeleteFunc(f.Keys, func(k tenant.Key) bool { return !strings.HasPrefix(k.Hash.String(), id) })
+	if len(found) != 1 {
+		return hash, fmt.Errorf("%s has %d keys with the ID %s; see \"jetway tenants key list\"", path, len(found), id)
+	}
+	return found[0].Hash, nil
+}
+
+// keysToApply returns the text of a keys file; empty: there is none on this machine.
+func keysToApply(path string) (string, error) {
+	if path == "" {
+		return "", nil
+	}
+	saved, err := text.ReadSaved(path, admin.TenantsFileSizeMax)
+	if errors.Is(err, fs.ErrNotExist) {
+		return "", nil
+	}
+	content, _, wrong := text.Decode(saved)
+	if err = cmp.Or(err, wrong); err != nil {
+		return "", fmt.Errorf("cannot apply keys file %q: %w; copy it to each load balancer, and apply the configuration from a directory without it", path, err)
+	}
+	return content, nil
+}

@@ -1,0 +1,150 @@
+package config
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"gopkg.in/yaml.v3"
+
+	"jetway/internal/problem"
+	"jetway/internal/sheet"
+	"jetway/internal/text"
+	"jetway/proxy"
+	"jetway/proxy/filter"
+	"jetway/proxy/http1"
+	"jetway/tenant"
+	"jetway/tenant/directory"
+)
+
+// This file has the rules with which requests prove their tenant, and the files that they need.
+
+// defaultKeysFile is beside the tenants file.
+const defaultKeysFile = "api-keys.csv"
+
+// checkProofRule checks a rule against the rest of the configuration. tryFilters checks the rule itself.
+func (d *decoder) checkProofRule(r tenant.Rule, at *yaml.Node, c *Config) {
+	d.filters = append(d.filters, writtenFilter{at: at, entry: filter.Entry{Key: "identify", Settings: filter.Identify{r}, PerHost: true}})
+	dir := &c.Tenants.Directory
+	sql, http := cmp.Or(dir.SQL, &directory.SQL{}), cmp.Or(dir.HTTP, &directory.HTTP{})
+	switch {
+	case r.APIKey != nil && dir.KeysFile+sql.KeysQuery+http.KeysURL != "":
+	case r.APIKey != nil && dir.TenantsFile != "":
+		dir.KeysFile = filepath.Join(filepath.Dir(dir.TenantsFile), defaultKeysFile)
+		d.filesToCheck = append(d.filesToCheck, fileCheck{at, dir.KeysFile, checkKeysFile, false})
+	case r.APIKey != nil:
+		d.problem(at, "the directory has no API keys", "file, keys_file, sql.keys_query or http.keys_url in tenants.directory")
+	case r.ClientCert != nil && !slices.ContainsFunc(c.Proxy.Listeners, func(l proxy.ListenerConfig) bool { return l.TLS != nil && l.TLS.ClientCAFile != "" }):
+		d.problem(at, "no listener asks for client certificates", "tls.client_ca_file on a listener")
+	case r.JWT != nil && r.JWT.IsIssuerID && dir.IssuerIDColumn+sql.IssuerIDQuery+http.IssuerIDURL == "":
+		d.problem(at, "the directory has no IDs of an issuer", "issuer_id_column, sql.issuer_id_query or http.issuer_id_url in tenants.directory")
+	}
+	if r.JWT != nil {
+		for name := range r.JWT.ClaimHeaders {
+			d.refuseTenantHeader(at, name, c)
+		}
+	}
+}
+
+// refuseTenantHeader reports a header that a login would set for members, but that names the tenant.
+func (d *decoder) refuseTenantHeader(at *yaml.Node, name string, c *Config) {
+	if h := &c.Proxy.TenantHeaders; slices.ContainsFunc([]string{h.ID, h.Name, h.Proof}, func(own string) bool { return name != "" && http1.SameHeader([]byte(name), own) }) {
+		d.problem(at, "only Jetway sets the header "+quote(name), "another header, or another name in tenants.headers")
+	}
+}
+
+// checkAliases checks where the directory has API keys and the IDs of an issuer.
+func (d *decoder) checkAliases(t *directory.Config) {
+	if err := t.CheckAliases(); err != nil {
+		d.problem(d.at(t), problem.Of(err).What, problem.Of(err).Want)
+	}
+	if t.KeysFile != "" && (t.SQL != nil && t.SQL.KeysQuery != "" || t.HTTP != nil && t.HTTP.KeysURL != "") {
+		d.problem(d.at(&t.KeysFile), "API keys are in two places", "one of keys_file, keys_query and keys_url")
+	}
+	if t.IssuerIDColumn != "" && !IsTable(t.TenantsFile) {
+		d.problem(d.at(&t.IssuerIDColumn), "issuer_id_column is for a tenants file that is a table", "a .csv file, sql.issuer_id_query or http.issuer_id_url")
+	} else if t.IssuerIDColumn != "" && !slices.Contains(t.Columns.Ignored, t.IssuerIDColumn) {
+		t.Columns.Ignored = append(t.Columns.Ignored, t.IssuerIDColumn) // ReadAliases reads it
+	}
+}
+
+// addIdentify gives a cluster the rules of its service that check credentials.
+func (d *decoder) addIdentify(c *Config, cl *clusterAt, b *block) {
+	if rules := c.Tenants.ProofRules(cl.Service); len(rules) > 0 {
+		b.Filters.Identify = rules
+		return
+	}
+	requires := func(r filter.Rule) bool { return r.Filters.Credential == filter.CredentialRequired }
+	if requires(filter.Rule{Filters: b.Filters}) || slices.ContainsFunc(b.Filters.Rules, requires) {
+		d.problem(cl.at, fmt.Sprintf("service %s requires a credential, but has no rule that checks one", quote(cl.Service)), "jwt, api_key or client_cert in identify")
+	}
+}
+
+// checkKeysFile accepts a missing file, because "jetway tenants key add" creates it.
+func checkKeysFile(path string) error {
+	if isMissing(path) {
+		return nil
+	}
+	return CheckRegular(path)
+}
+
+// ReadAliases reads the keys file and the issuer's IDs in the tenants file into c.OfFiles. Call it before other
+// goroutines get c.
+func (c *Config) ReadAliases() (err error) {
+	dir := &c.Tenants.Directory
+	if dir.KeysFile != "" && !isMissing(dir.KeysFile) {
+		if c.OfFiles.Keys, err = readAliases(dir.KeysFile, tenant.ReadKeys); err != nil {
+			return err
+		}
+	}
+	if dir.IssuerIDColumn != "" {
+		c.OfFiles.IssuerIDs, err = readAliases(c.tenantsFile, func(content string) (*tenant.Aliases, error) {
+			return tenant.ReadIssuerIDs(content, dir.IssuerIDColumn)
+		})
+	}
+	return err
+}
+
+func readAliases(path string, parse func(string) (*tenant.Aliases, error)) (*tenant.Aliases, error) {
+	saved, err := text.ReadSaved(path, TenantsFileSizeMax)
+	if err != nil {
+		return nil, fmt.Errorf("cannot read %q: %w", path, err)
+	}
+	content, _, err := text.Decode(saved)
+	if err != nil {
+		return nil, fmt.Errorf("%q %w", path, err)
+	}
+	if content == "" { // it may be about to be written
+		return nil, Problems{{File: path, Line: 1, Message: "the file is empty", Expected: "at least its header"}}
+	}
+	a, err := parse(content)
+	if wrong, ok := errors.AsType[*sheet.LineError](err); ok {
+		return nil, Problems{problemInLine(path, wrong)}
+	}
+	return a, err
+}
+
+// UseKeysFile reads a keys file in place of the one that the configuration names.
+func (c *Config) UseKeysFile(path string) (err error) {
+	c.fileFingerprints[c.Tenants.Directory.KeysFile] = fingerprintFile(path)
+	c.OfFiles.Keys, err = readAliases(path, tenant.ReadKeys)
+	return err
+}
+
+// IsDefaultKeysFile reports whether this would be the keys file if c had a rule for keys.
+func (c *Config) IsDefaultKeysFile(path string) bool {
+	tenants := c.Tenants.Directory.TenantsFile
+	return tenants != "" && path == filepath.Join(filepath.Dir(tenants), defaultKeysFile)
+}
+
+// KeysFileOf is like TenantsFileOf for the keys file.
+func KeysFileOf(file string, data []byte) string {
+	c, _ := decodeFile(file, data, os.LookupEnv)
+	if c == nil {
+		return ""
+	}
+	return c.Tenants.Directory.KeysFile
+}

@@ -1,0 +1,78 @@
+package config
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// loadWith loads a configuration beside a tenants file and a file with passwords.
+func loadWith(t *testing.T, text string) (*Config, error) {
+	dir := t.TempDir()
+	for name, content := range map[string]string{"f": text, "tenants.csv": "name,id\nacme,1\n", "users.htpasswd": "ann:{SHA}EfatjsUqKYSrqv18O1FlA3hcIHI=\n"} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return Load(filepath.Join(dir, "f"))
+}
+
+// TestCredentialExamples: those of the manual load, and their printed form means the same.
+func TestCredentialExamples(t *testing.T) {
+	t.Setenv("TENANTS_DSN", "postgres://db/x")
+	count := 0
+	for _, page := range []string{"credentials", "logins"} {
+		text, _ := os.ReadFile("../../docs/" + page + ".md")
+		for _, m := range regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllStringSubmatch(string(text), -1) {
+			for key, value := range map[string]string{"loadbalancer:": ` {listeners: [{address: ":80"}]}`, "services:": " {a: {hosts: [a.test], domains: {web: {}}}}",
+				"membership:": " {static: [{id: w, domain: web, host: 10.0.0.1, http: 80}]}"} {
+				if !strings.Contains(m[1], key) {
+					m[1] += key + value + "\n"
+				}
+			}
+			c, err := loadWith(t, m[1])
+			if count++; err != nil {
+				t.Fatalf("%v in\n%s", err, m[1])
+			}
+			printed := c.EffectiveYAML()
+			if again, err := Parse("f", printed, os.LookupEnv); err != nil || string(again.EffectiveYAML()) != string(printed) {
+				t.Errorf("%v in\n%s", err, printed)
+			}
+		}
+	}
+	if count != 4 {
+		t.Errorf("%d examples", count)
+	}
+}
+
+func TestCredentialMistakes(t *testing.T) {
+	const jwt = `identify: [{jwt: {issuer: "https://id.test", audience: a`
+	for _, c := range [][3]string{
+		{jwt + "}}]", "", "nothing in the token names the tenant"},
+		{strings.Replace(jwt, "https", "http", 1) + ", claim: c}}]", "", "uses plain HTTP"},
+		{jwt + ", claim: c, claim_is: issuer_id}}]", "", "the directory has no IDs of an issuer"},
+		{jwt + ", claim: c, keys_file: tenants.csv}}]", "", "no usable public key"},
+		{jwt + ", claim: c, claim_headers: {X_Tenant_Proof: sub}}}]", "", "only Jetway sets"},
+		{jwt + ", claim: c, claim_headers: {Content-Length: sub}}}]", "", "cannot change the header"},
+		{"identify: [{api_key: {}}]", "", "the directory has no API keys"},
+		{"identify: [{client_cert: {}}]", "", "no listener asks for client certificates"},
+		{"credential: required", "", "no rule that checks one"},
+		{"rules: [{path: /a, credential: required}]", "", "no rule that checks one"},
+		{"basic_auth: tenants.csv", "", "no user with a usable hash in line 1"},
+		{"basic_auth: true", "", "it has no users"},
+		{"forward_auth: {domain: nowhere}", "", "which no service has"},
+		{"forward_auth: {headers: [X-User]}", "", "one of url and domain"},
+		{`forward_auth: {url: "http://a.test", sign_in: "/in?rd={uri}"}`, "", "sign_in is no address"},
+		{`forward_auth: {url: "http://a.test", headers: [X-Tenant-Name]}`, "", "only Jetway sets"},
+		{"", `forward_auth: {url: "http://a.test", tenant_header: X-Org}`, "applies before the domain is known"},
+	} {
+		_, err := loadWith(t, fmt.Sprintf("loadbalancer: {listeners: [{address: \":80\"}]}\nmembership: {static: [{id: w, domain: a, host: 10.0.0.1, http: 80}]}\n"+
+			"services:\n  app:\n    hosts: [a.test]\n    %s\n    domains: {a: {%s}, b: {tenant_range: none}}\n", c[0], c[1]))
+		if got := fmt.Sprint(err); !strings.Contains(got, c[2]) || !regexp.MustCompile(`/f:[467]:\d+: `).MatchString(got) {
+			t.Errorf("%s%s: %s", c[0], c[1], got)
+		}
+	}
+}

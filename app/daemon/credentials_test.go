@@ -1,0 +1,70 @@
+package daemon
+
+import (
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"jetway/app/admin"
+	"jetway/tenant"
+)
+
+const withKeys = `loadbalancer: {listeners: [{address: "127.0.0.1:0"}], state_dir: .}
+membership: {static: [{id: w, domain: a, host: 127.0.0.1, http: 1}]}
+tenants: {directory: {file: tenants.csv}, identify: [{api_key: {}}]}
+services: {app: {hosts: [a.test], domains: {a: {}}}}
+`
+
+func loadWithFiles(t *testing.T, files map[string]string) (dir string, lb *loadBalancer) {
+	dir, files["tenants.csv"] = t.TempDir(), "name,id\nacme,1\n"
+	for name, text := range files {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	_, lb = loadOffline(t, dir)
+	return dir, lb
+}
+
+// TestStoredCredentials: version 1 of both files.
+func TestStoredCredentials(t *testing.T) {
+	const issuers = `{"version":1,"issuers":[{"source":{"issuer":"https://id.test"},"used_at":"2000-01-01T00:00:00Z",` +
+		`"keys":[{"kty":"OKP","kid":"1","crv":"Ed25519","x":"AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA"}]}]}`
+	hash := tenant.KeyHash(sha256.Sum256([]byte("k")))
+	synctest.Test(t, func(t *testing.T) {
+		dir, lb := loadWithFiles(t, map[string]string{"loadbalancer.conf": withKeys, issuerKeysFile: issuers,
+			revokedKeysFile: fmt.Sprintf(`{"version":1,"sha256":{"%s":"1999-01-01T00:00:00Z"}}`, hash)})
+		lb.restoreCredentials(dir)
+		if got, _ := json.Marshal(savedIssuers{1, lb.filters.Issuers.Saved()}); string(got) != issuers || !lb.tenants.revoked.Has(hash) {
+			t.Errorf("%s, %v", got, lb.tenants.revoked.All())
+		}
+	})
+}
+
+// TestApplyKeys: a keys file can come with the first rule that needs it, but cannot be any other file.
+func TestApplyKeys(t *testing.T) {
+	keys := fmt.Sprintf("acme,%x\n", sha256.Sum256([]byte("k")))
+	dir, lb := loadWithFiles(t, map[string]string{"loadbalancer.conf": strings.Replace(withKeys, "{api_key: {}}", "{query: t}", 1)})
+	r := lb.reloader
+	for text, want := range map[[2]string]string{{withKeys, "acme,k\n"}: "api-keys.csv:1:", {strings.Replace(withKeys, "{file:", "{keys_file: other, file:", 1), keys}: "copy the new file"} {
+		if _, err := r.prepareConfig(admin.ConfigFile{Text: text[0], KeysText: text[1]}); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("got %v, want %s", err, want)
+		}
+	}
+	r.components = slices.DeleteFunc(r.components, func(c component) bool { return c.name != "tenants" && c.name != "routes" })
+	for _, text := range []string{keys, keys + strings.Replace(keys, "acme,8", "acme,9", 1)} {
+		p, err := r.prepareConfig(admin.ConfigFile{Text: withKeys, KeysText: text})
+		done, failed := r.commitConfig(admin.ApplyStepRequest{ID: p.ID})
+		written, _ := os.ReadFile(filepath.Join(dir, "api-keys.csv"))
+		name, _ := lb.router.Table().Tenants().TenantOfKey(sha256.Sum256([]byte("k")), 0, 0)
+		if err != nil || failed != nil || string(written) != text || name != "acme" || done.NewVersion != p.NewVersion || p.NewVersion == p.CurrentVersion {
+			t.Errorf("%v, %v, %q, %q, %+v, %+v", err, failed, written, name, p, done)
+		}
+	}
+}

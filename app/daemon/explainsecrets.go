@@ -1,0 +1,48 @@
+package daemon
+
+import (
+	"slices"
+	"strings"
+
+	"jetway/app/admin"
+	"jetway/proxy/filter"
+	"jetway/proxy/http1"
+)
+
+// hideCredentials replaces the credentials in the headers that an explanation repeats, also if the request has not come as
+// far as their check.
+func (lb *loadBalancer) hideCredentials(v *admin.Explanation) {
+	headers, cookies := lb.reloader.current.Load().Tenants.CredentialPlaces()
+	headers = append(headers, "Authorization", "Proxy-Authorization", "X-Api-Key")
+	allCookies := slices.ContainsFunc(v.Filters, func(f admin.ExplainedFilter) bool { return f.Key == "forward_auth" })
+	hide := func(name, value string) string {
+		switch is := func(other string) bool { return http1.SameHeader([]byte(strings.TrimSpace(name)), other) }; {
+		case is("Cookie"):
+			parts := strings.Split(value, ";")
+			for i, part := range parts {
+				if name, value, ok := strings.Cut(part, "="); ok && (allCookies || slices.Contains(cookies, strings.TrimSpace(name)) || filter.IsToken([]byte(value))) {
+					parts[i] = name + "=" + filter.Hidden
+				}
+			}
+			return strings.Join(parts, ";")
+		case slices.ContainsFunc(headers, is), filter.IsToken([]byte(value)):
+			if scheme, _, _ := strings.Cut(value, " "); strings.EqualFold(scheme, "Bearer") || strings.EqualFold(scheme, "Basic") {
+				return scheme + " " + filter.Hidden
+			}
+			return filter.Hidden
+		}
+		return value
+	}
+	sent := v.Request.Headers
+	v.Request.Headers = slices.Clone(sent)
+	for i, h := range sent {
+		v.Request.Headers[i][1] = hide(h[0], h[1])
+	}
+	for i, line := range v.ForwardedRequest {
+		// Filters hide the values that they set, and can show the name of a variable in their place.
+		name, value, ok := strings.Cut(line, ": ")
+		if isSent := func(h [2]string) bool { return strings.EqualFold(strings.TrimSpace(h[0]), name) }; ok && i > 0 && slices.ContainsFunc(sent, isSent) {
+			v.ForwardedRequest[i] = name + ": " + hide(name, value)
+		}
+	}
+}

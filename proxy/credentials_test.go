@@ -1,0 +1,70 @@
+package proxy
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/golang-jwt/jwt/v5"
+
+	"jetway/balancer"
+	"jetway/proxy/filter"
+	"jetway/proxy/http1"
+	"jetway/tenant"
+)
+
+// credentialRunner returns a function that runs the filters for a request, and returns the tenant or the reason of a refusal.
+func credentialRunner(t *testing.T, rules filter.Identify, headers, subject string) func() string {
+	chains := filter.NewSet(testLog()).Prepare(func(string) ([]byte, error) {
+		return []byte(`{"keys": [{"kty": "oct", "k": "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA"}]}`), nil
+	})
+	if err := chains.Add(balancer.ClusterID{}, filter.Config{Identify: rules}.Entries()); err != nil {
+		t.Fatal(err)
+	}
+	var routing balancer.Config
+	chains.Fill(&routing)
+	list, _ := tenant.NewList([]tenant.Entry{{Name: "acme", ID: 42}}, nil)
+	tenants, _ := tenant.NewResolver(tenant.Config{}, list)
+	keys, _ := tenant.ReadKeys(fmt.Sprintf("acme,%x\n", sha256.Sum256([]byte("k"))))
+	tenants.SetCredentials(tenant.Credentials{Keys: keys, Revoked: tenant.NewRevokedKeys()})
+	var r request
+	if err := r.head.Parse([]byte("GET / HTTP/1.1\r\nHost: a.test\r\n"+headers+"\r\n"), &http1.Rules{FieldsMax: 10}); err != 0 {
+		t.Fatal(err)
+	}
+	return func() string {
+		f := &r.filters
+		defer f.End()
+		f.Request, f.Tenants, f.CertSubject, f.Now = &r.head, tenants, subject, time.Now()
+		f.Begin(routing.Filters.(*filter.Chain), nil)
+		_, name, _ := f.RunEarly()
+		if refusal := f.RunRouted(); refusal != nil {
+			return refusal.Reason
+		}
+		if f.RunRequest(); f.HasCredential() != (name != "") {
+			t.Errorf("%q: HasCredential is wrong", headers)
+		}
+		return name
+	}
+}
+
+func TestKnownCredentialsAllocateNothing(t *testing.T) {
+	token, _ := jwt.NewWithClaims(jwt.SigningMethodHS256, jwt.MapClaims{"iss": "app", "aud": "api", "org": "acme", "sub": "ann", "exp": time.Now().Add(time.Hour).Unix()}).SignedString(make([]byte, 32))
+	rules := filter.Identify{{APIKey: &tenant.APIKey{Header: "X-Api-Key"}},
+		{JWT: &tenant.JWT{Issuer: "app", Audience: "api", Claim: "org", Header: "Authorization", Cookie: "s", KeysFile: "keys", ClaimHeaders: map[string]string{"X-User": "sub"}}}}
+	for headers, want := range map[string]string{"": "", "X-Api-Key: k\r\n": "acme", "Authorization: Bearer " + token + "\r\n": "acme", "Cookie: s=" + token + "\r\n": "acme"} {
+		run := credentialRunner(t, rules, headers, "")
+		if got, n := run(), testing.AllocsPerRun(10, func() { run() }); got != want || n > 0 && !raceEnabled {
+			t.Errorf("%.20q: %q with %g allocations", headers, got, n)
+		}
+	}
+}
+
+func TestTenantOfCertificate(t *testing.T) {
+	for subject, want := range map[string]string{"": "", "CN=ann,O=Acme,C=DE": "acme", "CN=ann+O=acme": "acme", `CN=a\\,O=acme`: "acme",
+		`CN=ann\,O=acme`: "invalid_credential", "O=acme,O=beta": "invalid_credential", "O=Acme Inc": "invalid_credential", "OU=acme": "invalid_credential"} {
+		if got := credentialRunner(t, filter.Identify{{ClientCert: &tenant.ClientCert{Attribute: "O"}}}, "", subject)(); got != want {
+			t.Errorf("%s: got %q, want %q", subject, got, want)
+		}
+	}
+}

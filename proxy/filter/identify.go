@@ -1,0 +1,279 @@
+package filter
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+
+	"jetway/internal/problem"
+	"jetway/internal/subject"
+	"jetway/proxy/http1"
+	"jetway/tenant"
+	"jetway/tenant/proof"
+)
+
+// Credential says whether requests need a credential of Identify.
+type Credential string
+
+// Two of its values. The third one is the same as none.
+const (
+	CredentialRequired Credential = "required"
+	credentialIgnored  Credential = "ignored"
+)
+
+func (c Credential) isPerHost() bool { return c == credentialIgnored }
+
+// New implements Settings.
+func (c Credential) New(*Env) (Filter, error) {
+	switch c {
+	case credentialIgnored:
+		return Filter{About: "credentials are not checked", Early: func(x *Exchange) *Reply {
+			x.login.ignored = true
+			return nil
+		}}, nil
+	case CredentialRequired:
+		other := challenge(credentialRequired, "This needs a credential.", bearerChallenge)
+		return Filter{About: "a credential is required", isLogin: true, Routed: func(x *Exchange) *Reply {
+			switch {
+			case x.login.verified:
+				return nil
+			case x.login.missing == nil: // a rule of a host without Identify has led here
+				return other
+			}
+			return x.login.missing
+		}}, nil
+	}
+	return Filter{About: "a credential is optional"}, nil
+}
+
+// Identify is the rules of a service with which requests prove their tenant.
+type Identify []tenant.Rule
+
+type identify struct {
+	places  []*place
+	certs   []string // attributes of the subject
+	gate    *proof.Gate
+	missing *Reply
+}
+
+// place is a header or cookie that can have a credential.
+type place struct {
+	name      string
+	isCookie  bool
+	hasKeys   bool
+	rules     []*proof.TokenRule
+	tokens    *proof.Tokens // nil: it has none
+	challenge string
+}
+
+// credentialsMax is the largest number of credentials in one request.
+const credentialsMax = 4
+
+// New implements Settings.
+func (list Identify) New(env *Env) (Filter, error) {
+	id, f := &identify{gate: env.set.tokenGate}, Filter{proves: true}
+	var about, challenges []string
+	for _, r := range list {
+		switch {
+		case r.JWT != nil:
+			if err := id.addTokenRule(r.JWT, env); err != nil {
+				return f, err
+			}
+			about, f.identity = append(about, "tokens of "+r.JWT.Issuer), addNames(f.identity, slices.Sorted(maps.Keys(r.JWT.ClaimHeaders)))
+		case r.APIKey != nil:
+			id.place(r.APIKey.Header, false).hasKeys = true
+			about = append(about, "API keys in "+r.APIKey.Header)
+		default:
+			id.certs, about = append(id.certs, r.ClientCert.Attribute), append(about, r.ClientCert.Attribute+" of client certificates")
+		}
+	}
+	for _, p := range id.places {
+		if !p.isCookie && (!http1.MaySet(p.name) || isOneOf([]byte(p.name), "host", "cookie") || beginsWithOneOf([]byte(p.name), "x-forwarded-", "x-original-")) {
+			return f, problem.New(fmt.Sprintf("the header %q cannot have a credential", p.name), "Authorization, or a header such as X-Api-Key")
+		}
+		if p.challenge = bearerChallenge; p.rules != nil {
+			p.tokens = proof.NewTokens(p.rules, env.set.Issuers, id.gate)
+		} else if !p.isAuthorization() {
+			p.challenge = `ApiKey realm="api", header=` + quoted(p.name)
+		}
+		challenges = addNames(challenges, []string{p.challenge})
+	}
+	if id.certs != nil {
+		challenges = append(challenges, certChallenge)
+	}
+	id.missing = challenge(credentialRequired, "This needs a credential.", challenges...)
+	f.About, f.Run = "checks "+strings.Join(about, ", "), id.run
+	f.Early = func(x *Exchange) *Reply {
+		x.login.missing, x.login.refusal = id.missing, id.check(x)
+		return nil
+	}
+	return f, checkIdentityHeaders(f.identity)
+}
+
+const certChallenge = `ClientCertificate realm="api"`
+
+func (id *identify) addTokenRule(j *tenant.JWT, env *Env) (err error) {
+	var keys []byte
+	if j.KeysFile != "" {
+		if keys, err = env.ReadFile(j.KeysFile); err != nil {
+			return err
+		}
+	}
+	roots, err := env.readAuthorities(j.CAFile)
+	if err != nil {
+		return err
+	}
+	rule, err := proof.NewTokenRule(j, keys, roots)
+	for i, name := range []string{j.Header, j.Cookie} {
+		if name != "" {
+			p := id.place(name, i == 1)
+			p.rules = append(p.rules, rule)
+		}
+	}
+	return err
+}
+
+// place returns the place with this name. It adds it if it is new.
+func (id *identify) place(name string, isCookie bool) *place {
+	for _, p := range id.places {
+		if p.isCookie == isCookie && (p.name == name || !isCookie && isOneOf([]byte(name), p.name)) {
+			return p
+		}
+	}
+	id.places = append(id.places, &place{name: name, isCookie: isCookie})
+	return id.places[len(id.places)-1]
+}
+
+func (p *place) isAuthorization() bool {
+	return !p.isCookie && strings.EqualFold(p.name, "authorization")
+}
+
+func (id *identify) run(ctx context.Context) {
+	var work sync.WaitGroup
+	defer work.Wait()
+	for _, p := range id.places {
+		if p.tokens != nil {
+			work.Go(func() { p.tokens.Run(ctx) })
+		}
+	}
+}
+
+// check checks all credentials that a member could read, because a member can take any of them for a checked one.
+func (id *identify) check(x *Exchange) (refusal *Reply) {
+	count := 0
+	found := func(p *place, value []byte) {
+		x.login.carries = true
+		switch count++; {
+		case refusal != nil, x.login.ignored:
+		case count > credentialsMax:
+			refusal = p.refuse(x, "The request has too many credentials")
+		default:
+			refusal = id.checkOne(x, p, value)
+		}
+	}
+	for _, p := range id.places {
+		if p.isCookie {
+			for name, value := range x.Request.Cookies() {
+				if value = http1.Unquote(value); string(name) == p.name && len(value) > 0 {
+					found(p, value)
+				}
+			}
+			continue
+		}
+		for i := range x.Request.Fields {
+			if f := &x.Request.Fields[i]; !f.Drop && len(f.Value) > 0 && http1.SameHeader(f.Name, p.name) {
+				if rest, isBearer := afterScheme(f.Value, "bearer"); isBearer && (len(rest) < len(f.Value)-len("bearer") || p.isAuthorization()) {
+					found(p, rest)
+				} else if !p.isAuthorization() {
+					found(p, f.Value)
+				}
+			}
+		}
+	}
+	if id.certs != nil && x.CertSubject != "" && refusal == nil && !x.login.ignored {
+		return id.checkCert(x)
+	}
+	if count == 0 {
+		x.Note("the request has no credential")
+	}
+	return refusal
+}
+
+func (id *identify) checkOne(x *Exchange, p *place, value []byte) *Reply {
+	client := id.gate.Client(x.Client)
+	if p.tokens == nil || p.hasKeys && !IsToken(value) {
+		return p.checkKey(x, value, client)
+	}
+	q := proof.Request{Tenants: x.Tenants, Client: client, Now: x.Now}
+	if x.DryRun {
+		x.Note("a token is in " + p.name)
+		q.Notes = &x.notes
+	}
+	name, token, err := p.tokens.Check(value, &q)
+	if why, ok := err.(proof.Invalid); ok {
+		return p.refuse(x, string(why))
+	} else if err != nil {
+		return undecided(err)
+	}
+	for _, h := range token.Headers {
+		x.SetHeader(h[0], h[1])
+	}
+	x.verified(name, "jwt")
+	return nil
+}
+
+// IsToken reports whether a text looks like a JWT.
+func IsToken(b []byte) bool {
+	return bytes.HasPrefix(b, []byte("ey")) && bytes.Count(b, []byte(".")) == 2
+}
+
+func (p *place) checkKey(x *Exchange, key []byte, client uint64) *Reply {
+	hash := tenant.KeyHash(sha256.Sum256(key))
+	name, err := x.Tenants.TenantOfKey(hash, client, x.Now.UnixNano())
+	if x.DryRun {
+		x.Note(fmt.Sprintf("an API key is in %s; its SHA-256 begins with %.12s", p.name, hash.String()))
+		if errors.Is(err, tenant.ErrRevoked) {
+			x.Note("the key was revoked")
+		} else if errors.Is(err, tenant.ErrNotFound) && name != "" {
+			x.Note("the directory does not have its tenant " + name)
+		}
+	}
+	switch {
+	case errors.Is(err, tenant.ErrLookupFailed):
+		return undecided(err)
+	case err != nil:
+		return p.refuse(x, "The API key is not valid")
+	}
+	x.verified(name, "api_key")
+	return nil
+}
+
+func (id *identify) checkCert(x *Exchange) *Reply {
+	for _, attribute := range id.certs {
+		if name, ok := tenant.CleanName(subject.Value(x.CertSubject, attribute)); ok {
+			x.verified(name, "client_cert")
+			return nil
+		}
+	}
+	x.Note("refused: the certificate names no tenant")
+	return challenge(invalidCredential, "The client certificate names no tenant.", certChallenge)
+}
+
+func (x *Exchange) verified(name, kind string) {
+	x.login.verified = true
+	if x.prove(name, kind); x.DryRun {
+		x.Note("it proves the tenant " + name)
+	}
+}
+
+// refuse returns the response for a bad credential (RFC 6750, 3).
+func (p *place) refuse(x *Exchange, why string) *Reply {
+	x.Note("refused: " + why)
+	return challenge(invalidCredential, why+".", p.challenge+`, error="invalid_token", error_description="`+why+`"`)
+}

@@ -1,0 +1,272 @@
+package proof
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/golang-jwt/jwt/v5"
+
+	"jetway/internal/loop"
+	"jetway/tenant"
+)
+
+// Invalid says why a token is bad, for its client. It has nothing of the token.
+type Invalid string
+
+// Error implements error.
+func (i Invalid) Error() string { return string(i) }
+
+const (
+	errMalformed   Invalid = "The token is malformed"
+	errOtherIssuer Invalid = "The token is from another issuer"
+	errSignature   Invalid = "The signature of the token is wrong"
+	errNoTenant    Invalid = "The token names no tenant"
+)
+
+const (
+	tokenBytesMax = 16 << 10
+	tokensKept    = 1 << 18
+	// earlyBy is by how much the clock of an issuer can be ahead.
+	earlyBy = 10 * time.Second
+	// newKeyWait is how long a token with an unknown key waits for the issuer. staleKeysWait is the same for keys
+	// that nobody has used for a while.
+	newKeyWait, staleKeysWait = 5 * time.Second, time.Second
+)
+
+// Tokens checks the tokens that are in one place of requests. It is safe for concurrent use.
+type Tokens struct {
+	rules   []*TokenRule
+	issuers *Issuers
+	gate    *Gate
+	parser  *jwt.Parser
+	known   *Memo[Token]
+}
+
+// Token is a good token.
+type Token struct {
+	Headers [][2]string // for members, from its claims
+	claim   string      // the tenant's name in lower case, or the issuer's ID
+	rule    *TokenRule
+	set     *keySet
+	key     *key
+}
+
+// Request is what a check needs to know of a request.
+type Request struct {
+	Tenants *tenant.Resolver
+	Client  uint64 // see Gate.Client
+	Now     time.Time
+	Notes   *[]string // gets a line for each check; nil: nobody asks
+}
+
+func (q *Request) note(format string, args ...any) {
+	if q.Notes != nil {
+		*q.Notes = append(*q.Notes, fmt.Sprintf(format, args...))
+	}
+}
+
+// NewTokens returns a check for tokens that fit one of these rules.
+func NewTokens(rules []*TokenRule, issuers *Issuers, gate *Gate) *Tokens {
+	return &Tokens{rules: rules, issuers: issuers, gate: gate, known: NewMemo[Token](tokensKept), parser: jwt.NewParser(jwt.WithJSONNumber(), jwt.WithStrictDecoding())}
+}
+
+// Run keeps the keys of issuers ready that do not depend on the tenant, until ctx ends.
+func (t *Tokens) Run(ctx context.Context) {
+	for running := true; running; running = loop.Pause(ctx, inUseFor/4) {
+		for _, r := range t.rules {
+			if from := r.sourceFor(placeholder); r.file == nil && !strings.Contains(from.String(), placeholder) {
+				if s := t.issuers.use(from, r.client, time.Now()); s.age() >= refreshAfter {
+					s.refresh()
+				}
+			}
+		}
+	}
+}
+
+// Check returns the name of a token's tenant. The error is an Invalid if the token is bad. For a token that it has seen,
+// it takes no lock and allocates nothing. For another one, it can wait for the issuer and the directory.
+func (t *Tokens) Check(text []byte, q *Request) (name string, _ *Token, err error) {
+	if len(text) > tokenBytesMax {
+		return "", nil, Invalid("The token is too long")
+	}
+	digest := t.known.Digest(text)
+	token := t.known.Get(digest, q.Now.UnixNano())
+	if token == nil || token.key.removed.Load() || q.Notes != nil || token.set.isStale(q.Now) {
+		if token, err = t.checkNew(string(text), digest, q); err != nil {
+			return "", nil, err
+		}
+	}
+	token.set.touch(q.Now)
+	name, err = token.rule.tenantOf(token.claim, q, errNoTenant)
+	return name, token, err
+}
+
+// isStale reports whether keys were not refreshed, because nobody has used them.
+func (s *keySet) isStale(now time.Time) bool {
+	return s.all != nil && now.UnixNano()-s.triedAt.Load() > int64(3*refreshAfter)
+}
+
+// checkNew does the cheap checks first. Until the signature is checked, claims only lead to refusals.
+func (t *Tokens) checkNew(text string, digest Digest, q *Request) (*Token, error) {
+	claims := jwt.MapClaims{}
+	parsed, parts, err := t.parser.ParseUnverified(text, claims)
+	if errors.Is(err, jwt.ErrTokenUnverifiable) || err == nil && parsed.Method == jwt.SigningMethodNone {
+		return nil, Invalid("The algorithm of the token is not accepted")
+	} else if err != nil {
+		return nil, errMalformed
+	}
+	s := signature{method: parsed.Method, text: text[:len(text)-len(parts[2])-1]}
+	s.kid, _ = parsed.Header["kid"].(string)
+	if s.bytes, err = t.parser.DecodeSegment(parts[2]); err != nil || len(s.bytes) == 0 || parsed.Header["crit"] != nil {
+		return nil, errMalformed
+	}
+	q.note("form: a token with the algorithm %s", s.method.Alg())
+	until, err := checkTimes(claims, q)
+	if err != nil {
+		return nil, err
+	}
+	var token *Token
+	err = errOtherIssuer
+	for _, r := range t.rules {
+		got, why := t.checkWith(r, claims, &s, q)
+		if token = got; why == nil {
+			break
+		} else if _, isInvalid := err.(Invalid); isInvalid && why != errOtherIssuer {
+			err = why
+		}
+	}
+	if token == nil {
+		return nil, err
+	}
+	size := len(token.claim)
+	for _, h := range token.Headers {
+		size += len(h[1]) + 32
+	}
+	t.known.Put(digest, *token, size, until.UnixNano())
+	return token, nil
+}
+
+// checkTimes returns until when the result can be remembered.
+func checkTimes(claims jwt.MapClaims, q *Request) (until time.Time, err error) {
+	seconds := func(name string) (float64, bool) {
+		n, _ := claims[name].(json.Number)
+		f, err := n.Float64()
+		return f, err == nil
+	}
+	now := float64(q.Now.UnixMilli()) / 1000
+	end, hasEnd := seconds("exp")
+	begin, hasBegin := seconds("nbf")
+	switch {
+	case !hasEnd:
+		return until, Invalid("The token has no time at which it expires")
+	case end <= now:
+		q.note("time: it expired %.0f s ago", now-end)
+		return until, Invalid("The token has expired")
+	case !hasBegin && claims["nbf"] != nil:
+		return until, errMalformed
+	case begin > now+earlyBy.Seconds():
+		q.note("time: it begins in %.0f s", begin-now)
+		return until, Invalid("The token is not valid yet")
+	}
+	q.note("time: valid for %.0f s more", end-now)
+	return q.Now.Add(time.Duration(min(end-now, 24*3600) * float64(time.Second))), nil
+}
+
+func (t *Tokens) checkWith(r *TokenRule, claims jwt.MapClaims, s *signature, q *Request) (*Token, error) {
+	issuer, _ := claims["iss"].(string)
+	inIssuer, ok := r.matchIssuer(issuer)
+	if !ok {
+		q.note("issuer: %.200q is not %q", issuer, r.Issuer)
+		return nil, errOtherIssuer
+	}
+	q.note("issuer: %s", issuer)
+	if audiences, _ := claims.GetAudience(); !slices.Contains(audiences, r.Audience) {
+		q.note("audience: %.200q does not have %q", strings.Join(audiences, " "), r.Audience)
+		return nil, Invalid("The token is for another audience")
+	}
+	q.note("audience: %s", r.Audience)
+	claim, err := r.claimOf(claims, inIssuer, q)
+	if err != nil {
+		return nil, err
+	}
+	if inIssuer != "" { // only the directory can make Jetway ask an issuer
+		if _, err := r.tenantOf(claim, q, errOtherIssuer); err != nil {
+			return nil, err
+		}
+	}
+	token := &Token{claim: claim, rule: r, set: r.file}
+	if r.file == nil {
+		token.set = t.issuers.use(r.sourceFor(inIssuer), r.client, q.Now)
+	}
+	if token.key, err = t.verify(s, token.set, q); err != nil {
+		return nil, err
+	}
+	q.note("signature: right, with the key %q", token.key.jwk.Kid)
+	token.Headers = r.headersOf(claims)
+	return token, nil
+}
+
+// signature is what is needed to verify a token. Keys and addresses in its header do not count.
+type signature struct {
+	method    jwt.SigningMethod
+	kid, text string
+	bytes     []byte
+}
+
+// isNameOf reports whether the token can mean this key.
+func (s *signature) isNameOf(k *key) bool {
+	return s.kid == "" || k.jwk.Kid == "" || k.jwk.Kid == s.kid
+}
+
+// signer returns the key that has made the signature; nil: none of these.
+func (s *signature) signer(keys []*key) *key {
+	for _, k := range keys {
+		if s.isNameOf(k) && slices.Contains(k.algorithms, s.method.Alg()) && s.method.Verify(s.text, s.bytes, k.public) == nil {
+			return k
+		}
+	}
+	return nil
+}
+
+// verify returns the key that has made a signature. It asks the issuer if there can be a new one.
+func (t *Tokens) verify(s *signature, set *keySet, q *Request) (signer *key, err error) {
+	try := func() (bool, error) {
+		return t.gate.Check(q.Client, func() bool {
+			signer = s.signer(set.current())
+			return signer != nil
+		})
+	}
+	isFetched, asked := set.all != nil, false
+	switch isKnown := slices.ContainsFunc(set.current(), s.isNameOf); {
+	case isFetched && strings.HasPrefix(s.method.Alg(), "HS"):
+		q.note("signature: the keys of an issuer are public, so they cannot be a secret for %s", s.method.Alg())
+		return nil, errSignature
+	case isFetched && !isKnown:
+		if t.gate.ahead(q.Client) >= t.gate.window {
+			return nil, ErrTooManyFailures
+		}
+		if asked, err = true, set.await(newKeyWait); err != nil && !slices.ContainsFunc(set.current(), s.isNameOf) {
+			q.note("signature: the key is not known, and the keys cannot be fetched: %v", err)
+			_, over := try() // it counts as a failure
+			return nil, errors.Join(over, err)
+		}
+	case set.isStale(q.Now):
+		set.await(staleKeysWait) // after a failure, the old keys count
+	}
+	tried := set.current()
+	ok, err := try()
+	// Some issuers give a new key no name, or that of the old one.
+	if !ok && err == nil && isFetched && !asked && (s.kid == "" || set.age() >= fetchInterval) && set.await(newKeyWait) == nil && !slices.Equal(tried, set.current()) {
+		ok, err = try()
+	}
+	if !ok && err == nil {
+		q.note("signature: none of the %d keys has made it; the token names the key %.100q", len(set.current()), s.kid)
+		err = errSignature
+	}
+	return signer, err
+}
