@@ -182,3 +182,31 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no room for all learned sessions"
           description: "Raise loadbalancer.limits.sessions, or look for a tenant with many requests (jetway tenants top)."
+      - alert: JetwayTenantSuffers
+        expr: max by (job, tenant, cause) (jetway_tenant_suffering) == 1
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "Tenant {{ $labels.tenant }} suffers ({{ $labels.cause }}), while the others are well"
+          description: "jetway tenants show {{ $labels.tenant }} has its last hour."
+      - alert: JetwaySomeTenantSuffers
+        # If Prometheus has no token, it does not get the names of tenants.
+        expr: max by (job) (jetway_tenants_suffering) > 0 unless on (job) jetway_tenant_suffering
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "Tenants of {{ $labels.job }} suffer, while the others are well"
+          description: "jetway status names them."
+      - alert: JetwayTenantOverQuota
+        expr: sum by (job) (rate(jetway_requests_refused_total{reason="over_quota"}[5m])) > 0
+        labels: {severity: info}
+        annotations:
+          summary: "A tenant of {{ $labels.job }} has used up its quota"
+          description: "jetway_tenant_refused_total and the access log name it."
+      - alert: JetwayUsageNotWritten
+        expr: jetway_usage_write_failing == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write its usage records"
+          description: "Is the disk of state_dir full? Jetway keeps the usage in memory, so do not stop or upgrade it before this works again."

@@ -33,6 +33,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"jetway/app/autoscale"
+	"jetway/app/usage"
 	"jetway/balancer"
 	"jetway/discovery"
 	"jetway/discovery/gossip"
@@ -77,6 +78,8 @@ type Config struct {
 	// true: /metrics leaves out counters and histograms that are at zero, but never gauges; for thousands of services.
 	// `increase()` then misses the first count of each
 	OmitZeroCounters bool `key:"omit_zero_counters"`
+	// how many of the busiest tenants have their own series in /metrics
+	TenantSeries int `key:"tenant_series" default:"20" max:"1000"`
 	// serve profiles of the process under /debug/pprof/
 	Pprof bool `key:"pprof,restart"`
 	// ConfigFile is the absolute path of the configuration, by which commands find
@@ -113,6 +116,7 @@ type Dependencies struct {
 	ConfigTransaction ConfigTransaction
 	Scaler            *autoscale.Scaler
 	Certificates      Certificates
+	Usage             *usage.Keeper
 	Tracer            *trace.Tracer
 	CacheStats        func() cache.Stats
 	// PurgeCache returns how many responses it has removed here, and notes for the operator.

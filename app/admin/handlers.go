@@ -38,7 +38,7 @@ type parameter struct{ name, description string }
 
 // handler returns the handler for all endpoints.
 func (s *Server) handler() (http.Handler, error) {
-	s.routes = slices.Concat(s.readRoutes(), s.changeRoutes(), s.standbyRoutes(), s.applyRoutes(), s.sessionRoutes(), s.autoscaleRoutes(), s.gossipRoutes(), s.trafficRoutes(), s.moveRoutes(), s.maintenanceRoutes(), s.apiKeyRoutes(), s.cacheRoutes(), s.traceRoutes(), s.loginRoutes(), s.certificateRoutes())
+	s.routes = slices.Concat(s.readRoutes(), s.changeRoutes(), s.standbyRoutes(), s.applyRoutes(), s.sessionRoutes(), s.autoscaleRoutes(), s.gossipRoutes(), s.trafficRoutes(), s.moveRoutes(), s.figureRoutes(), s.maintenanceRoutes(), s.apiKeyRoutes(), s.cacheRoutes(), s.traceRoutes(), s.loginRoutes(), s.certificateRoutes())
 	mux := http.NewServeMux()
 	s.mux, s.publicRoutes = mux, map[string]bool{}
 	methods := map[string]map[string]http.HandlerFunc{}
@@ -81,7 +81,7 @@ func (s *Server) readRoutes() []route {
 		{method: "GET", path: "/api/v1/tenants", summary: "state of the tenant directory; the busiest tenants", handle: s.tenants, query: top, response: TenantsOverview{}},
 		{method: "GET", path: "/api/v1/tenants/known", summary: "all known tenants, as a tenants file", handle: s.knownTenants, contentType: "text/csv; charset=utf-8"},
 		{method: "POST", path: explainPath, public: true, summary: "how Jetway would handle a request, and why; the request is not sent", handle: s.explain, body: ExplainRequest{}, response: Explanation{}},
-		{method: "GET", path: "/api/v1/tenants/{tenant}", summary: "one tenant: id, state, plan, and where its requests go", handle: s.tenant, response: TenantView{}},
+		{method: "GET", path: "/api/v1/tenants/{tenant}", summary: "one tenant: id, state, plan, where its requests go, its quotas, and its figures of the last hour", handle: s.tenant, response: TenantView{}},
 		{method: "GET", path: "/api/v1/config", summary: "the effective configuration, secrets masked", handle: s.config, response: ConfigView{},
 			query: []parameter{{"short", "1: leave out the settings of services that have their default"}}},
 		{method: "GET", path: "/api/v1/events", public: true, summary: "the latest state changes; a stream of server-sent events if Accept is text/event-stream", handle: s.events,
@@ -202,7 +202,7 @@ func (s *Server) overview(w http.ResponseWriter, r *http.Request) {
 	tenants := s.deps.Tenants(0)
 	hideOverviewDetails(r, &v, &tenants)
 	v.Problems = problems(&v, &tenants, unavailableMembers(t, time.Now().UnixNano()), time.Now(),
-		append(s.scalingAlarms(), s.deps.Traffic.failingDomains(v.Clusters)...)...)
+		slices.Concat(s.scalingAlarms(), s.usageProblems(r), s.deps.Traffic.failingDomains(v.Clusters))...)
 	respondCompressed(w, r, v)
 }
 

@@ -16,6 +16,7 @@ type Problem struct {
 	// The cluster, if the problem is that of a single one.
 	Domain    string `json:"domain,omitempty"`
 	SubDomain string `json:"sub_domain,omitempty"`
+	Tenant    string `json:"tenant,omitempty"` // that suffers
 }
 
 const (

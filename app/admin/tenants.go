@@ -71,7 +71,9 @@ type TenantView struct {
 	State         string        `json:"state"` // known, inactive, unknown, super, or failed if the directory is not available
 	ID            int64         `json:"id,omitempty"`
 	Plan          string        `json:"plan,omitempty"`
-	Routes        []TenantRoute `json:"domains"`         // routes of its requests by host pattern
+	Routes        []TenantRoute `json:"domains"` // routes of its requests by host pattern
+	LastHour      *TenantHour   `json:"last_hour,omitempty"`
+	Quotas        []QuotaView   `json:"quotas,omitempty"`
 	Sites         []string      `json:"sites,omitempty"` // to which it is bound
 }
 
@@ -95,6 +97,7 @@ func (s *Server) tenant(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	v.SchemaVersion, v.Routes = SchemaVersion, nonNil(v.Routes)
+	s.addFigures(r.Context(), &v)
 	respondJSON(w, http.StatusOK, v)
 }
 

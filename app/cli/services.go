@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"strings"
@@ -89,12 +90,16 @@ func tenantsTop() *cobra.Command {
 		Long: `Shows the tenants with the most requests since the start, and the state of the
 tenant directory. With peers, INSTALLATION is the total of all load balancers.
 Each of them reports only its 100 busiest tenants. WAIT has the requests that wait
-because the members are busy.`,
-		Example: "  jetway tenants top -n 50",
+because the members are busy.
+
+With --by, it shows the figures of the last hour on all load balancers, of any
+tenant: errors are responses with 5xx, latency is the 99th percentile, and time
+is the time at members.`,
+		Example: "  jetway tenants top -n 50\n  jetway tenants top --by errors",
 		Args:    noArguments,
 	}
 	c.Flags().IntVarP(&n, "number", "n", 20, "`number` of tenants, at most 1000")
-	return withGetRequest(c, func([]string) string { return fmt.Sprintf("/api/v1/tenants?top=%d", n) }, func(c *cobra.Command, v *admin.TenantsOverview) error {
+	return withRanking(c, &n, func(c *cobra.Command, v *admin.TenantsOverview) error {
 		w := c.OutOrStdout()
 		state := "up"
 		if !v.DirectoryUp {
@@ -125,8 +130,9 @@ func tenantsShow() *cobra.Command {
 	return withGetRequest(&cobra.Command{
 		Use:   "show NAME",
 		Short: "Show one tenant and where its requests go",
-		Long: `Shows the ID and the plan of a tenant, and its domain for each host. The running
-Jetway looks up the tenant as it does for a request.`,
+		Long: `Shows the ID and the plan of a tenant, its domain for each host, its quotas, and
+its figures of the last hour on all load balancers. The running Jetway looks up
+the tenant as it does for a request.`,
 		Example: "  jetway tenants show acme.com",
 		Args:    requireTenantName,
 	}, func(args []string) string { return "/api/v1/tenants/" + escapePathSegment(args[0]) }, func(c *cobra.Command, v *admin.TenantView) error {
@@ -152,6 +158,6 @@ Jetway looks up the tenant as it does for a request.`,
 			}
 			t.row(d.Service, d.Host, domain, d.SubDomain, string(d.PlacedBy))
 		}
-		return t.flush()
+		return errors.Join(t.flush(), printTenantFigures(w, v))
 	})
 }

@@ -28,7 +28,7 @@ import (
 // tenantsCommand returns "tenants", which edits the tenants file.
 func tenantsCommand() *cobra.Command {
 	c := commandGroup("tenants", "Show tenants, and edit the tenants file",
-		tenantsTop(), tenantsShow(), tenantsTrace(), tenantsAdd(), tenantsSet(), tenantsRemove(), tenantsImport(), tenantsList(), tenantsKey())
+		tenantsTop(), tenantsShow(), tenantsAdvise(), tenantsTrace(), tenantsAdd(), tenantsSet(), tenantsRemove(), tenantsImport(), tenantsList(), tenantsKey())
 	c.Long = `Shows tenants with "top", "show" and "list". The other commands edit the tenants
 file of this machine (tenants.directory.file) if it is a CSV file. They keep its
 form and comments. Jetway need not run for this. If it runs, it uses a change within two

@@ -7,9 +7,8 @@ import (
 	"jetway/internal/metrics"
 )
 
-// tenantsWithMetrics is how many tenants have their own metrics; all others
-// share one.
-const tenantsWithMetrics = 20
+// tenantSeries returns how many tenants have their own metrics.
+func (lb *loadBalancer) tenantSeries() int { return lb.reloader.current.Load().Admin.TenantSeries }
 
 // tenantMetrics returns the metrics of the tenant directory and of the busiest
 // tenants.
@@ -23,7 +22,7 @@ func (lb *loadBalancer) tenantMetrics() metrics.Collector {
 			}
 		}
 	}
-	return metrics.New(func() overview { return lb.localTenants(tenantsWithMetrics) },
+	return metrics.New(func() overview { return lb.localTenants(lb.tenantSeries()) },
 		metrics.Gauge("directory_up", "1 if the last query of the tenant directory worked, or if the directory is a file.", func(v overview) float64 { return metrics.Bool(v.DirectoryUp) }),
 		metrics.Gauge("directory_tenants", "Tenants in the cache or in the file.", func(v overview) float64 { return float64(v.KnownTenants) }),
 		metrics.Gauge("directory_unknown_names", "Cached names that are no tenants.", func(v overview) float64 { return float64(v.UnknownNames) }),

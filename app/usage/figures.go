@@ -31,6 +31,8 @@ type figureSource struct {
 	continued bool
 }
 
+const epochSize = 8
+
 // Missing is a load balancer whose numbers a result lacks.
 type Missing struct {
 	LoadBalancer string `json:"load_balancer"`
@@ -105,7 +107,7 @@ func (k *Keeper) eachReport(ctx context.Context, q meter.Query, use func(node st
 	question, _ := json.Marshal(q) // never fails
 	answers := k.Peers.Ask(ctx, askFigures, question)
 	for _, a := range append([]standby.Answer{{Name: k.Name, Node: k.Node, Body: k.report(q)}}, answers...) {
-		if end := len(a.Body) - 8; a.Err == nil && end < 0 {
+		if end := len(a.Body) - epochSize; a.Err == nil && end < 0 {
 			a.Err = errors.New("its answer is invalid")
 		} else if a.Err == nil {
 			a.Err = use(a.Node, binary.LittleEndian.Uint64(a.Body[end:]), a.Body[:end])

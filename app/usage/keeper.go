@@ -136,6 +136,7 @@ func (k *Keeper) pendingLocked(p period) tally {
 
 // Run does the periodic work until ctx ends. Then it writes what is left, so requests must have ended.
 func (k *Keeper) Run(ctx context.Context) error {
+	k.restorePeers()
 	var jobs sync.WaitGroup
 	for name, job := range map[string]func(context.Context){"figures": k.keepFigures, "usage": k.keepTime, "usage files": k.keepFiles, "quotas": k.keepPeersSpent} {
 		jobs.Go(func() {

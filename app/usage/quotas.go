@@ -75,13 +75,7 @@ func decodeBook(text []byte) (b book, ok bool) {
 	return b, d.Done()
 }
 
-func (k *Keeper) setDateLocked() {
-	date := int32(0)
-	if k.quotas.on.Load() {
-		date = meter.DateOf(k.takenAt)
-	}
-	k.Meter.SetDate(date)
-}
+func (k *Keeper) setDateLocked() { k.Meter.SetDate(meter.DateOf(k.takenAt), k.quotas.on.Load()) }
 
 // AwaitQuotas waits until the quotas know the usage from before the start, but not for long. Run must be running.
 func (k *Keeper) AwaitQuotas(ctx context.Context) {
@@ -184,6 +178,10 @@ func (k *Keeper) noteOtherWriter(ctx context.Context, _ []byte) ([]byte, error) 
 
 // answerSpent returns the book of the tenants with recent requests; with a question that is not empty, of all.
 func (k *Keeper) answerSpent(_ context.Context, all []byte) ([]byte, error) {
+	if !k.quotas.on.Load() {
+		return nil, nil
+	}
+	k.noteRecentlySpent(false)
 	b := book{}
 	if len(all) > 0 {
 		k.Meter.EachSpent(func(tenant string, s meter.Spent) { b[tenant] = s })
@@ -209,20 +207,16 @@ func (k *Keeper) keepPeersSpent(ctx context.Context) {
 	q := &k.quotas
 	var askedAll time.Time
 	defer func() { k.savePeers(true) }()
-	for on, first := false, true; first || loop.Pause(ctx, spentEvery); first = false {
-		if was := on; was != q.on.Load() {
-			if on, q.peers = !was, map[string]*peerBook{}; on { // the meter has forgotten everything
-				k.restorePeers()
-			}
-		}
+	for round := 0; round == 0 || loop.Pause(ctx, spentEvery); round++ {
 		var question []byte
+		on := q.on.Load()
 		if on {
-			k.noteRecentlySpent()
+			k.noteRecentlySpent(true)
 			if time.Since(askedAll) >= allSpentEvery {
 				question, askedAll = []byte{1}, time.Now()
 			}
 		}
-		if k.Replaced.Err() != nil || !on && !first && time.Now().Unix()%int64(flushEvery/time.Second) != 0 {
+		if k.Replaced.Err() != nil || !on && round%5 != 1 { // without quotas, it only matters who is there
 			continue
 		}
 		limited, cancel := context.WithTimeout(ctx, askTimeout)
@@ -244,13 +238,16 @@ func (k *Keeper) keepPeersSpent(ctx context.Context) {
 	}
 }
 
-func (k *Keeper) noteRecentlySpent() {
-	q, recent := &k.quotas, book{}
-	k.Meter.RecentlySpent(func(tenant string, s meter.Spent) { recent[tenant] = s })
+// noteRecentlySpent adds the tenants with new requests to the current round, or to a new one.
+func (k *Keeper) noteRecentlySpent(newRound bool) {
+	q := &k.quotas
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	copy(q.recent[:], q.recent[1:])
-	q.recent[recentRounds-1] = recent
+	if newRound || q.recent[recentRounds-1] == nil {
+		copy(q.recent[:], q.recent[1:])
+		q.recent[recentRounds-1] = book{}
+	}
+	k.Meter.RecentlySpent(func(tenant string, s meter.Spent) { q.recent[recentRounds-1][tenant] = s })
 }
 
 func (k *Keeper) peer(node string) *peerBook {
@@ -315,6 +312,7 @@ func (k *Keeper) seenPeers() map[string]time.Time {
 	return seen
 }
 
+// restorePeers reads what peers had reported before the start. They may not be there now.
 func (k *Keeper) restorePeers() {
 	for node := range k.seenPeers() {
 		text, err := files.ReadMax(k.peerPath(node), 1<<30)

@@ -7,7 +7,9 @@
 package meter
 
 import (
+	"cmp"
 	"hash/maphash"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -19,7 +21,8 @@ const shardCount = 256
 type Meter struct {
 	seed   maphash.Seed
 	minute atomic.Int64 // the one that is being counted, since 1970
-	day    atomic.Int32 // of the quotas, since 1970; 0: there are none
+	day    atomic.Int32 // of the quotas, since 1970
+	quotas atomic.Bool  // a plan has one
 	shards [shardCount]shard
 }
 
@@ -161,10 +164,43 @@ func (m *Meter) Active() (n int) {
 	return n
 }
 
+// Busiest returns the n tenants with most requests in about the last hour.
+func (m *Meter) Busiest(n int) (names []string) {
+	type busy struct {
+		name string
+		load float32
+	}
+	var all []busy
+	least := float32(-1)
+	cut := func() {
+		slices.SortFunc(all, func(a, b busy) int { return cmp.Or(cmp.Compare(b.load, a.load), cmp.Compare(a.name, b.name)) })
+		if len(all) > n {
+			least, all = all[n].load, all[:n]
+		}
+	}
+	for i := range m.shards {
+		m.shards[i].locked(func(sh *shard) {
+			for name, e := range sh.tenants {
+				if name != "" && e.pulse.load >= least {
+					all = append(all, busy{name, e.pulse.load})
+				}
+			}
+		})
+		if len(all) > 2*n {
+			cut()
+		}
+	}
+	cut()
+	for _, t := range all {
+		names = append(names, t.name)
+	}
+	return names
+}
+
 // TakeUsage calls bill for all that was counted since the last call. It can call it several times
 // for one tenant and service. bill must not block or call the Meter.
 func (m *Meter) TakeUsage(bill func(tenant, service string, c *Counts)) {
-	day := m.day.Load()
+	day, quotas := m.day.Load(), m.quotas.Load()
 	m.eachShard(func(sh *shard) {
 		for _, e := range sh.tenants {
 			for _, r := range e.rows {
@@ -172,7 +208,7 @@ func (m *Meter) TakeUsage(bill func(tenant, service string, c *Counts)) {
 					continue
 				}
 				bill(e.name, r.service, &r.unbilled)
-				if day != 0 && e.name != "" {
+				if quotas && e.name != "" {
 					use := UseOf(&r.unbilled)
 					sh.account(e.name).own.Add(Spent{day, use, use})
 				}

@@ -94,8 +94,10 @@ func (sh *shard) account(tenant string) *account {
 // Date returns the day of SetDate.
 func (m *Meter) Date() int32 { return m.day.Load() }
 
-// SetDate says which day it is for quotas; 0: there are none, and nothing is remembered for them.
-func (m *Meter) SetDate(date int32) {
+// SetDate says which day it is for quotas, and whether there are any. Without them, TakeUsage adds nothing to what
+// tenants have spent.
+func (m *Meter) SetDate(date int32, quotas bool) {
+	m.quotas.Store(quotas)
 	if m.day.Swap(date) == date {
 		return
 	}

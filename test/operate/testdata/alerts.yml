@@ -73,3 +73,28 @@ tests:
         values: 0x40
     alert_rule_test:
       - {eval_time: 5m, alertname: JetwayAddressNotHeld}
+
+  - name: a tenant that suffers is one alert, with its name if Prometheus may see it
+    interval: 15s
+    input_series:
+      - series: jetway_tenant_suffering{job="jetway", instance="lb1", tenant="acme.com", cause="slow"}
+        values: 1x40
+      - series: jetway_tenants_suffering{job="jetway", instance="lb1"}
+        values: 1x40
+      - series: jetway_tenants_suffering{job="public", instance="lb9"}
+        values: 1x40
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: JetwayTenantSuffers
+        exp_alerts:
+          - exp_labels: {severity: warning, job: jetway, tenant: acme.com, cause: slow}
+            exp_annotations:
+              summary: Tenant acme.com suffers (slow), while the others are well
+              description: jetway tenants show acme.com has its last hour.
+      - eval_time: 5m
+        alertname: JetwaySomeTenantSuffers
+        exp_alerts:
+          - exp_labels: {severity: warning, job: public}
+            exp_annotations:
+              summary: Tenants of public suffer, while the others are well
+              description: jetway status names them.

@@ -8,6 +8,7 @@ import {loginForm, loginWithLink, showLogin} from './js/login.js';
 import {Model} from './js/model.js';
 import * as panels from './js/panels.js';
 import {explain, live, memberDetails} from './js/source.js';
+import {followTenant, tenantSearch} from './js/tenant.js';
 import {ago, before, clock} from './js/text.js';
 
 let model = new Model();
@@ -42,6 +43,7 @@ function draw() {
   flow.update(view);
   panels.lastMinutes(view);
   panels.tenants(view);
+  $('tenant-search').hidden = $('tenant-found').hidden = !view.who.operator;
   panels.elastic(view);
   panels.members(view, $('filter').value);
   drawSheet();
@@ -103,6 +105,7 @@ async function openSheet(kind, key) {
   const mine = (open = {kind, key});
   drawSheet();
   if (!$('detail').open) $('detail').showModal();
+  if (kind === 'tenant') followTenant(key, () => open === mine, t => drawSheet((mine.extra = t)));
   if (kind !== 'member') return;
   mine.extra = await memberDetails(key).catch(() => undefined);
   if (open === mine) drawSheet();
@@ -121,5 +124,6 @@ document.addEventListener('click', async event => {
 });
 $('detail').addEventListener('close', () => (open = undefined));
 $('filter').addEventListener('input', () => view && panels.members(view, $('filter').value));
+tenantSearch($('tenant-search'), $('tenant-found'), name => view && openSheet('tenant', name));
 explainForm($('ask'), $('answer'), explain);
 loginForm(loginChanged);

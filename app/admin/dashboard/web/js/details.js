@@ -3,12 +3,13 @@
 import {el, mark} from './dom.js';
 import {command} from './panels.js';
 import {byName, worse} from './states.js';
+import {tenant} from './tenant.js';
 import {before, clock, count, ms, plural, rate} from './text.js';
 
 const LISTED = 40; // members of a cluster
 
-// details returns the content of the sheet for what was clicked. extra is the full description of a member, once it
-// has arrived.
+// details returns the content of the sheet for what was clicked. extra is the full description of a member or a
+// tenant, once it has arrived.
 export function details(v, kind, key, extra) {
   const make = {member, cluster, balancer, tenant}[kind];
   const sheet = make?.(v, key, extra);
@@ -16,6 +17,7 @@ export function details(v, kind, key, extra) {
   const rows = sheet.facts.filter(([, value]) => value !== undefined && value !== '' && value !== false);
   return [
     title(sheet.name ?? key, sheet.tone),
+    sheet.top,
     el(
       'dl',
       {},
@@ -134,21 +136,6 @@ function balancer(v, key) {
       ['Controls scaling', yes(b.leader)],
       ['Version', b.version],
       ['Dashboard', url && el('a', {href: url}, url)],
-    ],
-  };
-}
-
-function tenant(v, key) {
-  const t = v.tenants.find(t => t.name === key);
-  if (!t) return undefined;
-  return {
-    tone: t.refused > 0.5 ? 'warn' : 'good',
-    commands: [`jetway tenants show ${t.name}`],
-    facts: [
-      ['Number', t.id],
-      ['Requests', `${rate(t.requests)}/s` + (t.inFlight ? `, ${count(t.inFlight)} in flight` : '')],
-      ['Refused', t.refused ? `${rate(t.refused)}/s, because it is over its limit` : 'none'],
-      ['Since the start', plural(t.total, 'request')],
     ],
   };
 }

@@ -4,6 +4,7 @@ import {$, el, fill, mark, svg} from './dom.js';
 import {byName, worse} from './states.js';
 import {ago, before, clock, count, ms, percent, plural, rate} from './text.js';
 import {joinCommand} from './issues.js';
+import {suffers} from './tenant.js';
 
 const ROWS = 50; // members in the table
 
@@ -142,7 +143,7 @@ export function tenants(v) {
       el('th', {scope: 'row'}, el('button', {class: 'link', 'data-pick': 'tenant ' + t.name}, t.name)),
       el('td', {class: 'n'}, rate(t.requests) + '/s'),
       el('td', {class: 'wide'}, el('span', {class: 'bars'}, served, refused)),
-      el('td', {class: 'note'}, t.refused >= 0.5 ? [mark('warn'), rate(t.refused) + ' refused'] : ''),
+      el('td', {class: 'note'}, suffers(v, t.name) ? [mark('bad'), 'suffers'] : t.refused >= 0.5 ? [mark('warn'), rate(t.refused) + ' refused'] : ''),
     );
   });
   fill(

@@ -1,0 +1,332 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"jetway/app/usage"
+	"jetway/tenant"
+	"jetway/tenant/meter"
+)
+
+// Figures describe some requests of a tenant, on all load balancers.
+type Figures struct {
+	usage.Amounts
+	P50     float64           `json:"p50_seconds"` // within 5 %; 0: no request has ended
+	P99     float64           `json:"p99_seconds"`
+	Reasons map[string]uint64 `json:"reasons,omitempty"` // requests that Jetway refused or cut off, or whose client left
+}
+
+// TenantHour has the figures of one tenant in the last hour.
+type TenantHour struct {
+	Figures
+	Domains   []DomainFigures `json:"domains"`
+	Spans     []SpanFigures   `json:"spans"` // single minutes, or up to ten for a tenant that is neither busy nor suffers; none without requests
+	Suffering string          `json:"suffering,omitempty"`
+	Missing   []usage.Missing `json:"missing"` // load balancers that are not included
+}
+
+// DomainFigures are the figures in one domain.
+type DomainFigures struct {
+	Service string `json:"service"`
+	Domain  string `json:"domain"` // empty: the requests were refused before
+	Figures
+}
+
+// SpanFigures are the figures of some minutes.
+type SpanFigures struct {
+	From    time.Time `json:"from"`
+	Minutes int       `json:"minutes"`
+	Figures
+}
+
+// QuotaView is a quota of a tenant.
+type QuotaView struct {
+	Period string    `json:"period"` // day or month
+	Of     string    `json:"of"`     // requests, bytes or member_seconds
+	Used   float64   `json:"used"`
+	Limit  float64   `json:"limit"`
+	Until  time.Time `json:"until"`
+}
+
+// TenantRanking has the tenants with the greatest figures.
+type TenantRanking struct {
+	SchemaVersion int             `json:"schema_version"`
+	By            string          `json:"by"`
+	Minutes       int             `json:"minutes"`
+	Active        int             `json:"active"` // number of tenants with requests in this time, of those that match
+	Tenants       []RankedTenant  `json:"tenants"`
+	Others        Figures         `json:"others"`         // of the other active tenants
+	WithoutTenant Figures         `json:"without_tenant"` // requests without a known tenant
+	Missing       []usage.Missing `json:"missing"`        // load balancers that are not included
+}
+
+// RankedTenant is a tenant of a TenantRanking.
+type RankedTenant struct {
+	Name      string `json:"name"`
+	Suffering string `json:"suffering,omitempty"`
+	Figures
+}
+
+func figuresOf(f *meter.Figures) Figures {
+	seconds := func(q float64) float64 { return f.Times.Quantile(q).Round(time.Microsecond).Seconds() }
+	v := Figures{Amounts: usage.AmountsOf(&f.Counts), P50: seconds(0.5), P99: seconds(0.99), Reasons: map[string]uint64{}}
+	for _, r := range f.Reasons {
+		v.Reasons[r.Code] = r.Requests
+	}
+	return v
+}
+
+// RankOrders are the values of the parameter "by".
+const RankOrders = "requests, errors, latency, time or bytes"
+
+// rankBy returns what an order compares; nil: there is no such order.
+func rankBy(order string) func(*meter.Figures) uint64 {
+	return map[string]func(*meter.Figures) uint64{
+		"requests": func(f *meter.Figures) uint64 { return f.Counts.Requests() },
+		"errors":   func(f *meter.Figures) uint64 { return f.Counts[meter.Status5xx] },
+		"latency":  func(f *meter.Figures) uint64 { return uint64(f.Times.Quantile(0.99)) },
+		"time":     func(f *meter.Figures) uint64 { return f.Counts[meter.MemberMicros] },
+		"bytes":    func(f *meter.Figures) uint64 { return f.Counts[meter.BytesIn] + f.Counts[meter.BytesOut] },
+	}[order]
+}
+
+// figureRoutes lists the endpoints for what tenants use.
+func (s *Server) figureRoutes() []route {
+	return []route{
+		{method: "GET", path: "/api/v1/figures", summary: "the tenants with most requests, errors, time or bytes, on all load balancers", handle: s.ranking, response: TenantRanking{},
+			query: []parameter{{"by", RankOrders + "; default requests"}, {"top", "number of tenants; default 20"}, {"minutes", "how far back, from 1 to 60; default 60"},
+				{"match", "only tenants whose name contains this"}, {"service", "only this service"}}},
+		{method: "GET", path: usagePath, summary: "what each tenant has used of each service, on all load balancers", handle: s.usage, response: UsageReport{},
+			query: []parameter{{"from", "a month, a day or a time; default: this month"}, {"to", "a month or a day, which is included, or a time; default: now"},
+				{"tenant", "only this tenant"}, {"records", "1: also return the records"}}},
+		{method: "GET", path: "/api/v1/advice", summary: "which tenants use how much of which domain, and moves that would even it out", handle: s.advice, response: Advice{}},
+	}
+}
+
+// numberParameter returns a parameter of the query. If ok is false, it has sent an error response.
+func numberParameter(w http.ResponseWriter, r *http.Request, name string, missing, least, most int) (n int, ok bool) {
+	text := r.URL.Query().Get(name)
+	n, err := strconv.Atoi(cmp.Or(text, strconv.Itoa(missing)))
+	if ok = err == nil && n >= least && n <= most; !ok {
+		respondError(w, http.StatusBadRequest, fmt.Sprintf("parameter %q is %s; expected a number from %d to %d", name, quote(text), least, most))
+	}
+	return n, ok
+}
+
+func (s *Server) ranking(w http.ResponseWriter, r *http.Request) {
+	query := r.URL.Query()
+	v := TenantRanking{SchemaVersion: SchemaVersion, By: cmp.Or(query.Get("by"), "requests"), Tenants: []RankedTenant{}}
+	value := rankBy(v.By)
+	if value == nil {
+		respondError(w, http.StatusBadRequest, `parameter "by" is `+quote(v.By)+"; expected "+RankOrders)
+		return
+	}
+	top, ok := numberParameter(w, r, "top", 20, 0, 1_000_000)
+	if ok {
+		v.Minutes, ok = numberParameter(w, r, "minutes", meter.HistoryMinutes, 1, meter.HistoryMinutes)
+	}
+	if !ok {
+		return
+	}
+	type ranked struct {
+		name  string
+		value uint64
+		meter.Figures
+	}
+	all := map[string]*ranked{"": {}}
+	q := meter.Query{Minutes: v.Minutes, Match: strings.ToLower(query.Get("match")), Service: query.Get("service")}
+	v.Missing = nonNil(s.deps.Usage.Rows(r.Context(), q, func(row *meter.Row) {
+		if all[row.Tenant] == nil {
+			all[row.Tenant] = &ranked{name: row.Tenant}
+		}
+		all[row.Tenant].Add(&row.Figures)
+	}))
+	v.WithoutTenant = figuresOf(&all[""].Figures)
+	delete(all, "")
+	list := slices.Collect(maps.Values(all))
+	for _, t := range list {
+		t.value = value(&t.Figures)
+	}
+	slices.SortFunc(list, func(a, b *ranked) int {
+		if a.value != b.value {
+			return cmp.Compare(b.value, a.value)
+		}
+		return cmp.Or(cmp.Compare(b.Counts.Requests(), a.Counts.Requests()), cmp.Compare(a.name, b.name))
+	})
+	var others meter.Figures
+	suffering := s.sufferingByName()
+	for i, t := range list {
+		if i < top {
+			v.Tenants = append(v.Tenants, RankedTenant{t.name, suffering[t.name], figuresOf(&t.Figures)})
+		} else {
+			others.Add(&t.Figures)
+		}
+	}
+	v.Active, v.Others = len(list), figuresOf(&others)
+	respondJSON(w, http.StatusOK, v)
+}
+
+// addFigures adds the last hour and the quotas to the view of a tenant.
+func (s *Server) addFigures(ctx context.Context, v *TenantView) {
+	if s.deps.Usage == nil {
+		return
+	}
+	var all meter.Figures
+	var spans []meter.Row
+	domains := usage.Sums{}
+	missing := s.deps.Usage.Rows(ctx, meter.Query{Tenants: []string{v.Name}, Minutes: meter.HistoryMinutes, BySpan: true}, func(row *meter.Row) {
+		all.Add(&row.Figures)
+		domains.Add(row)
+		spans = append(spans, meter.Row{First: row.First, Last: row.Last})
+		spans[len(spans)-1].Add(&row.Figures)
+	})
+	h := &TenantHour{Figures: figuresOf(&all), Domains: []DomainFigures{}, Spans: joinSpans(spans), Suffering: s.sufferingByName()[v.Name], Missing: nonNil(missing)}
+	for key, f := range domains {
+		h.Domains = append(h.Domains, DomainFigures{key.Service, key.Domain, figuresOf(f)})
+	}
+	slices.SortFunc(h.Domains, func(a, b DomainFigures) int {
+		return cmp.Or(cmp.Compare(a.Service, b.Service), cmp.Compare(a.Domain, b.Domain))
+	})
+	v.LastHour = h
+	var f tenant.Found
+	if tenants := s.deps.Router.Table().Tenants(); tenants.ResolveName(&f, v.Name, time.Now().UnixNano()) == nil && tenants.HasLimits(&f) {
+		v.Quotas = quotasOf(tenants.Plan(&f), s.deps.Usage.Meter.Spent(v.Name))
+	}
+}
+
+// joinSpans sorts spans, and adds up those that overlap, such as those of several load balancers.
+func joinSpans(spans []meter.Row) []SpanFigures {
+	slices.SortFunc(spans, func(a, b meter.Row) int { return cmp.Compare(a.First, b.First) })
+	list := []SpanFigures{}
+	for len(spans) > 0 {
+		sum := spans[0]
+		for spans = spans[1:]; len(spans) > 0 && spans[0].First <= sum.Last; spans = spans[1:] {
+			sum.Last = max(sum.Last, spans[0].Last)
+			sum.Add(&spans[0].Figures)
+		}
+		list = append(list, SpanFigures{time.Unix(sum.First*60, 0).UTC(), int(sum.Last-sum.First) + 1, figuresOf(&sum.Figures)})
+	}
+	return list
+}
+
+func quotasOf(plan *tenant.Plan, spent meter.Spent) (list []QuotaView) {
+	if !plan.HasQuota() {
+		return nil
+	}
+	add := func(period string, q *tenant.Quota, used meter.Use) {
+		_, until := meter.Bounds(spent.Date, period == "month")
+		for kind, limit := range meter.LimitsOf(q) {
+			if unit := [...]float64{1, 1, 1e6}[kind]; limit > 0 {
+				list = append(list, QuotaView{period, [...]string{"requests", "bytes", "member_seconds"}[kind], float64(used[kind]) / unit, float64(limit) / unit, until})
+			}
+		}
+	}
+	add("day", &plan.Daily, spent.Day)
+	add("month", &plan.Monthly, spent.Month)
+	return list
+}
+
+// howItSuffers returns a short sentence about a tenant, without its name.
+func howItSuffers(s *meter.Sufferer) (what, more string) {
+	switch {
+	case s.Failed > 0.995:
+		return "gets errors", "all of its requests fail"
+	case s.Failed > 0:
+		return "gets errors", fmt.Sprintf("%.0f %% of its requests fail", 100*s.Failed)
+	}
+	return "is slow", fmt.Sprintf("its requests take about %s instead of %s", ShortDuration(s.Took.Seconds()), ShortDuration(s.Usual.Seconds()))
+}
+
+// ShortDuration formats seconds with two or three digits.
+func ShortDuration(seconds float64) string {
+	switch {
+	case seconds < 0.00995:
+		return fmt.Sprintf("%.1f ms", seconds*1000)
+	case seconds < 0.9995:
+		return fmt.Sprintf("%.0f ms", seconds*1000)
+	case seconds < 120:
+		return fmt.Sprintf("%.1f s", seconds)
+	case seconds < 7200:
+		return fmt.Sprintf("%.1f min", seconds/60)
+	}
+	return fmt.Sprintf("%.1f h", seconds/3600)
+}
+
+func (s *Server) sufferingByName() map[string]string {
+	all := map[string]string{}
+	for _, t := range s.deps.Usage.Suffering() {
+		_, all[t.Tenant] = howItSuffers(&t)
+	}
+	return all
+}
+
+// usageProblems returns the tenants that suffer while the others are well, and whether usage cannot be written.
+func (s *Server) usageProblems(r *http.Request) (list []Problem) {
+	if s.deps.Usage == nil {
+		return nil
+	}
+	for i, t := range s.deps.Usage.Suffering() {
+		what, more := howItSuffers(&t)
+		p := Problem{Text: t.Tenant + " " + what + "; " + more + ", while other tenants are well", Command: "jetway tenants show " + t.Tenant, Tenant: t.Tenant}
+		if !isOperator(r) {
+			p = Problem{Text: "a tenant" + strings.TrimPrefix(p.Text, t.Tenant), Command: "jetway tenants top --by errors"}
+		}
+		if i < problemNamesMax && !slices.Contains(list, p) {
+			list = append(list, p)
+		}
+	}
+	if why := s.deps.Usage.Failure(); why != "" {
+		if !isOperator(r) {
+			hide(&why)
+		}
+		list = append(list, Problem{Text: "usage cannot be written; Jetway keeps it in memory, and a stop would lose it: " + why, Command: "jetway events"})
+	}
+	return list
+}
+
+const usagePath = "/api/v1/usage"
+
+// UsageReport is what tenants have used.
+type UsageReport struct {
+	SchemaVersion int `json:"schema_version"`
+	usage.Result
+}
+
+// UsageQuery returns the query for the parameters from, to, tenant and records.
+func UsageQuery(parameter func(name string) string) (usage.Query, error) {
+	q, err := usage.NewQuery(parameter("from"), parameter("to"), time.Now())
+	if name := strings.ToLower(parameter("tenant")); name != "" {
+		if q.Tenant = &name; err == nil && !tenant.ValidName(name) {
+			err = fmt.Errorf("tenant is %s; expected letters, digits, dots, hyphens and underscores", quote(name))
+		}
+	}
+	records := parameter("records")
+	if q.Records = records == "1"; err == nil && records != "" && records != "0" && !q.Records {
+		err = fmt.Errorf("records is %s; expected 0 or 1", quote(records))
+	}
+	return q, err
+}
+
+func (s *Server) usage(w http.ResponseWriter, r *http.Request) {
+	q, err := UsageQuery(r.URL.Query().Get)
+	if err != nil {
+		respondError(w, http.StatusBadRequest, err.Error())
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), LongRequestTimeout-time.Minute)
+	defer cancel()
+	result, err := s.deps.Usage.Usage(ctx, q)
+	if err != nil {
+		respondError(w, http.StatusUnprocessableEntity, err.Error())
+		return
+	}
+	respondJSON(w, http.StatusOK, UsageReport{SchemaVersion, result})
+}

@@ -1,0 +1,210 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"maps"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"jetway/app/admin"
+	"jetway/app/usage"
+)
+
+// withRanking completes "tenants top" for n tenants. With its flags, it shows the figures of the last hour, and
+// without them it calls printBusiest.
+func withRanking(c *cobra.Command, n *int, printBusiest func(*cobra.Command, *admin.TenantsOverview) error) *cobra.Command {
+	var output outputFormat
+	cl := clientFlags(c)
+	outputFlag(c, &output)
+	var by, service string
+	var minutes int
+	c.Flags().StringVar(&by, "by", "", "show the figures of the last hour, in this `order`: "+admin.RankOrders)
+	c.Flags().IntVar(&minutes, "minutes", 60, "with --by: how many `minutes` back")
+	c.Flags().StringVar(&service, "service", "", "with --by: only this `service`")
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		if !slices.ContainsFunc([]string{"by", "minutes", "service"}, c.Flags().Changed) {
+			var v admin.TenantsOverview
+			return cl.callAndPrint(c, output, "GET", fmt.Sprintf("/api/v1/tenants?top=%d", *n), &v, func() error { return printBusiest(c, &v) })
+		}
+		if by != "" && !slices.Contains(strings.Split(strings.Replace(admin.RankOrders, " or", ",", 1), ", "), by) {
+			return &usageError{fmt.Errorf("--by is %q, expected %s", by, admin.RankOrders), c.CommandPath()}
+		}
+		q := url.Values{"by": {cmp.Or(by, "requests")}, "top": {strconv.Itoa(*n)}, "minutes": {strconv.Itoa(minutes)}}
+		if service != "" {
+			q.Set("service", service)
+		}
+		var v admin.TenantRanking
+		return cl.callAndPrint(c, output, "GET", withQuery("/api/v1/figures", q), &v, func() error { return printRanking(c.OutOrStdout(), &v) })
+	}
+	return c
+}
+
+func printRanking(w io.Writer, v *admin.TenantRanking) error {
+	fmt.Fprintf(w, "%d tenants had requests in the last %d minutes; by %s\n", v.Active, v.Minutes, v.By)
+	printMissing(w, v.Missing)
+	fmt.Fprintln(w)
+	t := newFiguresTable(w, "TENANT")
+	for _, u := range v.Tenants {
+		t.figures(u.Name, &u.Figures)
+	}
+	if n := v.Active - len(v.Tenants); n > 0 {
+		t.figures(fmt.Sprintf("(%d others)", n), &v.Others)
+	}
+	if v.WithoutTenant.Requests > 0 {
+		t.figures(noTenant, &v.WithoutTenant)
+	}
+	return t.flush()
+}
+
+const noTenant = "(no tenant)"
+
+func printMissing(w io.Writer, list []usage.Missing) {
+	for _, m := range list {
+		fmt.Fprintf(w, "INCOMPLETE: %s: %s\n", printable(m.LoadBalancer), printable(m.Reason))
+	}
+}
+
+type figuresTable struct{ *table }
+
+func newFiguresTable(w io.Writer, first string) figuresTable {
+	return figuresTable{newTable(w, first, "REQUESTS", "4XX", "5XX", "REFUSED", "MEDIAN", "P99", "QUEUE/REQUEST", "AT MEMBERS", "IN", "OUT")}
+}
+
+func (t figuresTable) figures(name string, f *admin.Figures) {
+	t.row(name, f.Requests, f.Status4xx, f.Status5xx, f.Refused, formatTime(f.P50), formatTime(f.P99), formatTime(f.QueueSeconds/float64(max(f.Requests, 1))),
+		formatTime(f.MemberSeconds), formatVolume(float64(f.BytesIn)), formatVolume(float64(f.BytesOut)))
+}
+
+func formatTime(s float64) string {
+	if s == 0 {
+		return "-"
+	}
+	return admin.ShortDuration(s)
+}
+
+func formatVolume(bytes float64) string {
+	if bytes < 1000 {
+		return fmt.Sprintf("%.0f B", bytes)
+	}
+	unit := 0
+	for bytes /= 1000; bytes >= 999.95 && unit < 4; unit++ {
+		bytes /= 1000
+	}
+	return fmt.Sprintf("%.1f %cB", bytes, "kMGTP"[unit])
+}
+
+// printTenantFigures prints the part of "tenants show" with the quotas and the last hour.
+func printTenantFigures(w io.Writer, v *admin.TenantView) error {
+	h := v.LastHour
+	if h == nil || v.State == "unknown" && h.Requests == 0 {
+		return nil
+	}
+	fmt.Fprintln(w)
+	for _, q := range v.Quotas {
+		text := map[string]func(float64) string{"bytes": formatVolume, "member_seconds": admin.ShortDuration}[q.Of]
+		if text == nil {
+			text = func(n float64) string { return strconv.FormatFloat(n, 'f', 0, 64) }
+		}
+		line := fmt.Sprintf("%s of %s%s this %s", text(q.Used), text(q.Limit), map[string]string{"requests": " requests", "member_seconds": " at members"}[q.Of], q.Period)
+		if q.Used >= q.Limit {
+			line += "; USED UP until " + q.Until.Format("2006-01-02 15:04 UTC")
+		}
+		fmt.Fprintln(w, "quota      "+strings.Replace(line, "this day", "today", 1))
+	}
+	if h.Suffering != "" {
+		fmt.Fprintf(w, "PROBLEM    %s, while other tenants are well\n", printable(h.Suffering))
+	}
+	printMissing(w, h.Missing)
+	if len(h.Spans) == 0 {
+		fmt.Fprintln(w, "last hour  no requests")
+		return nil
+	}
+	var classes, reasons []string
+	for i, n := range []uint64{h.Status1xx, h.Status2xx, h.Status3xx, h.Status4xx, h.Status5xx} {
+		if n > 0 {
+			classes = append(classes, fmt.Sprintf("%d with %dxx", n, i+1))
+		}
+	}
+	fmt.Fprintf(w, "last hour  %d requests: %s\n", h.Requests, cmp.Or(strings.Join(classes, ", "), "only those that began earlier"))
+	for _, code := range slices.Sorted(maps.Keys(h.Reasons)) {
+		reasons = append(reasons, fmt.Sprintf("%d %s", h.Reasons[code], printable(code)))
+	}
+	if reasons != nil {
+		fmt.Fprintf(w, "reasons    %s\n", strings.Join(reasons, ", "))
+	}
+	fmt.Fprintln(w)
+	t := newFiguresTable(w, "")
+	t.figures("last hour", &h.Figures)
+	for _, d := range h.Domains {
+		if len(h.Domains) > 1 {
+			t.figures("  "+strings.TrimSuffix(d.Service+"/"+d.Domain, "/"), &d.Figures)
+		}
+	}
+	for _, s := range h.Spans[max(len(h.Spans)-10, 0):] {
+		when := s.From.Local().Format("15:04")
+		if s.Minutes > 1 {
+			when += s.From.Add(time.Duration(s.Minutes-1) * time.Minute).Local().Format(" to 15:04")
+		}
+		t.figures(when, &s.Figures)
+	}
+	return t.flush()
+}
+
+func tenantsAdvise() *cobra.Command {
+	return withGetRequest(&cobra.Command{
+		Use:   "advise",
+		Short: "Show who uses how much of each domain, and which moves would help",
+		Long: `Shows which tenants use how much of which domain, by their time at members in the
+last hour. It prints the "move" commands that would even out the load of the
+members, or give a tenant its own domain. It changes nothing.`,
+		Example: "  jetway tenants advise",
+		Args:    noArguments,
+	}, fixedPath("/api/v1/advice"), func(c *cobra.Command, v *admin.Advice) error {
+		w := c.OutOrStdout()
+		printMissing(w, v.Missing)
+		if len(v.Services) == 0 {
+			fmt.Fprintln(w, "no member has served a tenant in the last hour")
+		}
+		for i, s := range v.Services {
+			if i > 0 {
+				fmt.Fprintln(w)
+			}
+			if err := printAdvice(w, &s); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+func printAdvice(w io.Writer, s *admin.ServiceAdvice) error {
+	fmt.Fprintf(w, "service %s: time at members in the last hour\n\n", printable(s.Service))
+	t := newTable(w, "DOMAIN", "MEMBERS", "PER MEMBER", "AFTER MOVES", "TENANTS", "BUSIEST")
+	for _, d := range s.Domains {
+		var busiest []string
+		for _, u := range d.Busiest {
+			busiest = append(busiest, fmt.Sprintf("%s %.0f %%", u.Tenant, 100*u.Share))
+		}
+		members := float64(max(d.Members, 1))
+		t.row(d.Domain, d.Members, formatTime(d.MemberSeconds/members), formatTime(d.AfterMoves/members), d.Tenants, strings.Join(busiest, ", "))
+	}
+	err := t.flush()
+	fmt.Fprintln(w)
+	for _, m := range s.Moves {
+		if m.To == "" {
+			m.Command = "# " + m.Command
+		}
+		fmt.Fprintf(w, "# %s: %s\n%s\n", printable(m.Tenant), printable(m.Reason), printable(m.Command))
+	}
+	if s.Note != "" {
+		fmt.Fprintln(w, "# "+printable(s.Note))
+	}
+	return err
+}

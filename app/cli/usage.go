@@ -1,0 +1,138 @@
+package cli
+
+import (
+	"cmp"
+	"encoding/csv"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"jetway/app/admin"
+	"jetway/app/usage"
+)
+
+// usageCommand returns the command "usage".
+func usageCommand() *cobra.Command {
+	var output, folder string
+	var partial bool
+	c := &cobra.Command{
+		Use:   "usage",
+		Short: "Show what each tenant has used, for bills",
+		Long: `Sums the usage records of all load balancers, by tenant and service. Months and
+days are those of UTC. If the records of a load balancer are missing, it prints
+no numbers and fails, unless you give --partial.
+
+"-o records" prints the records themselves, as JSON lines. Those of a period that
+is not over have no id yet.`,
+		Example: `  jetway usage
+  jetway usage --from 2026-03 --to 2026-03 -o csv > march.csv
+  jetway usage --from 2026-03-30 --to 2026-03-31 --tenant acme.com`,
+		Args: noArguments,
+	}
+	cl := clientFlags(c)
+	c.Flags().StringVarP(&output, "output", "o", "table", "`format`: table, json, csv or records")
+	c.Flags().String("from", "", "the first month or day, or a `time` such as 2026-03-01T00:00+01:00 (default: this month)")
+	c.Flags().String("to", "", "the last month or day, or the `time` of the end (default: now)")
+	c.Flags().String("tenant", "", "only the tenant with this `name`")
+	c.Flags().BoolVar(&partial, "partial", false, "print the numbers also if some are missing")
+	c.Flags().StringVar(&folder, "folder", "", "read only this `folder`, state_dir/usage of a load balancer that need not run")
+	find := c.PreRunE
+	c.PreRunE = func(c *cobra.Command, args []string) error {
+		if folder != "" {
+			return nil
+		}
+		return find(c, args)
+	}
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		print := map[string]func(io.Writer, *admin.UsageReport) error{"table": printUsage, "csv": printUsageCSV, "records": printRecords,
+			"json": func(w io.Writer, v *admin.UsageReport) error { return printJSON(w, v) }}[output]
+		parameters := url.Values{}
+		for _, name := range []string{"from", "to", "tenant"} {
+			if text, _ := c.Flags().GetString(name); text != "" {
+				parameters.Set(name, text)
+			} else if c.Flags().Changed(name) { // an empty variable in a script must not select everything
+				return &usageError{fmt.Errorf("--%s is empty", name), c.CommandPath()}
+			}
+		}
+		if output == "records" {
+			parameters.Set("records", "1")
+		}
+		q, err := admin.UsageQuery(parameters.Get)
+		if print == nil {
+			err = fmt.Errorf("--output is %q, expected table, json, csv or records", output)
+		}
+		if err != nil {
+			return &usageError{err, c.CommandPath()}
+		}
+		v := admin.UsageReport{SchemaVersion: admin.SchemaVersion}
+		if folder != "" {
+			v.Result, err = usage.ReadFolder(folder, q)
+		} else {
+			cl.progress = startProgress(c.ErrOrStderr(), "reading the usage records")
+			_, err = cl.callJSON(c.Context(), http.MethodGet, withQuery("/api/v1/usage", parameters), &v)
+			cl.progress.end()
+		}
+		if err != nil {
+			return err
+		}
+		if printMissing(c.ErrOrStderr(), v.Missing); len(v.Missing) > 0 && !partial {
+			return errors.New("the numbers would be too low; add --partial to get them anyway")
+		}
+		return print(c.OutOrStdout(), &v)
+	}
+	return c
+}
+
+func printUsage(w io.Writer, v *admin.UsageReport) error {
+	const layout = "2006-01-02 15:04"
+	fmt.Fprintf(w, "from %s to %s UTC, on %s\n\n", v.From.UTC().Format(layout), v.To.UTC().Format(layout), printable(cmp.Or(strings.Join(v.LoadBalancers, ", "), "no load balancer")))
+	t := newTable(w, "TENANT", "SERVICE", "REQUESTS", "4XX", "5XX", "REFUSED", "IN", "OUT", "AT MEMBERS")
+	row := func(tenant, service string, a *usage.Amounts) {
+		t.row(tenant, service, a.Requests, a.Status4xx, a.Status5xx, a.Refused, formatVolume(float64(a.BytesIn)), formatVolume(float64(a.BytesOut)), formatTime(a.MemberSeconds))
+	}
+	for _, s := range v.Sums {
+		row(cmp.Or(s.Tenant, noTenant), cmp.Or(s.Service, "(none)"), &s.Amounts)
+	}
+	row("(total)", "", &v.Total)
+	return t.flush()
+}
+
+func printRecords(w io.Writer, v *admin.UsageReport) (err error) {
+	out := json.NewEncoder(w)
+	for i := 0; i < len(v.Records) && err == nil; i++ {
+		err = out.Encode(&v.Records[i])
+	}
+	return err
+}
+
+func printUsageCSV(w io.Writer, v *admin.UsageReport) error {
+	out := csv.NewWriter(w) // Error returns the first error of all writes
+	out.Write(strings.Fields("tenant service from to requests status_1xx status_2xx status_3xx status_4xx status_5xx refused bytes_in bytes_out member_seconds queue_seconds"))
+	for _, s := range v.Sums {
+		row := []string{spreadsheetText(s.Tenant), spreadsheetText(s.Service), v.From.Format(time.RFC3339), v.To.Format(time.RFC3339)}
+		for _, n := range []uint64{s.Requests, s.Status1xx, s.Status2xx, s.Status3xx, s.Status4xx, s.Status5xx, s.Refused, s.BytesIn, s.BytesOut} {
+			row = append(row, strconv.FormatUint(n, 10))
+		}
+		out.Write(append(row, strconv.FormatFloat(s.MemberSeconds, 'f', 6, 64), strconv.FormatFloat(s.QueueSeconds, 'f', 6, 64)))
+	}
+	out.Flush()
+	return out.Error()
+}
+
+// spreadsheetText keeps a spreadsheet from taking a name for a formula. Some divide lines at semicolons, which no
+// valid name has.
+func spreadsheetText(name string) string {
+	name = strings.ReplaceAll(printable(name), ";", "?")
+	if strings.IndexAny(strings.TrimSpace(name), "=+-@") == 0 {
+		return "'" + name
+	}
+	return name
+}
