@@ -53,10 +53,13 @@ const (
 // Advise returns moves that even out the load of the members of one service, and changes the domains as they
 // would. No tenant moves twice. mayMove says whether a move is possible.
 func Advise(domains []*Domain, mayMove func(tenant, from, to string) bool) (steps []Step) {
-	moved := map[string]bool{}
+	moved, before := map[string]bool{}, map[*Domain]float64{}
+	for _, d := range domains {
+		before[d] = d.Load()
+	}
 	move := func(tenant string, from, to *Domain, alone bool) {
 		load := from.Tenants[tenant]
-		steps = append(steps, Step{tenant, from.Name, to.Name, load / from.Load(), alone})
+		steps = append(steps, Step{tenant, from.Name, to.Name, load / before[from], alone})
 		to.Tenants[tenant] += load
 		delete(from.Tenants, tenant)
 		moved[tenant], to.IsOwn = true, to.IsOwn || alone

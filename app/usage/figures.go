@@ -105,7 +105,7 @@ func (k *Keeper) eachReport(ctx context.Context, q meter.Query, use func(node st
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	question, _ := json.Marshal(q) // never fails
-	answers := k.Peers.Ask(ctx, askFigures, question)
+	answers := k.ask(ctx, askFigures, question)
 	for _, a := range append([]standby.Answer{{Name: k.Name, Node: k.Node, Body: k.report(q)}}, answers...) {
 		if end := len(a.Body) - epochSize; a.Err == nil && end < 0 {
 			a.Err = errors.New("its answer is invalid")

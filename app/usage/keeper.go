@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -105,6 +106,28 @@ func (k *Keeper) Configure(cfg Config, plans []tenant.Plan) {
 		k.setDateLocked()
 		loop.Signal(k.wake)
 	}
+}
+
+// ask asks all peers, and returns one answer for each load balancer. After an upgrade, a peer has the ID of its
+// process behind its node ID, and for a moment there can be two of it.
+func (k *Keeper) ask(ctx context.Context, name string, question []byte) (answers []standby.Answer) {
+	for _, a := range k.Peers.Ask(ctx, name, question) {
+		a.Node = strings.TrimSuffix(a.Node, processSuffix(a.Node))
+		switch i := slices.IndexFunc(answers, func(b standby.Answer) bool { return b.Node == a.Node }); {
+		case i < 0:
+			answers = append(answers, a)
+		case a.Err == nil:
+			answers[i] = a
+		}
+	}
+	return answers
+}
+
+func processSuffix(node string) string {
+	if suffix := filepath.Ext(node); strings.Trim(suffix, "0123456789") == "." {
+		return suffix
+	}
+	return ""
 }
 
 // savesLocked reports whether usage is written.

@@ -220,7 +220,7 @@ func (k *Keeper) keepPeersSpent(ctx context.Context) {
 			continue
 		}
 		limited, cancel := context.WithTimeout(ctx, askTimeout)
-		for _, a := range k.Peers.Ask(limited, askSpent, question) {
+		for _, a := range k.ask(limited, askSpent, question) {
 			p := k.peer(a.Node)
 			spent, ok := decodeBook(a.Body)
 			if ok = ok && a.Err == nil; ok && on {

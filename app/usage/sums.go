@@ -96,7 +96,7 @@ func (k *Keeper) Usage(ctx context.Context, q Query) (Result, error) {
 	question, _ := json.Marshal(q) // never fails for the times of NewQuery
 	own := standby.Answer{Name: k.Name, Node: k.Node}
 	own.Body, own.Err = k.answerUsage(ctx, question)
-	answers := append([]standby.Answer{own}, k.Peers.Ask(ctx, askUsage, question)...)
+	answers := append([]standby.Answer{own}, k.ask(ctx, askUsage, question)...)
 	r, err := sumUp(q, answers)
 	seen := k.seenPeers()
 	for _, a := range answers {

@@ -51,6 +51,9 @@ func (p *process) answer(ctx context.Context, name string, q []byte) []standby.A
 		return nil
 	}
 	a := standby.Answer{Name: p.Name, Node: p.Node, Err: standby.ErrNotConnected}
+	if p.older.Load() != nil {
+		a.Node += ".4711"
+	}
 	if !p.down.Load() {
 		a.Body, a.Err = p.handlers[name](ctx, q)
 	}

@@ -354,14 +354,14 @@ func TestTenantPanel(t *testing.T) {
 	link := run(t, 0, "dashboard", "--admin", "unix:"+j.Socket())
 	s.open(strings.Fields(link[strings.Index(link, "http://"):])[0])
 	s.shows("h1", `acme.com gets errors`)
-	if out := run(t, 0, "status", "--admin", j.Admin); !strings.Contains(out, "a tenant gets errors") || strings.Contains(out, "acme") {
+	if _, out := (site{Jetway: j}).callTCP(t, "GET", "/api/v1/overview", ""); !strings.Contains(out, "a tenant gets errors") || strings.Contains(out, "acme") {
 		t.Errorf("who is no operator sees\n%s", out)
 	}
 	s.eval(`document.querySelector('#tenant-search input').focus()`)
 	s.call("Input.insertText", map[string]any{"text": "ACM"}, nil)
-	s.shows("#tenant-found", `acme.com\s+\d+\s+100 %`)
+	s.shows("#tenant-found", `acme.com\s+[\d,]+\s+100 %`)
 	s.press("Enter")
-	s.shows("dialog[open]", `(?s)all of its requests fail.*100 % failed.*5xx: \d+`)
+	s.shows("dialog[open]", `(?s)all of its requests fail.*100 % failed.*5xx: \d`)
 	for _, scheme := range []string{"light", "dark"} {
 		s.scheme(scheme)
 		for _, width := range []int{1440, 390} {
