@@ -65,12 +65,13 @@ step "balancing simulated at full size, tables built and old files converted in 
   go test -count=1 -timeout 30m -v -run 'Simulation|RebuildIsFast|ManyRanges|HostileFiles|SameRouting' ./balancer ./app/config ./app/config/wso2
 step "floods at test members, Tomcat and PHP-FPM, three times" env JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 \
   go test -count=3 -parallel 4 -timeout 60m -v -run 'TestFloods$' ./test/tenants
+step "figures of 100,000 tenants for an hour, within 2 KB each" env JETWAY_LONG=1 go test -count=1 -v -run Memory ./tenant/meter
 step "fair sharing simulated at full size" env JETWAY_LONG=1 go test -count=1 -timeout 30m -v ./balancer/fair
 step "standby: 20 crashes, host deaths and hand-overs each; 1,000 seeds; bad links; a million sessions copied; a day in ten minutes" env JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 \
   go test -count=1 -timeout 60m -v ./app/standby ./test/standby
 step "certificates: 10,000 hosts, a flood of names, pauses of the authority" env JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 \
   go test -count=1 -parallel 1 -timeout 30m -v ./app/certificate ./test/certificates
-step "admin abuse, a blocked log, 100,000 tenants; 20 upgrades under load; the dashboard: 20 times each change on the screen within 1 s, 8,000 members, a day in the browser" \
+step "admin abuse, a blocked log, 100,000 tenants; 20 upgrades under load; usage to the byte; the dashboard: 20 times each change on the screen within 1 s, 8,000 members, a day in the browser" \
   env JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 go test -count=1 -timeout 60m -v -skip 'Explain|AgainstLive' ./test/operate
 step "install an OpenID issuer and oauth2-proxy" install_login
 step "credentials: rotated keys, a login in the browser, a flood of bad ones, a million keys" env JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 \

@@ -63,11 +63,11 @@ func (k *Keeper) Metrics(most func() int) metrics.Collector {
 		})),
 		metrics.Counters("tenant_member_seconds_total{tenant}", "Time that the requests of these tenants were at members.", seconds(meter.MemberMicros)),
 		metrics.Counters("tenant_queue_seconds_total{tenant}", "Time that the requests of these tenants waited in the queue.", seconds(meter.QueueMicros)),
-		metrics.Gauges("tenant_response_seconds{tenant,quantile}", "Median and 99th percentile of the response times of these tenants in the last five minutes.", func(s series, send metrics.Send) {
+		metrics.Gauges("tenant_response_seconds{tenant,percentile}", "Median and 99th percentile of the response times of these tenants in the last five minutes.", func(s series, send metrics.Send) {
 			for name, f := range s.recent {
 				if len(f.Times) > 0 {
-					send(f.Times.Quantile(0.5).Seconds(), name, "0.5")
-					send(f.Times.Quantile(0.99).Seconds(), name, "0.99")
+					send(f.Times.Quantile(0.5).Seconds(), name, "50")
+					send(f.Times.Quantile(0.99).Seconds(), name, "99")
 				}
 			}
 		}),
