@@ -19,12 +19,15 @@ import (
 
 	"jetway/app/autoscale"
 	"jetway/app/certificate"
+	"jetway/app/standby"
+	"jetway/app/usage"
 	"jetway/balancer"
 	"jetway/discovery"
 	"jetway/discovery/gossip"
 	"jetway/internal/connlimit"
 	"jetway/proxy/cache"
 	"jetway/tenant"
+	"jetway/tenant/meter"
 	"jetway/test/harness"
 )
 
@@ -77,7 +80,9 @@ func newFixture(t *testing.T, cfg Config) *fixture {
 		t.Fatal(err)
 	}
 	f := &fixture{state: Ready, level: "info"}
+	alone, _ := standby.New(standby.Config{}, standby.OwnIdentity{}, standby.Options{}, zerolog.Nop()) // only keys can fail
 	src := Dependencies{
+		Usage:  usage.New(usage.Options{Meter: meter.New(time.Now()), Peers: alone}),
 		Router: router, Name: "lb1", Started: time.Now(), Build: Build{Version: "v1", Go: "go1"},
 		State:  func() (State, string) { return f.state, "it is " + string(f.state) },
 		Config: func() ConfigView { return ConfigView{File: "x.conf"} }, EffectiveConfig: func(bool) string { return "loadbalancer: {}\n" },

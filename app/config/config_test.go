@@ -103,7 +103,7 @@ func TestSmallestFile(t *testing.T) {
 	c := mustParse(t, smallest, nil)
 	equal(t, "name", c.Name, "lb1")
 	equal(t, "warnings", len(c.Warnings), 0)
-	equal(t, "admin", c.Admin, Admin{Config: admin.Config{Address: "127.0.0.1:9280"}})
+	equal(t, "admin", c.Admin, Admin{Config: admin.Config{TenantSeries: 20, Address: "127.0.0.1:9280"}})
 	equal(t, "fail_over", c.FailOver, true)
 	equal(t, "connect", c.Proxy.Timeouts.Connect, time.Second)
 	equal(t, "header_bytes", c.Proxy.Limits.HeaderBytes, 32<<10)
@@ -129,7 +129,7 @@ func TestEveryKey(t *testing.T) {
 	equal(t, "public ports", []uint16{c.Proxy.Listeners[0].PublicPort, c.Proxy.Listeners[1].PublicPort}, []uint16{80, 8243})
 	equal(t, "relative certificate", c.Proxy.Listeners[1].TLS.Certificates[0].CertFile, "/etc/jetway/a.crt")
 	equal(t, "absolute key", c.Proxy.Listeners[1].TLS.Certificates[1].KeyFile, "/b.key")
-	equal(t, "admin", c.Admin, Admin{Config: admin.Config{Address: "127.0.0.1:9999", FailIfAddressInUse: true}})
+	equal(t, "admin", c.Admin, Admin{Config: admin.Config{TenantSeries: 20, Address: "127.0.0.1:9999", FailIfAddressInUse: true}})
 	equal(t, "upgrade_idle", c.Proxy.Timeouts.UpgradeIdle, 26*time.Hour)
 	equal(t, "body_min_rate", c.Proxy.Timeouts.BodyMinRate, int64(2000))
 	equal(t, "networks", fmt.Sprint(c.Gossip.AllowedCIDRs), "[10.0.0.0/8 ::1/128]")
@@ -509,13 +509,13 @@ func TestLoadAdmin(t *testing.T) {
 			t.Fatalf("%s = %+v, %v; want %+v", text, got, err, want)
 		}
 	}
-	standard := Admin{Config: admin.Config{Address: "127.0.0.1:9280"}}
-	at := Admin{Config: admin.Config{Address: "127.0.0.1:7", FailIfAddressInUse: true}}
+	standard := Admin{Config: admin.Config{TenantSeries: 20, Address: "127.0.0.1:9280"}}
+	at := Admin{Config: admin.Config{TenantSeries: 20, Address: "127.0.0.1:7", FailIfAddressInUse: true}}
 	f(smallest, standard, "")
 	f("loadbalancer: {admin: {address: \"127.0.0.1:7\"}}\n", at, "")
 	f("loadbalancer: {nmae: x, name: \"${JETWAY_TEST_UNSET}\", admin: {address: \"127.0.0.1:7\"}}\nservces: []\n", at, "")
 	f("loadbalancer: {access_log: {path: /nowhere/at/all}, admin: {address: \"127.0.0.1:7\", token_file: gone}}\n",
-		Admin{Config: admin.Config{Address: "127.0.0.1:7", FailIfAddressInUse: true, TokenFile: "gone"}}, "")
+		Admin{Config: admin.Config{TenantSeries: 20, Address: "127.0.0.1:7", FailIfAddressInUse: true, TokenFile: "gone"}}, "")
 	f("services: {}\n", standard, "")
 	f("loadbalancer: {admin: {address: nonsense}}\n", Admin{}, ":1:33: ")
 	f("loadbalancer: {admin: {address: \"127.0.0.1:${JETWAY_TEST_UNSET}\"}}\n", Admin{}, "JETWAY_TEST_UNSET")
