@@ -54,7 +54,11 @@ func parseIngress(in *ingress) *parsedIngress {
 		r.readAccess()
 	}
 	for _, name := range slices.Sorted(maps.Keys(r.left)) {
-		r.reject(name, r.left[name], errors.New("Jetway does not support it"))
+		// Charts often have the same annotation for several controllers.
+		_, short, _ := strings.Cut(name, "/")
+		if same, ok := in.Metadata.Annotations[nginxPrefix+short]; !ok || same != r.left[name] || name == nginxPrefix+short {
+			r.reject(name, r.left[name], errors.New("it is not supported"))
+		}
 	}
 	r.parsePaths(in)
 	return r.parsedIngress

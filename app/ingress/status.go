@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"reflect"
 	"slices"
+	"strings"
 )
 
 type (
@@ -147,7 +148,9 @@ func (t *translation) report(kind string, m *metadata, f *fault) {
 	if f == nil {
 		return
 	}
-	t.note(kind, m, f)
+	if !strings.HasSuffix(f.reason, "Ignored") { // the object is served
+		t.note(kind, m, f)
+	}
 	type fields = map[string]string
 	name := fmt.Sprintf("%.200s.%.8x", m.Name, sha256.Sum256(fmt.Append(nil, m.UID, m.Generation, m.Annotations, *f)))
 	path := pathOf("/api/v1", m.Namespace, "events")

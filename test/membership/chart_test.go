@@ -118,6 +118,8 @@ func TestChart(t *testing.T) {
 	f("daemonSet: true\nserviceMonitor: {enabled: true}\n", "hostPort: 80\n", "kind: ServiceMonitor")
 	f("  loadbalancer: {timeouts: {drain: 1m30s}}\n  membership: {kubernetes: {namespaces: [shop, esb]}}\n", "terminationGracePeriodSeconds: 120\n", "namespace: esb\n")
 	f("    defaults: {autoscale: {driver: {kubernetes: {deployment: esb/bus}}}}\n", "name: default-jetway-scale\n  namespace: esb\n", `resourceNames: ["bus"]`)
+	f("ingress: {enabled: true}\n", "kind: IngressClass", "{name: port-443, port: 443, targetPort: 8443}", "httproutes/status")
+	f("  ingress: {namespaces: [esb], gateway_api: false}\ningress: {enabled: true}\ndaemonSet: true\n", "hostPort: 443\n", "name: default-jetway-routes\n  namespace: esb\n", "[services, secrets]")
 
 	if _, err := helm(t, "image: x\nconfig: {services: {shop: {host: a}}}", "template", chartFolder); err == nil || !strings.Contains(err.Error(), "host") {
 		t.Errorf("a mistake in the configuration: %v", err)
