@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"crypto/tls"
+	"reflect"
 	"slices"
 
 	"jetway/proxy/certs"
@@ -56,9 +57,14 @@ func (s *Server) SetAddedListeners(list []ListenerConfig) map[string]error {
 			l = s.listeners[i]
 		}
 		before := l.state.Load()
+		if before != nil && reflect.DeepEqual(before.ListenerConfig, lc) {
+			next = append(next, l)
+			continue
+		}
 		state, err := s.newListenerState(lc, before)
 		if err == nil {
-			if l.state.Store(state); s.listens {
+			if l.state.Store(state); s.listens && l.socket == nil {
+				l.takeOver(s.serviceManager)
 				err = l.bind()
 			}
 		}

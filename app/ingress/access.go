@@ -42,8 +42,11 @@ func network(s string) (netip.Prefix, error) {
 }
 
 func (r reader) readAccess() {
-	if r.allow = read(r, "allowlist-source-range", listOf(network)); r.allow == nil {
-		r.allow = read(r, "whitelist-source-range", listOf(network))
+	r.allow = read(r, "allowlist-source-range", listOf(network))
+	if old := read(r, "whitelist-source-range", listOf(network)); r.allow == nil {
+		r.allow = old
+	} else if old != nil && !slices.Equal(old, r.allow) {
+		r.reject(nginxPrefix+"whitelist-source-range", "", errors.New("it differs from allowlist-source-range"))
 	}
 	r.deny = read(r, "denylist-source-range", listOf(network))
 	r.authURL, r.signIn, r.authHeaders = read(r, "auth-url", anyText), read(r, "auth-signin", anyText), read(r, "auth-response-headers", listOf(plain("-_")))

@@ -16,11 +16,15 @@ import (
 	"jetway/proxy/filter"
 )
 
-const nginxPrefix = "nginx.ingress.kubernetes.io/"
+const (
+	nginxPrefix = "nginx.ingress.kubernetes.io/"
+	aliasesMax  = 32 // each one has all paths again
+)
 
 // parsedIngress is what follows from an Ingress alone.
 type parsedIngress struct {
 	hosts   []string
+	tlsOf   map[string]int // the first entry of tls that lists a host
 	paths   []parsedPath
 	faults  []*fault
 	refused bool // it wants to restrict access in a way that Jetway cannot
@@ -70,8 +74,12 @@ func restrictsAccess(name, value string) bool {
 	if slices.Contains([]string{"", "false", "off"}, strings.ToLower(strings.TrimSpace(value))) && !strings.Contains(name, "list") {
 		return false
 	}
+	has := func(word string) bool { return strings.Contains(name, word) }
+	if slices.ContainsFunc([]string{"auth-cache", "auth-keepalive", "auth-always-set-cookie", "limit-whitelist", "limit-allowlist"}, has) { // without them, nobody else gets in
+		return false
+	}
 	return slices.ContainsFunc([]string{"auth", "whitelist", "allowlist", "allow-list", "denylist", "deny-list", "blacklist", "source-range", "cidr", "snippet", "modsecurity", "owasp",
-		"waf", "app-protect", "middleware", "plugins", "policies", "jwt", "oidc", "passthrough", "client-ca", "tls.options", "proxy-ssl", "backend-protocol"}, func(word string) bool { return strings.Contains(name, word) })
+		"waf", "app-protect", "middleware", "plugins", "policies", "jwt", "oidc", "passthrough", "client-ca", "tls.options", "proxy-ssl", "backend-protocol"}, has)
 }
 
 // reject reports an annotation that Jetway cannot follow.
@@ -162,7 +170,13 @@ func size(s string) (int64, error) {
 
 // flag reads true or false.
 func (r reader) flag(name string, missing bool) bool {
-	return cmp.Or(read(r, name, oneOf("true", "false")), strconv.FormatBool(missing)) == "true"
+	return missing != read(r, name, func(s string) (differs bool, _ error) {
+		value, err := strconv.ParseBool(s)
+		if err != nil {
+			return false, errors.New("true or false")
+		}
+		return value != missing, nil
+	})
 }
 
 func (r reader) readPaths() {
@@ -175,10 +189,16 @@ func (r reader) readPaths() {
 		}
 		return strings.ToLower(s), nil
 	}))
+	if len(r.aliases) > aliasesMax {
+		r.reject(nginxPrefix+"server-alias", "", fmt.Errorf("it has more than %d names", aliasesMax))
+		r.aliases = nil
+	}
 	if prefix := read(r, "x-forwarded-prefix", plain("/._-~")); prefix != "" {
 		r.filters.RequestHeaders = filter.RequestHeaders{{Name: "X-Forwarded-Prefix", Value: prefix}}
 	}
-	r.appRoot = r.redirect("app-root", "302")
+	if r.appRoot = r.redirect("app-root", "302"); r.appRoot != nil && r.appRoot.URL == "/?" {
+		r.appRoot = nil
+	}
 	statuses := oneOf("301", "302", "303", "307", "308")
 	r.filters.Redirect = cmp.Or(r.redirect("temporal-redirect", cmp.Or(read(r, "temporal-redirect-code", statuses), "302")),
 		r.redirect("permanent-redirect", cmp.Or(read(r, "permanent-redirect-code", statuses), "301")))

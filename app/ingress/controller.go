@@ -28,9 +28,9 @@ const (
 	// lazyTime is the interval for what is not urgent: a status that has changed, ports that were in use.
 	lazyTime     = 2 * time.Second
 	saveInterval = 5 * time.Second
-	// How long a start waits for the first list of objects, with saved ones and without.
-	waitWithSaved, waitWithout = 3 * time.Second, 60 * time.Second
-	warningsMax                = 10
+	// How long a start waits for the first list of objects: if there are saved ones, and if only the configuration has routes.
+	waitWithSaved, waitWithFile = 3 * time.Second, 30 * time.Second
+	warningsMax                 = 10
 )
 
 // Options connect a Controller with the load balancer.
@@ -100,10 +100,11 @@ func (c *Controller) Restore() {
 	}
 }
 
-// Await waits until there are routes, or until it is better to start without the latest ones.
+// Await waits until there are routes, or until it is better to start without the latest ones. A load balancer without any
+// would only respond with 404, so it never becomes ready.
 func (c *Controller) Await(ctx context.Context) {
 	for began := time.Now(); c != nil && !c.listed.Load() && loop.Pause(ctx, quietTime); {
-		if waited := time.Since(began); waited > waitWithout || waited > waitWithSaved && (c.current.Load() != nil || c.store.problem() != nil) {
+		if waited := time.Since(began); waited > waitWithSaved && c.current.Load() != nil || waited > waitWithFile && len(c.base.Load().Services) > 0 {
 			return
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/tls"
 	"fmt"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
@@ -105,7 +106,11 @@ func (all *ingresses) prepare(in *ingress) {
 func (all *ingresses) addTLS(in *ingress, host string) {
 	var found *tls.Certificate
 	var listed bool
-	for _, entry := range in.Spec.TLS {
+	entries := in.Spec.TLS
+	if i, ok := in.parsed.tlsOf[host]; ok {
+		entries = entries[i : i+1]
+	}
+	for _, entry := range entries {
 		names := slices.ContainsFunc(entry.Hosts, func(h string) bool { return includes(h, host) }) || host == "*" || len(entry.Hosts) == 0
 		if listed = listed || names; entry.SecretName == "" {
 			continue
@@ -114,7 +119,7 @@ func (all *ingresses) addTLS(in *ingress, host string) {
 		switch {
 		case err != nil && names:
 			all.report("Ingress", &in.Metadata, faultf("InvalidCertificate", "no certificate for %s: %v", host, err))
-		case err == nil && (slices.Contains(entry.Hosts, host) || found == nil && (names || c.Leaf.VerifyHostname(host) == nil)):
+		case err == nil && found == nil && (names || c.Leaf.VerifyHostname(host) == nil):
 			found = c
 		}
 	}
@@ -164,9 +169,8 @@ func (all *ingresses) add(in *ingress) {
 		if p.appRoot != nil && path.path == "/" {
 			root := *r
 			root.Match, root.Rank, root.Filters = filter.Match{Path: "/"}, 0, filter.Config{Redirect: p.appRoot}
-			if added := *r.Route.Added; added.As != "" {
-				added.As, root.Route.Added = "", &added
-			}
+			added := *r.Route.Added
+			added.As, root.Route.Added, root.Route.Split = "", &added, nil
 			rules = append(rules, &root)
 		}
 		for _, l := range all.shared {
@@ -205,7 +209,7 @@ func (all *ingresses) useBackend(r *filter.Rule, in *ingress, path *parsedPath, 
 		if other.APIGroup != fileGroup || other.Kind != "Service" {
 			return faultf("InvalidKind", "the backend %s is a %s; expected a Service, or a resource with apiGroup %s and kind Service", other.Name, other.Kind, fileGroup)
 		}
-		if hasFilters(r) || options.HTTPS || options.HTTP2 || options.Sticky || in.parsed.route.SourceRate > 0 {
+		if hasFilters(r) || options.HTTPS || options.HTTP2 || options.Sticky || !reflect.ValueOf(in.parsed.route).IsZero() {
 			return faultf("Refused", "the service %q of the configuration of Jetway has its own settings; expected only annotations for source ranges and HTTPS", other.Name)
 		}
 		return all.passOn(r, in.Metadata.Namespace, other.Name)
@@ -241,6 +245,12 @@ type parsedPath struct {
 
 // parsePaths reads the hosts and paths of an Ingress, after its annotations.
 func (p *parsedIngress) parsePaths(in *ingress) {
+	p.tlsOf = map[string]int{}
+	for i, entry := range slices.Backward(in.Spec.TLS) {
+		for _, host := range entry.Hosts {
+			p.tlsOf[host] = i
+		}
+	}
 	for i := range in.Spec.Rules {
 		rule := &in.Spec.Rules[i]
 		hosts := []string{cmp.Or(rule.Host, "*")}

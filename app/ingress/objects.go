@@ -70,7 +70,7 @@ func (a *annotations) UnmarshalJSON(data []byte) error {
 	err := json.Unmarshal(data, &all)
 	maps.DeleteFunc(all, func(name, _ string) bool {
 		prefix, _, _ := strings.Cut(name, "/")
-		return name != classAnnotation && !slices.ContainsFunc([]string{"ingress", "nginx", "haproxy"}, func(word string) bool { return strings.Contains(prefix, word) })
+		return name != classAnnotation && !slices.ContainsFunc([]string{"ingress", "nginx", "haproxy", "konghq"}, func(word string) bool { return strings.Contains(prefix, word) })
 	})
 	if len(all) > 0 {
 		*a = all

@@ -1,6 +1,7 @@
 package ingress
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"io"
@@ -17,13 +18,21 @@ const (
 	writesAtOnce = 4
 	writeTimeout = 10 * time.Second
 	writeRetry   = 2 * time.Second // also how soon a new leader begins
+	refusedRetry = time.Minute
+	repeatAfter  = 10 * time.Minute // events expire
 )
 
 // write is a request that sets a status or creates an event.
 type write struct {
-	id           string // it is sent once
+	id           string // the same in each translation that wants it
 	method, path string
 	body         func() []byte
+}
+
+// sent is what came of a write.
+type sent struct {
+	again   time.Time // when to repeat it, if it is still wanted
+	refusal error
 }
 
 // jsonOf encodes a value when it is needed, because most are replaced before they are sent.
@@ -49,7 +58,7 @@ func (w *writer) set(list []write) {
 
 func (w *writer) run(ctx context.Context, connector *kubernetes.Connector) {
 	var client *kubernetes.Client
-	done := map[string]bool{}
+	done := map[string]sent{}
 	for ctx.Err() == nil {
 		select {
 		case <-ctx.Done():
@@ -62,38 +71,46 @@ func (w *writer) run(ctx context.Context, connector *kubernetes.Connector) {
 			continue
 		}
 		var open []write
-		done = map[string]bool{}
+		var refusal, err error
+		done = map[string]sent{}
 		for _, one := range *list {
-			if done[one.id] = before[one.id]; !done[one.id] {
+			if last := before[one.id]; time.Now().Before(last.again) {
+				done[one.id], refusal = last, cmp.Or(refusal, last.refusal)
+			} else {
 				open = append(open, one)
 			}
 		}
-		var err error
 		if client == nil && len(open) > 0 {
 			client, err = connector.Connect(ctx)
 		}
 		if err == nil {
 			err = w.send(ctx, client, list, open, done)
 		}
-		if w.problem.Store(nil); err != nil && ctx.Err() == nil {
-			w.problem.Store(&err)
+		if problem := cmp.Or(err, refusal); problem != nil {
+			w.problem.Store(&problem)
+		} else {
+			w.problem.Store(nil)
 		}
 		if client != nil && (err != nil || ctx.Err() != nil) { // the credentials can have changed
 			client.Close()
 			client = nil
 		}
+		if err != nil {
+			loop.Pause(ctx, kubernetes.RetryAfter(err))
+		}
 	}
 }
 
-// send sends writes until there is a newer list, and notes those that are done. It returns the last error. A write that
-// the server refuses does not keep the others back.
-func (w *writer) send(ctx context.Context, client *kubernetes.Client, list *[]write, open []write, done map[string]bool) (last error) {
+// send sends writes until there is a newer list or the server fails, and notes those that are done. A write that the server
+// refuses does not keep the others back.
+func (w *writer) send(ctx context.Context, client *kubernetes.Client, list *[]write, open []write, done map[string]sent) error {
 	var all sync.WaitGroup
-	var mu sync.Mutex // guards done and last
-	var unreachable atomic.Bool
+	var mu sync.Mutex // guards done
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
 	places := make(chan struct{}, writesAtOnce)
 	for i, one := range open {
-		if places <- struct{}{}; ctx.Err() != nil || unreachable.Load() || !w.leads() || i >= writesAtOnce && w.wanted.Load() != list {
+		if places <- struct{}{}; ctx.Err() != nil || !w.leads() || i >= writesAtOnce && w.wanted.Load() != list {
 			break
 		}
 		all.Go(func() {
@@ -101,15 +118,18 @@ func (w *writer) send(ctx context.Context, client *kubernetes.Client, list *[]wr
 			err := one.send(ctx, client)
 			mu.Lock()
 			defer mu.Unlock()
-			invalid := kubernetes.IsRefused(err, http.StatusUnprocessableEntity) // it would be again
-			if done[one.id] = err == nil || invalid; err != nil {
-				last = err
-				unreachable.Store(!invalid && !kubernetes.IsRefused(err, http.StatusForbidden))
+			switch {
+			case err == nil:
+				done[one.id] = sent{again: time.Now().Add(repeatAfter)}
+			case kubernetes.IsRefused(err, http.StatusUnprocessableEntity), kubernetes.IsRefused(err, http.StatusForbidden), kubernetes.IsRefused(err, http.StatusBadRequest):
+				done[one.id] = sent{time.Now().Add(refusedRetry), err}
+			default:
+				fail(err)
 			}
 		})
 	}
 	all.Wait()
-	return last
+	return context.Cause(ctx)
 }
 
 func (w write) send(ctx context.Context, client *kubernetes.Client) error {

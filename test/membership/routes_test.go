@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"gopkg.in/yaml.v3"
 
@@ -317,11 +318,17 @@ func gatewayRoutes(r *routes) {
 	r.apply(`{` + api + `beta1, kind: ReferenceGrant, metadata: {namespace: other, name: g}, spec: {from: [{group: gateway.networking.k8s.io, kind: HTTPRoute, namespace: ns}], to: [{kind: Service}]}}`)
 	r.want("gate.test/c", "200 c")
 
-	// A reload keeps routes and their listeners, and the file takes a host back.
+	// A reload keeps routes and their listeners, and the file takes a host back. So does an upgrade.
 	if ok, why := r.j.ReloadAndWait(r.T, strings.Replace(r.conf, `"*.shop.test"`, `"*.shop.test", bird.test`, 1)); !ok {
 		r.Fatal(why)
 	}
 	r.want("bird.test/", "200 shared", "gate.test"+at+"/c", "200 c")
+	load := harness.StartLoad(r.T, "", harness.Loopback(own), "GET /c HTTP/1.1\r\nHost: gate.test\r\n\r\n", 2, 5*time.Millisecond)
+	if out, err := r.j.Upgrade(r.T); err != nil {
+		r.Fatal(err, out)
+	}
+	load.Reach(r.T, load.Done.Load()+20)
+	load.StopClean(r.T)
 	gateway("")
 	r.want("gate.test"+at+"/c", "error.*refused", "gate.test/c", "200 c")
 }
