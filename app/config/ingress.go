@@ -23,6 +23,9 @@ func (d *decoder) checkIngress(f *configFile, claims listenAddresses) {
 	if domain, name, _ := strings.Cut(c.Ingress.Controller, "/"); name == "" || !isWord(domain, ".-") {
 		d.problem(d.at(&c.Ingress.Controller), quote(c.Ingress.Controller)+` is wrong for "controller"`, "a domain and a name, such as example.com/jetway")
 	}
+	if s := c.Ingress.Service; s != "" && (!isWord(s, "/-") || strings.Count(s, "/") > 1) {
+		d.problem(d.at(&c.Ingress.Service), quote(s)+` is wrong for "service"`, "a NAME or NAMESPACE/NAME of Kubernetes")
+	}
 	b := &ingress.Base{Cluster: f.Block.Cluster, Filters: f.Block.Filters, ReadFile: readSmallFile, Listeners: c.Proxy.Listeners, HTTPSPort: c.Proxy.HTTPSPort(),
 		Addresses: []string{c.Admin.Address}, Hosts: map[string]bool{}, Services: map[string]ingress.FileService{}}
 	b.Filters.Rules, b.Filters.Redirect, b.Filters.Respond, b.Filters.URLRewrite = nil, nil, nil, nil // they are about the paths of the file's hosts

@@ -26,8 +26,8 @@ type Settings struct {
 	Namespaces []string `key:"namespaces" is:"name"`
 	// false: only Ingress objects
 	GatewayAPI bool `key:"gateway_api" default:"true"`
-	// the Service in front of Jetway, as NAME or NAMESPACE/NAME; its address is written into the status of objects
-	Service string `key:"service,optional" is:"Kubernetes name"`
+	// the Service in front of Jetway, as NAME or NAMESPACE/NAME; its address is written into the status of objects; empty: none
+	Service string `key:"service"`
 	// IP addresses or names for the status, in place of those of `service`
 	Addresses []string `key:"addresses" is:"host"`
 	// each Gateway gets its own address from these networks, which must lead to this host; empty: Gateways share the listeners

@@ -64,8 +64,8 @@ type host struct {
 const fallbackPattern = "default backend"
 
 func translate(in input) *translation {
-	t := &translation{input: in, hosts: map[hostKey]*host{}, backends: map[string]*backend{}, certs: map[string]certs.Added{},
-		wanted: map[lookup]bool{}, slices: map[string][]*endpointSlice{}, grants: map[string][]*referenceGrant{}, parents: map[lookup]*parent{}}
+	t := &translation{input: in, hosts: make(map[hostKey]*host, len(in.Ingresses)+len(in.HTTPRoutes)), backends: map[string]*backend{}, certs: map[string]certs.Added{},
+		wanted: map[lookup]bool{}, slices: make(map[string][]*endpointSlice, len(in.Slices)), grants: map[string][]*referenceGrant{}, parents: map[lookup]*parent{}}
 	for _, s := range t.Slices {
 		t.slices[s.service()] = append(t.slices[s.service()], s)
 	}
@@ -76,6 +76,9 @@ func translate(in input) *translation {
 		if allowed := t.base.Cluster.Listeners; len(allowed) == 0 || slices.Contains(allowed, l.Name) {
 			t.shared = append(t.shared, l)
 		}
+	}
+	if t.settings.Service != "" && t.front() == nil {
+		t.problems = append(t.problems, fmt.Sprintf("Kubernetes has no Service %s, which is ingress.service", t.settings.Service))
 	}
 	t.addIngresses()
 	t.addGatewayAPI()
