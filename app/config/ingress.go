@@ -26,9 +26,11 @@ func (d *decoder) checkIngress(f *configFile, claims listenAddresses) {
 	if s := c.Ingress.Service; s != "" && (!isWord(s, "/-") || strings.Count(s, "/") > 1) {
 		d.problem(d.at(&c.Ingress.Service), quote(s)+` is wrong for "service"`, "a NAME or NAMESPACE/NAME of Kubernetes")
 	}
-	b := &ingress.Base{Cluster: f.Block.Cluster, Filters: f.Block.Filters, ReadFile: readSmallFile, Listeners: c.Proxy.Listeners, HTTPSPort: c.Proxy.HTTPSPort(),
+	defaults := f.Block
+	defaults.Filters.Rules, defaults.Filters.Redirect, defaults.Filters.Respond, defaults.Filters.URLRewrite = nil, nil, nil, nil // they are about the paths of the file's hosts
+	d.addIdentify(c, &clusterAt{ClusterConfig: balancer.ClusterConfig{Service: "defaults"}, at: valueOf(d.root, "ingress")}, &defaults)
+	b := &ingress.Base{Cluster: defaults.Cluster, Filters: defaults.Filters, ReadFile: readSmallFile, Listeners: c.Proxy.Listeners, HTTPSPort: c.Proxy.HTTPSPort(),
 		Addresses: []string{c.Admin.Address}, Hosts: map[string]bool{}, Services: map[string]ingress.FileService{}}
-	b.Filters.Rules, b.Filters.Redirect, b.Filters.Respond, b.Filters.URLRewrite = nil, nil, nil, nil // they are about the paths of the file's hosts
 	if d.at(&f.Block.Cluster.Affinity.Mode) == nil {
 		b.Cluster.Affinity.Mode = balancer.AffinityNone
 	}

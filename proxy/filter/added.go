@@ -7,9 +7,9 @@ import (
 
 // This file has what routes that are added at run time need, see balancer.Added.
 
-// Beside returns a Set for filters that change at other times than those of s. It shares the counters and the memory.
+// Beside returns a Set for filters that change at other times than those of s.
 func (s *Set) Beside() *Set {
-	other := &Set{log: s.log, client: s.client, budget: s.budget, members: s.members, changed: make(chan struct{}, 1), mu: s.mu, counters: s.counters, passwordGate: s.passwordGate}
+	other := &Set{common: s.common, changed: make(chan struct{}, 1), isBeside: true}
 	other.current.Store(other.Prepare(nil))
 	return other
 }

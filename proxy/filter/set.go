@@ -19,17 +19,23 @@ import (
 
 // Set has the filters of a load balancer, from reload to reload.
 type Set struct {
+	*common
+	current  atomic.Pointer[Chains]
+	changed  chan struct{} // capacity 1: current is another one
+	isBeside bool
+}
+
+// common is what a Set shares with those Beside it.
+type common struct {
 	log     zerolog.Logger
 	client  *fasthttp.Client
 	budget  Budget
 	members Members
-	current atomic.Pointer[Chains]
-	changed chan struct{} // capacity 1: current is another one
 
 	Issuers                 *proof.Issuers // of tokens
 	passwordGate, tokenGate *proof.Gate
 
-	mu       *sync.Mutex         // guards counters
+	mu       sync.Mutex          // guards counters
 	counters map[string]*counter // by name
 }
 
@@ -47,9 +53,9 @@ const (
 
 // NewSet returns a Set without filters.
 func NewSet(log zerolog.Logger) *Set {
-	s := &Set{log: log, mu: new(sync.Mutex), changed: make(chan struct{}, 1), counters: map[string]*counter{}, client: &fasthttp.Client{
+	s := &Set{changed: make(chan struct{}, 1), common: &common{log: log, counters: map[string]*counter{}, client: &fasthttp.Client{
 		Name: "jetway", MaxIdemponentCallAttempts: 1, DisablePathNormalizing: true, DialDualStack: true,
-		ReadTimeout: clientTimeout, WriteTimeout: clientTimeout, ReadBufferSize: clientHeaderBytes, MaxResponseBodySize: clientBodyBytes}}
+		ReadTimeout: clientTimeout, WriteTimeout: clientTimeout, ReadBufferSize: clientHeaderBytes, MaxResponseBodySize: clientBodyBytes}}}
 	s.Issuers, s.passwordGate, s.tokenGate = proof.NewIssuers(log), proof.NewGate(2, 60), proof.NewGate(20, 200)
 	s.current.Store(s.Prepare(nil))
 	return s
@@ -84,7 +90,9 @@ func (s *Set) Commit(next *Chains) {
 func (s *Set) Run(ctx context.Context) error {
 	var work sync.WaitGroup
 	defer work.Wait()
-	work.Go(func() { s.Issuers.Run(ctx) })
+	if !s.isBeside {
+		work.Go(func() { s.Issuers.Run(ctx) })
+	}
 	running := map[*instance]context.CancelFunc{}
 	for {
 		inUse := s.Current().all()

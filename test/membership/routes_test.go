@@ -47,7 +47,7 @@ loadbalancer:
   admin: {address: "127.0.0.1:%d"}
   state_dir: %s
 ingress: {kubeconfig: kubeconfig, classes: [nginx], addresses: [192.0.2.1]}
-tenants: {identify: [{path: "/t/{tenant}/"}], directory: {file: tenants.csv}}
+tenants: {identify: [{path: "/t/{tenant}/"}, {api_key: {header: X-Key}}], directory: {file: tenants.csv, keys_file: keys.csv}}
 membership:
   static: [{domain: shared, host: 127.0.0.1, http: %d}, {domain: private, host: 127.0.0.1, http: %d}, {domain: shared, sub_domain: mgt, id: m, host: 127.0.0.1, http: %[5]d}]
 services:
@@ -290,7 +290,8 @@ func routesToTenants(r *routes) {
 	r.ingress("sneak", "rewrite-target: /secret", "", "Prefix / shop")
 	r.settle()
 	r.want("store.test/t/small.com/", "200 shared", "store.test/t/big.com/", "200 private", "store.test/secret", "401", "store.test/admin", "404", "stranger.test/", "500", "sneak.test/", "500",
-		"door.test/t/big.com/", "200 a", "door.test/t/big.com/", "200 a", "door.test/t/big.com/", "200 a", "door.test/t/big.com/", "429", "door.test/t/small.com/", "200 a")
+		"door.test/t/big.com/", "200 a", "door.test/t/big.com/", "200 a", "door.test/t/big.com/", "200 a", "door.test/t/big.com/", "429", "door.test/t/small.com/", "200 a",
+		"door.test/|X-Key: wrong", "401", "store.test/|X-Key: wrong", "401")
 }
 
 func gatewayRoutes(r *routes) {
