@@ -40,6 +40,12 @@ func (r *Router) OrderMove(o MoveOrder) (started []MoveProgress, notes []string,
 		m.Begun = know == connected && !o.DryRun
 		started = append(started, MoveProgress{Move: m, Services: p.table.servicesOf(&m)})
 	}
+	if record := p.table.orders.Of([]byte(o.Tenant)); record != nil && record.Pause.IsOn() {
+		if record.Pause.To != "" {
+			return nil, nil, fmt.Errorf("tenant %q is in a cutover to %s", o.Tenant, record.Pause.To)
+		}
+		p.notes = append(p.notes, "the tenant is paused, but its sessions will go on in the old domain; if each domain has its own data, use --cutover")
+	}
 	slices.Sort(p.notes)
 	if o.DryRun {
 		return started, p.notes, nil
@@ -135,7 +141,7 @@ func (p *movePlan) planService(service string, hosts []*Host) error {
 	for _, h := range hosts {
 		current = cmp.Or(current, p.table.moveOf(h, &found))
 	}
-	m := Move{Tenant: p.Tenant, ID: p.ID, Service: service, To: p.To, Since: p.since, StayTill: p.since.Add(p.Stay)}
+	m := Move{Tenant: p.Tenant, ID: p.ID, Service: service, To: p.To, Since: p.since, StayTill: p.since.Add(p.Stay), After: p.table.orders.Of([]byte(p.Tenant)).Last()}
 	if p.To == "" && current != nil {
 		m.To = current.From
 	}

@@ -29,6 +29,8 @@ type Move struct {
 	Begun    bool      `json:"begun"`
 	Since    time.Time `json:"since"`
 	StayTill time.Time `json:"stay_until"` // until then, sessions stay in the old domain
+	// After is the number of the last order for the tenant before this one, see orders.Place.Cutover.
+	After int64 `json:"after,omitempty"`
 }
 
 // movesMax is the largest number of moves at the same time.
@@ -78,7 +80,7 @@ func (m *Move) target(h *Host, f *tenant.Found) *Cluster {
 // moveOf returns the move of a known tenant that concerns a host; nil: there is none.
 func (t *Table) moveOf(h *Host, f *tenant.Found) *activeMove {
 	for _, m := range t.moves[f.ID] {
-		if m.target(h, f) != nil {
+		if m.target(h, f) != nil && !t.isVoid(&m.Move, h.Service) {
 			return m
 		}
 	}
@@ -192,19 +194,29 @@ func (r *Router) Moves() (list []MoveProgress) {
 }
 
 // isCompleteLocked reports whether no session can be in the old domain any more, and the
-// configuration sends the tenant to the new one.
+// configuration sends the tenant to the new one, or whether a cutover has replaced the move.
 func (r *Router) isCompleteLocked(m *activeMove) bool {
-	if !m.Begun || time.Now().Before(m.StayTill) {
+	t, isOver := r.Table(), m.Begun && !time.Now().Before(m.StayTill)
+	if !isOver && t.orders.Of([]byte(m.Tenant)) == nil {
 		return false
 	}
-	t := r.Table()
 	found, isWhole := t.knownTenant(m.Tenant, m.ID)
+	hasVoid := false
 	for _, h := range t.hosts {
-		if next := m.target(h, &found); next != nil && t.ConfiguredPlace(h, &found).Cluster != next {
+		next := m.target(h, &found)
+		if next == nil || t.isVoid(&m.Move, h.Service) {
+			hasVoid = hasVoid || next != nil
+			continue
+		}
+		p, decides := t.placeOfCutover(h, &found)
+		if !decides {
+			p = t.ConfiguredPlace(h, &found)
+		}
+		if !isOver || !isWhole || p.Cluster != next {
 			return false
 		}
 	}
-	return isWhole
+	return isOver || hasVoid
 }
 
 // applySharedMove applies a move that a peer has changed, or that was restored.

@@ -151,7 +151,7 @@ func (r *Router) applyPeerOverride(name string) {
 		return
 	}
 	r.setOverrideLocked(key, o)
-	if o.weight != before.weight {
+	if o.weight != before.weight || domain == zoneDomain {
 		r.rebuildLocked()
 	}
 	known := false

@@ -38,7 +38,20 @@ func (t *Table) PlaceOf(h *Host, f *tenant.Found) Place {
 
 // placeWithoutMove returns where a tenant is, unless it moves.
 func (t *Table) placeWithoutMove(h *Host, f *tenant.Found) Place {
+	if p, decides := t.placeOfCutover(h, f); decides {
+		return p
+	}
 	return t.released(h, f, t.ConfiguredPlace(h, f))
+}
+
+func (t *Table) placeOfCutover(h *Host, f *tenant.Found) (p Place, decides bool) {
+	if f.Outcome == tenant.None {
+		return p, false
+	}
+	if domain := t.orders.Of(f.Name()).PlaceIn(h.Service).Domain; domain != "" {
+		return t.placeIn([]string{domain}, h, f, ByCutover)
+	}
+	return p, false
 }
 
 // released returns the place of a tenant after the releases. p is where the configuration and the directory put it.

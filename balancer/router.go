@@ -24,6 +24,7 @@ import (
 
 	"jetway/balancer/session"
 	"jetway/tenant"
+	"jetway/tenant/orders"
 )
 
 // Options connect a Router with other packages.
@@ -70,7 +71,8 @@ type Router struct {
 	mu           sync.Mutex // serialises writers; guards all below
 	cfg          Config
 	places       placeIndex // of cfg
-	zone         string     // of this load balancer, see SetZone
+	orders       orders.Snapshot
+	zone         string // of this load balancer, see SetZone
 	members      []Member
 	added        Added
 	addedHosts   addedHosts
@@ -159,7 +161,7 @@ func compareMembers(a, b *Member) int {
 // use, and closes the others.
 func (r *Router) rebuildLocked() {
 	t := &Table{zone: r.zone, failOver: r.cfg.FailOver, filters: r.cfg.Filters, tenants: r.cfg.Tenants, admission: r.admission, hosts: map[string]*Host{}, folders: map[string][]*Host{}, moves: movesByTenant(r.moves)}
-	t.places = r.places
+	t.places, t.orders = r.places, r.orders
 	if old := r.table.Load(); old != nil {
 		t.generation = old.generation + 1
 	}
@@ -295,7 +297,8 @@ func (r *Router) updateUpstreamLocked(m *Member) *Upstream {
 	}
 	u.setFlag(now, flagSuspect, m.Suspect, suspectReason)
 	if !isSite(m) { // health checks find out whether a site drains
-		u.setFlag(now, flagDraining, m.Draining, drainedBy(m))
+		drains, reason := r.drainsLocked(m)
+		u.setFlag(now, flagDraining, drains, reason)
 	}
 	if m.Backup {
 		u.changeFlags(flagBackup, 0)

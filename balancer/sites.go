@@ -105,6 +105,11 @@ func (t *Table) OtherSites(now int64) (list []*Cluster) {
 	return list
 }
 
+// DrainingSites returns the other sites that are reachable, but drain.
+func (t *Table) DrainingSites(now int64) []*Cluster {
+	return slices.DeleteFunc(slices.Clone(t.sites), func(c *Cluster) bool { return c.HealthyMembers(now) > 0 || !c.view(0, true).IsAvailable(now) })
+}
+
 // SiteOfLastResort returns one of the allowed sites that count as unreachable and do not drain; nil: there is none.
 func (t *Table) SiteOfLastResort(now int64, allowed func(site string) bool) *Cluster {
 	list := slices.DeleteFunc(slices.Clone(t.sites), func(c *Cluster) bool {

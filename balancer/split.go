@@ -63,6 +63,9 @@ func (d *RoutingDecision) splitTakes(rule *Rule, c *Cluster) bool {
 	if rule == nil || rule.Split == nil {
 		return false
 	}
+	if c != nil && d.Place.By == ByCutover && rule.Split.has(c.Config.Key.Domain) {
+		return false // its data is only there
+	}
 	shared := d.Host.anyTenant
 	return c == nil || shared == nil || c == shared && d.move == nil || !rule.Split.has(shared.Config.Key.Domain)
 }

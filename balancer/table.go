@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"jetway/tenant"
+	"jetway/tenant/orders"
 )
 
 // Table is the immutable routing table that every request reads.
@@ -27,6 +28,7 @@ type Table struct {
 	upstreams  []*Upstream // sorted by domain, then ID
 	checks     []*Check
 	places     placeIndex
+	orders     orders.Snapshot
 	moves      map[tenant.ID][]*activeMove
 	sites      []*Cluster // the other sites
 	ownSite    *Upstream  // shows whether this site drains; nil: there are no sites
@@ -104,10 +106,11 @@ type RoutingDecision struct {
 	Cluster *Cluster
 	Candidates
 	Tenant   tenant.Found
-	Portion  int      // index of the domain in the split of the rule; -1: no split has chosen it
-	byChance bool     // see SplitByChance
-	Place    Place    // without a move
-	Sites    []string // that may serve the tenant; nil: all
+	Portion  int            // index of the domain in the split of the rule; -1: no split has chosen it
+	byChance bool           // see SplitByChance
+	Place    Place          // without a move
+	Sites    []string       // that may serve the tenant; nil: all
+	Orders   *orders.Record // for the tenant; nil: none
 	// Set by Admit.
 	ExceededLimit tenant.ExceededLimit // of a refused request
 	BodyLimit     int64                // 0: no limit
@@ -174,7 +177,7 @@ func (t *Table) FindHost(r *Request, d *RoutingDecision) RouteResult {
 // begin forgets the decision for the last request.
 func (d *RoutingDecision) begin(h *Host) {
 	d.Host, d.Cluster, d.View, d.Hash, d.Portion, d.byChance = h, nil, nil, 0, -1, false
-	d.Place, d.Sites, d.move = Place{}, nil, nil
+	d.Place, d.Sites, d.Orders, d.move = Place{}, nil, nil, nil
 }
 
 // FindCluster is the second half of Route: it finds the tenant, the cluster and the view.
@@ -225,6 +228,9 @@ func (t *Table) RouteWithLookup(r *Request, d *RoutingDecision) RouteResult {
 
 // routeTenant continues when the tenant is known.
 func (t *Table) routeTenant(r *Request, d *RoutingDecision) RouteResult {
+	if d.Tenant.Outcome != tenant.None {
+		d.Orders = t.orders.Of(d.Tenant.Name())
+	}
 	switch d.Tenant.Outcome {
 	case tenant.NotCached:
 		return NeedsLookup

@@ -138,7 +138,7 @@ func (a *attempt) leavePlace(now time.Time) {
 // mayRepeat reports whether the request may be sent again after a failure. sent
 // says that the member may have received part of it.
 func (a *attempt) mayRepeat(sent bool) bool {
-	return !a.response.started && !a.request.conn.left.Load() && !a.upload.started && a.upload.fault == noFault && (!sent || a.request.safeToRepeat())
+	return !a.response.started && !a.request.flight.isCut() && !a.request.conn.left.Load() && !a.upload.started && a.upload.fault == noFault && (!sent || a.request.safeToRepeat())
 }
 
 // connect takes a connection to the member from its pool, or opens one. With
@@ -178,12 +178,14 @@ func (a *attempt) roundTrip() (f fault, sent bool) {
 	a.connectionLost, a.neverSent, a.brokenRule, r.grpc.resetStatus = false, false, "", 0
 	defer func() {
 		a.stopHelpers() // they must not use the connection or its buffer any more
+		mayReuse := false
+		f, mayReuse = r.endFlightAttempt(f, sent && respondedAt.IsZero())
 		r.addMemberTime(from, respondedAt)
 		a.mc = nil
 		a.input.Release()
 		mc.resetReceiveBuffer()
 		switch {
-		case !reuse || c.left.Load(): // the watch may have closed it
+		case !reuse || !mayReuse || c.left.Load(): // the watch or a pause may have closed it
 			mc.discard()
 		case mc.authenticated:
 			c.keepMemberConn(mc)
@@ -193,6 +195,9 @@ func (a *attempt) roundTrip() (f fault, sent bool) {
 			mc.returnToPool(c.recentTime)
 		}
 	}()
+	if !r.flight.use(mc) {
+		return tenantPaused, false
+	}
 	n, err, responseErr := a.send(from)
 	sent = n > 0 || err == nil || mc.pool.tls != nil && !mc.isStream // TLS reports 0 bytes if it could not send a whole record
 	a.notProcessed = errors.Is(err, http2.ErrNotProcessed)
@@ -228,6 +233,7 @@ func (a *attempt) roundTrip() (f fault, sent bool) {
 		reuse = err == nil && r.complete && a.head.KeepAlive() && a.head.ContentLength == 0 && a.input.Len() == 0 && mc.hasNothingDecrypted()
 		return noMember, false
 	}
+	r.flight.responded()
 	a.upload.responseBegins()
 	a.restoreLength()
 	a.responseTime = time.Since(from)
@@ -403,7 +409,11 @@ func (a *attempt) read(limit int, wait time.Duration, by *time.Time) error {
 			c.readClock()
 		}
 		a.slow = false
-		r.watchClient(func() { mc.Close() }) // wakes the reader
+		r.watchClient(func() {
+			if !r.awaitsMember() {
+				mc.Close() // wakes the reader
+			}
+		})
 		if err := a.readUntilAcknowledged(limit, *by); !tcp.TimedOut(err) {
 			return err
 		}

@@ -273,6 +273,9 @@ func (c *clientConn) handshake(st *listenerState, ahead []byte) bool {
 	state := tc.ConnectionState()
 	if c.fromSite = st.SiteKeyFile != ""; !c.fromSite {
 		c.setTLSInfo(st, state)
+	} else if serve := c.server.onSiteCall; state.ServerName == callName && serve != nil {
+		serve(tc)
+		return false
 	}
 	if state.NegotiatedProtocol == "h2" {
 		c.startHTTP2(c.server.activeConfig.Load())

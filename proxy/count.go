@@ -103,7 +103,7 @@ func (r *request) addMemberTime(from, respondedAt time.Time) {
 // countEnd counts all that is left of a request. total is its duration.
 func (x *exchange) countEnd(total time.Duration) {
 	r, c, status := &x.request, &x.request.counted, x.response.status
-	s := meter.Sample{Ended: true, Took: total, Failed: status >= 500 && x.fault != inMaintenance}
+	s := meter.Sample{Ended: true, Took: total, Failed: status >= 500 && x.fault != inMaintenance && x.fault != tenantPaused && !x.fault.isTenantState()}
 	if c.longAfter > 0 {
 		s.Took = r.conn.headerReadTime + c.longAfter
 	}

@@ -77,6 +77,7 @@ func (x *exchange) serve(head []byte, f fault) (keep bool) {
 // endCount ends what the request counts for. This happens before the end of the response is sent:
 // a client that does not read it must not use the limits of others.
 func (x *exchange) endCount() {
+	x.request.flight.leave()
 	cluster := x.cluster
 	if x.cluster = nil; cluster == nil {
 		return

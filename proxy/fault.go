@@ -50,6 +50,10 @@ const (
 	invalidBackend
 	unknownDomain
 	wrongSite
+	tenantSuspended
+	tenantReadOnly
+	tenantInMaintenance
+	tenantPaused
 	faultCount // number of faults
 
 	filterReplied // no fault of its own: request.reply says what it is
@@ -105,6 +109,10 @@ func (f fault) info() (i faultInfo) {
 		invalidBackend:       {500, "invalid_backend", "The route for this request names a backend that is not valid."},
 		unknownDomain:        {503, "unknown_domain", "The servers of this tenant are not set up. Try again later."},
 		wrongSite:            {503, "wrong_site", "No data centre that may serve this tenant is available. Try again in a moment."},
+		tenantSuspended:      {403, "tenant_suspended", "This account is suspended."},
+		tenantReadOnly:       {503, "tenant_read_only", "This account is read-only for now. Try again later."},
+		tenantInMaintenance:  {503, "tenant_maintenance", "This account is closed for maintenance. Try again later."},
+		tenantPaused:         {503, "tenant_paused", "This account is paused for a short time. Try again in a moment."},
 		certificateChallenge: {200, "certificate_challenge", "Jetway proves to the certificate authority that this host is yours."},
 	}[f]
 }

@@ -32,7 +32,7 @@ func (s *Server) OnRequestQueued(wake func(balancer.ClusterID)) {
 // canQueue reports whether the request can wait: f is noMember and its cluster
 // is elastic.
 func (r *request) canQueue(f fault) bool {
-	return f == noMember && !r.isPassedOn() && r.decision.Cluster != nil && r.decision.Cluster.Config.Queue.MaxWait > 0
+	return f == noMember && (!r.isPassedOn() || r.isSentHome()) && r.decision.Cluster != nil && r.decision.Cluster.Config.Queue.MaxWait > 0
 }
 
 // beginShare begins what the request has of its cluster, which can mean to wait for a member. Afterwards, the

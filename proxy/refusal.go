@@ -22,6 +22,10 @@ func (r *request) describe(f fault) faultInfo {
 	if f == inMaintenance {
 		i.text = cmp.Or(r.maintenance.Message, i.text)
 	}
+	if f.isTenantState() {
+		c := r.condition()
+		i.status, i.text = cmp.Or(c.Status, i.status), cmp.Or(c.Message, i.text)
+	}
 	return i
 }
 
@@ -86,7 +90,7 @@ func (r *request) appendRefusal(b []byte, f fault, brokenRule string) (head, bod
 	contentType, text := "text/plain; charset=utf-8", i.text+" ("+i.code+", request "+string(r.id())+")\n"
 	if r.head.AcceptsJSON() {
 		contentType = "application/json"
-		if f == filterReplied || f == inMaintenance {
+		if f == filterReplied || f == inMaintenance || f.isTenantState() {
 			quoted, _ := json.Marshal(i.text) // never fails for a string
 			i.text = string(quoted[1 : len(quoted)-1])
 		}
@@ -102,8 +106,10 @@ func (r *request) appendRefusal(b []byte, f fault, brokenRule string) (head, bod
 	b = append(r.appendStatus(b, i.status), "Content-Type: "+contentType+"\r\nContent-Length: "+strconv.Itoa(len(text))+"\r\nCache-Control: no-store\r\nX-Request-Id: "...)
 	b = append(append(b, r.id()...), "\r\n"...)
 	switch {
-	case f == inMaintenance:
+	case f == inMaintenance, f.isTenantState() && (i.status == http.StatusServiceUnavailable || i.status == http.StatusTooManyRequests):
 		b = append(b, "Retry-After: 60\r\n"...)
+	case f == tenantPaused:
+		b = append(b, "Retry-After: 5\r\n"...)
 	case i.status == http.StatusServiceUnavailable, f == overShare:
 		b = append(b, "Retry-After: 1\r\n"...)
 	case f == tenantLimitReached:

@@ -55,6 +55,7 @@ type request struct {
 
 	counted counted
 
+	flight  flight
 	site    siteState
 	trace   requestTrace
 	filters filter.Runner

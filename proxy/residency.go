@@ -16,15 +16,26 @@ func (r *request) mayUseSite(name string) bool {
 // isForeign reports whether only other sites may serve the request.
 func (r *request) isForeign() bool { return !r.mayUseSite(r.config.Site) }
 
+// isSentHome reports whether a site has passed the request on that may not serve it. This one then treats it like its
+// own, also if it is busy or drains.
+func (r *request) isSentHome() bool {
+	return r.site.from != nil && !r.mayUseSite(r.site.from.site) && !r.isForeign()
+}
+
 // checkResidency refuses a request that can neither stay nor leave.
 func (x *exchange) checkResidency() fault {
 	r := &x.request
 	return faultIf(r.isForeign() && r.decision.Cluster != nil && !r.mayLeave(r.table), wrongSite)
 }
 
-// otherSites returns the other sites that take the request, the nearest first.
+// otherSites returns the other sites that take the request, the nearest first. One that may not stay here also
+// goes to those that drain.
 func (r *request) otherSites(table *balancer.Table, now int64) []*balancer.Cluster {
-	return slices.DeleteFunc(table.OtherSites(now), func(c *balancer.Cluster) bool { return !r.mayUseSite(c.Config.Site) })
+	sites := table.OtherSites(now)
+	if r.isForeign() {
+		sites = append(sites, table.DrainingSites(now)...)
+	}
+	return slices.DeleteFunc(sites, func(c *balancer.Cluster) bool { return !r.mayUseSite(c.Config.Site) })
 }
 
 // siteOfSession returns the other site that has the session of the request; nil: none has, it is not reachable, or

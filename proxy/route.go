@@ -60,9 +60,9 @@ func (r *request) joinFirstSlashes() {
 	}
 }
 
-// findDomain finds tenant and cluster, and leaves the result for requireMember. If the tenant is not in
+// route finds tenant and cluster, and leaves the result for requireMember. If the tenant is not in
 // the cache, it queries the tenant directory, which can block.
-func (x *exchange) findDomain() fault {
+func (x *exchange) route() {
 	r, table := &x.request, x.request.table
 	reason := table.FindCluster(&r.routing, &r.decision)
 	if reason == balancer.NeedsLookup {
@@ -75,8 +75,6 @@ func (x *exchange) findDomain() fault {
 	if r.decision.SplitByChance() != nil {
 		x.routed = r.routeSplit(table)
 	}
-	r.chooseFilters()
-	return noFault
 }
 
 // routeMove routes a request of a tenant that moves to another domain. Its session decides: those of

@@ -69,6 +69,8 @@ type Server struct {
 	draining            atomic.Bool
 	keepAlives          atomic.Int32 // keepAlivesOn, keepAlivesOff or keepAlivesOffIdleClosed
 	conns               connSet
+	flights             flights
+	onSiteCall          func(net.Conn) // see OnSiteCall; nil: none
 	queues              requestQueues
 	failureLogsPerFault [faultCount]failureLogLimiter
 	memory              memoryBudget

@@ -77,7 +77,7 @@ type siteState struct {
 
 // mayWait reports whether the request may wait for a member here, or should rather try another site.
 func (r *request) mayWait() bool {
-	return !r.site.leavesQueue && (r.site.from == nil || r.site.from.hasSession)
+	return !r.site.leavesQueue && (r.site.from == nil || r.site.from.hasSession || r.isSentHome())
 }
 
 // arrival is how a request arrived at the site that has passed it on.

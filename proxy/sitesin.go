@@ -83,6 +83,9 @@ func (x *exchange) admitFromSite() fault {
 		}
 		return noFault
 	}
+	if r.isSentHome() {
+		return noFault
+	}
 	if used, _ := r.decision.Cluster.IsUsed(spareCapacity, now); used || table.OwnSiteShare(now) == 0 || !r.decision.View.IsAvailable(now) {
 		return siteRefused
 	}
@@ -92,7 +95,7 @@ func (x *exchange) admitFromSite() fault {
 // givesBack reports whether the site that has passed the request on gets it back after f, and notes this.
 func (x *exchange) givesBack(f fault) bool {
 	r := &x.request
-	r.site.givenBack = r.conn.fromSite && f != filterReplied && !x.touched && !x.response.continued && !r.staysAtSite(f)
+	r.site.givenBack = r.conn.fromSite && f != filterReplied && f != tenantPaused && !f.isTenantState() && !x.touched && !x.response.continued && !r.staysAtSite(f)
 	return r.site.givenBack
 }
 
@@ -112,7 +115,7 @@ func (x *exchange) clientSeesFault() bool { return x.request.site.from == nil ||
 // staysAtSite reports whether the client of another site gets the error response for f, because no other
 // site may serve the request: its session is here, and will go on.
 func (r *request) staysAtSite(f fault) bool {
-	if r.site.from == nil || !r.site.from.hasSession {
+	if r.site.from == nil || !r.site.from.hasSession && !r.isSentHome() {
 		return false
 	}
 	a := &r.affinity

@@ -167,7 +167,7 @@ func (x *exchange) tryOtherSites(table *balancer.Table, reason string) (served b
 	ordered := !r.canQueue(noMember) || !table.MayOrderMembers(&r.decision) || r.isForeign()
 	for _, site := range r.otherSites(table, now) {
 		key := siteCluster{site.Config.Site, c.Config.Key}
-		if v, ok := r.server.fullSites.Load(key); ok {
+		if v, ok := r.server.fullSites.Load(key); ok && !r.isForeign() {
 			full := v.(fullSite)
 			if now < full.until && full.until-now <= int64(siteFullTime) && c.RequestsElsewhere() >= full.requests {
 				continue
@@ -238,7 +238,7 @@ func (x *exchange) trySite(site *balancer.Cluster, hasSession bool) (served bool
 // and session itself. It sets r.decision to the load balancers there. stay undoes all this.
 func (r *request) leave(site *balancer.Cluster, hasSession bool) (stay func()) {
 	r.site.homeDomain = r.decision.Cluster.Config.Key.Domain
-	undo := r.decision.UseSite(site, hasSession)
+	undo := r.decision.UseSite(site, hasSession || r.isForeign())
 	own, session, target, path := r.ownHost.OwnHost, r.affinity.config, r.head.Target, r.head.Path
 	if own != nil && len(r.ownHost.joined) > 0 {
 		r.head.Target, r.head.Path = target[len(own.Path):], path[len(own.Path):]

@@ -25,6 +25,7 @@ func (x *exchange) decide(head []byte, f fault) fault {
 		(*exchange).redirectDomain,
 		(*exchange).filterRouted,
 		(*exchange).checkMaintenance,
+		(*exchange).checkState,
 		(*exchange).checkResidency,
 		(*exchange).useOwnPath,
 		(*exchange).requireMember,

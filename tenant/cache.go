@@ -85,6 +85,7 @@ type Cache struct {
 	lastSuccessStartedAt atomic.Int64                      // when the latest successful lookup began
 	exchange             atomic.Pointer[DirectoryExchange] // records new entries for peers; nil: none
 	stats                cacheStats
+	forced               forcedRefreshes
 }
 
 type cacheShard struct {

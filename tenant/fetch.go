@@ -65,7 +65,7 @@ func (c *Cache) lookUp(l *nameLookup) {
 	if errors.Is(err, ErrNotFound) && !c.sourceSeemsComplete(ctx, started) {
 		err = errIncomplete
 	}
-	l.facts, l.outcome = c.save(l.name, e, err, false)
+	l.facts, l.outcome = c.saveUnlessOlder(time.Unix(0, started), l.name, e, err, false)
 }
 
 // allowSourceQuery returns true if the source is up. If it is down, it returns

@@ -40,12 +40,13 @@ func (c *Cache) refreshOne(ctx context.Context, name string) {
 		c.postponeRefresh(name, time.Now().UnixNano())
 		return
 	}
+	began := time.Now()
 	e, err := c.queryForRefresh(ctx, name)
 	gone := errors.Is(err, ErrNotFound) && (c.believesMissing || c.othersExist(ctx, name))
 	if err != nil && !gone {
 		c.stats.refreshFailures.Add(1)
 	}
-	c.save(name, e, err, gone)
+	c.saveUnlessOlder(began, name, e, err, gone)
 }
 
 func (c *Cache) queryForRefresh(ctx context.Context, name string) (Entry, error) {

@@ -99,6 +99,10 @@ type Config struct {
 	UnknownWeight int `key:"unknown_weight" default:"1" min:"1" max:"1000"`
 	// tenants that only some sites may serve, see [residency](placement.md#residency)
 	Residency []Residency `key:"residency"`
+	// responses for tenants that are not active, see [states](placement.md#states)
+	States StatesConfig `key:"states"`
+	// limits of a [pause](cutover.md)
+	Pause PauseConfig `key:"pause"`
 
 	PlacesByName    bool // the configuration lists tenants, so their names matter also without a directory
 	DirectoryPlaces bool // the directory can name domains
@@ -125,6 +129,8 @@ type Resolver struct {
 	credentials       Credentials
 	buffers           sync.Pool // see borrow
 	residencies       residencies
+	states            StatesConfig
+	pause             PauseConfig
 	placesByName      bool
 	directoryPlaces   bool
 }
@@ -133,6 +139,7 @@ type Resolver struct {
 func NewResolver(cfg Config, d Directory) (*Resolver, error) {
 	r := &Resolver{super: cfg.Super, refuseUnknown: cfg.RefuseUnknown, unknownWeight: cfg.UnknownWeight, directory: d, services: map[string]*Identifier{}}
 	r.residencies, r.placesByName, r.directoryPlaces = indexResidencies(cfg.Residency), cfg.PlacesByName, cfg.DirectoryPlaces
+	r.states, r.pause = cfg.States, cfg.Pause
 	// Any client can name the super tenant. So it is free of limits and of refusal only if the operator names it.
 	switch {
 	case r.super == NoSuper:

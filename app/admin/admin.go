@@ -121,6 +121,7 @@ type Dependencies struct {
 	CacheStats        func() cache.Stats
 	// PurgeCache returns how many responses it has removed here, and notes for the operator.
 	PurgeCache func(cache.Purge) (int, []string)
+	Orders     OrderFuncs
 	// OrderMaintenance returns notes for the operator.
 	OrderMaintenance func(balancer.Maintenance) ([]string, error)
 	// RevokeKey ends an API key. It returns its tenant, and notes for the operator.

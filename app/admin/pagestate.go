@@ -18,6 +18,7 @@ type PageState struct {
 	Members       MemberTable      `json:"members"`
 	Peers         PeerList         `json:"peers"`
 	Tenants       *TenantsOverview `json:"tenants,omitempty"`
+	Orders        *OrderList       `json:"orders,omitempty"`
 	Autoscale     *AutoscaleList   `json:"autoscale,omitempty"`
 }
 
@@ -83,6 +84,7 @@ func (s *Server) preparePageState(r *http.Request, size int) []byte {
 	add("peers", "", s.peers)
 	if isOperator(r) {
 		add("tenants", "top=20", s.tenants)
+		add("orders", "top=20", s.orders)
 		add("autoscale", "", s.autoscale)
 	}
 	b.WriteString("}\n")

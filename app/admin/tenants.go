@@ -75,6 +75,7 @@ type TenantView struct {
 	LastHour      *TenantHour   `json:"last_hour,omitempty"`
 	Quotas        []QuotaView   `json:"quotas,omitempty"`
 	Sites         []string      `json:"sites,omitempty"` // to which it is bound
+	Pause         *PauseView    `json:"pause,omitempty"`
 }
 
 // TenantRoute is the cluster that serves a tenant for one host pattern.
@@ -85,6 +86,7 @@ type TenantRoute struct {
 	SubDomain     string            `json:"sub_domain"`
 	PlacedBy      balancer.PlacedBy `json:"placed_by"`                // move, cutover, release, tenants, directory, tenant_range, plans or default
 	MissingDomain string            `json:"missing_domain,omitempty"` // it is placed in this domain, which does not exist
+	State         *StateView        `json:"state,omitempty"`          // missing: it is active
 }
 
 // topTenantsMax is the largest number of tenants in the list.

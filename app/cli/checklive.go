@@ -48,7 +48,22 @@ func (a *configComparison) compareAndPrint(c *cobra.Command, next *config.Config
 		return err
 	}
 	a.client.progress.set("comparing the routes of all tenants")
+	var ordered admin.OrderList
+	if a.against == "live" {
+		a.client.callJSON(c.Context(), http.MethodGet, "/api/v1/orders", &ordered) // an earlier release has none
+		before.UseCutovers(ordered.Tenants)
+		after.UseCutovers(ordered.Tenants)
+	}
 	d := diff.Compare(before, after)
+	var placed []string
+	for _, t := range ordered.Tenants {
+		if len(t.Cutovers) > 0 {
+			placed = append(placed, t.Tenant)
+		}
+	}
+	if len(placed) > 0 {
+		d.Remarks = append(d.Remarks, fmt.Sprintf("a cutover places %d tenants (%s), until the configuration says the same; see jetway tenants orders", len(placed), firstNames(placed)))
+	}
 	if a.against == "live" {
 		if err := countBrokenSessions(c, a.client, d); err != nil {
 			return err

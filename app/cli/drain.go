@@ -20,9 +20,11 @@ If your load balancers are peers (section standby), run the command on one of
 them; the others follow. Without peers, run it on each load balancer; it keeps
 the drain across a restart.
 
-If two domains have a member with the same ID, use DOMAIN/ID.`,
+If two domains have a member with the same ID, use DOMAIN/ID. With --zone, it drains
+all members in a zone, also those that join later.`,
 		Example: `  jetway drain w1
-  jetway drain as.shared.domain/w1`,
+  jetway drain as.shared.domain/w1
+  jetway drain --zone eu-central-1a`,
 	}
 	verb := "drain"
 	if !drain {
@@ -32,7 +34,16 @@ If two domains have a member with the same ID, use DOMAIN/ID.`,
 drained.`
 		c.Example = "  jetway undrain w1"
 	}
-	c.Args = requireMembers
+	zone := c.Flags().String("zone", "", "all members in this `zone`")
+	c.Args = func(c *cobra.Command, args []string) error {
+		if *zone == "" {
+			return requireMembers(c, args)
+		}
+		if len(args) > 0 {
+			return errors.New("expected either members or --zone")
+		}
+		return nil
+	}
 	return memberActionCommand(c, verb, allArgs, nil)
 }
 

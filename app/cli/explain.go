@@ -208,6 +208,12 @@ func printRoute(say func(what, format string, args ...any), e *admin.Explanation
 	}
 	if t := e.Tenant; t != nil {
 		say("tenant", "%s", tenantLine(t))
+		if t.State != nil {
+			say("state", "%s", stateText(t.State))
+		}
+		if t.Pause != nil {
+			say("pause", "%s; this one would wait too, and then be routed anew", pauseText(t.Pause))
+		}
 		if t.Sites != nil {
 			say("sites", "only %s, by tenants.residency", strings.Join(t.Sites, ", "))
 		}

@@ -52,9 +52,13 @@ func memberActionCommand(c *cobra.Command, verb string, members func(args []stri
 			q.Set("dry_run", "1")
 		}
 		var domains []string
-		for _, id := range members(args) {
+		kind, ids := "members", members(args)
+		if zone, _ := c.Flags().GetString("zone"); zone != "" {
+			kind, ids = "zones", []string{zone}
+		}
+		for _, id := range ids {
 			var v admin.MembersResponse
-			err := cl.callAndPrint(c, output, http.MethodPost, withQuery("/api/v1/members/"+escapePathSegment(id)+"/"+verb, q), &v, func() error {
+			err := cl.callAndPrint(c, output, http.MethodPost, withQuery("/api/v1/"+kind+"/"+escapePathSegment(id)+"/"+verb, q), &v, func() error {
 				printChange(c.OutOrStdout(), &v)
 				return nil
 			})

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -17,25 +18,47 @@ import (
 // moveCommand returns the command "move".
 func moveCommand() *cobra.Command {
 	var output outputFormat
-	var to, service string
+	var to, service, finish string
 	var stay time.Duration
-	var undo, dry bool
+	var undo, dry, isCutover bool
 	c := &cobra.Command{
-		Use:   "move [TENANT]",
+		Use:   "move [TENANT] [-- COMMAND...]",
 		Short: "Move a tenant to another domain without breaking its sessions",
 		Long: `Moves a tenant to another domain. New sessions begin there. Existing ones stay in
 the old domain until they end, at most for the time --stay. A tenant can have one
 move in each service.
 
-Afterwards, change tenant_range in the configuration, so that it says the same.
+Afterwards, change the configuration or the directory, so that it says the same.
 The move ends when both are done. With peers, run the command on one of them.
+
+If each domain has its own data, use --cutover: then the two domains never serve
+the tenant at once. It pauses the tenant on all load balancers, runs COMMAND here,
+moves the tenant and resumes it. If COMMAND fails, the tenant resumes where it was.
+COMMAND gets JETWAY_TENANT, JETWAY_FROM and JETWAY_TO.
 
 Without a tenant, it shows the progress of all moves.`,
 		Example: `  jetway move acme.com --to acme --dry-run
   jetway move acme.com --to acme
   jetway move
-  jetway move acme.com --undo`,
-		Args: cobra.MaximumNArgs(1),
+  jetway move acme.com --undo
+  jetway move acme.com --to acme --cutover -- ./copy-data.sh`,
+	}
+	c.Args = func(c *cobra.Command, args []string) error {
+		given := func(names ...string) bool { return slices.ContainsFunc(names, c.Flags().Changed) }
+		switch dash := c.ArgsLenAtDash(); {
+		case finish != "" && (len(args) != 1 || isCutover || given("to", "undo", "dry-run", "stay", "service")):
+			return errors.New("with --finish, expected only the tenant")
+		case finish != "":
+		case !isCutover && (given("drain", "timeout", "without") || dash > 0 && len(args) > 1):
+			return errors.New("a command, --drain, --timeout and --without are only for --cutover")
+		case !isCutover:
+			return cobra.MaximumNArgs(1)(c, args)
+		case to == "" || given("undo", "stay") || dash != 1 && (dash >= 0 || len(args) != 1):
+			return errors.New("expected TENANT --to DOMAIN --cutover -- COMMAND, without --undo and --stay")
+		case dash == len(args):
+			return errors.New("the command is missing after --")
+		}
+		return nil
 	}
 	cl := clientFlags(c)
 	outputFlag(c, &output)
@@ -44,7 +67,21 @@ Without a tenant, it shows the progress of all moves.`,
 	c.Flags().DurationVar(&stay, "stay", 24*time.Hour, "how long sessions may stay in the old domain")
 	c.Flags().BoolVar(&undo, "undo", false, "move the tenant back")
 	c.Flags().BoolVar(&dry, "dry-run", false, "show what would happen, and change nothing")
+	c.Flags().BoolVar(&isCutover, "cutover", false, "pause the tenant, run the command, and move all its requests at once")
+	c.Flags().StringVar(&finish, "finish", "", "finish the cutover with this `id`, whose command has succeeded")
+	pauseFlags(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
+		if isCutover {
+			return (&cutover{c: c, cl: cl, output: output, tenant: args[0], to: to}).run(args[1:], dry)
+		}
+		if finish != "" {
+			o := &cutover{c: c, cl: cl, output: output, tenant: args[0], id: finish}
+			v, err := o.finish(func() {})
+			if err != nil {
+				return err
+			}
+			return o.print("has moved", &v)
+		}
 		method, path := http.MethodGet, "/api/v1/moves"
 		switch {
 		case len(args) == 0 && (to != "" || service != "" || undo):

@@ -147,8 +147,11 @@ the tenant as it does for a request.`,
 		if v.Sites != nil {
 			fmt.Fprintf(w, ", only at %s", printable(strings.Join(v.Sites, ", ")))
 		}
+		if v.Pause != nil {
+			fmt.Fprint(w, "\n"+printable(pauseText(v.Pause)))
+		}
 		fmt.Fprint(w, "\n\n")
-		t := newTable(w, "SERVICE", "HOST", "DOMAIN", "SUB-DOMAIN", "PLACED BY")
+		t := newTable(w, "SERVICE", "HOST", "DOMAIN", "SUB-DOMAIN", "PLACED BY", "STATE")
 		for _, d := range v.Routes {
 			domain := d.Domain
 			if d.MissingDomain != "" {
@@ -156,7 +159,7 @@ the tenant as it does for a request.`,
 			} else if domain == "" {
 				domain = "none: 404"
 			}
-			t.row(d.Service, d.Host, domain, d.SubDomain, string(d.PlacedBy))
+			t.row(d.Service, d.Host, domain, d.SubDomain, string(d.PlacedBy), stateText(d.State))
 		}
 		return errors.Join(t.flush(), printTenantFigures(w, v))
 	})

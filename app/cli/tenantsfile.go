@@ -27,12 +27,14 @@ import (
 
 // tenantsCommand returns "tenants", which edits the tenants file.
 func tenantsCommand() *cobra.Command {
-	c := commandGroup("tenants", "Show tenants, and edit the tenants file",
+	c := commandGroup("tenants", "Show, pause and suspend tenants, and edit the tenants file",
 		tenantsTop(), tenantsShow(), tenantsAdvise(), tenantsTrace(), tenantsAdd(), tenantsSet(), tenantsRemove(), tenantsImport(), tenantsList(), tenantsKey())
-	c.Long = `Shows tenants with "top", "show" and "list". The other commands edit the tenants
-file of this machine (tenants.directory.file) if it is a CSV file. They keep its
-form and comments. Jetway need not run for this. If it runs, it uses a change within two
-seconds. "jetway apply" copies the file to the other load balancers.
+	c.AddCommand(orderCommands()...)
+	c.Long = `Shows tenants, and gives orders for them to all load balancers. "add", "set",
+"remove" and "import" edit the tenants file of this machine
+(tenants.directory.file) if it is a CSV file. They keep its form and comments.
+Jetway need not run for this. If it runs, it uses a change within two seconds.
+"jetway apply" copies the file to the other load balancers.
 
 Exit codes: 0 success, 1 failure, 2 the command line is wrong.`
 	c.Example = "  jetway tenants top\n  jetway tenants add acme.com"

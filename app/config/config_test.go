@@ -135,7 +135,9 @@ func TestEveryKey(t *testing.T) {
 	equal(t, "networks", fmt.Sprint(c.Gossip.AllowedCIDRs), "[10.0.0.0/8 ::1/128]")
 	equal(t, "member", c.StaticMembers[0], balancer.Member{ID: "w1", Domain: "d", SubDomains: []string{"mgt", "worker"}, Host: "2001:db8::1", HTTP: 1, HTTPS: 2,
 		Ports: []balancer.PortMapping{{PublicPort: 7, MemberPort: 8}, {PublicPort: 9, MemberPort: 10}}, Weight: 5, Zone: "a ${b} c", Draining: true, Source: "static"})
-	equal(t, "tenants", c.Tenants.Config, tenant.Config{Identify: []tenant.Rule{{Query: "q"}, {Path: "/t/{tenant}"}}, Super: "super.tenant", RefuseUnknown: true, UnknownWeight: 1})
+	equal(t, "tenants", c.Tenants.Config, tenant.Config{Identify: []tenant.Rule{{Query: "q"}, {Path: "/t/{tenant}"}}, Super: "super.tenant", RefuseUnknown: true, UnknownWeight: 1,
+		States: tenant.StatesConfig{SuspendedStatus: 403, ReadOnlyStatus: 503, MaintenanceStatus: 503},
+		Pause:  tenant.PauseConfig{Time: time.Minute, Requests: 1000, Drain: 10 * time.Second, Abandoned: 5 * time.Second}})
 	equal(t, "directory", c.Tenants.Directory.TenantsFile, "/etc/jetway/t.yaml")
 	equal(t, "range", c.Clusters[0].TenantRanges.String(), "1,5-9,*")
 	equal(t, "hosts", c.Clusters[0].Hosts, []string{"mgt.example.com", "mgt.example.com/App/x", "[2001:db8::1]", "10.0.0.1"})

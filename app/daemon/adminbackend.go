@@ -37,6 +37,7 @@ func (lb *loadBalancer) adminDependencies(cfg *config.Config) admin.Dependencies
 		OrderMaintenance:  lb.orderMaintenance,
 		RevokeKey:         lb.revokeKey,
 		RevokedKeys:       lb.tenants.revoked.All,
+		Orders:            lb.orders.adminFuncs(),
 		RuntimeWarnings:   lb.runtimeWarnings,
 		Tenants:           lb.installationTenants,
 		Tenant:            lb.tenant,
@@ -98,6 +99,7 @@ func (lb *loadBalancer) runtimeWarnings() []string {
 	lines = append(append(lines, lb.mesh.Warnings()...), lb.maintenanceWarnings()...)
 	lines = append(lines, lb.filters.Issuers.Warnings()...)
 	lines = append(lines, lb.tracer.Warnings()...)
+	lines = append(lines, lb.orders.warnings()...)
 	for _, line := range append(lb.members.Warnings(), lb.ingress.Warnings()...) {
 		lines = append(lines, lb.logging.withoutSecrets(line))
 	}
@@ -111,7 +113,7 @@ func (lb *loadBalancer) runtimeWarnings() []string {
 }
 
 // tenant returns the view of one tenant. It can query the tenant directory.
-func (lb *loadBalancer) tenant(_ context.Context, name string) (admin.TenantView, error) {
+func (lb *loadBalancer) tenant(ctx context.Context, name string) (admin.TenantView, error) {
 	t := lb.router.Table()
 	var f tenant.Found
 	if err := t.Tenants().ResolveName(&f, name, time.Now().UnixNano()); err != nil {
@@ -119,8 +121,13 @@ func (lb *loadBalancer) tenant(_ context.Context, name string) (admin.TenantView
 	}
 	v := admin.TenantView{Name: string(f.Name()), State: f.Outcome.String(), ID: f.ID.Public(), Plan: lb.tenants.plans.PlanOf(&f.Facts)}
 	v.Sites = t.Tenants().Sites(&f)
+	record := t.Orders().Of(f.Name())
+	if record != nil && record.Pause.IsOn() {
+		v.Pause = admin.ViewOrders(record, lb.orders.held(ctx)[v.Name]).Pause
+	}
 	for _, p := range t.RoutesOf(&f) {
 		route := admin.TenantRoute{Service: p.Host.Service, Host: p.Host.Pattern, SubDomain: p.Host.SubDomains, PlacedBy: p.By, MissingDomain: p.Missing}
+		route.State = admin.ViewCondition(p.Host.Service, t.ConditionOf(&f, record, p.Host.Service))
 		if p.Cluster != nil {
 			route.Domain, route.SubDomain = p.Cluster.Config.Key.Domain, p.Cluster.Config.Key.SubDomain
 		}

@@ -57,6 +57,10 @@ func (lb *loadBalancer) explain(q admin.ExplainRequest) (v admin.Explanation, er
 	}
 	v.Tenant = lb.explainedTenant(e, time.Since(began))
 	v.Tenant.Sites, v.Tenant.MissingDomain = d.Sites, d.Place.Missing
+	v.Tenant.State = admin.ViewCondition(d.Service(), lb.router.Table().ConditionOf(&d.Tenant, d.Orders, d.Service()))
+	if d.Orders.Holds(d.Service(), false) {
+		v.Tenant.Pause = admin.ViewOrders(d.Orders, lb.server.HeldRequests()[d.Orders.Tenant]).Pause
+	}
 	if d.Cluster == nil {
 		return v, nil
 	}

@@ -132,6 +132,7 @@ type loadBalancer struct {
 	maintenance  maintenanceStorage
 	purges       replica.Map // of the cache
 	credentials  credentialStorage
+	orders       *orderKeeper
 	members      *discovery.Membership
 	gossip       *gossip.Gossip // nil: not configured
 	admin        *admin.Server
@@ -223,6 +224,7 @@ func newLoadBalancer(cfg *config.Config, self identity, files *files.Watcher, lo
 	lb.traffic = admin.NewTrafficMeter(lb.router, cfg.Name)
 	lb.newUsage(cfg)
 	lb.shareStates()
+	lb.newOrders()
 	listener := cfg.Admin.Config
 	if listener.ConfigFile, err = filepath.Abs(cfg.File); err != nil {
 		return nil, err
@@ -276,6 +278,7 @@ func (lb *loadBalancer) components() []component {
 		{"sizes", stageBackground, lb.exclusively(lb.keepSizes), nil},
 		{"maintenance", stageBackground, lb.exclusively(lb.keepMaintenance), nil},
 		{"credentials", stageBackground, lb.exclusively(lb.keepCredentials), nil},
+		{"orders", stageBackground, lb.exclusively(lb.orders.run), nil},
 		{"overrides", stageBackground, lb.exclusively(lb.keepOverrides), nil},
 	}
 	if lb.replication != nil {
@@ -347,6 +350,7 @@ func (lb *loadBalancer) run(ctx context.Context) error {
 	lb.configureSources(cfg)
 	lb.certificates.Restore()
 	lb.ingress.Restore()
+	lb.orders.restore(cfg.StateDir)
 	lb.restoreMoves(cfg.StateDir)
 	lb.restoreMaintenance(cfg.StateDir)
 	lb.restoreCredentials(cfg.StateDir)

@@ -34,6 +34,7 @@ func storedVersions() map[string]int {
 		"maintenance.json":    1,
 		"issuer-keys.json":    1,
 		"revoked-keys.json":   1,
+		"orders.json":         1,
 		"overrides.json":      1,
 		"certificates/*.json": 1,
 		"usage/*.open":        1,

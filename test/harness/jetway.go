@@ -82,10 +82,6 @@ func Start(t testing.TB, config string, opts ...Option) *Jetway {
 	for _, o := range opts {
 		o(&s)
 	}
-	binary := Binary(t)
-	if s.program != "" {
-		binary = s.program
-	}
 	j := &Jetway{Dir: t.TempDir(), settings: s}
 	s.files["loadbalancer.conf"] = config
 	for name, content := range s.files {
@@ -95,13 +91,24 @@ func Start(t testing.TB, config string, opts ...Option) *Jetway {
 		j.Admin = m[1]
 	}
 	j.RuntimeDir = newRuntimeDir(t)
+	j.StartAgain(t)
+	return j
+}
+
+// StartAgain starts a Jetway that has ended, with its files and its state.
+func (j *Jetway) StartAgain(t testing.TB) {
+	t.Helper()
+	s, binary := j.settings, Binary(t)
+	if s.program != "" {
+		binary = s.program
+	}
 	cmd := exec.Command(binary, append([]string{"run", "-c", filepath.Join(j.Dir, "loadbalancer.conf")}, s.args...)...)
 	if s.binary != "" {
 		cmd.Path = s.binary
 	}
 	cmd.Dir = j.Dir
 	cmd.Env = append(append(os.Environ(), "STATE_DIRECTORY="+filepath.Join(j.Dir, "state"), "RUNTIME_DIRECTORY="+j.RuntimeDir), s.env...)
-	j.Process = startProcess(t, cmd)
+	j.Process, j.upgraded = startProcess(t, cmd), 0
 	t.Cleanup(j.check) // runs before the cleanup of startProcess
 
 	switch {
@@ -113,7 +120,6 @@ func Start(t testing.TB, config string, opts ...Option) *Jetway {
 	default:
 		t.Fatal("BUG: the configuration names no admin address; use AwaitTCP")
 	}
-	return j
 }
 
 // WriteFile replaces a file in the directory of the configuration.

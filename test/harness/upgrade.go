@@ -36,6 +36,17 @@ func (j *Jetway) Current() int {
 	return j.PID()
 }
 
+// KillAll is Kill, also for the process of the last upgrade.
+func (j *Jetway) KillAll() {
+	j.t.Helper()
+	if j.upgraded != 0 {
+		syscall.Kill(j.upgraded, syscall.SIGKILL) // an error means that it has ended
+		Eventually(j.t, "the process has ended", func() bool { return !Running(j.upgraded) })
+	}
+	j.cmd.Process.Kill() // it can have followed the other one
+	<-j.gone
+}
+
 // InstallBinary puts a copy of the program at a path, as an installation does.
 func InstallBinary(t testing.TB, path string) {
 	t.Helper()

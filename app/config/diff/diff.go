@@ -16,6 +16,7 @@ import (
 	"jetway/app/config"
 	"jetway/balancer"
 	"jetway/tenant"
+	"jetway/tenant/orders"
 )
 
 // Changes is what one configuration changes compared to another. It is found
@@ -67,10 +68,11 @@ const moveTenantsMax = 1000
 
 // Side is one of the two configurations.
 type Side struct {
-	cfg   *config.Config
-	List  *tenant.List
-	table *balancer.Table
-	hosts map[string][]*balancer.ClusterConfig // by pattern
+	cfg    *config.Config
+	List   *tenant.List
+	table  *balancer.Table
+	router *balancer.Router
+	hosts  map[string][]*balancer.ClusterConfig // by pattern
 }
 
 // NewSide creates a routing table that contains only the routes of
@@ -94,8 +96,22 @@ func NewSide(cfg *config.Config, list *tenant.List) (*Side, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.table = router.Table()
+	s.table, s.router = router.Table(), router
 	return s, nil
+}
+
+// UseCutovers makes the tenants go where cutovers have put them, as they do in a running Jetway.
+func (s *Side) UseCutovers(tenants []admin.TenantOrders) {
+	var records []*orders.Record
+	for _, t := range tenants {
+		r := &orders.Record{Tenant: t.Tenant, ChangedAt: 1, Places: map[string]orders.Place{}}
+		for service, domain := range t.Cutovers {
+			r.Places[service] = orders.Place{Number: 1, Domain: domain}
+		}
+		records = append(records, r)
+	}
+	(&orders.Book{Use: s.router.UseOrders}).Merge(records...)
+	s.table = s.router.Table()
 }
 
 // destination returns the domain to which a request goes, or the reason why it

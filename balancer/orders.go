@@ -1,0 +1,132 @@
+package balancer
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"jetway/tenant"
+	"jetway/tenant/orders"
+)
+
+// This file has what routing knows of package orders.
+
+// UseOrders puts the orders for tenants into effect.
+func (r *Router) UseOrders(s orders.Snapshot) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	t := *r.Table() // nothing else in it depends on them
+	r.orders, t.orders = s, s
+	r.table.Store(&t)
+}
+
+// Orders returns the orders for tenants.
+func (t *Table) Orders() *orders.Snapshot { return &t.orders }
+
+// FindHostAgain is FindHost for a request that an earlier table has routed. One of an added route keeps that.
+func (t *Table) FindHostAgain(r *Request, d *RoutingDecision) RouteResult {
+	if d.Host.isAdded {
+		d.begin(d.Host)
+		return OK
+	}
+	return t.FindHost(r, d)
+}
+
+// Condition is the state of a tenant in a service.
+type Condition struct {
+	State   tenant.State
+	ByOrder bool   // otherwise by the directory
+	Status  int    // for its clients; 0: the usual one
+	Message string // empty: the usual one
+}
+
+// ConditionOf returns the state of a tenant. Of the directory and an order, the stricter one counts.
+func (t *Table) ConditionOf(f *tenant.Found, record *orders.Record, service string) Condition {
+	c, ordered := Condition{State: f.State}, record.StateIn(service)
+	if c.ByOrder = ordered.State != tenant.Active && ordered.State >= c.State; c.ByOrder {
+		c.State = ordered.State
+	}
+	if c.Status, c.Message = t.tenants.Reply(c.State); c.ByOrder && ordered.Status >= 400 && ordered.Status <= 599 {
+		c.Status = ordered.Status
+	}
+	if c.ByOrder && ordered.Message != "" {
+		c.Message = ordered.Message
+	}
+	return c
+}
+
+// isVoid reports whether a cutover in a service has come after the move.
+func (t *Table) isVoid(m *Move, service string) bool {
+	return m.After < t.orders.Of([]byte(m.Tenant)).PlaceIn(service).Cutover
+}
+
+// PlanCutover returns what a cutover of a tenant to a domain would do. service is empty for all that have the domain.
+func (t *Table) PlanCutover(f *tenant.Found, to, service string) orders.Plan {
+	p := orders.Plan{From: map[string]string{}, HasMembers: true}
+	routes := t.RoutesOf(f)
+	leaves := map[[2]string]bool{} // services and their domains
+	for _, r := range routes {
+		h := r.Host
+		next := h.clusterOf(to, f)
+		if next == nil || service != "" && service != h.Service {
+			continue
+		}
+		from := r.Missing
+		if r.Cluster != nil {
+			from = r.Cluster.Config.Key.Domain
+		}
+		if m := t.moveOf(h, f); m != nil && from == to {
+			from = m.From // its sessions can still be there
+		}
+		if known, has := p.From[h.Service]; !has || known == to {
+			p.From[h.Service] = from
+		}
+		leaves[[2]string{h.Service, from}] = from != to
+		p.HasMembers = p.HasMembers && (next.HealthyMembers(time.Now().UnixNano()) > 0 || next.Config.Elastic)
+	}
+	switch {
+	case len(p.From) == 0 && service != "":
+		p.Error = fmt.Sprintf("service %q does not exist, or has no domain %q", service, to)
+	case len(p.From) == 0:
+		p.Error = fmt.Sprintf("domain %q does not exist, or lists no host", to)
+	}
+	for _, r := range routes {
+		h := r.Host
+		_, moves := p.From[h.Service]
+		if r.Cluster == nil || moves && h.clusterOf(to, f) != nil {
+			continue
+		}
+		switch stays := r.Cluster.Config.Key.Domain; {
+		case leaves[[2]string{h.Service, stays}]:
+			p.Error = fmt.Sprintf("%s does not list the host %s, so %s would go on serving the tenant there; add the host to %[1]s", to, h.Pattern, stays)
+		case moves || slices.Contains(slices.Collect(maps.Values(p.From)), stays) && stays != to:
+			p.Notes = append(p.Notes, fmt.Sprintf("%s: stays in %s", h.Pattern, stays))
+		}
+	}
+	return p
+}
+
+// PlacesOf returns the domain of a tenant for each host pattern, and the services in which it would be the same without
+// the place of its cutover.
+func (t *Table) PlacesOf(f *tenant.Found) (domains map[string]string, settled []string) {
+	domains = map[string]string{}
+	needed := map[string]bool{}
+	for _, r := range t.RoutesOf(f) {
+		h := r.Host
+		if domains[h.Pattern] = "no domain"; r.Cluster != nil {
+			domains[h.Pattern] = r.Cluster.Config.Key.Domain
+		}
+		isKnown := f.Outcome != tenant.LookupFailed && f.Outcome != tenant.NotCached
+		hasVoidMove := slices.ContainsFunc(t.moves[f.ID], func(m *activeMove) bool { return m.target(h, f) != nil && t.isVoid(&m.Move, h.Service) })
+		needed[h.Service] = needed[h.Service] || !isKnown || hasVoidMove || t.ConfiguredPlace(h, f).Cluster != r.Cluster
+	}
+	if record := t.orders.Of(f.Name()); record != nil {
+		for service, p := range record.Places {
+			if isNeeded, exists := needed[service]; p.Domain != "" && exists && !isNeeded {
+				settled = append(settled, service)
+			}
+		}
+	}
+	return domains, settled
+}

@@ -1,0 +1,192 @@
+package proxy
+
+import (
+	"maps"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"jetway/tenant/orders"
+)
+
+// This file knows which requests of a tenant are in flight, so that a pause can wait for them.
+//
+// A request enters before it reads the orders, and a pause is in effect before it counts. So either the request
+// sees the pause, or the pause sees the request.
+
+// flights has the requests with a tenant, from routing until no member works for them.
+type flights struct {
+	shards [64]flightShard
+
+	mu        sync.Mutex // guards all below
+	held      map[string]int
+	abandoned map[flightKey]time.Time // until when a member may still work on a request that has ended
+	tidyAt    int                     // size of abandoned at which old entries are removed
+}
+
+type flightKey struct{ tenant, service string }
+
+type flightShard struct {
+	mu    sync.Mutex // guards the list
+	first *flight
+	_     [48]byte // one cache line each
+}
+
+// flight is a request in flights.
+type flight struct {
+	shard      *flightShard // nil: it has not entered
+	prev, next *flight
+	tenant     []byte
+	service    string
+	writes     bool // it could change something
+	isCall     bool // gRPC, whose calls can be streams
+
+	state atomic.Int32
+	mc    atomic.Pointer[memberConn] // nil: it uses none now
+}
+
+// The states of a flight.
+const (
+	flightFree    = iota
+	flightAwaited // a member may have a write and has not responded, so cutting it off would not end its work
+	flightCut
+)
+
+// settleTime is how long a member gets for the last messages of a stream that a pause has cut off.
+const settleTime = time.Second
+
+func (fs *flights) enter(f *flight, shardKey uint32) {
+	s := &fs.shards[shardKey%uint32(len(fs.shards))]
+	s.mu.Lock()
+	if f.shard, f.prev, f.next = s, nil, s.first; f.next != nil {
+		f.next.prev = f
+	}
+	s.first = f
+	s.mu.Unlock()
+}
+
+func (f *flight) leave() {
+	s := f.shard
+	if s == nil {
+		return
+	}
+	s.mu.Lock()
+	if f.next != nil {
+		f.next.prev = f.prev
+	}
+	if f.prev != nil {
+		f.prev.next = f.next
+	} else {
+		s.first = f.next
+	}
+	s.mu.Unlock()
+	f.shard, f.prev, f.next = nil, nil, nil
+	if f.state.Load() != flightFree {
+		f.state.Store(flightFree)
+	}
+}
+
+func (f *flight) isCut() bool { return f.state.Load() == flightCut }
+
+// use notes the connection on which the request is about to be sent. It returns false if it must not be sent.
+func (f *flight) use(mc *memberConn) bool {
+	if f.shard == nil {
+		return true
+	}
+	f.mc.Store(mc)
+	if f.writes && !f.isCall {
+		f.state.CompareAndSwap(flightFree, flightAwaited)
+	}
+	return !f.isCut()
+}
+
+// responded notes that the member has begun its response, or that the attempt has ended.
+func (f *flight) responded() {
+	if f.writes {
+		f.state.CompareAndSwap(flightAwaited, flightFree)
+	}
+}
+
+// release notes that the request no longer uses its connection. It returns false if a pause may close it.
+func (f *flight) release() bool {
+	if f.shard == nil {
+		return true
+	}
+	f.responded()
+	f.mc.Store(nil)
+	return !f.isCut()
+}
+
+// abandon notes that a member may work on a request for some more time.
+func (fs *flights) abandon(f *flight, d time.Duration) {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	now := time.Now()
+	if fs.abandoned == nil {
+		fs.abandoned = map[flightKey]time.Time{}
+	}
+	if len(fs.abandoned) >= fs.tidyAt {
+		maps.DeleteFunc(fs.abandoned, func(_ flightKey, until time.Time) bool { return !now.Before(until) })
+		fs.tidyAt = 2*len(fs.abandoned) + 64
+	}
+	if key := (flightKey{string(f.tenant), f.service}); now.Add(d).After(fs.abandoned[key]) {
+		fs.abandoned[key] = now.Add(d)
+	}
+}
+
+// TenantLoad returns what this process has of a tenant in a service; empty: in all. With cut, it ends the requests
+// whose end does not hide work of a member: reads, streams, and those that were not sent yet.
+func (s *Server) TenantLoad(name, service string, cut bool) (l orders.Load) {
+	fs, settle := &s.flights, min(settleTime, s.router.Table().Tenants().Pause().Abandoned)
+	for i := range fs.shards {
+		shard := &fs.shards[i]
+		shard.mu.Lock()
+		for f := shard.first; f != nil; f = f.next {
+			if string(f.tenant) != name || service != "" && service != f.service || f.isCut() {
+				continue
+			}
+			if l.InFlight++; cut && f.state.CompareAndSwap(flightFree, flightCut) {
+				if mc := f.mc.Load(); mc != nil {
+					go mc.Close() // with TLS it can block
+					if f.writes {
+						fs.abandon(f, settle)
+					}
+				}
+			}
+		}
+		shard.mu.Unlock()
+	}
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	for key, until := range fs.abandoned {
+		if key.tenant == name && (service == "" || service == key.service) && time.Now().Before(until) {
+			l.Abandoned++
+		}
+	}
+	l.Held = fs.held[name]
+	return l
+}
+
+// HeldRequests returns how many requests are held, by tenant.
+func (s *Server) HeldRequests() map[string]int {
+	s.flights.mu.Lock()
+	defer s.flights.mu.Unlock()
+	return maps.Clone(s.flights.held)
+}
+
+// countHeld changes the number of held requests of a tenant, unless it would be above limit.
+func (fs *flights) countHeld(name string, change, limit int) bool {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	switch n := fs.held[name] + change; {
+	case change > 0 && n > limit:
+		return false
+	case n == 0:
+		delete(fs.held, name)
+	case fs.held == nil:
+		fs.held = map[string]int{name: n}
+	default:
+		fs.held[name] = n
+	}
+	return true
+}

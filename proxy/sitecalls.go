@@ -1,0 +1,30 @@
+package proxy
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"net"
+)
+
+// A call is a connection of site_link that carries no HTTP, but a message of one load balancer to another.
+
+// callName is the TLS server name of a call.
+const callName = "call.jetway.invalid"
+
+// OnSiteCall sets the function that serves a call. The connection closes when it returns. Call it before Run.
+func (s *Server) OnSiteCall(serve func(net.Conn)) { s.onSiteCall = serve }
+
+// CallSite opens a call to the load balancer with this address of site_link.
+func (s *Server) CallSite(ctx context.Context, address string) (net.Conn, error) {
+	link := s.activeConfig.Load().SiteLink
+	if link == nil {
+		return nil, errors.New("there is no site_link")
+	}
+	cfg, err := siteTLS(link.KeyFile)
+	if err != nil {
+		return nil, err
+	}
+	cfg.ServerName = callName
+	return (&tls.Dialer{Config: cfg}).DialContext(ctx, "tcp", address)
+}

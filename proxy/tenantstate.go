@@ -1,0 +1,159 @@
+package proxy
+
+import (
+	"time"
+
+	"jetway/balancer"
+	"jetway/tenant"
+)
+
+// This file refuses and holds the requests of tenants that are not active.
+
+// changesNothing reports whether the method is safe (RFC 9110, 9.2.1), and the connection stays one for HTTP.
+func (r *request) changesNothing() bool {
+	switch string(r.head.Method) {
+	case "GET", "HEAD", "OPTIONS", "TRACE", "PROPFIND", "REPORT", "SEARCH", "QUERY":
+		return r.decision.Cluster == nil || !r.asksForTunnel()
+	}
+	return false
+}
+
+// asksForTunnel reports whether the member would get a request for an upgrade.
+func (r *request) asksForTunnel() bool {
+	before := r.head.Upgrade
+	r.head.SelectUpgrade(r.decision.Cluster.Config.Upgrades)
+	asks := r.head.Upgrade != ""
+	r.head.Upgrade = before // the step selectUpgrade sets it
+	return asks
+}
+
+// condition returns the state of the tenant.
+func (r *request) condition() balancer.Condition {
+	d := &r.decision
+	return r.table.ConditionOf(&d.Tenant, d.Orders, d.Service())
+}
+
+// checkState refuses what the state of the tenant does not allow.
+func (x *exchange) checkState() fault {
+	r := &x.request
+	if r.decision.Tenant.State == tenant.Active && r.decision.Orders == nil || x.routed == unknownHost || x.routed == inactiveTenant {
+		return noFault
+	}
+	switch r.condition().State {
+	case tenant.Suspended:
+		return tenantSuspended
+	case tenant.Maintenance:
+		return tenantInMaintenance
+	case tenant.ReadOnly:
+		return faultIf(!r.changesNothing(), tenantReadOnly)
+	}
+	return noFault
+}
+
+// isTenantState reports whether f is a result of checkState.
+func (f fault) isTenantState() bool {
+	return f == tenantSuspended || f == tenantInMaintenance || f == tenantReadOnly
+}
+
+// findDomain finds tenant and cluster. It holds the request of a paused tenant, and routes it anew afterwards.
+func (x *exchange) findDomain() (f fault) {
+	r := &x.request
+	for heldSince := (time.Time{}); ; {
+		x.route()
+		if r.decision.Cluster == nil && r.decision.Orders == nil || !r.hasTenantName() || x.checkState() != noFault {
+			break // no member gets it
+		}
+		table := r.enterFlight()
+		isCurrent := table.Orders().Of(r.decision.Tenant.Name()) == r.decision.Orders
+		if isCurrent && (r.dryRun || !table.Orders().Waiting && !r.decision.Orders.Holds(r.decision.Service(), r.isPassedOn())) {
+			break
+		}
+		if r.flight.leave(); isCurrent {
+			if heldSince.IsZero() {
+				heldSince = time.Now()
+			}
+			if f = r.hold(table, heldSince); f != noFault {
+				break
+			}
+		}
+		r.table, r.routing.Now = r.server.router.Table(), r.conn.readClock().UnixNano()
+		r.affinity.sessionState = sessionState{}
+		r.generation, r.filters.Table, r.filters.Tenants = r.table.Generation(), r.table, r.table.Tenants()
+		if f = faultOf(r.table.FindHostAgain(&r.routing, &r.decision)); f != noFault {
+			return f
+		}
+	}
+	r.chooseFilters()
+	return f
+}
+
+func (r *request) hasTenantName() bool {
+	t := &r.decision.Tenant
+	return t.Outcome != tenant.None && len(t.Name()) > 0 && r.table.Tenants().NamesMatter()
+}
+
+// enterFlight makes the request one in flight of its tenant, and returns the table whose orders count for it.
+func (r *request) enterFlight() *balancer.Table {
+	if r.dryRun {
+		return r.table
+	}
+	f := &r.flight
+	f.tenant, f.service, f.writes, f.isCall = r.decision.Tenant.Name(), r.decision.Service(), !r.changesNothing(), r.grpc.is
+	r.server.flights.enter(f, r.conn.shardKey)
+	return r.server.router.Table()
+}
+
+// stopPoll is how often a held request looks whether Jetway stops.
+const stopPoll = 500 * time.Millisecond
+
+// hold waits until the tenant has other orders than in the table. It does not read the body.
+func (r *request) hold(table *balancer.Table, since time.Time) fault {
+	limits, name, fs := table.Tenants().Pause(), string(r.decision.Tenant.Name()), &r.server.flights
+	if r.conn.background || !fs.countHeld(name, 1, limits.Requests) {
+		return tenantPaused
+	}
+	began, gone := time.Now(), make(chan struct{})
+	r.watchClient(func() { close(gone) })
+	defer func() {
+		r.watch.stop(r.conn, nil)
+		fs.countHeld(name, -1, 0)
+		r.recordWait()
+		r.counted.queueTime += time.Since(began)
+	}()
+	by, waiting := r.waitUntil(since, max(limits.Time, 1)), table.Orders().Waiting
+	for table.Orders().Of([]byte(name)) == r.decision.Orders && table.Orders().Waiting == waiting {
+		if last := time.Now().Add(r.config.Timeouts.Drain / 4); r.server.draining.Load() && last.Before(by) {
+			by = last // the client gets a response before Jetway closes its connection
+		}
+		if !time.Now().Before(by) {
+			return tenantPaused
+		}
+		select {
+		case <-table.Orders().Replaced:
+		case <-gone:
+			return clientGone
+		case <-time.After(min(time.Until(by), stopPoll)):
+		}
+		table = r.server.router.Table()
+	}
+	return noFault
+}
+
+// awaitsMember reports whether the member must finish the request although its client has left, so that a pause knows
+// when it has.
+func (r *request) awaitsMember() bool {
+	f := &r.flight
+	return f.state.Load() == flightAwaited && r.server.router.Table().Orders().Of(f.tenant).Holds(f.service, false)
+}
+
+// endFlightAttempt notes the end of an attempt with result f, and returns the result to use. open says that the member
+// may have the request and has not responded.
+func (r *request) endFlightAttempt(f fault, open bool) (_ fault, mayReuse bool) {
+	if open && r.flight.writes && r.flight.shard != nil && !r.flight.isCut() && (f != memberDisconnected || r.conn.left.Load()) {
+		r.server.flights.abandon(&r.flight, r.table.Tenants().Pause().Abandoned)
+	}
+	if mayReuse = r.flight.release(); !mayReuse && f != noFault {
+		f = tenantPaused
+	}
+	return f, mayReuse
+}

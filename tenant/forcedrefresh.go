@@ -1,0 +1,71 @@
+package tenant
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"sync"
+	"time"
+)
+
+// forcedMemory is how long a forced refresh is remembered. No lookup takes longer.
+const forcedMemory = time.Minute
+
+// forcedRefreshes has when the last successful Refresh of each name began.
+type forcedRefreshes struct {
+	mu      sync.RWMutex // guards beganAt; held while a result is saved
+	beganAt map[string]time.Time
+}
+
+// Refresh looks a tenant up at once, whatever the cache has. After an error, the entry stays as it is.
+func (c *Cache) Refresh(ctx context.Context, name string) error {
+	began := time.Now()
+	e, err := c.queryForRefresh(ctx, name)
+	if errors.Is(err, ErrNotFound) && !c.sourceSeemsComplete(ctx, began.UnixNano()) && c.hasOtherThan(name) {
+		err = errIncomplete
+	}
+	if err != nil && !errors.Is(err, ErrNotFound) {
+		return err
+	}
+	f := &c.forced
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.beganAt == nil {
+		f.beganAt = map[string]time.Time{}
+	}
+	maps.DeleteFunc(f.beganAt, func(_ string, at time.Time) bool { return time.Since(at) > forcedMemory })
+	if !began.Before(f.beganAt[name]) {
+		f.beganAt[name] = began
+		c.save(name, e, err, true)
+	}
+	return nil
+}
+
+func (c *Cache) hasOtherThan(name string) bool { return len(c.sampleKnownNames(1, name)) > 0 }
+
+// saveUnlessOlder is save for a lookup that began at some time. It does not undo a Refresh that began later.
+func (c *Cache) saveUnlessOlder(began time.Time, name string, e Entry, err error, mayRemove bool) (Facts, Outcome) {
+	c.forced.mu.RLock()
+	defer c.forced.mu.RUnlock()
+	if began.Before(c.forced.beganAt[name]) {
+		if f, o := c.Lookup([]byte(name), time.Now().UnixNano()); o != NotCached {
+			return f, o
+		}
+		return Facts{}, LookupFailed
+	}
+	return c.save(name, e, err, mayRemove)
+}
+
+// Forget makes the next request of a tenant wait for a lookup, unless it was just refreshed.
+func (c *Cache) Forget(name string) {
+	c.forced.mu.RLock()
+	defer c.forced.mu.RUnlock()
+	if time.Since(c.forced.beganAt[name]) < forcedMemory/6 {
+		return
+	}
+	var k key
+	sh := c.keyAndShard(&k, []byte(name))
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	sh.known.remove(&k)
+}

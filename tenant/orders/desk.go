@@ -1,0 +1,407 @@
+package orders
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"jetway/internal/loop"
+)
+
+// Desk gives orders. It is safe for concurrent use.
+type Desk struct {
+	Book *Book
+	// AskAll asks this and all other load balancers, until ctx ends. Those that it knows and cannot reach have a Problem.
+	AskAll func(ctx context.Context, q *Question) []Answer
+}
+
+// Order is what an operator asks for a tenant.
+type Order struct {
+	Tenant  string
+	Service string   // empty: all
+	Without []string // load balancers that are down, by name or address
+
+	// For a pause or a cutover.
+	Drain    time.Duration // after this, streams are closed
+	HasSites bool
+	To       string // the domain of a cutover
+	ID       string // of a cutover: its owner chooses it, and needs it to end it
+	DryRun   bool
+}
+
+// Result is what an order has done.
+type Result struct {
+	Load                        // of all load balancers
+	Balancers int               // that have confirmed it
+	From      map[string]string // of a cutover: the old domain, by service
+	Notes     []string
+}
+
+const (
+	// patience is how long a load balancer may be silent, for example during an upgrade.
+	patience   = 5 * time.Second
+	retryPause = 50 * time.Millisecond
+)
+
+// askEvery asks until every load balancer has answered. It gives up after patience.
+func (d *Desk) askEvery(ctx context.Context, o *Order, q Question) (round, error) {
+	q.Without = o.Without
+	var last error
+	for began := time.Now(); ; {
+		r := d.ask(ctx, o.Tenant, q)
+		err := r.err()
+		if err != nil && ctx.Err() != nil { // which is why they have not answered
+			return r, cmp.Or(last, context.Cause(ctx))
+		}
+		if last = err; err == nil || time.Since(began) >= patience || !loop.Pause(ctx, retryPause) {
+			return r, err
+		}
+	}
+}
+
+func (r *round) result() Result {
+	result := Result{Load: r.load(), Balancers: len(r.answers)}
+	if len(r.skipped) > 0 {
+		result.Notes = append(result.Notes, "not asked, as you said: "+strings.Join(r.skipped, ", "))
+	}
+	if len(r.silent) > 0 {
+		result.Notes = append(result.Notes, "follows when it can: "+r.silence())
+	}
+	return result
+}
+
+// tell gives an order that is in effect here to all load balancers that answer. err is the result of Book.change.
+func (d *Desk) tell(ctx context.Context, o *Order, err error) (Result, error) {
+	if _, inEffect := errors.AsType[*NotSavedError](err); err != nil && !inEffect {
+		return Result{}, err
+	}
+	r := d.ask(ctx, o.Tenant, Question{Without: o.Without}) // this load balancer also says if it cannot save
+	return r.result(), nil
+}
+
+// SetState gives a tenant a state.
+func (d *Desk) SetState(ctx context.Context, o Order, s State) (Result, error) {
+	return d.tell(ctx, &o, d.Book.change(o.Tenant, false, func(now *Record) (*Record, error) {
+		s.Number = now.nextNumber()
+		return &Record{States: map[string]State{o.Service: s}}, nil
+	}))
+}
+
+// Refresh makes all load balancers look the tenant up again. It fails unless all have.
+func (d *Desk) Refresh(ctx context.Context, o Order) (Result, error) {
+	r := d.ask(ctx, o.Tenant, Question{Refresh: true, Without: o.Without})
+	for _, a := range r.answers {
+		if a.RefreshError != "" {
+			a.Problem = a.RefreshError
+			r.silent = append(r.silent, a)
+		}
+	}
+	if len(r.silent) > 0 {
+		return Result{}, fmt.Errorf("these load balancers keep the entry that they have: %s", r.silence())
+	}
+	return r.result(), nil
+}
+
+// Pause holds the requests of a tenant, and returns when no load balancer has one in flight. With o.To it begins a
+// cutover, which Finish or Abort must end. It can be called again with the same order.
+func (d *Desk) Pause(ctx context.Context, o Order) (Result, error) {
+	first, err := d.askEvery(ctx, &o, Question{To: o.To, Service: o.Service})
+	p := Pause{ID: cmp.Or(o.ID, rand.Text()), Phase: Sealed, Service: o.Service, To: o.To}
+	var plan Plan
+	if err == nil && o.To != "" {
+		plan, err = commonPlan(&o, first.answers)
+		p.Moves = strings.Join(slices.Sorted(maps.Keys(plan.From)), ",")
+	}
+	if o.HasSites {
+		p.Phase = Holding
+	}
+	if err == nil {
+		err = d.Book.change(o.Tenant, true, func(now *Record) (next *Record, err error) {
+			if p, err = now.pauseFor(p); err != nil || o.DryRun || p == now.Pause {
+				return nil, err
+			}
+			return &Record{Pause: p}, nil
+		})
+	}
+	if err != nil {
+		return Result{}, fmt.Errorf("%w; nothing has changed", err)
+	}
+	last := first
+	if !o.DryRun {
+		last, err = d.awaitQuiet(ctx, &o, p)
+	}
+	if err == nil && o.To != "" && !o.DryRun { // another cutover can have ended since the first answers
+		plan, err = commonPlan(&o, last.answers)
+	}
+	if err != nil {
+		return Result{}, d.afterFailedPause(context.WithoutCancel(ctx), o, err)
+	}
+	result := last.result()
+	result.From, result.Notes = plan.From, append(result.Notes, plan.Notes...)
+	return result, nil
+}
+
+// afterFailedPause ends a cutover that could not begin, and says what the tenant is now.
+func (d *Desk) afterFailedPause(ctx context.Context, o Order, err error) error {
+	if o.To != "" {
+		d.Abort(ctx, o) // after an error, somebody else has ended or replaced it
+	}
+	if d.Book.Get(o.Tenant).Pause.IsOn() {
+		return fmt.Errorf("%w; the tenant stays paused, so try again or run \"jetway tenants resume %s\"", err, o.Tenant)
+	}
+	return fmt.Errorf("%w; the tenant is served where it was", err)
+}
+
+// pauseFor returns the pause that fulfils an order: the current one, or a new one.
+func (r *Record) pauseFor(want Pause) (Pause, error) {
+	switch p := r.Pause; {
+	case p.ID == want.ID && p.Phase <= Quiet:
+		return p, nil
+	case p.ID == want.ID:
+		return p, errors.New("this cutover has ended")
+	case !p.IsOn():
+		want.Since = time.Now().UnixMilli()
+	case p.To != "":
+		return p, fmt.Errorf("a cutover to %s has paused the tenant; wait for it, or if its command has ended, run \"jetway tenants resume %s\"", p.To, r.Tenant)
+	case want.To == "" && p.Covers(want.Service):
+		return p, nil
+	case p.Service != "" && want.Service != "" && p.Service != want.Service:
+		return p, fmt.Errorf("the tenant is paused in service %s, and can have one pause; resume it, or pause it in all services", p.Service)
+	default:
+		if want.Since, want.WasPaused = p.Since, want.To != ""; p.Covers(want.Service) {
+			want.Service, want.Phase = p.Service, min(p.Phase, Sealed)
+		}
+	}
+	want.Number = r.nextNumber()
+	return want, nil
+}
+
+// commonPlan returns what a cutover does, if all load balancers can do it.
+func commonPlan(o *Order, answers []Answer) (plan Plan, err error) {
+	moves := false
+	for i, a := range answers {
+		services := slices.Sorted(maps.Keys(a.Plan.From))
+		if i == 0 {
+			plan = a.Plan
+		}
+		switch {
+		case a.Plan.Error != "" && i == 0:
+			return plan, errors.New(a.Plan.Error)
+		case a.Plan.Error != "":
+			return plan, fmt.Errorf("at %s: %s", a.Name, a.Plan.Error)
+		case !slices.Equal(services, slices.Sorted(maps.Keys(plan.From))):
+			return plan, fmt.Errorf("%s and %s have domain %s in different services; give them the same configuration", answers[0].Name, a.Name, o.To)
+		}
+		plan.HasMembers = plan.HasMembers || a.Plan.HasMembers
+		moves = moves || slices.ContainsFunc(services, func(s string) bool { return a.Plan.From[s] != o.To })
+	}
+	switch {
+	case !moves:
+		return plan, fmt.Errorf("tenant %q is already in domain %s", o.Tenant, o.To)
+	case !plan.HasMembers:
+		return plan, fmt.Errorf("no member of %s is up", o.To)
+	}
+	return plan, nil
+}
+
+// awaitQuiet takes a pause to the phase Quiet.
+func (d *Desk) awaitQuiet(ctx context.Context, o *Order, p Pause) (r round, err error) {
+	for began, busy := time.Now(), error(nil); ; {
+		phase := d.Book.Get(o.Tenant).Pause.Phase
+		q := Question{Await: true, Cut: time.Since(began) >= o.Drain, To: o.To, Service: o.Service}
+		if r, err = d.askEvery(ctx, o, q); err != nil && ctx.Err() != nil {
+			err = cmp.Or(busy, err)
+		}
+		if err != nil {
+			return r, err
+		}
+		if !r.load().IsQuiet() && d.Book.Get(o.Tenant).Pause.is(p) {
+			busy = r.busy()
+			continue
+		}
+		next := Quiet
+		if phase == Holding {
+			next = Sealed
+		}
+		if err := d.advance(o.Tenant, p, next); err != nil || next == Quiet {
+			return r, err
+		}
+	}
+}
+
+// is reports whether p is the same pause as other, and nobody has begun to end it.
+func (p Pause) is(other Pause) bool {
+	return p.Number == other.Number && p.ID == other.ID && p.Phase <= Quiet
+}
+
+func (d *Desk) advance(name string, p Pause, to Phase) error {
+	return d.Book.change(name, true, func(now *Record) (*Record, error) {
+		if !now.Pause.is(p) {
+			return nil, errors.New("another order has ended or replaced this pause")
+		}
+		if p.Phase = to; now.Pause.Phase >= to {
+			return nil, nil
+		}
+		return &Record{Pause: p}, nil
+	})
+}
+
+// busy says who has requests in flight.
+func (r *round) busy() error {
+	var parts []string
+	for _, a := range r.answers {
+		if !a.IsQuiet() {
+			parts = append(parts, fmt.Sprintf("%d at %s", a.InFlight+a.Abandoned, a.Name))
+		}
+	}
+	return fmt.Errorf("requests have not ended in time: %s", strings.Join(parts, ", "))
+}
+
+// Finish moves the tenant of a cutover, and resumes it. It can be called again. After an error that is a
+// *NotSavedError, or if the result gets lost, the owner must not call Abort.
+func (d *Desk) Finish(ctx context.Context, o Order) (Result, error) {
+	err := d.Book.change(o.Tenant, true, func(now *Record) (*Record, error) {
+		switch p := now.Pause; {
+		case p.ID == o.ID && p.Phase == Moved, now.hasCutover(o.ID):
+			return nil, nil
+		case p.ID != o.ID || p.Phase > Quiet || p.To == "":
+			return nil, errors.New("another order has ended this cutover")
+		case p.Phase < Quiet:
+			return nil, errors.New("requests of the tenant may still be in flight; begin the cutover again")
+		}
+		next := &Record{Pause: now.Pause, Places: map[string]Place{}}
+		next.Pause.Phase = Moved
+		for _, service := range now.Pause.services() {
+			next.Places[service] = Place{Number: now.Pause.Number + numberMoved, Domain: now.Pause.To, Cutover: now.Pause.Number, ID: o.ID}
+		}
+		return next, nil
+	})
+	if err != nil {
+		return Result{}, err
+	}
+	return d.tell(ctx, &o, nil)
+}
+
+// hasCutover reports whether a place is from this cutover.
+func (r *Record) hasCutover(id string) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(r.Places)), func(p Place) bool { return p.ID == id && id != "" })
+}
+
+// Abort ends a cutover without moving the tenant. Only its owner may call it, and never after Finish.
+func (d *Desk) Abort(ctx context.Context, o Order) (Result, error) {
+	return d.tell(ctx, &o, d.Book.change(o.Tenant, false, func(now *Record) (*Record, error) {
+		switch p := now.Pause; {
+		case p.ID == o.ID && p.Phase == Moved, now.hasCutover(o.ID):
+			return nil, errors.New("this cutover has moved the tenant")
+		case p.ID != o.ID || !p.IsOn() || p.To == "":
+			return nil, nil
+		case p.WasPaused && p.Phase < Cancelled:
+			return &Record{Pause: Pause{Number: now.nextNumber(), ID: rand.Text(), Phase: min(p.Phase, Sealed), Since: p.Since, Service: p.Service}}, nil
+		}
+		return now.resumed(), nil
+	}))
+}
+
+// resumed returns the end of the pause. The tenant stays where it is, even if a load balancer that the operator has
+// declared to be down has finished the cutover.
+func (r *Record) resumed() *Record {
+	next := &Record{Pause: r.Pause, Places: map[string]Place{}}
+	next.Pause.Phase = Resumed
+	for _, service := range r.Pause.services() {
+		stays := r.Places[service]
+		stays.Number = r.Pause.Number + numberCancelled
+		next.Places[service] = stays
+	}
+	return next
+}
+
+// Resume ends a pause. Unless force is set, all load balancers that answer must have the same place for the tenant.
+func (d *Desk) Resume(ctx context.Context, o Order, force bool) (Result, error) {
+	check := func(r *round) error { return samePlaces(r.answers, force) }
+	q := Question{Refresh: true, Places: true, Without: o.Without}
+	r := d.ask(ctx, o.Tenant, q)
+	p := d.Book.Get(o.Tenant).Pause
+	if !p.IsOn() {
+		result, err := d.tell(ctx, &o, nil)
+		result.Notes = append(result.Notes, "the tenant was not paused")
+		return result, err
+	}
+	for began := time.Now(); check(&r) != nil; r = d.ask(ctx, o.Tenant, q) { // a change can be on its way
+		if time.Since(began) >= patience || !loop.Pause(ctx, 10*retryPause) {
+			return Result{}, check(&r)
+		}
+	}
+	if p.To != "" {
+		if err := d.cancel(ctx, &o, p); err != nil {
+			return Result{}, fmt.Errorf("the tenant stays paused, because its cutover to %s may have finished somewhere: %w", p.To, err)
+		}
+	}
+	result, err := d.tell(ctx, &o, d.Book.change(o.Tenant, false, func(now *Record) (*Record, error) {
+		switch {
+		case !now.Pause.IsOn():
+			return nil, nil
+		case now.Pause.ID != p.ID:
+			return nil, errors.New("another order has paused the tenant meanwhile")
+		}
+		return now.resumed(), nil
+	}))
+	if now := d.Book.Get(o.Tenant); p.To != "" && now.hasCutover(p.ID) {
+		result.Notes = append(result.Notes, "the cutover to "+p.To+" had finished")
+	} else if p.To != "" {
+		result.Notes = append(result.Notes, "the cutover to "+p.To+" is cancelled")
+	}
+	return result, err
+}
+
+// cancel returns when all load balancers either have ended a cutover, or will not finish it.
+func (d *Desk) cancel(ctx context.Context, o *Order, p Pause) error {
+	err := d.Book.change(o.Tenant, true, func(*Record) (*Record, error) {
+		p.Phase = Cancelled
+		return &Record{Pause: p}, nil
+	})
+	if err == nil {
+		_, err = d.askEvery(ctx, o, Question{})
+	}
+	return err
+}
+
+func samePlaces(answers []Answer, force bool) error {
+	for _, a := range answers {
+		for _, host := range slices.Sorted(maps.Keys(a.Places)) {
+			i := slices.IndexFunc(answers, func(b Answer) bool { _, has := b.Places[host]; return has })
+			if first := answers[i]; first.Places[host] != a.Places[host] && !force {
+				return fmt.Errorf("the tenant stays paused, because for %s %s would send it to %s, and %s to %s; give them the same configuration, or add --force",
+					host, first.Name, first.Places[host], a.Name, a.Places[host])
+			}
+		}
+	}
+	return nil
+}
+
+// Settle removes the places of a cutover that no load balancer needs any more, and returns their services.
+func (d *Desk) Settle(ctx context.Context, name string) (services []string) {
+	before := d.Book.Get(name)
+	r := d.ask(ctx, name, Question{Places: true})
+	if len(r.silent) > 0 {
+		return nil
+	}
+	d.Book.change(name, false, func(now *Record) (*Record, error) { // Save tries again after an error
+		next := &Record{Places: map[string]Place{}}
+		for service, p := range before.Places {
+			if now == before && !now.Pause.IsOn() && p.Domain != "" && !slices.ContainsFunc(r.answers, func(a Answer) bool { return !slices.Contains(a.Settled, service) }) {
+				next.Places[service], services = Place{Number: p.Number + numberEnded - numberMoved, ID: p.ID}, append(services, service)
+			}
+		}
+		if len(services) == 0 {
+			return nil, nil
+		}
+		return next, nil
+	})
+	return services
+}

@@ -1,0 +1,190 @@
+// Package orders has what operators have ordered for single tenants: a state, a pause, and the place after a cutover.
+//
+// Every load balancer of every site has a Book with a Record for each such tenant. Records merge in any order to the
+// same result, so they can travel on any way, and more than once. A Desk gives the orders, and asks all load
+// balancers where an order needs this. The package knows no network, no file and no request.
+//
+// # Why two domains never serve a tenant at once
+//
+//   - A load balancer saves a record before it confirms it. So one that has confirmed a pause holds the requests
+//     until it gets a later phase, also after a restart.
+//   - The command of a cutover runs only when all have confirmed the pause with no request in flight.
+//   - The new place and the end of the pause are one change. So each one either holds the requests or has the new place.
+//   - Only the owner of a cutover ends it at one load balancer alone, and it decides once. Anybody else must first
+//     get the phase Cancelled to all. If one of them has already moved the tenant, that wins; if none has, none will.
+package orders
+
+import (
+	"cmp"
+	"encoding/json"
+	"maps"
+	"strings"
+	"time"
+
+	"jetway/tenant"
+)
+
+// Record has the orders for one tenant. It is immutable. Its numbers grow with each order, and are about the time in
+// Unix milliseconds, but nothing depends on exact clocks.
+type Record struct {
+	Tenant    string           `json:"tenant"`
+	ChangedAt int64            `json:"changed_at"`
+	Pause     Pause            `json:"pause,omitzero"`
+	Places    map[string]Place `json:"places,omitempty"` // by service
+	States    map[string]State `json:"states,omitempty"` // by service; "": all
+}
+
+// Phase is how far a pause has got. It only grows.
+type Phase int
+
+const (
+	Holding   Phase = iota + 1 // requests of clients are held; those that another site has admitted are still served
+	Sealed                     // all requests are held
+	Quiet                      // no load balancer has one in flight
+	Cancelled                  // the cutover can no longer finish
+	Moved                      // over, by a cutover
+	Resumed                    // over
+)
+
+// Pause is the last pause of a tenant.
+type Pause struct {
+	Number  int64  `json:"number"`
+	ID      string `json:"id"`
+	Phase   Phase  `json:"phase"`
+	Since   int64  `json:"since"`             // in Unix milliseconds
+	Service string `json:"service,omitempty"` // empty: all
+	// For a cutover: its domain, and its services with commas between them.
+	To        string `json:"to,omitempty"`
+	Moves     string `json:"moves,omitempty"`
+	WasPaused bool   `json:"was_paused,omitempty"` // so the tenant stays paused if the cutover fails
+}
+
+// IsOn reports whether the pause holds requests.
+func (p Pause) IsOn() bool { return p.Phase >= Holding && p.Phase < Moved }
+
+// Covers reports whether the pause is on for a service.
+func (p Pause) Covers(service string) bool {
+	return p.IsOn() && (p.Service == "" || p.Service == service)
+}
+
+func (p Pause) services() []string {
+	return strings.FieldsFunc(p.Moves, func(c rune) bool { return c == ',' })
+}
+
+// Place is where a cutover has put a tenant.
+type Place struct {
+	Number  int64  `json:"number"`
+	Domain  string `json:"domain,omitempty"`  // empty: the configuration decides again
+	Cutover int64  `json:"cutover,omitempty"` // moves from before this number are void
+	ID      string `json:"id,omitempty"`      // of the cutover
+}
+
+// State is the state that an operator has given a tenant.
+type State struct {
+	Number  int64        `json:"number"`
+	State   tenant.State `json:"state"`
+	Status  int          `json:"status,omitempty"`  // 0: that of the configuration
+	Message string       `json:"message,omitempty"` // empty: that of the configuration
+}
+
+// StateIn returns the last state that was ordered for a service. r can be nil.
+func (r *Record) StateIn(service string) State {
+	if r == nil || len(r.States) == 0 {
+		return State{}
+	}
+	if all, own := r.States[""], r.States[service]; all.Number > own.Number {
+		return all
+	}
+	return r.States[service]
+}
+
+// PlaceIn returns the place in a service. r can be nil.
+func (r *Record) PlaceIn(service string) Place {
+	if r == nil {
+		return Place{}
+	}
+	return r.Places[service]
+}
+
+// Holds reports whether a pause holds the requests for a service. r can be nil.
+func (r *Record) Holds(service string, fromSite bool) bool {
+	return r != nil && r.Pause.Covers(service) && (!fromSite || r.Pause.Phase > Holding)
+}
+
+// IsPlaced reports whether a cutover decides about a service.
+func (r *Record) IsPlaced() bool {
+	for _, p := range r.Places {
+		if p.Domain != "" {
+			return true
+		}
+	}
+	return false
+}
+
+// InEffect reports whether the record changes anything for requests.
+func (r *Record) InEffect() bool {
+	for service := range r.States {
+		if r.StateIn(service).State != tenant.Active {
+			return true
+		}
+	}
+	return r.Pause.IsOn() || r.IsPlaced()
+}
+
+// Last returns the greatest number in the record. r can be nil.
+func (r *Record) Last() (n int64) {
+	if r == nil {
+		return 0
+	}
+	for _, p := range r.Places {
+		n = max(n, p.Number)
+	}
+	for _, s := range r.States {
+		n = max(n, s.Number)
+	}
+	return max(n, r.Pause.Number)
+}
+
+// What follows from an order has its number plus one of these, so that all who conclude the same write the same.
+const (
+	numberMoved     = iota + 1 // the place after a cutover
+	numberEnded                // that place, when the configuration says the same
+	numberCancelled            // the place that stays although somebody may have finished the cutover
+	numberStep      = 2 * numberCancelled
+)
+
+// nextNumber returns the number for a new order.
+func (r *Record) nextNumber() int64 { return max(r.Last()+numberStep, time.Now().UnixMilli()) }
+
+// merged returns the later one of each order in both records.
+func (r *Record) merged(other *Record) *Record {
+	m := &Record{Tenant: r.Tenant, ChangedAt: max(r.ChangedAt, other.ChangedAt), Pause: r.Pause}
+	if a, b := r.Pause, other.Pause; a != b && cmp.Or(cmp.Compare(b.Number, a.Number), cmp.Compare(b.ID, a.ID), cmp.Compare(b.Phase, a.Phase), compareText(b, a)) > 0 {
+		m.Pause = b
+	}
+	m.Places = later(r.Places, other.Places, func(p Place) int64 { return p.Number })
+	m.States = later(r.States, other.States, func(s State) int64 { return s.Number })
+	return m
+}
+
+func later[T Place | State](own, other map[string]T, number func(T) int64) map[string]T {
+	all := make(map[string]T, len(own))
+	maps.Copy(all, own)
+	for key, b := range other {
+		if a := all[key]; a != b && cmp.Or(cmp.Compare(number(b), number(a)), compareText(b, a)) > 0 {
+			all[key] = b
+		}
+	}
+	return all
+}
+
+// compareText decides between two orders that have the same number by chance.
+func compareText[T Pause | Place | State](a, b T) int { return strings.Compare(encode(a), encode(b)) }
+
+func encode[T Pause | Place | State | *Record | map[string]Balancer](v T) string {
+	text, err := json.Marshal(v)
+	if err != nil {
+		panic("BUG: cannot encode an order: " + err.Error())
+	}
+	return string(text)
+}
