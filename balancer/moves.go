@@ -273,7 +273,7 @@ func (d *RoutingDecision) IsMoving() bool { return d.move != nil }
 
 // PlacedBy returns what has decided the domain of a routed request.
 func (d *RoutingDecision) PlacedBy() PlacedBy {
-	if d.move != nil {
+	if d.move != nil && d.move != d.Place.move {
 		return ByMove
 	}
 	return d.Place.By
@@ -301,6 +301,9 @@ func (d *RoutingDecision) FollowMove(r *Request) RouteResult {
 
 // CountMove counts a request of a moving tenant, after its domain is clear.
 func (d *RoutingDecision) CountMove(now int64) {
+	if d.move.counts == nil { // of a release
+		return
+	}
 	if d.Cluster.Config.Key.Domain == d.move.To {
 		d.move.counts.New.Add(1)
 		return

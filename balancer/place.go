@@ -26,6 +26,9 @@ type Place struct {
 	Cluster *Cluster // nil: nowhere
 	By      PlacedBy
 	Missing string // By names this domain, which does not exist
+
+	release *activeRelease // that concerns the tenant; nil: none
+	move    *activeMove    // what that release does with its sessions
 }
 
 // PlaceOf returns where new sessions of a tenant begin.
@@ -53,9 +56,6 @@ func (t *Table) placeOfCutover(h *Host, f *tenant.Found) (p Place, decides bool)
 	}
 	return p, false
 }
-
-// released returns the place of a tenant after the releases. p is where the configuration and the directory put it.
-func (t *Table) released(_ *Host, _ *tenant.Found, p Place) Place { return p }
 
 // ConfiguredPlace returns where the configuration and the directory put a tenant.
 func (t *Table) ConfiguredPlace(h *Host, f *tenant.Found) Place {
@@ -124,6 +124,9 @@ func (h *Host) byRange(f *tenant.Found) *Cluster {
 
 // needsDirectory reports whether a tenant could get to the wrong members of a host without its directory entry.
 func (t *Table) needsDirectory(h *Host) bool {
+	if a := t.releases[h.Service]; a != nil && a.State == Running {
+		return true
+	}
 	return len(h.tenantRanges) > 0 || len(h.listed.byPlan) > 0 || t.tenants.DirectoryPlaces() || t.tenants.BindsPlans() || len(t.moves) > 0 && len(h.clusters) > 1
 }
 

@@ -78,9 +78,10 @@ type Router struct {
 	addedHosts   addedHosts
 	upstreams    map[upstreamKey]*Upstream
 	states       map[ClusterID]*ClusterState
-	domainsSince map[string]int64       // since when they have members, in Unix nanoseconds
-	overrides    map[memberKey]override // set by operators
-	moves        map[string]*activeMove // by Move.key
+	domainsSince map[string]int64          // since when they have members, in Unix nanoseconds
+	overrides    map[memberKey]override    // set by operators
+	moves        map[string]*activeMove    // by Move.key
+	releases     map[string]*activeRelease // by service
 }
 
 // NewRouter returns a Router without members.
@@ -176,7 +177,7 @@ func (r *Router) rebuildLocked() {
 		}
 	}
 	t.added = r.addedHosts
-	t.byKey = byKey
+	t.byKey, t.releases = byKey, r.releases
 	linkSubDomains(t.clusters)
 	upstreams := r.assignMembersLocked(t, byKey)
 	for _, c := range t.clusters {

@@ -66,8 +66,11 @@ func (d *RoutingDecision) splitTakes(rule *Rule, c *Cluster) bool {
 	if c != nil && d.Place.By == ByCutover && rule.Split.has(c.Config.Key.Domain) {
 		return false // its data is only there
 	}
-	shared := d.Host.anyTenant
-	return c == nil || shared == nil || c == shared && d.move == nil || !rule.Split.has(shared.Config.Key.Domain)
+	shared, moves := d.Host.anyTenant, d.move != nil
+	if moves && d.move == d.Place.move { // a release, which has it in From only to look for a session
+		c, moves = d.Place.Cluster, false
+	}
+	return c == nil || shared == nil || c == shared && !moves || !rule.Split.has(shared.Config.Key.Domain)
 }
 
 // routeSplit completes the decision for a request whose rule has a split.

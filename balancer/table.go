@@ -30,8 +30,9 @@ type Table struct {
 	places     placeIndex
 	orders     orders.Snapshot
 	moves      map[tenant.ID][]*activeMove
-	sites      []*Cluster // the other sites
-	ownSite    *Upstream  // shows whether this site drains; nil: there are no sites
+	releases   map[string]*activeRelease // by service
+	sites      []*Cluster                // the other sites
+	ownSite    *Upstream                 // shows whether this site drains; nil: there are no sites
 }
 
 // Host is a host pattern, with the clusters that list it.
@@ -96,6 +97,8 @@ type Request struct {
 	OnlyAdded        bool          // the listener has no hosts of the configuration
 	As               []byte        // see AddedRule; nil: none
 	Rule             *Rule         // of the host, for this request; nil: none
+	Version          []byte        // the value of Table.VersionCookie; nil: none
+	WantsPage        bool          // a browser asks for HTML; only set if there is a Table.VersionCookie
 	Now              int64         // Unix nanoseconds
 }
 
@@ -253,6 +256,9 @@ func (t *Table) routeTenant(r *Request, d *RoutingDecision) RouteResult {
 	c := d.Place.Cluster
 	if d.move = nil; len(t.moves) > 0 && d.Tenant.Outcome == tenant.Known {
 		c = d.clusterOfMove(t.moveOf(d.Host, &d.Tenant), c)
+	}
+	if d.Place.release != nil && d.move == nil {
+		c = d.clusterOfRelease(r)
 	}
 	if c == nil && d.Place.Missing != "" {
 		return UnknownDomain

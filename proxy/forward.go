@@ -23,6 +23,9 @@ func (a *attempt) writeHead() {
 	if sticky {
 		b = r.affinity.appendCookie(b, a.endpoint, private)
 	}
+	if !interim && r.routing.WantsPage {
+		b = r.appendVersion(b)
+	}
 	if !interim {
 		b = r.config.appendVia(b, h.Version())
 		switch {

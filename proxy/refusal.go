@@ -50,6 +50,9 @@ func (x *exchange) writeOwnHead(f fault, keep bool) (body []byte) {
 	if f != internalError && f != certificateChallenge && (r.filters.IsActive() || r.chooseFilters()) {
 		b, body = x.filterOwn(b, body, f)
 	}
+	if f == filterReplied && r.routing.WantsPage { // such as a page from the cache
+		b = r.appendVersion(b)
+	}
 	switch {
 	case r.grpc.is:
 	case !keep:

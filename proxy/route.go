@@ -64,6 +64,7 @@ func (r *request) joinFirstSlashes() {
 // the cache, it queries the tenant directory, which can block.
 func (x *exchange) route() {
 	r, table := &x.request, x.request.table
+	r.readVersion()
 	reason := table.FindCluster(&r.routing, &r.decision)
 	if reason == balancer.NeedsLookup {
 		reason = table.RouteWithLookup(&r.routing, &r.decision)

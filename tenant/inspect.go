@@ -159,3 +159,18 @@ func (p *PlanNumbers) names() map[uint8]string {
 	}
 	return names
 }
+
+// Each calls visit for all active tenants that are known without a query. visit must not keep f, and must not look up tenants.
+func (r *Resolver) Each(visit func(f *Found)) {
+	d, ok := r.directory.(Inspector)
+	if !ok {
+		return
+	}
+	f := Found{Outcome: Known}
+	d.Each(func(name []byte, facts Facts) bool {
+		if f.Facts, f.nameLength = facts, uint8(copy(f.name[:], name)); !facts.Inactive {
+			visit(&f)
+		}
+		return true
+	})
+}

@@ -88,12 +88,13 @@ type planIndex struct {
 	byTenantName map[string]*Plan
 	byAnyCase    map[uint32]*Plan // nil for plans that differ only in case
 	numbers      *PlanNumbers
+	all          []Plan
 }
 
 // SetPlans sets the plans of the configuration. numbers must be the same as in
 // the directory. Call it before the resolver is used.
 func (r *Resolver) SetPlans(plans []Plan, numbers *PlanNumbers) {
-	r.plans = planIndex{map[uint8]*Plan{}, map[string]*Plan{}, map[uint32]*Plan{}, numbers}
+	r.plans = planIndex{map[uint8]*Plan{}, map[string]*Plan{}, map[uint32]*Plan{}, numbers, plans}
 	for i := range plans {
 		p := &plans[i]
 		if n := numbers.FindOrAdd(p.Name); n > 0 {
@@ -120,6 +121,14 @@ func (r *Resolver) Plan(f *Found) *Plan {
 		return p
 	}
 	return r.plans.byAnyCase[r.plans.numbers.anyCase[f.Plan].Load()]
+}
+
+// PlanNamed returns the plan that a directory entry with this name gets; nil: none.
+func (r *Resolver) PlanNamed(name string) *Plan {
+	if i := slices.IndexFunc(r.plans.all, func(p Plan) bool { return p.Name == name }); i >= 0 {
+		return &r.plans.all[i]
+	}
+	return onlyPlanLike(r.plans.all, name)
 }
 
 // HasPlan reports whether a tenant whose directory entry has this name gets one of plans.

@@ -88,6 +88,7 @@ step "gRPC and HTTP in 6,000 random rounds, with and without Jetway" env JETWAY_
 step "a gRPC client that only listens" env JETWAY_LONG=1 go test -count=1 -run ListeningClient ./proxy
 step "HTTP cases with a filter that copies every body" cases_with_filter
 step "all names are in the list; the reader of SQLite files beside SQLite" env JETWAY_LONG=1 go test -count=1 -run 'Promised|SameAsSQLite' ./...
+step "releases: seeded scenes, 100 rounds each" env JETWAY_LONG=1 go test -count=1 -timeout 120m -v ./app/release
 step "the decoder of the OpenTelemetry collector reads the spans" env JETWAY_BINARY="$binary/jetway" go -C test/otlp test -count=1 .
 step "benchmarks" go test -run '^$' -bench . -benchmem ./...
 step "fuzzing, $fuzztime each" fuzz_all "$fuzztime"

@@ -33,6 +33,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"jetway/app/autoscale"
+	"jetway/app/release"
 	"jetway/app/usage"
 	"jetway/balancer"
 	"jetway/discovery"
@@ -117,6 +118,7 @@ type Dependencies struct {
 	Scaler            *autoscale.Scaler
 	Certificates      Certificates
 	Usage             *usage.Keeper
+	Releases          *release.Keeper
 	Tracer            *trace.Tracer
 	CacheStats        func() cache.Stats
 	// PurgeCache returns how many responses it has removed here, and notes for the operator.

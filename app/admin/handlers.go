@@ -38,7 +38,7 @@ type parameter struct{ name, description string }
 
 // handler returns the handler for all endpoints.
 func (s *Server) handler() (http.Handler, error) {
-	s.routes = slices.Concat(s.readRoutes(), s.changeRoutes(), s.standbyRoutes(), s.applyRoutes(), s.sessionRoutes(), s.autoscaleRoutes(), s.gossipRoutes(), s.trafficRoutes(), s.moveRoutes(), s.orderRoutes(), s.zoneRoutes(), s.figureRoutes(), s.maintenanceRoutes(), s.apiKeyRoutes(), s.cacheRoutes(), s.traceRoutes(), s.loginRoutes(), s.certificateRoutes())
+	s.routes = slices.Concat(s.readRoutes(), s.changeRoutes(), s.standbyRoutes(), s.applyRoutes(), s.sessionRoutes(), s.autoscaleRoutes(), s.gossipRoutes(), s.trafficRoutes(), s.moveRoutes(), s.orderRoutes(), s.zoneRoutes(), s.figureRoutes(), s.maintenanceRoutes(), s.apiKeyRoutes(), s.cacheRoutes(), s.traceRoutes(), s.releaseRoutes(), s.loginRoutes(), s.certificateRoutes())
 	mux := http.NewServeMux()
 	s.mux, s.publicRoutes = mux, map[string]bool{}
 	methods := map[string]map[string]http.HandlerFunc{}

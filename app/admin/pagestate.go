@@ -20,6 +20,7 @@ type PageState struct {
 	Tenants       *TenantsOverview `json:"tenants,omitempty"`
 	Orders        *OrderList       `json:"orders,omitempty"`
 	Autoscale     *AutoscaleList   `json:"autoscale,omitempty"`
+	Releases      *ReleaseList     `json:"releases,omitempty"`
 }
 
 const (
@@ -86,6 +87,7 @@ func (s *Server) preparePageState(r *http.Request, size int) []byte {
 		add("tenants", "top=20", s.tenants)
 		add("orders", "top=20", s.orders)
 		add("autoscale", "", s.autoscale)
+		add("releases", "", s.releases)
 	}
 	b.WriteString("}\n")
 	return b.Bytes()

@@ -108,7 +108,7 @@ ended the process.`
 	add("See what Jetway does", statusCommand(), topCommand(), dashboardCommand(), membersCommand(), servicesCommand(), explainCommand(), eventsCommand(),
 		sessionsCommand(), logLevelCommand())
 	add("Change members", drainCommand(true), drainCommand(false), weightCommand(), ejectCommand(), restoreCommand(), scaleCommand())
-	add("Manage tenants and certificates", tenantsCommand(), usageCommand(), moveCommand(), certificatesCommand())
+	add("Manage tenants and certificates", tenantsCommand(), usageCommand(), moveCommand(), releaseCommand(), certificatesCommand())
 	add("Use several load balancers", peersCommand(), healthCommand(), handoverCommand(), siteCommand(), guardCommand(), keepalivedCommand(), notifyCommand())
 	add("Connect members by gossip", memberCommand(), gossipCommand(), signCommand())
 	const other = "Other commands"

@@ -49,6 +49,7 @@ func (lb *loadBalancer) adminDependencies(cfg *config.Config) admin.Dependencies
 		CheckReload:       lb.reloader.dryRun,
 		ConfigTransaction: admin.ConfigTransaction{Prepare: lb.reloader.prepareConfig, Commit: lb.reloader.commitConfig, Rollback: lb.reloader.rollbackConfig},
 		FindSession:       lb.findSession,
+		Releases:          lb.releases,
 		Tracer:            lb.tracer,
 		Scaler:            lb.scaler,
 		Certificates:      lb.certificateFuncs(),
@@ -57,7 +58,7 @@ func (lb *loadBalancer) adminDependencies(cfg *config.Config) admin.Dependencies
 		Explain:           lb.explain,
 		WriteKnownTenants: lb.tenants.writeKnownTenants,
 	}
-	s.Collectors = append(s.Collectors, lb.tracer.Metrics())
+	s.Collectors = append(s.Collectors, lb.tracer.Metrics(), lb.releases.Metrics())
 	if lb.gossip != nil {
 		s.Gossip = lb.gossip
 		s.Collectors = append(s.Collectors, lb.gossip.Metrics())
@@ -100,6 +101,7 @@ func (lb *loadBalancer) runtimeWarnings() []string {
 	lines = append(lines, lb.filters.Issuers.Warnings()...)
 	lines = append(lines, lb.tracer.Warnings()...)
 	lines = append(lines, lb.orders.warnings()...)
+	lines = append(lines, lb.releases.Warnings()...)
 	for _, line := range append(lb.members.Warnings(), lb.ingress.Warnings()...) {
 		lines = append(lines, lb.logging.withoutSecrets(line))
 	}

@@ -66,6 +66,8 @@ func (lb *loadBalancer) shareStates() {
 	lb.mesh.Share("known_moves", &lb.router.Shared.KnownMoves)
 	lb.mesh.Share("maintenance", &lb.router.Shared.Maintenance)
 	lb.mesh.Share("revoked_keys", &lb.tenants.revoked.Shared)
+	lb.mesh.Share("releases", &lb.releases.Shared)
+	lb.mesh.Share("release_progress", &lb.releases.Reports)
 	lb.mesh.Share("traced_tenants", &lb.tracer.Tenants.Shared)
 	lb.mesh.Share("places", &lb.router.Shared.Places)
 	if lb.reloader.current.Load().Compatibility != compat.First { // in that release, each one counted for itself

@@ -27,6 +27,7 @@ import (
 	"jetway/app/certificate"
 	"jetway/app/config"
 	"jetway/app/ingress"
+	"jetway/app/release"
 	"jetway/app/standby"
 	"jetway/app/usage"
 	"jetway/balancer"
@@ -128,6 +129,7 @@ type loadBalancer struct {
 	router       *balancer.Router
 	server       *proxy.Server
 	filters      *filter.Set
+	releases     *release.Keeper
 	tracer       *trace.Tracer
 	maintenance  maintenanceStorage
 	purges       replica.Map // of the cache
@@ -223,6 +225,7 @@ func newLoadBalancer(cfg *config.Config, self identity, files *files.Watcher, lo
 	lb.newIngress(cfg)
 	lb.traffic = admin.NewTrafficMeter(lb.router, cfg.Name)
 	lb.newUsage(cfg)
+	lb.newReleases()
 	lb.shareStates()
 	lb.newOrders()
 	listener := cfg.Admin.Config
@@ -275,6 +278,7 @@ func (lb *loadBalancer) components() []component {
 		{"logs", stageBackground, lb.reopenLogs, nil},
 		{"memory", stageBackground, freeMemory, nil},
 		{"moves", stageBackground, lb.exclusively(lb.keepMoves), nil},
+		{"releases", stageBackground, lb.exclusively(lb.releases.Run), nil},
 		{"sizes", stageBackground, lb.exclusively(lb.keepSizes), nil},
 		{"maintenance", stageBackground, lb.exclusively(lb.keepMaintenance), nil},
 		{"credentials", stageBackground, lb.exclusively(lb.keepCredentials), nil},
@@ -352,6 +356,7 @@ func (lb *loadBalancer) run(ctx context.Context) error {
 	lb.ingress.Restore()
 	lb.orders.restore(cfg.StateDir)
 	lb.restoreMoves(cfg.StateDir)
+	lb.releases.Restore()
 	lb.restoreMaintenance(cfg.StateDir)
 	lb.restoreCredentials(cfg.StateDir)
 	useAudit, _, err := lb.logging.audit.Prepare(cfg.Admin.AuditLog)

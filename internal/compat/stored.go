@@ -30,6 +30,7 @@ func storedVersions() map[string]int {
 		"moves.json":          2,
 		"members.json":        1,
 		"routes.json":         1,
+		"releases.json":       1,
 		"sizes.json":          1,
 		"maintenance.json":    1,
 		"issuer-keys.json":    1,

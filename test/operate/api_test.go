@@ -144,6 +144,11 @@ func TestEveryEndpoint(t *testing.T) {
 		f("POST", at+"/eject?for=1m", "", 200, `"state": "ejected"`)
 		f("POST", at+"/restore", "", 200, `"state": "up"`)
 	}
+	f("GET", "/api/v1/releases", "", 200, `"releases": []`)
+	f("POST", "/api/v1/services/shop/release/start?to=nothing&percent=1", "", 422, "has no domain")
+	for _, verb := range []string{"advance", "abort", "finish"} {
+		f("POST", "/api/v1/services/shop/release/"+verb, "", 422, "has no release")
+	}
 	f("POST", "/api/v1/tenants/acme/trace", "", 409, "no collector")
 	f("POST", "/api/v1/tenants/acme/trace?for=0s", "", 200, `"tenants": []`)
 	f("POST", "/api/v1/tenants/acme/refresh", "", 200, `"balancers": 1`)

@@ -7,6 +7,7 @@ import {Flow} from './js/flow.js';
 import {loginForm, loginWithLink, showLogin} from './js/login.js';
 import {Model} from './js/model.js';
 import * as panels from './js/panels.js';
+import {releases} from './js/releases.js';
 import {explain, live, memberDetails} from './js/source.js';
 import {followTenant, tenantSearch} from './js/tenant.js';
 import {ago, before, clock} from './js/text.js';
@@ -40,6 +41,7 @@ const {loginChanged} = live({
 function draw() {
   showLogin(view.who);
   panels.headline(view);
+  releases(view);
   flow.update(view);
   panels.lastMinutes(view);
   panels.tenants(view);

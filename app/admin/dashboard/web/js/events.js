@@ -39,6 +39,14 @@ const SENTENCES = {
   'disconnected from the peer; Jetway keeps trying to reconnect': f => ['warn', f.peer, 'disconnected'],
   'disconnected from the peer, because Jetway is stopping': f => ['busy', f.peer, 'is stopping'],
   'tenant directory is available again': () => ['good', 'Tenant directory', 'is available again'],
+  'operator changed a release': f => [
+    'busy',
+    'Release of ' + (f.service ?? 'a service'),
+    {abort: 'taken back', finish: 'finished'}[f.change] ?? `at ${f.percent} %`,
+  ],
+  'release advanced': f => ['busy', 'Release of ' + (f.service ?? 'a service'), `at ${f.percent} %`],
+  'release finished': f => ['good', 'Release of ' + (f.service ?? 'a service'), 'finished'],
+  'release taken back': f => ['bad', 'Release of ' + (f.service ?? 'a service'), 'taken back'],
   'jetway started': f => ['good', f.name, 'started'],
   'scaling decision': f =>
     ({

@@ -41,6 +41,7 @@ export class Model {
       tenants: busiest,
       directory: tenants,
       autoscale,
+      releases: frame.releases?.releases ?? [],
       scaling: this.#scaling,
       history: this.#history,
       total: this.#total(traffic, seconds),

@@ -1,0 +1,239 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"jetway/app/admin"
+	"jetway/app/release"
+	"jetway/balancer"
+)
+
+// releaseCommand returns the command "release".
+func releaseCommand() *cobra.Command {
+	start := releaseOrder("start", "Begin to take the tenants of a service to another domain", `Takes some tenants of a service to the domain with its new version. Their new
+sessions begin there, and existing ones stay in the old domain until they end.
+
+With --steps, Jetway compares the errors and times of each tenant with its own
+before. It advances by itself, and goes back by itself if they get worse or the
+new domain has no member. Without, you advance, finish or abort the release.`,
+		`  jetway release start shop --to shop-v2 --steps 1,10,50,100 --every 10m --wait
+  jetway release start shop --to shop-v2 --tenants acme.com --plans free --percent 5 --dry-run`,
+		func(f *pflag.FlagSet) {
+			f.String("to", "", "the new `domain`")
+			f.String("from", "", "the old `domain` (default: the one with the range \"*\")")
+			f.String("steps", "", "rising `percentages`, such as 1,10,50,100")
+			f.Duration("every", 10*time.Minute, "least time of a step")
+			f.Duration("stay", 24*time.Hour, "how long sessions may stay in the old domain")
+			f.String("name", "", "a `text` that decides which tenants a percentage has (default: a new one)")
+			addedTenantsFlags(f)
+		})
+	c := commandGroup("release", "Take the tenants of a service to a new version, step by step", start,
+		releaseOrder("advance", "Add tenants to a release", `Adds tenants to a release: those that you name, or else those of its next step.
+No tenant goes back.`, "  jetway release advance shop\n  jetway release advance shop --percent 25", addedTenantsFlags),
+		releaseOrder("abort", "Take a release back", "Takes all tenants back to the old domain at once, also their sessions.", "  jetway release abort shop", func(*pflag.FlagSet) {}),
+		releaseOrder("finish", "Give the new domain all tenants of the old one", `Gives the new domain all tenants of the old one. Afterwards, change tenant_range
+in the configuration, so that it says the same.`, "  jetway release finish shop", func(*pflag.FlagSet) {}),
+		releaseStatus())
+	c.Long = `Takes the tenants of a service from one domain to another one, which has a new
+version. A tenant never sees both versions in turn. With peers, run the commands
+on one of them.`
+	c.Example = "  jetway release start shop --to shop-v2 --steps 1,10,50,100\n  jetway release status"
+	return c
+}
+
+func addedTenantsFlags(f *pflag.FlagSet) {
+	f.String("percent", "", "a stable `percentage` of the tenants")
+	f.StringSlice("tenants", nil, "the tenants with these `names`")
+	f.StringSlice("plans", nil, "all tenants of the plans with these `names`")
+}
+
+const waitUsage = "wait until the release ends, and exit with 1 if it is taken back"
+
+// releaseOrder returns a command whose own flags are the parameters of the API.
+func releaseOrder(verb, short, long, example string, flags func(*pflag.FlagSet)) *cobra.Command {
+	var output outputFormat
+	var dry, wait bool
+	c := &cobra.Command{Use: verb + " SERVICE", Short: short, Long: long, Example: example}
+	own := pflag.NewFlagSet(verb, pflag.ContinueOnError)
+	flags(own)
+	c.Flags().AddFlagSet(own)
+	cl := clientFlags(c)
+	outputFlag(c, &output)
+	c.Flags().BoolVar(&dry, "dry-run", false, "show what would happen, and change nothing")
+	if verb == "start" {
+		c.Flags().BoolVar(&wait, "wait", false, waitUsage)
+	}
+	c.Args = func(c *cobra.Command, args []string) error {
+		switch {
+		case len(args) != 1 || args[0] == "":
+			return errors.New(`expected the name of one service, see "jetway services"`)
+		case verb == "start" && !c.Flags().Changed("to"):
+			return errors.New("--to is missing; expected the domain with the new version")
+		}
+		return nil
+	}
+	c.RunE = func(c *cobra.Command, args []string) error {
+		q := url.Values{}
+		own.VisitAll(func(f *pflag.Flag) {
+			if list, ok := f.Value.(pflag.SliceValue); ok && f.Changed {
+				q.Set(f.Name, strings.Join(list.GetSlice(), ","))
+			} else if f.Changed {
+				q.Set(f.Name, f.Value.String())
+			}
+		})
+		if dry {
+			q.Set("dry_run", "1")
+		}
+		var v admin.ReleaseList
+		err := cl.callAndPrint(c, output, http.MethodPost, withQuery("/api/v1/services/"+escapePathSegment(args[0])+"/release/"+verb, q), &v, func() error {
+			return printReleases(c.OutOrStdout(), &v)
+		})
+		if err != nil || !wait || dry {
+			return err
+		}
+		return awaitRelease(c, cl, args[0])
+	}
+	return c
+}
+
+func releaseStatus() *cobra.Command {
+	var output outputFormat
+	var wait bool
+	c := &cobra.Command{Use: "status [SERVICE]", Short: "Show releases, with old beside new", Long: "Shows the last release of each service, with the figures of its current step.",
+		Example: "  jetway release status\n  jetway release status shop --wait"}
+	cl := clientFlags(c)
+	outputFlag(c, &output)
+	c.Flags().BoolVar(&wait, "wait", false, waitUsage)
+	c.Args = func(_ *cobra.Command, args []string) error {
+		if len(args) > 1 || wait && len(args) == 0 {
+			return errors.New("expected the name of one service")
+		}
+		return nil
+	}
+	c.RunE = func(c *cobra.Command, args []string) error {
+		var v admin.ReleaseList
+		err := cl.callAndPrint(c, output, http.MethodGet, releasesPath(args...), &v, func() error { return printReleases(c.OutOrStdout(), &v) })
+		if err != nil || !wait {
+			return err
+		}
+		return awaitRelease(c, cl, args[0])
+	}
+	return c
+}
+
+func releasesPath(service ...string) string {
+	if len(service) == 0 {
+		return "/api/v1/releases"
+	}
+	return withQuery("/api/v1/releases", url.Values{"service": service})
+}
+
+// awaitRelease reports each step until the release of a service ends. The load balancer may restart meanwhile.
+func awaitRelease(c *cobra.Command, cl *client, service string) error {
+	const patience = time.Minute
+	number, shown := 0, ""
+	for answered := time.Now(); ; time.Sleep(500 * time.Millisecond) {
+		var v admin.ReleaseList
+		if _, err := cl.callJSON(c.Context(), http.MethodGet, releasesPath(service), &v); err != nil {
+			if time.Since(answered) > patience {
+				return err
+			}
+			continue
+		}
+		answered = time.Now()
+		if len(v.Releases) == 0 || number != 0 && v.Releases[0].Number != number {
+			return fmt.Errorf("service %s does not have this release", service)
+		}
+		s := &v.Releases[0]
+		line := fmt.Sprintf("%g%%", s.Percent)
+		switch number = s.Number; {
+		case s.State == balancer.Aborted:
+			return errors.New("the release was taken back at " + line + ": " + printable(s.Reason))
+		case s.State == balancer.Finished:
+			fmt.Fprintln(c.ErrOrStderr(), strings.Join(append([]string{"finished"}, s.Notes...), "; "))
+			return nil
+		case s.Progress == nil || s.Progress.Time.Before(s.Stages[len(s.Stages)-1].Since):
+		case line+string(s.Progress.Verdict) != shown:
+			shown = line + string(s.Progress.Verdict)
+			fmt.Fprintf(c.ErrOrStderr(), "%s  %s: %s\n", time.Now().Format(time.TimeOnly), line, printable(s.Progress.Detail))
+		}
+	}
+}
+
+func printReleases(w io.Writer, v *admin.ReleaseList) error {
+	if len(v.Releases) == 0 {
+		fmt.Fprintln(w, "there is no release")
+	}
+	for i := range v.Releases {
+		s := &v.Releases[i]
+		state := map[balancer.ReleaseState]string{balancer.Running: "at %g%%", balancer.Finished: "finished at %g%%", balancer.Aborted: "taken back at %g%%"}[s.State]
+		if v.DryRun {
+			state = "would be " + state
+		}
+		fmt.Fprintf(w, "%s: release %s from %s to %s, %s\n", printable(s.Service), printable(s.Name), printable(s.From), printable(s.To), fmt.Sprintf(state, s.Percent))
+		if err := printRelease(w, s); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func printRelease(w io.Writer, s *release.Status) error {
+	say := func(format string, args ...any) { fmt.Fprintln(w, "  "+printable(fmt.Sprintf(format, args...))) }
+	var tenants, plans []string
+	for _, stage := range s.Stages {
+		tenants, plans = append(tenants, stage.Tenants...), append(plans, stage.Plans...)
+	}
+	for _, l := range []struct {
+		kind  string
+		names []string
+	}{{"tenants", tenants}, {"plans", plans}} {
+		if names := slices.Compact(slices.Sorted(slices.Values(l.names))); len(names) > 10 {
+			say("with the %s %s and %d more", l.kind, strings.Join(names[:10], ", "), len(names)-10)
+		} else if len(names) > 0 {
+			say("with the %s %s", l.kind, strings.Join(names, ", "))
+		}
+	}
+	if s.Reason != "" {
+		say("%s: %s", s.Changed.Local().Format(time.DateTime), s.Reason)
+	} else if s.NextAt != nil {
+		say("steps %s; the next one not before %s", strings.ReplaceAll(strings.Trim(fmt.Sprint(s.Steps), "[]"), " ", ", "), s.NextAt.Local().Format(time.DateTime))
+	}
+	if p := s.Progress; p != nil {
+		if shares := p.Shares; s.State == balancer.Running {
+			say("takes %d of %d tenants (%.1f%%) and %.1f%% of the traffic (%d requests in the last 30 minutes)", shares.TenantsTaken, shares.Tenants,
+				100*float64(shares.TenantsTaken)/float64(max(shares.Tenants, 1)), 100*shares.RequestsTaken/float64(max(shares.Requests, 1)), shares.Requests)
+		}
+		if p.Verdict != "" && s.State == balancer.Running {
+			say("%s: %s", p.Verdict, p.Detail)
+		}
+		if len(p.WorseTenants) > 0 {
+			say("much worse than before: %s", strings.Join(p.WorseTenants, ", "))
+		}
+		if p.Verdict != "" {
+			table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+			fmt.Fprintln(table, "  IN THIS STEP\tREQUESTS\tFAILED\tMEDIAN\tP99")
+			for i, side := range []release.Side{p.Old, p.New} {
+				fmt.Fprintf(table, "  %s\t%d\t%.1f%%\t%.1f ms\t%.1f ms\n", printable([]string{s.From, s.To}[i]), side.Requests, 100*float64(side.Failed)/float64(max(side.Requests, 1)), 1000*side.Median, 1000*side.P99)
+			}
+			if err := table.Flush(); err != nil {
+				return err
+			}
+		}
+	}
+	for _, note := range s.Notes {
+		say("%s", note)
+	}
+	return nil
+}

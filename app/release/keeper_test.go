@@ -1,0 +1,151 @@
+package release
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"reflect"
+	"strings"
+	"testing"
+
+	"github.com/rs/zerolog"
+
+	"jetway/app/standby"
+	"jetway/app/usage"
+	"jetway/balancer"
+	"jetway/internal/replica"
+	"jetway/tenant"
+	"jetway/tenant/meter"
+	"jetway/test/promised"
+)
+
+// configure gives a service the domains blue, green and empty. The first two have a member, and shared has all tenants.
+func configure(shared string) (balancer.Config, []balancer.Member) {
+	list, _ := tenant.NewList([]tenant.Entry{{Name: "acme", ID: 1}}, nil)
+	resolver, _ := tenant.NewResolver(tenant.Config{}, list)
+	routing := balancer.Config{Tenants: resolver, Listeners: []balancer.Listener{{Name: "http", PublicPort: 80}}}
+	var members []balancer.Member
+	for _, domain := range []string{"blue", "green", "empty"} {
+		c := balancer.ClusterConfig{Service: "shop", Key: balancer.ClusterID{Domain: domain, SubDomain: balancer.DefaultSubDomain}, Hosts: []string{"a.test"}, Balance: "round_robin"}
+		if domain == shared {
+			c.TenantRanges, _ = tenant.ParseRanges("*")
+		}
+		routing.Clusters, members = append(routing.Clusters, c), append(members, balancer.Member{ID: domain, Domain: domain, Host: "127.0.0.1", HTTP: 80, Weight: 1})
+	}
+	return routing, members[:2]
+}
+
+func newKeeper(t *testing.T, node, dir string) *Keeper {
+	routing, members := configure("blue")
+	router, _ := balancer.NewRouter(routing, balancer.Options{})
+	router.SetMembers(members)
+	mesh, err := standby.New(standby.Config{}, standby.OwnIdentity{NodeID: node}, standby.Options{Status: func() standby.Status { return standby.Status{Ready: true} }}, zerolog.Nop())
+	if err != nil {
+		t.Fatal(err)
+	}
+	k := New(Options{Router: router, Peers: mesh, Usage: usage.New(usage.Options{Meter: new(meter.Meter), Peers: mesh}), Log: zerolog.Nop(),
+		StateDir: func() string { return dir }, Site: func() string { return "" }, Ready: func() bool { return true }})
+	mesh.Share("releases", &k.Shared)
+	mesh.Share("progress", &k.Reports)
+	k.Restore()
+	return k
+}
+
+func (k *Keeper) domainOfAcme() string {
+	table := k.Router.Table()
+	return table.PlaceOf(table.HostsOf("shop")[0], new(table.Tenants().Peek("acme"))).Cluster.Config.Key.Domain
+}
+
+// TestOrders plays blue to green and back, with wrong orders and restarts between.
+func TestOrders(t *testing.T) {
+	dir, ctx := t.TempDir(), t.Context()
+	k := newKeeper(t, "a", dir)
+	f := func(do func(*Keeper, context.Context, Order) (Status, error), o Order, want string) {
+		t.Helper()
+		o.Service = "shop"
+		s, err := do(k, ctx, o)
+		k = newKeeper(t, "a", dir)
+		if got := fmt.Sprint(k.domainOfAcme(), " ", s.State, " ", s.Percent, " ", err); !strings.Contains(got, want) {
+			t.Fatalf("%+v: %s, expected %s", o, got, want)
+		}
+	}
+	start, advance, abort, finish := (*Keeper).Start, (*Keeper).Advance, (*Keeper).Abort, (*Keeper).Finish
+	f(abort, Order{}, "has no release")
+	f(start, Order{To: "green"}, "would take no tenant")
+	f(start, Order{To: "empty", Percent: 1}, "no member of empty")
+	f(start, Order{To: "blue", Percent: 1}, "already in blue")
+	f(start, Order{To: "green", From: "other", Percent: 1}, `no domain "other"`)
+	f(start, Order{To: "green", Steps: []float64{10, 10}}, "rising")
+	f(start, Order{To: "green", Percent: 0.001}, "decimal places")
+	f(start, Order{To: "green", Tenants: []string{"acne"}}, "unknown")
+	f(start, Order{To: "green", Plans: []string{"gold"}}, `no plan "gold"`)
+	f(start, Order{To: "green", Percent: 100, DryRun: true}, "blue running 100 <nil>")
+	f(start, Order{To: "green", Steps: []float64{0, 20}, Tenants: []string{"ACME"}}, "green running 0 <nil>")
+	f(start, Order{To: "green", Percent: 1}, "already has a release")
+	f(advance, Order{}, "green running 20 <nil>")
+	f(advance, Order{}, "no further step")
+	f(advance, Order{Percent: 10}, "already has 20%")
+	f(abort, Order{}, "blue aborted 20 <nil>")
+	f(finish, Order{}, "was taken back")
+	f(start, Order{To: "green", Percent: 0.01}, "blue running")
+	f(finish, Order{}, "green finished 100 <nil>")
+	f(abort, Order{}, "--to blue --percent 100")
+	f(start, Order{From: "blue", To: "green", Percent: 1}, "begin there")
+	f(start, Order{To: "blue", Percent: 100}, "blue running 100 <nil>")
+	f(abort, Order{}, "green aborted")
+	f(start, Order{To: "blue", Percent: 0.01}, "green running")
+	f(finish, Order{}, "blue finished")
+	f(start, Order{To: "green", Percent: 0.01}, "blue running")
+	f(finish, Order{}, "green finished")
+
+	for _, shared := range []string{"green", "blue"} { // once the configuration has followed, it decides again
+		routing, _ := configure(shared)
+		k.Router.Configure(routing)
+		k.forgetReplaced(k.all()[0])
+		if got := k.domainOfAcme(); got != shared || len(k.Warnings()) > 0 {
+			t.Errorf("%s in place of %s, %q", got, shared, k.Warnings())
+		}
+	}
+}
+
+// TestGoingBackWins: a later step of a peer that did not know it does not bring a release back.
+func TestGoingBackWins(t *testing.T) {
+	a, b := newKeeper(t, "a", ""), newKeeper(t, "b", "")
+	exchange := func() {
+		for _, pair := range [][2]*Keeper{{a, b}, {b, a}, {a, b}} {
+			batch := replica.NewBatch()
+			pair[0].Shared.Walk(0, 0, batch)
+			pair[1].Shared.Apply(0, batch.Count(), batch.Records())
+		}
+	}
+	a.Start(t.Context(), Order{Service: "shop", To: "green", Tenants: []string{"acme"}})
+	exchange()
+	a.Abort(t.Context(), Order{Service: "shop"})
+	for percent := range 5 {
+		if _, err := b.Advance(t.Context(), Order{Service: "shop", Percent: float64(10 + percent)}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if exchange(); a.domainOfAcme() != "blue" || b.domainOfAcme() != "blue" {
+		t.Errorf("%+v\n%+v", a.all(), b.all())
+	}
+}
+
+// TestPromisedFile: version 1 of the file opens in every later build.
+func TestPromisedFile(t *testing.T) {
+	promised.Names(t, file, promised.Fields("", reflect.TypeFor[stored]()))
+	for text, want := range map[string]string{
+		`{"version":1,"releases":[{"service":"shop","name":"green-1","from":"blue","to":"green","state":"running","number":1,"revision":2,"changed":"2026-01-01T00:00:00Z",
+"stages":[{"percent":1,"tenants":["acme"],"since":"2026-01-01T00:00:00Z","stay_until":"2026-01-02T00:00:00Z"}],"steps":[1,100],"every_seconds":600,"stay_seconds":86400}]}`: "green",
+		`{"version":1,"releases":[{"service":"shop","state":"finished"}]}`: "blue",
+	} {
+		dir := t.TempDir()
+		if err := os.WriteFile(filepath.Join(dir, file), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if got := newKeeper(t, "a", dir).domainOfAcme(); got != want {
+			t.Errorf("%s with %s", got, text)
+		}
+	}
+}

@@ -1,0 +1,322 @@
+package release
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"jetway/app/standby"
+	"jetway/balancer"
+	"jetway/tenant"
+)
+
+const (
+	stagesMax  = 100
+	byOperator = "an operator has ordered it"
+)
+
+// Order is what an operator asks of the release of a service.
+type Order struct {
+	Service string
+	DryRun  bool
+
+	// What Start and Advance add.
+	Percent        float64
+	Tenants, Plans []string
+
+	// For Start.
+	From, To, Name string // From and Name can be empty
+	Steps          []float64
+	Every, Stay    time.Duration
+}
+
+func (o *Order) addsNothing() bool { return o.Percent == 0 && len(o.Tenants)+len(o.Plans) == 0 }
+
+// Start begins a release.
+func (k *Keeper) Start(ctx context.Context, o Order) (Status, error) {
+	k.ordering.Lock()
+	defer k.ordering.Unlock()
+	last, _ := k.record(o.Service)
+	if last.State == balancer.Running {
+		return Status{}, fmt.Errorf("service %s already has a release, to %s; finish or abort it first", o.Service, last.To)
+	}
+	r := Record{Release: balancer.Release{Service: o.Service, From: o.From, To: o.To, Site: k.Site(), State: balancer.Running, Replaced: last.Replaced},
+		Number: last.Number + 1, Steps: o.Steps, Stay: o.Stay.Seconds()}
+	r.Name = cmp.Or(o.Name, fmt.Sprint(o.To, "-", r.Number))
+	if err := r.setSteps(&o); err != nil {
+		return Status{}, err
+	}
+	notes, err := k.checkDomains(&r)
+	if err != nil {
+		return Status{}, err
+	}
+	if last.HasTwoVersions(time.Now()) && last.From != r.To {
+		notes = append(notes, "sessions that are still in "+last.From+" end")
+	}
+	announced := r
+	if notes, err = k.addStage(&r, &o, notes); err != nil {
+		return Status{}, err
+	} else if o.DryRun {
+		return k.describe(ctx, r, notes), nil
+	}
+	if err := k.requireNewPeers(ctx); err != nil {
+		return Status{}, err
+	}
+	// First the peers learn to look for sessions in both domains. Only then may one begin in the new one.
+	announced.Stages = []balancer.Stage{{Since: r.Stages[0].Since, StayTill: r.Stages[0].StayTill}}
+	if err := k.put(&announced); err != nil {
+		return Status{}, err
+	}
+	k.Peers.AwaitPeers(peersTimeout)
+	r.Revision = announced.Revision
+	return k.carryOut(ctx, r, notes)
+}
+
+// setSteps checks the steps, and lets the first one begin.
+func (r *Record) setSteps(o *Order) error {
+	for i, p := range o.Steps {
+		if !isPercentage(p) || i > 0 && p <= o.Steps[i-1] || len(o.Steps) > stagesMax/2 {
+			return errors.New("the steps are wrong; expected rising percentages, such as 1,10,50,100")
+		}
+	}
+	switch {
+	case len(o.Steps) > 0 && o.Percent != 0:
+		return errors.New("a release with steps begins with the first of them; expected steps or a percentage, not both")
+	case len(o.Steps) > 0:
+		o.Percent, r.Every = o.Steps[0], cmp.Or(o.Every, 10*time.Minute).Seconds()
+	case o.Every != 0:
+		return errors.New("the time of a step needs steps, such as 1,10,50,100")
+	}
+	if o.addsNothing() {
+		return errors.New("the release would take no tenant; expected tenants, plans, a percentage or steps")
+	}
+	return nil
+}
+
+func isPercentage(p float64) bool {
+	return p >= 0 && p <= 100 && math.Abs(100*p-math.Round(100*p)) < 1e-6
+}
+
+// checkDomains checks From and To, and sets a missing From.
+func (k *Keeper) checkDomains(r *Record) (notes []string, err error) {
+	table := k.Router.Table().WithRelease(balancer.Release{Service: r.Service, Replaced: r.Replaced})
+	hosts := table.HostsOf(r.Service)
+	if len(hosts) == 0 {
+		return nil, fmt.Errorf("there is no service %q; see jetway services", r.Service)
+	}
+	var shared []string
+	for _, h := range hosts {
+		if p := table.PlaceOf(h, new(tenant.Found)); p.Cluster != nil && h.ClusterIn(r.To) != nil {
+			shared = append(shared, p.Cluster.Config.Key.Domain)
+		}
+	}
+	switch shared = slices.Compact(slices.Sorted(slices.Values(shared))); {
+	case r.To == "" || !slices.ContainsFunc(hosts, func(h *balancer.Host) bool { return h.ClusterIn(r.To) != nil }):
+		return nil, fmt.Errorf(`service %s has no domain %q with its hosts; add one with "tenant_range: none"`, r.Service, r.To)
+	case r.From == "" && len(shared) != 1:
+		return nil, fmt.Errorf(`service %s has %d domains with the range "*"; name the one that the tenants leave`, r.Service, len(shared))
+	case r.From == "":
+		r.From = shared[0]
+	}
+	if r.From == r.To {
+		return nil, fmt.Errorf("the tenants are already in %s", r.To)
+	}
+	if next, ok := r.Replaced[r.From]; ok && !slices.Contains(slices.Collect(maps.Values(r.Replaced)), r.From) {
+		return nil, fmt.Errorf("an earlier release has taken the tenants of %s to %s; begin there", r.From, next)
+	}
+	if _, exists := k.hostsOf(r); !exists {
+		return nil, fmt.Errorf("service %s has no domain %q that shares a host with %s", r.Service, r.From, r.To)
+	}
+	for _, h := range hosts {
+		switch from := h.ClusterIn(r.From); {
+		case from == nil:
+		case h.ClusterIn(r.To) == nil:
+			notes = append(notes, h.Pattern+": stays where it is, because "+r.To+" does not list this host")
+		case !from.Config.Affinity.Enabled() || from.Config.Affinity.Mode == balancer.AffinitySource:
+			notes = append(notes, fmt.Sprintf("%s: affinity.mode is %s, so all requests of a tenant move at once", h.Pattern, from.Config.Affinity.Mode))
+		case from.Config.Affinity.Mode == balancer.AffinityCookie && !from.Config.Affinity.SetCookieEvenForOneMember && len(from.Upstreams) < 2:
+			notes = append(notes, fmt.Sprintf("%s: %s has one member and has set no cookie, so the first tenants move at once", h.Pattern, r.From))
+		}
+	}
+	if table.HasOtherSites() {
+		notes = append(notes, "this counts for site "+r.Site+" only; at the others, start it with the name "+r.Name)
+	}
+	slices.Sort(notes)
+	return notes, nil
+}
+
+// hostsOf returns the hosts that both domains have, and whether there are any.
+func (k *Keeper) hostsOf(r *Record) ([]*balancer.Host, bool) {
+	hosts := slices.DeleteFunc(k.Router.Table().HostsOf(r.Service), func(h *balancer.Host) bool { return h.ClusterIn(r.From) == nil || h.ClusterIn(r.To) == nil })
+	slices.SortFunc(hosts, func(a, b *balancer.Host) int { return strings.Compare(a.Pattern, b.Pattern) })
+	return hosts, len(hosts) > 0
+}
+
+// lacksMember returns a cluster of the new domain that cannot serve; nil: there is none. onlyNew says that the old
+// domain could serve its requests.
+func (k *Keeper) lacksMember(r *Record) (lacking *balancer.Cluster, onlyNew bool) {
+	hosts, _ := k.hostsOf(r)
+	now, serves := time.Now().UnixNano(), false
+	for _, h := range hosts {
+		switch to := h.ClusterIn(r.To); {
+		case to.CanServe(now):
+			serves = true
+		case h.ClusterIn(r.From).CanServe(now):
+			return to, true
+		default:
+			lacking = to
+		}
+	}
+	if serves {
+		return nil, false
+	}
+	return lacking, false
+}
+
+// addStage adds the tenants of an order to a record.
+func (k *Keeper) addStage(r *Record, o *Order, notes []string) ([]string, error) {
+	switch {
+	case !isPercentage(o.Percent):
+		return nil, errors.New("the percentage is wrong; expected one from 0 to 100, with at most two decimal places")
+	case o.Percent != 0 && o.Percent < r.Percent():
+		return nil, fmt.Errorf("the release already has %g%%, and tenants must not go back and forth; expected more, or abort it", r.Percent())
+	case len(r.Stages) >= stagesMax-1 && o.Percent < 100:
+		return nil, fmt.Errorf("the release has %d stages; finish or abort it", len(r.Stages))
+	}
+	if _, exists := k.hostsOf(r); !exists {
+		return nil, fmt.Errorf("the configuration does not have both %s and %s any more; abort the release", r.From, r.To)
+	}
+	if c, _ := k.lacksMember(r); c != nil {
+		return nil, fmt.Errorf("no member of %s is up", c.Config.Key)
+	}
+	now := time.Now().UTC()
+	s := balancer.Stage{Percent: max(o.Percent, r.Percent()), Since: now, StayTill: now.Add(seconds(r.Stay))}
+	table := k.Router.Table()
+	for _, name := range o.Plans {
+		plan := table.Tenants().PlanNamed(name)
+		if plan == nil {
+			return nil, fmt.Errorf("tenants.plans has no plan %q", name)
+		}
+		s.Plans = append(s.Plans, plan.Name)
+	}
+	var listed []tenant.Found
+	for _, name := range o.Tenants {
+		var f tenant.Found
+		if err := table.Tenants().ResolveName(&f, name, now.UnixNano()); err != nil {
+			return nil, fmt.Errorf("%.80q: %w", name, err)
+		}
+		if f.Outcome == tenant.LookupFailed || f.Outcome == tenant.Unknown && table.Tenants().HasDirectory() {
+			return nil, fmt.Errorf("cannot list tenant %q: its state is %s", name, f.Outcome)
+		}
+		s.Tenants, listed = append(s.Tenants, string(f.Name())), append(listed, f)
+	}
+	r.Stages = append(slices.Clone(r.Stages), s)
+	takes := k.taker(r)
+	for i := range listed {
+		if _, taken := takes(&listed[i]); !taken && len(notes) < 20 {
+			notes = append(notes, fmt.Sprintf("%s stays where it is: it is not in %s, an order has placed it, or it is bound to other sites", listed[i].Name(), r.From))
+		}
+	}
+	return notes, nil
+}
+
+func (k *Keeper) requireNewPeers(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, peersTimeout)
+	defer cancel()
+	for _, a := range k.Peers.Ask(ctx, askKnown, nil) {
+		if errors.Is(a.Err, standby.ErrOlderPeer) {
+			return fmt.Errorf("peer %s does not know releases, so tenants would see both versions in turn; upgrade it first", a.Name)
+		}
+	}
+	return nil
+}
+
+// carryOut returns when the record is saved and the peers have it. Notes say what of this has failed.
+func (k *Keeper) carryOut(ctx context.Context, r Record, notes []string) (Status, error) {
+	if err := k.put(&r); err != nil {
+		return Status{}, err
+	}
+	if err := k.save(); err != nil {
+		notes = append(notes, "a restart would forget this: "+err.Error())
+	} else if k.StateDir() == "" {
+		notes = append(notes, "a restart would forget this: there is no state_dir")
+	}
+	begin := time.Now()
+	k.Peers.AwaitPeers(peersTimeout)
+	if time.Since(begin) >= peersTimeout || slices.ContainsFunc(k.Peers.Peers(), func(p standby.PeerView) bool { return !p.Connected }) {
+		notes = append(notes, "not all peers have confirmed this; they follow when they are back, see jetway peers")
+	}
+	return k.describe(ctx, r, notes), nil
+}
+
+// change applies an order to the running release of its service.
+func (k *Keeper) change(ctx context.Context, o Order, apply func(*Record) ([]string, error)) (Status, error) {
+	k.ordering.Lock()
+	defer k.ordering.Unlock()
+	r, exists := k.record(o.Service)
+	switch {
+	case !exists:
+		return Status{}, fmt.Errorf("service %q has no release", o.Service)
+	case r.State == balancer.Finished:
+		return Status{}, fmt.Errorf("the release is finished; to go back: jetway release start %s --to %s --percent 100 --stay 0s", r.Service, r.From)
+	case r.State == balancer.Aborted:
+		return Status{}, errors.New("the release was taken back: " + r.Reason)
+	}
+	notes, err := apply(&r)
+	if err != nil {
+		return Status{}, err
+	} else if o.DryRun {
+		return k.describe(ctx, r, notes), nil
+	}
+	return k.carryOut(ctx, r, notes)
+}
+
+// Advance adds tenants to a release. If the order names none, they are those of the next step.
+func (k *Keeper) Advance(ctx context.Context, o Order) (Status, error) {
+	return k.change(ctx, o, func(r *Record) ([]string, error) {
+		if o.addsNothing() {
+			if o.Percent = r.nextStep(); o.Percent == 0 {
+				return nil, errors.New("the release has no further step; expected tenants, plans or a percentage, or finish it")
+			}
+		}
+		return k.addStage(r, &o, nil)
+	})
+}
+
+// Abort takes all tenants back at once, also their sessions.
+func (k *Keeper) Abort(ctx context.Context, o Order) (Status, error) {
+	return k.change(ctx, o, func(r *Record) ([]string, error) {
+		r.State, r.Reason = balancer.Aborted, byOperator
+		return nil, nil
+	})
+}
+
+// Finish gives the new domain all tenants of the old one, until the configuration does so.
+func (k *Keeper) Finish(ctx context.Context, o Order) (Status, error) {
+	return k.change(ctx, o, func(r *Record) ([]string, error) { return nil, k.finish(r, byOperator) })
+}
+
+func (k *Keeper) finish(r *Record, reason string) error {
+	stages := r.Stages
+	if _, err := k.addStage(r, &Order{Percent: 100}, nil); err != nil {
+		return err
+	}
+	if stages[len(stages)-1].Percent == 100 {
+		r.Stages = stages
+	}
+	replaced := map[string]string{r.From: r.To}
+	for named, serving := range r.Replaced {
+		if replaced[named] = serving; serving == r.From {
+			replaced[named] = r.To
+		}
+	}
+	maps.DeleteFunc(replaced, func(named, serving string) bool { return named == serving })
+	r.State, r.Reason, r.Replaced = balancer.Finished, reason, replaced
+	return nil
+}

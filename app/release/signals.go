@@ -1,0 +1,120 @@
+package release
+
+import (
+	"strings"
+	"time"
+
+	"jetway/tenant/meter"
+)
+
+// This file turns the figures of a tenant into what is compared: for each signal, how many requests were bad.
+
+// signal is one way in which a request can be bad.
+type signal int
+
+const (
+	failed   signal = iota // status 5xx
+	rejected               // status 4xx of a member
+	slow                   // slower than three quarters of the tenant's requests before
+	verySlow               // slower than 99 % of them
+	signals
+)
+
+func (s signal) isTime() bool { return s >= slow }
+
+func (s signal) String() string {
+	return [...]string{"fail", "get status 4xx", "are slower than usual", "are much slower than usual"}[s]
+}
+
+// margin is by how much the share of bad requests must rise to matter.
+func (s signal) margin() float64 { return [...]float64{0.005, 0.1, 0.05, 0.02}[s] }
+
+const (
+	// The new version may take longer by this factor, or by this time.
+	slowFactor, slowExtra = 1.25, 10 * time.Millisecond
+	// timesMin is how many requests show what time is usual for a tenant.
+	timesMin = 10
+	// priorRequests is how much the average tenant counts for one with few requests, and how much any tenant
+	// counts at most in an average.
+	priorRequests = 20
+)
+
+// tally has the requests that count for a signal, and the bad ones among them.
+type tally struct{ n, bad float32 }
+
+func (t *tally) add(other tally) { t.n, t.bad = t.n+other.n, t.bad+other.bad }
+
+// failures leaves out what an operator has ordered.
+func failures(f *meter.Figures) tally {
+	ordered := uint64(0)
+	for _, r := range f.Reasons {
+		if r.Code == "maintenance" || strings.HasPrefix(r.Code, "tenant_") {
+			ordered += r.Requests
+		}
+	}
+	n, bad := f.Counts.Requests(), f.Counts[meter.Status5xx]
+	return tally{float32(n - min(n, ordered)), float32(bad - min(bad, ordered))}
+}
+
+// rejections leaves out Jetway's refusals, such as those of limits, and clients that have left.
+func rejections(f *meter.Figures) tally {
+	own := uint64(0)
+	for _, r := range f.Reasons {
+		own += r.Requests
+	}
+	n, bad := f.Counts.Requests(), f.Counts[meter.Status4xx]
+	return tally{float32(n - min(n, own)), float32(bad - min(bad, own))}
+}
+
+// usual describes a tenant before the release.
+type usual struct {
+	tallies [signals]tally
+	limits  [signals]time.Duration // above which a request is bad; 0: not known
+	worst   [signals]float32       // a low estimate of the share of bad requests in its worst minute
+}
+
+// usualOf describes the figures of some minutes.
+func usualOf(minutes []meter.Figures) (u usual) {
+	var all meter.Figures
+	for i := range minutes {
+		all.Add(&minutes[i])
+	}
+	if all.Times.Count() >= timesMin {
+		u.limits[slow], u.limits[verySlow] = all.Times.Quantile(0.75), all.Times.Quantile(0.99)
+	}
+	u.tallies = u.count(&all, false)
+	for i := range minutes {
+		for s, t := range u.count(&minutes[i], false) {
+			if expected := t.n * u.tallies[s].bad / max(u.tallies[s].n, 1); surprise(float64(t.bad), float64(expected)) > 5 { // more than chance
+				u.worst[s] = max(u.worst[s], t.bad/(t.n+priorRequests/2))
+			}
+		}
+	}
+	return u
+}
+
+// count counts the bad requests of this tenant.
+func (u *usual) count(f *meter.Figures, isNew bool) (all [signals]tally) {
+	all[failed], all[rejected] = failures(f), rejections(f)
+	for s := slow; s < signals; s++ {
+		limit := u.limits[s]
+		if limit == 0 {
+			continue
+		}
+		if isNew {
+			limit = max(time.Duration(slowFactor*float64(limit)), limit+slowExtra)
+		}
+		all[s] = tally{float32(f.Times.Count()), float32(f.Times.Above(limit))}
+	}
+	return all
+}
+
+// average is the share of bad requests of the average tenant, so that no large one decides it.
+type average struct{ weight, sum float64 }
+
+func (a *average) add(n float32, share float64) {
+	w := float64(min(n, priorRequests))
+	a.weight, a.sum = a.weight+w, a.sum+w*share
+}
+
+func (a *average) value() float64 { return a.sum / max(a.weight, 1) }

@@ -1,0 +1,173 @@
+package release
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"jetway/balancer"
+	"jetway/internal/metrics"
+	"jetway/tenant"
+	"jetway/tenant/meter"
+)
+
+// Status is a release for operators.
+type Status struct {
+	Record
+	Percent  float64    `json:"percent"`
+	NextAt   *time.Time `json:"next_step_at,omitempty"` // at the earliest
+	Progress *Progress  `json:"progress,omitempty"`     // missing: the leader has not looked yet, or has restarted since the end
+	Notes    []string   `json:"notes,omitempty"`
+}
+
+// Progress is what the leader has seen in the current stage of a release.
+type Progress struct {
+	Number       int       `json:"number"` // of the release
+	Time         time.Time `json:"time"`
+	Shares       Shares    `json:"shares"`
+	Old          Side      `json:"old"`
+	New          Side      `json:"new"`
+	Verdict      Verdict   `json:"verdict,omitempty"` // unknown, good, unclear or worse
+	Detail       string    `json:"detail,omitempty"`
+	WorseTenants []string  `json:"worse_tenants,omitempty"` // some that are much worse than before
+}
+
+// Shares says how much of the old domain a release takes.
+type Shares struct {
+	Tenants       int     `json:"tenants"` // of a directory that is no file, only those that Jetway has seen
+	TenantsTaken  int     `json:"tenants_taken"`
+	Requests      uint64  `json:"requests"` // of the last 30 minutes
+	RequestsTaken float64 `json:"requests_taken"`
+}
+
+// Side is what one version has served, on all load balancers.
+type Side struct {
+	Requests uint64  `json:"requests"`
+	Failed   uint64  `json:"failed"`
+	Median   float64 `json:"p50_seconds"`
+	P99      float64 `json:"p99_seconds"`
+}
+
+func (v *version) side() Side {
+	f := &v.figures
+	return Side{f.Counts.Requests(), uint64(failures(f).bad), f.Times.Quantile(0.5).Seconds(), f.Times.Quantile(0.99).Seconds()}
+}
+
+// taker returns a function that says whether a release concerns a tenant, and whether it takes it.
+func (k *Keeper) taker(r *Record) func(*tenant.Found) (concerned, taken bool) {
+	table := k.Router.Table().WithRelease(r.Release)
+	hosts, _ := k.hostsOf(r)
+	return func(f *tenant.Found) (concerned, taken bool) {
+		for _, h := range hosts {
+			if p := table.PlaceOf(h, f); p.HasRelease() {
+				return true, p.Cluster.Config.Key.Domain == r.To
+			}
+		}
+		return false, false
+	}
+}
+
+func (k *Keeper) shares(ctx context.Context, r *Record) (s Shares) {
+	takes, tenants := k.taker(r), k.Router.Table().Tenants()
+	tenants.Each(func(f *tenant.Found) {
+		if concerned, taken := takes(f); concerned {
+			if s.Tenants++; taken {
+				s.TenantsTaken++
+			}
+		}
+	})
+	k.Usage.Rows(ctx, meter.Query{Service: r.Service, Minutes: historyMinutes}, func(row *meter.Row) {
+		n := row.Counts.Requests()
+		if row.Domain != r.From && row.Domain != r.To {
+			return
+		}
+		if row.Tenant == "" {
+			s.Requests, s.RequestsTaken = s.Requests+n, s.RequestsTaken+float64(n)*r.Percent()/100
+			return
+		}
+		f := tenants.Peek(row.Tenant)
+		if concerned, taken := takes(&f); concerned {
+			if s.Requests += n; taken {
+				s.RequestsTaken += float64(n)
+			}
+		}
+	})
+	return s
+}
+
+// describe returns the result of an order.
+func (k *Keeper) describe(ctx context.Context, r Record, notes []string) Status {
+	s := k.status(r)
+	if s.Notes = append(notes, s.Notes...); r.State == balancer.Running {
+		s.Progress = &Progress{Number: r.Number, Time: time.Now().UTC(), Shares: k.shares(ctx, &r)}
+	}
+	return s
+}
+
+// Statuses returns the last release of each service.
+func (k *Keeper) Statuses() []Status {
+	list := []Status{}
+	for _, r := range k.all() {
+		list = append(list, k.status(r))
+	}
+	return list
+}
+
+func (k *Keeper) status(r Record) Status {
+	s := Status{Record: r, Percent: r.Percent(), Notes: k.replacedNotes(&r)}
+	if r.State == balancer.Running && len(r.Steps) > 0 && (r.nextStep() > 0 || s.Percent == 100) {
+		s.NextAt = new(r.Stages[len(r.Stages)-1].Since.Add(seconds(r.Every)))
+	}
+	k.mu.Lock()
+	candidates := []Progress{k.progress[r.Service]}
+	k.mu.Unlock()
+	for _, peer := range k.Reports.OfPeers() {
+		candidates = append(candidates, peer.Value[r.Service])
+	}
+	if p := slices.MaxFunc(candidates, func(a, b Progress) int { return a.Time.Compare(b.Time) }); p.Number == r.Number {
+		s.Progress = &p
+	}
+	return s
+}
+
+func (k *Keeper) replacedNotes(r *Record) (notes []string) {
+	for _, named := range slices.Sorted(maps.Keys(r.Replaced)) {
+		if _, hasTenants := k.inConfiguration(r.Service, named); hasTenants {
+			notes = append(notes, fmt.Sprintf(`%s serves in place of %s only because of a release; give it the tenants in the configuration, and %[2]s "tenant_range: none"`, r.Replaced[named], named))
+		}
+	}
+	return notes
+}
+
+// abortShown is how long operators are warned of a release that was taken back.
+const abortShown = time.Hour
+
+// Warnings returns what operators should know, one per line.
+func (k *Keeper) Warnings() (lines []string) {
+	for _, s := range k.Statuses() {
+		name := "the release of " + s.Service + " to " + s.To
+		switch p := s.Progress; {
+		case s.State == balancer.Aborted && s.Reason != byOperator && time.Since(s.Changed) < abortShown:
+			lines = append(lines, name+" was taken back: "+s.Reason)
+		case s.State != balancer.Running || p == nil:
+		case p.Verdict == Worse:
+			lines = append(lines, fmt.Sprintf("%s is worse than before: %s; \"jetway release abort %s\" takes it back", name, p.Detail, s.Service))
+		case s.NextAt != nil && time.Since(*s.NextAt) > max(seconds(s.Every), time.Minute):
+			lines = append(lines, name+" waits: "+p.Detail)
+		}
+		lines = append(lines, s.Notes...)
+	}
+	return lines
+}
+
+// Metrics returns the metrics of the releases.
+func (k *Keeper) Metrics() metrics.Collector {
+	return metrics.New(k.all,
+		metrics.Gauges("release_percent{service,to,state}", "Percentage of the last release of a service, which is running, finished or aborted.", func(list []Record, send metrics.Send) {
+			for _, r := range list {
+				send(r.Percent(), r.Service, r.To, string(r.State))
+			}
+		}))
+}

@@ -1,0 +1,163 @@
+package release
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"jetway/app/standby"
+	"jetway/app/usage"
+	"jetway/balancer"
+	"jetway/tenant/meter"
+)
+
+// This file is the work of the leader.
+
+const (
+	lookEvery = 2 * time.Second
+	// historyMinutes is how far "before" goes back.
+	historyMinutes = 30
+	// memberPatience is how long the new domain may have no member, for example because its only one restarts.
+	memberPatience = 3 * time.Second
+)
+
+// watch follows one running release. A new leader begins anew.
+type watch struct {
+	number       int
+	stage        balancer.Stage
+	judge        *judge
+	figures      *usage.Watch
+	shares       Shares
+	lackingSince time.Time // since when the new domain has no member; zero: it has one
+}
+
+// look looks at all releases once.
+func (k *Keeper) look(ctx context.Context, watches map[string]*watch) {
+	progress := map[string]Progress{}
+	for _, r := range k.all() {
+		if !k.Ready() || !k.Peers.Leader() {
+			break
+		}
+		if k.forgetReplaced(r) || r.State != balancer.Running {
+			continue
+		}
+		w := watches[r.Service]
+		if w == nil || w.number != r.Number {
+			w = &watch{number: r.Number, judge: newJudge(r.From, r.To, warmUpMax), figures: k.Usage.Watch(meter.Query{Service: r.Service})}
+			if watches[r.Service] = w; r.Every > 0 {
+				w.judge.warmUp = warmUpOf(seconds(r.Every))
+			}
+		}
+		progress[r.Service] = k.lookAt(ctx, w, r)
+	}
+	maps.DeleteFunc(watches, func(service string, _ *watch) bool { return progress[service].Number == 0 })
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for service, p := range k.progress { // the last figures of a release stay
+		if r := k.records[service]; r.State != balancer.Running && r.Number == p.Number && progress[service].Number == 0 {
+			progress[service] = p
+		}
+	}
+	if len(progress) > 0 || len(k.progress) > 0 {
+		k.Reports.Publish(progress)
+	}
+	k.progress = progress
+}
+
+// lookAt compares the versions of a running release, and takes its next step or takes it back.
+func (k *Keeper) lookAt(ctx context.Context, w *watch, r Record) Progress {
+	j, stage := w.judge, r.Stages[len(r.Stages)-1]
+	news, _ := w.figures.Next(ctx) // the others are enough
+	if stage.Since.Equal(w.stage.Since) && stage.Percent == w.stage.Percent && len(stage.Tenants)+len(stage.Plans) == len(w.stage.Tenants)+len(w.stage.Plans) {
+		j.add(time.Now(), news)
+	} else {
+		w.stage, w.shares = stage, k.shares(ctx, &r)
+		j.beginStage(time.Now(), k.history(ctx, &r))
+	}
+	now := time.Now()
+	p := Progress{Number: r.Number, Time: now.UTC(), Shares: w.shares, Old: j.old.side(), New: j.new.side(), WorseTenants: j.worseTenants()}
+	p.Verdict, p.Detail = j.decide(now)
+	if c, onlyNew := k.lacksMember(&r); !onlyNew {
+		w.lackingSince = time.Time{}
+	} else if p.Verdict, p.Detail = Unclear, fmt.Sprintf("no member of %s is up", c.Config.Key); w.lackingSince.IsZero() {
+		w.lackingSince = now
+	} else if now.Sub(w.lackingSince) >= memberPatience {
+		p.Verdict = Worse
+	}
+	if len(r.Steps) == 0 {
+		return p
+	}
+	next, every := r.nextStep(), seconds(r.Every)
+	var err error
+	switch {
+	case p.Verdict == Worse:
+		r.State, r.Reason = balancer.Aborted, p.Detail
+	case now.Sub(stage.Since) < every, now.Sub(j.began) < every/2, next == 0 && stage.Percent < 100, !j.mayAdvance(p.Verdict, next > 0 && next < 100):
+		return p
+	case next > 0:
+		_, err = k.addStage(&r, &Order{Percent: next}, nil)
+	default:
+		err = k.finish(&r, "no step was worse than before")
+	}
+	if err == nil {
+		err = k.put(&r)
+	}
+	if err != nil {
+		p.Verdict, p.Detail = Unclear, err.Error()
+		return p
+	}
+	k.logStep(&r)
+	return p
+}
+
+func (k *Keeper) logStep(r *Record) {
+	log := k.Log.With().Str("service", r.Service).Str("release", r.Name).Str("to", r.To).Float64("percent", r.Percent()).Logger()
+	switch r.State {
+	case balancer.Aborted:
+		log.Warn().Str("reason", r.Reason).Msg("release taken back")
+	case balancer.Finished:
+		log.Info().Msg("release finished")
+	default:
+		log.Info().Msg("release advanced")
+	}
+}
+
+// history returns the last minutes of each tenant in the old domain.
+func (k *Keeper) history(ctx context.Context, r *Record) map[string][]meter.Figures {
+	all := map[string][]meter.Figures{}
+	k.Usage.Rows(ctx, meter.Query{Service: r.Service, Minutes: historyMinutes, BySpan: true}, func(row *meter.Row) {
+		if row.Domain == r.From {
+			var f meter.Figures
+			f.Add(&row.Figures)
+			all[row.Tenant] = append(all[row.Tenant], f)
+		}
+	})
+	return all
+}
+
+// forgetReplaced ends the results of finished releases when the configuration of all peers has followed them, so
+// that it decides again. It reports whether the record has changed.
+func (k *Keeper) forgetReplaced(r Record) bool {
+	if len(r.Replaced) == 0 || slices.ContainsFunc(k.Peers.Peers(), func(p standby.PeerView) bool { return p.Connected && !p.SameConfig }) {
+		return false
+	}
+	before := len(r.Replaced)
+	r.Replaced = maps.Clone(r.Replaced)
+	maps.DeleteFunc(r.Replaced, func(domain, _ string) bool {
+		exists, hasTenants := k.inConfiguration(r.Service, domain)
+		return !exists || !hasTenants && !k.Router.Table().Tenants().DirectoryPlaces()
+	})
+	return len(r.Replaced) < before && k.put(&r) == nil
+}
+
+// inConfiguration reports whether a service has a domain, and whether the configuration gives it tenants.
+func (k *Keeper) inConfiguration(service, domain string) (exists, hasTenants bool) {
+	for _, c := range k.Router.Table().Clusters() {
+		if c := c.Config; c.Service == service && c.Key.Domain == domain && len(c.Hosts) > 0 {
+			exists, hasTenants = true, hasTenants || c.TenantRanges.HasWildcard() || len(c.TenantRanges.IDRanges())+len(c.Tenants)+len(c.Plans) > 0
+		}
+	}
+	return exists, hasTenants
+}

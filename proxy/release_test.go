@@ -1,0 +1,86 @@
+package proxy
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"jetway/balancer"
+)
+
+// release sets a release from d to new. A stage is a percentage, or the name of a tenant.
+func (s *sticky) release(state balancer.ReleaseState, stay time.Duration, stages ...string) {
+	r := balancer.Release{Service: "s", Name: "x", From: "d", To: "new", State: state}
+	for _, text := range stages {
+		stage := balancer.Stage{Percent: r.Percent(), StayTill: time.Now().Add(stay)}
+		if _, err := fmt.Sscan(text, &stage.Percent); err != nil {
+			stage.Tenants = []string{text}
+		}
+		r.Stages = append(r.Stages, stage)
+	}
+	if state == balancer.Finished {
+		r.Replaced = map[string]string{"d": "new"}
+	}
+	s.router.SetReleases([]balancer.Release{r})
+}
+
+// TestReleaseSessions: sessions stay in the old domain for their time, and go back at once.
+func TestReleaseSessions(t *testing.T) {
+	t.Parallel()
+	s := newSplit(t, balancer.AffinityCookie, map[string]balancer.Rule{"/apart": {Domain: "apart"}, "/same": {Domain: "d"}})
+	s.release(balancer.Running, time.Hour, "0")
+	old := s.get("/t/t1/", "").set
+	s.release(balancer.Running, time.Hour, "t1", "t7")
+	first := s.get("/t/t1/", "")
+	for path, want := range map[string]string{"/t/t1/": "new", "/same/t/t1/": "new", "/apart/t/t1/": "apart", "/t/t2/": "d", "/t/t7/": "jet", "/": "d"} {
+		s.want(path, s.get(path, "").member, want)
+	}
+	s.same(3, "/t/t1/", old, "d")
+	s.release(balancer.Running, time.Hour, "0")
+	s.want("at a peer that is a stage behind", s.get("/t/t1/", first.set).member, "new")
+	s.release(balancer.Aborted, time.Hour, "t1")
+	s.want("after going back", s.get("/t/t1/", first.set).member, "d")
+	s.release(balancer.Finished, time.Hour, "100")
+	s.same(3, "/t/t1/", old, "d")
+	s.want("after the finish", s.reached(func(i int) string { return fmt.Sprintf("/t/t%d/", i) }, ""), "[jet new]")
+	s.release(balancer.Finished, 0, "100")
+	s.want("after the stay", s.get("/t/t1/", old).member+s.get("/", "").member, "newnew")
+
+	s.router.SetReleases([]balancer.Release{{Service: "s", From: "d", To: "new", State: balancer.Running,
+		Stages: []balancer.Stage{{Tenants: []string{"t1"}}, {Percent: 100, StayTill: time.Now().Add(time.Hour)}}}})
+	s.want("a later stage does not bring an old session back", s.get("/t/t1/", old).member, "new")
+}
+
+// TestReleaseWithoutTenant: such requests are split by weight, but the parts of a page follow that page.
+func TestReleaseWithoutTenant(t *testing.T) {
+	t.Parallel()
+	s := newSplit(t, balancer.AffinityNone, nil)
+	s.release(balancer.Running, time.Hour, "50")
+	s.want("without a page", s.reached(always("/app.js"), ""), "[d new]")
+	for i := range 12 {
+		page := fmt.Sprintf("GET /t/t%d/ HTTP/1.1\r\nHost: a.test\r\nAccept: text/html\r\nConnection: close\r\n", 10+i)
+		if i > 8 {
+			page = strings.Replace(page, "/t/", "/home/", 1)
+		}
+		got := regexp.MustCompile(`(?s)Set-Cookie: (jetway_version\S+);.*\r\n\r\n(\w+)`).FindStringSubmatch(say(t, s.address, page+"\r\n"))
+		if got == nil {
+			t.Fatal("a page has no version")
+		}
+		s.same(5, "/app.js", got[1], got[2])
+		if again := say(t, s.address, page+"Cookie: "+got[1]+"\r\n\r\n"); strings.Contains(again, "Set-Cookie") || !strings.Contains(again, "\r\n\r\n"+got[2]) {
+			t.Errorf("the page of %s again: %s", got[2], again)
+		}
+		s.release(balancer.Aborted, time.Hour, "50")
+		s.same(2, "/app.js", got[1], "d")
+		s.release(balancer.Running, time.Hour, "50")
+	}
+
+	s = newSplit(t, balancer.AffinityCookie, nil)
+	s.release(balancer.Running, time.Hour, "50")
+	for range 8 {
+		first := s.get("/", "")
+		s.same(5, "/", first.set, first.member)
+	}
+}
