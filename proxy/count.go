@@ -131,7 +131,7 @@ func micros(d time.Duration) uint64 {
 // checkQuota refuses the request of a tenant that has used up a quota of its plan.
 func (x *exchange) checkQuota() fault {
 	r, tenants := &x.request, x.request.table.Tenants()
-	if !tenants.HasLimits(&r.decision.Tenant) || r.conn.fromSite || r.conn.background || r.decision.IsOnlyNamed() {
+	if !r.server.meter.HasQuotas() || !tenants.HasLimits(&r.decision.Tenant) || r.conn.fromSite || r.conn.background || r.decision.IsOnlyNamed() {
 		return noFault
 	}
 	plan := tenants.Plan(&r.decision.Tenant)

@@ -164,14 +164,27 @@ const (
 	buckets          = 256 // up to 12 hours
 	bucketsPerDouble = 8
 	shortestTime     = 10 * time.Microsecond
+	root4, root8     = 1.189207115002721, 1.0905077326652577 // of 2
 	countMax         = 1<<56 - 1
 )
 
 func (b bin) bucket() int   { return int(b >> 56) }
 func (b bin) count() uint64 { return uint64(b & countMax) }
 
+// bucketOf returns 8 times the binary logarithm of d / shortestTime. math.Log2 would cost as much as the rest of a count.
 func bucketOf(d time.Duration) int {
-	return min(int(bucketsPerDouble*math.Log2(float64(max(d, shortestTime))/float64(shortestTime))), buckets-1)
+	bits := math.Float64bits(float64(max(d, shortestTime)) / float64(shortestTime))
+	bucket, rest := (int(bits>>52)-1023)*bucketsPerDouble, math.Float64frombits(bits&(1<<52-1)|1023<<52) // from 1 to 2
+	if rest >= math.Sqrt2 {
+		bucket, rest = bucket+4, rest*(1/math.Sqrt2)
+	}
+	if rest >= root4 {
+		bucket, rest = bucket+2, rest*(1/root4)
+	}
+	if rest >= root8 {
+		bucket++
+	}
+	return min(bucket, buckets-1)
 }
 
 // middleOf returns the duration that stands for a bucket.
@@ -179,12 +192,18 @@ func middleOf(bucket float64) time.Duration {
 	return time.Duration(float64(shortestTime) * math.Exp2((bucket+0.5)/bucketsPerDouble))
 }
 
+// find returns where a bucket is, or belongs. It begins where that would be without gaps, which reads less memory than
+// a binary search.
 func (h Histogram) find(bucket int) (i int, found bool) {
-	if n := len(h); n == 0 || h[n-1].bucket() < bucket {
-		return n, false
+	if len(h) == 0 || bucket < h[0].bucket() {
+		return 0, false
 	}
-	i, _ = slices.BinarySearch(h, bin(bucket)<<56)
-	return i, h[i].bucket() == bucket
+	for i = min(bucket-h[0].bucket(), len(h)-1); h[i].bucket() > bucket; i-- {
+	}
+	if h[i].bucket() == bucket {
+		return i, true
+	}
+	return i + 1, false
 }
 
 func (h *Histogram) add(bucket int, n uint64) {

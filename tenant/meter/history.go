@@ -85,7 +85,7 @@ func (r *row) endMinute(minute, next int64, byMinute bool, w *scratch) {
 	if isNew {
 		joined.figures = w.add(joined.figures, &r.now)
 		w.past = joined.appendTo(w.past)
-		r.now.reset()
+		r.resetNow()
 	}
 	if isNew || len(w.past) != len(r.past) {
 		r.past = bytes.Clone(w.past)
@@ -105,7 +105,7 @@ func (m *Meter) BeginMinute(now time.Time) {
 		for name, e := range sh.tenants {
 			e.rows = slices.DeleteFunc(e.rows, func(r *row) bool {
 				r.endMinute(minute, next, e.byMinute, &w)
-				return len(r.past) == 0 && r.unbilled == Counts{}
+				return len(r.past) == 0 && r.unbilled() == Counts{}
 			})
 			if len(e.rows) == 0 && e.running == 0 {
 				delete(sh.tenants, name)
@@ -279,7 +279,8 @@ func (m *Meter) HandOver() []byte {
 				if len(r.total) > 0 || !r.now.IsZero() {
 					appendRow(&out, e, r, &span{figures: w.add(r.total, &r.now)})
 					r.report(&q, minute, &w, func(s span) { appendRow(&out, e, r, &s) })
-					r.now, r.total, r.past = Figures{}, nil, nil
+					r.resetNow()
+					r.total, r.past = nil, nil
 				}
 			}
 		}

@@ -33,7 +33,7 @@ type shard struct {
 	_       [40]byte            // a cache line of its own
 }
 
-// entry is an active tenant. Requests without a tenant have one in each shard, with the name "".
+// entry is an active tenant. Requests without a tenant can have one in each shard, with the name "".
 type entry struct {
 	name     string
 	rows     []*row
@@ -41,6 +41,9 @@ type entry struct {
 	running  int32 // requests that Admit has let in, and that are not counted yet
 	hasQuota bool  // Admit has seen it since the last RecentlySpent
 	byMinute bool  // its history keeps single minutes
+	// Most tenants have one row. Beside the entry, it costs fewer cache misses.
+	firstRows [1]*row
+	firstRow  row
 }
 
 // row has the counts of a tenant in one domain of one service.
@@ -49,7 +52,23 @@ type row struct {
 	now             Figures // of this minute
 	total           []byte  // packed Figures of all earlier minutes
 	past            []byte  // the spans of the last hour
-	unbilled        Counts  // since the last TakeUsage
+	billed          Counts  // now.Counts minus this is what TakeUsage has not taken; it can wrap around
+}
+
+func (r *row) unbilled() Counts {
+	c := r.now.Counts
+	for i := range c {
+		c[i] -= r.billed[i]
+	}
+	return c
+}
+
+// resetNow removes the figures of this minute, but not their usage.
+func (r *row) resetNow() {
+	for i := range r.billed {
+		r.billed[i] -= r.now.Counts[i]
+	}
+	r.now.reset()
 }
 
 // New returns a Meter that has counted nothing.
@@ -73,11 +92,14 @@ type Sample struct {
 // Count adds a sample. tenant is empty for requests without a known tenant. They are spread over the
 // shards by spread, which can be any number that stays the same for a while.
 func (m *Meter) Count(tenant []byte, spread uint32, s *Sample) {
-	const anonymousShards = 16 // each can have a row for each domain
-	sh, bucket := &m.shards[spread%anonymousShards], 0
+	const shardsOfDomain = 4 // each has its own row
+	hash, bucket := uint64(0), 0
 	if len(tenant) > 0 {
-		sh = &m.shards[maphash.Bytes(m.seed, tenant)%shardCount]
+		hash = maphash.Bytes(m.seed, tenant)
+	} else {
+		hash = maphash.String(m.seed, s.Domain) + uint64(spread%shardsOfDomain)
 	}
+	sh := &m.shards[hash%shardCount]
 	if s.Ended {
 		bucket = bucketOf(s.Took)
 	}
@@ -86,7 +108,6 @@ func (m *Meter) Count(tenant []byte, spread uint32, s *Sample) {
 	e := sh.entry(tenant)
 	r := e.row(s.Service, s.Domain)
 	r.now.Counts.Add(&s.Counts)
-	r.unbilled.Add(&s.Counts)
 	if s.Admitted {
 		e.running--
 	}
@@ -148,9 +169,12 @@ func (e *entry) row(service, domain string) *row {
 			hi = mid
 		}
 	}
-	e.rows = append(e.rows, nil)
-	copy(e.rows[lo+1:], e.rows[lo:])
-	e.rows[lo] = &row{service: service, domain: domain}
+	if len(e.rows) == 0 {
+		e.firstRow = row{service: service, domain: domain}
+		e.rows = append(e.firstRows[:0], &e.firstRow)
+	} else {
+		e.rows = slices.Insert(e.rows, lo, &row{service: service, domain: domain})
+	}
 	return e.rows[lo]
 }
 
@@ -201,18 +225,19 @@ func (m *Meter) Busiest(n int) (names []string) {
 // for one tenant and service. bill must not block or call the Meter.
 func (m *Meter) TakeUsage(bill func(tenant, service string, c *Counts)) {
 	day, quotas := m.day.Load(), m.quotas.Load()
+	var c Counts
 	m.eachShard(func(sh *shard) {
 		for _, e := range sh.tenants {
 			for _, r := range e.rows {
-				if r.unbilled == (Counts{}) {
+				if c = r.unbilled(); c == (Counts{}) {
 					continue
 				}
-				bill(e.name, r.service, &r.unbilled)
+				bill(e.name, r.service, &c)
 				if quotas && e.name != "" {
-					use := UseOf(&r.unbilled)
+					use := UseOf(&c)
 					sh.account(e.name).own.Add(Spent{day, use, use})
 				}
-				r.unbilled = Counts{}
+				r.billed = r.now.Counts
 			}
 		}
 	})

@@ -91,6 +91,9 @@ func (sh *shard) account(tenant string) *account {
 	return a
 }
 
+// HasQuotas reports what SetDate has said.
+func (m *Meter) HasQuotas() bool { return m.quotas.Load() }
+
 // Date returns the day of SetDate.
 func (m *Meter) Date() int32 { return m.day.Load() }
 
@@ -158,7 +161,8 @@ func (e *entry) spent(a *account, date int32, withPeers bool) Spent {
 		}
 	}
 	for i := 0; e != nil && i < len(e.rows); i++ {
-		use := UseOf(&e.rows[i].unbilled)
+		c := e.rows[i].unbilled()
+		use := UseOf(&c)
 		s.Add(Spent{date, use, use})
 	}
 	return s

@@ -361,7 +361,7 @@ func TestTenantPanel(t *testing.T) {
 	s.call("Input.insertText", map[string]any{"text": "ACM"}, nil)
 	s.shows("#tenant-found", `acme.com\s+[\d,]+\s+100 %`)
 	s.press("Enter")
-	s.shows("dialog[open]", `(?s)all of its requests fail.*100 % failed.*5xx: \d`)
+	s.shows("dialog[open]", `(?s)all of its requests fail.*100 % failed.*5xx:.\d`)
 	for _, scheme := range []string{"light", "dark"} {
 		s.scheme(scheme)
 		for _, width := range []int{1440, 390} {

@@ -31,7 +31,8 @@ export function headline(v) {
       ? [mark(first.tone), first.text + '. ', el('span', {class: 'quiet'}, effect)]
       : [mark('good'), 'Everything is all right'],
   );
-  const more = i => [i.more, i.command && [' ', command(i.command)]];
+  const figures = i => i.kind === 'tenant' && [' ', el('button', {class: 'link', 'data-pick': 'tenant ' + i.key}, 'Its last hour')];
+  const more = i => [i.more, figures(i), i.command && [' ', command(i.command)]];
   const other = i => [
     mark(i.tone),
     i.kind ? el('button', {class: 'link', 'data-pick': i.kind + ' ' + i.key}, i.text) : i.text,

@@ -83,7 +83,7 @@ export function tenant(v, key, t) {
   const h = t.last_hour;
   const live = v.tenants.find(t => t.name === key);
   const usedUp = (t.quotas ?? []).some(q => q.used >= q.limit);
-  const classes = [1, 2, 3, 4, 5].filter(n => h[`status_${n}xx`]).map(n => `${n}xx: ${count(h[`status_${n}xx`])}`);
+  const classes = [1, 2, 3, 4, 5].filter(n => h[`status_${n}xx`]).map(n => `${n}xx:\u00a0${count(h[`status_${n}xx`])}`);
   const reasons = Object.entries(h.reasons ?? {}).sort((a, b) => b[1] - a[1]);
   const latest = h.spans.at(-1);
   return {
@@ -97,15 +97,18 @@ export function tenant(v, key, t) {
     facts: [
       ['Now', live && `${rate(live.requests)} requests/s` + (live.inFlight ? `, ${count(live.inFlight)} in flight` : '')],
       ['By status', classes.join(', ')],
-      ['Refused or cut off', h.requests > 0 && (reasons.map(([code, n]) => `${code}: ${count(n)}`).join(', ') || 'none')],
+      ['Refused or cut off', h.requests > 0 && (reasons.map(([code, n]) => `${code}:\u00a0${count(n)}`).join(', ') || 'none')],
       ...(t.quotas ?? []).map(quota),
       ['State', t.state !== 'known' && t.state],
       ['Number', t.id],
       ['Plan', t.plan],
-      ['Domains', [...new Set(t.domains.map(d => d.domain).filter(Boolean))].slice(0, 8).join(', ')],
+      ['Domains', [...new Set(t.domains.map(place).filter(Boolean))].slice(0, 8).join('; ')],
+      ['Only at', t.sites?.join(', ')],
     ],
   };
 }
+
+const place = d => (d.missing_domain ? d.missing_domain + ', which does not exist' : d.domain && `${d.domain}, by ${d.placed_by}`);
 
 const volume = n => {
   const unit = Math.min(Math.floor(Math.log10(Math.max(n, 1)) / 3), 5);
@@ -117,7 +120,7 @@ function quota(q) {
   const text = {bytes: volume, member_seconds: duration}[q.of] ?? count;
   const unit = {requests: ' requests', member_seconds: ' at members'}[q.of] ?? '';
   return [
-    q.period === 'day' ? 'Quota of today' : 'Quota of the month',
+    q.period === 'day' ? 'Daily quota' : 'Monthly quota',
     [
       el('span', {}, q.used >= q.limit && mark('warn'), `${text(q.used)} of ${text(q.limit)}${unit}`),
       el('progress', {max: q.limit, value: Math.min(q.used, q.limit), 'aria-label': 'Used part of the quota'}),
@@ -139,12 +142,14 @@ function charts(h, now) {
       });
     const picture = {viewBox: `0 0 ${MINUTES} ${HEIGHT}`, preserveAspectRatio: 'none', role: 'img', 'aria-label': `${name}, up to ${scale(most)}`};
     const keys = layers.filter(([, , text]) => text).map(([look, , text]) => el('span', {}, el('span', {class: 'key ' + look}), text));
+    const caption = el('figcaption', {}, el('b', {}, name), el('span', {}, summary));
+    if (!most) return el('figure', {}, caption);
     return el(
       'figure',
       {},
-      el('figcaption', {}, el('b', {}, name), el('span', {}, summary)),
+      caption,
       svg('svg', picture, layers.map(([look, value]) => svg('path', {class: look, d: bars(value).join('') || 'M0 0'}))),
-      el('p', {}, keys, el('span', {class: 'scale'}, most ? 'up to ' + scale(most) : '')),
+      el('p', {}, keys, el('span', {class: 'scale'}, 'up to ' + scale(most))),
     );
   };
   const perMinute = value => s => value(s) / s.minutes;
@@ -153,7 +158,7 @@ function charts(h, now) {
     'div',
     {class: 'charts'},
     el('p', {class: 'hour'}, el('span', {}, clock(first * 60e3).slice(0, 5)), el('span', {}, 'the last hour'), el('span', {}, 'now')),
-    chart('Requests', `${count(h.requests)}, ${percent(h.status_5xx / h.requests)} failed`, n => plural(Math.ceil(n), 'request') + '/min', [
+    chart('Requests', `${count(h.requests)} in all, ${percent(h.status_5xx / h.requests)} failed`, n => plural(Math.ceil(n), 'request') + '/min', [
       ['pale', perMinute(s => s.requests), 'all'],
       ['amber', perMinute(s => s.status_4xx + s.status_5xx), '4xx'],
       ['red', perMinute(s => s.status_5xx), '5xx'],
@@ -163,7 +168,7 @@ function charts(h, now) {
       ['strong', s => s.p50_seconds, 'median'],
     ]),
     chart('Time in the queue', h.queue_seconds ? ms(queue(h)) + ' for each request' : 'none', ms, [['amber', queue]]),
-    chart('Time at members', duration(h.member_seconds), s => duration(s) + '/min', [['pale', perMinute(s => s.member_seconds)]]),
+    chart('Time at members', duration(h.member_seconds), s => `${s < 6 ? (s / 60).toPrecision(1) : rate(s / 60)} requests at a time`, [['pale', perMinute(s => s.member_seconds)]]),
     chart('Bytes', `${volume(h.bytes_in)} in, ${volume(h.bytes_out)} out`, n => volume(n) + '/min', [
       ['pale', perMinute(s => s.bytes_in + s.bytes_out), 'out'],
       ['strong', perMinute(s => s.bytes_in), 'in'],
