@@ -209,4 +209,4 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} cannot write its usage records"
-          description: "Is the disk of state_dir full? Jetway keeps the usage in memory, so do not stop or upgrade it before this works again."
+          description: "Is the disk of state_dir full? Jetway keeps the usage in memory, so do not stop it before this works again."

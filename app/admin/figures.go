@@ -269,7 +269,8 @@ func (s *Server) sufferingByName() map[string]string {
 }
 
 // usageProblems returns the tenants that suffer while the others are well, and whether usage cannot be written.
-func (s *Server) usageProblems(r *http.Request) (list []Problem) {
+// A tenant that floods is a problem already.
+func (s *Server) usageProblems(r *http.Request, floods []Flood) (list []Problem) {
 	if s.deps.Usage == nil {
 		return nil
 	}
@@ -279,7 +280,7 @@ func (s *Server) usageProblems(r *http.Request) (list []Problem) {
 		if !isOperator(r) {
 			p = Problem{Text: "a tenant" + strings.TrimPrefix(p.Text, t.Tenant), Command: "jetway tenants top --by errors"}
 		}
-		if i < problemNamesMax && !slices.Contains(list, p) {
+		if i < problemNamesMax && !slices.Contains(list, p) && !slices.ContainsFunc(floods, func(f Flood) bool { return f.Tenant == t.Tenant }) {
 			list = append(list, p)
 		}
 	}

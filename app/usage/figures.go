@@ -16,12 +16,13 @@ import (
 
 // Names of questions. They have the version of their format.
 const (
-	askFigures  = "figures/1"
-	askTakeOver = "figures.take_over/1"
-	askUsage    = "usage/1"
-	askFlush    = "usage.flush/1"
-	askReread   = "usage.reread/1"
-	askSpent    = "spent/1"
+	askFigures   = "figures/1"
+	askTakeOver  = "figures.take_over/1"
+	askUsage     = "usage/1"
+	askFlush     = "usage.flush/1"
+	askReread    = "usage.reread/1"
+	askUnwritten = "usage.take_over/1"
+	askSpent     = "spent/1"
 )
 
 // figureSource says whether running totals can be compared with earlier ones.

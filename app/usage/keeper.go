@@ -5,7 +5,9 @@ package usage
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -90,6 +92,7 @@ func New(o Options) *Keeper {
 	o.Peers.Handle(askUsage, k.answerUsage)
 	o.Peers.Handle(askFlush, func(ctx context.Context, _ []byte) ([]byte, error) { return nil, k.flushAll(ctx) })
 	o.Peers.Handle(askReread, k.noteOtherWriter)
+	o.Peers.Handle(askUnwritten, k.takeOverUnwritten)
 	o.Peers.Handle(askSpent, k.answerSpent)
 	return k
 }
@@ -168,7 +171,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 	}
 	jobs.Wait()
 	k.quotas.reading.Wait()
-	if err := k.flush(nil); err != nil {
+	if err := k.flush(nil); err != nil && !k.handOverUnwritten() {
 		k.Log.Error().Err(err).Msg("cannot write the usage before the stop; what was not written is lost")
 	}
 	k.tellNextProcess()
@@ -196,15 +199,16 @@ func (k *Keeper) keepTime(ctx context.Context) {
 // keepFiles writes the usage, and the records of the periods that are over.
 func (k *Keeper) keepFiles(ctx context.Context) {
 	var tidied time.Time
-	var tidyErr error
 	for {
 		err := k.flushAndReread(ctx)
-		// Periods end with a minute. What is not written yet belongs into their records.
-		if due := time.Now().Add(-closeAfter).Truncate(time.Minute); err == nil && (tidyErr != nil || !due.Equal(tidied)) && k.Replaced.Err() == nil {
-			tidied, tidyErr = due, k.tidy(time.Now())
-		}
-		if err == nil {
-			err = tidyErr
+		switch due := time.Now().Add(-closeAfter).Truncate(time.Minute); { // periods end with a minute
+		case k.Replaced.Err() != nil:
+		case err != nil: // what is not written yet belongs into their records, but old ones can make room
+			k.tidy(time.Time{})
+		case !due.Equal(tidied):
+			if err = k.tidy(time.Now()); err == nil {
+				tidied = due
+			}
 		}
 		k.noteFailure(err)
 		k.tellNextProcess()
@@ -250,7 +254,9 @@ func (k *Keeper) flush(around func() (after func())) (err error) {
 	return err
 }
 
-func (k *Keeper) tidy(now time.Time) error {
+// tidy removes old files, and writes the records of the periods that were over at a time.
+func (k *Keeper) tidy(over time.Time) error {
+	now := time.Now()
 	k.mu.Lock()
 	removeBefore := now.Add(-k.cfg.Keep)
 	if month, _ := meter.Bounds(meter.DateOf(now), true); k.quotas.on.Load() && month.Before(removeBefore) {
@@ -265,7 +271,12 @@ func (k *Keeper) tidy(now time.Time) error {
 	}
 	k.writing.Lock()
 	defer k.writing.Unlock()
-	damaged, err := k.folder.tidy(now, removeBefore)
+	for node, seen := range k.seenPeers() {
+		if seen.Before(removeBefore) {
+			os.Remove(k.peerPath(node)) // if this fails, it only stays
+		}
+	}
+	damaged, err := k.folder.tidy(over, removeBefore)
 	for _, path := range damaged {
 		k.Log.Error().Str("kept_as", path).Msg("a journal of usage has damaged lines; the records of its period lack them")
 	}
@@ -300,4 +311,42 @@ func (k *Keeper) flushAll(ctx context.Context) error {
 		}
 	}
 	return k.flush(nil)
+}
+
+// unwritten is usage that a process could not write.
+type unwritten struct {
+	From, To int64
+	Sums     []Sum
+}
+
+// handOverUnwritten gives what is pending to the process that has replaced this one, and reports whether it has got it.
+func (k *Keeper) handOverUnwritten() bool {
+	var list []unwritten
+	k.mu.Lock()
+	for p, t := range k.pending {
+		list = append(list, unwritten{p.from, p.to, t.sums()})
+	}
+	k.mu.Unlock()
+	question, _ := json.Marshal(list) // never fails
+	ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
+	defer cancel()
+	answers := k.Peers.AskProcesses(ctx, true, askUnwritten, question)
+	return len(answers) > 0 && answers[0].Err == nil
+}
+
+func (k *Keeper) takeOverUnwritten(_ context.Context, question []byte) ([]byte, error) {
+	var list []unwritten
+	if err := json.Unmarshal(question, &list); err != nil {
+		return nil, err
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for _, u := range list {
+		for _, s := range u.Sums {
+			c := s.Counts()
+			k.pendingLocked(period{u.From, u.To}).add(payer{s.Tenant, s.Service}, &c)
+		}
+	}
+	k.quotas.reread.Store(true)
+	return nil, nil
 }

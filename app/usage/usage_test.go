@@ -227,7 +227,11 @@ func TestDiskFails(t *testing.T) {
 			p.serve("t", 5)
 			time.Sleep(time.Minute + time.Second)
 		}
-		if p.Failure() == "" {
+		old := p
+		p = old.upgrade(t)
+		p.Configure(p.cfg, nil)
+		old.stop()
+		if time.Sleep(flushEvery); p.Failure() == "" {
 			t.Error("no failure")
 		}
 		os.Remove(p.folder.path)

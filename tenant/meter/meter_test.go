@@ -148,6 +148,12 @@ func TestSuffering(t *testing.T) {
 		if len(named) != c.named {
 			t.Errorf("%+v: %+v", c, named)
 		}
+		for i := range 100 * 20 {
+			m.Count(fmt.Append(nil, "t", i%100), 0, request(200, 40*time.Millisecond))
+		}
+		if named = m.Review(3 * time.Second); len(named) > 0 || bucketOf(slowTime) != slowBucket {
+			t.Errorf("%+v: it is over, but %+v", c, named)
+		}
 	}
 }
 

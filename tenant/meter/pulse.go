@@ -9,11 +9,13 @@ import (
 
 // pulse says how a tenant is at the moment. Older requests weigh less and less.
 type pulse struct {
-	requests, failed float32 // of about the last recentTime
-	buckets          float32 // sum of their buckets, so the mean is that of the logarithms of their times
-	usual            float32 // mean bucket of about the last usualTime; 0: not known
-	load             float32 // requests of about the last hour
-	sufferedFor      uint8   // minutes for which it still counts as one that has suffered
+	requests, failed       float32 // of about the last recentTime
+	buckets                float32 // sum of their buckets, so the mean is that of the logarithms of their times
+	usual                  float32 // mean bucket of about the last usualTime; 0: not known
+	load                   float32 // requests of about the last hour
+	idle                   float32 // seconds since the last request
+	sinceFailed, sinceSlow uint16  // requests since the last such one
+	sufferedFor            uint8   // minutes for which it still counts as one that has suffered
 }
 
 const (
@@ -22,14 +24,33 @@ const (
 	// A tenant is slow if its requests take slowTime, and slowFactor times as long as usual.
 	slowTime   = 300 * time.Millisecond
 	slowFactor = 4
+	slowBucket = 118 // that of slowTime
 )
 
 func (p *pulse) count(bucket int, failed bool) {
 	p.requests++
 	p.load++
 	p.buckets += float32(bucket)
+	p.idle, p.sinceFailed, p.sinceSlow = 0, min(p.sinceFailed, 1000)+1, min(p.sinceSlow, 1000)+1
 	if failed {
-		p.failed++
+		p.failed, p.sinceFailed = p.failed+1, 0
+	}
+	if bucket >= slowBucket {
+		p.sinceSlow = 0
+	}
+}
+
+// forgetWhatIsOver ends a trouble sooner than its weight fades, which takes minutes after a burst: if there are no
+// requests any more, or so many good ones in a row that it cannot be luck.
+func (p *pulse) forgetWhatIsOver(passed time.Duration) {
+	if p.idle > float32(recentTime.Seconds()) {
+		p.requests, p.failed, p.buckets = 0, 0, 0
+	}
+	if p.idle += float32(passed.Seconds()); float32(p.sinceFailed)*p.failed > 8*p.requests {
+		p.failed = 0
+	}
+	if p.sinceSlow > 12 && p.isSlow() {
+		p.buckets = p.usual * p.requests
 	}
 }
 
@@ -82,6 +103,7 @@ func (m *Meter) Review(passed time.Duration) []Sufferer {
 			if p.usual == 0 && p.requests > 0 { // until it has a past, it is compared with the others
 				p.usual = typical
 			}
+			p.forgetWhatIsOver(passed)
 			switch fails, slow := p.fails(), p.isSlow(); {
 			case name == "":
 				nameless.requests, nameless.failed = nameless.requests+p.requests, nameless.failed+p.failed
@@ -93,9 +115,7 @@ func (m *Meter) Review(passed time.Duration) []Sufferer {
 			if p.requests >= 1 {
 				p.usual += learn * (p.buckets/p.requests - p.usual)
 			}
-			if p.requests, p.failed, p.buckets = p.requests*keep, p.failed*keep, p.buckets*keep; p.requests < 0.01 {
-				p.requests, p.failed, p.buckets = 0, 0, 0
-			}
+			p.requests, p.failed, p.buckets = p.requests*keep, p.failed*keep, p.buckets*keep
 		}
 	})
 	if nameless.isWell() {
