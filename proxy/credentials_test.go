@@ -15,7 +15,7 @@ import (
 )
 
 // credentialRunner returns a function that runs the filters for a request, and returns the tenant or the reason of a refusal.
-func credentialRunner(t *testing.T, rules filter.Identify, headers, subject string) func() string {
+func credentialRunner(t testing.TB, rules filter.Identify, headers, subject string) func() string {
 	chains := filter.NewSet(testLog()).Prepare(func(string) ([]byte, error) {
 		return []byte(`{"keys": [{"kty": "oct", "k": "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA"}]}`), nil
 	})
@@ -66,5 +66,17 @@ func TestTenantOfCertificate(t *testing.T) {
 		if got := credentialRunner(t, filter.Identify{{ClientCert: &tenant.ClientCert{Attribute: "O"}}}, "", subject)(); got != want {
 			t.Errorf("%s: got %q, want %q", subject, got, want)
 		}
+	}
+}
+
+func BenchmarkKnownCredential(b *testing.B) {
+	token, _ := jwt.NewWithClaims(jwt.SigningMethodHS256, jwt.MapClaims{"iss": "app", "aud": "api", "org": "acme", "pad": make([]byte, 320), "exp": time.Now().Add(time.Hour).Unix()}).SignedString(make([]byte, 32))
+	rules := filter.Identify{{APIKey: &tenant.APIKey{Header: "X-Api-Key"}}, {JWT: &tenant.JWT{Issuer: "app", Audience: "api", Claim: "org", Header: "Authorization", KeysFile: "keys"}}}
+	for name, headers := range map[string]string{"none": "", "key": "X-Api-Key: k\r\n", "token": "Authorization: Bearer " + token + "\r\n"} {
+		b.Run(name, func(b *testing.B) {
+			for run := credentialRunner(b, rules, headers, ""); b.Loop(); {
+				run()
+			}
+		})
 	}
 }

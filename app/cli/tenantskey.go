@@ -210,8 +210,10 @@ command reads the key itself from standard input.`,
 			return errors.Join(err, failed)
 		}
 		fmt.Fprintf(c.OutOrStdout(), "key %.*s is removed from %s\n", keyIDLength, hash, path)
-		if err != nil {
-			fmt.Fprintf(c.ErrOrStderr(), "no running Jetway was told, so peers still accept the key: %v; run \"jetway tenants key revoke %s\" on one of them (warning)\n", err, hash)
+		if cfg, _ := config.Outline(cl.file); err != nil && cfg != nil && cfg.Standby != nil {
+			return fmt.Errorf("the peers still accept the key; run \"jetway tenants key revoke %s\" on one of them: %w", hash, err)
+		} else if err != nil {
+			fmt.Fprintf(c.ErrOrStderr(), "no running Jetway was told: %v (warning)\n", err)
 		}
 		return nil
 	}

@@ -72,7 +72,7 @@ func conditionsKind(ofHeaders bool, parse func(string) (string, error)) kind {
 		n, all := &yaml.Node{Kind: yaml.MappingNode}, *field.(*map[string]string)
 		for _, name := range slices.Sorted(maps.Keys(all)) {
 			text, lower := p.text(k.name, all[name]), strings.ToLower(name)
-			if p.written != nil && p.written[expandedValue{k.name, all[name]}] == "" && (isSecretKey(lower) || strings.Contains(lower, "auth") || lower == "cookie") {
+			if k.name != "claim_headers" && p.written != nil && p.written[expandedValue{k.name, all[name]}] == "" && (isSecretKey(lower) || strings.Contains(lower, "auth") || lower == "cookie") {
 				text = textNode(maskedText)
 			}
 			add(n, name, text)
@@ -178,12 +178,16 @@ func hasAll(in, part map[string]string) bool {
 // has an entry of its own.
 func (c *Config) FilterTexts() func(balancer.ClusterID) map[string]string {
 	keys, p := keysOf(reflect.TypeFor[filter.Config]()), printer{written: c.environment.written, omitDefaults: true}
+	identify := keysOf(reflect.TypeFor[serviceRules]()).find("identify")
 	return func(id balancer.ClusterID) map[string]string {
 		filters, texts := c.filters[id], map[string]string{}
 		filters.Off = nil
 		put := func(name string, n *yaml.Node) {
 			text, _ := yaml.Marshal(n) // plain nodes can always be printed
 			texts[name] += string(text)
+		}
+		if filters.Identify != nil {
+			put("identify", p.list(identify, reflect.ValueOf(filters.Identify)))
 		}
 		n, _ := p.section(keys, reflect.ValueOf(&filters).Elem())
 		for name, value := range entries(n) {

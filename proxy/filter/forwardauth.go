@@ -30,7 +30,7 @@ type ForwardAuth struct {
 	// with `url`: PEM, the CAs of the service
 	CAFile string `key:"ca_file,optional" is:"file" check:"certificates" missing:"the system's CAs"`
 	// headers of its response that members get; Jetway always removes the client's headers with these names
-	Headers []string `key:"headers,optional" is:"header field"`
+	Headers []string `key:"headers,optional" is:"name"`
 	// header of its response that names the tenant
 	TenantHeader string `key:"tenant_header,optional" is:"header field"`
 	// where browsers are sent after a 401, such as `/oauth2/start?rd={url}`; `{url}` is the address that they wanted

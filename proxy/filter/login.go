@@ -75,12 +75,14 @@ func (r *Runner) hasLoginsOf(other *rule) bool {
 	return true
 }
 
-// removeForged removes the headers that tell members who the client is, unless a filter has set them. That includes
+// removeForged removes the client's own headers among those that tell members who it is. That includes
 // those of logins that this request does not have.
 func (r *Runner) removeForged(c *Chain) {
 	for _, name := range c.identity {
-		if !slices.ContainsFunc(r.edits, func(e edit) bool { return e.name == name || http1.SameHeader([]byte(e.name), name) }) {
-			r.edits = append(r.edits, edit{name: name})
+		if !strings.EqualFold(name, "authorization") && !strings.EqualFold(name, "cookie") {
+			r.Request.DropAllSpellings(name)
+		} else if !slices.ContainsFunc(r.edits, func(e edit) bool { return strings.EqualFold(e.name, name) }) {
+			r.edits = append(r.edits, edit{name: name}) // the login of another site needs it
 		}
 	}
 }

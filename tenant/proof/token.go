@@ -1,6 +1,7 @@
 package proof
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -173,7 +174,7 @@ func checkTimes(claims jwt.MapClaims, q *Request) (until time.Time, err error) {
 		q.note("time: it begins in %.0f s", begin-now)
 		return until, Invalid("The token is not valid yet")
 	}
-	q.note("time: valid for %.0f s more", end-now)
+	q.note("time: valid for %s more", time.Duration(min(end-now, 1e9))*time.Second)
 	return q.Now.Add(time.Duration(min(end-now, 24*3600) * float64(time.Second))), nil
 }
 
@@ -206,7 +207,7 @@ func (t *Tokens) checkWith(r *TokenRule, claims jwt.MapClaims, s *signature, q *
 	if token.key, err = t.verify(s, token.set, q); err != nil {
 		return nil, err
 	}
-	q.note("signature: right, with the key %q", token.key.jwk.Kid)
+	q.note("signature: right, with the key %s", cmp.Or(token.key.jwk.Kid, "that has no name"))
 	token.Headers = r.headersOf(claims)
 	return token, nil
 }

@@ -95,6 +95,7 @@ func authService(asked *atomic.Int64) http.HandlerFunc {
 			h["Set-Cookie"] = []string{"s=acme", "other=1"}
 		default:
 			h["X-Auth-User"], h["X-Auth-Org"] = []string{"ann"}, strings.Split(session, "+")
+			h["X-Tenant-Name"], h["Authorization"] = h["X-Auth-Org"], []string{"Bearer own"}
 		}
 	}
 }
@@ -115,6 +116,7 @@ services:
   b:
     hosts: [b.test]
     forward_auth: {domain: auth, path: /check, tenant_header: X-Auth-Org}
+    rules: [{path: /own, forward_auth: {domain: auth, tenant_header: X-Tenant-Name, headers: [Authorization]}}]
     domains: {b: {}, private: {tenant_range: "3", cors: [https://app.test]}}
   c:
     hosts: [c.test, d.test]
@@ -139,6 +141,8 @@ services:
 	s.expect(t, "OPTIONS a.test/"+preflight, 204)
 
 	s.expect(t, "GET b.test/\nCookie: s=Big"+forged, 200, "member private", "X-Tenant-Name: big\n", "X-Tenant-Proof: forward_auth\n", "!Org: root")
+	s.expect(t, "GET b.test/own\nCookie: s=acme\nAuthorization: root", 200, "X-Tenant-Name: acme\n", "Authorization: Bearer own\n", "!root")
+	s.expect(t, "GET b.test/own\nCookie: s=nameless\nAuthorization: root", 200, "!root")
 	s.expect(t, "GET b.test/t/big/\nCookie: s=nameless", 200, "member private", "!X-Tenant-Proof")
 	s.expect(t, "GET b.test/t/big/\nCookie: s=acme", 400, "ambiguous_tenant")
 	s.expect(t, "GET b.test/\nCookie: s=acme+big", 403, "login_refused")
