@@ -26,7 +26,8 @@ type Cluster struct {
 	checkAt   []*Endpoint // for each upstream, where to check its health; nil: no listener uses it
 	views     []ListenerView
 
-	subDomains map[string]*Cluster // of its domain in its service, by name
+	subDomains     map[string]*Cluster // of its domain in its service, by name
+	namedAllowance string              // see RoutingDecision.allowance
 }
 
 // ClusterState has the counters of a cluster. It stays the same when the Table

@@ -1,7 +1,5 @@
 package balancer
 
-import "cmp"
-
 // This file has what routing does for logins, and for requests that prove their tenant.
 
 // IsOnlyNamed reports whether the request has not proved its tenant, although others of its service do. Anybody can
@@ -11,7 +9,7 @@ func (d *RoutingDecision) IsOnlyNamed() bool { return d.onlyNamed }
 // allowance returns the name under which the limits of its tenant count a request.
 func (d *RoutingDecision) allowance() string {
 	if d.onlyNamed {
-		return cmp.Or(d.Host.namedAllowance, d.Cluster.Config.Key.Domain) // an added host has none
+		return d.Cluster.namedAllowance
 	}
 	return d.Cluster.Config.Service
 }

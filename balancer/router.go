@@ -171,7 +171,7 @@ func (r *Router) rebuildLocked() {
 	for _, list := range [][]ClusterConfig{r.cfg.Clusters, r.added.Clusters} {
 		for i := range list {
 			cc := &list[i]
-			c := &Cluster{Config: cc, State: r.clusterStateLocked(cc.Key)}
+			c := &Cluster{Config: cc, State: r.clusterStateLocked(cc.Key), namedAllowance: cc.Service + " named"}
 			byKey[cc.Key], states[cc.Key] = c, c.State
 			t.clusters = append(t.clusters, c)
 		}

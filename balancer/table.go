@@ -37,22 +37,21 @@ type Table struct {
 
 // Host is a host pattern, with the clusters that list it.
 type Host struct {
-	Pattern        string
-	folder         []byte // its path; nil: all paths
-	Service        string
-	SubDomains     string  // with commas between them; usually one
-	Filters        Filters // that all its clusters have; nil: none
-	RedirectPort   uint16  // to which all its clusters redirect; 0: some do not
-	clusters       []*Cluster
-	tenantRanges   []tenant.IDRange // tenant ranges, sorted, without overlap
-	rangeClusters  []*Cluster       // cluster of each span
-	anyTenant      *Cluster
-	restricted     bool   // at least one cluster has listeners or allow_from
-	hasLogin       bool   // at least one cluster asks who the client is
-	namedAllowance string // see RoutingDecision.allowance
-	identify       *tenant.Identifier
-	byDomain       map[string]*Cluster // the first one of each
-	listed         listedTenants
+	Pattern       string
+	folder        []byte // its path; nil: all paths
+	Service       string
+	SubDomains    string  // with commas between them; usually one
+	Filters       Filters // that all its clusters have; nil: none
+	RedirectPort  uint16  // to which all its clusters redirect; 0: some do not
+	clusters      []*Cluster
+	tenantRanges  []tenant.IDRange // tenant ranges, sorted, without overlap
+	rangeClusters []*Cluster       // cluster of each span
+	anyTenant     *Cluster
+	restricted    bool // at least one cluster has listeners or allow_from
+	hasLogin      bool // at least one cluster asks who the client is
+	identify      *tenant.Identifier
+	byDomain      map[string]*Cluster // the first one of each
+	listed        listedTenants
 
 	isAdded, oneLabel bool // see AddedHost
 	next              *Host
@@ -392,7 +391,7 @@ func (t *Table) addHost(pattern string, c *Cluster) {
 		h = &Host{Pattern: pattern, Service: c.Config.Service, SubDomains: c.Config.Key.SubDomain,
 			Filters: c.Config.Filters, RedirectPort: c.Config.RedirectPort, identify: t.tenants.Identifier(c.Config.Service),
 			byDomain: map[string]*Cluster{}, listed: t.places.services[c.Config.Service]}
-		t.hosts[key], h.namedAllowance = h, h.Service+" named"
+		t.hosts[key] = h
 		if i := strings.IndexByte(key, '/'); i >= 0 {
 			h.folder = []byte(key[i:])
 			t.folders[key[:i]] = append(t.folders[key[:i]], h)

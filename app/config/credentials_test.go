@@ -76,3 +76,10 @@ func TestCredentialMistakes(t *testing.T) {
 		}
 	}
 }
+
+func TestRoutesOfKubernetesCheckCredentials(t *testing.T) {
+	c, _ := decodeFile("f", []byte("loadbalancer: {listeners: [{address: \":80\"}]}\ningress: {}\ntenants: {directory: {file: t.csv}, identify: [{api_key: {}}, {query: t}]}\n"), nil)
+	if rules := c.IngressBase.Filters.Identify; len(rules) != 1 || rules[0].APIKey == nil {
+		t.Errorf("%+v", rules)
+	}
+}
