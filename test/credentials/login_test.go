@@ -63,13 +63,17 @@ services:
 	s.expect(t, "GET b.test/old/admin", 404)
 
 	// Guesses end, but not for the user who is known.
-	harness.Eventually(t, "429", func() bool { return strings.Contains(s.say(t, "GET a.test/"+basic("ann:y")), " 429 ") })
+	for n := 0; !strings.Contains(s.say(t, "GET a.test/"+basic("ann:y")), " 429 "); n++ {
+		if n == 1000 {
+			t.Fatal("guesses have no limit")
+		}
+	}
 	s.expect(t, "GET a.test/"+basic("ann:x"), 200)
 	s.WriteFile(t, "users", "bob"+users[3:])
 	if ok, why := s.ReloadAndWait(t, s.config); !ok {
 		t.Fatal(why)
 	}
-	harness.Eventually(t, "401", func() bool { return strings.Contains(s.say(t, "GET a.test/"+basic("ann:x")), " 401 ") })
+	s.await(t, "GET a.test/"+basic("ann:x"), 401)
 }
 
 // authService decides by the cookie s, and counts its requests.
