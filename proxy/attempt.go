@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"context"
 	"errors"
 	"strconv"
 	"time"
@@ -151,7 +150,7 @@ func (a *attempt) connect(p *endpointPool, forceNew bool) fault {
 	a.refused, p = false, p.forHost(a.request.hostForMember())
 	mc, err := c.takeMemberConn(p), error(nil)
 	if mc == nil {
-		mc, err = p.get(context.Background(), timeout, forceNew, a.request)
+		mc, err = p.get(c.server.dialContext, timeout, forceNew, a.request)
 	}
 	if err != nil || !mc.reused {
 		began := c.recentTime
@@ -204,7 +203,7 @@ func (a *attempt) roundTrip() (f fault, sent bool) {
 	if errors.Is(err, http2.ErrHeadersTooLarge) {
 		return fault(http1.HeadersTooLarge), false
 	}
-	if err != nil && n == 0 && (!r.body.Done || a.notProcessed) {
+	if err != nil && n == 0 && (!r.body.Done || a.notProcessed || err == tcp.ErrNotSilent) {
 		return memberDisconnected, sent
 	}
 	r.phase = phaseWait
@@ -299,7 +298,7 @@ func (a *attempt) send(now time.Time) (sent int, writeErr, readErr error) {
 		a.waitTimer.start(mc, now)
 		defer a.waitTimer.stop(mc)
 	}
-	sent, writeErr, readErr = a.writeReader.WriteRead(mc.Conn.Conn, mc.raw, r.toMember, &a.input)
+	sent, writeErr, readErr = a.writeReader.WriteRead(mc.Conn.Conn, mc.raw, r.toMember, &a.input, mc.reused)
 	a.slow = tcp.TimedOut(readErr)
 	return sent, writeErr, readErr
 }

@@ -13,15 +13,25 @@ import (
 type clientReader struct {
 	ended    chan struct{} // closed when it ends; nil: there is none
 	mustStop atomic.Bool
+	watched  *tcp.Socket // the goroutine begins only when this has something to read; nil: it has begun
 }
 
-func (cr *clientReader) start(read func()) {
+func (cr *clientReader) start(read func()) { cr.startOnInput(nil, read) }
+
+// startOnInput is start, but saves the goroutine for as long as the socket, which can be nil, is silent.
+func (cr *clientReader) startOnInput(socket *tcp.Socket, read func()) {
 	ended := make(chan struct{})
 	cr.ended = ended
-	go func() {
-		defer close(ended)
-		read()
-	}()
+	begin := func() {
+		go func() {
+			defer close(ended)
+			read()
+		}()
+	}
+	if cr.watched = socket; socket == nil || !socket.Watch(begin, true) {
+		cr.watched = nil
+		begin()
+	}
 }
 
 func (cr *clientReader) running() bool {
@@ -36,7 +46,7 @@ func (cr *clientReader) running() bool {
 // stop ends the goroutine and waits for it. mc is the member connection to which
 // it writes; nil: none. Afterwards only the caller uses both connections.
 func (cr *clientReader) stop(c *clientConn, mc *memberConn) {
-	if cr.running() {
+	if neverBegan := cr.watched != nil && cr.watched.Unwatch(); !neverBegan && cr.running() {
 		past := time.Unix(1, 0)
 		cr.mustStop.Store(true)
 		c.stream.SetReadDeadline(past)
@@ -50,7 +60,7 @@ func (cr *clientReader) stop(c *clientConn, mc *memberConn) {
 			mc.ClearDeadlines()
 		}
 	}
-	cr.ended = nil
+	cr.ended, cr.watched = nil, nil
 }
 
 // watchClient calls gone when the client closes its connection, until r.watch is
@@ -59,7 +69,8 @@ func (cr *clientReader) stop(c *clientConn, mc *memberConn) {
 func (r *request) watchClient(gone func()) {
 	c, cr := r.conn, &r.watch
 	c.stream.SetReadBy(time.Time{}) // not in the goroutine: this would overwrite the deadline that stop sets
-	cr.start(func() {
+	socket, _ := c.socket.(*tcp.Socket)
+	cr.startOnInput(socket, func() {
 		defer func() { c.server.logPanic("client watch", recover()) }()
 		for !cr.mustStop.Load() && c.in.Len() < headBuffer {
 			err := c.fill(c.in.Size() + headBuffer)

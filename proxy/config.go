@@ -9,6 +9,7 @@ import (
 	"jetway/internal/compat"
 	"jetway/proxy/accesslog"
 	"jetway/proxy/certs"
+	"jetway/proxy/tcp"
 )
 
 // Config is the part of loadbalancer.conf that the data path uses. Routing and
@@ -27,7 +28,10 @@ type Config struct {
 	TrustedProxies []netip.Prefix `key:"loadbalancer.trusted_proxies"`
 	// true: add a Via header to requests and responses; nginx members then stop compressing, unless they have
 	// `gzip_proxied any`
-	Via         bool `key:"loadbalancer.via"`
+	Via bool `key:"loadbalancer.via"`
+	// how Jetway [uses sockets](performance.md#event-loops); it takes the next one if the system refuses this; a change needs
+	// a restart or an upgrade
+	EventLoops  tcp.Mode `key:"loadbalancer.event_loops" words:"io_uring,epoll,go" default:"io_uring"`
 	SitesConfig `key:",inline"`
 	// headers in which members get the tenant; Jetway removes the client's own headers with these names
 	TenantHeaders TenantHeaders `key:"tenants.headers"`

@@ -406,7 +406,7 @@ func (c *clientConn) awaitRequest(cfg *activeConfig) bool {
 	if c.acceptsNoRequests() { // the deadline that wakes this goroutine may have been overwritten
 		return c.mayHaveRequest(woken) && c.awaitLastRequest(cfg)
 	}
-	if c.server.yieldsCPU && c.requestCount > 0 && !woken {
+	if _, hasLoop := c.socket.(*tcp.Socket); !hasLoop && c.server.yieldsCPU && c.requestCount > 0 && !woken {
 		runtime.Gosched()
 	}
 	err := c.fill(cfg.Limits.HeaderBytes + bufferSize)
@@ -487,7 +487,7 @@ func (c *clientConn) readBeforeClose() {
 // as complete.
 func (c *clientConn) abort(reset bool) {
 	c.lingerOnClose = false
-	if t, ok := c.socket.(*net.TCPConn); ok && reset {
+	if t := tcp.TCP(c.socket); t != nil && reset {
 		t.SetLinger(0)
 	}
 	c.socket.Close()

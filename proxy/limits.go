@@ -121,7 +121,7 @@ const clientDescriptorPercent = 60
 // divideDescriptors divides the descriptors of the process between clients and
 // members.
 func divideDescriptors(limit uint64) (clients, members int) {
-	left := int(min(limit, 1<<30)) - connlimit.ReservedDescriptors(limit) - 2*tcp.PipeLimit(limit)
+	left := int(min(limit, 1<<30)) - connlimit.ReservedDescriptors(limit) - 2*tcp.PipeLimit(limit) - 3*tcp.LoopCount(limit)
 	clients = max(left*clientDescriptorPercent/100, 1)
 	return clients, max(left-clients, 1)
 }

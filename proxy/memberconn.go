@@ -45,7 +45,7 @@ func newMemberConn(p *endpointPool, c net.Conn) *memberConn {
 }
 
 // tcpConn returns the TCP connection, also below TLS; nil: none.
-func (mc *memberConn) tcpConn() *net.TCPConn {
+func (mc *memberConn) tcpConn() tcp.Stream {
 	if t, ok := mc.Conn.Conn.(*tls.Conn); ok {
 		return tcp.TCP(t.NetConn())
 	}
@@ -70,7 +70,18 @@ func (mc *memberConn) fill(limit int) error {
 //
 // No other goroutine may use or close the connection meanwhile, because this
 // reads the file descriptor without the lock of package net.
-func (mc *memberConn) isUsable() bool { return mc.fd < 0 || tcp.Silent(uintptr(mc.fd)) }
+func (mc *memberConn) isUsable() bool {
+	if s, ok := mc.tcpConn().(*tcp.Socket); ok {
+		return s.Silent()
+	}
+	return mc.fd < 0 || tcp.Silent(uintptr(mc.fd))
+}
+
+// isUsableFor is isUsable, but saves its system call if attempt.send will look again. r can be nil.
+func (mc *memberConn) isUsableFor(r *request) bool {
+	s, ok := mc.Conn.Conn.(*tcp.Socket)
+	return ok && r != nil && r.complete && !s.MayHaveInput() || mc.isUsable()
+}
 
 // hasNothingDecrypted reports whether package tls has no more data from the
 // member. isUsable cannot see such data, and the next client would get it as its

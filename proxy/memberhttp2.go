@@ -153,7 +153,7 @@ func (hs *http2Conns) takeStream(timeout time.Duration, r *request) (*http2Conn,
 
 // run opens a connection and serves it until it ends.
 func (hs *http2Conns) run(h *http2Conn, kind http2Kind, timeout time.Duration, ready func()) {
-	mc, err := hs.pool.getConn(context.Background(), timeout, true)
+	mc, err := hs.pool.getConn(context.Background(), timeout, true, nil)
 	if h.err = err; err == nil {
 		mc.in = &h.frames.in
 		h.frames.mc.Store(mc)
@@ -185,7 +185,7 @@ func (hs *http2Conns) openUpgrade(ctx context.Context, timeout time.Duration, r 
 	}
 	p := hs.upgrades
 	hs.mu.Unlock()
-	return p.getConn(ctx, timeout, true)
+	return p.getConn(ctx, timeout, true, nil)
 }
 
 // forUpgrades returns a pool for the same endpoint that speaks HTTP/1.1 and keeps no connections.

@@ -15,6 +15,7 @@ import (
 	"jetway/balancer"
 	"jetway/internal/connlimit"
 	"jetway/proxy/accesslog"
+	"jetway/proxy/tcp"
 )
 
 const (
@@ -166,7 +167,7 @@ func (p *endpointPool) get(ctx context.Context, timeout time.Duration, forceNew 
 			}
 		}
 	}
-	return p.getConn(ctx, timeout, forceNew)
+	return p.getConn(ctx, timeout, forceNew, r)
 }
 
 // getRested returns a connection that has been idle for some time, and at least for pause; nil: none is idle. It
@@ -194,13 +195,13 @@ func (p *endpointPool) getRested(pause time.Duration) *memberConn {
 	return mc
 }
 
-func (p *endpointPool) getConn(ctx context.Context, timeout time.Duration, forceNew bool) (*memberConn, error) {
+func (p *endpointPool) getConn(ctx context.Context, timeout time.Duration, forceNew bool, r *request) (*memberConn, error) {
 	p.mu.Lock()
 	for !forceNew && p.idleConns != nil {
 		mc := p.idleConns
 		p.idleConns, mc.next = mc.next, nil
 		p.mu.Unlock()
-		if mc.isUsable() {
+		if mc.isUsableFor(r) {
 			mc.reused = true
 			return mc, nil
 		}
@@ -253,7 +254,7 @@ func (p *endpointPool) useGrantedConn(ctx context.Context, mc *memberConn, timeo
 	}
 	if !mc.isUsable() {
 		mc.discard()
-		return p.getConn(ctx, timeout, true)
+		return p.getConn(ctx, timeout, true, nil)
 	}
 	mc.reused = true
 	return mc, nil
@@ -284,6 +285,7 @@ func (p *endpointPool) openConn(parent context.Context, timeout time.Duration) (
 		p.uncountConn()
 		return nil, err
 	}
+	conn = tcp.Adopt(parent, conn)
 	mc := newMemberConn(p, conn)
 	mc.setReceiveBuffer(normalReceiveBuffer)
 	if p.tls != nil {

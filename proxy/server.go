@@ -16,6 +16,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -59,6 +60,8 @@ type Server struct {
 	largeBuffers        sync.Pool // of *[]byte, largeBufferSize each
 	headBuffers         sync.Pool // of *[]byte, headBuffer each
 	splicer             tcp.Splicer
+	loops               *tcp.Loops                   // set by Listen; nil: package net does their work
+	dialContext         context.Context              // gives new connections to members to loops
 	yieldsCPU           bool                         // see yieldCPUCoresMax
 	accessLogWriter     *journal.Writer              // writes the access log; writes nothing if there is none
 	accessLogError      atomic.Pointer[error]        // of the last write; points to nil: it succeeded
@@ -117,6 +120,7 @@ func New(cfg Config, router *balancer.Router, log zerolog.Logger) (*Server, erro
 	s.queues.server, s.meter = s, meter.New(time.Now())
 	limit, group := cgroup.FindMemoryLimit("/")
 	s.memory.start(limit)
+	s.dialContext = context.Background()
 	s.memoryGroup, s.cache = group, cache.NewStore(s)
 	s.resizeCache(&cfg)
 	s.yieldsCPU = runtime.GOMAXPROCS(0) <= yieldCPUCoresMax
@@ -195,7 +199,24 @@ func (s *Server) Listen() (err error) {
 	}
 	useLog()
 	s.idleConns = tcp.NewIdlePoller[*clientConn]()
+	s.startLoops()
 	return nil
+}
+
+// startLoops starts the event loops, or as much of them as the system allows.
+func (s *Server) startLoops() {
+	var refused error
+	s.loops, refused = tcp.NewLoops(s.activeConfig.Load().EventLoops, connlimit.DescriptorLimit())
+	s.dialContext = tcp.WithLoops(s.dialContext, s.loops)
+	if mode, reason := s.loops.Mode(); cmp.Or(refused, reason) != nil {
+		s.log.Info().Err(cmp.Or(refused, reason)).Str("event_loops", string(mode)).Msg("the system refuses the fastest way to use sockets; using the next one")
+	}
+}
+
+// EventLoops returns how Jetway uses its sockets, after Listen.
+func (s *Server) EventLoops() tcp.Mode {
+	mode, _ := s.loops.Mode()
+	return mode
 }
 
 // Addresses returns the addresses of the listeners, in the order of the
@@ -232,12 +253,14 @@ func (s *Server) InFlight() int64 { return s.stats.inFlight.Load() }
 // ErrDrainTimeout if it had to cut off requests. Call Listen first.
 func (s *Server) Run(ctx context.Context) error {
 	var loops sync.WaitGroup
+	defer s.loops.Close()
 	defer s.startAccessLog()() // ends after the last request
 	s.mu.Lock()
 	s.startAccepting = func(l *listener) {
 		if err := s.serviceManager.Keep(l.socket.Listener, l.state.Load().Address); err != nil {
 			s.log.Warn().Err(err).Str("listener", l.state.Load().Name).Msg("new connections will be refused during a restart")
 		}
+		l.socket.UseLoops(s.loops)
 		loops.Go(func() { l.run(s) })
 	}
 	for _, l := range s.listeners {

@@ -42,6 +42,9 @@ type WriteReader struct {
 // Direct returns a faster connection in place of c, and its RawConn for a
 // WriteReader. It returns c and nil if c is not a TCP connection.
 func Direct(c net.Conn) (net.Conn, syscall.RawConn) {
+	if s, ok := c.(*Socket); ok {
+		return s, (*rawSocket)(s)
+	}
 	t, ok := c.(*net.TCPConn)
 	if !ok {
 		return c, nil
@@ -54,8 +57,6 @@ func Direct(c net.Conn) (net.Conn, syscall.RawConn) {
 	d.recvFunc, d.sendFunc = d.in.recv, d.out.send
 	return d, raw
 }
-
-func (d *direct) tcpConn() *net.TCPConn { return d.TCPConn }
 
 // Read implements net.Conn.
 func (d *direct) Read(b []byte) (int, error) {
@@ -73,8 +74,11 @@ func (d *direct) readPooled(pool *sync.Pool) (lent *[]byte, n int, err error) {
 
 // WriteRead writes b to c and then reads into an empty buffer, in one operation.
 // This saves a failed read, because there can be no response before b is sent.
-// It returns the number of bytes sent.
-func (r *WriteReader) WriteRead(c net.Conn, raw syscall.RawConn, b []byte, in *Buffer) (sent int, writeErr, readErr error) {
+// It returns the number of bytes sent. With ifSilent, a Socket sends nothing unless it is silent, see ErrNotSilent.
+func (r *WriteReader) WriteRead(c net.Conn, raw syscall.RawConn, b []byte, in *Buffer, ifSilent bool) (sent int, writeErr, readErr error) {
+	if s, ok := c.(*Socket); ok {
+		return s.writeRead(b, in, ifSilent)
+	}
 	if r.recvFunc == nil {
 		r.recvFunc = r.recv
 	}

@@ -13,7 +13,7 @@ const expiryDelayMax = 250 * time.Millisecond
 
 // IdlePoller watches all idle client connections with one epoll instance. An
 // idle connection needs a file descriptor and a map entry, but no goroutine and
-// no buffer. The Go runtime's poller watches the epoll instance.
+// no buffer. The Go runtime's poller watches the epoll instance. A Socket is watched by its loop.
 //
 // A nil *IdlePoller takes no connections, so that they keep their goroutine.
 type IdlePoller[C IdleConn] struct {
@@ -65,7 +65,12 @@ func (p *IdlePoller[C]) Add(c C, used bool, until time.Time) bool {
 	p.lastNumber++
 	number := p.lastNumber
 	event := syscall.EpollEvent{Events: syscall.EPOLLIN | syscall.EPOLLRDHUP | syscall.EPOLLONESHOT, Fd: int32(number), Pad: int32(number >> 32)} // the last two are free for our use
-	if p.control(c, syscall.EPOLL_CTL_ADD, &event) != nil {
+	if s, ok := c.Socket().(*Socket); ok {
+		if !s.Watch(func() { p.resumeOne(number) }, false) {
+			c.Resume()
+			return true
+		}
+	} else if p.control(c, syscall.EPOLL_CTL_ADD, &event) != nil {
 		return false
 	}
 	p.conns[number] = c
@@ -139,12 +144,15 @@ func (p *IdlePoller[C]) Run(ctx context.Context) {
 // resume resumes the connections of these events.
 func (p *IdlePoller[C]) resume(events []syscall.EpollEvent) {
 	for i := range events {
-		p.mu.Lock()
-		c, ok := p.takeLocked(uint64(uint32(events[i].Fd)) | uint64(events[i].Pad)<<32)
-		p.mu.Unlock()
-		if ok {
-			c.Resume()
-		}
+		p.resumeOne(uint64(uint32(events[i].Fd)) | uint64(events[i].Pad)<<32)
+	}
+}
+
+func (p *IdlePoller[C]) resumeOne(number uint64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if c, ok := p.takeLocked(number); ok {
+		c.Resume() // under the lock, so that it is not after the end of Run
 	}
 }
 
@@ -163,7 +171,11 @@ func (p *IdlePoller[C]) nextExpiry(by time.Time) time.Time {
 func (p *IdlePoller[C]) takeLocked(number uint64) (c C, ok bool) {
 	if c, ok = p.conns[number]; ok {
 		delete(p.conns, number)
-		p.control(c, syscall.EPOLL_CTL_DEL, nil) // an error means that the socket is closed
+		if s, isOfLoop := c.Socket().(*Socket); isOfLoop {
+			s.Unwatch()
+		} else {
+			p.control(c, syscall.EPOLL_CTL_DEL, nil) // an error means that the socket is closed
+		}
 	}
 	return c, ok
 }
@@ -185,7 +197,11 @@ func (p *IdlePoller[C]) expire(now time.Time) {
 	}
 	p.mu.Unlock()
 	for _, c := range ended {
-		c.Expire()
+		if s, ok := c.Socket().(*Socket); ok && !s.Silent() { // its loop is late
+			c.Resume()
+		} else {
+			c.Expire()
+		}
 	}
 }
 

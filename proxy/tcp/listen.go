@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"sync"
 	"sync/atomic"
 	"syscall"
 )
@@ -14,6 +15,10 @@ type Listener struct {
 	net.Listener
 	name   string
 	paused atomic.Pointer[pause] // nil: new connections are not paused
+	loops  *acceptor             // nil: package net accepts
+
+	accepting sync.Mutex // held while loops accepts one; guards closed
+	closed    bool
 }
 
 // pause is the state of a listener whose new connections are paused.
@@ -48,6 +53,9 @@ func Use(name string, socket net.Listener) *Listener { return &Listener{Listener
 
 // Accept implements net.Listener. While new connections are paused, it waits.
 func (l *Listener) Accept() (net.Conn, error) {
+	if l.loops != nil {
+		return l.acceptSocket()
+	}
 	for {
 		c, err := l.Listener.Accept()
 		p := l.paused.Load()
@@ -62,6 +70,10 @@ func (l *Listener) Accept() (net.Conn, error) {
 
 // Close implements net.Listener.
 func (l *Listener) Close() error {
+	l.accepting.Lock()
+	l.closed = true
+	l.accepting.Unlock()
+	l.loops.stop()
 	err := l.Listener.Close()
 	l.paused.Swap(nil).end()
 	return err

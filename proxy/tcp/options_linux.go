@@ -64,7 +64,7 @@ func LimitUnsent(c net.Conn, bytes int) {
 // for, and how often the kernel has tried again since the last acknowledgement. If the other side
 // does not read (zero window), it still acknowledges, so nothing is repeated. c is nil if the
 // connection is not known.
-func Unacknowledged(c *net.TCPConn) (pending bool, retransmits int) {
+func Unacknowledged(c Stream) (pending bool, retransmits int) {
 	i := infoOf(c)
 	if isHeldBack(i) {
 		return true, int(i.Probes)
@@ -75,7 +75,7 @@ func Unacknowledged(c *net.TCPConn) (pending bool, retransmits int) {
 // Unsent returns how many bytes wait in the kernel although nothing is on its way and the other
 // side has room, after the kernel has tried again. Nothing that was written in the last time of
 // length silence has left this host.
-func Unsent(c *net.TCPConn) (bytes int, silence time.Duration) {
+func Unsent(c Stream) (bytes int, silence time.Duration) {
 	const tick = 10 * time.Millisecond // of the kernel's clock, at most
 	if i := infoOf(c); isHeldBack(i) && i.Probes > 0 {
 		return int(i.Notsent_bytes), time.Duration(i.Last_ack_recv)*time.Millisecond - tick
@@ -90,7 +90,7 @@ func isHeldBack(i *unix.TCPInfo) bool { return i.Unacked == 0 && i.Notsent_bytes
 // Backlog returns how many connections wait until l accepts them.
 func Backlog(l *net.TCPListener) int { return int(socketInfo(l).Unacked) }
 
-func infoOf(c *net.TCPConn) *unix.TCPInfo {
+func infoOf(c Stream) *unix.TCPInfo {
 	if c == nil {
 		return &unix.TCPInfo{}
 	}

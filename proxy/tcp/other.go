@@ -17,7 +17,7 @@ import (
 // WriteReader is used on Linux only.
 type WriteReader struct{}
 
-func (*WriteReader) WriteRead(net.Conn, syscall.RawConn, []byte, *Buffer) (sent int, writeErr, readErr error) {
+func (*WriteReader) WriteRead(net.Conn, syscall.RawConn, []byte, *Buffer, bool) (sent int, writeErr, readErr error) {
 	return 0, errors.ErrUnsupported, nil
 }
 
@@ -36,10 +36,10 @@ func DiscardInput(net.Conn) {}
 func LimitUnsent(net.Conn, int) {}
 
 // Unacknowledged does not know.
-func Unacknowledged(*net.TCPConn) (pending bool, retransmits int) { return false, 0 }
+func Unacknowledged(Stream) (pending bool, retransmits int) { return false, 0 }
 
 // Unsent does not know.
-func Unsent(*net.TCPConn) (bytes int, silence time.Duration) { return 0, 0 }
+func Unsent(Stream) (bytes int, silence time.Duration) { return 0, 0 }
 
 // Backlog does not know.
 func Backlog(*net.TCPListener) int { return 0 }
@@ -80,3 +80,26 @@ func (*pipe) close()                                 {}
 func (*pipe) fill(syscall.RawConn, int) (int, error) { return 0, errors.ErrUnsupported }
 func (*pipe) writeTo(syscall.RawConn) error          { return errors.ErrUnsupported }
 func (*pipe) read([]byte) (int, error)               { return 0, errors.ErrUnsupported }
+
+// Loops exist on Linux only.
+type Loops struct{}
+
+func NewLoops(Mode, uint64) (*Loops, error)        { return nil, nil }
+func LoopCount(uint64) int                         { return 0 }
+func (*Loops) Mode() (Mode, error)                 { return Runtime, nil }
+func (*Loops) Close()                              {}
+func Adopt(_ context.Context, c net.Conn) net.Conn { return c }
+
+type acceptor struct{}
+
+func (*acceptor) stop()                           {}
+func (*Listener) UseLoops(*Loops)                 {}
+func (*Listener) acceptSocket() (net.Conn, error) { return nil, errors.ErrUnsupported }
+
+// Socket is never used here.
+type Socket struct{ net.Conn }
+
+func (*Socket) Watch(func(), bool) bool { return false }
+func (*Socket) Unwatch() bool           { return false }
+func (*Socket) MayHaveInput() bool      { return true }
+func (*Socket) Silent() bool            { return true }

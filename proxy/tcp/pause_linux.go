@@ -36,7 +36,9 @@ func (l *Listener) Pause(addr netip.Addr, serve func(net.Conn)) error {
 		return err
 	}
 	p := &pause{resumed: make(chan struct{})}
+	l.accepting.Lock()
 	l.paused.Store(p)
+	l.accepting.Unlock()
 	if err := l.setBacklog(0); err != nil {
 		return err
 	}

@@ -1,4 +1,4 @@
-// Package tcp does with TCP connections what package net does not: it moves
+// Package tcp does with TCP connections what package net does not: it runs event loops, moves
 // bodies inside the kernel, watches idle connections without a goroutine,
 // pauses new connections, and saves system calls. What only Linux can do has a
 // simple replacement for other systems in other.go.
@@ -77,16 +77,18 @@ func newDeadline(current time.Time, d time.Duration, now time.Time) (time.Time, 
 	return now.Add(d), true
 }
 
-// TCP returns the TCP connection of c; nil if c is none, for example because it
-// uses TLS.
-func TCP(c net.Conn) *net.TCPConn {
-	switch c := c.(type) {
-	case *net.TCPConn:
-		return c
-	case interface{ tcpConn() *net.TCPConn }:
-		return c.tcpConn()
-	}
-	return nil
+// Stream is a TCP connection: a net.TCPConn or a Socket.
+type Stream interface {
+	net.Conn
+	syscall.Conn
+	SetLinger(sec int) error
+	SetReadBuffer(bytes int) error
+}
+
+// TCP returns c as a Stream; nil if it is none, for example because it uses TLS.
+func TCP(c net.Conn) Stream {
+	s, _ := c.(Stream)
+	return s
 }
 
 // TimedOut reports whether err means that a deadline has passed.

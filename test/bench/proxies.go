@@ -79,8 +79,11 @@ func kinds(jetways map[string]string, order []string) (found []*kind, missing []
 		k := &kind{Name: name, Path: jetways[name], config: jetwayConfig, tenants: true,
 			args:   func(_ *setup, config string) []string { return []string{"run", "-c", config} },
 			reload: (*proxy).hangUp}
-		if name == unshared {
+		switch name {
+		case unshared:
 			k.env = []string{"SHARING=off"}
+		case "epoll", "go": // such a build runs with these event loops
+			k.env = []string{"LOOPS=" + name}
 		}
 		var about []string
 		switch {
