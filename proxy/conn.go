@@ -42,7 +42,7 @@ const (
 	// busyGoroutinesMin is the number of connections with a goroutine from which
 	// idle ones give theirs up sooner, down to moveNewToPollerAfter. The process
 	// would keep the memory of many goroutines for long.
-	busyGoroutinesMin = 128
+	busyGoroutinesMin = 32
 )
 
 // clientConn is one client connection. Its goroutine runs serve.
@@ -185,7 +185,7 @@ func (c *clientConn) readFault(err error) fault {
 
 func (c *clientConn) Socket() net.Conn { return c.socket }
 func (c *clientConn) MayIdle() bool    { return !c.acceptsNoRequests() }
-func (c *clientConn) Resume()          { c.server.clientGoroutines.Go(c.serve) }
+func (c *clientConn) Resume()          { c.server.workers.serve(c) }
 
 // Expire implements tcp.IdleConn. An HTTP/2 client must know which requests were not
 // served, so its connection does not just close.
@@ -406,7 +406,9 @@ func (c *clientConn) awaitRequest(cfg *activeConfig) bool {
 	if c.acceptsNoRequests() { // the deadline that wakes this goroutine may have been overwritten
 		return c.mayHaveRequest(woken) && c.awaitLastRequest(cfg)
 	}
-	if _, hasLoop := c.socket.(*tcp.Socket); !hasLoop && c.server.yieldsCPU && c.requestCount > 0 && !woken {
+	if _, hasLoop := c.stream.Conn.(*tcp.Socket); hasLoop && c.in.Size() <= headBuffer {
+		c.in.ReleaseUnused() // so few buffers are in use, and they are in the CPU's cache
+	} else if _, hasLoop = c.socket.(*tcp.Socket); !hasLoop && c.server.yieldsCPU && c.requestCount > 0 && !woken {
 		runtime.Gosched()
 	}
 	err := c.fill(cfg.Limits.HeaderBytes + bufferSize)

@@ -146,7 +146,7 @@ func (l *listener) serveAccepted(s *Server, conn net.Conn) {
 	}
 	c.setWaitingForClientSince(time.Now())
 	c.addMemory(connMemory)
-	s.clientGoroutines.Go(c.serve)
+	s.workers.serve(c)
 }
 
 // PauseNewConnections delays new connections to addr until you call

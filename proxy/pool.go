@@ -15,7 +15,6 @@ import (
 	"jetway/balancer"
 	"jetway/internal/connlimit"
 	"jetway/proxy/accesslog"
-	"jetway/proxy/tcp"
 )
 
 const (
@@ -285,7 +284,6 @@ func (p *endpointPool) openConn(parent context.Context, timeout time.Duration) (
 		p.uncountConn()
 		return nil, err
 	}
-	conn = tcp.Adopt(parent, conn)
 	mc := newMemberConn(p, conn)
 	mc.setReceiveBuffer(normalReceiveBuffer)
 	if p.tls != nil {

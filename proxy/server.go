@@ -67,8 +67,8 @@ type Server struct {
 	accessLogError      atomic.Pointer[error]        // of the last write; points to nil: it succeeded
 	serviceManager      *systemd.Manager             // keeps the listening sockets during a restart; nil: there is none
 	idleConns           *tcp.IdlePoller[*clientConn] // watches idle client connections; set by Listen; nil: they keep their goroutine
-	clientGoroutines    sync.WaitGroup               // goroutines of client connections
-	connsWithGoroutine  atomic.Int64                 // client connections that have a goroutine
+	workers             workers
+	connsWithGoroutine  atomic.Int64 // client connections that have a goroutine
 	draining            atomic.Bool
 	keepAlives          atomic.Int32 // keepAlivesOn, keepAlivesOff or keepAlivesOffIdleClosed
 	conns               connSet
@@ -120,7 +120,7 @@ func New(cfg Config, router *balancer.Router, log zerolog.Logger) (*Server, erro
 	s.queues.server, s.meter = s, meter.New(time.Now())
 	limit, group := cgroup.FindMemoryLimit("/")
 	s.memory.start(limit)
-	s.dialContext = context.Background()
+	s.dialContext, s.workers.next = context.Background(), make(chan *clientConn)
 	s.memoryGroup, s.cache = group, cache.NewStore(s)
 	s.resizeCache(&cfg)
 	s.yieldsCPU = runtime.GOMAXPROCS(0) <= yieldCPUCoresMax
@@ -287,7 +287,7 @@ func (s *Server) Run(ctx context.Context) error {
 		cut.Store(s.InFlight())
 		s.conns.closeIf(anyConn)
 	})
-	s.clientGoroutines.Wait()
+	s.workers.stop()
 	timer.Stop()
 	if n := cut.Load(); n > 0 {
 		return fmt.Errorf("cut off %d requests: %w", n, ErrDrainTimeout)

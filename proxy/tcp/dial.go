@@ -15,6 +15,15 @@ import (
 // only after a second.
 const secondDialDelay = 200 * time.Millisecond
 
+// If the host of a member is lost, these probes end the connection after 30 s. Otherwise, a request that waits for
+// its response would wait until its timeout.
+const probeAfter, probeEvery, probes = 10 * time.Second, 5 * time.Second, 4
+
+func connectByNet(ctx context.Context, address string) (net.Conn, error) {
+	d := net.Dialer{KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: probeAfter, Interval: probeEvery, Count: probes}}
+	return d.DialContext(ctx, "tcp", address)
+}
+
 // Dial opens a TCP connection. After secondDialDelay it tries a second one, and
 // the first result of both counts. reserve reports whether there may be another
 // connection, and release is called when there is only one again.
@@ -23,22 +32,19 @@ func Dial(ctx context.Context, address string, reserve func() bool, release func
 		conn net.Conn
 		err  error
 	}
-	// If the host of the member is lost, these probes end the connection after 30 s.
-	// Otherwise, a request that waits for its response would wait until its timeout.
-	d := net.Dialer{KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: 10 * time.Second, Interval: 5 * time.Second, Count: 4}}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	results := make(chan result, 1)
 	timer := time.AfterFunc(secondDialDelay, func() {
 		var second result
 		if reserve() {
-			second.conn, second.err = d.DialContext(ctx, "tcp", address)
+			second.conn, second.err = connect(ctx, address)
 			release()
 			cancel() // ends the first one
 		}
 		results <- second
 	})
-	conn, err := d.DialContext(ctx, "tcp", address)
+	conn, err := connect(ctx, address)
 	if timer.Stop() {
 		return conn, err
 	}

@@ -12,7 +12,7 @@ import (
 const expiryDelayMax = 250 * time.Millisecond
 
 // IdlePoller watches all idle client connections with one epoll instance. An
-// idle connection needs a file descriptor and a map entry, but no goroutine and
+// idle connection needs a file descriptor and an entry, but no goroutine and
 // no buffer. The Go runtime's poller watches the epoll instance. A Socket is watched by its loop.
 //
 // A nil *IdlePoller takes no connections, so that they keep their goroutine.
@@ -20,21 +20,21 @@ type IdlePoller[C IdleConn] struct {
 	epollFile *os.File
 	epollFD   int
 
-	mu    sync.Mutex // guards all below
-	conns map[uint64]C
-	// expiryQueues have the end of the idle time of each connection: new
-	// connections in one, used ones in the other. All connections in a queue have
-	// the same idle timeout, so the first one expires first. Connections that have
-	// left are skipped.
-	expiryQueues [2][]idleEntry
-	lastNumber   uint64
-	closed       bool
+	mu sync.Mutex // guards all below, and the entries
+	// queues have the connections by the end of their idle time: new ones in one, used ones in the other. All
+	// connections in a queue have the same idle timeout, so the first one expires first. Each is the head of a ring.
+	queues     [2]idleEntry[C]
+	byNumber   map[uint64]*idleEntry[C] // those in the epoll instance
+	lastNumber uint64
+	closed     bool
 }
 
 // idleEntry is the place of an idle connection in its queue.
-type idleEntry struct {
-	number uint64
-	until  time.Time
+type idleEntry[C IdleConn] struct {
+	conn           C
+	previous, next *idleEntry[C] // nil: it has left
+	until          time.Time
+	number         uint64 // 0: its loop watches it
 }
 
 // NewIdlePoller returns nil if the system has no epoll instance left.
@@ -47,7 +47,11 @@ func NewIdlePoller[C IdleConn]() *IdlePoller[C] {
 		syscall.Close(fd)
 		return nil
 	}
-	return &IdlePoller[C]{epollFile: os.NewFile(uintptr(fd), "idle connections"), epollFD: fd, conns: map[uint64]C{}}
+	p := &IdlePoller[C]{epollFile: os.NewFile(uintptr(fd), "idle connections"), epollFD: fd, byNumber: map[uint64]*idleEntry[C]{}}
+	for i := range p.queues {
+		p.queues[i].previous, p.queues[i].next = &p.queues[i], &p.queues[i]
+	}
+	return p
 }
 
 // Add takes an idle connection until data arrives or the time is over. used says
@@ -62,23 +66,25 @@ func (p *IdlePoller[C]) Add(c C, used bool, until time.Time) bool {
 	if p.closed || !c.MayIdle() { // under the lock, so that TakeIf finds the connection otherwise
 		return false
 	}
-	p.lastNumber++
-	number := p.lastNumber
-	event := syscall.EpollEvent{Events: syscall.EPOLLIN | syscall.EPOLLRDHUP | syscall.EPOLLONESHOT, Fd: int32(number), Pad: int32(number >> 32)} // the last two are free for our use
-	if s, ok := c.Socket().(*Socket); ok {
-		if !s.Watch(func() { p.resumeOne(number) }, false) {
-			c.Resume()
-			return true
+	e := &idleEntry[C]{conn: c, until: until}
+	if s, ok := c.Socket().(*Socket); !ok {
+		p.lastNumber++
+		e.number = p.lastNumber
+		event := syscall.EpollEvent{Events: syscall.EPOLLIN | syscall.EPOLLRDHUP | syscall.EPOLLONESHOT, Fd: int32(e.number), Pad: int32(e.number >> 32)} // the last two are free for our use
+		if p.control(c, syscall.EPOLL_CTL_ADD, &event) != nil {
+			return false
 		}
-	} else if p.control(c, syscall.EPOLL_CTL_ADD, &event) != nil {
-		return false
+		p.byNumber[e.number] = e
+	} else if !s.Watch(func() { p.resumeEntry(e) }, false) {
+		c.Resume()
+		return true
 	}
-	p.conns[number] = c
-	q := &p.expiryQueues[0]
+	q := &p.queues[0]
 	if used {
-		q = &p.expiryQueues[1]
+		q = &p.queues[1]
 	}
-	*q = append(*q, idleEntry{number, until})
+	e.previous, e.next = q.previous, q
+	e.previous.next, q.previous = e, e
 	return true
 }
 
@@ -144,15 +150,20 @@ func (p *IdlePoller[C]) Run(ctx context.Context) {
 // resume resumes the connections of these events.
 func (p *IdlePoller[C]) resume(events []syscall.EpollEvent) {
 	for i := range events {
-		p.resumeOne(uint64(uint32(events[i].Fd)) | uint64(events[i].Pad)<<32)
+		p.mu.Lock()
+		e := p.byNumber[uint64(uint32(events[i].Fd))|uint64(events[i].Pad)<<32]
+		p.mu.Unlock()
+		if e != nil {
+			p.resumeEntry(e)
+		}
 	}
 }
 
-func (p *IdlePoller[C]) resumeOne(number uint64) {
+func (p *IdlePoller[C]) resumeEntry(e *idleEntry[C]) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if c, ok := p.takeLocked(number); ok {
-		c.Resume() // under the lock, so that it is not after the end of Run
+	if e.next != nil {
+		p.takeLocked(e).Resume() // under the lock, so that it is not after the end of Run
 	}
 }
 
@@ -160,40 +171,34 @@ func (p *IdlePoller[C]) resumeOne(number uint64) {
 func (p *IdlePoller[C]) nextExpiry(by time.Time) time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, q := range p.expiryQueues {
-		if len(q) > 0 && q[0].until.Before(by) {
-			by = q[0].until
+	for i := range p.queues {
+		if q := &p.queues[i]; q.next != q && q.next.until.Before(by) {
+			by = q.next.until
 		}
 	}
 	return by
 }
 
-func (p *IdlePoller[C]) takeLocked(number uint64) (c C, ok bool) {
-	if c, ok = p.conns[number]; ok {
-		delete(p.conns, number)
-		if s, isOfLoop := c.Socket().(*Socket); isOfLoop {
-			s.Unwatch()
-		} else {
-			p.control(c, syscall.EPOLL_CTL_DEL, nil) // an error means that the socket is closed
-		}
+func (p *IdlePoller[C]) takeLocked(e *idleEntry[C]) C {
+	e.previous.next, e.next.previous = e.next, e.previous
+	e.previous, e.next = nil, nil
+	if e.number == 0 {
+		e.conn.Socket().(*Socket).Unwatch()
+	} else {
+		delete(p.byNumber, e.number)
+		p.control(e.conn, syscall.EPOLL_CTL_DEL, nil) // an error means that the socket is closed
 	}
-	return c, ok
+	return e.conn
 }
 
 // expire ends the connections whose idle time is over.
 func (p *IdlePoller[C]) expire(now time.Time) {
 	var ended []C
 	p.mu.Lock()
-	for k, q := range p.expiryQueues {
-		for ; len(q) > 0; q = q[1:] {
-			if _, idle := p.conns[q[0].number]; idle && q[0].until.After(now) {
-				break
-			}
-			if c, ok := p.takeLocked(q[0].number); ok {
-				ended = append(ended, c)
-			}
+	for i := range p.queues {
+		for q := &p.queues[i]; q.next != q && !q.next.until.After(now); {
+			ended = append(ended, p.takeLocked(q.next))
 		}
-		p.expiryQueues[k] = q
 	}
 	p.mu.Unlock()
 	for _, c := range ended {
@@ -220,10 +225,11 @@ func (p *IdlePoller[C]) TakeIf(which func(C) bool) (some []C) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for number, c := range p.conns {
-		if which(c) {
-			p.takeLocked(number)
-			some = append(some, c)
+	for i := range p.queues {
+		for q, e := &p.queues[i], p.queues[i].next; e != q; {
+			if e = e.next; which(e.previous.conn) {
+				some = append(some, p.takeLocked(e.previous))
+			}
 		}
 	}
 	return some

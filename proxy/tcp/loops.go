@@ -20,7 +20,7 @@ var ErrNotSilent = errors.New("the idle connection is not silent")
 
 type loopsKey struct{}
 
-// WithLoops returns a context for Adopt. ls can be nil.
+// WithLoops returns a context with which Dial returns a Socket. ls can be nil.
 func WithLoops(ctx context.Context, ls *Loops) context.Context {
 	return context.WithValue(ctx, loopsKey{}, ls)
 }

@@ -84,11 +84,13 @@ func (*pipe) read([]byte) (int, error)               { return 0, errors.ErrUnsup
 // Loops exist on Linux only.
 type Loops struct{}
 
-func NewLoops(Mode, uint64) (*Loops, error)        { return nil, nil }
-func LoopCount(uint64) int                         { return 0 }
-func (*Loops) Mode() (Mode, error)                 { return Runtime, nil }
-func (*Loops) Close()                              {}
-func Adopt(_ context.Context, c net.Conn) net.Conn { return c }
+func NewLoops(Mode, uint64) (*Loops, error) { return nil, nil }
+func LoopCount(uint64) int                  { return 0 }
+func (*Loops) Mode() (Mode, error)          { return Runtime, nil }
+func (*Loops) Close()                       {}
+func connect(ctx context.Context, address string) (net.Conn, error) {
+	return connectByNet(ctx, address)
+}
 
 type acceptor struct{}
 

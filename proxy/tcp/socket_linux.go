@@ -1,15 +1,12 @@
 package tcp
 
 import (
-	"context"
 	"net"
 	"net/netip"
 	"os"
 	"sync"
 	"syscall"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
 
 // Socket is a TCP connection of an event loop. It behaves like a net.TCPConn, but knows when a read would fail, and
@@ -47,38 +44,6 @@ func (ls *Loops) newSocket(fd int, remote netip.AddrPort) *Socket {
 	s := &Socket{loop: ls.all[ls.next.Add(1)%uint32(len(ls.all))], fd: int32(fd), remote: remote}
 	s.in.ready, s.out.ready = true, true
 	ls.slot(s.fd).Store(s)
-	return s
-}
-
-// Adopt moves a TCP connection to the loops of WithLoops. It returns c if it cannot.
-func Adopt(ctx context.Context, c net.Conn) net.Conn {
-	ls, _ := ctx.Value(loopsKey{}).(*Loops)
-	t, ok := c.(*net.TCPConn)
-	if ls == nil || !ok {
-		return c
-	}
-	fd := -1
-	if raw, err := t.SyscallConn(); err == nil {
-		raw.Control(func(old uintptr) { fd, _ = unix.FcntlInt(old, unix.F_DUPFD_CLOEXEC, 0) })
-	}
-	if fd < 0 {
-		return c
-	}
-	remote, _ := c.RemoteAddr().(*net.TCPAddr)
-	if fd >= descriptorsMax {
-		syscall.Close(fd)
-		return c
-	}
-	s := ls.newSocket(fd, remote.AddrPort())
-	s.mu.Lock()
-	s.in.ready = false // the loop reports what is there already
-	err := s.registerLocked(inEvents)
-	s.mu.Unlock()
-	if err != nil {
-		s.Close()
-		return c
-	}
-	c.Close()
 	return s
 }
 

@@ -35,6 +35,7 @@ type load struct {
 	Length   int    // bytes of the expected response body
 	Encoding string // that the response must have; then its length is unknown
 	Fields   string // more headers, each with CRLF
+	Wrk      bool   // the client is wrk
 	Conns    int
 	Close    bool    // each request has its own connection
 	Socket   bool    // upgraded connections that echo messages of Length bytes

@@ -1,6 +1,6 @@
 //go:build linux
 
-// Command bench compares Jetway with HAProxy, nginx and Caddy: on one machine,
+// Command bench compares Jetway with HAProxy, nginx, Caddy and Traefik: on one machine,
 // in one run, with the same members, the same client and the same work.
 //
 //	go run ./test/bench                    everything; tables in Markdown on standard output
@@ -100,7 +100,7 @@ func play(role string) error {
 // flags are the flags of the command line.
 type flags struct {
 	scenarios, proxies, jetways, cores string
-	load                               string
+	load, rivals                       string
 	svg, json, docs                    string
 	short                              bool
 	seconds, warm                      float64
@@ -112,8 +112,9 @@ func parse(args []string) (*flags, error) {
 	set := flag.NewFlagSet("bench", flag.ContinueOnError)
 	set.StringVar(&f.scenarios, "scenario", "", "letters of scenarios, separated by commas; empty: all")
 	set.StringVar(&f.load, "load", "", "part of the names of the loads of a scenario that are wanted, such as \"10 MB\"; empty: all")
-	set.StringVar(&f.proxies, "proxies", "", "names, separated by commas; empty: every jetway, haproxy, nginx, caddy")
+	set.StringVar(&f.proxies, "proxies", "", "names, separated by commas; empty: every jetway and rival")
 	set.StringVar(&f.jetways, "jetway", "", "NAME=BINARY,...: builds of Jetway; empty: jetway, built from this module")
+	set.StringVar(&f.rivals, "rival", "", "NAME=BINARY,...: traefik, or a name that begins with nginx, such as nginx-new")
 	set.StringVar(&f.cores, "cores", "0,1", "core of client and members, core of the proxies")
 	set.IntVar(&f.rounds, "rounds", 5, "runs of each proxy and load")
 	set.Float64Var(&f.seconds, "seconds", 4, "measured per run")
@@ -200,14 +201,23 @@ func (b *bench) find(ctx context.Context, f *flags) (missing []string, err error
 		jetways["jetway"] = path
 		order = append(order, "jetway")
 	}
-	order = append(order, "haproxy", "nginx", "caddy")
+	order = append(order, "haproxy", "nginx")
+	rivals := map[string]string{}
+	for _, pair := range strings.Split(f.rivals, ",") {
+		if name, path, ok := strings.Cut(pair, "="); ok {
+			if rivals[name] = path; strings.HasPrefix(name, "nginx") && name != "nginx" {
+				order = append(order, name)
+			}
+		}
+	}
+	order = append(order, "caddy", "traefik")
 	if f.proxies != "" {
 		wanted := strings.Split(f.proxies, ",")
 		order = slices.DeleteFunc(order, func(name string) bool { return !slices.Contains(wanted, name) })
 	} else if f.short {
-		order = slices.DeleteFunc(order, func(name string) bool { return name == "caddy" })
+		order = slices.DeleteFunc(order, func(name string) bool { return name == "caddy" || name == "traefik" })
 	}
-	b.kinds, missing = kinds(jetways, order)
+	b.kinds, missing = kinds(jetways, rivals, order)
 	if len(b.kinds) == 0 {
 		return nil, errors.New("there is nothing to measure")
 	}

@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -125,11 +126,14 @@ func (b *bench) runBeside(ctx context.Context, points []*point) (all []*result, 
 
 // begin starts one proxy and checks that it works correctly.
 func (b *bench) begin(ctx context.Context, pt *point, k *kind, members []int) (*proxy, error) {
-	if (pt.Tenants > 0 || pt.Load.Learned) && !k.tenants || !pt.Feature.isKnownTo(k) {
+	if (pt.Tenants > 0 || pt.Load.Learned) && !k.tenants || !pt.Feature.isKnownTo(k) || k.Name == "traefik" && !pt.Lean {
 		return nil, errNoEquivalent
 	}
 	if b.sparing && k.Name == "caddy" && strings.Contains("chjkl", pt.Scenario) {
 		return nil, errSpared
+	}
+	if pt.Load.Wrk && installed("wrk") == "" {
+		return nil, errors.New("wrk is not installed")
 	}
 	s, err := b.newSetup(pt, k.Name, members)
 	if err != nil {
@@ -228,6 +232,9 @@ func (b *bench) once(ctx context.Context, pt *point, u runner, l load) (*outcome
 			return nil, err
 		}
 		defer end()
+	}
+	if l.Wrk {
+		return putWrk(ctx, l)
 	}
 	if l.Streams > 0 {
 		return putHTTP2(ctx, l)

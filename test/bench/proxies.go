@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"embed"
 	"errors"
@@ -53,6 +54,7 @@ type setup struct {
 	Clusters          []string
 	Sticky, Learned   bool
 	TLS, Socket, Bulk bool   // what the scenario needs
+	Lean              bool   // see point
 	Master            bool   // the proxy will reload
 	Log               string // format of the access log; empty: no log
 	Connections       int    // number of client connections
@@ -74,7 +76,7 @@ type proxy struct {
 
 // kinds returns the programs to compare, in the order of the rounds. missing
 // has the names of those that are not installed.
-func kinds(jetways map[string]string, order []string) (found []*kind, missing []string) {
+func kinds(jetways, rivals map[string]string, order []string) (found []*kind, missing []string) {
 	for _, name := range order {
 		k := &kind{Name: name, Path: jetways[name], config: jetwayConfig, tenants: true,
 			args:   func(_ *setup, config string) []string { return []string{"run", "-c", config} },
@@ -98,7 +100,13 @@ func kinds(jetways map[string]string, order []string) (found []*kind, missing []
 				return []string{"-db", "-f", config}
 			}
 			k.reload = func(p *proxy) error { return p.proc.cmd.Process.Signal(syscall.SIGUSR2) }
-		case name == "nginx":
+		case name == "traefik":
+			k.config, about, k.tenants = "traefik.toml", []string{"version"}, false
+			k.args = func(s *setup, config string) []string {
+				return []string{fmt.Sprint("--entrypoints.web.address=127.0.0.1:", s.HTTP), fmt.Sprint("--entrypoints.other.address=127.0.0.1:", s.HTTPS), "--providers.file.filename=" + config,
+					"--providers.file.watch=false", "--providers.providersthrottleduration=0", "--global.checknewversion=false", fmt.Sprint("--serverstransport.maxidleconnsperhost=", s.Pool)}
+			}
+		case strings.HasPrefix(name, "nginx"):
 			k.config, about = "nginx.conf", []string{"-v"}
 			k.args = func(s *setup, config string) []string { return []string{"-e", "stderr", "-p", s.Dir, "-c", config} }
 		case name == "caddy":
@@ -110,7 +118,7 @@ func kinds(jetways map[string]string, order []string) (found []*kind, missing []
 			k.reload = (*proxy).post
 		}
 		if k.Path == "" {
-			k.Path = installed(name)
+			k.Path = cmp.Or(rivals[name], installed(name))
 		}
 		if k.Path == "" {
 			missing = append(missing, name)
@@ -162,6 +170,9 @@ func (p *proxy) await(ctx context.Context) error {
 		conn, err := net.DialTimeout("tcp", p.addr().String(), time.Second)
 		if err == nil {
 			conn.Close()
+			if p.Name == "traefik" { // it reads its routes after it listens
+				time.Sleep(time.Second)
+			}
 			return nil
 		}
 		select {
@@ -264,6 +275,9 @@ func (p *proxy) verify(l load) error {
 		seen = buf[:n]
 	}
 	want := []string{"Host", "X-Forwarded-For", "X-Forwarded-Proto", "X-Forwarded-Host", "X-Forwarded-Port", "Via", "X-Request-Id"}
+	if p.Lean {
+		want = want[:2]
+	}
 	if p.Tenants > 0 {
 		want = append(want, "X-Tenant-Id", "X-Tenant-Name")
 	}
@@ -272,7 +286,7 @@ func (p *proxy) verify(l load) error {
 			return fmt.Errorf("%s sends members no %s: answer %.200q, request %.1000q", p.Name, name, head, seen)
 		}
 	}
-	if len(value(head, "via")) == 0 {
+	if len(value(head, "via")) == 0 && !p.Lean {
 		return fmt.Errorf("%s sends clients no Via: %.300q", p.Name, head)
 	}
 	return nil

@@ -24,6 +24,7 @@ type point struct {
 	Group    string // points of a group are measured together, see runBeside; empty: alone
 	Anew     bool   // a new process in each round, because two processes can differ by more than the points do
 	Feature  feature
+	Lean     bool // the rivals have their leanest usual configuration, and Jetway its defaults
 	Load     load
 }
 
@@ -72,8 +73,12 @@ func scenarios() []scenario {
 func plain() []point {
 	p := newPoint("a", "plain")
 	p.Latency = true
-	return []point{p}
+	lean := newPoint("a", leanPlain)
+	lean.Lean, lean.Load.Wrk = true, true
+	return []point{p, lean}
 }
+
+const leanPlain = "plain, by wrk, lean rivals"
 
 func typicalSite() []point {
 	p := newPoint("b", "a typical site")
@@ -84,10 +89,9 @@ func typicalSite() []point {
 }
 
 func connections() (all []point) {
-	for _, n := range []int{1, 64, 1024} {
+	for _, n := range []int{1, 64, 1024, min(10_000, (descriptors()-400)*2/5)} {
 		p := newPoint("c", fmt.Sprintf("%d connections", n))
-		p.Load.Conns = n
-		p.Latency = true
+		p.Load.Conns, p.Latency = n, n <= 1024
 		all = append(all, p)
 	}
 	return all
@@ -112,6 +116,7 @@ func sizes() []point {
 func http2Streams() []point {
 	p := newPoint("m", "HTTP/2")
 	p.Load.Conns, p.Load.Streams = 32, 10
+	p.Lean = true
 	return []point{p}
 }
 
@@ -134,6 +139,7 @@ func logs() []point {
 func noKeepAlive() []point {
 	p := newPoint("e", "no keep-alive")
 	p.Load.Close = true
+	p.Lean = true
 	p.Latency = true
 	return []point{p}
 }
@@ -146,7 +152,7 @@ func secure() (all []point) {
 	resumed.Unit = "handshake"
 	resumed.Load.TLS, resumed.Load.Conns = tlsResume, 16
 	kept := newPoint("f", "open connections, responses of 100 B")
-	kept.Load.TLS = tlsKeep
+	kept.Load.TLS, kept.Lean = tlsKeep, true
 	bulk := newPoint("f", "responses of 10 MB")
 	bulk.Load.TLS, bulk.Load.Path, bulk.Load.Length, bulk.Load.Conns = tlsKeep, "/b10485760", 10<<20, 8
 	bulk.Unit, bulk.Units = "MB", 10
@@ -201,6 +207,7 @@ func sockets() []point {
 	p := newPoint("j", "2,000 connections")
 	p.Unit = "message"
 	p.Load.Socket, p.Load.Conns = true, 2000
+	p.Lean = true
 	p.Latency = true
 	return []point{p}
 }

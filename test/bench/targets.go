@@ -33,18 +33,19 @@ func (r *report) targets() (all []target) {
 		}
 		to := func(rival string) float64 { return ratio(j, o.of(rival), o.Units, o.Units).Median }
 		name := fmt.Sprintf("(%s) %s: ", o.Scenario, o.Name)
+		better := most(most(to("haproxy"), to("nginx")), to("nginx-new"))
 		switch {
-		case o.Scenario == "a":
-			add(name+"CPU per request to HAProxy's", to("haproxy"), 0.95, "x")
-			add(name+"CPU per request to nginx's", to("nginx"), 1, "x")
-			add(name+"p99 at half of the capacity to the better rival's", j.p99()/least(o.p99Of("haproxy"), o.p99Of("nginx")), 1.2, "x")
-		case o.Scenario == "b":
-			add(name+"CPU per request to HAProxy's", to("haproxy"), 1, "x")
-			add(name+"CPU per request to nginx's", to("nginx"), 1.05, "x")
+		case o.Scenario == "a", o.Scenario == "b":
+			add(name+"CPU per request to the better rival's", better, 0.75, "x")
+			add(name+"p99 at half of the capacity to the better rival's", j.p99()/least(o.p99Of("haproxy"), o.p99Of("nginx")), 1, "x")
+		case o.Scenario == "e":
+			add(name+"CPU per request to the better rival's", better, 0.95, "x")
+		case o.Scenario == "j", o.Scenario == "m":
+			add(name+"CPU to the better rival's", better, 0.9, "x")
+		case o.Scenario == "f" && o.Unit == "request":
+			add(name+"CPU per request to the better rival's", better, 0.8, "x")
 		case o.Scenario == "d" && o.Unit == "MB":
-			add(name+"CPU per byte to the better rival's", most(to("haproxy"), to("nginx")), 1.1, "x")
-		case o.Scenario == "m":
-			add(name+"CPU per request to the better rival's", most(to("haproxy"), to("nginx")), 1, "x")
+			add(name+"CPU per byte to the better rival's", better, 1.1, "x")
 		case o.Scenario == "f":
 			add(name+"CPU to nginx's", to("nginx"), 1.3, "x")
 		case o.Scenario == "i" && o.Name != withoutLog:
@@ -53,7 +54,7 @@ func (r *report) targets() (all []target) {
 	}
 	if r.Memory != nil {
 		if m := r.Memory.of(own); m != nil {
-			add("(g) memory per idle connection", m.perIdle().Median, 4, "KB")
+			add("(g) memory per idle connection", m.perIdle().Median, 1, "KB")
 		}
 	}
 	for _, noun := range strings.Fields(growing) {
