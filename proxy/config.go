@@ -29,9 +29,8 @@ type Config struct {
 	// true: add a Via header to requests and responses; nginx members then stop compressing, unless they have
 	// `gzip_proxied any`
 	Via bool `key:"loadbalancer.via"`
-	// how Jetway [uses sockets](performance.md#event-loops); it takes the next one if the system refuses this; a change needs
-	// a restart or an upgrade
-	EventLoops  tcp.Mode `key:"loadbalancer.event_loops" words:"io_uring,epoll,go" default:"io_uring"`
+	// how Jetway [uses sockets](performance.md#event-loops); it takes the next one if the system refuses this
+	EventLoops  tcp.Mode `key:"loadbalancer.event_loops,optional,restart" words:"io_uring,epoll,go" missing:"JETWAY_EVENT_LOOPS, or io_uring"`
 	SitesConfig `key:",inline"`
 	// headers in which members get the tenant; Jetway removes the client's own headers with these names
 	TenantHeaders TenantHeaders `key:"tenants.headers"`

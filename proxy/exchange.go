@@ -6,6 +6,8 @@ import (
 
 	"jetway/balancer"
 	"jetway/proxy/accesslog"
+	"jetway/proxy/http1"
+	"jetway/proxy/tcp"
 )
 
 // attemptsMax is the limit for retry.attempts.
@@ -70,8 +72,16 @@ func (x *exchange) serve(head []byte, f fault) (keep bool) {
 	keep = !x.attempt.upload.early && r.body.Done && !x.response.closesConn
 	// The client may have sent more. If the connection closed immediately, the
 	// reset could destroy the response (RFC 9112, 9.6).
-	r.conn.lingerOnClose = !keep && x.response.status != 101
+	r.conn.lingerOnClose = !keep && x.response.status != 101 && !x.wasLastWord()
 	return keep
+}
+
+// wasLastWord reports whether the client has said that it sends no more and has kept to this, and its whole response is
+// short enough to be on its way.
+func (x *exchange) wasLastWord() bool {
+	r := &x.request
+	s, ok := r.conn.stream.Conn.(*tcp.Socket)
+	return ok && !r.head.KeepAlive() && r.body.Framing == http1.NoBody && r.conn.in.Len() == 0 && x.response.bytes < 10<<10 && s.Silent()
 }
 
 // endCount ends what the request counts for. This happens before the end of the response is sent:

@@ -5,6 +5,8 @@ import (
 	"net"
 	"net/netip"
 	"time"
+
+	"jetway/proxy/tcp"
 )
 
 // How Jetway makes its clients reconnect, so that another load balancer can
@@ -108,7 +110,7 @@ func (s *Server) KeepMembersConnected(ctx context.Context) error {
 			if ctx.Err() != nil || !p.endpoint.KeepsConnections() || !p.needsConnection() || p.endpoint.Upstream.Status(now).State != "up" {
 				continue
 			}
-			if mc, err := p.get(ctx, min(advanceDialTimeout, s.activeConfig.Load().Timeouts.Connect), true, nil); err == nil { // health checks and requests will find and report problems
+			if mc, err := p.get(tcp.WithLoops(ctx, s.loops), min(advanceDialTimeout, s.activeConfig.Load().Timeouts.Connect), true, nil); err == nil { // health checks and requests will find and report problems
 				mc.returnToPool(time.Now())
 			}
 		}

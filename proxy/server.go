@@ -16,7 +16,6 @@
 package proxy
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -199,24 +198,7 @@ func (s *Server) Listen() (err error) {
 	}
 	useLog()
 	s.idleConns = tcp.NewIdlePoller[*clientConn]()
-	s.startLoops()
-	return nil
-}
-
-// startLoops starts the event loops, or as much of them as the system allows.
-func (s *Server) startLoops() {
-	var refused error
-	s.loops, refused = tcp.NewLoops(s.activeConfig.Load().EventLoops, connlimit.DescriptorLimit())
-	s.dialContext = tcp.WithLoops(s.dialContext, s.loops)
-	if mode, reason := s.loops.Mode(); cmp.Or(refused, reason) != nil {
-		s.log.Info().Err(cmp.Or(refused, reason)).Str("event_loops", string(mode)).Msg("the system refuses the fastest way to use sockets; using the next one")
-	}
-}
-
-// EventLoops returns how Jetway uses its sockets, after Listen.
-func (s *Server) EventLoops() tcp.Mode {
-	mode, _ := s.loops.Mode()
-	return mode
+	return s.startLoops()
 }
 
 // Addresses returns the addresses of the listeners, in the order of the

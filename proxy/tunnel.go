@@ -47,7 +47,11 @@ func (a *attempt) tunnel() {
 	up, sent := make(chan struct{}), int64(0)
 	go func() {
 		defer close(up)
-		run(&mc.Conn, &c.stream, &c.in, func(n int) { sent += int64(n); r.countReceived(sent) })
+		in := tcp.Buffer{Pool: &c.server.headBuffers} // c.in keeps the headers
+		defer in.Release()
+		in.Replace(c.in.Unread())
+		c.in.Take(c.in.Len())
+		run(&mc.Conn, &c.stream, &in, func(n int) { sent += int64(n); r.countReceived(sent) })
 	}()
 	run(&c.stream, &mc.Conn, &a.input, func(n int) { w.bytes += int64(n); a.countSent(0) })
 	<-up
@@ -64,6 +68,10 @@ type tunnel struct {
 // with the number of bytes of each write. If it returns false, the tunnel failed or timed
 // out, and both connections must be closed.
 func (t *tunnel) copy(dst, src *tcp.Conn, in *tcp.Buffer, moved func(int)) bool {
+	passed := func(n int) {
+		t.lastDataAt.Store(time.Now().UnixNano())
+		moved(n)
+	}
 	for now := time.Now(); ; {
 		if in.Len() > 0 {
 			dst.SetWriteTimeout(t.idleTimeout, now)
@@ -75,7 +83,7 @@ func (t *tunnel) copy(dst, src *tcp.Conn, in *tcp.Buffer, moved func(int)) bool 
 		}
 		in.ReleaseUnused() // an idle tunnel has no buffer
 		src.SetReadTimeout(t.idleTimeout, now)
-		err := t.read(src, in)
+		err := t.read(dst, src, in, passed)
 		if now = time.Now(); err == nil {
 			t.lastDataAt.Store(now.UnixNano())
 			continue
@@ -92,12 +100,12 @@ func (t *tunnel) copy(dst, src *tcp.Conn, in *tcp.Buffer, moved func(int)) bool 
 // time, but was not read, because this process was paused.
 const lateDataTime = 10 * time.Millisecond
 
-// read reads from src. If it times out, but the other direction had data
+// read reads from src, see FillOrPass. If it times out, but one of the directions had data
 // meanwhile, it continues.
-func (t *tunnel) read(src *tcp.Conn, in *tcp.Buffer) error {
+func (t *tunnel) read(dst, src *tcp.Conn, in *tcp.Buffer, passed func(int)) error {
 	for last := false; ; {
-		in.Reserve(in.Size() + headBuffer) // grows only if the client's headers fill the buffer
-		err := in.Fill(src.Conn)
+		in.Reserve(in.Size()) // it is empty
+		err := in.FillOrPass(src.Conn, dst.Conn, passed)
 		if !tcp.TimedOut(err) {
 			return err
 		}

@@ -103,6 +103,7 @@ type Dependencies struct {
 	Reload            func(Requester) error
 	Upgrade           func(context.Context, UpgradeRequest) (UpgradeResult, error)
 	InFlight          func() int64
+	EventLoops        func() string // can be nil
 	Listeners         func() []net.Addr
 	Gossip            Gossip // nil: there is none
 	RejectedNodes     func() []discovery.Rejection

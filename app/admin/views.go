@@ -57,6 +57,7 @@ type Overview struct {
 	Zone                 *ZoneView            `json:"zone,omitempty"`  // missing: not known, or there are no other load balancers
 	Sites                []balancer.SiteState `json:"sites,omitempty"` // missing: there is only one
 	InFlight             int64                `json:"in_flight"`
+	EventLoops           string               `json:"event_loops,omitempty"` // io_uring, epoll or go
 	Listeners            []string             `json:"listeners"`
 	ConfigFile           string               `json:"config_file"`
 	ConfigVersion        string               `json:"config_version"` // must be equal on all peers

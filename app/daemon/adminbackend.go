@@ -28,6 +28,7 @@ func (lb *loadBalancer) adminDependencies(cfg *config.Config) admin.Dependencies
 		Reload:            func(by admin.Requester) error { return lb.reloader.reloadFor(by, "admin API") },
 		Upgrade:           lb.upgrade,
 		InFlight:          lb.server.InFlight,
+		EventLoops:        func() string { return string(lb.server.EventLoops()) },
 		Listeners:         lb.server.Addresses,
 		RejectedNodes:     lb.members.Rejected,
 		LostMembers:       lb.members.LostMembers,

@@ -53,9 +53,9 @@ func (ls *Loops) connect(ctx context.Context, to netip.AddrPort) (_ *Socket, err
 		failure = syscall.Connect(int(fd), address)
 		return failure != syscall.EINPROGRESS && failure != syscall.EALREADY && failure != syscall.EINTR
 	})
-	switch {
-	case !stop() && ctx.Err() == context.DeadlineExceeded:
-		return nil, os.ErrDeadlineExceeded
+	switch stop(); {
+	case ctx.Err() == context.DeadlineExceeded:
+		err = os.ErrDeadlineExceeded
 	case ctx.Err() != nil:
 		err = ctx.Err()
 	case err != nil:

@@ -51,6 +51,7 @@ type loop struct {
 
 	events [256]syscall.EpollEvent
 	batch  []*op
+	passes []*op // see relay
 	spare  []*op // memory for sends
 }
 
@@ -128,7 +129,7 @@ func (ls *Loops) Mode() (_ Mode, reason error) {
 	return ls.mode, ls.reason
 }
 
-// Close closes all sockets, and ends the loops. No socket may be added meanwhile or later.
+// Close closes all sockets, and ends the loops. A later one fails when it has to wait.
 func (ls *Loops) Close() {
 	if ls == nil {
 		return
@@ -232,7 +233,18 @@ func (l *loop) turn() (busy bool) {
 			l.batch = append(l.batch, o)
 		}
 	}
-	l.execute(l.batch[reads:], l.batch[:reads])
+	l.execute(l.batch[reads:], func(o *op) { o.socket.endWrite(o) })
+	l.execute(l.batch[:reads], func(o *op) {
+		if o.socket.endRead(o); o.beginPass() {
+			l.passes = append(l.passes, o)
+		} else {
+			o.wake <- struct{}{}
+		}
+	})
+	l.execute(l.passes, (*op).endPass)
+	reads -= len(l.passes)
+	clear(l.passes)
+	l.passes = l.passes[:0]
 	busy = !sawAll || reads+len(sends) >= batchMin
 	clear(l.batch)
 	clear(sends)
@@ -251,20 +263,18 @@ func (l *loop) poll() int {
 	}
 }
 
-// execute makes the system calls, and gives the operations back to their goroutines.
-func (l *loop) execute(lists ...[]*op) {
-	for _, list := range lists {
-		for ops := range slices.Chunk(list, ringSize) {
-			done := 0
-			if l.ring != nil && len(ops) > 1 {
-				done = l.ring.run(ops)
+// execute makes the system calls, and calls end after each.
+func (l *loop) execute(list []*op, end func(*op)) {
+	for ops := range slices.Chunk(list, ringSize) {
+		done := 0
+		if l.ring != nil && len(ops) > 1 {
+			done = l.ring.run(ops)
+		}
+		for i, o := range ops {
+			if i >= done {
+				o.call()
 			}
-			for i, o := range ops {
-				if i >= done {
-					o.call()
-				}
-				o.socket.finish(o)
-			}
+			end(o)
 		}
 	}
 }

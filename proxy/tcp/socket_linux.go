@@ -171,6 +171,17 @@ func (s *Socket) Close() error {
 	return nil
 }
 
+// beginUse keeps the descriptor open until endUse.
+func (s *Socket) beginUse() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closed {
+		return net.ErrClosed
+	}
+	s.users++
+	return nil
+}
+
 func (s *Socket) endUse() {
 	s.mu.Lock()
 	s.endUseAndUnlock()
@@ -277,13 +288,9 @@ func (s *Socket) LocalAddr() net.Addr {
 }
 
 func (s *Socket) control(f func(fd int) error) error {
-	s.mu.Lock()
-	if s.closed {
-		s.mu.Unlock()
-		return net.ErrClosed
+	if err := s.beginUse(); err != nil {
+		return err
 	}
-	s.users++
-	s.mu.Unlock()
 	defer s.endUse()
 	return f(int(s.fd))
 }

@@ -17,13 +17,14 @@ type op struct {
 	buf      []byte     // to send, or to read into; nil: it only waits, or pool has the memory
 	pool     *sync.Pool // provides buf when there is something to read
 	pooled   *[]byte
+	relay    relay
 	sends    bool
 	ifSilent bool // it sends only if there is nothing to read
 
 	done  bool // n and errno are the result of a call
 	n     int
 	errno syscall.Errno
-	sent  int // by a write that has become a read
+	sent  int // by a write that has become a read, or of a piece that was not passed on whole
 }
 
 func (s *Socket) newOp() *op {
@@ -55,13 +56,8 @@ func (o *op) call() {
 	}
 }
 
-// finish is for a loop that has made the call. A complete write with a pool goes on as a read, without waking its goroutine.
-func (s *Socket) finish(o *op) {
-	if !o.sends {
-		s.endRead(o)
-		o.wake <- struct{}{}
-		return
-	}
+// endWrite is for a loop that has made the call. A complete write with a pool goes on as a read, without waking its goroutine.
+func (s *Socket) endWrite(o *op) {
 	s.mu.Lock()
 	if o.done = true; o.pool != nil && o.n == len(o.buf) {
 		o.sent, o.sends, o.done, o.buf = o.n, false, false, nil

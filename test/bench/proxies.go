@@ -85,7 +85,7 @@ func kinds(jetways, rivals map[string]string, order []string) (found []*kind, mi
 		case unshared:
 			k.env = []string{"SHARING=off"}
 		case "epoll", "go": // such a build runs with these event loops
-			k.env = []string{"LOOPS=" + name}
+			k.env = []string{"JETWAY_EVENT_LOOPS=" + name}
 		}
 		var about []string
 		switch {

@@ -1,0 +1,182 @@
+package tcp
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"math/rand/v2"
+	"net"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/net/nettest"
+)
+
+// network has loops and a listener.
+type network struct {
+	*Loops
+	listener *Listener
+	buffers  sync.Pool
+}
+
+func inEachMode(t *testing.T, f func(*testing.T, *network)) {
+	t.Parallel()
+	for _, mode := range []Mode{Ring, Epoll} {
+		t.Run(string(mode), func(t *testing.T) {
+			t.Parallel()
+			ls, err := NewLoops(mode, 1024)
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(ls.Close)
+			if got, why := ls.Mode(); got != mode {
+				t.Skip(why)
+			}
+			n := &network{Loops: ls}
+			n.buffers.New = func() any { b := make([]byte, 4096); return &b }
+			if n.listener, err = Listen("test", "127.0.0.1:0", false); err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { n.listener.Close() })
+			n.listener.UseLoops(ls)
+			f(t, n)
+		})
+	}
+}
+
+func (n *network) pair(t *testing.T) (dialed, accepted *Socket) {
+	t.Helper()
+	a, err := connect(WithLoops(context.Background(), n.Loops), n.listener.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	b, err := n.listener.Accept()
+	if err != nil || b.RemoteAddr().String() != a.LocalAddr().String() {
+		t.Fatal(b, err)
+	}
+	return a.(*Socket), b.(*Socket)
+}
+
+func TestSocketIsConn(t *testing.T) {
+	inEachMode(t, func(t *testing.T, n *network) {
+		nettest.TestConn(t, func() (_, _ net.Conn, stop func(), err error) {
+			a, b := n.pair(t)
+			return a, b, func() { a.Close(); b.Close() }, nil
+		})
+	})
+}
+
+// pass copies like a tunnel.
+func (n *network) pass(src, dst *Socket, moved *atomic.Int64) {
+	in := Buffer{Pool: &n.buffers}
+	for in.FillOrPass(src, dst, func(n int) { moved.Add(int64(n)) }) == nil {
+		sent, _ := dst.Write(in.Unread())
+		moved.Add(int64(sent))
+		in.Release()
+	}
+	dst.CloseWrite()
+}
+
+// TestManySockets: pieces of random sizes go through a tunnel to an echo and back, on so many connections that the loops
+// make batches. Deadlines come at random moments. Every byte arrives once, in order, and at its own connection.
+func TestManySockets(t *testing.T) {
+	inEachMode(t, func(t *testing.T, n *network) {
+		var all sync.WaitGroup
+		var sent, moved atomic.Int64
+		for seed := range uint64(40) {
+			client, front := n.pair(t)
+			back, echo := n.pair(t)
+			LimitUnsent(back, 1) // so that some pieces do not fit
+			echo.SetReadBuffer(1)
+			all.Go(func() { n.pass(front, back, &moved) })
+			all.Go(func() { n.pass(back, front, &moved) })
+			all.Go(func() { io.Copy(struct{ io.Writer }{echo}, struct{ io.Reader }{echo}); echo.Close() })
+			all.Go(func() {
+				defer client.CloseWrite()
+				source := rand.NewChaCha8([32]byte{byte(seed)})
+				random := rand.New(source)
+				for range 30 {
+					piece, in := make([]byte, 1+random.IntN(1<<random.IntN(13))), Buffer{Pool: &n.buffers}
+					source.Read(piece)
+					sent.Add(int64(len(piece)))
+					client.SetReadDeadline(time.Now().Add(time.Duration(random.IntN(2000)) * time.Microsecond))
+					_, writeErr, err := client.writeRead(piece, &in, true)
+					for writeErr == nil && in.Len() < len(piece) && (err == nil || TimedOut(err)) {
+						client.SetReadDeadline(time.Time{})
+						in.Reserve(1 << 20)
+						err = in.Fill(client)
+					}
+					if !bytes.Equal(in.Unread(), piece) {
+						t.Errorf("seed %d: %d of %d bytes, %v, %v", seed, in.Len(), len(piece), writeErr, err)
+						return
+					}
+					in.Release()
+				}
+			})
+		}
+		if all.Wait(); moved.Load() != 2*sent.Load() {
+			t.Errorf("%d bytes were counted, and %d sent each way", moved.Load(), sent.Load())
+		}
+	})
+}
+
+// TestNotSilent: a request is not sent after surplus data or the end of the connection, also not in a batch.
+func TestNotSilent(t *testing.T) {
+	inEachMode(t, func(t *testing.T, n *network) {
+		for i := range 20 {
+			ours, member := n.pair(t)
+			if i%2 == 0 {
+				member.Write([]byte("surplus"))
+			} else {
+				member.CloseWrite()
+			}
+			for Silent(uintptr(ours.fd)) { // until it has arrived
+				time.Sleep(time.Millisecond)
+			}
+			if l := ours.loop; i%4 < 2 {
+				l.mu.Lock()
+				l.collects = true
+				l.mu.Unlock()
+				time.AfterFunc(time.Millisecond, l.kick)
+			}
+			if sent, err, _ := ours.writeRead([]byte("request"), &Buffer{Pool: &n.buffers}, true); sent != 0 || err != ErrNotSilent || !member.Silent() {
+				t.Errorf("round %d: %d bytes, %v", i, sent, err)
+			}
+		}
+	})
+}
+
+func TestWatch(t *testing.T) {
+	inEachMode(t, func(t *testing.T, n *network) {
+		for _, end := range []func(ours, other *Socket){func(_, other *Socket) { other.Write([]byte{1}) }, func(_, other *Socket) { other.Close() }, func(ours, _ *Socket) { ours.Close() }} {
+			ours, other := n.pair(t)
+			called := make(chan struct{})
+			if !ours.Watch(func() { t.Error("it was undone") }, true) || !ours.Unwatch() || !ours.Watch(func() { close(called) }, true) {
+				t.Fatal("it cannot watch a silent socket")
+			}
+			end(ours, other)
+			if <-called; ours.Unwatch() || ours.Watch(func() {}, true) {
+				t.Error("it watches although there is something")
+			}
+		}
+	})
+}
+
+func TestConnectErrors(t *testing.T) {
+	inEachMode(t, func(t *testing.T, n *network) {
+		ctx := WithLoops(context.Background(), n.Loops)
+		_, want := connectByNet(ctx, "127.0.0.1:1")
+		if _, err := connect(ctx, "127.0.0.1:1"); !errors.Is(err, syscall.ECONNREFUSED) || err.Error() != want.Error() {
+			t.Errorf("%v, want %v", err, want)
+		}
+		over, cancel := context.WithTimeout(ctx, 0)
+		defer cancel()
+		if _, err := connect(over, n.listener.Addr().String()); !TimedOut(err) {
+			t.Error(err)
+		}
+	})
+}
