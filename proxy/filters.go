@@ -190,6 +190,14 @@ func (a *attempt) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
+// Flush sends the body so far to the client.
+func (a *attempt) Flush() error {
+	if a.response.flush() != noFault {
+		return io.ErrClosedPipe
+	}
+	return nil
+}
+
 // filterOwn shows the response for a fault to the filters. head has its status line and headers, and is
 // changed in place.
 func (x *exchange) filterOwn(head, body []byte, f fault) (_, _ []byte) {

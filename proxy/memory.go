@@ -15,6 +15,7 @@ import (
 
 	"jetway/internal/cgroup"
 	"jetway/proxy/http2"
+	"jetway/proxy/tcp"
 )
 
 // memoryBudget keeps the client connections within a share of the memory that
@@ -245,7 +246,8 @@ func (s *Server) shedLocked(need int64) (freed int64) {
 		if freed >= need {
 			break
 		}
-		if since, _ := c.waitsForClient(); since == 0 { // its request has arrived meanwhile
+		since, isIdle := c.waitsForClient()
+		if socket, ok := c.socket.(*tcp.Socket); since == 0 || isIdle && ok && !socket.Silent() { // its request has arrived meanwhile
 			continue
 		}
 		freed += c.estimatedMemory.Load()

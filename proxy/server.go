@@ -277,7 +277,7 @@ func (s *Server) Run(ctx context.Context) error {
 	return nil
 }
 
-// runMemberConnCleanup closes old idle connections to members and unused pipes,
+// runMemberConnCleanup closes old idle connections to members, unused pipes and waiting workers,
 // until ctx ends.
 func (s *Server) runMemberConnCleanup(ctx context.Context) {
 	tick := time.NewTicker(sweepInterval)
@@ -288,6 +288,7 @@ func (s *Server) runMemberConnCleanup(ctx context.Context) {
 			return
 		case now := <-tick.C:
 			s.splicer.CloseUnused()
+			s.workers.release()
 			short := false
 			for p := range s.endpointPools() {
 				p.closeExpired(now)

@@ -38,14 +38,21 @@ func (w *workers) work(c *clientConn) {
 	}
 }
 
-// stop waits until no connection has a goroutine, and ends those that wait. No new connection may come meanwhile.
-func (w *workers) stop() {
-	w.busy.Wait()
-	for w.waiting.Load() > 0 {
+// release ends the goroutines that wait.
+func (w *workers) release() {
+	for {
 		select {
 		case w.next <- nil:
 		default:
-			runtime.Gosched()
+			return
 		}
+	}
+}
+
+// stop waits until no connection has a goroutine, and ends all. No new connection may come meanwhile.
+func (w *workers) stop() {
+	w.busy.Wait()
+	for w.release(); w.waiting.Load() > 0; w.release() {
+		runtime.Gosched()
 	}
 }

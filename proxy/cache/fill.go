@@ -131,8 +131,27 @@ func (v *Visit) dropFill() {
 // Reset sets where Write passes the body on.
 func (v *Visit) Reset(to io.Writer) { v.to = to }
 
-// Flush does nothing, because Write keeps nothing back.
-func (v *Visit) Flush() error { return nil }
+// Flush sends what the writer of Reset has collected, so that a slow client is noticed then too.
+func (v *Visit) Flush() error {
+	if to, ok := v.to.(interface{ Flush() error }); ok {
+		defer v.watchClient()()
+		return to.Flush()
+	}
+	return nil
+}
+
+// watchClient lets those who wait go on if the client holds the body up for too long, until the result is called.
+func (v *Visit) watchClient() (stop func()) {
+	s, f := v.Store, v.flight
+	if f == nil {
+		return func() {}
+	}
+	began, slow := time.Now(), time.AfterFunc(blockedMax-v.blocked, func() { s.land(f, true) })
+	return func() {
+		slow.Stop()
+		v.blocked += time.Since(began)
+	}
+}
 
 // Write gets a piece of the body.
 func (v *Visit) Write(b []byte) (int, error) {
@@ -142,13 +161,7 @@ func (v *Visit) Write(b []byte) (int, error) {
 	if v.next != nil {
 		v.next.body = append(v.next.body, b...)
 	}
-	if s, f := v.Store, v.flight; f != nil {
-		began, slow := time.Now(), time.AfterFunc(blockedMax-v.blocked, func() { s.land(f, true) })
-		defer func() {
-			slow.Stop()
-			v.blocked += time.Since(began)
-		}()
-	}
+	defer v.watchClient()()
 	return v.to.Write(b)
 }
 
