@@ -190,7 +190,7 @@ func TestTargets(t *testing.T) {
 	for _, tg := range r.targets() {
 		got += fmt.Sprintf("%.2f/%.2f ", tg.got, tg.limit)
 	}
-	if want := "0.90/0.95 1.12/1.00 2.00/1.20 1.20/1.10 "; got != want {
+	if want := "1.12/0.75 2.00/1.00 1.20/1.10 "; got != want {
 		t.Fatalf("%s, want %s", got, want)
 	}
 }
@@ -219,8 +219,8 @@ func TestSummary(t *testing.T) {
 	s := r.summary()
 	var table strings.Builder
 	s.table(&table)
-	for _, want := range []string{"| Unit | jetway | nginx |\n", "3 members | µs per request | 10.0 | 120 |\n", "cookie | µs per request | 10.0 | - |\n\n",
-		"disturbed: (c) 1,024 connections; (e) one request per connection; (j) WebSocket.", "(m) HTTP/2; (g) memory."} {
+	for _, want := range []string{"| Unit | jetway | nginx |\n", "from all | µs per request | 10.0 | 120 |\n", "cookie | µs per request | 10.0 | - |\n\n",
+		"disturbed: (c) 1,024 connections; (e) one request per connection, lean; (j) WebSocket, lean.", "(m) HTTP/2, lean; (g) memory."} {
 		if !strings.Contains(table.String(), want) {
 			t.Errorf("there is no %q in\n%s", want, &table)
 		}

@@ -34,22 +34,22 @@ type shownLoad struct{ scenario, name, label string }
 
 func shownLoads() []shownLoad {
 	return []shownLoad{
-		{"a", leanPlain, "plain: 100 B, 64 connections, by `wrk`; lean"},
+		{"a", leanPlain, "plain: 100 B, 64 connections, by `wrk`, lean"},
 		{"a", "plain", "the same, with the same headers from all"},
 		{"b", "a typical site", "20 hosts, 1,000 tenants, sticky cookie"},
 		{"c", "1024 connections", "1,024 connections"},
 		{"d", "responses of 100 KB", "responses of 100 KB"},
 		{"d", "uploads of 100 KB", "uploads of 100 KB"},
-		{"e", "no keep-alive", "one request per connection; lean"},
+		{"e", "no keep-alive", "one request per connection, lean"},
 		{"f", "full handshake and one request", "TLS, full handshake"},
 		{"f", "resumed handshake and one request", "TLS, resumed handshake"},
-		{"f", "open connections, responses of 100 B", "TLS, open connections; lean"},
+		{"f", "open connections, responses of 100 B", "TLS, open connections, lean"},
 		{"f", "responses of 10 MB", "TLS, responses of 10 MB"},
 		{"h", "1000 members", "1,000 members"},
 		{"h", "1000000 tenants", "1,000,000 tenants"},
-		{"j", "2,000 connections", "WebSocket; lean"},
+		{"j", "2,000 connections", "WebSocket, lean"},
 		{"k", "10 reloads a second", "10 reloads per second"},
-		{"m", "HTTP/2", "HTTP/2; lean"},
+		{"m", "HTTP/2", "HTTP/2, lean"},
 	}
 }
 
