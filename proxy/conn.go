@@ -20,6 +20,8 @@ const (
 	// headBuffer is the initial size of a client connection's read buffer. It
 	// grows up to limits.header_bytes.
 	headBuffer = 4 << 10
+	// smallHeadBuffer is the size of the one that a short request without a body keeps.
+	smallHeadBuffer = 1 << 10
 	// bufferSize is the size of the pooled buffers for bodies and responses.
 	bufferSize = 16 << 10
 	// largeBufferSize is the size of the pooled buffers for long bodies.
@@ -346,6 +348,9 @@ func (c *clientConn) readRequestHeaders(cfg *activeConfig) ([]byte, fault) {
 			return in.Unread(), fault(err)
 		}
 		if n > 0 {
+			if _, hasLoop := c.stream.Conn.(*tcp.Socket); hasLoop && n == in.Len() && n < smallHeadBuffer && in.Size() == headBuffer && string(in.Unread()[:4]) == "GET " {
+				in.MoveTo(&c.server.smallHeadBuffers) // the request can wait for long; awaitRequest gives it back
+			}
 			head := in.Unread()[:n]
 			in.Take(n)
 			in.Keep()
@@ -406,7 +411,7 @@ func (c *clientConn) awaitRequest(cfg *activeConfig) bool {
 	if c.acceptsNoRequests() { // the deadline that wakes this goroutine may have been overwritten
 		return c.mayHaveRequest(woken) && c.awaitLastRequest(cfg)
 	}
-	if _, hasLoop := c.stream.Conn.(*tcp.Socket); hasLoop && c.in.Size() <= headBuffer {
+	if _, hasLoop := c.stream.Conn.(*tcp.Socket); hasLoop && (c.in.Size() == headBuffer || c.in.Size() == smallHeadBuffer) {
 		c.in.ReleaseUnused() // so few buffers are in use, and they are in the CPU's cache
 	} else if _, hasLoop = c.socket.(*tcp.Socket); !hasLoop && c.server.yieldsCPU && c.requestCount > 0 && !woken {
 		runtime.Gosched()

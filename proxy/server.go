@@ -58,6 +58,7 @@ type Server struct {
 	exchanges           sync.Pool // of *exchange
 	largeBuffers        sync.Pool // of *[]byte, largeBufferSize each
 	headBuffers         sync.Pool // of *[]byte, headBuffer each
+	smallHeadBuffers    sync.Pool // of *[]byte, smallHeadBuffer each
 	splicer             tcp.Splicer
 	loops               *tcp.Loops                   // set by Listen; nil: package net does their work
 	dialContext         context.Context              // gives new connections to members to loops
@@ -126,6 +127,7 @@ func New(cfg Config, router *balancer.Router, log zerolog.Logger) (*Server, erro
 	s.buffers.New = func() any { b := make([]byte, bufferSize); return &b }
 	s.largeBuffers.New = func() any { b := make([]byte, largeBufferSize); return &b }
 	s.headBuffers.New = func() any { b := make([]byte, headBuffer); return &b }
+	s.smallHeadBuffers.New = func() any { b := make([]byte, smallHeadBuffer); return &b }
 	s.exchanges.New = func() any { return new(exchange) }
 	var states []*listenerState
 	for _, lc := range cfg.allListeners() {

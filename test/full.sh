@@ -86,6 +86,11 @@ step "membership: 500 memberlists, 2,000 members" env JETWAY_LONG=1 go test -cou
 step "HTTP cases beside HAProxy and nginx" env JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 go test -count=1 -parallel 1 -timeout 30m -skip LikeDirect ./test/httpcases -rivals
 step "gRPC and HTTP in 6,000 random rounds, with and without Jetway" env JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 go test -count=1 -timeout 60m -run LikeDirect ./test/httpcases
 step "a gRPC client that only listens" env JETWAY_LONG=1 go test -count=1 -run ListeningClient ./proxy
+for loops in epoll go; do
+  step "HTTP, faults, limits and upgrades with the event loops $loops" env JETWAY_REQUIRE_ALL=1 JETWAY_EVENT_LOOPS=$loops JETWAY_BINARY="$binary/jetway" \
+    go test -count=1 -timeout 60m ./proxy ./test/httpcases ./test/traffic ./test/edge ./test/health ./test/attacks ./test/operate ./test/standby
+done
+step "the cache with a crowd of 1,000" env JETWAY_LONG=1 go test -count=1 -run Cache ./proxy
 step "HTTP cases with a filter that copies every body" cases_with_filter
 step "all names are in the list; the reader of SQLite files beside SQLite" env JETWAY_LONG=1 go test -count=1 -run 'Promised|SameAsSQLite' ./...
 step "releases: seeded scenes, 100 rounds each" env JETWAY_LONG=1 go test -count=1 -timeout 120m -v ./app/release

@@ -13,7 +13,8 @@ type Buffer struct {
 	Pool      *sync.Pool // of *[]byte: provides the memory
 	BytesRead int64      // in all, to calculate the rate of the sender
 
-	pooled *[]byte // the memory from the pool; nil: none, or it was returned because buf has outgrown it
+	pooled *[]byte    // the memory from the pool; nil: none, or it was returned because buf has outgrown it
+	from   *sync.Pool // of pooled
 	buf    []byte
 	r, w   int // buf[r:w] is unread
 	kept   int // slices still point to the data before it, so this is never moved or overwritten
@@ -104,16 +105,24 @@ func (b *Buffer) setPooled(lent *[]byte, n int) {
 	if lent == nil {
 		return
 	}
-	b.pooled, b.buf = lent, *lent
+	b.pooled, b.from, b.buf = lent, b.Pool, *lent
 	b.r, b.w, b.kept = 0, n, 0
 	b.BytesRead += int64(n)
 }
 
 func (b *Buffer) returnPooled() {
 	if b.pooled != nil {
-		b.Pool.Put(b.pooled)
+		b.from.Put(b.pooled)
 		b.pooled = nil
 	}
+}
+
+// MoveTo moves the unread data into memory from another pool, where it must fit. No data may be kept.
+func (b *Buffer) MoveTo(pool *sync.Pool) {
+	lent := pool.Get().(*[]byte)
+	n := copy(*lent, b.Unread())
+	b.returnPooled()
+	b.pooled, b.from, b.buf, b.r, b.w = lent, pool, *lent, 0, n
 }
 
 // Release returns the memory. Unread data is lost, and no slice may point into
