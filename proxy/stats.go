@@ -66,6 +66,12 @@ func (s *Server) Metrics() metrics.Collector {
 	load := func(n *atomic.Uint64) func(*Server) uint64 { return func(*Server) uint64 { return n.Load() } }
 	st := &s.stats
 	return metrics.New(func() *Server { return s },
+		metrics.Gauge("requests_held", "Requests of paused tenants that wait.", func(s *Server) (sum float64) {
+			for _, n := range s.HeldRequests() {
+				sum += float64(n)
+			}
+			return sum
+		}),
 		metrics.Gauge("requests_in_flight", "Running requests.", func(s *Server) float64 { return float64(s.stats.inFlight.Load()) }),
 		metrics.Gauge("open_connections", "Open client connections.", func(s *Server) float64 { return float64(s.conns.len()) }),
 		metrics.Gauge("http2_connections", "Open client connections that use HTTP/2.", func(s *Server) float64 { return float64(s.stats.http2Connections.Load()) }),

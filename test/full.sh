@@ -34,6 +34,12 @@ cases_with_filter() {
     JETWAY_REQUIRE_ALL=1 JETWAY_BINARY=$binary/copying go test -count=1 -timeout 30m ./test/httpcases
 }
 
+# cutovers runs them with real parts, and then simulated.
+cutovers() {
+  JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 go test -count=1 -timeout 60m -v -run 'Cutover|Pause|Resume' ./test/tenants &&
+    JETWAY_ROUNDS=5000 go test -count=1 -v ./tenant/orders
+}
+
 # demo_often runs the demo's check again and again, at most 40 s each.
 demo_often() {
   local i
@@ -55,7 +61,8 @@ step "explain: 10,000 random requests, 100 random changes of a file" env JETWAY_
   go test -count=1 -timeout 30m -v -run 'Explain|AgainstLive' ./test/operate
 step "edge: attacks, memory, idle connections" env JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 go test -count=1 -parallel 1 -timeout 60m -v ./test/edge
 step "tenants: troubles of every directory, a flood of 1,000,000 names and hosts" env JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 \
-  go test -count=1 -timeout 30m -v -skip 'TestFloods$' ./test/tenants ./tenant/directory
+  go test -count=1 -timeout 30m -v -skip 'TestFloods$|Cutover|Pause|Resume' ./test/tenants ./tenant/directory
+step "pauses and cutovers: PostgreSQL, sites, a failure at each step, 5,000 simulated scenes" cutovers
 step "sessions: Tomcats, restarts, floods, ten million" env JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 \
   go test -count=1 -timeout 60m -v ./test/sessions ./balancer/session
 step "members killed, stopped, cut off, flapping for 60 s" env JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 go test -count=1 -timeout 30m -v ./test/health

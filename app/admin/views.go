@@ -4,6 +4,7 @@ import (
 	"net"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"jetway/balancer"
@@ -86,6 +87,7 @@ type ClusterView struct {
 	SubDomain   string            `json:"sub_domain"`
 	Hosts       []string          `json:"hosts"`
 	TenantRange string            `json:"tenant_range"`
+	Listed      string            `json:"listed,omitempty"` // the tenants and plans that its domain lists, in a few words
 	Members     int               `json:"members"`
 	MembersUp   int               `json:"up"`
 	Elastic     bool              `json:"elastic"` // scaled automatically
@@ -215,8 +217,28 @@ func clusterView(c *balancer.Cluster, now int64) ClusterView {
 			v.Responses[class] = n
 		}
 	}
-	v.MembersUp = c.HealthyMembers(now)
+	v.MembersUp, v.Listed = c.HealthyMembers(now), listedIn(c.Config)
 	return v
+}
+
+// listedIn describes the lists of a domain. The names of tenants are secret, so it has only their number.
+func listedIn(c *balancer.ClusterConfig) string {
+	var parts []string
+	if n := len(c.Tenants); n > 0 {
+		parts = append(parts, strconv.Itoa(n)+" by name")
+	}
+	if len(c.Plans) > 0 {
+		parts = append(parts, "plan "+strings.Join(c.Plans, ", "))
+	}
+	return strings.Join(parts, ", ")
+}
+
+// Tenants says which tenants the cluster has, for tables.
+func (v *ClusterView) Tenants() string {
+	if v.Listed == "" {
+		return v.TenantRange
+	}
+	return strings.TrimPrefix(v.TenantRange+", "+v.Listed, "none, ")
 }
 
 func memberView(s balancer.MemberStatus) MemberView {

@@ -41,6 +41,9 @@ func (o *cutover) run(command []string, dryRun bool) error {
 			return fmt.Errorf("cannot run the command; nothing has changed: %w", err)
 		}
 	}
+	if _, err := o.cl.call(o.c.Context(), http.MethodGet, "/version"); err != nil { // so a later error leaves open what has happened
+		return err
+	}
 	ctx, stop := signal.NotifyContext(o.c.Context(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // the tenant must not stay paused because nobody reads the output
@@ -57,7 +60,7 @@ func (o *cutover) run(command []string, dryRun bool) error {
 	switch {
 	case err == nil && status != http.StatusOK:
 		return o.cl.responseError(status, body)
-	case err != nil && (dryRun || errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission)):
+	case err != nil && (dryRun || errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, fs.ErrNotExist)):
 		return err
 	case err == nil:
 		err = json.Unmarshal(body, &v)

@@ -146,8 +146,9 @@ wait longer than tenants.pause.time get 503.`,
 
 func tenantsResume() *cobra.Command {
 	c := &cobra.Command{Use: "resume NAME", Short: "End the pause of a tenant",
-		Long: `Ends a pause. All load balancers look the tenant up again, and route the held
-requests anew. It fails if they would send them to different domains.
+		Long: `Ends a pause. All load balancers load changed files, look the tenant up again, and
+route the held requests anew. It fails if one cannot, or if they would send them
+to different domains.
 
 It also cancels a cutover whose command was killed. Then every load balancer must
 answer, because one of them could have finished it.`,
@@ -160,7 +161,7 @@ answer, because one of them could have finished it.`,
 func tenantsRefresh() *cobra.Command {
 	c := &cobra.Command{Use: "refresh NAME", Short: "Look a tenant up in the directory again",
 		Long: `Makes all load balancers, at all sites, look a tenant up in the directory at once.
-It fails if one of them could not. They notice a changed tenants file by themselves.`,
+They load a changed tenants file. It fails if one of them could not.`,
 		Example: "  jetway tenants refresh acme"}
 	withoutFlag(c)
 	return orderCommand(c, func(v *admin.OrderResult) string { return "is up to date on " + balancersText(v.Balancers) })

@@ -3,9 +3,12 @@ package cli
 import (
 	"cmp"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
+	"jetway/app/config"
 	"jetway/balancer"
 	"jetway/tenant"
 )
@@ -46,6 +49,16 @@ func placeFlags(c *cobra.Command) (set func(*tenant.Entry)) {
 		}
 		if c.Flags().Changed("state") {
 			e.State = state.State
+		}
+	}
+}
+
+// warnIfNoDomain warns if the configuration lacks a domain of the flag --domain.
+func warnIfNoDomain(c *cobra.Command, file string) {
+	names, _ := c.Flags().GetString("domain")
+	for name := range strings.FieldsSeq(names) {
+		if cfg, err := config.Outline(file); err == nil && !slices.ContainsFunc(cfg.Clusters, func(cl balancer.ClusterConfig) bool { return cl.Key.Domain == name }) {
+			fmt.Fprintf(c.ErrOrStderr(), "%s: no domain is called %q, so the tenant gets 503 (warning)\n", file, name)
 		}
 	}
 }

@@ -39,7 +39,7 @@ times.`,
 	}, fixedPath("/api/v1/domains"), func(c *cobra.Command, v *admin.ClusterList) error {
 		t := newTable(c.OutOrStdout(), "SERVICE", "DOMAIN", "SUB-DOMAIN", "TENANTS", "HOSTS", "UP", "IN FLIGHT", "P50", "P99", "5XX")
 		for _, d := range v.Domains {
-			t.row(d.Service, d.Domain, d.SubDomain, d.TenantRange, strings.Join(d.Hosts, " "), fmt.Sprintf("%d/%d", d.MembersUp, d.Members), d.InFlight,
+			t.row(d.Service, d.Domain, d.SubDomain, d.Tenants(), strings.Join(d.Hosts, " "), fmt.Sprintf("%d/%d", d.MembersUp, d.Members), d.InFlight,
 				formatBucketLimit(d.P50), formatBucketLimit(d.P99), d.Responses["5xx"])
 		}
 		return t.flush()

@@ -141,6 +141,7 @@ func editsTenants(c *cobra.Command, args cobra.PositionalArgs, edit func(f *tena
 			if plan, _ := c.Flags().GetString("plan"); plan != "" && !tenant.HasPlan(t.Plans, plan) {
 				fmt.Fprintf(c.ErrOrStderr(), "%s: no plan is called %s, so the tenant gets the limits of the service (warning)\n", file, text.Quote(plan))
 			}
+			warnIfNoDomain(c, file)
 			warnIfNotReloading(c, file)
 		}
 		return err

@@ -122,9 +122,9 @@ func (k *orderKeeper) answerHere(ctx context.Context, q *orders.Question) orders
 	a := k.book.Confirm(q)
 	a.Name, a.Node = lb.reloader.current.Load().Name, lb.node
 	name := a.Record.Tenant
-	if cache := lb.tenants.current().cache; q.Refresh && cache != nil {
-		if err := cache.Refresh(ctx, name); err != nil {
-			a.RefreshError = "cannot query the directory: " + lb.logging.withoutSecrets(err.Error())
+	if q.Refresh {
+		if err := k.refresh(ctx, name, q.Places); err != nil {
+			a.RefreshError = lb.logging.withoutSecrets(err.Error())
 		}
 	}
 	if t, f := lb.router.Table(), new(tenant.Found); (q.Places || q.To != "") && t.Tenants().ResolveName(f, name, time.Now().UnixNano()) == nil {
@@ -160,7 +160,7 @@ func (k *orderKeeper) load(ctx context.Context, r *orders.Record, q *orders.Ques
 
 // addOldProcess adds the answer of the process that this one has replaced, which still has clients.
 func (k *orderKeeper) addOldProcess(ctx context.Context, q *orders.Question, a *orders.Answer) {
-	text, _ := json.Marshal(orders.Question{Record: a.Record, Refresh: q.Refresh, Await: q.Await, Cut: q.Cut}) // it has only plain values
+	text, _ := json.Marshal(orders.Question{Record: a.Record, Refresh: q.Refresh, Places: q.Places, Await: q.Await, Cut: q.Cut}) // it has only plain values
 	answers := k.lb.mesh.AskProcesses(ctx, false, ordersQuestionOfSuccessor, text)
 	if len(answers) == 0 {
 		a.Problem = "its process from before the upgrade has not ended yet"
@@ -169,6 +169,8 @@ func (k *orderKeeper) addOldProcess(ctx context.Context, q *orders.Question, a *
 		old := decodeAnswer(from)
 		if a.Load.Add(old.Load); old.Problem != "" {
 			a.Problem = "its process from before the upgrade still has clients, and " + old.Problem
+		} else if !maps.Equal(old.Places, a.Places) {
+			a.RefreshError = "its process from before the upgrade has another place for the tenant; it ends within timeouts.drain"
 		}
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -24,9 +23,8 @@ const (
 	ordersSizeMax = 256 << 20
 	// ordersState is their name for peers.
 	ordersState = "tenant_orders"
-	// After a start, requests of tenants wait at most this long for the orders of the other load balancers. The shorter
-	// time is for one that has run before, and knows of no pause.
-	ordersStartWait, ordersShortStartWait = 2 * time.Second, 300 * time.Millisecond
+	// After a start, requests of tenants wait at most this long for the orders of the other load balancers.
+	ordersStartWait = 2 * time.Second
 	// settleEvery is how often Jetway looks for cutovers that the configuration has caught up with.
 	settleEvery = 5 * time.Second
 )
@@ -38,14 +36,13 @@ type orderKeeper struct {
 	desk orders.Desk
 
 	changed   chan struct{} // capacity 1: the book must be saved
-	startWait time.Duration
-	crashedAt time.Time // when this process found that the one before had crashed; zero: it has not
-	damaged   string    // warning about the file; empty: none
+	crashedAt time.Time     // when this process found that the one before had crashed; zero: it has not
+	damaged   string        // warning about the file; empty: none
 }
 
 // newOrders creates the orderKeeper. Call it before the mesh and the listeners run.
 func (lb *loadBalancer) newOrders() {
-	k := &orderKeeper{lb: lb, changed: make(chan struct{}, 1), startWait: ordersStartWait}
+	k := &orderKeeper{lb: lb, changed: make(chan struct{}, 1)}
 	k.book.Use, k.book.OnChange, k.book.Write = lb.router.UseOrders, k.onChange, k.write
 	k.desk = orders.Desk{Book: &k.book, AskAll: k.askAll}
 	lb.mesh.Share(ordersState, &k.book)
@@ -88,10 +85,7 @@ func (k *orderKeeper) restore(dir string) {
 		if err == nil {
 			err = k.book.Load(text)
 		}
-		switch {
-		case err == nil && !slices.ContainsFunc(k.book.All(), func(r *orders.Record) bool { return r.Pause.Number != 0 }):
-			k.startWait = ordersShortStartWait
-		case err != nil && !errors.Is(err, fs.ErrNotExist):
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			k.damaged = "Jetway could not read which tenants were paused, suspended or moved by a cutover; check \"jetway tenants orders\""
 			lb.log.Error().Err(err).Str("kept_as", files.KeepDamaged(path)).Msg("cannot read which tenants were paused, suspended or moved by a cutover; only other load balancers can still know it")
 		}
@@ -138,7 +132,7 @@ func (k *orderKeeper) run(ctx context.Context) error {
 // awaitOthers lets the requests of tenants begin when a peer or the other sites have sent their orders.
 func (k *orderKeeper) awaitOthers(ctx context.Context) {
 	defer k.book.SetWaiting(false)
-	ctx, cancel := context.WithTimeout(ctx, k.startWait)
+	ctx, cancel := context.WithTimeout(ctx, ordersStartWait)
 	defer cancel()
 	var sites sync.WaitGroup
 	defer sites.Wait()

@@ -16,6 +16,7 @@ import (
 	"jetway/internal/compat"
 	"jetway/internal/metrics"
 	"jetway/proxy/filter"
+	"jetway/tenant/orders"
 	"jetway/test/promised"
 )
 
@@ -65,6 +66,7 @@ func TestPromisedFiles(t *testing.T) {
 	promised.Names(t, "maintenance.json", promised.Fields("", reflect.TypeFor[savedMaintenance]()))
 	promised.Names(t, "issuer-keys.json", promised.Fields("", reflect.TypeFor[savedIssuers]()))
 	promised.Names(t, "revoked-keys.json", promised.Fields("", reflect.TypeFor[savedRevoked]()))
+	promised.Names(t, "orders.json", promised.Fields("tenants.", reflect.TypeFor[orders.Record]()))
 	promised.Names(t, "overrides.json", promised.Fields("", reflect.TypeFor[savedOverrides]()))
 }
 

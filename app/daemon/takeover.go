@@ -228,7 +228,7 @@ func (lb *loadBalancer) takeOver(ctx context.Context) error {
 		case <-time.After(membersPoll):
 		}
 	}
-	err := p.out.Encode(successor{Protocol: upgradeProtocol, Version: admin.ThisBuild().Version, PID: os.Getpid(), GossipNode: lb.gossipNode(), AdminSocket: lb.admin.SocketPath()})
+	err := p.out.Encode(successor{Protocol: upgradeProtocol, Version: admin.ThisBuild().Version, PID: os.Getpid(), GossipNode: lb.gossipNode(), AdminSocket: lb.admin.SocketPath(), KnowsOrders: true})
 	if err == nil {
 		err = p.expect(msgTakeOver)
 	}

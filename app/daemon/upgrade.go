@@ -55,6 +55,7 @@ type successor struct {
 	PID         int
 	GossipNode  string // see loadBalancer.gossipNode
 	AdminSocket string
+	KnowsOrders bool // see package orders
 }
 
 // The other messages.
@@ -301,6 +302,8 @@ func (lb *loadBalancer) handOverTo(ctx context.Context, l *processLink) (next su
 		return next, errors.New("the new process ended before it was ready; the log has its messages")
 	case next.Error != "":
 		return next, errors.New(next.Error)
+	case !next.KnowsOrders && len(lb.router.Table().Orders().InEffect()) > 0:
+		return next, errors.New("that version would ignore the pauses, states and cutovers of tenants; end them first, see jetway tenants orders")
 	case lb.draining.Load():
 		return next, errors.New("this load balancer is stopping")
 	}

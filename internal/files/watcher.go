@@ -3,6 +3,7 @@ package files
 import (
 	"maps"
 	"os"
+	"slices"
 	"time"
 )
 
@@ -44,6 +45,11 @@ func (w *Watcher) PollForChange(files []string) bool {
 	steady := maps.Equal(now, w.lastPoll)
 	w.lastPoll = now
 	return differs && steady
+}
+
+// Changed is PollForChange without the wait, for a caller who knows that the files are complete.
+func (w *Watcher) Changed(files []string) bool {
+	return slices.ContainsFunc(files, func(f string) bool { return w.loaded[f] != w.stat(f) })
 }
 
 // RecordBeforeLoad records the state of the files. Call it just before you read

@@ -3,6 +3,8 @@ package orders
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
 	"fmt"
 	"slices"
 	"strings"
@@ -145,4 +147,13 @@ func (r *round) load() (sum Load) {
 		sum.Add(a.Load)
 	}
 	return sum
+}
+
+// routes returns a hash of the places of the tenant at the first load balancer.
+func (r *round) routes() string {
+	if len(r.answers) == 0 {
+		return ""
+	}
+	sum := sha256.Sum256(fmt.Append(nil, r.answers[0].Places)) // sorted by key
+	return hex.EncodeToString(sum[:8])
 }

@@ -111,8 +111,8 @@ func (d *Desk) Refresh(ctx context.Context, o Order) (Result, error) {
 // Pause holds the requests of a tenant, and returns when no load balancer has one in flight. With o.To it begins a
 // cutover, which Finish or Abort must end. It can be called again with the same order.
 func (d *Desk) Pause(ctx context.Context, o Order) (Result, error) {
-	first, err := d.askEvery(ctx, &o, Question{To: o.To, Service: o.Service})
-	p := Pause{ID: cmp.Or(o.ID, rand.Text()), Phase: Sealed, Service: o.Service, To: o.To}
+	first, err := d.askEvery(ctx, &o, Question{To: o.To, Service: o.Service, Places: true})
+	p := Pause{Routes: first.routes(), ID: cmp.Or(o.ID, rand.Text()), Phase: Sealed, Service: o.Service, To: o.To}
 	var plan Plan
 	if err == nil && o.To != "" {
 		plan, err = commonPlan(&o, first.answers)
@@ -174,7 +174,7 @@ func (r *Record) pauseFor(want Pause) (Pause, error) {
 	case p.Service != "" && want.Service != "" && p.Service != want.Service:
 		return p, fmt.Errorf("the tenant is paused in service %s, and can have one pause; resume it, or pause it in all services", p.Service)
 	default:
-		if want.Since, want.WasPaused = p.Since, want.To != ""; p.Covers(want.Service) {
+		if want.Since, want.Routes, want.WasPaused = p.Since, p.Routes, want.To != ""; p.Covers(want.Service) {
 			want.Service, want.Phase = p.Service, min(p.Phase, Sealed)
 		}
 	}
@@ -271,7 +271,7 @@ func (d *Desk) Finish(ctx context.Context, o Order) (Result, error) {
 		case p.ID == o.ID && p.Phase == Moved, now.hasCutover(o.ID):
 			return nil, nil
 		case p.ID != o.ID || p.Phase > Quiet || p.To == "":
-			return nil, errors.New("another order has ended this cutover")
+			return nil, errors.New("no cutover with this id runs; another order may have ended it")
 		case p.Phase < Quiet:
 			return nil, errors.New("requests of the tenant may still be in flight; begin the cutover again")
 		}
@@ -302,7 +302,7 @@ func (d *Desk) Abort(ctx context.Context, o Order) (Result, error) {
 		case p.ID != o.ID || !p.IsOn() || p.To == "":
 			return nil, nil
 		case p.WasPaused && p.Phase < Cancelled:
-			return &Record{Pause: Pause{Number: now.nextNumber(), ID: rand.Text(), Phase: min(p.Phase, Sealed), Since: p.Since, Service: p.Service}}, nil
+			return &Record{Pause: Pause{Number: now.nextNumber(), ID: rand.Text(), Phase: min(p.Phase, Sealed), Since: p.Since, Routes: p.Routes, Service: p.Service}}, nil
 		}
 		return now.resumed(), nil
 	}))
@@ -321,9 +321,9 @@ func (r *Record) resumed() *Record {
 	return next
 }
 
-// Resume ends a pause. Unless force is set, all load balancers that answer must have the same place for the tenant.
+// Resume ends a pause. Unless force is set, all load balancers that answer must have the same place for the tenant,
+// and all must answer if it has changed.
 func (d *Desk) Resume(ctx context.Context, o Order, force bool) (Result, error) {
-	check := func(r *round) error { return samePlaces(r.answers, force) }
 	q := Question{Refresh: true, Places: true, Without: o.Without}
 	r := d.ask(ctx, o.Tenant, q)
 	p := d.Book.Get(o.Tenant).Pause
@@ -331,6 +331,12 @@ func (d *Desk) Resume(ctx context.Context, o Order, force bool) (Result, error) 
 		result, err := d.tell(ctx, &o, nil)
 		result.Notes = append(result.Notes, "the tenant was not paused")
 		return result, err
+	}
+	check := func(r *round) error {
+		if err := r.err(); err != nil && !force && p.To == "" && r.routes() != p.Routes {
+			return fmt.Errorf("the tenant stays paused, because its place has changed, and %w", err)
+		}
+		return samePlaces(r.answers, force)
 	}
 	for began := time.Now(); check(&r) != nil; r = d.ask(ctx, o.Tenant, q) { // a change can be on its way
 		if time.Since(began) >= patience || !loop.Pause(ctx, 10*retryPause) {
@@ -373,6 +379,9 @@ func (d *Desk) cancel(ctx context.Context, o *Order, p Pause) error {
 
 func samePlaces(answers []Answer, force bool) error {
 	for _, a := range answers {
+		if a.RefreshError != "" && !force {
+			return fmt.Errorf("the tenant stays paused, because %s may not know its place: %s; fix this, or add --force", a.Name, a.RefreshError)
+		}
 		for _, host := range slices.Sorted(maps.Keys(a.Places)) {
 			i := slices.IndexFunc(answers, func(b Answer) bool { _, has := b.Places[host]; return has })
 			if first := answers[i]; first.Places[host] != a.Places[host] && !force {

@@ -53,6 +53,7 @@ type Pause struct {
 	Phase   Phase  `json:"phase"`
 	Since   int64  `json:"since"`             // in Unix milliseconds
 	Service string `json:"service,omitempty"` // empty: all
+	Routes  string `json:"routes,omitempty"`  // hash of Answer.Places when it began
 	// For a cutover: its domain, and its services with commas between them.
 	To        string `json:"to,omitempty"`
 	Moves     string `json:"moves,omitempty"`

@@ -160,7 +160,7 @@ func TestEveryEndpoint(t *testing.T) {
 	f("POST", "/api/v1/tenants/acme/resume", "", 200, `"acme"`)
 	f("POST", "/api/v1/tenants/acme/cutover?to=x&id=12345678", "", 409, "does not exist")
 	f("POST", "/api/v1/tenants/acme/cutover?to=x&id=12345678&command=ls", "", 422, "command")
-	f("POST", "/api/v1/tenants/acme/cutover/finish?id=12345678", "", 409, "has ended this cutover")
+	f("POST", "/api/v1/tenants/acme/cutover/finish?id=12345678", "", 409, "no cutover with this id")
 	f("POST", "/api/v1/tenants/acme/cutover/abort?id=12345678", "", 200, `"acme"`)
 	f("POST", "/api/v1/zones/z/drain", "", 404, "no member is in zone")
 	f("POST", "/api/v1/zones/z/undrain", "", 404, "no member is in zone")

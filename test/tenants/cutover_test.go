@@ -238,7 +238,6 @@ func TestPause(t *testing.T) {
 	c.lbs[0].ReloadAndWait(t, moved(0))
 	c.run(0, 1, "lb0 would send it to b, and lb1 to a", "tenants", "resume", "acme")
 	c.lbs[1].WriteFile(t, "loadbalancer.conf", moved(1))
-	c.run(1, 0, "", "reload")
 	c.run(0, 0, "is served on 2 load balancers", "tenants", "resume", "acme")
 	for _, done := range held {
 		c.expect(<-done, 200, "b")
@@ -277,6 +276,24 @@ func TestPause(t *testing.T) {
 	c.lbs[1].KillAll()
 	c.run(0, 0, "not asked, as you said: ", "tenants", "pause", "acme", "--without", "lb1,"+regexp.MustCompile(`peers: \["(.*?)"`).FindStringSubmatch(c.conf[0])[1])
 	c.run(0, 0, "is served on 1 load balancer", "tenants", "resume", "acme")
+}
+
+// TestResumeAfterFailover: the peer that is left can resume a tenant by itself, unless its place has changed.
+func TestResumeAfterFailover(t *testing.T) {
+	longOnly(t)
+	t.Parallel()
+	c := startCells(t, cellOptions{sites: []string{"", ""}})
+	c.run(0, 0, "is paused", "tenants", "pause", "acme")
+	c.run(0, 0, "is paused", "tenants", "pause", "zed")
+	c.lbs[0].Kill()
+	held := c.later(1, "POST", "/t/zed/")
+	c.awaitOrders(1, `"held": 1`)
+	c.lbs[1].WriteFile(t, "loadbalancer.conf", strings.Replace(c.conf[1], "{tenant_range: none}", "{tenants: [acme]}", 1))
+	c.run(1, 0, "follows when it can: lb0", "tenants", "resume", "zed")
+	c.expect(<-held, 200, "a")
+	c.run(1, 1, "its place has changed", "tenants", "resume", "acme")
+	c.run(1, 0, "is served", "tenants", "resume", "acme", "--without", "lb0")
+	c.expect(c.send(1, "GET", "/t/acme/"), 200, "b")
 }
 
 // TestCutoverAtSites: one site has no members, and passes all requests on.

@@ -133,7 +133,9 @@ const noDestination = "nowhere: "
 func Compare(before, after *Side) *Changes {
 	d := newChanges()
 	d.compareHosts(before, after)
-	d.compareTenants(before, after, allTenantNames(before, after))
+	names := allTenantNames(before, after)
+	d.compareTenants(before, after, names)
+	d.compareStatesAndSites(before, after, names)
 	d.compareFilters(before, after)
 	d.compareMembers(before, after)
 	d.compareSessions(before, after)

@@ -26,6 +26,12 @@ const SENTENCES = {
   'sessions cannot stay on their member because it is unavailable or has drained for too long; moving them, or refusing their requests if fail_over is false':
     f => f.to && ['busy', plural(f.sessions, 'session'), 'moved to ' + f.to],
   'member changed by operator': f => ['busy', f.member, DONE[f.change] ?? f.change],
+  'operator gave an order for a tenant': f => {
+    const what = {pause: 'paused', resume: 'resumed', state: 'set to ' + f.state, cutover: 'paused for a cutover to ' + f.to};
+    const end = {'cutover/finish': 'moved by a cutover', 'cutover/abort': 'not moved: its cutover was aborted'};
+    return f.order !== 'refresh' && ['busy', f.tenant, what[f.order] ?? end[f.order]];
+  },
+  'zone changed by operator': f => ['busy', 'Zone ' + f.zone, f.drained ? 'drained' : 'is used again'],
   'this host has the virtual address': (f, v) => ['busy', 'Virtual address', 'moved to ' + v.own.name],
   'this host does not have the virtual address': (f, v) => ['busy', 'Virtual address', 'left ' + v.own.name],
   'virtual address handed over': f => ['busy', 'Virtual address', 'handed over' + (f.peer ? ' to ' + f.peer : '')],

@@ -2,6 +2,7 @@
 // decision as a sentence and its steps.
 
 import {el, fill, mark} from './dom.js';
+import {heldText, stateText, whyPlaced} from './place.js';
 
 export function explainForm(form, answer, ask) {
   form.addEventListener('submit', async event => {
@@ -32,7 +33,11 @@ function explanation({host, tenant, domain, limits, session, choice, response, q
       tenant.rule && 'by ' + tenant.rule,
     );
   else if (tenant) step('Tenant', 'good', 'the request names none');
-  if (domain) step('Domain', 'good', domain.name, domain.range === '*' ? 'for all other tenants' : 'for ' + domain.range);
+  if (tenant?.state) step('State', 'warn', stateText(tenant.state));
+  if (tenant?.pause) step('Pause', 'busy', `${heldText(tenant.pause)}, and this one would too`);
+  if (tenant?.missing_domain) step('Domain', 'bad', tenant.missing_domain + ' does not exist');
+  if (domain)
+    step('Domain', 'good', domain.name, domain.rule || (domain.placed_by === 'tenant_range' ? 'for ' + domain.range : whyPlaced(domain.placed_by)));
   if (limits && limits.result !== 'admitted') step('Limit', 'warn', limits.result);
   if (session)
     step(

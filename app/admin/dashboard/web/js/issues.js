@@ -1,6 +1,7 @@
 // What an operator should know first, as sentences: what is wrong, whether clients notice it, and what Jetway does.
 
 import {before, count, listed, plural, rate} from './text.js';
+import {pauses} from './place.js';
 import {worse} from './states.js';
 
 const NO_MEMBER = 'Clients get error 503.';
@@ -24,6 +25,7 @@ export function issues(v) {
   for (const s of v.own.sites ?? []) {
     if (s.state === 'draining') add('busy', `Site ${s.name} is draining`, 'New sessions begin at the other sites.');
   }
+  pauses(v, add);
   limits(v, floods(v, add), add);
   for (const p of v.own.problems ?? []) {
     if (p.command === 'jetway members' || FLOOD.test(p.text)) continue; // said above, with more

@@ -40,6 +40,7 @@ export class Model {
       members,
       tenants: busiest,
       directory: tenants,
+      orders: frame.orders?.tenants ?? [],
       autoscale,
       releases: frame.releases?.releases ?? [],
       scaling: this.#scaling,
@@ -256,6 +257,8 @@ function whom(c, all, tenantNames) {
   if (!c.hosts.length) return 'passed on from here';
   const alone = !all.some(o => o !== c && o.hosts.join() === c.hosts.join());
   if (c.tenant_range === '*') return alone ? 'all tenants' : 'all other tenants';
+  if (c.listed) return c.listed + (c.tenant_range === 'none' ? '' : ', and by ID');
+  if (c.tenant_range === 'none') return 'tenants that are placed here';
   const id = Number(c.tenant_range);
   return Number.isInteger(id) ? 'tenant ' + (tenantNames.get(id) ?? id) : 'tenants ' + c.tenant_range.replaceAll('-', '–');
 }

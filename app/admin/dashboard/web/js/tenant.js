@@ -1,6 +1,7 @@
 // One tenant: the search for it, and its sheet with the figures of the last hour on all load balancers.
 
 import {el, fill, mark, svg} from './dom.js';
+import {placeFacts} from './place.js';
 import {clock, count, ms, percent, plural, rate} from './text.js';
 
 const TIMEOUT = 8000;
@@ -99,11 +100,9 @@ export function tenant(v, key, t) {
       ['By status', classes.join(', ')],
       ['Refused or cut off', h.requests > 0 && (reasons.map(([code, n]) => `${code}:\u00a0${count(n)}`).join(', ') || 'none')],
       ...(t.quotas ?? []).map(quota),
-      ['State', t.state !== 'known' && t.state],
       ['Number', t.id],
       ['Plan', t.plan],
-      ['Domains', [...new Set(t.domains.map(place).filter(Boolean))].slice(0, 8).join('; ')],
-      ['Only at', t.sites?.join(', ')],
+      ...placeFacts(t),
     ],
   };
 }

@@ -1,0 +1,36 @@
+package diff
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"jetway/tenant"
+)
+
+// compareStatesAndSites adds a remark for each group of tenants that get another state, or are bound to other sites.
+func (d *Changes) compareStatesAndSites(before, after *Side, names []string) {
+	groups := map[string][]string{}
+	for _, name := range names {
+		was, is := before.table.Tenants().Peek(name), after.table.Tenants().Peek(name)
+		if was.State != is.State && is.Outcome == tenant.Known {
+			what := fmt.Sprintf("the directory changes the state from %s to %s", was.State, is.State)
+			groups[what] = append(groups[what], name)
+		}
+		if old, next := before.table.Tenants().Sites(&was), after.table.Tenants().Sites(&is); !slices.Equal(old, next) {
+			what := fmt.Sprintf("tenants.residency changes from %s to %s", sitesText(old), sitesText(next))
+			groups[what] = append(groups[what], name)
+		}
+	}
+	for _, what := range slices.Sorted(maps.Keys(groups)) {
+		d.Remarks = append(d.Remarks, fmt.Sprintf("%d tenants, such as %s: %s", len(groups[what]), groups[what][0], what))
+	}
+}
+
+func sitesText(sites []string) string {
+	if sites == nil {
+		return "all sites"
+	}
+	return strings.Join(sites, " and ")
+}

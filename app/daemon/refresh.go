@@ -1,0 +1,54 @@
+package daemon
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"jetway/app/admin"
+)
+
+// refreshTimeout leaves time for an answer within relayTimeout.
+const refreshTimeout = 1500 * time.Millisecond
+
+// refresh makes this process know what the directory says of a tenant now. With forPlace, it does the same for the
+// configuration, and fails only if the place of the tenant may be outdated.
+func (k *orderKeeper) refresh(ctx context.Context, name string, forPlace bool) error {
+	ctx, cancel := context.WithTimeout(ctx, refreshTimeout)
+	defer cancel()
+	if (forPlace || k.lb.tenants.current().cache == nil) && k.lb.replaced.Err() == nil {
+		loaded := make(chan error, 1)
+		go func() { loaded <- k.lb.reloader.catchUp() }()
+		select {
+		case err := <-loaded:
+			if err != nil {
+				return err
+			}
+		case <-ctx.Done():
+			return errors.New("it is still loading its files")
+		}
+	}
+	if u := k.lb.tenants.current(); u.cache != nil {
+		if err := u.cache.Refresh(ctx, name); err != nil && (!forPlace || u.cfg.Columns.Domain != "") {
+			return fmt.Errorf("cannot query the directory: %w", err)
+		}
+	}
+	return nil
+}
+
+// catchUp loads changed files at once, as Run would within two seconds. It returns an error if they are not in use.
+func (r *reloader) catchUp() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.files.Changed(append(r.current.Load().AllFiles(), r.refusedFiles...)) {
+		r.reloadLocked(admin.Requester{}, causeFileChanged) // lastResult has the error
+	}
+	last := r.lastResult.Load()
+	if why, _, _ := strings.Cut(cmp.Or(last.Error, last.PendingChange), "\n"); why != "" {
+		return errors.New("its changed files are not in use, see jetway status: " + why)
+	}
+	return nil
+}
