@@ -274,7 +274,7 @@ func TestPause(t *testing.T) {
 	harness.Eventually(t, "the move counts", func() bool { return c.send(0, "GET", "/t/acme/").body == "b" })
 
 	c.lbs[1].KillAll()
-	c.run(0, 0, "not asked, as you said: ", "tenants", "pause", "acme", "--without", "lb1,"+regexp.MustCompile(`peers: \["(.*?)"`).FindStringSubmatch(c.conf[0])[1])
+	c.run(0, 0, "no request in flight on 1 load balancer", "tenants", "pause", "acme", "--without", "lb1,"+regexp.MustCompile(`peers: \["(.*?)"`).FindStringSubmatch(c.conf[0])[1])
 	c.run(0, 0, "is served on 1 load balancer", "tenants", "resume", "acme")
 }
 

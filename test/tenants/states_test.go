@@ -49,6 +49,7 @@ func TestStatesAndPlaces(t *testing.T) {
 	entries.Store("acme", `{"id": 1, "status": "frozen"}`)
 	c.run(0, 1, `"frozen" is not a state`, "tenants", "refresh", "acme")
 	both("GET", 200, "b")
+	entries.Store("acme", `{"id": 1, "cell": "b", "status": "read-only"}`)
 
 	c.run(1, 0, "is suspended", "tenants", "state", "acme", "suspended", "--status", "423", "--message", `<b>"Locked"</b>`)
 	both("GET", 423, "&lt;b&gt;", "Accept", "text/html")
