@@ -99,7 +99,8 @@ func (t *Table) PlanCutover(f *tenant.Found, to, service string) orders.Plan {
 		}
 		switch stays := r.Cluster.Config.Key.Domain; {
 		case leaves[[2]string{h.Service, stays}]:
-			p.Error = fmt.Sprintf("%s does not list the host %s, so %s would go on serving the tenant there; add the host to %[1]s", to, h.Pattern, stays)
+			p.Behind = fmt.Sprintf("%s does not list the host %s, so %s would go on serving the tenant there", to, h.Pattern, stays)
+			fallthrough
 		case moves || slices.Contains(slices.Collect(maps.Values(p.From)), stays) && stays != to:
 			p.Notes = append(p.Notes, fmt.Sprintf("%s: stays in %s", h.Pattern, stays))
 		}

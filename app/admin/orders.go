@@ -90,11 +90,10 @@ func (s *Server) orderRoutes() []route {
 		post("state", "give a tenant a state", s.setState, parameter{"state", "active, read-only, maintenance or suspended"}, service,
 			parameter{"status", "for its clients, 400 to 599"}, parameter{"message", "one line of text for its clients"}),
 		post("pause", "hold the requests of a tenant; 200 only when no load balancer has one in flight", s.pause, pause...),
-		post("resume", "end a pause, or cancel a cutover whose owner is gone", func(r *http.Request, o orders.Order) (orders.Result, error) {
-			return desk.Resume(r.Context(), o, r.URL.Query().Get("force") == "1")
-		}, without, parameter{"force", "1: also if the load balancers would send the tenant to different domains"}),
+		post("resume", "end a pause, or cancel a cutover whose owner is gone", func(r *http.Request, o orders.Order) (orders.Result, error) { return desk.Resume(r.Context(), o) },
+			without, parameter{"force", "1: also if the load balancers would send the tenant to different domains"}),
 		post("cutover", "begin a cutover: like pause; then copy the data, and call either finish or abort", s.pause,
-			append(pause, parameter{"to", "the new domain"}, id, parameter{dryRunParameter, "1: only check that it could begin"})...),
+			append(pause, parameter{"to", "the new domain"}, id, parameter{"force", "1: also if the new domain does not list all hosts of the old one"}, parameter{dryRunParameter, "1: only check that it could begin"})...),
 		post("cutover/finish", "move the tenant and resume it; without a response, repeat it and never abort",
 			func(r *http.Request, o orders.Order) (orders.Result, error) { return desk.Finish(r.Context(), o) }, id, without),
 		post("cutover/abort", "resume the tenant in its old domain", func(r *http.Request, o orders.Order) (orders.Result, error) { return desk.Abort(r.Context(), o) }, id, without),
@@ -141,7 +140,7 @@ func (s *Server) order(verb string, do func(*http.Request, orders.Order) (orders
 
 func (s *Server) parseOrder(r *http.Request, verb string) (orders.Order, error) {
 	q, t := r.URL.Query(), s.deps.Router.Table()
-	o := orders.Order{Tenant: strings.ToLower(r.PathValue("tenant")), Service: q.Get("service"), To: q.Get("to"), ID: q.Get("id"), DryRun: isDryRun(r), HasSites: t.HasOtherSites(),
+	o := orders.Order{Tenant: strings.ToLower(r.PathValue("tenant")), Service: q.Get("service"), To: q.Get("to"), ID: q.Get("id"), DryRun: isDryRun(r), HasSites: t.HasOtherSites(), Force: q.Get("force") == "1",
 		Without: strings.FieldsFunc(q.Get("without"), func(c rune) bool { return c == ',' || c == ' ' })}
 	record := s.deps.Orders.Desk.Book.Get(o.Tenant)
 	_, hadService := record.States[o.Service]

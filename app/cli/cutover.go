@@ -50,7 +50,7 @@ func (o *cutover) run(command []string, dryRun bool) error {
 	o.cl.http.Timeout = admin.LongRequestTimeout + time.Minute
 	o.cl.progress = startProgress(o.c.ErrOrStderr(), "waiting until no load balancer has a request in flight")
 	defer o.cl.progress.end()
-	q := queryOf(o.c, "to", "service", "drain", "timeout", "without", "dry-run")
+	q := queryOf(o.c, "to", "service", "drain", "timeout", "without", "force", "dry-run")
 	o.id = rand.Text()
 	q.Set("id", o.id)
 	began := time.Now()

@@ -33,6 +33,8 @@ type Order struct {
 	To       string // the domain of a cutover
 	ID       string // of a cutover: its owner chooses it, and needs it to end it
 	DryRun   bool
+	// Force lets a cutover leave hosts in the old domain, and resumes a tenant although its place is in doubt.
+	Force bool
 }
 
 // Result is what an order has done.
@@ -195,6 +197,8 @@ func commonPlan(o *Order, answers []Answer) (plan Plan, err error) {
 			return plan, errors.New(a.Plan.Error)
 		case a.Plan.Error != "":
 			return plan, fmt.Errorf("at %s: %s", a.Name, a.Plan.Error)
+		case a.Plan.Behind != "" && !o.Force:
+			return plan, fmt.Errorf("%s; list it, or add --force if it does not use the data of the tenant", a.Plan.Behind)
 		case !slices.Equal(services, slices.Sorted(maps.Keys(plan.From))):
 			return plan, fmt.Errorf("%s and %s have domain %s in different services; give them the same configuration", answers[0].Name, a.Name, o.To)
 		}
@@ -321,9 +325,9 @@ func (r *Record) resumed() *Record {
 	return next
 }
 
-// Resume ends a pause. Unless force is set, all load balancers that answer must have the same place for the tenant,
+// Resume ends a pause. Unless o.Force is set, all load balancers that answer must have the same place for the tenant,
 // and all must answer if it has changed.
-func (d *Desk) Resume(ctx context.Context, o Order, force bool) (Result, error) {
+func (d *Desk) Resume(ctx context.Context, o Order) (Result, error) {
 	q := Question{Refresh: true, Places: true, Without: o.Without}
 	r := d.ask(ctx, o.Tenant, q)
 	p := d.Book.Get(o.Tenant).Pause
@@ -333,10 +337,10 @@ func (d *Desk) Resume(ctx context.Context, o Order, force bool) (Result, error) 
 		return result, err
 	}
 	check := func(r *round) error {
-		if err := r.err(); err != nil && !force && p.To == "" && r.routes() != p.Routes {
+		if err := r.err(); err != nil && !o.Force && p.To == "" && r.routes() != p.Routes {
 			return fmt.Errorf("the tenant stays paused, because its place has changed, and %w", err)
 		}
-		return samePlaces(r.answers, force)
+		return samePlaces(r.answers, o.Force)
 	}
 	for began := time.Now(); check(&r) != nil; r = d.ask(ctx, o.Tenant, q) { // a change can be on its way
 		if time.Since(began) >= patience || !loop.Pause(ctx, 10*retryPause) {

@@ -272,7 +272,7 @@ func playScene(t *testing.T, seed uint64) (moved, written int) {
 	for _, owner := range []string{"a", "b"} {
 		repeat(time.Second, func(i int, _ *node, _ *process) { w.cutover(fmt.Sprint(owner, i)) })
 	}
-	repeat(2*time.Second, func(_ int, _ *node, p *process) { p.desk.Resume(ctx, Order{Tenant: "acme"}, false) })
+	repeat(2*time.Second, func(_ int, _ *node, p *process) { p.desk.Resume(ctx, Order{Tenant: "acme"}) })
 	repeat(8*time.Second, func(_ int, _ *node, p *process) { p.desk.Pause(ctx, Order{Tenant: "acme"}) })
 	repeat(500*time.Millisecond, func(_ int, n *node, p *process) { to, _ := w.pick(); w.replicate(n, p, to) })
 	actors.Go(func() {
@@ -288,7 +288,7 @@ func playScene(t *testing.T, seed uint64) (moved, written int) {
 			w.start(n)
 		}
 	}
-	if _, err := w.nodes[0].process.desk.Resume(ctx, Order{Tenant: "acme"}, false); err != nil {
+	if _, err := w.nodes[0].process.desk.Resume(ctx, Order{Tenant: "acme"}); err != nil {
 		t.Error(err)
 	}
 	for _, n := range w.nodes {

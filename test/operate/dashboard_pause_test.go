@@ -17,7 +17,7 @@ func TestPauseIsOnTheScreen(t *testing.T) {
 	s.run(1, "tenants", "pause", "acme.com")
 	s.shows("h1", `acme\.com is paused, and 3 requests wait\. Other tenants are not affected\.`)
 	s.screenshot("paused")
-	s.run(0, "move", "acme.com", "--to", "as.jet.domain", "--cutover")
+	s.run(0, "move", "acme.com", "--to", "as.jet.domain", "--cutover", "--force") // the host of the console stays
 	s.shows("#events", `acme\.com\s+moved by a cutover`)
 	s.run(0, "tenants", "state", "acme.com", "read-only")
 	s.eval(`document.querySelector('[data-pick="tenant acme.com"]').click()`)

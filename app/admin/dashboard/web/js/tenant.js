@@ -107,8 +107,6 @@ export function tenant(v, key, t) {
   };
 }
 
-const place = d => (d.missing_domain ? d.missing_domain + ', which does not exist' : d.domain && `${d.domain}, by ${d.placed_by}`);
-
 const volume = n => {
   const unit = Math.min(Math.floor(Math.log10(Math.max(n, 1)) / 3), 5);
   return `${(n / 1000 ** unit).toFixed(unit ? 1 : 0)} ${['B', 'kB', 'MB', 'GB', 'TB', 'PB'][unit]}`;
