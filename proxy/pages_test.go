@@ -1,7 +1,11 @@
 package proxy
 
 import (
+	"bufio"
 	"fmt"
+	"io"
+	"net"
+	"net/http"
 	"net/netip"
 	"testing"
 
@@ -84,5 +88,29 @@ func TestMaintenance(t *testing.T) {
 	p.expect(t, "GET /", " 200 ")
 	if p.router.OrderMaintenance(balancer.Maintenance{Service: "other", On: true}) == nil {
 		t.Error("an unknown service is in maintenance")
+	}
+}
+
+// TestPagesLeaveGoodResponses: with member_errors, other responses still arrive piece by piece, and with their trailers.
+func TestPagesLeaveGoodResponses(t *testing.T) {
+	t.Parallel()
+	seen := make(chan struct{})
+	p := startFiltered(t, balancer.ClusterConfig{}, func(c net.Conn) {
+		c.Read(make([]byte, 4096))
+		io.WriteString(c, "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\nTrailer: X-Sum\r\n\r\n1\r\na\r\n")
+		<-seen
+		io.WriteString(c, "0\r\nX-Sum: 7\r\n\r\n")
+	}, &filter.Pages{MemberErrors: []balancer.StatusRange{{Lo: 500, Hi: 599}}})
+	c := dial(t, p.address)
+	io.WriteString(c, "GET / HTTP/1.1\r\nHost: a.test\r\nAccept: text/html\r\n\r\n")
+	res, err := http.ReadResponse(bufio.NewReader(c), nil)
+	if err == nil {
+		_, err = res.Body.Read(make([]byte, 1))
+	}
+	if close(seen); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := io.ReadAll(res.Body); err != nil || res.Trailer.Get("X-Sum") != "7" {
+		t.Errorf("trailers %v, %v", res.Trailer, err)
 	}
 }

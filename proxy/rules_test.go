@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"jetway/balancer"
 	"jetway/proxy/filter"
@@ -232,6 +233,39 @@ func TestGroups(t *testing.T) {
 	p.expect(t, "GET /\nAccept: text/html\nAccept: application/ld+json; a=b", "<header>")
 	p.expect(t, "GET /?x&d%6c=a+bc", "<query>")
 	p.expect(t, "GET /?dl=ca+b\nAccept: application/json", "\nGET /?dl")
+}
+
+// TestRulesWithOtherFeatures: a rule's own limit for requests at a time, and headers on its redirects.
+func TestRulesWithOtherFeatures(t *testing.T) {
+	t.Parallel()
+	arrived, release := make(chan struct{}), make(chan struct{})
+	p := startRuled(t, filter.Config{HSTS: filter.HSTS(time.Hour), Rules: filter.Rules{{Match: filter.Match{Prefix: "/export"}, Route: balancer.Rule{TenantInFlight: 1}},
+		{Match: filter.Match{Prefix: "/old"}, Filters: filter.Config{Redirect: &filter.Redirect{URL: "/new", Status: "301"}}}}}, func(c net.Conn) {
+		buf := make([]byte, 4096)
+		if n, _ := c.Read(buf); strings.HasPrefix(string(buf[:n]), "GET /export/slow") {
+			close(arrived)
+			<-release
+		}
+		fmt.Fprint(c, "HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n")
+	})
+	defer close(release)
+	fmt.Fprint(dial(t, p.address), "GET /export/slow?tenant=acme HTTP/1.1\r\nHost: a.test\r\n\r\n")
+	<-arrived
+	p.expect(t, "GET /export?tenant=acme", "HTTP/1.1 429 ")
+	p.expect(t, "GET /export?tenant=beta", "HTTP/1.1 200 ")
+	p.expect(t, "GET /?tenant=acme", "HTTP/1.1 200 ")
+
+	cfg := *p.activeConfig.Load()
+	cfg.TrustedProxies = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
+	p.activeConfig.Store(&cfg)
+	p.expect(t, "GET /old\nX-Forwarded-Proto: https", "\nLocation: https://a.test/new\n", "Strict-Transport-Security")
+}
+
+// TestRedirectToHTTPSKeepsPrefix: it is for the path of the client.
+func TestRedirectToHTTPSKeepsPrefix(t *testing.T) {
+	t.Parallel()
+	p := startFiltered(t, balancer.ClusterConfig{RedirectPort: 443}, mirrorMember(""), &filter.URLRewrite{Path: filter.NewPath{Full: "/other"}})
+	p.expect(t, "GET /app/x?y", "\nLocation: https://a.test/app/x?y\n")
 }
 
 // TestRewriteOnce: a retry has the same path as the first attempt.

@@ -96,6 +96,7 @@ type rule struct {
 type ruleIndex struct {
 	exact, below map[string][]*rule
 	longest      int     // of the keys
+	protects     bool    // one of the rules does
 	others       []*rule // with a regular expression or without a path
 }
 
@@ -111,6 +112,7 @@ func (list Rules) New(env *Env) (Filter, error) {
 	slices.SortStableFunc(all, func(a, b *rule) int { return cmp.Or(cmp.Compare(a.Rank, b.Rank), a.Match.Compare(&b.Match)) })
 	index := &ruleIndex{exact: map[string][]*rule{}, below: map[string][]*rule{}}
 	for _, r := range all {
+		index.protects = index.protects || r.protects()
 		key := string(appendLower(nil, []byte(r.Match.Path+r.Match.Folder())))
 		switch index.longest = max(index.longest, len(key)); {
 		case r.Match.Path != "":
@@ -258,7 +260,7 @@ func (r *Runner) RulePath() string {
 // then a more specific one has overruled it.
 func (r *Runner) Guard(filters balancer.Filters, path []byte) (subDomain string, result balancer.RouteResult) {
 	c, _ := filters.(*Chain)
-	if c == nil || c.rules == nil {
+	if c == nil || c.rules == nil || !c.rules.protects {
 		return "", balancer.OK
 	}
 	switch found, ambiguous := c.rules.findInAllReadings(&r.Exchange, path); {
