@@ -88,7 +88,9 @@ func (s *Server) Explain(q ExplainRequest) (*Explanation, error) {
 	e := &Explanation{Listener: st.Name, PublicPort: st.PublicPort, TLS: r.conn.tls, Client: q.Client, Trusted: r.conn.headerRulesFor(r.config).Trusted,
 		Host: string(r.head.Host), Now: r.startedAt, RoutingDecision: &r.decision}
 	if r.added != nil {
-		e.Origin = r.added.Origin
+		if e.Origin = r.added.Origin; !r.added.Allows(r.routing.Client) {
+			e.Origin += "; its source ranges keep this client out"
+		}
 	}
 	if f == unknownHost && !st.OnlyAdded {
 		e.Client, e.ForbiddenHost = r.routing.Client, table.HostIgnoringRestrictions(&r.routing)

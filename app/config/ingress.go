@@ -5,6 +5,7 @@ import (
 
 	"jetway/app/ingress"
 	"jetway/balancer"
+	"jetway/tenant"
 )
 
 // checkIngress checks the section ingress, and collects what its routes take from the rest of the file. claims has the
@@ -37,6 +38,7 @@ func (d *decoder) checkIngress(f *configFile, claims listenAddresses) {
 	if b.Cluster.Affinity.Timeout == 0 {
 		b.Cluster.Affinity.Timeout = c.SessionTimeout
 	}
+	b.Cluster.TenantRanges, _ = tenant.ParseRanges("*") // it is valid
 	if b.Cluster.RedirectPort > 0 {
 		b.Cluster.RedirectPort = b.HTTPSPort
 	}

@@ -96,7 +96,7 @@ func setPathAndMethod(m *filter.Match, of *routeMatch) error {
 	case "RegularExpression":
 		m.Regex = whole(path)
 	default:
-		return fmt.Errorf("Jetway does not support the type %s of a path", of.Path.Type)
+		return fmt.Errorf("the type %s of a path is not supported", of.Path.Type)
 	}
 	if of.Method == nil {
 		return nil
@@ -213,7 +213,7 @@ func parseFilters(list []routeFilter) (c filter.Config, err error) {
 			err = cmp.Or(err, wrong)
 		case "RequestMirror": // see parseRoute
 		default:
-			err = fmt.Errorf("Jetway does not support the filter %s", f.Type)
+			err = fmt.Errorf("the filter %s is not supported", f.Type)
 		}
 	}
 	if host != "" {

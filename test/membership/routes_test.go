@@ -232,11 +232,13 @@ func ingressPaths(r *routes) {
 
 func ingressAnnotations(r *routes) {
 	r.ingress("rewrite", "rewrite-target: /$2; app-root: /app/", "", "Own /app(/|$)(.*) a", "Own /bad(?!x) a", "Prefix / b")
+	r.ingress("php", "rewrite-target: '/index.php?p=$1'", "", "Own /(.*) a")
 	r.ingress("moved", "permanent-redirect: 'https://new.test$request_uri'", "", "Prefix / a")
 	r.ingress("small", "proxy-body-size: 1k; proxy-read-timeout: soon; enable-cors: 'true'; upstream-vhost: inner; mirror-target: x", "", "Prefix / a")
 	r.ingress("sticky", "affinity: cookie; session-cookie-name: route", "", "Prefix / a")
 	r.settle()
-	r.want("rewrite.test/APP/x/y?z", `200 a GET /x/y\?z`, "rewrite.test/", "302.*Location: http://rewrite.test/app/", "rewrite.test/bad", "500", "moved.test/x?y", `301.*Location: https://new.test/x\?y`,
+	r.want("rewrite.test/APP/x/y?z", `200 a GET /x/y\?z`, "rewrite.test/", "302.*Location: http://rewrite.test/app/", "rewrite.test/bad", "500", "php.test/a%20b%2Fc?d", `200 a GET /index.php\?p=a%20b%2Fc&d`,
+		"moved.test/x?y", `301.*Location: https://new.test/x\?y`,
 		"POST small.test/|Content-Length: 2000", "413", "small.test/|Origin: https://x.test", `200 a.*Access-Control-Allow-Origin: \*`, "sticky.test/", "200 a.*Set-Cookie: route-")
 	r.wrote(`AnnotationIgnored.*proxy-read-timeout.*soon`, `AnnotationIgnored.*mirror-target`, `Refused.*/bad`)
 
