@@ -145,7 +145,8 @@ func (c *Controller) Run(ctx context.Context) error {
 func (c *Controller) update(lazy bool) bool {
 	changes, last := c.store.takeChanges(), c.current.Load()
 	c.isBehind = c.isBehind || changes.status
-	needed := last == nil || last.base != c.base.Load() || lazy && (c.isBehind || len(c.unbound) > 0 || c.problem.Load() != nil)
+	checkStatus := c.isBehind && c.Leads() && !c.writer.busy.Load() // most changes are its own writes
+	needed := last == nil || last.base != c.base.Load() || lazy && (checkStatus || len(c.unbound) > 0 || c.problem.Load() != nil)
 	matters := needed || changes.spec || !c.listed.Load()
 	for name := range changes.named {
 		matters = matters || last.wanted[name]

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"jetway/internal/kubernetes"
+	"jetway/proxy/filter"
 )
 
 // These types have the fields that Jetway needs. Only those that it writes back have tags.
@@ -302,6 +303,7 @@ type (
 		Status routeStatus
 
 		parsed []parsedRule
+		rules  []*filter.Rule // see keep
 	}
 
 	routeRule struct {

@@ -50,9 +50,8 @@ func (t *translation) attach(kind string, r *route, ref reference, p *parent, ad
 			valid++
 		}
 		for _, m := range r.parsed[i].matches {
-			one := rule
-			one.Match = m
-			rules = append(rules, &one)
+			rule.Match = m
+			rules = append(rules, r.keep(len(rules), &rule))
 		}
 	}
 	for _, key := range hosts {
@@ -69,6 +68,18 @@ func (t *translation) attach(kind string, r *route, ref reference, p *parent, ad
 		conditions = append(conditions, applies("PartiallyInvalid", faultf(invalid.reason, "Dropped Rule: %s", invalid.message)))
 	}
 	return conditions, cmp.Or(refused, invalid, unresolved)
+}
+
+// keep returns a copy of the rule with this index. If only other objects have changed, it is that of the last translation,
+// which saves most of the time with many routes. All but its backends follows from the route alone.
+func (r *route) keep(i int, rule *filter.Rule) *filter.Rule {
+	if i == len(r.rules) {
+		r.rules = append(r.rules, nil)
+	}
+	if last := r.rules[i]; last == nil || !slices.Equal(last.Route.Split, rule.Route.Split) || last.Route.Added.As != rule.Route.Added.As {
+		r.rules[i] = new(*rule)
+	}
+	return r.rules[i]
 }
 
 // hostsOf returns where a route serves for one of its parents, or why no listener takes it.

@@ -47,6 +47,7 @@ func jsonOf[T any](value T) func() []byte {
 type writer struct {
 	leads   func() bool
 	wanted  atomic.Pointer[[]write]
+	busy    atomic.Bool           // it is sending
 	changed chan struct{}         // capacity 1
 	problem atomic.Pointer[error] // of the last round; nil: none
 }
@@ -84,7 +85,9 @@ func (w *writer) run(ctx context.Context, connector *kubernetes.Connector) {
 			client, err = connector.Connect(ctx)
 		}
 		if err == nil {
+			w.busy.Store(true)
 			err = w.send(ctx, client, list, open, done)
+			w.busy.Store(false)
 		}
 		if problem := cmp.Or(err, refusal); problem != nil {
 			w.problem.Store(&problem)

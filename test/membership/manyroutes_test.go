@@ -100,6 +100,13 @@ func (c *cluster) createRoute(kind routeKind, name, service string) {
 	c.must(http.MethodPost, kind.path, `{`+kind.head+`, "metadata": {"name": %[1]q}, "spec": `+strings.Replace(kind.spec, "%s", "%[1]s", 1)+`}`, name, service)
 }
 
+// cpuOf returns the processor time that a process has used.
+func cpuOf(t *testing.T, p *harness.Process) time.Duration {
+	var user, system time.Duration
+	fmt.Sscan(strings.Join(strings.Fields(read(t, fmt.Sprintf("/proc/%d/stat", p.PID())))[13:], " "), &user, &system)
+	return (user + system) * 10 * time.Millisecond
+}
+
 // measureRoutes logs the figures of a controller that has just been started, and ends it. It returns the first failure of a request.
 func (c *cluster) measureRoutes(name string, p *harness.Process, kind routeKind, n int) (failure any) {
 	defer p.Stop()
@@ -121,7 +128,7 @@ func (c *cluster) measureRoutes(name string, p *harness.Process, kind routeKind,
 	if !await(fmt.Sprint("r", n-1), fmt.Sprint("s", (n-1)%100), 3*time.Minute) {
 		return "the routes are not served"
 	}
-	start := time.Since(began)
+	start, cpu := time.Since(began), cpuOf(t, p)
 	var took []time.Duration
 	for i := range 20 {
 		service, at := change(i), time.Now()
@@ -132,6 +139,7 @@ func (c *cluster) measureRoutes(name string, p *harness.Process, kind routeKind,
 		time.Sleep(200 * time.Millisecond)
 	}
 	slices.Sort(took)
+	cpu = (cpuOf(t, p) - cpu) / 20
 
 	load := harness.StartLoad(t, "", harness.Loopback(8000), "GET / HTTP/1.1\r\nHost: r0.test\r\n\r\n", 8, 5*time.Millisecond)
 	tick, changes, memory := time.NewTicker(100*time.Millisecond), 0, p.RSS()
@@ -148,7 +156,7 @@ func (c *cluster) measureRoutes(name string, p *harness.Process, kind routeKind,
 		memory = max(memory, p.RSS())
 	}
 	load.Stop()
-	t.Logf("%s, %d routes: serves %v after its start; a change after %v (median of 20; longest %v); %d changes in %v: %d requests, %d failed; at most %d MiB", name, n,
-		start.Round(time.Millisecond), took[10].Round(time.Millisecond), took[19].Round(time.Millisecond), changes, time.Since(began).Round(time.Second), load.Done.Load(), load.Failed.Load(), memory>>20)
+	t.Logf("%s, %d routes: serves %v after its start; a change after %v (median of 20; longest %v; %v of CPU each); %d changes in %v: %d requests, %d failed; at most %d MiB", name, n,
+		start.Round(time.Millisecond), took[10].Round(time.Millisecond), took[19].Round(time.Millisecond), cpu, changes, time.Since(began).Round(time.Second), load.Done.Load(), load.Failed.Load(), memory>>20)
 	return load.FirstFailure()
 }
