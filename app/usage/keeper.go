@@ -87,6 +87,7 @@ func New(o Options) *Keeper {
 		folder: folder{path: filepath.Join(o.StateDir, Folder), name: o.Name, node: o.Node}}
 	k.figures.epoch = time.Now().UnixNano()
 	k.quotas.peers, k.quotas.loaded = map[string]*peerBook{}, make(chan struct{})
+	k.quotas.beginRound()
 	o.Peers.Handle(askFigures, k.answerFigures)
 	o.Peers.Handle(askTakeOver, k.takeOverFigures)
 	o.Peers.Handle(askUsage, k.answerUsage)

@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -42,8 +43,8 @@ type quotaState struct {
 
 	peers map[string]*peerBook // by node; only keepPeersSpent uses it
 
-	mu     sync.Mutex // guards recent
-	recent [recentRounds]book
+	mu     sync.Mutex         // guards recent
+	recent [recentRounds]book // the newest first; each peer must get them
 }
 
 // book has what tenants have spent on one load balancer.
@@ -181,13 +182,13 @@ func (k *Keeper) answerSpent(_ context.Context, all []byte) ([]byte, error) {
 	if !k.quotas.on.Load() {
 		return nil, nil
 	}
-	k.noteRecentlySpent(false)
 	b := book{}
 	if len(all) > 0 {
 		k.Meter.EachSpent(func(tenant string, s meter.Spent) { b[tenant] = s })
 	}
 	k.quotas.mu.Lock()
-	for _, recent := range k.quotas.recent {
+	k.Meter.RecentlySpent(func(tenant string, s meter.Spent) { k.quotas.recent[0][tenant] = s })
+	for _, recent := range slices.Backward(k.quotas.recent[:]) {
 		maps.Copy(b, recent)
 	}
 	k.quotas.mu.Unlock()
@@ -210,11 +211,8 @@ func (k *Keeper) keepPeersSpent(ctx context.Context) {
 	for round := 0; round == 0 || loop.Pause(ctx, spentEvery); round++ {
 		var question []byte
 		on := q.on.Load()
-		if on {
-			k.noteRecentlySpent(true)
-			if time.Since(askedAll) >= allSpentEvery {
-				question, askedAll = []byte{1}, time.Now()
-			}
+		if q.beginRound(); on && time.Since(askedAll) >= allSpentEvery {
+			question, askedAll = []byte{1}, time.Now()
 		}
 		if k.Replaced.Err() != nil || !on && round%5 != 1 { // without quotas, it only matters who is there
 			continue
@@ -238,16 +236,12 @@ func (k *Keeper) keepPeersSpent(ctx context.Context) {
 	}
 }
 
-// noteRecentlySpent adds the tenants with new requests to the current round, or to a new one.
-func (k *Keeper) noteRecentlySpent(newRound bool) {
-	q := &k.quotas
+// beginRound forgets the oldest of the recent tenants.
+func (q *quotaState) beginRound() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if newRound || q.recent[recentRounds-1] == nil {
-		copy(q.recent[:], q.recent[1:])
-		q.recent[recentRounds-1] = book{}
-	}
-	k.Meter.RecentlySpent(func(tenant string, s meter.Spent) { q.recent[recentRounds-1][tenant] = s })
+	copy(q.recent[1:], q.recent[:])
+	q.recent[0] = book{}
 }
 
 func (k *Keeper) peer(node string) *peerBook {

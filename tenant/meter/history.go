@@ -296,6 +296,9 @@ func (m *Meter) TakeOver(figures []byte) error {
 			e := sh.entry([]byte(from.Tenant))
 			r := e.row(from.Service, from.Domain)
 			if from.Last == 0 {
+				if len(r.total) == 0 && len(from.Times) > 0 { // or a tenant that is always slow would suffer after each upgrade
+					e.pulse.usual = max(e.pulse.usual, float32(bucketOf(from.Times.Quantile(0.5))))
+				}
 				r.total = bytes.Clone(w.add(r.total, &from.Figures))
 				return
 			}
