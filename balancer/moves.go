@@ -210,7 +210,7 @@ func (r *Router) isCompleteLocked(m *activeMove) bool {
 		}
 		p, decides := t.placeOfCutover(h, &found)
 		if !decides {
-			p = t.ConfiguredPlace(h, &found)
+			p = t.lastingPlace(h, &found)
 		}
 		if !isOver || !isWhole || p.Cluster != next {
 			return false

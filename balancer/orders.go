@@ -120,7 +120,7 @@ func (t *Table) PlacesOf(f *tenant.Found) (domains map[string]string, settled []
 		}
 		isKnown := f.Outcome != tenant.LookupFailed && f.Outcome != tenant.NotCached
 		hasVoidMove := slices.ContainsFunc(t.moves[f.ID], func(m *activeMove) bool { return m.target(h, f) != nil && t.isVoid(&m.Move, h.Service) })
-		needed[h.Service] = needed[h.Service] || !isKnown || hasVoidMove || t.ConfiguredPlace(h, f).Cluster != r.Cluster
+		needed[h.Service] = needed[h.Service] || !isKnown || hasVoidMove || t.lastingPlace(h, f).Cluster != r.Cluster
 	}
 	if record := t.orders.Of(f.Name()); record != nil {
 		for service, p := range record.Places {

@@ -170,6 +170,15 @@ func (t *Table) released(h *Host, f *tenant.Found, p Place) Place {
 	return p
 }
 
+// lastingPlace returns where a tenant is without an order of its own. It has no cluster while a release and the
+// configuration disagree, because then such an order must not end.
+func (t *Table) lastingPlace(h *Host, f *tenant.Found) Place {
+	if p := t.ConfiguredPlace(h, f); t.released(h, f, p).Cluster == p.Cluster {
+		return p
+	}
+	return Place{}
+}
+
 // clusterOfRelease returns the cluster to which a request goes first whose place has a release.
 func (d *RoutingDecision) clusterOfRelease(r *Request) *Cluster {
 	p := &d.Place

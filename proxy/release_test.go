@@ -53,6 +53,15 @@ func TestReleaseSessions(t *testing.T) {
 	s.want("a later stage does not bring an old session back", s.get("/t/t1/", old).member, "new")
 }
 
+// TestReleaseByRoute: without fail_over, the route of a session in the new domain is no lost member of the old one.
+func TestReleaseByRoute(t *testing.T) {
+	t.Parallel()
+	s := newSplit(t, balancer.AffinityRoute, nil, func(c *balancer.Config) { c.FailOver = false })
+	s.release(balancer.Running, time.Hour, "t1")
+	s.fields("Set-Cookie: JSESSIONID=1")
+	s.same(2, "/t/t1/", s.get("/t/t1/", "").header.Get("Set-Cookie"), "new")
+}
+
 // TestReleaseWithoutTenant: such requests are split by weight, but the parts of a page follow that page.
 func TestReleaseWithoutTenant(t *testing.T) {
 	t.Parallel()

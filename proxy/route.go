@@ -86,7 +86,8 @@ func (r *request) routeMove(table *balancer.Table) fault {
 		defer func() { d.CountMove(now) }()
 	}
 	hasSession := func() bool {
-		return d.View != nil && (r.affinity.findSession(table.FailOverEnabled()) != noFault || r.affinity.sessionEndpoint != nil ||
+		isByRoute := d.Cluster.Config.Affinity.Mode == balancer.AffinityRoute // a route of the other domain looks like a lost member
+		return d.View != nil && (r.affinity.findSession(table.FailOverEnabled() || isByRoute) != noFault || r.affinity.sessionEndpoint != nil ||
 			table.SiteOfSession(r.affinity.otherSite, now) != nil)
 	}
 	if d.MayStay(now) && hasSession() {

@@ -16,7 +16,7 @@ import (
 
 // newSplit starts a proxy with the domains d (all tenants), jet (tenant t7), new (no tenants), apart (no hosts) and
 // inner (restricted). Each has one member with its name. The tenants are t1 to t40.
-func newSplit(t *testing.T, mode balancer.AffinityMode, rules map[string]balancer.Rule) *sticky {
+func newSplit(t *testing.T, mode balancer.AffinityMode, rules map[string]balancer.Rule, changes ...func(*balancer.Config)) *sticky {
 	s := newSticky(t, balancer.Affinity{Mode: mode})
 	ring, _ := session.ParseKeyring([]byte(session.NewSecret()))
 	routing, chains := testRouting(t, balancer.ClusterConfig{Affinity: s.on}), filter.NewSet(testLog()).Prepare(nil)
@@ -50,6 +50,9 @@ func newSplit(t *testing.T, mode balancer.AffinityMode, rules map[string]balance
 		s.list = append(s.list, balancer.Member{ID: domain, Domain: domain, Host: "127.0.0.1", Weight: 1, HTTP: portOf(t, startMember(t, func(c net.Conn) { s.answer(c, domain) }))})
 	}
 	chains.Fill(&routing)
+	for _, change := range changes {
+		change(&routing)
+	}
 	s.router.Configure(routing)
 	s.router.SetMembers(s.list)
 	return s

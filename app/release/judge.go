@@ -13,7 +13,7 @@ import (
 const (
 	// warmUpMax is for how long at the begin of a stage times do not count, because caches are cold.
 	warmUpMax = time.Minute
-	// requestsMin is how many requests the new version must have served before a release goes on. A version that fails 5 %
+	// requestsMin is how many requests the new version must serve in a stage. A version that fails 5 %
 	// of them shows this with a probability of 99 %.
 	requestsMin = 100
 	// lastingHarm is how long a few large tenants must be worse from the begin of a stage on, before a release goes back.
@@ -77,7 +77,6 @@ type judge struct {
 	small    usual // of the tenants with too few requests, together
 	averages [signals]float64
 	moved    map[string]bool // tenants with requests in the new version
-	served   uint64          // by the new version, in all stages
 
 	began       time.Time
 	turned      [windows]time.Time
@@ -139,7 +138,7 @@ func (j *judge) add(now time.Time, news map[meter.Key]*meter.Figures) {
 	for key, f := range news {
 		v := &j.old
 		if key.Domain == j.to {
-			v, j.served = &j.new, j.served+f.Counts.Requests()
+			v = &j.new
 		} else if key.Domain != j.from {
 			continue
 		}
@@ -241,13 +240,13 @@ func (j *judge) look(now time.Time) (Verdict, string) {
 	} else {
 		return Unclear, harm + ", but only because of a few tenants"
 	}
-	switch {
+	switch served := j.new.figures.Counts.Requests(); {
 	case unclear != "":
 		return Unclear, unclear
 	case j.hasBrokenTenants():
 		return Unclear, "some tenants are much worse since they have the new version"
-	case j.served < requestsMin:
-		return Unknown, fmt.Sprintf("%s has served %d of the %d requests that a comparison needs", j.to, j.served, requestsMin)
+	case served < requestsMin:
+		return Unknown, fmt.Sprintf("%s has served %d of the %d requests that a comparison needs", j.to, served, requestsMin)
 	}
 	return Good, "no worse than before"
 }

@@ -24,7 +24,8 @@ type scene struct {
 	noisy   float64 // share of the tenants that have bursts of errors and slowness, in any version
 	steps   []float64
 	every   time.Duration
-	fresh   bool // there is no history
+	until   time.Duration // when the traffic ends; 0: never
+	fresh   bool          // there is no history
 
 	// effect returns the additional share of errors and the factor for times. at is the time since the start.
 	effect func(tenant int, isNew bool, at time.Duration) (fails, factor float64)
@@ -65,6 +66,9 @@ func (s scene) run(seed uint64) result {
 	serve := func(at, length time.Duration, percent float64) map[meter.Key]*meter.Figures {
 		news := map[meter.Key]*meter.Figures{}
 		for range int(s.rate*length.Seconds() + random.Float64()) {
+			if s.until > 0 && at >= s.until {
+				break
+			}
 			i := sort.SearchFloat64s(sums, sum*random.Float64())
 			if s.huge && random.Float64() < 0.8 {
 				i = 0
@@ -171,7 +175,7 @@ func TestScenes(t *testing.T) {
 		expected func(result) bool
 		least    int // percent of the rounds
 	}{
-		{"good, 10000 noisy tenants", scene{tenants: 10000, rate: 1000, noisy: 0.05}, stays, 100},
+		{"good, 10000 noisy tenants", scene{tenants: 10000, rate: 300, noisy: 0.05}, stays, 100},
 		{"5% fail, 10000 tenants", scene{tenants: 10000, rate: 2000, effect: newVersion(0.05, 1)}, back(0, 30*time.Second), 95},
 		{"5% fail, 10000 noisy tenants", scene{tenants: 10000, rate: 2000, noisy: 0.05, effect: newVersion(0.05, 1)}, back(0, 2*time.Minute), 90},
 		{"good, very noisy", scene{tenants: 500, rate: 200, noisy: 0.3}, stays, 97},
@@ -195,6 +199,7 @@ func TestScenes(t *testing.T) {
 		{"5% fail, few tenants", scene{tenants: 8, rate: 50, steps: []float64{25, 50, 100}, effect: newVersion(0.05, 1)}, back(2, time.Hour), 98},
 		{"20% fail, few requests", scene{tenants: 50, rate: 1, effect: newVersion(0.2, 1)}, neverFinishes, 100},
 		{"5% fail under the full load", scene{tenants: 300, rate: 50, effect: only(func(_ int, _ bool, at time.Duration) bool { return at > 130*time.Second }, 0.05, 1), steps: []float64{50, 100}}, back(1, time.Hour), 98},
+		{"the traffic ends", scene{rate: 50, steps: []float64{10, 50, 100}, until: 2 * time.Minute}, func(r result) bool { return r.verdict == Unknown && r.step == 1 }, 100},
 		{"no traffic", scene{tenants: 10}, func(r result) bool { return r.verdict == Unknown && r.step == 0 }, 100},
 	} {
 		if !long && (c.scene.rate > 50 || c.scene.fresh) {

@@ -109,6 +109,18 @@ func TestOrders(t *testing.T) {
 	}
 }
 
+// TestMoveKeepsTenantOut: a move back to the old domain lasts as long as the release would take the tenant.
+func TestMoveKeepsTenantOut(t *testing.T) {
+	k := newKeeper(t, "a", "")
+	k.Start(t.Context(), Order{Service: "shop", To: "green", Percent: 100})
+	if _, _, err := k.Router.OrderMove(balancer.MoveOrder{Tenant: "acme", ID: 1, To: "blue"}); err != nil || len(k.Router.Moves()) != 1 || k.domainOfAcme() != "blue" {
+		t.Fatal(err, k.domainOfAcme())
+	}
+	if k.Abort(t.Context(), Order{Service: "shop"}); len(k.Router.Moves()) != 0 {
+		t.Error("the move outlasts the release")
+	}
+}
+
 // TestGoingBackWins: a later step of a peer that did not know it does not bring a release back.
 func TestGoingBackWins(t *testing.T) {
 	a, b := newKeeper(t, "a", ""), newKeeper(t, "b", "")

@@ -69,6 +69,7 @@ func (k *Keeper) Start(ctx context.Context, o Order) (Status, error) {
 		return Status{}, err
 	}
 	// First the peers learn to look for sessions in both domains. Only then may one begin in the new one.
+	announced.Steps = nil
 	announced.Stages = []balancer.Stage{{Since: r.Stages[0].Since, StayTill: r.Stages[0].StayTill}}
 	if err := k.put(&announced); err != nil {
 		return Status{}, err

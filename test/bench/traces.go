@@ -6,7 +6,7 @@ package main
 func tracePoints() (all []point) {
 	for _, sample := range []string{"", "1%", "100%"} {
 		p := newPoint("s", "no traces")
-		if p.Group, p.Anew = "traces", true; sample != "" {
+		if p.Group, p.Anew, p.Feature.Service = "traces", true, "rules: off"; sample != "" {
 			p.Name, p.Feature.Traces = "traces of "+sample, sample
 		}
 		all = append(all, p)

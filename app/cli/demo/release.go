@@ -75,7 +75,11 @@ func playRelease(ctx context.Context, dir string, out io.Writer) (err error) {
 		return c.Run()
 	}
 	reload := func() error {
-		return errors.Join(jetway(context.Background(), nil, confs[0], "reload"), jetway(context.Background(), nil, confs[1], "reload"))
+		var said strings.Builder
+		if errors.Join(jetway(context.Background(), &said, confs[0], "reload"), jetway(context.Background(), &said, confs[1], "reload")) != nil {
+			return errors.New(said.String())
+		}
+		return nil
 	}
 	undo, err := addPortal(dir, confs, members)
 	defer func() {
@@ -101,7 +105,7 @@ func playRelease(ctx context.Context, dir string, out io.Writer) (err error) {
 	return jetway(context.Background(), out, confs[0], "release", "status", "portal")
 }
 
-// addPortal changes the files of the demo. undo restores them, also after an error.
+// addPortal changes the files of the demo. undo restores the configurations, also after an error.
 func addPortal(dir string, confs []string, members string) (undo func() error, err error) {
 	before := map[string][]byte{}
 	change := func(path string, edit func(string) string) {
@@ -113,10 +117,13 @@ func addPortal(dir string, confs []string, members string) (undo func() error, e
 	}
 	change(filepath.Join(dir, "tenants.csv"), func(list string) string {
 		for i := range portalTenants {
-			list += fmt.Sprintf("shop%d.com,%d\n", i, 1000+i)
+			if line := fmt.Sprintf("shop%d.com,%d\n", i, 1000+i); !strings.Contains(list, line) {
+				list += line
+			}
 		}
 		return list
 	})
+	clear(before) // the tenants stay, because Jetway refuses a file that has lost most of them
 	for _, path := range confs {
 		change(path, strings.NewReplacer("  static: [", members, "  appserver:\n", portalConf+"  appserver:\n").Replace)
 	}
