@@ -163,7 +163,7 @@ func awaitRelease(c *cobra.Command, cl *client, service string) error {
 		case s.State == balancer.Finished:
 			fmt.Fprintln(c.ErrOrStderr(), strings.Join(append([]string{"finished"}, s.Notes...), "; "))
 			return nil
-		case s.Progress == nil || s.Progress.Time.Before(s.Stages[len(s.Stages)-1].Since):
+		case s.Progress == nil:
 		case line+string(s.Progress.Verdict) != shown:
 			shown = line + string(s.Progress.Verdict)
 			fmt.Fprintf(c.ErrOrStderr(), "%s  %s: %s\n", time.Now().Format(time.TimeOnly), line, printable(s.Progress.Detail))

@@ -15,6 +15,8 @@ import (
 const (
 	// proof is the evidence for going back. Chance gives it once in a million looks, and a release has some thousand.
 	proof = 13.8
+	// earlyProof replaces it for errors in the first minute of a release, which has 25 looks: once in ten thousand.
+	earlyProof = 9.2
 	// doubt is the evidence for waiting: once in a thousand looks.
 	doubt = 6.9
 	// scoreMax limits what one tenant adds to a comparison of tenants.

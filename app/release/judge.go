@@ -78,6 +78,7 @@ type judge struct {
 	averages [signals]float64
 	moved    map[string]bool // tenants with requests in the new version
 
+	firstBegan  time.Time // the first stage
 	began       time.Time
 	turned      [windows]time.Time
 	old, new    version
@@ -117,6 +118,7 @@ func (j *judge) beginStage(now time.Time, history map[string][]meter.Figures) {
 		}
 		j.averages[s] = a.value()
 	}
+	j.firstBegan = cmp.Or(j.firstBegan, now)
 	j.began, j.turned, j.harmSince = now, [windows]time.Time{now, now, now}, time.Time{}
 	j.old, j.new = version{byName: map[string]*unit{}}, version{byName: map[string]*unit{}}
 }
@@ -222,7 +224,7 @@ func (j *judge) look(now time.Time) (Verdict, string) {
 			}
 			c := j.compare(w, s)
 			switch evidence := c.evidence(len(j.moved)); {
-			case evidence > proof && now.Sub(j.began) >= firstLook:
+			case evidence > j.proofFor(s, now) && now.Sub(j.began) >= firstLook:
 				return Worse, j.describe(c, s)
 			case w == recent && c.byRequests(0) > proof:
 				harm = cmp.Or(harm, j.describe(c, s))
@@ -249,6 +251,13 @@ func (j *judge) look(now time.Time) (Verdict, string) {
 		return Unknown, fmt.Sprintf("%s has served %d of the %d requests that a comparison needs", j.to, served, requestsMin)
 	}
 	return Good, "no worse than before"
+}
+
+func (j *judge) proofFor(s signal, now time.Time) float64 {
+	if s == failed && now.Sub(j.firstBegan) <= time.Minute {
+		return earlyProof
+	}
+	return proof
 }
 
 // isTooEarly reports whether the first few errors are more than expected, so that more requests must decide.

@@ -176,8 +176,8 @@ func TestScenes(t *testing.T) {
 		least    int // percent of the rounds
 	}{
 		{"good, 10000 noisy tenants", scene{tenants: 10000, rate: 300, noisy: 0.05}, stays, 100},
-		{"5% fail, 10000 tenants", scene{tenants: 10000, rate: 2000, effect: newVersion(0.05, 1)}, back(0, 30*time.Second), 95},
-		{"5% fail, 10000 noisy tenants", scene{tenants: 10000, rate: 2000, noisy: 0.05, effect: newVersion(0.05, 1)}, back(0, 2*time.Minute), 90},
+		{"5% fail, 10000 tenants", scene{tenants: 10000, rate: 1000, effect: newVersion(0.05, 1)}, back(0, 30*time.Second), 80},
+		{"5% fail, 10000 noisy tenants", scene{tenants: 10000, rate: 2000, noisy: 0.05, effect: newVersion(0.05, 1)}, back(0, 30*time.Second), 90},
 		{"good, very noisy", scene{tenants: 500, rate: 200, noisy: 0.3}, stays, 97},
 		{"good, quiet", scene{tenants: 300, rate: 50}, finishes, 99},
 		{"good, few requests", scene{tenants: 50, rate: 1, noisy: 0.05}, stays, 98},

@@ -249,7 +249,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 		if k.endStays(); ctx.Err() == nil {
 			k.look(ctx, watches)
 		}
-		pause = max(lookEvery, min(10*time.Since(began), 10*lookEvery)) // many tenants must not cost a core
+		pause = max(lookEvery, min(4*time.Since(began), 5*lookEvery)) // many tenants must not cost a core
 		err := k.save()
 		if err != nil && !failed {
 			k.Log.Warn().Err(err).Msg("cannot save the releases; until this works, a restart forgets their last change")

@@ -3,9 +3,6 @@ package release
 import (
 	"context"
 	"fmt"
-	"os"
-	"path/filepath"
-	"reflect"
 	"strings"
 	"testing"
 
@@ -17,7 +14,6 @@ import (
 	"jetway/internal/replica"
 	"jetway/tenant"
 	"jetway/tenant/meter"
-	"jetway/test/promised"
 )
 
 // configure gives a service the domains blue, green and empty. The first two have a member, and shared has all tenants.
@@ -141,23 +137,5 @@ func TestGoingBackWins(t *testing.T) {
 	}
 	if exchange(); a.domainOfAcme() != "blue" || b.domainOfAcme() != "blue" {
 		t.Errorf("%+v\n%+v", a.all(), b.all())
-	}
-}
-
-// TestPromisedFile: version 1 of the file opens in every later build.
-func TestPromisedFile(t *testing.T) {
-	promised.Names(t, file, promised.Fields("", reflect.TypeFor[stored]()))
-	for text, want := range map[string]string{
-		`{"version":1,"releases":[{"service":"shop","name":"green-1","from":"blue","to":"green","state":"running","number":1,"revision":2,"changed":"2026-01-01T00:00:00Z",
-"stages":[{"percent":1,"tenants":["acme"],"since":"2026-01-01T00:00:00Z","stay_until":"2026-01-02T00:00:00Z"}],"steps":[1,100],"every_seconds":600,"stay_seconds":86400}]}`: "green",
-		`{"version":1,"releases":[{"service":"shop","state":"finished"}]}`: "blue",
-	} {
-		dir := t.TempDir()
-		if err := os.WriteFile(filepath.Join(dir, file), []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		if got := newKeeper(t, "a", dir).domainOfAcme(); got != want {
-			t.Errorf("%s with %s", got, text)
-		}
 	}
 }

@@ -25,6 +25,7 @@ type Status struct {
 // Progress is what the leader has seen in the current stage of a release.
 type Progress struct {
 	Number       int       `json:"number"` // of the release
+	Stage        int       `json:"stage"`  // from 1
 	Time         time.Time `json:"time"`
 	Shares       Shares    `json:"shares"`
 	Old          Side      `json:"old"`
@@ -101,7 +102,7 @@ func (k *Keeper) shares(ctx context.Context, r *Record) (s Shares) {
 func (k *Keeper) describe(ctx context.Context, r Record, notes []string) Status {
 	s := k.status(r)
 	if s.Notes = append(notes, s.Notes...); r.State == balancer.Running {
-		s.Progress = &Progress{Number: r.Number, Time: time.Now().UTC(), Shares: k.shares(ctx, &r)}
+		s.Progress = &Progress{Number: r.Number, Stage: len(r.Stages), Time: time.Now().UTC(), Shares: k.shares(ctx, &r)}
 	}
 	return s
 }
@@ -126,7 +127,7 @@ func (k *Keeper) status(r Record) Status {
 	for _, peer := range k.Reports.OfPeers() {
 		candidates = append(candidates, peer.Value[r.Service])
 	}
-	if p := slices.MaxFunc(candidates, func(a, b Progress) int { return a.Time.Compare(b.Time) }); p.Number == r.Number {
+	if p := slices.MaxFunc(candidates, func(a, b Progress) int { return a.Time.Compare(b.Time) }); p.Number == r.Number && (p.Stage == len(r.Stages) || r.State != balancer.Running) {
 		s.Progress = &p
 	}
 	return s

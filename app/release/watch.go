@@ -77,7 +77,7 @@ func (k *Keeper) lookAt(ctx context.Context, w *watch, r Record) Progress {
 		j.beginStage(time.Now(), k.history(ctx, &r))
 	}
 	now := time.Now()
-	p := Progress{Number: r.Number, Time: now.UTC(), Shares: w.shares, Old: j.old.side(), New: j.new.side(), WorseTenants: j.worseTenants()}
+	p := Progress{Number: r.Number, Stage: len(r.Stages), Time: now.UTC(), Shares: w.shares, Old: j.old.side(), New: j.new.side(), WorseTenants: j.worseTenants()}
 	p.Verdict, p.Detail = j.decide(now)
 	if c, onlyNew := k.lacksMember(&r); !onlyNew {
 		w.lackingSince = time.Time{}
