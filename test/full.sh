@@ -88,7 +88,7 @@ step "install a control plane of Kubernetes" install_kubernetes
 step "membership: noise for a minute, gossip blocked, signatures that run out, Kubernetes" env JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 \
   go test -count=1 -timeout 30m -v ./test/membership
 step "Gateway API: the official suite" test/conformance.sh
-step "Ingress: the chart with two peers; 5,000 routes that change under load" test/conformance.sh 'TestCluster(Ingress|Many)'
+step "Ingress and Gateway API: 5,000 routes that change under load" test/conformance.sh TestClusterMany
 step "routes beside the specification, and broken ones" env JETWAY_ROUNDS=5000 go test -count=1 ./app/ingress
 step "membership: 500 memberlists, 2,000 members" env JETWAY_LONG=1 go test -count=1 -timeout 30m -v -run TestMany ./discovery/gossip
 step "HTTP cases beside HAProxy and nginx" env JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 go test -count=1 -parallel 1 -timeout 30m -skip LikeDirect ./test/httpcases -rivals
