@@ -15,6 +15,7 @@ type pulse struct {
 	load                   float32 // requests of about the last hour
 	idle                   float32 // seconds since the last request
 	sinceFailed, sinceSlow uint16  // requests since the last such one
+	failing                bool    // the last result of fails
 	sufferedFor            uint8   // minutes for which it still counts as one that has suffered
 }
 
@@ -59,9 +60,12 @@ func (p *pulse) endMinute() {
 	p.sufferedFor -= min(p.sufferedFor, 1)
 }
 
-// fails reports whether there are too many errors for bad luck.
+// fails reports whether there are too many errors for bad luck. To go on needs fewer than to begin, or the answer
+// would flicker.
 func (p *pulse) fails() bool {
-	return p.failed >= 3 && p.failed >= p.requests/2 || p.failed >= 10 && p.failed >= p.requests/20
+	p.failing = p.failed >= 3 && p.failed >= p.requests/2 || p.failed >= 5 && p.failed >= p.requests/5 ||
+		(p.failed >= 10 || p.failing && p.failed >= 2) && p.failed >= p.requests/20
+	return p.failing
 }
 
 func (p *pulse) isSlow() bool {
