@@ -47,7 +47,8 @@ func (p *pulse) forgetWhatIsOver(passed time.Duration) {
 	if p.idle > float32(recentTime.Seconds()) {
 		p.requests, p.failed, p.buckets = 0, 0, 0
 	}
-	if p.idle += float32(passed.Seconds()); float32(p.sinceFailed)*p.failed > 8*p.requests {
+	p.idle += float32(passed.Seconds())
+	if good := float32(p.sinceFailed); good > 16 && good*p.failed > 8*(p.requests-good) { // 8 would have failed at the rate before them
 		p.failed = 0
 	}
 	if p.sinceSlow > 12 && p.isSlow() {
