@@ -136,6 +136,46 @@ func TestCacheCannotBePoisoned(t *testing.T) {
 	}
 }
 
+// TestCacheUnreadableBody: what cannot be searched counts as made for this client.
+func TestCacheUnreadableBody(t *testing.T) {
+	t.Parallel()
+	var o origin
+	p := startFiltered(t, balancer.ClusterConfig{}, o.serve, cacheAll())
+	for _, coding := range []string{"deflate", "gzip", "compress", "gzip, br"} {
+		o.send(lasts + "\nContent-Encoding: " + coding)
+		get := fmt.Sprint("GET /", len(coding), coding[:1], "\nAccept-Encoding: ", coding, "\nUser-Agent: ")
+		p.expect(t, get+"the first one", "stored")
+		p.expect(t, get+"the first one", "; hit")
+		p.expect(t, get+"the second one", "fwd=miss")
+	}
+}
+
+// TestCacheSharedPaths: a file is shared unless it shows that it is for one tenant.
+func TestCacheSharedPaths(t *testing.T) {
+	t.Parallel()
+	var o origin
+	settings := cacheAll()
+	settings.SharedPaths = []string{"/static"}
+	p := startRuled(t, filter.Config{Cache: settings}, o.serve)
+	get := func(tenant, path string) string {
+		return say(t, p.address, "GET "+path+" HTTP/1.1\r\nHost: "+tenant+".apps.test\r\nConnection: close\r\n\r\n")
+	}
+	for i, c := range []struct {
+		path, head, body string
+		shared           bool
+	}{{"/static/", "", "all", true}, {"/statics/", "", "all", false}, {"/static/..;/", "", "all", false}, {"/static/a%2Fb", "", "all", false},
+		{"/static/", "", "for ACME", false}, {"/static/", "\nLink: <//Acme.apps.test/>", "", false}, {"/static/", "\nVary: X-Customer", "", false}, {"/static/", "\nVary: Host", "", false}} {
+		o.set(func(*http.Request, int64) string { return withBody(lasts+c.head, c.body) })
+		path := fmt.Sprint(c.path, i)
+		if get("acme", path); strings.Contains(get("beta", path), "; hit") != c.shared {
+			t.Errorf("%+v", c)
+		}
+		if p.Cache().Purge(cache.Purge{Tenant: "acme"}); strings.Contains(get("acme", path), "; hit") != c.shared && i != 4 && i != 5 { // there, beta's copy does not name beta
+			t.Errorf("after a purge: %+v", c)
+		}
+	}
+}
+
 // TestCacheVariesByWhatMembersGet: a filter, such as a login, tells the member who the client is.
 func TestCacheVariesByWhatMembersGet(t *testing.T) {
 	t.Parallel()

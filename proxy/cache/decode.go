@@ -5,17 +5,22 @@ import (
 	"io"
 
 	"github.com/klauspost/compress/gzip"
+	"github.com/klauspost/compress/zlib"
 	"github.com/klauspost/compress/zstd"
 	brotli "github.com/molecule-man/go-brrr"
 )
 
-// plainBody returns the first bytes of the body without its compression, as far as that is possible. Only there can one see
-// whether it repeats a part of the request.
-func (e *entry) plainBody(limit int64) []byte {
+// plainBody returns the body without its compression. Only there can one see whether it repeats a part of the request. ok
+// is false if that is not possible within limit bytes.
+func (e *entry) plainBody(limit int64) (_ []byte, ok bool) {
 	var in io.Reader
 	switch packed := bytes.NewReader(e.body); e.encoding {
 	case encodingOf([]byte("gzip")):
 		if r, err := gzip.NewReader(packed); err == nil {
+			in = r
+		}
+	case encodingOf([]byte("deflate")):
+		if r, err := zlib.NewReader(packed); err == nil {
 			in = r
 		}
 	case encodingOf([]byte("br")):
@@ -27,8 +32,8 @@ func (e *entry) plainBody(limit int64) []byte {
 		}
 	}
 	if in == nil {
-		return e.body
+		return e.body, e.encoding == 0
 	}
-	plain, _ := io.ReadAll(io.LimitReader(in, limit)) // a client could not read more either
-	return plain
+	plain, err := io.ReadAll(io.LimitReader(in, limit+1))
+	return plain, err == nil && int64(len(plain)) <= limit
 }

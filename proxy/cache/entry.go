@@ -18,6 +18,7 @@ type entry struct {
 	hash                  uint64 // of key
 	owner                 string
 	shared                bool      // between tenants
+	onlyFor               string    // the tenant of a shared one that has turned out to be its own
 	vary                  []string  // sorted
 	encoding, accepted    encodings // of the body, and of the request that it was made for
 

@@ -174,20 +174,29 @@ func (v *Visit) Close() error {
 	if cap(e.body) > len(e.body)+len(e.body)/8 {
 		e.body = bytes.Clone(e.body)
 	}
-	body := e.plainBody(v.Options.MaxBody)
+	body, isPlain := e.plainBody(v.Options.MaxBody)
 	if hasID(body, v.ID) {
 		v.refuse(hasRequestID, true, time.Now())
 		return nil
 	}
 	reserved := v.reserved
 	v.next, v.reserved = nil, 0
-	v.put(e, reserved, e.head, body)
+	v.put(e, reserved, isPlain, e.head, body)
 	return nil
 }
 
-// put stores an entry. texts are its parts that are new.
-func (v *Visit) put(e *entry, reserved int64, texts ...[]byte) {
-	e.vary = slices.Compact(slices.Sorted(slices.Values(v.appendEchoes(e.vary, texts...))))
+// put stores an entry. texts are its parts that are new; see appendEchoes.
+func (v *Visit) put(e *entry, reserved int64, arePlain bool, texts ...[]byte) {
+	// Members get the tenant in headers whose names an operator can choose.
+	if e.shared && slices.ContainsFunc(e.vary, func(name string) bool {
+		return name == "host" || name != "origin" && classOf([]byte(name)) == unknownHeader
+	}) {
+		e.vary = append(e.vary, varyTenant)
+	}
+	e.vary = slices.Compact(slices.Sorted(slices.Values(v.appendEchoes(e.vary, arePlain, texts...))))
+	if slices.Contains(e.vary, varyTenant) {
+		e.onlyFor = string(v.Tenant)
+	}
 	e.variant, e.storedAt = string(v.appendVariant(nil, e.vary)), time.Now()
 	e.measure()
 	if why := v.Store.put(e, v.entry, reserved, v.since); why != none {
@@ -264,7 +273,7 @@ func (v *Visit) renew(update *http1.Response, now time.Time) {
 		v.refuse(why, true, now)
 	} else {
 		e.vary = append(e.vary, old.vary...)
-		v.put(e, 0, e.head)
+		v.put(e, 0, true, e.head)
 	}
 	v.entry = e
 }

@@ -140,8 +140,18 @@ func (v *Visit) suits(e *entry) bool {
 	if v.Personal && !e.public || e.encoding != 0 && e.accepted != v.accepted && e.encoding&v.accepted&^otherEncoding == 0 || e.encoding&v.refused != 0 {
 		return false
 	}
-	v.scratch = v.appendVariant(v.scratch[:0], e.vary)
-	return e.variant == string(v.scratch)
+	return e.variant == string(v.variantFor(e.vary))
+}
+
+// variantFor returns the variant of the request. The entries of a URL usually have the same names.
+func (v *Visit) variantFor(names []string) []byte {
+	if len(names) == 0 {
+		return nil
+	}
+	if !slices.Equal(names, v.variantNames) {
+		v.scratch, v.variantNames = v.appendVariant(v.scratch[:0], names), names
+	}
+	return v.scratch
 }
 
 // encodings is a set of content codings.
@@ -189,13 +199,10 @@ func namesOfVary(status int, fields []http1.Field, encoding encodings) (names []
 	if encoding != 0 { // it suits all clients that can read it
 		names = slices.DeleteFunc(names, func(name string) bool { return name == "accept-encoding" })
 	}
-	for i, name := range names {
-		switch name { // Jetway writes these headers
-		case "x-forwarded-for", "x-real-ip", "forwarded", "x-request-id", "x-client-cert-subject", "x-tenant-proof":
-			return nil, variesOnAll
-		case "host", "x-forwarded-host", "x-tenant-name", "x-tenant-id":
-			names[i] = varyTenant
-		}
+	if slices.ContainsFunc(names, func(name string) bool { // Jetway writes these headers for each client
+		return slices.Contains([]string{"x-forwarded-for", "x-real-ip", "forwarded", "x-request-id", "x-client-cert-subject"}, name)
+	}) {
+		return nil, variesOnAll
 	}
 	kind, _ := find(fields, "content-type")
 	if status != 200 || !isFile(kind) { // many applications choose pages by these, and do not say so
@@ -220,21 +227,23 @@ const (
 	echoesMax = 48
 )
 
-// appendEchoes appends the names of those parts of the request that are not in its key, but in one of the texts.
-func (v *Visit) appendEchoes(names []string, texts ...[]byte) []string {
+// appendEchoes appends the names of those parts of the request that are not in its key, but in one of the texts. Unless
+// these are plain, all parts count as found.
+func (v *Visit) appendEchoes(names []string, arePlain bool, texts ...[]byte) []string {
 	searches := 0
 	check := func(name string, value []byte, least int) {
 		if len(value) < least || slices.Contains(names, name) {
 			return
 		}
-		if searches++; searches > echoesMax || slices.ContainsFunc(texts, func(text []byte) bool { return bytes.Contains(text, value) }) {
+		if searches++; !arePlain || searches > echoesMax || slices.ContainsFunc(texts, func(text []byte) bool { return bytes.Contains(text, value) }) {
 			names = append(names, name)
 		}
 	}
-	if v.SharedAs != "" {
-		check(varyTenant, v.Head.Host, 1)
-		check(varyTenant, v.Head.RawHost, 1)
-		check(varyTenant, v.Tenant, 3)
+	if v.SharedAs != "" && (!arePlain || slices.ContainsFunc(texts, func(text []byte) bool {
+		text = appendLower(nil, text)
+		return bytes.Contains(text, v.Head.Host) || len(v.Tenant) > 0 && containsWord(text, v.Tenant)
+	})) {
+		names = append(names, varyTenant)
 	}
 	if !v.Client.IsLoopback() { // scripts have that address for their own reasons
 		check(varyClient, v.Client.AppendTo(nil), 1)
@@ -257,7 +266,7 @@ func (v *Visit) appendEchoes(names []string, texts ...[]byte) []string {
 		if !ok {
 			break
 		} else if name = strings.ToLower(name); !strings.HasPrefix(name, "if-") && !hasID(value, v.ID) {
-			check(name, value, 3) // such as the name of a user
+			check(name, value, 1) // such as the name of a user
 		}
 	}
 	for name, value := range v.Head.Cookies() {
@@ -266,6 +275,20 @@ func (v *Visit) appendEchoes(names []string, texts ...[]byte) []string {
 		}
 	}
 	return names
+}
+
+// containsWord reports whether a text in lower case has a name. A short one must stand between other characters than letters.
+func containsWord(text, name []byte) bool {
+	isLetter := func(i int) bool { return i >= 0 && i < len(text) && text[i] >= 'a' && text[i] <= 'z' }
+	for at := 0; ; at++ {
+		i := bytes.Index(text[at:], name)
+		if i < 0 {
+			return false
+		}
+		if at += i; len(name) >= 4 || !isLetter(at-1) && !isLetter(at+len(name)) {
+			return true
+		}
+	}
 }
 
 // isWord reports whether a value is a short word, such as "document" or "same-origin". Many scripts have those.

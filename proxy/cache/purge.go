@@ -18,7 +18,7 @@ type Purge struct {
 func (p *Purge) matches(e *entry) bool {
 	name, rest, _ := strings.Cut(e.key, "\n")
 	host, target, _ := strings.Cut(rest, "\n")
-	if p.Tenant != "" && p.Tenant != name || p.Host != "" && p.Host != host && !e.shared {
+	if p.Tenant != "" && p.Tenant != name && p.Tenant != e.onlyFor || p.Host != "" && p.Host != host && !e.shared {
 		return false
 	}
 	if strings.HasPrefix(target, p.Prefix) {

@@ -64,7 +64,7 @@ type owner struct {
 
 const (
 	// variantsMax is the number of entries for one URL.
-	variantsMax = 32
+	variantsMax = 256
 	// garbageShare: this part of the size stays free for entries that the garbage collector has not found yet.
 	garbageShare = 3
 	// sweepEvery is how long an entry stays at least if there is room, although nobody uses it.

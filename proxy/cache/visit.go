@@ -42,8 +42,9 @@ type Visit struct {
 	Refresh bool
 
 	key, scratch, out []byte
-	hash              uint64 // of key
-	kind              uint64 // hash of key, context and Personal
+	variantNames      []string // for which scratch has the variant
+	hash              uint64   // of key
+	kind              uint64   // hash of key, context and Personal
 	accepted, refused encodings
 	why               refusal
 	changesURL        bool
@@ -153,8 +154,7 @@ func (v *Visit) find() (variant uint64, had bool) {
 			return maphash.String(v.Store.seed, e.variant) + uint64(e.encoding), true
 		}
 		if !had {
-			v.scratch = v.appendVariant(v.scratch[:0], e.vary)
-			variant, had = maphash.Bytes(v.Store.seed, v.scratch)+uint64(v.accepted)<<8, true
+			variant, had = maphash.Bytes(v.Store.seed, v.variantFor(e.vary))+uint64(v.accepted)<<8, true
 		}
 	}
 	return variant, had
