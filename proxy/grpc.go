@@ -85,7 +85,7 @@ func (r *request) appendGRPCRefusal(b []byte, f fault) []byte {
 // appendGRPCStatus appends the last headers or the trailers of a call that has failed, without the empty line.
 func (r *request) appendGRPCStatus(b []byte, f fault) []byte {
 	i := r.describe(f)
-	if f == filterReplied || f == inMaintenance {
+	if f == filterReplied || f == inMaintenance || f.isTenantState() {
 		i.text, i.code = url.PathEscape(cmp.Or(i.text, http.StatusText(i.status))), cmp.Or(i.code, strconv.Itoa(i.status)) // clients undo the escapes
 	}
 	if f == invalidBackend {

@@ -155,7 +155,7 @@ answer, because one of them could have finished it.`,
 		Example: "  jetway tenants resume acme"}
 	c.Flags().Bool("force", false, "also if the load balancers would send the tenant to different domains")
 	withoutFlag(c)
-	return orderCommand(c, func(v *admin.OrderResult) string { return "is served on " + balancersText(v.Balancers) })
+	return orderCommand(c, func(v *admin.OrderResult) string { return "is resumed on " + balancersText(v.Balancers) })
 }
 
 func tenantsRefresh() *cobra.Command {
@@ -208,7 +208,7 @@ func pauseText(p *admin.PauseView) string {
 func statesText(states []admin.StateView) string {
 	var parts []string
 	for _, s := range states {
-		text := s.State
+		text := strings.Replace(s.State, "maintenance", "in maintenance", 1)
 		if s.Service != "" {
 			text += " in service " + s.Service
 		}

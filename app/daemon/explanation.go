@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"math"
 	"net"
@@ -59,7 +60,7 @@ func (lb *loadBalancer) explain(q admin.ExplainRequest) (v admin.Explanation, er
 	v.Tenant.Sites, v.Tenant.MissingDomain = d.Sites, d.Place.Missing
 	v.Tenant.State = admin.ViewCondition(d.Service(), lb.router.Table().ConditionOf(&d.Tenant, d.Orders, d.Service()))
 	if d.Orders.Holds(d.Service(), false) {
-		v.Tenant.Pause = admin.ViewOrders(d.Orders, lb.server.HeldRequests()[d.Orders.Tenant]).Pause
+		v.Tenant.Pause = admin.ViewOrders(d.Orders, lb.orders.held(context.Background())[d.Orders.Tenant]).Pause
 	}
 	if d.Cluster == nil {
 		return v, nil

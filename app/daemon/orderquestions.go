@@ -123,7 +123,7 @@ func (k *orderKeeper) answerHere(ctx context.Context, q *orders.Question) orders
 	a.Name, a.Node = lb.reloader.current.Load().Name, lb.node
 	name := a.Record.Tenant
 	if q.Refresh {
-		if err := k.refresh(ctx, name, q.Places); err != nil {
+		if err := k.refresh(ctx, name, q); err != nil {
 			a.RefreshError = lb.logging.withoutSecrets(err.Error())
 		}
 	}

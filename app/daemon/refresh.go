@@ -9,17 +9,18 @@ import (
 	"time"
 
 	"jetway/app/admin"
+	"jetway/tenant/orders"
 )
 
 // refreshTimeout leaves time for an answer within relayTimeout.
 const refreshTimeout = 1500 * time.Millisecond
 
-// refresh makes this process know what the directory says of a tenant now. With forPlace, it does the same for the
-// configuration, and fails only if the place of the tenant may be outdated.
-func (k *orderKeeper) refresh(ctx context.Context, name string, forPlace bool) error {
+// refresh makes this process know what the directory says of a tenant now. If the question is about its places,
+// it fails only if these may be outdated.
+func (k *orderKeeper) refresh(ctx context.Context, name string, q *orders.Question) error {
 	ctx, cancel := context.WithTimeout(ctx, refreshTimeout)
 	defer cancel()
-	if (forPlace || k.lb.tenants.current().cache == nil) && k.lb.replaced.Err() == nil {
+	if (q.Reload || !q.Places && k.lb.tenants.current().cache == nil) && k.lb.replaced.Err() == nil {
 		loaded := make(chan error, 1)
 		go func() { loaded <- k.lb.reloader.catchUp() }()
 		select {
@@ -32,7 +33,7 @@ func (k *orderKeeper) refresh(ctx context.Context, name string, forPlace bool) e
 		}
 	}
 	if u := k.lb.tenants.current(); u.cache != nil {
-		if err := u.cache.Refresh(ctx, name); err != nil && (!forPlace || u.cfg.Columns.Domain != "") {
+		if err := u.cache.Refresh(ctx, name); err != nil && (!q.Places || u.cfg.Columns.Domain != "") {
 			return fmt.Errorf("cannot query the directory: %w", err)
 		}
 	}

@@ -16,6 +16,7 @@ type Question struct {
 	Record  *Record  `json:"record"`
 	Without []string `json:"without,omitempty"` // load balancers that an operator says are down
 	Refresh bool     `json:"refresh,omitempty"` // look the tenant up in the directory first
+	Reload  bool     `json:"reload,omitempty"`  // with Refresh: also load a changed configuration
 	Places  bool     `json:"places,omitempty"`  // fill in Answer.Places and Answer.Settled
 	// Await makes it wait a moment until the paused tenant has no request in flight. With Cut, it ends those that can be ended.
 	Await bool `json:"await,omitempty"`

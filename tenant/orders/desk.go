@@ -328,7 +328,7 @@ func (r *Record) resumed() *Record {
 // Resume ends a pause. Unless o.Force is set, all load balancers that answer must have the same place for the tenant,
 // and all must answer if it has changed.
 func (d *Desk) Resume(ctx context.Context, o Order) (Result, error) {
-	q := Question{Refresh: true, Places: true, Without: o.Without}
+	q := Question{Refresh: true, Reload: true, Places: true, Without: o.Without}
 	r := d.ask(ctx, o.Tenant, q)
 	p := d.Book.Get(o.Tenant).Pause
 	if !p.IsOn() {
@@ -400,8 +400,8 @@ func samePlaces(answers []Answer, force bool) error {
 // Settle removes the places of a cutover that no load balancer needs any more, and returns their services.
 func (d *Desk) Settle(ctx context.Context, name string) (services []string) {
 	before := d.Book.Get(name)
-	r := d.ask(ctx, name, Question{Places: true})
-	if len(r.silent) > 0 {
+	r := d.ask(ctx, name, Question{Places: true, Refresh: true}) // a cached entry can be from before the cutover
+	if len(r.silent) > 0 || slices.ContainsFunc(r.answers, func(a Answer) bool { return a.RefreshError != "" }) {
 		return nil
 	}
 	d.Book.change(name, false, func(now *Record) (*Record, error) { // Save tries again after an error

@@ -17,7 +17,6 @@ type feature struct {
 	Top, Service string // lines for Jetway: at the top level, and in its service
 	Traces       string // the share that Jetway samples; empty: no traces
 	Nginx        string // directives within http
-	Placed       bool   // the directory names the domains of the tenants
 	HAProxy      string // lines of the frontend
 	Credentials  bool   // it needs the files of writeCredentials
 }

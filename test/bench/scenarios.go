@@ -67,7 +67,6 @@ func scenarios() []scenario {
 		{"p", "hits of the cache", cachePoints(), ""},
 		{"q", "tokens and API keys", credentialPoints(), "HAProxy checks the signature, issuer, audience and end of each token."},
 		{"s", "traces", tracePoints(), ""},
-		{"t", "how tenants are placed", placePoints(), ""},
 	}
 }
 

@@ -66,12 +66,7 @@ func (s *setup) writeTenants() error {
 		return "high"
 	}
 	for name, line := range map[string]func(i int) string{
-		"tenants.csv": func(i int) string {
-			if s.Placed {
-				return fmt.Sprintf("tenant%d,%d,%s", i, i+1, cluster(i))
-			}
-			return fmt.Sprintf("tenant%d,%d", i, i+1)
-		},
+		"tenants.csv":    func(i int) string { return fmt.Sprintf("tenant%d,%d", i, i+1) },
 		"ids.map":        func(i int) string { return fmt.Sprintf("tenant%d %d", i, i+1) },
 		"ids.nginx":      func(i int) string { return fmt.Sprintf("tenant%d %d;", i, i+1) },
 		"clusters.nginx": func(i int) string { return fmt.Sprintf("tenant%d %s;", i, cluster(i)) },
@@ -89,9 +84,7 @@ func (s *setup) writeList(name string, n int, line func(i int) string) error {
 		return fmt.Errorf("cannot write %s: %w", name, err)
 	}
 	w := bufio.NewWriter(f)
-	if name == "tenants.csv" && s.Placed {
-		fmt.Fprintln(w, "name,id,cell")
-	} else if name == "tenants.csv" {
+	if name == "tenants.csv" {
 		fmt.Fprintln(w, "name,id")
 	}
 	for i := range n {

@@ -238,7 +238,7 @@ func TestPause(t *testing.T) {
 	c.lbs[0].ReloadAndWait(t, moved(0))
 	c.run(0, 1, "lb0 would send it to b, and lb1 to a", "tenants", "resume", "acme")
 	c.lbs[1].WriteFile(t, "loadbalancer.conf", moved(1))
-	c.run(0, 0, "is served on 2 load balancers", "tenants", "resume", "acme")
+	c.run(0, 0, "is resumed on 2 load balancers", "tenants", "resume", "acme")
 	for _, done := range held {
 		c.expect(<-done, 200, "b")
 	}
@@ -275,7 +275,7 @@ func TestPause(t *testing.T) {
 
 	c.lbs[1].KillAll()
 	c.run(0, 0, "no request in flight on 1 load balancer", "tenants", "pause", "acme", "--without", "lb1,"+regexp.MustCompile(`peers: \["(.*?)"`).FindStringSubmatch(c.conf[0])[1])
-	c.run(0, 0, "is served on 1 load balancer", "tenants", "resume", "acme")
+	c.run(0, 0, "is resumed on 1 load balancer", "tenants", "resume", "acme")
 }
 
 // TestResumeAfterFailover: the peer that is left can resume a tenant by itself, unless its place has changed.
@@ -292,7 +292,7 @@ func TestResumeAfterFailover(t *testing.T) {
 	c.run(1, 0, "follows when it can: lb0", "tenants", "resume", "zed")
 	c.expect(<-held, 200, "a")
 	c.run(1, 1, "its place has changed", "tenants", "resume", "acme")
-	c.run(1, 0, "is served", "tenants", "resume", "acme", "--without", "lb0")
+	c.run(1, 0, "is resumed", "tenants", "resume", "acme", "--without", "lb0")
 	c.expect(c.send(1, "GET", "/t/acme/"), 200, "b")
 }
 
