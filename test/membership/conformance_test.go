@@ -38,6 +38,8 @@ func TestClusterConformance(t *testing.T) {
 	if c == nil {
 		return
 	}
+	harness.StartTool(t, filepath.Join(c.dir, "kube-controller-manager"), "--kubeconfig="+c.files+"/admin.conf", "--secure-port=0", "--leader-elect=false",
+		"--controllers=namespace,garbagecollector") // the suite deletes what it has made
 	c.runNode(filepath.Join(dir, "echo-basic"))
 	j := harness.Start(t, `
 loadbalancer:
