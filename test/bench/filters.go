@@ -67,7 +67,7 @@ func compressionPoints() (all []point) {
 func cachePoints() (all []point) {
 	for _, size := range []int{100, 100 << 10} {
 		p := newPoint("p", fmt.Sprintf("1,000 responses of %d bytes", size))
-		p.Load.Path, p.Load.Length, p.Load.Vary = fmt.Sprint("/%d/b", size), size, 1000
+		p.Load.Path, p.Load.Length, p.Load.Vary = fmt.Sprintf("/%%d/b%d", size), size, 1000
 		p.Feature = feature{Service: "cache: 1h", Nginx: "proxy_cache_path cache keys_zone=all:10m; proxy_cache all; proxy_cache_valid 1h; open_file_cache max=2000;"}
 		all = append(all, p)
 	}

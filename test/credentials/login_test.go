@@ -115,7 +115,7 @@ services:
     hosts: [a.test]
     cors: [https://app.test]
     forward_auth: {url: "http://127.0.0.1:%d/check?v=1", headers: [X-Auth-User], sign_in: "/in?rd={url}"}
-    rules: [{path_prefix: /public, forward_auth: off}]
+    rules: [{path_prefix: /public, forward_auth: off}, {path_prefix: /app, url_rewrite: {replace_prefix_match: /}}]
     domains: {a: {}}
   b:
     hosts: [b.test]
@@ -134,6 +134,8 @@ services:
 	s.expect(t, "GET a.test/\nCookie: s=nameless"+forged, 200, "!User: root")
 	s.expect(t, "GET a.test/public"+forged, 200, "!User: root")
 	s.expect(t, "GET a.test/a?b=c&d", 302, "Location: /in?rd=http%3A%2F%2Fa.test%2Fa%3Fb%3Dc%26d\n")
+	s.expect(t, "GET a.test/app/x", 302, "Location: /in?rd=http%3A%2F%2Fa.test%2Fapp%2Fx\n")
+	s.expect(t, "GET a.test/app/x\nCookie: s=mirror", 403, "X-Forwarded-Uri: /app/x\n")
 	s.expect(t, "GET a.test/\nAccept: application/json", 401, "WWW-Authenticate: Bearer", `"login_refused"`)
 	s.expect(t, "GET a.test/\nCookie: s=away", 302, "Location: https://id.test/in\n", "Set-Cookie: state=1\n", "Set-Cookie: nonce=2\n")
 	s.expect(t, "GET a.test/\nCookie: s=old", 200, "Set-Cookie: s=acme\n", "Set-Cookie: other=1\n", "Cache-Control: private")
