@@ -193,7 +193,7 @@ func TestScenes(t *testing.T) {
 		{"both are slow", scene{tenants: 300, rate: 50, steps: []float64{10, 50, 90}, effect: only(outage, 0, 4)}, finishes, 98},
 		{"both fail, no tenants", scene{rate: 50, effect: only(outage, 0.3, 3)}, finishes, 98},
 		{"a third of the tenants fail in both", scene{tenants: 1000, rate: 200, effect: only(func(i int, isNew bool, at time.Duration) bool { return i%3 == 0 && outage(i, isNew, at) }, 1, 1)}, stays, 98},
-		{"twice as slow", scene{tenants: 300, rate: 50, effect: newVersion(0, 2)}, back(2, time.Hour), 98},
+		{"twice as slow", scene{tenants: 300, rate: 50, effect: newVersion(0, 2)}, neverFinishes, 100},
 		{"thrice as slow, no history", scene{tenants: 300, rate: 50, fresh: true, effect: newVersion(0, 3)}, back(2, time.Hour), 90},
 		{"5% fail, no tenants", scene{rate: 50, effect: newVersion(0.05, 1)}, neverFinishes, 100},
 		{"5% fail, few tenants", scene{tenants: 8, rate: 50, steps: []float64{25, 50, 100}, effect: newVersion(0.05, 1)}, back(2, time.Hour), 98},
