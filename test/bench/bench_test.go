@@ -219,7 +219,7 @@ func TestSummary(t *testing.T) {
 	s := r.summary()
 	var table strings.Builder
 	s.table(&table)
-	for _, want := range []string{"| Unit | jetway | nginx |\n", "from all | µs per request | 10.0 | 120 |\n", "cookie | µs per request | 10.0 | - |\n\n",
+	for _, want := range []string{"| Unit | jetway | nginx | to the best rival |\n", "from all | µs per request | 10.0 | 120 | 0.08 (0.07 to 0.09) |\n", "cookie | µs per request | 10.0 | - | |\n\n",
 		"disturbed: (c) 1,024 connections; (e) one request per connection, lean; (j) WebSocket, lean.", "(m) HTTP/2, lean; (g) memory."} {
 		if !strings.Contains(table.String(), want) {
 			t.Errorf("there is no %q in\n%s", want, &table)

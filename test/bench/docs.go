@@ -55,7 +55,9 @@ func (f *flags) writeDocs(r *report) error {
 	fmt.Fprintf(&b, "Machine: %s, Linux %s.\nRuns: %s.\n", r.Machine, r.Kernel, r.Settings)
 	var rivals []string
 	for _, name := range s.proxies[1:] {
-		rivals = append(rivals, name+" "+regexp.MustCompile(`\d+(\.\d+)+`).FindString(r.Versions[name]))
+		if isRival(name) {
+			rivals = append(rivals, name+" "+regexp.MustCompile(`\d+(\.\d+)+`).FindString(r.Versions[name]))
+		}
 	}
 	fmt.Fprintf(&b, "Versions: %s.\n", strings.Join(append(rivals, "Jetway built with "+runtime.Version()), ", "))
 	text, err := insert(string(page), b.String())

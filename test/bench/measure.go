@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"strings"
 	"time"
 )
 
@@ -21,7 +20,7 @@ type options struct {
 	proxyCore int
 	profile   string // directory for records of perf; "": none
 	own       string // directory for profiles that Jetway makes of itself; "": none
-	sparing   bool   // leave out less important runs: Caddy in scenarios that only vary (a)
+	sparing   bool   // measure only the loads of the summary, and Caddy and Traefik only in the first ones
 }
 
 // bench runs measurements one after the other.
@@ -129,7 +128,7 @@ func (b *bench) begin(ctx context.Context, pt *point, k *kind, members []int) (*
 	if (pt.Tenants > 0 || pt.Load.Learned) && !k.tenants || !pt.Feature.isKnownTo(k) || k.Name == "traefik" && !pt.Lean {
 		return nil, errNoEquivalent
 	}
-	if b.sparing && k.Name == "caddy" && strings.Contains("chjkl", pt.Scenario) {
+	if b.sparing && (k.Name == "caddy" || k.Name == "traefik") && !pt.Load.Wrk && pt.Scenario != "g" {
 		return nil, errSpared
 	}
 	if pt.Load.Wrk && installed("wrk") == "" {

@@ -86,7 +86,11 @@ func (b *bench) memory(ctx context.Context, short bool) (*memoryResult, error) {
 	}
 	defer members.stop()
 	r.Proxies = make([]memoryOf, len(b.kinds))
-	for round := range min(b.rounds, memoryRounds) {
+	rounds := min(b.rounds, memoryRounds)
+	if b.sparing {
+		rounds = 1
+	}
+	for round := range rounds {
 		for i, k := range b.kinds {
 			r.Proxies[i].Name = k.Name
 			f := b.footprint(ctx, k, ports, r, short)
@@ -103,7 +107,7 @@ func (b *bench) memory(ctx context.Context, short bool) (*memoryResult, error) {
 
 func (b *bench) footprint(ctx context.Context, k *kind, members []int, r *memoryResult, short bool) (f footprint) {
 	idle := newPoint("g", "idle")
-	idle.Load.Conns = r.Idle
+	idle.Load.Conns, idle.Lean = r.Idle, true
 	active := idle
 	active.Load.Conns, active.Load.Path = r.Active, "/hold"
 	secured := idle

@@ -13,6 +13,7 @@ import (
 	"net/netip"
 	"os"
 	"os/exec"
+	"os/user"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -101,14 +102,20 @@ func kinds(jetways, rivals map[string]string, order []string) (found []*kind, mi
 			}
 			k.reload = func(p *proxy) error { return p.proc.cmd.Process.Signal(syscall.SIGUSR2) }
 		case name == "traefik":
-			k.config, about, k.tenants = "traefik.toml", []string{"version"}, false
+			k.config, about, k.tenants = "traefik-routes.toml", []string{"version"}, false
 			k.args = func(s *setup, config string) []string {
 				return []string{fmt.Sprint("--entrypoints.web.address=127.0.0.1:", s.HTTP), fmt.Sprint("--entrypoints.other.address=127.0.0.1:", s.HTTPS), "--providers.file.filename=" + config,
 					"--providers.file.watch=false", "--providers.providersthrottleduration=0", "--global.checknewversion=false", fmt.Sprint("--serverstransport.maxidleconnsperhost=", s.Pool)}
 			}
 		case strings.HasPrefix(name, "nginx"):
 			k.config, about = "nginx.conf", []string{"-v"}
-			k.args = func(s *setup, config string) []string { return []string{"-e", "stderr", "-p", s.Dir, "-c", config} }
+			k.args = func(s *setup, config string) []string {
+				group := "nobody"
+				if _, err := user.LookupGroup("nogroup"); err == nil { // builds for other systems do not know Debian's name
+					group = "nogroup"
+				}
+				return []string{"-e", "stderr", "-p", s.Dir, "-g", "user nobody " + group + ";", "-c", config}
+			}
 		case name == "caddy":
 			k.config, about, k.tenants = "Caddyfile", []string{"version"}, false
 			k.env = []string{"GOMAXPROCS=1"}

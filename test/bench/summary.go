@@ -27,6 +27,7 @@ type summary struct {
 type row struct {
 	label, unit string
 	values      []float64 // by proxy; NaN: not measured
+	toBest      spread    // of the first proxy to the rival that needs least, by rounds; zero: unknown
 }
 
 // shownLoad is a point of a scenario that the summary has.
@@ -69,6 +70,9 @@ func (r *report) summary() (s summary) {
 		s.proxies = s.proxies[:0]
 		costs := row{label: label, unit: "µs per " + o.Unit}
 		for _, m := range o.Proxies {
+			if to := ratio(&o.Proxies[0], &m, o.Units, o.Units); isRival(m.Name) && to.Median > costs.toBest.Median {
+				costs.toBest = to
+			}
 			s.proxies = append(s.proxies, m.Name)
 			costs.values = append(costs.values, m.cost(o.Units).Median)
 		}
@@ -76,6 +80,10 @@ func (r *report) summary() (s summary) {
 	}
 	s.addMemory(r.Memory)
 	return s
+}
+
+func isRival(name string) bool {
+	return name == "haproxy" || name == "caddy" || name == "traefik" || strings.HasPrefix(name, "nginx")
 }
 
 // disturbed reports whether a proxy had a void run, shared its core, or had very different rounds.
@@ -109,13 +117,16 @@ func (s *summary) addMemory(r *memoryResult) {
 
 // table writes the summary as Markdown, and names the loads that have no figure.
 func (s *summary) table(w io.Writer) {
-	fmt.Fprintf(w, "| Load | Unit | %s |\n|---|---|%s\n", strings.Join(s.proxies, " | "), strings.Repeat("---:|", len(s.proxies)))
+	fmt.Fprintf(w, "| Load | Unit | %s | to the best rival |\n|---|---|%s---:|\n", strings.Join(s.proxies, " | "), strings.Repeat("---:|", len(s.proxies)))
 	for _, r := range s.rows {
 		fmt.Fprintf(w, "| %s | %s |", r.label, r.unit)
 		for _, v := range r.values {
 			fmt.Fprintf(w, " %s |", figure(v))
 		}
-		fmt.Fprintln(w)
+		if to := r.toBest; to.Median > 0 {
+			fmt.Fprintf(w, " %.2f (%.2f to %.2f)", to.Median, to.Low, to.High)
+		}
+		fmt.Fprintln(w, " |")
 	}
 	if len(s.disturbed) > 0 {
 		fmt.Fprintf(w, "\nNo figure, because the run was disturbed: %s.\n", strings.Join(s.disturbed, "; "))

@@ -55,6 +55,6 @@ func (s *summary) panel(b *strings.Builder, x, y int, r row) {
 }
 
 func colour(i int) string {
-	all := [...]string{"#1f77b4", "#8c8c8c", "#b5b5b5", "#d4d4d4", "#2ca02c", "#ff7f0e"}
+	all := [...]string{"#1f77b4", "#7fb5dc", "#6e6e6e", "#8c8c8c", "#a5a5a5", "#bdbdbd", "#d4d4d4"}
 	return all[i%len(all)]
 }
