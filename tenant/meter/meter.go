@@ -118,6 +118,9 @@ func (m *Meter) Count(tenant []byte, spread uint32, s *Sample) {
 	if s.Reason != "" {
 		r.now.addReason(s.Reason, 1)
 	}
+	if queued := s.Counts[QueueMicros]; queued > 0 { // a tenant that waits alone is paused or floods, which is no suffering
+		bucket = bucketOf(s.Took - time.Duration(queued)*time.Microsecond)
+	}
 	e.pulse.count(bucket, s.Failed)
 }
 

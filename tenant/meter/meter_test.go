@@ -138,7 +138,11 @@ func TestSuffering(t *testing.T) {
 					} else if step >= 50 && i < c.failing+c.slow {
 						took += time.Second
 					}
-					m.Count(fmt.Append(nil, "t", i), 0, request(status, took))
+					s := request(status, took)
+					if step >= 50 && i == 99 { // it floods
+						s.Took, s.Counts[QueueMicros] = took+time.Second, 1e6
+					}
+					m.Count(fmt.Append(nil, "t", i), 0, s)
 				}
 			}
 			if named = m.Review(3 * time.Second); step < 50 && len(named) > 0 {

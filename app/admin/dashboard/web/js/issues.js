@@ -31,7 +31,7 @@ export function issues(v) {
     if (p.command === 'jetway members' || FLOOD.test(p.text)) continue; // said above, with more
     const [text, ...more] = p.text.replace(HIDDEN, '').split(/[;:] /);
     const c = v.clusters.find(c => c.key === p.domain + '/' + p.sub_domain);
-    if (p.tenant) add('bad', text, capital(more[0].replace(/, while .*/, '')) + '.', {kind: 'tenant', key: p.tenant, command: p.command, effect: 'Other tenants are well.'});
+    if (p.tenant) add(/ is slow$/.test(text) ? 'warn' : 'bad', text, capital(more[0].replace(/, while .*/, '')) + '.', {kind: 'tenant', key: p.tenant, command: p.command, effect: 'Other tenants are well.'});
     else if (c) add('bad', text, capital(more.join('; ')) + '.', {kind: 'cluster', key: c.key, command: p.command});
     else add(/virtual address/.test(p.text) ? 'bad' : 'warn', capital(text), capital(more.join('; ')), {command: p.command});
   }
