@@ -242,7 +242,7 @@ func (j *judge) look(now time.Time) (Verdict, string) {
 	} else {
 		return Unclear, harm + ", but only because of a few tenants"
 	}
-	switch served := j.new.figures.Counts.Requests(); {
+	switch served := j.new.served(); {
 	case unclear != "":
 		return Unclear, unclear
 	case j.hasBrokenTenants():
@@ -337,5 +337,5 @@ func warmUpOf(step time.Duration) time.Duration { return min(step/3, warmUpMax) 
 // mayAdvance reports whether a stage whose time is over can end. One whose tenants are too few or too quiet to tell anything
 // can end if the next one does not take all tenants, and the old version has the requests that are missing.
 func (j *judge) mayAdvance(v Verdict, nextIsPartial bool) bool {
-	return v == Good || v == Unknown && nextIsPartial && j.old.figures.Counts.Requests() >= requestsMin
+	return v == Good || v == Unknown && nextIsPartial && j.old.served() >= requestsMin
 }

@@ -231,3 +231,20 @@ func TestScenes(t *testing.T) {
 		})
 	}
 }
+
+func TestRefusalsProveNothing(t *testing.T) {
+	for code, class := range map[string]int{"over_quota": meter.Status4xx, "limited": meter.Status4xx, "tenant_suspended": meter.Status4xx, "tenant_paused": meter.Status5xx} {
+		j, start := newJudge("old", "new", 0), time.Unix(1e9, 0)
+		j.beginStage(start, nil)
+		refused := &meter.Figures{Reasons: []meter.Reason{{Code: code, Requests: 1000}}}
+		refused.Counts[class] = 1000
+		j.add(start.Add(time.Second), map[meter.Key]*meter.Figures{{Tenant: "acme", Domain: "new"}: refused})
+		if verdict, reason := j.decide(start.Add(time.Minute)); verdict != Unknown {
+			t.Errorf("%s: %v, %s", code, verdict, reason)
+		}
+		refused.Counts[meter.Status5xx] += 10
+		if got := failures(refused); got != (tally{10, 10}) {
+			t.Errorf("%s and 10 failures: %v", code, got)
+		}
+	}
+}

@@ -1,7 +1,6 @@
 package release
 
 import (
-	"strings"
 	"time"
 
 	"jetway/tenant/meter"
@@ -44,17 +43,26 @@ type tally struct{ n, bad float32 }
 
 func (t *tally) add(other tally) { t.n, t.bad = t.n+other.n, t.bad+other.bad }
 
-// failures leaves out what an operator has ordered.
+// failures leaves out the requests that say nothing of a version: the 5xx that an operator has ordered, and
+// the 4xx of Jetway itself, such as those of limits. A reason has no status, so where Jetway has also
+// answered 5xx, as many 4xx of members are left out with them.
 func failures(f *meter.Figures) tally {
-	ordered := uint64(0)
+	var ordered, own uint64
 	for _, r := range f.Reasons {
-		if r.Code == "maintenance" || strings.HasPrefix(r.Code, "tenant_") {
+		switch r.Code {
+		case "maintenance", "tenant_maintenance", "tenant_read_only", "tenant_paused":
 			ordered += r.Requests
+		default:
+			own += r.Requests
 		}
 	}
-	n, bad := f.Counts.Requests(), f.Counts[meter.Status5xx]
-	return tally{float32(n - min(n, ordered)), float32(bad - min(bad, ordered))}
+	ordered = min(ordered, f.Counts[meter.Status5xx])
+	n := f.Counts.Requests() - ordered - min(own, f.Counts[meter.Status4xx])
+	return tally{float32(n), float32(f.Counts[meter.Status5xx] - ordered)}
 }
+
+// served is how many requests tell something of the version.
+func (v *version) served() int { return int(failures(&v.figures).n) }
 
 // rejections leaves out Jetway's refusals, such as those of limits, and clients that have left.
 func rejections(f *meter.Figures) tally {

@@ -53,7 +53,7 @@ type Side struct {
 
 func (v *version) side() Side {
 	f := &v.figures
-	return Side{f.Counts.Requests(), uint64(failures(f).bad), f.Times.Quantile(0.5).Seconds(), f.Times.Quantile(0.99).Seconds()}
+	return Side{uint64(v.served()), uint64(failures(f).bad), f.Times.Quantile(0.5).Seconds(), f.Times.Quantile(0.99).Seconds()}
 }
 
 // taker returns a function that says whether a release concerns a tenant, and whether it takes it.
