@@ -176,10 +176,14 @@ func (t *Table) FindHost(r *Request, d *RoutingDecision) RouteResult {
 	return OK
 }
 
+// Forget removes what routing has found. Call it only before Admit.
+func (d *RoutingDecision) Forget() { d.begin(nil) }
+
 // begin forgets the decision for the last request.
 func (d *RoutingDecision) begin(h *Host) {
 	d.Host, d.Cluster, d.View, d.Hash, d.Portion, d.byChance = h, nil, nil, 0, -1, false
-	d.Place, d.Sites, d.Orders, d.move = Place{}, nil, nil, nil
+	d.Place, d.Sites, d.Orders, d.move, d.onlyNamed = Place{}, nil, nil, nil, false
+	d.Tenant.Reset(tenant.None)
 }
 
 // FindCluster is the second half of Route: it finds the tenant, the cluster and the view.
@@ -191,7 +195,7 @@ func (t *Table) FindCluster(r *Request, d *RoutingDecision) RouteResult {
 		d.Tenant = tenant.Found{}
 		return d.useCluster(c, r)
 	case r.Proven != "" && (r.Owner != "" && r.Owner != r.Proven || d.Host.identify.NamesOther(&d.Tenant, &named, r.Proven)):
-		d.Tenant.Outcome = tenant.Ambiguous
+		d.Tenant.Outcome, d.Tenant.Facts = tenant.Ambiguous, tenant.Facts{}
 		return AmbiguousTenant
 	case r.Owner != "":
 		t.tenants.ResolveOwner(&d.Tenant, d.Host.identify, &named, r.Owner, r.SentPath)

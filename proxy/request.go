@@ -75,7 +75,7 @@ func (r *request) begin(c *clientConn, cfg *activeConfig) {
 		r.endBy = r.startedAt.Add(total)
 	}
 	r.phase, r.headBytes, r.generation, r.waited = phaseHeaders, 0, 0, 0
-	r.decision.Tenant.Outcome = tenant.None
+	r.decision.Tenant.Reset(tenant.None)
 	r.forwarding = http1.Forwarding{Client: c.addr}
 	r.toMember, r.headLength, r.complete, r.grpc = r.toMember[:0], 0, false, grpcCall{}
 	r.site, r.kept.rewound, r.asksMember = siteState{}, false, false

@@ -69,6 +69,11 @@ type Found struct {
 // or an invalid one. It is valid until the next Resolve with the same Found.
 func (f *Found) Name() []byte { return f.name[:f.nameLength] }
 
+// Reset leaves only an outcome, and nothing of any tenant.
+func (f *Found) Reset(o Outcome) {
+	f.Outcome, f.Facts, f.nameLength, f.rule, f.ambiguous = o, Facts{}, 0, 0, false
+}
+
 // Directory finds tenants by name.
 type Directory interface {
 	// Lookup returns the entry of a tenant immediately and allocates nothing. It
