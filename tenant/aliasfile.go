@@ -5,7 +5,6 @@ import (
 	"errors"
 	"hash/maphash"
 	"math/bits"
-	"slices"
 	"strings"
 
 	"jetway/internal/problem"
@@ -68,6 +67,21 @@ func (l *aliasList) find(hash KeyHash) *aliasEntry {
 		i = (i + 1) % uint64(len(l.entries))
 	}
 	return &l.entries[i]
+}
+
+// FindKept returns an entry that this file and an earlier one both have, and for whose tenant match is true; "": none.
+func (a *Aliases) FindKept(earlier *Aliases, match func(tenant string) bool) (string, KeyHash) {
+	if a.Len() == 0 || earlier.Len() == 0 {
+		return "", KeyHash{}
+	}
+	for _, e := range a.list.entries {
+		if name := a.list.names[e.at:][:e.length]; name != "" && match(name) {
+			if before, _ := earlier.find(nil, e.hash, 0, 0); before == name {
+				return name, e.hash
+			}
+		}
+	}
+	return "", KeyHash{}
 }
 
 // aliasBuilder builds the Aliases of a file.
@@ -192,10 +206,22 @@ func (f *KeysFile) Add(k Key) error {
 
 // Remove removes a key, if the file has it.
 func (f *KeysFile) Remove(hash KeyHash) {
-	if i := slices.IndexFunc(f.Keys, func(k Key) bool { return k.Hash == hash }); i >= 0 {
-		f.sheet.Remove(f.rows[i])
-		f.Keys, f.rows = slices.Delete(f.Keys, i, i+1), slices.Delete(f.rows, i, i+1)
+	f.RemoveFunc(func(k Key) bool { return k.Hash == hash })
+}
+
+// RemoveFunc removes the keys for which ends is true, and returns them.
+func (f *KeysFile) RemoveFunc(ends func(Key) bool) (removed []Key) {
+	keys, rows := f.Keys[:0], f.rows[:0]
+	for i, k := range f.Keys {
+		if ends(k) {
+			f.sheet.Remove(f.rows[i])
+			removed = append(removed, k)
+		} else {
+			keys, rows = append(keys, k), append(rows, f.rows[i])
+		}
 	}
+	f.Keys, f.rows = keys, rows
+	return removed
 }
 
 // Text returns the new text of the file. It never is one that Jetway would refuse or read differently.

@@ -132,9 +132,11 @@ func editsTenants(c *cobra.Command, args cobra.PositionalArgs, edit func(f *tena
 			return err
 		}
 		var result string
-		err = editTenantsFile(t.Directory.TenantsFile, &t.Directory.Columns, func(f *tenant.CSVFile) (err error) {
-			result, err = edit(f, t, args)
-			return err
+		err = editTenantsFile(t.Directory.TenantsFile, &t.Directory.Columns, func(f *tenant.CSVFile) error {
+			return endKeysWithTenants(c.ErrOrStderr(), t, f, func() (err error) {
+				result, err = edit(f, t, args)
+				return err
+			})
 		})
 		if err == nil {
 			fmt.Fprint(c.OutOrStdout(), result)
@@ -239,7 +241,7 @@ func tenantsSet() *cobra.Command {
 }
 
 func tenantsRemove() *cobra.Command {
-	c := &cobra.Command{Use: "remove NAME", Short: "Remove a tenant", Long: "Removes a tenant. No other tenant gets its ID, because its line stays in the\nfile as a comment.",
+	c := &cobra.Command{Use: "remove NAME", Short: "Remove a tenant", Long: "Removes a tenant. No other tenant gets its ID, because its line stays in the\nfile as a comment. Its API keys are removed from the keys file.",
 		Example: "  jetway tenants remove acme.com"}
 	return editsTenants(c, requireTenantName, func(f *tenant.CSVFile, _ *config.Tenants, args []string) (string, error) {
 		return "", f.Remove(args[0])

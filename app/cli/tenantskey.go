@@ -10,6 +10,7 @@ import (
 	"io"
 	"io/fs"
 	"net/http"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -80,6 +81,59 @@ func editKeysFile(path string, edit func(*tenant.KeysFile) error) error {
 	if err := edit(f); err != nil {
 		return err
 	}
+	return writeKeysFile(path, f, encoding)
+}
+
+// endKeysWithTenants calls edit, and removes the keys of each name that it adds to the tenants or removes from them. So
+// no tenant gets the keys of an earlier one. The caller has locked the folder of the tenants file, and writes that file
+// afterwards.
+func endKeysWithTenants(w io.Writer, t *config.Tenants, tenants *tenant.CSVFile, edit func() error) error {
+	path := t.KeysFileOrDefault()
+	if !isSameFolder(path, t.Directory.TenantsFile) {
+		unlock, err := lockFolder(filepath.Dir(path))
+		if err != nil {
+			return err
+		}
+		defer unlock()
+	}
+	f, encoding, err := readKeysFile(path)
+	if err != nil {
+		return err
+	}
+	existed := map[string]bool{}
+	for _, k := range f.Keys {
+		existed[k.Tenant] = tenants.Get(k.Tenant).Name != ""
+	}
+	if err := edit(); err != nil {
+		return err
+	}
+	ended := f.RemoveFunc(func(k tenant.Key) bool { return existed[k.Tenant] != (tenants.Get(k.Tenant).Name != "") })
+	if len(ended) == 0 {
+		return nil
+	}
+	if _, err := tenants.Text(); err != nil {
+		return nil // the caller reports it, and both files stay
+	}
+	if err := writeKeysFile(path, f, encoding); err != nil {
+		return err
+	}
+	for _, k := range ended {
+		whose := k.Tenant
+		if !existed[k.Tenant] {
+			whose = "an earlier tenant " + whose
+		}
+		fmt.Fprintf(w, "key %.*s of %s is removed from %s\n", keyIDLength, k.Hash, whose, path)
+	}
+	return nil
+}
+
+func isSameFolder(file, other string) bool {
+	a, _ := os.Stat(filepath.Dir(file))
+	b, _ := os.Stat(filepath.Dir(other))
+	return os.SameFile(a, b)
+}
+
+func writeKeysFile(path string, f *tenant.KeysFile, encoding text.Encoding) error {
 	content, err := f.Text()
 	if err != nil {
 		return fmt.Errorf("keys file %q not changed: %w", path, err)

@@ -140,6 +140,11 @@ func (c *Config) IsDefaultKeysFile(path string) bool {
 	return tenants != "" && path == filepath.Join(filepath.Dir(tenants), defaultKeysFile)
 }
 
+// KeysFileOrDefault returns the keys file, or the one that a rule for keys would use beside the tenants file.
+func (t *Tenants) KeysFileOrDefault() string {
+	return cmp.Or(t.Directory.KeysFile, filepath.Join(filepath.Dir(t.Directory.TenantsFile), defaultKeysFile))
+}
+
 // KeysFileOf is like TenantsFileOf for the keys file.
 func KeysFileOf(file string, data []byte) string {
 	c, _ := decodeFile(file, data, os.LookupEnv)

@@ -136,6 +136,20 @@ func checkKeysShrink(old, next *config.Config) error {
 	return nil
 }
 
+// checkLeftKeys refuses a new tenant that would get keys which were there before it.
+func checkLeftKeys(old, next *config.Config, before, after *tenant.List) error {
+	has := func(l *tenant.List, name string) bool {
+		_, outcome := l.Lookup([]byte(name), 0)
+		return outcome != tenant.Unknown
+	}
+	name, hash := next.OfFiles.Keys.FindKept(old.OfFiles.Keys, func(name string) bool { return !has(before, name) && has(after, name) })
+	if before == nil || name == "" {
+		return nil
+	}
+	return fmt.Errorf("tenant %q is new, but keys file %q still has key %.12s of an earlier tenant of this name; remove its keys there, or run jetway upgrade if it is the same tenant",
+		name, next.Tenants.Directory.KeysFile, hash)
+}
+
 // prepareKeys is like prepareTenants for the keys file. If the configuration begins to use keys, the file can be new.
 func (r *reloader) prepareKeys(old, next *config.Config, text string) ([]stagedFile, error) {
 	path := next.Tenants.Directory.KeysFile

@@ -111,7 +111,7 @@ func (t *tenantComponent) prepareChange(c *change) (commit, abort func(), err er
 	if c.routing, err = t.routingConfig(c.next, c.directory); err == nil && c.careful {
 		err = checkLargeChange(c.old, c.next, t.current(), c.directory)
 	}
-	if err = cmp.Or(err, checkKeysShrink(c.old, c.next)); err != nil {
+	if err = cmp.Or(err, checkKeysShrink(c.old, c.next), checkLeftKeys(c.old, c.next, t.current().list, c.directory.list)); err != nil {
 		abort()
 		return nil, nil, err
 	}

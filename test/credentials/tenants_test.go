@@ -1,0 +1,73 @@
+package credentials
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"jetway/test/harness"
+)
+
+// run runs a command that must succeed.
+func (s *site) run(t *testing.T, args ...string) string {
+	t.Helper()
+	out, ok := command(t, s.Jetway, "", args...)
+	if !ok {
+		t.Fatal(args, out)
+	}
+	return out
+}
+
+func (s *site) write(t *testing.T, name, content string) {
+	t.Helper()
+	if err := os.WriteFile(filepath.Join(s.Dir, name), []byte(content), 0o600); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// startWithKeys starts a service whose tenants come from keys or hosts. more continues the section tenants.
+func startWithKeys(t *testing.T, more, service string, opts ...harness.Option) *site {
+	return start(t, "shared", more+`
+  identify: [{api_key: {}}, {host: "{tenant}.app.test"}]
+services:
+  api: {hosts: [api.test, "*.app.test"], domains: {shared: {}}, `+service+"}\n",
+		append(opts, harness.WithFile("api-keys.csv", fmt.Sprintf("tenant,sha256\nacme,%s\nacme,%s\nbeta,%s\nbig,%s\n", hash("a1"), hash("a2"), hash("b1"), hash("g1"))))...)
+}
+
+const apiKey = "\nX-Api-Key: "
+
+func TestKeysEndWithTheirTenant(t *testing.T) {
+	t.Parallel()
+	s := startWithKeys(t, "", "")
+	if out := s.run(t, "tenants", "remove", "ACME"); !strings.Contains(out, hash("a2")[:12]) {
+		t.Error(out)
+	}
+	s.write(t, "tenants.csv", "name,id\nbig,3\noff,4\nother,5\n") // an editor removes beta
+	s.run(t, "reload")
+	s.write(t, "tenants.csv", "name,id\nbig,3\noff,4\nother,5\nbeta,7\n")
+	if out, ok := command(t, s.Jetway, "", "reload"); ok || !strings.Contains(out, hash("b1")[:12]) {
+		t.Error(out)
+	}
+	s.expect(t, "GET api.test/"+apiKey+"b1", 401)
+	s.write(t, "tenants.csv", "name,id\nbig,3\noff,4\nother,5\n")
+	s.write(t, "more.csv", "name,id\nbeta,7\nbig,3\n")
+	s.run(t, "tenants", "add", "acme", "--id", "6")
+	s.run(t, "tenants", "import", filepath.Join(s.Dir, "more.csv"))
+	s.run(t, "reload")
+	for key, status := range map[string]int{"a1": 401, "a2": 401, "b1": 401, "g1": 200} {
+		s.expect(t, "GET api.test/"+apiKey+key, status)
+	}
+}
+
+// TestNoStateOfEarlierRequest: an ambiguous request does not get the state of a tenant whose request came before it.
+func TestNoStateOfEarlierRequest(t *testing.T) {
+	t.Parallel()
+	s := startWithKeys(t, "  directory: {file: tenants.csv, state_column: state}", "",
+		harness.WithFile("tenants.csv", "name,state\nacme,\nbeta,\nbig,suspended\n"))
+	for range 20 {
+		s.expect(t, "GET big.app.test/", 403)
+		s.expect(t, "GET acme.app.test/"+apiKey+"b1", 400, "ambiguous_tenant")
+	}
+}
