@@ -29,16 +29,16 @@ type counted struct {
 func (s *Server) Meter() *meter.Meter { return s.meter }
 
 // count adds a sample for the tenant of the request. Names that are no tenants count as none, because
-// clients can invent any number of them. So does a name without the proof that its service takes, or
-// anybody could run up the bill of a tenant.
+// clients can invent any number of them. A name without the proof that its service takes counts only for
+// the figures, or anybody could run up the bill of a tenant.
 func (r *request) count(s *meter.Sample) {
 	if r.conn.fromSite || r.conn.background {
 		return
 	}
 	d := &r.decision
 	var name []byte
-	if o := d.Tenant.Outcome; (o == tenant.Known || o == tenant.Inactive || o == tenant.Super) && !d.IsOnlyNamed() {
-		name = d.Tenant.Name()
+	if o := d.Tenant.Outcome; o == tenant.Known || o == tenant.Inactive || o == tenant.Super {
+		name, s.OnlyNamed = d.Tenant.Name(), d.IsOnlyNamed()
 	}
 	if d.Host != nil {
 		s.Service = d.Service()

@@ -87,19 +87,16 @@ type Sample struct {
 	Reason          string        // why Jetway refused it or cut it off; empty: it did not
 	Failed          bool          // the tenant has suffered an error
 	Admitted        bool          // Admit has let it in; set it in the part that counts its status
+	OnlyNamed       bool          // anybody can have sent it: it is in the tenant's figures, but in the usage of no tenant
 }
 
 // Count adds a sample. tenant is empty for requests without a known tenant. They are spread over the
 // shards by spread, which can be any number that stays the same for a while.
 func (m *Meter) Count(tenant []byte, spread uint32, s *Sample) {
-	const shardsOfDomain = 4 // each has its own row
-	hash, bucket := uint64(0), 0
-	if len(tenant) > 0 {
-		hash = maphash.Bytes(m.seed, tenant)
-	} else {
-		hash = maphash.String(m.seed, s.Domain) + uint64(spread%shardsOfDomain)
+	sh, bucket, notBilled := m.shardFor(tenant, spread, s), 0, s.OnlyNamed && len(tenant) > 0
+	if notBilled {
+		m.billNobody(spread, s)
 	}
-	sh := &m.shards[hash%shardCount]
 	if s.Ended {
 		bucket = bucketOf(s.Took)
 	}
@@ -108,6 +105,9 @@ func (m *Meter) Count(tenant []byte, spread uint32, s *Sample) {
 	e := sh.entry(tenant)
 	r := e.row(s.Service, s.Domain)
 	r.now.Counts.Add(&s.Counts)
+	if notBilled {
+		r.billed.Add(&s.Counts)
+	}
 	if s.Admitted {
 		e.running--
 	}
@@ -122,6 +122,25 @@ func (m *Meter) Count(tenant []byte, spread uint32, s *Sample) {
 		bucket = bucketOf(s.Took - time.Duration(queued)*time.Microsecond)
 	}
 	e.pulse.count(bucket, s.Failed)
+}
+
+// billNobody adds a sample to the usage under the empty name, but not to its figures.
+func (m *Meter) billNobody(spread uint32, s *Sample) {
+	sh := m.shardFor(nil, spread, s)
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	r := sh.entry(nil).row(s.Service, s.Domain)
+	for i, n := range s.Counts {
+		r.billed[i] -= n
+	}
+}
+
+func (m *Meter) shardFor(tenant []byte, spread uint32, s *Sample) *shard {
+	const shardsOfDomain = 4 // each has its own row
+	if len(tenant) > 0 {
+		return &m.shards[maphash.Bytes(m.seed, tenant)%shardCount]
+	}
+	return &m.shards[(maphash.String(m.seed, s.Domain)+uint64(spread%shardsOfDomain))%shardCount]
 }
 
 func (m *Meter) shardOf(tenant string) *shard {

@@ -247,3 +247,23 @@ func BenchmarkCount(b *testing.B) {
 		m.Count(names[i%1000], 0, samples[i%1009])
 	}
 }
+
+func TestOnlyNamedIsInFiguresButNotInUsage(t *testing.T) {
+	now := time.Now()
+	m, named := New(now), request(500, time.Second)
+	named.OnlyNamed = true
+	for minute := range 3 {
+		m.Count([]byte("a"), 0, named)
+		m.Count([]byte("a"), 0, named)
+		m.Count([]byte("a"), 0, request(200, time.Second))
+		m.BeginMinute(now.Add(time.Duration(minute) * time.Minute))
+	}
+	billed, shown := map[string]uint64{}, map[string]uint64{}
+	for range 2 {
+		m.TakeUsage(func(tenant, _ string, c *Counts) { billed[tenant] += c.Requests() })
+	}
+	Rows(m.Report(Query{}), func(r *Row) { shown[r.Tenant] += r.Counts.Requests() })
+	if billed["a"] != 3 || billed[""] != 6 || shown["a"] != 9 || shown[""] != 0 {
+		t.Errorf("usage %v, figures %v", billed, shown)
+	}
+}
