@@ -31,7 +31,7 @@ func (r *request) chooseFilters() bool {
 	}
 	if !f.IsActive() {
 		f.Request, f.Path, f.Route, f.Tenants = &r.head, r.head.Path, &r.decision, r.table.Tenants()
-		f.ID, f.Client, f.CertSubject, f.Now = r.id(), r.forwarding.Client, r.clientCert().subject, r.startedAt
+		f.ID, f.Client, f.CertSubject, f.Now = r.id(), r.forwarding.Client, r.clientCert().subject, r.routedAt()
 		f.HTTPS, f.SelfSigned, f.FromSite, f.DryRun = r.clientUsesHTTPS(), r.conn.awaitsCertificate, r.isPassedOn(), r.dryRun
 		f.Forwarding, f.Cache, f.Background = &r.forwarding, r.server.cache, r.conn.background
 		if f.Table = r.table; r.decision.Host != nil {

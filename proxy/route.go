@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"bytes"
+	"time"
 
 	"jetway/balancer"
 )
@@ -32,7 +33,7 @@ func (x *exchange) findHost() fault {
 	st := r.conn.listener.state.Load()
 	r.routing = balancer.Request{Host: r.head.Host, Path: r.head.Path, Query: r.head.Query,
 		Listener: st.Name, PublicPort: st.PublicPort, TLS: r.conn.tls, Client: r.forwarding.Client,
-		Fields: &r.head, FromTrustedProxy: r.conn.headerRules.Trusted, Now: r.startedAt.UnixNano(), OnlyAdded: st.OnlyAdded}
+		Fields: &r.head, FromTrustedProxy: r.conn.headerRules.Trusted, Now: r.routedAt().UnixNano(), OnlyAdded: st.OnlyAdded}
 	r.routeAsArrived()
 	if r.conn.misdirected(st, r.head.Host) {
 		return misdirected
@@ -113,6 +114,9 @@ func faultOf(reason balancer.RouteResult) fault {
 	}
 	return noMember
 }
+
+// routedAt returns the time for which credentials and caches count: the beginning of the request, or the end of its wait.
+func (r *request) routedAt() time.Time { return r.startedAt.Add(r.waited) }
 
 // recordWait records the time before the first attempt.
 func (r *request) recordWait() { r.waited = r.conn.readClock().Sub(r.startedAt) }

@@ -73,6 +73,7 @@ type Server struct {
 	keepAlives          atomic.Int32 // keepAlivesOn, keepAlivesOff or keepAlivesOffIdleClosed
 	conns               connSet
 	flights             flights
+	heldPlaces          heldPlaces
 	onSiteCall          func(net.Conn) // see OnSiteCall; nil: none
 	queues              requestQueues
 	failureLogsPerFault [faultCount]failureLogLimiter

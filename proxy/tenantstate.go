@@ -1,6 +1,8 @@
 package proxy
 
 import (
+	"math"
+	"sync"
 	"time"
 
 	"jetway/balancer"
@@ -55,7 +57,8 @@ func (f fault) isTenantState() bool {
 	return f == tenantSuspended || f == tenantInMaintenance || f == tenantReadOnly
 }
 
-// findDomain finds tenant and cluster. It holds the request of a paused tenant, and routes it anew afterwards.
+// findDomain finds tenant and cluster. It holds the request of a paused tenant, and afterwards checks and routes it
+// like a new one.
 func (x *exchange) findDomain() (f fault) {
 	r := &x.request
 	for heldSince := (time.Time{}); ; {
@@ -72,19 +75,50 @@ func (x *exchange) findDomain() (f fault) {
 			if heldSince.IsZero() {
 				heldSince = time.Now()
 			}
+			if f = x.refuseBeforeHold(); f != noFault {
+				return f
+			}
 			if f = r.hold(table, heldSince); f != noFault {
 				break
 			}
 		}
-		r.table, r.routing.Now = r.server.router.Table(), r.conn.readClock().UnixNano()
-		r.affinity.sessionState = sessionState{}
-		r.generation, r.filters.Table, r.filters.Tenants = r.table.Generation(), r.table, r.table.Tenants()
-		if f = faultOf(r.table.FindHostAgain(&r.routing, &r.decision)); f != noFault {
+		if f = x.beginAgain(); f != noFault {
 			return f
 		}
 	}
 	r.chooseFilters()
 	return f
+}
+
+// refuseBeforeHold gives the responses for which a request need not wait, such as that for a missing login. A login that
+// is unavailable can be so because of the pause, so that request waits.
+func (x *exchange) refuseBeforeHold() fault {
+	r := &x.request
+	r.chooseFilters()
+	if f := x.redirectDomain(); f != noFault {
+		return f
+	}
+	if f := x.filterRouted(); f == noFault || r.reply.Status < 500 {
+		return f
+	}
+	r.reply = nil
+	return noFault
+}
+
+// beginAgain forgets what rules and credentials have said, and repeats the steps before findDomain with the newest table.
+func (x *exchange) beginAgain() fault {
+	r := &x.request
+	r.filters.End()
+	r.recordWait()
+	r.table, r.added, x.routed = r.server.router.Table(), nil, noFault
+	r.generation, r.affinity.sessionState = r.table.Generation(), sessionState{}
+	r.decision.Forget()
+	for _, step := range [...]func(*exchange) fault{(*exchange).checkPath, (*exchange).findHost, (*exchange).filterEarly} {
+		if f := step(x); f != noFault {
+			return f
+		}
+	}
+	return noFault
 }
 
 func (r *request) hasTenantName() bool {
@@ -103,15 +137,51 @@ func (r *request) enterFlight() *balancer.Table {
 	return r.server.router.Table()
 }
 
+// heldPlaces limits the held requests of each tenant. Those with proof have places of their own, because anybody can send
+// the others.
+type heldPlaces struct {
+	mu    sync.Mutex
+	taken map[heldKind]int
+}
+
+type heldKind struct {
+	tenant string
+	proven bool
+}
+
+func (p *heldPlaces) take(k heldKind, limit int) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.taken[k] >= limit {
+		return false
+	}
+	if p.taken == nil {
+		p.taken = map[heldKind]int{}
+	}
+	p.taken[k]++
+	return true
+}
+
+func (p *heldPlaces) free(k heldKind) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.taken[k]--; p.taken[k] == 0 {
+		delete(p.taken, k)
+	}
+}
+
 // stopPoll is how often a held request looks whether Jetway stops.
 const stopPoll = 500 * time.Millisecond
 
 // hold waits until the tenant has other orders than in the table. It does not read the body.
 func (r *request) hold(table *balancer.Table, since time.Time) fault {
 	limits, name, fs := table.Tenants().Pause(), string(r.decision.Tenant.Name()), &r.server.flights
-	if r.conn.background || !fs.countHeld(name, 1, limits.Requests) {
+	kind := heldKind{name, r.routing.Proven != ""}
+	if r.conn.background || !r.server.heldPlaces.take(kind, limits.Requests) {
 		return tenantPaused
 	}
+	defer r.server.heldPlaces.free(kind)
+	fs.countHeld(name, 1, math.MaxInt)
 	began, gone := time.Now(), make(chan struct{})
 	r.watchClient(func() { close(gone) })
 	defer func() {

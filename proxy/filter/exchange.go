@@ -31,7 +31,7 @@ type Exchange struct {
 	ID          []byte            // request ID
 	Client      netip.Addr        // from trusted proxies or the connection
 	CertSubject string            // of the client's verified certificate
-	Now         time.Time         // when the request began
+	Now         time.Time         // when the request began, or a pause let it go on
 	HTTPS       bool              // the client uses HTTPS
 	SelfSigned  bool              // with a certificate that the authority has not issued yet
 	FromSite    bool              // another site has passed it on; its filters run too, except Response
