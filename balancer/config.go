@@ -36,7 +36,8 @@ type ClusterConfig struct {
 	Service        string
 	Key            ClusterID
 	TenantRanges   tenant.Ranges
-	Tenants, Plans []string // that its domain lists
+	Tenants, Plans []string    // that its domain lists
+	SplitRules     []SplitRule // those among the rules in Filters
 	// host names: exact, or `*.` and a suffix, or `*` for all other hosts and for HTTP/1.0 requests without Host; each
 	// can have a path, see [routing](routing.md#paths); required on the service, domain or sub-domain, not allowed in defaults
 	Hosts []string `key:"hosts,optional" is:"host pattern"`

@@ -66,20 +66,27 @@ func (t *Table) PlanCutover(f *tenant.Found, to, service string) orders.Plan {
 	p := orders.Plan{From: map[string]string{}, HasMembers: true}
 	routes := t.RoutesOf(f)
 	leaves := map[[2]string]bool{} // services and their domains
+	bySplit := map[string]bool{}   // services in which a rule has taken the tenant from its place
 	for _, r := range routes {
 		h := r.Host
 		next := h.clusterOf(to, f)
 		if next == nil || service != "" && service != h.Service {
 			continue
 		}
-		from := r.Missing
-		if r.Cluster != nil {
-			from = r.Cluster.Config.Key.Domain
-		}
+		from := h.servingDomain(f, r.Place)
+		bySplit[h.Service] = bySplit[h.Service] || from != r.domain()
 		if m := t.moveOf(h, f); m != nil && from == to {
 			from = m.From // its sessions can still be there
 		}
-		if known, has := p.From[h.Service]; !has || known == to {
+		notes, err := t.checkSplits(h, f, from, next)
+		if p.Notes = append(p.Notes, notes...); err != nil {
+			return orders.Plan{Error: err.Error()}
+		}
+		known, has := p.From[h.Service]
+		if has && known != from && bySplit[h.Service] {
+			return orders.Plan{Error: fmt.Sprintf("because of a rule, both %s and %s serve the tenant in service %s, so it is not certain where its data is; give all hosts the same split", known, from, h.Service)}
+		}
+		if !has || known == to {
 			p.From[h.Service] = from
 		}
 		leaves[[2]string{h.Service, from}] = from != to
@@ -97,7 +104,7 @@ func (t *Table) PlanCutover(f *tenant.Found, to, service string) orders.Plan {
 		if r.Cluster == nil || moves && h.clusterOf(to, f) != nil {
 			continue
 		}
-		switch stays := r.Cluster.Config.Key.Domain; {
+		switch stays := h.servingDomain(f, r.Place); {
 		case leaves[[2]string{h.Service, stays}]:
 			p.Behind = fmt.Sprintf("%s does not list the host %s, so %s would go on serving the tenant there", to, h.Pattern, stays)
 			fallthrough
@@ -120,7 +127,9 @@ func (t *Table) PlacesOf(f *tenant.Found) (domains map[string]string, settled []
 		}
 		isKnown := f.Outcome != tenant.LookupFailed && f.Outcome != tenant.NotCached
 		hasVoidMove := slices.ContainsFunc(t.moves[f.ID], func(m *activeMove) bool { return m.target(h, f) != nil && t.isVoid(&m.Move, h.Service) })
-		needed[h.Service] = needed[h.Service] || !isKnown || hasVoidMove || t.lastingPlace(h, f).Cluster != r.Cluster
+		without := t.released(h, f, t.ConfiguredPlace(h, f))
+		isSame := t.lastingPlace(h, f).Cluster == r.Cluster && !without.HasRelease() && h.splitsAgree(f, r.Place, without)
+		needed[h.Service] = needed[h.Service] || !isKnown || hasVoidMove || !isSame
 	}
 	if record := t.orders.Of(f.Name()); record != nil {
 		for service, p := range record.Places {

@@ -162,6 +162,7 @@ func (d *decoder) completeCluster(c *Config, cl *clusterAt, b *block) {
 	cl.Affinity.Timeout = cmp.Or(cl.Affinity.Timeout, c.SessionTimeout)
 	d.addIdentify(c, cl, b)
 	c.setFilters(cl.Key, b.Filters)
+	cl.SplitRules = b.Filters.Rules.Splits()
 	if !cl.HasDomain() {
 		return
 	}

@@ -73,6 +73,16 @@ func (m *Match) Compare(other *Match) int {
 		cmp.Compare(len(other.Query)+len(other.QueryRegexes), len(m.Query)+len(m.QueryRegexes)))
 }
 
+// Splits returns the rules that have a domain or a split.
+func (list Rules) Splits() (splits []balancer.SplitRule) {
+	for _, r := range list {
+		if split := r.Route.Portions(); split != nil {
+			splits = append(splits, balancer.SplitRule{Conditions: r.Match.String(), MatchesAll: r.Match.Compare(&Match{}) == 0, Split: split, ByRequest: r.Route.SplitByRequest})
+		}
+	}
+	return splits
+}
+
 // protects reports whether the rule keeps clients out. Some members ignore the case of letters, so such a rule does too.
 func (r *Rule) protects() bool { return r.Restricted || r.refuses() || r.hasLogin() }
 

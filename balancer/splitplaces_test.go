@@ -1,0 +1,99 @@
+package balancer
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"jetway/tenant"
+	"jetway/tenant/orders"
+)
+
+// TestCutoverAgainstRouting: with any rules and releases, an accepted cutover goes from the domain that has served the
+// tenant to the new one, and its place ends only if no request then goes elsewhere.
+func TestCutoverAgainstRouting(t *testing.T) {
+	domains, counts := []string{"one", "two", "three", "search"}, map[string]int{}
+	cfg := example(t)
+	for seed := range uint64(600) {
+		random := rand.New(rand.NewPCG(seed, 7))
+		var rules []SplitRule
+		for i := range random.IntN(3) {
+			s := SplitRule{MatchesAll: i == 0 && random.IntN(3) > 0, ByRequest: random.IntN(4) == 0}
+			for _, j := range random.Perm(4)[:1+random.IntN(2)] {
+				s.Split = append(s.Split, Portion{domains[j], 1})
+			}
+			rules = append(rules, s)
+		}
+		cfg.Clusters = []ClusterConfig{cluster(t, "app", "search", "worker", "*")}
+		for i, ranges := range []string{"*", "1-50", "51-100"} {
+			c := cluster(t, "app", domains[i], "worker", ranges, "app.test")
+			c.SplitRules = rules
+			cfg.Clusters = append(cfg.Clusters, c)
+		}
+		r := newRouter(t, cfg, member("one", "a", 8001), member("two", "b", 8002), member("three", "c", 8003), member("search", "d", 8004))
+		release := Release{Service: "app", From: "one", To: "two", State: Running, Stages: []Stage{{Percent: 50, StayTill: time.Unix(1, 0)}}}
+		kind := random.IntN(4)
+		if kind == 0 {
+			r.SetReleases([]Release{release})
+		} else if kind == 1 {
+			release.State, release.Replaced = Finished, map[string]string{"one": "two"}
+			r.SetReleases([]Release{release})
+		}
+		name, to := fmt.Sprint("t", 1+random.IntN(300)), domains[random.IntN(3)]
+		// served returns the domains of the requests for each rule, and for none if that can be.
+		served := func() (all []string) {
+			for i := range len(rules) + 1 {
+				req, seen := Request{Host: []byte("app.test"), Path: []byte("/t/" + name + "/"), Listener: "http", PublicPort: 80}, []string{}
+				if i < len(rules) {
+					req.Rule = &Rule{Split: rules[i].Split, SplitByRequest: rules[i].ByRequest}
+				} else if i > 0 && rules[0].MatchesAll {
+					break
+				}
+				for range 40 {
+					var d RoutingDecision
+					r.Table().Route(&req, &d)
+					if seen = append(seen, d.Cluster.Config.Key.Domain); d.Place.By == ByRelease && d.Portion < 0 {
+						seen[len(seen)-1] = d.Place.domain() // the first cluster is where its sessions can be
+					}
+				}
+				slices.Sort(seen)
+				all = append(all, fmt.Sprint(slices.Compact(seen)))
+			}
+			return all
+		}
+		f := r.Table().Tenants().Peek(name)
+		before, plan := served(), r.Table().PlanCutover(&f, to, "")
+		hadRelease := kind == 0 && f.Outcome == tenant.Known && f.ID > 100
+		book := orders.Book{Use: r.UseOrders, OnChange: func(_, _ *orders.Record) {}}
+		book.Merge(&orders.Record{Tenant: name, ChangedAt: time.Now().UnixMilli(), Places: map[string]orders.Place{"app": {Number: 1, Domain: to, Cutover: 1}}})
+		after := served()
+		scene := fmt.Sprintf("seed %d, %+v: %s to %s goes from %v to %v", seed, rules, name, to, before, after)
+		if _, settled := r.Table().PlacesOf(&f); len(settled) > 0 {
+			if counts["settled"]++; !slices.Equal(before, after) || hadRelease {
+				t.Fatalf("%s, and its place ends", scene)
+			}
+		}
+		if plan.Error != "" {
+			if counts["refused"]++; len(rules) == 0 {
+				t.Fatalf("%s: %s", scene, plan.Error)
+			}
+			continue
+		}
+		counts["accepted"]++
+		from, moves := "["+plan.From["app"]+"]", false
+		for i := range before {
+			isMoved := before[i] == from && after[i] == "["+to+"]"
+			if moves = moves || isMoved; !isMoved && (before[i] != after[i] || before[i] == from || i == len(rules) || rules[i].MatchesAll) {
+				t.Fatalf("%s, but the plan says from %s", scene, from)
+			}
+		}
+		if !moves {
+			t.Fatalf("%s, and nothing from %s", scene, from)
+		}
+	}
+	if min(counts["settled"], counts["refused"], counts["accepted"]) < 30 {
+		t.Errorf("too few of a kind: %v", counts)
+	}
+}
