@@ -135,10 +135,11 @@ func (k *orderKeeper) answerHere(ctx context.Context, q *orders.Question) orders
 			a.Plan = t.PlanCutover(f, q.To, q.Service)
 		}
 	}
-	a.Load = k.load(ctx, a.Record, q)
-	select {
+	select { // first, so that a process that ends meanwhile counts in one of the two ways
 	case <-lb.beforeLeft:
+		a.Load = k.load(ctx, a.Record, q)
 	default:
+		a.Load = k.load(ctx, a.Record, q)
 		k.addOldProcess(ctx, q, &a)
 	}
 	return a
@@ -149,8 +150,8 @@ func (k *orderKeeper) load(ctx context.Context, r *orders.Record, q *orders.Ques
 	for began := time.Now(); ; {
 		isPaused := k.book.Get(r.Tenant).Pause.IsOn()
 		l = k.lb.server.TenantLoad(r.Tenant, r.Pause.Service, q.Cut && isPaused)
-		if time.Since(k.crashedAt) < k.lb.router.Table().Tenants().Pause().Abandoned {
-			l.Abandoned++ // the members may still work for the process that has crashed
+		if ended := k.lb.beforeEnded.Load(); ended != nil && time.Since(*ended) < k.lb.router.Table().Tenants().Pause().Abandoned {
+			l.Abandoned++ // the members may still work on writes that only the process before this one knew
 		}
 		if l.IsQuiet() || !q.Await || !isPaused || time.Since(began) >= quietWait || !loop.Pause(ctx, 2*time.Millisecond) {
 			return l

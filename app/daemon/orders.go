@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
-	"strings"
 	"sync"
 	"time"
 
@@ -35,9 +34,8 @@ type orderKeeper struct {
 	book orders.Book
 	desk orders.Desk
 
-	changed   chan struct{} // capacity 1: the book must be saved
-	crashedAt time.Time     // when this process found that the one before had crashed; zero: it has not
-	damaged   string        // warning about the file; empty: none
+	changed chan struct{} // capacity 1: the book must be saved
+	damaged string        // warning about the file; empty: none
 }
 
 // newOrders creates the orderKeeper. Call it before the mesh and the listeners run.
@@ -89,8 +87,8 @@ func (k *orderKeeper) restore(dir string) {
 			k.damaged = "Jetway could not read which tenants were paused, suspended or moved by a cutover; check \"jetway tenants orders\""
 			lb.log.Error().Err(err).Str("kept_as", files.KeepDamaged(path)).Msg("cannot read which tenants were paused, suspended or moved by a cutover; only other load balancers can still know it")
 		}
-		if lb.before == nil && strings.HasSuffix(string(readRecord(dir)), "\nruns\n") {
-			k.crashedAt = time.Now()
+		if lb.before == nil && len(readRecord(dir)) > 0 {
+			lb.beforeEnded.Store(new(time.Now()))
 		}
 	}
 	k.book.SetWaiting(lb.before == nil && (lb.replication != nil || len(k.siteAddresses()) > 0))

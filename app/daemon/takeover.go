@@ -123,7 +123,10 @@ type succession struct {
 	next       *processLink       // to the process that has replaced this one; nil: none
 	nextStops  chan struct{}      // closed when that one has begun an orderly stop
 	beforeLeft chan struct{}      // closed when the process before this one has no clients any more
-	exclusive  sync.WaitGroup     // what must end before a new process can begin it: accepting clients, and gossip
+	// beforeEnded is when the process before this one had ended at the latest, also without an upgrade; nil: there
+	// was none, or it still runs.
+	beforeEnded atomic.Pointer[time.Time]
+	exclusive   sync.WaitGroup // what must end before a new process can begin it: accepting clients, and gossip
 }
 
 func newSuccession(before *predecessor) *succession {
@@ -253,6 +256,7 @@ func (lb *loadBalancer) takeOver(ctx context.Context) error {
 		lb.manager.CloseUnused()
 		close(lb.gossipFree)
 		p.in.Decode(new(string)) // there are no more messages
+		lb.beforeEnded.Store(new(time.Now()))
 		close(lb.beforeLeft)
 	}()
 	return nil

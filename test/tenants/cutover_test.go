@@ -335,3 +335,22 @@ func TestPauseWithEarlierRelease(t *testing.T) {
 		}
 	}
 }
+
+// TestPauseAfterRestart: a member can still work on a write that only the last process knew.
+func TestPauseAfterRestart(t *testing.T) {
+	t.Parallel()
+	for _, how := range []string{"upgrade", "restart"} {
+		c := startCells(t, cellOptions{sites: []string{""}, tenants: "  pause: {abandoned: 10m}\n"})
+		c.run(0, 0, "no request in flight", "tenants", "pause", "zed")
+		if lb := c.lbs[0]; how == "restart" {
+			lb.Stop()
+			lb.StartAgain(t)
+		} else if text, err := lb.Upgrade(t); err != nil {
+			t.Fatalf("%v: %s", err, text)
+		}
+		harness.Eventually(t, "a pause waits after the "+how, func() bool {
+			pause, out := c.command(0, "tenants", "pause", "acme", "--timeout", "1s", "--drain", "1ms")
+			return pause.Run() != nil && strings.Contains(out.String(), "requests have not ended in time")
+		})
+	}
+}
