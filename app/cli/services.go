@@ -115,7 +115,7 @@ is the time at members.`,
 		}
 		t := newTable(w, head...)
 		for _, u := range v.Top {
-			row := []any{u.Name, u.ID, u.Requests, u.OverLimit, u.InFlight, u.Waiting}
+			row := []any{u.Name, tenantIDText(u.ID), u.Requests, u.OverLimit, u.InFlight, u.Waiting}
 			if v.IncludesPeers && u.InstallationTotals != nil {
 				row = append(row, u.InstallationTotals.Requests, u.InstallationTotals.OverLimit, u.InstallationTotals.InFlight)
 			}

@@ -296,7 +296,10 @@ that the running Jetway knows.`,
 		if output == outputJSON {
 			enc := json.NewEncoder(c.OutOrStdout()) // one per line, because there may be many
 			for _, e := range list {
-				fields := map[string]any{"name": e.Name, "id": e.ID, "active": !e.Inactive, "plan": e.Plan}
+				fields := map[string]any{"name": e.Name, "active": !e.Inactive, "plan": e.Plan}
+				if e.ID.Public() != 0 {
+					fields["id"] = e.ID
+				}
 				if e.Hosts != "" {
 					fields["hosts"] = strings.Fields(e.Hosts)
 				}
@@ -321,11 +324,19 @@ that the running Jetway knows.`,
 		}
 		t := newTable(c.OutOrStdout(), heads...)
 		for _, e := range list {
-			t.row(e.ID, e.Name, !e.Inactive, e.Plan, e.Hosts, e.Domain, e.State.String())
+			t.row(tenantIDText(int64(e.ID)), e.Name, !e.Inactive, e.Plan, e.Hosts, e.Domain, e.State.String())
 		}
 		return t.flush()
 	}
 	return c
+}
+
+// tenantIDText returns the ID of a tenant for a table.
+func tenantIDText(id int64) string {
+	if tenant.ID(id).Public() == 0 {
+		return "-"
+	}
+	return fmt.Sprint(id)
 }
 
 // listTenants reads the tenant directory if it is a file, or else returns the

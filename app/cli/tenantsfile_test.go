@@ -15,6 +15,7 @@ func TestTenantsList(t *testing.T) {
 		var out bytes.Buffer
 		return execute(args, &out, &out), out.String()
 	}
+	content := "zed,9,false\nacme,7,true,gold\n"
 	f := func(directory string, code int, want string) {
 		t.Helper()
 		text := strings.Replace(goodConf, "loadbalancer:", "loadbalancer:\n  state_dir: state", 1)
@@ -22,7 +23,7 @@ func TestTenantsList(t *testing.T) {
 			text += "tenants: {identify: [{query: t}], directory: {" + directory + "}}\n"
 		}
 		file := writeConf(t, text)
-		if err := os.WriteFile(filepath.Join(filepath.Dir(file), "tenants.csv"), []byte("zed,9,false\nacme,7,true,gold\n"), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(filepath.Dir(file), "tenants.csv"), []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		if got, out := jetway("tenants", "list", "-c", file); got != code || !strings.Contains(out, want) {
@@ -33,6 +34,8 @@ func TestTenantsList(t *testing.T) {
 	f("file: tenants.csv", 0, both)
 	f("", 1, "has no tenant directory")
 	f(`http: {url: "http://127.0.0.1:1/{tenant}"}`, 1, "cannot reach Jetway at http://127.0.0.1:1") // only Jetway knows them
+	content = "name\nacme\n"
+	f("file: tenants.csv", 0, "\n-   acme  true")
 }
 
 // TestTenantsEdit edits a tenants file with all commands.

@@ -5,6 +5,7 @@ import (
 
 	"jetway/app/admin"
 	"jetway/internal/metrics"
+	"jetway/tenant"
 )
 
 // tenantSeries returns how many tenants have their own metrics.
@@ -35,7 +36,11 @@ func (lb *loadBalancer) tenantMetrics() metrics.Collector {
 		metrics.Counters("tenant_requests_total{tenant,id}", "Requests of the busiest tenants since they became busy, and of all others together.", func(v overview, send metrics.Send) {
 			own, other := series.update(v.Top, v.Others.Requests)
 			for i, u := range v.Top {
-				send(float64(own[i]), u.Name, strconv.FormatInt(u.ID, 10))
+				id := ""
+				if tenant.ID(u.ID).Public() != 0 {
+					id = strconv.FormatInt(u.ID, 10)
+				}
+				send(float64(own[i]), u.Name, id)
 			}
 			send(float64(other), "other", "")
 		}),
@@ -47,6 +52,9 @@ func (lb *loadBalancer) installationTenants(most int) admin.TenantsOverview {
 	v := lb.localTenants(most)
 	if lb.replication != nil {
 		v.AddPeers(lb.traffic, most)
+	}
+	for i := range v.Top { // last, because AddPeers needs an ID for each tenant
+		v.Top[i].ID = tenant.ID(v.Top[i].ID).Public()
 	}
 	return v
 }
