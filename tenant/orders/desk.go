@@ -226,7 +226,9 @@ func (d *Desk) awaitQuiet(ctx context.Context, o *Order, p Pause) (r round, err 
 			return r, err
 		}
 		if !r.load().IsQuiet() && d.Book.Get(o.Tenant).Pause.is(p) {
-			busy = r.busy()
+			if busy = r.busy(); ctx.Err() != nil { // without peers, no question fails
+				return r, busy
+			}
 			continue
 		}
 		next := Quiet
