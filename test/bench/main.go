@@ -123,7 +123,7 @@ func parse(args []string) (*flags, error) {
 	set.StringVar(&f.svg, "svg", "", "file for a chart of the loads that -docs shows")
 	set.StringVar(&f.json, "json", "", "file for every figure")
 	set.StringVar(&f.docs, "docs", "", "page whose figures are replaced, with a chart beside it; about 15 minutes")
-	set.StringVar(&f.own, "pprof", "", "directory for CPU profiles that Jetway makes of itself, one a load; default.pgo is made of them")
+	set.StringVar(&f.own, "pprof", "", "directory for CPU profiles that Jetway makes of itself, one a load")
 	set.StringVar(&f.profile, "perf", "", "directory for a record of perf of each proxy")
 	if err := set.Parse(args); err != nil {
 		return nil, err
