@@ -42,7 +42,7 @@ func (c *Conn) ExtendReadBy(t time.Time, grace time.Duration) {
 }
 
 // SetReadTimeout sets the read deadline to about d from now; 0: none. It keeps a
-// deadline that is up to an eighth too early.
+// deadline that is up to a sixteenth too early.
 func (c *Conn) SetReadTimeout(d time.Duration, now time.Time) {
 	if t, ok := newDeadline(c.readBy, d, now); ok {
 		c.readBy = t
@@ -71,7 +71,7 @@ func newDeadline(current time.Time, d time.Duration, now time.Time) (time.Time, 
 	if d <= 0 {
 		return time.Time{}, !current.IsZero()
 	}
-	if left := current.Sub(now); !current.IsZero() && left <= d && left >= d-d/8 {
+	if left := current.Sub(now); !current.IsZero() && left <= d && left >= d-d/16 {
 		return current, false
 	}
 	return now.Add(d), true
