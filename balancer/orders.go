@@ -24,15 +24,6 @@ func (r *Router) UseOrders(s orders.Snapshot) {
 // Orders returns the orders for tenants.
 func (t *Table) Orders() *orders.Snapshot { return &t.orders }
 
-// FindHostAgain is FindHost for a request that an earlier table has routed. One of an added route keeps that.
-func (t *Table) FindHostAgain(r *Request, d *RoutingDecision) RouteResult {
-	if d.Host.isAdded {
-		d.begin(d.Host)
-		return OK
-	}
-	return t.FindHost(r, d)
-}
-
 // Condition is the state of a tenant in a service.
 type Condition struct {
 	State   tenant.State
