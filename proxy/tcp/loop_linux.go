@@ -33,6 +33,7 @@ type Loops struct {
 	mode    Mode
 	reason  error // why mode is not the wanted one; nil: it is
 	running sync.WaitGroup
+	closed  atomic.Bool
 }
 
 type socketPage [1024]atomic.Pointer[Socket]
@@ -131,7 +132,7 @@ func (ls *Loops) Mode() (_ Mode, reason error) {
 
 // Close closes all sockets, and ends the loops. A later one fails when it has to wait.
 func (ls *Loops) Close() {
-	if ls == nil {
+	if ls == nil || ls.closed.Swap(true) { // a second time, its descriptors may belong to others
 		return
 	}
 	for i := range ls.sockets {

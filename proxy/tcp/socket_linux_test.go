@@ -111,7 +111,7 @@ func TestManySockets(t *testing.T) {
 						err = in.Fill(client)
 					}
 					if !bytes.Equal(in.Unread(), piece) {
-						t.Errorf("seed %d: %d of %d bytes, %v, %v", seed, in.Len(), len(piece), writeErr, err)
+						t.Errorf("seed %d: %d of %d bytes, %v, %v; %.32x, want %.32x", seed, in.Len(), len(piece), writeErr, err, in.Unread(), piece)
 						return
 					}
 					in.Release()
@@ -127,6 +127,8 @@ func TestManySockets(t *testing.T) {
 // TestNotSilent: a request is not sent after surplus data or the end of the connection, also not in a batch.
 func TestNotSilent(t *testing.T) {
 	inEachMode(t, func(t *testing.T, n *network) {
+		var kicks sync.WaitGroup
+		defer kicks.Wait() // after the loops close, their descriptors belong to other tests
 		for i := range 20 {
 			ours, member := n.pair(t)
 			if i%2 == 0 {
@@ -141,7 +143,7 @@ func TestNotSilent(t *testing.T) {
 				l.mu.Lock()
 				l.collects = true
 				l.mu.Unlock()
-				time.AfterFunc(time.Millisecond, l.kick)
+				kicks.Go(func() { time.Sleep(time.Millisecond); l.kick() })
 			}
 			if sent, err, _ := ours.writeRead([]byte("request"), &Buffer{Pool: &n.buffers}, true); sent != 0 || err != ErrNotSilent || !member.Silent() {
 				t.Errorf("round %d: %d bytes, %v", i, sent, err)
