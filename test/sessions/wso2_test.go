@@ -356,6 +356,7 @@ func TestAPIManager(t *testing.T) {
 	plain, secure := harness.Loopback(harness.FreePort(t)), harness.Loopback(harness.FreePort(t))
 	conf = strings.Replace(strings.Replace(conf, `":80"`, `"`+plain+`"`, 1), `":443"`, `"`+secure+`"`, 1)
 	conf = strings.Replace(conf, "loadbalancer:\n", fmt.Sprintf("loadbalancer:\n  admin: {address: %q}\n", harness.Loopback(harness.FreePort(t))), 1)
+	conf = strings.Replace(conf, "timeouts: {", "timeouts: {connect: 20s, ", 1) // on a busy machine, Java's first handshake takes seconds
 	read := func(name string) string {
 		text, err := os.ReadFile(filepath.Join(dir, name))
 		if err != nil {
