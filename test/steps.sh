@@ -27,25 +27,26 @@ step() {
   durations+=("$((SECONDS - start)) $name")
 }
 
-# in_background COMMAND... runs a command with the processor time that the following
-# steps leave, so that it does not make them slower. Then await_background is a step.
+# in_background NAME COMMAND... runs a command with the processor time that the following
+# steps leave, so that it does not make them slower. Then "await_background NAME" is a step.
+declare -A background
 in_background() {
   (
     chrt --idle --pid 0 "$BASHPID"
-    "$@"
-  ) >"$results/background.log" 2>&1 </dev/null &
-  background=$!
+    "${@:2}"
+  ) >"$results/$1.log" 2>&1 </dev/null &
+  background[$1]=$!
 }
 
 await_background() {
   local status=0
-  wait "$background" || status=$?
-  cat "$results/background.log"
+  wait "${background[$1]}" || status=$?
+  cat "$results/$1.log"
   return "$status"
 }
 
 # slow_packages take longest, so they begin first.
-slow_packages="./test/operate ./test/standby ./test/membership ./test/blackbox"
+slow_packages="./test/operate ./test/standby ./test/httpcases ./test/membership ./test/blackbox ./test/health ./test/traffic ./test/tenants"
 
 # test_all FLAGS... PACKAGES runs go test and keeps how long each test took.
 # It prints a line for each package, and all output of tests that fail.
