@@ -195,7 +195,7 @@ func TestTargets(t *testing.T) {
 	}
 }
 
-// TestSummary: the table has the reliable figures, and names the loads without one.
+// TestSummary: the table marks noisy figures, and names the loads without one.
 func TestSummary(t *testing.T) {
 	of := func(name string, others float64, costs ...float64) measured {
 		m := measured{Name: name}
@@ -219,14 +219,14 @@ func TestSummary(t *testing.T) {
 	s := r.summary()
 	var table strings.Builder
 	s.table(&table)
-	for _, want := range []string{"| Unit | jetway | nginx | to the best rival |\n", "from all | µs per request | 10.0 | 120 | 0.08 (0.07 to 0.09) |\n", "cookie | µs per request | 10.0 | - | |\n\n",
-		"disturbed: (c) 1,024 connections; (e) one request per connection, lean; (j) WebSocket, lean.", "(m) HTTP/2, lean; (g) memory."} {
+	for _, want := range []string{"| Unit | jetway | nginx | to the best rival |\n", "from all | µs per request | 10.0 | 120 | 0.08 (0.07 to 0.09) |\n", "cookie | µs per request | 10.0 | - | |\n",
+		"connection, lean † | µs per request | 10.0 | 12.5 |", "differ by over 30 %.", "disturbed: (c) 1,024 connections; (j) WebSocket, lean.", "(m) HTTP/2, lean; (g) memory."} {
 		if !strings.Contains(table.String(), want) {
 			t.Errorf("there is no %q in\n%s", want, &table)
 		}
 	}
-	if svg := s.chart(); strings.Count(svg, "<rect x=") != 3 || strings.Contains(svg, "NaN") {
-		t.Errorf("the chart does not have three bars:\n%s", svg)
+	if svg := s.chart(); strings.Count(svg, "<rect x=") != 5 || strings.Contains(svg, "NaN") {
+		t.Errorf("the chart does not have five bars:\n%s", svg)
 	}
 	for _, l := range shownLoads() {
 		if !slices.ContainsFunc(scenarios(), func(s scenario) bool {

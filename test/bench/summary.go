@@ -10,10 +10,12 @@ import (
 	"strings"
 )
 
-// A load has no figure in the summary if the machine disturbed one of its proxies.
 const (
-	othersMax = 4   // percent of the proxy's core that other programs used
-	spreadMax = 1.3 // the most expensive round divided by the cheapest
+	// othersMax is the percent of the proxy's core that other programs may use. Above it, a load has no figure.
+	othersMax = 4
+	// spreadMax is the most expensive round divided by the cheapest. Above it, a load has noisyMark.
+	spreadMax = 1.3
+	noisyMark = " †"
 )
 
 // summary is what docs/performance.md shows of a run: one figure for each load and proxy.
@@ -67,6 +69,9 @@ func (r *report) summary() (s summary) {
 			s.disturbed = append(s.disturbed, label)
 			continue
 		}
+		if o.noisy() {
+			label += noisyMark
+		}
 		s.proxies = s.proxies[:0]
 		costs := row{label: label, unit: "µs per " + o.Unit}
 		for _, m := range o.Proxies {
@@ -86,13 +91,17 @@ func isRival(name string) bool {
 	return name == "haproxy" || name == "caddy" || name == "traefik" || strings.HasPrefix(name, "nginx")
 }
 
-// disturbed reports whether a proxy had a void run, shared its core, or had very different rounds.
+// disturbed reports whether a proxy had a void run, or shared its core.
 func (r *result) disturbed() bool {
 	return slices.ContainsFunc(r.Proxies, func(m measured) bool {
-		cost := m.cost(r.Units)
 		others := spreadOf(m.Closed, func(o *outcome) float64 { return o.Usage.Others + o.Usage.Steal })
-		return len(m.Void) > 0 || others.Median > othersMax || cost.Max > spreadMax*cost.Min
+		return len(m.Void) > 0 || others.Median > othersMax
 	})
+}
+
+// noisy reports whether a proxy had very different rounds.
+func (r *result) noisy() bool {
+	return slices.ContainsFunc(r.Proxies, func(m measured) bool { return m.cost(r.Units).Max > spreadMax*m.cost(r.Units).Min })
 }
 
 func (s *summary) addMemory(r *memoryResult) {
@@ -127,6 +136,9 @@ func (s *summary) table(w io.Writer) {
 			fmt.Fprintf(w, " %.2f (%.2f to %.2f)", to.Median, to.Low, to.High)
 		}
 		fmt.Fprintln(w, " |")
+	}
+	if slices.ContainsFunc(s.rows, func(r row) bool { return strings.HasSuffix(r.label, noisyMark) }) {
+		fmt.Fprintf(w, "\n† Not reliable to a few percent: the rounds of a proxy differ by over %.0f %%.\n", 100*(spreadMax-1))
 	}
 	if len(s.disturbed) > 0 {
 		fmt.Fprintf(w, "\nNo figure, because the run was disturbed: %s.\n", strings.Join(s.disturbed, "; "))
