@@ -141,7 +141,7 @@ func queues(t testing.TB, policy string, n, arrivals int, lambda float64, seed u
 	return total / float64(served), tail
 }
 
-// TestSimulationTwoChoices is B1 and B2: the mean time of requests, by the
+// TestSimulationTwoChoices: the mean time of requests, by the
 // formulas of Mitzenmacher (1996) and Vvedenskaya et al. (1996).
 func TestSimulationTwoChoices(t *testing.T) {
 	harness.SingleGoroutine(t)
@@ -178,7 +178,7 @@ func TestSimulationTwoChoices(t *testing.T) {
 	}
 }
 
-// TestSimulationSmoothOrder is B4: the order of nginx's commit 21ad7d0.
+// TestSimulationSmoothOrder: the order of nginx's commit 21ad7d0.
 func TestSimulationSmoothOrder(t *testing.T) {
 	list := workers(3)
 	list[0].Weight = 5
@@ -202,7 +202,7 @@ func over(counts []int) float64 {
 	return float64(slices.Max(counts))*float64(len(counts))/float64(sum) - 1
 }
 
-// TestSimulationShares is B5: how much the member with the most keys is above
+// TestSimulationShares: how much the member with the most keys is above
 // the average, with N = 1000 (Maglev, 5.3).
 func TestSimulationShares(t *testing.T) {
 	t.Parallel()
@@ -277,7 +277,7 @@ func newRing(v *ListenerView, points int) func(*ListenerView, uint64) int {
 	}
 }
 
-// TestSimulationDisruption is B6: how many keys move if one member leaves,
+// TestSimulationDisruption: how many keys move if one member leaves,
 // compared with those that must move.
 func TestSimulationDisruption(t *testing.T) {
 	harness.SingleGoroutine(t)
@@ -333,7 +333,7 @@ func TestSimulationDisruption(t *testing.T) {
 	line(t, "ring (a model), likewise", "exactly 1", fmt.Sprintf("%.2f", float64(onRing)/float64(mustRing)), onRing == mustRing)
 }
 
-// TestSimulationSlowMember is B7: 11 members respond within 167 ms. One of them
+// TestSimulationSlowMember: 11 members respond within 167 ms. One of them
 // then needs 2 s for half a minute (Linkerd's experiment of 2016).
 func TestSimulationSlowMember(t *testing.T) {
 	harness.SingleGoroutine(t)
@@ -375,7 +375,7 @@ func TestSimulationSlowMember(t *testing.T) {
 	f("peak_ewma", "about 99.9 %", 99.85, 100)
 }
 
-// TestSimulationBounds is B14: no member gets a request while it has more than
+// TestSimulationBounds: no member gets a request while it has more than
 // 1.25 times its share, with any keys.
 func TestSimulationBounds(t *testing.T) {
 	t.Parallel()
@@ -429,7 +429,7 @@ func TestSimulationBounds(t *testing.T) {
 	f(100, false)
 }
 
-// TestSimulationAmplification is B15: all attempts fail for 30 s. With a budget
+// TestSimulationAmplification: all attempts fail for 30 s. With a budget
 // of 20 %, there are at most 1.2 attempts per request.
 func TestSimulationAmplification(t *testing.T) {
 	t.Parallel()

@@ -22,6 +22,9 @@ type Problem struct {
 const (
 	problemNamesMax  = 5                // named in one problem
 	gossipProblemAge = 10 * time.Minute // older ones are history
+
+	// filesWait is the consequence of a configuration that is not applied: a reload changes all or nothing.
+	filesWait = "renewed certificate files and changes of the tenants file wait too"
 )
 
 // problems returns what is wrong now, the worst first. v is complete except for
@@ -80,8 +83,7 @@ func problems(v *Overview, tenants *TenantsOverview, unavailable []string, now t
 		if f.Others > 0 {
 			others = fmt.Sprintf("other tenants wait with %d, and go first", f.Others)
 		}
-		add("jetway tenants top", "%s floods %s; it gets %d %% of the members, and %d of its requests wait; %s",
-			f.Tenant, f.Domain, f.Percent, f.Waiting, others)
+		add("jetway tenants top", "%s floods %s; %s; %s", f.Tenant, f.Domain, f.Effect(), others)
 	}
 	list = append(list, ofClusters...) // after what may be their cause
 	if g := v.Gossip; g != nil {
@@ -117,6 +119,9 @@ func problems(v *Overview, tenants *TenantsOverview, unavailable []string, now t
 	}
 	if w := v.LastReload.PendingChange; w != "" {
 		add("jetway check --against live", "the changed configuration is not in use yet, because %s; if this is right, run jetway reload", w)
+	}
+	if !v.LastReload.OK || v.LastReload.PendingChange != "" {
+		list[len(list)-1].Text += "; " + filesWait
 	}
 	return list
 }

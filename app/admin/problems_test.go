@@ -44,6 +44,13 @@ func TestProblems(t *testing.T) {
 		v.Gossip.LastProblem, v.Gossip.LastProblemTime = "name conflict", now
 	}, "name conflict")
 	f(func(v *Overview, _ *TenantsOverview) { v.LastReload.PendingChange = "domain jet is removed" }, "not in use yet, because domain jet is removed")
+	for _, last := range []Reload{{Error: "line 3: unknown key"}, {OK: true, PendingChange: "domain jet is removed"}, {KeysNeedingRestart: []string{"standby"}}} {
+		f(func(v *Overview, _ *TenantsOverview) { v.LastReload = last }, "; renewed certificate files and changes of the tenants file wait too")
+	}
+	f(func(_ *Overview, tenants *TenantsOverview) {
+		tenants.Floods = []Flood{{Tenant: "acme", Domain: "shop", Percent: 100, Waiting: 90}, {Tenant: "zed", Domain: "api", Percent: 80, Waiting: 20, Others: 2}}
+	}, "acme floods shop; it uses only the capacity that other tenants leave free, and 90 of its requests wait; no other tenant waits",
+		"zed floods api; it has 80 % of the requests at the members, and 20 of its requests wait; other tenants wait with 2")
 	f(func(v *Overview, _ *TenantsOverview) { v.MemberCount, v.LostMembers = 2, []string{"shop/w1"} }, "1 of 2 members lost: shop/w1")
 	f(func(v *Overview, _ *TenantsOverview) {
 		v.LastReload = Reload{KeysNeedingRestart: []string{"standby.peers", "loadbalancer.name"}}

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
 	"jetway/balancer"
@@ -61,6 +62,15 @@ func Floods(r *balancer.Router) (floods []Flood) {
 		floods = append(floods, f)
 	}
 	return floods
+}
+
+// Effect says what the tenant gets, and how many of its requests wait.
+func (f Flood) Effect() string {
+	gets := fmt.Sprintf("it has %d %% of the requests at the members", f.Percent)
+	if f.Percent == 100 { // the others had none at this moment; the figure would read as if they got nothing
+		gets = "it uses only the capacity that other tenants leave free"
+	}
+	return fmt.Sprintf("%s, and %d of its requests wait", gets, f.Waiting)
 }
 
 // AddPeers adds the requests at all connected peers to the busiest tenants. v then

@@ -107,7 +107,7 @@ is the time at members.`,
 		}
 		fmt.Fprintf(w, "directory  %s, %s; %d tenants known\n\n", v.DirectoryKind, printable(state), v.KnownTenants)
 		for _, f := range v.Floods {
-			fmt.Fprintf(w, "%s floods %s: it gets %d %% of the members, and %d of its requests wait\n\n", printable(f.Tenant), printable(f.Domain), f.Percent, f.Waiting)
+			fmt.Fprintf(w, "%s floods %s: %s\n\n", printable(f.Tenant), printable(f.Domain), f.Effect())
 		}
 		head := []any{"TENANT", "ID", "REQUESTS", "OVER LIMIT", "IN FLIGHT", "WAIT"}
 		if v.IncludesPeers {
