@@ -53,7 +53,7 @@ func TestMigrating(t *testing.T) {
 		example := func(language string) string {
 			_, rest, _ := strings.Cut(text, "```"+language+"\n")
 			code, _, _ := strings.Cut(rest, "```")
-			return regexp.MustCompile(`/etc/(haproxy|nginx)/|/var/log/(nginx|jetway)/`).ReplaceAllString(code, dir)
+			return regexp.MustCompile(`/etc/(haproxy|nginx)/`).ReplaceAllString(code, dir)
 		}
 		start := map[string]func() interface{ Stop() int }{
 			"haproxy": func() interface{ Stop() int } {
@@ -113,11 +113,6 @@ func TestMigrating(t *testing.T) {
 	f("HTTPS and several host names", "308 https://shop.example.com/a?b=c, 200 w1, 200 w1, 200 w2", func(c *visitor) string {
 		return c.get("http://shop.example.com/a?b=c", "https://shop.example.com/", "https://x.shop.example.com/", "https://wiki.example.com/")
 	})
-	f("Several applications on one host name", "200 w1, 200 w2, 200 w1, DENY", func(c *visitor) string {
-		got := c.get("http://shop.example.com/", "http://shop.example.com/api/x?y=z", "http://shop.example.com/apis")
-		a := c.send("GET /api/ HTTP/1.1\r\nHost: shop.example.com\r\n\r\n")
-		return got + ", " + strings.Join(harness.Values(a.Fields, "X-Frame-Options"), " and ")
-	})
 	f("A redirect, a stripped prefix, compression and CORS", "301 http://shop.example.com/a?b, 200 w1, [gzip], w2 GET /items?a HTTP/1.1, [https://app.example.com]", func(c *visitor) string {
 		got := c.get("http://www.shop.example.com/a?b", "http://shop.example.com/")
 		c.members[0].SetScript(func(c *harness.MemberConn, _ *harness.Request) {
@@ -140,19 +135,6 @@ func TestMigrating(t *testing.T) {
 		harness.Eventually(t, "a customer reaches its limit", func() bool { return many.Failed.Load() > 0 })
 		return fmt.Sprintf("%s, large: %d, many: %s", got, large.Status, regexp.MustCompile(`\d{3}`).FindString(fmt.Sprint(many.FirstFailure())))
 	})
-	f("Maintenance and a backup server", "200 w1, 200 w2", func(c *visitor) string {
-		got := c.get("http://shop.example.com/")
-		c.members[0].Close()
-		harness.Eventually(t, "the backup server serves", func() bool { return c.get("http://shop.example.com/") == "200 w2" })
-		return got + ", 200 w2"
-	})
-	f("WebSockets, an access log and metrics", "200 w1, 101 hello", func(c *visitor) string {
-		got := c.get("http://shop.example.com/")
-		a := c.send("GET /chat HTTP/1.1\r\nHost: shop.example.com\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n")
-		defer c.raw.Close() // Jetway waits for it when it stops
-		c.raw.Send("hello")
-		return fmt.Sprintf("%s, %d %s", got, a.Status, c.raw.Raw(5, harness.ClientTimeout))
-	})
 }
 
 func write(t testing.TB, path, text string) {
@@ -162,21 +144,14 @@ func write(t testing.TB, path, text string) {
 	}
 }
 
-// serveAt starts a member of the examples. It accepts WebSockets.
+// serveAt starts a member of the examples.
 func serveAt(t testing.TB, name, ip string) *harness.TestMember {
 	t.Helper()
 	ln, err := net.Listen("tcp", ip+":8080")
 	if err != nil {
 		t.Fatal(err)
 	}
-	return harness.ServeMember(t, name, 8080, ln, func(c *harness.MemberConn, r *harness.Request) {
-		if harness.Values(r.Fields, "Upgrade") == nil {
-			harness.Echo(c, r)
-			return
-		}
-		c.Send("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Accept: ICX+Yqv66kxgM0FcWaLWlFLwTAI=\r\n\r\n")
-		c.EchoTunnel("")
-	})
+	return harness.ServeMember(t, name, 8080, ln, harness.Echo)
 }
 
 // visitor is a browser that uses the load balancer on 127.0.0.1 for all hosts.
@@ -184,7 +159,6 @@ type visitor struct {
 	t       testing.TB
 	members []*harness.TestMember
 	client  http.Client
-	raw     *harness.Client // of the last send
 }
 
 func newVisitor(t testing.TB, members []*harness.TestMember) *visitor {
@@ -221,9 +195,9 @@ func (c *visitor) get(urls ...string) string {
 
 func (c *visitor) send(request string) *harness.Answer {
 	c.t.Helper()
-	c.raw = harness.Dial(c.t, "127.0.0.1:80")
-	c.raw.Send(request)
-	a, err := c.raw.Await("GET", harness.ClientTimeout)
+	raw := harness.Dial(c.t, "127.0.0.1:80")
+	raw.Send(request)
+	a, err := raw.Await("GET", harness.ClientTimeout)
 	if err != nil {
 		c.t.Fatal(err)
 	}

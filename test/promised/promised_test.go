@@ -168,7 +168,7 @@ func (p *program) has(text string) bool {
 // TestPromisedTexts guards the names that only the source has, and the tables of old names.
 func TestPromisedTexts(t *testing.T) {
 	p := readProgram(t)
-	page, err := os.ReadFile("../../docs/upgrading.md")
+	page, err := os.ReadFile("../../docs/first-release.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -197,7 +197,7 @@ func TestPromisedTexts(t *testing.T) {
 			t.Errorf("the old name %+v has no name of today", n)
 		}
 		if n.Kind != "message" && !strings.Contains(string(page), "`"+strings.TrimPrefix(n.Old, "jetway_")+"`") {
-			t.Errorf("docs/upgrading.md lacks the old name %+v", n)
+			t.Errorf("docs/first-release.md lacks the old name %+v", n)
 		}
 	}
 	Names(t, "old", old)
