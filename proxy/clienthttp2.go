@@ -219,7 +219,9 @@ func (t *frameTransport) update(h *http2.Conn, cfg *activeConfig, now time.Time)
 		return false
 	}
 	t.state, c.idleUntil = state, until
-	c.setWaitingForClientSince(since)
+	if c.setWaitingForClientSince(since); state == awaitsRequests && total > 0 {
+		c.markIdle()
+	}
 	return true
 }
 

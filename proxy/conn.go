@@ -312,6 +312,7 @@ func (c *clientConn) serveExchange(cfg *activeConfig, head []byte, f fault) (mor
 	}()
 	keep := x.serve(head, f)
 	served = true
+	c.markIdle()
 	x.record()
 	x.end()
 	s.exchanges.Put(x)

@@ -114,11 +114,21 @@ func (c *clientConn) idleMemory() int64 {
 func (c *clientConn) setWaitingForClientSince(t time.Time) {
 	since := int64(0)
 	if !t.IsZero() {
-		since = t.UnixNano()
+		since = t.UnixNano() &^ idleBit
 	}
 	c.waitingForClientSince.Store(since)
 	if s, ok := c.socket.(*http2.Stream); ok {
 		s.WaitingForClientSince.Store(since)
+	}
+}
+
+// idleBit in waitingForClientSince says that the client has had a response, and that nothing of its next request was seen.
+const idleBit = 1
+
+// markIdle sets the idleBit, until the next setWaitingForClientSince.
+func (c *clientConn) markIdle() {
+	if since := c.waitingForClientSince.Load(); since != 0 {
+		c.waitingForClientSince.Store(since | idleBit)
 	}
 }
 
@@ -129,7 +139,7 @@ func (c *clientConn) waitsForClient() (since int64, idle bool) {
 	if h := c.http2.Load(); h != nil && since == 0 {
 		return h.WaitingForClientSince(), false
 	}
-	return since, c.hadRequest.Load() && (c.awaitsRequest.Load() || c.estimatedMemory.Load() <= connMemory+tlsMemory) // the latter are in the tcp.IdlePoller
+	return since, since&idleBit != 0
 }
 
 // setWaitingForBody is setWaitingForClientSince for a body that began at started
@@ -247,7 +257,7 @@ func (s *Server) shedLocked(need int64) (freed int64) {
 			break
 		}
 		since, isIdle := c.waitsForClient()
-		if socket, ok := c.socket.(*tcp.Socket); since == 0 || isIdle && ok && !socket.Silent() { // its request has arrived meanwhile
+		if socket, ok := c.socket.(*tcp.Socket); since == 0 || isIdle && ok && !socket.Awaited() { // its request has arrived meanwhile
 			continue
 		}
 		freed += c.estimatedMemory.Load()

@@ -35,6 +35,17 @@ func halfSent(t *testing.T, p *testProxy) net.Conn {
 	return c
 }
 
+// idleClients counts the connections that wait for another request.
+func idleClients(p *testProxy) (n int) {
+	p.conns.each(func(c *clientConn) {
+		socket, hasLoop := c.socket.(*tcp.Socket)
+		if _, idle := c.waitsForClient(); idle && (!hasLoop || socket.Awaited()) {
+			n++
+		}
+	})
+	return n
+}
+
 // TestShortMemoryClosesTheSlowest: the oldest unfinished headers are closed
 // first. A request in progress and a client that is idle for a moment stay.
 func TestShortMemoryClosesTheSlowest(t *testing.T) {
@@ -57,6 +68,7 @@ func TestShortMemoryClosesTheSlowest(t *testing.T) {
 	harness.Eventually(t, "the first half-sent headers are read", func() bool { return p.memory.estimate.Load() > before+(20<<10) })
 	idle := dial(t, p.address)
 	askPlain(t, idle)
+	harness.Eventually(t, "Jetway waits for the next request", func() bool { return idleClients(p) == 1 })
 	for p.memory.closed.Load() == 0 {
 		halfSent(t, p)
 		if p.clientMemory() > 1<<20 {
@@ -89,15 +101,7 @@ func TestShortMemoryClosesTheIdlest(t *testing.T) {
 		if conns = append(conns, c); len(conns) > 200 {
 			t.Fatal("no connection was closed")
 		}
-		harness.Eventually(t, "Jetway waits for the next requests", func() bool {
-			idle := 0
-			p.conns.each(func(c *clientConn) {
-				if c.hadRequest.Load() && (c.awaitsRequest.Load() || c.estimatedMemory.Load() <= connMemory) {
-					idle++
-				}
-			})
-			return idle == len(conns) || p.memory.closed.Load() > 0
-		})
+		harness.Eventually(t, "Jetway waits for the next requests", func() bool { return idleClients(p) == len(conns) || p.memory.closed.Load() > 0 })
 	}
 	if _, err := conns[0].Read(make([]byte, 1)); err == nil || tcp.TimedOut(err) {
 		t.Errorf("the idlest connection: %v, want a closed one", err)

@@ -105,6 +105,7 @@ func (*Socket) Watch(func(), bool) bool { return false }
 func (*Socket) Unwatch() bool           { return false }
 func (*Socket) MayHaveInput() bool      { return true }
 func (*Socket) Silent() bool            { return true }
+func (*Socket) Awaited() bool           { return true }
 
 // FillOrPass is Fill.
 func (b *Buffer) FillOrPass(src, _ net.Conn, _ func(int)) error { return b.Fill(src) }

@@ -144,6 +144,14 @@ func (s *Socket) Silent() (silent bool) {
 	return silent
 }
 
+// Awaited reports whether somebody waits for input, and none has arrived. Silent does not see what the loop has read
+// for a goroutine that has not run yet.
+func (s *Socket) Awaited() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return !s.closed && (s.in.waiter != nil || s.watcher != nil) && Silent(uintptr(s.fd))
+}
+
 // Close implements net.Conn.
 func (s *Socket) Close() error {
 	var watcher func()

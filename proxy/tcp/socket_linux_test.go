@@ -182,3 +182,19 @@ func TestConnectErrors(t *testing.T) {
 		}
 	})
 }
+
+// TestAwaited: a connection whose request the loop has read is silent, but not idle.
+func TestAwaited(t *testing.T) {
+	inEachMode(t, func(t *testing.T, n *network) {
+		ours, client := n.pair(t)
+		read := make(chan struct{})
+		go func() { ours.Read(make([]byte, 16)); close(read) }()
+		for !ours.Awaited() {
+			time.Sleep(time.Millisecond)
+		}
+		client.Write([]byte("request"))
+		if <-read; !ours.Silent() || ours.Awaited() {
+			t.Errorf("silent %v, awaited %v", ours.Silent(), ours.Awaited())
+		}
+	})
+}

@@ -118,8 +118,8 @@ func TestMemoryShort(t *testing.T) {
 // TestMemoryGroup: up to 8,000 connections in a small container. The kernel does
 // not kill Jetway, and a normal client notices nothing.
 func TestMemoryGroup(t *testing.T) {
-	if !harness.Large() {
-		t.Skip("the race detector needs several times as much memory; JETWAY_REQUIRE_ALL=1 runs it without")
+	if !harness.Long() || harness.Race() {
+		t.Skip("runs with JETWAY_LONG=1, without the race detector; on a busy machine, the normal clients are as slow as the flood")
 	}
 	large := strings.Repeat("x", 600<<10)
 	random := rand.New(rand.NewPCG(1, 1))
@@ -176,10 +176,8 @@ func TestMemoryGroup(t *testing.T) {
 	f(halfHeaders(8000), 1000)
 	f(flood{name: "bodies without an end", text: post(1<<20) + strings.Repeat("a", 20<<10), more: "a", conns: 3000}, 100)
 	f(flood{name: "clients that do not read", text: get("/large"), conns: 480, group: 64}, 100) // more would need much memory of the kernel
-	if harness.Long() {
-		for _, encoding := range []string{"gzip", "zstd", "br"} {
-			f(flood{name: "slow readers of " + encoding, text: get("/page", "Accept-Encoding: "+encoding), conns: 5000, lines: "    compress: true\n"}, 5000)
-		}
+	for _, encoding := range []string{"gzip", "zstd", "br"} {
+		f(flood{name: "slow readers of " + encoding, text: get("/page", "Accept-Encoding: "+encoding), conns: 5000, lines: "    compress: true\n"}, 5000)
 	}
 	f(flood{name: "idle connections", text: get("/"), conns: 8000}, 100)
 	record := "\x16\x03\x01\x40\x00" // a handshake record of 16 KiB
