@@ -73,6 +73,7 @@ type clientConn struct {
 	awaitsRequest         atomic.Bool   // waits for a request
 	hadRequest            atomic.Bool   // has had a request
 	moveToPoller          bool          // serve ends because the connection moves to the tcp.IdlePoller
+	returnsSoon           bool          // it has left the tcp.IdlePoller within moveToPollerAfter, so moving there does not pay
 	idleUntil             time.Time     // when Jetway closes the idle connection
 	requestCount          int           // number of requests
 	recentTime            time.Time     // a recent time, at most about clientWatchDelay old, to save readings of the clock
@@ -388,6 +389,9 @@ func (c *clientConn) readRequestHeaders(cfg *activeConfig) ([]byte, fault) {
 // awaitRequest waits for the first byte of a request.
 func (c *clientConn) awaitRequest(cfg *activeConfig) bool {
 	wait, patience := cfg.Timeouts.Idle, c.server.moveToPollerDelay()
+	if c.returnsSoon && c.server.clientMemory() < c.server.memory.makeRoomAbove.Load()/2 {
+		patience = moveToPollerAfter
+	}
 	if c.requestCount == 0 && cfg.Timeouts.Header > 0 {
 		wait, patience = cfg.Timeouts.Header, moveNewToPollerAfter // a new connection must send something soon
 	}
@@ -400,7 +404,8 @@ func (c *clientConn) awaitRequest(cfg *activeConfig) bool {
 	woken := c.moveToPoller
 	if woken { // the tcp.IdlePoller returned it because there is something to read
 		c.moveToPoller = false
-		c.recentTime = time.Now()
+		before := c.recentTime
+		c.returnsSoon = c.readClock().Sub(before) < moveToPollerAfter && c.requestCount > 0
 		wait, patience = max(time.Until(c.idleUntil), lastRequestWait), wait
 	}
 	c.awaitsRequest.Store(true)

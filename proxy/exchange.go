@@ -58,7 +58,7 @@ func (x *exchange) serve(head []byte, f fault) (keep bool) {
 	}
 	if f = x.forward(); f == noFault {
 		x.endCount()
-		f = x.response.flush()
+		f = x.response.flushLast()
 	}
 	if x.attempt.upload.fault != noFault && !x.response.started {
 		f = x.attempt.upload.fault

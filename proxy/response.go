@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"jetway/proxy/http1"
+	"jetway/proxy/tcp"
 )
 
 // response is what the client gets. Small writes are collected, and all of them
@@ -101,6 +102,14 @@ func (w *response) flush() fault {
 	data := w.out
 	w.out = w.out[:0]
 	return w.send(data)
+}
+
+// flushLast is flush for the end of the response. If the connection closes then, both share a packet.
+func (w *response) flushLast() fault {
+	if s, ok := w.conn.socket.(*tcp.Socket); ok && w.closesConn && len(w.out) > 0 {
+		s.HoldNextWrite()
+	}
+	return w.flush()
 }
 
 // sendContinue sends 100 (Continue) if the client waits for it before it sends

@@ -51,6 +51,8 @@ type loop struct {
 	sends    []*op
 
 	events [256]syscall.EpollEvent
+	reads  []*op // whose sockets have events, the oldest first; those before head are done
+	head   int
 	batch  []*op
 	passes []*op // see relay
 	spare  []*op // memory for sends
@@ -61,6 +63,10 @@ const (
 	batchMin = 3
 	// batchedMax is the largest write for a batch. A larger one costs much more than its system call.
 	batchedMax = 16 << 10
+	// turnReads is how many reads a loop makes before their goroutines run, so that the data is still in the CPU's cache then.
+	turnReads = ringSize
+	// pollsMax limits how often a loop asks for more events in one turn.
+	pollsMax = 64
 	// turnsMax is how many turns a busy loop takes before the runtime looks at its other descriptors.
 	turnsMax = 8
 	// descriptorsMax limits the table of sockets. Higher descriptors stay with package net.
@@ -196,7 +202,7 @@ func (l *loop) turns() (end bool) {
 		stopping := l.stopping.Load()
 		l.mu.Lock()
 		l.collects = busy && !stopping
-		busy = l.collects || len(l.sends) > 0
+		busy = l.collects || len(l.sends) > 0 || len(l.reads) > 0
 		l.mu.Unlock()
 		switch {
 		case !busy:
@@ -215,16 +221,7 @@ func (l *loop) turn() (busy bool) {
 	sends := l.sends
 	l.sends = l.spare
 	l.mu.Unlock()
-	n := l.poll()
-	for _, e := range l.events[:n] {
-		if s := l.slot(e.Fd).Load(); s != nil {
-			if o := s.handle(e.Events); o != nil {
-				o.lend()
-				l.batch = append(l.batch, o)
-			}
-		}
-	}
-	reads, sawAll := len(l.batch), n < len(l.events)
+	sawAll := l.handleEvents()
 	for _, o := range sends {
 		// The events are newer than the write, so they replace the look at a connection that must be silent.
 		if o.ifSilent && (!sawAll || o.socket.MayHaveInput()) {
@@ -234,8 +231,12 @@ func (l *loop) turn() (busy bool) {
 			l.batch = append(l.batch, o)
 		}
 	}
-	l.execute(l.batch[reads:], func(o *op) { o.socket.endWrite(o) })
-	l.execute(l.batch[:reads], func(o *op) {
+	l.execute(l.batch, func(o *op) { o.socket.endWrite(o) })
+	reads := l.reads[l.head:min(l.head+turnReads, len(l.reads))]
+	for _, o := range reads {
+		o.lend()
+	}
+	l.execute(reads, func(o *op) {
 		if o.socket.endRead(o); o.beginPass() {
 			l.passes = append(l.passes, o)
 		} else {
@@ -243,14 +244,33 @@ func (l *loop) turn() (busy bool) {
 		}
 	})
 	l.execute(l.passes, (*op).endPass)
-	reads -= len(l.passes)
+	if l.head += len(reads); 2*l.head >= len(l.reads) {
+		l.reads, l.head = slices.Delete(l.reads, 0, l.head), 0
+	}
+	busy = !sawAll || len(reads)-len(l.passes)+len(sends) >= batchMin
 	clear(l.passes)
-	l.passes = l.passes[:0]
-	busy = !sawAll || reads+len(sends) >= batchMin
 	clear(l.batch)
 	clear(sends)
-	l.batch, l.spare = l.batch[:0], sends[:0]
+	l.passes, l.batch, l.spare = l.passes[:0], l.batch[:0], sends[:0]
 	return busy
+}
+
+// handleEvents gives the sockets their events, and reports whether these were all.
+func (l *loop) handleEvents() (sawAll bool) {
+	for range pollsMax {
+		n := l.poll()
+		for _, e := range l.events[:n] {
+			if s := l.slot(e.Fd).Load(); s != nil {
+				if o := s.handle(e.Events); o != nil {
+					l.reads = append(l.reads, o)
+				}
+			}
+		}
+		if n < len(l.events) {
+			return true
+		}
+	}
+	return false
 }
 
 func (l *loop) poll() int {

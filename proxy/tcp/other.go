@@ -106,6 +106,7 @@ func (*Socket) Unwatch() bool           { return false }
 func (*Socket) MayHaveInput() bool      { return true }
 func (*Socket) Silent() bool            { return true }
 func (*Socket) Awaited() bool           { return true }
+func (*Socket) HoldNextWrite()          {}
 
 // FillOrPass is Fill.
 func (b *Buffer) FillOrPass(src, _ net.Conn, _ func(int)) error { return b.Fill(src) }

@@ -53,7 +53,7 @@ func (o *op) endPass() {
 	o.pooled, o.buf, o.done, o.n = nil, nil, false, 0
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.in.waiter = o; s.in.ready || s.errLocked(&s.in) != nil {
+	if s.waitLocked(&s.in, o); s.in.ready || s.errLocked(&s.in) != nil {
 		s.in.wakeLocked()
 	}
 }

@@ -107,7 +107,7 @@ func (r *ring) run(ops []*op) int {
 	for i, o := range ops {
 		e := submission{opcode: ringReceive, fd: o.fd, addr: uint64(uintptr(unsafe.Pointer(&o.buf[0]))), len: uint32(len(o.buf)), msgFlags: syscall.MSG_DONTWAIT, index: uint64(i)}
 		if o.sends {
-			e.opcode, e.msgFlags = ringSend, syscall.MSG_DONTWAIT|syscall.MSG_NOSIGNAL
+			e.opcode, e.msgFlags = ringSend, o.flags|syscall.MSG_DONTWAIT|syscall.MSG_NOSIGNAL
 		}
 		r.submissions[(begin+uint32(i))%ringSize] = e
 	}

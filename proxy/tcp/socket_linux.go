@@ -22,11 +22,12 @@ type Socket struct {
 	closed   bool
 	borrowed bool // fd belongs to a listener
 	unsure   bool // a short read does not mean that there is no more: the end or urgent data has arrived
+	holds    bool // see HoldNextWrite
 	in, out  side
 	watcher  func()        // see Watch; nil: none
 	wakeAll  bool          // Close calls it too
 	timer    *time.Timer   // for both deadlines; nil: none
-	timerAt  time.Duration // when it fires, never after a deadline; 0: it does not
+	timerAt  time.Duration // when it fires, never after a deadline; 0: it does not, because nobody has waited since, see waitLocked
 }
 
 // side is one direction of a Socket.
@@ -104,7 +105,7 @@ func (s *Socket) Watch(f func(), alsoClose bool) bool {
 	if s.closed || s.in.ready || s.registerLocked(inEvents) != nil {
 		return false
 	}
-	if s.watcher, s.wakeAll = f, alsoClose; !alsoClose && s.timer != nil { // it can be idle for long
+	if s.watcher, s.wakeAll = f, alsoClose; !alsoClose && s.timer != nil && s.out.waiter == nil { // it can be idle for long
 		s.timer.Stop()
 		s.timer, s.timerAt = nil, 0
 	}
@@ -119,9 +120,7 @@ func (s *Socket) Unwatch() bool {
 }
 
 func (s *Socket) takeWatcherLocked() (f func()) {
-	if f, s.watcher = s.watcher, nil; f != nil && !s.closed {
-		s.checkDeadlinesLocked()
-	}
+	f, s.watcher = s.watcher, nil
 	return f
 }
 
@@ -203,7 +202,7 @@ func (s *Socket) endUseAndUnlock() {
 	}
 	s.loop.slot(s.fd).CompareAndSwap(s, nil)
 	if !s.borrowed {
-		syscall.Close(int(s.fd))
+		syscall.RawSyscall(syscall.SYS_CLOSE, uintptr(s.fd), 0, 0) // it never lingers
 	}
 }
 
@@ -229,10 +228,17 @@ func (s *Socket) setDeadline(t time.Time, sides ...*side) error {
 	for _, d := range sides {
 		d.by, d.expired = by, false
 	}
-	if by != 0 {
+	if by != 0 && (s.timerAt == 0 && (s.in.waiter != nil || s.out.waiter != nil) || by < s.timerAt) {
 		s.checkDeadlinesLocked()
 	}
 	return nil
+}
+
+// waitLocked makes o wait for a side. Only then a deadline needs the timer: a short connection often never waits.
+func (s *Socket) waitLocked(d *side, o *op) {
+	if d.waiter = o; s.timerAt == 0 && d.by != 0 {
+		s.checkDeadlinesLocked()
+	}
 }
 
 // checkDeadlinesLocked ends the waits whose time is over, and sets the timer unless it fires in time.
@@ -271,7 +277,7 @@ func (s *Socket) errLocked(d *side) error {
 	switch {
 	case s.closed:
 		return net.ErrClosed
-	case d.expired:
+	case d.expired, s.timerAt == 0 && d.by != 0 && d.by <= time.Since(s.loop.epoch):
 		return os.ErrDeadlineExceeded
 	}
 	return nil
@@ -301,6 +307,14 @@ func (s *Socket) control(f func(fd int) error) error {
 	}
 	defer s.endUse()
 	return f(int(s.fd))
+}
+
+// HoldNextWrite lets the kernel keep the end of the next write until another one, CloseWrite or Close, which must follow
+// at once. They then share a packet.
+func (s *Socket) HoldNextWrite() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.holds = true
 }
 
 // CloseWrite is like that of net.TCPConn.

@@ -19,7 +19,8 @@ type op struct {
 	pooled   *[]byte
 	relay    relay
 	sends    bool
-	ifSilent bool // it sends only if there is nothing to read
+	flags    uint32 // of the send
+	ifSilent bool   // it sends only if there is nothing to read
 
 	done  bool // n and errno are the result of a call
 	n     int
@@ -50,7 +51,7 @@ func (o *op) lend() {
 
 func (o *op) call() {
 	if o.sends {
-		o.n, o.errno = send(uintptr(o.fd), o.buf)
+		o.n, o.errno = call(syscall.SYS_SENDTO, uintptr(o.fd), o.buf, uintptr(o.flags|syscall.MSG_NOSIGNAL))
 	} else {
 		o.n, o.errno = recv(uintptr(o.fd), o.buf)
 	}
@@ -62,7 +63,8 @@ func (s *Socket) endWrite(o *op) {
 	if o.done = true; o.pool != nil && o.n == len(o.buf) {
 		o.sent, o.sends, o.done, o.buf = o.n, false, false, nil
 		if !s.in.ready && s.errLocked(&s.in) == nil {
-			s.in.waiter, o = o, nil
+			s.waitLocked(&s.in, o)
+			o = nil
 		}
 	}
 	if s.endUseAndUnlock(); o != nil {
@@ -126,7 +128,8 @@ func (s *Socket) read(o *op, waited bool) (int, error) {
 			s.mu.Unlock()
 			return 0, err
 		}
-		s.in.waiter, waited = o, true
+		s.waitLocked(&s.in, o)
+		waited = true
 		s.mu.Unlock()
 		<-o.wake
 	}
@@ -155,7 +158,9 @@ func (s *Socket) write(o *op, b []byte) (sent int, err error) {
 		s.mu.Unlock()
 		return 0, err
 	}
-	s.users++
+	if s.users++; s.holds {
+		o.flags, s.holds = syscall.MSG_MORE, false
+	}
 	s.mu.Unlock()
 	o.buf, o.sends = b, true
 	if len(b) <= batchedMax && s.loop.collect(o) {
@@ -227,7 +232,7 @@ func (s *Socket) repeat(d *side, events uint32, f func(fd uintptr) bool) error {
 		waits := !done && !d.ready && s.errLocked(d) == nil
 		if d.ready = d.ready || done; waits { // f does not tell whether there is more
 			if err = s.registerLocked(events); err == nil {
-				d.waiter = o
+				s.waitLocked(d, o)
 			}
 		}
 		if s.endUseAndUnlock(); done || err != nil {
