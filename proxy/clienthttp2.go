@@ -53,7 +53,8 @@ func (c *clientConn) startHTTP2(cfg *activeConfig) {
 	tcp.LimitUnsent(c.socket, http2Unsent)
 	c.server.stats.http2Connections.Add(1)
 	c.http2.Store(http2.NewServer(&frameTransport{conn: c}, c.socket, http2.Config{
-		HeaderBytes: cfg.Limits.HeaderBytes, HeaderFields: cfg.Limits.HeaderFields, Streams: cfg.Limits.StreamsPerConnection, Buffers: &c.server.buffers, Yields: c.server.yieldsCPU, Serve: c.serveStream}))
+		HeaderBytes: cfg.Limits.HeaderBytes, HeaderFields: cfg.Limits.HeaderFields, Streams: cfg.Limits.StreamsPerConnection, Buffers: &c.server.buffers, Yields: c.server.yieldsCPU,
+		SmallBuffers: &c.server.smallHeadBuffers, Serve: c.serveStream, Go: func(s *http2.Stream) { c.server.workers.serve(c.shardKey, s) }}))
 }
 
 // serveHTTP2 serves requests until the connection ends or becomes idle.
@@ -78,15 +79,22 @@ func (c *clientConn) serveHTTP2(h *http2.Conn) {
 
 // serveStream serves one request.
 func (c *clientConn) serveStream(s *http2.Stream) {
-	sc := &clientConn{server: c.server, listener: c.listener, carrier: c, socket: s, stream: tcp.Conn{Conn: s}, shardKey: c.shardKey,
+	sc := c.server.streamConns.Get().(*clientConn)
+	*sc = clientConn{server: c.server, listener: c.listener, carrier: c, socket: s, stream: tcp.Conn{Conn: s}, shardKey: c.shardKey,
 		tls: c.tls, sni: c.sni, cert: c.cert, tlsInFrontPort: c.tlsInFrontPort, awaitsCertificate: c.awaitsCertificate, addr: c.addr, addrText: c.addrText, sourceNetwork: c.sourceNetwork}
+	served := false
 	defer func() { c.server.logPanic("HTTP/2 stream", recover()) }()
 	defer func() {
 		sc.in.Release()
 		sc.addMemory(-sc.estimatedMemory.Load())
 		c.hadRequest.Store(true)
+		if served {
+			c.server.streamConns.Put(sc)
+		}
 	}()
-	sc.in.Pool = &c.server.headBuffers
+	if sc.in.Pool = &c.server.headBuffers; s.IsSmall() {
+		sc.in.Pool = &c.server.smallHeadBuffers
+	}
 	sc.headerRulesConfig, sc.headerRules = c.headerRulesConfig, c.headerRules
 	if f := s.Fault(); f != 0 {
 		sc.serveExchange(c.server.activeConfig.Load(), nil, fault(f))
@@ -94,6 +102,7 @@ func (c *clientConn) serveStream(s *http2.Stream) {
 	}
 	if sc.fill(headBuffer) == nil { // the request has arrived
 		sc.serveRequest()
+		served = true
 	}
 }
 

@@ -21,7 +21,7 @@ const (
 	// grows up to limits.header_bytes.
 	headBuffer = 4 << 10
 	// smallHeadBuffer is the size of the one that a short request without a body keeps.
-	smallHeadBuffer = 1 << 10
+	smallHeadBuffer = http2.SmallBuffer
 	// bufferSize is the size of the pooled buffers for bodies and responses.
 	bufferSize = 16 << 10
 	// largeBufferSize is the size of the pooled buffers for long bodies.
@@ -47,7 +47,7 @@ const (
 	busyGoroutinesMin = 32
 )
 
-// clientConn is one client connection. Its goroutine runs serve.
+// clientConn is one client connection. Its goroutine runs Serve.
 type clientConn struct {
 	server                *Server
 	listener              *listener
@@ -72,7 +72,7 @@ type clientConn struct {
 	closedFor             atomic.Uint32 // the fault for which Jetway has closed it, also with a request; 0: it has not
 	awaitsRequest         atomic.Bool   // waits for a request
 	hadRequest            atomic.Bool   // has had a request
-	moveToPoller          bool          // serve ends because the connection moves to the tcp.IdlePoller
+	moveToPoller          bool          // Serve ends because the connection moves to the tcp.IdlePoller
 	returnsSoon           bool          // it has left the tcp.IdlePoller within moveToPollerAfter, so moving there does not pay
 	idleUntil             time.Time     // when Jetway closes the idle connection
 	requestCount          int           // number of requests
@@ -103,8 +103,8 @@ func (c *clientConn) fill(limit int) error {
 	return c.in.Fill(c.stream.Conn)
 }
 
-// serve handles the connection until it ends or becomes idle.
-func (c *clientConn) serve() {
+// Serve handles the connection until it ends or becomes idle.
+func (c *clientConn) Serve() {
 	s := c.server
 	over := true
 	s.connsWithGoroutine.Add(1)
@@ -188,7 +188,7 @@ func (c *clientConn) readFault(err error) fault {
 
 func (c *clientConn) Socket() net.Conn { return c.socket }
 func (c *clientConn) MayIdle() bool    { return !c.acceptsNoRequests() }
-func (c *clientConn) Resume()          { c.server.workers.serve(c) }
+func (c *clientConn) Resume()          { c.server.workers.serve(c.shardKey, c) }
 
 // Expire implements tcp.IdleConn. An HTTP/2 client must know which requests were not
 // served, so its connection does not just close.

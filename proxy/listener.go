@@ -146,7 +146,7 @@ func (l *listener) serveAccepted(s *Server, conn net.Conn) {
 	}
 	c.setWaitingForClientSince(time.Now())
 	c.addMemory(connMemory)
-	s.workers.serve(c)
+	s.workers.serve(c.shardKey, c)
 }
 
 // PauseNewConnections delays new connections to addr until you call

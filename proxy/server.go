@@ -56,6 +56,7 @@ type Server struct {
 	meter               *meter.Meter
 	buffers             sync.Pool // of *[]byte, bufferSize each
 	exchanges           sync.Pool // of *exchange
+	streamConns         sync.Pool // of *clientConn, for HTTP/2 streams
 	largeBuffers        sync.Pool // of *[]byte, largeBufferSize each
 	headBuffers         sync.Pool // of *[]byte, headBuffer each
 	smallHeadBuffers    sync.Pool // of *[]byte, smallHeadBuffer each
@@ -121,7 +122,7 @@ func New(cfg Config, router *balancer.Router, log zerolog.Logger) (*Server, erro
 	s.queues.server, s.meter = s, meter.New(time.Now())
 	limit, group := cgroup.FindMemoryLimit("/")
 	s.memory.start(limit)
-	s.dialContext, s.workers.next = context.Background(), make(chan *clientConn)
+	s.dialContext, s.workers = context.Background(), newWorkers()
 	s.memoryGroup, s.cache = group, cache.NewStore(s)
 	s.resizeCache(&cfg)
 	s.yieldsCPU = runtime.GOMAXPROCS(0) <= yieldCPUCoresMax
@@ -129,6 +130,7 @@ func New(cfg Config, router *balancer.Router, log zerolog.Logger) (*Server, erro
 	s.largeBuffers.New = func() any { b := make([]byte, largeBufferSize); return &b }
 	s.headBuffers.New = func() any { b := make([]byte, headBuffer); return &b }
 	s.smallHeadBuffers.New = func() any { b := make([]byte, smallHeadBuffer); return &b }
+	s.streamConns.New = func() any { return new(clientConn) }
 	s.exchanges.New = func() any { return new(exchange) }
 	var states []*listenerState
 	for _, lc := range cfg.allListeners() {

@@ -39,6 +39,8 @@ const (
 	// response if the client does not read it. Members are near, so that more would
 	// hardly be faster.
 	MemberWindow = 64 << 10
+	// SmallBuffer is the size of Config.SmallBuffers.
+	SmallBuffer = 1 << 10
 	// crowdedMin is how much of a body waits for its member if that reads slowly.
 	crowdedMin = streamWindow / 2
 	// defaultWindow is the size of both if nobody says anything else (RFC 9113, 6.9.2).
@@ -66,8 +68,10 @@ type Config struct {
 	Expected     Limits        // what a member will probably say; zero: nothing is known
 	Greeted      func(Limits)  // gets what it has said, and must not use the Conn; nil: nobody does
 	Buffers      *sync.Pool    // of *[]byte: for data that has arrived but was not read
+	SmallBuffers *sync.Pool    // the same, with SmallBuffer bytes, for a request without a body; nil: none
 	Yields       bool          // let other goroutines continue before frames are written, so that they can add some
 	Serve        func(*Stream) // serves a request of the client in its own goroutine; nil: the other side is a member
+	Go           func(*Stream) // provides that goroutine, which calls Stream.Serve; it must not block; nil: a new one
 }
 
 // Conn is an HTTP/2 connection.
@@ -86,11 +90,10 @@ type Conn struct {
 	mu           sync.Mutex // guards all below
 	output       output
 	streams      map[uint32]*Stream
-	arrived      []*Stream        // requests that begin when all frames that have arrived are read, or when others end
-	idleWorkers  []chan<- *Stream // goroutines that wait for a request
-	total        int              // requests so far
-	lastID       uint32           // the newest stream
-	lastCutID    uint32           // the newest stream that Jetway has reset or ignored; more of its request can be on its way
+	arrived      []*Stream // requests that begin when all frames that have arrived are read, or when others end
+	total        int       // requests so far
+	lastID       uint32    // the newest stream
+	lastCutID    uint32    // the newest stream that Jetway has reset or ignored; more of its request can be on its way
 	window       receiveWindow
 	unread       int   // bytes of bodies that have arrived but were not read
 	grown        int   // by how much the windows of all streams have grown
@@ -213,11 +216,8 @@ func (c *Conn) end(err error) error {
 	return err
 }
 
-// release reduces the memory of an idle connection, and ends its goroutines.
+// release reduces the memory of an idle connection.
 func (c *Conn) release() {
-	c.mu.Lock()
-	c.stopWorkersLocked()
-	c.mu.Unlock()
 	c.tasks.Wait()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -250,7 +250,6 @@ func (c *Conn) Close() {
 	c.mu.Lock()
 	c.failLocked(errClosed)
 	c.startArrivedLocked() // removes them
-	c.stopWorkersLocked()
 	c.mu.Unlock()
 	c.tasks.Wait()
 }

@@ -7,14 +7,17 @@ import "sync"
 type queue struct {
 	pool  *sync.Pool // of *[]byte
 	list  []*[]byte
-	start int // how much of the first buffer was read
-	end   int // how much of the last one is used
-	size  int // of the data
+	first [1]*[]byte // memory for list
+	start int        // how much of the first buffer was read
+	end   int        // how much of the last one is used
+	size  int        // of the data
 }
 
 // write adds data.
 func (q *queue) write(b []byte) {
-	q.size += len(b)
+	if q.size += len(b); q.list == nil {
+		q.list = q.first[:0]
+	}
 	for len(b) > 0 {
 		if len(q.list) == 0 || q.end == len(*q.list[len(q.list)-1]) {
 			q.list, q.end = append(q.list, q.pool.Get().(*[]byte)), 0
@@ -52,5 +55,5 @@ func (q *queue) clear() {
 	for _, b := range q.list {
 		q.pool.Put(b)
 	}
-	q.list, q.start, q.end, q.size = nil, 0, 0, 0
+	q.list, q.first[0], q.start, q.end, q.size = nil, nil, 0, 0, 0
 }

@@ -28,10 +28,6 @@ func NewServer(t Transport, socket net.Conn, cfg Config) *Conn { return newConn(
 // response, such as curl 7.88.
 const resetDelay = 250 * time.Millisecond
 
-// idleWorkersMax is how many goroutines wait for the next request of a connection. A new
-// one would first have to enlarge its stack.
-const idleWorkersMax = 16
-
 // startArrivedLocked begins the requests that have arrived, up to Config.Streams at a time.
 func (c *Conn) startArrivedLocked() {
 	if len(c.arrived) == 0 {
@@ -58,55 +54,41 @@ func (c *Conn) startArrivedLocked() {
 
 // startLocked serves a request in its own goroutine.
 func (c *Conn) startLocked(s *Stream) {
-	if n := len(c.idleWorkers); n > 0 {
-		c.idleWorkers[n-1] <- s
-		c.idleWorkers = c.idleWorkers[:n-1]
-		return
+	if c.tasks.Add(1); c.config.Go != nil {
+		c.config.Go(s)
+	} else {
+		go s.Serve()
 	}
-	c.tasks.Add(1)
-	go c.work(s)
 }
 
-// work serves requests, one after the other, until it gets nil.
-func (c *Conn) work(s *Stream) {
+// Serve serves the request of a client, see Config.Go.
+func (s *Stream) Serve() {
+	c := s.conn
 	defer c.tasks.Done()
-	next := make(chan *Stream, 1)
-	for ; s != nil; s = <-next {
-		c.config.Serve(s)
-		c.mu.Lock()
-		s.awaitRestLocked()
-		s.closeLocked()
-		full := len(c.streams) > c.config.Streams
-		c.removeLocked(s)
-		c.flushLocked()
-		if c.failure != nil || len(c.idleWorkers) == idleWorkersMax {
-			next <- nil
-		} else {
-			c.idleWorkers = append(c.idleWorkers, next)
-		}
-		if full { // some may wait
-			c.startArrivedLocked()
-		}
-		c.mu.Unlock()
+	c.config.Serve(s)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	s.awaitRestLocked()
+	s.closeLocked()
+	full := len(c.streams) > c.config.Streams
+	c.removeLocked(s)
+	c.flushLocked()
+	if full { // some may wait
+		c.startArrivedLocked()
 	}
 }
 
 // awaitRestLocked waits for resetDelay until the client stops sending a request that has its
 // response. It drops what arrives, and lets the client send no more than it already may.
 func (s *Stream) awaitRestLocked() {
+	if s.received {
+		return
+	}
 	s.reader.deadline = time.Now().Add(resetDelay)
 	for s.sent && !s.received && s.err == nil && !deadlinePassed(s.reader.deadline) {
 		s.dropInputLocked()
 		s.reader.wait(&s.conn.mu)
 	}
-}
-
-// stopWorkersLocked ends the goroutines that have no request.
-func (c *Conn) stopWorkersLocked() {
-	for _, next := range c.idleWorkers {
-		next <- nil
-	}
-	c.idleWorkers = nil
 }
 
 // endRequestLocked handles a complete header block of a client: a request, or the
@@ -139,6 +121,9 @@ func (c *Conn) endRequestLocked() error {
 	s.hasHeaders, s.received, s.fault, s.urgency = true, c.block.end, h.problem, h.urgency
 	s.method, s.length, s.chunked, s.websocket = h.method, h.length, h.chunked, h.websocket
 	s.addSecrets(h.secrets)
+	if s.small = s.received && len(h.text) < SmallBuffer && c.config.SmallBuffers != nil; s.small {
+		s.in.pool = c.config.SmallBuffers
+	}
 	s.addInputLocked(h.text)
 	c.streams[id] = s
 	c.total++

@@ -32,6 +32,7 @@ type Stream struct {
 	fault     http1.Error // why the headers of a request are invalid; 0: they are valid
 	urgency   uint8       // 0 to 7, the most urgent first (RFC 9218, 4.1)
 	websocket bool        // the client wants to use the stream as a WebSocket connection (RFC 8441)
+	small     bool        // see IsSmall
 	startedAt time.Time   // when Jetway began to serve the request; zero: it has not
 	promised  int64       // the part of the connection's window that the request to a member may need
 
@@ -116,6 +117,9 @@ func (s *Stream) addInputLocked(b []byte) {
 
 // Fault returns why the headers of the request are invalid; 0: they are valid.
 func (s *Stream) Fault() http1.Error { return s.fault }
+
+// IsSmall reports whether the whole request has arrived, and has less than SmallBuffer bytes.
+func (s *Stream) IsSmall() bool { return s.small }
 
 // Read implements net.Conn.
 func (s *Stream) Read(b []byte) (int, error) {
