@@ -99,8 +99,7 @@ func (f flood) keep(c net.Conn) bool {
 // TestMemoryShort: there are more unfinished headers than GOMEMLIMIT allows.
 // Jetway closes them, reports this, and serves all other clients.
 func TestMemoryShort(t *testing.T) {
-	harness.Thorough(t)
-	t.Parallel()
+	harness.LongOnly(t)
 	m := harness.StartMember(t, "m", nil)
 	s := newSite(t, m)
 	j := s.start(t, harness.WithEnv("GOMEMLIMIT=64MiB"))
@@ -118,9 +117,8 @@ func TestMemoryShort(t *testing.T) {
 // TestMemoryGroup: up to 8,000 connections in a small container. The kernel does
 // not kill Jetway, and a normal client notices nothing.
 func TestMemoryGroup(t *testing.T) {
-	if !harness.Long() || harness.Race() {
-		t.Skip("runs with JETWAY_LONG=1, without the race detector; on a busy machine, the normal clients are as slow as the flood")
-	}
+	harness.LongOnly(t)
+	harness.LargeOnly(t) // the race detector needs several times as much memory
 	large := strings.Repeat("x", 600<<10)
 	random := rand.New(rand.NewPCG(1, 1))
 	var page []byte

@@ -221,6 +221,7 @@ func (s *lossySite) sendAll(t *testing.T, n int, method string, want int) time.D
 // TestForgottenConnections: a firewall forgets the open connections to members.
 // Jetway repeats GET requests on new ones, and the members stay in service.
 func TestForgottenConnections(t *testing.T) {
+	harness.LongOnly(t)
 	if !inNamespace(t) {
 		return
 	}
@@ -232,9 +233,6 @@ func TestForgottenConnections(t *testing.T) {
 		t.Error("no packet was dropped")
 	}
 	s.wantUp(t)
-	if !harness.Full() {
-		return
-	}
 	s.forget(t, "input")
 	within(t, "error for a POST, which cannot be repeated", s.sendAll(t, 10, http.MethodPost, 502), 15*time.Second)
 	s.wantUp(t)

@@ -54,15 +54,15 @@ type fault struct {
 	from, until   time.Time
 }
 
-// TestDay is a day of operation in one minute, or in ten in the long form. Load
+// TestDay is a day of operation in ten minutes. Load
 // balancers and members restart and die, files change, packets get lost. Each
 // response must belong to its request. A request may fail only if no load
 // balancer could help. JETWAY_SEED repeats the order of the events.
 func TestDay(t *testing.T) {
+	harness.LongOnly(t)
 	harness.LargeOnly(t)
 	d := newDay(t)
-	length := time.Duration(harness.Scale(1, 10)) * time.Minute
-	ctx, cancel := context.WithTimeout(context.Background(), length)
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
 	defer cancel()
 	var clients, events sync.WaitGroup
 	visiting, leave := context.WithCancel(context.Background())

@@ -13,8 +13,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"jetway/test/harness"
 )
 
 // home records which member has the session of a visitor.
@@ -173,9 +171,7 @@ func (d *day) judge() {
 		}
 	}
 	d.t.Logf("%d requests, %d failed, %d sessions ended with their member", len(d.all), failed, d.lost)
-	// On a busy machine, a packet can arrive too late. Only the long form,
-	// which has the machine for itself, allows none.
-	if unexplained > 0 && (harness.Long() || unexplained*1000 > len(d.all)) {
+	if unexplained > 0 {
 		d.t.Errorf("%d requests failed without a reason", unexplained)
 	}
 	for why, n := range reasons {

@@ -226,9 +226,9 @@ func percentile(sorted []time.Duration, percent int) float64 {
 	return sorted[(len(sorted)-1)*percent/100].Seconds()
 }
 
-// TestFloodsByCounts is a short form of three scenes that needs no quiet machine.
+// TestFloodsByCounts is a short form of three scenes, which counts requests and measures no time.
 func TestFloodsByCounts(t *testing.T) {
-	harness.Thorough(t)
+	harness.LongOnly(t)
 	for _, s := range []floodScene{
 		{name: "batch", workers: 1000, page: "300ms", rate: 100, harmless: true},
 		{name: "invented names", workers: 8, page: "100ms", connections: 200, invented: 50},
