@@ -2,6 +2,7 @@ package balancer
 
 import (
 	"bytes"
+	"cmp"
 
 	"jetway/tenant"
 )
@@ -85,9 +86,14 @@ func linkSubDomains(clusters []*Cluster) {
 	}
 }
 
-// Guards returns what the rules among these filters do with a new path: they can refuse it, or give it to a
-// restricted sub-domain.
-type Guards func(Filters) (subDomain string, result RouteResult)
+// Guards is what the filters of a request know about access.
+type Guards interface {
+	// Guard returns what the rules among these filters do with a new path: they can refuse it, or have a rule that leads
+	// to a restricted cluster.
+	Guard(f Filters, path []byte) (*Rule, RouteResult)
+	// HasLoginsOf reports whether the request has all logins among these filters.
+	HasLoginsOf(f Filters) bool
+}
 
 // CheckRewrite says whether the member of a routed request may get another host name and path. They must not be ones
 // that the client may not use, and they must not name another tenant. host is nil if it stays.
@@ -130,12 +136,14 @@ func (t *Table) checkAccess(r *Request, d *RoutingDecision, h *Host, guards Guar
 		}
 		if h == d.Host {
 			c = d.Cluster // the tenant can be moving
+		} else if c != nil && !tenant.IsBelow(d.Host.folder, h.folder, false) && !guards.HasLoginsOf(c.Config.Filters) {
+			return UnknownHost // the login of a pattern above does not count, because that of the request has overruled it
 		}
-		subDomain, result := guards(h.Filters)
+		rule, result := guards.Guard(h.Filters, r.Path)
 		if result != OK {
 			return result
 		}
-		if subDomain != "" && (c == nil || c.subDomainFor(subDomain, r) == nil) {
+		if rule != nil && !t.mayFollow(rule, r, d, h, c, guards) {
 			return UnknownHost
 		}
 	}
@@ -143,6 +151,22 @@ func (t *Table) checkAccess(r *Request, d *RoutingDecision, h *Host, guards Guar
 		return BadPath
 	}
 	return OK
+}
+
+// mayFollow reports whether the client may use all clusters to which a rule of h leads. c is the one without the rule.
+func (t *Table) mayFollow(rule *Rule, r *Request, d *RoutingDecision, h *Host, c *Cluster, guards Guards) bool {
+	mayUse := func(c *Cluster) bool {
+		if c != nil {
+			c = c.subDomainFor(cmp.Or(rule.SubDomain, c.Config.Key.SubDomain), r)
+		}
+		return c != nil && guards.HasLoginsOf(c.Config.Filters)
+	}
+	for _, p := range rule.Split {
+		if !mayUse(cmp.Or(h.clusterOf(p.Domain, &d.Tenant), t.byKey[ClusterID{p.Domain, cmp.Or(rule.SubDomain, DefaultSubDomain)}])) {
+			return false
+		}
+	}
+	return rule.Split != nil || rule.SubDomain == "" || mayUse(c)
 }
 
 func (d *RoutingDecision) namesOtherTenant(r *tenant.Request) bool {

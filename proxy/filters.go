@@ -82,6 +82,9 @@ func (x *exchange) filterRouted() fault {
 		return noFault
 	}
 	r.reply = r.filters.RunRouted()
+	if r.reply != nil && r.reply.Status == 503 && x.checkMaintenance() != noFault { // the auth service can be a part of what is closed
+		return inMaintenance
+	}
 	return faultIf(r.reply != nil, filterReplied)
 }
 
@@ -116,8 +119,7 @@ func (r *request) checkNewPath() fault {
 	if string(path) != "*" && (!http1.ValidPath(path) || tenant.PathAmbiguity(path) != "" || bytes.HasPrefix(path, []byte("//"))) {
 		return badPath
 	}
-	guards := func(f balancer.Filters) (string, balancer.RouteResult) { return r.filters.Guard(f, path) }
-	return faultOf(r.table.CheckRewrite(&r.routing, &r.decision, r.filters.NewHost(), path, guards))
+	return faultOf(r.table.CheckRewrite(&r.routing, &r.decision, r.filters.NewHost(), path, &r.filters))
 }
 
 // hostForMember returns the host name that the member gets.

@@ -95,6 +95,13 @@ func (d *decoder) checkHostRules(clusters []clusterAt) {
 			users[&c.rules[0]] = append(users[&c.rules[0]], c)
 		}
 	}
+	choose := func(r *filter.Rule, to *clusterAt, from []*clusterAt) {
+		chosen[to] = true
+		r.Restricted = r.Restricted || len(to.Listeners)+len(to.AllowFrom) > 0 || slices.ContainsFunc(from, func(c *clusterAt) bool {
+			logins := filter.Logins(to.filters)
+			return logins != nil && !reflect.DeepEqual(logins, filter.Logins(c.filters))
+		})
+	}
 	for _, list := range users {
 		rules := list[0].rules
 		d.checkHiddenRules(rules)
@@ -102,18 +109,19 @@ func (d *decoder) checkHostRules(clusters []clusterAt) {
 			r := &rules[i]
 			d.checkRulePath(r, list)
 			for _, c := range d.checkSplit(r, list, func(id balancer.ClusterID) *clusterAt { return all[subDomain{list[0].Service, id}] }) {
-				chosen[c], r.Restricted = true, r.Restricted || len(c.Listeners)+len(c.AllowFrom) > 0
+				choose(r, c, list)
 			}
 			for _, c := range list {
 				if name := r.Route.SubDomain; name == "" {
 					break
 				} else if other := all[subDomain{c.Service, balancer.ClusterID{Domain: c.Key.Domain, SubDomain: name}}]; other != nil && c.HasDomain() {
-					chosen[other], r.Restricted = true, r.Restricted || len(other.Listeners)+len(other.AllowFrom) > 0
+					choose(r, other, list)
 				} else {
 					d.problem(d.at(&r.Route.SubDomain), fmt.Sprintf("the domain of %s has no sub-domain %s", c.Key, quote(name)), "a sub-domain that all domains with this rule have")
 				}
 			}
 		}
+		d.checkOpenedPaths(rules, list[0])
 	}
 	for i := range clusters {
 		if c := &clusters[i]; len(c.Hosts) == 0 && !chosen[c] && !d.isAuthDomain(c.Key) {
@@ -162,6 +170,41 @@ func (d *decoder) checkHiddenRules(rules filter.Rules) {
 			}
 		}
 		earlier[path] = append(earlier[path], r)
+	}
+}
+
+// checkOpenedPaths reports a rule that takes requests from one with a login or a restricted sub-domain, and says nothing
+// about this. Only one rule applies, so they would be open to all.
+func (d *decoder) checkOpenedPaths(rules filter.Rules, c *clusterAt) {
+	for i := range rules {
+		guard, own := &rules[i], &rules[i].Match
+		logins := slices.DeleteFunc(filter.Logins(guard.Filters.Entries()), func(e filter.Entry) bool {
+			return slices.ContainsFunc(c.filters, func(other filter.Entry) bool { return reflect.DeepEqual(e, other) })
+		})
+		if len(logins) == 0 && !guard.Restricted || own.Compare(&filter.Match{Path: own.Path, Prefix: own.Prefix}) != 0 {
+			continue
+		}
+		for k := range rules {
+			r, m := &rules[k], &rules[k].Match
+			isWithin := own.Path == m.Path || own.Path == "" && m.Path != ""
+			if !isWithin || m.Compare(own) >= 0 || !tenant.IsBelow([]byte(m.Path+m.Folder()), []byte(own.Folder()), false) ||
+				r.Filters.Respond != nil || r.Filters.Redirect != nil || filter.Logins(r.Filters.Entries()) != nil {
+				continue
+			}
+			var lost []string
+			for _, e := range logins {
+				if !slices.Contains(r.Filters.Off, e.Key) && (e.Key != "credential" || r.Filters.Credential == "") {
+					lost = append(lost, e.Key)
+				}
+			}
+			if guard.Restricted && r.Route.SubDomain == "" && r.Route.Portions() == nil {
+				lost = append(lost, "domain or sub_domain")
+			}
+			if lost != nil {
+				d.warn(d.at(r), fmt.Sprintf("only one rule applies, so these requests do not get the %s of the rule at line %d column %d", strings.Join(lost, " and "), d.at(guard).Line, d.at(guard).Column),
+					"the same key in this rule too, with that value, another one, or off")
+			}
+		}
 	}
 }
 

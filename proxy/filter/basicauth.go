@@ -57,6 +57,9 @@ func (s *BasicAuth) New(env *Env) (f Filter, err error) {
 			return f, fmt.Errorf("%q %w", s.File, err)
 		}
 	}
+	if b.users.Len() == 0 { // no error, or the last user could not be removed
+		env.Log.Warn().Str("file", s.File).Msg("the file of basic_auth has no users, so nobody can log in")
+	}
 	f = Filter{About: fmt.Sprintf("asks for the password of one of %d users", b.users.Len()), Routed: b.check, isLogin: true}
 	if s.UserHeader != "" {
 		f.identity = []string{s.UserHeader}

@@ -41,7 +41,7 @@ type Exchange struct {
 	PublicPort  uint16
 	Cache       *cache.Store
 	Background  bool // no client gets the response; it comes from Refresh
-	Refresh     bool // a filter sets it in Serve, so that the request is sent again after its reply
+	Refresh     bool // a filter sets it in Serve or Replace, so that the request is sent again in the background
 	DryRun      bool // for explain: change and count nothing
 
 	// In Response. It is valid until the first write of the body, and has its last form by then, but
@@ -67,7 +67,8 @@ type Exchange struct {
 	tenant       string
 	conflict     bool // filters have named different tenants
 	login        login
-	ofHost       *Chain // the filters of the step Early; nil: it has not run
+	ofHost       *Chain   // the filters of the step Early; nil: it has not run
+	identity     []string // as in Chain
 	path         pathChange
 	edits        []edit
 	text         []byte // the values of edits, and the lines of added response headers

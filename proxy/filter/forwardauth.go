@@ -216,7 +216,7 @@ func (a *forwardAuth) describe(h *fasthttp.RequestHeader, x *Exchange, named str
 	h.DisableSpecialHeader() // cookies stay as they are
 	h.Add("Host", cmp.Or(a.service.host, string(r.RawHost)))
 	for i := range r.Fields {
-		if f := &r.Fields[i]; !f.Drop && a.passesOn(f.Name) {
+		if f := &r.Fields[i]; !f.Drop && a.passesOn(x, f.Name) {
 			h.AddBytesKV(f.Name, f.Value)
 		}
 	}
@@ -230,11 +230,11 @@ func (a *forwardAuth) describe(h *fasthttp.RequestHeader, x *Exchange, named str
 }
 
 // passesOn reports whether the service gets a header of the client.
-func (a *forwardAuth) passesOn(name []byte) bool {
+func (a *forwardAuth) passesOn(x *Exchange, name []byte) bool {
 	switch {
 	case !http1.MaySet(string(name)), beginsWithOneOf(name, "x-forwarded-", "x-original-", "content-", "if-"),
 		isOneOf(name, "host", "forwarded", "x-real-ip", "x-request-id", "range", "accept-encoding", "client-cert", "client-cert-chain"),
-		(isOneOf(name, a.Headers...) || isOneOf(name, a.TenantHeader)) && !isOneOf(name, "authorization", "cookie"):
+		(isOneOf(name, x.identity...) || isOneOf(name, a.Headers...) || isOneOf(name, a.TenantHeader)) && !isOneOf(name, "authorization", "cookie"):
 		return false
 	}
 	return a.Cache == 0 || isOneOf(name, a.CacheHeaders...) || isOneOf(name, "accept", "x-requested-with") // these two choose the form of a refusal

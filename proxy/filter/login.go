@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"jetway/balancer"
 	"jetway/proxy/http1"
 	"jetway/tenant"
 	"jetway/tenant/proof"
@@ -65,14 +66,30 @@ func (c *Chain) HasLogin() bool {
 	return slices.ContainsFunc(c.filters, func(f *instance) bool { return f != nil && f.isLogin })
 }
 
-// hasLoginsOf reports whether the request has all logins of a rule.
-func (r *Runner) hasLoginsOf(other *rule) bool {
-	for i, f := range other.chain.filters {
-		if f != nil && f.isLogin && f != r.at(i) {
+// HasLoginsOf implements balancer.Guards.
+func (r *Runner) HasLoginsOf(filters balancer.Filters) bool {
+	other, _ := filters.(*Chain)
+	for i := 0; other != nil && i < len(other.filters); i++ {
+		if f := other.filters[i]; f != nil && f.isLogin && f != r.at(i) {
 			return false
 		}
 	}
 	return true
+}
+
+// Logins returns the entries that keep out unknown clients.
+func Logins(entries []Entry) (list []Entry) {
+	for _, e := range entries {
+		switch s := e.Settings.(type) {
+		case *BasicAuth, *ForwardAuth:
+			list = append(list, e)
+		case Credential:
+			if s == CredentialRequired {
+				list = append(list, e)
+			}
+		}
+	}
+	return list
 }
 
 // removeForged removes the client's own headers among those that tell members who it is. That includes

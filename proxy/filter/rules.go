@@ -25,7 +25,7 @@ type Rule struct {
 	Route   balancer.Rule `key:",inline"`
 	Filters Config        `key:",inline"`
 
-	Restricted bool // not all clients may use its sub-domain
+	Restricted bool // not all clients may use its domain or sub-domain, or it has another login
 	Rank       int  // among regular expressions, the lowest comes first, whatever the other conditions are
 }
 
@@ -83,11 +83,10 @@ func (list Rules) Splits() (splits []balancer.SplitRule) {
 	return splits
 }
 
-// protects reports whether the rule keeps clients out. Some members ignore the case of letters, so such a rule does too.
-func (r *Rule) protects() bool { return r.Restricted || r.refuses() || r.hasLogin() }
-
-func (r *Rule) hasLogin() bool {
-	return r.Filters.BasicAuth != nil || r.Filters.ForwardAuth != nil || r.Filters.Credential == CredentialRequired
+// keepsOut reports whether the rule keeps clients out. Some members ignore the case of letters, so such a rule does too.
+// Most run the same code for GET and HEAD.
+func (r *Rule) keepsOut() bool {
+	return r.Restricted || r.refuses() || Logins(r.Filters.Entries()) != nil
 }
 
 func (r *Rule) refuses() bool { return r.Filters.Respond != nil && r.Filters.Respond.Status >= 400 }
@@ -96,7 +95,9 @@ func (r *Rule) refuses() bool { return r.Filters.Respond != nil && r.Filters.Res
 type rule struct {
 	Rule
 	number         int
+	protects       bool   // see Rule.keepsOut
 	prefix         string // as in a URL
+	methods        []string
 	regex          *regexp.Regexp
 	headers, query []condition
 	chain          *Chain
@@ -122,7 +123,7 @@ func (list Rules) New(env *Env) (Filter, error) {
 	slices.SortStableFunc(all, func(a, b *rule) int { return cmp.Or(cmp.Compare(a.Rank, b.Rank), a.Match.Compare(&b.Match)) })
 	index := &ruleIndex{exact: map[string][]*rule{}, below: map[string][]*rule{}}
 	for _, r := range all {
-		index.protects = index.protects || r.protects()
+		index.protects = index.protects || r.protects
 		key := string(appendLower(nil, []byte(r.Match.Path+r.Match.Folder())))
 		switch index.longest = max(index.longest, len(key)); {
 		case r.Match.Path != "":
@@ -142,9 +143,12 @@ func (list Rules) New(env *Env) (Filter, error) {
 
 func newRule(settings Rule, number int, env *Env) (r *rule, err error) {
 	m := &settings.Match
-	r = &rule{Rule: settings, number: number, prefix: (&url.URL{Path: m.Folder()}).EscapedPath()}
+	r = &rule{Rule: settings, number: number, protects: settings.keepsOut(), methods: m.Methods, prefix: (&url.URL{Path: m.Folder()}).EscapedPath()}
 	r.Route.ID = fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, m.String(), m.Headers, m.Query, m.HeaderRegexes, m.QueryRegexes)))
 	r.Route.Split = r.Route.Portions()
+	if r.protects && slices.Contains(m.Methods, "GET") {
+		r.methods = append(slices.Clone(m.Methods), "HEAD")
+	}
 	if r.headers, err = newConditions(m.Headers, m.HeaderRegexes); err != nil {
 		return nil, err
 	}
@@ -154,7 +158,7 @@ func newRule(settings Rule, number int, env *Env) (r *rule, err error) {
 	groups := 0
 	if pattern := m.Regex; pattern != "" {
 		flags := "(?s)" // a path can have %0A
-		if r.protects() {
+		if r.protects {
 			flags = "(?is)"
 		}
 		if r.regex, err = regexp.Compile(flags + pattern); err != nil {
@@ -241,8 +245,8 @@ func (r *rule) matches(x *Exchange, path []byte) bool {
 	if m.Path == "" && len(path) > len(want) && (want == "" || path[len(want)] == '/') {
 		have = path[:len(want)]
 	}
-	return (string(have) == want || r.protects() && bytes.EqualFold(have, []byte(want))) &&
-		(m.Methods == nil || slices.ContainsFunc(m.Methods, func(method string) bool { return bytes.EqualFold(x.Request.Method, []byte(method)) })) &&
+	return (string(have) == want || r.protects && bytes.EqualFold(have, []byte(want))) &&
+		(r.methods == nil || slices.ContainsFunc(r.methods, func(method string) bool { return bytes.EqualFold(x.Request.Method, []byte(method)) })) &&
 		!slices.ContainsFunc(r.headers, x.lacksHeader) && !slices.ContainsFunc(r.query, x.lacksParameter) && (r.regex == nil || r.regex.Match(path))
 }
 
@@ -266,21 +270,21 @@ func (r *Runner) RulePath() string {
 	return cmp.Or(r.rule.Match.Path, r.rule.Match.Folder())
 }
 
-// Guard is balancer.Guards for a rewritten path. A rule does not count if it also matches the original path, because
+// Guard implements balancer.Guards. A rule does not count if it also matches the original path, because
 // then a more specific one has overruled it.
-func (r *Runner) Guard(filters balancer.Filters, path []byte) (subDomain string, result balancer.RouteResult) {
+func (r *Runner) Guard(filters balancer.Filters, path []byte) (*balancer.Rule, balancer.RouteResult) {
 	c, _ := filters.(*Chain)
 	if c == nil || c.rules == nil || !c.rules.protects {
-		return "", balancer.OK
+		return nil, balancer.OK
 	}
 	switch found, ambiguous := c.rules.findInAllReadings(&r.Exchange, path); {
 	case ambiguous:
-		return "", balancer.BadPath
-	case found == nil, !found.protects(), filters == r.Route.Host.Filters && found.matches(&r.Exchange, r.normalize(r.Path)):
-		return "", balancer.OK
-	case found.refuses(), !r.hasLoginsOf(found):
-		return "", balancer.UnknownHost
+		return nil, balancer.BadPath
+	case found == nil, !found.protects, filters == r.Route.Host.Filters && found.matches(&r.Exchange, r.normalize(r.Path)):
+		return nil, balancer.OK
+	case found.refuses(), !r.HasLoginsOf(found.chain):
+		return nil, balancer.UnknownHost
 	default:
-		return found.Route.SubDomain, balancer.OK
+		return &found.Route, balancer.OK
 	}
 }

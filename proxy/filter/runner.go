@@ -31,7 +31,7 @@ func (r *Runner) IsActive() bool { return r.chain != nil }
 
 // Begin sets the filters. It is called again when routing has got further. A filter that stays keeps its state.
 func (r *Runner) Begin(c *Chain, budget Budget) {
-	r.chain, r.budget = c, budget
+	r.chain, r.budget, r.identity = c, budget, c.identity
 	if more := len(c.filters) - len(r.slots); more > 0 {
 		r.slots = append(r.slots, make([]slot, more)...)
 	}

@@ -19,7 +19,7 @@ func basic(text string) string {
 
 func TestBasicAuth(t *testing.T) {
 	t.Parallel()
-	s := start(t, "a b private c d d/mgt", `
+	s := start(t, "a b private c d d/mgt locked inside e f", `
 services:
   a:
     hosts: [a.test]
@@ -38,8 +38,18 @@ services:
     domains:
       d:
         sub_domains:
-          worker: {hosts: [d.test], rules: [{path_prefix: /console, sub_domain: mgt}]}
+          worker: {hosts: [d.test], rules: [{path_prefix: /console, sub_domain: mgt}, {path_prefix: /old, url_rewrite: {replace_prefix_match: /}}]}
           mgt: {basic_auth: users}
+  f:
+    hosts: [f.test]
+    rules:
+      - {path_prefix: /locked, domain: locked}
+      - {path_prefix: /inside, domain: inside}
+      - {path_prefix: /read, methods: [GET], basic_auth: users}
+      - {path_prefix: /old, url_rewrite: {replace_prefix_match: /}}
+      - {path_prefix: /known, basic_auth: users, url_rewrite: {replace_prefix_match: /}}
+    domains: {f: {}, locked: {hosts: [], basic_auth: users}, inside: {hosts: [], allow_from: [10.0.0.0/8]}}
+  e: {hosts: [a.test/api], url_rewrite: {replace_prefix_match: /}, domains: {e: {}}}
 `, harness.WithFile("users", users))
 	s.expect(t, "GET a.test/\nOrigin: https://app.test", 401, `WWW-Authenticate: Basic realm="the \"lab\""`, "credential_required", "Access-Control-Allow-Origin")
 	for _, wrong := range []string{basic("ann:y"), basic("bob:x"), basic("ann"), basic("ann:x") + "!", basic("ann:x") + basic("root:x"), basic("ann:" + strings.Repeat("x", 999))} {
@@ -56,11 +66,15 @@ services:
 	s.expect(t, "OPTIONS a.test/\nAccess-Control-Request-Method: PUT", 401)
 
 	s.expect(t, "GET b.test/\nX-User: root", 200, "!root")
-	for _, path := range []string{"b.test/admin", "b.test/ADMIN/x", "b.test/%61dmin", "b.test//admin", "b.test/t/big/", "b.test/Tools", "d.test/console"} {
+	for _, path := range []string{"b.test/admin", "b.test/ADMIN/x", "b.test/%61dmin", "b.test//admin", "b.test/t/big/", "b.test/Tools", "d.test/console", "d.test/CONSOLE", "f.test/Locked", "f.test/known/locked"} {
 		s.expect(t, "GET "+path, 401)
 		s.expect(t, "GET "+path+basic("ann:x"), 200)
 	}
-	s.expect(t, "GET b.test/old/admin", 404)
+	s.expect(t, "HEAD f.test/read", 401)
+	for _, path := range []string{"b.test/old/admin", "b.test/old/tools", "d.test/old/console", "f.test/old/Locked", "f.test/old/inside"} {
+		s.expect(t, "GET "+path, 404)
+	}
+	s.expect(t, "GET a.test/api/x", 200, "GET /x\n") // its own pattern has no login
 
 	// Guesses end, but not for the user who is known.
 	for n := 0; !strings.Contains(s.say(t, "GET a.test/"+basic("ann:y")), " 429 "); n++ {
@@ -115,7 +129,7 @@ services:
     hosts: [a.test]
     cors: [https://app.test]
     forward_auth: {url: "http://127.0.0.1:%d/check?v=1", headers: [X-Auth-User], sign_in: "/in?rd={url}"}
-    rules: [{path_prefix: /public, forward_auth: off}, {path_prefix: /app, url_rewrite: {replace_prefix_match: /}}]
+    rules: [{path_prefix: /public, forward_auth: off}, {path_prefix: /app, url_rewrite: {replace_prefix_match: /}}, {path: /lab, basic_auth: {users: [%q]}}]
     domains: {a: {}}
   b:
     hosts: [b.test]
@@ -128,7 +142,7 @@ services:
     rules: [{path_prefix: /all, forward_auth: {domain: auth, cache: 1h, cache_all_paths: true}}]
     domains: {c: {}}
   auth: {domains: {auth: {}}}
-`, port))
+`, port, strings.TrimSpace(users)))
 	const forged = "\nX-Auth-User: root\nX_Auth_User: root\nX-Auth-Org: root"
 	s.expect(t, "POST a.test/x\nCookie: s=acme"+forged, 200, "X-Auth-User: ann\n", "!User: root", "!X-Tenant")
 	s.expect(t, "GET a.test/\nCookie: s=nameless"+forged, 200, "!User: root")
@@ -139,7 +153,7 @@ services:
 	s.expect(t, "GET a.test/\nAccept: application/json", 401, "WWW-Authenticate: Bearer", `"login_refused"`)
 	s.expect(t, "GET a.test/\nCookie: s=away", 302, "Location: https://id.test/in\n", "Set-Cookie: state=1\n", "Set-Cookie: nonce=2\n")
 	s.expect(t, "GET a.test/\nCookie: s=old", 200, "Set-Cookie: s=acme\n", "Set-Cookie: other=1\n", "Cache-Control: private")
-	s.expect(t, "PUT a.test/t/acme/?q\nCookie: s=mirror\nX_Forwarded_Proto: root\nX-Forwarded-Uri: /root\nX_Original_URL: root\nX_Auth_User: root\nX-Own: 1\nContent-Length: 0", 403, "!root",
+	s.expect(t, "PUT a.test/t/acme/?q\nCookie: s=mirror\nX_Forwarded_Proto: root\nX-Forwarded-Uri: /root\nX_Original_URL: root\nX_Auth_User: root\nX-User: root\nX-Own: 1\nContent-Length: 0", 403, "!root",
 		"GET /check?v=1\n", fmt.Sprint("\nHost: 127.0.0.1:", port), "X-Forwarded-Method: PUT\n", "X-Forwarded-Proto: http\n", "X-Forwarded-Uri: /t/acme/?q\n", "X-Forwarded-Tenant: acme\n",
 		"X-Original-URL: http://a.test/t/acme/?q\n", "X-Own: 1\n")
 	s.expect(t, "GET a.test/\nCookie: s=large", 503, "auth_unavailable")
@@ -183,4 +197,6 @@ services:
 	}
 	second.Close()
 	s.expect(t, "GET b.test/\nCookie: s=acme", 503, "auth_unavailable")
+	s.run(t, "maintenance", "on", "b", "--message", "Back soon.")
+	s.expect(t, "GET b.test/\nCookie: s=acme", 503, "Back soon.")
 }
