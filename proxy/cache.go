@@ -45,10 +45,17 @@ func (r *request) filterServe() fault {
 // still reach the client, and can begin a session.
 func (a *attempt) isReplaced() bool {
 	r, h := a.request, &a.head
-	if !r.filters.HasServe() || r.goesElsewhere() {
+	if !r.filters.HasServe() {
+		return false
+	}
+	if r.goesElsewhere() {
+		r.filters.LeaveCache()
 		return false
 	}
 	if r.reply = r.filters.RunReplace(h); r.reply == nil {
+		if r.filters.Refresh {
+			r.repeatInBackground()
+		}
 		return false
 	}
 	if h.Status == 304 && setsCookie(h) {
@@ -87,6 +94,7 @@ func (r *request) replaceFault(f fault) fault {
 // steps again, but is in no bill and no log.
 func (r *request) repeatInBackground() {
 	s, c := r.server, r.conn
+	r.filters.Refresh = false
 	if s.refreshes.Add(1) > refreshesMax || s.draining.Load() {
 		s.refreshes.Add(-1)
 		return

@@ -211,13 +211,66 @@ func TestCacheConditionsAndRanges(t *testing.T) {
 	p.expect(t, "HEAD /", "; hit", "Content-Length: 13\n", "!<1>")
 
 	p.expect(t, "GET /\nAccept-Encoding: gzip", "stored", "Content-Encoding: gzip")
-	p.expect(t, "GET /\nAccept-Encoding: br, gzip\nRange: bytes=0-1", "HTTP/1.1 200 ", "; hit", "Content-Encoding: gzip", "Content-Length", "\nETag: \"v-jetway-gzip\"\n", "\nVary: Accept-Encoding\n")
+	p.expect(t, "GET /\nAccept-Encoding: br, gzip", "HTTP/1.1 200 ", "; hit", "Content-Encoding: gzip", "Content-Length", "\nETag: \"v-jetway-gzip\"\n", "\nVary: Accept-Encoding\n")
+	p.expect(t, "GET /\nAccept-Encoding: gzip\nRange: bytes=0-1", "HTTP/1.1 206 ", "; hit", "!Content-Encoding")
+	p.expect(t, "GET /any\nAccept-Encoding: *", "stored", "Content-Encoding")
+	p.expect(t, "GET /any\nAccept-Encoding: compress", "stored", "!Content-Encoding")
 	p.expect(t, "GET /\nAccept-Encoding: gzip\nIf-None-Match: \"v-jetway-gzip\"", "HTTP/1.1 304 ", "; hit")
 	p.expect(t, "GET /\nAccept-Encoding: br, gzip;q=0", "stored", "Content-Encoding: br")
 	p.expect(t, "GET /", "<1>")
 	p.expect(t, "DELETE /", "fwd=method")
 	p.expect(t, "GET /", "fwd=miss")
 	p.expect(t, "GET /\nAccept-Encoding: gzip", "fwd=miss")
+}
+
+// TestCacheFillsForParts: ranges and conditions fill the cache too, if the whole response may be stored.
+func TestCacheFillsForParts(t *testing.T) {
+	t.Parallel()
+	var o origin
+	settings := cacheAll()
+	settings.MaxBody = 10
+	p := startFiltered(t, balancer.ClusterConfig{}, o.serve, settings)
+	const part, known = "\nRange: bytes=1-2", "\nIf-None-Match: \"v\""
+	for i, c := range []struct {
+		request, control, body, want string
+		atMember                     int64 // after three requests
+	}{{part, "max-age=600", "0123456789", "\n\n12", 2}, {known, "max-age=600", "0123456789", "HTTP/1.1 304 ", 2}, {part, "max-age=600", "0123456789+", "\n\n12", 3},
+		{known, "max-age=600", "0123456789+", "HTTP/1.1 304 ", 4}, {part, "private", "012", "\n\n12", 3}, {known + "\nCookie: a=b", "max-age=600", "012", "HTTP/1.1 304 ", 3}} {
+		o.requests.Store(0)
+		o.set(func(r *http.Request, _ int64) string {
+			switch head := "\nETag: \"v\"\nCache-Control: " + c.control; {
+			case r.Header.Get("Range") != "":
+				return withBody(fmt.Sprint("206 Part\nContent-Range: bytes 1-2/", len(c.body), head), c.body[1:3])
+			case r.Header.Get("If-None-Match") != "":
+				return withBody("304 Same"+head, "")
+			default:
+				return withBody("200 OK"+head, c.body)
+			}
+		})
+		for range 3 {
+			p.expect(t, fmt.Sprint("GET /", i, c.request), c.want)
+			harness.Eventually(t, "nothing runs in the background", func() bool { return p.refreshes.Load() == 0 })
+		}
+		if got := o.requests.Load(); got != c.atMember {
+			t.Errorf("%+v: %d requests at the member", c, got)
+		}
+	}
+}
+
+// TestCacheWithOtherSite: requests do not wait for a response that this site will never store.
+func TestCacheWithOtherSite(t *testing.T) {
+	t.Parallel()
+	key, ring := siteKey(t), session.KeyringOf([]byte("secret"))
+	change := func(c *balancer.Config) { c.Clusters[0].Filters = chainOf(t, cacheAll()) }
+	us := startSite(t, "us", key, ring, change)
+	eu := startSite(t, "eu", key, ring, change, us.Addresses()[1].String())
+	eu.router.SetMembers(balancer.SiteMembers("us", []string{us.Addresses()[1].String()}))
+	passChecks(eu)
+	eu.expect(t, "GET /", "X-Site: us")
+	e, err := eu.Explain(ExplainRequest{Method: "GET", Target: "/", Headers: [][2]string{{"Host", "a.test"}}, Client: netip.MustParseAddr("127.0.0.1")})
+	if err != nil || !strings.Contains(fmt.Sprint(e.Filters), "not stored: it came from another site") {
+		t.Errorf("explain: %+v, %v", e, err)
+	}
 }
 
 // TestCacheStale has entries that are stale at once, by their Age.

@@ -29,7 +29,7 @@ const blockedMax = 250 * time.Millisecond
 func (v *Visit) Receive(h *http1.Response, ofMember int) (needsBody bool) {
 	v.dropFill()
 	if v.changesURL && h.Status < 400 {
-		v.Store.invalidate(v.key, v.hash)
+		v.Store.noteChange(v.key)
 	}
 	if v.Result == Bypass || !v.mayStore() {
 		return false
@@ -102,6 +102,15 @@ func (v *Visit) refuse(why refusal, lasts bool, now time.Time) {
 func (v *Visit) Failed() {
 	v.dropFill()
 	v.land(false)
+}
+
+// Leave tells the Visit that another site has the response, so that Receive will not see it.
+func (v *Visit) Leave() {
+	if v.changesURL {
+		v.Store.noteChange(v.key)
+	} else if v.Result != Bypass {
+		v.refuse(fromOtherSite, true, time.Now())
+	}
 }
 
 // grow makes room for a body of n bytes, or gives the entry up.
@@ -203,8 +212,10 @@ func (v *Visit) put(e *entry, reserved int64, arePlain bool, texts ...[]byte) {
 		v.refuse(why, why == noRoom, e.storedAt)
 		return
 	}
-	if v.Store.lastRefusal(v.kind, e.storedAt) != none {
-		v.Store.noteRefusal(v.kind, none, e.storedAt)
+	for _, kind := range [...]uint64{v.kind, v.partialKind()} {
+		if v.Store.lastRefusal(kind, e.storedAt) != none {
+			v.Store.noteRefusal(kind, none, e.storedAt)
+		}
 	}
 	v.land(true)
 }
@@ -214,6 +225,9 @@ func (v *Visit) put(e *entry, reserved int64, arePlain bool, texts ...[]byte) {
 func (v *Visit) Replace(h *http1.Response) bool {
 	old, now := v.entry, time.Now()
 	switch {
+	case h != nil && v.isPartial && v.mayStore() && (h.Status == 206 || h.Status == 304 && !v.asks):
+		v.orderWhole(h, now)
+		return false
 	case v.Result != Expired:
 		return false
 	case h != nil && h.Status == 304 && v.asks:

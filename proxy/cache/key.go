@@ -160,7 +160,7 @@ type encodings uint8
 const otherEncoding encodings = 1 << 7
 
 func encodingOf(name []byte) encodings {
-	for i, known := range [...]string{"gzip", "br", "zstd", "deflate"} {
+	for i, known := range [...]string{"gzip", "br", "zstd", "deflate", "*"} {
 		if http1.EqualFold(name, known) {
 			return 1 << i
 		}

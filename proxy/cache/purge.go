@@ -2,7 +2,10 @@ package cache
 
 import (
 	"bytes"
+	"hash/maphash"
+	"slices"
 	"strings"
+	"sync"
 
 	"jetway/tenant"
 )
@@ -37,8 +40,50 @@ func (s *Store) Purge(p Purge) int {
 	return s.removeIfLocked(p.matches)
 }
 
-// invalidate removes the entries of a URL that a client has changed (RFC 9111, 4.4).
-func (s *Store) invalidate(key []byte, hash uint64) {
+// changeList has the keys of the URLs that clients have changed, until the peers get them.
+type changeList struct {
+	mu    sync.Mutex // guards all below
+	wake  func()     // nil: there are no peers
+	keys  [][]byte
+	bytes int
+}
+
+// changeBytesMax limits a changeList. Peers never learn of the changes above it.
+const changeBytesMax = 4 << 20
+
+// OnChanges makes the Store collect keys for TakeChanges. wake must not block.
+func (s *Store) OnChanges(wake func()) {
+	s.forPeers.mu.Lock()
+	defer s.forPeers.mu.Unlock()
+	s.forPeers.wake = wake
+}
+
+// TakeChanges returns the keys for Invalidate at the peers, each one once.
+func (s *Store) TakeChanges() [][]byte {
+	l := &s.forPeers
+	l.mu.Lock()
+	keys := l.keys
+	l.keys, l.bytes = nil, 0
+	l.mu.Unlock()
+	slices.SortFunc(keys, bytes.Compare)
+	return slices.CompactFunc(keys, bytes.Equal)
+}
+
+// noteChange is Invalidate for a client of this load balancer.
+func (s *Store) noteChange(key []byte) {
+	s.Invalidate(key)
+	l := &s.forPeers
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.wake != nil && l.bytes < changeBytesMax {
+		l.keys, l.bytes = append(l.keys, bytes.Clone(key)), l.bytes+len(key)+32
+		l.wake()
+	}
+}
+
+// Invalidate removes the entries of a URL that a client has changed (RFC 9111, 4.4).
+func (s *Store) Invalidate(key []byte) {
+	hash := maphash.Bytes(s.seed, key)
 	s.changes[hash%uint64(len(s.changes))].Add(1)
 	// An entry that put is adding now has passed isOutdatedLocked, so wait for it.
 	s.mu.Lock()

@@ -39,6 +39,7 @@ const (
 	hasRequestID
 	noRoom
 	changedMeanwhile
+	fromOtherSite
 	// The others are about the request.
 	otherMethod
 	notPlain
@@ -60,6 +61,7 @@ func (r refusal) describe() (word, text string) {
 		hasRequestID:     {"request-id", "its body has the ID of the request"},
 		noRoom:           {"no-room", "the cache is full, and no tenant has more than this one would have"},
 		changedMeanwhile: {"changed", "it was purged or changed on its way"},
+		fromOtherSite:    {"other-site", "it came from another site, which has its own cache"},
 		otherMethod:      {"method", "only GET and HEAD use the cache"},
 		notPlain:         {"request", "the request has a body, Upgrade, If-Match or If-Unmodified-Since"},
 		clientForbids:    {"request-no-store", "the request has Cache-Control: no-store"},

@@ -34,6 +34,7 @@ type Store struct {
 	refusals [1 << 14]atomic.Uint64 // see noteRefusal
 	changes  [1 << 12]atomic.Uint32 // how often clients have changed a URL, by the hash of its key
 	purged   atomic.Uint64          // number of purges
+	forPeers changeList
 
 	mu        sync.Mutex // guards all below; it comes before the lock of a shard
 	size      int64

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"jetway/proxy/http1"
@@ -38,7 +39,8 @@ type Visit struct {
 	// Context is what else decides about the response, such as the domain. The caller appends it, without line breaks.
 	Context []byte
 	Result  Result
-	// Refresh says that the caller must repeat the request with Background, because the entry is old.
+	// Refresh says that the caller must repeat the request with Background: after Begin because the entry is old, after
+	// Replace because the member has not sent the whole response.
 	Refresh bool
 
 	key, scratch, out []byte
@@ -48,6 +50,7 @@ type Visit struct {
 	accepted, refused encodings
 	why               refusal
 	changesURL        bool
+	isPartial         bool      // it has a range or a condition, so a member may not send the whole response
 	since             moment    // when it left for a member
 	askedAt           time.Time // the same
 	entry             *entry    // the response, or the old one that a member is asked about; nil: none
@@ -64,6 +67,8 @@ type flight struct {
 	once  sync.Once
 	done  chan struct{}
 	again bool // it is worth looking again: there is an entry, or the request has given up
+
+	isVacant atomic.Bool // a request in the background is about to take it over
 }
 
 // missesMax is how often a request waits for a response that turns out to be for another variant.
@@ -116,6 +121,7 @@ func (v *Visit) prepare() bool {
 	case r.ContentLength > 0 || r.Chunked || r.Upgrade != "" || has("if-match") || has("if-unmodified-since"):
 		v.why = notPlain
 	default:
+		v.preparePart()
 		if v.buildContext(); v.forbidsToStore() {
 			v.why = clientForbids
 		}
@@ -196,19 +202,16 @@ func (v *Visit) isUsable(now time.Time, waited bool) bool {
 
 func (v *Visit) mayStore() bool { return v.why == none && string(v.Head.Method) == "GET" }
 
-// join returns the flight with this hash. If there is none, the request begins it, unless its response would be of no use
+// join returns the flight with this hash. If there is none, the request begins it, unless that would be of no use
 // to others; then the result is nil.
 func (v *Visit) join(hash uint64) *flight {
-	leads := v.mayStore()
-	for _, name := range [...]string{"range", "if-none-match", "if-modified-since"} {
-		if _, next := v.Head.Field(name, 0); next >= 0 && v.entry == nil {
-			leads = false
-		}
-	}
+	leads := v.mayStore() && (!v.isPartial || v.entry != nil || v.Store.lastRefusal(v.partialKind(), v.Now) == none)
 	sh := v.Store.shardOf(hash)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	if sh.flights[hash] == nil && leads {
+	if f := sh.flights[hash]; f != nil && v.Background && f.isVacant.CompareAndSwap(true, false) {
+		v.flight = f
+	} else if f == nil && leads {
 		if sh.flights == nil {
 			sh.flights = map[uint64]*flight{}
 		}
@@ -258,9 +261,6 @@ func (v *Visit) Conditions(set func(name, value string)) {
 	if v.asks = tag+modified != ""; v.asks || v.Background {
 		set("If-None-Match", tag)
 		set("If-Modified-Since", modified)
-	}
-	if v.Background {
-		set("Range", "")
 	}
 }
 

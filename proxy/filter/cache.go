@@ -61,8 +61,14 @@ func (c *Cache) New(*Env) (Filter, error) {
 			return nil
 		},
 		Replace: func(x *Exchange, h *http1.Response) *Reply {
-			if v, ok := x.State.(*cacheVisit); ok && v.Replace(h) {
+			switch v, ok := x.State.(*cacheVisit); {
+			case !ok:
+			case v.Replace(h):
 				return v.respond()
+			case v.IsInVain(h):
+				return &Reply{Status: 204}
+			default:
+				x.Refresh = v.Refresh
 			}
 			return nil
 		},
@@ -87,14 +93,29 @@ func (c *Cache) New(*Env) (Filter, error) {
 		}}, nil
 }
 
-// CacheResult returns how the cache has handled the request; empty: it has not seen it.
-func (r *Runner) CacheResult() string {
+// visit returns the request's state in the cache; nil: that has not seen it.
+func (r *Runner) visit() *cacheVisit {
 	for i := range r.slots {
 		if v, ok := r.slots[i].state.(*cacheVisit); ok {
-			return v.Result.String()
+			return v
 		}
 	}
+	return nil
+}
+
+// CacheResult returns how the cache has handled the request; empty: it has not seen it.
+func (r *Runner) CacheResult() string {
+	if v := r.visit(); v != nil {
+		return v.Result.String()
+	}
 	return ""
+}
+
+// LeaveCache takes the place of the steps Replace and Response if the response is from another site.
+func (r *Runner) LeaveCache() {
+	if v := r.visit(); v != nil {
+		v.Leave()
+	}
 }
 
 func (v *cacheVisit) respond() *Reply {
