@@ -60,6 +60,20 @@ func TestKnownCredentialsAllocateNothing(t *testing.T) {
 	}
 }
 
+// TestCredentialWithoutScheme: a member could take it for a checked one.
+func TestCredentialWithoutScheme(t *testing.T) {
+	tokens := filter.Identify{{JWT: &tenant.JWT{Issuer: "app", Audience: "api", Claim: "org", Header: "Authorization", KeysFile: "keys"}}}
+	keys := filter.Identify{{APIKey: &tenant.APIKey{Header: "Authorization"}}}
+	for _, c := range []struct {
+		rules       filter.Identify
+		value, want string
+	}{{tokens, "eyJ.e30.x", "invalid_credential"}, {keys, "k", "acme"}, {keys, "other", "invalid_credential"}} {
+		if got := credentialRunner(t, c.rules, "Authorization: "+c.value+"\r\n", "")(); got != c.want {
+			t.Errorf("%s: got %q, want %q", c.value, got, c.want)
+		}
+	}
+}
+
 func TestTenantOfCertificate(t *testing.T) {
 	for subject, want := range map[string]string{"": "", "CN=ann,O=Acme,C=DE": "acme", "CN=ann+O=acme": "acme", `CN=a\\,O=acme`: "acme",
 		`CN=ann\,O=acme`: "invalid_credential", "O=acme,O=beta": "invalid_credential", "O=Acme Inc": "invalid_credential", "OU=acme": "invalid_credential"} {

@@ -176,7 +176,10 @@ func (r *Resolver) TenantOfKey(hash KeyHash, client uint64, now int64) (string, 
 	if r.buffers.Put(b); err != nil {
 		return "", err
 	}
-	return name, r.RequireTenant(name, client, now)
+	if err = r.RequireTenant(name, client, now); err == nil && r.credentials.Revoked.LeftBy(hash).Tenant == name {
+		err = ErrLeftKey
+	}
+	return name, err
 }
 
 // TenantOfIssuerID returns the tenant for which the issuer of tokens has this ID.

@@ -69,13 +69,13 @@ func (l *aliasList) find(hash KeyHash) *aliasEntry {
 	return &l.entries[i]
 }
 
-// FindKept returns an entry that this file and an earlier one both have, and for whose tenant match is true; "": none.
-func (a *Aliases) FindKept(earlier *Aliases, match func(tenant string) bool) (string, KeyHash) {
+// FindKept returns an entry that this file and an earlier one both have, and for which match is true; "": none.
+func (a *Aliases) FindKept(earlier *Aliases, match func(tenant string, hash KeyHash) bool) (string, KeyHash) {
 	if a.Len() == 0 || earlier.Len() == 0 {
 		return "", KeyHash{}
 	}
 	for _, e := range a.list.entries {
-		if name := a.list.names[e.at:][:e.length]; name != "" && match(name) {
+		if name := a.list.names[e.at:][:e.length]; name != "" && match(name, e.hash) {
 			if before, _ := earlier.find(nil, e.hash, 0, 0); before == name {
 				return name, e.hash
 			}

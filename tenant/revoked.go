@@ -17,6 +17,7 @@ type RevokedKeys struct {
 
 	mu      sync.Mutex // one change at a time
 	parts   [256]atomic.Pointer[map[KeyHash]time.Time]
+	left    atomic.Pointer[leftKeys] // nil: none
 	changes atomic.Uint64
 }
 

@@ -25,7 +25,7 @@ type RevokedKey struct {
 func (s *Server) apiKeyRoutes() []route {
 	return []route{
 		{method: "GET", path: "/api/v1/api-keys/revoked", summary: "hashes of the API keys that were revoked", handle: s.revokedKeys, response: RevokedKeyList{}},
-		{method: "POST", path: "/api/v1/api-keys/{sha256}/revoke", summary: "end an API key for good, on all peers", handle: s.revokeKey, response: RevokedKey{}},
+		{method: "POST", path: "/api/v1/api-keys/{sha256}/revoke", summary: "end an API key for good, on all peers and sites", handle: s.revokeKey, response: RevokedKey{}},
 	}
 }
 

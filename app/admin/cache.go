@@ -32,7 +32,7 @@ const purgeTextMax = 2000
 func (s *Server) cacheRoutes() []route {
 	return []route{
 		{method: "GET", path: "/api/v1/cache", summary: "use of the cache", handle: s.cache, response: CacheView{}},
-		{method: "POST", path: "/api/v1/cache/purge", summary: "remove responses from the cache, on all peers", handle: s.purgeCache, response: PurgeResult{},
+		{method: "POST", path: "/api/v1/cache/purge", summary: "remove responses from the cache, on all peers and sites", handle: s.purgeCache, response: PurgeResult{},
 			query: []parameter{{"tenant", "only those of this tenant"}, {"host", "only those of this host name"}, {"prefix", "only those whose path begins like this"},
 				{"all", "true, in place of the others"}}},
 	}

@@ -46,9 +46,9 @@ func purgeCommand() *cobra.Command {
 	var all bool
 	c := &cobra.Command{
 		Use:   "purge",
-		Short: "Remove responses from the cache, on all peers",
+		Short: "Remove responses from the cache, on all peers and sites",
 		Long: `Removes the responses that meet all conditions. Those of shared_paths belong to
-every host, and to no tenant. Other sites have their own caches.`,
+every host, and to no tenant.`,
 		Example: `  jetway cache purge --tenant acme
   jetway cache purge --host shop.example.com --prefix /static/
   jetway cache purge --all`,

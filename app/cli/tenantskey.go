@@ -67,29 +67,9 @@ func readKeysFile(path string) (*tenant.KeysFile, text.Encoding, error) {
 	return f, encoding, err
 }
 
-// editKeysFile is like editTenantsFile.
-func editKeysFile(path string, edit func(*tenant.KeysFile) error) error {
-	unlock, err := lockFolder(filepath.Dir(path))
-	if err != nil {
-		return err
-	}
-	defer unlock()
-	f, encoding, err := readKeysFile(path)
-	if err != nil {
-		return err
-	}
-	if err := edit(f); err != nil {
-		return err
-	}
-	return writeKeysFile(path, f, encoding)
-}
-
-// endKeysWithTenants calls edit, and removes the keys of each name that it adds to the tenants or removes from them. So
-// no tenant gets the keys of an earlier one. The caller has locked the folder of the tenants file, and writes that file
-// afterwards.
-func endKeysWithTenants(w io.Writer, t *config.Tenants, tenants *tenant.CSVFile, edit func() error) error {
-	path := t.KeysFileOrDefault()
-	if !isSameFolder(path, t.Directory.TenantsFile) {
+// editKeysFile is like editTenantsFile. isLocked says that the caller has locked the folder.
+func editKeysFile(path string, isLocked bool, edit func(*tenant.KeysFile) (changed bool, err error)) error {
+	if !isLocked {
 		unlock, err := lockFolder(filepath.Dir(path))
 		if err != nil {
 			return err
@@ -100,21 +80,37 @@ func endKeysWithTenants(w io.Writer, t *config.Tenants, tenants *tenant.CSVFile,
 	if err != nil {
 		return err
 	}
-	existed := map[string]bool{}
-	for _, k := range f.Keys {
-		existed[k.Tenant] = tenants.Get(k.Tenant).Name != ""
-	}
-	if err := edit(); err != nil {
+	if changed, err := edit(f); err != nil || !changed {
 		return err
 	}
-	ended := f.RemoveFunc(func(k tenant.Key) bool { return existed[k.Tenant] != (tenants.Get(k.Tenant).Name != "") })
-	if len(ended) == 0 {
-		return nil
+	content, err := f.Text()
+	if err != nil {
+		return fmt.Errorf("keys file %q not changed: %w", path, err)
 	}
-	if _, err := tenants.Text(); err != nil {
-		return nil // the caller reports it, and both files stay
-	}
-	if err := writeKeysFile(path, f, encoding); err != nil {
+	return files.ReplaceText(path, 0o640, time.Time{}, encoding.Encode(content))
+}
+
+// endKeysWithTenants calls edit, and removes the keys of each name that it adds to the tenants or removes from them. So
+// no tenant gets the keys of an earlier one. The caller has locked the folder of the tenants file, and writes that file
+// afterwards.
+func endKeysWithTenants(w io.Writer, t *config.Tenants, tenants *tenant.CSVFile, edit func() error) error {
+	path, existed := t.KeysFileOrDefault(), map[string]bool{}
+	var ended []tenant.Key
+	err := editKeysFile(path, isSameFolder(path, t.Directory.TenantsFile), func(f *tenant.KeysFile) (bool, error) {
+		for _, k := range f.Keys {
+			existed[k.Tenant] = tenants.Get(k.Tenant).Name != ""
+		}
+		if err := edit(); err != nil {
+			return false, err
+		}
+		if ended = f.RemoveFunc(func(k tenant.Key) bool { return existed[k.Tenant] != (tenants.Get(k.Tenant).Name != "") }); ended != nil {
+			if _, err := tenants.Text(); err != nil {
+				ended = nil // the caller reports it, and both files stay
+			}
+		}
+		return ended != nil, nil
+	})
+	if err != nil {
 		return err
 	}
 	for _, k := range ended {
@@ -131,14 +127,6 @@ func isSameFolder(file, other string) bool {
 	a, _ := os.Stat(filepath.Dir(file))
 	b, _ := os.Stat(filepath.Dir(other))
 	return os.SameFile(a, b)
-}
-
-func writeKeysFile(path string, f *tenant.KeysFile, encoding text.Encoding) error {
-	content, err := f.Text()
-	if err != nil {
-		return fmt.Errorf("keys file %q not changed: %w", path, err)
-	}
-	return files.ReplaceText(path, 0o640, time.Time{}, encoding.Encode(content))
 }
 
 func tenantsKeyAdd() *cobra.Command {
@@ -164,7 +152,7 @@ func tenantsKeyAdd() *cobra.Command {
 				return fmt.Errorf("there is no tenant %q; add it with \"jetway tenants add %s\"", k.Tenant, k.Tenant)
 			}
 		}
-		if err := editKeysFile(t.Directory.KeysFile, func(f *tenant.KeysFile) error { return f.Add(k) }); err != nil {
+		if err := editKeysFile(t.Directory.KeysFile, false, func(f *tenant.KeysFile) (bool, error) { return true, f.Add(k) }); err != nil {
 			return err
 		}
 		fmt.Fprintln(c.OutOrStdout(), secret)
@@ -212,9 +200,10 @@ func tenantsKeyList() *cobra.Command {
 
 func tenantsKeyRevoke() *cobra.Command {
 	c := &cobra.Command{Use: "revoke ID|SHA256|-", Short: "End a key on all load balancers",
-		Long: `Ends a key for good. The running Jetway tells its peers the hash, so the key ends
-at once, whatever their directories and caches say. If there is a keys file, the
-command also removes the key there, even if Jetway does not run.
+		Long: `Ends a key for good. The running Jetway tells its peers and the other sites the
+hash, so the key ends at once, whatever their directories and caches say. If
+there is a keys file, the command also removes the key there, even if Jetway
+does not run.
 
 Name the key by its ID in the keys file, or by its whole SHA-256. With "-", the
 command reads the key itself from standard input.`,
@@ -260,7 +249,7 @@ command reads the key itself from standard input.`,
 		if path == "" {
 			return err
 		}
-		if failed := editKeysFile(path, func(f *tenant.KeysFile) error { f.Remove(hash); return nil }); failed != nil {
+		if failed := editKeysFile(path, false, func(f *tenant.KeysFile) (bool, error) { f.Remove(hash); return true, nil }); failed != nil {
 			return errors.Join(err, failed)
 		}
 		fmt.Fprintf(c.OutOrStdout(), "key %.*s is removed from %s\n", keyIDLength, hash, path)

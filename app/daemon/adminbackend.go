@@ -99,7 +99,7 @@ func (lb *loadBalancer) effectiveConfig(short bool) string {
 func (lb *loadBalancer) runtimeWarnings() []string {
 	lines := append(lb.server.Warnings(time.Now()), lb.certificates.Warnings()...)
 	lines = append(append(lines, lb.mesh.Warnings()...), lb.maintenanceWarnings()...)
-	lines = append(lines, lb.filters.Issuers.Warnings()...)
+	lines = append(append(lines, lb.filters.Issuers.Warnings()...), lb.tenants.revoked.Warnings()...)
 	lines = append(lines, lb.tracer.Warnings()...)
 	lines = append(lines, lb.orders.warnings()...)
 	lines = append(lines, lb.releases.Warnings()...)

@@ -34,8 +34,9 @@ type savedIssuers struct {
 
 // savedRevoked is the content of revokedKeysFile.
 type savedRevoked struct {
-	Version int                  `json:"version"`
-	Keys    map[string]time.Time `json:"sha256"`
+	Version int                      `json:"version"`
+	Keys    map[string]time.Time     `json:"sha256"`
+	Left    map[string]tenant.LeftBy `json:"left,omitempty"` // see tenant.RevokedKeys.NoteLeft
 }
 
 // credentialStorage has the changes that the two files have.
@@ -55,7 +56,21 @@ func (lb *loadBalancer) restoreCredentials(dir string) {
 			lb.tenants.revoked.Restore(hash, at)
 		}
 	}
+	lb.tenants.revoked.RestoreLeft(v.Left)
 	lb.credentials.revoked = lb.tenants.revoked.Changes()
+	lb.tenants.revoked.NoteLeft(lb.reloader.current.Load().OfFiles.Keys, nil, lb.tenants.current().list)
+}
+
+// shareIssuerKeys lets a load balancer that has no keys of an issuer, and cannot reach it, get those of its peers.
+func (lb *loadBalancer) shareIssuerKeys() {
+	const name = "issuer_keys"
+	lb.mesh.Handle(name, func(_ context.Context, question []byte) ([]byte, error) { return lb.filters.Issuers.Answer(question) })
+	lb.filters.Issuers.AskPeers = func(ctx context.Context, question []byte) (answers [][]byte) {
+		for _, a := range lb.mesh.Ask(ctx, name, question) {
+			answers = append(answers, a.Body)
+		}
+		return answers
+	}
 }
 
 func readState[T any](lb *loadBalancer, dir, name, effect string) (v T, ok bool) {
@@ -90,7 +105,7 @@ func (lb *loadBalancer) saveCredentials() error {
 	s, dir, issuers, revoked := &lb.credentials, lb.reloader.current.Load().StateDir, lb.filters.Issuers, lb.tenants.revoked
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return errors.Join(saveChanged(dir, revokedKeysFile, &s.revoked, revoked.Changes(), func() savedRevoked { return savedRevoked{1, revoked.All()} }),
+	return errors.Join(saveChanged(dir, revokedKeysFile, &s.revoked, revoked.Changes(), func() savedRevoked { return savedRevoked{1, revoked.All(), revoked.Left()} }),
 		saveChanged(dir, issuerKeysFile, &s.issuers, issuers.Changes(), func() savedIssuers { return savedIssuers{1, issuers.Saved()} }))
 }
 
@@ -108,13 +123,14 @@ func saveChanged[T any](dir, name string, saved *uint64, changes uint64, content
 	return err
 }
 
-// revokeKey returns when this is saved and the peers know it. notes say what of this has failed.
+// revokeKey returns when this is saved, and the peers and the other sites know it. notes say what of this has failed.
 func (lb *loadBalancer) revokeKey(hash tenant.KeyHash) (owner string, notes []string, err error) {
 	owner, why := lb.router.Table().Tenants().TenantOfKey(hash, 0, time.Now().UnixNano())
 	if err := lb.tenants.revoked.Revoke(hash, time.Now()); err != nil {
 		return "", nil, err
 	}
-	if notes = lb.awaitOrder(lb.saveCredentials()); owner == "" && errors.Is(why, tenant.ErrNotFound) {
+	notes = append(lb.awaitOrder(lb.saveCredentials()), lb.tellSites(&siteNotice{Revoke: hash.String()})...)
+	if owner == "" && errors.Is(why, tenant.ErrNotFound) {
 		notes = append(notes, "the directory does not have this key")
 	}
 	return owner, notes, nil
@@ -137,17 +153,19 @@ func checkKeysShrink(old, next *config.Config) error {
 }
 
 // checkLeftKeys refuses a new tenant that would get keys which were there before it.
-func checkLeftKeys(old, next *config.Config, before, after *tenant.List) error {
+func checkLeftKeys(old, next *config.Config, before, after *tenant.List, revoked *tenant.RevokedKeys) error {
 	has := func(l *tenant.List, name string) bool {
 		_, outcome := l.Lookup([]byte(name), 0)
 		return outcome != tenant.Unknown
 	}
-	name, hash := next.OfFiles.Keys.FindKept(old.OfFiles.Keys, func(name string) bool { return !has(before, name) && has(after, name) })
+	name, hash := next.OfFiles.Keys.FindKept(old.OfFiles.Keys, func(name string, hash tenant.KeyHash) bool {
+		return !has(before, name) && has(after, name) && !revoked.LeftBy(hash).IsIn(after)
+	})
 	if before == nil || name == "" {
 		return nil
 	}
-	return fmt.Errorf("tenant %q is new, but keys file %q still has key %.12s of an earlier tenant of this name; remove its keys there, or run jetway upgrade if it is the same tenant",
-		name, next.Tenants.Directory.KeysFile, hash)
+	return fmt.Errorf("tenant %q is new, but keys file %q still has key %.12s of an earlier tenant of this name; %s",
+		name, next.Tenants.Directory.KeysFile, hash, tenant.LeftKeysAdvice)
 }
 
 // prepareKeys is like prepareTenants for the keys file. If the configuration begins to use keys, the file can be new.

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
@@ -22,7 +23,7 @@ services: {app: {hosts: [a.test], domains: {a: {}}}}
 `
 
 func loadWithFiles(t *testing.T, files map[string]string) (dir string, lb *loadBalancer) {
-	dir, files["tenants.csv"] = t.TempDir(), "name,id\nacme,1\n"
+	dir, files["tenants.csv"] = t.TempDir(), "name,id\nacme,1\n"+files["tenants.csv"]
 	for name, text := range files {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
@@ -45,6 +46,28 @@ func TestStoredCredentials(t *testing.T) {
 			t.Errorf("%s, %v", got, lb.tenants.revoked.All())
 		}
 	})
+}
+
+// TestLeftKeys: a key does not come back with the name of its tenant, also if Jetway was stopped meanwhile.
+func TestLeftKeys(t *testing.T) {
+	hash := tenant.KeyHash(sha256.Sum256([]byte("k")))
+	saved := ""
+	for i, step := range []struct {
+		owner, other string // of the key, and beside acme in the tenants file
+		want         error
+	}{{"beta", "", tenant.ErrNotFound}, {"beta", "beta,2\n", tenant.ErrLeftKey}, {"beta", "beta,2\n", tenant.ErrLeftKey}, {"acme", "", nil}, {"beta", "beta,2\n", nil}} {
+		dir, lb := loadWithFiles(t, map[string]string{"loadbalancer.conf": withKeys, "api-keys.csv": fmt.Sprintf("%s,%s\n", step.owner, hash),
+			"tenants.csv": step.other, revokedKeysFile: cmp.Or(saved, `{"version":1}`)})
+		lb.restoreCredentials(dir)
+		_, got := lb.router.Table().Tenants().TenantOfKey(hash, 0, 0)
+		if err := lb.saveCredentials(); err != nil || got != step.want || (len(lb.tenants.revoked.Warnings()) > 0) != (got == tenant.ErrLeftKey) {
+			t.Fatalf("step %d: %v, %v, %q", i, got, err, lb.tenants.revoked.Warnings())
+		}
+		text, _ := os.ReadFile(filepath.Join(dir, revokedKeysFile))
+		if saved = string(text); i == 0 && saved != fmt.Sprintf(`{"version":1,"sha256":{},"left":{"%s":{"tenant":"beta"}}}`, hash) {
+			t.Error(saved)
+		}
+	}
 }
 
 // TestApplyKeys: a keys file can come with the first rule that needs it, but cannot be any other file.

@@ -176,12 +176,13 @@ func (k *orderKeeper) addOldProcess(ctx context.Context, q *orders.Question, a *
 	}
 }
 
-// siteMessage is the only message of a call between sites, in each direction. It has a question, or else compares the books.
+// siteMessage is the only message of a call between sites, in each direction. It has a question or a notice, or else compares the books.
 type siteMessage struct {
 	Version  int              `json:"version"`
 	Node     string           `json:"node,omitempty"` // that replies
 	Question *orders.Question `json:"question,omitempty"`
 	Answers  []orders.Answer  `json:"answers,omitempty"`
+	Notice   *siteNotice      `json:"notice,omitempty"`
 	Sum      uint64           `json:"sum"`
 	Records  []*orders.Record `json:"records,omitempty"`
 }
@@ -232,6 +233,8 @@ func (k *orderKeeper) serveSite(c net.Conn) {
 		ctx, cancel := context.WithTimeout(context.Background(), relayTimeout)
 		defer cancel()
 		reply.Answers = k.askSite(ctx, m.Question)
+	} else if m.Notice != nil {
+		reply.Notice = k.lb.takeNotice(m.Notice)
 	} else if m.Sum != reply.Sum && m.Records == nil {
 		reply.Records = k.book.All()
 	}

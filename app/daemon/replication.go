@@ -74,6 +74,7 @@ func (lb *loadBalancer) shareStates() {
 		lb.mesh.Share("tenant_demand", &lb.router.Admission().Demand)
 	}
 	lb.sharePurges()
+	lb.shareIssuerKeys()
 	lb.mesh.Share("scaling", &lb.scaler.Reports)
 	lb.mesh.Share(certificate.SharedName, lb.certificates.Shared())
 	if lb.replication != nil {

@@ -287,6 +287,7 @@ func (lb *loadBalancer) components() []component {
 	}
 	if lb.replication != nil {
 		list = append(list, component{"peers", stageBackground, lb.exclusively(lb.replication.run), nil}, component{"ready connections", stageBackground, lb.server.KeepMembersConnected, nil})
+		list = append(list, component{"cache changes", stageBackground, lb.sendCacheChanges, nil})
 	}
 	return append(list, lb.ingressComponents()...)
 }

@@ -111,11 +111,14 @@ func (t *tenantComponent) prepareChange(c *change) (commit, abort func(), err er
 	if c.routing, err = t.routingConfig(c.next, c.directory); err == nil && c.careful {
 		err = checkLargeChange(c.old, c.next, t.current(), c.directory)
 	}
-	if err = cmp.Or(err, checkKeysShrink(c.old, c.next), checkLeftKeys(c.old, c.next, t.current().list, c.directory.list)); err != nil {
+	if err = cmp.Or(err, checkKeysShrink(c.old, c.next), checkLeftKeys(c.old, c.next, t.current().list, c.directory.list, t.revoked)); err != nil {
 		abort()
 		return nil, nil, err
 	}
-	return func() { t.commit(c.directory) }, abort, nil
+	return func() {
+		t.revoked.NoteLeft(c.next.OfFiles.Keys, t.current().list, c.directory.list)
+		t.commit(c.directory)
+	}, abort, nil
 }
 
 // checkShrink refuses a file that has lost too many tenants, because this is

@@ -154,6 +154,11 @@ func (p *place) isAuthorization() bool {
 	return !p.isCookie && strings.EqualFold(p.name, "authorization")
 }
 
+// isBare reports whether a value is a credential without a scheme. Many members accept that in Authorization.
+func (p *place) isBare(value []byte) bool {
+	return !bytes.ContainsAny(value, " \t") && (p.hasKeys || IsToken(value))
+}
+
 func (id *identify) run(ctx context.Context) {
 	var work sync.WaitGroup
 	defer work.Wait()
@@ -190,7 +195,7 @@ func (id *identify) check(x *Exchange) (refusal *Reply) {
 			if f := &x.Request.Fields[i]; !f.Drop && len(f.Value) > 0 && http1.SameHeader(f.Name, p.name) {
 				if rest, isBearer := afterScheme(f.Value, "bearer"); isBearer && (len(rest) < len(f.Value)-len("bearer") || p.isAuthorization()) {
 					found(p, rest)
-				} else if !p.isAuthorization() {
+				} else if !p.isAuthorization() || p.isBare(f.Value) {
 					found(p, f.Value)
 				}
 			}
@@ -240,6 +245,8 @@ func (p *place) checkKey(x *Exchange, key []byte, client uint64) *Reply {
 		x.Note(fmt.Sprintf("an API key is in %s; its SHA-256 begins with %.12s", p.name, hash.String()))
 		if errors.Is(err, tenant.ErrRevoked) {
 			x.Note("the key was revoked")
+		} else if errors.Is(err, tenant.ErrLeftKey) {
+			x.Note("the key is of an earlier tenant " + name)
 		} else if errors.Is(err, tenant.ErrNotFound) && name != "" {
 			x.Note("the directory does not have its tenant " + name)
 		}

@@ -26,6 +26,7 @@ import (
 
 const (
 	fetchTimeout     = 3 * time.Second
+	peersTimeout     = time.Second
 	fetchesAtOnce    = 16
 	responseBytesMax = 1 << 20
 	// fetchInterval is the shortest time between two fetches of the same keys. Keys that were used within inUseFor are
@@ -39,6 +40,9 @@ const (
 
 // Issuers has the keys that were fetched, from reload to reload. It keeps them while their issuer is down.
 type Issuers struct {
+	// AskPeers returns what Answer returns at the peers; nil: there are none. Set it before Run and the first request.
+	AskPeers func(ctx context.Context, question []byte) [][]byte
+
 	log      zerolog.Logger
 	fetching chan struct{}
 	changes  atomic.Uint64
@@ -171,6 +175,9 @@ func (s *keySet) fetchNext(done chan struct{}) {
 	s.mu.Unlock()
 	keys, err := s.fetch()
 	if err != nil {
+		if len(s.current()) == 0 && s.all.AskPeers != nil {
+			s.copyFromPeers()
+		}
 		if s.url = ""; s.failure.Swap(&err) == nil {
 			s.all.log.Warn().Stringer("issuer", s.source).Int("keys", len(s.current())).Err(err).Msg("cannot fetch the keys of an issuer; using those that are known")
 		}
@@ -179,6 +186,41 @@ func (s *keySet) fetchNext(done chan struct{}) {
 	if s.replace(keys); s.failure.Swap(nil) != nil {
 		s.all.log.Info().Stringer("issuer", s.source).Msg("the keys of an issuer can be fetched again")
 	}
+}
+
+// copyFromPeers takes the keys of the first peer that has some.
+func (s *keySet) copyFromPeers() {
+	ctx, cancel := context.WithTimeout(context.Background(), peersTimeout)
+	defer cancel()
+	question, _ := json.Marshal(s.source) // it has only texts
+	for _, answer := range s.all.AskPeers(ctx, question) {
+		if keys, err := parseKeySet(answer, false); err == nil {
+			s.replace(keys)
+			return
+		}
+	}
+}
+
+// Answer returns the keys that a peer asks for, as a JWKS. It fetches nothing.
+func (all *Issuers) Answer(question []byte) ([]byte, error) {
+	var from source
+	if err := json.Unmarshal(question, &from); err != nil {
+		return nil, err
+	}
+	all.mu.Lock()
+	s := all.sets[from]
+	all.mu.Unlock()
+	if s == nil {
+		return nil, nil
+	}
+	return json.Marshal(map[string][]jwk{"keys": s.jwks()})
+}
+
+func (s *keySet) jwks() (list []jwk) {
+	for _, k := range s.current() {
+		list = append(list, k.jwk)
+	}
+	return list
 }
 
 // replace sets the keys. Tokens of those that stay need no new check.
@@ -309,12 +351,8 @@ func (all *Issuers) Changes() uint64 { return all.changes.Load() }
 // Saved returns all keys.
 func (all *Issuers) Saved() (list []SavedKeys) {
 	for _, s := range all.list() {
-		saved := SavedKeys{Source: s.source, UsedAt: time.Unix(s.usedAt.Load(), 0).UTC()}
-		for _, k := range s.current() {
-			saved.Keys = append(saved.Keys, k.jwk)
-		}
-		if len(saved.Keys) > 0 {
-			list = append(list, saved)
+		if keys := s.jwks(); keys != nil {
+			list = append(list, SavedKeys{Source: s.source, UsedAt: time.Unix(s.usedAt.Load(), 0).UTC(), Keys: keys})
 		}
 	}
 	return list

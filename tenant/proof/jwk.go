@@ -11,6 +11,8 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"encoding/pem"
+	"errors"
+	"fmt"
 	"math/big"
 	"slices"
 	"strings"
@@ -78,7 +80,7 @@ func newKey(j jwk, public crypto.PublicKey) *key {
 // decode returns nil for a key that is invalid or of an unknown kind.
 func (j *jwk) decode() crypto.PublicKey {
 	field := func(s string) []byte {
-		b, err := base64.RawURLEncoding.DecodeString(strings.TrimRight(s, "="))
+		b, err := base64.RawURLEncoding.DecodeString(strings.NewReplacer("+", "-", "/", "_", "=", "").Replace(s)) // some issuers use plain base64
 		if err != nil {
 			return nil
 		}
@@ -114,11 +116,36 @@ func keysOf(list []jwk, withSecrets bool) (keys []*key) {
 	return keys
 }
 
-// parseKeySet parses a JWKS. Its error continues a sentence that begins with the file or address.
+// flaw says why Jetway does not use a key.
+func (j *jwk) flaw() string {
+	public := j.decode()
+	switch p, isRSA := public.(*rsa.PublicKey); {
+	case j.Use != "" && j.Use != "sig":
+		return fmt.Sprintf("has the use %.40q", j.Use)
+	case newKey(jwk{}, public) != nil:
+		return fmt.Sprintf("has the alg %.40q, which is not for its kty", j.Alg)
+	case isRSA && p.N.Sign() > 0 && p.E > 0:
+		return fmt.Sprintf("has %d bits", p.N.BitLen())
+	case !slices.Contains([]string{"RSA", "EC", "OKP", "oct"}, j.Kty):
+		return fmt.Sprintf("has the kty %.40q", j.Kty)
+	}
+	return "has a value that is missing, too short, unknown or not in base64url"
+}
+
+// parseKeySet parses a JWKS, or one JWK. Its error continues a sentence that begins with the file or address.
 func parseKeySet(data []byte, withSecrets bool) ([]*key, error) {
-	var set struct{ Keys []json.RawMessage }
-	if json.Unmarshal(data, &set) != nil || len(set.Keys) > keysMax {
-		return nil, problem.New("is no set of keys", `JSON such as {"keys": [...]}, with at most 100 keys`)
+	const expected = `JSON such as {"keys": [...]}, with at most 100 keys`
+	var set struct {
+		Keys []json.RawMessage
+		Kty  string
+	}
+	err := json.Unmarshal(data, &set)
+	if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
+		return nil, problem.New(fmt.Sprintf("is no set of keys: its JSON has a mistake in line %d", 1+bytes.Count(data[:syntax.Offset], []byte("\n"))), expected)
+	} else if err != nil || len(set.Keys) > keysMax {
+		return nil, problem.New("is no set of keys", expected)
+	} else if set.Kty != "" {
+		set.Keys = append(set.Keys, data)
 	}
 	var list []jwk
 	for _, raw := range set.Keys {
@@ -127,23 +154,31 @@ func parseKeySet(data []byte, withSecrets bool) ([]*key, error) {
 			list = append(list, j)
 		}
 	}
-	keys := keysOf(list, withSecrets)
-	if len(keys) == 0 && withSecrets {
-		return nil, problem.New("has no key for signatures", usableKeys+", or a secret of at least 32 bytes")
-	} else if len(keys) == 0 {
-		return nil, problem.New("has no key for signatures", usableKeys)
+	if keys := keysOf(list, withSecrets); len(keys) > 0 {
+		return keys, nil
 	}
-	return keys, nil
+	what, want := "has no key for signatures", usableKeys
+	if withSecrets {
+		want += ", or a secret of at least 32 bytes"
+	}
+	if len(list) > 0 && (withSecrets || list[0].Kty != "oct") {
+		what += ": the first one " + list[0].flaw()
+	}
+	return nil, problem.New(what, want)
 }
 
 // parseKeysFile parses a JWKS, or PEM with public keys and certificates.
 func parseKeysFile(data []byte) (keys []*key, err error) {
-	if bytes.HasPrefix(bytes.TrimSpace(data), []byte("{")) {
+	if len(bytes.TrimSpace(data)) == 0 {
+		return nil, problem.New("is empty", "JWKS, or PEM with public keys or certificates")
+	} else if bytes.Contains(data, []byte("{")) && !bytes.Contains(data, []byte("-----BEGIN")) {
 		return parseKeySet(data, true)
 	}
 	for block, rest := pem.Decode(data); block != nil || len(keys) == 0; block, rest = pem.Decode(rest) {
 		k := newKey(jwk{}, publicKeyIn(block))
-		if k == nil {
+		if k == nil && block != nil && strings.Contains(block.Type, "PRIVATE") {
+			return nil, problem.New("has a private key", `its public key, as "openssl pkey -pubout" writes it`)
+		} else if k == nil {
 			return nil, problem.New("has something that is no usable public key", "JWKS, or PEM with public keys or certificates: "+usableKeys)
 		}
 		keys = append(keys, k)

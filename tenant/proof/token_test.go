@@ -1,6 +1,7 @@
 package proof
 
 import (
+	"context"
 	"crypto/ecdsa"
 	"crypto/ed25519"
 	"crypto/elliptic"
@@ -351,6 +352,35 @@ func TestIssuerDown(t *testing.T) {
 			t.Errorf("warnings: %q", w)
 		}
 	})
+}
+
+// TestKeysOfPeers: a load balancer that starts while the issuer is down has the keys of a peer.
+func TestKeysOfPeers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := newSigner("1")
+		peer, s := newScene(t, usual(), nil, k), newScene(t, usual(), nil)
+		s.issuer.set(true)
+		s.issuers.AskPeers = func(_ context.Context, question []byte) [][]byte {
+			answer, _ := peer.issuers.Answer(question)
+			return [][]byte{nil, answer}
+		}
+		s.want(t, k.sign(nil), "undecided")
+		peer.want(t, k.sign(nil), "acme")
+		s.want(t, k.sign(nil), "acme")
+		s.want(t, newSigner("1").sign(nil), "signature")
+		time.Sleep(time.Minute) // for the last fetch
+	})
+}
+
+func TestKeysFiles(t *testing.T) {
+	const key = `{"kty": "OKP", "crv": "Ed25519", "x": "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA+/A="}`
+	for text, want := range map[string]string{key: "<nil>", `{"keys": [` + key + `]}`: "<nil>", "\n": "is empty", "{\"keys\": [\n" + key + ",\n]}": "mistake in line 3",
+		"// ours\n" + key: "mistake in line 1", `{"use": "enc", ` + key[1:]: `the use "enc"`, `{"alg": "RS256", ` + key[1:]: `the alg "RS256"`, `{"kty": "rsa"}`: `the kty "rsa"`,
+		`{"kty": "RSA", "n": "AQAB", "e": "AQAB"}`: "17 bits", `{"kty": "oct", "k": "AQAB"}`: "too short", string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY"})): "a private key"} {
+		if _, err := parseKeysFile([]byte(text)); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%q: got %v, want %s", text, err, want)
+		}
+	}
 }
 
 // TestFailuresAreLimited: neither other clients nor known tokens notice.

@@ -51,6 +51,9 @@ func TestKeysEndWithTheirTenant(t *testing.T) {
 		t.Error(out)
 	}
 	s.expect(t, "GET api.test/"+apiKey+"b1", 401)
+	s.write(t, "tenants.csv", "name,id\nbig,3\noff,4\nother,5\nbeta,2\n") // it was a mistake
+	s.run(t, "reload")
+	s.expect(t, "GET api.test/"+apiKey+"b1", 200)
 	s.write(t, "tenants.csv", "name,id\nbig,3\noff,4\nother,5\n")
 	s.write(t, "more.csv", "name,id\nbeta,7\nbig,3\n")
 	s.run(t, "tenants", "add", "acme", "--id", "6")

@@ -2,6 +2,7 @@ package standby
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -9,7 +10,7 @@ import (
 	"jetway/test/harness"
 )
 
-// TestPurgeOnAllPeers: a purge counts on the other peer, also if it is repeated.
+// TestPurgeOnAllPeers: a purge counts on the other peer, also if it is repeated. So does a change by a client.
 func TestPurgeOnAllPeers(t *testing.T) {
 	t.Parallel()
 	var version atomic.Int64
@@ -45,4 +46,38 @@ func TestPurgeOnAllPeers(t *testing.T) {
 		res.Body.Close()
 		harness.Eventually(t, "the other peer has purged", func() bool { return !strings.Contains(get(), old) })
 	}
+	old, writer := get(), harness.Dial(t, harness.Loopback(ports[0]))
+	version.Add(1)
+	harness.Eventually(t, "the other peer knows of the change", func() bool {
+		writer.Send("DELETE /a HTTP/1.1\r\nHost: as.example.com\r\n\r\n")
+		if _, err := writer.Await("DELETE", harness.ClientTimeout); err != nil {
+			t.Fatal(err)
+		}
+		return get() != old
+	})
+}
+
+// TestNoticesForOtherSite: a purge and the end of a key count there too.
+func TestNoticesForOtherSite(t *testing.T) {
+	t.Parallel()
+	sites := startSites(t, options{service: "    cache: 10m\n"})
+	eu, us := sites[0], sites[1]
+	isEmpty := func() bool {
+		_, body := us.Get("/api/v1/cache")
+		return regexp.MustCompile(`"entries": ?0,`).MatchString(body)
+	}
+	us.exchange(t, get)
+	harness.Eventually(t, "the response is stored", func() bool { return !isEmpty() })
+	hash := strings.Repeat("ab", 32)
+	harness.Eventually(t, "the other site has both", func() bool {
+		for _, path := range []string{"cache/purge?host=app.test", "api-keys/" + hash + "/revoke"} {
+			res, err := eu.Operator().Post("http://"+eu.Admin+"/api/v1/"+path, "", nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			res.Body.Close()
+		}
+		_, revoked := us.Get("/api/v1/api-keys/revoked")
+		return isEmpty() && strings.Contains(revoked, hash)
+	})
 }
