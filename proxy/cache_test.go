@@ -150,6 +150,23 @@ func TestCacheUnreadableBody(t *testing.T) {
 	}
 }
 
+// TestCacheEncodingOfOneClient: a member compresses whenever it finds the word, and others cannot read that.
+func TestCacheEncodingOfOneClient(t *testing.T) {
+	t.Parallel()
+	var o origin
+	o.set(func(r *http.Request, _ int64) string {
+		if strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
+			return withBody(lasts+"\nContent-Encoding: gzip\nVary: Accept-Encoding", "")
+		}
+		return withBody(lasts+"\nVary: Accept-Encoding", "")
+	})
+	p := startFiltered(t, balancer.ClusterConfig{}, o.serve, cacheAll())
+	for i, c := range [][2]string{{"gzip;q=0", ""}, {"gzip;q=0, br", "br"}, {"identity;gzip", "identity"}, {"no-gzip", "compress"}} {
+		p.expect(t, fmt.Sprint("GET /", i, "\nAccept-Encoding: ", c[0]), "Content-Encoding")
+		p.expect(t, fmt.Sprint("GET /", i, "\nAccept-Encoding: ", c[1]), "!Content-Encoding")
+	}
+}
+
 // TestCacheSharedPaths: a file is shared unless it shows that it is for one tenant.
 func TestCacheSharedPaths(t *testing.T) {
 	t.Parallel()

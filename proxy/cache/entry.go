@@ -20,7 +20,7 @@ type entry struct {
 	shared                bool      // between tenants
 	onlyFor               string    // the tenant of a shared one that has turned out to be its own
 	vary                  []string  // sorted
-	encoding, accepted    encodings // of the body, and of the request that it was made for
+	encoding              encodings // of the body
 
 	status   int
 	head     []byte // status line and headers, without Age and Content-Length

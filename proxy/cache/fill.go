@@ -43,7 +43,7 @@ func (v *Visit) Receive(h *http1.Response, ofMember int) (needsBody bool) {
 		v.refuse(why, h.Status < 500 && h.Status != 206 && h.Status != 304, now)
 		return false
 	}
-	e.key, e.hash, e.context, e.owner, e.shared, e.accepted = string(v.key), v.hash, string(v.Context), v.owner(), v.SharedAs != "", v.accepted
+	e.key, e.hash, e.context, e.owner, e.shared = string(v.key), v.hash, string(v.Context), v.owner(), v.SharedAs != ""
 	e.setHead(h, v.ID, now)
 	e.keepOfMember(h.Fields[:ofMember])
 	v.next, v.stores = e, true
@@ -202,6 +202,9 @@ func (v *Visit) put(e *entry, reserved int64, arePlain bool, texts ...[]byte) {
 	}) {
 		e.vary = append(e.vary, varyTenant)
 	}
+	if !v.accepts(e.encoding) { // some members take "gzip;q=0" for gzip
+		e.vary = append(e.vary, varyEncodingText)
+	}
 	e.vary = slices.Compact(slices.Sorted(slices.Values(v.appendEchoes(e.vary, arePlain, texts...))))
 	if slices.Contains(e.vary, varyTenant) {
 		e.onlyFor = string(v.Tenant)
@@ -255,7 +258,7 @@ func (s *Store) isGone(e *entry) bool {
 // renew makes v.entry one with the headers of a 304 (RFC 9111, 3.2), and stores it if they allow this.
 func (v *Visit) renew(update *http1.Response, now time.Time) {
 	old := v.entry
-	e := &entry{key: old.key, hash: old.hash, context: old.context, owner: old.owner, shared: old.shared, encoding: old.encoding, accepted: old.accepted, body: old.body}
+	e := &entry{key: old.key, hash: old.hash, context: old.context, owner: old.owner, shared: old.shared, encoding: old.encoding, body: old.body}
 	var h http1.Response
 	new(http1.ResponseParser).Parse(&h, slices.Concat(old.head, []byte("\r\n"))) // it was valid before
 	var news []http1.Field

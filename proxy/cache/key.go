@@ -94,7 +94,7 @@ func (v *Visit) buildContext() {
 }
 
 // Parts of a variant that are no headers.
-const varyClient, varyTenant = ":client", ":tenant"
+const varyClient, varyTenant, varyEncodingText = ":client", ":tenant", ":accept-encoding"
 
 // appendVariant appends what the request has for these names.
 func (v *Visit) appendVariant(b []byte, names []string) []byte {
@@ -106,6 +106,10 @@ func (v *Visit) appendVariant(b []byte, names []string) []byte {
 			b = append(append(append(b, v.Tenant...), ' '), v.Head.RawHost...)
 		case "accept-encoding": // browsers spell the same in many ways
 			b = append(b, byte(v.accepted))
+		case varyEncodingText:
+			for value, next := v.Head.Field("accept-encoding", 0); next >= 0; value, next = v.Head.Field("accept-encoding", next) {
+				b = appendText(b, value)
+			}
 		case "cookie":
 			for name, value := range v.Head.Cookies() {
 				if !v.OwnCookies.IsJetwayCookie(name) {
@@ -137,11 +141,14 @@ func appendText(b, text []byte) []byte {
 
 // suits reports whether an entry of the request's key may be its response.
 func (v *Visit) suits(e *entry) bool {
-	if v.Personal && !e.public || e.encoding != 0 && e.accepted != v.accepted && e.encoding&v.accepted&^otherEncoding == 0 || e.encoding&v.refused != 0 {
+	if v.Personal && !e.public || e.encoding&v.refused != 0 || !v.accepts(e.encoding) && !slices.Contains(e.vary, varyEncodingText) {
 		return false
 	}
 	return e.variant == string(v.variantFor(e.vary))
 }
+
+// accepts reports whether the request names the encoding of a body.
+func (v *Visit) accepts(e encodings) bool { return e == 0 || e&v.accepted&^otherEncoding != 0 }
 
 // variantFor returns the variant of the request. The entries of a URL usually have the same names.
 func (v *Visit) variantFor(names []string) []byte {
@@ -160,7 +167,7 @@ type encodings uint8
 const otherEncoding encodings = 1 << 7
 
 func encodingOf(name []byte) encodings {
-	for i, known := range [...]string{"gzip", "br", "zstd", "deflate", "*"} {
+	for i, known := range [...]string{"gzip", "br", "zstd", "deflate"} {
 		if http1.EqualFold(name, known) {
 			return 1 << i
 		}
