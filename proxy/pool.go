@@ -273,12 +273,13 @@ func (p *endpointPool) openConn(parent context.Context, timeout time.Duration) (
 	}
 	began := time.Now()
 	conn, err := p.dialTCP(ctx)
-	if connectTimedOut(err) && time.Since(began) > timeout+pauseMin {
+	if (err == nil && p.tls != nil || connectTimedOut(err)) && time.Since(began) > timeout+pauseMin {
 		// This process was paused, so the member was perhaps in time.
 		again, stop := context.WithTimeout(parent, timeout)
 		defer stop()
-		ctx = again
-		conn, err = p.dialTCP(ctx)
+		if ctx = again; err != nil {
+			conn, err = p.dialTCP(ctx)
+		}
 	}
 	if err != nil {
 		p.uncountConn()

@@ -19,7 +19,17 @@ const secondDialDelay = 200 * time.Millisecond
 // its response would wait until its timeout.
 const probeAfter, probeEvery, probes = 10 * time.Second, 5 * time.Second, 4
 
-func connectByNet(ctx context.Context, address string) (net.Conn, error) {
+// connectByNet is connect by package net.
+func connectByNet(ctx context.Context, address string, slow func()) (net.Conn, error) {
+	if slow != nil {
+		called := make(chan struct{})
+		timer := time.AfterFunc(secondDialDelay, func() { slow(); close(called) })
+		defer func() {
+			if !timer.Stop() {
+				<-called
+			}
+		}()
+	}
 	d := net.Dialer{KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: probeAfter, Interval: probeEvery, Count: probes}}
 	return d.DialContext(ctx, "tcp", address)
 }
@@ -34,18 +44,20 @@ func Dial(ctx context.Context, address string, reserve func() bool, release func
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	results := make(chan result, 1)
-	timer := time.AfterFunc(secondDialDelay, func() {
-		var second result
-		if reserve() {
-			second.conn, second.err = connect(ctx, address)
-			release()
-			cancel() // ends the first one
-		}
-		results <- second
+	var results chan result // nil: there is no second one
+	conn, err := connect(ctx, address, func() {
+		results = make(chan result, 1)
+		go func() {
+			var second result
+			if reserve() {
+				second.conn, second.err = connect(ctx, address, nil)
+				release()
+				cancel() // ends the first one
+			}
+			results <- second
+		}()
 	})
-	conn, err := connect(ctx, address)
-	if timer.Stop() {
+	if results == nil {
 		return conn, err
 	}
 	cancel() // ends the second one

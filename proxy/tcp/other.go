@@ -88,8 +88,8 @@ func NewLoops(Mode, uint64) (*Loops, error) { return nil, nil }
 func LoopCount(uint64) int                  { return 0 }
 func (*Loops) Mode() (Mode, error)          { return Runtime, nil }
 func (*Loops) Close()                       {}
-func connect(ctx context.Context, address string) (net.Conn, error) {
-	return connectByNet(ctx, address)
+func connect(ctx context.Context, address string, slow func()) (net.Conn, error) {
+	return connectByNet(ctx, address, slow)
 }
 
 type acceptor struct{}

@@ -50,7 +50,7 @@ func inEachMode(t *testing.T, f func(*testing.T, *network)) {
 
 func (n *network) pair(t *testing.T) (dialed, accepted *Socket) {
 	t.Helper()
-	a, err := connect(WithLoops(context.Background(), n.Loops), n.listener.Addr().String())
+	a, err := connect(WithLoops(context.Background(), n.Loops), n.listener.Addr().String(), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -171,13 +171,13 @@ func TestWatch(t *testing.T) {
 func TestConnectErrors(t *testing.T) {
 	inEachMode(t, func(t *testing.T, n *network) {
 		ctx := WithLoops(context.Background(), n.Loops)
-		_, want := connectByNet(ctx, "127.0.0.1:1")
-		if _, err := connect(ctx, "127.0.0.1:1"); !errors.Is(err, syscall.ECONNREFUSED) || err.Error() != want.Error() {
+		_, want := connectByNet(ctx, "127.0.0.1:1", nil)
+		if _, err := connect(ctx, "127.0.0.1:1", nil); !errors.Is(err, syscall.ECONNREFUSED) || err.Error() != want.Error() {
 			t.Errorf("%v, want %v", err, want)
 		}
 		over, cancel := context.WithTimeout(ctx, 0)
 		defer cancel()
-		if _, err := connect(over, n.listener.Addr().String()); !TimedOut(err) {
+		if _, err := connect(over, n.listener.Addr().String(), nil); !TimedOut(err) {
 			t.Error(err)
 		}
 	})
@@ -195,6 +195,25 @@ func TestAwaited(t *testing.T) {
 		client.Write([]byte("request"))
 		if <-read; !ours.Silent() || ours.Awaited() {
 			t.Errorf("silent %v, awaited %v", ours.Silent(), ours.Awaited())
+		}
+	})
+}
+
+// TestConnectWithLateLoop: a connection that the kernel has made counts, even if its event comes after the timeout.
+func TestConnectWithLateLoop(t *testing.T) {
+	inEachMode(t, func(t *testing.T, n *network) {
+		late := &Loops{epoch: time.Now(), mode: Epoll, sockets: make([]atomic.Pointer[socketPage], len(n.sockets))}
+		late.ops.New = n.ops.New
+		l, err := late.newLoop() // it never runs
+		if err != nil {
+			t.Fatal(err)
+		}
+		late.all = []*loop{l}
+		defer late.Close()
+		ctx, cancel := context.WithTimeout(WithLoops(context.Background(), late), time.Minute)
+		defer cancel()
+		if _, err := Dial(ctx, n.listener.Addr().String(), func() bool { t.Error("it tries a second connection"); return false }, nil); err != nil {
+			t.Error(err)
 		}
 	})
 }
