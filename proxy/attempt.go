@@ -39,7 +39,7 @@ type attempt struct {
 
 	responseBy time.Time // when the response headers must be complete; zero: not set yet
 	waitTimer  waitTimer
-	slow       bool // the response did not come within clientWatchDelay
+	slow       bool // the response did not come before the waitTimer fired
 	head       http1.Response
 	body       http1.Body
 	bodySince  time.Time // when the response headers were complete
@@ -295,8 +295,8 @@ func (a *attempt) send(now time.Time) (sent int, writeErr, readErr error) {
 		mc.SetReadBy(a.responseBy)
 	} else {
 		mc.SetReadBy(time.Time{})
-		a.waitTimer.start(mc, now)
-		defer a.waitTimer.stop(mc)
+		a.startWaitTimer(now, a.responseBy)
+		defer a.stopWaitTimer()
 	}
 	sent, writeErr, readErr = a.writeReader.WriteRead(mc.Conn.Conn, mc.raw, r.toMember, &a.input, mc.reused)
 	a.slow = tcp.TimedOut(readErr)
@@ -388,7 +388,7 @@ func (a *attempt) read(limit int, wait time.Duration, by *time.Time) error {
 	r, c, mc := a.request, a.request.conn, a.mc
 	now := c.readClock()
 	if a.upload.sender.running() {
-		if err := a.readBriefly(limit, now); !tcp.TimedOut(err) { // most bodies are complete by then
+		if err := a.readBriefly(limit, now, *by); !tcp.TimedOut(err) { // most bodies are complete by then
 			return err
 		}
 		if over, err := a.upload.read(limit, a.sendContinue); !over {
@@ -402,7 +402,7 @@ func (a *attempt) read(limit int, wait time.Duration, by *time.Time) error {
 	}
 	if r.watch.ended == nil && (by.IsZero() || by.After(now.Add(clientWatchDelay))) {
 		if !a.slow {
-			if err := a.readBriefly(limit, now); !tcp.TimedOut(err) {
+			if err := a.readBriefly(limit, now, *by); !tcp.TimedOut(err) {
 				return err
 			}
 			c.readClock()
@@ -421,10 +421,10 @@ func (a *attempt) read(limit int, wait time.Duration, by *time.Time) error {
 	return mc.fill(limit)
 }
 
-// readBriefly reads from the member, but waits only for about clientWatchDelay.
-func (a *attempt) readBriefly(limit int, now time.Time) error {
+// readBriefly reads from the member, but waits only until the waitTimer fires.
+func (a *attempt) readBriefly(limit int, now, by time.Time) error {
 	a.mc.SetReadBy(time.Time{})
-	a.waitTimer.start(a.mc, now)
-	defer a.waitTimer.stop(a.mc)
+	a.startWaitTimer(now, by)
+	defer a.stopWaitTimer()
 	return a.mc.fill(limit)
 }

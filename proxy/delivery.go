@@ -39,10 +39,10 @@ const errConnectionLost = syscall.ETIMEDOUT
 var errNeverSent = fmt.Errorf("the request was never sent: %w", errConnectionLost)
 
 // readUntilAcknowledged reads from the member, but only until it has acknowledged
-// the request, or until by. The error is then a timeout. The request was sent about
-// clientWatchDelay ago, so the member has usually acknowledged it already.
+// the request, or until by. The error is then a timeout. The waitTimer has fired,
+// so the member has usually acknowledged it already.
 func (a *attempt) readUntilAcknowledged(limit int, by time.Time) error {
-	mc, sent := a.mc, a.request.conn.recentTime.Add(-clientWatchDelay)
+	mc, sent := a.mc, a.waitTimer.began
 	for suspect := false; ; {
 		pending, retransmits := tcp.Unacknowledged(mc.tcpConn())
 		now := time.Now()

@@ -25,13 +25,13 @@ type exchange struct {
 
 	tried    [attemptsMax + siteAttemptsMax]*balancer.Upstream
 	attempts int
-	routed   fault             // result of findDomain
-	cluster  *balancer.Cluster // has admitted the request, and counts it until endCount; nil: it does not count
-	restart  bool              // it has waited for the restart of a member
-	touched  bool              // a member may have received part of the request
-	upgrades bool              // it counts for limits.upgrades
-	fault    fault             // why Jetway responded itself or cut the response off
-	outcome  accesslog.Outcome
+	routed   fault              // result of findDomain
+	cluster  *balancer.Cluster  // has admitted the request, and counts it until endCount; nil: it does not count
+	restart  bool               // it has waited for the restart of a member
+	touched  bool               // a member may have received part of the request
+	upgrades bool               // it counts for limits.upgrades
+	fault    fault              // why Jetway responded itself or cut the response off
+	outcome  *accesslog.Outcome // nil until a log or a filter needs it
 }
 
 func (x *exchange) begin(c *clientConn, cfg *activeConfig) {

@@ -3,8 +3,10 @@ package proxy
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"maps"
+	"runtime/debug"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -262,9 +264,26 @@ func (p *endpointPool) useGrantedConn(ctx context.Context, mc *memberConn, timeo
 // pauseMin is how late a timeout must be to show that this process was paused.
 const pauseMin = 50 * time.Millisecond
 
-// openConn opens a connection. The caller has already counted it in
-// p.openConns.
-func (p *endpointPool) openConn(parent context.Context, timeout time.Duration) (*memberConn, error) {
+// openConn opens a connection. The caller has already counted it in p.openConns. Another goroutine does
+// the work, because it would double the stack that the request keeps while it waits for the member.
+func (p *endpointPool) openConn(ctx context.Context, timeout time.Duration) (mc *memberConn, err error) {
+	failure := make(chan string, 1)
+	go func() {
+		defer close(failure)
+		defer func() {
+			if cause := recover(); cause != nil {
+				failure <- fmt.Sprintf("%v\n%s", cause, debug.Stack())
+			}
+		}()
+		mc, err = p.connect(ctx, timeout)
+	}()
+	if cause, failed := <-failure; failed {
+		panic(cause) // it ends only this request
+	}
+	return mc, err
+}
+
+func (p *endpointPool) connect(parent context.Context, timeout time.Duration) (*memberConn, error) {
 	ctx, cancel := context.WithTimeout(parent, timeout)
 	defer cancel()
 	if !p.pools.reserve(ctx) {

@@ -62,7 +62,10 @@ func (x *exchange) record() {
 		return
 	}
 	a := &x.attempt
-	x.outcome = accesslog.Outcome{
+	if x.outcome == nil {
+		x.outcome = new(accesslog.Outcome)
+	}
+	*x.outcome = accesslog.Outcome{
 		StartedAt: r.startedAt, Client: r.forwarding.Client, Listener: c.listener.state.Load().Name, TLS: c.tls, SNI: c.sni,
 		Method: r.head.Method, Target: r.head.Target, Host: r.head.Host, Protocol: r.protocol(), RequestID: r.id(),
 		Generation: r.generation, RoutingDecision: &r.decision, Session: r.affinity.result,
@@ -83,10 +86,10 @@ func (x *exchange) record() {
 		}
 	}
 	if logs {
-		log.Write(c.shardKey, &x.outcome)
+		log.Write(c.shardKey, x.outcome)
 	}
 	if tellsFilters {
-		r.filters.RunDone(&x.outcome)
+		r.filters.RunDone(x.outcome)
 	}
 }
 

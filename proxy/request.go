@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"bytes"
+	"encoding/binary"
 	"math/rand/v2"
 	"strconv"
 	"time"
@@ -82,12 +83,16 @@ func (r *request) begin(c *clientConn, cfg *activeConfig) {
 	r.affinity.request, r.counted, r.added = r, counted{}, nil
 	r.head.Reset()
 	r.head.StartBody(&r.body)
-	for i, n := 0, uint64(0); i < len(r.generatedID); i++ {
-		if i%16 == 0 {
-			n = rand.Uint64()
-		}
-		r.generatedID[i] = "0123456789abcdef"[n&15]
-		n >>= 4
+	putHex(r.generatedID[:16], rand.Uint64())
+	putHex(r.generatedID[16:], rand.Uint64())
+}
+
+// putHex writes 16 hexadecimal digits, eight at a time, not in the order of their value.
+func putHex(b []byte, n uint64) {
+	const each = 0x0101010101010101
+	for i, digits := range [...]uint64{n & (15 * each), n >> 4 & (15 * each)} {
+		isLetter := (digits + 6*each) >> 4 & each
+		binary.LittleEndian.PutUint64(b[8*i:], digits+'0'*each+isLetter*('a'-'0'-10))
 	}
 }
 

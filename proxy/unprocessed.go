@@ -19,11 +19,21 @@ const refusalPauseMax = 100 * time.Millisecond
 // sendUntilProcessed makes one attempt, which begins at e. If a member refuses twice, another one gets the
 // request, unless it belongs to this one. After timeouts.response_header without a taker, all are overloaded.
 func (x *exchange) sendUntilProcessed(table *balancer.Table, e *balancer.Endpoint) (f fault, sent bool) {
+	if f, sent = x.attempt.run(e, x.attempts == 1); x.attempt.notProcessed {
+		return x.sendAgain(table, e, f, sent) // its variables are not on the stack of each request
+	}
+	return f, sent
+}
+
+// sendAgain continues after the first refusal, whose result was f and sent.
+func (x *exchange) sendAgain(table *balancer.Table, e *balancer.Endpoint, f fault, sent bool) (fault, bool) {
 	r, a := &x.request, &x.attempt
 	var by time.Time
 	var refusers []*balancer.Upstream
 	for refusals := 1; ; refusals++ {
-		f, sent = a.run(e, x.attempts == 1 && refusals == 1)
+		if refusals > 1 {
+			f, sent = a.run(e, false)
+		}
 		if !a.notProcessed || !a.mayRepeat(sent) {
 			return f, sent
 		}

@@ -3,37 +3,100 @@ package proxy
 import (
 	"sync"
 	"time"
+
+	"jetway/proxy/http2"
+	"jetway/proxy/tcp"
 )
 
+// quietWaitMax replaces clientWatchDelay for as long as the client is known to be silent. So the usual time of an
+// application costs no more than a response that comes at once.
+const quietWaitMax = acknowledgeTimeout - clientWatchDelay
+
 // waitTimer limits the first part of a wait for a member to about
-// clientWatchDelay. Then it sets a read deadline in the past, which wakes the
+// clientWatchDelay, or quietWaitMax. Then it sets a read deadline in the past, which wakes the
 // reader.
 //
 // It needs one timer for each exchange. A read deadline for each wait would
 // need one for each connection: with 1,000 members they would be set for almost
 // every request, and none would be in the CPU cache.
 type waitTimer struct {
+	quiet     bool   // the client's connection calls hurryFunc
+	hurryFunc func() // hurry, without an allocation
+
 	mu      sync.Mutex  // guards all below
 	mc      *memberConn // the connection that is waited for; nil: none, or the timer has fired
+	began   time.Time
 	firesAt time.Time   // when the timer fires
 	timer   *time.Timer // nil until first used
 }
 
-// start starts the timer for mc. It fires after about clientWatchDelay. If the
-// timer already runs, start keeps it, even if it fires up to half of this time too
-// early: setting a timer costs more than most other steps of a request.
-func (w *waitTimer) start(mc *memberConn, now time.Time) {
-	w.mu.Lock()
-	w.mc = mc
-	if left := w.firesAt.Sub(now); left < clientWatchDelay/2 || left > clientWatchDelay {
-		w.firesAt = now.Add(clientWatchDelay)
-		if w.timer == nil {
-			w.timer = time.AfterFunc(clientWatchDelay, w.fire)
-		} else {
-			w.timer.Reset(clientWatchDelay)
-		}
+// startWaitTimer begins a wait for the member that must end by by; zero: no limit.
+func (a *attempt) startWaitTimer(now, by time.Time) {
+	w, c := &a.waitTimer, a.request.conn
+	_, hasLoop := c.socket.(*tcp.Socket)
+	canWatch := c.carrier != nil || hasLoop && (c.tls || c.requestCount > 0) // otherwise it can cost a system call
+	if !canWatch || a.upload.started || a.request.watch.ended != nil || !by.IsZero() && by.Sub(now) <= quietWaitMax {
+		w.start(a.mc, now, clientWatchDelay)
+		return
 	}
+	if w.start(a.mc, now, quietWaitMax); w.hurryFunc == nil {
+		w.hurryFunc = w.hurry
+	}
+	switch s := c.socket.(type) {
+	case *tcp.Socket:
+		w.quiet = s.Watch(w.hurryFunc, true)
+	case *http2.Stream:
+		s.WhenCancelled(w.hurryFunc)
+		w.quiet = true
+	}
+	if !w.quiet {
+		w.hurry()
+	}
+}
+
+func (a *attempt) stopWaitTimer() {
+	w, c := &a.waitTimer, a.request.conn
+	if w.stop(a.mc); !w.quiet {
+		return
+	}
+	switch s := c.socket.(type) {
+	case *tcp.Socket:
+		s.Unwatch()
+	case *http2.Stream:
+		s.WhenCancelled(nil)
+	}
+	w.quiet = false
+	c.recentTime = c.recentTime.Add(time.Since(c.recentTime)) // costs half of time.Now
+}
+
+// start starts the timer for mc.
+func (w *waitTimer) start(mc *memberConn, now time.Time, delay time.Duration) {
+	w.mu.Lock()
+	w.mc, w.began = mc, now
+	w.setLocked(now, delay)
 	w.mu.Unlock()
+}
+
+// setLocked keeps a timer that already runs, even if it fires a little too early: setting a timer costs
+// more than most other steps of a request.
+func (w *waitTimer) setLocked(now time.Time, delay time.Duration) {
+	if left := w.firesAt.Sub(now); left > 0 && left >= delay-clientWatchDelay/2 && left <= delay {
+		return
+	}
+	if w.firesAt = now.Add(delay); w.timer == nil {
+		w.timer = time.AfterFunc(delay, w.fire)
+	} else {
+		w.timer.Reset(delay)
+	}
+}
+
+// hurry shortens the wait to clientWatchDelay.
+func (w *waitTimer) hurry() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if now := time.Now(); w.mc != nil {
+		w.setLocked(now, clientWatchDelay-now.Sub(w.began))
+	}
 }
 
 // stop stops the timer. If it has fired, mc has a read deadline in the past.

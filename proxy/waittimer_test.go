@@ -36,7 +36,7 @@ func TestAlarm(t *testing.T) {
 		// Many connections, one after the other, get their response in time.
 		for range 50 {
 			d, mc := conn()
-			a.start(mc, time.Now())
+			a.start(mc, time.Now(), clientWatchDelay)
 			wait(clientWatchDelay / 7)
 			a.stop(mc)
 			if mc.SetReadBy(time.Time{}); len(d.at) > 0 {
@@ -49,7 +49,7 @@ func TestAlarm(t *testing.T) {
 			wait(pause)
 			d, mc := conn()
 			began := time.Now()
-			a.start(mc, began)
+			a.start(mc, began, clientWatchDelay)
 			wait(3 * clientWatchDelay)
 			a.stop(mc)
 			if len(d.at) != 1 {
@@ -63,6 +63,17 @@ func TestAlarm(t *testing.T) {
 				t.Fatal("the deadline in the past stays")
 			}
 		}
-		wait(time.Second)
+		// A long wait ends when the client sends something or leaves, but not before clientWatchDelay.
+		for _, c := range []struct{ hurry, want time.Duration }{{0, clientWatchDelay}, {2 * clientWatchDelay, 2 * clientWatchDelay}, {time.Second, quietWaitMax}} {
+			d, mc := conn()
+			began := time.Now()
+			a.start(mc, began, quietWaitMax)
+			wait(c.hurry)
+			a.hurry()
+			wait(time.Second)
+			if a.stop(mc); len(d.at) != 1 || d.at[0].Sub(began) != c.want {
+				t.Errorf("%+v: woken at %v", c, d.at)
+			}
+		}
 	})
 }

@@ -1,5 +1,7 @@
 package http1
 
+import "encoding/binary"
+
 // Character classes. Each table has one character per byte value: '1' if the
 // byte belongs to the class, '0' if not.
 const (
@@ -53,7 +55,16 @@ func allInClass(b []byte, table string) bool {
 }
 
 // ValidValue reports whether b can be the value of a header.
-func ValidValue(b []byte) bool { return allInClass(b, valueChars) }
+func ValidValue(b []byte) bool {
+	const each = 0x0101010101010101
+	for ; len(b) >= 8; b = b[8:] { // eight bytes at a time, until one is below the blank or is DEL
+		n := binary.LittleEndian.Uint64(b)
+		if del := n ^ 0x7f*each; ((n-' '*each)&^n|(del-each)&^del)&(0x80*each) != 0 {
+			break
+		}
+	}
+	return allInClass(b, valueChars)
+}
 
 // lower converts an ASCII letter to lower case.
 func lower(c byte) byte {

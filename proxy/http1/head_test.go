@@ -505,3 +505,17 @@ func TestManyEmptyLines(t *testing.T) {
 		t.Errorf("the headers end at %d, continue at %d", n, next)
 	}
 }
+
+// TestValidValue: each byte counts the same at each place, whatever is beside it.
+func TestValidValue(t *testing.T) {
+	for _, other := range []byte{' ', '~', 0x80, 0xff} {
+		for c := range 256 {
+			for at := range 17 {
+				b := bytes.Repeat([]byte{other}, 17)
+				if b[at] = byte(c); ValidValue(b) != (valueChars[c] == '1') {
+					t.Fatalf("%q: %v", b, ValidValue(b))
+				}
+			}
+		}
+	}
+}

@@ -1,6 +1,9 @@
 package http1
 
-import "bytes"
+import (
+	"bytes"
+	"slices"
+)
 
 // kind groups header fields by what a proxy must do with them.
 type kind uint8
@@ -116,8 +119,9 @@ func (h *Header) parse(b []byte, fieldsMax int, rules *Rules, corrected bool) Er
 		if colon == 0 || colon == len(line) || line[colon] != ':' {
 			return BadHeader
 		}
-		h.Fields = append(h.Fields, Field{Name: line[:colon], Value: Trim(line[colon+1:]), Line: whole})
-		f := &h.Fields[len(h.Fields)-1]
+		h.Fields = slices.Grow(h.Fields, 1)[:len(h.Fields)+1]
+		f := &h.Fields[len(h.Fields)-1] // it is filled in its place, because a copy is slow
+		f.Name, f.Value, f.Line = line[:colon], Trim(line[colon+1:]), whole
 		if rules != nil {
 			f.kind, f.Drop = classifyRequestHeader(f.Name, rules)
 		} else {
@@ -125,7 +129,7 @@ func (h *Header) parse(b []byte, fieldsMax int, rules *Rules, corrected bool) Er
 		}
 		// Other control characters are invalid, too, but harmless where Jetway does
 		// not read the value (RFC 9110, 5.5). Some cookies have them.
-		if !corrected && !allInClass(f.Value, valueChars) && (rules == nil || f.kind != kindOther || !allInClass(f.Value, looseValueChars)) {
+		if !corrected && !ValidValue(f.Value) && (rules == nil || f.kind != kindOther || !allInClass(f.Value, looseValueChars)) {
 			return BadHeader
 		}
 		if f.kind != kindOther && !f.Drop {

@@ -57,7 +57,7 @@ func (p *ResponseParser) Mistakes(report func(m Mistake, line []byte)) {
 	if p.corrector == nil {
 		return
 	}
-	for m, line := range p.corrector.found {
+	for m, line := range &p.corrector.found {
 		if line != nil {
 			report(Mistake(m), line)
 		}
