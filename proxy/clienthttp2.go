@@ -139,7 +139,7 @@ func (t *frameTransport) Send(b []byte) (err error) {
 		}
 	}()
 	c.stream.SetWriteTimeout(c.server.activeConfig.Load().Timeouts.ResponseIdle, time.Now())
-	_, err = c.stream.Write(b)
+	_, err = c.write(b)
 	return err
 }
 

@@ -121,6 +121,20 @@ func (w *response) sendContinue(head *http1.Request) {
 	}
 }
 
+// write writes b to the client. TLS writes each record by itself, so the kernel is told to join them to larger packets.
+func (c *clientConn) write(b []byte) (sent int, err error) {
+	const record = 16 << 10
+	for s, hasLoop := c.socket.(*tcp.Socket); c.tls && hasLoop && len(b)-sent > record; {
+		s.HoldNextWrite()
+		n, err := c.stream.Write(b[sent : sent+record])
+		if sent += n; err != nil {
+			return sent, err
+		}
+	}
+	n, err := c.stream.Write(b[sent:])
+	return sent + n, err
+}
+
 // send writes b to the client.
 func (w *response) send(b []byte) fault {
 	c := w.conn
@@ -128,7 +142,7 @@ func (w *response) send(b []byte) fault {
 	if w.long { // otherwise it waits since the response began
 		c.setWaitingForClientSince(time.Now())
 	}
-	n, err := c.stream.Write(b)
+	n, err := c.write(b)
 	w.bytes += int64(n)
 	if err != nil {
 		c.left.Store(true)
