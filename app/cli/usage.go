@@ -39,7 +39,7 @@ is not over have no id yet.`,
 	}
 	cl := clientFlags(c)
 	c.Flags().StringVarP(&output, "output", "o", "table", "`format`: table, json, csv or records")
-	c.Flags().String("from", "", "the first month or day, or a `time` such as 2026-03-01T00:00+01:00 (default: this month)")
+	c.Flags().String("from", "", "the first month or day, or a `time` such as 2026-03-01T00:00+01:00 (default: this month, or that of an earlier --to)")
 	c.Flags().String("to", "", "the last month or day, or the `time` of the end (default: now)")
 	c.Flags().String("tenant", "", "only the tenant with this `name`")
 	c.Flags().BoolVar(&partial, "partial", false, "print the numbers also if some are missing")
@@ -84,7 +84,7 @@ is not over have no id yet.`,
 			return err
 		}
 		if printMissing(c.ErrOrStderr(), v.Missing); len(v.Missing) > 0 && !partial {
-			return errors.New("the numbers would be too low; add --partial to get them anyway")
+			return errors.New("the numbers could be wrong; add --partial to get them anyway")
 		}
 		return print(c.OutOrStdout(), &v)
 	}

@@ -26,6 +26,7 @@ import (
 //	PERIOD.open        the journal, to which counts are appended
 //	PERIOD[_N].closing the journal, while its records are written
 //	PERIOD[_N].jsonl   the records; they never change
+//	PERIOD[_N].seal    what they were, see seal
 //
 // Counts that come after the records were written, as after a full disk, get a new journal, and their
 // records a number N from 2. A lock on the folder lets both processes of an upgrade use it.
@@ -33,6 +34,7 @@ const (
 	openSuffix    = ".open"
 	closingSuffix = ".closing"
 	recordsSuffix = ".jsonl"
+	sealSuffix    = ".seal"
 
 	// closeAfter is how long after its end a period is closed.
 	closeAfter = 2 * flushEvery
@@ -55,6 +57,9 @@ type file struct {
 	size         int64
 }
 
+// hasRecords reports whether the file is no journal. A seal stands for records that are missing.
+func (in *file) hasRecords() bool { return in.suffix == recordsSuffix || in.suffix == sealSuffix }
+
 func (f *folder) pathOf(stem, suffix string) string { return filepath.Join(f.path, stem+suffix) }
 
 // lock waits until no other process uses the folder.
@@ -70,9 +75,10 @@ func (f *folder) lock() (unlock func(), err error) {
 	return func() { syscall.Flock(int(dir.Fd()), syscall.LOCK_UN); dir.Close() }, nil // a child that is being started can have a copy
 }
 
-// list returns the files with usage, in the order of their periods.
+// list returns the files with usage, in the order of their periods. It has a seal only if its records are missing.
 func (f *folder) list() (list []file, err error) {
 	entries, err := os.ReadDir(f.path)
+	stems := map[string]bool{} // with records, or with the journal for them; both come before the seal
 	for _, e := range entries {
 		suffix := filepath.Ext(e.Name())
 		stem := strings.TrimSuffix(e.Name(), suffix)
@@ -80,7 +86,9 @@ func (f *folder) list() (list []file, err error) {
 		first, last, _ := strings.Cut(times, "-")
 		from, err1 := time.Parse(periodLayout, first)
 		to, err2 := time.Parse(periodLayout, last)
-		if err1 == nil && err2 == nil && strings.Trim(part, "0123456789") == "" && (suffix == openSuffix || suffix == closingSuffix || suffix == recordsSuffix) {
+		stems[stem] = stems[stem] || suffix == closingSuffix || suffix == recordsSuffix
+		isUsage := suffix == openSuffix || suffix == closingSuffix || suffix == recordsSuffix || suffix == sealSuffix && !stems[stem]
+		if isUsage && err1 == nil && err2 == nil && strings.Trim(part, "0123456789") == "" {
 			list = append(list, file{period: period{from.Unix(), to.Unix()}, stem: stem, suffix: suffix})
 		}
 	}
@@ -157,6 +165,40 @@ func (f *folder) compact(journal *file) {
 
 // read calls add for each line of a file, and returns the number of those that it cannot read.
 func (f *folder) read(in *file, add func(payer, *meter.Counts)) (damaged int, err error) {
+	if in.hasRecords() {
+		return f.readRecords(in, func(r *Record) { add(payer{r.Tenant, r.Service}, new(r.Counts())) })
+	}
+	return f.eachLine(in, func(line []byte) bool {
+		if line, isWhole := bytes.CutSuffix(line, []byte("\n")); isWhole && string(line) != journalMark[:len(journalMark)-1] { // a crash can leave a part of a line
+			p, c, ok := parseJournalLine(line)
+			if ok {
+				add(p, &c)
+			}
+			return ok
+		}
+		return true
+	})
+}
+
+// readRecords is read for a file with records. It leaves out those whose ID has come before.
+func (f *folder) readRecords(in *file, add func(*Record)) (damaged int, err error) {
+	if in.suffix == sealSuffix {
+		return 0, nil
+	}
+	seen := map[string]bool{}
+	return f.eachLine(in, func(line []byte) bool {
+		line = bytes.TrimSpace(bytes.TrimPrefix(line, []byte("\ufeff"))) // as an editor can save it
+		r, ok := parseRecord(line)
+		if ok && !seen[r.ID] {
+			seen[r.ID] = r.ID != ""
+			add(&r)
+		}
+		return ok || len(line) == 0
+	})
+}
+
+// eachLine calls use for each line with its end, and returns the number of those that are too long, or that use refuses.
+func (f *folder) eachLine(in *file, use func(line []byte) bool) (damaged int, err error) {
 	var source io.Reader = io.NewSectionReader(in.journal, 0, in.size)
 	if in.journal == nil {
 		opened, err := os.Open(f.pathOf(in.stem, in.suffix))
@@ -168,27 +210,14 @@ func (f *folder) read(in *file, add func(payer, *meter.Counts)) (damaged int, er
 	}
 	for lines := bufio.NewReaderSize(source, 64<<10); ; {
 		line, err := lines.ReadSlice('\n')
-		var r Record
 		switch {
-		case err == io.EOF && (len(line) == 0 || in.suffix != recordsSuffix): // a crash can leave a part of a line in a journal
-			return damaged, nil
-		case err == bufio.ErrBufferFull:
-			damaged++
-		case err != nil && err != io.EOF:
+		case err != nil && err != io.EOF && err != bufio.ErrBufferFull:
 			return damaged, err
-		case in.suffix == recordsSuffix:
-			if json.Unmarshal(line, &r) != nil || r.Version != formatVersion {
-				damaged++
-				continue
-			}
-			c := r.Counts()
-			add(payer{r.Tenant, r.Service}, &c)
-		case string(line) != journalMark:
-			if p, c, ok := parseJournalLine(line[:len(line)-1]); ok {
-				add(p, &c)
-			} else {
-				damaged++
-			}
+		case err == bufio.ErrBufferFull || !use(line):
+			damaged++
+		}
+		if err == io.EOF {
+			return damaged, nil
 		}
 	}
 }
@@ -214,7 +243,7 @@ func (f *folder) snapshot(of period) (list []file, release func(), err error) {
 		if err != nil || in.to <= of.from || in.from >= of.to || in.suffix == closingSuffix && exists(f.pathOf(in.stem, recordsSuffix)) {
 			continue
 		}
-		if in.suffix != recordsSuffix {
+		if !in.hasRecords() {
 			if in.journal, err = os.Open(f.pathOf(in.stem, in.suffix)); err == nil {
 				in.size, err = in.journal.Seek(0, io.SeekEnd)
 			}
@@ -242,7 +271,7 @@ func (f *folder) tidy(now, removeBefore time.Time) (damaged []string, err error)
 	list, err := f.list()
 	for _, in := range list {
 		switch {
-		case in.suffix == recordsSuffix && in.to < removeBefore.Unix():
+		case in.hasRecords() && in.to < removeBefore.Unix():
 			err = errors.Join(err, f.remove(in))
 		case in.suffix == closingSuffix, in.suffix == openSuffix && in.to <= now.Add(-closeAfter).Unix():
 			keptAs, closeErr := f.close(in)
@@ -267,6 +296,7 @@ func (f *folder) removedUntil() (until time.Time, ok bool) {
 
 func (f *folder) remove(in file) error {
 	err := os.Remove(f.pathOf(in.stem, in.suffix)) // first, because the disk can be full
+	os.Remove(f.pathOf(in.stem, sealSuffix))       // if it stays, it is removed the next time
 	if until, _ := f.removedUntil(); err == nil && until.Unix() < in.to {
 		err = files.ReplaceText(filepath.Join(f.path, removedFile), 0o640, time.Unix(in.to, 0), "")
 	}
@@ -277,44 +307,55 @@ func (f *folder) remove(in file) error {
 func (f *folder) close(in file) (damagedKeptAs string, err error) {
 	if in.suffix == openSuffix {
 		from := f.pathOf(in.stem, openSuffix)
-		for n := 2; exists(f.pathOf(in.stem, recordsSuffix)) || exists(f.pathOf(in.stem, closingSuffix)); n++ {
+		isTaken := func(suffix string) bool { return exists(f.pathOf(in.stem, suffix)) }
+		for n := 2; isTaken(recordsSuffix) || isTaken(closingSuffix) || isTaken(sealSuffix); n++ {
 			in.stem = fmt.Sprintf("%s_%d", in.period, n)
 		}
 		in.suffix = closingSuffix
 		err = os.Rename(from, f.pathOf(in.stem, in.suffix))
 	}
-	damaged := 0
+	var s seal
 	if records := f.pathOf(in.stem, recordsSuffix); err == nil && !exists(records) {
 		err = files.Replace(records, 0o640, time.Time{}, func(to *os.File) (err error) {
-			out := bufio.NewWriter(to)
-			damaged, err = f.writeRecords(out, &in, true)
-			return errors.Join(err, out.Flush())
+			if s, err = f.writeRecords(to, &in); err == nil {
+				err = f.writeSeal(in.stem, s)
+			}
+			return err
 		})
 	}
 	switch {
 	case err != nil:
 		return "", err
-	case damaged > 0:
+	case s.lost > 0:
 		return files.KeepDamaged(f.pathOf(in.stem, in.suffix)), nil
 	}
 	return "", os.Remove(f.pathOf(in.stem, in.suffix))
 }
 
-// writeRecords writes the records of a file. final says that they get IDs.
-func (f *folder) writeRecords(w io.Writer, in *file, final bool) (damaged int, err error) {
+// recordsOf calls add with the records of a file as they are stored, or as they would be, but without IDs.
+func (f *folder) recordsOf(in *file, add func(*Record)) (damaged int, err error) {
+	if in.hasRecords() {
+		return f.readRecords(in, add)
+	}
 	t := tally{}
 	damaged, err = f.read(in, t.add)
-	out := json.NewEncoder(w)
+	from, to := in.times()
 	for _, p := range t.payers() {
-		r := Record{Version: formatVersion, LoadBalancer: f.name, Tenant: p.tenant, Service: p.service, Amounts: AmountsOf(t[p])}
-		if r.From, r.To = in.times(); final {
-			r.ID = f.node + "/" + in.stem + "/" + p.service + "/" + p.tenant
-		}
-		if err == nil {
-			err = out.Encode(&r)
-		}
+		add(&Record{Version: formatVersion, LoadBalancer: f.name, From: from, To: to, Tenant: p.tenant, Service: p.service, Amounts: AmountsOf(t[p])})
 	}
 	return damaged, err
+}
+
+// writeRecords writes the records of a journal, and returns their seal.
+func (f *folder) writeRecords(w io.Writer, in *file) (s seal, err error) {
+	buffer := bufio.NewWriter(w) // Flush returns the first error of all writes
+	out := json.NewEncoder(buffer)
+	s.lost, err = f.recordsOf(in, func(r *Record) {
+		r.ID = f.node + "/" + in.stem + "/" + r.Service + "/" + r.Tenant
+		s.add(payer{r.Tenant, r.Service}, new(r.Counts()))
+		out.Encode(r)
+	})
+	return s, errors.Join(err, buffer.Flush())
 }
 
 // payers returns the keys, sorted.

@@ -2,6 +2,7 @@ package usage
 
 import (
 	"bytes"
+	"encoding/json"
 	"math"
 	"strconv"
 	"time"
@@ -51,6 +52,13 @@ type Record struct {
 	Amounts
 }
 
+// parseRecord reads a line of a file with records. ok is false if it has none, or its numbers contradict each other.
+func parseRecord(line []byte) (r Record, ok bool) {
+	err := json.Unmarshal(line, &r)
+	c := r.Counts()
+	return r, err == nil && r.Version == formatVersion && r.Requests == c.Requests() && r.MemberSeconds >= 0 && r.QueueSeconds >= 0
+}
+
 // payer is what has one record in each period.
 type payer struct{ tenant, service string }
 
@@ -90,13 +98,17 @@ const journalMark = "jetway usage 1\n"
 
 func (t tally) appendLines(b []byte) []byte {
 	for p, c := range t {
-		b = append(append(append(b, p.tenant...), '\t'), p.service...)
-		for _, n := range c {
-			b = strconv.AppendUint(append(b, '\t'), n, 10)
-		}
-		b = append(b, '\n')
+		b = appendJournalLine(b, p, c)
 	}
 	return b
+}
+
+func appendJournalLine(b []byte, p payer, c *meter.Counts) []byte {
+	b = append(append(append(b, p.tenant...), '\t'), p.service...)
+	for _, n := range c {
+		b = strconv.AppendUint(append(b, '\t'), n, 10)
+	}
+	return append(b, '\n')
 }
 
 func parseJournalLine(line []byte) (p payer, c meter.Counts, ok bool) {

@@ -1,13 +1,11 @@
 package usage
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -47,28 +45,37 @@ type part struct {
 	Records []Record `json:",omitempty"`
 	Gaps    []string `json:",omitempty"` // why it may be too low
 	Refusal string   `json:",omitempty"` // what is wrong with the query
+	// Peers has those that it has seen in that time, by node, each with where this is noted. The one who asks can be new, or
+	// have lost its state.
+	Peers map[string]string `json:",omitempty"`
 }
 
 // recordsMax limits the records in the answer of one load balancer.
 const recordsMax = 500_000
 
+// lastSecond is the last time that JSON can hold, at the end of the year 9999.
+const lastSecond = 253402300799
+
 // ParseTime reads a month, a day, or a time as in RFC 3339. Without a zone, it is in UTC. For an end, a month or a
 // day counts as a whole.
 func ParseTime(text string, isEnd bool) (time.Time, error) {
+	text = strings.Replace(strings.TrimSpace(text), " ", "T", 1) // as the table prints it
 	for _, form := range []struct {
 		layout       string
 		months, days int
 	}{{"2006-01", 1, 0}, {time.DateOnly, 0, 1}, {time.RFC3339, 0, 0}, {"2006-01-02T15:04Z07:00", 0, 0}, {"2006-01-02T15:04:05", 0, 0}, {"2006-01-02T15:04", 0, 0}} {
-		if t, err := time.Parse(form.layout, text); err == nil && isEnd {
-			return t.AddDate(0, form.months, form.days).UTC(), nil
-		} else if err == nil {
-			return t.UTC(), nil
+		t, err := time.Parse(form.layout, text)
+		if isEnd {
+			t = t.AddDate(0, form.months, form.days)
+		}
+		if err == nil {
+			return time.Unix(min(max(t.Unix(), 0), lastSecond), 0).UTC(), nil
 		}
 	}
 	return time.Time{}, errors.New("expected a month, a day or a time, such as 2026-03, 2026-03-31 or 2026-03-31T22:00+02:00")
 }
 
-// NewQuery returns the query for a beginning and an end as users write them. Empty: this month, and up to now.
+// NewQuery returns the query for a beginning and an end as users write them. Empty: from the month of the end on, and up to now.
 func NewQuery(from, to string, now time.Time) (q Query, err error) {
 	q.From, _ = meter.Bounds(meter.DateOf(now), true)
 	if from != "" {
@@ -85,6 +92,9 @@ func NewQuery(from, to string, now time.Time) (q Query, err error) {
 	if q.To, err = ParseTime(to, true); err != nil {
 		return q, fmt.Errorf("to is %q; %w", to, err)
 	}
+	if last := q.To.Add(-time.Second); from == "" && last.Before(now) {
+		q.From, _ = meter.Bounds(meter.DateOf(last), true)
+	}
 	if !q.To.After(q.From) {
 		return q, fmt.Errorf("the time from %s to %s is empty; expected from before to", q.From.Format(time.RFC3339), q.To.Format(time.RFC3339))
 	}
@@ -97,16 +107,8 @@ func (k *Keeper) Usage(ctx context.Context, q Query) (Result, error) {
 	own := standby.Answer{Name: k.Name, Node: k.Node}
 	own.Body, own.Err = k.answerUsage(ctx, question)
 	answers := append([]standby.Answer{own}, k.ask(ctx, askUsage, question)...)
-	r, err := sumUp(q, answers)
-	seen := k.seenPeers()
-	for _, a := range answers {
-		delete(seen, a.Node)
-	}
-	maps.DeleteFunc(seen, func(_ string, at time.Time) bool { return at.Add(allSpentEvery).Before(q.From) })
-	for _, node := range slices.Sorted(maps.Keys(seen)) {
-		r.Missing = append(r.Missing, Missing{node, fmt.Sprintf("it was a peer until %s; if it is gone for good, remove %s", seen[node].UTC().Format(time.RFC3339), k.peerPath(node))})
-	}
-	if unreached := k.Peers.Unreached(); len(unreached) > 0 && len(seen) == 0 {
+	r, gone, err := sumUp(q, answers)
+	if unreached := k.Peers.Unreached(); len(unreached) > 0 && gone == 0 {
 		r.Missing = append(r.Missing, Missing{strings.Join(unreached, " or "), "it is not connected"})
 	}
 	return r, err
@@ -122,10 +124,13 @@ func ReadFolder(path string, q Query) (Result, error) {
 	}
 	p, err := f.answer(context.Background(), q, time.Now())
 	body, _ := json.Marshal(p) // never fails
-	return sumUp(q, []standby.Answer{{Name: path, Body: body, Err: err}})
+	r, _, err := sumUp(q, []standby.Answer{{Name: path, Body: body, Err: err}})
+	return r, err
 }
 
-func sumUp(q Query, answers []standby.Answer) (Result, error) {
+// sumUp adds up the answers. gone is the number of peers that one of them has seen, and that have not answered.
+func sumUp(q Query, answers []standby.Answer) (r Result, gone int, err error) {
+	peers := map[string][]string{}
 	r, all := Result{From: q.From, To: q.To, LoadBalancers: []string{}, Missing: []Missing{}}, tally{}
 	if r.To.IsZero() {
 		r.To = time.Now().UTC().Truncate(time.Second)
@@ -141,11 +146,14 @@ func sumUp(q Query, answers []standby.Answer) (Result, error) {
 			r.Missing = append(r.Missing, Missing{a.Name, a.Err.Error()})
 			continue
 		case p.Refusal != "":
-			return r, fmt.Errorf("%s: %s", a.Name, p.Refusal)
+			return r, 0, fmt.Errorf("%s: %s", a.Name, p.Refusal)
 		}
 		r.LoadBalancers, r.Records = append(r.LoadBalancers, a.Name), append(r.Records, p.Records...)
 		for _, gap := range p.Gaps {
 			r.Missing = append(r.Missing, Missing{a.Name, gap})
+		}
+		for node, text := range p.Peers {
+			peers[node] = append(peers[node], text)
 		}
 		for _, s := range p.Sums {
 			c := s.Counts()
@@ -153,8 +161,14 @@ func sumUp(q Query, answers []standby.Answer) (Result, error) {
 			total.Add(&c)
 		}
 	}
+	for _, a := range answers {
+		delete(peers, a.Node)
+	}
+	for _, node := range slices.Sorted(maps.Keys(peers)) {
+		r.Missing = append(r.Missing, Missing{node, "it was a peer; if it is gone for good, remove " + strings.Join(peers[node], " and ")})
+	}
 	r.Sums, r.Total = all.sums(), AmountsOf(&total)
-	return r, nil
+	return r, len(peers), nil
 }
 
 func (t tally) sums() []Sum {
@@ -187,6 +201,12 @@ func (k *Keeper) answerUsage(ctx context.Context, question []byte) ([]byte, erro
 	if err != nil {
 		return nil, err
 	}
+	p.Peers = map[string]string{}
+	for node, at := range k.seenPeers() {
+		if !at.Add(allSpentEvery).Before(q.From) {
+			p.Peers[node] = fmt.Sprintf("%s on %s (last seen %s)", k.peerPath(node), k.Name, at.UTC().Format(time.RFC3339))
+		}
+	}
 	return json.Marshal(p)
 }
 
@@ -205,17 +225,22 @@ func (f *folder) answer(ctx context.Context, q Query, now time.Time) (p part, er
 			return part{Refusal: fmt.Sprintf("the records from %s to %s cannot be divided; expected times at which a period begins or ends, see usage.period",
 				from.Format(time.RFC3339), to.Format(time.RFC3339))}, nil
 		}
-		damaged := 0
-		damaged, err = f.read(in, func(who payer, c *meter.Counts) {
-			if q.Tenant == nil || *q.Tenant == who.tenant {
-				all.add(who, c)
+		var found seal
+		found.lost, err = f.recordsOf(in, func(r *Record) {
+			who, c := payer{r.Tenant, r.Service}, r.Counts()
+			if found.add(who, &c); q.Tenant != nil && *q.Tenant != r.Tenant {
+				return
+			}
+			if all.add(who, &c); q.Records {
+				p.Records = append(p.Records, *r)
 			}
 		})
-		if damaged > 0 {
-			p.Gaps = append(p.Gaps, fmt.Sprintf("%d lines of %s are damaged", damaged, f.pathOf(in.stem, in.suffix)))
-		}
-		if err == nil && q.Records {
-			p.Records, err = f.appendRecords(p.Records, in, q.Tenant)
+		if found.lost > 0 {
+			p.Gaps = append(p.Gaps, fmt.Sprintf("%d lines of %s are damaged", found.lost, f.pathOf(in.stem, in.suffix)))
+		} else if in.hasRecords() {
+			if gap := f.checkSeal(in.stem, found); gap != "" {
+				p.Gaps = append(p.Gaps, gap)
+			}
 		}
 		if len(p.Records) > recordsMax {
 			return part{Refusal: fmt.Sprintf("there are more than %d records; ask for a shorter time, or read the files in %s", recordsMax, f.path)}, nil
@@ -224,23 +249,4 @@ func (f *folder) answer(ctx context.Context, q Query, now time.Time) (p part, er
 	}
 	p.Sums = all.sums()
 	return p, err
-}
-
-// appendRecords appends the records of a file as they are stored, or as they would be.
-func (f *folder) appendRecords(list []Record, in *file, only *string) (_ []Record, err error) {
-	var text []byte
-	if in.suffix == recordsSuffix {
-		text, err = os.ReadFile(f.pathOf(in.stem, in.suffix))
-	} else {
-		var b bytes.Buffer
-		_, err = f.writeRecords(&b, in, false)
-		text = b.Bytes()
-	}
-	for line := range bytes.Lines(text) {
-		var r Record
-		if json.Unmarshal(line, &r) == nil && r.Version == formatVersion && (only == nil || *only == r.Tenant) {
-			list = append(list, r)
-		}
-	}
-	return list, err
 }

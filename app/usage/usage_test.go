@@ -252,6 +252,7 @@ func TestStoredFiles(t *testing.T) {
 		stem    = "20260301T0000Z-20260302T0000Z"
 		line    = "acme.com\tshop\t0\t7\t0\t2\t1\t2\t100\t2000\t1500000\t250\n"
 		journal = "jetway usage 1\n" + line
+		sealed  = "jetway usage-seal 1\nrecords 1\nsum 442379c9\nlost 0\n"
 		record  = `{"version":1,"id":"lb1-7/` + stem + `/shop/acme.com","load_balancer":"lb1","from":"2026-03-01T00:00:00Z","to":"2026-03-02T00:00:00Z",` +
 			`"tenant":"acme.com","service":"shop","requests":10,"status_1xx":0,"status_2xx":7,"status_3xx":0,"status_4xx":2,"status_5xx":1,"refused":2,` +
 			`"bytes_in":100,"bytes_out":2000,"member_seconds":1.5,"queue_seconds":0.00025}` + "\n"
@@ -266,6 +267,8 @@ func TestStoredFiles(t *testing.T) {
 		"damaged":        {map[string]string{".open": journal + "\x00\x00" + line}, 10, 1},
 		"closing":        {map[string]string{".closing": journal}, 10, 0},
 		"nearly closed":  {map[string]string{".closing": journal, ".jsonl": record}, 10, 0},
+		"sealed":         {map[string]string{".seal": sealed, ".jsonl": record}, 10, 0},
+		"only sealed":    {map[string]string{".seal": sealed, ".closing": journal}, 10, 0},
 		"late":           {map[string]string{".open": journal, ".jsonl": record}, 20, 0},
 		"late and crash": {map[string]string{".open": journal, ".closing": journal}, 20, 0},
 	} {
@@ -278,7 +281,7 @@ func TestStoredFiles(t *testing.T) {
 		after, err3 := ReadFolder(f.path, Query{Records: true})
 		text, _ := os.ReadFile(f.pathOf(stem, recordsSuffix))
 		if err1 != nil || err2 != nil || err3 != nil || before.Total != after.Total || after.Total.Requests != c.requests || string(text) != record ||
-			len(before.Missing) != c.damaged || len(damaged) != c.damaged || len(after.Records) == 2 && after.Records[0].ID == after.Records[1].ID {
+			len(before.Missing) != c.damaged || len(after.Missing) != c.damaged || len(damaged) != c.damaged || len(after.Records) == 2 && after.Records[0].ID == after.Records[1].ID {
 			t.Errorf("%s: %v %v %v\n%+v\n%+v\n%s", name, err1, err2, err3, before, after, text)
 		}
 		if q, _ := NewQuery("2026-03-01T12:00", "2026-03", time.Now()); name == "open" {
@@ -353,4 +356,73 @@ func TestAdvise(t *testing.T) {
 	if helped < 100 {
 		t.Errorf("the advice helped in %d of 300 scenes", helped)
 	}
+}
+
+// What people and tools do to a file of records either changes no sum, or is reported.
+func TestChangedRecords(t *testing.T) {
+	f, p := folder{path: t.TempDir(), node: "n"}, period{0, 60}
+	counts := tally{{"a", "shop"}: {1, 2, 0, 0, 0, 0, 77, 88, 1001}, {"b", "shop"}: {0, 4}}
+	closeAll := func() {
+		_, err := f.tidy(time.Now(), time.Time{})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	f.add(p, counts)
+	closeAll()
+	path := f.pathOf(p.String(), recordsSuffix)
+	raw, _ := os.ReadFile(path)
+	text := string(raw)
+	first, second, _ := strings.Cut(text, "\n")
+	for _, c := range [][2]string{
+		{text + text, ""},
+		{"\ufeff" + strings.ReplaceAll(second+"\n"+first, "\n", "\r\n"), ""},
+		{"", "has 0 records, but was written with 2"},
+		{first + "\n", "has 1 records"},
+		{text[:len(text)-9], "1 lines"},
+		{strings.Replace(text, `"bytes_in":77`, `"bytes_in":7`, 1), "were changed"},
+		{strings.Replace(text, `"tenant":"a"`, `"tenant":"c"`, 1), "were changed"},
+		{strings.Replace(text, `"requests":3`, `"requests":0`, 1), "1 lines"},
+	} {
+		os.WriteFile(path, []byte(c[0]), 0o600)
+		r, err := ReadFolder(f.path, Query{Records: true})
+		if isWhole := len(r.Missing) == 0 && r.Total.Requests == 7 && len(r.Records) == 2; err != nil || isWhole != (c[1] == "") || !strings.Contains(fmt.Sprint(r.Missing), c[1]) {
+			t.Errorf("%q: %v, %+v", c[0], err, r)
+		}
+	}
+	os.Remove(path)
+	f.add(p, counts) // late, so it must not get the IDs of the file that was taken away
+	closeAll()
+	if r, _ := ReadFolder(f.path, Query{Records: true}); len(r.Missing) != 1 || !strings.HasSuffix(r.Missing[0].Reason, "is missing") || !strings.Contains(r.Records[0].ID, "_2/") {
+		t.Errorf("without the file: %+v", r)
+	}
+	f.tidy(time.Now(), time.Now())
+	if left, _ := os.ReadDir(f.path); len(left) != 1 || left[0].Name() != removedFile {
+		t.Errorf("after the time to keep them: %v", left)
+	}
+}
+
+// A load balancer that has lost its state does not know what it has lost, but its peer does. And months end in time.
+func TestLostStateAndEndOfMonth(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(31*24*time.Hour - 20*time.Second)
+		cfg := Config{24 * time.Hour, 365 * 24 * time.Hour}
+		a, b := begin(t, "a", t.TempDir(), cfg), begin(t, "b", t.TempDir(), cfg)
+		connect(a, b)
+		time.Sleep(20*time.Second - time.Millisecond)
+		before := a.serve("t", 110)
+		time.Sleep(2 * time.Millisecond)
+		if after := a.serve("t", 3); before != 100 || after != 3 {
+			t.Errorf("the quota admits %d before midnight, and %d after it", before, after)
+		}
+		if last, now := b.usage(t, "", "2000-01"), b.usage(t, "2000-02-01 01:00+01:00", "9999-12"); last.Total.Requests != 110 || now.Total.Requests != 3 || len(now.Missing) > 0 {
+			t.Errorf("%+v\n%+v", last, now)
+		}
+		a.stop()
+		a = begin(t, "a2", t.TempDir(), cfg)
+		connect(a, b)
+		if r := a.usage(t, "", ""); len(r.Missing) != 1 || r.Missing[0].LoadBalancer != "a-1" {
+			t.Errorf("%+v", r)
+		}
+	})
 }

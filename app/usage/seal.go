@@ -1,0 +1,57 @@
+package usage
+
+import (
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io/fs"
+	"time"
+
+	"jetway/internal/files"
+	"jetway/tenant/meter"
+)
+
+// A seal says what a file of records had when it was written, so that no bill is too low because the file was cut,
+// edited or moved. It covers the values: their order and the form of the text do not matter.
+type seal struct {
+	records int
+	sum     uint32
+	lost    int // lines of the journal that were damaged
+}
+
+const sealFormat = "jetway usage-seal 1\nrecords %d\nsum %x\nlost %d\n"
+
+func (s *seal) add(p payer, c *meter.Counts) {
+	s.records++
+	s.sum += crc32.ChecksumIEEE(appendJournalLine(nil, p, c))
+}
+
+func (f *folder) writeSeal(stem string, s seal) error {
+	return files.ReplaceText(f.pathOf(stem, sealSuffix), 0o640, time.Time{}, fmt.Sprintf(sealFormat, s.records, s.sum, s.lost))
+}
+
+// checkSeal says what is wrong with a file in which found was read; empty: nothing. Records that were copied without
+// their seal count as they are.
+func (f *folder) checkSeal(stem string, found seal) string {
+	var s seal
+	path := f.pathOf(stem, recordsSuffix)
+	text, err := files.ReadMax(f.pathOf(stem, sealSuffix), 1<<10)
+	if errors.Is(err, fs.ErrNotExist) {
+		return ""
+	} else if err == nil {
+		_, err = fmt.Sscanf(string(text), sealFormat, &s.records, &s.sum, &s.lost)
+	}
+	switch {
+	case err != nil:
+		return fmt.Sprintf("cannot check %s, because %s is damaged: %v", path, f.pathOf(stem, sealSuffix), err)
+	case !exists(path):
+		return path + " is missing"
+	case found.records != s.records:
+		return fmt.Sprintf("%s has %d records, but was written with %d", path, found.records, s.records)
+	case found.sum != s.sum:
+		return "records of " + path + " were changed"
+	case s.lost > 0:
+		return fmt.Sprintf("%s lacks %d damaged lines of its journal", path, s.lost)
+	}
+	return ""
+}
