@@ -83,6 +83,11 @@ func (t *Table) ConfiguredPlace(h *Host, f *tenant.Found) Place {
 	return Place{Cluster: h.anyTenant, By: ByDefault}
 }
 
+// Lists reports whether a plan, or a domain of the host's service, has the name of a tenant. h can be nil.
+func (t *Table) Lists(h *Host, f *tenant.Found) bool {
+	return h != nil && (h.listed.byName[string(f.Name())] != nil || t.tenants.Plan(f) != nil)
+}
+
 // placeIn returns the place in one of the domains. They do not decide if they only have other hosts. One that does
 // not exist can be meant for any host.
 func (t *Table) placeIn(domains []string, h *Host, f *tenant.Found, by PlacedBy) (p Place, decides bool) {

@@ -4,6 +4,7 @@ import (
 	"strconv"
 	"time"
 
+	"jetway/proxy/cache"
 	"jetway/tenant"
 	"jetway/tenant/meter"
 )
@@ -28,24 +29,27 @@ type counted struct {
 // Meter returns the counts of the tenants.
 func (s *Server) Meter() *meter.Meter { return s.meter }
 
-// count adds a sample for the tenant of the request. Names that are no tenants count as none, because
-// clients can invent any number of them. A name without the proof that its service takes counts only for
+// count adds a sample for the tenant of the request. Names that neither the directory nor the configuration has count
+// as none, because clients can invent any number of them. A name without the proof that its service takes counts only for
 // the figures, or anybody could run up the bill of a tenant.
-func (r *request) count(s *meter.Sample) {
+// A sample that is not of its domain says nothing about the members, such as one for a hit in the cache.
+func (r *request) count(s *meter.Sample, ofDomain bool) {
 	if r.conn.fromSite || r.conn.background {
 		return
 	}
 	d := &r.decision
 	var name []byte
-	if o := d.Tenant.Outcome; o == tenant.Known || o == tenant.Inactive || o == tenant.Super {
+	if o := d.Tenant.Outcome; o == tenant.Known || o == tenant.Inactive || o == tenant.Super || o == tenant.Unknown && r.table.Lists(d.Host, &d.Tenant) {
 		name, s.OnlyNamed = d.Tenant.Name(), d.IsOnlyNamed()
 	}
 	if d.Host != nil {
 		s.Service = d.Service()
 	}
-	if r.site.elsewhere {
+	switch {
+	case !ofDomain:
+	case r.site.elsewhere:
 		s.Domain = r.site.homeDomain
-	} else if d.Cluster != nil {
+	case d.Cluster != nil:
 		s.Domain = d.Cluster.Config.Key.Domain
 	}
 	r.server.meter.Count(name, r.conn.shardKey, s)
@@ -55,7 +59,7 @@ func (r *request) count(s *meter.Sample) {
 func (r *request) countReceived(more int64) {
 	var s meter.Sample
 	if r.addReceived(&s, more); s.Counts[meter.BytesIn] > 0 {
-		r.count(&s)
+		r.count(&s, true)
 	}
 }
 
@@ -73,7 +77,7 @@ func (a *attempt) countSent(more int64) {
 		r.addReceived(&s, 0)
 	}
 	if r.addSent(&s, a.response, more); s.Counts != (meter.Counts{}) {
-		r.count(&s)
+		r.count(&s, true)
 	}
 }
 
@@ -121,7 +125,7 @@ func (x *exchange) countEnd(total time.Duration) {
 	s.Counts[meter.MemberMicros], s.Counts[meter.QueueMicros] = micros(c.memberTime), micros(c.queueTime)
 	r.addReceived(&s, 0)
 	r.addSent(&s, &x.response, 0)
-	r.count(&s)
+	r.count(&s, r.reply == nil || r.reply.Reason != "" || r.filters.CacheResult() == cache.Revalidated.String())
 }
 
 func micros(d time.Duration) uint64 {
@@ -131,10 +135,10 @@ func micros(d time.Duration) uint64 {
 // checkQuota refuses the request of a tenant that has used up a quota of its plan.
 func (x *exchange) checkQuota() fault {
 	r, tenants := &x.request, x.request.table.Tenants()
-	if !r.server.meter.HasQuotas() || !tenants.HasLimits(&r.decision.Tenant) || r.conn.fromSite || r.conn.background || r.decision.IsOnlyNamed() {
+	if !r.server.meter.HasQuotas() || r.conn.fromSite || r.conn.background || r.decision.IsOnlyNamed() {
 		return noFault
 	}
-	plan := tenants.Plan(&r.decision.Tenant)
+	plan := tenants.QuotaPlan(&r.decision.Tenant)
 	if !plan.HasQuota() {
 		return noFault
 	}

@@ -197,8 +197,8 @@ func (s *Server) addFigures(ctx context.Context, v *TenantView) {
 	})
 	v.LastHour = h
 	var f tenant.Found
-	if tenants := s.deps.Router.Table().Tenants(); tenants.ResolveName(&f, v.Name, time.Now().UnixNano()) == nil && tenants.HasLimits(&f) {
-		v.Quotas = quotasOf(tenants.Plan(&f), s.deps.Usage.Meter.Spent(v.Name))
+	if tenants := s.deps.Router.Table().Tenants(); tenants.ResolveName(&f, v.Name, time.Now().UnixNano()) == nil {
+		v.Quotas = quotasOf(tenants.QuotaPlan(&f), s.deps.Usage.Meter.Spent(v.Name))
 	}
 }
 

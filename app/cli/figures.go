@@ -144,7 +144,7 @@ func printTenantFigures(w io.Writer, v *admin.TenantView) error {
 	t.figures("last hour", &h.Figures)
 	for _, d := range h.Domains {
 		if len(h.Domains) > 1 {
-			t.figures("  "+strings.TrimSuffix(d.Service+"/"+d.Domain, "/"), &d.Figures)
+			t.figures("  "+d.Service+"/"+cmp.Or(d.Domain, "(Jetway itself)"), &d.Figures)
 		}
 	}
 	for _, s := range h.Spans[max(len(h.Spans)-10, 0):] {

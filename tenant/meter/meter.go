@@ -80,7 +80,7 @@ func New(now time.Time) *Meter {
 
 // Sample is what a request adds. A long one can be counted in several parts.
 type Sample struct {
-	Service, Domain string // empty: the request did not get that far
+	Service, Domain string // empty: the request did not get that far, or Jetway itself has served it
 	Counts          Counts
 	Ended           bool          // this is its last part, to which the other fields belong
 	Took            time.Duration // response time
