@@ -248,3 +248,12 @@ func TestRefusalsProveNothing(t *testing.T) {
 		}
 	}
 }
+
+// A version that dies in the middle of its responses has failed, whatever their status says. No request counts twice.
+func TestCutResponsesFail(t *testing.T) {
+	f := &meter.Figures{Reasons: []meter.Reason{{Code: "member_disconnected", Requests: 4 + 20}, {Code: "limited", Requests: 7}, {Code: "tenant_paused", Requests: 3}}}
+	f.Counts[meter.Status2xx], f.Counts[meter.Status4xx], f.Counts[meter.Status5xx], f.Counts[meter.Refused] = 95, 7, 4+3+1, 4+7+3
+	if got := failures(f); got != (tally{100, 20 + 4 + 1}) {
+		t.Error(got)
+	}
+}

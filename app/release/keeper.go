@@ -1,7 +1,7 @@
 // Package release takes the tenants of a service to a new version in steps, compares each with itself before, and
 // goes back if they get worse.
 //
-// Any load balancer takes orders, and all peers have the same records. Only the leader watches the figures. Package
+// Any load balancer takes orders, and all peers have the same records. Only the leader takes steps by itself. Package
 // balancer routes by the records, see balancer.Release.
 package release
 
@@ -236,7 +236,7 @@ func (k *Keeper) save() error {
 	return err
 }
 
-// Run saves the records, and watches the releases while this load balancer leads, until ctx ends.
+// Run saves the records, and watches the releases until ctx ends.
 func (k *Keeper) Run(ctx context.Context) error {
 	watches := map[string]*watch{}
 	for failed, pause := false, lookEvery; ; {

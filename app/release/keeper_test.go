@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/rs/zerolog"
 
@@ -40,7 +42,7 @@ func newKeeper(t *testing.T, node, dir string) *Keeper {
 	if err != nil {
 		t.Fatal(err)
 	}
-	k := New(Options{Router: router, Peers: mesh, Usage: usage.New(usage.Options{Meter: new(meter.Meter), Peers: mesh}), Log: zerolog.Nop(),
+	k := New(Options{Router: router, Peers: mesh, Usage: usage.New(usage.Options{Meter: meter.New(time.Now()), Peers: mesh}), Log: zerolog.Nop(),
 		StateDir: func() string { return dir }, Site: func() string { return "" }, Ready: func() bool { return true }})
 	mesh.Share("releases", &k.Shared)
 	mesh.Share("progress", &k.Reports)
@@ -138,4 +140,28 @@ func TestGoingBackWins(t *testing.T) {
 	if exchange(); a.domainOfAcme() != "blue" || b.domainOfAcme() != "blue" {
 		t.Errorf("%+v\n%+v", a.all(), b.all())
 	}
+}
+
+// The lead changes whenever a load balancer is slow for a moment. The next leader must know what has happened before.
+func TestWatchingWithoutTheLead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k, watches := newKeeper(t, "a", ""), map[string]*watch{}
+		status := standby.Status{Ready: true, Draining: true}
+		k.Peers, _ = standby.New(standby.Config{}, standby.OwnIdentity{NodeID: "a"}, standby.Options{Status: func() standby.Status { return status }}, zerolog.Nop())
+		if _, err := k.Start(t.Context(), Order{Service: "shop", To: "green", Steps: []float64{50, 100}}); err != nil {
+			t.Fatal(err)
+		}
+		k.look(t.Context(), watches)
+		for range 50 {
+			k.Usage.Meter.Count([]byte("acme"), 0, &meter.Sample{Service: "shop", Domain: "green", Counts: meter.Counts{meter.Status5xx: 1}, Ended: true})
+		}
+		for _, want := range []balancer.ReleaseState{balancer.Running, balancer.Aborted} {
+			time.Sleep(20 * time.Second)
+			k.look(t.Context(), watches)
+			if r, _ := k.record("shop"); r.State != want {
+				t.Fatalf("draining %v: it is %s", status.Draining, r.State)
+			}
+			status.Draining = false
+		}
+	})
 }

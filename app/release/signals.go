@@ -12,7 +12,7 @@ import (
 type signal int
 
 const (
-	failed   signal = iota // status 5xx
+	failed   signal = iota // status 5xx, or a response that its member has cut off
 	rejected               // status 4xx of a member
 	slow                   // slower than three quarters of the tenant's requests before
 	verySlow               // slower than 99 % of them
@@ -47,18 +47,24 @@ func (t *tally) add(other tally) { t.n, t.bad = t.n+other.n, t.bad+other.bad }
 // the 4xx of Jetway itself, such as those of limits. A reason has no status, so where Jetway has also
 // answered 5xx, as many 4xx of members are left out with them.
 func failures(f *meter.Figures) tally {
-	var ordered, own uint64
+	var ordered, own, byMembers, left uint64
 	for _, r := range f.Reasons {
 		switch r.Code {
 		case "maintenance", "tenant_maintenance", "tenant_read_only", "tenant_paused":
 			ordered += r.Requests
-		default:
-			own += r.Requests
+			continue
+		case "member_disconnected", "invalid_response", "response_timeout":
+			byMembers += r.Requests
+		case "client_gone":
+			left += r.Requests
 		}
+		own += r.Requests
 	}
+	afterBegin := ordered + own - left - min(f.Counts[meter.Refused], ordered+own-left) // these have the status of their member
+	cut := min(byMembers, afterBegin)
 	ordered = min(ordered, f.Counts[meter.Status5xx])
-	n := f.Counts.Requests() - ordered - min(own, f.Counts[meter.Status4xx])
-	return tally{float32(n), float32(f.Counts[meter.Status5xx] - ordered)}
+	n := f.Counts.Requests() - ordered - min(own-cut, f.Counts[meter.Status4xx])
+	return tally{float32(n), float32(min(f.Counts[meter.Status5xx]-ordered+cut, n))}
 }
 
 // served is how many requests tell something of the version.

@@ -13,23 +13,27 @@ import (
 	"jetway/tenant/meter"
 )
 
-// This file is the work of the leader.
+// This file compares the versions. Only the leader acts on the result. The others watch too, because each can be the
+// leader at any moment, and what a tenant was before the release cannot be found out later.
 
 const (
 	lookEvery = 2 * time.Second
+	// followEvery is how often a load balancer looks that does not lead.
+	followEvery = 10 * time.Second
 	// historyMinutes is how far "before" goes back.
 	historyMinutes = 30
 	// memberPatience is how long the new domain may have no member, for example because its only one restarts.
 	memberPatience = 3 * time.Second
 )
 
-// watch follows one running release. A new leader begins anew.
+// watch follows one running release.
 type watch struct {
 	number       int
 	stage        balancer.Stage
 	judge        *judge
 	figures      *usage.Watch
 	shares       Shares
+	lookedAt     time.Time
 	lackingSince time.Time // since when the new domain has no member; zero: it has one
 }
 
@@ -37,10 +41,15 @@ type watch struct {
 func (k *Keeper) look(ctx context.Context, watches map[string]*watch) {
 	progress := map[string]Progress{}
 	for _, r := range k.all() {
-		if !k.Ready() || !k.Peers.Leader() {
+		if !k.Ready() {
 			break
 		}
-		if k.forgetReplaced(r) || r.State != balancer.Running {
+		leads := k.Peers.Leader()
+		if leads && k.forgetReplaced(r) {
+			r, _ = k.record(r.Service)
+		}
+		if r.State != balancer.Running {
+			delete(watches, r.Service)
 			continue
 		}
 		w := watches[r.Service]
@@ -50,9 +59,12 @@ func (k *Keeper) look(ctx context.Context, watches map[string]*watch) {
 				w.judge.warmUp = warmUpOf(seconds(r.Every))
 			}
 		}
-		progress[r.Service] = k.lookAt(ctx, w, r)
+		if leads {
+			progress[r.Service] = k.act(w, r, k.lookAt(ctx, w, r))
+		} else if !w.isAt(&r) || time.Since(w.lookedAt) >= followEvery {
+			k.lookAt(ctx, w, r)
+		}
 	}
-	maps.DeleteFunc(watches, func(service string, _ *watch) bool { return progress[service].Number == 0 })
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for service, p := range k.progress { // the last figures of a release stay
@@ -66,17 +78,24 @@ func (k *Keeper) look(ctx context.Context, watches map[string]*watch) {
 	k.progress = progress
 }
 
-// lookAt compares the versions of a running release, and takes its next step or takes it back.
+// isAt reports whether the watch has begun the last stage of its release.
+func (w *watch) isAt(r *Record) bool {
+	s := &r.Stages[len(r.Stages)-1]
+	return s.Since.Equal(w.stage.Since) && s.Percent == w.stage.Percent && len(s.Tenants)+len(s.Plans) == len(w.stage.Tenants)+len(w.stage.Plans)
+}
+
+// lookAt compares the versions of a running release.
 func (k *Keeper) lookAt(ctx context.Context, w *watch, r Record) Progress {
 	j, stage := w.judge, r.Stages[len(r.Stages)-1]
 	news, _ := w.figures.Next(ctx) // the others are enough
-	if stage.Since.Equal(w.stage.Since) && stage.Percent == w.stage.Percent && len(stage.Tenants)+len(stage.Plans) == len(w.stage.Tenants)+len(w.stage.Plans) {
+	if w.isAt(&r) {
 		j.add(time.Now(), news)
 	} else {
 		w.stage, w.shares = stage, k.shares(ctx, &r)
 		j.beginStage(time.Now(), k.history(ctx, &r))
 	}
 	now := time.Now()
+	w.lookedAt = now
 	p := Progress{Number: r.Number, Stage: len(r.Stages), Time: now.UTC(), Shares: w.shares, Old: j.old.side(), New: j.new.side(), WorseTenants: j.worseTenants()}
 	p.Verdict, p.Detail = j.decide(now)
 	if c, onlyNew := k.lacksMember(&r); !onlyNew {
@@ -86,6 +105,12 @@ func (k *Keeper) lookAt(ctx context.Context, w *watch, r Record) Progress {
 	} else if now.Sub(w.lackingSince) >= memberPatience {
 		p.Verdict = Worse
 	}
+	return p
+}
+
+// act takes the next step of a release, or takes it back, if it is time for this.
+func (k *Keeper) act(w *watch, r Record, p Progress) Progress {
+	j, stage, now := w.judge, r.Stages[len(r.Stages)-1], w.lookedAt
 	if len(r.Steps) == 0 {
 		return p
 	}
