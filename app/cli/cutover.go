@@ -13,7 +13,9 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -68,7 +70,11 @@ func (o *cutover) run(command []string, dryRun bool) error {
 	if err != nil {
 		return o.abort(stop, fmt.Errorf("the cutover could not begin: %w", err))
 	}
-	from := strings.Join(slices.Compact(slices.Sorted(maps.Values(v.From))), " ")
+	domains := slices.Compact(slices.Sorted(maps.Values(v.From)))
+	if len(domains) > 1 { // in some services it can already be there
+		domains = slices.DeleteFunc(domains, func(d string) bool { return d == o.to })
+	}
+	from := strings.Join(domains, " ")
 	if dryRun {
 		return o.print(fmt.Sprintf("would be paused on %s, and move from %s to %s", balancersText(v.Balancers), from, o.to), &v)
 	}
@@ -99,11 +105,34 @@ func (o *cutover) runCommand(ctx context.Context, command []string, from string)
 	if c.Stdin, c.Stdout, c.Stderr = os.Stdin, o.c.OutOrStdout(), o.c.ErrOrStderr(); o.output == outputJSON {
 		c.Stdout = c.Stderr
 	}
-	c.Cancel, c.WaitDelay = func() error { return c.Process.Signal(syscall.SIGTERM) }, 5*time.Second
+	c.WaitDelay = 5 * time.Second
+	c.Cancel = func() error { // a copy that goes on could overwrite that of the next cutover
+		children := descendants(c.Process.Pid)
+		err := c.Process.Signal(syscall.SIGTERM)
+		for _, pid := range children {
+			syscall.Kill(pid, syscall.SIGTERM) // it may have ended
+		}
+		return err
+	}
 	if err := c.Run(); err != nil {
 		return fmt.Errorf("the command failed: %w", err)
 	}
 	return nil
+}
+
+// descendants returns the processes below one; without the /proc of Linux, none. A process group cannot do this
+// here, because the command must be able to ask for a password at the terminal.
+func descendants(pid int) (all []int) {
+	lists, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", pid))
+	for _, path := range lists {
+		text, _ := os.ReadFile(path) // the thread may have ended
+		for field := range strings.FieldsSeq(string(text)) {
+			if child, err := strconv.Atoi(field); err == nil {
+				all = append(append(all, child), descendants(child)...)
+			}
+		}
+	}
+	return all
 }
 
 // finish moves the tenant. Once it is called, the cutover must not be aborted.

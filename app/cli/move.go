@@ -69,7 +69,7 @@ Without a tenant, it shows the progress of all moves.`,
 	c.Flags().BoolVar(&dry, "dry-run", false, "show what would happen, and change nothing")
 	c.Flags().BoolVar(&isCutover, "cutover", false, "pause the tenant, run the command, and move all its requests at once")
 	c.Flags().StringVar(&finish, "finish", "", "finish the cutover with this `id`, whose command has succeeded")
-	c.Flags().Bool("force", false, "with --cutover: also if the new domain does not list all hosts of the old one")
+	c.Flags().Bool("force", false, "with --cutover: also if the new domain lacks hosts of the old one, or load balancers disagree about the old one")
 	pauseFlags(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if isCutover {

@@ -33,7 +33,7 @@ type Order struct {
 	To       string // the domain of a cutover
 	ID       string // of a cutover: its owner chooses it, and needs it to end it
 	DryRun   bool
-	// Force lets a cutover leave hosts in the old domain, and resumes a tenant although its place is in doubt.
+	// Force lets a cutover leave hosts in the old domain, and moves or resumes a tenant although its place is in doubt.
 	Force bool
 }
 
@@ -201,6 +201,11 @@ func commonPlan(o *Order, answers []Answer) (plan Plan, err error) {
 			return plan, fmt.Errorf("%s; list it, or add --force if it does not use the data of the tenant", a.Plan.Behind)
 		case !slices.Equal(services, slices.Sorted(maps.Keys(plan.From))):
 			return plan, fmt.Errorf("%s and %s have domain %s in different services; give them the same configuration", answers[0].Name, a.Name, o.To)
+		case !maps.Equal(a.Plan.From, plan.From) && !o.Force:
+			s := services[slices.IndexFunc(services, func(s string) bool { return a.Plan.From[s] != plan.From[s] })]
+			return plan, fmt.Errorf("in service %s, %s sends the tenant to %s, and %s to %s, so it is not certain where its data is; "+
+				"give them the same configuration and run \"jetway tenants refresh %s\", or add --force to move it from %[3]s",
+				s, answers[0].Name, plan.From[s], a.Name, a.Plan.From[s], o.Tenant)
 		}
 		plan.HasMembers = plan.HasMembers || a.Plan.HasMembers
 		moves = moves || slices.ContainsFunc(services, func(s string) bool { return a.Plan.From[s] != o.To })

@@ -1,0 +1,32 @@
+package cli
+
+import (
+	"context"
+	"io"
+	"os"
+	"testing"
+
+	"github.com/spf13/cobra"
+)
+
+// An interrupted cutover leaves no part of its command running.
+func TestInterruptEndsPipeline(t *testing.T) {
+	if _, err := os.Stat("/proc/thread-self/children"); err != nil {
+		t.Skip("the kernel does not list children")
+	}
+	out, in, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer out.Close()
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	go func() { out.Read(make([]byte, 1)); interrupt() }()
+	o := cutover{c: new(cobra.Command)}
+	o.c.SetOut(in)
+	err = o.runCommand(ctx, []string{"sh", "-c", "(sleep 30 & printf x; wait; echo copied); true"}, "old")
+	in.Close()
+	if rest, _ := io.ReadAll(out); err == nil || len(rest) > 0 {
+		t.Errorf("%v, %q", err, rest)
+	}
+}
