@@ -31,9 +31,19 @@ func checkColumns(t *testing.T, cfg SQL) {
 	if _, err := d.LookupHost(t.Context(), "null.test"); !errors.Is(err, tenant.ErrInvalidResponse) {
 		t.Errorf("NULL: %v", err)
 	}
+	d.columns = tenant.Columns{Domain: "cell", State: "status"}
+	if d.query, err = cfg.withPlaceholder("SELECT status, id, cell FROM p WHERE name = ?"); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []tenant.Entry{{Name: "acme", ID: 1, Domain: "7", State: tenant.ReadOnly}, {Name: "zed", ID: 2}} {
+		if e, err := d.Lookup(t.Context(), want.Name); err != nil || e != want {
+			t.Errorf("place and state: %+v, %v", e, err)
+		}
+	}
 }
 
 const testTables = `CREATE TABLE t (name VARCHAR(20), id %s, active CHAR(5), plan CHAR(10)); INSERT INTO t VALUES ('acme', 42, 'true', 'gold');
+	CREATE TABLE p (name VARCHAR(20), id INT, cell SMALLINT, status CHAR(12)); INSERT INTO p VALUES ('acme', 1, 7, 'READ_ONLY'), ('zed', 2, NULL, NULL);
 	CREATE TABLE h (host VARCHAR(20), name CHAR(20), target CHAR(20)); INSERT INTO h VALUES ('good.test', 'acme', 'as.test'), ('null.test', 'acme', NULL);`
 
 func TestPostgresColumns(t *testing.T) {
