@@ -253,3 +253,9 @@ func (c *Cluster) CanServe(now int64) bool {
 
 // HasRelease reports whether a release has taken the tenant, or can still take it.
 func (p *Place) HasRelease() bool { return p.release != nil }
+
+// IsInRelease reports whether a release runs from or to a domain, or has replaced it.
+func (t *Table) IsInRelease(service, domain string) bool {
+	a := t.releases[service]
+	return a != nil && (a.State == Running && (domain == a.From || domain == a.To) || a.Replaced[domain] != "")
+}

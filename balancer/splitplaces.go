@@ -91,3 +91,39 @@ func (t *Table) checkSplits(h *Host, f *tenant.Found, from string, next *Cluster
 	}
 	return notes, nil
 }
+
+// Detour is a rule that sends requests of a tenant elsewhere than to its place.
+type Detour struct {
+	Conditions string   `json:"conditions"`   // in words
+	MatchesAll bool     `json:"all_requests"` // of those that no other rule takes
+	Domains    []string `json:"domains"`      // several: chance decides for each session
+}
+
+// Detours returns the rules of the host that take requests of a tenant from its place.
+func (h *Host) Detours(f *tenant.Found, p Place) (list []Detour) {
+	for _, s := range h.splitRules() {
+		if domains := s.domainsOf(h, f, p); !slices.Equal(domains, []string{p.domain()}) {
+			list = append(list, Detour{s.Conditions, s.MatchesAll, domains})
+		}
+	}
+	return list
+}
+
+// DomainNow returns the domain that now gets the requests for these hosts that a tenant has sent to was.
+func (t *Table) DomainNow(hosts []*Host, f *tenant.Found, was string) string {
+	now := was
+	for _, h := range hosts {
+		if h.byDomain[was] == nil {
+			continue
+		}
+		p := t.PlaceOf(h, f)
+		serving := h.servingDomain(f, p)
+		if serving == was || slices.ContainsFunc(h.Detours(f, p), func(d Detour) bool { return slices.Contains(d.Domains, was) }) {
+			return was
+		}
+		if now == was || serving < now { // the hosts have no order
+			now = serving
+		}
+	}
+	return now
+}

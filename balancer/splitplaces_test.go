@@ -65,6 +65,13 @@ func TestCutoverAgainstRouting(t *testing.T) {
 		}
 		f := r.Table().Tenants().Peek(name)
 		before, plan := served(), r.Table().PlanCutover(&f, to, "")
+		route, shown := r.Table().RoutesOf(&f)[0], []string{}
+		for _, d := range route.Host.Detours(&f, route.Place) {
+			shown = append(shown, fmt.Sprint(d.Domains))
+		}
+		if elsewhere := slices.DeleteFunc(slices.Clone(before), func(s string) bool { return s == "["+route.domain()+"]" }); !slices.Equal(shown, elsewhere) {
+			t.Fatalf("seed %d: the detours are %v, but requests go to %v", seed, shown, before)
+		}
 		hadRelease := kind == 0 && f.Outcome == tenant.Known && f.ID > 100
 		book := orders.Book{Use: r.UseOrders, OnChange: func(_, _ *orders.Record) {}}
 		book.Merge(&orders.Record{Tenant: name, ChangedAt: time.Now().UnixMilli(), Places: map[string]orders.Place{"app": {Number: 1, Domain: to, Cutover: 1}}})
@@ -88,6 +95,9 @@ func TestCutoverAgainstRouting(t *testing.T) {
 			if moves = moves || isMoved; !isMoved && (before[i] != after[i] || before[i] == from || i == len(rules) || rules[i].MatchesAll) {
 				t.Fatalf("%s, but the plan says from %s", scene, from)
 			}
+		}
+		if now := r.Table().DomainNow(r.Table().HostsOf("app"), &f, plan.From["app"]); now != to && from != "[search]" { // that one lacks the host, and may have load from elsewhere
+			t.Fatalf("%s, but its load is in %s", scene, now)
 		}
 		if !moves {
 			t.Fatalf("%s, and nothing from %s", scene, from)

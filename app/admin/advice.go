@@ -64,16 +64,14 @@ const (
 func (s *Server) advice(w http.ResponseWriter, r *http.Request) {
 	sums, missing := s.deps.Usage.Figures(r.Context(), meter.Query{Minutes: meter.HistoryMinutes})
 	v := Advice{SchemaVersion, []ServiceAdvice{}, nonNil(missing)}
-	services, requests := domainsForAdvice(s.deps.Router.Table()), map[string]uint64{}
-	moves := map[string][]balancer.MoveProgress{}
-	for _, m := range s.deps.Router.Moves() {
-		moves[m.Tenant] = append(moves[m.Tenant], m)
-	}
+	t := s.deps.Router.Table()
+	services, requests, hosts := domainsForAdvice(t), map[string]uint64{}, map[string][]*balancer.Host{}
 	for key, f := range sums {
-		for _, m := range moves[key.Tenant] {
-			if slices.Contains(m.Services, key.Service) && services[key.Service][m.To] != nil {
-				key.Domain = m.To
+		if found := t.Tenants().Peek(key.Tenant); key.Tenant != "" && found.Outcome == tenant.Known { // its load has moved with it
+			if _, listed := hosts[key.Service]; !listed {
+				hosts[key.Service] = t.HostsOf(key.Service)
 			}
+			key.Domain = t.DomainNow(hosts[key.Service], &found, key.Domain)
 		}
 		switch d, load := services[key.Service][key.Domain], float64(f.Counts[meter.MemberMicros])/1e6; {
 		case d == nil || load == 0:
@@ -158,10 +156,12 @@ func (s *Server) adviseService(service string, domains []*usage.Domain, requests
 	return v
 }
 
-// mayMove reports whether "jetway move" would move a tenant between these domains.
+// mayMove reports whether "jetway move" would move a tenant between these domains. Those of a release are versions, between which
+// load does not decide.
 func (s *Server) mayMove(service, name, from, to string) bool {
 	var f tenant.Found
-	if s.deps.Router.Table().Tenants().ResolveName(&f, name, time.Now().UnixNano()) != nil || f.Outcome != tenant.Known {
+	t := s.deps.Router.Table()
+	if t.Tenants().ResolveName(&f, name, time.Now().UnixNano()) != nil || f.Outcome != tenant.Known || t.IsInRelease(service, from) || t.IsInRelease(service, to) {
 		return false
 	}
 	moves, _, err := s.deps.Router.OrderMove(balancer.MoveOrder{Tenant: name, ID: f.ID, To: to, Service: service, Stay: moveStayDefault, DryRun: true})

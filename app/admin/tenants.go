@@ -87,6 +87,7 @@ type TenantRoute struct {
 	PlacedBy      balancer.PlacedBy `json:"placed_by"`                // move, cutover, release, tenants, directory, tenant_range, plans or default
 	MissingDomain string            `json:"missing_domain,omitempty"` // it is placed in this domain, which does not exist
 	State         *StateView        `json:"state,omitempty"`          // missing: it is active
+	Rules         []balancer.Detour `json:"rules,omitempty"`          // that send requests to other domains
 }
 
 // topTenantsMax is the largest number of tenants in the list.

@@ -4,12 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"jetway/app/admin"
+	"jetway/balancer"
 )
 
 // withGetRequest makes c send a GET request and print the response, as JSON or
@@ -159,7 +161,12 @@ the tenant as it does for a request.`,
 			} else if domain == "" {
 				domain = "none: 404"
 			}
-			t.row(d.Service, d.Host, domain, d.SubDomain, string(d.PlacedBy), stateText(d.State))
+			for _, rule := range d.Rules {
+				t.row(d.Service, d.Host, strings.Join(rule.Domains, " or "), "-", "rule for "+rule.Conditions, stateText(d.State))
+			}
+			if !slices.ContainsFunc(d.Rules, func(r balancer.Detour) bool { return r.MatchesAll }) {
+				t.row(d.Service, d.Host, domain, d.SubDomain, string(d.PlacedBy), stateText(d.State))
+			}
 		}
 		return errors.Join(t.flush(), printTenantFigures(w, v))
 	})

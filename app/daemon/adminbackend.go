@@ -129,7 +129,7 @@ func (lb *loadBalancer) tenant(ctx context.Context, name string) (admin.TenantVi
 		v.Pause = admin.ViewOrders(record, lb.orders.held(ctx)[v.Name]).Pause
 	}
 	for _, p := range t.RoutesOf(&f) {
-		route := admin.TenantRoute{Service: p.Host.Service, Host: p.Host.Pattern, SubDomain: p.Host.SubDomains, PlacedBy: p.By, MissingDomain: p.Missing}
+		route := admin.TenantRoute{Service: p.Host.Service, Host: p.Host.Pattern, SubDomain: p.Host.SubDomains, PlacedBy: p.By, MissingDomain: p.Missing, Rules: p.Host.Detours(&f, p.Place)}
 		route.State = admin.ViewCondition(p.Host.Service, t.ConditionOf(&f, record, p.Host.Service))
 		if p.Cluster != nil {
 			route.Domain, route.SubDomain = p.Cluster.Config.Key.Domain, p.Cluster.Config.Key.SubDomain

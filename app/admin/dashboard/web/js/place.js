@@ -27,10 +27,14 @@ const distinct = list => [...new Set(list.filter(Boolean))].slice(0, 8).join('; 
 export function placeFacts(t) {
   const several = new Set(t.domains.map(d => d.service)).size > 1;
   const where = d => (d.missing_domain ? `${d.missing_domain}, which does not exist` : d.domain && `${d.domain}, ${whyPlaced(d.placed_by)}`);
+  const withRules = d => [
+    ...(d.rules ?? []).map(r => `${r.domains.join(' or ')}, by the rule for ${r.conditions}`),
+    !d.rules?.some(r => r.all_requests) && where(d),
+  ];
   return [
     ['Paused', t.pause && heldText(t.pause) + (t.pause.to ? `; cutover to ${t.pause.to}` : '')],
     ['State', distinct([t.state !== 'known' && t.state, ...t.domains.map(d => d.state && (several ? d.service + ': ' : '') + stateText(d.state))])],
-    ['Domains', distinct(t.domains.map(where))],
+    ['Domains', distinct(t.domains.flatMap(withRules))],
     ['Only at', t.sites?.join(', ')],
   ];
 }
