@@ -2,18 +2,25 @@ package balancer
 
 import (
 	"bytes"
+	"cmp"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
 )
 
-// Added is the routes that do not come from the configuration, but from Kubernetes. Their hosts only have rules, and
+// Added is a change of the routes that do not come from the configuration, but from Kubernetes. Their hosts only have rules, and
 // each rule names its domains. They can never take a host that the configuration names.
 type Added struct {
-	Hosts     []AddedHost
-	Clusters  []ClusterConfig // without hosts, with IsAdded and a MemberScheme that does not depend on the client
-	Members   []Member
-	Listeners []Listener // beside those of the configuration
+	Hosts     []AddedHost              // new and changed ones; those without Filters are removed
+	Domains   map[string]*AddedCluster // new and changed ones; nil removes one
+	Listeners []Listener               // all beside those of the configuration
+}
+
+// AddedCluster is the only cluster of its domain. It must not change.
+type AddedCluster struct {
+	Config  ClusterConfig // without hosts and health checks, with IsAdded and a MemberScheme that does not depend on the client
+	Members []Member
 }
 
 // AddedHost is a host pattern on one listener.
@@ -43,49 +50,117 @@ func (a *AddedRule) Allows(client netip.Addr) bool {
 // addedHosts has the hosts of each listener, by their pattern without "*" at its beginning.
 type addedHosts map[string]map[string]*Host
 
-// SetAdded replaces the added routes and their members in one step.
-func (r *Router) SetAdded(a Added) {
-	a.Members = preparedMembers(a.Members)
+// patchesMax is the number of domains up to which it is faster to change a Table than to build one.
+const patchesMax = 200
+
+// ChangeAdded changes the added routes and their members in one step.
+func (r *Router) ChangeAdded(a Added) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.added = a
-	r.indexAddedLocked()
-	r.rebuildLocked()
-}
-
-// indexAddedLocked creates the added hosts. They do not depend on members, so many tables share them.
-func (r *Router) indexAddedLocked() {
-	if r.addedHosts = nil; len(r.added.Hosts) == 0 {
+	r.addedHosts = r.withHostsLocked(a.Hosts)
+	for domain, c := range a.Domains {
+		if delete(r.added, domain); c != nil {
+			r.added[domain] = &AddedCluster{c.Config, preparedMembers(c.Members)}
+		}
+	}
+	if len(a.Domains) > patchesMax || !slices.Equal(r.addedListeners, a.Listeners) {
+		r.addedListeners = a.Listeners
+		r.rebuildLocked()
 		return
 	}
-	hosts, none := addedHosts{}, &Cluster{Config: &ClusterConfig{}, State: newState()}
-	for _, h := range r.added.Hosts {
-		if hosts[h.Listener] == nil {
-			hosts[h.Listener] = map[string]*Host{}
-		}
-		hosts[h.Listener][strings.TrimPrefix(h.Pattern, "*")] = &Host{Pattern: h.Pattern, Filters: h.Filters, anyTenant: none,
-			identify: r.cfg.Tenants.Identifier(""), isAdded: true, oneLabel: h.OneLabel}
+	t := *r.Table()
+	t.generation, t.added = t.generation+1, r.addedHosts
+	if len(a.Domains) > 0 {
+		t.byKey, t.clusters, t.upstreams = maps.Clone(t.byKey), slices.Clone(t.clusters), slices.Clone(t.upstreams)
 	}
-	for _, h := range r.added.Hosts {
-		if all := hosts[h.Listener]; h.Next != "" {
-			all[strings.TrimPrefix(h.Pattern, "*")].next = all[strings.TrimPrefix(h.Next, "*")]
-		}
+	var gone []*Upstream
+	for domain := range a.Domains {
+		gone = append(gone, r.patchLocked(&t, domain)...)
 	}
-	r.addedHosts = hosts
+	r.useLocked(&t, slices.Values(gone))
 }
 
-// allMembersLocked returns the members of the sources and the added ones, sorted.
-func (r *Router) allMembersLocked() []*Member {
-	all := make([]*Member, 0, len(r.members)+len(r.added.Members))
-	for _, list := range [][]Member{r.members, r.added.Members} {
-		for i := range list {
-			all = append(all, &list[i])
+// patchLocked builds one added domain of a new Table again. It returns the upstreams that it had.
+func (r *Router) patchLocked(t *Table, domain string) (before []*Upstream) {
+	key, part := ClusterID{domain, DefaultSubDomain}, new(Table)
+	if a := r.added[domain]; a != nil {
+		r.buildLocked(part, []*ClusterConfig{&a.Config}, appendPointers(nil, a.Members))
+	}
+	if old := t.byKey[key]; old != nil {
+		i, _ := slices.BinarySearchFunc(t.clusters, old, compareClusters)
+		t.clusters, before = slices.Delete(t.clusters, i, i+1), old.Upstreams
+	}
+	delete(t.byKey, key)
+	delete(r.states, key)
+	for _, c := range part.clusters {
+		i, _ := slices.BinarySearchFunc(t.clusters, c, compareClusters)
+		t.clusters, t.byKey[key], r.states[key] = slices.Insert(t.clusters, i, c), c, c.State
+	}
+	i, _ := slices.BinarySearchFunc(t.upstreams, domain, func(u *Upstream, domain string) int { return cmp.Compare(u.key.domain, domain) })
+	t.upstreams = slices.Replace(t.upstreams, i, i+len(before), part.upstreams...)
+	for _, u := range before {
+		delete(r.upstreams, u.key)
+	}
+	for _, u := range part.upstreams {
+		r.upstreams[u.key] = u
+	}
+	if r.domainsSince[domain] = cmp.Or(r.domainsSince[domain], r.now()); part.upstreams == nil {
+		delete(r.domainsSince, domain)
+	}
+	return before
+}
+
+// withHostsLocked returns the added hosts after a change. They do not depend on members, so many tables share them.
+func (r *Router) withHostsLocked(changed []AddedHost) addedHosts {
+	all, none := addedHosts{}, &Cluster{Config: &ClusterConfig{}, State: newState()}
+	for _, h := range changed {
+		if all[h.Listener] == nil {
+			if all[h.Listener] = maps.Clone(r.addedHosts[h.Listener]); all[h.Listener] == nil {
+				all[h.Listener] = map[string]*Host{}
+			}
+		}
+		hosts, key := all[h.Listener], strings.TrimPrefix(h.Pattern, "*")
+		if delete(hosts, key); h.Filters != nil {
+			hosts[key] = &Host{Pattern: h.Pattern, Filters: h.Filters, anyTenant: none, identify: r.cfg.Tenants.Identifier(""), isAdded: true, oneLabel: h.OneLabel, next: h.Next}
 		}
 	}
-	if len(r.added.Members) > 0 {
-		slices.SortStableFunc(all, compareMembers)
+	for listener, hosts := range r.addedHosts {
+		if all[listener] == nil {
+			all[listener] = hosts
+		}
 	}
+	maps.DeleteFunc(all, func(_ string, hosts map[string]*Host) bool { return len(hosts) == 0 })
 	return all
+}
+
+// renewAddedHostsLocked gives the added hosts the tenants of a new configuration.
+func (r *Router) renewAddedHostsLocked() {
+	var list []AddedHost
+	for listener, hosts := range r.addedHosts {
+		for _, h := range hosts {
+			list = append(list, AddedHost{listener, h.Pattern, h.oneLabel, h.Filters, h.next})
+		}
+	}
+	r.addedHosts = r.withHostsLocked(list)
+}
+
+// allLocked returns the clusters and the sorted members: those of the configuration and its sources, and the added ones.
+func (r *Router) allLocked() (clusters []*ClusterConfig, members []*Member) {
+	clusters, members = appendPointers(nil, r.cfg.Clusters), appendPointers(make([]*Member, 0, len(r.members)), r.members)
+	for _, a := range r.added {
+		clusters, members = append(clusters, &a.Config), appendPointers(members, a.Members)
+	}
+	if len(r.added) > 0 {
+		slices.SortStableFunc(members, compareMembers)
+	}
+	return clusters, members
+}
+
+func appendPointers[T any](to []*T, list []T) []*T {
+	for i := range list {
+		to = append(to, &list[i])
+	}
+	return to
 }
 
 // FindAddedHost is FindHost for the added routes. It returns false if the configuration decides about the request: it
@@ -130,8 +205,13 @@ func (t *Table) NamesHost(name []byte) bool {
 	return h != nil && !h.hasAnyName()
 }
 
-// Next returns the host that AddedHost.Next names; nil: none.
-func (h *Host) Next() *Host { return h.next }
+// NextHost returns the host that AddedHost.Next names; nil: none.
+func (t *Table) NextHost(r *Request, h *Host) *Host {
+	if h.next == "" {
+		return nil
+	}
+	return t.added[r.Listener][strings.TrimPrefix(h.next, "*")]
+}
 
 // Service returns the name of the service; empty: it is not known yet.
 func (d *RoutingDecision) Service() string {

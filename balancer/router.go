@@ -14,6 +14,8 @@ package balancer
 import (
 	"cmp"
 	"io"
+	"iter"
+	"maps"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -68,20 +70,21 @@ type Router struct {
 	outages        outageWatch
 	maintenance    maintenances
 
-	mu           sync.Mutex // serialises writers; guards all below
-	cfg          Config
-	places       placeIndex // of cfg
-	orders       orders.Snapshot
-	zone         string // of this load balancer, see SetZone
-	members      []Member
-	added        Added
-	addedHosts   addedHosts
-	upstreams    map[upstreamKey]*Upstream
-	states       map[ClusterID]*ClusterState
-	domainsSince map[string]int64          // since when they have members, in Unix nanoseconds
-	overrides    map[memberKey]override    // set by operators
-	moves        map[string]*activeMove    // by Move.key
-	releases     map[string]*activeRelease // by service
+	mu             sync.Mutex // serialises writers; guards all below
+	cfg            Config
+	places         placeIndex // of cfg
+	orders         orders.Snapshot
+	zone           string // of this load balancer, see SetZone
+	members        []Member
+	added          map[string]*AddedCluster // by domain
+	addedListeners []Listener
+	addedHosts     addedHosts
+	upstreams      map[upstreamKey]*Upstream
+	states         map[ClusterID]*ClusterState
+	domainsSince   map[string]int64          // since when they have members, in Unix nanoseconds
+	overrides      map[memberKey]override    // set by operators
+	moves          map[string]*activeMove    // by Move.key
+	releases       map[string]*activeRelease // by service
 }
 
 // NewRouter returns a Router without members.
@@ -93,7 +96,7 @@ func NewRouter(cfg Config, opts Options) (*Router, error) {
 		opts.Now = func() int64 { return time.Now().UnixNano() }
 	}
 	r := &Router{opts: opts, admission: tenant.NewAdmission(), upstreams: map[upstreamKey]*Upstream{},
-		states: map[ClusterID]*ClusterState{}, domainsSince: map[string]int64{}, overrides: map[memberKey]override{}, moves: map[string]*activeMove{}, sessions: opts.Sessions}
+		added: map[string]*AddedCluster{}, states: map[ClusterID]*ClusterState{}, domainsSince: map[string]int64{}, overrides: map[memberKey]override{}, moves: map[string]*activeMove{}, sessions: opts.Sessions}
 	r.startedAt = r.now()
 	if r.sessions == nil {
 		var err error
@@ -127,7 +130,7 @@ func (r *Router) Configure(cfg Config) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.cfg, r.places = cfg, indexPlaces(cfg.Clusters)
-	r.indexAddedLocked()
+	r.renewAddedHostsLocked()
 	r.rebuildLocked()
 }
 
@@ -166,20 +169,34 @@ func (r *Router) rebuildLocked() {
 	if old := r.table.Load(); old != nil {
 		t.generation = old.generation + 1
 	}
-	byKey := make(map[ClusterID]*Cluster, len(r.cfg.Clusters))
-	states := make(map[ClusterID]*ClusterState, len(r.cfg.Clusters))
-	for _, list := range [][]ClusterConfig{r.cfg.Clusters, r.added.Clusters} {
-		for i := range list {
-			cc := &list[i]
-			c := &Cluster{Config: cc, State: r.clusterStateLocked(cc.Key), namedAllowance: cc.Service + " named"}
-			byKey[cc.Key], states[cc.Key] = c, c.State
-			t.clusters = append(t.clusters, c)
+	t.added, t.releases = r.addedHosts, r.releases
+	clusters, members := r.allLocked()
+	gone := r.upstreams
+	r.upstreams = r.buildLocked(t, clusters, members)
+	r.states = make(map[ClusterID]*ClusterState, len(t.byKey))
+	for key, c := range t.byKey {
+		r.states[key] = c.State
+	}
+	domains := make(map[string]int64, len(r.domainsSince))
+	for _, u := range t.upstreams {
+		if domains[u.key.domain] = r.domainsSince[u.key.domain]; domains[u.key.domain] == 0 {
+			domains[u.key.domain] = r.now()
 		}
 	}
-	t.added = r.addedHosts
-	t.byKey, t.releases = byKey, r.releases
+	r.domainsSince = domains
+	r.useLocked(t, maps.Values(gone))
+}
+
+// buildLocked adds clusters and sorted members to an empty Table, and returns
+// the upstreams in use.
+func (r *Router) buildLocked(t *Table, clusters []*ClusterConfig, members []*Member) map[upstreamKey]*Upstream {
+	t.byKey = make(map[ClusterID]*Cluster, len(clusters))
+	for _, cc := range clusters {
+		c := &Cluster{Config: cc, State: r.clusterStateLocked(cc.Key), namedAllowance: cc.Service + " named"}
+		t.byKey[cc.Key], t.clusters = c, append(t.clusters, c)
+	}
 	linkSubDomains(t.clusters)
-	upstreams := r.assignMembersLocked(t, byKey)
+	upstreams := r.assignMembersLocked(t, members)
 	for _, c := range t.clusters {
 		c.checkAt = make([]*Endpoint, len(c.Upstreams))
 		for _, l := range r.listenersOfLocked(c.Config) {
@@ -198,16 +215,22 @@ func (r *Router) rebuildLocked() {
 	for _, h := range t.hosts {
 		h.indexTenantRanges()
 	}
-	slices.SortFunc(t.clusters, func(a, b *Cluster) int {
-		return cmp.Or(cmp.Compare(a.Config.Service, b.Config.Service),
-			cmp.Compare(a.Config.Key.Domain, b.Config.Key.Domain), cmp.Compare(a.Config.Key.SubDomain, b.Config.Key.SubDomain))
-	})
+	slices.SortFunc(t.clusters, compareClusters)
 	r.giveSizesLocked(t, r.now())
-	gone := r.upstreams
-	r.states, r.upstreams = states, upstreams
+	return upstreams
+}
+
+func compareClusters(a, b *Cluster) int {
+	return cmp.Or(cmp.Compare(a.Config.Service, b.Config.Service),
+		cmp.Compare(a.Config.Key.Domain, b.Config.Key.Domain), cmp.Compare(a.Config.Key.SubDomain, b.Config.Key.SubDomain))
+}
+
+// useLocked replaces the Table, and closes those of the earlier upstreams that
+// are no longer in use.
+func (r *Router) useLocked(t *Table, earlier iter.Seq[*Upstream]) {
 	r.table.Store(t)
-	for key, u := range gone {
-		if upstreams[key] == nil {
+	for u := range earlier {
+		if r.upstreams[u.key] == nil {
 			u.closeLocked(r.now())
 		}
 	}
@@ -218,9 +241,9 @@ func (r *Router) rebuildLocked() {
 
 // assignMembersLocked adds the members to their clusters and returns all
 // upstreams in use.
-func (r *Router) assignMembersLocked(t *Table, byKey map[ClusterID]*Cluster) map[upstreamKey]*Upstream {
-	upstreams := make(map[upstreamKey]*Upstream, len(r.members))
-	for _, m := range r.allMembersLocked() {
+func (r *Router) assignMembersLocked(t *Table, members []*Member) map[upstreamKey]*Upstream {
+	upstreams, byKey := make(map[upstreamKey]*Upstream, len(members)), t.byKey
+	for _, m := range members {
 		if upstreams[keyOf(m)] != nil {
 			continue // listed twice
 		}
@@ -245,13 +268,6 @@ func (r *Router) assignMembersLocked(t *Table, byKey map[ClusterID]*Cluster) map
 		})
 		t.upstreams = append(t.upstreams, u)
 	}
-	domains := make(map[string]int64, len(r.domainsSince))
-	for _, u := range t.upstreams {
-		if domains[u.key.domain] = r.domainsSince[u.key.domain]; domains[u.key.domain] == 0 {
-			domains[u.key.domain] = r.now()
-		}
-	}
-	r.domainsSince = domains
 	return upstreams
 }
 

@@ -57,7 +57,7 @@ func (r *Router) listenersOfLocked(c *ClusterConfig) []Listener {
 		return []Listener{{}}
 	}
 	if c.Site == "" {
-		return append(slices.Clip(r.cfg.Listeners), r.added.Listeners...)
+		return append(slices.Clip(r.cfg.Listeners), r.addedListeners...)
 	}
 	return []Listener{{TLS: false}, {TLS: true}}
 }

@@ -54,7 +54,7 @@ type Host struct {
 	listed        listedTenants
 
 	isAdded, oneLabel bool // see AddedHost
-	next              *Host
+	next              string
 }
 
 // RouteResult says why routing did not find a member. Logs and responses show

@@ -2,8 +2,12 @@ package proxy
 
 import (
 	"crypto/tls"
+	"maps"
+	"net/netip"
 	"reflect"
 	"slices"
+	"strings"
+	"time"
 
 	"jetway/proxy/certs"
 	"jetway/proxy/filter"
@@ -16,7 +20,7 @@ import (
 func (x *exchange) followAdded() fault {
 	r := &x.request
 	r.joinFirstSlashes()
-	for d := &r.decision; d.Host != nil; d.Host = d.Host.Next() {
+	for d := &r.decision; d.Host != nil; d.Host = r.table.NextHost(&r.routing, d.Host) {
 		chain, _ := d.Host.Filters.(*filter.Chain)
 		rule, isClear := r.filters.PeekAddedRule(chain, &r.head)
 		if !isClear {
@@ -87,9 +91,30 @@ func (s *Server) SetAddedListeners(list []ListenerConfig) map[string]error {
 
 func (l *listener) isAdded() bool { return l.state.Load().OnlyAdded }
 
-// SetAddedCertificates replaces the certificates that listeners have beside those of the configuration, by the name of
-// the listener.
-func (s *Server) SetAddedCertificates(all map[string]certs.Added) { s.addedCerts.Store(&all) }
+// AddedCertificates is those that listeners have beside those of the configuration.
+type AddedCertificates struct {
+	ByListener map[string]certs.Added
+	Sources    map[*tls.Certificate]string // shown in place of a file; those without one are not shown
+}
+
+// SetAddedCertificates replaces them.
+func (s *Server) SetAddedCertificates(all AddedCertificates) { s.addedCerts.Store(&all) }
+
+// addedPairs returns the added certificates of a listener, each once.
+func (s *Server) addedPairs(listener string) []*certs.Pair {
+	all, pairs := s.addedCerts.Load(), map[*tls.Certificate]*certs.Pair{}
+	if all == nil {
+		return nil
+	}
+	for _, list := range all.ByListener[listener] {
+		for _, c := range list {
+			if source := all.Sources[c]; source != "" {
+				pairs[c] = &certs.Pair{Certificate: certs.Certificate{CertFile: source}, Loaded: c}
+			}
+		}
+	}
+	return slices.SortedFunc(maps.Values(pairs), func(a, b *certs.Pair) int { return strings.Compare(a.CertFile, b.CertFile) })
+}
 
 // addedCertificates returns the function for certs.Store.Added. They replace neither the default certificate, nor
 // that of a host of the configuration or of a tenant.
@@ -99,9 +124,14 @@ func (s *Server) addedCertificates(lc ListenerConfig) func(string) (string, []*t
 		if all == nil {
 			return "", nil
 		}
-		pattern, list := (*all)[lc.Name].Find(name)
+		pattern, list := all.ByListener[lc.Name].Find(name)
 		if list == nil || pattern == "*" && len(lc.TLS.Certificates) > 0 || s.router.Table().NamesHost([]byte(name)) || s.ordered.Has(name) {
 			return "", nil
+		}
+		if !lc.OnlyAdded { // the certificate of a tenant's host is ordered by its first client
+			if own, _ := s.router.Table().OwnHost([]byte(name), netip.Addr{}, time.Now().UnixNano()); own != nil {
+				return "", nil
+			}
 		}
 		return pattern, list
 	}

@@ -17,6 +17,9 @@ func (s *Server) UseOrderedCertificates(o certs.Ordered) { s.ordered = o }
 // the request, because the authority has not issued its certificate yet. This orders the
 // certificate of a tenant's host.
 func (r *request) awaitsCertificate(port uint16) bool {
+	if r.added != nil && r.added.RedirectPort == port { // TLS can end in front of Jetway
+		return false
+	}
 	return slices.ContainsFunc(r.server.activeConfig.Load().secure, func(st *listenerState) bool {
 		if st.PublicPort != port {
 			return false
@@ -49,12 +52,14 @@ type CertificateFile struct {
 	Problem  string // why the newest version of the file cannot be used; empty: it is in use
 }
 
-// CertificateFiles returns the certificates from files, each once.
+// CertificateFiles returns the certificates from files and the added ones, each once.
 func (s *Server) CertificateFiles() (list []CertificateFile) {
+	listed := map[certs.Certificate]bool{}
 	s.eachCertificate(func(_ string, p *certs.Pair) {
-		if slices.ContainsFunc(list, func(f CertificateFile) bool { return f.Certificate == p.Certificate }) {
+		if listed[p.Certificate] {
 			return
 		}
+		listed[p.Certificate] = true
 		f := CertificateFile{Certificate: p.Certificate, Hosts: p.Names(), NotAfter: p.Loaded.Leaf.NotAfter}
 		if p.ReloadError != nil {
 			f.Problem = p.ReloadError.Error()

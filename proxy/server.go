@@ -85,7 +85,7 @@ type Server struct {
 	refreshes           atomic.Int64  // requests in the background
 	ordered             certs.Ordered // set before Listen
 	tracer              *trace.Tracer // set before Run; nil: none
-	addedCerts          atomic.Pointer[map[string]certs.Added]
+	addedCerts          atomic.Pointer[AddedCertificates]
 	fullSites           sync.Map // from siteCluster to fullSite
 
 	mu             sync.Mutex // serialises Listen, Prepare and the start of Run; guards all below
@@ -434,6 +434,9 @@ func (s *Server) eachCertificate(report func(listener string, p *certs.Pair)) {
 		}
 		for i := range st.certs.Pairs {
 			report(st.Name, &st.certs.Pairs[i])
+		}
+		for _, p := range s.addedPairs(st.Name) {
+			report(st.Name, p)
 		}
 	}
 }

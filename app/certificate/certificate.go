@@ -140,7 +140,7 @@ func (m *Manager) Prepare(cfg *Config) (commit func(), err error) {
 	}
 	if before := m.settings.Load(); before != nil {
 		s.placeholder = before.placeholder
-	} else if s.placeholder, err = selfSigned(&x509.Certificate{Subject: pkix.Name{CommonName: "Jetway waits for the certificate of this host"}}); err != nil {
+	} else if s.placeholder, err = SelfSigned(&x509.Certificate{Subject: pkix.Name{CommonName: "Jetway waits for the certificate of this host"}}); err != nil {
 		return nil, err
 	}
 	return func() { m.settings.Store(s) }, nil

@@ -81,13 +81,13 @@ func (m *Manager) ChallengeCertificate(host string) *tls.Certificate {
 		return nil
 	}
 	value, _ := asn1.Marshal(o.KeyDigest) // this never fails for bytes
-	c, _ := selfSigned(&x509.Certificate{DNSNames: []string{host},
+	c, _ := SelfSigned(&x509.Certificate{DNSNames: []string{host},
 		ExtraExtensions: []pkix.Extension{{Id: asn1.ObjectIdentifier{1, 3, 6, 1, 5, 5, 7, 1, 31}, Critical: true, Value: value}}})
 	return c // nil after an error
 }
 
-// selfSigned returns a certificate that no client accepts.
-func selfSigned(template *x509.Certificate) (*tls.Certificate, error) {
+// SelfSigned returns a certificate that no client accepts.
+func SelfSigned(template *x509.Certificate) (*tls.Certificate, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, err

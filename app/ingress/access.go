@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/netip"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -17,11 +18,11 @@ import (
 
 // secrets is those that depend on a Secret or on the host.
 type secrets struct {
-	authURL, signIn string
-	authHeaders     []string
-	usersSecret     string
-	realm           string
-	tlsSecret       string // for connections to the pods
+	authURL, signIn, signInParam string
+	authHeaders                  []string
+	usersSecret                  string
+	realm                        string
+	tlsSecret                    string // for connections to the pods
 
 	checked *secret           // of which basic and problem are made
 	basic   *filter.BasicAuth // nil: it is wrong
@@ -38,6 +39,9 @@ func network(s string) (netip.Prefix, error) {
 	if err != nil {
 		return p, errors.New("addresses or networks, such as 10.0.0.0/8")
 	}
+	if p.Addr().Is4In6() && p.Bits() >= 96 {
+		p = netip.PrefixFrom(p.Addr().Unmap(), p.Bits()-96)
+	}
 	return p.Masked(), nil
 }
 
@@ -50,12 +54,14 @@ func (r reader) readAccess() {
 	}
 	r.deny = read(r, "denylist-source-range", listOf(network))
 	r.authURL, r.signIn, r.authHeaders = read(r, "auth-url", anyText), read(r, "auth-signin", anyText), read(r, "auth-response-headers", listOf(plain("-_")))
+	r.signInParam = cmp.Or(read(r, "auth-signin-redirect-param", plain("-_")), "rd")
 	read(r, "auth-method", oneOf("GET"))
 	if read(r, "auth-type", oneOf("basic")) != "" {
 		read(r, "auth-secret-type", oneOf("auth-file"))
 		if r.usersSecret, r.realm = read(r, "auth-secret", plain("/.-")), read(r, "auth-realm", anyText); r.usersSecret == "" {
 			r.reject(nginxPrefix+"auth-type", "basic", errors.New("auth-secret is missing"))
 		}
+		r.filters.RequestHeaders = append(r.filters.RequestHeaders, filter.Header{Name: "Authorization"}) // some applications would take it for one of theirs
 	}
 	read(r, "satisfy", oneOf("all")) // Jetway always wants all, which keeps out more
 }
@@ -76,24 +82,23 @@ func (s *secrets) addForwardAuth(f *filter.Config, host string) error {
 	if s.authURL == "" {
 		return nil
 	}
-	withHost := func(text string) string {
-		if !isPlain(host, ".-") { // clients must not choose whom Jetway asks
-			return text
-		}
-		return strings.NewReplacer("$host", host, "$http_host", host, "$best_http_host", host).Replace(text)
+	replace := func(text, pattern, with string) string {
+		return regexp.MustCompile(pattern).ReplaceAllLiteralString(text, with)
 	}
-	signIn := strings.NewReplacer("$scheme://$host$escaped_request_uri", "{url}", "$scheme://$host$request_uri", "{url}", "$scheme://$http_host$request_uri", "{url}",
-		"https://$host$escaped_request_uri", "{url}", "https://$host$request_uri", "{url}", "=$escaped_request_uri", "={url}", "=$request_uri", "={url}").Replace(s.signIn)
-	if signIn != "" && !strings.Contains(signIn, "rd=") && !strings.Contains(signIn, "{url}") {
-		if strings.Contains(signIn, "?") {
-			signIn += "&rd={url}"
-		} else {
-			signIn += "?rd={url}"
-		}
+	signIn := replace(s.signIn, `=((\$scheme|https?)://`+hostVariable+`)?\$(escaped_)?request_uri\b`, "={url}")
+	a := &filter.ForwardAuth{URL: s.authURL, Headers: s.authHeaders, Timeout: 5 * time.Second}
+	if isPlain(host, ".-") { // otherwise clients would choose whom Jetway asks
+		a.URL, signIn = replace(a.URL, hostVariable, host), replace(signIn, `^https://`+hostVariable, "https://"+host)
 	}
-	a := &filter.ForwardAuth{URL: withHost(s.authURL), SignIn: withHost(signIn), Headers: s.authHeaders, Timeout: 5 * time.Second}
+	path, query, _ := strings.Cut(replace(signIn, `^(\$scheme|https?)://`+hostVariable+`/`, "/"), "?")
+	if query = replace(replace(query, hostVariable, host), `\$request_method\b`, "GET"); !strings.Contains("&"+query, "&"+s.signInParam+"=") && !strings.Contains(query, "{url}") {
+		query = strings.TrimPrefix(query+"&"+s.signInParam+"={url}", "&")
+	}
+	if s.signIn != "" {
+		a.SignIn = path + "?" + replace(query, `\$\w+`, "") // it does not decide who gets in
+	}
 	if u, err := url.Parse(a.URL); err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || strings.Contains(a.URL+a.SignIn, "$") {
-		return errors.New("auth-url or auth-signin is no URL, or has a variable that Jetway does not know; expected only $host, and $escaped_request_uri in auth-signin")
+		return errors.New("auth-url or auth-signin is no URL, or has a variable that Jetway does not know; expected only $host")
 	}
 	f.ForwardAuth = a
 	return nil
@@ -114,7 +119,7 @@ func (t *translation) secretOf(in *ingress, name string) (*secret, *fault) {
 
 // useSecrets returns the login of an Ingress, and the options for its backends. With a fault, it must not be served.
 func (t *translation) useSecrets(in *ingress) (login *filter.BasicAuth, options backendOptions, _ *fault) {
-	p, options := in.parsed, in.parsed.options
+	p, options := in.parsed(), in.parsed().options
 	if p.tlsSecret != "" {
 		s, f := t.secretOf(in, p.tlsSecret)
 		if f != nil {

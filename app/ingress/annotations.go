@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"maps"
 	"net/netip"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
 
 	"jetway/balancer"
 	"jetway/proxy/filter"
@@ -23,21 +23,21 @@ const (
 
 // parsedIngress is what follows from an Ingress alone.
 type parsedIngress struct {
-	hosts   []string
-	tlsOf   map[string]int // the first entry of tls that lists a host
-	paths   []parsedPath
+	*layout // nil: it is not read yet
 	faults  []*fault
 	refused bool // it wants to restrict access in a way that Jetway cannot
 
-	regex, plainHTTP, forceHTTPS bool
-	aliases                      []string
-	allow, deny                  []netip.Prefix
-	route                        balancer.Rule
-	filters                      filter.Config
-	rewrite, memberHost          string
-	appRoot                      *filter.Redirect
-	options                      backendOptions
-	canary                       *canaryRules // nil: it is none
+	closesHosts bool // for all their paths
+
+	regex, plainHTTP, forceHTTPS, fromWWW bool
+	aliases                               []string
+	allow, deny                           []netip.Prefix
+	route                                 balancer.Rule
+	filters                               filter.Config
+	rewrite, memberHost                   string
+	appRoot                               *filter.Redirect
+	options                               backendOptions
+	canary                                *canaryRules // nil: it is none
 	secrets
 }
 
@@ -46,6 +46,9 @@ type reader struct {
 	*parsedIngress
 	left map[string]string
 }
+
+// restricts reports whether it keeps some clients out.
+func (p *parsedIngress) restricts() bool { return p.allow != nil || p.deny != nil || p.hasLogin() }
 
 func parseIngress(in *ingress) *parsedIngress {
 	r := reader{new(parsedIngress), maps.Clone(in.Metadata.Annotations)}
@@ -56,6 +59,10 @@ func parseIngress(in *ingress) *parsedIngress {
 		r.readCORS()
 		r.readCanary()
 		r.readAccess()
+		r.options.seal()
+	}
+	if r.canary != nil {
+		r.canary.name = in.Key()
 	}
 	for _, name := range slices.Sorted(maps.Keys(r.left)) {
 		// Charts often have the same annotation for several controllers.
@@ -64,28 +71,38 @@ func parseIngress(in *ingress) *parsedIngress {
 			r.reject(name, r.left[name], errors.New("it is not supported"))
 		}
 	}
-	r.parsePaths(in)
 	return r.parsedIngress
 }
 
 // restrictsAccess reports whether an annotation of any controller can keep clients out, or decides whom Jetway trusts.
 func restrictsAccess(name, value string) bool {
-	_, name, _ = strings.Cut(name, "/")
-	if slices.Contains([]string{"", "false", "off"}, strings.ToLower(strings.TrimSpace(value))) && !strings.Contains(name, "list") {
-		return false
+	name = strings.ReplaceAll(strings.ToLower(name), "_", "-")
+	prefix, short, ok := strings.Cut(name, "/")
+	if !ok {
+		short = prefix
 	}
-	has := func(word string) bool { return strings.Contains(name, word) }
-	if slices.ContainsFunc([]string{"auth-cache", "auth-keepalive", "auth-always-set-cookie", "limit-whitelist", "limit-allowlist"}, has) { // without them, nobody else gets in
+	switch {
+	case slices.Contains([]string{"", "false", "off"}, strings.ToLower(strings.TrimSpace(value))) && !containsOneOf(short, "list", "source-range"):
 		return false
+	case containsOneOf(short, "auth-cache", "auth-keepalive", "auth-always-set-cookie", "auth-request-redirect", "limit-whitelist", "limit-allowlist"): // without them, nobody else gets in
+		return false
+	case short == "permanent-redirect", short == "temporal-redirect", short == "backend-protocol": // the first two also hide paths
+		return prefix+"/" == nginxPrefix
 	}
-	return slices.ContainsFunc([]string{"auth", "whitelist", "allowlist", "allow-list", "denylist", "deny-list", "blacklist", "source-range", "cidr", "snippet", "modsecurity", "owasp",
-		"waf", "app-protect", "middleware", "plugins", "policies", "jwt", "oidc", "passthrough", "client-ca", "tls.options", "proxy-ssl", "backend-protocol"}, has)
+	return strings.Contains(prefix, "pomerium") || containsOneOf(strings.ReplaceAll(short, "-list", "list"), "auth", "whitelist", "allowlist", "denylist", "blacklist", "blocklist",
+		"source-range", "cidr", "snippet", "modsecurity", "owasp", "waf", "app-protect", "middleware", "plugin", "policies", "jwt", "oidc", "passthrough", "client-ca", "tls.options", "proxy-ssl")
+}
+
+// restrictsHost reports whether an annotation keeps clients from the paths of other Ingress objects too, in ingress-nginx.
+func restrictsHost(name, value string) bool {
+	return name == nginxPrefix+"auth-tls-secret" ||
+		name == nginxPrefix+"server-snippet" && containsOneOf(value, "deny", "return", "auth_", "ssl_verify", "ssl_client", "internal", "access_by", "include")
 }
 
 // reject reports an annotation that Jetway cannot follow.
 func (r reader) reject(name, value string, why error) {
 	if restrictsAccess(name, value) {
-		r.refused = true
+		r.refused, r.closesHosts = true, r.closesHosts || restrictsHost(name, value)
 		r.faults = append(r.faults, faultf("Refused", "the Ingress is not served, because the annotation %s can restrict access: %v", name, why))
 	} else {
 		r.faults = append(r.faults, faultf("AnnotationIgnored", "the annotation %s is ignored: %v", name, why))
@@ -128,11 +145,15 @@ func oneOf(words ...string) func(string) (string, error) {
 	}
 }
 
-// listOf returns a parser for values with commas between them.
+// listOf returns a parser for values with commas or spaces between them.
 func listOf[T any](parse func(string) (T, error)) func(string) ([]T, error) {
 	return func(s string) (list []T, err error) {
-		for item := range strings.SplitSeq(strings.TrimRight(s, ", "), ",") {
-			value, err := parse(strings.TrimSpace(item))
+		items := strings.FieldsFunc(s, func(c rune) bool { return c == ',' || unicode.IsSpace(c) })
+		if len(items) == 0 {
+			items = []string{""}
+		}
+		for _, item := range items {
+			value, err := parse(item)
 			if err != nil {
 				return nil, err
 			}
@@ -189,9 +210,11 @@ func (r reader) readPaths() {
 		}
 		return strings.ToLower(s), nil
 	}))
-	if len(r.aliases) > aliasesMax {
-		r.reject(nginxPrefix+"server-alias", "", fmt.Errorf("it has more than %d names", aliasesMax))
-		r.aliases = nil
+	r.fromWWW = r.flag("from-to-www-redirect", false)
+	if text, ok := r.left[plainAnnotation]; ok {
+		allowed, _ := strconv.ParseBool(text)
+		r.forceHTTPS = r.forceHTTPS || !allowed
+		delete(r.left, plainAnnotation)
 	}
 	if prefix := read(r, "x-forwarded-prefix", plain("/._-~")); prefix != "" {
 		r.filters.RequestHeaders = filter.RequestHeaders{{Name: "X-Forwarded-Prefix", Value: prefix}}
@@ -204,50 +227,14 @@ func (r reader) readPaths() {
 		r.redirect("permanent-redirect", cmp.Or(read(r, "permanent-redirect-code", statuses), "301")))
 }
 
-// redirect reads a URL. As in nginx, clients are sent exactly there, unless it ends with $request_uri.
 func (r reader) redirect(name, status string) *filter.Redirect {
 	return read(r, name, func(url string) (*filter.Redirect, error) {
-		url, keeps := strings.CutSuffix(url, "$request_uri")
-		hasPath := strings.Contains(strings.Replace(url, "://", "", 1), "/")
-		if !keeps && !hasPath {
-			url += "/"
+		to, err := parseRedirect(url, status, false)
+		if err == nil && checkRule(filter.Rule{Filters: filter.Config{Redirect: to}}) != nil {
+			return nil, errors.New("a URL without $1 to $9")
 		}
-		if !keeps && !strings.ContainsAny(url, "?#") {
-			url += "?"
-		}
-		to := &filter.Redirect{URL: url, Status: status}
-		if keeps && hasPath || checkRule(filter.Rule{Filters: filter.Config{Redirect: to}}) != nil {
-			return nil, errors.New("a URL without variables, or a scheme and a host before $request_uri")
-		}
-		return to, nil
+		return to, err
 	})
-}
-
-// filtersFor returns the filters for one path.
-func (p *parsedIngress) filtersFor(path *parsedPath) (filter.Config, error) {
-	f, target := p.filters, p.rewrite
-	if target == path.path || path.path == "" {
-		target = ""
-	}
-	if strings.Contains(target, "$") { // in nginx, a group that the path lacks is empty
-		groups := regexp.MustCompile(path.match.Regex).NumSubexp() // checkMatch has compiled it
-		target = cmp.Or(regexp.MustCompile(`\$\d`).ReplaceAllStringFunc(target, func(group string) string {
-			if int(group[1]-'0') > groups {
-				return ""
-			}
-			return group
-		}), "/")
-		if regexp.MustCompile(`\$($|[^1-9])`).MatchString(target) {
-			return f, errors.New("rewrite-target has a variable other than $1 to $9")
-		}
-	}
-	if strings.HasPrefix(target, "http://") || strings.HasPrefix(target, "https://") {
-		f.Redirect, target = cmp.Or(f.Redirect, &filter.Redirect{URL: target, Status: "302"}), ""
-	}
-	if target != "" || p.memberHost != "" {
-		f.URLRewrite = &filter.URLRewrite{Path: filter.NewPath{Full: target}, Hostname: p.memberHost}
-	}
-	return f, p.addForwardAuth(&f, path.host)
 }
 
 func (r reader) readLimits() {
@@ -256,7 +243,8 @@ func (r reader) readLimits() {
 	t.Connect, t.Idle, t.ResponseHeader = timeout("proxy-connect-timeout"), timeout("proxy-send-timeout"), timeout("proxy-read-timeout")
 	t.ResponseIdle, t.UpgradeIdle = t.ResponseHeader, t.ResponseHeader
 	r.route.Body = read(r, "proxy-body-size", size)
-	r.route.SourceRate = float64(read(r, "limit-rps", number))
+	perSecond, perMinute := float64(read(r, "limit-rps", number)), float64(read(r, "limit-rpm", number))/60
+	r.route.SourceRate = min(cmp.Or(perSecond, perMinute), cmp.Or(perMinute, perSecond))
 	read(r, "proxy-buffering", oneOf("off")) // Jetway never buffers
 	read(r, "proxy-request-buffering", oneOf("off"))
 	read(r, "proxy-http-version", oneOf("1.1"))

@@ -3,6 +3,7 @@ package ingress
 import (
 	"cmp"
 	"crypto/sha256"
+	"encoding/hex"
 	"fmt"
 	"net"
 	"net/netip"
@@ -20,9 +21,13 @@ const fileGroup = "jetway.dev"
 
 // backend is the pods of one port of a Service, as a cluster.
 type backend struct {
-	cluster balancer.ClusterConfig
-	members []balancer.Member
+	domain  string
+	service *service
+	slices  []*endpointSlice
 	options backendOptions
+	hasPods bool
+	filters balancer.Filters       // if they are not the defaults
+	cluster *balancer.AddedCluster // nil: it is in effect
 }
 
 // backendOptions is how a route wants to use a Service. Routes with equal ones share the cluster.
@@ -35,13 +40,33 @@ type backendOptions struct {
 	Cookie          balancer.StickyCookie // only the fields that differ from the defaults
 	RequestHeaders  filter.RequestHeaders
 	ResponseHeaders filter.ResponseHeaders
+	sum             string // see seal; empty: all the fields there are zero
+}
+
+// seal sums up the options that follow from the object alone.
+func (o *backendOptions) seal() {
+	if o.HTTPS || o.Sticky || o.RequestHeaders != nil || o.ResponseHeaders != nil {
+		o.sum = fmt.Sprintf("%.8x", sha256.Sum256(fmt.Appendf(nil, "%#v %#v %#v %#v %t", o.TLS, o.Cookie, o.RequestHeaders, o.ResponseHeaders, o.Sticky)))
+	}
+}
+
+// suffix returns what tells the domains of one port apart. The Texts are not in it: a renewed certificate must not end the sessions.
+func (o *backendOptions) suffix() string {
+	if o.sum == "" && !o.HTTPS && !o.HTTP2 {
+		return ""
+	}
+	sum := sha256.Sum256([]byte(o.sum + " " + o.TLS.ServerName + " " + o.Source + " " + strconv.FormatBool(o.HTTPS) + strconv.FormatBool(o.HTTP2)))
+	return "-" + hex.EncodeToString(sum[:5])
 }
 
 // fault is what is wrong with an object.
-type fault struct{ reason, message string }
+type fault struct {
+	reason, message string
+	event           write // see report
+}
 
 func faultf(reason, format string, args ...any) *fault {
-	return &fault{reason, fmt.Sprintf(format, args...)}
+	return &fault{reason: reason, message: fmt.Sprintf(format, args...)}
 }
 
 // servicePort finds a port of a Service by its name, or else by its number.
@@ -58,21 +83,33 @@ func (t *translation) servicePort(key, name string, number int) (*service, *serv
 			return s, p, nil
 		}
 	}
-	return nil, nil, faultf("BackendNotFound", "the Service %s has no TCP port %s", key, cmp.Or(name, strconv.Itoa(number)))
+	return s, nil, faultf("BackendNotFound", "the Service %s has no TCP port %s", key, cmp.Or(name, strconv.Itoa(number)))
 }
 
-// domainOf returns the domain for a port of a Service. Neither the configuration nor a member can have its name.
-func (t *translation) domainOf(s *service, port *servicePort, o backendOptions) string {
-	name := "svc@" + s.Metadata.Name + "." + s.Metadata.Namespace
-	domain := name + ":" + strconv.Itoa(port.Port)
-	if o.HTTPS || o.HTTP2 || o.Sticky || o.RequestHeaders != nil || o.ResponseHeaders != nil {
-		same := o // a renewed certificate must not end the sessions
-		same.Texts = balancer.MemberTexts{}
-		domain += fmt.Sprintf("-%.5x", sha256.Sum256(fmt.Appendf(nil, "%#v", same)))
+// backendFor returns the backend for a port of the Service with this key. Neither the configuration nor a member can have the
+// name of its domain.
+func (t *translation) backendFor(key string, s *service, port *servicePort, o *backendOptions) *backend {
+	domain := "svc@" + s.Metadata.Name + "." + s.Metadata.Namespace + ":" + strconv.Itoa(port.Port) + o.suffix()
+	b := t.backends[domain]
+	if b != nil {
+		return b
 	}
-	if t.backends[domain] != nil {
-		return domain
+	all := t.slices[key]
+	slices.SortFunc(all, func(a, b *endpointSlice) int { // IPv4 first
+		return cmp.Or(strings.Compare(a.AddressType, b.AddressType), strings.Compare(a.Metadata.Name, b.Metadata.Name))
+	})
+	if b = t.knownBackends[domain]; b == nil || b.service != s || !slices.Equal(b.slices, all) || b.options.Texts != o.Texts {
+		b = &backend{domain: strings.Clone(domain), service: s, slices: all, options: *o}
+		b.cluster = &balancer.AddedCluster{Config: t.clusterOf(b), Members: t.members(b, port)}
+		b.hasPods = len(b.cluster.Members) > 0
 	}
+	t.backends[b.domain] = b
+	return b
+}
+
+func (t *translation) clusterOf(b *backend) balancer.ClusterConfig {
+	s, o, domain := b.service, &b.options, b.domain
+	name, _, _ := strings.Cut(domain, ":")
 	c := t.base.Cluster
 	c.IsAdded, c.Service, c.Key, c.Listeners = true, name, balancer.ClusterID{Domain: domain, SubDomain: balancer.DefaultSubDomain}, nil
 	c.MemberScheme, c.MemberProtocol, c.MemberTLS = balancer.SchemeHTTP, balancer.MemberHTTP1, o.TLS
@@ -91,17 +128,13 @@ func (t *translation) domainOf(s *service, port *servicePort, o backendOptions) 
 	} else if s.Spec.SessionAffinity == "ClientIP" {
 		a.Mode, a.SourceHeader = balancer.AffinitySource, ""
 	}
-	t.backends[domain] = &backend{c, t.members(s, port, domain, o.HTTPS), o}
-	return domain
+	return c
 }
 
 // members returns the pods that serve a port of a Service. One that ends keeps its sessions.
-func (t *translation) members(s *service, port *servicePort, domain string, https bool) (list []balancer.Member) {
-	all, known := t.slices[s.Key()], map[string]int{}
-	slices.SortFunc(all, func(a, b *endpointSlice) int { // IPv4 first
-		return cmp.Or(strings.Compare(a.AddressType, b.AddressType), strings.Compare(a.Metadata.Name, b.Metadata.Name))
-	})
-	for _, slice := range all {
+func (t *translation) members(b *backend, port *servicePort) (list []balancer.Member) {
+	known := map[string]int{}
+	for _, slice := range b.slices {
 		i := slices.IndexFunc(slice.Ports, func(p servicePort) bool { return p.Name == port.Name && p.Port > 0 && p.Port < 1<<16 })
 		if i < 0 {
 			continue
@@ -116,11 +149,11 @@ func (t *translation) members(s *service, port *servicePort, domain string, http
 			if !t.mayBeMember(at) {
 				continue
 			}
-			m := balancer.Member{ID: at.String(), Domain: domain, Host: at.Addr().String(), HTTP: at.Port(), Zone: e.Zone, Draining: ends, Source: balancer.SourceKubernetes}
+			m := balancer.Member{ID: at.String(), Domain: b.domain, Host: at.Addr().String(), HTTP: at.Port(), Zone: e.Zone, Draining: ends, Source: balancer.SourceKubernetes}
 			if e.TargetRef.Kind == "Pod" && isPlain(e.TargetRef.Name, ".-") {
 				m.ID = e.TargetRef.Name
 			}
-			if https {
+			if b.options.HTTPS {
 				m.HTTP, m.HTTPS = 0, m.HTTP
 			}
 			if first, ok := known[m.ID]; ok { // a pod can be in two slices for a moment, and has one for each IP version
@@ -156,14 +189,30 @@ func (t *translation) isTaken(ip string, port int) bool {
 	})
 }
 
-// passOn lets a rule continue with a service of the configuration.
-func (t *translation) passOn(r *filter.Rule, namespace, name string) *fault {
+// target is where a rule leads. The zero value refuses its requests.
+type target struct {
+	domain      string
+	service, as string // see balancer.AddedRule
+}
+
+func (to target) setIn(r *balancer.Rule) {
+	switch r.Added.Service, r.Added.As = to.service, to.as; {
+	case to.as != "":
+		r.Split = nil
+	case to.domain != "":
+		r.Split = balancer.Split{{Domain: to.domain, Weight: 1}}
+	default:
+		r.Split = refusal()
+	}
+}
+
+// passOn returns the target for a service of the configuration.
+func (t *translation) passOn(namespace, name string) (target, *fault) {
 	s, ok := t.base.Services[name]
 	if !ok || !slices.Contains(s.Namespaces, namespace) && !slices.Contains(s.Namespaces, "*") {
-		return faultf("RefNotPermitted", "the configuration of Jetway has no service %q with the namespace %s in route_namespaces", name, namespace)
+		return target{}, faultf("RefNotPermitted", "the configuration of Jetway has no service %q with the namespace %s in route_namespaces", name, namespace)
 	}
-	r.Route.Split, r.Route.Added.Service, r.Route.Added.As = nil, name, s.Host
-	return nil
+	return target{service: name, as: s.Host}, nil
 }
 
 // isPlain reports whether a text has only letters, digits and some other characters.

@@ -12,6 +12,7 @@ import (
 
 // canaryRules says which requests a canary takes from the Ingress with the same host and path.
 type canaryRules struct {
+	name                           string // of its Ingress
 	header, value, pattern, cookie string
 	weight, total                  int
 }
@@ -39,32 +40,41 @@ func (c canary) whyNotFor(main *ingress) *fault {
 
 // checkCanary reports why an Ingress that is a canary gets no requests.
 func (all *ingresses) checkCanary(in *ingress) {
-	for i := 0; in.parsed.canary != nil && i < len(in.parsed.paths); i++ {
-		c := canary{in, &in.parsed.paths[i]}
+	for i, p := 0, in.parsed(); p.canary != nil && i < len(p.paths); i++ {
+		c := canary{in, &p.paths[i]}
 		all.report("Ingress", &in.Metadata, c.whyNotFor(all.owners[c.path.place]))
 	}
 }
 
-// withCanary returns the rules that take the place of r: those by header, by cookie, and last by weight.
-func (all *ingresses) withCanary(r *filter.Rule, in *ingress, path *parsedPath, options backendOptions) (rules []*filter.Rule) {
+// findCanary notes the canary of a path, if it has one with pods.
+func (all *ingresses) findCanary(s *pathState, in *ingress, path *parsedPath, options backendOptions) {
 	list := slices.DeleteFunc(slices.Clone(all.canaries[path.place]), func(c canary) bool { return c.whyNotFor(in) != nil })
-	if len(list) == 0 || len(r.Route.Split) == 0 {
-		return []*filter.Rule{r}
+	if len(list) == 0 || s.to.domain == "" {
+		return
 	}
-	c, by := list[0], list[0].ingress.parsed.canary
+	c := list[0]
 	for _, later := range list[1:] {
-		all.report("Ingress", &later.ingress.Metadata, faultf("PathConflict", "the older canary %s has the path %s of %s", c.ingress.Key(), path.path, path.host))
+		if later.ingress != c.ingress {
+			all.report("Ingress", &later.ingress.Metadata, faultf("PathConflict", "the older canary %s has the path %s of %s", c.ingress.Key(), path.path, path.host))
+		}
 	}
-	domain, f := all.domainOfPath(c.ingress, c.path, options)
-	if all.report("Ingress", &c.ingress.Metadata, f); f != nil || len(all.backends[domain].members) == 0 {
-		return []*filter.Rule{r}
+	b, f := all.backendOfPath(c.ingress, c.path, options)
+	if all.report("Ingress", &c.ingress.Metadata, f); f == nil && b.hasPods {
+		s.canary, s.canaryDomain = c.ingress.parsed().canary, b.domain
 	}
-	r.Route.Added.Origin += ", with the canary " + c.ingress.Key()
+}
+
+// rulesFor returns the rules that take the place of r: those by header, by cookie, and last by weight. by can be nil.
+func (by *canaryRules) rulesFor(r filter.Rule, domain string) (rules []filter.Rule) {
+	if by == nil {
+		return []filter.Rule{r}
+	}
+	r.Route.Added.Origin += ", with the canary " + by.name
 	main, other := r.Route.Split, balancer.Split{{Domain: domain, Weight: 1}}
 	add := func(header, pattern string, to balancer.Split) {
-		one := *r
+		one := r
 		one.Match.HeaderRegexes, one.Route.Split = map[string]string{strings.ToLower(header): pattern}, to
-		rules = append(rules, &one)
+		rules = append(rules, one)
 	}
 	switch {
 	case by.header == "":

@@ -1,11 +1,14 @@
 package ingress
 
 import (
+	"cmp"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
 	"fmt"
 	"maps"
 	"net/netip"
-	"reflect"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -13,6 +16,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"jetway/app/certificate"
 	"jetway/balancer"
 	"jetway/discovery"
 	"jetway/internal/kubernetes"
@@ -48,25 +52,19 @@ type Options struct {
 // Controller keeps the routes of a load balancer in step with Kubernetes. A nil Controller has none.
 type Controller struct {
 	Options
-	settings  Settings
-	namespace string
-	store     *store
-	writer    writer
-	base      atomic.Pointer[Base]
-	current   atomic.Pointer[translation] // nil: there are no objects yet
-	listed    atomic.Bool                 // they are from the API server
-	problem   atomic.Pointer[error]       // why the latest ones are not in use; nil: they are
+	settings    Settings
+	namespace   string
+	placeholder *tls.Certificate
+	store       *store
+	writer      writer
+	base        atomic.Pointer[Base]
+	current     atomic.Pointer[translation] // nil: there are no objects yet
+	listed      atomic.Bool                 // they are from the API server
+	problem     atomic.Pointer[error]       // why the latest ones are not in use; nil: they are
 
 	// Only one goroutine at a time uses these.
-	chains   map[hostKey]hostChain
 	unbound  map[string]error
 	isBehind bool // the status of objects has changed since the last translation
-}
-
-// hostChain is the filters of a host, and what they were made of.
-type hostChain struct {
-	rules   []*filter.Rule
-	filters balancer.Filters
 }
 
 // New returns a Controller without routes.
@@ -74,6 +72,7 @@ func New(settings Settings, base *Base, o Options) *Controller {
 	access, _ := settings.Access.InPod() // the watches report the error
 	c := &Controller{Options: o, settings: settings, namespace: access.Namespace, store: newStore(&settings, access.Namespace)}
 	c.writer.leads, c.writer.changed = o.Leads, make(chan struct{}, 1)
+	c.placeholder, _ = certificate.SelfSigned(&x509.Certificate{Subject: pkix.Name{CommonName: "Jetway has no certificate for this host"}}) // nil after an error
 	c.base.Store(base)
 	return c
 }
@@ -148,10 +147,7 @@ func (c *Controller) update(lazy bool) bool {
 	checkStatus := c.isBehind && c.Leads() && !c.writer.busy.Load() // most changes are its own writes
 	needed := last == nil || last.base != c.base.Load() || lazy && (checkStatus || len(c.unbound) > 0 || c.problem.Load() != nil)
 	matters := needed || changes.spec || !c.listed.Load()
-	for name := range changes.named {
-		matters = matters || last.wanted[name]
-	}
-	if !matters {
+	if !matters && (changes.named == nil || !slices.ContainsFunc(last.wanted, func(name lookup) bool { return changes.named[name] })) {
 		return false
 	}
 	o := c.store.snapshot()
@@ -169,78 +165,34 @@ func (c *Controller) update(lazy bool) bool {
 
 // use translates objects and puts the result into effect.
 func (c *Controller) use(o *objects) *translation {
-	in := input{objects: o, settings: &c.settings, base: c.base.Load(), namespace: c.namespace, unbound: c.unbound, now: time.Now().UTC().Format(time.RFC3339)}
+	in := input{objects: o, settings: &c.settings, base: c.base.Load(), namespace: c.namespace, unbound: c.unbound, placeholder: c.placeholder,
+		now: time.Now().UTC().Format(time.RFC3339)}
 	for _, network := range discovery.LocalNetworks() {
-		in.ownIPs = append(in.ownIPs, network.Addr())
+		if network.Addr().IsGlobalUnicast() { // others come and go with pods
+			in.ownIPs = append(in.ownIPs, network.Addr())
+		}
 	}
 	in.ownIPs = append(in.ownIPs, netip.AddrFrom4([4]byte{127, 0, 0, 1}))
-	last, t := c.current.Load(), translate(in)
-	if last == nil || last.base != t.base {
-		c.chains = nil
+	last := c.current.Load()
+	if last != nil && last.base == in.base && slices.Equal(last.ownIPs, in.ownIPs) {
+		in.knownBackends = last.backends
 	}
-	if err := c.apply(t); err != nil {
+	t := translate(in)
+	if err := c.apply(cmp.Or(last, new(translation)), t); err != nil {
 		if c.problem.Swap(&err) == nil {
 			c.Log.Error().Err(err).Msg("cannot use the latest routes of Kubernetes; still using the previous ones")
 		}
 		return &translation{}
 	}
 	if !maps.EqualFunc(in.unbound, c.unbound, func(a, b error) bool { return a.Error() == b.Error() }) {
-		in.unbound = c.unbound
-		t = translate(in) // for the status
+		in.unbound, in.knownBackends = c.unbound, t.backends
+		again := translate(in)
+		t.writes, t.problems = again.writes, again.problems
 	}
 	c.logNews(last, t)
 	c.problem.Store(nil)
 	c.current.Store(t)
 	return t
-}
-
-// apply puts a translation into effect. Hosts whose rules have not changed keep their filters.
-func (c *Controller) apply(t *translation) error {
-	chains := c.Filters.Prepare(t.base.ReadFile)
-	added := balancer.Added{Hosts: make([]balancer.AddedHost, 0, len(t.hosts)), Clusters: make([]balancer.ClusterConfig, 0, len(t.backends))}
-	defaults, err := chains.New(t.base.Filters)
-	if err != nil {
-		return err
-	}
-	for _, b := range t.backends {
-		if b.cluster.Filters = defaults; b.options.RequestHeaders != nil || b.options.ResponseHeaders != nil {
-			own := t.base.Filters
-			own.RequestHeaders, own.ResponseHeaders = slices.Concat(own.RequestHeaders, b.options.RequestHeaders), slices.Concat(own.ResponseHeaders, b.options.ResponseHeaders)
-			if b.cluster.Filters, err = chains.New(own); err != nil {
-				return err
-			}
-		}
-		added.Clusters, added.Members = append(added.Clusters, b.cluster), append(added.Members, b.members...)
-	}
-	if err := c.AddKeys(added.Clusters); err != nil {
-		return err
-	}
-	made := make(map[hostKey]hostChain, len(t.hosts))
-	for key, h := range t.hosts {
-		chain := c.chains[key]
-		if slices.EqualFunc(chain.rules, h.rules, func(a, b *filter.Rule) bool { return a == b || reflect.DeepEqual(a, b) }) {
-			chains.Keep(chain.filters)
-		} else if chain.filters, err = chains.New(withRules(t.base.Filters, h.rules)); err != nil {
-			return fmt.Errorf("host %s: %w", key.pattern, err)
-		}
-		made[key] = hostChain{h.rules, chain.filters}
-		added.Hosts = append(added.Hosts, balancer.AddedHost{Listener: key.listener, Pattern: key.pattern, OneLabel: !h.ofGateway, Filters: chain.filters, Next: t.next(key)})
-	}
-	for _, l := range t.listeners {
-		added.Listeners = append(added.Listeners, balancer.Listener{Name: l.Name, PublicPort: l.PublicPort, TLS: l.TLS != nil})
-	}
-	c.Server.SetAddedCertificates(t.certs)
-	c.Router.SetAdded(added)
-	c.Filters.Commit(chains)
-	c.chains, c.unbound = made, c.Server.SetAddedListeners(t.listeners)
-	return nil
-}
-
-func withRules(defaults filter.Config, rules []*filter.Rule) filter.Config {
-	for _, r := range rules {
-		defaults.Rules = append(defaults.Rules, *r)
-	}
-	return defaults
 }
 
 // logNews logs the first problems that the last translation did not have.

@@ -113,14 +113,14 @@ func (t *translation) newParent(kind string, m *metadata, g *gatewayState, specs
 	for i := range specs {
 		p.listeners = append(p.listeners, &listener{listenerSpec: &specs[i], parent: p, pattern: cmp.Or(specs[i].Hostname, "*")})
 	}
-	t.parents[lookup{kind, m.Namespace + "/" + m.Name}] = p
+	t.parents[[3]string{kind, m.Namespace, m.Name}] = p
 	return p
 }
 
 // addSet gives a ListenerSet to its Gateway.
 func (t *translation) addSet(s *listenerSet) {
 	ref, m := s.Spec.ParentRef, &s.Metadata
-	own := t.parents[lookup{"Gateway", cmp.Or(ref.Namespace, m.Namespace) + "/" + ref.Name}]
+	own := t.parents[[3]string{"Gateway", cmp.Or(ref.Namespace, m.Namespace), ref.Name}]
 	if own == nil || ref.Group != gatewayGroup || ref.Kind != "Gateway" {
 		return
 	}

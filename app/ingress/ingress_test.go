@@ -17,9 +17,9 @@ import (
 	"jetway/tenant"
 )
 
-// newController returns one that is never run, for a load balancer with one listener for plain HTTP.
+// newController returns one that is never run, for a load balancer with two listeners for plain HTTP.
 func newController(t testing.TB) *Controller {
-	listeners := []proxy.ListenerConfig{{Name: "http", Address: ":8080", PublicPort: 80}}
+	listeners := []proxy.ListenerConfig{{Name: "http", Address: ":8080", PublicPort: 80}, {Name: "other", Address: ":8081", PublicPort: 80}}
 	tenants, err := tenant.NewResolver(tenant.Config{}, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -124,21 +124,5 @@ func TestStatusSettles(t *testing.T) {
 	}
 	if p := r.Status.Parents; len(p) != 2 || p[0].ParentRef.Name != "theirs" || p[1].Conditions[1].Reason != "BackendNotFound" {
 		t.Errorf("parents: %+v", p)
-	}
-}
-
-// BenchmarkChange changes one of 5,000 routes, each with its own host and Service.
-func BenchmarkChange(b *testing.B) {
-	c, o := newController(b), new(objects)
-	putGateway(b, o)
-	for i := range 5000 {
-		name := fmt.Sprint("s", i)
-		putService(b, o, name)
-		putRoute(b, o, name, `"`+name+`.test"`, "{"+to(name)+"}")
-	}
-	c.use(o)
-	for i := 0; b.Loop(); i++ {
-		putRoute(b, o, "s0", `"s0.test"`, "{"+to(fmt.Sprint("s", i%2))+"}")
-		c.use(o)
 	}
 }

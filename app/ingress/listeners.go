@@ -137,7 +137,7 @@ func (t *translation) open(l *listener) {
 		h := t.host(sockets[i].Name, l.pattern)
 		l.sockets, h.ofGateway, h.isolated = append(l.sockets, sockets[i].Name), true, true
 		if certificates != nil {
-			t.addCertificates(&sockets[i], l.pattern, certificates)
+			t.claimCertificates(&sockets[i], l.pattern, claim{list: certificates, owner: l.parent.meta})
 		}
 	}
 }

@@ -1,7 +1,6 @@
 package ingress
 
 import (
-	"cmp"
 	"crypto/tls"
 	"encoding/json"
 	"maps"
@@ -9,7 +8,6 @@ import (
 	"strings"
 
 	"jetway/internal/kubernetes"
-	"jetway/proxy/filter"
 )
 
 // These types have the fields that Jetway needs. Only those that it writes back have tags.
@@ -46,6 +44,23 @@ type metadata struct {
 	Generation                                               int64
 	Labels                                                   map[string]string `json:",omitempty"`
 	Annotations                                              annotations       `json:",omitempty"`
+
+	memo *memo
+	rank string // see order
+}
+
+// memo is what an Ingress or a route remembers from one translation to the next. It stays while only the status changes.
+type memo struct {
+	ingress *parsedIngress
+	route   []parsedRule
+	status  verdicts
+}
+
+func (m *metadata) remembered() *memo {
+	if m.memo == nil { // the object is not from a watch
+		m.memo = new(memo)
+	}
+	return m.memo
 }
 
 func (h *header) Key() string     { return h.Metadata.Namespace + "/" + h.Metadata.Name }
@@ -53,14 +68,28 @@ func (h *header) meta() *metadata { return &h.Metadata }
 
 // oldestFirst returns objects in the order in which they win conflicts.
 func oldestFirst[T object](all map[string]T) []T {
-	return slices.SortedFunc(maps.Values(all), func(a, b T) int { return a.meta().compare(b.meta()) })
+	type entry struct { // sorting these reads much less memory
+		order  string
+		object T
+	}
+	entries := make([]entry, 0, len(all))
+	for _, o := range all {
+		entries = append(entries, entry{o.meta().order(), o})
+	}
+	slices.SortFunc(entries, func(a, b entry) int { return strings.Compare(a.order, b.order) })
+	list := make([]T, len(all))
+	for i, e := range entries {
+		list[i] = e.object
+	}
+	return list
 }
 
-func (m *metadata) compare(other *metadata) int {
-	if c := strings.Compare(m.CreationTimestamp, other.CreationTimestamp); c != 0 {
-		return c
+// order is lowest for the object that wins a conflict.
+func (m *metadata) order() string {
+	if m.rank == "" {
+		m.rank = m.CreationTimestamp + " " + m.Namespace + " " + m.Name
 	}
-	return cmp.Or(strings.Compare(m.Namespace, other.Namespace), strings.Compare(m.Name, other.Name))
+	return m.rank
 }
 
 // annotations has only those for controllers of Ingress objects, because others can be large or secret.
@@ -70,13 +99,18 @@ func (a *annotations) UnmarshalJSON(data []byte) error {
 	var all map[string]string
 	err := json.Unmarshal(data, &all)
 	maps.DeleteFunc(all, func(name, _ string) bool {
-		prefix, _, _ := strings.Cut(name, "/")
-		return name != classAnnotation && !slices.ContainsFunc([]string{"ingress", "nginx", "haproxy", "konghq"}, func(word string) bool { return strings.Contains(prefix, word) })
+		prefix, short, _ := strings.Cut(strings.ToLower(name), "/")
+		return name != classAnnotation && name != plainAnnotation && !strings.Contains(short, "source-range") &&
+			!containsOneOf(prefix, "ingress", "nginx", "haproxy", "konghq", "traefik", "apisix", "higress")
 	})
 	if len(all) > 0 {
 		*a = all
 	}
 	return err
+}
+
+func containsOneOf(text string, words ...string) bool {
+	return slices.ContainsFunc(words, func(word string) bool { return strings.Contains(text, word) })
 }
 
 type (
@@ -95,6 +129,7 @@ type (
 	servicePort struct {
 		Name, Protocol, AppProtocol string
 		Port                        int
+		TargetPort                  json.RawMessage `json:",omitempty"` // a number or a name
 	}
 
 	balancerStatus struct {
@@ -113,6 +148,8 @@ type (
 		AddressType string
 		Ports       []servicePort
 		Endpoints   []kubernetes.Endpoint
+
+		of string // see service
 	}
 
 	secret struct {
@@ -138,7 +175,10 @@ type (
 
 // service returns the key of the Service to which the slice belongs.
 func (s *endpointSlice) service() string {
-	return s.Metadata.Namespace + "/" + s.Metadata.Labels["kubernetes.io/service-name"]
+	if s.of == "" { // the first call comes before another goroutine has the slice
+		s.of = s.Metadata.Namespace + "/" + s.Metadata.Labels["kubernetes.io/service-name"]
+	}
+	return s.of
 }
 
 type (
@@ -162,8 +202,6 @@ type (
 			}
 		}
 		Status balancerStatus
-
-		parsed *parsedIngress
 	}
 
 	ingressPath struct {
@@ -301,9 +339,6 @@ type (
 			Rules      []routeRule
 		}
 		Status routeStatus
-
-		parsed []parsedRule
-		rules  []*filter.Rule // see keep
 	}
 
 	routeRule struct {

@@ -102,3 +102,58 @@ func TestBrokenObjectsHarmNoOther(t *testing.T) {
 		serviceFor(t, c, "GET", "x.test", "/bad", [2]string{"x", "true"})
 	})
 }
+
+// TestChangesLikeFreshStart: what a controller keeps from one translation to the next never shows in its routes.
+func TestChangesLikeFreshStart(t *testing.T) {
+	c, o := newController(t), new(objects)
+	putGateway(t, o)
+	describe := func(c *Controller, o *objects) (lines []string) {
+		result := c.use(o)
+		for _, host := range []string{"x.test", "y.test", "z.test", "www.x.test"} {
+			for _, path := range []string{"/", "/a", "/a/b"} {
+				lines = append(lines, host+path, serviceFor(t, c, "GET", host, path))
+			}
+		}
+		for _, cluster := range c.Router.Table().Clusters() {
+			lines = append(lines, fmt.Sprint(cluster.Config.Key, len(cluster.Upstreams)))
+		}
+		for _, u := range c.Router.Table().Upstreams() {
+			lines = append(lines, fmt.Sprint(*u.Member()))
+		}
+		for _, w := range result.writes {
+			lines = append(lines, w.id)
+		}
+		return append(lines, result.problems...)
+	}
+	eachSeed(t, func(seed int, pick func(...string) string) {
+		name, service, host, path := pick("1", "2", "3"), pick("a", "b", "c"), pick("x.test", "y.test", "*.test"), pick("/", "/a", "/a/.*")
+		switch pick("ingress", "ingress", "route", "service", "pods", "remove", "reload") {
+		case "ingress":
+			put(t, &o.Ingresses, `{"metadata": {"namespace": "ns", "name": %q, "annotations": {"%s%s}}, "spec": {"ingressClassName": "nginx", "rules": [{"host": %q,
+				"http": {"paths": [{"pathType": "Prefix", "path": %q, "backend": {"service": {"name": %q, "port": {"number": 80}}}}]}}]}}`, name, nginxPrefix,
+				pick(`use-regex": "true"`, `server-alias": "z.test"`, `auth-tls-secret": "s"`, `canary": "true", "`+nginxPrefix+`canary-weight": "100"`, `backend-protocol": "HTTPS"`,
+					`from-to-www-redirect": "true"`, `app-root": "/a"`, `denylist-source-range": "0.0.0.0/0"`), host, path, service)
+		case "route":
+			putRoute(t, o, name, `"`+host+`"`, `{"matches": [{"path": {"value": "`+path+`"}}], `+to(service)+`}`)
+		case "service":
+			putService(t, o, service)
+		case "pods":
+			put(t, &o.Slices, `{"metadata": {"namespace": "ns", "name": %q, "labels": {"kubernetes.io/service-name": %q}}, "ports": [{"port": 8080}], "endpoints": [{"addresses": ["192.0.2.%s"]}]}`,
+				name, service, pick("2", "3"))
+		case "remove":
+			delete(o.Ingresses, "ns/"+pick(name, ""))
+			delete(o.HTTPRoutes, "ns/"+pick(name, ""))
+			delete(o.Services, "ns/"+pick(service, "", ""))
+			delete(o.Slices, "ns/"+pick(service, name))
+		default:
+			c.SetBase(c.base.Load())
+		}
+		var fresh objects
+		if err := json.Unmarshal(jsonOf(o)(), &fresh); err != nil {
+			t.Fatal(err)
+		}
+		if got, want := describe(c, o), describe(newController(t), &fresh); !slices.Equal(got, want) {
+			t.Errorf("seed %d:\n got %q\nwant %q", seed, got, want)
+		}
+	})
+}

@@ -12,78 +12,112 @@ import (
 // invalidDomain has the share of a backend that cannot be used. It does not exist, so its requests get 500.
 const invalidDomain = "invalid@"
 
+// verdict is what one parent says about a route.
+type verdict struct {
+	ref                          reference
+	refused, unresolved, invalid *fault
+}
+
+// verdicts is those from which the status of one version of a route was last made.
+type verdicts struct {
+	of     *route
+	list   []verdict
+	writes []write
+}
+
 // addRoutes adds all routes of a kind. Among equal rules, that of the oldest route comes first.
 func (t *translation) addRoutes(kind string, all map[string]*route) {
-	plural := strings.ToLower(kind) + "s"
+	var own []verdict
+	var added []hostKey
 	for _, r := range oldestFirst(all) {
-		var own []statusEntry
-		var added []hostKey
 		var first *fault
+		m := r.Metadata.remembered()
+		own, added = own[:0], added[:0]
 		for _, ref := range r.Spec.ParentRefs {
-			p := t.parents[lookup{ref.Kind, cmp.Or(ref.Namespace, r.Metadata.Namespace) + "/" + ref.Name}]
+			p := t.parents[[3]string{ref.Kind, cmp.Or(ref.Namespace, r.Metadata.Namespace), ref.Name}]
 			if p == nil || ref.Group != gatewayGroup {
 				continue
 			}
-			if r.parsed == nil {
-				r.parsed = parseRoute(kind, r)
+			if m.route == nil {
+				m.route = parseRoute(kind, r)
 			}
-			conditions, f := t.attach(kind, r, ref, p, &added)
-			own, first = append(own, statusEntry{ParentRef: ref, Conditions: conditions}), cmp.Or(first, f)
+			v := t.attach(kind, r, ref, p, &added)
+			own, first = append(own, v), cmp.Or(first, v.refused, v.invalid, v.unresolved)
 		}
 		t.note(kind, &r.Metadata, first)
-		for i := 0; own != nil && i < len(r.parsed); i++ {
-			t.report(kind, &r.Metadata, r.parsed[i].ignored)
+		for i := 0; len(own) > 0 && i < len(m.route); i++ {
+			t.report(kind, &r.Metadata, m.route[i].ignored)
 		}
-		setStatus(t, gatewayAPI, plural, &r.Metadata, r.Status, routeStatus{t.entries(&r.Metadata, r.Status.Parents, own)})
+		if m.status.of == r && slices.Equal(m.status.list, own) {
+			t.writes = append(t.writes, m.status.writes...)
+			continue
+		}
+		before := len(t.writes)
+		t.setRouteStatus(kind, r, own)
+		m.status = verdicts{r, slices.Clone(own), slices.Clone(t.writes[before:])}
 	}
 }
 
+func (t *translation) setRouteStatus(kind string, r *route, list []verdict) {
+	var own []statusEntry
+	for _, v := range list {
+		conditions := []condition{holds("Accepted", v.refused), holds("ResolvedRefs", v.unresolved)}
+		if v.refused == nil && v.invalid != nil {
+			conditions = append(conditions, applies("PartiallyInvalid", faultf(v.invalid.reason, "Dropped Rule: %s", v.invalid.message)))
+		}
+		own = append(own, statusEntry{ParentRef: v.ref, Conditions: conditions})
+	}
+	setStatus(t, gatewayAPI, strings.ToLower(kind)+"s", &r.Metadata, r.Status, routeStatus{t.entries(&r.Metadata, r.Status.Parents, own)})
+}
+
 // attach adds a route to the listeners of one parent. added has the hosts that have its rules already.
-func (t *translation) attach(kind string, r *route, ref reference, p *parent, added *[]hostKey) ([]condition, *fault) {
-	hosts, refused := t.hostsOf(kind, r, ref, p)
-	var rules []*filter.Rule
-	var unresolved, invalid *fault
-	valid := 0
-	for i := range r.parsed {
-		rule, f := t.resolveRule(kind, r, &r.parsed[i], p.gateway, refused == nil)
-		if unresolved, invalid = cmp.Or(unresolved, f), cmp.Or(invalid, r.parsed[i].invalid); r.parsed[i].invalid == nil {
+func (t *translation) attach(kind string, r *route, ref reference, p *parent, added *[]hostKey) verdict {
+	hosts, refused := t.hostsOf(make([]hostKey, 0, 8), kind, r, ref, p)
+	v, valid := verdict{ref: ref, refused: refused}, 0
+	var all host
+	for i := range r.Metadata.memo.route {
+		one := &r.Metadata.memo.route[i]
+		split, to, f := t.resolveRule(make(balancer.Split, 0, 4), kind, r, one, p.gateway, refused == nil)
+		if v.unresolved, v.invalid = cmp.Or(v.unresolved, f), cmp.Or(v.invalid, one.invalid); one.invalid == nil {
 			valid++
 		}
-		for _, m := range r.parsed[i].matches {
-			rule.Match = m
-			rules = append(rules, r.keep(len(rules), &rule))
+		if refused == nil {
+			all.add(one.rulesFor(&r.Metadata, split, to))
 		}
 	}
 	for _, key := range hosts {
 		if !slices.Contains(*added, key) {
 			h := t.host(key.listener, key.pattern)
-			h.rules, h.ofGateway, *added = append(h.rules, rules...), true, append(*added, key)
+			h.ofGateway, *added = true, append(*added, key)
+			h.add(all.rules)
 		}
 	}
 	if valid == 0 {
-		refused = cmp.Or(refused, invalid)
+		v.refused = cmp.Or(v.refused, v.invalid)
 	}
-	conditions := []condition{holds("Accepted", refused), holds("ResolvedRefs", unresolved)}
-	if refused == nil && invalid != nil {
-		conditions = append(conditions, applies("PartiallyInvalid", faultf(invalid.reason, "Dropped Rule: %s", invalid.message)))
-	}
-	return conditions, cmp.Or(refused, invalid, unresolved)
+	return v
 }
 
-// keep returns a copy of the rule with this index. If only other objects have changed, it is that of the last translation,
-// which saves most of the time with many routes. All but its backends follows from the route alone.
-func (r *route) keep(i int, rule *filter.Rule) *filter.Rule {
-	if i == len(r.rules) {
-		r.rules = append(r.rules, nil)
+// rulesFor returns a rule for each match. They are the last ones, unless the backends differ.
+func (p *parsedRule) rulesFor(owner *metadata, split balancer.Split, to target) []*rule {
+	if p.rules != nil && p.to == to && slices.Equal(p.split, split) {
+		return p.rules
 	}
-	if last := r.rules[i]; last == nil || !slices.Equal(last.Route.Split, rule.Route.Split) || last.Route.Added.As != rule.Route.Added.As {
-		r.rules[i] = new(*rule)
+	r := filter.Rule{Route: balancer.Rule{Added: &balancer.AddedRule{Origin: p.origin}, SplitByRequest: true, Timeouts: p.timeouts}}
+	if to.setIn(&r.Route); p.invalid == nil {
+		r.Filters = p.filters
 	}
-	return r.rules[i]
+	if p.rules, p.to, p.split = nil, to, append(balancer.Split(nil), split...); p.split != nil || r.Filters.Redirect != nil && p.backends == nil {
+		r.Route.Split = p.split
+	}
+	for _, r.Match = range p.matches {
+		p.rules = append(p.rules, ruleOf(owner, r))
+	}
+	return p.rules
 }
 
-// hostsOf returns where a route serves for one of its parents, or why no listener takes it.
-func (t *translation) hostsOf(kind string, r *route, ref reference, p *parent) (hosts []hostKey, _ *fault) {
+// hostsOf appends where a route serves for one of its parents, or why no listener takes it.
+func (t *translation) hostsOf(hosts []hostKey, kind string, r *route, ref reference, p *parent) ([]hostKey, *fault) {
 	var named, allowed, matches, reserved bool
 	for _, l := range p.listeners {
 		if cmp.Or(ref.SectionName, l.Name) != l.Name || cmp.Or(ref.Port, l.Port) != l.Port {
@@ -93,7 +127,7 @@ func (t *translation) hostsOf(kind string, r *route, ref reference, p *parent) (
 			continue
 		}
 		allowed = true
-		patterns := l.intersect(r.Spec.Hostnames)
+		patterns := l.intersect(make([]string, 0, 4), r.Spec.Hostnames)
 		for _, pattern := range patterns {
 			if t.isOfFile(pattern) {
 				reserved = true
@@ -130,10 +164,10 @@ func (l *listener) count(r *route) {
 	}
 }
 
-// intersect returns the patterns for the names that both the listener and a route have.
-func (l *listener) intersect(hostnames []string) (patterns []string) {
+// intersect appends the patterns for the names that both the listener and a route have.
+func (l *listener) intersect(patterns, hostnames []string) []string {
 	if len(hostnames) == 0 {
-		return []string{l.pattern}
+		return append(patterns, l.pattern)
 	}
 	for _, name := range hostnames {
 		if includes(l.pattern, name) {
@@ -145,29 +179,24 @@ func (l *listener) intersect(hostnames []string) (patterns []string) {
 	return patterns
 }
 
-// resolveRule returns a rule with its backends, and the fault of the first one that cannot be used. Unless the rule
-// serves, they are only checked.
-func (t *translation) resolveRule(kind string, r *route, p *parsedRule, g *gatewayState, serves bool) (rule filter.Rule, first *fault) {
-	rule.Route = balancer.Rule{Added: &balancer.AddedRule{Origin: p.origin}, Split: refusal(), SplitByRequest: true, Timeouts: p.timeouts}
-	if p.invalid != nil {
-		return rule, nil
-	}
-	if rule.Filters = p.filters; p.filters.Redirect != nil {
-		rule.Route.Split = nil
-	}
+// resolveRule appends the backends of a rule or returns its service of the configuration, and the fault of the first one that cannot be
+// used. Unless the rule serves, they are only checked.
+func (t *translation) resolveRule(split balancer.Split, kind string, r *route, p *parsedRule, g *gatewayState, serves bool) (_ balancer.Split, to target, first *fault) {
 	from := reference{Group: gatewayGroup, Kind: kind, Namespace: r.Metadata.Namespace}
-	for _, b := range p.backends {
+	for i := 0; i < len(p.backends) && p.invalid == nil; i++ {
+		b := &p.backends[i]
 		if b.isOfFile() {
-			return rule, t.passOn(&rule, from.Namespace, b.Name)
+			to, first = t.passOn(from.Namespace, b.Name)
+			break
 		}
 		domain, f := t.domainOfBackend(from, b, g, serves)
-		first, rule.Route.Split = cmp.Or(first, f), append(rule.Route.Split, balancer.Portion{Domain: cmp.Or(domain, invalidDomain), Weight: b.weight})
+		first, split = cmp.Or(first, f), append(split, balancer.Portion{Domain: cmp.Or(domain, invalidDomain), Weight: b.weight})
 	}
-	return rule, first
+	return split, to, first
 }
 
 // domainOfBackend returns the domain for a backend of a route; empty: it cannot be used.
-func (t *translation) domainOfBackend(from reference, b parsedBackend, g *gatewayState, serves bool) (string, *fault) {
+func (t *translation) domainOfBackend(from reference, b *parsedBackend, g *gatewayState, serves bool) (string, *fault) {
 	key, f := t.resolve(from, b.reference, "Service", "InvalidKind")
 	if f != nil {
 		return "", f
@@ -189,5 +218,5 @@ func (t *translation) domainOfBackend(from reference, b parsedBackend, g *gatewa
 			o.Texts.Cert, o.Texts.Key, o.Source = string(g.client.Data.Cert), string(g.client.Data.Key), o.Source+" "+g.client.Key()
 		}
 	}
-	return t.domainOf(s, port, o), nil
+	return t.backendFor(key, s, port, &o).domain, nil
 }

@@ -25,6 +25,10 @@ type parsedRule struct {
 	backends []parsedBackend
 	invalid  *fault // its requests get 500
 	ignored  *fault // it is served without this
+
+	rules []*rule // see rulesFor
+	split balancer.Split
+	to    target
 }
 
 type parsedBackend struct {
@@ -168,6 +172,7 @@ func (p *parsedRule) parseAction(rule *routeRule) (err error) {
 			return fmt.Errorf("the service %q of the configuration of Jetway has its own settings; expected no other backend, no filters and no timeouts", b.Name)
 		}
 		b.options = backendOptions{RequestHeaders: own.RequestHeaders, ResponseHeaders: own.ResponseHeaders, Sticky: rule.SessionPersistence != nil}
+		b.options.seal()
 		p.backends = append(p.backends, b)
 	}
 	return nil

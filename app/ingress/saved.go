@@ -27,15 +27,19 @@ type saved struct {
 // inUse returns the objects without those that no route names.
 func (t *translation) inUse() *objects {
 	o := *t.objects
-	o.Namespaces, o.Services = only(t, "Namespace", o.Namespaces), only(t, "Service", o.Services)
-	o.Secrets, o.ConfigMaps, o.Slices = only(t, "Secret", o.Secrets), only(t, "ConfigMap", o.ConfigMaps), maps.Clone(o.Slices)
-	maps.DeleteFunc(o.Slices, func(_ string, s *endpointSlice) bool { return !t.wanted[lookup{"Service", s.service()}] })
+	wanted := make(map[lookup]bool, len(t.wanted))
+	for _, name := range t.wanted {
+		wanted[name] = true
+	}
+	o.Namespaces, o.Services = only(wanted, "Namespace", o.Namespaces), only(wanted, "Service", o.Services)
+	o.Secrets, o.ConfigMaps, o.Slices = only(wanted, "Secret", o.Secrets), only(wanted, "ConfigMap", o.ConfigMaps), maps.Clone(o.Slices)
+	maps.DeleteFunc(o.Slices, func(_ string, s *endpointSlice) bool { return !wanted[lookup{"Service", s.service()}] })
 	return &o
 }
 
-func only[T object](t *translation, kind string, all map[string]T) map[string]T {
+func only[T object](wanted map[lookup]bool, kind string, all map[string]T) map[string]T {
 	all = maps.Clone(all)
-	maps.DeleteFunc(all, func(key string, _ T) bool { return !t.wanted[lookup{kind, key}] })
+	maps.DeleteFunc(all, func(key string, _ T) bool { return !wanted[lookup{kind, key}] })
 	return all
 }
 

@@ -8,6 +8,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"time"
 )
 
 type (
@@ -119,12 +120,15 @@ func (t *translation) entries(m *metadata, before, own []statusEntry) []statusEn
 	return all
 }
 
-// setStatus notes that an object needs another status, unless it has this one. The version makes the request fail if the
-// object has changed meanwhile.
+// setStatus notes that an object needs another status, unless it has this one.
 func setStatus[S any](t *translation, api, plural string, m *metadata, before, after S) {
-	if reflect.DeepEqual(before, after) {
-		return
+	if !reflect.DeepEqual(before, after) {
+		writeStatus(t, api, plural, m, after)
 	}
+}
+
+// writeStatus notes that an object needs another status. The version makes the request fail if the object has changed meanwhile.
+func writeStatus[S any](t *translation, api, plural string, m *metadata, after S) {
 	type version struct {
 		ResourceVersion string `json:"resourceVersion"`
 	}
@@ -151,10 +155,17 @@ func (t *translation) report(kind string, m *metadata, f *fault) {
 	if !strings.HasSuffix(f.reason, "Ignored") { // the object is served
 		t.note(kind, m, f)
 	}
+	if f.event.id == "" { // most faults outlive a translation
+		f.event = newEvent(kind, m, f.reason, clip(f.message))
+	}
+	t.writes = append(t.writes, f.event)
+}
+
+func newEvent(kind string, m *metadata, reason, message string) write {
 	type fields = map[string]string
-	name := fmt.Sprintf("%.200s.%.8x", m.Name, sha256.Sum256(fmt.Append(nil, m.UID, m.Generation, m.Annotations, *f)))
+	name := fmt.Sprintf("%s.%.8x", strings.TrimRight(m.Name[:min(len(m.Name), 200)], ".-"), sha256.Sum256(fmt.Append(nil, m.UID, m.Generation, m.Annotations, reason, message)))
 	path := pathOf("/api/v1", m.Namespace, "events")
-	t.writes = append(t.writes, write{path + "/" + name, http.MethodPost, path, jsonOf(struct {
+	type event struct {
 		Metadata       fields `json:"metadata"`
 		InvolvedObject fields `json:"involvedObject"`
 		Source         fields `json:"source"`
@@ -164,6 +175,10 @@ func (t *translation) report(kind string, m *metadata, f *fault) {
 		First          string `json:"firstTimestamp"`
 		Last           string `json:"lastTimestamp"`
 		Count          int    `json:"count"`
-	}{fields{"name": name}, fields{"apiVersion": cmp.Or(fields{"Ingress": "networking.k8s.io/v1"}[kind], gatewayGroup+"/v1"), "kind": kind, "namespace": m.Namespace, "name": m.Name, "uid": m.UID},
-		fields{"component": "jetway"}, "Warning", f.reason, clip(f.message), t.now, t.now, 1})})
+	}
+	return write{path + "/" + name, http.MethodPost, path, func() []byte {
+		now := time.Now().UTC().Format(time.RFC3339)
+		about := fields{"apiVersion": cmp.Or(fields{"Ingress": "networking.k8s.io/v1"}[kind], gatewayGroup+"/v1"), "kind": kind, "namespace": m.Namespace, "name": m.Name, "uid": m.UID}
+		return jsonOf(event{fields{"name": name}, about, fields{"component": "jetway"}, "Warning", reason, message, now, now, 1})()
+	}}
 }

@@ -95,7 +95,10 @@ func pathOf(api, namespace, plural string) string {
 func addWatch[T object](s *store, namespaces []string, api, plural, fields string, field func(*objects) *map[string]T, nameOf func(T) lookup) {
 	for _, namespace := range namespaces {
 		w := &kubernetes.Watch[T]{Path: pathOf(api, namespace, plural), Fields: fields, Optional: api == gatewayAPI || api == gatewayAPI+"beta1",
-			OnChange: func(before, after T) { noteChange(s, before, after, nameOf) }}
+			OnChange: func(before, after T) { noteChange(s, before, after, nameOf) }, Same: func(before, after T) bool {
+				a, b := before.meta(), after.meta()
+				return a.ResourceVersion != "" && a.ResourceVersion == b.ResourceVersion && a.UID == b.UID
+			}}
 		s.watches = append(s.watches, watch{w.Run, w.Problem, func(o *objects) bool {
 			list := w.Snapshot()
 			if *field(o) == nil {
@@ -108,12 +111,10 @@ func addWatch[T object](s *store, namespaces []string, api, plural, fields strin
 	}
 }
 
+// noteChange starts a translation, unless only a status has changed: thousands of those must not delay a route.
 func noteChange[T object](s *store, before, after T, nameOf func(T) lookup) {
 	var none T
 	both := before != none && after != none && before.meta().UID == after.meta().UID
-	if both && before.meta().ResourceVersion == after.meta().ResourceVersion {
-		return
-	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch p := &s.pending; {
@@ -127,10 +128,14 @@ func noteChange[T object](s *store, before, after T, nameOf func(T) lookup) {
 			}
 		}
 	case both && before.meta().Generation == after.meta().Generation && maps.Equal(before.meta().Annotations, after.meta().Annotations):
-		p.status = true
+		p.status, after.meta().memo = true, before.meta().memo
+		return
 	default:
-		p.spec = true
+		if p.spec = true; after != none {
+			after.meta().memo = new(memo)
+		}
 	}
+	loop.Signal(s.changed)
 }
 
 // run keeps the copy up to date until ctx ends.

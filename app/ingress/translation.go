@@ -24,50 +24,69 @@ import (
 // input is everything that a translation depends on.
 type input struct {
 	*objects
-	settings  *Settings
-	base      *Base
-	namespace string           // of Jetway
-	ownIPs    []netip.Addr     // of this host
-	unbound   map[string]error // why listeners could not be opened, by their address
-	now       string
+	settings    *Settings
+	base        *Base
+	namespace   string           // of Jetway
+	ownIPs      []netip.Addr     // of this host
+	unbound     map[string]error // why listeners could not be opened, by their address
+	now         string
+	placeholder *tls.Certificate // self-signed; nil: none
+	// Those of the last translation, unless base or ownIPs have changed.
+	knownBackends map[string]*backend
 }
 
 // translation is what follows from the objects.
 type translation struct {
 	input
 	hosts     map[hostKey]*host
+	hostList  []*host             // the same, in an order that hardly changes
+	defaults  balancer.Filters    // see apply
 	backends  map[string]*backend // by domain
 	listeners []proxy.ListenerConfig
-	certs     map[string]certs.Added // by listener
-	writes    []write                // what the leader must tell the API server
+	certs     proxy.AddedCertificates
+	writes    []write // what the leader must tell the API server
 	problems  []string
-	wanted    map[lookup]bool // the objects that others name, also missing ones
+	wanted    []lookup // the objects that others name, also missing ones
 
 	slices   map[string][]*endpointSlice // by Service
 	grants   map[string][]*referenceGrant
 	policies policyIndex
-	parents  map[lookup]*parent
+	claims   map[hostKey]claim
+	parents  map[[3]string]*parent  // by kind, namespace and name
 	shared   []proxy.ListenerConfig // those of the configuration that routes may use
 }
 
 // hostKey is a host pattern on a listener.
 type hostKey struct{ listener, pattern string }
 
-// host has the rules of all objects for a hostKey. Among equal ones, the first wins.
+// rule is a rule of an object. A translation takes it over from the last one if it is the same, which saves most of the time.
+type rule struct {
+	filter.AddedRule
+	owner *metadata
+}
+
+func ruleOf(owner *metadata, r filter.Rule) *rule { return &rule{filter.AddedRule{Rule: r}, owner} }
+
+// host has the rules of all objects for a hostKey.
 type host struct {
-	rules     []*filter.Rule
-	ofGateway bool // it has rules of the Gateway API; wider patterns get the requests that they do not match
-	isolated  bool // except if it is the hostname of a listener
+	hostKey
+	rules     []*rule
+	ofGateway bool   // it has rules of the Gateway API; wider patterns get the requests that they do not match
+	isolated  bool   // except if it is the hostname of a listener
+	next      string // see translation.next
 }
 
 // fallbackPattern has the default backend for all hosts of Ingress objects. No request has this name.
 const fallbackPattern = "default backend"
 
 func translate(in input) *translation {
-	t := &translation{input: in, hosts: make(map[hostKey]*host, len(in.Ingresses)+len(in.HTTPRoutes)), backends: map[string]*backend{}, certs: map[string]certs.Added{},
-		wanted: map[lookup]bool{}, slices: make(map[string][]*endpointSlice, len(in.Slices)), grants: map[string][]*referenceGrant{}, parents: map[lookup]*parent{}}
+	routes := len(in.Ingresses) + len(in.HTTPRoutes) + len(in.GRPCRoutes)
+	t := &translation{input: in, hosts: make(map[hostKey]*host, routes*len(in.base.Listeners)), backends: make(map[string]*backend, len(in.knownBackends)),
+		certs: proxy.AddedCertificates{ByListener: map[string]certs.Added{}, Sources: map[*tls.Certificate]string{}}, claims: map[hostKey]claim{},
+		wanted: make([]lookup, 0, routes), slices: make(map[string][]*endpointSlice, len(in.Slices)), grants: map[string][]*referenceGrant{}, parents: map[[3]string]*parent{}}
 	for _, s := range t.Slices {
-		t.slices[s.service()] = append(t.slices[s.service()], s)
+		key := s.service()
+		t.slices[key] = append(t.slices[key], s)
 	}
 	for _, g := range t.Grants {
 		t.grants[g.Metadata.Namespace] = append(t.grants[g.Metadata.Namespace], g)
@@ -82,31 +101,48 @@ func translate(in input) *translation {
 	}
 	t.addIngresses()
 	t.addGatewayAPI()
+	t.chooseCertificates()
+	for _, h := range t.hostList {
+		h.next = t.next(h)
+	}
+	t.knownBackends = nil
 	return t
 }
 
 // find returns an object that another one names, and notes that its changes matter.
 func find[T object](t *translation, kind string, all map[string]T, key string) T {
-	t.wanted[lookup{kind, key}] = true
+	t.wanted = append(t.wanted, lookup{kind, key})
 	return all[key]
 }
 
 func (t *translation) host(listener, pattern string) *host {
 	key := hostKey{listener, pattern}
-	if t.hosts[key] == nil {
-		t.hosts[key] = new(host)
+	h := t.hosts[key]
+	if h == nil {
+		h = &host{hostKey: key}
+		t.hosts[key], t.hostList = h, append(t.hostList, h)
 	}
-	return t.hosts[key]
+	return h
+}
+
+// add adds the rules of an object, which it does not change.
+func (h *host) add(rules []*rule) {
+	if h.rules == nil {
+		h.rules = slices.Clip(rules)
+	} else {
+		h.rules = append(h.rules, rules...)
+	}
 }
 
 // next returns the pattern that gets the requests for which a host has no rule; empty: none.
-func (t *translation) next(key hostKey) string {
-	switch h := t.hosts[key]; {
+func (t *translation) next(h *host) string {
+	switch key := h.hostKey; {
 	case key.pattern == fallbackPattern, h.isolated && key.pattern != "*":
 		return ""
 	case h.ofGateway:
 		for key.pattern != "*" {
-			if key.pattern = certs.WiderPattern(key.pattern); t.hosts[key] != nil && t.hosts[key].ofGateway {
+			key.pattern = certs.WiderPattern(key.pattern)
+			if wider := t.hosts[key]; wider != nil && wider.ofGateway {
 				return key.pattern
 			}
 		}
@@ -127,43 +163,6 @@ func (t *translation) isOfFile(pattern string) bool {
 		}
 	}
 	return false
-}
-
-// addCertificates gives a pattern its certificates, unless it has some. Those for all names are also used for their own
-// names, because the default certificate of the configuration comes before "*".
-func (t *translation) addCertificates(l *proxy.ListenerConfig, pattern string, list []*tls.Certificate) {
-	if t.certs[l.Name] == nil {
-		t.certs[l.Name] = certs.Added{}
-	}
-	all := t.certs[l.Name]
-	if all[pattern] == nil {
-		all[pattern] = list
-	}
-	if pattern == "*" && !l.OnlyAdded {
-		for _, c := range list {
-			for _, name := range c.Leaf.DNSNames {
-				if name = strings.ToLower(name); name != "*" {
-					t.addCertificates(l, name, []*tls.Certificate{c})
-				}
-			}
-		}
-	}
-}
-
-// certificate returns the certificate and key in a Secret.
-func (t *translation) certificate(key string) (*tls.Certificate, error) {
-	s := find(t, "Secret", t.Secrets, key)
-	if s == nil {
-		return nil, fmt.Errorf("there is no Secret %s", key)
-	}
-	if s.pair == nil && s.problem == nil {
-		if pair, err := tls.X509KeyPair(s.Data.Cert, s.Data.Key); err != nil {
-			s.problem = fmt.Errorf("the Secret %s has no valid tls.crt and tls.key: %w", key, err)
-		} else {
-			s.pair = &pair
-		}
-	}
-	return s.pair, s.problem
 }
 
 // front returns the Service in front of Jetway; nil: there is none.
@@ -201,7 +200,7 @@ func checkRule(r filter.Rule) error {
 	if err := checkMatch(m); err != nil {
 		return err
 	}
-	if !hasFilters(&r) {
+	if !hasFilters(&r.Filters) {
 		return nil
 	}
 	_, err := filter.NewSet(zerolog.Nop()).Prepare(nil).New(filter.Config{Rules: filter.Rules{r}})
@@ -211,7 +210,7 @@ func checkRule(r filter.Rule) error {
 	return nil
 }
 
-func hasFilters(r *filter.Rule) bool { return !reflect.ValueOf(r.Filters).IsZero() }
+func hasFilters(c *filter.Config) bool { return !reflect.ValueOf(c).Elem().IsZero() }
 
 func checkMatch(m *filter.Match) error {
 	for _, pattern := range slices.Concat([]string{m.Regex}, slices.Collect(maps.Values(m.HeaderRegexes)), slices.Collect(maps.Values(m.QueryRegexes))) {

@@ -21,6 +21,7 @@ import (
 const (
 	ObjectsMax   = 50_000   // of one kind, in one namespace or in all
 	pageObjects  = "200"    // in one response to a list
+	pageOfLarge  = "20"     // if that was too long; an object has up to 3 MB
 	pageSizeMax  = 64 << 20 // bytes of such a response
 	eventSizeMax = 8 << 20
 	listTimeout  = time.Minute     // for the whole list
@@ -42,8 +43,10 @@ type Watch[T interface{ Key() string }] struct {
 	// Optional says that the server may not know the kind. Then there are no objects.
 	Optional bool
 	// OnChange is called for each object that a list or an event adds, replaces or removes; nil: nothing is. The object
-	// that is not there is the zero value. It must not call the Watch.
+	// that is not there is the zero value. It must not call the Watch. For events, it takes the place of the function of Run.
 	OnChange func(before, after T)
+	// Same reports whether a list has an object unchanged. Then the copy keeps the one that it has. May be nil.
+	Same func(before, after T) bool
 
 	mu         sync.Mutex   // guards what follows
 	objects    map[string]T // nil: no list yet
@@ -107,9 +110,16 @@ func (r *Watch[T]) Replace(objects map[string]T) {
 	if r.objects = objects; r.OnChange == nil {
 		return
 	}
-	for _, list := range []map[string]T{before, objects} {
-		for key := range list {
-			r.OnChange(before[key], objects[key])
+	for key, o := range objects {
+		if old, had := before[key]; had && r.Same != nil && r.Same(old, o) {
+			objects[key] = old
+		} else {
+			r.OnChange(old, o)
+		}
+	}
+	for key, old := range before {
+		if none, stays := objects[key]; !stays {
+			r.OnChange(old, none)
 		}
 	}
 }
@@ -178,6 +188,10 @@ func (r *Watch[T]) list(ctx context.Context, client *Client) (version string, er
 		}
 		err = json.NewDecoder(&limitedReader{r: body, left: pageSizeMax}).Decode(&page)
 		body.Close()
+		if errors.Is(err, tooLong{}) && query.Get("limit") != pageOfLarge {
+			query.Set("limit", pageOfLarge)
+			continue
+		}
 		if err != nil {
 			return "", fmt.Errorf("cannot read the list of the Kubernetes API server: %w", StableError(err))
 		}
@@ -238,7 +252,9 @@ func (r *Watch[T]) watch(ctx context.Context, client *Client, version string, ch
 		if err := r.apply(event.Type, event.Object); err != nil {
 			return err
 		}
-		changed()
+		if r.OnChange == nil {
+			changed()
+		}
 	}
 }
 
@@ -269,6 +285,10 @@ func (r *Watch[T]) apply(kind string, object json.RawMessage) error {
 	return nil
 }
 
+type tooLong struct{}
+
+func (tooLong) Error() string { return "the response is too long" }
+
 // limitedReader fails after left bytes.
 type limitedReader struct {
 	r    io.Reader
@@ -277,7 +297,7 @@ type limitedReader struct {
 
 func (l *limitedReader) Read(p []byte) (int, error) {
 	if l.left <= 0 {
-		return 0, errors.New("the response is too long")
+		return 0, tooLong{}
 	}
 	n, err := l.r.Read(p[:min(len(p), l.left)])
 	l.left -= n

@@ -1,6 +1,9 @@
 package filter
 
 import (
+	"math/rand/v2"
+	"slices"
+
 	"jetway/balancer"
 	"jetway/proxy/http1"
 )
@@ -32,6 +35,53 @@ func (c *Chains) Keep(filters balancer.Filters) {
 			}
 		}
 	}
+}
+
+// AddedRule is a Rule that many hosts and many Chains can share. Its settings must not change.
+type AddedRule struct {
+	in      *Chains // the last ones that have its filters
+	filters []*instance
+	made    *rule
+	random  uint64 // see Chain.id
+	Rule
+}
+
+// Use creates the filters of a rule, or takes them over from the Chains in use.
+func (c *Chains) Use(r *AddedRule) error {
+	switch r.in {
+	case c:
+	case c.set.Current():
+		for _, f := range r.filters {
+			c.keep(f)
+		}
+	default:
+		env := &Env{chains: c}
+		made, err := newRule(r.Rule, 0, env)
+		if err != nil {
+			return err
+		}
+		r.made, r.filters, r.random = made, env.inner, rand.Uint64()
+	}
+	r.in = c
+	return nil
+}
+
+// WithRules returns the filters of a host: those from New, and rules that have passed Use. Unlike in the configuration, the
+// rules have different owners, so the login of one removes no headers from the requests of another.
+func WithRules(filters balancer.Filters, rules []*AddedRule) balancer.Filters {
+	entries := Config{}.Entries()
+	chain := &Chain{filters: make([]*instance, len(entries)), off: make([]bool, len(entries))}
+	if others, ok := filters.(*Chain); ok {
+		*chain = *others
+		chain.filters = slices.Clone(others.filters)
+	}
+	all, f := make([]*rule, len(rules)), &instance{key: "rules"}
+	for i, r := range rules {
+		all[i], f.random = r.made, f.random*31+r.random
+	}
+	f.Filter = chooseAmong(all)
+	chain.put(slices.IndexFunc(entries, func(e Entry) bool { return e.Key == f.key }), f)
+	return chain
 }
 
 // PeekAddedRule returns the rule that a chain has for a request, before Begin; nil: none. ok is as for Rule.

@@ -94,7 +94,7 @@ func (r *Rule) refuses() bool { return r.Filters.Respond != nil && r.Filters.Res
 // rule is a Rule in use.
 type rule struct {
 	Rule
-	number         int
+	number         int    // 0: it is an AddedRule
 	protects       bool   // see Rule.keepsOut
 	prefix         string // as in a URL
 	methods        []string
@@ -120,8 +120,16 @@ func (list Rules) New(env *Env) (Filter, error) {
 			return Filter{}, problem.New(fmt.Sprintf("rule %d: %s", i+1, problem.Of(err).What), problem.Of(err).Want)
 		}
 	}
-	slices.SortStableFunc(all, func(a, b *rule) int { return cmp.Or(cmp.Compare(a.Rank, b.Rank), a.Match.Compare(&b.Match)) })
-	index := &ruleIndex{exact: map[string][]*rule{}, below: map[string][]*rule{}}
+	f := chooseAmong(all)
+	for _, r := range all {
+		f.proves, f.identity = f.proves || r.chain.proves, addNames(f.identity, r.chain.identity)
+	}
+	return f, nil
+}
+
+// chooseAmong returns the filter that finds the rule of a request. Among equal ones, the first wins.
+func chooseAmong(all []*rule) Filter {
+	index := &ruleIndex{exact: map[string][]*rule{}, below: make(map[string][]*rule, len(all))}
 	for _, r := range all {
 		index.protects = index.protects || r.protects
 		key := string(appendLower(nil, []byte(r.Match.Path+r.Match.Folder())))
@@ -134,11 +142,10 @@ func (list Rules) New(env *Env) (Filter, error) {
 			index.others = append(index.others, r)
 		}
 	}
-	f := Filter{About: fmt.Sprintf("chooses among %d", len(list)), Early: index.choose, rules: index}
-	for _, r := range all {
-		f.proves, f.identity = f.proves || r.chain.proves, addNames(f.identity, r.chain.identity)
+	for _, list := range slices.AppendSeq(slices.AppendSeq([][]*rule{index.others}, maps.Values(index.exact)), maps.Values(index.below)) {
+		slices.SortStableFunc(list, func(a, b *rule) int { return cmp.Or(cmp.Compare(a.Rank, b.Rank), a.Match.Compare(&b.Match)) })
 	}
-	return f, nil
+	return Filter{About: fmt.Sprintf("chooses among %d", len(all)), Early: index.choose, rules: index}
 }
 
 func newRule(settings Rule, number int, env *Env) (r *rule, err error) {
@@ -184,7 +191,9 @@ func (index *ruleIndex) choose(x *Exchange) *Reply {
 		return nil
 	}
 	x.Use(x.rule.chain)
-	if x.DryRun {
+	if x.DryRun && x.rule.number == 0 {
+		x.Note("a rule matches: " + x.rule.Match.String())
+	} else if x.DryRun {
 		x.Note(fmt.Sprintf("rule %d matches: %s", x.rule.number, &x.rule.Match))
 	}
 	return nil

@@ -83,6 +83,9 @@ func (r *Runner) RunRequest() (reply *Reply) {
 	if r.removeForged(r.chain); r.ofHost != nil && r.ofHost != r.chain {
 		r.removeForged(r.ofHost)
 	}
+	if r.override != nil { // see WithRules
+		r.removeForged(r.override)
+	}
 	for i := 0; i < len(r.chain.filters) && reply == nil; i++ {
 		if f := r.at(i); f != nil && f.Request != nil {
 			if first := r.addedTo(i); first != nil {

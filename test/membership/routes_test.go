@@ -200,7 +200,8 @@ func (r *routes) certificate(namespace, name string, hosts ...string) {
 func TestRoutes(t *testing.T) {
 	t.Parallel()
 	r := startRoutes(t)
-	for _, scene := range []func(*routes){ingressPaths, ingressAnnotations, ingressAccess, ingressCanary, routesToTenants, gatewayRoutes, exampleOfManual, routesWithoutServer} {
+	for _, scene := range []func(*routes){ingressPaths, ingressAnnotations, ingressAccess, ingressCanary, ingressRedirects, ingressNeighbours, ingressToPods, ingressLogins, ingressCertificates,
+		routesToTenants, gatewayRoutes, exampleOfManual, routesWithoutServer} {
 		scene(r)
 	}
 }
@@ -220,7 +221,7 @@ func ingressPaths(r *routes) {
 	r.want("https://secure.test/", `200 a.*X-Default: 1.*certificate \[secure.test\]`, "secure.test/x?y", "308.*Location: https://secure.test/x\\?y", "secure.test/.well-known/acme-challenge/x", "200 a",
 		"paths.test/one", "200 a", "paths.test/one/x", "200 b", "paths.test/ones", "404", "paths.test/twofold", "200 a", "paths.test/two/long/x", "200 b", "paths.test/gone", "500",
 		"paths.test/three", "200 c", "paths.test/broad", "404", "x.test/broad", "200 c", "x.wild.test/a", "200 a", "x.wild.test/", "200 b", "y.x.wild.test/a", "404",
-		"x.shop.test/", "200 shared", "shop.test/broad", "200 shared", "https://foreign.test/", "error")
+		"x.shop.test/", "200 shared", "shop.test/broad", "200 shared", "https://foreign.test/", `500.*certificate \[\]`)
 	r.wrote(`PATCH /apis/networking.k8s.io/v1/namespaces/ns/ingresses/paths/status .*"ip":"192.0.2.1"`, `"name":"second".*PathConflict`, `"name":"thief".*HostReserved`,
 		`"name":"paths".*there is no Service ns/missing`, `"name":"foreign".*there is no Secret other/tls`, `"name":"foreign".*there is no Service other/a`)
 	if out := mustRun(r.T, r.j.Dir, "explain", "GET", "http://paths.test/three", "--admin", "unix:"+r.j.Socket()); !strings.Contains(out, "Ingress other/second, path /three") {
@@ -261,7 +262,7 @@ func ingressAccess(r *routes) {
 	r.ingress("open@door.test", plain, "", "Prefix / a")
 	for name, annotations := range map[string]string{
 		"ns/office": "whitelist-source-range: '10.0.0.0/8, 192.0.2.7'", "ns/here": "allowlist-source-range: 127.0.0.0/8", "ns/denied": "denylist-source-range: 127.0.0.1",
-		"ns/typo": "whitelist-source-range: 10.0.0.0/33", "ns/empty": "whitelist-source-range: ''", "ns/snippet": "configuration-snippet: 'deny all'", "ns/mtls": "auth-tls-secret: ns/ca", "ns/digest": "auth-type: digest; auth-secret: users",
+		"ns/typo": "whitelist-source-range: 10.0.0.0/33", "ns/empty": "whitelist-source-range: ''", "ns/snippet": "configuration-snippet: 'deny all'", "other/mtls": "auth-tls-secret: other/ca", "ns/digest": "auth-type: digest; auth-secret: users",
 		"ns/basic": "auth-type: basic; auth-secret: users", "other/foreign": "auth-type: basic; auth-secret: ns/users", "ns/variable": "auth-url: 'http://$upstream/'",
 		"ns/login": fmt.Sprintf("auth-url: 'http://127.0.0.1:%d/'; auth-signin: 'https://$host/start?rd=$escaped_request_uri'", login.Port),
 	} {
