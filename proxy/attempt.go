@@ -148,14 +148,15 @@ func (a *attempt) connect(p *endpointPool, forceNew bool) fault {
 		timeout = max(timeout-acknowledgeTimeout, timeout/2)
 	}
 	a.refused, p = false, p.forHost(a.request.hostForMember())
+	began := c.recentTime
 	mc, err := c.takeMemberConn(p), error(nil)
 	if mc == nil {
 		mc, err = p.get(c.server.dialContext, timeout, forceNew, a.request)
 	}
 	if err != nil || !mc.reused {
-		began := c.recentTime
-		a.connectTime += c.readClock().Sub(began)
+		c.readClock()
 	}
+	a.connectTime += c.recentTime.Sub(began)
 	switch {
 	case errors.Is(err, errOverloaded), tcp.IsLocalShortage(err):
 		return overloaded

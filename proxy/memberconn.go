@@ -3,7 +3,6 @@ package proxy
 import (
 	"crypto/tls"
 	"net"
-	"slices"
 	"syscall"
 	"time"
 
@@ -100,6 +99,7 @@ func (mc *memberConn) returnToPool(now time.Time) {
 	p := mc.pool
 	mc.idleSince = now.Sub(p.pools.epoch)
 	p.mu.Lock()
+	p.successes++
 	p.lastReachedAt = max(p.lastReachedAt, mc.idleSince)
 	if p.closed || mc.isStream || p.endpoint.NoKeepAlive {
 		p.mu.Unlock()
@@ -107,8 +107,7 @@ func (mc *memberConn) returnToPool(now time.Time) {
 		return
 	}
 	if len(p.waiters) > 0 {
-		p.waiters[0] <- mc
-		p.waiters = slices.Delete(p.waiters, 0, 1)
+		p.grantLocked(grant{mc: mc})
 	} else {
 		mc.next, p.idleConns = p.idleConns, mc
 	}

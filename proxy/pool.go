@@ -3,10 +3,8 @@ package proxy
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"maps"
-	"runtime/debug"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -113,10 +111,12 @@ func (ps *ConnPools) list() []*endpointPool {
 // fields that each request needs come first: with many pools, none is in the
 // CPU cache, and each cache line costs time.
 type endpointPool struct {
-	mu            sync.Mutex  // guards all up to closed
-	idleConns     *memberConn // the newest; the others follow by memberConn.next
-	waiters       []chan *memberConn
-	openConns     int32 // open connections and those being opened
+	mu            sync.Mutex   // guards all up to closed
+	idleConns     *memberConn  // the newest; the others follow by memberConn.next
+	waiters       []chan grant // the oldest first; there are none while a connection may be opened
+	openConns     int32        // open connections and those being opened
+	successes     uint16       // changes whenever a connection is opened or returned
+	opening       uint8        // connections being opened
 	closed        bool
 	lastReachedAt time.Duration // when the member last accepted a connection or completed a response, relative to ConnPools.epoch
 
@@ -213,128 +213,21 @@ func (p *endpointPool) getConn(ctx context.Context, timeout time.Duration, force
 		p.mu.Unlock()
 		return nil, p.tls.err
 	}
-	if p.openConns < endpointConnsMax {
-		p.openConns++
+	if p.takePlaceLocked() {
 		p.mu.Unlock()
 		return p.openConn(ctx, timeout)
+	}
+	if r != nil {
+		defer r.conn.readClock()
+	}
+	if p.openConns < endpointConnsMax {
+		return p.waitAndUnlock(ctx, timeout, crowdTimeouts*timeout)
 	}
 	if len(p.waiters) >= waitersMax {
 		p.mu.Unlock()
 		return nil, errOverloaded
 	}
-	turn := make(chan *memberConn, 1)
-	p.waiters = append(p.waiters, turn)
-	p.mu.Unlock()
-	return p.waitForConn(ctx, turn, timeout)
-}
-
-// waitForConn waits until another request returns its connection, or until this
-// one may open its own (nil).
-func (p *endpointPool) waitForConn(ctx context.Context, turn chan *memberConn, timeout time.Duration) (*memberConn, error) {
-	select {
-	case mc := <-turn:
-		return p.useGrantedConn(ctx, mc, timeout)
-	case <-time.After(timeout):
-	case <-ctx.Done():
-	}
-	p.mu.Lock()
-	i := slices.Index(p.waiters, turn)
-	if i >= 0 {
-		p.waiters = slices.Delete(p.waiters, i, i+1)
-	}
-	p.mu.Unlock()
-	if i < 0 { // granted at the same moment
-		return p.useGrantedConn(ctx, <-turn, timeout)
-	}
-	return nil, errOverloaded
-}
-
-func (p *endpointPool) useGrantedConn(ctx context.Context, mc *memberConn, timeout time.Duration) (*memberConn, error) {
-	if mc == nil {
-		return p.openConn(ctx, timeout)
-	}
-	if !mc.isUsable() {
-		mc.discard()
-		return p.getConn(ctx, timeout, true, nil)
-	}
-	mc.reused = true
-	return mc, nil
-}
-
-// pauseMin is how late a timeout must be to show that this process was paused.
-const pauseMin = 50 * time.Millisecond
-
-// openConn opens a connection. The caller has already counted it in p.openConns. Another goroutine does
-// the work, because it would double the stack that the request keeps while it waits for the member.
-func (p *endpointPool) openConn(ctx context.Context, timeout time.Duration) (mc *memberConn, err error) {
-	failure := make(chan string, 1)
-	go func() {
-		defer close(failure)
-		defer func() {
-			if cause := recover(); cause != nil {
-				failure <- fmt.Sprintf("%v\n%s", cause, debug.Stack())
-			}
-		}()
-		mc, err = p.connect(ctx, timeout)
-	}()
-	if cause, failed := <-failure; failed {
-		panic(cause) // it ends only this request
-	}
-	return mc, err
-}
-
-func (p *endpointPool) connect(parent context.Context, timeout time.Duration) (*memberConn, error) {
-	ctx, cancel := context.WithTimeout(parent, timeout)
-	defer cancel()
-	if !p.pools.reserve(ctx) {
-		p.releaseEndpointPlace()
-		return nil, errOverloaded
-	}
-	began := time.Now()
-	conn, err := p.dialTCP(ctx)
-	if (err == nil && p.tls != nil || connectTimedOut(err)) && time.Since(began) > timeout+pauseMin {
-		// This process was paused, so the member was perhaps in time.
-		again, stop := context.WithTimeout(parent, timeout)
-		defer stop()
-		if ctx = again; err != nil {
-			conn, err = p.dialTCP(ctx)
-		}
-	}
-	if err != nil {
-		p.uncountConn()
-		return nil, err
-	}
-	mc := newMemberConn(p, conn)
-	mc.setReceiveBuffer(normalReceiveBuffer)
-	if p.tls != nil {
-		tc, err := p.handshake(ctx, conn)
-		if err != nil {
-			conn.Close()
-			p.uncountConn()
-			return nil, err
-		}
-		mc.Conn.Conn, mc.raw = tc, nil
-	}
-	return mc, nil
-}
-
-// uncountConn removes a closed or failed connection from all counts.
-func (p *endpointPool) uncountConn() {
-	p.pools.openConns.Add(-1)
-	p.releaseEndpointPlace()
-}
-
-// releaseEndpointPlace removes a connection from the count of this endpoint, or
-// lets the next waiting request open one.
-func (p *endpointPool) releaseEndpointPlace() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if len(p.waiters) > 0 {
-		p.waiters[0] <- nil // the next request may open a connection
-		p.waiters = slices.Delete(p.waiters, 0, 1)
-		return
-	}
-	p.openConns--
+	return p.waitAndUnlock(ctx, timeout, timeout)
 }
 
 // isShort reports whether a limit for connections to members is nearly reached.

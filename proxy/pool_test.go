@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"os"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -145,6 +146,50 @@ func TestPoolWaits(t *testing.T) {
 	}
 	if p.openConns != endpointConnsMax {
 		t.Fatalf("%d connections are counted, want %d", p.openConns, endpointConnsMax)
+	}
+}
+
+// TestPoolCrowd: while many connections are being opened, further requests wait. They fail with those only if the member is silent.
+func TestPoolCrowd(t *testing.T) {
+	p := testPool(t, hold)
+	mc := mustGet(t, p)
+	p.opening, p.openConns = openingMax, 1+openingMax
+	got := make(chan grant)
+	wait := func(n int) {
+		for range n {
+			go func() {
+				c, err := p.get(context.Background(), far, false, nil)
+				got <- grant{c, err}
+			}()
+		}
+		harness.Eventually(t, "they wait", func() bool {
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			return len(p.waiters) == n
+		})
+	}
+	before := p.successes
+	wait(2)
+	mc.returnToPool(time.Now())
+	if g := <-got; g.mc != mc {
+		t.Fatalf("%+v, want the connection that has returned", g)
+	}
+	p.endOpening(before, nil, os.ErrDeadlineExceeded)
+	g := <-got
+	if g.err != nil || g.mc.reused {
+		t.Fatalf("%+v, want a new connection", g)
+	}
+	g.mc.discard()
+	p.opening, p.openConns = openingMax, 1+openingMax
+	wait(2 * waitersMax)
+	p.endOpening(p.successes, nil, os.ErrDeadlineExceeded)
+	for range 2 * waitersMax {
+		if g := <-got; !connectTimedOut(g.err) {
+			t.Fatalf("%+v, want the timeout", g)
+		}
+	}
+	if mc.discard(); p.opening != openingMax-1 || p.openConns != openingMax-1 {
+		t.Errorf("it counts %d and %d connections", p.opening, p.openConns)
 	}
 }
 
