@@ -168,7 +168,7 @@ func (b *bench) repeat(ctx context.Context, up []runner, rate float64) error {
 			l := pt.Load
 			l.Target, l.Proxy, l.Rate = u.proxy.clientAddr(), u.proxy.proc.pid(), rate
 			l.LoadCore, l.ProxyCore = b.loadCore, b.proxyCore
-			l.Warm, l.Measure = b.warm, b.measure
+			l.Warm, l.Measure = max(b.warm, u.point.Warm), b.measure
 			o, err := b.once(ctx, pt, *u, l)
 			if o != nil {
 				o.Round = round

@@ -9,9 +9,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"os"
+	"slices"
 	"strconv"
 	"syscall"
+	"time"
 )
 
 const (
@@ -39,6 +42,7 @@ type memberSpec struct {
 //	up    100 bytes, after the whole request body
 //	echo  the headers of the request
 //	hold  no response
+//	slow  100 bytes, after 50 to 250 ms
 //	ws    an upgrade to WebSocket; the member sends all later data back
 type members struct {
 	poll      *poller
@@ -47,7 +51,14 @@ type members struct {
 	answers   map[int][]byte
 	file      int // has answerMax bytes of the pattern
 	buf       []byte
-	text      []byte // see realText; nil until it is needed
+	text      []byte    // see realText; nil until it is needed
+	delayed   []delayed // the next one first
+}
+
+// delayed is a response that is sent later.
+type delayed struct {
+	at   time.Time
+	conn *memberConn
 }
 
 // memberConn is one connection from a proxy.
@@ -122,7 +133,7 @@ func pattern(n int) []byte {
 
 func (s *members) run() error {
 	for {
-		events, err := s.poll.wait(1e9)
+		events, err := s.poll.wait(int64(s.sendDelayed()))
 		if err != nil {
 			return err
 		}
@@ -138,6 +149,20 @@ func (s *members) run() error {
 			}
 		}
 	}
+}
+
+// sendDelayed sends the responses whose time has come, and returns the time until the next.
+func (s *members) sendDelayed() time.Duration {
+	for ; len(s.delayed) > 0; s.delayed = s.delayed[1:] {
+		d := s.delayed[0]
+		if wait := time.Until(d.at); wait > 0 {
+			return wait
+		}
+		if s.conns[d.conn.fd] == d.conn {
+			s.send(d.conn, 100) // after an error, the connection has an event
+		}
+	}
+	return time.Second
 }
 
 func (s *members) accept(listener int) {
@@ -241,6 +266,11 @@ func (s *members) request(c *memberConn, head []byte, body int64) bool {
 	case string(what) == "echo":
 		c.out = append(answerHead(len(head)), head...)
 		return s.flush(c)
+	case string(what) == "slow":
+		at := time.Now().Add(50*time.Millisecond + rand.N(200*time.Millisecond))
+		i, _ := slices.BinarySearchFunc(s.delayed, at, func(d delayed, at time.Time) int { return d.at.Compare(at) })
+		s.delayed = slices.Insert(s.delayed, i, delayed{at, c})
+		return true
 	case string(what) == "hold":
 		return true
 	case string(what) == "ws":

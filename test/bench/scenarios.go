@@ -20,9 +20,10 @@ type point struct {
 	Sticky   bool // a cookie binds each client to a member
 	Latency  bool // also measure it at a fixed rate
 	Reload   time.Duration
-	Log      string // format of the access log; empty: no log
-	Group    string // points of a group are measured together, see runBeside; empty: alone
-	Anew     bool   // a new process in each round, because two processes can differ by more than the points do
+	Warm     time.Duration // the shortest warm-up, because opening the connections takes long
+	Log      string        // format of the access log; empty: no log
+	Group    string        // points of a group are measured together, see runBeside; empty: alone
+	Anew     bool          // a new process in each round, because two processes can differ by more than the points do
 	Feature  feature
 	Lean     bool // the rivals have their leanest usual configuration, and Jetway its defaults
 	Load     load
@@ -88,13 +89,20 @@ func typicalSite() []point {
 	return []point{p}
 }
 
+const slowMembers = "members that need 50 to 250 ms"
+
+func mostConnections() int { return min(10_000, (descriptors()-400)*2/5) }
+
 func connections() (all []point) {
-	for _, n := range []int{1, 64, 1024, min(10_000, (descriptors()-400)*2/5)} {
+	for _, n := range []int{1, 64, 1024, mostConnections()} {
 		p := newPoint("c", fmt.Sprintf("%d connections", n))
 		p.Load.Conns, p.Latency = n, n <= 1024
+		p.Warm = time.Duration(n) * 400 * time.Microsecond
 		all = append(all, p)
 	}
-	return all
+	slow := newPoint("c", slowMembers)
+	slow.Lean, slow.Warm, slow.Load.Conns, slow.Load.Path = true, 600*time.Millisecond, 512, "/slow"
+	return append(all, slow)
 }
 
 func sizes() []point {

@@ -36,11 +36,14 @@ type row struct {
 type shownLoad struct{ scenario, name, label string }
 
 func shownLoads() []shownLoad {
+	most := fmt.Sprintf("%d connections", mostConnections())
 	return []shownLoad{
 		{"a", leanPlain, "plain: 100 B, 64 connections, by `wrk`, lean"},
 		{"a", "plain", "the same, with the same headers from all"},
 		{"b", "a typical site", "20 hosts, 1,000 tenants, sticky cookie"},
 		{"c", "1024 connections", "1,024 connections"},
+		{"c", most, most},
+		{"c", slowMembers, "512 connections, " + slowMembers + ", lean"},
 		{"d", "responses of 100 KB", "responses of 100 KB"},
 		{"d", "uploads of 100 KB", "uploads of 100 KB"},
 		{"e", "no keep-alive", "one request per connection, lean"},
