@@ -6,7 +6,6 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/netip"
-	"runtime"
 	"sync/atomic"
 	"time"
 
@@ -33,18 +32,6 @@ const (
 	// they have sent a whole body, so the number of bytes has no limit.
 	lingerIdle = time.Second
 	lingerMax  = 30 * time.Second
-	// moveToPollerAfter is how long a connection may be idle before it gives up
-	// its goroutine and buffer. moveNewToPollerAfter is the same for a new
-	// connection without a request.
-	moveToPollerAfter    = time.Second
-	moveNewToPollerAfter = 20 * time.Millisecond
-	// lastRequestWait is how long an active connection that must close, or whose idle
-	// time is over, waits for a request that is on its way.
-	lastRequestWait = 250 * time.Millisecond
-	// busyGoroutinesMin is the number of connections with a goroutine from which
-	// idle ones give theirs up sooner, down to moveNewToPollerAfter. The process
-	// would keep the memory of many goroutines for long.
-	busyGoroutinesMin = 32
 )
 
 // clientConn is one client connection. Its goroutine runs Serve.
@@ -321,153 +308,6 @@ func (c *clientConn) serveExchange(cfg *activeConfig, head []byte, f fault) (mor
 		c.hadRequest.Store(true)
 	}
 	return keep // also if Jetway stops now: this response has not told the client
-}
-
-// readRequestHeaders reads the request line and headers, and returns them as
-// one slice; with a fault, what has arrived of them. If it returns nil without a
-// fault, the connection ended between requests.
-func (c *clientConn) readRequestHeaders(cfg *activeConfig) ([]byte, fault) {
-	in, limit := &c.in, cfg.Limits.HeaderBytes+c.siteHeaderBytes()
-	in.Forget()
-	if in.Len() > 0 && in.Size() > bufferSize { // it came with the request before, and its body may need that memory
-		in.Replace(in.Unread())
-	}
-	c.headerReadTime = 0
-	var since, by time.Time // when the first part arrived, and when all must have; since is zero if they came in one piece
-	for scan := (http1.RequestScanner{}); ; {
-		if in.Len() == 0 && !c.awaitRequest(cfg) {
-			return nil, noFault
-		}
-		skip, n, err := scan.Scan(in.Unread(), limit)
-		if c.requestCount == 0 && (err != 0 || n > 0) && !c.usesHTTP1(cfg) {
-			return nil, noFault
-		}
-		in.Take(skip)
-		if (err != 0 || n > 0) && !since.IsZero() {
-			c.headerReadTime = time.Since(since)
-		}
-		if err != 0 {
-			return in.Unread(), fault(err)
-		}
-		if n > 0 {
-			if _, hasLoop := c.stream.Conn.(*tcp.Socket); hasLoop && n == in.Len() && n < smallHeadBuffer && in.Size() == headBuffer && string(in.Unread()[:4]) == "GET " {
-				in.MoveTo(&c.server.smallHeadBuffers) // the request can wait for long; awaitRequest gives it back
-			}
-			head := in.Unread()[:n]
-			in.Take(n)
-			in.Keep()
-			return head, noFault
-		}
-		if since.IsZero() {
-			since = time.Now()
-			c.setWaitingForClientSince(since)
-			if cfg.Timeouts.Header > 0 {
-				by = since.Add(cfg.Timeouts.Header)
-				c.stream.SetReadBy(by)
-			}
-		}
-		f := clientGone
-		switch err := c.fill(limit + bufferSize); {
-		case err == nil:
-			continue
-		case c.closedBy() != noFault:
-			f = c.closedBy()
-		case tcp.TimedOut(err) && (by.IsZero() || time.Now().Before(by)): // closeIdleIf took the connection for an idle one
-			c.stream.ReadInterrupted()
-			c.stream.SetReadBy(by)
-			continue
-		case tcp.TimedOut(err):
-			f = headerTimeout
-		case in.Len() == 0:
-			return nil, noFault
-		}
-		c.headerReadTime = time.Since(since)
-		return in.Unread(), f
-	}
-}
-
-// awaitRequest waits for the first byte of a request.
-func (c *clientConn) awaitRequest(cfg *activeConfig) bool {
-	wait, patience := cfg.Timeouts.Idle, c.server.moveToPollerDelay()
-	if c.returnsSoon && c.server.clientMemory() < c.server.memory.makeRoomAbove.Load()/2 {
-		patience = moveToPollerAfter
-	}
-	if c.requestCount == 0 && cfg.Timeouts.Header > 0 {
-		wait, patience = cfg.Timeouts.Header, moveNewToPollerAfter // a new connection must send something soon
-	}
-	if c.server.idleConns == nil || wait <= 2*patience {
-		patience = wait
-	}
-	if c.requestCount == 0 {
-		c.recentTime = time.Now()
-	}
-	woken := c.moveToPoller
-	if woken { // the tcp.IdlePoller returned it because there is something to read
-		c.moveToPoller = false
-		before := c.recentTime
-		c.returnsSoon = c.readClock().Sub(before) < moveToPollerAfter && c.requestCount > 0
-		wait, patience = max(time.Until(c.idleUntil), lastRequestWait), wait
-	}
-	c.awaitsRequest.Store(true)
-	defer c.awaitsRequest.Store(false)
-	if c.acceptsNoRequests() {
-		return c.mayHaveRequest(woken) && c.awaitLastRequest(cfg)
-	}
-	c.stream.SetReadTimeout(min(wait, patience), c.recentTime)
-	if c.acceptsNoRequests() { // the deadline that wakes this goroutine may have been overwritten
-		return c.mayHaveRequest(woken) && c.awaitLastRequest(cfg)
-	}
-	if _, hasLoop := c.stream.Conn.(*tcp.Socket); hasLoop && (c.in.Size() == headBuffer || c.in.Size() == smallHeadBuffer) {
-		c.in.ReleaseUnused() // so few buffers are in use, and they are in the CPU's cache
-	} else if _, hasLoop = c.socket.(*tcp.Socket); !hasLoop && c.server.yieldsCPU && c.requestCount > 0 && !woken {
-		runtime.Gosched()
-	}
-	err := c.fill(cfg.Limits.HeaderBytes + bufferSize)
-	switch {
-	case !tcp.TimedOut(err):
-	case c.acceptsNoRequests():
-		return c.mayHaveRequest(woken) && c.awaitLastRequest(cfg)
-	case patience < wait:
-		c.moveToPoller, c.idleUntil = true, time.Now().Add(wait-patience)
-	}
-	return err == nil
-}
-
-// mayHaveRequest reports whether a request of a connection that must close is perhaps on its way.
-// If the connection was idle for long, the request must have arrived already. woken says that the
-// tcp.IdlePoller had it.
-func (c *clientConn) mayHaveRequest(woken bool) bool {
-	if !woken || c.requestCount == 0 { // a new one can be idle after a moment, because the client is busy
-		return true
-	}
-	arrived := false
-	if raw, err := tcp.TCP(c.socket).SyscallConn(); err == nil {
-		raw.Control(func(fd uintptr) { arrived = !tcp.Silent(fd) })
-	}
-	return arrived
-}
-
-// awaitLastRequest waits for a request that the client has sent before it could
-// know that the connection closes. The response tells the client.
-func (c *clientConn) awaitLastRequest(set *activeConfig) bool {
-	if c.requestCount > 0 && c.server.keepAlives.Load() == keepAlivesOffIdleClosed {
-		return false // earlier responses have told the client
-	}
-	c.awaitsRequest.Store(false)
-	for by := time.Now().Add(lastRequestWait); ; {
-		c.stream.ReadInterrupted() // closeIdleIf may have set another deadline
-		c.stream.SetReadBy(by)
-		err := c.fill(set.Limits.HeaderBytes + bufferSize)
-		if !tcp.TimedOut(err) || !time.Now().Before(by) {
-			return err == nil
-		}
-	}
-}
-
-// moveToPollerDelay is how long a connection that had a request may be idle
-// before it moves to the tcp.IdlePoller.
-func (s *Server) moveToPollerDelay() time.Duration {
-	return max(moveToPollerAfter*busyGoroutinesMin/time.Duration(max(s.connsWithGoroutine.Load(), busyGoroutinesMin)), moveNewToPollerAfter)
 }
 
 // close closes the connection. If the client may still be sending, it first
