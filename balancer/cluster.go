@@ -57,6 +57,8 @@ type ClusterState struct {
 	// Unavailable counts requests that Jetway refused with status 503 because the
 	// cluster had no member for them. They are not in Responses.
 	Unavailable atomic.Uint64
+	// WhileClosed counts the requests that found no member while the cluster IsClosed. They are in Responses or Unavailable too.
+	WhileClosed atomic.Uint64
 	// zoneRequests has the requests of the last seconds of all load balancers by their zone; nil: not known.
 	zoneRequests                atomic.Pointer[map[string]float64]
 	requestRate, requestsBefore float64 // see updateRequestRate

@@ -79,3 +79,13 @@ func (c *Cluster) HealthyMembers(now int64) int {
 	}
 	return n
 }
+
+// IsClosed reports whether all members were taken out on purpose. Then it is no fault that requests find none.
+func (c *Cluster) IsClosed() bool {
+	for _, u := range c.Upstreams {
+		if u.flags.Load()&(drainFlags|flagEjectedByOperator) == 0 {
+			return false
+		}
+	}
+	return len(c.Upstreams) > 0
+}

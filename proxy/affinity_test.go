@@ -16,6 +16,7 @@ import (
 	"jetway/balancer/session"
 	"jetway/proxy/filter"
 	"jetway/proxy/http1"
+	"jetway/test/harness"
 )
 
 // sticky is a proxy with three members. They respond with their name, and the
@@ -470,4 +471,18 @@ func FuzzCookiesForMember(f *testing.F) {
 			}
 		}
 	})
+}
+
+// TestDrainedClusterIsClosed: requests that find only drained members are counted apart, because they show no fault.
+func TestDrainedClusterIsClosed(t *testing.T) {
+	s := newSticky(t, balancer.Affinity{Mode: balancer.AffinityCookie})
+	cluster := s.router.Table().Clusters()[0]
+	for _, m := range s.list {
+		s.want("closed while a member is up", cluster.IsClosed(), false)
+		if _, err := s.router.SetDrained(m.ID, true); err != nil {
+			t.Fatal(err)
+		}
+	}
+	s.want("status", s.get("/", "").status, 503)
+	harness.Eventually(t, "the count", func() bool { return cluster.State.WhileClosed.Load() == 1 })
 }

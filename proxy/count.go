@@ -107,7 +107,10 @@ func (r *request) addMemberTime(from, respondedAt time.Time) {
 // countEnd counts all that is left of a request. total is its duration.
 func (x *exchange) countEnd(total time.Duration) {
 	r, c, status := &x.request, &x.request.counted, x.response.status
-	s := meter.Sample{Ended: true, Took: total, Failed: status >= 500 && x.fault != inMaintenance && x.fault != tenantPaused && !x.fault.isTenantState()}
+	s := meter.Sample{Ended: true, Took: total, Failed: status >= 500 && !x.isRefusedOnPurpose()}
+	if x.foundClusterClosed() {
+		r.decision.Cluster.State.WhileClosed.Add(1)
+	}
 	if c.longAfter > 0 {
 		s.Took = r.conn.headerReadTime + c.longAfter
 	}
@@ -126,6 +129,16 @@ func (x *exchange) countEnd(total time.Duration) {
 	r.addReceived(&s, 0)
 	r.addSent(&s, &x.response, 0)
 	r.count(&s, r.reply == nil || r.reply.Reason != "" || r.filters.CacheResult() == cache.Revalidated.String())
+}
+
+// isRefusedOnPurpose reports whether an operator has caused the response.
+func (x *exchange) isRefusedOnPurpose() bool {
+	return x.fault == inMaintenance || x.fault == tenantPaused || x.fault.isTenantState() || x.foundClusterClosed()
+}
+
+func (x *exchange) foundClusterClosed() bool {
+	cluster := x.request.decision.Cluster
+	return x.fault == noMember && cluster != nil && cluster.IsClosed()
 }
 
 func micros(d time.Duration) uint64 {

@@ -40,13 +40,15 @@ func (f *failureRun) add(now time.Time, second *TrafficRates) bool {
 
 func (f *failureRun) share() float64 { return min(1, f.failed/max(f.requests, 0.1)) }
 
-// addFailuresLocked follows the failures of each cluster.
+// addFailuresLocked follows the failures of each cluster, except those that an operator has caused.
 func (m *TrafficMeter) addFailuresLocked(t *Traffic) {
 	runs := map[balancer.ClusterID]failureRun{}
 	for i := range t.Clusters {
 		c := &t.Clusters[i]
 		id := balancer.ClusterID{Domain: c.Domain, SubDomain: c.SubDomain}
-		if run := m.failures[id]; run.add(t.Time, &c.TrafficRates) {
+		second := TrafficRates{Requests: max(0, c.Requests-c.closed), Failed: max(0, c.Failed-c.closed)}
+		second.round()
+		if run := m.failures[id]; run.add(t.Time, &second) {
 			runs[id] = run
 		}
 	}

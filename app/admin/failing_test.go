@@ -35,3 +35,13 @@ func TestFailingDomains(t *testing.T) {
 	f(1, "", second{Requests: 100, Failed: 1})
 	f(1, "", second{Requests: 10_000, Failed: 10})
 }
+
+func TestDrainedDomainDoesNotFail(t *testing.T) {
+	for failed, want := range map[float64]int{2: 0, 5: 1} {
+		var m TrafficMeter
+		m.addFailuresLocked(&Traffic{Clusters: []ClusterTraffic{{Domain: "d", TrafficRates: TrafficRates{Requests: failed, Failed: failed}, closed: 2}}})
+		if got := m.failingDomains([]ClusterView{{Domain: "d", MembersUp: 1}}); len(got) != want {
+			t.Errorf("%g failed, 2 of them during a drain: %v", failed, got)
+		}
+	}
+}

@@ -54,13 +54,14 @@ type ClusterReport struct {
 	Failed    float64   `json:",omitempty"`
 	Limited   float64   `json:",omitempty"`
 	Latencies []float64 `json:",omitempty"` // recent requests by the buckets of balancer.LatencyBounds, and those above
+	Closed    float64   `json:",omitempty"` // those of Failed that came while all members were taken out on purpose
 }
 
 // clusterCounters are the counters of a cluster at the last measurement.
 type clusterCounters struct {
-	requests, failed, limited uint64
-	upTo                      []uint64
-	latencies                 []float64
+	requests, failed, limited, closed uint64
+	upTo                              []uint64
+	latencies                         []float64
 }
 
 // Traffic has the requests per second of this load balancer and all connected
@@ -90,6 +91,7 @@ type ClusterTraffic struct {
 	SubDomain string `json:"sub_domain"`
 	TrafficRates
 	ByLoadBalancer []float64 `json:"by_load_balancer"` // requests, in the order of load_balancers
+	closed         float64   // see ClusterReport
 }
 
 // TrafficHistory has the requests of the last five minutes, one value per
@@ -170,7 +172,7 @@ func (m *TrafficMeter) measure(seconds float64) TrafficReport {
 		}
 		now.updateLatencies(before)
 		r.Clusters[c.Config.Key.String()] = ClusterReport{c.State.InFlight.Load(), perSecond(now.requests, before.requests),
-			perSecond(now.failed, before.failed), perSecond(now.limited, before.limited), roundEach(now.latencies)}
+			perSecond(now.failed, before.failed), perSecond(now.limited, before.limited), roundEach(now.latencies), perSecond(now.closed, before.closed)}
 		clusters[c.Config.Key] = now
 	}
 	members := make(map[uint64]uint64, len(t.Upstreams()))
@@ -187,7 +189,7 @@ func (m *TrafficMeter) measure(seconds float64) TrafficReport {
 }
 
 func readCounters(s *balancer.ClusterState) *clusterCounters {
-	c := &clusterCounters{failed: s.Unavailable.Load() + s.Responses[5].Load()}
+	c := &clusterCounters{failed: s.Unavailable.Load() + s.Responses[5].Load(), closed: s.WhileClosed.Load()}
 	for i := range s.Responses {
 		c.requests += s.Responses[i].Load()
 	}
@@ -253,6 +255,7 @@ func (m *TrafficMeter) add(now time.Time, reports []TrafficReport) {
 			one := r.Clusters[c.Config.Key.String()]
 			v.ByLoadBalancer = append(v.ByLoadBalancer, one.Requests)
 			v.Requests, v.Failed, v.Limited = v.Requests+one.Requests, v.Failed+one.Failed, v.Limited+one.Limited
+			v.closed += one.Closed
 			latencies = addEach(latencies, one.Latencies)
 		}
 		v.P50, v.P99 = quantile(latencies, 0.5), quantile(latencies, 0.99)
