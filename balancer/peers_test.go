@@ -130,6 +130,23 @@ func statusOf(t *testing.T, r *Router, id string) MemberStatus {
 	return hit[0].Status(r.now())
 }
 
+// TestRestoredDrains: a drain from before a restart reaches the peer, unless that has ended it meanwhile.
+func TestRestoredDrains(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newSharingPair(t)
+		p.b.SetDrained("w001", true)
+		p.b.SetDrained("w001", false)
+		time.Sleep(time.Second)
+		p.a.RestoreOverrides([]Override{{Domain: "shared", ID: "w001", Drained: true}, {Domain: "shared", ID: "w002", Drained: true}})
+		p.turn(t)
+		for _, r := range []*Router{p.a, p.b} {
+			if got := r.Overrides(); len(got) != 1 || got[0].ID != "w002" {
+				t.Errorf("drained are %v, want w002", got)
+			}
+		}
+	})
+}
+
 // TestSharedMembers: a change by an operator applies to both load balancers, an
 // ejection is reported, and a slow start continues, only once.
 func TestSharedMembers(t *testing.T) {

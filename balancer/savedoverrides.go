@@ -2,7 +2,9 @@ package balancer
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
+	"time"
 )
 
 // Override is what operators have set for one member, in the form in which it is stored.
@@ -25,11 +27,14 @@ func (r *Router) Overrides() []Override {
 	return list
 }
 
-// RestoreOverrides sets the drains and weights of the previous process. Call it before there are members.
+// RestoreOverrides sets the drains and weights of the previous process. Call it before there are members. All that
+// peers know of a member counts more.
 func (r *Router) RestoreOverrides(list []Override) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, o := range list[:min(len(list), overridesMax)] {
-		r.setOverrideLocked(memberKey{o.Domain, o.ID}, override{o.Drained, min(max(o.Weight, 0), MaxWeight)})
+		weight := min(max(o.Weight, 0), MaxWeight)
+		r.Shared.Overrides.Restore(o.Domain+"/"+o.ID, fmt.Sprint(o.Drained, weight), time.Unix(1, 0))
+		r.setOverrideLocked(memberKey{o.Domain, o.ID}, override{o.Drained, weight})
 	}
 }

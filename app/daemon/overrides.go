@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io/fs"
+	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -20,6 +21,10 @@ const (
 	overridesFile     = "overrides.json"
 	overridesInterval = time.Second
 	overridesSizeMax  = 16 << 20
+	// overridesAgeMax is how long a load balancer with peers can be away, and still use the file. A drain may
+	// have ended meanwhile, and peers forget that when they restart. While Jetway runs, it renews the file.
+	overridesAgeMax  = time.Hour
+	overridesRenewal = 10 * time.Minute
 )
 
 // savedOverrides is the content of overridesFile.
@@ -30,13 +35,14 @@ type savedOverrides struct {
 
 // overrideStorage is what is known about overridesFile.
 type overrideStorage struct {
-	mu     sync.Mutex // guards all below; one save at a time
-	saved  []balancer.Override
-	failed bool
+	mu      sync.Mutex // guards all below; one save at a time
+	saved   []balancer.Override
+	savedAt time.Time
+	failed  bool
 }
 
-// restoreOverrides reads the drains and weights of the previous process. Peers and a process that
-// this one replaces know newer ones, so with them the file does not count.
+// restoreOverrides reads the drains and weights of the previous process. A process that this one replaces
+// knows newer ones, so with it the file does not count. Nor does an old file if there are peers.
 func (lb *loadBalancer) restoreOverrides(dir string) {
 	if dir == "" {
 		return
@@ -51,7 +57,9 @@ func (lb *loadBalancer) restoreOverrides(dir string) {
 		lb.log.Warn().Err(err).Str("kept_as", files.KeepDamaged(path)).Msg("cannot read the drains and weights of members; set them again")
 		return
 	}
-	if lb.overrides.saved = v.Members; lb.before == nil && lb.replication == nil && len(v.Members) > 0 {
+	info, err := os.Stat(path)
+	isRecent := err == nil && time.Since(info.ModTime()) < overridesAgeMax
+	if lb.overrides.saved = v.Members; lb.before == nil && (lb.replication == nil || isRecent) && len(v.Members) > 0 {
 		lb.router.RestoreOverrides(v.Members)
 		lb.log.Info().Int("members", len(v.Members)).Msg("drains and weights of members restored")
 	}
@@ -71,7 +79,7 @@ func (lb *loadBalancer) saveOverrides() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := lb.router.Overrides()
-	if dir == "" || slices.Equal(now, s.saved) {
+	if dir == "" || slices.Equal(now, s.saved) && (len(now) == 0 || time.Since(s.savedAt) < overridesRenewal) {
 		return
 	}
 	text, err := json.Marshal(savedOverrides{1, now})
@@ -79,7 +87,7 @@ func (lb *loadBalancer) saveOverrides() {
 		err = files.ReplaceText(filepath.Join(dir, overridesFile), 0o600, time.Time{}, string(text))
 	}
 	if err == nil {
-		s.saved = now
+		s.saved, s.savedAt = now, time.Now()
 	} else if !s.failed {
 		lb.log.Warn().Err(err).Msg("cannot save the drains and weights of members; until this works, a restart forgets them")
 	}
