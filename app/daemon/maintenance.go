@@ -109,6 +109,9 @@ func (lb *loadBalancer) awaitPeers() (notes []string) {
 	if lb.mesh.AwaitPeers(maintenancePeersTimeout); time.Since(begin) >= maintenancePeersTimeout {
 		notes = append(notes, "not all peers have confirmed this; see jetway peers")
 	}
+	for _, name := range lb.mesh.Lacking("maintenance") { // it is as old as purges and revoked keys
+		notes = append(notes, name+" has an older version of Jetway, and ignores this until you upgrade it")
+	}
 	for _, p := range lb.mesh.Peers() {
 		if !p.Connected {
 			notes = append(notes, "a peer is not connected, and follows when it is back; see jetway peers")
