@@ -240,6 +240,9 @@ func TestRefusals(t *testing.T) {
 	f("localhost", 200, host("LOCALHOST:1"))
 	f("IPv6 loopback", 200, host("[::1]:9280"))
 	f("a name that was made to point here", 403, host("rebound.example:9280"))
+	f("a word, on the socket", 200, host("x"))
+	f("another address, on the socket", 200, host("10.0.0.4:9280"))
+	f("a word with the port of a tunnel", 403, host("x:9280"))
 	f("no Host", 403, host(""))
 	f("a long body", 413, func(r *http.Request) *http.Request { r.ContentLength = 1 << 20; return r })
 	f("another user of this machine", 401, func(*http.Request) *http.Request { return stranger("POST", "/api/v1/reload") })
@@ -249,6 +252,9 @@ func TestRefusals(t *testing.T) {
 		if w := s.do(r); w.Code != 403 {
 			t.Fatalf("%s by a name that was made to point here = %d", r.URL, w.Code)
 		}
+	}
+	if w := s.do(host("x")(stranger("GET", "/metrics"))); w.Code != 403 {
+		t.Fatalf("a word, on loopback = %d", w.Code)
 	}
 }
 

@@ -127,7 +127,7 @@ func (s *Server) authorize(r *http.Request, who operator, known bool, crossSite 
 	switch {
 	case !known && !anonymous:
 		return s.requireOperator(now)
-	case (anonymous || who.onSocket || hasLogin && onLoopback) && !s.isOwnHost(r.Host): // all others send a token or certificate, which a website does not have
+	case (anonymous || who.onSocket && !isOfNoWebsite(r.Host) || hasLogin && onLoopback) && !s.isOwnHost(r.Host): // all others send a token or certificate, which a website does not have
 		return http.StatusForbidden, "the Host header does not name this machine; expected localhost, a loopback address or the configured admin.address"
 	case crossSite.Check(r) != nil: // also for POST requests that change nothing, because they may query the tenant directory
 		return http.StatusForbidden, "requests from other websites are not allowed"
@@ -248,6 +248,19 @@ func (s *Server) isOwnHost(host string) bool {
 	}
 	addr, err := netip.ParseAddr(strings.Trim(host, "[]"))
 	return err == nil && (addr.Unmap().IsLoopback() || addr.Unmap() == s.boundIP())
+}
+
+// isOfNoWebsite reports whether a Host header is an IP address or a single word, as tools send to a Unix socket.
+// Other names do not pass even there, because a browser reaches a socket that ssh forwards to a port.
+func isOfNoWebsite(host string) bool {
+	if host != "" && !strings.ContainsAny(host, ".:") {
+		return true
+	}
+	if h, _, err := net.SplitHostPort(host); err == nil {
+		host = h
+	}
+	_, err := netip.ParseAddr(strings.Trim(host, "[]"))
+	return err == nil
 }
 
 // boundIP returns the IP address of the listener, if it is bound to exactly

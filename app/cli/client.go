@@ -265,7 +265,9 @@ func (cl *client) do(req *http.Request) (*http.Response, error) {
 			return nil, err
 		}
 	}
-	if cl.token != "" && cl.socket == "" {
+	if cl.socket != "" {
+		req.Host = "localhost" // the file can have another admin.address by now
+	} else if cl.token != "" {
 		req.Header.Set("Authorization", "Bearer "+cl.token)
 	}
 	resp, err := cl.http.Do(req)
@@ -316,7 +318,7 @@ func (cl *client) responseError(status int, body []byte) error {
 		said.Error += "\nOr use --token-file, --cert or the environment variable JETWAY_ADMIN_TOKEN to log in"
 	}
 	if status == http.StatusNotFound && strings.HasPrefix(said.Error, "no such endpoint") {
-		return errors.New("the running Jetway is an older version, which cannot do this; restart it to use the new one")
+		return errors.New("the running Jetway is an older version, which cannot do this; run jetway upgrade to use the new one")
 	}
 	return errors.New(said.Error)
 }
