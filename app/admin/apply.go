@@ -68,6 +68,9 @@ type PreparedConfig struct {
 	Changed        bool     `json:"changed"` // the file differs from the current one
 	CurrentEpoch   uint64   `json:"epoch"`   // of the version in use; a greater one is newer
 	Warnings       []string `json:"warnings"`
+	// OtherFiles has the begin of the SHA-256 of the files with pages, responses, users or the keys of an issuer,
+	// by name. No request replaces these.
+	OtherFiles map[string]string `json:"other_files,omitempty"`
 }
 
 // ApplyStepRequest identifies a prepared configuration.

@@ -37,11 +37,12 @@ type Reload struct {
 
 // ConfigView is the effective configuration.
 type ConfigView struct {
-	SchemaVersion int      `json:"schema_version"`
-	File          string   `json:"file"`
-	Version       string   `json:"version"` // must be equal on all peers
-	Warnings      []string `json:"warnings"`
-	YAML          string   `json:"yaml"` // with defaults, secrets masked
+	SchemaVersion int               `json:"schema_version"`
+	File          string            `json:"file"`
+	Version       string            `json:"version"` // must be equal on all peers
+	Warnings      []string          `json:"warnings"`
+	YAML          string            `json:"yaml"`                  // with defaults, secrets masked
+	OtherFiles    map[string]string `json:"other_files,omitempty"` // see PreparedConfig
 }
 
 // Overview is a summary of the load balancer.

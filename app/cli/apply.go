@@ -7,11 +7,13 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"net"
 	"net/http"
 	"net/netip"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -40,7 +42,8 @@ go back to their previous configuration.
 The new file replaces the file with which each load balancer was started. If it
 names a tenants file (tenants.directory.file) and this machine has it, that file
 is applied as well. It replaces only the tenants file in use. The same holds for
-the file with API keys.
+the file with API keys. Other files, such as pages, users and certificates, are
+not copied; the command warns if they differ.
 
 Jetway finds the other load balancers through the one that --admin names. To
 name them yourself, use --also. If one of them cannot be reached, nothing
@@ -84,6 +87,11 @@ it from the environment: name: ${JETWAY_NAME}.`,
 		ctx, stop := signal.NotifyContext(c.Context(), os.Interrupt, syscall.SIGTERM)
 		defer stop()
 		err = a.run(ctx, dry)
+		if err == nil {
+			for _, w := range a.warnings(filepath.Dir(cl.file)) {
+				fmt.Fprintf(c.ErrOrStderr(), "%s (warning)\n", printable(w))
+			}
+		}
 		return errors.Join(a.print(c.OutOrStdout(), output), err)
 	}
 	return c
@@ -102,6 +110,39 @@ func tenantsToApply(path string) (string, error) {
 		return "", fmt.Errorf("cannot read tenants file: %w", err)
 	}
 	return saved, nil
+}
+
+// warnings returns those of all load balancers, and says what still differs between them, or from the files in
+// the directory of the new configuration.
+func (a *rollout) warnings(dir string) (list []string) {
+	first := a.targets[0]
+	for _, t := range a.targets {
+		for _, w := range t.warnings {
+			if !slices.Contains(list, w) {
+				list = append(list, w)
+			}
+		}
+	}
+	said := len(list)
+	for _, name := range slices.Sorted(maps.Keys(first.OtherFiles)) {
+		path := name
+		if !filepath.IsAbs(name) {
+			path = filepath.Join(dir, name)
+		}
+		want := config.HashOfFile(path)
+		if want == "" {
+			path, want = "that of "+first.client.baseURL, first.OtherFiles[name]
+		}
+		for _, t := range a.targets {
+			if has := t.OtherFiles[name]; has != "" && has != want {
+				list = append(list, fmt.Sprintf("%s of %s differs from %s; apply does not copy this file, so copy it yourself", name, t.client.baseURL, path))
+			}
+		}
+	}
+	if len(list) == said && slices.ContainsFunc(a.targets, func(t *rolloutTarget) bool { return t.NewVersion != first.NewVersion }) {
+		list = append(list, "the load balancers get different versions, because a variable or a file that apply does not copy differs; jetway peers then says where")
+	}
+	return list
 }
 
 // rolloutResult is the result for one load balancer with -o json.
@@ -227,8 +268,9 @@ func adminAddressOf(p *standby.PeerView) (string, error) {
 // rolloutTarget is one load balancer to which the file is applied.
 type rolloutTarget struct {
 	admin.PreparedConfig
-	client *client
-	result string
+	client   *client
+	result   string
+	warnings []string // of the preparation
 }
 
 // rollout applies one file to all load balancers.
@@ -254,7 +296,7 @@ func (a *rollout) run(ctx context.Context, dry bool) error {
 			a.rollBack(whole, "not changed")
 			return fmt.Errorf("%s did not accept the configuration; nothing was changed:\n%w", t.client.baseURL, err)
 		}
-		t.result = "checked"
+		t.result, t.warnings = "checked", slices.Clone(t.Warnings)
 	}
 	if dry {
 		a.rollBack(whole, "valid, not changed")

@@ -15,6 +15,8 @@ import (
 	"jetway/app/admin"
 	"jetway/app/config"
 	"jetway/app/config/diff"
+	"jetway/app/daemon"
+	"jetway/balancer"
 	"jetway/tenant"
 )
 
@@ -53,8 +55,13 @@ func (a *configComparison) compareAndPrint(c *cobra.Command, next *config.Config
 		a.client.callJSON(c.Context(), http.MethodGet, "/api/v1/orders", &ordered) // an earlier release has none
 		before.UseCutovers(ordered.Tenants)
 		after.UseCutovers(ordered.Tenants)
+		var v struct{ Releases []balancer.Release }
+		a.client.callJSON(c.Context(), http.MethodGet, "/api/v1/releases", &v) // the same
+		before.UseReleases(v.Releases)
+		after.UseReleases(v.Releases)
 	}
 	d := diff.Compare(before, after)
+	d.Remarks = append(d.Remarks, daemon.Refusals(before.Config(), next, before.List, after.List)...)
 	var placed []string
 	for _, t := range ordered.Tenants {
 		if len(t.Cutovers) > 0 {
@@ -119,7 +126,11 @@ func (a *configComparison) loadBefore(c *cobra.Command) (*diff.Side, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot use the tenants that the running Jetway knows: %w", err)
 	}
-	return diff.NewSide(cfg, list)
+	side, err := diff.NewSide(cfg, list)
+	if err == nil {
+		side.Files = v.OtherFiles
+	}
+	return side, err
 }
 
 // knownTenants returns the tenants that the running Jetway knows.

@@ -122,9 +122,11 @@ type Config struct {
 	// tenantsFile is where the tenants are: the file that the configuration names,
 	// or its copy, see LoadSaved.
 	tenantsFile string
+	keysFile    string // see UseKeysFile
 	// fileFingerprints has the files that peers compare, as they were when Load
 	// read them.
 	fileFingerprints map[string]fileFingerprint
+	filesOfFilters   map[string]string
 }
 
 // Tenants says how to identify tenants, and where they are stored.
@@ -182,8 +184,10 @@ func load(path string, data []byte, changed time.Time, savedIn string) (*Config,
 	if len(d.problems) > 0 {
 		return nil, d.problems.sortAndCompact()
 	}
-	if info, err := os.Stat(c.tenantsFile); err == nil && info.ModTime().After(c.ModifiedAt) {
-		c.ModifiedAt = info.ModTime()
+	for _, path := range []string{c.tenantsFile, c.Tenants.Directory.KeysFile} {
+		if info, err := os.Stat(path); err == nil && info.ModTime().After(c.ModifiedAt) {
+			c.ModifiedAt = info.ModTime()
+		}
 	}
 	c.readFileFingerprints()
 	d.warnOldTenants(c)

@@ -95,8 +95,8 @@ func checkKeysFile(path string) error {
 // goroutines get c.
 func (c *Config) ReadAliases() (err error) {
 	dir := &c.Tenants.Directory
-	if dir.KeysFile != "" && !isMissing(dir.KeysFile) {
-		if c.OfFiles.Keys, err = readAliases(dir.KeysFile, tenant.ReadKeys); err != nil {
+	if path := cmp.Or(c.keysFile, dir.KeysFile); path != "" && !isMissing(path) {
+		if c.OfFiles.Keys, err = readAliases(path, tenant.ReadKeys); err != nil {
 			return err
 		}
 	}
@@ -127,11 +127,9 @@ func readAliases(path string, parse func(string) (*tenant.Aliases, error)) (*ten
 	return a, err
 }
 
-// UseKeysFile reads a keys file in place of the one that the configuration names.
-func (c *Config) UseKeysFile(path string) (err error) {
-	c.fileFingerprints[c.Tenants.Directory.KeysFile] = fingerprintFile(path)
-	c.OfFiles.Keys, err = readAliases(path, tenant.ReadKeys)
-	return err
+// UseKeysFile is like UseTenantsFile for the keys file.
+func (c *Config) UseKeysFile(path string) {
+	c.keysFile, c.fileFingerprints[c.Tenants.Directory.KeysFile] = path, fingerprintFile(path)
 }
 
 // IsDefaultKeysFile reports whether this would be the keys file if c had a rule for keys.

@@ -3,6 +3,7 @@ package config
 import (
 	"fmt"
 	"maps"
+	"path/filepath"
 	"reflect"
 	"regexp"
 	"slices"
@@ -218,7 +219,7 @@ func hasAll(in, part map[string]string) bool {
 }
 
 // FilterTexts returns a function for the settings of a cluster's filters as they are printed, by their key. Each rule
-// has an entry of its own.
+// has an entry of its own. Files have no directory, because a new configuration is often in another one.
 func (c *Config) FilterTexts() func(balancer.ClusterID) map[string]string {
 	keys, p := keysOf(reflect.TypeFor[filter.Config]()), printer{written: c.environment.written, omitDefaults: true}
 	identify := keysOf(reflect.TypeFor[serviceRules]()).find("identify")
@@ -226,6 +227,11 @@ func (c *Config) FilterTexts() func(balancer.ClusterID) map[string]string {
 		filters, texts := c.filters[id], map[string]string{}
 		filters.Off = nil
 		put := func(name string, n *yaml.Node) {
+			eachValue(n, "."+name, func(key string, value *yaml.Node) {
+				if isFileKey("." + key) {
+					value.Value = filepath.Base(value.Value)
+				}
+			})
 			text, _ := yaml.Marshal(n) // plain nodes can always be printed
 			texts[name] += string(text)
 		}

@@ -182,11 +182,12 @@ type fileFingerprint struct {
 
 // readFileFingerprints reads all files that peers compare.
 func (c *Config) readFileFingerprints() {
-	c.fileFingerprints = map[string]fileFingerprint{}
+	c.fileFingerprints, c.filesOfFilters = map[string]fileFingerprint{}, map[string]string{}
 	eachValue(c.sharedTree(), "", func(key string, value *yaml.Node) {
 		path := unescapeVariables(value.Value)
 		if _, ok := c.fileFingerprints[path]; !ok && isFileKey(key) && path != "" {
 			c.fileFingerprints[path] = fingerprintFile(path)
+			c.noteFileOfFilter(key, path)
 		}
 	})
 	if path := c.Tenants.Directory.TenantsFile; path != c.tenantsFile {
@@ -194,15 +195,31 @@ func (c *Config) readFileFingerprints() {
 	}
 }
 
-// UseTenantsFile reads a tenants file in place of the one that the
-// configuration names.
-func (c *Config) UseTenantsFile(path string) (*tenant.List, error) {
-	c.Tenants.Directory.TenantsFile, c.tenantsFile = path, path
-	list, err := c.ReadTenantList(new(tenant.PlanNumbers))
-	if err == nil {
-		c.readFileFingerprints()
+// UseTenantsFile makes c read another file in place of the tenants file that it names.
+func (c *Config) UseTenantsFile(path string) {
+	c.tenantsFile, c.fileFingerprints[c.Tenants.Directory.TenantsFile] = path, fingerprintFile(path)
+}
+
+// FilesOfFilters returns a short hash of each file with pages, responses, users or the keys of an issuer. Files
+// below the directory of the configuration have relative names.
+func (c *Config) FilesOfFilters() map[string]string { return c.filesOfFilters }
+
+func (c *Config) noteFileOfFilter(key, path string) {
+	isOfFilter := strings.HasSuffix(key, ".jwt.keys_file") || strings.HasPrefix(key, "services.") && !strings.HasSuffix(key, "_file")
+	if hash := c.fileFingerprints[path].hash; isOfFilter && hash != "" {
+		dir, _ := filepath.Abs(filepath.Dir(c.File))
+		path, _ = filepath.Abs(path)
+		c.filesOfFilters[strings.TrimPrefix(path, dir+"/")] = hash[:16]
 	}
-	return list, err
+}
+
+// HashOfFile returns the hash that FilesOfFilters has for a file; empty: it cannot be read.
+func HashOfFile(path string) string {
+	if CheckRegular(path) != nil {
+		return ""
+	}
+	hash := fingerprintFile(path).hash
+	return hash[:min(16, len(hash))]
 }
 
 // TenantsFileOf returns the name of the tenants file in a configuration that

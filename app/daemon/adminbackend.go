@@ -2,13 +2,11 @@ package daemon
 
 import (
 	"context"
-	"strings"
 	"sync"
 	"time"
 
 	"jetway/app/admin"
 	"jetway/app/config"
-	"jetway/app/config/diff"
 	"jetway/internal/metrics"
 	"jetway/tenant"
 )
@@ -81,7 +79,7 @@ func (lb *loadBalancer) panicMetrics() metrics.Collector {
 
 func (lb *loadBalancer) configView() admin.ConfigView {
 	cfg := lb.reloader.current.Load()
-	v := admin.ConfigView{File: cfg.File, Version: lb.reloader.configHashes().version()}
+	v := admin.ConfigView{File: cfg.File, Version: lb.reloader.configHashes().version(), OtherFiles: cfg.FilesOfFilters()}
 	for _, w := range cfg.Warnings {
 		v.Warnings = append(v.Warnings, w.String())
 	}
@@ -148,20 +146,4 @@ func (lb *loadBalancer) setLogLevel(level string) error {
 		lb.log.Info().Str("before", before).Str("now", level).Msg("log level changed")
 	}
 	return nil
-}
-
-// dryRun validates the configuration as a reload does, but changes nothing. It
-// returns what a reload would take away from clients or members.
-func (r *reloader) dryRun() (changes string, err error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	old := r.current.Load()
-	next, err := loadNext(old)
-	if err != nil {
-		return "", err
-	}
-	if keys := old.KeysNeedingRestart(next); len(keys) > 0 {
-		return "", restartNeeded{next.File, keys}
-	}
-	return strings.Join(diff.DomainChanges(old, next), "; "), nil
 }

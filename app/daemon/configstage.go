@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,6 +16,7 @@ import (
 	"jetway/app/admin"
 	"jetway/app/config"
 	"jetway/internal/files"
+	"jetway/tenant"
 )
 
 // stagedConfigLifetime is how long a prepared configuration can be committed,
@@ -153,52 +155,64 @@ func epochTime(epoch uint64) (time.Time, error) {
 	return time.UnixMilli(int64(epoch)), nil
 }
 
-// prepareConfig validates the new content of the configuration file and of the
-// tenants file.
+// prepareConfig validates the new content of the configuration file, the tenants file and the keys file, as a
+// reload would.
 func (r *reloader) prepareConfig(o admin.ConfigFile) (admin.PreparedConfig, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	old := r.current.Load()
-	next, err := loadFromSameDir(old.File, []byte(o.Text))
+	old, drafts := r.current.Load(), drafts{}
+	defer drafts.remove()
+	next, files, err := stageFiles(old, o, drafts)
+	if err == nil {
+		err = r.changeLocked(&change{old: old, next: next}, false)
+	}
+	if restart, ok := errors.AsType[restartNeeded](err); ok {
+		err = fmt.Errorf("%s: this command cannot change %s; change the file on each load balancer, and run jetway upgrade there", old.File, strings.Join(restart.keys, ", "))
+	}
 	if err != nil {
-		return admin.PreparedConfig{}, err
+		return admin.PreparedConfig{}, errors.New(drafts.withRealNames(err.Error()))
 	}
-	if old.StateDir == "" {
-		next.DisableStateDir()
-	}
-	if keys := old.KeysNeedingRestart(next); len(keys) > 0 {
-		return admin.PreparedConfig{}, fmt.Errorf("%s: this command cannot change %s; change the file on each load balancer, and run jetway upgrade there", old.File, strings.Join(keys, ", "))
-	}
-	st := &stagedConfig{id: rand.Text(), files: make([]stagedFile, 1), expires: time.Now().Add(stagedConfigLifetime)}
-	if st.files[0], err = newStagedFile(old.File, o.Text); err != nil {
-		return admin.PreparedConfig{}, err
-	}
-	if o.TenantsText != "" {
-		tenants, err := r.prepareTenants(old, next, o.TenantsText)
-		if err != nil {
-			return admin.PreparedConfig{}, err
-		}
-		st.files = append(st.files, tenants...)
-	}
-	if o.KeysText != "" {
-		keys, err := r.prepareKeys(old, next, o.KeysText)
-		if err != nil {
-			return admin.PreparedConfig{}, err
-		}
-		st.files = append(st.files, keys...)
-	}
-	r.staged = st
-	p := admin.PreparedConfig{ID: st.id, CurrentVersion: configVersion(old), NewVersion: configVersion(next), Changed: st.hasChanges(), CurrentEpoch: configEpoch(old)}
+	r.staged = &stagedConfig{id: rand.Text(), files: files, expires: time.Now().Add(stagedConfigLifetime)}
+	p := admin.PreparedConfig{ID: r.staged.id, CurrentVersion: configVersion(old), NewVersion: configVersion(next), Changed: r.staged.hasChanges(),
+		CurrentEpoch: configEpoch(old), OtherFiles: next.FilesOfFilters()}
 	for _, w := range next.Warnings {
-		p.Warnings = append(p.Warnings, w.String())
+		p.Warnings = append(p.Warnings, drafts.withRealNames(w.String()))
 	}
 	return p, nil
 }
 
-// prepareTenants validates the new content of the tenants file. Only the file
+// stageFiles returns the files to write, and a configuration that reads drafts of them.
+func stageFiles(old *config.Config, o admin.ConfigFile, drafts drafts) (*config.Config, []stagedFile, error) {
+	draft, err := drafts.add(old.File, o.Text)
+	if err != nil {
+		return nil, nil, err
+	}
+	next, err := config.Load(draft)
+	if err != nil {
+		return nil, nil, err
+	}
+	if old.StateDir == "" {
+		next.DisableStateDir()
+	}
+	main, err := newStagedFile(old.File, o.Text)
+	if err != nil {
+		return nil, nil, err
+	}
+	tenants, err := stageTenants(old, next, o.TenantsText, drafts)
+	if err != nil {
+		return nil, nil, err
+	}
+	keys, err := stageKeys(old, next, o.KeysText, drafts)
+	return next, slices.Concat([]stagedFile{main}, tenants, keys), err
+}
+
+// stageTenants lets next read text as its tenants file. Only the file
 // in use can change, so that a request cannot write to any other file. If the
 // configuration names another one, this host must have it already.
-func (r *reloader) prepareTenants(old, next *config.Config, text string) ([]stagedFile, error) {
+func stageTenants(old, next *config.Config, text string, drafts drafts) ([]stagedFile, error) {
+	if text == "" {
+		return nil, nil
+	}
 	path := old.Tenants.Directory.TenantsFile
 	if named := next.Tenants.Directory.TenantsFile; named != path {
 		if there, err := os.ReadFile(named); err != nil || string(there) != text {
@@ -210,34 +224,63 @@ func (r *reloader) prepareTenants(old, next *config.Config, text string) ([]stag
 	if err != nil {
 		return nil, err
 	}
-	temporary, err := writeTemporaryFile(path, []byte(text))
+	draft, err := drafts.add(path, text)
 	if err != nil {
 		return nil, err
 	}
-	defer os.Remove(temporary)
-	list, err := next.UseTenantsFile(temporary)
-	if err != nil {
-		return nil, errors.New(strings.ReplaceAll(err.Error(), temporary, path))
-	}
-	settings := next.Tenants.Directory
-	settings.TenantsFile = path
-	return []stagedFile{f}, checkShrink(r.tenants.current(), &tenantDirectory{cfg: settings, list: list})
+	next.UseTenantsFile(draft)
+	return []stagedFile{f}, nil
 }
 
-// loadFromSameDir loads text from a temporary file in the directory of path. So
-// relative file names keep their meaning, and it is certain that Jetway can
-// write there.
-func loadFromSameDir(path string, text []byte) (*config.Config, error) {
-	temporary, err := writeTemporaryFile(path, text)
+// stageKeys is like stageTenants for the keys file. If the configuration begins to use keys, the file can be new.
+func stageKeys(old, next *config.Config, text string, drafts drafts) ([]stagedFile, error) {
+	path := next.Tenants.Directory.KeysFile
+	if text == "" {
+		return nil, nil
+	}
+	there, err := os.ReadFile(path)
+	isNew := errors.Is(err, fs.ErrNotExist) && (path == old.Tenants.Directory.KeysFile || old.IsDefaultKeysFile(path))
+	switch {
+	case string(there) == text:
+		return nil, nil
+	case path != old.Tenants.Directory.KeysFile && !isNew:
+		return nil, fmt.Errorf("%s: the keys file changes to %q, which has another content on this host; copy the new file to this host first", old.File, path)
+	}
+	draft, err := drafts.add(path, text)
 	if err != nil {
 		return nil, err
 	}
-	defer os.Remove(temporary)
-	next, err := config.Load(temporary)
-	if err != nil {
-		return nil, errors.New(strings.ReplaceAll(err.Error(), temporary, path))
+	next.UseKeysFile(draft)
+	f := stagedFile{path: path, content: []byte(text), previous: []byte(tenant.EmptyKeysFile), isNew: true}
+	if !isNew {
+		f, err = newStagedFile(path, text)
 	}
-	return next, nil
+	return []stagedFile{f}, err
+}
+
+// drafts maps temporary files to the files that they stand for. Each is in the directory of its file. So
+// relative file names keep their meaning, and it is certain that Jetway can write there.
+type drafts map[string]string
+
+func (d drafts) add(path, text string) (string, error) {
+	draft, err := writeTemporaryFile(path, []byte(text))
+	if err == nil {
+		d[draft] = path
+	}
+	return draft, err
+}
+
+func (d drafts) remove() {
+	for draft := range d {
+		os.Remove(draft)
+	}
+}
+
+func (d drafts) withRealNames(message string) string {
+	for draft, path := range d {
+		message = strings.ReplaceAll(message, draft, path)
+	}
+	return message
 }
 
 // writeTemporaryFile writes text to a temporary file in the directory of path,
@@ -318,5 +361,5 @@ func (r *reloader) rollbackConfig(id string) error {
 	if err := st.restore(); err != nil {
 		return err
 	}
-	return r.reloadLocked(admin.Requester{}, "apply rolled back")
+	return r.reloadLocked(admin.Requester{}, causeRollback)
 }

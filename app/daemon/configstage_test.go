@@ -1,6 +1,8 @@
 package daemon
 
 import (
+	"cmp"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -55,6 +57,95 @@ func TestApplyTenants(t *testing.T) {
 	}
 	if left, _ := filepath.Glob(filepath.Join(dir, ".jetway-apply-*")); len(left) > 0 {
 		t.Errorf("temporary files are left: %q", left)
+	}
+}
+
+// TestAllWaysAgree: apply and a dry run accept exactly the files that a reload accepts, and what was applied can be
+// rolled back.
+func TestAllWaysAgree(t *testing.T) {
+	key := func(tenant string) string { return strings.Repeat("a", 64) + "," + tenant + "\n" }
+	const hosts, header = "name,id,org,hosts\nacme.com,7,o1,shop.acme.com=a.example.com\n", "sha256,tenant\n"
+	conf := strings.Replace(reloadConf, "tenants.csv}", "tenants.csv, issuer_id_column: org}, identify: [{api_key: {header: X-Key}}]", 1)
+	f := func(want string, o admin.ConfigFile, serverErr error) {
+		t.Helper()
+		r := newReloadFixture(t)
+		write := func(o admin.ConfigFile) {
+			for name, text := range map[string]string{"lb.conf": o.Text, "tenants.csv": o.TenantsText, "api-keys.csv": o.KeysText} {
+				if text != "" {
+					r.write(name, text)
+				}
+			}
+		}
+		expect := func(way string, err error) {
+			t.Helper()
+			if (err == nil) != (want == "") || err != nil && (!strings.Contains(err.Error(), want) || strings.Contains(err.Error(), ".jetway-apply")) {
+				t.Fatalf("%s: %v, want %q", way, err, want)
+			}
+		}
+		write(admin.ConfigFile{Text: conf, TenantsText: hosts, KeysText: header + key("gone.com")})
+		if err := r.reload("test"); err != nil {
+			t.Fatal(err)
+		}
+		r.server.err, o.Text = serverErr, cmp.Or(o.Text, conf)
+		p, err := r.prepareConfig(o)
+		if expect("apply", err); err == nil {
+			done, err := r.commitConfig(admin.ApplyStepRequest{ID: p.ID})
+			if expect("commit", err); done.NewVersion != p.NewVersion {
+				t.Errorf("version %s, announced was %s", done.NewVersion, p.NewVersion)
+			}
+			expect("rollback", r.rollbackConfig(p.ID))
+		}
+		write(o)
+		before := r.server.committed
+		_, err = r.dryRun()
+		if expect("dry run", err); r.server.committed != before {
+			t.Error("a dry run has changed something")
+		}
+		expect("reload", r.reload("test"))
+	}
+	f("", admin.ConfigFile{TenantsText: hosts}, nil)
+	f("", admin.ConfigFile{TenantsText: hosts + "b.com,8,o2,\nc.com,9,o3,\n"}, nil)
+	f("", admin.ConfigFile{TenantsText: hosts + "gone.com,8,o2,\n", KeysText: header + key("acme.com")}, nil)
+	f("lost 1 of 1 hosts", admin.ConfigFile{TenantsText: "name,id,org,hosts\nacme.com,7,o1,\n"}, nil)
+	f("tenants.csv:3", admin.ConfigFile{TenantsText: hosts + "b.com,8,o1,\n"}, nil)
+	f("still has key", admin.ConfigFile{TenantsText: hosts + "gone.com,8,o2,\n"}, nil)
+	f("api-keys.csv:2", admin.ConfigFile{KeysText: header + "short,acme.com\n"}, nil)
+	f(`no column "cell"`, admin.ConfigFile{Text: strings.Replace(conf, "org}", "org, domain_column: cell}", 1)}, nil)
+	f("port in use", admin.ConfigFile{}, errors.New("port in use"))
+}
+
+// TestNewKeyIsNewer: the peer that has got a key has the newer configuration.
+func TestNewKeyIsNewer(t *testing.T) {
+	r := newReloadFixture(t)
+	r.write("lb.conf", strings.Replace(reloadConf, "tenants.csv}", "tenants.csv}, identify: [{api_key: {header: X-Key}}]", 1))
+	r.write("api-keys.csv", "sha256,tenant\n")
+	later := time.Now().Add(time.Hour).Truncate(time.Second)
+	if err := errors.Join(os.Chtimes(filepath.Join(filepath.Dir(r.path), "api-keys.csv"), later, later), r.reload("test")); err != nil {
+		t.Fatal(err)
+	}
+	if got := configEpoch(r.current.Load()); got != uint64(later.UnixMilli()) {
+		t.Errorf("epoch %d, want %d", got, later.UnixMilli())
+	}
+}
+
+// TestRefusals: a comparison of two files says what a reload would refuse.
+func TestRefusals(t *testing.T) {
+	old, next := newReloadFixture(t), newReloadFixture(t)
+	refusals := func() string {
+		cfg, err := config.Load(next.path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		list, _ := cfg.ReadTenantList(nil)
+		return strings.Join(Refusals(old.current.Load(), cfg, old.tenants.current().list, list), "\n")
+	}
+	if got := refusals(); got != "" {
+		t.Errorf("the same files in another directory: %s", got)
+	}
+	next.write("lb.conf", strings.Replace(reloadConf, "lb1", "lb2", 1))
+	next.write("tenants.csv", "other.com,8\n")
+	if got := refusals(); !strings.Contains(got, "cannot change loadbalancer.name") || !strings.Contains(got, "lost 1 of 1 tenants") {
+		t.Error(got)
 	}
 }
 

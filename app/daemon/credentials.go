@@ -6,9 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 	"time"
 
@@ -166,30 +164,4 @@ func checkLeftKeys(old, next *config.Config, before, after *tenant.List, revoked
 	}
 	return fmt.Errorf("tenant %q is new, but keys file %q still has key %.12s of an earlier tenant of this name; %s",
 		name, next.Tenants.Directory.KeysFile, hash, tenant.LeftKeysAdvice)
-}
-
-// prepareKeys is like prepareTenants for the keys file. If the configuration begins to use keys, the file can be new.
-func (r *reloader) prepareKeys(old, next *config.Config, text string) ([]stagedFile, error) {
-	path := next.Tenants.Directory.KeysFile
-	there, err := os.ReadFile(path)
-	isNew := errors.Is(err, fs.ErrNotExist) && (path == old.Tenants.Directory.KeysFile || old.IsDefaultKeysFile(path))
-	switch {
-	case string(there) == text:
-		return nil, nil
-	case path != old.Tenants.Directory.KeysFile && !isNew:
-		return nil, fmt.Errorf("%s: the keys file changes to %q, which has another content on this host; copy the new file to this host first", old.File, path)
-	}
-	temporary, err := writeTemporaryFile(path, []byte(text))
-	if err != nil {
-		return nil, err
-	}
-	defer os.Remove(temporary)
-	if err = next.UseKeysFile(temporary); err != nil {
-		return nil, errors.New(strings.ReplaceAll(err.Error(), temporary, path))
-	}
-	f := stagedFile{path: path, content: []byte(text), previous: []byte(tenant.EmptyKeysFile), isNew: true}
-	if !isNew {
-		f, err = newStagedFile(path, text)
-	}
-	return []stagedFile{f}, errors.Join(err, checkKeysShrink(old, next))
 }

@@ -109,7 +109,7 @@ func compareSaved(last, next *config.Config) error {
 		if err != nil {
 			return err
 		}
-		sides[i] = &tenantDirectory{cfg: c.Tenants.Directory, list: list}
+		sides[i] = directoryOfFile(c, list)
 	}
 	if err := checkShrink(sides[0], sides[1]); err != nil || last.ApplyLargeChanges {
 		return err

@@ -2,12 +2,16 @@ package daemon
 
 import (
 	"io"
+	"path/filepath"
+	"slices"
+	"strings"
 
 	"github.com/rs/zerolog"
 
 	"jetway/app/admin"
 	"jetway/app/config"
 	"jetway/internal/files"
+	"jetway/tenant"
 )
 
 // newOffline creates a load balancer that is never started.
@@ -42,4 +46,23 @@ func ExplainOffline(file string, q admin.ExplainRequest) (admin.Explanation, err
 	e, err := lb.explain(q)
 	e.SchemaVersion = admin.SchemaVersion
 	return e, err
+}
+
+// Refusals says why a Jetway with the configuration old would not reload next, although that is valid. next stands
+// for a file that is moved to the place of old, so the directories of their files do not count.
+func Refusals(old, next *config.Config, oldTenants, nextTenants *tenant.List) (list []string) {
+	keys := slices.DeleteFunc(old.KeysNeedingRestart(next), func(key string) bool {
+		return strings.HasSuffix(key, "_file") || strings.HasSuffix(key, "_dir") || strings.HasSuffix(key, ".socket")
+	})
+	if len(keys) > 0 {
+		list = append(list, "a reload cannot change "+strings.Join(keys, ", ")+"; this needs jetway upgrade")
+	}
+	before, after := directoryOfFile(old, oldTenants), directoryOfFile(next, nextTenants)
+	if named := after.cfg.TenantsFile; named != "" && filepath.Base(named) == filepath.Base(before.cfg.TenantsFile) {
+		before.cfg.TenantsFile = named
+		if err := checkShrink(before, after); err != nil {
+			list = append(list, "a reload would refuse this: "+err.Error())
+		}
+	}
+	return list
 }

@@ -24,6 +24,7 @@ import (
 type change struct {
 	old, next *config.Config
 	careful   bool             // refuse a large change, because no operator has requested this one
+	undoes    bool             // next was in use a moment ago, so what it lacks is no mistake
 	directory *tenantDirectory // of next
 	routing   balancer.Config  // of next
 }
@@ -98,8 +99,11 @@ func (r *reloader) renewCookieKeys() error {
 	return r.renewKeys()
 }
 
-// causeFileChanged is the cause of a reload that no operator has requested.
-const causeFileChanged = "file changed"
+// Causes of a reload that change what it accepts.
+const (
+	causeFileChanged = "file changed" // no operator has requested it
+	causeRollback    = "apply rolled back"
+)
 
 func (r *reloader) filesChanged() bool {
 	r.mu.Lock()
@@ -118,7 +122,7 @@ func (r *reloader) reloadFor(by admin.Requester, cause string) error {
 }
 
 func (r *reloader) reloadLocked(by admin.Requester, cause string) error {
-	err := r.applyLocked(cause == causeFileChanged && !r.current.Load().ApplyLargeChanges)
+	err := r.applyLocked(cause)
 	result := &admin.Reload{Time: time.Now(), OK: err == nil}
 	var large largeChange
 	if errors.As(err, &large) {
@@ -155,23 +159,9 @@ func loadNext(old *config.Config) (*config.Config, error) {
 }
 
 // applyLocked loads the configuration and puts it into effect in all components, or
-// in none. If careful is set, it returns a largeChange instead of applying one.
-func (r *reloader) applyLocked(careful bool) (err error) {
-	type preparation struct{ commit, abort func() }
-	var prepared []preparation // not yet in effect
-	defer func() {
-		if p := recover(); p != nil {
-			r.log.Error().Str("panic", fmt.Sprint(p)).Bytes("stack", debug.Stack()).Msg("internal error (panic) while reloading; still using the previous configuration; report this bug")
-			err = fmt.Errorf("panic while reloading: %v", p)
-		}
-		if err != nil {
-			for _, p := range slices.Backward(prepared) {
-				if p.abort != nil {
-					p.abort()
-				}
-			}
-		}
-	}()
+// in none. It returns a largeChange instead of applying one that nobody has requested.
+func (r *reloader) applyLocked(cause string) (err error) {
+	defer r.recoverPanic(&err)
 	old := r.current.Load()
 	r.refusedFiles = config.FilesNamedIn(old.File)
 	r.files.RecordBeforeLoad(append(old.AllFiles(), r.refusedFiles...))
@@ -180,10 +170,31 @@ func (r *reloader) applyLocked(careful bool) (err error) {
 		return err
 	}
 	r.files.Add(next.AllFiles())
-	if keys := old.KeysNeedingRestart(next); len(keys) > 0 {
-		return restartNeeded{next.File, keys}
+	c := &change{old: old, next: next, careful: cause == causeFileChanged && !old.ApplyLargeChanges, undoes: cause == causeRollback}
+	if err := r.changeLocked(c, true); err != nil {
+		return err
 	}
-	c := &change{old: old, next: next, careful: careful}
+	r.current.Store(next)
+	r.refusedFiles = nil
+	return nil
+}
+
+// changeLocked lets all components prepare a change. If all accept it and commits is set, it puts it into
+// effect. Dry runs and "jetway apply" use it too, so that they accept exactly what a reload does.
+func (r *reloader) changeLocked(c *change, commits bool) (err error) {
+	type preparation struct{ commit, abort func() }
+	var prepared []preparation // not yet in effect
+	defer r.recoverPanic(&err)
+	defer func() {
+		for _, p := range slices.Backward(prepared) {
+			if p.abort != nil {
+				p.abort()
+			}
+		}
+	}()
+	if keys := c.old.KeysNeedingRestart(c.next); len(keys) > 0 {
+		return restartNeeded{c.old.File, keys}
+	}
 	for _, p := range r.components {
 		if p.prepare == nil {
 			continue
@@ -194,16 +205,47 @@ func (r *reloader) applyLocked(careful bool) (err error) {
 		}
 		prepared = append(prepared, preparation{commit, abort})
 	}
-	for len(prepared) > 0 {
+	for commits && len(prepared) > 0 {
 		commit := prepared[0].commit
 		prepared = prepared[1:]
 		if commit != nil {
 			commit()
 		}
 	}
-	r.current.Store(next)
-	r.refusedFiles = nil
 	return nil
+}
+
+func (r *reloader) recoverPanic(err *error) {
+	if p := recover(); p != nil {
+		r.log.Error().Str("panic", fmt.Sprint(p)).Bytes("stack", debug.Stack()).Msg("internal error (panic) while reloading; still using the previous configuration; report this bug")
+		*err = fmt.Errorf("panic while reloading: %v", p)
+	}
+}
+
+// dryRun does all that a reload does, except to put it into effect. It returns what a reload would take away
+// from clients or members.
+func (r *reloader) dryRun() (changes string, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	c := &change{old: r.current.Load()}
+	if c.next, err = loadNext(c.old); err != nil {
+		return "", err
+	}
+	if err := r.changeLocked(c, false); err != nil {
+		return "", err
+	}
+	err = checkLargeChange(c.old, c.next, r.tenants.current(), c.directory)
+	if large, ok := errors.AsType[largeChange](err); ok {
+		return string(large), nil
+	}
+	return "", err
+}
+
+// needsNewProcess reports whether the file is valid, and changes keys that a reload cannot change.
+func (r *reloader) needsNewProcess() bool {
+	old := r.current.Load()
+	next, err := loadNext(old)
+	return err == nil && len(old.KeysNeedingRestart(next)) > 0
 }
 
 // explainPortInUse adds what to do if the port belongs to a socket of this load balancer

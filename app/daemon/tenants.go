@@ -75,7 +75,7 @@ func (t *tenantComponent) prepare(cfg *config.Config) (*tenantDirectory, error) 
 	}
 	next.hostList = next.list.Hosts(now.hostList)
 	if next.list != nil {
-		return next, checkShrink(now, next)
+		return next, nil
 	}
 	if now.source != nil && reflect.DeepEqual(now.cfg, dir) {
 		return now, nil
@@ -108,10 +108,13 @@ func (t *tenantComponent) prepareChange(c *change) (commit, abort func(), err er
 		return nil, nil, err
 	}
 	abort = func() { t.closeUnused(c.directory) }
-	if c.routing, err = t.routingConfig(c.next, c.directory); err == nil && c.careful {
+	if c.routing, err = t.routingConfig(c.next, c.directory); err == nil && !c.undoes {
+		err = cmp.Or(checkShrink(t.current(), c.directory), checkKeysShrink(c.old, c.next), checkLeftKeys(c.old, c.next, t.current().list, c.directory.list, t.revoked))
+	}
+	if err == nil && c.careful {
 		err = checkLargeChange(c.old, c.next, t.current(), c.directory)
 	}
-	if err = cmp.Or(err, checkKeysShrink(c.old, c.next), checkLeftKeys(c.old, c.next, t.current().list, c.directory.list, t.revoked)); err != nil {
+	if err != nil {
 		abort()
 		return nil, nil, err
 	}
@@ -119,6 +122,11 @@ func (t *tenantComponent) prepareChange(c *change) (commit, abort func(), err er
 		t.revoked.NoteLeft(c.next.OfFiles.Keys, t.current().list, c.directory.list)
 		t.commit(c.directory)
 	}, abort, nil
+}
+
+// directoryOfFile returns the directory of a configuration that is not in use. list can be nil.
+func directoryOfFile(c *config.Config, list *tenant.List) *tenantDirectory {
+	return &tenantDirectory{cfg: c.Tenants.Directory, list: list, hostList: list.Hosts(nil)}
 }
 
 // checkShrink refuses a file that has lost too many tenants, because this is

@@ -162,12 +162,9 @@ const outputMax = 1000
 func (lb *loadBalancer) upgrade(ctx context.Context, o admin.UpgradeRequest) (r admin.UpgradeResult, err error) {
 	by, began := admin.RequesterOf(ctx), time.Now()
 	r = admin.UpgradeResult{OldVersion: admin.ThisBuild().Version, OldPID: os.Getpid()}
-	if o.IfNeeded && !lb.program.changed() {
+	if o.IfNeeded && !lb.program.changed() && !lb.reloader.needsNewProcess() {
 		var restart restartNeeded
-		_, err := lb.reloader.dryRun()
-		if !errors.As(err, &restart) {
-			err = lb.reloader.reloadFor(by, "admin API")
-		}
+		err := lb.reloader.reloadFor(by, "admin API")
 		if !errors.As(err, &restart) && !errors.Is(err, admin.ErrNeedsUpgrade) {
 			r.NewVersion, r.NewPID = r.OldVersion, r.OldPID
 			return r, err

@@ -68,11 +68,13 @@ const moveTenantsMax = 1000
 
 // Side is one of the two configurations.
 type Side struct {
-	cfg    *config.Config
-	List   *tenant.List
-	table  *balancer.Table
-	router *balancer.Router
-	hosts  map[string][]*balancer.ClusterConfig // by pattern
+	cfg     *config.Config
+	List    *tenant.List
+	Files   map[string]string // see Config.FilesOfFilters
+	running []balancer.Release
+	table   *balancer.Table
+	router  *balancer.Router
+	hosts   map[string][]*balancer.ClusterConfig // by pattern
 }
 
 // NewSide creates a routing table that contains only the routes of
@@ -83,7 +85,7 @@ func NewSide(cfg *config.Config, list *tenant.List) (*Side, error) {
 		return nil, err
 	}
 	resolver.SetPlans(cfg.Tenants.Plans, cmp.Or(list.Numbers(), new(tenant.PlanNumbers)))
-	s := &Side{cfg: cfg, List: list, hosts: map[string][]*balancer.ClusterConfig{}}
+	s := &Side{cfg: cfg, List: list, Files: cfg.FilesOfFilters(), hosts: map[string][]*balancer.ClusterConfig{}}
 	b := balancer.Config{Tenants: resolver, Listeners: []balancer.Listener{{Name: "any", PublicPort: 80}}}
 	for i := range cfg.Clusters {
 		c := &cfg.Clusters[i]
@@ -100,6 +102,9 @@ func NewSide(cfg *config.Config, list *tenant.List) (*Side, error) {
 	return s, nil
 }
 
+// Config returns the configuration of s.
+func (s *Side) Config() *config.Config { return s.cfg }
+
 // UseCutovers makes the tenants go where cutovers have put them, as they do in a running Jetway.
 func (s *Side) UseCutovers(tenants []admin.TenantOrders) {
 	var records []*orders.Record
@@ -112,6 +117,30 @@ func (s *Side) UseCutovers(tenants []admin.TenantOrders) {
 	}
 	(&orders.Book{Use: s.router.UseOrders}).Merge(records...)
 	s.table = s.router.Table()
+}
+
+// UseReleases makes the tenants go where finished releases have put them. Running ones count only for a remark,
+// because they divide some requests by chance.
+func (s *Side) UseReleases(list []balancer.Release) {
+	var results []balancer.Release
+	for _, r := range list {
+		if results = append(results, balancer.Release{Service: r.Service, Replaced: r.Replaced}); r.State == balancer.Running {
+			s.running = append(s.running, r)
+		}
+	}
+	s.router.SetReleases(results)
+	s.table = s.router.Table()
+}
+
+// compareReleases names the running releases that lose a domain.
+func (d *Changes) compareReleases(before, after *Side) {
+	for _, r := range before.running {
+		for _, domain := range []string{r.From, r.To} {
+			if !slices.ContainsFunc(after.table.HostsOf(r.Service), func(h *balancer.Host) bool { return h.ClusterIn(domain) != nil }) {
+				d.Remarks = append(d.Remarks, fmt.Sprintf("release %s is running, and this takes its domain %s out of service %s; finish or abort it first", r.Name, domain, r.Service))
+			}
+		}
+	}
 }
 
 // destination returns the domain to which a request goes, or the reason why it
@@ -136,6 +165,7 @@ func Compare(before, after *Side) *Changes {
 	names := allTenantNames(before, after)
 	d.compareTenants(before, after, names)
 	d.compareStatesAndSites(before, after, names)
+	d.compareReleases(before, after)
 	d.compareFilters(before, after)
 	d.compareMembers(before, after)
 	d.compareSessions(before, after)

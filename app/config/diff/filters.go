@@ -30,4 +30,9 @@ func (d *Changes) compareFilters(before, after *Side) {
 			d.Remarks = append(d.Remarks, fmt.Sprintf("%s: %s %s", id, name, change))
 		}
 	}
+	for _, name := range slices.Sorted(maps.Keys(after.Files)) {
+		if was := before.Files[name]; was != "" && was != after.Files[name] {
+			d.Remarks = append(d.Remarks, "file "+name+" changes")
+		}
+	}
 }
