@@ -85,7 +85,7 @@ func TestCacheStoresOnlyWhatIsAllowed(t *testing.T) {
 	for head, detail := range map[string]string{lasts + "\nCache-Control: PRIVATE": "private", lasts + `, private="x"`: "private", "200 OK\nCache-Control: no-store": "no-store",
 		lasts + ", no-cache": "no-store", lasts + `, a="b, private`: "no-store", lasts + "\nCDN-Cache-Control: private": "private", lasts + ", public\nSet-Cookie: a=b": "set-cookie",
 		lasts + "\nVary: a, *": "vary", lasts + "\nVary: X-Forwarded-For": "vary", "404 Not Found": "no-lifetime", "200 OK\nExpires: 0": "no-lifetime", "200 OK\nPragma: no-cache": "no-lifetime",
-		"200 OK\nCache-Control: max-age=x": "no-lifetime", "429 Busy\nCache-Control: max-age=60": "status", lasts + "\nContent-Type: text/event-stream": "stream"} {
+		"200 OK\nCache-Control: max-age=x": "no-lifetime", "429 Busy\nCache-Control: max-age=60": "status", "599 Odd\nCache-Control: max-age=60, must-understand": "status", lasts + "\nContent-Type: text/event-stream": "stream"} {
 		f(head, "", detail)
 	}
 	for _, credential := range []string{"\nCookie: a=b", "\nAuthorization: x"} {
@@ -423,7 +423,12 @@ func TestCacheChangeOnTheWay(t *testing.T) {
 	t.Parallel()
 	var o origin
 	p := startFiltered(t, balancer.ClusterConfig{}, o.serve, cacheAll())
-	for i, change := range []func(){func() { p.Cache().Purge(cache.Purge{Prefix: "/0"}) }, func() { p.expect(t, "PUT /1", "fwd=method") }, func() { p.Cache().Purge(cache.Purge{Host: "b.test"}) }} {
+	for i, change := range []func(){func() { p.Cache().Purge(cache.Purge{Prefix: "/0"}) }, func() { p.expect(t, "PUT /1", "fwd=method") }, func() { p.Cache().Purge(cache.Purge{Host: "b.test"}) },
+		func() {
+			for other := range 16_000 {
+				p.Cache().Invalidate(fmt.Append(nil, other))
+			}
+		}} {
 		var once sync.Once
 		o.set(func(r *http.Request, _ int64) string {
 			if r.Method == "GET" {
@@ -432,7 +437,22 @@ func TestCacheChangeOnTheWay(t *testing.T) {
 			return withBody(lasts, "page")
 		})
 		p.expect(t, fmt.Sprint("GET /", i), "fwd=miss")
-		p.expect(t, fmt.Sprint("GET /", i), []string{"fwd=miss", "fwd=miss", "; hit"}[i])
+		p.expect(t, fmt.Sprint("GET /", i), []string{"fwd=miss", "fwd=miss", "; hit", "; hit"}[i])
+	}
+}
+
+// TestCacheChangeWithLocation: the page to which a form leads is not an old one.
+func TestCacheChangeWithLocation(t *testing.T) {
+	t.Parallel()
+	var o origin
+	p := startRuled(t, filter.Config{Cache: cacheAll(), Rules: filter.Rules{rewriting("/app", filter.URLRewrite{Path: filter.NewPath{Prefix: "/"}})}}, o.serve)
+	for line, want := range map[string]string{"Location: /list?a": "fwd=miss", "Location: http://a.test/list?a#top": "fwd=miss", "Content-Location: list?a": "fwd=miss",
+		"Location: /list": "; hit", "Location: http://b.test/app/list?a": "; hit"} {
+		o.send(lasts)
+		p.expect(t, "GET /app/list?a")
+		o.send("303 Done\n" + line)
+		p.expect(t, "POST /app/form\nContent-Length: 0", "fwd=method")
+		p.expect(t, "GET /app/list?a", want)
 	}
 }
 

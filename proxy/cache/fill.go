@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"io"
+	"net/url"
 	"slices"
 	"time"
 
@@ -30,6 +31,7 @@ func (v *Visit) Receive(h *http1.Response, ofMember int) (needsBody bool) {
 	v.dropFill()
 	if v.changesURL && h.Status < 400 {
 		v.Store.noteChange(v.key)
+		v.noteLocations(h)
 	}
 	if v.Result == Bypass || !v.mayStore() {
 		return false
@@ -53,6 +55,24 @@ func (v *Visit) Receive(h *http1.Response, ofMember int) (needsBody bool) {
 		v.grow(h.ContentLength)
 	}
 	return v.next != nil
+}
+
+// noteLocations removes the entries of the URLs on the same host that the response to a change names, such as the page that
+// shows the result (RFC 9111, 4.4).
+func (v *Visit) noteLocations(h *http1.Response) {
+	for i := range h.Fields {
+		if f := &h.Fields[i]; !f.Drop && isOneOf(f.Name, "location", "content-location") {
+			begin := bytes.LastIndexByte(v.key, '\n') + 1
+			_, value, _ := bytes.Cut(f.Line, []byte(":")) // as the client gets it
+			from, err := url.ParseRequestURI(string(v.key[begin:]))
+			if err != nil {
+				return
+			}
+			if to, err := from.Parse(string(bytes.TrimSpace(value))); err == nil && (to.Host == "" || http1.EqualFold(v.Head.Host, to.Hostname())) {
+				v.Store.noteChange(append(v.key[:begin:begin], to.RequestURI()...))
+			}
+		}
+	}
 }
 
 func (v *Visit) owner() string {
@@ -263,7 +283,7 @@ func (v *Visit) renew(update *http1.Response, now time.Time) {
 	new(http1.ResponseParser).Parse(&h, slices.Concat(old.head, []byte("\r\n"))) // it was valid before
 	var news []http1.Field
 	for _, f := range update.Fields {
-		if !f.Drop && !isOneOf(f.Name, "content-length", "content-encoding", "content-range", "content-type", "etag", "vary", "location", "content-location", "accept-ranges") {
+		if !f.Drop && !isOneOf(f.Name, "content-length", "content-encoding", "content-md5", "content-digest", "content-range", "content-type", "etag", "vary", "location", "content-location", "accept-ranges") {
 			h.Drop(string(bytes.ToLower(f.Name)))
 			news = append(news, f)
 		}

@@ -3,6 +3,7 @@ package cache
 import (
 	"bytes"
 	"cmp"
+	"slices"
 	"time"
 
 	"jetway/proxy/http1"
@@ -38,8 +39,8 @@ type policy struct {
 type directives struct {
 	maxAge, sharedMaxAge, whileRevalidate, ifError time.Duration
 
-	public, mustRevalidate bool
-	forbids                refusal
+	public, mustRevalidate, mustUnderstand bool
+	forbids                                refusal
 }
 
 // readDirectives reads the headers with this name. Of a repeated time the shortest counts, and a wrong one is 0.
@@ -70,6 +71,8 @@ func readDirectives(fields []http1.Field, header string) directives {
 				d.public = true
 			case "must-revalidate", "proxy-revalidate":
 				d.mustRevalidate = true
+			case "must-understand":
+				d.mustUnderstand = true
 			case "private":
 				d.forbids = isPrivate
 			case "no-store", "no-cache":
@@ -132,7 +135,8 @@ func (o *Options) judge(status int, fields []http1.Field, asked, now time.Time) 
 		return p, why
 	case has("set-cookie"), has("set-cookie2"):
 		return p, setsCookie
-	case status < 200, status > 599, status == 206, status == 304, status == 401, status == 407, status == 412, status == 416, status == 429:
+	case status < 200, status > 599, status == 206, status == 304, status == 401, status == 407, status == 412, status == 416, status == 429,
+		d.mustUnderstand && !slices.Contains([]int{200, 203, 204, 300, 301, 302, 303, 307, 308, 404, 405, 410, 414, 501}, status):
 		return p, ownStatus
 	case has("trailer"), hasPrefix(kind, "text/event-stream"), hasPrefix(kind, "multipart/x-mixed-replace"):
 		return p, isStream

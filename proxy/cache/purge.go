@@ -84,32 +84,30 @@ func (s *Store) noteChange(key []byte) {
 // Invalidate removes the entries of a URL that a client has changed (RFC 9111, 4.4).
 func (s *Store) Invalidate(key []byte) {
 	hash := maphash.Bytes(s.seed, key)
-	s.changes[hash%uint64(len(s.changes))].Add(1)
-	// An entry that put is adding now has passed isOutdatedLocked, so wait for it.
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.changes[s.changed.Load()%uint64(len(s.changes))] = hash
+	s.changed.Add(1)
 	for _, e := range s.shardOf(hash).entries[string(key)] {
 		s.removeLocked(e)
 	}
 }
 
-// moment is how many changes of a URL and purges there were.
-type moment struct {
-	changes uint32
-	purges  uint64
-}
+// moment is how many changes of URLs and purges there were.
+type moment struct{ changes, purges uint64 }
 
-func (s *Store) now(hash uint64) moment {
-	return moment{s.changes[hash%uint64(len(s.changes))].Load(), s.purged.Load()}
-}
+func (s *Store) now() moment { return moment{s.changed.Load(), s.purged.Load()} }
 
 func (s *Store) isOutdatedLocked(e *entry, since moment) bool {
-	now, kept := s.now(e.hash), uint64(len(s.purges))
-	if now.changes != since.changes || now.purges-since.purges > kept {
-		return true
-	}
-	for i := since.purges; i < now.purges; i++ {
-		if s.purges[i%kept].matches(e) {
+	now := s.now()
+	return mayHave(s.changes[:], since.changes, now.changes, func(hash uint64) bool { return hash == e.hash }) ||
+		mayHave(s.purges[:], since.purges, now.purges, func(p Purge) bool { return p.matches(e) })
+}
+
+// mayHave reports whether one of the events with the numbers from begin to end matches, or is no longer in the ring.
+func mayHave[T any](ring []T, begin, end uint64, matches func(T) bool) bool {
+	for i, kept := begin, uint64(len(ring)); i < end; i++ {
+		if end-begin > kept || matches(ring[i%kept]) {
 			return true
 		}
 	}

@@ -32,7 +32,7 @@ type Store struct {
 	shards [64]shard
 
 	refusals [1 << 14]atomic.Uint64 // see noteRefusal
-	changes  [1 << 12]atomic.Uint32 // how often clients have changed a URL, by the hash of its key
+	changed  atomic.Uint64          // number of times that clients have changed a URL
 	purged   atomic.Uint64          // number of purges
 	forPeers changeList
 
@@ -44,7 +44,8 @@ type Store struct {
 	evictions uint64
 	owners    map[string]*owner
 	largest   ownerHeap
-	purges    [64]Purge // the last ones, by their number
+	purges    [64]Purge       // the last ones, by their number
+	changes   [1 << 14]uint64 // the same, as hashes of keys
 	sweeper   *time.Timer
 }
 

@@ -81,7 +81,7 @@ func (v *Visit) Begin() {
 	}
 	now, by, waited := v.Now, v.Now.Add(v.Options.Wait), false
 	for misses, patient := 0, true; ; {
-		v.since = v.Store.now(v.hash)
+		v.since = v.Store.now()
 		variant, had := v.find()
 		if v.isUsable(now, waited) {
 			v.land(true) // another flight has ended just before this one began
