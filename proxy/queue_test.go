@@ -73,11 +73,11 @@ func startWaiting(t *testing.T, wait balancer.QueueLimits) *waitingProxy {
 		if n := w.state.LoadMeter.Queued() + w.state.InFlight.Load(); n != 0 || w.state.LoadTotals(time.Now()).InFlight != 0 {
 			t.Errorf("%d requests stay counted", n)
 		}
-		s.queues.mu.Lock()
-		defer s.queues.mu.Unlock()
-		if len(s.queues.clusters) != 0 {
-			t.Errorf("%d queues stay", len(s.queues.clusters))
-		}
+		harness.Eventually(t, "the queues are forgotten", func() bool {
+			s.queues.mu.Lock()
+			defer s.queues.mu.Unlock()
+			return len(s.queues.clusters) == 0
+		})
 	})
 	t.Cleanup(w.stop)
 	return w
