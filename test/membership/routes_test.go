@@ -201,7 +201,7 @@ func TestRoutes(t *testing.T) {
 	t.Parallel()
 	r := startRoutes(t)
 	for _, scene := range []func(*routes){ingressPaths, ingressAnnotations, ingressAccess, ingressCanary, ingressRedirects, ingressNeighbours, ingressToPods, ingressLogins, ingressCertificates,
-		routesToTenants, gatewayRoutes, exampleOfManual, routesWithoutServer} {
+		routesToTenants, gatewayRoutes, gatewayToPods, exampleOfManual, routesWithoutServer} {
 		scene(r)
 	}
 }
@@ -335,6 +335,34 @@ func gatewayRoutes(r *routes) {
 	load.StopClean(r.T)
 	gateway("")
 	r.want("gate.test"+at+"/c", "error.*refused", "gate.test/c", "200 c")
+}
+
+// gatewayToPods has TLS on both sides, and filters. They stay while other objects change.
+func gatewayToPods(r *routes) {
+	const api = "apiVersion: gateway.networking.k8s.io/v1"
+	own := harness.FreePort(r.T)
+	r.certificate("ns", "front", "front.test")
+	r.apply(fmt.Sprintf(`
+{%s, kind: Gateway, metadata: {namespace: ns, name: tls}, spec: {gatewayClassName: jetway, listeners: [
+  {name: https, port: %d, protocol: HTTPS, hostname: front.test, tls: {certificateRefs: [{kind: Secret, name: front}]}}]}}
+---
+{%[1]s, kind: BackendTLSPolicy, metadata: {namespace: ns, name: safe}, spec: {targetRefs: [{kind: Service, name: safe}],
+  validation: {hostname: pod.inner, caCertificateRefs: [{kind: Secret, name: inner}]}}}
+---
+{%[1]s, kind: HTTPRoute, metadata: {namespace: ns, name: front}, spec: {parentRefs: [{group: gateway.networking.k8s.io, kind: Gateway, name: tls}], rules: [
+  {matches: [{path: {value: /moved}}], filters: [{type: RequestRedirect, requestRedirect: {hostname: new.test}}]},
+  {matches: [{path: {value: /none}}]},
+  {matches: [{path: {value: /safe}}], backendRefs: [{kind: Service, name: safe, port: 80}]},
+  {backendRefs: [{kind: Service, name: a, port: 80, weight: 0},
+    {kind: Service, name: echo, port: 80, filters: [{type: RequestHeaderModifier, requestHeaderModifier: {set: [{name: X-Own, value: "1"}]}}]}]}]}}`, api, own))
+	front := fmt.Sprint("https://front.test:", own)
+	for range 2 {
+		r.want(front+"/safe", "200 safe.*TLS for pod.inner", front+"/", `200 echo.*X-Own: 1.*certificate \[front.test\]`, front+"/moved", "302.*Location: https://new.test", front+"/none", "500")
+		r.settle()
+	}
+	_, stranger, _ := harness.Certificate(r.T, "pod.inner")
+	r.secret("ns", "inner", "ca.crt", stranger)
+	r.want(front+"/safe", "502")
 }
 
 // exampleOfManual applies the Ingress of the manual.
