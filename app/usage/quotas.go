@@ -208,9 +208,10 @@ func (k *Keeper) keepPeersSpent(ctx context.Context) {
 	q := &k.quotas
 	var askedAll time.Time
 	defer func() { k.savePeers(true) }()
-	for round := 0; round == 0 || loop.Pause(ctx, spentEvery); round++ {
+	for round, pause := 0, time.Duration(0); round == 0 || loop.Pause(ctx, pause); round++ {
 		var question []byte
 		on := q.on.Load()
+		pause = spentEvery
 		if q.beginRound(); on && time.Since(askedAll) >= allSpentEvery {
 			question, askedAll = []byte{1}, time.Now()
 		}
@@ -226,8 +227,8 @@ func (k *Keeper) keepPeersSpent(ctx context.Context) {
 			}
 			if ok != p.connected {
 				p.connected, p.savedAt = ok, time.Time{}
-				if ok && question == nil {
-					askedAll = time.Time{}
+				if ok && on && question == nil {
+					askedAll, pause = time.Time{}, time.Millisecond
 				}
 			}
 		}
@@ -275,14 +276,19 @@ func (k *Keeper) peerPath(node string) string {
 	return filepath.Join(k.StateDir, Folder, peersFolder, url.PathEscape(node)+".spent")
 }
 
-// savePeers saves the books about once a minute, and when a peer has come or gone.
+// savePeers saves the books about once a minute, and when a peer has come or gone. A changed one is saved sooner, the
+// smaller it is, so that a restart or an upgrade begins with it.
 func (k *Keeper) savePeers(all bool) {
 	k.mu.Lock()
 	saves := k.savesLocked() && k.Replaced.Err() == nil
 	k.mu.Unlock()
 	date := k.Meter.Date()
 	for node, p := range k.quotas.peers {
-		if !p.connected && !p.changed || !all && time.Since(p.savedAt) < allSpentEvery {
+		every := allSpentEvery
+		if p.changed {
+			every = min(spentEvery+time.Duration(len(p.spent))*time.Millisecond, every)
+		}
+		if !p.connected && !p.changed || !all && time.Since(p.savedAt) < every {
 			continue
 		}
 		maps.DeleteFunc(p.spent, func(_ string, s meter.Spent) bool { return s.On(date).Month == meter.Use{} })
