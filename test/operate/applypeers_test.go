@@ -46,11 +46,11 @@ func startPair(t *testing.T) *pair {
 	for i := range ports {
 		ports[i] = harness.FreePort(t)
 	}
-	key := run(t, 0, "keygen", "peer")
+	key, same := run(t, 0, "keygen", "peer"), harness.FreePort(t)
 	boot := func(i int) site {
 		own, other := ports[4*i:4*i+4], ports[4*(1-i):4*(1-i)+4]
 		env := []string{"NAME=" + []string{"a", "b"}[i], fmt.Sprint("HTTP=", own[0]), fmt.Sprint("ADMIN=", own[1]), fmt.Sprint("STANDBY=", own[2]),
-			fmt.Sprint("PEER=", other[2]), fmt.Sprint("OTHER=", own[3])}
+			fmt.Sprint("PEER=", other[2]), fmt.Sprint("OTHER=", own[3]), fmt.Sprint("SAME=", same)}
 		if i == 0 {
 			p.env = env
 		}
@@ -154,13 +154,15 @@ func TestApplyToPeers(t *testing.T) {
 	// One refuses the file: only a has the certificate that it names.
 	p.a.WriteFile(t, "ca.pem", certificate)
 	unchanged("one refuses", apply(1, pairConf(p.m, "HTTP", "member_tls: {ca_file: ca.pem}")), "nothing was changed")
-	// One fails while it applies the file: the port of its listener is in use.
+	// The port of a new listener is in use.
 	taken, err := net.Listen("tcp", harness.Loopback(p.busy))
 	if err != nil {
 		t.Fatal(err)
 	}
-	unchanged("one cannot bind", apply(1, pairConf(p.m, "OTHER", "retry: {attempts: 4}")), "rolling back the others")
+	unchanged("one cannot bind", apply(1, pairConf(p.m, "OTHER", "retry: {attempts: 4}")), "nothing was changed")
 	taken.Close()
+	// One fails while it applies the file: the other has taken the port meanwhile.
+	unchanged("one fails later", apply(1, pairConf(p.m, "SAME", "retry: {attempts: 4}")), "rolling back the others")
 	// One is stopped.
 	p.b.Stop()
 	harness.Eventually(t, "a misses its peer", func() bool {
