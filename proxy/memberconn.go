@@ -101,7 +101,8 @@ func (mc *memberConn) returnToPool(now time.Time) {
 	p.mu.Lock()
 	p.successes++
 	p.lastReachedAt = max(p.lastReachedAt, mc.idleSince)
-	if p.closed || mc.isStream || p.endpoint.NoKeepAlive {
+	othersLackRoom := len(p.waiters) > 0 && p.pools.reserving.Load() > 0 // it would never be idle, so they could not close it
+	if p.closed || mc.isStream || p.endpoint.NoKeepAlive || othersLackRoom {
 		p.mu.Unlock()
 		mc.discard()
 		return

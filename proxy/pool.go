@@ -47,6 +47,7 @@ var (
 type ConnPools struct {
 	limit               int64
 	openConns           atomic.Int64
+	reserving           atomic.Int32 // requests that wait because of the limit
 	largeReceiveBuffers atomic.Int32 // connections with a large receive buffer, see growReceiveBuffer
 	authenticatedConns  atomic.Int64 // connections that belong to a client, see clientConn.keepMemberConn
 	epoch               time.Time    // memberConn.idleSince is relative to it
@@ -68,6 +69,11 @@ func NewPools(log zerolog.Logger) *ConnPools {
 // reserve counts a new connection. If the limit is reached, it closes idle
 // connections of all pools, and waits for others to end until ctx is done.
 func (ps *ConnPools) reserve(ctx context.Context) bool {
+	if ps.tryReserve() {
+		return true
+	}
+	ps.reserving.Add(1)
+	defer ps.reserving.Add(-1)
 	for wait := time.Millisecond; ; wait = min(2*wait, 20*time.Millisecond) {
 		if ps.tryReserve() {
 			return true
@@ -114,9 +120,9 @@ type endpointPool struct {
 	mu            sync.Mutex   // guards all up to closed
 	idleConns     *memberConn  // the newest; the others follow by memberConn.next
 	waiters       []chan grant // the oldest first; there are none while a connection may be opened
-	openConns     int32        // open connections and those being opened
+	openConns     int16        // open connections and those being opened
 	successes     uint16       // changes whenever a connection is opened or returned
-	opening       uint8        // connections being opened
+	opening       int16        // connections being opened
 	closed        bool
 	lastReachedAt time.Duration // when the member last accepted a connection or completed a response, relative to ConnPools.epoch
 
@@ -213,21 +219,18 @@ func (p *endpointPool) getConn(ctx context.Context, timeout time.Duration, force
 		p.mu.Unlock()
 		return nil, p.tls.err
 	}
-	if p.takePlaceLocked() {
+	if p.takePlaceLocked(forceNew && r != nil) {
 		p.mu.Unlock()
-		return p.openConn(ctx, timeout)
-	}
-	if r != nil {
-		defer r.conn.readClock()
+		return p.openOrWait(ctx, timeout, r)
 	}
 	if p.openConns < endpointConnsMax {
-		return p.waitAndUnlock(ctx, timeout, crowdTimeouts*timeout)
+		return p.waitAndUnlock(ctx, timeout, crowdTimeouts*timeout, r)
 	}
 	if len(p.waiters) >= waitersMax {
 		p.mu.Unlock()
 		return nil, errOverloaded
 	}
-	return p.waitAndUnlock(ctx, timeout, timeout)
+	return p.waitAndUnlock(ctx, timeout, timeout, r)
 }
 
 // isShort reports whether a limit for connections to members is nearly reached.

@@ -174,7 +174,9 @@ func TestPoolCrowd(t *testing.T) {
 	if g := <-got; g.mc != mc {
 		t.Fatalf("%+v, want the connection that has returned", g)
 	}
-	p.endOpening(before, nil, os.ErrDeadlineExceeded)
+	if err := p.endOpening(before, nil, os.ErrDeadlineExceeded); err != errBusy {
+		t.Errorf("%v, although the member serves others", err)
+	}
 	g := <-got
 	if g.err != nil || g.mc.reused {
 		t.Fatalf("%+v, want a new connection", g)

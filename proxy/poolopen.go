@@ -26,9 +26,10 @@ type grant struct {
 	err error
 }
 
-// takePlaceLocked reports whether a connection may be opened, and then counts it.
-func (p *endpointPool) takePlaceLocked() bool {
-	if p.opening >= openingMax || p.openConns >= endpointConnsMax {
+// takePlaceLocked reports whether a connection may be opened, and then counts it. isRepeat says that a pooled one has
+// failed, so that the request must not wait for another.
+func (p *endpointPool) takePlaceLocked(isRepeat bool) bool {
+	if p.opening >= openingMax && !isRepeat || p.openConns >= endpointConnsMax {
 		return false
 	}
 	p.opening++
@@ -43,35 +44,54 @@ func (p *endpointPool) grantLocked(g grant) {
 }
 
 func (p *endpointPool) grantPlacesLocked() {
-	for len(p.waiters) > 0 && p.takePlaceLocked() {
+	for len(p.waiters) > 0 && p.takePlaceLocked(false) {
 		p.grantLocked(grant{})
 	}
 }
 
-// waitAndUnlock waits for a grant, at most for patience. timeout is for opening a connection.
-func (p *endpointPool) waitAndUnlock(ctx context.Context, timeout, patience time.Duration) (*memberConn, error) {
+// waitAndUnlock waits for a grant, at most for patience. timeout is for opening a connection. r can be nil.
+func (p *endpointPool) waitAndUnlock(ctx context.Context, timeout, patience time.Duration, r *request) (*memberConn, error) {
 	turn := make(chan grant, 1)
 	p.waiters = append(p.waiters, turn)
 	p.mu.Unlock()
-	var g grant
-	select {
-	case g = <-turn:
-	case <-time.After(patience):
-		g = p.giveUp(turn)
-	case <-ctx.Done():
-		g = p.giveUp(turn)
-	}
+	g := p.awaitGrant(ctx, turn, patience, r)
 	switch {
 	case g.err != nil:
 		return nil, g.err
 	case g.mc == nil:
-		return p.openConn(ctx, timeout)
+		return p.openOrWait(ctx, timeout, r)
 	case !g.mc.isUsable():
 		g.mc.discard()
-		return p.getConn(ctx, timeout, true, nil)
+		return p.getConn(ctx, timeout, false, r)
 	}
 	g.mc.reused = true
 	return g.mc, nil
+}
+
+// awaitGrant also ends at timeouts.total, and if the client leaves.
+func (p *endpointPool) awaitGrant(ctx context.Context, turn chan grant, patience time.Duration, r *request) grant {
+	var watch <-chan time.Time
+	if r != nil {
+		patience, watch = limitWait(patience, time.Now(), r.endBy), time.After(clientWatchDelay)
+		defer r.conn.readClock()
+	}
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	select {
+	case g := <-turn:
+		return g
+	case <-ctx.Done():
+		return p.giveUp(turn)
+	case <-watch:
+	}
+	r.watchClient(cancel)
+	defer r.watch.stop(r.conn, nil)
+	select {
+	case g := <-turn:
+		return g
+	case <-ctx.Done():
+		return p.giveUp(turn)
+	}
 }
 
 func (p *endpointPool) giveUp(turn chan grant) grant {
@@ -86,21 +106,40 @@ func (p *endpointPool) giveUp(turn chan grant) grant {
 	return grant{err: errOverloaded}
 }
 
-// endOpening passes the place on. If the member was silent since the pool had these successes, the timeout also counts
-// for those who wait, so that they try another member at once.
-func (p *endpointPool) endOpening(successes uint16, mc *memberConn, err error) {
-	isSilent := connectTimedOut(err) && !errors.Is(err, errTimeoutButReachable)
+// errBusy means that a connection could not be opened in time, while the member serves a crowd on others.
+var errBusy = errors.New("the member is busy")
+
+// openOrWait opens a connection. If that is too slow in a crowd, the request takes one of the others.
+func (p *endpointPool) openOrWait(ctx context.Context, timeout time.Duration, r *request) (*memberConn, error) {
+	mc, err := p.openConn(ctx, timeout)
+	if err == errBusy {
+		return p.getConn(ctx, timeout, false, r)
+	}
+	return mc, err
+}
+
+// endOpening passes the place on, and returns the error for its request. successes are those of the pool when it began. If the
+// member was silent since, a timeout also counts for those who wait, so that they try another member at once.
+func (p *endpointPool) endOpening(successes uint16, mc *memberConn, err error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	defer p.grantPlacesLocked()
 	if p.opening--; mc != nil {
 		p.successes++
-	} else {
-		p.openConns--
+		return nil
 	}
-	for isSilent && p.successes == successes && len(p.waiters) > 0 {
-		p.grantLocked(grant{err: err})
+	switch p.openConns--; {
+	case !connectTimedOut(err):
+	case p.successes != successes && len(p.waiters) > 0:
+		return errBusy
+	case p.successes != successes && !errors.Is(err, errTimeoutButReachable): // in the TLS handshake
+		return fmt.Errorf("%w: %w", errTimeoutButReachable, err)
+	case !errors.Is(err, errTimeoutButReachable):
+		for len(p.waiters) > 0 {
+			p.grantLocked(grant{err: err})
+		}
 	}
-	p.grantPlacesLocked()
+	return err
 }
 
 // pauseMin is how late a timeout must be to show that this process was paused.
@@ -112,7 +151,7 @@ func (p *endpointPool) openConn(ctx context.Context, timeout time.Duration) (mc 
 	p.mu.Lock()
 	successes := p.successes
 	p.mu.Unlock()
-	defer func() { p.endOpening(successes, mc, err) }()
+	defer func() { err = p.endOpening(successes, mc, err) }()
 	failure := make(chan string, 1)
 	go func() {
 		defer close(failure)

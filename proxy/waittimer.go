@@ -112,9 +112,11 @@ func (w *waitTimer) stop(mc *memberConn) {
 func (w *waitTimer) fire() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.mc == nil || time.Until(w.firesAt) > 0 { // the timer was set again meanwhile
+	if time.Until(w.firesAt) > 0 { // the timer was set again meanwhile
 		return
 	}
-	w.mc.SetReadDeadline(time.Unix(1, 0))
-	w.mc = nil
+	if w.firesAt = (time.Time{}); w.mc != nil { // the next start can have a time from before this
+		w.mc.SetReadDeadline(time.Unix(1, 0))
+		w.mc = nil
+	}
 }

@@ -63,6 +63,17 @@ func TestAlarm(t *testing.T) {
 				t.Fatal("the deadline in the past stays")
 			}
 		}
+		// The timer fires while the next request is busy with a filter, after it has read the clock.
+		d, mc := conn()
+		stale := time.Now()
+		a.start(mc, stale, clientWatchDelay)
+		a.stop(mc)
+		wait(2 * clientWatchDelay)
+		a.start(mc, stale, clientWatchDelay)
+		wait(2 * clientWatchDelay)
+		if a.stop(mc); len(d.at) != 1 {
+			t.Errorf("with an old time: woken %d times", len(d.at))
+		}
 		// A long wait ends when the client sends something or leaves, but not before clientWatchDelay.
 		for _, c := range []struct{ hurry, want time.Duration }{{0, clientWatchDelay}, {2 * clientWatchDelay, 2 * clientWatchDelay}, {time.Second, quietWaitMax}} {
 			d, mc := conn()

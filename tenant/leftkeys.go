@@ -79,7 +79,7 @@ func (r *RevokedKeys) Left() map[string]LeftBy {
 	return all
 }
 
-// RestoreLeft takes the result of Left from before a restart. Call NoteLeft next.
+// RestoreLeft takes the result of Left from before a restart, or before a change that was undone. Call NoteLeft next.
 func (r *RevokedKeys) RestoreLeft(saved map[string]LeftBy) {
 	l := &leftKeys{by: map[KeyHash]LeftBy{}}
 	for text, by := range saved {
@@ -87,7 +87,10 @@ func (r *RevokedKeys) RestoreLeft(saved map[string]LeftBy) {
 			l.by[hash] = by
 		}
 	}
-	r.left.Store(l)
+	if old := r.allLeft(); !maps.Equal(old, l.by) {
+		r.left.Store(l)
+		r.changes.Add(1)
+	}
 }
 
 // Warnings has a line if such a key is refused although a tenant has its name.

@@ -29,6 +29,7 @@ type stagedConfig struct {
 	id        string
 	files     []stagedFile
 	committed bool
+	leftKeys  map[string]tenant.LeftBy // before the commit
 	expires   time.Time
 }
 
@@ -333,6 +334,7 @@ func (r *reloader) commitConfig(o admin.ApplyStepRequest) (admin.PreparedConfig,
 			return p, err
 		}
 	}
+	st.leftKeys = r.tenants.revoked.Left()
 	if err = st.write(at); err == nil {
 		err = r.reloadLocked(admin.Requester{}, "apply")
 	}
@@ -361,5 +363,10 @@ func (r *reloader) rollbackConfig(id string) error {
 	if err := st.restore(); err != nil {
 		return err
 	}
-	return r.reloadLocked(admin.Requester{}, causeRollback)
+	if err := r.reloadLocked(admin.Requester{}, causeRollback); err != nil {
+		return err
+	}
+	r.tenants.revoked.RestoreLeft(st.leftKeys) // no tenant has left or come
+	r.tenants.revoked.NoteLeft(r.current.Load().OfFiles.Keys, nil, r.tenants.current().list)
+	return nil
 }

@@ -3,6 +3,7 @@ package daemon
 import (
 	"cmp"
 	"errors"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -87,6 +88,7 @@ func TestAllWaysAgree(t *testing.T) {
 			t.Fatal(err)
 		}
 		r.server.err, o.Text = serverErr, cmp.Or(o.Text, conf)
+		left := r.tenants.revoked.Left()
 		p, err := r.prepareConfig(o)
 		if expect("apply", err); err == nil {
 			done, err := r.commitConfig(admin.ApplyStepRequest{ID: p.ID})
@@ -94,6 +96,9 @@ func TestAllWaysAgree(t *testing.T) {
 				t.Errorf("version %s, announced was %s", done.NewVersion, p.NewVersion)
 			}
 			expect("rollback", r.rollbackConfig(p.ID))
+			if now := r.tenants.revoked.Left(); !maps.Equal(now, left) {
+				t.Errorf("left keys after the rollback: %v, before the commit: %v", now, left)
+			}
 		}
 		write(o)
 		before := r.server.committed

@@ -61,6 +61,7 @@ func (c *Chains) Use(r *AddedRule) error {
 			return err
 		}
 		r.made, r.filters, r.random = made, env.inner, rand.Uint64()
+		made.id = r.random
 	}
 	r.in = c
 	return nil

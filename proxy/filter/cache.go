@@ -147,7 +147,7 @@ func (c *Cache) describe(x *Exchange, v *cache.Visit) {
 	b = strconv.AppendUint(append(b, ' '), uint64(x.PublicPort), 10)
 	b = strconv.AppendUint(append(b, ' '), x.chainID, 16) // other filters make other responses
 	if x.rule != nil {
-		b = strconv.AppendInt(append(b, ' '), int64(x.rule.number), 10)
+		b = strconv.AppendUint(append(b, ' '), x.rule.id, 16)
 	}
 	v.Context = b
 }

@@ -187,3 +187,11 @@ func TestClient(t *testing.T) {
 		}
 	}
 }
+
+// TestAddedRulesDiffer: the cache can tell rules apart that have no number.
+func TestAddedRulesDiffer(t *testing.T) {
+	chains, a, b := NewSet(zerolog.Nop()).Prepare(nil), &AddedRule{}, &AddedRule{}
+	if err := errors.Join(chains.Use(a), chains.Use(b)); err != nil || a.made.id == b.made.id {
+		t.Error(err, a.made, b.made)
+	}
+}

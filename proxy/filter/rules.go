@@ -94,6 +94,7 @@ func (r *Rule) refuses() bool { return r.Filters.Respond != nil && r.Filters.Res
 // rule is a Rule in use.
 type rule struct {
 	Rule
+	id             uint64 // tells it from the other rules of its host, for the cache
 	number         int    // 0: it is an AddedRule
 	protects       bool   // see Rule.keepsOut
 	prefix         string // as in a URL
@@ -150,7 +151,7 @@ func chooseAmong(all []*rule) Filter {
 
 func newRule(settings Rule, number int, env *Env) (r *rule, err error) {
 	m := &settings.Match
-	r = &rule{Rule: settings, number: number, protects: settings.keepsOut(), methods: m.Methods, prefix: (&url.URL{Path: m.Folder()}).EscapedPath()}
+	r = &rule{Rule: settings, number: number, id: uint64(number), protects: settings.keepsOut(), methods: m.Methods, prefix: (&url.URL{Path: m.Folder()}).EscapedPath()}
 	r.Route.ID = fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, m.String(), m.Headers, m.Query, m.HeaderRegexes, m.QueryRegexes)))
 	r.Route.Split = r.Route.Portions()
 	if r.protects && slices.Contains(m.Methods, "GET") {

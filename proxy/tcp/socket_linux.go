@@ -23,6 +23,7 @@ type Socket struct {
 	borrowed bool // fd belongs to a listener
 	unsure   bool // a short read does not mean that there is no more: the end or urgent data has arrived
 	holds    bool // see HoldNextWrite
+	held     bool // the last write
 	in, out  side
 	watcher  func()        // see Watch; nil: none
 	wakeAll  bool          // Close calls it too
@@ -201,6 +202,9 @@ func (s *Socket) endUseAndUnlock() {
 		return
 	}
 	s.loop.slot(s.fd).CompareAndSwap(s, nil)
+	if s.held { // close would drop the data if a late byte had arrived
+		syscall.RawSyscall(syscall.SYS_SHUTDOWN, uintptr(s.fd), syscall.SHUT_WR, 0)
+	}
 	if !s.borrowed {
 		syscall.RawSyscall(syscall.SYS_CLOSE, uintptr(s.fd), 0, 0) // it never lingers
 	}

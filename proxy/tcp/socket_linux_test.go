@@ -217,3 +217,19 @@ func TestConnectWithLateLoop(t *testing.T) {
 		}
 	})
 }
+
+// TestHeldWrite: Close sends it, also if input is unread.
+func TestHeldWrite(t *testing.T) {
+	inEachMode(t, func(t *testing.T, n *network) {
+		ours, client := n.pair(t)
+		for client.Write([]byte("\r\n")); ours.Silent(); {
+			time.Sleep(time.Millisecond)
+		}
+		ours.HoldNextWrite()
+		ours.Write([]byte("response"))
+		ours.Close()
+		if got, _ := io.ReadAll(client); string(got) != "response" {
+			t.Errorf("%q", got)
+		}
+	})
+}

@@ -158,8 +158,9 @@ func (s *Socket) write(o *op, b []byte) (sent int, err error) {
 		s.mu.Unlock()
 		return 0, err
 	}
-	if s.users++; s.holds {
-		o.flags, s.holds = syscall.MSG_MORE, false
+	s.users++
+	if s.held, s.holds = s.holds, false; s.held {
+		o.flags = syscall.MSG_MORE
 	}
 	s.mu.Unlock()
 	o.buf, o.sends = b, true
