@@ -5,7 +5,7 @@
 //
 //	go run ./test/bench                    everything; tables in Markdown on standard output
 //	go run ./test/bench -scenario a,g      these scenarios
-//	go run ./test/bench -docs docs/performance.md   the usual loads in 15 minutes; one table and a chart into that page
+//	go run ./test/bench -docs docs/performance.md   the usual loads in 17 minutes; one table and a chart into that page
 //	go run ./test/bench -short             (a) and (g) in a few seconds; fails on gross regression
 //	go run ./test/bench -jetway old=/tmp/jetway1,new=/tmp/jetway2 -proxies old,new -scenario a
 //
@@ -122,7 +122,7 @@ func parse(args []string) (*flags, error) {
 	set.BoolVar(&f.short, "short", false, "(a) and (g) in a few seconds; exit 1 on gross regression")
 	set.StringVar(&f.svg, "svg", "", "file for a chart of the loads that -docs shows")
 	set.StringVar(&f.json, "json", "", "file for every figure")
-	set.StringVar(&f.docs, "docs", "", "page whose figures are replaced, with a chart beside it; about 15 minutes")
+	set.StringVar(&f.docs, "docs", "", "page whose figures are replaced, with a chart beside it; about 17 minutes")
 	set.StringVar(&f.own, "pprof", "", "directory for CPU profiles that Jetway makes of itself, one a load")
 	set.StringVar(&f.profile, "perf", "", "directory for a record of perf of each proxy")
 	if err := set.Parse(args); err != nil {
@@ -134,7 +134,7 @@ func parse(args []string) (*flags, error) {
 	if f.short {
 		f.rounds, f.seconds, f.warm = min(f.rounds, 3), min(f.seconds, 2), min(f.warm, 0.5)
 	}
-	if f.docs != "" { // what two cores can measure in 15 minutes; with many short rounds, a short disturbance changes the median less
+	if f.docs != "" { // what two cores can measure in 17 minutes; with many short rounds, a short disturbance changes the median less
 		f.rounds, f.seconds, f.warm = min(f.rounds, 5), min(f.seconds, 1.2), min(f.warm, 0.3)
 		f.sparing = true
 	}
