@@ -103,6 +103,7 @@ step "HTTP cases with a filter that copies every body" cases_with_filter
 step "all names are in the list; the reader of SQLite files beside SQLite" env JETWAY_LONG=1 go test -count=1 -run 'Promised|SameAsSQLite' ./...
 step "releases: seeded scenes, 100 rounds each" env JETWAY_LONG=1 go test -count=1 -timeout 120m -v ./app/release
 step "the decoder of the OpenTelemetry collector reads the spans" env JETWAY_BINARY="$binary/jetway" go -C test/otlp test -count=1 .
+step "benchmark beside HAProxy, short" go run ./test/bench -short -proxies jetway,haproxy
 step "benchmarks" go test -run '^$' -bench . -benchmem ./...
 step "fuzzing, $fuzztime each" fuzz_all "$fuzztime"
 finish
