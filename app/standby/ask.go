@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
+	"jetway/internal/loop"
 	"jetway/internal/replica"
 )
 
@@ -26,6 +28,8 @@ const (
 	messageSizeMax  = 512 << 20
 	// questionsMax is how many questions of one peer can be open.
 	questionsMax = 64
+	// replaceTime is how long a question waits for the next connection of a peer.
+	replaceTime = 500 * time.Millisecond
 )
 
 // Handler answers a question of a peer. ctx ends with the connection.
@@ -54,7 +58,7 @@ func (m *Mesh) Handle(name string, h Handler) {
 }
 
 // Ask asks all known peers at the same time, and waits until they have answered or ctx ends. Those that are
-// not connected have an error.
+// not connected have an error. A peer can get a question twice, see askAgain.
 func (m *Mesh) Ask(ctx context.Context, name string, question []byte) []Answer {
 	m.mu.Lock()
 	var peers []peerConn
@@ -62,7 +66,34 @@ func (m *Mesh) Ask(ctx context.Context, name string, question []byte) []Answer {
 		peers = append(peers, peerConn{p.name, p.nodeID, p.conn})
 	}
 	m.mu.Unlock()
-	return askAll(ctx, peers, name, question)
+	answers := askAll(ctx, peers, name, question)
+	for i, a := range answers {
+		if a.Err == ErrNotConnected {
+			answers[i] = m.askAgain(ctx, a, name, question)
+		}
+	}
+	return answers
+}
+
+// askAgain repeats a question if the connection of a peer was only replaced, as after both have dialled each other.
+func (m *Mesh) askAgain(ctx context.Context, failed Answer, name string, question []byte) Answer {
+	for by := time.Now().Add(replaceTime); time.Now().Before(by); {
+		var c *conn
+		m.mu.Lock()
+		p := m.peers[failed.Node]
+		isGone := p == nil || p.conn == nil && time.Since(p.stateSince) > replaceTime
+		if !isGone {
+			c = p.conn
+		}
+		m.mu.Unlock()
+		if c != nil && c.talk.open.Err() == nil {
+			return askAll(ctx, []peerConn{{failed.Name, failed.Node, c}}, name, question)[0]
+		}
+		if isGone || !loop.Pause(ctx, replaceTime/50) {
+			break
+		}
+	}
+	return failed
 }
 
 // AskProcesses is Ask for the other processes of this load balancer during an upgrade: the one that replaces

@@ -47,6 +47,17 @@ func TestAsk(t *testing.T) {
 	if a := both[0].AskProcesses(ctx, false, "twice", nil); len(a) != 0 {
 		t.Errorf("the oldest process has an older one: %v", a)
 	}
+	replaced := &Mesh{peers: map[string]*peer{"gone": {}}}
+	both[0].mu.Lock()
+	for _, p := range both[0].processes {
+		replaced.peers["back"] = &peer{conn: p.conn}
+	}
+	both[0].mu.Unlock()
+	for node, want := range map[string]string{"back": "aa", "gone": ""} {
+		if a := replaced.askAgain(ctx, Answer{Node: node, Err: ErrNotConnected}, "twice", []byte("a")); string(a.Body) != want || (a.Err == nil) != (want != "") {
+			t.Errorf("asked again: %+v", a)
+		}
+	}
 	for _, c := range [][2]string{{"fail", "no"}, {"panic", "it had an internal error"}, {"unknown", ErrOlderPeer.Error()}, {"end", ErrNotConnected.Error()}} {
 		if a := both[0].AskProcesses(ctx, true, c[0], nil); len(a) != 1 || a[0].Err == nil || a[0].Err.Error() != c[1] {
 			t.Errorf("%s: %v", c[0], a)
