@@ -176,6 +176,7 @@ func deaf(t testing.TB) int {
 	}
 	t.Cleanup(func() { syscall.Close(fd) })
 	port := harness.FreePort(t)
+	syscall.SetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1) // connections of an earlier test can linger on the port
 	if err := errors.Join(syscall.Bind(fd, &syscall.SockaddrInet4{Port: port, Addr: [4]byte{127, 0, 0, 1}}), syscall.Listen(fd, 0)); err != nil {
 		t.Fatal(err)
 	}

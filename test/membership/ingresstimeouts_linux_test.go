@@ -21,6 +21,7 @@ func TestIngressTimeouts(t *testing.T) {
 	}
 	full, port := must(syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0)), harness.FreePort(t) // it accepts one connection, and then drops the packets
 	defer syscall.Close(full)
+	syscall.SetsockoptInt(full, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1) // connections of an earlier test can linger on the port
 	if syscall.Bind(full, &syscall.SockaddrInet4{Port: port, Addr: [4]byte{127, 0, 0, 1}}) != nil || syscall.Listen(full, 0) != nil {
 		t.Fatal("cannot listen")
 	}

@@ -198,6 +198,7 @@ func (r *routes) certificate(namespace, name string, hosts ...string) {
 
 // TestRoutes runs Ingress and Gateway API objects through one Jetway. The official suite has much more, see TestClusterConformance.
 func TestRoutes(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	r := startRoutes(t)
 	for _, scene := range []func(*routes){ingressPaths, ingressAnnotations, ingressAccess, ingressCanary, ingressRedirects, ingressNeighbours, ingressToPods, ingressLogins, ingressCertificates,
