@@ -422,6 +422,31 @@ func TestScalerManual(t *testing.T) {
 	})
 }
 
+// TestSizesForEarlierRelease: they are written on request, also by a process that does not lead yet.
+func TestSizesForEarlierRelease(t *testing.T) {
+	inRig(t, func(r *rig) {
+		r.dir = t.TempDir()
+		r.run()
+		r.after(1500 * time.Millisecond)
+		for _, size := range []*int{new(3), nil} {
+			r.scaler.mu.Lock()
+			r.scaler.leader = false
+			r.scaler.mu.Unlock()
+			r.scale(size)
+			r.scaler.SaveSizes()
+			past, err := (&stateStore{dir: r.dir}).load()
+			if err != nil || past == nil || len(past.Clusters) != 1 {
+				t.Fatal(past, err)
+			}
+			for _, c := range past.Clusters {
+				if !sameSize(c.ManualSize, size) {
+					t.Errorf("the file has %v, want %v", c.ManualSize, size)
+				}
+			}
+		}
+	})
+}
+
 // TestScalerFailedStartKeepsMembers: if the driver does not name what it starts, a new member
 // can count towards the wrong start. When that start fails, the driver must not stop a
 // member that serves.
