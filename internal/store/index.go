@@ -17,21 +17,22 @@ type index struct {
 
 // slots are filled from the place of a hash onward, and are never emptied. At least a third of them is nil.
 type slots struct {
-	cells []atomic.Pointer[entry] // a power of 2
-	used  int
+	cells  []atomic.Pointer[entry] // a power of 2
+	hashes []uint32                // of the cells, and set before them; reading each entry would miss the CPU's cache
+	used   int
 }
 
 // find returns the cell of the first entry with this hash for which match is true; nil: there is none.
 func (x *index) find(h uint32, match func(*entry) bool) (*atomic.Pointer[entry], *entry) {
 	s := x.shards[h%shardCount].Load()
 	for i := int(h >> shardBits); s != nil; i++ {
-		cell := &s.cells[i&(len(s.cells)-1)]
-		e := cell.Load()
+		i &= len(s.cells) - 1
+		e := s.cells[i].Load()
 		if e == nil {
 			break
 		}
-		if match(e) {
-			return cell, e
+		if s.hashes[i] == h && match(e) {
+			return &s.cells[i], e
 		}
 	}
 	return nil, nil
@@ -56,30 +57,30 @@ func (x *index) replace(old, next *entry) {
 }
 
 func (s *slots) add(h uint32, e *entry) {
-	i := int(h >> shardBits)
-	for s.cells[i&(len(s.cells)-1)].Load() != nil {
-		i++
+	last := len(s.cells) - 1
+	i := int(h>>shardBits) & last
+	for s.cells[i].Load() != nil {
+		i = (i + 1) & last
 	}
-	s.cells[i&(len(s.cells)-1)].Store(e)
+	s.hashes[i] = h
+	s.cells[i].Store(e)
 	s.used++
 }
 
 // rebuild replaces a shard by one with the entries to keep, and with room for more.
 func (x *index) rebuild(shard int, keep func(*entry) bool) *slots {
-	var kept []*entry
-	x.each(shard, func(e *entry) bool {
-		if keep(e) {
-			kept = append(kept, e)
-		}
-		return true
-	})
-	size := 4
-	for size < 2*(len(kept)+1) {
+	old, size := x.shards[shard].Load(), 4
+	if old == nil {
+		old = &slots{}
+	}
+	for size < 2*(old.used+1) {
 		size *= 2
 	}
-	s := &slots{cells: make([]atomic.Pointer[entry], size)}
-	for _, e := range kept {
-		s.add(x.hashOf(e), e)
+	s := &slots{cells: make([]atomic.Pointer[entry], size), hashes: make([]uint32, size)}
+	for i := range old.cells {
+		if e := old.cells[i].Load(); e != nil && keep(e) {
+			s.add(old.hashes[i], e)
+		}
 	}
 	x.shards[shard].Store(s)
 	return s

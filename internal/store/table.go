@@ -3,6 +3,8 @@ package store
 import (
 	"iter"
 	"maps"
+	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -86,7 +88,7 @@ func (t *Table) Get(key string) Record {
 // GetBytes is Get, without an allocation for the key.
 func (t *Table) GetBytes(key []byte) Record {
 	h := uint32(hash(0, key))
-	if _, e := t.byKey.find(h, func(e *entry) bool { return e.keyHash == h && e.Key == string(key) }); e != nil {
+	if _, e := t.byKey.find(h, func(e *entry) bool { return e.Key == string(key) }); e != nil {
 		return e.Record
 	}
 	return Record{}
@@ -94,7 +96,7 @@ func (t *Table) GetBytes(key []byte) Record {
 
 func (t *Table) find(key string) *entry {
 	h := uint32(hash(0, key))
-	_, e := t.byKey.find(h, func(e *entry) bool { return e.keyHash == h && e.Key == key })
+	_, e := t.byKey.find(h, func(e *entry) bool { return e.Key == key })
 	return e
 }
 
@@ -102,7 +104,7 @@ func (t *Table) find(key string) *entry {
 func (t *Table) WithAlias(alias []byte, f func(Record)) {
 	h := uint32(hash(0, alias))
 	t.byAlias.find(h, func(e *entry) bool {
-		if e.aliasHash == h && t.Alias(e.Record) == string(alias) {
+		if t.Alias(e.Record) == string(alias) {
 			f(e.Record)
 		}
 		return false
@@ -118,6 +120,26 @@ func (t *Table) All() iter.Seq[Record] {
 			}
 		}
 	}
+}
+
+// Select returns the records for which keep is true. It calls keep on all cores, because most of the time goes into waiting for memory.
+func (t *Table) Select(keep func(Record) bool) []Record {
+	parts := make([][]Record, min(runtime.GOMAXPROCS(0), t.Len()/10_000+1))
+	var work sync.WaitGroup
+	for i := range parts {
+		work.Go(func() {
+			for shard := i; shard < shardCount; shard += len(parts) {
+				t.byKey.each(shard, func(e *entry) bool {
+					if keep(e.Record) {
+						parts[i] = append(parts[i], e.Record)
+					}
+					return true
+				})
+			}
+		})
+	}
+	work.Wait()
+	return slices.Concat(parts...)
 }
 
 // Take merges records that have their versions already, such as those of an earlier release. Run saves them.
