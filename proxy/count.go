@@ -155,7 +155,7 @@ func (x *exchange) checkQuota() fault {
 	if !plan.HasQuota() {
 		return noFault
 	}
-	over, admitted := r.server.meter.Admit(r.decision.Tenant.Name(), plan, !r.dryRun)
+	over, admitted := r.server.meter.Admit(r.decision.Tenant.Name(), r.decision.Tenant.Identity(), plan, !r.dryRun)
 	r.counted.over, r.counted.admitted = over, admitted
 	return faultIf(!admitted && !r.decision.Cluster.Config.LimitsDryRun, overQuota)
 }

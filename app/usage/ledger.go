@@ -70,6 +70,7 @@ func newLedger(o Options) *ledger {
 				}
 			}
 		}})
+	o.Meter.OnTenant = l.bind
 	return l
 }
 
@@ -206,12 +207,17 @@ func (l *ledger) noteOwn(counted book) book {
 	defer l.mu.Unlock()
 	own := book{}
 	for name, c := range counted {
-		a, s := l.accountLocked(name, 0), c.Spent
-		s.Add(l.ofEarlier(a, s.Date).Negative())
-		own[name] = spending{a.id, greater(s, meter.Spent{Date: s.Date})}
-		l.raiseLocked(name, spentPart{id: a.id, node: l.node, Spent: own[name].Spent})
+		own[name] = l.noteOwnLocked(name, c.Spent)
 	}
 	return own
+}
+
+func (l *ledger) noteOwnLocked(name string, s meter.Spent) spending {
+	a := l.accountLocked(name, 0)
+	s.Add(l.ofEarlier(a, s.Date).Negative())
+	s = greater(s, meter.Spent{Date: s.Date})
+	l.raiseLocked(name, spentPart{id: a.id, node: l.node, Spent: s})
+	return spending{a.id, s}
 }
 
 // ownSums returns all that this load balancer has counted under each name, for any tenant.
@@ -235,7 +241,7 @@ func (l *ledger) ownSums() map[string]meter.Spent {
 	return sums
 }
 
-// rebind follows the directory. Call noteOwn first, so that what was counted stays with the former tenant of a name.
+// rebind follows the whole directory, also for tenants without requests.
 func (l *ledger) rebind(each func(visit func(name []byte, id tenant.ID))) {
 	changed := map[string]tenant.ID{}
 	each(func(name []byte, id tenant.ID) {
@@ -245,13 +251,26 @@ func (l *ledger) rebind(each func(visit func(name []byte, id tenant.ID))) {
 			changed[string(name)] = id
 		}
 	})
+	for name, id := range changed {
+		l.bind(name, id)
+	}
+}
+
+// bind says who has a name from now on. What was counted under it stays with its former tenant.
+func (l *ledger) bind(name string, id tenant.ID) {
+	if now, _ := l.find(name); now != 0 && now != id { // the caller is behind the directory
+		return
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for name, id := range changed {
-		l.accountLocked(name, id).id = id
-		l.noteNameLocked(name, id)
-		l.tellLocked(name)
+	for _, former := range append(slices.Clone(l.names[id]), name) {
+		if a := l.accounts[former]; a != nil && a.id != 0 && (former != name || a.id != id) {
+			l.noteOwnLocked(former, l.meter.SpentHere(former))
+		}
 	}
+	l.accountLocked(name, id).id = id
+	l.noteNameLocked(name, id)
+	l.tellLocked(name)
 }
 
 func (l *ledger) unstoredCount() int {

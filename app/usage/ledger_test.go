@@ -2,6 +2,7 @@ package usage
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"jetway/internal/store"
@@ -38,4 +39,21 @@ func TestLedger(t *testing.T) {
 	count("volt", today, 2)
 	expect("volt", 9)
 	expect("bolt", 0)
+}
+
+// TestRenameAtFirstRequest: a directory that is asked name by name tells of a rename only with a request.
+func TestRenameAtFirstRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := begin(t, "lb", t.TempDir(), Config{Period: time.Hour, Keep: time.Hour})
+		for i, step := range []struct {
+			name        string
+			id          tenant.ID
+			send, admit int
+		}{{"bolt", 1, 70, 70}, {"volt", 1, 70, 30}, {"bolt", 2, 110, 100}, {"bolt", 1, 10, 0}, {"core", 2, 10, 0}} {
+			p.ids.Store(step.name, step.id)
+			if got := p.serve(step.name, step.send); got != step.admit {
+				t.Errorf("step %d: %d requests are admitted, want %d", i, got, step.admit)
+			}
+		}
+	})
 }

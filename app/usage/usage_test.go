@@ -113,7 +113,8 @@ func (p *process) upgrade(t *testing.T) *process {
 func (p *process) serve(name string, n int) (admitted int) {
 	for range n {
 		s := meter.Sample{Service: "shop", Domain: "web", Ended: true, Took: time.Millisecond}
-		if _, s.Admitted = p.Meter.Admit([]byte(name), plan(), true); s.Admitted {
+		id, _ := p.find(name)
+		if _, s.Admitted = p.Meter.Admit([]byte(name), id, plan(), true); s.Admitted {
 			s.Counts[meter.Status2xx], s.Counts[meter.MemberMicros] = 1, 1001
 			admitted++
 		} else {

@@ -13,12 +13,17 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"jetway/tenant"
 )
 
 const shardCount = 256
 
 // Meter has the counts of one process. It is safe for concurrent use.
 type Meter struct {
+	// OnTenant is called before Admit first checks a name with an ID, and can call AddSpent. May be nil.
+	OnTenant func(name string, id tenant.ID)
+
 	seed   maphash.Seed
 	minute atomic.Int64 // the one that is being counted, since 1970
 	day    atomic.Int32 // of the quotas, since 1970
@@ -38,9 +43,10 @@ type entry struct {
 	name     string
 	rows     []*row
 	pulse    pulse
-	running  int32 // requests that Admit has let in, and that are not counted yet
-	hasQuota bool  // Admit has seen it since the last RecentlySpent
-	byMinute bool  // its history keeps single minutes
+	id       tenant.ID // that OnTenant has got
+	running  int32     // requests that Admit has let in, and that are not counted yet
+	hasQuota bool      // Admit has seen it since the last RecentlySpent
+	byMinute bool      // its history keeps single minutes
 	// Most tenants have one row. Beside the entry, it costs fewer cache misses.
 	firstRows [1]*row
 	firstRow  row

@@ -169,8 +169,13 @@ func (e *entry) spent(a *account, date int32, withPeers bool) Spent {
 }
 
 // Spent returns what a tenant has spent on all load balancers.
-func (m *Meter) Spent(tenant string) (s Spent) {
-	m.shardOf(tenant).locked(func(sh *shard) { s = sh.tenants[tenant].spent(sh.spent[tenant], m.day.Load(), true) })
+func (m *Meter) Spent(tenant string) Spent { return m.spentBy(tenant, true) }
+
+// SpentHere is Spent without what AddSpent has got of others.
+func (m *Meter) SpentHere(tenant string) Spent { return m.spentBy(tenant, false) }
+
+func (m *Meter) spentBy(tenant string, withPeers bool) (s Spent) {
+	m.shardOf(tenant).locked(func(sh *shard) { s = sh.tenants[tenant].spent(sh.spent[tenant], m.day.Load(), withPeers) })
 	return s
 }
 
@@ -184,11 +189,20 @@ type Exceeded struct {
 
 // Admit checks the quotas of a tenant. If the request may go on and reserve is set, it counts as one
 // request from now on, and one of its samples must have Admitted.
-func (m *Meter) Admit(name []byte, plan *tenant.Plan, reserve bool) (over Exceeded, admitted bool) {
+func (m *Meter) Admit(name []byte, id tenant.ID, plan *tenant.Plan, reserve bool) (over Exceeded, admitted bool) {
 	sh, date := &m.shards[maphash.Bytes(m.seed, name)%shardCount], m.day.Load()
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	e := sh.tenants[string(name)]
+	if id != 0 && m.OnTenant != nil && (e == nil || e.id != id) {
+		sh.mu.Unlock()
+		m.OnTenant(string(name), id)
+		sh.mu.Lock()
+		if e = sh.tenants[string(name)]; reserve {
+			e = sh.entry(name)
+			e.id = id
+		}
+	}
 	s := e.spent(sh.spent[string(name)], date, true)
 	if e != nil {
 		s.Day[UseRequests] += int64(e.running)
