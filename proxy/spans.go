@@ -57,7 +57,7 @@ func (r *request) beginTrace() {
 // isSampled reports whether the request is stored even if it does not fail. Its tenant must be known.
 func (r *request) isSampled() bool {
 	t, found := &r.trace, &r.decision.Tenant
-	t.Sampled = t.Sampled || found.Outcome != tenant.None && r.server.tracer.Tenants.Follows(found.Name(), r.startedAt)
+	t.Sampled = t.Sampled || found.Outcome != tenant.None && r.server.tracer.Tenants.Follows(found.Name(), found.Identity(), r.startedAt)
 	return t.Sampled
 }
 

@@ -128,7 +128,7 @@ func TestWhatIsStored(t *testing.T) {
 	for trusted, want := range map[bool]string{false: "/fail /retry /t/acme/", true: "/fail /retry /sampled /t/acme/"} {
 		stored := map[string]bool{}
 		for _, s := range tracedSpans(t, "0%", trusted, func(p *testProxy, tracer *trace.Tracer) {
-			tracer.Tenants.Follow("acme", time.Now().Add(time.Minute))
+			tracer.Tenants.Follow(trace.Followed{Name: "acme", Until: time.Now().Add(time.Minute)})
 			p.expect(t, "GET /t/acme/", "-01\n")
 			p.expect(t, "GET /t/beta/", "-00\n")
 			p.expect(t, "GET /fail", " 500 ")

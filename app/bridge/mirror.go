@@ -3,6 +3,7 @@ package bridge
 import (
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"jetway/app/order"
@@ -98,7 +99,12 @@ func (b *Bridge) newMirrors() []*mirror {
 		}
 		return []store.Record{{Key: string(hash[:]), Value: v.Text}}
 	}
-	return []*mirror{plain("moves", order.Moves, 0, nil), plain("releases", release.KindName, 0, nil), plain("traced_tenants", order.Traces, 24*time.Hour, nil),
+	traces := plain("traced_tenants", order.Traces, 24*time.Hour, nil)
+	traces.old = func(r store.Record) (string, replica.Value) {
+		until, _, _ := strings.Cut(r.Value, " ")
+		return r.Key, replica.Value{Text: until}
+	}
+	return []*mirror{plain("moves", order.Moves, 0, nil), plain("releases", release.KindName, 0, nil), traces,
 		plain("maintenance", order.Maintenances, 0, func(v replica.Value) bool { return !order.IsMaintenance(v.Text) }), purges, keys, b.overrides()}
 }
 

@@ -1,17 +1,22 @@
 package order
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"jetway/internal/store"
+	"jetway/proxy/trace"
 	"jetway/tenant"
 )
 
-// Traces is the kind that has the time until which all requests of a tenant are traced, in RFC 3339. The key is its name.
+// Traces is the kind that has the time until which all requests of a tenant are traced, in RFC 3339, and after a space its
+// ID. The key is the name that it had.
 const Traces = "trace"
 
 const tracedMax = 100
@@ -26,21 +31,24 @@ type TracedTenants struct {
 type TracedTenant struct {
 	Name  string    `json:"name"`
 	Until time.Time `json:"until"`
+	key   string
 }
 
 func traces() Kind {
 	return Kind{
 		Records: func(e *Env) store.Kind {
 			return store.Kind{Name: Traces, Reach: store.OneSite, Lifetime: 7 * 24 * time.Hour, Changed: func(_, r store.Record, _ store.Origin) {
-				until, _ := time.Parse(time.RFC3339Nano, r.Value) // without a time it has ended
-				e.Tracer.Tenants.Follow(r.Key, until)
+				text, number, _ := strings.Cut(r.Value, " ")
+				until, _ := time.Parse(time.RFC3339Nano, text) // without a time it has ended
+				id, _ := strconv.ParseInt(number, 10, 64)
+				e.Tracer.Tenants.Follow(trace.Followed{Name: r.Key, ID: tenant.ID(id), Until: until})
 			}}
 		},
 		Ops: []*Op{Get("/traces", "tenants whose requests are all traced", func(c *Call, _ *struct{}) (*TracedTenants, error) { return c.traced(), nil }),
 			Post("/tenants/{name}/trace", "trace all requests of a tenant for a while, on all peers", traceTenant)},
 		InEffect: func(e *Env, _ int, add func(Item)) int {
 			for _, t := range e.traced().Tenants {
-				add(itemOf("trace", t.Name, "traced until "+t.Until.Format(time.RFC3339), "jetway tenants trace "+word(t.Name)+" --stop", e.Table(Traces).Get(t.Name)))
+				add(itemOf("trace", t.Name, "traced until "+t.Until.Format(time.RFC3339), "jetway tenants trace "+word(t.Name)+" --stop", e.Table(Traces).Get(t.key)))
 			}
 			return 0
 		},
@@ -48,10 +56,11 @@ func traces() Kind {
 }
 
 func (e *Env) traced() *TracedTenants {
-	v, all := &TracedTenants{Tenants: []TracedTenant{}}, e.Tracer.Tenants.Followed()
-	for _, name := range slices.Sorted(maps.Keys(all)) {
-		v.Tenants = append(v.Tenants, TracedTenant{name, all[name]})
+	v := &TracedTenants{Tenants: []TracedTenant{}}
+	for _, f := range e.Tracer.Tenants.Followed() {
+		v.Tenants = append(v.Tenants, TracedTenant{e.nameOfToday(f.Name, f.ID), f.Until, f.Name})
 	}
+	slices.SortFunc(v.Tenants, func(a, b TracedTenant) int { return strings.Compare(a.Name, b.Name) })
 	v.Notes = e.Tracer.Warnings()
 	return v
 }
@@ -69,13 +78,27 @@ func traceTenant(c *Call, in *struct {
 	}
 	name := string(f.Name())
 	err := c.Order(Traces, func() ([]store.Record, error) {
-		if all := c.Tracer.Tenants.Followed(); in.For > 0 && len(all) >= tracedMax && all[name].IsZero() {
+		list, others := []store.Record{{Key: name, Ended: true}}, 0
+		if in.For > 0 {
+			list[0] = traceRecord(name, f.Identity(), time.Now().Add(in.For))
+		}
+		for _, old := range c.Tracer.Tenants.Followed() {
+			if !old.Is(f.Name(), f.Identity()) {
+				if others++; old.Name == name && c.nameOfToday(name, old.ID) != name { // it has been renamed, and needs another key now
+					list = append(list, traceRecord(c.nameOfToday(name, old.ID), old.ID, old.Until))
+				}
+			} else if old.Name != name {
+				list = slices.Insert(list, 0, store.Record{Key: old.Name, Ended: true})
+			}
+		}
+		if in.For > 0 && others >= tracedMax {
 			return nil, fmt.Errorf("%d tenants are traced already; stop one of them first", tracedMax)
 		}
-		if in.For == 0 {
-			return []store.Record{{Key: name, Ended: true}}, nil
+		byKey := map[string]store.Record{} // two tenants can have swapped their names
+		for _, r := range list {
+			byKey[r.Key] = r
 		}
-		return []store.Record{{Key: name, Value: time.Now().Add(in.For).UTC().Format(time.RFC3339Nano)}}, nil
+		return slices.Collect(maps.Values(byKey)), nil
 	})
 	if err != nil {
 		return nil, err
@@ -85,4 +108,21 @@ func traceTenant(c *Call, in *struct {
 		c.Note("the directory has no tenant " + name)
 	}
 	return c.traced(), nil
+}
+
+func traceRecord(name string, id tenant.ID, until time.Time) store.Record {
+	return store.Record{Key: name, Value: fmt.Sprint(until.UTC().Format(time.RFC3339Nano), " ", max(id, 0))}
+}
+
+// nameOfToday returns the name of a tenant that may have been renamed.
+func (e *Env) nameOfToday(former string, id tenant.ID) (name string) {
+	tenants := e.Router.Table().Tenants()
+	if f := tenants.Peek(former); id > 0 && f.Identity() != id {
+		tenants.EachID(func(other []byte, is tenant.ID) {
+			if is == id {
+				name = string(other)
+			}
+		})
+	}
+	return cmp.Or(name, former)
 }

@@ -176,18 +176,18 @@ func TestFollowedTenant(t *testing.T) {
 		f := func(want string) {
 			t.Helper()
 			for _, name := range bytes.Fields([]byte("acme beta")) {
-				if here.Follows(name, time.Now()) != strings.Contains(want, string(name)) {
+				if here.Follows(name, 0, time.Now()) != strings.Contains(want, string(name)) {
 					t.Errorf("%v, expected %q", here.Followed(), want)
 				}
 			}
 		}
-		here.Follow("acme", time.Now().Add(10*time.Minute))
-		here.Follow("beta", time.Now().Add(time.Hour))
+		here.Follow(Followed{"acme", 1, time.Now().Add(10 * time.Minute)})
+		here.Follow(Followed{"beta", 0, time.Now().Add(time.Hour)})
 		time.Sleep(10*time.Minute - time.Second)
 		f("acme beta")
 		time.Sleep(time.Second)
 		f("beta")
-		here.Follow("beta", time.Time{})
+		here.Follow(Followed{Name: "beta"})
 		f("")
 	})
 }
