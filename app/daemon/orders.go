@@ -56,7 +56,7 @@ func (lb *loadBalancer) newStore(cfg *config.Config) {
 		MaySave: k.maySave, AfterSave: k.oldFiles.AfterSave, NotSavedMessage: migrate.NotSavedMessage, OnWaiting: func() { k.book.Wake() }, Log: lb.log})
 	k.book = orders.NewBook(k.Store)
 	k.book.OnChange = k.onChange
-	k.book.Site.Store(new(cfg.Proxy.Site))
+	k.book.SetSites(cfg.Proxy.Site, nil)
 	k.Name, k.Node, k.Log, k.State, k.Held = cfg.Name, lb.node, lb.log, k.state, k.held
 	k.HasTenantsFile = func() bool { return lb.tenants.current().list != nil }
 	k.Add(order.Kinds()...)
@@ -206,7 +206,11 @@ func (k *orderKeeper) review(next *config.Config, hasChanged bool) {
 		at = k.tenantsAge.update(info.ModTime(), hasChanged)
 	}
 	if next != nil {
-		k.book.Site.Store(new(next.Proxy.Site))
+		var sites []string
+		for _, s := range next.Proxy.Sites {
+			sites = append(sites, s.Name)
+		}
+		k.book.SetSites(next.Proxy.Site, sites)
 		modified := next.ModifiedAt
 		if info, err := os.Stat(next.File); err == nil && !tenants.DirectoryPlaces() && info.ModTime().Before(modified) { // a new tenant moves nobody
 			modified = info.ModTime()

@@ -20,8 +20,11 @@ type Book struct {
 	// FilesAt is when the configuration or the tenants file was last written, in Unix milliseconds.
 	FilesAt atomic.Int64
 
-	// Site is the name of this site; nil: there are none.
-	Site atomic.Pointer[string]
+	siteNames *store.Table             // that this site has had
+	ownSites  atomic.Pointer[[]string] // the same, with that of today in front
+	// renamed has the tenants that have another name in our directory than in their record, or have had that. A peer with
+	// another directory can change the record back.
+	renamed atomic.Pointer[map[tenant.ID]string]
 
 	directoryAt atomic.Int64 // see Directory.At
 	store       *store.Store
@@ -43,6 +46,9 @@ const KindName = "tenant_orders"
 // NewBook adds the kind to a store.
 func NewBook(s *store.Store) *Book {
 	b := &Book{store: s, paused: map[string]Orders{}}
+	b.ownSites.Store(&[]string{""})
+	b.renamed.Store(new(map[tenant.ID]string))
+	b.siteNames = s.Table(store.Kind{Name: "site_name", Reach: store.OneSite, Changed: func(_, _ store.Record, _ store.Origin) { b.useSiteNames(nil) }})
 	b.table = s.Table(store.Kind{Name: KindName, Changed: b.use,
 		Alias: func(r store.Record) string { return Orders(r.Value).Tenant() },
 		Merge: func(x, y store.Record) store.Record {
@@ -127,14 +133,14 @@ func (b *Book) each(name []byte, id tenant.ID, f func(key string, o Orders)) {
 		_, is := (&reader{r.Value}).identity()
 		if b.isForeign(r.Key) {
 			hasForeign = true
-		} else if hasID = hasID || is.ID == id; is.countsForName(id) {
+		} else if hasID = hasID || is.ID == id; is.countsForName(id) && !b.isRenamedHere(is.ID, name, id) {
 			hasOwn = hasOwn || strings.HasPrefix(r.Key, keyOfID)
 			f(r.Key, Orders(r.Value))
 		}
 	})
-	if id > 0 && !hasID { // it can have been renamed
+	for sites := *b.ownSites.Load(); id > 0 && !hasID && len(sites) > 0; sites = sites[1:] { // it can have been renamed
 		var buf [96]byte
-		if r := b.table.GetBytes(appendKey(buf[:0], id, b.site())); r.Key != "" {
+		if r := b.table.GetBytes(appendKey(buf[:0], id, sites[0])); r.Key != "" {
 			hasOwn = true
 			f(r.Key, Orders(r.Value))
 		}

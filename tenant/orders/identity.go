@@ -46,6 +46,15 @@ func (is Identity) countsForName(id tenant.ID) bool {
 	return is.ID == id && id > 0 || !is.IsPassedOn && (!is.IsGone || is.ID == 0 || id == 0 || is.ID == id)
 }
 
+// isRenamedHere reports whether the owner of a record is another tenant in our directory than the one with this name and ID.
+func (b *Book) isRenamedHere(owner tenant.ID, name []byte, id tenant.ID) bool {
+	if owner == id || id == 0 {
+		return false
+	}
+	here := (*b.renamed.Load())[owner]
+	return here != "" && here != string(name)
+}
+
 // mergeIdentities completes the merge of two records.
 func (m *Record) mergeIdentities(a, b *Record) {
 	last := a
@@ -158,15 +167,18 @@ func (b *Book) Review(d Directory) {
 		f := d.Tenants.Peek(name)
 		return f.Identity()
 	}
-	records := b.table.All()
+	var records []store.Record
 	if d.Only != "" {
-		var some []store.Record
-		b.table.WithAlias([]byte(d.Only), func(r store.Record) { some = append(some, r) })
-		records = slices.Values(some)
+		b.table.WithAlias([]byte(d.Only), func(r store.Record) { records = append(records, r) })
+	} else if d.Tenants.HasDirectory() {
+		records = b.table.Select(func(r store.Record) bool {
+			name, is := (&reader{r.Value}).identity()
+			return is.ID == 0 || is.IsGone || b.isForeign(r.Key) || idOf(name) != is.ID
+		})
 	}
 	astray := map[tenant.ID]store.Record{} // whose name does not have their ID
 	var plain []store.Record               // the same for tenants without an ID
-	for r := range records {
+	for _, r := range records {
 		name, is := (&reader{r.Value}).identity()
 		switch f := d.Tenants.Peek(name); {
 		case is.IsPassedOn || !d.Tenants.HasDirectory():
@@ -184,23 +196,13 @@ func (b *Book) Review(d Directory) {
 			plain = append(plain, r)
 		}
 	}
-	if len(astray) > 0 && d.HasChanged {
-		renamed := map[tenant.ID]string{}
-		d.Tenants.EachID(func(name []byte, id tenant.ID) {
-			if _, is := astray[id]; is {
-				renamed[id] = string(name)
-			}
-		})
-		for id, name := range renamed {
-			b.rename(astray[id], name, false)
-			delete(astray, id)
-		}
-	}
+	b.followRenames(d, astray)
 	doubts, succeeded := map[string]string{}, map[Orders]bool{}
 	for _, r := range slices.AppendSeq(plain, maps.Values(astray)) {
 		name, is := (&reader{r.Value}).identity()
 		f := d.Tenants.Peek(name)
-		if !is.IsGone && d.HasChanged && (f.Outcome == tenant.Unknown || d.WasRemoved != nil && d.WasRemoved(is.ID)) {
+		isRemoved := d.HasChanged && (f.Outcome == tenant.Unknown || d.WasRemoved != nil && d.WasRemoved(is.ID))
+		if !is.IsGone && (isRemoved || f.Identity() > 0 && b.isGoneElsewhere(is)) {
 			is.IsGone = b.rename(r, name, true)
 			r = b.table.Get(r.Key)
 		}
@@ -217,6 +219,35 @@ func (b *Book) Review(d Directory) {
 	defer b.mu.Unlock()
 	if d.Only == "" {
 		b.doubts, b.succeeded = doubts, succeeded
+	}
+}
+
+// followRenames takes those out of astray whose ID has another name now.
+func (b *Book) followRenames(d Directory, astray map[tenant.ID]store.Record) {
+	renamed := map[tenant.ID]string{}
+	for id, name := range *b.renamed.Load() {
+		if f := d.Tenants.Peek(name); f.Identity() == id {
+			renamed[id] = name
+		}
+	}
+	needsSearch := false
+	for id, r := range astray {
+		_, is := (&reader{r.Value}).identity()
+		needsSearch = needsSearch || renamed[id] == "" && (d.HasChanged || !is.IsGone)
+	}
+	if needsSearch {
+		d.Tenants.EachID(func(name []byte, id tenant.ID) {
+			if _, is := astray[id]; is {
+				renamed[id] = string(name)
+			}
+		})
+	}
+	b.renamed.Store(&renamed)
+	for id, name := range renamed {
+		if r, is := astray[id]; is && d.HasChanged {
+			b.rename(r, name, false)
+		}
+		delete(astray, id)
 	}
 }
 

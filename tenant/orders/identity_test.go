@@ -11,6 +11,19 @@ import (
 	"jetway/tenant"
 )
 
+// directoryOf returns a directory such as "acme=1 bolt".
+func directoryOf(text string) *tenant.Resolver {
+	var entries []tenant.Entry
+	for _, entry := range strings.Fields(text) {
+		name, text, _ := strings.Cut(entry, "=")
+		id, _ := strconv.Atoi(text)
+		entries = append(entries, tenant.Entry{Name: name, ID: tenant.ID(id)})
+	}
+	list, _ := tenant.NewList(entries, nil)
+	tenants, _ := tenant.NewResolver(tenant.Config{}, list)
+	return tenants
+}
+
 // TestWhoseOrders plays changes of the directory. Each step is a directory such as "acme=1 bolt", an order, or the tenants
 // that must be suspended now. A question mark stands for a question in the status.
 func TestWhoseOrders(t *testing.T) {
@@ -42,14 +55,7 @@ func TestWhoseOrders(t *testing.T) {
 					t.Errorf("%q: %q is %q", steps, step, got)
 				}
 			default:
-				var entries []tenant.Entry
-				for _, entry := range strings.Fields(step) {
-					name, text, _ := strings.Cut(entry, "=")
-					id, _ := strconv.Atoi(text)
-					entries = append(entries, tenant.Entry{Name: name, ID: tenant.ID(id)})
-				}
-				list, _ := tenant.NewList(entries, nil)
-				tenants, _ = tenant.NewResolver(tenant.Config{}, list)
+				tenants = directoryOf(step)
 				d.Book.Review(Directory{Tenants: tenants, HasChanged: true, WasRemoved: func(id tenant.ID) bool { return id == 66 }})
 			}
 		}
@@ -84,8 +90,8 @@ func TestEarlierReleaseAndNamesake(t *testing.T) {
 // TestSitesWithOtherIDs: each site follows its own directory, and has the orders of both.
 func TestSitesWithOtherIDs(t *testing.T) {
 	eu, us := NewBook(store.New(store.Options{})), NewBook(store.New(store.Options{}))
-	eu.Site.Store(new("eu"))
-	us.Site.Store(new("us"))
+	eu.SetSites("eu", nil)
+	us.SetSites("us", nil)
 	ids := map[*Book]map[string]tenant.ID{eu: {"bolt": 2}, us: {"bolt": 3, "core": 2}}
 	order := func(b *Book, name string, number int64, state tenant.State) {
 		b.table.Take(store.Here, b.writes(name, ids[b][name], &Record{ChangedAt: number, States: map[string]State{"": {Number: number, State: state}}}, false)...)
@@ -127,12 +133,67 @@ func TestSitesWithOtherIDs(t *testing.T) {
 // TestSiteWithoutRecord: the orders of two other sites count by the name, also if one of those has removed the tenant.
 func TestSiteWithoutRecord(t *testing.T) {
 	b := NewBook(store.New(store.Options{}))
-	b.Site.Store(new("ap"))
+	b.SetSites("ap", nil)
 	for key, other := range map[string]string{"id/2@eu": "id/3@us", "id/3@us": "id/2@eu"} {
 		r := &Record{Tenant: "bolt", ChangedAt: 1, Identity: Identity{ID: 2, IsGone: true, Links: other}, States: map[string]State{"": {Number: 1, State: tenant.Suspended}}}
 		b.table.Take(store.OtherSite, r.stored(key))
 	}
 	if !b.Get("bolt", 7).InEffect() || b.Get("core", 2).InEffect() {
 		t.Errorf("bolt has %+v, and core %+v", b.Get("bolt", 7), b.Get("core", 2))
+	}
+}
+
+// TestNamesakeAmongOthers: a new tenant with an old name begins clean, whatever peers and other sites still think.
+func TestNamesakeAmongOthers(t *testing.T) {
+	var a, b *Book
+	review := func(b *Book, directory string, hasChanged bool) {
+		b.Review(Directory{Tenants: directoryOf(directory), HasChanged: hasChanged})
+	}
+	tell := func(from, to *Book) {
+		to.table.Take(store.Elsewhere, slices.Collect(from.table.All())...)
+		to.CopyArrived(func(string) tenant.ID { return 1 })
+	}
+	begin := func(sites ...string) {
+		a, b = NewBook(store.New(store.Options{})), NewBook(store.New(store.Options{}))
+		if len(sites) > 0 {
+			a.SetSites(sites[0], sites)
+			b.SetSites(sites[1], sites)
+		}
+		a.Merge(func(string) tenant.ID { return 1 }, &Record{Tenant: "bolt", ChangedAt: 1, States: map[string]State{"": {Number: 1, State: tenant.Suspended}}})
+		tell(a, b)
+		tell(b, a)
+	}
+	expect := func(what string, b *Book, name string, id tenant.ID, want bool) {
+		t.Helper()
+		if got := b.Get(name, id).InEffect(); got != want {
+			t.Errorf("%s: %s=%d is suspended: %v", what, name, id, got)
+		}
+	}
+
+	begin()
+	review(a, "volt=1 bolt=2", true)
+	tell(a, b)
+	review(b, "bolt=1 core=3", true)
+	tell(b, a)
+	expect("a peer has edited its old file", a, "bolt", 2, false)
+	expect("a peer has edited its old file", a, "volt", 1, true)
+
+	begin("eu", "us")
+	review(a, "core=3", true)
+	review(b, "bolt=2", true)
+	expect("only the ID is new", b, "bolt", 2, true)
+	tell(a, b)
+	review(b, "bolt=2", false)
+	expect("the site was away during the removal", b, "bolt", 2, false)
+
+	for _, sites := range [][]string{{""}, {"europe", "us"}} {
+		begin("eu", "us")
+		a.SetSites(sites[0], sites[:len(sites)/2*2])
+		review(a, "volt=1", true)
+		expect("the site has another name", a, "volt", 1, true)
+		review(a, "core=3", true)
+		review(a, "bolt=2 volt=4", true)
+		expect("the site has another name", a, "bolt", 2, false)
+		expect("the site has another name", a, "volt", 4, false)
 	}
 }

@@ -1,6 +1,7 @@
 package orders
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -13,12 +14,31 @@ import (
 // Until then, their records count by the name. Identity.Links only keeps a site from getting back, under a former name, what it
 // has itself.
 
-func (b *Book) site() string {
-	if site := b.Site.Load(); site != nil {
-		return *site
+// SetSites says what this site is called, and all sites; both can be empty. A site that is renamed, or no longer has
+// others, keeps the records that it has made.
+func (b *Book) SetSites(own string, all []string) {
+	for _, name := range all {
+		if old := b.siteNames.Get(name); old.IsOn() != (name == own) { // the folder can be a copy from another site
+			b.siteNames.Take(store.Here, store.Record{Key: name, Version: store.Version{Number: old.Number + 1}, Ended: name != own})
+		}
 	}
-	return ""
+	b.useSiteNames(&own)
 }
+
+// useSiteNames sets ownSites. now is the name in the configuration; nil: it has not changed.
+func (b *Book) useSiteNames(now *string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	names := []string{*cmp.Or(now, new(b.site()))}
+	for r := range b.siteNames.All() {
+		if r.IsOn() && r.Key != names[0] {
+			names = append(names, r.Key)
+		}
+	}
+	b.ownSites.Store(&names)
+}
+
+func (b *Book) site() string { return (*b.ownSites.Load())[0] }
 
 // siteOf returns the site of a key with an ID; empty: it is from before there were sites.
 func siteOf(key string) string {
@@ -27,7 +47,7 @@ func siteOf(key string) string {
 }
 
 func (b *Book) isForeign(key string) bool {
-	return strings.HasPrefix(key, keyOfID) && siteOf(key) != b.site()
+	return strings.HasPrefix(key, keyOfID) && !slices.Contains(*b.ownSites.Load(), siteOf(key))
 }
 
 func joinLinks(a, b string) string {
@@ -44,7 +64,20 @@ func (b *Book) isCopied(r store.Record) (is bool) {
 		_, ours := (&reader{own.Value}).identity()
 		is = is || !b.isForeign(own.Key) && slices.Contains(strings.Fields(ours.Links), r.Key)
 	})
-	return is || strings.Contains(identity.Links+" ", "@"+b.site()+" ")
+	for link := range strings.FieldsSeq(identity.Links) {
+		is = is || siteOf(link) != "" && !b.isForeign(link)
+	}
+	return is
+}
+
+// isGoneElsewhere reports whether another site has seen the tenant of a record go.
+func (b *Book) isGoneElsewhere(own Identity) bool {
+	for link := range strings.FieldsSeq(own.Links) {
+		if _, is := (&reader{b.table.Get(link).Value}).identity(); is.IsGone && b.isForeign(link) {
+			return true
+		}
+	}
+	return false
 }
 
 // CopyArrived copies the orders that have come from other sites since the last call. idOf returns the second argument of Of.
@@ -85,7 +118,13 @@ func (b *Book) copyForeign(stored store.Record, idOf func(name string) tenant.ID
 	case key == "":
 		key = string(appendKey(nil, id, b.site()))
 	}
-	for link := range strings.FieldsSeq(theirs.Links) {
+	links := strings.Fields(theirs.Links)
+	b.table.WithAlias([]byte(theirs.Tenant), func(r store.Record) { // the other site may not have heard of a copy yet
+		if _, is := (&reader{r.Value}).identity(); slices.Contains(strings.Fields(is.Links), stored.Key) {
+			links = append(links, r.Key)
+		}
+	})
+	for _, link := range links {
 		if other := Orders(b.table.Get(link).Value).Decode(); link != key && !b.isForeign(link) && !other.IsPassedOn {
 			theirs.remove(other)
 		}
