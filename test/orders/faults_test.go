@@ -15,15 +15,18 @@ import (
 // table plays the rows of all kinds at a pair.
 type table struct {
 	*fleet
-	a, b *balancer
-	last map[string]int // the number of the order that is in effect, by kind
-	ids  []int64
+	a, b   *balancer
+	last   map[string]int // the number of the order that is in effect, by kind
+	ids    []int64
+	usedUp []string // tenants whose quota is
 }
 
 func newTable(t *testing.T) *table {
 	harness.Thorough(t)
 	t.Parallel()
-	f := newFleet(t, "eu", "eu").start()
+	f := newFleet(t, "eu", "eu")
+	f.moreTenants = "small0,30,small\nsmall1,31,small\n"
+	f.start()
 	return &table{fleet: f, a: f.all[0], b: f.all[1], last: map[string]int{}}
 }
 
@@ -60,6 +63,21 @@ func (x *table) giveAll(at *balancer, lacking ...string) {
 	}
 }
 
+// useQuota uses up the quota of the next tenant. That is no order with a response, so it counts only after awaitSaved.
+func (x *table) useQuota(at *balancer) (awaitSaved func(*balancer)) {
+	x.t.Helper()
+	name := fmt.Sprint("small", len(x.usedUp))
+	for range 10 {
+		if got := at.getWithKey(name); got != "a" {
+			x.t.Errorf("%s gets %s within its quota", name, got)
+		}
+	}
+	return func(b *balancer) {
+		harness.Eventually(x.t, b.name+" has saved the quota of "+name, func() bool { return spentIn(b, name) == 10 })
+		x.usedUp = append(x.usedUp, name)
+	}
+}
+
 // differences returns those between the orders and their effects.
 func (x *table) differences(b *balancer) error {
 	var wrong []string
@@ -70,6 +88,11 @@ func (x *table) differences(b *balancer) error {
 	}
 	if got := b.request("GET", "acme.app.test", "/cached", ""); got != fmt.Sprint(x.page.Load()) {
 		wrong = append(wrong, "the cache has page "+got)
+	}
+	for _, name := range x.usedUp {
+		if got := b.getWithKey(name); got != "429" {
+			wrong = append(wrong, name+" gets "+got+" beyond its quota")
+		}
 	}
 	if len(wrong) > 0 {
 		return fmt.Errorf("at %s: %s", b.name, strings.Join(wrong, "; "))
@@ -104,6 +127,7 @@ func TestCrash(t *testing.T) {
 	x := newTable(t)
 	for range 2 {
 		x.giveAll(x.a)
+		x.useQuota(x.a)(x.b)
 		x.holds(x.a, x.b)
 		x.killAll()
 		x.b.restart(t)
@@ -127,6 +151,7 @@ func TestFullDisk(t *testing.T) {
 		x.b.fillDisk(t, true)
 		x.giveAll(at, x.b.name)
 		x.holds(x.a, x.b)
+		x.useQuota(x.b)(x.a)
 		if out, _ := x.b.command(t, "status"); !strings.Contains(out, "cannot save orders") {
 			t.Errorf("the status does not show the full disk:\n%s", out)
 		}
@@ -146,9 +171,12 @@ func TestPeerAway(t *testing.T) {
 	for range 2 {
 		x.b.KillAll()
 		x.giveAll(x.a, x.b.name)
+		awaitQuota := x.useQuota(x.a)
 		x.holds(x.a)
 		x.b.restart(t)
 		x.holds(x.b)
+		awaitQuota(x.b)
+		x.holds(x.a, x.b)
 		x.settle()
 	}
 }
@@ -162,6 +190,7 @@ func TestPeerReturnsLate(t *testing.T) {
 	if err := os.CopyFS(old+"/store", os.DirFS(x.b.state()+"/store")); err != nil {
 		t.Fatal(err)
 	}
+	x.useQuota(x.b)(x.a)
 	x.cut(harness.Closed, x.a, x.b)
 	x.giveAll(x.a, x.b.name)
 	x.ids = append(x.ids, x.b.newID("other"))

@@ -92,6 +92,11 @@ func (f *fleet) start() *fleet {
 	for n := range keyCount {
 		keys += "acme," + hashOfKey(n) + "\n"
 	}
+	for _, name := range []string{"small0", "small1"} {
+		if strings.Contains(tenants, name) {
+			keys += fmt.Sprintf("%s,%x\n", name, sha256.Sum256([]byte(key(0)+name)))
+		}
+	}
 	for _, b := range f.all {
 		b.Jetway = harness.Start(t, f.config(b, members), harness.WithProgram(b.program), harness.Unready(), harness.WithFile("tenants.csv", tenants), harness.WithFile("api-keys.csv", keys),
 			harness.WithFile("peer.key", "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=\n"), harness.WithFile("site.key", "ZmVkY2JhOTg3NjU0MzIxMGZlZGNiYTk4NzY1NDMyMTA=\n"))
@@ -251,6 +256,11 @@ func (b *balancer) request(method, host, path, key string) string {
 }
 
 func (b *balancer) get(host string) string { return b.request("GET", host, "/", "") }
+
+// getWithKey proves the tenant, so that the request counts for its quota.
+func (b *balancer) getWithKey(name string) string {
+	return b.request("GET", name+".app.test", "/", key(0)+name)
+}
 
 // command runs jetway in the folder of the load balancer.
 func (b *balancer) command(t testing.TB, args ...string) (output string, err error) {

@@ -9,9 +9,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"jetway/app/order"
+	"jetway/app/standby"
+	"jetway/app/usage"
 	"jetway/internal/store"
+	"jetway/tenant"
+	"jetway/tenant/meter"
 )
 
 // kind is a row of the table. Its orders have numbers from 1: odd ones begin something, and even ones end it.
@@ -155,3 +160,16 @@ func digitsIn(b *balancer) (n int) {
 	}
 	return n
 }
+
+// spentIn returns the requests of a tenant that count for its quota, by the store in the folder of a load balancer.
+func spentIn(b *balancer, name string) int64 {
+	s, m := store.New(store.Options{}), meter.New(time.Now())
+	m.SetDate(meter.DateOf(time.Now()), true)
+	usage.New(usage.Options{Meter: m, Peers: noPeers{}, Store: s, FindTenant: func(string) (tenant.ID, bool) { return 0, true }})
+	s.Load(&store.Folder{Path: b.state() + "/store"})
+	return m.Spent(name).Day[meter.UseRequests]
+}
+
+type noPeers struct{ usage.Peers }
+
+func (noPeers) Handle(string, standby.Handler) {}
