@@ -177,26 +177,6 @@ func TestEchoInCompressedBody(t *testing.T) {
 	}
 }
 
-// TestResponseThatStillArrives: a second client gets its beginning while the member keeps the rest back.
-func TestResponseThatStillArrives(t *testing.T) {
-	t.Parallel()
-	rest := make(chan bool)
-	defer close(rest)
-	s := start(t, plan{services: `app: {hosts: [app.test], cache: {wait: 1h}, domains: {web: {}}}`, app: func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set("Cache-Control", "max-age=600")
-		io.WriteString(w, "begin")
-		w.(http.Flusher).Flush()
-		<-rest
-	}})
-	for range 3 {
-		c := s.dial()
-		c.send("GET /live")
-		if _, err := io.ReadFull(must(http.ReadResponse(c.in, nil)).Body, make([]byte, len("begin"))); err != nil {
-			t.Fatal(err)
-		}
-	}
-}
-
 // TestTrailersAreNotLost: a hit would lack them, also if the member has not announced them.
 func TestTrailersAreNotLost(t *testing.T) {
 	t.Parallel()

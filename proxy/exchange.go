@@ -56,10 +56,15 @@ func (x *exchange) end() {
 func (x *exchange) serve(head []byte, f fault) (keep bool) {
 	r := &x.request
 	defer x.endCount()
-	if f = x.decide(head, f); f != noFault {
+	switch f = x.decide(head, f); {
+	case f == noFault:
+		f = x.forward()
+	case f == filterReplied && r.reply.Arriving != nil:
+		f = x.follow()
+	default:
 		return x.fail(f)
 	}
-	if f = x.forward(); f == noFault {
+	if f == noFault {
 		x.endCount()
 		f = x.response.flushLast()
 	}

@@ -54,6 +54,7 @@ const (
 	tenantReadOnly
 	tenantInMaintenance
 	tenantPaused
+	responseChanged
 	faultCount // number of faults
 
 	filterReplied // no fault of its own: request.reply says what it is
@@ -121,6 +122,7 @@ func (f fault) info() (i faultInfo) {
 		tenantReadOnly:       {503, "tenant_read_only", "This account is read-only for now. Try again later.", traits{retryAfter: 60, byOperator: true, foreignText: true}},
 		tenantInMaintenance:  {503, "tenant_maintenance", "This account is closed for maintenance. Try again later.", traits{retryAfter: 60, byOperator: true, foreignText: true}},
 		tenantPaused:         {503, "tenant_paused", "This account is paused for a short time. Try again in a moment.", traits{retryAfter: 5, byOperator: true}},
+		responseChanged:      {502, "response_changed", "The server sent another response than the one that the client has begun to get.", traits{}},
 		certificateChallenge: {200, "certificate_challenge", "Jetway proves to the certificate authority that this host is yours.", traits{}},
 	}[f]
 }
@@ -132,7 +134,7 @@ func (f fault) text() string { return f.info().text }
 // ErrorReasons returns the reason codes of the errors that can have a page of the operator.
 func ErrorReasons() (codes []string) {
 	for f := noFault + 1; f < faultCount; f++ {
-		if f.status() >= 400 && f != clientGone && f != siteCheck && f != siteRefused && f != drainTimeout && f != internalError {
+		if f.status() >= 400 && f != clientGone && f != siteCheck && f != siteRefused && f != drainTimeout && f != responseChanged && f != internalError {
 			codes = append(codes, f.code())
 		}
 	}

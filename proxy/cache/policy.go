@@ -47,6 +47,7 @@ type policy struct {
 	whileRevalidate time.Duration // after fresh
 	ifError         time.Duration // after fresh
 	public          bool
+	isByTTL         bool // the member has named no time
 }
 
 // directives are those of Cache-Control. A time of -1 is missing.
@@ -186,7 +187,7 @@ func (v *Visit) readPolicy(status int, fields []http1.Field, now time.Time) (p p
 			p.fresh = min(max(parseDate(expires).Sub(date), 0), 1<<31*time.Second)
 		}
 	case (status == 200 || status == 203 || status == 301 || status == 308) && readDirectives(fields, "pragma").forbids() == none:
-		p.fresh = o.TTL
+		p.fresh, p.isByTTL = o.TTL, true
 	}
 	stale := func(ofCDN, ofMember, ofOperator time.Duration) time.Duration {
 		switch {
