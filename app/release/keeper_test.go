@@ -75,6 +75,33 @@ func TestAbortNamesWhatIsLost(t *testing.T) {
 	}
 }
 
+// TestOwnStepsNameWhatIsLost: also a protection that the old domain has got after the start.
+func TestOwnStepsNameWhatIsLost(t *testing.T) {
+	for protected, verdict := range []Verdict{Unclear, Worse} {
+		k := newKeeper(t, t.TempDir())
+		var log strings.Builder
+		k.Log = zerolog.New(&log)
+		if _, _, err := k.Start(t.Context(), Order{Service: "shop", To: "green", Steps: []float64{50, 100}}); err != nil || k.Warnings() != nil {
+			t.Fatal(err, k.Warnings())
+		}
+		routing, members := configure("blue")
+		routing.Clusters[protected].Listeners = []string{"http"}
+		k.Router, _ = balancer.NewRouter(routing, balancer.Options{})
+		k.Router.SetMembers(members)
+		r, _ := k.record("shop")
+		said := ""
+		if verdict == Worse {
+			k.act(t.Context(), &watch{}, r, Progress{Verdict: verdict, Detail: "errors"})
+			said = log.String()
+		} else if s, _, err := k.Advance(t.Context(), Order{Service: "shop"}); err == nil {
+			said = fmt.Sprint(s.Notes)
+		}
+		if want := "has listeners"; !strings.Contains(said, want) || !strings.Contains(fmt.Sprint(k.Warnings()), want) {
+			t.Errorf("%s: %s, %q", verdict, said, k.Warnings())
+		}
+	}
+}
+
 // TestOrders plays blue to green and back, with wrong orders and restarts between.
 func TestOrders(t *testing.T) {
 	dir, ctx := t.TempDir(), t.Context()

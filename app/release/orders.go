@@ -300,7 +300,8 @@ func (k *Keeper) Advance(ctx context.Context, o Order) (Status, store.Round, err
 				return nil, errors.New("the release has no further step; expected tenants, plans or a percentage, or finish it")
 			}
 		}
-		return k.addStage(r, &o, nil)
+		notes, err := k.addStage(r, &o, nil)
+		return append(notes, k.lostBy(r)...), err
 	})
 }
 
@@ -308,13 +309,23 @@ func (k *Keeper) Advance(ctx context.Context, o Order) (Status, store.Round, err
 func (k *Keeper) Abort(ctx context.Context, o Order) (Status, store.Round, error) {
 	return k.change(ctx, o, func(r *Record) ([]string, error) {
 		r.State, r.Reason = balancer.Aborted, byOperator
-		return k.Router.Table().CheckProtection(r.Service, r.To, r.From, true) // one can always go back
+		return k.lostBy(r), nil // one can always go back
 	})
 }
 
 // Finish gives the new domain all tenants of the old one, until the configuration does so.
 func (k *Keeper) Finish(ctx context.Context, o Order) (Status, store.Round, error) {
-	return k.change(ctx, o, func(r *Record) ([]string, error) { return nil, k.finish(r, byOperator) })
+	return k.change(ctx, o, func(r *Record) ([]string, error) { return k.lostBy(r), k.finish(r, byOperator) })
+}
+
+// lostBy names the protection that tenants lose by a step of a release. The configuration can have changed since its start.
+func (k *Keeper) lostBy(r *Record) []string {
+	from, to := r.From, r.To
+	if r.State == balancer.Aborted {
+		from, to = to, from
+	}
+	notes, _ := k.Router.Table().CheckProtection(r.Service, from, to, true) // no error with force
+	return notes
 }
 
 func (k *Keeper) finish(r *Record, reason string) error {

@@ -158,6 +158,11 @@ func (k *Keeper) Warnings() (lines []string) {
 		case s.NextAt != nil && time.Since(*s.NextAt) > max(seconds(s.Every), time.Minute):
 			lines = append(lines, name+" waits: "+p.Detail)
 		}
+		if len(s.Steps) > 0 && s.Reason != byOperator && (s.State == balancer.Running || time.Since(s.Changed) < abortShown) {
+			for _, lost := range k.lostBy(&s.Record) { // no operator has seen a note for its steps
+				lines = append(lines, name+" is "+string(s.State)+", and "+lost)
+			}
+		}
 		lines = append(lines, s.Notes...)
 	}
 	return lines

@@ -146,6 +146,9 @@ func (k *Keeper) logStep(r *Record) {
 	default:
 		log.Info().Msg("release advanced")
 	}
+	for _, lost := range k.lostBy(r) {
+		log.Warn().Str("lost", lost).Msg("a step of a release lets more clients in")
+	}
 }
 
 // history returns the last minutes of each tenant in the old domain.
