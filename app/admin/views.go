@@ -43,6 +43,8 @@ type ConfigView struct {
 	Warnings      []string          `json:"warnings"`
 	YAML          string            `json:"yaml"`                  // with defaults, secrets masked
 	OtherFiles    map[string]string `json:"other_files,omitempty"` // see PreparedConfig
+	// ClientAuthorities has the begin of the SHA-256 of each certificate in client_ca_file, by listener.
+	ClientAuthorities map[string][]string `json:"client_authorities,omitempty"`
 }
 
 // Overview is a summary of the load balancer.

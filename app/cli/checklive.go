@@ -129,7 +129,7 @@ func (a *configComparison) loadBefore(c *cobra.Command) (*diff.Side, error) {
 	}
 	side, err := diff.NewSide(cfg, list)
 	if err == nil {
-		side.Files = v.OtherFiles
+		side.Files, side.Authorities = v.OtherFiles, v.ClientAuthorities
 	}
 	return side, err
 }

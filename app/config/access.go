@@ -142,6 +142,11 @@ func (d *decoder) checkAccess(order []*filter.Rule, users []*clusterAt, ways map
 			k := kind{key: key}
 			if key == byDomain || key == bySubDomain {
 				k.route = route
+				for _, to := range ways[r].targetsOf(r) {
+					own.guardKeys = append(own.guardKeys, to.guardKeys()...)
+				}
+			} else {
+				own.guardKeys = append(own.guardKeys, key)
 			}
 			if access.Guards = append(access.Guards, ruleKey(r, key)); later[k] == nil {
 				later[k], kinds = &guards{byPath: map[string][]*rulePaths{}}, append(kinds, k)
@@ -168,9 +173,10 @@ func (a *RuleAccess) add(r *filter.Rule) {
 // rulePaths is a rule with the pattern of its paths.
 type rulePaths struct {
 	*filter.Rule
-	compiled *pattern.Pattern // nil: not needed so far
-	responds bool             // see alwaysResponds
-	isNone   bool             // it stands for the requests that no rule takes
+	compiled  *pattern.Pattern // nil: not needed so far
+	responds  bool             // see alwaysResponds
+	guardKeys []string         // by which it or the clusters to which it leads keep clients out
+	isNone    bool             // it stands for the requests that no rule takes
 }
 
 func (r *rulePaths) paths() *pattern.Pattern {

@@ -177,7 +177,12 @@ func (r *rulePaths) overlaps(other *rulePaths) bool {
 
 // isCoveredBy reports whether it is certain that the other rule matches all requests of this one.
 func (r *rulePaths) isCoveredBy(other *rulePaths) bool {
-	m, folder := &other.Match, other.Match.Folder()
-	return m.Path == "" && m.Regex == "" && len(m.Methods)+len(m.Headers)+len(m.Query)+len(m.HeaderRegexes)+len(m.QueryRegexes) == 0 &&
-		(folder == "" || (other.IgnoresCase() || !r.IgnoresCase()) && keyCovers(folder, r.Match.Path+r.Match.Folder()))
+	folder := other.Match.Folder()
+	return other.hasOnlyFolder() && (folder == "" || (other.IgnoresCase() || !r.IgnoresCase()) && keyCovers(folder, r.Match.Path+r.Match.Folder()))
+}
+
+// hasOnlyFolder reports whether the rule has no other condition than path_prefix.
+func (r *rulePaths) hasOnlyFolder() bool {
+	m := &r.Match
+	return m.Path == "" && m.Regex == "" && len(m.Methods)+len(m.Headers)+len(m.Query)+len(m.HeaderRegexes)+len(m.QueryRegexes) == 0
 }

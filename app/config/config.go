@@ -126,8 +126,9 @@ type Config struct {
 	keysFile    string // see UseKeysFile
 	// fileFingerprints has the files that peers compare, as they were when Load
 	// read them.
-	fileFingerprints map[string]fileFingerprint
-	filesOfFilters   map[string]string
+	fileFingerprints  map[string]fileFingerprint
+	filesOfFilters    map[string]string
+	clientAuthorities map[string][]string
 }
 
 // Tenants says how to identify tenants, and where they are stored.
@@ -299,6 +300,7 @@ func (d *decoder) decodeConfig(path string) (*Config, *decoder) {
 	d.checkStaticMembers(c)
 	d.checkClusters(clusters, d.at(&c.Tenants.Directory) != nil)
 	d.checkHostRules(c, clusters)
+	d.checkHostAccess(c, clusters)
 	d.checkLogins(c, clusters)
 	clusters = slices.DeleteFunc(clusters, func(c clusterAt) bool { return !c.HasDomain() })
 	d.requireSharedCookieKey(c, clusters)

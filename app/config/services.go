@@ -84,6 +84,7 @@ type clusterAt struct {
 	filters  []filter.Entry // of these
 	at       *yaml.Node     // the name of the sub-domain, or of the domain
 	rangeAt  *yaml.Node     // the tenant range, or the name of the domain
+	levels   []*block       // from which it has its keys, apart from the defaults
 }
 
 // clusters returns the clusters of all services.
@@ -127,7 +128,8 @@ func (d *decoder) clusters(f *configFile) (list []clusterAt) {
 			}
 			for i := range subs {
 				d.checkBlock(&subs[i].Block, c)
-				cl := clusterAt{subs[i].Block.Cluster, subs[i].Block.Filters, subs[i].Block.Filters.Entries(), cmp.Or(d.at(&subs[i]), at), cmp.Or(d.at(&subs[i].TenantRanges), d.at(&domain.TenantRanges), at)}
+				cl := clusterAt{subs[i].Block.Cluster, subs[i].Block.Filters, subs[i].Block.Filters.Entries(), cmp.Or(d.at(&subs[i]), at), cmp.Or(d.at(&subs[i].TenantRanges), d.at(&domain.TenantRanges), at),
+					[]*block{&s.Block, &domain.Block, &subs[i].Block}}
 				cl.Service, cl.Key, cl.TenantRanges = s.Name, balancer.ClusterID{Domain: domain.Name, SubDomain: subs[i].Name}, subs[i].TenantRanges
 				cl.Tenants, cl.Plans = domain.Lists.Tenants, domain.Lists.Plans
 				d.completeCluster(c, &cl, &subs[i].Block)
@@ -174,7 +176,7 @@ func (c *Config) keepSessionsForReleases() {
 // clusterWithoutDomain adds the cluster of a service that only responds by itself.
 func (d *decoder) clusterWithoutDomain(c *Config, s *service) clusterAt {
 	f := &s.Block.Filters
-	cl := clusterAt{s.Block.Cluster, *f, f.Entries(), d.at(s), d.at(s)}
+	cl := clusterAt{s.Block.Cluster, *f, f.Entries(), d.at(s), d.at(s), []*block{&s.Block}}
 	responds := func(r filter.Rule) bool { return r.Filters.Redirect != nil || r.Filters.Respond != nil }
 	if !responds(filter.Rule{Filters: *f}) && !slices.ContainsFunc(f.Rules, responds) {
 		d.problem(cl.at, `key "domains" is missing in service `+quote(s.Name), "domains, redirect_to or respond")

@@ -199,7 +199,16 @@ func (c *Config) readFileFingerprints() {
 	if path := c.Tenants.Directory.TenantsFile; path != c.tenantsFile {
 		c.fileFingerprints[path] = fingerprintFile(c.tenantsFile)
 	}
+	c.clientAuthorities = map[string][]string{}
+	for _, l := range c.Proxy.Listeners {
+		if l.TLS != nil && l.TLS.ClientCAFile != "" {
+			c.clientAuthorities[l.Name] = pemfile.HashAuthorities(l.TLS.ClientCAFile)
+		}
+	}
 }
+
+// ClientAuthorities returns a hash of each certificate in the client_ca_file of a listener, by its name, as Load has read them.
+func (c *Config) ClientAuthorities() map[string][]string { return c.clientAuthorities }
 
 // UseTenantsFile makes c read another file in place of the tenants file that it names.
 func (c *Config) UseTenantsFile(path string) {

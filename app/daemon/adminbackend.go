@@ -73,7 +73,7 @@ func (lb *loadBalancer) panicMetrics() metrics.Collector {
 
 func (lb *loadBalancer) configView() admin.ConfigView {
 	cfg := lb.reloader.current.Load()
-	v := admin.ConfigView{File: cfg.File, Version: lb.reloader.configHashes().version(), OtherFiles: cfg.FilesOfFilters()}
+	v := admin.ConfigView{File: cfg.File, Version: lb.reloader.configHashes().version(), OtherFiles: cfg.FilesOfFilters(), ClientAuthorities: cfg.ClientAuthorities()}
 	for _, w := range cfg.Warnings {
 		v.Warnings = append(v.Warnings, w.String())
 	}

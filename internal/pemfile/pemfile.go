@@ -8,8 +8,10 @@ package pemfile
 import (
 	"bytes"
 	"crypto"
+	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/hex"
 	"fmt"
 	"slices"
 
@@ -60,6 +62,17 @@ func ReadAuthorities(path string) (pool *x509.CertPool, notes []*Error, err erro
 		return nil, nil, noCertificate(path, blocks)
 	}
 	return pool, notes, nil
+}
+
+// HashAuthorities returns a short hash of each certificate in such a file; nil: it cannot be read.
+func HashAuthorities(path string) (hashes []string) {
+	blocks, _ := readBlocks(path) // ReadAuthorities reports the error
+	for _, b := range blocks {
+		if sum := sha256.Sum256(b.der); b.kind == certificateKind && b.damage == "" {
+			hashes = append(hashes, hex.EncodeToString(sum[:16]))
+		}
+	}
+	return hashes
 }
 
 func noCertificate(path string, blocks []block) error {

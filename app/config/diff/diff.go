@@ -72,13 +72,14 @@ const moveTenantsMax = 1000
 
 // Side is one of the two configurations.
 type Side struct {
-	cfg     *config.Config
-	List    *tenant.List
-	Files   map[string]string // see Config.FilesOfFilters
-	running []balancer.Release
-	table   *balancer.Table
-	router  *balancer.Router
-	hosts   map[string][]*balancer.ClusterConfig // by pattern
+	cfg         *config.Config
+	List        *tenant.List
+	Files       map[string]string   // see Config.FilesOfFilters
+	Authorities map[string][]string // see Config.ClientAuthorities; an earlier release tells none
+	running     []balancer.Release
+	table       *balancer.Table
+	router      *balancer.Router
+	hosts       map[string][]*balancer.ClusterConfig // by pattern
 }
 
 // NewSide creates a routing table that contains only the routes of
@@ -89,7 +90,7 @@ func NewSide(cfg *config.Config, list *tenant.List) (*Side, error) {
 		return nil, err
 	}
 	resolver.SetPlans(cfg.Tenants.Plans, cmp.Or(list.Numbers(), new(tenant.PlanNumbers)))
-	s := &Side{cfg: cfg, List: list, Files: cfg.FilesOfFilters(), hosts: map[string][]*balancer.ClusterConfig{}}
+	s := &Side{cfg: cfg, List: list, Files: cfg.FilesOfFilters(), Authorities: cfg.ClientAuthorities(), hosts: map[string][]*balancer.ClusterConfig{}}
 	b := balancer.Config{Tenants: resolver, Listeners: []balancer.Listener{{Name: "any", PublicPort: 80}}}
 	for i := range cfg.Clusters {
 		c := &cfg.Clusters[i]

@@ -10,6 +10,7 @@ import (
 
 	"jetway/app/config"
 	"jetway/balancer"
+	"jetway/proxy"
 	"jetway/proxy/filter"
 	"jetway/tenant"
 )
@@ -32,7 +33,7 @@ func (d *Changes) compareAccess(before, after *Side) {
 		rest      string
 	}
 	losses, seen := map[string]bool{}, map[comparison]bool{}
-	for _, text := range lostClientCerts(before.cfg, after.cfg) {
+	for _, text := range lostClientCerts(before, after) {
 		losses[text] = true
 	}
 	ofRules := config.NewAccessChange(before.cfg, after.cfg)
@@ -79,18 +80,24 @@ func (d *Changes) compareAccess(before, after *Side) {
 
 // lostClientCerts names the listeners that let in clients whom a demand for certificates has kept out. A new listener counts if all
 // old ones had that demand.
-func lostClientCerts(before, after *config.Config) (losses []string) {
-	for _, next := range after.Proxy.Listeners {
-		demands, isNew, allDid := next.TLS != nil && next.TLS.RequireClientCert, true, len(before.Proxy.Listeners) > 0
-		for _, old := range before.Proxy.Listeners {
+func lostClientCerts(before, after *Side) (losses []string) {
+	for _, next := range after.cfg.Proxy.Listeners {
+		demands, isNew, allDid := next.TLS != nil && next.TLS.RequireClientCert, true, len(before.cfg.Proxy.Listeners) > 0
+		for _, old := range before.cfg.Proxy.Listeners {
 			did := old.TLS != nil && old.TLS.RequireClientCert
 			if allDid = allDid && did; old.Name != next.Name && old.Address != next.Address {
 				continue
 			}
 			if isNew = false; did && !demands {
 				losses = append(losses, "listener "+next.Name+": require_client_cert no longer keeps clients out")
-			} else if did && old.TLS.ClientCAFile != next.TLS.ClientCAFile {
-				losses = append(losses, "listener "+next.Name+": client_ca_file has changed, so require_client_cert can let other clients in")
+			} else if trustsMore(old, next, before, after) {
+				key := "require_client_cert"
+				if !did {
+					key = "client_cert of identify"
+				}
+				if did || after.identifiesByCert() {
+					losses = append(losses, "listener "+next.Name+": client_ca_file has changed, so "+key+" can let other clients in")
+				}
 			}
 		}
 		if isNew && allDid && !demands {
@@ -98,6 +105,27 @@ func lostClientCerts(before, after *config.Config) (losses []string) {
 		}
 	}
 	return losses
+}
+
+// trustsMore reports whether a listener accepts the certificates of another authority than before. If the contents are not
+// known, the name of the file decides.
+func trustsMore(old, next proxy.ListenerConfig, before, after *Side) bool {
+	if old.TLS == nil || next.TLS == nil || old.TLS.ClientCAFile == "" || next.TLS.ClientCAFile == "" {
+		return false
+	}
+	were, are := before.Authorities[old.Name], after.Authorities[next.Name]
+	if were == nil || are == nil {
+		return old.TLS.ClientCAFile != next.TLS.ClientCAFile
+	}
+	return slices.ContainsFunc(are, func(hash string) bool { return !slices.Contains(were, hash) })
+}
+
+// identifiesByCert reports whether a client certificate can prove a tenant.
+func (s *Side) identifiesByCert() bool {
+	byCert := func(rules []tenant.Rule) bool {
+		return slices.ContainsFunc(rules, func(r tenant.Rule) bool { return r.ClientCert != nil })
+	}
+	return byCert(s.cfg.Tenants.Identify) || slices.ContainsFunc(slices.Collect(maps.Values(s.cfg.Tenants.Services)), byCert)
 }
 
 func requiresCredential(f *filter.Config) bool {

@@ -56,7 +56,7 @@ services: {app: {hosts: ["*.a.test"], `+strings.ReplaceAll(keys, "URL", `"http:/
 }
 
 func TestLostClientCerts(t *testing.T) {
-	with := func(address, ca string, required bool) *config.Config {
+	with := func(address, ca string, required bool, authorities ...string) *Side {
 		c, err := config.Parse("f", []byte(`{loadbalancer: {listeners: [{address: "`+address+`"}]}, services: {www: {hosts: [a.test], respond: 200}}}`), nil)
 		if err != nil {
 			t.Fatal(err)
@@ -64,14 +64,23 @@ func TestLostClientCerts(t *testing.T) {
 		l := &c.Proxy.Listeners[0]
 		l.TLS = newLike(l.TLS)
 		l.TLS.ClientCAFile, l.TLS.RequireClientCert = ca, required
-		return c
+		return &Side{cfg: c, Authorities: map[string][]string{l.Name: authorities}}
 	}
-	for want, next := range map[string]*config.Config{"": with(":443", "a", true), "no longer": with(":443", "a", false),
+	for want, next := range map[string]*Side{"": with(":443", "a", true), "no longer": with(":443", "a", false),
 		"has changed": with(":443", "b", true), "require_client_cert": with(":444", "a", false)} {
 		if got := strings.Join(lostClientCerts(with(":443", "a", true), next), ";"); !strings.Contains(got, want) || want == "" && got != "" {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}
+	f := func(next *Side, losses int) {
+		t.Helper()
+		if got := lostClientCerts(with(":443", "a", true, "x", "y"), next); len(got) != losses {
+			t.Errorf("%v: %q", next.Authorities, got)
+		}
+	}
+	f(with(":443", "a", true, "x", "z"), 1)
+	f(with(":443", "a", true, "y"), 0)
+	f(with(":443", "b", true, "y", "x"), 0)
 }
 
 func newLike[T any](*T) *T { return new(T) }

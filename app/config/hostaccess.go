@@ -1,0 +1,188 @@
+package config
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"gopkg.in/yaml.v3"
+
+	"jetway/proxy/filter"
+)
+
+// This file finds the requests that lose a login, a refusal or allow_from, because only one host pattern applies.
+
+// hostAccess is what keeps clients out of one host pattern.
+type hostAccess struct {
+	pattern  string
+	at       *yaml.Node
+	clusters []*clusterAt
+	keys     map[string]*clusterAt  // of its clusters
+	ofRules  map[string]*ruleGuards // by key
+	named    map[string]bool        // the keys that its rules have or switch off
+}
+
+// ruleGuards finds the rules that keep clients out of a folder, or out of a part of it.
+type ruleGuards struct {
+	guards
+	below map[string]*filter.Rule // by each folder above its path, in lower case
+}
+
+// checkHostAccess warns of each pattern that takes a part of a host from one that keeps clients out, and says nothing about this.
+func (d *decoder) checkHostAccess(c *Config, clusters []clusterAt) {
+	hosts, withPath := map[string]*hostAccess{}, map[string][]*hostAccess{} // the second by name
+	for i := range clusters {
+		cl := &clusters[i]
+		for j, pattern := range cl.Hosts {
+			if hosts[pattern] == nil {
+				hosts[pattern] = &hostAccess{pattern: pattern, at: d.at(&cl.Hosts[j])}
+				if name, _, hasPath := strings.Cut(pattern, "/"); hasPath {
+					withPath[name] = append(withPath[name], hosts[pattern])
+				}
+			}
+			hosts[pattern].clusters = append(hosts[pattern].clusters, cl)
+		}
+	}
+	if len(withPath) == 0 {
+		return
+	}
+	for _, h := range hosts {
+		name, _, hasPath := strings.Cut(h.pattern, "/")
+		if from := patternAbove(hosts, h.pattern); hasPath && from != nil {
+			d.compareHosts(c, from, h, h.pattern[len(name):])
+		}
+		for _, wider := range widerNames(name) { // the name counts before the path
+			for _, from := range withPath[wider] {
+				folder := from.pattern[len(wider):]
+				if from.clusters[0].Service == h.clusters[0].Service && hosts[name+folder] == nil && patternAbove(hosts, name+folder) == h {
+					d.compareHosts(c, from, h, folder)
+				}
+			}
+		}
+	}
+}
+
+// widerNames returns the wildcards that match a name, as requests try them.
+func widerNames(name string) (list []string) {
+	if name == "*" {
+		return nil
+	}
+	for _, rest, ok := strings.Cut(strings.TrimPrefix(name, "*."), "."); ok; _, rest, ok = strings.Cut(rest, ".") {
+		list = append(list, "*."+rest)
+	}
+	return append(list, "*")
+}
+
+// patternAbove returns the pattern that the requests of another one would get without it; nil: none.
+func patternAbove(hosts map[string]*hostAccess, pattern string) *hostAccess {
+	name, _, _ := strings.Cut(pattern, "/")
+	for _, other := range append([]string{name}, widerNames(name)...) {
+		for folder := pattern[len(name):]; ; folder = folder[:strings.LastIndexByte(folder, '/')] {
+			if h := hosts[other+folder]; h != nil && h.pattern != pattern {
+				return h
+			} else if folder == "" {
+				break
+			}
+		}
+	}
+	return nil
+}
+
+// compareHosts warns of what the requests for a folder lose by getting the pattern to in place of from.
+func (d *decoder) compareHosts(c *Config, from, to *hostAccess, folder string) {
+	from.collect(c)
+	to.collect(c)
+	warn := func(key, owner string) {
+		lacksIt := func(cl *clusterAt) bool {
+			responds := !cl.HasDomain() || (cl.settings.Respond != nil || cl.settings.Redirect != nil) && len(cl.settings.Rules) == 0
+			return !responds && !d.clusterMentions(cl, key) && !slices.Contains(from.clusters, cl)
+		}
+		if to.named[key] || !slices.ContainsFunc(to.clusters, lacksIt) {
+			return
+		}
+		none := "off"
+		switch key {
+		case "allow_from", "listeners":
+			none = "[]"
+		case "credential":
+			none = "optional"
+		}
+		d.warn(to.at, fmt.Sprintf("%s takes the requests for %s from %s, so they do not get the %s of %s", quote(to.pattern), folder, quote(from.pattern), key, owner),
+			fmt.Sprintf("%s beside these hosts too: with a value, or %s if that is meant", key, none))
+	}
+	for _, key := range slices.Sorted(maps.Keys(from.keys)) {
+		warn(key, from.keys[key].Key.String())
+	}
+	for _, key := range slices.Sorted(maps.Keys(from.ofRules)) {
+		if r := from.ofRules[key].in(folder); r != nil && from.keys[key] == nil {
+			warn(key, fmt.Sprintf("the rule at line %d column %d", d.at(r).Line, d.at(r).Column))
+		}
+	}
+}
+
+// collect fills in the keys. A refusal of all requests is none of them, because other patterns are there to be its exceptions.
+func (h *hostAccess) collect(c *Config) {
+	if h.keys != nil {
+		return
+	}
+	h.keys, h.ofRules, h.named = map[string]*clusterAt{}, map[string]*ruleGuards{}, map[string]bool{}
+	for _, cl := range slices.Backward(h.clusters) {
+		for _, key := range cl.guardKeys() {
+			h.keys[key] = cl
+		}
+	}
+	delete(h.keys, "respond")
+	access := c.ruleAccess[h.clusters[0].Key] // all clusters of a host have the same rules
+	if access == nil {
+		return
+	}
+	for _, r := range access.order {
+		for _, key := range [...]string{"credential", "basic_auth", "forward_auth", "respond"} {
+			h.named[key] = h.named[key] || mentions(&r.Filters, key)
+		}
+		for _, key := range r.guardKeys {
+			if key == "respond" && r.hasOnlyFolder() && r.Match.Folder() == "" {
+				continue
+			}
+			if h.ofRules[key] == nil {
+				h.ofRules[key] = &ruleGuards{guards{byPath: map[string][]*rulePaths{}}, map[string]*filter.Rule{}}
+			}
+			h.ofRules[key].add(r)
+		}
+	}
+}
+
+func (g *ruleGuards) add(r *rulePaths) {
+	g.guards.add(r)
+	for folder := strings.TrimPrefix(r.pathKey(), "="); folder != ""; folder = folder[:strings.LastIndexByte(folder, '/')] {
+		g.below[folder] = r.Rule
+	}
+}
+
+// in returns a rule that can match a path in a folder; nil: there is none.
+func (g *ruleGuards) in(folder string) *filter.Rule {
+	if r := g.below[strings.ToLower(folder)]; r != nil {
+		return r
+	}
+	return g.overlapping(&rulePaths{Rule: &filter.Rule{Match: filter.Match{Prefix: folder}}})
+}
+
+// guardKeys returns all keys by which a cluster keeps clients out.
+func (c *clusterAt) guardKeys() []string {
+	keys := GuardKeys(&c.settings)
+	if len(c.AllowFrom) > 0 {
+		keys = append(keys, "allow_from")
+	}
+	if len(c.Listeners) > 0 {
+		keys = append(keys, "listeners")
+	}
+	return keys
+}
+
+// clusterMentions reports whether a cluster has a value for one of the guardKeys, or switches it off.
+func (d *decoder) clusterMentions(c *clusterAt, key string) bool {
+	return slices.Contains(c.guardKeys(), key) || mentions(&c.settings, key) || slices.ContainsFunc(c.levels, func(b *block) bool {
+		return key == "allow_from" && d.at(&b.Cluster.AllowFrom) != nil || key == "listeners" && d.at(&b.Cluster.Listeners) != nil
+	})
+}
