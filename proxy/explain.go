@@ -112,9 +112,17 @@ func (s *Server) Explain(q ExplainRequest) (*Explanation, error) {
 	if f == noFault {
 		f = r.predictLimits()
 	}
+	if member := e.Prediction.Choice; f == noFault && e.Site == "" && member != nil {
+		if p, ok := member.ConnPool.(*endpointPool); ok { // explain --offline has no connections
+			f = x.attempt.upload.predict(p)
+		}
+	}
 	if e.Filters, e.Proof = r.filters.Explain(), r.filters.Proof(); f != noFault {
 		i := r.describe(f)
 		e.Status, e.Reason, e.Text = i.status, i.code, i.text
+	}
+	if s.conns.isFullFor(r.conn, r.config) {
+		e.Status, e.Reason, e.Text = 503, "connection_limit", "Too many connections."
 	}
 	return e, nil
 }

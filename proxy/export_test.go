@@ -14,3 +14,14 @@ func (s *Server) UseOneExchange() {
 
 // Panics returns how many there were.
 func (s *Server) Panics() uint64 { return s.stats.panics.Load() }
+
+// FaultCodes returns the reason code of each fault.
+func FaultCodes() (codes []string) {
+	for f := noFault + 1; f < faultCount; f++ {
+		codes = append(codes, f.code())
+	}
+	return codes
+}
+
+// FillMemory makes s act as if it had no memory left.
+func (s *Server) FillMemory() { s.memory.full.Store(true) }

@@ -140,6 +140,9 @@ func (x *exchange) filterRequest() fault {
 	if r.reply = r.filters.CheckFallThrough(&r.routing); r.reply != nil {
 		return filterReplied
 	}
+	if _, _, replaced := r.filters.Prefixes(); replaced && r.hasAmbiguousDestination() {
+		return badPath
+	}
 	if r.filters.ChangesPath() || r.filters.NewHost() != nil {
 		if f := r.checkNewPath(); f != noFault {
 			return f

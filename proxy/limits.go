@@ -35,6 +35,15 @@ func (cs *connSet) nearLimit(c *clientConn, set *activeConfig) bool {
 	return nearly(len(cs.conns), set.connectionsMax) || nearly(cs.countBySource[c.sourceNetwork], set.Limits.ConnectionsPerSource)
 }
 
+// isFullFor reports whether a new connection like c would be refused.
+func (cs *connSet) isFullFor(c *clientConn, set *activeConfig) bool {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	perSource := set.Limits.ConnectionsPerSource
+	return set.connectionsMax > 0 && len(cs.conns) >= set.connectionsMax ||
+		perSource > 0 && cs.countBySource[connlimit.SourceOf(c.addr)] >= perSource
+}
+
 // nearly reports whether n is at least three quarters of limit; 0 means no limit.
 func nearly(n, limit int) bool { return limit > 0 && n >= limit-limit/4 }
 

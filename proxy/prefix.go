@@ -162,7 +162,8 @@ func (r *request) hasAmbiguousDestination() bool {
 	for i := range r.head.Fields {
 		if f := &r.head.Fields[i]; !f.Drop && http1.EqualFold(f.Name, "destination") {
 			origin, target, ok := r.splitOwnURL(f.Value)
-			if path, _, _ := bytes.Cut(target, []byte("?")); (ok || origin == nil) && tenant.PathAmbiguity(path) != "" {
+			if path, _, _ := bytes.Cut(target, []byte("?")); ok && tenant.PathAmbiguity(path) != "" ||
+				!ok && origin == nil && tenant.PathAmbiguity(slices.Concat([]byte("/"), path)) != "" {
 				return true
 			}
 		}

@@ -69,9 +69,13 @@ func TestPathsInRequests(t *testing.T) {
 	f("/shop", "If: </shop/a> (<urn:uuid:1>)", "If: </a> (<urn:uuid:1>)")
 	f("/in", "Destination: http://app.test/in/b", "Destination: http://inner.test:81/v2/b")
 	f("www.acme.test", "Destination: /b", "Destination: /site/b")
-	for _, dots := range []string{"/other/./b", "/%2e%2e/b", "../../b", "http://www.acme.test/../b"} {
+	for _, dots := range []string{"/other/./b", "/%2e%2e/b", "../../b", "../b", "http://www.acme.test/../b"} {
 		s.want("MOVE www.acme.test/a\nDestination: "+dots, "status 400")
 	}
+	for _, dots := range []string{"/in/./b", "/in/%2e%2e/b", "../b", "http://app.test/in/../b"} {
+		s.want("MOVE /in/a\nDestination: "+dots, "status 400")
+	}
+	f("/dex", "Destination: /dex/./b", "Destination: /dex/./b")
 	for _, stays := range []string{"Destination: /dex/b", "Destination: /shop/admin/b", "Destination: http://other.test/shop/b", "Referer: http://app.test/shop/b"} {
 		f("/shop", stays, stays)
 	}

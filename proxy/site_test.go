@@ -2,6 +2,7 @@ package proxy_test
 
 import (
 	"bufio"
+	"cmp"
 	"compress/gzip"
 	"context"
 	"crypto/sha1"
@@ -24,11 +25,13 @@ import (
 	"jetway/app/config"
 	"jetway/balancer"
 	"jetway/balancer/session"
+	"jetway/internal/store"
 	"jetway/proxy"
 	"jetway/proxy/filter"
 	"jetway/proxy/trace"
 	"jetway/tenant"
 	"jetway/tenant/meter"
+	"jetway/tenant/orders"
 	"jetway/test/harness"
 )
 
@@ -36,12 +39,13 @@ import (
 
 // plan describes a site.
 type plan struct {
-	services string // YAML; LOGIN stands for the URL of the login service
-	balancer string // more keys of loadbalancer, each with a comma after it
-	members  int    // of each cluster; 0: one
-	app      http.HandlerFunc
-	login    http.HandlerFunc // nil: see sessionLogin
-	tracer   *trace.Tracer
+	services             string // YAML; LOGIN stands for the URL of the login service
+	balancer             string // more keys of loadbalancer, each with a comma after it
+	tenants, tenantsFile string // keys of tenants beside identify, and their file; empty: see site
+	members              int    // of each cluster; 0: one
+	app                  http.HandlerFunc
+	login                http.HandlerFunc // nil: see sessionLogin
+	tracer               *trace.Tracer
 }
 
 // site is a running proxy. The users ann and bob have the password "secret" in the file users. The tenants acme, bolt and core are
@@ -51,6 +55,7 @@ type site struct {
 	t       *testing.T
 	config  *config.Config
 	router  *balancer.Router
+	orders  *orders.Book
 	address string
 	stop    func()
 }
@@ -113,10 +118,10 @@ func (p *plan) load(t *testing.T) *config.Config {
 		services = strings.ReplaceAll(services, "LOGIN", fmt.Sprintf(`"http://127.0.0.1:%d/check"`, serve(t, "login", p.login)))
 	}
 	dir, hash := t.TempDir(), ":"+secretHash()+"\n"
-	for name, text := range map[string]string{"users": "ann" + hash + "bob" + hash, "tenants.csv": tenantsFile, "error.html": "<p>{status} {reason}", "lb.conf": `
+	for name, text := range map[string]string{"users": "ann" + hash + "bob" + hash, "tenants.csv": cmp.Or(p.tenantsFile, tenantsFile), "error.html": "<p>{status} {reason}", "lb.conf": `
 loadbalancer: {` + p.balancer + ` listeners: [{address: "127.0.0.1:8280", http2: always}], state_dir: state}
 membership: {exec: [{command: ["true"]}]}
-tenants: {identify: [{host: "{tenant}.app.test"}], directory: {file: tenants.csv}}
+tenants: {identify: [{host: "{tenant}.app.test"}], ` + cmp.Or(p.tenants, "directory: {file: tenants.csv}") + `}
 services: {` + services + "}\n"} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
@@ -149,7 +154,8 @@ func start(t *testing.T, p plan) *site {
 			members = append(members, balancer.Member{ID: id, Domain: c.Key.Domain, SubDomains: []string{c.Key.SubDomain}, Host: "127.0.0.1", HTTP: serve(t, id, p.app), Weight: 1})
 		}
 	}
-	s.router = must(balancer.NewRouter(routing, balancer.Options{NewConnPool: proxy.NewPools(zerolog.Nop()).NewEndpointPool}))
+	s.orders = orders.NewBook(store.New(store.Options{}))
+	s.router = must(balancer.NewRouter(routing, balancer.Options{Orders: s.orders, NewConnPool: proxy.NewPools(zerolog.Nop()).NewEndpointPool}))
 	s.router.SetMembers(members)
 	settings := s.config.Proxy
 	settings.Listeners[0].Address, settings.Timeouts.Drain = "127.0.0.1:0", time.Millisecond

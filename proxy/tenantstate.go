@@ -68,7 +68,7 @@ func (x *exchange) findDomain() (f fault) {
 		}
 		table := r.enterFlight()
 		isCurrent := table.OrdersOf(&r.decision.Tenant) == r.decision.Orders
-		if isCurrent && (r.dryRun || !table.Orders().Waiting() && !r.decision.Orders.Holds(r.decision.Service(), r.isPassedOn())) {
+		if isCurrent && (r.dryRun && r.hasHeldPlace() || !table.Orders().Waiting() && !r.decision.Orders.Holds(r.decision.Service(), r.isPassedOn())) {
 			break
 		}
 		if r.flight.leave(); isCurrent {
@@ -162,6 +162,21 @@ func (p *heldPlaces) take(k heldKind, limit int) bool {
 	return true
 }
 
+func (p *heldPlaces) count(k heldKind) int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.taken[k]
+}
+
+func (r *request) heldKind() heldKind {
+	return heldKind{string(r.decision.Tenant.Name()), r.routing.Proven != ""}
+}
+
+// hasHeldPlace reports whether hold would let the request wait.
+func (r *request) hasHeldPlace() bool {
+	return r.server.heldPlaces.count(r.heldKind()) < r.table.Tenants().Pause().Requests
+}
+
 func (p *heldPlaces) free(k heldKind) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -176,8 +191,8 @@ const stopPoll = 500 * time.Millisecond
 // hold waits until the tenant has other orders than when the request was routed. It does not read the body.
 func (r *request) hold(table *balancer.Table, since time.Time) fault {
 	limits, name, fs := table.Tenants().Pause(), string(r.decision.Tenant.Name()), &r.server.flights
-	kind := heldKind{name, r.routing.Proven != ""}
-	if r.conn.background || !r.server.heldPlaces.take(kind, limits.Requests) {
+	kind := r.heldKind()
+	if r.conn.background || r.dryRun || !r.server.heldPlaces.take(kind, limits.Requests) {
 		return tenantPaused
 	}
 	defer r.server.heldPlaces.free(kind)

@@ -55,6 +55,12 @@ func (u *uploadCounts) remove(s uploadSource) {
 	}
 }
 
+func (u *uploadCounts) isAtLimit(s uploadSource, limit int) bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return limit > 0 && u.sources[s] >= limit
+}
+
 func (u *uploadCounts) nearLimit(s uploadSource, limit int) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -69,7 +75,7 @@ func (u *uploadCounts) nearLimit(s uploadSource, limit int) bool {
 // request for an upgrade always waits until its body is complete. Members with HTTP/2
 // and other sites have no limit, because they need no thread for each request.
 func (u *upload) admit(p *endpointPool, w *response) fault {
-	if p.http2 != nil && u.request.head.Upgrade == "" || p.endpoint.MemberTLS.Site {
+	if !u.isLimited(p) {
 		return noFault
 	}
 	r, c, limit := u.request, u.request.conn, u.request.config.Limits.UploadsPerSource
@@ -121,6 +127,24 @@ func (u *upload) admit(p *endpointPool, w *response) fault {
 		}
 	}
 	return noFault
+}
+
+func (u *upload) isLimited(p *endpointPool) bool {
+	return (p.http2 == nil || u.request.head.Upgrade != "") && !p.endpoint.MemberTLS.Site
+}
+
+// predict returns how admit would end if no other upload ended meanwhile. A short body would be complete before that, and one
+// without a length counts as long.
+func (u *upload) predict(p *endpointPool) fault {
+	r := u.request
+	isLong := r.head.Chunked && r.decision.Cluster.Config.CollectBody == 0 || int64(len(r.toMember))+r.head.ContentLength > resendBytesMax
+	switch {
+	case !isLong || !u.isLimited(p):
+		return noFault
+	case r.head.Upgrade != "":
+		return faultIf(!r.head.Chunked, badUpgrade)
+	}
+	return faultIf(r.server.uploads.isAtLimit(u.source(p), r.config.Limits.UploadsPerSource), tooManyUploads)
 }
 
 func (u *upload) source(p *endpointPool) uploadSource {

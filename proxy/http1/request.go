@@ -84,7 +84,7 @@ func (s *RequestScanner) Scan(b []byte, limit int) (skip, length int, err Error)
 	case err != 0:
 	case length > limit, length == 0 && len(b) >= limit:
 		err = HeadersTooLarge
-		if next == 0 && length == 0 {
+		if bytes.IndexByte(b[:limit], '\n') < 0 {
 			err = targetTooLong
 		}
 	case length == 0 && next > 0 && s.next == 0:
