@@ -31,32 +31,42 @@ type ruleGuards struct {
 
 // checkHostAccess warns of each pattern that takes a part of a host from one that keeps clients out, and says nothing about this.
 func (d *decoder) checkHostAccess(c *Config, clusters []clusterAt) {
-	hosts, withPath := map[string]*hostAccess{}, map[string][]*hostAccess{} // the second by name
+	hosts, hasPaths := map[string]*hostAccess{}, false
 	for i := range clusters {
 		cl := &clusters[i]
 		for j, pattern := range cl.Hosts {
 			if hosts[pattern] == nil {
 				hosts[pattern] = &hostAccess{pattern: pattern, at: d.at(&cl.Hosts[j])}
-				if name, _, hasPath := strings.Cut(pattern, "/"); hasPath {
-					withPath[name] = append(withPath[name], hosts[pattern])
-				}
+				hasPaths = hasPaths || strings.Contains(pattern, "/")
 			}
 			hosts[pattern].clusters = append(hosts[pattern].clusters, cl)
 		}
 	}
-	if len(withPath) == 0 {
+	if !hasPaths {
 		return
+	}
+	byRules := map[*RuleAccess]*hostAccess{}
+	guarded := map[[2]string][]*hostAccess{} // those with a path, by service and name
+	for _, pattern := range slices.Sorted(maps.Keys(hosts)) {
+		h := hosts[pattern]
+		h.collect(c, byRules)
+		if name, _, hasPath := strings.Cut(h.pattern, "/"); hasPath && len(h.keys)+len(h.ofRules) > 0 {
+			key := [2]string{h.clusters[0].Service, name}
+			guarded[key] = append(guarded[key], h)
+		}
 	}
 	for _, h := range hosts {
 		name, _, hasPath := strings.Cut(h.pattern, "/")
 		if from := patternAbove(hosts, h.pattern); hasPath && from != nil {
-			d.compareHosts(c, from, h, h.pattern[len(name):])
+			d.compareHosts(from, h, h.pattern[len(name):])
 		}
+		var same []*clusterAt // one comparison with these is enough
 		for _, wider := range widerNames(name) { // the name counts before the path
-			for _, from := range withPath[wider] {
+			for _, from := range guarded[[2]string{h.clusters[0].Service, wider}] {
 				folder := from.pattern[len(wider):]
-				if from.clusters[0].Service == h.clusters[0].Service && hosts[name+folder] == nil && patternAbove(hosts, name+folder) == h {
-					d.compareHosts(c, from, h, folder)
+				if !slices.Equal(from.clusters, h.clusters) && !slices.Equal(from.clusters, same) && hosts[name+folder] == nil && patternAbove(hosts, name+folder) == h {
+					d.compareHosts(from, h, folder)
+					same = from.clusters
 				}
 			}
 		}
@@ -90,9 +100,7 @@ func patternAbove(hosts map[string]*hostAccess, pattern string) *hostAccess {
 }
 
 // compareHosts warns of what the requests for a folder lose by getting the pattern to in place of from.
-func (d *decoder) compareHosts(c *Config, from, to *hostAccess, folder string) {
-	from.collect(c)
-	to.collect(c)
+func (d *decoder) compareHosts(from, to *hostAccess, folder string) {
 	warn := func(key, owner string) {
 		lacksIt := func(cl *clusterAt) bool {
 			responds := !cl.HasDomain() || (cl.settings.Respond != nil || cl.settings.Redirect != nil) && len(cl.settings.Rules) == 0
@@ -122,10 +130,8 @@ func (d *decoder) compareHosts(c *Config, from, to *hostAccess, folder string) {
 }
 
 // collect fills in the keys. A refusal of all requests is none of them, because other patterns are there to be its exceptions.
-func (h *hostAccess) collect(c *Config) {
-	if h.keys != nil {
-		return
-	}
+// byRules has a pattern for each list of rules that was seen.
+func (h *hostAccess) collect(c *Config, byRules map[*RuleAccess]*hostAccess) {
 	h.keys, h.ofRules, h.named = map[string]*clusterAt{}, map[string]*ruleGuards{}, map[string]bool{}
 	for _, cl := range slices.Backward(h.clusters) {
 		for _, key := range cl.guardKeys() {
@@ -137,6 +143,11 @@ func (h *hostAccess) collect(c *Config) {
 	if access == nil {
 		return
 	}
+	if same := byRules[access]; same != nil {
+		h.ofRules, h.named = same.ofRules, same.named
+		return
+	}
+	byRules[access] = h
 	for _, r := range access.order {
 		for _, key := range [...]string{"credential", "basic_auth", "forward_auth", "respond"} {
 			h.named[key] = h.named[key] || mentions(&r.Filters, key)
