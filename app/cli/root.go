@@ -54,7 +54,7 @@ func Execute(args []string) int {
 
 func execute(args []string, stdout, stderr io.Writer) int {
 	root := newRoot()
-	useValueGrammar(root)
+	useValueGrammar(root, stderr)
 	root.SetArgs(args)
 	root.SetOut(stdout)
 	root.SetErr(stderr)
@@ -124,11 +124,13 @@ ended the process.`
 	return root
 }
 
-// useValueGrammar makes the flags of all commands accept what the configuration file accepts.
-func useValueGrammar(c *cobra.Command) {
+// useValueGrammar makes the flags of all commands accept what the configuration file accepts, and warn of a
+// value that they drop.
+func useValueGrammar(c *cobra.Command, warnings io.Writer) {
 	value.Flags(c.Flags())
+	value.WarnOfRepeats(c.Flags(), warnings)
 	for _, child := range c.Commands() {
-		useValueGrammar(child)
+		useValueGrammar(child, warnings)
 	}
 }
 

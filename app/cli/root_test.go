@@ -3,6 +3,7 @@ package cli
 import (
 	"bytes"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -13,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"jetway/app/admin"
 	"jetway/discovery/gossip"
@@ -176,6 +178,35 @@ func TestCheckPrintRoundTrip(t *testing.T) {
 	if twice := printed(once); twice != once {
 		t.Fatalf("differs when printed again:\n%s\n---\n%s", once, twice)
 	}
+}
+
+// TestRepeatedFlags: each flag of each command keeps both values, or says which one it drops.
+func TestRepeatedFlags(t *testing.T) {
+	var warnings bytes.Buffer
+	var visit func(c *cobra.Command)
+	visit = func(c *cobra.Command) {
+		c.Flags().VisitAll(func(f *pflag.Flag) {
+			values, has := map[string][2]string{"bool": {"no", "yes"}, "duration": {"1s", "2s"}, "format": {"table", "json"}, "state": {"active", "suspended"}}[f.Value.Type()]
+			if !has {
+				values = [2]string{"1", "2"}
+			}
+			warnings.Reset()
+			err := errors.Join(f.Value.Set(values[0]), f.Value.Set(values[1]), f.Value.Set(values[1]))
+			want := fmt.Sprintf("warning: --%s takes one value, so %q replaces %q\n", f.Name, values[1], values[0])
+			if list, is := f.Value.(pflag.SliceValue); is && slices.Contains(list.GetSlice(), "1") {
+				want = ""
+			}
+			if err != nil || warnings.String() != want {
+				t.Errorf("%s --%s: %q, %v; want %q", c.CommandPath(), f.Name, &warnings, err, want)
+			}
+		})
+		for _, child := range c.Commands() {
+			visit(child)
+		}
+	}
+	root := newRoot()
+	useValueGrammar(root, &warnings)
+	visit(root)
 }
 
 func TestKeygenKeepsTheKeyThatIsThere(t *testing.T) {

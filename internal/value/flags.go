@@ -1,6 +1,8 @@
 package value
 
 import (
+	"fmt"
+	"io"
 	"strconv"
 
 	"github.com/spf13/pflag"
@@ -59,4 +61,34 @@ type listFlag struct {
 func (f *listFlag) Set(s string) error {
 	f.given = append(f.given, List(s)...)
 	return f.Replace(f.given)
+}
+
+// WarnOfRepeats makes each flag that is no list write a warning if it is given again with another value. The last value
+// counts, because scripts override their own defaults in this way. Call it after Flags.
+func WarnOfRepeats(flags *pflag.FlagSet, w io.Writer) {
+	flags.VisitAll(func(f *pflag.Flag) {
+		if _, isList := f.Value.(pflag.SliceValue); !isList {
+			f.Value = &singleFlag{Value: f.Value, name: f.Name, warnings: w}
+		}
+	})
+}
+
+type singleFlag struct {
+	pflag.Value
+	name     string
+	warnings io.Writer
+	isGiven  bool
+	given    string
+}
+
+func (f *singleFlag) Set(s string) error {
+	before := f.String()
+	if err := f.Value.Set(s); err != nil {
+		return err
+	}
+	if f.isGiven && f.String() != before {
+		fmt.Fprintf(f.warnings, "warning: --%s takes one value, so %q replaces %q\n", f.name, s, f.given)
+	}
+	f.isGiven, f.given = true, s
+	return nil
 }
