@@ -52,6 +52,9 @@ func Convert(in Input) (*Result, error) {
 	if in.Data, err = text.Normalize(in.Data); err != nil {
 		return nil, fmt.Errorf("cannot convert %q: it %w", in.File, err)
 	}
+	if strings.TrimSpace(string(in.Data)) == "" {
+		return nil, fmt.Errorf("cannot convert %q: it is empty; copy it from the old load balancer again", in.File)
+	}
 	if !config.IsFromWSO2(in.Data) {
 		return nil, fmt.Errorf("cannot convert %q: expected a file that begins with \"loadbalancer {\", as those of the WSO2 Elastic Load Balancer; for HAProxy, nginx and Traefik, see docs/migrating.md", in.File)
 	}

@@ -215,6 +215,22 @@ func TestGolden(t *testing.T) {
 }
 
 // TestServers: what is known of the servers, and what of it is in the new file.
+func TestEmptyFiles(t *testing.T) {
+	for _, content := range []string{"", "\ufeff\r\n"} {
+		dir := t.TempDir()
+		if err := os.WriteFile(filepath.Join(dir, "axis2.xml"), []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		_, ofServer := ReadServer(dir)
+		_, ofBalancer := Convert(Input{File: "loadbalancer.xml", Data: []byte(content)})
+		for _, err := range []error{ofServer, ofBalancer} {
+			if !strings.Contains(fmt.Sprint(err), `.xml": it is empty`) {
+				t.Errorf("%q: %v", content, err)
+			}
+		}
+	}
+}
+
 func TestServers(t *testing.T) {
 	f := func(want string, change func(in *Input)) {
 		t.Helper()

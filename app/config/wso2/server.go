@@ -192,6 +192,9 @@ func readXML(folder, name string, to any) (string, error) {
 		if err == nil {
 			err = decoder(data).Decode(to)
 		}
+		if errors.Is(err, io.EOF) {
+			err = errors.New("it is empty, or has no XML element; copy it from the server again")
+		}
 		if err != nil {
 			return path, fmt.Errorf("cannot read %q: %w", path, err)
 		}
