@@ -140,13 +140,16 @@ func editsTenants(c *cobra.Command, args cobra.PositionalArgs, edit func(f *tena
 				return err
 			})
 		})
-		if err == nil {
+		if written := time.Now(); err == nil {
 			noteEdit(c, t.Directory.TenantsFile, args, edited)
 			fmt.Fprint(c.OutOrStdout(), result)
 			if plan, _ := c.Flags().GetString("plan"); plan != "" && !tenant.HasPlan(t.Plans, plan) {
 				fmt.Fprintf(c.ErrOrStderr(), "%s: no plan is called %s, so the tenant gets the limits of the service (warning)\n", file, text.Quote(plan))
 			}
 			warnIfNoDomain(c, file)
+			if active, err := c.Flags().GetBool("active"); len(edited.Removed) > 0 || err == nil && !active {
+				return requireReloaded(c, file, written)
+			}
 			return requireReloading(c, file)
 		}
 		return err
@@ -181,6 +184,31 @@ func requireReloading(c *cobra.Command, file string) error {
 	case waiting != "":
 		return fmt.Errorf("the file is changed, but %s does not use this yet, because a large change of its configuration is waiting: %s; check it, then run jetway reload", printable(v.Name), printable(waiting))
 	}
+	return nil
+}
+
+// requireReloaded is requireReloading for a change that ends access. It waits until the change is in use, because the
+// next one could make it part of a large change, which Jetway holds.
+func requireReloaded(c *cobra.Command, file string, written time.Time) error {
+	const waitMax = 10 * time.Second
+	cl := &client{file: file, fileGiven: true}
+	if err := requireReloading(c, file); err != nil || cl.setUp(io.Discard) != nil {
+		return err
+	}
+	var v admin.Overview
+	for start := time.Now(); time.Since(start) < waitMax; sleep(c.Context(), 50*time.Millisecond) {
+		v = admin.Overview{}
+		if _, err := cl.callJSON(c.Context(), http.MethodGet, "/api/v1/overview", &v); err != nil {
+			return nil // it does not run
+		}
+		if last := v.LastReload; last.OK && last.PendingChange == "" && last.Time.After(written) {
+			return nil
+		}
+	}
+	if err := requireReloading(c, file); err != nil {
+		return err
+	}
+	fmt.Fprintf(c.ErrOrStderr(), "the file is changed, but %s has not loaded it within %s; see jetway status (warning)\n", printable(v.Name), waitMax)
 	return nil
 }
 

@@ -44,6 +44,7 @@ func TestKeysEndWithTheirTenant(t *testing.T) {
 	if out := s.run(t, "tenants", "remove", "ACME"); !strings.Contains(out, hash("a2")[:12]) {
 		t.Error(out)
 	}
+	s.expect(t, "GET api.test/"+apiKey+"a2", 401)                 // at once, so no later change can hold this one back
 	s.write(t, "tenants.csv", "name,id\nbig,3\noff,4\nother,5\n") // an editor removes beta
 	s.run(t, "reload")
 	s.write(t, "tenants.csv", "name,id\nbig,3\noff,4\nother,5\nbeta,7\n")
