@@ -11,6 +11,7 @@ import (
 	"jetway/internal/problem"
 	"jetway/internal/sheet"
 	"jetway/internal/text"
+	"jetway/internal/value"
 )
 
 // CSVFile is the text of a tenants file that is being changed. It keeps its form, its
@@ -104,7 +105,7 @@ func (f *CSVFile) Get(name string) Entry { return cmp.Or(f.current(name), &csvRo
 func (f *CSVFile) Set(name string, change func(*Entry)) error {
 	row := f.current(name)
 	if row == nil {
-		return fmt.Errorf("cannot change tenant %q: %w", name, ErrNotFound)
+		return fmt.Errorf("cannot change tenant %q: %w", name, f.notFound(name))
 	}
 	e := row.Entry
 	change(&e)
@@ -116,11 +117,22 @@ func (f *CSVFile) Set(name string, change func(*Entry)) error {
 func (f *CSVFile) Remove(name string) error {
 	row := f.current(name)
 	if row == nil {
-		return fmt.Errorf("cannot remove tenant %q: %w", strings.ToLower(name), ErrNotFound)
+		return fmt.Errorf("cannot remove tenant %q: %w", strings.ToLower(name), f.notFound(name))
 	}
 	row.removed, row.changed = true, true
 	f.sheet.Remove(row.at)
 	return nil
+}
+
+// notFound returns ErrNotFound with the nearest name.
+func (f *CSVFile) notFound(name string) error {
+	var known []string
+	for _, row := range f.rows {
+		if !row.removed {
+			known = append(known, row.Name)
+		}
+	}
+	return fmt.Errorf("%w%s", ErrNotFound, value.DidYouMean(name, known))
 }
 
 // Put adds a tenant, or replaces the one with the same name. That one keeps its hosts unless

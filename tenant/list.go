@@ -183,3 +183,12 @@ func ValidName[T string | []byte](name T) bool {
 func isNameByte(c byte) bool {
 	return c >= 'a' && c <= 'z' || c >= '0' && c <= '9' || c == '.' || c == '-' || c == '_'
 }
+
+// Names returns the names of tenants.
+func Names(entries []Entry) []string {
+	names := make([]string, len(entries))
+	for i := range entries {
+		names[i] = entries[i].Name
+	}
+	return names
+}

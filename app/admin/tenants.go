@@ -105,7 +105,9 @@ func (s *Server) tenant(w http.ResponseWriter, r *http.Request) {
 	v.SchemaVersion, v.Routes = SchemaVersion, nonNil(v.Routes)
 	s.addFigures(r.Context(), &v)
 	if v.State == tenant.Unknown.String() {
-		v.Warnings = s.unknownTenantWarnings(r.Context(), r.PathValue("tenant"))
+		if v.Warnings = s.unknownTenantWarnings(r.Context(), r.PathValue("tenant")); v.Warnings == nil {
+			v.Warnings = s.similarTenantWarnings(v.Name)
+		}
 	}
 	respondJSON(w, http.StatusOK, v)
 }

@@ -43,6 +43,15 @@ func (s *Server) unknownTenantWarningsIn(ctx context.Context, name string, q usa
 	return []string{warning + value.DidYouMean(name, append(s.namesInDirectory(), known...))}
 }
 
+// similarTenantWarnings is for a name that only the directory lacks. The configuration, an order or a client can have
+// the same mistake.
+func (s *Server) similarTenantWarnings(name string) []string {
+	if hint := value.DidYouMean(name, s.namesInDirectory()); hint != "" {
+		return []string{fmt.Sprintf("the directory has no tenant %q%s", name, hint)}
+	}
+	return nil
+}
+
 // UnusedTenantWarning returns the beginning of the warning for an unknown tenant.
 func UnusedTenantWarning(name string) string {
 	return fmt.Sprintf("no usage record of this time has the tenant %q", name)

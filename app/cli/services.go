@@ -138,6 +138,7 @@ the tenant as it does for a request.`,
 		Example: "  jetway tenants show acme.com",
 		Args:    requireTenantName,
 	}, func(args []string) string { return "/api/v1/tenants/" + escapePathSegment(args[0]) }, func(c *cobra.Command, v *admin.TenantView) error {
+		printTenantWarnings(c.ErrOrStderr(), v.Warnings)
 		w := c.OutOrStdout()
 		fmt.Fprintf(w, "%s  %s", v.Name, v.State)
 		if v.ID != 0 {

@@ -39,6 +39,22 @@ func TestTenantsList(t *testing.T) {
 }
 
 // TestTenantsEdit edits a tenants file with all commands.
+func TestMistypedKeyOwner(t *testing.T) {
+	file := writeConf(t, goodConf+"tenants: {identify: [{api_key: {}}], directory: {file: tenants.csv}}\n")
+	f := func(command string, code int, suggests bool) {
+		t.Helper()
+		var out bytes.Buffer
+		if got := execute(append(strings.Fields("tenants "+command), "-c", file), &out, &out); got != code || strings.Contains(out.String(), `did you mean "acme"?`) != suggests {
+			t.Errorf("%s = %d: %s", command, got, &out)
+		}
+	}
+	f("add acme", 0, false)
+	f("key add acmee", 1, true)
+	f("key add acme", 0, false)
+	f("key list acmee", 0, true)
+	f("key list ACME", 0, false)
+}
+
 func TestTenantsEdit(t *testing.T) {
 	file := writeConf(t, goodConf+"tenants: {identify: [{query: t}], directory: {file: tenants.csv}}\n")
 	tenants := filepath.Join(filepath.Dir(file), "tenants.csv")
@@ -66,5 +82,8 @@ func TestTenantsEdit(t *testing.T) {
 	f("add other", 0, "10\n", head+"acme,1,true\n#removed zed,9,true\nother,10,true\n")
 	f("import "+more, 0, "2 tenants imported\n", head+"acme,8,true\n#removed zed,9,true\nother,10,true\nnew,50,true\n")
 	f("add zed", 0, "9\n", head+"acme,8,true\nzed,9,true\nother,10,true\nnew,50,true\n")
+	for _, command := range []string{"remove acmee", "set acmee --plan gold"} {
+		f(command, 1, `no such tenant; did you mean "acme"?`, head+"acme,8,true\nzed,9,true\nother,10,true\nnew,50,true\n")
+	}
 	f("remove nobody", 1, "no such tenant", head+"acme,8,true\nzed,9,true\nother,10,true\nnew,50,true\n")
 }

@@ -23,6 +23,7 @@ import (
 	"jetway/app/order"
 	"jetway/internal/files"
 	"jetway/internal/text"
+	"jetway/internal/value"
 	"jetway/tenant"
 )
 
@@ -150,7 +151,7 @@ func tenantsKeyAdd() *cobra.Command {
 				return err
 			}
 			if !slices.ContainsFunc(all.Entries, func(e tenant.Entry) bool { return strings.EqualFold(e.Name, k.Tenant) }) {
-				return fmt.Errorf("there is no tenant %q; add it with \"jetway tenants add %s\"", k.Tenant, k.Tenant)
+				return fmt.Errorf("there is no tenant %q; add it with \"jetway tenants add %s\"%s", k.Tenant, k.Tenant, value.DidYouMean(k.Tenant, tenant.Names(all.Entries)))
 			}
 		}
 		if err := editKeysFile(t.Directory.KeysFile, false, func(f *tenant.KeysFile) (bool, error) { return true, f.Add(k) }); err != nil {
@@ -180,6 +181,9 @@ func tenantsKeyList() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		if len(args) > 0 {
+			printTenantWarnings(c.ErrOrStderr(), similarKeyOwner(f.Keys, args[0]))
+		}
 		keys := slices.DeleteFunc(f.Keys, func(k tenant.Key) bool { return len(args) > 0 && !strings.EqualFold(k.Tenant, args[0]) })
 		if output == outputJSON {
 			enc := json.NewEncoder(c.OutOrStdout())
@@ -197,6 +201,21 @@ func tenantsKeyList() *cobra.Command {
 		return table.flush()
 	}
 	return c
+}
+
+// similarKeyOwner returns a warning if a name has no keys, but a similar one has.
+func similarKeyOwner(keys []tenant.Key, name string) []string {
+	var owners []string
+	for _, k := range keys {
+		if strings.EqualFold(k.Tenant, name) {
+			return nil
+		}
+		owners = append(owners, k.Tenant)
+	}
+	if hint := value.DidYouMean(name, owners); hint != "" {
+		return []string{fmt.Sprintf("no key has the tenant %q%s", name, hint)}
+	}
+	return nil
 }
 
 func tenantsKeyRevoke() *cobra.Command {

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -165,12 +166,28 @@ func (c *Config) checkFilePlaces(path string, f *TenantsFile) (warnings []Proble
 			}
 		}
 	}
+	return append(warnings, c.missingTenants(path, f)...), nil
+}
+
+// missingTenants warns of the first tenants that the configuration lists, but the tenants file does not have.
+func (c *Config) missingTenants(path string, f *TenantsFile) (warnings []Problem) {
+	const shownMax, comparisonsMax = 20, 200_000 // each reload pays for the suggestions
+	var known []string
+	seen := map[string]bool{}
 	missing := func(where string, names []string) {
 		for _, name := range names {
-			if _, outcome := f.List.Lookup([]byte(name), 0); outcome == tenant.Unknown && !seen[where+name] && len(warnings) < 2*shownMax {
-				seen[where+name] = true
-				warnings = append(warnings, Problem{File: path, Line: 1, Message: where + " lists the tenant " + quote(name) + ", which is not in this file", Expected: "the same name in both"})
+			if _, outcome := f.List.Lookup([]byte(name), 0); outcome != tenant.Unknown || strings.EqualFold(name, cmp.Or(c.Tenants.Super, tenant.WSO2Super)) || seen[where+name] || len(warnings) == shownMax {
+				continue
 			}
+			want := "the same name in both"
+			if known == nil {
+				known = tenant.Names(f.Entries)
+			}
+			if len(warnings)*len(known) < comparisonsMax {
+				want = similarOr(name, known, want)
+			}
+			seen[where+name] = true
+			warnings = append(warnings, Problem{File: path, Line: 1, Message: where + " lists the tenant " + quote(name) + ", which is not in this file", Expected: want})
 		}
 	}
 	for i := range c.Clusters {
@@ -179,7 +196,10 @@ func (c *Config) checkFilePlaces(path string, f *TenantsFile) (warnings []Proble
 	for _, r := range c.Tenants.Residency {
 		missing("tenants.residency", r.Tenants)
 	}
-	return warnings, nil
+	for i := range c.Tenants.Plans {
+		missing("plan "+c.Tenants.Plans[i].Name, c.Tenants.Plans[i].Tenants)
+	}
+	return warnings
 }
 
 // takePlace removes the keys for domain and state from a tenant of a YAML file, and returns their values.

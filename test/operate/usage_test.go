@@ -52,6 +52,7 @@ func TestQuotaAndBill(t *testing.T) {
 	has(`did you mean "acme"?`, "usage", "--tenant", "amce")
 	has(`"warnings": [`, "usage", "--tenant", "amce", "-o", "json")
 	has(`did you mean "acme"?`, "tenants", "refresh", "amce")
+	has(`did you mean "acme"?`, "tenants", "show", "amce")
 	if out := run(t, 0, "tenants", "refresh", "acme", "--admin", "unix:"+s.Socket()); strings.Contains(out, "warning") {
 		t.Errorf("a known tenant has a warning: %s", out)
 	}
