@@ -43,7 +43,7 @@ func (d *decoder) checkScaling(e *clusterScaling) {
 		d.problem(at, "driver has several of aws, exec, kubernetes, process and webhook", "one of them")
 	}
 	if a := e.Driver.AWS; a != nil {
-		d.checkAWSAccount(&a.Account)
+		d.checkAWSAccount(d.at(a), &a.Account)
 	}
 	if k := e.Driver.Kubernetes; k != nil {
 		d.readKubeconfig(&k.Access)

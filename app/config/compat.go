@@ -114,9 +114,14 @@ func (d *decoder) checkSQLite(s *directory.SQL) {
 		e := problem.Of(err)
 		d.problem(cmp.Or(d.at(&s.HostsQuery), d.at(&s.Query)), e.What, e.Want)
 	} else if at := d.at(&s.DSN); at != nil && d.lookupEnv != nil {
-		if err := s.TrySQLite(); err != nil { // only a warning, because the file can come later
-			d.warn(at, "tenants get 503 while the SQLite file cannot be used: "+err.Error(), "a database with the table UM_TENANT")
-		}
+		d.trySQLite(at, s)
+	}
+}
+
+// trySQLite only warns, because the file can come later.
+func (d *decoder) trySQLite(at *yaml.Node, s *directory.SQL) {
+	if err := s.TrySQLite(); err != nil {
+		d.warn(at, "tenants get 503 while the SQLite file cannot be used: "+err.Error(), "a database with the table UM_TENANT")
 	}
 }
 

@@ -194,6 +194,8 @@ func load(path string, data []byte, changed time.Time, savedIn string) (*Config,
 	}
 	c.readFileFingerprints()
 	d.warnOldTenants(c)
+	d.warnOfDirectorySecrets(c)
+	d.warnOfAWSFiles()
 	d.setOrderedHosts(c)
 	c.Warnings = d.warnings.sortAndCompact()
 	return c, nil

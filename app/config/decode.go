@@ -24,6 +24,7 @@ type decoder struct {
 	lookupEnv    func(string) (string, bool)
 	environment  environment
 	filesToCheck []fileCheck
+	awsAccounts  []awsAccount
 	checked      map[[2]string]error   // see checkOnce
 	commands     []*command.Settings   // of all programs that Jetway starts
 	positions    map[any]*yaml.Node    // see at

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"fmt"
+	"path/filepath"
 	"strings"
 
 	"jetway/internal/problem"
@@ -66,6 +67,25 @@ func (d *decoder) checkSQL(s *directory.SQL) {
 	} else if err := s.Check(); err != nil {
 		e := problem.Of(err)
 		d.problem(cmp.Or(dsn, query, d.at(&s.Driver)), e.What, e.Want)
+	}
+}
+
+// warnOfDirectorySecrets tries the DSN and the token as the running program gets them.
+func (d *decoder) warnOfDirectorySecrets(c *Config) {
+	written := &c.Tenants.Directory
+	dir, err := c.TenantDirectoryWithSecrets()
+	if err != nil {
+		return // who opens the directory reports it
+	}
+	if s := dir.SQL; s != nil && s.Driver == directory.SQLite && s.DSNFile != "" {
+		d.trySQLite(d.at(&written.SQL.DSNFile), s)
+	}
+	if h := dir.HTTP; h != nil && strings.ContainsFunc(h.Token, func(r rune) bool { return r < ' ' && r != '\t' || r == 0x7f }) {
+		at, token := d.at(&written.HTTP.Token), "the token"
+		if h.TokenFile != "" {
+			at, token = d.at(&written.HTTP.TokenFile), "the token in "+quote(filepath.Base(h.TokenFile))
+		}
+		d.warn(at, token+" has a control character, so Jetway cannot send it, and tenants get 503", "only the token, without colours of a terminal")
 	}
 }
 

@@ -114,8 +114,8 @@ func checkWebhookSecret(path string) error {
 }
 
 func checkPasswords(data []byte) (ignored []error, err error) {
-	_, ignored, err = htpasswd.Usable(string(data))
-	return ignored, err
+	usable, ignored, err := htpasswd.Usable(string(data))
+	return append(ignored, htpasswd.OtherEncodings(usable)...), err
 }
 
 // sharedKeys is fileContent for a file that "jetway keygen" creates.

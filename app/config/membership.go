@@ -2,6 +2,7 @@ package config
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"net/netip"
 	"path/filepath"
@@ -16,6 +17,7 @@ import (
 	"jetway/discovery"
 	"jetway/discovery/source"
 	"jetway/internal/aws"
+	"jetway/internal/problem"
 )
 
 // checkGossip checks the gossip section, if there is one.
@@ -98,7 +100,7 @@ func (d *decoder) checkSources(c *Config) {
 		if a.TagValue != "" && a.TagKey == "" {
 			d.problem(d.at(&a.TagValue), "tag_value is given without tag_key", "the name of the tag in tag_key")
 		}
-		d.checkAWSAccount(&a.Account)
+		d.checkAWSAccount(d.at(a), &a.Account)
 	}
 	if k := c.Sources.Kubernetes; k != nil {
 		d.checkKubernetes(k)
@@ -131,17 +133,37 @@ func (d *decoder) checkSources(c *Config) {
 	}
 }
 
+// awsAccount is the account of the source or driver at a place.
+type awsAccount struct {
+	at *yaml.Node
+	*aws.Config
+}
+
 // checkAWSAccount checks which account of AWS a source or a driver uses.
-func (d *decoder) checkAWSAccount(a *aws.Config) {
+func (d *decoder) checkAWSAccount(at *yaml.Node, a *aws.Config) {
 	if (a.AccessKey == "") != (a.SecretKey == "") {
 		d.problem(cmp.Or(d.at(&a.AccessKey), d.at(&a.SecretKey)), "only one of access_key and secret_key is given", "both or none")
 	}
 	if a.AccessKey != "" && a.Profile != "" {
 		d.problem(d.at(&a.Profile), "access_key and profile are both given", "one of them")
 	}
-	d.commands = append(d.commands, &a.Settings)
+	d.commands, d.awsAccounts = append(d.commands, &a.Settings), append(d.awsAccounts, awsAccount{at, a})
 	if a.AccessKey == "" {
 		d.environment.addCredentials()
+	}
+}
+
+// warnOfAWSFiles reads the files of AWS. It only warns, because Jetway can run as another user, with other files.
+func (d *decoder) warnOfAWSFiles() {
+	seen := map[[2]string]bool{}
+	for _, a := range d.awsAccounts {
+		if account := [2]string{a.AccessKey, a.Profile}; !seen[account] {
+			seen[account] = true
+			for _, err := range a.Check(context.Background()) {
+				e := problem.Of(err)
+				d.warn(cmp.Or(d.at(&a.Profile), a.at, d.root), "a file of AWS is wrong: "+e.What, cmp.Or(e.Want, "files that the AWS CLI can use"))
+			}
+		}
 	}
 }
 

@@ -1,7 +1,6 @@
 package aws
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -9,7 +8,7 @@ import (
 	"fmt"
 	"io/fs"
 	"net/url"
-	"strings"
+	"os"
 	"time"
 
 	sdk "github.com/aws/aws-sdk-go-v2/aws"
@@ -103,15 +102,15 @@ func (c *Client) providerOptionsLocked(ctx context.Context, process *processProv
 		config.WithEC2RoleCredentialOptions(func(o *ec2rolecreds.Options) { o.Client = s.imds }),
 		config.WithEndpointCredentialOptions(func(o *endpointcreds.Options) {
 			*owner, o.HTTPClient = "the role of this container", s.http
-			if file := o.AuthorizationTokenProvider; file != nil { // it can end with a newline
-				o.AuthorizationTokenProvider = endpointcreds.TokenProviderFunc(func() (string, error) {
-					token, err := file.GetToken()
-					return strings.TrimSpace(token), err
-				})
+			if o.AuthorizationTokenProvider != nil {
+				o.AuthorizationTokenProvider = tokenFile(os.Getenv(containerTokenVariable))
 			}
 		}),
 		config.WithWebIdentityRoleCredentialOptions(func(o *stscreds.WebIdentityRoleOptions) {
-			*owner, o.RoleSessionName, o.TokenRetriever = "the role "+o.RoleARN, cmp.Or(o.RoleSessionName, "jetway"), trimmedToken{o.TokenRetriever}
+			*owner, o.RoleSessionName = "the role "+o.RoleARN, cmp.Or(o.RoleSessionName, "jetway")
+			if path, ok := o.TokenRetriever.(stscreds.IdentityTokenFile); ok {
+				o.TokenRetriever = tokenFile(path)
+			}
 		}),
 		config.WithAssumeRoleCredentialOptions(func(o *stscreds.AssumeRoleOptions) {
 			*owner, o.RoleSessionName = "the role "+o.RoleARN, cmp.Or(o.RoleSessionName, "jetway")
@@ -134,16 +133,6 @@ func (e ownEndpoints) ResolveEndpoint(id, region string, _ ...any) (found sdk.En
 		err = &sdk.EndpointNotFoundError{}
 	}
 	return found, err
-}
-
-// trimmedToken is a token in a file that can end with a newline.
-type trimmedToken struct {
-	stscreds.IdentityTokenRetriever
-}
-
-func (t trimmedToken) GetIdentityToken() ([]byte, error) {
-	token, err := t.IdentityTokenRetriever.GetIdentityToken()
-	return bytes.TrimSpace(token), err
 }
 
 func profileOf(cfg sdk.Config) (none config.SharedConfig) {

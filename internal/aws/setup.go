@@ -33,10 +33,13 @@ type setup struct {
 // load reads the environment and the profile. It sends no request.
 func (c *Client) load(ctx context.Context, more ...func(*config.LoadOptions) error) (sdk.Config, error) {
 	client := awshttp.NewBuildableClient().WithTimeout(requestTimeout).WithTransportOptions(func(t *http.Transport) { t.Proxy = c.proxy })
-	cfg, err := config.LoadDefaultConfig(ctx, append([]func(*config.LoadOptions) error{
-		config.WithRegion(c.cfg.Region), config.WithSharedConfigProfile(c.cfg.Profile), config.WithHTTPClient(client), config.WithLogger(logging.Nop{}),
-		config.WithRetryer(func() sdk.Retryer { return sdk.NopRetryer{} }), // the callers try again
-	}, more...)...)
+	cfg, err := withProfileFiles(func(configs, credentials []string) (sdk.Config, error) {
+		return config.LoadDefaultConfig(ctx, append([]func(*config.LoadOptions) error{
+			config.WithSharedConfigFiles(configs), config.WithSharedCredentialsFiles(credentials), c.cfg.withCABundle(ctx),
+			config.WithRegion(c.cfg.Region), config.WithSharedConfigProfile(c.cfg.Profile), config.WithHTTPClient(client), config.WithLogger(logging.Nop{}),
+			config.WithRetryer(func() sdk.Retryer { return sdk.NopRetryer{} }), // the callers try again
+		}, more...)...)
+	})
 	if err != nil {
 		err = fmt.Errorf("cannot use the profile or the variables of AWS: %w", err)
 	}

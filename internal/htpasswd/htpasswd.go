@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"golang.org/x/crypto/bcrypt"
 
@@ -87,6 +88,20 @@ func Usable(content string) (usable string, ignored []error, err error) {
 		}
 	}
 	return b.String(), ignored, nil
+}
+
+// OtherEncodings returns a note, like the error of Add, for each name that is not UTF-8. Such a user counts, because
+// some clients send the same bytes, but browsers do not.
+func OtherEncodings(usable string) (notes []error) {
+	if utf8.ValidString(usable) {
+		return nil
+	}
+	for l := range parse(usable) {
+		if !utf8.ValidString(l.name) {
+			notes = append(notes, problem.New(fmt.Sprintf("has a name that is not UTF-8 in line %d, so %s cannot log in with a browser", l.number, text.Quote(l.name)), "a file that is saved as UTF-8"))
+		}
+	}
+	return notes
 }
 
 func usableLine() string {
