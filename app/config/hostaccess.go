@@ -60,7 +60,7 @@ func (d *decoder) checkHostAccess(c *Config, clusters []clusterAt) {
 		if from := patternAbove(hosts, h.pattern); hasPath && from != nil {
 			d.compareHosts(from, h, h.pattern[len(name):])
 		}
-		var same []*clusterAt // one comparison with these is enough
+		var same []*clusterAt                    // one comparison with these is enough
 		for _, wider := range widerNames(name) { // the name counts before the path
 			for _, from := range guarded[[2]string{h.clusters[0].Service, wider}] {
 				folder := from.pattern[len(wider):]
