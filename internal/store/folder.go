@@ -2,6 +2,7 @@ package store
 
 import (
 	"bufio"
+	"cmp"
 	"crypto/rand"
 	"encoding/binary"
 	"errors"
@@ -15,6 +16,7 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 
 	"jetway/internal/files"
 )
@@ -38,11 +40,14 @@ type Folder struct {
 	taken    []string // files that never grow again, and all of which this process has in memory
 	damaged  []string // the same for files that were not whole
 	problems []string
+	isRobbed bool // somebody has removed a file with records that only this process has now
 }
 
 const (
 	fileMark   = "jetway store 1\n"
-	fileSuffix = ".log"
+	fileSuffix = ".records"
+	// namesFile lists the others, so that a reader notices if one is gone.
+	namesFile  = "files"
 	headSize   = 8 + 4
 	firstBatch = int64(len(fileMark) + headSize)
 	frameSize  = 4 + 4
@@ -59,13 +64,14 @@ func crc(parts ...[]byte) (sum uint32) {
 
 // Read implements Disk. It needs no right to write.
 func (f *Folder) Read(take func(batch []byte) error) (whole bool) {
-	list, err := f.openAll()
+	list, isComplete, err := f.openAll()
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
 		err = nil
 	}
-	if err == nil && len(list) == 0 && f.WasUsed {
-		if err = errors.New("its files are gone"); !f.ReadOnly && os.MkdirAll(f.Path, 0o700) == nil && os.WriteFile(filepath.Join(f.Path, "missing.refused"), nil, 0o600) == nil {
-			return false // Problems reports this file, also after a restart
+	if isComplete = isComplete && (len(list) > 0 || !f.WasUsed); err == nil && !isComplete {
+		// Problems reports this file, also after a restart.
+		if f.ReadOnly || os.MkdirAll(f.Path, 0o700) != nil || os.WriteFile(filepath.Join(f.Path, "missing.refused"), nil, 0o600) != nil {
+			err = errors.New("files are gone")
 		}
 	}
 	if err != nil {
@@ -81,7 +87,7 @@ func (f *Folder) Read(take func(batch []byte) error) (whole bool) {
 		}
 		file.Close()
 	}
-	return err == nil && len(f.damaged) == 0
+	return err == nil && isComplete && len(f.damaged) == 0
 }
 
 const mayLack = `orders such as suspensions, cutovers and revoked keys are missing, unless another load balancer has them; check "jetway orders"`
@@ -110,9 +116,23 @@ func (f *Folder) locked(how int, do func(dir *os.File) error) error {
 	return do(dir)
 }
 
-func (f *Folder) openAll() (list []*os.File, err error) {
+// noteNames writes namesFile, without the files that are about to go. The caller has locked the folder.
+func (f *Folder) noteNames(dir *os.File, except []string) error {
+	names, err := dir.Readdirnames(0)
+	names = slices.DeleteFunc(names, func(name string) bool {
+		return filepath.Ext(name) != fileSuffix || slices.Contains(except, filepath.Join(f.Path, name))
+	})
+	return cmp.Or(err, files.ReplaceText(filepath.Join(f.Path, namesFile), 0o600, time.Time{}, strings.Join(names, "\n")+"\n"))
+}
+
+func (f *Folder) openAll() (list []*os.File, isComplete bool, err error) {
+	isComplete = true
 	err = f.locked(syscall.LOCK_SH, func(dir *os.File) error {
 		names, err := dir.Readdirnames(0)
+		noted, _ := files.ReadMax(filepath.Join(f.Path, namesFile), 1<<20) // without it, less is noticed
+		for name := range strings.FieldsSeq(string(noted)) {
+			isComplete = isComplete && (filepath.Ext(name) != fileSuffix || slices.Contains(names, name))
+		}
 		for _, name := range names {
 			if filepath.Ext(name) != fileSuffix {
 				continue
@@ -124,7 +144,7 @@ func (f *Folder) openAll() (list []*os.File, err error) {
 		}
 		return err
 	})
-	return list, err
+	return list, isComplete, err
 }
 
 // readFile passes on all batches that are intact, and reports whether that is all that was ever confirmed.
@@ -207,10 +227,7 @@ func (f *Folder) Append(batch []byte) error {
 	if err := f.cutBack(); err != nil || len(batch) == 0 {
 		return err
 	}
-	if f.file != nil && !isLinked(f.file) { // somebody has removed or replaced the folder
-		return fmt.Errorf("%s is gone; restart Jetway", pathOf(f.file))
-	}
-	if f.file == nil {
+	if f.noticeRemoval(); f.file == nil {
 		file, length, err := f.create(slices.Values([][]byte{batch}))
 		f.file, f.length = file, length
 		return err
@@ -229,9 +246,16 @@ func (f *Folder) Append(batch []byte) error {
 	return nil
 }
 
-func isLinked(file *os.File) bool {
-	info, err := file.Stat()
-	return err != nil || info.Sys().(*syscall.Stat_t).Nlink > 0
+// noticeRemoval gives up a file that somebody has removed, or whose folder has been moved away.
+func (f *Folder) noticeRemoval() {
+	if f.file == nil {
+		return
+	}
+	open, _ := f.file.Stat()
+	if named, err := os.Stat(pathOf(f.file)); errors.Is(err, fs.ErrNotExist) || err == nil && !os.SameFile(open, named) {
+		f.Close()
+		f.length, f.tooLong, f.isRobbed = 0, false, true
+	}
 }
 
 // cutBack removes what a failed Append has written.
@@ -278,7 +302,11 @@ func (f *Folder) create(batches iter.Seq[[]byte]) (_ *os.File, length int64, err
 	}
 	if err == nil {
 		err = f.locked(syscall.LOCK_EX, func(dir *os.File) error {
-			return errors.Join(os.Rename(file.Name(), path), dir.Sync(), syncFolder(filepath.Dir(f.Path)))
+			if err := errors.Join(os.Rename(file.Name(), path), dir.Sync(), syncFolder(filepath.Dir(f.Path))); err != nil {
+				return err
+			}
+			f.noteNames(dir, nil) // an older list only notices less
+			return nil
 		})
 	}
 	if err != nil {
@@ -299,17 +327,27 @@ func syncFolder(path string) error {
 // pathOf returns the name of a file from create.
 func pathOf(file *os.File) string { return strings.TrimSuffix(file.Name(), ".new") }
 
-// Rewrite implements Disk. It is worth it if half of the files is outdated.
+// Rewrite implements Disk. It is worth it if half of the files is outdated, or if one is gone.
 func (f *Folder) Rewrite(size int64, begin func(func()), batches iter.Seq[[]byte]) (err error) {
-	var due bool
+	var due, isRobbed bool
+	defer func() {
+		if err != nil && isRobbed {
+			begin(func() { f.isRobbed = true })
+			err = &NotSavedError{err}
+		}
+	}()
 	begin(func() {
+		f.noticeRemoval()
 		used := f.length
 		for _, path := range f.taken {
 			if info, err := os.Stat(path); err == nil {
 				used += info.Size()
+			} else if errors.Is(err, fs.ErrNotExist) {
+				f.isRobbed = true
 			}
 		}
-		due = !f.ReadOnly && (used > 2*size+batchSize || len(f.taken) > filesMax || slices.ContainsFunc(f.damaged, exists))
+		isRobbed, f.isRobbed = f.isRobbed, false
+		due = !f.ReadOnly && (isRobbed || used > 2*size+batchSize || len(f.taken) > filesMax || slices.ContainsFunc(f.damaged, exists))
 		if !due || f.file == nil {
 			return
 		}
@@ -327,7 +365,11 @@ func (f *Folder) Rewrite(size int64, begin func(func()), batches iter.Seq[[]byte
 		return err
 	}
 	defer file.Close()
-	return f.locked(syscall.LOCK_EX, func(*os.File) error {
+	return f.locked(syscall.LOCK_EX, func(dir *os.File) error {
+		if err := f.noteNames(dir, slices.Concat(f.taken, f.damaged)); err != nil {
+			f.taken = append(f.taken, pathOf(file))
+			return err
+		}
 		for _, path := range f.taken {
 			os.Remove(path) // if this fails, the next start reads it again
 		}

@@ -24,8 +24,8 @@ func order(t *testing.T, table *Table, key, value string) {
 	}
 }
 
-func logs(dir string) []string {
-	list, _ := filepath.Glob(filepath.Join(dir, "*.log"))
+func filesIn(dir string) []string {
+	list, _ := filepath.Glob(filepath.Join(dir, "*"+fileSuffix))
 	return list
 }
 
@@ -36,10 +36,10 @@ func TestDamageIsNoticed(t *testing.T) {
 	for i := range 3 {
 		order(t, table, fmt.Sprint("key", i), "value")
 	}
-	whole, _ := os.ReadFile(logs(dir)[0])
+	whole, _ := os.ReadFile(filesIn(dir)[0])
 	copyDir := t.TempDir()
 	read := func(content []byte) (records int, problems string) {
-		os.WriteFile(filepath.Join(copyDir, "a.log"), content, 0o600)
+		os.WriteFile(filepath.Join(copyDir, "a"+fileSuffix), content, 0o600)
 		s, table := open(t, copyDir)
 		return table.Len(), strings.Join(s.Problems(), "\n")
 	}
@@ -63,9 +63,9 @@ func TestDamageIsReportedUntilItsFileIsRemoved(t *testing.T) {
 	_, table := open(t, dir)
 	order(t, table, "kept", "value")
 	order(t, table, "lost", "value")
-	info, _ := os.Stat(logs(dir)[0])
-	os.Truncate(logs(dir)[0], info.Size()-1)
-	if s, _ := open(t, dir); s.rewrite() != nil {
+	info, _ := os.Stat(filesIn(dir)[0])
+	os.Truncate(filesIn(dir)[0], info.Size()-1)
+	if s, _ := open(t, dir); s.rewrite(true) != nil {
 		t.Fatal("cannot rewrite")
 	}
 	s, table := open(t, dir)
@@ -88,12 +88,12 @@ func TestRewriteBesideAnotherProcess(t *testing.T) {
 	for i := range 30 {
 		order(t, next, "large", fmt.Sprint(i, strings.Repeat("x", 100_000)))
 	}
-	if err := s.rewrite(); err != nil {
+	if err := s.rewrite(true); err != nil {
 		t.Fatal(err)
 	}
 	order(t, next, "last", "1")
 	size := int64(0)
-	for _, path := range logs(dir) {
+	for _, path := range filesIn(dir) {
 		info, _ := os.Stat(path)
 		size += info.Size()
 	}
@@ -102,13 +102,35 @@ func TestRewriteBesideAnotherProcess(t *testing.T) {
 	}
 }
 
-func TestRemovedFolderIsNotSaving(t *testing.T) {
+// A running process writes removed files again. Otherwise the next one reports them.
+func TestRemovedFiles(t *testing.T) {
 	dir := t.TempDir()
-	_, table := open(t, dir)
-	order(t, table, "a", "1")
-	os.RemoveAll(dir)
-	if r, _ := table.Order(t.Context(), Order{Plan: Put(Record{Key: "b"})}); r.Lacking() == nil {
-		t.Error("an order in a removed file counts as saved")
+	begin := func(key string) (*Store, *Table) {
+		s, table := open(t, dir)
+		order(t, table, key, "1")
+		return s, table
+	}
+	s, _ := begin("a")
+	s.disk.(*Folder).Close()
+	s, table := begin("b")
+	for i, remove := range []func(){
+		func() { os.Remove(s.disk.(*Folder).taken[0]) },
+		func() { os.RemoveAll(dir) },
+		func() { order(t, table, "c", "1"); os.RemoveAll(dir); order(t, table, "d", "1") },
+		func() { order(t, table, "e", "1"); os.Rename(dir, filepath.Join(t.TempDir(), "moved")) },
+	} {
+		remove()
+		if err := s.rewrite(false); err != nil {
+			t.Fatal(err)
+		}
+		if next, got := open(t, dir); got.Len() != table.Len() || next.Problems() != nil {
+			t.Errorf("case %d: %d of %d records; %q", i, got.Len(), table.Len(), next.Problems())
+		}
+	}
+	begin("f")
+	os.Remove(filesIn(dir)[0])
+	if s, table := open(t, dir); len(s.Problems()) != 1 || table.Len() == 0 {
+		t.Errorf("%d records; %q", table.Len(), s.Problems())
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"math"
 	"slices"
 	"time"
 
@@ -18,7 +19,7 @@ type Disk interface {
 	// be there after a crash, but only until another Append succeeds.
 	Append(batch []byte) error
 	// Rewrite replaces the batches so far by these, if that is worth it for records of this size. It can run beside
-	// Append, and calls begin before it reads the first batch.
+	// Append, and calls begin before it reads the first batch. After a *NotSavedError, the disk lacks records.
 	Rewrite(size int64, begin func(func()), batches iter.Seq[[]byte]) error
 	// Problems says what Read has missed.
 	Problems() []string
@@ -131,7 +132,7 @@ func (t *Table) Update(mustSave bool, change func() ([]Record, error)) error {
 
 // keepSaved saves what nobody waits for, tries again after a failure, and keeps the files small.
 func (s *Store) keepSaved(ctx context.Context) {
-	var tidied time.Time
+	var tidied, rewriteAt time.Time
 	for logged, running := map[string]bool{}, true; running; {
 		running = loop.Pause(ctx, lookEvery)
 		if s.disk == nil || s.maySave() != nil {
@@ -146,9 +147,17 @@ func (s *Store) keepSaved(ctx context.Context) {
 		if running && time.Since(tidied) >= tidyEvery {
 			tidied = time.Now()
 			s.removeExpired()
-			if err := s.rewrite(); err != nil {
-				s.opts.Log.Warn().Err(err).Msg("cannot remove outdated orders from the files; nothing is lost")
-			}
+		}
+		if running && time.Now().Before(rewriteAt) {
+			continue
+		}
+		err := s.rewrite(running)
+		_, isRobbed := errors.AsType[*NotSavedError](err)
+		if s.isRobbed.Store(isRobbed); err == nil {
+			continue
+		}
+		if rewriteAt = time.Now().Add(tidyEvery); !isRobbed {
+			s.opts.Log.Warn().Err(err).Msg("cannot remove outdated orders from the files; nothing is lost")
 		}
 	}
 }
@@ -175,11 +184,14 @@ func (s *Store) logNotSaved(err error, logged map[string]bool) {
 	}
 }
 
-// rewrite lets the disk drop what is outdated.
-func (s *Store) rewrite() error {
+// rewrite lets the disk write again what it has lost. With tidy, it also drops what is outdated.
+func (s *Store) rewrite(tidy bool) error {
 	s.mu.Lock()
 	size := s.size
 	s.mu.Unlock()
+	if !tidy {
+		size = math.MaxInt64 / 4
+	}
 	betweenChanges := func(f func()) {
 		s.writing.Lock()
 		defer s.writing.Unlock()

@@ -84,6 +84,7 @@ type Store struct {
 	wake     chan struct{}
 	waiting  atomic.Bool
 	leaving  atomic.Bool
+	isRobbed atomic.Bool // files are gone, and cannot be written again
 
 	writing sync.Mutex // one change or save at a time; guards disk and failed; locked before mu
 	disk    Disk
@@ -112,7 +113,7 @@ func New(o Options) *Store {
 	}
 	s := &Store{opts: o, node: o.Self().Node, run: rand.Uint64() | 1, handlers: map[string]Handler{}, wake: make(chan struct{}, 1),
 		tables: map[string]*Table{}, links: map[string]*link{}, taken: map[string]map[string]uint64{}}
-	s.list = s.Table(Kind{Name: "balancer"})
+	s.list = s.Table(Kind{Name: "balancer", GoesFirst: true})
 	s.own = s.Table(Kind{Name: "folder", Reach: thisFolder})
 	s.Handle(topicCheck, s.answerCheck)
 	s.Handle(topicSettled, s.answerSettled)
@@ -171,6 +172,9 @@ func (s *Store) Problems() (lines []string) {
 	defer s.mu.Unlock()
 	if s.saveErr != nil && s.disk != nil && s.maySave() == nil {
 		lines = append(lines, "Jetway cannot save orders, so a restart forgets the newest ones, and no tenant can be paused: "+s.saveErr.Error())
+	}
+	if s.isRobbed.Load() {
+		lines = append(lines, "files of the store were removed, and Jetway cannot write them again; do not restart it until this is mended")
 	}
 	if !s.joined && !s.Waiting() && s.whyNotJoined != "" {
 		lines = append(lines, "this load balancer may lack orders, because it has not reached one that has them: "+s.whyNotJoined)

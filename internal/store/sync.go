@@ -333,7 +333,7 @@ func (s *Store) compare(ctx context.Context, c Contact, l *link) (at cursor, err
 	var lacking []byte
 	at.sent = s.newest()
 	for done := 0; done < shardCount || len(lacking) > 0; {
-		m := &message{First: (first + done) % shardCount, Count: shardCount - done, records: append(s.listed(), lacking...)}
+		m := &message{First: (first + done) % shardCount, Count: shardCount - done, records: append(s.first(far), lacking...)}
 		m.Sums, m.Most = s.checksums(far)
 		reply, sums, err := s.call(ctx, c, l, m)
 		switch {
@@ -356,15 +356,17 @@ func (s *Store) compare(ctx context.Context, c Contact, l *link) (at cursor, err
 	return at, nil
 }
 
-// listed encodes the entries of the list that are on.
-func (s *Store) listed() (records []byte) {
-	for shard := range shardCount {
-		s.list.byKey.each(shard, func(e *entry) bool {
-			if !e.Ended {
-				records = e.appendTo(records)
-			}
-			return true
-		})
+// first encodes the records that are on, of the kinds with GoesFirst.
+func (s *Store) first(far bool) (records []byte) {
+	for _, t := range s.allTables() {
+		for shard := 0; shard < shardCount && t.GoesFirst && t.travels(far); shard++ {
+			t.byKey.each(shard, func(e *entry) bool {
+				if !e.Ended {
+					records = e.appendTo(records)
+				}
+				return true
+			})
+		}
 	}
 	return records
 }
@@ -434,7 +436,7 @@ func (s *Store) answerComparison(m, reply *message, far bool) {
 			reply.Shards = append(reply.Shards, shard)
 		}
 	}
-	reply.records = s.appendShards(s.listed(), reply.Shards, far, nil)
+	reply.records = s.appendShards(s.first(far), reply.Shards, far, nil)
 }
 
 // syncDue begins an exchange with each contact that lacks changes, or has not been asked for some time.

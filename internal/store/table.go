@@ -18,6 +18,8 @@ type Kind struct {
 	Reach Reach
 	// Lifetime is how long a record is kept after its order; 0: for ever.
 	Lifetime time.Duration
+	// GoesFirst sends its few records with each part of a copy, because others make sense only with them.
+	GoesFirst bool
 	// Merge replaces rule 1. Its result must not depend on the order of records, or on repeats.
 	Merge func(a, b Record) Record
 	// Alias returns a second name of a record, for WithAlias. It must not allocate.

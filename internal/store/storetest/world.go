@@ -85,6 +85,8 @@ type Process struct {
 	Node  string
 	Ctx   context.Context // ends with the process
 	Value any             // for Setup
+	// AfterMerge is that of store.Options. Setup can set it.
+	AfterMerge func()
 
 	world  *World
 	folder *Folder
@@ -141,10 +143,10 @@ func (w *World) ProcessOf(h *Host) *Process {
 // Start starts a host that is down.
 func (w *World) Start(h *Host) *Process {
 	w.Lock()
-	p := &Process{Host: h, Node: h.Name + "-" + h.Folder.Digits, world: w, folder: h.Folder}
+	p := &Process{AfterMerge: func() {}, Host: h, Node: h.Name + "-" + h.Folder.Digits, world: w, folder: h.Folder}
 	w.Unlock()
 	p.Ctx, p.end = context.WithCancel(w.ctx)
-	p.Store = store.New(store.Options{Network: p, HasOthers: true,
+	p.Store = store.New(store.Options{AfterMerge: func() { p.AfterMerge() }, Network: p, HasOthers: true,
 		Self: func() store.Balancer {
 			return store.Balancer{Node: p.Node, Name: h.Name, Site: h.Site, Address: h.Name}
 		},
