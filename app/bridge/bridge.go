@@ -98,6 +98,20 @@ func (b *Bridge) copyTenant(o orders.Orders) {
 	}
 }
 
+// FollowTenants ends for the earlier release what a new tenant would inherit with its name.
+func (b *Bridge) FollowTenants() {
+	if !b.isActive.Load() {
+		return
+	}
+	for _, r := range b.book.all() {
+		if id := b.idOf(r.Tenant); id != 0 && r.InEffect() {
+			if ends := b.tenants().OfEarlierTenants(r.Tenant, id); ends.ChangedAt != 0 {
+				b.book.put(ends)
+			}
+		}
+	}
+}
+
 func (b *Bridge) tenants() *orders.Book { return b.Orders.Router.Table().Orders() }
 
 // takeRecords merges the records of tenants into the store.

@@ -56,7 +56,7 @@ func (lb *loadBalancer) newStore(cfg *config.Config) {
 		MaySave: k.maySave, AfterSave: k.oldFiles.AfterSave, NotSavedMessage: migrate.NotSavedMessage, OnWaiting: func() { k.book.Wake() }, Log: lb.log})
 	k.book = orders.NewBook(k.Store)
 	k.book.OnChange = k.onChange
-	k.book.SetSites(cfg.Proxy.Site, nil)
+	k.book.Site.Store(new(cfg.Proxy.Site))
 	k.Name, k.Node, k.Log, k.State, k.Held = cfg.Name, lb.node, lb.log, k.state, k.held
 	k.HasTenantsFile = func() bool { return lb.tenants.current().list != nil }
 	k.Add(order.Kinds()...)
@@ -150,6 +150,9 @@ func (k *orderKeeper) restore(dir string) {
 	for _, problem := range k.Store.Problems() {
 		lb.log.Error().Str("problem", problem).Msg("cannot read all orders; only other load balancers can still know them")
 	}
+	if was, _ := k.Store.Balancer(k.Store.NodeOfFolder()); was.Node != lb.node && was.Site != "" && was.Site != k.site() {
+		k.book.Disown()
+	}
 	f := &k.oldFiles
 	f.Dir, f.Orders, f.Usage, f.Keys, f.Site, f.SaveLeftKeys = dir, &k.Env, lb.usage, lb.tenants.revoked, k.site(), lb.saveCredentials
 	f.Import(k.Store.NodeOfFolder() == "" && len(k.Store.Problems()) == 0, cfg.Standby != nil)
@@ -206,11 +209,7 @@ func (k *orderKeeper) review(next *config.Config, hasChanged bool) {
 		at = k.tenantsAge.update(info.ModTime(), hasChanged)
 	}
 	if next != nil {
-		var sites []string
-		for _, s := range next.Proxy.Sites {
-			sites = append(sites, s.Name)
-		}
-		k.book.SetSites(next.Proxy.Site, sites)
+		k.book.Site.Store(new(next.Proxy.Site))
 		modified := next.ModifiedAt
 		if info, err := os.Stat(next.File); err == nil && !tenants.DirectoryPlaces() && info.ModTime().Before(modified) { // a new tenant moves nobody
 			modified = info.ModTime()
@@ -220,6 +219,7 @@ func (k *orderKeeper) review(next *config.Config, hasChanged bool) {
 	k.book.Review(orders.Directory{Tenants: tenants, At: at, HasChanged: hasChanged, WasRemoved: func(id tenant.ID) bool { return removed()[id] }})
 	if hasChanged {
 		k.lb.usage.FollowTenants(tenants.EachID)
+		k.bridge.FollowTenants()
 	}
 }
 

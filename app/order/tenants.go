@@ -74,6 +74,9 @@ func tenants() Kind {
 			cutoverID
 			without
 		}) (*OrderResult, error) {
+			if r := c.Router.Table().Orders().TakenAlong(strings.ToLower(in.Tenant)); r.Pause.ID == in.ID && r.Pause.To != "" { // renamed meanwhile
+				in.Tenant = c.nameOfToday(r.Tenant, r.ID)
+			}
 			return giveOrder(c, verb, orders.Order{Tenant: in.Tenant, ID: in.ID, Without: in.Without}, do)
 		})
 	}

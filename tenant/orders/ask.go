@@ -1,6 +1,7 @@
 package orders
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -20,6 +21,7 @@ type Question struct {
 	Tenant  string    `json:"tenant"`
 	ID      tenant.ID `json:"id,omitempty"`
 	Site    string    `json:"site,omitempty"`    // that has this ID
+	Key     string    `json:"key,omitempty"`     // of its record there
 	Refresh bool      `json:"refresh,omitempty"` // look the tenant up in the directory first
 	Reload  bool      `json:"reload,omitempty"`  // with Refresh: also load a changed configuration
 	Places  bool      `json:"places,omitempty"`  // fill in Answer.Places and Answer.Settled
@@ -78,7 +80,12 @@ type round struct {
 
 // ask gives all load balancers our records, takes theirs, and asks them about a tenant.
 func (d *Desk) ask(ctx context.Context, o *Order, q Question) (r round) {
-	q.Tenant, q.ID, q.Site = o.Tenant, o.TenantID, d.Book.site()
+	q.Tenant, q.ID, q.Site = o.Tenant, o.TenantID, *cmp.Or(d.Book.Site.Load(), new(""))
+	d.Book.each([]byte(o.Tenant), o.TenantID, func(key string, r Orders) {
+		if _, is := (&reader{string(r)}).identity(); is.ID == o.TenantID && !d.Book.isForeign(key) {
+			q.Key = cmp.Or(q.Key, key)
+		}
+	})
 	body, _ := json.Marshal(q) // it has only plain values
 	r.Round = d.Book.store.Ask(ctx, store.Question{Topic: Topic, Body: body, Without: o.Without})
 	if d.Book.Of([]byte(o.Tenant), o.TenantID) != "" {

@@ -20,8 +20,14 @@ type Book struct {
 	// FilesAt is when the configuration or the tenants file was last written, in Unix milliseconds.
 	FilesAt atomic.Int64
 
-	siteNames *store.Table             // that this site has had
-	ownSites  atomic.Pointer[[]string] // the same, with that of today in front
+	// Site is the name of this site, for questions; nil: there are none.
+	Site atomic.Pointer[string]
+
+	tagTable *store.Table
+	ownTags  atomic.Pointer[[]string] // see tags
+	// formerNames has for a name the orders that tenants took along when they gave it up. Other sites and earlier releases
+	// can still have them under that name.
+	formerNames *store.Table
 	// renamed has the tenants that have another name in our directory than in their record, or have had that. A peer with
 	// another directory can change the record back.
 	renamed atomic.Pointer[map[tenant.ID]string]
@@ -46,14 +52,14 @@ const KindName = "tenant_orders"
 // NewBook adds the kind to a store.
 func NewBook(s *store.Store) *Book {
 	b := &Book{store: s, paused: map[string]Orders{}}
-	b.ownSites.Store(&[]string{""})
+	b.ownTags.Store(new([]string))
 	b.renamed.Store(new(map[tenant.ID]string))
-	b.siteNames = s.Table(store.Kind{Name: "site_name", Reach: store.OneSite, Changed: func(_, _ store.Record, _ store.Origin) { b.useSiteNames(nil) }})
-	b.table = s.Table(store.Kind{Name: KindName, Changed: b.use,
-		Alias: func(r store.Record) string { return Orders(r.Value).Tenant() },
-		Merge: func(x, y store.Record) store.Record {
-			return Orders(x.Value).Decode().Merged(Orders(y.Value).Decode()).stored(x.Key)
-		}})
+	merge := func(x, y store.Record) store.Record {
+		return Orders(x.Value).Decode().Merged(Orders(y.Value).Decode()).stored(x.Key)
+	}
+	b.tagTable = s.Table(store.Kind{Name: "directory_tag", Reach: store.OneSite, GoesFirst: true, Changed: b.useTags})
+	b.formerNames = s.Table(store.Kind{Name: "former_name", Reach: store.OneSite, Merge: merge})
+	b.table = s.Table(store.Kind{Name: KindName, Changed: b.use, Merge: merge, Alias: func(r store.Record) string { return Orders(r.Value).Tenant() }})
 	return b
 }
 
@@ -128,19 +134,21 @@ func (b *Book) DomainOf(o Orders, service string) string {
 
 // each calls f with the records that count for a tenant, and their keys.
 func (b *Book) each(name []byte, id tenant.ID, f func(key string, o Orders)) {
-	hasID, hasOwn, hasForeign := false, false, false
+	hasID, hasOwn, hasForeign, tags := false, false, false, b.tags()
 	b.table.WithAlias(name, func(r store.Record) {
 		_, is := (&reader{r.Value}).identity()
-		if b.isForeign(r.Key) {
+		switch {
+		case b.isForeign(r.Key):
 			hasForeign = true
-		} else if hasID = hasID || is.ID == id; is.countsForName(id) && !b.isRenamedHere(is.ID, name, id) {
-			hasOwn = hasOwn || strings.HasPrefix(r.Key, keyOfID)
+		case id > 0 && is.ID == id && len(tags) > 1: // see below
+		case is.countsForName(id) && !b.isRenamedHere(is.ID, name, id):
+			hasID, hasOwn = hasID || is.ID == id, hasOwn || strings.HasPrefix(r.Key, keyOfID)
 			f(r.Key, Orders(r.Value))
 		}
 	})
-	for sites := *b.ownSites.Load(); id > 0 && !hasID && len(sites) > 0; sites = sites[1:] { // it can have been renamed
+	for i := 0; id > 0 && !hasID && i < len(tags); i++ { // it can have been renamed
 		var buf [96]byte
-		if r := b.table.GetBytes(appendKey(buf[:0], id, sites[0])); r.Key != "" {
+		if r := b.table.GetBytes(appendKey(buf[:0], id, tags[i])); r.Key != "" && !(hasOwn && b.isJoined(r)) {
 			hasOwn = true
 			f(r.Key, Orders(r.Value))
 		}
@@ -152,6 +160,26 @@ func (b *Book) each(name []byte, id tenant.ID, f func(key string, o Orders)) {
 			}
 		})
 	}
+}
+
+// twinOf returns the record that an ID has with an earlier tag than in this key.
+func (b *Book) twinOf(key string, id tenant.ID) (r store.Record) {
+	for _, tag := range b.tags() {
+		var buf [96]byte
+		other := appendKey(buf[:0], id, tag)
+		if string(other) == key {
+			break
+		} else if r = b.table.GetBytes(other); r.Key != "" {
+			break
+		}
+	}
+	return r
+}
+
+// isJoined reports whether a record has passed its orders on to its twin.
+func (b *Book) isJoined(r store.Record) bool {
+	_, is := (&reader{r.Value}).identity()
+	return is.IsPassedOn && b.twinOf(r.Key, is.ID).Key != ""
 }
 
 // Get returns the record of a tenant, which can be empty. The arguments are those of Of.
@@ -228,7 +256,8 @@ func (b *Book) Merge(idOf func(name string) tenant.ID, records ...*Record) {
 			continue
 		}
 		id := idOf(r.Tenant)
-		r = b.withoutEarlierTenants(r, id)
+		r = r.Merged(r) // a copy
+		r.remove(b.OfEarlierTenants(r.Tenant, id))
 		if now := b.Get(r.Tenant, id); !now.Merged(r).sameOrders(now) {
 			b.table.Take(store.Elsewhere, b.writes(r.Tenant, id, r, false)...)
 		}

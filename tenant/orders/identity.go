@@ -18,7 +18,7 @@ import (
 // it is safer to hold too much: the directory may be down, or may have changed the ID by mistake. Only if the tenant was
 // seen to be gone does a new one with its name and another ID begin clean.
 
-// The key of a record is one of these, and then the name, or the ID and the site that has made the record, as text.
+// The key of a record is one of these, and then the name, or the ID and the tag of its site, as text.
 const (
 	keyOfID   = "id/"
 	keyOfName = "name/"
@@ -34,11 +34,8 @@ type Identity struct {
 	Links      string // keys of the records that other sites have of the tenant, sorted and with spaces between them
 }
 
-func appendKey(key []byte, id tenant.ID, site string) []byte {
-	if key = strconv.AppendInt(append(key, keyOfID...), int64(id), 10); site != "" {
-		key = append(append(key, '@'), site...)
-	}
-	return key
+func appendKey(key []byte, id tenant.ID, tag string) []byte {
+	return append(append(strconv.AppendInt(append(key, keyOfID...), int64(id), 10), '@'), tag...)
 }
 
 // countsForName reports whether a record counts for the tenant that has its name, and this ID.
@@ -83,8 +80,8 @@ func (b *Book) writes(name string, id tenant.ID, more *Record, keep bool) (list 
 	})
 	key := keyOfName + name
 	if keys := slices.Sorted(maps.Keys(current)); id > 0 {
-		key = string(appendKey(nil, id, b.site()))
-		if i := slices.IndexFunc(keys, func(k string) bool { return current[k].ID == id && !current[k].IsPassedOn }); i >= 0 {
+		key = b.newKey(id)
+		if i := slices.IndexFunc(keys, func(k string) bool { return current[k].ID == id }); i >= 0 {
 			key = keys[i]
 		}
 	} else if id == 0 && len(keys) == 1 {
@@ -96,6 +93,9 @@ func (b *Book) writes(name string, id tenant.ID, more *Record, keep bool) (list 
 	case id > 0 && own.ID == id && !own.IsPassedOn && b.isStale(own):
 		next.Tenant = own.Tenant
 	case own.Tenant != name || own.IsPassedOn || id != 0 && (own.ID != id || own.IsGone):
+		if own.Tenant != name && own.Tenant != "" {
+			b.formerNames.Take(store.Here, own.stored(own.Tenant))
+		}
 		next.Identity = Identity{ID: cmp.Or(id, own.ID), Changes: b.nextChange(own)}
 	}
 	next.Links = links
@@ -109,14 +109,48 @@ func (b *Book) writes(name string, id tenant.ID, more *Record, keep bool) (list 
 	return list
 }
 
-// withoutEarlierTenants takes from a record that has only a name what was ordered for earlier tenants with that name.
-func (b *Book) withoutEarlierTenants(r *Record, id tenant.ID) *Record {
-	r = r.Merged(r) // a copy
-	b.table.WithAlias([]byte(r.Tenant), func(stored store.Record) {
-		if earlier := Orders(stored.Value).Decode(); earlier.IsGone && !earlier.IsPassedOn && !earlier.countsForName(id) {
-			r.remove(earlier)
+// TakenAlong returns the orders that tenants had when they gave up a name, with the ID of the last one.
+func (b *Book) TakenAlong(name string) *Record { return Orders(b.formerNames.Get(name).Value).Decode() }
+
+// OfEarlierTenants returns what would end the orders that earlier tenants have left under a name.
+func (b *Book) OfEarlierTenants(name string, id tenant.ID) *Record {
+	all := b.TakenAlong(name)
+	b.table.WithAlias([]byte(name), func(stored store.Record) {
+		if r := Orders(stored.Value).Decode(); r.IsGone && !r.IsPassedOn && !r.countsForName(id) {
+			all = all.Merged(r)
 		}
 	})
+	all.Tenant, all.Identity = name, Identity{}
+	if id != 0 { // it can have got its name back
+		own := b.Get(name, id)
+		maps.DeleteFunc(all.Places, func(service string, p Place) bool { return p == own.Places[service] })
+		maps.DeleteFunc(all.States, func(service string, s State) bool { return s == own.States[service] })
+		if all.Pause.Number == own.Pause.Number {
+			all.Pause = Pause{}
+		}
+	}
+	return all.ended()
+}
+
+// wasTakenAlong reports whether a renamed tenant has all orders of a record. A peer can have imported them by the former name.
+func (b *Book) wasTakenAlong(stored store.Record) bool {
+	r := Orders(stored.Value).Decode()
+	former := b.formerNames.Get(r.Tenant)
+	r.remove(Orders(former.Value).Decode().ended())
+	return former.Key != "" && r.Last() == 0
+}
+
+// ended returns the ends of the orders of a record, which is changed. Any later order outranks them.
+func (r *Record) ended() *Record {
+	for service, p := range r.Places {
+		r.Places[service] = Place{Number: p.Number + 1}
+	}
+	for service, s := range r.States {
+		r.States[service] = State{Number: s.Number + 1}
+	}
+	if r.Pause.IsOn() {
+		r.Pause.Phase = Resumed
+	}
 	return r
 }
 
@@ -173,7 +207,7 @@ func (b *Book) Review(d Directory) {
 	} else if d.Tenants.HasDirectory() {
 		records = b.table.Select(func(r store.Record) bool {
 			name, is := (&reader{r.Value}).identity()
-			return is.ID == 0 || is.IsGone || b.isForeign(r.Key) || idOf(name) != is.ID
+			return is.ID == 0 || is.IsGone || b.isForeign(r.Key) || idOf(name) != is.ID || b.twinOf(r.Key, is.ID).Key != ""
 		})
 	}
 	astray := map[tenant.ID]store.Record{} // whose name does not have their ID
@@ -182,10 +216,19 @@ func (b *Book) Review(d Directory) {
 		name, is := (&reader{r.Value}).identity()
 		switch f := d.Tenants.Peek(name); {
 		case is.IsPassedOn || !d.Tenants.HasDirectory():
+		case is.ID == 0 && b.wasTakenAlong(r):
+			left := Orders(r.Value).Decode()
+			left.IsPassedOn = true
+			b.table.Take(store.Here, left.stored(r.Key))
 		case f.Identity() > 0 && is.ID <= 0 && is.countsForName(f.ID):
 			b.table.Take(store.Here, b.writes(name, f.ID, &Record{}, false)...)
 		case b.isForeign(r.Key):
 			b.copyForeign(r, idOf)
+		case is.ID > 0 && b.twinOf(r.Key, is.ID).Key != "":
+			twin := b.twinOf(r.Key, is.ID)
+			both, own := Orders(twin.Value).Decode().Merged(Orders(r.Value).Decode()), Orders(r.Value).Decode()
+			own.IsPassedOn = true
+			b.table.Take(store.Here, both.stored(twin.Key), own.stored(r.Key))
 		case f.Identity() == is.ID && is.ID != 0:
 			if is.IsGone && d.HasChanged {
 				b.rename(r, name, false)
@@ -201,8 +244,7 @@ func (b *Book) Review(d Directory) {
 	for _, r := range slices.AppendSeq(plain, maps.Values(astray)) {
 		name, is := (&reader{r.Value}).identity()
 		f := d.Tenants.Peek(name)
-		isRemoved := d.HasChanged && (f.Outcome == tenant.Unknown || d.WasRemoved != nil && d.WasRemoved(is.ID))
-		if !is.IsGone && (isRemoved || f.Identity() > 0 && b.isGoneElsewhere(is)) {
+		if !is.IsGone && d.HasChanged && (f.Outcome == tenant.Unknown || d.WasRemoved != nil && d.WasRemoved(is.ID)) {
 			is.IsGone = b.rename(r, name, true)
 			r = b.table.Get(r.Key)
 		}
@@ -252,9 +294,12 @@ func (b *Book) followRenames(d Directory, astray map[tenant.ID]store.Record) {
 }
 
 func (b *Book) rename(r store.Record, name string, isGone bool) (done bool) {
-	next := Orders(r.Value).Decode()
+	next := Orders(b.table.Get(r.Key).Value).Decode()
 	if b.isStale(next) {
 		return false
+	}
+	if next.Tenant != name {
+		b.formerNames.Take(store.Here, next.stored(next.Tenant))
 	}
 	next.Tenant, next.IsGone, next.Changes = name, isGone, b.nextChange(next)
 	b.table.Take(store.Here, next.stored(r.Key))

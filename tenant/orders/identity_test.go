@@ -81,7 +81,7 @@ func TestEarlierReleaseAndNamesake(t *testing.T) {
 	b := NewBook(store.New(store.Options{}))
 	r := &Record{Tenant: "bolt", ChangedAt: 1, States: map[string]State{"": {Number: 5, State: tenant.Suspended}}}
 	b.Merge(func(string) tenant.ID { return 1 }, r)
-	b.rename(b.table.Get(keyOfID+"1"), "bolt", true)
+	b.rename(b.table.Get(b.newKey(1)), "bolt", true)
 	if b.Merge(func(string) tenant.ID { return 2 }, r); b.Get("bolt", 2).InEffect() {
 		t.Errorf("%+v", b.Get("bolt", 2))
 	}
@@ -90,8 +90,6 @@ func TestEarlierReleaseAndNamesake(t *testing.T) {
 // TestSitesWithOtherIDs: each site follows its own directory, and has the orders of both.
 func TestSitesWithOtherIDs(t *testing.T) {
 	eu, us := NewBook(store.New(store.Options{})), NewBook(store.New(store.Options{}))
-	eu.SetSites("eu", nil)
-	us.SetSites("us", nil)
 	ids := map[*Book]map[string]tenant.ID{eu: {"bolt": 2}, us: {"bolt": 3, "core": 2}}
 	order := func(b *Book, name string, number int64, state tenant.State) {
 		b.table.Take(store.Here, b.writes(name, ids[b][name], &Record{ChangedAt: number, States: map[string]State{"": {Number: number, State: state}}}, false)...)
@@ -103,7 +101,7 @@ func TestSitesWithOtherIDs(t *testing.T) {
 	expect := func(b *Book, name string, want tenant.State) {
 		t.Helper()
 		if got := b.Get(name, ids[b][name]).StateIn("").State; got != want {
-			t.Errorf("%s at %s is %s, want %s", name, b.site(), got, want)
+			t.Errorf("%s at %s is %s, want %s", name, b.tags(), got, want)
 		}
 	}
 	order(eu, "bolt", 1, tenant.Suspended)
@@ -111,14 +109,14 @@ func TestSitesWithOtherIDs(t *testing.T) {
 	expect(us, "core", tenant.Active)
 
 	ids[eu] = map[string]tenant.ID{"volt": 2, "bolt": 9}
-	eu.rename(eu.table.Get("id/2@eu"), "volt", false)
+	eu.rename(eu.table.Get(eu.newKey(2)), "volt", false)
 	order(us, "core", 2, tenant.ReadOnly)
 	expect(eu, "volt", tenant.Suspended)
 	expect(eu, "bolt", tenant.Active)
 	expect(us, "bolt", tenant.Suspended)
 
 	ids[us] = map[string]tenant.ID{"volt": 3, "bolt": 4, "core": 2}
-	us.rename(us.table.Get("id/3@us"), "volt", false)
+	us.rename(us.table.Get(us.newKey(3)), "volt", false)
 	order(eu, "bolt", 3, tenant.Maintenance)
 	order(us, "volt", 4, tenant.ReadOnly)
 	for _, b := range []*Book{eu, us} {
@@ -133,7 +131,6 @@ func TestSitesWithOtherIDs(t *testing.T) {
 // TestSiteWithoutRecord: the orders of two other sites count by the name, also if one of those has removed the tenant.
 func TestSiteWithoutRecord(t *testing.T) {
 	b := NewBook(store.New(store.Options{}))
-	b.SetSites("ap", nil)
 	for key, other := range map[string]string{"id/2@eu": "id/3@us", "id/3@us": "id/2@eu"} {
 		r := &Record{Tenant: "bolt", ChangedAt: 1, Identity: Identity{ID: 2, IsGone: true, Links: other}, States: map[string]State{"": {Number: 1, State: tenant.Suspended}}}
 		b.table.Take(store.OtherSite, r.stored(key))
@@ -143,57 +140,129 @@ func TestSiteWithoutRecord(t *testing.T) {
 	}
 }
 
-// TestNamesakeAmongOthers: a new tenant with an old name begins clean, whatever peers and other sites still think.
-func TestNamesakeAmongOthers(t *testing.T) {
-	var a, b *Book
-	review := func(b *Book, directory string, hasChanged bool) {
-		b.Review(Directory{Tenants: directoryOf(directory), HasChanged: hasChanged})
-	}
-	tell := func(from, to *Book) {
+// place is a load balancer with its directory.
+type place struct {
+	*Book
+	tenants *tenant.Resolver
+}
+
+func newPlace(directory string) *place {
+	return &place{NewBook(store.New(store.Options{})), directoryOf(directory)}
+}
+
+func (p *place) idOf(name string) tenant.ID {
+	f := p.tenants.Peek(name)
+	return f.Identity()
+}
+
+func (p *place) use(directory string) {
+	p.tenants = directoryOf(directory)
+	p.Review(Directory{Tenants: p.tenants, HasChanged: true})
+}
+
+func (p *place) order(name string, number int64, state tenant.State) {
+	p.table.Take(store.Here, p.writes(name, p.idOf(name), &Record{ChangedAt: number, States: map[string]State{"": {Number: number, State: state}}}, false)...)
+}
+
+// meet exchanges the records, as peers or as sites.
+func meet(a, b *place, arePeers bool) {
+	for _, way := range [][2]*place{{a, b}, {b, a}, {a, b}, {b, a}} {
+		from, to := way[0], way[1]
+		if arePeers {
+			to.tagTable.Take(store.Elsewhere, slices.Collect(from.tagTable.All())...)
+			to.formerNames.Take(store.Elsewhere, slices.Collect(from.formerNames.All())...)
+		}
 		to.table.Take(store.Elsewhere, slices.Collect(from.table.All())...)
-		to.CopyArrived(func(string) tenant.ID { return 1 })
+		to.CopyArrived(to.idOf)
+		to.Review(Directory{Tenants: to.tenants})
 	}
-	begin := func(sites ...string) {
-		a, b = NewBook(store.New(store.Options{})), NewBook(store.New(store.Options{}))
-		if len(sites) > 0 {
-			a.SetSites(sites[0], sites)
-			b.SetSites(sites[1], sites)
+}
+
+// expect checks the states of tenants, such as "bolt=suspended". Reading them must not allocate.
+func (p *place) expect(t *testing.T, states string) {
+	t.Helper()
+	for entry := range strings.FieldsSeq(states) {
+		name, want, _ := strings.Cut(entry, "=")
+		text, id := []byte(name), p.idOf(name)
+		if got := p.Of(text, id).StateIn("").State.String(); got != want {
+			t.Errorf("%s is %s, want %s", name, got, want)
 		}
-		a.Merge(func(string) tenant.ID { return 1 }, &Record{Tenant: "bolt", ChangedAt: 1, States: map[string]State{"": {Number: 1, State: tenant.Suspended}}})
-		tell(a, b)
-		tell(b, a)
-	}
-	expect := func(what string, b *Book, name string, id tenant.ID, want bool) {
-		t.Helper()
-		if got := b.Get(name, id).InEffect(); got != want {
-			t.Errorf("%s: %s=%d is suspended: %v", what, name, id, got)
+		if testing.AllocsPerRun(1, func() { p.Of(text, id) }) > 0 {
+			t.Errorf("reading %s allocates", name)
 		}
 	}
+}
 
-	begin()
-	review(a, "volt=1 bolt=2", true)
-	tell(a, b)
-	review(b, "bolt=1 core=3", true)
-	tell(b, a)
-	expect("a peer has edited its old file", a, "bolt", 2, false)
-	expect("a peer has edited its old file", a, "volt", 1, true)
+func TestPeerEditsItsOldFile(t *testing.T) {
+	a, b := newPlace("bolt=1"), newPlace("bolt=1")
+	a.order("bolt", 10, tenant.Suspended)
+	a.use("volt=1 bolt=2")
+	meet(a, b, true)
+	b.use("bolt=1 core=3")
+	meet(a, b, true)
+	a.expect(t, "volt=suspended bolt=active")
+}
 
-	begin("eu", "us")
-	review(a, "core=3", true)
-	review(b, "bolt=2", true)
-	expect("only the ID is new", b, "bolt", 2, true)
-	tell(a, b)
-	review(b, "bolt=2", false)
-	expect("the site was away during the removal", b, "bolt", 2, false)
+func TestPeersBeginApart(t *testing.T) {
+	for range 20 { // their tags are random
+		a, b := newPlace("bolt=1 core=2"), newPlace("bolt=1 core=2")
+		a.order("bolt", 10, tenant.ReadOnly)
+		b.order("bolt", 20, tenant.Suspended)
+		b.order("core", 10, tenant.ReadOnly)
+		meet(a, b, true)
+		a.use("volt=1 more=2 bolt=3")
+		b.use("volt=1 more=2 bolt=3")
+		meet(a, b, true)
+		a.expect(t, "volt=suspended more=read-only bolt=active")
+		a.order("volt", 30, tenant.Active)
+		meet(a, b, true)
+		b.expect(t, "volt=active more=read-only bolt=active")
+	}
+}
 
-	for _, sites := range [][]string{{""}, {"europe", "us"}} {
-		begin("eu", "us")
-		a.SetSites(sites[0], sites[:len(sites)/2*2])
-		review(a, "volt=1", true)
-		expect("the site has another name", a, "volt", 1, true)
-		review(a, "core=3", true)
-		review(a, "bolt=2 volt=4", true)
-		expect("the site has another name", a, "bolt", 2, false)
-		expect("the site has another name", a, "volt", 4, false)
+func TestInstallationsBecomeSites(t *testing.T) {
+	a, b := newPlace("bolt=1 core=2"), newPlace("core=1 bolt=2")
+	a.order("bolt", 10, tenant.Suspended)
+	b.order("core", 20, tenant.ReadOnly)
+	meet(a, b, false)
+	a.expect(t, "bolt=suspended core=read-only")
+	b.expect(t, "bolt=suspended core=read-only")
+}
+
+// TestSiteLosesItsFolder: nobody updates its former records, and no namesake gets them.
+func TestSiteLosesItsFolder(t *testing.T) {
+	a, b := newPlace("bolt=1"), newPlace("bolt=1")
+	a.order("bolt", 10, tenant.Suspended)
+	meet(a, b, false)
+	a = newPlace("bolt=1")
+	meet(a, b, false)
+	a.expect(t, "bolt=suspended")
+	b.order("bolt", 20, tenant.ReadOnly)
+	meet(a, b, false)
+	for _, p := range []*place{a, b} {
+		p.use("volt=1 bolt=2")
+		meet(a, b, false)
+		p.expect(t, "volt=read-only bolt=active")
+	}
+}
+
+// TestEarlierReleaseAndRename: it keeps the orders under the former name, and gets their ends when a new tenant has that.
+func TestEarlierReleaseAndRename(t *testing.T) {
+	p := newPlace("bolt=1")
+	p.order("bolt", 10, tenant.Suspended)
+	theirs := p.Get("bolt", 1)
+	p.use("volt=1")
+	p.Merge(p.idOf, theirs)
+	upgraded := newPlace("volt=1")
+	upgraded.Merge(upgraded.idOf, theirs)
+	meet(p, upgraded, true)
+	p.use("volt=1 bolt=2")
+	if theirs = theirs.Merged(p.OfEarlierTenants("bolt", 2)); theirs.InEffect() {
+		t.Errorf("the earlier release has %+v", theirs)
+	}
+	p.expect(t, "volt=suspended bolt=active")
+	p.use("bolt=1")
+	if ends := p.OfEarlierTenants("bolt", 1); len(ends.States) > 0 {
+		t.Errorf("the tenant would lose its own orders: %+v", ends)
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"jetway/internal/store"
 	"jetway/internal/store/storetest"
+	"jetway/tenant"
 )
 
 // world has load balancers that crash, lose messages and fill their disks, and one tenant whose domains each have their own data.
@@ -46,7 +47,7 @@ func domainOf(o Orders) string {
 
 func (w *world) setUp(s *storetest.Process) {
 	p := &process{Process: s, desk: Desk{NewBook(s.Store)}}
-	s.Value = p
+	s.Value, s.AfterMerge = p, func() { p.desk.Book.CopyArrived(func(string) tenant.ID { return 1 }) }
 	s.Store.Handle(Topic, func(context.Context, []byte) ([]byte, error) {
 		w.Sleep(5 * time.Millisecond)
 		return json.Marshal(Answer{Load: Load{InFlight: int(p.inFlight.Load())}, Plan: Plan{From: map[string]string{"app": domainOf(p.orders())}, HasMembers: true}})
@@ -203,7 +204,7 @@ func playScene(t *testing.T, seed uint64) (moved, written int) {
 		t.Error(err)
 	}
 	for _, h := range w.Hosts {
-		if p := w.processOf(h); !w.request(p) || p.orders() != first.orders() {
+		if p := w.processOf(h); !w.request(p) || !p.orders().Decode().sameOrders(first.orders().Decode()) {
 			t.Errorf("%s has %+v, and the first one %+v", h.Name, p.orders().Decode(), first.orders().Decode())
 		}
 	}

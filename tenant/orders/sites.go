@@ -1,7 +1,7 @@
 package orders
 
 import (
-	"cmp"
+	"crypto/rand"
 	"slices"
 	"strings"
 
@@ -13,41 +13,42 @@ import (
 // its name. Each site has its own record of it, and copies into that the orders of the others, so that they follow a rename.
 // Until then, their records count by the name. Identity.Links only keeps a site from getting back, under a former name, what it
 // has itself.
+//
+// The key of a record has a random tag beside the ID, which says in whose directory that ID counts. Only peers share their
+// tags. The name of the site would not do: it can change, and two installations without one can become sites.
 
-// SetSites says what this site is called, and all sites; both can be empty. A site that is renamed, or no longer has
-// others, keeps the records that it has made.
-func (b *Book) SetSites(own string, all []string) {
-	for _, name := range all {
-		if old := b.siteNames.Get(name); old.IsOn() != (name == own) { // the folder can be a copy from another site
-			b.siteNames.Take(store.Here, store.Record{Key: name, Version: store.Version{Number: old.Number + 1}, Ended: name != own})
+// tags returns those of this site, sorted. There are several only if peers made their first records apart.
+func (b *Book) tags() []string { return *b.ownTags.Load() }
+
+func (b *Book) useTags(_, _ store.Record, _ store.Origin) {
+	var tags []string
+	for r := range b.tagTable.All() {
+		if r.IsOn() {
+			tags = append(tags, r.Key)
 		}
 	}
-	b.useSiteNames(&own)
+	slices.Sort(tags)
+	b.ownTags.Store(&tags)
 }
 
-// useSiteNames sets ownSites. now is the name in the configuration; nil: it has not changed.
-func (b *Book) useSiteNames(now *string) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	names := []string{*cmp.Or(now, new(b.site()))}
-	for r := range b.siteNames.All() {
-		if r.IsOn() && r.Key != names[0] {
-			names = append(names, r.Key)
-		}
+// newKey returns the key for the first record of an ID.
+func (b *Book) newKey(id tenant.ID) string {
+	if len(b.tags()) == 0 {
+		b.tagTable.Take(store.Here, store.Record{Key: strings.ToLower(rand.Text()[:6]), Version: store.Version{Number: 1}})
 	}
-	b.ownSites.Store(&names)
+	return string(appendKey(nil, id, b.tags()[0]))
 }
 
-func (b *Book) site() string { return (*b.ownSites.Load())[0] }
-
-// siteOf returns the site of a key with an ID; empty: it is from before there were sites.
-func siteOf(key string) string {
-	_, site, _ := strings.Cut(key, "@")
-	return site
+// Disown makes all records those of another site, from which the folder is a copy.
+func (b *Book) Disown() {
+	for _, tag := range b.tags() {
+		b.tagTable.Take(store.Here, store.Record{Key: tag, Version: store.Version{Number: 2}, Ended: true})
+	}
 }
 
 func (b *Book) isForeign(key string) bool {
-	return strings.HasPrefix(key, keyOfID) && !slices.Contains(*b.ownSites.Load(), siteOf(key))
+	_, tag, _ := strings.Cut(key, "@")
+	return strings.HasPrefix(key, keyOfID) && !slices.Contains(b.tags(), tag)
 }
 
 func joinLinks(a, b string) string {
@@ -64,20 +65,8 @@ func (b *Book) isCopied(r store.Record) (is bool) {
 		_, ours := (&reader{own.Value}).identity()
 		is = is || !b.isForeign(own.Key) && slices.Contains(strings.Fields(ours.Links), r.Key)
 	})
-	for link := range strings.FieldsSeq(identity.Links) {
-		is = is || siteOf(link) != "" && !b.isForeign(link)
-	}
-	return is
-}
-
-// isGoneElsewhere reports whether another site has seen the tenant of a record go.
-func (b *Book) isGoneElsewhere(own Identity) bool {
-	for link := range strings.FieldsSeq(own.Links) {
-		if _, is := (&reader{b.table.Get(link).Value}).identity(); is.IsGone && b.isForeign(link) {
-			return true
-		}
-	}
-	return false
+	return is || b.formerNames.Get(name).Number >= r.Number && r.Number != 0 ||
+		slices.ContainsFunc(b.tags(), func(tag string) bool { return strings.Contains(identity.Links+" ", "@"+tag+" ") })
 }
 
 // CopyArrived copies the orders that have come from other sites since the last call. idOf returns the second argument of Of.
@@ -94,8 +83,8 @@ func (b *Book) CopyArrived(idOf func(name string) tenant.ID) {
 }
 
 // CopyFor tries again for one tenant of another site, whose ID here may have become known.
-func (b *Book) CopyFor(id tenant.ID, site string, idOf func(name string) tenant.ID) {
-	if r := b.table.GetBytes(appendKey(nil, id, site)); r.Key != "" {
+func (b *Book) CopyFor(key string, idOf func(name string) tenant.ID) {
+	if r := b.table.Get(key); b.isForeign(r.Key) {
 		b.copyForeign(r, idOf)
 	}
 }
@@ -113,10 +102,10 @@ func (b *Book) copyForeign(stored store.Record, idOf func(name string) tenant.ID
 		}
 	})
 	switch {
-	case key == "" && id <= 0, key != "" && siteOf(stored.Key) == "": // both sites can have had such a key, for different tenants
+	case key == "" && id <= 0:
 		return
 	case key == "":
-		key = string(appendKey(nil, id, b.site()))
+		key = b.newKey(id)
 	}
 	links := strings.Fields(theirs.Links)
 	b.table.WithAlias([]byte(theirs.Tenant), func(r store.Record) { // the other site may not have heard of a copy yet
@@ -129,6 +118,7 @@ func (b *Book) copyForeign(stored store.Record, idOf func(name string) tenant.ID
 			theirs.remove(other)
 		}
 	}
+	theirs.remove(b.TakenAlong(theirs.Tenant))
 	next := own.Merged(theirs)
 	next.Tenant, next.Identity = own.Tenant, own.Identity
 	next.Links = joinLinks(own.Links, stored.Key)
@@ -138,8 +128,8 @@ func (b *Book) copyForeign(stored store.Record, idOf func(name string) tenant.ID
 }
 
 // FormerName returns the name that a tenant of another site has here, if that is certain and another one.
-func (b *Book) FormerName(id tenant.ID, site string) string {
-	theirs, name := Orders(b.table.GetBytes(appendKey(nil, id, site)).Value).Decode(), ""
+func (b *Book) FormerName(key string) string {
+	theirs, name := Orders(b.table.Get(key).Value).Decode(), ""
 	for link := range strings.FieldsSeq(theirs.Links) {
 		switch own := Orders(b.table.Get(link).Value).Decode(); {
 		case b.isForeign(link) || own.IsPassedOn || own.IsGone:

@@ -142,3 +142,22 @@ func TestOldBackup(t *testing.T) {
 		t.Error(out)
 	}
 }
+
+// TestRenameDuringCutover: its owner ends it with the name that it began with.
+func TestRenameDuringCutover(t *testing.T) {
+	_, a, b := startPair(t)
+	for _, name := range []string{"bolt", "cut0"} {
+		if err := a.post("/tenants/" + name + "/cutover?service=app&to=b&id=the-same-id").err(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	a.edit(t, "tenants.csv", "bolt,20", "volt,20")
+	if err := a.post("/tenants/bolt/cutover/finish?id=the-same-id").err(); err != nil {
+		t.Fatal(err)
+	}
+	a.expect(t, "volt", "b")
+	b.expect(t, "bolt", "b")
+	if out := a.must(t, "orders"); !strings.Contains(out, "jetway tenants resume cut0") {
+		t.Error(out)
+	}
+}
