@@ -113,7 +113,7 @@ func (f *Folder) AfterSave(kinds map[string]bool) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for kind := range kinds {
-		if hasOldFile := NotSavedMessage(kind) != "" || kind == order.Sizes; hasOldFile && !f.isRaised {
+		if hasOldFile := NotSavedMessage(kind) != "" || kind == order.Sizes || kind == usage.SpentKind && len(f.Orders.Store.Balancers()) > 1; hasOldFile && !f.isRaised {
 			return f.raiseLocked()
 		}
 	}
