@@ -3,7 +3,6 @@ package proxy
 import (
 	"errors"
 	"strconv"
-	"sync/atomic"
 	"time"
 
 	"jetway/balancer"
@@ -48,9 +47,6 @@ type attemptFacts struct {
 	mc          *memberConn
 	input       tcp.Buffer // data read from the member
 	reconnected bool       // a closed connection was replaced by a new one; once per request
-
-	relay      atomic.Pointer[relay] // nil: the attempt writes to the client itself
-	writeFault fault                 // why Write has failed
 
 	memberFields int       // how many of the headers in head are the member's
 	responseBy   time.Time // when the response headers must be complete; zero: not set yet
@@ -344,7 +340,7 @@ func (a *attempt) readFinalHead() fault {
 		case a.head.Status == 100 && !a.upload.continueBy.IsZero():
 			a.sendContinue()
 			continue
-		case a.head.Status == 100 || r.head.HTTP10 || a.response.resumes != nil:
+		case a.head.Status == 100 || r.head.HTTP10:
 			continue // Jetway has already sent 100 if the client wanted it
 		}
 		a.writeHead()
@@ -426,7 +422,7 @@ func (a *attempt) read(limit int, wait time.Duration, by *time.Time) error {
 		}
 		a.slow = false
 		r.watchClient(func() {
-			if !r.awaitsMember() && !a.fetchesForOthers() {
+			if !r.awaitsMember() {
 				mc.Close() // wakes the reader
 			}
 		})

@@ -177,6 +177,26 @@ func TestEchoInCompressedBody(t *testing.T) {
 	}
 }
 
+// TestResponseThatStillArrives: a second client gets its beginning while the member keeps the rest back.
+func TestResponseThatStillArrives(t *testing.T) {
+	t.Parallel()
+	rest := make(chan bool)
+	defer close(rest)
+	s := start(t, plan{services: `app: {hosts: [app.test], cache: {wait: 1h}, domains: {web: {}}}`, app: func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Cache-Control", "max-age=600")
+		io.WriteString(w, "begin")
+		w.(http.Flusher).Flush()
+		<-rest
+	}})
+	for range 3 {
+		c := s.dial()
+		c.send("GET /live")
+		if _, err := io.ReadFull(must(http.ReadResponse(c.in, nil)).Body, make([]byte, len("begin"))); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
 // TestTrailersAreNotLost: a hit would lack them, also if the member has not announced them.
 func TestTrailersAreNotLost(t *testing.T) {
 	t.Parallel()
@@ -189,5 +209,31 @@ func TestTrailersAreNotLost(t *testing.T) {
 		if r := s.ask("GET /"); r.Trailer.Get("Server-Timing") == "" {
 			t.Error(r)
 		}
+	}
+}
+
+// TestSecondClientGetsOneResponse: headers and body are from its own fetch, whatever the end of the first response turns out to be.
+func TestSecondClientGetsOneResponse(t *testing.T) {
+	t.Parallel()
+	rest := make(chan bool)
+	s := start(t, plan{services: `app: {hosts: [app.test], cache: true, domains: {web: {}}}`, app: func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Cache-Control", "public, max-age=600")
+		if r.Header.Get("Cookie") == "user=bob" {
+			w.Header().Set("Cache-Control", "private")
+		}
+		io.WriteString(w, "begin ")
+		w.(http.Flusher).Flush()
+		<-rest
+		io.WriteString(w, r.Header.Get("Cookie")+" "+r.Header.Get("X-Request-Id"))
+	}})
+	var got []*http.Response
+	for _, user := range []string{"ann", "bob"} {
+		c := s.dial()
+		c.send("GET /\nCookie: user=" + user)
+		got = append(got, must(http.ReadResponse(c.in, nil)))
+	}
+	close(rest)
+	if body := must(io.ReadAll(got[1].Body)); got[1].Header.Get("Cache-Control") != "private" || !bytes.HasPrefix(body, []byte("begin user=bob ")) {
+		t.Errorf("bob got %v and %q", got[1].Header, body)
 	}
 }

@@ -56,15 +56,10 @@ func (x *exchange) end() {
 func (x *exchange) serve(head []byte, f fault) (keep bool) {
 	r := &x.request
 	defer x.endCount()
-	switch f = x.decide(head, f); {
-	case f == noFault:
-		f = x.forward()
-	case f == filterReplied && r.reply.Arriving != nil:
-		f = x.follow()
-	default:
+	if f = x.decide(head, f); f != noFault {
 		return x.fail(f)
 	}
-	if f == noFault {
+	if f = x.forward(); f == noFault {
 		x.endCount()
 		f = x.response.flushLast()
 	}

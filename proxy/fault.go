@@ -54,8 +54,8 @@ const (
 	tenantReadOnly
 	tenantInMaintenance
 	tenantPaused
-	responseChanged
-	faultCount // number of faults
+	responseChanged // no request gets it, but its code is a promised name
+	faultCount      // number of faults
 
 	filterReplied // no fault of its own: request.reply says what it is
 )

@@ -34,7 +34,7 @@ func (r *request) chooseFilters() bool {
 		f.ID, f.Client, f.CertSubject, f.Now = r.id(), r.forwarding.Client, r.clientCert().subject, r.routedAt()
 		f.HTTPS, f.SelfSigned, f.FromSite, f.DryRun = r.clientUsesHTTPS(), r.conn.awaitsCertificate, r.isPassedOn(), r.dryRun
 		f.Forwarding, f.Cache, f.Background, f.Consent = &r.forwarding, r.server.cache, r.conn.background, r.conn.consent
-		f.Proxy, f.IsCall, f.LoggedIn = r, r.grpc.is, r.conn.memberConn != nil || len(r.clientCert().der) > 0
+		f.Proxy, f.LoggedIn = r, r.conn.memberConn != nil || len(r.clientCert().der) > 0
 		if f.Table = r.table; r.decision.Host != nil {
 			f.RoutedHost = r.routing.Host
 			f.Path, f.FromProxy, f.Owner, f.PublicPort = r.routing.Path, r.routing.FromTrustedProxy, r.routing.Owner, r.routing.PublicPort
@@ -220,8 +220,6 @@ func (a *attempt) filterFault(err error) fault {
 		return noFault
 	case r.conn.left.Load():
 		return clientGone
-	case a.writeFault != noFault:
-		return a.writeFault
 	default:
 		if e := r.server.failureEvent(internalError); e != nil {
 			e.Err(err).Bytes("request_id", r.id()).Msg("a filter cannot process the body of a response")
@@ -232,16 +230,20 @@ func (a *attempt) filterFault(err error) fault {
 
 // Write implements io.Writer, for the body that filters write.
 func (a *attempt) Write(b []byte) (int, error) {
-	a.writeFault = a.endRelay()
 	for piece := range slices.Chunk(b, bufferSize-32) { // with its framing, a chunk fits into the buffer
-		if a.writeFault == noFault {
-			a.writeFault = a.request.grpc.write(a.response, piece)
+		if a.request.grpc.write(a.response, piece) != noFault {
+			return 0, io.ErrClosedPipe
 		}
 	}
-	if a.writeFault != noFault {
-		return 0, io.ErrClosedPipe
-	}
 	return len(b), nil
+}
+
+// Flush sends the body so far to the client.
+func (a *attempt) Flush() error {
+	if a.response.flush() != noFault {
+		return io.ErrClosedPipe
+	}
+	return nil
 }
 
 // filterOwn shows the response for a fault to the filters. head has its status line and headers, and is

@@ -57,12 +57,6 @@ func (a *attempt) forwardResponse() fault {
 	a.head.StartBody(body, r.head.Method)
 	in.Forget() // the headers are copied before new data overwrites them
 	unknownLength := a.filterResponse() || body.Framing == http1.Chunks || body.Framing == http1.UntilClose
-	if w.resumes != nil {
-		if f := a.continueResponse(unknownLength); f != noFault {
-			return f
-		}
-		return a.forwardBody(-1, a.selectTrailers())
-	}
 	w.chunked = unknownLength && !r.head.HTTP10
 	w.closesConn = r.isLast() || !a.upload.memberHasRequest() || unknownLength && r.head.HTTP10
 	w.status, w.started, r.phase = a.head.Status, true, phaseResponse
@@ -72,13 +66,6 @@ func (a *attempt) forwardResponse() fault {
 	before, trailers := w.bytes, a.selectTrailers()
 	r.grpc.beginResponse(&a.head, w.chunked)
 	a.writeHead()
-	return a.forwardBody(before, trailers)
-}
-
-// forwardBody forwards the body after its headers. before is how many bytes the client had without them.
-func (a *attempt) forwardBody(before int64, trailers http1.Trailers) fault {
-	r, w, in, body := a.request, a.response, &a.input, &a.body
-	defer a.endRelay()
 	a.bodySince = r.conn.recentTime
 	for {
 		piece, used := body.Next(in.Unread(), a.pieceMax())
@@ -98,12 +85,6 @@ func (a *attempt) forwardBody(before int64, trailers http1.Trailers) fault {
 			if f := a.flushFilters(true); f != noFault {
 				return f
 			}
-			if f := a.endRelay(); f != noFault {
-				return f
-			}
-			if w.resumes != nil && !w.resumes.IsPassed() {
-				return responseChanged
-			}
 			if f := r.grpc.messages.flush(w); f != noFault {
 				return f
 			}
@@ -113,7 +94,6 @@ func (a *attempt) forwardBody(before int64, trailers http1.Trailers) fault {
 			}
 			return noFault
 		case body.Invalid:
-			a.endRelay()
 			if w.bytes == before { // the client can still get 502
 				w.started, w.out = false, w.out[:0]
 			} else {
@@ -154,10 +134,7 @@ func (a *attempt) awaitMore() fault {
 	if f := w.flush(); f != noFault {
 		return f
 	}
-	if a.relay.Load() != nil && r.conn.left.Load() && !a.fetchesForOthers() {
-		return clientGone
-	}
-	a.countSent(a.relayed())
+	a.countSent(0)
 	a.useLargeBuffersIfFast(a.body.Received, a.body.Remaining())
 	if f := a.splice(); f != noFault || a.body.Done {
 		return f
@@ -196,7 +173,7 @@ func (a *attempt) awaitMore() fault {
 // this is fast.
 func (a *attempt) splice() fault {
 	r, c, mc, body := a.request, a.request.conn, a.mc, &a.body
-	if a.upload.started || a.input.Len() > 0 || r.filters.HasBody() || a.response.resumes != nil {
+	if a.upload.started || a.input.Len() > 0 || r.filters.HasBody() {
 		return noFault
 	}
 	received, remaining := body.Received, body.Remaining()

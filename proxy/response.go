@@ -3,7 +3,6 @@ package proxy
 import (
 	"time"
 
-	"jetway/proxy/cache"
 	"jetway/proxy/http1"
 	"jetway/proxy/tcp"
 )
@@ -24,9 +23,6 @@ type response struct {
 	bytes       int64         // sent to the client
 	out         []byte        // not written yet
 	buffer      *[]byte       // pooled buffer of out; nil until there is something to write
-
-	hasOwnClock bool             // conn.recentTime is old, or belongs to another goroutine
-	resumes     *cache.Beginning // what the client has of the response that a member sends; nil: nothing
 }
 
 func (w *response) begin(r *request) {
@@ -62,12 +58,6 @@ func (w *response) releaseBuffer() {
 // write adds a piece of the body, and sends the data when there is enough. Large
 // pieces are sent without a copy.
 func (w *response) write(piece []byte) fault {
-	if w.resumes != nil {
-		rest, ok := w.resumes.Skip(piece)
-		if piece = rest; !ok || len(rest) == 0 {
-			return faultIf(!ok, responseChanged)
-		}
-	}
 	switch {
 	case w.chunked:
 		if len(w.out)+len(piece)+32 > bufferSize {
@@ -148,13 +138,7 @@ func (c *clientConn) write(b []byte) (sent int, err error) {
 // send writes b to the client.
 func (w *response) send(b []byte) fault {
 	c := w.conn
-	var now time.Time
-	if w.hasOwnClock {
-		now = time.Now()
-	} else {
-		now = c.recentTime
-	}
-	c.stream.SetWriteTimeout(limitWait(w.idleTimeout, now, w.endBy), now)
+	c.stream.SetWriteTimeout(limitWait(w.idleTimeout, c.recentTime, w.endBy), c.recentTime)
 	if w.long { // otherwise it waits since the response began
 		c.setWaitingForClientSince(time.Now())
 	}

@@ -115,27 +115,6 @@ func (s *echoSearch) look(text []byte) {
 	}
 }
 
-// begun returns how many bytes at the end of a text can be the beginning of something that is still looked for. A few characters
-// of the ID tell nothing, and would often hold a piece back.
-func (s *echoSearch) begun(text []byte) (longest int) {
-	try := func(value []byte, least int) {
-		for n := min(len(value)-1, len(text)); n > longest && n >= least; n-- {
-			if end := text[len(text)-n:]; end[0]|0x20 == value[0]|0x20 && bytes.EqualFold(end, value[:n]) {
-				longest = n
-			}
-		}
-	}
-	try(s.id, echoMin/2)
-	for _, e := range s.values {
-		try(e.value, 1)
-	}
-	if s.host != nil {
-		try(s.host, 1)
-		try(s.tenant, 1)
-	}
-	return longest
-}
-
 // giveUp takes all values as found, but not the ID.
 func (s *echoSearch) giveUp() {
 	for _, e := range s.values {

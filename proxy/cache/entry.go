@@ -130,18 +130,10 @@ func (e *entry) appendResponse(b []byte, r *http1.Request, now time.Time) (head 
 		b, status, body = fmt.Appendf(b, "HTTP/1.1 206 Partial Content\r\n%sContent-Range: bytes %d-%d/%d\r\n", headers, from, to-1, len(e.body)), 206, e.body[from:to]
 	}
 	if status != 304 && status != 204 {
-		b = appendLength(b, int64(len(body)))
+		b = append(strconv.AppendInt(append(b, "Content-Length: "...), int64(len(body)), 10), "\r\n"...)
 	}
-	return e.appendAge(b, now), status, body
-}
-
-func appendLength(b []byte, n int64) []byte {
-	return append(strconv.AppendInt(append(b, "Content-Length: "...), n, 10), "\r\n"...)
-}
-
-func (e *entry) appendAge(b []byte, now time.Time) []byte {
 	age := min(max(now.Sub(e.born)/time.Second, 0), 1<<31)
-	return append(strconv.AppendInt(append(b, "Age: "...), int64(age), 10), "\r\n"...)
+	return append(strconv.AppendInt(append(b, "Age: "...), int64(age), 10), "\r\n"...), status, body
 }
 
 // isKnownTo reports whether the client has the response already (RFC 9111, 4.3.2).

@@ -17,25 +17,22 @@ type fill struct {
 	stores   bool   // the headers allow it
 	next     *entry // nil: none
 	reserved int64  // for the body
-	length   int64  // of the body; negative: unknown
 	to       io.Writer
-	patience *time.Timer // ends the wait of others; nil: none
-
-	arrival  *arrival    // of next; nil: the body passes at once
-	unsent   *Reader     // has what is kept back from the client; nil: nothing is, or the Relay has it
-	echoes   *echoSearch // has seen the body up to searched; nil: no other client gets it as it arrives
-	searched int
+	arrival  *time.Timer   // ends the wait of others; nil: none
+	blocked  time.Duration // how long the client has held the body up
 }
 
-// arrivalMax is how long requests wait for a body whose headers are there. Most bodies are complete by then, and it is known whom
-// they suit. But a member can send one for as long as it makes it, as with live video, and its clients need each piece at once.
-const arrivalMax = 250 * time.Millisecond
+// blockedMax is how long a slow client can hold up those who wait for its response. Then one of them asks a member.
+const blockedMax = 250 * time.Millisecond
+
+// arrivalMax is how long requests wait for a body whose headers are there. A member can send it for as long as it makes it, as
+// with live video, and its clients need each piece at once.
+const arrivalMax = 500 * time.Millisecond
 
 // Receive gets the headers of a member's response as the client gets them. The first ofMember of them are the member's own,
 // of which filters can have dropped some. If it returns true, the body must pass through the Visit.
 func (v *Visit) Receive(h *http1.Response, ofMember int) (needsBody bool) {
 	v.dropFill()
-	v.closeReaders()
 	if v.Result == Bypass || !v.mayStore() {
 		return false
 	}
@@ -52,16 +49,14 @@ func (v *Visit) Receive(h *http1.Response, ofMember int) (needsBody bool) {
 	e.key, e.hash, e.context, e.owner, e.shared = string(v.key), v.hash, string(v.Context), v.owner(), v.SharedAs != ""
 	e.setHead(h, v.ID, now)
 	e.keepOfMember(h.Fields[:ofMember])
-	e.users.Store(1)
-	v.next, v.stores, v.length = e, true, -1
-	if f := v.flight; f != nil && v.patience == nil {
-		v.patience = time.AfterFunc(arrivalMax, func() { close(f.late) })
+	v.next, v.stores = e, true
+	if f := v.flight; f != nil && v.arrival == nil {
+		v.arrival = time.AfterFunc(arrivalMax, func() { close(f.late) })
 	}
 	if h.Status == 204 || h.ContentLength == 0 {
 		v.Close()
 	} else if _, stays := h.Field("content-length", 0); stays >= 0 {
-		v.length = h.ContentLength
-		v.grow(v.length)
+		v.grow(h.ContentLength)
 	}
 	return v.next != nil
 }
@@ -146,36 +141,36 @@ func (v *Visit) grow(n int64) {
 	e.body, v.reserved = append(make([]byte, 0, n), e.body...), n
 }
 
-// dropFill gives the entry up. Its memory counts until its last Reader is done.
 func (v *Visit) dropFill() {
-	if e := v.next; e != nil {
-		if a := v.arrival; a != nil {
-			a.change(func() { a.body, a.ended = e.body, true })
-		}
-		e.size = v.reserved
-		v.Store.letGo(e)
+	if v.reserved > 0 {
+		v.Store.release(v.next.owner, v.reserved)
 	}
-	v.stores, v.next, v.reserved, v.arrival, v.echoes, v.searched = false, nil, 0, nil, nil, 0
+	v.stores, v.next, v.reserved = false, nil, 0
 }
 
-// Reset sets where the body goes. If that is a Relay, the client does not hold up those who wait for its response.
-func (v *Visit) Reset(to io.Writer) {
-	v.to = to
-	if _, ok := to.(Relay); ok && v.next != nil && v.flight != nil && !v.IsCall {
-		v.beginArrival()
-	}
-}
+// Reset sets where Write passes the body on.
+func (v *Visit) Reset(to io.Writer) { v.to = to }
 
-// Flush lets the clients have the body so far.
+// Flush sends what the writer of Reset has collected, so that a slow client is noticed then too.
 func (v *Visit) Flush() error {
-	if v.arrival == nil {
-		return nil
-	}
-	if v.publish(false); v.unsent != nil {
-		v.to.(Relay).Relay(v.unsent)
-		v.unsent = nil
+	if to, ok := v.to.(interface{ Flush() error }); ok {
+		defer v.watchClient()()
+		return to.Flush()
 	}
 	return nil
+}
+
+// watchClient lets those who wait go on if the client holds the body up for too long, until the result is called.
+func (v *Visit) watchClient() (stop func()) {
+	s, f := v.Store, v.flight
+	if f == nil {
+		return func() {}
+	}
+	began, slow := time.Now(), time.AfterFunc(blockedMax-v.blocked, func() { s.land(f, true) })
+	return func() {
+		slow.Stop()
+		v.blocked += time.Since(began)
+	}
 }
 
 // Write gets a piece of the body.
@@ -186,12 +181,7 @@ func (v *Visit) Write(b []byte) (int, error) {
 	if v.next != nil {
 		v.next.body = append(v.next.body, b...)
 	}
-	if v.arrival != nil {
-		return len(b), nil
-	}
-	if err := v.catchUp(); err != nil {
-		return 0, err
-	}
+	defer v.watchClient()()
 	return v.to.Write(b)
 }
 
@@ -199,64 +189,44 @@ func (v *Visit) Write(b []byte) (int, error) {
 func (v *Visit) Close() error {
 	e := v.next
 	if e == nil {
-		return v.catchUp()
+		return nil
 	}
 	if cap(e.body) > len(e.body)+len(e.body)/8 {
 		e.body = bytes.Clone(e.body)
 	}
-	if v.arrival != nil {
-		v.publish(true)
-	}
-	echoes, searched := v.echoes, true
-	if echoes == nil {
-		echoes = v.newEchoSearch()
-		searched = v.searchBody(e, echoes)
-	}
-	switch {
-	case !searched:
+	switch echoes, reserved := v.newEchoSearch(), v.reserved; {
+	case !v.searchBody(e, echoes):
 		v.refuse(noRoom, false, time.Now())
 	case echoes.hasID:
 		v.refuse(hasRequestID, true, time.Now())
-	case v.put(e, v.reserved, echoes):
-		v.next = nil
-		v.Store.letGo(e)
-		v.dropFill()
+	default:
+		v.next, v.reserved = nil, 0
+		v.put(e, reserved, echoes)
 	}
-	return v.catchUp()
+	return nil
 }
 
-// varyWith returns all on which an entry depends, with what it repeats of the request.
-func (v *Visit) varyWith(e *entry, echoes *echoSearch) []string {
-	vary := slices.Concat(e.vary, echoes.names)
+// put stores an entry. echoes have seen its body, if that is new.
+func (v *Visit) put(e *entry, reserved int64, echoes *echoSearch) {
+	echoes.look(e.head)
 	// Members get the tenant in headers whose names an operator can choose.
 	if e.shared && slices.ContainsFunc(e.vary, func(name string) bool {
 		return name == "host" || name != "origin" && classOf([]byte(name)) == unknownHeader
 	}) {
-		vary = append(vary, varyTenant)
+		e.vary = append(e.vary, varyTenant)
 	}
 	if !v.accepts(e.encoding) { // some members take "gzip;q=0" for gzip
-		vary = append(vary, varyEncodingText)
+		e.vary = append(e.vary, varyEncodingText)
 	}
-	slices.Sort(vary)
-	return slices.Compact(vary)
-}
-
-func (v *Visit) setVariant(e *entry, vary []string) {
-	if slices.Contains(vary, varyTenant) {
+	e.vary = slices.Compact(slices.Sorted(slices.Values(append(e.vary, echoes.names...))))
+	if slices.Contains(e.vary, varyTenant) {
 		e.onlyFor = string(v.Tenant)
 	}
-	e.vary, e.variant = vary, string(v.appendVariant(nil, vary))
-}
-
-// put stores an entry, and reports whether it has. echoes have seen its body, if that is new.
-func (v *Visit) put(e *entry, reserved int64, echoes *echoSearch) bool {
-	echoes.look(e.head)
-	v.setVariant(e, v.varyWith(e, echoes))
-	e.storedAt = time.Now()
+	e.variant, e.storedAt = string(v.appendVariant(nil, e.vary)), time.Now()
 	e.measure()
 	if why := v.Store.put(e, v.entry, reserved, v.since); why != none {
 		v.refuse(why, why == noRoom, e.storedAt)
-		return false
+		return
 	}
 	for _, kind := range [...]uint64{v.kind, v.partialKind()} {
 		if v.Store.lastRefusal(kind, e.storedAt) != none {
@@ -264,7 +234,6 @@ func (v *Visit) put(e *entry, reserved int64, echoes *echoSearch) bool {
 		}
 	}
 	v.land(true)
-	return true
 }
 
 // Replace reports whether the client gets Response in place of what a member has sent, before any filter has seen it. h is

@@ -47,7 +47,6 @@ type policy struct {
 	whileRevalidate time.Duration // after fresh
 	ifError         time.Duration // after fresh
 	public          bool
-	isByTTL         bool // the member has named no time
 }
 
 // directives are those of Cache-Control. A time of -1 is missing.
@@ -187,7 +186,7 @@ func (v *Visit) readPolicy(status int, fields []http1.Field, now time.Time) (p p
 			p.fresh = min(max(parseDate(expires).Sub(date), 0), 1<<31*time.Second)
 		}
 	case (status == 200 || status == 203 || status == 301 || status == 308) && readDirectives(fields, "pragma").forbids() == none:
-		p.fresh, p.isByTTL = o.TTL, true
+		p.fresh = o.TTL
 	}
 	stale := func(ofCDN, ofMember, ofOperator time.Duration) time.Duration {
 		switch {

@@ -99,12 +99,6 @@ type moment struct{ changes, purges uint64 }
 
 func (s *Store) now() moment { return moment{s.changed.Load(), s.purged.Load()} }
 
-func (s *Store) isOutdated(e *entry, since moment) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.isOutdatedLocked(e, since)
-}
-
 func (s *Store) isOutdatedLocked(e *entry, since moment) bool {
 	now := s.now()
 	alias := maphash.String(s.seed, e.alias)

@@ -162,13 +162,6 @@ func (s *Store) release(name string, n int64) {
 	s.releaseLocked(name, n)
 }
 
-// letGo ends one use of an entry.
-func (s *Store) letGo(e *entry) {
-	if e.users.Add(-1) == 0 && e.size > 0 {
-		s.release(e.owner, e.size)
-	}
-}
-
 func (s *Store) releaseLocked(name string, n int64) {
 	s.budget.ReleaseMemory(n)
 	s.countLocked(name, -n)
@@ -232,7 +225,7 @@ func (s *Store) evictLocked(o *owner) bool {
 }
 
 // put adds an entry in place of old, which can be nil, and of those with the same variant. reserved bytes of its
-// owner become its own. It does not if the URL was changed or purged since the request began, and they stay reserved.
+// owner become its own. It does not if the URL was changed or purged since the request began.
 func (s *Store) put(e, old *entry, reserved int64, since moment) (why refusal) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -249,6 +242,9 @@ func (s *Store) put(e, old *entry, reserved int64, since moment) (why refusal) {
 		why = noRoom
 	}
 	if why != none {
+		if reserved > 0 {
+			s.releaseLocked(e.owner, reserved)
+		}
 		return why
 	}
 	if reserved > e.size {
@@ -257,7 +253,7 @@ func (s *Store) put(e, old *entry, reserved int64, since moment) (why refusal) {
 	if all := sh.entries[e.key]; len(all) == variantsMax {
 		s.removeLocked(leastUsed(all))
 	}
-	e.users.Add(1)
+	e.users.Store(1)
 	e.marks.Store(usedSinceSweep)
 	e.place = s.owners[e.owner].entries.PushBack(e)
 	s.entries++

@@ -31,7 +31,6 @@ type Request struct {
 	IsProved               bool   // a credential has named the tenant
 	RoutedHost, RoutedPath []byte // to which the own host of a tenant leads; nil: it is for none
 	Background             bool   // it only renews an entry
-	IsCall                 bool   // it is for gRPC, so its body cannot pass as plain bytes
 }
 
 // Sender knows what Jetway does with a request.
@@ -53,8 +52,6 @@ type Visit struct {
 	// Refresh says that the caller must repeat the request with Background: after Begin because the entry is old, after
 	// Replace because the member has not sent the whole response.
 	Refresh bool
-	// Reader has the body in place of Response, if that is still arriving for another request.
-	Reader *Reader
 
 	key, scratch, out []byte
 	addedLines        []byte   // see added
@@ -82,8 +79,7 @@ type flight struct {
 	late  chan struct{} // closed if its body takes longer than arrivalMax
 	again bool          // it is worth looking again: there is an entry, or the request has given up
 
-	arrival  atomic.Pointer[arrival] // nil: its body has not begun
-	isVacant atomic.Bool             // a request in the background is about to take it over
+	isVacant atomic.Bool // a request in the background is about to take it over
 }
 
 // missesMax is how often a request waits for a response that turns out to be for another variant.
@@ -118,9 +114,7 @@ func (v *Visit) Begin() {
 			return
 		}
 		patient, waited = f.wait(time.Until(by)), true
-		if now = time.Now(); !patient && v.follow(f, now) {
-			return
-		}
+		now = time.Now()
 	}
 	if v.Result, v.askedAt = Miss, now; v.entry != nil {
 		v.Result = Expired
@@ -188,8 +182,8 @@ func (v *Visit) find() (variant uint64, had bool) {
 const heldFrom = 16 << 10
 
 func (v *Visit) letGo() {
-	if v.holds != nil {
-		v.Store.letGo(v.holds)
+	if e := v.holds; e != nil && e.users.Add(-1) == 0 {
+		v.Store.release(e.owner, e.size)
 	}
 	v.entry, v.holds = nil, nil
 }
@@ -289,11 +283,7 @@ func (v *Visit) Response() (status int, head, body []byte) {
 	if v.Result != Hit {
 		now = time.Now()
 	}
-	if v.Reader == nil {
-		v.out, status, body = v.entry.appendResponse(v.out[:0], v.Head, now)
-	} else if v.out, status = v.entry.appendAge(append(v.out[:0], v.entry.head...), now), v.entry.status; v.Reader.Length() >= 0 {
-		v.out = appendLength(v.out, v.Reader.Length())
-	}
+	v.out, status, body = v.entry.appendResponse(v.out[:0], v.Head, now)
 	v.out = append(v.out, "Cache-Status: Jetway; "...)
 	switch {
 	case v.Result == Collapsed:
@@ -381,11 +371,10 @@ const keptMax = 4 << 10
 
 // End gives back all that the request has. counts is false for one that no client has sent.
 func (v *Visit) End(counts bool) {
-	if v.patience != nil {
-		v.patience.Stop()
+	if v.arrival != nil {
+		v.arrival.Stop()
 	}
 	v.dropFill()
-	v.closeReaders()
 	v.land(true)
 	v.letGo()
 	if counts {

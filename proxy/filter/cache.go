@@ -130,7 +130,7 @@ func (r *Runner) NoteTrailers() {
 
 func (v *cacheVisit) respond() *Reply {
 	v.reply.Status, v.reply.Head, v.reply.Body = v.Response()
-	v.reply.Text, v.reply.Arriving = "A response from the cache.", v.Reader
+	v.reply.Text = "A response from the cache."
 	return &v.reply
 }
 
@@ -139,7 +139,7 @@ func (c *Cache) describe(x *Exchange, v *cache.Visit) {
 	d := x.Route
 	cluster := d.Cluster.Config
 	v.Request = cache.Request{Store: x.Cache, Options: &c.Options, Head: x.Request, Path: x.SentPath, Tenant: d.Tenant.Name(), IsKnown: x.hasTenant(), Group: cluster.Key.Domain,
-		Personal: x.HasCredential(), IsPublic: x.isPlainlyBelow(c.PublicPaths), Sender: sender{x}, ID: x.ID, Client: x.Client, Now: x.Now, Background: x.Background, IsCall: x.IsCall}
+		Personal: x.HasCredential(), IsPublic: x.isPlainlyBelow(c.PublicPaths), Sender: sender{x}, ID: x.ID, Client: x.Client, Now: x.Now, Background: x.Background}
 	if v.IsProved = x.Proof() != ""; x.Owner != "" {
 		v.RoutedHost, v.RoutedPath = x.RoutedHost, x.Path
 	}

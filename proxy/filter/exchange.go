@@ -44,7 +44,6 @@ type Exchange struct {
 	Proxy       Proxy
 	Consent     Consent // with Background: that of the request that it repeats
 	Background  bool    // no client gets the response; it comes from Refresh
-	IsCall      bool    // it is for gRPC
 	Refresh     bool    // a filter sets it in Serve or Replace, so that the request is sent again in the background
 	LoggedIn    bool    // the client's connection has: by a certificate, or at a member, as with NTLM
 	DryRun      bool    // for explain: change and count nothing

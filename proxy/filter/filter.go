@@ -13,7 +13,6 @@ import (
 	"io"
 
 	"jetway/proxy/accesslog"
-	"jetway/proxy/cache"
 	"jetway/proxy/http1"
 )
 
@@ -78,7 +77,6 @@ type Reply struct {
 	Header       [][2]string // names and values; Jetway adds the date and the length
 	Head         []byte      // in place of Header: the status line and all headers, without the empty line
 	Body         []byte
-	Arriving     *cache.Reader // in place of Body, beside Head
 }
 
 // Body changes the body of a response, see Exchange.ChangeBody. It writes the result to the
