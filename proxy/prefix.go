@@ -48,15 +48,16 @@ func (r *request) withClientPath(cookie []byte) []byte {
 	if !r.hasOtherURLs() || len(cookie) > len(forHost) && http1.EqualFold(cookie[:len(forHost)], forHost) {
 		return cookie
 	}
-	for at := 0; ; { // of several, browsers take the last
-		begin, end := http1.CookiePath(cookie[at:])
+	for out := []byte(nil); ; { // of several, browsers take the last
+		begin, end := http1.CookiePath(cookie)
 		if begin < 0 {
-			return cookie
+			return append(out, cookie...)
 		}
-		if begin, at = at+begin, at+end; begin < at && cookie[begin] == '/' {
-			path := r.clientPath(cookie[begin:at], true)
-			cookie, at = slices.Concat(cookie[:begin], path, cookie[at:]), begin+len(path)
+		path := cookie[begin:end]
+		if len(path) > 0 && path[0] == '/' {
+			path = r.clientPath(path, true)
 		}
+		out, cookie = append(append(out, cookie[:begin]...), path...), cookie[end:]
 	}
 }
 
@@ -113,14 +114,14 @@ func replaceParent(path []byte, parent, prefix string, ofCookie bool) []byte {
 }
 
 // leadsToNeighbour reports whether another host pattern or rule claims a path, by a longer prefix than the application's own.
-func (r *request) leadsToNeighbour(path []byte, own string) bool {
-	if i := bytes.IndexAny(path, "?#"); i >= 0 {
-		path = path[:i]
-	}
-	if h := r.table.HostFor(&r.routing, path); h != nil && h != r.decision.Host && (len(h.Folder()) > len(own) || r.filters.LeadsElsewhereIn(h.Filters, path, own)) {
+// target can have a query.
+func (r *request) leadsToNeighbour(target []byte, own string) bool {
+	target, _, _ = bytes.Cut(target, []byte("#"))
+	path, _, _ := bytes.Cut(target, []byte("?"))
+	if h := r.table.HostFor(&r.routing, path); h != nil && h != r.decision.Host && (len(h.Folder()) > len(own) || r.filters.LeadsElsewhereIn(h.Filters, target, own)) {
 		return true
 	}
-	return r.filters.LeadsElsewhere(path, own)
+	return r.filters.LeadsElsewhere(target, own)
 }
 
 // editRequestURLs changes the URLs in a request line with headers, such as the Destination of WebDAV, to those that the member uses.
@@ -145,7 +146,7 @@ func (r *request) memberURL(url []byte) []byte {
 	query := target[len(path):]
 	path = r.routedPath(path)
 	if old, _, ok := r.filters.Prefixes(); ok {
-		if !tenant.IsBelow(path, []byte(old), false) || r.leadsToNeighbour(path, old) {
+		if !tenant.IsBelow(path, []byte(old), false) || r.leadsToNeighbour(slices.Concat(path, query), old) {
 			return url
 		}
 		path = r.filters.WithNewPrefix(path)

@@ -1,6 +1,7 @@
 package proxy_test
 
 import (
+	"fmt"
 	"net/http"
 	"net/url"
 	"strings"
@@ -44,6 +45,7 @@ func TestPathsInResponses(t *testing.T) {
 	f("/shop", "Refresh", "0;/next", "0;/shop/next")
 	f("/shop", "Service-Worker-Allowed", "/", "/shop/")
 	f("/shop", "Set-Cookie", "a=b; Path=/; Secure", "a=b; Path=/shop; Secure")
+	f("/shop", "Set-Cookie", "a=b; Path=/a; Path=; path=/b; Secure", "a=b; Path=/shop/a; Path=; path=/shop/b; Secure")
 	f("/in", "Link", "<http://inner.test:81/v2/a>", "<http://app.test/in/a>")
 	f("www.acme.test", "Refresh", "1; url=/site/a", "1; url=/a")
 	f("/ruled", "Location", "/login", "/ruled/login")
@@ -89,4 +91,21 @@ func TestRuleOfOtherServiceIsNeighbour(t *testing.T) {
 		root: {hosts: [app.test], rules: [{path_prefix: /search, domain: search}], domains: {root: {}, search: {hosts: []}}}`})
 	s.want("GET /app/?Location=/search/a", "Location: /search/a")
 	s.want("GET /app/?Location=/other", "Location: /app/other")
+}
+
+// TestNeighbourByConditions: a URL counts with its own query, and with the headers of the request. So many URLs beside a long query or
+// header cost no more than their sum; their product would take minutes, and the client would give up.
+func TestNeighbourByConditions(t *testing.T) {
+	t.Parallel()
+	rules := "{path_prefix: /wiki, query_params: {v: '2'}, domain: other}, {path_prefix: /beta, headers_regex: {X-Beta: ^y}, domain: other}"
+	for i := range 100 {
+		rules += fmt.Sprintf(", {path: /a, query_params_regex: {q: ^x%d}, respond: 403}, {path: /a, headers_regex: {X-Long: '[x-z]{%d}'}, respond: 403}", i, i+1)
+	}
+	s := start(t, plan{app: mirror, services: `app: {hosts: [app.test], url_rewrite: {replace_prefix_match: /v1}, rules: [` + rules + `],
+		domains: {web: {}, other: {hosts: []}}}`})
+	s.want("GET /?v=2\nLink: </wiki?v=2>, </wiki>, </beta>", "Link: </wiki?v=2>, </v1/wiki>, </v1/beta>")
+	s.want("GET /\nX-Beta: yes\nLink: </beta>, </beta/a>", "Link: </beta>, </beta/a>")
+	for _, name := range []string{"Link", "If"} {
+		s.want("GET /?"+strings.Repeat("q=a&", 2000)+"\nX-Long: "+strings.Repeat("a", 8000)+"\n"+name+": "+strings.Repeat("</a>,", 3000), "</v1/a>,</v1/a>")
+	}
 }

@@ -3,6 +3,7 @@ package filter
 import (
 	"bytes"
 	"net/url"
+	"slices"
 
 	"jetway/internal/pattern"
 )
@@ -32,6 +33,22 @@ func (c condition) accepts(value []byte) bool {
 		return c.regex.Match(value)
 	}
 	return string(value) == c.value
+}
+
+// hasHeadersOf reports whether a request meets a rule's conditions for headers.
+func (x *Exchange) hasHeadersOf(r *rule) bool {
+	if !x.looksAround || len(r.headers) == 0 {
+		return !slices.ContainsFunc(r.headers, x.lacksHeader)
+	}
+	has, known := x.hasHeaders[r]
+	if !known {
+		if x.hasHeaders == nil {
+			x.hasHeaders = map[*rule]bool{}
+		}
+		has = !slices.ContainsFunc(r.headers, x.lacksHeader)
+		x.hasHeaders[r] = has
+	}
+	return has
 }
 
 // lacksHeader reports whether a request does not meet a condition. A preflight names only the headers that its request will have.

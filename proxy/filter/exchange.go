@@ -62,18 +62,20 @@ type Exchange struct {
 	budget       Budget
 	reserved     int64
 	override     *Chain
-	chainID      uint64  // see Chain.id
-	memberFields int     // in Response: how many of the headers were there before all filters
-	rule         *rule   // nil: none
-	fellThrough  bool    // a redirect has let the request pass, because it is for the target
-	looksBelow   bool    // while hiddenRules runs
-	hidden       []*rule // what it has found so far
-	liftsRefusal bool    // the rule of the path that Guard has seen last has respond: off
-	ambiguous    bool    // members could take the path for one of another rule
-	announced    []byte  // while rules see a preflight as the request that follows it: its method
-	normal       []byte  // see normalize
-	host         []byte  // the name that the member gets, in lower case; nil: that of the client
-	hostHeader   string  // the same with its port
+	chainID      uint64         // see Chain.id
+	memberFields int            // in Response: how many of the headers were there before all filters
+	rule         *rule          // nil: none
+	fellThrough  bool           // a redirect has let the request pass, because it is for the target
+	looksAround  bool           // while LeadsElsewhere runs
+	hasHeaders   map[*rule]bool // what it has found out
+	looksBelow   bool           // while hiddenRules runs
+	hidden       []*rule        // what it has found so far
+	liftsRefusal bool           // the rule of the path that Guard has seen last has respond: off
+	ambiguous    bool           // members could take the path for one of another rule
+	announced    []byte         // while rules see a preflight as the request that follows it: its method
+	normal       []byte         // see normalize
+	host         []byte         // the name that the member gets, in lower case; nil: that of the client
+	hostHeader   string         // the same with its port
 	addedCookie  bool
 	tenant       string
 	conflict     bool // filters have named different tenants

@@ -30,6 +30,7 @@ type ruleList struct {
 	// of the rules that want none.
 	byValue map[string][]int
 	rest    []int
+	longest int // of the keys of byValue
 }
 
 // shortListMax is the number of rules up to which it is faster to try them all.
@@ -85,7 +86,7 @@ func (l *ruleList) prepare() {
 			continue
 		}
 		key := slices.MinFunc(own, func(a, b string) int { return cmp.Compare(uses[a], uses[b]) })
-		l.byValue[key] = append(l.byValue[key], i)
+		l.byValue[key], l.longest = append(l.byValue[key], i), max(l.longest, len(key))
 	}
 }
 
@@ -123,7 +124,9 @@ func (l *ruleList) firstByValues(x *Exchange, path []byte) *rule {
 		}
 	}
 	for i := range x.Request.Fields {
-		add(appendHeaderKey(buf[:0], x.Request.Fields[i].Name, x.Request.Fields[i].Value))
+		if f := &x.Request.Fields[i]; len(f.Name)+len(f.Value) < l.longest {
+			add(appendHeaderKey(buf[:0], f.Name, f.Value))
+		}
 	}
 	for name, value := range x.parameters {
 		if value, ok := decodeQuery(value); ok {
@@ -207,6 +210,14 @@ func (x *Exchange) normalize(path []byte) []byte {
 
 // find takes the same time for any number of rules with a path, a prefix, or the value of a header or parameter.
 func (index *ruleIndex) find(x *Exchange, path []byte) *rule {
+	if r := index.findByPath(x, path); r != nil {
+		return r
+	}
+	return index.others.first(x, path)
+}
+
+// findByPath is find among the rules with a path or a prefix.
+func (index *ruleIndex) findByPath(x *Exchange, path []byte) *rule {
 	var buf [256]byte
 	key := appendLowerPath(buf[:0], path[:min(len(path), index.longest+1)])
 	if r := index.exact[string(key)].first(x, path); r != nil {
@@ -217,7 +228,7 @@ func (index *ruleIndex) find(x *Exchange, path []byte) *rule {
 			return r
 		}
 	}
-	return index.others.first(x, path)
+	return nil
 }
 
 func appendLower(b, text []byte) []byte {

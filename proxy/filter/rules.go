@@ -188,7 +188,7 @@ func (r *rule) matches(x *Exchange, path []byte) bool {
 	}
 	return (string(have) == want || r.protects && bytes.EqualFold(have, []byte(want))) &&
 		(r.methods == nil || slices.ContainsFunc(r.methods, func(one string) bool { return bytes.EqualFold(method, []byte(one)) })) &&
-		!slices.ContainsFunc(r.headers, x.lacksHeader) && !slices.ContainsFunc(r.query, x.lacksParameter) && (r.regex == nil || r.regex.Match(path)) &&
+		x.hasHeadersOf(r) && !slices.ContainsFunc(r.query, x.lacksParameter) && (r.regex == nil || r.regex.Match(path)) &&
 		!(x.looksBelow && x.passesOver(r))
 }
 
@@ -212,18 +212,24 @@ func (r *Runner) RulePath() string {
 	return cmp.Or(r.rule.Match.Path, r.rule.Match.Folder())
 }
 
-// LeadsElsewhere reports whether another rule gives a path its own members or its own rewrite, by a longer prefix than own.
-func (r *Runner) LeadsElsewhere(path []byte, own string) bool {
-	return r.LeadsElsewhereIn(r.ofHost, path, own)
+// LeadsElsewhere reports whether another rule gives a path with its query its own members or its own rewrite, by a longer
+// prefix than own. Method and headers are those of this request. A header can have thousands of URLs, so the cost of a call must not
+// grow with the request.
+func (r *Runner) LeadsElsewhere(target []byte, own string) bool {
+	return r.LeadsElsewhereIn(r.ofHost, target, own)
 }
 
 // LeadsElsewhereIn is LeadsElsewhere for the rules among the filters of any host pattern.
-func (r *Runner) LeadsElsewhereIn(filters balancer.Filters, path []byte, own string) bool {
+func (r *Runner) LeadsElsewhereIn(filters balancer.Filters, target []byte, own string) bool {
 	c, _ := filters.(*Chain)
 	if c == nil || c.rules == nil {
 		return false
 	}
-	other := c.rules.find(&r.Exchange, r.normalize(path))
+	path, query, _ := bytes.Cut(target, []byte("?"))
+	sent := r.Request.Query
+	r.Request.Query, r.looksAround = query, true
+	other := c.rules.findByPath(&r.Exchange, r.normalize(path))
+	r.Request.Query, r.looksAround = sent, false
 	return other != nil && other != r.rule && len(strings.TrimSuffix(other.Match.Path+other.Match.Prefix, "/")) > len(own) && other.hasOwnWay()
 }
 
