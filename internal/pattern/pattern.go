@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"regexp"
 	"regexp/syntax"
+	"slices"
 	"strings"
 	"sync"
 	"unicode/utf8"
@@ -27,6 +28,7 @@ const (
 // Pattern is a valid regular expression. It is safe for concurrent use.
 type Pattern struct {
 	size, groups int
+	tail         int    // a match is within so many characters at the end of a text; 0: it can be anywhere
 	needs        []byte // every text that matches has it
 	begin, end   string // every text that matches begins and ends with these, but for the case of letters; in lower case
 
@@ -44,7 +46,7 @@ func Compile(expr string) (*Pattern, error) {
 		return nil, errors.New(strings.TrimPrefix(err.Error(), "error parsing regexp: "))
 	}
 	steps, tables := measure(tree)
-	p := &Pattern{size: steps + tables, groups: tree.MaxCap(), needs: longestLiteral(tree), begin: beginOf(tree), end: endOf(tree)}
+	p := &Pattern{size: steps + tables, groups: tree.MaxCap(), needs: longestLiteral(tree), begin: beginOf(tree), end: endOf(tree), tail: tailOf(tree)}
 	if p.size > SizeMax {
 		return nil, fmt.Errorf("with its repetitions written out, it has %d steps, and the limit is %d", p.size, SizeMax)
 	}
@@ -66,6 +68,9 @@ func (p *Pattern) Groups() int { return p.groups }
 
 // Match reports whether the pattern matches somewhere in a text.
 func (p *Pattern) Match(text []byte) bool {
+	if p.tail > 0 && len(text) > shortMax {
+		text = lastRunes(text, p.tail+1) // one more, for ^ and \b
+	}
 	if !bytes.Contains(text, p.needs) {
 		return false
 	}
@@ -141,4 +146,28 @@ func endOf(re *syntax.Regexp) string {
 		from--
 	}
 	return strings.ToLower(string(text[from:]))
+}
+
+// tailOf returns the most characters that a match can have, if the pattern ends with $; 0: it does not, or there is no limit.
+func tailOf(re *syntax.Regexp) int {
+	if n := len(re.Sub); re.Op != syntax.OpConcat || re.Sub[n-1].Op != syntax.OpEndText || !isBounded(re) {
+		return 0
+	}
+	steps, _ := measure(re) // each character takes one
+	return steps
+}
+
+// isBounded reports whether all repetitions of a pattern have an upper limit.
+func isBounded(re *syntax.Regexp) bool {
+	return re.Op != syntax.OpStar && re.Op != syntax.OpPlus && (re.Op != syntax.OpRepeat || re.Max >= 0) &&
+		!slices.ContainsFunc(re.Sub, func(sub *syntax.Regexp) bool { return !isBounded(sub) })
+}
+
+func lastRunes(text []byte, n int) []byte {
+	from := len(text)
+	for ; n > 0 && from > 0; n-- {
+		_, size := utf8.DecodeLastRune(text[:from])
+		from -= size
+	}
+	return text[from:]
 }

@@ -116,3 +116,26 @@ func TestCostOfPatterns(t *testing.T) {
 		t.Errorf("groups %v with %d bytes", at, to.TotalAlloc-from.TotalAlloc)
 	}
 }
+
+// TestOnlyTheTailIsRead: that changes no result.
+func TestOnlyTheTailIsRead(t *testing.T) {
+	for _, expr := range []string{`[^/]{1,100}\.php$`, `/.{20}\.php$`, `^a{1,9}\.php$`, `\ba{3}\.php$`, `(?i)(é{9}|/A)\.PHP$`, `(?m:^)a?\.php$`} {
+		p, plain := must(t, expr), regexp.MustCompile(expr)
+		if p.tail == 0 {
+			t.Errorf("%s reads all", expr)
+		}
+		for _, piece := range []string{"a", "/", "é", "/a", "\xa9", "\n"} {
+			for n := range 25 {
+				text := []byte(strings.Repeat(piece, 600) + strings.Repeat("a", n) + ".php")
+				if p.Match(text) != plain.Match(text) {
+					t.Errorf("%s differs for %q and %d letters", expr, piece, n)
+				}
+			}
+		}
+	}
+	for _, expr := range []string{`/.*\.php$`, `/(a+)?\.php$`, `/a{2,}$`, `a$|b`, `(?m)a$`} {
+		if must(t, expr).tail != 0 {
+			t.Errorf("%s reads only the tail", expr)
+		}
+	}
+}
