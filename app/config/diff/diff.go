@@ -260,8 +260,8 @@ func (d *Changes) compareTenants(before, after *Side, names []string) {
 		}
 		g.compareOtherRequests()
 		maps.Copy(d.changes, g.changes)
-		if g.unbilled != nil {
-			d.Losses = append(d.Losses, fmt.Sprintf("host %s: some requests of these tenants are no longer in their bills: %s", fewOf(g.hosts), fewOf(g.unbilled)))
+		if len(g.unbilled) > 0 {
+			d.Losses = append(d.Losses, fmt.Sprintf("host %s: some requests of these tenants are no longer in their bills: %s", fewOf(g.hosts), fewOf(slices.Sorted(maps.Keys(g.unbilled)))))
 		}
 		d.Moves = append(d.Moves, g.collectMoves(moved)...)
 		mergeTenantIDs(d.movedTenantsByOldDomain, g.movedTenantsByOldDomain)
@@ -308,13 +308,13 @@ type hostGroup struct {
 	moves                         map[[5]string]*Move // by kind of tenant, before and after
 	beforeDecision, afterDecision balancer.RoutingDecision
 	changes                       map[change]bool
-	unbilled                      []string             // tenants that a test request has lost
+	unbilled                      map[string]bool      // tenants that a test request has lost
 	movedTenantsByOldDomain       map[string]tenantIDs // as in Changes
 	tenantsWithNewIDByDomain      map[string]tenantIDs
 }
 
 func newHostGroup(hosts []string, before, after *Side) *hostGroup {
-	g := &hostGroup{hosts: hosts, changes: map[change]bool{}, before: before, after: after, moves: map[[5]string]*Move{}, movedTenantsByOldDomain: map[string]tenantIDs{}, tenantsWithNewIDByDomain: map[string]tenantIDs{}}
+	g := &hostGroup{hosts: hosts, changes: map[change]bool{}, unbilled: map[string]bool{}, before: before, after: after, moves: map[[5]string]*Move{}, movedTenantsByOldDomain: map[string]tenantIDs{}, tenantsWithNewIDByDomain: map[string]tenantIDs{}}
 	for _, s := range []*Side{before, after} {
 		rules := s.cfg.Tenants.Identify
 		if c := s.hosts[hosts[0]]; len(c) > 0 && s.cfg.Tenants.Services[c[0].Service] != nil {
@@ -332,7 +332,7 @@ func newHostGroup(hosts []string, before, after *Side) *hostGroup {
 // compareOtherRequests routes requests that have no known tenant.
 func (g *hostGroup) compareOtherRequests() {
 	g.compareRequest("requests without a tenant", "", tenant.Rule{}, "")
-	g.compareTenant("unknown tenants", "jetway-check-of-nobody")
+	g.compareTenant("unknown tenants", testName+"-of-nobody")
 	for _, super := range slices.Compact([]string{g.before.table.Tenants().Super(), g.after.table.Tenants().Super()}) {
 		if super != "" {
 			g.compareTenant("the super tenant", super)
@@ -352,7 +352,7 @@ func (g *hostGroup) compareRequest(who, name string, form tenant.Rule, tenantNam
 	r := testRequest(g.hosts[0], form, tenantName)
 	b, a := g.before.destination(&r, &g.beforeDecision), g.after.destination(&r, &g.afterDecision)
 	g.recordTenantChange(b, a)
-	g.noteLosses(name)
+	g.noteLosses()
 	if b == a || b == noDestination+string(balancer.UnknownHost) {
 		return
 	}
@@ -389,12 +389,15 @@ func (g *hostGroup) collectMoves(moved map[string]bool) []Move {
 	return list
 }
 
+// testName begins the names that test requests make up.
+const testName = "jetway-check"
+
 // testRequest returns a request for a host pattern that names the tenant in the
 // given form.
 func testRequest(pattern string, form tenant.Rule, name string) balancer.Request {
 	pattern, folder, _ := strings.Cut(pattern, "/")
 	folder = strings.TrimSuffix("/"+folder, "/")
-	r := balancer.Request{Host: []byte(strings.Replace(pattern, "*", "jetway-check", 1)), Path: []byte(folder + "/"), Listener: "any", PublicPort: 80,
+	r := balancer.Request{Host: []byte(strings.Replace(pattern, "*", testName, 1)), Path: []byte(folder + "/"), Listener: "any", PublicPort: 80,
 		Client: netip.AddrFrom4([4]byte{127, 0, 0, 1}), FromTrustedProxy: true, Now: time.Now().UnixNano()}
 	switch {
 	case form.Path != "":

@@ -176,14 +176,18 @@ func without(list, others []config.RuleKey) []config.RuleKey {
 }
 
 // noteLosses notes where a test request has gone, and whether it has lost its tenant.
-func (g *hostGroup) noteLosses(name string) {
+func (g *hostGroup) noteLosses() {
 	b, a := &g.beforeDecision, &g.afterDecision
 	if b.Cluster == nil || a.Cluster == nil {
 		return
 	}
 	g.changes[change{b.Cluster.Config.Key, a.Cluster.Config.Key}] = true
-	if b.Tenant.Outcome == tenant.Known && a.Tenant.Outcome != tenant.Known && !slices.Contains(g.unbilled[max(len(g.unbilled)-1, 0):], name) {
-		g.unbilled = append(g.unbilled, name)
+	if b.Tenant.Outcome == tenant.Known && a.Tenant.Outcome != tenant.Known {
+		name := string(b.Tenant.Name()) // not always the one that the request tried to name
+		if strings.HasPrefix(name, testName) {
+			name = "(those that are not listed)"
+		}
+		g.unbilled[name] = true
 	}
 }
 

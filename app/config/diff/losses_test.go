@@ -14,9 +14,10 @@ func TestLosses(t *testing.T) {
 		if !strings.Contains(keys, "domains:") {
 			keys += ", domains: {d: {}}"
 		}
+		keys, other, _ := strings.Cut(keys, " BESIDE ")
 		c, err := config.Parse("f", []byte(`{loadbalancer: {listeners: [{address: ":80"}]}, membership: {exec: [{command: ["true"]}]},
 tenants: {identify: [{host: "{tenant}.a.test"}], directory: {file: t.csv}},
-services: {app: {hosts: ["*.a.test"], `+strings.ReplaceAll(keys, "URL", `"http://127.0.0.1:1/"`)+`}}}`), nil)
+services: {app: {hosts: ["*.a.test"], `+strings.ReplaceAll(keys, "URL", `"http://127.0.0.1:1/"`)+`}, `+other+`}}`), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -31,7 +32,7 @@ services: {app: {hosts: ["*.a.test"], `+strings.ReplaceAll(keys, "URL", `"http:/
 		t.Helper()
 		got := Compare(side(before), side(after)).Losses
 		for i := range max(len(got), len(want)) {
-			if len(got) != len(want) || !strings.Contains(got[i], want[i]) {
+			if len(got) != len(want) || !strings.Contains(got[i]+"$", want[i]) {
 				t.Errorf("from %s to %s: %q, want %q", before, after, got, want)
 				return
 			}
@@ -50,7 +51,8 @@ services: {app: {hosts: ["*.a.test"], `+strings.ReplaceAll(keys, "URL", `"http:/
 	f("domains: {d: {}, e: {tenants: [bank], allow_from: [10.0.0.0/8]}}", none, "from e/worker to d/worker: allow_from no longer")
 	f(none, "forward_auth: {url: URL, tenant_header: X-Org}", "d/worker: requests that only name their tenant are no longer in its bill")
 	f(none, "rules: [{path: /a, forward_auth: {url: URL, tenant_header: X-Org}}]", "in the rule for path /a, requests that only name")
-	f(none, "identify: [{query: t}]", "no longer in their bills: acme, bank")
+	f(none, "identify: [{query: t}]", "no longer in their bills: acme, bank$")
+	f(none, "domains: {d: {}} BESIDE b: {hosts: [bank.a.test], identify: [{query: t}], domains: {e: {}}}", "no longer in their bills: bank$", "no longer in their bills: bank$")
 	f(none, "domains: {d: {}, e: {tenants: [bank], allow_from: [10.0.0.0/8]}}")
 	f(none, "domains: {d: {}, e: {tenants: [acme], allow_from: [10.0.0.0/8]}}", "own hosts no longer reach their tenant: acme.test of acme")
 }
