@@ -88,10 +88,12 @@ func (t *Table) PlanCutover(f *tenant.Found, to, service string) orders.Plan {
 	case len(p.From) == 0:
 		p.Error = fmt.Sprintf("domain %q does not exist, or lists no host", to)
 	}
-	var lost []string
+	var lost, hosts []string
 	for old := range olds {
-		lost = append(lost, t.ProtectionLost(old[0], old[1], to)...)
+		lost, hosts = append(lost, t.ProtectionLost(old[0], old[1], to)...), append(hosts, t.OwnHostsLost(old[0], old[1], to)...)
 	}
+	slices.Sort(hosts)
+	p.Notes = append(p.Notes, slices.Compact(hosts)...)
 	if slices.Sort(lost); len(lost) > 0 {
 		p.Opens = lostText(slices.Compact(lost))
 		p.Notes = append(p.Notes, p.Opens)

@@ -146,6 +146,18 @@ func (c *ClusterConfig) guards() []Guard {
 	return nil
 }
 
+// OwnHostsLost returns a note if the own hosts of tenants work in the domain from, but not in the domain to.
+func (t *Table) OwnHostsLost(service, from, to string) (notes []string) {
+	for _, h := range t.HostsOf(service) {
+		nexts := h.clustersIn(to)
+		i := slices.IndexFunc(nexts, (*Cluster).IsRestricted)
+		if i >= 0 && t.tenants.HasOwnHosts() && slices.ContainsFunc(h.clustersIn(from), func(c *Cluster) bool { return !c.IsRestricted() }) {
+			return []string{fmt.Sprintf("own hosts of tenants get 404 in %s, because it has allow_from or listeners", nexts[i].Config.Key)}
+		}
+	}
+	return nil
+}
+
 // CheckProtection returns an error if ProtectionLost has something. With force, it returns notes in its place.
 func (t *Table) CheckProtection(service, from, to string, force bool) (notes []string, err error) {
 	lost := t.ProtectionLost(service, from, to)

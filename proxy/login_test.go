@@ -208,6 +208,20 @@ func TestSettingStaysWhereItIs(t *testing.T) {
 	s.want("GET shop.acme.test/", "no_host")
 }
 
+func TestOwnHostsLost(t *testing.T) {
+	t.Parallel()
+	f := func(tenants, from, to string, want int) {
+		t.Helper()
+		s := start(t, plan{tenantsFile: tenants, services: `app: {hosts: ["*.app.test"], domains: {web: {}, inner: {tenant_range: none, allow_from: [127.0.0.0/8]}}}`})
+		if got := s.router.Table().OwnHostsLost("app", from, to); len(got) != want {
+			t.Errorf("from %s to %s: %q", from, to, got)
+		}
+	}
+	f(tenantsFile, "web", "inner", 1)
+	f(tenantsFile, "inner", "web", 0)
+	f("name,id\nacme,1\n", "web", "inner", 0)
+}
+
 func TestProtectionLost(t *testing.T) {
 	t.Parallel()
 	f := func(old, next string, want ...string) {

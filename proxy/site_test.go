@@ -139,7 +139,9 @@ func start(t *testing.T, p plan) *site {
 	s, filters := &site{t: t, config: p.load(t)}, filter.NewSet(zerolog.Nop())
 	list := must(s.config.ReadTenantList(new(tenant.PlanNumbers)))
 	routing, chains, ring := must(s.config.RoutingConfig(list, list.Numbers())), must(s.config.NewFilters(filters)), must(session.ParseKeyring([]byte(session.NewSecret())))
-	routing.Tenants.SetOwnHosts(list.Hosts(nil), nil)
+	if hosts := list.Hosts(nil); hosts != nil {
+		routing.Tenants.SetOwnHosts(hosts, nil)
+	}
 	chains.Fill(&routing)
 	filters.Commit(chains)
 	if p.app == nil {

@@ -126,6 +126,7 @@ func moveTenant(c *Call, in *struct {
 				if change.Notes = append(change.Notes, notes...); err != nil {
 					return nil, err
 				}
+				change.Notes = append(change.Notes, c.Router.Table().OwnHostsLost(service, m.From, m.To)...)
 			}
 			m.Begun = isAlone
 			list, keys = append(list, store.Record{Key: m.Key(), Value: encode(m.Move)}), append(keys, m.Key())

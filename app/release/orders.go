@@ -97,6 +97,7 @@ func (k *Keeper) planStart(o Order) (r Record, notes []string, err error) {
 	if notes = append(notes, lost...); err != nil {
 		return r, nil, err
 	}
+	notes = append(notes, k.Router.Table().OwnHostsLost(r.Service, r.From, r.To)...)
 	if last.HasTwoVersions(time.Now()) && last.From != r.To {
 		notes = append(notes, "sessions that are still in "+last.From+" end")
 	}
