@@ -302,6 +302,7 @@ func (d *decoder) decodeConfig(path string) (*Config, *decoder) {
 	d.checkStaticMembers(c)
 	d.checkClusters(clusters, d.at(&c.Tenants.Directory) != nil)
 	d.checkHostRules(c, clusters)
+	d.checkReplacedRules(&f.Block, clusters)
 	d.checkHostAccess(c, clusters)
 	d.checkLogins(c, clusters)
 	clusters = slices.DeleteFunc(clusters, func(c clusterAt) bool { return !c.HasDomain() })

@@ -41,6 +41,9 @@ func (c *Config) inheritRules(p printer, section *yaml.Node, clusters []balancer
 			most = list
 		}
 	}
+	if counts[firstRule(most)] < len(clusters) && slices.ContainsFunc(most, func(r filter.Rule) bool { return r.IgnoresCase() }) {
+		return inherited // check would warn that the others replace rules that keep clients out
+	}
 	if firstRule(most) != firstRule(inherited) {
 		add(section, "rules", p.rules(most))
 	}

@@ -180,15 +180,18 @@ func (d *decoder) checkRulePath(r *filter.Rule, clusters []*clusterAt) {
 		d.problem(d.at(r), "the rule has several of path, path_prefix and path_regex", "at most one")
 		return
 	}
-	path := []byte(m.Path + m.Folder())
-	for _, c := range clusters {
-		for _, host := range c.Hosts {
-			if _, folder, _ := strings.Cut(host, "/"); tenant.IsBelow(path, []byte(folder), true) || m.Path == "" && tenant.IsBelow([]byte(folder), path, true) {
-				return
-			}
-		}
+	if !slices.ContainsFunc(clusters, func(c *clusterAt) bool { return canMatch(m, c.Hosts) }) {
+		d.warn(d.at(r), "the rule can never match, because its path is outside of all its hosts", "the whole path, with that of the host pattern")
 	}
-	d.warn(d.at(r), "the rule can never match, because its path is outside of all its hosts", "the whole path, with that of the host pattern")
+}
+
+// canMatch reports whether the path of a rule is within one of the host patterns.
+func canMatch(m *filter.Match, hosts []string) bool {
+	path := []byte(m.Path + m.Folder())
+	return slices.ContainsFunc(hosts, func(host string) bool {
+		_, folder, _ := strings.Cut(host, "/")
+		return tenant.IsBelow(path, []byte(folder), true) || m.Path == "" && tenant.IsBelow([]byte(folder), path, true)
+	})
 }
 
 // checkHiddenRules reports the rules whose requests all go to other rules. Those have the same path, and some of its other conditions.
