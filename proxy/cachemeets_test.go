@@ -237,3 +237,20 @@ func TestSecondClientGetsOneResponse(t *testing.T) {
 		t.Errorf("bob got %v and %q", got[1].Header, body)
 	}
 }
+
+// TestShortUserName: it keeps a page apart wherever it stands, and a script unless that has it by chance.
+func TestShortUserName(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], basic_auth: users, cache: {public_paths: [/static]}, domains: {web: {}}}`,
+		app: func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Cache-Control", "public, max-age=600")
+			w.Header().Set("Content-Type", "text/"+r.URL.Query().Get("type"))
+			io.WriteString(w, r.URL.Query().Get("body"))
+		}})
+	for target, want := range map[string]string{"/?type=html&body=cannot": miss, "/static?type=html&body=ann": miss, "/?type=css&body=cannot": hit,
+		"/?type=javascript&body=cannot,%2520ann.": miss, "/?type=javascript&body=ann": miss, "/static?type=css&body=ann": hit} {
+		get := "GET " + target + "\nAuthorization: Basic "
+		s.want(get+"YW5uOnNlY3JldA==", "stored")
+		s.want(get+"Ym9iOnNlY3JldA==", want)
+	}
+}

@@ -27,12 +27,26 @@ type echoSearch struct {
 }
 
 type echo struct {
-	name  string
-	value []byte
+	name     string
+	value    []byte
+	endsWord bool // it counts only at the end of a word: not "ann" in "cannot"
 }
 
-// newEchoSearch returns the search for what this request has.
-func (v *Visit) newEchoSearch() *echoSearch {
+func (e *echo) isIn(text []byte) bool {
+	for {
+		i := bytes.Index(text, e.value)
+		if i < 0 {
+			return false
+		}
+		if end := i + len(e.value); !e.endsWord || end == len(text) || text[end] < 'a' || text[end] > 'z' {
+			return true
+		}
+		text = text[i+1:]
+	}
+}
+
+// newEchoSearch returns the search for what this request has. inFile says that the response is no page, see isFile.
+func (v *Visit) newEchoSearch(inFile bool) *echoSearch {
 	s := &echoSearch{id: v.ID}
 	add := func(name string, value []byte, least int) {
 		switch {
@@ -40,7 +54,7 @@ func (v *Visit) newEchoSearch() *echoSearch {
 		case len(s.values) == echoesMax:
 			s.names = append(s.names, name)
 		default:
-			s.values = append(s.values, echo{name, value})
+			s.values = append(s.values, echo{name: name, value: value})
 		}
 	}
 	if v.SharedAs != "" {
@@ -67,13 +81,21 @@ func (v *Visit) newEchoSearch() *echoSearch {
 			add(string(appendLower(nil, name)), value, echoMin) // such as the subject of a certificate
 		}
 	}
+	// What filters tell the member, such as the name of a user, counts at any length. But most scripts have any short word.
+	least, firstEdit := 1, len(s.values)
+	if inFile && v.IsPublic {
+		least = echoMin
+	}
 	for i := 0; ; i++ {
 		name, value, ok := v.Sender.Edit(i)
 		if !ok {
 			break
 		} else if name = strings.ToLower(name); !strings.HasPrefix(name, "if-") && !hasID(value, v.ID) {
-			add(name, value, 1) // such as the name of a user
+			add(name, value, least)
 		}
+	}
+	for i := firstEdit; i < len(s.values); i++ {
+		s.values[i].endsWord = inFile && len(s.values[i].value) < echoMin
 	}
 	for name, value := range v.Head.Cookies() {
 		switch {
@@ -100,7 +122,7 @@ func (s *echoSearch) longest() int {
 func (s *echoSearch) look(text []byte) {
 	s.hasID = s.hasID || hasID(text, s.id)
 	s.values = slices.DeleteFunc(s.values, func(e echo) bool {
-		found := bytes.Contains(text, e.value)
+		found := e.isIn(text)
 		if found {
 			s.names = append(s.names, e.name)
 		}

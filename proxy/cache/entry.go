@@ -14,6 +14,8 @@ import (
 
 // entry is a stored response. Only its last fields change.
 type entry struct {
+	isFile bool // see the function
+
 	alias                 string // see Visit.alias
 	key, context, variant string
 	hash                  uint64 // of key

@@ -91,6 +91,8 @@ func (v *Visit) judge(e *entry, h *http1.Response, ofMember int, now time.Time) 
 			e.encoding = encodingOf(coding)
 		}
 	}
+	kind, _ := find(h.Fields, "content-type")
+	e.isFile = isFile(kind)
 	e.vary, why = v.namesOfVary(h.Status, h.Fields, e.encoding)
 	return why
 }
@@ -194,7 +196,7 @@ func (v *Visit) Close() error {
 	if cap(e.body) > len(e.body)+len(e.body)/8 {
 		e.body = bytes.Clone(e.body)
 	}
-	switch echoes, reserved := v.newEchoSearch(), v.reserved; {
+	switch echoes, reserved := v.newEchoSearch(e.isFile), v.reserved; {
 	case !v.searchBody(e, echoes):
 		v.refuse(noRoom, false, time.Now())
 	case echoes.hasID:
@@ -303,7 +305,8 @@ func (v *Visit) renew(update *http1.Response, now time.Time) {
 		v.refuse(why, true, now)
 	} else {
 		e.vary = append(e.vary, old.vary...)
-		v.put(e, 0, v.newEchoSearch())
+		e.isFile = old.isFile
+		v.put(e, 0, v.newEchoSearch(e.isFile))
 	}
 	v.entry = e
 }

@@ -46,7 +46,7 @@ func TestUnpackingStaysInBudget(t *testing.T) {
 		w.Close()
 		budget, e := &lender{}, &entry{body: packed.Bytes(), encoding: encodingOf([]byte(name))}
 		v := &Visit{Request: Request{Store: NewStore(budget), Options: &Options{MaxBody: 8 << 20}}}
-		search := &echoSearch{values: []echo{{"there", []byte("secret-12345")}, {"missing", []byte("secret-54321")}}}
+		search := &echoSearch{values: []echo{{name: "there", value: []byte("secret-12345")}, {name: "missing", value: []byte("secret-54321")}}}
 		if v.searchBody(e, search) {
 			t.Errorf("%s: it is unpacked without memory", name)
 		}
