@@ -49,14 +49,15 @@ func (r *request) chooseFilters() bool {
 
 // chooseFiltersForError is chooseFilters for the response to a fault. One that comes before routing gets those of its host too.
 func (r *request) chooseFiltersForError(f fault) bool {
-	if r.filters.IsActive() || r.decision.Host != nil || f == unknownHost || f == misdirected || len(r.head.Host) == 0 || r.conn.fromSite {
+	host := r.hostOfRefused()
+	if r.filters.IsActive() || r.decision.Host != nil || f == unknownHost || f == misdirected || len(host) == 0 || r.conn.fromSite {
 		return r.filters.IsActive() || r.chooseFilters()
 	}
 	if r.table == nil {
 		r.table = r.server.router.Table()
 	}
 	st := r.conn.listener.state.Load()
-	r.routing = balancer.Request{Host: r.head.Host, Path: r.head.Path, Listener: st.Name, Client: r.forwarding.Client}
+	r.routing = balancer.Request{Host: host, Path: r.head.Path, Listener: st.Name, Client: r.forwarding.Client}
 	if len(r.head.Path) == 0 {
 		r.routing.Path = []byte("/")
 	}
@@ -64,6 +65,22 @@ func (r *request) chooseFiltersForError(f fault) bool {
 		r.table.FindHost(&r.routing, &r.decision)
 	}
 	return r.chooseFilters()
+}
+
+// hostOfRefused returns the host of a request, also if it was refused before its Host was checked; empty: it is not known. The server name
+// of TLS does not tell it if the connection can carry requests for several hosts.
+func (r *request) hostOfRefused() []byte {
+	if len(r.head.Host) > 0 || r.head.NoHost {
+		return r.head.Host
+	}
+	if raw, next := r.head.Field("host", 0); next >= 0 {
+		name, _ := splitPort(raw)
+		return bytes.ToLower(bytes.TrimSuffix(name, []byte(".")))
+	}
+	if r.conn.carrier != nil || r.config.trusts(r.conn.addr) {
+		return nil
+	}
+	return []byte(r.conn.sni)
 }
 
 // filterEarly runs the filters that come before tenant, domain and limits. No client is asked for a password

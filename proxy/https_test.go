@@ -1,10 +1,17 @@
 package proxy
 
 import (
+	"bufio"
+	"crypto/tls"
+	"io"
+	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"jetway/balancer"
+	"jetway/proxy/certs"
+	"jetway/proxy/filter"
 )
 
 // TestRedirectOfHost: a host is redirected even if no member accepts plain
@@ -21,4 +28,31 @@ func TestRedirectOfHost(t *testing.T) {
 	f("GET http://a.test/x HTTP/1.1", "\r\nLocation: https://A.test/x\r\n")
 	f("GET /.well-known/acme-challenge/x HTTP/1.1", " 503 ")
 	f("OPTIONS * HTTP/1.1", " 503 ")
+}
+
+// TestHSTSOfEarlyRefusals: a request that is refused before its host is read gets that of its server name.
+func TestHSTSOfEarlyRefusals(t *testing.T) {
+	t.Parallel()
+	cert := newTestCert(t, "a.test")
+	p := startProxy(t, func(c *Config) {
+		c.Listeners[0].TLS = &TLSConfig{Certificates: []certs.Certificate{{CertFile: cert.certFile, KeyFile: cert.keyFile}}}
+	})
+	c := testRouting(t, balancer.ClusterConfig{})
+	chainsOf(t, c.Clusters[0].Key, filter.HSTS(time.Hour)).Fill(&c)
+	c.Listeners[0].TLS = true
+	p.router.Configure(c)
+	f := func(request, status string, has bool) {
+		t.Helper()
+		c := tls.Client(dial(t, p.address), &tls.Config{RootCAs: cert.pool, ServerName: "a.test"})
+		io.WriteString(c, request+"\r\n")
+		if got, err := http.ReadResponse(bufio.NewReader(c), nil); err != nil || got.Status[:3] != status || has != (got.Header.Get("Strict-Transport-Security") != "") {
+			t.Errorf("%.40q got %v, %v", request, got, err)
+		}
+	}
+	long, many := strings.Repeat("A", 40000), strings.Repeat("X: y\r\n", 101)
+	f("GET /"+long+" HTTP/1.1\r\nHost: a.test\r\n", "414", true)
+	f("GET / HTTP/1.1\r\nHost: a.test\r\nX: "+long+"\r\n", "431", true)
+	f(long[:33]+" / HTTP/1.1\r\nHost: a.test\r\n", "400", true)
+	f("GET / HTTP/1.1\r\nHost: A.test:443\r\n"+many, "431", true)
+	f("GET / HTTP/1.1\r\nHost: other.example\r\n"+many, "431", false)
 }

@@ -14,8 +14,6 @@ import (
 
 // entry is a stored response. Only its last fields change.
 type entry struct {
-	isFile bool // see the function
-
 	alias                 string // see Visit.alias
 	key, context, variant string
 	hash                  uint64 // of key
@@ -24,6 +22,7 @@ type entry struct {
 	onlyFor               string    // the tenant of a shared one that has turned out to be its own
 	vary                  []string  // sorted
 	encoding              encodings // of the body
+	isFile                bool      // it is a script, a style or the like
 
 	status   int
 	head     []byte // status line and headers, without Age and Content-Length
