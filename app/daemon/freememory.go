@@ -21,6 +21,7 @@ func freeMemory(ctx context.Context) error {
 	tick := time.NewTicker(freeMemoryInterval)
 	defer tick.Stop()
 	afterLast, allocatedBefore := memoryUse()
+	afterLast = min(afterLast, 4*freeMemoryMin) // reading many tenants or orders is a peak too
 	for {
 		select {
 		case <-ctx.Done():

@@ -27,6 +27,7 @@ func of(p *storetest.Process) tables { return p.Value.(tables) }
 // given is an order that an operator has seen confirmed. Its value is unique.
 type given struct {
 	key, value string
+	record     store.Record
 	earlier    map[string]bool // values that it must outrank, by what happened and not by versions
 	toAll      bool            // the answer named nobody as lacking it
 	excused    bool            // its last copy was destroyed
@@ -72,8 +73,9 @@ func (r *trial) order(p *storetest.Process) {
 		o.earlier[own.Value] = true
 	}
 	joined := p.Store.Joined()
-	round, err := of(p).orders.Order(p.Ctx, store.Order{Plan: store.Put(store.Record{Key: o.key, Value: o.value, Ended: r.Chance(3) == 0})})
-	if err != nil {
+	records := []store.Record{{Key: o.key, Value: o.value, Ended: r.Chance(3) == 0}} // the order gives it its version
+	round, err := of(p).orders.Order(p.Ctx, store.Order{Plan: func() ([]store.Record, error) { return records, nil }})
+	if o.record = records[0]; err != nil {
 		r.t.Error(err)
 	}
 	r.mu.Lock()
@@ -137,7 +139,7 @@ func (r *trial) destroy(h *storetest.Host, next *storetest.Folder, isOld bool) {
 		return slices.ContainsFunc(hosts, func(h *storetest.Host) bool { return is(r.Saved(h.Folder, store.Kind{Name: kind}, key)) })
 	}
 	for _, o := range r.orders {
-		o.excused = o.excused || !isKept("order", o.key, func(saved store.Record) bool { return saved.Key != "" && !o.earlier[saved.Value] })
+		o.excused = o.excused || !isKept("order", o.key, func(saved store.Record) bool { return store.Later(saved, o.record) == saved })
 		o.toAll = o.toAll && !isOld // an old folder serves what it has, until it reaches somebody
 	}
 	maps.DeleteFunc(r.owners, func(id, owner string) bool {

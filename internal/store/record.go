@@ -48,10 +48,11 @@ func number(b bool) uint64 {
 // entry is a record in a table. It is immutable.
 type entry struct {
 	Record
-	table              *Table
-	sum                uint64
-	keyHash, aliasHash uint32
+	table *Table
+	sum   uint64
 }
+
+func (e *entry) keyHash() uint32 { return uint32(hash(0, e.Key)) }
 
 // size is about the length of the encoded record.
 func (e *entry) size() int64 {

@@ -68,9 +68,9 @@ func (s *Store) Table(k Kind) *Table {
 		panic("BUG: two kinds are called " + k.Name)
 	}
 	t := &Table{Kind: k, store: s}
-	t.byKey.hashOf = func(e *entry) uint32 { return e.keyHash }
+	t.byKey.hashOf = (*entry).keyHash
 	if k.Alias != nil {
-		t.byAlias = &index{hashOf: func(e *entry) uint32 { return e.aliasHash }}
+		t.byAlias = &index{hashOf: func(e *entry) uint32 { return uint32(hash(0, k.Alias(e.Record))) }}
 	}
 	s.tables[k.Name] = t
 	return t
@@ -216,11 +216,7 @@ func (t *Table) merged(old, r Record) Record {
 }
 
 func (t *Table) newEntry(r Record) *entry {
-	e := &entry{Record: r, table: t, sum: checksum(t.Name, &r), keyHash: uint32(hash(0, r.Key))}
-	if t.Alias != nil {
-		e.aliasHash = uint32(hash(0, t.Alias(r)))
-	}
-	return e
+	return &entry{Record: r, table: t, sum: checksum(t.Name, &r)}
 }
 
 func (s *Store) mergeLocked(t *Table, r Record, from source) {
@@ -270,9 +266,10 @@ func (s *Store) mergeLocked(t *Table, r Record, from source) {
 func (s *Store) countLocked(e *entry, sign int64) {
 	e.table.count.Add(sign)
 	s.size += sign * e.size()
+	shard := e.keyHash() % shardCount
 	for i, far := range []bool{false, true} {
 		if e.table.travels(far) {
-			s.sums[i][e.keyHash%shardCount] ^= e.sum
+			s.sums[i][shard] ^= e.sum
 		}
 	}
 }
@@ -316,7 +313,7 @@ func (s *Store) removeExpiredIn(t *Table, shard int) {
 	for _, e := range gone {
 		s.countLocked(e, -1)
 		if t.byAlias != nil {
-			t.byAlias.rebuild(int(e.aliasHash%shardCount), func(other *entry) bool { return other != e })
+			t.byAlias.rebuild(int(t.byAlias.hashOf(e)%shardCount), func(other *entry) bool { return other != e })
 		}
 		if t.Changed != nil {
 			t.Changed(e.Record, Record{}, Here)

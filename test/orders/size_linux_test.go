@@ -39,11 +39,15 @@ func BenchmarkSize(b *testing.B) {
 				}
 			}
 			second.Stop()
-			without := first.RSS()
+			atRest := func() int64 {
+				time.Sleep(17 * time.Second) // until it has given back what it needed for its start
+				return int64(first.RSS())
+			}
+			without := atRest()
 			first.Stop()
 			perRecord := suspendAll(b, filepath.Join(first.state(), "store"), n)
 			start := seconds(func() { first.restart(b) })
-			resident := first.RSS() - without
+			resident := atRest() - without
 			os.RemoveAll(second.state())
 			join := seconds(func() { awaitLast(second) })
 			f.settle()
