@@ -49,7 +49,8 @@ func (m *mirror) take(key string) {
 		t := m.tables[i]
 		old := t.Get(r.Key)
 		r.Number, r.Step = int64(v.Stamp>>stepBits), int32(v.Stamp&(1<<stepBits-1))
-		isNews := old.IsOn() != r.IsOn() || old.Value != r.Value && t.Name != order.Drains || t.Name == order.Purges || len(m.tables) == 1 && old.Key == ""
+		isNews := old.IsOn() != r.IsOn() || old.Value != r.Value && t.Name != order.Drains || t.Name == order.Purges ||
+			old.Number <= 1 // there is none, or it is from a file without times
 		if isNews && r.Key != "" {
 			t.Take(store.Elsewhere, r)
 		}
