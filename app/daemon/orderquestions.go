@@ -104,10 +104,10 @@ func (k *orderKeeper) nameOf(q *orders.Question) (string, error) {
 		return q.Tenant, nil
 	}
 	tenants.ResolveName(new(tenant.Found), q.Tenant, time.Now().UnixNano()) // so that the cache has its ID
+	k.book.CopyFor(q.Key, k.idOf)
 	if name := k.book.FormerName(q.Key); name != "" && (!q.Refresh || q.Places) {
 		return "", fmt.Errorf("the tenant has the name %s there; give all sites the same tenants", name)
 	}
-	k.book.CopyFor(q.Key, k.idOf)
 	return q.Tenant, nil
 }
 

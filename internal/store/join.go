@@ -35,6 +35,7 @@ type joining struct {
 	caughtUp     bool      // in this run, and since the last listing, it has had all records
 	reachedAll   bool
 	hasPeers     bool
+	copiesPeer   bool // one that has joined is giving its records
 	whyNotJoined string
 }
 
@@ -95,7 +96,9 @@ func (s *Store) noteCopyLocked(c Contact, a Answer) {
 }
 
 // lacksPeerLocked reports whether a peer may still give us the records that other sites do not have.
-func (s *Store) lacksPeerLocked() bool { return s.hasPeers && time.Since(s.began) < startWait }
+func (s *Store) lacksPeerLocked() bool {
+	return s.hasPeers && (time.Since(s.began) < startWait || s.copiesPeer)
+}
 
 // keepListed puts this load balancer on the list, joins, and decides whether requests wait.
 func (s *Store) keepListed(contacts []Contact) {
@@ -153,11 +156,12 @@ func (s *Store) decideLocked(contacts []Contact, listed []Balancer) (waiting boo
 	listsSelf, isCopying, allDown := false, false, true
 	self, othersLack := s.opts.Self(), false
 	reached := map[[2]string]bool{{self.Name, self.Site}: true} // by name, because each can have lost earlier folders
-	s.hasPeers = false
+	s.hasPeers, s.copiesPeer = false, false
 	for _, c := range contacts {
 		l := s.linkLocked(c)
 		listsSelf, isCopying = listsSelf || c.IsSelf, isCopying || l.isJoined && c.Path != Process
 		s.hasPeers = s.hasPeers || c.Path == Peer && !c.IsSelf
+		s.copiesPeer = s.copiesPeer || c.Path == Peer && l.isJoined && !l.inStep
 		switch b, _ := s.Balancer(c.Node); {
 		case c.IsSelf || c.Path == Process:
 		case l.inStep:

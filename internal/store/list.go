@@ -157,10 +157,10 @@ func (s *Store) Forget(ctx context.Context, name string) (Round, error) {
 			found = b.End == Left && b.Heir != "" || s.end(b.Node, Forgotten) || found // an heir goes on answering for it
 		}
 	}
-	switch {
-	case found:
+	switch isRunning := slices.ContainsFunc(r.Answers, func(a Answer) bool { return a.Name == name || a.Node == name }); {
+	case found && !isRunning:
 		return s.list.Confirm(ctx, ""), nil
-	case slices.ContainsFunc(r.Answers, func(a Answer) bool { return a.Name == name || a.Node == name }):
+	case isRunning:
 		return r, fmt.Errorf("%s is running; stop it first", name)
 	}
 	return r, fmt.Errorf("no load balancer is listed as %q; see jetway peers", name)

@@ -26,7 +26,7 @@ type Book struct {
 	tagTable *store.Table
 	ownTags  atomic.Pointer[[]string] // see tags
 	// formerNames has for a name the orders that tenants took along when they gave it up. Other sites and earlier releases
-	// can still have them under that name.
+	// can still have them under that name. It also has the keys of other sites' records whose tenant was gone there and here.
 	formerNames *store.Table
 	// renamed has the tenants that have another name in our directory than in their record, or have had that. A peer with
 	// another directory can change the record back.
@@ -39,11 +39,10 @@ type Book struct {
 
 	copying sync.Mutex // see CopyArrived
 
-	mu        sync.Mutex
-	arrived   []string          // keys of other sites whose orders are still to be copied
-	paused    map[string]Orders // by key
-	doubts    map[string]string // see Doubts
-	succeeded map[Orders]bool   // records of tenants that are gone, and whose name another one has
+	mu      sync.Mutex
+	arrived []string          // keys of other sites whose orders are still to be copied
+	paused  map[string]Orders // by key
+	doubts  map[string]string // see Doubts
 }
 
 // KindName is the name of the records in the store.
@@ -135,8 +134,12 @@ func (b *Book) DomainOf(o Orders, service string) string {
 // each calls f with the records that count for a tenant, and their keys.
 func (b *Book) each(name []byte, id tenant.ID, f func(key string, o Orders)) {
 	hasID, hasOwn, hasForeign, tags := false, false, false, b.tags()
+	replacedAt := int64(0) // the last order for an earlier tenant with this name
 	b.table.WithAlias(name, func(r store.Record) {
 		_, is := (&reader{r.Value}).identity()
+		if id != 0 && b.isOfEarlierTenant(r.Key, is, id) {
+			replacedAt = max(replacedAt, r.Number)
+		}
 		switch {
 		case b.isForeign(r.Key):
 			hasForeign = true
@@ -155,7 +158,7 @@ func (b *Book) each(name []byte, id tenant.ID, f func(key string, o Orders)) {
 	}
 	if hasForeign && !hasOwn {
 		b.table.WithAlias(name, func(r store.Record) {
-			if _, is := (&reader{r.Value}).identity(); b.isForeign(r.Key) && !is.IsPassedOn && !b.isCopied(r) {
+			if _, is := (&reader{r.Value}).identity(); b.isForeign(r.Key) && !is.IsPassedOn && r.Number > replacedAt && !b.isCopied(r) {
 				f(r.Key, Orders(r.Value))
 			}
 		})
@@ -218,7 +221,7 @@ func (b *Book) InEffect(most int) (first []*Record, count int) {
 	}
 	isFull := false
 	for o := range b.All() {
-		if _, is := (&reader{string(o)}).identity(); !o.InEffect() || is.IsGone && b.hasSuccessor(o) {
+		if _, is := (&reader{string(o)}).identity(); !o.InEffect() || is.HasSuccessor {
 			continue
 		}
 		if count++; isFull && !o.IsPaused() && (most == 0 || list[most-1].IsPaused() || o.Tenant() > list[most-1].Tenant()) {

@@ -24,7 +24,9 @@ func (r *Record) Encode() Orders {
 	}
 	w.Text(r.Tenant)
 	w.Uint(uint64(r.ID))
-	flag(r.IsGone)
+	if flag(r.IsGone); r.IsGone && r.HasSuccessor {
+		w.Bytes[len(w.Bytes)-1] = 2
+	}
 	flag(r.IsPassedOn)
 	w.Text(r.Links)
 	w.Uint(uint64(r.Pause.Phase))
@@ -89,7 +91,8 @@ func (r *reader) text() (s string) {
 }
 
 func (r *reader) identity() (name string, id Identity) {
-	return r.text(), Identity{ID: tenant.ID(r.number()), IsGone: r.number() == 1, IsPassedOn: r.number() == 1, Links: r.text()}
+	name, number, gone := r.text(), r.number(), r.number()
+	return name, Identity{ID: tenant.ID(number), IsGone: gone > 0, HasSuccessor: gone > 1, IsPassedOn: r.number() == 1, Links: r.text()}
 }
 
 func (r *reader) place() (service string, p Place) {

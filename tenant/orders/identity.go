@@ -29,6 +29,8 @@ type Identity struct {
 	ID      tenant.ID // 0: not known; negative: the tenant has none
 	Changes int64     // grows with Record.Tenant, ID and IsGone, and is at least Directory.At of the directory that says so
 	IsGone  bool      // the directory does not have the tenant
+	// HasSuccessor says that it is gone, and that another tenant has got its name. So no site gives its orders to that name.
+	HasSuccessor bool
 	// IsPassedOn says that another record has all orders of this one, which counts no more.
 	IsPassedOn bool
 	Links      string // keys of the records that other sites have of the tenant, sorted and with spaces between them
@@ -62,6 +64,7 @@ func (m *Record) mergeIdentities(a, b *Record) {
 	m.Links = joinLinks(a.Links, b.Links)
 	isLast := func(r *Record) bool { return r.Changes == last.Changes && r.Tenant == last.Tenant && r.ID == last.ID }
 	m.IsGone = isLast(a) && a.IsGone || isLast(b) && b.IsGone
+	m.HasSuccessor = isLast(a) && a.HasSuccessor || isLast(b) && b.HasSuccessor
 	isPassedOn := func(r *Record) bool { return r.IsPassedOn && isLast(r) && r.sameOrders(m) } // an order that has come since is not
 	m.IsPassedOn = isPassedOn(a) || isPassedOn(b)
 }
@@ -122,12 +125,7 @@ func (b *Book) OfEarlierTenants(name string, id tenant.ID) *Record {
 	})
 	all.Tenant, all.Identity = name, Identity{}
 	if id != 0 { // it can have got its name back
-		own := b.Get(name, id)
-		maps.DeleteFunc(all.Places, func(service string, p Place) bool { return p == own.Places[service] })
-		maps.DeleteFunc(all.States, func(service string, s State) bool { return s == own.States[service] })
-		if all.Pause.Number == own.Pause.Number {
-			all.Pause = Pause{}
-		}
+		all.removeEqual(b.Get(name, id))
 	}
 	return all.ended()
 }
@@ -154,6 +152,15 @@ func (r *Record) ended() *Record {
 	return r
 }
 
+// removeEqual takes away the orders that another record has too.
+func (r *Record) removeEqual(other *Record) {
+	maps.DeleteFunc(r.Places, func(service string, p Place) bool { return p == other.Places[service] })
+	maps.DeleteFunc(r.States, func(service string, s State) bool { return s == other.States[service] })
+	if r.Pause.Number == other.Pause.Number {
+		r.Pause = Pause{}
+	}
+}
+
 // remove takes away the orders that another record has too, or has replaced.
 func (r *Record) remove(other *Record) {
 	maps.DeleteFunc(r.Places, func(service string, p Place) bool { return p.Number <= other.Places[service].Number })
@@ -173,13 +180,6 @@ func (b *Book) isStale(r *Record) bool {
 const changesMax = 100
 
 func (b *Book) nextChange(r *Record) int64 { return max(r.Changes+1, b.directoryAt.Load()) }
-
-// hasSuccessor reports whether the last Review has found the name of a record with another ID.
-func (b *Book) hasSuccessor(o Orders) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.succeeded[o]
-}
 
 // Directory is what Review must know of the tenants.
 type Directory struct {
@@ -222,8 +222,10 @@ func (b *Book) Review(d Directory) {
 			b.table.Take(store.Here, left.stored(r.Key))
 		case f.Identity() > 0 && is.ID <= 0 && is.countsForName(f.ID):
 			b.table.Take(store.Here, b.writes(name, f.ID, &Record{}, false)...)
+		case b.isForeign(r.Key) && is.IsGone && f.Outcome == tenant.Unknown:
+			b.formerNames.Take(store.Here, (&Record{}).stored(r.Key))
 		case b.isForeign(r.Key):
-			b.copyForeign(r, idOf)
+			b.copyForeign(r, false, idOf)
 		case is.ID > 0 && b.twinOf(r.Key, is.ID).Key != "":
 			twin := b.twinOf(r.Key, is.ID)
 			both, own := Orders(twin.Value).Decode().Merged(Orders(r.Value).Decode()), Orders(r.Value).Decode()
@@ -240,7 +242,7 @@ func (b *Book) Review(d Directory) {
 		}
 	}
 	b.followRenames(d, astray)
-	doubts, succeeded := map[string]string{}, map[Orders]bool{}
+	doubts := map[string]string{}
 	for _, r := range slices.AppendSeq(plain, maps.Values(astray)) {
 		name, is := (&reader{r.Value}).identity()
 		f := d.Tenants.Peek(name)
@@ -249,9 +251,12 @@ func (b *Book) Review(d Directory) {
 			r = b.table.Get(r.Key)
 		}
 		switch {
-		case f.Identity() == 0 || !Orders(r.Value).InEffect():
+		case f.Identity() == 0 || is.HasSuccessor:
 		case is.IsGone:
-			succeeded[Orders(r.Value)] = true
+			next := Orders(r.Value).Decode()
+			next.HasSuccessor = true
+			b.table.Take(store.Here, next.stored(r.Key))
+		case !Orders(r.Value).InEffect():
 		case b.Of([]byte(name), f.Identity()).InEffect():
 			doubts[name] = fmt.Sprintf("tenant %s no longer has the ID %d, but its orders still hold; if it is the same tenant, run \"jetway tenants orders keep %[1]s\", "+
 				"and otherwise \"jetway tenants orders drop %[1]s\"", name, is.ID)
@@ -260,7 +265,7 @@ func (b *Book) Review(d Directory) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if d.Only == "" {
-		b.doubts, b.succeeded = doubts, succeeded
+		b.doubts = doubts
 	}
 }
 
@@ -301,7 +306,7 @@ func (b *Book) rename(r store.Record, name string, isGone bool) (done bool) {
 	if next.Tenant != name {
 		b.formerNames.Take(store.Here, next.stored(next.Tenant))
 	}
-	next.Tenant, next.IsGone, next.Changes = name, isGone, b.nextChange(next)
+	next.Tenant, next.IsGone, next.HasSuccessor, next.Changes = name, isGone, false, b.nextChange(next)
 	b.table.Take(store.Here, next.stored(r.Key))
 	return true
 }
@@ -320,7 +325,7 @@ func (d *Desk) Clarify(ctx context.Context, o Order, keep bool) (Result, error) 
 	err := b.table.Update(false, func() (list []store.Record, _ error) {
 		b.each([]byte(o.Tenant), o.TenantID, func(key string, orders Orders) {
 			if r := orders.Decode(); r.ID > 0 && r.ID != o.TenantID && o.TenantID != 0 && !b.isForeign(key) {
-				r.IsGone, r.Changes = true, b.nextChange(r)
+				r.IsGone, r.HasSuccessor, r.Changes = true, true, b.nextChange(r)
 				list = append(list, r.stored(key))
 			}
 		})

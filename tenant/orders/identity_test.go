@@ -144,10 +144,11 @@ func TestSiteWithoutRecord(t *testing.T) {
 type place struct {
 	*Book
 	tenants *tenant.Resolver
+	at      int64 // see Directory.At
 }
 
 func newPlace(directory string) *place {
-	return &place{NewBook(store.New(store.Options{})), directoryOf(directory)}
+	return &place{Book: NewBook(store.New(store.Options{})), tenants: directoryOf(directory)}
 }
 
 func (p *place) idOf(name string) tenant.ID {
@@ -157,7 +158,7 @@ func (p *place) idOf(name string) tenant.ID {
 
 func (p *place) use(directory string) {
 	p.tenants = directoryOf(directory)
-	p.Review(Directory{Tenants: p.tenants, HasChanged: true})
+	p.Review(Directory{Tenants: p.tenants, At: p.at, HasChanged: true})
 }
 
 func (p *place) order(name string, number int64, state tenant.State) {
@@ -174,7 +175,7 @@ func meet(a, b *place, arePeers bool) {
 		}
 		to.table.Take(store.Elsewhere, slices.Collect(from.table.All())...)
 		to.CopyArrived(to.idOf)
-		to.Review(Directory{Tenants: to.tenants})
+		to.Review(Directory{Tenants: to.tenants, At: to.at})
 	}
 }
 
@@ -264,5 +265,19 @@ func TestEarlierReleaseAndRename(t *testing.T) {
 	p.use("bolt=1")
 	if ends := p.OfEarlierTenants("bolt", 1); len(ends.States) > 0 {
 		t.Errorf("the tenant would lose its own orders: %+v", ends)
+	}
+}
+
+// TestNewSiteAndNamesake: one that has never seen the removed tenant gives its orders to no new one.
+func TestNewSiteAndNamesake(t *testing.T) {
+	for directory, want := range map[string]string{"bolt=2": "active", "bolt=7": "active", "bolt=1": "suspended"} {
+		a, gone, b := newPlace("bolt=1"), newPlace("bolt=1"), newPlace(directory)
+		a.order("bolt", 10, tenant.Suspended)
+		meet(a, gone, false)
+		a.use("core=3")
+		a.use("bolt=2")
+		meet(a, b, false)
+		b.expect(t, "bolt="+want)
+		a.expect(t, "bolt=active")
 	}
 }

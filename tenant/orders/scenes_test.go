@@ -230,10 +230,10 @@ func TestAnyOrder(t *testing.T) {
 	for range 200 {
 		var records []store.Record
 		for range 4 {
-			n := int64(1 + random.IntN(2))
+			n, gone := int64(1+random.IntN(2)), random.IntN(3)
 			r := &Record{Tenant: pick(), ChangedAt: n, Pause: Pause{Number: n, ID: pick(), Phase: Phase(5 + random.IntN(2)), By: pick()},
 				Places: map[string]Place{pick(): {Number: n, Domain: pick()}}, States: map[string]State{"": {Number: n, Status: 400 + random.IntN(2)}},
-				Identity: Identity{1, random.Int64N(2), random.IntN(2) == 0, random.IntN(2) == 0, pick()}, Witnesses: Witnesses{n, pick()}}
+				Identity: Identity{1, random.Int64N(2), gone > 0, gone > 1, random.IntN(2) == 0, pick()}, Witnesses: Witnesses{n, pick()}}
 			if again := r.Encode().Decode(); fmt.Sprint(again) != fmt.Sprint(r) {
 				t.Fatalf("%+v is read as %+v", r, again)
 			}

@@ -1,6 +1,7 @@
 package orders
 
 import (
+	"cmp"
 	"crypto/rand"
 	"slices"
 	"strings"
@@ -69,6 +70,11 @@ func (b *Book) isCopied(r store.Record) (is bool) {
 		slices.ContainsFunc(b.tags(), func(tag string) bool { return strings.Contains(identity.Links+" ", "@"+tag+" ") })
 }
 
+// isOfEarlierTenant reports whether the tenant of a record is gone, and the one that has its name and this ID here is another.
+func (b *Book) isOfEarlierTenant(key string, is Identity, id tenant.ID) bool {
+	return is.IsGone && is.ID != id && (is.HasSuccessor || b.formerNames.Get(key).Key != "" || !b.isForeign(key))
+}
+
 // CopyArrived copies the orders that have come from other sites since the last call. idOf returns the second argument of Of.
 func (b *Book) CopyArrived(idOf func(name string) tenant.ID) {
 	b.copying.Lock() // so that a second caller does not confirm what the first one still copies
@@ -78,18 +84,19 @@ func (b *Book) CopyArrived(idOf func(name string) tenant.ID) {
 	b.arrived = nil
 	b.mu.Unlock()
 	for _, key := range keys {
-		b.copyForeign(b.table.Get(key), idOf)
+		b.copyForeign(b.table.Get(key), false, idOf)
 	}
 }
 
 // CopyFor tries again for one tenant of another site, whose ID here may have become known.
 func (b *Book) CopyFor(key string, idOf func(name string) tenant.ID) {
 	if r := b.table.Get(key); b.isForeign(r.Key) {
-		b.copyForeign(r, idOf)
+		b.copyForeign(r, true, idOf)
 	}
 }
 
-func (b *Book) copyForeign(stored store.Record, idOf func(name string) tenant.ID) {
+// copyForeign copies a record of another site to the tenant that has its name here. isCurrent says that it has that name there.
+func (b *Book) copyForeign(stored store.Record, isCurrent bool, idOf func(name string) tenant.ID) {
 	theirs := Orders(stored.Value).Decode()
 	if theirs.IsPassedOn || theirs.IsGone && b.isCopied(stored) { // a site that was away can still have the tenant
 		return
@@ -101,36 +108,72 @@ func (b *Book) copyForeign(stored store.Record, idOf func(name string) tenant.ID
 			key, own = k, r
 		}
 	})
-	switch {
-	case key == "" && id <= 0:
+	if key == "" && (id <= 0 || b.store.Waiting()) { // it counts by its name, and a peer may be about to say whose it is
 		return
-	case key == "":
-		key = b.newKey(id)
 	}
-	links := strings.Fields(theirs.Links)
-	b.table.WithAlias([]byte(theirs.Tenant), func(r store.Record) { // the other site may not have heard of a copy yet
-		if _, is := (&reader{r.Value}).identity(); slices.Contains(strings.Fields(is.Links), stored.Key) {
-			links = append(links, r.Key)
-		}
-	})
-	for _, link := range links {
-		if other := Orders(b.table.Get(link).Value).Decode(); link != key && !b.isForeign(link) && !other.IsPassedOn {
-			theirs.remove(other)
-		}
+	if slices.Contains(strings.Fields(own.Links), stored.Key) && own.sameOrders(theirs) && own.Witnesses == theirs.Witnesses {
+		return
 	}
-	theirs.remove(b.TakenAlong(theirs.Tenant))
+	if b.removeOrdersOfOthers(stored.Key, theirs, key, own, idOf) && !isCurrent { // a link would join two tenants
+		if key != "" {
+			return
+		}
+		theirs = &Record{}
+	} else {
+		own.Links = joinLinks(own.Links, stored.Key)
+	}
 	next := own.Merged(theirs)
 	next.Tenant, next.Identity = own.Tenant, own.Identity
-	next.Links = joinLinks(own.Links, stored.Key)
-	if r := next.stored(key); r.Value != b.table.Get(key).Value {
+	if r := next.stored(cmp.Or(key, b.newKey(id))); r.Value != b.table.Get(r.Key).Value {
 		b.table.Take(store.Here, r)
 	}
+}
+
+// removeOrdersOfOthers takes from a record of another site what was ordered for a tenant that has since lost its name. Nobody
+// tells the records of a site that has lost its folder, or is given up. It reports whether that is all that the record has.
+func (b *Book) removeOrdersOfOthers(theirKey string, theirs *Record, ownKey string, own *Record, idOf func(name string) tenant.ID) bool {
+	names := func(r *Record, key string) bool { return slices.Contains(strings.Fields(r.Links), key) }
+	if former := b.TakenAlong(theirs.Tenant); names(former, theirKey) {
+		theirs.remove(former)
+	} else { // it can be a tenant with older orders that has got the name by a rename
+		theirs.removeEqual(former)
+	}
+	theirs.remove(b.TakenAlong(theirKey + " renamed"))
+	keys := append(b.linksOf(theirKey, theirs), theirKey)
+	direct := len(keys)
+	for _, key := range keys {
+		_, is := (&reader{b.table.Get(key).Value}).identity()
+		keys = append(keys, strings.Fields(is.Links)...)
+	}
+	for i, key := range keys {
+		other := Orders(b.table.Get(key).Value).Decode()
+		isRenamed := other.Tenant != theirs.Tenant && other.Changes > theirs.Changes && (other.IsGone || idOf(other.Tenant) != 0)
+		isReplaced := b.isOfEarlierTenant(key, other.Identity, own.ID) && !names(own, key)
+		if key != ownKey && !other.IsPassedOn && (isRenamed || i < direct && (!b.isForeign(key) || isReplaced)) {
+			theirs.remove(other)
+			if isRenamed && b.isForeign(key) { // it stays so, whatever becomes of the new name
+				b.formerNames.Take(store.Here, other.stored(theirKey+" renamed"))
+			}
+		}
+	}
+	return theirs.Last() == 0
+}
+
+// linksOf returns the keys of the other records of a tenant. Its site may not have heard of a copy yet.
+func (b *Book) linksOf(key string, r *Record) []string {
+	links := strings.Fields(r.Links)
+	b.table.WithAlias([]byte(r.Tenant), func(other store.Record) {
+		if _, is := (&reader{other.Value}).identity(); slices.Contains(strings.Fields(is.Links), key) {
+			links = append(links, other.Key)
+		}
+	})
+	return links
 }
 
 // FormerName returns the name that a tenant of another site has here, if that is certain and another one.
 func (b *Book) FormerName(key string) string {
 	theirs, name := Orders(b.table.Get(key).Value).Decode(), ""
-	for link := range strings.FieldsSeq(theirs.Links) {
+	for _, link := range b.linksOf(key, theirs) {
 		switch own := Orders(b.table.Get(link).Value).Decode(); {
 		case b.isForeign(link) || own.IsPassedOn || own.IsGone:
 		case own.Tenant == theirs.Tenant:
