@@ -36,15 +36,25 @@ type AddedHost struct {
 type AddedRule struct {
 	Origin       string         // the object that has made it, for explain
 	Allow, Deny  []netip.Prefix // clients; without Allow, all that Deny does not have
+	Access       []Access       // for clients that these two allow: the first entry that has one decides
+	Limit        *SourceLimit   // nil: none
 	RedirectPort uint16         // for HTTPS; 0: plain HTTP is served
+	NginxHeaders bool           // members get the headers of ingress-nginx
 	// As is a host name of Service in the configuration. The request continues like one for that name; empty: it does not.
 	As, Service string
+}
+
+// Access lets some clients in, or keeps them out.
+type Access struct {
+	Clients netip.Prefix // zero: all
+	Allow   bool
 }
 
 // Allows reports whether a client may use the rule.
 func (a *AddedRule) Allows(client netip.Addr) bool {
 	has := func(p netip.Prefix) bool { return p.Contains(client.Unmap().WithZone("")) }
-	return (len(a.Allow) == 0 || slices.ContainsFunc(a.Allow, has)) && !slices.ContainsFunc(a.Deny, has)
+	first := slices.IndexFunc(a.Access, func(one Access) bool { return !one.Clients.IsValid() || has(one.Clients) })
+	return (len(a.Allow) == 0 || slices.ContainsFunc(a.Allow, has)) && !slices.ContainsFunc(a.Deny, has) && (first < 0 || a.Access[first].Allow)
 }
 
 // addedHosts has the hosts of each listener, by their pattern without "*" at its beginning.

@@ -51,6 +51,8 @@ type ClusterConfig struct {
 	// how Jetway chooses a member, see [balancing](balancing.md)
 	Balance string `key:"balance" is:"policy" default:"least_requests"`
 	HashBy  string // KEY of the policy: tenant, path, source, or header: and a name in lower case; empty: none
+	// HashParts is in place of HashBy, see hashParts. Then a key stays with its member, whatever the load is.
+	HashParts []string
 	// when Jetway stops using a member, and when it uses it again
 	Health HealthConfig `key:"health"`
 	// try another member if a request fails

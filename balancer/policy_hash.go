@@ -1,6 +1,8 @@
 package balancer
 
 import (
+	"bytes"
+	"cmp"
 	"math"
 	"math/bits"
 	"strings"
@@ -43,7 +45,7 @@ func (p *hashing) Pick(c *Candidates) int {
 		i := p.member(c.Hash, n)
 		u := c.Member(i)
 		own := u.InFlight()
-		if _, ok := c.Load(i); ok && (own == 0 || float64(own*weight) < loadFactor*float64(inFlight*int64(u.Weight()))) {
+		if _, ok := c.Load(i); ok && (own == 0 || c.View.config.HashParts != nil || float64(own*weight) < loadFactor*float64(inFlight*int64(u.Weight()))) {
 			return i
 		}
 	}
@@ -75,7 +77,7 @@ func (p *hashing) Reason(c *Candidates) string {
 		return p.leastRequests.Reason(c)
 	}
 	what, _, _ := strings.Cut(c.View.config.HashBy, ":")
-	return "by the hash of the " + what
+	return "by the hash of the " + cmp.Or(what, "request")
 }
 
 // newMaglev fills a table of places, each with the index of a member (Eisenbud
@@ -146,4 +148,38 @@ func hashRequest(by string, r *Request, t *tenant.Found) uint64 {
 		}
 	}
 	return max(hashBytes(0, value), 1)
+}
+
+// hashParts hashes several parts of a request: those of hashRequest but the tenant, host, query, and cookie: or parameter:
+// with a name. Requests that have none of them get the same hash.
+func hashParts(parts []string, r *Request) (sum uint64) {
+	named := func(list []byte, separator, name string) uint64 {
+		for item := range bytes.SplitSeq(list, []byte(separator)) {
+			if key, value, _ := bytes.Cut(bytes.TrimSpace(item), []byte("=")); string(key) == name {
+				return hashBytes(0, value)
+			}
+		}
+		return 0
+	}
+	for _, by := range parts {
+		var one uint64
+		switch kind, name, _ := strings.Cut(by, ":"); kind {
+		case "host":
+			one = hashBytes(0, r.Host)
+		case "query":
+			one = hashBytes(0, r.Query)
+		case "parameter":
+			one = named(r.Query, "&", name)
+		case "cookie":
+			for next := 0; r.Fields != nil && one == 0 && next >= 0; {
+				var list []byte
+				list, next = r.Fields.Field("cookie", next)
+				one = named(list, ";", name)
+			}
+		default:
+			one = hashRequest(by, r, nil)
+		}
+		sum = mix(sum + one)
+	}
+	return max(sum, 1)
 }

@@ -2,6 +2,8 @@ package balancer
 
 import (
 	"math/rand/v2"
+	"net/netip"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -19,19 +21,68 @@ type sourceRates struct {
 	arrivals [1 << 16]atomic.Int64 // theoretical ones, as in tenant.Admission
 }
 
+// SourceLimit limits the requests of each client address, for all rules that have it, whatever their clusters are.
+type SourceLimit struct {
+	Counts *SourceCounts
+	Scope  string // tells it from others with these Counts
+	Rates  []SourceRate
+	Exempt []netip.Prefix
+}
+
+// SourceRate is an average, and the number of requests that can come at once.
+type SourceRate struct {
+	PerSecond float64
+	AtOnce    int // 0: as many as in sourceWindow
+}
+
+// SourceCounts has the counts of many SourceLimits. The zero value is ready for use.
+type SourceCounts struct {
+	// Those of slow rates lie far in the future, so they are kept apart.
+	byRate [2]atomic.Pointer[sourceRates]
+}
+
+// admit is like sourceRates.admit. A request that one rate refuses counts for none.
+func (l *SourceLimit) admit(client netip.Addr, now int64, count bool) (left tenant.ExceededLimit, ok bool) {
+	if slices.ContainsFunc(l.Exempt, func(p netip.Prefix) bool { return p.Contains(client.Unmap().WithZone("")) }) {
+		return left, true
+	}
+	for _, counts := range [...]bool{false, count} {
+		for i, rate := range l.Rates {
+			at := &l.Counts.byRate[0]
+			if float64(rate.AtOnce) > rate.PerSecond*time.Minute.Seconds() {
+				at = &l.Counts.byRate[1]
+			}
+			s := sourceRatesIn(at)
+			if left, ok = s.admitAt(mix(hashClient(client)^hashString(s.seed+uint64(i), l.Scope)), rate, now, counts); !ok {
+				return left, false
+			}
+		}
+	}
+	return left, true
+}
+
 // admit checks whether a client, by the hash of its address, has sent more than rate requests per second. Then
 // it returns false, and when to try again. Otherwise, it counts the request, if count is set.
 func (s *sourceRates) admit(client uint64, rate float64, now int64, count bool) (tenant.ExceededLimit, bool) {
+	return s.admitAt(client, SourceRate{PerSecond: rate}, now, count)
+}
+
+func (s *sourceRates) admitAt(client uint64, rate SourceRate, now int64, count bool) (tenant.ExceededLimit, bool) {
 	a, b := &s.arrivals[client%uint64(len(s.arrivals))], &s.arrivals[client>>32%uint64(len(s.arrivals))]
-	step := int64(float64(time.Second) / rate)
-	window := max(int64(sourceWindow), step)
+	step := int64(float64(time.Second) / rate.PerSecond)
+	window, limit := max(int64(sourceWindow), step), tenant.ExceededLimit{Limit: max(int(rate.PerSecond*sourceWindow.Seconds()), 1), Window: sourceWindow}
+	if rate.AtOnce > 0 {
+		window = step * int64(rate.AtOnce)
+		limit = tenant.ExceededLimit{Limit: rate.AtOnce, Window: time.Duration(window)}
+	}
 	atA, atB := a.Load(), b.Load()
 	if latest := now + window + int64(time.Minute); max(atA, atB) > latest { // the clock was set back, or the rate was lower
 		atA, atB = 0, 0
 	}
 	next := max(min(atA, atB), now) + step
 	if over := next - now - window; over > 0 {
-		return tenant.ExceededLimit{Limit: max(int(rate*sourceWindow.Seconds()), 1), Window: sourceWindow, RetryAfter: time.Duration(over)}, false
+		limit.RetryAfter = time.Duration(over)
+		return limit, false
 	}
 	if count {
 		a.Store(max(atA, next))
@@ -43,6 +94,11 @@ func (s *sourceRates) admit(client uint64, rate float64, now int64, count bool) 
 // checkSource checks the limits for the client's address: that of the rule, then that of the cluster.
 func (d *RoutingDecision) checkSource(now int64, count bool) (tenant.ExceededLimit, bool) {
 	c := d.Cluster
+	if r := d.rule; r != nil && r.Added != nil && r.Added.Limit != nil {
+		if left, ok := r.Added.Limit.admit(d.client, now, count); !ok {
+			return left, false
+		}
+	}
 	if r := d.rule; r != nil && r.SourceRate > 0 {
 		s := sourceRatesIn(&c.State.ruleSources)
 		if left, ok := s.admit(mix(hashClient(d.client)^hashString(s.seed, r.ID)), r.SourceRate, now, count); !ok {

@@ -317,6 +317,9 @@ func (d *RoutingDecision) useCluster(c *Cluster, r *Request) RouteResult {
 		}
 	}
 	d.Cluster, d.View, d.Hash = c, c.view(r.PublicPort, r.TLS), hashRequest(c.Config.HashBy, r, &d.Tenant)
+	if c.Config.HashParts != nil {
+		d.Hash = hashParts(c.Config.HashParts, r)
+	}
 	d.client = r.Client
 	if d.tenantHash = 0; c.Config.TenantMembers > 0 && d.Tenant.Outcome == tenant.Known {
 		d.tenantHash = hashTenant(d.Tenant.ID)

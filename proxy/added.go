@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"crypto/tls"
+	"crypto/x509"
 	"maps"
 	"net/netip"
 	"reflect"
@@ -11,6 +12,7 @@ import (
 
 	"jetway/proxy/certs"
 	"jetway/proxy/filter"
+	"jetway/proxy/http1"
 )
 
 // This file has what routes that are added at run time need, see balancer.Added.
@@ -35,6 +37,7 @@ func (x *exchange) followAdded() fault {
 		case r.redirects(rule.RedirectPort):
 			return redirected
 		case rule.As == "":
+			r.dropNginxHeaders()
 			return faultIf(r.table.HasAmbiguousTenant(&r.routing, d), badPath)
 		}
 		r.routing.As = []byte(rule.As)
@@ -45,6 +48,37 @@ func (x *exchange) followAdded() fault {
 		return f
 	}
 	return unknownHost
+}
+
+// dropNginxHeaders removes those that appendNginxHeaders replaces.
+func (r *request) dropNginxHeaders() {
+	if r.added.NginxHeaders {
+		for _, name := range [...]string{"x-scheme", "x-forwarded-scheme", "x-original-forwarded-for", "x-original-forwarded-host"} {
+			r.head.DropAllSpellings(name)
+		}
+	}
+}
+
+// appendNginxHeaders appends what ingress-nginx sends beside the usual headers, and the request ID, which a client can choose there.
+func (r *request) appendNginxHeaders(b []byte) []byte {
+	if r.clientUsesHTTPS() {
+		b = append(b, "X-Forwarded-Scheme: https\r\nX-Scheme: https\r\n"...)
+	} else {
+		b = append(b, "X-Forwarded-Scheme: http\r\nX-Scheme: http\r\n"...)
+	}
+	id := r.id()
+	for i := range r.head.Fields {
+		switch f := &r.head.Fields[i]; {
+		case len(f.Value) == 0:
+		case http1.EqualFold(f.Name, "x-forwarded-for"):
+			b = http1.AppendField(b, "X-Original-Forwarded-For", f.Value)
+		case http1.EqualFold(f.Name, "x-forwarded-host"):
+			b = http1.AppendField(b, "X-Original-Forwarded-Host", f.Value)
+		case http1.EqualFold(f.Name, "x-request-id"):
+			id = f.Value
+		}
+	}
+	return http1.AppendField(b, "X-Request-Id", id)
 }
 
 // SetAddedListeners opens and closes listeners beside those of the configuration. It returns why some cannot be
@@ -95,10 +129,33 @@ func (l *listener) isAdded() bool { return l.state.Load().OnlyAdded }
 type AddedCertificates struct {
 	ByListener map[string]certs.Added
 	Sources    map[*tls.Certificate]string // shown in place of a file; those without one are not shown
+	// Clients has the host patterns that want a certificate of the client, with the authorities to name. Their rules check it.
+	Clients map[string]*x509.CertPool
 }
 
 // SetAddedCertificates replaces them.
 func (s *Server) SetAddedCertificates(all AddedCertificates) { s.addedCerts.Store(&all) }
+
+// askingForCertificate returns the function for GetConfigForClient. A listener that asks all clients keeps its own way.
+func (s *Server) askingForCertificate(st *listenerState) func(*tls.ClientHelloInfo) (*tls.Config, error) {
+	return func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		all, name := s.addedCerts.Load(), strings.ToLower(strings.TrimSuffix(hello.ServerName, "."))
+		if all == nil || len(all.Clients) == 0 || st.tls.ClientAuth != tls.NoClientCert || s.router.Table().NamesHost([]byte(name)) {
+			return nil, nil
+		}
+		authorities, known := all.Clients[name]
+		for !known && name != "*" {
+			name = certs.WiderPattern(name)
+			authorities, known = all.Clients[name]
+		}
+		if authorities == nil {
+			return nil, nil
+		}
+		c := st.tls.Clone()
+		c.ClientAuth, c.ClientCAs = tls.RequestClientCert, authorities
+		return c, nil
+	}
+}
 
 // addedPairs returns the added certificates of a listener, each once.
 func (s *Server) addedPairs(listener string) []*certs.Pair {

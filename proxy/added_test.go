@@ -1,12 +1,29 @@
 package proxy_test
 
 import (
+	"cmp"
+	"crypto"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"fmt"
+	"io"
+	"math/big"
+	"net/http"
 	"net/netip"
+	"regexp"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/rs/zerolog"
 
 	"jetway/balancer"
+	"jetway/proxy"
+	"jetway/proxy/certs"
 	"jetway/proxy/filter"
 )
 
@@ -45,4 +62,129 @@ func TestAddedRules(t *testing.T) {
 	s.want("GET added.test/LOGIN", "status 401")
 	s.want("GET added.test/login\nX_User: eve"+password("ann", "secret"), "X-User: ann", "!eve")
 	s.want("OPTIONS added.test/cors\nOrigin: https://a.test\nAccess-Control-Request-Method: PUT", "status 204")
+}
+
+// addHost gives added.test on a listener one rule for each path.
+func (s *site) addHost(listener string, rules map[string]filter.Rule) {
+	set := filter.NewSet(zerolog.Nop())
+	set.UseMembers(filter.Members{Dial: proxy.DialMemberTCP, TLS: proxy.MemberTLSConfig})
+	chains := set.Beside().Prepare(nil)
+	var list []*filter.AddedRule
+	for prefix, r := range rules {
+		r.Match.Prefix, r.Route.Domain, r.Route.Added = prefix, cmp.Or(r.Route.Domain, "web"), cmp.Or(r.Route.Added, new(balancer.AddedRule))
+		list = append(list, &filter.AddedRule{Rule: r})
+		if err := chains.Use(list[len(list)-1]); err != nil {
+			s.t.Fatal(err)
+		}
+	}
+	s.router.ChangeAdded(balancer.Added{Listeners: []balancer.Listener{{Name: "added", PublicPort: 443, TLS: true}}, Hosts: []balancer.AddedHost{{Listener: listener, Pattern: "added.test", Filters: filter.WithRules(nil, list)}}})
+}
+
+// TestAddedFilters has the settings that only routes of Kubernetes use.
+func TestAddedFilters(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}}, other: {hosts: [other.test], domains: {other: {}}}`, app: func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasSuffix(r.URL.Path, "/missing") {
+			w.WriteHeader(http.StatusNotFound)
+		} else if r.Header.Get("X-Code") != "" {
+			w.Header().Set("Content-Type", "text/x-page")
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+		r.Write(w)
+	}})
+	login := fmt.Sprint("http://127.0.0.1:", serve(t, "login", func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("X-Asked", r.RequestURI+" "+strings.Join(r.Header["X-Forwarded-Host"], ","))
+	}))
+	limit := &balancer.AddedRule{Limit: &balancer.SourceLimit{Counts: new(balancer.SourceCounts), Rates: []balancer.SourceRate{{PerSecond: 1000, AtOnce: 5000}, {PerSecond: 0.001, AtOnce: 3}}}}
+	exempt := *limit.Limit
+	exempt.Exempt = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
+	s.addHost(s.config.Proxy.Listeners[0].Name, map[string]filter.Rule{
+		"/nginx": {Route: balancer.Rule{Added: &balancer.AddedRule{NginxHeaders: true}}},
+		"/one":   {Route: balancer.Rule{Added: limit}}, "/two": {Route: balancer.Rule{Added: limit, Domain: "other"}}, "/exempt": {Route: balancer.Rule{Added: &balancer.AddedRule{Limit: &exempt}}},
+		"/moved": {Filters: filter.Config{Redirect: &filter.Redirect{Template: "https://www.{host}/v2{path}{search}#{escaped_uri}", Status: "301"}}},
+		"/login": {Filters: filter.Config{ForwardAuth: &filter.ForwardAuth{URL: login, Timeout: time.Minute, Headers: []string{"X-Asked"}, Target: "/ask?for={escaped_uri}",
+			Sent: filter.RequestHeaders{{Name: "X-Forwarded-Host", Value: "{method}.{port}"}}}}},
+		"/headers": {Filters: filter.Config{ResponseHeaders: filter.ResponseHeaders{{Name: "X-Echo", Value: "{header_x_in}{query}", HasPlaceholders: true}, {Name: "Expires", DateIn: new(time.Hour), NotInErrors: true}}}},
+		"/pages":   {Filters: filter.Config{Pages: &filter.Pages{From: &filter.PageService{Domain: "other", Statuses: []int{404}, Sent: [][2]string{{"X-Namespace", "ns"}}}}}},
+		"/lost":    {Filters: filter.Config{Pages: &filter.Pages{From: &filter.PageService{Domain: "none", Statuses: []int{404}}}}},
+	})
+	s.want("GET added.test/nginx\nX-Scheme: forged\nX-Forwarded-Host: theirs\nX-Original-Forwarded-For: forged\nX-Request-Id: mine", "X-Scheme: http", "X-Original-Forwarded-Host: theirs", "X-Request-Id: mine", "!forged")
+	for _, path := range []string{"/one", "/two", "/one", "/exempt"} {
+		s.want("GET added.test"+path, "status 200")
+	}
+	s.want("GET added.test/two", "status 429")
+	s.want("GET added.test/moved/$1?{host}", "Location: https://www.added.test/v2/moved/$1?{host}#%2Fmoved%2F%241%3F%7Bhost%7D")
+	s.want("GET added.test/login?a&b", "X-Asked: /ask?for=%2Flogin%3Fa%26b GET.")
+	s.want("GET added.test/headers?q\nX-In: a\nX-In: b", "X-Echo: a,bq", "Expires: ")
+	s.want("GET added.test/headers/missing", "!X-Echo", "!Expires")
+	s.want("GET added.test/pages/missing\nCookie: secret\nAccept: text/html", "status 404", "text/x-page", "GET / ", "X-Code: 404", "X-Format: text/html", "X-Original-Uri: /pages/missing", "X-Namespace: ns", "!secret")
+	s.want("GET added.test/pages", "status 200", "!X-Code")
+	s.want("GET added.test/lost/missing", "status 404", "GET /lost/missing")
+}
+
+// issue returns a certificate from an authority, or else its own authority.
+func issue(by *tls.Certificate, serial int64, name string) *tls.Certificate {
+	key := must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
+	own := &x509.Certificate{SerialNumber: big.NewInt(serial), Subject: pkix.Name{CommonName: name}, DNSNames: []string{name}, NotAfter: time.Now().Add(time.Hour),
+		IsCA: by == nil, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign | x509.KeyUsageDigitalSignature}
+	by = cmp.Or(by, &tls.Certificate{Leaf: own, PrivateKey: key})
+	der := must(x509.CreateCertificate(rand.Reader, own, by.Leaf, &key.PublicKey, by.PrivateKey))
+	return &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key, Leaf: must(x509.ParseCertificate(der))}
+}
+
+// TestAddedListeners: they open and close beside those of the configuration, with their certificates and those of clients.
+func TestAddedListeners(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}}`})
+	list := []proxy.ListenerConfig{{Name: "added", Address: "127.0.0.1:0", PublicPort: 443, TLS: new(proxy.TLSConfig)}, {Name: "taken", Address: s.address}}
+	s.want("GET app.test/", "status 200") // it accepts connections
+	for range 2 {
+		if failed := s.SetAddedListeners(list); len(failed) != 1 || failed[s.address] == nil || len(s.Addresses()) != 2 {
+			t.Fatal(failed, s.Addresses())
+		}
+	}
+	authority, address := issue(nil, 1, "ca"), s.Addresses()[1].String()
+	own, other, ann, revoked := issue(nil, 1, "added.test"), issue(nil, 1, "other.test"), issue(authority, 2, "ann"), issue(authority, 3, "ann")
+	pool := x509.NewCertPool()
+	pool.AddCert(authority.Leaf)
+	s.SetAddedCertificates(proxy.AddedCertificates{ByListener: map[string]certs.Added{"added": {"added.test": {own}, "*": {other}}}, Sources: map[*tls.Certificate]string{own: "Secret own"},
+		Clients: map[string]*x509.CertPool{"*.test": pool, "other.test": nil}})
+	strict := filter.ClientCert{Authorities: authority.Certificate, SendWhole: true, Revoked: [][]byte{must(x509.CreateRevocationList(rand.Reader, &x509.RevocationList{Number: big.NewInt(1),
+		RevokedCertificateEntries: []x509.RevocationListEntry{{SerialNumber: revoked.Leaf.SerialNumber, RevocationTime: time.Now()}}}, authority.Leaf, authority.PrivateKey.(crypto.Signer)))}}
+	rules := map[string]filter.Rule{}
+	for path, settings := range map[string]filter.ClientCert{"/": strict, "/optional": {Optional: true}, "/any": {Optional: true, AnyIssuer: true}, "/bob": {Subject: "^CN=bob$"}, "/page": {ErrorPage: "https://help.test/"}} {
+		settings.Authorities = authority.Certificate
+		rules[path] = filter.Rule{Filters: filter.Config{ClientCert: &settings}}
+	}
+	s.addHost("added", rules)
+	f := func(name, path string, shown *tls.Certificate, want string) {
+		t.Helper()
+		c := must(tls.Dial("tcp", address, &tls.Config{ServerName: name, InsecureSkipVerify: true, GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+			if name == "other.test" {
+				t.Error("it asks for a certificate")
+			}
+			return cmp.Or(shown, new(tls.Certificate)), nil
+		}}))
+		defer c.Close()
+		fmt.Fprintf(c, "GET %s HTTP/1.0\r\nHost: added.test\r\nssl_client_verify: forged\r\nSsl-Client-Cert: forged\r\n\r\n", path)
+		got, _ := io.ReadAll(c)
+		if !regexp.MustCompile("(?s)^HTTP/1.1 "+want).Match(got) || strings.Contains(string(got), "forged") || c.ConnectionState().PeerCertificates[0].DNSNames[0] != name {
+			t.Errorf("%s%s: want %q in\n%s", name, path, want, got)
+		}
+	}
+	for range 2 {
+		f("added.test", "/", ann, "200.*Ssl-Client-Cert: -----BEGIN%20.*Issuer-Dn: CN=ca.*Subject-Dn: CN=ann.*Verify: SUCCESS")
+	}
+	for _, wrong := range []*tls.Certificate{nil, revoked, issue(issue(nil, 1, "ca"), 2, "ann")} {
+		f("added.test", "/", wrong, "400")
+	}
+	f("added.test", "/optional", nil, "200.*Verify: NONE")
+	f("added.test", "/optional", other, "400")
+	f("added.test", "/any", other, "200.*Verify: FAILED")
+	f("added.test", "/bob", ann, "403")
+	f("added.test", "/page", nil, "302.*Location: https://help.test/")
+	f("other.test", "/", nil, "421")
+	if s.SetAddedListeners(nil); len(s.Addresses()) != 1 {
+		t.Errorf("it still listens on %v", s.Addresses())
+	}
 }

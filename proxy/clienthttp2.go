@@ -81,7 +81,7 @@ func (c *clientConn) serveHTTP2(h *http2.Conn) {
 func (c *clientConn) serveStream(s *http2.Stream) {
 	sc := c.server.streamConns.Get().(*clientConn)
 	*sc = clientConn{server: c.server, listener: c.listener, carrier: c, socket: s, stream: tcp.Conn{Conn: s}, shardKey: c.shardKey,
-		tls: c.tls, sni: c.sni, cert: c.cert, tlsInFrontPort: c.tlsInFrontPort, awaitsCertificate: c.awaitsCertificate, addr: c.addr, addrText: c.addrText, sourceNetwork: c.sourceNetwork}
+		tls: c.tls, sni: c.sni, cert: c.cert, shown: c.shown, tlsInFrontPort: c.tlsInFrontPort, awaitsCertificate: c.awaitsCertificate, addr: c.addr, addrText: c.addrText, sourceNetwork: c.sourceNetwork}
 	served := false
 	defer func() { c.server.logPanic("HTTP/2 stream", recover()) }()
 	defer func() {

@@ -3,6 +3,7 @@ package proxy
 import (
 	"cmp"
 	"crypto/tls"
+	"crypto/x509"
 	"math/rand/v2"
 	"net"
 	"net/netip"
@@ -46,15 +47,16 @@ type clientConn struct {
 	addr                  netip.Addr
 	addrText              string
 	in                    tcp.Buffer
-	sni                   string         // server name of the TLS handshake, lower case
-	cert                  *clientCert    // nil: the client has shown none
-	tlsInFrontPort        uint16         // the port at which a proxy in front of Jetway has ended TLS; 0: none has
-	fromSite              bool           // the client is a load balancer of another site: it has the site key
-	consent               filter.Consent // with background
-	background            bool           // there is no client, see repeatInBackground
-	awaitsCertificate     bool           // the TLS certificate was self-signed, until the authority has issued one
-	sourceNetwork         netip.Prefix   // for which connSet has counted it; zero: not yet
-	headerRulesConfig     *activeConfig  // the configuration that headerRules belong to
+	sni                   string              // server name of the TLS handshake, lower case
+	cert                  *clientCert         // nil: the client has shown none
+	shown                 []*x509.Certificate // for filter.ClientCert
+	tlsInFrontPort        uint16              // the port at which a proxy in front of Jetway has ended TLS; 0: none has
+	fromSite              bool                // the client is a load balancer of another site: it has the site key
+	consent               filter.Consent      // with background
+	background            bool                // there is no client, see repeatInBackground
+	awaitsCertificate     bool                // the TLS certificate was self-signed, until the authority has issued one
+	sourceNetwork         netip.Prefix        // for which connSet has counted it; zero: not yet
+	headerRulesConfig     *activeConfig       // the configuration that headerRules belong to
 	headerRules           http1.Rules
 	waitingForClientSince atomic.Int64  // since when Jetway waits for the client, in Unix nanoseconds; 0: it does not
 	estimatedMemory       atomic.Int64  // its estimated memory in bytes, see memoryBudget

@@ -75,7 +75,9 @@ func (s *Server) newListenerState(lc ListenerConfig, before *listenerState) (*li
 	if st.certs.Ordered, st.certs.Added = &s.ordered, s.addedCertificates(lc); lc.OnlyAdded {
 		st.certs.Ordered = &certs.Ordered{}
 	}
-	st.tls, err = newServerTLS(&lc, st.certs, before)
+	if st.tls, err = newServerTLS(&lc, st.certs, before); err == nil {
+		st.tls.GetConfigForClient = s.askingForCertificate(st)
+	}
 	return st, err
 }
 

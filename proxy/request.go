@@ -240,7 +240,11 @@ func (r *request) appendForwardedHeaders(b []byte) []byte {
 	} else if len(fw.Proto) == 0 || r.config.Compatibility == compat.First { // the proxy that knows the scheme also knows the port
 		b = append(strconv.AppendUint(append(b, "X-Forwarded-Port: "...), uint64(c.publicPort()), 10), "\r\n"...)
 	}
-	b = http1.AppendField(b, "X-Request-Id", r.id())
+	if r.added != nil && r.added.NginxHeaders && r.added.As == "" {
+		b = r.appendNginxHeaders(b)
+	} else {
+		b = http1.AppendField(b, "X-Request-Id", r.id())
+	}
 	b = r.config.appendVia(b, r.protocol())
 	return r.appendClientCert(b)
 }

@@ -59,7 +59,7 @@ func newServerTLS(lc *ListenerConfig, store *certs.Store, before *listenerState)
 func (c *clientConn) setTLSInfo(st *listenerState, state tls.ConnectionState) {
 	c.sni = strings.ToLower(strings.TrimSuffix(state.ServerName, "."))
 	_, issued := st.certs.Find(c.sni, netip.Addr{}, false)
-	c.awaitsCertificate = !issued
+	c.awaitsCertificate, c.shown = !issued, state.PeerCertificates
 	if len(state.VerifiedChains) > 0 {
 		c.cert = newClientCert(state.PeerCertificates[0], st.TLS.SortedSubject || c.server.activeConfig.Load().Compatibility == compat.First)
 	}

@@ -26,7 +26,11 @@ func TestRequestHeaders(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := fmt.Sprint(c.filters[c.Clusters[0].Key].RequestHeaders); got != want {
+		var list []string
+		for _, h := range c.filters[c.Clusters[0].Key].RequestHeaders {
+			list = append(list, fmt.Sprintf("{%s %s %t %s}", h.Name, h.Value, h.Add, h.Shown))
+		}
+		if got := fmt.Sprint(list); got != want {
 			t.Errorf("%s, %s: %s, want %s", service, domain, got, want)
 		}
 		printed := c.EffectiveYAML()
@@ -70,7 +74,7 @@ func TestHeaderMistakes(t *testing.T) {
 // TestFiltersOff: every filter can be switched off.
 func TestFiltersOff(t *testing.T) {
 	for i, e := range (filter.Config{}).Entries() {
-		if e.Key == "identify" { // it is no key of a filter
+		if e.Key == "identify" || e.Key == "client_certificate" { // they are no keys of filters
 			continue
 		}
 		for _, word := range []string{"off", "false", "${UNSET:-off}"} {

@@ -25,7 +25,7 @@ func TestPagesAreInherited(t *testing.T) {
 		t.Fatal(err)
 	}
 	got := strings.ReplaceAll(fmt.Sprint(*c.filters[c.Clusters[0].Key].Pages), filepath.Dir(c.File), "")
-	if want := "{/b.html [{limited /a.html} {503 /b.html}] [{502 504}]}"; got != want {
+	if want := "{/b.html [{limited /a.html} {503 /b.html}] [{502 504}] <nil>}"; got != want {
 		t.Errorf("%s, want %s", got, want)
 	}
 	printed := c.EffectiveYAML()

@@ -37,6 +37,8 @@ type authService struct {
 	timeout            time.Duration
 	log                zerolog.Logger
 	loggedAt           atomic.Int64
+	bodyMax            int
+	hasPages           bool // see Pages.From; any status is a result then
 
 	client  *fasthttp.HostClient // nil: it is a domain
 	cluster balancer.ClusterID
@@ -60,7 +62,7 @@ func (s *ForwardAuth) ClusterID() balancer.ClusterID {
 }
 
 func newAuthService(s *ForwardAuth, env *Env) (*authService, error) {
-	a := &authService{timeout: s.Timeout, log: env.Log, members: &env.set.members}
+	a := &authService{timeout: s.Timeout, bodyMax: authBodyBytes, log: env.Log, members: &env.set.members}
 	if s.Domain != "" {
 		a.name, a.cluster, a.target = "domain "+s.Domain, s.ClusterID(), cmp.Or(s.Path, "/")
 		return a, nil
@@ -98,7 +100,7 @@ func (e *Env) readAuthorities(path string) (*x509.CertPool, error) {
 // newClient returns a client for one address. secure is nil for plain HTTP.
 func (a *authService) newClient(connectTimeout time.Duration, secure *tls.Config, dial func(context.Context) (net.Conn, error)) *fasthttp.HostClient {
 	c := &fasthttp.HostClient{Addr: "auth:80", NoDefaultUserAgentHeader: true, DisablePathNormalizing: true, MaxConns: authConnections, MaxConnWaitTimeout: a.timeout,
-		ReadBufferSize: clientHeaderBytes, MaxResponseBodySize: authBodyBytes, MaxIdemponentCallAttempts: 3}
+		ReadBufferSize: clientHeaderBytes, MaxResponseBodySize: a.bodyMax, MaxIdemponentCallAttempts: 3}
 	c.Dial = func(string) (net.Conn, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), connectTimeout)
 		defer cancel()
@@ -126,7 +128,6 @@ func (a *authService) newClient(connectTimeout time.Duration, secure *tls.Config
 
 // ask sends a request. Status 5xx is an error.
 func (a *authService) ask(x *Exchange, req *fasthttp.Request, res *fasthttp.Response) (err error) {
-	req.Header.SetRequestURI(a.target)
 	req.Header.SetHost("auth")
 	req.UseHostHeader = true
 	x.Proxy.AskService(func(by time.Time, traceparent string) int {
@@ -138,7 +139,7 @@ func (a *authService) ask(x *Exchange, req *fasthttp.Request, res *fasthttp.Resp
 			req.Header.Add("Traceparent", traceparent)
 		}
 		if a.client != nil {
-			err = send(a.client, req, res, by)
+			err = a.send(a.client, req, res, by)
 		} else {
 			err = a.askMembers(x, req, res, by)
 		}
@@ -153,16 +154,16 @@ func (a *authService) ask(x *Exchange, req *fasthttp.Request, res *fasthttp.Resp
 	return err
 }
 
-func send(c *fasthttp.HostClient, req *fasthttp.Request, res *fasthttp.Response, by time.Time) error {
+func (a *authService) send(c *fasthttp.HostClient, req *fasthttp.Request, res *fasthttp.Response, by time.Time) error {
 	err := c.DoDeadline(req, res, by)
 	switch status := res.StatusCode(); {
 	case errors.Is(err, fasthttp.ErrBodyTooLarge):
-		return fmt.Errorf("its response is larger than %d KiB", authBodyBytes>>10)
+		return fmt.Errorf("its response is larger than %d KiB", a.bodyMax>>10)
 	case errors.Is(err, errNotConnected), errors.Is(err, fasthttp.ErrTimeout), errors.Is(err, fasthttp.ErrNoFreeConns), errors.Is(err, fasthttp.ErrConnectionClosed):
 		return err
 	case err != nil: // its text can quote cookies
 		return fmt.Errorf("its response is invalid, incomplete, or has more than %d KiB of headers", clientHeaderBytes>>10)
-	case status < 200 || status >= 500:
+	case status < 200 || status >= 500 && !a.hasPages:
 		return fmt.Errorf("it responded with status %d", status)
 	}
 	return nil
@@ -186,7 +187,7 @@ func (a *authService) askMembers(x *Exchange, req *fasthttp.Request, res *fastht
 			continue
 		}
 		e.BeginRequest()
-		err = send(c, req, res, until)
+		err = a.send(c, req, res, until)
 		if e.EndRequest(); err == nil {
 			break
 		}

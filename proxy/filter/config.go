@@ -25,8 +25,9 @@ type Config struct {
 	// lets scripts of other sites call this one, see [CORS](routing.md#cors); a list stands for allow_origins
 	CORS *CORS `key:"cors" short:"allow_origins"`
 	// required: 401 without a [credential](credentials.md) of `identify`; ignored: Jetway checks none
-	Credential Credential `key:"credential,optional" words:"optional,required,ignored" missing:"optional"`
-	Identify   Identify   `from:"identify" per:"host"`
+	Credential Credential  `key:"credential,optional" words:"optional,required,ignored" missing:"optional"`
+	Identify   Identify    `from:"identify" per:"host"`
+	ClientCert *ClientCert `from:"client_certificate"` // only added routes have it
 	// asks for a [password](logins.md#passwords); a single value stands for file
 	BasicAuth *BasicAuth `key:"basic_auth" short:"file"`
 	// [a service](logins.md#forward-auth) decides about each request; a single value is the `url`
@@ -45,7 +46,7 @@ type Config struct {
 	ResponseHeaders ResponseHeaders `key:"response_headers" is:"headers"`
 	// `NAME: value`, set in the requests to members, in place of the client's headers with these names; also
 	// `add: {NAME: value}` and `remove: [NAME]`; a value can contain `{tenant}`, `{tenant_id}`, `{plan}`, `{client}`,
-	// `{host}`, `{scheme}` and `{request_id}`
+	// `{host}`, `{scheme}`, `{request_id}` and [more](routing.md#headers)
 	RequestHeaders RequestHeaders `key:"request_headers,optional" is:"header changes"`
 	// Jetway responds with a [redirect](routing.md#redirects); a single value is the `url`
 	Redirect *Redirect `key:"redirect_to" short:"url" whole:"respond"`

@@ -1,6 +1,7 @@
 package filter
 
 import (
+	"crypto/x509"
 	"io"
 	"net/netip"
 	"strings"
@@ -47,6 +48,9 @@ type Exchange struct {
 	Refresh     bool    // a filter sets it in Serve or Replace, so that the request is sent again in the background
 	LoggedIn    bool    // the client's connection has: by a certificate, or at a member, as with NTLM
 	DryRun      bool    // for explain: change and count nothing
+
+	Certificates []*x509.Certificate // that the client has shown, its own first; they may not be verified
+	ForOtherHost bool                // its connection has TLS, with another server name
 
 	// In Response. It is valid until the first write of the body, and has its last form by then, but
 	// for Jetway's session cookie.

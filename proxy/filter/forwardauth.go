@@ -43,6 +43,10 @@ type ForwardAuth struct {
 	CacheHeaders []string `key:"cache_headers" is:"name" default:"Authorization, Cookie"`
 	// with `cache`: true if the service decides alike for all methods, paths and queries
 	CacheAllPaths bool `key:"cache_all_paths"`
+
+	// Only without Cache.
+	Target string         // in place of the path and query of URL, see parseURL
+	Sent   RequestHeaders // for the service, in place of the usual ones with these names
 }
 
 const verdictsKept = 1 << 16
@@ -54,6 +58,8 @@ type forwardAuth struct {
 	*ForwardAuth
 	service *authService
 	known   *proof.Memo[verdict]
+	target  []part
+	sent    [][]part
 }
 
 // verdict is a response that lets a request pass.
@@ -90,6 +96,12 @@ func (s *ForwardAuth) New(env *Env) (f Filter, err error) {
 	}
 	a := &forwardAuth{ForwardAuth: s, known: proof.NewMemo[verdict](verdictsKept)}
 	if a.service, err = newAuthService(s, env); err != nil {
+		return f, err
+	}
+	if a.target, err = parseURL(s.Target); err != nil {
+		return f, err
+	}
+	if a.sent, err = s.Sent.parse(); err != nil {
 		return f, err
 	}
 	f = Filter{About: "asks " + a.service.name, Routed: a.routed, Response: a.addCookies, Run: a.service.closeUnused, isLogin: true, identity: s.Headers}
@@ -269,6 +281,21 @@ func (a *forwardAuth) describe(h *fasthttp.RequestHeader, x *Exchange, named str
 		if f[1] != "" {
 			h.Add(f[0], f[1])
 		}
+	}
+	for _, e := range x.edits {
+		if strings.HasPrefix(e.name, certHeaders) && len(e.value) > 0 {
+			h.AddBytesV(e.name, e.value)
+		}
+	}
+	for i, own := range a.Sent {
+		h.Del(own.Name)
+		if value := x.fill(a.sent[i]); value != "" {
+			h.Add(own.Name, value)
+		}
+	}
+	h.SetRequestURI(a.service.target)
+	if a.target != nil {
+		h.SetRequestURI(x.fill(a.target))
 	}
 }
 

@@ -13,7 +13,7 @@ import (
 // groupUser is the settings of a filter that can have groups.
 type groupUser interface{ textWithGroups() string }
 
-func (s *Redirect) textWithGroups() string   { return s.URL + s.Path.Full }
+func (s *Redirect) textWithGroups() string   { return s.URL + s.Path.Full + s.Template }
 func (s *URLRewrite) textWithGroups() string { return s.Path.Full }
 
 // groupAt returns the number of the group at text[i]; 0: there is none.

@@ -24,15 +24,15 @@ type Credential string
 // Two of its values. The third one is the same as none.
 const (
 	CredentialRequired Credential = "required"
-	credentialIgnored  Credential = "ignored"
+	CredentialIgnored  Credential = "ignored"
 )
 
-func (c Credential) isPerHost() bool { return c == credentialIgnored }
+func (c Credential) isPerHost() bool { return c == CredentialIgnored }
 
 // New implements Settings.
 func (c Credential) New(*Env) (Filter, error) {
 	switch c {
-	case credentialIgnored:
+	case CredentialIgnored:
 		return Filter{About: "credentials are not checked", Early: func(x *Exchange) *Reply {
 			x.login.ignored = true
 			return nil

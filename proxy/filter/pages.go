@@ -27,6 +27,8 @@ type Pages struct {
 	For []PageFile `key:"for" is:"pages"`
 	// responses of members with these statuses get a page too, such as 502-504; its reason is `member_error`
 	MemberErrors []balancer.StatusRange `key:"member_errors,optional" is:"status codes"`
+
+	From *PageService // in place of all that
 }
 
 // PageFile is the file for a reason, a status, or a class such as 5xx.
@@ -116,6 +118,9 @@ func (p Page) fill(f *PageFacts) (b []byte) {
 
 // New implements Settings.
 func (p *Pages) New(env *Env) (Filter, error) {
+	if p.From != nil {
+		return p.From.newFilter(env), nil
+	}
 	if slices.ContainsFunc(p.MemberErrors, func(r balancer.StatusRange) bool { return r.Lo < 400 }) {
 		return Filter{}, problem.New("member_errors has a status that is no error", "statuses from 400 to 599")
 	}

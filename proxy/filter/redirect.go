@@ -28,6 +28,8 @@ type Redirect struct {
 	Status string `key:"status" is:"redirect status" default:"302"`
 
 	Always bool // also a request for the target itself, as the Gateway API wants it
+	// Template is in place of all but Status: the whole URL, see parseURL. It must not let clients choose another host.
+	Template string
 }
 
 // redirect is a Redirect whose URL is taken apart.
@@ -39,6 +41,16 @@ type redirect struct {
 
 // New implements Settings.
 func (s *Redirect) New(*Env) (Filter, error) {
+	if s.Template != "" {
+		status, _ := strconv.Atoi(s.Status)
+		parts, err := parseURL(s.Template)
+		return Filter{About: "redirects with status " + s.Status, Request: func(x *Exchange) *Reply {
+			if x.SentPath[0] != '/' { // OPTIONS *
+				return &Reply{Status: 400, Reason: "bad_path", Text: "The request has no path."}
+			}
+			return redirectTo(status, x.fill(parts))
+		}}, err
+	}
 	r, err := s.parse()
 	return Filter{About: fmt.Sprint("redirects with status ", r.status), Request: r.reply}, err
 }

@@ -5,6 +5,9 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
+
+	"github.com/valyala/fasthttp"
 
 	"jetway/internal/problem"
 	"jetway/proxy/http1"
@@ -32,12 +35,9 @@ func (RequestHeaders) Check(h Header) error {
 
 // New implements Settings.
 func (list RequestHeaders) New(*Env) (Filter, error) {
-	values := make([][]part, len(list))
-	for i, h := range list {
-		var err error
-		if values[i], err = parseValue(h.Value); err != nil {
-			return Filter{}, err
-		}
+	values, err := list.parse()
+	if err != nil {
+		return Filter{}, err
 	}
 	return Filter{About: describe(list), adds: true, Request: func(x *Exchange) *Reply {
 		for i := range list {
@@ -53,6 +53,17 @@ func (list RequestHeaders) New(*Env) (Filter, error) {
 		}
 		return nil
 	}}, nil
+}
+
+// parse returns the parts of each value.
+func (list RequestHeaders) parse() (values [][]part, err error) {
+	values = make([][]part, len(list))
+	for i, h := range list {
+		if values[i], err = parseValue(h.Value); err != nil {
+			return nil, err
+		}
+	}
+	return values, nil
 }
 
 // part appends a part of a value. Nothing that it appends is read as a placeholder.
@@ -76,7 +87,7 @@ func parseValue(value string) (parts []part, err error) {
 		}
 		p := placeholder(name)
 		if p == nil {
-			return nil, problem.New("{"+name+"} is no placeholder", "{tenant}, {tenant_id}, {plan}, {client}, {host}, {scheme} or {request_id}, or {{"+name+"}} for this text")
+			return nil, problem.New("{"+name+"} is no placeholder", "{tenant}, {tenant_id}, {plan}, {client}, {host}, {scheme}, {request_id}, {method}, {uri}, {path}, {query}, {port} or {header_NAME}, or {{"+name+"}} for this text")
 		}
 		parts = append(parts, p)
 	}
@@ -120,6 +131,60 @@ func placeholder(name string) part {
 		return func(b []byte, x *Exchange) []byte { return append(b, x.scheme()...) }
 	case "request_id":
 		return func(b []byte, x *Exchange) []byte { return append(b, x.ID...) }
+	case "method":
+		return func(b []byte, x *Exchange) []byte { return append(b, x.Request.Method...) }
+	case "path":
+		return func(b []byte, x *Exchange) []byte { return append(b, x.SentPath...) }
+	case "query":
+		return func(b []byte, x *Exchange) []byte { return append(b, x.Request.Query...) }
+	case "uri":
+		return func(b []byte, x *Exchange) []byte { return append(append(b, x.SentPath...), x.query()...) }
+	case "port":
+		return func(b []byte, x *Exchange) []byte { return strconv.AppendUint(b, uint64(x.PublicPort), 10) }
+	case "header_host":
+		return func(b []byte, x *Exchange) []byte { return append(b, x.Request.RawHost...) }
+	}
+	if name, ok := strings.CutPrefix(name, "header_"); ok && name != "" {
+		name = strings.ReplaceAll(name, "_", "-")
+		return func(b []byte, x *Exchange) []byte {
+			begin := len(b)
+			for value, next := x.Request.Field(name, 0); next >= 0; value, next = x.Request.Field(name, next) {
+				b = appendItem(b, begin, name, value)
+			}
+			return b
+		}
 	}
 	return nil
+}
+
+// parseURL is parseValue for a URL, which can also have the groups of a rule, {search} for the query with its question mark,
+// and {escaped_uri}.
+func parseURL(url string) (parts []part, _ error) {
+	end := 0
+	for _, at := range append(regexp.MustCompile(`\$[1-9]|\{search\}|\{escaped_uri\}`).FindAllStringIndex(url, -1), []int{len(url), len(url)}) {
+		before, err := parseValue(url[end:at[0]])
+		if err != nil {
+			return nil, err
+		}
+		parts, end = append(parts, before...), at[1]
+		switch name := url[at[0]:at[1]]; name {
+		case "":
+		case "{search}":
+			parts = append(parts, func(b []byte, x *Exchange) []byte { return append(b, x.query()...) })
+		case "{escaped_uri}":
+			parts = append(parts, func(b []byte, x *Exchange) []byte { return fasthttp.AppendQuotedArg(b, x.Request.Target) })
+		default:
+			parts = append(parts, func(b []byte, x *Exchange) []byte { return append(b, x.groups()[name[1]-'0']...) })
+		}
+	}
+	return parts, nil
+}
+
+// fill returns the text of parts for this request.
+func (x *Exchange) fill(parts []part) string {
+	b := x.text[len(x.text):]
+	for _, p := range parts {
+		b = p(b, x)
+	}
+	return string(http1.CleanValue(b))
 }

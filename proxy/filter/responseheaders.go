@@ -2,8 +2,12 @@ package filter
 
 import (
 	"cmp"
+	"slices"
 	"strconv"
 	"strings"
+	"time"
+
+	"github.com/valyala/fasthttp"
 
 	"jetway/internal/problem"
 )
@@ -14,6 +18,11 @@ type Header struct {
 	Value string // empty: it is removed
 	Add   bool   // the values that it has stay
 	Shown string // what to show in place of a secret Value; empty: it is none
+
+	// Only for responses.
+	HasPlaceholders bool           // as in RequestHeaders; otherwise Value is text
+	NotInErrors     bool           // only with the statuses for which nginx adds headers
+	DateIn          *time.Duration // in place of Value: the date after this time
 }
 
 // describe says what happens to the headers, without their values.
@@ -23,7 +32,7 @@ func describe(list []Header) string {
 		verb := "sets "
 		if h.Add {
 			verb = "adds to "
-		} else if h.Value == "" {
+		} else if h.Value == "" && h.DateIn == nil {
 			verb = "removes "
 		}
 		words = append(words, verb+h.Name)
@@ -45,16 +54,33 @@ func (ResponseHeaders) Check(h Header) error {
 
 // New implements Settings.
 func (list ResponseHeaders) New(*Env) (Filter, error) {
+	values := make([][]part, len(list))
+	for i, h := range list {
+		if h.HasPlaceholders {
+			var err error
+			if values[i], err = parseValue(h.Value); err != nil {
+				return Filter{}, err
+			}
+		}
+	}
 	return Filter{About: describe(list), adds: true, Response: func(x *Exchange) {
 		if x.Reason != "" || x.Response.Status < 200 {
 			return
 		}
 		for i := range list {
-			switch h := &list[i]; {
+			h, value := &list[i], list[i].Value
+			if h.HasPlaceholders {
+				value = x.fill(values[i])
+			} else if h.DateIn != nil {
+				value = string(fasthttp.AppendHTTPDate(nil, x.Now.Add(*h.DateIn)))
+			}
+			switch {
+			case h.NotInErrors && !slices.Contains([]int{200, 201, 204, 206, 301, 302, 303, 304, 307, 308}, x.Response.Status):
 			case !h.Add:
-				x.SetResponseHeader(h.Name, h.Value)
-			case !x.Own || !hasText(&x.Response.Header, h.Name, h.Value): // a response from the cache has it already
-				x.AddResponseHeader(h.Name, h.Value)
+				x.SetResponseHeader(h.Name, value)
+			case h.HasPlaceholders && value == "":
+			case !x.Own || !hasText(&x.Response.Header, h.Name, value): // a response from the cache has it already
+				x.AddResponseHeader(h.Name, value)
 			}
 		}
 	}}, nil

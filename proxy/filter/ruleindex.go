@@ -60,7 +60,9 @@ func chooseAmong(all []*rule) Filter {
 
 // prepare sorts the list, and files each rule under its rarest value.
 func (l *ruleList) prepare() {
-	slices.SortStableFunc(l.rules, func(a, b *rule) int { return cmp.Or(cmp.Compare(a.Rank, b.Rank), a.Match.Compare(&b.Match)) })
+	slices.SortStableFunc(l.rules, func(a, b *rule) int {
+		return cmp.Or(cmp.Compare(a.Rank, b.Rank), cmp.Compare(b.Order, a.Order), a.Match.Compare(&b.Match))
+	})
 	if len(l.rules) <= shortListMax {
 		return
 	}

@@ -25,8 +25,9 @@ type Rule struct {
 	Route   balancer.Rule `key:",inline"`
 	Filters Config        `key:",inline"`
 
-	Restricted bool // not all clients may use its domain or sub-domain, or it has another login
-	Rank       int  // among regular expressions, the lowest comes first, whatever the other conditions are
+	Restricted bool   // not all clients may use its domain or sub-domain, or it has another login
+	Rank       int    // among regular expressions, the lowest comes first, whatever the other conditions are
+	Order      string // among those of one Rank, the highest comes first
 }
 
 // Match is the conditions of a rule.
