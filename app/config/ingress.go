@@ -27,11 +27,17 @@ func (d *decoder) checkIngress(f *configFile, claims listenAddresses) {
 	if s := c.Ingress.Service; s != "" && (!isWord(s, "/-") || strings.Count(s, "/") > 1) {
 		d.problem(d.at(&c.Ingress.Service), quote(s)+` is wrong for "service"`, "a NAME or NAMESPACE/NAME of Kubernetes")
 	}
+	if s := c.Ingress.NginxConfigMap; s != "" && (!isWord(s, "/-.") || strings.Count(s, "/") > 1 || strings.Trim(s, "/") != s) {
+		d.problem(d.at(&c.Ingress.NginxConfigMap), quote(s)+` is wrong for "nginx_config_map"`, "a NAME or NAMESPACE/NAME of Kubernetes")
+	}
+	if s := c.Ingress.PodLabels; s != "" && (!isWord(s, "/-._=,") || !strings.Contains(s, "=")) {
+		d.problem(d.at(&c.Ingress.PodLabels), quote(s)+` is wrong for "pod_labels"`, "NAME=VALUE, or several with commas between them")
+	}
 	defaults := f.Block
 	defaults.Filters.Rules, defaults.Filters.Redirect, defaults.Filters.Respond, defaults.Filters.URLRewrite = nil, nil, nil, nil // they are about the paths of the file's hosts
 	d.addIdentify(c, &clusterAt{ClusterConfig: balancer.ClusterConfig{Service: "defaults"}, at: valueOf(d.root, "ingress")}, &defaults)
 	b := &ingress.Base{Cluster: defaults.Cluster, Filters: defaults.Filters, ReadFile: readSmallFile, Listeners: c.Proxy.Listeners, HTTPSPort: c.Proxy.HTTPSPort(),
-		Addresses: []string{c.Admin.Address}, Hosts: map[string]bool{}, Services: map[string]ingress.FileService{}}
+		TrustsProxies: len(c.Proxy.TrustedProxies) > 0, Addresses: []string{c.Admin.Address}, Hosts: map[string]bool{}, Services: map[string]ingress.FileService{}}
 	if d.at(&f.Block.Cluster.Affinity.Mode) == nil {
 		b.Cluster.Affinity.Mode = balancer.AffinityNone
 	}

@@ -3,6 +3,7 @@ package ingress
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"net/netip"
 	"net/url"
 	"regexp"
@@ -21,7 +22,9 @@ import (
 type secrets struct {
 	authURL, signIn, signInParam string
 	authHeaders                  []string
+	authSnippet                  *snippet // nil: none
 	usersSecret                  string
+	usersAreKeys                 bool
 	realm                        string
 	tlsSecret                    string // for connections to the pods
 
@@ -58,12 +61,22 @@ func (r reader) readAccess() {
 	r.authURL, r.signIn, r.authHeaders = read(r, "auth-url", anyText), read(r, "auth-signin", anyText), read(r, "auth-response-headers", listOf(plain("-_")))
 	r.signInParam = cmp.Or(read(r, "auth-signin-redirect-param", plain("-_")), "rd")
 	read(r, "auth-method", oneOf("GET"))
+	r.flag("enable-global-auth", true) // see annotationsOf
+	r.flag("auth-always-set-cookie", false)
+	r.authSnippet = r.snippet("auth-snippet", inLogin)
+	read(r, "auth-request-redirect", func(s string) (string, error) {
+		r.authSnippet = r.authSnippet.and(nil)
+		return s, r.authSnippet.addRequestHeader("X-Auth-Request-Redirect", s)
+	})
 	if read(r, "auth-type", oneOf("basic")) != "" {
-		read(r, "auth-secret-type", oneOf("auth-file"))
+		r.usersAreKeys = read(r, "auth-secret-type", oneOf("auth-file", "auth-map")) == "auth-map"
 		if r.usersSecret, r.realm = read(r, "auth-secret", plain("/.-")), read(r, "auth-realm", anyText); r.usersSecret == "" {
 			r.reject(nginxPrefix+"auth-type", "basic", errors.New("auth-secret is missing"))
 		}
 		r.filters.RequestHeaders = append(r.filters.RequestHeaders, filter.Header{Name: "Authorization"}) // some applications would take it for one of theirs
+	}
+	if hasRanges := r.allow != nil || r.deny != nil; !(hasRanges && r.hasLogin()) && (r.authURL == "" || r.usersSecret == "") {
+		read(r, "satisfy", oneOf("all", "any"))
 	}
 	read(r, "satisfy", oneOf("all")) // Jetway always wants all, which keeps out more
 }
@@ -74,21 +87,32 @@ func (r reader) readMemberTLS() {
 	verify, name := read(r, "proxy-ssl-verify", oneOf("on", "off")) == "on", read(r, "proxy-ssl-name", plain(".-"))
 	read(r, "proxy-ssl-server-name", oneOf("on", "off"))
 	read(r, "proxy-ssl-verify-depth", number)
+	read(r, "proxy-ssl-protocols", func(s string) (string, error) {
+		if !containsOneOf(s, "TLSv1.2", "TLSv1.3") {
+			return "", errors.New("TLSv1.2 or TLSv1.3")
+		}
+		return s, nil
+	})
 	if secret := read(r, "proxy-ssl-secret", plain("/.-")); r.options.HTTPS {
 		t.Insecure, t.ServerName, r.tlsSecret = !verify, name, secret
 	}
 }
 
 // addForwardAuth adds the filter that asks auth-url, for a host.
-func (s *secrets) addForwardAuth(f *filter.Config, host string) error {
+func (s *secrets) addForwardAuth(f *filter.Config, in *ingress, host string, v variables) error {
 	if s.authURL == "" {
 		return nil
 	}
 	replace := func(text, pattern, with string) string {
 		return regexp.MustCompile(pattern).ReplaceAllLiteralString(text, with)
 	}
-	signIn := replace(s.signIn, `=((\$scheme|https?)://`+hostVariable+`)?\$(escaped_)?request_uri\b`, "={url}")
-	a := &filter.ForwardAuth{URL: s.authURL, Headers: s.authHeaders, Timeout: 5 * time.Second}
+	signIn := replace(v.replaceIn(s.signIn), `=((\$scheme|https?)://`+hostVariable+`)?\$(escaped_)?request_uri\b`, "={url}")
+	a := &filter.ForwardAuth{URL: v.replaceIn(s.authURL), Headers: s.authHeaders, Timeout: 5 * time.Second, Sent: s.authSnippet.and(nil).requestHeaders(v)}
+	if rest, ok := strings.CutPrefix(a.URL, "$scheme://"); ok && len(in.Spec.TLS) > 0 {
+		a.URL = "https://" + rest
+	} else if ok {
+		a.URL = "http://" + rest
+	}
 	if isPlain(host, ".-") { // otherwise clients would choose whom Jetway asks
 		a.URL, signIn = replace(a.URL, hostVariable, host), replace(signIn, `^https://`+hostVariable, "https://"+host)
 	}
@@ -99,8 +123,17 @@ func (s *secrets) addForwardAuth(f *filter.Config, host string) error {
 	if s.signIn != "" {
 		a.SignIn = path + "?" + replace(query, `\$\w+`, "") // it does not decide who gets in
 	}
+	if parts := regexp.MustCompile(`^(https?://[^/?$]+)((?:[/?]|\$(?:request_)?uri\b).*)$`).FindStringSubmatch(a.URL); parts != nil && strings.Contains(parts[2], "$") {
+		target, err := withPlaceholders(withGroups(parts[2], 0), true)
+		if err != nil || strings.ContainsAny(target, " #") {
+			return fmt.Errorf("auth-url is wrong: %w", cmp.Or(err, errors.New("it is no URL")))
+		}
+		if a.URL, a.Target = parts[1]+"/", target; target[0] == '?' {
+			a.Target = "/" + target
+		}
+	}
 	if u, err := url.Parse(a.URL); err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || strings.Contains(a.URL+a.SignIn, "$") {
-		return errors.New("auth-url or auth-signin is no URL, or has a variable that Jetway does not know; expected only $host")
+		return errors.New("auth-url or auth-signin is no URL, or has a variable by which clients could choose its host")
 	}
 	f.ForwardAuth = a
 	return nil
@@ -111,12 +144,13 @@ func (t *translation) secretOf(in *ingress, name string) (*secret, *fault) {
 	namespace, name := kubernetes.SplitName(name, in.Metadata.Namespace)
 	from := reference{Group: "networking.k8s.io", Kind: "Ingress", Namespace: in.Metadata.Namespace}
 	if !t.permits(from, reference{Kind: "Secret", Namespace: namespace, Name: name}) {
-		return nil, faultf("Refused", "the Ingress is not served: no ReferenceGrant lets it use the Secret %s/%s", namespace, name)
+		return nil, faultf("Refused", "the Ingress is not served: no ReferenceGrant lets it use the Secret %s/%s", namespace, name).
+			remedy("copy the Secret into the namespace of the Ingress, or add a ReferenceGrant")
 	}
 	if s := find(t, "Secret", t.Secrets, namespace+"/"+name); s != nil {
 		return s, nil
 	}
-	return nil, faultf("Refused", "the Ingress is not served: there is no Secret %s/%s", namespace, name)
+	return nil, faultf("Refused", "the Ingress is not served: there is no Secret %s/%s", namespace, name).remedy("create the Secret")
 }
 
 // useSecrets returns the login of an Ingress, and the options for its backends. With a fault, it must not be served.
@@ -144,6 +178,9 @@ func (t *translation) useSecrets(in *ingress) (login *filter.BasicAuth, options 
 	if p.checked != s {
 		content := string(s.Data.Users)
 		p.ignored = nil
+		if p.usersAreKeys {
+			content = string(s.Data.UserMap)
+		}
 		if usable, ignored, _ := htpasswd.Usable(content); usable != "" && ignored != nil {
 			content, p.ignored = usable, faultf("UserIgnored", "the key auth of the Secret %s %v", s.Key(), ignored[0])
 		}

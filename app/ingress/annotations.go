@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"net/netip"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -24,20 +25,28 @@ const (
 // parsedIngress is what follows from an Ingress alone.
 type parsedIngress struct {
 	*layout // nil: it is not read yet
+	dialect *dialect
+	order   string // lowest for the one that wins a conflict
 	faults  []*fault
 	refused bool // it wants to restrict access in a way that Jetway cannot
 
 	closesHosts bool // for all their paths
 
-	regex, plainHTTP, forceHTTPS, fromWWW bool
-	aliases                               []string
-	allow, deny                           []netip.Prefix
-	route                                 balancer.Rule
-	filters                               filter.Config
-	rewrite, memberHost                   string
-	appRoot                               *filter.Redirect
-	options                               backendOptions
-	canary                                *canaryRules // nil: it is none
+	regex, useRegex, plainHTTP, forceHTTPS, fromWWW bool
+	aliases                                         []string
+	allow, deny                                     []netip.Prefix
+	route                                           balancer.Rule
+	filters                                         filter.Config
+	rewrite, memberHost                             string
+	appRoot                                         *filter.Redirect
+	redirectURL, redirectStatus                     string
+	location, server                                *snippet              // nil: none
+	limit                                           *balancer.SourceLimit // nil: none
+	fallback                                        string                // the Service for errors, and for paths without pods
+	errorCodes                                      []int
+	clientAuth                                      *clientAuth // nil: none
+	options                                         backendOptions
+	canary                                          *canaryRules // nil: it is none
 	secrets
 }
 
@@ -48,30 +57,90 @@ type reader struct {
 }
 
 // restricts reports whether it keeps some clients out.
-func (p *parsedIngress) restricts() bool { return p.allow != nil || p.deny != nil || p.hasLogin() }
+func (p *parsedIngress) restricts() bool {
+	return p.allow != nil || p.deny != nil || p.hasLogin() || p.location != nil && p.location.access != nil
+}
 
-func parseIngress(in *ingress) *parsedIngress {
-	r := reader{new(parsedIngress), maps.Clone(in.Metadata.Annotations)}
+var errNotSupported = errors.New("it is not supported")
+
+func parseIngress(in *ingress, d *dialect) *parsedIngress {
+	r := reader{&parsedIngress{dialect: d, order: in.Metadata.order()}, d.annotationsOf(in)}
 	if delete(r.left, classAnnotation); len(r.left) > 0 {
 		r.readPaths()
-		r.readLimits()
+		r.readLimits(in)
 		r.readBackend()
+		r.readErrorPages()
 		r.readCORS()
 		r.readCanary()
 		r.readAccess()
+		r.readClientAuth()
+		r.readSnippets()
 		r.options.seal()
 	}
 	if r.canary != nil {
 		r.canary.name = in.Key()
 	}
 	for _, name := range slices.Sorted(maps.Keys(r.left)) {
-		// Charts often have the same annotation for several controllers.
-		_, short, _ := strings.Cut(name, "/")
-		if same, ok := in.Metadata.Annotations[nginxPrefix+short]; !ok || same != r.left[name] || name == nginxPrefix+short {
-			r.reject(name, r.left[name], errors.New("it is not supported"))
-		}
+		r.leave(in, name)
+	}
+	if d != nil {
+		r.followDialect(in)
 	}
 	return r.parsedIngress
+}
+
+// followDialect adds what ingress-nginx and its ConfigMap mean for an Ingress.
+func (r reader) followDialect(in *ingress) {
+	key := []byte(in.Key() + "\x00")
+	for i := range key { // among those of one second, the last name wins
+		key[i] = ^key[i]
+	}
+	d := r.dialect
+	r.order = in.Metadata.CreationTimestamp + " " + string(key)
+	switch hasRanges := r.allow != nil || r.deny != nil || d.blocked != nil || r.location.and(r.server).and(d.location).and(d.server).access != nil; {
+	case d.refusal != "":
+		r.refused, r.faults = true, append(r.faults, faultf("Refused", "the Ingress is not served, because %s", d.refusal).remedy("name a copy of the ConfigMap without this in ingress.nginx_config_map"))
+	case d.behindProxy != "" && hasRanges:
+		r.refused, r.faults = true, append(r.faults, faultf("Refused", "the Ingress is not served, because its source ranges would see the address of a proxy: the ConfigMap has %s", d.behindProxy).
+			remedy("set trusted_proxies, or proxy_protocol on the listeners"))
+	}
+}
+
+// leave reports an annotation that nothing has read.
+func (r reader) leave(in *ingress, name string) {
+	_, short, _ := strings.Cut(name, "/")
+	same, hasTwin := in.Metadata.Annotations[nginxPrefix+short]
+	ignore := func(why string) {
+		r.faults = append(r.faults, faultf("AnnotationIgnored", "the annotation %s is ignored: %s", name, why).harmless())
+	}
+	switch isOwn := name == nginxPrefix+short; {
+	case !isOwn && hasTwin && same == r.left[name]: // charts often have the same annotation for several controllers
+	case !isOwn && r.dialect != nil:
+		ignore("it is for another controller, so ingress-nginx ignores it too")
+	case !isOwn, restrictsAccess(name, r.left[name]), changesRequests(short, r.left[name]):
+		r.reject(name, r.left[name], errNotSupported)
+	default:
+		ignore("it only tunes nginx, or ingress-nginx does not know it either")
+	}
+}
+
+// changesRequests reports whether clients or pods can notice that Jetway ignores an annotation of ingress-nginx.
+func changesRequests(name, text string) bool {
+	switch name {
+	case "proxy-next-upstream":
+		return containsOneOf(text, "http_", "off", "non_idempotent")
+	case "session-cookie-secure", "session-cookie-conditional-samesite-none", "session-cookie-change-on-failure", "upstream-hash-by-subset", "use-port-in-redirects",
+		"relative-redirects", "enable-opentelemetry", "service-upstream":
+		return isOn(text)
+	case "ssl-ciphers": // Jetway has all of this kind, so no client is lost
+		return !regexp.MustCompile(`^((ECDHE-\w+-(AES\d+-GCM-SHA\d+|CHACHA20-POLY1305)|TLS_\w+|![\w-]+)([:, ]+|$))+$`).MatchString(strings.TrimSpace(text))
+	case "enable-access-log":
+		return !isOn(text)
+	case "affinity-canary-behavior", "custom-headers", "fastcgi-index", "fastcgi-params-configmap", "limit-connections", "limit-rate", "limit-rate-after", "mirror-target",
+		"proxy-cookie-domain", "proxy-cookie-path", "proxy-redirect-from", "proxy-redirect-to", "limit-whitelist", "limit-allowlist", "limit-burst-multiplier":
+		return text != "off" && text != "0" && text != ""
+	}
+	return false
 }
 
 // restrictsAccess reports whether an annotation of any controller can keep clients out, or decides whom Jetway trusts.
@@ -93,20 +162,37 @@ func restrictsAccess(name, value string) bool {
 		"source-range", "cidr", "snippet", "modsecurity", "owasp", "waf", "app-protect", "middleware", "plugin", "policies", "jwt", "oidc", "passthrough", "client-ca", "tls.options", "proxy-ssl")
 }
 
-// restrictsHost reports whether an annotation keeps clients from the paths of other Ingress objects too, in ingress-nginx.
-func restrictsHost(name, value string) bool {
-	return name == nginxPrefix+"auth-tls-secret" ||
-		name == nginxPrefix+"server-snippet" && containsOneOf(value, "deny", "return", "auth_", "ssl_verify", "ssl_client", "internal", "access_by", "include")
+// reject reports an annotation that Jetway cannot follow.
+func (r reader) reject(name, text string, why error) {
+	if restrictsAccess(name, text) {
+		r.refuse(name, why)
+	} else {
+		r.faults = append(r.faults, faultf("AnnotationIgnored", "the annotation %s is ignored: %v", name, why).remedy(wayOutFor(name, why)))
+	}
 }
 
-// reject reports an annotation that Jetway cannot follow.
-func (r reader) reject(name, value string, why error) {
-	if restrictsAccess(name, value) {
-		r.refused, r.closesHosts = true, r.closesHosts || restrictsHost(name, value)
-		r.faults = append(r.faults, faultf("Refused", "the Ingress is not served, because the annotation %s can restrict access: %v", name, why))
-	} else {
-		r.faults = append(r.faults, faultf("AnnotationIgnored", "the annotation %s is ignored: %v", name, why))
+func (r reader) refuse(name string, why error) {
+	r.refused = true
+	r.faults = append(r.faults, faultf("Refused", "the Ingress is not served, because the annotation %s can restrict access: %v", name, why).remedy(wayOutFor(name, why)))
+}
+
+// wayOutFor says what people can do about an annotation.
+func wayOutFor(name string, why error) string {
+	for _, known := range [][2]string{{"snippet", "keep only headers, expires, allow, deny, return and location there; use annotations or the application for the rest"},
+		{"modsecurity", "put a firewall in front of Jetway, and remove the annotation"}, {"owasp", "put a firewall in front of Jetway, and remove the annotation"},
+		{"passthrough", "give the pods their own Service of the type LoadBalancer, or use backend-protocol: HTTPS"}, {"auth-type", "use auth-type: basic, or auth-url"},
+		{"satisfy", "use one Ingress with the source range and one with the login, on different hosts"}, {"limit-connections", "use limit-rps"},
+		{"custom-headers", "use more_set_headers in configuration-snippet"}, {"auth-proxy-set-headers", "use proxy_set_header in auth-snippet"},
+		{"backend-protocol", "put a web server in front of the pods"}, {"proxy-redirect", "Jetway replaces only the address of the pod in Location; tell the application its public URL"},
+		{"proxy-cookie", "let the application set this in its cookies"}} {
+		if strings.Contains(name, known[0]) {
+			return known[1]
+		}
 	}
+	if errors.Is(why, errNotSupported) {
+		return "remove the annotation if you can do without it"
+	}
+	return "correct the value"
 }
 
 // read returns the value of an annotation; the zero value if it is missing or wrong.
@@ -124,6 +210,13 @@ func read[T any](r reader, name string, parse func(string) (T, error)) (none T) 
 }
 
 func anyText(s string) (string, error) { return s, nil }
+
+func expression(s string) (string, error) {
+	if checkMatch(&filter.Match{Regex: s}) != nil {
+		return "", errors.New("a regular expression of RE2")
+	}
+	return s, nil
+}
 
 // plain returns a parser for letters, digits and some other characters.
 func plain(others string) func(string) (string, error) {
@@ -192,17 +285,24 @@ func size(s string) (int64, error) {
 // flag reads true or false.
 func (r reader) flag(name string, missing bool) bool {
 	return missing != read(r, name, func(s string) (differs bool, _ error) {
-		value, err := strconv.ParseBool(s)
+		on, err := strconv.ParseBool(s) // as ingress-nginx: "no" does not end a redirect to HTTPS
 		if err != nil {
 			return false, errors.New("true or false")
 		}
-		return value != missing, nil
+		return on != missing, nil
 	})
 }
 
 func (r reader) readPaths() {
-	r.rewrite, r.memberHost = read(r, "rewrite-target", anyText), read(r, "upstream-vhost", plain(".-:"))
-	r.regex = r.flag("use-regex", false) || r.rewrite != ""
+	r.rewrite, r.memberHost = read(r, "rewrite-target", anyText), read(r, "upstream-vhost", func(s string) (string, error) {
+		if s == "$host" || s == "$http_host" || s == "$best_http_host" {
+			return "", nil
+		}
+		_, err := plain(".-:")(variables{"n", "i", "s", "1"}.replaceIn(s))
+		return s, err
+	})
+	r.useRegex = r.flag("use-regex", false)
+	r.regex = r.useRegex || r.rewrite != ""
 	r.plainHTTP, r.forceHTTPS = !r.flag("ssl-redirect", true), r.flag("force-ssl-redirect", false)
 	r.aliases = read(r, "server-alias", listOf(func(s string) (string, error) {
 		if !isPlain(strings.TrimPrefix(s, "*."), ".-") || s[0] == '.' {
@@ -211,7 +311,7 @@ func (r reader) readPaths() {
 		return strings.ToLower(s), nil
 	}))
 	r.fromWWW = r.flag("from-to-www-redirect", false)
-	if text, ok := r.left[plainAnnotation]; ok {
+	if text, ok := r.left[plainAnnotation]; ok && r.dialect == nil {
 		allowed, _ := strconv.ParseBool(text)
 		r.forceHTTPS = r.forceHTTPS || !allowed
 		delete(r.left, plainAnnotation)
@@ -219,50 +319,18 @@ func (r reader) readPaths() {
 	if prefix := read(r, "x-forwarded-prefix", plain("/._-~")); prefix != "" {
 		r.filters.RequestHeaders = filter.RequestHeaders{{Name: "X-Forwarded-Prefix", Value: prefix}}
 	}
-	if r.appRoot = r.redirect("app-root", "302"); r.appRoot != nil && r.appRoot.URL == "/?" {
+	r.appRoot = read(r, "app-root", func(url string) (*filter.Redirect, error) { return parseRedirect(withGroups(url, 0), "302", false) })
+	if r.appRoot != nil && r.appRoot.URL == "/?" {
 		r.appRoot = nil
 	}
-	statuses := oneOf("301", "302", "303", "307", "308")
-	r.filters.Redirect = cmp.Or(r.redirect("temporal-redirect", cmp.Or(read(r, "temporal-redirect-code", statuses), "302")),
-		r.redirect("permanent-redirect", cmp.Or(read(r, "permanent-redirect-code", statuses), "301")))
-}
-
-func (r reader) redirect(name, status string) *filter.Redirect {
-	return read(r, name, func(url string) (*filter.Redirect, error) {
-		to, err := parseRedirect(url, status, false)
-		if err == nil && checkRule(filter.Rule{Filters: filter.Config{Redirect: to}}) != nil {
-			return nil, errors.New("a URL without $1 to $9")
+	for _, kind := range [][2]string{{"permanent-redirect", "301"}, {"temporal-redirect", "302"}} {
+		status := cmp.Or(read(r, kind[0]+"-code", oneOf("301", "302", "303", "307", "308")), kind[1])
+		if url := read(r, kind[0], func(url string) (string, error) {
+			_, err := parseRedirect(variables{"n", "i", "s", "1"}.replaceIn(url), status, false)
+			return url, err
+		}); url != "" {
+			r.redirectURL, r.redirectStatus = url, status
 		}
-		return to, err
-	})
-}
-
-func (r reader) readLimits() {
-	timeout := func(name string) balancer.Timeout { return balancer.Timeout(read(r, name, seconds)) }
-	t := &r.route.Timeouts
-	t.Connect, t.Idle, t.ResponseHeader = timeout("proxy-connect-timeout"), timeout("proxy-send-timeout"), timeout("proxy-read-timeout")
-	t.ResponseIdle, t.UpgradeIdle = t.ResponseHeader, t.ResponseHeader
-	r.route.Body = read(r, "proxy-body-size", size)
-	perSecond, perMinute := float64(read(r, "limit-rps", number)), float64(read(r, "limit-rpm", number))/60
-	r.route.SourceRate = min(cmp.Or(perSecond, perMinute), cmp.Or(perMinute, perSecond))
-	read(r, "proxy-buffering", oneOf("off")) // Jetway never buffers
-	read(r, "proxy-request-buffering", oneOf("off"))
-	read(r, "proxy-http-version", oneOf("1.1"))
-}
-
-func (r reader) readBackend() {
-	o := &r.options
-	protocol := read(r, "backend-protocol", oneOf("HTTP", "HTTPS", "GRPC", "GRPCS", "AUTO_HTTP"))
-	o.HTTPS, o.HTTP2 = strings.HasSuffix(protocol, "S"), strings.HasPrefix(protocol, "GRPC")
-	r.readMemberTLS()
-	o.Sticky = read(r, "affinity", oneOf("cookie")) != ""
-	read(r, "affinity-mode", oneOf("balanced", "persistent")) // sessions always stay
-	read(r, "session-cookie-hash", anyText)                   // ingress-nginx has ignored it since 0.24
-	cookie := balancer.StickyCookie{Name: read(r, "session-cookie-name", plain("-_.")), Path: read(r, "session-cookie-path", plain("/._-~")),
-		Domain: strings.ToLower(strings.TrimPrefix(read(r, "session-cookie-domain", plain(".-")), ".")), SameSite: read(r, "session-cookie-samesite", oneOf("Lax", "Strict", "None")),
-		MaxAge: cmp.Or(read(r, "session-cookie-max-age", seconds), read(r, "session-cookie-expires", seconds))}
-	if o.Sticky {
-		o.Cookie = cookie
 	}
 }
 
@@ -306,12 +374,7 @@ func withoutUselessStar(c *filter.CORS) *filter.CORS {
 func (r reader) readCanary() {
 	c := &canaryRules{header: read(r, "canary-by-header", plain("-_")), value: read(r, "canary-by-header-value", anyText), cookie: read(r, "canary-by-cookie", plain("-_.")),
 		weight: read(r, "canary-weight", number), total: cmp.Or(read(r, "canary-weight-total", number), 100),
-		pattern: read(r, "canary-by-header-pattern", func(s string) (string, error) {
-			if checkMatch(&filter.Match{Regex: s}) != nil {
-				return "", errors.New("a regular expression of RE2")
-			}
-			return s, nil
-		})}
+		pattern: read(r, "canary-by-header-pattern", expression)}
 	if r.flag("canary", false) {
 		r.canary = c
 	}

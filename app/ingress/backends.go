@@ -21,13 +21,14 @@ const fileGroup = "jetway.dev"
 
 // backend is the pods of one port of a Service, as a cluster.
 type backend struct {
-	domain  string
-	service *service
-	slices  []*endpointSlice
-	options backendOptions
-	hasPods bool
-	filters balancer.Filters       // if they are not the defaults
-	cluster *balancer.AddedCluster // nil: it is in effect
+	domain   string
+	service  *service
+	slices   []*endpointSlice
+	options  backendOptions
+	external []netip.Addr // of its ExternalName
+	hasPods  bool
+	filters  balancer.Filters       // if they are not the defaults
+	cluster  *balancer.AddedCluster // nil: it is in effect
 }
 
 // backendOptions is how a route wants to use a Service. Routes with equal ones share the cluster.
@@ -37,6 +38,9 @@ type backendOptions struct {
 	Texts           balancer.MemberTexts
 	Source          string // the objects that have the Texts
 	Sticky          bool
+	Balance         string // empty: the default one
+	HashParts       []string
+	IsOpen          bool                  // allow_from does not count
 	Cookie          balancer.StickyCookie // only the fields that differ from the defaults
 	RequestHeaders  filter.RequestHeaders
 	ResponseHeaders filter.ResponseHeaders
@@ -46,8 +50,23 @@ type backendOptions struct {
 // seal sums up the options that follow from the object alone.
 func (o *backendOptions) seal() {
 	if o.HTTPS || o.Sticky || o.RequestHeaders != nil || o.ResponseHeaders != nil {
-		o.sum = fmt.Sprintf("%.8x", sha256.Sum256(fmt.Appendf(nil, "%#v %#v %#v %#v %t", o.TLS, o.Cookie, o.RequestHeaders, o.ResponseHeaders, o.Sticky)))
+		o.sum = fmt.Sprintf("%.8x", sha256.Sum256(fmt.Appendf(nil, "%#v %#v %s %s %t", o.TLS, o.Cookie, headersText("Request", o.RequestHeaders), headersText("Response", o.ResponseHeaders), o.Sticky)))
 	}
+	if !o.Sticky && (o.Balance != "" || o.IsOpen) { // the name of a domain with sessions is in their cookies
+		o.sum += fmt.Sprint(o.Balance, o.HashParts, o.IsOpen)
+	}
+}
+
+// headersText is a part of the names of domains, so it must never change.
+func headersText(kind string, list []filter.Header) string {
+	if list == nil {
+		return "filter." + kind + "Headers(nil)"
+	}
+	items := make([]string, len(list))
+	for i, h := range list {
+		items[i] = fmt.Sprintf("filter.Header{Name:%q, Value:%q, Add:%t, Shown:%q}", h.Name, h.Value, h.Add, h.Shown)
+	}
+	return "filter." + kind + "Headers{" + strings.Join(items, ", ") + "}"
 }
 
 // suffix returns what tells the domains of one port apart. The Texts are not in it: a renewed certificate must not end the sessions.
@@ -63,7 +82,16 @@ func (o *backendOptions) suffix() string {
 type fault struct {
 	reason, message string
 	event           write // see report
+
+	// For Check.
+	isHarmless bool   // clients notice no difference to ingress-nginx
+	wayOut     string // empty: the usual one
+	lacks      string // the kind of the object that is missing or wrong; empty: none
 }
+
+func (f *fault) harmless() *fault          { f.isHarmless = true; return f }
+func (f *fault) remedy(text string) *fault { f.wayOut = text; return f }
+func (f *fault) about(kind string) *fault  { f.lacks = kind; return f }
 
 func faultf(reason, format string, args ...any) *fault {
 	return &fault{reason: reason, message: fmt.Sprintf(format, args...)}
@@ -74,16 +102,20 @@ func (t *translation) servicePort(key, name string, number int) (*service, *serv
 	s := find(t, "Service", t.Services, key)
 	switch {
 	case s == nil:
-		return nil, nil, faultf("BackendNotFound", "there is no Service %s", key)
-	case s.Spec.Type == "ExternalName":
-		return nil, nil, faultf("UnsupportedValue", "the Service %s has the type ExternalName, which could lead to any host; expected one with EndpointSlices", key)
+		return nil, nil, faultf("BackendNotFound", "there is no Service %s", key).harmless().about("Service")
+	case s.Spec.Type == "ExternalName" && !t.settings.ExternalNames:
+		return nil, nil, faultf("UnsupportedValue", "the Service %s has the type ExternalName, which could lead to any host; expected one with EndpointSlices, or ingress.external_names", key).
+			remedy("set ingress.external_names: true")
 	}
 	for i := range s.Spec.Ports {
 		if p := &s.Spec.Ports[i]; cmp.Or(p.Protocol, "TCP") == "TCP" && (name != "" && p.Name == name || name == "" && p.Port == number) {
 			return s, p, nil
 		}
 	}
-	return s, nil, faultf("BackendNotFound", "the Service %s has no TCP port %s", key, cmp.Or(name, strconv.Itoa(number)))
+	if s.Spec.Type == "ExternalName" && number > 0 && number < 1<<16 { // it needs no ports
+		return s, &servicePort{Port: number}, nil
+	}
+	return s, nil, faultf("BackendNotFound", "the Service %s has no TCP port %s", key, cmp.Or(name, strconv.Itoa(number))).harmless()
 }
 
 // backendFor returns the backend for a port of the Service with this key. Neither the configuration nor a member can have the
@@ -98,8 +130,12 @@ func (t *translation) backendFor(key string, s *service, port *servicePort, o *b
 	slices.SortFunc(all, func(a, b *endpointSlice) int { // IPv4 first
 		return cmp.Or(strings.Compare(a.AddressType, b.AddressType), strings.Compare(a.Metadata.Name, b.Metadata.Name))
 	})
-	if b = t.knownBackends[domain]; b == nil || b.service != s || !slices.Equal(b.slices, all) || b.options.Texts != o.Texts {
-		b = &backend{domain: strings.Clone(domain), service: s, slices: all, options: *o}
+	var external []netip.Addr
+	if s.Spec.Type == "ExternalName" {
+		t.externalNames, external = append(t.externalNames, s.externalName()), (*cmp.Or(t.resolved, new(addressesOfNames)))[s.externalName()]
+	}
+	if b = t.knownBackends[domain]; b == nil || b.service != s || !slices.Equal(b.slices, all) || b.options.Texts != o.Texts || !slices.Equal(b.external, external) {
+		b = &backend{domain: strings.Clone(domain), service: s, slices: all, options: *o, external: external}
 		b.cluster = &balancer.AddedCluster{Config: t.clusterOf(b), Members: t.members(b, port)}
 		b.hasPods = len(b.cluster.Members) > 0
 	}
@@ -117,6 +153,12 @@ func (t *translation) clusterOf(b *backend) balancer.ClusterConfig {
 	if o.HTTPS {
 		c.MemberScheme, c.MemberTLS.Texts = balancer.SchemeHTTPS, unique.Make(o.Texts)
 	}
+	if o.Balance != "" && !o.Sticky {
+		c.Balance, c.HashBy, c.HashParts = o.Balance, "", o.HashParts
+	}
+	if o.IsOpen {
+		c.AllowFrom = nil
+	}
 	if o.HTTP2 {
 		c.MemberProtocol, c.NoKeepAlive = balancer.MemberHTTP2, false
 	}
@@ -133,6 +175,9 @@ func (t *translation) clusterOf(b *backend) balancer.ClusterConfig {
 
 // members returns the pods that serve a port of a Service. One that ends keeps its sessions.
 func (t *translation) members(b *backend, port *servicePort) (list []balancer.Member) {
+	if b.service.Spec.Type == "ExternalName" {
+		return t.externalMembers(b, port)
+	}
 	known := map[string]int{}
 	for _, slice := range b.slices {
 		i := slices.IndexFunc(slice.Ports, func(p servicePort) bool { return p.Name == port.Name && p.Port > 0 && p.Port < 1<<16 })
@@ -213,6 +258,11 @@ func (t *translation) passOn(namespace, name string) (target, *fault) {
 		return target{}, faultf("RefNotPermitted", "the configuration of Jetway has no service %q with the namespace %s in route_namespaces", name, namespace)
 	}
 	return target{service: name, as: s.Host}, nil
+}
+
+func portNumber(text string) (int, error) {
+	n, err := strconv.ParseUint(text, 10, 16)
+	return int(n), err
 }
 
 // isPlain reports whether a text has only letters, digits and some other characters.

@@ -1,6 +1,7 @@
 package ingress
 
 import (
+	"cmp"
 	"maps"
 	"regexp"
 	"slices"
@@ -31,7 +32,8 @@ func (c canary) whyNotFor(main *ingress) *fault {
 		return faultf("Refused", "the canary gets no requests: no other Ingress of its namespace has the path %s of %s", c.path.path, c.path.host)
 	}
 	for _, name := range slices.Sorted(maps.Keys(own.Annotations)) {
-		if restrictsAccess(name, own.Annotations[name]) && own.Annotations[name] != main.Metadata.Annotations[name] {
+		isIgnored := c.ingress.parsed().dialect != nil && !strings.HasPrefix(name, nginxPrefix)
+		if !isIgnored && restrictsAccess(name, own.Annotations[name]) && own.Annotations[name] != main.Metadata.Annotations[name] {
 			return faultf("Refused", "the canary gets no requests: its annotation %s differs from that of Ingress %s", name, main.Key())
 		}
 	}
@@ -42,12 +44,17 @@ func (c canary) whyNotFor(main *ingress) *fault {
 func (all *ingresses) checkCanary(in *ingress) {
 	for i, p := 0, in.parsed(); p.canary != nil && i < len(p.paths); i++ {
 		c := canary{in, &p.paths[i]}
-		all.report("Ingress", &in.Metadata, c.whyNotFor(all.owners[c.path.place]))
+		if c.path.backend != nil {
+			all.report("Ingress", &in.Metadata, c.whyNotFor(cmp.Or(all.owners[c.path.place], new(parsedPath)).of))
+		}
 	}
 }
 
 // findCanary notes the canary of a path, if it has one with pods.
 func (all *ingresses) findCanary(s *pathState, in *ingress, path *parsedPath, options backendOptions) {
+	if len(all.canaries) == 0 {
+		return
+	}
 	list := slices.DeleteFunc(slices.Clone(all.canaries[path.place]), func(c canary) bool { return c.whyNotFor(in) != nil })
 	if len(list) == 0 || s.to.domain == "" {
 		return

@@ -106,7 +106,7 @@ func (all *ingresses) addTLS(in *ingress, host string) {
 		}
 		switch c, err := all.certificate(in.Metadata.Namespace + "/" + entry.SecretName); {
 		case err != nil && names:
-			all.report("Ingress", &in.Metadata, faultf("InvalidCertificate", "no certificate for %s: %v", host, err))
+			all.report("Ingress", &in.Metadata, faultf("InvalidCertificate", "no certificate for %s: %v", host, err).harmless().about("Secret"))
 		case err != nil, found != nil:
 		case isValidFor(c, host):
 			found = c
@@ -119,15 +119,22 @@ func (all *ingresses) addTLS(in *ingress, host string) {
 	}
 	c := claim{list: []*tls.Certificate{found}, owner: &in.Metadata, weak: found == nil}
 	if found == nil && other != nil {
-		all.report("Ingress", &in.Metadata, faultf("InvalidCertificate", "the certificate in the %s is not valid for %s", all.certs.Sources[other], host))
+		all.report("Ingress", &in.Metadata, faultf("InvalidCertificate", "the certificate in the %s is not valid for %s", all.certs.Sources[other], host).harmless())
 		c.list[0] = other
 	} else if found == nil {
 		c.list = nil
 	}
 	all.secure[hostOf{in.Metadata.Namespace, host}] = host != "*"
+	if in.parsed().dialect != nil {
+		all.secure[hostOf{host: host}] = host != "*"
+	}
 	if all.base.HTTPSPort == 0 {
 		all.report("Ingress", &in.Metadata, faultf("NoHTTPS", "%s is only served with plain HTTP, because Jetway has no listener with tls", host))
 	}
+	all.claimOnShared(host, c)
+}
+
+func (all *ingresses) claimOnShared(host string, c claim) {
 	for i := range all.shared {
 		if l := &all.shared[i]; l.TLS != nil && (c.list != nil || len(l.TLS.Certificates) == 0 && all.placeholder != nil) {
 			all.claimCertificates(l, host, c)

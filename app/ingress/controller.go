@@ -57,6 +57,8 @@ type Controller struct {
 	placeholder *tls.Certificate
 	store       *store
 	writer      writer
+	names       *externalNames
+	counts      balancer.SourceCounts
 	base        atomic.Pointer[Base]
 	current     atomic.Pointer[translation] // nil: there are no objects yet
 	listed      atomic.Bool                 // they are from the API server
@@ -70,7 +72,7 @@ type Controller struct {
 // New returns a Controller without routes.
 func New(settings Settings, base *Base, o Options) *Controller {
 	access, _ := settings.Access.InPod() // the watches report the error
-	c := &Controller{Options: o, settings: settings, namespace: access.Namespace, store: newStore(&settings, access.Namespace)}
+	c := &Controller{Options: o, settings: settings, namespace: access.Namespace, names: newExternalNames(), store: newStore(&settings, access.Namespace)}
 	c.writer.leads, c.writer.changed = o.Leads, make(chan struct{}, 1)
 	c.placeholder, _ = certificate.SelfSigned(&x509.Certificate{Subject: pkix.Name{CommonName: "Jetway has no certificate for this host"}}) // nil after an error
 	c.base.Store(base)
@@ -117,6 +119,9 @@ func (c *Controller) Run(ctx context.Context) error {
 	all.Go(func() { c.store.run(ctx, connector, c.Log) })
 	all.Go(func() { c.writer.run(ctx, connector) })
 	all.Go(func() { c.keepSaved(ctx) })
+	if c.settings.ExternalNames {
+		all.Go(func() { c.names.run(ctx, c.store.changed) })
+	}
 	all.Go(func() {
 		for loop.Pause(ctx, lazyTime) {
 			loop.Signal(c.store.changed)
@@ -145,7 +150,7 @@ func (c *Controller) update(lazy bool) bool {
 	changes, last := c.store.takeChanges(), c.current.Load()
 	c.isBehind = c.isBehind || changes.status
 	checkStatus := c.isBehind && c.Leads() && !c.writer.busy.Load() // most changes are its own writes
-	needed := last == nil || last.base != c.base.Load() || lazy && (checkStatus || len(c.unbound) > 0 || c.problem.Load() != nil)
+	needed := last == nil || last.base != c.base.Load() || last.resolved != c.names.found.Load() || lazy && (checkStatus || len(c.unbound) > 0 || c.problem.Load() != nil)
 	matters := needed || changes.spec || !c.listed.Load()
 	if !matters && (changes.named == nil || !slices.ContainsFunc(last.wanted, func(name lookup) bool { return changes.named[name] })) {
 		return false
@@ -166,7 +171,7 @@ func (c *Controller) update(lazy bool) bool {
 // use translates objects and puts the result into effect.
 func (c *Controller) use(o *objects) *translation {
 	in := input{objects: o, settings: &c.settings, base: c.base.Load(), namespace: c.namespace, unbound: c.unbound, placeholder: c.placeholder,
-		now: time.Now().UTC().Format(time.RFC3339)}
+		counts: &c.counts, resolved: c.names.found.Load(), now: time.Now().UTC().Format(time.RFC3339)}
 	for _, network := range discovery.LocalNetworks() {
 		if network.Addr().IsGlobalUnicast() { // others come and go with pods
 			in.ownIPs = append(in.ownIPs, network.Addr())
@@ -177,7 +182,11 @@ func (c *Controller) use(o *objects) *translation {
 	if last != nil && last.base == in.base && slices.Equal(last.ownIPs, in.ownIPs) {
 		in.knownBackends = last.backends
 	}
+	if last != nil {
+		in.knownDialect = last.dialect
+	}
 	t := translate(in)
+	c.names.want(t.externalNames)
 	if err := c.apply(cmp.Or(last, new(translation)), t); err != nil {
 		if c.problem.Swap(&err) == nil {
 			c.Log.Error().Err(err).Msg("cannot use the latest routes of Kubernetes; still using the previous ones")
@@ -185,7 +194,7 @@ func (c *Controller) use(o *objects) *translation {
 		return &translation{}
 	}
 	if !maps.EqualFunc(in.unbound, c.unbound, func(a, b error) bool { return a.Error() == b.Error() }) {
-		in.unbound, in.knownBackends = c.unbound, t.backends
+		in.unbound, in.knownBackends, in.knownDialect = c.unbound, t.backends, t.dialect
 		again := translate(in)
 		t.writes, t.problems = again.writes, again.problems
 	}

@@ -40,6 +40,7 @@ func (t *translation) addGatewayAPI() {
 		}
 	}
 	t.giveAddresses(gateways)
+	t.keepInternalApart(gateways)
 	for _, s := range oldestFirst(t.ListenerSets) {
 		t.addSet(s)
 	}
@@ -175,6 +176,39 @@ func (t *translation) giveAddresses(gateways []*gatewayState) {
 		}
 		if pool != nil && g.ips == nil && g.noAddress == nil {
 			g.noAddress = faultf("AddressNotAssigned", "all addresses in ingress.gateway_addresses of Jetway are in use")
+		}
+	}
+}
+
+// keepInternalApart takes the shared address from the Gateways that are meant for an internal one, unless they name it. Whoever reaches
+// that address would reach their routes.
+func (t *translation) keepInternalApart(gateways []*gatewayState) {
+	if t.settings.GatewayAddresses != nil {
+		return
+	}
+	says := func(texts ...string) bool {
+		return containsOneOf(strings.ToLower(strings.Join(texts, " ")), "internal", "private", "intranet")
+	}
+	asks := func(g *gatewayState) bool {
+		for _, all := range []map[string]string{g.Spec.Infrastructure.Annotations, g.Spec.Infrastructure.Labels} {
+			for name, text := range all {
+				if says(text) || says(name) && text != "false" {
+					return true
+				}
+			}
+		}
+		return false
+	}
+	sharing := slices.DeleteFunc(slices.Clone(gateways), func(g *gatewayState) bool { return g.refused != nil || g.noAddress != nil })
+	public := slices.IndexFunc(sharing, func(g *gatewayState) bool { return !asks(g) && !says(g.Metadata.Name) })
+	for _, g := range sharing {
+		switch {
+		case slices.ContainsFunc(g.Spec.Addresses, func(a gatewayAddress) bool { return a.Value != "" }):
+		case asks(g), says(g.Metadata.Name) && public >= 0:
+			g.noAddress = faultf("AddressNotAssigned", "the Gateway is internal, but all Gateways of its class share one address; "+
+				"give it the class of another Jetway, or name the shared address in spec.addresses")
+		case len(sharing) > 1 && g != sharing[0]:
+			t.report("Gateway", &g.Metadata, faultf("SeparationIgnored", "the Gateway has the same address as %s, so all its clients reach the routes of both", sharing[0].Key()))
 		}
 	}
 }

@@ -2,6 +2,7 @@ package ingress
 
 import (
 	"cmp"
+	"crypto/x509"
 	"reflect"
 	"regexp"
 	"slices"
@@ -19,97 +20,163 @@ const (
 	defaultAnnotation = "ingressclass.kubernetes.io/is-default-class"
 )
 
-// hostOf is a host as the Ingress objects of one namespace see it.
+// hostOf is a host as the Ingress objects of one namespace see it. Without a namespace, as those in the classes of ingress-nginx do.
 type hostOf struct{ namespace, host string }
 
-// traits is what the annotations of one Ingress mean for the others on its host. In ingress-nginx that holds for all of
-// them; here only for those of its namespace.
+// traits is what the annotations of one Ingress mean for the others on its host. What is broken, and aliases, count only within
+// its namespace.
 type traits struct {
-	regex    bool
-	aliases  []string
-	closedBy string // the Ingress that restricts the whole host in a way that Jetway cannot; empty: none
+	regex      bool
+	twice      []string // the paths that are both Exact and Prefix
+	aliases    []string
+	server     *snippet           // nil: none
+	clientCert *filter.ClientCert // nil: none
+	closedBy   string             // the Ingress that restricts the whole host in a way that Jetway cannot; empty: none
 }
 
 func (t traits) equal(other traits) bool {
-	return t.regex == other.regex && t.closedBy == other.closedBy && slices.Equal(t.aliases, other.aliases)
+	return t.regex == other.regex && t.closedBy == other.closedBy && t.server == other.server && t.clientCert == other.clientCert &&
+		slices.Equal(t.aliases, other.aliases) && slices.Equal(t.twice, other.twice)
 }
 
 // ingresses is what the Ingress objects must know of each other.
 type ingresses struct {
 	*translation
+	own      []*ingress // the oldest first
 	traits   map[hostOf]traits
 	secure   map[hostOf]bool // it has TLS
 	patterns map[string]bool // hosts with a regular expression
-	owners   map[place]*ingress
+	owners   map[place]*parsedPath
 	canaries map[place][]canary
+	pools    map[*filter.ClientCert]*x509.CertPool
+	usual    map[string]bool // see servesOtherPaths
 }
 
-func (in *ingress) parsed() *parsedIngress {
-	m := in.Metadata.remembered()
-	if m.ingress == nil {
-		m.ingress = parseIngress(in)
-	}
-	return m.ingress
-}
+// parsed is valid after ownIngresses.
+func (in *ingress) parsed() *parsedIngress { return in.Metadata.memo.ingress }
 
 func (t *translation) addIngresses() {
+	t.dialect = t.readDialect()
+	t.problems = append(t.problems, t.dialect.notes...)
 	own := t.ownIngresses()
-	all := ingresses{t, map[hostOf]traits{}, map[hostOf]bool{}, map[string]bool{}, make(map[place]*ingress, len(own)), map[place][]canary{}}
+	all := ingresses{translation: t, own: own, traits: map[hostOf]traits{}, secure: map[hostOf]bool{}, patterns: map[string]bool{}, owners: make(map[place]*parsedPath, len(own)),
+		canaries: map[place][]canary{}, pools: map[*filter.ClientCert]*x509.CertPool{}}
+	all.findPatterns(own)
 	for _, in := range own {
 		all.addTraits(in)
 	}
 	for _, in := range own {
 		all.prepare(in)
 	}
-	var status balancerStatus
+	all.askForCertificates()
+	if i := slices.IndexFunc(own, func(in *ingress) bool { return in.parsed().dialect != nil }); i >= 0 { // there, all names have HTTPS
+		all.claimOnShared("*", claim{owner: &own[i].Metadata, weak: true})
+	}
+	addresses := t.ingressAddresses(len(own) > 0)
+	for _, in := range own {
+		isRefused := in.parsed().canary == nil && all.add(in)
+		t.setAddresses(in, addresses, isRefused)
+	}
+	for _, in := range own {
+		all.checkCanary(in)
+		all.addFolders(in)
+		all.addTwins(in)
+	}
+}
+
+func (t *translation) ingressAddresses(areNeeded bool) (list []balancerAddress) {
 	for _, a := range t.addresses() {
 		address := balancerAddress{Hostname: a}
 		if isIP(a) {
 			address = balancerAddress{IP: a}
 		}
-		status.LoadBalancer.Ingress = append(status.LoadBalancer.Ingress, address)
+		list = append(list, address)
 	}
-	for _, in := range own {
-		if in.parsed().canary == nil {
-			all.add(in)
-		}
-		if want := status.LoadBalancer.Ingress; want != nil && !slices.Equal(in.Status.LoadBalancer.Ingress, want) {
-			writeStatus(t, ingressAPI, "ingresses", &in.Metadata, status)
-		}
+	if list == nil && areNeeded && t.settings.Service == "" {
+		t.problems = append(t.problems, "Ingress objects get no address in their status; set ingress.service, ingress.addresses, or for a DaemonSet ingress.pod_labels")
 	}
-	for _, in := range own {
-		all.checkCanary(in)
-		all.addTwins(in)
+	return list
+}
+
+// setAddresses gives an Ingress those of Jetway. One that is refused loses them, but keeps those of another controller.
+func (t *translation) setAddresses(in *ingress, own []balancerAddress, isRefused bool) {
+	var want balancerStatus
+	have := in.Status.LoadBalancer.Ingress
+	if want.LoadBalancer.Ingress = own; isRefused {
+		want.LoadBalancer.Ingress = slices.DeleteFunc(slices.Clone(have), func(a balancerAddress) bool { return slices.Contains(own, a) })
+	}
+	if own != nil && !slices.Equal(have, want.LoadBalancer.Ingress) {
+		writeStatus(t, ingressAPI, "ingresses", &in.Metadata, want)
 	}
 }
 
-// ownIngresses returns those of the classes that Jetway serves, the oldest first.
+// classOf returns that of an Ingress; empty: it names none.
+func classOf(in *ingress) string {
+	return cmp.Or(in.Spec.IngressClassName, in.Metadata.Annotations[classAnnotation])
+}
+
+// ownIngresses reads those of the classes that Jetway serves, and returns them in the order in which they win conflicts.
 func (t *translation) ownIngresses() []*ingress {
-	classes := map[string]bool{}
+	classes := map[string]*dialect{}
 	for _, name := range t.settings.Classes {
-		classes[name] = true
-	}
-	for _, c := range t.IngressClasses {
-		if c.Spec.Controller == t.settings.Controller || slices.Contains(t.settings.Classes, c.Metadata.Name) {
-			classes[c.Metadata.Name], classes[""] = true, classes[""] || c.Metadata.Annotations[defaultAnnotation] == "true"
+		if classes[name] = nil; name == nginxClass {
+			classes[name] = t.dialect
 		}
 	}
-	return slices.DeleteFunc(oldestFirst(t.Ingresses), func(in *ingress) bool {
-		return !classes[cmp.Or(in.Spec.IngressClassName, in.Metadata.Annotations[classAnnotation])]
+	for _, c := range slices.Backward(oldestFirst(t.IngressClasses)) {
+		name := c.Metadata.Name
+		if c.Spec.Controller != t.settings.Controller && !slices.Contains(t.settings.Classes, name) {
+			continue
+		}
+		if classes[name] = nil; name == nginxClass || c.Spec.Controller == nginxController {
+			classes[name] = t.dialect
+		}
+		if c.Metadata.Annotations[defaultAnnotation] == "true" {
+			classes[""] = classes[name]
+		}
+	}
+	return sortedBy(t.Ingresses, func(in *ingress) string {
+		d, isOwn := classes[classOf(in)]
+		if !isOwn {
+			return ""
+		}
+		m := in.Metadata.remembered()
+		if m.ingress == nil || m.ingress.dialect != d {
+			m.ingress = parseIngress(in, d)
+		}
+		return m.ingress.order
 	})
 }
 
 func (all *ingresses) addTraits(in *ingress) {
 	p := in.parsed()
-	if p.canary != nil || !p.regex && p.aliases == nil && !p.closesHosts {
+	if p.canary != nil || !p.regex && p.aliases == nil && !p.closesHosts && p.server == nil && p.clientAuth == nil {
 		return
 	}
-	for _, r := range in.Spec.Rules {
-		key := hostOf{in.Metadata.Namespace, r.Host}
-		t := all.traits[key]
-		if t.regex = t.regex || p.regex; t.closedBy == "" && p.closesHosts {
-			t.closedBy = in.Key()
+	own := traits{server: p.server}
+	if p.closesHosts {
+		own.closedBy = in.Key()
+	} else if p.clientAuth != nil {
+		var f *fault
+		if own.clientCert, f = all.clientCertOf(in); f != nil {
+			own.closedBy = in.Key()
+			all.report("Ingress", &in.Metadata, f)
+		} else {
+			all.pools[own.clientCert] = p.clientAuth.pool
 		}
+	}
+	join := func(key hostOf) traits {
+		t := all.traits[key]
+		t.server, t.clientCert, t.closedBy = cmp.Or(t.server, own.server), cmp.Or(t.clientCert, own.clientCert), cmp.Or(t.closedBy, own.closedBy)
+		return t
+	}
+	for _, r := range in.Spec.Rules {
+		if p.dialect != nil {
+			all.traits[hostOf{host: r.Host}] = join(hostOf{host: r.Host})
+		}
+		key := hostOf{in.Metadata.Namespace, r.Host}
+		t := join(key)
+		t.regex = t.regex || p.regex
 		if aliases := slices.Compact(slices.Sorted(slices.Values(slices.Concat(t.aliases, p.aliases)))); len(aliases) > aliasesMax {
 			all.report("Ingress", &in.Metadata, faultf("AnnotationIgnored", "the annotation %sserver-alias is ignored: %s would have more than %d", nginxPrefix, r.Host, aliasesMax))
 		} else if r.Host != "" {
@@ -119,11 +186,26 @@ func (all *ingresses) addTraits(in *ingress) {
 	}
 }
 
+// traitsFor returns those that count for an Ingress on a host.
+func (all *ingresses) traitsFor(in *ingress, host string) traits {
+	t := all.traits[hostOf{in.Metadata.Namespace, host}]
+	if in.parsed().dialect == nil || len(all.traits) == 0 {
+		return t
+	}
+	shared := all.traits[hostOf{host: host}]
+	if shared.closedBy != "" && t.closedBy == "" {
+		all.report("Ingress", &in.Metadata, faultf("Unguarded", "the Ingress %s of another namespace restricts the whole host %s in a way that Jetway cannot; this Ingress is served without that", shared.closedBy, host).
+			remedy("see what is wrong with that Ingress"))
+	}
+	t.regex, t.twice, t.server, t.clientCert = shared.regex, shared.twice, cmp.Or(shared.server, t.server), cmp.Or(shared.clientCert, t.clientCert)
+	return t
+}
+
 // prepare reads the paths of an Ingress, and adds its certificates.
 func (all *ingresses) prepare(in *ingress) {
 	p, now := in.parsed(), make([]traits, 0, 4)
 	for _, r := range in.Spec.Rules {
-		now = append(now, all.traits[hostOf{in.Metadata.Namespace, r.Host}])
+		now = append(now, all.traitsFor(in, r.Host))
 	}
 	if p.layout == nil || !slices.EqualFunc(p.traits, now, traits.equal) {
 		p.parsePaths(in, slices.Clone(now))
@@ -146,39 +228,74 @@ func (all *ingresses) prepare(in *ingress) {
 			all.report("Ingress", &in.Metadata, faultf("HostReserved", "the host %s belongs to a service in the configuration of Jetway", host))
 		} else if p.canary == nil {
 			all.addTLS(in, host)
+			all.claimRoot(in, host)
 		}
 	}
 }
 
-// add adds the rules of an Ingress.
-func (all *ingresses) add(in *ingress) {
+// claimRoot gives a host to the oldest Ingress of ingress-nginx that names it, also without paths. No wider host gets its requests then.
+func (all *ingresses) claimRoot(in *ingress, host string) {
+	for i := 0; i < len(all.shared) && in.parsed().dialect != nil && host != "*"; i++ {
+		h := all.host(all.shared[i].Name, host)
+		h.root = cmp.Or(h.root, in)
+	}
+}
+
+// mayHave reports whether a path can get its place, if that is free.
+func (all *ingresses) mayHave(in *ingress, path *parsedPath) bool {
+	if path.path == "" && in.parsed().dialect != nil && len(all.shared) > 0 {
+		if h := all.hosts[hostKey{all.shared[0].Name, path.host}]; h != nil && h.root != nil && h.root != in {
+			return false
+		}
+	}
+	return !all.isOfFile(path.host) && !(path.isChallenge && all.servesOtherPaths(path.service))
+}
+
+// add adds the rules of an Ingress, and reports whether all of it is refused.
+func (all *ingresses) add(in *ingress) bool {
 	p := in.parsed()
 	if len(p.paths) == 0 {
-		return
+		return p.refused
 	}
 	login, options, refused := all.useSecrets(in)
 	all.report("Ingress", &in.Metadata, refused)
+	served, closed := false, false
 	for i := range p.paths {
 		path := &p.paths[i]
-		if all.isOfFile(path.host) {
+		if !all.mayHave(in, path) {
 			continue
 		}
 		if first := all.owners[path.place]; first != nil {
-			if first != in && path.path != "" && path.backend != nil {
-				all.report("Ingress", &in.Metadata, faultf("PathConflict", "the older Ingress %s has the path %s of %s", first.Key(), path.path, path.host))
+			if first.of != in && path.path != "" && path.backend != nil {
+				all.report("Ingress", &in.Metadata, faultf("PathConflict", "the older Ingress %s has the path %s of %s", first.of.Key(), path.path, path.host).harmless())
 			}
 			continue
 		}
-		all.owners[path.place] = in
-		s := pathState{refused: p.refused || path.refused || refused != nil}
-		if !s.refused && path.filters.Redirect == nil {
-			var f *fault
+		all.owners[path.place], path.of = path, in
+		s := pathState{refused: path.refused || !path.isOpen && (p.refused || refused != nil)}
+		switch {
+		case s.refused, path.responds():
+		case path.isChallenge:
+			own := backendOptions{IsOpen: true}
+			own.seal()
+			s.to, _ = all.targetOf(in, &parsedPath{backend: path.backend, service: path.service}, own) // the path for all other methods reports it
+		default:
 			s.login = login
-			s.to, f = all.targetOf(in, path, options)
-			all.report("Ingress", &in.Metadata, f)
-			all.findCanary(&s, in, path, options)
+			all.findBackends(&s, in, path, options)
 		}
+		served, closed = served || !s.refused && !path.isOpen, closed || s.refused
 		all.addRules(in, path, s)
+	}
+	return p.refused || closed && !served
+}
+
+func (all *ingresses) findBackends(s *pathState, in *ingress, path *parsedPath, options backendOptions) {
+	var f *fault
+	s.to, f = all.targetOf(in, path, options)
+	all.report("Ingress", &in.Metadata, f)
+	all.findCanary(s, in, path, options)
+	if in.parsed().fallback != "" {
+		all.useFallback(s, in)
 	}
 }
 
@@ -198,6 +315,8 @@ func (all *ingresses) addTwins(in *ingress) {
 type pathState struct {
 	refused, amongPatterns bool
 	redirectPort           uint16
+	isFallback             bool
+	pagesDomain            string
 	login                  *filter.BasicAuth
 	to                     target
 	canary                 *canaryRules // nil: none
@@ -208,12 +327,12 @@ func (all *ingresses) addRules(in *ingress, path *parsedPath, s pathState) {
 	p := in.parsed()
 	if s.amongPatterns = all.patterns[path.host]; p.forceHTTPS {
 		s.redirectPort = cmp.Or(all.base.HTTPSPort, 443)
-	} else if !p.plainHTTP && all.secure[hostOf{in.Metadata.Namespace, path.host}] {
+	} else if !p.plainHTTP && (all.secure[hostOf{in.Metadata.Namespace, path.host}] || p.dialect != nil && all.secure[hostOf{host: path.host}]) {
 		s.redirectPort = all.base.HTTPSPort
 	}
 	if path.rules == nil || path.state != s {
 		path.rules, path.state = nil, s
-		for _, r := range s.canary.rulesFor(p.ruleFor(path, s), s.canaryDomain) {
+		for _, r := range s.canary.rulesFor(p.ruleFor(in, path, s), s.canaryDomain) {
 			path.rules = append(path.rules, ruleOf(&in.Metadata, r))
 		}
 	}
@@ -222,24 +341,27 @@ func (all *ingresses) addRules(in *ingress, path *parsedPath, s pathState) {
 	}
 }
 
-func (p *parsedIngress) ruleFor(path *parsedPath, s pathState) filter.Rule {
-	r := filter.Rule{Match: path.match, Route: p.route, Filters: path.filters, Restricted: s.refused || p.restricts()}
-	r.Route.Added, r.Filters.BasicAuth = &balancer.AddedRule{Origin: path.origin, Allow: p.allow, Deny: p.deny, RedirectPort: s.redirectPort}, s.login
-	if s.refused {
+func (p *parsedIngress) ruleFor(in *ingress, path *parsedPath, s pathState) filter.Rule {
+	r := filter.Rule{Match: path.match, Filters: path.filters, Rank: path.rank, Order: path.order, Restricted: s.refused || path.filters.ClientCert != nil}
+	added := &balancer.AddedRule{Origin: path.origin, NginxHeaders: p.dialect != nil}
+	if !path.isOpen {
+		r.Route, r.Filters.BasicAuth, r.Restricted = p.route, s.login, r.Restricted || p.restricts() || path.access != nil
+		added.Allow, added.Deny, added.Access, added.Limit, added.RedirectPort = p.allow, p.deny, path.access, p.limit, s.redirectPort
+	}
+	if p.dialect != nil && p.dialect.blocked != nil && !path.isChallenge {
+		added.Deny = slices.Concat(added.Deny, p.dialect.blocked)
+	}
+	if s.isFallback || s.pagesDomain != "" {
+		p.addErrorPages(&r.Filters, variablesOf(in, path), s)
+	}
+	if r.Route.Added = added; s.refused {
 		r.Filters = filter.Config{}
 	}
-	if r.Filters.Redirect == nil {
+	if s.refused || !path.responds() {
 		s.to.setIn(&r.Route)
 	}
-	switch folder := r.Match.Folder(); { // with regular expressions, the longest path wins, whatever its kind is
-	case path.path == "":
-		r.Rank = 2
-	case path.yields:
-		r.Rank = 1
-	case r.Match.Regex != "":
-		r.Rank = -len(path.path)
-	case folder != "" && s.amongPatterns:
-		r.Match, r.Rank = filter.Match{Regex: "^" + regexp.QuoteMeta(folder) + "(?:/|$)"}, -len(path.path)
+	if folder := r.Match.Folder(); folder != "" && s.amongPatterns { // with regular expressions, the longest path wins, whatever its kind is
+		r.Match, r.Rank, r.Order = filter.Match{Regex: "^" + regexp.QuoteMeta(folder) + "(?:/|$)"}, -len(path.path), path.path
 	}
 	return r
 }
@@ -255,7 +377,7 @@ func (all *ingresses) targetOf(in *ingress, path *parsedPath, options backendOpt
 		return target{domain: b.domain}, nil
 	case other.APIGroup != fileGroup || other.Kind != "Service":
 		return target{}, faultf("InvalidKind", "the backend %s is a %s; expected a Service, or a resource with apiGroup %s and kind Service", other.Name, other.Kind, fileGroup)
-	case hasFilters(&path.filters) || p.hasLogin() || options.HTTPS || options.HTTP2 || options.Sticky || !reflect.ValueOf(p.route).IsZero():
+	case hasFilters(&path.filters) || p.hasLogin() || p.limit != nil || options.HTTPS || options.HTTP2 || options.Sticky || !reflect.ValueOf(p.route).IsZero():
 		return target{}, faultf("Refused", "the service %q of the configuration of Jetway has its own settings; expected only annotations for source ranges and HTTPS", other.Name)
 	default:
 		return all.passOn(in.Metadata.Namespace, other.Name)

@@ -1,8 +1,10 @@
 package ingress
 
 import (
+	"bytes"
 	"crypto/tls"
 	"encoding/json"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -28,6 +30,9 @@ type objects struct {
 	Slices         map[string]*endpointSlice
 	Secrets        map[string]*secret
 	ConfigMaps     map[string]*configMap
+	NginxSettings  map[string]*settingsMap `json:",omitempty"` // all ConfigMaps in the namespace of that of ingress-nginx
+	Pods           map[string]*pod         `json:",omitempty"` // of Jetway
+	Nodes          map[string]*node        `json:",omitempty"`
 }
 
 // object is a pointer to any of these types.
@@ -68,16 +73,23 @@ func (h *header) meta() *metadata { return &h.Metadata }
 
 // oldestFirst returns objects in the order in which they win conflicts.
 func oldestFirst[T object](all map[string]T) []T {
+	return sortedBy(all, func(o T) string { return o.meta().order() })
+}
+
+// sortedBy leaves out the objects for which order returns nothing.
+func sortedBy[T object](all map[string]T, order func(T) string) []T {
 	type entry struct { // sorting these reads much less memory
 		order  string
 		object T
 	}
 	entries := make([]entry, 0, len(all))
 	for _, o := range all {
-		entries = append(entries, entry{o.meta().order(), o})
+		if key := order(o); key != "" {
+			entries = append(entries, entry{key, o})
+		}
 	}
 	slices.SortFunc(entries, func(a, b entry) int { return strings.Compare(a.order, b.order) })
-	list := make([]T, len(all))
+	list := make([]T, len(entries))
 	for i, e := range entries {
 		list[i] = e.object
 	}
@@ -120,6 +132,7 @@ type (
 		header
 		Spec struct {
 			Type, ClusterIP, SessionAffinity string
+			ExternalName                     string `json:",omitempty"`
 			ExternalIPs                      []string
 			Ports                            []servicePort
 		}
@@ -154,12 +167,7 @@ type (
 
 	secret struct {
 		header
-		Data struct {
-			Cert  []byte `json:"tls.crt,omitempty"`
-			Key   []byte `json:"tls.key,omitempty"`
-			CA    []byte `json:"ca.crt,omitempty"`
-			Users []byte `json:"auth,omitempty"`
-		}
+		Data secretData
 
 		pair    *tls.Certificate // see certificate
 		problem error
@@ -171,7 +179,51 @@ type (
 			CA string `json:"ca.crt,omitempty"`
 		}
 	}
+
+	settingsMap struct {
+		header
+		Data map[string]string
+	}
+
+	pod struct {
+		header
+		Spec   struct{ NodeName string }
+		Status struct{ Phase, HostIP string }
+	}
+
+	node struct {
+		header
+		Status struct {
+			Addresses []struct{ Type, Address string }
+		}
+	}
 )
+
+// secretData has only what Jetway can use.
+type secretData struct {
+	Cert  []byte `json:"tls.crt,omitempty"`
+	Key   []byte `json:"tls.key,omitempty"`
+	CA    []byte `json:"ca.crt,omitempty"`
+	CRL   []byte `json:"ca.crl,omitempty"`
+	Users []byte `json:"auth,omitempty"`
+	// UserMap has a line for each key whose value is the hash of a password. No Secret can have a key with this name.
+	UserMap []byte `json:"auth map,omitempty"`
+}
+
+func (d *secretData) UnmarshalJSON(text []byte) error {
+	var all map[string][]byte
+	err := json.Unmarshal(text, &all)
+	*d = secretData{all["tls.crt"], all["tls.key"], all["ca.crt"], all["ca.crl"], all["auth"], all["auth map"]}
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		hash := bytes.TrimSpace(all[name])
+		if len(hash) < 200 && (bytes.HasPrefix(hash, []byte("$")) || bytes.HasPrefix(hash, []byte("{S"))) && !bytes.ContainsAny(hash, "\r\n") {
+			d.UserMap = fmt.Appendf(d.UserMap, "%s:%s\n", name, hash)
+		}
+	}
+	return err
+}
+
+func (s *service) externalName() string { return strings.TrimSuffix(s.Spec.ExternalName, ".") }
 
 // service returns the key of the Service to which the slice belongs.
 func (s *endpointSlice) service() string {
@@ -248,8 +300,11 @@ type (
 			Listeners        []listenerSpec
 			Addresses        []gatewayAddress
 			AllowedListeners struct{ Namespaces namespaceFilter }
-			Infrastructure   struct{ ParametersRef *reference }
-			TLS              struct {
+			Infrastructure   struct {
+				ParametersRef       *reference
+				Labels, Annotations map[string]string `json:",omitempty"`
+			}
+			TLS struct {
 				Backend  struct{ ClientCertificateRef *reference }
 				Frontend struct {
 					Default frontendTLS

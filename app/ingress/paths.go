@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
+	"jetway/balancer"
 	"jetway/proxy/filter"
 )
 
@@ -27,21 +29,28 @@ type layout struct {
 	tlsOf      map[string]int // the first entry of tls that lists a host
 	paths      []parsedPath
 	twins      []parsedPath // see addTwins
+	folders    []parsedPath // see addFolders
 	pathFaults []*fault
 }
 
 // parsedPath is a path of an Ingress, or its default backend.
 type parsedPath struct {
-	place                   // without a path: the default backend
-	backend *ingressBackend // nil: an annotation has made the path
-	service string          // its key
-	match   filter.Match
-	filters filter.Config
-	origin  string
-	refused bool
-	yields  bool // to all other paths
+	place                       // without a path: the default backend
+	backend     *ingressBackend // nil: an annotation has made the path
+	service     string          // its key
+	match       filter.Match
+	filters     filter.Config
+	origin      string
+	written     string // the path, as the Ingress spells it
+	rank        int    // see filter.Rule
+	order       string
+	access      []balancer.Access
+	refused     bool
+	isOpen      bool // the source ranges, logins and limits of its Ingress do not count
+	isChallenge bool
 
-	rules []*rule // the last ones
+	of    *ingress // in the last translation in which it had its place
+	rules []*rule  // the last ones
 	state pathState
 }
 
@@ -57,7 +66,8 @@ func (p *parsedIngress) parsePaths(in *ingress, all []traits) {
 	for i := range in.Spec.Rules {
 		rule, t := &in.Spec.Rules[i], all[i]
 		if t.closedBy != "" && !p.refused && !seen[rule.Host] {
-			p.pathFaults = append(p.pathFaults, faultf("Refused", "the host %s is not served: the Ingress %s restricts all its paths in a way that Jetway cannot", rule.Host, t.closedBy))
+			p.pathFaults = append(p.pathFaults, faultf("Refused", "the host %s is not served: the Ingress %s restricts all its paths in a way that Jetway cannot", rule.Host, t.closedBy).
+				remedy("see what is wrong with that Ingress"))
 		}
 		for _, host := range append([]string{cmp.Or(rule.Host, "*")}, t.aliases...) {
 			if !seen[host] {
@@ -66,7 +76,7 @@ func (p *parsedIngress) parsePaths(in *ingress, all []traits) {
 			}
 			for j := range rule.HTTP.Paths {
 				path := &rule.HTTP.Paths[j]
-				p.addPath(in, host, cmp.Or(path.Path, "/"), path.PathType, &path.Backend, t)
+				p.addPath(in, host, path, t)
 			}
 		}
 		if p.fromWWW && p.canary == nil && isPlain(rule.Host, ".-") {
@@ -79,54 +89,124 @@ func (p *parsedIngress) parsePaths(in *ingress, all []traits) {
 		}
 	}
 	if p.hosts == nil && in.Spec.DefaultBackend != nil {
-		p.addHost(in, "*", traits{})
-		p.addPath(in, fallbackPattern, "", "", in.Spec.DefaultBackend, traits{})
+		p.addHost(in, "*", traits{server: p.server})
+		p.addRoot(in, fallbackPattern, traits{server: p.server})
 	}
 }
+
+// Ranks that come after those of all paths.
+const (
+	rankYields = 1
+	rankRoot   = 2
+)
 
 // addHost adds a host with what it has beside the paths of its rules.
 func (p *parsedIngress) addHost(in *ingress, host string, t traits) {
-	if p.hosts = append(p.hosts, host); in.Spec.DefaultBackend != nil {
-		p.addPath(in, host, "", "", in.Spec.DefaultBackend, t)
+	p.hosts = append(p.hosts, host)
+	if p.dialect == nil || host != "*" || len(in.Spec.Rules) == 0 {
+		p.addRoot(in, host, t)
 	}
-	if p.appRoot != nil && p.canary == nil && !p.refused && t.closedBy == "" {
-		p.paths = append(p.paths, parsedPath{place: place{host, "/", true}, origin: "Ingress " + in.Key() + ", app-root", match: filter.Match{Path: "/"}, filters: filter.Config{Redirect: p.appRoot}})
+	if p.canary != nil {
+		return
+	}
+	if p.appRoot != nil && !p.refused && t.closedBy == "" {
+		one := parsedPath{place: place{host, "/", true}, origin: "Ingress " + in.Key() + ", app-root", match: filter.Match{Path: "/"}, filters: filter.Config{Redirect: p.appRoot}}
+		if p.dialect != nil {
+			one.path, one.rank, one.isOpen = "app-root", rankFirst, true
+		}
+		p.paths = append(p.paths, one)
+	}
+	if p.server != nil && t.server == p.server {
+		p.addLocations(in, host, p.serverOf(t).locations, t)
+	} else if p.dialect != nil {
+		p.addLocations(in, host, p.dialect.server.locations, t)
+	}
+	if p.server != nil && t.server != p.server {
+		p.pathFaults = append(p.pathFaults, faultf("AnnotationIgnored", "the annotation %sserver-snippet is ignored: an older Ingress has one for %s", nginxPrefix, host).harmless())
 	}
 }
 
-func (p *parsedIngress) addPath(in *ingress, host, path, kind string, backend *ingressBackend, t traits) {
-	one := parsedPath{place: place{host, path, kind == "Exact"}, backend: backend, service: in.Metadata.Namespace + "/" + backend.Service.Name,
-		origin: fmt.Sprintf("Ingress %s, path %s", in.Key(), path)}
-	switch special := strings.ContainsAny(path, regexSigns); {
-	case path == "":
-		one.origin = "Ingress " + in.Key() + ", default backend"
-	case special && (p.regex || t.regex), p.regex && kind != "Exact" && kind != "Prefix" && path != "/":
+// addRoot adds the rule for the requests that no path has: to the default backend, or in ingress-nginx also a redirect.
+func (p *parsedIngress) addRoot(in *ingress, host string, t traits) {
+	one := parsedPath{place: place{host: host}, backend: in.Spec.DefaultBackend, rank: rankRoot}
+	responds := p.redirectURL != "" || strings.Contains(p.rewrite, "://") || p.location != nil && p.location.status != 0
+	if one.backend == nil && (p.canary != nil || !(p.dialect != nil && responds || p.serverOf(t).status != 0)) {
+		return
+	}
+	if one.origin = "Ingress " + in.Key() + ", all other paths"; one.backend != nil {
+		one.origin, one.service = "Ingress "+in.Key()+", default backend", in.Metadata.Namespace+"/"+one.backend.Service.Name
+	}
+	if p.dialect != nil && len(in.Spec.Rules) > 0 {
+		p.finishPath(in, one, "/", t)
+	} else {
+		p.finishPath(in, one, "", t)
+	}
+}
+
+func (p *parsedIngress) addPath(in *ingress, host string, of *ingressPath, t traits) {
+	path, kind := cmp.Or(of.Path, "/"), of.PathType
+	one := parsedPath{place: place{host, path, kind == "Exact"}, backend: &of.Backend, service: in.Metadata.Namespace + "/" + of.Backend.Service.Name,
+		origin: "Ingress " + in.Key() + ", path " + path, written: path}
+	special, amongPatterns := strings.ContainsAny(path, regexSigns), t.regex || p.regex && p.dialect == nil
+	if special && !amongPatterns && p.canary == nil && (p.dialect != nil || strings.ContainsAny(strings.TrimSuffix(path, "/*"), regexSigns) || one.exact) {
+		p.pathFaults = append(p.pathFaults, faultf("LiteralPath", "the path %s is taken as plain text; for a regular expression, set the annotation %suse-regex", path, nginxPrefix).harmless())
+	}
+	if p.dialect != nil {
+		p.addNginxPath(in, one, t)
+		return
+	}
+	switch {
+	case special && amongPatterns, p.regex && kind != "Exact" && kind != "Prefix" && path != "/":
 		one.match.Regex = "(?i)^(?:" + path + ")"
 	case kind == "Exact":
 		one.match.Path = decoded(path)
 	case kind == "Prefix", path == "/", strings.HasSuffix(path, "/*"):
 		one.path = cmp.Or(strings.TrimRight(strings.TrimSuffix(path, "/*"), "/"), "/")
 		one.match.Prefix = decoded(one.path)
-	default: // as in ingress-nginx, /app also matches /application
+	default: // /app also matches /application
 		one.match.Regex = "^" + regexp.QuoteMeta(decoded(path))
 	}
-	if !p.regex && !t.regex && p.canary == nil && strings.ContainsAny(one.path, regexSigns) {
-		p.pathFaults = append(p.pathFaults, faultf("LiteralPath", "the path %s is taken as plain text; for a regular expression, set the annotation %suse-regex", path, nginxPrefix))
+	if amongPatterns && one.match.Regex == "" && path != "/" && p.canary == nil && (p.refused || p.restricts()) { // it guards all that it would in ingress-nginx
+		wide := one
+		wide.place, wide.match = place{host: host, path: path + ".*"}, filter.Match{Regex: "(?i)^" + regexp.QuoteMeta(decoded(path))}
+		wide.rank, wide.order = -len(path), path
+		defer p.finishPath(in, wide, path, t)
 	}
-	_, err := regexp.Compile(path)
-	if err != nil && strings.HasPrefix(one.match.Regex, "(?i)") {
+	if one.match.Regex != "" {
+		one.rank, one.order = -len(path), path
+	}
+	p.finishPath(in, one, path, t)
+}
+
+// finishPath adds a path with its filters, or as one that is refused. written is the text of its match.
+func (p *parsedIngress) finishPath(in *ingress, one parsedPath, written string, t traits) {
+	var err error
+	if strings.HasPrefix(one.match.Regex, "(?i)") {
+		_, err = regexp.Compile(one.match.Regex)
+	}
+	if err != nil {
 		// It must keep its requests from a wider path only if that could let in more clients.
-		one.match, one.yields = filter.Match{Regex: "(?i)^" + regexp.QuoteMeta(certainStart(path))}, certainStart(path) == "/" && !p.refused && !p.restricts()
+		one.match = filter.Match{Regex: "(?i)^" + regexp.QuoteMeta(certainStart(written))}
+		if certainStart(written) == "/" && !p.refused && !p.restricts() {
+			one.rank = rankYields
+		}
 		err = fmt.Errorf("%w; expected the syntax of RE2", err)
 	} else if err = checkMatch(&one.match); err != nil {
-		one.match, one.yields = filter.Match{}, true
-	} else if one.filters, err = p.filtersFor(&one, path); err == nil {
+		one.match, one.rank = filter.Match{}, rankYields
+	} else if err = p.addFilters(in, &one, written, t); err == nil {
 		err = checkRule(filter.Rule{Match: one.match, Filters: one.filters})
 	}
 	if one.refused = err != nil || t.closedBy != ""; err != nil {
-		p.pathFaults = append(p.pathFaults, faultf("Refused", "the path %s is not served: %v", cmp.Or(path, "/"), err))
+		p.pathFaults = append(p.pathFaults, faultf("Refused", "the path %s is not served: %v", cmp.Or(one.written, "/"), err))
 	}
-	p.paths = append(p.paths, one)
+	if one.backend != nil || one.refused || one.responds() {
+		p.paths = append(p.paths, one)
+	}
+}
+
+// responds reports whether the path needs no backend.
+func (path *parsedPath) responds() bool {
+	return path.filters.Redirect != nil || path.filters.Respond != nil
 }
 
 // certainStart returns how all paths begin that a regular expression of any syntax matches.
@@ -144,68 +224,71 @@ func certainStart(pattern string) string {
 	return cmp.Or(strings.ToValidUTF8(pattern[:end], ""), "/")
 }
 
-// filtersFor returns the filters for one path, which the Ingress spells as written.
-func (p *parsedIngress) filtersFor(path *parsedPath, written string) (f filter.Config, err error) {
-	f, target := p.filters, p.rewrite
-	if target == written || written == "" {
-		target = ""
+func groupsOf(m filter.Match) int {
+	if !strings.Contains(m.Regex, "(") {
+		return 0
 	}
-	if strings.Contains(target, "$") { // in nginx, a group that the path lacks is empty
-		groups := regexp.MustCompile(path.match.Regex).NumSubexp() // checkMatch has compiled it
-		target = cmp.Or(regexp.MustCompile(`\$[1-9]|\$\{[1-9]\}`).ReplaceAllStringFunc(target, func(group string) string {
-			if n := strings.Trim(group, "${}"); int(n[0]-'0') <= groups {
-				return "$" + n
-			}
-			return ""
-		}), "/")
-	}
-	switch {
-	case f.Redirect != nil:
-		return f, nil
-	case strings.HasPrefix(target, "http://") || strings.HasPrefix(target, "https://") || strings.HasPrefix(target, "$scheme://"):
-		f.Redirect, err = parseRedirect(target, "302", true)
-		if err != nil {
-			err = fmt.Errorf("rewrite-target is wrong; expected %w", err)
-		}
-		return f, err
-	case regexp.MustCompile(`\$($|[^1-9])`).MatchString(target):
-		return f, errors.New("rewrite-target has a variable other than $1 to $9")
-	case target != "" || p.memberHost != "":
-		f.URLRewrite = &filter.URLRewrite{Path: filter.NewPath{Full: target}, Hostname: p.memberHost}
-	}
-	return f, p.addForwardAuth(&f, path.host)
+	return regexp.MustCompile(m.Regex).NumSubexp() // checkMatch has compiled it
 }
 
-// hostVariable is the variables of nginx for the host of the request.
-const hostVariable = `\$(?:best_http_|http_)?host\b`
+// withGroups removes the groups that a path lacks, because they are empty in nginx.
+func withGroups(text string, groups int) string {
+	if !strings.Contains(text, "$") {
+		return text
+	}
+	return cmp.Or(regexp.MustCompile(`\$[1-9]|\$\{[1-9]\}`).ReplaceAllStringFunc(text, func(group string) string {
+		if n := strings.Trim(group, "${}"); int(n[0]-'0') <= groups {
+			return "$" + n
+		}
+		return ""
+	}), "/")
+}
 
-// parseRedirect reads a URL of nginx. Clients are sent exactly there, unless it ends with $request_uri.
-func parseRedirect(url, status string, keepsQuery bool) (*filter.Redirect, error) {
-	url, keepsPath := strings.CutSuffix(url, "$request_uri")
-	parts := regexp.MustCompile(`^(?s)(?:(\$scheme|\w+)://(` + hostVariable + `|[^/?#$]*))?(.*)`).FindStringSubmatch(url)
-	scheme, host, rest := parts[1], parts[2], parts[3]
-	if keepsPath && (rest != "" || host == "") {
-		return nil, errors.New("only a scheme and a host before $request_uri")
+// variablesOf returns those of a path.
+func variablesOf(in *ingress, path *parsedPath) variables {
+	v := variables{namespace: in.Metadata.Namespace, ingress: in.Metadata.Name}
+	if b := path.backend; b != nil {
+		v.service, v.port = b.Service.Name, cmp.Or(b.Service.Port.Name, strconv.Itoa(b.Service.Port.Number))
 	}
-	if !keepsPath && (rest == "" || rest[0] == '?' || rest[0] == '#') {
-		rest = "/" + rest
+	return v
+}
+
+// addFilters gives a path its filters and its access.
+func (p *parsedIngress) addFilters(in *ingress, path *parsedPath, written string, t traits) (err error) {
+	f, v, groups, own := &path.filters, variablesOf(in, path), groupsOf(path.match), p.location
+	*f = p.filters
+	if p.dialect != nil {
+		own = own.and(p.dialect.location)
 	}
-	to := &filter.Redirect{Status: status}
-	switch ownScheme, ownHost := scheme == "$scheme", strings.HasPrefix(host, "$"); {
-	case ownScheme == ownHost:
-		if !ownHost && scheme != "" {
-			to.URL = scheme + "://" + host
+	own = own.and(nil).within(p.serverOf(t), p.allow != nil || p.deny != nil)
+	f.ClientCert, path.access = t.clientCert, own.access
+	if p.redirectURL != "" && (written != "" || p.dialect == nil) {
+		f.Redirect, err = parseRedirect(withGroups(v.replaceIn(p.redirectURL), groups), p.redirectStatus, false)
+	}
+	if err = cmp.Or(err, own.addFilters(f, v, groups)); err != nil {
+		return err
+	}
+	target, host := withGroups(v.replaceIn(p.rewrite), groups), v.replaceIn(cmp.Or(p.memberHost, own.host))
+	if p.rewrite == written || written == "" {
+		target = ""
+	}
+	switch {
+	case path.responds():
+		return nil
+	case strings.HasPrefix(target, "http://") || strings.HasPrefix(target, "https://") || strings.HasPrefix(target, "$scheme://"):
+		if f.Redirect, err = parseRedirect(target, "302", true); err != nil {
+			return fmt.Errorf("rewrite-target is wrong; expected %w", err)
 		}
-		if to.URL += rest; !keepsPath && !keepsQuery && !strings.ContainsAny(rest, "?#") {
-			to.URL += "?"
-		}
-	case ownHost:
-		to.Scheme, to.Path.Full = scheme, rest
-	case isPlain(host, ".-"):
-		to.Hostname, to.Path.Full = host, rest
+		return nil
+	case hasVariable(target):
+		return errors.New("rewrite-target has a variable other than $1 to $9")
+	case target != "" || host != "":
+		f.URLRewrite = &filter.URLRewrite{Path: filter.NewPath{Full: target}, Hostname: host}
 	}
-	if url == "" || regexp.MustCompile(`\$($|[^1-9])`).MatchString(rest) || checkRule(filter.Rule{Match: filter.Match{Regex: strings.Repeat("()", 9)}, Filters: filter.Config{Redirect: to}}) != nil {
-		return nil, errors.New("a URL whose only variables are $scheme, $host, and $request_uri at its end")
-	}
-	return to, nil
+	return p.addForwardAuth(f, in, path.host, v)
+}
+
+// hasVariable reports whether a text has one that is no group.
+func hasVariable(text string) bool {
+	return strings.Contains(text, "$") && regexp.MustCompile(`\$($|[^1-9])`).MatchString(text)
 }

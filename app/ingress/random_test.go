@@ -75,8 +75,10 @@ func TestLikeSpecification(t *testing.T) {
 func TestBrokenObjectsHarmNoOther(t *testing.T) {
 	names := strings.Fields(`rewrite-target app-root use-regex upstream-vhost server-alias x-forwarded-prefix permanent-redirect temporal-redirect-code proxy-body-size
 		proxy-read-timeout limit-rps backend-protocol session-cookie-name enable-cors cors-allow-origin cors-expose-headers cors-allow-methods auth-url auth-signin auth-type auth-secret
-		auth-response-headers auth-realm whitelist-source-range proxy-ssl-secret canary canary-by-header canary-by-header-pattern canary-weight canary-weight-total`)
-	values := []string{"", " ", "true", "0", "-1", "99999999999999999999", "*", "(", "$9", "/$1", "/a//b", "/../x", "{x}", "a\r\nb: c", "http://", "https://x.test/$1", "http://x.test/auth", "a,,b", "basic", "HTTPS", "Host", "Content-Length", "ü", "%zz", "/a b"}
+		auth-response-headers auth-realm whitelist-source-range proxy-ssl-secret canary canary-by-header canary-by-header-pattern canary-weight canary-weight-total
+		configuration-snippet auth-snippet upstream-hash-by custom-http-errors default-backend limit-rpm limit-burst-multiplier auth-tls-match-cn auth-request-redirect`)
+	values := []string{"", " ", "true", "0", "-1", "99999999999999999999", "*", "(", "$9", "/$1", "/a//b", "/../x", "{x}", "a\r\nb: c", "http://", "https://x.test/$1", "http://x.test/auth", "a,,b", "basic", "HTTPS", "Host", "Content-Length", "ü", "%zz", "/a b",
+		"return 301 /$1$uri;", "add_header A '{x} $host';", "proxy_set_header Host $1;", "expires -999999999y;", "http://x.test/$uri{x}", "bad", "404"}
 	c := newController(t)
 	eachSeed(t, func(seed int, pick func(...string) string) {
 		o := new(objects)
@@ -132,7 +134,7 @@ func TestChangesLikeFreshStart(t *testing.T) {
 			put(t, &o.Ingresses, `{"metadata": {"namespace": "ns", "name": %q, "annotations": {"%s%s}}, "spec": {"ingressClassName": "nginx", "rules": [{"host": %q,
 				"http": {"paths": [{"pathType": "Prefix", "path": %q, "backend": {"service": {"name": %q, "port": {"number": 80}}}}]}}]}}`, name, nginxPrefix,
 				pick(`use-regex": "true"`, `server-alias": "z.test"`, `auth-tls-secret": "s"`, `canary": "true", "`+nginxPrefix+`canary-weight": "100"`, `backend-protocol": "HTTPS"`,
-					`from-to-www-redirect": "true"`, `app-root": "/a"`, `denylist-source-range": "0.0.0.0/0"`), host, path, service)
+					`from-to-www-redirect": "true"`, `server-snippet": "location = /a { return 204; } deny all;"`, `default-backend": "b"`, `app-root": "/a"`, `denylist-source-range": "0.0.0.0/0"`), host, path, service)
 		case "route":
 			putRoute(t, o, name, `"`+host+`"`, `{"matches": [{"path": {"value": "`+path+`"}}], `+to(service)+`}`)
 		case "service":

@@ -33,6 +33,7 @@ func (t *translation) inUse() *objects {
 	}
 	o.Namespaces, o.Services = only(wanted, "Namespace", o.Namespaces), only(wanted, "Service", o.Services)
 	o.Secrets, o.ConfigMaps, o.Slices = only(wanted, "Secret", o.Secrets), only(wanted, "ConfigMap", o.ConfigMaps), maps.Clone(o.Slices)
+	o.NginxSettings, o.Nodes = only(wanted, "Settings", o.NginxSettings), only(wanted, "Node", o.Nodes)
 	maps.DeleteFunc(o.Slices, func(_ string, s *endpointSlice) bool { return !wanted[lookup{"Service", s.service()}] })
 	return &o
 }

@@ -30,6 +30,13 @@ type Settings struct {
 	Service string `key:"service"`
 	// IP addresses or names for the status, in place of those of `service`
 	Addresses []string `key:"addresses" is:"host"`
+	// for a DaemonSet, in place of `service`: the labels of Jetway's pods, such as app=jetway; the status gets the addresses of
+	// their nodes; empty: none
+	PodLabels string `key:"pod_labels"`
+	// the ConfigMap of ingress-nginx, as NAME or NAMESPACE/NAME, see [Ingress](ingress.md#the-configmap); empty: none
+	NginxConfigMap string `key:"nginx_config_map"`
+	// true: routes can lead to Services of the type ExternalName, and so to any host
+	ExternalNames bool `key:"external_names"`
 	// each Gateway gets its own address from these networks, which must lead to this host; empty: Gateways share the listeners
 	GatewayAddresses []netip.Prefix    `key:"gateway_addresses"`
 	Access           kubernetes.Access `key:",inline"`
@@ -37,14 +44,15 @@ type Settings struct {
 
 // Base is what routes take from the rest of the configuration. A reload replaces it.
 type Base struct {
-	Cluster   balancer.ClusterConfig // services.defaults
-	Filters   filter.Config          // of services.defaults
-	ReadFile  func(path string) ([]byte, error)
-	Listeners []proxy.ListenerConfig
-	HTTPSPort uint16
-	Addresses []string               // all on which Jetway listens, also for peers and operators
-	Hosts     map[string]bool        // the patterns of all services without their paths, except "*"
-	Services  map[string]FileService // by name
+	Cluster       balancer.ClusterConfig // services.defaults
+	Filters       filter.Config          // of services.defaults
+	ReadFile      func(path string) ([]byte, error)
+	Listeners     []proxy.ListenerConfig
+	HTTPSPort     uint16
+	TrustsProxies bool
+	Addresses     []string               // all on which Jetway listens, also for peers and operators
+	Hosts         map[string]bool        // the patterns of all services without their paths, except "*"
+	Services      map[string]FileService // by name
 }
 
 // FileService is a service of the configuration that routes can name as their backend.

@@ -152,6 +152,9 @@ func (t *translation) report(kind string, m *metadata, f *fault) {
 	if f == nil {
 		return
 	}
+	if t.findings != nil {
+		t.findings[m] = append(t.findings[m], f)
+	}
 	if !strings.HasSuffix(f.reason, "Ignored") { // the object is served
 		t.note(kind, m, f)
 	}

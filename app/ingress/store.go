@@ -53,31 +53,46 @@ func newStore(settings *Settings, own string) *store {
 	if len(spaces) == 0 {
 		spaces = whole
 	}
-	addWatch(s, whole, ingressAPI, "ingressclasses", "", func(o *objects) *map[string]*ingressClass { return &o.IngressClasses }, nil)
-	addWatch(s, spaces, ingressAPI, "ingresses", "", func(o *objects) *map[string]*ingress { return &o.Ingresses }, nil)
+	addWatch(s, whole, ingressAPI, "ingressclasses", selector{}, func(o *objects) *map[string]*ingressClass { return &o.IngressClasses }, nil)
+	addWatch(s, spaces, ingressAPI, "ingresses", selector{}, func(o *objects) *map[string]*ingress { return &o.Ingresses }, nil)
 	withService := spaces
 	if namespace, _ := kubernetes.SplitName(settings.Service, own); settings.Service != "" && spaces[0] != "" {
 		withService = append([]string{namespace}, spaces...)
 	}
-	addWatch(s, withService, "/api/v1", "services", "", func(o *objects) *map[string]*service { return &o.Services }, named[*service]("Service"))
-	addWatch(s, spaces, "/apis/discovery.k8s.io/v1", "endpointslices", "", func(o *objects) *map[string]*endpointSlice { return &o.Slices },
+	addWatch(s, withService, "/api/v1", "services", selector{}, func(o *objects) *map[string]*service { return &o.Services }, named[*service]("Service"))
+	addWatch(s, spaces, "/apis/discovery.k8s.io/v1", "endpointslices", selector{}, func(o *objects) *map[string]*endpointSlice { return &o.Slices },
 		func(e *endpointSlice) lookup { return lookup{"Service", e.service()} })
-	addWatch(s, spaces, "/api/v1", "secrets", "type!=helm.sh/release.v1,type!=kubernetes.io/service-account-token",
+	addWatch(s, spaces, "/api/v1", "secrets", selector{fields: "type!=helm.sh/release.v1,type!=kubernetes.io/service-account-token"},
 		func(o *objects) *map[string]*secret { return &o.Secrets }, named[*secret]("Secret"))
+	if namespace, _ := kubernetes.SplitName(settings.NginxConfigMap, own); settings.NginxConfigMap != "" {
+		s.addSettings(namespace)
+	}
+	if settings.PodLabels != "" {
+		addWatch(s, []string{own}, "/api/v1", "pods", selector{labels: settings.PodLabels}, func(o *objects) *map[string]*pod { return &o.Pods }, func(*pod) lookup { return lookup{kind: "Pod"} })
+		addWatch(s, whole, "/api/v1", "nodes", selector{}, func(o *objects) *map[string]*node { return &o.Nodes }, named[*node]("Node"))
+	}
 	if !settings.GatewayAPI {
 		return s
 	}
-	addWatch(s, whole, "/api/v1", "namespaces", "", func(o *objects) *map[string]*namespace { return &o.Namespaces }, named[*namespace]("Namespace"))
-	addWatch(s, spaces, "/api/v1", "configmaps", "", func(o *objects) *map[string]*configMap { return &o.ConfigMaps }, named[*configMap]("ConfigMap"))
-	addWatch(s, whole, gatewayAPI, "gatewayclasses", "", func(o *objects) *map[string]*gatewayClass { return &o.GatewayClasses }, nil)
-	addWatch(s, spaces, gatewayAPI, "gateways", "", func(o *objects) *map[string]*gateway { return &o.Gateways }, nil)
-	addWatch(s, spaces, gatewayAPI, "listenersets", "", func(o *objects) *map[string]*listenerSet { return &o.ListenerSets }, nil)
-	addWatch(s, spaces, gatewayAPI, "httproutes", "", func(o *objects) *map[string]*route { return &o.HTTPRoutes }, nil)
-	addWatch(s, spaces, gatewayAPI, "grpcroutes", "", func(o *objects) *map[string]*route { return &o.GRPCRoutes }, nil)
-	addWatch(s, spaces, gatewayAPI, "backendtlspolicies", "", func(o *objects) *map[string]*tlsPolicy { return &o.TLSPolicies }, nil)
-	addWatch(s, spaces, gatewayAPI+"beta1", "referencegrants", "", func(o *objects) *map[string]*referenceGrant { return &o.Grants }, nil)
+	addWatch(s, whole, "/api/v1", "namespaces", selector{}, func(o *objects) *map[string]*namespace { return &o.Namespaces }, named[*namespace]("Namespace"))
+	addWatch(s, spaces, "/api/v1", "configmaps", selector{}, func(o *objects) *map[string]*configMap { return &o.ConfigMaps }, named[*configMap]("ConfigMap"))
+	addWatch(s, whole, gatewayAPI, "gatewayclasses", selector{}, func(o *objects) *map[string]*gatewayClass { return &o.GatewayClasses }, nil)
+	addWatch(s, spaces, gatewayAPI, "gateways", selector{}, func(o *objects) *map[string]*gateway { return &o.Gateways }, nil)
+	addWatch(s, spaces, gatewayAPI, "listenersets", selector{}, func(o *objects) *map[string]*listenerSet { return &o.ListenerSets }, nil)
+	addWatch(s, spaces, gatewayAPI, "httproutes", selector{}, func(o *objects) *map[string]*route { return &o.HTTPRoutes }, nil)
+	addWatch(s, spaces, gatewayAPI, "grpcroutes", selector{}, func(o *objects) *map[string]*route { return &o.GRPCRoutes }, nil)
+	addWatch(s, spaces, gatewayAPI, "backendtlspolicies", selector{}, func(o *objects) *map[string]*tlsPolicy { return &o.TLSPolicies }, nil)
+	addWatch(s, spaces, gatewayAPI+"beta1", "referencegrants", selector{}, func(o *objects) *map[string]*referenceGrant { return &o.Grants }, nil)
 	return s
 }
+
+// addSettings watches the ConfigMaps of a namespace with all their data.
+func (s *store) addSettings(namespace string) {
+	addWatch(s, []string{namespace}, "/api/v1", "configmaps", selector{}, func(o *objects) *map[string]*settingsMap { return &o.NginxSettings }, named[*settingsMap]("Settings"))
+}
+
+// selector is as in kubernetes.Watch.
+type selector struct{ fields, labels string }
 
 func named[T object](kind string) func(T) lookup {
 	return func(o T) lookup { return lookup{kind, o.Key()} }
@@ -92,9 +107,9 @@ func pathOf(api, namespace, plural string) string {
 }
 
 // addWatch watches a kind in some namespaces. nameOf is nil if all its objects matter.
-func addWatch[T object](s *store, namespaces []string, api, plural, fields string, field func(*objects) *map[string]T, nameOf func(T) lookup) {
+func addWatch[T object](s *store, namespaces []string, api, plural string, only selector, field func(*objects) *map[string]T, nameOf func(T) lookup) {
 	for _, namespace := range namespaces {
-		w := &kubernetes.Watch[T]{Path: pathOf(api, namespace, plural), Fields: fields, Optional: api == gatewayAPI || api == gatewayAPI+"beta1",
+		w := &kubernetes.Watch[T]{Path: pathOf(api, namespace, plural), Fields: only.fields, Labels: only.labels, Optional: api == gatewayAPI || api == gatewayAPI+"beta1",
 			OnChange: func(before, after T) { noteChange(s, before, after, nameOf) }, Same: func(before, after T) bool {
 				a, b := before.meta(), after.meta()
 				return a.ResourceVersion != "" && a.ResourceVersion == b.ResourceVersion && a.UID == b.UID

@@ -25,13 +25,17 @@ import (
 // input is everything that a translation depends on.
 type input struct {
 	*objects
-	settings    *Settings
-	base        *Base
-	namespace   string           // of Jetway
-	ownIPs      []netip.Addr     // of this host
-	unbound     map[string]error // why listeners could not be opened, by their address
-	now         string
-	placeholder *tls.Certificate // self-signed; nil: none
+	settings     *Settings
+	base         *Base
+	namespace    string           // of Jetway
+	ownIPs       []netip.Addr     // of this host
+	unbound      map[string]error // why listeners could not be opened, by their address
+	now          string
+	placeholder  *tls.Certificate // self-signed; nil: none
+	counts       *balancer.SourceCounts
+	resolved     *addressesOfNames // nil: none
+	knownDialect *dialect
+	findings     map[*metadata][]*fault // all faults by their object; nil: nobody asks
 	// Those of the last translation, unless base or ownIPs have changed.
 	knownBackends map[string]*backend
 }
@@ -39,15 +43,17 @@ type input struct {
 // translation is what follows from the objects.
 type translation struct {
 	input
-	hosts     map[hostKey]*host
-	hostList  []*host             // the same, in an order that hardly changes
-	defaults  balancer.Filters    // see apply
-	backends  map[string]*backend // by domain
-	listeners []proxy.ListenerConfig
-	certs     proxy.AddedCertificates
-	writes    []write // what the leader must tell the API server
-	problems  []string
-	wanted    []lookup // the objects that others name, also missing ones
+	hosts         map[hostKey]*host
+	hostList      []*host             // the same, in an order that hardly changes
+	defaults      balancer.Filters    // see apply
+	backends      map[string]*backend // by domain
+	listeners     []proxy.ListenerConfig
+	certs         proxy.AddedCertificates
+	writes        []write // what the leader must tell the API server
+	problems      []string
+	wanted        []lookup // the objects that others name, also missing ones
+	dialect       *dialect
+	externalNames []string
 
 	slices   map[string][]*endpointSlice // by Service
 	grants   map[string][]*referenceGrant
@@ -72,9 +78,10 @@ func ruleOf(owner *metadata, r filter.Rule) *rule { return &rule{filter.AddedRul
 type host struct {
 	hostKey
 	rules     []*rule
-	ofGateway bool   // it has rules of the Gateway API; wider patterns get the requests that they do not match
-	isolated  bool   // except if it is the hostname of a listener
-	next      string // see translation.next
+	ofGateway bool     // it has rules of the Gateway API; wider patterns get the requests that they do not match
+	isolated  bool     // except if it is the hostname of a listener
+	root      *ingress // the oldest one in a class of ingress-nginx; it decides about requests without a path
+	next      string   // see translation.next
 }
 
 // fallbackPattern has the default backend for all hosts of Ingress objects. No request has this name.
@@ -140,6 +147,8 @@ func (t *translation) next(h *host) string {
 	switch key := h.hostKey; {
 	case key.pattern == fallbackPattern, h.isolated && key.pattern != "*":
 		return ""
+	case h.root != nil && !h.ofGateway:
+		return ""
 	case h.ofGateway:
 		for key.pattern != "*" {
 			key.pattern = certs.WiderPattern(key.pattern)
@@ -175,8 +184,10 @@ func (t *translation) front() *service {
 // addresses returns those of the listeners that routes share, as clients know them.
 func (t *translation) addresses() (list []string) {
 	s := t.front()
-	if len(t.settings.Addresses) > 0 || s == nil {
+	if len(t.settings.Addresses) > 0 {
 		return t.settings.Addresses
+	} else if s == nil {
+		return t.nodeAddresses()
 	}
 	for _, a := range s.Status.LoadBalancer.Ingress {
 		list = append(list, cmp.Or(a.IP, a.Hostname))
@@ -185,6 +196,28 @@ func (t *translation) addresses() (list []string) {
 		return []string{s.Spec.ClusterIP}
 	}
 	return list
+}
+
+// nodeAddresses returns those of the nodes on which Jetway runs: the external ones, if a node has any.
+func (t *translation) nodeAddresses() (list []string) {
+	t.wanted = append(t.wanted, lookup{kind: "Pod"})
+	for _, p := range t.Pods {
+		if p.Status.Phase != "Running" {
+			continue
+		}
+		byType := map[string][]string{}
+		for _, a := range cmp.Or(find(t, "Node", t.Nodes, "/"+p.Spec.NodeName), new(node)).Status.Addresses {
+			byType[a.Type] = append(byType[a.Type], a.Address)
+		}
+		for _, own := range [][]string{byType["ExternalIP"], byType["InternalIP"], {p.Status.HostIP}} {
+			if len(own) > 0 && isIP(own[0]) {
+				list = append(list, own...)
+				break
+			}
+		}
+	}
+	slices.Sort(list)
+	return slices.Compact(list)
 }
 
 func isIP(text string) bool {

@@ -40,6 +40,7 @@ const (
 type Watch[T interface{ Key() string }] struct {
 	Path   string // such as /api/v1/services
 	Fields string // a field selector; empty: all objects
+	Labels string // a label selector; empty: all objects
 	// Optional says that the server may not know the kind. Then there are no objects.
 	Optional bool
 	// OnChange is called for each object that a list or an event adds, replaces or removes; nil: nothing is. The object
@@ -167,6 +168,9 @@ func (r *Watch[T]) follow(ctx context.Context, connector *Connector, changed fun
 func (r *Watch[T]) url(query url.Values) string {
 	if r.Fields != "" {
 		query.Set("fieldSelector", r.Fields)
+	}
+	if r.Labels != "" {
+		query.Set("labelSelector", r.Labels)
 	}
 	return r.Path + "?" + query.Encode()
 }

@@ -83,9 +83,9 @@ func ingressRedirects(r *routes) {
 		{"temporal-redirect: 'https://new.test/'; temporal-redirect-code: '307'", "Prefix /", "/", "307"},
 		{"app-root: /app", "Prefix /app", "/", `302.*Location: http://HOST/app\r`},
 		{"force-ssl-redirect: 'true'", "Prefix /", "/x", `308.*Location: https://HOST/x\r`},
-		{"ssl-redirect: 'true', kubernetes.io/ingress.allow-http: 'false'", "Prefix /", "/", "308"},
+		{"ssl-redirect: 'true', kubernetes.io/ingress.allow-http: 'false'", "Prefix /", "/", "200 a"},
 		{"Whitelist_Source_Range: 10.0.0.0/8", "Prefix /", "/", "500"},
-		{"ssl-redirect: 'true', example.com/allowlist-source-range: 10.0.0.0/8", "Prefix /", "/", "500"},
+		{"ssl-redirect: 'true', example.com/allowlist-source-range: 10.0.0.0/8", "Prefix /", "/", "200 a"},
 		{"ssl-redirect: 'true', alb.ingress.kubernetes.io/backend-protocol: HTTP", "Prefix /", "/", "200 a"},
 		{`whitelist-source-range: "10.0.0.0/8\n127.0.0.1,\n"`, "Prefix /", "/", "200 a"},
 		{"denylist-source-range: '::ffff:127.0.0.0/104'", "Prefix /", "/", "404"},
@@ -115,7 +115,7 @@ func ingressNeighbours(r *routes) {
 	r.ingress("rest@mtls.test", plain, "", "Prefix /rest a")
 	r.ingress("mtls@mtls.test", "auth-tls-secret: ns/ca", "", "Prefix /one a")
 	r.ingress("other/rest@mtls.test", plain, "", "Prefix / c")
-	r.ingress("tuned@names.test", "server-snippet: 'keepalive_timeout 5s;'", "", "Prefix /tuned a")
+	r.ingress("tuned@names.test", "server-snippet: 'sub_filter a b;'", "", "Prefix /tuned a")
 	r.settle()
 	r.want("second.test/", "200 a", "third.test/admin", "404", "names.test/x/y/secret", "404", "names.test/guest", "200 c", "second.test/guest", "200 a", "names.test/tuned", "500",
 		"ahead.test/y", "200 c", "closed.test/y", "404", "mtls.test/rest", "500", "mtls.test/", "200 c")
@@ -143,20 +143,23 @@ func ingressToPods(r *routes) {
 	r.ingress("cors", "enable-cors: 'true'; cors-allow-origin: 'https://a.test, https://*.b.test'; cors-allow-methods: 'PUT, GET'; cors-allow-headers: X-A; cors-expose-headers: '*, X-B'; cors-max-age: '9'", "", "Prefix / echo")
 	r.ingress("anonymous", "enable-cors: 'true'; cors-allow-origin: 'https://a.test'; cors-allow-credentials: 'false'; cors-allow-headers: '*'", "", "Prefix / echo")
 	r.ingress("slow", "proxy-read-timeout: '1'", "", "Prefix / echo")
-	r.ingress("rare", "limit-rpm: '1'; limit-rps: '100'", "", "Prefix / echo")
+	r.ingress("rare", "limit-rpm: '1'; limit-burst-multiplier: '1'; limit-rps: '100'", "", "Prefix / echo")
 	r.ingress("main1@birds.test", "rewrite-target: /$1", "", "Own /app/(.*) a")
 	r.ingress("value@birds.test", "canary: 'true'; canary-by-header: X-V; canary-by-header-value: a.b", "", "Own /app/(.*) b")
 	r.ingress("main2@birds.test", plain, "", "Prefix /pattern a", "Prefix /all a")
 	r.ingress("pattern@birds.test", "canary: 'true'; canary-by-header: X-V; canary-by-header-pattern: '^v[0-9]'", "", "Prefix /pattern b")
-	r.ingress("all@birds.test", "canary: 'true'; canary-weight: '5'; canary-weight-total: '5'", "", "Prefix /all/ b")
+	r.ingress("all@birds.test", "canary: 'true'; canary-weight: '5'; canary-weight-total: '5'", "", "Prefix /all b")
 	r.apply(`{apiVersion: v1, kind: Service, metadata: {namespace: ns, name: far}, spec: {type: ExternalName, externalName: c.other.svc.cluster.local, ports: [{port: 80}]}}`)
+	r.ingress("pages", "default-backend: echo; custom-http-errors: '504'; proxy-read-timeout: '1'", "", "Prefix /never echo", "Prefix /gone none")
+	r.ingress("snippet", "configuration-snippet: 'expires 1h;add_header X-A $host;'; server-snippet: 'location = /robots.txt { return 200 none;}'", "", "Prefix / echo")
 	r.ingress("far", plain, "", "Prefix / far", "Prefix /near a")
 	r.settle()
 	const preflight = "OPTIONS cors.test/|Access-Control-Request-Method: PUT|Origin: https://x.b.test"
 	r.want("verified.test/", "200 safe.*TLS for pod.inner with 1", "impostor.test/", "502", "safe.test/", "200 safe HTTP/1.1.*with 0", "grpc.test/", "200 echo HTTP/2.0", "grpcs.test/", "200 safe HTTP/2.0",
 		"headers.test/", "200 echo HTTP/1.1 inner:81 /.*X-Forwarded-Prefix: /p", "expires.test/", "200.*Max-Age=700",
 		preflight, "20.*Credentials: true.*Headers: X-A.*Methods: PUT, GET.*Origin: https://x.b.test.*Max-Age: 9\r", "cors.test/|Origin: https://a.test", "200.*Expose-Headers: X-B",
-		"slow.test/never", "504", "rare.test/", "200", "rare.test/", "429", "far.test/", "500", "far.test/near", "200 a",
+		"pages.test/never", "504 echo.*X-Code: 504", "pages.test/gone", "200 echo.*X-Code: 503", "snippet.test/", "200 echo.*max-age=3600.*X-A: snippet.test", "snippet.test/robots.txt", "200 none",
+		"slow.test/never", "504", "rare.test/", "200", "rare.test/", "200", "rare.test/", "429", "far.test/", "500", "far.test/near", "200 a",
 		"birds.test/app/x|X-V: a.b", "200 b GET /x", "birds.test/app/x|X-V: axb", "200 a GET /x", "birds.test/pattern|X-V: v2", "200 b", "birds.test/pattern|X-V: xv2", "200 a", "birds.test/all", "200 b")
 	for _, part := range []string{"Path=/p", "Domain=cookie.test", "SameSite=Strict", "Max-Age=600"} {
 		r.want("cookie.test/p", `200.*Set-Cookie: s-[^\r]*`+part)
@@ -193,6 +196,10 @@ func ingressCertificates(r *routes) {
 	r.want("https://alone.test/", `200 c.*certificate \[wrong.test\]`)
 	r.want("https://a.certs.test/c", `200 c.*certificate \[\*.certs.test\]`)
 	r.want("https://b.certs.test/", `200 c.*certificate \[\*.certs.test\]`)
+	r.want("https://paths.test/one", `200 a.*certificate \[\]`)
+	if out, _ := run(r.T, r.j.Dir, "check-ingress", "--kubeconfig", "kubeconfig"); !regexp.MustCompile(`(?s)refused +ns/far\n.*external_names.*same +ns/snippet\n`).MatchString(out) {
+		r.Errorf("jetway check-ingress:\n%s", out)
+	}
 	r.wrote(`"name":"alone".*Secret other/wrong is not valid for alone.test`)
 	if out, _ := run(r.T, r.j.Dir, "certificates", "--admin", "unix:"+r.j.Socket()); !regexp.MustCompile(`\*\.certs\.test .*Secret ns/wide`).MatchString(out) {
 		r.Errorf("jetway certificates:\n%s", out)

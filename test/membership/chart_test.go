@@ -119,7 +119,17 @@ func TestChart(t *testing.T) {
 	f("  loadbalancer: {timeouts: {drain: 1m30s}}\n  membership: {kubernetes: {namespaces: [shop, esb]}}\n", "terminationGracePeriodSeconds: 120\n", "namespace: esb\n")
 	f("    defaults: {autoscale: {driver: {kubernetes: {deployment: esb/bus}}}}\n", "name: default-jetway-scale\n  namespace: esb\n", `resourceNames: ["bus"]`)
 	f("ingress: {enabled: true}\n", "kind: IngressClass", "{name: port-443, port: 443, targetPort: 8443}", "httproutes/status")
-	f("  ingress: {namespaces: [esb], gateway_api: false}\ningress: {enabled: true}\ndaemonSet: true\n", "hostPort: 443\n", "name: default-jetway-routes\n  namespace: esb\n", "[services, secrets]")
+	f("  ingress: {namespaces: [esb], gateway_api: false}\ningress: {enabled: true}\ndaemonSet: true\n", "hostPort: 443\n", "name: default-jetway-routes\n  namespace: esb\n", "[services, secrets]",
+		"pod_labels: app.kubernetes.io/name=jetway", "[nodes]", "[pods]")
+	f(`  ingress: {nginx_config_map: old/settings}
+ingress: {enabled: true}
+podAnnotations: {note: a}
+podLabels: {team: b}
+serviceAccount: {name: own, annotations: {role: c}}
+extraVolumes: [{name: more, emptyDir: {}}]
+extraVolumeMounts: [{name: more, mountPath: /more}]
+autoscaling: {enabled: true, maxReplicas: 7}
+`, "note: a", "team: b", "serviceAccountName: own", "role: c", "{kind: ServiceAccount, name: own,", "mountPath: /more", "maxReplicas: 7", "routes-configmaps\n  namespace: old\n")
 
 	if _, err := helm(t, "image: x\nconfig: {services: {shop: {host: a}}}", "template", chartFolder); err == nil || !strings.Contains(err.Error(), "host") {
 		t.Errorf("a mistake in the configuration: %v", err)

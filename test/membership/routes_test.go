@@ -220,7 +220,7 @@ func ingressPaths(r *routes) {
 	r.ingress("other/foreign", plain, "tls: [{hosts: [foreign.test], secretName: tls}],", "Prefix / a")
 	r.settle()
 	r.want("https://secure.test/", `200 a.*X-Default: 1.*certificate \[secure.test\]`, "secure.test/x?y", "308.*Location: https://secure.test/x\\?y", "secure.test/.well-known/acme-challenge/x", "200 a",
-		"paths.test/one", "200 a", "paths.test/one/x", "200 b", "paths.test/ones", "404", "paths.test/twofold", "200 a", "paths.test/two/long/x", "200 b", "paths.test/gone", "500",
+		"paths.test/one", "200 a", "paths.test/one/x", "200 b", "paths.test/ones", "404", "paths.test/twofold", "404", "paths.test/two/long/x", "200 b", "paths.test/gone", "500",
 		"paths.test/three", "200 c", "paths.test/broad", "404", "x.test/broad", "200 c", "x.wild.test/a", "200 a", "x.wild.test/", "200 b", "y.x.wild.test/a", "404",
 		"x.shop.test/", "200 shared", "shop.test/broad", "200 shared", "https://foreign.test/", `500.*certificate \[\]`)
 	r.wrote(`PATCH /apis/networking.k8s.io/v1/namespaces/ns/ingresses/paths/status .*"ip":"192.0.2.1"`, `"name":"second".*PathConflict`, `"name":"thief".*HostReserved`,

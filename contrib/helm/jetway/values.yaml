@@ -39,6 +39,15 @@ secret: ""
 
 replicas: 2
 
+# A HorizontalPodAutoscaler for the load balancers, instead of replicas
+autoscaling:
+  enabled: false
+  minReplicas: 2
+  maxReplicas: 10
+  targetCPUUtilizationPercentage: 70        # of container.resources.requests; 0: not by CPU
+  targetMemoryUtilizationPercentage: 0
+  behavior: {}
+
 # true: a load balancer on the public ports of each node, instead of replicas and service
 daemonSet: false
 
@@ -48,6 +57,18 @@ service:
   spec:
     type: LoadBalancer
     externalTrafficPolicy: Local            # Jetway sees the addresses of the clients
+
+podAnnotations: {}
+podLabels: {}
+
+serviceAccount:
+  create: true                              # false: it exists; the chart still gives it its rights
+  name: ""                                  # empty: that of the release
+  annotations: {}
+
+# Beside the volumes "config" and "tmp"
+extraVolumes: []
+extraVolumeMounts: []
 
 # More keys for the spec of the pods, such as nodeSelector, and for their container
 pod: {}

@@ -6,11 +6,16 @@
 {{- end }}
 {{- $cluster := "" }}
 {{- if has "*" $namespaces }}{{ $namespaces = list "*" }}{{ $cluster = "Cluster" }}{{ end }}
+{{- if .Values.serviceAccount.create }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ include "jetway.account" . }}
   labels: {{- include "jetway.labels" . | nindent 4 }}
+  {{- with .Values.serviceAccount.annotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
+{{- end }}
 {{- range uniq $namespaces }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -43,7 +48,7 @@ roleRef:
   name: {{ $.Release.Namespace }}-{{ $.Release.Name }}
 subjects:
   - kind: ServiceAccount
-    name: {{ $.Release.Name }}
+    name: {{ include "jetway.account" $ }}
     namespace: {{ $.Release.Namespace }}
 {{- end }}
 {{- /* It may start and stop pods only where the configuration names a Deployment. */}}
@@ -86,6 +91,6 @@ roleRef:
   name: {{ $.Release.Namespace }}-{{ $.Release.Name }}-scale
 subjects:
   - kind: ServiceAccount
-    name: {{ $.Release.Name }}
+    name: {{ include "jetway.account" $ }}
     namespace: {{ $.Release.Namespace }}
 {{- end }}

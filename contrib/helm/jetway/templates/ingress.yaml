@@ -3,7 +3,11 @@
 {{- $config := deepCopy .Values.config }}
 {{- if .Values.ingress.enabled }}
 {{- $own := dict "controller" (printf "jetway.dev/%s" (eq .Release.Name "jetway" | ternary "controller" .Release.Name)) }}
-{{- if not .Values.daemonSet }}{{ $_ := set $own "service" .Release.Name }}{{ end }}
+{{- if .Values.daemonSet }}
+{{- $_ := set $own "pod_labels" (printf "app.kubernetes.io/name=jetway,app.kubernetes.io/instance=%s" .Release.Name) }}
+{{- else }}
+{{- $_ := set $own "service" .Release.Name }}
+{{- end }}
 {{- $_ := set $config "ingress" (mergeOverwrite $own ($config.ingress | default dict)) }}
 {{- $secure := false }}
 {{- range $config.loadbalancer.listeners }}
@@ -72,6 +76,9 @@ metadata:
 rules:
   {{- if $cluster }}
   - {apiGroups: [networking.k8s.io], resources: [ingressclasses], verbs: [list, watch]}
+  {{- if $ingress.pod_labels }}
+  - {apiGroups: [""], resources: [nodes], verbs: [list, watch]}
+  {{- end }}
   {{- if $with.gateways }}
   - {apiGroups: [""], resources: [namespaces], verbs: [list, watch]}
   - {apiGroups: [gateway.networking.k8s.io], resources: [gatewayclasses], verbs: [list, watch]}
@@ -90,6 +97,31 @@ metadata:
   labels: {{- include "jetway.labels" $ | nindent 4 }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: {{ $cluster }}Role, name: {{ $name }}}
 subjects:
-  - {kind: ServiceAccount, name: {{ $.Release.Name }}, namespace: {{ $.Release.Namespace }}}
+  - {kind: ServiceAccount, name: {{ include "jetway.account" $ }}, namespace: {{ $.Release.Namespace }}}
+{{- end }}
+{{- /* Its own pods, and the settings of ingress-nginx: each in one namespace. */}}
+{{- $more := dict }}
+{{- if $ingress.pod_labels }}{{ $_ := set $more "pods" .Release.Namespace }}{{ end }}
+{{- with $ingress.nginx_config_map }}{{ $_ := set $more "configmaps" (contains "/" . | ternary (splitList "/" . | first) $.Release.Namespace) }}{{ end }}
+{{- range $resource, $namespace := $more }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: {{ $name }}-{{ $resource }}
+  namespace: {{ $namespace }}
+  labels: {{- include "jetway.labels" $ | nindent 4 }}
+rules:
+  - {apiGroups: [""], resources: [{{ $resource }}], verbs: [list, watch]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: {{ $name }}-{{ $resource }}
+  namespace: {{ $namespace }}
+  labels: {{- include "jetway.labels" $ | nindent 4 }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}-{{ $resource }}}
+subjects:
+  - {kind: ServiceAccount, name: {{ include "jetway.account" $ }}, namespace: {{ $.Release.Namespace }}}
 {{- end }}
 {{- end }}

@@ -3,6 +3,10 @@ app.kubernetes.io/name: jetway
 app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end }}
 
+{{- define "jetway.account" -}}
+{{ .Values.serviceAccount.name | default .Release.Name }}
+{{- end }}
+
 {{- define "jetway.container" -}}
 name: jetway
 image: {{ .Values.image }}
@@ -34,12 +38,13 @@ securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true,
 volumeMounts:
   - {name: config, mountPath: /etc/jetway, readOnly: true}
   - {name: tmp, mountPath: /tmp}
+  {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 2 }}{{ end }}
 {{- end }}
 
 {{- define "jetway.pod" -}}
 {{- $noTime := toDate "2006" "2000" }}
 {{- $drain := sub (mustDateModify .Values.config.loadbalancer.timeouts.drain $noTime | unixEpoch) (unixEpoch $noTime) }}
-serviceAccountName: {{ .Release.Name }}
+serviceAccountName: {{ include "jetway.account" . }}
 enableServiceLinks: false
 terminationGracePeriodSeconds: {{ add 10 $drain 20 }} # preStop, timeouts.drain, and a reserve
 securityContext:
@@ -61,6 +66,7 @@ volumes:
         - secret: {name: {{ .Values.secret | default .Release.Name }}}
         {{- with .Values.files }}{{ toYaml . | nindent 8 }}{{ end }}
   - {name: tmp, emptyDir: {}}
+  {{- with .Values.extraVolumes }}{{ toYaml . | nindent 2 }}{{ end }}
 {{- end }}
 
 apiVersion: apps/v1
@@ -74,13 +80,16 @@ spec:
   {{- if .Values.daemonSet }}
   updateStrategy: {rollingUpdate: {maxUnavailable: 1}}
   {{- else }}
+  {{- if not .Values.autoscaling.enabled }}
   replicas: {{ .Values.replicas }}
+  {{- end }}
   strategy: {rollingUpdate: {maxUnavailable: 0, maxSurge: 1}}
   {{- end }}
   template:
     metadata:
-      labels: {{- include "jetway.labels" . | nindent 8 }}
+      labels: {{- merge (include "jetway.labels" . | fromYaml) .Values.podLabels | toYaml | nindent 8 }}
       annotations:
+        {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
         # Pods are replaced if this changes: Jetway cannot change these keys while it runs.
         jetway.dev/restart: {{ list .Values.config.standby (dig "membership" "gossip" "" .Values.config) .Values.serviceMonitor.enabled (pick .Values.config.loadbalancer "installation" "state_dir" "admin" "limits") | toJson | sha256sum }}
         {{- with (include "jetway.config" . | fromYaml).ingress }}
@@ -99,4 +108,28 @@ spec:
   maxUnavailable: 1
   selector:
     matchLabels: {{- include "jetway.labels" . | nindent 6 }}
+{{- end }}
+{{- with .Values.autoscaling }}
+{{- if .enabled }}
+{{- if $.Values.daemonSet }}{{ fail "autoscaling is for a Deployment, but daemonSet is set" }}{{ end }}
+---
+apiVersion: autoscaling/v2
+kind: HorizontalPodAutoscaler
+metadata:
+  name: {{ $.Release.Name }}
+  labels: {{- include "jetway.labels" $ | nindent 4 }}
+spec:
+  scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: {{ $.Release.Name }}}
+  minReplicas: {{ .minReplicas }}
+  maxReplicas: {{ .maxReplicas }}
+  metrics:
+    {{- range $name, $target := dict "cpu" .targetCPUUtilizationPercentage "memory" .targetMemoryUtilizationPercentage }}
+    {{- if $target }}
+    - {type: Resource, resource: {name: {{ $name }}, target: {type: Utilization, averageUtilization: {{ $target }}}}}
+    {{- end }}
+    {{- end }}
+  {{- with .behavior }}
+  behavior: {{- toYaml . | nindent 4 }}
+  {{- end }}
+{{- end }}
 {{- end }}

@@ -1,0 +1,302 @@
+package ingress
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+
+	"jetway/internal/kubernetes"
+	"jetway/proxy"
+	"jetway/proxy/filter"
+)
+
+// world is a controller with the Services a and b, and the classes nginx and jetway.
+type world struct {
+	*testing.T
+	*Controller
+	*objects
+	last *translation
+}
+
+func newWorld(t *testing.T) *world {
+	w := &world{T: t, Controller: newController(t), objects: new(objects)}
+	put(t, &w.IngressClasses, `{"metadata": {"name": "jetway"}, "spec": {"controller": "jetway.dev/controller"}}`)
+	putService(t, w.objects, "a")
+	putService(t, w.objects, "b")
+	return w
+}
+
+// ingress adds one for x.test, younger than all others. name can begin with "CLASS:". Each path is "TYPE PATH SERVICE", and notes has names and values.
+func (w *world) ingress(name, paths string, notes ...string) *ingress {
+	class, all, list := "nginx", map[string]string{}, []string{}
+	if before, after, ok := strings.Cut(name, ":"); ok {
+		class, name = before, after
+	}
+	for i := 0; i < len(notes); i += 2 {
+		all[map[bool]string{false: nginxPrefix}[strings.Contains(notes[i], "/")]+notes[i]] = notes[i+1]
+	}
+	for f := range slices.Chunk(strings.Fields(paths), 3) {
+		list = append(list, fmt.Sprintf(`{"pathType": %q, "path": %q, "backend": {"service": {"name": %q, "port": {"number": 80}}}}`, f[0], f[1], f[2]))
+	}
+	namespace, name := kubernetes.SplitName(name, "ns")
+	w.last = nil
+	return put(w.T, &w.Ingresses, `{"metadata": {"namespace": %q, "name": %q, "creationTimestamp": "%d", "annotations": %s}, "spec": {"ingressClassName": %q, "rules": [{"host": "x.test", "http": {"paths": [%s]}}]}}`,
+		namespace, name, 1000+len(w.Ingresses), jsonOf(all)(), class, strings.Join(list, ","))
+}
+
+func (w *world) settle() *translation {
+	if w.last == nil {
+		w.last = w.use(w.objects)
+	}
+	return w.last
+}
+
+// explain takes "[METHOD ]TARGET[ CLIENT]".
+func (w *world) explain(request string, headers ...[2]string) *proxy.Explanation {
+	w.settle()
+	q, words := proxy.ExplainRequest{Method: "GET", Headers: append(headers, [2]string{"Host", "x.test"})}, strings.Fields(request)
+	if words[0][0] != '/' {
+		q.Method, words = words[0], words[1:]
+	}
+	if q.Target = words[0]; len(words) > 1 {
+		q.Client = netip.MustParseAddr(words[1])
+	}
+	e, err := w.Server.Explain(q)
+	if err != nil {
+		w.Fatal(err)
+	}
+	return e
+}
+
+// want takes pairs of a request, and its Service or status.
+func (w *world) want(pairs ...string) {
+	w.Helper()
+	for i := 0; i < len(pairs); i += 2 {
+		e := w.explain(pairs[i])
+		got := fmt.Sprint(e.Status)
+		if e.Status == 0 {
+			got, _, _ = strings.Cut(strings.TrimPrefix(e.RoutingDecision.Service(), "svc@"), ".")
+		}
+		if got != pairs[i+1] {
+			w.Errorf("%s: got %s, want %s; problems %q", pairs[i], got, pairs[i+1], w.last.problems)
+		}
+	}
+}
+
+// wrote checks that some write has a text, or with "!" that none has.
+func (w *world) wrote(texts ...string) {
+	w.Helper()
+	all := ""
+	for _, one := range w.settle().writes {
+		all += one.path + " " + string(one.body()) + "\n"
+	}
+	for _, text := range texts {
+		if text, never := strings.CutPrefix(text, "!"); strings.Contains(all, text) == never {
+			w.Errorf("is %q there? It must be %v in\n%s", text, !never, all)
+		}
+	}
+}
+
+const office = "198.51.100.0/24"
+
+// TestOwnClass: it keeps its matching, but a pattern does not open what ingress-nginx guards.
+func TestOwnClass(t *testing.T) {
+	w := newWorld(t)
+	w.ingress("jetway:all", "ImplementationSpecific /?(.*) a Prefix /shops/api b", "use-regex", "true")
+	w.ingress("jetway:staff", "Prefix /admin b Exact /metrics b", "whitelist-source-range", office)
+	w.ingress("jetway:foreign", "Prefix /foreign b", "traefik.ingress.kubernetes.io/router.middlewares", "login")
+	w.want("/admin/users", "404", "/admin.php", "404", "/metrics.json", "404", "/admin.php 198.51.100.1", "b", "/shops/api/x", "b", "/shops/api-docs", "a", "/SHOPS/api", "a", "/foreign", "500")
+	if headers := string(w.explain("/").MemberHeaders); strings.Contains(headers, "X-Scheme") {
+		t.Errorf("it has headers of ingress-nginx:\n%s", headers)
+	}
+}
+
+func TestClassOfController(t *testing.T) {
+	w := newWorld(t)
+	w.settings.Classes = []string{"public"}
+	put(t, &w.IngressClasses, `{"metadata": {"name": "public", "annotations": {%q: "true"}}, "spec": {"controller": %q}}`, defaultAnnotation, nginxController)
+	w.ingress("public:one", "ImplementationSpecific /one a", "alb.ingress.kubernetes.io/auth-type", "none")
+	w.ingress(":two", "ImplementationSpecific /two b")
+	w.want("/one/x", "a", "/ones", "404", "/two", "b", "/twos", "404")
+	w.wrote("for another controller")
+}
+
+func TestSnippets(t *testing.T) {
+	f := func(annotation, text string, pairs ...string) {
+		t.Helper()
+		w := newWorld(t)
+		w.ingress("own", "Prefix /own a", annotation+"-snippet", text)
+		w.ingress("neighbour", "Prefix / b")
+		w.want(pairs...)
+	}
+	f("configuration", "# why\n more_set_headers 'A: b; c' \"B: $req_id\"; expires 1h30m; proxy_set_header Upgrade $http_upgrade; proxy_buffer_size 8k; gzip on;", "/own", "a")
+	f("configuration", "deny 10.0.0.1; allow 10.0.0.0/8; deny all;", "/own 10.0.0.1", "404", "/own 10.0.0.2", "a", "/OWN 11.0.0.1", "404", "/ 11.0.0.1", "b")
+	f("configuration", "return 410; return 200;", "/own", "410", "/", "b")
+	f("configuration", "return https://new.test$uri$is_args$args;", "/own", "302")
+	for _, text := range []string{"deny all", "deny 10.0.0.0/33;", "if ($a) { return 403; }", "}", "a { b;", "add_header 'A b;", "more_set_headers -s 404 'A: b';", "proxy_set_header X-User $user;",
+		"return 200 $a;", "return 302 https://$http_evil/;", "expires soon;", "add_header Content-Length 1;", "proxy_set_header 'A\\r\\nB' c;", ";", strings.Repeat("a {", 10000)} {
+		f("configuration", text, "/own", "500", "/", "b")
+	}
+	f("server", "location = /robots.txt { default_type text/plain; return 200 'User-agent: *\\n'; }", "/robots.txt", "200", "/robots.txt/x", "b", "/own", "a")
+	f("server", `location ~* "\.(env|git)$" { deny all; } location /own/private { internal; }`, "/own/a.ENV", "403", "/b.git", "403", "/own/privates", "404", "/own/x", "a", "/x", "b")
+	f("server", "location /other { proxy_pass http://x; }", "/other/x", "500", "/own", "a", "/", "b")
+	f("server", "allow 10.0.0.0/8; deny all;", "/own 10.0.0.1", "a", "/ 10.0.0.1", "b", "/ 11.0.0.1", "404")
+	f("server", "return 301 https://new.test$request_uri;", "/own", "301", "/", "301")
+	f("server", "sub_filter a b;", "/own", "500", "/", "b")
+	for _, text := range []string{"if ($a) { return 403; }", "location ~ (?!a) { deny all; }", "deny all", "auth_basic x;"} {
+		f("server", text, "/own", "500", "/", "500")
+	}
+	f("auth", "proxy_pass_request_body on;", "/own", "500", "/", "b")
+}
+
+func TestHeadersForPods(t *testing.T) {
+	w := newWorld(t)
+	w.ingress("own", "Prefix / a", "upstream-vhost", "$service_name.$namespace.svc:$service_port", "configuration-snippet",
+		`proxy_set_header X-Seen "$request_method ${request_uri} $http_x_in {host}"; proxy_set_header Origin ""; more_set_input_headers "X-Text: a\r\nX-Bad: 1";`)
+	got := string(w.explain("/p?q", [2]string{"X-In", "{host}"}, [2]string{"Origin", "o"}, [2]string{"X_Scheme", "forged"}, [2]string{"X-Forwarded-For", "192.0.2.9"}, [2]string{"X-Request-ID", "mine"}).MemberHeaders)
+	for _, line := range []string{"Host: a.ns.svc:80", "X-Seen: GET /p?q {host} {host}", "X-Text: a  X-Bad: 1", "X-Scheme: http", "X-Forwarded-Scheme: http", "X-Original-Forwarded-For: 192.0.2.9", "X-Request-Id: mine"} {
+		if !strings.Contains(got, "\n"+line+"\r\n") || strings.Contains(got, "forged") || strings.Contains(got, "Origin:") {
+			t.Errorf("want %q in\n%s", line, got)
+		}
+	}
+}
+
+func TestRedirectsStayOnTheirHost(t *testing.T) {
+	f := func(url, want string) {
+		t.Helper()
+		to, err := parseRedirect(url, "301", false)
+		if got := "wrong"; err == nil && to.Template != want || err != nil && want != got {
+			t.Errorf("%s: got %+v, %v; want %s", url, to, err, want)
+		}
+	}
+	f("https://www.$host$request_uri", "https://www.{host}{uri}")
+	f("/login?to=$escaped_request_uri", "{scheme}://{header_host}/login?to={escaped_uri}")
+	f("https://new.test/v2$request_uri", "https://new.test/v2{uri}")
+	for _, url := range []string{"https://new.test$args", "https://$request_uri", "$args", "https://$http_x/", "https://a.test/$uri\r\nB: c", ""} {
+		f(url, "wrong")
+	}
+}
+
+func TestChallenge(t *testing.T) {
+	const path = challengeFolder + "to-ken_1"
+	w := newWorld(t)
+	putService(t, w.objects, "solver")
+	base := *w.base.Load()
+	base.Cluster.AllowFrom, base.Filters.BasicAuth = []netip.Prefix{netip.MustParsePrefix(office)}, &filter.BasicAuth{Users: []string{"ann:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ="}}
+	w.SetBase(&base)
+	w.ingress("own", "ImplementationSpecific "+path+" solver Exact "+challengeFolder+"app a Prefix / a", "whitelist-source-range", office, "rewrite-target", "/x")
+	w.want(path, "solver", "POST "+path, "404", path+"/x", "404", path+"x", "404", challengeFolder+"app", "404", "/ 198.51.100.1", "401")
+}
+
+func TestSettingsOfNginx(t *testing.T) {
+	f := func(data string, pairs ...string) *world {
+		t.Helper()
+		w := newWorld(t)
+		w.settings.NginxConfigMap = "nginx/main"
+		put(t, &w.NginxSettings, `{"metadata": {"namespace": "nginx", "name": "more"}, "data": {"X-More": "$host"}}`)
+		if data != "" {
+			put(t, &w.NginxSettings, `{"metadata": {"namespace": "nginx", "name": "main"}, "data": {%s}}`, data)
+		}
+		w.ingress("plain", "Prefix / a")
+		w.ingress("own", "Prefix /own b", "allowlist-source-range", "10.0.0.0/8", "enable-global-auth", "false")
+		w.ingress("jetway:other", "Prefix /other b")
+		w.want(append(pairs, "/other 192.0.2.9", "b")...)
+		return w
+	}
+	f(`"whitelist-source-range": "`+office+`", "worker-processes": "2"`, "/ 198.51.100.1", "a", "/ 10.0.0.1", "404", "/own 10.0.0.1", "b")
+	f(`"block-cidrs": "10.0.0.1, 192.0.2.9"`, "/ 10.0.0.1", "404", "/own 10.0.0.1", "404", "/own 10.0.0.2", "b")
+	f(`"global-auth-url": "http://$nothing/"`, "/", "500", "/own 10.0.0.1", "b")
+	f(`"server-snippet": "location /metrics { deny all; }", "location-snippet": "deny 10.0.0.1;"`, "/metrics", "403", "/ 10.0.0.1", "404", "/", "a")
+	f(`"use-proxy-protocol": "true"`, "/", "a", "/own 10.0.0.1", "500")
+	for _, data := range []string{"", `"block-user-agents": "bot"`, `"enable-modsecurity": "true"`, `"block-cidrs": "x"`, `"http-snippet": "deny all;"`, `"proxy-set-headers": "nginx/none"`, `"whitelist-source-range": "x"`} {
+		f(data, "/", "500")
+	}
+	w := f(`"proxy-set-headers": "nginx/more", "add-headers": "more", "hide-headers": "A,B", "hsts": "true", "use-gzip": "true", "enable-modsecurity": "false"`, "/", "a")
+	if got := string(w.explain("/").MemberHeaders); !strings.Contains(got, "X-More: x.test") || !strings.Contains(fmt.Sprint(w.Warnings()), "use-gzip") {
+		t.Errorf("headers %s, warnings %q", got, w.Warnings())
+	}
+	if before := w.Ingresses["ns/own"].parsed(); w.use(w.objects) == nil || w.Ingresses["ns/own"].parsed() != before {
+		t.Error("the objects are read again although the ConfigMap is the same")
+	}
+}
+
+func TestAddressesInStatus(t *testing.T) {
+	w := newWorld(t)
+	w.settings.Addresses, w.settings.PodLabels = nil, "app=jetway"
+	w.ingress("good", "Prefix / a")
+	if problems := fmt.Sprint(w.settle().problems); !strings.Contains(problems, "no address") {
+		t.Errorf("without pods: %s", problems)
+	}
+	for i, phase := range []string{"Running", "Running", "Pending"} {
+		put(t, &w.Pods, `{"metadata": {"name": "p%d"}, "spec": {"nodeName": "n%[1]d"}, "status": {"phase": %q, "hostIP": "10.0.0.%[1]d"}}`, i, phase)
+	}
+	put(t, &w.Nodes, `{"metadata": {"name": "n0"}, "status": {"addresses": [{"type": "InternalIP", "address": "10.0.0.0"}, {"type": "ExternalIP", "address": "192.0.2.7"}]}}`)
+	w.ingress("new", "Prefix /new a", "ssl-passthrough", "true")
+	w.ingress("old", "Prefix /old a", "auth-type", "basic", "auth-secret", "none").Status.LoadBalancer.Ingress = []balancerAddress{{IP: "192.0.2.7"}, {Hostname: "theirs"}}
+	w.wrote(`good/status {"metadata":{"resourceVersion":""},"status":{"loadBalancer":{"ingress":[{"ip":"10.0.0.1"},{"ip":"192.0.2.7"}]`, "!new/status",
+		`old/status {"metadata":{"resourceVersion":""},"status":{"loadBalancer":{"ingress":[{"hostname":"theirs"}]`)
+}
+
+func TestExternalNames(t *testing.T) {
+	w := newWorld(t)
+	for _, name := range []string{"far", "near"} {
+		put(t, &w.Services, `{"metadata": {"namespace": "ns", "name": %q}, "spec": {"type": "ExternalName", "externalName": "%[1]s.example."}}`, name)
+	}
+	w.ingress("own", "Prefix /far far Prefix /near near")
+	w.want("/far", "500")
+	w.settings.ExternalNames, w.last = true, nil
+	w.want("/far", "503")
+	resolve := func(failure error) {
+		w.names.lookup = func(_ context.Context, _, host string) ([]netip.Addr, error) {
+			if failure != nil {
+				return nil, failure
+			}
+			return []netip.Addr{netip.MustParseAddr(map[string]string{"far.example": "192.0.2.5", "near.example": "127.0.0.1"}[host])}, nil
+		}
+		w.names.resolve(t.Context())
+		w.last = nil
+	}
+	for _, failure := range []error{nil, context.DeadlineExceeded} {
+		resolve(failure)
+		w.want("/far", "far", "/near", "503")
+	}
+	resolve(&net.DNSError{IsNotFound: true})
+	w.want("/far", "503")
+}
+
+func TestHashBy(t *testing.T) {
+	w := newWorld(t)
+	w.ingress("own", "Prefix / a", "upstream-hash-by", "$cookie_id-${arg_room}$http_x_user$host")
+	hash := func(target, cookie string) uint64 {
+		return w.explain(target, [2]string{"Cookie", cookie}).RoutingDecision.Hash
+	}
+	if one := hash("/a?room=1", "id=1"); one == 0 || one != hash("/b?x=2&room=1", "x=2; id=1") || one == hash("/a?room=2", "id=1") || one == hash("/a?room=1", "id=2") {
+		t.Error("the hash does not follow from the cookie and the parameter alone")
+	}
+}
+
+func TestUsersAsKeys(t *testing.T) {
+	w := newWorld(t)
+	s := put(t, &w.Secrets, `{"metadata": {"namespace": "ns", "name": "users"}, "data": %s}`, jsonOf(map[string][]byte{"ann": []byte("{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=\n"), "token": []byte("other")})())
+	if err := json.Unmarshal(jsonOf(s)(), s); err != nil || strings.Contains(string(s.Data.UserMap), "other") { // as after a restart
+		t.Fatal(err, s.Data)
+	}
+	w.ingress("own", "Prefix / a", "auth-type", "basic", "auth-secret", "users", "auth-secret-type", "auth-map")
+	w.want("/", "401")
+	if e := w.explain("/", [2]string{"Authorization", "Basic YW5uOnNlY3JldA=="}); e.Status != 0 {
+		t.Errorf("the right password gets %d", e.Status)
+	}
+}
+
+// TestNamesOfDomainsStay: they are in the cookies of sessions.
+func TestNamesOfDomainsStay(t *testing.T) {
+	got := headersText("Request", nil) + headersText("Response", []filter.Header{{Name: "A", Value: "b", Add: true}, {Name: "C"}})
+	if want := `filter.RequestHeaders(nil)filter.ResponseHeaders{filter.Header{Name:"A", Value:"b", Add:true, Shown:""}, filter.Header{Name:"C", Value:"", Add:false, Shown:""}}`; got != want {
+		t.Errorf("got %s", got)
+	}
+}

@@ -1,0 +1,209 @@
+package ingress
+
+import (
+	"crypto/x509"
+	"encoding/json"
+	"encoding/pem"
+	"fmt"
+	"strings"
+	"testing"
+
+	"jetway/app/certificate"
+	"jetway/internal/kubernetes"
+	"jetway/proxy"
+)
+
+// secret adds one with a certificate for some hosts, which is its own authority.
+func (w *world) secret(name string, hosts ...string) (authority string) {
+	c, err := certificate.SelfSigned(&x509.Certificate{DNSNames: hosts})
+	if err != nil {
+		w.Fatal(err)
+	}
+	key, _ := x509.MarshalPKCS8PrivateKey(c.PrivateKey)
+	text := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: c.Certificate[0]})
+	namespace, name := kubernetes.SplitName(name, "ns")
+	put(w.T, &w.Secrets, `{"metadata": {"namespace": %q, "name": %q}, "data": %s}`, namespace, name,
+		jsonOf(map[string][]byte{"tls.crt": text, "ca.crt": text, "tls.key": pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})})())
+	return string(text)
+}
+
+// withHTTPS gives the configuration a listener for it, without certificates.
+func (w *world) withHTTPS() *world {
+	base := *w.base.Load()
+	base.Listeners, base.HTTPSPort = append(base.Listeners[:1:1], proxy.ListenerConfig{Name: "https", Address: ":8443", PublicPort: 443, TLS: new(proxy.TLSConfig)}), 443
+	w.SetBase(&base)
+	return w
+}
+
+// wantCertificates takes pairs of a server name, and the Secret that it gets, "self-signed" or "none".
+func (w *world) wantCertificates(pairs ...string) {
+	w.Helper()
+	for i := 0; i < len(pairs); i += 2 {
+		got, all := "none", w.settle().certs
+		if _, list := all.ByListener["https"].Find(pairs[i]); list != nil && list[0] == w.placeholder {
+			got = "self-signed"
+		} else if list != nil {
+			got = strings.TrimPrefix(all.Sources[list[0]], "Secret ")
+		}
+		if got != pairs[i+1] {
+			w.Errorf("%s has the certificate %s, want %s", pairs[i], got, pairs[i+1])
+		}
+	}
+}
+
+func (w *world) gateway(name, spec string) {
+	put(w.T, &w.GatewayClasses, `{"metadata": {"name": "c"}, "spec": {"controllerName": "jetway.dev/controller"}}`)
+	put(w.T, &w.Gateways, `{"metadata": {"namespace": "ns", "name": %q}, "spec": {"gatewayClassName": "c", %s}}`, name, spec)
+	w.last = nil
+}
+
+func (w *world) grant(from, fromNamespace, to, name string) {
+	put(w.T, &w.Grants, `{"metadata": {"namespace": "other", "name": "g"}, "spec": {"from": [{"group": %q, "kind": %q, "namespace": %q}], "to": [{"kind": %q, "name": %q}]}}`,
+		gatewayGroup, from, fromNamespace, to, name)
+	w.last = nil
+}
+
+func TestCertificatesOfIngresses(t *testing.T) {
+	w := newWorld(t).withHTTPS()
+	w.secret("wide", "*.wide.test")
+	w.secret("own", "own.test", "unlisted.test")
+	w.secret("other/own", "own.test")
+	put(t, &w.Secrets, `{"metadata": {"namespace": "ns", "name": "empty"}}`)
+	add := func(name, host, listed, secret string) {
+		in := w.ingress(name, "Prefix / a")
+		in.Spec.Rules[0].Host = host
+		json.Unmarshal(fmt.Appendf(nil, `[{"hosts": [%q], "secretName": %q}]`, listed, secret), &in.Spec.TLS)
+	}
+	add("jetway:missing", "own.test", "own.test", "none")
+	add("jetway:own", "own.test", "own.test", "own")
+	add("jetway:other/younger", "own.test", "own.test", "own")
+	add("jetway:unlisted", "unlisted.test", "own.test", "own")
+	add("jetway:below", "a.wide.test", "a.wide.test", "own")
+	add("jetway:wide", "*.wide.test", "*.wide.test", "wide")
+	add("jetway:wrong", "wrong.test", "wrong.test", "own")
+	add("jetway:empty", "empty.test", "empty.test", "empty")
+	add("jetway:plain", "plain.test", "own.test", "")
+	w.wantCertificates("own.test", "ns/own", "unlisted.test", "ns/own", "a.wide.test", "ns/wide", "wrong.test", "ns/own", "empty.test", "self-signed", "plain.test", "none")
+	w.wrote("there is no Secret ns/none", "ns/own is not valid for wrong.test", "ns/empty has no valid tls.crt")
+
+	add("site", "x.test", "x.test", "")
+	w.ingress("other/login", "Prefix /login a")
+	w.ingress("other/plain", "Prefix /plain a", "ssl-redirect", "false")
+	w.wantCertificates("plain.test", "self-signed", "", "self-signed", "own.test", "ns/own")
+	w.want("/login", "308", "/plain", "500")
+}
+
+func TestClientCertificatesOfHost(t *testing.T) {
+	w := newWorld(t).withHTTPS()
+	w.ingress("own", "Prefix /own a", "auth-tls-secret", "ns/ca", "server-alias", "alias.test")
+	w.ingress("neighbour", "Prefix / b")
+	w.ingress("other/guest", "Prefix /guest b")
+	w.want("/own", "500", "/", "500")
+	w.wrote("Unguarded")
+	w.secret("ca")
+	w.last = nil
+	w.want("/own", "400", "/", "400", "/guest", "400")
+	if asks := w.last.certs.Clients; asks["x.test"] == nil || asks["alias.test"] == nil || serviceFor(t, w.Controller, "GET", "alias.test", "/") != "400" {
+		t.Errorf("the handshake asks at %v", asks)
+	}
+	w.ingress("own", "Prefix /own a", "auth-tls-secret", "ns/ca", "auth-tls-verify-client", "optional")
+	w.want("/own", "a")
+	w.ingress("own", "Prefix /own a", "auth-tls-secret", "ns/ca", "auth-tls-match-cn", "(?!a)")
+	w.want("/", "500")
+}
+
+func TestReferenceGrants(t *testing.T) {
+	w := newWorld(t).withHTTPS()
+	w.secret("other/tls", "g.test")
+	w.gateway("g", `"listeners": [{"name": "s", "port": 443, "protocol": "HTTPS", "tls": {"certificateRefs": [{"kind": "Secret", "namespace": "other", "name": "tls"}]}}]`)
+	for _, wrong := range [][4]string{{"HTTPRoute", "ns", "Secret", ""}, {"Gateway", "third", "Secret", ""}, {"Gateway", "ns", "Service", ""}, {"Gateway", "ns", "Secret", "another"}} {
+		w.grant(wrong[0], wrong[1], wrong[2], wrong[3])
+		w.wantCertificates("g.test", "none")
+		w.wrote("RefNotPermitted")
+	}
+	for _, name := range []string{"", "tls"} {
+		w.grant("Gateway", "ns", "Secret", name)
+		w.wantCertificates("g.test", "other/tls")
+	}
+	for _, ref := range []string{`"kind": "ConfigMap", "name": "tls"`, `"group": "x", "kind": "Secret", "name": "tls"`, `"kind": "Secret", "name": "none"`} {
+		w.gateway("g", `"listeners": [{"name": "s", "port": 443, "protocol": "HTTPS", "tls": {"certificateRefs": [{`+ref+`}]}}]`)
+		w.wrote("InvalidCertificateRef")
+	}
+}
+
+func TestAllowedNamespaces(t *testing.T) {
+	w := newWorld(t)
+	put(t, &w.Namespaces, `{"metadata": {"name": "other", "labels": {"team": "a"}}}`)
+	f := func(filter, namespace string, want bool) {
+		t.Helper()
+		var parsed namespaceFilter
+		if err := json.Unmarshal([]byte("{"+filter+"}"), &parsed); err != nil || w.settle().selects(&parsed, "Same", "ns", namespace) != want {
+			t.Errorf("%s for %s: want %v; %v", filter, namespace, want, err)
+		}
+	}
+	const selector = `"from": "Selector", "selector": `
+	f("", "ns", true)
+	f("", "other", false)
+	f(`"from": "All"`, "other", true)
+	f(`"from": "Selector"`, "other", false)
+	f(selector+`{}`, "unknown", false)
+	f(selector+`{"matchLabels": {"team": "a"}}`, "other", true)
+	f(selector+`{"matchLabels": {"team": "a", "stage": ""}}`, "other", false)
+	for operator, want := range map[string]bool{"In": true, "NotIn": false, "Exists": true, "DoesNotExist": false, "Other": false} {
+		f(selector+`{"matchExpressions": [{"key": "team", "operator": "`+operator+`", "values": ["a"]}]}`, "other", want)
+	}
+}
+
+func TestTLSPolicies(t *testing.T) {
+	w := newWorld(t)
+	putGateway(t, w.objects)
+	putRoute(t, w.objects, "r", `"x.test"`, "{"+to("a")+"}")
+	authority := w.secret("ca")
+	put(t, &w.ConfigMaps, `{"metadata": {"namespace": "ns", "name": "ca"}, "data": {"ca.crt": %q}}`, authority)
+	policy := func(name, section, validation string) {
+		put(t, &w.TLSPolicies, `{"metadata": {"namespace": "ns", "name": %q}, "spec": {"targetRefs": [{"kind": "Service", "name": "a", "sectionName": %q}], "validation": {"hostname": "%[1]s.inner", %[3]s}}}`,
+			name, section, validation)
+		w.last = nil
+	}
+	want := func(name, authority, altNames string) {
+		t.Helper()
+		if got := w.explain("/").RoutingDecision.Cluster.Config.MemberTLS; got.ServerName != name || got.Insecure || strings.TrimSpace(got.Text().CA) != strings.TrimSpace(authority) || got.Text().AltNames != altNames {
+			t.Errorf("got %+v with %+v, want %s", got, got.Text(), name)
+		}
+	}
+	for ref, reason := range map[string]string{`"kind": "ConfigMap", "name": "none"`: "InvalidCACertificateRef", `"kind": "Pod", "name": "ca"`: "InvalidKind", `"kind": "Secret", "namespace": "other", "name": "ca"`: "RefNotPermitted"} {
+		policy("p2", "", `"caCertificateRefs": [{`+ref+`}]`)
+		w.want("/", "500")
+		w.wrote("NoValidCACertificate", reason)
+	}
+	for _, kind := range []string{"ConfigMap", "Secret"} {
+		policy("p2", "", `"caCertificateRefs": [{"kind": "`+kind+`", "name": "ca"}], "subjectAltNames": [{"hostname": "a"}, {"uri": "spiffe://b"}]`)
+		want("p2.inner", authority, "a spiffe://b")
+	}
+	policy("p3", "", `"wellKnownCACertificates": "System"`)
+	policy("p1", "another-port", `"wellKnownCACertificates": "System"`)
+	want("p2.inner", authority, "a spiffe://b")
+	w.wrote("Conflicted")
+	w.Services["ns/a"].Spec.Ports[0].Name, w.last = "another-port", nil
+	want("p1.inner", "", "")
+}
+
+func TestInternalGateways(t *testing.T) {
+	const listeners = `"listeners": [{"name": "http", "port": 80, "protocol": "HTTP"}]`
+	f := func(name, spec string, hasPublic bool, want, event string) {
+		t.Helper()
+		w := newWorld(t)
+		if w.gateway(name, spec+listeners); hasPublic {
+			w.gateway("a-public", listeners)
+		}
+		putRoute(t, w.objects, "r", `"x.test"`, "{"+to("a")+"}").Spec.ParentRefs[0].Name = name
+		w.want("/", want)
+		w.wrote(event)
+	}
+	f("g", `"infrastructure": {"annotations": {"service.beta.kubernetes.io/aws-load-balancer-scheme": "internal"}},`, false, "404", "AddressNotAssigned")
+	f("g", `"infrastructure": {"annotations": {"service.beta.kubernetes.io/azure-load-balancer-internal": "false"}},`, true, "a", "SeparationIgnored")
+	f("g", `"addresses": [{"type": "IPAddress", "value": "10.0.0.1"}],`, true, "404", "AddressNotUsable")
+	f("internal", "", true, "404", "AddressNotAssigned")
+	f("internal", "", false, "a", "!AddressNotAssigned")
+	f("internal", `"addresses": [{"type": "Hostname", "value": "lb.test"}],`, true, "a", "!AddressNotAssigned")
+}
