@@ -106,6 +106,8 @@ type Guards interface {
 	HasLoginsOf(f Filters) bool
 	// HasLoginsOfNeighbour is HasLoginsOf for filters whose refusal says nothing about the member of the request.
 	HasLoginsOfNeighbour(f Filters) bool
+	// GuardOwn is Guard for the rules of the request's own host pattern, and a new path that is outside of it.
+	GuardOwn(path []byte) (*Rule, RouteResult)
 }
 
 // CheckRewrite says whether the member of a routed request may get another host name and path. They must not be ones
@@ -116,6 +118,8 @@ func (t *Table) CheckRewrite(r *Request, d *RoutingDecision, host, path []byte, 
 	if d.Host.isAdded { // its rules say nothing about the paths of each other's members
 		guards = nil
 	} else if result := t.checkAccess(&changed, d, t.host(r.name(), path), guards); result != OK {
+		return result
+	} else if result := t.checkOwnRules(&changed, d, guards); result != OK {
 		return result
 	}
 	if host != nil {
@@ -138,6 +142,19 @@ func (t *Table) CheckRewrite(r *Request, d *RoutingDecision, host, path []byte, 
 		return AmbiguousTenant
 	}
 	return OK
+}
+
+// checkOwnRules says whether the rules of the request's own pattern let it have a new path that is outside of that pattern.
+// They guard the same members, such as /admin at app.test, which example.com/app/admin can give them too.
+func (t *Table) checkOwnRules(r *Request, d *RoutingDecision, guards Guards) RouteResult {
+	if h := t.host(r.name(), r.Path); h == d.Host || h != nil && h.Filters == d.Host.Filters {
+		return OK // checkAccess has asked them
+	}
+	rule, result := guards.GuardOwn(r.Path)
+	if rule != nil && !t.mayFollow(rule, r, d, d.Host, d.Cluster, guards) {
+		return UnknownHost
+	}
+	return result
 }
 
 // checkAccess says whether the client could have sent the changed request itself. h is its pattern.

@@ -146,7 +146,8 @@ func TestWriteInvalidates(t *testing.T) {
 		"cache: true, url_rewrite: {replace_prefix_match: /v2}, domains: {web: {}}",
 	} {
 		s := start(t, plan{services: `forms: {hosts: ["*.app.test/form"], domains: {forms: {}}}, app: {hosts: ["*.app.test"], ` + keys + "}", app: lasting()})
-		for _, c := range [][2]string{{"acme.app.test/a", "PUT acme.app.test/a\n\nx"}, {"www.acme.test/a", "PUT www.acme.test/a\n\nx"},
+		for _, c := range [][2]string{{"acme.app.test/a", "PUT acme.app.test/a\n\nx"}, {"acme.app.test/a/%C3%A4%7e%2F", "PUT acme.app.test/a/%c3%a4~%2f\n\nx"},
+			{"www.acme.test/a", "PUT www.acme.test/a\n\nx"},
 			{"acme.app.test/a", "MOVE acme.app.test/b\nDestination: http://acme.app.test/a"}, {"acme.app.test/a", "POST acme.app.test/form?Location=/a\n\nx"}} {
 			s.ask("GET " + c[0])
 			s.want("PUT acme.app.test/elsewhere\n\nx", "status 200")

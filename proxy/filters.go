@@ -40,8 +40,8 @@ func (r *request) chooseFilters() bool {
 			f.RoutedHost = r.routing.Host
 			f.Path, f.FromProxy, f.Owner, f.PublicPort = r.routing.Path, r.routing.FromTrustedProxy, r.routing.Owner, r.routing.PublicPort
 		}
-		if f.SentPath = f.Path; r.decision.Host != nil && r.ownHost.OwnHost != nil {
-			f.SentPath = r.routing.SentPath
+		if f.SentPath, f.OwnPath = f.Path, ""; r.decision.Host != nil && r.ownHost.OwnHost != nil {
+			f.SentPath, f.OwnPath = r.routing.SentPath, r.ownPath()
 		}
 	}
 	f.Begin(chain.(*filter.Chain), r.conn)
@@ -64,6 +64,12 @@ func (r *request) chooseFiltersForError(f fault) bool {
 	}
 	if !st.OnlyAdded {
 		r.table.FindHost(&r.routing, &r.decision)
+	}
+	if !st.OnlyAdded && r.decision.Host == nil && len(r.head.Path) == 0 { // the host can have only patterns with a path
+		if h := r.table.HostFor(&r.routing, nil); h != nil && h.Folder() != "" {
+			r.routing.Path = []byte(h.Folder())
+			r.table.FindHost(&r.routing, &r.decision)
+		}
 	}
 	return r.chooseFilters()
 }

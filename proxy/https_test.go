@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -55,4 +56,9 @@ func TestHSTSOfEarlyRefusals(t *testing.T) {
 	f(long[:33]+" / HTTP/1.1\r\nHost: a.test\r\n", "400", true)
 	f("GET / HTTP/1.1\r\nHost: A.test:443\r\n"+many, "431", true)
 	f("GET / HTTP/1.1\r\nHost: other.example\r\n"+many, "431", false)
+	c.Clusters = slices.Clone(c.Clusters)
+	c.Clusters[0].Hosts = []string{"a.test/app"}
+	p.router.Configure(c)
+	f("GET /app/"+long+" HTTP/1.1\r\nHost: a.test\r\n", "414", true)
+	f("TRACE /app/a HTTP/1.1\r\nHost: a.test\r\n", "405", true)
 }

@@ -33,20 +33,21 @@ type rulePair struct {
 
 // NewAccessChange prepares the comparison.
 func NewAccessChange(before, after *Config) *AccessChange {
-	side := func(c *Config) accessSide {
-		s := accessSide{c, map[balancer.ClusterID]*balancer.ClusterConfig{}, map[string][]*balancer.ClusterConfig{}}
-		for i := range c.Clusters {
-			cl := &c.Clusters[i]
-			s.clusters[cl.Key], s.byDomain[cl.Key.Domain] = cl, append(s.byDomain[cl.Key.Domain], cl)
-		}
-		return s
+	return &AccessChange{newAccessSide(before), newAccessSide(after), map[[2]*RuleAccess][]rulePair{}}
+}
+
+func newAccessSide(c *Config) accessSide {
+	s := accessSide{c, map[balancer.ClusterID]*balancer.ClusterConfig{}, map[string][]*balancer.ClusterConfig{}}
+	for i := range c.Clusters {
+		cl := &c.Clusters[i]
+		s.clusters[cl.Key], s.byDomain[cl.Key.Domain] = cl, append(s.byDomain[cl.Key.Domain], cl)
 	}
-	return &AccessChange{side(before), side(after), map[[2]*RuleAccess][]rulePair{}}
+	return s
 }
 
 // Lost returns what can be lost by the rules of requests that had the cluster from, and now have to: the keys of old rules
-// that no longer apply, and those that the next rules do without. It leaves out what the clusters themselves lose.
-func (a *AccessChange) Lost(from, to balancer.ClusterID) (ended, opened []RuleKey) {
+// that no longer apply, or with other settings, and those that the next rules do without. It leaves out what the clusters themselves lose.
+func (a *AccessChange) Lost(from, to balancer.ClusterID) (ended, changed, opened []RuleKey) {
 	lists := [2]*RuleAccess{a.before.ruleAccess[from], a.after.ruleAccess[to]}
 	if a.pairs[lists] == nil {
 		a.pairs[lists] = rulePairs(lists[0].withNoRule(), lists[1].withNoRule())
@@ -68,6 +69,8 @@ func (a *AccessChange) Lost(from, to balancer.ClusterID) (ended, opened []RuleKe
 					case !slices.Contains(stillLost, key), old == was && slices.Contains(known, key) && !mentions(&p.old.Filters, key):
 					case p.isNew && !p.next.isNone || p.old.isNone:
 						opened = append(opened, ruleKey(p.next.Rule, key))
+					case slices.ContainsFunc(nextGuards, func(g balancer.Guard) bool { return g.Key == key }):
+						changed = append(changed, ruleKey(p.old.Rule, key))
 					default:
 						ended = append(ended, ruleKey(p.old.Rule, key))
 					}
@@ -75,7 +78,7 @@ func (a *AccessChange) Lost(from, to balancer.ClusterID) (ended, opened []RuleKe
 			}
 		}
 	}
-	return ended, opened
+	return ended, changed, opened
 }
 
 // guards returns those that a request with this cluster and rule must pass.

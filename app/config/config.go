@@ -304,6 +304,7 @@ func (d *decoder) decodeConfig(path string) (*Config, *decoder) {
 	d.checkHostRules(c, clusters)
 	d.checkReplacedRules(&f.Block, clusters)
 	d.checkHostAccess(c, clusters)
+	d.checkSideDoors(c, clusters)
 	d.checkLogins(c, clusters)
 	clusters = slices.DeleteFunc(clusters, func(c clusterAt) bool { return !c.HasDomain() })
 	d.requireSharedCookieKey(c, clusters)

@@ -109,15 +109,8 @@ func (d *decoder) compareHosts(from, to *hostAccess, folder string) {
 		if to.named[key] || !slices.ContainsFunc(to.clusters, lacksIt) {
 			return
 		}
-		none := "off"
-		switch key {
-		case "allow_from", "listeners":
-			none = "[]"
-		case "credential":
-			none = "optional"
-		}
 		d.warn(to.at, fmt.Sprintf("%s takes the requests for %s from %s, so they do not get the %s of %s", quote(to.pattern), folder, quote(from.pattern), key, owner),
-			fmt.Sprintf("%s beside these hosts too: with a value, or %s if that is meant", key, none))
+			fmt.Sprintf("%s beside these hosts too: with a value, or %s if that is meant", key, noValueOf(key)))
 	}
 	for _, key := range slices.Sorted(maps.Keys(from.keys)) {
 		warn(key, from.keys[key].Key.String())
@@ -127,6 +120,17 @@ func (d *decoder) compareHosts(from, to *hostAccess, folder string) {
 			warn(key, fmt.Sprintf("the rule at line %d column %d", d.at(r).Line, d.at(r).Column))
 		}
 	}
+}
+
+// noValueOf returns the value that switches one of the guardKeys off.
+func noValueOf(key string) string {
+	switch key {
+	case "allow_from", "listeners":
+		return "[]"
+	case "credential":
+		return "optional"
+	}
+	return "off"
 }
 
 // collect fills in the keys. A refusal of all requests is none of them, because other patterns are there to be its exceptions.

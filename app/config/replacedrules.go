@@ -46,7 +46,7 @@ func (d *decoder) checkReplacedRules(defaults *block, clusters []clusterAt) {
 					lists[own] = byConditions(cl.settings.Rules)
 				}
 				keys := slices.DeleteFunc(keysLostWith(r, above, cl, ofService[cl.Service]), func(key string) bool { return lists[own].settles(r, key) })
-				if warned[at] = len(keys) > 0 && canMatch(&r.Match, cl.Hosts); warned[at] {
+				if warned[at] = len(keys) > 0 && canMatch(&rulePaths{Rule: &filter.Rule{Match: r.Match, Restricted: true}}, cl.Hosts); warned[at] {
 					d.warn(at, fmt.Sprintf("these rules replace the inherited ones, so the %s of the rule at line %d column %d no longer keeps clients out", keys[0], d.at(r).Line, d.at(r).Column),
 						"that rule here too; if it is meant, with "+meantValue(keys[0]))
 					break

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -180,16 +181,21 @@ func (d *decoder) checkRulePath(r *filter.Rule, clusters []*clusterAt) {
 		d.problem(d.at(r), "the rule has several of path, path_prefix and path_regex", "at most one")
 		return
 	}
-	if !slices.ContainsFunc(clusters, func(c *clusterAt) bool { return canMatch(m, c.Hosts) }) {
+	if own := (&rulePaths{Rule: r}); !slices.ContainsFunc(clusters, func(c *clusterAt) bool { return canMatch(own, c.Hosts) }) {
 		d.warn(d.at(r), "the rule can never match, because its path is outside of all its hosts", "the whole path, with that of the host pattern")
 	}
 }
 
 // canMatch reports whether the path of a rule is within one of the host patterns.
-func canMatch(m *filter.Match, hosts []string) bool {
+func canMatch(r *rulePaths, hosts []string) bool {
+	m := &r.Match
 	path := []byte(m.Path + m.Folder())
 	return slices.ContainsFunc(hosts, func(host string) bool {
 		_, folder, _ := strings.Cut(host, "/")
+		if m.Regex != "" && folder != "" {
+			within, err := pattern.Compile("(?is)^/" + regexp.QuoteMeta(folder) + "(?:/|$)")
+			return err != nil || pattern.MayOverlap(within, r.paths())
+		}
 		return tenant.IsBelow(path, []byte(folder), true) || m.Path == "" && tenant.IsBelow([]byte(folder), path, true)
 	})
 }

@@ -139,3 +139,9 @@ func TestOnlyTheTailIsRead(t *testing.T) {
 		}
 	}
 }
+
+func TestExamples(t *testing.T) {
+	if got := Examples(`^/\.(git|env)/\d{2}(.*)`, map[int]string{2: "/a"}); len(got) != 2 || got[0] != "/.git/11/a" || got[1] != "/.env/11/a" {
+		t.Errorf("%q", got)
+	}
+}

@@ -13,9 +13,9 @@ func (v *Visit) alias() string {
 	switch {
 	case v.SharedAs != "":
 	case v.RoutedHost != nil:
-		return string(slices.Concat(appendOrigin(nil, v.Tenant, v.RoutedHost, ""), v.RoutedPath, query))
+		return string(oneSpelling(slices.Concat(appendOrigin(nil, v.Tenant, v.RoutedHost, ""), v.RoutedPath, query)))
 	case v.IsProved:
-		return string(slices.Concat(appendOrigin(nil, []byte(AnyTenant), v.Head.Host, ""), v.Path, query))
+		return string(oneSpelling(slices.Concat(appendOrigin(nil, []byte(AnyTenant), v.Head.Host, ""), v.Path, query)))
 	}
 	return ""
 }

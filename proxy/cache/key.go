@@ -3,6 +3,7 @@ package cache
 import (
 	"bytes"
 	"encoding/binary"
+	"encoding/hex"
 	"hash/maphash"
 	"slices"
 	"strings"
@@ -13,7 +14,7 @@ import (
 // This file decides which requests may share a response. They need the same
 //
 //   - key: tenant, host, path and query. A change of the URL and a purge remove all entries of a key.
-//   - context: the route, and the headers that the cache does not know. Nobody can know what a member does with those.
+//   - context: the route, the escapes in the URL, and the headers that the cache does not know. Nobody can know what a member does with those.
 //   - variant: the values of the usual headers on which this response depends. The member names them in Vary, and the
 //     cache adds those that it may have forgotten.
 
@@ -70,16 +71,41 @@ func appendOrigin(b, tenant, host []byte, sharedAs string) []byte {
 // query, and the rest is as in Request.
 func (s *Store) NoteWrite(tenant, host []byte, sharedAs string, target []byte) {
 	var buf [256]byte
-	s.noteChange(append(appendOrigin(buf[:0], tenant, host, sharedAs), target...))
+	s.noteChange(oneSpelling(append(appendOrigin(buf[:0], tenant, host, sharedAs), target...)))
+}
+
+// oneSpelling changes a key in place, so that it is the same however the client has escaped its target.
+func oneSpelling(key []byte) []byte {
+	n := bytes.IndexByte(key, '%')
+	if n < 0 {
+		return key
+	}
+	for i := n; i < len(key); i, n = i+1, n+1 {
+		var c [1]byte
+		if key[n] = key[i]; key[i] != '%' || i+2 >= len(key) {
+			continue
+		} else if _, err := hex.Decode(c[:], key[i+1:i+3]); err != nil {
+			continue
+		}
+		if key[n], i = c[0], i+2; c[0] < ' ' || strings.IndexByte(`%/\?#;&=+`, c[0]) >= 0 { // these mean something else without the escape
+			const digits = "0123456789ABCDEF"
+			key[n], key[n+1], key[n+2] = '%', digits[c[0]>>4], digits[c[0]&15]
+			n += 2
+		}
+	}
+	return key[:n]
 }
 
 func (v *Visit) buildKey() {
-	v.key = append(append(appendOrigin(v.key[:0], v.Tenant, v.Head.Host, v.SharedAs), v.Path...), v.Head.Target[len(v.Head.Path):]...)
+	v.key = oneSpelling(append(append(appendOrigin(v.key[:0], v.Tenant, v.Head.Host, v.SharedAs), v.Path...), v.Head.Target[len(v.Head.Path):]...))
 	v.hash = maphash.Bytes(v.Store.seed, v.key)
 }
 
 // buildContext adds the headers to what the caller has put into Context. It also finds the credentials among cookies.
 func (v *Visit) buildContext() {
+	if query := v.Head.Target[len(v.Head.Path):]; bytes.IndexByte(v.Path, '%') >= 0 || bytes.IndexByte(query, '%') >= 0 { // see oneSpelling
+		v.Context = append(append(append(v.Context, "\n:"...), v.Path...), query...)
+	}
 	for i := range v.Head.Fields {
 		f, begin := &v.Head.Fields[i], len(v.Context)
 		if f.Drop { // members do not get it

@@ -24,6 +24,7 @@ type Exchange struct {
 	Path []byte
 	// SentPath is the one that the client sees, without that of a tenant's own host.
 	SentPath []byte
+	OwnPath  string // that the tenant's own host puts before those of its clients
 	// Route is the result of routing, as far as it got. Early has only its Host. Host and Cluster can be nil
 	// in Response and Done.
 	Route       *balancer.RoutingDecision

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"jetway/internal/problem"
+	"jetway/proxy/http1"
 )
 
 // Redirect sends clients to another URL. The parts that it does not name stay as they are.
@@ -131,13 +132,30 @@ func (r *redirect) reply(x *Exchange) *Reply {
 	} else if own != "" {
 		query = own
 	}
-	target := joinOrigin(cmp.Or(r.Scheme, scheme), cmp.Or(r.Hostname, host), port) + cmp.Or(full, path) + query
-	if target == requested && !r.Always {
+	origin, path := joinOrigin(cmp.Or(r.Scheme, scheme), cmp.Or(r.Hostname, host), port), cmp.Or(full, path)
+	complete := origin + path + query
+	if r.Path != (NewPath{}) && (r.Hostname == "" || strings.EqualFold(r.Hostname, host)) {
+		path = x.withoutOwnPath(path)
+	}
+	target := origin + path + query
+	if (complete == requested || target == requested) && !r.Always {
 		x.Note("the request is for this URL already")
 		x.fellThrough = true
 		return nil
 	}
 	return redirectTo(r.status, target+r.fragment)
+}
+
+// withoutOwnPath returns the shortest path that leads to this one at the own host of a tenant.
+func (x *Exchange) withoutOwnPath(path string) string {
+	if x.OwnPath == "" || !http1.IsBelow([]byte(path), x.OwnPath) {
+		return path
+	}
+	rest := cmp.Or(path[len(x.OwnPath):], "/")
+	if rest[0] != '/' || strings.HasPrefix(rest, "//") || http1.IsBelow([]byte(rest), x.OwnPath) {
+		return path
+	}
+	return rest
 }
 
 func redirectTo(status int, url string) *Reply {

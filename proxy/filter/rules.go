@@ -267,6 +267,27 @@ func (r *Runner) Guard(filters balancer.Filters, path []byte) (*balancer.Rule, b
 	return &found.Route, balancer.OK
 }
 
+// GuardOwn implements balancer.Guards. The rule of the request can name the key of a guard to which its own url_rewrite leads.
+func (r *Runner) GuardOwn(path []byte) (*balancer.Rule, balancer.RouteResult) {
+	c, _ := r.Route.Host.Filters.(*Chain)
+	if c == nil || c.rules == nil || !c.rules.protects {
+		return nil, balancer.OK
+	}
+	if found, ambiguous := r.findRewritten(c.rules, path); found != nil && found.protects && !ambiguous && r.rule != nil {
+		forOtherMembers := r.leavesUsualDomain() && !found.choosesCluster()
+		isMeant := r.rule.Filters.URLRewrite != nil && r.aimsAt(found) || r.rule.Match.Path != ""
+		if forOtherMembers || !found.Restricted && (isMeant && !r.misses(found.chain, false, nil) || r.hasLoginsLike(found)) {
+			return nil, balancer.OK
+		}
+	}
+	return r.Guard(c, path)
+}
+
+// hasLoginsLike reports whether the rule of the request has all guards of another one, apart from settings such as the realm.
+func (r *Runner) hasLoginsLike(other *rule) bool {
+	return balancer.LostGuards(other.chain.Guards(), r.rule.chain.Guards()) == nil
+}
+
 // findRewritten returns the rule of a new path, with the query that the member gets. A rule that would respond itself
 // does not do so now, so a guard below it counts instead.
 func (r *Runner) findRewritten(rules *ruleIndex, path []byte) (found *rule, ambiguous bool) {

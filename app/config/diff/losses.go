@@ -37,6 +37,9 @@ func (d *Changes) compareAccess(before, after *Side) {
 		losses[text] = true
 	}
 	ofRules := config.NewAccessChange(before.cfg, after.cfg)
+	for _, text := range ofRules.SideDoors() {
+		losses[text] = true
+	}
 	for c := range d.changes {
 		if were[c.before] == nil || are[c.after] == nil || !are[c.after].HasDomain() {
 			continue
@@ -49,13 +52,20 @@ func (d *Changes) compareAccess(before, after *Side) {
 		next, nextRules := after.cfg.AccessOf(c.after)
 		keys := config.GuardKeys(next)
 		for _, key := range balancer.LostKeys(were[c.before], are[c.after], old.Guards(), next.Guards()) {
-			losses[fmt.Sprintf("%s: %s no longer keeps clients out", who, key)] = true
+			text := "%s: %s no longer keeps clients out"
+			if slices.Contains(keys, key) {
+				text = "%s: %s has changed, so it can let other clients in"
+			}
+			losses[fmt.Sprintf(text, who, key)] = true
 		}
 		service := "service " + are[c.after].Service + ": "
 		if from := were[c.before].Service; from != are[c.after].Service {
 			service = fmt.Sprintf("requests that go from service %s to %s: ", from, are[c.after].Service)
 		}
-		ended, opened := ofRules.Lost(c.before, c.after)
+		ended, changed, opened := ofRules.Lost(c.before, c.after)
+		for _, k := range changed {
+			losses[service+fmt.Sprintf(ruleChanged, k.Key, k.Rule)] = true
+		}
 		for _, k := range ended {
 			losses[service+fmt.Sprintf(ruleEnded, k.Key, k.Rule)] = true
 		}
@@ -133,8 +143,9 @@ func requiresCredential(f *filter.Config) bool {
 }
 
 const (
-	ruleEnded  = "the %s of the rule for %s no longer keeps clients out"
-	ruleOpened = "the rule for %s now lets clients in without %s"
+	ruleEnded   = "the %s of the rule for %s no longer keeps clients out"
+	ruleChanged = "the %s of the rule for %s has changed, so it can let other clients in"
+	ruleOpened  = "the rule for %s now lets clients in without %s"
 )
 
 const onlyProven = "requests that only name their tenant are no longer in its bill, and have no quota"

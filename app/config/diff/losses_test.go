@@ -40,7 +40,12 @@ services: {app: {hosts: ["*.a.test"], `+strings.ReplaceAll(keys, "URL", `"http:/
 	}
 	const none, admin = "cache: off", "{path_prefix: /admin, forward_auth: URL}"
 	f(none, "forward_auth: URL, rules: ["+admin+"]")
-	f("forward_auth: URL", "forward_auth: 'http://127.0.0.1:2/'", "d/worker: forward_auth no longer")
+	f("forward_auth: URL", "forward_auth: 'http://127.0.0.1:2/'", "d/worker: forward_auth has changed")
+	f("rules: ["+admin+"]", "rules: [{path_prefix: /admin, forward_auth: 'http://127.0.0.1:2/'}]", "rule for path_prefix /admin has changed")
+	const moved = "{path: /v1/admin, forward_auth: URL, url_rewrite: {replace_full_path: /admin}}, {path: /admin, respond: 404}"
+	f("rules: ["+moved+"]", "rules: ["+moved+", {path_prefix: /v2, url_rewrite: {replace_prefix_match: /}}]")
+	const inner = "url_rewrite: {replace_prefix_match: /v1}, rules: [{path: /admin, forward_auth: URL}"
+	f(inner+"]", inner+", {path_prefix: /all, url_rewrite: {replace_prefix_match: /}}]", "members now get /v1/admin without forward_auth, for *.a.test/all/v1/admin")
 	f("rules: [{query_params: {p: a}, forward_auth: URL}]", "rules: [{query_params: {p: b}, forward_auth: URL}]", "of the rule for query_params p no longer")
 	f("rules: ["+admin+"]", "rules: ["+admin+", {path: /b}]")
 	f("forward_auth: URL", none, "d/worker: forward_auth no longer keeps clients out")

@@ -1,0 +1,345 @@
+package config
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"jetway/balancer"
+	"jetway/internal/pattern"
+	"jetway/proxy/filter"
+)
+
+// This file finds the addresses at which members get a path without the login, refusal or allow_from that it has at another one.
+// It takes examples of each guarded path to the member, and from there back through all hosts and rewrites.
+
+// entrance is a host pattern with what decides about its paths.
+type entrance struct {
+	pattern, name, folder string
+	clusters              []*balancer.ClusterConfig
+	rewrite               filter.NewPath // of requests whose rule says nothing
+	rules                 *ruleFinder
+}
+
+func (e *entrance) clusterKeys() (keys []balancer.ClusterID) {
+	for _, c := range e.clusters {
+		keys = append(keys, c.Key)
+	}
+	return keys
+}
+
+// door is an entrance with one of its rules.
+type door struct {
+	*entrance
+	rule *rulePaths
+}
+
+// memberPath is a path as the members of a cluster get it.
+type memberPath struct {
+	cluster balancer.ClusterID
+	path    string
+}
+
+// guardedPath is an example of what a rule or a host pattern keeps clients from.
+type guardedPath struct {
+	memberPath
+	door          // its rule is none if the pattern keeps them out
+	public string // the path in the client's request
+	keys   []string
+}
+
+// sideDoor is an address that leads to a guardedPath without one of its keys.
+type sideDoor struct {
+	door
+	guard       *guardedPath
+	public, key string
+}
+
+// entrances is all host patterns of a configuration.
+type entrances struct {
+	accessSide
+	patterns map[string]*entrance
+	list     []*entrance           // without those that only repeat another one
+	doors    map[memberPath][]door // by the folder that members get
+}
+
+func newEntrances(c *Config) *entrances {
+	all := &entrances{accessSide: newAccessSide(c), patterns: map[string]*entrance{}, doors: map[memberPath][]door{}}
+	finders, hasPaths := map[*RuleAccess]*ruleFinder{}, map[string]bool{}
+	for i := range c.Clusters {
+		cl := &c.Clusters[i]
+		access := c.ruleAccess[cl.Key]
+		if finders[access] == nil {
+			finders[access] = newRuleFinder(access)
+		}
+		for _, host := range cl.Hosts {
+			if all.patterns[host] == nil {
+				name, _, hasPath := strings.Cut(host, "/")
+				all.patterns[host] = &entrance{pattern: host, name: name, folder: host[len(name):], rules: finders[access],
+					rewrite: cmp.Or(c.filters[cl.Key].URLRewrite, &filter.URLRewrite{}).Path}
+				hasPaths[name] = hasPaths[name] || hasPath
+			}
+			all.patterns[host].clusters = append(all.patterns[host].clusters, cl)
+		}
+	}
+	seen := map[string]bool{}
+	for _, host := range slices.Sorted(maps.Keys(all.patterns)) {
+		e := all.patterns[host]
+		if same := fmt.Sprint(e.clusterKeys()); hasPaths[e.name] || !seen[same] {
+			seen[same] = seen[same] || !hasPaths[e.name]
+			all.list = append(all.list, e)
+			for _, r := range e.rules.doors {
+				d := door{e, r}
+				for _, to := range all.membersOf(d) {
+					key := memberPath{to.Key, d.memberFolder()}
+					all.doors[key] = append(all.doors[key], d)
+				}
+			}
+		}
+	}
+	return all
+}
+
+// membersOf returns the clusters to which a door leads.
+func (all *entrances) membersOf(d door) (list []*balancer.ClusterConfig) {
+	for _, c := range d.clusters {
+		for _, to := range all.targets(c, d.rule.Rule) {
+			if to.HasDomain() && !slices.Contains(list, to) {
+				list = append(list, to)
+			}
+		}
+	}
+	return list
+}
+
+// at returns the pattern that takes a path at a host name; nil: none.
+func (all *entrances) at(name, path string) *entrance {
+	for _, other := range append([]string{name}, widerNames(name)...) {
+		for _, folder := range foldersOf(path) {
+			if e := all.patterns[other+folder]; e != nil {
+				return e
+			}
+		}
+	}
+	return nil
+}
+
+// foldersOf returns a path and all above it, the longest first.
+func foldersOf(path string) []string {
+	list := []string{path}
+	for i := strings.LastIndexByte(path, '/'); i >= 0; i = strings.LastIndexByte(path[:i], '/') {
+		list = append(list, path[:i])
+	}
+	return list
+}
+
+// guardedPaths returns examples for all rules and patterns that keep clients out.
+func (all *entrances) guardedPaths() (list []*guardedPath) {
+	add := func(guard door, members []*balancer.ClusterConfig, public, path string, keys []string) {
+		for _, c := range members {
+			list = append(list, &guardedPath{memberPath{c.Key, path}, guard, public, keys})
+		}
+	}
+	for _, e := range all.list {
+		usual := door{e, e.rules.none}
+		for _, r := range e.rules.guards {
+			d := door{e, r}
+			members := all.membersOf(d)
+			if r.Filters.Logins() == nil { // it is there to take these paths from the usual members
+				members = append(members, all.membersOf(usual)...)
+			}
+			for _, public := range r.examples(e.folder) {
+				if path, ok := d.forMember(public); ok && keyCovers(strings.ToLower(e.folder), strings.ToLower(public)) && (e.rewrite.Full == "" || r.Filters.URLRewrite != nil) {
+					add(d, members, public, path, r.guardKeys)
+				}
+			}
+		}
+		if e.folder == "" {
+			continue
+		}
+		above := all.at(e.name, e.folder[:strings.LastIndexByte(e.folder, '/')])
+		if above == nil || above.clusters[0].Service != e.clusters[0].Service || above.rewrite.Full != "" {
+			continue
+		}
+		wide := door{above, above.rules.none}
+		keys := slices.DeleteFunc(all.keysOf(usual, e.clusters[0]), func(key string) bool { return slices.Contains(all.keysOf(wide, above.clusters[0]), key) })
+		if path, _ := wide.forMember(e.folder); len(keys) > 0 {
+			add(usual, append(all.membersOf(wide), all.membersOf(usual)...), e.folder, path, keys)
+		}
+	}
+	return list
+}
+
+// keysOf returns the keys that keep clients out of a cluster behind a door.
+func (all *entrances) keysOf(d door, to *balancer.ClusterConfig) (keys []string) {
+	for _, g := range all.guards(to, d.rule.Rule) {
+		keys = append(keys, g.Key)
+	}
+	for _, c := range [...]*balancer.ClusterConfig{to, d.clusters[0]} {
+		if len(c.AllowFrom) > 0 {
+			keys = append(keys, "allow_from")
+		}
+		if len(c.Listeners) > 0 {
+			keys = append(keys, "listeners")
+		}
+	}
+	slices.Sort(keys)
+	return slices.Compact(keys)
+}
+
+// sideDoors returns the addresses that lead to guarded paths, which can be those of another configuration.
+func (all *entrances) sideDoors(guarded []*guardedPath) (list []sideDoor) {
+	type finding struct {
+		door, guard door
+		key         string
+	}
+	seen := map[finding]bool{}
+	for _, g := range guarded {
+		for _, folder := range foldersOf(g.path) {
+			for _, d := range all.doors[memberPath{g.cluster, folder}] {
+				for _, public := range d.publicPaths(g.path) {
+					taken, keys := all.missedKeys(d, public, g)
+					for _, key := range keys {
+						if f := (finding{taken, g.door, key}); !seen[f] {
+							seen[f], list = true, append(list, sideDoor{taken, g, public, key})
+						}
+					}
+				}
+			}
+		}
+	}
+	return list
+}
+
+// missedKeys returns the door that a request for a public path really takes, and the keys of g without which it gets to that path.
+func (all *entrances) missedKeys(d door, public string, g *guardedPath) (_ door, missed []string) {
+	isSame := public == g.public && (d.pattern == g.pattern || d.rules == g.rules && !g.rule.isNone || g.rule.isNone && slices.Contains(widerNames(d.name), g.name))
+	if isSame || all.at(d.name, public) != d.entrance { // checkAccess and checkHostAccess judge the first
+		return d, nil
+	}
+	d.rule = d.rules.find(public, d.rule, g.rule)
+	members := all.membersOf(d)
+	i := slices.IndexFunc(members, func(c *balancer.ClusterConfig) bool { return c.Key == g.cluster })
+	if path, ok := d.forMember(public); !ok || path != g.path || i < 0 || d.rule.responds {
+		return d, nil
+	}
+	has := all.keysOf(d, members[i])
+	if slices.Contains(has, "respond") {
+		return d, nil
+	}
+	// The new path is judged again for each request, see balancer.Table.CheckRewrite.
+	if public != g.path {
+		if e := all.at(d.name, g.path); e != nil && g.rule.isNone && e.pattern == g.pattern {
+			return d, nil
+		}
+		if r := d.rules.find(g.path, g.rule, g.rule); r.guardKeys != nil && !r.paths().Match([]byte(public)) && d.rule.Route.Portions() == nil && d.rule.Route.SubDomain == "" {
+			has = append(has, slices.DeleteFunc(slices.Clone(r.guardKeys), func(key string) bool { return switchesOff(&d.rule.Filters, key) })...)
+			return d, slices.DeleteFunc(slices.Clone(g.keys), func(key string) bool { return slices.Contains(has, key) || slices.Contains(has, "respond") })
+		}
+	}
+	other := balancer.LostGuards(g.rule.Filters.Guards(), all.guards(members[i], d.rule.Rule))
+	return d, slices.DeleteFunc(slices.Clone(g.keys), func(key string) bool {
+		return slices.Contains(has, key) && (!slices.Contains(other, key) || mentions(&d.rule.Filters, key))
+	})
+}
+
+// newPath returns the rewrite of a door, and the prefix that it replaces.
+func (d door) newPath() (_ filter.NewPath, old string) {
+	if own := d.rule.Filters.URLRewrite; own != nil && len(d.rule.Match.Folder()) > len(d.folder) {
+		return own.Path, d.rule.Match.Folder()
+	} else if own != nil {
+		return own.Path, d.folder
+	} else if slices.Contains(d.rule.Filters.Off, "url_rewrite") {
+		return filter.NewPath{}, ""
+	}
+	return d.rewrite, d.folder // checkInheritedRewrite warns if that replaces more
+}
+
+// memberFolder returns a folder that has all paths which members get through a door.
+func (d door) memberFolder() string {
+	to, _ := d.newPath()
+	if fixed, _, hasGroup := strings.Cut(to.Full, "$"); hasGroup {
+		return fixed[:max(strings.LastIndexByte(fixed, '/'), 0)]
+	} else if to.Full != "" || to.Prefix != "" {
+		return strings.TrimSuffix(to.Full+to.Prefix, "/")
+	}
+	return d.rule.Match.Path + d.rule.Match.Folder()
+}
+
+// forMember returns the path that members get for a public one.
+func (d door) forMember(public string) (path string, ok bool) {
+	switch to, old := d.newPath(); {
+	case to.Full != "":
+		return pattern.Expand(d.rule.Match.Regex, public, to.Full)
+	case to.Prefix == "":
+		return public, true
+	case len(public) < len(old):
+		return "", false
+	default:
+		return cmp.Or(strings.TrimSuffix(to.Prefix, "/")+public[len(old):], "/"), true
+	}
+}
+
+// publicPaths returns paths for which members may get this one, which is in the memberFolder.
+func (d door) publicPaths(path string) (list []string) {
+	to, old := d.newPath()
+	switch fixed, group, hasGroup := strings.Cut(to.Full, "$"); {
+	case hasGroup && len(group) > 0:
+		rest := strings.TrimSuffix(strings.TrimPrefix(path, fixed), group[1:])
+		for _, text := range pattern.Examples(d.rule.Match.Regex, map[int]string{int(group[0] - '0'): rest}) {
+			list = append(list, text, d.folder+text)
+		}
+		return list
+	case to.Full != "":
+		return d.rule.examples(d.folder)
+	case to.Prefix != "":
+		return []string{cmp.Or(old+path[len(d.memberFolder()):], "/")}
+	}
+	return []string{path}
+}
+
+// checkSideDoors warns of each address that leads to a guarded path, and says nothing about this.
+func (d *decoder) checkSideDoors(c *Config, clusters []clusterAt) {
+	if len(d.problems) > 0 {
+		return
+	}
+	all, byKey := newEntrances(c), map[balancer.ClusterID]*clusterAt{}
+	for i := range clusters {
+		byKey[clusters[i].Key] = &clusters[i]
+	}
+	for _, s := range all.sideDoors(all.guardedPaths()) {
+		cl, none := byKey[s.clusters[0].Key], noValueOf(s.key)
+		if mentions(&s.rule.Filters, s.key) || !slices.Contains(cl.guardKeys(), s.key) && d.clusterMentions(cl, s.key) {
+			continue
+		}
+		at, owner, place := d.at(&cl.Hosts[slices.Index(cl.Hosts, s.pattern)]), quote(s.guard.pattern), "beside these hosts"
+		if !s.guard.rule.isNone {
+			owner = fmt.Sprintf("the rule at line %d column %d", d.at(s.guard.rule.Rule).Line, d.at(s.guard.rule.Rule).Column)
+		}
+		if none != "[]" {
+			place = "in a rule for " + s.public
+		}
+		d.warn(at, fmt.Sprintf("members get %s also for %s, which does not get the %s of %s", s.guard.path, s.name+s.public, s.key, owner),
+			fmt.Sprintf("the same rule or host pattern for this address too, or %s: %s %s if that is meant", s.key, none, place))
+	}
+}
+
+// SideDoors describes the new addresses at which members get a path without a key that it had before, or has at another address.
+func (a *AccessChange) SideDoors() (losses []string) {
+	before, after := newEntrances(a.before.Config), newEntrances(a.after.Config)
+	text := func(s sideDoor) string {
+		return fmt.Sprintf("service %s: members now get %s without %s, for %s", s.clusters[0].Service, s.guard.path, s.key, s.name+s.public)
+	}
+	guarded, known := before.guardedPaths(), map[string]bool{}
+	for _, s := range before.sideDoors(guarded) {
+		known[text(s)] = true
+	}
+	for _, s := range after.sideDoors(guarded) {
+		if isOld := s.public == s.guard.public && before.patterns[s.pattern] != nil; !isOld && !known[text(s)] { // Lost has the old ones
+			losses = append(losses, text(s))
+		}
+	}
+	return losses
+}

@@ -1,0 +1,46 @@
+package config
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+// TestSideDoors: check warns of an address that gives members a guarded path, unless requests are refused there, or it is meant.
+func TestSideDoors(t *testing.T) {
+	f := func(service, want string) {
+		t.Helper()
+		if !strings.Contains(service, "domains:") {
+			service += ", domains: {d: {}}"
+		}
+		service = strings.NewReplacer("LOGIN", `forward_auth: "http://127.0.0.1:1/"`, "STRIP", "url_rewrite: {replace_prefix_match: /}",
+			"ADMIN", "url_rewrite: {replace_prefix_match: /admin}").Replace(service)
+		c, err := Parse("f", []byte(`{loadbalancer: {listeners: [{address: ":8080"}]}, membership: {exec: [{command: ["true"]}]}, services: {app: {hosts: `+service+"}}}"), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := fmt.Sprint(c.Warnings); want == "" && len(c.Warnings) > 0 || !strings.Contains(got, want) {
+			t.Errorf("%s: %s, want %q", service, got, want)
+		}
+	}
+	const public = "{path_prefix: /app/admin, LOGIN, ADMIN}"
+	f("[m.test/app], STRIP, rules: ["+public+"]", "")
+	f("[m.test/app, a.test], STRIP, rules: ["+public+"]", "members get /admin also for a.test/admin, which does not get the forward_auth")
+	f("[m.test/app, m.test/old], STRIP, rules: ["+public+"]", "also for m.test/old/admin")
+	f("[m.test/app, a.test], STRIP, rules: ["+public+", {path_prefix: /admin, LOGIN, ADMIN}]", "")
+	f("[m.test/app, a.test], STRIP, rules: ["+public+", {path_prefix: /admin, forward_auth: off, ADMIN}]", "")
+	f("[m.test/app, a.test], STRIP, rules: [{path: /admin, LOGIN}]", "")
+	f(`[m.test/app, a.test], STRIP, rules: [{path_regex: '^/app/\.(git|env)', respond: 404}]`, "also for a.test/.git")
+	f(`[m.test/app, a.test], STRIP, rules: [{path_regex: '/\.(git|env)', respond: 404}]`, "")
+	f("[m.test/app], STRIP, rules: [{path_regex: '^/admin', LOGIN}]", "can never match")
+	f("[a.test], rules: [{path_prefix: /app, STRIP}, "+public+"]", "also for a.test/admin")
+	f("[m.test/app], STRIP, rules: ["+public+", {path_regex: '^/app/f/(.*)', url_rewrite: {replace_full_path: /$1}}]", "also for m.test/app/f/admin")
+	f("[m.test/app], STRIP, rules: ["+public+", {path: /app/f, url_rewrite: {replace_full_path: /admin}}]", "also for m.test/app/f,")
+
+	const mgt = "domains: {d: {sub_domains: {worker: {%s}, mgt: {hosts: [a.test/admin%s], allow_from: [10.0.0.0/8]}}}}"
+	f("[a.test], "+fmt.Sprintf(mgt, "", ""), "")
+	f("[a.test, w.test], "+fmt.Sprintf(mgt, "", ""), "also for w.test/admin, which does not get the allow_from")
+	f("[a.test, m.test/app], STRIP, "+fmt.Sprintf(mgt, "", ""), "also for m.test/app/admin")
+	f("[a.test, w.test], "+fmt.Sprintf(mgt, "", ", w.test/admin"), "")
+	f("[a.test, w.test], "+fmt.Sprintf(mgt, "allow_from: []", ""), "")
+}
