@@ -44,16 +44,17 @@ type orderKeeper struct {
 
 	reviewing            sync.Mutex // guards the next line
 	filesAge, tenantsAge fileAge
+	reviewNow            chan struct{}
 	usageEnded           chan struct{} // closed when the last usage is written
 	stopped              chan struct{} // closed when the store needs the peers no more
 }
 
 // newStore creates the store, before all that have records in it.
 func (lb *loadBalancer) newStore(cfg *config.Config) {
-	k := &orderKeeper{lb: lb, usageEnded: make(chan struct{}), stopped: make(chan struct{})}
+	k := &orderKeeper{lb: lb, reviewNow: make(chan struct{}, 1), usageEnded: make(chan struct{}), stopped: make(chan struct{})}
 	k.Store = store.New(store.Options{Self: k.self, Network: k, HasOthers: cfg.Standby != nil || len(cfg.Proxy.Sites) > 0, Continues: lb.before != nil,
 		IsSearching: k.isSearching, AfterMerge: func() { k.book.CopyArrived(k.idOf) },
-		MaySave: k.maySave, AfterSave: k.oldFiles.AfterSave, NotSavedMessage: migrate.NotSavedMessage, OnWaiting: func() { k.book.Wake() }, Log: lb.log})
+		MaySave: k.maySave, AfterSave: k.oldFiles.AfterSave, NotSavedMessage: migrate.NotSavedMessage, OnWaiting: k.onWaiting, Log: lb.log})
 	k.book = orders.NewBook(k.Store)
 	k.book.OnChange = k.onChange
 	k.book.Site.Store(new(cfg.Proxy.Site))
@@ -71,6 +72,12 @@ func (lb *loadBalancer) connectOrders() {
 	k.bridge = bridge.New(bridge.Options{Orders: &k.Env, Mesh: lb.mesh, Site: k.site, CallSite: k.callSite, Answer: k.answer, AnswerHere: k.answerHere})
 	k.handleQuestions()
 	k.handleCalls()
+}
+
+func (k *orderKeeper) onWaiting() {
+	if k.book.Wake(); !k.Store.Waiting() { // the orders of other sites are still to be copied
+		loop.Signal(k.reviewNow)
+	}
 }
 
 func (k *orderKeeper) idOf(name string) tenant.ID {
@@ -170,7 +177,13 @@ func (k *orderKeeper) runStore(ctx context.Context) error {
 	defer work.Wait()
 	defer stop()
 	work.Go(func() { k.Store.Run(running) })
-	for pause := reviewEvery; loop.Pause(ctx, pause); {
+	for pause := reviewEvery; ctx.Err() == nil; {
+		select {
+		case <-ctx.Done():
+			continue
+		case <-k.reviewNow:
+		case <-time.After(pause):
+		}
 		began := time.Now()
 		k.review(nil, k.lb.tenants.current().cache != nil)
 		pause = max(reviewEvery, 50*time.Since(began)) // many tenants must not cost a core
@@ -216,6 +229,9 @@ func (k *orderKeeper) review(next *config.Config, hasChanged bool) {
 		}
 		k.book.FilesAt.Store(k.filesAge.update(modified, true))
 	}
+	if !k.Store.Waiting() {
+		k.book.CopyPutOff(k.idOf)
+	}
 	k.book.Review(orders.Directory{Tenants: tenants, At: at, HasChanged: hasChanged, WasRemoved: func(id tenant.ID) bool { return removed()[id] }})
 	if hasChanged {
 		k.lb.usage.FollowTenants(tenants.EachID)
@@ -240,6 +256,12 @@ func (a *fileAge) update(modified time.Time, isInUse bool) int64 {
 		a.modified, a.at = modified, min(modified.UnixMilli(), time.Now().UnixMilli())
 	}
 	return a.at
+}
+
+// noteTenants notes whose the usage and the orders so far are, before the directory changes.
+func (k *orderKeeper) noteTenants() {
+	k.lb.usage.NoteTenants()
+	k.book.CopyPutOff(k.idOf)
 }
 
 func (k *orderKeeper) prepareChange(c *change) (commit, abort func(), err error) {

@@ -250,7 +250,7 @@ func newLoadBalancer(cfg *config.Config, self identity, files *files.Watcher, lo
 // prepare a new configuration and put it into effect.
 func (lb *loadBalancer) components() []component {
 	list := []component{
-		{"quotas", 0, nil, func(*change) (commit, abort func(), err error) { return lb.usage.NoteTenants, nil, nil }},
+		{"quotas", 0, nil, func(*change) (commit, abort func(), err error) { return lb.orders.noteTenants, nil, nil }},
 		{"tenants", stageBackground, lb.tenants.Run, lb.tenants.prepareChange},
 		{"sessions", stageBackground, lb.exclusively(lb.sessions.Run), func(c *change) (commit, abort func(), err error) {
 			commit, err = lb.sessions.prepare(c.next, &c.routing)

@@ -41,6 +41,7 @@ type Book struct {
 
 	mu      sync.Mutex
 	arrived []string          // keys of other sites whose orders are still to be copied
+	putOff  []string          // see copyInTime
 	paused  map[string]Orders // by key
 	doubts  map[string]string // see Doubts
 }

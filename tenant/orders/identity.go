@@ -225,7 +225,7 @@ func (b *Book) Review(d Directory) {
 		case b.isForeign(r.Key) && is.IsGone && f.Outcome == tenant.Unknown:
 			b.formerNames.Take(store.Here, (&Record{}).stored(r.Key))
 		case b.isForeign(r.Key):
-			b.copyForeign(r, false, idOf)
+			b.copyInTime(r, idOf)
 		case is.ID > 0 && b.twinOf(r.Key, is.ID).Key != "":
 			twin := b.twinOf(r.Key, is.ID)
 			both, own := Orders(twin.Value).Decode().Merged(Orders(r.Value).Decode()), Orders(r.Value).Decode()

@@ -281,3 +281,18 @@ func TestNewSiteAndNamesake(t *testing.T) {
 		a.expect(t, "bolt=active")
 	}
 }
+
+// TestRenameWhileWaiting: what has come from another site during the start follows a rename.
+func TestRenameWhileWaiting(t *testing.T) {
+	s := store.New(store.Options{HasOthers: true})
+	a, b := newPlace("bolt=1"), &place{Book: NewBook(s), tenants: directoryOf("bolt=2")}
+	s.Load(nil)
+	a.order("bolt", 10, tenant.Suspended)
+	meet(a, b, false)
+	if b.expect(t, "bolt=suspended"); len(b.tags()) > 0 {
+		t.Error("it has not waited for its peers")
+	}
+	b.CopyPutOff(b.idOf)
+	b.use("volt=2 bolt=3")
+	b.expect(t, "volt=suspended bolt=active")
+}

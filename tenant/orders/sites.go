@@ -84,6 +84,35 @@ func (b *Book) CopyArrived(idOf func(name string) tenant.ID) {
 	b.arrived = nil
 	b.mu.Unlock()
 	for _, key := range keys {
+		b.copyInTime(b.table.Get(key), idOf)
+	}
+}
+
+// copyInTime puts off the first copy for a tenant while a peer may be about to say whose the record is. Meanwhile that counts
+// by its name.
+func (b *Book) copyInTime(stored store.Record, idOf func(name string) tenant.ID) {
+	name, hasOwn := Orders(stored.Value).Tenant(), !b.store.Waiting()
+	if !hasOwn {
+		b.each([]byte(name), idOf(name), func(key string, _ Orders) { hasOwn = hasOwn || !b.isForeign(key) })
+	}
+	if hasOwn {
+		b.copyForeign(stored, false, idOf)
+		return
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.putOff = append(b.putOff, stored.Key)
+}
+
+// CopyPutOff makes the copies that were put off. Call it when Waiting ends, and before the directory changes.
+func (b *Book) CopyPutOff(idOf func(name string) tenant.ID) {
+	b.copying.Lock()
+	defer b.copying.Unlock()
+	b.mu.Lock()
+	keys := b.putOff
+	b.putOff = nil
+	b.mu.Unlock()
+	for _, key := range keys {
 		b.copyForeign(b.table.Get(key), false, idOf)
 	}
 }
@@ -108,7 +137,7 @@ func (b *Book) copyForeign(stored store.Record, isCurrent bool, idOf func(name s
 			key, own = k, r
 		}
 	})
-	if key == "" && (id <= 0 || b.store.Waiting()) { // it counts by its name, and a peer may be about to say whose it is
+	if key == "" && id <= 0 {
 		return
 	}
 	if slices.Contains(strings.Fields(own.Links), stored.Key) && own.sameOrders(theirs) && own.Witnesses == theirs.Witnesses {
