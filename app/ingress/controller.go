@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"maps"
 	"net/netip"
+	"os"
+	"runtime/debug"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -26,8 +28,10 @@ import (
 )
 
 const (
-	// A change is used when no other one came for quietTime, and after burstTime at the latest.
-	quietTime = 10 * time.Millisecond
+	// A change is used when no other one came for quietTime, and after burstTime at the latest. Then the next one waits
+	// twice as long as that took, or burstTime.
+	quietTime = time.Millisecond
+	pollTime  = 10 * time.Millisecond
 	burstTime = 100 * time.Millisecond
 	// lazyTime is the interval for what is not urgent: a status that has changed, ports that were in use.
 	lazyTime     = 2 * time.Second
@@ -35,6 +39,8 @@ const (
 	// How long a start waits for the first list of objects: if there are saved ones, and if only the configuration has routes.
 	waitWithSaved, waitWithFile = 3 * time.Second, 30 * time.Second
 	warningsMax                 = 10
+	// From manyHosts on, routes are most of the heap. It need not double then before the garbage is collected.
+	manyHosts, gcPercent = 2000, 40
 )
 
 // Options connect a Controller with the load balancer.
@@ -65,8 +71,9 @@ type Controller struct {
 	problem     atomic.Pointer[error]       // why the latest ones are not in use; nil: they are
 
 	// Only one goroutine at a time uses these.
-	unbound  map[string]error
-	isBehind bool // the status of objects has changed since the last translation
+	unbound     map[string]error
+	isBehind    bool // the status of objects has changed since the last translation
+	savesMemory bool
 }
 
 // New returns a Controller without routes.
@@ -104,7 +111,7 @@ func (c *Controller) Restore() {
 // Await waits until there are routes, or until it is better to start without the latest ones. A load balancer without any
 // would only respond with 404, so it never becomes ready.
 func (c *Controller) Await(ctx context.Context) {
-	for began := time.Now(); c != nil && !c.listed.Load() && loop.Pause(ctx, quietTime); {
+	for began := time.Now(); c != nil && !c.listed.Load() && loop.Pause(ctx, pollTime); {
 		if waited := time.Since(began); waited > waitWithSaved && c.current.Load() != nil || waited > waitWithFile && len(c.base.Load().Services) > 0 {
 			return
 		}
@@ -131,8 +138,10 @@ func (c *Controller) Run(ctx context.Context) error {
 	problem := ""
 	return loop.RunThroughPanics(ctx, c.Log, "routes of Kubernetes", func(ctx context.Context) error {
 		loop.Debounce(ctx, c.store.changed, quietTime, burstTime, func() {
-			if c.update(time.Since(usedAt) > lazyTime) {
+			if began := time.Now(); c.update(began.Sub(usedAt) > lazyTime) {
 				usedAt = time.Now()
+				c.saveMemory()
+				loop.Pause(ctx, min(2*usedAt.Sub(began), burstTime))
 			}
 			if err := c.store.problem(); err == nil {
 				problem = ""
@@ -145,6 +154,14 @@ func (c *Controller) Run(ctx context.Context) error {
 	})
 }
 
+// saveMemory lowers GOGC for the rest of the process, unless the operator has set it.
+func (c *Controller) saveMemory() {
+	if t := c.current.Load(); t != nil && len(t.hostList) >= manyHosts && !c.savesMemory && os.Getenv("GOGC") == "" {
+		c.savesMemory = true
+		debug.SetGCPercent(gcPercent)
+	}
+}
+
 // update uses the latest objects if something that matters has changed, and reports whether it has.
 func (c *Controller) update(lazy bool) bool {
 	changes, last := c.store.takeChanges(), c.current.Load()
@@ -155,6 +172,8 @@ func (c *Controller) update(lazy bool) bool {
 	if !matters && (changes.named == nil || !slices.ContainsFunc(last.wanted, func(name lookup) bool { return changes.named[name] })) {
 		return false
 	}
+	c.writer.turn.Lock()
+	defer c.writer.turn.Unlock()
 	o := c.store.snapshot()
 	if o == nil {
 		if last != nil && needed {
@@ -183,7 +202,7 @@ func (c *Controller) use(o *objects) *translation {
 		in.knownBackends = last.backends
 	}
 	if last != nil {
-		in.knownDialect = last.dialect
+		in.knownDialect, in.lastHosts, in.lastWrites = last.dialect, len(last.hostList), len(last.writes)
 	}
 	t := translate(in)
 	c.names.want(t.externalNames)

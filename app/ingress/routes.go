@@ -205,7 +205,10 @@ func (t *translation) domainOfBackend(from reference, b *parsedBackend, g *gatew
 	if f != nil || !serves {
 		return "", f
 	}
-	o := b.options
+	var o backendOptions
+	if b.options != nil {
+		o = *b.options
+	}
 	o.HTTP2 = from.Kind == "GRPCRoute" || port.AppProtocol == "kubernetes.io/h2c"
 	switch p := t.policyFor(g, key, port.Name); {
 	case p == nil && port.AppProtocol == "kubernetes.io/wss":

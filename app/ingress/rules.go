@@ -34,7 +34,7 @@ type parsedRule struct {
 type parsedBackend struct {
 	reference
 	weight  int
-	options backendOptions
+	options *backendOptions // nil: none
 }
 
 func (b *parsedBackend) isOfFile() bool { return b.Group == fileGroup && b.Kind == "Service" }
@@ -171,8 +171,10 @@ func (p *parsedRule) parseAction(rule *routeRule) (err error) {
 		case b.isOfFile() && (len(rule.BackendRefs) > 1 || len(rule.Filters)+len(ref.Filters) > 0 || p.timeouts != balancer.Timeouts{} || b.weight == 0):
 			return fmt.Errorf("the service %q of the configuration of Jetway has its own settings; expected no other backend, no filters and no timeouts", b.Name)
 		}
-		b.options = backendOptions{RequestHeaders: own.RequestHeaders, ResponseHeaders: own.ResponseHeaders, Sticky: rule.SessionPersistence != nil}
-		b.options.seal()
+		if hasFilters(&own) || rule.SessionPersistence != nil {
+			b.options = &backendOptions{RequestHeaders: own.RequestHeaders, ResponseHeaders: own.ResponseHeaders, Sticky: rule.SessionPersistence != nil}
+			b.options.seal()
+		}
 		p.backends = append(p.backends, b)
 	}
 	return nil

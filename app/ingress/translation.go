@@ -25,17 +25,18 @@ import (
 // input is everything that a translation depends on.
 type input struct {
 	*objects
-	settings     *Settings
-	base         *Base
-	namespace    string           // of Jetway
-	ownIPs       []netip.Addr     // of this host
-	unbound      map[string]error // why listeners could not be opened, by their address
-	now          string
-	placeholder  *tls.Certificate // self-signed; nil: none
-	counts       *balancer.SourceCounts
-	resolved     *addressesOfNames // nil: none
-	knownDialect *dialect
-	findings     map[*metadata][]*fault // all faults by their object; nil: nobody asks
+	settings              *Settings
+	base                  *Base
+	namespace             string           // of Jetway
+	ownIPs                []netip.Addr     // of this host
+	unbound               map[string]error // why listeners could not be opened, by their address
+	now                   string
+	placeholder           *tls.Certificate // self-signed; nil: none
+	counts                *balancer.SourceCounts
+	resolved              *addressesOfNames // nil: none
+	knownDialect          *dialect
+	findings              map[*metadata][]*fault // all faults by their object; nil: nobody asks
+	lastHosts, lastWrites int                    // how many the last translation had
 	// Those of the last translation, unless base or ownIPs have changed.
 	knownBackends map[string]*backend
 }
@@ -55,12 +56,13 @@ type translation struct {
 	dialect       *dialect
 	externalNames []string
 
-	slices   map[string][]*endpointSlice // by Service
-	grants   map[string][]*referenceGrant
-	policies policyIndex
-	claims   map[hostKey]claim
-	parents  map[[3]string]*parent  // by kind, namespace and name
-	shared   []proxy.ListenerConfig // those of the configuration that routes may use
+	slices       map[string][]*endpointSlice // by Service
+	grants       map[string][]*referenceGrant
+	policies     policyIndex
+	claims       map[hostKey]claim
+	parents      map[[3]string]*parent  // by kind, namespace and name
+	shared       []proxy.ListenerConfig // those of the configuration that routes may use
+	hasWildcards bool                   // among the hosts of the Gateway API, other than "*"
 }
 
 // hostKey is a host pattern on a listener.
@@ -88,10 +90,12 @@ type host struct {
 const fallbackPattern = "default backend"
 
 func translate(in input) *translation {
+	const spare = 16
 	routes := len(in.Ingresses) + len(in.HTTPRoutes) + len(in.GRPCRoutes)
-	t := &translation{input: in, hosts: make(map[hostKey]*host, routes*len(in.base.Listeners)), backends: make(map[string]*backend, len(in.knownBackends)),
+	t := &translation{input: in, hosts: make(map[hostKey]*host, in.lastHosts+spare), hostList: make([]*host, 0, in.lastHosts+spare),
+		writes: make([]write, 0, in.lastWrites+spare), backends: make(map[string]*backend, len(in.knownBackends)),
 		certs: proxy.AddedCertificates{ByListener: map[string]certs.Added{}, Sources: map[*tls.Certificate]string{}}, claims: map[hostKey]claim{},
-		wanted: make([]lookup, 0, routes), slices: make(map[string][]*endpointSlice, len(in.Slices)), grants: map[string][]*referenceGrant{}, parents: map[[3]string]*parent{}}
+		wanted: make([]lookup, 0, routes+spare), slices: make(map[string][]*endpointSlice, len(in.Slices)), grants: map[string][]*referenceGrant{}, parents: map[[3]string]*parent{}}
 	for _, s := range t.Slices {
 		key := s.service()
 		t.slices[key] = append(t.slices[key], s)
@@ -110,6 +114,7 @@ func translate(in input) *translation {
 	t.addIngresses()
 	t.addGatewayAPI()
 	t.chooseCertificates()
+	t.hasWildcards = slices.ContainsFunc(t.hostList, func(h *host) bool { return h.ofGateway && strings.HasPrefix(h.pattern, "*.") })
 	for _, h := range t.hostList {
 		h.next = t.next(h)
 	}
@@ -151,7 +156,11 @@ func (t *translation) next(h *host) string {
 		return ""
 	case h.ofGateway:
 		for key.pattern != "*" {
-			key.pattern = certs.WiderPattern(key.pattern)
+			if t.hasWildcards {
+				key.pattern = certs.WiderPattern(key.pattern)
+			} else {
+				key.pattern = "*"
+			}
 			if wider := t.hosts[key]; wider != nil && wider.ofGateway {
 				return key.pattern
 			}

@@ -50,6 +50,7 @@ type writer struct {
 	busy    atomic.Bool           // it is sending
 	changed chan struct{}         // capacity 1
 	problem atomic.Pointer[error] // of the last round; nil: none
+	turn    sync.Mutex            // held during a translation: its routes come first, and it can outdate the writes
 }
 
 func (w *writer) set(list []write) {
@@ -113,7 +114,11 @@ func (w *writer) send(ctx context.Context, client *kubernetes.Client, list *[]wr
 	defer fail(nil)
 	places := make(chan struct{}, writesAtOnce)
 	for i, one := range open {
-		if places <- struct{}{}; ctx.Err() != nil || !w.leads() || i >= writesAtOnce && w.wanted.Load() != list {
+		places <- struct{}{}
+		w.turn.Lock()
+		isOld := w.wanted.Load() != list
+		w.turn.Unlock()
+		if ctx.Err() != nil || !w.leads() || i >= writesAtOnce && isOld {
 			break
 		}
 		all.Go(func() {

@@ -56,7 +56,7 @@ func (c *Chains) Use(r *AddedRule) error {
 		}
 	default:
 		env := &Env{chains: c}
-		made, err := newRule(r.Rule, 0, env)
+		made, err := newRule(&r.Rule, 0, env)
 		if err != nil {
 			return err
 		}

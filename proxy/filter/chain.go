@@ -85,6 +85,7 @@ type Chains struct {
 	byFirstRule map[*Rule]*instance
 	clusters    map[balancer.ClusterID]balancer.Filters
 	noHost      balancer.Filters
+	empty       *Chain // see emptyChain
 }
 
 // Add creates the filters of a cluster. Those of the zero ClusterID are for requests without a host.
@@ -138,6 +139,14 @@ func (c *Chains) newChain(entries []Entry) (*Chain, error) {
 		chain.put(i, f)
 	}
 	return chain, nil
+}
+
+// emptyChain returns the one that all rules without filters share.
+func (c *Chains) emptyChain() *Chain {
+	if c.empty == nil {
+		c.empty, _ = c.newChain(Config{}.Entries()) // only a filter can fail
+	}
+	return c.empty
 }
 
 // instance returns the filter for an entry: that of another cluster, the one in use, or a new one.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"net/url"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
@@ -118,7 +119,7 @@ func (r *Rule) PathPattern() (*pattern.Pattern, error) {
 
 // rule is a Rule in use.
 type rule struct {
-	Rule
+	*Rule
 	id             uint64 // tells it from the other rules of its host, for the cache
 	number         int    // 0: it is an AddedRule
 	protects       bool   // see Rule.keepsOut
@@ -134,7 +135,7 @@ func (list Rules) New(env *Env) (Filter, error) {
 	all := make([]*rule, len(list))
 	for i := range list {
 		var err error
-		if all[i], err = newRule(list[i], i+1, env); err != nil {
+		if all[i], err = newRule(new(list[i]), i+1, env); err != nil {
 			return Filter{}, problem.New(fmt.Sprintf("rule %d: %s", i+1, problem.Of(err).What), problem.Of(err).Want)
 		}
 	}
@@ -147,11 +148,14 @@ func (list Rules) New(env *Env) (Filter, error) {
 	return f, nil
 }
 
-func newRule(settings Rule, number int, env *Env) (r *rule, err error) {
+// newRule keeps the settings, and completes their Route the first time.
+func newRule(settings *Rule, number int, env *Env) (r *rule, err error) {
 	m := &settings.Match
 	r = &rule{Rule: settings, number: number, id: uint64(number), protects: settings.keepsOut(), methods: settings.AllMethods(), prefix: (&url.URL{Path: m.Folder()}).EscapedPath()}
-	r.Route.ID = fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, m.String(), m.Headers, m.Query, m.HeaderRegexes, m.QueryRegexes)))
-	r.Route.Split = r.Route.Portions()
+	if r.Route.ID == "" || number > 0 { // requests can be reading those of an AddedRule
+		r.Route.ID = fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, m.String(), m.Headers, m.Query, m.HeaderRegexes, m.QueryRegexes)))
+		r.Route.Split = r.Route.Portions()
+	}
 	if r.headers, err = newConditions(m.Headers, m.HeaderRegexes); err != nil {
 		return nil, err
 	}
@@ -164,6 +168,10 @@ func newRule(settings Rule, number int, env *Env) (r *rule, err error) {
 			return nil, err
 		}
 		groups = r.regex.Groups()
+	}
+	if reflect.ValueOf(&r.Filters).Elem().IsZero() {
+		r.chain = env.chains.emptyChain()
+		return r, nil
 	}
 	entries := r.Filters.Entries()
 	if err := checkGroups(entries, groups); err != nil {
