@@ -37,6 +37,7 @@ type AddedRule struct {
 	Origin       string         // the object that has made it, for explain
 	Allow, Deny  []netip.Prefix // clients; without Allow, all that Deny does not have
 	Access       []Access       // for clients that these two allow: the first entry that has one decides
+	NoLogin      []netip.Prefix // clients that need not pass the rule's own login
 	Limit        *SourceLimit   // nil: none
 	RedirectPort uint16         // for HTTPS; 0: plain HTTP is served
 	NginxHeaders bool           // members get the headers of ingress-nginx
@@ -55,6 +56,11 @@ func (a *AddedRule) Allows(client netip.Addr) bool {
 	has := func(p netip.Prefix) bool { return p.Contains(client.Unmap().WithZone("")) }
 	first := slices.IndexFunc(a.Access, func(one Access) bool { return !one.Clients.IsValid() || has(one.Clients) })
 	return (len(a.Allow) == 0 || slices.ContainsFunc(a.Allow, has)) && !slices.ContainsFunc(a.Deny, has) && (first < 0 || a.Access[first].Allow)
+}
+
+// NeedsLogin reports whether a client must pass the rule's own login. a can be nil.
+func (a *AddedRule) NeedsLogin(client netip.Addr) bool {
+	return a == nil || !slices.ContainsFunc(a.NoLogin, func(p netip.Prefix) bool { return p.Contains(client.Unmap().WithZone("")) })
 }
 
 // addedHosts has the hosts of each listener, by their pattern without "*" at its beginning.

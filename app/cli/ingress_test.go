@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"testing"
 )
 
@@ -36,6 +37,7 @@ func TestCheckIngress(t *testing.T) {
 	f(object("")+"\n---\n{apiVersion: v1, kind: Service, metadata: {name: web}, spec: {type: ExternalName}}", 1, "way out: set ingress.external_names")
 	f(object("")+settings, 1, "^refused .*block-user-agents")
 	f(object("")+settings, 1, "does not serve the class nginx-public.*problem: .*nginx_config_map names none", "-c", writeConf(t, goodConf+"\ningress: {classes: [nginx]}\n"))
+	f(object("")+strings.Replace(settings, "block-user-agents: bot", "use-proxy-protocol: 'true'", 1), 1, "^same .*problem: .*behind a proxy")
 	f("{apiVersion: extensions/v1beta1, kind: Ingress, metadata: {name: old}}", 1, "^refused .*1.22")
 	f(object("")+"\n---\n{apiVersion: v1, kind: ConfigMap, metadata: {name: ingress-nginx-controller}, data: {hsts: true}}", 1, "cannot read the ConfigMap")
 	f("a: [", 1, "all.yaml.*document 2")

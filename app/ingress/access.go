@@ -24,6 +24,7 @@ type secrets struct {
 	authHeaders                  []string
 	authSnippet                  *snippet // nil: none
 	usersSecret                  string
+	noLogin                      []netip.Prefix // clients that need none
 	usersAreKeys                 bool
 	realm                        string
 	tlsSecret                    string // for connections to the pods
@@ -75,10 +76,11 @@ func (r reader) readAccess() {
 		}
 		r.filters.RequestHeaders = append(r.filters.RequestHeaders, filter.Header{Name: "Authorization"}) // some applications would take it for one of theirs
 	}
-	if hasRanges := r.allow != nil || r.deny != nil; !(hasRanges && r.hasLogin()) && (r.authURL == "" || r.usersSecret == "") {
-		read(r, "satisfy", oneOf("all", "any"))
+	if r.authURL != "" && r.usersSecret != "" || r.hasLogin() && (r.deny != nil || r.dialect == nil) {
+		read(r, "satisfy", oneOf("all")) // Jetway wants all then, which keeps out more
+	} else if read(r, "satisfy", oneOf("all", "any")) == "any" && r.hasLogin() {
+		r.noLogin, r.allow = r.allow, nil
 	}
-	read(r, "satisfy", oneOf("all")) // Jetway always wants all, which keeps out more
 }
 
 // readMemberTLS reads how to connect to pods with HTTPS. As in ingress-nginx, they are not verified by default.

@@ -97,7 +97,7 @@ func (r reader) followDialect(in *ingress) {
 	}
 	d := r.dialect
 	r.order = in.Metadata.CreationTimestamp + " " + string(key)
-	switch hasRanges := r.allow != nil || r.deny != nil || d.blocked != nil || r.location.and(r.server).and(d.location).and(d.server).access != nil; {
+	switch hasRanges := r.allow != nil || r.deny != nil || r.noLogin != nil || d.blocked != nil || r.location.and(r.server).and(d.location).and(d.server).access != nil; {
 	case d.refusal != "":
 		r.refused, r.faults = true, append(r.faults, faultf("Refused", "the Ingress is not served, because %s", d.refusal).remedy("name a copy of the ConfigMap without this in ingress.nginx_config_map"))
 	case d.behindProxy != "" && hasRanges:
@@ -181,7 +181,7 @@ func wayOutFor(name string, why error) string {
 	for _, known := range [][2]string{{"snippet", "keep only headers, expires, allow, deny, return and location there; use annotations or the application for the rest"},
 		{"modsecurity", "put a firewall in front of Jetway, and remove the annotation"}, {"owasp", "put a firewall in front of Jetway, and remove the annotation"},
 		{"passthrough", "give the pods their own Service of the type LoadBalancer, or use backend-protocol: HTTPS"}, {"auth-type", "use auth-type: basic, or auth-url"},
-		{"satisfy", "use one Ingress with the source range and one with the login, on different hosts"}, {"limit-connections", "use limit-rps"},
+		{"satisfy", "use only one login, and no denylist-source-range"}, {"limit-connections", "use limit-rps"},
 		{"custom-headers", "use more_set_headers in configuration-snippet"}, {"auth-proxy-set-headers", "use proxy_set_header in auth-snippet"},
 		{"backend-protocol", "put a web server in front of the pods"}, {"proxy-redirect", "Jetway replaces only the address of the pod in Location; tell the application its public URL"},
 		{"proxy-cookie", "let the application set this in its cookies"}} {

@@ -136,6 +136,7 @@ func TestSnippets(t *testing.T) {
 	}
 	f("configuration", "# why\n more_set_headers 'A: b; c' \"B: $req_id\"; expires 1h30m; proxy_set_header Upgrade $http_upgrade; proxy_buffer_size 8k; gzip on;", "/own", "a")
 	f("configuration", "deny 10.0.0.1; allow 10.0.0.0/8; deny all;", "/own 10.0.0.1", "404", "/own 10.0.0.2", "a", "/OWN 11.0.0.1", "404", "/ 11.0.0.1", "b")
+	f("configuration", `if ($request_uri ~* "\.(js|css)$") { expires 1y; add_header Cache-Control public; }`, "/own", "a")
 	f("configuration", "return 410; return 200;", "/own", "410", "/", "b")
 	f("configuration", "return https://new.test$uri$is_args$args;", "/own", "302")
 	for _, text := range []string{"deny all", "deny 10.0.0.0/33;", "if ($a) { return 403; }", "}", "a { b;", "add_header 'A b;", "more_set_headers -s 404 'A: b';", "proxy_set_header X-User $user;",
@@ -191,6 +192,32 @@ func TestChallenge(t *testing.T) {
 	w.SetBase(&base)
 	w.ingress("own", "ImplementationSpecific "+path+" solver Exact "+challengeFolder+"app a Prefix / a", "whitelist-source-range", office, "rewrite-target", "/x")
 	w.want(path, "solver", "POST "+path, "404", path+"/x", "404", path+"x", "404", challengeFolder+"app", "404", "/ 198.51.100.1", "401")
+}
+
+func TestRangeOrLogin(t *testing.T) {
+	w := newWorld(t)
+	put(t, &w.Secrets, `{"metadata": {"namespace": "ns", "name": "users"}, "data": %s}`, jsonOf(map[string][]byte{"auth": []byte("ann:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=")})())
+	w.ingress("any", "Prefix / a", "auth-type", "basic", "auth-secret", "users", "whitelist-source-range", office, "satisfy", "any")
+	w.ingress("all", "Prefix /all a", "auth-type", "basic", "auth-secret", "users", "whitelist-source-range", office)
+	w.want("/ 198.51.100.1", "a", "/", "401", "/all 198.51.100.1", "401", "/all", "404")
+	if got := string(w.explain("/ 198.51.100.1", [2]string{"Authorization", "Basic forged"}).MemberHeaders); strings.Contains(got, "forged") {
+		t.Errorf("the pod gets\n%s", got)
+	}
+}
+
+// TestUsualLogins has the annotations that the manuals of login services recommend.
+func TestUsualLogins(t *testing.T) {
+	for _, notes := range [][]string{
+		{"auth-url", "http://outpost.auth.svc:9000/auth/nginx", "auth-signin", "https://$host/start?rd=$scheme://$http_host$escaped_request_uri",
+			"auth-response-headers", "Set-Cookie,X-Auth-Username", "auth-snippet", "proxy_set_header X-Forwarded-Host $http_host;"},
+		{"auth-url", "$scheme://$host/oauth2/auth?allowed_groups=a", "auth-signin", "$scheme://$host/oauth2/start?rd=$request_uri", "auth-response-headers", "Authorization", "auth-cache-key", "$cookie_a"},
+		{"auth-url", "http://login.$namespace.svc/verify?rd=$scheme://$http_host$request_uri", "auth-method", "GET", "auth-snippet", "auth_request_set $jwt $upstream_http_x_jwt;"},
+		{"auth-url", "http://login$request_uri", "auth-request-redirect", "$request_uri"},
+	} {
+		w := newWorld(t)
+		w.ingress("own", "Prefix / a", notes...)
+		w.wrote("!Refused")
+	}
 }
 
 func TestSettingsOfNginx(t *testing.T) {

@@ -112,6 +112,9 @@ func (c Check) report(o *objects, namespace string, areSome bool) *Report {
 	for _, note := range t.dialect.notes {
 		r.Notes = append(r.Notes, "For all objects, "+note+".")
 	}
+	if key := t.dialect.behindProxy; key != "" {
+		r.Problems = append(r.Problems, fmt.Sprintf("With %s, ingress-nginx is behind a proxy. Set trusted_proxies or proxy_protocol in the configuration, and check with -c.", key))
+	}
 	others := 0
 	for _, key := range slices.Sorted(maps.Keys(o.Ingresses)) {
 		switch in := o.Ingresses[key]; {

@@ -347,6 +347,7 @@ func (p *parsedIngress) ruleFor(in *ingress, path *parsedPath, s pathState) filt
 	if !path.isOpen {
 		r.Route, r.Filters.BasicAuth, r.Restricted = p.route, s.login, r.Restricted || p.restricts() || path.access != nil
 		added.Allow, added.Deny, added.Access, added.Limit, added.RedirectPort = p.allow, p.deny, path.access, p.limit, s.redirectPort
+		added.NoLogin = p.noLogin
 	}
 	if p.dialect != nil && p.dialect.blocked != nil && !path.isChallenge {
 		added.Deny = slices.Concat(added.Deny, p.dialect.blocked)

@@ -59,7 +59,7 @@ func (s *snippet) read(text string, in block) error {
 	for _, d := range list {
 		var err error
 		switch name := d.words[0]; {
-		case in == inLogin && name != "proxy_set_header" && !tunesNginx(d):
+		case in == inLogin && name != "proxy_set_header" && name != "auth_request_set" && !tunesNginx(d):
 			err = notSupported(d)
 		case in == inServer && name == "location":
 			err = s.addLocation(d)
@@ -89,6 +89,9 @@ func tunesNginx(d directive) bool {
 func (s *snippet) follow(d directive) error {
 	name, args := d.words[0], d.words[1:]
 	switch n := len(args); {
+	case name == "if" && d.block != nil && onlyChangesResponses(d.block):
+		s.ignored = append(s.ignored, "its block if")
+		return nil
 	case d.block != nil, n == 0:
 	case tunesNginx(d):
 		return nil
@@ -117,11 +120,19 @@ func (s *snippet) follow(d directive) error {
 	case name == "default_type" && n == 1:
 		s.contentType = args[0]
 		return nil
-	case strings.HasPrefix(name, "gzip"), strings.HasPrefix(name, "brotli"), strings.HasPrefix(name, "proxy_cache"), name == "charset", name == "etag":
+	case strings.HasPrefix(name, "gzip"), strings.HasPrefix(name, "brotli"), strings.HasPrefix(name, "proxy_cache"), name == "charset", name == "etag",
+		name == "auth_request_set": // a header with its variable is refused
 		s.ignored = append(s.ignored, name)
 		return nil
 	}
 	return notSupported(d)
+}
+
+// onlyChangesResponses reports whether directives add headers to responses, and do nothing else.
+func onlyChangesResponses(list []directive) bool {
+	return !slices.ContainsFunc(list, func(d directive) bool {
+		return d.block != nil || !slices.Contains([]string{"add_header", "more_set_headers", "expires"}, d.words[0]) && !tunesNginx(d)
+	})
 }
 
 // followMore reads the directives of the module headers-more, without its options and wildcards.
@@ -365,7 +376,7 @@ func (r reader) snippet(name string, in block) *snippet {
 	}
 	if s.ignored != nil {
 		r.faults = append(r.faults, faultf("AnnotationIgnored", "the annotation %s%s is followed without %.200s", nginxPrefix, name, strings.Join(slices.Compact(s.ignored), ", ")).
-			remedy("use compress or cache in services.defaults"))
+			remedy("let the application do it, or use compress and cache in services.defaults"))
 	}
 	for _, l := range s.locations {
 		if l.problem != nil {

@@ -72,6 +72,9 @@ func (r *Runner) RunRouted() (reply *Reply) {
 			if f.isLogin && r.login.refusal != nil {
 				break
 			}
+			if f.isLogin && r.rule != nil && f != r.chain.filters[i] && !r.rule.Route.Added.NeedsLogin(r.Client) {
+				continue
+			}
 			reply = r.ask(i, f.Routed)
 		}
 	}
