@@ -140,7 +140,7 @@ func TestSnippets(t *testing.T) {
 	f("configuration", "return 410; return 200;", "/own", "410", "/", "b")
 	f("configuration", "return https://new.test$uri$is_args$args;", "/own", "302")
 	for _, text := range []string{"deny all", "deny 10.0.0.0/33;", "if ($a) { return 403; }", "}", "a { b;", "add_header 'A b;", "more_set_headers -s 404 'A: b';", "proxy_set_header X-User $user;",
-		"return 200 $a;", "return 302 https://$http_evil/;", "expires soon;", "add_header Content-Length 1;", "proxy_set_header 'A\\r\\nB' c;", ";", strings.Repeat("a {", 10000)} {
+		"return 200 $a;", "return 302 https://$http_evil/;", "expires soon;", "add_header Content-Length 1;", "proxy_set_header 'A\\r\\nB' c;", ";", strings.Repeat("a {", 1000), strings.Repeat("expires 1h;", 2000)} {
 		f("configuration", text, "/own", "500", "/", "b")
 	}
 	f("server", "location = /robots.txt { default_type text/plain; return 200 'User-agent: *\\n'; }", "/robots.txt", "200", "/robots.txt/x", "b", "/own", "a")

@@ -121,21 +121,23 @@ func withPlaceholders(text string, isURL bool) (string, error) {
 	if isURL {
 		known["escaped_request_uri"], known["is_args$args"], known["is_args$query_string"] = "escaped_uri", "search", "search"
 	}
-	result, end := "", 0
+	var result strings.Builder
+	end := 0
 	for _, at := range regexp.MustCompile(`\$is_args\$(args|query_string)\b|\$[1-9]|\$\{\w+\}|\$\w*`).FindAllStringIndex(text, -1) {
-		result, end = result+literal(text[end:at[0]]), at[1]
+		result.WriteString(literal(text[end:at[0]]))
+		end = at[1]
 		name := strings.Trim(text[at[0]+1:end], "{}")
 		header, isHeader := strings.CutPrefix(name, "http_")
 		switch {
 		case known[name] != "":
-			result += "{" + known[name] + "}"
+			result.WriteString("{" + known[name] + "}")
 		case isURL && len(name) == 1 && name >= "1" && name <= "9":
-			result += "$" + name
+			result.WriteString("$" + name)
 		case isHeader && !isURL && header != "":
-			result += "{header_" + header + "}"
+			result.WriteString("{header_" + header + "}")
 		default:
 			return "", fmt.Errorf("the variable %.40q is not supported", "$"+name)
 		}
 	}
-	return result + literal(text[end:]), nil
+	return result.String() + literal(text[end:]), nil
 }

@@ -44,8 +44,8 @@ const (
 	inLogin
 )
 
-// locationsMax limits the cost of one snippet, which each host of its Ingress has again.
-const locationsMax = 200
+// snippetSizeMax limits the cost of one snippet, which each path of its Ingress has again.
+const snippetSizeMax = 16 << 10
 
 // guardsHost reports whether directives for a whole host can keep clients out.
 func guardsHost(text string) bool {
@@ -54,6 +54,10 @@ func guardsHost(text string) bool {
 
 // read adds the directives of a text. The error is about the first one that Jetway cannot follow.
 func (s *snippet) read(text string, in block) error {
+	if len(text) > snippetSizeMax {
+		s.guardsHost = guardsHost(text)
+		return fmt.Errorf("it has more than %d KiB", snippetSizeMax>>10)
+	}
 	list, _, first := parseDirectives(text, 0)
 	s.guardsHost = first != nil && guardsHost(text)
 	for _, d := range list {
@@ -250,7 +254,7 @@ func isRedirect(status int) bool { return slices.Contains([]int{301, 302, 303, 3
 // addLocation returns an error only if it cannot tell which requests the block has.
 func (s *snippet) addLocation(d directive) error {
 	parts := regexp.MustCompile(`^(?s)(=|\^~|~\*|~|) ?(.+)$`).FindStringSubmatch(strings.Join(d.words[1:], " "))
-	if parts == nil || d.block == nil || len(s.locations) == locationsMax {
+	if parts == nil || d.block == nil {
 		return notSupported(d)
 	}
 	l := location{modifier: parts[1], path: parts[2]}
