@@ -115,7 +115,7 @@ func changedHosts(last, t *translation, chains *filter.Chains) (changed []balanc
 // oldestRulesFirst lets the oldest object win among equal rules, whatever its kind is.
 func oldestRulesFirst(rules []*rule) []*filter.AddedRule {
 	rules = slices.Clone(rules)
-	slices.SortStableFunc(rules, func(a, b *rule) int { return strings.Compare(a.owner.CreationTimestamp, b.owner.CreationTimestamp) })
+	slices.SortStableFunc(rules, func(a, b *rule) int { return strings.Compare(a.created, b.created) })
 	list := make([]*filter.AddedRule, len(rules))
 	for i, r := range rules {
 		list[i] = &r.AddedRule

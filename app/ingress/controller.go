@@ -15,6 +15,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+	"weak"
 
 	"github.com/rs/zerolog"
 
@@ -242,7 +243,7 @@ func (c *Controller) logNews(last, t *translation) {
 
 // keepSaved saves the objects in use at intervals, and when ctx ends.
 func (c *Controller) keepSaved(ctx context.Context) {
-	var last *translation
+	var last weak.Pointer[translation]
 	var lastAt, rightAt time.Time
 	failed := false
 	for running := c.StateDir != ""; running; {
@@ -251,12 +252,12 @@ func (c *Controller) keepSaved(ctx context.Context) {
 			rightAt = time.Now().Truncate(time.Hour)
 		}
 		t := c.current.Load()
-		if t == nil || !c.listed.Load() || t == last && rightAt.Equal(lastAt) || !c.OwnsDisk() {
+		if t == nil || !c.listed.Load() || t == last.Value() && rightAt.Equal(lastAt) || !c.OwnsDisk() {
 			continue
 		}
 		err := save(c.StateDir, t.inUse(), rightAt)
 		if err == nil {
-			last, lastAt = t, rightAt
+			last, lastAt = weak.Make(t), rightAt
 		} else if !failed {
 			c.Log.Warn().Err(err).Msg("cannot save the routes of Kubernetes; if Jetway restarts while the API server is down, it has none")
 		}

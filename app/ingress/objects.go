@@ -28,9 +28,9 @@ type objects struct {
 	Slices         map[string]*endpointSlice
 	Secrets        map[string]*secret
 	ConfigMaps     map[string]*configMap
-	NginxSettings  map[string]*settingsMap `json:",omitempty"` // all ConfigMaps in the namespace of that of ingress-nginx
-	Pods           map[string]*pod         `json:",omitempty"` // of Jetway
-	Nodes          map[string]*node        `json:",omitempty"`
+	NginxSettings  map[string]*settingsMap // all ConfigMaps in the namespace of that of ingress-nginx
+	Pods           map[string]*pod         // of Jetway
+	Nodes          map[string]*node
 }
 
 // object is a pointer to any of these types.

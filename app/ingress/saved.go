@@ -1,11 +1,15 @@
 package ingress
 
 import (
+	"bufio"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io/fs"
 	"maps"
+	"os"
 	"path/filepath"
+	"reflect"
 	"time"
 
 	"jetway/internal/files"
@@ -44,12 +48,28 @@ func only[T object](wanted map[lookup]bool, kind string, all map[string]T) map[s
 	return all
 }
 
+// save writes one object after the other, because the whole text would be a peak of memory.
 func save(dir string, o *objects, at time.Time) error {
-	text, err := json.Marshal(saved{1, at, o})
-	if err != nil {
-		return err
-	}
-	return files.ReplaceText(filepath.Join(dir, savedFile), 0o600, time.Time{}, string(text))
+	return files.Replace(filepath.Join(dir, savedFile), 0o600, time.Time{}, func(f *os.File) error {
+		w := bufio.NewWriter(f) // it keeps its first error
+		encoder, beforeKind := json.NewEncoder(w), ""
+		fmt.Fprintf(w, `{"version":1,"at":%s,"objects":{`, jsonOf(at)())
+		for kind, all := range reflect.ValueOf(o).Elem().Fields() {
+			fmt.Fprintf(w, `%s"%s":{`, beforeKind, kind.Name)
+			before := ""
+			for key, one := range all.Seq2() {
+				fmt.Fprintf(w, "%s%s:", before, jsonOf(key.String())())
+				if err := encoder.Encode(one.Interface()); err != nil {
+					return err
+				}
+				before = ","
+			}
+			w.WriteString("}")
+			beforeKind = ","
+		}
+		w.WriteString("}}")
+		return w.Flush()
+	})
 }
 
 // restore returns the saved objects; nil: there are none.

@@ -71,10 +71,12 @@ type hostKey struct{ listener, pattern string }
 // rule is a rule of an object. A translation takes it over from the last one if it is the same, which saves most of the time.
 type rule struct {
 	filter.AddedRule
-	owner *metadata
+	created string // of its object, which it must not keep: each new status replaces that
 }
 
-func ruleOf(owner *metadata, r filter.Rule) *rule { return &rule{filter.AddedRule{Rule: r}, owner} }
+func ruleOf(owner *metadata, r filter.Rule) *rule {
+	return &rule{filter.AddedRule{Rule: r}, owner.CreationTimestamp}
+}
 
 // host has the rules of all objects for a hostKey.
 type host struct {

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	writesAtOnce = 4
+	writesAtOnce = 2 // more would keep the API server from sending changes
 	writeTimeout = 10 * time.Second
 	writeRetry   = 2 * time.Second // also how soon a new leader begins
 	refusedRetry = time.Minute
