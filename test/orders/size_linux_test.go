@@ -46,7 +46,12 @@ func BenchmarkSize(b *testing.B) {
 			without := atRest()
 			first.Stop()
 			perRecord := suspendAll(b, filepath.Join(first.state(), "store"), n)
-			start := seconds(func() { first.restart(b) })
+			var starts []float64
+			for range 5 {
+				first.Stop()
+				starts = append(starts, seconds(func() { first.restart(b) }))
+			}
+			slices.Sort(starts)
 			resident := atRest() - without
 			os.RemoveAll(second.state())
 			join := seconds(func() { awaitLast(second) })
@@ -68,7 +73,8 @@ func BenchmarkSize(b *testing.B) {
 			b.ReportMetric((bytesWritten(b, first)-written)/float64(len(times)), "disk-B/order")
 			b.ReportMetric(perRecord, "heap-B/record")
 			b.ReportMetric(float64(resident)/float64(n), "resident-B/record")
-			b.ReportMetric(start, "s/start")
+			b.ReportMetric(starts[2], "s/median-start")
+			b.ReportMetric(starts[4], "s/slowest-start")
 			b.ReportMetric(join, "s/new-peer")
 		})
 	}
