@@ -236,7 +236,8 @@ func (cl *client) peerAdmins(ctx context.Context) (addresses []string, err error
 	self := slices.IndexFunc(list.Listed, func(b order.Listed) bool { return b.Self })
 	for _, b := range list.Listed {
 		if !b.Connected && !b.Self && self >= 0 && (b.Site == list.Listed[self].Site || b.Site == "") {
-			return nil, fmt.Errorf("peer %q is %w, so its configuration cannot change; wait for it, or name all other load balancers with --also", b.Name, errNotConnected)
+			return nil, fmt.Errorf("peer %q is %w, so its configuration cannot change; wait for it, or name all other load balancers with --also; "+
+				"if it is gone for good, run \"jetway peers forget %s\"", b.Name, errNotConnected, b.Node)
 		}
 	}
 	return addresses, nil

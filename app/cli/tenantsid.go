@@ -39,7 +39,7 @@ func uniqueID(c *cobra.Command, f *tenant.CSVFile, name string, wanted tenant.ID
 		switch status, body, err := cl.request(c.Context(), http.MethodPost, orderPath(name, "id", q), nil); {
 		case err != nil:
 		case status == http.StatusOK && json.Unmarshal(body, &v) == nil:
-			if wanted != 0 && len(v.Notes) > 0 {
+			if len(v.Notes) > 0 {
 				fmt.Fprintf(c.ErrOrStderr(), "another load balancer could give out the same ID, because %s (warning)\n", printable(v.Notes[0]))
 			}
 			return tenant.ID(v.ID), nil

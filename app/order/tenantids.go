@@ -50,7 +50,7 @@ func tenantIDs() Kind {
 				})
 				return json.Marshal(v)
 			})
-			return store.Kind{Name: tenantIDKind}
+			return store.Kind{Name: tenantIDKind, DecidesWithoutEarlier: true}
 		},
 		Ops: []*Op{Post("/tenants/{tenant}/id", "get an ID for a new tenant of a file, which no other load balancer gives out", giveID)},
 	}
@@ -73,7 +73,7 @@ func giveID(c *Call, in *struct {
 			return nil, conflict(fmt.Errorf("at %s, tenant %s has the ID %d", a.Name, v.Owner, in.ID))
 		}
 	}
-	id, err := in.ID, round.Err()
+	id, err := in.ID, c.Store.WithoutEarlier(round).Err()
 	claim := func(old store.Record) (string, error) {
 		switch {
 		case old.Key != "" && in.ID == 0:
@@ -88,6 +88,9 @@ func giveID(c *Call, in *struct {
 			id = c.freeID(max(in.Above, highestID(t)) + rand.Int64N(int64(try/3+1)))
 		}
 		if err = t.Decide(c, strconv.FormatInt(id, 10), c.By, claim); err == nil {
+			if len(round.Silent) > 0 { // of an earlier release
+				c.Note(round.Err().Error())
+			}
 			return &TenantID{ID: id}, nil
 		}
 	}
@@ -95,10 +98,15 @@ func giveID(c *Call, in *struct {
 	if !isSilent {
 		return nil, conflict(err)
 	}
-	c.Note(err.Error())
+	silence := err
+	if in.ID != 0 || c.ownDigit() < 0 {
+		c.Note(silence.Error())
+	}
 	t.Update(false, func() (_ []store.Record, _ error) { // if it is not saved, the file still has the ID
 		if err = nil; in.ID == 0 {
-			id, err = c.idAlone(in.Above)
+			if id, err = c.idAlone(in.Above); err != nil {
+				err = fmt.Errorf("%w; %w", err, silence)
+			}
 		}
 		key := strconv.FormatInt(id, 10)
 		if err == nil {
@@ -187,7 +195,7 @@ func (e *Env) ownDigit() int64 {
 
 func idDigits() Kind {
 	return Kind{
-		Records: func(*Env) store.Kind { return store.Kind{Name: idDigitKind} },
+		Records: func(*Env) store.Kind { return store.Kind{Name: idDigitKind, DecidesWithoutEarlier: true} },
 		Tidy: func(ctx context.Context, e *Env) {
 			if !e.HasTenantsFile() || e.ownDigit() >= 0 || e.HasEarlierPeer() {
 				return

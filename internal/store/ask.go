@@ -241,6 +241,15 @@ func (r Round) Unsaved() Round {
 	return next
 }
 
+// WithoutEarlier takes those out of Silent that had no store when they were last seen.
+func (s *Store) WithoutEarlier(r Round) Round {
+	r.Silent = slices.DeleteFunc(slices.Clone(r.Silent), func(a Answer) bool {
+		b, isKnown := s.Balancer(a.Node)
+		return a.IsEarlier || isKnown && b.Folder == ""
+	})
+	return r
+}
+
 // Silence describes the load balancers that have not answered.
 func (r Round) Silence() string {
 	var parts []string

@@ -186,6 +186,9 @@ func (t *Table) Decide(ctx context.Context, key, by string, choose func(old Reco
 				r.Silent = append(r.Silent, a)
 			}
 		}
+		if t.DecidesWithoutEarlier {
+			r = t.store.WithoutEarlier(r)
+		}
 		return r.Err()
 	}
 	if err := askAll(); err != nil {

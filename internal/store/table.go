@@ -20,6 +20,8 @@ type Kind struct {
 	Lifetime time.Duration
 	// GoesFirst sends its few records with each part of a copy, because others make sense only with them.
 	GoesFirst bool
+	// DecidesWithoutEarlier lets Decide pass over load balancers that have no store, because they never decide this.
+	DecidesWithoutEarlier bool
 	// Merge replaces rule 1. Its result must not depend on the order of records, or on repeats.
 	Merge func(a, b Record) Record
 	// Alias returns a second name of a record, for WithAlias. It must not allocate.

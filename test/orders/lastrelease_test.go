@@ -101,3 +101,15 @@ func TestLastRelease(t *testing.T) {
 		x.await(x.a)
 	})
 }
+
+// TestIDsBesideLastRelease: two new peers give out IDs while a third one is not upgraded yet.
+func TestIDsBesideLastRelease(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	f := newFleet(t, "eu", "eu", "eu")
+	_, f.all[2].program = harness.LastRelease(t)
+	f.start()
+	if a, b := f.all[0].newID("one"), f.all[1].newID("two"); a == 0 || b == 0 || a == b {
+		t.Errorf("the IDs are %d and %d", a, b)
+	}
+}
