@@ -80,13 +80,26 @@ func (r *request) splitOwnURL(url []byte) (origin, path []byte, ok bool) {
 
 // clientPath returns a path of the member, which can have a query, as the client must have it.
 func (r *request) clientPath(path []byte, ofCookie bool) []byte {
-	if old, new, ok := r.filters.Prefixes(); ok && !r.leadsToNeighbour(path, new) {
+	if old, new, ok := r.filters.Prefixes(); ok && (r.isInFolderOfRequest(path, old, new, ofCookie) || !r.leadsToNeighbour(path, new)) {
 		path = replaceParent(path, new, old, ofCookie)
 	}
 	if own := r.ownPath(); own != "" {
 		path = replaceParent(path, own, "", ofCookie)
 	}
 	return path
+}
+
+// isInFolderOfRequest reports whether a path of the member begins with the same name as the one that it has got. Then it is the
+// application's own, although a neighbour has that name too. But a redirect to the very same path is meant for the neighbour.
+func (r *request) isInFolderOfRequest(target []byte, old, new string, ofCookie bool) bool {
+	if i := bytes.IndexAny(target, "?#"); i >= 0 {
+		target = target[:i]
+	}
+	path, isOwn := bytes.CutPrefix(target, []byte(new+"/"))
+	asked, isBelow := bytes.CutPrefix(r.routing.Path, []byte(old+"/"))
+	folder, _, _ := bytes.Cut(path, []byte("/"))
+	askedFolder, _, _ := bytes.Cut(asked, []byte("/"))
+	return isOwn && isBelow && len(folder) > 0 && bytes.Equal(folder, askedFolder) && (ofCookie || !bytes.Equal(path, asked))
 }
 
 // replaceParent replaces parent at the beginning of a path with prefix.

@@ -164,6 +164,9 @@ func compareRules(old, next *config.RuleAccess, keys []string, didProve bool) (l
 		}
 	}
 	for _, k := range without(next.Openings, old.Openings) {
+		if k.Key == "respond" && !slices.ContainsFunc(old.Guards, func(g config.RuleKey) bool { return g.Key == k.Key }) { // nothing was refused before
+			continue
+		}
 		losses = append(losses, fmt.Sprintf(ruleOpened, k.Rule, k.Key))
 	}
 	for _, k := range without(next.Proofs, old.Proofs) {

@@ -48,6 +48,7 @@ services: {app: {hosts: ["*.a.test"], `+strings.ReplaceAll(keys, "URL", `"http:/
 	f(inner+"]", inner+", {path_prefix: /all, url_rewrite: {replace_prefix_match: /}}]", "members now get /v1/admin without forward_auth, for *.a.test/all/v1/admin")
 	f("rules: [{query_params: {p: a}, forward_auth: URL}]", "rules: [{query_params: {p: b}, forward_auth: URL}]", "of the rule for query_params p no longer")
 	f("rules: ["+admin+"]", "rules: ["+admin+", {path: /b}]")
+	f("rules: [{path_prefix: /a}]", "rules: [{path_regex: git, respond: 404}, {path_prefix: /a}]")
 	f("forward_auth: URL", none, "d/worker: forward_auth no longer keeps clients out")
 	f("rules: ["+admin+"]", "forward_auth: URL")
 	f("rules: ["+admin+"]", none, "the forward_auth of the rule for path_prefix /admin no longer")
