@@ -9,6 +9,7 @@ import (
 	"context"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"jetway/app/order"
 	"jetway/app/release"
@@ -38,13 +39,15 @@ type Bridge struct {
 	knownMoves replica.Reports[map[string]bool]
 	once       sync.Once
 	isActive   atomic.Bool
+	began      time.Time
+	delivered  sync.Map // its keys are of type delivery
 }
 
 const ordersState = "tenant_orders"
 
 // New connects a Bridge. Call it before the store is loaded.
 func New(o Options) *Bridge {
-	b := &Bridge{Options: o, mirrors: map[string]*mirror{}}
+	b := &Bridge{Options: o, mirrors: map[string]*mirror{}, began: time.Now()}
 	b.book.bridge = b
 	o.Mesh.ShareWithEarlier(ordersState, &b.book)
 	o.Mesh.ShareWithEarlier("known_moves", &b.knownMoves)

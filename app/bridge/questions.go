@@ -11,8 +11,6 @@ import (
 	"jetway/app/standby"
 	"jetway/internal/loop"
 	"jetway/internal/store"
-	"jetway/proxy/cache"
-	"jetway/tenant"
 	"jetway/tenant/orders"
 )
 
@@ -182,12 +180,6 @@ type SiteMessage struct {
 	Records  []*orders.Record `json:"records,omitempty"`
 }
 
-// notice is an order that is sent once.
-type notice struct {
-	Purge  *cache.Purge `json:"purge,omitempty"`
-	Revoke string       `json:"revoke,omitempty"` // the hash of an API key
-}
-
 // Sum returns the checksum for a SiteMessage, with which an earlier release need not send its records.
 func (b *Bridge) Sum() (sum uint64) {
 	if b.isActive.Load() {
@@ -197,20 +189,10 @@ func (b *Bridge) Sum() (sum uint64) {
 }
 
 func (b *Bridge) askSite(ctx context.Context, c store.Contact, q *question, about store.Subject) ([]store.Answer, error) {
-	m := &SiteMessage{Question: q}
+	m := &SiteMessage{Question: q, Notice: noticeOf(about)}
 	m.Sum, _ = b.book.Digest(0)
-	switch about.Kind {
-	case order.Revocations:
-		hash, _ := order.RevocationOf(store.Record{Key: about.Key})
-		m.Notice = &notice{Revoke: hash.String()}
-	case order.Purges:
-		m.Notice = &notice{Purge: new(cache.Purge)}
-		json.Unmarshal([]byte(about.Key), m.Notice.Purge) // this process has written it
-	}
 	reply, err := b.CallSite(ctx, c.Address, m)
 	switch {
-	case err != nil && m.Notice != nil:
-		return nil, errors.New(err.Error() + ", and it has an older version of Jetway, so repeat the command later")
 	case err != nil:
 		return nil, err
 	case q != nil && len(reply.Answers) == 0, m.Notice != nil && reply.Notice == nil:
@@ -224,6 +206,7 @@ func (b *Bridge) askSite(ctx context.Context, c store.Contact, q *question, abou
 			return nil, err
 		}
 	}
+	b.sendMissedNotices(ctx, c.Address, about)
 	name := reply.Node[:max(strings.LastIndexByte(reply.Node, '-'), 0)]
 	return []store.Answer{{Name: name, Node: reply.Node, Site: c.Site, IsEarlier: true, Joined: true}}, nil
 }
@@ -260,22 +243,4 @@ func (b *Bridge) askPeers(ctx context.Context, q *question) (list []answer) {
 		list = append(list, a)
 	}
 	return list
-}
-
-// takeNotice returns the notice as a confirmation; nil: it is invalid.
-func (b *Bridge) takeNotice(ctx context.Context, n *notice) *notice {
-	hash, isKey := tenant.ParseKeyHash(n.Revoke)
-	t, r := b.table(order.Revocations), order.Revocation(hash, time.Now())
-	if n.Purge != nil {
-		key, _ := json.Marshal(n.Purge) // it has only texts
-		t, r = b.table(order.Purges), store.Record{Key: string(key)}
-	} else if !isKey {
-		return nil
-	}
-	r.Number = max(time.Now().UnixMilli(), t.Get(r.Key).Number+1)
-	t.Take(store.OtherSite, r)
-	ctx, cancel := context.WithTimeout(ctx, relayTimeout)
-	defer cancel()
-	b.Orders.Store.Ask(ctx, store.Question{Reach: store.OneSite}) // the earlier release only asks whether it has arrived
-	return n
 }

@@ -66,6 +66,20 @@ func TestLastRelease(t *testing.T) {
 			x.holds(x.all...)
 		})
 	}
+	t.Run("site that is away", func(t *testing.T) {
+		x := begin(t, "eu", "us")
+		x.holds(x.a) // which fills its cache
+		x.cut(harness.Closed, x.a, x.b)
+		x.page.Add(1)
+		x.last["keys"]++
+		for _, path := range []string{"/cache/purge?all=true", "/api-keys/" + hashOfKey(1) + "/revoke"} {
+			if r := x.b.post(path); r.status != 200 || len(r.Lacking) != 1 {
+				t.Errorf("%s: %d %s", path, r.status, r.text)
+			}
+		}
+		x.heal()
+		x.await(x.a)
+	})
 	t.Run("upgrade in place, and back", func(t *testing.T) {
 		x := begin(t, "eu")
 		for _, program := range []string{harness.Binary(t), last, harness.Binary(t)} {
