@@ -67,7 +67,9 @@ func TestLaterOrderBeatsWhatFollowsFromAnEarlierOne(t *testing.T) {
 func TestSlowClockLosesNoOrder(t *testing.T) {
 	scene(t, true, setUp, func(t *testing.T, w *storetest.World, a, b *storetest.Host) {
 		w.Lock()
+		w.Lock()
 		b.Skew = -time.Hour
+		w.Unlock()
 		w.Unlock()
 		w.Isolate(b)
 		put(t, a, "first")
@@ -180,7 +182,9 @@ func TestOnlyThoseLeaveThatNobodyHasConfigured(t *testing.T) {
 			heir := b.Process.Store.Stop(t.Context(), func(context.Context, string) error { return nil })
 			w.Crash(b)
 			if !configured {
+				w.Lock()
 				w.Hosts = w.Hosts[:1]
+				w.Unlock()
 			}
 			r := a.Process.Store.Ask(t.Context(), store.Question{})
 			if (heir == "") != configured || slices.Contains(r.Lacking(), "b") != configured || of(a.Process).orders.Get("k").Key == "" {
