@@ -67,9 +67,7 @@ func TestLaterOrderBeatsWhatFollowsFromAnEarlierOne(t *testing.T) {
 func TestSlowClockLosesNoOrder(t *testing.T) {
 	scene(t, true, setUp, func(t *testing.T, w *storetest.World, a, b *storetest.Host) {
 		w.Lock()
-		w.Lock()
 		b.Skew = -time.Hour
-		w.Unlock()
 		w.Unlock()
 		w.Isolate(b)
 		put(t, a, "first")
