@@ -100,8 +100,8 @@ func (r reader) readMemberTLS() {
 	}
 }
 
-// addForwardAuth adds the filter that asks auth-url, for a host.
-func (s *secrets) addForwardAuth(f *filter.Config, in *ingress, host string, v variables) error {
+// addForwardAuth adds the filter that asks auth-url, for a host. For input, see snippet.
+func (s *secrets) addForwardAuth(f *filter.Config, in *ingress, host string, v variables, input filter.RequestHeaders) error {
 	if s.authURL == "" {
 		return nil
 	}
@@ -109,7 +109,10 @@ func (s *secrets) addForwardAuth(f *filter.Config, in *ingress, host string, v v
 		return regexp.MustCompile(pattern).ReplaceAllLiteralString(text, with)
 	}
 	signIn := replace(v.replaceIn(s.signIn), `=((\$scheme|https?)://`+hostVariable+`)?\$(escaped_)?request_uri\b`, "={url}")
-	a := &filter.ForwardAuth{URL: v.replaceIn(s.authURL), Headers: s.authHeaders, Timeout: 5 * time.Second, Sent: s.authSnippet.and(nil).requestHeaders(v)}
+	sent := &snippet{request: slices.DeleteFunc(slices.Clone(input), func(h filter.Header) bool { // ingress-nginx sets these for the login
+		return slices.Contains(strings.Fields("x-original-url x-original-method x-real-ip x-forwarded-for x-auth-request-redirect x-request-id"), strings.ToLower(h.Name))
+	})}
+	a := &filter.ForwardAuth{URL: v.replaceIn(s.authURL), Headers: s.authHeaders, Timeout: 5 * time.Second, Sent: sent.and(s.authSnippet).requestHeaders(v)}
 	if rest, ok := strings.CutPrefix(a.URL, "$scheme://"); ok && len(in.Spec.TLS) > 0 {
 		a.URL = "https://" + rest
 	} else if ok {
@@ -138,6 +141,19 @@ func (s *secrets) addForwardAuth(f *filter.Config, in *ingress, host string, v v
 		return errors.New("auth-url or auth-signin is no URL, or has a variable by which clients could choose its host")
 	}
 	f.ForwardAuth = a
+	return nil
+}
+
+// checkInput returns an error if something would read the client's value of a header that a location has changed.
+func (s *secrets) checkInput(own *snippet) error {
+	for _, h := range own.input {
+		name := "http_" + strings.ReplaceAll(strings.ToLower(h.Name), "-", "_")
+		variable := regexp.MustCompile(`(?i)\$\{?` + regexp.QuoteMeta(name) + `\b`)
+		reads := func(other filter.Header) bool { return other != h && variable.MatchString(other.Value) }
+		if name == "http_authorization" && s.usersSecret != "" || slices.ContainsFunc(own.and(s.authSnippet).request, reads) {
+			return fmt.Errorf("a snippet changes the header %s before a login or another header reads it", h.Name)
+		}
+	}
 	return nil
 }
 

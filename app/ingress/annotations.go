@@ -30,7 +30,8 @@ type parsedIngress struct {
 	faults  []*fault
 	refused bool // it wants to restrict access in a way that Jetway cannot
 
-	closesHosts bool // for all their paths
+	closesHosts  bool // for all their paths
+	serverGuards bool // its server-snippet keeps clients from some paths
 
 	regex, useRegex, plainHTTP, forceHTTPS, fromWWW bool
 	aliases                                         []string
@@ -61,6 +62,11 @@ func (p *parsedIngress) restricts() bool {
 	return p.allow != nil || p.deny != nil || p.hasLogin() || p.location != nil && p.location.access != nil
 }
 
+// guardsPaths reports whether some requests for its paths must not reach the pods of a wider one.
+func (p *parsedIngress) guardsPaths() bool {
+	return p.refused || p.restricts() || p.location != nil && p.location.status != 0
+}
+
 var errNotSupported = errors.New("it is not supported")
 
 func parseIngress(in *ingress, d *dialect) *parsedIngress {
@@ -77,6 +83,9 @@ func parseIngress(in *ingress, d *dialect) *parsedIngress {
 		r.readSnippets()
 		r.options.seal()
 	}
+	if len(in.Spec.Rules) == 0 {
+		r.refuseHostGuards()
+	}
 	if r.canary != nil {
 		r.canary.name = in.Key()
 	}
@@ -89,6 +98,20 @@ func parseIngress(in *ingress, d *dialect) *parsedIngress {
 	return r.parsedIngress
 }
 
+// refuseHostGuards is for an Ingress without rules. Its default backend gets the requests of hosts that belong to others.
+func (r reader) refuseHostGuards() {
+	why := errors.New("it needs a rule with a host")
+	if r.clientAuth != nil {
+		r.refuse(nginxPrefix+"auth-tls-secret", why)
+	}
+	if r.server != nil && r.server.locations != nil {
+		r.refuse(nginxPrefix+"server-snippet", why)
+	}
+	if r.refused {
+		r.server = nil
+	}
+}
+
 // followDialect adds what ingress-nginx and its ConfigMap mean for an Ingress.
 func (r reader) followDialect(in *ingress) {
 	key := []byte(in.Key() + "\x00")
@@ -97,6 +120,14 @@ func (r reader) followDialect(in *ingress) {
 	}
 	d := r.dialect
 	r.order = in.Metadata.CreationTimestamp + " " + string(key)
+	for _, name := range d.forbidden {
+		why := errors.New("the ConfigMap has allow-snippet-annotations: false")
+		if text := in.Metadata.Annotations[name]; guardsHost(text) {
+			r.refuse(name, why)
+		} else if text != "" {
+			r.faults = append(r.faults, faultf("AnnotationIgnored", "the annotation %s is ignored: %v", name, why).remedy("remove the annotation, or allow snippets"))
+		}
+	}
 	switch hasRanges := r.allow != nil || r.deny != nil || r.noLogin != nil || d.blocked != nil || r.location.and(r.server).and(d.location).and(d.server).access != nil; {
 	case d.refusal != "":
 		r.refused, r.faults = true, append(r.faults, faultf("Refused", "the Ingress is not served, because %s", d.refusal).remedy("name a copy of the ConfigMap without this in ingress.nginx_config_map"))

@@ -203,7 +203,7 @@ func (c *Controller) use(o *objects) *translation {
 		in.knownBackends = last.backends
 	}
 	if last != nil {
-		in.knownDialect, in.lastHosts, in.lastWrites = last.dialect, len(last.hostList), len(last.writes)
+		in.knownDialect, in.knownInternal, in.lastHosts, in.lastWrites = last.dialect, last.internal, len(last.hostList), len(last.writes)
 	}
 	t := translate(in)
 	c.names.want(t.externalNames)

@@ -27,6 +27,7 @@ const (
 type dialect struct {
 	defaults, login  map[string]string // annotations for objects that have none with this name, and for those without auth-url
 	blocked          []netip.Prefix
+	forbidden        []string // annotations that objects must not use
 	location, server *snippet
 	behindProxy      string   // the key that says so, if Jetway does not know it; empty: none
 	refusal          string   // why no object is served; empty: they are
@@ -110,6 +111,10 @@ func (d *dialect) readKey(t *translation, key, text string) (err error) {
 	case "global-auth-url", "global-auth-method", "global-auth-signin", "global-auth-signin-redirect-param", "global-auth-response-headers",
 		"global-auth-request-redirect", "global-auth-snippet", "global-auth-cache-key", "global-auth-cache-duration", "global-auth-always-set-cookie":
 		d.login[nginxPrefix+strings.TrimPrefix(key, "global-")] = text
+	case "allow-snippet-annotations":
+		if !isOn(text) {
+			d.forbidden = []string{nginxPrefix + "auth-snippet", nginxPrefix + "configuration-snippet", nginxPrefix + "server-snippet"}
+		}
 	case "block-cidrs":
 		d.blocked, err = listOf(network)(text)
 	case "hide-headers":
@@ -154,7 +159,7 @@ func (d *dialect) readKey(t *translation, key, text string) (err error) {
 // annotationsOf returns those of an object, with the defaults. d can be nil.
 func (d *dialect) annotationsOf(in *ingress) map[string]string {
 	own := in.Metadata.Annotations
-	if d == nil || len(d.defaults)+len(d.login) == 0 {
+	if d == nil || len(d.defaults)+len(d.login)+len(d.forbidden) == 0 {
 		return maps.Clone(own)
 	}
 	all := maps.Clone(d.defaults)
@@ -162,7 +167,10 @@ func (d *dialect) annotationsOf(in *ingress) map[string]string {
 		delete(all, nginxPrefix+"whitelist-source-range")
 	}
 	maps.Copy(all, own)
-	if wanted, err := strconv.ParseBool(own[nginxPrefix+"enable-global-auth"]); (wanted || err != nil) && own[nginxPrefix+"auth-url"] == "" {
+	for _, name := range d.forbidden {
+		delete(all, name)
+	}
+	if wanted, err := strconv.ParseBool(own[nginxPrefix+"enable-global-auth"]); (wanted || err != nil) && strings.TrimSpace(own[nginxPrefix+"auth-url"]) == "" {
 		maps.Copy(all, d.login)
 	}
 	return all

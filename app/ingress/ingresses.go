@@ -32,24 +32,28 @@ type traits struct {
 	server     *snippet           // nil: none
 	clientCert *filter.ClientCert // nil: none
 	closedBy   string             // the Ingress that restricts the whole host in a way that Jetway cannot; empty: none
+
+	foreignAliases []string // those that only other namespaces name
 }
 
 func (t traits) equal(other traits) bool {
 	return t.regex == other.regex && t.closedBy == other.closedBy && t.server == other.server && t.clientCert == other.clientCert &&
-		slices.Equal(t.aliases, other.aliases) && slices.Equal(t.twice, other.twice)
+		slices.Equal(t.aliases, other.aliases) && slices.Equal(t.twice, other.twice) && slices.Equal(t.foreignAliases, other.foreignAliases)
 }
 
 // ingresses is what the Ingress objects must know of each other.
 type ingresses struct {
 	*translation
-	own      []*ingress // the oldest first
-	traits   map[hostOf]traits
-	secure   map[hostOf]bool // it has TLS
-	patterns map[string]bool // hosts with a regular expression
-	owners   map[place]*parsedPath
-	canaries map[place][]canary
-	pools    map[*filter.ClientCert]*x509.CertPool
-	usual    map[string]bool // see servesOtherPaths
+	own       []*ingress // the oldest first
+	traits    map[hostOf]traits
+	secure    map[hostOf]bool // it has TLS
+	patterns  map[string]bool // hosts with a regular expression
+	owners    map[place]*parsedPath
+	canaries  map[place][]canary
+	pools     map[*filter.ClientCert]*x509.CertPool
+	usual     map[string]bool       // see servesOtherPaths
+	closed    map[hostIn]bool       // see whyNotOn
+	occupants map[string][]occupant // see occupantsOf
 }
 
 // parsed is valid after ownIngresses.
@@ -60,7 +64,7 @@ func (t *translation) addIngresses() {
 	t.problems = append(t.problems, t.dialect.notes...)
 	own := t.ownIngresses()
 	all := ingresses{translation: t, own: own, traits: map[hostOf]traits{}, secure: map[hostOf]bool{}, patterns: map[string]bool{}, owners: make(map[place]*parsedPath, len(own)),
-		canaries: map[place][]canary{}, pools: map[*filter.ClientCert]*x509.CertPool{}}
+		canaries: map[place][]canary{}, pools: map[*filter.ClientCert]*x509.CertPool{}, closed: map[hostIn]bool{}}
 	all.findPatterns(own)
 	for _, in := range own {
 		all.addTraits(in)
@@ -69,9 +73,7 @@ func (t *translation) addIngresses() {
 		all.prepare(in)
 	}
 	all.askForCertificates()
-	if i := slices.IndexFunc(own, func(in *ingress) bool { return in.parsed().dialect != nil }); i >= 0 { // there, all names have HTTPS
-		all.claimOnShared("*", claim{owner: &own[i].Metadata, weak: true})
-	}
+	all.claimHTTPS()
 	addresses := t.ingressAddresses(len(own) > 0)
 	for _, in := range own {
 		isRefused := in.parsed().canary == nil && all.add(in)
@@ -146,59 +148,6 @@ func (t *translation) ownIngresses() []*ingress {
 		}
 		return m.ingress.order
 	})
-}
-
-func (all *ingresses) addTraits(in *ingress) {
-	p := in.parsed()
-	if p.canary != nil || !p.regex && p.aliases == nil && !p.closesHosts && p.server == nil && p.clientAuth == nil {
-		return
-	}
-	own := traits{server: p.server}
-	if p.closesHosts {
-		own.closedBy = in.Key()
-	} else if p.clientAuth != nil {
-		var f *fault
-		if own.clientCert, f = all.clientCertOf(in); f != nil {
-			own.closedBy = in.Key()
-			all.report("Ingress", &in.Metadata, f)
-		} else {
-			all.pools[own.clientCert] = p.clientAuth.pool
-		}
-	}
-	join := func(key hostOf) traits {
-		t := all.traits[key]
-		t.server, t.clientCert, t.closedBy = cmp.Or(t.server, own.server), cmp.Or(t.clientCert, own.clientCert), cmp.Or(t.closedBy, own.closedBy)
-		return t
-	}
-	for _, r := range in.Spec.Rules {
-		if p.dialect != nil {
-			all.traits[hostOf{host: r.Host}] = join(hostOf{host: r.Host})
-		}
-		key := hostOf{in.Metadata.Namespace, r.Host}
-		t := join(key)
-		t.regex = t.regex || p.regex
-		if aliases := slices.Compact(slices.Sorted(slices.Values(slices.Concat(t.aliases, p.aliases)))); len(aliases) > aliasesMax {
-			all.report("Ingress", &in.Metadata, faultf("AnnotationIgnored", "the annotation %sserver-alias is ignored: %s would have more than %d", nginxPrefix, r.Host, aliasesMax))
-		} else if r.Host != "" {
-			t.aliases = aliases
-		}
-		all.traits[key] = t
-	}
-}
-
-// traitsFor returns those that count for an Ingress on a host.
-func (all *ingresses) traitsFor(in *ingress, host string) traits {
-	t := all.traits[hostOf{in.Metadata.Namespace, host}]
-	if in.parsed().dialect == nil || len(all.traits) == 0 {
-		return t
-	}
-	shared := all.traits[hostOf{host: host}]
-	if shared.closedBy != "" && t.closedBy == "" {
-		all.report("Ingress", &in.Metadata, faultf("Unguarded", "the Ingress %s of another namespace restricts the whole host %s in a way that Jetway cannot; this Ingress is served without that", shared.closedBy, host).
-			remedy("see what is wrong with that Ingress"))
-	}
-	t.regex, t.twice, t.server, t.clientCert = shared.regex, shared.twice, cmp.Or(shared.server, t.server), cmp.Or(shared.clientCert, t.clientCert)
-	return t
 }
 
 // prepare reads the paths of an Ingress, and adds its certificates.

@@ -65,7 +65,7 @@ func (p *parsedIngress) parsePaths(in *ingress, all []traits) {
 	seen := map[string]bool{}
 	for i := range in.Spec.Rules {
 		rule, t := &in.Spec.Rules[i], all[i]
-		if t.closedBy != "" && !p.refused && !seen[rule.Host] {
+		if t.closedBy != "" && t.closedBy != in.Key() && !p.refused && !seen[rule.Host] {
 			p.pathFaults = append(p.pathFaults, faultf("Refused", "the host %s is not served: the Ingress %s restricts all its paths in a way that Jetway cannot", rule.Host, t.closedBy).
 				remedy("see what is wrong with that Ingress"))
 		}
@@ -79,6 +79,7 @@ func (p *parsedIngress) parsePaths(in *ingress, all []traits) {
 				p.addPath(in, host, path, t)
 			}
 		}
+		p.guardForeignAliases(in, i, t)
 		if p.fromWWW && p.canary == nil && isPlain(rule.Host, ".-") {
 			twin, had := strings.CutPrefix(rule.Host, "www.")
 			if !had {
@@ -92,6 +93,27 @@ func (p *parsedIngress) parsePaths(in *ingress, all []traits) {
 		p.addHost(in, "*", traits{server: p.server})
 		p.addRoot(in, fallbackPattern, traits{server: p.server})
 	}
+}
+
+// guardForeignAliases keeps the requests for guarded paths of a rule from the wider paths of the namespace that has named an alias.
+// It does not serve them there, because that namespace would choose the host of their auth-url.
+func (p *parsedIngress) guardForeignAliases(in *ingress, rule int, t traits) {
+	if t.foreignAliases == nil || p.canary != nil {
+		return
+	}
+	r, reason, closed := &in.Spec.Rules[rule], "AnnotationIgnored", t
+	closed.closedBy = in.Key()
+	for _, alias := range t.foreignAliases {
+		if p.server != nil && t.server == p.server {
+			p.addLocations(in, alias, p.server.locations, t)
+		}
+		for j := 0; j < len(r.HTTP.Paths) && p.guardsPaths(); j++ {
+			reason = "Refused"
+			p.addPath(in, alias, &r.HTTP.Paths[j], closed)
+		}
+	}
+	p.pathFaults = append(p.pathFaults, faultf(reason, "its paths are not served at %.200s: only another namespace has this server-alias for %s", strings.Join(t.foreignAliases, ", "), r.Host).
+		remedy("add the same server-alias to this Ingress"))
 }
 
 // Ranks that come after those of all paths.
@@ -121,7 +143,7 @@ func (p *parsedIngress) addHost(in *ingress, host string, t traits) {
 	} else if p.dialect != nil {
 		p.addLocations(in, host, p.dialect.server.locations, t)
 	}
-	if p.server != nil && t.server != p.server {
+	if p.server != nil && t.server != nil && t.server != p.server && t.closedBy == "" {
 		p.pathFaults = append(p.pathFaults, faultf("AnnotationIgnored", "the annotation %sserver-snippet is ignored: an older Ingress has one for %s", nginxPrefix, host).harmless())
 	}
 }
@@ -166,7 +188,7 @@ func (p *parsedIngress) addPath(in *ingress, host string, of *ingressPath, t tra
 	default: // /app also matches /application
 		one.match.Regex = "^" + regexp.QuoteMeta(decoded(path))
 	}
-	if amongPatterns && one.match.Regex == "" && path != "/" && p.canary == nil && (p.refused || p.restricts()) { // it guards all that it would in ingress-nginx
+	if amongPatterns && one.match.Regex == "" && path != "/" && p.canary == nil && p.restricts() { // it guards all that it would in ingress-nginx
 		wide := one
 		wide.place, wide.match = place{host: host, path: path + ".*"}, filter.Match{Regex: "(?i)^" + regexp.QuoteMeta(decoded(path))}
 		wide.rank, wide.order = -len(path), path
@@ -182,12 +204,14 @@ func (p *parsedIngress) addPath(in *ingress, host string, of *ingressPath, t tra
 func (p *parsedIngress) finishPath(in *ingress, one parsedPath, written string, t traits) {
 	var err error
 	if strings.HasPrefix(one.match.Regex, "(?i)") {
-		_, err = regexp.Compile(one.match.Regex)
+		if _, err = regexp.Compile(one.match.Regex); err == nil && p.guardsPaths() {
+			one.match.Regex = withEndOfPCRE(one.match.Regex)
+		}
 	}
 	if err != nil {
 		// It must keep its requests from a wider path only if that could let in more clients.
 		one.match = filter.Match{Regex: "(?i)^" + regexp.QuoteMeta(certainStart(written))}
-		if certainStart(written) == "/" && !p.refused && !p.restricts() {
+		if certainStart(written) == "/" && !p.guardsPaths() {
 			one.rank = rankYields
 		}
 		err = fmt.Errorf("%w; expected the syntax of RE2", err)
@@ -222,6 +246,19 @@ func certainStart(pattern string) string {
 		end--
 	}
 	return cmp.Or(strings.ToValidUTF8(pattern[:end], ""), "/")
+}
+
+// withEndOfPCRE lets $ also match before a last line break, as it does in nginx.
+func withEndOfPCRE(expr string) string {
+	if !strings.Contains(expr, "$") {
+		return expr
+	}
+	return regexp.MustCompile(`(?s)\\Q.*?(\\E|$)|\\.|\[\^?\]?(\[:\^?\w+:\]|\\.|[^\]])*\]|\$`).ReplaceAllStringFunc(expr, func(part string) string {
+		if part == "$" {
+			return `(?:\n?$)`
+		}
+		return part
+	})
 }
 
 func groupsOf(m filter.Match) int {
@@ -262,6 +299,9 @@ func (p *parsedIngress) addFilters(in *ingress, path *parsedPath, written string
 	}
 	own = own.and(nil).within(p.serverOf(t), p.allow != nil || p.deny != nil)
 	f.ClientCert, path.access = t.clientCert, own.access
+	if err = p.checkInput(own); err != nil {
+		return err
+	}
 	if p.redirectURL != "" && (written != "" || p.dialect == nil) {
 		f.Redirect, err = parseRedirect(withGroups(v.replaceIn(p.redirectURL), groups), p.redirectStatus, false)
 	}
@@ -285,7 +325,7 @@ func (p *parsedIngress) addFilters(in *ingress, path *parsedPath, written string
 	case target != "" || host != "":
 		f.URLRewrite = &filter.URLRewrite{Path: filter.NewPath{Full: target}, Hostname: host}
 	}
-	return p.addForwardAuth(f, in, path.host, v)
+	return p.addForwardAuth(f, in, path.host, v, own.input)
 }
 
 // hasVariable reports whether a text has one that is no group.

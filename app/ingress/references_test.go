@@ -89,7 +89,7 @@ func TestCertificatesOfIngresses(t *testing.T) {
 	add("site", "x.test", "x.test", "")
 	w.ingress("other/login", "Prefix /login a")
 	w.ingress("other/plain", "Prefix /plain a", "ssl-redirect", "false")
-	w.wantCertificates("plain.test", "self-signed", "", "self-signed", "own.test", "ns/own")
+	w.wantCertificates("plain.test", "none", "x.test", "self-signed", "own.test", "ns/own")
 	w.want("/login", "308", "/plain", "500")
 }
 
@@ -203,7 +203,28 @@ func TestInternalGateways(t *testing.T) {
 	f("g", `"infrastructure": {"annotations": {"service.beta.kubernetes.io/aws-load-balancer-scheme": "internal"}},`, false, "404", "AddressNotAssigned")
 	f("g", `"infrastructure": {"annotations": {"service.beta.kubernetes.io/azure-load-balancer-internal": "false"}},`, true, "a", "SeparationIgnored")
 	f("g", `"addresses": [{"type": "IPAddress", "value": "10.0.0.1"}],`, true, "404", "AddressNotUsable")
+	for _, part := range []string{`"labels": {"team": "internal-tools"}`, `"annotations": {"a/azure-load-balancer-internal": "False"}`, `"annotations": {"a/internal-hostname": "a.corp"}`} {
+		f("g", `"infrastructure": {`+part+`},`, true, "a", "!AddressNotAssigned")
+	}
+	f("g", `"infrastructure": {"annotations": {"a/azure-load-balancer-internal": "True"}},`, false, "404", "AddressNotAssigned")
+	f("private-label-shop", "", true, "a", "!AddressNotAssigned")
+	f("gw-private", "", true, "404", "AddressNotAssigned")
 	f("internal", "", true, "404", "AddressNotAssigned")
 	f("internal", "", false, "a", "!AddressNotAssigned")
 	f("internal", `"addresses": [{"type": "Hostname", "value": "lb.test"}],`, true, "a", "!AddressNotAssigned")
+}
+
+func TestInternalGatewayStaysApart(t *testing.T) {
+	const listeners = `"listeners": [{"name": "http", "port": 80, "protocol": "HTTP"}]`
+	w := newWorld(t)
+	w.gateway("internal", listeners)
+	w.gateway("public", listeners)
+	putRoute(t, w.objects, "r", `"x.test"`, "{"+to("a")+"}").Spec.ParentRefs[0].Name = "internal"
+	w.want("/", "404")
+	delete(w.Gateways, "ns/public")
+	w.last = nil
+	w.want("/", "404")
+	w.Gateways["ns/internal"].Status.Conditions = []condition{holds("Programmed", faultf("AddressNotAssigned", "internal"))}
+	w.Controller, w.last = newController(t), nil
+	w.want("/", "404")
 }

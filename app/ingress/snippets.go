@@ -18,6 +18,7 @@ import (
 // snippet is what the directives of one block of nginx say. Its texts still have the variables of nginx.
 type snippet struct {
 	request                     filter.RequestHeaders
+	input                       filter.RequestHeaders  // those of request that change before the login
 	hidden, expires, added, set filter.ResponseHeaders // in the order in which nginx applies them; expires is empty for off
 	host                        string                 // for the pods
 	access                      []balancer.Access
@@ -50,6 +51,11 @@ const snippetSizeMax = 16 << 10
 // guardsHost reports whether directives for a whole host can keep clients out.
 func guardsHost(text string) bool {
 	return containsOneOf(text, "deny", "return", "auth_", "ssl_verify", "ssl_client", "internal", "_by_lua", "access_by", "include", "rewrite", "modsecurity", "secure_link", "limit_except")
+}
+
+// keepsOut reports whether the directives keep some requests from the pods. A small file such as robots.txt does not count.
+func (s *snippet) keepsOut() bool {
+	return s.access != nil || s.status != 0 || slices.ContainsFunc(s.locations, func(l location) bool { return l.modifier != "=" || l.status >= 300 || l.access != nil })
 }
 
 // read adds the directives of a text. The error is about the first one that Jetway cannot follow.
@@ -150,7 +156,9 @@ func (s *snippet) followMore(d directive) (err error) {
 		case !isPlain(name, "-_.") || name[0] == '-':
 			return notSupported(d)
 		case strings.Contains(d.words[0], "input"):
+			before := len(s.request)
 			err = cmp.Or(err, s.addRequestHeader(name, text))
+			s.input = append(s.input, s.request[before:]...)
 		default:
 			err = cmp.Or(err, addResponseHeader(&s.set, filter.Header{Name: name, Value: text}))
 		}
@@ -285,9 +293,9 @@ func (l *location) match() filter.Match {
 	case "=":
 		return filter.Match{Path: l.path}
 	case "~":
-		return filter.Match{Regex: l.path}
+		return filter.Match{Regex: withEndOfPCRE(l.path)}
 	case "~*":
-		return filter.Match{Regex: "(?i)" + l.path}
+		return filter.Match{Regex: "(?i)" + withEndOfPCRE(l.path)}
 	}
 	return filter.Match{Regex: "^" + regexp.QuoteMeta(l.path)}
 }
@@ -297,7 +305,7 @@ func (s *snippet) and(later *snippet) *snippet {
 	if s == nil || later == nil {
 		return cmp.Or(s, later, new(snippet))
 	}
-	both := &snippet{request: slices.Concat(s.request, later.request), hidden: slices.Concat(s.hidden, later.hidden), expires: s.expires, added: slices.Concat(s.added, later.added),
+	both := &snippet{request: slices.Concat(s.request, later.request), input: slices.Concat(s.input, later.input), hidden: slices.Concat(s.hidden, later.hidden), expires: s.expires, added: slices.Concat(s.added, later.added),
 		set: slices.Concat(s.set, later.set), host: cmp.Or(later.host, s.host), access: slices.Concat(s.access, later.access), status: s.status, text: s.text,
 		contentType: cmp.Or(later.contentType, s.contentType), locations: slices.Concat(s.locations, later.locations)}
 	if later.expires != nil {
@@ -326,6 +334,7 @@ func (s snippet) within(server *snippet, hasRanges bool) *snippet {
 	if server.status != 0 {
 		s.status, s.text = server.status, server.text
 	}
+	s.input = slices.Concat(server.input, s.input)
 	s.request, s.set, s.contentType = slices.Concat(server.request, s.request), slices.Concat(server.set, s.set), cmp.Or(s.contentType, server.contentType)
 	return &s
 }
@@ -374,9 +383,15 @@ func (r reader) snippet(name string, in block) *snippet {
 		return nil
 	}
 	s := new(snippet)
-	if err := s.read(text, in); err != nil {
+	err := s.read(text, in)
+	if r.dialect == nil { // only ingress-nginx would rewrite the paths of others
+		text = strings.ReplaceAll(text, "rewrite", "")
+	}
+	if in == inServer && (guardsHost(text) || r.dialect != nil && s.guardsHost) {
+		r.serverGuards, r.closesHosts = s.keepsOut(), r.closesHosts || s.guardsHost
+	}
+	if err != nil {
 		r.refuse(nginxPrefix+name, err)
-		r.closesHosts = r.closesHosts || in == inServer && s.guardsHost
 	}
 	if s.ignored != nil {
 		r.faults = append(r.faults, faultf("AnnotationIgnored", "the annotation %s%s is followed without %.200s", nginxPrefix, name, strings.Join(slices.Compact(s.ignored), ", ")).

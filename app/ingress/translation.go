@@ -35,6 +35,7 @@ type input struct {
 	counts                *balancer.SourceCounts
 	resolved              *addressesOfNames // nil: none
 	knownDialect          *dialect
+	knownInternal         map[string]bool        // internal of the last translation
 	findings              map[*metadata][]*fault // all faults by their object; nil: nobody asks
 	lastHosts, lastWrites int                    // how many the last translation had
 	// Those of the last translation, unless base or ownIPs have changed.
@@ -55,6 +56,7 @@ type translation struct {
 	wanted        []lookup // the objects that others name, also missing ones
 	dialect       *dialect
 	externalNames []string
+	internal      map[string]bool // the Gateways that keepInternalApart has left without an address
 
 	slices       map[string][]*endpointSlice // by Service
 	grants       map[string][]*referenceGrant

@@ -302,7 +302,8 @@ func (a *forwardAuth) describe(h *fasthttp.RequestHeader, x *Exchange, named str
 // passesOn reports whether the service gets a header of the client.
 func (a *forwardAuth) passesOn(x *Exchange, name []byte) bool {
 	switch {
-	case !http1.MaySet(string(name)), beginsWithOneOf(name, "x-forwarded-", "x-original-", "content-", "if-"),
+	case slices.ContainsFunc(a.Sent, func(h Header) bool { return http1.SameHeader(name, h.Name) }),
+		!http1.MaySet(string(name)), beginsWithOneOf(name, "x-forwarded-", "x-original-", "content-", "if-"),
 		isOneOf(name, "host", "forwarded", "x-real-ip", "x-request-id", "x-auth-request-redirect", "range", "accept-encoding", "client-cert", "client-cert-chain"),
 		(x.isSetByLogin(name) || isOneOf(name, a.Headers...) || isOneOf(name, a.TenantHeader)) && !isOneOf(name, "authorization", "cookie"):
 		return false

@@ -1,0 +1,168 @@
+package ingress
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+)
+
+// sharedWorld also has the Service c in the namespace other, and the Secret ca.
+func sharedWorld(t *testing.T) *world {
+	w := newWorld(t)
+	put(t, &w.Services, `{"metadata": {"namespace": "other", "name": "c"}, "spec": {"ports": [{"port": 80}]}}`)
+	put(t, &w.Slices, `{"metadata": {"namespace": "other", "name": "c", "labels": {"kubernetes.io/service-name": "c"}}, "ports": [{"port": 80}], "endpoints": [{"addresses": ["192.0.2.1"]}]}`)
+	w.secret("ca", "ca.test")
+	return w
+}
+
+// predicts takes pairs of the name of an Ingress, and its result in the report.
+func (w *world) predicts(pairs ...string) {
+	w.Helper()
+	got := map[string]Verdict{}
+	for _, v := range (Check{Settings: w.settings, Base: w.base.Load()}).report(w.objects, "ns", false).Objects {
+		got[v.Name] = v
+	}
+	for i := 0; i < len(pairs); i += 2 {
+		if got[pairs[i]].Result != pairs[i+1] {
+			w.Errorf("%s: got %+v, want %s", pairs[i], got[pairs[i]], pairs[i+1])
+		}
+	}
+}
+
+func TestLocationsStayInTheirNamespace(t *testing.T) {
+	for _, text := range []string{"location ~ /app { proxy_pass http://x; }", "location ~ . { return 200 taken; }", "location = /app { deny all; }"} {
+		for _, class := range []string{"jetway", "nginx"} {
+			w := sharedWorld(t)
+			w.ingress("jetway:app", "Prefix /app a")
+			w.ingress(class+":other/takes", "Prefix /x c", "server-snippet", text)
+			w.want("/app", "a", "/x", "500")
+			w.predicts("app", same, "takes", refused)
+			delete(w.Ingresses, "ns/app")
+			putGateway(t, w.objects)
+			putRoute(t, w.objects, "r", `"x.test"`, "{"+to("b")+"}")
+			w.last = nil
+			w.want("/app", "b", "/x", "500")
+		}
+	}
+}
+
+func TestLocationsAtAliases(t *testing.T) {
+	w := sharedWorld(t)
+	w.ingress("jetway:app", "Prefix /app a")
+	w.ingress("jetway:other/takes", "Prefix /x c", "server-snippet", "location ~ . { return 200 taken; }").Spec.Rules[0].Host = "y.test"
+	w.ingress("jetway:other/alias", "Prefix /y c", "server-alias", "x.test").Spec.Rules[0].Host = "y.test"
+	w.want("/app", "a")
+	w.predicts("app", same, "alias", different)
+}
+
+func TestRefusedObjectsDoNotAct(t *testing.T) {
+	const redirect = "return 302 https://other.test/;"
+	for _, notes := range [][]string{{"server-snippet", redirect + "unknown on;"}, {"server-snippet", redirect, "enable-modsecurity", "true"},
+		{"server-snippet", "location / { deny all; }", "auth-type", "basic", "auth-secret", "none"}} {
+		w := sharedWorld(t)
+		w.ingress("app", "Prefix / a")
+		w.ingress("other/broken", "Prefix /x c", notes...)
+		w.ingress("other/guarded", "Prefix /y c")
+		w.want("/", "a", "/x", "500", "/y", "500")
+		w.predicts("app", different, "broken", refused, "guarded", refused)
+	}
+	w := newWorld(t)
+	w.ingress("jetway:app", "ImplementationSpecific /(.*) a", "use-regex", "true")
+	w.ingress("jetway:blog", "Exact /blog b", "enable-modsecurity", "true")
+	w.ingress("jetway:old", "Exact /old b", "server-snippet", "rewrite ^/old /new;")
+	w.want("/blog", "500", "/blogger", "a", "/old", "500")
+}
+
+func TestSecondGuardOfHost(t *testing.T) {
+	w := sharedWorld(t)
+	w.ingress("jetway:first", "Prefix / a", "server-snippet", "add_header X-A b;")
+	w.ingress("jetway:second", "Prefix /admin b", "server-snippet", "deny all;")
+	w.want("/", "a", "/admin", "500")
+	w.predicts("first", same, "second", refused)
+	w = sharedWorld(t)
+	for _, name := range []string{"first", "equal"} {
+		w.ingress("jetway:"+name, "Prefix /"+name+" a", "auth-tls-secret", "ca", "auth-tls-verify-client", "optional", "server-snippet", "deny 10.0.0.1;")
+	}
+	w.ingress("jetway:second", "Prefix /admin b", "auth-tls-secret", "ca")
+	w.want("/admin", "500")
+	w.predicts("first", same, "equal", same, "second", refused)
+}
+
+func TestGuardsWithoutHost(t *testing.T) {
+	for _, notes := range [][]string{{"auth-tls-secret", "ca"}, {"server-snippet", "location /admin { deny all; }"}} {
+		w := sharedWorld(t)
+		in := w.ingress("jetway:own", "Prefix / a", notes...)
+		in.Spec.DefaultBackend, in.Spec.Rules = &in.Spec.Rules[0].HTTP.Paths[0].Backend, nil
+		w.want("/", "500")
+		w.predicts("own", refused)
+	}
+}
+
+func TestPatternsThatGuard(t *testing.T) {
+	w := newWorld(t)
+	w.ingress("app", "Prefix / a", "server-snippet", `location ~ \.env$ { deny all; } location ~ /[$]a\$ { deny all; }`)
+	w.ingress("keys", "ImplementationSpecific /keys$ b", "use-regex", "true", "whitelist-source-range", office)
+	w.want("/a.env", "403", "/a.env%0a", "403", "/a.envy", "a", "/$a$", "403", "/keys%0a", "404", "/keys/x", "a")
+	w.ingress("block", "ImplementationSpecific /(?!public).*admin b", "use-regex", "true", "configuration-snippet", "return 403;")
+	w.want("/x/admin", "500")
+}
+
+func TestInputHeadersChangeBeforeLogin(t *testing.T) {
+	asked := make(chan http.Header, 1)
+	login := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { asked <- r.Header }))
+	defer login.Close()
+	w := newWorld(t)
+	w.ingress("own", "Prefix / a", "auth-url", login.URL, "server-snippet", "more_set_input_headers 'X-Zone: out';",
+		"configuration-snippet", "more_clear_input_headers X-Trust; proxy_set_header X-Late b;")
+	w.ingress("reads", "Prefix /reads a", "auth-url", login.URL, "auth-snippet", "proxy_set_header X-Copy $http_x_zone;")
+	w.explain("/", [2]string{"X-Trust", "1"}, [2]string{"X_Trust", "1"}, [2]string{"X-Zone", "in"}, [2]string{"X-Late", "a"})
+	if len(asked) == 0 {
+		t.Fatal("the login was not asked")
+	}
+	if h := <-asked; h.Get("X-Trust")+h.Get("X_Trust") != "" || strings.Join(h["X-Zone"], "") != "out" || h.Get("X-Late") != "a" {
+		t.Errorf("the login gets %v", h)
+	}
+	w.want("/reads", "500")
+}
+
+func TestAliasesKeepGuards(t *testing.T) {
+	for _, class := range []string{"nginx", "jetway"} {
+		w := sharedWorld(t)
+		w.ingress(class+":site", "Prefix / a Prefix /api a", "server-alias", "x.test").Spec.Rules[0].Host = "y.test"
+		w.ingress(class+":guarded", "Prefix / b", "whitelist-source-range", office)
+		w.want("/", "404", "/api", "404", "/api 198.51.100.1", "b")
+	}
+	w := sharedWorld(t)
+	w.ingress("site", "Prefix / a", "server-alias", "x.test").Spec.Rules[0].Host = "y.test"
+	w.ingress("other/admin", "Prefix /admin c", "whitelist-source-range", office).Spec.Rules[0].Host = "y.test"
+	w.ingress("other/open", "Prefix /open c", "server-snippet", "location /hidden { deny all; }").Spec.Rules[0].Host = "y.test"
+	w.want("/", "a", "/admin", "404", "/admin 198.51.100.1", "500", "/hidden", "403")
+	w.predicts("site", same, "admin", refused, "open", different)
+}
+
+func TestSettingsCannotBeLifted(t *testing.T) {
+	with := func(data string) *world {
+		w := sharedWorld(t)
+		w.settings.NginxConfigMap = "nginx/main"
+		put(t, &w.NginxSettings, `{"metadata": {"namespace": "nginx", "name": "main"}, "data": {%s}}`, data)
+		return w
+	}
+	w := with(`"allow-snippet-annotations": "false", "server-snippet": "allow 10.0.0.0/8; deny all;"`)
+	w.ingress("app", "Prefix / a")
+	w.ingress("other/lifts", "Prefix /x c", "server-snippet", "allow all;")
+	w.ingress("other/guards", "Prefix /y c", "configuration-snippet", "deny all;")
+	w.want("/", "404", "/x", "404", "/ 10.0.0.1", "a", "/x 10.0.0.1", "c", "/y 10.0.0.1", "500")
+	w.predicts("app", same, "lifts", different, "guards", refused)
+	w = with(`"global-auth-url": "http://$nothing/"`)
+	w.ingress("blank", "Prefix / a", "auth-url", " ")
+	w.want("/", "500")
+}
+
+func TestHTTPSStaysInItsClass(t *testing.T) {
+	w := newWorld(t).withHTTPS()
+	w.ingress("theirs", "Prefix / a")
+	w.wantCertificates("x.test", "self-signed", "any.test", "self-signed")
+	w.ingress("jetway:own", "Prefix / a").Spec.Rules[0].Host = "y.test"
+	w.wantCertificates("x.test", "self-signed", "y.test", "none")
+}
