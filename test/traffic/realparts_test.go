@@ -107,6 +107,9 @@ func TestMembers(t *testing.T) {
 	s := newSite(t)
 	s.write(t, "upload", strings.Repeat("0123456789abcde\n", 200<<10))
 	s.start(t)
+	harness.Eventually(t, "the files are so old that Apache gives strong ETags", func() bool {
+		return !strings.Contains(s.get(t, "apache.test", s.ports["apache"], scene{path: "/page.html"}).headers, "W/")
+	})
 	listen, admin := harness.FreePort(t), harness.FreePort(t)
 	var members, services strings.Builder
 	for _, kind := range programs[1:] {
