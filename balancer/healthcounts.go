@@ -14,6 +14,7 @@ const healthCountsInterval = int64(100 * time.Millisecond)
 type healthCounts struct {
 	slots           []memberSlot // of the ListenerView, with the members of all zones
 	countedAt       atomic.Int64 // time of the count, in Unix nanoseconds
+	hasCounts       atomic.Bool  // the first count has ended
 	tooManyOut      atomic.Bool
 	availableWeight atomic.Int64 // sum of the weights of the available members, as far as they are used
 	fullyStarted    atomic.Bool  // an available member is not in slow start
@@ -46,7 +47,8 @@ func (c *healthCounts) weightAvailable(v *ListenerView, now int64) int64 {
 
 func (c *healthCounts) refreshIfOld(v *ListenerView, now int64) {
 	at := c.countedAt.Load()
-	if age := now - at; at != 0 && age >= 0 && age < healthCountsInterval || !c.countedAt.CompareAndSwap(at, now) {
+	isFresh := at != 0 && now >= at && now-at < healthCountsInterval
+	if (isFresh || !c.countedAt.CompareAndSwap(at, now)) && c.hasCounts.Load() { // zeros would say that no member is available
 		return
 	}
 	all, out, warm := 0, 0, false
@@ -84,4 +86,5 @@ func (c *healthCounts) refreshIfOld(v *ListenerView, now int64) {
 		weight += int64(float64(backupWeight) * share)
 	}
 	c.availableWeight.Store(weight)
+	c.hasCounts.Store(true)
 }
