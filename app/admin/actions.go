@@ -29,7 +29,7 @@ func (s *Server) memberActions() []memberAction {
 	router := s.deps.Router
 	return []memberAction{
 		{verb: "eject", summary: "stop all requests to a member for a time; its sessions move to other members", check: checkEjectDuration,
-			query: []parameter{{"for", "duration such as 90s or 10m, at most 24h; default 5m"}},
+			query: []parameter{order.QueryParam[string]("for", "duration such as 90s or 10m, at most 24h; default 5m")},
 			do: func(id string, r *http.Request) ([]*balancer.Upstream, error) {
 				d, _ := ejectDuration(r) // checkEjectDuration has checked it
 				return router.Eject(id, d)

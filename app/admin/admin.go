@@ -148,25 +148,25 @@ const (
 
 // Server is the admin listener. It is safe for concurrent use.
 type Server struct {
-	cfg          Config
-	deps         Dependencies
-	log          zerolog.Logger
-	http         *http.Server
-	inherited    func(address string) net.Listener // returns a socket of the previous process, or nil
-	tcpSocket    net.Listener                      // nil: not bound
-	listener     net.Listener                      // tcpSocket with limits and TLS
-	keepsSocket  atomic.Bool                       // another process uses the admin socket
-	socket       atomic.Pointer[adminSocket]       // nil: there is none
-	auth         atomic.Pointer[auth]
-	routes       []route
-	mux          *http.ServeMux
-	publicRoutes map[string]bool // by method and path
+	cfg            Config
+	deps           Dependencies
+	log            zerolog.Logger
+	http           *http.Server
+	inherited      func(address string) net.Listener // returns a socket of the previous process, or nil
+	tcpSocket      net.Listener                      // nil: not bound
+	listener       net.Listener                      // tcpSocket with limits and TLS
+	keepsSocket    atomic.Bool                       // another process uses the admin socket
+	socket         atomic.Pointer[adminSocket]       // nil: there is none
+	auth           atomic.Pointer[auth]
+	routes         []route
+	mux            *http.ServeMux
+	routeByPattern map[string]*route // by method and path
 
 	allowedHost        string // accepted in the Host header, in addition to loopback names
 	stats              stats
 	operatorQuota      quota
 	publicQuota        quota // of all others together, so that they cannot keep operators out
-	changeLimiter      *rateLimiter
+	signUpQuota        quota // of the routes for sign-up code
 	authFailureLimiter *rateLimiter
 	strangerRequests   *rateLimiter
 	publicCPU          *rateLimiter // its tokens are seconds
@@ -207,7 +207,8 @@ func New(cfg Config, src Dependencies, log zerolog.Logger) (*Server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot use admin address %q: %w", cfg.Address, err)
 	}
-	s := &Server{cfg: cfg, deps: src, log: log, inherited: func(string) net.Listener { return nil }, allowedHost: host, operatorQuota: newQuota(), publicQuota: newQuota(), changeLimiter: newRateLimiter(changesPerSecond),
+	s := &Server{cfg: cfg, deps: src, log: log, inherited: func(string) net.Listener { return nil }, allowedHost: host,
+		operatorQuota: newQuota(readsPerSecond, changesPerSecond), publicQuota: newQuota(readsPerSecond, 0), signUpQuota: newQuota(tenantReadsPerSecond, tenantChangesPerSecond),
 		authFailureLimiter: newRateLimiter(authFailuresPerSecond), logLimiter: newRateLimiter(1),
 		strangerRequests: newRateLimiter(strangerRequestsPerSecond), publicCPU: newRateLimiter(publicCPUShare),
 		strangers: connlimit.New(connlimit.PortMax(), 0), stopping: make(chan struct{}),

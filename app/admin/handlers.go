@@ -25,30 +25,35 @@ type route struct {
 	path        string // pattern for http.ServeMux
 	summary     string
 	handle      http.HandlerFunc
-	query       []parameter
+	query       []parameter // a change takes them also as fields of a JSON body
+	fields      []parameter // that are only in the body
+	headers     []parameter
+	bodyMax     int64  // 0: bodySizeMax
+	creates     bool   // it can respond with 201
 	body        any    // example value of the type of the request body; nil: none
 	response    any    // example value of the type of a successful response; nil: text
 	contentType string // content type of a successful response; empty: JSON
 	// public endpoints are for every user of this machine, not only for operators.
 	// They must hide what is secret, see hidden.go.
 	public bool
+	// forTenants endpoints are for sign-up code, see order.Op.ForTenants.
+	forTenants bool
 }
 
-// parameter is a query parameter of a route.
-type parameter struct{ name, description string }
+type parameter = order.Param
 
 // handler returns the handler for all endpoints.
 func (s *Server) handler() (http.Handler, error) {
 	s.routes = slices.Concat(s.readRoutes(), s.changeRoutes(), s.standbyRoutes(), s.applyRoutes(), s.sessionRoutes(), s.autoscaleRoutes(), s.gossipRoutes(), s.trafficRoutes(), s.orderRoutes(), s.figureRoutes(), s.cacheRoutes(), s.loginRoutes(), s.certificateRoutes())
 	mux := http.NewServeMux()
-	s.mux, s.publicRoutes = mux, map[string]bool{}
+	s.mux, s.routeByPattern = mux, map[string]*route{}
 	methods := map[string]map[string]http.HandlerFunc{}
 	for _, r := range s.routes {
 		if methods[r.path] == nil {
 			methods[r.path] = map[string]http.HandlerFunc{}
 		}
-		methods[r.path][r.method] = r.rejectUnknownParameters()
-		s.publicRoutes[r.method+" "+r.path] = r.public
+		methods[r.path][r.method] = r.withParameters()
+		s.routeByPattern[r.method+" "+r.path] = &r
 	}
 	for path, handlers := range methods {
 		mux.Handle(path, s.withOldNames(path, dispatchByMethod(handlers)))
@@ -67,7 +72,7 @@ func (s *Server) handler() (http.Handler, error) {
 // readRoutes lists the endpoints that change nothing.
 func (s *Server) readRoutes() []route {
 	text := "text/plain; charset=utf-8"
-	top := []parameter{{"top", "number of busiest tenants to return, at most 1000; default 20"}}
+	top := []parameter{order.QueryParam[int]("top", "number of busiest tenants to return, at most 1000; default 20")}
 	return []route{
 		{method: "GET", path: "/ping", public: true, summary: "200 while Jetway accepts requests, 503 while it is stopping", handle: s.ping, contentType: text},
 		{method: "GET", path: "/ready", public: true, summary: "200 if Jetway knows its members and is not stopping, otherwise 503", handle: s.ready, contentType: text},
@@ -79,21 +84,21 @@ func (s *Server) readRoutes() []route {
 		{method: "GET", path: "/api/v1/domains", public: true, summary: "all domains and sub-domains with their members, load and latency", handle: s.domains, response: ClusterList{}},
 		{method: "GET", path: "/api/v1/members", public: true, summary: "all members and their state; rejected members, and why", handle: s.members, response: MemberList{}},
 		{method: "GET", path: "/api/v1/members/{member}", public: true, summary: "one member, by ID or DOMAIN%2FID", handle: s.member, response: order.MembersResponse{}},
-		{method: "GET", path: "/api/v1/tenants", summary: "state of the tenant directory; the busiest tenants", handle: s.tenants, query: top, response: TenantsOverview{}},
+		{method: "GET", path: "/api/v1/tenants", forTenants: true, summary: "state of the tenant directory; the busiest tenants", handle: s.tenants, query: top, response: TenantsOverview{}},
 		{method: "GET", path: "/api/v1/tenants/known", summary: "all known tenants, as a tenants file", handle: s.knownTenants, contentType: "text/csv; charset=utf-8"},
 		{method: "POST", path: explainPath, public: true, summary: "how Jetway would handle a request, and why; the request is not sent", handle: s.explain, body: ExplainRequest{}, response: Explanation{}},
-		{method: "GET", path: "/api/v1/tenants/{tenant}", summary: "one tenant: id, state, plan, where its requests go, its quotas, and its figures of the last hour", handle: s.tenant, response: TenantView{}},
+		{method: "GET", path: "/api/v1/tenants/{tenant}", forTenants: true, summary: "one tenant: id, state, plan, where its requests go, its quotas, and its figures of the last hour", handle: s.tenant, response: TenantView{}},
 		{method: "GET", path: "/api/v1/config", summary: "the effective configuration, secrets masked", handle: s.config, response: ConfigView{},
-			query: []parameter{{"short", "1: leave out the settings of services that have their default"}}},
+			query: []parameter{order.QueryParam[bool]("short", "leave out the settings of services that have their default")}},
 		{method: "GET", path: "/api/v1/events", public: true, summary: "the latest state changes; a stream of server-sent events if Accept is text/event-stream", handle: s.events,
-			query: []parameter{{"after", "return only events after the one with this number"}, {"names", "current: without the messages and fields of earlier releases"}}, response: EventList{}},
+			query: []parameter{order.QueryParam[int64]("after", "return only events after the one with this number"), order.QueryParam[string]("names", "current: without the messages and fields of earlier releases")}, response: EventList{}},
 		{method: "GET", path: "/api/v1/log-level", public: true, summary: "the log level", handle: s.logLevel, response: LogLevel{}},
 	}
 }
 
 // changeRoutes lists the endpoints that change something.
 func (s *Server) changeRoutes() []route {
-	dry := []parameter{{dryRunParameter, "1: only return what would change"}}
+	dry := []parameter{order.QueryParam[bool](dryRunParameter, "only return what would change")}
 	routes := []route{
 		{method: "POST", path: "/api/v1/reload", summary: "load the configuration file again; 422 if it is invalid", handle: s.reload, query: dry, response: ReloadResponse{}},
 		{method: "POST", path: "/api/v1/upgrade", summary: "replace the process by a new one, without a lost request; 409 if this fails", handle: s.upgrade, body: UpgradeRequest{}, response: UpgradeResult{}},
@@ -109,22 +114,24 @@ func (s *Server) changeRoutes() []route {
 	return routes
 }
 
-// isPublic reports whether every user of this machine may send a request, and not
-// only operators.
-func (s *Server) isPublic(r *http.Request) bool {
+// routeOf returns the route of a request. If there is none, it returns one that only says who may learn this.
+func (s *Server) routeOf(r *http.Request) *route {
 	method := r.Method
 	if method == http.MethodHead {
 		method = http.MethodGet
 	}
 	_, path := s.mux.Handler(r)
-	return path == "/" || s.publicRoutes[method+" "+path] // "/": there is no such endpoint
+	if found := s.routeByPattern[method+" "+path]; found != nil {
+		return found
+	}
+	return &route{public: path == "/"} // "/": there is no such endpoint
 }
 
 // dispatchByMethod calls the handler for the method of the request. It responds
 // with 405 if there is none.
 func dispatchByMethod(handlers map[string]http.HandlerFunc) http.Handler {
 	var methods []string
-	for _, m := range []string{http.MethodGet, http.MethodPost} {
+	for _, m := range []string{http.MethodGet, http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete} {
 		if handlers[m] != nil {
 			methods = append(methods, m)
 		}
@@ -336,10 +343,23 @@ func respondText(w http.ResponseWriter, status int, text string) {
 type ErrorResponse struct {
 	SchemaVersion int    `json:"schema_version"`
 	Error         string `json:"error"`
+	Field         string `json:"field,omitempty"` // the parameter or field that is wrong
+}
+
+// respondRefusal sends an error of package order.
+func respondRefusal(w http.ResponseWriter, err error) {
+	respondFailure(w, order.StatusOf(err), ErrorResponse{SchemaVersion, err.Error(), order.FieldOf(err)})
 }
 
 func respondError(w http.ResponseWriter, status int, text string) {
-	respondJSON(w, status, ErrorResponse{SchemaVersion, text})
+	respondFailure(w, status, ErrorResponse{SchemaVersion: SchemaVersion, Error: text})
+}
+
+func respondFailure(w http.ResponseWriter, status int, v ErrorResponse) {
+	if status == http.StatusServiceUnavailable && w.Header().Get("Retry-After") == "" {
+		w.Header().Set("Retry-After", "1")
+	}
+	respondJSON(w, status, v)
 }
 
 func respondJSON(w http.ResponseWriter, status int, v any) {

@@ -17,11 +17,13 @@ import (
 // The admin API is for operators and their tools. Requests over these rates get
 // status 429, so that the API cannot slow down the requests of clients.
 const (
-	readsPerSecond        = 200
-	changesPerSecond      = 20
-	authFailuresPerSecond = 5 // requests with a wrong or missing token, from all clients together
-	burstSeconds          = 4
-	requestSlotsMax       = 8 // responses that are prepared at the same time
+	readsPerSecond         = 200
+	changesPerSecond       = 20
+	tenantReadsPerSecond   = 1000 // of the routes for sign-up code, which do not count for the rates above
+	tenantChangesPerSecond = 500
+	authFailuresPerSecond  = 5 // requests with a wrong or missing token, from all clients together
+	burstSeconds           = 4
+	requestSlotsMax        = 8 // responses that are prepared at the same time
 	// The rate of new connections, from all clients together. Each one costs up to
 	// 0.1 ms of CPU time, and up to 2 ms with TLS. At a higher rate they wait, see
 	// limitedListener.
@@ -39,23 +41,26 @@ const (
 	publicCPUShare = 0.05
 )
 
-// quota limits the requests that change nothing, of one kind of client.
+// quota limits the requests of one kind of client.
 type quota struct {
-	reads        *rateLimiter
-	requestSlots chan struct{}
-	eventStreams *atomic.Int64 // open event streams
+	reads, changes *rateLimiter
+	requestSlots   chan struct{}
+	eventStreams   *atomic.Int64 // open event streams
 }
 
-func newQuota() quota {
-	return quota{newRateLimiter(readsPerSecond), make(chan struct{}, requestSlotsMax), new(atomic.Int64)}
+func newQuota(reads, changes float64) quota {
+	return quota{newRateLimiter(reads), newRateLimiter(changes), make(chan struct{}, requestSlotsMax), new(atomic.Int64)}
 }
 
 // quotaOf returns the quota for a request.
 func (s *Server) quotaOf(r *http.Request) *quota {
-	if isOperator(r) {
-		return &s.operatorQuota
+	switch {
+	case !isOperator(r):
+		return &s.publicQuota
+	case s.routeOf(r).forTenants:
+		return &s.signUpQuota
 	}
-	return &s.publicQuota
+	return &s.operatorQuota
 }
 
 // paceStranger delays a request on the TCP port that is not an accepted one of an operator.

@@ -25,7 +25,7 @@ func (s *Server) protect(next http.Handler) http.Handler {
 		h := w.Header()
 		h.Set("Cache-Control", "no-store")
 		h.Set("X-Content-Type-Options", "nosniff")
-		most := int64(bodySizeMax)
+		most := cmp.Or(s.routeOf(r).bodyMax, bodySizeMax)
 		switch r.URL.Path {
 		case preparePath:
 			most = configBodySizeMax + 3*TenantsFileSizeMax // JSON can double the size
@@ -131,7 +131,7 @@ func (s *Server) authorize(r *http.Request, who operator, known bool, crossSite 
 		return http.StatusForbidden, "the Host header does not name this machine; expected localhost, a loopback address or the configured admin.address"
 	case crossSite.Check(r) != nil: // also for POST requests that change nothing, because they may query the tenant directory
 		return http.StatusForbidden, "requests from other websites are not allowed"
-	case anonymous && !s.isPublic(r):
+	case anonymous && !s.routeOf(r).public:
 		return s.requireOperator(now)
 	case changesNothing(r):
 		if !s.quotaOf(r).reads.allow(now) {
@@ -139,7 +139,7 @@ func (s *Server) authorize(r *http.Request, who operator, known bool, crossSite 
 		}
 	case who.readOnly:
 		return http.StatusForbidden, "this token is read-only"
-	case !s.changeLimiter.allow(now):
+	case !s.quotaOf(r).changes.allow(now):
 		return http.StatusTooManyRequests, "too many changes; slow down"
 	}
 	return http.StatusOK, ""

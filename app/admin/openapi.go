@@ -1,9 +1,13 @@
 package admin
 
 import (
+	"encoding"
+	"encoding/json"
 	"net/http"
+	"path"
 	"reflect"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 )
@@ -17,7 +21,7 @@ func (s *Server) openAPI(w http.ResponseWriter, _ *http.Request) {
 // generated from the routes and the types of their responses, so it is always
 // up to date.
 func (s *Server) OpenAPIDocument() map[string]any {
-	d := &schemaCollector{schemas: map[string]any{}}
+	d := &schemaCollector{schemas: map[string]any{}, names: map[reflect.Type]string{}}
 	paths := map[string]any{}
 	for _, r := range s.routes {
 		entry, _ := paths[r.path].(map[string]any)
@@ -58,7 +62,21 @@ func (r *route) access() string {
 }
 
 // schemaCollector collects the schemas that operations refer to.
-type schemaCollector struct{ schemas map[string]any }
+type schemaCollector struct {
+	schemas map[string]any
+	names   map[reflect.Type]string
+}
+
+// operationID returns a name such as postTenantsByTenantState.
+func (r *route) operationID() string {
+	id := strings.ToLower(r.method)
+	for _, word := range regexp.MustCompile(`[a-z0-9]+`).FindAllString(strings.ReplaceAll(strings.TrimPrefix(r.path, "/api/v1"), "{", "by-"), -1) {
+		id += capital(word)
+	}
+	return id
+}
+
+func capital(word string) string { return strings.ToUpper(word[:1]) + word[1:] }
 
 func (d *schemaCollector) operation(r *route) map[string]any {
 	kind, content := r.contentType, map[string]any{}
@@ -68,19 +86,26 @@ func (d *schemaCollector) operation(r *route) map[string]any {
 	if r.response != nil {
 		content["schema"] = d.schema(reflect.TypeOf(r.response))
 	}
-	op := map[string]any{
-		"summary": r.summary,
-		"responses": map[string]any{
-			"200":     map[string]any{"description": "success", "content": map[string]any{kind: content}},
-			"default": map[string]any{"$ref": "#/components/responses/failure"},
-		},
+	responses := map[string]any{
+		"200":     map[string]any{"description": "success", "content": map[string]any{kind: content}},
+		"default": map[string]any{"$ref": "#/components/responses/failure"},
 	}
+	if r.creates {
+		responses["201"] = map[string]any{"description": "created", "content": map[string]any{kind: content}}
+	}
+	op := map[string]any{"operationId": r.operationID(), "summary": r.summary, "responses": responses}
 	var parameters []any
 	for _, m := range regexp.MustCompile(`\{(\w+)\}`).FindAllStringSubmatch(r.path, -1) {
 		parameters = append(parameters, map[string]any{"name": m[1], "in": "path", "required": true, "schema": map[string]any{"type": "string"}})
 	}
 	for _, q := range r.query {
-		parameters = append(parameters, map[string]any{"name": q.name, "in": "query", "description": q.description, "schema": map[string]any{"type": "string"}})
+		p := map[string]any{"name": q.Name, "in": "query", "description": q.Description(), "schema": d.parameter(q)}
+		if parameters = append(parameters, p); q.JSONType() == "array" {
+			p["explode"] = false
+		}
+	}
+	for _, h := range r.headers {
+		parameters = append(parameters, map[string]any{"name": h.Name, "in": "header", "description": h.Description(), "schema": d.parameter(h)})
 	}
 	if len(parameters) > 0 {
 		op["parameters"] = parameters
@@ -88,8 +113,30 @@ func (d *schemaCollector) operation(r *route) map[string]any {
 	if r.body != nil {
 		op["requestBody"] = map[string]any{"required": true,
 			"content": map[string]any{jsonType: map[string]any{"schema": d.schema(reflect.TypeOf(r.body))}}}
+	} else if fields := slices.Concat(r.fields, r.query); r.method != http.MethodGet && len(fields) > 0 {
+		properties := map[string]any{}
+		for _, f := range fields {
+			schema := d.parameter(f)
+			if kind, has := schema["type"]; has && f.Clears {
+				schema["type"] = []any{kind, "null"}
+			}
+			schema["description"], properties[f.Name] = f.Description(), schema
+		}
+		op["requestBody"] = map[string]any{"content": map[string]any{jsonType: map[string]any{
+			"schema": map[string]any{"type": "object", "properties": properties, "additionalProperties": false}}}}
 	}
 	return op
+}
+
+func (d *schemaCollector) parameter(p parameter) map[string]any {
+	switch kind := p.JSONType(); {
+	case p.InBody || p.HasNumbers() || kind == "integer":
+		return d.schema(p.Type)
+	case kind == "array":
+		return map[string]any{"type": kind, "items": map[string]any{"type": "string"}}
+	default:
+		return map[string]any{"type": kind}
+	}
 }
 
 // schema returns the JSON schema of a Go type, as encoding/json encodes it.
@@ -99,6 +146,10 @@ func (d *schemaCollector) schema(t reflect.Type) map[string]any {
 		return map[string]any{"type": "string", "format": "date-time"}
 	case t.Kind() == reflect.Pointer:
 		return d.schema(t.Elem())
+	case t == reflect.TypeFor[json.RawMessage]():
+		return map[string]any{}
+	case t.Implements(reflect.TypeFor[encoding.TextMarshaler]()) || reflect.PointerTo(t).Implements(reflect.TypeFor[encoding.TextUnmarshaler]()):
+		return map[string]any{"type": "string"}
 	}
 	switch t.Kind() {
 	case reflect.String:
@@ -118,18 +169,24 @@ func (d *schemaCollector) schema(t reflect.Type) map[string]any {
 		return map[string]any{}
 	case reflect.Struct:
 		return d.object(t)
+	case reflect.Int64, reflect.Uint64:
+		return map[string]any{"type": "integer", "format": "int64"}
 	}
 	return map[string]any{"type": "integer"}
 }
 
 func (d *schemaCollector) object(t reflect.Type) map[string]any {
-	ref := map[string]any{"$ref": "#/components/schemas/" + t.Name()}
-	if d.schemas[t.Name()] != nil {
-		return ref
+	if name := d.names[t]; name != "" {
+		return map[string]any{"$ref": "#/components/schemas/" + name}
 	}
 	properties, required := map[string]any{}, []string{}
 	schema := map[string]any{"type": "object", "properties": properties}
-	d.schemas[t.Name()] = schema // before its fields, because a type can contain itself
+	if name, _, _ := strings.Cut(t.Name(), "["); name != "" { // before its fields, because a type can contain itself
+		for name = capital(name); d.schemas[name] != nil; {
+			name = capital(path.Base(t.PkgPath())) + name
+		}
+		d.schemas[name], d.names[t] = schema, name
+	}
 	var add func(t reflect.Type)
 	add = func(t reflect.Type) {
 		for i := range t.NumField() {
@@ -151,6 +208,8 @@ func (d *schemaCollector) object(t reflect.Type) map[string]any {
 		}
 	}
 	add(t)
-	schema["required"] = required
-	return ref
+	if schema["required"] = required; t.Name() == "" {
+		return schema
+	}
+	return d.object(t)
 }

@@ -1,8 +1,11 @@
 package admin
 
 import (
+	"cmp"
+	"maps"
 	"net/http"
 	"reflect"
+	"strings"
 	"time"
 
 	"jetway/app/order"
@@ -11,10 +14,16 @@ import (
 // orderRoutes has a route for each Op of package order.
 func (s *Server) orderRoutes() (routes []route) {
 	for _, op := range s.deps.Orders.Ops() {
-		r := route{method: op.Method, path: op.Path, summary: op.Summary, handle: s.runOp(op), response: reflect.ValueOf(op.NewResponse()).Elem().Interface()}
+		r := route{method: op.Method, path: op.Path, summary: op.Summary, handle: s.runOp(op), response: reflect.ValueOf(op.NewResponse()).Elem().Interface(),
+			forTenants: op.IsForTenants, creates: op.CanCreate, bodyMax: op.BodyMax}
 		for _, p := range op.Params {
-			if !p.InPath {
-				r.query = append(r.query, parameter{p.Name, p.Description()})
+			switch {
+			case p.InQuery():
+				r.query = append(r.query, p)
+			case p.InBody:
+				r.fields = append(r.fields, p)
+			case p.InHeader:
+				r.headers = append(r.headers, p)
 			}
 		}
 		routes = append(routes, r)
@@ -28,22 +37,33 @@ func (s *Server) runOp(op *order.Op) http.HandlerFunc {
 		c := &order.Call{Context: r.Context(), Env: s.deps.Orders, Operator: who.Operator, From: who.From, By: who.Operator + " at " + s.deps.Name,
 			WarnOfTenant: func(name string) []string { return s.unknownTenantWarnings(r.Context(), name) },
 			Param: func(p order.Param) string {
-				if p.InPath {
+				switch {
+				case p.InPath:
 					return r.PathValue(p.Name)
+				case p.InHeader:
+					return strings.Join(r.Header.Values(p.Name), ", ")
 				}
 				return query.Get(p.Name)
+			},
+			Has: func(p order.Param) bool {
+				return p.InQuery() && query.Has(p.Name) || p.InHeader && r.Header.Values(p.Name) != nil
 			}}
-		if op.Method == http.MethodPost { // it can wait long for others, and must not keep the end of a cutover waiting
+		body, _ := r.Context().Value(bodyKey{}).(requestBody)
+		if c.Body = body.fields; body.ignored {
+			c.Note("the body was ignored, because it is not JSON")
+		}
+		if op.Method != http.MethodGet { // it can wait long for others, and must not keep the end of a cutover waiting
 			s.releaseRequestSlot(r)
 			defer func() { s.quotaOf(r).requestSlots <- struct{}{} }()
 			http.NewResponseController(w).SetWriteDeadline(time.Time{})
 		}
 		v, err := op.Run(c)
+		maps.Copy(w.Header(), c.Headers)
 		if err != nil {
-			respondError(w, order.StatusOf(err), err.Error())
+			respondRefusal(w, err)
 			return
 		}
-		respondJSON(w, http.StatusOK, v)
+		respondJSON(w, cmp.Or(c.Status, http.StatusOK), v)
 	}
 }
 

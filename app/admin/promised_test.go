@@ -24,7 +24,10 @@ func TestPromisedAPI(t *testing.T) {
 		at := r.method + " " + r.path
 		names = append(names, at)
 		for _, q := range r.query {
-			names = append(names, at+"?"+q.name)
+			names = append(names, at+"?"+q.Name)
+		}
+		for _, f := range r.fields {
+			names = append(append(names, at+" body "+f.Name), promised.Fields(at+" body "+f.Name+".", f.Type)...)
 		}
 		fields(at+" body ", r.body)
 		if _, isForPage := r.response.(PageState); !isForPage { // it joins other responses

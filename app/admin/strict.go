@@ -1,65 +1,132 @@
 package admin
 
 import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"net/url"
 	"path"
 	"slices"
 	"strings"
 
+	"jetway/app/order"
 	"jetway/internal/value"
 )
 
-// rejectUnknownParameters refuses changes with unknown query parameters.
-// Otherwise a misspelled dry_run would execute the change.
-func (r *route) rejectUnknownParameters() http.HandlerFunc {
-	if r.method != http.MethodPost {
+// withParameters returns the handler of a route. For a change, it refuses unknown parameters, because otherwise a
+// misspelled dry_run would execute it, and it moves the fields of a JSON body into the query. So handlers and the audit
+// log find them at one place.
+func (r *route) withParameters() http.HandlerFunc {
+	if r.method == http.MethodGet {
 		return r.handle
 	}
 	return func(w http.ResponseWriter, req *http.Request) {
-		if err := r.checkQuery(req.URL.RawQuery); err != nil {
-			respondError(w, http.StatusUnprocessableEntity, err.Error())
+		var body requestBody
+		query, err := r.checkQuery(req.URL.RawQuery)
+		if err == nil && r.body == nil {
+			body, err = r.readBody(req, query)
+		}
+		if err != nil {
+			respondRefusal(w, err)
 			return
 		}
-		r.handle(w, req)
+		r.handle(w, req.WithContext(context.WithValue(req.Context(), bodyKey{}, body)))
 	}
 }
 
-func (r *route) checkQuery(raw string) error {
+// requestBody is what remains of a body that readBody has read.
+type requestBody struct {
+	fields  map[string]json.RawMessage // that cannot be in the query
+	ignored bool
+}
+
+type bodyKey struct{}
+
+func (r *route) readBody(req *http.Request, query url.Values) (body requestBody, err error) {
+	data, err := io.ReadAll(req.Body)
+	if large, is := errors.AsType[*http.MaxBytesError](err); is {
+		return body, &order.Refusal{Status: http.StatusRequestEntityTooLarge, Err: fmt.Errorf("the body is larger than %d bytes", large.Limit)}
+	} else if err != nil {
+		return body, &order.Refusal{Status: http.StatusBadRequest, Err: fmt.Errorf("cannot read the body: %w", err)}
+	}
+	switch trimmed := bytes.TrimSpace(data); {
+	case len(trimmed) == 0 || string(trimmed) == "null":
+		return body, nil
+	case r.method == http.MethodPost && !r.creates && r.fields == nil && !isMeantAsJSON(req, trimmed): // as in earlier releases
+		return requestBody{ignored: true}, nil
+	}
+	fields, err := order.ReadObject(data)
+	if err != nil {
+		return body, err
+	}
+	body.fields = map[string]json.RawMessage{}
+	for _, f := range fields {
+		i := indexOf(r.query, f.Name)
+		switch {
+		case indexOf(r.fields, f.Name) >= 0:
+			body.fields[f.Name] = f.Value
+			continue
+		case i < 0:
+			return body, order.UnknownField(f.Name, namesOf(slices.Concat(r.fields, r.query)))
+		case query.Has(f.Name):
+			return body, &order.FieldError{Field: f.Name, Err: fmt.Errorf("both the query and the body have %s; expected it once", quote(f.Name))}
+		}
+		text, err := r.query[i].QueryText(f.Value)
+		if err != nil {
+			return body, err
+		}
+		if text != "" || r.query[i].Clears {
+			query.Set(f.Name, text)
+		}
+	}
+	req.URL.RawQuery = query.Encode()
+	return body, nil
+}
+
+// isMeantAsJSON tells JSON, also broken JSON, from a form. curl calls both a form.
+func isMeantAsJSON(r *http.Request, body []byte) bool {
+	return strings.Contains(strings.ToLower(r.Header.Get("Content-Type")), "json") || body[0] == '[' || body[0] == '"' ||
+		bytes.Contains(body[:min(len(body), 8)], []byte("{")) // also after a byte order mark or a quote
+}
+
+func indexOf(list []parameter, name string) int {
+	return slices.IndexFunc(list, func(p parameter) bool { return p.Name == name })
+}
+
+func (r *route) checkQuery(raw string) (url.Values, error) {
 	// Query() would silently ignore what it cannot parse.
 	query, err := url.ParseQuery(raw)
 	if err != nil {
-		return errors.New("the query is malformed; expected NAME=VALUE, joined by &")
+		return nil, errors.New("the query is malformed; expected NAME=VALUE, joined by &")
 	}
 	for name, values := range query {
-		if !slices.ContainsFunc(r.query, func(p parameter) bool { return p.name == name }) {
-			return fmt.Errorf("unknown query parameter %s; expected %s", quote(name), r.parameterNames())
+		switch _, notBool := value.Bool(values[0]); {
+		case indexOf(r.fields, name) >= 0:
+			err = fmt.Errorf("%s is in the query; expected it in a JSON body", quote(name))
+		case indexOf(r.query, name) < 0:
+			err = fmt.Errorf("unknown query parameter %s; expected %s", quote(name), cmp.Or(strings.Join(namesOf(r.query), " or "), "none"))
+		case len(values) > 1:
+			err = fmt.Errorf("the query has %s %d times; expected it once", quote(name), len(values))
+		case name == dryRunParameter && notBool != nil:
+			err = fmt.Errorf("parameter %q is %s; expected 1 or 0", dryRunParameter, quote(values[0]))
 		}
-		if len(values) > 1 {
-			return fmt.Errorf("the query has %s %d times; expected it once", quote(name), len(values))
-		}
-		if name != dryRunParameter {
-			continue
-		}
-		if _, err := value.Bool(values[0]); err != nil {
-			return fmt.Errorf("parameter %q is %s; expected 1 or 0", dryRunParameter, quote(values[0]))
+		if err != nil {
+			return nil, &order.FieldError{Field: name, Err: err}
 		}
 	}
-	return nil
+	return query, nil
 }
 
-// parameterNames returns the names of the query parameters as text.
-func (r *route) parameterNames() string {
-	if len(r.query) == 0 {
-		return "none"
+func namesOf(list []parameter) (names []string) {
+	for _, p := range list {
+		names = append(names, p.Name)
 	}
-	var names []string
-	for _, p := range r.query {
-		names = append(names, p.name)
-	}
-	return strings.Join(names, " or ")
+	return names
 }
 
 // dryRunParameter is the query parameter that prevents a change and only

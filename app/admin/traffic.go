@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"jetway/app/order"
 	"jetway/balancer"
 	"jetway/internal/metrics"
 	"jetway/internal/replica"
@@ -331,7 +332,7 @@ func (m *TrafficMeter) memberRates() map[uint64]float64 {
 func (s *Server) trafficRoutes() []route {
 	return []route{
 		{method: "GET", path: "/api/v1/traffic", public: true, summary: "requests per second of all load balancers together, by domain", handle: s.traffic,
-			query: []parameter{{"history", "1: also return the last five minutes by second"}}, response: Traffic{}},
+			query: []parameter{order.QueryParam[bool]("history", "also return the last five minutes by second")}, response: Traffic{}},
 		{method: "GET", path: "/api/v1/traffic/members", public: true, summary: "all members in a short form, with their state and requests per second", handle: s.memberTable, response: MemberTable{}},
 		{method: "GET", path: "/api/v1/dashboard", public: true, summary: "everything that the dashboard shows, in one response that can be up to 2 seconds old", handle: s.pageState, response: PageState{}},
 	}

@@ -208,7 +208,7 @@ func (cl *client) call(ctx context.Context, method, path string) ([]byte, error)
 // callWithBody is call with a body; nil: none.
 func (cl *client) callWithBody(ctx context.Context, method, path string, body any) ([]byte, error) {
 	status, text, err := cl.request(ctx, method, path, body)
-	if err == nil && status != http.StatusOK {
+	if err == nil && status != http.StatusOK && status != http.StatusCreated {
 		err = cl.responseError(status, text)
 	}
 	return text, err
@@ -285,7 +285,7 @@ func (cl *client) checkFile(ctx context.Context) error {
 	if err != nil || status == http.StatusUnauthorized { // then the API allows no change either
 		return err
 	}
-	if status != http.StatusOK {
+	if status != http.StatusOK && status != http.StatusCreated {
 		return cl.responseError(status, body)
 	}
 	var v admin.Version

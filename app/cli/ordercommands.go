@@ -34,7 +34,7 @@ func orderCommand(spec order.Command) *cobra.Command {
 	c := &cobra.Command{Use: spec.Use, Short: spec.Short, Long: spec.Long, Example: spec.Example}
 	var flags []string
 	for _, p := range spec.Op.Params {
-		if slices.Contains(spec.Args, p.Name) {
+		if slices.Contains(spec.Args, p.Name) || p.InBody || p.InHeader {
 			continue
 		}
 		switch flags = append(flags, flagName(p)); p.Type {

@@ -54,8 +54,8 @@ func revocations() Kind {
 					v.Keys[hash.String()] = at
 				}
 				return v, nil
-			}),
-			Post("/api-keys/{sha256}/revoke", "end an API key for good, on all peers and sites", revokeKey),
+			}).ForTenants(),
+			Post("/api-keys/{sha256}/revoke", "end an API key for good, on all peers and sites", revokeKey).ForTenants(),
 		},
 		InEffect: func(e *Env, most int, add func(Item)) int {
 			list := inEffect(e.Table(Revocations))

@@ -3,6 +3,7 @@ package order
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -30,6 +31,9 @@ type Op struct {
 	// NewResponse returns an empty response.
 	NewResponse func() Response
 
+	IsForTenants, CanCreate bool
+	BodyMax                 int64 // 0: the usual limit
+
 	run func(*Call) (Response, error)
 }
 
@@ -53,8 +57,14 @@ type noteKeeper interface{ notes() *[]string }
 type Call struct {
 	context.Context
 	*Env
-	// Param returns a parameter of the path or the query; empty: it is missing.
+	// Param returns a parameter of the path, the query or the header; empty: it is missing, unless Has says otherwise.
 	Param func(Param) string
+	Has   func(Param) bool
+	// Body has the fields that are only in the body.
+	Body map[string]json.RawMessage
+	// Status is that of a successful response; 0: 200. Headers are those of any response.
+	Status  int
+	Headers http.Header
 	// Operator and From say who calls, as in the audit log. By is the same for records.
 	Operator, From, By string
 
@@ -73,26 +83,61 @@ type DryRun struct {
 
 func (d *DryRun) isDryRun() bool { return d.Dry }
 
-// Get returns an Op that changes nothing. The tagged fields of In are its parameters, see Param.
-func Get[In, Out any, R interface {
+// response is a pointer to an Out that is a Response.
+type response[Out any] interface {
 	*Out
 	Response
-}](path, summary string, do func(*Call, *In) (R, error)) *Op {
-	op := Post(path, summary, do)
-	op.Method = http.MethodGet
-	return op
+}
+
+// Get returns an Op that changes nothing. The tagged fields of In are its parameters, see Param.
+func Get[In, Out any, R response[Out]](path, summary string, do func(*Call, *In) (R, error)) *Op {
+	return newOp(http.MethodGet, path, summary, do)
 }
 
 // Post returns an Op that gives an order.
-func Post[In, Out any, R interface {
-	*Out
-	Response
-}](path, summary string, do func(*Call, *In) (R, error)) *Op {
-	op := &Op{Method: http.MethodPost, Path: "/api/v1" + path, Summary: summary, Params: paramsOf(reflect.TypeFor[In]()), NewResponse: func() Response { return R(new(Out)) }}
+func Post[In, Out any, R response[Out]](path, summary string, do func(*Call, *In) (R, error)) *Op {
+	return newOp(http.MethodPost, path, summary, do)
+}
+
+// Put returns an Op that creates or replaces what its path names.
+func Put[In, Out any, R response[Out]](path, summary string, do func(*Call, *In) (R, error)) *Op {
+	return newOp(http.MethodPut, path, summary, do)
+}
+
+// Patch returns an Op that changes the given fields of what its path names.
+func Patch[In, Out any, R response[Out]](path, summary string, do func(*Call, *In) (R, error)) *Op {
+	return newOp(http.MethodPatch, path, summary, do)
+}
+
+// Delete returns an Op that deletes what its path names.
+func Delete[In, Out any, R response[Out]](path, summary string, do func(*Call, *In) (R, error)) *Op {
+	return newOp(http.MethodDelete, path, summary, do)
+}
+
+// ForTenants makes it a route for sign-up code: tokens with the scope "tenants" can use it, and it has their higher rate.
+func (op *Op) ForTenants() *Op {
+	op.IsForTenants = true
+	return op
+}
+
+// Creates says in OpenAPI that it can respond with 201, see Call.Status.
+func (op *Op) Creates() *Op {
+	op.CanCreate = true
+	return op
+}
+
+// WithBodyMax lets its body have more bytes than usual.
+func (op *Op) WithBodyMax(size int64) *Op {
+	op.BodyMax = size
+	return op
+}
+
+func newOp[In, Out any, R response[Out]](method, path, summary string, do func(*Call, *In) (R, error)) *Op {
+	op := &Op{Method: method, Path: "/api/v1" + path, Summary: summary, Params: paramsOf(reflect.TypeFor[In](), method), NewResponse: func() Response { return R(new(Out)) }}
 	op.run = func(c *Call) (Response, error) {
 		in := new(In)
 		for _, p := range op.Params {
-			if err := p.set(reflect.ValueOf(in).Elem().FieldByIndex(p.field), c.Param(p)); err != nil && op.Method == http.MethodGet {
+			if err := p.read(c, reflect.ValueOf(in).Elem().FieldByIndex(p.field)); err != nil && op.Method == http.MethodGet {
 				return nil, &Refusal{http.StatusBadRequest, err}
 			} else if err != nil {
 				return nil, err
@@ -147,12 +192,12 @@ const startPatience = 10 * time.Second
 
 // Run reads the parameters, and does what the Op does. For an order, the response says who lacks it.
 func (op *Op) Run(c *Call) (Response, error) {
-	for began := time.Now(); op.Method == http.MethodPost && c.State() == Starting; {
+	for began := time.Now(); op.Method != http.MethodGet && c.State() == Starting; {
 		if time.Since(began) >= startPatience || !loop.Pause(c, 10*time.Millisecond) {
 			return nil, busy("Jetway is starting;")
 		}
 	}
-	if op.Method == http.MethodPost && c.State() == Stopping {
+	if op.Method != http.MethodGet && c.State() == Stopping {
 		return nil, busy("Jetway is stopping; use another load balancer, or")
 	}
 	warnings := op.mistypedNames(c) // first, because the order makes them known
@@ -196,6 +241,14 @@ func (op *Op) mistypedNames(c *Call) (warnings []string) {
 func (c *Call) Order(kind string, plan func() ([]store.Record, error)) (err error) {
 	c.round, err = c.Table(kind).Order(c, store.Order{By: c.By, DryRun: c.dryRun, Plan: plan})
 	return err
+}
+
+// SetHeader sets a header of the response, also of a refusal.
+func (c *Call) SetHeader(name, value string) {
+	if c.Headers == nil {
+		c.Headers = http.Header{}
+	}
+	c.Headers.Set(name, value)
 }
 
 // Note adds a note to the response.

@@ -5,6 +5,7 @@ import (
 	"encoding"
 	"errors"
 	"fmt"
+	"net/http"
 	"reflect"
 	"strconv"
 	"strings"
@@ -21,32 +22,103 @@ import (
 //
 //	Stay time.Duration `query:"stay" default:"24h" max:"720h" doc:"how long sessions may stay"`
 //
-// With path in place of query, it is a part of the path. A word of doc in single quotes names the value of the flag. A
-// field is a text, a list of texts, a boolean, a number, a duration or an encoding.TextUnmarshaler. A pointer to one of
-// these is nil if the parameter is missing. With names:"tenant", a name that nobody knows gets a warning.
+// With path or header in place of query, it is a part of the path, or a header. A word of doc in single quotes names the
+// value of the flag. A field is a text, a list of texts, a boolean, a number, a duration or an encoding.TextUnmarshaler.
+// With names:"tenant", a name that nobody knows gets a warning.
+//
+// An order takes each query parameter also as a field of a JSON body. With body in place of query, it is only there, has
+// no flag, and can have any type that JSON has.
+//
+// A pointer is nil if the parameter is missing, and points to the zero value if it is empty or null. Only an empty number,
+// duration or boolean of the query counts as missing, unless the Op is a Patch.
 type Param struct {
-	Name   string
-	InPath bool
-	Type   reflect.Type // without a pointer
+	Name                     string
+	InPath, InHeader, InBody bool
+	Type                     reflect.Type // without a pointer
+	Clears                   bool         // an empty value is not the same as none
 
 	doc, usual, least, most string
 	field                   []int
 	namesTenants            bool
 }
 
-func paramsOf(t reflect.Type) (list []Param) {
+func paramsOf(t reflect.Type, method string) (list []Param) {
 	for _, f := range reflect.VisibleFields(t) {
 		tag := f.Tag.Get
-		p := Param{Name: cmp.Or(tag("path"), tag("query")), InPath: tag("path") != "", Type: f.Type, doc: tag("doc"), usual: tag("default"), least: tag("min"), most: tag("max"), field: f.Index,
-			namesTenants: tag("names") == "tenant"}
+		p := Param{Name: cmp.Or(tag("path"), tag("query"), tag("header"), tag("body")), InPath: tag("path") != "", InHeader: tag("header") != "", InBody: tag("body") != "",
+			Type: f.Type, doc: tag("doc"), usual: tag("default"), least: tag("min"), most: tag("max"), field: f.Index, namesTenants: tag("names") == "tenant"}
 		if f.Type.Kind() == reflect.Pointer {
 			p.Type = f.Type.Elem()
+			p.Clears = p.InBody || method == http.MethodPatch || p.Type.Kind() == reflect.String || p.Type.Kind() == reflect.Slice
 		}
 		if p.Name != "" {
 			list = append(list, p)
 		}
 	}
 	return list
+}
+
+// QueryParam returns a parameter of a route that is no Op.
+func QueryParam[T any](name, doc string) Param {
+	return Param{Name: name, Type: reflect.TypeFor[T](), doc: doc}
+}
+
+// InQuery reports whether it is a query parameter.
+func (p Param) InQuery() bool { return !p.InPath && !p.InHeader && !p.InBody }
+
+// JSONType returns the type that a parameter of the query has in a JSON body: string, boolean, integer or array.
+func (p Param) JSONType() string {
+	switch kind := p.Type.Kind(); {
+	case kind == reflect.Slice:
+		return "array"
+	case p.Type == reflect.TypeFor[time.Duration]() || reflect.PointerTo(p.Type).Implements(reflect.TypeFor[encoding.TextUnmarshaler]()):
+		return "string"
+	case kind == reflect.Bool:
+		return "boolean"
+	case kind >= reflect.Int && kind <= reflect.Uint64:
+		return "integer"
+	}
+	return "string"
+}
+
+// QueryText returns the value of a field of the body as the query would have it.
+func (p Param) QueryText(raw []byte) (string, error) {
+	switch kind := p.JSONType(); {
+	case string(raw) == "null" || p.Clears && string(raw) == `""`:
+		return "", nil
+	case kind == "boolean":
+		return string(raw), decodeField(raw, reflect.ValueOf(new(bool)).Elem(), p.Name)
+	case kind == "integer":
+		return string(raw), decodeField(raw, reflect.ValueOf(new(int64)).Elem(), p.Name)
+	case kind == "array" && raw[0] == '[':
+		var items []string
+		for i, part := range split(raw) {
+			item, err := p.itemText(part, p.Name+"["+strconv.Itoa(i)+"]")
+			if items = append(items, item); err != nil {
+				return "", err
+			}
+		}
+		return strings.Join(items, ","), nil
+	case kind == "array" && raw[0] != '"':
+		return p.itemText(raw, p.Name)
+	}
+	return textOf(raw, p.Name)
+}
+
+// HasNumbers reports whether it is a list of numbers.
+func (p Param) HasNumbers() bool {
+	return p.Type.Kind() == reflect.Slice && p.Type.Elem().Kind() >= reflect.Int && p.Type.Elem().Kind() <= reflect.Float64
+}
+
+func (p Param) itemText(raw []byte, name string) (string, error) {
+	if p.HasNumbers() {
+		return string(raw), decodeField(raw, reflect.ValueOf(new(float64)).Elem(), name)
+	}
+	item, err := textOf(raw, name)
+	if err == nil && len(value.List(item)) != 1 {
+		err = badField(name, "is "+text.Quote(item)+"; expected one value")
+	}
+	return item, err
 }
 
 // Usage describes the flag. A word in backquotes names its value.
@@ -65,10 +137,8 @@ func (p Param) Usage() string {
 func (p Param) Description() string {
 	text := strings.ReplaceAll(p.Usage(), "`", "")
 	switch {
-	case p.Type.Kind() == reflect.Bool:
-		return "1: " + text
-	case p.Type == reflect.TypeFor[[]string]():
-		return text + "; several have commas between them"
+	case p.InQuery() && p.Type == reflect.TypeFor[[]string]():
+		return text + "; in the query, several have commas between them"
 	case p.most != "":
 		return text + "; " + p.limits()
 	}
@@ -80,6 +150,24 @@ func (p Param) limits() string {
 		return "at most " + p.most
 	}
 	return p.least + " to " + p.most
+}
+
+// read stores the parameter of a call in its field.
+func (p Param) read(c *Call, field reflect.Value) error {
+	raw, inBody := c.Body[p.Name]
+	switch {
+	case p.InBody && inBody:
+		return decodeField(raw, field, p.Name)
+	case p.InBody:
+		return nil
+	case p.Clears && c.Param(p) == "" && c.Has != nil && c.Has(p):
+		field.Set(reflect.New(p.Type))
+		return nil
+	}
+	if err := p.set(field, c.Param(p)); err != nil {
+		return &FieldError{p.Name, err}
+	}
+	return nil
 }
 
 // set stores the value of the parameter in its field.

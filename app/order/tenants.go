@@ -56,8 +56,8 @@ func tenants() Kind {
 		without
 	}) (*OrderResult, error) {
 		return giveOrder(c, "refresh", orders.Order{Tenant: in.Tenant, Without: in.Without}, (*orders.Desk).Refresh)
-	})
-	state := Post(path+"state", "give a tenant a state", setState)
+	}).ForTenants()
+	state := Post(path+"state", "give a tenant a state", setState).ForTenants()
 	pause := Post(path+"pause", "hold the requests of a tenant; 200 only when no load balancer has one in flight", func(c *Call, in *pauseInput) (*OrderResult, error) {
 		return in.give(c, "pause", orders.Order{})
 	})
