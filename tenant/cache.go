@@ -116,11 +116,11 @@ func NewCache(cfg CacheConfig, s Source, numbers *PlanNumbers) *Cache {
 // it is used.
 func (c *Cache) CopyFrom(old *Cache) {
 	for from, more := uint64(0), true; more; {
-		from, more = old.walk(from, func(name string, l *tableEntry) bool {
+		from, more = old.walk(from, func(name string, f Facts, _ *tableEntry) bool {
 			var k key
 			sh := c.keyAndShard(&k, []byte(name))
 			sh.mu.Lock()
-			sh.known.put(&k, l.facts(), 0, 0)
+			sh.known.put(&k, f, 0, 0)
 			sh.mu.Unlock()
 			return true
 		})
@@ -161,7 +161,7 @@ func (c *Cache) lookupLocking(sh *cacheShard, k *key, now int64) (Facts, Outcome
 	sh.mu.Lock()
 	if l := sh.known.get(k); l != nil {
 		l.mark(recentlyUsed)
-		facts, stale := l.facts(), now >= l.freshUntil.Load() && l.flags()&refreshing == 0
+		facts, stale := sh.known.facts(k), now >= l.freshUntil.Load() && l.flags()&refreshing == 0
 		if stale {
 			l.mark(refreshing)
 		}
@@ -259,7 +259,7 @@ func (c *Cache) saveLocal(name string, e Entry, err error, mayRemove bool) (_ Fa
 		return facts, outcomeOf(facts), true
 	case known != nil && !(errors.Is(err, ErrNotFound) && mayRemove):
 		known.postponeRefresh(now)
-		facts := known.facts()
+		facts := sh.known.facts(&k)
 		return facts, outcomeOf(facts), false
 	case errors.Is(err, ErrNotFound):
 		sh.known.remove(&k)

@@ -108,8 +108,8 @@ func (a *DirectoryExchange) Walk(_ int, from uint64, b *replica.Batch) (next uin
 		return from, false
 	}
 	now, plans := time.Now().UnixNano(), cache.planNumbers.names()
-	return cache.walk(from, func(name string, l *tableEntry) bool {
-		return b.Append(cache.recordOf(l, name, plans, now).from(columns).encode())
+	return cache.walk(from, func(name string, f Facts, l *tableEntry) bool {
+		return b.Append(recordOf(cache.planNumbers.entry(name, f, plans), l, now).from(columns).encode())
 	})
 }
 
@@ -189,13 +189,13 @@ func (c *Cache) record(name string, plans map[uint8]string, now int64) directory
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	if l := sh.known.get(&k); l != nil {
-		return c.recordOf(l, name, plans, now)
+		return recordOf(c.planNumbers.entry(name, sh.known.facts(&k), plans), l, now)
 	}
 	return directoryRecord{Entry: Entry{Name: name}, removed: true}
 }
 
-func (c *Cache) recordOf(l *tableEntry, name string, plans map[uint8]string, now int64) directoryRecord {
-	a := directoryRecord{Entry: c.planNumbers.entry(name, l.facts(), plans)}
+func recordOf(e Entry, l *tableEntry, now int64) directoryRecord {
+	a := directoryRecord{Entry: e}
 	if l.flags()&refreshFailed == 0 {
 		a.freshFor = max(0, time.Duration(l.freshUntil.Load()-now))
 	}
@@ -208,7 +208,7 @@ const walkBits = 32
 
 // walk calls f for the known tenants, beginning at a position, until f returns
 // false. It returns the position at which to continue; more is false at the end.
-func (c *Cache) walk(from uint64, f func(name string, l *tableEntry) bool) (next uint64, more bool) {
+func (c *Cache) walk(from uint64, f func(name string, f Facts, l *tableEntry) bool) (next uint64, more bool) {
 	shard := from >> walkBits
 	sh := &c.shards[shard]
 	sh.mu.Lock()
@@ -224,13 +224,13 @@ func (c *Cache) walk(from uint64, f func(name string, l *tableEntry) bool) (next
 // that requests may need.
 const walkEntriesMax = 4096
 
-func (t *table) walk(from uint64, f func(name string, l *tableEntry) bool) (next uint64, more bool) {
+func (t *table) walk(from uint64, f func(name string, f Facts, l *tableEntry) bool) (next uint64, more bool) {
 	size := uint64(len(t.entries))
 	i := from * size >> walkBits
 	end := min(i+walkEntriesMax, size)
 	var buf [MaxName]byte
 	for ; i < end; i++ {
-		if name := t.nameAt(int(i), buf[:0]); len(name) > 0 && !f(string(name), &t.entries[i]) {
+		if name := t.nameAt(int(i), buf[:0]); len(name) > 0 && !f(string(name), t.factsAt(int(i), t.entries[i].meta.Load()), &t.entries[i]) {
 			break
 		}
 	}
@@ -271,7 +271,7 @@ func (c *Cache) applyRecord(a *directoryRecord, now int64) bool {
 	case l != nil && until == 0: // both entries are stale
 		return false
 	}
-	news := l == nil || l.facts() != facts
+	news := l == nil || !sh.known.facts(&k).Equal(facts)
 	sh.known.put(&k, facts, until, fromPeer)
 	sh.unknown.remove(&k)
 	if news {

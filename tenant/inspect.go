@@ -58,7 +58,7 @@ func (c *Cache) Inspect(name []byte, now int64) CacheInfo {
 	defer sh.mu.Unlock()
 	if l := sh.known.get(&k); l != nil {
 		until := l.freshUntil.Load()
-		n := CacheInfo{Facts: l.facts(), FromCache: true, Fresh: now < until, RefreshFailed: l.flags()&refreshFailed != 0, FromPeer: l.flags()&fromPeer != 0}
+		n := CacheInfo{Facts: sh.known.facts(&k), FromCache: true, Fresh: now < until, RefreshFailed: l.flags()&refreshFailed != 0, FromPeer: l.flags()&fromPeer != 0}
 		n.Outcome, n.Age = outcomeOf(n.Facts), time.Duration(now-(until-c.lifetime(&k)))
 		if n.RefreshFailed || until == 0 {
 			n.Age = -1
@@ -91,7 +91,7 @@ func (t *table) each(f func(name []byte, facts Facts) bool) (more bool) {
 	var buf [MaxName]byte
 	for i := range t.entries {
 		name := t.nameAt(i, buf[:0])
-		if len(name) > 0 && !f(name, t.entries[i].facts()) {
+		if len(name) > 0 && !f(name, t.factsAt(i, t.entries[i].meta.Load())) {
 			return false
 		}
 	}

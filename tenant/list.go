@@ -21,6 +21,7 @@ type Entry struct {
 	Hosts    string `key:"hosts"`          // see ParseOwnHosts; "": none
 	Domain   string // see Columns; "": none
 	State    State
+	Settings string // see ParseSettings; "": none
 }
 
 // List is a directory that is completely in memory. It is immutable.
@@ -130,8 +131,7 @@ func (l *List) Lookup(name []byte, _ int64) (Facts, Outcome) {
 	if !there {
 		return Facts{}, Unknown
 	}
-	line := &l.table.entries[at]
-	f := factsOf(line.meta.Load(), line.id.Load())
+	f := l.table.factsAt(at, l.table.entries[at].meta.Load())
 	return f, outcomeOf(f)
 }
 

@@ -142,12 +142,12 @@ func (p *PlanNumbers) DomainsOf(f *Facts) []string {
 
 // facts returns an entry in its short form.
 func (p *PlanNumbers) facts(e *Entry) Facts {
-	return Facts{ID: e.ID, Plan: p.FindOrAdd(e.Plan), Inactive: e.Inactive, Domain: p.domainNumber(e.Domain, directoryDomainsMax), State: e.State}
+	return Facts{ID: e.ID, Plan: p.FindOrAdd(e.Plan), Inactive: e.Inactive, Domain: p.domainNumber(e.Domain, directoryDomainsMax), State: e.State, Own: ownOf(e.Settings)}
 }
 
 // entry is the opposite of facts. plans is the result of names.
 func (p *PlanNumbers) entry(name string, f Facts, plans map[uint8]string) Entry {
-	return Entry{Name: name, ID: ID(f.ID.Public()), Inactive: f.Inactive, Plan: plans[f.Plan], Domain: strings.Join(p.DomainsOf(&f), " "), State: f.State}
+	return Entry{Name: name, ID: ID(f.ID.Public()), Inactive: f.Inactive, Plan: plans[f.Plan], Domain: strings.Join(p.DomainsOf(&f), " "), State: f.State, Settings: f.Own.Text()}
 }
 
 // Domains returns the domains that the directory names for the tenant in f, see PlanNumbers.DomainsOf.

@@ -1,6 +1,7 @@
 package tenant
 
 import (
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -35,7 +36,8 @@ type Plan struct {
 	// what a tenant may use on a day of UTC; after that it gets 429, see [quotas](usage.md#quotas)
 	Daily Quota `key:"daily_quota"`
 	// the same for a month of UTC
-	Monthly Quota `key:"monthly_quota"`
+	Monthly   Quota `key:"monthly_quota"`
+	AllowFrom []netip.Prefix
 }
 
 // plansMax is the largest number of plans.

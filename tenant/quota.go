@@ -10,7 +10,10 @@ type Quota struct {
 	Bytes int64 `key:"bytes" is:"size"`
 	// time at members; 0s: no limit
 	MemberTime time.Duration `key:"member_time"`
+	Service    string
 }
 
 // HasQuota reports whether the plan has a quota. p may be nil.
-func (p *Plan) HasQuota() bool { return p != nil && (p.Daily != Quota{} || p.Monthly != Quota{}) }
+func (p *Plan) HasQuota() bool { return p != nil && (p.Daily.limits() || p.Monthly.limits()) }
+
+func (q *Quota) limits() bool { return q.Requests > 0 || q.Bytes > 0 || q.MemberTime > 0 }

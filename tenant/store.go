@@ -37,7 +37,8 @@ func (s *store) readWithoutLock(k *key) (f Facts, until int64, there, ok bool) {
 	t := s.table.Load()
 	i, there := t.find(k)
 	l := &t.entries[i]
-	m, id, until := l.meta.Load(), l.id.Load(), l.freshUntil.Load()
+	m := l.meta.Load()
+	f, until = t.factsAt(i, m), l.freshUntil.Load()
 	if s.seqlock.Load() != before {
 		return Facts{}, 0, false, false
 	}
@@ -47,7 +48,7 @@ func (s *store) readWithoutLock(k *key) (f Facts, until int64, there, ok bool) {
 	if flagsOf(m)&recentlyUsed == 0 {
 		l.meta.Or(uint64(recentlyUsed) << flagsShift)
 	}
-	return factsOf(m, id), until, true, true
+	return f, until, true, true
 }
 
 // get returns the entry of a name, nil if there is none. It is valid until the
@@ -63,27 +64,35 @@ func (s *store) get(k *key) *tableEntry {
 func (l *tableEntry) flags() entryFlags      { return flagsOf(l.meta.Load()) }
 func (l *tableEntry) mark(flags entryFlags)  { l.meta.Or(uint64(flags) << flagsShift) }
 func (l *tableEntry) clear(flags entryFlags) { l.meta.And(^(uint64(flags) << flagsShift)) }
-func (l *tableEntry) facts() Facts           { return factsOf(l.meta.Load(), l.id.Load()) }
+
+// facts returns the facts of a name that the store has.
+func (s *store) facts(k *key) Facts {
+	t := s.table.Load()
+	i, _ := t.find(k)
+	return t.factsAt(i, t.entries[i].meta.Load())
+}
 
 // put stores an entry. It returns the hash of the name that it evicted; 0: none.
 // A new entry counts as used only at its next use, so names that are used only
 // once evict each other.
 func (s *store) put(k *key, f Facts, until int64, flags entryFlags) (evicted uint64) {
-	if l := s.get(k); l != nil {
-		if l.facts() == f { // usually nothing has changed that a reader could mix up
+	t := s.table.Load()
+	if i, there := t.find(k); there {
+		l := &t.entries[i]
+		if t.factsAt(i, l.meta.Load()).Equal(f) { // usually nothing has changed that a reader could mix up
 			l.freshUntil.Store(until)
 			l.clear(refreshing | lookupFailed | refreshFailed | fromPeer)
 			l.mark(flags)
 			return 0
 		}
 		s.seqlock.Add(1)
+		t.setOwn(i, f.Own)
 		l.id.Store(int64(f.ID))
 		l.freshUntil.Store(until)
 		l.meta.Store(meta(k.hash, len(k.name), f, flags))
 		s.seqlock.Add(1)
 		return 0
 	}
-	t := s.table.Load()
 	if t.count >= s.entriesMax {
 		evicted = s.evict(t)
 	}
@@ -123,6 +132,7 @@ func (s *store) grow(old *table) *table {
 			}
 		}
 		to := &t.entries[j]
+		t.setOwn(j, old.ownAt(i))
 		to.id.Store(from.id.Load())
 		to.freshUntil.Store(from.freshUntil.Load())
 		for w := range to.name {

@@ -32,6 +32,7 @@ const (
 	inactive                             // Facts.Inactive
 	refreshFailed                        // the last refresh failed, so the entry may be old
 	fromPeer                             // the entry is from a peer
+	hasOwn                               // Facts.Own is in table.own
 )
 
 const (
@@ -43,7 +44,7 @@ const (
 )
 
 func meta(hash uint64, n int, f Facts, flags entryFlags) uint64 {
-	return hash<<hashShift | uint64(f.Domain)<<domainShift | uint64(f.State)<<stateShift | uint64(withInactive(f, flags))<<flagsShift | uint64(f.Plan)<<planShift | uint64(n)
+	return hash<<hashShift | uint64(f.Domain)<<domainShift | uint64(f.State)<<stateShift | uint64(withFacts(f, flags))<<flagsShift | uint64(f.Plan)<<planShift | uint64(n)
 }
 
 func flagsOf(meta uint64) entryFlags { return entryFlags(meta >> flagsShift) }
@@ -88,6 +89,7 @@ type table struct {
 	longNames     []string // names that do not fit in an entry
 	freeLongNames []uint32 // unused indexes of longNames
 	count         int
+	own           atomic.Pointer[[]atomic.Pointer[ownPage]] // nil: no entry has had settings
 }
 
 // newTable returns a table that is half full with n names.
@@ -142,17 +144,21 @@ func (t *table) insert(i int, k *key, f Facts, until int64, flags entryFlags) {
 			l.name[w].Store(k.words[w])
 		}
 	}
+	t.setOwn(i, f.Own)
 	l.id.Store(int64(f.ID))
 	l.freshUntil.Store(until)
 	l.meta.Store(meta(k.hash, len(k.name), f, flags))
 	t.count++
 }
 
-func withInactive(f Facts, flags entryFlags) entryFlags {
-	if f.Inactive {
-		return flags | inactive
+func withFacts(f Facts, flags entryFlags) entryFlags {
+	if flags &^= inactive | hasOwn; f.Inactive {
+		flags |= inactive
 	}
-	return flags &^ inactive
+	if f.Own != nil {
+		flags |= hasOwn
+	}
+	return flags
 }
 
 func (t *table) addLong(name string) uint64 {
@@ -192,10 +198,12 @@ func (t *table) remove(i int, seed maphash.Seed) {
 		}
 	}
 	t.entries[i].meta.Store(0)
+	t.setOwn(i, nil)
 }
 
 func (t *table) move(to, from int) {
 	a, b := &t.entries[to], &t.entries[from]
+	t.setOwn(to, t.ownAt(from))
 	a.id.Store(b.id.Load())
 	a.freshUntil.Store(b.freshUntil.Load())
 	for w := range a.name {

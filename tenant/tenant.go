@@ -51,6 +51,7 @@ type Facts struct {
 	Inactive bool
 	State    State
 	Domain   uint16 // see PlanNumbers.DomainsOf; 0: the directory names none
+	Own      *Own   // its own settings; nil: none
 }
 
 // Found is the tenant of a request, from Resolver.Resolve. Callers reuse it for

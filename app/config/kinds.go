@@ -51,12 +51,12 @@ func kinds() map[string]kind {
 		"percentage":         newKind("percentage", parsePercentAsFraction, formatFractionAsPercent),
 		"percentage as text": textKind("percentage", parsePercentAsText),
 		"collector":          textKind("URL", parseCollector),
-		"rate":               newKind("rate", parseRate, formatFloat),
-		"duration":           limitedKind("duration", parseDuration, formatDuration),
+		"rate":               newKind("rate", value.Rate, formatFloat),
+		"duration":           limitedKind("duration", value.LimitedDuration, value.FormatDuration),
 		"timeout":            timeoutKind(),
 		"size or none":       sizeOrNoneKind(),
 		"age":                newKind("duration", parseAge, formatAge),
-		"size":               limitedKind("size", parseSize, formatSize),
+		"size":               limitedKind("size", value.LimitedSize, value.FormatSize),
 
 		"address":        textKind("address", parseListenAddress),
 		"IP:port":        textKind("IP:port", parseIPPort),
@@ -66,7 +66,7 @@ func kinds() map[string]kind {
 		"cookie domain":  textKind("DNS name", parseCookieDomain),
 		"port":           newKind("port", parsePort, nil),
 		"ports":          newKind("ports", parsePortRange, nil),
-		"network":        newKind("network", parseNetwork, nil),
+		"network":        newKind("network", value.Network, nil),
 		"IP/length":      newKind("IP/length", parseVirtualAddress, nil),
 		"interface":      textKind("interface", parseInterface),
 		"DNS name":       textKind("DNS name", parseDNSName),
@@ -230,7 +230,7 @@ func limitedKind[T time.Duration | int64](name string, parse func(string) (T, er
 
 // timeoutKind returns the kind of a balancer.Timeout.
 func timeoutKind() kind {
-	k := limitedKind("duration", parseDuration, func(d time.Duration) string { return formatDuration(balancer.Timeout(d).Or(0)) })
+	k := limitedKind("duration", value.LimitedDuration, func(d time.Duration) string { return value.FormatDuration(balancer.Timeout(d).Or(0)) })
 	parse := k.parse
 	k.parse = func(k *key, text string) (any, error) {
 		v, err := parse(k, text)

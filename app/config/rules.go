@@ -14,6 +14,7 @@ import (
 	"jetway/balancer"
 	"jetway/internal/pattern"
 	"jetway/internal/problem"
+	"jetway/internal/value"
 	"jetway/proxy/filter"
 	"jetway/tenant"
 )
@@ -40,12 +41,12 @@ func parseRegex(s string) (string, error) {
 // sizeOrNoneKind returns the kind of a size that is zero if it is missing, so that 0B needs another value.
 func sizeOrNoneKind() kind {
 	return newKind("size", func(s string) (int64, error) {
-		n, err := parseSize(s)
+		n, err := value.LimitedSize(s)
 		if n == 0 {
 			n = balancer.NoSizeLimit
 		}
 		return n, err
-	}, func(n int64) string { return formatSize(n % balancer.NoSizeLimit) })
+	}, func(n int64) string { return value.FormatSize(n % balancer.NoSizeLimit) })
 }
 
 // conditionsKind returns the kind of a section with "NAME: value" that requests must have.

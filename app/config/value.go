@@ -21,63 +21,6 @@ import (
 // The errors of these parsers say what was expected. The caller adds the value and
 // the key.
 
-// sizeUnit is the suffix of a size. formatSize uses the first one that divides
-// the size.
-type sizeUnit struct {
-	name string
-	size int64
-}
-
-func sizeUnits() []sizeUnit {
-	return []sizeUnit{{"GiB", 1 << 30}, {"MiB", 1 << 20}, {"KiB", 1 << 10}, {"GB", 1e9}, {"MB", 1e6}, {"KB", 1e3}, {"B", 1}}
-}
-
-func parseSize(s string) (int64, error) {
-	n, err := value.Size(s)
-	if n > 1<<50 {
-		return 0, want("a size of at most 1024TiB")
-	}
-	return n, err
-}
-
-func formatSize(n int64) string {
-	for _, u := range sizeUnits() {
-		if n > 0 && n%u.size == 0 {
-			return strconv.FormatInt(n/u.size, 10) + u.name
-		}
-	}
-	return strconv.FormatInt(n, 10) + "B"
-}
-
-func parseDuration(s string) (time.Duration, error) { return parseDurationUpTo(s, year, "365d") }
-
-func parseDurationUpTo(s string, most time.Duration, mostText string) (time.Duration, error) {
-	d, err := value.Duration(s)
-	switch {
-	case err != nil:
-		return 0, err
-	case strings.ContainsAny(s, "+-"):
-		return 0, want("a duration with a unit and without a sign, such as 90s")
-	case d > most:
-		return 0, want("a duration of at most " + mostText)
-	case d > 0 && d < time.Millisecond:
-		return 0, want("a duration of at least 1ms")
-	}
-	return d, nil
-}
-
-// formatDuration formats a duration as Go does, without parts that are zero.
-func formatDuration(d time.Duration) string {
-	s := d.String()
-	if strings.HasSuffix(s, "m0s") {
-		s = strings.TrimSuffix(s, "0s")
-	}
-	if strings.HasSuffix(s, "h0m") {
-		s = strings.TrimSuffix(s, "0m")
-	}
-	return s
-}
-
 // parsePercentAsFraction returns 0.2 for "20%". It rounds to hundredths of a
 // percent, so that every value is printed as it was read.
 func parsePercentAsFraction(s string) (float64, error) {
@@ -91,29 +34,6 @@ func parsePercentAsFraction(s string) (float64, error) {
 
 func formatFractionAsPercent(f float64) string {
 	return strconv.FormatFloat(math.Round(f*10000)/100, 'f', -1, 64) + "%"
-}
-
-// parseNumber returns a parser for whole numbers from lo to hi.
-func parseNumber(lo, hi int) func(string) (int, error) {
-	return func(s string) (int, error) {
-		n, err := strconv.Atoi(s)
-		if err != nil || n < lo || n > hi || strconv.Itoa(n) != s {
-			return 0, want(fmt.Sprintf("a whole number from %d to %d", lo, hi))
-		}
-		return n, nil
-	}
-}
-
-// rateMax is the highest rate. It means one request per microsecond.
-const rateMax = 1e6
-
-// parseRate parses a number per second.
-func parseRate(s string) (float64, error) {
-	f, err := strconv.ParseFloat(s, 64)
-	if err != nil || f < 0 || f > rateMax || f > 0 && f < 0.001 || strings.Trim(s, "0123456789.") != "" {
-		return 0, want("requests per second, 0 or from 0.001 to 1000000, such as 50 or 0.5")
-	}
-	return f, nil
 }
 
 func parseTenantName(s string) (string, error) {
@@ -134,7 +54,7 @@ func parseSuperTenant(s string) (string, error) {
 }
 
 func parsePort(s string) (uint16, error) {
-	n, err := parseNumber(1, 65535)(s)
+	n, err := value.Number(1, 65535)(s)
 	if err != nil {
 		return 0, want("a port from 1 to 65535")
 	}
@@ -200,7 +120,7 @@ func splitHostPort(s string) (host string, port int, ok bool) {
 	if err != nil {
 		return "", 0, false
 	}
-	port, err = parseNumber(0, 65535)(digits)
+	port, err = value.Number(0, 65535)(digits)
 	return host, port, err == nil
 }
 
@@ -327,25 +247,6 @@ func parseHostNamePattern(s string) (string, error) {
 	return "", want(`a host name such as "as.example.com", "*.example.com" or an IP address (names with non-ASCII letters in their xn-- form)`)
 }
 
-// parseNetwork accepts a network or a single address.
-func parseNetwork(s string) (netip.Prefix, error) {
-	if a, err := netip.ParseAddr(s); err == nil && a.Zone() == "" {
-		a = a.Unmap()
-		return netip.PrefixFrom(a, a.BitLen()), nil
-	}
-	p, err := netip.ParsePrefix(s)
-	if err != nil {
-		return p, want("an IP address or network, such as 10.0.0.0/8")
-	}
-	if p.Addr().Is4In6() {
-		return p, want("the IPv4 form of this network")
-	}
-	if p.Masked() != p {
-		return p, want(fmt.Sprintf("%s, or a longer prefix, because the address has bits outside the network", p.Masked()))
-	}
-	return p, nil
-}
-
 // parseCustomHeaderName accepts the name of a header that can carry the tenant.
 // "" means none.
 func parseCustomHeaderName(s string) (string, error) {
@@ -404,7 +305,7 @@ const year = 365 * 24 * time.Hour
 
 // parseAge parses a duration that can be longer than others.
 func parseAge(s string) (time.Duration, error) {
-	age, err := parseDurationUpTo(s, 10*year, "10y")
+	age, err := value.DurationUpTo(s, 10*year, "10y")
 	if err != nil {
 		return 0, want("a duration up to 10y, such as 1y or 30d")
 	}
@@ -415,7 +316,7 @@ func formatAge(age time.Duration) string {
 	if age > 0 && age%year == 0 {
 		return strconv.Itoa(int(age/year)) + "y"
 	}
-	return formatDuration(age)
+	return value.FormatDuration(age)
 }
 
 // parseStatusRanges parses status codes and ranges of them.

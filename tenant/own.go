@@ -1,0 +1,92 @@
+package tenant
+
+import (
+	"strings"
+	"sync/atomic"
+)
+
+// Own has the settings of one tenant in the form that requests use. It is immutable. nil means that there are none.
+type Own struct {
+	text       string
+	values     Plan
+	given      uint16 // a bit for each settingKey that values has
+	unreadable bool   // only text is valid, so it is not known who may reach the tenant
+}
+
+// parseOwn returns nil if the text has no settings, or is invalid.
+func parseOwn(text string) (*Own, error) {
+	if text == "" {
+		return nil, nil
+	}
+	o := &Own{}
+	if err := o.apply(text); err != nil || o.given == 0 {
+		return nil, err
+	}
+	o.text = o.format()
+	return o, nil
+}
+
+// ownOf is parseOwn for a text that counts in any case.
+func ownOf(text string) *Own {
+	o, err := parseOwn(text)
+	if err != nil {
+		return &Own{text: strings.Clone(text[:min(len(text), settingsSizeMax+1)]), unreadable: true}
+	}
+	return o
+}
+
+// Text returns the settings as Entry.Settings has them.
+func (o *Own) Text() string {
+	if o == nil {
+		return ""
+	}
+	return o.text
+}
+
+func (o *Own) has(k settingKey) bool { return o != nil && o.given&(1<<k) != 0 }
+
+// Equal reports whether two entries say the same. Use it in place of ==.
+func (f Facts) Equal(other Facts) bool {
+	sameSettings := f.Own.Text() == other.Own.Text()
+	f.Own = other.Own
+	return sameSettings && f == other
+}
+
+// ownPageSize is the number of table entries in an ownPage.
+const ownPageSize = 16
+
+// ownPage has the settings of neighboring entries. A table has a page only if one of them has had settings.
+type ownPage [ownPageSize]atomic.Pointer[Own]
+
+// factsAt returns the facts of entry i, whose meta is m.
+func (t *table) factsAt(i int, m uint64) Facts {
+	f := factsOf(m, t.entries[i].id.Load())
+	if flagsOf(m)&hasOwn != 0 {
+		f.Own = t.ownAt(i)
+	}
+	return f
+}
+
+func (t *table) ownAt(i int) *Own {
+	if pages := t.own.Load(); pages != nil {
+		if page := (*pages)[i/ownPageSize].Load(); page != nil {
+			return page[i%ownPageSize].Load()
+		}
+	}
+	return nil
+}
+
+// setOwn sets the settings of entry i. Call it before meta says that there are some.
+func (t *table) setOwn(i int, o *Own) {
+	if t.ownAt(i) == o {
+		return
+	}
+	if t.own.Load() == nil {
+		t.own.Store(new(make([]atomic.Pointer[ownPage], len(t.entries)/ownPageSize+1)))
+	}
+	page := &(*t.own.Load())[i/ownPageSize]
+	if page.Load() == nil {
+		page.Store(new(ownPage))
+	}
+	page.Load()[i%ownPageSize].Store(o)
+}

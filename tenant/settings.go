@@ -1,0 +1,134 @@
+package tenant
+
+import (
+	"strconv"
+	"strings"
+
+	"jetway/internal/value"
+)
+
+// Settings are what one tenant has in place of its plan and its service, in the form of the admin API. The keys are
+// those of a Plan. What is missing comes from the plan.
+type Settings struct {
+	Body       string         `json:"body,omitempty"` // a size
+	InFlight   *int           `json:"tenant_in_flight,omitempty"`
+	Rate       *float64       `json:"tenant_rate,omitempty"`
+	Burst      *int           `json:"tenant_burst,omitempty"`
+	Weight     *int           `json:"weight,omitempty"`
+	Guaranteed *int           `json:"guaranteed,omitempty"`
+	Daily      *QuotaSettings `json:"daily_quota,omitempty"`
+	Monthly    *QuotaSettings `json:"monthly_quota,omitempty"`
+	AllowFrom  []string       `json:"allow_from,omitempty"` // addresses and networks
+}
+
+// QuotaSettings are a Quota in Settings.
+type QuotaSettings struct {
+	Requests   *int   `json:"requests,omitempty"`
+	Bytes      string `json:"bytes,omitempty"`       // a size
+	MemberTime string `json:"member_time,omitempty"` // a duration
+	Service    string `json:"service,omitempty"`     // "*": all
+}
+
+// ParseSettings reads settings such as "tenant_rate=50 daily_quota.requests=1000 allow_from=10.0.0.0/8,192.0.2.7", or
+// the same as a JSON object. An empty text has none. The error names the key.
+func ParseSettings(text string) (Settings, error) {
+	o, err := parseOwn(text)
+	return o.Settings(), err
+}
+
+// ChangeSettings returns the Text of settings after changes, which have the same form. A key without a value is removed.
+func ChangeSettings(text, changes string) (string, error) {
+	var o Own
+	if err := o.apply(text); err != nil {
+		return "", err
+	}
+	if err := o.apply(changes); err != nil {
+		return "", err
+	}
+	return o.format(), nil
+}
+
+// Check returns an error that names the first invalid field. s may be nil.
+func (s *Settings) Check() error {
+	_, err := s.own()
+	return err
+}
+
+// Text returns the settings for Entry.Settings; empty: there are none. Equal settings have the same text. If Check fails,
+// ParseSettings refuses the text. s may be nil.
+func (s *Settings) Text() string {
+	o, err := s.own()
+	if err != nil {
+		return "invalid"
+	}
+	return o.format()
+}
+
+func (s *Settings) own() (o Own, err error) {
+	if s == nil {
+		return o, nil
+	}
+	list := []assignment{{"body", s.Body}, {"tenant_in_flight", formatInt(s.InFlight)}, {"tenant_burst", formatInt(s.Burst)},
+		{"weight", formatInt(s.Weight)}, {"guaranteed", formatInt(s.Guaranteed)}}
+	if s.Rate != nil {
+		list = append(list, assignment{"tenant_rate", formatRate(*s.Rate)})
+	}
+	list = s.Monthly.appendTo(s.Daily.appendTo(list, "daily_quota."), "monthly_quota.")
+	networks, err := joinList("allow_from", s.AllowFrom)
+	if err != nil {
+		return o, err
+	}
+	err = o.assign(append(list, assignment{"allow_from", networks}))
+	return o, err
+}
+
+func (q *QuotaSettings) appendTo(list []assignment, prefix string) []assignment {
+	if q == nil {
+		return list
+	}
+	return append(list, assignment{prefix + "requests", formatInt(q.Requests)}, assignment{prefix + "bytes", q.Bytes},
+		assignment{prefix + "member_time", q.MemberTime}, assignment{prefix + "service", q.Service})
+}
+
+func formatInt(n *int) string {
+	if n == nil {
+		return ""
+	}
+	return strconv.Itoa(*n)
+}
+
+func formatRate(rate float64) string { return strconv.FormatFloat(rate, 'f', -1, 64) }
+
+// Settings returns the settings in the form of the admin API. o may be nil.
+func (o *Own) Settings() Settings {
+	if o == nil {
+		return Settings{}
+	}
+	p := o.values
+	return Settings{
+		Body: o.valueOf(keyBody), InFlight: ifGiven(o, keyInFlight, p.InFlight), Rate: ifGiven(o, keyRate, p.Rate), Burst: ifGiven(o, keyBurst, p.Burst),
+		Weight: ifGiven(o, keyWeight, p.Weight), Guaranteed: ifGiven(o, keyGuaranteed, p.Guaranteed),
+		Daily: o.quotaSettings(keyDaily, &p.Daily), Monthly: o.quotaSettings(keyMonthly, &p.Monthly), AllowFrom: value.List(o.valueOf(keyAllowFrom)),
+	}
+}
+
+func (o *Own) quotaSettings(first settingKey, q *Quota) *QuotaSettings {
+	s := QuotaSettings{ifGiven(o, first, q.Requests), o.valueOf(first + quotaBytes), o.valueOf(first + quotaMemberTime), o.valueOf(first + quotaService)}
+	if s == (QuotaSettings{}) {
+		return nil
+	}
+	return &s
+}
+
+func ifGiven[T int | float64](o *Own, k settingKey, v T) *T {
+	if !o.has(k) {
+		return nil
+	}
+	return &v
+}
+
+// SettingKeys returns the keys of settings, with commas between them.
+func SettingKeys() string {
+	names := settingNames()
+	return strings.Join(names[:], ", ")
+}
