@@ -90,3 +90,48 @@ func (t *table) setOwn(i int, o *Own) {
 	}
 	page.Load()[i%ownPageSize].Store(o)
 }
+
+// Terms returns the plan of the tenant in f as its own settings change it; nil: it has neither. It can be part of f, and
+// has no name if the tenant has no plan. It allocates nothing.
+func (r *Resolver) Terms(f *Found) *Plan {
+	p := r.Plan(f)
+	if f.Own == nil {
+		return p
+	}
+	if f.terms = (Plan{Limits: Limits{Inherit, Inherit, Inherit, Inherit}, Weight: 1}); p != nil {
+		f.terms = *p
+	}
+	f.Own.replace(&f.terms)
+	return &f.terms
+}
+
+// replace puts the settings into a plan.
+func (o *Own) replace(p *Plan) {
+	v := &o.values
+	if o.has(keyRate) {
+		p.Rate, p.Burst = v.Rate, Inherit // the burst of the plan belongs to its own rate
+	}
+	take(o, keyBody, &p.Body, v.Body)
+	take(o, keyInFlight, &p.InFlight, v.InFlight)
+	take(o, keyBurst, &p.Burst, v.Burst)
+	take(o, keyWeight, &p.Weight, v.Weight)
+	take(o, keyGuaranteed, &p.Guaranteed, v.Guaranteed)
+	o.replaceQuota(keyDaily, &p.Daily, &v.Daily)
+	o.replaceQuota(keyMonthly, &p.Monthly, &v.Monthly)
+	if o.has(keyAllowFrom) {
+		p.AllowFrom = v.AllowFrom
+	}
+}
+
+func (o *Own) replaceQuota(first settingKey, q, own *Quota) {
+	take(o, first+quotaRequests, &q.Requests, own.Requests)
+	take(o, first+quotaBytes, &q.Bytes, own.Bytes)
+	take(o, first+quotaMemberTime, &q.MemberTime, own.MemberTime)
+	take(o, first+quotaService, &q.Service, own.Service)
+}
+
+func take[T comparable](o *Own, k settingKey, to *T, own T) {
+	if o.has(k) {
+		*to = own
+	}
+}

@@ -125,12 +125,12 @@ func (r *Resolver) Plan(f *Found) *Plan {
 	return r.plans.byAnyCase[r.plans.numbers.anyCase[f.Plan].Load()]
 }
 
-// QuotaPlan returns the plan whose quotas count for the tenant in f; nil: none. One that lists the name needs no directory.
+// QuotaPlan returns the Terms whose quotas count for the tenant in f; nil: none. One that lists the name needs no directory.
 func (r *Resolver) QuotaPlan(f *Found) *Plan {
 	if f.Outcome != Unknown && !r.HasLimits(f) {
 		return nil
 	}
-	return r.Plan(f)
+	return r.Terms(f)
 }
 
 // PlanNamed returns the plan that a directory entry with this name gets; nil: none.

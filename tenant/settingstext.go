@@ -98,7 +98,7 @@ func (q *Quota) set(k settingKey, s string) (err error) {
 	case quotaService:
 		if q.Service = strings.Clone(s); s == "*" {
 			q.Service = ""
-		} else if !ValidName(strings.ToLower(strings.TrimLeft(s, "._-"))) {
+		} else if len(s) > 300 || strings.Trim(strings.ToLower(s), "abcdefghijklmnopqrstuvwxyz0123456789._:[]-") != "" {
 			err = problem.New("", "the name of a service, or * for all")
 		}
 	}

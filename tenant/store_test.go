@@ -42,7 +42,7 @@ func TestStoreAgainstMap(t *testing.T) {
 			delete(m, name)
 		default:
 			want, there := m[name]
-			if l := s.get(k); (l != nil) != there || there && l.facts() != want {
+			if l := s.get(k); (l != nil) != there || there && s.facts(k) != want {
 				t.Fatalf("step %d: %s is %+v, want %+v %v", i, name, l, want, there)
 			}
 			got, _, found, ok := s.readWithoutLock(k)
@@ -64,7 +64,7 @@ func TestStoreEvicts(t *testing.T) {
 	for i := range 10_000 {
 		k := s.key(fmt.Sprintf("n%d", i))
 		s.put(k, Facts{ID: ID(i)}, 0, 0)
-		if l := s.get(k); l == nil || l.facts().ID != ID(i) {
+		if l := s.get(k); l == nil || s.facts(k).ID != ID(i) {
 			t.Fatalf("n%d is not there right after it was put", i)
 		}
 		s.get(s.key("n0")).mark(recentlyUsed)

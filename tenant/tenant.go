@@ -64,6 +64,7 @@ type Found struct {
 	rule       uint8 // number of the rule that found the name, from 1; 0: none
 	ambiguous  bool  // members could read different names
 	name       [MaxName]byte
+	terms      Plan // see Resolver.Terms
 }
 
 // Name returns the name in lower case. It is empty if the request has no name

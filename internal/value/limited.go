@@ -12,15 +12,15 @@ import (
 
 // This file has the values with limits that both the configuration and the settings of a tenant have.
 
-// sizeUnit is the suffix of a size. FormatSize uses the first one that divides
+// formatUnit is the suffix of a size. FormatSize uses the first one that divides
 // the size.
-type sizeUnit struct {
+type formatUnit struct {
 	name string
 	size int64
 }
 
-func sizeUnits() []sizeUnit {
-	return []sizeUnit{{"GiB", 1 << 30}, {"MiB", 1 << 20}, {"KiB", 1 << 10}, {"GB", 1e9}, {"MB", 1e6}, {"KB", 1e3}, {"B", 1}}
+func formatUnits() []formatUnit {
+	return []formatUnit{{"GiB", 1 << 30}, {"MiB", 1 << 20}, {"KiB", 1 << 10}, {"GB", 1e9}, {"MB", 1e6}, {"KB", 1e3}, {"B", 1}}
 }
 
 // LimitedSize is Size up to 1024TiB.
@@ -34,7 +34,7 @@ func LimitedSize(s string) (int64, error) {
 
 // FormatSize formats a size exactly, with the largest unit that divides it.
 func FormatSize(n int64) string {
-	for _, u := range sizeUnits() {
+	for _, u := range formatUnits() {
 		if n > 0 && n%u.size == 0 {
 			return strconv.FormatInt(n/u.size, 10) + u.name
 		}
