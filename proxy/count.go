@@ -121,6 +121,7 @@ func (x *exchange) countEnd(total time.Duration) {
 	case x.response.started:
 		s.Reason, s.Failed = r.describe(x.fault).code, x.fault.endedBy() == "member"
 	case status >= 400:
+		s.Limited = x.fault == tenantLimitReached
 		if s.Reason = r.describe(x.fault).code; !c.status {
 			s.Counts[meter.Refused] = 1
 		}

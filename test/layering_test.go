@@ -52,7 +52,7 @@ func homes() map[string][]string {
 		"github.com/spf13/cobra":          {"app/cli/"},
 		"github.com/valyala/fasthttp":     {"proxy", "proxy/filter", "discovery/", "app/"},
 		"github.com/mholt/acmez":          {"app/certificate"},
-		"net/http":                        {"app/", "discovery/", "proxy", "proxy/trace", "tenant/directory", "tenant/proof", "internal/aws", "internal/cgroup", "internal/kubernetes"},
+		"net/http":                        {"app/", "discovery/", "proxy", "proxy/trace", "tenant/directory", "tenant/proof", "internal/aws", "internal/cgroup", "internal/kubernetes", "internal/outbound"},
 		"k8s.io":                          {"internal/kubernetes"},
 		"github.com/aws":                  {"internal/aws"},
 		"database/sql":                    {"tenant/directory"},

@@ -9,7 +9,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -17,6 +16,7 @@ import (
 
 	"github.com/mholt/acmez/v3/acme"
 
+	"jetway/internal/outbound"
 	"jetway/internal/pemfile"
 )
 
@@ -119,20 +119,9 @@ func (t transport) RoundTrip(r *http.Request) (*http.Response, error) {
 		io.Closer
 	}{io.LimitReader(resp.Body, responseSizeMax), resp.Body}
 	if pause, ok := r.Context().Value(retryAfterKey{}).(*time.Duration); ok && resp.StatusCode >= http.StatusBadRequest {
-		*pause = max(*pause, retryAfter(resp.Header.Get("Retry-After")))
+		*pause = max(*pause, outbound.RetryAfter(resp.Header, retryAfterMax))
 	}
 	return resp, nil
-}
-
-// retryAfter parses seconds or a date. It returns 0 if the text is neither.
-func retryAfter(text string) time.Duration {
-	if seconds, err := strconv.ParseUint(text, 10, 31); err == nil {
-		return min(time.Duration(seconds)*time.Second, retryAfterMax)
-	}
-	if at, err := http.ParseTime(text); err == nil {
-		return min(max(0, time.Until(at)), retryAfterMax)
-	}
-	return 0
 }
 
 // isProblem reports whether the authority itself has refused a request, and not a

@@ -5,12 +5,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"jetway/app/webhook"
 	"jetway/discovery/gossip"
 	"jetway/internal/files"
 )
 
 func keygenCommand() *cobra.Command {
-	c := commandGroup("keygen", "Make keys", keygenGossipCommand(), keygenCookieCommand(), keygenDomainCommand(), keygenTicketCommand(), keygenPeerCommand(), keygenSiteCommand(), keygenAdminCommand())
+	c := commandGroup("keygen", "Make keys", keygenGossipCommand(), keygenCookieCommand(), keygenDomainCommand(), keygenTicketCommand(), keygenPeerCommand(), keygenSiteCommand(), keygenAdminCommand(), keygenWebhookCommand())
 	c.Example = "  jetway keygen gossip --out gossip.key\n  jetway keygen admin --out admin.tokens"
 	return c
 }
@@ -39,6 +40,14 @@ func keygenAdminCommand() *cobra.Command {
 admin.token_file. Put a name in front of the token to see it in the audit log.
 Put the word "read" behind it to allow no changes. Commands use the token of
 that file, of --token-file or of JETWAY_ADMIN_TOKEN.`, `  jetway keygen admin --out admin.tokens`)
+}
+
+func keygenWebhookCommand() *cobra.Command {
+	return prefixedKeyCommand(webhook.SecretPrefix, &cobra.Command{Use: "webhook", Short: "Make the secret of a webhook", Long: `Makes the secret with which Jetway signs the events for a webhook: whsec_ and 32
+random bytes in base64, one line of its secret_file. The receiver needs it too.
+
+To rotate the secret, add the new one as another line, give it to the receiver,
+and remove the old line. Jetway reads the file again when it changes.`, Example: `  jetway keygen webhook --out webhook.secret`})
 }
 
 func keygenTicketCommand() *cobra.Command {
@@ -71,18 +80,20 @@ member --key-file" and "serf agent -encrypt".`, `  jetway keygen gossip --out go
 // sharedKeyCommand returns a command that makes a shared key: 32 random bytes in
 // base64.
 func sharedKeyCommand(use, short, long, example string) *cobra.Command {
+	return prefixedKeyCommand("", &cobra.Command{Use: use, Short: short, Long: long, Example: example})
+}
+
+// prefixedKeyCommand lets c make a shared key with a text in front.
+func prefixedKeyCommand(prefix string, c *cobra.Command) *cobra.Command {
 	var out string
-	c := &cobra.Command{
-		Use: use, Short: short, Long: long, Example: example,
-		Args: noArguments,
-		RunE: func(c *cobra.Command, _ []string) error {
-			key := gossip.NewSharedKey()
-			if out == "" {
-				_, err := fmt.Fprintln(c.OutOrStdout(), key)
-				return err
-			}
-			return files.Create(out, key+"\n")
-		},
+	c.Args = noArguments
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		key := prefix + gossip.NewSharedKey()
+		if out == "" {
+			_, err := fmt.Fprintln(c.OutOrStdout(), key)
+			return err
+		}
+		return files.Create(out, key+"\n")
 	}
 	c.Flags().StringVar(&out, "out", "", "write the key to a new `file` that only you can read, instead of printing it")
 	return c

@@ -29,6 +29,7 @@ import (
 	"jetway/app/ingress"
 	"jetway/app/standby"
 	"jetway/app/usage"
+	"jetway/app/webhook"
 	"jetway/balancer"
 	"jetway/discovery"
 	"jetway/discovery/gossip"
@@ -86,6 +87,8 @@ type Config struct {
 	ACME *certificate.Config `key:"loadbalancer.acme"`
 	// records of what each tenant has used, in state_dir, see [usage](usage.md)
 	Usage usage.Config `key:"loadbalancer.usage"`
+	// services that get events about tenants, see [webhooks](webhooks.md); a single one needs no list
+	Webhooks []webhook.Config `key:"loadbalancer.webhooks" single:"true"`
 	// API and metrics for operators
 	Admin Admin `key:"loadbalancer.admin"`
 	// OpenTelemetry traces, see [traces](traces.md); a single value is the `endpoint`; if missing: as the `OTEL_*` variables say
@@ -294,6 +297,7 @@ func (d *decoder) decodeConfig(path string) (*Config, *decoder) {
 	c.markFreeBind()
 	d.checkTenants(c)
 	d.checkUsage(c)
+	d.checkWebhooks(c)
 	clusters := d.clusters(&f)
 	d.checkPlaces(c)
 	c.setKubernetesDomains()

@@ -216,6 +216,9 @@ func (d *decoder) namedSections(s, k *key, n *yaml.Node, v reflect.Value) {
 // list reads a list of values or sections.
 func (d *decoder) list(k *key, n *yaml.Node, field reflect.Value) {
 	n = d.splitList(k, n)
+	if n.Kind == yaml.MappingNode && k.tag.Get("single") != "" {
+		n = &yaml.Node{Kind: yaml.SequenceNode, Line: n.Line, Column: n.Column, Content: []*yaml.Node{n}}
+	}
 	switch {
 	case n.Kind != yaml.SequenceNode:
 		d.problem(n, fmt.Sprintf("found %s instead of the list %s", kindName(n), quote(k.name)), "a "+k.valueName()+", such as [a, b]")

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"jetway/app/webhook"
 	"jetway/balancer/session"
 	"jetway/discovery/announce"
 	"jetway/discovery/gossip"
@@ -56,22 +57,23 @@ func (c *Config) AllFiles() []string { return append([]string{c.File}, c.files..
 // fileChecks returns the functions by the tag `check`.
 func fileChecks() map[string]func(path string) error {
 	return map[string]func(path string) error{
-		"any":            checkReadable,
-		"certificates":   checkAuthorities,
-		"cookie keys":    sharedKeys("cookie", session.ParseKeyring),
-		"domain keys":    fileContent(announce.ParseDomainPublicKeys),
-		"gossip keys":    sharedKeys("gossip", gossip.ParseKeys),
-		"keys":           checkKeysFile,
-		"log":            checkLogPath,
-		"page":           fileContent(filter.ParsePage),
-		"passwords":      fileWithNotes(checkPasswords),
-		"peer keys":      sharedKeys("peer", sharedkey.Peers.Parse),
-		"site keys":      sharedKeys("site", sharedkey.Sites.Parse),
-		"tenants":        checkTenantsFile,
-		"ticket keys":    sharedKeys("ticket", certs.ParseTicketKeys),
-		"token keys":     fileWithNotes(proof.CheckKeysFile),
-		"webhook secret": checkWebhookSecret,
-		"tokens":         checkTokens,
+		"any":             checkReadable,
+		"certificates":    checkAuthorities,
+		"cookie keys":     sharedKeys("cookie", session.ParseKeyring),
+		"domain keys":     fileContent(announce.ParseDomainPublicKeys),
+		"gossip keys":     sharedKeys("gossip", gossip.ParseKeys),
+		"keys":            checkKeysFile,
+		"log":             checkLogPath,
+		"page":            fileContent(filter.ParsePage),
+		"passwords":       fileWithNotes(checkPasswords),
+		"peer keys":       sharedKeys("peer", sharedkey.Peers.Parse),
+		"site keys":       sharedKeys("site", sharedkey.Sites.Parse),
+		"tenants":         checkTenantsFile,
+		"ticket keys":     sharedKeys("ticket", certs.ParseTicketKeys),
+		"token keys":      fileWithNotes(proof.CheckKeysFile),
+		"webhook secret":  checkWebhookSecret,
+		"webhook secrets": sharedKeys("webhook", webhook.ParseSecrets),
+		"tokens":          checkTokens,
 	}
 }
 

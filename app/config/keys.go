@@ -30,6 +30,7 @@ import (
 //   - is says what the value can be, see kinds. Without this tag, the type of the
 //     field decides. words lists all values; for a bool, the first one is false.
 //   - min and max limit the value; or is allowed beside them.
+//   - single lets a list of sections be written as its only element.
 //   - check says what a file must contain, see fileChecks.
 type key struct {
 	name     string // "<service>" means that the user chooses the name
@@ -146,7 +147,7 @@ func (k *key) valueName() string {
 	if !k.isList {
 		return name
 	}
-	if !strings.Contains(name, ":") {
+	if !strings.Contains(name, ":") && k.tag.Get("words") == "" {
 		name += "s"
 	}
 	return "list of " + name

@@ -284,6 +284,8 @@ func TestEditorSchema(t *testing.T) {
 			}
 			if k.isWordList() {
 				v = map[string]any{"type": []string{"array", "string"}, "items": v}
+			} else if k.tag.Get("single") != "" {
+				v = map[string]any{"anyOf": []any{map[string]any{"type": "array", "items": v}, v}}
 			} else if k.isList {
 				v = map[string]any{"type": "array", "items": v}
 			}

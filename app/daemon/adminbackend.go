@@ -51,7 +51,7 @@ func (lb *loadBalancer) adminDependencies(cfg *config.Config) admin.Dependencies
 		Explain:           lb.explain,
 		WriteKnownTenants: lb.tenants.writeKnownTenants,
 	}
-	s.Collectors = append(s.Collectors, lb.tracer.Metrics(), lb.releases.Metrics())
+	s.Collectors = append(s.Collectors, lb.tracer.Metrics(), lb.releases.Metrics(), lb.webhooks.Metrics())
 	if lb.gossip != nil {
 		s.Gossip = lb.gossip
 		s.Collectors = append(s.Collectors, lb.gossip.Metrics())

@@ -134,6 +134,7 @@ func (k *orderKeeper) maySave() error {
 }
 
 func (k *orderKeeper) onChange(old, next orders.Orders) {
+	k.AnnounceCutover(old, next)
 	if !old.IsPaused() || next.IsPaused() {
 		return
 	}

@@ -4,5 +4,5 @@ import "jetway/app/release"
 
 func (lb *loadBalancer) newReleases() {
 	lb.releases = release.New(release.Options{Router: lb.router, Usage: lb.usage, Peers: lb.mesh, Ready: func() bool { return lb.ready.Load() && !lb.orders.Store.Waiting() }, Log: lb.log,
-		Store: lb.orders.Store, Site: lb.orders.site})
+		Store: lb.orders.Store, Site: lb.orders.site, OnChange: lb.orders.AnnounceRelease})
 }

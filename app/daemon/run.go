@@ -30,6 +30,7 @@ import (
 	"jetway/app/release"
 	"jetway/app/standby"
 	"jetway/app/usage"
+	"jetway/app/webhook"
 	"jetway/balancer"
 	"jetway/discovery"
 	"jetway/discovery/gossip"
@@ -145,6 +146,7 @@ type loadBalancer struct {
 	admin        *admin.Server
 	traffic      *admin.TrafficMeter
 	usage        *usage.Keeper
+	webhooks     *webhook.Queue
 	prober       *probe.Prober
 	reloader     *reloader
 	tenants      *tenantComponent
@@ -230,6 +232,9 @@ func newLoadBalancer(cfg *config.Config, self identity, files *files.Watcher, lo
 	}
 	lb.newIngress(cfg)
 	lb.traffic = admin.NewTrafficMeter(lb.router, cfg.Name)
+	if err := lb.newWebhooks(cfg); err != nil {
+		return nil, err
+	}
 	lb.newUsage(cfg)
 	lb.newReleases()
 	lb.shareStates()
@@ -256,6 +261,7 @@ func (lb *loadBalancer) components() []component {
 			commit, err = lb.sessions.prepare(c.next, &c.routing)
 			return commit, nil, err
 		}},
+		{"webhooks", stageBackground, lb.webhooks.Run, lb.prepareWebhooks},
 		{"usage", stageBackground, lb.orders.runUsage, lb.prepareUsage},
 		{"routes", 0, nil, lb.prepareRoutes},
 		{"store", stageBackground, lb.orders.runStore, lb.orders.prepareChange},
@@ -281,6 +287,7 @@ func (lb *loadBalancer) components() []component {
 		}},
 		{"traffic", stageBackground, lb.traffic.Run, nil},
 		{"traces", stageBackground, lb.tracer.Run, lb.prepareTraces},
+		{"troubles", stageBackground, lb.exclusively(lb.announceTroubles), nil},
 		{"readiness", stageBackground, lb.becomeReady, nil},
 		{"checks", stageBackground, lb.prober.Run, nil},
 		{"reload", stageBackground, lb.exclusively(lb.reloader.Run), nil},

@@ -8,7 +8,8 @@ import (
 
 // newUsage creates what looks after the counts of the tenants.
 func (lb *loadBalancer) newUsage(cfg *config.Config) {
-	lb.usage = usage.New(usage.Options{Meter: lb.server.Meter(), Peers: lb.mesh, Store: lb.orders.Store, FindTenant: lb.findTenant, Name: cfg.Name, Node: lb.node, StateDir: cfg.StateDir, Replaced: lb.replaced, Log: lb.log})
+	lb.usage = usage.New(usage.Options{Meter: lb.server.Meter(), Peers: lb.mesh, Store: lb.orders.Store, FindTenant: lb.findTenant, FindPlan: lb.findPlan, Webhooks: lb.webhooks, Site: lb.orders.site,
+		Name: cfg.Name, Node: lb.node, StateDir: cfg.StateDir, Replaced: lb.replaced, Log: lb.log})
 	lb.usage.Configure(cfg.Usage, cfg.Tenants.Plans)
 }
 
@@ -16,6 +17,12 @@ func (lb *loadBalancer) findTenant(name string) (id tenant.ID, hasQuota bool) {
 	tenants := lb.router.Table().Tenants()
 	f := tenants.Peek(name)
 	return f.Identity(), tenants.Plan(&f).HasQuota()
+}
+
+func (lb *loadBalancer) findPlan(name string) (tenant.ID, *tenant.Plan) {
+	tenants := lb.router.Table().Tenants()
+	f := tenants.Peek(name)
+	return f.Identity(), tenants.Plan(&f)
 }
 
 func (lb *loadBalancer) prepareUsage(c *change) (commit, abort func(), err error) {

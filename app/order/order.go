@@ -17,6 +17,7 @@ import (
 
 	"jetway/app/autoscale"
 	"jetway/app/release"
+	"jetway/app/webhook"
 	"jetway/balancer"
 	"jetway/internal/loop"
 	"jetway/internal/store"
@@ -28,7 +29,7 @@ import (
 // Kinds returns all kinds of orders, in the order in which "jetway orders" shows them.
 func Kinds() []Kind {
 	return []Kind{overview(), maintenance(), releases(), drains(), weights(), sizes(), traces(), tenants(), moves(), revocations(), purges(),
-		applies(), tenantIDs(), idDigits(), balancers()}
+		applies(), tenantIDs(), idDigits(), webhooks(), balancers()}
 }
 
 // Kind is a kind of order. All its parts are optional.
@@ -54,6 +55,7 @@ type Env struct {
 	Scaler     *autoscale.Scaler
 	Tracer     *trace.Tracer
 	Cache      *cache.Store
+	Webhooks   *webhook.Queue
 	Log        zerolog.Logger
 
 	// State says whether the process takes orders.

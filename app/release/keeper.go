@@ -82,7 +82,9 @@ type Options struct {
 	Store  *store.Store
 	Site   func() string
 	Ready  func() bool // the members are known
-	Log    zerolog.Logger
+	// OnChange gets each new record, also those from the disk. It must not change the store. May be nil.
+	OnChange func(*Record)
+	Log      zerolog.Logger
 }
 
 // Keeper has the releases. It is safe for concurrent use.
@@ -195,6 +197,8 @@ func (k *Keeper) use(_, stored store.Record, _ store.Origin) {
 	r, ok := decode(stored)
 	if k.records[stored.Key] = r; !ok {
 		delete(k.records, stored.Key)
+	} else if k.OnChange != nil {
+		k.OnChange(&r)
 	}
 	k.routeLocked()
 	loop.Signal(k.changed)

@@ -37,6 +37,9 @@ func (k *Keeper) HandOver(ctx context.Context, heir string) error {
 	if err := k.flush(nil); err != nil {
 		return err
 	}
+	if err := k.closeForHeir(); err != nil {
+		return err
+	}
 	paths, sizes := map[string]string{}, map[string]int64{}
 	for _, node := range append(k.inherited(), k.Node) {
 		dir := k.folderOf(node)

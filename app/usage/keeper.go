@@ -16,6 +16,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"jetway/app/standby"
+	"jetway/app/webhook"
 	"jetway/internal/loop"
 	"jetway/internal/replica"
 	"jetway/internal/store"
@@ -46,6 +47,10 @@ type Options struct {
 	Store *store.Store
 	// FindTenant returns the ID of a tenant, or 0 if only a query would tell, and whether it has a quota.
 	FindTenant func(name string) (tenant.ID, bool)
+	// FindPlan is FindTenant with the quotas themselves.
+	FindPlan   func(name string) (tenant.ID, *tenant.Plan)
+	Webhooks   *webhook.Queue // may be nil
+	Site       func() string
 	Name, Node string          // of this load balancer
 	StateDir   string          // empty: nothing is saved
 	Replaced   context.Context // ends when a new process has taken over
@@ -73,6 +78,8 @@ type Keeper struct {
 	figures   figureSource
 	quotas    quotaState
 	ledger    *ledger
+	announced *store.Table  // see announcedKind
+	tidied    chan struct{} // for keepPeriods
 
 	writing sync.Mutex // guards folder and all below it; locked before mu
 	folder  folder
@@ -90,6 +97,7 @@ func New(o Options) *Keeper {
 		folder: folder{path: filepath.Join(o.StateDir, Folder), name: o.Name, node: o.Node}}
 	k.figures.epoch = time.Now().UnixNano()
 	k.ledger, k.quotas.loaded = newLedger(o), make(chan struct{})
+	k.announced, k.tidied, k.ledger.thresholds.configured = o.Store.Table(announcedKind()), make(chan struct{}, 1), make(chan struct{}, 1)
 	k.quotas.beginRound()
 	o.Peers.Handle(askFigures, k.answerFigures)
 	o.Peers.Handle(askTakeOver, k.takeOverFigures)
@@ -110,6 +118,8 @@ func (k *Keeper) Configure(cfg Config, plans []tenant.Plan) {
 	defer k.mu.Unlock()
 	k.takeLocked(time.Now())
 	k.cfg = cfg
+	k.ledger.thresholds.lookAtAll.Store(true)
+	loop.Signal(k.ledger.thresholds.configured)
 	on := slices.ContainsFunc(plans, func(p tenant.Plan) bool { return p.HasQuota() })
 	if k.quotas.on.Swap(on) != on {
 		k.quotas.reread.Store(on)
@@ -175,7 +185,8 @@ func (k *Keeper) pendingLocked(p period) tally {
 // Run does the periodic work until ctx ends. Then it writes what is left, so requests must have ended.
 func (k *Keeper) Run(ctx context.Context) error {
 	var jobs sync.WaitGroup
-	for name, job := range map[string]func(context.Context){"figures": k.keepFigures, "usage": k.keepTime, "usage files": k.keepFiles, "quotas": k.keepPeersSpent} {
+	for name, job := range map[string]func(context.Context){"figures": k.keepFigures, "usage": k.keepTime, "usage files": k.keepFiles, "quotas": k.keepPeersSpent,
+		"thresholds": k.keepThresholds, "periods": k.keepPeriods} {
 		jobs.Go(func() {
 			loop.RunThroughPanics(ctx, k.Log, name, func(ctx context.Context) error { job(ctx); return nil })
 		})
@@ -221,6 +232,7 @@ func (k *Keeper) keepFiles(ctx context.Context) {
 			if err = k.tidy(time.Now()); err == nil {
 				tidied = due
 			}
+			loop.Signal(k.tidied)
 		}
 		k.noteFailure(err)
 		k.tellNextProcess()

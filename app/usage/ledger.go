@@ -46,6 +46,7 @@ type ledger struct {
 	table *store.Table
 	// ownArrived says that a peer knew more of this load balancer than its folder, which can be from a backup.
 	ownArrived atomic.Bool
+	thresholds thresholds
 
 	mu       sync.Mutex // guards all below
 	accounts map[string]*account
@@ -151,6 +152,7 @@ func (l *ledger) raiseLocked(name string, p spentPart) {
 		l.unstored[name] = true
 	}
 	l.tellLocked(name)
+	l.thresholds.note(name)
 	for _, other := range l.names[p.id] {
 		if other != name {
 			l.tellLocked(other)

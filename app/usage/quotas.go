@@ -129,6 +129,7 @@ func (k *Keeper) flushAndReread(ctx context.Context) error {
 				}
 				release()
 				q.corrected.Store(true)
+				k.ledger.thresholds.lookAtAll.Store(true)
 				q.loadOnce.Do(func() { close(q.loaded) })
 				pause := 20 * time.Since(began) // a long upgrade must not keep a core busy
 				if err != nil && ctx.Err() == nil {

@@ -99,6 +99,7 @@ func decodeMessage(encoded []byte) (*message, error) {
 type changeLog struct {
 	newest uint64
 	last   []change
+	size   int64 // of last
 }
 
 type change struct {
@@ -109,11 +110,17 @@ type change struct {
 // changesKept is how far a process can fall behind before it must compare.
 const changesKept = 1 << 15
 
+// changesSizeMax limits the memory of large records that are outdated.
+const changesSizeMax = 32 << 20
+
 func (l *changeLog) add(e *entry, from uint64) {
-	if len(l.last) >= 2*changesKept {
-		l.last = slices.Clone(l.last[changesKept:])
+	if half := len(l.last) / 2; half >= changesKept || l.size > changesSizeMax {
+		for _, c := range l.last[:half] {
+			l.size -= c.size()
+		}
+		l.last = slices.Clone(l.last[half:])
 	}
-	l.last = append(l.last, change{e, from})
+	l.last, l.size = append(l.last, change{e, from}), l.size+e.size()
 	l.newest++
 }
 

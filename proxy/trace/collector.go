@@ -16,6 +16,8 @@ import (
 	"strings"
 	"time"
 	"unicode"
+
+	"jetway/internal/outbound"
 )
 
 // This file sends one request to a collector, and reads its response.
@@ -68,7 +70,7 @@ func (s *Settings) post(ctx context.Context, body []byte, protobuf bool) result 
 	r.err = errors.New(strings.TrimSuffix(fmt.Sprintf("status %d: %s", status, r.message), ": "))
 	switch status {
 	case http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
-		r.again = retryAfter(response.Header)
+		r.again = outbound.RetryAfter(response.Header, retryAfterMax)
 	case http.StatusUnsupportedMediaType:
 		r.refusesEncoding = true
 	case http.StatusBadRequest, http.StatusNotAcceptable, http.StatusUnprocessableEntity, http.StatusInternalServerError, http.StatusNotImplemented:
@@ -76,19 +78,6 @@ func (s *Settings) post(ctx context.Context, body []byte, protobuf bool) result 
 		r.refusesEncoding, _ = regexp.MatchString(`(?i)json|proto(buf|:)|content.type|media type|wire.?(type|format)`, r.message)
 	}
 	return r
-}
-
-// retryAfter reads seconds or a date (RFC 9110, 10.2.3). A date counts by the clock of the collector.
-func retryAfter(h http.Header) time.Duration {
-	if seconds, err := strconv.ParseUint(h.Get("Retry-After"), 10, 32); err == nil {
-		return min(time.Duration(seconds)*time.Second, retryAfterMax)
-	}
-	until, _ := http.ParseTime(h.Get("Retry-After")) // a wrong one is in the past
-	now, err := http.ParseTime(h.Get("Date"))
-	if err != nil {
-		now = time.Now()
-	}
-	return min(max(until.Sub(now), 0), retryAfterMax)
 }
 
 // printable returns the beginning of a collector's message as one line, without the secrets of the request.

@@ -32,21 +32,23 @@ type Meter struct {
 }
 
 type shard struct {
-	mu      sync.Mutex // guards all below, and what they point to
-	tenants map[string]*entry
-	spent   map[string]*account // of all tenants with usage in this month, if there are quotas
-	_       [40]byte            // a cache line of its own
+	mu         sync.Mutex // guards all below, and what they point to
+	tenants    map[string]*entry
+	spent      map[string]*account // of all tenants with usage in this month, if there are quotas
+	hasLimited bool                // one of its entries is
+	_          [39]byte            // a cache line of its own
 }
 
 // entry is an active tenant. Requests without a tenant can have one in each shard, with the name "".
 type entry struct {
-	name     string
-	rows     []*row
-	pulse    pulse
-	id       tenant.ID // that OnTenant has got
-	running  int32     // requests that Admit has let in, and that are not counted yet
-	hasQuota bool      // Admit has seen it since the last RecentlySpent
-	byMinute bool      // its history keeps single minutes
+	name      string
+	rows      []*row
+	pulse     pulse
+	id        tenant.ID // that OnTenant has got
+	running   int32     // requests that Admit has let in, and that are not counted yet
+	hasQuota  bool      // Admit has seen it since the last RecentlySpent
+	isLimited bool      // see TakeLimited
+	byMinute  bool      // its history keeps single minutes
 	// Most tenants have one row. Beside the entry, it costs fewer cache misses.
 	firstRows [1]*row
 	firstRow  row
@@ -92,6 +94,7 @@ type Sample struct {
 	Took            time.Duration // response time
 	Reason          string        // why Jetway refused it or cut it off; empty: it did not
 	Failed          bool          // the tenant has suffered an error
+	Limited         bool          // a limit of its tenant has refused it
 	Admitted        bool          // Admit has let it in; set it in the part that counts its status
 	OnlyNamed       bool          // anybody can have sent it: it is in the tenant's figures, but in the usage of no tenant
 }
@@ -123,6 +126,9 @@ func (m *Meter) Count(tenant []byte, spread uint32, s *Sample) {
 	r.now.Times.add(bucket, 1)
 	if s.Reason != "" {
 		r.now.addReason(s.Reason, 1)
+		if s.Limited {
+			e.isLimited, sh.hasLimited = true, true
+		}
 	}
 	if queued := s.Counts[QueueMicros]; queued > 0 { // a tenant that waits alone is paused or floods, which is no suffering
 		bucket = bucketOf(s.Took - time.Duration(queued)*time.Microsecond)

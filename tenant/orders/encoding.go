@@ -111,6 +111,16 @@ func (o Orders) pause() (Pause, reader) {
 	return p, r
 }
 
+// Pause returns the last pause.
+func (o Orders) Pause() Pause {
+	if o == "" {
+		return Pause{}
+	} else if p, _ := o.pause(); p.Phase == 0 {
+		return Pause{}
+	}
+	return o.Decode().Pause
+}
+
 // Tenant returns the name that the tenant had when its record was last looked at.
 func (o Orders) Tenant() string { return (&reader{string(o)}).text() }
 

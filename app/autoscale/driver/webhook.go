@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/hmac"
 	"crypto/sha256"
-	"crypto/tls"
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
@@ -16,7 +15,7 @@ import (
 	"time"
 
 	"jetway/balancer"
-	"jetway/internal/pemfile"
+	"jetway/internal/outbound"
 	"jetway/internal/text"
 )
 
@@ -47,17 +46,10 @@ func newWebhook(cfg WebhookConfig) (*webhookDriver, error) {
 		}
 		d.secret = bytes.TrimSpace(b)
 	}
-	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, MaxConnsPerHost: 8, IdleConnTimeout: time.Minute,
-		TLSHandshakeTimeout: cfg.Timeout, TLSClientConfig: &tls.Config{MinVersion: tls.VersionTLS12}}
-	if cfg.CAFile != "" {
-		roots, _, err := pemfile.ReadAuthorities(cfg.CAFile)
-		if err != nil {
-			return nil, fmt.Errorf("cannot use the ca_file of the webhook: %w", err)
-		}
-		transport.TLSClientConfig.RootCAs = roots
+	var err error
+	if d.http, err = outbound.NewClient(cfg.CAFile, cfg.Timeout, 8); err != nil {
+		return nil, fmt.Errorf("cannot use the ca_file of the webhook: %w", err)
 	}
-	d.http = &http.Client{Transport: transport, Timeout: cfg.Timeout,
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }} // do not send an order to another server
 	return d, nil
 }
 

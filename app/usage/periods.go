@@ -1,0 +1,118 @@
+package usage
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"time"
+
+	"jetway/app/webhook"
+	"jetway/internal/loop"
+	"jetway/internal/store"
+)
+
+// Each record of a tenant becomes one event. Records never change, and the bill is their sum, so that of the events is the
+// same, without any agreement between peers. A load balancer announces its own files, and those that it has inherited.
+
+const (
+	// The events of a period must arrive within 35 days of its beginning, because Stripe refuses older ones.
+	announceWithin = 28 * 24 * time.Hour
+	deliverWithin  = 7 * 24 * time.Hour
+)
+
+// announcedKind has a record for each file, by NODE/STEM. Its step is the number of batches in the queue. It ends with the last one.
+func announcedKind() store.Kind {
+	return store.Kind{Name: "usage_announced", Reach: store.OneSite, Lifetime: announceWithin + deliverWithin}
+}
+
+// recordedUsage is the data of an event.
+type recordedUsage struct {
+	Service      string    `json:"service"`
+	LoadBalancer string    `json:"load_balancer"` // that has counted it
+	From         time.Time `json:"from"`
+	To           time.Time `json:"to"`
+	Amounts
+}
+
+// keepPeriods announces the records after each tidy.
+func (k *Keeper) keepPeriods(ctx context.Context) {
+	for hasFailed := false; ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-k.tidied:
+		}
+		if !k.Webhooks.Wants(webhook.UsageRecorded) || k.StateDir == "" {
+			continue
+		}
+		var err error
+		for _, node := range append(k.inherited(), k.Node) {
+			err = errors.Join(err, k.announceFolder(ctx, &folder{path: k.folderOf(node), node: node}))
+		}
+		if err != nil && !hasFailed {
+			k.Log.Error().Err(err).Msg("cannot read the usage for webhooks; Jetway tries again each minute")
+		}
+		hasFailed = err != nil
+	}
+}
+
+func (k *Keeper) announceFolder(ctx context.Context, f *folder) error {
+	list, err := f.list()
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	since := k.Webhooks.Since(webhook.UsageRecorded)
+	for _, in := range list {
+		if from, to := in.times(); in.suffix == recordsSuffix && to.After(since) && time.Since(from) < announceWithin && ctx.Err() == nil {
+			err = errors.Join(err, k.announceFile(ctx, f, &in))
+		}
+	}
+	return err
+}
+
+// announceFile continues where it has stopped the last time. It waits while the queue has no room.
+func (k *Keeper) announceFile(ctx context.Context, f *folder, in *file) error {
+	key := f.node + "/" + in.stem
+	before := k.announced.Get(key)
+	if before.Ended {
+		return nil
+	}
+	progress, isStopped := store.Record{Key: key, Version: store.Version{Number: in.to * 1000}}, false
+	var batch []webhook.Event
+	add := func() {
+		progress.Step++
+		for !isStopped && progress.Step > before.Step && !k.Webhooks.Add(batch...) {
+			isStopped = !k.Webhooks.Wants(webhook.UsageRecorded) || !loop.Pause(ctx, time.Second)
+			batch[0].Until = time.Now().Add(deliverWithin)
+		}
+		if batch, isStopped = batch[:0], isStopped || ctx.Err() != nil; !isStopped {
+			k.announced.Take(store.Here, progress)
+		}
+	}
+	_, err := f.readRecords(in, func(r *Record) { // a bill reports damaged lines
+		if r.Tenant == "" || isStopped {
+			return
+		}
+		// A time within the period, because its end can belong to the next month.
+		batch = append(batch, webhook.Event{Type: webhook.UsageRecorded, Fact: r.ID, Tenant: r.Tenant, Time: r.From, Until: time.Now().Add(deliverWithin),
+			Data: webhook.Fields(recordedUsage{r.Service, r.LoadBalancer, r.From, r.To, r.Amounts})})
+		if len(batch) == webhook.BatchMax {
+			add()
+		}
+	})
+	if err == nil && len(batch) > 0 {
+		add()
+	}
+	if progress.Ended, progress.Step = true, max(progress.Step, before.Step); err == nil && !isStopped {
+		k.announced.Take(store.Here, progress)
+	}
+	return err
+}
+
+// closeForHeir writes the records of the open period too, because an heir can announce only records.
+func (k *Keeper) closeForHeir() error {
+	if !k.Webhooks.Wants(webhook.UsageRecorded) {
+		return nil
+	}
+	return k.tidy(time.Unix(lastSecond, 0))
+}

@@ -1,0 +1,139 @@
+package usage
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"jetway/app/webhook"
+	"jetway/internal/loop"
+	"jetway/tenant"
+	"jetway/tenant/meter"
+)
+
+// Each load balancer announces the shares of quotas that it finds reached. It remembers nothing of this, because the
+// queue knows what has been announced. So a look at all tenants finds what a crash or a full queue has left out.
+
+const thresholdsEvery = time.Second / 2
+
+// thresholds has the names whose used quotas have changed since the last look.
+type thresholds struct {
+	isOn       atomic.Bool
+	lookAtAll  atomic.Bool
+	configured chan struct{}
+
+	mu      sync.Mutex // guards changed
+	changed map[string]struct{}
+}
+
+func (t *thresholds) note(name string) {
+	if !t.isOn.Load() {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.changed == nil {
+		t.changed = map[string]struct{}{}
+	}
+	t.changed[name] = struct{}{}
+}
+
+func (t *thresholds) take() map[string]struct{} {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	changed := t.changed
+	t.changed = nil
+	return changed
+}
+
+func (k *Keeper) keepThresholds(ctx context.Context) {
+	t := &k.ledger.thresholds
+	for nextOfAll, pause := time.Now(), time.Duration(0); loop.Pause(ctx, pause); {
+		if t.isOn.Store(k.Webhooks.Wants(webhook.QuotaReached)); !t.isOn.Load() {
+			t.take()
+			select {
+			case <-ctx.Done():
+			case <-t.configured:
+			}
+			continue
+		}
+		if pause = thresholdsEvery; !k.quotas.on.Load() || k.Store.Waiting() {
+			continue
+		}
+		began := time.Now()
+		for name := range t.take() {
+			k.announceThresholds(name)
+		}
+		if t.lookAtAll.Swap(false) || began.After(nextOfAll) {
+			for _, name := range k.spenders() {
+				k.announceThresholds(name)
+			}
+			nextOfAll = time.Now().Add(max(allSpentEvery, 50*time.Since(began)))
+		}
+		pause = max(pause, min(4*time.Since(began), 5*time.Second)) // many tenants must not cost a core
+	}
+}
+
+// spenders returns the names with usage in this month, on any peer.
+func (k *Keeper) spenders() []string {
+	all := map[string]struct{}{}
+	k.Meter.EachSpent(func(name string, _ meter.Spent) { all[name] = struct{}{} })
+	k.ledger.mu.Lock()
+	defer k.ledger.mu.Unlock()
+	for name := range k.ledger.accounts {
+		all[name] = struct{}{}
+	}
+	return slices.Collect(maps.Keys(all))
+}
+
+// reachedQuota is the data of an event. It lacks what is used, because that differs from one look to the next.
+type reachedQuota struct {
+	Percent int64     `json:"percent"`
+	Quota   string    `json:"quota"`
+	Measure string    `json:"measure"`
+	Limit   float64   `json:"limit"`
+	Service string    `json:"service,omitempty"`
+	Site    string    `json:"site,omitempty"` // each counts by itself
+	From    time.Time `json:"from"`
+	To      time.Time `json:"to"`
+}
+
+func (k *Keeper) announceThresholds(name string) {
+	id, plan := k.FindPlan(name)
+	if !plan.HasQuota() {
+		return
+	}
+	spent := k.Meter.Spent(name)
+	k.announceQuota(name, id, &plan.Daily, spent, reachedQuota{Quota: "daily"})
+	k.announceQuota(name, id, &plan.Monthly, spent, reachedQuota{Quota: "monthly"})
+}
+
+func (k *Keeper) announceQuota(name string, id tenant.ID, quota *tenant.Quota, spent meter.Spent, r reachedQuota) {
+	used := spent.Day
+	if r.Quota == "monthly" {
+		used = spent.Month
+	}
+	for kind, limit := range meter.LimitsOf(quota) {
+		for _, r.Percent = range [...]int64{80, 100} {
+			if limit <= 0 || used[kind] < limit-limit/100*(100-r.Percent)-limit%100*(100-r.Percent)/100 {
+				break
+			}
+			r.From, r.To = meter.Bounds(spent.Date, r.Quota == "monthly")
+			r.Measure, r.Limit, r.Site = [...]string{"requests", "bytes", "member_seconds"}[kind], float64(limit), k.Site()
+			if kind == meter.UseMemberMicros {
+				r.Limit /= 1e6
+			}
+			// With another limit, it is another quota. The tenant is warned again after it has bought more.
+			e := webhook.Event{Type: webhook.QuotaReached, Tenant: name, TenantID: id, Until: r.To.Add(time.Hour),
+				Fact: fmt.Sprintln(r.Site, r.Service, r.Quota, r.Measure, limit, r.From.Unix(), r.Percent)}
+			if !k.Webhooks.Has(&e) {
+				e.Data = webhook.Fields(r)
+				k.Webhooks.Add(e) // if it has no room, a later look finds it again
+			}
+		}
+	}
+}

@@ -1,0 +1,41 @@
+// Package outbound has what is common to the requests that Jetway sends to services of the operator.
+package outbound
+
+import (
+	"crypto/tls"
+	"net/http"
+	"strconv"
+	"time"
+
+	"jetway/internal/pemfile"
+)
+
+// NewClient returns a client that follows no redirect, so that a request never goes to another server. caFile is empty
+// for the system's CAs.
+func NewClient(caFile string, timeout time.Duration, connections int) (*http.Client, error) {
+	verify := &tls.Config{MinVersion: tls.VersionTLS12}
+	if caFile != "" {
+		roots, _, err := pemfile.ReadAuthorities(caFile)
+		if err != nil {
+			return nil, err
+		}
+		verify.RootCAs = roots
+	}
+	return &http.Client{Timeout: timeout, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+		Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, MaxConnsPerHost: connections, MaxIdleConnsPerHost: connections,
+			IdleConnTimeout: time.Minute, TLSHandshakeTimeout: timeout, TLSClientConfig: verify}}, nil
+}
+
+// RetryAfter reads seconds or a date (RFC 9110, 10.2.3), and returns 0 if there is neither. A date counts by the clock
+// of the server.
+func RetryAfter(h http.Header, most time.Duration) time.Duration {
+	if seconds, err := strconv.ParseUint(h.Get("Retry-After"), 10, 32); err == nil {
+		return min(time.Duration(seconds)*time.Second, most)
+	}
+	until, _ := http.ParseTime(h.Get("Retry-After")) // a wrong one is in the past
+	now, err := http.ParseTime(h.Get("Date"))
+	if err != nil {
+		now = time.Now()
+	}
+	return min(max(until.Sub(now), 0), most)
+}
