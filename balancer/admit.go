@@ -27,10 +27,10 @@ func (t *Table) Admit(d *RoutingDecision, now int64) tenant.AdmitResult {
 	d.BodyLimit = limits.Body
 	v := tenant.Admitted
 	if own, name := t.tenantLimitsOfRule(d); name != "" {
-		v, d.ExceededLimit = t.admission.Enter(&d.ruleTicket, name, d.Tenant.ID, &own, c.Config.LimitsDryRun, now)
+		v, d.ExceededLimit = t.admission.Enter(&d.ruleTicket, name, d.Tenant.Key(), &own, c.Config.LimitsDryRun, now)
 	}
 	if v == tenant.Admitted {
-		v, d.ExceededLimit = t.admission.Enter(&d.ticket, d.allowance(), d.Tenant.ID, &limits, c.Config.LimitsDryRun, now)
+		v, d.ExceededLimit = t.admission.Enter(&d.ticket, d.allowance(), d.Tenant.Key(), &limits, c.Config.LimitsDryRun, now)
 	}
 	if d.Tenant.Outcome == tenant.Known {
 		t.admission.Usage.Count(d.Tenant.ID, d.Tenant.Name(), v != tenant.Admitted)

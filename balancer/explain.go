@@ -127,12 +127,12 @@ func (t *Table) PeekAdmission(d *RoutingDecision, now int64) (tenant.Limits, ten
 	}
 	limits := t.tenantLimits(d)
 	if own, name := t.tenantLimitsOfRule(d); name != "" {
-		if v, a := t.admission.Peek(name, d.Tenant.ID, &own, now); v != tenant.Admitted {
+		if v, a := t.admission.Peek(name, d.Tenant.Key(), &own, now); v != tenant.Admitted {
 			own.Body = limits.Body
 			return own, v, a
 		}
 	}
-	v, a := t.admission.Peek(d.allowance(), d.Tenant.ID, &limits, now)
+	v, a := t.admission.Peek(d.allowance(), d.Tenant.Key(), &limits, now)
 	return limits, v, a
 }
 

@@ -103,6 +103,16 @@ func (t *Table) servicesOf(m *Move) (services []string) {
 // Key identifies a move. A tenant has one for all services, or one for each.
 func (m *Move) Key() string { return strings.TrimSpace(fmt.Sprint(m.ID, " ", m.Service)) }
 
+// MoveKeysOf returns the keys of the moves of a tenant.
+func (r *Router) MoveKeysOf(id tenant.ID) (keys []string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, m := range r.moves.of(id) {
+		keys = append(keys, m.Key())
+	}
+	return keys
+}
+
 // SetMove begins or changes a move, or ends the one with its key.
 func (r *Router) SetMove(m Move, on bool) {
 	r.mu.Lock()

@@ -134,16 +134,21 @@ func (t *Table) WithRelease(r Release) *Table {
 	return &other
 }
 
+// isAfter reports whether a stage can mean this tenant, and not a deleted one with its ID.
+func (a *activeRelease) isAfter(stage int, f *tenant.Found) bool {
+	return f.Since == 0 || f.Since < a.Stages[stage].Since.UnixMilli()
+}
+
 // stageOf returns the index of the first stage that takes a tenant; len(Stages): none does.
 func (a *activeRelease) stageOf(t *Table, f *tenant.Found) int {
 	first := len(a.Stages)
 	if sites := t.tenants.Sites(f); sites != nil && !slices.Contains(sites, a.Site) {
 		return first
 	}
-	if i, ok := a.byName[string(f.Name())]; ok && f.Outcome != tenant.None {
+	if i, ok := a.byName[string(f.Name())]; ok && f.Outcome != tenant.None && a.isAfter(i, f) {
 		first = i
 	}
-	if i, ok := a.byID[f.Identity()]; ok {
+	if i, ok := a.byID[f.Identity()]; ok && a.isAfter(i, f) {
 		first = min(first, i)
 	}
 	if len(a.byPlan) > 0 && f.Outcome != tenant.None {

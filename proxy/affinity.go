@@ -20,7 +20,7 @@ type affinity struct {
 
 type sessionState struct {
 	config           *balancer.Affinity // nil: the request has no session
-	tenantID         int64              // tenant ID; 0: none
+	tenantID         int64              // see tenant.Who.Key; 0: none
 	result           balancer.SessionResult
 	sessionEndpoint  *balancer.Endpoint // the member of the session; nil: none yet, or it is gone
 	otherSite        session.SiteID     // the site that has the session; 0: this one, or none
@@ -53,7 +53,7 @@ func (a *affinity) findSession(failOver bool) fault {
 		return noFault
 	}
 	if found := &r.decision.Tenant; found.Outcome == tenant.Known {
-		a.tenantID = int64(found.ID)
+		a.tenantID = int64(found.Key())
 	}
 	switch a.config = cfg; cfg.Mode {
 	case balancer.AffinityCookie:

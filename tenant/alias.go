@@ -60,7 +60,7 @@ func (l aliasLookup) Lookup(ctx context.Context, alias string) (Entry, error) {
 	if err != nil {
 		return Entry{}, err
 	}
-	return Entry{ID: l.tenants.number(name, name, 0)}, nil
+	return Entry{ID: l.tenants.number(name, name, Who{})}, nil
 }
 
 // NewAliasCache returns the Aliases of a source, which gets hashes as 32 bytes; nil if source is. The caller must run its Cache.
@@ -170,10 +170,14 @@ func (r *Resolver) TenantOfIssuerID(id string, client uint64, now int64) (string
 	defer r.buffers.Put(b)
 	a, alias := r.credentials.IssuerIDs, append(b[:0], id...)
 	if !a.isCache() {
-		return a.inFile(sha256.Sum256(alias))
+		name, err := a.inFile(sha256.Sum256(alias))
+		if err == nil && r.isOnlyInOldFile(name) {
+			return "", ErrNotFound
+		}
+		return name, err
 	}
 	found, outcome := a.tenants.find(r, a.cache, alias, client, now)
-	if err := errorOf(outcome); found == nil || err != nil && found.id != 0 {
+	if err := errorOf(outcome); found == nil || err != nil && found.who.ID != 0 {
 		return "", err
 	}
 	return found.tenant, nil // tenants.unknown decides about a name that the directory has never had

@@ -118,7 +118,7 @@ func TestMemoryOfKeys(t *testing.T) {
 			for i := range n {
 				hash := hashOf(i)
 				name := fmt.Sprintf("tenant%d.example.com", i/100)
-				id := keys.tenants.number(name, name, 0)
+				id := keys.tenants.number(name, name, Who{})
 				keys.cache.save(string(hash[:]), Entry{ID: id}, nil, false)
 			}
 			return keys

@@ -13,7 +13,7 @@ import (
 type binding[T comparable] struct {
 	value    T
 	tenant   string
-	id       ID          // of the tenant; 0: not known yet
+	who      Who         // zero: not known yet
 	outdated atomic.Bool // the source must confirm it before its next use
 }
 
@@ -31,14 +31,14 @@ func (b *bindings[T]) all() []*binding[T] {
 	return nil
 }
 
-// number returns the number for a result that the source has just given. id 0 stands for the tenant's last known ID.
-func (b *bindings[T]) number(value T, tenant string, id ID) ID {
+// number returns the number for a result that the source has just given. A zero who stands for the last known one.
+func (b *bindings[T]) number(value T, tenant string, who Who) ID {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	list := b.all()
 	if n := b.latest[value]; n > 0 {
 		last := list[n-1]
-		if id = cmp.Or(id, last.id); id == last.id && !last.outdated.Load() {
+		if who = cmp.Or(who, last.who); who == last.who && !last.outdated.Load() {
 			return n
 		}
 		last.outdated.Store(true) // outdate finds only the latest one
@@ -46,7 +46,7 @@ func (b *bindings[T]) number(value T, tenant string, id ID) ID {
 	if b.latest == nil {
 		b.latest = map[T]ID{}
 	}
-	list = append(list, &binding[T]{value: value, tenant: tenant, id: id}) // readers of the old slice do not see it
+	list = append(list, &binding[T]{value: value, tenant: tenant, who: who}) // readers of the old slice do not see it
 	b.list.Store(&list)
 	b.latest[value] = ID(len(list))
 	return ID(len(list))
@@ -74,7 +74,10 @@ func (b *bindings[T]) find(r *Resolver, c *Cache, alias []byte, client uint64, n
 	}
 	found := b.all()[f.ID-1]
 	owner, outcome := r.findTenant(found.tenant, isConfirmed, client, now)
-	if errorOf(outcome) != nil || owner.ID == found.id && !found.outdated.Load() {
+	if outcome == Unknown && r.isDeleted(found.tenant, found.who) {
+		return nil, Unknown
+	}
+	if errorOf(outcome) != nil || owner.Who() == found.who && !found.outdated.Load() {
 		return found, outcome
 	}
 	if !isConfirmed {
@@ -84,7 +87,7 @@ func (b *bindings[T]) find(r *Resolver, c *Cache, alias []byte, client uint64, n
 			return nil, Unknown
 		case l != nil && l.isConfirmed:
 			f = l.facts
-		case owner.ID == found.id: // entries outlast an outage
+		case owner.Who() == found.who: // entries outlast an outage
 			return found, outcome
 		case l != nil && l.isMissing: // its tenant is gone, so the entry is of no use even if the source is incomplete
 			c.save(string(alias), Entry{}, ErrNotFound, true)
@@ -97,7 +100,7 @@ func (b *bindings[T]) find(r *Resolver, c *Cache, alias []byte, client uint64, n
 			return found, outcome
 		}
 	}
-	n := b.number(found.value, found.tenant, owner.ID)
+	n := b.number(found.value, found.tenant, owner.Who())
 	c.saveLocal(string(alias), Entry{ID: n}, nil, false)
 	return b.all()[n-1], outcome
 }
@@ -113,12 +116,11 @@ func (r *Resolver) findTenant(name string, anew bool, client uint64, now int64) 
 	b := append(buffer[:0], name...)
 	f, outcome := r.directory.Lookup(b, now)
 	if outcome == NotCached {
-		return r.directory.Fetch(b, client)
-	}
-	if c, isCache := r.directory.(*Cache); anew && isCache {
-		if f, outcome, isConfirmed := c.fetchAgain(b, client); isConfirmed {
-			return f, outcome
+		f, outcome = r.directory.Fetch(b, client)
+	} else if c, isCache := r.directory.(*Cache); anew && isCache {
+		if newer, o, isConfirmed := c.fetchAgain(b, client); isConfirmed {
+			f, outcome = newer, o
 		}
 	}
-	return f, outcome
+	return r.afterDeletions(b, f, outcome)
 }

@@ -68,6 +68,9 @@ const (
 // If the source is down, slow, empty or sends invalid responses, the cache
 // keeps its entries. It is safe for concurrent use.
 type Cache struct {
+	// DeletedAt keeps out what a peer that was away still has of a deleted tenant. Set it before the cache is used. May be nil.
+	DeletedAt DeletedAt
+
 	cfg             CacheConfig
 	source          Source
 	planNumbers     *PlanNumbers

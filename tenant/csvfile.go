@@ -17,12 +17,13 @@ import (
 // CSVFile is the text of a tenants file that is being changed. It keeps its form, its
 // comments, other columns and the order of the lines.
 //
-// A removed tenant keeps its line as a comment. So no other tenant gets its ID.
+// A removed tenant keeps its line as a comment. So no other tenant gets its ID. The line never returns, because its cells, such as
+// hosts and the issuer's IDs, would let its customer into a new tenant with the same name.
 type CSVFile struct {
 	sheet   *sheet.Editor
 	columns *Columns
 	rows    []*csvRow
-	byName  map[string]*csvRow // also the removed ones
+	byName  map[string]*csvRow // without the removed ones
 	maxID   ID
 	yesOrNo string // a cell of the column active, whose spelling new ones get
 	err     error  // about the first value that was refused
@@ -48,7 +49,7 @@ func ParseCSVFile(content string, columns *Columns) (*CSVFile, error) {
 			f.sheet.CheckExtraCells(e.isDisabledBy)
 		}
 		row := &csvRow{Entry: e, at: at, removed: removed}
-		if f.rows = append(f.rows, row); !removed || f.current(e.Name) == nil {
+		if f.rows = append(f.rows, row); !removed {
 			f.byName[e.Name] = row
 		}
 		f.maxID, f.yesOrNo = max(f.maxID, e.ID), cmp.Or(f.yesOrNo, f.sheet.Values[activeColumn])
@@ -57,21 +58,12 @@ func ParseCSVFile(content string, columns *Columns) (*CSVFile, error) {
 }
 
 // current returns the row of a tenant; nil: there is none, or it was removed.
-func (f *CSVFile) current(name string) *csvRow {
-	if row := f.byName[strings.ToLower(name)]; row != nil && !row.removed {
-		return row
-	}
-	return nil
-}
+func (f *CSVFile) current(name string) *csvRow { return f.byName[strings.ToLower(name)] }
 
-// Add adds a tenant and returns its ID. A tenant that was removed before gets its old ID if e.ID is 0,
-// and with that ID its old hosts if e has none. Any other gets the next free ID, if the file has IDs.
+// Add adds a tenant and returns its ID. If e has none, that is the next free one, if the file has IDs.
 func (f *CSVFile) Add(e Entry) (ID, error) {
 	if old := f.current(e.Name); old != nil {
 		return 0, fmt.Errorf("tenant %q already exists, with the id %d", old.Name, old.ID)
-	}
-	if old := f.byName[strings.ToLower(e.Name)]; old != nil {
-		e.ID = cmp.Or(e.ID, old.ID)
 	}
 	if f.sheet.Has(idColumn) {
 		e.ID = cmp.Or(e.ID, f.maxID+1)
@@ -80,9 +72,9 @@ func (f *CSVFile) Add(e Entry) (ID, error) {
 	return e.ID, nil
 }
 
-// NeedsID reports whether Add would give a name the next free ID, and returns the highest one so far.
-func (f *CSVFile) NeedsID(name string) (highest ID, needs bool) {
-	return f.maxID, f.sheet.Has(idColumn) && cmp.Or(f.byName[name], &csvRow{}).ID == 0
+// NeedsID reports whether Add would give a new tenant the next free ID, and returns the highest one so far.
+func (f *CSVFile) NeedsID() (highest ID, needs bool) {
+	return f.maxID, f.sheet.Has(idColumn)
 }
 
 // Changed returns the tenants that differ from the text that was read, and the IDs of those of them that are removed.
@@ -120,6 +112,7 @@ func (f *CSVFile) Remove(name string) error {
 		return fmt.Errorf("cannot remove tenant %q: %w", strings.ToLower(name), f.notFound(name))
 	}
 	row.removed, row.changed = true, true
+	delete(f.byName, row.Name)
 	f.sheet.Remove(row.at)
 	return nil
 }
@@ -139,16 +132,14 @@ func (f *CSVFile) notFound(name string) error {
 // withHosts is set. Text reports a value that is refused.
 func (f *CSVFile) Put(e Entry, withHosts bool) {
 	e.Name = strings.ToLower(e.Name)
-	row := f.rowOf(&e)
+	row := f.current(e.Name)
 	exists := row != nil
 	if !exists {
 		row = &csvRow{at: f.sheet.Add()}
 		f.rows = append(f.rows, row)
 		f.sheet.Set(row.at, nameColumn, e.Name)
 	}
-	if f.byName[e.Name] = row; row.removed {
-		f.sheet.Restore(row.at)
-	}
+	f.byName[e.Name] = row
 	if !withHosts {
 		e.Hosts = row.Hosts
 	}
@@ -180,24 +171,8 @@ func (f *CSVFile) Put(e Entry, withHosts bool) {
 		f.setNamed(row.at, stateColumn, f.columns.State, "state_column", &e, e.State.String())
 	}
 	f.err = cmp.Or(f.err, e.Check())
-	row.changed = row.changed || row.removed || row.Entry != e
-	row.Entry, row.removed, f.maxID = e, false, max(f.maxID, e.ID)
-}
-
-// rowOf returns the row that Put changes; nil: it needs a new one. A removed row returns only with its ID, because its
-// cells, such as hosts and the issuer's IDs, would let its customer into a new tenant with the same name.
-func (f *CSVFile) rowOf(e *Entry) *csvRow {
-	last := f.byName[e.Name]
-	if last == nil || !last.removed {
-		return last
-	}
-	id := cmp.Or(e.ID, last.ID)
-	for _, row := range slices.Backward(f.rows) {
-		if id != 0 && row.ID == id && row.Name == e.Name {
-			return row
-		}
-	}
-	return nil
+	row.changed = row.changed || row.Entry != e
+	row.Entry, f.maxID = e, max(f.maxID, e.ID)
 }
 
 // setNamed changes a cell of a column that has its name from a key of the configuration.

@@ -242,6 +242,9 @@ func (c *Cache) applyRecord(a *directoryRecord, now int64) bool {
 	if !ValidName(a.Name) || !a.removed && a.checkID() != nil {
 		return false // the peer should have checked this
 	}
+	if !a.removed && c.DeletedAt != nil && c.DeletedAt([]byte(a.Name), a.ID) != 0 {
+		return false
+	}
 	var k key
 	sh := c.keyAndShard(&k, []byte(a.Name))
 	sh.mu.Lock()

@@ -13,8 +13,9 @@ const forcedMemory = time.Minute
 
 // forcedRefreshes has when the last successful Refresh of each name began.
 type forcedRefreshes struct {
-	mu      sync.RWMutex // guards beganAt; held while a result is saved
-	beganAt map[string]time.Time
+	mu       sync.RWMutex // guards all below; held while a result is saved
+	beganAt  map[string]time.Time
+	tidiedAt time.Time
 }
 
 // Refresh looks a tenant up at once, whatever the cache has. After an error, the entry stays as it is.
@@ -30,15 +31,22 @@ func (c *Cache) Refresh(ctx context.Context, name string) error {
 	f := &c.forced
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.beganAt == nil {
-		f.beganAt = map[string]time.Time{}
-	}
-	maps.DeleteFunc(f.beganAt, func(_ string, at time.Time) bool { return time.Since(at) > forcedMemory })
 	if !began.Before(f.beganAt[name]) {
-		f.beganAt[name] = began
+		f.noteLocked(name, began)
 		c.save(name, e, err, true)
 	}
 	return nil
+}
+
+func (f *forcedRefreshes) noteLocked(name string, began time.Time) {
+	if f.beganAt == nil {
+		f.beganAt = map[string]time.Time{}
+	}
+	if time.Since(f.tidiedAt) > forcedMemory {
+		f.tidiedAt = time.Now()
+		maps.DeleteFunc(f.beganAt, func(_ string, at time.Time) bool { return time.Since(at) > forcedMemory })
+	}
+	f.beganAt[name] = began
 }
 
 func (c *Cache) hasOtherThan(name string) bool { return len(c.sampleKnownNames(1, name)) > 0 }

@@ -39,7 +39,7 @@ func (r *RevokedKeys) NoteLeft(keys *Aliases, before, tenants *List) {
 	for i := 0; keys.Len() > 0 && tenants != nil && i < len(keys.list.entries); i++ {
 		e := &keys.list.entries[i]
 		name := keys.list.names[e.at:][:e.length]
-		if name == "" {
+		if name == "" || r.Has(e.hash) {
 			continue
 		}
 		_, outcome := tenants.Lookup([]byte(name), 0)

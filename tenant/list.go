@@ -30,8 +30,9 @@ type List struct {
 	table *table
 	hosts *HostList // own hosts of the tenants; nil: there are none
 
-	numbers *PlanNumbers
-	removed Removed
+	numbers   *PlanNumbers
+	removed   Removed
+	writtenAt int64
 }
 
 // Numbers implements Inspector.
@@ -147,20 +148,9 @@ func (l *List) Len() int {
 }
 
 // CountMissingIn returns how many tenants of l are missing in next, although no command has removed them.
-func (l *List) CountMissingIn(next *List) int {
-	if l == nil {
-		return 0
-	}
-	lost := 0
-	var buf [MaxName]byte
-	for i := range l.table.entries {
-		name := l.table.nameAt(i, buf[:0])
-		if len(name) == 0 {
-			continue
-		}
-		if _, o := next.Lookup(name, 0); o == Unknown && !l.IsRemovedIn(next, string(name)) {
-			lost++
-		}
+func (l *List) CountMissingIn(next *List) (lost int) {
+	for range l.MissingIn(next) {
+		lost++
 	}
 	return lost
 }

@@ -91,7 +91,7 @@ func (l hostLookup) Lookup(ctx context.Context, host string) (Entry, error) {
 	if len(l.hosts.all()) >= ownHostsMax {
 		return Entry{}, fmt.Errorf("there are more than %d hosts of tenants; restart Jetway to forget the old ones", ownHostsMax)
 	}
-	return Entry{Name: host, ID: l.hosts.number(h, h.Tenant, 0)}, nil
+	return Entry{Name: host, ID: l.hosts.number(h, h.Tenant, Who{})}, nil
 }
 
 // SetOwnHosts sets the hosts of tenants: d is a HostList, a Cache of hosts.Source, or nil.
@@ -118,7 +118,10 @@ func (r *Resolver) OwnHost(name []byte, client uint64, now int64) (*OwnHost, Out
 	if outcome != Known {
 		return nil, outcome
 	}
-	return &r.ownHosts.(*HostList).hosts[f.ID-1], Known
+	if h := &r.ownHosts.(*HostList).hosts[f.ID-1]; !r.isOnlyInOldFile(h.Tenant) {
+		return h, Known
+	}
+	return nil, Unknown
 }
 
 // ResolveOwner is Resolve for a request to the host of a tenant. The request may name no

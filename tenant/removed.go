@@ -14,15 +14,18 @@ const removedHostMark = "#removed-host "
 type Removed struct {
 	tenants map[ID]bool // see KeyOf
 	hosts   map[string]bool
+	deleted map[ID]notedDeletion
 }
 
 // note reads the current row, which is a comment.
 func (d *Removed) note(r *sheet.Reader, columns *Columns) {
 	if d.tenants == nil {
-		d.tenants, d.hosts = map[ID]bool{}, map[string]bool{}
+		d.tenants, d.hosts, d.deleted = map[ID]bool{}, map[string]bool{}, map[ID]notedDeletion{}
 	}
 	if host := r.Comment(removedHostMark); host != "" {
 		d.hosts[strings.Clone(host)] = true
+	} else if comment := r.Comment(deletedMark); comment != "" {
+		d.noteDeletion(comment)
 	} else if r.IsRemoved() {
 		if e, err := parseEntry(r, columns); err == nil {
 			d.tenants[KeyOf(strings.ToLower(e.Name), int64(e.ID))] = true

@@ -52,6 +52,8 @@ type Facts struct {
 	State    State
 	Domain   uint16 // see PlanNumbers.DomainsOf; 0: the directory names none
 	Own      *Own   // its own settings; nil: none
+	// Since is when an earlier tenant with this ID was deleted, in Unix milliseconds; 0: none was. Only a Resolver sets it.
+	Since int64
 }
 
 // Found is the tenant of a request, from Resolver.Resolve. Callers reuse it for
@@ -142,6 +144,7 @@ type Resolver struct {
 	hosts             *OwnHosts // the hosts of ownHosts
 	plans             planIndex
 	credentials       Credentials
+	deletedAt         DeletedAt // nil: no tenant is deleted
 	buffers           sync.Pool // see borrow
 	residencies       residencies
 	states            StatesConfig
@@ -198,7 +201,8 @@ func (r *Resolver) Resolve(f *Found, id *Identifier, req *Request) {
 // Fetch looks up the name in f, see Directory. It can block until the timeout of
 // the directory.
 func (r *Resolver) Fetch(f *Found, client uint64) {
-	f.Facts, f.Outcome = r.directory.Fetch(f.Name(), client)
+	facts, outcome := r.directory.Fetch(f.Name(), client)
+	f.Facts, f.Outcome = r.afterDeletions(f.Name(), facts, outcome)
 }
 
 // lookup returns the entry for a name. An empty name means that the request had
@@ -210,7 +214,8 @@ func (r *Resolver) lookup(name []byte, now int64) (Facts, Outcome) {
 	case len(name) == 0 || r.directory == nil:
 		return Facts{}, Unknown
 	}
-	return r.directory.Lookup(name, now)
+	f, outcome := r.directory.Lookup(name, now)
+	return r.afterDeletions(name, f, outcome)
 }
 
 // HasLimits reports whether the limits of tenants count for the one in f. The super tenant has the ID 0.

@@ -73,6 +73,19 @@ func (u *UsageCounter) Count(id ID, name []byte, overLimit bool) {
 	}
 }
 
+// Forget counts a tenant among the others.
+func (u *UsageCounter) Forget(id ID) {
+	sh := &u.shards[uint64(id)*0x9e3779b97f4a7c15>>60]
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	if c := sh.byID[id]; c != nil {
+		sh.other.Requests += c.requests
+		sh.other.OverLimit += c.overLimit
+		sh.counts = slices.DeleteFunc(sh.counts, func(other *usageCount) bool { return other == c })
+		delete(sh.byID, id)
+	}
+}
+
 // newCount returns a usageCount for a new tenant. If there is none left, it
 // takes that of the least busy of a few tenants, and adds its requests to the
 // others.

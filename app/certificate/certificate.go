@@ -18,6 +18,7 @@ import (
 	"crypto/x509/pkix"
 	"net/netip"
 	"path/filepath"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -25,6 +26,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"jetway/internal/replica"
+	"jetway/tenant"
 )
 
 const (
@@ -104,7 +106,7 @@ type settings struct {
 
 // OwnHost returns the tenant to which a host belongs; empty: none. It can block for a
 // moment. known is false if this could not be found out. client can be invalid.
-type OwnHost func(host string, client netip.Addr) (tenant string, known bool)
+type OwnHost func(host string, client netip.Addr) (name string, who tenant.Who, known bool)
 
 // New returns a Manager that saves certificates in a folder of stateDir. Without
 // stateDir, it only uses those of its peers. peers can be nil.
@@ -179,11 +181,11 @@ func (m *Manager) Certificate(name string, client netip.Addr, wait bool) (c *tls
 		if !client.IsValid() {
 			return nil, false
 		}
-		tenant, _ := m.ownHost(name, client)
-		if tenant == "" {
+		owner, who, _ := m.ownHost(name, client)
+		if owner == "" {
 			return nil, false
 		}
-		ordered = m.demand(s, name, tenant)
+		ordered = m.demand(s, name, owner, who)
 	}
 	if wait && !m.isDelayed(ordered) {
 		if c = m.await(name, ordered); c != nil {
@@ -195,7 +197,7 @@ func (m *Manager) Certificate(name string, client netip.Addr, wait bool) (c *tls
 
 // demand makes the leader order a certificate for a tenant's host. It returns the host of the
 // order: the name, or its wildcard.
-func (m *Manager) demand(s *settings, name, tenant string) (ordered string) {
+func (m *Manager) demand(s *settings, name, owner string, who tenant.Who) (ordered string) {
 	m.mu.Lock() // so that clients that come at once are counted
 	defer m.mu.Unlock()
 	ordered = name
@@ -204,9 +206,26 @@ func (m *Manager) demand(s *settings, name, tenant string) (ordered string) {
 		ordered = wildcard
 	}
 	if !m.store.get(ordered).OnDemand {
-		m.store.update(ordered, func(r *record) { r.OnDemand, r.Tenant = true, tenant })
+		m.store.update(ordered, func(r *record) { r.OnDemand, r.Tenant, r.Who = true, owner, who })
 	}
 	return ordered
+}
+
+// RemoveOf removes the certificates that were ordered for some tenants, with their keys, also at the peers. Those stay whose host
+// is configured, or belongs to another tenant now, and so do wildcards, which tenants can share.
+func (m *Manager) RemoveOf(is func(name string, who tenant.Who) bool) {
+	s := m.settings.Load()
+	for _, host := range m.store.onDemand() {
+		if r := m.store.get(host); !is(r.Tenant, r.Who) || strings.HasPrefix(host, "*") || s != nil && s.hosts[host] {
+			continue
+		}
+		if owner, who, _ := m.ownHost(host, netip.Addr{}); who.ID != 0 {
+			m.store.update(host, func(r *record) { r.Tenant, r.Who = owner, who })
+		} else {
+			m.store.remove(host)
+		}
+	}
+	m.store.save()
 }
 
 // isDelayed reports whether the first certificate of a host needs longer than a client can

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
+
+	"jetway/tenant"
 )
 
 // fakePeers is the Coordinator of a load balancer with peers.
@@ -50,7 +52,7 @@ func TestWhyWaiting(t *testing.T) {
 // TestDue: renewals come first, then configured hosts, then those of tenants, and then
 // certificates of another authority; failed orders wait. There is a limit for new orders, but not for renewals.
 func TestDue(t *testing.T) {
-	m := New(t.TempDir(), nil, func(string, netip.Addr) (string, bool) { return "acme.com", true }, zerolog.Nop())
+	m := New(t.TempDir(), nil, func(string, netip.Addr) (string, tenant.Who, bool) { return "acme.com", tenant.Who{}, true }, zerolog.Nop())
 	cfg := &Config{Directory: "https://ca/dir", Hosts: []string{"a.de", "new.de", "failed.de", "good.de", "old.de"}}
 	commit, err := m.Prepare(cfg)
 	if err != nil {
@@ -104,7 +106,7 @@ func TestDue(t *testing.T) {
 // TestNoWait: a client waits for the certificate of a tenant's host only if it can come soon.
 func TestNoWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := New("", nil, func(string, netip.Addr) (string, bool) { return "acme.com", true }, zerolog.Nop())
+		m := New("", nil, func(string, netip.Addr) (string, tenant.Who, bool) { return "acme.com", tenant.Who{}, true }, zerolog.Nop())
 		m.store.dir = t.TempDir()
 		commit, err := m.Prepare(&Config{Directory: "https://ca/dir"})
 		if err != nil {
@@ -134,7 +136,7 @@ func TestNoWait(t *testing.T) {
 // TestWildcard: if many hosts under one domain are new, the next one shares a wildcard with
 // others, although the authority has not issued any of their certificates yet.
 func TestWildcard(t *testing.T) {
-	m := New("", nil, func(string, netip.Addr) (string, bool) { return "acme.com", true }, zerolog.Nop())
+	m := New("", nil, func(string, netip.Addr) (string, tenant.Who, bool) { return "acme.com", tenant.Who{}, true }, zerolog.Nop())
 	commit, err := m.Prepare(&Config{Challenge: challengeDNS})
 	if err != nil {
 		t.Fatal(err)

@@ -107,9 +107,12 @@ func (m *Manager) isStillNeeded(r record) bool {
 		m.store.remove(r.Host)
 		return false
 	}
-	switch tenant, known := m.ownHost(r.Host, netip.Addr{}); {
+	switch owner, who, known := m.ownHost(r.Host, netip.Addr{}); {
 	case !known: // the next attempt comes soon
-	case tenant != "":
+	case owner != "":
+		if who.ID != 0 && who != r.Who {
+			m.store.update(r.Host, func(r *record) { r.Tenant, r.Who = owner, who })
+		}
 		return true
 	case r.Issued == nil:
 		m.store.remove(r.Host)
@@ -179,7 +182,7 @@ func (m *Manager) obtain(ctx context.Context, a *authority, host string) error {
 				next.Version++
 			}
 		}
-		*r = record{Host: host, OnDemand: r.OnDemand, Tenant: r.Tenant, Issued: next}
+		*r = record{Host: host, OnDemand: r.OnDemand, Tenant: r.Tenant, Who: r.Who, Issued: next}
 		if now := time.Now(); !now.Before(next.renewAt()) { // a wrong clock or wrong advice; do not order one each second
 			r.RetryAt = now.Add(time.Hour).UTC()
 		}

@@ -17,20 +17,23 @@ import (
 	"time"
 
 	"github.com/mholt/acmez/v3/acme"
+
+	"jetway/tenant"
 )
 
 // record is what all load balancers know about the certificate of one host. Issued and
 // Order never change; a change replaces them.
 type record struct {
-	Host      string    `json:"Host"`
-	OnDemand  bool      `json:"OnDemand,omitempty"`  // a tenant's own host, for which a client has asked
-	Tenant    string    `json:"Tenant,omitempty"`    // whose host it is
-	Order     *order    `json:"Order,omitempty"`     // nil: none is in progress
-	Failures  int       `json:"Failures,omitempty"`  // orders that failed since the last success
-	LastError string    `json:"LastError,omitempty"` // why there is no newer certificate; also for a delay
-	RetryAt   time.Time `json:"RetryAt,omitzero"`    // do not order before
-	RetryFrom string    `json:"RetryFrom,omitempty"` // the directory for which RetryAt counts; empty: all
-	Issued    *issued   `json:"Issued,omitempty"`    // nil: there is no certificate yet; the last field, see encode
+	Host      string     `json:"Host"`
+	OnDemand  bool       `json:"OnDemand,omitempty"`  // a tenant's own host, for which a client has asked
+	Tenant    string     `json:"Tenant,omitempty"`    // whose host it is
+	Who       tenant.Who `json:"Who,omitzero"`        // zero: release 7e7b4e3 has ordered it
+	Order     *order     `json:"Order,omitempty"`     // nil: none is in progress
+	Failures  int        `json:"Failures,omitempty"`  // orders that failed since the last success
+	LastError string     `json:"LastError,omitempty"` // why there is no newer certificate; also for a delay
+	RetryAt   time.Time  `json:"RetryAt,omitzero"`    // do not order before
+	RetryFrom string     `json:"RetryFrom,omitempty"` // the directory for which RetryAt counts; empty: all
+	Issued    *issued    `json:"Issued,omitempty"`    // nil: there is no certificate yet; the last field, see encode
 }
 
 // mustPause reports whether it is too early to order from an authority again.

@@ -284,14 +284,6 @@ func tenantsSet() *cobra.Command {
 	})
 }
 
-func tenantsRemove() *cobra.Command {
-	c := &cobra.Command{Use: "remove NAME", Short: "Remove a tenant", Long: "Removes a tenant. No other tenant gets its ID, because its line stays in the\nfile as a comment. Its API keys are removed from the keys file.",
-		Example: "  jetway tenants remove acme.com"}
-	return editsTenants(c, requireTenantName, func(f *tenant.CSVFile, _ *config.Tenants, args []string) (string, error) {
-		return "", f.Remove(args[0])
-	})
-}
-
 func tenantsImport() *cobra.Command {
 	c := &cobra.Command{Use: "import FILE", Short: "Add or replace many tenants",
 		Long: `Adds the tenants of a file, .csv or .yaml as tenants.directory.file has it, and

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -68,7 +69,7 @@ func TestTenantsEdit(t *testing.T) {
 		if got := execute(append(strings.Fields("tenants "+command), "-c", file), &out, &out); got != code || !strings.Contains(out.String(), printed) {
 			t.Fatalf("%s = %d, want %d and %q, got %s", command, got, code, printed, out.String())
 		}
-		if got, err := os.ReadFile(tenants); err != nil || string(got) != content {
+		if got, err := os.ReadFile(tenants); err != nil || regexp.MustCompile(`/20.*Z`).ReplaceAllString(string(got), "") != content {
 			t.Fatalf("after %s the file is %q, want %q; %v", command, got, content, err)
 		}
 	}
@@ -77,13 +78,13 @@ func TestTenantsEdit(t *testing.T) {
 	f("add zed --id 9 --plan gold --inactive", 0, "9\n", head+"acme,1,true\nzed,9,false,gold\n")
 	f("add acme", 1, `"acme" already exists, with the id 1`, head+"acme,1,true\nzed,9,false,gold\n")
 	f("set zed --active=true --plan=", 0, "", head+"acme,1,true\nzed,9,true\n")
-	f("remove zed", 0, "", head+"acme,1,true\n#removed zed,9,true\n")
-	f("add other --id 9", 1, "removed tenants keep their ids", head+"acme,1,true\n#removed zed,9,true\n")
-	f("add other", 0, "10\n", head+"acme,1,true\n#removed zed,9,true\nother,10,true\n")
-	f("import "+more, 0, "2 tenants imported\n", head+"acme,8,true\n#removed zed,9,true\nother,10,true\nnew,50,true\n")
-	f("add zed", 0, "9\n", head+"acme,8,true\nzed,9,true\nother,10,true\nnew,50,true\n")
+	f("remove zed", 0, "", head+"acme,1,true\n#removed zed,9,true\n#deleted zed/9\n")
+	f("add other --id 9", 1, "removed tenants keep their ids", head+"acme,1,true\n#removed zed,9,true\n#deleted zed/9\n")
+	f("add other", 0, "10\n", head+"acme,1,true\n#removed zed,9,true\n#deleted zed/9\nother,10,true\n")
+	f("import "+more, 0, "2 tenants imported\n", head+"acme,8,true\n#removed zed,9,true\n#deleted zed/9\nother,10,true\nnew,50,true\n")
+	f("add zed", 0, "51\n", head+"acme,8,true\n#removed zed,9,true\n#deleted zed/9\nother,10,true\nnew,50,true\nzed,51,true\n")
 	for _, command := range []string{"remove acmee", "set acmee --plan gold"} {
-		f(command, 1, `no such tenant; did you mean "acme"?`, head+"acme,8,true\nzed,9,true\nother,10,true\nnew,50,true\n")
+		f(command, 1, `no such tenant; did you mean "acme"?`, head+"acme,8,true\n#removed zed,9,true\n#deleted zed/9\nother,10,true\nnew,50,true\nzed,51,true\n")
 	}
-	f("remove nobody", 1, "no such tenant", head+"acme,8,true\nzed,9,true\nother,10,true\nnew,50,true\n")
+	f("remove nobody", 1, "no such tenant", head+"acme,8,true\n#removed zed,9,true\n#deleted zed/9\nother,10,true\nnew,50,true\nzed,51,true\n")
 }

@@ -9,6 +9,7 @@ import (
 	"jetway/app/config"
 	"jetway/balancer"
 	"jetway/proxy/certs"
+	"jetway/tenant"
 )
 
 // newCertificates creates what orders certificates, and connects it to the listeners and
@@ -30,12 +31,12 @@ func (lb *loadBalancer) newCertificates(cfg *config.Config) error {
 
 // tenantOfHost returns the tenant to which a host belongs; empty: none. known is false if
 // the tenant directory could not be asked.
-func (lb *loadBalancer) tenantOfHost(host string, client netip.Addr) (tenant string, known bool) {
+func (lb *loadBalancer) tenantOfHost(host string, client netip.Addr) (name string, who tenant.Who, known bool) {
 	h, reason := lb.router.Table().OwnHost([]byte(host), client, time.Now().UnixNano())
 	if h != nil {
-		tenant = h.Tenant
+		name, who = h.Tenant, lb.router.Table().Tenants().WhoHas(h.Tenant)
 	}
-	return tenant, reason == balancer.OK
+	return name, who, reason == balancer.OK
 }
 
 // certificateFuncs returns what the admin API does with certificates.

@@ -147,7 +147,7 @@ func checkLeftKeys(old, next *config.Config, before, after *tenant.List, revoked
 		return outcome != tenant.Unknown
 	}
 	name, hash := next.OfFiles.Keys.FindKept(old.OfFiles.Keys, func(name string, hash tenant.KeyHash) bool {
-		return !has(before, name) && has(after, name) && !revoked.LeftBy(hash).IsIn(after)
+		return !has(before, name) && has(after, name) && !revoked.LeftBy(hash).IsIn(after) && !revoked.Has(hash)
 	})
 	if before == nil || name == "" {
 		return nil

@@ -42,8 +42,9 @@ type orderKeeper struct {
 	oldFiles migrate.Folder
 	folder   store.Folder
 
-	reviewing            sync.Mutex // guards the next line
+	reviewing            sync.Mutex // guards the next two lines
 	filesAge, tenantsAge fileAge
+	deletionsOf          *tenant.List // the last one whose deletions are stored
 	reviewNow            chan struct{}
 	usageEnded           chan struct{} // closed when the last usage is written
 	stopped              chan struct{} // closed when the store needs the peers no more
@@ -53,7 +54,7 @@ type orderKeeper struct {
 func (lb *loadBalancer) newStore(cfg *config.Config) {
 	k := &orderKeeper{lb: lb, reviewNow: make(chan struct{}, 1), usageEnded: make(chan struct{}), stopped: make(chan struct{})}
 	k.Store = store.New(store.Options{Self: k.self, Network: k, HasOthers: cfg.Standby != nil || len(cfg.Proxy.Sites) > 0, Continues: lb.before != nil,
-		IsSearching: k.isSearching, AfterMerge: func() { k.book.CopyArrived(k.idOf) },
+		IsSearching: k.isSearching, AfterMerge: func() { k.EndDeleted(); k.book.CopyArrived(k.idOf) },
 		MaySave: k.maySave, AfterSave: k.oldFiles.AfterSave, NotSavedMessage: migrate.NotSavedMessage, OnWaiting: k.onWaiting, Log: lb.log})
 	k.book = orders.NewBook(k.Store)
 	k.book.OnChange = k.onChange
@@ -62,6 +63,7 @@ func (lb *loadBalancer) newStore(cfg *config.Config) {
 	k.HasTenantsFile = func() bool { return lb.tenants.current().list != nil }
 	k.Add(order.Kinds()...)
 	lb.tenants.revoked.IsRevoked = k.IsRevoked()
+	k.Directory, lb.tenants.deletedAt = k, k.book.DeletedAt
 	lb.orders = k
 }
 
@@ -164,6 +166,7 @@ func (k *orderKeeper) restore(dir string) {
 	f := &k.oldFiles
 	f.Dir, f.Orders, f.Usage, f.Keys, f.Site, f.SaveLeftKeys = dir, &k.Env, lb.usage, lb.tenants.revoked, k.site(), lb.saveCredentials
 	f.Import(k.Store.NodeOfFolder() == "" && len(k.Store.Problems()) == 0, cfg.Standby != nil)
+	k.EndDeleted()
 	k.review(cfg, true)
 	if dir != "" && lb.before == nil && len(readRecord(dir)) > 0 {
 		lb.beforeEnded.Store(new(time.Now()))
@@ -208,6 +211,7 @@ func (k *orderKeeper) runUsage(ctx context.Context) error {
 func (k *orderKeeper) review(next *config.Config, hasChanged bool) {
 	k.reviewing.Lock()
 	defer k.reviewing.Unlock()
+	k.takeDeletionsLocked(k.lb.tenants.current().list)
 	tenants := k.lb.router.Table().Tenants()
 	removed := sync.OnceValue(func() map[tenant.ID]bool {
 		all := map[tenant.ID]bool{}
@@ -259,10 +263,13 @@ func (a *fileAge) update(modified time.Time, isInUse bool) int64 {
 	return a.at
 }
 
-// noteTenants notes whose the usage and the orders so far are, before the directory changes.
-func (k *orderKeeper) noteTenants() {
+// noteTenants notes whose the usage and the orders so far are, and ends those of deleted tenants, before the directory changes.
+func (k *orderKeeper) noteTenants(next *tenantDirectory) {
 	k.lb.usage.NoteTenants()
 	k.book.CopyPutOff(k.idOf)
+	k.reviewing.Lock()
+	defer k.reviewing.Unlock()
+	k.takeDeletionsLocked(next.list)
 }
 
 func (k *orderKeeper) prepareChange(c *change) (commit, abort func(), err error) {

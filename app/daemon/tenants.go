@@ -29,6 +29,7 @@ type tenantComponent struct {
 	plans     tenant.PlanNumbers
 	ownHosts  tenant.OwnHosts
 	revoked   *tenant.RevokedKeys
+	deletedAt tenant.DeletedAt
 	changed   chan struct{} // capacity 1: inUse is another one
 
 	exchange   tenant.DirectoryExchange // with the peers; uses the cache of the directory in use
@@ -40,11 +41,14 @@ type tenantComponent struct {
 
 // tenantDirectory is a tenant directory and its settings.
 type tenantDirectory struct {
-	cfg      directory.Config
-	list     *tenant.List     // tenants of a file
-	loadedAt time.Time        // when the file was read
-	source   directory.Source // nil: a file, or no directory
-	cache    *tenant.Cache    // in front of source
+	cfg       directory.Config
+	list      *tenant.List         // tenants of a file
+	loadedAt  time.Time            // when the file was read
+	modified  time.Time            // of the file
+	writtenAt int64                // see tenant.List.SetWrittenAt
+	missing   map[string]tenant.ID // tenants that earlier files had, for their deletion
+	source    directory.Source     // nil: a file, or no directory
+	cache     *tenant.Cache        // in front of source
 
 	hostList  *tenant.HostList // own hosts of tenants, from the file; nil: there are none
 	hostCache *tenant.Cache    // the same from source
@@ -75,6 +79,7 @@ func (t *tenantComponent) prepare(cfg *config.Config) (*tenantDirectory, error) 
 	}
 	next.hostList = next.list.Hosts(now.hostList)
 	if next.list != nil {
+		next.follow(now)
 		return next, nil
 	}
 	if now.source != nil && reflect.DeepEqual(now.cfg, dir) {
@@ -85,6 +90,7 @@ func (t *tenantComponent) prepare(cfg *config.Config) (*tenantDirectory, error) 
 	}
 	if next.source != nil {
 		next.cache = tenant.NewCache(dir.Cache, next.source, &t.plans)
+		next.cache.DeletedAt = t.deletedAt
 		if hosts, ok := next.source.(tenant.HostSource); ok && dir.HasOwnHosts() {
 			next.hostCache = tenant.NewCache(dir.Cache, t.ownHosts.Source(hosts), nil)
 		}
@@ -190,6 +196,7 @@ func (u *tenantDirectory) close() {
 func (t *tenantComponent) routingConfig(cfg *config.Config, u *tenantDirectory) (balancer.Config, error) {
 	routing, err := cfg.RoutingConfig(u.directory(), &t.plans)
 	if err == nil {
+		routing.Tenants.SetDeletions(t.deletedAt)
 		routing.Tenants.SetOwnHosts(u.hosts(), &t.ownHosts)
 		routing.Tenants.SetCredentials(tenant.Credentials{Keys: cmp.Or(cfg.OfFiles.Keys, u.aliases.Keys), IssuerIDs: cmp.Or(cfg.OfFiles.IssuerIDs, u.aliases.IssuerIDs), Revoked: t.revoked})
 	}

@@ -70,8 +70,10 @@ func revocations() Kind {
 
 // IsRevoked returns the function for tenant.RevokedKeys.
 func (e *Env) IsRevoked() func(tenant.KeyHash) bool {
-	t := e.Table(Revocations)
-	return func(hash tenant.KeyHash) bool { return t.Len() > 0 && t.Get(string(hash[:])).Key != "" }
+	t, ended := e.Table(Revocations), e.Table(endedKeys)
+	return func(hash tenant.KeyHash) bool {
+		return t.Len() > 0 && t.Get(string(hash[:])).Key != "" || ended.Len() > 0 && ended.Get(string(hash[:])).Key != ""
+	}
 }
 
 func revokeKey(c *Call, in *struct {

@@ -75,6 +75,21 @@ func moves() Kind {
 		Ops: []*Op{Get("/moves", "tenants that move to another domain, and their progress", listMoves),
 			Post("/tenants/{tenant}/move", "move a tenant to another domain without breaking its sessions", moveTenant)},
 		InEffect: movesInEffect,
+		Deleted: func(e *Env, gone Deletions) {
+			for id := range gone {
+				for _, key := range e.Router.MoveKeysOf(id) {
+					gone.End(e.Table(Moves), e.Table(Moves).Get(key), id)
+				}
+			}
+		},
+		IDsOf: func(e *Env, name string) (ids []tenant.ID) {
+			e.Router.EachMove(func(m *balancer.Move) {
+				if m.Tenant == name {
+					ids = append(ids, m.ID)
+				}
+			})
+			return ids
+		},
 		Tidy: func(ctx context.Context, e *Env) {
 			var waiting []string
 			e.Router.EachMove(func(m *balancer.Move) {

@@ -23,13 +23,14 @@ import (
 	"jetway/internal/store"
 	"jetway/proxy/cache"
 	"jetway/proxy/trace"
+	"jetway/tenant"
 	"jetway/tenant/orders"
 )
 
 // Kinds returns all kinds of orders, in the order in which "jetway orders" shows them.
 func Kinds() []Kind {
 	return []Kind{overview(), maintenance(), releases(), drains(), weights(), sizes(), traces(), tenants(), moves(), revocations(), purges(),
-		applies(), tenantIDs(), idDigits(), webhooks(), balancers()}
+		applies(), deletions(), tenantIDs(), idDigits(), webhooks(), balancers()}
 }
 
 // Kind is a kind of order. All its parts are optional.
@@ -44,6 +45,10 @@ type Kind struct {
 	Warnings func(*Env) []string
 	// Tidy does what follows from the orders. It is called about once a second.
 	Tidy func(context.Context, *Env)
+	// Deleted ends the records of deleted tenants, see Deletions.End. Each load balancer calls it before it confirms a deletion.
+	Deleted func(*Env, Deletions)
+	// IDsOf returns the tenants that have records in effect under a name, for the deletion of one that the directory lacks.
+	IDsOf func(e *Env, name string) []tenant.ID
 }
 
 // Env is the load balancer, as orders see it.
@@ -56,6 +61,7 @@ type Env struct {
 	Tracer     *trace.Tracer
 	Cache      *cache.Store
 	Webhooks   *webhook.Queue
+	Directory  Directory
 	Log        zerolog.Logger
 
 	// State says whether the process takes orders.
@@ -67,8 +73,9 @@ type Env struct {
 	// HasEarlierPeer reports whether a peer without a store is connected.
 	HasEarlierPeer func() bool
 
-	kinds  []Kind
-	tables map[string]*store.Table
+	deleting deletionWork
+	kinds    []Kind
+	tables   map[string]*store.Table
 }
 
 // State is that of a process.

@@ -162,7 +162,7 @@ func checkOrder(c *Call, verb string, o *orders.Order, f *tenant.Found) error {
 	case verb == "refresh" || record.InEffect():
 		return nil
 	case !t.Tenants().NamesMatter():
-		return errors.New("there are no tenants; expected tenants.directory in the configuration")
+		return ErrNoDirectory
 	case f.Outcome == tenant.Unknown && t.Tenants().HasDirectory() && !slices.ContainsFunc(t.RoutesOf(f), func(r balancer.TenantRoute) bool { return r.By == balancer.ByName }):
 		return fmt.Errorf("tenant %s is not in the directory", text.Quote(o.Tenant))
 	}

@@ -46,6 +46,23 @@ func traces() Kind {
 		},
 		Ops: []*Op{Get("/traces", "tenants whose requests are all traced", func(c *Call, _ *struct{}) (*TracedTenants, error) { return c.traced(), nil }),
 			Post("/tenants/{name}/trace", "trace all requests of a tenant for a while, on all peers", traceTenant)},
+		Deleted: func(e *Env, gone Deletions) {
+			for _, f := range e.Tracer.Tenants.Followed() {
+				for id, d := range gone {
+					if f.Is([]byte(d.Tenant), id) {
+						gone.End(e.Table(Traces), e.Table(Traces).Get(f.Name), id)
+					}
+				}
+			}
+		},
+		IDsOf: func(e *Env, name string) (ids []tenant.ID) {
+			for _, f := range e.Tracer.Tenants.Followed() {
+				if f.Name == name {
+					ids = append(ids, f.ID)
+				}
+			}
+			return ids
+		},
 		InEffect: func(e *Env, _ int, add func(Item)) int {
 			for _, t := range e.traced().Tenants {
 				add(itemOf("trace", t.Name, "traced until "+t.Until.Format(time.RFC3339), "jetway tenants trace "+word(t.Name)+" --stop", e.Table(Traces).Get(t.key)))

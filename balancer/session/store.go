@@ -273,6 +273,29 @@ func (s *Store) Delete(k SessionKey, now time.Time) {
 	sh.recordChange(c.slot())
 }
 
+// CountOfTenant returns the number of sessions with this Session.Tenant.
+func (s *Store) CountOfTenant(tenant uint32) int {
+	_, n := s.tenants.find(tenant)
+	return n
+}
+
+// DeleteOfTenants removes all sessions of some tenants. It reads all sessions, and holds no lock for long.
+func (s *Store) DeleteOfTenants(tenants map[uint32]bool, now time.Time) {
+	var r record
+	for i := range s.shards {
+		var keys []SessionKey
+		s.shards[i].visit(0, func(slot uint32) bool {
+			if s.recordLocked(&s.shards[i], slot, now, &r) && !r.deleted && tenants[r.tenant] {
+				keys = append(keys, r.key)
+			}
+			return true
+		})
+		for _, k := range keys {
+			s.Delete(k, now)
+		}
+	}
+}
+
 // reassignLocked changes the tenant and the member of an entry in use.
 func (s *Store) reassignLocked(e *entry, tenant, row uint32) {
 	if !e.deleted() {

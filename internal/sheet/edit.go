@@ -157,9 +157,6 @@ func (r *Reader) Comment(mark string) string {
 // AddComment adds a line that begins with #. Call it after the last row is read.
 func (e *Editor) AddComment(line string) { e.parts = append(e.parts, line+e.lineEnd) }
 
-// Restore undoes Remove.
-func (e *Editor) Restore(row int) { e.parts[row] = strings.Replace(e.parts[row], removedMark, "", 1) }
-
 // String returns the changed table.
 func (e *Editor) String() string { return strings.Join(e.parts, "") }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"jetway/proxy/http1"
+	"jetway/tenant"
 )
 
 // entry is a stored response. Only its last fields change.
@@ -18,11 +19,12 @@ type entry struct {
 	key, context, variant string
 	hash                  uint64 // of key
 	owner                 string
-	shared                bool      // between tenants
-	onlyFor               string    // the tenant of a shared one that has turned out to be its own
-	vary                  []string  // sorted
-	encoding              encodings // of the body
-	isFile                bool      // it is a script, a style or the like
+	shared                bool       // between tenants
+	onlyFor               string     // the tenant of a shared one that has turned out to be its own
+	who                   tenant.Who // zero: it is of no tenant of the directory, or of all
+	vary                  []string   // sorted
+	encoding              encodings  // of the body
+	isFile                bool       // it is a script, a style or the like
 
 	status   int
 	head     []byte // status line and headers, without Age and Content-Length

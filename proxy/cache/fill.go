@@ -224,6 +224,9 @@ func (v *Visit) put(e *entry, reserved int64, echoes *echoSearch) {
 	if slices.Contains(e.vary, varyTenant) {
 		e.onlyFor = string(v.Tenant)
 	}
+	if !e.shared || e.onlyFor != "" {
+		e.who = v.Who
+	}
 	e.variant, e.storedAt = string(v.appendVariant(nil, e.vary)), time.Now()
 	e.measure()
 	if why := v.Store.put(e, v.entry, reserved, v.since); why != none {

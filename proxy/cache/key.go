@@ -165,6 +165,7 @@ func (v *Visit) appendVariant(b []byte, names []string) []byte {
 			b = v.Client.AppendTo(b)
 		case varyTenant:
 			b = append(append(append(b, v.Tenant...), ' '), v.Head.RawHost...)
+			b = binary.LittleEndian.AppendUint64(b, uint64(v.Who.Key()))
 		case "accept-encoding": // browsers spell the same in many ways
 			b = append(b, byte(v.accepted))
 		case varyEncodingText:

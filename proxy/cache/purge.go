@@ -40,6 +40,13 @@ func (s *Store) Purge(p Purge) int {
 	return s.removeIfLocked(p.matches)
 }
 
+// PurgeTenants removes the entries of some tenants.
+func (s *Store) PurgeTenants(is func(tenant.Who) bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.removeIfLocked(func(e *entry) bool { return e.who.ID != 0 && is(e.who) })
+}
+
 // changeList has the keys of the URLs that clients have changed, until the peers get them.
 type changeList struct {
 	mu    sync.Mutex // guards all below

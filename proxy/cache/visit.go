@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"jetway/proxy/http1"
+	"jetway/tenant"
 )
 
 // Request is what the caller knows about a request.
@@ -17,13 +18,14 @@ type Request struct {
 	Store                  *Store
 	Options                *Options
 	Head                   *http1.Request
-	Path                   []byte // as the client has sent it
-	Tenant                 []byte // its name, also one that the directory does not have
-	IsKnown                bool   // the directory has the tenant, so it has its own share of the Store
-	Group                  string // otherwise all requests of this group have one share
-	SharedAs               string // stands for tenant and host if all tenants get the same; empty: they do not
-	Personal               bool   // it has a credential; Begin adds cookies
-	IsPublic               bool   // the operator says that no credential changes its response
+	Path                   []byte     // as the client has sent it
+	Tenant                 []byte     // its name, also one that the directory does not have
+	Who                    tenant.Who // zero: the directory does not have it
+	IsKnown                bool       // the directory has the tenant, so it has its own share of the Store
+	Group                  string     // otherwise all requests of this group have one share
+	SharedAs               string     // stands for tenant and host if all tenants get the same; empty: they do not
+	Personal               bool       // it has a credential; Begin adds cookies
+	IsPublic               bool       // the operator says that no credential changes its response
 	Sender                 Sender
 	ID                     []byte
 	Client                 netip.Addr

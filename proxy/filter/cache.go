@@ -138,7 +138,7 @@ func (v *cacheVisit) respond() *Reply {
 func (c *Cache) describe(x *Exchange, v *cache.Visit) {
 	d := x.Route
 	cluster := d.Cluster.Config
-	v.Request = cache.Request{Store: x.Cache, Options: &c.Options, Head: x.Request, Path: x.SentPath, Tenant: d.Tenant.Name(), IsKnown: x.hasTenant(), Group: cluster.Key.Domain,
+	v.Request = cache.Request{Store: x.Cache, Options: &c.Options, Head: x.Request, Path: x.SentPath, Tenant: d.Tenant.Name(), Who: d.Tenant.Who(), IsKnown: x.hasTenant(), Group: cluster.Key.Domain,
 		Personal: x.HasCredential(), IsPublic: x.isPlainlyBelow(c.PublicPaths), Sender: sender{x}, ID: x.ID, Client: x.Client, Now: x.Now, Background: x.Background}
 	if v.IsProved = x.Proof() != ""; x.Owner != "" {
 		v.RoutedHost, v.RoutedPath = x.RoutedHost, x.Path
@@ -179,7 +179,7 @@ func (s sender) IsOwnCookie(name, value []byte) bool {
 // tenantID keeps a new tenant from the responses of an earlier one with its name.
 func tenantID(x *Exchange) tenant.ID {
 	if x.hasTenant() {
-		return x.Route.Tenant.ID
+		return x.Route.Tenant.Key()
 	}
 	return 0
 }

@@ -37,6 +37,7 @@ type Book struct {
 	table       *store.Table
 	changed     atomic.Pointer[chan struct{}] // nil: nobody waits
 
+	deleted deletions
 	copying sync.Mutex // see CopyArrived
 
 	mu      sync.Mutex
@@ -60,6 +61,7 @@ func NewBook(s *store.Store) *Book {
 	b.tagTable = s.Table(store.Kind{Name: "directory_tag", Reach: store.OneSite, GoesFirst: true, Changed: b.useTags})
 	b.formerNames = s.Table(store.Kind{Name: "former_name", Reach: store.OneSite, Merge: merge})
 	b.table = s.Table(store.Kind{Name: KindName, Changed: b.use, Merge: merge, Alias: func(r store.Record) string { return Orders(r.Value).Tenant() }})
+	b.addDeletions()
 	return b
 }
 
@@ -269,7 +271,9 @@ func (b *Book) Merge(idOf func(name string) tenant.ID, records ...*Record) {
 }
 
 // nextNumber returns the number for a new order.
-func (b *Book) nextNumber(r *Record) int64 { return max(r.Last()+numberStep, time.Now().UnixMilli()) }
+func (b *Book) nextNumber(r *Record) int64 {
+	return max(r.Last()+numberStep, b.NameDeletedAt(r.Tenant)+1, time.Now().UnixMilli())
+}
 
 // change stores an order, and then puts it into effect. order gets the current record, and returns what is to be
 // merged into it; nil: nothing. If the error is a *store.NotSavedError, the order is in effect unless mustSave is set.

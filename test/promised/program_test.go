@@ -127,7 +127,7 @@ func TestEmbeddedDirectory(t *testing.T) {
 	s.start()
 	has(t, s.file("tenants.db.migrated.csv"), "acme.com,1,true,gold\njet.com,42,true,\noff.com,43,false,\n#removed gone.com,44,")
 	has(t, s.run("tenants add new.com"), "45\n")
-	has(t, s.run("tenants add gone.com"), "44\n")
+	has(t, s.run("tenants add gone.com --id 44"), "44\n")
 	s.run("reload")
 	has(t, s.run("tenants show new.com"), "45")
 	if s.file("tenants.db") != db {

@@ -1,0 +1,58 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"jetway/app/config"
+	"jetway/app/order"
+	"jetway/tenant"
+)
+
+func tenantsRemove() *cobra.Command {
+	c := &cobra.Command{Use: "remove NAME", Short: "Delete a tenant", Long: `Deletes a tenant on all load balancers, with its keys, hosts, certificates,
+sessions, cached responses, orders and figures. Its usage and its revoked keys
+stay. A later tenant with its name inherits nothing.
+
+In a CSV file its line stays as a comment, so that no other tenant gets its ID.
+If Jetway does not run, it deletes the rest at its start. From a YAML file, a
+database or a service, remove the tenant first; then Jetway must run.`,
+		Example: "  jetway tenants remove acme.com"}
+	editsTenants(c, requireTenantName, func(f *tenant.CSVFile, _ *config.Tenants, args []string) (string, error) {
+		return "", f.Delete(args[0], time.Now())
+	})
+	editFile := c.RunE
+	c.RunE = func(c *cobra.Command, args []string) error {
+		file, _ := c.Flags().GetString("config")
+		cfg, err := config.Outline(file)
+		if err != nil {
+			return err
+		}
+		cl, name := &client{file: file, fileGiven: true}, strings.ToLower(args[0])
+		if d := &cfg.Tenants.Directory; d.Kind() != "none" && !config.IsTable(d.TenantsFile) {
+			return deleteThroughAPI(c, cl, name)
+		}
+		if err = editFile(c, args); err == nil && hasOthers(cfg) && cl.setUp(io.Discard) == nil {
+			if status, body, _ := cl.request(c.Context(), http.MethodPost, orderPath(name, "refresh", nil), nil); status == http.StatusConflict {
+				fmt.Fprintf(c.ErrOrStderr(), "the deletion takes effect elsewhere as soon as it can; until then, %s (warning)\n", printable(cl.responseError(status, body).Error()))
+			}
+		}
+		return err
+	}
+	return c
+}
+
+func deleteThroughAPI(c *cobra.Command, cl *client, name string) error {
+	if err := cl.setUp(c.ErrOrStderr()); err != nil {
+		return err
+	}
+	var v order.DeletedTenant
+	_, err := cl.callJSON(c.Context(), http.MethodDelete, "/api/v1/tenants/"+escapePathSegment(name), &v)
+	printNotes(c.ErrOrStderr(), v.Notes)
+	return err
+}

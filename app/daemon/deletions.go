@@ -1,0 +1,157 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"time"
+
+	"jetway/app/config"
+	"jetway/app/order"
+	"jetway/balancer/session"
+	"jetway/tenant"
+	"jetway/tenant/orders"
+)
+
+// This file implements order.Directory, and takes the deletions that "jetway tenants remove" notes in a file.
+
+// RequireMissing implements order.Directory.
+func (k *orderKeeper) RequireMissing(ctx context.Context, name string) error {
+	refuse := func(status int, format string, args ...any) error {
+		return &order.Refusal{Status: status, Err: errors.New(k.lb.logging.withoutSecrets(fmt.Sprintf(format, args...)))}
+	}
+	u := k.lb.tenants.current()
+	switch {
+	case u.cache != nil:
+		switch has, err := u.cache.SourceHas(ctx, name); {
+		case err != nil:
+			return refuse(http.StatusServiceUnavailable, "nothing is deleted, because the directory may still have tenant %s: %v", name, err)
+		case has:
+			return refuse(http.StatusConflict, "the directory still has tenant %s, and Jetway only reads it; delete the tenant there, with its keys and hosts, and then repeat this", name)
+		}
+		u.cache.Drop(name, 0)
+		return nil
+	case u.list == nil:
+		return order.ErrNoDirectory
+	}
+	err := k.lb.reloader.catchUp()
+	switch {
+	case k.lb.router.Table().Tenants().WhoHas(name).ID == 0:
+		return nil
+	case err != nil:
+		return refuse(http.StatusConflict, "%s still has tenant %s, because %v", k.Name, name, err)
+	case config.IsTable(u.cfg.TenantsFile):
+		return refuse(http.StatusConflict, "tenants file %q still has tenant %s; run \"jetway tenants remove %[2]s\" on the machine of %s", u.cfg.TenantsFile, name, k.Name)
+	}
+	return refuse(http.StatusConflict, "tenants file %q still has tenant %s; remove it there with an editor, and then repeat this", u.cfg.TenantsFile, name)
+}
+
+// FormerIDs implements order.Directory.
+func (k *orderKeeper) FormerIDs(name string) (ids []tenant.ID) {
+	u := k.lb.tenants.current()
+	if d, has := u.directory().(tenant.Inspector); has {
+		if id := d.Inspect([]byte(name), 0).ID; id != 0 {
+			ids = append(ids, id)
+		}
+	}
+	if id := u.missing[name]; id != 0 {
+		ids = append(ids, id)
+	}
+	return ids
+}
+
+// Drop implements order.Directory.
+func (k *orderKeeper) Drop(d orders.Deletion) {
+	if u := k.lb.tenants.current(); u.cache != nil && !d.IsLoaded {
+		u.cache.Drop(d.Tenant, max(d.ID, 0))
+	}
+	if !d.IsForeign {
+		k.lb.tenants.admission.Usage.Forget(d.ID)
+	}
+}
+
+// Free implements order.Directory.
+func (k *orderKeeper) Free(gone order.Deletions) {
+	k.Cache.PurgeTenants(gone.Has)
+	names := map[string]bool{}
+	for _, d := range gone {
+		names[d.Tenant] = true
+	}
+	k.lb.certificates.RemoveOf(func(name string, who tenant.Who) bool { return gone.Has(who) || who.ID == 0 && names[name] })
+	k.freeSessions(gone)
+}
+
+func (k *orderKeeper) freeSessions(gone order.Deletions) {
+	sessions, short := k.lb.sessions.store, map[uint32]bool{}
+	for _, d := range gone {
+		for _, since := range []int64{0, d.Before} {
+			if id := session.ShortTenantID(int64(tenant.Who{ID: d.ID, Since: since}.Key())); id != 0 && sessions.CountOfTenant(id) > 0 {
+				short[id] = true
+			}
+		}
+	}
+	if len(short) == 0 {
+		return
+	}
+	k.Router.Table().Tenants().EachID(func(name []byte, id tenant.ID) { // another tenant can have the same short ID
+		if _, isGone := gone[id]; !isGone {
+			delete(short, session.ShortTenantID(int64(tenant.Who{ID: id, Since: k.book.DeletedAt(name, id)}.Key())))
+		}
+	})
+	sessions.DeleteOfTenants(short, time.Now())
+}
+
+// takeDeletionsLocked stores those of a file, unless the others are about to give them to this load balancer.
+func (k *orderKeeper) takeDeletionsLocked(l *tenant.List) {
+	if l == k.deletionsOf || k.Store.Waiting() {
+		return
+	}
+	k.deletionsOf = l
+	tenants, inUse := k.Router.Table().Tenants(), map[string]bool{}
+	for name, next := range l.Deletions() {
+		if now := tenants.WhoHas(name); now.ID == next.ID && now.Since < next.Since {
+			inUse[name] = true
+		}
+		if k.book.DeletedAt([]byte(name), next.ID) < next.Since {
+			k.book.Delete(orders.Deletion{Tenant: name, ID: next.ID, At: next.Since})
+		}
+	}
+	if len(inUse) > 0 { // a peer can get the new tenants file without the new keys file
+		k.EndKeys(tenants.KeysInFile(func(name string) bool { return inUse[name] }))
+	}
+	k.EndDeleted()
+}
+
+// missingMax limits tenantDirectory.missing.
+const missingMax = 10_000
+
+// follow notes how new the file of u is, and whom it has lost. One that replaces another is new, whatever its time says.
+func (u *tenantDirectory) follow(before *tenantDirectory) {
+	u.writtenAt, u.missing = time.Now().UnixMilli(), map[string]tenant.ID{}
+	if info, err := os.Stat(u.cfg.TenantsFile); err == nil {
+		u.modified = info.ModTime()
+	}
+	switch {
+	case u.modified.Year() < 2001: // some packages have no real times
+	case before.list == nil:
+		u.writtenAt = u.modified.UnixMilli()
+	case u.modified.Equal(before.modified) && u.list.Len() == before.list.Len():
+		u.writtenAt = before.writtenAt
+	}
+	u.list.SetWrittenAt(u.writtenAt)
+	note := func(name string, id tenant.ID) {
+		if _, o := u.list.Lookup([]byte(name), 0); o == tenant.Unknown && u.missing[name] == 0 && len(u.missing) < missingMax {
+			u.missing[name] = id
+		}
+	}
+	if u.list.Len() < before.list.Len() {
+		for name, id := range before.list.MissingIn(u.list) {
+			note(name, id)
+		}
+	}
+	for name, id := range before.missing {
+		note(name, id)
+	}
+}

@@ -1,0 +1,268 @@
+package order
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"jetway/internal/store"
+	"jetway/tenant"
+	"jetway/tenant/orders"
+)
+
+// This file deletes tenants. Package orders keeps the records. Each load balancer ends the orders of a deleted tenant before it
+// confirms the deletion, and frees the rest in the background: no later tenant can reach that, see tenant.Who.
+
+const (
+	// endedKeys is the kind that has the hashes of the API keys which a keys file still had for a deleted tenant.
+	endedKeys = "deleted_key"
+	// topicFormerIDs asks which tenants have had the name in its body.
+	topicFormerIDs = "former IDs"
+	// forgetNamesEvery is how often old deletions lose their names.
+	forgetNamesEvery = time.Hour
+)
+
+// Directory is what deletions need of the tenant directory, and of the parts that have data of tenants.
+type Directory interface {
+	// RequireMissing returns an error unless the directory lacks a name now. It says what to do.
+	RequireMissing(ctx context.Context, name string) error
+	// FormerIDs returns the tenants that have had a name here, and that are not deleted.
+	FormerIDs(name string) []tenant.ID
+	// Drop makes the caches of the directory forget a tenant. It is quick.
+	Drop(d orders.Deletion)
+	// Free removes the sessions, cached responses and certificates of tenants. It can read all of these.
+	Free(Deletions)
+}
+
+// Deletions are those of some tenants, by their IDs at this site.
+type Deletions map[tenant.ID]orders.Deletion
+
+// End ends a record that is an order for the tenant with this ID, if that is one of the deleted ones.
+func (gone Deletions) End(t *store.Table, r store.Record, id tenant.ID) {
+	if d, is := gone[id]; is && r.IsOn() && d.Covers(r.Number) {
+		t.Follow(r.Key, r, store.Record{Version: store.Version{Step: max(r.Step+1, lastStep)}, Ended: true})
+	}
+}
+
+// Has reports whether a tenant is one of the deleted ones.
+func (gone Deletions) Has(who tenant.Who) bool { return gone[who.ID].At > who.Since }
+
+// deletionWork has what is still to be done for deletions.
+type deletionWork struct {
+	mu        sync.Mutex // guards all below; held while orders are ended
+	unfreed   Deletions
+	elsewhere []orders.Deletion // of other sites
+
+	namesForgotten time.Time // only for Tidy
+}
+
+// DeletedTenant is the result of a deletion.
+type DeletedTenant struct {
+	Head
+	Tenant string `json:"tenant"`
+	ID     int64  `json:"id,omitempty"` // missing: it had none, or Jetway has nothing with it
+}
+
+func deletions() Kind {
+	return Kind{
+		Records: func(e *Env) store.Kind {
+			e.Store.Handle(topicFormerIDs, func(_ context.Context, name []byte) ([]byte, error) { return json.Marshal(e.formerIDs(string(name))) })
+			return store.Kind{Name: endedKeys}
+		},
+		Ops: []*Op{Delete("/tenants/{tenant}", "delete all that Jetway has of a tenant but its usage and revocations, on all peers and sites", deleteTenant).ForTenants()},
+		Tidy: func(ctx context.Context, e *Env) {
+			w := &e.deleting
+			w.mu.Lock()
+			elsewhere := w.elsewhere
+			w.elsewhere = nil
+			w.mu.Unlock()
+			for _, d := range elsewhere {
+				e.deleteHereToo(ctx, d)
+			}
+			e.EndDeleted()
+			w.mu.Lock()
+			gone := w.unfreed
+			w.unfreed = nil
+			w.mu.Unlock()
+			if len(gone) > 0 {
+				e.Directory.Free(gone)
+			}
+			if now := time.Now(); now.Sub(w.namesForgotten) > forgetNamesEvery {
+				w.namesForgotten = now
+				e.Router.Table().Orders().ForgetNames(now)
+			}
+		},
+	}
+}
+
+func deleteTenant(c *Call, in *struct {
+	Tenant string `path:"tenant"`
+	ID     int64  `query:"id" max:"4611686018427387903" doc:"the ID that it had; missing: the one that Jetway remembers"`
+}) (*DeletedTenant, error) {
+	name := strings.ToLower(in.Tenant)
+	if err := CheckTenantName([]string{name}); err != nil {
+		return nil, err
+	}
+	return c.deleteMissing(name, tenant.ID(in.ID))
+}
+
+// deleteMissing deletes a tenant of a directory that Jetway cannot change. id can be 0.
+func (c *Call) deleteMissing(name string, id tenant.ID) (*DeletedTenant, error) {
+	if c.State() == Upgrading {
+		return nil, busy("Jetway is being upgraded;")
+	}
+	ids := []tenant.ID{id}
+	if id == 0 {
+		ids = c.formerIDs(name) // first, because a request can make the cache forget it
+		for _, a := range c.Store.Ask(c, store.Question{Topic: topicFormerIDs, Body: []byte(name), Reach: store.OneSite}).Answers {
+			var theirs []tenant.ID
+			json.Unmarshal(a.Body, &theirs) // an earlier release says nothing
+			ids = append(ids, theirs...)
+		}
+	}
+	if err := c.Directory.RequireMissing(c, name); err != nil {
+		return nil, err
+	}
+	ids, owner := c.withoutCurrent(ids)
+	if id != 0 && owner != "" {
+		return nil, conflict(fmt.Errorf("id is %d, which tenant %s has; nothing is deleted", id, owner))
+	}
+	if len(ids) == 0 {
+		ids = append(ids, tenant.KeyOf(name, 0))
+	}
+	if owner != "" {
+		c.Note("tenant " + owner + " has an ID that this name had, and loses nothing")
+	}
+	c.EndKeys(c.Router.Table().Tenants().KeysInFile(func(tenant string) bool { return tenant == name }))
+	for _, id := range ids {
+		c.Router.Table().Orders().Delete(orders.Deletion{Tenant: name, ID: id, By: c.By})
+	}
+	v := &DeletedTenant{Tenant: name, ID: slices.Max(ids).Public()}
+	c.confirmDeletion(name, v.ID)
+	return v, nil
+}
+
+// deleteData ends all that Jetway has of a tenant whose ID never returns. When it returns, all that answer have done so. A
+// repeat only waits for them.
+func (c *Call) deleteData(name string, id tenant.ID) error {
+	if !c.dryRun {
+		c.Router.Table().Orders().Delete(orders.Deletion{Tenant: name, ID: id, IsFinal: true, By: c.By})
+		c.confirmDeletion(name, id.Public())
+	}
+	return nil
+}
+
+// deleteData is the same for a Tidy. It waits for nobody.
+func (e *Env) deleteData(name string, id tenant.ID) error {
+	e.Router.Table().Orders().Delete(orders.Deletion{Tenant: name, ID: id, IsFinal: true})
+	e.EndDeleted()
+	return nil
+}
+
+func (c *Call) confirmDeletion(name string, id int64) {
+	c.EndDeleted()
+	c.round = c.Table(endedKeys).Confirm(c, "")
+	c.Audit().Str("tenant", name).Int64("tenant_id", id).Msg("operator deleted a tenant")
+}
+
+// formerIDs returns the tenants that have had a name, as far as this load balancer knows.
+func (e *Env) formerIDs(name string) []tenant.ID {
+	ids := append(e.Directory.FormerIDs(name), e.Router.Table().Orders().IDsWithOrders(name)...)
+	for _, k := range e.kinds {
+		if k.IDsOf != nil {
+			ids = append(ids, k.IDsOf(e, name)...)
+		}
+	}
+	return ids
+}
+
+// withoutCurrent returns each of the IDs that no tenant of the directory has, and the name of one that has one of the others.
+func (e *Env) withoutCurrent(ids []tenant.ID) (rest []tenant.ID, owner string) {
+	left, tenants := map[tenant.ID]bool{}, e.Router.Table().Tenants()
+	for _, id := range ids {
+		left[id] = true
+	}
+	if delete(left, 0); len(left) == 0 {
+		return nil, ""
+	}
+	found := map[tenant.ID]string{}
+	tenants.EachID(func(name []byte, id tenant.ID) {
+		if slices.Contains(ids, id) {
+			found[id] = string(name)
+		}
+	})
+	for id, name := range found {
+		if tenants.WhoHas(name).ID == id {
+			delete(left, id)
+			owner = name
+		}
+	}
+	return slices.Sorted(maps.Keys(left)), owner
+}
+
+// deleteHereToo follows the deletion of another site, if the tenant has the same name and ID here, or has left our directory too.
+func (e *Env) deleteHereToo(ctx context.Context, d orders.Deletion) {
+	t := e.Router.Table()
+	ids := e.formerIDs(d.Tenant)
+	if t.Tenants().WhoHas(d.Tenant).ID == d.ID {
+		ids = []tenant.ID{d.ID}
+	} else if err := e.Directory.RequireMissing(ctx, d.Tenant); err == nil {
+		ids, _ = e.withoutCurrent(ids)
+	} else {
+		e.Log.Info().Str("tenant", d.Tenant).Msg("another site has deleted a tenant with this name; the one in this directory stays")
+		return
+	}
+	for _, id := range ids {
+		t.Orders().Delete(orders.Deletion{Tenant: d.Tenant, ID: id, At: d.At, By: d.By})
+	}
+}
+
+// EndKeys ends API keys of deleted tenants for good.
+func (e *Env) EndKeys(hashes []tenant.KeyHash) {
+	for _, hash := range hashes {
+		e.Table(endedKeys).Take(store.Here, store.Record{Key: string(hash[:]), Version: store.Version{Number: 1}})
+	}
+}
+
+// EndDeleted ends the orders of the tenants whose deletion has come since the last call.
+func (e *Env) EndDeleted() {
+	w, t := &e.deleting, e.Router.Table()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	gone := Deletions{}
+	for _, d := range t.Orders().EndDeleted(func(name string) tenant.ID { return t.Tenants().WhoHas(name).ID }) {
+		switch {
+		case d.IsForeign && (d.IsLoaded || d.Tenant == ""):
+		case d.IsForeign:
+			if w.elsewhere = append(w.elsewhere, d); slices.Contains(e.Directory.FormerIDs(d.Tenant), d.ID) {
+				e.Directory.Drop(d)
+			}
+		default:
+			e.Directory.Drop(d)
+			d.Before = cmp.Or(w.unfreed[d.ID].Before, d.Before)
+			gone[d.ID] = d
+		}
+	}
+	if len(gone) == 0 {
+		return
+	}
+	for _, k := range e.kinds {
+		if k.Deleted != nil {
+			k.Deleted(e, gone)
+		}
+	}
+	if w.unfreed == nil {
+		w.unfreed = Deletions{}
+	}
+	maps.Copy(w.unfreed, gone)
+}
+
+// ErrNoDirectory is the refusal of a deletion if there are no tenants.
+var ErrNoDirectory = errors.New("there are no tenants; expected tenants.directory in the configuration")

@@ -1,0 +1,182 @@
+package tenant
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// This file keeps a tenant apart from a deleted one. Both can have the same ID: a database can give it out again, and a
+// tenant without an ID has one that follows from its name.
+
+// Who is a tenant, apart from all others that have had its name or its ID. The zero value is one that no directory has.
+type Who struct {
+	ID    ID
+	Since int64 // see Facts.Since
+}
+
+// Key returns one number for the tenant. It is the ID, unless a deleted tenant has had that.
+func (w Who) Key() ID {
+	if w.Since == 0 {
+		return w.ID
+	}
+	x := (uint64(w.ID)*0x9e3779b97f4a7c15 ^ uint64(w.Since)) * 0xbf58476d1ce4e5b9
+	return -ID((x^x>>31)*0x94d049bb133111eb>>4 | 1<<60)
+}
+
+// Who returns the tenant of an entry.
+func (f *Facts) Who() Who { return Who{f.ID, f.Since} }
+
+// Key returns Who.Key.
+func (f *Facts) Key() ID { return f.Who().Key() }
+
+// DeletedAt returns when the last tenant with an ID was deleted, in Unix milliseconds; 0: none was. It must not allocate or
+// take a lock.
+type DeletedAt func(name []byte, id ID) int64
+
+// SetDeletions sets them. Call it before the resolver is used.
+func (r *Resolver) SetDeletions(d DeletedAt) { r.deletedAt = d }
+
+// fileClockLag is how far the time of a file can be behind the clock, in milliseconds.
+const fileClockLag = 20
+
+// afterDeletions completes the result of the directory. A file from before a deletion does not bring its tenant back.
+func (r *Resolver) afterDeletions(name []byte, f Facts, o Outcome) (Facts, Outcome) {
+	if f.ID == 0 || r.deletedAt == nil {
+		return f, o
+	}
+	f.Since = r.deletedAt(name, f.ID)
+	if l, isFile := r.directory.(*List); isFile {
+		noted := l.removed.deleted[f.ID].at
+		if f.Since > noted && l.writtenAt < f.Since-fileClockLag {
+			return Facts{}, Unknown
+		}
+		f.Since = max(f.Since, noted)
+	}
+	return f, o
+}
+
+// WhoHas returns the tenant that has a name, if that is known without a query. It starts none.
+func (r *Resolver) WhoHas(name string) Who {
+	d, can := r.directory.(Inspector)
+	if !can || name == r.super {
+		return Who{}
+	}
+	b := []byte(name)
+	entry := d.Inspect(b, 0)
+	f, _ := r.afterDeletions(b, entry.Facts, entry.Outcome)
+	return f.Who()
+}
+
+func (r *Resolver) isDeleted(name string, who Who) bool {
+	if r.deletedAt == nil || who.ID == 0 {
+		return false
+	}
+	b := r.borrow()
+	defer r.buffers.Put(b)
+	return r.deletedAt(append(b[:0], name...), who.ID) > who.Since
+}
+
+// KeysInFile returns the keys that the keys file has for some tenants.
+func (r *Resolver) KeysInFile(of func(tenant string) bool) (list []KeyHash) {
+	r.credentials.Keys.FindKept(r.credentials.Keys, func(name string, hash KeyHash) bool {
+		if of(name) {
+			list = append(list, hash)
+		}
+		return false
+	})
+	return list
+}
+
+// isOnlyInOldFile reports whether the file has a tenant that has been deleted since.
+func (r *Resolver) isOnlyInOldFile(name string) bool {
+	if _, isFile := r.directory.(*List); !isFile || r.deletedAt == nil {
+		return false
+	}
+	_, outcome := r.findTenant(name, false, 0, 0)
+	return outcome == Unknown
+}
+
+// SetWrittenAt says when the file was written, in Unix milliseconds. Call it before l is in use.
+func (l *List) SetWrittenAt(at int64) { l.writtenAt = at }
+
+// deletedMark begins the comment NAME/ID/TIME, which tells every load balancer that gets the file of a deletion.
+const deletedMark = "#deleted "
+
+type notedDeletion struct {
+	name string
+	at   int64
+}
+
+func (d *Removed) noteDeletion(comment string) {
+	name, rest, _ := strings.Cut(comment, "/")
+	number, when, _ := strings.Cut(rest, "/")
+	public, err1 := strconv.ParseInt(number, 10, 64)
+	at, err2 := time.Parse(time.RFC3339, when)
+	if err1 != nil || err2 != nil || checkEntry(name, ID(public)) != nil {
+		return // somebody's own comment
+	}
+	if id := KeyOf(name, public); at.UnixMilli() > d.deleted[id].at {
+		d.deleted[id] = notedDeletion{strings.Clone(name), at.UnixMilli()}
+	}
+}
+
+// Deletions returns what the comments of the file say. With each name comes the tenant that would follow it.
+func (l *List) Deletions() iter.Seq2[string, Who] {
+	return func(yield func(string, Who) bool) {
+		if l == nil {
+			return
+		}
+		for id, d := range l.removed.deleted {
+			if !yield(d.name, Who{id, d.at}) {
+				return
+			}
+		}
+	}
+}
+
+// Delete is Remove, and notes that all that Jetway has of the tenant is to end.
+func (f *CSVFile) Delete(name string, now time.Time) error {
+	e := f.Get(name)
+	err := f.Remove(name)
+	if err == nil {
+		f.sheet.AddComment(deletedMark + e.Name + "/" + strconv.FormatInt(int64(e.ID), 10) + "/" + now.UTC().Format("2006-01-02T15:04:05.000Z"))
+	}
+	return err
+}
+
+// MissingIn returns the tenants of l whose names next lacks, although no command has removed them.
+func (l *List) MissingIn(next *List) iter.Seq2[string, ID] {
+	return func(yield func(string, ID) bool) {
+		l.Each(func(name []byte, f Facts) bool {
+			_, o := next.Lookup(name, 0)
+			return o != Unknown || l.IsRemovedIn(next, string(name)) || yield(string(name), f.ID)
+		})
+	}
+}
+
+// SourceHas asks the source for a tenant, and changes no entry.
+func (c *Cache) SourceHas(ctx context.Context, name string) (bool, error) {
+	_, err := c.queryForRefresh(ctx, name)
+	if errors.Is(err, ErrNotFound) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// Drop removes the entry of a deleted tenant, and the results of lookups that are under way. id 0 stands for any.
+func (c *Cache) Drop(name string, id ID) {
+	c.forced.mu.Lock()
+	defer c.forced.mu.Unlock()
+	var k key
+	sh := c.keyAndShard(&k, []byte(name))
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	if l := sh.known.get(&k); l != nil && (id == 0 || ID(l.id.Load()) == id) {
+		sh.known.remove(&k)
+		c.forced.noteLocked(name, time.Now())
+	}
+}
