@@ -2,6 +2,7 @@ package tenant
 
 import (
 	"context"
+	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -30,6 +31,12 @@ type KeyHash [sha256.Size]byte
 // String returns the hash as directories have it.
 func (h KeyHash) String() string { return hex.EncodeToString(h[:]) }
 
+// NewKey makes an API key.
+func NewKey() (secret string, hash KeyHash) {
+	secret = "jw_" + rand.Text() + rand.Text()[:14] // 200 bits
+	return secret, sha256.Sum256([]byte(secret))
+}
+
 // ParseKeyHash parses 64 hexadecimal digits.
 func ParseKeyHash(s string) (h KeyHash, ok bool) {
 	if len(s) != 2*len(h) {
@@ -44,6 +51,8 @@ type Aliases struct {
 	list    *aliasList // an issuer's ID is there by its hash too; nil: it is a cache
 	cache   *Cache
 	tenants *bindings[string] // the cache has their numbers as IDs
+	live    *Live
+	owned   *Owned[string] // of live
 }
 
 // AliasSource returns the name of a tenant. Its errors are those of Source.
@@ -114,6 +123,13 @@ func (a *Aliases) inFile(hash KeyHash) (string, error) {
 
 func (a *Aliases) isCache() bool { return a != nil && a.cache != nil }
 
+func (a *Aliases) isLive() bool { return a != nil && a.live != nil }
+
+func (a *Aliases) inLive(alias []byte) (string, error) {
+	name, outcome := findOwned(a.live, a.owned, alias)
+	return name, errorOf(outcome)
+}
+
 func errorOf(o Outcome) error {
 	switch o {
 	case Unknown:
@@ -155,6 +171,8 @@ func (r *Resolver) TenantOfKey(hash KeyHash, client uint64, now int64) (name str
 			name = found.tenant
 		}
 		err = errorOf(outcome)
+	} else if a.isLive() {
+		name, err = a.inLive(hash[:])
 	} else if name, err = a.inFile(hash); err == nil {
 		err = r.RequireTenant(name, client, now)
 	}
@@ -164,12 +182,19 @@ func (r *Resolver) TenantOfKey(hash KeyHash, client uint64, now int64) (name str
 	return name, err
 }
 
+// IsKeyEnded reports whether a key is revoked, or of an earlier tenant. It does not block.
+func (r *Resolver) IsKeyEnded(hash KeyHash) bool {
+	return r.credentials.Revoked.Has(hash) || r.credentials.Revoked.LeftBy(hash).Tenant != ""
+}
+
 // TenantOfIssuerID returns the tenant for which the issuer of tokens has this ID.
 func (r *Resolver) TenantOfIssuerID(id string, client uint64, now int64) (string, error) {
 	b := r.borrow()
 	defer r.buffers.Put(b)
 	a, alias := r.credentials.IssuerIDs, append(b[:0], id...)
-	if !a.isCache() {
+	if a.isLive() {
+		return a.inLive(alias)
+	} else if !a.isCache() {
 		name, err := a.inFile(sha256.Sum256(alias))
 		if err == nil && r.isOnlyInOldFile(name) {
 			return "", ErrNotFound

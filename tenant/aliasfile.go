@@ -150,11 +150,28 @@ func ReadKeys(content string) (*Aliases, error) {
 // ReadIssuerIDs reads a column of a tenants file. A cell can have several IDs, with spaces between them. The error is a
 // *sheet.LineError.
 func ReadIssuerIDs(content, column string) (*Aliases, error) {
-	l, r := newAliasBuilder(0), sheet.NewReader(content, sheet.Schema{Row: "tenant", Unnamed: 2,
-		Columns: []sheet.Column{nameOfTenant(), {Name: column, Required: true}},
+	return readIssuerIDs(content, column, func(_, _ string) {})
+}
+
+// IssuerIDsByTenant is like ReadIssuerIDs. It returns nil if the file has no such column.
+func IssuerIDsByTenant(content, column string) (map[string][]string, error) {
+	if sheet.NewReader(content, issuerIDsSchema(column)).Err() != nil {
+		return nil, nil
+	}
+	all := map[string][]string{}
+	_, err := readIssuerIDs(content, column, func(tenant, id string) { all[tenant] = append(all[tenant], id) })
+	return all, err
+}
+
+func issuerIDsSchema(column string) sheet.Schema {
+	return sheet.Schema{Row: "tenant", Unnamed: 2, Columns: []sheet.Column{nameOfTenant(), {Name: column, Required: true}},
 		Check: func([]string) error {
 			return problem.New("the file has no column "+text.Quote(column), "a header with this column")
-		}})
+		}}
+}
+
+func readIssuerIDs(content, column string, found func(tenant, id string)) (*Aliases, error) {
+	l, r := newAliasBuilder(0), sheet.NewReader(content, issuerIDsSchema(column))
 	for r.Next() {
 		for id := range strings.FieldsSeq(r.Values[1]) {
 			if _, ok := CleanName(id); r.IsComment() {
@@ -164,6 +181,7 @@ func ReadIssuerIDs(content, column string) (*Aliases, error) {
 			} else if !l.add(sha256.Sum256([]byte(id)), strings.ToLower(r.Values[0])) {
 				r.Fail(problem.New("the issuer's ID "+text.Quote(id)+" is listed twice", "each ID once"))
 			}
+			found(strings.ToLower(r.Values[0]), id)
 		}
 	}
 	return l.result(), r.Err()

@@ -181,6 +181,17 @@ func compilePath(path string) (rule, error) {
 	return r, nil
 }
 
+// AllNames returns what each rule finds in a request, and not only the first one.
+func (id *Identifier) AllNames(req *Request) (names []string) {
+	for i := range id.rules {
+		var f Found
+		if id.rules[i].find(&f, req) && f.nameLength > 0 {
+			names = append(names, string(f.Name()))
+		}
+	}
+	return names
+}
+
 // Find finds the name of the tenant and stores it in f, decoded and in lower
 // case. An invalid or ambiguous name is stored as empty. It reports whether any
 // rule found a name.

@@ -162,16 +162,10 @@ func (p *PlanNumbers) names() map[uint8]string {
 
 // Each calls visit for all active tenants that are known without a query. visit must not keep f, and must not look up tenants.
 func (r *Resolver) Each(visit func(f *Found)) {
-	d, ok := r.directory.(Inspector)
-	if !ok {
-		return
-	}
-	f := Found{Outcome: Known}
-	d.Each(func(name []byte, facts Facts) bool {
-		if f.Facts, f.nameLength = facts, uint8(copy(f.name[:], name)); !facts.Inactive {
-			visit(&f)
+	r.EachFound(func(f *Found) {
+		if !f.Inactive {
+			visit(f)
 		}
-		return true
 	})
 }
 
@@ -183,4 +177,23 @@ func (r *Resolver) EachID(visit func(name []byte, id ID)) {
 			return true
 		})
 	}
+}
+
+// EachFound is like Each, but also for the tenants that are disabled.
+func (r *Resolver) EachFound(visit func(f *Found)) {
+	if d, ok := r.directory.(Inspector); ok {
+		var f Found
+		d.Each(func(name []byte, facts Facts) bool {
+			f.Outcome, f.Facts, f.nameLength = outcomeOf(facts), facts, uint8(copy(f.name[:], name))
+			visit(&f)
+			return true
+		})
+	}
+}
+
+// EntryOf returns what the directory says of the tenant in f, without its hosts.
+func (r *Resolver) EntryOf(f *Found) Entry {
+	e := r.plans.numbers.entry(string(f.Name()), f.Facts, nil)
+	e.Plan = r.plans.numbers.PlanOf(&f.Facts)
+	return e
 }

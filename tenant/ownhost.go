@@ -94,18 +94,26 @@ func (l hostLookup) Lookup(ctx context.Context, host string) (Entry, error) {
 	return Entry{Name: host, ID: l.hosts.number(h, h.Tenant, Who{})}, nil
 }
 
-// SetOwnHosts sets the hosts of tenants: d is a HostList, a Cache of hosts.Source, or nil.
+// SetOwnHosts sets the hosts of tenants: d is a HostList, a Live, a Cache of hosts.Source, or nil.
 // Call it before the resolver is used.
 func (r *Resolver) SetOwnHosts(d Directory, hosts *OwnHosts) { r.ownHosts, r.hosts = d, hosts }
 
 // HasOwnHosts reports whether tenants can have their own hosts.
-func (r *Resolver) HasOwnHosts() bool { return r.ownHosts != nil }
+func (r *Resolver) HasOwnHosts() bool {
+	if l, isLive := r.ownHosts.(*Live); isLive {
+		return l.Missing() != Unknown || l.Hosts.Len() > 0
+	}
+	return r.ownHosts != nil
+}
 
 // OwnHost finds the host of a tenant by its name, in lower case; nil: there is none. It can
 // block until the timeout of the directory. client is a hash of the client's address.
 func (r *Resolver) OwnHost(name []byte, client uint64, now int64) (*OwnHost, Outcome) {
 	if r.ownHosts == nil || !ValidName(name) {
 		return nil, Unknown
+	}
+	if l, isLive := r.ownHosts.(*Live); isLive {
+		return findOwned(l, &l.Hosts, name)
 	}
 	if c, isCache := r.ownHosts.(*Cache); isCache {
 		found, outcome := r.hosts.find(r, c, name, client, now)

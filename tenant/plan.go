@@ -141,6 +141,24 @@ func (r *Resolver) PlanNamed(name string) *Plan {
 	return onlyPlanLike(r.plans.all, name)
 }
 
+// PlanNames returns those of the configuration.
+func (r *Resolver) PlanNames() (names []string) {
+	for i := range r.plans.all {
+		names = append(names, r.plans.all[i].Name)
+	}
+	return names
+}
+
+// ListsName returns the key of the section tenants that lists a name; empty: none does.
+func (r *Resolver) ListsName(name string) string {
+	if p := r.plans.byTenantName[name]; p != nil {
+		return "tenants.plans." + p.Name
+	} else if r.residencies.byName[name] != nil {
+		return "tenants.residency"
+	}
+	return ""
+}
+
 // HasPlan reports whether a tenant whose directory entry has this name gets one of plans.
 func HasPlan(plans []Plan, name string) bool {
 	return slices.ContainsFunc(plans, func(p Plan) bool { return p.Name == name }) || onlyPlanLike(plans, name) != nil

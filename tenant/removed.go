@@ -36,6 +36,17 @@ func (d *Removed) note(r *sheet.Reader, columns *Columns) {
 // SetRemoved tells l what commands have removed from its file. Call it before l is in use.
 func (l *List) SetRemoved(d Removed) { l.removed = d }
 
+// RemovedIDs returns those of the tenants that commands have removed from its file, sorted.
+func (l *List) RemovedIDs() (ids []int64) {
+	for id := range l.removed.tenants {
+		if id > 0 {
+			ids = append(ids, int64(id))
+		}
+	}
+	slices.Sort(ids)
+	return ids
+}
+
 // IsRemovedIn reports whether a command has removed a tenant of l from next. A new tenant can have its name there.
 func (l *List) IsRemovedIn(next *List, name string) bool {
 	f, before := l.Lookup([]byte(name), 0)

@@ -171,6 +171,7 @@ type Server struct {
 	strangerRequests   *rateLimiter
 	publicCPU          *rateLimiter // its tokens are seconds
 	publicCost         atomic.Int64 // see servePublic
+	suggestions        *rateLimiter // of names, which read all tenants
 	logLimiter         *rateLimiter // limits messages in the log
 	strangers          *connlimit.Limiter
 	countingSessions   sync.Mutex        // locked while sessions are counted
@@ -209,7 +210,7 @@ func New(cfg Config, src Dependencies, log zerolog.Logger) (*Server, error) {
 	}
 	s := &Server{cfg: cfg, deps: src, log: log, inherited: func(string) net.Listener { return nil }, allowedHost: host,
 		operatorQuota: newQuota(readsPerSecond, changesPerSecond), publicQuota: newQuota(readsPerSecond, 0), signUpQuota: newQuota(tenantReadsPerSecond, tenantChangesPerSecond),
-		authFailureLimiter: newRateLimiter(authFailuresPerSecond), logLimiter: newRateLimiter(1),
+		authFailureLimiter: newRateLimiter(authFailuresPerSecond), logLimiter: newRateLimiter(1), suggestions: newRateLimiter(1),
 		strangerRequests: newRateLimiter(strangerRequestsPerSecond), publicCPU: newRateLimiter(publicCPUShare),
 		strangers: connlimit.New(connlimit.PortMax(), 0), stopping: make(chan struct{}),
 		loginLinks: issuedSecrets{age: loginLinkAge, max: loginLinksMax}, browserLogins: issuedSecrets{age: loginAge, max: loginsMax}}

@@ -31,8 +31,10 @@ import (
 	"jetway/proxy/cache"
 	"jetway/proxy/trace"
 	"jetway/tenant"
+	"jetway/tenant/directory"
 	"jetway/tenant/meter"
 	"jetway/tenant/orders"
+	"jetway/tenant/stored"
 	"jetway/test/harness"
 )
 
@@ -91,6 +93,8 @@ func newFixture(t *testing.T, cfg Config) *fixture {
 	env := &order.Env{Store: records, Router: router, Scaler: scaler, Tracer: trace.New(zerolog.Nop()), Log: zerolog.New(&f.log), HasEarlierPeer: func() bool { return false },
 		Releases: release.New(release.Options{Router: router, Usage: counts, Peers: alone, Store: records}),
 		State:    func() order.State { return map[State]order.State{Draining: order.Stopping}[f.state] }}
+	env.Book, env.Stored, env.DirectoryConfig = router.Table().Orders(), stored.New(records, nil), func() *directory.Config { return &directory.Config{} }
+	env.Stored.Missing = func() tenant.Outcome { return tenant.Unknown }
 	env.Add(order.Kinds()...)
 	src := Dependencies{
 		Usage: counts, Orders: env,

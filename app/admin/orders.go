@@ -31,23 +31,27 @@ func (s *Server) orderRoutes() (routes []route) {
 	return routes
 }
 
+func (s *Server) callOf(r *http.Request) *order.Call {
+	who, query := RequesterOf(r.Context()), r.URL.Query()
+	return &order.Call{Context: r.Context(), Env: s.deps.Orders, Operator: who.Operator, From: who.From, By: who.Operator + " at " + s.deps.Name,
+		WarnOfTenant: func(name string) []string { return s.unknownTenantWarnings(r.Context(), name) },
+		Param: func(p order.Param) string {
+			switch {
+			case p.InPath:
+				return r.PathValue(p.Name)
+			case p.InHeader:
+				return strings.Join(r.Header.Values(p.Name), ", ")
+			}
+			return query.Get(p.Name)
+		},
+		Has: func(p order.Param) bool {
+			return p.InQuery() && query.Has(p.Name) || p.InHeader && r.Header.Values(p.Name) != nil
+		}}
+}
+
 func (s *Server) runOp(op *order.Op) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		who, query := RequesterOf(r.Context()), r.URL.Query()
-		c := &order.Call{Context: r.Context(), Env: s.deps.Orders, Operator: who.Operator, From: who.From, By: who.Operator + " at " + s.deps.Name,
-			WarnOfTenant: func(name string) []string { return s.unknownTenantWarnings(r.Context(), name) },
-			Param: func(p order.Param) string {
-				switch {
-				case p.InPath:
-					return r.PathValue(p.Name)
-				case p.InHeader:
-					return strings.Join(r.Header.Values(p.Name), ", ")
-				}
-				return query.Get(p.Name)
-			},
-			Has: func(p order.Param) bool {
-				return p.InQuery() && query.Has(p.Name) || p.InHeader && r.Header.Values(p.Name) != nil
-			}}
+		c := s.callOf(r)
 		body, _ := r.Context().Value(bodyKey{}).(requestBody)
 		if c.Body = body.fields; body.ignored {
 			c.Note("the body was ignored, because it is not JSON")

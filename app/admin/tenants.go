@@ -13,25 +13,26 @@ import (
 // TenantsOverview has the state of the tenant directory and the busiest
 // tenants.
 type TenantsOverview struct {
-	SchemaVersion   int               `json:"schema_version"`
-	DirectoryKind   string            `json:"directory"`  // file, postgres, mysql, http or none
-	DirectoryUp     bool              `json:"up"`         // the last query of the directory worked
-	Incomplete      bool              `json:"incomplete"` // too many tenants were missing at once; Jetway removes none from the cache
-	KnownTenants    int               `json:"known"`
-	UnknownNames    int               `json:"unknown_names"`
-	Lookups         map[string]uint64 `json:"lookups"`
-	RefusedLookups  map[string]uint64 `json:"refused"`
-	RefreshFailures uint64            `json:"refresh_failures"`
-	Evicted         uint64            `json:"evicted"`
-	LastError       string            `json:"last_error,omitempty"`
-	LastErrorTime   *time.Time        `json:"last_error_time,omitempty"`
-	TrackedTenants  int               `json:"busy"`         // tenants with requests in flight or a recent request, if they have limits
-	InFlight        int               `json:"in_flight"`    // their requests in flight
-	FromPeers       uint64            `json:"from_peers"`   // entries received from peers
-	IncludesPeers   bool              `json:"installation"` // the peers' numbers are included, see TenantUsage.InstallationTotals
-	Floods          []Flood           `json:"floods"`       // domains in which one tenant uses more than its share, and its requests wait
-	Top             []TenantUsage     `json:"top"`
-	Others          TenantUsage       `json:"others"`
+	SchemaVersion    int               `json:"schema_version"`
+	DirectoryKind    string            `json:"directory"`  // store, file, postgres, mysql, http or none
+	DirectoryUp      bool              `json:"up"`         // the last query of the directory worked
+	Incomplete       bool              `json:"incomplete"` // too many tenants were missing at once; Jetway removes none from the cache
+	KnownTenants     int               `json:"known"`
+	UnknownNames     int               `json:"unknown_names"`
+	Lookups          map[string]uint64 `json:"lookups"`
+	RefusedLookups   map[string]uint64 `json:"refused"`
+	RefreshFailures  uint64            `json:"refresh_failures"`
+	Evicted          uint64            `json:"evicted"`
+	LastError        string            `json:"last_error,omitempty"`
+	LastErrorTime    *time.Time        `json:"last_error_time,omitempty"`
+	TrackedTenants   int               `json:"busy"`         // tenants with requests in flight or a recent request, if they have limits
+	InFlight         int               `json:"in_flight"`    // their requests in flight
+	FromPeers        uint64            `json:"from_peers"`   // entries received from peers
+	IncludesPeers    bool              `json:"installation"` // the peers' numbers are included, see TenantUsage.InstallationTotals
+	Floods           []Flood           `json:"floods"`       // domains in which one tenant uses more than its share, and its requests wait
+	Top              []TenantUsage     `json:"top"`
+	Others           TenantUsage       `json:"others"`
+	order.TenantPage                   // missing if the request has only "top"
 }
 
 // TenantUsage is the number of requests of one tenant since the start.
@@ -68,17 +69,18 @@ type TenantTotals struct {
 
 // TenantView describes one tenant.
 type TenantView struct {
-	SchemaVersion int              `json:"schema_version"`
-	Name          string           `json:"name"`
-	State         string           `json:"state"` // known, inactive, unknown, super, or failed if the directory is not available
-	ID            int64            `json:"id,omitempty"`
-	Plan          string           `json:"plan,omitempty"`
-	Routes        []TenantRoute    `json:"domains"` // routes of its requests by host pattern
-	LastHour      *TenantHour      `json:"last_hour,omitempty"`
-	Quotas        []QuotaView      `json:"quotas,omitempty"`
-	Sites         []string         `json:"sites,omitempty"` // to which it is bound
-	Pause         *order.PauseView `json:"pause,omitempty"`
-	Warnings      []string         `json:"warnings,omitempty"` // the name can be mistyped
+	SchemaVersion int    `json:"schema_version"`
+	Name          string `json:"name"`
+	State         string `json:"state"` // known, inactive, unknown, super, or failed if the directory is not available
+	ID            int64  `json:"id,omitempty"`
+	Plan          string `json:"plan,omitempty"`
+	order.TenantDetails
+	Routes   []TenantRoute    `json:"domains"` // routes of its requests by host pattern
+	LastHour *TenantHour      `json:"last_hour,omitempty"`
+	Quotas   []QuotaView      `json:"quotas,omitempty"`
+	Sites    []string         `json:"sites,omitempty"` // to which it is bound
+	Pause    *order.PauseView `json:"pause,omitempty"`
+	Warnings []string         `json:"warnings,omitempty"` // the name can be mistyped
 }
 
 // TenantRoute is the cluster that serves a tenant for one host pattern.
@@ -104,7 +106,10 @@ func (s *Server) tenant(w http.ResponseWriter, r *http.Request) {
 	}
 	v.SchemaVersion, v.Routes = SchemaVersion, nonNil(v.Routes)
 	s.addFigures(r.Context(), &v)
-	if v.State == tenant.Unknown.String() {
+	if v.ETag != "" {
+		w.Header().Set("ETag", v.ETag)
+	}
+	if v.State == tenant.Unknown.String() && s.suggestions.allow(time.Now()) { // sign-up code asks for many free names
 		if v.Warnings = s.unknownTenantWarnings(r.Context(), r.PathValue("tenant")); v.Warnings == nil {
 			v.Warnings = s.similarTenantWarnings(v.Name)
 		}
@@ -123,6 +128,14 @@ func (s *Server) tenants(w http.ResponseWriter, r *http.Request) {
 		top = n
 	}
 	v := s.deps.Tenants(top)
+	if query := r.URL.Query(); len(query) != 1 || !query.Has("top") {
+		page, err := order.TenantList().Run(s.callOf(r))
+		if err != nil {
+			respondRefusal(w, err)
+			return
+		}
+		v.TenantPage = page.(*order.TenantListing).TenantPage
+	}
 	v.SchemaVersion, v.Top, v.Floods = SchemaVersion, nonNil(v.Top), nonNil(v.Floods)
 	respondJSON(w, http.StatusOK, v)
 }

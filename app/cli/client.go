@@ -96,10 +96,12 @@ const (
 	clientTimeout   = 65 * time.Second // slightly longer than the longest response time of the API
 )
 
+const adminFlagHelp = "`address` of the admin API, or unix:PATH of an admin socket (default: the Jetway that uses the configuration file)"
+
 // clientFlags adds the flags of a command that uses the admin API.
 func clientFlags(c *cobra.Command) *client {
 	cl := &client{}
-	c.Flags().StringVar(&cl.address, "admin", "", "`address` of the admin API, or unix:PATH of an admin socket (default: the Jetway that uses the configuration file)")
+	c.Flags().StringVar(&cl.address, "admin", "", adminFlagHelp)
 	cl.addAuthFlags(c, "")
 	configFlag(c, &cl.file)
 	c.Long += "\n\nExit codes: 0 success, 1 failure or Jetway cannot be reached, 2 the command line\nis wrong."

@@ -41,8 +41,8 @@ func whatDecides(before, after balancer.PlacedBy) string {
 func placeFlags(c *cobra.Command) (set func(*tenant.Entry)) {
 	var domain string
 	var state stateFlag
-	c.Flags().StringVar(&domain, "domain", "", "the `domain` that serves it; needs tenants.directory.domain_column")
-	c.Flags().Var(&state, "state", "active, read-only, maintenance or suspended; needs tenants.directory.state_column")
+	c.Flags().StringVar(&domain, "domain", "", "the `domain` that serves it; a file needs tenants.directory.domain_column")
+	c.Flags().Var(&state, "state", "active, read-only, maintenance or suspended; a file needs tenants.directory.state_column")
 	return func(e *tenant.Entry) {
 		if c.Flags().Changed("domain") {
 			e.Domain = domain

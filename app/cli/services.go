@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"jetway/app/admin"
+	"jetway/app/order"
 	"jetway/balancer"
 )
 
@@ -150,8 +151,17 @@ the tenant as it does for a request.`,
 		if v.Sites != nil {
 			fmt.Fprintf(w, ", only at %s", printable(strings.Join(v.Sites, ", ")))
 		}
+		if v.From != "" {
+			fmt.Fprintf(w, "\n%s, set by the %s", printable(v.Standing.Text()), printable(v.From))
+		}
 		if v.Pause != nil {
 			fmt.Fprint(w, "\n"+printable(pauseText(v.Pause)))
+		}
+		if len(v.Hosts) > 0 {
+			fmt.Fprint(w, "\nhosts: "+printable(cellOfHosts(v.Hosts)))
+		}
+		for _, conflict := range v.Conflicts {
+			fmt.Fprint(w, "\n"+printable(order.ConflictText(conflict)))
 		}
 		fmt.Fprint(w, "\n\n")
 		t := newTable(w, "SERVICE", "HOST", "DOMAIN", "SUB-DOMAIN", "PLACED BY", "STATE")

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -28,13 +27,19 @@ import (
 
 // tenantsCommand returns "tenants", which edits the tenants file.
 func tenantsCommand() *cobra.Command {
-	c := commandGroup("tenants", "Show, pause and suspend tenants, and edit the tenants file",
-		tenantsTop(), tenantsShow(), tenantsAdvise(), tenantsTrace(), tenantsAdd(), tenantsSet(), tenantsRemove(), tenantsImport(), tenantsList(), tenantsKey(), tenantsOrders())
-	c.Long = `Shows tenants, and gives orders for them to all load balancers. "add", "set",
-"remove" and "import" edit the tenants file of this machine
-(tenants.directory.file) if it is a CSV file. They keep its form and comments.
-Jetway need not run for this. If it runs, it uses a change within two seconds.
-"jetway apply" copies the file to the other load balancers.
+	c := commandGroup("tenants", "Show, add, change, suspend and remove tenants",
+		tenantsTop(), tenantsShow(), tenantsAdvise(), tenantsTrace(), orInStore(storeOnlyFlags(tenantsAdd()), addInStore), orInStore(storeOnlyFlags(tenantsSet()), setInStore),
+		orInStore(tenantsRemove(), removeInStore), tenantsList(), orInStore(tenantsImport(), importToStore), tenantsExport(), tenantsKey(), tenantsOrders())
+	c.Long = `Shows and changes tenants, and gives orders for them to all load balancers.
+
+With tenants in the store, "add", "set", "remove" and "import" use the API: they
+need a running Jetway, work from another machine with --admin, and return when
+all load balancers have the change.
+
+Otherwise they edit the tenants file of this machine (tenants.directory.file) if
+it is a CSV file. They keep its form and comments. Jetway need not run for this.
+If it runs, it uses a change within two seconds. "jetway apply" copies the file
+to the other load balancers.
 
 Exit codes: 0 success, 1 failure, 2 the command line is wrong.`
 	c.Example = "  jetway tenants top\n  jetway tenants add acme.com"
@@ -146,7 +151,12 @@ func editsTenants(c *cobra.Command, args cobra.PositionalArgs, edit func(f *tena
 			if plan, _ := c.Flags().GetString("plan"); plan != "" && !tenant.HasPlan(t.Plans, plan) {
 				fmt.Fprintf(c.ErrOrStderr(), "%s: no plan is called %s, so the tenant gets the limits of the service (warning)\n", file, text.Quote(plan))
 			}
-			warnIfNoDomain(c, file)
+			if warnIfNoDomain(c, file); c.Name() == "set" && len(edited.Tenants) == 0 {
+				fmt.Fprintln(c.OutOrStdout(), "nothing has changed, because the file said so already")
+			}
+			if c.Name() == "set" && (c.Flags().Changed("state") || c.Flags().Changed("active")) {
+				printObstacles(c, file, args[0])
+			}
 			if active, err := c.Flags().GetBool("active"); len(edited.Removed) > 0 || err == nil && !active {
 				return requireReloaded(c, file, written)
 			}
@@ -256,7 +266,7 @@ func tenantsSet() *cobra.Command {
 	c.Flags().BoolVar(&active, "active", true, "whether its requests are served")
 	setPlace := placeFlags(c)
 	return editsTenants(c, func(c *cobra.Command, args []string) error {
-		if !slices.ContainsFunc([]string{"id", "plan", "active", "hosts", "domain", "state"}, c.Flags().Changed) {
+		if !slices.ContainsFunc([]string{"id", "plan", "active", "hosts", "domain", "state", "name", "issuer-ids"}, c.Flags().Changed) {
 			return errors.New("nothing to change; expected --id, --plan, --hosts, --domain, --state or --active")
 		}
 		return requireTenantName(c, args)
@@ -288,8 +298,12 @@ func tenantsImport() *cobra.Command {
 	c := &cobra.Command{Use: "import FILE", Short: "Add or replace many tenants",
 		Long: `Adds the tenants of a file, .csv or .yaml as tenants.directory.file has it, and
 replaces those of the same name: all of them, or none if something is wrong.
-If the file has no column for hosts, domains or states, tenants keep theirs.`,
-		Example: "  jetway tenants import tenants.csv"}
+If the file has no column for hosts, domains or states, tenants keep theirs.
+
+The store also takes the keys of api-keys.csv in the same folder, and the columns
+that "jetway tenants export" writes.`,
+		Example: "  jetway tenants import more.csv\n  jetway tenants import --store tenants.csv"}
+	c.Flags().Bool("store", false, "into the store, before the configuration changes to it")
 	one := func(_ *cobra.Command, args []string) error {
 		if len(args) != 1 {
 			return errors.New("expected one file")
@@ -315,87 +329,4 @@ If the file has no column for hosts, domains or states, tenants keep theirs.`,
 		}
 		return fmt.Sprintf("%d tenants imported\n", len(more.Entries)), nil
 	})
-}
-
-func tenantsList() *cobra.Command {
-	var output outputFormat
-	c := &cobra.Command{Use: "list", Short: "Show the tenants",
-		Long: `Shows the tenants in the order of their IDs; as JSON, one per line. It reads the
-tenants file. With any other directory, or with --admin, it shows the tenants
-that the running Jetway knows.`,
-		Example: "  jetway tenants list -o json", Args: noArguments}
-	cl := clientFlags(c)
-	outputFlag(c, &output)
-	c.RunE = func(c *cobra.Command, _ []string) error {
-		list, err := listTenants(c, cl)
-		if err != nil {
-			return err
-		}
-		slices.SortFunc(list, func(a, b tenant.Entry) int { return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Name, b.Name)) })
-		if output == outputJSON {
-			enc := json.NewEncoder(c.OutOrStdout()) // one per line, because there may be many
-			for _, e := range list {
-				fields := map[string]any{"name": e.Name, "active": !e.Inactive, "plan": e.Plan}
-				if e.ID.Public() != 0 {
-					fields["id"] = e.ID
-				}
-				if e.Hosts != "" {
-					fields["hosts"] = strings.Fields(e.Hosts)
-				}
-				if e.Domain != "" {
-					fields["domain"] = e.Domain
-				}
-				if e.State != tenant.Active {
-					fields["state"] = e.State
-				}
-				if err := enc.Encode(fields); err != nil {
-					return err
-				}
-			}
-			return nil
-		}
-		heads := []any{"ID", "NAME", "ACTIVE", "PLAN", nil, nil, nil}
-		if slices.ContainsFunc(list, func(e tenant.Entry) bool { return e.Hosts != "" }) {
-			heads[4] = "HOSTS"
-		}
-		if slices.ContainsFunc(list, func(e tenant.Entry) bool { return e.Domain != "" || e.State != tenant.Active }) {
-			heads[5], heads[6] = "DOMAIN", "STATE"
-		}
-		t := newTable(c.OutOrStdout(), heads...)
-		for _, e := range list {
-			t.row(tenantIDText(int64(e.ID)), e.Name, !e.Inactive, e.Plan, e.Hosts, e.Domain, e.State.String())
-		}
-		return t.flush()
-	}
-	return c
-}
-
-// tenantIDText returns the ID of a tenant for a table.
-func tenantIDText(id int64) string {
-	if tenant.ID(id).Public() == 0 {
-		return "-"
-	}
-	return fmt.Sprint(id)
-}
-
-// listTenants reads the tenant directory if it is a file, or else returns the
-// tenants that the running Jetway knows.
-func listTenants(c *cobra.Command, cl *client) (list []tenant.Entry, err error) {
-	if cl.address == "" {
-		cfg, err := config.Load(cl.file)
-		if err != nil {
-			return nil, err
-		}
-		switch d := &cfg.Tenants.Directory; {
-		case d.TenantsFile != "":
-			f, err := loadTenantsFile(c, &cfg.Tenants, d.TenantsFile)
-			if err != nil {
-				return nil, err
-			}
-			return f.Entries, nil
-		case d.Kind() == "none":
-			return nil, fmt.Errorf("%s has no tenant directory", cl.file)
-		}
-	}
-	return cl.knownTenants(c.Context())
 }

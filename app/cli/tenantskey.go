@@ -2,7 +2,6 @@ package cli
 
 import (
 	"cmp"
-	"crypto/rand"
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
@@ -31,10 +30,11 @@ import (
 const keyIDLength, keyIDMin = 12, 8
 
 func tenantsKey() *cobra.Command {
-	c := commandGroup("key", "Add, list and revoke the API keys of tenants", tenantsKeyAdd(), tenantsKeyList(), tenantsKeyRevoke())
-	c.Long = `Edits the keys file of this machine, which has only the SHA-256 of each key. A
-running Jetway uses a new key within two seconds, and "jetway apply" copies the
-file to the other load balancers. "revoke" works with every directory.`
+	c := commandGroup("key", "Add, list and revoke the API keys of tenants", orInStore(tenantsKeyAdd(), addKeyInStore), orInStore(tenantsKeyList(), listKeysInStore), tenantsKeyRevoke())
+	c.Long = `Jetway keeps only the SHA-256 of each key. With tenants in the store, a new key
+works at once on all load balancers. Otherwise these commands edit the keys file
+of this machine: a running Jetway uses a new key within two seconds, and "jetway
+apply" copies the file to the others. "revoke" works with every directory.`
 	c.Example = "  jetway tenants key add acme.com\n  jetway tenants key list"
 	return c
 }
@@ -143,8 +143,8 @@ func tenantsKeyAdd() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		secret := "jw_" + rand.Text() + rand.Text()[:14] // 200 bits
-		k := tenant.Key{Tenant: strings.ToLower(args[0]), Hash: sha256.Sum256([]byte(secret)), Name: name, Created: time.Now().UTC().Format(time.DateOnly)}
+		secret, hash := tenant.NewKey()
+		k := tenant.Key{Tenant: strings.ToLower(args[0]), Hash: hash, Name: name, Created: time.Now().UTC().Format(time.DateOnly)}
 		if path := t.Directory.TenantsFile; path != "" {
 			all, err := t.LoadFile(path, nil)
 			if err != nil {
@@ -169,7 +169,7 @@ func tenantsKeyList() *cobra.Command {
 	var file string
 	var output outputFormat
 	c := &cobra.Command{Use: "list [TENANT]", Short: "Show the keys, without their secrets", Args: cobra.MaximumNArgs(1),
-		Long: "Shows the keys in the keys file; as JSON, one per line. The ID of a key is the\nbeginning of its SHA-256.", Example: "  jetway tenants key list acme.com"}
+		Long: "Shows the keys of the store or the keys file; as JSON, one per line. The ID of\na key is the beginning of its SHA-256.", Example: "  jetway tenants key list acme.com"}
 	configFlag(c, &file)
 	outputFlag(c, &output)
 	c.RunE = func(c *cobra.Command, args []string) error {
@@ -185,22 +185,26 @@ func tenantsKeyList() *cobra.Command {
 			printTenantWarnings(c.ErrOrStderr(), similarKeyOwner(f.Keys, args[0]))
 		}
 		keys := slices.DeleteFunc(f.Keys, func(k tenant.Key) bool { return len(args) > 0 && !strings.EqualFold(k.Tenant, args[0]) })
-		if output == outputJSON {
-			enc := json.NewEncoder(c.OutOrStdout())
-			for _, k := range keys {
-				if err := enc.Encode(map[string]string{"tenant": k.Tenant, "sha256": k.Hash.String(), "name": k.Name, "created": k.Created}); err != nil {
-					return err
-				}
-			}
-			return nil
-		}
-		table := newTable(c.OutOrStdout(), "ID", "TENANT", "CREATED", "NAME")
-		for _, k := range keys {
-			table.row(k.Hash.String()[:keyIDLength], k.Tenant, k.Created, k.Name)
-		}
-		return table.flush()
+		return printAPIKeys(c.OutOrStdout(), output, keys)
 	}
 	return c
+}
+
+func printAPIKeys(w io.Writer, output outputFormat, keys []tenant.Key) error {
+	if output == outputJSON {
+		enc := json.NewEncoder(w)
+		for _, k := range keys {
+			if err := enc.Encode(map[string]string{"tenant": k.Tenant, "sha256": k.Hash.String(), "name": k.Name, "created": k.Created}); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	table := newTable(w, "ID", "TENANT", "CREATED", "NAME")
+	for _, k := range keys {
+		table.row(k.Hash.String()[:keyIDLength], k.Tenant, k.Created, k.Name)
+	}
+	return table.flush()
 }
 
 // similarKeyOwner returns a warning if a name has no keys, but a similar one has.
@@ -225,8 +229,8 @@ hash, so the key ends at once, whatever their directories and caches say. If
 there is a keys file, the command also removes the key there, even if Jetway
 does not run.
 
-Name the key by its ID in the keys file, or by its whole SHA-256. With "-", the
-command reads the key itself from standard input.`,
+Name the key by its ID, or by its whole SHA-256. With "-", the command
+reads the key itself from standard input.`,
 		Example: "  jetway tenants key revoke 9f86d081884c\n  jetway tenants key revoke - < leaked.txt"}
 	c.Args = func(_ *cobra.Command, args []string) error {
 		if len(args) != 1 || args[0] != "-" && (len(args[0]) < keyIDMin || len(args[0]) > 64 || strings.Trim(strings.ToLower(args[0]), "0123456789abcdef") != "") {
@@ -248,7 +252,18 @@ command reads the key itself from standard input.`,
 		}
 		hash, isWhole := tenant.ParseKeyHash(id)
 		var path string // of the file that has the key
-		if t, err := keysFileOf(cl.file); err == nil {
+		if t, err := keysFileOf(cl.file); !isWhole && (usesStore(cl.file) || err != nil && cl.address != "") {
+			var keys []tenant.Key
+			if err = locate(c, args); err == nil {
+				keys, err = cl.storedKeys(c.Context())
+			}
+			if err == nil {
+				hash, err = keyWithID(keys, id, "the store")
+			}
+			if err != nil {
+				return err
+			}
+		} else if err == nil {
 			found, err := findKey(t.Directory.KeysFile, id)
 			if err == nil {
 				hash, path = found, t.Directory.KeysFile
@@ -290,9 +305,13 @@ func findKey(path, id string) (hash tenant.KeyHash, err error) {
 	if err != nil {
 		return hash, err
 	}
-	found := slices.DeleteFunc(f.Keys, func(k tenant.Key) bool { return !strings.HasPrefix(k.Hash.String(), id) })
+	return keyWithID(f.Keys, id, path)
+}
+
+func keyWithID(keys []tenant.Key, id, place string) (hash tenant.KeyHash, err error) {
+	found := slices.DeleteFunc(keys, func(k tenant.Key) bool { return !strings.HasPrefix(k.Hash.String(), id) })
 	if len(found) != 1 {
-		return hash, fmt.Errorf("%s has %d keys with the ID %s; see \"jetway tenants key list\"", path, len(found), id)
+		return hash, fmt.Errorf("%s has %d keys with the ID %s; see \"jetway tenants key list\"", place, len(found), id)
 	}
 	return found[0].Hash, nil
 }

@@ -23,8 +23,8 @@ import (
 
 // This file has the rules with which requests prove their tenant, and the files that they need.
 
-// defaultKeysFile is beside the tenants file.
-const defaultKeysFile = "api-keys.csv"
+// DefaultKeysFile is beside the tenants file.
+const DefaultKeysFile = "api-keys.csv"
 
 // checkProofRule checks a rule against the rest of the configuration. tryFilters checks the rule itself.
 func (d *decoder) checkProofRule(r tenant.Rule, at *yaml.Node, c *Config) {
@@ -32,12 +32,13 @@ func (d *decoder) checkProofRule(r tenant.Rule, at *yaml.Node, c *Config) {
 	dir := &c.Tenants.Directory
 	sql, http := cmp.Or(dir.SQL, &directory.SQL{}), cmp.Or(dir.HTTP, &directory.HTTP{})
 	switch {
+	case r.ClientCert == nil && dir.Store:
 	case r.APIKey != nil && dir.KeysFile+sql.KeysQuery+http.KeysURL != "":
 	case r.APIKey != nil && dir.TenantsFile != "":
-		dir.KeysFile = filepath.Join(filepath.Dir(dir.TenantsFile), defaultKeysFile)
+		dir.KeysFile = filepath.Join(filepath.Dir(dir.TenantsFile), DefaultKeysFile)
 		d.filesToCheck = append(d.filesToCheck, fileCheck{at, dir.KeysFile, checkKeysFile, false})
 	case r.APIKey != nil:
-		d.problem(at, "the directory has no API keys", "file, keys_file, sql.keys_query or http.keys_url in tenants.directory")
+		d.problem(at, "the directory has no API keys", "store, file, keys_file, sql.keys_query or http.keys_url in tenants.directory")
 	case r.ClientCert != nil && !slices.ContainsFunc(c.Proxy.Listeners, func(l proxy.ListenerConfig) bool { return l.TLS != nil && l.TLS.ClientCAFile != "" }):
 		d.problem(at, "no listener asks for client certificates", "tls.client_ca_file on a listener")
 	case r.JWT != nil && r.JWT.IsIssuerID && dir.IssuerIDColumn+sql.IssuerIDQuery+http.IssuerIDURL == "":
@@ -193,12 +194,12 @@ func (c *Config) UseKeysFile(path string) {
 // IsDefaultKeysFile reports whether this would be the keys file if c had a rule for keys.
 func (c *Config) IsDefaultKeysFile(path string) bool {
 	tenants := c.Tenants.Directory.TenantsFile
-	return tenants != "" && path == filepath.Join(filepath.Dir(tenants), defaultKeysFile)
+	return tenants != "" && path == filepath.Join(filepath.Dir(tenants), DefaultKeysFile)
 }
 
 // KeysFileOrDefault returns the keys file, or the one that a rule for keys would use beside the tenants file.
 func (t *Tenants) KeysFileOrDefault() string {
-	return cmp.Or(t.Directory.KeysFile, filepath.Join(filepath.Dir(t.Directory.TenantsFile), defaultKeysFile))
+	return cmp.Or(t.Directory.KeysFile, filepath.Join(filepath.Dir(t.Directory.TenantsFile), DefaultKeysFile))
 }
 
 // KeysFileOf is like TenantsFileOf for the keys file.

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 
+	"gopkg.in/yaml.v3"
+
 	"jetway/internal/problem"
 	"jetway/tenant/directory"
 )
@@ -18,13 +20,17 @@ func (d *decoder) checkDirectory(t *directory.Config) {
 		return
 	}
 	kinds := 0
+	if t.Store {
+		kinds++
+		d.refuseBesideStore(at)
+	}
 	for _, name := range []string{"file", "sql", "http"} {
 		if valueOf(at, name) != nil {
 			kinds++
 		}
 	}
 	if kinds != 1 {
-		d.problem(at, fmt.Sprintf("tenants.directory has %d sources", kinds), "one of file, sql and http")
+		d.problem(at, fmt.Sprintf("tenants.directory has %d sources", kinds), "one of store, file, sql and http")
 	}
 	if file := d.at(&t.TenantsFile); file != nil && !isTenantsFileName(t.TenantsFile) {
 		d.problem(file, d.quoteAsWritten(file, t.TenantsFile)+" has no known format", tenantsFileNames)
@@ -43,6 +49,15 @@ func (d *decoder) checkDirectory(t *directory.Config) {
 		}
 		if h.Token != "" && h.TokenFile != "" {
 			d.problem(d.at(&h.Token), "token and token_file are both given", "one of them")
+		}
+	}
+}
+
+// refuseBesideStore reports the keys that would have no effect, although their author relies on it.
+func (d *decoder) refuseBesideStore(directory *yaml.Node) {
+	for key := range entries(directory) {
+		if key.Value == "keys_file" || strings.HasSuffix(key.Value, "_column") {
+			d.problem(key, quote(key.Value)+" is not for tenants in the store", `no such key; "jetway tenants import" brings what a file has`)
 		}
 	}
 }

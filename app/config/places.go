@@ -83,7 +83,7 @@ func (d *decoder) checkPlaces(c *Config) {
 	t, columns := &c.Tenants, &c.Tenants.Directory.Columns
 	hasRanges := slices.ContainsFunc(c.Clusters, func(cl balancer.ClusterConfig) bool { return len(cl.TenantRanges.IDRanges()) > 0 })
 	hasLists := slices.ContainsFunc(c.Clusters, func(cl balancer.ClusterConfig) bool { return len(cl.Tenants)+len(cl.Plans) > 0 })
-	t.PlacesByName, t.DirectoryPlaces = hasLists || len(t.Residency) > 0, columns.Domain != ""
+	t.PlacesByName, t.DirectoryPlaces = hasLists || len(t.Residency) > 0, columns.Domain != "" || t.Directory.Store
 	// A lost ID must not take a tenant out of its range unnoticed.
 	columns.IDCellOptional = hasLists || t.DirectoryPlaces
 	columns.IDColumnOptional = columns.IDCellOptional || !hasRanges

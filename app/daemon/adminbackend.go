@@ -115,7 +115,7 @@ func (lb *loadBalancer) tenant(ctx context.Context, name string) (admin.TenantVi
 		return admin.TenantView{}, err
 	}
 	v := admin.TenantView{Name: string(f.Name()), State: f.Outcome.String(), ID: f.ID.Public(), Plan: lb.tenants.plans.PlanOf(&f.Facts)}
-	v.Sites = t.Tenants().Sites(&f)
+	v.Sites, v.TenantDetails = t.Tenants().Sites(&f), lb.orders.RowOf(&f).TenantDetails
 	record := t.OrdersOf(&f)
 	if record.IsPaused() {
 		v.Pause = order.ViewOrders(record.Decode(), lb.orders.held(ctx)[v.Name]).Pause

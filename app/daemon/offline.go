@@ -12,8 +12,10 @@ import (
 	"jetway/app/admin"
 	"jetway/app/config"
 	"jetway/app/migrate"
+	"jetway/app/order"
 	"jetway/internal/compat"
 	"jetway/internal/files"
+	"jetway/internal/store"
 	"jetway/tenant"
 )
 
@@ -51,9 +53,40 @@ func ExplainOffline(file string, q admin.ExplainRequest) (admin.Explanation, err
 	}
 	defer lb.tenants.current().close()
 	lb.members.SetStatic(cfg.AllStaticMembers())
+	if cfg.Tenants.Directory.Store {
+		if err := lb.readStore(cfg); err != nil {
+			return admin.Explanation{}, err
+		}
+	}
 	e, err := lb.explain(q)
 	e.SchemaVersion = admin.SchemaVersion
 	return e, err
+}
+
+// ReadStore returns the tenants and orders in the folder of a load balancer, whether or not that runs. They can only be read.
+func ReadStore(file string) (*order.Env, error) {
+	cfg, err := config.Load(file)
+	if err != nil {
+		return nil, err
+	}
+	lb, err := newOffline(cfg)
+	if err != nil {
+		return nil, err
+	}
+	lb.tenants.current().close()
+	return &lb.orders.Env, lb.readStore(cfg)
+}
+
+func (lb *loadBalancer) readStore(cfg *config.Config) error {
+	k := lb.orders
+	k.book.UseStore(cfg.Tenants.Directory.Store)
+	if cfg.StateDir != "" {
+		k.Store.Read(&store.Folder{Path: filepath.Join(cfg.StateDir, StoreFolder), WasUsed: migrate.IsRaised(cfg.StateDir), ReadOnly: true})
+	}
+	if problems := k.Store.Problems(); len(problems) > 0 {
+		return errors.New(problems[0])
+	}
+	return nil
 }
 
 // Refusals says why a Jetway with the configuration old would not reload next, although that is valid. next stands

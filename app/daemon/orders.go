@@ -20,7 +20,9 @@ import (
 	"jetway/internal/loop"
 	"jetway/internal/store"
 	"jetway/tenant"
+	"jetway/tenant/directory"
 	"jetway/tenant/orders"
+	"jetway/tenant/stored"
 )
 
 // StoreFolder has the files of the store. It is in state_dir.
@@ -60,7 +62,10 @@ func (lb *loadBalancer) newStore(cfg *config.Config) {
 	k.book.OnChange = k.onChange
 	k.book.Site.Store(new(cfg.Proxy.Site))
 	k.Name, k.Node, k.Log, k.State, k.Held = cfg.Name, lb.node, lb.log, k.state, k.held
-	k.HasTenantsFile = func() bool { return lb.tenants.current().list != nil }
+	k.Book, k.Stored = k.book, stored.New(k.Store, &lb.tenants.plans)
+	k.Stored.OwnDigit, lb.tenants.stored = k.OwnDigit, k.Stored
+	k.DirectoryConfig = func() *directory.Config { return &lb.tenants.current().cfg }
+	k.Renamed = k.followName
 	k.Add(order.Kinds()...)
 	lb.tenants.revoked.IsRevoked = k.IsRevoked()
 	k.Directory, lb.tenants.deletedAt = k, k.book.DeletedAt
@@ -154,6 +159,7 @@ func (k *orderKeeper) restore(dir string) {
 		k.folder = store.Folder{Path: filepath.Join(dir, StoreFolder), WasUsed: migrate.IsRaised(dir), ReadOnly: cfg.StateDir == ""}
 		disk = &k.folder
 	}
+	k.book.UseStore(cfg.Tenants.Directory.Store)
 	percent := debug.SetGCPercent(-1) // nearly all that it allocates stays, and the limit of memory still counts
 	k.Store.Load(disk)
 	debug.SetGCPercent(percent)
@@ -181,15 +187,16 @@ func (k *orderKeeper) runStore(ctx context.Context) error {
 	defer work.Wait()
 	defer stop()
 	work.Go(func() { k.Store.Run(running) })
-	for pause := reviewEvery; ctx.Err() == nil; {
+	for pause, seen := reviewEvery, uint64(0); ctx.Err() == nil; {
 		select {
 		case <-ctx.Done():
 			continue
 		case <-k.reviewNow:
 		case <-time.After(pause):
 		}
-		began := time.Now()
-		k.review(nil, k.lb.tenants.current().cache != nil)
+		began, u, changes := time.Now(), k.lb.tenants.current(), k.Stored.Renames()
+		k.review(nil, u.cache != nil || u.live != nil && changes != seen)
+		seen = changes
 		pause = max(reviewEvery, 50*time.Since(began)) // many tenants must not cost a core
 	}
 	<-k.usageEnded
@@ -228,6 +235,7 @@ func (k *orderKeeper) review(next *config.Config, hasChanged bool) {
 	}
 	if next != nil {
 		k.book.Site.Store(new(next.Proxy.Site))
+		k.book.UseStore(next.Tenants.Directory.Store)
 		modified := next.ModifiedAt
 		if info, err := os.Stat(next.File); err == nil && !tenants.DirectoryPlaces() && info.ModTime().Before(modified) { // a new tenant moves nobody
 			modified = info.ModTime()
@@ -237,11 +245,18 @@ func (k *orderKeeper) review(next *config.Config, hasChanged bool) {
 	if !k.Store.Waiting() {
 		k.book.CopyPutOff(k.idOf)
 	}
-	k.book.Review(orders.Directory{Tenants: tenants, At: at, HasChanged: hasChanged, WasRemoved: func(id tenant.ID) bool { return removed()[id] }})
+	k.book.Review(orders.Directory{Tenants: tenants, At: at, HasChanged: hasChanged, WasRemoved: func(id tenant.ID) bool {
+		return removed()[id] || k.DirectoryConfig().Store && k.Stored.WasDeleted(id)
+	}})
 	if hasChanged {
 		k.lb.usage.FollowTenants(tenants.EachID)
 		k.bridge.FollowTenants()
 	}
+}
+
+// followName lets the orders that have a name follow the directory at once.
+func (k *orderKeeper) followName(name string) {
+	k.book.Review(orders.Directory{Tenants: k.lb.router.Table().Tenants(), At: time.Now().UnixMilli(), HasChanged: true, Only: name})
 }
 
 // fileAge says how new the content of a file is.

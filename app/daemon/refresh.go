@@ -37,7 +37,7 @@ func (k *orderKeeper) refresh(ctx context.Context, name string, q *orders.Questi
 		if err := u.cache.Refresh(ctx, name); err != nil && (!q.Places || u.cfg.Columns.Domain != "") {
 			return fmt.Errorf("cannot query the directory: %w", err)
 		}
-		k.book.Review(orders.Directory{Tenants: k.lb.router.Table().Tenants(), At: time.Now().UnixMilli(), HasChanged: true, Only: name})
+		k.followName(name)
 		if id := k.idOf(name); id > 0 {
 			k.lb.usage.FollowTenants(func(visit func([]byte, tenant.ID)) { visit([]byte(name), id) })
 		}

@@ -67,6 +67,9 @@ func (lb *loadBalancer) localTenants(most int) admin.TenantsOverview {
 	if u.list != nil {
 		v.KnownTenants = u.list.Len()
 	}
+	if u.live != nil {
+		v.KnownTenants, v.DirectoryUp = u.live.Len(), u.live.Missing() == tenant.Unknown
+	}
 	if u.cache != nil {
 		s := u.cache.Status()
 		v.DirectoryUp, v.Incomplete, v.KnownTenants, v.UnknownNames = s.Up, s.Incomplete, s.Known, s.Unknown

@@ -15,6 +15,7 @@ import (
 	"jetway/balancer"
 	"jetway/tenant"
 	"jetway/tenant/directory"
+	"jetway/tenant/stored"
 )
 
 // oldDirectoryLifetime is how long a replaced directory stays open, because
@@ -30,7 +31,8 @@ type tenantComponent struct {
 	ownHosts  tenant.OwnHosts
 	revoked   *tenant.RevokedKeys
 	deletedAt tenant.DeletedAt
-	changed   chan struct{} // capacity 1: inUse is another one
+	stored    *stored.Directory // also while it is not in use
+	changed   chan struct{}     // capacity 1: inUse is another one
 
 	exchange   tenant.DirectoryExchange // with the peers; uses the cache of the directory in use
 	withPlaces tenant.DirectoryExchange // in its place, if the directory has domains or states
@@ -49,11 +51,12 @@ type tenantDirectory struct {
 	missing   map[string]tenant.ID // tenants that earlier files had, for their deletion
 	source    directory.Source     // nil: a file, or no directory
 	cache     *tenant.Cache        // in front of source
+	live      *tenant.Live         // tenants of the store
 
 	hostList  *tenant.HostList // own hosts of tenants, from the file; nil: there are none
 	hostCache *tenant.Cache    // the same from source
 
-	aliases tenant.Credentials // from source
+	aliases tenant.Credentials // from source, or live
 }
 
 func newTenants(log zerolog.Logger) *tenantComponent {
@@ -80,6 +83,10 @@ func (t *tenantComponent) prepare(cfg *config.Config) (*tenantDirectory, error) 
 	next.hostList = next.list.Hosts(now.hostList)
 	if next.list != nil {
 		next.follow(now)
+	} else if dir.Store {
+		next.live, next.aliases = t.stored.Live, t.stored.Credentials()
+	}
+	if next.list != nil || dir.Store {
 		return next, nil
 	}
 	if now.source != nil && reflect.DeepEqual(now.cfg, dir) {
@@ -115,7 +122,7 @@ func (t *tenantComponent) prepareChange(c *change) (commit, abort func(), err er
 	}
 	abort = func() { t.closeUnused(c.directory) }
 	if c.routing, err = t.routingConfig(c.next, c.directory); err == nil && !c.undoes {
-		err = cmp.Or(checkShrink(t.current(), c.directory), checkKeysShrink(c.old, c.next, t.current().list, c.directory.list), checkLeftKeys(c.old, c.next, t.current().list, c.directory.list, t.revoked))
+		err = cmp.Or(checkShrink(t.current(), c.directory), checkStoreSwitch(t.current(), c.directory), checkKeysShrink(c.old, c.next, t.current().list, c.directory.list), checkLeftKeys(c.old, c.next, t.current().list, c.directory.list, t.revoked))
 	}
 	if err == nil && c.careful {
 		err = checkLargeChange(c.old, c.next, t.current(), c.directory)
@@ -154,9 +161,35 @@ func checkShrink(now, next *tenantDirectory) error {
 	return nil
 }
 
+// checkStoreSwitch refuses a change to or from the store, if too many tenants have not come along.
+func checkStoreSwitch(now, next *tenantDirectory) error {
+	before, isKnown := now.directory().(tenant.Inspector)
+	after, advice := next.directory(), `run "jetway tenants export" first`
+	if next.cfg.Store {
+		advice = `run "jetway tenants import --store FILE" first`
+	}
+	if !isKnown || now.cfg.Store == next.cfg.Store || after == nil || next.cache != nil {
+		return nil
+	}
+	lost, all := 0, 0
+	before.Each(func(name []byte, _ tenant.Facts) bool {
+		if _, outcome := after.Lookup(name, 0); outcome != tenant.Known && outcome != tenant.Inactive {
+			lost++
+		}
+		all++
+		return true
+	})
+	if float64(lost) > next.cfg.MaxShrink*float64(all) {
+		return fmt.Errorf("the new tenant directory lacks %d of %d tenants, more than tenants.directory.max_shrink (%g%%) allows; %s", lost, all, next.cfg.MaxShrink*100, advice)
+	}
+	return nil
+}
+
 // hosts returns the directory of the own hosts of tenants; nil: there are none.
 func (u *tenantDirectory) hosts() tenant.Directory {
 	switch {
+	case u.live != nil:
+		return u.live
 	case u.hostList != nil:
 		return u.hostList
 	case u.hostCache != nil:
@@ -168,6 +201,8 @@ func (u *tenantDirectory) hosts() tenant.Directory {
 // directory returns the directory for requests; nil: there are no tenants.
 func (u *tenantDirectory) directory() tenant.Directory {
 	switch {
+	case u.live != nil:
+		return u.live
 	case u.list != nil:
 		return u.list
 	case u.cache != nil:

@@ -103,9 +103,12 @@ func deletions() Kind {
 }
 
 func deleteTenant(c *Call, in *struct {
-	Tenant string `path:"tenant"`
-	ID     int64  `query:"id" max:"4611686018427387903" doc:"the ID that it had; missing: the one that Jetway remembers"`
+	aTenant
+	ID int64 `query:"id" max:"4611686018427387903" doc:"its ID, so that a repeat never deletes a later tenant with the name; missing: the one that Jetway knows"`
 }) (*DeletedTenant, error) {
+	if c.usesStore() {
+		return c.deleteStored(&in.aTenant, tenant.ID(in.ID))
+	}
 	name := strings.ToLower(in.Tenant)
 	if err := CheckTenantName([]string{name}); err != nil {
 		return nil, err
@@ -149,26 +152,13 @@ func (c *Call) deleteMissing(name string, id tenant.ID) (*DeletedTenant, error) 
 	return v, nil
 }
 
-// deleteData ends all that Jetway has of a tenant whose ID never returns. When it returns, all that answer have done so. A
-// repeat only waits for them.
-func (c *Call) deleteData(name string, id tenant.ID) error {
-	if !c.dryRun {
-		c.Router.Table().Orders().Delete(orders.Deletion{Tenant: name, ID: id, IsFinal: true, By: c.By})
-		c.confirmDeletion(name, id.Public())
-	}
-	return nil
-}
-
-// deleteData is the same for a Tidy. It waits for nobody.
-func (e *Env) deleteData(name string, id tenant.ID) error {
-	e.Router.Table().Orders().Delete(orders.Deletion{Tenant: name, ID: id, IsFinal: true})
-	e.EndDeleted()
-	return nil
-}
-
 func (c *Call) confirmDeletion(name string, id int64) {
 	c.EndDeleted()
 	c.round = c.Table(endedKeys).Confirm(c, "")
+	c.auditDeletion(name, id)
+}
+
+func (c *Call) auditDeletion(name string, id int64) {
 	c.Audit().Str("tenant", name).Int64("tenant_id", id).Msg("operator deleted a tenant")
 }
 

@@ -29,16 +29,16 @@ func TestFinalDeletion(t *testing.T) {
 	for _, id := range []string{"7", "8"} {
 		e.Table(Moves).Take(store.Elsewhere, store.Record{Key: id, Version: later, Value: encode(balancer.Move{Tenant: "acme", From: "a", To: "b"})})
 	}
-	if err := (&Call{Context: t.Context(), Env: e}).deleteData("acme", 7); err != nil {
-		t.Fatal(err)
-	}
+	final := orders.Deletion{Tenant: "acme", ID: 7, IsFinal: true}
+	book.Delete(final)
+	e.EndDeleted()
 	at := book.DeletedAt(nil, 7)
 	if at == 0 || e.Table(Moves).Get("7").IsOn() || !e.Table(Moves).Get("8").IsOn() {
 		t.Errorf("deleted at %d, and the moves are %v", at, inEffect(e.Table(Moves)))
 	}
 	book.ForgetNames(time.Now().AddDate(0, 0, 8))
-	if err := e.deleteData("acme", 7); err != nil || book.DeletedAt(nil, 7) != at {
-		t.Errorf("a repeat has changed it: %v", err)
+	if book.Delete(final); book.DeletedAt(nil, 7) != at {
+		t.Error("a repeat has changed it")
 	}
 	if n := testing.AllocsPerRun(10, func() { book.DeletedAt(nil, 7) }); n != 0 {
 		t.Errorf("%v allocations", n)

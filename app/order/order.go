@@ -24,12 +24,14 @@ import (
 	"jetway/proxy/cache"
 	"jetway/proxy/trace"
 	"jetway/tenant"
+	"jetway/tenant/directory"
 	"jetway/tenant/orders"
+	"jetway/tenant/stored"
 )
 
 // Kinds returns all kinds of orders, in the order in which "jetway orders" shows them.
 func Kinds() []Kind {
-	return []Kind{overview(), maintenance(), releases(), drains(), weights(), sizes(), traces(), tenants(), moves(), revocations(), purges(),
+	return []Kind{overview(), maintenance(), releases(), drains(), weights(), sizes(), traces(), tenants(), signUps(), moves(), revocations(), purges(),
 		applies(), deletions(), tenantIDs(), idDigits(), webhooks(), balancers()}
 }
 
@@ -62,14 +64,18 @@ type Env struct {
 	Cache      *cache.Store
 	Webhooks   *webhook.Queue
 	Directory  Directory
+	Book       *orders.Book
+	Stored     *stored.Directory
 	Log        zerolog.Logger
 
 	// State says whether the process takes orders.
 	State func() State
 	// Held returns the held requests of this load balancer and its peers, by tenant.
 	Held func(context.Context) map[string]int
-	// HasTenantsFile reports whether the tenants come from a file.
-	HasTenantsFile func() bool
+	// DirectoryConfig says where the tenants are.
+	DirectoryConfig func() *directory.Config
+	// Renamed lets what is kept by name follow a stored tenant that had this name.
+	Renamed func(oldName string)
 	// HasEarlierPeer reports whether a peer without a store is connected.
 	HasEarlierPeer func() bool
 

@@ -99,7 +99,7 @@ func giveID(c *Call, in *struct {
 		return nil, conflict(err)
 	}
 	silence := err
-	if in.ID != 0 || c.ownDigit() < 0 {
+	if in.ID != 0 || c.OwnDigit() < 0 {
 		c.Note(silence.Error())
 	}
 	t.Update(false, func() (_ []store.Record, _ error) { // if it is not saved, the file still has the ID
@@ -131,7 +131,7 @@ func highestID(t *store.Table) (highest int64) {
 // idAlone returns an ID above all known ones that only this load balancer gives out.
 func (e *Env) idAlone(above int64) (int64, error) {
 	id, listed := e.freeID(max(above, highestID(e.Table(tenantIDKind)))), e.Store.Listed()
-	digit := e.ownDigit()
+	digit := e.OwnDigit()
 	switch {
 	case digit < 0 && !slices.ContainsFunc(listed, func(b store.Balancer) bool { return b.Node != e.Node && b.Folder != "" }):
 		return id, nil // no other one could know better
@@ -183,8 +183,8 @@ func TenantIDOffline(folder string, above int64) (int64, error) {
 	return e.idAlone(above)
 }
 
-// ownDigit returns the last digit of the IDs that this load balancer can give out alone; -1: it has none.
-func (e *Env) ownDigit() int64 {
+// OwnDigit returns the last digit of the IDs that this load balancer can give out alone; -1: it has none.
+func (e *Env) OwnDigit() int64 {
 	for digit := range int64(10) {
 		if r := e.Table(idDigitKind).Get(strconv.FormatInt(digit, 10)); r.Value == e.Node && r.IsDecided() {
 			return digit
@@ -197,7 +197,7 @@ func idDigits() Kind {
 	return Kind{
 		Records: func(*Env) store.Kind { return store.Kind{Name: idDigitKind, DecidesWithoutEarlier: true} },
 		Tidy: func(ctx context.Context, e *Env) {
-			if !e.HasTenantsFile() || e.ownDigit() >= 0 || e.HasEarlierPeer() {
+			if d := e.DirectoryConfig(); d.TenantsFile == "" && !d.Store || e.OwnDigit() >= 0 || e.HasEarlierPeer() {
 				return
 			}
 			all := e.Store.Standings()

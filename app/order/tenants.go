@@ -66,7 +66,13 @@ func tenants() Kind {
 		without
 		Force bool `query:"force" doc:"also if the load balancers would send the tenant to different domains, or a lost one may have finished its cutover"`
 	}) (*OrderResult, error) {
-		return giveOrder(c, "resume", orders.Order{Tenant: in.Tenant, Without: in.Without, Force: in.Force}, (*orders.Desk).Resume)
+		return giveOrder(c, "resume", orders.Order{Tenant: in.Tenant, Without: in.Without, Force: in.Force}, func(d *orders.Desk, ctx context.Context, o orders.Order) (orders.Result, error) {
+			result, err := d.Resume(ctx, o)
+			f := c.Router.Table().Tenants().Peek(o.Tenant)
+			now := StandingOf(&f.Facts, d.Book.Of(f.Name(), o.TenantID))
+			result.Notes = append(result.Notes, now.Obstacles(o.Tenant)...)
+			return result, err
+		})
 	})
 	endCutover := func(verb, summary string, do deskOrder) *Op {
 		return Post(path+verb, summary, func(c *Call, in *struct {
@@ -181,9 +187,14 @@ func setState(c *Call, in *struct {
 		return nil, err
 	}
 	return giveOrder(c, "state", orders.Order{Tenant: in.Tenant, Service: in.Service}, func(d *orders.Desk, ctx context.Context, o orders.Order) (orders.Result, error) {
+		before := ViewOrders(d.Book.Get(o.Tenant, o.TenantID), 0).States
 		result, err := d.SetState(ctx, o, s)
-		if f := c.Router.Table().Tenants().Peek(o.Tenant); f.State > s.State {
-			result.Notes = append(result.Notes, "the directory says "+f.State.String()+", which is stricter and so counts")
+		if slices.Equal(before, ViewOrders(d.Book.Get(o.Tenant, o.TenantID), 0).States) {
+			result.Notes = append(result.Notes, "nothing has changed, because the orders said so already")
+		}
+		f := c.Router.Table().Tenants().Peek(o.Tenant)
+		if now := StandingOf(&f.Facts, d.Book.Of(f.Name(), o.TenantID)); f.State > s.State || f.Inactive || s.State == tenant.Active && o.Service == "" {
+			result.Notes = append(result.Notes, now.Obstacles(o.Tenant)...)
 		}
 		return result, err
 	})

@@ -80,6 +80,19 @@ func ViewOrders(r *orders.Record, held int) TenantOrders {
 	return v
 }
 
+// Orders returns the states and the pause of the view, as far as StandingOf needs them.
+func (v *TenantOrders) Orders() orders.Orders {
+	r := &orders.Record{Tenant: v.Tenant, States: map[string]orders.State{}}
+	for i, s := range v.States {
+		state, _ := tenant.ParseState(s.State) // of a later release, it counts as active
+		r.States[s.Service] = orders.State{State: state, Number: int64(i + 1)}
+	}
+	if v.Pause != nil {
+		r.Pause = orders.Pause{Number: 1, ID: "pause", Phase: orders.Quiet}
+	}
+	return r.Encode()
+}
+
 // ViewCondition returns the state of a tenant in a service; nil: it is active.
 func ViewCondition(service string, c balancer.Condition) *StateView {
 	if c.State == tenant.Active {

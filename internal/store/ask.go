@@ -241,6 +241,18 @@ func (r Round) Unsaved() Round {
 	return next
 }
 
+// Earlier also counts those without a store as silent, for a kind that they do not know.
+func (r Round) Earlier() Round {
+	r.Silent = slices.Clone(r.Silent)
+	for _, a := range r.Answers {
+		if a.IsEarlier {
+			a.Problem = ErrEarlier.Error()
+			r.Silent = append(r.Silent, a)
+		}
+	}
+	return r
+}
+
 // WithoutEarlier takes those out of Silent that had no store when they were last seen.
 func (s *Store) WithoutEarlier(r Round) Round {
 	r.Silent = slices.DeleteFunc(slices.Clone(r.Silent), func(a Answer) bool {

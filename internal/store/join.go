@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 )
 
@@ -28,11 +29,11 @@ const folderKey = "self"
 // joining says how far a process has got with rule 8.
 type joining struct {
 	folder       string
-	isNew        bool      // its namesakes are still to be replaced
-	began        time.Time // to wait for answers
-	listing      int       // how often it has found that it is not listed
-	joined       bool      // it has been listed ever since it had all records
-	caughtUp     bool      // in this run, and since the last listing, it has had all records
+	isNew        bool        // its namesakes are still to be replaced
+	began        time.Time   // to wait for answers
+	listing      int         // how often it has found that it is not listed
+	joined       atomic.Bool // it has been listed ever since it had all records; Joined reads it without the lock
+	caughtUp     bool        // in this run, and since the last listing, it has had all records
 	reachedAll   bool
 	hasPeers     bool
 	copiesPeer   bool // one that has joined is giving its records
@@ -52,8 +53,8 @@ func (s *Store) begin(whole bool) {
 	b, isKnown := s.Balancer(s.node)
 	s.mu.Lock()
 	s.folder, s.isNew, s.began = f.ID, !f.Joined, time.Now()
-	s.joined = f.Joined && (!isKnown || b.End == 0)
-	s.caughtUp = s.opts.Continues && s.joined
+	s.joined.Store(f.Joined && (!isKnown || b.End == 0))
+	s.caughtUp = s.opts.Continues && s.Joined()
 	s.mu.Unlock()
 	s.waiting.Store(s.opts.HasOthers && !s.opts.Continues)
 }
@@ -62,15 +63,12 @@ func (s *Store) begin(whole bool) {
 func (s *Store) Accept() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.joined, s.isNew = true, false
+	s.joined.Store(true)
+	s.isNew = false
 }
 
 // Joined reports whether the load balancer has had all records once, and has been listed since.
-func (s *Store) Joined() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.joined
-}
+func (s *Store) Joined() bool { return s.joined.Load() }
 
 // Waiting reports whether requests must wait, because the others are about to give this process orders that it lacks.
 func (s *Store) Waiting() bool { return s.waiting.Load() }
@@ -86,12 +84,13 @@ func (s *Store) HasAllOf(p Path) bool {
 // noteCopyLocked notes that we have all records of a process, and that it has our entry.
 func (s *Store) noteCopyLocked(c Contact, a Answer) {
 	if c.Path == Process {
-		s.joined = s.joined || a.Joined
-		s.caughtUp = s.joined
+		s.joined.Store(s.Joined() || a.Joined)
+		s.caughtUp = s.Joined()
 		return
 	}
 	if a.Joined && s.list.Get(s.node).IsOn() && (c.Path == Peer || !s.lacksPeerLocked()) {
-		s.caughtUp, s.joined = true, s.joined || a.Unsaved == ""
+		s.caughtUp = true
+		s.joined.Store(s.Joined() || a.Unsaved == "")
 	}
 }
 
@@ -114,8 +113,8 @@ func (s *Store) keepListed(contacts []Contact) {
 		s.began = time.Now()
 	}
 	waiting := s.decideLocked(contacts, listed)
-	state, _ := json.Marshal(folderState{s.folder, s.node, s.joined}) // it has only plain values
-	joined, isNew := s.joined, s.isNew
+	state, _ := json.Marshal(folderState{s.folder, s.node, s.Joined()}) // it has only plain values
+	joined, isNew := s.Joined(), s.isNew
 	s.isNew = isNew && !joined
 	s.mu.Unlock()
 	if joined {
@@ -141,7 +140,8 @@ func (s *Store) listSelf() {
 		want.Since = s.opts.Now().UnixMilli()
 	}
 	if isKnown && old.End != 0 { // orders have passed it over since
-		s.joined, s.caughtUp = false, false
+		s.caughtUp = false
+		s.joined.Store(false)
 		for _, l := range s.links {
 			l.inStep = false
 		}
@@ -182,14 +182,15 @@ func (s *Store) decideLocked(contacts []Contact, listed []Balancer) (waiting boo
 	age := time.Since(s.began)
 	// A list of addresses without our own can be one-sided, so others get the time to call us.
 	if s.whyNotJoined == "" && (!s.opts.HasOthers || listsSelf || age >= startWait) && s.list.Get(s.node).IsOn() {
-		s.joined, s.caughtUp = true, true
+		s.caughtUp = true
+		s.joined.Store(true)
 	}
 	switch {
 	case s.caughtUp || !s.opts.HasOthers:
 		return false
-	case isCopying && (!s.joined || s.Waiting()):
+	case isCopying && (!s.Joined() || s.Waiting()):
 		return true
-	case s.joined || allDown:
+	case s.Joined() || allDown:
 		return s.Waiting() && age < startWait
 	}
 	return s.Waiting() && age < joinWait

@@ -179,13 +179,7 @@ func (r Record) IsDecided() bool { return r.Step >= sealed }
 // record, at most one succeeds, on whichever load balancer. After a *SilentError, the change may count or not.
 func (t *Table) Decide(ctx context.Context, key, by string, choose func(old Record) (string, error)) error {
 	askAll := func() error {
-		r := t.store.Ask(ctx, Question{Reach: t.Reach}).Unsaved()
-		for _, a := range r.Answers {
-			if a.IsEarlier {
-				a.Problem = ErrEarlier.Error()
-				r.Silent = append(r.Silent, a)
-			}
-		}
+		r := t.store.Ask(ctx, Question{Reach: t.Reach}).Unsaved().Earlier()
 		if t.DecidesWithoutEarlier {
 			r = t.store.WithoutEarlier(r)
 		}

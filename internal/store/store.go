@@ -32,6 +32,8 @@
 //     itself. Any other end of an entry means that what only this load balancer knew may be lost.
 //  10. What must be unique is decided (Decide): ask all, write the next number, and ask all again. If the record still
 //     stands, raise its step, so that it outranks the failed attempt of a peer that is away.
+//  11. What must go on without a peer, but must not cross another order, holds its keys at all that answer (hold.go). So
+//     only a partition can make two such orders conflict, and their kind must say which one counts then.
 package store
 
 import (
@@ -84,6 +86,7 @@ type Store struct {
 	wake     chan struct{}
 	waiting  atomic.Bool
 	leaving  atomic.Bool
+	holds    holds
 	isRobbed atomic.Bool // files are gone, and cannot be written again
 
 	writing sync.Mutex // one change or save at a time; guards disk and failed; locked before mu
@@ -118,6 +121,7 @@ func New(o Options) *Store {
 	s.Handle(topicCheck, s.answerCheck)
 	s.Handle(topicSettled, s.answerSettled)
 	s.Handle(topicConfigured, s.answerConfigured)
+	s.Handle(topicHeld, s.answerHeld)
 	s.Handle(topicInherit, s.inherit)
 	return s
 }
@@ -132,6 +136,13 @@ func (s *Store) Load(d Disk) {
 		})
 	}
 	s.begin(whole)
+}
+
+// Read is Load for a Store that never runs, and counts the records of the disk as all.
+func (s *Store) Read(d Disk) {
+	s.Load(d)
+	s.Accept()
+	s.waiting.Store(false)
 }
 
 // How often Run looks for work.
@@ -176,7 +187,7 @@ func (s *Store) Problems() (lines []string) {
 	if s.isRobbed.Load() {
 		lines = append(lines, "files of the store were removed, and Jetway cannot write them again; do not restart it until this is mended")
 	}
-	if !s.joined && !s.Waiting() && s.whyNotJoined != "" {
+	if !s.Joined() && !s.Waiting() && s.whyNotJoined != "" {
 		lines = append(lines, "this load balancer may lack orders, because it has not reached one that has them: "+s.whyNotJoined)
 	}
 	return lines

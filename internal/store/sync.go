@@ -228,7 +228,7 @@ func (s *Store) sign(m *message) {
 	m.Node, m.Name, m.Run = s.node, s.opts.Self().Name, s.run
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	m.Joined, m.Lacks = s.joined, !s.joined && !s.reachedAll
+	m.Joined, m.Lacks = s.Joined(), !s.Joined() && !s.reachedAll
 }
 
 // visit returns when another process has all changes so far and has answered a question, and we have all changes that it

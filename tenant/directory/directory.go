@@ -16,9 +16,11 @@ import (
 	"jetway/tenant"
 )
 
-// Config says where tenants are stored. At most one of TenantsFile, SQL and HTTP
+// Config says where tenants are stored. At most one of Store, TenantsFile, SQL and HTTP
 // may be set; if none is, there are no tenants.
 type Config struct {
+	// true: Jetway keeps the tenants itself, on all load balancers, and its [API](signup.md) and commands change them
+	Store bool `key:"store,optional"`
 	// a table (.csv, .tsv, .txt) with the columns name, id, active, plan and hosts, or a .yaml file with a list of sections
 	// with these keys; only name is required, and id if ranges place the tenants
 	TenantsFile string         `key:"file,optional" is:"file" check:"tenants"` // read by package config
@@ -143,6 +145,8 @@ func parseTarget(host, name, target string) (tenant.OwnHost, error) {
 // Kind returns the kind of directory as one word.
 func (c *Config) Kind() string {
 	switch {
+	case c.Store:
+		return "store"
 	case c.TenantsFile != "":
 		return "file"
 	case c.SQL != nil:

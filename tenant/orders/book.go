@@ -23,8 +23,9 @@ type Book struct {
 	// Site is the name of this site, for questions; nil: there are none.
 	Site atomic.Pointer[string]
 
-	tagTable *store.Table
-	ownTags  atomic.Pointer[[]string] // see tags
+	tagTable  *store.Table
+	ownTags   atomic.Pointer[[]string] // see tags
+	usesStore atomic.Bool
 	// formerNames has for a name the orders that tenants took along when they gave it up. Other sites and earlier releases
 	// can still have them under that name. It also has the keys of other sites' records whose tenant was gone there and here.
 	formerNames *store.Table
@@ -147,6 +148,7 @@ func (b *Book) each(name []byte, id tenant.ID, f func(key string, o Orders)) {
 		case b.isForeign(r.Key):
 			hasForeign = true
 		case id > 0 && is.ID == id && len(tags) > 1: // see below
+		case id > 0 && is.ID > 0 && is.ID != id && b.usesStore.Load():
 		case is.countsForName(id) && !b.isRenamedHere(is.ID, name, id):
 			hasID, hasOwn = hasID || is.ID == id, hasOwn || strings.HasPrefix(r.Key, keyOfID)
 			f(r.Key, Orders(r.Value))
@@ -268,6 +270,13 @@ func (b *Book) Merge(idOf func(name string) tenant.ID, records ...*Record) {
 			b.table.Take(store.Elsewhere, b.writes(r.Tenant, id, r, false)...)
 		}
 	}
+}
+
+// PutState gives a tenant a state in all services, here alone. The caller lets the store confirm this.
+func (b *Book) PutState(name string, id tenant.ID, state tenant.State, by string) {
+	now := b.Get(name, id)
+	next := &Record{States: map[string]State{"": {State: state, Number: b.nextNumber(now), By: by}}, ChangedAt: max(time.Now().UnixMilli(), now.ChangedAt)}
+	b.table.Take(store.Here, b.writes(name, id, next, false)...)
 }
 
 // nextNumber returns the number for a new order.

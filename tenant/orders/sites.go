@@ -18,11 +18,26 @@ import (
 // The key of a record has a random tag beside the ID, which says in whose directory that ID counts. Only peers share their
 // tags. The name of the site would not do: it can change, and two installations without one can become sites.
 
+// storeTag is that of all sites whose tenants are in the store, because these have the same IDs.
+const storeTag = "0"
+
+// UseStore says whether the tenants are in the store. There an ID is certain, so no order counts by a name alone.
+func (b *Book) UseStore(uses bool) {
+	if b.usesStore.Swap(uses) != uses {
+		b.useTags(store.Record{}, store.Record{}, store.Here)
+	}
+}
+
 // tags returns those of this site, sorted. There are several only if peers made their first records apart.
 func (b *Book) tags() []string { return *b.ownTags.Load() }
 
 func (b *Book) useTags(_, _ store.Record, _ store.Origin) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
 	var tags []string
+	if b.usesStore.Load() {
+		tags = append(tags, storeTag)
+	}
 	for r := range b.tagTable.All() {
 		if r.IsOn() {
 			tags = append(tags, r.Key)

@@ -1,0 +1,268 @@
+package cli
+
+import (
+	"cmp"
+	"encoding/csv"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"jetway/app/config"
+	"jetway/app/daemon"
+	"jetway/app/order"
+	"jetway/internal/files"
+	"jetway/internal/sheet"
+	"jetway/internal/text"
+	"jetway/tenant"
+)
+
+// This file takes tenants from a file to the store, and back.
+
+// issuerIDsColumn is in an export, beside tenant.WrittenColumns.
+const issuerIDsColumn = "issuer_ids"
+
+func tenantsExport() *cobra.Command {
+	c := &cobra.Command{Use: "export FILE", Short: "Write the tenants of the store to a file",
+		Long: `Writes all tenants of the store to a .csv file, with their states, hosts and
+settings. The hashes of their API keys go to api-keys.csv in the same folder.
+"jetway tenants import" reads both again. Jetway need not run for this.`,
+		Example: "  jetway tenants export tenants.csv"}
+	cl := clientFlags(c)
+	c.Args = func(_ *cobra.Command, args []string) error {
+		if len(args) != 1 || !strings.EqualFold(filepath.Ext(args[0]), ".csv") || filepath.Base(args[0]) == config.DefaultKeysFile {
+			return errors.New("expected one file, such as tenants.csv")
+		}
+		return nil
+	}
+	c.RunE = func(c *cobra.Command, args []string) error {
+		cl.progress = startProgress(c.ErrOrStderr(), "reading the tenants")
+		defer cl.progress.end()
+		x := newExport()
+		if err := eachPageOfStore(c, cl, x.add); err != nil {
+			return err
+		}
+		if x.count == 0 && !usesStore(cl.file) && cl.address == "" { // it must not empty the file that is in use
+			return fmt.Errorf("the store has no tenants, because %s has another directory; see \"jetway tenants list\"", cl.file)
+		}
+		x.tenants.Flush()
+		x.keys.Flush()
+		keys := filepath.Join(filepath.Dir(args[0]), config.DefaultKeysFile)
+		if _, err := os.Stat(keys); err == nil || x.keyCount > 0 { // an older one would bring revoked keys back
+			if err := files.ReplaceText(keys, 0o640, time.Time{}, x.keysText.String()); err != nil {
+				return err
+			}
+			defer fmt.Fprintf(c.OutOrStdout(), "%d keys are in %s\n", x.keyCount, keys)
+		}
+		if err := files.ReplaceText(args[0], 0o640, time.Time{}, x.tenantsText.String()+x.removed.String()); err != nil {
+			return err
+		}
+		fmt.Fprintf(c.OutOrStdout(), "%d tenants are in %s\n", x.count, args[0])
+		return nil
+	}
+	return c
+}
+
+func eachPageOfStore(c *cobra.Command, cl *client, take func(*order.StoredTenants)) error {
+	if cl.address != "" || cl.isRunning(c) {
+		return cl.eachStoredPage(c.Context(), take)
+	}
+	e, err := daemon.ReadStore(cl.file)
+	for page := (&order.StoredTenants{}); err == nil; {
+		page = e.ExportTenants(tenant.ID(page.Next))
+		if take(page); page.Next == 0 {
+			break
+		}
+	}
+	return err
+}
+
+// export is the text of both files.
+type export struct {
+	tenantsText, removed, keysText strings.Builder
+	tenants, keys                  *csv.Writer
+	count, keyCount                int
+}
+
+func newExport() *export {
+	x, columns := &export{}, tenant.WrittenColumns()
+	x.tenants, x.keys = csv.NewWriter(&x.tenantsText), csv.NewWriter(&x.keysText)
+	x.tenants.Write([]string{"name", "id", "active", "plan", "hosts", columns.Domain, columns.State, "settings", issuerIDsColumn})
+	x.keysText.WriteString(tenant.EmptyKeysFile)
+	return x
+}
+
+func valueOf[T any](p *T) T { return *cmp.Or(p, new(T)) }
+
+func (x *export) add(page *order.StoredTenants) {
+	for _, t := range page.Tenants {
+		x.count++
+		x.tenants.Write([]string{t.Name, strconv.FormatInt(t.ID, 10), strconv.FormatBool(t.Active), sheet.Harmless(t.Plan), cellOfHosts(valueOf(t.Hosts)),
+			sheet.Harmless(valueOf(t.Domain)), valueOf(t.State).String(), valueOf(t.Settings), strings.Join(valueOf(t.IssuerIDs), " ")})
+		for _, k := range t.Keys {
+			x.keyCount++
+			x.keys.Write([]string{t.Name, k.Hash, k.Name, k.Created})
+		}
+	}
+	for _, id := range page.Deleted {
+		fmt.Fprintf(&x.removed, "#removed deleted-%d,%[1]d\n", id)
+	}
+}
+
+// importToStore checks all tenants of a file at the load balancer, and then sends them, in parts.
+func importToStore(a *apiCall, args []string) error {
+	a.progress.set("reading " + args[0])
+	all, removed, err := readWholeTenants(a, args[0])
+	if err != nil {
+		return err
+	}
+	var sum order.Imported
+	for _, isDry := range []bool{true, false} {
+		sum = order.Imported{}
+		for done := 0; done == 0 || done < max(len(all), len(removed)); done += order.ImportBatch {
+			a.progress.set(fmt.Sprintf("%s tenants: %d of %d", map[bool]string{true: "checking", false: "importing"}[isDry], min(done, len(all)), len(all)))
+			var v order.Imported
+			if err := a.importPart(&v, part(all, done), part(removed, done), isDry); err != nil && (isDry || done == 0) {
+				return fmt.Errorf("%s: %w; nothing is imported", args[0], err)
+			} else if err != nil {
+				return fmt.Errorf("%s: %w; the first %d tenants are imported, and you can repeat the command", args[0], err, min(done, len(all)))
+			}
+			sum.Added, sum.Changed, sum.Head = sum.Added+v.Added, sum.Changed+v.Changed, v.Head // who has the last part has all
+		}
+	}
+	if a.output == outputJSON {
+		return printJSON(a.OutOrStdout(), sum)
+	}
+	fmt.Fprintf(a.OutOrStdout(), "%d tenants imported: %d new, %d changed\n", len(all), sum.Added, sum.Changed)
+	printNotes(a.OutOrStdout(), sum.Notes)
+	return nil
+}
+
+func part[T any](list []T, from int) []T {
+	return list[min(from, len(list)):min(from+order.ImportBatch, len(list))]
+}
+
+func (a *apiCall) importPart(into *order.Imported, tenants []order.WholeTenant, removed []int64, isDry bool) error {
+	body := struct {
+		Tenants []order.WholeTenant `json:"tenants,omitempty"`
+		Deleted []int64             `json:"deleted_ids,omitempty"`
+		IsDry   bool                `json:"dry_run"`
+	}{tenants, removed, isDry}
+	for {
+		status, text, err := a.request(a.Context(), http.MethodPost, "/api/v1/stored-tenants", body)
+		switch {
+		case err != nil:
+			return err
+		case status == http.StatusOK:
+			return json.Unmarshal(text, into)
+		case status == http.StatusRequestEntityTooLarge && len(tenants) > 1:
+			var first order.Imported
+			err := a.importPart(&first, tenants[:len(tenants)/2], removed, isDry)
+			if err == nil {
+				err = a.importPart(into, tenants[len(tenants)/2:], nil, isDry)
+			}
+			into.Added, into.Changed = into.Added+first.Added, into.Changed+first.Changed
+			return err
+		case status != http.StatusTooManyRequests || !sleep(a.Context(), time.Second/4):
+			return a.responseError(status, text)
+		}
+	}
+}
+
+// readWholeTenants reads a tenants file, and the keys file that belongs to it. Those without an ID come last, so that they
+// get none that another has.
+func readWholeTenants(a *apiCall, path string) (all []order.WholeTenant, removed []int64, err error) {
+	section := &config.Tenants{}
+	cfg, _ := config.Outline(a.file) // on another machine there can be none
+	if cfg != nil {
+		section = &cfg.Tenants
+	}
+	dir := &section.Directory
+	keysFile := filepath.Join(filepath.Dir(path), config.DefaultKeysFile)
+	if sameFile(dir.TenantsFile, path) {
+		keysFile = cmp.Or(dir.KeysFile, keysFile)
+	} else {
+		dir.Columns, dir.IssuerIDColumn = *tenant.WrittenColumns(), issuerIDsColumn
+		dir.Columns.Ignored = []string{issuerIDsColumn}
+	}
+	dir.Columns.IDColumnOptional, dir.Columns.IDCellOptional = true, true
+	f, err := section.LoadFile(path, nil)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, w := range f.Warnings {
+		fmt.Fprintf(a.progress, "%s (warning)\n", w)
+	}
+	issuerIDs, err := readIssuerIDs(path, dir.IssuerIDColumn)
+	if err != nil {
+		return nil, nil, err
+	}
+	keys, err := readKeysByTenant(keysFile)
+	if err != nil {
+		return nil, nil, err
+	}
+	owners := f.List.Hosts(nil)
+	for i := range f.Entries {
+		e := &f.Entries[i]
+		name := strings.ToLower(e.Name)
+		t := order.WholeTenant{Name: name, ID: int64(e.ID), Active: !e.Inactive, Plan: e.Plan, Keys: keys[name]}
+		if delete(keys, name); f.HasHosts { // of two that list a host, the first has it
+			t.Hosts = new(slices.DeleteFunc(hostsOfCell(e.Hosts), func(h order.Host) bool { return owners.Find(strings.ToLower(h.Host)).Tenant != name }))
+		}
+		if f.HasDomains {
+			t.Domain = &e.Domain
+		}
+		if f.HasStates {
+			t.State = &e.State
+		}
+		if issuerIDs != nil {
+			t.IssuerIDs = new(append([]string{}, issuerIDs[name]...))
+		}
+		all = append(all, t)
+	}
+	if len(keys) > 0 {
+		fmt.Fprintf(a.progress, "%s: the keys of %d tenants that are not in %s are left out (warning)\n", keysFile, len(keys), path)
+	}
+	slices.SortStableFunc(all, func(a, b order.WholeTenant) int { return cmp.Compare(min(b.ID, 1), min(a.ID, 1)) })
+	return all, f.List.RemovedIDs(), nil
+}
+
+// readIssuerIDs returns those of each tenant; nil: the file has no such column.
+func readIssuerIDs(path, column string) (map[string][]string, error) {
+	if column == "" || !config.IsTable(path) {
+		return nil, nil
+	}
+	saved, err := text.ReadSaved(path, config.TenantsFileSizeMax)
+	content, _, wrong := text.Decode(saved)
+	var all map[string][]string
+	if err = cmp.Or(err, wrong); err == nil {
+		all, err = tenant.IssuerIDsByTenant(content, column)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("cannot read tenants file %q: %w", path, err)
+	}
+	return all, nil
+}
+
+func readKeysByTenant(path string) (map[string][]order.APIKey, error) {
+	f, _, err := readKeysFile(path)
+	if err == nil {
+		_, err = f.Text() // it finds a key that is there twice
+	}
+	if err != nil {
+		return nil, err
+	}
+	all := map[string][]order.APIKey{}
+	for _, k := range f.Keys {
+		all[k.Tenant] = append(all[k.Tenant], order.APIKey{Hash: k.Hash.String(), Name: k.Name, Created: k.Created})
+	}
+	return all, nil
+}

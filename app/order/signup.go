@@ -1,0 +1,293 @@
+package order
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"jetway/app/webhook"
+	"jetway/internal/store"
+	"jetway/tenant"
+	"jetway/tenant/orders"
+	"jetway/tenant/stored"
+)
+
+// This file creates, changes and deletes the tenants that are in the store. Package stored keeps their records.
+
+func signUps() Kind {
+	const one = "/tenants/{tenant}"
+	return Kind{
+		Ops: []*Op{
+			Post("/tenants", "create a tenant; 409 if its name, ID or a host is taken", createTenant).ForTenants().Creates(),
+			Patch(one, "change or rename a tenant; missing fields stay as they are", changeTenant).ForTenants(),
+			Put(one+"/hosts/{host}", "give a tenant a host of its own", putHost).ForTenants().Creates(),
+			Delete(one+"/hosts/{host}", "take a host from a tenant", deleteHost).ForTenants(),
+			Get(one+"/keys", "the API keys of a tenant, without their secrets", listKeys).ForTenants(),
+			Post(one+"/keys", "make an API key for a tenant; only this response has its secret", addKey).ForTenants().Creates(),
+			Delete(one+"/keys/{sha256}", "revoke an API key of a tenant", deleteKey).ForTenants(),
+			Get("/stored-tenants", "all that the store has of its tenants, for an export", exportTenants),
+			Post("/stored-tenants", "add or replace many tenants in the store, also while another directory is in use", importTenants).WithBodyMax(16 << 20),
+		},
+		Warnings: func(e *Env) (lines []string) {
+			all := e.Stored.Conflicts()
+			for _, c := range all[:min(len(all), 10)] {
+				lines = append(lines, ConflictText(c))
+			}
+			if len(all) > 10 {
+				lines = append(lines, fmt.Sprintf("%d more tenants have lost something in this way; GET /api/v1/tenants?conflicts=1 lists them", len(all)-10))
+			}
+			return lines
+		},
+		Tidy: func(ctx context.Context, e *Env) {
+			e.Stored.SettleConflicts(ctx)
+			e.announceConflicts()
+			if e.usesStore() { // otherwise the ID would be that of another directory
+				e.finishDeletions("")
+			}
+		},
+	}
+}
+
+// ConflictText says what has happened, and what ends the warning.
+func ConflictText(c stored.Conflict) string {
+	const cause = "two load balancers that could not reach each other have both given out the "
+	name := word(c.Tenant)
+	if c.Kind == "id" {
+		return fmt.Sprintf(cause+"ID %s, so tenant %s does not exist; add it with another ID, or run \"jetway tenants remove %[2]s\"", c.Value, name)
+	}
+	return fmt.Sprintf(cause+"%s %s; tenant %s has lost it, and keeps all else; any change of this tenant ends the warning", c.Kind, c.Value, name)
+}
+
+func (e *Env) announceConflicts() {
+	if !e.Webhooks.Wants(webhook.TenantConflict) {
+		return
+	}
+	for _, c := range e.Stored.Conflicts() {
+		if !c.Since.IsZero() {
+			e.Announce(webhook.Event{Type: webhook.TenantConflict, Fact: c.Kind + " " + c.Value, Tenant: c.Tenant, TenantID: c.ID, Time: c.Since,
+				Data: webhook.Fields(map[string]string{"kind": c.Kind, "value": c.Value})})
+		}
+	}
+}
+
+// usesStore reports whether the tenants are in the store.
+func (e *Env) usesStore() bool { return e.DirectoryConfig().Store }
+
+// requireStore returns the way to make a change, if Jetway cannot make it. command is the way with a file.
+func (e *Env) requireStore(command string) error {
+	const or = `or let Jetway keep the tenants, with "directory: {store: true}"`
+	switch d := e.DirectoryConfig(); {
+	case d.Store:
+		return nil
+	case d.TenantsFile != "":
+		return conflict(fmt.Errorf(`the tenants are in the file %s, which the API does not change; run "jetway tenants %s" on its machine, %s`, d.TenantsFile, command, or))
+	case d.Kind() == "none":
+		return conflict(errors.New(`there is no tenant directory; expected "tenants: {directory: {store: true}}" in the configuration`))
+	default:
+		return conflict(fmt.Errorf(`the tenants are in your directory (%s), which Jetway only reads; change them there and call POST /api/v1/tenants/NAME/refresh, %s`, d.Kind(), or))
+	}
+}
+
+// changeStored changes stored tenants. then is that of stored.Change.
+func (c *Call) changeStored(edit func(*stored.Draft) error, then func()) (err error) {
+	c.round, err = c.Stored.Change(c, stored.Change{By: c.By, DryRun: c.dryRun, Then: then, Edit: func(w *stored.Draft) error {
+		if c.State() == Upgrading { // both processes would give out the same IDs
+			return busy("Jetway is being upgraded;")
+		}
+		return edit(w)
+	}})
+	_, isSilent := errors.AsType[*store.SilentError](err)
+	switch taken, isTaken := errors.AsType[*stored.TakenError](err); {
+	case isTaken:
+		return conflict(&FieldError{fieldOfClaim(taken.Kind), err})
+	case errors.Is(err, store.ErrHeld):
+		return busy(err.Error())
+	case errors.Is(err, stored.ErrNotJoined):
+		return &Refusal{http.StatusServiceUnavailable, fmt.Errorf(`%w; start them, or take them out of standby.peers and run "jetway peers forget" for those that "jetway peers" still lists`, err)}
+	case isSilent:
+		return &Refusal{http.StatusServiceUnavailable, fmt.Errorf("%w; try again later, or choose the ID yourself", err)}
+	}
+	return err
+}
+
+func fieldOfClaim(kind string) string {
+	return cmp.Or(map[string]string{"host": "hosts", "issuer_id": "issuer_ids", "key": "sha256"}[kind], kind)
+}
+
+// aTenant is the input of a route for one stored tenant.
+type aTenant struct {
+	Tenant  string `path:"tenant"`
+	IfMatch string `header:"If-Match" doc:"the ETag of the tenant; 412 if it has changed since"`
+}
+
+// in returns the tenant from a draft, if it is as the caller expects.
+func (in *aTenant) in(c *Call, w *stored.Draft) (*stored.Tenant, error) {
+	name, _ := tenant.CleanName(in.Tenant)
+	t := w.Named(name)
+	if !t.Exists() {
+		return nil, c.noTenant(in.Tenant)
+	}
+	isMatch := func(tag string) bool {
+		tag = strings.Trim(strings.TrimPrefix(strings.TrimSpace(tag), "W/"), `"`) // a proxy that compresses makes it weak
+		return tag == "*" || tag == c.versionOf(t)
+	}
+	if in.IfMatch != "" && !slices.ContainsFunc(strings.Split(in.IfMatch, ","), isMatch) {
+		return nil, &Refusal{http.StatusPreconditionFailed, fmt.Errorf("tenant %s has changed since it had this ETag; read it again", t.Name)}
+	}
+	return t, nil
+}
+
+// changeOne changes a tenant that exists, and returns it as it is afterwards.
+func (c *Call) changeOne(in *aTenant, edit func(*stored.Tenant) error, then func(*stored.Tenant)) (t *stored.Tenant, err error) {
+	err = c.changeStored(func(w *stored.Draft) (err error) {
+		if t, err = in.in(c, w); err != nil {
+			return err
+		}
+		t.AnswerConflicts()
+		return edit(t)
+	}, func() {
+		if then != nil {
+			then(t)
+		}
+	})
+	return t, err
+}
+
+func createTenant(c *Call, in *struct {
+	Name string `query:"name" doc:"letters, digits, dots, hyphens and underscores"`
+	ID   int64  `query:"id" min:"1" max:"4611686018427387903" doc:"missing: one that no tenant has had"`
+	tenantFields
+	Call string `header:"Idempotency-Key" doc:"any text that is new for each sign-up; a repeat with it, or with the same id, returns the tenant in place of 409"`
+	DryRun
+}) (*TenantResult, error) {
+	if err := c.requireStore("add"); err != nil {
+		return nil, err
+	}
+	name, err := c.newName(in.Name)
+	if err != nil {
+		return nil, err
+	}
+	var t *stored.Tenant
+	isRepeat := false
+	err = c.changeStored(func(w *stored.Draft) (err error) {
+		t = w.Named(name)
+		if isRepeat = t.Exists() && (t.ID == tenant.ID(in.ID) || in.ID == 0 && t.IsFromCall(in.Call)); isRepeat {
+			return nil
+		}
+		if t, err = w.Create(name, tenant.ID(in.ID), in.Call); err != nil {
+			return err
+		}
+		return in.apply(c, t)
+	}, func() {
+		if !isRepeat || c.Book.Of([]byte(name), t.ID) == "" { // the first call can have ended before this
+			in.applyState(c, t)
+		}
+	})
+	switch {
+	case err != nil:
+		return nil, err
+	case isRepeat:
+		c.Note("the tenant exists already, and nothing has changed")
+	case !c.dryRun && !c.Stored.WithID(t.ID).IsSame(t):
+		return nil, conflict(&FieldError{"id", fmt.Errorf("another load balancer has given the ID %d to another tenant at the same time", t.ID)})
+	default:
+		if !c.dryRun {
+			c.Status = http.StatusCreated
+			c.SetHeader("Location", "/api/v1/tenants/"+name)
+		}
+		c.Audit().Str("tenant", name).Int64("tenant_id", int64(t.ID)).Msg("operator created a tenant")
+	}
+	return c.result(t), nil
+}
+
+func changeTenant(c *Call, in *struct {
+	aTenant
+	Name *string `query:"name" doc:"its new name; it keeps its ID, orders, keys, hosts and quota"`
+	tenantFields
+	DryRun
+}) (*TenantResult, error) {
+	if err := c.requireStore("set"); err != nil {
+		return nil, err
+	}
+	oldName, _ := tenant.CleanName(in.Tenant)
+	name := oldName
+	if in.Name != nil && !strings.EqualFold(*in.Name, oldName) {
+		var err error
+		if name, err = c.newName(*in.Name); err != nil {
+			return nil, err
+		}
+		if t := c.Stored.Named(name); t.FormerName() == oldName && in.IfMatch == "" && !c.Stored.Named(oldName).Exists() { // a repeat
+			in.Tenant = name
+		}
+	}
+	var before TenantRow
+	t, err := c.changeOne(&in.aTenant, func(t *stored.Tenant) error {
+		if before = c.rowOfStored(t); in.Name != nil {
+			t.Rename(name)
+		}
+		if where := c.Router.Table().ListsName(before.Name); where != "" && t.Name != before.Name {
+			return conflict(&FieldError{"name", fmt.Errorf("the configuration lists %s by name in %s, so it would lose that; list its ID or its plan there, or remove the name", before.Name, where)})
+		}
+		return in.apply(c, t)
+	}, func(t *stored.Tenant) {
+		if name != oldName {
+			c.Renamed(oldName)
+		}
+		in.applyState(c, t)
+	})
+	if err != nil {
+		return nil, err
+	}
+	v := c.result(t)
+	if v.IsUnchanged = !c.dryRun && before.isLike(v.TenantRow); v.IsUnchanged {
+		c.Note("nothing has changed, because the tenant was so already")
+	}
+	if in.Active != nil && *in.Active && in.State == nil || in.State != nil && *in.State == tenant.Active {
+		c.Note(v.Obstacles(v.Name)...)
+	}
+	c.Audit().Str("tenant", oldName).Int64("tenant_id", int64(t.ID)).Str("name", name).Interface("now", v.TenantRow).Msg("operator changed a tenant")
+	return v, nil
+}
+
+// deleteStored is the part of deleteTenant that is for the store. id can be 0.
+func (c *Call) deleteStored(in *aTenant, id tenant.ID) (*DeletedTenant, error) {
+	name, _ := tenant.CleanName(in.Tenant)
+	var t *stored.Tenant
+	err := c.changeStored(func(w *stored.Draft) (err error) {
+		if t = nil; c.Stored.WasDeleted(id) || !w.Named(name).Exists() && w.Dismiss(name) {
+			return nil
+		}
+		if t, err = in.in(c, w); err != nil {
+			return err
+		} else if id != 0 && t.ID != id {
+			return conflict(badField("id", fmt.Sprintf("is %d, but tenant %s has the ID %d; nothing is deleted", id, name, t.ID)))
+		}
+		t.Delete()
+		return nil
+	}, func() { c.finishDeletions(c.By) })
+	switch {
+	case err != nil:
+		return nil, err
+	case t == nil:
+		c.Note("the tenant was gone already")
+		return &DeletedTenant{Tenant: name, ID: int64(id)}, nil
+	}
+	if where := c.Router.Table().ListsName(name); where != "" {
+		c.Note(fmt.Sprintf("the configuration still lists the name %s in %s, which counts for any tenant that gets it", name, where))
+	}
+	c.auditDeletion(name, int64(t.ID))
+	return &DeletedTenant{Tenant: name, ID: int64(t.ID)}, nil
+}
+
+// finishDeletions deletes all else that deleted tenants have had. A crash can have come between.
+func (e *Env) finishDeletions(by string) {
+	for id, name := range e.Stored.Deleted() {
+		e.Book.Delete(orders.Deletion{Tenant: name, ID: id, IsFinal: true, By: by})
+		e.EndDeleted()
+		e.Stored.End(id)
+	}
+}

@@ -1,0 +1,215 @@
+package order
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"jetway/internal/text"
+	"jetway/internal/value"
+	"jetway/tenant"
+	"jetway/tenant/stored"
+)
+
+// This file checks what callers give a stored tenant, against the configuration of this load balancer.
+
+// tenantFields are those of a new tenant, and of a change. nil stays as it is.
+type tenantFields struct {
+	Plan      *string          `query:"plan" doc:"one of tenants.plans; empty: none"`
+	Domain    *string          `query:"domain" doc:"the domain that serves it, or one for each service; empty: the configuration decides"`
+	State     *tenant.State    `query:"state" doc:"active, read-only, maintenance or suspended, as the route state gives it"`
+	Active    *bool            `query:"active" doc:"false disables it, whatever its state"`
+	Hosts     *[]Host          `body:"hosts" doc:"all its own hosts"`
+	IssuerIDs *[]string        `body:"issuer_ids" doc:"all IDs that the issuer of tokens has for it"`
+	Settings  *tenant.Settings `body:"settings" doc:"all its own limits, quotas and allowed networks"`
+}
+
+// Host is a host name that belongs to a tenant.
+type Host struct {
+	Host   string `json:"host"`
+	Target string `json:"target"` // a host of a service, which can have a path
+}
+
+func inField(name string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return &FieldError{name, fmt.Errorf("field %s: %w", text.Quote(name), err)}
+}
+
+// newName returns the name for a new or renamed tenant in lower case.
+func (e *Env) newName(given string) (string, error) {
+	name, ok := tenant.CleanName(given)
+	switch {
+	case given == "":
+		return "", badField("name", "is missing; expected the name of the tenant")
+	case !ok:
+		return "", badField("name", fmt.Sprintf("is %s; expected up to %d letters, digits, dots, hyphens and underscores, beginning with a letter or digit", text.Quote(given), tenant.MaxName))
+	case name == e.Router.Table().Tenants().Super():
+		return "", badField("name", "is that of the super tenant; expected another one")
+	case name == "known":
+		return "", badField("name", `is "known", which is a route of this API; expected another one`)
+	}
+	return name, nil
+}
+
+// apply changes a tenant, apart from its state.
+func (in *tenantFields) apply(c *Call, t *stored.Tenant) error {
+	if in.Plan != nil {
+		plan, err := c.planNamed(*in.Plan)
+		if t.SetPlan(plan); err != nil {
+			return inField("plan", err)
+		}
+	}
+	if in.Domain != nil {
+		domains := value.List(*in.Domain)
+		if t.SetDomain(strings.Join(domains, " ")); len(domains) > 0 {
+			if err := c.checkDomains(domains); err != nil {
+				return inField("domain", err)
+			}
+		}
+	}
+	if in.Active != nil {
+		t.SetActive(*in.Active)
+	}
+	if in.Settings != nil {
+		if err := in.Settings.Check(); err != nil {
+			return inField("settings", err)
+		}
+		t.SetSettings(in.Settings.Text())
+	}
+	if in.Hosts != nil {
+		if err := c.setHosts(t, *in.Hosts, true); err != nil {
+			return err
+		}
+	}
+	if in.IssuerIDs != nil {
+		return setIssuerIDs(t, *in.IssuerIDs)
+	}
+	return nil
+}
+
+// applyState gives the order for the state of a tenant that has its ID.
+func (in *tenantFields) applyState(c *Call, t *stored.Tenant) {
+	if book := c.Book; in.State != nil && (*in.State != tenant.Active || book.Of([]byte(t.Name), t.ID) != "" || len(c.Store.Standings()) > 1 && !t.IsNew()) {
+		book.PutState(t.Name, t.ID, *in.State, c.By) // one that is cut off can have another state
+	}
+}
+
+// planNamed returns the name of a plan as the configuration writes it.
+func (e *Env) planNamed(name string) (string, error) {
+	tenants := e.Router.Table().Tenants()
+	if name == "" {
+		return "", nil
+	} else if p := tenants.PlanNamed(name); p != nil {
+		return p.Name, nil
+	}
+	return "", fmt.Errorf("no plan is called %s; expected one of tenants.plans%s", text.Quote(name), value.DidYouMean(name, tenants.PlanNames()))
+}
+
+func (e *Env) checkDomains(domains []string) error {
+	var all []string
+	for _, c := range e.Router.Table().Clusters() {
+		if c.Config.HasDomain() && c.Config.Site == "" {
+			all = append(all, c.Config.Key.Domain)
+		}
+	}
+	for i, d := range domains {
+		if !slices.Contains(all, d) {
+			return fmt.Errorf("there is no domain %s%s", text.Quote(d), value.DidYouMean(d, all))
+		} else if slices.Contains(domains[:i], d) {
+			return fmt.Errorf("it has %s twice", d)
+		}
+	}
+	return nil
+}
+
+// setHosts replaces all hosts of a tenant. Without mustWork, it takes those too that the configuration does not serve.
+func (e *Env) setHosts(t *stored.Tenant, hosts []Host, mustWork bool) error {
+	if len(hosts) > stored.HostsMax {
+		return badField("hosts", fmt.Sprintf("has %d hosts; expected at most %d", len(hosts), stored.HostsMax))
+	}
+	old, kept := t.Hosts(), map[string]bool{}
+	for i, h := range hosts {
+		isOld := slices.ContainsFunc(old, func(o tenant.OwnHost) bool { return h == Host{o.Host, o.Target + o.Path} })
+		host, err := e.setHost(t, h, mustWork && !isOld)
+		if err == nil && kept[host] {
+			err = fmt.Errorf("%s is there twice", host)
+		}
+		if kept[host] = true; err != nil {
+			return inField(fmt.Sprintf("hosts[%d]", i), err)
+		}
+	}
+	for _, h := range old {
+		if !kept[h.Host] {
+			t.SetHost(h.Host, "")
+		}
+	}
+	return nil
+}
+
+const targetMax = 1000
+
+// setHost gives a tenant a host, and returns it as requests have it.
+func (e *Env) setHost(t *stored.Tenant, h Host, mustWork bool) (string, error) {
+	h.Host, h.Target = strings.TrimSuffix(h.Host, "."), strings.ReplaceAll(h.Target, stored.NameMark, t.Name)
+	if _, ok := tenant.CleanName(h.Host); !ok || !strings.Contains(h.Host, ".") || strings.HasSuffix(h.Host, ".") {
+		return "", fmt.Errorf("%s is not a host name; expected one such as shop.acme.com, in ASCII and without a scheme or port", text.Quote(h.Host))
+	}
+	if h.Target == "" {
+		return "", errors.New("the target is missing; expected the host at which Jetway serves the tenant, which can have a path")
+	}
+	list, err := tenant.ParseOwnHosts(t.Name, h.Host+"="+h.Target)
+	if _, isASCII := tenant.CleanName(strings.SplitN(h.Target, "/", 2)[0]); err != nil || len(list) != 1 || !isASCII || len(h.Target) > targetMax {
+		return "", fmt.Errorf("%s is not a target; expected the host at which Jetway serves the tenant, which can have a plain path", text.Quote(h.Target))
+	}
+	own, table := &list[0], e.Router.Table()
+	named, isServed := table.TenantsAt(own.Target, own.Path)
+	named = slices.DeleteFunc(named, func(name string) bool { return name == t.Name })
+	switch {
+	case !mustWork:
+	case table.NamesHost([]byte(own.Host)):
+		return "", fmt.Errorf("%s is a host of a service, so no tenant can have it", own.Host)
+	case !isServed:
+		return "", fmt.Errorf("no service takes own hosts at the target %s", own.Target)
+	case len(named) > 0:
+		return "", fmt.Errorf("the target %s is of tenant %s", own.Target+own.Path, named[0])
+	}
+	t.SetHost(own.Host, e.withNameMark(own.Target+own.Path, t.Name))
+	return own.Host, nil
+}
+
+// withNameMark replaces the name of a tenant in a target, wherever a rule of tenants.identify finds it.
+func (e *Env) withNameMark(target, name string) string {
+	const other = "x0-another-name"
+	var marked strings.Builder
+	for i := 0; i < len(target); i++ {
+		if rest := target[i:]; len(rest) >= len(name) && strings.EqualFold(rest[:len(name)], name) {
+			host, path, _ := strings.Cut(target[:i]+other+rest[len(name):], "/")
+			if named, _ := e.Router.Table().TenantsAt(host, "/"+path); slices.Contains(named, other) {
+				marked.WriteString(stored.NameMark)
+				i += len(name) - 1
+				continue
+			}
+		}
+		marked.WriteByte(target[i])
+	}
+	return marked.String()
+}
+
+func setIssuerIDs(t *stored.Tenant, ids []string) error {
+	if len(ids) > stored.IssuerIDsMax {
+		return badField("issuer_ids", fmt.Sprintf("has %d IDs; expected at most %d", len(ids), stored.IssuerIDsMax))
+	}
+	for _, old := range t.IssuerIDs() {
+		t.SetIssuerID(old, slices.Contains(ids, old))
+	}
+	for i, id := range ids {
+		if _, ok := tenant.CleanName(id); !ok {
+			return badField(fmt.Sprintf("issuer_ids[%d]", i), "is "+text.Quote(id)+"; expected letters, digits, dots, hyphens and underscores")
+		}
+		t.SetIssuerID(id, true)
+	}
+	return nil
+}

@@ -1,0 +1,177 @@
+package order
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"jetway/tenant"
+	"jetway/tenant/stored"
+)
+
+// This file has what "jetway tenants import" and "export" exchange with the store.
+
+// WholeTenant is all that the store has of a tenant. In an import, what is missing stays as it is.
+type WholeTenant struct {
+	Name      string        `json:"name"`
+	ID        int64         `json:"id,omitempty"`
+	Active    bool          `json:"active"`
+	Plan      string        `json:"plan,omitempty"` // missing: none
+	Domain    *string       `json:"domain,omitempty"`
+	State     *tenant.State `json:"state,omitempty"`    // an import ends no stricter order
+	Settings  *string       `json:"settings,omitempty"` // as a tenants file has them
+	Hosts     *[]Host       `json:"hosts,omitempty"`
+	IssuerIDs *[]string     `json:"issuer_ids,omitempty"`
+	Keys      []APIKey      `json:"keys,omitempty"` // an import only adds them
+}
+
+// StoredTenants is a page of an export.
+type StoredTenants struct {
+	Head
+	Tenants []WholeTenant `json:"tenants"`
+	Deleted []int64       `json:"deleted_ids"`
+	Next    int64         `json:"next,omitempty"` // "after" for the next page; missing: this is the last one
+}
+
+// Imported is the result of an import.
+type Imported struct {
+	Head
+	Added   int `json:"added"`
+	Changed int `json:"changed"`
+}
+
+// exportPage is the number of tenants in one response.
+const exportPage = 100_000
+
+func exportTenants(c *Call, in *struct {
+	After int64 `query:"after" doc:"only tenants with a higher ID"`
+}) (*StoredTenants, error) {
+	if c.Stored.Missing() != tenant.Unknown {
+		return nil, c.noTenant("")
+	}
+	return c.ExportTenants(tenant.ID(in.After)), nil
+}
+
+// ExportTenants returns a page of the stored tenants. It needs only Stored and Book of its Env.
+func (e *Env) ExportTenants(after tenant.ID) *StoredTenants {
+	v := &StoredTenants{Tenants: []WholeTenant{}, Deleted: []int64{}}
+	ids, deleted := e.Stored.IDs()
+	from, _ := slices.BinarySearch(ids, after+1)
+	if ids = ids[from:]; len(ids) > exportPage {
+		ids, v.Next = ids[:exportPage], int64(ids[exportPage-1])
+	}
+	for _, id := range deleted {
+		if id > after && (v.Next == 0 || int64(id) < v.Next) {
+			v.Deleted = append(v.Deleted, int64(id))
+		}
+	}
+	for _, id := range ids {
+		t := e.Stored.WithID(id)
+		if !t.Exists() {
+			v.Deleted = append(v.Deleted, int64(id))
+			continue
+		}
+		entry := t.Entry()
+		v.Tenants = append(v.Tenants, WholeTenant{Name: t.Name, ID: int64(id), Active: !entry.Inactive, Plan: entry.Plan, Domain: ifSet(entry.Domain), Settings: ifSet(entry.Settings),
+			State: ifSet(e.Book.Of([]byte(t.Name), id).StateIn("").State), Hosts: ifAny(hostsOf(t)), IssuerIDs: ifAny(t.IssuerIDs()), Keys: e.keysOf(t)})
+	}
+	return v
+}
+
+func ifSet[T comparable](v T) *T {
+	if v == *new(T) {
+		return nil
+	}
+	return &v
+}
+
+func ifAny[T any](list []T) *[]T {
+	if len(list) == 0 {
+		return nil
+	}
+	return &list
+}
+
+// ImportBatch is the largest number of tenants in one call of an import.
+const ImportBatch = 5000
+
+func importTenants(c *Call, in *struct {
+	Tenants []WholeTenant `body:"tenants" doc:"each replaces the tenant with its name"`
+	Deleted []int64       `body:"deleted_ids" doc:"IDs that no new tenant may get"`
+	DryRun
+}) (*Imported, error) {
+	if max(len(in.Tenants), len(in.Deleted)) > ImportBatch {
+		return nil, fmt.Errorf("there are too many tenants; expected at most %d in one call", ImportBatch)
+	}
+	var v Imported
+	var all []*stored.Tenant
+	err := c.changeStored(func(w *stored.Draft) error {
+		v, all = Imported{}, all[:0]
+		for i := range in.Tenants {
+			t, err := c.importOne(w, &in.Tenants[i], &v)
+			if all = append(all, t); err != nil {
+				return &FieldError{fmt.Sprintf("tenants[%d]", i), fmt.Errorf("tenant %.253q: %w", in.Tenants[i].Name, err)}
+			}
+		}
+		for _, id := range in.Deleted {
+			if id > 0 {
+				w.Retire(tenant.ID(id))
+			}
+		}
+		return nil
+	}, func() {
+		for i, t := range all {
+			if s := in.Tenants[i].State; s != nil && *s > c.Book.Of([]byte(t.Name), t.ID).StateIn("").State {
+				c.Book.PutState(t.Name, t.ID, *s, c.By)
+			}
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	c.Audit().Int("added", v.Added).Int("changed", v.Changed).Msg("operator imported tenants")
+	return &v, nil
+}
+
+func (c *Call) importOne(w *stored.Draft, in *WholeTenant, counts *Imported) (t *stored.Tenant, err error) {
+	name, _ := tenant.CleanName(in.Name)
+	if err := (&tenant.Entry{Name: name, ID: tenant.ID(in.ID)}).Check(); err != nil || len(name) != len(in.Name) || len(in.Plan) > tenant.MaxName {
+		return nil, errors.Join(err, errors.New("its name, ID or plan is invalid"))
+	}
+	t, before := w.Named(name), ""
+	switch {
+	case !t.Exists():
+		if t, err = w.Create(name, tenant.ID(in.ID), ""); err != nil {
+			return nil, err
+		}
+	case in.ID != 0 && t.ID != tenant.ID(in.ID):
+		return nil, fmt.Errorf("it has the ID %d in the store, and not %d; an ID never changes", t.ID, in.ID)
+	default:
+		before = t.Content()
+	}
+	t.SetPlan(in.Plan)
+	t.SetActive(in.Active)
+	fields := tenantFields{Domain: in.Domain, IssuerIDs: in.IssuerIDs}
+	if in.Settings != nil {
+		settings, err := tenant.ParseSettings(*in.Settings)
+		if fields.Settings = &settings; err != nil {
+			return nil, err
+		}
+	}
+	if err = fields.apply(c, t); err == nil && in.Hosts != nil {
+		err = c.setHosts(t, *in.Hosts, false)
+	}
+	for i := 0; i < len(in.Keys) && err == nil; i++ {
+		var k tenant.Key
+		k, err = parseKey(in.Keys[i])
+		if err == nil && !c.Router.Table().Tenants().IsKeyEnded(k.Hash) {
+			t.AddKey(k)
+		}
+	}
+	if before == "" {
+		counts.Added++
+	} else if before != t.Content() {
+		counts.Changed++
+	}
+	return t, err
+}

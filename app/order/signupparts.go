@@ -1,0 +1,210 @@
+package order
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"jetway/internal/sheet"
+	"jetway/internal/store"
+	"jetway/internal/text"
+	"jetway/tenant"
+	"jetway/tenant/stored"
+)
+
+// This file has the routes for one host or key of a stored tenant.
+
+type aHost struct {
+	aTenant
+	Host string `path:"host"`
+}
+
+func hasHost(t *stored.Tenant, host string) bool {
+	return slices.ContainsFunc(t.Hosts(), func(h tenant.OwnHost) bool { return strings.EqualFold(h.Host, strings.TrimSuffix(host, ".")) })
+}
+
+func putHost(c *Call, in *struct {
+	aHost
+	Target string `query:"target" doc:"the host at which Jetway serves the tenant, which can have a path; {tenant} is its name"`
+	DryRun
+}) (*TenantResult, error) {
+	if err := c.requireStore("set --hosts"); err != nil {
+		return nil, err
+	}
+	had := false
+	t, err := c.changeOne(&in.aTenant, func(t *stored.Tenant) error {
+		had = hasHost(t, in.Host)
+		_, err := c.setHost(t, Host{in.Host, in.Target}, true)
+		if err != nil && strings.Contains(err.Error(), "target") {
+			return inField("target", err)
+		}
+		return inField("host", err)
+	}, nil)
+	if err != nil {
+		return nil, err
+	}
+	if !had && !c.dryRun {
+		c.Status = http.StatusCreated
+	}
+	c.Audit().Str("tenant", t.Name).Int64("tenant_id", int64(t.ID)).Str("host", in.Host).Str("target", in.Target).Msg("operator gave a tenant a host")
+	return c.result(t), nil
+}
+
+func deleteHost(c *Call, in *aHost) (*TenantResult, error) {
+	if err := c.requireStore("set --hosts"); err != nil {
+		return nil, err
+	}
+	had := false
+	t, err := c.changeOne(&in.aTenant, func(t *stored.Tenant) error {
+		had = hasHost(t, in.Host)
+		t.SetHost(strings.ToLower(strings.TrimSuffix(in.Host, ".")), "")
+		return nil
+	}, nil)
+	if err != nil {
+		return nil, err
+	}
+	v := c.result(t)
+	if v.IsUnchanged = !had; had {
+		c.Audit().Str("tenant", t.Name).Int64("tenant_id", int64(t.ID)).Str("host", in.Host).Msg("operator took a host from a tenant")
+	} else {
+		c.Note(fmt.Sprintf("nothing has changed, because the tenant has no host %s", text.Quote(in.Host)))
+	}
+	return v, nil
+}
+
+// APIKey is a key of a tenant, without its secret.
+type APIKey struct {
+	Hash    string `json:"sha256"`
+	Name    string `json:"name,omitempty"`    // what it is for
+	Created string `json:"created,omitempty"` // the day
+}
+
+// APIKeyList has the keys of a tenant that are not revoked.
+type APIKeyList struct {
+	Head
+	Tenant string   `json:"tenant"`
+	Keys   []APIKey `json:"keys"`
+}
+
+// NewAPIKey is a key that a tenant has got.
+type NewAPIKey struct {
+	Head
+	APIKey
+	Tenant string `json:"tenant"`
+	Secret string `json:"key,omitempty"` // nobody can show it again; missing: the caller has made it
+}
+
+func (e *Env) keysOf(t *stored.Tenant) []APIKey {
+	list, isRevoked := []APIKey{}, e.IsRevoked()
+	for _, k := range t.Keys() {
+		if !isRevoked(k.Hash) {
+			list = append(list, APIKey{k.Hash.String(), k.Name, k.Created})
+		}
+	}
+	return list
+}
+
+func listKeys(c *Call, in *struct {
+	Tenant string `path:"tenant"`
+}) (*APIKeyList, error) {
+	if err := c.requireStore("key list"); err != nil {
+		return nil, err
+	}
+	name, _ := tenant.CleanName(in.Tenant)
+	t := c.Stored.Named(name)
+	if !t.Exists() {
+		return nil, c.noTenant(in.Tenant)
+	}
+	return &APIKeyList{Tenant: name, Keys: c.keysOf(t)}, nil
+}
+
+const keyNameMax = 100
+
+// parseKey checks a key that a caller describes.
+func parseKey(k APIKey) (tenant.Key, error) {
+	hash, ok := tenant.ParseKeyHash(k.Hash)
+	switch {
+	case !ok || hash == sha256.Sum256(nil):
+		return tenant.Key{}, badField("sha256", "is no hash of a key; expected the 64 hexadecimal digits of its SHA-256, never the key itself")
+	case len([]rune(k.Name)) > keyNameMax || sheet.Harmless(k.Name) != k.Name:
+		return tenant.Key{}, badField("name", fmt.Sprintf("is too long, has a control character, or a spreadsheet would run it as a formula; expected at most %d characters of plain words", keyNameMax))
+	case len(k.Created) > keyNameMax || sheet.Harmless(k.Created) != k.Created:
+		return tenant.Key{}, badField("created", "is not a day")
+	}
+	return tenant.Key{Hash: hash, Name: k.Name, Created: k.Created}, nil
+}
+
+func addKey(c *Call, in *struct {
+	aTenant
+	Name string `query:"name" doc:"what the key is for"`
+	Hash string `query:"sha256" doc:"that of a key which you have made, so that a repeat makes no second one; missing: Jetway makes one"`
+}) (*NewAPIKey, error) {
+	if err := c.requireStore("key add"); err != nil {
+		return nil, err
+	}
+	v := &NewAPIKey{APIKey: APIKey{in.Hash, in.Name, time.Now().UTC().Format(time.DateOnly)}}
+	if in.Hash == "" {
+		var hash tenant.KeyHash
+		v.Secret, hash = tenant.NewKey()
+		v.Hash = hash.String()
+	}
+	k, err := parseKey(v.APIKey)
+	if err != nil {
+		return nil, err
+	}
+	isRevoked := c.IsRevoked()
+	t, err := c.changeOne(&in.aTenant, func(t *stored.Tenant) error {
+		if isRevoked(k.Hash) {
+			return conflict(badField("sha256", "is that of a revoked key; expected a new one"))
+		}
+		c.Status = http.StatusCreated
+		for _, old := range t.Keys() {
+			if old.Hash == k.Hash {
+				c.Status, k.Created = http.StatusOK, old.Created
+			} else if isRevoked(old.Hash) {
+				t.RemoveKey(old.Hash)
+			}
+		}
+		t.AddKey(k)
+		return nil
+	}, nil)
+	if err != nil {
+		return nil, err
+	}
+	v.Tenant, v.Hash, v.Created = t.Name, k.Hash.String(), k.Created
+	c.Audit().Str("tenant", t.Name).Int64("tenant_id", int64(t.ID)).Stringer("sha256", k.Hash).Msg("operator gave a tenant an API key")
+	return v, nil
+}
+
+func deleteKey(c *Call, in *struct {
+	aTenant
+	Hash string `path:"sha256"`
+}) (*RevokedKey, error) {
+	if err := c.requireStore("key revoke"); err != nil {
+		return nil, err
+	}
+	k, err := parseKey(APIKey{Hash: in.Hash})
+	if err != nil {
+		return nil, err
+	}
+	t, err := c.changeOne(&in.aTenant, func(t *stored.Tenant) error {
+		if !t.HasHadKey(k.Hash) {
+			return &Refusal{http.StatusNotFound, fmt.Errorf("tenant %s has no key %.12s", t.Name, k.Hash)}
+		}
+		t.RemoveKey(k.Hash)
+		return nil
+	}, func(*stored.Tenant) {
+		if r := Revocation(k.Hash, time.Now()); !c.IsRevoked()(k.Hash) {
+			r.Number, r.By = time.Now().UnixMilli(), c.By
+			c.Table(Revocations).Take(store.Here, r)
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	c.Audit().Stringer("sha256", k.Hash).Str("tenant", t.Name).Msg("operator revoked an API key")
+	return &RevokedKey{Hash: k.Hash.String(), Tenant: t.Name}, nil
+}

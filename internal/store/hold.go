@@ -1,0 +1,106 @@
+package store
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"jetway/internal/loop"
+)
+
+const (
+	topicHeld = "held"
+	// holdPatience is how long Hold tries.
+	holdPatience = 10 * time.Second
+)
+
+// ErrHeld means that other orders have kept Hold waiting for too long.
+var ErrHeld = errors.New("other orders are changing the same;")
+
+// holds has the keys that orders of this process hold, and the number of each order.
+type holds struct {
+	mu   sync.Mutex
+	keys map[holdKey]uint64
+}
+
+type holdKey struct{ kind, key string }
+
+// holdQuestion is the body of topicHeld.
+type holdQuestion struct {
+	Kind  string
+	Keys  [][]byte
+	Order uint64
+}
+
+// Hold is CatchUp for an order that must not run beside another one with any of these keys, which can be any texts. It
+// notes them here, and then asks whether another load balancer has noted one. So of two that reach each other, at least
+// one steps back. Call release after Confirm.
+func (t *Table) Hold(ctx context.Context, keys []string) (release func(), err error) {
+	s, q := t.store, holdQuestion{Kind: t.Name, Order: rand.Uint64()}
+	for _, key := range keys {
+		q.Keys = append(q.Keys, []byte(key))
+	}
+	body, _ := json.Marshal(q) // it has only plain values
+	release = func() { s.holds.release(&q) }
+	began := time.Now()
+	for pause := time.Millisecond; ; pause = min(2*pause, 64*time.Millisecond) {
+		if s.holds.take(&q) {
+			asking, cancel := context.WithTimeout(ctx, readTimeout)
+			round := s.Ask(asking, Question{Topic: topicHeld, Body: body, Reach: t.Reach})
+			if cancel(); ctx.Err() == nil && !slices.ContainsFunc(round.Answers, func(a Answer) bool { return len(a.Body) > 0 && !a.IsEarlier }) {
+				return release, nil
+			}
+			release()
+		}
+		if time.Since(began) >= holdPatience || !loop.Pause(ctx, pause/2+rand.N(pause)) {
+			return nil, ErrHeld
+		}
+	}
+}
+
+func (h *holds) take(q *holdQuestion) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.hasOtherLocked(q) {
+		return false
+	}
+	if h.keys == nil {
+		h.keys = map[holdKey]uint64{}
+	}
+	for _, key := range q.Keys {
+		h.keys[holdKey{q.Kind, string(key)}] = q.Order
+	}
+	return true
+}
+
+func (h *holds) release(q *holdQuestion) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, key := range q.Keys {
+		delete(h.keys, holdKey{q.Kind, string(key)})
+	}
+}
+
+func (h *holds) hasOtherLocked(q *holdQuestion) bool {
+	return slices.ContainsFunc(q.Keys, func(key []byte) bool {
+		order, isHeld := h.keys[holdKey{q.Kind, string(key)}]
+		return isHeld && order != q.Order
+	})
+}
+
+func (s *Store) answerHeld(_ context.Context, body []byte) (isHeld []byte, err error) {
+	var q holdQuestion
+	if err := json.Unmarshal(body, &q); err != nil {
+		return nil, err
+	}
+	s.holds.mu.Lock()
+	defer s.holds.mu.Unlock()
+	if s.holds.hasOtherLocked(&q) {
+		isHeld = []byte{1}
+	}
+	return isHeld, nil
+}

@@ -1,0 +1,199 @@
+// Package stored keeps tenants as records of the store, and makes a tenant.Live of them.
+//
+// A name, a host, an API key and an issuer's ID are claims: only one tenant can have each. Load balancers that reach each
+// other never give one out twice, because a change holds its claims at all of them (change.go). The survivor of a pair must
+// still sign tenants up, so the two sides of a partition can. Then the earlier claim counts, by the same rule everywhere
+// (claims.go), and the later tenant keeps all else. IDs are unique even then (ids.go), unless callers choose them.
+package stored
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"jetway/internal/store"
+	"jetway/tenant"
+)
+
+// KindName is the name of the records in the store.
+const KindName = "tenant"
+
+// Directory has the stored tenants of one load balancer. It is safe for concurrent use.
+type Directory struct {
+	*tenant.Live
+
+	store   *store.Store
+	table   *store.Table
+	renames atomic.Uint64
+	ids
+
+	mu       sync.Mutex             // guards all below, and changes of Live
+	rivals   map[claim][]tenant.ID  // all who have a claim, if these are several
+	standIns map[tenant.ID]string   // the names of those who have lost theirs
+	noted    map[tenant.ID]struct{} // those with something for Conflicts
+	deleted  map[tenant.ID]string   // see Deleted
+}
+
+// New adds the kinds to a store.
+func New(s *store.Store, numbers *tenant.PlanNumbers) *Directory {
+	d := &Directory{Live: tenant.NewLive(numbers), store: s, rivals: map[claim][]tenant.ID{}, standIns: map[tenant.ID]string{},
+		noted: map[tenant.ID]struct{}{}, deleted: map[tenant.ID]string{}}
+	d.table = s.Table(store.Kind{Name: KindName, Merge: merge, Changed: d.use})
+	d.blocks = s.Table(store.Kind{Name: "id_block", DecidesWithoutEarlier: true, Changed: d.skipBlock})
+	d.Missing = func() tenant.Outcome {
+		switch {
+		case s.Waiting():
+			return tenant.NotCached
+		case !s.Joined(): // it must not take a tenant that it has never heard of for a stranger
+			return tenant.LookupFailed
+		}
+		return tenant.Unknown
+	}
+	return d
+}
+
+// Renames returns how often a tenant has lost its name, by a rename or a deletion.
+func (d *Directory) Renames() uint64 { return d.renames.Load() }
+
+// Named returns the tenant that has a name. It may not exist.
+func (d *Directory) Named(name string) *Tenant {
+	f, _ := d.Live.Get([]byte(name))
+	return d.WithID(f.ID)
+}
+
+// WithID returns the tenant that has an ID. It may not exist.
+func (d *Directory) WithID(id tenant.ID) *Tenant {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.tenantLocked(id)
+}
+
+func (d *Directory) tenantLocked(id tenant.ID) *Tenant {
+	return d.tenantOfLocked(id, decode(d.table.Get(keyOf(id)).Value))
+}
+
+func (d *Directory) tenantOfLocked(id tenant.ID, list fields) *Tenant {
+	t := &Tenant{ID: id, Name: list.get(markName).value, fields: list}
+	if name, has := d.standIns[id]; has {
+		t.Name = name
+	}
+	return t
+}
+
+// WasDeleted reports whether an ID is that of a deleted tenant.
+func (d *Directory) WasDeleted(id tenant.ID) bool {
+	r := d.table.Get(keyOf(id))
+	return r.Key != "" && !decode(r.Value).exists()
+}
+
+// IDs returns those of all tenants, sorted, and apart from them those of the deleted ones.
+func (d *Directory) IDs() (existing, deleted []tenant.ID) {
+	for r := range d.table.All() {
+		if decode(r.Value).exists() {
+			existing = append(existing, idOf(r.Key))
+		} else {
+			deleted = append(deleted, idOf(r.Key))
+		}
+	}
+	slices.Sort(existing)
+	slices.Sort(deleted)
+	return existing, deleted
+}
+
+// use puts a record into effect. A request never finds a tenant without what it has both before and afterwards.
+func (d *Directory) use(old, next store.Record, _ store.Origin) {
+	id := idOf(next.Key)
+	if id <= 0 {
+		return
+	}
+	d.noteID(id)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	was, is := d.tenantOfLocked(id, decode(old.Value)), decode(next.Value)
+	oldName := ""
+	if was.Exists() {
+		oldName = was.Name
+	}
+	claims := is.claims()
+	lost := slices.DeleteFunc(was.fields.claims(), func(c claim) bool { return is.has(c) })
+	var others []tenant.ID
+	for _, c := range lost {
+		others = append(others, d.giveUpLocked(c, id)...)
+	}
+	for _, c := range claims {
+		others = append(others, d.claimLocked(c, id)...)
+	}
+	name := is.get(markName).value
+	installOthers := func(haveName bool) {
+		for _, other := range others {
+			if t := d.tenantLocked(other); other != id && t.Exists() && haveName == (t.Name == name) {
+				d.installLocked(other, t.fields, t.Name, name)
+			}
+		}
+	}
+	installOthers(true) // their keys and hosts must not lead to this tenant for a moment
+	d.installLocked(id, is, oldName, "")
+	installOthers(false)
+	for _, c := range lost {
+		d.removeLocked(c, id)
+	}
+	delete(d.deleted, id)
+	if is.get(markDeleted).value != "" {
+		d.deleted[id] = cmp.Or(oldName, name)
+	}
+	delete(d.noted, id)
+	if is.exists() && len(is.marked(markWanted))+len(is.marked(markDisplaced)) > 0 {
+		d.noted[id] = struct{}{}
+	}
+}
+
+// installLocked gives a tenant all claims that it wins. oldName is the one that requests have used for it; empty: none.
+// taken is a name that another is about to get.
+func (d *Directory) installLocked(id tenant.ID, list fields, oldName, taken string) {
+	t := &Tenant{ID: id, fields: list}
+	delete(d.standIns, id)
+	if t.Exists() {
+		if t.Name = list.get(markName).value; !d.winsLocked(claim{markName, t.Name}, id) {
+			t.Name = d.standInLocked(t.Name, id, taken)
+			d.standIns[id] = t.Name
+		}
+		e := t.Entry()
+		d.Live.Put(&e)
+	}
+	for _, c := range list.claims() {
+		switch {
+		case c.mark == markName || !d.winsLocked(c, id):
+		case c.mark == markHost:
+			d.Hosts.Set(c.what, new(t.host(field{name: c.what, value: list.get(c.field()).value})), id)
+		case c.mark == markKey:
+			d.Keys.Set(c.what, t.Name, id)
+		default:
+			d.IssuerIDs.Set(c.what, t.Name, id)
+		}
+	}
+	if oldName == t.Name {
+		return
+	}
+	if len(d.rivals[claim{markName, oldName}]) == 0 { // otherwise the winner is about to replace it
+		d.removeLocked(claim{markName, oldName}, id)
+	}
+	if oldName != "" {
+		d.renames.Add(1)
+	}
+}
+
+// Deleted returns the last names of the deleted tenants for which End is still to be called.
+func (d *Directory) Deleted() map[tenant.ID]string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return maps.Clone(d.deleted)
+}
+
+// End leaves only the ID of a deleted tenant. Call it when all else that it had is deleted. The store saves this by itself.
+func (d *Directory) End(id tenant.ID) {
+	if r := d.table.Get(keyOf(id)); d.WasDeleted(id) {
+		d.table.Take(store.Here, store.Record{Key: r.Key, Version: r.Version, Ended: true, By: r.By})
+	}
+}

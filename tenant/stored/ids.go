@@ -1,0 +1,108 @@
+package stored
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"jetway/internal/store"
+	"jetway/tenant"
+)
+
+// A new ID is above all that are known. A load balancer that is alone takes the next one. With others, it takes the next that
+// ends in a digit of its own, so it needs nobody's answer. One that has no digit takes them from a block that all have agreed to.
+
+const (
+	anyDigit  = 10
+	blockSize = 100
+	// countedMax is the highest ID above which new ones are given. A caller can choose a higher one without using them up.
+	countedMax = 1 << 50
+)
+
+type ids struct {
+	// OwnDigit returns the last digit that only this load balancer gives out; -1: it has none. May be nil.
+	OwnDigit func() int64
+
+	blocks  *store.Table // by the first ID of each
+	highest atomic.Int64
+
+	mu   sync.Mutex
+	free []tenant.ID // of the blocks of this run
+}
+
+func (s *ids) noteID(id tenant.ID) {
+	for old := s.highest.Load(); int64(id) > old && id <= countedMax && !s.highest.CompareAndSwap(old, int64(id)); {
+		old = s.highest.Load()
+	}
+}
+
+func (s *ids) skipBlock(_, r store.Record, _ store.Origin) { s.noteID(idOf(r.Key) + blockSize - 1) }
+
+// giveIDs gives each new tenant an ID that nobody has, or will give out. Call it in the Update that writes them. If it
+// returns more than 0, call decideBlocks, and try again.
+func (d *Directory) giveIDs(tenants []*Tenant) (lacking int) {
+	for _, t := range tenants {
+		d.noteID(t.ID)
+	}
+	tenants = slices.DeleteFunc(slices.Clone(tenants), func(t *Tenant) bool { return t.ID != 0 })
+	digit := int64(-1)
+	if len(tenants) == 0 || len(d.store.Standings()) == 1 {
+		digit = anyDigit
+	} else if d.OwnDigit != nil {
+		digit = d.OwnDigit()
+	}
+	if digit < 0 {
+		return d.giveFromBlocks(tenants)
+	}
+	for _, t := range tenants {
+		for t.ID == 0 || d.table.Get(keyOf(t.ID)).Key != "" {
+			if t.ID = max(t.ID, tenant.ID(d.highest.Load())) + 1; digit != anyDigit {
+				t.ID += (tenant.ID(digit) - t.ID%10 + 10) % 10
+			}
+		}
+		d.noteID(t.ID)
+	}
+	return 0
+}
+
+func (d *Directory) giveFromBlocks(tenants []*Tenant) (lacking int) {
+	s := &d.ids
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.free = slices.DeleteFunc(s.free, func(id tenant.ID) bool { return d.table.Get(keyOf(id)).Key != "" })
+	if len(s.free) < len(tenants) {
+		return len(tenants) - len(s.free)
+	}
+	for _, t := range tenants {
+		t.ID, s.free = s.free[0], s.free[1:]
+	}
+	return 0
+}
+
+// decideBlocks gets at least n more IDs. It needs all load balancers.
+func (s *ids) decideBlocks(ctx context.Context, n int, by string) error {
+	for n > 0 {
+		first := tenant.ID(s.highest.Load()/blockSize+1) * blockSize
+		err := s.blocks.Decide(ctx, keyOf(first), by, func(old store.Record) (string, error) {
+			if old.Key != "" {
+				return "", store.ErrTaken
+			}
+			return "", nil
+		})
+		if errors.Is(err, store.ErrTaken) {
+			continue
+		} else if err != nil {
+			return fmt.Errorf("this load balancer has no ID of its own yet, and cannot get one: %w", err)
+		}
+		s.mu.Lock()
+		for id := first; id < first+blockSize; id++ {
+			s.free = append(s.free, id)
+		}
+		s.mu.Unlock()
+		n -= blockSize
+	}
+	return nil
+}

@@ -1,0 +1,349 @@
+package stored
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"jetway/internal/store"
+	"jetway/internal/store/storetest"
+	"jetway/tenant"
+)
+
+// installation has three load balancers. The last one has no digit of its own.
+func installation(t *testing.T, seed uint64) *storetest.World {
+	w := storetest.New(t, seed, func(p *storetest.Process) {
+		d := New(p.Store, new(tenant.PlanNumbers))
+		d.OwnDigit = func() int64 { return map[string]int64{"a": 3, "b": 7, "c": -1}[p.Host.Name] }
+		p.Value = d
+	})
+	for _, name := range []string{"a", "b", "c"} {
+		w.Add(name, "", "a", "b", "c")
+	}
+	for _, h := range w.Hosts {
+		w.Start(h)
+	}
+	time.Sleep(10 * time.Second)
+	return w
+}
+
+func at(p *storetest.Process) *Directory { return p.Value.(*Directory) }
+
+func change(p *storetest.Process, edit func(*Draft) error) error {
+	_, err := at(p).Change(p.Ctx, Change{By: p.Host.Name, Edit: edit})
+	return errors.Join(err, p.Ctx.Err())
+}
+
+func create(p *storetest.Process, name string, id tenant.ID, call string, keys ...string) (t *Tenant, err error) {
+	err = change(p, func(w *Draft) (err error) {
+		t, err = w.Create(name, id, call)
+		for i := 0; i < len(keys) && err == nil; i++ {
+			t.AddKey(tenant.Key{Hash: sha256.Sum256([]byte(keys[i]))})
+		}
+		return err
+	})
+	return t, err
+}
+
+func ownerOfKey(d *Directory, key string) (name string, id tenant.ID) {
+	hash := sha256.Sum256([]byte(key))
+	return d.Keys.Get(hash[:])
+}
+
+// heal lets all have all records. With settle, they also settle their conflicts.
+func heal(w *storetest.World, settle bool) {
+	w.Heal()
+	for _, h := range w.Hosts {
+		if w.ProcessOf(h) == nil {
+			w.Start(h)
+		}
+	}
+	time.Sleep(time.Minute)
+	for i := 0; i < 2 && settle; i++ {
+		p := w.ProcessOf(w.Hosts[i])
+		at(p).SettleConflicts(p.Ctx)
+		time.Sleep(time.Minute)
+	}
+}
+
+// served returns all that requests can find.
+func served(t *testing.T, d *Directory) map[string]string {
+	all := map[string]string{}
+	ids, _ := d.IDs()
+	hosts, keys := map[string]bool{}, map[string]bool{}
+	for _, id := range ids {
+		x := d.WithID(id)
+		if f, _ := d.Get([]byte(x.Name)); f.ID != id {
+			t.Errorf("the name %s of tenant %d leads to %d", x.Name, id, f.ID)
+		}
+		all[x.Name] = fmt.Sprint(x.Entry())
+		for _, h := range x.Hosts() {
+			own, owner := d.Hosts.Get([]byte(h.Host))
+			if own == nil || own.Tenant != d.WithID(owner).Name || own.Target != own.Tenant+".test" {
+				t.Fatalf("host %s of %d leads to %v", h.Host, owner, own)
+			}
+			hosts[h.Host], all["host "+h.Host] = true, own.Tenant
+		}
+		for _, k := range x.Keys() {
+			name, owner := d.Keys.Get(k.Hash[:])
+			if name != d.WithID(owner).Name {
+				t.Errorf("a key of %d leads to %s", owner, name)
+			}
+			keys[k.Hash.String()], all["key "+k.Hash.String()] = true, name
+		}
+	}
+	if d.Len() != len(ids) || d.Hosts.Len() != len(hosts) || d.Keys.Len() != len(keys) {
+		t.Errorf("requests find %d tenants, %d hosts and %d keys; want %d, %d and %d", d.Len(), d.Hosts.Len(), d.Keys.Len(), len(ids), len(hosts), len(keys))
+	}
+	return all
+}
+
+// run is what clients have seen.
+type run struct {
+	*storetest.World
+	mu        sync.Mutex
+	serial    int
+	keys      map[string]tenant.ID // confirmed ones
+	created   map[tenant.ID]int
+	deleted   map[tenant.ID]bool // true: it was confirmed
+	increased int
+}
+
+func (r *run) note(f func()) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	f()
+}
+
+func (r *run) act(p *storetest.Process) {
+	var key string
+	r.note(func() { r.serial++; key = fmt.Sprint("key", r.serial) })
+	name, other, kind := fmt.Sprint("n", r.Chance(6)), fmt.Sprint("n", r.Chance(6)), r.Chance(8)
+	if kind < 2 {
+		if t, err := create(p, name, 0, "", key); err == nil {
+			r.note(func() { r.created[t.ID]++; r.keys[key] = t.ID })
+		}
+		return
+	}
+	if kind == 7 {
+		name = "counter"
+	}
+	var t *Tenant
+	err := change(p, func(w *Draft) error {
+		if t = w.Named(name); !t.Exists() {
+			return tenant.ErrNotFound
+		}
+		switch kind {
+		case 2:
+			t.Rename(other)
+		case 3:
+			t.SetHost(other+".example", NameMark+".test")
+		case 4:
+			t.SetHost(other+".example", "")
+		case 5:
+			t.AddKey(tenant.Key{Hash: sha256.Sum256([]byte(key))})
+		case 6:
+			t.Delete()
+			r.note(func() { r.deleted[t.ID] = r.deleted[t.ID] })
+		case 7:
+			n, _ := strconv.Atoi(t.Entry().Plan)
+			t.SetPlan(strconv.Itoa(n + 1))
+		}
+		return nil
+	})
+	if err == nil {
+		r.note(map[int]func(){2: func() {}, 3: func() {}, 4: func() {}, 5: func() { r.keys[key] = t.ID }, 6: func() { r.deleted[t.ID] = true }, 7: func() { r.increased++ }}[kind])
+	}
+	if err == nil && kind == 6 && r.Chance(2) == 0 {
+		at(p).End(t.ID)
+	}
+}
+
+func (r *run) fault() {
+	switch h, p := r.Pick(); r.Chance(4) {
+	case 0:
+		r.Isolate(h)
+	case 1:
+		r.Heal()
+	default:
+		if p == nil {
+			r.Start(h)
+		} else {
+			r.Crash(h)
+		}
+	}
+}
+
+// TestRandomSignUps: callers fight for a few names and hosts. Without faults nothing is given out twice, and no update is lost.
+// With them, all that was confirmed lasts, and all load balancers end with the same directory, in whatever order records come.
+func TestRandomSignUps(t *testing.T) {
+	conflicts := 0
+	played := storetest.Seeds(t, 12, func(t *testing.T, seed uint64) {
+		r := &run{World: installation(t, seed), keys: map[string]tenant.ID{}, created: map[tenant.ID]int{}, deleted: map[tenant.ID]bool{}}
+		hasFaults := seed%3 > 0
+		if _, err := create(r.ProcessOf(r.Hosts[0]), "counter", 0, ""); err != nil {
+			t.Fatal(err)
+		}
+		var clients sync.WaitGroup
+		for range 5 {
+			clients.Go(func() {
+				for i := 0; i < 30 && r.Sleep(300*time.Millisecond); i++ {
+					if _, p := r.Pick(); p != nil {
+						r.act(p)
+					}
+				}
+			})
+		}
+		for i := 0; i < 8 && hasFaults && r.Sleep(4*time.Second); i++ {
+			r.fault()
+		}
+		clients.Wait()
+		for _, settle := range []bool{false, true} {
+			heal(r.World, settle)
+			r.judge(t, seed)
+		}
+		d := at(r.ProcessOf(r.Hosts[0]))
+		if conflicts += len(d.Conflicts()); len(d.rivals)+len(d.standIns) > 0 {
+			t.Errorf("not settled: %v", d.Conflicts())
+		}
+		if count, _ := strconv.Atoi(d.Named("counter").Entry().Plan); !hasFaults && (count != r.increased || len(d.Conflicts()) > 0) {
+			t.Errorf("without faults: the counter is %d after %d increases; conflicts: %v", count, r.increased, d.Conflicts())
+		}
+	})
+	if played >= 12 && conflicts == 0 {
+		t.Error("no run had a conflict")
+	}
+}
+
+func (r *run) judge(t *testing.T, seed uint64) {
+	d := at(r.ProcessOf(r.Hosts[0]))
+	want, records := served(t, d), slices.Collect(d.table.All())
+	rand.New(rand.NewPCG(seed, 0)).Shuffle(len(records), func(i, j int) { records[i], records[j] = records[j], records[i] })
+	fresh := New(store.New(store.Options{}), new(tenant.PlanNumbers))
+	fresh.table.Take(store.Loaded, records...)
+	for _, other := range []*Directory{fresh, at(r.ProcessOf(r.Hosts[1])), at(r.ProcessOf(r.Hosts[2]))} {
+		if got := served(t, other); !maps.Equal(got, want) {
+			t.Errorf("two load balancers differ:\n%v\n%v", got, want)
+		}
+	}
+	for id, times := range r.created {
+		isConfirmed, wasTried := r.deleted[id]
+		if exists := d.WithID(id).Exists(); times > 1 || !exists && !wasTried || exists && isConfirmed {
+			t.Errorf("ID %d was given %d times; it exists: %v; its deletion was confirmed: %v", id, times, exists, isConfirmed)
+		}
+	}
+	for key, id := range r.keys {
+		if _, owner := ownerOfKey(d, key); owner != id && d.WithID(id).Exists() || owner != 0 && !d.WithID(id).Exists() {
+			t.Errorf("%s of tenant %d leads to %d", key, id, owner)
+		}
+	}
+}
+
+// inPartition creates a tenant at each of two load balancers that cannot reach each other, the first one earlier.
+func inPartition(t *testing.T, first, second func(*storetest.Process) (*Tenant, error), check func(d *Directory, first, second *Tenant)) {
+	synctest.Test(t, func(t *testing.T) {
+		w := installation(t, 1)
+		w.Isolate(w.Hosts[1])
+		a, errA := first(w.ProcessOf(w.Hosts[1]))
+		b, errB := second(w.ProcessOf(w.Hosts[0]))
+		if err := errors.Join(errA, errB); err != nil {
+			t.Fatal(err)
+		}
+		for _, settle := range []bool{false, true} {
+			heal(w, settle)
+			for _, h := range w.Hosts {
+				check(at(w.ProcessOf(h)), a, b)
+			}
+		}
+	})
+}
+
+func signUp(name string, id tenant.ID, call, key string) func(*storetest.Process) (*Tenant, error) {
+	return func(p *storetest.Process) (*Tenant, error) { return create(p, name, id, call, key) }
+}
+
+func TestOneNameAtBothSides(t *testing.T) {
+	inPartition(t, signUp("acme", 0, "x", "k1"), signUp("acme", 0, "y", "k2"), func(d *Directory, first, second *Tenant) {
+		name, id := ownerOfKey(d, "k2")
+		if c := d.Conflicts(); d.Named("acme").ID != first.ID || id != second.ID || name != fmt.Sprint("acme--", id) || len(c) != 1 || c[0].Tenant != name || c[0].Value != "acme" {
+			t.Errorf("acme is %d, the later key leads to %s, and the conflicts are %v", d.Named("acme").ID, name, c)
+		}
+	})
+}
+
+// TestRepeatedCallAtOtherSide: the caller has not heard of the first tenant, so the second one must keep the name.
+func TestRepeatedCallAtOtherSide(t *testing.T) {
+	inPartition(t, signUp("acme", 0, "x", "k1"), signUp("acme", 0, "x", "k2"), func(d *Directory, _, second *Tenant) {
+		if got := d.Named("acme").ID; got != second.ID {
+			t.Errorf("acme is %d, want %d", got, second.ID)
+		}
+	})
+	inPartition(t, signUp("acme", 42, "", "k1"), signUp("acme", 42, "", "k2"), func(d *Directory, _, _ *Tenant) {
+		if x := d.Named("acme"); len(x.Keys()) != 2 || d.Len() != 1 || len(d.Conflicts()) > 0 {
+			t.Errorf("%d tenants, %d keys, conflicts %v", d.Len(), len(x.Keys()), d.Conflicts())
+		}
+	})
+}
+
+// TestOneIDAtBothSides: the key of one customer must not open the other.
+func TestOneIDAtBothSides(t *testing.T) {
+	inPartition(t, signUp("acme", 42, "", "k1"), signUp("zed", 42, "", "k2"), func(d *Directory, _, _ *Tenant) {
+		own, _ := ownerOfKey(d, "k1")
+		other, _ := ownerOfKey(d, "k2")
+		if c := d.Conflicts(); own != "acme" || other != "" || d.Named("zed").Exists() || len(c) != 1 || c[0].Tenant != "zed" || c[0].Kind != "id" {
+			t.Errorf("the keys lead to %q and %q; conflicts %v", own, other, c)
+		}
+	})
+}
+
+// TestNewLoadBalancerAlone: one that has reached nobody calls no name free or unknown.
+func TestNewLoadBalancerAlone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := installation(t, 1)
+		h := w.Hosts[0]
+		w.Crash(h)
+		w.Isolate(h)
+		h.Folder = storetest.NewFolder()
+		p := w.Start(h)
+		if _, outcome := at(p).Lookup([]byte("acme"), 0); outcome != tenant.NotCached {
+			t.Errorf("at the start: %v", outcome)
+		}
+		time.Sleep(time.Minute)
+		_, err := create(p, "acme", 0, "")
+		if _, outcome := at(p).Fetch([]byte("acme"), 0); outcome != tenant.LookupFailed || !errors.Is(err, ErrNotJoined) {
+			t.Errorf("later: %v, %v", outcome, err)
+		}
+	})
+}
+
+func TestRequestsAllocateNothing(t *testing.T) {
+	s := store.New(store.Options{})
+	d := New(s, new(tenant.PlanNumbers))
+	s.Read(nil)
+	x := &Tenant{ID: 1, now: 1}
+	x.Rename("acme")
+	x.SetHost("shop.example", "acme.test")
+	x.AddKey(tenant.Key{Hash: tenant.KeyHash{1}})
+	d.table.Take(store.Here, x.fields.record(1, ""))
+	r, _ := tenant.NewResolver(tenant.Config{}, d.Live)
+	r.SetOwnHosts(d.Live, nil)
+	r.SetCredentials(d.Credentials())
+	name, host := []byte("acme"), []byte("shop.example")
+	if n := testing.AllocsPerRun(100, func() {
+		own, _ := r.OwnHost(host, 0, 0)
+		owner, _ := r.TenantOfKey(tenant.KeyHash{1}, 0, 0)
+		if f, _ := d.Lookup(name, 0); f.ID != 1 || own.Tenant != "acme" || owner != "acme" {
+			t.Fatal(f, own, owner)
+		}
+	}); n > 0 {
+		t.Errorf("%v allocations", n)
+	}
+}

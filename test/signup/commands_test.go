@@ -1,0 +1,105 @@
+package signup
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"jetway/test/harness"
+)
+
+func contains(t *testing.T, text string, parts ...string) {
+	t.Helper()
+	for _, part := range parts {
+		if !strings.Contains(strings.Join(strings.Fields(text), " "), part) {
+			t.Errorf("%q is missing in: %s", part, text)
+		}
+	}
+}
+
+// TestFromFileToStoreAndBack: the commands tell the truth with both directories, and the changes between them lose nothing.
+func TestFromFileToStoreAndBack(t *testing.T) {
+	harness.Parallel(t)
+	const file = "file: tenants.csv, state_column: status"
+	all := start(t, 1, options{directory: file, files: []harness.Option{
+		harness.WithFile("tenants.csv", "name;id;active;plan;hosts;status\r\nAcme;901;yes;gold;shop.example=acme.app.test\r\nlate;2;;;;suspended\r\noff;3;no\r\nowes;4\r\n#removed gone;950\r\n"),
+		harness.WithFile("api-keys.csv", fmt.Sprintf("tenant,sha256,name\nacme,%x,\"a, b\"\n", sha256.Sum256([]byte("secret"))))}})
+	b := all[0]
+	served := func() {
+		t.Helper()
+		expect(t, all, "shop.example", "secret", "private acme 901")
+		for _, name := range []string{"late", "off", "owes"} {
+			expect(t, all, name+".app.test", "", "403")
+		}
+	}
+	b.mustRun(t, "tenants", "state", "owes", "suspended")
+	served()
+	contains(t, b.mustRun(t, "tenants", "list"), "late true suspended directory", "owes true suspended operator")
+	contains(t, b.mustRun(t, "tenants", "set", "owes", "--active"), "nothing has changed", `"jetway tenants state owes active" ends that`)
+	contains(t, b.mustRun(t, "tenants", "state", "late", "active"), "nothing has changed", "jetway tenants set late --state active")
+	contains(t, b.call("POST", "/tenants", `{"name": "new"}`).Error, `run "jetway tenants add"`)
+
+	inStore := strings.Replace(b.conf, file, "store: true", 1)
+	if ok, why := b.ReloadAndWait(t, inStore); ok || !strings.Contains(why, "tenants import --store") {
+		t.Errorf("a reload with an empty store: %s", why)
+	}
+	b.Reload(t, b.conf)
+	contains(t, b.mustRun(t, "tenants", "import", "--store", "tenants.csv"), "4 new")
+	b.Reload(t, inStore)
+	served()
+	if id := b.mustRun(t, "tenants", "add", "new", "--plan", "gold"); id != "951" {
+		t.Errorf("the ID after that of a removed tenant is %s", id)
+	}
+	key := b.mustRun(t, "tenants", "key", "add", "new")
+	b.mustRun(t, "tenants", "set", "new", "--name", "newer", "--hosts", "new.example=newer.app.test", "--issuer-ids", "org_1,org_2")
+	expect(t, all, "new.example", key, "private newer 951")
+	contains(t, b.mustRun(t, "tenants", "set", "newer", "--plan", "gold"), "nothing has changed")
+	contains(t, b.mustRun(t, "tenants", "set", "off", "--state", "active", "-o", "json"), `"current_state": "disabled"`, "--active")
+	revoked := b.mustRun(t, "tenants", "key", "add", "newer", "--name", "leaked")
+	b.mustRun(t, "tenants", "key", "revoke", fmt.Sprintf("%.6x", sha256.Sum256([]byte(revoked))))
+	expect(t, all, "new.example", revoked, "401")
+	b.mustRun(t, "tenants", "add", "brief")
+	b.mustRun(t, "tenants", "remove", "brief")
+
+	list := b.mustRun(t, "tenants", "list", "-o", "json")
+	os.Mkdir(filepath.Join(b.Dir, "out"), 0o755)
+	b.Stop()
+	if offline := b.mustRun(t, "tenants", "list", "-o", "json"); offline != list {
+		t.Errorf("while it runs:\n%s\nafterwards:\n%s", list, offline)
+	}
+	contains(t, b.mustRun(t, "explain", "GET", "http://new.example/", "--offline"), "newer", "private")
+	contains(t, b.mustRun(t, "tenants", "export", "out/tenants.csv"), "5 tenants", "2 keys")
+
+	other := start(t, 1, options{})[0]
+	contains(t, other.mustRun(t, "tenants", "import", filepath.Join(b.Dir, "out/tenants.csv")), "5 new")
+	contains(t, other.mustRun(t, "tenants", "import", filepath.Join(b.Dir, "out/tenants.csv")), "0 new, 0 changed")
+	b.StartAgain(t)
+	settle(t, b)
+	if got, want := other.must(t, "GET", "/stored-tenants", "").text, b.must(t, "GET", "/stored-tenants", "").text; got != want {
+		t.Errorf("the copy has %s, and not %s", got, want)
+	}
+	b.Reload(t, strings.Replace(b.conf, file, "file: out/tenants.csv, state_column: state, domain_column: domain, issuer_id_column: issuer_ids", 1))
+	served()
+	expect(t, all, "new.example", key, "private newer 951")
+}
+
+// TestImportIsAllOrNothing: a mistake in a later part keeps the first one out too.
+func TestImportIsAllOrNothing(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	b := start(t, 1, options{})[0]
+	b.must(t, "POST", "/tenants", `{"name": "t6000", "id": 1}`)
+	var file strings.Builder
+	for i := range 6001 {
+		fmt.Fprintf(&file, "t%d,%d\n", i, i+10)
+	}
+	b.WriteFile(t, "many.csv", file.String())
+	_, err := b.run(t, "tenants", "import", "many.csv")
+	contains(t, fmt.Sprint(err), "t6000", "an ID never changes", "nothing is imported")
+	if r := b.must(t, "GET", "/tenants", ""); r.Matching != 1 {
+		t.Errorf("%d tenants", r.Matching)
+	}
+}
