@@ -8,6 +8,7 @@ const (
 	LimitedRate     = int(tenant.OverRate)
 	LimitedSource   = LimitedRate + 1
 	LimitedBody     = LimitedSource + 1
+	LimitedAddress  = LimitedBody + 1 // only in WouldLimit
 )
 
 // Admit checks the limits of the request's client and tenant, and counts the request. If
@@ -47,9 +48,9 @@ func (t *Table) Admit(d *RoutingDecision, now int64) tenant.AdmitResult {
 	return v
 }
 
-// tenantLimits returns the limits of the tenant, from its cluster, its plan and the rule.
+// tenantLimits returns the limits of the tenant, from its cluster, its plan, its settings and the rule.
 func (t *Table) tenantLimits(d *RoutingDecision) tenant.Limits {
-	limits := t.tenants.Plan(&d.Tenant).Replace(d.Cluster.Config.TenantLimits)
+	limits := t.tenants.Terms(&d.Tenant).Replace(d.Cluster.Config.TenantLimits)
 	limits.Body = d.rule.bodyLimit(limits.Body)
 	return limits
 }
@@ -76,4 +77,20 @@ func (d *RoutingDecision) BodyTooLarge(n int64) bool {
 		return false
 	}
 	return true
+}
+
+// RateLeft returns what an admitted request has left of the rate of its tenant, or of its rule if that is less.
+func (t *Table) RateLeft(d *RoutingDecision, now int64) (left tenant.RateLeft, has bool) {
+	if !t.tenants.HasLimits(&d.Tenant) {
+		return left, false
+	}
+	limits := t.tenantLimits(d)
+	left, has = t.admission.Left(&d.ticket, &limits, now)
+	if r := d.rule; r != nil {
+		own := tenant.Limits{Rate: r.TenantRate, Burst: r.TenantBurst}
+		if ofRule, is := t.admission.Left(&d.ruleTicket, &own, now); is && (!has || ofRule.Left < left.Left) {
+			return ofRule, true
+		}
+	}
+	return left, has
 }

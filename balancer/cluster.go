@@ -42,7 +42,7 @@ type ClusterState struct {
 	// Limited counts refused requests of tenants over a limit, by Limited* (except
 	// LimitedBody). WouldLimit counts requests that were served only because
 	// limits.dry_run is on.
-	Limited, WouldLimit [LimitedBody + 1]atomic.Uint64
+	Limited, WouldLimit [LimitedAddress + 1]atomic.Uint64
 	sources             atomic.Pointer[sourceRates] // nil: no request had a limit for its client
 	ruleSources         atomic.Pointer[sourceRates] // the same for the limits of rules
 	QueueWaits          LatencyHistogram            // how long requests waited in the queue of an elastic cluster

@@ -80,6 +80,8 @@ type ClusterConfig struct {
 	SourceRate float64 `key:"limits.source_rate" is:"rate"`
 	// only count requests over these limits, including body, but serve them
 	LimitsDryRun bool `key:"limits.dry_run"`
+	// all responses say in `RateLimit` what is [left](tenant-settings.md#ratelimit) of the tenant's rate and quotas
+	LimitHeaders bool `key:"limits.headers,optional"`
 	// fair: while all members are busy, requests wait if their tenant uses more than its share, see
 	// [fair sharing](sharing.md)
 	NotShared bool `key:"sharing" words:"fair,off"`

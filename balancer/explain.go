@@ -1,10 +1,12 @@
 package balancer
 
 import (
-	"jetway/tenant"
 	"math"
 	"math/rand/v2"
 	"slices"
+
+	"jetway/internal/value"
+	"jetway/tenant"
 )
 
 // This file predicts the results of routing and of choosing a member, with the
@@ -145,4 +147,33 @@ func (t *Table) PeekBodyLimit(d *RoutingDecision) int64 {
 		return d.rule.bodyLimit(c.TenantLimits.Body)
 	}
 	return t.tenantLimits(d).Body
+}
+
+// SettingsOf returns the settings of the request's tenant, and where each comes from.
+func (t *Table) SettingsOf(d *RoutingDecision) []tenant.Setting {
+	if d.Cluster == nil {
+		return t.tenants.SettingsOf(&d.Tenant, "", tenant.Limits{})
+	}
+	list := t.tenants.SettingsOf(&d.Tenant, d.Service(), d.Cluster.Config.TenantLimits)
+	if d.rule != nil && d.rule.Body != 0 {
+		list = slices.DeleteFunc(list, func(s tenant.Setting) bool { return s.Key == "body" })
+		list = slices.Insert(list, 0, tenant.Setting{Key: "body", Value: value.FormatSize(d.rule.bodyLimit(0)), Source: "rule"})
+	}
+	return list
+}
+
+// AllSettingsOf returns the settings of a tenant in all its services.
+func (t *Table) AllSettingsOf(f *tenant.Found) []tenant.Setting {
+	list := t.tenants.SettingsOf(f, "", tenant.Limits{})
+	for _, route := range t.RoutesOf(f) {
+		if route.Cluster == nil {
+			continue
+		}
+		for _, s := range t.tenants.SettingsOf(f, route.Host.Service, route.Cluster.Config.TenantLimits) {
+			if !slices.Contains(list, s) {
+				list = append(list, s)
+			}
+		}
+	}
+	return list
 }

@@ -85,6 +85,9 @@ func (r *Router) Metrics() metrics.Collector {
 					}
 					send(float64(c.State.WouldLimit[i].Load()), limit, "true")
 				}
+				if n := c.State.WouldLimit[LimitedAddress].Load(); n > 0 {
+					send(float64(n), "allow_from", "true")
+				}
 			})),
 	)
 }

@@ -28,8 +28,16 @@ type Condition struct {
 
 // ConditionOf returns the state of a tenant. Of the directory and an order, the stricter one counts.
 func (t *Table) ConditionOf(f *tenant.Found, record orders.Orders, service string) Condition {
+	return t.ConditionUpTo(tenant.Suspended, f, record, service)
+}
+
+// ConditionUpTo is ConditionOf without the states that are stricter than most.
+func (t *Table) ConditionUpTo(most tenant.State, f *tenant.Found, record orders.Orders, service string) Condition {
 	c, ordered := Condition{State: f.State}, record.StateIn(service)
-	if c.ByOrder = ordered.State != tenant.Active && ordered.State >= c.State; c.ByOrder {
+	if c.State > most {
+		c.State = tenant.Active
+	}
+	if c.ByOrder = ordered.State != tenant.Active && ordered.State >= c.State && ordered.State <= most; c.ByOrder {
 		c.State = ordered.State
 	}
 	if c.Status, c.Message = t.tenants.Reply(c.State); c.ByOrder && ordered.Status >= 400 && ordered.Status <= 599 {

@@ -53,7 +53,7 @@ func (t *Table) claimOf(d *RoutingDecision, now int64) (c fair.Claim, guaranteed
 	switch {
 	case d.Tenant.Outcome == tenant.Known:
 		c.Tenant, c.Weight = int64(d.Tenant.ID), 1
-		if p := t.tenants.Plan(&d.Tenant); p != nil {
+		if p := t.tenants.Terms(&d.Tenant); p != nil {
 			c.Weight, guaranteed = max(p.Weight, 1), p.Guaranteed
 		}
 		if d.onlyNamed { // a second share of the same weight

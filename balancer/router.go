@@ -58,6 +58,8 @@ type Options struct {
 
 // Router has the current Table and rebuilds it. It is safe for concurrent use.
 type Router struct {
+	Blocks Blocks
+
 	table atomic.Pointer[Table]
 	opts  Options
 	// admission counts the requests of tenants, for all tables.

@@ -19,6 +19,8 @@ type Rule struct {
 	SplitByRequest bool `key:"split_by" words:"tenant,request"`
 	// the sub-domain of the tenant's domain that gets the request; its `listeners` and `allow_from` apply too
 	SubDomain string `key:"sub_domain,optional" is:"name" missing:"that of the host"`
+	// its requests are [served although](tenant-settings.md#paths-that-stay-open) the tenant is suspended, or has used up a quota
+	OpenWhen []string `key:"open_when,optional" words:"suspended,over_quota"`
 	// replace those of the service
 	Timeouts Timeouts `key:"timeouts"`
 	// limits for the requests of this rule, which also count for the limits of the service

@@ -193,6 +193,9 @@ func (t *Table) FindHost(r *Request, d *RoutingDecision) RouteResult {
 // Forget removes what routing has found. Call it only before Admit.
 func (d *RoutingDecision) Forget() { d.begin(nil) }
 
+// ForgetCluster removes what FindCluster has found.
+func (d *RoutingDecision) ForgetCluster() { d.begin(d.Host) }
+
 // begin forgets the decision for the last request.
 func (d *RoutingDecision) begin(h *Host) {
 	*d = RoutingDecision{}
@@ -259,8 +262,8 @@ func (t *Table) routeTenant(r *Request, d *RoutingDecision) RouteResult {
 		return AmbiguousTenant
 	case tenant.LookupFailed:
 		// A tenant with its own domain must not end in the shared one. Unknown
-		// tenants must not get in if the configuration refuses them.
-		if t.needsDirectory(d.Host) || t.tenants.RefuseUnknown() {
+		// tenants must not get in if the configuration refuses them, nor clients that a tenant keeps out.
+		if t.needsDirectory(d.Host) || t.tenants.RefuseUnknown() || t.tenants.EntryDecidesAccess() {
 			return DirectoryUnavailable
 		}
 	case tenant.Unknown:

@@ -146,19 +146,27 @@ func micros(d time.Duration) uint64 {
 	return uint64((max(d, 0) + time.Microsecond/2) / time.Microsecond)
 }
 
-// checkQuota refuses the request of a tenant that has used up a quota of its plan.
+// checkQuota refuses the request of a tenant that has used up a quota of its own or of its plan.
 func (x *exchange) checkQuota() fault {
-	r, tenants := &x.request, x.request.table.Tenants()
-	if !r.server.meter.HasQuotas() || r.conn.fromSite || r.conn.background || r.decision.IsOnlyNamed() {
+	r := &x.request
+	plan := r.quotaPlan()
+	if plan == nil {
 		return noFault
 	}
-	plan := tenants.QuotaPlan(&r.decision.Tenant)
-	if !plan.HasQuota() {
-		return noFault
-	}
-	over, admitted := r.server.meter.Admit(r.decision.Tenant.Name(), r.decision.Tenant.Identity(), plan, !r.dryRun)
+	over, admitted := r.server.meter.Admit(r.decision.Tenant.Name(), r.decision.Tenant.Identity(), r.decision.Service(), plan, !r.dryRun)
 	r.counted.over, r.counted.admitted = over, admitted
-	return faultIf(!admitted && !r.decision.Cluster.Config.LimitsDryRun, overQuota)
+	return faultIf(!admitted && !r.decision.Cluster.Config.LimitsDryRun && !r.isOpenWhen("over_quota"), overQuota)
+}
+
+// quotaPlan returns the quotas that count for the request; nil: none.
+func (r *request) quotaPlan() *tenant.Plan {
+	if !r.server.meter.HasQuotas() || r.conn.fromSite || r.conn.background || r.decision.IsOnlyNamed() {
+		return nil
+	}
+	if plan := r.table.Tenants().QuotaPlan(&r.decision.Tenant); plan.HasQuota() {
+		return plan
+	}
+	return nil
 }
 
 // appendQuotaHeaders says which quota is used up, and when it begins again. See appendRateLimitHeaders.

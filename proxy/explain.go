@@ -58,7 +58,9 @@ type Explanation struct {
 	RoutingDecision *balancer.RoutingDecision // result of routing, as far as it got
 	TenantInfo      tenant.CacheInfo          // cached directory entry of the tenant
 	Limits          tenant.Limits             // limits of the tenant in the directory
-	LimitResult     tenant.AdmitResult        // whether a limit would reject the request now
+	Settings        []tenant.Setting
+	NotAllowed      bool               // allow_from of the tenant does not have the client
+	LimitResult     tenant.AdmitResult // whether a limit would reject the request now
 	ExceededLimit   tenant.ExceededLimit
 
 	Origin  string // the object that has made the route; empty: the configuration
@@ -98,6 +100,7 @@ func (s *Server) Explain(q ExplainRequest) (*Explanation, error) {
 	if r.decision.Host != nil {
 		e.Client = r.routing.Client
 		e.TenantInfo = table.Tenants().Inspect(&r.decision.Tenant, time.Now().UnixNano())
+		e.Settings, e.NotAllowed = table.SettingsOf(&r.decision), !table.Tenants().Terms(&r.decision.Tenant).Allows(e.Client)
 	}
 	if r.decision.Cluster != nil {
 		e.Candidates = r.decision.AllMembers(r.startedAt.UnixNano())

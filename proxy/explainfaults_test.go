@@ -2,10 +2,13 @@ package proxy_test
 
 import (
 	"cmp"
+	"math"
 	"net/http"
+	"net/netip"
 	"strings"
 	"testing"
 
+	"jetway/balancer"
 	"jetway/proxy"
 	"jetway/tenant"
 	"jetway/tenant/orders"
@@ -53,7 +56,11 @@ func refusalScenes() map[string]refusalScene {
 		"upgrade_limit":             {request: acme + socket, plan: plan{balancer: "limits: {upgrades: 1},"}, before: []string{acme + socket}},
 		"upload_limit": {request: "PUT acme.app.test/\n\n" + strings.Repeat("x", 100000), plan: plan{balancer: "limits: {uploads_per_source: 1}, timeouts: {header: 300ms, body_min_rate: 0B},"},
 			before: []string{long}},
-		"connection_limit":   {request: acme, plan: plan{balancer: "limits: {connections_per_source: 1},"}, before: []string{acme}},
+		"connection_limit":    {request: acme, plan: plan{balancer: "limits: {connections_per_source: 1},"}, before: []string{acme}},
+		"address_not_allowed": {request: acme, plan: plan{tenants: "plans: {p: {tenants: [acme], allow_from: [10.0.0.0/8]}}"}},
+		"blocked": {request: acme, prepare: func(s *site) {
+			s.router.Blocks.Set(balancer.Block{Network: netip.MustParsePrefix("127.0.0.0/8")}, math.MaxInt64)
+		}},
 		"tenant_suspended":   {request: acme, plan: inState("suspended")},
 		"tenant_maintenance": {request: acme, plan: inState("maintenance")},
 		"tenant_read_only":   {request: long, plan: inState("read-only")},
@@ -74,7 +81,7 @@ func TestExplainPredictsEveryRefusal(t *testing.T) {
 			"invalid_response response_timeout drain_timeout internal_error",
 		"no request gets it": "response_changed",
 		"a request for explain has HTTP/1.1, its host as server name, and is from no other site": "unsupported_version misdirected site_check site_refused",
-		"it comes from a step of decide, which explain runs itself":                              "redirect_https certificate_challenge maintenance directory_unavailable invalid_backend no_port wrong_site over_quota",
+		"it comes from a step of decide, which explain runs itself":                              "redirect_https certificate_challenge maintenance directory_unavailable invalid_backend no_port wrong_site over_quota invalid_settings",
 		"predictQueue asks the same queue":                                                       "over_share",
 	} {
 		for code := range strings.FieldsSeq(codes) {

@@ -54,6 +54,9 @@ const (
 	tenantReadOnly
 	tenantInMaintenance
 	tenantPaused
+	clientBlocked
+	addressNotAllowed
+	unreadableSettings
 	responseChanged // no request gets it, but its code is a promised name
 	faultCount      // number of faults
 
@@ -122,6 +125,9 @@ func (f fault) info() (i faultInfo) {
 		tenantReadOnly:       {503, "tenant_read_only", "This account is read-only for now. Try again later.", traits{retryAfter: 60, byOperator: true, foreignText: true}},
 		tenantInMaintenance:  {503, "tenant_maintenance", "This account is closed for maintenance. Try again later.", traits{retryAfter: 60, byOperator: true, foreignText: true}},
 		tenantPaused:         {503, "tenant_paused", "This account is paused for a short time. Try again in a moment.", traits{retryAfter: 5, byOperator: true}},
+		clientBlocked:        {403, "blocked", "Requests from your address are blocked for a while.", traits{byOperator: true}},
+		addressNotAllowed:    {403, "address_not_allowed", "This account takes no requests from your address.", traits{byOperator: true}},
+		unreadableSettings:   {503, "invalid_settings", "The settings of this account are invalid. Try again later.", traits{retryAfter: 60}},
 		responseChanged:      {502, "response_changed", "The server sent another response than the one that the client has begun to get.", traits{}},
 		certificateChallenge: {200, "certificate_challenge", "Jetway proves to the certificate authority that this host is yours.", traits{}},
 	}[f]

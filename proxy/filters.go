@@ -35,7 +35,7 @@ func (r *request) chooseFilters() bool {
 		f.HTTPS, f.SelfSigned, f.FromSite, f.DryRun = r.clientUsesHTTPS(), r.conn.awaitsCertificate, r.isPassedOn(), r.dryRun
 		f.Forwarding, f.Cache, f.Background, f.Consent = &r.forwarding, r.server.cache, r.conn.background, r.conn.consent
 		f.Proxy, f.LoggedIn = r, r.conn.memberConn != nil || len(r.clientCert().der) > 0
-		f.Certificates, f.ForOtherHost = r.conn.shown, r.conn.tls && r.conn.sni != "" && r.conn.sni != string(r.head.Host)
+		f.Plan, f.Certificates, f.ForOtherHost = r.plan, r.conn.shown, r.conn.tls && r.conn.sni != "" && r.conn.sni != string(r.head.Host)
 		if f.Table = r.table; r.decision.Host != nil {
 			f.RoutedHost = r.routing.Host
 			f.Path, f.FromProxy, f.Owner, f.PublicPort = r.routing.Path, r.routing.FromTrustedProxy, r.routing.Owner, r.routing.PublicPort

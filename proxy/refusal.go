@@ -51,6 +51,9 @@ func (x *exchange) writeOwnHead(f fault, keep bool) (body []byte) {
 	if f != internalError && f != certificateChallenge && r.chooseFiltersForError(f) {
 		b, body = x.filterOwn(b, body, f)
 	}
+	if f == filterReplied && r.reply.Status < 400 && x.cluster != nil {
+		b = r.appendAllowances(b)
+	}
 	if len(r.head.Host) == 0 && !r.head.NoHost { // an unchecked host counts for no service, see hostOfRefused
 		r.decision.Host = nil
 	}

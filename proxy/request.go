@@ -43,6 +43,7 @@ type requestFacts struct {
 	decision     balancer.RoutingDecision
 	generation   uint64              // of the routing table
 	added        *balancer.AddedRule // nil: the configuration has the route
+	plan         string              // for which the rule is chosen, see routeByPlan
 	redirectPort uint16              // where fault redirected sends the client
 	// challengeResponse is the body of the response for fault certificateChallenge.
 	challengeResponse string

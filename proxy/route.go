@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"jetway/balancer"
+	"jetway/tenant"
 )
 
 // redirectListener sends the client to HTTPS if the listener wants this.
@@ -63,20 +64,62 @@ func (r *request) joinFirstSlashes() {
 
 // route finds tenant and cluster, and leaves the result for requireMember. If the tenant is not in
 // the cache, it queries the tenant directory, which can block.
-func (x *exchange) route() {
-	r, table := &x.request, x.request.table
-	r.readVersion()
-	reason := table.FindCluster(&r.routing, &r.decision)
-	if reason == balancer.NeedsLookup {
-		reason = table.RouteWithLookup(&r.routing, &r.decision)
-		r.recordWait()
+func (x *exchange) route() (f fault) {
+	r := &x.request
+	reason := r.findCluster()
+	if r.filters.HasPlanRules() {
+		if reason, f = x.routeByPlan(reason); f != noFault {
+			return f
+		}
 	}
+	table := r.table
 	if x.routed = faultOf(reason); r.decision.IsMoving() && (reason == balancer.OK || reason == balancer.NoMember) {
 		x.routed = r.routeMove(table)
 	}
 	if r.decision.SplitByChance() != nil {
 		x.routed = r.routeSplit(table)
 	}
+	return noFault
+}
+
+func (r *request) findCluster() balancer.RouteResult {
+	r.readVersion()
+	reason := r.table.FindCluster(&r.routing, &r.decision)
+	if reason == balancer.NeedsLookup {
+		reason = r.table.RouteWithLookup(&r.routing, &r.decision)
+		r.recordWait()
+	}
+	return reason
+}
+
+// routeByPlan routes the request again if the plan of its tenant gives it another rule. The first rule is chosen without a
+// plan, because it says which credentials prove the tenant.
+func (x *exchange) routeByPlan(reason balancer.RouteResult) (balancer.RouteResult, fault) {
+	r := &x.request
+	for range 3 {
+		plan, before := "", r.routing.Rule
+		if p := r.table.Tenants().Plan(&r.decision.Tenant); p != nil {
+			plan = p.Name
+		}
+		if r.decision.Tenant.Outcome == tenant.LookupFailed && plan == "" {
+			return reason, directoryUnavailable
+		}
+		if plan == r.plan || !r.filters.HasPlanRules() {
+			return reason, noFault
+		}
+		if r.plan = plan; !r.filters.UsePlan(plan) {
+			if f := x.beginAgain(); f != noFault {
+				return reason, f
+			}
+		} else if rule, isClear := r.filters.Rule(); !isClear {
+			return reason, badPath
+		} else if r.routing.Rule = rule; rule == before {
+			return reason, noFault
+		}
+		r.decision.ForgetCluster()
+		reason = r.findCluster()
+	}
+	return reason, ambiguousTenant // each rule leads to a tenant of another plan
 }
 
 // routeMove routes a request of a tenant that moves to another domain. Its session decides: those of

@@ -95,7 +95,7 @@ func (x *exchange) admitFromSite() fault {
 // givesBack reports whether the site that has passed the request on gets it back after f, and notes this.
 func (x *exchange) givesBack(f fault) bool {
 	r := &x.request
-	r.site.givenBack = r.conn.fromSite && f != filterReplied && f != tenantPaused && !f.isTenantState() && !x.touched && !x.response.continued && !r.staysAtSite(f)
+	r.site.givenBack = r.conn.fromSite && f != filterReplied && f != tenantPaused && !f.isTenantState() && !f.isAboutClient() && !x.touched && !x.response.continued && !r.staysAtSite(f)
 	return r.site.givenBack
 }
 

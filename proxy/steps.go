@@ -17,6 +17,7 @@ func (x *exchange) decide(head []byte, f fault) fault {
 	for _, step := range [...]func(*exchange) fault{
 		(*exchange).requireMemory,
 		(*exchange).respondToChallenge,
+		(*exchange).checkBlock,
 		(*exchange).checkPath,
 		(*exchange).redirectListener,
 		(*exchange).findHost,

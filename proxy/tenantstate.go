@@ -2,10 +2,13 @@ package proxy
 
 import (
 	"math"
+	"slices"
 	"sync"
 	"time"
 
 	"jetway/balancer"
+	"jetway/proxy/filter"
+	"jetway/proxy/http1"
 	"jetway/tenant"
 )
 
@@ -32,7 +35,23 @@ func (r *request) asksForTunnel() bool {
 // condition returns the state of the tenant.
 func (r *request) condition() balancer.Condition {
 	d := &r.decision
+	if r.isOpenWhen("suspended") {
+		return r.table.ConditionUpTo(tenant.Maintenance, &d.Tenant, d.Orders, d.Service())
+	}
 	return r.table.ConditionOf(&d.Tenant, d.Orders, d.Service())
+}
+
+// isOpenWhen reports whether the rule of the request has this word in open_when, and no member can take its path for another.
+func (r *request) isOpenWhen(word string) bool {
+	rule := r.routing.Rule
+	return rule != nil && slices.Contains(rule.OpenWhen, word) && filter.IsPlainPath(r.routing.Path) && !r.namesOtherPath()
+}
+
+// namesOtherPath reports whether the request has a header that some frameworks use in place of its path.
+func (r *request) namesOtherPath() bool {
+	return slices.ContainsFunc(r.head.Fields, func(f http1.Field) bool {
+		return tenant.SimilarName(f.Name, "x-original-url") || tenant.SimilarName(f.Name, "x-rewrite-url")
+	})
 }
 
 // checkState refuses what the state of the tenant does not allow.
@@ -62,7 +81,12 @@ func (f fault) isTenantState() bool {
 func (x *exchange) findDomain() (f fault) {
 	r := &x.request
 	for heldSince := (time.Time{}); ; {
-		x.route()
+		if f = x.route(); f != noFault {
+			return f
+		}
+		if f = x.checkClient(); f != noFault {
+			break
+		}
 		if r.decision.Cluster == nil && r.decision.Orders == "" || !r.hasTenantName() || x.checkState() != noFault && !r.table.Orders().Waiting() {
 			break // no member gets it
 		}
@@ -113,7 +137,7 @@ func (x *exchange) beginAgain() fault {
 	r.table, r.added, x.routed = r.server.router.Table(), nil, noFault
 	r.generation, r.affinity.sessionState = r.table.Generation(), sessionState{}
 	r.decision.Forget()
-	for _, step := range [...]func(*exchange) fault{(*exchange).checkPath, (*exchange).findHost, (*exchange).filterEarly} {
+	for _, step := range [...]func(*exchange) fault{(*exchange).checkBlock, (*exchange).checkPath, (*exchange).findHost, (*exchange).filterEarly} {
 		if f := step(x); f != noFault {
 			return f
 		}

@@ -124,6 +124,25 @@ func (a *Admission) Peek(service string, id ID, l *Limits, now int64) (AdmitResu
 	return st.decide(l, now)
 }
 
+// RateLeft is the state of a limit on the rate.
+type RateLeft struct {
+	Limit, Left       int // requests per Window, and how many more are allowed at once
+	Window, FullAfter time.Duration
+}
+
+// Left returns what is left of the rate for which Enter has set a ticket, also after Leave. has is false if there is no such limit.
+func (a *Admission) Left(t *Ticket, l *Limits, now int64) (_ RateLeft, has bool) {
+	if l.Rate <= 0 || t.key.service == "" {
+		return RateLeft{}, false
+	}
+	sh := a.shard(t.key.id)
+	sh.mu.Lock()
+	fullAfter := time.Duration(max(sh.states[t.key].theoreticalArrival-now, 0))
+	sh.mu.Unlock()
+	burst, taken := l.BurstSize(), int(math.Ceil(fullAfter.Seconds()*l.Rate-1e-6))
+	return RateLeft{burst, max(burst-taken, 0), time.Duration(float64(burst) / l.Rate * float64(time.Second)), fullAfter}, true
+}
+
 // decide checks one request. If it is admitted, it takes a token from the
 // bucket.
 func (st *admissionState) decide(l *Limits, now int64) (AdmitResult, ExceededLimit) {

@@ -254,6 +254,12 @@ func (c *Cache) saveLocal(name string, e Entry, err error, mayRemove bool) (_ Fa
 	switch {
 	case err == nil:
 		facts := c.planNumbers.facts(&e)
+		if facts.Own.IsUnreadable() {
+			if known != nil {
+				facts.Own = facts.Own.orLast(sh.known.facts(&k).Own)
+			}
+			c.stats.badSettings.Store(&SourceError{time.Now(), "tenant " + name + ": " + facts.Own.Problem()})
+		}
 		if evicted := sh.known.put(&k, facts, now+c.lifetime(&k), recentlyUsed); evicted != 0 {
 			c.stats.evicted.Add(1)
 			sh.addNoRoomLocked(evicted)

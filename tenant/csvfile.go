@@ -170,6 +170,9 @@ func (f *CSVFile) Put(e Entry, withHosts bool) {
 	if e.State != row.State {
 		f.setNamed(row.at, stateColumn, f.columns.State, "state_column", &e, e.State.String())
 	}
+	if e.Settings != row.Settings {
+		f.setNamed(row.at, settingsColumn, f.columns.Settings, "settings_column", &e, e.Settings)
+	}
 	f.err = cmp.Or(f.err, e.Check())
 	row.changed = row.changed || row.Entry != e
 	row.Entry, f.maxID = e, max(f.maxID, e.ID)
@@ -235,7 +238,7 @@ func (f *CSVFile) Text() (string, error) {
 		return "", err
 	}
 	if !slices.EqualFunc(got.Entries, want, func(a, b Entry) bool {
-		return a.Name == b.Name && a.ID == b.ID && a.Inactive == b.Inactive && a.State == b.State
+		return a.Name == b.Name && a.ID == b.ID && a.Inactive == b.Inactive && a.State == b.State && a.Settings == b.Settings
 	}) {
 		return "", errors.New("it would have other tenants than it should; change it with an editor")
 	}

@@ -20,6 +20,7 @@ const (
 	hostsColumn
 	domainColumn
 	stateColumn
+	settingsColumn
 )
 
 // csvSchema describes a tenants file. Existing files have other columns, which mean
@@ -36,6 +37,7 @@ func csvSchema(c *Columns, content string) sheet.Schema {
 			{Name: "hosts"},
 			{Name: c.Domain},
 			{Name: c.State},
+			{Name: c.Settings},
 		},
 		Check: func(values []string) error {
 			_, err := parseNameAndID(values, false) // without an ID, any title would be a tenant
@@ -56,9 +58,9 @@ type File struct {
 	Lines    []int32 // of each entry
 	HasHosts bool    // it has a column for hosts
 	// It has those that Columns names.
-	HasDomains, HasStates bool
-	Warnings              []*sheet.LineError
-	Removed               Removed
+	HasDomains, HasStates, HasSettings bool
+	Warnings                           []*sheet.LineError
+	Removed                            Removed
 }
 
 // ReadCSV reads a table with the columns name, id, active, plan and hosts, in any form that
@@ -89,6 +91,7 @@ func ReadCSV(content string, columns *Columns) (*File, error) {
 		return nil, err
 	}
 	f.HasHosts, f.HasDomains, f.HasStates, f.Warnings = r.Has(hostsColumn), r.Has(domainColumn), r.Has(stateColumn), r.Warnings
+	f.HasSettings = r.Has(settingsColumn)
 	if last := len(f.Entries) - 1; last > 1 && slices.Contains([]string{"total", "totals", "sum", "summe", "gesamt", "totale", "totaal"}, f.Entries[last].Name) {
 		f.Warnings = append(f.Warnings, &sheet.LineError{Line: int(f.Lines[last]), Err: problem.New(text.Quote(f.Entries[last].Name)+" counts as a tenant, but looks like a row of totals", "only tenants")})
 	}
@@ -107,6 +110,9 @@ func parseEntry(r *sheet.Reader, c *Columns) (Entry, error) {
 	if err == nil {
 		e.Domain = values[domainColumn]
 		e.State, err = ParseState(values[stateColumn])
+	}
+	if e.Settings = values[settingsColumn]; err == nil && e.Settings != "" && !c.anySettings {
+		e.Settings, err = ChangeSettings("", e.Settings)
 	}
 	if err != nil {
 		return e, err

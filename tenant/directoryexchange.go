@@ -49,12 +49,14 @@ func (a *DirectoryExchange) SetCache(c *Cache) {
 	}
 }
 
-// SetPlaces makes the records have the domain and the state, and ignores those from other columns. Earlier
+// SetPlaces makes the records have the domain, the state and the settings, and ignores those from other columns. Earlier
 // releases cannot read such records, so they need an exchange of their own. Call it while there is no cache.
 func (a *DirectoryExchange) SetPlaces(c *Columns) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.columns = c.Domain + "\n" + c.State
+	if a.columns = c.Domain + "\n" + c.State; c.Settings != "" {
+		a.columns += "\n" + c.Settings
+	}
 }
 
 func (a *DirectoryExchange) currentCache() (_ *Cache, columns string) {
@@ -135,6 +137,7 @@ const (
 	recordRemoved = 1 << iota
 	recordInactive
 	recordWithPlace
+	recordWithSettings
 )
 
 // freshTimeMax is the longest time that a record can be fresh.
@@ -156,6 +159,9 @@ func (a directoryRecord) encode() []byte {
 	if a.columns != "" {
 		flags |= recordWithPlace
 	}
+	if a.Settings != "" {
+		flags |= recordWithSettings
+	}
 	var w replica.Encoder
 	w.Uint(flags)
 	w.Uint(uint64(a.ID))
@@ -166,6 +172,9 @@ func (a directoryRecord) encode() []byte {
 		w.Text(a.columns)
 		w.Text(a.Domain)
 		w.Uint(uint64(a.State))
+	}
+	if a.Settings != "" {
+		w.Text(a.Settings)
 	}
 	return w.Bytes
 }
@@ -178,6 +187,9 @@ func decodeRecord(r *replica.Decoder) (a directoryRecord) {
 	a.Name, a.Plan = string(r.Text()), string(r.Text())
 	if flags&recordWithPlace != 0 {
 		a.columns, a.Domain, a.State = string(r.Text()), string(r.Text()), State(r.Int(int(Suspended)))
+	}
+	if flags&recordWithSettings != 0 {
+		a.Settings = string(r.Text())
 	}
 	return a
 }
@@ -259,6 +271,9 @@ func (c *Cache) applyRecord(a *directoryRecord, now int64) bool {
 		return true
 	}
 	facts := c.planNumbers.facts(&a.Entry)
+	if l != nil {
+		facts.Own = facts.Own.orLast(sh.known.facts(&k).Own)
+	}
 	until := now + min(int64(a.freshFor), c.lifetime(&k))
 	if a.freshFor <= 0 {
 		until = 0

@@ -112,7 +112,7 @@ func (r *Resolver) Super() string { return r.super }
 
 // WrittenColumns returns the columns with which ReadCSV reads what WriteCSV has written.
 func WrittenColumns() *Columns {
-	return &Columns{Domain: "domain", State: "state", IDCellOptional: true}
+	return &Columns{Domain: "domain", State: "state", Settings: "settings", anySettings: true, IDCellOptional: true}
 }
 
 // WriteCSV writes all known tenants in the format of ReadCSV. plans has the
@@ -126,18 +126,20 @@ func WriteCSV(w io.Writer, d Inspector, plans *PlanNumbers) error {
 	}
 	width := 4
 	d.Each(func(name []byte, f Facts) bool {
-		if all = append(all, plans.entry(string(name), f, names)); f.Domain != 0 || f.State != Active {
-			width = 6
+		if all = append(all, plans.entry(string(name), f, names)); f.Own != nil {
+			width = 7
+		} else if f.Domain != 0 || f.State != Active {
+			width = max(width, 6)
 		}
 		return true
 	})
 	buffered := bufio.NewWriterSize(w, 64<<10)
 	out := csv.NewWriter(buffered)
-	out.Write([]string{"name", "id", "active", "plan", "domain", "state"}[:width])
+	out.Write([]string{"name", "id", "active", "plan", "domain", "state", "settings"}[:width])
 	for i := range all {
 		e := &all[i]
 		id := strings.TrimPrefix(strconv.FormatInt(int64(e.ID), 10), "0")
-		out.Write([]string{e.Name, id, strconv.FormatBool(!e.Inactive), e.Plan, sheet.Harmless(e.Domain), e.State.String()}[:width])
+		out.Write([]string{e.Name, id, strconv.FormatBool(!e.Inactive), e.Plan, sheet.Harmless(e.Domain), e.State.String(), sheet.Harmless(e.Settings)}[:width])
 	}
 	out.Flush()
 	if err := out.Error(); err != nil {

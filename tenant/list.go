@@ -58,13 +58,23 @@ func (e *EntryError) Error() string { return fmt.Sprintf("entry %d: %v", e.Index
 func NewList(entries []Entry, numbers *PlanNumbers) (*List, error) {
 	l := &List{seed: maphash.MakeSeed(), table: newTable(len(entries)), numbers: numbers}
 	ids := make([]ID, len(entries))
+	same := map[string]*Own{} // tenants with the same settings share them
 	for i := range entries {
-		e := &entries[i]
+		e := entries[i]
 		name := strings.ToLower(e.Name)
 		if err := checkEntry(name, e.ID); err != nil {
 			return nil, &EntryError{i, err}
 		}
-		facts := numbers.facts(e)
+		own, isShared := same[e.Settings]
+		if isShared {
+			e.Settings = ""
+		}
+		facts := numbers.facts(&e)
+		if isShared {
+			facts.Own = own
+		} else if facts.Own != nil && len(same) < 1<<12 {
+			same[e.Settings] = facts.Own
+		}
 		facts.ID = KeyOf(name, int64(e.ID))
 		if ids[i] = facts.ID; !l.insert(name, facts) {
 			return nil, &EntryError{i, fmt.Errorf("tenant %q is listed twice", name)}

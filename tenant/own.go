@@ -11,6 +11,7 @@ type Own struct {
 	values     Plan
 	given      uint16 // a bit for each settingKey that values has
 	unreadable bool   // only text is valid, so it is not known who may reach the tenant
+	problem    error  // of the latest text of the directory; nil: it is this one, and valid
 }
 
 // parseOwn returns nil if the text has no settings, or is invalid.
@@ -30,7 +31,7 @@ func parseOwn(text string) (*Own, error) {
 func ownOf(text string) *Own {
 	o, err := parseOwn(text)
 	if err != nil {
-		return &Own{text: strings.Clone(text[:min(len(text), settingsSizeMax+1)]), unreadable: true}
+		return &Own{text: strings.Clone(text[:min(len(text), settingsSizeMax+1)]), unreadable: true, problem: err}
 	}
 	return o
 }
@@ -43,11 +44,41 @@ func (o *Own) Text() string {
 	return o.text
 }
 
+// IsUnreadable reports whether the tenant has settings, but it is not known what they say.
+func (o *Own) IsUnreadable() bool { return o != nil && o.unreadable }
+
+// Problem says why the settings of the directory do not count; empty: they do.
+func (o *Own) Problem() string {
+	switch {
+	case o == nil || o.problem == nil:
+		return ""
+	case o.unreadable:
+		return "its settings are invalid, so it gets 503: " + o.problem.Error()
+	}
+	return "its settings are invalid, so the last valid ones count: " + o.problem.Error()
+}
+
+// orLast returns the last settings of a tenant in place of unreadable ones, unless these can be about its first allow_from.
+func (o *Own) orLast(last *Own) *Own {
+	if !o.IsUnreadable() || last.IsUnreadable() {
+		return o
+	}
+	var kept Own
+	if last != nil {
+		kept = *last
+	}
+	if (!kept.has(keyAllowFrom) || kept.values.AllowFromDryRun) && strings.Contains(strings.ToLower(o.text), "allow") {
+		return o
+	}
+	kept.problem = o.problem
+	return &kept
+}
+
 func (o *Own) has(k settingKey) bool { return o != nil && o.given&(1<<k) != 0 }
 
 // Equal reports whether two entries say the same. Use it in place of ==.
 func (f Facts) Equal(other Facts) bool {
-	sameSettings := f.Own.Text() == other.Own.Text()
+	sameSettings := f.Own.Text() == other.Own.Text() && f.Own.Problem() == other.Own.Problem()
 	f.Own = other.Own
 	return sameSettings && f == other
 }
@@ -119,8 +150,9 @@ func (o *Own) replace(p *Plan) {
 	o.replaceQuota(keyDaily, &p.Daily, &v.Daily)
 	o.replaceQuota(keyMonthly, &p.Monthly, &v.Monthly)
 	if o.has(keyAllowFrom) {
-		p.AllowFrom = v.AllowFrom
+		p.AllowFrom, p.AllowFromDryRun = v.AllowFrom, false // the dry run of the plan belongs to its own list
 	}
+	take(o, keyDryRun, &p.AllowFromDryRun, v.AllowFromDryRun)
 }
 
 func (o *Own) replaceQuota(first settingKey, q, own *Quota) {

@@ -13,18 +13,21 @@ import (
 	"jetway/internal/text"
 )
 
-// Columns names the columns or fields of a directory that have the place and the state of a tenant. They have
+// Columns names the columns or fields of a directory that have the place, the state and the settings of a tenant. They have
 // no default names, because in existing tables "domain" and "state" mean something else.
 type Columns struct {
 	// the column or JSON field with the domain of a tenant, see [placement](placement.md); empty: there is none
 	Domain string `key:"domain_column"`
 	// the column or JSON field with its [state](placement.md#states); empty: there is none
 	State string `key:"state_column"`
+	// the column or JSON field with its own [limits, quotas and networks](tenant-settings.md); empty: there is none
+	Settings string `key:"settings_column,optional"`
 	// other columns of the file; Jetway warns of those that it ignores, unless they are listed here
 	Ignored []string `key:"ignore_columns" is:"text"`
 
 	IDColumnOptional bool // a file need not have IDs
 	IDCellOptional   bool // a file that has IDs need not have one for each tenant
+	anySettings      bool // invalid ones are no error
 }
 
 // State says which requests of a tenant are served.
@@ -142,7 +145,11 @@ func (p *PlanNumbers) DomainsOf(f *Facts) []string {
 
 // facts returns an entry in its short form.
 func (p *PlanNumbers) facts(e *Entry) Facts {
-	return Facts{ID: e.ID, Plan: p.FindOrAdd(e.Plan), Inactive: e.Inactive, Domain: p.domainNumber(e.Domain, directoryDomainsMax), State: e.State, Own: ownOf(e.Settings)}
+	own := ownOf(e.Settings)
+	if own != nil && p != nil {
+		p.quotas.note(&own.values)
+	}
+	return Facts{ID: e.ID, Plan: p.FindOrAdd(e.Plan), Inactive: e.Inactive, Domain: p.domainNumber(e.Domain, directoryDomainsMax), State: e.State, Own: own}
 }
 
 // entry is the opposite of facts. plans is the result of names.

@@ -36,8 +36,11 @@ type Plan struct {
 	// what a tenant may use on a day of UTC; after that it gets 429, see [quotas](usage.md#quotas)
 	Daily Quota `key:"daily_quota"`
 	// the same for a month of UTC
-	Monthly   Quota `key:"monthly_quota"`
-	AllowFrom []netip.Prefix
+	Monthly Quota `key:"monthly_quota"`
+	// only clients in these networks reach the tenant; others get 403, see [settings](tenant-settings.md#allowed-networks); empty: all
+	AllowFrom []netip.Prefix `key:"allow_from,optional"`
+	// only log and count the other clients, but serve them
+	AllowFromDryRun bool `key:"allow_from_dry_run,optional"`
 }
 
 // plansMax is the largest number of plans.
@@ -53,6 +56,7 @@ type PlanNumbers struct {
 	// anyCase has for each number the first one whose name differs at most in case.
 	anyCase [plansMax + 1]atomic.Uint32
 	domains domainNumbers
+	quotas  quotaNotice
 }
 
 // FindOrAdd returns the number of a plan, and gives it one if it is new; 0 for

@@ -110,7 +110,7 @@ type cacheStats struct {
 	refreshesDropped, refreshFailures, evicted, incomplete atomic.Uint64
 	fromPeers                                              atomic.Uint64
 	invalidResponse                                        atomic.Bool
-	lastError                                              atomic.Pointer[SourceError]
+	lastError, badSettings                                 atomic.Pointer[SourceError]
 }
 
 // SourceError is the last error of a source.
@@ -136,6 +136,7 @@ type CacheStatus struct {
 	Evicted                                             uint64
 	FromPeers                                           uint64       // number of tenants received from peers
 	LastError                                           *SourceError // nil: no error yet
+	BadSettings                                         *SourceError // the last ones that could not be read; nil: none yet
 }
 
 // Status returns the current state.
@@ -146,7 +147,7 @@ func (c *Cache) Status() CacheStatus {
 		Incomplete: time.Now().UnixNano() < c.incompleteUntil.Load(),
 		Lookups:    st.lookups.Load(), Found: st.found.Load(), NotFound: st.notFound.Load(), Failed: st.failed.Load(),
 		RefusedDown: st.refusedDown.Load(), RefusedBusy: st.refusedBusy.Load(), RefusedRate: st.refusedRate.Load(),
-		WaitTimeouts: st.waitTimeouts.Load(), RefreshFailures: st.refreshFailures.Load(), Evicted: st.evicted.Load(), FromPeers: st.fromPeers.Load(), LastError: st.lastError.Load(),
+		WaitTimeouts: st.waitTimeouts.Load(), RefreshFailures: st.refreshFailures.Load(), Evicted: st.evicted.Load(), FromPeers: st.fromPeers.Load(), LastError: st.lastError.Load(), BadSettings: st.badSettings.Load(),
 	}
 	for i := range c.shards {
 		sh := &c.shards[i]

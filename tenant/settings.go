@@ -10,15 +10,16 @@ import (
 // Settings are what one tenant has in place of its plan and its service, in the form of the admin API. The keys are
 // those of a Plan. What is missing comes from the plan.
 type Settings struct {
-	Body       string         `json:"body,omitempty"` // a size
-	InFlight   *int           `json:"tenant_in_flight,omitempty"`
-	Rate       *float64       `json:"tenant_rate,omitempty"`
-	Burst      *int           `json:"tenant_burst,omitempty"`
-	Weight     *int           `json:"weight,omitempty"`
-	Guaranteed *int           `json:"guaranteed,omitempty"`
-	Daily      *QuotaSettings `json:"daily_quota,omitempty"`
-	Monthly    *QuotaSettings `json:"monthly_quota,omitempty"`
-	AllowFrom  []string       `json:"allow_from,omitempty"` // addresses and networks
+	Body            string         `json:"body,omitempty"` // a size
+	InFlight        *int           `json:"tenant_in_flight,omitempty"`
+	Rate            *float64       `json:"tenant_rate,omitempty"`
+	Burst           *int           `json:"tenant_burst,omitempty"`
+	Weight          *int           `json:"weight,omitempty"`
+	Guaranteed      *int           `json:"guaranteed,omitempty"`
+	Daily           *QuotaSettings `json:"daily_quota,omitempty"`
+	Monthly         *QuotaSettings `json:"monthly_quota,omitempty"`
+	AllowFrom       []string       `json:"allow_from,omitempty"` // addresses and networks
+	AllowFromDryRun *bool          `json:"allow_from_dry_run,omitempty"`
 }
 
 // QuotaSettings are a Quota in Settings.
@@ -73,6 +74,9 @@ func (s *Settings) own() (o Own, err error) {
 	if s.Rate != nil {
 		list = append(list, assignment{"tenant_rate", formatRate(*s.Rate)})
 	}
+	if s.AllowFromDryRun != nil {
+		list = append(list, assignment{"allow_from_dry_run", strconv.FormatBool(*s.AllowFromDryRun)})
+	}
 	list = s.Monthly.appendTo(s.Daily.appendTo(list, "daily_quota."), "monthly_quota.")
 	networks, err := joinList("allow_from", s.AllowFrom)
 	if err != nil {
@@ -109,6 +113,7 @@ func (o *Own) Settings() Settings {
 		Body: o.valueOf(keyBody), InFlight: ifGiven(o, keyInFlight, p.InFlight), Rate: ifGiven(o, keyRate, p.Rate), Burst: ifGiven(o, keyBurst, p.Burst),
 		Weight: ifGiven(o, keyWeight, p.Weight), Guaranteed: ifGiven(o, keyGuaranteed, p.Guaranteed),
 		Daily: o.quotaSettings(keyDaily, &p.Daily), Monthly: o.quotaSettings(keyMonthly, &p.Monthly), AllowFrom: value.List(o.valueOf(keyAllowFrom)),
+		AllowFromDryRun: ifGiven(o, keyDryRun, p.AllowFromDryRun),
 	}
 }
 
@@ -120,7 +125,7 @@ func (o *Own) quotaSettings(first settingKey, q *Quota) *QuotaSettings {
 	return &s
 }
 
-func ifGiven[T int | float64](o *Own, k settingKey, v T) *T {
+func ifGiven[T int | float64 | bool](o *Own, k settingKey, v T) *T {
 	if !o.has(k) {
 		return nil
 	}

@@ -2,11 +2,16 @@ package tenant
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"hash/maphash"
 	"math/rand/v2"
+	"net/netip"
+	"runtime"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestSettingsHaveOneText(t *testing.T) {
@@ -104,5 +109,97 @@ func TestSettingsStayWithTheirTenant(t *testing.T) {
 	}
 	if kept != 0 {
 		t.Errorf("the table keeps %d settings of no tenant", -kept)
+	}
+}
+
+// Invalid settings of a directory never let more clients in than the last valid ones, or than they were meant to.
+func TestCacheKeepsSettings(t *testing.T) {
+	sa, sb := newFakeSource(5), newFakeSource(5)
+	sb.set(func(s *fakeSource) { s.err = errors.New("down") })
+	twoCaches(t, sa, sb, func(a, b *Cache, fromA, fromB *DirectoryExchange) {
+		fromA.SetPlaces(&Columns{Settings: "s"})
+		fromB.SetPlaces(&Columns{Settings: "s"})
+		f := func(name, text, want string) {
+			t.Helper()
+			sa.set(func(s *fakeSource) { s.tenants[name] = Entry{ID: 7, Settings: text} })
+			time.Sleep(time.Second)
+			if err := a.Refresh(t.Context(), name); err != nil {
+				t.Fatal(err)
+			}
+			carry(t, fromA, fromB)
+			copied := NewCache(testCacheConfig(), sb, a.planNumbers)
+			copied.CopyFrom(a)
+			for i, c := range []*Cache{a, b, copied} {
+				own := c.Inspect([]byte(name), 0).Own
+				if got := own.Text(); own.IsUnreadable() != (want == "closed") || want != "closed" && got != want {
+					t.Errorf("after %q, cache %d has %q, want %q", text, i, got, want)
+				}
+			}
+		}
+		f("acme", "weight=2", "weight=2")
+		f("acme", "weight=two", "weight=2")
+		f("acme", "allow_from=10.0.0", "closed")
+		f("acme", "allow_from=10.0.0.0/8", "allow_from=10.0.0.0/8")
+		f("acme", `{"allow_from": [`, "allow_from=10.0.0.0/8")
+		f("acme", "", "")
+		f("new", "garbage", "closed")
+		var file strings.Builder
+		f("acme", "allow_from=10.0.0.0/8,::1", "allow_from=10.0.0.0/8,::1")
+		WriteCSV(&file, a, a.planNumbers)
+		read, err := ReadCSV(file.String(), WrittenColumns())
+		if err != nil || !slices.Contains(read.Entries, Entry{Name: "acme", ID: 7, Settings: "allow_from=10.0.0.0/8,::1"}) {
+			t.Errorf("%v in\n%s", err, &file)
+		}
+	})
+}
+
+func TestPeerWithoutSettingsIsIgnored(t *testing.T) {
+	twoCaches(t, newFakeSource(5), newFakeSource(5), func(a, b *Cache, fromA, fromB *DirectoryExchange) {
+		fromA.SetPlaces(&Columns{})
+		fromB.SetPlaces(&Columns{Settings: "s"})
+		if ask(a, "t1"); carry(t, fromA, fromB) != 0 || b.Len() != 0 {
+			t.Error("an entry without its settings was taken")
+		}
+	})
+}
+
+func TestTermsAllocateNothing(t *testing.T) {
+	numbers := new(PlanNumbers)
+	list, _ := NewList([]Entry{{Name: "acme", ID: 1, Plan: "gold", Settings: "tenant_rate=5 allow_from=10.0.0.0/8"}}, numbers)
+	r, _ := NewResolver(Config{}, list)
+	r.SetPlans([]Plan{{Name: "gold", Weight: 4}}, numbers)
+	f, name, client := new(Found), []byte("acme"), netip.MustParseAddr("10.0.0.1")
+	if n := testing.AllocsPerRun(100, func() {
+		f.Facts, f.Outcome = list.Lookup(name, 0)
+		if p := r.Terms(f); p.Rate != 5 || p.Weight != 4 || !p.Allows(client) {
+			t.Fatal("the settings or the plan are missing")
+		}
+	}); n > 0 {
+		t.Errorf("%v allocations", n)
+	}
+}
+
+// BenchmarkMemoryOfSettings reports the bytes for each of a million tenants, if none, a hundredth or all have settings of their own.
+func BenchmarkMemoryOfSettings(b *testing.B) {
+	heap := func() float64 {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		return float64(m.HeapAlloc)
+	}
+	for _, every := range []int{0, 100, 1} {
+		b.Run(fmt.Sprint("every ", every), func(b *testing.B) {
+			entries := make([]Entry, 1e6)
+			for i := range entries {
+				if entries[i] = (Entry{Name: fmt.Sprint("t", i), ID: ID(i + 1)}); every > 0 && i%every == 0 {
+					entries[i].Settings = fmt.Sprintf("tenant_rate=%d allow_from=10.%d.%d.%d", i, i>>16, i>>8&255, i&255)
+				}
+			}
+			for b.Loop() {
+				before := heap()
+				list, _ := NewList(entries, new(PlanNumbers))
+				b.ReportMetric((heap()-before)/float64(list.Len()), "B/tenant")
+			}
+		})
 	}
 }

@@ -37,7 +37,8 @@ const (
 	keyDaily     // the first key of this quota
 	keyMonthly   = keyDaily + quotaKeys
 	keyAllowFrom = keyMonthly + quotaKeys
-	keyCount     = keyAllowFrom + 1
+	keyDryRun    = keyAllowFrom + 1
+	keyCount     = keyDryRun + 1
 )
 
 // The keys of a quota, counted from its first one.
@@ -52,7 +53,7 @@ const (
 func settingNames() [keyCount]string {
 	return [...]string{"body", "tenant_in_flight", "tenant_rate", "tenant_burst", "weight", "guaranteed",
 		"daily_quota.requests", "daily_quota.bytes", "daily_quota.member_time", "daily_quota.service",
-		"monthly_quota.requests", "monthly_quota.bytes", "monthly_quota.member_time", "monthly_quota.service", "allow_from"}
+		"monthly_quota.requests", "monthly_quota.bytes", "monthly_quota.member_time", "monthly_quota.service", "allow_from", "allow_from_dry_run"}
 }
 
 // quotaOf returns the quota of a key from keyDaily to before keyAllowFrom, and which of its keys it is.
@@ -80,6 +81,8 @@ func (p *Plan) set(k settingKey, s string) (err error) {
 		p.Guaranteed, err = value.Number(0, 1e5)(s)
 	case keyAllowFrom:
 		p.AllowFrom, err = parseNetworks(s)
+	case keyDryRun:
+		p.AllowFromDryRun, err = value.Bool(s)
 	default:
 		q, k := p.quotaOf(k)
 		err = q.set(k, s)
@@ -120,6 +123,8 @@ func (p *Plan) get(k settingKey) string {
 		return strconv.Itoa(p.Weight)
 	case keyGuaranteed:
 		return strconv.Itoa(p.Guaranteed)
+	case keyDryRun:
+		return strconv.FormatBool(p.AllowFromDryRun)
 	case keyAllowFrom:
 		list := make([]string, len(p.AllowFrom))
 		for i, n := range p.AllowFrom {

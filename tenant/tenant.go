@@ -121,8 +121,9 @@ type Config struct {
 	// limits of a [pause](cutover.md)
 	Pause PauseConfig `key:"pause"`
 
-	PlacesByName    bool // the configuration lists tenants, so their names matter also without a directory
-	DirectoryPlaces bool // the directory can name domains
+	PlacesByName       bool // the configuration lists tenants, so their names matter also without a directory
+	DirectoryPlaces    bool // the directory can name domains
+	EntryDecidesAccess bool // see Resolver.EntryDecidesAccess
 }
 
 // Values of Config.Super.
@@ -151,13 +152,15 @@ type Resolver struct {
 	pause             PauseConfig
 	placesByName      bool
 	directoryPlaces   bool
+
+	entryDecidesAccess bool
 }
 
 // NewResolver compiles the rules. d may be nil if there is no directory.
 func NewResolver(cfg Config, d Directory) (*Resolver, error) {
 	r := &Resolver{super: cfg.Super, refuseUnknown: cfg.RefuseUnknown, unknownWeight: cfg.UnknownWeight, directory: d, services: map[string]*Identifier{}}
 	r.residencies, r.placesByName, r.directoryPlaces = indexResidencies(cfg.Residency), cfg.PlacesByName, cfg.DirectoryPlaces
-	r.states, r.pause = cfg.States, cfg.Pause
+	r.states, r.pause, r.entryDecidesAccess = cfg.States, cfg.Pause, cfg.EntryDecidesAccess
 	// Any client can name the super tenant. So it is free of limits and of refusal only if the operator names it.
 	switch {
 	case r.super == NoSuper:

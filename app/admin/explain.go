@@ -5,6 +5,7 @@ import (
 
 	"jetway/app/order"
 	"jetway/balancer"
+	"jetway/tenant"
 )
 
 // ExplainRequest describes a request to explain.
@@ -101,6 +102,11 @@ type ExplainedTenant struct {
 	MissingDomain string           `json:"missing_domain,omitempty"` // it is placed in this domain, which does not exist
 	State         *order.StateView `json:"state,omitempty"`          // missing: it is active
 	Pause         *order.PauseView `json:"pause,omitempty"`          // the request is held, and then routed anew
+
+	SettingsInEffect []tenant.Setting `json:"settings_in_effect,omitempty"`
+	SettingsProblem  string           `json:"settings_problem,omitempty"` // why those of the directory do not count
+	// NotAllowed says that allow_from does not have the client, also in a dry run.
+	NotAllowed bool `json:"not_allowed,omitempty"`
 }
 
 // ExplainedDomain is the cluster that gets the request.

@@ -51,11 +51,12 @@ type SpanFigures struct {
 
 // QuotaView is a quota of a tenant.
 type QuotaView struct {
-	Period string    `json:"period"` // day or month
-	Of     string    `json:"of"`     // requests, bytes or member_seconds
-	Used   float64   `json:"used"`
-	Limit  float64   `json:"limit"`
-	Until  time.Time `json:"until"`
+	Period  string    `json:"period"` // day or month
+	Of      string    `json:"of"`     // requests, bytes or member_seconds
+	Used    float64   `json:"used"`
+	Limit   float64   `json:"limit"`
+	Until   time.Time `json:"until"`
+	Service string    `json:"service,omitempty"` // missing: all
 }
 
 // TenantRanking has the tenants with the greatest figures.
@@ -200,7 +201,7 @@ func (s *Server) addFigures(ctx context.Context, v *TenantView) {
 	v.LastHour = h
 	var f tenant.Found
 	if tenants := s.deps.Router.Table().Tenants(); tenants.ResolveName(&f, v.Name, time.Now().UnixNano()) == nil {
-		v.Quotas = quotasOf(tenants.QuotaPlan(&f), s.deps.Usage.Meter.Spent(v.Name))
+		v.Quotas = quotasOf(tenants.QuotaPlan(&f), s.deps.Usage.Meter, v.Name)
 	}
 }
 
@@ -219,15 +220,16 @@ func joinSpans(spans []meter.Row) []SpanFigures {
 	return list
 }
 
-func quotasOf(plan *tenant.Plan, spent meter.Spent) (list []QuotaView) {
+func quotasOf(plan *tenant.Plan, m *meter.Meter, name string) (list []QuotaView) {
 	if !plan.HasQuota() {
 		return nil
 	}
+	spent := m.SpentOf(name, plan)
 	add := func(period string, q *tenant.Quota, used meter.Use) {
 		_, until := meter.Bounds(spent.Date, period == "month")
 		for kind, limit := range meter.LimitsOf(q) {
 			if unit := [...]float64{1, 1, 1e6}[kind]; limit > 0 {
-				list = append(list, QuotaView{period, [...]string{"requests", "bytes", "member_seconds"}[kind], float64(used[kind]) / unit, float64(limit) / unit, until})
+				list = append(list, QuotaView{period, [...]string{"requests", "bytes", "member_seconds"}[kind], float64(used[kind]) / unit, float64(limit) / unit, until, q.Service})
 			}
 		}
 	}

@@ -81,6 +81,9 @@ type TenantView struct {
 	Sites    []string         `json:"sites,omitempty"` // to which it is bound
 	Pause    *order.PauseView `json:"pause,omitempty"`
 	Warnings []string         `json:"warnings,omitempty"` // the name can be mistyped
+
+	SettingsInEffect []tenant.Setting `json:"settings_in_effect,omitempty"`
+	SettingsProblem  string           `json:"settings_problem,omitempty"` // why those of the directory do not count
 }
 
 // TenantRoute is the cluster that serves a tenant for one host pattern.

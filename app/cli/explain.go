@@ -214,6 +214,10 @@ func printRoute(say func(what, format string, args ...any), e *admin.Explanation
 		if t.Pause != nil {
 			say("pause", "%s; this one would wait too, and then be routed anew", pauseText(t.Pause))
 		}
+		sayTenantSettings(say, t.SettingsInEffect, t.SettingsProblem)
+		if t.NotAllowed {
+			say("", "allow_from does not have the client %s", e.Arrival.Client)
+		}
 		if t.Sites != nil {
 			say("sites", "only %s, by tenants.residency", strings.Join(t.Sites, ", "))
 		}

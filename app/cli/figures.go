@@ -113,6 +113,9 @@ func printTenantFigures(w io.Writer, v *admin.TenantView) error {
 			text = func(n float64) string { return strconv.FormatFloat(n, 'f', 0, 64) }
 		}
 		line := fmt.Sprintf("%s of %s%s this %s", text(q.Used), text(q.Limit), map[string]string{"requests": " requests", "member_seconds": " at members"}[q.Of], q.Period)
+		if q.Service != "" {
+			line += " in service " + printable(q.Service)
+		}
 		if q.Used >= q.Limit {
 			line += "; USED UP until " + q.Until.Format("2006-01-02 15:04 UTC")
 		}

@@ -179,6 +179,13 @@ the tenant as it does for a request.`,
 				t.row(d.Service, d.Host, domain, d.SubDomain, string(d.PlacedBy), stateText(d.State))
 			}
 		}
-		return errors.Join(t.flush(), printTenantFigures(w, v))
+		err := t.flush()
+		if len(v.SettingsInEffect) > 0 || v.SettingsProblem != "" {
+			fmt.Fprintln(w)
+		}
+		sayTenantSettings(func(what, format string, args ...any) {
+			fmt.Fprintf(w, "%-10s %s\n", what, printable(fmt.Sprintf(format, args...)))
+		}, v.SettingsInEffect, v.SettingsProblem)
+		return errors.Join(err, printTenantFigures(w, v))
 	})
 }

@@ -59,7 +59,7 @@ func editTenantsFile(path string, columns *tenant.Columns, edit func(*tenant.CSV
 	defer unlock()
 	saved, err := text.ReadSaved(path, config.TenantsFileSizeMax)
 	if errors.Is(err, fs.ErrNotExist) {
-		saved, err = strings.Join(slices.DeleteFunc([]string{"name,id,active,plan", columns.Domain, columns.State}, func(s string) bool { return s == "" }), ",")+"\n", nil
+		saved, err = strings.Join(slices.DeleteFunc([]string{"name,id,active,plan", columns.Domain, columns.State, columns.Settings}, func(s string) bool { return s == "" }), ",")+"\n", nil
 		if strings.EqualFold(filepath.Ext(path), ".tsv") {
 			saved = strings.ReplaceAll(saved, ",", "\t")
 		}
@@ -266,8 +266,8 @@ func tenantsSet() *cobra.Command {
 	c.Flags().BoolVar(&active, "active", true, "whether its requests are served")
 	setPlace := placeFlags(c)
 	return editsTenants(c, func(c *cobra.Command, args []string) error {
-		if !slices.ContainsFunc([]string{"id", "plan", "active", "hosts", "domain", "state", "name", "issuer-ids"}, c.Flags().Changed) {
-			return errors.New("nothing to change; expected --id, --plan, --hosts, --domain, --state or --active")
+		if !slices.ContainsFunc([]string{"id", "plan", "active", "hosts", "domain", "state", "name", "issuer-ids", "set"}, c.Flags().Changed) {
+			return errors.New("nothing to change; expected --id, --plan, --hosts, --domain, --state, --set or --active")
 		}
 		return requireTenantName(c, args)
 	}, func(f *tenant.CSVFile, _ *config.Tenants, args []string) (string, error) {
@@ -298,7 +298,7 @@ func tenantsImport() *cobra.Command {
 	c := &cobra.Command{Use: "import FILE", Short: "Add or replace many tenants",
 		Long: `Adds the tenants of a file, .csv or .yaml as tenants.directory.file has it, and
 replaces those of the same name: all of them, or none if something is wrong.
-If the file has no column for hosts, domains or states, tenants keep theirs.
+If the file has no column for hosts, domains, states or settings, tenants keep theirs.
 
 The store also takes the keys of api-keys.csv in the same folder, and the columns
 that "jetway tenants export" writes.`,
@@ -324,6 +324,9 @@ that "jetway tenants export" writes.`,
 			}
 			if !more.HasStates {
 				e.State = f.Get(e.Name).State
+			}
+			if !more.HasSettings {
+				e.Settings = f.Get(e.Name).Settings
 			}
 			f.Put(e, more.HasHosts)
 		}

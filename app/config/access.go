@@ -114,6 +114,10 @@ func (d *decoder) checkAccess(order []*filter.Rule, users []*clusterAt, ways map
 				continue
 			}
 			if guard := later[k].overlapping(own); guard != nil && !(ruleMentions(r, key) && leadsAsMeant(r, guard, ways, users)) {
+				if key == "respond" && isExceptionForPlans(r, guard) {
+					access.Openings = append(access.Openings, ruleKey(r, key))
+					continue
+				}
 				name, expected := key, key+" in this rule too: with that value, another one, or off if that is meant"
 				if k.route != "" {
 					name, expected = "domain or sub_domain", key+" in this rule too: that one, or the usual one if that is meant"

@@ -187,5 +187,5 @@ func (r *rulePaths) isCoveredBy(other *rulePaths) bool {
 // hasOnlyFolder reports whether the rule has no other condition than path_prefix.
 func (r *rulePaths) hasOnlyFolder() bool {
 	m := &r.Match
-	return m.Path == "" && m.Regex == "" && len(m.Methods)+len(m.Headers)+len(m.Query)+len(m.HeaderRegexes)+len(m.QueryRegexes) == 0
+	return m.Path == "" && m.Regex == "" && len(m.Plans)+len(m.Methods)+len(m.Headers)+len(m.Query)+len(m.HeaderRegexes)+len(m.QueryRegexes) == 0
 }

@@ -87,15 +87,17 @@ func (d *decoder) checkPlaces(c *Config) {
 	// A lost ID must not take a tenant out of its range unnoticed.
 	columns.IDCellOptional = hasLists || t.DirectoryPlaces
 	columns.IDColumnOptional = columns.IDCellOptional || !hasRanges
-	for _, name := range []*string{&columns.Domain, &columns.State} {
+	for _, name := range []*string{&columns.Domain, &columns.State, &columns.Settings} {
 		switch sql := t.Directory.SQL; {
 		case *name == "":
-		case slices.Contains([]string{"name", "id", "active", "plan", "hosts"}, strings.ToLower(*name)), name == &columns.State && strings.EqualFold(*name, columns.Domain):
+		case slices.Contains([]string{"name", "id", "active", "plan", "hosts"}, strings.ToLower(*name)), name == &columns.State && strings.EqualFold(*name, columns.Domain),
+			name == &columns.Settings && (strings.EqualFold(*name, columns.Domain) || strings.EqualFold(*name, columns.State)):
 			d.problem(d.at(name), "the column "+quote(*name)+" already has a meaning", "a column of its own")
 		case sql != nil && (sql.Query == "" || sql.Driver == "sqlite"):
 			d.problem(d.at(name), "the default query has no column "+quote(*name), "a query that returns it, with the driver postgres or mysql")
 		}
 	}
+	d.checkTerms(c)
 	if identify := d.at(&t.Identify); identify != nil && d.at(&t.Directory) == nil && !t.RefuseUnknown && !t.PlacesByName {
 		d.warn(identify, "no tenant can be found, because there is no tenant directory", "tenants.directory")
 	}
@@ -146,9 +148,9 @@ func (c *Config) domainNames() map[string]bool {
 // domains and tenants that only one of the two has.
 func (c *Config) checkFilePlaces(path string, f *TenantsFile) (warnings []Problem, err error) {
 	columns := &c.Tenants.Directory.Columns
-	for name, has := range map[string]bool{columns.Domain: f.HasDomains, columns.State: f.HasStates} {
+	for name, has := range map[string]bool{columns.Domain: f.HasDomains, columns.State: f.HasStates, columns.Settings: f.HasSettings} {
 		if name != "" && !has && len(f.Entries) > 0 && IsTable(path) {
-			return nil, Problems{{File: path, Line: 1, Message: "the file has no column " + quote(name), Expected: "a header with the columns that domain_column and state_column name"}}
+			return nil, Problems{{File: path, Line: 1, Message: "the file has no column " + quote(name), Expected: "a header with the columns that domain_column, state_column and settings_column name"}}
 		}
 	}
 	const shownMax = 10
@@ -166,7 +168,7 @@ func (c *Config) checkFilePlaces(path string, f *TenantsFile) (warnings []Proble
 			}
 		}
 	}
-	return append(warnings, c.missingTenants(path, f)...), nil
+	return slices.Concat(warnings, c.missingTenants(path, f), c.unknownQuotaServices(path, f)), nil
 }
 
 // missingTenants warns of the first tenants that the configuration lists, but the tenants file does not have.

@@ -105,6 +105,7 @@ func (d *decoder) checkHostRules(c *Config, clusters []clusterAt) {
 		for i := range rules {
 			d.checkRulePath(&rules[i], list)
 			d.checkInheritedRewrite(&rules[i], list)
+			d.checkRuleOfTenants(c, &rules[i], list)
 			patternSize = d.addPatterns(patternSize, &rules[i])
 		}
 		order := inOrder(rules)
@@ -227,12 +228,15 @@ func (d *decoder) checkHiddenRules(order []*filter.Rule) {
 	}
 }
 
-// valueConditions returns the conditions for headers and parameters as sorted texts.
+// valueConditions returns the conditions for headers, parameters and plans as sorted texts.
 func valueConditions(m *filter.Match) (list []string) {
 	for kind, values := range [...]map[string]string{m.Headers, m.Query, m.HeaderRegexes, m.QueryRegexes} {
 		for name, value := range values {
 			list = append(list, fmt.Sprintf("%d%q%q", kind, name, value))
 		}
+	}
+	if len(m.Plans) > 0 {
+		list = append(list, fmt.Sprint("plans", slices.Sorted(slices.Values(m.Plans))))
 	}
 	slices.Sort(list)
 	return list

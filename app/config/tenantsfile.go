@@ -44,7 +44,7 @@ type TenantsFile struct {
 	List     *tenant.List
 	Warnings []Problem
 	// It has the columns that the configuration names.
-	HasDomains, HasStates bool
+	HasDomains, HasStates, HasSettings bool
 
 	lines []int32 // of each entry
 }
@@ -91,7 +91,7 @@ func (t *Tenants) LoadFile(path string, numbers *tenant.PlanNumbers) (*TenantsFi
 		return nil, Problems{problemInLine(path, &sheet.LineError{Line: int(f.Lines[wrong.Index]), Err: wrong.Err})}
 	}
 	list.SetRemoved(f.Removed)
-	result := &TenantsFile{Entries: f.Entries, HasHosts: f.HasHosts, List: list, HasDomains: f.HasDomains, HasStates: f.HasStates, lines: f.Lines}
+	result := &TenantsFile{Entries: f.Entries, HasHosts: f.HasHosts, List: list, HasDomains: f.HasDomains, HasStates: f.HasStates, HasSettings: f.HasSettings, lines: f.Lines}
 	for _, w := range slices.Concat(f.Warnings, t.unknownPlans(f), repeatedHosts(f, list)) {
 		result.Warnings = append(result.Warnings, problemInLine(path, w))
 	}
@@ -190,6 +190,8 @@ func parseTenantsYAML(path string, data []byte, columns *tenant.Columns) (*tenan
 		hasIDs := !columns.IDColumnOptional || slices.ContainsFunc(root.Content, func(n *yaml.Node) bool { return valueOf(n, "id") != nil })
 		for i, n := range root.Content {
 			places[i].Domain, places[i].State = d.takePlace(n, columns)
+			f.HasSettings = f.HasSettings || columns.Settings != "" && valueOf(n, columns.Settings) != nil
+			places[i].Settings = d.takeSettings(n, columns.Settings)
 		}
 		v := reflect.ValueOf(&file).Elem()
 		k := keysOf(v.Type()).keys[0]
@@ -203,7 +205,7 @@ func parseTenantsYAML(path string, data []byte, columns *tenant.Columns) (*tenan
 	}
 	f.Entries = file.Tenants
 	for i, n := range root.Content {
-		f.Entries[i].Domain, f.Entries[i].State = places[i].Domain, places[i].State
+		f.Entries[i].Domain, f.Entries[i].State, f.Entries[i].Settings = places[i].Domain, places[i].State, places[i].Settings
 		f.HasDomains, f.HasStates = f.HasDomains || places[i].Domain != "", f.HasStates || places[i].State != tenant.Active
 		f.Lines, f.HasHosts = append(f.Lines, int32(n.Line)), f.HasHosts || valueOf(n, "hosts") != nil
 	}

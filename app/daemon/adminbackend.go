@@ -92,6 +92,7 @@ func (lb *loadBalancer) runtimeWarnings() []string {
 	lines := append(lb.server.Warnings(time.Now()), lb.certificates.Warnings()...)
 	lines = append(lines, lb.mesh.Warnings()...)
 	lines = append(append(lines, lb.filters.Issuers.Warnings()...), lb.tenants.revoked.Warnings()...)
+	lines = append(lines, lb.tenants.current().warnings()...)
 	lines = append(lines, lb.tracer.Warnings()...)
 	lines = append(lines, lb.orders.warnings()...)
 	lines = append(lines, lb.releases.Warnings()...)
@@ -116,6 +117,7 @@ func (lb *loadBalancer) tenant(ctx context.Context, name string) (admin.TenantVi
 	}
 	v := admin.TenantView{Name: string(f.Name()), State: f.Outcome.String(), ID: f.ID.Public(), Plan: lb.tenants.plans.PlanOf(&f.Facts)}
 	v.Sites, v.TenantDetails = t.Tenants().Sites(&f), lb.orders.RowOf(&f).TenantDetails
+	v.SettingsInEffect, v.SettingsProblem = t.AllSettingsOf(&f), f.Own.Problem()
 	record := t.OrdersOf(&f)
 	if record.IsPaused() {
 		v.Pause = order.ViewOrders(record.Decode(), lb.orders.held(ctx)[v.Name]).Pause

@@ -58,6 +58,7 @@ func (lb *loadBalancer) shareStates() {
 	lb.mesh.Share("sessions", lb.sessions.store)
 	lb.mesh.Share("tenants", &lb.tenants.exchange)
 	lb.mesh.Share("placed_tenants", &lb.tenants.withPlaces)
+	lb.mesh.Share("tenants_with_settings", &lb.tenants.withSettings)
 	lb.mesh.Share("ejections", &lb.router.Shared.Ejections)
 	lb.mesh.Share("slow_starts", &lb.router.Shared.SlowStarts)
 	lb.mesh.Share("release_progress", &lb.releases.Reports)

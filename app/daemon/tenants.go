@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"reflect"
+	"strings"
 	"sync"
 	"time"
 
@@ -34,8 +35,9 @@ type tenantComponent struct {
 	stored    *stored.Directory // also while it is not in use
 	changed   chan struct{}     // capacity 1: inUse is another one
 
-	exchange   tenant.DirectoryExchange // with the peers; uses the cache of the directory in use
-	withPlaces tenant.DirectoryExchange // in its place, if the directory has domains or states
+	exchange     tenant.DirectoryExchange // with the peers; uses the cache of the directory in use
+	withPlaces   tenant.DirectoryExchange // in its place, if the directory has domains or states
+	withSettings tenant.DirectoryExchange // in place of both, if it has settings, which peers of release 7e7b4e3 would lose
 
 	mu    sync.Mutex // guards all below
 	inUse *tenantDirectory
@@ -220,6 +222,22 @@ func (t *tenantComponent) writeKnownTenants(w io.Writer) error {
 	return tenant.WriteCSV(w, d, &t.plans)
 }
 
+// warnings names a tenant whose settings in the directory are invalid.
+func (u *tenantDirectory) warnings() []string {
+	if u.cache == nil {
+		return nil
+	}
+	bad := u.cache.Status().BadSettings
+	if bad == nil {
+		return nil
+	}
+	name, _, _ := strings.Cut(strings.TrimPrefix(bad.Text, "tenant "), ":")
+	if u.cache.Inspect([]byte(name), 0).Own.Problem() == "" {
+		return nil
+	}
+	return []string{bad.Text}
+}
+
 func (u *tenantDirectory) close() {
 	if u.source != nil {
 		u.source.Close() // there is nothing to lose: it was only read
@@ -251,7 +269,11 @@ func (t *tenantComponent) commit(next *tenantDirectory) {
 	t.inUse = next
 	t.exchange.SetCache(nil)
 	t.withPlaces.SetCache(nil)
-	if c := &next.cfg.Columns; c.Domain+c.State == "" {
+	t.withSettings.SetCache(nil)
+	if c := &next.cfg.Columns; c.Settings != "" {
+		t.withSettings.SetPlaces(c)
+		t.withSettings.SetCache(next.cache)
+	} else if c.Domain+c.State == "" {
 		t.exchange.SetCache(next.cache)
 	} else {
 		t.withPlaces.SetPlaces(c)
@@ -346,6 +368,9 @@ func (t *tenantComponent) logAvailability(ctx context.Context, c *tenant.Cache, 
 		}
 		if now.Incomplete && !was.Incomplete {
 			log.Warn().Int("known", now.Known).Msg("many tenants are missing from the directory; keeping the cached ones")
+		}
+		if now.BadSettings != nil && (was.BadSettings == nil || was.BadSettings.Text != now.BadSettings.Text) {
+			log.Warn().Str("error", now.BadSettings.Text).Msg("the directory has invalid settings for a tenant")
 		}
 		was = now
 	}

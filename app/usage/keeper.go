@@ -120,12 +120,12 @@ func (k *Keeper) Configure(cfg Config, plans []tenant.Plan) {
 	k.cfg = cfg
 	k.ledger.thresholds.lookAtAll.Store(true)
 	loop.Signal(k.ledger.thresholds.configured)
-	on := slices.ContainsFunc(plans, func(p tenant.Plan) bool { return p.HasQuota() })
-	if k.quotas.on.Swap(on) != on {
-		k.quotas.reread.Store(on)
-		k.setDateLocked()
-		loop.Signal(k.wake)
+	needed := tenant.CountNothing
+	for i := range plans {
+		needed = max(needed, plans[i].Counting())
 	}
+	k.setCounting(func(q *quotaState) { q.ofPlans = needed })
+	k.setDateLocked()
 }
 
 // ask asks all peers, and returns one answer for each load balancer. After an upgrade, a peer has the ID of its

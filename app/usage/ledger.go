@@ -55,7 +55,7 @@ type ledger struct {
 }
 
 func newLedger(o Options) *ledger {
-	l := &ledger{meter: o.Meter, node: o.Node, find: o.FindTenant, accounts: map[string]*account{}, names: map[tenant.ID][]string{}, unstored: map[string]bool{}}
+	l := &ledger{meter: o.Meter, node: o.Node, find: findAccount(o.FindTenant), accounts: map[string]*account{}, names: map[tenant.ID][]string{}, unstored: map[string]bool{}}
 	l.table = o.Store.Table(store.Kind{Name: SpentKind, Reach: store.OneSite, Lifetime: 33 * 24 * time.Hour,
 		Merge: func(a, b store.Record) store.Record {
 			name, p := partOf(a)
@@ -73,6 +73,15 @@ func newLedger(o Options) *ledger {
 		}})
 	o.Meter.OnTenant = l.bind
 	return l
+}
+
+// findAccount extends find to the accounts of services.
+func findAccount(find func(string) (tenant.ID, bool)) func(string) (tenant.ID, bool) {
+	return func(account string) (tenant.ID, bool) {
+		name, service := meter.SplitAccount(account)
+		id, hasQuota := find(name)
+		return meter.AccountID(id, service), hasQuota
+	}
 }
 
 // greater returns the greater of each number, for the later of both days.
@@ -245,12 +254,24 @@ func (l *ledger) ownSums() map[string]meter.Spent {
 
 // rebind follows the whole directory, also for tenants without requests.
 func (l *ledger) rebind(each func(visit func(name []byte, id tenant.ID))) {
-	changed := map[string]tenant.ID{}
+	changed, services := map[string]tenant.ID{}, map[string][]string{}
+	l.mu.Lock()
+	for account := range l.accounts {
+		if name, service := meter.SplitAccount(account); service != "" {
+			services[name] = append(services[name], service)
+		}
+	}
+	l.mu.Unlock()
 	each(func(name []byte, id tenant.ID) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		if a := l.accounts[string(name)]; a != nil && a.id != id || a == nil && l.names[id] != nil {
 			changed[string(name)] = id
+			for _, former := range append(slices.Clone(l.names[id]), string(name)) {
+				for _, service := range services[former] {
+					changed[meter.AccountName(string(name), service)] = meter.AccountID(id, service)
+				}
+			}
 		}
 	})
 	for name, id := range changed {

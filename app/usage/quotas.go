@@ -29,13 +29,16 @@ const (
 )
 
 type quotaState struct {
-	on        atomic.Bool // a plan has a quota
+	on        atomic.Bool // a plan or a tenant has a quota
 	reread    atomic.Bool // the folder has usage that the meter does not know
 	isBusy    atomic.Bool // it is being read, or was a moment ago
 	corrected atomic.Bool // the meter has got the numbers of the folder, which can have lost some
 	reading   sync.WaitGroup
 	loaded    chan struct{} // closed when it has been read once
 	loadOnce  sync.Once
+
+	counting           sync.Mutex // guards ofPlans and ofTenants; no other lock is taken with it
+	ofPlans, ofTenants tenant.Counting
 
 	mu     sync.Mutex         // guards recent
 	recent [recentRounds]book // the newest first; each peer must get them
@@ -65,10 +68,13 @@ func decodeSpent(d *replica.Decoder) meter.Spent {
 	return s
 }
 
-// encode leaves out the IDs for release 7e7b4e3.
+// encode leaves out the IDs and the accounts of services for release 7e7b4e3.
 func (b book) encode(withIDs bool) []byte {
 	var e replica.Encoder
 	for name, s := range b {
+		if _, service := meter.SplitAccount(name); service != "" && !withIDs {
+			continue
+		}
 		e.Text(name)
 		encodeSpent(&e, s.Spent)
 		if withIDs {
@@ -91,7 +97,26 @@ func decodeBook(text []byte, withIDs bool) (b book, ok bool) {
 	return b, d.Done()
 }
 
-func (k *Keeper) setDateLocked() { k.Meter.SetDate(meter.DateOf(k.takenAt), k.quotas.on.Load()) }
+func (k *Keeper) setDateLocked() { k.Meter.SetDay(meter.DateOf(k.takenAt)) }
+
+// CountForTenants makes the Keeper count from now on what the own quotas of tenants need. It does not block.
+func (k *Keeper) CountForTenants(needed tenant.Counting) {
+	k.setCounting(func(q *quotaState) { q.ofTenants = max(q.ofTenants, needed) })
+}
+
+func (k *Keeper) setCounting(change func(*quotaState)) {
+	q := &k.quotas
+	q.counting.Lock()
+	defer q.counting.Unlock()
+	before := max(q.ofPlans, q.ofTenants)
+	change(q)
+	if needed := max(q.ofPlans, q.ofTenants); needed != before {
+		k.Meter.SetCounting(needed)
+		q.on.Store(needed != tenant.CountNothing)
+		q.reread.Store(needed != tenant.CountNothing)
+		loop.Signal(k.wake)
+	}
+}
 
 // AwaitQuotas waits until the quotas know the usage from before the start, but not for long. Run must be running.
 func (k *Keeper) AwaitQuotas(ctx context.Context) {
@@ -159,6 +184,9 @@ func (k *Keeper) correctSpent(ctx context.Context, date int32, known map[string]
 		_, err := k.folder.read(&list[i], func(p payer, c *meter.Counts) {
 			if use := meter.UseOf(c); p.tenant != "" {
 				add(p.tenant, meter.Spent{Date: meter.DateOf(from), Day: use, Month: use})
+				if p.service != "" && k.Meter.CountsServices() {
+					add(meter.AccountName(p.tenant, p.service), meter.Spent{Date: meter.DateOf(from), Day: use, Month: use})
+				}
 			}
 		})
 		if err = errors.Join(err, ctx.Err()); err != nil {

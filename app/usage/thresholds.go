@@ -103,13 +103,14 @@ type reachedQuota struct {
 }
 
 func (k *Keeper) announceThresholds(name string) {
+	name, _ = meter.SplitAccount(name)
 	id, plan := k.FindPlan(name)
 	if !plan.HasQuota() {
 		return
 	}
-	spent := k.Meter.Spent(name)
-	k.announceQuota(name, id, &plan.Daily, spent, reachedQuota{Quota: "daily"})
-	k.announceQuota(name, id, &plan.Monthly, spent, reachedQuota{Quota: "monthly"})
+	spent := k.Meter.SpentOf(name, plan)
+	k.announceQuota(name, id, &plan.Daily, spent, reachedQuota{Quota: "daily", Service: plan.Daily.Service})
+	k.announceQuota(name, id, &plan.Monthly, spent, reachedQuota{Quota: "monthly", Service: plan.Monthly.Service})
 }
 
 func (k *Keeper) announceQuota(name string, id tenant.ID, quota *tenant.Quota, spent meter.Spent, r reachedQuota) {

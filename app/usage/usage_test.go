@@ -114,7 +114,7 @@ func (p *process) serve(name string, n int) (admitted int) {
 	for range n {
 		s := meter.Sample{Service: "shop", Domain: "web", Ended: true, Took: time.Millisecond}
 		id, _ := p.find(name)
-		if _, s.Admitted = p.Meter.Admit([]byte(name), id, plan(), true); s.Admitted {
+		if _, s.Admitted = p.Meter.Admit([]byte(name), id, "", plan(), true); s.Admitted {
 			s.Counts[meter.Status2xx], s.Counts[meter.MemberMicros] = 1, 1001
 			admitted++
 		} else {
@@ -441,5 +441,38 @@ func TestLostStateAndEndOfMonth(t *testing.T) {
 		if r := a.usage(t, "", ""); len(r.Missing) != 1 || r.Missing[0].LoadBalancer != "a-1" {
 			t.Errorf("%+v", r)
 		}
+	})
+}
+
+// A quota for one service has what the tenant has used there before it got the quota, at peers, before a restart, and under its former name.
+func TestQuotaOfOneService(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cfg, quota := Config{24 * time.Hour, 24 * time.Hour}, &tenant.Plan{Daily: tenant.Quota{Requests: 100, Service: "shop"}}
+		a, b := begin(t, "a", t.TempDir(), cfg), begin(t, "b", t.TempDir(), cfg)
+		connect(a, b)
+		expect := func(when string, p *process, name string, id tenant.ID, used int64) {
+			t.Helper()
+			p.ids.Store(name, id)
+			p.CountForTenants(quota.Counting())
+			p.Meter.Admit([]byte(name), id, "shop", quota, false)
+			time.Sleep(allSpentEvery + 2*spentEvery)
+			if got := p.Meter.SpentOf(name, quota).Day[meter.UseRequests]; got != used {
+				t.Fatalf("%s: %d used, expected %d", when, got, used)
+			}
+		}
+		for _, p := range []*process{a, b} {
+			p.ids.Store("t", tenant.ID(1))
+			p.serve("t", 10)
+			p.Meter.Count([]byte("t"), 0, &meter.Sample{Service: "blog", Counts: meter.Counts{meter.Status2xx: 5}})
+		}
+		time.Sleep(flushEvery)
+		b.CountForTenants(tenant.CountServices)
+		expect("with a peer", a, "t", 1, 20)
+		b.stop()
+		a.stop()
+		a = begin(t, "a", a.StateDir, cfg)
+		expect("after a restart", a, "t", 1, 20)
+		expect("with a new name", a, "u", 1, 20)
+		expect("another tenant with the name", a, "t", 2, 0)
 	})
 }

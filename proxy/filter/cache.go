@@ -189,5 +189,5 @@ func (x *Exchange) isPlainlyBelow(folders []string) bool {
 	path := x.Path
 	return slices.ContainsFunc(folders, func(folder string) bool {
 		return len(path) >= len(folder) && string(path[:len(folder)]) == folder && (folder[len(folder)-1] == '/' || http1.IsBelow(path, folder))
-	}) && !bytes.ContainsAny(path, `;\`) && !bytes.Contains(path, []byte("%25")) && tenant.PathAmbiguity(path) == "" && tenant.OtherReadings(path) == nil
+	}) && IsPlainPath(path)
 }

@@ -39,6 +39,7 @@ type Exchange struct {
 	FromSite    bool              // another site has passed it on; its filters run too, except Response
 	FromProxy   bool              // it comes from a trusted proxy
 	Owner       string            // the tenant whose own host it is for; empty: none
+	Plan        string            // of the tenant, if rules ask for it; empty: none, or not known yet
 	RoutedHost  []byte            // with Owner: the host to which it leads
 	Forwarding  *http1.Forwarding // what a trusted proxy says
 	PublicPort  uint16

@@ -19,6 +19,7 @@ type ruleIndex struct {
 	exact, below map[string]*ruleList
 	longest      int      // of the keys
 	protects     bool     // one of the rules does
+	hasPlans     bool     // one of the rules names plans
 	others       ruleList // with a regular expression or without a path
 }
 
@@ -42,6 +43,7 @@ func chooseAmong(all []*rule) Filter {
 	for _, r := range all {
 		key := string(appendLowerPath(nil, []byte(r.Match.Path+r.Match.Folder())))
 		index.protects, index.longest = index.protects || r.protects, max(index.longest, len(key))
+		index.hasPlans = index.hasPlans || r.Match.Plans != nil
 		list, in := &index.others, index.below
 		if r.Match.Path != "" {
 			in = index.exact
@@ -152,17 +154,24 @@ func (l *ruleList) firstByValues(x *Exchange, path []byte) *rule {
 }
 
 func (index *ruleIndex) choose(x *Exchange) *Reply {
-	if x.rule, x.ambiguous = index.findForRequest(x, x.Path); x.rule == nil {
-		x.Note("none matches")
-		return nil
+	if x.rule, x.ambiguous = index.findForRequest(x, x.Path); x.rule != nil {
+		x.Use(x.rule.chain)
 	}
-	x.Use(x.rule.chain)
-	if x.DryRun && x.rule.number == 0 {
-		x.Note("a rule matches: " + x.rule.Match.String())
-	} else if x.DryRun {
-		x.Note(fmt.Sprintf("rule %d matches: %s", x.rule.number, &x.rule.Match))
+	if x.DryRun {
+		x.Note(x.rule.describe())
 	}
 	return nil
+}
+
+// describe tells explain that this is the rule of the request. r can be nil.
+func (r *rule) describe() string {
+	switch {
+	case r == nil:
+		return "none matches"
+	case r.number == 0:
+		return "a rule matches: " + r.Match.String()
+	}
+	return fmt.Sprintf("rule %d matches: %s", r.number, &r.Match)
 }
 
 // findForRequest is findInAllReadings for the request itself. A preflight can get the rule of the request that it announces, unless

@@ -39,6 +39,8 @@ type Match struct {
 	Prefix string `key:"path_prefix,optional" is:"rule path"`
 	// this regular expression (RE2) matches somewhere in the path, such as `\.php$`
 	Regex string `key:"path_regex,optional" is:"regular expression"`
+	// the tenant has one of these [plans](tenant-settings.md#rules-for-plans); empty: any, or none
+	Plans []string `key:"plans,optional" is:"name"`
 	// the method is one of these; empty: any
 	Methods []string `key:"methods,optional" is:"method"`
 	// `NAME: value`; the request has all these headers, with exactly these values
@@ -54,7 +56,7 @@ type Match struct {
 // String describes the conditions, without values that could be secret.
 func (m *Match) String() string {
 	var words []string
-	for _, part := range [][2]string{{"path", m.Path}, {"path_prefix", m.Prefix}, {"path_regex", m.Regex}, {"methods", strings.Join(m.Methods, " ")},
+	for _, part := range [][2]string{{"path", m.Path}, {"path_prefix", m.Prefix}, {"path_regex", m.Regex}, {"plans", strings.Join(m.Plans, " ")}, {"methods", strings.Join(m.Methods, " ")},
 		{"headers", strings.Join(slices.Sorted(maps.Keys(m.Headers)), " ")}, {"query_params", strings.Join(slices.Sorted(maps.Keys(m.Query)), " ")},
 		{"headers_regex", strings.Join(slices.Sorted(maps.Keys(m.HeaderRegexes)), " ")}, {"query_params_regex", strings.Join(slices.Sorted(maps.Keys(m.QueryRegexes)), " ")}} {
 		if part[1] != "" {
@@ -70,7 +72,8 @@ func (m *Match) Folder() string { return strings.TrimSuffix(m.Prefix, "/") }
 // Compare is negative if m is more specific than other. Then it wins if both match.
 func (m *Match) Compare(other *Match) int {
 	return cmp.Or(cmp.Compare(len(other.Path), len(m.Path)), cmp.Compare(len(other.Folder()), len(m.Folder())),
-		cmp.Compare(min(len(other.Regex), 1), min(len(m.Regex), 1)), cmp.Compare(min(len(other.Methods), 1), min(len(m.Methods), 1)),
+		cmp.Compare(min(len(other.Regex), 1), min(len(m.Regex), 1)), cmp.Compare(min(len(other.Plans), 1), min(len(m.Plans), 1)),
+		cmp.Compare(min(len(other.Methods), 1), min(len(m.Methods), 1)),
 		cmp.Compare(len(other.Headers)+len(other.HeaderRegexes), len(m.Headers)+len(m.HeaderRegexes)),
 		cmp.Compare(len(other.Query)+len(other.QueryRegexes), len(m.Query)+len(m.QueryRegexes)))
 }
@@ -197,7 +200,7 @@ func (r *rule) matches(x *Exchange, path []byte) bool {
 	}
 	return (string(have) == want || r.protects && bytes.EqualFold(have, []byte(want))) &&
 		(r.methods == nil || slices.ContainsFunc(r.methods, func(one string) bool { return bytes.EqualFold(method, []byte(one)) })) &&
-		x.hasHeadersOf(r) && !slices.ContainsFunc(r.query, x.lacksParameter) && (r.regex == nil || r.regex.Match(path)) &&
+		(m.Plans == nil || slices.Contains(m.Plans, x.Plan)) && x.hasHeadersOf(r) && !slices.ContainsFunc(r.query, x.lacksParameter) && (r.regex == nil || r.regex.Match(path)) &&
 		!(x.looksBelow && x.passesOver(r))
 }
 

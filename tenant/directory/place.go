@@ -10,7 +10,7 @@ import (
 	"jetway/tenant"
 )
 
-// This file reads the domain and the state of a tenant.
+// This file reads the domain, the state and the settings of a tenant.
 
 // scanners returns where the columns of a query go. Those that named has can be anywhere. The others are id, active
 // and plan, in this order.
@@ -36,10 +36,11 @@ func scanners(e *tenant.Entry, columns []string, named *tenant.Columns) ([]any, 
 	return values, nil
 }
 
-// placeColumn is the column or field with the domain, or with the state.
+// placeColumn is the column or field with the domain, the state or the settings.
 type placeColumn struct {
-	name string
-	set  func(value string) error
+	name   string
+	set    func(value string) error
+	isJSON bool // it can be an object
 }
 
 func placeColumns(e *tenant.Entry, named *tenant.Columns) []placeColumn {
@@ -47,8 +48,12 @@ func placeColumns(e *tenant.Entry, named *tenant.Columns) []placeColumn {
 		{named.Domain, func(value string) error {
 			e.Domain = strings.TrimSpace(value)
 			return nil
-		}},
-		{named.State, func(value string) error { return e.State.UnmarshalText([]byte(strings.TrimSpace(value))) }},
+		}, false},
+		{named.State, func(value string) error { return e.State.UnmarshalText([]byte(strings.TrimSpace(value))) }, false},
+		{named.Settings, func(value string) error {
+			e.Settings = value // the cache decides about invalid ones
+			return nil
+		}, true},
 	}, func(c placeColumn) bool { return c.name == "" })
 }
 
@@ -77,7 +82,9 @@ func readPlace(e *tenant.Entry, named *tenant.Columns, body []byte) error {
 		if _, err := strconv.ParseUint(string(raw), 10, 64); err == nil { // domains can be numbered
 			value = string(raw)
 		} else if raw != nil && json.Unmarshal(raw, &value) != nil {
-			return invalidResponse("the field %q is no text", c.name)
+			if value = string(raw); !c.isJSON {
+				return invalidResponse("the field %q is no text", c.name)
+			}
 		}
 		if err := c.set(value); err != nil {
 			return invalidResponse("%v", err)

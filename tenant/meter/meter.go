@@ -24,11 +24,12 @@ type Meter struct {
 	// OnTenant is called before Admit first checks a name with an ID, and can call AddSpent. May be nil.
 	OnTenant func(name string, id tenant.ID)
 
-	seed   maphash.Seed
-	minute atomic.Int64 // the one that is being counted, since 1970
-	day    atomic.Int32 // of the quotas, since 1970
-	quotas atomic.Bool  // a plan has one
-	shards [shardCount]shard
+	seed      maphash.Seed
+	minute    atomic.Int64 // the one that is being counted, since 1970
+	day       atomic.Int32 // of the quotas, since 1970
+	quotas    atomic.Bool  // a plan has one
+	byService atomic.Bool  // see SetCounting
+	shards    [shardCount]shard
 }
 
 type shard struct {
@@ -44,11 +45,12 @@ type entry struct {
 	name      string
 	rows      []*row
 	pulse     pulse
-	id        tenant.ID // that OnTenant has got
-	running   int32     // requests that Admit has let in, and that are not counted yet
-	hasQuota  bool      // Admit has seen it since the last RecentlySpent
-	isLimited bool      // see TakeLimited
-	byMinute  bool      // its history keeps single minutes
+	id        tenant.ID   // that OnTenant has got
+	running   int32       // requests that Admit has let in, and that are not counted yet
+	hasQuota  bool        // Admit has seen it since the last RecentlySpent
+	isLimited bool        // see TakeLimited
+	byMinute  bool        // its history keeps single minutes
+	services  *serviceUse // a list; nil: no quota is for one service
 	// Most tenants have one row. Beside the entry, it costs fewer cache misses.
 	firstRows [1]*row
 	firstRow  row
@@ -119,6 +121,9 @@ func (m *Meter) Count(tenant []byte, spread uint32, s *Sample) {
 	}
 	if s.Admitted {
 		e.running--
+		if u := e.findUse(s.Service); u != nil && u.running > 0 {
+			u.running--
+		}
 	}
 	if !s.Ended {
 		return
@@ -155,7 +160,8 @@ func (m *Meter) shardFor(tenant []byte, spread uint32, s *Sample) *shard {
 	return &m.shards[(maphash.String(m.seed, s.Domain)+uint64(spread%shardsOfDomain))%shardCount]
 }
 
-func (m *Meter) shardOf(tenant string) *shard {
+func (m *Meter) shardOf(account string) *shard {
+	tenant, _ := SplitAccount(account)
 	if tenant == "" {
 		return &m.shards[0]
 	}
@@ -258,7 +264,7 @@ func (m *Meter) Busiest(n int) (names []string) {
 // TakeUsage calls bill for all that was counted since the last call. It can call it several times
 // for one tenant and service. bill must not block or call the Meter.
 func (m *Meter) TakeUsage(bill func(tenant, service string, c *Counts)) {
-	day, quotas := m.day.Load(), m.quotas.Load()
+	day, quotas, byService := m.day.Load(), m.quotas.Load(), m.byService.Load()
 	var c Counts
 	m.eachShard(func(sh *shard) {
 		for _, e := range sh.tenants {
@@ -270,6 +276,9 @@ func (m *Meter) TakeUsage(bill func(tenant, service string, c *Counts)) {
 				if quotas && e.name != "" {
 					use := UseOf(&c)
 					sh.account(e.name).own.Add(Spent{day, use, use})
+					if byService && r.service != "" {
+						sh.account(AccountName(e.name, r.service)).own.Add(Spent{day, use, use})
+					}
 				}
 				r.billed = r.now.Counts
 			}

@@ -166,7 +166,7 @@ func TestQuota(t *testing.T) {
 	plan := &tenant.Plan{Daily: tenant.Quota{Requests: 10}, Monthly: tenant.Quota{Requests: 16}}
 	admitted := func() (n int) { // all are in flight together
 		for ; n < 100; n++ {
-			if _, ok := m.Admit(name, 1, plan, true); !ok {
+			if _, ok := m.Admit(name, 1, "", plan, true); !ok {
 				break
 			}
 		}
@@ -195,7 +195,7 @@ func TestCountAllocatesNothing(t *testing.T) {
 	m, s, name := New(start()), request(200, time.Millisecond), []byte("acme.com")
 	plan := &tenant.Plan{Daily: tenant.Quota{Requests: 1e6}}
 	m.SetDate(DateOf(start()), true)
-	if n := testing.AllocsPerRun(100, func() { m.Admit(name, 1, plan, true); m.Count(name, 0, s); m.Count(nil, 7, s) }); n != 0 {
+	if n := testing.AllocsPerRun(100, func() { m.Admit(name, 1, "", plan, true); m.Count(name, 0, s); m.Count(nil, 7, s) }); n != 0 {
 		t.Errorf("%v allocations", n)
 	}
 }

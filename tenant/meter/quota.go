@@ -101,6 +101,11 @@ func (m *Meter) Date() int32 { return m.day.Load() }
 // tenants have spent.
 func (m *Meter) SetDate(date int32, quotas bool) {
 	m.quotas.Store(quotas)
+	m.SetDay(date)
+}
+
+// SetDay is SetDate without a change of what is counted.
+func (m *Meter) SetDay(date int32) {
 	if m.day.Swap(date) == date {
 		return
 	}
@@ -146,14 +151,20 @@ func (m *Meter) RecentlySpent(f func(tenant string, s Spent)) {
 		for name, e := range sh.tenants {
 			if e.hasQuota {
 				e.hasQuota = e.running > 0
-				f(name, e.spent(sh.spent[name], date, false))
+				f(name, e.spent(sh.spent[name], "", date, false))
+			}
+			for u := e.services; u != nil; u = u.next {
+				if u.hasQuota {
+					u.hasQuota = u.running > 0
+					f(u.account, e.spent(sh.spent[u.account], u.service, date, false))
+				}
 			}
 		}
 	})
 }
 
-// spent returns what a tenant has spent up to now. e and a can be nil.
-func (e *entry) spent(a *account, date int32, withPeers bool) Spent {
+// spent returns what a tenant has spent up to now, in one service or with "" in all. e and a can be nil.
+func (e *entry) spent(a *account, service string, date int32, withPeers bool) Spent {
 	s := Spent{Date: date}
 	if a != nil {
 		if s = a.own.On(date); withPeers {
@@ -161,6 +172,9 @@ func (e *entry) spent(a *account, date int32, withPeers bool) Spent {
 		}
 	}
 	for i := 0; e != nil && i < len(e.rows); i++ {
+		if service != "" && e.rows[i].service != service {
+			continue
+		}
 		c := e.rows[i].unbilled()
 		use := UseOf(&c)
 		s.Add(Spent{date, use, use})
@@ -174,8 +188,9 @@ func (m *Meter) Spent(tenant string) Spent { return m.spentBy(tenant, true) }
 // SpentHere is Spent without what AddSpent has got of others.
 func (m *Meter) SpentHere(tenant string) Spent { return m.spentBy(tenant, false) }
 
-func (m *Meter) spentBy(tenant string, withPeers bool) (s Spent) {
-	m.shardOf(tenant).locked(func(sh *shard) { s = sh.tenants[tenant].spent(sh.spent[tenant], m.day.Load(), withPeers) })
+func (m *Meter) spentBy(account string, withPeers bool) (s Spent) {
+	tenant, service := SplitAccount(account)
+	m.shardOf(tenant).locked(func(sh *shard) { s = sh.tenants[tenant].spent(sh.spent[account], service, m.day.Load(), withPeers) })
 	return s
 }
 
@@ -187,31 +202,31 @@ type Exceeded struct {
 	Date    int32
 }
 
-// Admit checks the quotas of a tenant. If the request may go on and reserve is set, it counts as one
+// Admit checks the quotas of a tenant for a request to a service. If the request may go on and reserve is set, it counts as one
 // request from now on, and one of its samples must have Admitted.
-func (m *Meter) Admit(name []byte, id tenant.ID, plan *tenant.Plan, reserve bool) (over Exceeded, admitted bool) {
+func (m *Meter) Admit(name []byte, id tenant.ID, service string, plan *tenant.Plan, reserve bool) (over Exceeded, admitted bool) {
 	sh, date := &m.shards[maphash.Bytes(m.seed, name)%shardCount], m.day.Load()
+	ofService := service != "" && (plan.Daily.Service == service || plan.Monthly.Service == service)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	e := sh.tenants[string(name)]
-	if id != 0 && m.OnTenant != nil && (e == nil || e.id != id) {
+	if u := e.findUse(service); id != 0 && m.OnTenant != nil && (e == nil || e.id != id || ofService && (u == nil || u.id != id)) {
 		sh.mu.Unlock()
-		m.OnTenant(string(name), id)
-		sh.mu.Lock()
-		if e = sh.tenants[string(name)]; reserve {
+		if m.OnTenant(string(name), id); ofService {
+			m.OnTenant(AccountName(string(name), service), AccountID(id, service))
+		}
+		if sh.mu.Lock(); reserve {
 			e = sh.entry(name)
-			e.id = id
+			if e.id = id; ofService {
+				e.use(service).id = id
+			}
 		}
 	}
-	s := e.spent(sh.spent[string(name)], date, true)
-	if e != nil {
-		s.Day[UseRequests] += int64(e.running)
-		s.Month[UseRequests] += int64(e.running)
-	}
-	for i, limits := range [...]Use{LimitsOf(&plan.Monthly), LimitsOf(&plan.Daily)} { // the month ends later
+	s := sh.used(name, service, plan, date)
+	for i, q := range [...]*tenant.Quota{&plan.Monthly, &plan.Daily} { // the month ends later
 		used := [...]Use{s.Month, s.Day}[i]
-		for kind, limit := range limits {
-			if limit > 0 && used[kind] >= limit {
+		for kind, limit := range LimitsOf(q) {
+			if limit > 0 && used[kind] >= limit && q.Limits(service) {
 				return Exceeded{i == 0, kind, limit, date}, false
 			}
 		}
@@ -219,7 +234,56 @@ func (m *Meter) Admit(name []byte, id tenant.ID, plan *tenant.Plan, reserve bool
 	if reserve {
 		e = sh.entry(name)
 		e.running++
-		e.hasQuota = true
+		if e.hasQuota = true; ofService {
+			u := e.use(service)
+			u.running++
+			u.hasQuota = true
+		}
 	}
 	return Exceeded{}, true
+}
+
+// Used returns what Admit compares with the quotas: Day with the daily one, and Month with the monthly one.
+func (m *Meter) Used(name []byte, service string, plan *tenant.Plan) Spent {
+	sh := &m.shards[maphash.Bytes(m.seed, name)%shardCount]
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	return sh.used(name, service, plan, m.day.Load())
+}
+
+func (sh *shard) used(name []byte, service string, plan *tenant.Plan, date int32) Spent {
+	e := sh.tenants[string(name)]
+	s := e.spent(sh.spent[string(name)], "", date, true)
+	if e != nil {
+		s.addRunning(e.running)
+	}
+	if service == "" || plan.Daily.Service != service && plan.Monthly.Service != service {
+		return s
+	}
+	var part Spent
+	if u := e.findUse(service); u != nil {
+		part = e.spent(sh.spent[u.account], service, date, true)
+		part.addRunning(u.running)
+	} else {
+		part = e.spent(sh.spent[AccountName(string(name), service)], service, date, true)
+	}
+	if plan.Daily.Service == service {
+		s.Day = part.Day
+	}
+	if plan.Monthly.Service == service {
+		s.Month = part.Month
+	}
+	return s
+}
+
+func (s *Spent) addRunning(requests int32) {
+	s.Day[UseRequests] += int64(requests)
+	s.Month[UseRequests] += int64(requests)
+}
+
+// SpentOf returns what a tenant has spent of its quotas on all load balancers: Day of the daily one, and Month of the monthly one.
+func (m *Meter) SpentOf(name string, plan *tenant.Plan) Spent {
+	s := m.Spent(AccountName(name, plan.Daily.Service))
+	s.Month = m.Spent(AccountName(name, plan.Monthly.Service)).Month
+	return s
 }

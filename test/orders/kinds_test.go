@@ -80,6 +80,7 @@ func kinds() []kind {
 			return turns("/services/rel/release/start?percent=100&stay=0s&to=rel"+domain(n), domain(n), "/services/rel/release/abort", "a")(n)
 		}},
 		{name: "maintenance", oneSite: true, usual: "a", look: atHost("acme.shop.test"), order: turns("/services/shop/maintenance/on", "503", "/services/shop/maintenance/off", "a")},
+		{name: "block", usual: "a", look: atHost("traced.app.test"), order: turns("/blocks?address=127.0.0.0/8&tenant=traced", "403", "/blocks/end?address=127.0.0.0/8&tenant=traced", "a")},
 		{name: "drain", oneSite: true, usual: "false", look: find("/members/shopb1", `"drained": (\w+)`), order: turns("/members/shopb1/drain", "true", "/members/shopb/shopb1/undrain", "false")},
 		{name: "zone", oneSite: true, usual: "up", look: find("/members/shopc1", `"state": "(\w+)"`), order: turns("/zones/zshopc/drain", "draining", "/zones/zshopc/undrain", "up")},
 		{name: "weight", oneSite: true, usual: "1", look: find("/members/shopb1", `"weight": (\d+)`), order: func(n int) (string, string) {

@@ -1,0 +1,62 @@
+package proxy
+
+import (
+	"strconv"
+	"time"
+
+	"jetway/tenant"
+	"jetway/tenant/meter"
+)
+
+// allowance is what a tenant has left of one limit.
+type allowance struct {
+	name, unit   string
+	limit, left  int64
+	window, wait int64 // seconds
+}
+
+// appendAllowances tells a client that was served what is left of its rate and its quotas, if the service wants this. See
+// appendRateLimitHeaders for the fields.
+func (r *request) appendAllowances(b []byte) []byte {
+	c := r.decision.Cluster
+	if c == nil || !c.Config.LimitHeaders || c.Config.LimitsDryRun || r.conn.fromSite || r.conn.background {
+		return b
+	}
+	var room [3]allowance
+	list := room[:0]
+	if rate, has := r.table.RateLeft(&r.decision, max(r.routing.Now, r.conn.recentTime.UnixNano())); has {
+		list = append(list, allowance{"rate", "", int64(rate.Limit), int64(rate.Left), max(int64((rate.Window+time.Second/2)/time.Second), 1), int64((rate.FullAfter + time.Second - 1) / time.Second)})
+	}
+	if plan := r.quotaPlan(); plan != nil {
+		spent := r.server.meter.Used(r.decision.Tenant.Name(), r.decision.Service(), plan)
+		list = r.appendQuotaAllowance(list, "daily", &plan.Daily, spent.Day, spent.Date)
+		list = r.appendQuotaAllowance(list, "monthly", &plan.Monthly, spent.Month, spent.Date)
+	}
+	if len(list) == 0 {
+		return b
+	}
+	b = append(b, "RateLimit-Policy:"...)
+	for _, a := range list {
+		b = strconv.AppendInt(append(append(append(b, ` "`...), a.name...), `";q=`...), a.limit, 10)
+		b = append(strconv.AppendInt(append(append(b, a.unit...), ";w="...), a.window, 10), ',')
+	}
+	b = append(b[:len(b)-1], "\r\nRateLimit:"...)
+	for _, a := range list {
+		b = strconv.AppendInt(append(append(append(b, ` "`...), a.name...), `";r=`...), a.left, 10)
+		b = append(strconv.AppendInt(append(b, ";t="...), a.wait, 10), ',')
+	}
+	return append(b[:len(b)-1], "\r\n"...)
+}
+
+// appendQuotaAllowance appends the requests of a quota, or else its bytes. The fields have no unit for time at members.
+func (r *request) appendQuotaAllowance(list []allowance, name string, q *tenant.Quota, used meter.Use, date int32) []allowance {
+	kind, unit, limits := meter.UseRequests, "", meter.LimitsOf(q)
+	if limits[kind] == 0 {
+		kind, unit = meter.UseBytes, `;qu="content-bytes"`
+	}
+	if limits[kind] == 0 || !q.Limits(r.decision.Service()) {
+		return list
+	}
+	from, to := meter.Bounds(date, name == "monthly")
+	return append(list, allowance{name, unit, limits[kind], max(limits[kind]-used[kind], 0), to.Unix() - from.Unix(), max(to.Unix()-r.startedAt.Unix(), 1)})
+}

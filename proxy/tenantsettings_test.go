@@ -1,0 +1,187 @@
+package proxy_test
+
+import (
+	"fmt"
+	"net/http"
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+
+	"jetway/balancer"
+	"jetway/tenant"
+	"jetway/tenant/meter"
+	"jetway/tenant/orders"
+	"jetway/test/harness"
+)
+
+const (
+	behindProxy  = "trusted_proxies: [127.0.0.1],"
+	withSettings = "directory: {file: tenants.csv, settings_column: settings, state_column: state}"
+)
+
+func from(address string) string { return "\nX-Forwarded-For: " + address }
+
+func cacheable(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set("Cache-Control", "max-age=600")
+	mirror(w, r)
+}
+
+func (s *site) countQuotas() {
+	s.Meter().SetCounting(tenant.CountServices)
+	s.Meter().SetDay(meter.DateOf(time.Now()))
+}
+
+// order gives the tenant with the ID 1 these orders.
+func (s *site) order(r orders.Record) {
+	r.Tenant = "acme"
+	s.orders.Merge(func(string) tenant.ID { return 1 }, &r)
+}
+
+func TestAllowedNetworksHoldOnEveryWay(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{balancer: behindProxy, app: cacheable, tenants: withSettings + ", plans: {office: {allow_from: [198.51.100.0/24], allow_from_dry_run: true}, closed: {allow_from: [198.51.100.0/24]}}",
+		tenantsFile: `name,id,plan,state,hosts,settings
+acme,1,office,,shop.acme.test=acme.app.test,allow_from=10.0.0.0/8 2001:db8::/32
+bolt,2,,,,allow_from=
+core,3,office,,,
+dash,4,closed,,,allow_from=
+`, services: `app: {hosts: [app.test, "*.app.test"], cache: true, domains: {web: {}}, rules: [{path: /fixed, respond: 200}, {path: /open, open_when: [suspended, over_quota]}]},
+			sso: {hosts: [sso.test], forward_auth: {url: LOGIN, tenant_header: X-Org}, domains: {sso: {}}}`})
+	for _, request := range []string{"GET acme.app.test/", "GET acme.app.test/", "GET ACME.app.test/fixed", "GET acme.app.test/open", "GET shop.acme.test/", "GET sso.test/\nCookie: sid=ann"} {
+		for _, inside := range []string{"10.1.2.3", "::ffff:10.1.2.3", "2001:db8::7", "192.0.2.1, 10.1.2.3"} {
+			s.want(request+from(inside), "status 200")
+		}
+		for _, outside := range []string{"192.0.2.1", "::ffff:192.0.2.1", "2001:db9::7", "10.1.2.3, 192.0.2.1", "198.51.100.1", "unknown"} {
+			s.want(request+from(outside), "status 403", "address_not_allowed")
+		}
+	}
+	s.want("GET acme.app.test/"+from("10.1.2.3"), "; hit")
+	s.want("GET bolt.app.test/"+from("192.0.2.1"), "status 200")
+	s.want("GET dash.app.test/"+from("192.0.2.1"), "status 403")
+	s.want("GET dash.app.test/"+from("198.51.100.1"), "status 200")
+
+	s.want("GET core.app.test/"+from("192.0.2.1"), "status 200")
+	e := s.explain("GET core.app.test/" + from("192.0.2.1"))
+	if n := e.RoutingDecision.Cluster.State.WouldLimit[balancer.LimitedAddress].Load(); n != 1 || !e.NotAllowed || e.Status != 0 {
+		t.Errorf("the dry run has counted %d; explain says %v and %d", n, e.NotAllowed, e.Status)
+	}
+}
+
+func TestClientCannotNameItsAddress(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{tenants: withSettings, tenantsFile: "name,id,state,settings\nacme,1,,allow_from=10.0.0.0/8\n", services: `app: {hosts: ["*.app.test"], domains: {web: {}}}`})
+	s.want("GET acme.app.test/"+from("10.1.2.3")+"\nX-Real-Ip: 10.1.2.3\nForwarded: for=10.1.2.3", "address_not_allowed")
+}
+
+// A client that is kept out gets no place in a pause, and one that is held is checked again.
+func TestHeldRequestsAreChecked(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{balancer: behindProxy, tenants: withSettings, tenantsFile: "name,id,state,settings\nacme,1,suspended,allow_from=10.0.0.0/8\n",
+		services: `app: {hosts: ["*.app.test"], domains: {web: {}}, rules: [{path_prefix: /billing, open_when: suspended}]}`})
+	s.order(orders.Record{ChangedAt: 1, Pause: orders.Pause{Number: 1, ID: "p", Phase: orders.Holding}})
+	s.want("GET acme.app.test/billing"+from("192.0.2.1"), "address_not_allowed")
+	s.want("GET acme.app.test/"+from("10.0.0.1"), "tenant_suspended")
+	stays, blocked := s.dial(), s.dial()
+	stays.send("GET acme.app.test/billing" + from("10.0.0.1"))
+	blocked.send("GET acme.app.test/billing" + from("10.0.0.2"))
+	harness.Eventually(t, "the open path is paused too", func() bool { return s.HeldRequests()["acme"] == 2 })
+	s.router.Blocks.Set(balancer.Block{Network: netip.MustParsePrefix("10.0.0.2/32"), Tenant: 1}, time.Now().Add(time.Hour).UnixNano())
+	s.order(orders.Record{ChangedAt: 2, Pause: orders.Pause{Number: 1, ID: "p", Phase: orders.Resumed}})
+	if a, b := stays.receive("GET"), blocked.receive("GET"); a.StatusCode != 200 || !strings.Contains(b.body, "(blocked") {
+		t.Errorf("got %v and %v", a, b)
+	}
+}
+
+func TestOwnLimitsAndTheirSources(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{tenants: withSettings + ", plans: {gold: {tenant_rate: 0.01, tenant_burst: 5, weight: 3, daily_quota: {requests: 50, bytes: 1GB}}}",
+		tenantsFile: "name,id,plan,state,settings\nacme,1,gold,,tenant_burst=2 daily_quota.requests=9\nbolt,2,gold,,\ncore,3,,,body=4B\n",
+		services:    `app: {hosts: ["*.app.test"], limits: {body: 1KiB, headers: true}, cache: true, domains: {web: {}}}`, app: cacheable})
+	s.countQuotas()
+	s.want("GET acme.app.test/", `Ratelimit-Policy: "rate";q=2;w=200, "daily";q=9;w=86400`, `Ratelimit: "rate";r=1;t=`, `"daily";r=8;t=`)
+	if hit := s.want("GET acme.app.test/", "; hit", `"rate";r=0;`, `"daily";r=7;`); len(hit.Header.Values("RateLimit")) != 1 {
+		t.Errorf("the cache has kept the header: %v", hit)
+	}
+	s.want("GET acme.app.test/", "status 429", "(limited")
+	s.want("GET bolt.app.test/", `"rate";r=4;`, `"daily";r=49;`)
+	s.want("POST core.app.test/\n\n12345", "status 413")
+	s.want("POST core.app.test/\n\n1234", "status 200", "!Ratelimit")
+	want := "[{body 1KiB service app} {tenant_rate 0.01 plan gold} {tenant_burst 2 tenant} {weight 3 plan gold} {daily_quota.requests 9 tenant} {daily_quota.bytes 1GB plan gold}]"
+	if got := fmt.Sprint(s.explain("GET acme.app.test/").Settings); got != want {
+		t.Errorf("explain says %s", got)
+	}
+}
+
+func TestQuotaOfOneService(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{tenants: withSettings + ", plans: {free: {daily_quota: {requests: 2, service: api}, monthly_quota: {requests: 6}}}",
+		tenantsFile: "name,id,plan,state,settings\nacme,1,free,,\n",
+		services:    `app: {hosts: ["*.app.test"], domains: {web: {}}}, api: {hosts: ["*.app.test/api"], domains: {api: {}}}`})
+	s.countQuotas()
+	for _, path := range []string{"/", "/", "/", "/api", "/api"} {
+		s.want("GET acme.app.test"+path, "status 200", "!Ratelimit")
+		s.bills()
+	}
+	s.want("GET acme.app.test/api", "over_quota", `"daily";q=2`)
+	s.want("GET acme.app.test/", "status 200")
+	s.want("GET acme.app.test/", "over_quota", `"monthly";q=6`)
+}
+
+func TestRulesForPlans(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{app: cacheable, tenants: "directory: {file: tenants.csv}, plans: {gold: {}, free: {}}",
+		tenantsFile: "name,id,plan,hosts\nacme,1,Gold,shop.acme.test=acme.app.test\nbolt,2,free,shop.bolt.test=bolt.app.test\ncore,3,,\n",
+		services: `app: {hosts: [app.test, "*.app.test"], cache: {shared_paths: [/export]}, domains: {web: {}, fast: {tenant_range: none}}, rules: [
+			{path_prefix: /export, respond: 402}, {path_prefix: /export, plans: [gold]},
+			{path_prefix: /old, url_rewrite: {replace_prefix_match: /}},
+			{path_prefix: /reports, plans: [gold], domain: fast}, {path_prefix: /beta, plans: [free], respond: 402},
+			{path_prefix: /sso, plans: [gold], forward_auth: LOGIN}]}`})
+	if len(s.config.Warnings) > 0 {
+		t.Errorf("warnings: %v", s.config.Warnings)
+	}
+	for _, url := range []string{"acme.app.test/export/a", "shop.acme.test/export", "acme.app.test/old/export"} {
+		s.want("GET "+url, "status 200")
+	}
+	for _, host := range []string{"bolt.app.test", "shop.bolt.test", "core.app.test", "nobody.app.test", "app.test"} {
+		for _, path := range []string{"/export/a", "/EXPORT", "//export", "/%65xport", "/export;a"} {
+			s.want("GET "+host+path, "status 402")
+		}
+	}
+	s.want("GET bolt.app.test/old/export", "status 404")
+	s.want("GET bolt.app.test/a%2f..%2fbeta", "status 400")
+	s.want("GET bolt.app.test/Beta", "status 402")
+	s.want("GET acme.app.test/beta", "status 200")
+	s.want("GET acme.app.test/reports", "X-Member: fast")
+	s.want("GET bolt.app.test/reports", "X-Member: web")
+	s.want("GET acme.app.test/sso", "status 401")
+	s.want("GET acme.app.test/sso\nCookie: sid=ann", "status 200")
+	s.want("GET bolt.app.test/sso", "status 200")
+	if got := fmt.Sprint(s.explain("GET acme.app.test/export").Filters); !strings.Contains(got, "[rule 2 matches: path_prefix /export, plans gold]") {
+		t.Errorf("explain says %s", got)
+	}
+}
+
+func TestOpenRuleOpensNothingElse(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{app: cacheable, tenants: withSettings,
+		tenantsFile: "name,id,active,state,hosts,settings\nacme,1,,suspended,shop.acme.test=acme.app.test,\nbolt,2,,,,daily_quota.requests=1\ncore,3,false,,,\ndash,4,,maintenance,,\n",
+		services: `app: {hosts: ["*.app.test"], cache: {shared_paths: [/]}, domains: {web: {}}, rules: [{path_prefix: /billing, open_when: [suspended, over_quota]},
+			{path_prefix: /billing/reports}, {path: /help, open_when: over_quota}, {path_prefix: /pay, url_rewrite: {replace_prefix_match: /billing}}]}`})
+	s.countQuotas()
+	s.want("GET bolt.app.test/", "status 200")
+	for _, host := range []string{"acme.app.test", "shop.acme.test", "bolt.app.test"} {
+		s.want("POST "+host+"/billing/card", "status 200")
+		for _, path := range []string{"/", "/billings", "/BILLING", "/billing/reports", "/pay", "/?/billing", "/billing/../a", "/billing/%2e%2e/a", "/billing/..;/a", "/billing%2f..%2fa",
+			"/billing/%252e%252e/a", `/billing\..\a`, "/billing;/a", "/billing\nX-Original-URL: /a", "/billing\nX_Rewrite_Url: /a"} {
+			s.want("GET "+host+path, "!status 200")
+		}
+	}
+	s.want("GET bolt.app.test/help", "status 200")
+	s.want("GET acme.app.test/help", "tenant_suspended")
+	s.want("GET core.app.test/billing", "inactive_tenant")
+	s.want("GET dash.app.test/billing", "tenant_maintenance")
+	s.order(orders.Record{ChangedAt: 1, States: map[string]orders.State{"": {Number: 1, State: tenant.ReadOnly}}})
+	s.want("GET acme.app.test/billing", "status 200")
+	s.want("POST acme.app.test/billing", "tenant_read_only")
+}
