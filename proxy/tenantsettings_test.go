@@ -24,7 +24,7 @@ func from(address string) string { return "\nX-Forwarded-For: " + address }
 
 func cacheable(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "max-age=600")
-	mirror(w, r)
+	fmt.Fprintln(w, "X-Member:", r.Header.Get("X-Member"))
 }
 
 func (s *site) countQuotas() {

@@ -8,7 +8,6 @@ import (
 
 	"jetway/balancer"
 	"jetway/proxy/filter"
-	"jetway/proxy/http1"
 	"jetway/tenant"
 )
 
@@ -49,9 +48,7 @@ func (r *request) isOpenWhen(word string) bool {
 
 // namesOtherPath reports whether the request has a header that some frameworks use in place of its path.
 func (r *request) namesOtherPath() bool {
-	return slices.ContainsFunc(r.head.Fields, func(f http1.Field) bool {
-		return tenant.SimilarName(f.Name, "x-original-url") || tenant.SimilarName(f.Name, "x-rewrite-url")
-	})
+	return r.head.HasAnySpelling("x-original-url") || r.head.HasAnySpelling("x-rewrite-url")
 }
 
 // checkState refuses what the state of the tenant does not allow.

@@ -1,6 +1,7 @@
 package tenant
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -123,7 +124,7 @@ func TestCacheKeepsSettings(t *testing.T) {
 			t.Helper()
 			sa.set(func(s *fakeSource) { s.tenants[name] = Entry{ID: 7, Settings: text} })
 			time.Sleep(time.Second)
-			if err := a.Refresh(t.Context(), name); err != nil {
+			if err := a.Refresh(context.Background(), name); err != nil {
 				t.Fatal(err)
 			}
 			carry(t, fromA, fromB)

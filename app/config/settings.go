@@ -65,7 +65,8 @@ func rewritesToAnyPath(r *filter.Rule, cl *clusterAt) bool {
 	if rewrite == nil && !slices.Contains(r.Filters.Off, "url_rewrite") {
 		rewrite = usual
 	}
-	if rewrite == nil || r.Match.Folder()+r.Match.Regex == "" || !r.Route.CanStayIn(cl.Key) {
+	isOnlyForRules := r.Route.Portions() != nil && !cl.TenantRanges.HasWildcard() && len(cl.TenantRanges.IDRanges())+len(cl.Tenants)+len(cl.Plans) == 0
+	if rewrite == nil || r.Match.Folder()+r.Match.Regex == "" || !r.Route.CanStayIn(cl.Key) || isOnlyForRules {
 		return false
 	}
 	fixed, _, isChosen := strings.Cut(rewrite.Path.Full, "$")

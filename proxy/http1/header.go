@@ -246,6 +246,16 @@ func (h *Header) DropAllSpellings(name string) {
 	}
 }
 
+// HasAnySpelling reports whether a header is left that DropAllSpellings would drop.
+func (h *Header) HasAnySpelling(name string) bool {
+	for i := range h.Fields {
+		if !h.Fields[i].Drop && sameVariable(h.Fields[i].Name, name) {
+			return true
+		}
+	}
+	return false
+}
+
 // KeepAlive reports whether the sender keeps the connection open after this
 // message.
 func (h *Header) KeepAlive() bool { return !h.connClose && (h.connKeepAlive || !h.HTTP10) }

@@ -106,7 +106,9 @@ func TestSettingsByCommand(t *testing.T) {
 	token := encode([]byte(`{"alg":"EdDSA"}`)) + "." + encode(fmt.Appendf(nil, `{"iss":"https://i.test","aud":"app","org":"acme","exp":%d}`, time.Now().Unix()+3600))
 	token += "." + encode(ed25519.Sign(private, []byte(token)))
 	member, address := harness.StartMember(t, "m", harness.Echo), harness.Loopback(harness.FreePort(t))
-	j := harness.Start(t, fmt.Sprintf(`loadbalancer: {listeners: [{address: %q}], admin: {address: %q}}
+	j := harness.Start(t, fmt.Sprintf(`loadbalancer:
+  listeners: [{address: %q}]
+  admin: {address: %q}
 membership: {static: [{id: m, domain: d, host: 127.0.0.1, http: %d}]}
 tenants:
   directory: {file: tenants.csv, settings_column: settings}
@@ -166,8 +168,9 @@ func TestBlocksAndNetworksAtSites(t *testing.T) {
 	c.run(1, 0, "127.0.0.1 is blocked until", "block", "::ffff:127.0.0.1,192.0.2.1")
 	both("zed", 403, "(blocked")
 	c.run(1, 0, "jetway unblock 127.0.0.0/24 --tenant acme", "orders")
-	c.run(0, 0, `"jetway unblock 127.0.0.1" ends this`, "unblock", "127.0.0.0/24", "--tenant", "acme")
 	c.run(0, 0, "127.0.0.1 is unblocked", "unblock", "127.0.0.1")
+	c.run(0, 0, `"jetway unblock 127.0.0.0/24 --tenant acme" ends this`, "unblock", "127.0.0.1", "--tenant", "acme")
+	c.run(0, 0, "is unblocked for tenant acme", "unblock", "127.0.0.0/24", "--tenant", "acme")
 	c.run(0, 0, "no such block", "unblock", "127.0.0.1")
 	both("acme", 200, "a")
 
