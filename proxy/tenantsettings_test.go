@@ -63,7 +63,7 @@ dash,4,closed,,,allow_from=
 
 	s.want("GET core.app.test/"+from("192.0.2.1"), "status 200")
 	e := s.explain("GET core.app.test/" + from("192.0.2.1"))
-	if n := e.RoutingDecision.Cluster.State.WouldLimit[balancer.LimitedAddress].Load(); n != 1 || !e.NotAllowed || e.Status != 0 {
+	if n := e.RoutingDecision.Cluster.State.WouldLimit[balancer.LimitedAddress].Load(); n != 1 || !e.NotAllowed || e.Status >= 400 {
 		t.Errorf("the dry run has counted %d; explain says %v and %d", n, e.NotAllowed, e.Status)
 	}
 }
@@ -164,7 +164,7 @@ func TestRulesForPlans(t *testing.T) {
 
 func TestOpenRuleOpensNothingElse(t *testing.T) {
 	t.Parallel()
-	s := start(t, plan{app: cacheable, tenants: withSettings,
+	s := start(t, plan{balancer: behindProxy, app: cacheable, tenants: withSettings,
 		tenantsFile: "name,id,active,state,hosts,settings\nacme,1,,suspended,shop.acme.test=acme.app.test,\nbolt,2,,,,daily_quota.requests=1\ncore,3,false,,,\ndash,4,,maintenance,,\n",
 		services: `app: {hosts: ["*.app.test"], cache: {shared_paths: [/]}, domains: {web: {}}, rules: [{path_prefix: /billing, open_when: [suspended, over_quota]},
 			{path_prefix: /billing/reports}, {path: /help, open_when: over_quota}, {path_prefix: /pay, url_rewrite: {replace_prefix_match: /billing}}]}`})

@@ -46,7 +46,8 @@ func (r *request) isOpenWhen(word string) bool {
 	return rule != nil && slices.Contains(rule.OpenWhen, word) && filter.IsPlainPath(r.routing.Path) && !r.namesOtherPath()
 }
 
-// namesOtherPath reports whether the request has a header that some frameworks use in place of its path.
+// namesOtherPath reports whether the request has a header that some frameworks use in place of its path. A trusted proxy can
+// have passed it on from its client.
 func (r *request) namesOtherPath() bool {
 	return r.head.HasAnySpelling("x-original-url") || r.head.HasAnySpelling("x-rewrite-url")
 }

@@ -35,7 +35,7 @@ func TestPromisedKeys(t *testing.T) {
 				if calculated := k.tag.Get("missing"); calculated != "" && !strings.Contains(calculated, " ") {
 					defaults = append(defaults, fmt.Sprintf("%s %q", at, calculated)) // a value, not a description
 				}
-				if !ok && len(words) == 2 {
+				if !ok && len(words) == 2 && !k.isList {
 					text = words[0] // the zero value of a bool
 				}
 				defaults = append(defaults, fmt.Sprintf("%s %q", at, text))

@@ -112,7 +112,7 @@ func TestSettingsByCommand(t *testing.T) {
 membership: {static: [{id: m, domain: d, host: 127.0.0.1, http: %d}]}
 tenants:
   directory: {file: tenants.csv, settings_column: settings}
-  identify: [{api_key: {}}, {jwt: {issuer: "https://i.test", audience: app, claim: org, public_key_file: key.pem}}]
+  identify: [{api_key: {}}, {jwt: {issuer: "https://i.test", audience: app, claim: org, keys_file: key.pem}}]
 services: {app: {hosts: [app.test], domains: {d: {}}}}
 `, address, harness.Loopback(harness.FreePort(t)), member.Port), harness.WithFile("tenants.csv", "name,id,settings\n"), harness.WithFile("more.csv", "name,id,plan\nacme,1,\n"),
 		harness.WithFile("key.pem", string(pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der}))))
