@@ -173,7 +173,7 @@ func TestOpenRuleOpensNothingElse(t *testing.T) {
 	for _, host := range []string{"acme.app.test", "shop.acme.test", "bolt.app.test"} {
 		s.want("POST "+host+"/billing/card", "status 200")
 		for _, path := range []string{"/", "/billings", "/BILLING", "/billing/reports", "/pay", "/?/billing", "/billing/../a", "/billing/%2e%2e/a", "/billing/..;/a", "/billing%2f..%2fa",
-			"/billing/%252e%252e/a", `/billing\..\a`, "/billing;/a", "/billing\nX-Original-URL: /a", "/billing\nX_Rewrite_Url: /a"} {
+			"/billing/%252e%252e/a", `/billing\..\a`, "/billing;/a", "/billing\nX-Original-URL: /a", "/billing\nX-Rewrite-Url: /a"} {
 			s.want("GET "+host+path, "!status 200")
 		}
 	}
