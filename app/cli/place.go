@@ -43,9 +43,11 @@ func placeFlags(c *cobra.Command) (set func(*tenant.Entry)) {
 	var state stateFlag
 	c.Flags().StringVar(&domain, "domain", "", "the `domain` that serves it; a file needs tenants.directory.domain_column")
 	c.Flags().Var(&state, "state", "active, read-only, maintenance or suspended; a file needs tenants.directory.state_column")
-	settings := addSettingsFlag(c)
+	addSettingsFlag(c)
 	return func(e *tenant.Entry) {
-		e.Settings = settings.apply(e.Settings)
+		if settings, err := changedSettings(c, e.Settings); err == nil { // the flag and the file are checked
+			e.Settings = settings
+		}
 		if c.Flags().Changed("domain") {
 			e.Domain = domain
 		}

@@ -1,42 +1,53 @@
 package cli
 
 import (
-	"strings"
+	"net/http"
 
 	"github.com/spf13/cobra"
 
+	"jetway/app/admin"
 	"jetway/tenant"
 )
 
-// settingsFlag is --set, which changes the settings of a tenant. It implements pflag.Value.
-type settingsFlag struct{ changes []string }
-
-// addSettingsFlag gives a command the flag --set.
-func addSettingsFlag(c *cobra.Command) *settingsFlag {
-	s := &settingsFlag{}
-	c.Flags().Var(s, "set", "a setting of its own as `KEY=VALUE`, such as tenant_rate=50 or allow_from=10.0.0.0/8; KEY= removes it; can be repeated")
-	return s
-}
-
-func (s *settingsFlag) String() string { return strings.Join(s.changes, " ") }
-func (s *settingsFlag) Type() string   { return "stringArray" }
-
-func (s *settingsFlag) Set(change string) error {
-	if _, err := tenant.ChangeSettings("", change); err != nil {
-		return err
+// addSettingsFlag gives a command the flag --set, and checks its values before the command runs.
+func addSettingsFlag(c *cobra.Command) {
+	c.Flags().StringArray("set", nil, "a setting of its own as `KEY=VALUE`, such as tenant_rate=50 or allow_from=10.0.0.0/8; KEY= removes it; a file needs tenants.directory.settings_column")
+	c.PreRunE = func(c *cobra.Command, _ []string) error {
+		if _, err := changedSettings(c, ""); err != nil {
+			return &usageError{err, c.CommandPath()}
+		}
+		return nil
 	}
-	s.changes = append(s.changes, change)
-	return nil
 }
 
-// apply returns the text of valid settings after the changes.
-func (s *settingsFlag) apply(settings string) string {
-	for _, change := range s.changes {
-		if next, err := tenant.ChangeSettings(settings, change); err == nil { // Set has checked the change
-			settings = next
+// changedSettings returns the text of settings after the changes of --set.
+func changedSettings(c *cobra.Command, settings string) (_ string, err error) {
+	changes, _ := c.Flags().GetStringArray("set")
+	for i := 0; i < len(changes) && err == nil; i++ {
+		settings, err = tenant.ChangeSettings(settings, changes[i])
+	}
+	return settings, err
+}
+
+// settingsForStore returns all settings that a tenant has after --set; nil: it is not given. The next request fails if the
+// tenant has changed meanwhile. name is empty for a new one.
+func (a *apiCall) settingsForStore(name string) (*tenant.Settings, error) {
+	if !a.Flags().Changed("set") {
+		return nil, nil
+	}
+	var now admin.TenantView
+	if name != "" {
+		if _, err := a.callJSON(a.Context(), http.MethodGet, tenantPath(name), &now); err != nil {
+			return nil, err
 		}
 	}
-	return settings
+	a.ifMatch = now.ETag
+	text, err := changedSettings(a.Command, now.Settings.Text())
+	if err != nil {
+		return nil, err
+	}
+	settings, err := tenant.ParseSettings(text)
+	return &settings, err
 }
 
 // sayTenantSettings says which settings count for a tenant, and where each comes from.

@@ -223,6 +223,9 @@ func readWholeTenants(a *apiCall, path string) (all []order.WholeTenant, removed
 		if f.HasStates {
 			t.State = &e.State
 		}
+		if f.HasSettings {
+			t.Settings = &e.Settings
+		}
 		if issuerIDs != nil {
 			t.IssuerIDs = new(append([]string{}, issuerIDs[name]...))
 		}

@@ -149,15 +149,18 @@ func storeOnlyFlags(c *cobra.Command) *cobra.Command {
 	return c
 }
 
-func addInStore(a *apiCall, args []string) error {
+func addInStore(a *apiCall, args []string) (err error) {
 	b := a.bodyOfFlags()
 	b.Name = args[0]
 	b.ID, _ = a.Flags().GetInt64("id")
+	if b.Settings, err = a.settingsForStore(""); err != nil {
+		return err
+	}
 	var v order.TenantResult
 	return a.send(http.MethodPost, "/api/v1/tenants", b, &v, a.ErrOrStderr(), func(w io.Writer) { fmt.Fprintln(w, v.ID) })
 }
 
-func setInStore(a *apiCall, args []string) error {
+func setInStore(a *apiCall, args []string) (err error) {
 	if a.Flags().Changed("id") {
 		return errors.New("the ID of a tenant in the store never changes")
 	}
@@ -166,6 +169,9 @@ func setInStore(a *apiCall, args []string) error {
 		if b.Name = *name; *name == "" {
 			return errors.New("--name is empty; expected the new name")
 		}
+	}
+	if b.Settings, err = a.settingsForStore(args[0]); err != nil {
+		return err
 	}
 	var v order.TenantResult
 	return a.send(http.MethodPatch, tenantPath(args[0]), b, &v, a.OutOrStdout(), func(io.Writer) {})

@@ -17,7 +17,7 @@ import (
 // checkTerms checks the plans against the services.
 func (d *decoder) checkTerms(c *Config) {
 	t, services := &c.Tenants, c.serviceNames()
-	t.EntryDecidesAccess = t.Directory.Columns.Settings != ""
+	t.EntryDecidesAccess = t.Directory.Columns.Settings != "" || t.Directory.Store
 	for i := range t.Plans {
 		p := &t.Plans[i]
 		if len(p.AllowFrom) > 0 {

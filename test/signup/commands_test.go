@@ -86,6 +86,24 @@ func TestFromFileToStoreAndBack(t *testing.T) {
 	expect(t, all, "new.example", key, "private newer 951")
 }
 
+// TestSettingsInTheStore: they hold at once on both peers, also the first quota, and go along in an export.
+func TestSettingsInTheStore(t *testing.T) {
+	harness.Parallel(t)
+	all := start(t, 2, options{})
+	b := all[0]
+	b.mustRun(t, "tenants", "add", "acme", "--set", "allow_from=10.0.0.0/8", "--set", "daily_quota.requests=1")
+	expect(t, all, "acme.app.test", "", "403")
+	b.mustRun(t, "tenants", "export", "out.csv")
+	all[1].mustRun(t, "tenants", "set", "acme", "--set", "allow_from=")
+	if first, second := b.get("acme.app.test", ""), b.get("acme.app.test", ""); !strings.Contains(first, "acme") || second != "429" {
+		t.Errorf("with a quota of one request: %s, then %s", first, second)
+	}
+	contains(t, b.mustRun(t, "tenants", "import", "out.csv"), "1 changed")
+	expect(t, all, "acme.app.test", "", "403")
+	_, err := b.run(t, "tenants", "set", "acme", "--set", "allow_form=::1")
+	contains(t, fmt.Sprint(err), "expected allow_from")
+}
+
 // TestImportIsAllOrNothing: a mistake in a later part keeps the first one out too.
 func TestImportIsAllOrNothing(t *testing.T) {
 	harness.Thorough(t)
