@@ -93,9 +93,10 @@ func TestSettingsInTheStore(t *testing.T) {
 	b := all[0]
 	b.mustRun(t, "tenants", "add", "acme", "--set", "allow_from=10.0.0.0/8", "--set", "daily_quota.requests=1")
 	expect(t, all, "acme.app.test", "", "403")
+	key := b.mustRun(t, "tenants", "key", "add", "acme")
 	b.mustRun(t, "tenants", "export", "out.csv")
 	all[1].mustRun(t, "tenants", "set", "acme", "--set", "allow_from=")
-	if first, second := b.get("acme.app.test", ""), b.get("acme.app.test", ""); !strings.Contains(first, "acme") || second != "429" {
+	if first, second := b.get("acme.app.test", key), b.get("acme.app.test", key); !strings.Contains(first, "acme") || second != "429" {
 		t.Errorf("with a quota of one request: %s, then %s", first, second)
 	}
 	contains(t, b.mustRun(t, "tenants", "import", "out.csv"), "1 changed")
