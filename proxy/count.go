@@ -38,9 +38,10 @@ func (r *request) count(s *meter.Sample, ofDomain bool) {
 		return
 	}
 	d := &r.decision
-	var name []byte
+	var room [meter.LabelMax]byte
+	var label []byte
 	if o := d.Tenant.Outcome; o == tenant.Known || o == tenant.Inactive || o == tenant.Super || o == tenant.Unknown && r.table.Lists(d.Host, &d.Tenant) {
-		name, s.OnlyNamed = d.Tenant.Name(), d.IsOnlyNamed()
+		label, s.Plan, s.OnlyNamed = r.appendLabel(room[:0]), d.Tenant.Plan, d.IsOnlyNamed()
 	}
 	if d.Host != nil {
 		s.Service = d.Service()
@@ -52,7 +53,11 @@ func (r *request) count(s *meter.Sample, ofDomain bool) {
 	case d.Cluster != nil:
 		s.Domain = d.Cluster.Config.Key.Domain
 	}
-	r.server.meter.Count(name, r.conn.shardKey, s)
+	r.server.meter.Count(label, r.conn.shardKey, s)
+}
+
+func (r *request) appendLabel(b []byte) []byte {
+	return meter.AppendLabel(b, r.decision.Tenant.Name(), r.decision.Tenant.Who())
 }
 
 // countReceived counts the bytes from the client so far. more are those of the body that r.body does not know yet.
@@ -153,7 +158,8 @@ func (x *exchange) checkQuota() fault {
 	if plan == nil {
 		return noFault
 	}
-	over, admitted := r.server.meter.Admit(r.decision.Tenant.Name(), r.decision.Tenant.Identity(), r.decision.Service(), plan, !r.dryRun)
+	var room [meter.LabelMax]byte
+	over, admitted := r.server.meter.Admit(r.appendLabel(room[:0]), r.decision.Service(), plan, !r.dryRun)
 	r.counted.over, r.counted.admitted = over, admitted
 	return faultIf(!admitted && !r.decision.Cluster.Config.LimitsDryRun && !r.isOpenWhen("over_quota"), overQuota)
 }

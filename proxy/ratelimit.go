@@ -28,7 +28,8 @@ func (r *request) appendAllowances(b []byte) []byte {
 		list = append(list, allowance{"rate", "", int64(rate.Limit), int64(rate.Left), max(int64((rate.Window+time.Second/2)/time.Second), 1), int64((rate.FullAfter + time.Second - 1) / time.Second)})
 	}
 	if plan := r.quotaPlan(); plan != nil {
-		spent := r.server.meter.Used(r.decision.Tenant.Name(), r.decision.Service(), plan)
+		var label [meter.LabelMax]byte
+		spent := r.server.meter.Used(r.appendLabel(label[:0]), r.decision.Service(), plan)
 		list = r.appendQuotaAllowance(list, "daily", &plan.Daily, spent.Day, spent.Date)
 		list = r.appendQuotaAllowance(list, "monthly", &plan.Monthly, spent.Month, spent.Date)
 	}

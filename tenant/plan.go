@@ -137,6 +137,16 @@ func (r *Resolver) QuotaPlan(f *Found) *Plan {
 	return r.Terms(f)
 }
 
+// PlanName returns the plan of a tenant with this Facts.Plan, also one that the configuration lacks; empty: none.
+func (r *Resolver) PlanName(tenant string, number uint8) string {
+	f := Found{Facts: Facts{Plan: number}}
+	f.nameLength = uint8(copy(f.name[:], tenant))
+	if p := r.Plan(&f); p != nil {
+		return p.Name
+	}
+	return r.plans.numbers.PlanOf(&f.Facts)
+}
+
 // PlanNamed returns the plan that a directory entry with this name gets; nil: none.
 func (r *Resolver) PlanNamed(name string) *Plan {
 	if i := slices.IndexFunc(r.plans.all, func(p Plan) bool { return p.Name == name }); i >= 0 {

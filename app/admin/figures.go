@@ -201,7 +201,7 @@ func (s *Server) addFigures(ctx context.Context, v *TenantView) {
 	v.LastHour = h
 	var f tenant.Found
 	if tenants := s.deps.Router.Table().Tenants(); tenants.ResolveName(&f, v.Name, time.Now().UnixNano()) == nil {
-		v.Quotas = quotasOf(tenants.QuotaPlan(&f), s.deps.Usage.Meter, v.Name)
+		v.Quotas = quotasOf(tenants.QuotaPlan(&f), s.deps.Usage.Meter, meter.Label(v.Name, f.Who()))
 	}
 }
 
@@ -220,11 +220,11 @@ func joinSpans(spans []meter.Row) []SpanFigures {
 	return list
 }
 
-func quotasOf(plan *tenant.Plan, m *meter.Meter, name string) (list []QuotaView) {
+func quotasOf(plan *tenant.Plan, m *meter.Meter, label string) (list []QuotaView) {
 	if !plan.HasQuota() {
 		return nil
 	}
-	spent := m.SpentOf(name, plan)
+	spent := m.SpentOf(label, plan)
 	add := func(period string, q *tenant.Quota, used meter.Use) {
 		_, until := meter.Bounds(spent.Date, period == "month")
 		for kind, limit := range meter.LimitsOf(q) {
@@ -303,7 +303,7 @@ const usagePath = "/api/v1/usage"
 type UsageReport struct {
 	SchemaVersion int `json:"schema_version"`
 	usage.Result
-	Warnings []string `json:"warnings,omitempty"` // the tenant can be a mistyped name
+	Warnings []string `json:"warnings,omitempty"` // the tenant can be a mistyped name, or have a namesake
 }
 
 // UsageQuery returns the query for the parameters from, to, tenant and records.
@@ -329,13 +329,16 @@ func (s *Server) usage(w http.ResponseWriter, r *http.Request) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), LongRequestTimeout-time.Minute)
 	defer cancel()
+	if f := new(tenant.Found); q.Tenant != nil && s.deps.Router.Table().Tenants().ResolveName(f, *q.Tenant, time.Now().UnixNano()) == nil {
+		q.Who = f.Who()
+	}
 	result, err := s.deps.Usage.Usage(ctx, q)
 	if err != nil {
 		respondError(w, http.StatusUnprocessableEntity, err.Error())
 		return
 	}
-	v := UsageReport{SchemaVersion: SchemaVersion, Result: result}
-	if q.Tenant != nil && len(v.Sums)+len(v.Records) == 0 {
+	v := UsageReport{SchemaVersion: SchemaVersion, Result: result, Warnings: result.LeftOut()}
+	if q.Tenant != nil && len(v.Sums)+len(v.Records)+v.Namesakes == 0 {
 		v.Warnings = s.unknownTenantWarningsIn(ctx, *q.Tenant, q)
 	}
 	respondJSON(w, http.StatusOK, v)

@@ -41,7 +41,7 @@ is not over have no id yet.`,
 	c.Flags().StringVarP(&output, "output", "o", "table", "`format`: table, json, csv or records")
 	c.Flags().String("from", "", "the first month or day, or a `time` such as 2026-03-01T00:00+01:00 (default: this month, or that of an earlier --to)")
 	c.Flags().String("to", "", "the last month or day, or the `time` of the end (default: now)")
-	c.Flags().String("tenant", "", "only the tenant with this `name`")
+	c.Flags().String("tenant", "", "only the tenant that has this `name`, or has had it last")
 	c.Flags().BoolVar(&partial, "partial", false, "print the numbers also if some are missing")
 	c.Flags().StringVar(&folder, "folder", "", "read only this `folder`, state_dir/usage of a load balancer that need not run")
 	find := c.PreRunE
@@ -75,6 +75,7 @@ is not over have no id yet.`,
 		v := admin.UsageReport{SchemaVersion: admin.SchemaVersion}
 		if folder != "" {
 			v.Result, err = usage.ReadFolder(folder, q)
+			v.Warnings = v.LeftOut()
 		} else {
 			cl.progress = startProgress(c.ErrOrStderr(), "reading the usage records")
 			_, err = cl.callJSON(c.Context(), http.MethodGet, withQuery("/api/v1/usage", parameters), &v)
@@ -98,14 +99,14 @@ is not over have no id yet.`,
 func printUsage(w io.Writer, v *admin.UsageReport) error {
 	const layout = "2006-01-02 15:04"
 	fmt.Fprintf(w, "from %s to %s UTC, on %s\n\n", v.From.UTC().Format(layout), v.To.UTC().Format(layout), printable(cmp.Or(strings.Join(v.LoadBalancers, ", "), "no load balancer")))
-	t := newTable(w, "TENANT", "SERVICE", "REQUESTS", "4XX", "5XX", "REFUSED", "IN", "OUT", "AT MEMBERS")
-	row := func(tenant, service string, a *usage.Amounts) {
-		t.row(tenant, service, a.Requests, a.Status4xx, a.Status5xx, a.Refused, formatVolume(float64(a.BytesIn)), formatVolume(float64(a.BytesOut)), formatTime(a.MemberSeconds))
+	t := newTable(w, "TENANT", "SERVICE", "REQUESTS", "4XX", "5XX", "REFUSED", "IN", "OUT", "AT MEMBERS", "ID", "PLAN")
+	row := func(tenant, service string, a *usage.Amounts, id, plan string) {
+		t.row(tenant, service, a.Requests, a.Status4xx, a.Status5xx, a.Refused, formatVolume(float64(a.BytesIn)), formatVolume(float64(a.BytesOut)), formatTime(a.MemberSeconds), id, plan)
 	}
 	for _, s := range v.Sums {
-		row(cmp.Or(s.Tenant, noTenant), cmp.Or(s.Service, "(none)"), &s.Amounts)
+		row(cmp.Or(s.Tenant, noTenant), cmp.Or(s.Service, "(none)"), &s.Amounts, tenantIDText(s.TenantID), cmp.Or(s.Plan, "-"))
 	}
-	row("(total)", "", &v.Total)
+	row("(total)", "", &v.Total, "", "")
 	return t.flush()
 }
 
@@ -119,13 +120,14 @@ func printRecords(w io.Writer, v *admin.UsageReport) (err error) {
 
 func printUsageCSV(w io.Writer, v *admin.UsageReport) error {
 	out := csv.NewWriter(w) // Error returns the first error of all writes
-	out.Write(strings.Fields("tenant service from to requests status_1xx status_2xx status_3xx status_4xx status_5xx refused bytes_in bytes_out member_seconds queue_seconds"))
+	out.Write(strings.Fields("tenant service from to requests status_1xx status_2xx status_3xx status_4xx status_5xx refused bytes_in bytes_out member_seconds queue_seconds tenant_id plan"))
 	for _, s := range v.Sums {
 		row := []string{spreadsheetText(s.Tenant), spreadsheetText(s.Service), v.From.Format(time.RFC3339), v.To.Format(time.RFC3339)}
 		for _, n := range []uint64{s.Requests, s.Status1xx, s.Status2xx, s.Status3xx, s.Status4xx, s.Status5xx, s.Refused, s.BytesIn, s.BytesOut} {
 			row = append(row, strconv.FormatUint(n, 10))
 		}
-		out.Write(append(row, strconv.FormatFloat(s.MemberSeconds, 'f', 6, 64), strconv.FormatFloat(s.QueueSeconds, 'f', 6, 64)))
+		id := strings.TrimPrefix(strconv.FormatInt(s.TenantID, 10), "0")
+		out.Write(append(row, strconv.FormatFloat(s.MemberSeconds, 'f', 6, 64), strconv.FormatFloat(s.QueueSeconds, 'f', 6, 64), id, spreadsheetText(s.Plan)))
 	}
 	out.Flush()
 	return out.Error()

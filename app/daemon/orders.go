@@ -169,10 +169,10 @@ func (k *orderKeeper) restore(dir string) {
 	if was, _ := k.Store.Balancer(k.Store.NodeOfFolder()); was.Node != lb.node && was.Site != "" && was.Site != k.site() {
 		k.book.Disown()
 	}
+	k.EndDeleted()
 	f := &k.oldFiles
 	f.Dir, f.Orders, f.Usage, f.Keys, f.Site, f.SaveLeftKeys = dir, &k.Env, lb.usage, lb.tenants.revoked, k.site(), lb.saveCredentials
 	f.Import(k.Store.NodeOfFolder() == "" && len(k.Store.Problems()) == 0, cfg.Standby != nil)
-	k.EndDeleted()
 	k.review(cfg, true)
 	if dir != "" && lb.before == nil && len(readRecord(dir)) > 0 {
 		lb.beforeEnded.Store(new(time.Now()))
@@ -213,7 +213,7 @@ func (k *orderKeeper) runUsage(ctx context.Context) error {
 	return k.lb.usage.Run(ctx)
 }
 
-// review lets orders and quotas follow the directory. next is a configuration that has just come into use; nil: none has.
+// review lets orders follow the directory. next is a configuration that has just come into use; nil: none has.
 // hasChanged says that the directory can have changed since the last call.
 func (k *orderKeeper) review(next *config.Config, hasChanged bool) {
 	k.reviewing.Lock()
@@ -249,7 +249,6 @@ func (k *orderKeeper) review(next *config.Config, hasChanged bool) {
 		return removed()[id] || k.DirectoryConfig().Store && k.Stored.WasDeleted(id)
 	}})
 	if hasChanged {
-		k.lb.usage.FollowTenants(tenants.EachID)
 		k.bridge.FollowTenants()
 	}
 }
@@ -278,9 +277,8 @@ func (a *fileAge) update(modified time.Time, isInUse bool) int64 {
 	return a.at
 }
 
-// noteTenants notes whose the usage and the orders so far are, and ends those of deleted tenants, before the directory changes.
+// noteTenants notes whose the orders so far are, and ends those of deleted tenants, before the directory changes.
 func (k *orderKeeper) noteTenants(next *tenantDirectory) {
-	k.lb.usage.NoteTenants()
 	k.book.CopyPutOff(k.idOf)
 	k.reviewing.Lock()
 	defer k.reviewing.Unlock()

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"jetway/app/admin"
-	"jetway/tenant"
 	"jetway/tenant/orders"
 )
 
@@ -38,9 +37,6 @@ func (k *orderKeeper) refresh(ctx context.Context, name string, q *orders.Questi
 			return fmt.Errorf("cannot query the directory: %w", err)
 		}
 		k.followName(name)
-		if id := k.idOf(name); id > 0 {
-			k.lb.usage.FollowTenants(func(visit func([]byte, tenant.ID)) { visit([]byte(name), id) })
-		}
 		if !q.Places {
 			u.aliases.Keys.Outdate(name)
 			u.aliases.IssuerIDs.Outdate(name)

@@ -255,7 +255,7 @@ func newLoadBalancer(cfg *config.Config, self identity, files *files.Watcher, lo
 // prepare a new configuration and put it into effect.
 func (lb *loadBalancer) components() []component {
 	list := []component{
-		{"quotas", 0, nil, func(c *change) (commit, abort func(), err error) {
+		{"orders", 0, nil, func(c *change) (commit, abort func(), err error) {
 			return func() { lb.orders.noteTenants(c.directory) }, nil, nil
 		}},
 		{"tenants", stageBackground, lb.tenants.Run, lb.tenants.prepareChange},

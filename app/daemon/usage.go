@@ -9,7 +9,9 @@ import (
 // newUsage creates what looks after the counts of the tenants.
 func (lb *loadBalancer) newUsage(cfg *config.Config) {
 	lb.usage = usage.New(usage.Options{Meter: lb.server.Meter(), Peers: lb.mesh, Store: lb.orders.Store, FindTenant: lb.findTenant, FindPlan: lb.findPlan, Webhooks: lb.webhooks, Site: lb.orders.site,
+		DeletedAt: lb.orders.deletedAt, PlanName: lb.planName, PlanOfToday: lb.planOfToday,
 		Name: cfg.Name, Node: lb.node, StateDir: cfg.StateDir, Replaced: lb.replaced, Log: lb.log})
+	lb.usage.Meter.WhoHas, lb.usage.Meter.IsPast = lb.orders.whoHas, lb.orders.isPast
 	lb.configureUsage(cfg)
 	lb.tenants.plans.OnOwnQuota(lb.usage.CountForTenants)
 }
@@ -21,16 +23,23 @@ func (lb *loadBalancer) configureUsage(cfg *config.Config) {
 	}
 }
 
-func (lb *loadBalancer) findTenant(name string) (id tenant.ID, hasQuota bool) {
-	tenants := lb.router.Table().Tenants()
-	f := tenants.Peek(name)
-	return f.Identity(), tenants.Terms(&f).HasQuota()
+func (lb *loadBalancer) findTenant(name string) (_ tenant.Who, hasQuota bool) {
+	who, plan := lb.findPlan(name)
+	return who, plan.HasQuota()
 }
 
-func (lb *loadBalancer) findPlan(name string) (tenant.ID, *tenant.Plan) {
+func (lb *loadBalancer) findPlan(name string) (tenant.Who, *tenant.Plan) {
 	tenants := lb.router.Table().Tenants()
 	f := tenants.Peek(name)
-	return f.Identity(), tenants.Terms(&f)
+	return f.Who(), tenants.Terms(&f)
+}
+
+func (lb *loadBalancer) planName(name string, number uint8) string {
+	return lb.router.Table().Tenants().PlanName(name, number)
+}
+
+func (lb *loadBalancer) planOfToday(name string) string {
+	return lb.planName(name, lb.router.Table().Tenants().Peek(name).Plan)
 }
 
 func (lb *loadBalancer) prepareUsage(c *change) (commit, abort func(), err error) {

@@ -13,18 +13,19 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
 
 	"jetway/internal/files"
-	"jetway/tenant/meter"
 )
 
 // The folder has these files for a period:
 //
 //	PERIOD.open        the journal, to which counts are appended
 //	PERIOD[_N].closing the journal, while its records are written
+//	JOURNAL.owners     the IDs and plans for a journal, see owners.go
 //	PERIOD[_N].jsonl   the records; they never change
 //	PERIOD[_N].seal    what they were, see seal
 //
@@ -55,6 +56,7 @@ type file struct {
 	stem, suffix string
 	journal      *os.File // see snapshot
 	size         int64
+	owners       *file // of a journal that is open; nil: it has none
 }
 
 // hasRecords reports whether the file is no journal. A seal stands for records that are missing.
@@ -105,31 +107,46 @@ func (f *folder) add(p period, t tally) error {
 		return err
 	}
 	defer unlock()
-	journal, err := os.OpenFile(f.pathOf(p.String(), openSuffix), os.O_RDWR|os.O_CREATE, 0o640)
+	in := &file{stem: p.String(), suffix: openSuffix}
+	if !exists(f.pathOf(in.stem, in.suffix)) {
+		os.Remove(f.pathOf(in.stem, in.suffix+ownersSuffix)) // release 7e7b4e3 leaves it behind
+	}
+	before, after, err := appendLines(f.pathOf(in.stem, in.suffix), journalMark, t.appendLines)
 	if err != nil {
 		return err
+	}
+	if _, _, err := appendLines(f.pathOf(in.stem, in.suffix+ownersSuffix), ownersMark, t.appendOwnerLines); err != nil {
+		return errors.Join(err, os.Truncate(f.pathOf(in.stem, in.suffix), before))
+	}
+	if after > max(compactFactor*f.compacted, compactSizeMin) {
+		f.compact(in, after)
+	}
+	return nil
+}
+
+// appendLines appends all lines to a file, or none. It returns the size before and after.
+func appendLines(path, mark string, lines func([]byte) []byte) (before, after int64, err error) {
+	journal, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o640)
+	if err != nil {
+		return 0, 0, err
 	}
 	defer journal.Close()
-	size, err := endOfLines(journal)
-	if err != nil {
-		return err
+	if before, err = endOfLines(journal); err != nil {
+		return 0, 0, err
 	}
 	var text []byte
-	if size == 0 {
+	if before == 0 {
 		files.GiveToFolderOwner(journal)
-		text = []byte(journalMark)
+		text = []byte(mark)
 	}
-	text = t.appendLines(text)
-	if _, err = journal.WriteAt(text, size); err == nil {
+	text = lines(text)
+	if _, err = journal.WriteAt(text, before); err == nil {
 		err = journal.Sync()
 	}
 	if err != nil {
-		return errors.Join(err, journal.Truncate(size))
+		return 0, 0, errors.Join(err, journal.Truncate(before))
 	}
-	if size += int64(len(text)); size > max(compactFactor*f.compacted, compactSizeMin) {
-		f.compact(&file{journal: journal, size: size, suffix: openSuffix})
-	}
-	return nil
+	return before, before + int64(len(text)), nil
 }
 
 // endOfLines removes what a crash has left of a last line, and returns the size.
@@ -151,33 +168,44 @@ func endOfLines(journal *os.File) (int64, error) {
 }
 
 // compact replaces a journal by its sums. If this fails, the journal only stays longer.
-func (f *folder) compact(journal *file) {
-	f.compacted = journal.size
+func (f *folder) compact(in *file, size int64) {
+	f.compacted = size
 	t := tally{}
-	if damaged, err := f.read(journal, t.add); err != nil || damaged > 0 {
+	if damaged, err := f.read(in, t.add); err != nil || damaged > 0 {
 		return
 	}
 	text := t.appendLines([]byte(journalMark))
-	if files.ReplaceText(journal.journal.Name(), 0o640, time.Time{}, string(text)) == nil {
+	if files.ReplaceText(f.pathOf(in.stem, in.suffix+ownersSuffix), 0o640, time.Time{}, string(t.appendOwnerLines([]byte(ownersMark)))) == nil &&
+		files.ReplaceText(f.pathOf(in.stem, in.suffix), 0o640, time.Time{}, string(text)) == nil {
 		f.compacted = int64(len(text))
 	}
 }
 
-// read calls add for each line of a file, and returns the number of those that it cannot read.
-func (f *folder) read(in *file, add func(payer, *meter.Counts)) (damaged int, err error) {
+// read calls add with what a file has, and returns the number of lines that it cannot read.
+func (f *folder) read(in *file, add func(payer, *line)) (damaged int, err error) {
 	if in.hasRecords() {
-		return f.readRecords(in, func(r *Record) { add(payer{r.Tenant, r.Service}, new(r.Counts())) })
+		return f.readRecords(in, func(r *Record) { add(r.line()) })
 	}
-	return f.eachLine(in, func(line []byte) bool {
-		if line, isWhole := bytes.CutSuffix(line, []byte("\n")); isWhole && string(line) != journalMark[:len(journalMark)-1] { // a crash can leave a part of a line
-			p, c, ok := parseJournalLine(line)
+	sums, owners := tally{}, in.owners
+	damaged, err = f.eachLine(in, func(text []byte) bool {
+		if text, isWhole := bytes.CutSuffix(text, []byte("\n")); isWhole && string(text) != journalMark[:len(journalMark)-1] { // a crash can leave a part of a line
+			p, c, ok := parseJournalLine(text)
 			if ok {
-				add(p, &c)
+				sums.add(p, &line{Counts: c})
 			}
 			return ok
 		}
 		return true
 	})
+	if err == nil && in.journal == nil {
+		if owners, err = f.openOwners(in); owners != nil {
+			defer owners.journal.Close()
+		}
+	}
+	if err != nil {
+		return damaged, err
+	}
+	return damaged, f.divide(sums, owners, add)
 }
 
 // readRecords is read for a file with records. It leaves out those whose ID has come before.
@@ -229,6 +257,9 @@ func (f *folder) snapshot(of period) (list []file, release func(), err error) {
 			if in.journal != nil {
 				in.journal.Close()
 			}
+			if in.owners != nil {
+				in.owners.journal.Close()
+			}
 		}
 	}
 	unlock, err := f.lock()
@@ -246,6 +277,9 @@ func (f *folder) snapshot(of period) (list []file, release func(), err error) {
 		if !in.hasRecords() {
 			if in.journal, err = os.Open(f.pathOf(in.stem, in.suffix)); err == nil {
 				in.size, err = in.journal.Seek(0, io.SeekEnd)
+			}
+			if err == nil {
+				in.owners, err = f.openOwners(&in)
 			}
 		}
 		list = append(list, in)
@@ -280,6 +314,9 @@ func (f *folder) tidy(now, removeBefore time.Time) (damaged []string, err error)
 			}
 		}
 	}
+	if err == nil {
+		f.removeLeftOwners()
+	}
 	return damaged, err
 }
 
@@ -312,7 +349,9 @@ func (f *folder) close(in file) (damagedKeptAs string, err error) {
 			in.stem = fmt.Sprintf("%s_%d", in.period, n)
 		}
 		in.suffix = closingSuffix
-		err = os.Rename(from, f.pathOf(in.stem, in.suffix))
+		if err = os.Rename(from+ownersSuffix, f.pathOf(in.stem, in.suffix+ownersSuffix)); err == nil || errors.Is(err, fs.ErrNotExist) {
+			err = os.Rename(from, f.pathOf(in.stem, in.suffix))
+		}
 	}
 	var s seal
 	if records := f.pathOf(in.stem, recordsSuffix); err == nil && !exists(records) {
@@ -341,7 +380,8 @@ func (f *folder) recordsOf(in *file, add func(*Record)) (damaged int, err error)
 	damaged, err = f.read(in, t.add)
 	from, to := in.times()
 	for _, p := range t.payers() {
-		add(&Record{Version: formatVersion, LoadBalancer: f.name, From: from, To: to, Tenant: p.tenant, Service: p.service, Amounts: AmountsOf(t[p])})
+		add(&Record{Version: formatVersion, LoadBalancer: f.name, From: from, To: to, Tenant: p.tenant, Service: p.service,
+			Amounts: AmountsOf(&t[p].Counts), Identity: identityOf(p.owner, t[p].plan), countedAt: t[p].at})
 	}
 	return damaged, err
 }
@@ -350,9 +390,15 @@ func (f *folder) recordsOf(in *file, add func(*Record)) (damaged int, err error)
 func (f *folder) writeRecords(w io.Writer, in *file) (s seal, err error) {
 	buffer := bufio.NewWriter(w) // Flush returns the first error of all writes
 	out := json.NewEncoder(buffer)
+	last, namesakes := "", 0
 	s.lost, err = f.recordsOf(in, func(r *Record) {
-		r.ID = f.node + "/" + in.stem + "/" + r.Service + "/" + r.Tenant
-		s.add(payer{r.Tenant, r.Service}, new(r.Counts()))
+		if r.ID = f.node + "/" + in.stem + "/" + r.Service + "/" + r.Tenant; r.ID == last {
+			namesakes++
+			r.ID += "/" + strconv.Itoa(namesakes+1)
+		} else {
+			last, namesakes = r.ID, 0
+		}
+		s.add(r)
 		out.Encode(r)
 	})
 	return s, errors.Join(err, buffer.Flush())
@@ -361,6 +407,6 @@ func (f *folder) writeRecords(w io.Writer, in *file) (s seal, err error) {
 // payers returns the keys, sorted.
 func (t tally) payers() []payer {
 	return slices.SortedFunc(maps.Keys(t), func(a, b payer) int {
-		return cmp.Or(cmp.Compare(a.tenant, b.tenant), cmp.Compare(a.service, b.service))
+		return cmp.Or(cmp.Compare(a.tenant, b.tenant), cmp.Compare(a.service, b.service), cmp.Compare(a.since, b.since), cmp.Compare(a.id, b.id))
 	})
 }

@@ -45,10 +45,15 @@ type Options struct {
 	Meter *meter.Meter
 	Peers Peers
 	Store *store.Store
-	// FindTenant returns the ID of a tenant, or 0 if only a query would tell, and whether it has a quota.
-	FindTenant func(name string) (tenant.ID, bool)
+	// FindTenant returns who has a name, or zero if only a query would tell, and whether it has a quota.
+	FindTenant func(name string) (tenant.Who, bool)
+	// DeletedAt returns when the last tenant with an ID was deleted; with the ID 0, with a name. PlanName returns the plan of
+	// a tenant with this Facts.Plan, and PlanOfToday the one that it has now. All three can be nil.
+	DeletedAt   func(name string, id tenant.ID) int64
+	PlanName    func(name string, number uint8) string
+	PlanOfToday func(name string) string
 	// FindPlan is FindTenant with the quotas themselves.
-	FindPlan   func(name string) (tenant.ID, *tenant.Plan)
+	FindPlan   func(name string) (tenant.Who, *tenant.Plan)
 	Webhooks   *webhook.Queue // may be nil
 	Site       func() string
 	Name, Node string          // of this load balancer
@@ -162,14 +167,18 @@ func (k *Keeper) savesLocked() bool { return k.StateDir != "" && k.cfg.Keep > 0 
 // is one at the end of each period.
 func (k *Keeper) takeLocked(now time.Time) {
 	var t tally
-	k.Meter.TakeUsage(func(tenant, service string, c *meter.Counts) {
+	k.Meter.TakeUsage(func(of *meter.Tenant, service string, c *meter.Counts) {
 		if !k.savesLocked() {
 			return
 		}
 		if t == nil {
 			t = k.pendingLocked(periodAt(k.takenAt, k.cfg.Period))
 		}
-		t.add(payer{tenant, service}, c)
+		l := line{Counts: *c, at: now.UnixMilli()}
+		if of.Name != "" && k.PlanName != nil {
+			l.plan = k.PlanName(of.Name, of.Plan)
+		}
+		t.add(payer{of.Name, service, ownerOf(of.Who)}, &l)
 	})
 	k.takenAt = now
 	k.setDateLocked()
@@ -336,7 +345,7 @@ func (k *Keeper) flushAll(ctx context.Context) error {
 // unwritten is usage that a process could not write.
 type unwritten struct {
 	From, To int64
-	Sums     []Sum
+	Sums     []timedSum
 }
 
 // handOverUnwritten gives what is pending to the process that has replaced this one, and reports whether it has got it.
@@ -363,8 +372,7 @@ func (k *Keeper) takeOverUnwritten(_ context.Context, question []byte) ([]byte, 
 	defer k.mu.Unlock()
 	for _, u := range list {
 		for _, s := range u.Sums {
-			c := s.Counts()
-			k.pendingLocked(period{u.From, u.To}).add(payer{s.Tenant, s.Service}, &c)
+			k.pendingLocked(period{u.From, u.To}).add(s.line())
 		}
 	}
 	k.quotas.reread.Store(true)

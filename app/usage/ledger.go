@@ -1,9 +1,9 @@
 package usage
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -15,53 +15,90 @@ import (
 	"jetway/tenant/meter"
 )
 
-// The meter counts by name, and only here. The ledger has what each load balancer has counted for each tenant, and tells the
-// meter what to add, or to take away because an earlier tenant with that name has used it.
+// The meter counts by label, and only here. The ledger has what each load balancer has counted for each account, and tells the
+// meter what to add: what peers have counted, and what the tenant has used under another name.
 //
 // Its parts only grow, so anybody can note them in any order, also in the store. There they outlive their load balancer.
 
 // SpentKind is the name of the parts in the store.
 const SpentKind = "spent"
 
-// spentPart is what one load balancer has counted under one name for one tenant.
+// heirNode is the node of an empty part. It says that its tenant had the name when something was counted without an ID, as by
+// release 7e7b4e3. That then counts for this tenant, and for no later one.
+const heirNode = "-"
+
+// spentPart is what one load balancer has counted for one account.
 type spentPart struct {
-	id   tenant.ID // 0: not known, so it counts for whoever has the name
 	node string
 	meter.Spent
 	isStored bool
 }
 
-// account has the parts of a name.
+// account has the parts of an account of the meter.
 type account struct {
-	id    tenant.ID // that has the name
 	parts []spentPart
 	told  meter.Spent // to the meter
 }
 
+// part returns the part of a node. a can be nil.
+func (a *account) part(node string, date int32) (s meter.Spent, has bool) {
+	for i := 0; a != nil && i < len(a.parts); i++ {
+		if p := &a.parts[i]; p.node == node {
+			return p.On(date), true
+		}
+	}
+	return meter.Spent{Date: date}, false
+}
+
+// holder is whose an account is, and for which service.
+type holder struct {
+	name    string
+	who     tenant.Who
+	service string
+}
+
+func holderOf(account string) (h holder) {
+	label, service := meter.SplitAccount(account)
+	h.name, h.who = meter.SplitLabel(label)
+	h.service = service
+	return h
+}
+
+func (h holder) account() string { return meter.AccountName(meter.Label(h.name, h.who), h.service) }
+
+// with returns the account of the same name and service for another tenant.
+func (h holder) with(who tenant.Who) string { return holder{h.name, who, h.service}.account() }
+
 type ledger struct {
 	meter *meter.Meter
 	node  string
-	// find returns the ID of a name, or 0, and whether its tenant has a quota.
-	find  func(name string) (tenant.ID, bool)
-	table *store.Table
+	// find and deletedAt are those of Options.
+	find      func(name string) (tenant.Who, bool)
+	deletedAt func(name string, id tenant.ID) int64
+	table     *store.Table
 	// ownArrived says that a peer knew more of this load balancer than its folder, which can be from a backup.
 	ownArrived atomic.Bool
 	thresholds thresholds
 
 	mu       sync.Mutex // guards all below
 	accounts map[string]*account
-	names    map[tenant.ID][]string // that an ID has had
-	unstored map[string]bool        // names with parts of peers that the store lacks
+	// byTenant and byName have the accounts with an ID.
+	byTenant map[tenant.ID][]string // by tenant.Who.Key
+	byName   map[string][]string
+	unstored map[string]bool // accounts with parts of peers that the store lacks
 }
 
 func newLedger(o Options) *ledger {
-	l := &ledger{meter: o.Meter, node: o.Node, find: findAccount(o.FindTenant), accounts: map[string]*account{}, names: map[tenant.ID][]string{}, unstored: map[string]bool{}}
+	l := &ledger{meter: o.Meter, node: o.Node, find: o.FindTenant, deletedAt: o.DeletedAt, accounts: map[string]*account{},
+		byTenant: map[tenant.ID][]string{}, byName: map[string][]string{}, unstored: map[string]bool{}}
 	l.table = o.Store.Table(store.Kind{Name: SpentKind, Reach: store.OneSite, Lifetime: 33 * 24 * time.Hour,
 		Merge: func(a, b store.Record) store.Record {
 			name, p := partOf(a)
 			_, other := partOf(b)
 			p.Spent = greater(p.Spent, other.Spent)
-			return p.record(name)
+			merged := p.record(name)
+			merged.Key = a.Key
+			return merged
 		},
 		Changed: func(_, r store.Record, from store.Origin) {
 			if name, p := partOf(r); name != "" {
@@ -75,15 +112,6 @@ func newLedger(o Options) *ledger {
 	return l
 }
 
-// findAccount extends find to the accounts of services.
-func findAccount(find func(string) (tenant.ID, bool)) func(string) (tenant.ID, bool) {
-	return func(account string) (tenant.ID, bool) {
-		name, service := meter.SplitAccount(account)
-		id, hasQuota := find(name)
-		return meter.AccountID(id, service), hasQuota
-	}
-}
-
 // greater returns the greater of each number, for the later of both days.
 func greater(a, b meter.Spent) meter.Spent {
 	date := max(a.Date, b.Date)
@@ -94,59 +122,91 @@ func greater(a, b meter.Spent) meter.Spent {
 	return a
 }
 
-func (p *spentPart) record(name string) store.Record {
+// record has the key "NAME[/SERVICE] ID[.SINCE] NODE".
+func (p *spentPart) record(account string) store.Record {
 	var e replica.Encoder
 	encodeSpent(&e, p.Spent)
 	day, _ := meter.Bounds(p.Date, false)
-	return store.Record{Key: fmt.Sprint(name, " ", p.id, " ", p.node), Version: store.Version{Number: day.UnixMilli()}, Value: string(e.Bytes)}
+	label, service := meter.SplitAccount(account)
+	name, id, hasID := strings.Cut(label, "#")
+	if !hasID {
+		id = "0"
+	}
+	return store.Record{Key: fmt.Sprint(meter.AccountName(name, service), " ", id, " ", p.node), Version: store.Version{Number: day.UnixMilli()}, Value: string(e.Bytes)}
 }
 
-func partOf(r store.Record) (name string, p spentPart) {
-	name, rest, _ := strings.Cut(r.Key, " ")
-	text, node, _ := strings.Cut(rest, " ")
-	id, _ := strconv.ParseInt(text, 10, 64)
-	return name, spentPart{id: tenant.ID(id), node: node, Spent: decodeSpent(&replica.Decoder{Bytes: []byte(r.Value)})}
+func partOf(r store.Record) (account string, p spentPart) {
+	account, rest, _ := strings.Cut(r.Key, " ")
+	id, node, _ := strings.Cut(rest, " ")
+	if name, service := meter.SplitAccount(account); name != "" {
+		account = holderOf(meter.AccountName(name+"#"+id, service)).account()
+	}
+	return account, spentPart{node: node, Spent: decodeSpent(&replica.Decoder{Bytes: []byte(r.Value)})}
 }
 
-// accountLocked returns the account of a name. If it is new and the directory does not say the ID, that is guess.
-func (l *ledger) accountLocked(name string, guess tenant.ID) *account {
+func (l *ledger) accountLocked(name string) *account {
 	a := l.accounts[name]
 	if a == nil {
 		a = &account{}
 		l.accounts[name] = a
-	}
-	if a.id == 0 {
-		if a.id, _ = l.find(name); a.id == 0 {
-			a.id = guess
-		}
-		l.noteNameLocked(name, a.id)
+		l.indexLocked(name)
 	}
 	return a
 }
 
-func (l *ledger) noteNameLocked(name string, id tenant.ID) {
-	if id > 0 && !slices.Contains(l.names[id], name) {
-		l.names[id] = append(l.names[id], name)
+func (l *ledger) indexLocked(account string) {
+	if h := holderOf(account); h.who.ID != 0 {
+		l.byTenant[h.who.Key()], l.byName[h.name] = append(l.byTenant[h.who.Key()], account), append(l.byName[h.name], account)
+	}
+}
+
+// ofTenantLocked returns an account, and those that its tenant has under other names.
+func (l *ledger) ofTenantLocked(account string) []string {
+	list, h := []string{account}, holderOf(account)
+	for _, other := range l.byTenant[h.who.Key()] {
+		if _, service := meter.SplitAccount(other); other != account && service == h.service {
+			list = append(list, other)
+		}
+	}
+	return list
+}
+
+// heirLocked returns the account that gets what the one without an ID has; empty: none does.
+func (l *ledger) heirLocked(h holder) (heir string) {
+	for _, other := range l.byName[h.name] {
+		_, service := meter.SplitAccount(other)
+		if _, is := l.accounts[other].part(heirNode, 0); is && service == h.service && (heir == "" || other < heir) {
+			heir = other
+		}
+	}
+	return heir
+}
+
+// offerLocked makes a tenant the heir of its name, unless there is one, or a tenant with that name was deleted in this month.
+func (l *ledger) offerLocked(h holder) {
+	month, _ := meter.Bounds(l.meter.Date(), true)
+	if account := h.account(); account != h.with(tenant.Who{}) && l.heirLocked(h) == "" && h.who.Since < month.UnixMilli() &&
+		(l.deletedAt == nil || l.deletedAt(h.name, 0) < month.UnixMilli()) {
+		l.raiseLocked(account, spentPart{node: heirNode, Spent: meter.Spent{Date: l.meter.Date()}})
 	}
 }
 
 // raise takes the numbers of a part that are greater than those before.
-func (l *ledger) raise(name string, p spentPart) {
+func (l *ledger) raise(account string, p spentPart) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.raiseLocked(name, p)
+	l.raiseLocked(account, p)
 }
 
-func (l *ledger) raiseLocked(name string, p spentPart) {
+func (l *ledger) raiseLocked(account string, p spentPart) {
 	today := meter.DateOf(time.Now())
 	if p.Date > today+1 { // by a wrong clock; it would hide all until that day
 		return
 	}
-	a := l.accountLocked(name, p.id)
-	i := slices.IndexFunc(a.parts, func(old spentPart) bool { return old.id == p.id && old.node == p.node })
+	a := l.accountLocked(account)
+	i := slices.IndexFunc(a.parts, func(old spentPart) bool { return old.node == p.node })
 	if i < 0 {
-		i, a.parts = len(a.parts), append(a.parts, spentPart{id: p.id, node: p.node, isStored: true})
-		l.noteNameLocked(name, p.id)
+		i, a.parts = len(a.parts), append(a.parts, spentPart{node: p.node, isStored: true})
 	}
 	old := a.parts[i]
 	next := greater(old.Spent, p.Spent)
@@ -158,142 +218,133 @@ func (l *ledger) raiseLocked(name string, p spentPart) {
 		return
 	}
 	if !a.parts[i].isStored && p.node != l.node {
-		l.unstored[name] = true
+		l.unstored[account] = true
 	}
-	l.tellLocked(name)
-	l.thresholds.note(name)
-	for _, other := range l.names[p.id] {
-		if other != name {
-			l.tellLocked(other)
+	changed := l.ofTenantLocked(account)
+	if h := holderOf(account); h.who.ID == 0 {
+		if !p.isStored { // else the store has its heir too
+			h.who, _ = l.find(h.name)
+			l.offerLocked(h)
 		}
+		if heir := l.heirLocked(h); heir != "" {
+			changed = append(changed, l.ofTenantLocked(heir)...)
+		}
+	}
+	for _, account := range changed {
+		l.tellLocked(account)
+		l.thresholds.note(account)
 	}
 }
 
-// ofEarlier returns what this load balancer has counted under the name for earlier tenants.
-func (l *ledger) ofEarlier(a *account, date int32) meter.Spent {
+// tellLocked brings the meter up to date for an account.
+func (l *ledger) tellLocked(account string) {
+	a, date := l.accounts[account], l.meter.Date()
 	sum := meter.Spent{Date: date}
-	for _, p := range a.parts {
-		if p.node == l.node && p.id != a.id && p.id != 0 && a.id != 0 {
-			sum.Add(p.On(date))
-		}
-	}
-	return sum
-}
-
-// tellLocked brings the meter up to date for a name.
-func (l *ledger) tellLocked(name string) {
-	a, date := l.accounts[name], l.meter.Date()
-	if a == nil {
-		return
-	}
-	sum := l.ofEarlier(a, date).Negative()
-	for i, p := range a.parts {
-		isSame := func(other spentPart) bool { return other.node == p.node && (other.id == a.id || other.id == 0) }
-		if p.node == l.node || !isSame(p) || slices.ContainsFunc(a.parts[:i], isSame) {
-			continue
-		}
-		s := p.On(date)
-		if j := slices.IndexFunc(a.parts[i+1:], isSame); j >= 0 { // both are the same count
-			s = greater(s, a.parts[i+1+j].On(date))
-		}
-		sum.Add(s)
-	}
-	for _, former := range l.names[a.id] {
-		for i := 0; former != name && l.accounts[former] != nil && i < len(l.accounts[former].parts); i++ {
-			if p := l.accounts[former].parts[i]; p.id == a.id {
+	add := func(other string) {
+		for i := 0; l.accounts[other] != nil && i < len(l.accounts[other].parts); i++ {
+			if p := &l.accounts[other].parts[i]; other != account || p.node != l.node {
 				sum.Add(p.On(date))
 			}
+		}
+	}
+	for _, other := range l.ofTenantLocked(account) {
+		add(other)
+		if _, can := l.accounts[other].part(heirNode, date); can && l.heirLocked(holderOf(other)) == other {
+			add(holderOf(other).with(tenant.Who{}))
 		}
 	}
 	if before := a.told.On(date); sum != before {
 		a.told = sum
 		sum.Add(before.Negative())
-		l.meter.AddSpent(name, sum, false)
+		l.meter.AddSpent(account, sum, false)
 	}
 }
 
-// noteOwn takes all that the meter has under some names, and returns what of it belongs to their tenants.
+// noteOwn takes what the meter has for some accounts, and returns it.
 func (l *ledger) noteOwn(counted book) book {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	own := book{}
-	for name, c := range counted {
-		own[name] = l.noteOwnLocked(name, c.Spent)
+	for account, s := range counted {
+		l.raiseLocked(account, spentPart{node: l.node, Spent: s})
 	}
-	return own
+	return counted
 }
 
-func (l *ledger) noteOwnLocked(name string, s meter.Spent) spending {
-	a := l.accountLocked(name, 0)
-	s.Add(l.ofEarlier(a, s.Date).Negative())
-	s = greater(s, meter.Spent{Date: s.Date})
-	l.raiseLocked(name, spentPart{id: a.id, node: l.node, Spent: s})
-	return spending{a.id, s}
-}
-
-// ownSums returns all that this load balancer has counted under each name, for any tenant.
-func (l *ledger) ownSums() map[string]meter.Spent {
+// ownSums returns all that this load balancer has counted.
+func (l *ledger) ownSums() book {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	sums, date := map[string]meter.Spent{}, l.meter.Date()
+	sums := book{}
 	for name, a := range l.accounts {
-		sum, unnamed := meter.Spent{Date: date}, meter.Spent{Date: date}
-		for _, p := range a.parts {
-			if p.node == l.node && p.id == 0 {
-				unnamed = p.On(date)
-			} else if p.node == l.node {
-				sum.Add(p.On(date))
-			}
-		}
-		if sum = greater(sum, unnamed); sum.Month != (meter.Use{}) {
-			sums[name] = sum
+		if s, _ := a.part(l.node, l.meter.Date()); s.Month != (meter.Use{}) {
+			sums[name] = s
 		}
 	}
 	return sums
 }
 
-// rebind follows the whole directory, also for tenants without requests.
-func (l *ledger) rebind(each func(visit func(name []byte, id tenant.ID))) {
-	changed, services := map[string]tenant.ID{}, map[string][]string{}
+// byNames returns what a node has counted for the tenants that have the names of these accounts today, for release 7e7b4e3.
+func (l *ledger) byNames(node string, accounts book) book {
 	l.mu.Lock()
-	for account := range l.accounts {
-		if name, service := meter.SplitAccount(account); service != "" {
-			services[name] = append(services[name], service)
-		}
-	}
-	l.mu.Unlock()
-	each(func(name []byte, id tenant.ID) {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		if a := l.accounts[string(name)]; a != nil && a.id != id || a == nil && l.names[id] != nil {
-			changed[string(name)] = id
-			for _, former := range append(slices.Clone(l.names[id]), string(name)) {
-				for _, service := range services[former] {
-					changed[meter.AccountName(string(name), service)] = meter.AccountID(id, service)
-				}
+	defer l.mu.Unlock()
+	all, date := book{}, l.meter.Date()
+	for account := range accounts {
+		h := holderOf(account)
+		if now, _ := l.find(h.name); h.service == "" && (now.ID == 0 || h.with(now) == account || h.who.ID == 0) {
+			s, _ := l.accounts[h.name].part(node, date)
+			if label := h.with(cmp.Or(now, h.who)); label != h.name {
+				more, _ := l.accounts[label].part(node, date)
+				s.Add(more)
 			}
+			all[h.name] = greater(all[h.name], s)
 		}
-	})
-	for name, id := range changed {
-		l.bind(name, id)
 	}
+	return all
 }
 
-// bind says who has a name from now on. What was counted under it stays with its former tenant.
-func (l *ledger) bind(name string, id tenant.ID) {
-	if now, _ := l.find(name); now != 0 && now != id { // the caller is behind the directory
+// raiseByName is raise for a peer of release 7e7b4e3. Its number includes what it has counted with an ID before it went back.
+func (l *ledger) raiseByName(name string, p spentPart) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, account := range l.byName[name] {
+		if s, has := l.accounts[account].part(p.node, p.Date); has && holderOf(account).service == "" {
+			p.Add(s.Negative())
+		}
+	}
+	l.raiseLocked(name, p)
+}
+
+// bind gives the meter all that the tenant of an account has used under any name. Its cost does not depend on the number of tenants.
+func (l *ledger) bind(account string) {
+	h := holderOf(account)
+	if h.who.ID == 0 {
 		return
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, former := range append(slices.Clone(l.names[id]), name) {
-		if a := l.accounts[former]; a != nil && a.id != 0 && (former != name || a.id != id) {
-			l.noteOwnLocked(former, l.meter.SpentHere(former))
+	l.accountLocked(account)
+	withoutID := h.with(tenant.Who{})
+	for _, other := range append(l.ofTenantLocked(account)[1:], withoutID) {
+		if s := l.meter.SpentHere(other); s.Month != (meter.Use{}) {
+			l.raiseLocked(other, spentPart{node: l.node, Spent: s})
 		}
+		label, _ := meter.SplitAccount(other)
+		l.meter.Unbind(label) // it can get that name back
 	}
-	l.accountLocked(name, id).id = id
-	l.noteNameLocked(name, id)
-	l.tellLocked(name)
+	if l.accounts[withoutID] != nil {
+		l.offerLocked(h)
+	}
+	l.tellLocked(account)
+}
+
+// whoHad returns the tenants that have used a quota under a name.
+func (l *ledger) whoHad(name string) (list []tenant.Who) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, account := range l.byName[name] {
+		list = append(list, holderOf(account).who)
+	}
+	return list
 }
 
 func (l *ledger) unstoredCount() int {
@@ -306,7 +357,8 @@ func (l *ledger) unstoredCount() int {
 func (l *ledger) save(all bool) {
 	var records []store.Record
 	add := func(name string, a *account) {
-		if id, hasQuota := l.find(name); id != 0 && !hasQuota {
+		h := holderOf(name)
+		if now, hasQuota := l.find(h.name); now.ID != 0 && !hasQuota && (h.who.ID == 0 || h.who == now) {
 			return
 		}
 		for _, p := range a.parts {
@@ -339,18 +391,29 @@ func (l *ledger) tidy() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	date := l.meter.Date()
+	month, _ := meter.Bounds(date, true)
+	for _, a := range l.accounts {
+		a.parts = slices.DeleteFunc(a.parts, func(p spentPart) bool {
+			return p.Date <= date && p.On(date).Month == meter.Use{} && (p.node != heirNode || p.Date < meter.DateOf(month))
+		})
+	}
+	var unused []string
 	for name, a := range l.accounts {
-		a.parts = slices.DeleteFunc(a.parts, func(p spentPart) bool { return p.Date <= date && p.On(date).Month == meter.Use{} })
-		l.tellLocked(name)
-		if len(a.parts) == 0 && a.told.On(date).Month == (meter.Use{}) {
-			delete(l.accounts, name)
+		if l.tellLocked(name); len(a.parts) == 0 && a.told.On(date).Month == (meter.Use{}) {
+			unused = append(unused, name)
 		}
 	}
-	clear(l.names)
-	for name, a := range l.accounts {
-		l.noteNameLocked(name, a.id)
-		for _, p := range a.parts {
-			l.noteNameLocked(name, p.id)
-		}
+	if len(unused) == 0 {
+		return
+	}
+	for _, name := range unused {
+		delete(l.accounts, name)
+		label, _ := meter.SplitAccount(name)
+		l.meter.Unbind(label)
+	}
+	clear(l.byTenant)
+	clear(l.byName)
+	for name := range l.accounts {
+		l.indexLocked(name)
 	}
 }

@@ -1,6 +1,8 @@
 package usage
 
 import (
+	"os"
+	"path/filepath"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -10,35 +12,87 @@ import (
 	"jetway/tenant/meter"
 )
 
-// TestLedger: what a peer has counted follows the ID of its tenant, and a wrong clock hides nothing.
+// TestLedger: what a peer has counted follows the ID of its tenant, also what it has counted without one, and a wrong clock hides nothing.
 func TestLedger(t *testing.T) {
 	ids, today := map[string]tenant.ID{"bolt": 1}, meter.DateOf(time.Now())
 	m := meter.New(time.Now())
 	m.SetDate(today, true)
-	l := newLedger(Options{Meter: m, Node: "here", Store: store.New(store.Options{}), FindTenant: func(name string) (tenant.ID, bool) { return ids[name], true }})
-	count := func(name string, date int32, requests int64) {
-		l.raise(name, spentPart{id: ids[name], node: "peer", Spent: meter.Spent{Date: date, Day: meter.Use{requests}, Month: meter.Use{requests}}})
+	find := func(name string) (tenant.Who, bool) { return tenant.Who{ID: ids[name]}, true }
+	l := newLedger(Options{Meter: m, Node: "here", Store: store.New(store.Options{}), FindTenant: find})
+	label := func(name string) string { return meter.Label(name, tenant.Who{ID: ids[name]}) }
+	part := func(node string, date int32, requests int64) spentPart {
+		return spentPart{node: node, Spent: meter.Spent{Date: date, Day: meter.Use{requests}, Month: meter.Use{requests}}}
 	}
 	expect := func(name string, want int64) {
 		t.Helper()
-		if got := l.accounts[name].told.Day[0]; got != want {
+		if got := m.SpentOf(label(name), plan()).Day[0]; got != want {
 			t.Errorf("%s has used %d, want %d", name, got, want)
 		}
 	}
 	for _, ahead := range []int32{1, 2} {
-		count("bolt", today+ahead, 1)
-		count("bolt", today, int64(5+ahead))
+		l.raise(label("bolt"), part("peer", today+ahead, 1))
+		l.raise(label("bolt"), part("peer", today, int64(5+ahead)))
 		expect("bolt", int64(5+ahead))
 	}
+	l.raiseByName("bolt", part("old", today, 100))
+	l.raiseByName("bolt", part("peer", today, 17)) // it has gone back to the earlier release
+	expect("bolt", 117)
 	ids = map[string]tenant.ID{"volt": 1, "bolt": 2}
-	l.rebind(func(visit func([]byte, tenant.ID)) {
-		for name, id := range ids {
-			visit([]byte(name), id)
+	l.raise(label("volt"), part("peer", today, 2))
+	expect("volt", 119)
+	expect("bolt", 0)
+}
+
+// TestRenameWithRequestInFlight: it counts for the tenant that has sent it, also after a restart.
+func TestRenameWithRequestInFlight(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir, cfg := t.TempDir(), Config{Period: time.Hour, Keep: time.Hour}
+		p, old := begin(t, "lb", dir, cfg), []byte(meter.Label("bolt", tenant.Who{ID: 1}))
+		p.Meter.Admit(old, "", plan(), true)
+		p.ids.Store("bolt", tenant.ID(2))
+		p.serve("bolt", 5)
+		p.Meter.Count(old, 0, &meter.Sample{Service: "shop", Ended: true, Admitted: true, Counts: meter.Counts{meter.Status2xx: 1}})
+		p.stop()
+		p = begin(t, "lb", dir, cfg)
+		p.ids.Store("bolt", tenant.ID(2))
+		p.ids.Store("volt", tenant.ID(1))
+		if sums := p.usage(t, "", "").Sums; len(sums) != 2 || sums[0].Requests != 1 || sums[1].Requests != 5 || sums[1].TenantID != 2 {
+			t.Errorf("the bill is %+v", sums)
+		}
+		if renamed, fresh := p.serve("volt", 200), p.serve("bolt", 200); renamed != 99 || fresh != 95 {
+			t.Errorf("the quotas admit %d and %d", renamed, fresh)
 		}
 	})
-	count("volt", today, 2)
-	expect("volt", 9)
-	expect("bolt", 0)
+}
+
+// TestLinesWithoutID: what release 7e7b4e3 has written into a journal joins the line and the quota of its tenant, unless that is deleted.
+func TestLinesWithoutID(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir, cfg := t.TempDir(), Config{Period: time.Hour, Keep: 2 * time.Hour}
+		os.Mkdir(filepath.Join(dir, Folder), 0o700)
+		text := appendJournalLine([]byte(journalMark), payer{tenant: "bolt", service: "shop"}, &meter.Counts{meter.Status2xx: 60})
+		if err := os.WriteFile(filepath.Join(dir, Folder, periodAt(time.Now(), time.Hour).String()+openSuffix), text, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		p := begin(t, "lb", dir, cfg)
+		p.ids.Store("bolt", tenant.ID(1))
+		if got := p.serve("bolt", 50); got != 40 {
+			t.Errorf("the quota admits %d", got)
+		}
+		time.Sleep(time.Hour + 2*time.Minute)
+		r := p.usage(t, "", "")
+		if len(r.Sums) != 1 || r.Sums[0].Requests != 110 || r.Sums[0].TenantID != 1 || len(r.Records) != 2 || r.Records[0].ID == r.Records[1].ID || len(r.Missing) > 0 {
+			t.Errorf("the bill is %+v", r)
+		}
+		all := tally{}
+		for _, record := range r.Records {
+			all.add(record.line())
+		}
+		deleted := history{deletedAt: func(_ string, id tenant.ID) int64 { return map[tenant.ID]int64{0: time.Now().UnixMilli()}[id] }}
+		if r.setSums(all, &Query{From: r.From, Tenant: new("bolt"), Who: tenant.Who{ID: 1}}, deleted); r.Total.Requests != 50 || r.Namesakes != 1 {
+			t.Errorf("after a deletion, the bill is %+v", r)
+		}
+	})
 }
 
 // TestRenameAtFirstRequest: a directory that is asked name by name tells of a rename only with a request.

@@ -10,7 +10,6 @@ import (
 
 	"jetway/internal/files"
 	"jetway/internal/store"
-	"jetway/tenant"
 )
 
 // Release 7e7b4e3 has a file for each peer: what its tenants have spent. Its time says when the peer was last seen.
@@ -33,7 +32,7 @@ func (k *Keeper) ImportPeers(stateDir string) (seen map[string]time.Time, err er
 		seen[node] = info.ModTime()
 		text, _ := files.ReadMax(filepath.Join(dir, e.Name()), 1<<30) // after an error, it has no mark
 		rest, marked := strings.CutPrefix(string(text), peerMark)
-		spent, ok := decodeBook([]byte(rest), false)
+		spent, ok := decodeBook([]byte(rest))
 		if !marked || !ok {
 			err = fmt.Errorf("%q is damaged", filepath.Join(dir, e.Name()))
 			continue
@@ -54,20 +53,20 @@ func (k *Keeper) ExportPeers(stateDir string) error {
 	}
 	for r := range k.ledger.table.All() {
 		name, p := partOf(r)
-		if id, _ := k.FindTenant(name); p.node == k.Node || id != p.id && id != tenant.ID(0) && p.id != 0 {
+		if p.node == k.Node || p.node == heirNode {
 			continue
 		}
 		if books[p.node] == nil {
 			books[p.node] = book{}
 		}
-		books[p.node][name] = spending{Spent: greater(books[p.node][name].Spent, p.Spent)}
+		books[p.node][name] = p.Spent
 	}
 	for node, b := range books {
 		seen := time.Now()
 		if entry, _ := k.Store.Balancer(node); entry.End != 0 && entry.End != store.Forgotten {
 			seen = time.UnixMilli(entry.EndedAt)
 		}
-		if err := files.ReplaceText(filepath.Join(stateDir, Folder, PeersFolder, url.PathEscape(node)+".spent"), 0o640, seen, peerMark+string(b.encode(false))); err != nil {
+		if err := files.ReplaceText(filepath.Join(stateDir, Folder, PeersFolder, url.PathEscape(node)+".spent"), 0o640, seen, peerMark+string(k.ledger.byNames(node, b).encode())); err != nil {
 			return err
 		}
 	}

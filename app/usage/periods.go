@@ -9,6 +9,7 @@ import (
 	"jetway/app/webhook"
 	"jetway/internal/loop"
 	"jetway/internal/store"
+	"jetway/tenant"
 )
 
 // Each record of a tenant becomes one event. Records never change, and the bill is their sum, so that of the events is the
@@ -32,6 +33,7 @@ type recordedUsage struct {
 	From         time.Time `json:"from"`
 	To           time.Time `json:"to"`
 	Amounts
+	Plan string `json:"plan,omitempty"`
 }
 
 // keepPeriods announces the records after each tidy.
@@ -94,8 +96,8 @@ func (k *Keeper) announceFile(ctx context.Context, f *folder, in *file) error {
 			return
 		}
 		// A time within the period, because its end can belong to the next month.
-		batch = append(batch, webhook.Event{Type: webhook.UsageRecorded, Fact: r.ID, Tenant: r.Tenant, Time: r.From, Until: time.Now().Add(deliverWithin),
-			Data: webhook.Fields(recordedUsage{r.Service, r.LoadBalancer, r.From, r.To, r.Amounts})})
+		batch = append(batch, webhook.Event{Type: webhook.UsageRecorded, Fact: r.ID, Tenant: r.Tenant, TenantID: tenant.ID(r.TenantID), Time: r.From, Until: time.Now().Add(deliverWithin),
+			Data: webhook.Fields(recordedUsage{r.Service, r.LoadBalancer, r.From, r.To, r.Amounts, r.Plan})})
 		if len(batch) == webhook.BatchMax {
 			add()
 		}

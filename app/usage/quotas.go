@@ -44,13 +44,8 @@ type quotaState struct {
 	recent [recentRounds]book // the newest first; each peer must get them
 }
 
-// book has what tenants have spent on one load balancer.
-type book map[string]spending
-
-type spending struct {
-	id tenant.ID // 0: not known
-	meter.Spent
-}
+// book has what one load balancer has counted, by account.
+type book map[string]meter.Spent
 
 func encodeSpent(e *replica.Encoder, s meter.Spent) {
 	e.Uint(uint64(s.Date))
@@ -68,31 +63,21 @@ func decodeSpent(d *replica.Decoder) meter.Spent {
 	return s
 }
 
-// encode leaves out the IDs and the accounts of services for release 7e7b4e3.
-func (b book) encode(withIDs bool) []byte {
+func (b book) encode() []byte {
 	var e replica.Encoder
-	for name, s := range b {
-		if _, service := meter.SplitAccount(name); service != "" && !withIDs {
-			continue
-		}
-		e.Text(name)
-		encodeSpent(&e, s.Spent)
-		if withIDs {
-			e.Uint(uint64(s.id))
-		}
+	for account, s := range b {
+		e.Text(account)
+		encodeSpent(&e, s)
 	}
 	return e.Bytes
 }
 
-func decodeBook(text []byte, withIDs bool) (b book, ok bool) {
+func decodeBook(text []byte) (b book, ok bool) {
 	b = book{}
 	d := replica.Decoder{Bytes: text}
 	for len(d.Bytes) > 0 {
-		name, s := string(d.Text()), spending{Spent: decodeSpent(&d)}
-		if withIDs {
-			s.id = tenant.ID(d.Uint())
-		}
-		b[name] = s
+		account := string(d.Text())
+		b[account] = decodeSpent(&d)
 	}
 	return b, d.Done()
 }
@@ -181,12 +166,17 @@ func (k *Keeper) correctSpent(ctx context.Context, date int32, known map[string]
 	}
 	for i := range list {
 		from, _ := list[i].times()
-		_, err := k.folder.read(&list[i], func(p payer, c *meter.Counts) {
-			if use := meter.UseOf(c); p.tenant != "" {
-				add(p.tenant, meter.Spent{Date: meter.DateOf(from), Day: use, Month: use})
-				if p.service != "" && k.Meter.CountsServices() {
-					add(meter.AccountName(p.tenant, p.service), meter.Spent{Date: meter.DateOf(from), Day: use, Month: use})
-				}
+		_, err := k.folder.read(&list[i], func(p payer, l *line) {
+			if p.tenant == "" {
+				return
+			}
+			label, use := p.tenant, meter.UseOf(&l.Counts)
+			if p.owner != (owner{}) {
+				label = meter.Label(p.tenant, p.who(p.tenant))
+			}
+			s := meter.Spent{Date: meter.DateOf(from), Day: use, Month: use}
+			if add(label, s); p.service != "" && k.Meter.CountsServices() {
+				add(meter.AccountName(label, p.service), s)
 			}
 		})
 		if err = errors.Join(err, ctx.Err()); err != nil {
@@ -199,6 +189,7 @@ func (k *Keeper) correctSpent(ctx context.Context, date int32, known map[string]
 	for tenant, s := range more {
 		k.Meter.AddSpent(tenant, s, true)
 	}
+	k.noteAll() // so that a renamed tenant finds it
 	return nil
 }
 
@@ -229,12 +220,12 @@ func (k *Keeper) counted(all bool) book {
 		k.mu.Lock()
 		k.takeLocked(time.Now())
 		k.mu.Unlock()
-		k.Meter.EachSpent(func(name string, s meter.Spent) { b[name] = spending{Spent: s} })
+		k.Meter.EachSpent(func(name string, s meter.Spent) { b[name] = s })
 		return b
 	}
 	k.quotas.mu.Lock()
 	defer k.quotas.mu.Unlock()
-	k.Meter.RecentlySpent(func(name string, s meter.Spent) { k.quotas.recent[0][name] = spending{Spent: s} })
+	k.Meter.RecentlySpent(func(name string, s meter.Spent) { k.quotas.recent[0][name] = s })
 	for _, recent := range slices.Backward(k.quotas.recent[:]) {
 		maps.Copy(b, recent)
 	}
@@ -247,27 +238,29 @@ func (k *Keeper) answerSpent(withIDs bool) standby.Handler {
 		if !k.quotas.on.Load() {
 			return nil, nil
 		}
-		return k.ledger.noteOwn(k.counted(len(all) > 0)).encode(withIDs), nil
+		b := k.ledger.noteOwn(k.counted(len(all) > 0))
+		if !withIDs {
+			b = k.ledger.byNames(k.Node, b)
+		}
+		return b.encode(), nil
 	}
 }
 
-// NoteTenants notes to which tenants the usage so far belongs. Call it before the directory changes.
-func (k *Keeper) NoteTenants() {
+// noteAll gives the ledger all that the meter has counted.
+func (k *Keeper) noteAll() {
 	if k.quotas.on.Load() {
 		k.ledger.noteOwn(k.counted(true))
 	}
 }
 
-// FollowTenants lets renamed tenants keep their used quotas, and new ones with an old name begin clean. each visits the directory.
-func (k *Keeper) FollowTenants(each func(visit func(name []byte, id tenant.ID))) {
-	if k.quotas.on.Load() {
-		k.ledger.rebind(each)
-	}
+// WhoHad returns the tenants that had requests under a name in the last hour; with quotas, in this month.
+func (k *Keeper) WhoHad(name string) []tenant.Who {
+	return append(k.Meter.WhoHad(name), k.ledger.whoHad(name)...)
 }
 
 // SaveQuotas gives the store all used quotas.
 func (k *Keeper) SaveQuotas() {
-	k.NoteTenants()
+	k.noteAll()
 	k.ledger.save(true)
 }
 
@@ -328,7 +321,7 @@ func (k *Keeper) askSpent(ctx context.Context, question []byte) map[string]bool 
 		if !withIDs {
 			a.Body, a.Err = k.Peers.Call(ctx, store.Contact{Way: a.Node}, askSpent, question)
 		}
-		if b, ok := decodeBook(a.Body, withIDs); ok && a.Err == nil {
+		if b, ok := decodeBook(a.Body); ok && a.Err == nil {
 			k.takeBook(a.Node, b, withIDs)
 			answered[a.Node] = true
 		}
@@ -338,10 +331,11 @@ func (k *Keeper) askSpent(ctx context.Context, question []byte) map[string]bool 
 
 func (k *Keeper) takeBook(node string, b book, withIDs bool) {
 	for name, s := range b {
-		if !withIDs {
-			s.id, _ = k.FindTenant(name)
+		if withIDs {
+			k.ledger.raise(name, spentPart{node: node, Spent: s})
+		} else {
+			k.ledger.raiseByName(name, spentPart{node: node, Spent: s})
 		}
-		k.ledger.raise(name, spentPart{id: s.id, node: node, Spent: s.Spent})
 	}
 }
 

@@ -50,6 +50,36 @@ type Record struct {
 	Tenant       string    `json:"tenant"`  // empty: requests without a known tenant
 	Service      string    `json:"service"` // empty: requests for no service
 	Amounts
+	Identity
+
+	countedAt int64 // see line.at; only from a journal
+}
+
+// Identity tells tenants with one name apart.
+type Identity struct {
+	// AfterDeletion is when an earlier tenant with the same ID was deleted; for one without an ID, with the same name.
+	AfterDeletion time.Time `json:"after_deletion,omitzero"`
+	TenantID      int64     `json:"tenant_id,omitempty"` // missing: it has none, or release 7e7b4e3 has counted this
+	Plan          string    `json:"plan,omitempty"`      // that it had at its last request
+}
+
+func identityOf(o owner, plan string) Identity {
+	v := Identity{TenantID: o.id, Plan: plan}
+	if o.since != 0 {
+		v.AfterDeletion = time.UnixMilli(o.since).UTC()
+	}
+	return v
+}
+
+func (v *Identity) owner() owner {
+	if v.AfterDeletion.IsZero() {
+		return owner{id: v.TenantID}
+	}
+	return owner{v.TenantID, v.AfterDeletion.UnixMilli()}
+}
+
+func (r *Record) line() (payer, *line) {
+	return payer{r.Tenant, r.Service, r.owner()}, &line{r.Counts(), r.Plan, r.To.UnixMilli()}
 }
 
 // parseRecord reads a line of a file with records. ok is false if it has none, or its numbers contradict each other.
@@ -60,16 +90,30 @@ func parseRecord(line []byte) (r Record, ok bool) {
 }
 
 // payer is what has one record in each period.
-type payer struct{ tenant, service string }
+type payer struct {
+	tenant, service string
+	owner
+}
 
-// tally has counts by payer.
-type tally map[payer]*meter.Counts
+// line is what a payer has used.
+type line struct {
+	meter.Counts
+	plan string
+	at   int64 // up to when, in Unix milliseconds; the later plan counts
+}
 
-func (t tally) add(p payer, c *meter.Counts) {
-	if t[p] == nil {
-		t[p] = new(meter.Counts)
+// tally has lines by payer.
+type tally map[payer]*line
+
+func (t tally) add(p payer, more *line) {
+	l := t[p]
+	if l == nil {
+		l = new(line)
+		t[p] = l
 	}
-	t[p].Add(c)
+	if l.Counts.Add(&more.Counts); more.at >= l.at {
+		l.plan, l.at = more.plan, more.at
+	}
 }
 
 // period is a time from one Unix second up to another.
@@ -97,8 +141,8 @@ func (p period) String() string {
 const journalMark = "jetway usage 1\n"
 
 func (t tally) appendLines(b []byte) []byte {
-	for p, c := range t {
-		b = appendJournalLine(b, p, c)
+	for p, l := range t {
+		b = appendJournalLine(b, p, &l.Counts)
 	}
 	return b
 }

@@ -1,6 +1,7 @@
 package usage
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -8,7 +9,6 @@ import (
 	"time"
 
 	"jetway/internal/files"
-	"jetway/tenant/meter"
 )
 
 // A seal says what a file of records had when it was written, so that no bill is too low because the file was cut,
@@ -16,18 +16,26 @@ import (
 type seal struct {
 	records int
 	sum     uint32
-	lost    int // lines of the journal that were damaged
+	owners  uint32 // the same for IDs and plans
+	lost    int    // lines of the journal that were damaged
 }
 
 const sealFormat = "jetway usage-seal 1\nrecords %d\nsum %x\nlost %d\n"
 
-func (s *seal) add(p payer, c *meter.Counts) {
+// sealOwners is a last line, which release 7e7b4e3 neither writes nor reads.
+const sealOwners = "owners %x\n"
+
+func (s *seal) add(r *Record) {
+	p, l := r.line()
 	s.records++
-	s.sum += crc32.ChecksumIEEE(appendJournalLine(nil, p, c))
+	s.sum += crc32.ChecksumIEEE(appendJournalLine(nil, p, &l.Counts))
+	if r.Identity != (Identity{}) {
+		s.owners += crc32.ChecksumIEEE(fmt.Appendln(nil, p, l.plan))
+	}
 }
 
 func (f *folder) writeSeal(stem string, s seal) error {
-	return files.ReplaceText(f.pathOf(stem, sealSuffix), 0o640, time.Time{}, fmt.Sprintf(sealFormat, s.records, s.sum, s.lost))
+	return files.ReplaceText(f.pathOf(stem, sealSuffix), 0o640, time.Time{}, fmt.Sprintf(sealFormat+sealOwners, s.records, s.sum, s.lost, s.owners))
 }
 
 // checkSeal says what is wrong with a file in which found was read; empty: nothing. Records that were copied without
@@ -38,6 +46,8 @@ func (f *folder) checkSeal(stem string, found seal) string {
 	text, err := files.ReadMax(f.pathOf(stem, sealSuffix), 1<<10)
 	if errors.Is(err, fs.ErrNotExist) {
 		return ""
+	} else if err == nil && bytes.Contains(text, []byte("owners")) {
+		_, err = fmt.Sscanf(string(text), sealFormat+sealOwners, &s.records, &s.sum, &s.lost, &s.owners)
 	} else if err == nil {
 		_, err = fmt.Sscanf(string(text), sealFormat, &s.records, &s.sum, &s.lost)
 	}
@@ -48,7 +58,7 @@ func (f *folder) checkSeal(stem string, found seal) string {
 		return path + " is missing"
 	case found.records != s.records:
 		return fmt.Sprintf("%s has %d records, but was written with %d", path, found.records, s.records)
-	case found.sum != s.sum:
+	case found.sum != s.sum || found.owners != s.owners:
 		return "records of " + path + " were changed"
 	case s.lost > 0:
 		return fmt.Sprintf("%s lacks %d damaged lines of its journal", path, s.lost)

@@ -1,6 +1,7 @@
 package usage
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -12,14 +13,16 @@ import (
 
 	"jetway/app/standby"
 	"jetway/internal/store"
+	"jetway/tenant"
 	"jetway/tenant/meter"
 )
 
 // Query selects usage.
 type Query struct {
 	From, To time.Time
-	Tenant   *string // nil: all
-	Records  bool    // the records themselves, instead of their sums
+	Tenant   *string    // nil: all
+	Who      tenant.Who `json:",omitzero"` // that has this name; zero: nobody has
+	Records  bool       // the records themselves, instead of their sums
 }
 
 // Sum is the usage of one tenant of one service.
@@ -27,6 +30,17 @@ type Sum struct {
 	Tenant  string `json:"tenant"`  // empty: requests without a known tenant
 	Service string `json:"service"` // empty: requests for no service
 	Amounts
+	Identity
+}
+
+// timedSum is a Sum between processes.
+type timedSum struct {
+	Sum
+	At int64 `json:",omitempty"` // see line
+}
+
+func (s *timedSum) line() (payer, *line) {
+	return payer{s.Tenant, s.Service, s.owner()}, &line{s.Counts(), s.Plan, s.At}
 }
 
 // Result is the usage of all load balancers.
@@ -38,14 +52,16 @@ type Result struct {
 	Sums          []Sum     `json:"usage"`
 	Total         Amounts   `json:"total"`
 	Records       []Record  `json:"records,omitempty"` // only on request
+	// Namesakes is how many other tenants with the name of the query are left out.
+	Namesakes int `json:"-"`
 }
 
 // part is the answer of one load balancer.
 type part struct {
-	Sums    []Sum    `json:",omitempty"`
-	Records []Record `json:",omitempty"`
-	Gaps    []string `json:",omitempty"` // why it may be too low
-	Refusal string   `json:",omitempty"` // what is wrong with the query
+	Sums    []timedSum `json:",omitempty"`
+	Records []Record   `json:",omitempty"`
+	Gaps    []string   `json:",omitempty"` // why it may be too low
+	Refusal string     `json:",omitempty"` // what is wrong with the query
 	// Peers has the others that may have served in that time, by node, each with what to remove if it is gone for good.
 	Peers map[string]string `json:",omitempty"`
 	// Inherited has the parts of those that have left, by node.
@@ -109,7 +125,7 @@ func (k *Keeper) Usage(ctx context.Context, q Query) (Result, error) {
 	own := standby.Answer{Name: k.Name, Node: k.Node}
 	own.Body, own.Err = k.answerUsage(ctx, question)
 	answers := append([]standby.Answer{own}, k.ask(ctx, askUsage, question)...)
-	r, gone, err := sumUp(q, withInherited(answers))
+	r, gone, err := sumUp(q, withInherited(answers), history{k.DeletedAt, k.PlanOfToday})
 	var unreached []string
 	for _, b := range k.Store.Standings() {
 		if !b.IsListed && !b.IsConnected && b.Node == "" && (b.Site == "" || b.Site == k.self().Site) {
@@ -150,18 +166,17 @@ func ReadFolder(path string, q Query) (Result, error) {
 	}
 	p, err := f.answer(context.Background(), q, time.Now())
 	body, _ := json.Marshal(p) // never fails
-	r, _, err := sumUp(q, []standby.Answer{{Name: path, Body: body, Err: err}})
+	r, _, err := sumUp(q, []standby.Answer{{Name: path, Body: body, Err: err}}, history{})
 	return r, err
 }
 
 // sumUp adds up the answers. gone is the number of peers that one of them has seen, and that have not answered.
-func sumUp(q Query, answers []standby.Answer) (r Result, gone int, err error) {
+func sumUp(q Query, answers []standby.Answer, h history) (r Result, gone int, err error) {
 	peers := map[string][]string{}
 	r, all := Result{From: q.From, To: q.To, LoadBalancers: []string{}, Missing: []Missing{}}, tally{}
 	if r.To.IsZero() {
 		r.To = time.Now().UTC().Truncate(time.Second)
 	}
-	var total meter.Counts
 	for _, a := range answers {
 		var p part
 		if a.Err == nil {
@@ -184,9 +199,11 @@ func sumUp(q Query, answers []standby.Answer) (r Result, gone int, err error) {
 			}
 		}
 		for _, s := range p.Sums {
-			c := s.Counts()
-			all.add(payer{s.Tenant, s.Service}, &c)
-			total.Add(&c)
+			p, l := s.line()
+			if old := all[p]; old != nil && old.at == l.at && old.plan != l.plan && h.planOf != nil && h.planOf(p.tenant) == old.plan {
+				l.plan = old.plan // it has changed within one period
+			}
+			all.add(p, l)
 		}
 	}
 	for _, a := range answers {
@@ -195,14 +212,43 @@ func sumUp(q Query, answers []standby.Answer) (r Result, gone int, err error) {
 	for _, node := range slices.Sorted(maps.Keys(peers)) {
 		r.Missing = append(r.Missing, Missing{node, "it was a peer; if it is gone for good, remove " + strings.Join(peers[node], " and ")})
 	}
-	r.Sums, r.Total = all.sums(), AmountsOf(&total)
+	r.setSums(all, &q, h)
 	return r, len(peers), nil
 }
 
-func (t tally) sums() []Sum {
-	list := make([]Sum, 0, len(t))
+// setSums also takes the records of other tenants out.
+func (r *Result) setSums(all tally, q *Query, h history) {
+	if adopted := h.adopt(all, q.From.UnixMilli()); q.Tenant != nil {
+		var is func(string, owner) bool
+		is, r.Namesakes = h.oneTenant(all, q)
+		maps.DeleteFunc(all, func(p payer, _ *line) bool { return !is(p.tenant, p.owner) })
+		r.Records = slices.DeleteFunc(r.Records, func(r Record) bool { return !is(r.Tenant, cmp.Or(r.owner(), adopted[r.Tenant])) })
+	}
+	var total meter.Counts
+	r.Sums = make([]Sum, 0, len(all))
+	for _, p := range all.payers() {
+		total.Add(&all[p].Counts)
+		r.Sums = append(r.Sums, p.sum(all[p]))
+	}
+	r.Total = AmountsOf(&total)
+}
+
+func (p payer) sum(l *line) Sum {
+	return Sum{p.tenant, p.service, AmountsOf(&l.Counts), identityOf(p.owner, l.plan)}
+}
+
+// LeftOut says what a result for one tenant leaves out.
+func (r *Result) LeftOut() []string {
+	if r.Namesakes == 0 {
+		return nil
+	}
+	return []string{"another tenant has had this name in this time; its usage is only in the bill of all tenants"}
+}
+
+func (t tally) sums() []timedSum {
+	list := make([]timedSum, 0, len(t))
 	for _, p := range t.payers() {
-		list = append(list, Sum{p.tenant, p.service, AmountsOf(t[p])})
+		list = append(list, timedSum{p.sum(t[p]), t[p].at})
 	}
 	return list
 }
@@ -265,11 +311,14 @@ func (f *folder) answer(ctx context.Context, q Query, now time.Time) (p part, er
 		}
 		var found seal
 		found.lost, err = f.recordsOf(in, func(r *Record) {
-			who, c := payer{r.Tenant, r.Service}, r.Counts()
-			if found.add(who, &c); q.Tenant != nil && *q.Tenant != r.Tenant {
+			if found.add(r); q.Tenant != nil && *q.Tenant != r.Tenant && (r.TenantID == 0 || r.owner() != ownerOf(q.Who)) {
 				return
 			}
-			if all.add(who, &c); q.Records {
+			who, l := r.line()
+			if !in.hasRecords() {
+				l.at = cmp.Or(r.countedAt, in.from*1000)
+			}
+			if all.add(who, l); q.Records {
 				p.Records = append(p.Records, *r)
 			}
 		})

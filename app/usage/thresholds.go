@@ -102,18 +102,18 @@ type reachedQuota struct {
 	To      time.Time `json:"to"`
 }
 
-func (k *Keeper) announceThresholds(name string) {
-	name, _ = meter.SplitAccount(name)
-	id, plan := k.FindPlan(name)
+func (k *Keeper) announceThresholds(account string) {
+	name := holderOf(account).name
+	who, plan := k.FindPlan(name)
 	if !plan.HasQuota() {
 		return
 	}
-	spent := k.Meter.SpentOf(name, plan)
-	k.announceQuota(name, id, &plan.Daily, spent, reachedQuota{Quota: "daily", Service: plan.Daily.Service})
-	k.announceQuota(name, id, &plan.Monthly, spent, reachedQuota{Quota: "monthly", Service: plan.Monthly.Service})
+	spent := k.Meter.SpentOf(meter.Label(name, who), plan)
+	k.announceQuota(name, who, &plan.Daily, spent, reachedQuota{Quota: "daily", Service: plan.Daily.Service})
+	k.announceQuota(name, who, &plan.Monthly, spent, reachedQuota{Quota: "monthly", Service: plan.Monthly.Service})
 }
 
-func (k *Keeper) announceQuota(name string, id tenant.ID, quota *tenant.Quota, spent meter.Spent, r reachedQuota) {
+func (k *Keeper) announceQuota(name string, who tenant.Who, quota *tenant.Quota, spent meter.Spent, r reachedQuota) {
 	used := spent.Day
 	if r.Quota == "monthly" {
 		used = spent.Month
@@ -129,8 +129,8 @@ func (k *Keeper) announceQuota(name string, id tenant.ID, quota *tenant.Quota, s
 				r.Limit /= 1e6
 			}
 			// With another limit, it is another quota. The tenant is warned again after it has bought more.
-			e := webhook.Event{Type: webhook.QuotaReached, Tenant: name, TenantID: id, Until: r.To.Add(time.Hour),
-				Fact: fmt.Sprintln(r.Site, r.Service, r.Quota, r.Measure, limit, r.From.Unix(), r.Percent)}
+			e := webhook.Event{Type: webhook.QuotaReached, Tenant: name, TenantID: who.ID, Until: r.To.Add(time.Hour),
+				Fact: fmt.Sprintln(r.Site, r.Service, r.Quota, r.Measure, limit, r.From.Unix(), r.Percent, who.Since)}
 			if !k.Webhooks.Has(&e) {
 				e.Data = webhook.Fields(r)
 				k.Webhooks.Add(e) // if it has no room, a later look finds it again

@@ -66,10 +66,10 @@ func (p *process) answer(ctx context.Context, name string, q []byte) []standby.A
 	return []standby.Answer{a}
 }
 
-func (p *process) find(name string) (tenant.ID, bool) {
+func (p *process) find(name string) (tenant.Who, bool) {
 	v, _ := p.ids.Load(name)
 	id, _ := v.(tenant.ID)
-	return id, true
+	return tenant.Who{ID: id}, true
 }
 
 func plan() *tenant.Plan { return &tenant.Plan{Daily: tenant.Quota{Requests: 100}} }
@@ -113,14 +113,15 @@ func (p *process) upgrade(t *testing.T) *process {
 func (p *process) serve(name string, n int) (admitted int) {
 	for range n {
 		s := meter.Sample{Service: "shop", Domain: "web", Ended: true, Took: time.Millisecond}
-		id, _ := p.find(name)
-		if _, s.Admitted = p.Meter.Admit([]byte(name), id, "", plan(), true); s.Admitted {
+		who, _ := p.find(name)
+		label := meter.AppendLabel(nil, name, who)
+		if _, s.Admitted = p.Meter.Admit(label, "", plan(), true); s.Admitted {
 			s.Counts[meter.Status2xx], s.Counts[meter.MemberMicros] = 1, 1001
 			admitted++
 		} else {
 			s.Counts[meter.Status4xx], s.Counts[meter.Refused] = 1, 1
 		}
-		p.Meter.Count([]byte(name), 0, &s)
+		p.Meter.Count(label, 0, &s)
 	}
 	return admitted
 }
@@ -307,7 +308,7 @@ func TestStoredFiles(t *testing.T) {
 			}
 		}
 	}
-	if b, ok := decodeBook([]byte("\x01t\xa0\x9c\x01\x01\x02\x03\x04\x05\x06"), false); !ok || b["t"].Spent != (meter.Spent{Date: 20000, Day: meter.Use{1, 3, 5}, Month: meter.Use{2, 4, 6}}) {
+	if b, ok := decodeBook([]byte("\x01t\xa0\x9c\x01\x01\x02\x03\x04\x05\x06")); !ok || b["t"] != (meter.Spent{Date: 20000, Day: meter.Use{1, 3, 5}, Month: meter.Use{2, 4, 6}}) {
 		t.Errorf("the file of a peer: %v", b)
 	}
 }
@@ -317,7 +318,7 @@ func TestJournalStaysSmall(t *testing.T) {
 	path := filepath.Join(f.path, p.String()+openSuffix)
 	os.WriteFile(path, []byte(journalMark+"t1\tshop\t5"), 0o600) // after a crash
 	for i := range 1000 {
-		many.add(payer{fmt.Sprint(strings.Repeat("t", 200), i), "shop"}, &meter.Counts{1})
+		many.add(payer{fmt.Sprint(strings.Repeat("t", 200), i), "shop", owner{id: int64(i + 1)}}, &line{Counts: meter.Counts{1}, plan: "a\tb"})
 	}
 	for range 20 {
 		if err := f.add(p, many); err != nil {
@@ -325,7 +326,7 @@ func TestJournalStaysSmall(t *testing.T) {
 		}
 	}
 	info, _ := os.Stat(path)
-	if r, err := ReadFolder(f.path, Query{}); err != nil || r.Total.Requests != 20_000 || len(r.Missing) > 0 || info.Size() > 2<<20 {
+	if r, err := ReadFolder(f.path, Query{}); err != nil || r.Total.Requests != 20_000 || len(r.Sums) != 1000 || r.Sums[0].Identity != (Identity{TenantID: 1, Plan: "a\tb"}) || len(r.Missing) > 0 || info.Size() > 2<<20 {
 		t.Errorf("%v, %+v, %v, %d bytes", err, r.Total, r.Missing, info.Size())
 	}
 }
@@ -378,7 +379,7 @@ func TestAdvise(t *testing.T) {
 // What people and tools do to a file of records either changes no sum, or is reported.
 func TestChangedRecords(t *testing.T) {
 	f, p := folder{path: t.TempDir(), node: "n"}, period{0, 60}
-	counts := tally{{"a", "shop"}: {1, 2, 0, 0, 0, 0, 77, 88, 1001}, {"b", "shop"}: {0, 4}}
+	counts := tally{{"a", "shop", owner{id: 5}}: {Counts: meter.Counts{1, 2, 0, 0, 0, 0, 77, 88, 1001}}, {tenant: "b", service: "shop"}: {Counts: meter.Counts{0, 4}}}
 	closeAll := func() {
 		_, err := f.tidy(time.Now(), time.Time{})
 		if err != nil {
@@ -396,6 +397,7 @@ func TestChangedRecords(t *testing.T) {
 		{"\ufeff" + strings.ReplaceAll(second+"\n"+first, "\n", "\r\n"), ""},
 		{"", "has 0 records, but was written with 2"},
 		{first + "\n", "has 1 records"},
+		{strings.Replace(text, `"tenant_id":5`, `"tenant_id":6`, 1), "were changed"},
 		{text[:len(text)-9], "1 lines"},
 		{strings.Replace(text, `"bytes_in":77`, `"bytes_in":7`, 1), "were changed"},
 		{strings.Replace(text, `"tenant":"a"`, `"tenant":"c"`, 1), "were changed"},
@@ -454,9 +456,10 @@ func TestQuotaOfOneService(t *testing.T) {
 			t.Helper()
 			p.ids.Store(name, id)
 			p.CountForTenants(quota.Counting())
-			p.Meter.Admit([]byte(name), id, "shop", quota, false)
+			label := meter.Label(name, tenant.Who{ID: id})
+			p.Meter.Admit([]byte(label), "shop", quota, false)
 			time.Sleep(allSpentEvery + 2*spentEvery)
-			if got := p.Meter.SpentOf(name, quota).Day[meter.UseRequests]; got != used {
+			if got := p.Meter.SpentOf(label, quota).Day[meter.UseRequests]; got != used {
 				t.Fatalf("%s: %d used, expected %d", when, got, used)
 			}
 		}

@@ -103,8 +103,11 @@ func (m *Meter) BeginMinute(now time.Time) {
 	var w scratch
 	m.eachShard(func(sh *shard) {
 		for name, e := range sh.tenants {
+			isPast := m.isPast(e)
 			e.rows = slices.DeleteFunc(e.rows, func(r *row) bool {
-				r.endMinute(minute, next, e.byMinute, &w)
+				if r.endMinute(minute, next, e.byMinute, &w); isPast {
+					r.total, r.past = nil, nil
+				}
 				return len(r.past) == 0 && r.unbilled() == Counts{}
 			})
 			if len(e.rows) == 0 && e.running == 0 {
@@ -183,7 +186,7 @@ func (m *Meter) Report(q Query) []byte {
 	var w scratch
 	minute := m.minute.Load()
 	report := func(e *entry) {
-		if e == nil || !strings.Contains(e.name, q.Match) {
+		if e == nil || !strings.Contains(e.Name, q.Match) || m.isPast(e) {
 			return
 		}
 		for _, r := range e.rows {
@@ -200,11 +203,10 @@ func (m *Meter) Report(q Query) []byte {
 		})
 	}
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(q.Tenants))) {
-		one := func(sh *shard) { report(sh.tenants[name]) }
 		if name == "" {
-			m.eachShard(one)
+			m.eachShard(func(sh *shard) { report(sh.tenants[""]) })
 		} else {
-			m.shardOf(name).locked(one)
+			m.eachWithName(name, report)
 		}
 	}
 	return out.Bytes
@@ -240,7 +242,7 @@ func (r *row) report(q *Query, minute int64, w *scratch, send func(span)) {
 }
 
 func appendRow(out *replica.Encoder, e *entry, r *row, s *span) {
-	out.Text(e.name)
+	out.Text(e.Name)
 	out.Text(r.service)
 	out.Text(r.domain)
 	out.Bytes = s.appendTo(out.Bytes)
@@ -276,7 +278,7 @@ func (m *Meter) HandOver() []byte {
 	m.eachShard(func(sh *shard) {
 		for _, e := range sh.tenants {
 			for _, r := range e.rows {
-				if len(r.total) > 0 || !r.now.IsZero() {
+				if (len(r.total) > 0 || !r.now.IsZero()) && !m.isPast(e) {
 					appendRow(&out, e, r, &span{figures: w.add(r.total, &r.now)})
 					r.report(&q, minute, &w, func(s span) { appendRow(&out, e, r, &s) })
 					r.resetNow()
@@ -292,8 +294,9 @@ func (m *Meter) HandOver() []byte {
 func (m *Meter) TakeOver(figures []byte) error {
 	var w scratch
 	return Rows(figures, func(from *Row) {
-		m.shardOf(from.Tenant).locked(func(sh *shard) {
-			e := sh.entry([]byte(from.Tenant))
+		label, _ := m.labelOfToday(from.Tenant)
+		m.shardOf(label).locked(func(sh *shard) {
+			e := sh.entry([]byte(label))
 			r := e.row(from.Service, from.Domain)
 			if from.Last == 0 {
 				if len(r.total) == 0 && len(from.Times) > 0 { // or a tenant that is always slow would suffer after each upgrade

@@ -7,9 +7,9 @@ func (m *Meter) TakeLimited() (names []string) {
 			return
 		}
 		sh.hasLimited = false
-		for name, e := range sh.tenants {
-			if e.isLimited && name != "" {
-				names, e.isLimited = append(names, name), false
+		for _, e := range sh.tenants {
+			if e.isLimited && e.Name != "" && !m.isPast(e) {
+				names, e.isLimited = append(names, e.Name), false
 			}
 		}
 	})

@@ -10,6 +10,7 @@ import (
 	"cmp"
 	"hash/maphash"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,8 +22,12 @@ const shardCount = 256
 
 // Meter has the counts of one process. It is safe for concurrent use.
 type Meter struct {
-	// OnTenant is called before Admit first checks a name with an ID, and can call AddSpent. May be nil.
-	OnTenant func(name string, id tenant.ID)
+	// OnTenant is called before Admit first checks an account, and can call AddSpent. May be nil.
+	OnTenant func(account string)
+	// WhoHas returns the tenant that has a name now. IsPast reports whether one is deleted, or another one has its name.
+	// Neither may block or call the Meter. Both can be nil.
+	WhoHas func(name string) tenant.Who
+	IsPast func(name string, who tenant.Who) bool
 
 	seed      maphash.Seed
 	minute    atomic.Int64 // the one that is being counted, since 1970
@@ -33,8 +38,8 @@ type Meter struct {
 }
 
 type shard struct {
-	mu         sync.Mutex // guards all below, and what they point to
-	tenants    map[string]*entry
+	mu         sync.Mutex          // guards all below, and what they point to
+	tenants    map[string]*entry   // by label
 	spent      map[string]*account // of all tenants with usage in this month, if there are quotas
 	hasLimited bool                // one of its entries is
 	_          [39]byte            // a cache line of its own
@@ -42,10 +47,11 @@ type shard struct {
 
 // entry is an active tenant. Requests without a tenant can have one in each shard, with the name "".
 type entry struct {
-	name      string
+	Tenant
+	label     string
 	rows      []*row
 	pulse     pulse
-	id        tenant.ID   // that OnTenant has got
+	isBound   bool        // OnTenant has got it
 	running   int32       // requests that Admit has let in, and that are not counted yet
 	hasQuota  bool        // Admit has seen it since the last RecentlySpent
 	isLimited bool        // see TakeLimited
@@ -92,6 +98,7 @@ func New(now time.Time) *Meter {
 type Sample struct {
 	Service, Domain string // empty: the request did not get that far, or Jetway itself has served it
 	Counts          Counts
+	Plan            uint8         // see tenant.Facts
 	Ended           bool          // this is its last part, to which the other fields belong
 	Took            time.Duration // response time
 	Reason          string        // why Jetway refused it or cut it off; empty: it did not
@@ -101,7 +108,7 @@ type Sample struct {
 	OnlyNamed       bool          // anybody can have sent it: it is in the tenant's figures, but in the usage of no tenant
 }
 
-// Count adds a sample. tenant is empty for requests without a known tenant. They are spread over the
+// Count adds a sample. tenant is a label, see AppendLabel. It is empty for requests without a known tenant. They are spread over the
 // shards by spread, which can be any number that stays the same for a while.
 func (m *Meter) Count(tenant []byte, spread uint32, s *Sample) {
 	sh, bucket, notBilled := m.shardFor(tenant, spread, s), 0, s.OnlyNamed && len(tenant) > 0
@@ -114,6 +121,7 @@ func (m *Meter) Count(tenant []byte, spread uint32, s *Sample) {
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	e := sh.entry(tenant)
+	e.Plan = s.Plan
 	r := e.row(s.Service, s.Domain)
 	r.now.Counts.Add(&s.Counts)
 	if notBilled {
@@ -155,13 +163,14 @@ func (m *Meter) billNobody(spread uint32, s *Sample) {
 func (m *Meter) shardFor(tenant []byte, spread uint32, s *Sample) *shard {
 	const shardsOfDomain = 4 // each has its own row
 	if len(tenant) > 0 {
-		return &m.shards[maphash.Bytes(m.seed, tenant)%shardCount]
+		return &m.shards[maphash.Bytes(m.seed, nameIn(tenant))%shardCount]
 	}
 	return &m.shards[(maphash.String(m.seed, s.Domain)+uint64(spread%shardsOfDomain))%shardCount]
 }
 
 func (m *Meter) shardOf(account string) *shard {
-	tenant, _ := SplitAccount(account)
+	label, _ := SplitAccount(account)
+	tenant, _, _ := strings.Cut(label, "#")
 	if tenant == "" {
 		return &m.shards[0]
 	}
@@ -188,8 +197,9 @@ func (sh *shard) entry(tenant []byte) *entry {
 		if sh.tenants == nil {
 			sh.tenants = map[string]*entry{}
 		}
-		e = &entry{name: string(tenant)}
-		sh.tenants[e.name] = e
+		e = &entry{label: string(tenant)}
+		e.Name, e.Who = SplitLabel(e.label)
+		sh.tenants[e.label] = e
 	}
 	return e
 }
@@ -244,9 +254,9 @@ func (m *Meter) Busiest(n int) (names []string) {
 	}
 	for i := range m.shards {
 		m.shards[i].locked(func(sh *shard) {
-			for name, e := range sh.tenants {
-				if name != "" && e.pulse.load >= least {
-					all = append(all, busy{name, e.pulse.load})
+			for _, e := range sh.tenants {
+				if e.Name != "" && e.pulse.load >= least && !m.isPast(e) {
+					all = append(all, busy{e.Name, e.pulse.load})
 				}
 			}
 		})
@@ -263,7 +273,7 @@ func (m *Meter) Busiest(n int) (names []string) {
 
 // TakeUsage calls bill for all that was counted since the last call. It can call it several times
 // for one tenant and service. bill must not block or call the Meter.
-func (m *Meter) TakeUsage(bill func(tenant, service string, c *Counts)) {
+func (m *Meter) TakeUsage(bill func(of *Tenant, service string, c *Counts)) {
 	day, quotas, byService := m.day.Load(), m.quotas.Load(), m.byService.Load()
 	var c Counts
 	m.eachShard(func(sh *shard) {
@@ -272,12 +282,12 @@ func (m *Meter) TakeUsage(bill func(tenant, service string, c *Counts)) {
 				if c = r.unbilled(); c == (Counts{}) {
 					continue
 				}
-				bill(e.name, r.service, &c)
-				if quotas && e.name != "" {
+				bill(&e.Tenant, r.service, &c)
+				if quotas && e.label != "" {
 					use := UseOf(&c)
-					sh.account(e.name).own.Add(Spent{day, use, use})
+					sh.account(e.label).own.Add(Spent{day, use, use})
 					if byService && r.service != "" {
-						sh.account(AccountName(e.name, r.service)).own.Add(Spent{day, use, use})
+						sh.account(AccountName(e.label, r.service)).own.Add(Spent{day, use, use})
 					}
 				}
 				r.billed = r.now.Counts

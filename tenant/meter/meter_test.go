@@ -34,7 +34,7 @@ func sum(t *testing.T, m *Meter, q Query) (f Figures, rows int) {
 	return f, rows
 }
 
-func ignore(string, string, *Counts) {}
+func ignore(*Tenant, string, *Counts) {}
 
 // Percentiles stay within 5 % through minutes, reports and an upgrade.
 func TestPercentiles(t *testing.T) {
@@ -166,7 +166,7 @@ func TestQuota(t *testing.T) {
 	plan := &tenant.Plan{Daily: tenant.Quota{Requests: 10}, Monthly: tenant.Quota{Requests: 16}}
 	admitted := func() (n int) { // all are in flight together
 		for ; n < 100; n++ {
-			if _, ok := m.Admit(name, 1, "", plan, true); !ok {
+			if _, ok := m.Admit(name, "", plan, true); !ok {
 				break
 			}
 		}
@@ -195,7 +195,7 @@ func TestCountAllocatesNothing(t *testing.T) {
 	m, s, name := New(start()), request(200, time.Millisecond), []byte("acme.com")
 	plan := &tenant.Plan{Daily: tenant.Quota{Requests: 1e6}}
 	m.SetDate(DateOf(start()), true)
-	if n := testing.AllocsPerRun(100, func() { m.Admit(name, 1, "", plan, true); m.Count(name, 0, s); m.Count(nil, 7, s) }); n != 0 {
+	if n := testing.AllocsPerRun(100, func() { m.Admit(name, "", plan, true); m.Count(name, 0, s); m.Count(nil, 7, s) }); n != 0 {
 		t.Errorf("%v allocations", n)
 	}
 }
@@ -260,7 +260,7 @@ func TestOnlyNamedIsInFiguresButNotInUsage(t *testing.T) {
 	}
 	billed, shown := map[string]uint64{}, map[string]uint64{}
 	for range 2 {
-		m.TakeUsage(func(tenant, _ string, c *Counts) { billed[tenant] += c.Requests() })
+		m.TakeUsage(func(of *Tenant, _ string, c *Counts) { billed[of.Name] += c.Requests() })
 	}
 	Rows(m.Report(Query{}), func(r *Row) { shown[r.Tenant] += r.Counts.Requests() })
 	if billed["a"] != 3 || billed[""] != 6 || shown["a"] != 9 || shown[""] != 0 {

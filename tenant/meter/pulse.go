@@ -112,8 +112,9 @@ func (m *Meter) Review(passed time.Duration) []Sufferer {
 			switch fails, slow := p.fails(), p.isSlow(); {
 			case name == "":
 				nameless.requests, nameless.failed = nameless.requests+p.requests, nameless.failed+p.failed
+			case (fails || slow) && m.isPast(e):
 			case fails || slow:
-				list, p.sufferedFor = append(list, p.describe(name, fails, slow)), HistoryMinutes
+				list, p.sufferedFor = append(list, p.describe(e.Name, fails, slow)), HistoryMinutes
 			case p.isWell():
 				well++
 			}

@@ -204,25 +204,25 @@ type Exceeded struct {
 
 // Admit checks the quotas of a tenant for a request to a service. If the request may go on and reserve is set, it counts as one
 // request from now on, and one of its samples must have Admitted.
-func (m *Meter) Admit(name []byte, id tenant.ID, service string, plan *tenant.Plan, reserve bool) (over Exceeded, admitted bool) {
-	sh, date := &m.shards[maphash.Bytes(m.seed, name)%shardCount], m.day.Load()
+func (m *Meter) Admit(label []byte, service string, plan *tenant.Plan, reserve bool) (over Exceeded, admitted bool) {
+	sh, date := &m.shards[maphash.Bytes(m.seed, nameIn(label))%shardCount], m.day.Load()
 	ofService := service != "" && (plan.Daily.Service == service || plan.Monthly.Service == service)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	e := sh.tenants[string(name)]
-	if u := e.findUse(service); id != 0 && m.OnTenant != nil && (e == nil || e.id != id || ofService && (u == nil || u.id != id)) {
+	e := sh.tenants[string(label)]
+	if u := e.findUse(service); m.OnTenant != nil && (e == nil || !e.isBound || ofService && (u == nil || !u.isBound)) {
 		sh.mu.Unlock()
-		if m.OnTenant(string(name), id); ofService {
-			m.OnTenant(AccountName(string(name), service), AccountID(id, service))
+		if m.OnTenant(string(label)); ofService {
+			m.OnTenant(AccountName(string(label), service))
 		}
 		if sh.mu.Lock(); reserve {
-			e = sh.entry(name)
-			if e.id = id; ofService {
-				e.use(service).id = id
+			e = sh.entry(label)
+			if e.isBound = true; ofService {
+				e.use(service).isBound = true
 			}
 		}
 	}
-	s := sh.used(name, service, plan, date)
+	s := sh.used(label, service, plan, date)
 	for i, q := range [...]*tenant.Quota{&plan.Monthly, &plan.Daily} { // the month ends later
 		used := [...]Use{s.Month, s.Day}[i]
 		for kind, limit := range LimitsOf(q) {
@@ -232,7 +232,7 @@ func (m *Meter) Admit(name []byte, id tenant.ID, service string, plan *tenant.Pl
 		}
 	}
 	if reserve {
-		e = sh.entry(name)
+		e = sh.entry(label)
 		e.running++
 		if e.hasQuota = true; ofService {
 			u := e.use(service)
@@ -244,16 +244,16 @@ func (m *Meter) Admit(name []byte, id tenant.ID, service string, plan *tenant.Pl
 }
 
 // Used returns what Admit compares with the quotas: Day with the daily one, and Month with the monthly one.
-func (m *Meter) Used(name []byte, service string, plan *tenant.Plan) Spent {
-	sh := &m.shards[maphash.Bytes(m.seed, name)%shardCount]
+func (m *Meter) Used(label []byte, service string, plan *tenant.Plan) Spent {
+	sh := &m.shards[maphash.Bytes(m.seed, nameIn(label))%shardCount]
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	return sh.used(name, service, plan, m.day.Load())
+	return sh.used(label, service, plan, m.day.Load())
 }
 
-func (sh *shard) used(name []byte, service string, plan *tenant.Plan, date int32) Spent {
-	e := sh.tenants[string(name)]
-	s := e.spent(sh.spent[string(name)], "", date, true)
+func (sh *shard) used(label []byte, service string, plan *tenant.Plan, date int32) Spent {
+	e := sh.tenants[string(label)]
+	s := e.spent(sh.spent[string(label)], "", date, true)
 	if e != nil {
 		s.addRunning(e.running)
 	}
@@ -265,7 +265,7 @@ func (sh *shard) used(name []byte, service string, plan *tenant.Plan, date int32
 		part = e.spent(sh.spent[u.account], service, date, true)
 		part.addRunning(u.running)
 	} else {
-		part = e.spent(sh.spent[AccountName(string(name), service)], service, date, true)
+		part = e.spent(sh.spent[AccountName(string(label), service)], service, date, true)
 	}
 	if plan.Daily.Service == service {
 		s.Day = part.Day
@@ -282,8 +282,13 @@ func (s *Spent) addRunning(requests int32) {
 }
 
 // SpentOf returns what a tenant has spent of its quotas on all load balancers: Day of the daily one, and Month of the monthly one.
-func (m *Meter) SpentOf(name string, plan *tenant.Plan) Spent {
-	s := m.Spent(AccountName(name, plan.Daily.Service))
-	s.Month = m.Spent(AccountName(name, plan.Monthly.Service)).Month
+func (m *Meter) SpentOf(label string, plan *tenant.Plan) Spent {
+	daily, monthly := AccountName(label, plan.Daily.Service), AccountName(label, plan.Monthly.Service)
+	if m.OnTenant != nil { // it may have had no request under this name
+		m.OnTenant(daily)
+		m.OnTenant(monthly)
+	}
+	s := m.Spent(daily)
+	s.Month = m.Spent(monthly).Month
 	return s
 }

@@ -166,7 +166,7 @@ func digitsIn(b *balancer) (n int) {
 func spentIn(b *balancer, name string) int64 {
 	s, m := store.New(store.Options{}), meter.New(time.Now())
 	m.SetDate(meter.DateOf(time.Now()), true)
-	usage.New(usage.Options{Meter: m, Peers: noPeers{}, Store: s, FindTenant: func(string) (tenant.ID, bool) { return 0, true }})
+	usage.New(usage.Options{Meter: m, Peers: noPeers{}, Store: s, FindTenant: func(string) (tenant.Who, bool) { return tenant.Who{}, true }})
 	s.Load(&store.Folder{Path: b.state() + "/store"})
 	return m.Spent(name).Day[meter.UseRequests]
 }

@@ -1,0 +1,99 @@
+package usage
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+
+	"jetway/tenant/meter"
+)
+
+// A journal has only names, because release 7e7b4e3 must read and write it during an upgrade and after going back. A second file
+// has its lines again, with the ID and the plan. What only the journal has counts without them.
+
+const (
+	// ownersSuffix follows the name of the journal.
+	ownersSuffix = ".owners"
+	// ownersMark is the first line. Each further one has ID, Since, time and quoted plan, and then a line of the journal.
+	ownersMark = "jetway usage-owners 1\n"
+)
+
+func (t tally) appendOwnerLines(b []byte) []byte {
+	for p, l := range t {
+		for _, n := range [...]int64{p.id, p.since, l.at} {
+			b = append(strconv.AppendInt(b, n, 10), '\t')
+		}
+		b = appendJournalLine(append(strconv.AppendQuote(b, l.plan), '\t'), p, &l.Counts)
+	}
+	return b
+}
+
+func parseOwnerLine(text []byte) (p payer, l line, ok bool) {
+	text, isWhole := bytes.CutSuffix(text, []byte("\n"))
+	fields := bytes.SplitN(text, []byte("\t"), 5)
+	if !isWhole || len(fields) < 5 {
+		return p, l, false
+	}
+	p, l.Counts, ok = parseJournalLine(fields[4])
+	var err error
+	for i, n := range [...]*int64{&p.id, &p.since, &l.at} {
+		*n, err = strconv.ParseInt(string(fields[i]), 10, 64)
+		ok = ok && err == nil
+	}
+	l.plan, err = strconv.Unquote(string(fields[3]))
+	return p, l, ok && err == nil
+}
+
+// openOwners returns the second file of a journal, as it is now; nil: there is none.
+func (f *folder) openOwners(in *file) (*file, error) {
+	opened, err := os.Open(f.pathOf(in.stem, in.suffix+ownersSuffix))
+	if os.IsNotExist(err) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	info, err := opened.Stat()
+	if err != nil {
+		opened.Close()
+		return nil, fmt.Errorf("cannot read %q: %w", opened.Name(), err)
+	}
+	return &file{journal: opened, size: info.Size()}, nil
+}
+
+// divide calls add with the sums of a journal, for the tenants that its second file names. The journal decides how much it is.
+func (f *folder) divide(sums tally, owners *file, add func(payer, *line)) (err error) {
+	if owners != nil {
+		_, err = f.eachLine(owners, func(text []byte) bool {
+			p, l, ok := parseOwnerLine(text)
+			if rest := sums[payer{tenant: p.tenant, service: p.service}]; ok && rest != nil {
+				for i := range l.Counts {
+					l.Counts[i] = min(l.Counts[i], rest.Counts[i])
+					rest.Counts[i] -= l.Counts[i]
+				}
+				if l.Counts != (meter.Counts{}) {
+					add(p, &l)
+				}
+			}
+			return true
+		})
+	}
+	for p, rest := range sums {
+		if rest.Counts != (meter.Counts{}) {
+			add(p, rest)
+		}
+	}
+	return err
+}
+
+// removeLeftOwners removes the second files whose journal is gone.
+func (f *folder) removeLeftOwners() {
+	entries, _ := os.ReadDir(f.path) // then they only stay
+	for _, e := range entries {
+		journal, is := strings.CutSuffix(e.Name(), ownersSuffix)
+		if is && !exists(f.pathOf(journal, "")) {
+			os.Remove(f.pathOf(journal, ownersSuffix))
+		}
+	}
+}

@@ -1,0 +1,113 @@
+package meter
+
+import (
+	"bytes"
+	"strconv"
+	"strings"
+
+	"jetway/tenant"
+)
+
+// The Meter counts a request under the label of its tenant: the name, and after a # the ID that the request had. So two tenants
+// with one name stay apart, whenever the directory changes. Without an ID, the label is the name.
+
+// LabelMax is the length of the longest label.
+const LabelMax = tenant.MaxName + 2*21
+
+// Tenant is whom an entry is for.
+type Tenant struct {
+	Name string
+	Who  tenant.Who // zero: the label has only the name
+	Plan uint8      // of its last request, see tenant.Facts
+}
+
+// AppendLabel appends the label of a tenant.
+func AppendLabel[T string | []byte](b []byte, name T, who tenant.Who) []byte {
+	if b = append(b, name...); who.ID <= 0 && who.Since == 0 {
+		return b
+	}
+	if b = strconv.AppendInt(append(b, '#'), int64(who.ID), 10); who.Since != 0 {
+		b = strconv.AppendInt(append(b, '.'), who.Since, 10)
+	}
+	return b
+}
+
+// Label returns the label of a tenant.
+func Label(name string, who tenant.Who) string { return string(AppendLabel(nil, name, who)) }
+
+// SplitLabel is the opposite of Label.
+func SplitLabel(label string) (name string, who tenant.Who) {
+	name, rest, hasID := strings.Cut(label, "#")
+	if !hasID {
+		return name, who
+	}
+	number, since, hasSince := strings.Cut(rest, ".")
+	id, _ := strconv.ParseInt(number, 10, 64)
+	if who.ID = tenant.ID(id); hasSince {
+		who.Since, _ = strconv.ParseInt(since, 10, 64)
+	}
+	return name, who
+}
+
+// isPast reports whether the figures of an entry are no longer those of its name.
+func (m *Meter) isPast(e *entry) bool {
+	return m.IsPast != nil && e.Name != "" && m.IsPast(e.Name, e.Who)
+}
+
+func (m *Meter) labelOfToday(name string) (label string, isKnown bool) {
+	if m.WhoHas == nil || name == "" {
+		return name, false
+	}
+	who := m.WhoHas(name)
+	return Label(name, who), who.ID != 0
+}
+
+// eachWithName calls f with the entries that can have the figures of a name, with their lock held.
+func (m *Meter) eachWithName(name string, f func(*entry)) {
+	label, isKnown := m.labelOfToday(name)
+	m.shardOf(name).locked(func(sh *shard) {
+		if isKnown {
+			if f(sh.tenants[name]); label != name {
+				f(sh.tenants[label])
+			}
+			return
+		}
+		for _, e := range sh.tenants {
+			if e.Name == name {
+				f(e)
+			}
+		}
+	})
+}
+
+// WhoHad returns the tenants that had requests under a name in the last hour.
+func (m *Meter) WhoHad(name string) (list []tenant.Who) {
+	m.shardOf(name).locked(func(sh *shard) {
+		for _, e := range sh.tenants {
+			if e.Name == name && e.Who.ID != 0 {
+				list = append(list, e.Who)
+			}
+		}
+	})
+	return list
+}
+
+// Unbind makes Admit call OnTenant again for the accounts of a label.
+func (m *Meter) Unbind(label string) {
+	m.shardOf(label).locked(func(sh *shard) {
+		if e := sh.tenants[label]; e != nil {
+			e.isBound = false
+			for u := e.services; u != nil; u = u.next {
+				u.isBound = false
+			}
+		}
+	})
+}
+
+// nameIn returns the name at the beginning of a label.
+func nameIn(label []byte) []byte {
+	if i := bytes.IndexByte(label, '#'); i >= 0 {
+		return label[:i]
+	}
+	return label
+}

@@ -1,0 +1,265 @@
+package orders
+
+import (
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"jetway/test/harness"
+)
+
+// directory is a kind of tenant directory. It has the tenant other, and at first acme with the ID 7, a key and an own host.
+type directory struct {
+	config string
+	files  map[string]string
+	// remove takes acme out; nil: "tenants remove" does. add adds a new acme, with the key "new".
+	remove, add func(b *balancer)
+	ids         [2]string // in the bill
+}
+
+func hashOf(key string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(key))) }
+
+func directories() map[string]func(t *testing.T) directory {
+	const host, keys = "shop.acme.test=acme.app.test", "tenant,sha256\n"
+	appendKey := func(t *testing.T, b *balancer) {
+		old, _ := os.ReadFile(filepath.Join(b.Dir, "api-keys.csv"))
+		b.WriteFile(t, "api-keys.csv", string(old)+"acme,"+hashOf("new")+"\n")
+		b.must(t, "reload")
+	}
+	csv := func(content, flags string, ids ...string) func(*testing.T) directory {
+		return func(t *testing.T) directory {
+			return directory{config: "file: tenants.csv", files: map[string]string{"tenants.csv": content, "api-keys.csv": keys + "acme," + hashOf("old") + "\n"}, ids: [2]string(ids),
+				add: func(b *balancer) { b.must(t, "tenants add acme --plan small "+flags); appendKey(t, b) }}
+		}
+	}
+	service := func(id string) func(*testing.T) directory {
+		return func(t *testing.T) directory {
+			var rows atomic.Pointer[map[string]string]
+			set := func(more map[string]string) {
+				more["/tenants/other"] = `{"id": 1}`
+				rows.Store(&more)
+			}
+			set(map[string]string{"/tenants/acme": `{"id": 7, "plan": "small"}`, "/keys/" + hashOf("old"): `{"tenant": "acme"}`, "/hosts/shop.acme.test": `{"tenant": "acme", "target": "acme.app.test"}`})
+			s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if row := (*rows.Load())[r.URL.Path]; row != "" {
+					fmt.Fprint(w, row)
+				} else {
+					http.NotFound(w, r)
+				}
+			}))
+			t.Cleanup(s.Close)
+			return directory{config: fmt.Sprintf(`negative_ttl: 1ms, timeout: 5s, http: {url: "%s/tenants/{tenant}", keys_url: "%[1]s/keys/{sha256}", hosts_url: "%[1]s/hosts/{host}"}`, s.URL),
+				ids: [2]string{"7", id}, remove: func(*balancer) { set(map[string]string{}) }, add: func(*balancer) {
+					set(map[string]string{"/tenants/acme": `{"id": ` + id + `, "plan": "small"}`, "/keys/" + hashOf("new"): `{"tenant": "acme"}`})
+				}}
+		}
+	}
+	return map[string]func(*testing.T) directory{
+		"CSV":             csv("name,id,plan,hosts\nother,1\nacme,7,small,"+host+"\n", "", "7", "8"),
+		"CSV, same ID":    csv("name,id,plan,hosts\nother,1\nacme,7,small,"+host+"\n", "--id 7", "7", "7"),
+		"CSV without IDs": csv("name,plan,hosts\nother\nacme,small,"+host+"\n", "", "", ""),
+		"HTTP":            service("8"),
+		"HTTP, same ID":   service("7"),
+		"YAML without IDs": func(t *testing.T) directory {
+			const other = "- {name: other}\n- {name: more}\n"
+			return directory{config: "file: tenants.yaml", files: map[string]string{"tenants.yaml": other + "- {name: acme, plan: small, hosts: " + host + "}\n", "api-keys.csv": keys + "acme," + hashOf("old") + "\n"},
+				remove: func(b *balancer) { b.WriteFile(t, "tenants.yaml", other) },
+				add: func(b *balancer) {
+					b.WriteFile(t, "tenants.yaml", other+"- {name: acme, plan: small}\n")
+					appendKey(t, b)
+				}}
+		},
+		"PostgreSQL with a keys file": func(t *testing.T) directory {
+			harness.Thorough(t)
+			db := harness.StartPostgres(t)
+			db.Exec(t, "CREATE TABLE t (id int, name text, host text); INSERT INTO t VALUES (1, 'other', ''), (7, 'acme', 'shop.acme.test')")
+			return directory{config: fmt.Sprintf(`negative_ttl: 1ms, timeout: 5s, keys_file: api-keys.csv, sql: {driver: postgres, dsn: "postgres://jetway@127.0.0.1:%d/jetway?sslmode=disable",
+    query: "SELECT id, true, 'small' FROM t WHERE name = ?", hosts_query: "SELECT name, 'acme.app.test' FROM t WHERE host = ?"}`, db.Port),
+				files: map[string]string{"api-keys.csv": keys + "acme," + hashOf("old") + "\n"}, ids: [2]string{"7", "8"},
+				remove: func(*balancer) { db.Exec(t, "DELETE FROM t WHERE id = 7") },
+				add:    func(b *balancer) { db.Exec(t, "INSERT INTO t VALUES (8, 'acme', '')"); appendKey(t, b) }}
+		},
+	}
+}
+
+func (b *balancer) bill(t *testing.T, flags string) (lines []string) {
+	t.Helper()
+	for line := range strings.Lines(b.must(t, "usage -o csv "+flags)) {
+		if cells := strings.Split(strings.TrimSpace(line), ","); len(cells) > 10 && cells[0] != "" && cells[0] != "tenant" && cells[0] != "other" {
+			lines = append(lines, strings.Join(append([]string{cells[0], cells[6]}, cells[len(cells)-2:]...), " "))
+		}
+	}
+	return lines
+}
+
+func (b *balancer) metric(name string) string {
+	_, rest, _ := strings.Cut(b.admin("GET", "/metrics").text, "\n"+name+" ")
+	value, _, _ := strings.Cut(rest, "\n")
+	return value
+}
+
+// TestDeletion: a name that returns inherits nothing, with every kind of directory.
+func TestDeletion(t *testing.T) {
+	for name, open := range directories() {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			d := open(t)
+			var served atomic.Int64
+			member := harness.StartMember(t, "a", func(c *harness.MemberConn, r *harness.Request) {
+				body, header := fmt.Sprint("page ", served.Add(1)), "Cache-Control: public, max-age=3600"
+				if strings.Contains(r.Line, "/login") {
+					header = "Set-Cookie: JSESSIONID=abcdefgh12345678"
+				}
+				c.Send(fmt.Sprintf("HTTP/1.1 200 OK\r\n%s\r\nContent-Length: %d\r\n\r\n%s", header, len(body), body))
+			})
+			b := &balancer{name: "lb1", http: harness.Loopback(harness.FreePort(t))}
+			options := []harness.Option{harness.Unready()}
+			for name, content := range d.files {
+				options = append(options, harness.WithFile(name, content))
+			}
+			b.Jetway = harness.Start(t, fmt.Sprintf(`loadbalancer: {name: lb1, admin: {address: %[5]q}, listeners: [{address: %[1]q}], apply_large_changes: true, tracing: {endpoint: "http://%[1]s", sample: 0%%}}
+membership: {static: [{id: a1, domain: a, host: 127.0.0.1, http: %[2]d}, {id: a2, domain: a, host: 127.0.0.1, http: %s}, {id: b1, domain: b, host: 127.0.0.1, http: %[2]d}]}
+tenants:
+  directory: {max_shrink: 100%%, %[4]s}
+  unknown: refuse
+  identify: [{api_key: {}}, {host: "{tenant}.app.test"}]
+  plans: {small: {daily_quota: {requests: 3}}}
+services:
+  app: {hosts: ["*.app.test"], cache: true, health: {type: none}, affinity: {mode: learn}, domains: {a: {}, b: {tenant_range: none}}}
+`, b.http, member.Port, harness.StartRelay(t, harness.Loopback(member.Port)).Addr[len("127.0.0.1:"):], d.config, harness.Loopback(harness.FreePort(t))), options...)
+			b.awaitReady(t)
+			expect := func(what, got, want string) {
+				t.Helper()
+				if !strings.Contains(got, want) {
+					t.Fatalf("%s: got %q, want %q", what, got, want)
+				}
+			}
+			withKey := func(path, key string) string { return b.request("GET", "acme.app.test", path, key) }
+			expect("another tenant", b.request("GET", "other.app.test", "/login", ""), "page")
+			expect("the own host", b.request("GET", "shop.acme.test", "/login", "old"), "page")
+			cached := withKey("/", "old")
+			expect("the cache", withKey("/", "old"), cached)
+			expect("the quota", withKey("/", "old"), "429")
+			expect("sessions", b.metric("jetway_sessions_tenants"), "2")
+			for _, line := range []string{"move acme --to b", "tenants trace acme", "tenants state acme suspended"} {
+				b.must(t, line)
+			}
+			if r := b.api("DELETE", "/tenants/acme"); r.status != 409 || !strings.Contains(r.text, "still has tenant acme") {
+				t.Fatalf("a tenant of the directory is deleted: %d %s", r.status, r.text)
+			}
+			if d.remove != nil {
+				d.remove(b)
+			}
+			b.must(t, "tenants remove acme")
+			expect("the old key", withKey("/", "old"), "401")
+			d.add(b)
+
+			for i := range 2 {
+				if out := b.must(t, "orders"); strings.Contains(out, "acme") {
+					t.Errorf("orders are left:\n%s", out)
+				}
+				var v struct {
+					Quotas   []struct{ Used int }
+					LastHour struct{ Requests int } `json:"last_hour"`
+				}
+				if json.Unmarshal([]byte(b.api("GET", "/tenants/acme").text), &v); len(v.Quotas) != 1 || v.Quotas[0].Used != 2*i || v.LastHour.Requests != 0 {
+					t.Errorf("round %d: the new tenant has %+v", i, v)
+				}
+				expect("the old key", withKey("/", "old"), "401")
+				expect("the own host", b.get("shop.acme.test"), "404")
+				if i == 1 {
+					break
+				}
+				harness.Eventually(t, "its sessions and responses are gone", func() bool {
+					return b.metric("jetway_sessions_tenants") == "1" && b.metric("jetway_cache_entries") == "0"
+				})
+				if got := withKey("/", "new"); got == cached || !strings.HasPrefix(got, "page") {
+					t.Errorf("the new tenant gets %q", got)
+				}
+				withKey("/", "new")
+				b.Stop()
+				b.restart(t)
+			}
+			old, next := "acme 3 "+d.ids[0]+" small", "acme 2 "+d.ids[1]+" small"
+			expect("the bill", fmt.Sprint(b.bill(t, "")), fmt.Sprint([]string{old, next}))
+			expect("the bill of the new tenant", fmt.Sprint(b.bill(t, "--tenant acme")), fmt.Sprint([]string{next}))
+			expect("the rest of the quota", withKey("/", "new")+withKey("/", "new"), "429")
+		})
+	}
+}
+
+// TestDeletionReachesAll: also one that was away with its old files, and another site. A stopped Jetway deletes at its start.
+func TestDeletionReachesAll(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, "eu", "eu", "us").start()
+	a, b, far := f.all[0], f.all[1], f.all[2]
+	far.edit(t, "tenants.csv", "state,2\n", "local,2\n") // another tenant with the same number
+	for _, name := range []string{"acme", "state", "moved"} {
+		a.must(t, "tenants state "+name+" suspended")
+	}
+	far.must(t, "tenants state local suspended")
+	a.edit(t, "tenants.csv", "moved,4\n", "") // it is only missing
+	b.KillAll()
+	a.Stop()
+	a.must(t, "tenants remove acme")
+	a.must(t, "tenants remove state")
+	a.must(t, "tenants add acme --id 30")
+	a.restart(t)
+	a.expect(t, "acme", "a")
+	b.restart(t)
+	f.settle()
+	for _, lb := range f.all {
+		harness.Eventually(t, lb.name+" has only the orders of the others", func() bool {
+			out := lb.api("GET", "/orders").text
+			return !strings.Contains(out, `"acme"`) && !strings.Contains(out, `"tenant": "state"`) && strings.Contains(out, `"moved"`)
+		})
+		if got := lb.request("GET", "acme.app.test", "/", key(1)); got != "401" {
+			t.Errorf("at %s, the old key gets %s", lb.name, got)
+		}
+	}
+	far.expect(t, "local", "403")
+	a.must(t, "tenants state acme suspended")
+	a.KillAll()
+	a.restart(t)
+	f.settle()
+	a.expect(t, "acme", "403")
+}
+
+// TestRenameKeepsBillsApart: one reload gives a tenant another name, and its name to a new one.
+func TestRenameKeepsBillsApart(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, "eu")
+	f.moreTenants = "small0,20,small\n"
+	a := f.start().all[0]
+	send := func(name string, n int) (served int) {
+		for range n {
+			if a.getWithKey(name) == "a" {
+				served++
+			}
+		}
+		return served
+	}
+	send("small0", 7)
+	a.WriteFile(t, "api-keys.csv", "tenant,sha256\nsmall0,"+hashOf(key(0)+"small0")+"\nsmall1,"+hashOf(key(0)+"small1")+"\n"+strings.Join(func() (lines []string) {
+		for n := range keyCount {
+			lines = append(lines, "acme,"+hashOfKey(n))
+		}
+		return lines
+	}(), "\n"))
+	a.edit(t, "tenants.csv", "small0,20,small\n", "small1,20,small\nsmall0,21,small\n")
+	if renamed, fresh := send("small1", 5), send("small0", 12); renamed != 3 || fresh != 10 {
+		t.Errorf("the quotas admit %d and %d requests", renamed, fresh)
+	}
+	for flags, want := range map[string]string{"": "[small0 7 20 small small0 10 21 small small1 3 20 small]", "--tenant small0": "[small0 10 21 small]", "--tenant small1": "[small0 7 20 small small1 3 20 small]"} {
+		if got := fmt.Sprint(a.bill(t, flags)); got != want {
+			t.Errorf("usage %s = %s, want %s", flags, got, want)
+		}
+	}
+}
