@@ -52,6 +52,12 @@ func (b *bindings[T]) number(value T, tenant string, who Who) ID {
 	return ID(len(list))
 }
 
+func (b *bindings[T]) has(value T) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.latest[value] > 0
+}
+
 // outdate makes the entries with a value wait for the source at their next use.
 func (b *bindings[T]) outdate(value T) {
 	b.mu.Lock()

@@ -91,6 +91,27 @@ func (r *Resolver) KeysInFile(of func(tenant string) bool) (list []KeyHash) {
 	return list
 }
 
+// KeysLeftInSource returns the cached keys of a tenant that a database or service still has under its name.
+func (r *Resolver) KeysLeftInSource(ctx context.Context, name string) (list []KeyHash) {
+	a := r.credentials.Keys
+	if !a.isCache() || !a.tenants.has(name) {
+		return nil
+	}
+	var cached []string
+	a.cache.Each(func(hash []byte, f Facts) bool {
+		if a.tenants.all()[f.ID-1].tenant == name {
+			cached = append(cached, string(hash))
+		}
+		return true
+	})
+	for _, hash := range cached {
+		if e, err := a.cache.queryForRefresh(ctx, hash); err == nil && a.tenants.all()[e.ID-1].tenant == name {
+			list = append(list, KeyHash([]byte(hash)))
+		}
+	}
+	return list
+}
+
 // isOnlyInOldFile reports whether the file has a tenant that has been deleted since.
 func (r *Resolver) isOnlyInOldFile(name string) bool {
 	if _, isFile := r.directory.(*List); !isFile || r.deletedAt == nil {

@@ -172,3 +172,24 @@ func TestWildcard(t *testing.T) {
 		t.Error("Jetway orders for ever a wildcard that the authority refuses")
 	}
 }
+
+// TestRemoveOf: the certificate of a deleted tenant goes with its file, unless its host has another owner now.
+func TestRemoveOf(t *testing.T) {
+	dir, gone, later := t.TempDir(), tenant.Who{ID: 7}, tenant.Who{ID: 8}
+	owners := map[string]tenant.Who{"moved.de": later}
+	start := func() *Manager {
+		m := New(dir, nil, func(host string, _ netip.Addr) (string, tenant.Who, bool) { return "acme", owners[host], true }, zerolog.Nop())
+		m.Restore()
+		return m
+	}
+	m := start()
+	for host, who := range map[string]tenant.Who{"gone.de": gone, "moved.de": gone, "missing.de": later} {
+		m.store.update(host, func(r *record) { r.OnDemand, r.Tenant, r.Who, r.Issued = true, "acme", who, issue(t, host, 90) })
+	}
+	m.store.save()
+	start().RemoveOf(func(_ string, who tenant.Who) bool { return who == gone })
+	m = start()
+	if m.store.certificate("gone.de") != nil || m.store.certificate("missing.de") == nil || m.store.get("moved.de").Who != later {
+		t.Errorf("left are %v", m.store.onDemand())
+	}
+}

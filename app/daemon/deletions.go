@@ -97,9 +97,26 @@ func (k *orderKeeper) Drop(d orders.Deletion) {
 	if u := k.lb.tenants.current(); u.cache != nil && !d.IsLoaded {
 		u.cache.Drop(d.Tenant, max(d.ID, 0))
 	}
+	if d.Tenant != "" && k.isOnlyInOldFile(d.Tenant) {
+		k.lastOutdated.Store(&d.Tenant)
+	}
 	if !d.IsForeign {
 		k.lb.tenants.admission.Usage.Forget(d.ID)
 	}
+}
+
+func (k *orderKeeper) isOnlyInOldFile(name string) bool {
+	_, outcome := k.lb.tenants.current().list.Lookup([]byte(name), 0)
+	return outcome != tenant.Unknown && k.whoHas(name).ID == 0
+}
+
+// deletionWarnings has a line while the tenants file is older than a deletion.
+func (k *orderKeeper) deletionWarnings() []string {
+	if name := k.lastOutdated.Load(); name != nil && k.isOnlyInOldFile(*name) {
+		return []string{fmt.Sprintf("the tenants file is older than the deletion of tenant %s, and its next change would bring that name back; "+
+			"run \"jetway apply\" where the tenant was removed", *name)}
+	}
+	return nil
 }
 
 // Free implements order.Directory.

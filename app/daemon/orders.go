@@ -10,6 +10,7 @@ import (
 	"runtime/debug"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"jetway/app/bridge"
@@ -46,7 +47,8 @@ type orderKeeper struct {
 
 	reviewing            sync.Mutex // guards the next two lines
 	filesAge, tenantsAge fileAge
-	deletionsOf          *tenant.List // the last one whose deletions are stored
+	deletionsOf          *tenant.List           // the last one whose deletions are stored
+	lastOutdated         atomic.Pointer[string] // the last deleted tenant that the file had
 	reviewNow            chan struct{}
 	usageEnded           chan struct{} // closed when the last usage is written
 	stopped              chan struct{} // closed when the store needs the peers no more
@@ -291,7 +293,7 @@ func (k *orderKeeper) prepareChange(c *change) (commit, abort func(), err error)
 
 // warnings has the problems of the store, and the orders that must not be forgotten.
 func (k *orderKeeper) warnings() []string {
-	lines := slices.Concat(k.Env.Warnings(), k.oldFiles.Warnings())
+	lines := slices.Concat(k.Env.Warnings(), k.oldFiles.Warnings(), k.deletionWarnings())
 	peers := k.lb.mesh.Peers()
 	for _, b := range k.Store.Standings() {
 		isKnown := slices.ContainsFunc(peers, func(p standby.PeerView) bool { return p.Name == b.Name }) // then it is a problem already

@@ -21,10 +21,10 @@ import (
 // confirms the deletion, and frees the rest in the background: no later tenant can reach that, see tenant.Who.
 
 const (
-	// endedKeys is the kind that has the hashes of the API keys which a keys file still had for a deleted tenant.
+	// endedKeys is the kind that has the hashes of the API keys which a directory still had for a deleted tenant.
 	endedKeys = "deleted_key"
-	// topicFormerIDs asks which tenants have had the name in its body.
-	topicFormerIDs = "former IDs"
+	// topicRemains asks for the remains of the name in its body.
+	topicRemains = "remains of a tenant"
 	// forgetNamesEvery is how often old deletions lose their names.
 	forgetNamesEvery = time.Hour
 )
@@ -63,6 +63,12 @@ type deletionWork struct {
 	namesForgotten time.Time // only for Tidy
 }
 
+// remains is what one load balancer knows of a name that the directory lacks.
+type remains struct {
+	IDs  []tenant.ID
+	Keys []tenant.KeyHash
+}
+
 // DeletedTenant is the result of a deletion.
 type DeletedTenant struct {
 	Head
@@ -73,7 +79,9 @@ type DeletedTenant struct {
 func deletions() Kind {
 	return Kind{
 		Records: func(e *Env) store.Kind {
-			e.Store.Handle(topicFormerIDs, func(_ context.Context, name []byte) ([]byte, error) { return json.Marshal(e.formerIDs(string(name))) })
+			e.Store.Handle(topicRemains, func(ctx context.Context, name []byte) ([]byte, error) {
+				return json.Marshal(remains{e.formerIDs(string(name)), e.Router.Table().Tenants().KeysLeftInSource(ctx, string(name))})
+			})
 			return store.Kind{Name: endedKeys}
 		},
 		Ops: []*Op{Delete("/tenants/{tenant}", "delete all that Jetway has of a tenant but its usage and revocations, on all peers and sites", deleteTenant).ForTenants()},
@@ -121,17 +129,18 @@ func (c *Call) deleteMissing(name string, id tenant.ID) (*DeletedTenant, error) 
 	if c.State() == Upgrading {
 		return nil, busy("Jetway is being upgraded;")
 	}
-	ids := []tenant.ID{id}
-	if id == 0 {
-		ids = c.formerIDs(name) // first, because a request can make the cache forget it
-		for _, a := range c.Store.Ask(c, store.Question{Topic: topicFormerIDs, Body: []byte(name), Reach: store.OneSite}).Answers {
-			var theirs []tenant.ID
-			json.Unmarshal(a.Body, &theirs) // an earlier release says nothing
-			ids = append(ids, theirs...)
-		}
-	}
+	ids := c.formerIDs(name) // first, because the cache is about to forget it
 	if err := c.Directory.RequireMissing(c, name); err != nil {
 		return nil, err
+	}
+	keys := c.Router.Table().Tenants().KeysInFile(func(tenant string) bool { return tenant == name })
+	for _, a := range c.Store.Ask(c, store.Question{Topic: topicRemains, Body: []byte(name), Reach: store.OneSite}).Answers {
+		var theirs remains
+		json.Unmarshal(a.Body, &theirs) // an earlier release says nothing
+		ids, keys = append(ids, theirs.IDs...), append(keys, theirs.Keys...)
+	}
+	if id != 0 {
+		ids = []tenant.ID{id}
 	}
 	ids, owner := c.withoutCurrent(ids)
 	if id != 0 && owner != "" {
@@ -143,7 +152,9 @@ func (c *Call) deleteMissing(name string, id tenant.ID) (*DeletedTenant, error) 
 	if owner != "" {
 		c.Note("tenant " + owner + " has an ID that this name had, and loses nothing")
 	}
-	c.EndKeys(c.Router.Table().Tenants().KeysInFile(func(tenant string) bool { return tenant == name }))
+	if c.EndKeys(keys); len(keys) > 0 {
+		c.Note("the directory still has API keys of this tenant; those that Jetway knows have ended, but remove them all there")
+	}
 	for _, id := range ids {
 		c.Router.Table().Orders().Delete(orders.Deletion{Tenant: name, ID: id, By: c.By})
 	}
@@ -159,6 +170,9 @@ func (c *Call) confirmDeletion(name string, id int64) {
 }
 
 func (c *Call) auditDeletion(name string, id int64) {
+	if c.HasEarlierPeer != nil && c.HasEarlierPeer() {
+		c.Note("a peer has an older version of Jetway, which ends only the orders until it is upgraded")
+	}
 	c.Audit().Str("tenant", name).Int64("tenant_id", id).Msg("operator deleted a tenant")
 }
 

@@ -30,7 +30,7 @@ func (s *seal) add(r *Record) {
 	s.records++
 	s.sum += crc32.ChecksumIEEE(appendJournalLine(nil, p, &l.Counts))
 	if r.Identity != (Identity{}) {
-		s.owners += crc32.ChecksumIEEE(fmt.Appendln(nil, p, l.plan))
+		s.owners += crc32.ChecksumIEEE(fmt.Appendln(nil, p.tenant, p.service, p.id, p.since, l.plan))
 	}
 }
 

@@ -21,7 +21,8 @@ type directory struct {
 	files  map[string]string
 	// remove takes acme out; nil: "tenants remove" does. add adds a new acme, with the key "new".
 	remove, add func(b *balancer)
-	ids         [2]string // in the bill
+	fill        func(b *balancer) // only for the store
+	ids         [2]string         // in the bill
 }
 
 func hashOf(key string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(key))) }
@@ -41,12 +42,13 @@ func directories() map[string]func(t *testing.T) directory {
 	}
 	service := func(id string) func(*testing.T) directory {
 		return func(t *testing.T) directory {
+			const ofAcme = `{"tenant": "acme"}` // the row of the old key is forgotten, and stays
 			var rows atomic.Pointer[map[string]string]
 			set := func(more map[string]string) {
 				more["/tenants/other"] = `{"id": 1}`
 				rows.Store(&more)
 			}
-			set(map[string]string{"/tenants/acme": `{"id": 7, "plan": "small"}`, "/keys/" + hashOf("old"): `{"tenant": "acme"}`, "/hosts/shop.acme.test": `{"tenant": "acme", "target": "acme.app.test"}`})
+			set(map[string]string{"/tenants/acme": `{"id": 7, "plan": "small"}`, "/keys/" + hashOf("old"): ofAcme, "/hosts/shop.acme.test": `{"tenant": "acme", "target": "acme.app.test"}`})
 			s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				if row := (*rows.Load())[r.URL.Path]; row != "" {
 					fmt.Fprint(w, row)
@@ -56,8 +58,8 @@ func directories() map[string]func(t *testing.T) directory {
 			}))
 			t.Cleanup(s.Close)
 			return directory{config: fmt.Sprintf(`negative_ttl: 1ms, timeout: 5s, http: {url: "%s/tenants/{tenant}", keys_url: "%[1]s/keys/{sha256}", hosts_url: "%[1]s/hosts/{host}"}`, s.URL),
-				ids: [2]string{"7", id}, remove: func(*balancer) { set(map[string]string{}) }, add: func(*balancer) {
-					set(map[string]string{"/tenants/acme": `{"id": ` + id + `, "plan": "small"}`, "/keys/" + hashOf("new"): `{"tenant": "acme"}`})
+				ids: [2]string{"7", id}, remove: func(*balancer) { set(map[string]string{"/keys/" + hashOf("old"): ofAcme}) }, add: func(*balancer) {
+					set(map[string]string{"/tenants/acme": `{"id": ` + id + `, "plan": "small"}`, "/keys/" + hashOf("new"): ofAcme, "/keys/" + hashOf("old"): ofAcme})
 				}}
 		}
 	}
@@ -67,6 +69,15 @@ func directories() map[string]func(t *testing.T) directory {
 		"CSV without IDs": csv("name,plan,hosts\nother\nacme,small,"+host+"\n", "", "", ""),
 		"HTTP":            service("8"),
 		"HTTP, same ID":   service("7"),
+		"store": func(t *testing.T) directory {
+			take := func(b *balancer, lines, key string) {
+				b.WriteFile(t, "new.csv", "name,id,plan,hosts\n"+lines)
+				b.WriteFile(t, "api-keys.csv", keys+"acme,"+hashOf(key)+"\n")
+				b.must(t, "tenants import new.csv")
+			}
+			return directory{config: "store: true", ids: [2]string{"7", "8"}, fill: func(b *balancer) { take(b, "other,1\nacme,7,small,"+host+"\n", "old") },
+				add: func(b *balancer) { take(b, "acme,8,small\n", "new") }}
+		},
 		"YAML without IDs": func(t *testing.T) directory {
 			const other = "- {name: other}\n- {name: more}\n"
 			return directory{config: "file: tenants.yaml", files: map[string]string{"tenants.yaml": other + "- {name: acme, plan: small, hosts: " + host + "}\n", "api-keys.csv": keys + "acme," + hashOf("old") + "\n"},
@@ -80,7 +91,7 @@ func directories() map[string]func(t *testing.T) directory {
 			harness.Thorough(t)
 			db := harness.StartPostgres(t)
 			db.Exec(t, "CREATE TABLE t (id int, name text, host text); INSERT INTO t VALUES (1, 'other', ''), (7, 'acme', 'shop.acme.test')")
-			return directory{config: fmt.Sprintf(`negative_ttl: 1ms, timeout: 5s, keys_file: api-keys.csv, sql: {driver: postgres, dsn: "postgres://jetway@127.0.0.1:%d/jetway?sslmode=disable",
+			return directory{config: fmt.Sprintf(`negative_ttl: 1ms, timeout: 5s, keys_file: api-keys.csv, sql: {driver: postgres, dsn: "postgres://jetway@127.0.0.1:%d/postgres?sslmode=disable",
     query: "SELECT id, true, 'small' FROM t WHERE name = ?", hosts_query: "SELECT name, 'acme.app.test' FROM t WHERE host = ?"}`, db.Port),
 				files: map[string]string{"api-keys.csv": keys + "acme," + hashOf("old") + "\n"}, ids: [2]string{"7", "8"},
 				remove: func(*balancer) { db.Exec(t, "DELETE FROM t WHERE id = 7") },
@@ -134,7 +145,9 @@ tenants:
 services:
   app: {hosts: ["*.app.test"], cache: true, health: {type: none}, affinity: {mode: learn}, domains: {a: {}, b: {tenant_range: none}}}
 `, b.http, member.Port, harness.StartRelay(t, harness.Loopback(member.Port)).Addr[len("127.0.0.1:"):], d.config, harness.Loopback(harness.FreePort(t))), options...)
-			b.awaitReady(t)
+			if b.awaitReady(t); d.fill != nil {
+				d.fill(b)
+			}
 			expect := func(what, got, want string) {
 				t.Helper()
 				if !strings.Contains(got, want) {
@@ -148,11 +161,12 @@ services:
 			expect("the cache", withKey("/", "old"), cached)
 			expect("the quota", withKey("/", "old"), "429")
 			expect("sessions", b.metric("jetway_sessions_tenants"), "2")
-			for _, line := range []string{"move acme --to b", "tenants trace acme", "tenants state acme suspended"} {
+			for _, line := range []string{"move acme --to b", "tenants trace acme", "block 192.0.2.1 --for 1h --tenant acme", "tenants state acme suspended"} {
 				b.must(t, line)
 			}
-			if r := b.api("DELETE", "/tenants/acme"); r.status != 409 || !strings.Contains(r.text, "still has tenant acme") {
-				t.Fatalf("a tenant of the directory is deleted: %d %s", r.status, r.text)
+			if d.fill == nil {
+				r := b.api("DELETE", "/tenants/acme")
+				expect("while the directory has it", fmt.Sprint(r.status, strings.Contains(r.text, "still has tenant acme")), "409 true")
 			}
 			if d.remove != nil {
 				d.remove(b)
@@ -225,6 +239,9 @@ func TestDeletionReachesAll(t *testing.T) {
 		}
 	}
 	far.expect(t, "local", "403")
+	if out, _ := b.command(t, "status"); !strings.Contains(out, "older than the deletion") {
+		t.Errorf("the status does not name the old file:\n%s", out)
+	}
 	a.must(t, "tenants state acme suspended")
 	a.KillAll()
 	a.restart(t)
