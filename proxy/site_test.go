@@ -310,12 +310,12 @@ func (s *site) awaitIdle() {
 func (s *site) bills() map[string]meter.Counts {
 	s.awaitIdle()
 	all := map[string]meter.Counts{}
-	s.Meter().TakeUsage(func(name, _ string, c *meter.Counts) {
-		sum := all[name]
+	s.Meter().TakeUsage(func(of *meter.Tenant, _ string, c *meter.Counts) {
+		sum := all[of.Name]
 		for i := range sum {
 			sum[i] += c[i]
 		}
-		all[name] = sum
+		all[of.Name] = sum
 	})
 	return all
 }

@@ -120,6 +120,9 @@ func (b *balancer) metric(name string) string {
 func TestDeletion(t *testing.T) {
 	for name, open := range directories() {
 		t.Run(name, func(t *testing.T) {
+			if name == "CSV, same ID" || name == "HTTP" {
+				harness.Thorough(t)
+			}
 			t.Parallel()
 			d := open(t)
 			var served atomic.Int64
