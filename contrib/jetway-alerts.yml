@@ -203,6 +203,13 @@ groups:
         annotations:
           summary: "A tenant of {{ $labels.job }} has used up its quota"
           description: "jetway_tenant_refused_total and the access log name it."
+      - alert: JetwayWebhookFails
+        expr: jetway_webhook_up == 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Webhook {{ $labels.receiver }} does not take its events"
+          description: "jetway status at the leader has the reason. Jetway drops events after 3 days."
       - alert: JetwayUsageNotWritten
         expr: jetway_usage_write_failing == 1
         for: 1m

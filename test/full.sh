@@ -89,6 +89,8 @@ step "admin abuse, a blocked log, 100,000 tenants; 20 upgrades under load; usage
 step "install an OpenID issuer and oauth2-proxy" install_login
 step "credentials: rotated keys, a login in the browser, a flood of bad ones, a million keys" env JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 \
   go test -p 1 -count=1 -timeout 30m -v -run 'RealIssuer|InBrowser|InPostgres|BadCredentials|MemoryOfKeys' ./test/credentials ./tenant
+step "webhooks: 50 killed leaders, 100,000 quotas, the bill, npm's verifier" env JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 \
+  go test -count=1 -parallel 1 -timeout 60m -v ./test/webhooks
 step "install a control plane of Kubernetes" install_kubernetes
 step "membership: noise for a minute, gossip blocked, signatures that run out, Kubernetes" env JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 \
   go test -count=1 -timeout 30m -v ./test/membership ./internal/kubernetes

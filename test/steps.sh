@@ -119,13 +119,14 @@ install_kubernetes() {
   export JETWAY_KUBERNETES=$dir/bin
 }
 
-# install_login installs an OpenID issuer from npm and oauth2-proxy from conda-forge, if their tools are there.
+# install_login installs an OpenID issuer and a verifier of webhooks from npm, and oauth2-proxy from conda-forge, if their tools are there.
 install_login() {
   local dir=${XDG_CACHE_HOME:-$HOME/.cache}/jetway-login
   [ -n "${JETWAY_LOGIN:-}" ] && return 0
   command -v micromamba >/dev/null && command -v npm >/dev/null || { printf 'micromamba or npm is missing\n'; return 0; }
   [ -x "$dir/bin/oauth2-proxy" ] || micromamba create -y -q -p "$dir" -c conda-forge oauth2-proxy >/dev/null || return 1
   [ -d "$dir/node_modules/oidc-provider" ] || npm install --prefix "$dir" --ignore-scripts oidc-provider@9.13.3 >/dev/null || return 1
+  [ -d "$dir/node_modules/standardwebhooks" ] || npm install --prefix "$dir" --ignore-scripts standardwebhooks@1.1.1 >/dev/null || return 1
   export JETWAY_LOGIN=$dir
 }
 

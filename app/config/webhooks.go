@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"net/url"
+	"slices"
 
 	"jetway/app/webhook"
 	"jetway/internal/problem"
@@ -20,7 +21,7 @@ func (d *decoder) checkWebhooks(c *Config) {
 		w := &c.Webhooks[i]
 		switch u, err := url.Parse(w.URL); {
 		case d.at(&w.URL) == nil:
-		case err != nil || u.Hostname() == "":
+		case err != nil || u.Hostname() == "" || !hasValidPort(u):
 			d.problem(d.at(&w.URL), "the url of the webhook is invalid", "an address such as https://app.example.com/hooks/jetway")
 		case u.User != nil:
 			d.problem(d.at(&w.URL), "the url of the webhook has a user or password", "none; the signature says who has sent an event")
@@ -31,6 +32,9 @@ func (d *decoder) checkWebhooks(c *Config) {
 		if at := d.at(&w.Types); at != nil && len(at.Content) == 0 {
 			d.problem(at, `the list "types" is empty`, "the types that the webhook gets; without this key, it gets all")
 		}
+		if c.Usage.Keep == 0 && slices.Contains(w.Types, webhook.UsageRecorded) {
+			d.warn(d.at(&w.Types), "usage.keep is 0s, so there is no usage to send", "a time such as 35d")
+		}
 		switch _, err := webhook.ParseSecrets([]byte(w.Secret)); {
 		case w.Secret != "" && w.SecretFile != "":
 			d.problem(d.at(&w.SecretFile), "secret and secret_file are both given", "one of them")
@@ -40,4 +44,9 @@ func (d *decoder) checkWebhooks(c *Config) {
 			d.problem(d.at(&w.Secret), "the webhook "+problem.Of(err).What, problem.Of(err).Want)
 		}
 	}
+}
+
+func hasValidPort(u *url.URL) bool {
+	_, err := parsePort(cmp.Or(u.Port(), "80"))
+	return err == nil
 }

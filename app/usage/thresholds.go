@@ -18,7 +18,8 @@ import (
 // Each load balancer announces the shares of quotas that it finds reached. It remembers nothing of this, because the
 // queue knows what has been announced. So a look at all tenants finds what a crash or a full queue has left out.
 
-const thresholdsEvery = time.Second / 2
+// thresholdsEvery is short, so that the event is saved and shared sooner than the usage itself.
+const thresholdsEvery = 50 * time.Millisecond
 
 // thresholds has the names whose used quotas have changed since the last look.
 type thresholds struct {
@@ -65,6 +66,9 @@ func (k *Keeper) keepThresholds(ctx context.Context) {
 			continue
 		}
 		began := time.Now()
+		if k.Replaced.Err() == nil {
+			k.ledger.noteOwn(k.counted(false))
+		}
 		for name := range t.take() {
 			k.announceThresholds(name)
 		}
@@ -74,20 +78,18 @@ func (k *Keeper) keepThresholds(ctx context.Context) {
 			}
 			nextOfAll = time.Now().Add(max(allSpentEvery, 50*time.Since(began)))
 		}
-		pause = max(pause, min(4*time.Since(began), 5*time.Second)) // many tenants must not cost a core
+		pause = max(pause, min(50*time.Since(began), 2*time.Second)) // many tenants must not cost a core
 	}
 }
 
 // spenders returns the names with usage in this month, on any peer.
-func (k *Keeper) spenders() []string {
-	all := map[string]struct{}{}
-	k.Meter.EachSpent(func(name string, _ meter.Spent) { all[name] = struct{}{} })
-	k.ledger.mu.Lock()
-	defer k.ledger.mu.Unlock()
-	for name := range k.ledger.accounts {
-		all[name] = struct{}{}
-	}
-	return slices.Collect(maps.Keys(all))
+func (k *Keeper) spenders() (names []string) {
+	k.ledger.mu.Lock() // the first request of a tenant needs it too
+	names = slices.AppendSeq(make([]string, 0, len(k.ledger.accounts)), maps.Keys(k.ledger.accounts))
+	k.ledger.mu.Unlock()
+	k.Meter.EachSpent(func(name string, _ meter.Spent) { names = append(names, name) })
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
 // reachedQuota is the data of an event. It lacks what is used, because that differs from one look to the next.

@@ -75,10 +75,16 @@ func (p *process) find(name string) (tenant.Who, bool) {
 func plan() *tenant.Plan { return &tenant.Plan{Daily: tenant.Quota{Requests: 100}} }
 
 func begin(t *testing.T, name, dir string, cfg Config) *process {
+	return beginWith(t, name, dir, cfg, func(*Options) {})
+}
+
+func beginWith(t *testing.T, name, dir string, cfg Config, change func(*Options)) *process {
 	p := &process{handlers: map[string]standby.Handler{}}
 	replaced, replace := context.WithCancel(context.Background())
 	records, folder := store.New(store.Options{Self: func() store.Balancer { return store.Balancer{Node: name + "-1", Name: name} }}), &store.Folder{Path: filepath.Join(dir, "store")}
-	p.Keeper = New(Options{Meter: meter.New(time.Now()), Peers: p, Store: records, FindTenant: p.find, Name: name, Node: name + "-1", StateDir: dir, Replaced: replaced, Log: zerolog.Nop()})
+	o := Options{Meter: meter.New(time.Now()), Peers: p, Store: records, FindTenant: p.find, Name: name, Node: name + "-1", StateDir: dir, Replaced: replaced, Log: zerolog.Nop()}
+	change(&o)
+	p.Keeper = New(o)
 	p.Configure(cfg, []tenant.Plan{*plan()})
 	records.Load(folder)
 	ctx, cancel := context.WithCancel(context.Background())

@@ -72,6 +72,11 @@ func New(o Options) *Queue {
 
 // Prepare reads the files of a configuration. commit puts it into effect.
 func (q *Queue) Prepare(list []Config) (commit func(), err error) {
+	next, err := newSetup(list)
+	return func() { q.configure(next) }, err
+}
+
+func newSetup(list []Config) (*setup, error) {
 	next, hosts := &setup{at: time.Now()}, map[string]int{}
 	for _, c := range list {
 		r, err := newReceiver(c)
@@ -83,7 +88,7 @@ func (q *Queue) Prepare(list []Config) (commit func(), err error) {
 		}
 		next.receivers = append(next.receivers, r)
 	}
-	return func() { q.configure(next) }, nil
+	return next, nil
 }
 
 func (q *Queue) configure(next *setup) {

@@ -13,9 +13,13 @@ tool (
 	honnef.co/go/tools/cmd/staticcheck
 	jetway/test/tools/compare
 	jetway/test/tools/grpc
+	jetway/test/tools/verifywebhooks
 )
 
-require google.golang.org/grpc v1.86.0
+require (
+	github.com/standard-webhooks/standard-webhooks/libraries v1.3.0
+	google.golang.org/grpc v1.86.0
+)
 
 require (
 	cloud.google.com/go/compute/metadata v0.10.0 // indirect

@@ -1,0 +1,254 @@
+package usage
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"jetway/app/webhook"
+	"jetway/internal/store"
+	"jetway/tenant"
+)
+
+type queuedEvent struct {
+	ID, Type, Subject string
+	Time              time.Time
+	Data              struct {
+		Tenant, Quota, Measure, Service string
+		Percent, Limit                  float64
+		Amounts
+	}
+}
+
+// announcer is a process with a queue that never sends.
+type announcer struct {
+	*process
+	mu     sync.Mutex
+	plan   tenant.Plan
+	events map[string]queuedEvent
+}
+
+func beginAnnouncing(t *testing.T, name, dir string, cfg Config, eventType string) *announcer {
+	a := &announcer{plan: *plan(), events: map[string]queuedEvent{}}
+	var queue *webhook.Queue
+	a.process = beginWith(t, name, dir, cfg, func(o *Options) {
+		queue = webhook.New(webhook.Options{Store: o.Store, Node: o.Node, Leads: func() bool { return false }, Log: zerolog.Nop()})
+		commit, err := queue.Prepare([]webhook.Config{{URL: "http://app.test", Secret: strings.Repeat("A", 32), Types: []string{eventType}}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		commit()
+		find := o.FindTenant
+		o.Webhooks, o.Site, o.FindPlan = queue, func() string { return "" }, func(name string) (tenant.Who, *tenant.Plan) {
+			a.mu.Lock()
+			defer a.mu.Unlock()
+			who, _ := find(name)
+			return who, new(a.plan)
+		}
+		o.Store.Watch(a.note)
+	})
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() { queue.Run(ctx) })
+	stop := a.stop
+	a.stop = func() { cancel(); running.Wait(); stop() }
+	t.Cleanup(a.stop)
+	return a
+}
+
+func (a *announcer) note(kind string, r store.Record, _ store.Origin) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for line := range strings.Lines(r.Value) {
+		var e queuedEvent
+		if kind == "webhook_event" && json.Unmarshal([]byte(line), &e) == nil {
+			a.events[e.ID] = e
+		}
+	}
+}
+
+func (a *announcer) after(d time.Duration) map[string]queuedEvent {
+	time.Sleep(d)
+	synctest.Wait()
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return maps.Clone(a.events)
+}
+
+func (a *announcer) setPlan(p tenant.Plan) {
+	a.mu.Lock()
+	a.plan = p
+	a.mu.Unlock()
+	a.Configure(a.cfg, []tenant.Plan{p})
+}
+
+func (a *announcer) expect(t *testing.T, d time.Duration, want ...string) {
+	t.Helper()
+	var got []string
+	for _, e := range a.after(d) {
+		got = append(got, strings.TrimSpace(fmt.Sprintln(e.Data.Tenant, e.Data.Percent, "of", e.Data.Limit, e.Data.Quota, e.Data.Measure, e.Data.Service)))
+	}
+	if slices.Sort(got); !slices.Equal(got, slices.Sorted(slices.Values(want))) {
+		t.Fatalf("got %q, want %q", got, want)
+	}
+}
+
+func daily() Config { return Config{Period: 24 * time.Hour, Keep: 365 * 24 * time.Hour} }
+
+func TestThresholdsOfPeers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(24*time.Hour - time.Minute)
+		a, b := beginAnnouncing(t, "a", t.TempDir(), daily(), webhook.QuotaReached), beginAnnouncing(t, "b", t.TempDir(), daily(), webhook.QuotaReached)
+		connect(a.process, b.process)
+		a.serve("acme", 40)
+		b.serve("acme", 39)
+		a.expect(t, 3*time.Second)
+		b.serve("acme", 1)
+		const most, all = "acme 80 of 100 daily requests", "acme 100 of 100 daily requests"
+		b.expect(t, 100*time.Millisecond, most)
+		a.expect(t, 3*time.Second, most)
+		a.serve("acme", 30)
+		a.expect(t, 100*time.Millisecond, most, all)
+		if x, y := a.after(3*time.Second), b.after(0); !maps.Equal(x, y) {
+			t.Errorf("two leaders would send\n%v and\n%v", x, y)
+		}
+		a.expect(t, time.Minute, most, all)
+		a.serve("acme", 80)
+		a.expect(t, 3*time.Second, most, most, all) // of the next day
+	})
+}
+
+func TestThresholdsOfOtherLimits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := beginAnnouncing(t, "a", t.TempDir(), daily(), webhook.QuotaReached)
+		a.serve("acme", 9)
+		a.expect(t, 10*time.Second)
+		a.setPlan(tenant.Plan{Daily: tenant.Quota{Requests: 12}, Monthly: tenant.Quota{MemberTime: 10 * time.Millisecond, Bytes: 1 << 62}})
+		const ofTime = "acme 80 of 0.01 monthly member_seconds"
+		a.expect(t, time.Second, ofTime)
+		a.setPlan(tenant.Plan{Daily: tenant.Quota{Requests: 11}})
+		a.expect(t, time.Second, ofTime, "acme 80 of 11 daily requests")
+		a.setPlan(tenant.Plan{Daily: tenant.Quota{Requests: 10}})
+		a.expect(t, time.Second, ofTime, "acme 80 of 11 daily requests", "acme 80 of 10 daily requests")
+	})
+}
+
+func TestThresholdsOfOneService(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := beginAnnouncing(t, "a", t.TempDir(), daily(), webhook.QuotaReached)
+		a.setPlan(tenant.Plan{Daily: tenant.Quota{Requests: 10, Service: "shop"}, Monthly: tenant.Quota{Requests: 10, Service: "blog"}})
+		a.serve("acme", 8)
+		a.expect(t, 2*time.Second, "acme 80 of 10 daily requests shop")
+	})
+}
+
+func TestThresholdsFollowTheTenant(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := beginAnnouncing(t, "a", t.TempDir(), daily(), webhook.QuotaReached)
+		a.ids.Store("acme", tenant.ID(1))
+		a.serve("acme", 90)
+		const first = "acme 80 of 100 daily requests"
+		a.expect(t, time.Second, first)
+		a.ids.Store("acme", tenant.ID(2))
+		a.ids.Store("renamed", tenant.ID(1))
+		a.serve("acme", 1)
+		a.serve("renamed", 1)
+		a.expect(t, 2*time.Minute, first)
+		a.serve("renamed", 9)
+		a.expect(t, time.Second, first, "renamed 100 of 100 daily requests")
+	})
+}
+
+func TestThresholdIsFoundAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		p := begin(t, "a", dir, daily())
+		p.serve("acme", 80)
+		p.stop()
+		beginAnnouncing(t, "a", dir, daily(), webhook.QuotaReached).expect(t, 2*time.Second, "acme 80 of 100 daily requests")
+	})
+}
+
+func TestEventsOfUsageEqualTheBill(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began, cfg, dir := time.Now(), Config{Period: time.Minute, Keep: daily().Keep}, t.TempDir()
+		a, b := beginAnnouncing(t, "a", dir, cfg, webhook.UsageRecorded), beginAnnouncing(t, "b", t.TempDir(), cfg, webhook.UsageRecorded)
+		connect(a.process, b.process)
+		for round := range 5 {
+			for i := range 2*webhook.BatchMax + round {
+				a.serve(fmt.Sprint("t", i), 1+i%3)
+				b.serve(fmt.Sprint("t", i/2), 2)
+			}
+			if time.Sleep(31 * time.Second); round == 1 { // its period is over, and has no records yet
+				a.stop()
+				a = beginAnnouncing(t, "a", dir, cfg, webhook.UsageRecorded)
+				connect(a.process, b.process)
+			}
+		}
+		events, sums := a.after(time.Minute), tally{}
+		maps.Copy(events, b.after(0))
+		for _, e := range events {
+			if sums.add(payer{tenant: e.Subject, service: e.Data.Service}, &line{Counts: e.Data.Counts()}); e.Time.Second() != 0 || e.Time.Sub(began) > 2*time.Minute {
+				t.Fatalf("%v is not the beginning of a period with usage", e.Time)
+			}
+		}
+		bill, err := a.Usage(t.Context(), Query{From: began})
+		if err != nil || len(bill.LoadBalancers) != 2 || len(bill.Sums) != 2*webhook.BatchMax+4 || !slices.EqualFunc(bill.Sums, sums.sums(), func(a Sum, b timedSum) bool { return a == b.Sum }) {
+			t.Errorf("%v\nbill %v\nevents %v", err, bill.Sums, sums.sums())
+		}
+	})
+}
+
+// Usage from before the webhook can have been billed in another way, and Stripe refuses what is older than 35 days.
+func TestOldUsageIsNotAnnounced(t *testing.T) {
+	f := func(hadWebhook bool, downFor time.Duration, want int) {
+		synctest.Test(t, func(t *testing.T) {
+			dir := t.TempDir()
+			var p *process
+			if hadWebhook {
+				p = beginAnnouncing(t, "a", dir, daily(), webhook.UsageRecorded).process
+			} else {
+				p = begin(t, "a", dir, daily())
+			}
+			p.serve("acme", 1)
+			synctest.Wait()
+			p.stop()
+			time.Sleep(downFor)
+			events := beginAnnouncing(t, "a", dir, daily(), webhook.UsageRecorded).after(time.Minute)
+			if files, _ := filepath.Glob(filepath.Join(dir, Folder, "*"+recordsSuffix)); len(events) != want || len(files) != 1 {
+				t.Errorf("after %v: %v of %v", downFor, events, files)
+			}
+		})
+	}
+	f(false, 48*time.Hour, 0)
+	f(true, 27*24*time.Hour, 1)
+	f(true, 35*24*time.Hour-deliverWithin, 0)
+}
+
+func TestHeirAnnouncesTheOpenPeriod(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b := beginAnnouncing(t, "a", t.TempDir(), daily(), webhook.UsageRecorded), beginAnnouncing(t, "b", t.TempDir(), daily(), webhook.UsageRecorded)
+		connect(a.process, b.process)
+		a.serve("acme", 7)
+		a.stop()
+		if err := a.HandOver(t.Context(), b.Node); err != nil {
+			t.Fatal(err)
+		}
+		b.Store.Import(store.Balancer{Node: b.Node, Name: b.Name}, time.Now())
+		b.Store.Import(store.Balancer{Node: a.Node, Name: a.Name, End: store.Left, Heir: b.Node}, time.Now())
+		events := slices.Collect(maps.Values(b.after(2 * time.Minute)))
+		if len(events) != 1 || events[0].Data.Requests != 7 {
+			t.Errorf("got %v", events)
+		}
+	})
+}
