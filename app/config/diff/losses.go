@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"net/netip"
 	"reflect"
 	"slices"
 	"strings"
@@ -33,7 +34,7 @@ func (d *Changes) compareAccess(before, after *Side) {
 		rest      string
 	}
 	losses, seen := map[string]bool{}, map[comparison]bool{}
-	for _, text := range lostClientCerts(before, after) {
+	for _, text := range append(lostClientCerts(before, after), lostNetworks(&before.cfg.Tenants, &after.cfg.Tenants)...) {
 		losses[text] = true
 	}
 	ofRules := config.NewAccessChange(before.cfg, after.cfg)
@@ -86,6 +87,31 @@ func (d *Changes) compareAccess(before, after *Side) {
 		}
 	}
 	d.Losses = append(d.Losses, slices.Sorted(maps.Keys(losses))...)
+}
+
+// lostNetworks names the lists of allowed networks that tenants lose.
+func lostNetworks(old, next *config.Tenants) (losses []string) {
+	if was, is := &old.Directory, &next.Directory; (was.Columns.Settings != "" || was.Store) && is.Columns.Settings == "" && !is.Store {
+		losses = append(losses, "tenants: without settings_column, their own allow_from, limits and quotas no longer count")
+	}
+	for _, was := range old.Plans {
+		if len(was.AllowFrom) == 0 || was.AllowFromDryRun {
+			continue
+		}
+		var is tenant.Plan
+		if at := slices.IndexFunc(next.Plans, func(p tenant.Plan) bool { return p.Name == was.Name }); at >= 0 {
+			is = next.Plans[at]
+		}
+		isNew := func(n netip.Prefix) bool {
+			return !slices.ContainsFunc(was.AllowFrom, func(o netip.Prefix) bool { return o.Bits() <= n.Bits() && o.Contains(n.Addr()) })
+		}
+		if len(is.AllowFrom) == 0 || is.AllowFromDryRun {
+			losses = append(losses, "plan "+was.Name+": allow_from no longer keeps clients out")
+		} else if slices.ContainsFunc(is.AllowFrom, isNew) {
+			losses = append(losses, "plan "+was.Name+": allow_from has changed, so it can let other clients in")
+		}
+	}
+	return losses
 }
 
 // lostClientCerts names the listeners that let in clients whom a demand for certificates has kept out. A new listener counts if all

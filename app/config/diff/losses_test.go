@@ -92,3 +92,26 @@ func TestLostClientCerts(t *testing.T) {
 }
 
 func newLike[T any](*T) *T { return new(T) }
+
+func TestLostNetworks(t *testing.T) {
+	f := func(old, next, want string) {
+		t.Helper()
+		parse := func(tenants string) *config.Tenants {
+			c, err := config.Parse("f", []byte(`{loadbalancer: {listeners: [{address: ":8080"}]}, membership: {exec: [{command: ["true"]}]},
+  services: {app: {hosts: [a.test], domains: {d: {}}}}, tenants: {`+tenants+`}}`), nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return &c.Tenants
+		}
+		if got := strings.Join(lostNetworks(parse(old), parse(next)), ""); !strings.Contains(got, want) || want == "" && got != "" {
+			t.Errorf("%s: %q, want %q", next, got, want)
+		}
+	}
+	const plan, directory = "plans: {p: {allow_from: [10.0.0.0/8]", `directory: {http: {url: "http://127.0.0.1:1/{tenant}"}`
+	f(plan+"}}", "plans: {p: {allow_from: [10.1.0.0/16]}}", "")
+	f(plan+"}}", "plans: {p: {allow_from: [10.0.0.0/7]}}", "has changed")
+	f(plan+"}}", plan+", allow_from_dry_run: true}}", "no longer keeps clients out")
+	f(plan+"}}", "plans: {q: {}}", "no longer keeps clients out")
+	f(directory+", settings_column: s}", directory+"}", "without settings_column")
+}
