@@ -218,7 +218,7 @@ func (t *Table) HasAmbiguousTenant(r *Request, d *RoutingDecision) bool {
 // NamesHost reports whether the configuration has a pattern for this name, other than "*".
 func (t *Table) NamesHost(name []byte) bool {
 	h := t.host(name, nil)
-	return h != nil && !h.hasAnyName()
+	return h != nil && !h.hasAnyName() || t.IsAdminHost(name)
 }
 
 // NextHost returns the host that AddedHost.Next names; nil: none.

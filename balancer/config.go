@@ -14,6 +14,7 @@ type Config struct {
 	Clusters  []ClusterConfig
 	Tenants   *tenant.Resolver // never nil
 	Filters   Filters          // for requests without a host pattern; nil: none
+	AdminHost string           // has the admin API; empty: none
 	FailOver  bool             // false: after a failed connection, do not try another member
 }
 

@@ -164,7 +164,7 @@ func compareMembers(a, b *Member) int {
 // replaces the old one. It keeps the upstreams and states that are still in
 // use, and closes the others.
 func (r *Router) rebuildLocked() {
-	t := &Table{zone: r.zone, failOver: r.cfg.FailOver, filters: r.cfg.Filters, tenants: r.cfg.Tenants, admission: r.admission, hosts: map[string]*Host{}, folders: map[string][]*Host{}, moves: &r.moves}
+	t := &Table{zone: r.zone, failOver: r.cfg.FailOver, adminHost: r.cfg.AdminHost, filters: r.cfg.Filters, tenants: r.cfg.Tenants, admission: r.admission, hosts: map[string]*Host{}, folders: map[string][]*Host{}, moves: &r.moves}
 	t.places, t.orders = r.places, r.opts.Orders
 	if old := r.table.Load(); old != nil {
 		t.generation = old.generation + 1

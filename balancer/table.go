@@ -17,6 +17,7 @@ type Table struct {
 	generation uint64
 	zone       string // of this load balancer; empty: not known
 	failOver   bool
+	adminHost  string
 	tenants    *tenant.Resolver
 	filters    Filters
 	admission  *tenant.Admission
@@ -131,6 +132,11 @@ type RoutingDecision struct {
 
 // Generation returns the number of the Table. Each rebuild adds one.
 func (t *Table) Generation() uint64 { return t.generation }
+
+// IsAdminHost reports whether a host name has the admin API.
+func (t *Table) IsAdminHost(name []byte) bool {
+	return t.adminHost != "" && string(name) == t.adminHost
+}
 
 // FailOverEnabled reports whether Jetway may try another member after a failed
 // connection.

@@ -57,6 +57,9 @@ func (x *exchange) serve(head []byte, f fault) (keep bool) {
 	r := &x.request
 	defer x.endCount()
 	if f = x.decide(head, f); f != noFault {
+		if f == forAdmin {
+			return x.serveAdmin()
+		}
 		return x.fail(f)
 	}
 	if f = x.forward(); f == noFault {

@@ -46,6 +46,7 @@ func refusalScenes() map[string]refusalScene {
 		"ambiguous_tenant":          {request: acme + "?t=acme&t=bolt", keys: "identify: [{query: t}],"},
 		"body_too_large":            {request: long, keys: "limits: {body: 1KiB},"},
 		"no_host":                   {request: "GET other.test/"},
+		"https_required":            {request: "GET jetway.test/", plan: plan{balancer: "admin: {host: jetway.test}, trusted_proxies: [10.0.0.1],"}},
 		"unknown_tenant":            {request: "GET nobody.app.test/", plan: plan{tenants: "directory: {file: tenants.csv}, unknown: refuse"}},
 		"inactive_tenant":           {request: acme, plan: plan{tenantsFile: "name,id,active\nacme,1,false\n"}},
 		"no_domain":                 {request: acme, keys: "domains: {web: {tenant_range: 2-3}}"},
@@ -81,7 +82,7 @@ func TestExplainPredictsEveryRefusal(t *testing.T) {
 			"invalid_response response_timeout drain_timeout internal_error",
 		"no request gets it": "response_changed",
 		"a request for explain has HTTP/1.1, its host as server name, and is from no other site": "unsupported_version misdirected site_check site_refused",
-		"it comes from a step of decide, which explain runs itself":                              "redirect_https certificate_challenge maintenance directory_unavailable invalid_backend no_port wrong_site over_quota invalid_settings",
+		"it comes from a step of decide, which explain runs itself":                              "redirect_https certificate_challenge admin_api maintenance directory_unavailable invalid_backend no_port wrong_site over_quota invalid_settings",
 		"predictQueue asks the same queue":                                                       "over_share",
 	} {
 		for code := range strings.FieldsSeq(codes) {

@@ -57,6 +57,8 @@ const (
 	clientBlocked
 	addressNotAllowed
 	unreadableSettings
+	httpsRequired
+	forAdmin        // only explain shows it
 	responseChanged // no request gets it, but its code is a promised name
 	faultCount      // number of faults
 
@@ -129,6 +131,8 @@ func (f fault) info() (i faultInfo) {
 		addressNotAllowed:    {403, "address_not_allowed", "This account takes no requests from your address.", traits{byOperator: true}},
 		unreadableSettings:   {503, "invalid_settings", "The settings of this account are invalid. Try again later.", traits{retryAfter: 60}},
 		responseChanged:      {502, "response_changed", "The server sent another response than the one that the client has begun to get.", traits{}},
+		httpsRequired:        {403, "https_required", "This host is only served over HTTPS.", traits{}},
+		forAdmin:             {200, "admin_api", "This host is admin.host: the admin API responds, if the request has a token.", traits{}},
 		certificateChallenge: {200, "certificate_challenge", "Jetway proves to the certificate authority that this host is yours.", traits{}},
 	}[f]
 }
@@ -140,7 +144,7 @@ func (f fault) text() string { return f.info().text }
 // ErrorReasons returns the reason codes of the errors that can have a page of the operator.
 func ErrorReasons() (codes []string) {
 	for f := noFault + 1; f < faultCount; f++ {
-		if f.status() >= 400 && f != clientGone && f != siteCheck && f != siteRefused && f != drainTimeout && f != responseChanged && f != internalError {
+		if f.status() >= 400 && f != clientGone && f != siteCheck && f != siteRefused && f != drainTimeout && f != responseChanged && f != httpsRequired && f != internalError {
 			codes = append(codes, f.code())
 		}
 	}

@@ -21,6 +21,7 @@ import (
 	"fmt"
 	"iter"
 	"net"
+	"net/http"
 	"net/netip"
 	"runtime"
 	"runtime/debug"
@@ -82,9 +83,10 @@ type Server struct {
 	memoryGroup         *cgroup.Group
 	uploads             uploadCounts
 	cache               *cache.Store
-	refreshes           atomic.Int64  // requests in the background
-	ordered             certs.Ordered // set before Listen
-	tracer              *trace.Tracer // set before Run; nil: none
+	refreshes           atomic.Int64     // requests in the background
+	ordered             certs.Ordered    // set before Listen
+	adminHandler        http.HandlerFunc // set before Listen
+	tracer              *trace.Tracer    // set before Run; nil: none
 	addedCerts          atomic.Pointer[AddedCertificates]
 	fullSites           sync.Map // from siteCluster to fullSite
 

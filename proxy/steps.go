@@ -18,6 +18,7 @@ func (x *exchange) decide(head []byte, f fault) fault {
 		(*exchange).requireMemory,
 		(*exchange).respondToChallenge,
 		(*exchange).checkBlock,
+		(*exchange).findAdminHost,
 		(*exchange).checkPath,
 		(*exchange).redirectListener,
 		(*exchange).findHost,

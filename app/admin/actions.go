@@ -50,7 +50,7 @@ func ejectDuration(r *http.Request) (time.Duration, error) {
 	}
 	d, err := value.Duration(text)
 	if err != nil || d <= 0 || d > ejectDurationMax {
-		return 0, fmt.Errorf("parameter \"for\" is %s; expected a duration such as 90s or 10m, at most 24h", quote(text))
+		return 0, &order.FieldError{Field: "for", Err: fmt.Errorf("parameter \"for\" is %s; expected a duration such as 90s or 10m, at most 24h", quote(text))}
 	}
 	return d, nil
 }
@@ -104,7 +104,7 @@ func (s *Server) runMemberAction(w http.ResponseWriter, r *http.Request, a membe
 	var err error
 	if a.check != nil {
 		if err := a.check(r); err != nil {
-			respondError(w, http.StatusUnprocessableEntity, err.Error())
+			respondRefusal(w, err)
 			return
 		}
 	}

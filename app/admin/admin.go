@@ -14,6 +14,9 @@
 // operator's browser cannot change anything, because cross-site requests are
 // refused. It cannot read anything on loopback either, because the Host header
 // must name this machine (DNS rebinding).
+//
+// A token has a scope (scope.go). The listeners for clients can pass the requests
+// for one host to this package (host.go).
 package admin
 
 import (
@@ -42,6 +45,7 @@ import (
 	"jetway/internal/connlimit"
 	"jetway/internal/metrics"
 	"jetway/proxy/cache"
+	"jetway/tenant"
 )
 
 // DefaultAddress is the address of the API if none is configured.
@@ -57,6 +61,9 @@ type Config struct {
 	// Jetway does not start
 	Address            string `key:"address,restart" is:"address" default:"127.0.0.1:9280"` // DefaultAddress
 	FailIfAddressInUse bool   // if the address is in use, return an error instead of logging a warning
+	// a host name on which the listeners also serve the API and the dashboard, only over HTTPS and with a
+	// [token](admin-api.md#tokens); empty: none
+	Host string `key:"host" is:"host pattern"`
 	// enables HTTPS; required if address is not a loopback address
 	_ struct{} `key:"tls"`
 	// PEM: the server's certificate and its issuers, in any order
@@ -162,11 +169,15 @@ type Server struct {
 	mux            *http.ServeMux
 	routeByPattern map[string]*route // by method and path
 
-	allowedHost        string // accepted in the Host header, in addition to loopback names
-	stats              stats
-	operatorQuota      quota
-	publicQuota        quota // of all others together, so that they cannot keep operators out
-	signUpQuota        quota // of the routes for sign-up code
+	allowedHost   string // accepted in the Host header, in addition to loopback names
+	stats         stats
+	operatorQuota quota
+	publicQuota   quota // of all others together, so that they cannot keep operators out
+	// For the routes of sign-up code: of tokens with the scope "tenants", of other tokens, and of the admin socket. So an
+	// operator can suspend a tenant while an application floods.
+	signUpQuotas       [3]quota
+	tenantReaders      tenantReaders
+	hostFailureLimiter *rateLimiter // authFailureLimiter for Config.Host
 	authFailureLimiter *rateLimiter
 	strangerRequests   *rateLimiter
 	publicCPU          *rateLimiter // its tokens are seconds
@@ -209,11 +220,15 @@ func New(cfg Config, src Dependencies, log zerolog.Logger) (*Server, error) {
 		return nil, fmt.Errorf("cannot use admin address %q: %w", cfg.Address, err)
 	}
 	s := &Server{cfg: cfg, deps: src, log: log, inherited: func(string) net.Listener { return nil }, allowedHost: host,
-		operatorQuota: newQuota(readsPerSecond, changesPerSecond), publicQuota: newQuota(readsPerSecond, 0), signUpQuota: newQuota(tenantReadsPerSecond, tenantChangesPerSecond),
+		operatorQuota: newQuota(readsPerSecond, changesPerSecond), publicQuota: newQuota(readsPerSecond, 0), hostFailureLimiter: newRateLimiter(authFailuresPerSecond),
+		tenantReaders:      tenantReaders{together: quota{reads: newRateLimiter(readsPerSecond), requestSlots: make(chan struct{}, 2*oneTenantSlotsMax)}, byID: map[tenant.ID]*tenantReader{}},
 		authFailureLimiter: newRateLimiter(authFailuresPerSecond), logLimiter: newRateLimiter(1), suggestions: newRateLimiter(1),
 		strangerRequests: newRateLimiter(strangerRequestsPerSecond), publicCPU: newRateLimiter(publicCPUShare),
 		strangers: connlimit.New(connlimit.PortMax(), 0), stopping: make(chan struct{}),
 		loginLinks: issuedSecrets{age: loginLinkAge, max: loginLinksMax}, browserLogins: issuedSecrets{age: loginAge, max: loginsMax}}
+	for i := range s.signUpQuotas {
+		s.signUpQuotas[i] = newQuota(tenantReadsPerSecond, tenantChangesPerSecond)
+	}
 	if src.Traffic == nil {
 		s.deps.Traffic = NewTrafficMeter(src.Router, src.Name)
 	}

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"jetway/app/order"
 	"jetway/internal/pemfile"
 	"jetway/internal/problem"
 	"jetway/internal/subject"
@@ -23,13 +24,15 @@ const (
 	tokensMax = 100
 )
 
-// operator is a user of the API who may read everything. The zero value is any
+// operator is a user of the API who has proved who it is. The zero value is any
 // other client.
 type operator struct {
 	name     string // empty: the user uid
 	onSocket bool   // uses the admin socket
 	uid      int    // on the admin socket; -1: unknown
-	readOnly bool
+	scope    order.Scope
+	stored   *order.Token      // nil: its token is not in the store
+	onHost   bool              // has logged in at Config.Host
 	token    [sha256.Size]byte // hash of the token; zero: has none
 	loginEnd time.Time         // end of the login or of the login link; zero: sends the proof with each request
 }
@@ -112,7 +115,7 @@ func ParseTokens(text string) ([]operator, error) {
 		if len(words) == 0 || strings.HasPrefix(words[0], "#") {
 			continue
 		}
-		t := operator{name: fmt.Sprintf("token %d", len(all)+1)}
+		t := operator{name: fmt.Sprintf("token %d", len(all)+1), scope: order.ScopeAll}
 		secret := words[0]
 		if len(words) > 1 {
 			t.name, secret = words[0], words[1]
@@ -127,7 +130,9 @@ func ParseTokens(text string) ([]operator, error) {
 		case len(all) == tokensMax:
 			return nil, fmt.Errorf("it contains more than %d tokens", tokensMax)
 		}
-		t.readOnly = len(words) == 3
+		if len(words) == 3 {
+			t.scope = order.ScopeRead
+		}
 		t.token = sha256.Sum256([]byte(secret))
 		all = append(all, t)
 	}
@@ -146,7 +151,28 @@ func (s *Server) identify(r *http.Request) (operator, bool) {
 	if who, ok := s.auth.Load().identify(r); ok {
 		return who, true
 	}
+	if secret, ok := bearerToken(r); ok {
+		if who, ok := s.storedToken(sha256.Sum256([]byte(secret))); ok {
+			return who, true
+		}
+	}
 	return s.identifyBrowser(r)
+}
+
+// storedToken returns the operator who has the token with a hash. None counts while a load balancer that starts gets the
+// records of the others, because they can have revoked it.
+func (s *Server) storedToken(hash [sha256.Size]byte) (operator, bool) {
+	t, ok := s.deps.Orders.FindToken(hash)
+	if !ok || s.deps.Orders.Store.Waiting() {
+		return operator{}, false
+	}
+	return operator{name: t.Name, scope: t.Scope, stored: &t, token: hash}, true
+}
+
+// awaitsTokens reports whether it is too early to say if the token of a request is valid.
+func (s *Server) awaitsTokens(r *http.Request) bool {
+	secret, _ := bearerToken(r)
+	return strings.HasPrefix(secret, order.TokenPrefix) && s.deps.Orders.Store.Waiting()
 }
 
 type operatorKey struct{}
@@ -154,15 +180,20 @@ type operatorKey struct{}
 // isOperator reports whether an operator sent the request. All others get no
 // secrets.
 func isOperator(r *http.Request) bool {
-	_, ok := r.Context().Value(operatorKey{}).(operator)
-	return ok
+	scope := operatorOf(r).scope
+	return scope != "" && scope != order.ScopeOneTenant
+}
+
+func operatorOf(r *http.Request) operator {
+	who, _ := r.Context().Value(operatorKey{}).(operator)
+	return who
 }
 
 // identify returns the operator who has a valid token or certificate. It compares
 // all tokens in constant time.
 func (a *auth) identify(r *http.Request) (operator, bool) {
 	if a.acceptsClientCerts && r.TLS != nil && len(r.TLS.VerifiedChains) > 0 {
-		return operator{name: subject.Of(r.TLS.PeerCertificates[0])}, true
+		return operator{name: subject.Of(r.TLS.PeerCertificates[0]), scope: order.ScopeAll}, true
 	}
 	secret, ok := bearerToken(r)
 	if !ok {

@@ -89,7 +89,11 @@ func TestJSONBodies(t *testing.T) {
 	large := "{" + strings.Repeat(" ", bodySizeMax) + "}"
 	f(patch, large, 413, "")
 	f("PUT /walls/n", large, 201, `{}`)
-	f("POST /members/w2/eject", `{"for":"never"}`, 422, "")
+	f("POST /members/w2/eject", `{"for":"never"}`, 422, "for")
+	for body, field := range map[string]string{`{"level":"info","level":"warn"}`: "level", `{"level":1}`: "level", `{"levl":"info"}`: "levl", "{\"level\":\"\xff\"}": "level"} {
+		f("POST /log-level", body, 400, field)
+	}
+	f("GET /tenants", `{"top":"all"}`, 422, "top")
 	f("POST /reload", `{"dryrun":true}`, 422, "dryrun")
 	if w := send("POST /members/w2/eject", `{"dry_run":true}`, ""); !strings.Contains(w.Body.String(), `"dry_run": true`) {
 		t.Errorf("a dry run: %s", w.Body)

@@ -176,16 +176,31 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request) {
 	s.streamEvents(w, r, id)
 }
 
-// streamEvents sends events until the client leaves or the server stops.
+// mayStream reports whether the proof with which a stream began still counts. The listeners for clients must not wait
+// for a stream when they stop.
+func (s *Server) mayStream(r *http.Request) bool {
+	if state, _ := s.deps.State(); state == Draining && isOnHost(r) {
+		return false
+	}
+	who, known := s.identify(r)
+	return !isOperator(r) || known && who.allows(s.routeOf(r))
+}
+
+// streamEvents sends events until the client leaves, its token or login ends, or the server stops.
 func (s *Server) streamEvents(w http.ResponseWriter, r *http.Request, id uint64) {
 	out := http.NewResponseController(w)
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.WriteHeader(http.StatusOK)
 	beat := time.NewTicker(streamKeepAlive)
 	defer beat.Stop()
+	check := time.NewTicker(time.Second)
+	defer check.Stop()
 	fmt.Fprint(w, ": events of jetway\n\n")
 	for {
 		list, newest, more := s.deps.Events.after(id, s.eventForm(r))
+		if !s.mayStream(r) {
+			return
+		}
 		hideEventDetails(r, list)
 		out.SetWriteDeadline(time.Now().Add(streamKeepAlive)) // closes the stream if the client does not read
 		for i := range list {
@@ -204,6 +219,7 @@ func (s *Server) streamEvents(w http.ResponseWriter, r *http.Request, id uint64)
 		case <-s.stopping:
 			return
 		case <-more:
+		case <-check.C:
 		case <-beat.C:
 			fmt.Fprint(w, ": still here\n\n")
 		}

@@ -104,10 +104,10 @@ func rankBy(order string) func(*meter.Figures) uint64 {
 // figureRoutes lists the endpoints for what tenants use.
 func (s *Server) figureRoutes() []route {
 	return []route{
-		{method: "GET", path: "/api/v1/figures", summary: "the tenants with most requests, errors, time or bytes, on all load balancers", handle: s.ranking, response: TenantRanking{},
+		{method: "GET", path: "/api/v1/figures", forTenants: true, summary: "the tenants with most requests, errors, time or bytes, on all load balancers", handle: s.ranking, response: TenantRanking{},
 			query: []parameter{order.QueryParam[string]("by", RankOrders+"; default requests"), order.QueryParam[int]("top", "number of tenants; default 20"), order.QueryParam[int]("minutes", "how far back, from 1 to 60; default 60"),
 				order.QueryParam[string]("match", "only tenants whose name contains this"), order.QueryParam[string]("service", "only this service")}},
-		{method: "GET", path: usagePath, forTenants: true, summary: "what each tenant has used of each service, on all load balancers", handle: s.usage, response: UsageReport{},
+		{method: "GET", path: usagePath, forTenants: true, forOneTenant: s.ownUsage, summary: "what each tenant has used of each service, on all load balancers", handle: s.usage, response: UsageReport{},
 			query: []parameter{order.QueryParam[string]("from", "a month, a day or a time; default: this month"), order.QueryParam[string]("to", "a month or a day, which is included, or a time; default: now"),
 				order.QueryParam[string]("tenant", "only this tenant"), order.QueryParam[string]("records", "also return the records")}},
 		{method: "GET", path: "/api/v1/advice", summary: "which tenants use how much of which domain, and moves that would even it out", handle: s.advice, response: Advice{}},

@@ -1,6 +1,8 @@
 package admin
 
 import (
+	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -9,6 +11,7 @@ import (
 	"net/http/pprof"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -38,9 +41,15 @@ type route struct {
 	public bool
 	// forTenants endpoints are for sign-up code, see order.Op.ForTenants.
 	forTenants bool
+	// forOneTenant replaces handle for a token for one tenant; nil: it may not use the endpoint.
+	forOneTenant http.HandlerFunc
+	// forAnyToken endpoints say nothing about tenants, members or the configuration.
+	forAnyToken bool
 }
 
 type parameter = order.Param
+
+const pprofPath = "/debug/pprof/"
 
 // handler returns the handler for all endpoints.
 func (s *Server) handler() (http.Handler, error) {
@@ -52,14 +61,14 @@ func (s *Server) handler() (http.Handler, error) {
 		if methods[r.path] == nil {
 			methods[r.path] = map[string]http.HandlerFunc{}
 		}
-		methods[r.path][r.method] = r.withParameters()
+		methods[r.path][r.method] = r.withParameters(r.byScope)
 		s.routeByPattern[r.method+" "+r.path] = &r
 	}
 	for path, handlers := range methods {
 		mux.Handle(path, s.withOldNames(path, dispatchByMethod(handlers)))
 	}
 	if s.cfg.Pprof {
-		mux.HandleFunc("/debug/pprof/", pprof.Index)
+		mux.HandleFunc(pprofPath, pprof.Index)
 		mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
 		mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
 		mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
@@ -74,20 +83,20 @@ func (s *Server) readRoutes() []route {
 	text := "text/plain; charset=utf-8"
 	top := []parameter{order.QueryParam[int]("top", "number of busiest tenants to return, at most 1000; default 20")}
 	return []route{
-		{method: "GET", path: "/ping", public: true, summary: "200 while Jetway accepts requests, 503 while it is stopping", handle: s.ping, contentType: text},
-		{method: "GET", path: "/ready", public: true, summary: "200 if Jetway knows its members and is not stopping, otherwise 503", handle: s.ready, contentType: text},
+		{method: "GET", path: "/ping", public: true, forAnyToken: true, summary: "200 while Jetway accepts requests, 503 while it is stopping", handle: s.ping, contentType: text},
+		{method: "GET", path: "/ready", public: true, forAnyToken: true, summary: "200 if Jetway knows its members and is not stopping, otherwise 503", handle: s.ready, contentType: text},
 		{method: "GET", path: "/metrics", public: true, summary: "metrics in the text format of Prometheus", handle: s.metricsHandler(), contentType: text},
-		{method: "GET", path: "/version", public: true, summary: "version of the program", handle: s.version, response: Version{}},
-		{method: "GET", path: "/api/v1/openapi.json", public: true, summary: "this document", handle: s.openAPI, response: map[string]any{}},
+		{method: "GET", path: "/version", public: true, forTenants: true, summary: "version of the program", handle: s.version, response: Version{}},
+		{method: "GET", path: "/api/v1/openapi.json", public: true, forAnyToken: true, summary: "this document", handle: s.openAPI, response: map[string]any{}},
 		{method: "GET", path: "/api/v1/overview", public: true, summary: "state, listeners, last reload, clusters and gossip", handle: s.overview, response: Overview{}},
 		{method: "GET", path: "/api/v1/services", public: true, summary: "services with their domains, hosts and load", handle: s.services, response: ServiceList{}},
 		{method: "GET", path: "/api/v1/domains", public: true, summary: "all domains and sub-domains with their members, load and latency", handle: s.domains, response: ClusterList{}},
 		{method: "GET", path: "/api/v1/members", public: true, summary: "all members and their state; rejected members, and why", handle: s.members, response: MemberList{}},
 		{method: "GET", path: "/api/v1/members/{member}", public: true, summary: "one member, by ID or DOMAIN%2FID", handle: s.member, response: order.MembersResponse{}},
 		{method: "GET", path: "/api/v1/tenants", forTenants: true, summary: "a page of the tenants, the state of their directory, and the busiest ones", handle: s.tenants, query: append(top, order.TenantList().Params...), response: TenantsOverview{}},
-		{method: "GET", path: "/api/v1/tenants/known", summary: "all known tenants, as a tenants file", handle: s.knownTenants, contentType: "text/csv; charset=utf-8"},
+		{method: "GET", path: "/api/v1/tenants/known", forTenants: true, summary: "all known tenants, as a tenants file", handle: s.knownTenants, contentType: "text/csv; charset=utf-8"},
 		{method: "POST", path: explainPath, public: true, summary: "how Jetway would handle a request, and why; the request is not sent", handle: s.explain, body: ExplainRequest{}, response: Explanation{}},
-		{method: "GET", path: "/api/v1/tenants/{tenant}", forTenants: true, summary: "one tenant: id, state, plan, hosts, settings, where its requests go, its quotas, and its figures of the last hour", handle: s.tenant, response: TenantView{}},
+		{method: "GET", path: "/api/v1/tenants/{tenant}", forTenants: true, forOneTenant: s.ownState, summary: "one tenant: id, state, plan, hosts, settings, where its requests go, its quotas, and its figures of the last hour", handle: s.tenant, response: TenantView{}},
 		{method: "GET", path: "/api/v1/config", summary: "the effective configuration, secrets masked", handle: s.config, response: ConfigView{},
 			query: []parameter{order.QueryParam[bool]("short", "leave out the settings of services that have their default")}},
 		{method: "GET", path: "/api/v1/events", public: true, summary: "the latest state changes; a stream of server-sent events if Accept is text/event-stream", handle: s.events,
@@ -124,7 +133,7 @@ func (s *Server) routeOf(r *http.Request) *route {
 	if found := s.routeByPattern[method+" "+path]; found != nil {
 		return found
 	}
-	return &route{public: path == "/"} // "/": there is no such endpoint
+	return &route{method: method, path: path, public: path == "/", forAnyToken: path == "/"} // "/": there is no such endpoint
 }
 
 // dispatchByMethod calls the handler for the method of the request. It responds
@@ -311,7 +320,12 @@ func (s *Server) setLogLevel(w http.ResponseWriter, r *http.Request) {
 // decodeBody decodes the JSON body of a request, which must be exactly one
 // value. If it returns false, it has sent an error response.
 func decodeBody(w http.ResponseWriter, r *http.Request, into any) bool {
-	d := json.NewDecoder(r.Body)
+	var text bytes.Buffer
+	body := io.Reader(r.Body)
+	if r.URL.Path != preparePath { // that can be too large to keep twice
+		body = io.TeeReader(body, &text)
+	}
+	d := json.NewDecoder(body)
 	d.DisallowUnknownFields()
 	err := d.Decode(into)
 	if err == nil {
@@ -322,14 +336,27 @@ func decodeBody(w http.ResponseWriter, r *http.Request, into any) bool {
 			err = more
 		}
 	}
+	if err == nil && text.Len() > 0 {
+		err = order.CheckObject(text.Bytes())
+	}
 	var large *http.MaxBytesError
 	switch {
 	case errors.As(err, &large):
 		respondError(w, http.StatusRequestEntityTooLarge, "the body is too large")
 	case err != nil:
-		respondError(w, http.StatusBadRequest, "the body is not the expected JSON: "+err.Error())
+		respondFailure(w, http.StatusBadRequest, ErrorResponse{SchemaVersion, "the body is not the expected JSON: " + err.Error(), wrongField(err)})
 	}
 	return err == nil
+}
+
+// wrongField returns the field that an error of package json or order is about; empty: none.
+func wrongField(err error) string {
+	if e, is := errors.AsType[*json.UnmarshalTypeError](err); is {
+		return e.Field
+	}
+	quoted, _ := strings.CutPrefix(err.Error(), "json: unknown field ")
+	name, _ := strconv.Unquote(quoted)
+	return cmp.Or(order.FieldOf(err), name)
 }
 
 // respondText sends one line of text, for tools that only check the status.

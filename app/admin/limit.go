@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"jetway/app/order"
 	"jetway/internal/connlimit"
 	"jetway/internal/loop"
 )
@@ -17,13 +18,15 @@ import (
 // The admin API is for operators and their tools. Requests over these rates get
 // status 429, so that the API cannot slow down the requests of clients.
 const (
-	readsPerSecond         = 200
-	changesPerSecond       = 20
-	tenantReadsPerSecond   = 1000 // of the routes for sign-up code, which do not count for the rates above
-	tenantChangesPerSecond = 500
-	authFailuresPerSecond  = 5 // requests with a wrong or missing token, from all clients together
-	burstSeconds           = 4
-	requestSlotsMax        = 8 // responses that are prepared at the same time
+	readsPerSecond          = 200
+	changesPerSecond        = 20
+	tenantReadsPerSecond    = 1000 // of the routes for sign-up code, which do not count for the rates above
+	tenantChangesPerSecond  = 500
+	oneTenantReadsPerSecond = 10 // with the tokens for one tenant; those of all tenants together have readsPerSecond
+	oneTenantSlotsMax       = 2
+	authFailuresPerSecond   = 5 // requests with a wrong or missing token, from all clients together
+	burstSeconds            = 4
+	requestSlotsMax         = 8 // responses that are prepared at the same time
 	// The rate of new connections, from all clients together. Each one costs up to
 	// 0.1 ms of CPU time, and up to 2 ms with TLS. At a higher rate they wait, see
 	// limitedListener.
@@ -46,21 +49,54 @@ type quota struct {
 	reads, changes *rateLimiter
 	requestSlots   chan struct{}
 	eventStreams   *atomic.Int64 // open event streams
+	within         *quota        // counts its requests too; nil: none
 }
 
 func newQuota(reads, changes float64) quota {
-	return quota{newRateLimiter(reads), newRateLimiter(changes), make(chan struct{}, requestSlotsMax), new(atomic.Int64)}
+	return quota{newRateLimiter(reads), newRateLimiter(changes), make(chan struct{}, requestSlotsMax), new(atomic.Int64), nil}
 }
 
 // quotaOf returns the quota for a request.
 func (s *Server) quotaOf(r *http.Request) *quota {
-	switch {
-	case !isOperator(r):
+	switch who := operatorOf(r); {
+	case who.scope == "":
 		return &s.publicQuota
-	case s.routeOf(r).forTenants:
-		return &s.signUpQuota
+	case who.scope == order.ScopeOneTenant:
+		return &s.tenantReaders.of(&who).quota
+	case who.scope == order.ScopeTenants:
+		return &s.signUpQuotas[0]
+	case !s.routeOf(r).forTenants:
+		return &s.operatorQuota
+	case who.onSocket:
+		return &s.signUpQuotas[2]
 	}
-	return &s.operatorQuota
+	return &s.signUpQuotas[1]
+}
+
+func (q *quota) allowsRead(now time.Time) bool {
+	return q == nil || q.reads.allow(now) && q.within.allowsRead(now)
+}
+
+// acquireSlot waits for one of the places; releaseSlot frees it.
+func (q *quota) acquireSlot(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, requestSlotTimeout)
+	defer cancel()
+	select {
+	case q.requestSlots <- struct{}{}:
+	case <-ctx.Done():
+		return false
+	}
+	if q.within != nil && !q.within.acquireSlot(ctx) {
+		<-q.requestSlots
+		return false
+	}
+	return true
+}
+
+func (q *quota) releaseSlot() {
+	for ; q != nil; q = q.within {
+		<-q.requestSlots
+	}
 }
 
 // paceStranger delays a request on the TCP port that is not an accepted one of an operator.

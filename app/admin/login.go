@@ -9,6 +9,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"jetway/app/order"
 )
 
 // A browser can neither use the admin socket nor send a token with each request.
@@ -51,7 +53,7 @@ type issuedSecret struct {
 // are too many.
 func (s *issuedSecrets) issue(who operator, a *auth) (secret string, end time.Time) {
 	secret, now := rand.Text(), time.Now()
-	who = operator{name: who.String(), token: who.token, readOnly: true, loginEnd: now.Add(s.age)}
+	who = operator{name: who.String(), token: who.token, stored: who.stored, onHost: who.onHost, scope: order.ScopeRead, loginEnd: now.Add(s.age)}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.removeExpiredLocked(now)
@@ -96,6 +98,9 @@ func (s *issuedSecrets) removeExpiredLocked(now time.Time) {
 
 // trusts reports whether the operator could still log in.
 func (a *auth) trusts(s *issuedSecret) bool {
+	if s.who.stored != nil {
+		return true // identifyBrowser asks the store
+	}
 	if s.who.token == [sha256.Size]byte{} {
 		return s.socketGroup == a.socketGroup
 	}
@@ -106,6 +111,9 @@ func (a *auth) trusts(s *issuedSecret) bool {
 // about to do so with a link.
 func (s *Server) identifyBrowser(r *http.Request) (operator, bool) {
 	if r.URL.Path == loginPath {
+		if isOnHost(r) {
+			return operator{}, false
+		}
 		secret, _ := bearerToken(r)
 		return s.loginLinks.find(secret, s.auth.Load())
 	}
@@ -114,18 +122,31 @@ func (s *Server) identifyBrowser(r *http.Request) (operator, bool) {
 	if err != nil || !changesNothing(r) || site != "" && site != "none" && site != "same-origin" {
 		return operator{}, false
 	}
-	return s.browserLogins.find(cookie.Value, s.auth.Load())
+	who, ok := s.browserLogins.find(cookie.Value, s.auth.Load())
+	if ok && who.stored != nil {
+		_, ok = s.storedToken(who.token)
+	}
+	if !ok || who.onHost != isOnHost(r) {
+		return operator{}, false
+	}
+	return who, true
 }
 
 // loginCookieName contains the port that the browser uses, because a host has the
 // same cookies on all ports. So one browser can log in to several load balancers.
 func loginCookieName(r *http.Request) string {
 	_, port, _ := net.SplitHostPort(r.Host) // without a port, there is only one
+	if isOnHost(r) {
+		return "__Host-jetway-" + port // the hosts of tenants in the same domain cannot set a cookie with this name
+	}
 	return "jetway-" + port
 }
 
 func (s *Server) setLoginCookie(w http.ResponseWriter, r *http.Request, value string) {
 	c := &http.Cookie{Name: loginCookieName(r), Value: value, Path: "/api/", HttpOnly: true, Secure: r.TLS != nil, SameSite: http.SameSiteStrictMode}
+	if isOnHost(r) {
+		c.Path, c.Secure = "/", true
+	}
 	if value == "" {
 		c.MaxAge = -1 // removes it
 	}
@@ -134,11 +155,13 @@ func (s *Server) setLoginCookie(w http.ResponseWriter, r *http.Request, value st
 
 // Whoami says what the sender of a request may do.
 type Whoami struct {
-	SchemaVersion int        `json:"schema_version"`
-	Operator      string     `json:"operator,omitempty"`  // empty: not an operator
-	LoginEnd      *time.Time `json:"login_end,omitempty"` // when the login of this browser ends
-	PublicAccess  bool       `json:"public_access"`       // everybody who can connect may read what is harmless
-	AcceptsTokens bool       `json:"accepts_tokens"`      // a token file is configured
+	SchemaVersion int         `json:"schema_version"`
+	Operator      string      `json:"operator,omitempty"` // empty: not an operator
+	Scope         order.Scope `json:"scope,omitempty"`
+	LoginEnd      *time.Time  `json:"login_end,omitempty"`   // when the login of this browser ends
+	PublicAccess  bool        `json:"public_access"`         // everybody who can connect may read what is harmless
+	AcceptsTokens bool        `json:"accepts_tokens"`        // there are tokens
+	OnlyTokens    bool        `json:"only_tokens,omitempty"` // neither a login link nor /api/v1/health works here without one
 }
 
 // LoginLink is an address that logs a browser in to the dashboard, once.
@@ -151,7 +174,7 @@ type LoginLink struct {
 // loginRoutes lists the endpoints for the login to the dashboard.
 func (s *Server) loginRoutes() []route {
 	return []route{
-		{method: "GET", path: whoamiPath, public: true, summary: "who sends this request, and whether there is more to see with a login", handle: s.whoami, response: Whoami{}},
+		{method: "GET", path: whoamiPath, public: true, forAnyToken: true, summary: "who sends this request, and whether there is more to see with a login", handle: s.whoami, response: Whoami{}},
 		{method: "POST", path: loginPath, summary: "log a browser in with a token, or with the secret of a login link; the cookie only allows reading", handle: s.login, response: Whoami{}},
 		{method: "POST", path: loginLinkPath, summary: "make a link that logs a browser in to the dashboard once; only on the admin socket", handle: s.createLoginLink, response: LoginLink{}},
 		{method: "POST", path: logoutPath, summary: "end the login of this browser", handle: s.logout, response: Whoami{}},
@@ -160,19 +183,21 @@ func (s *Server) loginRoutes() []route {
 
 func (s *Server) whoami(w http.ResponseWriter, r *http.Request) {
 	who, known := s.identify(r)
-	s.respondWhoami(w, who, known)
+	s.respondWhoami(w, r, who, known)
 }
 
-func (s *Server) respondWhoami(w http.ResponseWriter, who operator, known bool) {
-	v := Whoami{SchemaVersion: SchemaVersion, LoginEnd: optionalTime(who.loginEnd), PublicAccess: IsLoopbackAddress(s.cfg.Address), AcceptsTokens: len(s.auth.Load().tokens) > 0}
+func (s *Server) respondWhoami(w http.ResponseWriter, r *http.Request, who operator, known bool) {
+	v := Whoami{SchemaVersion: SchemaVersion, LoginEnd: optionalTime(who.loginEnd), PublicAccess: s.letsEverybodyRead(r),
+		AcceptsTokens: isOnHost(r) || len(s.auth.Load().tokens) > 0 || s.deps.Orders.HasTokens(), OnlyTokens: isOnHost(r)}
 	if known {
-		v.Operator = who.String()
+		v.Operator, v.Scope = who.String(), who.scope
 	}
 	respondJSON(w, http.StatusOK, v)
 }
 
 func (s *Server) login(w http.ResponseWriter, r *http.Request) {
-	who, _ := r.Context().Value(operatorKey{}).(operator)
+	who := operatorOf(r)
+	who.onHost = isOnHost(r)
 	secret, _ := bearerToken(r)
 	switch isLink := !who.loginEnd.IsZero(); {
 	case isLink && !s.loginLinks.remove(secret):
@@ -185,8 +210,8 @@ func (s *Server) login(w http.ResponseWriter, r *http.Request) {
 	value, end := s.browserLogins.issue(who, s.auth.Load())
 	s.setLoginCookie(w, r, value)
 	s.log.Info().Stringer("operator", who).Str("from", origin(r)).Time("until", end).Msg("operator logged in to the dashboard")
-	who.loginEnd = end
-	s.respondWhoami(w, who, true)
+	who.loginEnd, who.scope = end, order.ScopeRead
+	s.respondWhoami(w, r, who, true)
 }
 
 func (s *Server) logout(w http.ResponseWriter, r *http.Request) {
@@ -194,7 +219,7 @@ func (s *Server) logout(w http.ResponseWriter, r *http.Request) {
 		s.browserLogins.remove(c.Value)
 	}
 	s.setLoginCookie(w, r, "")
-	s.respondWhoami(w, operator{}, false)
+	s.respondWhoami(w, r, operator{}, false)
 }
 
 // createLoginLink puts the secret into the fragment of the URL. Browsers do not

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
+
+	"jetway/app/order"
 )
 
 // protect wraps all handlers. It recovers their panics, limits the size of
@@ -39,7 +41,7 @@ func (s *Server) protect(next http.Handler) http.Handler {
 			return
 		}
 		r.Body = http.MaxBytesReader(w, r.Body, most)
-		if changesNothing(r) && needsNoAuth(r.URL.Path) {
+		if changesNothing(r) && needsNoAuth(r.URL.Path) && (!isOnHost(r) || r.URL.Path == whoamiPath) {
 			s.paceStranger(r)
 			next.ServeHTTP(w, r)
 			return
@@ -57,19 +59,20 @@ func (s *Server) protect(next http.Handler) http.Handler {
 			s.deny(w, r, who, status, why)
 			return
 		}
-		if known {
+		if isOperator(r) {
 			trustConn(r)
 			if takesLong(r.URL.Path) {
 				http.NewResponseController(w).SetWriteDeadline(time.Now().Add(LongRequestTimeout)) // without it, the usual limit stays
 			}
 		}
-		if !s.acquireRequestSlot(r) {
-			s.stats.rateLimited.Add(1)
-			h.Set("Retry-After", "1")
-			respondError(w, http.StatusServiceUnavailable, "too many requests at the same time; try again in a moment")
-			return
+		if q := s.quotaOf(r); !wantsEventStream(r) { // streams have their own limit
+			if !q.acquireSlot(r.Context()) {
+				s.stats.rateLimited.Add(1)
+				respondError(w, http.StatusServiceUnavailable, "too many requests at the same time; try again in a moment")
+				return
+			}
+			defer q.releaseSlot()
 		}
-		defer s.releaseRequestSlot(r)
 		if !known && changesNothing(r) && !wantsEventStream(r) {
 			s.servePublic(next, w, r)
 			return
@@ -105,13 +108,15 @@ func needsNoAuth(path string) bool {
 }
 
 // changesNothing reports whether a request changes nothing.
-func changesNothing(r *http.Request) bool {
-	switch r.URL.Path {
+func changesNothing(r *http.Request) bool { return onlyReads(r.Method, r.URL.Path) }
+
+func onlyReads(method, path string) bool {
+	switch path {
 	case explainPath, findSessionPath, countSessionsPath, // these use POST only because they need a body
 		loginPath, logoutPath, loginLinkPath: // and these, because browsers may repeat a GET
 		return true
 	}
-	return r.Method == http.MethodGet || r.Method == http.MethodHead
+	return method == http.MethodGet || method == http.MethodHead
 }
 
 // explainPath uses POST because a request to explain needs a body.
@@ -121,24 +126,26 @@ const explainPath = "/api/v1/explain"
 // and the text of the response. known says that who is an operator.
 func (s *Server) authorize(r *http.Request, who operator, known bool, crossSite *http.CrossOriginProtection) (status int, why string) {
 	now := time.Now()
-	onLoopback := IsLoopbackAddress(s.cfg.Address)
+	onLoopback := s.letsEverybodyRead(r)
 	anonymous := !known && onLoopback && r.Header.Get("Authorization") == ""
 	hasLogin := !who.loginEnd.IsZero()
 	switch {
+	case !known && s.awaitsTokens(r):
+		return http.StatusServiceUnavailable, "Jetway is starting; try again in a moment"
 	case !known && !anonymous:
-		return s.requireOperator(now)
+		return s.requireOperator(r, now)
 	case (anonymous || who.onSocket && !isOfNoWebsite(r.Host) || hasLogin && onLoopback) && !s.isOwnHost(r.Host): // all others send a token or certificate, which a website does not have
 		return http.StatusForbidden, "the Host header does not name this machine; expected localhost, a loopback address or the configured admin.address"
 	case crossSite.Check(r) != nil: // also for POST requests that change nothing, because they may query the tenant directory
 		return http.StatusForbidden, "requests from other websites are not allowed"
 	case anonymous && !s.routeOf(r).public:
-		return s.requireOperator(now)
-	case changesNothing(r):
-		if !s.quotaOf(r).reads.allow(now) {
+		return s.requireOperator(r, now)
+	case known && !who.allows(s.routeOf(r)):
+		return http.StatusForbidden, who.refusal(r)
+	case changesNothing(r) || who.scope == order.ScopeOneTenant: // this scope gets here with a change only if there is no such endpoint
+		if !s.quotaOf(r).allowsRead(now) {
 			return http.StatusTooManyRequests, "too many requests; slow down"
 		}
-	case who.readOnly:
-		return http.StatusForbidden, "this token is read-only"
 	case !s.quotaOf(r).changes.allow(now):
 		return http.StatusTooManyRequests, "too many changes; slow down"
 	}
@@ -146,9 +153,16 @@ func (s *Server) authorize(r *http.Request, who operator, known bool, crossSite 
 }
 
 // requireOperator refuses a request without valid proof of an operator.
-func (s *Server) requireOperator(now time.Time) (status int, why string) {
-	if !s.authFailureLimiter.allow(now) {
+func (s *Server) requireOperator(r *http.Request, now time.Time) (status int, why string) {
+	failures := s.authFailureLimiter
+	if isOnHost(r) {
+		failures = s.hostFailureLimiter
+	}
+	if !failures.allow(now) {
 		return http.StatusTooManyRequests, "too many attempts without a valid token or certificate"
+	}
+	if isOnHost(r) {
+		return http.StatusUnauthorized, "only operators may do this; send a valid token"
 	}
 	socket := ""
 	if path := s.SocketPath(); path != "" {
@@ -183,29 +197,6 @@ func (s *Server) deny(w http.ResponseWriter, r *http.Request, who operator, stat
 			Int("status", status).Str("reason", why).Msg("admin request refused")
 	}
 	respondError(w, status, why)
-}
-
-// acquireRequestSlot waits for one of the requestSlotsMax places;
-// releaseRequestSlot frees it. Event streams have their own limit.
-func (s *Server) acquireRequestSlot(r *http.Request) bool {
-	if wantsEventStream(r) {
-		return true
-	}
-	wait := time.NewTimer(requestSlotTimeout)
-	defer wait.Stop()
-	select {
-	case s.quotaOf(r).requestSlots <- struct{}{}:
-		return true
-	case <-wait.C:
-	case <-r.Context().Done():
-	}
-	return false
-}
-
-func (s *Server) releaseRequestSlot(r *http.Request) {
-	if !wantsEventStream(r) {
-		<-s.quotaOf(r).requestSlots
-	}
 }
 
 // statusWriter records the status of a response; 0: the handler has set none.

@@ -30,7 +30,7 @@ func (s *Server) OpenAPIDocument() map[string]any {
 			paths[r.path] = entry
 		}
 		op := d.operation(&r)
-		op["x-access"] = r.access()
+		op["x-access"], op["x-scopes"] = r.access(), r.scopes()
 		entry[strings.ToLower(r.method)] = op
 	}
 	failure := d.schema(reflect.TypeFor[ErrorResponse]())
@@ -38,7 +38,7 @@ func (s *Server) OpenAPIDocument() map[string]any {
 		"openapi": "3.1.0",
 		"info": map[string]any{"title": "Jetway admin API", "version": "1",
 			"description": "Every JSON response has schema_version. Fields may be added within a version, but no field changes its meaning. " +
-				"x-access says who may use an operation: everybody, every user of this machine, or only operators."},
+				"x-access says who may use an operation: everybody, every user of this machine, or only operators. x-scopes has the scopes of the tokens that may."},
 		"paths":    paths,
 		"security": []any{map[string]any{}, map[string]any{"token": []string{}}},
 		"components": map[string]any{

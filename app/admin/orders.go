@@ -57,8 +57,9 @@ func (s *Server) runOp(op *order.Op) http.HandlerFunc {
 			c.Note("the body was ignored, because it is not JSON")
 		}
 		if op.Method != http.MethodGet { // it can wait long for others, and must not keep the end of a cutover waiting
-			s.releaseRequestSlot(r)
-			defer func() { s.quotaOf(r).requestSlots <- struct{}{} }()
+			slots := s.quotaOf(r).requestSlots
+			<-slots
+			defer func() { slots <- struct{}{} }()
 			http.NewResponseController(w).SetWriteDeadline(time.Time{})
 		}
 		v, err := op.Run(c)

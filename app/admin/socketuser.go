@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"sync"
 	"sync/atomic"
+
+	"jetway/app/order"
 )
 
 // operatorListener accepts connections on the admin socket and notes which user
@@ -55,7 +57,7 @@ func socketUser(r *http.Request) (operator, bool) {
 	if !ok {
 		return operator{}, false
 	}
-	return operator{uid: c.uid, onSocket: true}, true
+	return operator{uid: c.uid, onSocket: true, scope: order.ScopeAll}, true
 }
 
 // userName returns a text such as "alice (uid 1000)". The lookup can take long if

@@ -18,16 +18,18 @@ import (
 	"jetway/internal/value"
 )
 
-// withParameters returns the handler of a route. For a change, it refuses unknown parameters, because otherwise a
-// misspelled dry_run would execute it, and it moves the fields of a JSON body into the query. So handlers and the audit
-// log find them at one place.
-func (r *route) withParameters() http.HandlerFunc {
-	if r.method == http.MethodGet {
-		return r.handle
+// withParameters moves the fields of a JSON body into the query, so that handlers and the audit log find them at one
+// place. It refuses a change with unknown parameters, because otherwise a misspelled dry_run would execute it.
+func (r *route) withParameters(handle http.HandlerFunc) http.HandlerFunc {
+	if r.method == http.MethodGet && r.query == nil {
+		return handle
 	}
 	return func(w http.ResponseWriter, req *http.Request) {
 		var body requestBody
 		query, err := r.checkQuery(req.URL.RawQuery)
+		if r.method == http.MethodGet {
+			query, err = req.URL.Query(), nil
+		}
 		if err == nil && r.body == nil {
 			body, err = r.readBody(req, query)
 		}
@@ -35,7 +37,7 @@ func (r *route) withParameters() http.HandlerFunc {
 			respondRefusal(w, err)
 			return
 		}
-		r.handle(w, req.WithContext(context.WithValue(req.Context(), bodyKey{}, body)))
+		handle(w, req.WithContext(context.WithValue(req.Context(), bodyKey{}, body)))
 	}
 }
 
@@ -57,7 +59,7 @@ func (r *route) readBody(req *http.Request, query url.Values) (body requestBody,
 	switch trimmed := bytes.TrimSpace(data); {
 	case len(trimmed) == 0 || string(trimmed) == "null":
 		return body, nil
-	case r.method == http.MethodPost && !r.creates && r.fields == nil && !isMeantAsJSON(req, trimmed): // as in earlier releases
+	case (r.method == http.MethodPost || r.method == http.MethodGet) && !r.creates && r.fields == nil && !isMeantAsJSON(req, trimmed): // as in earlier releases
 		return requestBody{ignored: true}, nil
 	}
 	fields, err := order.ReadObject(data)

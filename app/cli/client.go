@@ -291,7 +291,7 @@ func (cl *client) checkFile(ctx context.Context) error {
 	if err != nil || status == http.StatusUnauthorized { // then the API allows no change either
 		return err
 	}
-	if status != http.StatusOK && status != http.StatusCreated {
+	if status != http.StatusOK {
 		return cl.responseError(status, body)
 	}
 	var v admin.Version

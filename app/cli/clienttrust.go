@@ -4,7 +4,9 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
+	"net/url"
 	"os"
 	"slices"
 	"strings"
@@ -37,7 +39,7 @@ func (cl *client) setUpAuth(own *config.Admin) error {
 			return fmt.Errorf("cannot use --ca: %w", err)
 		}
 		t.RootCAs = roots
-	case own.CertFile != "":
+	case own.CertFile != "" && !isAdminHost(cl.baseURL, own):
 		pinned, err := pemfile.ReadLeaves(own.CertFile)
 		if err != nil {
 			return fmt.Errorf("cannot use admin.tls.cert_file: %w", err)
@@ -67,6 +69,13 @@ func (cl *client) setUpAuth(own *config.Admin) error {
 	cl.tcp = &http.Transport{Proxy: nil, TLSClientConfig: t}
 	cl.http.Transport = cl.tcp
 	return cl.findToken(own.TokenFile)
+}
+
+// isAdminHost reports whether a URL leads to admin.host, which has the certificate of a listener.
+func isAdminHost(base string, own *config.Admin) bool {
+	u, err := url.Parse(base)
+	_, port, _ := net.SplitHostPort(own.Address)
+	return err == nil && own.Host != "" && strings.EqualFold(u.Hostname(), own.Host) && u.Port() != port
 }
 
 // findToken uses the first token of --token-file, then JETWAY_ADMIN_TOKEN, then

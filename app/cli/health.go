@@ -105,6 +105,9 @@ func (cl *client) health(ctx context.Context) (h admin.Health, err error) {
 	if err != nil {
 		return h, fmt.Errorf("cannot read the response of %s: %w", cl.baseURL, err)
 	}
+	if resp.StatusCode == http.StatusUnauthorized || resp.StatusCode == http.StatusForbidden { // at admin.host
+		return h, cl.responseError(resp.StatusCode, body)
+	}
 	if err := json.Unmarshal(body, &h); err != nil || h.State == "" {
 		return h, fmt.Errorf("invalid response from %s; it may not be the admin API of Jetway", cl.baseURL)
 	}

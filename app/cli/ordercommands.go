@@ -81,6 +81,10 @@ func orderCommand(spec order.Command) *cobra.Command {
 			for _, line := range spec.Print(v) {
 				fmt.Fprintln(c.OutOrStdout(), printable(line))
 			}
+			if h := v.Header(); spec.PrintsValue {
+				printNotes(c.ErrOrStderr(), h.Notes)
+				h.Notes = nil
+			}
 			return nil
 		})
 	}

@@ -116,7 +116,7 @@ ended the process.`
 	add("Use several load balancers", peersCommand(), healthCommand(), handoverCommand(), siteCommand(), guardCommand(), keepalivedCommand(), notifyCommand())
 	add("Connect members by gossip", memberCommand(), gossipCommand(), signCommand())
 	const other = "Other commands"
-	add(other, keygenCommand(), convertCommand(), ingressCommand(), schemaCommand(), manCommand(), versionCommand())
+	add(other, tokensCommand(), keygenCommand(), convertCommand(), ingressCommand(), schemaCommand(), manCommand(), versionCommand())
 	addOrderCommands(root, see, order.Kinds())
 	root.SetHelpCommandGroupID(other)
 	root.SetCompletionCommandGroupID(other)

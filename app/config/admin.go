@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"os"
 	"reflect"
+	"slices"
+	"strings"
 
 	"gopkg.in/yaml.v3"
 
@@ -71,6 +73,25 @@ func (d *decoder) checkAdmin(a *Admin) {
 		d.problem(at, "the admin listener is reachable from other machines without TLS", "admin.tls with a certificate, or a loopback address")
 	case a.TokenFile == "" && a.ClientCAFile == "":
 		d.problem(at, "the admin listener is reachable from other machines without authentication", "admin.token_file or admin.tls.client_ca_file, or a loopback address")
+	}
+}
+
+// checkAdminHost rejects a host that could not serve the admin API, or that a service has too.
+func (d *decoder) checkAdminHost(c *Config) {
+	host, at := c.Admin.Host, d.at(&c.Admin.Host)
+	switch {
+	case host == "":
+		return
+	case strings.ContainsAny(host, "*/"):
+		d.problem(at, quote(host)+` is wrong for "host"`, "one host name, such as jetway.example.com")
+	case c.Proxy.HTTPSPort() == 0:
+		d.problem(at, "admin.host is only served over HTTPS, but no listener has it", "a listener with tls or tls_in_front, or trusted_proxies")
+	}
+	for _, cl := range c.Clusters {
+		if slices.ContainsFunc(cl.Hosts, func(pattern string) bool { return pattern == host || strings.HasPrefix(pattern, host+"/") }) {
+			d.problem(at, fmt.Sprintf("service %s has the host %s too", quote(cl.Service), quote(host)), "a host name for the admin API alone")
+			return
+		}
 	}
 }
 

@@ -43,29 +43,35 @@ func (d *decoder) setOrderedHosts(c *Config) {
 		return
 	}
 	seen := map[string]bool{}
+	add := func(pattern *string, listeners []string) {
+		host, _, _ := strings.Cut(*pattern, "/")
+		if seen[host] || !c.lacksCertificate(host, listeners) {
+			return
+		}
+		seen[host] = true
+		at := cmp.Or(d.at(pattern), d.at(a))
+		if why := a.WhyNever(host); why != "" {
+			d.warn(at, fmt.Sprintf("host %s gets no certificate: %s", quote(host), why), "a certificate from a file, or another host")
+			return
+		}
+		if port, usesTLS := a.ValidationPort(); port != "" && !c.Proxy.HasPublicPort(port, usesTLS) {
+			listener := "without"
+			if usesTLS {
+				listener = "with"
+			}
+			d.warn(at, fmt.Sprintf("host %s gets no certificate: the authority checks it on port %s, but no listener has this port", quote(host), port),
+				fmt.Sprintf("a listener %s tls on port %s, or with public_port: %s", listener, port, port))
+		}
+		a.Hosts = append(a.Hosts, host)
+	}
 	for i := range c.Clusters {
 		cl := &c.Clusters[i]
-		for j, pattern := range cl.Hosts {
-			host, _, _ := strings.Cut(pattern, "/")
-			if seen[host] || !c.lacksCertificate(host, cl.Listeners) {
-				continue
-			}
-			seen[host] = true
-			at := cmp.Or(d.at(&cl.Hosts[j]), d.at(a))
-			if why := a.WhyNever(host); why != "" {
-				d.warn(at, fmt.Sprintf("host %s gets no certificate: %s", quote(host), why), "a certificate from a file, or another host")
-				continue
-			}
-			if port, usesTLS := a.ValidationPort(); port != "" && !c.Proxy.HasPublicPort(port, usesTLS) {
-				listener := "without"
-				if usesTLS {
-					listener = "with"
-				}
-				d.warn(at, fmt.Sprintf("host %s gets no certificate: the authority checks it on port %s, but no listener has this port", quote(host), port),
-					fmt.Sprintf("a listener %s tls on port %s, or with public_port: %s", listener, port, port))
-			}
-			a.Hosts = append(a.Hosts, host)
+		for j := range cl.Hosts {
+			add(&cl.Hosts[j], cl.Listeners)
 		}
+	}
+	if c.Admin.Host != "" {
+		add(&c.Admin.Host, nil)
 	}
 }
 

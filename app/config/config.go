@@ -299,6 +299,7 @@ func (d *decoder) decodeConfig(path string) (*Config, *decoder) {
 	d.checkUsage(c)
 	d.checkWebhooks(c)
 	clusters := d.clusters(&f)
+	d.checkAdminHost(c)
 	d.checkPlaces(c)
 	c.setKubernetesDomains()
 	d.checkIngress(&f, claims)

@@ -48,6 +48,9 @@ func (d *decoder) checkIngress(f *configFile, claims listenAddresses) {
 	if b.Cluster.RedirectPort > 0 {
 		b.Cluster.RedirectPort = b.HTTPSPort
 	}
+	if c.Admin.Host != "" {
+		b.Hosts[c.Admin.Host] = true
+	}
 	for _, claim := range claims {
 		b.Addresses = append(b.Addresses, claim.address)
 	}

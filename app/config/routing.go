@@ -17,7 +17,7 @@ func (c *Config) RoutingConfig(d tenant.Directory, numbers *tenant.PlanNumbers) 
 		return balancer.Config{}, err
 	}
 	resolver.SetPlans(c.Tenants.Plans, numbers)
-	b := balancer.Config{Clusters: slices.Concat(c.Clusters, c.siteClusters()), Tenants: resolver, FailOver: c.FailOver}
+	b := balancer.Config{Clusters: slices.Concat(c.Clusters, c.siteClusters()), Tenants: resolver, FailOver: c.FailOver, AdminHost: c.Admin.Host}
 	for i := range b.Clusters {
 		m := &b.Clusters[i].MemberTLS
 		for _, f := range [][2]string{{"ca_file", m.CAFile}, {"cert_file", m.CertFile}, {"key_file", m.KeyFile}} {

@@ -246,6 +246,7 @@ func newLoadBalancer(cfg *config.Config, self identity, files *files.Watcher, lo
 	if lb.admin, err = admin.New(listener, lb.adminDependencies(cfg), log); err != nil {
 		return nil, err
 	}
+	lb.server.UseAdminHandler(lb.admin.ServeHost)
 	lb.reloader.components, lb.reloader.renewKeys, lb.reloader.tenants = lb.components(), lb.renewCookieKeys, lb.tenants
 	lb.reloader.applied, lb.reloader.isAnybodyAway = lb.orders.Applied, lb.orders.IsAnybodyAway
 	return lb, nil

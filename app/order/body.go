@@ -91,6 +91,20 @@ func ReadObject(body []byte) ([]Field, error) {
 	return nil, &Refusal{http.StatusBadRequest, errors.New("the body is not the expected JSON: " + problem)}
 }
 
+// CheckObject finds repeated names and texts that are not UTF-8 in a body that package json has accepted.
+func CheckObject(body []byte) error {
+	fields, err := ReadObject(body)
+	if FieldOf(err) != "" {
+		return err
+	}
+	for _, f := range fields {
+		if err := checkValue(f.Value, f.Name, 0); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 const jsonSpace = " \t\r\n"
 
 // split returns the values of a valid list, or the names and values of a valid object.

@@ -104,7 +104,7 @@ func tenants() Kind {
 				DryRun
 			}) (*OrderResult, error) {
 				if in.To == "" {
-					return nil, errors.New(`parameter "to" is missing; expected the new domain`)
+					return nil, &FieldError{"to", errors.New(`parameter "to" is missing; expected the new domain`)}
 				}
 				return in.give(c, "cutover", orders.Order{To: in.To, ID: in.ID, Force: in.Force})
 			}),
@@ -162,9 +162,9 @@ func checkOrder(c *Call, verb string, o *orders.Order, f *tenant.Found) error {
 	_, hadService := record.States[o.Service]
 	switch {
 	case o.Service != "" && !hadService && c.checkService(o.Service) != nil:
-		return fmt.Errorf("there is no service %s", text.Quote(o.Service))
+		return &FieldError{"service", fmt.Errorf("there is no service %s", text.Quote(o.Service))}
 	case strings.HasPrefix(verb, "cutover") && !o.DryRun && !regexp.MustCompile(`^[A-Za-z0-9-]{8,64}$`).MatchString(o.ID):
-		return fmt.Errorf(`parameter "id" is %s; expected 8 to 64 letters, digits and hyphens`, text.Quote(o.ID))
+		return &FieldError{"id", fmt.Errorf(`parameter "id" is %s; expected 8 to 64 letters, digits and hyphens`, text.Quote(o.ID))}
 	case verb == "refresh" || record.InEffect():
 		return nil
 	case !t.Tenants().NamesMatter():
@@ -184,7 +184,7 @@ func setState(c *Call, in *struct {
 }) (*OrderResult, error) {
 	s := orders.State{Status: in.Status, Message: string(in.Message)}
 	if err := s.State.UnmarshalText([]byte(cmp.Or(in.State, " "))); err != nil {
-		return nil, err
+		return nil, &FieldError{"state", err}
 	}
 	return giveOrder(c, "state", orders.Order{Tenant: in.Tenant, Service: in.Service}, func(d *orders.Desk, ctx context.Context, o orders.Order) (orders.Result, error) {
 		before := ViewOrders(d.Book.Get(o.Tenant, o.TenantID), 0).States

@@ -50,7 +50,7 @@ function loginNeeded({health}) {
     {
       tone: works ? 'none' : 'bad',
       text: works ? 'Log in to see this load balancer' : 'This load balancer does not accept requests',
-      more: works ? 'It accepts requests.' : health.reason,
+      more: works ? (health ? 'It accepts requests.' : '') : health.reason,
       effect: '',
     },
   ];

@@ -23,7 +23,7 @@ export function loginForm(changed) {
   $('login').addEventListener('submit', async event => {
     event.preventDefault();
     const field = $('token');
-    if (await tryLogin(field.value.trim(), 'This token is not valid.')) field.value = '';
+    if (await tryLogin(field.value.trim(), 'This token is not valid, or its scope is neither all nor read.')) field.value = '';
     changed();
   });
   $('logout').addEventListener('click', async () => {
@@ -36,9 +36,11 @@ export function loginForm(changed) {
   });
 }
 
-export function showLogin({operator, login_end: end, public_access: open, accepts_tokens: tokens}) {
+export function showLogin({operator, login_end: end, public_access: open, accepts_tokens: tokens, only_tokens: onlyTokens}) {
   $('login').hidden = !!operator;
   $('token-form').hidden = !tokens;
+  $('login-link').hidden = !!onlyTokens;
+  fill($('token-label'), onlyTokens ? 'Enter a token' : 'Or enter a token');
   $('account').hidden = !end;
   fill($('operator'), el('b', {}, operator), ' is logged in, to read only. ');
   fill($('login-why'), open ? 'Tenants, elastic domains and details need a login.' : 'This page needs a login.');

@@ -72,7 +72,7 @@ export function live({show, failed}) {
   }
 
   async function requestHealth() {
-    const health = await request('health');
+    const health = who.only_tokens ? undefined : await request('health');
     show({health, at: Date.now(), events: [], who});
   }
 

@@ -1,0 +1,159 @@
+package admin
+
+import (
+	"context"
+	"maps"
+	"net/http"
+	"sync"
+	"time"
+
+	"jetway/app/usage"
+	"jetway/tenant"
+)
+
+// This file has all that a token for one tenant can read. A customer can have such a token. So these handlers copy what it
+// may see into their responses, and a field that is added for operators stays hidden.
+
+const (
+	onlyOneTenant = "this token can only read the state and usage of its own tenant"
+	// nameSearchPause is the time between two searches for the new name of a tenant, because each looks at all tenants.
+	nameSearchPause = 5 * time.Second
+	tenantIdleTime  = time.Minute
+)
+
+// tenantReaders has the tenants whose tokens were used lately. It is safe for concurrent use.
+type tenantReaders struct {
+	together quota
+
+	mu      sync.Mutex // guards all below, and the fields of each tenantReader but quota
+	byID    map[tenant.ID]*tenantReader
+	sweptAt time.Time
+}
+
+type tenantReader struct {
+	quota              quota
+	name               string // the last one that it is known to have had
+	usedAt, searchedAt time.Time
+}
+
+func (t *tenantReaders) of(who *operator) *tenantReader {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	now := time.Now()
+	if now.Sub(t.sweptAt) > tenantIdleTime {
+		maps.DeleteFunc(t.byID, func(_ tenant.ID, r *tenantReader) bool { return now.Sub(r.usedAt) > tenantIdleTime })
+		t.sweptAt = now
+	}
+	r := t.byID[who.stored.Who().ID]
+	if r == nil {
+		r = &tenantReader{name: who.stored.Tenant, quota: quota{reads: newRateLimiter(oneTenantReadsPerSecond), requestSlots: make(chan struct{}, oneTenantSlotsMax), within: &t.together}}
+		t.byID[who.stored.Who().ID] = r
+	}
+	r.usedAt = now
+	return r
+}
+
+// ownTenant returns the name that the tenant of a token has now. If the request names one, it must be this. Otherwise ok is
+// false, and the response is the same whether that tenant exists or not.
+func (s *Server) ownTenant(w http.ResponseWriter, r *http.Request, asked string) (name string, ok bool) {
+	who, tenants, readers := operatorOf(r), s.deps.Router.Table().Tenants(), &s.tenantReaders
+	reader := readers.of(&who)
+	var f tenant.Found
+	isOwn := func(name string) bool {
+		return tenants.ResolveName(&f, name, time.Now().UnixNano()) == nil && who.stored.IsOf(s.deps.Orders, &f)
+	}
+	name, isInStore := s.deps.Orders.NameInStore(who.stored.Who().ID)
+	if asked != "" {
+		name = asked
+	} else if !isInStore {
+		readers.mu.Lock()
+		name = reader.name
+		readers.mu.Unlock()
+	}
+	if ok = isOwn(name); !ok && asked == "" && !isInStore && readers.maySearch(reader) {
+		tenants.EachID(func(other []byte, id tenant.ID) {
+			if id == who.stored.Who().ID {
+				name = string(other)
+			}
+		})
+		ok = isOwn(name)
+	}
+	switch {
+	case !ok && f.Outcome == tenant.LookupFailed && (asked == "" || asked == who.stored.Tenant):
+		respondError(w, http.StatusServiceUnavailable, "the tenant directory is not available; try again in a moment")
+	case !ok:
+		respondError(w, http.StatusForbidden, onlyOneTenant)
+	default:
+		readers.mu.Lock()
+		defer readers.mu.Unlock()
+		reader.name, reader.searchedAt = string(f.Name()), time.Time{}
+	}
+	return string(f.Name()), ok
+}
+
+func (t *tenantReaders) maySearch(r *tenantReader) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if time.Since(r.searchedAt) < nameSearchPause {
+		return false
+	}
+	r.searchedAt = time.Now()
+	return true
+}
+
+func (s *Server) ownState(w http.ResponseWriter, r *http.Request) {
+	name, ok := s.ownTenant(w, r, r.PathValue("tenant"))
+	if !ok {
+		return
+	}
+	all, err := s.deps.Tenant(r.Context(), name)
+	s.addFigures(r.Context(), &all)
+	if err != nil || all.ID != operatorOf(r).stored.TenantID { // it was renamed just now
+		respondError(w, http.StatusForbidden, onlyOneTenant)
+		return
+	}
+	v := TenantView{SchemaVersion: SchemaVersion, Name: all.Name, State: all.State, ID: all.ID, Plan: all.Plan, Quotas: all.Quotas, Routes: []TenantRoute{}}
+	v.Standing, v.Active = all.Standing, all.Active
+	for _, route := range all.Routes {
+		if route.State != nil {
+			v.Routes = append(v.Routes, TenantRoute{Service: route.Service, State: route.State})
+		}
+	}
+	if h := all.LastHour; h != nil {
+		v.LastHour = &TenantHour{Figures: h.Figures, Spans: h.Spans, Domains: []DomainFigures{}, Missing: withoutNames(h.Missing)}
+	}
+	respondJSON(w, http.StatusOK, v)
+}
+
+func (s *Server) ownUsage(w http.ResponseWriter, r *http.Request) {
+	name, ok := s.ownTenant(w, r, r.URL.Query().Get("tenant"))
+	if !ok {
+		return
+	}
+	q, err := UsageQuery(r.URL.Query().Get)
+	if err != nil {
+		respondError(w, http.StatusBadRequest, err.Error())
+		return
+	}
+	q.Tenant, q.Who = &name, operatorOf(r).stored.Who()
+	ctx, cancel := context.WithTimeout(r.Context(), time.Minute)
+	defer cancel()
+	all, err := s.deps.Usage.Usage(ctx, q)
+	if err != nil {
+		respondError(w, http.StatusUnprocessableEntity, "cannot return the usage of this time; ask for a shorter one")
+		return
+	}
+	v := usage.Result{From: all.From, To: all.To, LoadBalancers: []string{"the load balancers"}, Missing: withoutNames(all.Missing), Sums: all.Sums, Total: all.Total, Records: all.Records}
+	for i := range v.Records {
+		v.Records[i].ID, v.Records[i].LoadBalancer = "", ""
+	}
+	respondJSON(w, http.StatusOK, UsageReport{SchemaVersion: SchemaVersion, Result: v})
+}
+
+// withoutNames says only whether numbers can be too low.
+func withoutNames(missing []usage.Missing) []usage.Missing {
+	if len(missing) == 0 {
+		return []usage.Missing{}
+	}
+	return []usage.Missing{{LoadBalancer: "a load balancer", Reason: hiddenText}}
+}
