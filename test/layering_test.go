@@ -20,12 +20,13 @@ import (
 
 // layers has the top folders with code of the program, from top to bottom. A package may import
 // packages of its own folder and of lower layers, so proxy and discovery do not know each other.
+// The demo runs the sample application of contrib.
 func layers() [][]string {
-	return [][]string{{"."}, {"app"}, {"proxy", "discovery"}, {"balancer"}, {"tenant"}, {"internal"}}
+	return [][]string{{"."}, {"app"}, {"contrib", "proxy", "discovery"}, {"balancer"}, {"tenant"}, {"internal"}}
 }
 
 // otherFolders are the top folders that are no part of the program.
-func otherFolders() []string { return []string{"test", "docs", "contrib", "release"} }
+func otherFolders() []string { return []string{"test", "docs", "release"} }
 
 // topFolder returns the first part of a package's folder.
 func topFolder(pkg string) string {
@@ -52,7 +53,7 @@ func homes() map[string][]string {
 		"github.com/spf13/cobra":          {"app/cli/"},
 		"github.com/valyala/fasthttp":     {"proxy", "proxy/filter", "discovery/", "app/"},
 		"github.com/mholt/acmez":          {"app/certificate"},
-		"net/http":                        {"app/", "discovery/", "proxy", "proxy/trace", "tenant/directory", "tenant/proof", "internal/aws", "internal/cgroup", "internal/kubernetes", "internal/outbound"},
+		"net/http":                        {"app/", "contrib/", "discovery/", "proxy", "proxy/trace", "tenant/directory", "tenant/proof", "internal/aws", "internal/cgroup", "internal/kubernetes", "internal/outbound"},
 		"k8s.io":                          {"internal/kubernetes"},
 		"github.com/aws":                  {"internal/aws"},
 		"database/sql":                    {"tenant/directory"},

@@ -347,3 +347,17 @@ func TestRequestsAllocateNothing(t *testing.T) {
 		t.Errorf("%v allocations", n)
 	}
 }
+
+// TestStoredForm: what a release has stored must open in all later ones.
+func TestStoredForm(t *testing.T) {
+	const value = "\x01!\x07\x08birth...\x01a\x07\x011\x01d\x07\x01b\x05hx.ex\x07\x10{tenant}.test/to\x02io\x07\x011\x02kk\x07\x0e2026-01-02\nuse" +
+		"\x01n\x87\x01\x04acme\x01p\x07\x04gold\x01s\x07\x08weight=2"
+	d := New(store.New(store.Options{}), new(tenant.PlanNumbers))
+	d.table.Take(store.Loaded, store.Record{Key: "42", Value: value})
+	x := d.Named("acme")
+	if x.Entry() != (tenant.Entry{Name: "acme", ID: 42, Inactive: true, Plan: "gold", Domain: "b", Settings: "weight=2"}) || x.fields.record(42, "").Value != value ||
+		!slices.Equal(x.Hosts(), []tenant.OwnHost{{Host: "x.ex", Tenant: "acme", Target: "acme.test", Path: "/to"}}) || !slices.Equal(x.IssuerIDs(), []string{"o"}) ||
+		!slices.Equal(x.Keys(), []tenant.Key{{Tenant: "acme", Hash: tenant.KeyHash{'k'}, Name: "use", Created: "2026-01-02"}}) {
+		t.Errorf("%+v", x)
+	}
+}

@@ -35,8 +35,7 @@ func (e checksFailedError) Error() string {
 }
 
 func runChecks(ctx context.Context, k *checks) error {
-	fmt.Fprintf(k.out, "%-40s | %-34s | %-34s | ok\n", "check", "expected", "seen")
-	fmt.Fprintf(k.out, "%s-|-%s-|-%s-|-----\n", strings.Repeat("-", 40), strings.Repeat("-", 34), strings.Repeat("-", 34))
+	k.printHead()
 	parent := ctx
 	ctx, cancel := context.WithCancel(parent)
 	defer cancel()
@@ -47,8 +46,9 @@ func runChecks(ctx context.Context, k *checks) error {
 	elastic := k.startScalingCheck(ctx)
 	defer elastic.stop()
 	scaled := func(context.Context) error { return k.printScalingResults(elastic) }
+	signUp := func(ctx context.Context) error { return playSignUp(ctx, k.printResult) }
 	k.checkRouting()
-	for _, f := range []func(context.Context) error{k.checkFlood, k.checkAPI, k.checkBothWorkers, k.checkKilledMember, k.checkRestartedMember, k.checkNewMember, k.checkDrainedMember, k.checkLeavingMember, scaled, k.checkFailover} {
+	for _, f := range []func(context.Context) error{k.checkFlood, k.checkAPI, signUp, k.checkBothWorkers, k.checkKilledMember, k.checkRestartedMember, k.checkNewMember, k.checkDrainedMember, k.checkLeavingMember, scaled, k.checkFailover} {
 		if err := f(ctx); err != nil {
 			k.printResult("the check itself", "no error", err.Error())
 		}
@@ -62,6 +62,16 @@ func runChecks(ctx context.Context, k *checks) error {
 	if err := k.processes.unexpectedExit(); err != nil {
 		k.printResult("processes", "none stopped unexpectedly", err.Error())
 	}
+	return k.printSum()
+}
+
+func (k *checks) printHead() {
+	fmt.Fprintf(k.out, "%-40s | %-34s | %-34s | ok\n", "check", "expected", "seen")
+	fmt.Fprintf(k.out, "%s-|-%s-|-%s-|-----\n", strings.Repeat("-", 40), strings.Repeat("-", 34), strings.Repeat("-", 34))
+}
+
+// printSum returns an error if a check has failed.
+func (k *checks) printSum() error {
 	fmt.Fprintf(k.out, "\n%d checks, %d failed, %.1f s\n", k.count, k.failed, time.Since(k.started).Seconds())
 	if k.failed > 0 {
 		return checksFailedError{k.failed, k.count}

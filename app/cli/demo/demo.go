@@ -46,7 +46,8 @@ func Command() *cobra.Command {
 		Long: `Starts two load balancers and five sample members on this machine. It shows them
 and every change until you press Ctrl-C. You need nothing else. It prints commands
 to try; with one of them, a tenant floods the members beside a quiet tenant. Others
-call an API with a key and a token, and play a bad release that is taken back.
+call an API with a key and a token, play a bad release that is taken back, and let
+a customer sign up.
 
 Another domain begins without members. On Linux, the load balancers start and
 stop its members according to the load.
@@ -63,7 +64,7 @@ the expected and the real results, and exits with 0 if all are equal. With
 	}
 	cmd.Flags().BoolVar(&o.check, "check", false, "test the demo with requests and exit with 0 or 1")
 	cmd.Flags().StringVar(&o.broken, "break", "", "with --check: break something, to see a failing check (routing)")
-	cmd.AddCommand(appCommand(), childCommand(), workerCommand(), floodCommand(), releaseCommand())
+	cmd.AddCommand(appCommand(), childCommand(), workerCommand(), floodCommand(), releaseCommand(), signUpCommand())
 	return cmd
 }
 

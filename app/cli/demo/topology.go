@@ -294,6 +294,7 @@ func (t *topology) printCurl(out io.Writer, ps *processes) {
 	fmt.Fprintf(out, "  %s demo flood --port %d   # %s floods the workers for %d s, and %s goes first\n",
 		t.command(), b.HTTP, noisyTenant, floodSeconds, sharedTenant)
 	fmt.Fprintf(out, "  %s demo release --dir %s   # a bad version is released, and taken back\n", t.command(), t.dir)
+	fmt.Fprintf(out, "  %s demo signup   # a customer signs up, uses up its quota, and leaves\n", t.command())
 	line("a worker", b.HTTP, workerHost, "/")
 	line("shared tenant", b.HTTP, workerHost, "/t/"+sharedTenant+"/")
 	line("private jet", b.HTTP, workerHost, "/t/"+jetTenant+"/")
