@@ -33,7 +33,7 @@ export function placeFacts(t) {
   ];
   return [
     ['Paused', t.pause && heldText(t.pause) + (t.pause.to ? `; cutover to ${t.pause.to}` : '')],
-    ['State', distinct([t.state !== 'known' && t.state, ...t.domains.map(d => d.state && (several ? d.service + ': ' : '') + stateText(d.state))])],
+    ['State', distinct([t.state === 'inactive' ? 'disabled, by the directory' : t.state !== 'known' && t.state, ...t.domains.map(d => d.state && (several ? d.service + ': ' : '') + stateText(d.state))])],
     ['Domains', distinct(t.domains.flatMap(withRules))],
     ['Only at', t.sites?.join(', ')],
   ];
