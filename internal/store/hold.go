@@ -49,9 +49,8 @@ func (t *Table) Hold(ctx context.Context, keys []string) (release func(), err er
 	began := time.Now()
 	for pause := time.Millisecond; ; pause = min(2*pause, 64*time.Millisecond) {
 		if s.holds.take(&q) {
-			asking, cancel := context.WithTimeout(ctx, readTimeout)
-			round := s.Ask(asking, Question{Topic: topicHeld, Body: body, Reach: t.Reach})
-			if cancel(); ctx.Err() == nil && !slices.ContainsFunc(round.Answers, func(a Answer) bool { return len(a.Body) > 0 && !a.IsEarlier }) {
+			round := s.Ask(ctx, Question{Topic: topicHeld, Body: body, Reach: t.Reach}) // it waits longer than CatchUp, because a slow peer can hold a key
+			if ctx.Err() == nil && !slices.ContainsFunc(round.Answers, func(a Answer) bool { return len(a.Body) > 0 && !a.IsEarlier }) {
 				return release, nil
 			}
 			release()
