@@ -109,12 +109,12 @@ func served(t *testing.T, d *Directory) map[string]string {
 // run is what clients have seen.
 type run struct {
 	*storetest.World
-	mu        sync.Mutex
-	serial    int
-	keys      map[string]tenant.ID // confirmed ones
-	created   map[tenant.ID]int
-	deleted   map[tenant.ID]bool // true: it was confirmed
-	increased int
+	mu             sync.Mutex
+	serial         int
+	keys           map[string]tenant.ID // confirmed ones
+	created        map[tenant.ID]int
+	tried, deleted map[tenant.ID]bool // deletions, and the confirmed ones
+	increased      int
 }
 
 func (r *run) note(f func()) {
@@ -152,7 +152,7 @@ func (r *run) act(p *storetest.Process) {
 			t.AddKey(tenant.Key{Hash: sha256.Sum256([]byte(key))})
 		case 6:
 			t.Delete()
-			r.note(func() { r.deleted[t.ID] = r.deleted[t.ID] })
+			r.note(func() { r.tried[t.ID] = true })
 		case 7:
 			n, _ := strconv.Atoi(t.Entry().Plan)
 			t.SetPlan(strconv.Itoa(n + 1))
@@ -187,7 +187,7 @@ func (r *run) fault() {
 func TestRandomSignUps(t *testing.T) {
 	conflicts := 0
 	played := storetest.Seeds(t, 6, func(t *testing.T, seed uint64) {
-		r := &run{World: installation(t, seed), keys: map[string]tenant.ID{}, created: map[tenant.ID]int{}, deleted: map[tenant.ID]bool{}}
+		r := &run{World: installation(t, seed), keys: map[string]tenant.ID{}, created: map[tenant.ID]int{}, tried: map[tenant.ID]bool{}, deleted: map[tenant.ID]bool{}}
 		hasFaults := seed%3 > 0
 		if _, err := create(r.ProcessOf(r.Hosts[0]), "counter", 0, ""); err != nil {
 			t.Fatal(err)
@@ -235,7 +235,7 @@ func (r *run) judge(t *testing.T, seed uint64) {
 		}
 	}
 	for id, times := range r.created {
-		isConfirmed, wasTried := r.deleted[id]
+		isConfirmed, wasTried := r.deleted[id], r.tried[id]
 		if exists := d.WithID(id).Exists(); times > 1 || !exists && !wasTried || exists && isConfirmed {
 			t.Errorf("ID %d was given %d times; it exists: %v; its deletion was confirmed: %v", id, times, exists, isConfirmed)
 		}
@@ -320,6 +320,24 @@ func TestNewLoadBalancerAlone(t *testing.T) {
 		_, err := create(p, "acme", 0, "")
 		if _, outcome := at(p).Fetch([]byte("acme"), 0); outcome != tenant.LookupFailed || !errors.Is(err, ErrNotJoined) {
 			t.Errorf("later: %v, %v", outcome, err)
+		}
+	})
+}
+
+// TestFullDisk: a load balancer that cannot save makes no tenant, and the others name it.
+func TestFullDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := installation(t, 1)
+		w.Lock()
+		w.Hosts[0].Folder.Full = true
+		w.Unlock()
+		full, other := w.ProcessOf(w.Hosts[0]), w.ProcessOf(w.Hosts[1])
+		if _, err := create(full, "acme", 0, ""); err == nil || at(full).Len() > 0 {
+			t.Errorf("it has %d tenants: %v", at(full).Len(), err)
+		}
+		round, err := at(other).Change(other.Ctx, Change{Edit: func(w *Draft) error { _, err := w.Create("acme", 0, ""); return err }})
+		if err != nil || !slices.Equal(round.Lacking(), []string{"a"}) || at(full).Len() != 1 {
+			t.Errorf("%v lack it: %v", round.Lacking(), err)
 		}
 	})
 }

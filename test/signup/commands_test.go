@@ -43,12 +43,16 @@ func TestFromFileToStoreAndBack(t *testing.T) {
 	contains(t, b.call("POST", "/tenants", `{"name": "new"}`).Error, `run "jetway tenants add"`)
 
 	inStore := strings.Replace(b.conf, file, "store: true", 1)
-	if ok, why := b.ReloadAndWait(t, inStore); ok || !strings.Contains(why, "tenants import --store") {
-		t.Errorf("a reload with an empty store: %s", why)
+	b.WriteFile(t, "loadbalancer.conf", inStore)
+	_, err := b.run(t, "reload")
+	contains(t, fmt.Sprint(err), "tenants import --store")
+	reload := func(conf string) {
+		b.WriteFile(t, "loadbalancer.conf", conf)
+		b.mustRun(t, "reload")
 	}
-	b.Reload(t, b.conf)
+	reload(b.conf)
 	contains(t, b.mustRun(t, "tenants", "import", "--store", "tenants.csv"), "4 new")
-	b.Reload(t, inStore)
+	reload(inStore)
 	served()
 	if id := b.mustRun(t, "tenants", "add", "new", "--plan", "gold"); id != "951" {
 		t.Errorf("the ID after that of a removed tenant is %s", id)
@@ -81,7 +85,7 @@ func TestFromFileToStoreAndBack(t *testing.T) {
 	if got, want := other.must(t, "GET", "/stored-tenants", "").text, b.must(t, "GET", "/stored-tenants", "").text; got != want {
 		t.Errorf("the copy has %s, and not %s", got, want)
 	}
-	b.Reload(t, strings.Replace(b.conf, file, "file: out/tenants.csv, state_column: state, domain_column: domain, issuer_id_column: issuer_ids", 1))
+	reload(strings.Replace(b.conf, file, "file: out/tenants.csv, state_column: state, domain_column: domain, issuer_id_column: issuer_ids", 1))
 	served()
 	expect(t, all, "new.example", key, "private newer 951")
 }
