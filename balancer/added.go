@@ -37,12 +37,19 @@ type AddedRule struct {
 	Origin       string         // the object that has made it, for explain
 	Allow, Deny  []netip.Prefix // clients; without Allow, all that Deny does not have
 	Access       []Access       // for clients that these two allow: the first entry that has one decides
-	NoLogin      []netip.Prefix // clients that need not pass the rule's own login
+	NoLogin      []Access       // clients that these allow need not pass the rule's own login
 	Limit        *SourceLimit   // nil: none
 	RedirectPort uint16         // for HTTPS; 0: plain HTTP is served
 	NginxHeaders bool           // members get the headers of ingress-nginx
+	Cookie       CookieFlags
 	// As is a host name of Service in the configuration. The request continues like one for that name; empty: it does not.
 	As, Service string
+}
+
+// CookieFlags change the cookie of sessions.
+type CookieFlags struct {
+	AlwaysSecure      bool // also with plain HTTP
+	SparesOldBrowsers bool // those that reject SameSite=None get no SameSite
 }
 
 // Access lets some clients in, or keeps them out.
@@ -51,16 +58,25 @@ type Access struct {
 	Allow   bool
 }
 
+// decide returns what the first entry that has a client says; usual if none has it.
+func decide(list []Access, client netip.Addr, usual bool) bool {
+	for _, one := range list {
+		if !one.Clients.IsValid() || one.Clients.Contains(client.Unmap().WithZone("")) {
+			return one.Allow
+		}
+	}
+	return usual
+}
+
 // Allows reports whether a client may use the rule.
 func (a *AddedRule) Allows(client netip.Addr) bool {
 	has := func(p netip.Prefix) bool { return p.Contains(client.Unmap().WithZone("")) }
-	first := slices.IndexFunc(a.Access, func(one Access) bool { return !one.Clients.IsValid() || has(one.Clients) })
-	return (len(a.Allow) == 0 || slices.ContainsFunc(a.Allow, has)) && !slices.ContainsFunc(a.Deny, has) && (first < 0 || a.Access[first].Allow)
+	return (len(a.Allow) == 0 || slices.ContainsFunc(a.Allow, has)) && !slices.ContainsFunc(a.Deny, has) && decide(a.Access, client, true)
 }
 
 // NeedsLogin reports whether a client must pass the rule's own login. a can be nil.
 func (a *AddedRule) NeedsLogin(client netip.Addr) bool {
-	return a == nil || !slices.ContainsFunc(a.NoLogin, func(p netip.Prefix) bool { return p.Contains(client.Unmap().WithZone("")) })
+	return a == nil || !decide(a.NoLogin, client, false)
 }
 
 // addedHosts has the hosts of each listener, by their pattern without "*" at its beginning.

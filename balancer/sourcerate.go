@@ -23,10 +23,11 @@ type sourceRates struct {
 
 // SourceLimit limits the requests of each client address, for all rules that have it, whatever their clusters are.
 type SourceLimit struct {
-	Counts *SourceCounts
-	Scope  string // tells it from others with these Counts
-	Rates  []SourceRate
-	Exempt []netip.Prefix
+	Counts   *SourceCounts
+	Scope    string // tells it from others with these Counts
+	Rates    []SourceRate
+	InFlight int // the most requests at one time; 0: no limit
+	Exempt   []netip.Prefix
 }
 
 // SourceRate is an average, and the number of requests that can come at once.
@@ -39,11 +40,43 @@ type SourceRate struct {
 type SourceCounts struct {
 	// Those of slow rates lie far in the future, so they are kept apart.
 	byRate [2]atomic.Pointer[sourceRates]
+	active atomic.Pointer[sourceRates] // its entries are numbers of requests
+}
+
+// SourcePlace is that of a request among those of its client. The zero value is none.
+type SourcePlace struct{ a, b *atomic.Int64 }
+
+// Enter counts a request until Leave, unless its client has InFlight of them.
+func (l *SourceLimit) Enter(client netip.Addr) (_ SourcePlace, ok bool) {
+	if l.InFlight == 0 || l.exempts(client) {
+		return SourcePlace{}, true
+	}
+	s := sourceRatesIn(&l.Counts.active)
+	hash, size := mix(hashClient(client)^hashString(s.seed, l.Scope)), uint64(len(s.arrivals))
+	p := SourcePlace{&s.arrivals[hash%size&^1], &s.arrivals[hash>>32%size|1]}
+	if min(p.a.Add(1), p.b.Add(1)) > int64(l.InFlight) {
+		p.Leave()
+		return p, false
+	}
+	return p, true
+}
+
+// Leave gives the place back, if it is one.
+func (p *SourcePlace) Leave() {
+	if p.a != nil {
+		p.a.Add(-1)
+		p.b.Add(-1)
+		*p = SourcePlace{}
+	}
+}
+
+func (l *SourceLimit) exempts(client netip.Addr) bool {
+	return slices.ContainsFunc(l.Exempt, func(p netip.Prefix) bool { return p.Contains(client.Unmap().WithZone("")) })
 }
 
 // admit is like sourceRates.admit. A request that one rate refuses counts for none.
 func (l *SourceLimit) admit(client netip.Addr, now int64, count bool) (left tenant.ExceededLimit, ok bool) {
-	if slices.ContainsFunc(l.Exempt, func(p netip.Prefix) bool { return p.Contains(client.Unmap().WithZone("")) }) {
+	if l.exempts(client) {
 		return left, true
 	}
 	for _, counts := range [...]bool{false, count} {

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"bytes"
 	"crypto/tls"
 	"crypto/x509"
 	"maps"
@@ -81,6 +82,14 @@ func (r *request) appendNginxHeaders(b []byte) []byte {
 	return http1.AppendField(b, "X-Request-Id", id)
 }
 
+// rejectsSameSiteNone reports whether the client is one of the browsers that ingress-nginx knows for this.
+func (r *request) rejectsSameSiteNone() bool {
+	agent, _ := r.head.Field("user-agent", 0)
+	has := func(text string) bool { return bytes.Contains(agent, []byte(text)) }
+	return has("Chrome/4") || has("Chrome/5") || has("Chrome/6") || has("CPU iPhone OS 12") || has("iPad; CPU OS 12") ||
+		has("Macintosh") && has("Intel Mac OS X 10_14") && has("Safari") && !has("Chrome")
+}
+
 // SetAddedListeners opens and closes listeners beside those of the configuration. It returns why some cannot be
 // opened, by their address. The others do not depend on them.
 func (s *Server) SetAddedListeners(list []ListenerConfig) map[string]error {
@@ -131,6 +140,8 @@ type AddedCertificates struct {
 	Sources    map[*tls.Certificate]string // shown in place of a file; those without one are not shown
 	// Clients has the host patterns that want a certificate of the client, with the authorities to name. Their rules check it.
 	Clients map[string]*x509.CertPool
+	// Ciphers has the suites of TLS 1.2 for host patterns; nil: the usual ones. Unlike in Clients, "*" is not among them.
+	Ciphers map[string][]uint16
 }
 
 // SetAddedCertificates replaces them.
@@ -140,21 +151,33 @@ func (s *Server) SetAddedCertificates(all AddedCertificates) { s.addedCerts.Stor
 func (s *Server) askingForCertificate(st *listenerState) func(*tls.ClientHelloInfo) (*tls.Config, error) {
 	return func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		all, name := s.addedCerts.Load(), strings.ToLower(strings.TrimSuffix(hello.ServerName, "."))
-		if all == nil || len(all.Clients) == 0 || st.tls.ClientAuth != tls.NoClientCert || s.router.Table().NamesHost([]byte(name)) {
+		if all == nil || len(all.Clients)+len(all.Ciphers) == 0 || s.router.Table().NamesHost([]byte(name)) {
 			return nil, nil
 		}
-		authorities, known := all.Clients[name]
-		for !known && name != "*" {
-			name = certs.WiderPattern(name)
-			authorities, known = all.Clients[name]
-		}
-		if authorities == nil {
+		authorities, ciphers := forName(all.Clients, name), forName(all.Ciphers, name)
+		asks := authorities != nil && st.tls.ClientAuth == tls.NoClientCert
+		if !asks && ciphers == nil {
 			return nil, nil
 		}
 		c := st.tls.Clone()
-		c.ClientAuth, c.ClientCAs = tls.RequestClientCert, authorities
+		if asks {
+			c.ClientAuth, c.ClientCAs = tls.RequestClientCert, authorities
+		}
+		if ciphers != nil {
+			c.CipherSuites = ciphers
+		}
 		return c, nil
 	}
+}
+
+// forName returns the value of the narrowest pattern that has a name.
+func forName[T any](all map[string]T, name string) T {
+	value, known := all[name]
+	for !known && name != "*" {
+		name = certs.WiderPattern(name)
+		value, known = all[name]
+	}
+	return value
 }
 
 // addedPairs returns the added certificates of a listener, each once.

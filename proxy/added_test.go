@@ -16,6 +16,7 @@ import (
 	"net/netip"
 	"regexp"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -122,6 +123,39 @@ func TestAddedFilters(t *testing.T) {
 	s.want("GET added.test/lost/missing", "status 404", "GET /lost/missing")
 }
 
+func TestAddedRequestsInFlight(t *testing.T) {
+	t.Parallel()
+	arrived, release := make(chan struct{}), make(chan struct{})
+	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}}`, app: func(_ http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/slow" {
+			close(arrived)
+			<-release
+		}
+	}})
+	limit := &balancer.SourceLimit{Counts: new(balancer.SourceCounts), InFlight: 1}
+	s.addHost(s.config.Proxy.Listeners[0].Name, map[string]filter.Rule{"/": {Route: balancer.Rule{Added: &balancer.AddedRule{Limit: limit}}}})
+	var slow sync.WaitGroup
+	slow.Go(func() { s.want("GET added.test/slow", "status 200") })
+	<-arrived
+	s.want("GET added.test/", "status 429")
+	close(release)
+	slow.Wait()
+	for range 3 {
+		s.awaitIdle()
+		s.want("GET added.test/", "status 200")
+	}
+}
+
+func TestAddedCookieFlags(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], affinity: {mode: cookie, cookie: {same_site: none}}, domains: {web: {}}}`, members: 2})
+	flags := balancer.CookieFlags{AlwaysSecure: true, SparesOldBrowsers: true}
+	s.addHost(s.config.Proxy.Listeners[0].Name, map[string]filter.Rule{"/": {}, "/flags": {Route: balancer.Rule{Added: &balancer.AddedRule{Cookie: flags}}}})
+	s.want("GET added.test/", "HttpOnly", "!Secure", "!SameSite")
+	s.want("GET added.test/flags", "SameSite=None; Secure")
+	s.want("GET added.test/flags\nUser-Agent: Chrome/55", "HttpOnly; Secure")
+}
+
 // issue returns a certificate from an authority, or else its own authority.
 func issue(by *tls.Certificate, serial int64, name string) *tls.Certificate {
 	key := must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
@@ -145,10 +179,11 @@ func TestAddedListeners(t *testing.T) {
 	}
 	authority, address := issue(nil, 1, "ca"), s.Addresses()[1].String()
 	own, other, ann, revoked := issue(nil, 1, "added.test"), issue(nil, 1, "other.test"), issue(authority, 2, "ann"), issue(authority, 3, "ann")
+	const suite = tls.TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384
 	pool := x509.NewCertPool()
 	pool.AddCert(authority.Leaf)
 	s.SetAddedCertificates(proxy.AddedCertificates{ByListener: map[string]certs.Added{"added": {"added.test": {own}, "*": {other}}}, Sources: map[*tls.Certificate]string{own: "Secret own"},
-		Clients: map[string]*x509.CertPool{"*.test": pool, "other.test": nil}})
+		Clients: map[string]*x509.CertPool{"*.test": pool, "other.test": nil}, Ciphers: map[string][]uint16{"narrow.test": {suite}}})
 	strict := filter.ClientCert{Authorities: authority.Certificate, SendWhole: true, Revoked: [][]byte{must(x509.CreateRevocationList(rand.Reader, &x509.RevocationList{Number: big.NewInt(1),
 		RevokedCertificateEntries: []x509.RevocationListEntry{{SerialNumber: revoked.Leaf.SerialNumber, RevocationTime: time.Now()}}}, authority.Leaf, authority.PrivateKey.(crypto.Signer)))}}
 	rules := map[string]filter.Rule{}
@@ -179,6 +214,12 @@ func TestAddedListeners(t *testing.T) {
 		f("added.test", "/", wrong, "400")
 	}
 	f("added.test", "/optional", nil, "200.*Verify: NONE")
+	for name, want := range map[string]bool{"narrow.test": true, "wide.test": false} {
+		c := must(tls.Dial("tcp", address, &tls.Config{ServerName: name, InsecureSkipVerify: true, MaxVersion: tls.VersionTLS12}))
+		if c.Close(); (c.ConnectionState().CipherSuite == suite) != want {
+			t.Errorf("%s has %s", name, tls.CipherSuiteName(c.ConnectionState().CipherSuite))
+		}
+	}
 	f("added.test", "/optional", other, "400")
 	f("added.test", "/any", other, "200.*Verify: FAILED")
 	f("added.test", "/bob", ann, "403")

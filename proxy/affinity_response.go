@@ -132,8 +132,12 @@ func (a *affinity) appendCookie(b []byte, e *balancer.Endpoint) []byte {
 		b = strconv.AppendInt(append(b, "; Max-Age="...), int64(c.MaxAge/time.Second), 10)
 	}
 	b = append(b, "; HttpOnly"...)
-	secure := a.request.clientUsesHTTPS()
-	if secure || c.SameSite != "None" { // browsers refuse None without Secure
+	var flags balancer.CookieFlags
+	if a.request.added != nil {
+		flags = a.request.added.Cookie
+	}
+	secure := flags.AlwaysSecure || a.request.clientUsesHTTPS()
+	if c.SameSite != "None" || secure && !(flags.SparesOldBrowsers && a.request.rejectsSameSiteNone()) { // browsers refuse None without Secure
 		b = append(append(b, "; SameSite="...), c.SameSite...)
 	}
 	if secure {

@@ -30,7 +30,7 @@ func TestCheckIngress(t *testing.T) {
 	const settings = "\n---\n{apiVersion: v1, kind: ConfigMap, metadata: {namespace: old, name: ingress-nginx-controller}, data: {block-user-agents: bot}}"
 	f(object("N/auth-type: basic, N/auth-secret: users, N/auth-tls-secret: default/ca"), 0, "^same +default/shop\n\n.*same: 1, different: 0, refused: 0\n$")
 	f(object("N/proxy-buffer-size: 8k, haproxy.org/auth-type: basic"), 0, "^same .*another controller.*only tunes")
-	f("{apiVersion: v1, kind: List, items: ["+object("N/limit-connections: '5'")+"]}", 0, "^different .*limit-connections.*way out: use limit-rps")
+	f("{apiVersion: v1, kind: List, items: ["+object("N/proxy-cookie-path: / /a")+"]}", 0, "^different .*proxy-cookie-path.*way out: let the application")
 	f(object("N/enable-modsecurity: 'true'"), 1, `"result": "refused".*modsecurity.*"way_out": "put a firewall`, "-o", "json")
 	f(object(`"N/auth-\e[2J": x`), 1, `^refused [^\x1b]*$`)
 	f(object("N/ssl-redirect: true"), 1, "^refused .*need quotes")

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"jetway/balancer"
 	"jetway/internal/htpasswd"
 	"jetway/internal/kubernetes"
 	"jetway/proxy/filter"
@@ -24,7 +25,7 @@ type secrets struct {
 	authHeaders                  []string
 	authSnippet                  *snippet // nil: none
 	usersSecret                  string
-	noLogin                      []netip.Prefix // clients that need none
+	rangeOrLogin                 bool // one of them is enough
 	usersAreKeys                 bool
 	realm                        string
 	tlsSecret                    string // for connections to the pods
@@ -76,11 +77,25 @@ func (r reader) readAccess() {
 		}
 		r.filters.RequestHeaders = append(r.filters.RequestHeaders, filter.Header{Name: "Authorization"}) // some applications would take it for one of theirs
 	}
-	if r.authURL != "" && r.usersSecret != "" || r.hasLogin() && (r.deny != nil || r.dialect == nil) {
+	if r.authURL != "" && r.usersSecret != "" || r.hasLogin() && r.dialect == nil {
 		read(r, "satisfy", oneOf("all")) // Jetway wants all then, which keeps out more
-	} else if read(r, "satisfy", oneOf("all", "any")) == "any" && r.hasLogin() {
-		r.noLogin, r.allow = r.allow, nil
+	} else {
+		r.rangeOrLogin = read(r, "satisfy", oneOf("all", "any")) == "any" && r.hasLogin()
 	}
+}
+
+// accessList returns the source ranges of the annotations and then those of snippets, as nginx has them.
+func (p *parsedIngress) accessList(ofSnippets []balancer.Access) (list []balancer.Access) {
+	for _, clients := range p.deny {
+		list = append(list, balancer.Access{Clients: clients})
+	}
+	for _, clients := range p.allow {
+		list = append(list, balancer.Access{Clients: clients, Allow: true})
+	}
+	if p.allow != nil {
+		return list
+	}
+	return append(list, ofSnippets...)
 }
 
 // readMemberTLS reads how to connect to pods with HTTPS. As in ingress-nginx, they are not verified by default.
@@ -112,6 +127,9 @@ func (s *secrets) addForwardAuth(f *filter.Config, in *ingress, host string, v v
 	sent := &snippet{request: slices.DeleteFunc(slices.Clone(input), func(h filter.Header) bool { // ingress-nginx sets these for the login
 		return slices.Contains(strings.Fields("x-original-url x-original-method x-real-ip x-forwarded-for x-auth-request-redirect x-request-id"), strings.ToLower(h.Name))
 	})}
+	if in.parsed().dialect != nil {
+		sent.request = append(sent.request, filter.Header{Name: "X-Auth-Request-Redirect", Value: "$request_uri"})
+	}
 	a := &filter.ForwardAuth{URL: v.replaceIn(s.authURL), Headers: s.authHeaders, Timeout: 5 * time.Second, Sent: sent.and(s.authSnippet).requestHeaders(v)}
 	if rest, ok := strings.CutPrefix(a.URL, "$scheme://"); ok && len(in.Spec.TLS) > 0 {
 		a.URL = "https://" + rest

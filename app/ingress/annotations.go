@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"net/netip"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -30,8 +29,8 @@ type parsedIngress struct {
 	faults  []*fault
 	refused bool // it wants to restrict access in a way that Jetway cannot
 
-	closesHosts  bool // for all their paths
-	serverGuards bool // its server-snippet keeps clients from some paths
+	hasLostGuard           bool     // it is refused for a source range or a login
+	serverWithoutLocations *snippet // for the hosts on which they cannot be
 
 	regex, useRegex, plainHTTP, forceHTTPS, fromWWW bool
 	aliases                                         []string
@@ -47,6 +46,8 @@ type parsedIngress struct {
 	errorCodes                                      []int
 	clientAuth                                      *clientAuth // nil: none
 	options                                         backendOptions
+	ciphers                                         []uint16 // nil: the usual ones
+	cookie                                          balancer.CookieFlags
 	canary                                          *canaryRules // nil: it is none
 	secrets
 }
@@ -57,14 +58,14 @@ type reader struct {
 	left map[string]string
 }
 
-// restricts reports whether it keeps some clients out.
+// restricts reports whether it wants to keep some clients out.
 func (p *parsedIngress) restricts() bool {
-	return p.allow != nil || p.deny != nil || p.hasLogin() || p.location != nil && p.location.access != nil
+	return p.hasLostGuard || p.allow != nil || p.deny != nil || p.hasLogin() || p.location != nil && p.location.access != nil
 }
 
 // guardsPaths reports whether some requests for its paths must not reach the pods of a wider one.
 func (p *parsedIngress) guardsPaths() bool {
-	return p.refused || p.restricts() || p.location != nil && p.location.status != 0
+	return p.refused || p.restricts() || p.location != nil && (p.location.status != 0 || p.location.rewrites != nil)
 }
 
 var errNotSupported = errors.New("it is not supported")
@@ -80,7 +81,10 @@ func parseIngress(in *ingress, d *dialect) *parsedIngress {
 		r.readCanary()
 		r.readAccess()
 		r.readClientAuth()
-		r.readSnippets()
+		r.readSnippets(in)
+		if d != nil {
+			r.ciphers = read(r, "ssl-ciphers", cipherSuites)
+		}
 		r.options.seal()
 	}
 	if len(in.Spec.Rules) == 0 {
@@ -128,7 +132,7 @@ func (r reader) followDialect(in *ingress) {
 			r.faults = append(r.faults, faultf("AnnotationIgnored", "the annotation %s is ignored: %v", name, why).remedy("remove the annotation, or allow snippets"))
 		}
 	}
-	switch hasRanges := r.allow != nil || r.deny != nil || r.noLogin != nil || d.blocked != nil || r.location.and(r.server).and(d.location).and(d.server).access != nil; {
+	switch hasRanges := r.allow != nil || r.deny != nil || d.blocked != nil || r.location.and(r.server).and(d.location).and(d.server).access != nil; {
 	case d.refusal != "":
 		r.refused, r.faults = true, append(r.faults, faultf("Refused", "the Ingress is not served, because %s", d.refusal).remedy("name a copy of the ConfigMap without this in ingress.nginx_config_map"))
 	case d.behindProxy != "" && hasRanges:
@@ -160,15 +164,13 @@ func changesRequests(name, text string) bool {
 	switch name {
 	case "proxy-next-upstream":
 		return containsOneOf(text, "http_", "off", "non_idempotent")
-	case "session-cookie-secure", "session-cookie-conditional-samesite-none", "session-cookie-change-on-failure", "upstream-hash-by-subset", "use-port-in-redirects",
+	case "session-cookie-change-on-failure", "upstream-hash-by-subset", "use-port-in-redirects",
 		"relative-redirects", "enable-opentelemetry", "service-upstream":
 		return isOn(text)
-	case "ssl-ciphers": // Jetway has all of this kind, so no client is lost
-		return !regexp.MustCompile(`^((ECDHE-\w+-(AES\d+-GCM-SHA\d+|CHACHA20-POLY1305)|TLS_\w+|![\w-]+)([:, ]+|$))+$`).MatchString(strings.TrimSpace(text))
 	case "enable-access-log":
 		return !isOn(text)
 	case "affinity-canary-behavior", "custom-headers", "fastcgi-index", "fastcgi-params-configmap", "limit-connections", "limit-rate", "limit-rate-after", "mirror-target",
-		"proxy-cookie-domain", "proxy-cookie-path", "proxy-redirect-from", "proxy-redirect-to", "limit-whitelist", "limit-allowlist", "limit-burst-multiplier":
+		"ssl-ciphers", "proxy-cookie-domain", "proxy-cookie-path", "proxy-redirect-from", "proxy-redirect-to", "limit-whitelist", "limit-allowlist", "limit-burst-multiplier":
 		return text != "off" && text != "0" && text != ""
 	}
 	return false
@@ -203,16 +205,17 @@ func (r reader) reject(name, text string, why error) {
 }
 
 func (r reader) refuse(name string, why error) {
-	r.refused = true
+	short, isOwn := strings.CutPrefix(name, nginxPrefix)
+	r.refused, r.hasLostGuard = true, r.hasLostGuard || isOwn && containsOneOf(short, "list", "range", "auth") && !strings.HasPrefix(short, "auth-tls")
 	r.faults = append(r.faults, faultf("Refused", "the Ingress is not served, because the annotation %s can restrict access: %v", name, why).remedy(wayOutFor(name, why)))
 }
 
 // wayOutFor says what people can do about an annotation.
 func wayOutFor(name string, why error) string {
-	for _, known := range [][2]string{{"snippet", "keep only headers, expires, allow, deny, return and location there; use annotations or the application for the rest"},
+	for _, known := range [][2]string{{"snippet", "keep only headers, expires, allow, deny, return, location and rewrite with a flag there; use annotations or the application for the rest"},
 		{"modsecurity", "put a firewall in front of Jetway, and remove the annotation"}, {"owasp", "put a firewall in front of Jetway, and remove the annotation"},
 		{"passthrough", "give the pods their own Service of the type LoadBalancer, or use backend-protocol: HTTPS"}, {"auth-type", "use auth-type: basic, or auth-url"},
-		{"satisfy", "use only one login, and no denylist-source-range"}, {"limit-connections", "use limit-rps"},
+		{"satisfy", "use only one login"}, {"limit-connections", "use a class of ingress-nginx, or limit-rps"},
 		{"custom-headers", "use more_set_headers in configuration-snippet"}, {"auth-proxy-set-headers", "use proxy_set_header in auth-snippet"},
 		{"backend-protocol", "put a web server in front of the pods"}, {"proxy-redirect", "Jetway replaces only the address of the pod in Location; tell the application its public URL"},
 		{"proxy-cookie", "let the application set this in its cookies"}} {

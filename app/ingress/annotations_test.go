@@ -2,6 +2,7 @@ package ingress
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"fmt"
 	"net"
@@ -155,6 +156,34 @@ func TestSnippets(t *testing.T) {
 	f("auth", "proxy_pass_request_body on;", "/own", "500", "/", "b")
 }
 
+func TestRewriteInSnippet(t *testing.T) {
+	w := newWorld(t)
+	w.ingress("own", "ImplementationSpecific /app(/|$)(.*) a", "rewrite-target", "/$2", "denylist-source-range", office, "configuration-snippet",
+		`rewrite ^(/app)$ $1/ redirect; rewrite ^/app/old https://new.test$request_uri? permanent; rewrite ^/app/v1/(.*) /v2/$1 break; rewrite ^/app/v /late break; rewrite ^/other /x break;`)
+	w.ingress("rest", "Prefix / b")
+	w.want("/app", "302", "/APP", "a", "/app/old", "301", "/other", "b", "/app/v1/x 198.51.100.1", "404")
+	for target, want := range map[string]string{"/app/v1/x?q": "/v2/x?q", "/app/v3": "/late", "/app/x": "/x"} {
+		if got := string(w.explain(target).MemberHeaders); !strings.HasPrefix(got, "GET "+want+" ") {
+			t.Errorf("%s: want %s in\n%s", target, want, got)
+		}
+	}
+	for _, text := range []string{"rewrite ^/a /b;", "rewrite ^/a /b last;", "rewrite (?!a) /b break;", "rewrite ^ /$host break;", "rewrite ^ https://$http_x/ redirect;"} {
+		w.ingress("rest", "Prefix / b", "configuration-snippet", text)
+		w.want("/", "500")
+	}
+}
+
+func TestLimitsCookiesAndCiphers(t *testing.T) {
+	w := newWorld(t)
+	in := w.ingress("own", "Prefix / a", "limit-connections", "3", "affinity", "cookie", "session-cookie-secure", "true", "ssl-ciphers", "ECDHE-RSA-AES256-GCM-SHA384:DHE-RSA-AES256-GCM-SHA384:!aNULL")
+	w.ingress("wide", "Prefix /wide a", "ssl-ciphers", "HIGH:!MD5")
+	ciphers := w.settle().certs.Ciphers["x.test"]
+	if added := in.parsed().paths[0].rules[0].Route.Added; added.Limit.InFlight != 3 || !added.Cookie.AlwaysSecure || !slices.Equal(ciphers, []uint16{tls.TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384}) {
+		t.Errorf("got %+v and %v", added, ciphers)
+	}
+	w.predicts("own", same, "wide", different)
+}
+
 func TestHeadersForPods(t *testing.T) {
 	w := newWorld(t)
 	w.ingress("own", "Prefix / a", "upstream-vhost", "$service_name.$namespace.svc:$service_port", "configuration-snippet",
@@ -199,6 +228,9 @@ func TestRangeOrLogin(t *testing.T) {
 	put(t, &w.Secrets, `{"metadata": {"namespace": "ns", "name": "users"}, "data": %s}`, jsonOf(map[string][]byte{"auth": []byte("ann:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=")})())
 	w.ingress("any", "Prefix / a", "auth-type", "basic", "auth-secret", "users", "whitelist-source-range", office, "satisfy", "any")
 	w.ingress("all", "Prefix /all a", "auth-type", "basic", "auth-secret", "users", "whitelist-source-range", office)
+	w.ingress("snippet", "Prefix /snippet a", "auth-type", "basic", "auth-secret", "users", "satisfy", "any", "denylist-source-range", "198.51.100.2",
+		"configuration-snippet", "allow "+office+"; deny all;")
+	w.want("/snippet 198.51.100.1", "a", "/snippet 198.51.100.2", "401", "/snippet", "401")
 	w.want("/ 198.51.100.1", "a", "/", "401", "/all 198.51.100.1", "401", "/all", "404")
 	if got := string(w.explain("/ 198.51.100.1", [2]string{"Authorization", "Basic forged"}).MemberHeaders); strings.Contains(got, "forged") {
 		t.Errorf("the pod gets\n%s", got)

@@ -61,7 +61,7 @@ func (c Check) Cluster(ctx context.Context) (*Report, error) {
 	if err != nil {
 		return nil, err
 	}
-	watched := Settings{Namespaces: c.Settings.Namespaces, NginxConfigMap: c.Settings.NginxConfigMap}
+	watched := c.settings()
 	s := newStore(&watched, access.Namespace)
 	if watched.NginxConfigMap == "" {
 		s.addSettings("")
@@ -85,15 +85,26 @@ func (c Check) Cluster(ctx context.Context) (*Report, error) {
 	}
 }
 
+// settings returns those with which Jetway will run, apart from what report finds out.
+func (c Check) settings() Settings {
+	s := c.Settings
+	if c.Base == nil {
+		s.Controller, s.GatewayAPI = "jetway.dev/controller", true
+	}
+	return s
+}
+
 // report checks objects. With areSome, those that are missing may exist.
 func (c Check) report(o *objects, namespace string, areSome bool) *Report {
 	r := &Report{Objects: []Verdict{}, Problems: []string{}}
-	settings, base, theirs := c.Settings, c.Base, c.classesIn(o)
-	settings.Service, settings.Addresses = "", []string{"192.0.2.1"}
+	settings, base, theirs := c.settings(), c.Base, c.classesIn(o)
 	if base == nil {
 		settings.Classes = slices.Sorted(maps.Keys(theirs))
 		base = &Base{Listeners: []proxy.ListenerConfig{{Name: "http", PublicPort: 80}, {Name: "https", PublicPort: 443, TLS: new(proxy.TLSConfig)}}, HTTPSPort: 443}
 		r.Notes = append(r.Notes, fmt.Sprintf("This is the result with ingress.classes: [%s].", strings.Join(settings.Classes, ", ")))
+		if len(settings.Classes) > 1 {
+			r.Notes = append(r.Notes, "All these classes would have one address. Give an internal one its own release of the chart.")
+		}
 	}
 	switch found := findSettings(o); {
 	case settings.NginxConfigMap != "":
@@ -115,11 +126,21 @@ func (c Check) report(o *objects, namespace string, areSome bool) *Report {
 	if key := t.dialect.behindProxy; key != "" {
 		r.Problems = append(r.Problems, fmt.Sprintf("With %s, ingress-nginx is behind a proxy. Set trusted_proxies or proxy_protocol in the configuration, and check with -c.", key))
 	}
+	for _, problem := range t.problems {
+		if strings.HasPrefix(problem, "ingress.nginx_config_map") {
+			r.Notes = append(r.Notes, problem+".")
+		}
+	}
 	others := 0
 	for _, key := range slices.Sorted(maps.Keys(o.Ingresses)) {
 		switch in := o.Ingresses[key]; {
 		case in.Metadata.remembered().ingress != nil:
-			r.add(in.Metadata.Namespace, in.Metadata.Name, reasonsFor(in, t.findings[&in.Metadata], areSome)...)
+			reasons := reasonsFor(in, t.findings[&in.Metadata], areSome)
+			if theirs[classOf(in)] && in.parsed().dialect == nil {
+				reasons = append(reasons, Reason{refused, "Jetway does not take " + classOf(in) + " for a class of ingress-nginx, so it follows neither its matching nor its ConfigMap",
+					"give the class an IngressClass with the controller " + nginxController})
+			}
+			r.add(in.Metadata.Namespace, in.Metadata.Name, reasons...)
 		case theirs[classOf(in)]:
 			r.add(in.Metadata.Namespace, in.Metadata.Name, Reason{refused, "Jetway does not serve the class " + classOf(in), "add it to ingress.classes"})
 		case classOf(in) == "" && !hasDefaultClass(o):
@@ -145,8 +166,13 @@ func (c Check) classesIn(o *objects) map[string]bool {
 		all[name] = true
 	}
 	for _, class := range o.IngressClasses {
-		if class.Spec.Controller == nginxController {
+		if isOfNginx(class.Metadata.Name, class.Spec.Controller) {
 			all[class.Metadata.Name] = true
+		}
+	}
+	for _, in := range o.Ingresses {
+		if name := classOf(in); o.IngressClasses["/"+name] == nil && isOfNginx(name, "") {
+			all[name] = true
 		}
 	}
 	return all
@@ -204,8 +230,8 @@ func reasonsFor(in *ingress, faults []*fault, areSome bool) (list []Reason) {
 		}
 	}
 	p := in.parsed()
-	note(p.allow != nil || p.deny != nil || p.location.and(p.server).access != nil, "clients outside of its source ranges get 404, not 403")
-	note(p.limit != nil, "clients above its rate get 429, not 503")
+	note(!p.rangeOrLogin && (p.allow != nil || p.deny != nil || p.location.and(p.server).access != nil), "clients outside of its source ranges get 404, not 403")
+	note(p.limit != nil, "clients above its limits get 429, not 503")
 	note(p.options.Sticky, "its session cookie gets another name, so sessions begin anew once")
 	note(classOf(in) == "" && areSome, "it has no class, so that of ingress-nginx must be the default one")
 	return list

@@ -14,6 +14,7 @@ import (
 type clientAuth struct {
 	secret   string
 	settings filter.ClientCert
+	isWrong  bool
 
 	checked *secret // of which the rest is made
 	filter  *filter.ClientCert
@@ -34,10 +35,10 @@ func (r reader) readClientAuth() {
 			}
 			return s, nil
 		})}}
-	if a.secret != "" && (mode != "off" || a.settings.Subject != "") {
+	if a.isWrong = named && r.refused; a.isWrong || a.secret != "" && (mode != "off" || a.settings.Subject != "") {
 		r.clientAuth = a
 	}
-	r.closesHosts, r.refused = r.closesHosts || named && r.refused, r.refused || before
+	r.refused = r.refused || before
 }
 
 // clientCertOf returns the filter for the hosts of an Ingress, or why they must not be served.

@@ -22,6 +22,12 @@ const (
 	nginxController = "k8s.io/ingress-nginx"
 )
 
+// isOfNginx reports whether a class is one of ingress-nginx, of which a cluster can have several under other names. Without an
+// IngressClass, controller is empty. nginx.org is another product, with guards of its own.
+func isOfNginx(class, controller string) bool {
+	return class == nginxClass || strings.Contains(cmp.Or(controller, class), nginxClass) && !strings.Contains(controller, "nginx.org")
+}
+
 // dialect is how the objects in the classes of ingress-nginx are read. It has what the ConfigMap of that controller says. A nil
 // dialect is that of all other classes.
 type dialect struct {
@@ -73,6 +79,11 @@ func (d *dialect) read(t *translation) {
 			d.refusal = cmp.Or(d.refusal, fmt.Sprintf("the key %s of the ConfigMap %s can restrict access: %v", key, t.settings.NginxConfigMap, err))
 		default:
 			d.notes = append(d.notes, fmt.Sprintf("the key %s of the ConfigMap %s is ignored: %v", key, t.settings.NginxConfigMap, err))
+		}
+	}
+	for _, s := range []*snippet{d.location, d.server} {
+		if s.ignored != nil {
+			d.notes = append(d.notes, fmt.Sprintf("a snippet of the ConfigMap %s is followed without %s", t.settings.NginxConfigMap, s.ignoredText()))
 		}
 	}
 	if isOn(data["hsts"]) || data["hsts"] == "" && data["hsts-max-age"]+data["hsts-include-subdomains"]+data["hsts-preload"] != "" {
@@ -149,7 +160,7 @@ func (d *dialect) readKey(t *translation, key, text string) (err error) {
 			return errors.New("the versions are always TLS 1.2 and 1.3")
 		}
 	case "block-user-agents", "block-referers", "plugins", "http-snippet", "main-snippet", "stream-snippet", "custom-http-errors", "no-auth-locations", "no-tls-redirect-locations",
-		"limit-rate", "limit-conn-zone-variable", "limit-req-status-code", "http-redirect-code", "forwarded-for-header", "ssl-ciphers", "proxy-cookie-path", "proxy-cookie-domain",
+		"limit-rate", "limit-conn-zone-variable", "limit-req-status-code", "http-redirect-code", "forwarded-for-header", "ssl-ciphers", "ssl-dh-param", "proxy-cookie-path", "proxy-cookie-domain",
 		"proxy-redirect-from", "proxy-redirect-to", "log-format-upstream":
 		return errNotSupported
 	}

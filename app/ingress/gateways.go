@@ -31,7 +31,8 @@ type gatewayState struct {
 	isInsecure bool // it asks for client certificates, but accepts any
 }
 
-func (t *translation) addGatewayAPI() {
+// addGateways opens their listeners.
+func (t *translation) addGateways() []*gatewayState {
 	classes := t.acceptClasses()
 	var gateways []*gatewayState
 	for _, g := range oldestFirst(t.Gateways) {
@@ -47,6 +48,10 @@ func (t *translation) addGatewayAPI() {
 	for _, g := range gateways {
 		t.addListeners(g)
 	}
+	return gateways
+}
+
+func (t *translation) addRoutesOf(gateways []*gatewayState) {
 	t.indexPolicies()
 	t.addRoutes("HTTPRoute", t.HTTPRoutes)
 	t.addRoutes("GRPCRoute", t.GRPCRoutes)
@@ -178,58 +183,6 @@ func (t *translation) giveAddresses(gateways []*gatewayState) {
 			g.noAddress = faultf("AddressNotAssigned", "all addresses in ingress.gateway_addresses of Jetway are in use")
 		}
 	}
-}
-
-// keepInternalApart takes the shared address from the Gateways that are meant for an internal one, unless they name it. Whoever reaches
-// that address would reach their routes.
-func (t *translation) keepInternalApart(gateways []*gatewayState) {
-	if t.settings.GatewayAddresses != nil {
-		return
-	}
-	sharing := slices.DeleteFunc(slices.Clone(gateways), func(g *gatewayState) bool { return g.refused != nil || g.noAddress != nil })
-	public := slices.IndexFunc(sharing, func(g *gatewayState) bool { return !g.asksForInternal() && !isInternalName(g.Metadata.Name) })
-	t.internal = map[string]bool{}
-	for _, g := range sharing {
-		id := g.Metadata.order()
-		was := t.knownInternal[id] || slices.ContainsFunc(g.Status.Conditions, func(c condition) bool { return c.Reason == "AddressNotAssigned" })
-		switch {
-		case slices.ContainsFunc(g.Spec.Addresses, func(a gatewayAddress) bool { return a.Value != "" }):
-		case g.asksForInternal(), isInternalName(g.Metadata.Name) && (public >= 0 || was): // the address stays public without its Gateway
-			t.internal[id] = true
-			g.noAddress = faultf("AddressNotAssigned", "the Gateway is internal, but all Gateways of its class share one address; "+
-				"give it the class of another Jetway, or name the shared address in spec.addresses")
-		case len(sharing) > 1 && g != sharing[0]:
-			t.report("Gateway", &g.Metadata, faultf("SeparationIgnored", "the Gateway has the same address as %s, so all its clients reach the routes of both", sharing[0].Key()))
-		}
-	}
-}
-
-// isInternalName is true for internal-api and gw-private, but not for private-label-shop or non-internal.
-func isInternalName(name string) bool {
-	words := strings.FieldsFunc(strings.ToLower(name), func(c rune) bool { return strings.ContainsRune("-._/ ", c) })
-	for i, word := range words {
-		isMeant := word == "internal" || word == "intranet" ||
-			word == "private" && (i == len(words)-1 || slices.Contains(strings.Fields("gateway gw lb ingress pool"), words[i+1]))
-		if isMeant && (i == 0 || words[i-1] != "non" && words[i-1] != "not") {
-			return true
-		}
-	}
-	return false
-}
-
-// asksForInternal reports whether its infrastructure wants an internal load balancer, in the words of any cloud.
-func (g *gatewayState) asksForInternal() bool {
-	for _, all := range []map[string]string{g.Spec.Infrastructure.Annotations, g.Spec.Infrastructure.Labels} {
-		for name, text := range all {
-			name, text = strings.ToLower(name[strings.LastIndexByte(name, '/')+1:]), strings.ToLower(strings.TrimSpace(text))
-			isSwitch := strings.HasSuffix(name, "internal") || strings.HasSuffix(name, "private") || strings.HasSuffix(name, "intranet") || strings.Contains(name, "internal-load-balancer")
-			isChoice := containsOneOf(name, "scheme", "type", "pool", "class", "network", "visibility", "expos", "access", "scope", "zone", "tier")
-			if isSwitch && !slices.Contains([]string{"false", "no", "off", "0"}, text) || isChoice && isInternalName(text) {
-				return true
-			}
-		}
-	}
-	return false
 }
 
 func nthAddress(network netip.Prefix, n uint32) netip.Addr {

@@ -4,9 +4,19 @@ import (
 	"cmp"
 	"reflect"
 	"slices"
+
+	"jetway/proxy/filter"
 )
 
-// This file has what an Ingress means for the others on its hosts.
+// This file has what an Ingress means for the others on its hosts. All of it follows from four rules, which TestHostRules checks.
+//
+//  1. Reach. The guards of a host (server-snippet, auth-tls-*) count for the Ingress objects of their namespace, and among the
+//     classes of ingress-nginx for those of all namespaces. Any other object is a stranger.
+//  2. Age. The oldest Ingress that writes such a guard has it, whether Jetway can follow it or not. Nothing takes the requests
+//     of an older stranger, and a younger stranger changes no guard and no alias. An object that is not attached is not there.
+//  3. Failure opens nothing. To refuse an Ingress is to close its own paths: its guards still act. Of a guard that cannot be
+//     followed, the parts that keep clients out stay, and it closes what it reaches.
+//  4. Except that a snippet which cannot be followed closes no Ingress of another namespace that is as old or older. That one is told.
 
 // hostIn is a host of one Ingress.
 type hostIn struct {
@@ -14,93 +24,43 @@ type hostIn struct {
 	host string
 }
 
-// occupant is an object on a host. in is nil for a route of the Gateway API.
-type occupant struct {
-	namespace string
-	in        *ingress
-}
-
-func (o occupant) isOfNginx() bool { return o.in != nil && o.in.parsed().dialect != nil }
-
-// occupantsOf returns the objects that name a host, without canaries; "" is all hosts.
-func (all *ingresses) occupantsOf(host string) []occupant {
-	if all.occupants != nil {
-		return all.occupants[host]
-	}
-	all.occupants = map[string][]occupant{}
-	for _, in := range all.own {
-		for i := 0; i < len(in.Spec.Rules) && in.parsed().canary == nil; i++ {
-			name := in.Spec.Rules[i].Host
-			all.occupants[name] = append(all.occupants[name], occupant{in.Metadata.Namespace, in})
-		}
-	}
-	for _, routes := range []map[string]*route{all.HTTPRoutes, all.GRPCRoutes} {
-		for _, r := range routes {
-			for _, name := range all.hostnamesOf(r) {
-				all.occupants[name] = append(all.occupants[name], occupant{namespace: r.Metadata.Namespace})
-			}
-		}
-	}
-	return all.occupants[host]
-}
-
-// hostnamesOf returns those that a route can have at the Gateways of Jetway.
-func (all *ingresses) hostnamesOf(r *route) (names []string) {
-	for _, ref := range r.Spec.ParentRefs {
-		if ref.Kind == "ListenerSet" {
-			names = append(names, r.Spec.Hostnames...)
-			continue
-		}
-		g := all.Gateways[cmp.Or(ref.Namespace, r.Metadata.Namespace)+"/"+ref.Name]
-		if g == nil {
-			continue
-		}
-		if c := all.GatewayClasses["/"+g.Spec.GatewayClassName]; c == nil || c.Spec.ControllerName != all.settings.Controller {
-			continue
-		}
-		for _, spec := range g.Spec.Listeners {
-			names = (&listener{pattern: cmp.Or(spec.Hostname, "*")}).intersect(names, r.Spec.Hostnames)
-		}
-	}
-	if slices.Contains(names, "*") {
-		names = append(names, "")
-	}
-	return names
-}
-
+// addTraits must get the oldest Ingress first.
 func (all *ingresses) addTraits(in *ingress) {
 	p := in.parsed()
-	if p.canary != nil || !p.regex && p.aliases == nil && !p.closesHosts && p.server == nil && p.clientAuth == nil {
+	if p.canary != nil || !p.regex && p.aliases == nil && p.server == nil && p.clientAuth == nil {
 		return
 	}
-	own := all.ownTraits(in)
+	cert := all.clientGuardOf(in)
+	seen := map[string]bool{}
 	for _, r := range in.Spec.Rules {
-		own, key := own, hostOf{in.Metadata.Namespace, r.Host}
-		if f := all.whyNotOn(in, r.Host, own); f != nil {
-			all.report("Ingress", &in.Metadata, f)
-			all.closed[hostIn{in, r.Host}] = true
-			if own.server != nil && all.traits[key].server == nil && p.serverGuards {
-				own.closedBy = in.Key()
-			}
-			own.server = nil
+		if seen[r.Host] {
+			continue
 		}
-		join := func(key hostOf) traits {
-			t := all.traits[key]
-			t.server, t.clientCert, t.closedBy = cmp.Or(t.server, own.server), cmp.Or(t.clientCert, own.clientCert), cmp.Or(t.closedBy, own.closedBy)
-			return t
-		}
-		t := join(key)
+		seen[r.Host] = true
+		key, shared := hostOf{in.Metadata.Namespace, r.Host}, hostOf{host: r.Host}
+		t := all.traits[key]
+		own := all.guardsOn(in, r.Host, cert)
+		t.join(own)
 		t.regex = t.regex || p.regex
-		if aliases := union(t.aliases, all.freeAliases(in, r.Host)); len(aliases) > aliasesMax {
+		if aliases := union(t.aliases, all.aliasesOf(in, r.Host)); len(aliases) > aliasesMax {
 			all.report("Ingress", &in.Metadata, faultf("AnnotationIgnored", "the annotation %sserver-alias is ignored: %s would have more than %d", nginxPrefix, r.Host, aliasesMax))
 		} else if r.Host != "" {
 			t.aliases = aliases
 		}
 		if all.traits[key] = t; p.dialect != nil {
-			shared := join(hostOf{host: r.Host})
-			shared.aliases = union(shared.aliases, t.aliases)
-			all.traits[hostOf{host: r.Host}] = shared
+			s := all.traits[shared]
+			s.join(own)
+			s.aliases = union(s.aliases, t.aliases)
+			all.traits[shared] = s
 		}
+	}
+}
+
+// join adds the guards of a younger Ingress.
+func (g *guards) join(later guards) {
+	g.server, g.clientCert, g.hasClientAuth = cmp.Or(g.server, later.server), cmp.Or(g.clientCert, later.clientCert), g.hasClientAuth || later.hasClientAuth
+	if later.closedBy != "" && (g.closedBy == "" || later.sparesUntil < g.sparesUntil) {
+		g.closedBy, g.sparesUntil = later.closedBy, later.sparesUntil
 	}
 }
 
@@ -108,109 +68,157 @@ func union(a, b []string) []string {
 	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
 }
 
-// ownTraits returns the guards that an Ingress has for its hosts. The snippet of one that is refused does not act.
-func (all *ingresses) ownTraits(in *ingress) traits {
-	p := in.parsed()
-	own := traits{server: p.server}
-	if p.closesHosts {
-		own.closedBy = in.Key()
-	} else if p.clientAuth != nil {
-		var f *fault
-		if own.clientCert, f = all.clientCertOf(in); f != nil {
-			own.closedBy = in.Key()
-			all.report("Ingress", &in.Metadata, f)
-		} else {
-			all.pools[own.clientCert] = p.clientAuth.pool
+// clientGuardOf returns what the annotations auth-tls-* make. If they cannot be used, they close the host, as in ingress-nginx.
+func (all *ingresses) clientGuardOf(in *ingress) guards {
+	a := in.parsed().clientAuth
+	if a == nil {
+		return guards{}
+	} else if a.isWrong {
+		return guards{hasClientAuth: true, closedBy: in.Key()}
+	}
+	cert, f := all.clientCertOf(in)
+	if all.report("Ingress", &in.Metadata, f); f != nil {
+		return guards{hasClientAuth: true, closedBy: in.Key()}
+	}
+	all.pools[cert] = a.pool
+	return guards{hasClientAuth: true, clientCert: cert}
+}
+
+// guardsOn returns those that an Ingress adds to a host. cert is from clientGuardOf.
+func (all *ingresses) guardsOn(in *ingress, host string, cert guards) guards {
+	p, own, server := in.parsed(), cert, in.parsed().server
+	refuse := func(why, wayOut string) {
+		all.closed[hostIn{in, host}] = true
+		all.report("Ingress", &in.Metadata, faultf("Refused", "the host %s is not served: %s", host, why).remedy(wayOut))
+	}
+	if p.dialect != nil { // ingress-nginx ignores all but the oldest
+		older := all.traits[hostOf{host: host}]
+		if older.hasClientAuth {
+			own = guards{}
+		}
+		if older.server != nil {
+			server = nil
+		}
+	} else {
+		older := all.traits[hostOf{in.Metadata.Namespace, host}]
+		if differ(older.clientCert, cert.clientCert) {
+			refuse("an older Ingress has other annotations "+nginxPrefix+"auth-tls-* for it", "give both the same ones")
+		}
+		if older.server != nil && server.isLostTo(older.server) {
+			refuse("an older Ingress has another "+nginxPrefix+"server-snippet for it", "give both the same one")
+		}
+		if older.server != nil && server != nil && !server.closesHost {
+			server = nil
 		}
 	}
-	if own.server == nil {
-		return own
+	closes := server != nil && server.closesHost
+	if all.takesForeignPaths(server, host) {
+		refuse("a location of "+nginxPrefix+"server-snippet could take the paths of an older object in another namespace", "make the location a path of an Ingress")
+		server, closes = p.serverWithoutLocations, true
 	}
-	if _, _, f := all.useSecrets(in); f != nil || p.refused || own.closedBy != "" {
-		if own.server = nil; p.serverGuards {
-			own.closedBy = in.Key()
-		}
+	if own.server = server; closes {
+		own.join(guards{closedBy: in.Key(), sparesUntil: in.Metadata.CreationTimestamp + " "})
 	}
 	return own
 }
 
-// takesForeignPaths reports whether a snippet has locations for a host of another namespace. Among its own objects, ingress-nginx allows that.
-func (all *ingresses) takesForeignPaths(in *ingress, host string, server *snippet) bool {
-	return server != nil && server.locations != nil && slices.ContainsFunc(all.occupantsOf(host), func(o occupant) bool {
-		return o.namespace != in.Metadata.Namespace && (in.parsed().dialect == nil || !o.isOfNginx())
+func differ(a, b *filter.ClientCert) bool { return a != nil && b != nil && !reflect.DeepEqual(a, b) }
+
+// isLostTo reports whether a guard would be missing if another snippet took the place of s, which can be nil.
+func (s *snippet) isLostTo(other *snippet) bool {
+	return s != nil && s.source != other.source && (s.guardsAllPaths() || s.locations != nil)
+}
+
+// aliasesOf returns those of an Ingress for a host. ingress-nginx ignores one that is a host of its own objects.
+func (all *ingresses) aliasesOf(in *ingress, host string) []string {
+	p := in.parsed()
+	return slices.DeleteFunc(slices.Clone(p.aliases), func(alias string) bool {
+		others := all.occupantsOf(alias)
+		i := slices.IndexFunc(others, func(o occupant) bool { return p.dialect != nil && o.in != nil && o.in.parsed().dialect != nil })
+		if i >= 0 && alias != host {
+			all.report("Ingress", &in.Metadata, faultf("AnnotationIgnored", "%s in the annotation %sserver-alias is ignored: it is a host of the Ingress %s", alias, nginxPrefix, others[i].in.Key()).harmless())
+		}
+		return i >= 0 || alias == host
 	})
 }
 
-// whyNotOn returns why the guards of an Ingress cannot be kept on a host; nil: they can. ingress-nginx follows only the oldest ones.
-func (all *ingresses) whyNotOn(in *ingress, host string, own traits) *fault {
-	p, older := in.parsed(), all.traits[hostOf{in.Metadata.Namespace, host}]
-	switch {
-	case all.takesForeignPaths(in, host, own.server):
-		return faultf("Refused", "the host %s is not served: a location of %sserver-snippet could take the paths of another namespace", host, nginxPrefix).
-			remedy("make the location a path of an Ingress")
-	case p.dialect != nil:
-	case own.server != nil && older.server != nil && p.serverGuards && !reflect.DeepEqual(own.server, older.server):
-		return faultf("Refused", "the host %s is not served: an older Ingress has another %sserver-snippet for it", host, nginxPrefix).remedy("give both the same one")
-	case own.clientCert != nil && older.clientCert != nil && !reflect.DeepEqual(own.clientCert, older.clientCert):
-		return faultf("Refused", "the host %s is not served: an older Ingress has other annotations %sauth-tls-* for it", host, nginxPrefix).remedy("give both the same ones")
-	}
-	return nil
-}
-
-// freeAliases returns the aliases of an Ingress for a host, without those that are hosts of their own. The paths would pass the guards there.
-// Other classes than those of ingress-nginx can share a host that has none.
-func (all *ingresses) freeAliases(in *ingress, host string) (free []string) {
-	p := in.parsed()
-	for _, alias := range p.aliases {
-		others := all.occupantsOf(alias)
-		i := slices.IndexFunc(others, func(o occupant) bool {
-			if o.in == nil || p.dialect != nil {
-				return o.in != nil
-			}
-			theirs := o.in.parsed()
-			return o.in != in && (theirs.guardsPaths() || theirs.serverGuards || theirs.clientAuth != nil)
-		})
-		if i < 0 {
-			free = append(free, alias)
-		} else if alias != host {
-			f := faultf("AnnotationIgnored", "%s in the annotation %sserver-alias is ignored: it is a host of the Ingress %s", alias, nginxPrefix, others[i].in.Key())
-			if p.dialect != nil && others[i].isOfNginx() {
-				f = f.harmless()
-			}
-			all.report("Ingress", &in.Metadata, f)
+// fitAliases takes from the aliases what would pass the guards of the objects that name these hosts, or take their paths.
+func (all *ingresses) fitAliases(in *ingress, t *traits) {
+	t.aliases = slices.DeleteFunc(slices.Clone(t.aliases), func(alias string) bool {
+		why := ""
+		if all.takesForeignPaths(t.server, alias) {
+			why = "a location of " + nginxPrefix + "server-snippet could take the paths of an older object in another namespace there"
 		}
-	}
-	return free
+		for _, o := range all.occupantsOf(alias) {
+			if o.in == nil || o.in == in || o.in.Metadata.Namespace != in.Metadata.Namespace && o.in.Metadata.order() > in.Metadata.order() {
+				continue
+			}
+			if theirs := o.in.parsed(); theirs.clientAuth != nil || theirs.server != nil && theirs.server.guardsAllPaths() {
+				why = "the Ingress " + o.in.Key() + " guards this host"
+			}
+			for _, start := range guardedOn(o.in, alias) {
+				t.guardedAtAliases = append(t.guardedAtAliases, alias+start)
+			}
+		}
+		if why != "" {
+			all.report("Ingress", &in.Metadata, faultf("AnnotationIgnored", "the alias %s is ignored: %s", alias, why))
+		}
+		return why != ""
+	})
 }
 
 // traitsFor returns those that count for an Ingress on a host.
 func (all *ingresses) traitsFor(in *ingress, host string) traits {
+	if len(all.traits) == 0 {
+		return traits{}
+	}
 	t := all.traits[hostOf{in.Metadata.Namespace, host}]
 	if all.closed[hostIn{in, host}] {
 		t.closedBy = in.Key()
 	}
-	t.aliases = slices.DeleteFunc(slices.Clone(t.aliases), func(alias string) bool {
-		takes := all.takesForeignPaths(in, alias, t.server)
-		if takes {
-			all.report("Ingress", &in.Metadata, faultf("AnnotationIgnored", "the alias %s is ignored: a location of %sserver-snippet could take the paths of another namespace there", alias, nginxPrefix))
-		}
-		return takes
-	})
-	if in.parsed().dialect == nil || len(all.traits) == 0 {
-		return t
+	var shared traits
+	if in.parsed().dialect != nil {
+		shared = all.traits[hostOf{host: host}]
+		t.regex, t.twice = shared.regex, shared.twice
+		all.addSharedGuards(in, host, &t.guards, shared.guards)
 	}
-	shared := all.traits[hostOf{host: host}]
-	if shared.closedBy != "" && t.closedBy == "" {
-		all.report("Ingress", &in.Metadata, faultf("Unguarded", "the Ingress %s of another namespace restricts the whole host %s in a way that Jetway cannot; this Ingress is served without that", shared.closedBy, host).
-			remedy("see what is wrong with that Ingress"))
-	}
-	t.regex, t.twice, t.server, t.clientCert = shared.regex, shared.twice, cmp.Or(shared.server, t.server), cmp.Or(shared.clientCert, t.clientCert)
 	for _, alias := range shared.aliases {
-		if !slices.Contains(t.aliases, alias) && !all.takesForeignPaths(in, alias, t.server) {
+		if !slices.Contains(t.aliases, alias) && !all.takesForeignPaths(t.server, alias) {
 			t.foreignAliases = append(t.foreignAliases, alias)
 		}
 	}
+	all.fitAliases(in, &t)
 	return t
+}
+
+// addSharedGuards adds those of the classes of ingress-nginx to those of the namespace.
+func (all *ingresses) addSharedGuards(in *ingress, host string, own *guards, shared guards) {
+	switch {
+	case own.closedBy != "":
+	case shared.server != nil && own.server.isLostTo(shared.server), differ(own.clientCert, shared.clientCert):
+		own.closedBy = in.Key()
+		all.report("Ingress", &in.Metadata, faultf("Refused", "the host %s is not served: Ingress objects of two classes have different guards for it", host).remedy("give both the same ones"))
+	case shared.closedBy == "":
+	case in.Metadata.CreationTimestamp+" " > shared.sparesUntil:
+		own.closedBy = shared.closedBy
+	default:
+		all.report("Ingress", &in.Metadata, faultf("Unguarded", "the Ingress %s of another namespace restricts the whole host %s in a way that Jetway cannot; this Ingress is served without that", shared.closedBy, host).
+			remedy("see what is wrong with that Ingress"))
+	}
+	own.server, own.clientCert = cmp.Or(shared.server, own.server), cmp.Or(shared.clientCert, own.clientCert)
+}
+
+// noteLocations tells an Ingress that the locations of an older stranger can get its requests.
+func (all *ingresses) noteLocations(in *ingress) {
+	p := in.parsed()
+	for i := 0; p.server != nil && p.server.locations != nil && i < len(in.Spec.Rules); i++ {
+		host := in.Spec.Rules[i].Host
+		for _, o := range all.occupantsOf(host) {
+			if o.in != nil && p.traits[i].server == p.server && p.server.author.isOlderStranger(o.author()) && p.server.canTake(o, host) {
+				all.report("Ingress", &o.in.Metadata, faultf("SeparationIgnored", "a location of the older Ingress %s can get requests for its paths of %s", in.Key(), host).remedy("use another host"))
+			}
+		}
+	}
 }
 
 // claimHTTPS gives it to all names, as ingress-nginx does. Beside objects of other classes, only its own hosts get it.

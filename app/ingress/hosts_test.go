@@ -1,6 +1,7 @@
 package ingress
 
 import (
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -56,17 +57,37 @@ func TestLocationsAtAliases(t *testing.T) {
 	w.predicts("app", same, "alias", different)
 }
 
-func TestRefusedObjectsDoNotAct(t *testing.T) {
-	const redirect = "return 302 https://other.test/;"
-	for _, notes := range [][]string{{"server-snippet", redirect + "unknown on;"}, {"server-snippet", redirect, "enable-modsecurity", "true"},
-		{"server-snippet", "location / { deny all; }", "auth-type", "basic", "auth-secret", "none"}} {
+func TestLocationsOfOlderObjectsStay(t *testing.T) {
+	w := sharedWorld(t)
+	w.ingress("jetway:app", "Prefix / a", "server-snippet", "location = /robots.txt { return 200 no; } location /admin { deny all; }")
+	w.ingress("jetway:other/docs", "Prefix /docs c", "server-snippet", "location /docs/old { return 410; }")
+	w.want("/", "a", "/robots.txt", "200", "/admin", "403", "/docs", "500")
+	w = sharedWorld(t)
+	w.ingress("jetway:app", "Prefix /app a", "server-snippet", "location /admin { deny all; }")
+	w.ingress("jetway:other/docs", "Prefix /docs c Prefix /admin/x c", "server-snippet", "location /docs/old { return 410; }")
+	w.want("/app", "a", "/admin", "403", "/docs", "c", "/docs/old", "410")
+	w.predicts("app", same, "docs", different)
+}
+
+func TestFailuresOnHost(t *testing.T) {
+	f := func(older, younger string, results []string, notes ...string) {
+		t.Helper()
 		w := sharedWorld(t)
 		w.ingress("app", "Prefix / a")
 		w.ingress("other/broken", "Prefix /x c", notes...)
-		w.ingress("other/guarded", "Prefix /y c")
-		w.want("/", "a", "/x", "500", "/y", "500")
-		w.predicts("app", different, "broken", refused, "guarded", refused)
+		w.ingress("late", "Prefix /y b", "server-snippet", "return 410;")
+		w.want("/", older, "/y", younger)
+		w.predicts("app", results[0], "broken", refused, "late", results[1])
 	}
+	const redirect = "return 302 https://other.test/;"
+	f("a", "500", []string{different, refused}, "server-snippet", redirect+"unknown on;")
+	f("a", "b", []string{same, same}, "server-snippet", "set $a b;")
+	f("302", "302", []string{same, same}, "server-snippet", redirect, "enable-modsecurity", "true")
+	f("403", "b", []string{same, same}, "server-snippet", "location = / { deny all; }", "auth-type", "basic", "auth-secret", "none")
+	f("500", "500", []string{refused, refused}, "auth-tls-secret", "none")
+}
+
+func TestRefusedPathsStayNarrow(t *testing.T) {
 	w := newWorld(t)
 	w.ingress("jetway:app", "ImplementationSpecific /(.*) a", "use-regex", "true")
 	w.ingress("jetway:blog", "Exact /blog b", "enable-modsecurity", "true")
@@ -120,7 +141,7 @@ func TestInputHeadersChangeBeforeLogin(t *testing.T) {
 	if len(asked) == 0 {
 		t.Fatal("the login was not asked")
 	}
-	if h := <-asked; h.Get("X-Trust")+h.Get("X_Trust") != "" || strings.Join(h["X-Zone"], "") != "out" || h.Get("X-Late") != "a" {
+	if h := <-asked; h.Get("X-Trust")+h.Get("X_Trust") != "" || strings.Join(h["X-Zone"], "") != "out" || h.Get("X-Late") != "a" || h.Get("X-Auth-Request-Redirect") != "/" {
 		t.Errorf("the login gets %v", h)
 	}
 	w.want("/reads", "500")
@@ -165,4 +186,44 @@ func TestHTTPSStaysInItsClass(t *testing.T) {
 	w.wantCertificates("x.test", "self-signed", "any.test", "self-signed")
 	w.ingress("jetway:own", "Prefix / a").Spec.Rules[0].Host = "y.test"
 	w.wantCertificates("x.test", "self-signed", "y.test", "none")
+}
+
+func TestHostOfTwoClasses(t *testing.T) {
+	w := sharedWorld(t)
+	in := w.ingress("jetway:rest", "Prefix / b")
+	in.Spec.DefaultBackend, in.Spec.Rules = &in.Spec.Rules[0].HTTP.Paths[0].Backend, nil
+	w.ingress("jetway:own", "Prefix /own a")
+	w.ingress("theirs", "Prefix /theirs a")
+	w.want("/", "b")
+	for _, class := range []string{"nginx", "jetway"} {
+		w = sharedWorld(t)
+		w.ingress(class+":site", "Prefix / a", "server-alias", "x.test").Spec.Rules[0].Host = "y.test"
+		w.ingress("jetway:solver", "Exact "+challengeFolder+"t b Prefix /staff b", "whitelist-source-range", office)
+		w.ingress("jetway:other/broken", "Prefix / c", "enable-modsecurity", "true")
+		w.want("/", "a", "/staff", "404", challengeFolder+"t 198.51.100.1", "b")
+	}
+}
+
+func TestOtherClassesOfNginx(t *testing.T) {
+	for controller, want := range map[string]string{"k8s.io/internal-ingress-nginx": "404", "example.com/inner": "a", "nginx.org/ingress-controller": "a"} {
+		w := newWorld(t)
+		w.settings.Classes, w.settings.NginxConfigMap = []string{"inner"}, "nginx/main"
+		put(t, &w.IngressClasses, `{"metadata": {"name": "inner"}, "spec": {"controller": %q}}`, controller)
+		put(t, &w.NginxSettings, `{"metadata": {"namespace": "nginx", "name": "main"}, "data": {"whitelist-source-range": %q}}`, office)
+		w.ingress("inner:app", "Prefix / a")
+		w.want("/", want)
+		fails := Check{Settings: w.settings, Base: w.base.Load(), Classes: []string{"inner"}}.report(w.objects, "ns", false).Fails()
+		if warns := strings.Contains(fmt.Sprint(w.Warnings()), "does not count"); fails != (want == "a") || warns != fails {
+			t.Errorf("%s: the report fails: %t, the controller warns: %t", controller, fails, warns)
+		}
+	}
+}
+
+func TestLocationOfSettingsIsReported(t *testing.T) {
+	w := newWorld(t)
+	w.settings.NginxConfigMap = "nginx/main"
+	put(t, &w.NginxSettings, `{"metadata": {"namespace": "nginx", "name": "main"}, "data": {"server-snippet": "location = /up { set $a b; }"}}`)
+	w.ingress("app", "Prefix / a")
+	w.want("/", "a", "/up", "500")
+	w.predicts("app", refused)
 }

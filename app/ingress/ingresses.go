@@ -3,6 +3,7 @@ package ingress
 import (
 	"cmp"
 	"crypto/x509"
+	"fmt"
 	"reflect"
 	"regexp"
 	"slices"
@@ -23,22 +24,29 @@ const (
 // hostOf is a host as the Ingress objects of one namespace see it. Without a namespace, as those in the classes of ingress-nginx do.
 type hostOf struct{ namespace, host string }
 
-// traits is what the annotations of one Ingress mean for the others on its host. What is broken, and aliases, count only within
-// its namespace.
+// traits is what the annotations of one Ingress mean for the others on its host. See hosts.go.
 type traits struct {
-	regex      bool
-	twice      []string // the paths that are both Exact and Prefix
-	aliases    []string
-	server     *snippet           // nil: none
-	clientCert *filter.ClientCert // nil: none
-	closedBy   string             // the Ingress that restricts the whole host in a way that Jetway cannot; empty: none
+	guards
+	regex   bool
+	twice   []string // the paths that are both Exact and Prefix
+	aliases []string
 
-	foreignAliases []string // those that only other namespaces name
+	foreignAliases   []string // those that only other namespaces name
+	guardedAtAliases []string // each is an alias and a result of guardedOn
+}
+
+// guards is those of a whole host.
+type guards struct {
+	server        *snippet           // nil: none
+	clientCert    *filter.ClientCert // nil: none
+	hasClientAuth bool               // also if it cannot be used
+	closedBy      string             // the Ingress that restricts the whole host in a way that Jetway cannot; empty: none
+	sparesUntil   string             // but not for other namespaces that are this old; empty: for all
 }
 
 func (t traits) equal(other traits) bool {
-	return t.regex == other.regex && t.closedBy == other.closedBy && t.server == other.server && t.clientCert == other.clientCert &&
-		slices.Equal(t.aliases, other.aliases) && slices.Equal(t.twice, other.twice) && slices.Equal(t.foreignAliases, other.foreignAliases)
+	return t.regex == other.regex && t.guards == other.guards && slices.Equal(t.aliases, other.aliases) && slices.Equal(t.twice, other.twice) &&
+		slices.Equal(t.foreignAliases, other.foreignAliases) && slices.Equal(t.guardedAtAliases, other.guardedAtAliases)
 }
 
 // ingresses is what the Ingress objects must know of each other.
@@ -46,13 +54,13 @@ type ingresses struct {
 	*translation
 	own       []*ingress // the oldest first
 	traits    map[hostOf]traits
-	secure    map[hostOf]bool // it has TLS
-	patterns  map[string]bool // hosts with a regular expression
+	secure    map[hostOf]bool       // it has TLS
+	patterns  map[string][]*ingress // those with a regular expression, by host
 	owners    map[place]*parsedPath
 	canaries  map[place][]canary
 	pools     map[*filter.ClientCert]*x509.CertPool
 	usual     map[string]bool       // see servesOtherPaths
-	closed    map[hostIn]bool       // see whyNotOn
+	closed    map[hostIn]bool       // see guardsOn
 	occupants map[string][]occupant // see occupantsOf
 }
 
@@ -63,7 +71,7 @@ func (t *translation) addIngresses() {
 	t.dialect = t.readDialect()
 	t.problems = append(t.problems, t.dialect.notes...)
 	own := t.ownIngresses()
-	all := ingresses{translation: t, own: own, traits: map[hostOf]traits{}, secure: map[hostOf]bool{}, patterns: map[string]bool{}, owners: make(map[place]*parsedPath, len(own)),
+	all := ingresses{translation: t, own: own, traits: map[hostOf]traits{}, secure: map[hostOf]bool{}, patterns: map[string][]*ingress{}, owners: make(map[place]*parsedPath, len(own)),
 		canaries: map[place][]canary{}, pools: map[*filter.ClientCert]*x509.CertPool{}, closed: map[hostIn]bool{}}
 	all.findPatterns(own)
 	for _, in := range own {
@@ -73,6 +81,7 @@ func (t *translation) addIngresses() {
 		all.prepare(in)
 	}
 	all.askForCertificates()
+	all.limitCiphers()
 	all.claimHTTPS()
 	addresses := t.ingressAddresses(len(own) > 0)
 	for _, in := range own {
@@ -81,6 +90,7 @@ func (t *translation) addIngresses() {
 	}
 	for _, in := range own {
 		all.checkCanary(in)
+		all.noteLocations(in)
 		all.addFolders(in)
 		all.addTwins(in)
 	}
@@ -121,17 +131,19 @@ func classOf(in *ingress) string {
 func (t *translation) ownIngresses() []*ingress {
 	classes := map[string]*dialect{}
 	for _, name := range t.settings.Classes {
-		if classes[name] = nil; name == nginxClass {
+		if classes[name] = nil; isOfNginx(name, "") {
 			classes[name] = t.dialect
 		}
 	}
 	for _, c := range slices.Backward(oldestFirst(t.IngressClasses)) {
-		name := c.Metadata.Name
-		if c.Spec.Controller != t.settings.Controller && !slices.Contains(t.settings.Classes, name) {
+		name, isOwn := c.Metadata.Name, c.Spec.Controller == t.settings.Controller
+		if !isOwn && !slices.Contains(t.settings.Classes, name) {
 			continue
 		}
-		if classes[name] = nil; name == nginxClass || c.Spec.Controller == nginxController {
+		if classes[name] = nil; isOfNginx(name, c.Spec.Controller) {
 			classes[name] = t.dialect
+		} else if !isOwn && t.settings.NginxConfigMap != "" {
+			t.problems = append(t.problems, fmt.Sprintf("ingress.nginx_config_map does not count for the class %s, whose controller is not %s", name, nginxController))
 		}
 		if c.Metadata.Annotations[defaultAnnotation] == "true" {
 			classes[""] = classes[name]
@@ -169,7 +181,7 @@ func (all *ingresses) prepare(in *ingress) {
 		if p.canary != nil {
 			all.canaries[path.place] = append(all.canaries[path.place], canary{in, path})
 		} else if path.match.Regex != "" {
-			all.patterns[path.host] = true
+			all.patterns[path.host] = append(all.patterns[path.host], in)
 		}
 	}
 	for _, host := range p.hosts {
@@ -182,7 +194,8 @@ func (all *ingresses) prepare(in *ingress) {
 	}
 }
 
-// claimRoot gives a host to the oldest Ingress of ingress-nginx that names it, also without paths. No wider host gets its requests then.
+// claimRoot gives a host to the oldest Ingress of ingress-nginx that names it, also without paths. No wider host gets its requests
+// then, unless it is also a host of another class.
 func (all *ingresses) claimRoot(in *ingress, host string) {
 	for i := 0; i < len(all.shared) && in.parsed().dialect != nil && host != "*"; i++ {
 		h := all.host(all.shared[i].Name, host)
@@ -223,7 +236,7 @@ func (all *ingresses) add(in *ingress) bool {
 		all.owners[path.place], path.of = path, in
 		s := pathState{refused: path.refused || !path.isOpen && (p.refused || refused != nil)}
 		switch {
-		case s.refused, path.responds():
+		case s.refused, path.responds() && path.rewritten == nil:
 		case path.isChallenge:
 			own := backendOptions{IsOpen: true}
 			own.seal()
@@ -274,19 +287,23 @@ type pathState struct {
 
 func (all *ingresses) addRules(in *ingress, path *parsedPath, s pathState) {
 	p := in.parsed()
-	if s.amongPatterns = all.patterns[path.host]; p.forceHTTPS {
+	if s.amongPatterns = all.isAmongPatterns(in, path); p.forceHTTPS {
 		s.redirectPort = cmp.Or(all.base.HTTPSPort, 443)
 	} else if !p.plainHTTP && (all.secure[hostOf{in.Metadata.Namespace, path.host}] || p.dialect != nil && all.secure[hostOf{host: path.host}]) {
 		s.redirectPort = all.base.HTTPSPort
 	}
 	if path.rules == nil || path.state != s {
 		path.rules, path.state = nil, s
-		for _, r := range s.canary.rulesFor(p.ruleFor(in, path, s), s.canaryDomain) {
-			path.rules = append(path.rules, ruleOf(&in.Metadata, r))
+		for _, one := range path.withRewrites(s) {
+			for _, r := range s.canary.rulesFor(p.ruleFor(in, one, s), s.canaryDomain) {
+				path.rules = append(path.rules, ruleOf(&in.Metadata, r))
+			}
 		}
 	}
 	for i := range all.shared {
-		all.host(all.shared[i].Name, path.host).add(path.rules)
+		h := all.host(all.shared[i].Name, path.host)
+		h.add(path.rules)
+		h.ofOtherClass = h.ofOtherClass || p.dialect == nil
 	}
 }
 
@@ -296,7 +313,10 @@ func (p *parsedIngress) ruleFor(in *ingress, path *parsedPath, s pathState) filt
 	if !path.isOpen {
 		r.Route, r.Filters.BasicAuth, r.Restricted = p.route, s.login, r.Restricted || p.restricts() || path.access != nil
 		added.Allow, added.Deny, added.Access, added.Limit, added.RedirectPort = p.allow, p.deny, path.access, p.limit, s.redirectPort
-		added.NoLogin = p.noLogin
+		added.Cookie = p.cookie
+		if p.rangeOrLogin {
+			added.Allow, added.Deny, added.Access, added.NoLogin = nil, nil, nil, p.accessList(path.access)
+		}
 	}
 	if p.dialect != nil && p.dialect.blocked != nil && !path.isChallenge {
 		added.Deny = slices.Concat(added.Deny, p.dialect.blocked)
@@ -311,7 +331,7 @@ func (p *parsedIngress) ruleFor(in *ingress, path *parsedPath, s pathState) filt
 		s.to.setIn(&r.Route)
 	}
 	if folder := r.Match.Folder(); folder != "" && s.amongPatterns { // with regular expressions, the longest path wins, whatever its kind is
-		r.Match, r.Rank, r.Order = filter.Match{Regex: "^" + regexp.QuoteMeta(folder) + "(?:/|$)"}, -len(path.path), path.path
+		r.Match, r.Rank, r.Order = filter.Match{Regex: "^" + regexp.QuoteMeta(folder) + "(?:/|$)", Also: r.Match.Also}, -len(path.path), path.path
 	}
 	return r
 }
@@ -327,7 +347,7 @@ func (all *ingresses) targetOf(in *ingress, path *parsedPath, options backendOpt
 		return target{domain: b.domain}, nil
 	case other.APIGroup != fileGroup || other.Kind != "Service":
 		return target{}, faultf("InvalidKind", "the backend %s is a %s; expected a Service, or a resource with apiGroup %s and kind Service", other.Name, other.Kind, fileGroup)
-	case hasFilters(&path.filters) || p.hasLogin() || p.limit != nil || options.HTTPS || options.HTTP2 || options.Sticky || !reflect.ValueOf(p.route).IsZero():
+	case hasFilters(&path.filters) || path.rewritten != nil || p.hasLogin() || p.limit != nil || options.HTTPS || options.HTTP2 || options.Sticky || !reflect.ValueOf(p.route).IsZero():
 		return target{}, faultf("Refused", "the service %q of the configuration of Jetway has its own settings; expected only annotations for source ranges and HTTPS", other.Name)
 	default:
 		return all.passOn(in.Metadata.Namespace, other.Name)

@@ -158,7 +158,7 @@ func (p *parsedIngress) addLocations(in *ingress, host string, list []location, 
 	for i := range list {
 		l := &list[i]
 		one := parsedPath{place: place{host: host, path: "location " + l.modifier + l.path}, origin: "Ingress " + in.Key() + ", location " + l.path, match: l.match(),
-			rank: -len(l.path), isOpen: true, refused: l.problem != nil || t.closedBy != "", filters: filter.Config{ClientCert: t.clientCert}}
+			rank: -len(l.path), isOpen: true, refused: t.closedBy != "", filters: filter.Config{ClientCert: t.clientCert}}
 		switch {
 		case l.modifier == "=":
 			one.rank = rankFirst + 1
@@ -170,9 +170,9 @@ func (p *parsedIngress) addLocations(in *ingress, host string, list []location, 
 			continue
 		}
 		err := l.within(p.serverOf(t), false).addFilters(&one.filters, variables{namespace: in.Metadata.Namespace, ingress: in.Metadata.Name}, groupsOf(one.match))
-		if err = cmp.Or(err, checkRule(filter.Rule{Match: one.match, Filters: one.filters})); err != nil {
+		if err = cmp.Or(l.problem, err, checkRule(filter.Rule{Match: one.match, Filters: one.filters})); err != nil {
 			one.refused = true
-			p.pathFaults = append(p.pathFaults, faultf("Refused", "the location %.60q is not served: %v", l.path, err))
+			p.pathFaults = append(p.pathFaults, faultf("Refused", "the location %.60q of a server-snippet is not served: %v", l.path, err).remedy("make it a path of an Ingress"))
 		}
 		p.paths = append(p.paths, one)
 	}

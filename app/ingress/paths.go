@@ -45,6 +45,7 @@ type parsedPath struct {
 	rank        int    // see filter.Rule
 	order       string
 	access      []balancer.Access
+	rewritten   []parsedPath // for the requests that a rewrite of a snippet matches
 	refused     bool
 	isOpen      bool // the source ranges, logins and limits of its Ingress do not count
 	isChallenge bool
@@ -75,8 +76,9 @@ func (p *parsedIngress) parsePaths(in *ingress, all []traits) {
 				p.addHost(in, host, t)
 			}
 			for j := range rule.HTTP.Paths {
-				path := &rule.HTTP.Paths[j]
-				p.addPath(in, host, path, t)
+				if path := &rule.HTTP.Paths[j]; host == rule.Host || !p.yieldsAtAlias(host, path, t) {
+					p.addPath(in, host, path, t)
+				}
 			}
 		}
 		p.guardForeignAliases(in, i, t)
@@ -90,9 +92,19 @@ func (p *parsedIngress) parsePaths(in *ingress, all []traits) {
 		}
 	}
 	if p.hosts == nil && in.Spec.DefaultBackend != nil {
-		p.addHost(in, "*", traits{server: p.server})
-		p.addRoot(in, fallbackPattern, traits{server: p.server})
+		p.addHost(in, "*", traits{guards: guards{server: p.server}})
+		p.addRoot(in, fallbackPattern, traits{guards: guards{server: p.server}})
 	}
+}
+
+// yieldsAtAlias reports whether a path without a guard lies within a guarded one of an Ingress that names the alias as its host.
+func (p *parsedIngress) yieldsAtAlias(alias string, path *ingressPath, t traits) bool {
+	own := alias + asFolder(strings.ToLower(path.Path))
+	if p.guardsPaths() || !slices.ContainsFunc(t.guardedAtAliases, func(start string) bool { return strings.HasPrefix(own, start) }) {
+		return false
+	}
+	p.pathFaults = append(p.pathFaults, faultf("AnnotationIgnored", "the alias %s is ignored for the path %s: an Ingress with this host guards it", alias, cmp.Or(path.Path, "/")))
+	return true
 }
 
 // guardForeignAliases keeps the requests for guarded paths of a rule from the wider paths of the namespace that has named an alias.
@@ -148,11 +160,15 @@ func (p *parsedIngress) addHost(in *ingress, host string, t traits) {
 	}
 }
 
+// respondsAtRoot reports whether its redirect or return is also for the requests that no path has, as in ingress-nginx.
+func (p *parsedIngress) respondsAtRoot() bool {
+	return p.dialect != nil && (p.redirectURL != "" || strings.Contains(p.rewrite, "://") || p.location != nil && p.location.status != 0)
+}
+
 // addRoot adds the rule for the requests that no path has: to the default backend, or in ingress-nginx also a redirect.
 func (p *parsedIngress) addRoot(in *ingress, host string, t traits) {
 	one := parsedPath{place: place{host: host}, backend: in.Spec.DefaultBackend, rank: rankRoot}
-	responds := p.redirectURL != "" || strings.Contains(p.rewrite, "://") || p.location != nil && p.location.status != 0
-	if one.backend == nil && (p.canary != nil || !(p.dialect != nil && responds || p.serverOf(t).status != 0)) {
+	if one.backend == nil && (p.canary != nil || !(p.respondsAtRoot() || p.serverOf(t).status != 0)) {
 		return
 	}
 	if one.origin = "Ingress " + in.Key() + ", all other paths"; one.backend != nil {
@@ -309,6 +325,9 @@ func (p *parsedIngress) addFilters(in *ingress, path *parsedPath, written string
 		return err
 	}
 	target, host := withGroups(v.replaceIn(p.rewrite), groups), v.replaceIn(cmp.Or(p.memberHost, own.host))
+	if err = p.addRewritten(in, path, own, host); err != nil {
+		return err
+	}
 	if p.rewrite == written || written == "" {
 		target = ""
 	}

@@ -35,6 +35,9 @@ func (r reader) readLimits(in *ingress) {
 	}
 	factor := min(cmp.Or(read(r, "limit-burst-multiplier", number), burstFactor), 1e6)
 	limit := &balancer.SourceLimit{Counts: r.dialect.counts, Scope: in.Key(), Exempt: slices.Concat(read(r, "limit-allowlist", listOf(network)), read(r, "limit-whitelist", listOf(network)))}
+	if limit.InFlight = read(r, "limit-connections", number); limit.InFlight > 0 {
+		r.limit = limit
+	}
 	for i, n := range []int{perSecond, perMinute} {
 		if n = min(n, 1e8); n > 0 {
 			limit.Rates, r.limit = append(limit.Rates, balancer.SourceRate{PerSecond: float64(n) / float64(1+59*i), AtOnce: int(min(int64(n)*int64(factor), 1<<30)) + 1}), limit
@@ -57,6 +60,7 @@ func (r reader) readBackend() {
 	cookie := balancer.StickyCookie{Name: read(r, "session-cookie-name", plain("-_.")), Path: read(r, "session-cookie-path", plain("/._-~")),
 		Domain: strings.ToLower(strings.TrimPrefix(read(r, "session-cookie-domain", plain(".-")), ".")), SameSite: read(r, "session-cookie-samesite", oneOf("Lax", "Strict", "None")),
 		MaxAge: cmp.Or(read(r, "session-cookie-max-age", seconds), read(r, "session-cookie-expires", seconds))}
+	r.cookie = balancer.CookieFlags{AlwaysSecure: r.flag("session-cookie-secure", false), SparesOldBrowsers: r.flag("session-cookie-conditional-samesite-none", false)}
 	if o.Sticky {
 		o.Cookie = cookie
 	}

@@ -99,7 +99,7 @@ func TestClientCertificatesOfHost(t *testing.T) {
 	w.ingress("neighbour", "Prefix / b")
 	w.ingress("other/guest", "Prefix /guest b")
 	w.want("/own", "500", "/", "500")
-	w.wrote("Unguarded")
+	w.wrote("restricts all its paths")
 	w.secret("ca")
 	w.last = nil
 	w.want("/own", "400", "/", "400", "/guest", "400")
@@ -207,11 +207,26 @@ func TestInternalGateways(t *testing.T) {
 		f("g", `"infrastructure": {`+part+`},`, true, "a", "!AddressNotAssigned")
 	}
 	f("g", `"infrastructure": {"annotations": {"a/azure-load-balancer-internal": "True"}},`, false, "404", "AddressNotAssigned")
+	for _, note := range []string{`"a/balancer-internal-vpc": "true"`, `"a/disable-public-network": "true"`, `"a/address-pool": "blue"`, `"a/new-word": "x"`, `"a/subnet-name": "x"`} {
+		f("g", `"infrastructure": {"annotations": {`+note+`}},`, false, "404", "AddressNotAssigned")
+	}
+	f("g", `"infrastructure": {"annotations": {"a/scheme": "internet-facing", "a/proxy-protocol": "*", "prometheus.io/scrape": "true"}},`, false, "a", "!AddressNotAssigned")
 	f("private-label-shop", "", true, "a", "!AddressNotAssigned")
 	f("gw-private", "", true, "404", "AddressNotAssigned")
 	f("internal", "", true, "404", "AddressNotAssigned")
 	f("internal", "", false, "a", "!AddressNotAssigned")
 	f("internal", `"addresses": [{"type": "Hostname", "value": "lb.test"}],`, true, "a", "!AddressNotAssigned")
+}
+
+func TestServedGatewayKeepsItsAddress(t *testing.T) {
+	for name, want := range map[string]string{"a/new-word": "a", "a/internal": "404"} {
+		w := newWorld(t)
+		w.gateway("g", `"infrastructure": {"annotations": {"`+name+`": "true"}}, "listeners": [{"name": "http", "port": 80, "protocol": "HTTP"}]`)
+		status := &w.Gateways["ns/g"].Status
+		status.Addresses, status.Conditions = []gatewayAddress{{"Hostname", "lb.test"}}, []condition{holds("Programmed", nil)}
+		putRoute(t, w.objects, "r", `"x.test"`, "{"+to("a")+"}")
+		w.want("/", want)
+	}
 }
 
 func TestInternalGatewayStaysApart(t *testing.T) {

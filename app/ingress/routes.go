@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"jetway/balancer"
+	"jetway/proxy"
 	"jetway/proxy/filter"
 )
 
@@ -34,13 +35,11 @@ func (t *translation) addRoutes(kind string, all map[string]*route) {
 		m := r.Metadata.remembered()
 		own, added = own[:0], added[:0]
 		for _, ref := range r.Spec.ParentRefs {
-			p := t.parents[[3]string{ref.Kind, cmp.Or(ref.Namespace, r.Metadata.Namespace), ref.Name}]
-			if p == nil || ref.Group != gatewayGroup {
+			p := t.parentOf(r, ref)
+			if p == nil {
 				continue
 			}
-			if m.route == nil {
-				m.route = parseRoute(kind, r)
-			}
+			r.parsed(kind)
 			v := t.attach(kind, r, ref, p, &added)
 			own, first = append(own, v), cmp.Or(first, v.refused, v.invalid, v.unresolved)
 		}
@@ -56,6 +55,23 @@ func (t *translation) addRoutes(kind string, all map[string]*route) {
 		t.setRouteStatus(kind, r, own)
 		m.status = verdicts{r, slices.Clone(own), slices.Clone(t.writes[before:])}
 	}
+}
+
+// parsed reads the rules once.
+func (r *route) parsed(kind string) []parsedRule {
+	m := r.Metadata.remembered()
+	if m.route == nil {
+		m.route = parseRoute(kind, r)
+	}
+	return m.route
+}
+
+// parentOf returns nil if it is none of Jetway.
+func (t *translation) parentOf(r *route, ref reference) *parent {
+	if ref.Group != gatewayGroup {
+		return nil
+	}
+	return t.parents[[3]string{ref.Kind, cmp.Or(ref.Namespace, r.Metadata.Namespace), ref.Name}]
 }
 
 func (t *translation) setRouteStatus(kind string, r *route, list []verdict) {
@@ -120,10 +136,10 @@ func (p *parsedRule) rulesFor(owner *metadata, split balancer.Split, to target) 
 func (t *translation) hostsOf(hosts []hostKey, kind string, r *route, ref reference, p *parent) ([]hostKey, *fault) {
 	var named, allowed, matches, reserved bool
 	for _, l := range p.listeners {
-		if cmp.Or(ref.SectionName, l.Name) != l.Name || cmp.Or(ref.Port, l.Port) != l.Port {
+		if !l.isNamedBy(ref) {
 			continue
 		}
-		if named = true; !slices.Contains(l.kinds, routeKind{gatewayGroup, kind}) || !t.selects(&l.AllowedRoutes.Namespaces, "Same", p.meta.Namespace, r.Metadata.Namespace) {
+		if named = true; !t.allows(l, kind, r) {
 			continue
 		}
 		allowed = true
@@ -138,11 +154,7 @@ func (t *translation) hostsOf(hosts []hostKey, kind string, r *route, ref refere
 			matches = true
 			l.count(r)
 		}
-		for _, pattern := range patterns {
-			for i := 0; i < len(l.sockets) && l.owns(pattern); i++ {
-				hosts = append(hosts, hostKey{l.sockets[i], pattern})
-			}
-		}
+		hosts = l.appendHosts(hosts, patterns)
 	}
 	switch {
 	case matches:
@@ -155,6 +167,37 @@ func (t *translation) hostsOf(hosts []hostKey, kind string, r *route, ref refere
 		return nil, faultf("NotAllowedByListeners", "no listener of %s %s allows a %s of the namespace %s", p.kind, ref.Name, kind, r.Metadata.Namespace)
 	}
 	return nil, faultf("NoMatchingParent", "%s %s has no such listener", p.kind, ref.Name)
+}
+
+// sharedHostsOf returns where a route meets Ingress objects. Unlike hostsOf, it counts and reports nothing.
+func (t *translation) sharedHostsOf(kind string, r *route) (hosts []hostKey) {
+	for _, ref := range r.Spec.ParentRefs {
+		for _, l := range cmp.Or(t.parentOf(r, ref), new(parent)).listeners {
+			if l.isNamedBy(ref) && t.allows(l, kind, r) {
+				hosts = l.appendHosts(hosts, l.intersect(nil, r.Spec.Hostnames))
+			}
+		}
+	}
+	return slices.DeleteFunc(hosts, func(key hostKey) bool {
+		return !slices.ContainsFunc(t.shared, func(l proxy.ListenerConfig) bool { return l.Name == key.listener })
+	})
+}
+
+func (l *listener) isNamedBy(ref reference) bool {
+	return cmp.Or(ref.SectionName, l.Name) == l.Name && cmp.Or(ref.Port, l.Port) == l.Port
+}
+
+func (t *translation) allows(l *listener, kind string, r *route) bool {
+	return slices.Contains(l.kinds, routeKind{gatewayGroup, kind}) && t.selects(&l.AllowedRoutes.Namespaces, "Same", l.parent.meta.Namespace, r.Metadata.Namespace)
+}
+
+func (l *listener) appendHosts(hosts []hostKey, patterns []string) []hostKey {
+	for _, pattern := range patterns {
+		for i := 0; i < len(l.sockets) && l.owns(pattern); i++ {
+			hosts = append(hosts, hostKey{l.sockets[i], pattern})
+		}
+	}
+	return hosts
 }
 
 // count counts a route once, also if it names the listener twice.

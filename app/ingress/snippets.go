@@ -25,8 +25,13 @@ type snippet struct {
 	status                      int // of return; 0: there is none
 	text, contentType           string
 	locations                   []location
-	ignored                     []string // names of directives that change responses, but keep nobody out
-	guardsHost                  bool     // what Jetway cannot follow can keep clients from all paths of the host
+	ignored                     []string  // names of directives that change responses, but keep nobody out
+	rewrites                    []rewrite // those before return
+	closesHost                  bool      // what Jetway cannot follow can keep clients from all paths of the host
+
+	// Only for a server-snippet of an Ingress.
+	source string
+	author author
 }
 
 // location is a block of a server-snippet.
@@ -53,19 +58,17 @@ func guardsHost(text string) bool {
 	return containsOneOf(text, "deny", "return", "auth_", "ssl_verify", "ssl_client", "internal", "_by_lua", "access_by", "include", "rewrite", "modsecurity", "secure_link", "limit_except")
 }
 
-// keepsOut reports whether the directives keep some requests from the pods. A small file such as robots.txt does not count.
-func (s *snippet) keepsOut() bool {
-	return s.access != nil || s.status != 0 || slices.ContainsFunc(s.locations, func(l location) bool { return l.modifier != "=" || l.status >= 300 || l.access != nil })
-}
+// guardsAllPaths reports whether the directives can keep any request of a host from the pods.
+func (s *snippet) guardsAllPaths() bool { return s.closesHost || s.access != nil || s.status != 0 }
 
 // read adds the directives of a text. The error is about the first one that Jetway cannot follow.
 func (s *snippet) read(text string, in block) error {
 	if len(text) > snippetSizeMax {
-		s.guardsHost = guardsHost(text)
+		s.closesHost = guardsHost(text)
 		return fmt.Errorf("it has more than %d KiB", snippetSizeMax>>10)
 	}
 	list, _, first := parseDirectives(text, 0)
-	s.guardsHost = first != nil && guardsHost(text)
+	s.closesHost = first != nil && guardsHost(text)
 	for _, d := range list {
 		var err error
 		switch name := d.words[0]; {
@@ -74,12 +77,29 @@ func (s *snippet) read(text string, in block) error {
 		case in == inServer && name == "location":
 			err = s.addLocation(d)
 		case in == inServer && name == "proxy_set_header": // each location has its own, so it inherits none
+		case in == inLocation && name == "rewrite" && d.block == nil:
+			err = s.addRewrite(d)
 		default:
 			err = s.follow(d)
 		}
-		first, s.guardsHost = cmp.Or(first, err), s.guardsHost || err != nil && (guardsHost(d.String()) || d.words[0] == "allow")
+		if err == nil {
+			continue
+		}
+		if in == inServer && (d.words[0] == "allow" || d.words[0] == "deny" || len(d.words) == 2 && d.words[1] == "all") { // it could be meant for any client
+			s.access = append(s.access, balancer.Access{})
+		}
+		first, s.closesHost = cmp.Or(first, err), s.closesHost || guardsHost(d.String())
 	}
 	return first
+}
+
+// remains returns what still acts of a server-snippet that Jetway cannot follow: the parts that keep requests from pods.
+func (s *snippet) remains() *snippet {
+	rest := &snippet{access: s.access, locations: s.locations, closesHost: s.guardsAllPaths()}
+	if s.status >= 400 {
+		rest.status = s.status
+	}
+	return rest
 }
 
 func notSupported(d directive) error {
@@ -307,12 +327,12 @@ func (s *snippet) and(later *snippet) *snippet {
 	}
 	both := &snippet{request: slices.Concat(s.request, later.request), input: slices.Concat(s.input, later.input), hidden: slices.Concat(s.hidden, later.hidden), expires: s.expires, added: slices.Concat(s.added, later.added),
 		set: slices.Concat(s.set, later.set), host: cmp.Or(later.host, s.host), access: slices.Concat(s.access, later.access), status: s.status, text: s.text,
-		contentType: cmp.Or(later.contentType, s.contentType), locations: slices.Concat(s.locations, later.locations)}
+		contentType: cmp.Or(later.contentType, s.contentType), locations: slices.Concat(s.locations, later.locations), rewrites: s.rewrites}
 	if later.expires != nil {
 		both.expires = later.expires
 	}
 	if s.status == 0 {
-		both.status, both.text = later.status, later.text
+		both.status, both.text, both.rewrites = later.status, later.text, slices.Concat(s.rewrites, later.rewrites)
 	}
 	return both
 }
@@ -332,7 +352,7 @@ func (s snippet) within(server *snippet, hasRanges bool) *snippet {
 		s.access = server.access
 	}
 	if server.status != 0 {
-		s.status, s.text = server.status, server.text
+		s.status, s.text, s.rewrites = server.status, server.text, nil
 	}
 	s.input = slices.Concat(server.input, s.input)
 	s.request, s.set, s.contentType = slices.Concat(server.request, s.request), slices.Concat(server.set, s.set), cmp.Or(s.contentType, server.contentType)
@@ -372,8 +392,13 @@ func (s *snippet) requestHeaders(v variables) filter.RequestHeaders {
 }
 
 // readSnippets reads those for the paths and the hosts of an Ingress.
-func (r reader) readSnippets() {
+func (r reader) readSnippets(in *ingress) {
 	r.location, r.server = r.snippet("configuration-snippet", inLocation), r.snippet("server-snippet", inServer)
+	if r.server != nil {
+		r.server.source, r.server.author = in.Metadata.Annotations[nginxPrefix+"server-snippet"], author{in.Metadata.Namespace, in.Metadata.order(), r.dialect != nil}
+		r.serverWithoutLocations = new(*r.server)
+		r.serverWithoutLocations.locations = nil
+	}
 }
 
 // snippet returns nil if there is none.
@@ -385,22 +410,23 @@ func (r reader) snippet(name string, in block) *snippet {
 	s := new(snippet)
 	err := s.read(text, in)
 	if r.dialect == nil { // only ingress-nginx would rewrite the paths of others
-		text = strings.ReplaceAll(text, "rewrite", "")
-	}
-	if in == inServer && (guardsHost(text) || r.dialect != nil && s.guardsHost) {
-		r.serverGuards, r.closesHosts = s.keepsOut(), r.closesHosts || s.guardsHost
-	}
-	if err != nil {
-		r.refuse(nginxPrefix+name, err)
+		s.closesHost = s.closesHost && guardsHost(strings.ReplaceAll(text, "rewrite", ""))
 	}
 	if s.ignored != nil {
-		r.faults = append(r.faults, faultf("AnnotationIgnored", "the annotation %s%s is followed without %.200s", nginxPrefix, name, strings.Join(slices.Compact(s.ignored), ", ")).
+		r.faults = append(r.faults, faultf("AnnotationIgnored", "the annotation %s%s is followed without %s", nginxPrefix, name, s.ignoredText()).
 			remedy("let the application do it, or use compress and cache in services.defaults"))
 	}
-	for _, l := range s.locations {
-		if l.problem != nil {
-			r.faults = append(r.faults, faultf("Refused", "the location %.60q of %s%s is not served: %v", l.path, nginxPrefix, name, l.problem).remedy("make it a path of an Ingress"))
-		}
+	if err == nil {
+		return s
 	}
+	r.refuse(nginxPrefix+name, err)
+	if in == inServer {
+		return s.remains()
+	}
+	r.hasLostGuard = r.hasLostGuard || containsOneOf(text, "allow ", "deny ", "auth_")
 	return s
+}
+
+func (s *snippet) ignoredText() string {
+	return fmt.Sprintf("%.200s", strings.Join(slices.Compact(s.ignored), ", "))
 }

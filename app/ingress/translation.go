@@ -56,7 +56,7 @@ type translation struct {
 	wanted        []lookup // the objects that others name, also missing ones
 	dialect       *dialect
 	externalNames []string
-	internal      map[string]bool // the Gateways that keepInternalApart has left without an address
+	internal      map[string]bool // for each Gateway, whether keepInternalApart has left it without an address
 
 	slices       map[string][]*endpointSlice // by Service
 	grants       map[string][]*referenceGrant
@@ -83,11 +83,12 @@ func ruleOf(owner *metadata, r filter.Rule) *rule {
 // host has the rules of all objects for a hostKey.
 type host struct {
 	hostKey
-	rules     []*rule
-	ofGateway bool     // it has rules of the Gateway API; wider patterns get the requests that they do not match
-	isolated  bool     // except if it is the hostname of a listener
-	root      *ingress // the oldest one in a class of ingress-nginx; it decides about requests without a path
-	next      string   // see translation.next
+	rules        []*rule
+	ofGateway    bool     // it has rules of the Gateway API; wider patterns get the requests that they do not match
+	isolated     bool     // except if it is the hostname of a listener
+	root         *ingress // the oldest one in a class of ingress-nginx; it decides about requests without a path
+	ofOtherClass bool     // it has rules of an Ingress in another class
+	next         string   // see translation.next
 }
 
 // fallbackPattern has the default backend for all hosts of Ingress objects. No request has this name.
@@ -115,8 +116,9 @@ func translate(in input) *translation {
 	if t.settings.Service != "" && t.front() == nil {
 		t.problems = append(t.problems, fmt.Sprintf("Kubernetes has no Service %s, which is ingress.service", t.settings.Service))
 	}
+	gateways := t.addGateways()
 	t.addIngresses()
-	t.addGatewayAPI()
+	t.addRoutesOf(gateways)
 	t.chooseCertificates()
 	t.hasWildcards = slices.ContainsFunc(t.hostList, func(h *host) bool { return h.ofGateway && strings.HasPrefix(h.pattern, "*.") })
 	for _, h := range t.hostList {
@@ -156,7 +158,7 @@ func (t *translation) next(h *host) string {
 	switch key := h.hostKey; {
 	case key.pattern == fallbackPattern, h.isolated && key.pattern != "*":
 		return ""
-	case h.root != nil && !h.ofGateway:
+	case h.root != nil && !h.ofGateway && !h.ofOtherClass:
 		return ""
 	case h.ofGateway:
 		for key.pattern != "*" {

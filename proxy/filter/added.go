@@ -97,3 +97,16 @@ func (r *Runner) PeekAddedRule(c *Chain, request *http1.Request) (_ *balancer.Ad
 	}
 	return found.Route.Added, !ambiguous
 }
+
+// enter counts the request among those of its client until End, if its rule limits them.
+func (r *Runner) enter() *Reply {
+	if r.rule == nil || r.rule.Route.Added == nil || r.rule.Route.Added.Limit == nil || r.DryRun || r.Background {
+		return nil
+	}
+	r.place.Leave()
+	var ok bool
+	if r.place, ok = r.rule.Route.Added.Limit.Enter(r.Client); ok {
+		return nil
+	}
+	return &Reply{Status: 429, Reason: "limited", Text: "This address has too many requests at the same time.", Header: [][2]string{{"Retry-After", "1"}}}
+}

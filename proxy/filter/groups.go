@@ -1,6 +1,7 @@
 package filter
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -46,10 +47,10 @@ func checkGroups(entries []Entry, groups int) error {
 
 // groups returns the groups of the rule, from index 1, as the client has spelled them. So nothing is decoded twice.
 func (x *Exchange) groups() (list [10][]byte) {
-	if x.rule == nil || x.rule.regex == nil {
+	if x.rule == nil || x.rule.regex == nil && x.rule.also == nil {
 		return list
 	}
-	at := x.rule.regex.FindGroups(x.normalize(x.Path))
+	at := cmp.Or(x.rule.also, x.rule.regex).FindGroups(x.normalize(x.Path))
 	for i := range min(len(at)/2, len(list)-1) {
 		list[1+i] = tenant.SentPart(x.Path, at[2*i], at[2*i+1])
 	}

@@ -51,6 +51,8 @@ type Match struct {
 	HeaderRegexes map[string]string `key:"headers_regex,optional" is:"header patterns"`
 	// like `query_params`, with a regular expression that matches somewhere in the decoded value
 	QueryRegexes map[string]string `key:"query_params_regex,optional" is:"query patterns"`
+
+	Also string // a second regular expression that the path must match, in its case; it has the groups then
 }
 
 // String describes the conditions, without values that could be secret.
@@ -73,6 +75,7 @@ func (m *Match) Folder() string { return strings.TrimSuffix(m.Prefix, "/") }
 func (m *Match) Compare(other *Match) int {
 	return cmp.Or(cmp.Compare(len(other.Path), len(m.Path)), cmp.Compare(len(other.Folder()), len(m.Folder())),
 		cmp.Compare(min(len(other.Regex), 1), min(len(m.Regex), 1)), cmp.Compare(min(len(other.Plans), 1), min(len(m.Plans), 1)),
+		cmp.Compare(min(len(other.Also), 1), min(len(m.Also), 1)),
 		cmp.Compare(min(len(other.Methods), 1), min(len(m.Methods), 1)),
 		cmp.Compare(len(other.Headers)+len(other.HeaderRegexes), len(m.Headers)+len(m.HeaderRegexes)),
 		cmp.Compare(len(other.Query)+len(other.QueryRegexes), len(m.Query)+len(m.QueryRegexes)))
@@ -128,7 +131,7 @@ type rule struct {
 	protects       bool   // see Rule.keepsOut
 	prefix         string // as in a URL
 	methods        []string
-	regex          *pattern.Pattern
+	regex, also    *pattern.Pattern
 	headers, query []condition
 	chain          *Chain
 }
@@ -172,6 +175,12 @@ func newRule(settings *Rule, number int, env *Env) (r *rule, err error) {
 		}
 		groups = r.regex.Groups()
 	}
+	if m.Also != "" {
+		if r.also, err = pattern.Compile("(?s)" + m.Also); err != nil {
+			return nil, err
+		}
+		groups = r.also.Groups()
+	}
 	if reflect.ValueOf(&r.Filters).Elem().IsZero() {
 		r.chain = env.chains.emptyChain()
 		return r, nil
@@ -201,7 +210,7 @@ func (r *rule) matches(x *Exchange, path []byte) bool {
 	return (string(have) == want || r.protects && bytes.EqualFold(have, []byte(want))) &&
 		(r.methods == nil || slices.ContainsFunc(r.methods, func(one string) bool { return bytes.EqualFold(method, []byte(one)) })) &&
 		(m.Plans == nil || slices.Contains(m.Plans, x.Plan)) && x.hasHeadersOf(r) && !slices.ContainsFunc(r.query, x.lacksParameter) && (r.regex == nil || r.regex.Match(path)) &&
-		!(x.looksBelow && x.passesOver(r))
+		(r.also == nil || r.also.Match(path)) && !(x.looksBelow && x.passesOver(r))
 }
 
 // HasRules reports whether the chain has rules.

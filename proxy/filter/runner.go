@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"jetway/balancer"
 	"jetway/proxy/accesslog"
 	"jetway/proxy/http1"
 )
@@ -17,6 +18,7 @@ type Runner struct {
 	chain  *Chain // nil: none
 	slots  []slot // as in Chain
 	target []byte
+	place  balancer.SourcePlace // see enter
 }
 
 // slot is what one filter has done with the request.
@@ -84,6 +86,7 @@ func (r *Runner) RunRouted() (reply *Reply) {
 // RunRequest runs the step Request.
 func (r *Runner) RunRequest() (reply *Reply) {
 	r.removeForged()
+	reply = r.enter()
 	for i := 0; i < len(r.chain.filters) && reply == nil; i++ {
 		if f := r.at(i); f != nil && f.Request != nil {
 			if first := r.addedTo(i); first != nil {
@@ -230,6 +233,7 @@ const keptTextMax = 16 << 10
 
 // End gives back the reserved memory, and forgets the request.
 func (r *Runner) End() {
+	r.place.Leave()
 	if r.reserved > 0 {
 		r.budget.ReleaseMemory(r.reserved)
 	}
