@@ -12,7 +12,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -217,7 +216,7 @@ func compareWithNginx(t *testing.T, program string, scenes map[int][]sample) {
 	ended := make(chan error, 1)
 	go func() { ended <- nginx.Wait() }()
 	defer func() {
-		nginx.Process.Signal(syscall.SIGTERM)
+		nginx.Process.Kill() // it has no workers, and can miss another signal while it starts
 		<-ended
 	}()
 	for _, err := os.Stat(dir + "/pid"); err != nil; _, err = os.Stat(dir + "/pid") {
