@@ -171,6 +171,7 @@ func TestCacheSlowSource(t *testing.T) {
 			})
 		}
 		wg.Wait()
+		synctest.Wait() // the queries end at the same time as the requests
 		if m := s.most.Load(); m > 8+refreshGoroutines {
 			t.Fatalf("%d questions at a time", m)
 		}

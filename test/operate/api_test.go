@@ -170,6 +170,12 @@ func TestEveryEndpoint(t *testing.T) {
 	f("POST", "/api/v1/config/decide?version=abc", "", 200, `"schema_version": 1`)
 	f("POST", "/api/v1/zones/z/drain", "", 404, "no member is in zone")
 	f("POST", "/api/v1/zones/z/undrain", "", 404, "no member is in zone")
+	for _, route := range []string{"POST ", "PATCH /acme", "PUT /acme/hosts/a.test", "DELETE /acme/hosts/a.test", "GET /acme/keys", "POST /acme/keys", "DELETE /acme/keys/ab", "DELETE /acme"} {
+		method, path, _ := strings.Cut(route, " ")
+		f(method, "/api/v1/tenants"+path, "", 409, "jetway tenants ") // they are in a file
+	}
+	f("POST", "/api/v1/stored-tenants", `{"tenants":[{"name":"later","active":true}]}`, 200, `"added": 1`)
+	f("GET", "/api/v1/stored-tenants", "", 200, `"later"`)
 	f("POST", "/api/v1/tokens", `{"name":"app","scope":"tenants"}`, 201, `"token": "jetway_admin_`)
 	f("GET", "/api/v1/tokens", "", 200, `"name": "app"`)
 	f("DELETE", "/api/v1/tokens/app", "", 200, `"scope": "tenants"`)
