@@ -176,6 +176,9 @@ func TestEveryEndpoint(t *testing.T) {
 	}
 	f("POST", "/api/v1/stored-tenants", `{"tenants":[{"name":"later","active":true}]}`, 200, `"added": 1`)
 	f("GET", "/api/v1/stored-tenants", "", 200, `"later"`)
+	f("POST", "/api/v1/blocks?address=192.0.2.7", "", 200, "192.0.2.7")
+	f("GET", "/api/v1/blocks", "", 200, "192.0.2.7")
+	f("POST", "/api/v1/blocks/end?address=192.0.2.7", "", 200, "192.0.2.7")
 	f("POST", "/api/v1/tokens", `{"name":"app","scope":"tenants"}`, 201, `"token": "jetway_admin_`)
 	f("GET", "/api/v1/tokens", "", 200, `"name": "app"`)
 	f("DELETE", "/api/v1/tokens/app", "", 200, `"scope": "tenants"`)
