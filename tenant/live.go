@@ -2,6 +2,8 @@ package tenant
 
 import (
 	"hash/maphash"
+	"iter"
+	"maps"
 	"math"
 	"sync"
 	"sync/atomic"
@@ -202,6 +204,22 @@ func (o *Owned[T]) Set(name string, value T, owner ID) {
 		delete(sh.all, name)
 	}
 	o.count.Add(int64(len(sh.all) - before))
+}
+
+// All returns the things by their names, in no certain order.
+func (o *Owned[T]) All() iter.Seq2[string, T] {
+	return func(yield func(string, T) bool) {
+		for i := range o.shards {
+			o.shards[i].mu.RLock()
+			all := maps.Clone(o.shards[i].all)
+			o.shards[i].mu.RUnlock()
+			for name, found := range all {
+				if !yield(name, found.value) {
+					return
+				}
+			}
+		}
+	}
 }
 
 // Len returns the number of things.

@@ -53,6 +53,7 @@ settings. The hashes of their API keys go to api-keys.csv in the same folder.
 		if x.count == 0 && !usesStore(cl.file) && cl.address == "" { // it must not empty the file that is in use
 			return fmt.Errorf("the store has no tenants, because %s has another directory; see \"jetway tenants list\"", cl.file)
 		}
+		printTenantWarnings(c.ErrOrStderr(), x.notes)
 		x.tenants.Flush()
 		x.keys.Flush()
 		keys := filepath.Join(filepath.Dir(args[0]), config.DefaultKeysFile)
@@ -89,6 +90,7 @@ func eachPageOfStore(c *cobra.Command, cl *client, take func(*order.StoredTenant
 type export struct {
 	tenantsText, removed, keysText strings.Builder
 	tenants, keys                  *csv.Writer
+	notes                          []string
 	count, keyCount                int
 }
 
@@ -103,6 +105,7 @@ func newExport() *export {
 func valueOf[T any](p *T) T { return *cmp.Or(p, new(T)) }
 
 func (x *export) add(page *order.StoredTenants) {
+	x.notes = append(x.notes, page.Notes...)
 	for _, t := range page.Tenants {
 		x.count++
 		x.tenants.Write([]string{t.Name, strconv.FormatInt(t.ID, 10), strconv.FormatBool(t.Active), sheet.Harmless(t.Plan), cellOfHosts(valueOf(t.Hosts)),
@@ -135,6 +138,7 @@ func importToStore(a *apiCall, args []string) error {
 			} else if err != nil {
 				return fmt.Errorf("%s: %w; the first %d tenants are imported, and you can repeat the command", args[0], err, min(done, len(all)))
 			}
+			v.Notes = slices.Compact(slices.Sorted(slices.Values(append(v.Notes, sum.Notes...))))
 			sum.Added, sum.Changed, sum.Head = sum.Added+v.Added, sum.Changed+v.Changed, v.Head // who has the last part has all
 		}
 	}
@@ -199,7 +203,9 @@ func readWholeTenants(a *apiCall, path string) (all []order.WholeTenant, removed
 		return nil, nil, err
 	}
 	for _, w := range f.Warnings {
-		fmt.Fprintf(a.progress, "%s (warning)\n", w)
+		if a.address == "" || !strings.HasPrefix(w.Message, "no plan is called") { // that load balancer knows better
+			fmt.Fprintf(a.progress, "%s (warning)\n", w)
+		}
 	}
 	issuerIDs, err := readIssuerIDs(path, dir.IssuerIDColumn)
 	if err != nil {

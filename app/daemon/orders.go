@@ -67,6 +67,7 @@ func (lb *loadBalancer) newStore(cfg *config.Config) {
 	k.Book, k.Stored = k.book, stored.New(k.Store, &lb.tenants.plans)
 	k.Stored.OwnDigit, lb.tenants.stored = k.OwnDigit, k.Stored
 	k.DirectoryConfig = func() *directory.Config { return &lb.tenants.current().cfg }
+	lb.tenants.orderedState = func(name []byte, id tenant.ID) tenant.State { return k.book.Of(name, id).StateIn("").State }
 	k.Renamed = k.followName
 	k.Add(order.Kinds()...)
 	lb.tenants.revoked.IsRevoked = k.IsRevoked()
@@ -252,6 +253,21 @@ func (k *orderKeeper) review(next *config.Config, hasChanged bool) {
 	}})
 	if hasChanged {
 		k.bridge.FollowTenants()
+		k.keepIDsFromStore(tenants)
+	}
+}
+
+// keepIDsFromStore notes the highest ID of another directory. A tenant with it would get the bills and orders of that one.
+func (k *orderKeeper) keepIDsFromStore(tenants *tenant.Resolver) {
+	if u := k.lb.tenants.current(); u.live == nil {
+		var highest tenant.ID
+		note := func(_ []byte, id tenant.ID) { highest = max(highest, stored.Counted(id)) }
+		if tenants.EachID(note); u.list != nil {
+			for _, id := range u.list.RemovedIDs() {
+				note(nil, tenant.ID(id))
+			}
+		}
+		k.Stored.SkipUpTo(highest)
 	}
 }
 

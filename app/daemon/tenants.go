@@ -35,6 +35,8 @@ type tenantComponent struct {
 	stored    *stored.Directory // also while it is not in use
 	changed   chan struct{}     // capacity 1: inUse is another one
 
+	orderedState func(name []byte, id tenant.ID) tenant.State // in all services
+
 	exchange     tenant.DirectoryExchange // with the peers; uses the cache of the directory in use
 	withPlaces   tenant.DirectoryExchange // in its place, if the directory has domains or states
 	withSettings tenant.DirectoryExchange // in place of both, if it has settings, which peers of release 7e7b4e3 would lose
@@ -124,7 +126,7 @@ func (t *tenantComponent) prepareChange(c *change) (commit, abort func(), err er
 	}
 	abort = func() { t.closeUnused(c.directory) }
 	if c.routing, err = t.routingConfig(c.next, c.directory); err == nil && !c.undoes {
-		err = cmp.Or(checkShrink(t.current(), c.directory), checkStoreSwitch(t.current(), c.directory), checkKeysShrink(c.old, c.next, t.current().list, c.directory.list), checkLeftKeys(c.old, c.next, t.current().list, c.directory.list, t.revoked))
+		err = cmp.Or(checkShrink(t.current(), c.directory), t.checkStoreSwitch(c.old, c.next, t.current(), c.directory), checkKeysShrink(c.old, c.next, t.current().list, c.directory.list), checkLeftKeys(c.old, c.next, t.current().list, c.directory.list, t.revoked))
 	}
 	if err == nil && c.careful {
 		err = checkLargeChange(c.old, c.next, t.current(), c.directory)
@@ -159,30 +161,6 @@ func checkShrink(now, next *tenantDirectory) error {
 			return fmt.Errorf("tenants file %q lost %d of %d %s, more than tenants.directory.max_shrink (%g%%) allows; check the file, or raise max_shrink",
 				next.cfg.TenantsFile, l.lost, l.before, l.what, next.cfg.MaxShrink*100)
 		}
-	}
-	return nil
-}
-
-// checkStoreSwitch refuses a change to or from the store, if too many tenants have not come along.
-func checkStoreSwitch(now, next *tenantDirectory) error {
-	before, isKnown := now.directory().(tenant.Inspector)
-	after, advice := next.directory(), `run "jetway tenants export" first`
-	if next.cfg.Store {
-		advice = `run "jetway tenants import --store FILE" first`
-	}
-	if !isKnown || now.cfg.Store == next.cfg.Store || after == nil || next.cache != nil {
-		return nil
-	}
-	lost, all := 0, 0
-	before.Each(func(name []byte, _ tenant.Facts) bool {
-		if _, outcome := after.Lookup(name, 0); outcome != tenant.Known && outcome != tenant.Inactive {
-			lost++
-		}
-		all++
-		return true
-	})
-	if float64(lost) > next.cfg.MaxShrink*float64(all) {
-		return fmt.Errorf("the new tenant directory lacks %d of %d tenants, more than tenants.directory.max_shrink (%g%%) allows; %s", lost, all, next.cfg.MaxShrink*100, advice)
 	}
 	return nil
 }

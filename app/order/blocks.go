@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"jetway/balancer"
@@ -50,6 +51,7 @@ type whomToBlock struct {
 func blocks() Kind {
 	begin := Post("/blocks", "refuse the requests of an address or network for a while, on all peers and sites", beginBlocks)
 	end := Post("/blocks/end", "end the block of an address or network", endBlocks)
+	var hadNoID atomic.Bool // there has been a block for a tenant without an ID
 	return Kind{
 		Records: func(e *Env) store.Kind {
 			return store.Kind{Name: Blocks, Lifetime: 31 * 24 * time.Hour, Changed: func(old, r store.Record, _ store.Origin) {
@@ -62,6 +64,7 @@ func blocks() Kind {
 				}
 				if key := parseBlockKey(r.Key); key.Network.IsValid() {
 					e.Router.Blocks.Set(key, until)
+					hadNoID.CompareAndSwap(false, key.Tenant < 0)
 				}
 			}}
 		},
@@ -91,7 +94,25 @@ func blocks() Kind {
 			}
 		},
 		IDsOf: idsWithBlocks,
-		Tidy:  func(_ context.Context, e *Env) { e.Router.Blocks.RemoveEnded(time.Now().UnixNano()) },
+		Tidy: func(_ context.Context, e *Env) {
+			if e.Router.Blocks.RemoveEnded(time.Now().UnixNano()); hadNoID.Load() {
+				e.followNewIDs()
+			}
+		},
+	}
+}
+
+// followNewIDs keeps the blocks of tenants that had no ID, and have got one.
+func (e *Env) followNewIDs() {
+	t := e.Table(Blocks)
+	for _, r := range e.blocksOfTenants() {
+		key := parseBlockKey(r.Key)
+		if b, ok := blockOf(r); ok && key.Tenant < 0 {
+			if key.Tenant = e.Router.Table().Tenants().WhoHas(b.Tenant).ID; key.Tenant > 0 {
+				t.Take(store.Here, store.Record{Key: blockKey(key), Version: r.Version, Value: r.Value, By: r.By})
+				t.Follow(r.Key, r, store.Record{Version: store.Version{Step: lastStep}, Ended: true})
+			}
+		}
 	}
 }
 

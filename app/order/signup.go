@@ -32,6 +32,14 @@ func signUps() Kind {
 			Get("/stored-tenants", "all that the store has of its tenants, for an export", exportTenants),
 			Post("/stored-tenants", "add or replace many tenants in the store, also while another directory is in use", importTenants).WithBodyMax(16 << 20),
 		},
+		Deleted: func(e *Env, gone Deletions) { // of another directory, from which the store has a copy
+			for id, d := range gone {
+				if t := e.Stored.Named(d.Tenant); !d.IsFinal && t.Exists() && (t.ID == id || id < 0) && t.Created().UnixMilli() <= d.At {
+					e.Stored.End(t.ID)
+				}
+			}
+		},
+		IDsOf: func(e *Env, name string) []tenant.ID { return []tenant.ID{e.Stored.Named(name).ID} },
 		Warnings: func(e *Env) (lines []string) {
 			all := e.Stored.Conflicts()
 			for _, c := range all[:min(len(all), 10)] {
@@ -92,9 +100,9 @@ func (e *Env) requireStore(command string) error {
 	}
 }
 
-// changeStored changes stored tenants. then is that of stored.Change.
-func (c *Call) changeStored(edit func(*stored.Draft) error, then func()) (err error) {
-	c.round, err = c.Stored.Change(c, stored.Change{By: c.By, DryRun: c.dryRun, Then: then, Edit: func(w *stored.Draft) error {
+// changeStored changes stored tenants. The functions are those of stored.Change.
+func (c *Call) changeStored(edit func(*stored.Draft) error, before, then func()) (err error) {
+	c.round, err = c.Stored.Change(c, stored.Change{By: c.By, DryRun: c.dryRun, Before: before, Then: then, Edit: func(w *stored.Draft) error {
 		if c.State() == Upgrading { // both processes would give out the same IDs
 			return busy("Jetway is being upgraded;")
 		}
@@ -149,7 +157,7 @@ func (c *Call) changeOne(in *aTenant, edit func(*stored.Tenant) error, then func
 		}
 		t.AnswerConflicts()
 		return edit(t)
-	}, func() {
+	}, nil, func() {
 		if then != nil {
 			then(t)
 		}
@@ -183,10 +191,10 @@ func createTenant(c *Call, in *struct {
 		}
 		return in.apply(c, t)
 	}, func() {
-		if !isRepeat || c.Book.Of([]byte(name), t.ID) == "" { // the first call can have ended before this
+		if !isRepeat {
 			in.applyState(c, t)
 		}
-	})
+	}, nil)
 	switch {
 	case err != nil:
 		return nil, err
@@ -229,6 +237,9 @@ func changeTenant(c *Call, in *struct {
 		if before = c.rowOfStored(t); in.Name != nil {
 			t.Rename(name)
 		}
+		if before.Paused && t.Name != before.Name { // its held requests would go on as those of a stranger
+			return conflict(&FieldError{"name", fmt.Errorf("tenant %s is paused; rename it when that has ended", before.Name)})
+		}
 		if where := c.Router.Table().ListsName(before.Name); where != "" && t.Name != before.Name {
 			return conflict(&FieldError{"name", fmt.Errorf("the configuration lists %s by name in %s, so it would lose that; list its ID or its plan there, or remove the name", before.Name, where)})
 		}
@@ -249,7 +260,7 @@ func changeTenant(c *Call, in *struct {
 	if in.Active != nil && *in.Active && in.State == nil || in.State != nil && *in.State == tenant.Active {
 		c.Note(v.Obstacles(v.Name)...)
 	}
-	c.Audit().Str("tenant", oldName).Int64("tenant_id", int64(t.ID)).Str("name", name).Interface("now", v.TenantRow).Msg("operator changed a tenant")
+	c.Audit().Str("tenant", oldName).Int64("tenant_id", int64(t.ID)).Interface("tenant_now", v.TenantRow).Msg("operator changed a tenant")
 	return v, nil
 }
 
@@ -268,7 +279,7 @@ func (c *Call) deleteStored(in *aTenant, id tenant.ID) (*DeletedTenant, error) {
 		}
 		t.Delete()
 		return nil
-	}, func() { c.finishDeletions(c.By) })
+	}, nil, func() { c.finishDeletions(c.By) })
 	switch {
 	case err != nil:
 		return nil, err

@@ -38,6 +38,9 @@ func inField(name string, err error) error {
 	return &FieldError{name, fmt.Errorf("field %s: %w", text.Quote(name), err)}
 }
 
+// reservedName is in the path of another route.
+const reservedName = "known"
+
 // newName returns the name for a new or renamed tenant in lower case.
 func (e *Env) newName(given string) (string, error) {
 	name, ok := tenant.CleanName(given)
@@ -48,7 +51,7 @@ func (e *Env) newName(given string) (string, error) {
 		return "", badField("name", fmt.Sprintf("is %s; expected up to %d letters, digits, dots, hyphens and underscores, beginning with a letter or digit", text.Quote(given), tenant.MaxName))
 	case name == e.Router.Table().Tenants().Super():
 		return "", badField("name", "is that of the super tenant; expected another one")
-	case name == "known":
+	case name == reservedName:
 		return "", badField("name", `is "known", which is a route of this API; expected another one`)
 	}
 	return name, nil
@@ -184,8 +187,9 @@ func (e *Env) setHost(t *stored.Tenant, h Host, mustWork bool) (string, error) {
 func (e *Env) withNameMark(target, name string) string {
 	const other = "x0-another-name"
 	var marked strings.Builder
-	for i := 0; i < len(target); i++ {
-		if rest := target[i:]; len(rest) >= len(name) && strings.EqualFold(rest[:len(name)], name) {
+	for i, tries := 0, 0; i < len(target); i++ {
+		if rest := target[i:]; (i == 0 || target[i-1] == '.' || target[i-1] == '/') && len(rest) >= len(name) && strings.EqualFold(rest[:len(name)], name) && tries < 8 {
+			tries++
 			host, path, _ := strings.Cut(target[:i]+other+rest[len(name):], "/")
 			if named, _ := e.Router.Table().TenantsAt(host, "/"+path); slices.Contains(named, other) {
 				marked.WriteString(stored.NameMark)

@@ -65,15 +65,22 @@ func (e *Env) ExportTenants(after tenant.ID) *StoredTenants {
 			v.Deleted = append(v.Deleted, int64(id))
 		}
 	}
+	var partly []string
 	for _, id := range ids {
 		t := e.Stored.WithID(id)
 		if !t.Exists() {
 			v.Deleted = append(v.Deleted, int64(id))
 			continue
 		}
-		entry := t.Entry()
+		entry, ordered := t.Entry(), e.Book.Get(t.Name, id)
+		if v := ViewOrders(ordered, 0); len(v.Cutovers) > 0 || slices.ContainsFunc(v.States, func(s StateView) bool { return s.Service+s.Message != "" || s.Status != 0 }) {
+			partly = append(partly, t.Name)
+		}
 		v.Tenants = append(v.Tenants, WholeTenant{Name: t.Name, ID: int64(id), Active: !entry.Inactive, Plan: entry.Plan, Domain: ifSet(entry.Domain), Settings: ifSet(entry.Settings),
-			State: ifSet(e.Book.Of([]byte(t.Name), id).StateIn("").State), Hosts: ifAny(hostsOf(t)), IssuerIDs: ifAny(t.IssuerIDs()), Keys: e.keysOf(t)})
+			State: ifSet(ordered.StateIn("").State), Hosts: ifAny(hostsOf(t)), IssuerIDs: ifAny(t.IssuerIDs()), Keys: e.keysOf(t)})
+	}
+	if len(partly) > 0 {
+		v.Notes = []string{fmt.Sprintf(`%d tenants, such as %s, have a state for one service, a status, a message or a cutover, which a file cannot hold; "jetway orders" lists them`, len(partly), partly[0])}
 	}
 	return v
 }
@@ -125,9 +132,12 @@ func importTenants(c *Call, in *struct {
 				c.Book.PutState(t.Name, t.ID, *s, c.By)
 			}
 		}
-	})
+	}, nil)
 	if err != nil {
 		return nil, err
+	}
+	if i := slices.IndexFunc(in.Tenants, func(t WholeTenant) bool { _, err := c.planNamed(t.Plan); return err != nil }); i >= 0 {
+		c.Note(fmt.Sprintf("no plan is called %q, so its tenants get the limits of the service", in.Tenants[i].Plan))
 	}
 	c.Audit().Int("added", v.Added).Int("changed", v.Changed).Msg("operator imported tenants")
 	return &v, nil
@@ -140,6 +150,8 @@ func (c *Call) importOne(w *stored.Draft, in *WholeTenant, counts *Imported) (t 
 	}
 	t, before := w.Named(name), ""
 	switch {
+	case name == reservedName:
+		return nil, errors.New("this name is a route of the API; give it another one")
 	case !t.Exists():
 		if t, err = w.Create(name, tenant.ID(in.ID), ""); err != nil {
 			return nil, err

@@ -2,6 +2,7 @@ package order
 
 import (
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -202,6 +203,11 @@ func deleteKey(c *Call, in *struct {
 			c.Table(Revocations).Take(store.Here, r)
 		}
 	})
+	if _, isFull := errors.AsType[*store.NotSavedError](err); isFull { // a revocation counts even then
+		return revokeKey(c, &struct {
+			Hash string `path:"sha256"`
+		}{in.Hash})
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -16,6 +16,7 @@ import (
 	"jetway/internal/text"
 	"jetway/tenant"
 	"jetway/tenant/orders"
+	"jetway/tenant/stored"
 )
 
 // This file has the states, pauses and cutovers of tenants. Package orders keeps their records.
@@ -179,14 +180,24 @@ func setState(c *Call, in *struct {
 	ofTenant
 	State string `query:"state" doc:"active, read-only, maintenance or suspended"`
 	inService
-	Status  int  `query:"status" min:"400" max:"599" doc:"the status 'code' for its clients (default: tenants.states)"`
-	Message Line `query:"message" doc:"one line of 'text' for its clients"`
-}) (*OrderResult, error) {
+	Status  int    `query:"status" min:"400" max:"599" doc:"the status 'code' for its clients (default: tenants.states)"`
+	Message Line   `query:"message" doc:"one line of 'text' for its clients"`
+	IfMatch string `header:"If-Match" doc:"the ETag of a tenant in the store; 412 if it has changed since"`
+}) (v *OrderResult, err error) {
 	s := orders.State{Status: in.Status, Message: string(in.Message)}
 	if err := s.State.UnmarshalText([]byte(cmp.Or(in.State, " "))); err != nil {
 		return nil, &FieldError{"state", err}
 	}
-	return giveOrder(c, "state", orders.Order{Tenant: in.Tenant, Service: in.Service}, func(d *orders.Desk, ctx context.Context, o orders.Order) (orders.Result, error) {
+	o := orders.Order{Tenant: in.Tenant, Service: in.Service}
+	if in.IfMatch == "" || !c.usesStore() {
+		return giveState(c, o, s)
+	}
+	_, refusal := c.changeOne(&aTenant{in.Tenant, in.IfMatch}, func(*stored.Tenant) error { return nil }, func(*stored.Tenant) { v, err = giveState(c, o, s) })
+	return v, cmp.Or(refusal, err)
+}
+
+func giveState(c *Call, o orders.Order, s orders.State) (*OrderResult, error) {
+	return giveOrder(c, "state", o, func(d *orders.Desk, ctx context.Context, o orders.Order) (orders.Result, error) {
 		before := ViewOrders(d.Book.Get(o.Tenant, o.TenantID), 0).States
 		result, err := d.SetState(ctx, o, s)
 		if slices.Equal(before, ViewOrders(d.Book.Get(o.Tenant, o.TenantID), 0).States) {

@@ -24,7 +24,8 @@ type Question struct {
 	// About is the order that is to be confirmed, for Network.AskEarlier.
 	About Subject `json:"-"`
 
-	only []Answer // if not nil, only these are asked
+	only     []Answer // if not nil, only these are asked
+	isUrgent bool     // see ConfirmHeld
 }
 
 // Subject is a record, without its content.
@@ -122,6 +123,9 @@ func (s *Store) works(c Contact) bool {
 
 func (s *Store) askContact(ctx context.Context, c Contact, q Question, relay []string) []Answer {
 	problem := c.Problem
+	if problem == "" && q.isUrgent && s.isLongSilent(c) {
+		problem = "it does not answer"
+	}
 	if problem == "" {
 		answers, err := s.visit(ctx, c, q, relay)
 		if err == nil || errors.Is(err, errSelf) {

@@ -38,7 +38,7 @@ type holdQuestion struct {
 
 // Hold is CatchUp for an order that must not run beside another one with any of these keys, which can be any texts. It
 // notes them here, and then asks whether another load balancer has noted one. So of two that reach each other, at least
-// one steps back. Call release after Confirm.
+// one steps back. Call release after ConfirmHeld.
 func (t *Table) Hold(ctx context.Context, keys []string) (release func(), err error) {
 	s, q := t.store, holdQuestion{Kind: t.Name, Order: rand.Uint64()}
 	for _, key := range keys {
@@ -49,7 +49,7 @@ func (t *Table) Hold(ctx context.Context, keys []string) (release func(), err er
 	began := time.Now()
 	for pause := time.Millisecond; ; pause = min(2*pause, 64*time.Millisecond) {
 		if s.holds.take(&q) {
-			round := s.Ask(ctx, Question{Topic: topicHeld, Body: body, Reach: t.Reach}) // it waits longer than CatchUp, because a slow peer can hold a key
+			round := s.Ask(ctx, Question{Topic: topicHeld, Body: body, Reach: t.Reach, isUrgent: true}) // it waits longer than CatchUp, because a slow peer can hold a key
 			if ctx.Err() == nil && !slices.ContainsFunc(round.Answers, func(a Answer) bool { return len(a.Body) > 0 && !a.IsEarlier }) {
 				return release, nil
 			}
@@ -59,6 +59,19 @@ func (t *Table) Hold(ctx context.Context, keys []string) (release func(), err er
 			return nil, ErrHeld
 		}
 	}
+}
+
+// ConfirmHeld is Confirm for a kind that no earlier release knows. Like Hold, it does not wait for those that have long been silent.
+func (t *Table) ConfirmHeld(ctx context.Context) Round {
+	return t.store.Ask(context.WithoutCancel(ctx), Question{Reach: t.Reach, isUrgent: true}).Earlier()
+}
+
+// isLongSilent reports whether all calls to a contact have failed for some time. Run goes on trying.
+func (s *Store) isLongSilent(c Contact) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	l := s.linkLocked(c)
+	return l.failed && l.triedAt.Sub(l.failedAt) >= askTimeout
 }
 
 func (h *holds) take(q *holdQuestion) bool {

@@ -70,6 +70,13 @@ func (s *Store) Accept() {
 // Joined reports whether the load balancer has had all records once, and has been listed since.
 func (s *Store) Joined() bool { return s.joined.Load() }
 
+// CaughtUp reports whether this run has had all records once. Until then, its folder can be an older copy.
+func (s *Store) CaughtUp() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.caughtUp
+}
+
 // Waiting reports whether requests must wait, because the others are about to give this process orders that it lacks.
 func (s *Store) Waiting() bool { return s.waiting.Load() }
 

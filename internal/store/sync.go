@@ -159,6 +159,7 @@ type link struct {
 	isBusy     bool // Run is exchanging changes with it
 	failed     bool
 	triedAt    time.Time
+	failedAt   time.Time // for the first time in a row
 }
 
 // cursor says up to which change a run has ours, and we have its.
@@ -248,6 +249,9 @@ func (s *Store) visit(ctx context.Context, c Contact, q Question, relay []string
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if !l.failed {
+		l.failedAt = time.Now()
+	}
 	l.inStep, l.failed, l.triedAt, l.isEarlier = err == nil, err != nil, time.Now(), isEarlier
 	if err != nil {
 		l.isJoined = l.isJoined && ctx.Err() != nil // a copy goes on although an order does not wait for it

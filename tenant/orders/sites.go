@@ -158,7 +158,8 @@ func (b *Book) copyForeign(stored store.Record, isCurrent bool, idOf func(name s
 	if slices.Contains(strings.Fields(own.Links), stored.Key) && own.sameOrders(theirs) && own.Witnesses == theirs.Witnesses {
 		return
 	}
-	if b.removeOrdersOfOthers(stored.Key, theirs, key, own, idOf) && !isCurrent { // a link would join two tenants
+	isSame := id == theirs.ID && strings.HasSuffix(stored.Key, "@"+storeTag)                 // the directory is an export of the store
+	if !isSame && b.removeOrdersOfOthers(stored.Key, theirs, key, own, idOf) && !isCurrent { // a link would join two tenants
 		if key != "" {
 			return
 		}

@@ -155,7 +155,7 @@ func (t *Tenant) checkLimits(before fields) error {
 			return fmt.Errorf("tenant %s would have %d %s; expected at most %d", t.Name, n, l.what, l.most)
 		}
 	}
-	if len(t.fields) > len(before) && len(t.fields) > 100 && t.Exists() && len(t.Version()) > recordMax {
+	if len(t.fields.claims()) > len(before.claims()) && len(t.fields) > 100 && len(t.Version()) > recordMax {
 		return fmt.Errorf("tenant %s would need more than %d KiB, with the hosts and keys that it has had", t.Name, recordMax>>10)
 	}
 	return nil
@@ -167,6 +167,8 @@ type Change struct {
 	DryRun bool
 	// Edit changes the draft. It is called several times, and the last call counts.
 	Edit func(*Draft) error
+	// Before is called when new tenants have their IDs, but requests cannot find them yet. It must not wait. May be nil.
+	Before func()
 	// Then is called when the tenants are changed here, and before the others are told. May be nil.
 	Then func()
 }
@@ -203,6 +205,9 @@ func (d *Directory) Change(ctx context.Context, c Change) (store.Round, error) {
 			if lackingIDs = d.giveIDs(w.tenants); lackingIDs > 0 {
 				return nil, errNeedsMore
 			}
+			if c.Before != nil {
+				c.Before()
+			}
 			return w.records(c.By), nil
 		})
 		var round store.Round
@@ -210,7 +215,7 @@ func (d *Directory) Change(ctx context.Context, c Change) (store.Round, error) {
 			if c.Then != nil {
 				c.Then()
 			}
-			round = d.table.Confirm(ctx, "").Earlier()
+			round = d.table.ConfirmHeld(ctx)
 		}
 		if release(); !errors.Is(err, errNeedsMore) {
 			return round, err
@@ -230,9 +235,6 @@ func (w *Draft) records(by string) (list []store.Record) {
 		old := w.d.table.Get(keyOf(t.ID))
 		if r := t.fields.record(t.ID, by); r.Value != old.Value {
 			r.Number = max(r.Number, old.Number+1)
-			if t.fields.get(markName).value == "" {
-				r.Value, r.Ended = "", true
-			}
 			list = append(list, r)
 		}
 	}

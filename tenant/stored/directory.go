@@ -144,7 +144,7 @@ func (d *Directory) use(old, next store.Record, _ store.Origin) {
 		d.deleted[id] = cmp.Or(oldName, name)
 	}
 	delete(d.noted, id)
-	if is.exists() && len(is.marked(markWanted))+len(is.marked(markDisplaced)) > 0 {
+	if is.exists() && len(is.marked(markWanted)) > 0 || len(is.marked(markDisplaced)) > 0 {
 		d.noted[id] = struct{}{}
 	}
 }
@@ -191,9 +191,11 @@ func (d *Directory) Deleted() map[tenant.ID]string {
 	return maps.Clone(d.deleted)
 }
 
-// End leaves only the ID of a deleted tenant. Call it when all else that it had is deleted. The store saves this by itself.
+// End leaves only the ID of a tenant. Call it when all else that it had is deleted. The store saves this by itself.
 func (d *Directory) End(id tenant.ID) {
-	if r := d.table.Get(keyOf(id)); d.WasDeleted(id) {
-		d.table.Take(store.Here, store.Record{Key: r.Key, Version: r.Version, Ended: true, By: r.By})
+	if r := d.table.Get(keyOf(id)); r.IsOn() {
+		end := decode(r.Value).ended().record(id, r.By)
+		end.Number = r.Number
+		d.table.Take(store.Here, end)
 	}
 }

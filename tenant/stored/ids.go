@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -18,6 +19,9 @@ import (
 const (
 	anyDigit  = 10
 	blockSize = 100
+	// leap is at least how many IDs a run leaves out if no peer has confirmed its folder. That can be a backup, which lacks
+	// the last IDs that this load balancer has given.
+	leap = 1_000_000
 	// countedMax is the highest ID above which new ones are given. A caller can choose a higher one without using them up.
 	countedMax = 1 << 50
 )
@@ -28,18 +32,43 @@ type ids struct {
 
 	blocks  *store.Table // by the first ID of each
 	highest atomic.Int64
+	leaps   sync.Once
 
 	mu   sync.Mutex
 	free []tenant.ID // of the blocks of this run
 }
 
+// Counted returns an ID if new ones must be above it, and otherwise 0.
+func Counted(id tenant.ID) tenant.ID {
+	if id > countedMax {
+		return 0
+	}
+	return id
+}
+
 func (s *ids) noteID(id tenant.ID) {
-	for old := s.highest.Load(); int64(id) > old && id <= countedMax && !s.highest.CompareAndSwap(old, int64(id)); {
+	for old := s.highest.Load(); int64(Counted(id)) > old && !s.highest.CompareAndSwap(old, int64(id)); {
 		old = s.highest.Load()
 	}
 }
 
-func (s *ids) skipBlock(_, r store.Record, _ store.Origin) { s.noteID(idOf(r.Key) + blockSize - 1) }
+// skippedKey is that of the block which has all IDs up to its number.
+const skippedKey = "skipped"
+
+// SkipUpTo lets no load balancer give out these IDs, because another directory has.
+func (s *ids) SkipUpTo(id tenant.ID) {
+	if int64(id) > s.blocks.Get(skippedKey).Number {
+		s.blocks.Take(store.Here, store.Record{Key: skippedKey, Version: store.Version{Number: int64(id)}})
+	}
+}
+
+func (s *ids) skipBlock(_, r store.Record, _ store.Origin) {
+	if r.Key == skippedKey {
+		s.noteID(tenant.ID(r.Number))
+	} else {
+		s.noteID(idOf(r.Key) + blockSize - 1)
+	}
+}
 
 // giveIDs gives each new tenant an ID that nobody has, or will give out. Call it in the Update that writes them. If it
 // returns more than 0, call decideBlocks, and try again.
@@ -56,6 +85,9 @@ func (d *Directory) giveIDs(tenants []*Tenant) (lacking int) {
 	}
 	if digit < 0 {
 		return d.giveFromBlocks(tenants)
+	}
+	if digit != anyDigit && !d.store.CaughtUp() {
+		d.leaps.Do(func() { d.noteID(tenant.ID(d.highest.Load() + leap + rand.Int64N(leap))) })
 	}
 	for _, t := range tenants {
 		for t.ID == 0 || d.table.Get(keyOf(t.ID)).Key != "" {

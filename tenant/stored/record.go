@@ -3,6 +3,7 @@ package stored
 import (
 	"cmp"
 	"encoding/binary"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -37,6 +38,9 @@ const (
 	markDisplaced = "x" // and the birth of another tenant that was given this ID; it has its name
 	markDeleted   = "z" // what it had is still to be deleted
 )
+
+// gone is the stamp of a displaced tenant that was deleted, which no copy of it outranks.
+const gone = math.MaxInt64
 
 // hashSize is the length of each hash in markBirth.
 const hashSize = 8
@@ -77,13 +81,15 @@ func decode(value string) (list fields) {
 }
 
 func (list fields) record(id tenant.ID, by string) store.Record {
-	r := store.Record{Key: keyOf(id), By: by}
+	r := store.Record{Key: keyOf(id), By: by, Ended: list.get(markName).value == ""}
 	var b []byte
 	for _, f := range list {
 		b = append(binary.AppendUvarint(b, uint64(len(f.name))), f.name...)
 		b = binary.AppendUvarint(b, uint64(f.stamp))
 		b = append(binary.AppendUvarint(b, uint64(len(f.value))), f.value...)
-		r.Number = max(r.Number, f.stamp)
+		if f.stamp != gone {
+			r.Number = max(r.Number, f.stamp)
+		}
 	}
 	r.Value = string(b)
 	return r
@@ -125,6 +131,11 @@ func (list fields) exists() bool {
 	return list.get(markName).value != "" && list.get(markDeleted).value == ""
 }
 
+// ended returns what stays of a deleted tenant. It has no name.
+func (list fields) ended() fields {
+	return slices.DeleteFunc(list, func(f field) bool { return f.name != markBirth && !strings.HasPrefix(f.name, markDisplaced) })
+}
+
 // birth returns the two hashes of markBirth. call is empty if the call had no key.
 func (list fields) birth() (name, call string) {
 	both := list.get(markBirth).value
@@ -132,27 +143,23 @@ func (list fields) birth() (name, call string) {
 	return both[:n], both[n:]
 }
 
-// merge is that of the kind. An end wins. If two tenants were given one ID, the earlier one stays, and notes the other's name.
+// merge is that of the kind. The end of a tenant wins. If two were given one ID, the earlier one stays, and notes the other's name.
 func merge(a, b store.Record) store.Record {
 	if cmp.Or(cmp.Compare(b.Number, a.Number), strings.Compare(b.By, a.By)) > 0 {
 		a, b = b, a
-	}
-	switch {
-	case a.Ended:
-		return a
-	case b.Ended:
-		return b
 	}
 	x, y := decode(a.Value), decode(b.Value)
 	first, second := x.get(markBirth), y.get(markBirth)
 	if cmp.Or(cmp.Compare(second.stamp, first.stamp), strings.Compare(second.value, first.value)) < 0 {
 		x, y, first = y, x, second
 	}
-	if own, _ := x.birth(); !strings.HasPrefix(y.get(markBirth).value, own) {
-		other, _ := y.birth()
+	own, _ := x.birth()
+	other, _ := y.birth()
+	hasEnded := x.get(markName).value == "" || own == other && y.get(markName).value == ""
+	if own != other {
 		note := field{markDisplaced + other, y.get(markName).stamp, y.get(markName).value}
 		if !y.exists() {
-			note.stamp, note.value = y.get(markDeleted).stamp+1, ""
+			note.stamp, note.value = gone, ""
 		}
 		y = append(slices.DeleteFunc(y, func(f field) bool { return !strings.HasPrefix(f.name, markDisplaced) }), note)
 	}
@@ -161,7 +168,9 @@ func merge(a, b store.Record) store.Record {
 			x.put(f)
 		}
 	}
-	x.put(first)
+	if x.put(first); hasEnded {
+		x = x.ended()
+	}
 	r := x.record(idOf(a.Key), a.By)
 	r.Number = max(r.Number, a.Number)
 	return r

@@ -304,6 +304,41 @@ func TestOneIDAtBothSides(t *testing.T) {
 	})
 }
 
+// TestDeletionOfLaterOneWithSameID: it must not end the earlier tenant.
+func TestDeletionOfLaterOneWithSameID(t *testing.T) {
+	inPartition(t, signUp("acme", 42, "", "k1"), func(p *storetest.Process) (*Tenant, error) {
+		x, err := create(p, "zed", 42, "")
+		err = errors.Join(err, change(p, func(w *Draft) error { w.Named("zed").Delete(); return nil }))
+		at(p).End(42)
+		return x, err
+	}, func(d *Directory, _, _ *Tenant) {
+		if own, _ := ownerOfKey(d, "k1"); own != "acme" || len(d.Conflicts()) > 0 {
+			t.Errorf("the key leads to %q; conflicts %v", own, d.Conflicts())
+		}
+	})
+}
+
+// TestRestoredFolder: a load balancer that starts alone from a backup gives no ID again, and soon waits for nobody.
+func TestRestoredFolder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := installation(t, 1)
+		h := w.Hosts[0]
+		w.Lock()
+		backup := h.Folder.Copy()
+		w.Unlock()
+		first, _ := create(w.ProcessOf(h), "first", 0, "")
+		w.Crash(h)
+		w.Isolate(h)
+		h.Folder = backup
+		p := w.Start(h)
+		time.Sleep(time.Minute)
+		began := time.Now()
+		if second, err := create(p, "second", 0, ""); err != nil || second.ID == first.ID || time.Since(began) > time.Second {
+			t.Errorf("IDs %d and %d after %v: %v", first.ID, second.ID, time.Since(began), err)
+		}
+	})
+}
+
 // TestNewLoadBalancerAlone: one that has reached nobody calls no name free or unknown.
 func TestNewLoadBalancerAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

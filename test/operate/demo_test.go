@@ -51,8 +51,8 @@ func TestDemo(t *testing.T) {
 			if methods["get"] == nil || strings.Contains(at, "{") {
 				continue
 			}
-			// On loopback, gossip has no keys.
-			if status, text := s.call(t, "GET", at, ""); status != 200 && !(at == "/api/v1/gossip/keys" && status == 409) {
+			// On loopback, gossip has no keys, and those of the tenants are in a file.
+			if status, text := s.call(t, "GET", at, ""); status != 200 && !(strings.HasSuffix(at, "/keys") && status == 409) {
 				t.Errorf("GET %s = %d: %s", at, status, text)
 			}
 		}

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"testing"
 
+	"jetway/tenant"
 	"jetway/test/harness"
 )
 
@@ -73,7 +74,7 @@ func (x *table) useQuota(at *balancer) (awaitSaved func(*balancer)) {
 		}
 	}
 	return func(b *balancer) {
-		harness.Eventually(x.t, b.name+" has saved the quota of "+name, func() bool { return spentIn(b, name) == 10 })
+		harness.Eventually(x.t, b.name+" has saved the quota of "+name, func() bool { return spentIn(b, name, tenant.ID(30+len(x.usedUp))) == 10 })
 		x.usedUp = append(x.usedUp, name)
 	}
 }

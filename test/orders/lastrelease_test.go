@@ -35,7 +35,7 @@ func TestLastRelease(t *testing.T) {
 	give := func(x *table, at *balancer, all ...*balancer) {
 		x.t.Helper()
 		for _, k := range kinds() {
-			if k.oneSite && x.a.site != x.b.site {
+			if k.isNew || k.oneSite && x.a.site != x.b.site {
 				continue
 			}
 			x.last[k.name]++

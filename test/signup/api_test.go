@@ -2,6 +2,7 @@ package signup
 
 import (
 	"fmt"
+	"net/http"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -144,6 +145,10 @@ func TestRefusalsAndRepeats(t *testing.T) {
 		{"PATCH /tenants/acme", `{"id": 3}`, 422, "id", ""},
 		{"PATCH /tenants/acme", `{"plan": "gold"}`, 412, "", `If-Match "0"`},
 		{"PATCH /tenants/nobody", `{"plan": "gold"}`, 404, "", ""},
+		{"POST /tenants/acme/state", `{"state": "suspended"}`, 412, "", `If-Match "0"`},
+		{"POST /tenants/acme/pause", ``, 200, "", ""},
+		{"PATCH /tenants/acme", `{"name": "paused"}`, 409, "name", ""},
+		{"POST /tenants/acme/resume", ``, 200, "", ""},
 		{"DELETE /tenants/acme", ``, 412, "", `If-Match "0"`},
 		{"POST /tenants/acme/keys", `{"name": "=cmd()"}`, 422, "name", ""},
 		{"POST /tenants/acme/keys", `{"sha256": "jw_secret"}`, 422, "sha256", ""},
@@ -157,6 +162,12 @@ func TestRefusalsAndRepeats(t *testing.T) {
 	}
 	if after := b.must(t, "GET", "/stored-tenants", "").text; after != before {
 		t.Errorf("the tenants have changed from %s to %s", before, after)
+	}
+
+	b.must(t, "PATCH", "/tenants/acme", `{"plan": ""}`)
+	req, _ := http.NewRequest("GET", "http://"+b.Admin+"/api/v1/events", nil)
+	if status, events := exchange(b.client, req); status != 200 || strings.Contains(events, "acme") {
+		t.Errorf("every user can see %s", events)
 	}
 
 	for i := range 7 {

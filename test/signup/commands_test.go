@@ -51,8 +51,20 @@ func TestFromFileToStoreAndBack(t *testing.T) {
 		b.mustRun(t, "reload")
 	}
 	reload(b.conf)
-	contains(t, b.mustRun(t, "tenants", "import", "--store", "tenants.csv"), "4 new")
+	b.mustRun(t, "tenants", "add", "leaves", "--id", "5")
+	left := b.mustRun(t, "tenants", "key", "add", "leaves")
+	contains(t, b.mustRun(t, "tenants", "import", "--store", "tenants.csv"), "5 new")
+	b.mustRun(t, "tenants", "remove", "leaves")
+	later := b.mustRun(t, "tenants", "key", "add", "acme")
+	reload(b.conf)
+	b.WriteFile(t, "loadbalancer.conf", inStore)
+	_, err = b.run(t, "reload")
+	contains(t, fmt.Sprint(err), "the store lacks key")
+	reload(b.conf)
+	b.mustRun(t, "tenants", "import", "--store", "tenants.csv")
 	reload(inStore)
+	expect(t, all, "leaves.app.test", left, "401")
+	expect(t, all, "acme.app.test", later, "private acme 901")
 	served()
 	if id := b.mustRun(t, "tenants", "add", "new", "--plan", "gold"); id != "951" {
 		t.Errorf("the ID after that of a removed tenant is %s", id)
@@ -68,26 +80,56 @@ func TestFromFileToStoreAndBack(t *testing.T) {
 	b.mustRun(t, "tenants", "add", "brief")
 	b.mustRun(t, "tenants", "remove", "brief")
 
+	b.mustRun(t, "tenants", "state", "newer", "suspended", "--service", "app")
+	b.mustRun(t, "tenants", "set", "newer", "--name", "newest")
+	b.mustRun(t, "tenants", "set", "newest", "--name", "newer")
+
 	list := b.mustRun(t, "tenants", "list", "-o", "json")
 	os.Mkdir(filepath.Join(b.Dir, "out"), 0o755)
 	b.Stop()
 	if offline := b.mustRun(t, "tenants", "list", "-o", "json"); offline != list {
 		t.Errorf("while it runs:\n%s\nafterwards:\n%s", list, offline)
 	}
-	contains(t, b.mustRun(t, "explain", "GET", "http://new.example/", "--offline"), "newer", "private")
-	contains(t, b.mustRun(t, "tenants", "export", "out/tenants.csv"), "5 tenants", "2 keys")
+	contains(t, b.mustRun(t, "explain", "GET", "http://shop.example/", "--offline"), "acme", "private")
+	contains(t, b.mustRun(t, "tenants", "export", "out/tenants.csv"), "5 tenants", "3 keys")
 
 	other := start(t, 1, options{})[0]
 	contains(t, other.mustRun(t, "tenants", "import", filepath.Join(b.Dir, "out/tenants.csv")), "5 new")
 	contains(t, other.mustRun(t, "tenants", "import", filepath.Join(b.Dir, "out/tenants.csv")), "0 new, 0 changed")
 	b.StartAgain(t)
 	settle(t, b)
-	if got, want := other.must(t, "GET", "/stored-tenants", "").text, b.must(t, "GET", "/stored-tenants", "").text; got != want {
+	if got, want := other.must(t, "GET", "/stored-tenants", "").text, b.must(t, "GET", "/stored-tenants", "").text; !strings.HasSuffix(want, got[strings.Index(got, `"tenants"`):]) {
 		t.Errorf("the copy has %s, and not %s", got, want)
 	}
 	reload(strings.Replace(b.conf, file, "file: out/tenants.csv, state_column: state, domain_column: domain, issuer_id_column: issuer_ids", 1))
 	served()
-	expect(t, all, "new.example", key, "private newer 951")
+	expect(t, all, "new.example", key, "403")
+}
+
+// TestIDsOfFileNeverReturn: also a restart with an empty store gives no new tenant the bill of an old one.
+func TestIDsOfFileNeverReturn(t *testing.T) {
+	harness.Parallel(t)
+	b := start(t, 1, options{directory: "file: t.csv", files: []harness.Option{harness.WithFile("t.csv", "a,1\n#removed b,7\n")}})[0]
+	b.Stop()
+	b.WriteFile(t, "loadbalancer.conf", strings.Replace(b.conf, "file: t.csv", "store: true", 1))
+	b.StartAgain(t)
+	settle(t, b)
+	if r := b.must(t, "POST", "/tenants", `{"name": "new"}`); r.ID != 8 {
+		t.Errorf("it gets the ID %d", r.ID)
+	}
+}
+
+// TestBlockFollowsNewID: an import gives IDs to tenants that had none.
+func TestBlockFollowsNewID(t *testing.T) {
+	harness.Parallel(t)
+	b := start(t, 1, options{directory: "file: t.csv, domain_column: domain", files: []harness.Option{harness.WithFile("t.csv", "name,domain\nacme,\n")}})[0]
+	b.mustRun(t, "block", "127.0.0.1", "--tenant", "acme")
+	b.mustRun(t, "tenants", "import", "--store", "t.csv")
+	b.WriteFile(t, "loadbalancer.conf", strings.Replace(b.conf, "file: t.csv, domain_column: domain", "store: true", 1))
+	b.mustRun(t, "reload")
+	harness.Eventually(t, "the block counts for the ID", func() bool { return b.get("acme.app.test", "") == "403" })
+	b.mustRun(t, "unblock", "127.0.0.1", "--tenant", "acme")
+	expect(t, []*balancer{b}, "acme.app.test", "", "shared acme 1")
 }
 
 // TestSettingsInTheStore: they hold at once on both peers, also the first quota, and go along in an export.

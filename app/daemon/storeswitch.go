@@ -1,0 +1,96 @@
+package daemon
+
+import (
+	"cmp"
+	"fmt"
+
+	"jetway/app/config"
+	"jetway/tenant"
+)
+
+// This file keeps a change to or from tenants in the store from losing or reviving anything. The import or export before it
+// can be outdated.
+
+// checkStoreSwitch refuses such a change, unless both directories say the same. A max_shrink of 100 % allows it.
+func (t *tenantComponent) checkStoreSwitch(old, next *config.Config, before, after *tenantDirectory) error {
+	other, keys, advice := before, old.OfFiles.Keys, `run "jetway tenants import --store FILE" first`
+	if before.cfg.Store {
+		other, keys, advice = after, next.OfFiles.Keys, `run "jetway tenants export" first, and name its columns`
+	}
+	known, has := other.directory().(tenant.Inspector)
+	if before.cfg.Store == after.cfg.Store || !has || after.cfg.MaxShrink >= 1 {
+		return nil
+	}
+	difference := t.differentTenant(known, after.cfg.Store)
+	if other.list != nil {
+		difference = cmp.Or(difference, t.differentHost(other.hostList), t.differentKey(keys, other.list))
+	}
+	if difference == "" && other.list != nil && other.list.Len() < t.stored.Len() {
+		t.stored.Each(func(name []byte, _ tenant.Facts) bool {
+			if _, outcome := known.Lookup(name, 0); outcome == tenant.Unknown {
+				difference = "the file has no tenant " + string(name)
+			}
+			return difference == ""
+		})
+		if after.cfg.Store {
+			advice = "add it there, or end it with DELETE /api/v1/tenants/NAME"
+		}
+	}
+	if difference == "" {
+		return nil
+	}
+	return fmt.Errorf("the store and the other tenant directory differ: %s; %s, or set tenants.directory.max_shrink to 100%%", difference, advice)
+}
+
+func (t *tenantComponent) differentTenant(other tenant.Inspector, toStore bool) (difference string) {
+	other.Each(func(name []byte, f tenant.Facts) bool {
+		own, has := t.stored.Get(name)
+		if f.ID < 0 && toStore { // the import has given it one
+			f.ID = own.ID
+		}
+		switch own.State = f.State; {
+		case !has && toStore:
+			difference = "the store has no tenant " + string(name)
+		case has && (!f.Equal(own) || toStore && f.State > t.orderedState(name, own.ID)):
+			difference = "tenant " + string(name) + " has another ID, plan, state, domain or settings"
+		}
+		return difference == ""
+	})
+	return difference
+}
+
+func (t *tenantComponent) differentHost(list *tenant.HostList) string {
+	for h := range list.All() {
+		if own, _ := t.stored.Hosts.Get([]byte(h.Host)); own == nil || *own != *h {
+			return "the store lacks the host " + h.Host + ", or has another target"
+		}
+	}
+	for host := range t.stored.Hosts.All() {
+		if list.Find(host) == nil {
+			return "the file lacks the host " + host
+		}
+	}
+	return ""
+}
+
+func (t *tenantComponent) differentKey(file *tenant.Aliases, tenants *tenant.List) string {
+	if file == nil { // the configuration uses none
+		return ""
+	}
+	inFile := map[tenant.KeyHash]bool{}
+	name, hash := file.FindKept(file, func(name string, hash tenant.KeyHash) bool {
+		owner, _ := t.stored.Keys.Get(hash[:])
+		_, outcome := tenants.Lookup([]byte(name), 0)
+		inFile[hash] = true
+		return owner != name && outcome != tenant.Unknown && !t.revoked.Has(hash) && t.revoked.LeftBy(hash).Tenant == ""
+	})
+	if name != "" {
+		return fmt.Sprintf("the store lacks key %.12s of %s", hash, name)
+	}
+	for key, name := range t.stored.Keys.All() {
+		if hash := tenant.KeyHash([]byte(key)); !inFile[hash] && !t.revoked.Has(hash) {
+			return fmt.Sprintf(`the keys file lacks key %s of %s ("jetway tenants key revoke" ends it)`, hash, name)
+		}
+	}
+	return ""
+}
