@@ -22,7 +22,7 @@ type operatorListener struct {
 }
 
 // operatorConnsMax is the largest number of connections on the admin socket.
-const operatorConnsMax = 16
+const operatorConnsMax = 128
 
 // operatorConn is a connection on the admin socket.
 type operatorConn struct {

@@ -1,6 +1,7 @@
 package autoscale
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -81,20 +82,35 @@ func (s *Scaler) followSizesLocked() {
 	}
 }
 
-// takeEarlierSizeLocked notes the size in the state of a leader of release 7e7b4e3. That repeats its whole state, so only
-// a change is an order.
-func (s *Scaler) takeEarlierSizeLocked(c *cluster) {
-	name, size := c.key.String(), c.saved.ManualSize
-	if before, has := s.earlierSizes[name]; !has || !sameSize(before, size) {
-		s.sizes.TakeSize(name, size, has)
+// peerSizes has the sizes in the last state of a peer, by cluster.
+type peerSizes struct {
+	serial uint64
+	sizes  map[string]*int
+}
+
+// takeEarlierSizesLocked notes the sizes in a state that release 7e7b4e3 has written. That repeats its whole state, so only
+// a change is an order. It counts also if this load balancer has just begun to lead.
+func (s *Scaler) takeEarlierSizesLocked(node string, r *Report) {
+	before, has := s.peerSizes[node]
+	if s.sizes == nil || len(r.SavedState) == 0 || has && before.serial == r.StateSerial {
+		return
 	}
-	if s.earlierSizes == nil {
-		s.earlierSizes = map[string]*int{}
+	past, err := parseSavedState(r.SavedState)
+	if err != nil {
+		return
 	}
-	s.earlierSizes[name] = size
-	if ordered, number := s.sizes.SizeOrder(name); sameSize(ordered, size) {
-		c.saved.SizeOrder = number
+	now := peerSizes{r.StateSerial, map[string]*int{}}
+	for key := range s.clusters {
+		name := key.String()
+		now.sizes[name] = cmp.Or(past.Clusters[name], &SavedCluster{}).ManualSize
+		if !past.FollowsOrders && (has && !sameSize(before.sizes[name], now.sizes[name]) || !has && r.StateSerial > s.report.StateSerial) {
+			s.sizes.TakeSize(name, now.sizes[name], has)
+		}
 	}
+	if s.peerSizes == nil {
+		s.peerSizes = map[string]peerSizes{}
+	}
+	s.peerSizes[node] = now
 }
 
 func sameSize(a, b *int) bool { return a == b || a != nil && b != nil && *a == *b }

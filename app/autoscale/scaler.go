@@ -69,7 +69,7 @@ type Scaler struct {
 	fleetProblem    string                   // last result of Fleet.Problem
 	lastSaveError   string                   // the last logged error of storing the state
 	sizesChanged    bool                     // since the state was last published
-	earlierSizes    map[string]*int          // by cluster, as a leader of release 7e7b4e3 has last sent them
+	peerSizes       map[string]peerSizes     // by node
 	decisions       []Decision
 	decisionCounts  map[DecisionCountKey]uint64
 	counts          Counts

@@ -2,6 +2,8 @@ package autoscale
 
 import (
 	"encoding/json"
+	"maps"
+	"slices"
 	"time"
 
 	"jetway/internal/replica"
@@ -21,7 +23,11 @@ func (s *Scaler) exchangeReports(now time.Time, seen []Observation) []replica.Re
 	reports := s.Reports.OfPeers()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	maps.DeleteFunc(s.peerSizes, func(node string, _ peerSizes) bool {
+		return len(s.peerSizes) > 100 && !slices.ContainsFunc(reports, func(r replica.Report[Report]) bool { return r.Node == node })
+	})
 	for _, r := range reports {
+		s.takeEarlierSizesLocked(r.Node, &r.Value)
 		if v := &r.Value; v.StateSerial > s.report.StateSerial && len(v.SavedState) > 0 && !s.leader {
 			s.importStateLocked(r.Node, v)
 		}
@@ -44,7 +50,9 @@ func (s *Scaler) importStateLocked(node string, r *Report) {
 			c.saved = &SavedCluster{}
 		}
 		if !past.FollowsOrders && s.sizes != nil {
-			s.takeEarlierSizeLocked(c)
+			if ordered, number := s.sizes.SizeOrder(key.String()); sameSize(ordered, c.saved.ManualSize) {
+				c.saved.SizeOrder = number
+			}
 		}
 	}
 	s.saveStateLocked(r.SavedState)

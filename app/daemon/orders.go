@@ -255,6 +255,9 @@ func (k *orderKeeper) review(next *config.Config, hasChanged bool) {
 		k.bridge.FollowTenants()
 		k.keepIDsFromStore(tenants)
 	}
+	if next != nil {
+		k.FollowNewIDs()
+	}
 }
 
 // keepIDsFromStore notes the highest ID of another directory. A tenant with it would get the bills and orders of that one.

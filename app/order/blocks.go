@@ -96,14 +96,14 @@ func blocks() Kind {
 		IDsOf: idsWithBlocks,
 		Tidy: func(_ context.Context, e *Env) {
 			if e.Router.Blocks.RemoveEnded(time.Now().UnixNano()); hadNoID.Load() {
-				e.followNewIDs()
+				e.FollowNewIDs()
 			}
 		},
 	}
 }
 
-// followNewIDs keeps the blocks of tenants that had no ID, and have got one.
-func (e *Env) followNewIDs() {
+// FollowNewIDs keeps the blocks of tenants that had no ID, and have got one.
+func (e *Env) FollowNewIDs() {
 	t := e.Table(Blocks)
 	for _, r := range e.blocksOfTenants() {
 		key := parseBlockKey(r.Key)
