@@ -16,7 +16,8 @@ import (
 //     of an older stranger, and a younger stranger changes no guard and no alias. An object that is not attached is not there.
 //  3. Failure opens nothing. To refuse an Ingress is to close its own paths: its guards still act. Of a guard that cannot be
 //     followed, the parts that keep clients out stay, and it closes what it reaches.
-//  4. Except that a snippet which cannot be followed closes no Ingress of another namespace that is as old or older. That one is told.
+//  4. Except that a snippet which cannot be followed closes no Ingress of another namespace that is as old or older, and
+//     unusable auth-tls-* close only the namespaces that have auth-tls-* on the host. The others are told.
 
 // hostIn is a host of one Ingress.
 type hostIn struct {
@@ -59,6 +60,7 @@ func (all *ingresses) addTraits(in *ingress) {
 // join adds the guards of a younger Ingress.
 func (g *guards) join(later guards) {
 	g.server, g.clientCert, g.hasClientAuth = cmp.Or(g.server, later.server), cmp.Or(g.clientCert, later.clientCert), g.hasClientAuth || later.hasClientAuth
+	g.certLostBy = cmp.Or(g.certLostBy, later.certLostBy)
 	if later.closedBy != "" && (g.closedBy == "" || later.sparesUntil < g.sparesUntil) {
 		g.closedBy, g.sparesUntil = later.closedBy, later.sparesUntil
 	}
@@ -74,11 +76,11 @@ func (all *ingresses) clientGuardOf(in *ingress) guards {
 	if a == nil {
 		return guards{}
 	} else if a.isWrong {
-		return guards{hasClientAuth: true, closedBy: in.Key()}
+		return guards{hasClientAuth: true, certLostBy: in.Key()}
 	}
 	cert, f := all.clientCertOf(in)
 	if all.report("Ingress", &in.Metadata, f); f != nil {
-		return guards{hasClientAuth: true, closedBy: in.Key()}
+		return guards{hasClientAuth: true, certLostBy: in.Key()}
 	}
 	all.pools[cert] = a.pool
 	return guards{hasClientAuth: true, clientCert: cert}
@@ -94,7 +96,7 @@ func (all *ingresses) guardsOn(in *ingress, host string, cert guards) guards {
 	if p.dialect != nil { // ingress-nginx ignores all but the oldest
 		older := all.traits[hostOf{host: host}]
 		if older.hasClientAuth {
-			own = guards{}
+			own = guards{hasClientAuth: cert.hasClientAuth}
 		}
 		if older.server != nil {
 			server = nil
@@ -173,7 +175,7 @@ func (all *ingresses) traitsFor(in *ingress, host string) traits {
 		return traits{}
 	}
 	t := all.traits[hostOf{in.Metadata.Namespace, host}]
-	if all.closed[hostIn{in, host}] {
+	if t.closedBy = cmp.Or(t.certLostBy, t.closedBy); all.closed[hostIn{in, host}] {
 		t.closedBy = in.Key()
 	}
 	var shared traits
@@ -198,12 +200,13 @@ func (all *ingresses) addSharedGuards(in *ingress, host string, own *guards, sha
 	case shared.server != nil && own.server.isLostTo(shared.server), differ(own.clientCert, shared.clientCert):
 		own.closedBy = in.Key()
 		all.report("Ingress", &in.Metadata, faultf("Refused", "the host %s is not served: Ingress objects of two classes have different guards for it", host).remedy("give both the same ones"))
-	case shared.closedBy == "":
-	case in.Metadata.CreationTimestamp+" " > shared.sparesUntil:
+	case shared.certLostBy != "" && own.hasClientAuth:
+		own.closedBy = shared.certLostBy
+	case shared.closedBy != "" && in.Metadata.CreationTimestamp+" " > shared.sparesUntil:
 		own.closedBy = shared.closedBy
-	default:
-		all.report("Ingress", &in.Metadata, faultf("Unguarded", "the Ingress %s of another namespace restricts the whole host %s in a way that Jetway cannot; this Ingress is served without that", shared.closedBy, host).
-			remedy("see what is wrong with that Ingress"))
+	case shared.closedBy != "", shared.certLostBy != "":
+		all.report("Ingress", &in.Metadata, faultf("Unguarded", "the Ingress %s of another namespace restricts the whole host %s in a way that Jetway cannot; this Ingress is served without that",
+			cmp.Or(shared.certLostBy, shared.closedBy), host).remedy("see what is wrong with that Ingress"))
 	}
 	own.server, own.clientCert = cmp.Or(shared.server, own.server), cmp.Or(shared.clientCert, own.clientCert)
 }

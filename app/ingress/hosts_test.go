@@ -84,7 +84,18 @@ func TestFailuresOnHost(t *testing.T) {
 	f("a", "b", []string{same, same}, "server-snippet", "set $a b;")
 	f("302", "302", []string{same, same}, "server-snippet", redirect, "enable-modsecurity", "true")
 	f("403", "b", []string{same, same}, "server-snippet", "location = / { deny all; }", "auth-type", "basic", "auth-secret", "none")
-	f("500", "500", []string{refused, refused}, "auth-tls-secret", "none")
+	f("410", "410", []string{different, different}, "auth-tls-secret", "none")
+
+	w := sharedWorld(t)
+	w.ingress("other/broken", "Prefix /x c", "auth-tls-secret", "none")
+	w.ingress("late", "Prefix / a")
+	w.ingress("other/sibling", "Prefix /y c")
+	w.want("/", "a", "/x", "500", "/y", "500")
+	w = sharedWorld(t)
+	w.ingress("app", "Prefix / a")
+	w.ingress("other/broken", "Prefix /x c", "auth-tls-secret", "none")
+	w.ingress("late", "Prefix /y b", "auth-tls-secret", "ca")
+	w.want("/", "500", "/y", "500")
 }
 
 func TestRefusedPathsStayNarrow(t *testing.T) {

@@ -40,8 +40,9 @@ type guards struct {
 	server        *snippet           // nil: none
 	clientCert    *filter.ClientCert // nil: none
 	hasClientAuth bool               // also if it cannot be used
+	certLostBy    string             // the Ingress whose auth-tls-* cannot be used; empty: none
 	closedBy      string             // the Ingress that restricts the whole host in a way that Jetway cannot; empty: none
-	sparesUntil   string             // but not for other namespaces that are this old; empty: for all
+	sparesUntil   string             // but not for other namespaces that are this old
 }
 
 func (t traits) equal(other traits) bool {
