@@ -168,6 +168,20 @@ func withoutLiterals(raw string) string {
 	return "${" + name + "}"
 }
 
+// withoutQuery masks the values in the query of a URL, but not those that are variables.
+func withoutQuery(raw string) string {
+	address, query, _ := strings.Cut(raw, "?")
+	if query == "" {
+		return raw
+	}
+	parameters := strings.Split(query, "&")
+	for i, p := range parameters {
+		begin := strings.IndexByte(p, '=') + 1
+		parameters[i] = p[:begin] + withoutLiterals(p[begin:])
+	}
+	return address + "?" + strings.Join(parameters, "&")
+}
+
 // isSecretKey reports whether the value of a key with this name must not be
 // shown.
 func isSecretKey(name string) bool {

@@ -21,6 +21,10 @@ func TestWebhooks(t *testing.T) {
 			t.Errorf("%s: %v", text, err)
 		}
 	}
+	const query = `{url: "http://a.test/x?key=hunter2&hunter3&v=${HOOK}", secret_file: good}`
+	if c, err := load(query); err != nil || !strings.Contains(string(c.EffectiveYAML()), "http://a.test/x?key=******&******&v=${HOOK}") {
+		t.Errorf("the query is not masked: %v", err)
+	}
 	f := func(text, want string) {
 		t.Helper()
 		if _, err := load(text); err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "lb.conf:3:") || strings.Contains(err.Error(), "hunter2") {

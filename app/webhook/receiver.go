@@ -25,7 +25,7 @@ import (
 // Config is a receiver of events.
 type Config struct {
 	// http:// or https://
-	URL string `key:"url,required" is:"URL"`
+	URL string `key:"url,required" is:"URL" query:"secret"`
 	// from `jetway keygen webhook`; with several, separated by spaces, each event has a signature for each
 	Secret string `key:"secret" is:"secret"`
 	// a file with one secret in each line, instead of secret
