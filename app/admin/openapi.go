@@ -119,6 +119,8 @@ func (d *schemaCollector) operation(r *route) map[string]any {
 			schema := d.parameter(f)
 			if kind, has := schema["type"]; has && f.Clears {
 				schema["type"] = []any{kind, "null"}
+			} else if f.Clears { // a reference
+				schema = map[string]any{"anyOf": []any{schema, map[string]any{"type": "null"}}}
 			}
 			schema["description"], properties[f.Name] = f.Description(), schema
 		}
