@@ -38,6 +38,9 @@ func purges() Kind {
 				if from != store.Elsewhere && from != store.OtherSite || json.Unmarshal([]byte(r.Key), &p) != nil {
 					return
 				}
+				if from == store.OtherSite && !e.usesStore() { // it can have other IDs
+					p.ID = 0
+				}
 				removed := e.Cache.Purge(p)
 				if from == store.OtherSite && e.State() != Starting {
 					e.Log.Info().Str("tenant", p.Tenant).Str("host", p.Host).Str("prefix", p.Prefix).Int("removed", removed).
@@ -69,6 +72,7 @@ func purgeCache(c *Call, in *struct {
 	case p.Prefix != "" && p.Prefix[0] != '/' || strings.HasSuffix(p.Prefix, "*"):
 		return nil, fmt.Errorf("%s is no prefix; expected the beginning of a path, such as /static/, without *", text.Quote(p.Prefix))
 	}
+	p.ID = max(c.Router.Table().Tenants().WhoHas(p.Tenant).ID, 0)
 	removed, key := c.Cache.Purge(p), encode(p)
 	if t := c.Table(Purges); t.Len() >= purgesMax && t.Get(key).Key == "" {
 		key = encode(cache.Purge{})

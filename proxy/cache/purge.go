@@ -15,13 +15,16 @@ type Purge struct {
 	Tenant string `json:"tenant,omitempty"` // name in lower case
 	Host   string `json:"host,omitempty"`   // name in lower case, without a port
 	Prefix string `json:"prefix,omitempty"` // beginning of the path and query that the client has sent
+	// ID is that of Tenant, for its entries under former names; 0: not known.
+	ID tenant.ID `json:"tenant_id,omitempty"`
 }
 
 // matches takes the entries that tenants share for those of every host.
 func (p *Purge) matches(e *entry) bool {
 	name, rest, _ := strings.Cut(e.key, "\n")
 	host, target, _ := strings.Cut(rest, "\n")
-	if p.Tenant != "" && p.Tenant != name && p.Tenant != e.onlyFor || p.Host != "" && p.Host != host && !e.shared {
+	isOfTenant := p.Tenant == "" || p.Tenant == name || p.Tenant == e.onlyFor || p.ID != 0 && p.ID == e.who.ID
+	if !isOfTenant || p.Host != "" && p.Host != host && !e.shared {
 		return false
 	}
 	if strings.HasPrefix(target, p.Prefix) {
