@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"time"
 )
 
 // This file finds the tenants among the groups of a user. Most groups, such as "Everyone", are none, and must neither
@@ -13,7 +14,8 @@ import (
 type Groups struct {
 	List         []string
 	AreIssuerIDs bool
-	Wanted       []byte // the tenant that the request names; empty: none
+	Wanted       []byte    // the tenant that the request names; empty: none
+	Issued       time.Time // of the token; names that earlier tenants had then do not count
 }
 
 // Matches is what the directory has of Groups. The search ends with the wanted tenant, or without one with the second.
@@ -49,6 +51,9 @@ func (r *Resolver) MatchGroups(g Groups, client uint64, now int64) (m Matches) {
 	defer r.buffers.Put(b)
 	var open []string
 	for _, group := range g.List {
+		if !areIDs && r.WasOfEarlierTenant(group, g.Issued) {
+			continue
+		}
 		if cache != nil {
 			if _, outcome := cache.Lookup(append(b[:0], group...), now); outcome == NotCached {
 				open = append(open, group)

@@ -51,7 +51,7 @@ func TestGroups(t *testing.T) {
 					roundTrips++ // for the tenant of a new ID, which routing needs anyway
 				}
 				start := time.Now() // the clock is that of synctest
-				got := r.MatchGroups(Groups{list, areIDs, []byte(wanted)}, 1, start.UnixNano())
+				got := r.MatchGroups(Groups{List: list, AreIssuerIDs: areIDs, Wanted: []byte(wanted)}, 1, start.UnixNano())
 				if took := time.Since(start); got != want || took > roundTrips*roundTrip {
 					t.Errorf("IDs %v: got %+v after %v, want %+v", areIDs, got, took, want)
 				}

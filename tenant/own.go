@@ -133,10 +133,56 @@ func (r *Resolver) Terms(f *Found) *Plan {
 		f.terms = *p
 	}
 	f.Own.replace(&f.terms)
+	if r.hasService(f.Own.values.Daily.Service) {
+		f.Own.replaceQuota(keyDaily, &f.terms.Daily, &f.Own.values.Daily)
+	}
+	if r.hasService(f.Own.values.Monthly.Service) {
+		f.Own.replaceQuota(keyMonthly, &f.terms.Monthly, &f.Own.values.Monthly)
+	}
 	return &f.terms
 }
 
-// replace puts the settings into a plan.
+// SetServices sets the names of all services. A tenant's own quota for another one does not count, so that it keeps that of
+// its plan. Call it before the resolver is used.
+func (r *Resolver) SetServices(names []string) {
+	r.allServices = map[string]bool{}
+	for _, name := range names {
+		r.allServices[name] = true
+	}
+}
+
+// hasService reports whether the service of a quota exists.
+func (r *Resolver) hasService(name string) bool {
+	return name == "" || r.allServices == nil || r.allServices[name]
+}
+
+// counts reports whether a tenant has a setting that Terms uses.
+func (r *Resolver) counts(o *Own, k settingKey) bool {
+	switch {
+	case !o.has(k):
+		return false
+	case k >= keyDaily && k <= keyDaily+quotaService:
+		return r.hasService(o.values.Daily.Service)
+	case k >= keyMonthly && k <= keyMonthly+quotaService:
+		return r.hasService(o.values.Monthly.Service)
+	}
+	return true
+}
+
+// SettingsProblem says why settings of the tenant in f do not count; empty: all do.
+func (r *Resolver) SettingsProblem(f *Found) string {
+	if f.Own == nil || f.Own.problem != nil {
+		return f.Own.Problem()
+	}
+	for _, service := range [...]string{f.Own.values.Daily.Service, f.Own.values.Monthly.Service} {
+		if !r.hasService(service) {
+			return "there is no service " + service + ", so its own quota for that does not count"
+		}
+	}
+	return ""
+}
+
+// replace puts the settings into a plan, apart from the quotas.
 func (o *Own) replace(p *Plan) {
 	v := &o.values
 	if o.has(keyRate) {
@@ -147,8 +193,6 @@ func (o *Own) replace(p *Plan) {
 	take(o, keyBurst, &p.Burst, v.Burst)
 	take(o, keyWeight, &p.Weight, v.Weight)
 	take(o, keyGuaranteed, &p.Guaranteed, v.Guaranteed)
-	o.replaceQuota(keyDaily, &p.Daily, &v.Daily)
-	o.replaceQuota(keyMonthly, &p.Monthly, &v.Monthly)
 	if o.has(keyAllowFrom) {
 		p.AllowFrom, p.AllowFromDryRun = v.AllowFrom, false // the dry run of the plan belongs to its own list
 	}

@@ -145,8 +145,10 @@ type Resolver struct {
 	hosts             *OwnHosts // the hosts of ownHosts
 	plans             planIndex
 	credentials       Credentials
-	deletedAt         DeletedAt // nil: no tenant is deleted
-	buffers           sync.Pool // see borrow
+	deletedAt         DeletedAt                  // nil: no tenant is deleted
+	lossOf            func(name string) NameLoss // nil: no name was lost
+	allServices       map[string]bool            // see SetServices
+	buffers           sync.Pool                  // see borrow
 	residencies       residencies
 	states            StatesConfig
 	pause             PauseConfig

@@ -26,7 +26,7 @@ func (r *Resolver) SettingsOf(f *Found, service string, base Limits) (list []Set
 		k := settingKey(i)
 		s, isUsual := Setting{Key: name, Value: all.get(k)}, all.get(k) == usual.get(k)
 		switch {
-		case f.Own.has(k):
+		case r.counts(f.Own, k):
 			s.Source = "tenant"
 		case inherited[k] && !isUsual && r.HasLimits(f):
 			s.Source = "service " + service

@@ -21,6 +21,9 @@ const (
 // separately and all others together, so its size is constant. It is safe for
 // concurrent use.
 type UsageCounter struct {
+	// NameOf returns the name of a tenant that can have been renamed; empty: the one of its first request. May be nil.
+	NameOf func(ID) string
+
 	shards [usageShards]usageShard
 }
 
@@ -133,5 +136,9 @@ func (u *UsageCounter) Top(n int) (top []Usage, other Usage) {
 		other.Requests += c.Requests
 		other.OverLimit += c.OverLimit
 	}
-	return top[:min(n, len(top))], other
+	top = top[:min(n, len(top))]
+	for i := 0; i < len(top) && u.NameOf != nil; i++ {
+		top[i].Name = cmp.Or(u.NameOf(top[i].ID), top[i].Name)
+	}
+	return top, other
 }

@@ -17,6 +17,9 @@ func (c *Config) RoutingConfig(d tenant.Directory, numbers *tenant.PlanNumbers) 
 		return balancer.Config{}, err
 	}
 	resolver.SetPlans(c.Tenants.Plans, numbers)
+	if c.Ingress == nil { // its services come and go without a reload
+		resolver.SetServices(c.serviceNames())
+	}
 	b := balancer.Config{Clusters: slices.Concat(c.Clusters, c.siteClusters()), Tenants: resolver, FailOver: c.FailOver, AdminHost: c.Admin.Host}
 	for i := range b.Clusters {
 		m := &b.Clusters[i].MemberTLS

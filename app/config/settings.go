@@ -101,7 +101,7 @@ func (c *Config) unknownQuotaServices(path string, f *TenantsFile) []Problem {
 		s, _ := tenant.ParseSettings(f.Entries[i].Settings) // the file is valid
 		for _, q := range []*tenant.QuotaSettings{s.Daily, s.Monthly} {
 			if q != nil && q.Service != "" && q.Service != "*" && !slices.Contains(services, q.Service) {
-				return []Problem{{File: path, Line: int(f.lines[i]), Message: "no service is called " + quote(q.Service) + ", so this quota limits nothing",
+				return []Problem{{File: path, Line: int(f.lines[i]), Message: "no service is called " + quote(q.Service) + ", so this quota does not count",
 					Expected: similarOr(q.Service, services, "the name of a service")}}
 			}
 		}

@@ -129,7 +129,7 @@ func (lb *loadBalancer) explainedTenant(e *proxy.Explanation, took time.Duration
 	f, k := &e.RoutingDecision.Tenant, e.TenantInfo
 	t := &admin.ExplainedTenant{Name: string(f.Name()), Outcome: f.Outcome.String(), Rule: e.RoutingDecision.TenantRule(), Stale: k.RefreshFailed, FromPeer: k.FromPeer}
 	t.Proof, t.OnlyNamed = e.Proof, e.RoutingDecision.IsOnlyNamed() && f.Outcome == tenant.Known
-	t.SettingsInEffect, t.SettingsProblem, t.NotAllowed = e.Settings, f.Own.Problem(), e.NotAllowed
+	t.SettingsInEffect, t.SettingsProblem, t.NotAllowed = e.Settings, lb.router.Table().Tenants().SettingsProblem(f), e.NotAllowed
 	if f.Outcome == tenant.Ambiguous {
 		t.Proof = "" // the name is the other one
 	}

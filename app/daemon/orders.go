@@ -68,10 +68,13 @@ func (lb *loadBalancer) newStore(cfg *config.Config) {
 	k.Stored.OwnDigit, lb.tenants.stored = k.OwnDigit, k.Stored
 	k.DirectoryConfig = func() *directory.Config { return &lb.tenants.current().cfg }
 	lb.tenants.orderedState = func(name []byte, id tenant.ID) tenant.State { return k.book.Of(name, id).StateIn("").State }
-	k.Renamed = k.followName
+	k.Renamed = func(oldName string, id tenant.ID) {
+		k.book.NoteRename(oldName, id)
+		k.followName(oldName)
+	}
 	k.Add(order.Kinds()...)
 	lb.tenants.revoked.IsRevoked = k.IsRevoked()
-	k.Directory, lb.tenants.deletedAt = k, k.book.DeletedAt
+	k.Directory, lb.tenants.deletedAt, lb.tenants.nameLoss = k, k.book.DeletedAt, k.book.NameLoss
 	lb.orders = k
 }
 
@@ -80,6 +83,7 @@ func (lb *loadBalancer) connectOrders() {
 	k := lb.orders
 	k.Router, k.Releases, k.Scaler, k.Tracer, k.Cache, k.HasEarlierPeer = lb.router, lb.releases, lb.scaler, lb.tracer, lb.server.Cache(), lb.mesh.HasEarlierPeer
 	k.bridge = bridge.New(bridge.Options{Orders: &k.Env, Mesh: lb.mesh, Site: k.site, CallSite: k.callSite, Answer: k.answer, AnswerHere: k.answerHere})
+	lb.tenants.admission.Usage.NameOf = k.StoredName
 	k.handleQuestions()
 	k.handleCalls()
 }

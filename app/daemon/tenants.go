@@ -32,6 +32,7 @@ type tenantComponent struct {
 	ownHosts  tenant.OwnHosts
 	revoked   *tenant.RevokedKeys
 	deletedAt tenant.DeletedAt
+	nameLoss  func(name string) tenant.NameLoss
 	stored    *stored.Directory // also while it is not in use
 	changed   chan struct{}     // capacity 1: inUse is another one
 
@@ -228,6 +229,7 @@ func (t *tenantComponent) routingConfig(cfg *config.Config, u *tenantDirectory) 
 	routing, err := cfg.RoutingConfig(u.directory(), &t.plans)
 	if err == nil {
 		routing.Tenants.SetDeletions(t.deletedAt)
+		routing.Tenants.SetNameLosses(t.nameLoss)
 		routing.Tenants.SetOwnHosts(u.hosts(), &t.ownHosts)
 		routing.Tenants.SetCredentials(tenant.Credentials{Keys: cmp.Or(cfg.OfFiles.Keys, u.aliases.Keys), IssuerIDs: cmp.Or(cfg.OfFiles.IssuerIDs, u.aliases.IssuerIDs), Revoked: t.revoked})
 	}

@@ -75,7 +75,7 @@ type Env struct {
 	// DirectoryConfig says where the tenants are.
 	DirectoryConfig func() *directory.Config
 	// Renamed lets what is kept by name follow a stored tenant that had this name.
-	Renamed func(oldName string)
+	Renamed func(oldName string, id tenant.ID)
 	// HasEarlierPeer reports whether a peer without a store is connected.
 	HasEarlierPeer func() bool
 

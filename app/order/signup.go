@@ -246,7 +246,7 @@ func changeTenant(c *Call, in *struct {
 		return in.apply(c, t)
 	}, func(t *stored.Tenant) {
 		if name != oldName {
-			c.Renamed(oldName)
+			c.Renamed(oldName, t.ID)
 		}
 		in.applyState(c, t)
 	})

@@ -1,6 +1,7 @@
 package order
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -77,8 +78,8 @@ func (in *tenantFields) apply(c *Call, t *stored.Tenant) error {
 		t.SetActive(*in.Active)
 	}
 	if in.Settings != nil {
-		if err := in.Settings.Check(); err != nil {
-			return inField("settings", err)
+		if err := c.checkSettings(in.Settings); err != nil {
+			return err
 		}
 		t.SetSettings(in.Settings.Text())
 	}
@@ -91,6 +92,19 @@ func (in *tenantFields) apply(c *Call, t *stored.Tenant) error {
 		return setIssuerIDs(t, *in.IssuerIDs)
 	}
 	return nil
+}
+
+func (e *Env) checkSettings(s *tenant.Settings) error {
+	if err := s.Check(); err != nil {
+		return inField("settings", err)
+	}
+	check := func(field string, q *tenant.QuotaSettings) error {
+		if q == nil || q.Service == "" || q.Service == "*" {
+			return nil
+		}
+		return inField(field, e.checkService(q.Service))
+	}
+	return cmp.Or(check("settings.daily_quota.service", s.Daily), check("settings.monthly_quota.service", s.Monthly))
 }
 
 // applyState gives the order for the state of a tenant that has its ID.

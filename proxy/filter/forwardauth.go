@@ -68,6 +68,24 @@ type verdict struct {
 	tenant  string   // empty: it names none
 	values  []string // for Headers
 	cookies []string // for the client
+	lostAt  [2]int64 // in the cache: see namesLostAt
+}
+
+// namesLostAt returns when the name in the request, and that in the verdict, last lost their tenants. A verdict in the cache counts
+// only while these stay the same.
+func (v *verdict) namesLostAt(x *Exchange, named string) [2]int64 {
+	return [2]int64{x.Tenants.NameLostAt(named), x.Tenants.NameLostAt(v.tenant)}
+}
+
+// bindToTenants prepares a new verdict for the cache. It fails if a name is between two tenants, or may have been while the service decided.
+func (v *verdict) bindToTenants(x *Exchange, named string) (ok bool) {
+	v.lostAt = v.namesLostAt(x, named)
+	for i, name := range [...]string{named, v.tenant} {
+		if at := v.lostAt[i]; at != 0 && (at >= x.Now.UnixMilli() || x.Tenants.WhoHas(name).ID == 0) {
+			return false
+		}
+	}
+	return true
 }
 
 // Consent is what a login service has said about a request. Its repetition in the background does not ask again.
@@ -184,7 +202,7 @@ func (a *forwardAuth) verdictFor(x *Exchange, named string) (*verdict, *Reply) {
 	var digest proof.Digest
 	if a.Cache > 0 {
 		digest = a.digest(x, named)
-		if v := a.known.Get(digest, x.Now.UnixNano()); v != nil {
+		if v := a.known.Get(digest, x.Now.UnixNano()); v != nil && v.lostAt == v.namesLostAt(x, named) {
 			x.Note("the cache has its consent")
 			return v, nil
 		}
@@ -212,7 +230,7 @@ func (a *forwardAuth) verdictFor(x *Exchange, named string) (*verdict, *Reply) {
 		}
 		x.Note("it names the tenant " + name)
 	}
-	if a.Cache > 0 && len(v.cookies) == 0 && !x.DryRun {
+	if a.Cache > 0 && len(v.cookies) == 0 && !x.DryRun && v.bindToTenants(x, named) {
 		a.known.Put(digest, *v, size, x.Now.Add(a.Cache).UnixNano())
 	}
 	return v, nil

@@ -42,10 +42,10 @@ func (d *Deletion) Covers(number int64) bool { return d.IsFinal || number <= d.A
 
 type deletions struct {
 	table *store.Table
+	names lostNames
 
-	mu      sync.Mutex // guards all below
+	mu      sync.Mutex // guards arrived
 	arrived []arrival
-	byName  map[uint64]int64 // the time of the last one
 }
 
 type arrival struct {
@@ -80,7 +80,7 @@ func deletionOf(stored store.Record) Deletion {
 }
 
 func (b *Book) addDeletions() {
-	b.deleted.byName = map[uint64]int64{}
+	b.deleted.names.addKind(b.store)
 	b.deleted.table = b.store.Table(store.Kind{Name: DeletionKind,
 		Alias: func(r store.Record) string { return r.Key[:max(strings.IndexByte(r.Key, '@'), 0)] },
 		Changed: func(old, next store.Record, from store.Origin) {
@@ -105,13 +105,6 @@ func (b *Book) DeletedAt(name []byte, id tenant.ID) (at int64) {
 		}
 	})
 	return at
-}
-
-// NameDeletedAt returns when the last tenant with a name was deleted; 0: none was. It is for what has no ID.
-func (b *Book) NameDeletedAt(name string) int64 {
-	b.deleted.mu.Lock()
-	defer b.deleted.mu.Unlock()
-	return b.deleted.byName[hashName(name)]
 }
 
 // Delete stores a deletion, unless there is a later or final one. Without a time, it happens now. Call EndDeleted next.
@@ -150,9 +143,7 @@ func (b *Book) EndDeleted(idOf func(name string) tenant.ID) (list []Deletion) {
 		d := deletionOf(b.deleted.table.Get(a.key))
 		d.Before, d.IsLoaded, d.IsForeign = a.before, a.isLoaded, d.ID > 0 && b.isForeign(a.key)
 		if !d.IsForeign {
-			b.deleted.mu.Lock()
-			b.deleted.byName[d.nameHash] = max(b.deleted.byName[d.nameHash], d.At)
-			b.deleted.mu.Unlock()
+			b.deleted.names.add(d.nameHash, tenant.NameLoss{At: d.At})
 		}
 		if d.IsLoaded && d.Tenant == "" { // all has ended long ago
 			continue

@@ -98,6 +98,11 @@ func (r *TokenRule) tenantOf(claim string, q *Request, missing Invalid) (name st
 	return name, err
 }
 
+// isOfEarlierTenant reports whether a claim of the token is a name that has changed hands since. An issuer's ID never is.
+func (t *Token) isOfEarlierTenant(claim string, q *Request) bool {
+	return !t.rule.IsIssuerID && q.Tenants.WasOfEarlierTenant(claim, t.issued)
+}
+
 // NeedsChoice reports whether Choose must find the tenant of a request: the token has several, or its only group can have
 // another meaning, and would be refused as an unknown tenant.
 func (t *Token) NeedsChoice(r *tenant.Resolver) bool {
@@ -110,16 +115,19 @@ func (t *Token) NeedsChoice(r *tenant.Resolver) bool {
 func (t *Token) Choose(named []byte, q *Request) (string, error) {
 	if len(named) > 0 && !t.rule.IsIssuerID {
 		for _, name := range t.claims {
-			if name == string(named) {
-				return name, nil
+			if name != string(named) {
+				continue
+			} else if t.isOfEarlierTenant(name, q) {
+				return "", errEarlierTenant
 			}
+			return name, nil
 		}
 		return "", ErrOtherTenant
 	}
 	if len(t.claims) > lookupsMax {
 		return "", Invalid("The token names too many tenants")
 	}
-	m := q.Tenants.MatchGroups(tenant.Groups{List: t.claims, AreIssuerIDs: t.rule.IsIssuerID, Wanted: named}, q.Client, q.Now.UnixNano())
+	m := q.Tenants.MatchGroups(tenant.Groups{List: t.claims, AreIssuerIDs: t.rule.IsIssuerID, Wanted: named, Issued: t.issued}, q.Client, q.Now.UnixNano())
 	switch {
 	case len(named) == 0 && m.HasSeveral:
 		return "", errSeveral

@@ -23,10 +23,11 @@ type Invalid string
 func (i Invalid) Error() string { return string(i) }
 
 const (
-	errMalformed   Invalid = "The token is malformed"
-	errOtherIssuer Invalid = "The token is from another issuer"
-	errSignature   Invalid = "The signature of the token is wrong"
-	errNoTenant    Invalid = "The token names no tenant"
+	errMalformed     Invalid = "The token is malformed"
+	errOtherIssuer   Invalid = "The token is from another issuer"
+	errSignature     Invalid = "The signature of the token is wrong"
+	errNoTenant      Invalid = "The token names no tenant"
+	errEarlierTenant Invalid = "The token was issued for an earlier tenant with this name"
 )
 
 const (
@@ -52,6 +53,7 @@ type Tokens struct {
 type Token struct {
 	Headers [][2]string // for members, from its claims
 	claims  []string    // see claimsOf
+	issued  time.Time   // zero: it does not say
 	rule    *TokenRule
 	set     *keySet
 	key     *key
@@ -109,6 +111,9 @@ func (t *Tokens) Check(text []byte, q *Request) (name string, _ *Token, err erro
 	}
 	token.set.touch(q.Now)
 	if len(token.claims) == 1 && !token.NeedsChoice(q.Tenants) {
+		if token.isOfEarlierTenant(token.claims[0], q) {
+			return "", nil, errEarlierTenant
+		}
 		name, err = token.rule.tenantOf(token.claims[0], q, errNoTenant)
 	}
 	return name, token, err
@@ -191,6 +196,15 @@ func checkTimes(claims jwt.MapClaims, q *Request) (until time.Time, err error) {
 	return q.Now.Add(time.Duration(min(end-now, 24*3600) * float64(time.Second))), nil
 }
 
+// issuedAt returns the time in iat; zero: there is none.
+func issuedAt(claims jwt.MapClaims) time.Time {
+	seconds, err := json.Number(textOf(claims["iat"])).Float64()
+	if err != nil {
+		return time.Time{}
+	}
+	return time.Unix(int64(min(max(seconds, 0), 1<<40)), 0)
+}
+
 func (t *Tokens) checkWith(r *TokenRule, claims jwt.MapClaims, s *signature, q *Request) (*Token, error) {
 	issuer, _ := claims["iss"].(string)
 	inIssuer, ok := r.matchIssuer(issuer)
@@ -211,7 +225,7 @@ func (t *Tokens) checkWith(r *TokenRule, claims jwt.MapClaims, s *signature, q *
 			return nil, err
 		}
 	}
-	token := &Token{claims: tenants, rule: r, set: r.file}
+	token := &Token{claims: tenants, issued: issuedAt(claims), rule: r, set: r.file}
 	if r.ClaimIsOptional && !r.IsIssuerID && inIssuer == "" && tenants != nil {
 		_, token.hasOptionalGroups = find(claims, r.Claim).([]any)
 	}

@@ -1,0 +1,27 @@
+package filter
+
+import (
+	"crypto/x509"
+	"testing"
+	"time"
+
+	"jetway/tenant"
+)
+
+func TestCertificateOfEarlierTenant(t *testing.T) {
+	lost := time.Now()
+	r, _ := tenant.NewResolver(tenant.Config{}, nil)
+	r.SetNameLosses(func(name string) tenant.NameLoss {
+		return map[string]tenant.NameLoss{"acme": {At: lost.UnixMilli()}}[name]
+	})
+	f := func(name string, begins time.Time, proves bool) {
+		t.Helper()
+		x := &Exchange{Tenants: r, CertSubject: "CN=" + name, Certificates: []*x509.Certificate{{NotBefore: begins}}}
+		if refusal := (&identify{certs: []string{"CN"}}).checkCert(x); (refusal == nil) != proves || (x.tenant == name) != proves {
+			t.Errorf("it proves %q; refusal: %v", x.tenant, refusal)
+		}
+	}
+	f("acme", lost.Add(-time.Second), false)
+	f("acme", lost, true)
+	f("beta", lost.Add(-time.Second), true)
+}
