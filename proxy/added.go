@@ -140,7 +140,7 @@ type AddedCertificates struct {
 	Sources    map[*tls.Certificate]string // shown in place of a file; those without one are not shown
 	// Clients has the host patterns that want a certificate of the client, with the authorities to name. Their rules check it.
 	Clients map[string]*x509.CertPool
-	// Ciphers has the suites of TLS 1.2 for host patterns; nil: the usual ones. Unlike in Clients, "*" is not among them.
+	// Ciphers has the suites of TLS 1.2 for host patterns; nil: the usual ones. Unlike in Clients, a wildcard stands for one label, and "*" has none.
 	Ciphers map[string][]uint16
 }
 
@@ -154,7 +154,11 @@ func (s *Server) askingForCertificate(st *listenerState) func(*tls.ClientHelloIn
 		if all == nil || len(all.Clients)+len(all.Ciphers) == 0 || s.router.Table().NamesHost([]byte(name)) {
 			return nil, nil
 		}
-		authorities, ciphers := forName(all.Clients, name), forName(all.Ciphers, name)
+		ciphers, isNamed := all.Ciphers[name]
+		if !isNamed {
+			ciphers = all.Ciphers[certs.WiderPattern(name)]
+		}
+		authorities := forName(all.Clients, name)
 		asks := authorities != nil && st.tls.ClientAuth == tls.NoClientCert
 		if !asks && ciphers == nil {
 			return nil, nil

@@ -178,10 +178,61 @@ func TestLimitsCookiesAndCiphers(t *testing.T) {
 	in := w.ingress("own", "Prefix / a", "limit-connections", "3", "affinity", "cookie", "session-cookie-secure", "true", "ssl-ciphers", "ECDHE-RSA-AES256-GCM-SHA384:DHE-RSA-AES256-GCM-SHA384:!aNULL")
 	w.ingress("wide", "Prefix /wide a", "ssl-ciphers", "HIGH:!MD5")
 	ciphers := w.settle().certs.Ciphers["x.test"]
-	if added := in.parsed().paths[0].rules[0].Route.Added; added.Limit.InFlight != 3 || !added.Cookie.AlwaysSecure || !slices.Equal(ciphers, []uint16{tls.TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384}) {
+	if added := in.parsed().paths[0].rules[0].Route.Added; added.Limit.InFlight != 3 || !added.Cookie.AlwaysSecure || !slices.Equal(ciphers, []uint16{tls.TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384, tls.TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384}) {
 		t.Errorf("got %+v and %v", added, ciphers)
 	}
 	w.predicts("own", same, "wide", different)
+}
+
+func TestCiphersEndNoHost(t *testing.T) {
+	for text, want := range map[string]int{"ECDHE-ECDSA-AES128-GCM-SHA256": 2, "ECDHE-RSA-AES128-GCM-SHA256:ECDHE-RSA-CHACHA20-POLY1305": 4, "ECDHE-ECDSA-AES128-GCM-SHA256:ECDHE-RSA-AES256-GCM-SHA384": 2} {
+		if list, err := cipherSuites(text); len(list) != want {
+			t.Errorf("%s: got %v, %v; want %d suites", text, list, err, want)
+		}
+	}
+	w := newWorld(t)
+	putGateway(t, w.objects)
+	putRoute(t, w.objects, "r", `"x.test"`, "{"+to("a")+"}")
+	w.ingress("other/wild", "Prefix / c", "ssl-ciphers", "ECDHE-RSA-AES128-GCM-SHA256").Spec.Rules[0].Host = "*.test"
+	all := w.settle().certs.Ciphers
+	if own, isNamed := all["x.test"]; !isNamed || own != nil || all["*.test"] == nil {
+		t.Errorf("got %v", all)
+	}
+}
+
+func TestRewriteOutsideOfPaths(t *testing.T) {
+	const text = "rewrite ^/css/own /x break; rewrite ^/css/(.*)$ /app/css/$1 redirect;"
+	w := newWorld(t)
+	w.ingress("own", "ImplementationSpecific /app(/|$)(.*) a", "rewrite-target", "/$2", "configuration-snippet", text)
+	w.ingress("late", "Prefix /css/late b", "configuration-snippet", "rewrite ^/js /late redirect;")
+	w.want("/css/a", "302", "/css/own", "404", "/css/late", "b", "/js", "404", "/", "404", "/app", "a")
+	w.predicts("own", same, "late", same)
+	for modsecurity, want := range map[string]string{"false": "302", "true": "b"} { // the default backend of another class keeps the rest
+		w = newWorld(t)
+		w.ingress("own", "Prefix /app a", "configuration-snippet", text, "enable-modsecurity", modsecurity)
+		in := w.ingress("jetway:rest", "Prefix /rest b")
+		in.Spec.DefaultBackend = &in.Spec.Rules[0].HTTP.Paths[0].Backend
+		w.want("/css/a", want, "/", "b")
+	}
+}
+
+func TestRewriteTakesNoOlderRoute(t *testing.T) {
+	w := sharedWorld(t)
+	putGateway(t, w.objects)
+	putRoute(t, w.objects, "r", `"x.test"`, `{"matches": [{"path": {"value": "/api"}}], `+to("a")+"}")
+	w.ingress("jetway:other/late", "Prefix /api c", "configuration-snippet", "rewrite ^/api/(.*) /$1 break;")
+	w.want("/api/x", "a")
+}
+
+func TestRewriteWithCanary(t *testing.T) {
+	w := newWorld(t)
+	w.ingress("own", "Prefix / a", "configuration-snippet", "rewrite ^/old /new break;")
+	w.ingress("bird", "Prefix / b", "canary", "true", "canary-by-header", "X-New")
+	for _, value := range []string{"always", "never", "other"} {
+		if got := string(w.explain("/old", [2]string{"X-New", value}).MemberHeaders); !strings.HasPrefix(got, "GET /new ") {
+			t.Errorf("%s: got\n%s", value, got)
+		}
+	}
 }
 
 func TestHeadersForPods(t *testing.T) {

@@ -18,7 +18,8 @@ func cipherSuites(text string) (list []uint16, _ error) {
 	// nginx uses none of these either: DHE needs ssl-dh-param, OpenSSL has no suite with SHA512, and the exclusions fit none of the known ones.
 	idle := regexp.MustCompile(`^(DHE-.*|TLS_\w+|.*-SHA512|!([ae]NULL|EXPORT|3?DES|RC4|MD5|PSK|DSS|SRP|LOW|CAMELLIA|SHA1))$`)
 	wrong := errors.New("names of suites with ECDHE, and GCM or CHACHA20")
-	for _, name := range strings.FieldsFunc(text, func(c rune) bool { return strings.ContainsRune(":, ", c) }) {
+	names := strings.FieldsFunc(text, func(c rune) bool { return strings.ContainsRune(":, ", c) })
+	for _, name := range names {
 		if id, ok := known[name]; ok {
 			list = append(list, id)
 		} else if !idle.MatchString(name) {
@@ -27,6 +28,18 @@ func cipherSuites(text string) (list []uint16, _ error) {
 	}
 	if list == nil {
 		return nil, wrong
+	}
+	// The certificate can have another kind of key than in ingress-nginx, such as the self-signed one. It must not be left without a suite.
+	for _, kinds := range [][2]string{{"-RSA-", "-ECDSA-"}, {"-ECDSA-", "-RSA-"}} {
+		var twins []uint16
+		for _, name := range names {
+			if id, ok := known[strings.Replace(name, kinds[0], kinds[1], 1)]; ok {
+				twins = append(twins, id)
+			}
+		}
+		if !slices.ContainsFunc(twins, func(id uint16) bool { return slices.Contains(list, id) }) {
+			return append(list, twins...), nil
+		}
 	}
 	return list, nil
 }
@@ -48,6 +61,11 @@ func (all *ingresses) limitCiphers() {
 			default:
 				all.certs.Ciphers[host] = p.ciphers
 			}
+		}
+	}
+	for host := range all.allOccupants() { // the suites of a wildcard are not for the hosts of routes
+		if _, ok := all.certs.Ciphers[host]; !ok {
+			all.certs.Ciphers[host] = nil
 		}
 	}
 }

@@ -206,7 +206,7 @@ func (all *ingresses) claimRoot(in *ingress, host string) {
 
 // mayHave reports whether a path can get its place, if that is free.
 func (all *ingresses) mayHave(in *ingress, path *parsedPath) bool {
-	if path.path == "" && in.parsed().dialect != nil && len(all.shared) > 0 {
+	if (path.path == "" || path.path == onlyRewrites) && in.parsed().dialect != nil && len(all.shared) > 0 {
 		if h := all.hosts[hostKey{all.shared[0].Name, path.host}]; h != nil && h.root != nil && h.root != in {
 			return false
 		}
@@ -237,7 +237,7 @@ func (all *ingresses) add(in *ingress) bool {
 		all.owners[path.place], path.of = path, in
 		s := pathState{refused: path.refused || !path.isOpen && (p.refused || refused != nil)}
 		switch {
-		case s.refused, path.responds() && path.rewritten == nil:
+		case s.refused, path.backend == nil, path.responds() && path.rewritten == nil:
 		case path.isChallenge:
 			own := backendOptions{IsOpen: true}
 			own.seal()

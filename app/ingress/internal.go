@@ -32,7 +32,7 @@ func (t *translation) keepInternalApart(gateways []*gatewayState) {
 		case slices.ContainsFunc(g.Spec.Addresses, func(a gatewayAddress) bool { return a.Value != "" }):
 		case isCertain, isInternalName(g.Metadata.Name) && (hasPublic || wasApart): // the address stays public without its Gateway
 			g.noAddress = faultf("AddressNotAssigned", "the Gateway is internal, but "+wayOut)
-		case wish != "" && (wasApart || !t.hadAddress(g)):
+		case wish != "" && !g.isProgrammedAsItIs() && (wasApart || !t.hadAddress(g)):
 			g.noAddress = faultf("AddressNotAssigned", "the annotation %s of infrastructure could ask for an internal load balancer, but "+wayOut, wish)
 		case wish != "":
 			t.report("Gateway", &g.Metadata, faultf("SeparationIgnored", "the annotation %s of infrastructure is ignored; the Gateway keeps the shared address", wish))
@@ -50,6 +50,14 @@ func (t *translation) hadAddress(g *gatewayState) bool {
 	}
 	return slices.Equal(g.Status.Addresses, t.addressesOf(g)) &&
 		slices.ContainsFunc(g.Status.Conditions, func(c condition) bool { return c.Type == "Programmed" && c.Status == "True" })
+}
+
+// isProgrammedAsItIs reports whether a Jetway has served the Gateway with its present spec, at any address. A status of another
+// controller is older than the change of the class.
+func (g *gatewayState) isProgrammedAsItIs() bool {
+	return slices.ContainsFunc(g.Status.Conditions, func(c condition) bool {
+		return c.Type == "Programmed" && c.Status == "True" && c.ObservedGeneration == g.Metadata.Generation
+	})
 }
 
 // wish returns the name of something in infrastructure that can ask for an internal load balancer; empty: nothing can.

@@ -38,9 +38,11 @@ const asAlias = "alias "
 
 // occupantsOf returns the objects that name a host; "" is all hosts. Canaries and routes that no shared listener takes have no
 // requests of their own there.
-func (all *ingresses) occupantsOf(host string) []occupant {
+func (all *ingresses) occupantsOf(host string) []occupant { return all.allOccupants()[host] }
+
+func (all *ingresses) allOccupants() map[string][]occupant {
 	if all.occupants != nil {
-		return all.occupants[host]
+		return all.occupants
 	}
 	all.occupants = map[string][]occupant{}
 	add := func(name string, o occupant) {
@@ -66,7 +68,7 @@ func (all *ingresses) occupantsOf(host string) []occupant {
 			}
 		}
 	}
-	return all.occupants[host]
+	return all.occupants
 }
 
 // startsOn returns how the paths begin that an occupant can have on a host.

@@ -169,7 +169,10 @@ func (p *parsedIngress) respondsAtRoot() bool {
 func (p *parsedIngress) addRoot(in *ingress, host string, t traits) {
 	one := parsedPath{place: place{host: host}, backend: in.Spec.DefaultBackend, rank: rankRoot}
 	if one.backend == nil && (p.canary != nil || !(p.respondsAtRoot() || p.serverOf(t).status != 0)) {
-		return
+		if p.canary != nil || !p.rewritesAtRoot() {
+			return
+		}
+		one.path = onlyRewrites
 	}
 	if one.origin = "Ingress " + in.Key() + ", all other paths"; one.backend != nil {
 		one.origin, one.service = "Ingress "+in.Key()+", default backend", in.Metadata.Namespace+"/"+one.backend.Service.Name
@@ -239,7 +242,7 @@ func (p *parsedIngress) finishPath(in *ingress, one parsedPath, written string, 
 	if one.refused = err != nil || t.closedBy != ""; err != nil {
 		p.pathFaults = append(p.pathFaults, faultf("Refused", "the path %s is not served: %v", cmp.Or(one.written, "/"), err))
 	}
-	if one.backend != nil || one.refused || one.responds() {
+	if one.backend != nil || one.refused || one.responds() || one.rewritten != nil {
 		p.paths = append(p.paths, one)
 	}
 }

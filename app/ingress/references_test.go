@@ -229,6 +229,19 @@ func TestServedGatewayKeepsItsAddress(t *testing.T) {
 	}
 }
 
+func TestServedGatewayCanChangeItsAddress(t *testing.T) {
+	for generation, want := range map[int64]string{0: "a", 1: "404"} { // 1: the status is from its former class
+		w := newWorld(t)
+		w.gateway("g", `"infrastructure": {"annotations": {"a/new-word": "true"}}, "listeners": [{"name": "http", "port": 80, "protocol": "HTTP"}]`)
+		putRoute(t, w.objects, "r", `"x.test"`, "{"+to("a")+"}")
+		w.want("/", "404") // as from saved objects without a status
+		g := w.Gateways["ns/g"]
+		g.Status.Addresses, g.Status.Conditions = []gatewayAddress{{"Hostname", "old.test"}}, []condition{holds("Programmed", nil)}
+		g.Metadata.Generation, w.last = generation, nil
+		w.want("/", want)
+	}
+}
+
 func TestInternalGatewayStaysApart(t *testing.T) {
 	const listeners = `"listeners": [{"name": "http", "port": 80, "protocol": "HTTP"}]`
 	w := newWorld(t)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"jetway/proxy/filter"
@@ -38,11 +39,19 @@ func (s *snippet) addRewrite(d directive) error {
 	return nil
 }
 
+// onlyRewrites is the place of the requests that no path has, if only those that a rewrite matches are taken.
+const onlyRewrites = "rewrite"
+
+// rewritesAtRoot reports whether a rewrite can redirect requests that no path has, as in ingress-nginx.
+func (p *parsedIngress) rewritesAtRoot() bool {
+	return p.dialect != nil && slices.ContainsFunc(p.location.and(p.dialect.location).rewrites, func(r rewrite) bool { return r.status != "" })
+}
+
 // addRewritten gives a path a variant for each rewrite. They come before its own redirect and rewrite-target. host is for the pods.
 func (p *parsedIngress) addRewritten(in *ingress, path *parsedPath, own *snippet, host string) (err error) {
 	v := variablesOf(in, path)
-	for i := 0; i < len(own.rewrites) && path.backend != nil; i++ {
-		r, one := own.rewrites[i], *path
+	for _, r := range own.rewrites {
+		one := *path
 		one.match.Also, one.rewritten, one.filters.Redirect, one.filters.Respond = r.pattern, nil, nil, nil
 		target, dropsQuery := strings.CutSuffix(withGroups(v.replaceIn(r.target), groupsOf(filter.Match{Regex: r.pattern})), "?")
 		switch {
@@ -52,6 +61,8 @@ func (p *parsedIngress) addRewritten(in *ingress, path *parsedPath, own *snippet
 			}
 		case r.status != "", dropsQuery, hasVariable(target):
 			return fmt.Errorf("rewrite to %.60q is not supported", r.target)
+		case path.backend == nil:
+			one.filters.Respond = &filter.Respond{Status: 404}
 		default:
 			one.filters.URLRewrite = &filter.URLRewrite{Path: filter.NewPath{Full: target}, Hostname: host}
 		}
@@ -67,6 +78,9 @@ func (p *parsedIngress) addRewritten(in *ingress, path *parsedPath, own *snippet
 func (path *parsedPath) withRewrites(s pathState) (list []*parsedPath) {
 	for i := 0; i < len(path.rewritten) && !s.refused; i++ {
 		list = append(list, &path.rewritten[i])
+	}
+	if path.path == onlyRewrites {
+		return list
 	}
 	return append(list, path)
 }

@@ -52,7 +52,7 @@ type Match struct {
 	// like `query_params`, with a regular expression that matches somewhere in the decoded value
 	QueryRegexes map[string]string `key:"query_params_regex,optional" is:"query patterns"`
 
-	Also string // a second regular expression that the path must match, in its case; it has the groups then
+	Also string // a second regular expression that the path must match, in its case; it has the groups then, and no say in the order
 }
 
 // String describes the conditions, without values that could be secret.
@@ -75,7 +75,6 @@ func (m *Match) Folder() string { return strings.TrimSuffix(m.Prefix, "/") }
 func (m *Match) Compare(other *Match) int {
 	return cmp.Or(cmp.Compare(len(other.Path), len(m.Path)), cmp.Compare(len(other.Folder()), len(m.Folder())),
 		cmp.Compare(min(len(other.Regex), 1), min(len(m.Regex), 1)), cmp.Compare(min(len(other.Plans), 1), min(len(m.Plans), 1)),
-		cmp.Compare(min(len(other.Also), 1), min(len(m.Also), 1)),
 		cmp.Compare(min(len(other.Methods), 1), min(len(m.Methods), 1)),
 		cmp.Compare(len(other.Headers)+len(other.HeaderRegexes), len(m.Headers)+len(m.HeaderRegexes)),
 		cmp.Compare(len(other.Query)+len(other.QueryRegexes), len(m.Query)+len(m.QueryRegexes)))
@@ -85,7 +84,7 @@ func (m *Match) Compare(other *Match) int {
 func (list Rules) Splits() (splits []balancer.SplitRule) {
 	for _, r := range list {
 		if split := r.Route.Portions(); split != nil {
-			splits = append(splits, balancer.SplitRule{Conditions: r.Match.String(), MatchesAll: r.Match.Compare(&Match{}) == 0, Split: split, ByRequest: r.Route.SplitByRequest})
+			splits = append(splits, balancer.SplitRule{Conditions: r.Match.String(), MatchesAll: r.Match.Compare(&Match{}) == 0 && r.Match.Also == "", Split: split, ByRequest: r.Route.SplitByRequest})
 		}
 	}
 	return splits
