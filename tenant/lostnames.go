@@ -41,13 +41,13 @@ func (r *Resolver) NameLostAt(name string) int64 {
 		return 0
 	}
 	loss := r.lossOf(name)
-	if live, isStore := r.directory.(*Live); isStore && loss.By != 0 {
-		b := r.borrow()
-		defer r.buffers.Put(b)
-		f, _ := live.Get(append(b[:0], name...))
-		return loss.For(f.ID)
+	if loss.By == 0 || r.directory == nil {
+		return loss.At
 	}
-	return loss.At
+	b := r.borrow()
+	defer r.buffers.Put(b)
+	f, _ := r.directory.Lookup(append(b[:0], name...), time.Now().UnixNano())
+	return loss.For(f.ID)
 }
 
 // WasOfEarlierTenant reports whether a credential with a name is from before the second in which an earlier tenant lost

@@ -52,6 +52,7 @@ type Options struct {
 	DeletedAt   func(name string, id tenant.ID) int64
 	PlanName    func(name string, number uint8) string
 	PlanOfToday func(name string) string
+	NameLoss    func(name string) tenant.NameLoss // may be nil
 	// FindPlan is FindTenant with the quotas themselves.
 	FindPlan   func(name string) (tenant.Who, *tenant.Plan)
 	Webhooks   *webhook.Queue // may be nil

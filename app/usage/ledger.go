@@ -27,6 +27,10 @@ const SpentKind = "spent"
 // release 7e7b4e3. That then counts for this tenant, and for no later one.
 const heirNode = "-"
 
+// wholeMark ends the node of a part that release 7e7b4e3 has reported by name. That includes all other parts of this node
+// with this name, which can arrive later.
+const wholeMark = "+"
+
 // spentPart is what one load balancer has counted for one account.
 type spentPart struct {
 	node string
@@ -242,7 +246,10 @@ func (l *ledger) tellLocked(account string) {
 	sum := meter.Spent{Date: date}
 	add := func(other string) {
 		for i := 0; l.accounts[other] != nil && i < len(l.accounts[other].parts); i++ {
-			if p := &l.accounts[other].parts[i]; other != account || p.node != l.node {
+			p := &l.accounts[other].parts[i]
+			if node, isWhole := strings.CutSuffix(p.node, wholeMark); isWhole {
+				sum.Add(l.beyondLocked(other, node, p.On(date)))
+			} else if other != account || p.node != l.node {
 				sum.Add(p.On(date))
 			}
 		}
@@ -296,22 +303,32 @@ func (l *ledger) byNames(node string, accounts book) book {
 				more, _ := l.accounts[label].part(node, date)
 				s.Add(more)
 			}
+			if whole, has := l.accounts[h.name].part(node+wholeMark, date); has {
+				s.Add(l.beyondLocked(h.name, node, whole))
+			}
 			all[h.name] = greater(all[h.name], s)
 		}
 	}
 	return all
 }
 
-// raiseByName is raise for a peer of release 7e7b4e3. Its number includes what it has counted with an ID before it went back.
+// raiseByName is raise for a peer of release 7e7b4e3, or for its files.
 func (l *ledger) raiseByName(name string, p spentPart) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	p.node += wholeMark
+	l.raise(name, p)
+}
+
+// beyondLocked returns what the other parts of a node lack of all that it has counted under a name.
+func (l *ledger) beyondLocked(name, node string, whole meter.Spent) meter.Spent {
+	known, _ := l.accounts[name].part(node, whole.Date)
 	for _, account := range l.byName[name] {
-		if s, has := l.accounts[account].part(p.node, p.Date); has && holderOf(account).service == "" {
-			p.Add(s.Negative())
+		if s, has := l.accounts[account].part(node, whole.Date); has && holderOf(account).service == "" {
+			known.Add(s)
 		}
 	}
-	l.raiseLocked(name, p)
+	whole = greater(whole, known)
+	whole.Add(known.Negative())
+	return whole
 }
 
 // bind gives the meter all that the tenant of an account has used under any name. Its cost does not depend on the number of tenants.

@@ -37,9 +37,12 @@ func TestLedger(t *testing.T) {
 	l.raiseByName("bolt", part("old", today, 100))
 	l.raiseByName("bolt", part("peer", today, 17)) // it has gone back to the earlier release
 	expect("bolt", 117)
+	l.raiseByName("bolt", part("upgraded", today, 40)) // from the files of the earlier release, before the peer itself is heard
+	l.raise(label("bolt"), part("upgraded", today, 40))
+	expect("bolt", 157)
 	ids = map[string]tenant.ID{"volt": 1, "bolt": 2}
 	l.raise(label("volt"), part("peer", today, 2))
-	expect("volt", 119)
+	expect("volt", 159)
 	expect("bolt", 0)
 }
 
@@ -93,6 +96,25 @@ func TestLinesWithoutID(t *testing.T) {
 			t.Errorf("after a deletion, the bill is %+v", r)
 		}
 	})
+}
+
+// TestLinesWithoutIDOfLostName: they stay with a renamed tenant, and go to neither if one was deleted and another has the name.
+func TestLinesWithoutIDOfLostName(t *testing.T) {
+	from := time.Now().Add(-time.Hour)
+	for by, want := range map[tenant.ID][2]int{1: {27, 1}, 0: {2, 1}} {
+		h := history{lossOf: func(name string) tenant.NameLoss {
+			return map[string]tenant.NameLoss{"bolt": {At: time.Now().UnixMilli(), By: by}}[name]
+		}, whoHas: func(string) (tenant.Who, bool) { return tenant.Who{ID: 2}, false }}
+		for i, name := range []string{"volt", "bolt"} {
+			all, r := tally{}, Result{}
+			all.add(payer{tenant: "bolt"}, &line{Counts: meter.Counts{meter.Status2xx: 25}})
+			all.add(payer{tenant: "volt", owner: owner{id: 1}}, &line{Counts: meter.Counts{meter.Status2xx: 2}})
+			all.add(payer{tenant: "bolt", owner: owner{id: 2}}, &line{Counts: meter.Counts{meter.Status2xx: 1}})
+			if r.setSums(all, &Query{From: from, Tenant: &name, Who: tenant.Who{ID: tenant.ID(i + 1)}}, h); int(r.Total.Requests) != want[i] {
+				t.Errorf("lost by %d: %s is billed %d requests, want %d", by, name, r.Total.Requests, want[i])
+			}
+		}
+	}
 }
 
 // TestRenameAtFirstRequest: a directory that is asked name by name tells of a rename only with a request.

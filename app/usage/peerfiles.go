@@ -53,7 +53,7 @@ func (k *Keeper) ExportPeers(stateDir string) error {
 	}
 	for r := range k.ledger.table.All() {
 		name, p := partOf(r)
-		if p.node == k.Node || p.node == heirNode {
+		if p.node = strings.TrimSuffix(p.node, wholeMark); p.node == k.Node || p.node == heirNode {
 			continue
 		}
 		if books[p.node] == nil {

@@ -125,7 +125,7 @@ func (k *Keeper) Usage(ctx context.Context, q Query) (Result, error) {
 	own := standby.Answer{Name: k.Name, Node: k.Node}
 	own.Body, own.Err = k.answerUsage(ctx, question)
 	answers := append([]standby.Answer{own}, k.ask(ctx, askUsage, question)...)
-	r, gone, err := sumUp(q, withInherited(answers), history{k.DeletedAt, k.PlanOfToday})
+	r, gone, err := sumUp(q, withInherited(answers), history{k.DeletedAt, k.PlanOfToday, k.NameLoss, k.FindTenant})
 	var unreached []string
 	for _, b := range k.Store.Standings() {
 		if !b.IsListed && !b.IsConnected && b.Node == "" && (b.Site == "" || b.Site == k.self().Site) {
@@ -311,7 +311,7 @@ func (f *folder) answer(ctx context.Context, q Query, now time.Time) (p part, er
 		}
 		var found seal
 		found.lost, err = f.recordsOf(in, func(r *Record) {
-			if found.add(r); q.Tenant != nil && *q.Tenant != r.Tenant && (r.TenantID == 0 || r.owner() != ownerOf(q.Who)) {
+			if found.add(r); q.Tenant != nil && *q.Tenant != r.Tenant && (q.Who.ID <= 0 || r.TenantID != 0 && r.owner() != ownerOf(q.Who)) { // one without an ID can have a former name
 				return
 			}
 			who, l := r.line()

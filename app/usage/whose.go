@@ -22,6 +22,8 @@ func (o owner) who(name string) tenant.Who {
 type history struct {
 	deletedAt func(name string, id tenant.ID) int64 // see Options.DeletedAt
 	planOf    func(name string) string              // of today
+	lossOf    func(name string) tenant.NameLoss
+	whoHas    func(name string) (tenant.Who, bool)
 }
 
 // endOf returns when a tenant was deleted; 0: it was not. For the zero owner, it is about any with this name.
@@ -46,10 +48,12 @@ func (h history) adopt(t tally, from int64) map[string]owner {
 		}
 	}
 	for p := range t {
-		if list, has := candidates[p.tenant]; has && p.owner != (owner{}) && p.since < from && !slices.Contains(list, p.owner) &&
-			(h.endOf(p.tenant, owner{}) < from || h.endOf(p.tenant, p.owner) != 0) {
+		if list, has := candidates[p.tenant]; has && p.owner != (owner{}) && !slices.Contains(list, p.owner) {
 			candidates[p.tenant] = append(list, p.owner)
 		}
+	}
+	for name, list := range candidates {
+		candidates[name] = h.meantBy(name, list, from)
 	}
 	for p, l := range t {
 		if list := candidates[p.tenant]; len(list) == 1 && p.owner == (owner{}) {
@@ -59,6 +63,36 @@ func (h history) adopt(t tally, from int64) map[string]owner {
 		}
 	}
 	return adopted
+}
+
+// meantBy returns the tenants that a line with only a name can be of. list has those with lines under that name.
+func (h history) meantBy(name string, list []owner, from int64) []owner {
+	switch loss := h.loss(name); {
+	case loss.At < from:
+		return slices.DeleteFunc(list, func(o owner) bool { return o.since >= from })
+	case loss.By != 0 && loss.Before < from: // it was renamed in the store, which release 7e7b4e3 knows nothing of
+		i := slices.IndexFunc(list, func(o owner) bool { return o.id == int64(loss.By) })
+		if i < 0 {
+			return []owner{{id: int64(loss.By)}}
+		}
+		return list[i : i+1]
+	case h.whoHas != nil:
+		if now, _ := h.whoHas(name); now.ID != 0 { // a peer of that release can have counted for either
+			return nil
+		}
+	}
+	if len(list) != 1 || list[0].since >= from || h.endOf(name, list[0]) == 0 {
+		return nil
+	}
+	return list
+}
+
+// loss returns when a name has last lost its tenant.
+func (h history) loss(name string) tenant.NameLoss {
+	if h.lossOf == nil {
+		return tenant.NameLoss{At: h.endOf(name, owner{})}
+	}
+	return h.lossOf(name)
 }
 
 // oneTenant returns a function that reports whether a line is of the tenant that q names: the one that has the name, or else the
@@ -78,7 +112,7 @@ func (h history) oneTenant(t tally, q *Query) (is func(name string, o owner) boo
 		}
 	}
 	_, hasNameless := lastAt[owner{}]
-	alsoNameless := hasNameless && len(lastAt) == 1 && max(wanted.since, h.endOf(name, owner{})) < q.From.UnixMilli()
+	alsoNameless := hasNameless && len(lastAt) == 1 && max(wanted.since, h.loss(name).For(tenant.ID(wanted.id))) < q.From.UnixMilli()
 	is = func(tenant string, o owner) bool {
 		return o == wanted && (o.id != 0 || tenant == name) || alsoNameless && o == owner{} && tenant == name
 	}

@@ -42,7 +42,7 @@ func storedVersions() map[string]int {
 		"overrides.json":      1,
 		"certificates/*.json": 1,
 		"usage/*.open":        1,
-		"usage/*.owners": 1,
+		"usage/*.owners":      1,
 		"usage/*.closing":     1,
 		"usage/peers/*.spent": 1,
 	}
