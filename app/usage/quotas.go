@@ -32,6 +32,7 @@ type quotaState struct {
 	on        atomic.Bool // a plan or a tenant has a quota
 	reread    atomic.Bool // the folder has usage that the meter does not know
 	isBusy    atomic.Bool // it is being read, or was a moment ago
+	isReading atomic.Bool // it is being read; set with Keeper.writing
 	corrected atomic.Bool // the meter has got the numbers of the folder, which can have lost some
 	reading   sync.WaitGroup
 	loaded    chan struct{} // closed when it has been read once
@@ -132,12 +133,14 @@ func (k *Keeper) flushAndReread(ctx context.Context) error {
 			list, release, err := k.folder.snapshot(period{from.Unix(), to.Unix()})
 			q.reread.Store(false)
 			q.isBusy.Store(true)
+			q.isReading.Store(true)
 			q.reading.Go(func() {
 				began := time.Now()
 				if err == nil {
 					err = k.correctSpent(ctx, date, known, list)
 				}
 				release()
+				q.isReading.Store(false)
 				q.corrected.Store(true)
 				k.ledger.thresholds.lookAtAll.Store(true)
 				q.loadOnce.Do(func() { close(q.loaded) })
@@ -299,7 +302,16 @@ func (k *Keeper) keepPeersSpent(ctx context.Context) {
 }
 
 // restoreOwn gives the meter what this load balancer has once counted, and its folder does not have.
+// While the folder is read, that has to wait, or both would add the same.
 func (k *Keeper) restoreOwn() {
+	if !k.writing.TryLock() {
+		k.quotas.corrected.Store(true) // for the next round
+		return
+	}
+	defer k.writing.Unlock()
+	if k.quotas.isReading.Load() { // its end brings another call
+		return
+	}
 	known := k.ledger.ownSums() // first, because requests go on
 	counted := k.counted(true)
 	for name, s := range known {
