@@ -55,14 +55,17 @@ func (s *scene) shows(selector, pattern string) {
 }
 
 // after does something and measures how long it takes until the headline says
-// it.
+// it. A busy machine can make the load balancer cold, which goes first there. Then news are only among the events.
 func (s *scene) after(what string, do func(), pattern string) {
 	s.t.Helper()
 	start := time.Now()
 	do()
 	s.eval(fmt.Sprintf(`new Promise((done, failed) => {
 		const until = Date.now() + 50000;
-		const look = () => new RegExp(%[1]q).test(document.querySelector('#summary').innerText) ? done() : Date.now() > until ? failed(document.querySelector('#summary').innerText) : setTimeout(look, 5);
+		const text = id => document.getElementById(id).innerText;
+		let wasCold = false;
+		const news = () => text('summary') + ((wasCold ||= text('summary').includes('is cold')) ? text('events') : '');
+		const look = () => new RegExp(%[1]q).test(news()) ? done() : Date.now() > until ? failed(news()) : setTimeout(look, 5);
 		look();
 	})`, pattern))
 	took := time.Since(start)
