@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"jetway/app/config"
-	"jetway/app/daemon"
 	"jetway/app/order"
+	"jetway/internal/store"
 	"jetway/tenant"
 )
 
@@ -52,7 +52,7 @@ func uniqueID(c *cobra.Command, f *tenant.CSVFile, name string, wanted tenant.ID
 	}
 	id, err := int64(0), error(nil)
 	if whole, _ := config.Load(file); whole != nil && whole.StateDir != "" {
-		id, err = order.TenantIDOffline(filepath.Join(whole.StateDir, daemon.StoreFolder), int64(highest))
+		id, err = order.TenantIDOffline(filepath.Join(whole.StateDir, store.FolderName), int64(highest))
 	}
 	if id == 0 && err == nil {
 		fmt.Fprintln(c.ErrOrStderr(), "Jetway was not reached, so another load balancer could give out the same ID (warning)")
@@ -67,7 +67,7 @@ func checkImportedIDs(c *cobra.Command, f *tenant.CSVFile, more []tenant.Entry) 
 	if cfg == nil || !hasOthers(cfg) || cfg.StateDir == "" {
 		return nil
 	}
-	given := order.GivenIDs(filepath.Join(cfg.StateDir, daemon.StoreFolder))
+	given := order.GivenIDs(filepath.Join(cfg.StateDir, store.FolderName))
 	for _, e := range more {
 		name, by := given(e.ID)
 		if name != "" && !strings.EqualFold(name, e.Name) && f.Get(name).ID != e.ID && !strings.HasSuffix(by, " at "+cfg.Name) {

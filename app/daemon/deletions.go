@@ -61,19 +61,11 @@ func (k *orderKeeper) FormerIDs(name string) (ids []tenant.ID) {
 		ids = append(ids, id)
 	}
 	for _, who := range k.lb.usage.WhoHad(name) {
-		if k.deletedAt(name, who.ID) <= who.Since {
+		if k.book.LastDeletedAt(name, who.ID) <= who.Since {
 			ids = append(ids, who.ID)
 		}
 	}
 	return ids
-}
-
-// deletedAt implements usage.Options.DeletedAt.
-func (k *orderKeeper) deletedAt(name string, id tenant.ID) int64 {
-	if id == 0 {
-		return k.book.NameDeletedAt(name)
-	}
-	return k.book.DeletedAt([]byte(name), id)
 }
 
 func (k *orderKeeper) whoHas(name string) tenant.Who {
@@ -85,11 +77,11 @@ func (k *orderKeeper) isPast(name string, who tenant.Who) bool {
 	now := k.whoHas(name)
 	switch {
 	case who.ID != 0:
-		return now.ID != 0 && now != who || k.deletedAt(name, who.ID) > who.Since
+		return now.ID != 0 && now != who || k.book.LastDeletedAt(name, who.ID) > who.Since
 	case now.ID < 0:
 		return now.Since != 0
 	}
-	return time.Since(time.UnixMilli(k.deletedAt(name, 0))) < meter.HistoryMinutes*time.Minute
+	return time.Since(time.UnixMilli(k.book.LastDeletedAt(name, 0))) < meter.HistoryMinutes*time.Minute
 }
 
 // Drop implements order.Directory.

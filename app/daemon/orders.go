@@ -26,9 +26,6 @@ import (
 	"jetway/tenant/stored"
 )
 
-// StoreFolder has the files of the store. It is in state_dir.
-const StoreFolder = "store"
-
 const (
 	// reviewEvery is how often the records of tenants are compared with the directory.
 	reviewEvery = 5 * time.Second
@@ -71,6 +68,7 @@ func (lb *loadBalancer) newStore(cfg *config.Config) {
 	k.Renamed = func(oldName string, id tenant.ID) {
 		k.book.NoteRename(oldName, id)
 		k.followName(oldName)
+		lb.usage.NoteRename(oldName, k.StoredName(id))
 	}
 	k.Add(order.Kinds()...)
 	lb.tenants.revoked.IsRevoked = k.IsRevoked()
@@ -163,7 +161,7 @@ func (k *orderKeeper) restore(dir string) {
 	lb, cfg := k.lb, k.lb.reloader.current.Load()
 	var disk store.Disk
 	if dir != "" {
-		k.folder = store.Folder{Path: filepath.Join(dir, StoreFolder), WasUsed: migrate.IsRaised(dir), ReadOnly: cfg.StateDir == ""}
+		k.folder = store.Folder{Path: filepath.Join(dir, store.FolderName), WasUsed: migrate.IsRaised(dir), ReadOnly: cfg.StateDir == ""}
 		disk = &k.folder
 	}
 	k.book.UseStore(cfg.Tenants.Directory.Store)
@@ -243,6 +241,7 @@ func (k *orderKeeper) review(next *config.Config, hasChanged bool) {
 	if next != nil {
 		k.book.Site.Store(new(next.Proxy.Site))
 		k.book.UseStore(next.Tenants.Directory.Store)
+		k.book.NoteLeftStore()
 		modified := next.ModifiedAt
 		if info, err := os.Stat(next.File); err == nil && !tenants.DirectoryPlaces() && info.ModTime().Before(modified) { // a new tenant moves nobody
 			modified = info.ModTime()

@@ -18,6 +18,7 @@ import (
 	"jetway/app/order"
 	"jetway/internal/compat"
 	"jetway/internal/metrics"
+	"jetway/internal/store"
 	"jetway/proxy/filter"
 	"jetway/test/promised"
 )
@@ -123,7 +124,7 @@ func testSample(t *testing.T, s promised.Sample) {
 		testOrdersOfSample(t, again)
 		want("going back", again.orders.oldFiles.Export(), nil)
 		want("mark after going back", migrate.IsRaised(cfg.StateDir), false)
-		os.RemoveAll(filepath.Join(cfg.StateDir, StoreFolder))
+		os.RemoveAll(filepath.Join(cfg.StateDir, store.FolderName))
 		_, back := loadOffline(t, s.Dir)
 		back.orders.restore(cfg.StateDir)
 		testOrdersOfSample(t, back)

@@ -299,6 +299,9 @@ func (e *Env) finishDeletions(by string) {
 	for id, name := range e.Stored.Deleted() {
 		e.Book.Delete(orders.Deletion{Tenant: name, ID: id, IsFinal: true, By: by})
 		e.EndDeleted()
+		for _, key := range e.Stored.WithID(id).Keys() { // an import can have them again
+			e.EndKeys([]tenant.KeyHash{key.Hash})
+		}
 		e.Stored.End(id)
 	}
 }

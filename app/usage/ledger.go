@@ -76,9 +76,10 @@ func (h holder) with(who tenant.Who) string { return holder{h.name, who, h.servi
 type ledger struct {
 	meter *meter.Meter
 	node  string
-	// find and deletedAt are those of Options.
+	// find, deletedAt and lossOf are those of Options.
 	find      func(name string) (tenant.Who, bool)
 	deletedAt func(name string, id tenant.ID) int64
+	lossOf    func(name string) tenant.NameLoss
 	table     *store.Table
 	// ownArrived says that a peer knew more of this load balancer than its folder, which can be from a backup.
 	ownArrived atomic.Bool
@@ -93,7 +94,7 @@ type ledger struct {
 }
 
 func newLedger(o Options) *ledger {
-	l := &ledger{meter: o.Meter, node: o.Node, find: o.FindTenant, deletedAt: o.DeletedAt, accounts: map[string]*account{},
+	l := &ledger{meter: o.Meter, node: o.Node, find: o.FindTenant, deletedAt: o.DeletedAt, lossOf: o.NameLoss, accounts: map[string]*account{},
 		byTenant: map[tenant.ID][]string{}, byName: map[string][]string{}, unstored: map[string]bool{}}
 	l.table = o.Store.Table(store.Kind{Name: SpentKind, Reach: store.OneSite, Lifetime: 33 * 24 * time.Hour,
 		Merge: func(a, b store.Record) store.Record {
@@ -177,6 +178,9 @@ func (l *ledger) ofTenantLocked(account string) []string {
 
 // heirLocked returns the account that gets what the one without an ID has; empty: none does.
 func (l *ledger) heirLocked(h holder) (heir string) {
+	if month, _ := meter.Bounds(l.meter.Date(), true); l.lossOf != nil && l.lossOf(h.name).HasLeftStore && l.lossOf(h.name).At >= month.UnixMilli() {
+		return ""
+	}
 	for _, other := range l.byName[h.name] {
 		_, service := meter.SplitAccount(other)
 		if _, is := l.accounts[other].part(heirNode, 0); is && service == h.service && (heir == "" || other < heir) {
@@ -186,11 +190,11 @@ func (l *ledger) heirLocked(h holder) (heir string) {
 	return heir
 }
 
-// offerLocked makes a tenant the heir of its name, unless there is one, or a tenant with that name was deleted in this month.
+// offerLocked makes a tenant the heir of its name, unless there is one, or another tenant has lost that name in this month.
 func (l *ledger) offerLocked(h holder) {
 	month, _ := meter.Bounds(l.meter.Date(), true)
 	if account := h.account(); account != h.with(tenant.Who{}) && l.heirLocked(h) == "" && h.who.Since < month.UnixMilli() &&
-		(l.deletedAt == nil || l.deletedAt(h.name, 0) < month.UnixMilli()) {
+		(history{deletedAt: l.deletedAt, lossOf: l.lossOf}).loss(h.name).For(h.who.ID) < month.UnixMilli() {
 		l.raiseLocked(account, spentPart{node: heirNode, Spent: meter.Spent{Date: l.meter.Date()}})
 	}
 }

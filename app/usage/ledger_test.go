@@ -3,6 +3,8 @@ package usage
 import (
 	"os"
 	"path/filepath"
+	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -10,6 +12,7 @@ import (
 	"jetway/internal/store"
 	"jetway/tenant"
 	"jetway/tenant/meter"
+	"jetway/tenant/orders"
 )
 
 // TestLedger: what a peer has counted follows the ID of its tenant, also what it has counted without one, and a wrong clock hides nothing.
@@ -98,12 +101,13 @@ func TestLinesWithoutID(t *testing.T) {
 	})
 }
 
-// TestLinesWithoutIDOfLostName: they stay with a renamed tenant, and go to neither if one was deleted and another has the name.
+// TestLinesWithoutIDOfLostName: they stay with a renamed tenant, and go to neither if release 7e7b4e3 can have served both.
 func TestLinesWithoutIDOfLostName(t *testing.T) {
 	from := time.Now().Add(-time.Hour)
-	for by, want := range map[tenant.ID][2]int{1: {27, 1}, 0: {2, 1}} {
+	now := time.Now().UnixMilli()
+	for loss, want := range map[tenant.NameLoss][2]int{{At: now, By: 1}: {27, 1}, {At: now}: {2, 1}, {At: now, By: 1, HasLeftStore: true}: {2, 1}} {
 		h := history{lossOf: func(name string) tenant.NameLoss {
-			return map[string]tenant.NameLoss{"bolt": {At: time.Now().UnixMilli(), By: by}}[name]
+			return map[string]tenant.NameLoss{"bolt": loss}[name]
 		}, whoHas: func(string) (tenant.Who, bool) { return tenant.Who{ID: 2}, false }}
 		for i, name := range []string{"volt", "bolt"} {
 			all, r := tally{}, Result{}
@@ -111,7 +115,7 @@ func TestLinesWithoutIDOfLostName(t *testing.T) {
 			all.add(payer{tenant: "volt", owner: owner{id: 1}}, &line{Counts: meter.Counts{meter.Status2xx: 2}})
 			all.add(payer{tenant: "bolt", owner: owner{id: 2}}, &line{Counts: meter.Counts{meter.Status2xx: 1}})
 			if r.setSums(all, &Query{From: from, Tenant: &name, Who: tenant.Who{ID: tenant.ID(i + 1)}}, h); int(r.Total.Requests) != want[i] {
-				t.Errorf("lost by %d: %s is billed %d requests, want %d", by, name, r.Total.Requests, want[i])
+				t.Errorf("%+v: %s is billed %d requests, want %d", loss, name, r.Total.Requests, want[i])
 			}
 		}
 	}
@@ -130,6 +134,49 @@ func TestRenameAtFirstRequest(t *testing.T) {
 			if got := p.serve(step.name, step.send); got != step.admit {
 				t.Errorf("step %d: %d requests are admitted, want %d", i, got, step.admit)
 			}
+		}
+	})
+}
+
+// TestRenameBeforeFirstRequest: what was counted without an ID goes with the tenant, and not with its name.
+func TestRenameBeforeFirstRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var loss atomic.Pointer[tenant.NameLoss]
+		loss.Store(&tenant.NameLoss{})
+		p := beginWith(t, "lb", t.TempDir(), Config{Period: time.Hour, Keep: time.Hour}, func(o *Options) {
+			find := o.FindTenant
+			o.NameLoss = func(name string) tenant.NameLoss { return map[string]tenant.NameLoss{"bolt": *loss.Load()}[name] }
+			o.FindPlan = func(name string) (tenant.Who, *tenant.Plan) {
+				who, _ := find(name)
+				return who, plan()
+			}
+		})
+		p.serve("bolt", 60)
+		time.Sleep(flushEvery + spentEvery)
+		p.ids.Store("volt", tenant.ID(1))
+		loss.Store(&tenant.NameLoss{At: time.Now().UnixMilli(), By: 1})
+		p.NoteRename("bolt", "volt")
+		p.ids.Store("bolt", tenant.ID(2))
+		if next, renamed := p.serve("bolt", 200), p.serve("volt", 200); next != 100 || renamed != 40 {
+			t.Errorf("the quota admits %d of the new tenant, and %d of the renamed one", next, renamed)
+		}
+	})
+}
+
+// TestFolderKnowsDeletions: a load balancer that does not run bills no tenant for an earlier one with its name.
+func TestFolderKnowsDeletions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var book *orders.Book
+		p := beginWith(t, "lb", t.TempDir(), Config{Period: time.Hour, Keep: time.Hour}, func(o *Options) { book = orders.NewBook(o.Store) })
+		p.serve("bolt", 25)
+		book.UseStore(true)
+		book.Delete(orders.Deletion{Tenant: "bolt", ID: 1, IsFinal: true})
+		p.ids.Store("bolt", tenant.ID(2))
+		p.serve("bolt", 1)
+		p.stop()
+		r, err := ReadFolder(filepath.Join(p.StateDir, Folder), Query{})
+		if err != nil || len(r.Sums) != 2 || slices.ContainsFunc(r.Sums, func(s Sum) bool { return s.TenantID == 2 && s.Requests != 1 }) {
+			t.Errorf("%v %+v", err, r.Sums)
 		}
 	})
 }

@@ -261,6 +261,13 @@ func (k *Keeper) WhoHad(name string) []tenant.Who {
 	return append(k.Meter.WhoHad(name), k.ledger.whoHad(name)...)
 }
 
+// NoteRename lets a tenant keep what was counted under its old name without an ID, even if it has had no request since.
+func (k *Keeper) NoteRename(oldName, name string) {
+	if who, plan := k.FindPlan(name); plan != nil {
+		k.Meter.SpentOf(meter.Label(oldName, who), plan) // binds its accounts
+	}
+}
+
 // SaveQuotas gives the store all used quotas.
 func (k *Keeper) SaveQuotas() {
 	k.noteAll()

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -166,7 +167,7 @@ func ReadFolder(path string, q Query) (Result, error) {
 	}
 	p, err := f.answer(context.Background(), q, time.Now())
 	body, _ := json.Marshal(p) // never fails
-	r, _, err := sumUp(q, []standby.Answer{{Name: path, Body: body, Err: err}}, history{})
+	r, _, err := sumUp(q, []standby.Answer{{Name: path, Body: body, Err: err}}, historyIn(filepath.Join(path, "..", store.FolderName)))
 	return r, err
 }
 

@@ -4,7 +4,11 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/rs/zerolog"
+
+	"jetway/internal/store"
 	"jetway/tenant"
+	"jetway/tenant/orders"
 )
 
 // This file decides which lines of a bill belong to one tenant.
@@ -24,6 +28,15 @@ type history struct {
 	planOf    func(name string) string              // of today
 	lossOf    func(name string) tenant.NameLoss
 	whoHas    func(name string) (tenant.Who, bool)
+}
+
+// historyIn returns the deletions and renames that the folder of a store has. It need not exist.
+func historyIn(path string) history {
+	s := store.New(store.Options{Self: func() store.Balancer { return store.Balancer{} }, Log: zerolog.Nop()})
+	book := orders.NewBook(s)
+	s.Read(&store.Folder{Path: path, ReadOnly: true})
+	book.EndDeleted(func(string) tenant.ID { return 0 })
+	return history{deletedAt: book.LastDeletedAt, lossOf: book.NameLoss}
 }
 
 // endOf returns when a tenant was deleted; 0: it was not. For the zero owner, it is about any with this name.
@@ -67,9 +80,17 @@ func (h history) adopt(t tally, from int64) map[string]owner {
 
 // meantBy returns the tenants that a line with only a name can be of. list has those with lines under that name.
 func (h history) meantBy(name string, list []owner, from int64) []owner {
-	switch loss := h.loss(name); {
+	loss := h.loss(name)
+	hasSuccessor := slices.ContainsFunc(list, func(o owner) bool { return o.id != int64(loss.By) })
+	if h.whoHas != nil {
+		now, _ := h.whoHas(name)
+		hasSuccessor = hasSuccessor || now.ID != 0 && now.ID != loss.By
+	}
+	switch {
 	case loss.At < from:
 		return slices.DeleteFunc(list, func(o owner) bool { return o.since >= from })
+	case loss.HasLeftStore && hasSuccessor:
+		return nil
 	case loss.By != 0 && loss.Before < from: // it was renamed in the store, which release 7e7b4e3 knows nothing of
 		i := slices.IndexFunc(list, func(o owner) bool { return o.id == int64(loss.By) })
 		if i < 0 {
@@ -95,6 +116,17 @@ func (h history) loss(name string) tenant.NameLoss {
 	return h.lossOf(name)
 }
 
+// lostFor returns the last time before which something without an ID can have been counted for another tenant with the name.
+func (h history) lostFor(name string, id tenant.ID) int64 {
+	loss := h.loss(name)
+	if loss.HasLeftStore && h.whoHas != nil {
+		if now, _ := h.whoHas(name); now.ID != 0 && now.ID != loss.By {
+			return loss.At
+		}
+	}
+	return loss.For(id)
+}
+
 // oneTenant returns a function that reports whether a line is of the tenant that q names: the one that has the name, or else the
 // last one that had it. others is how many more have used the name in that time.
 func (h history) oneTenant(t tally, q *Query) (is func(name string, o owner) bool, others int) {
@@ -112,7 +144,7 @@ func (h history) oneTenant(t tally, q *Query) (is func(name string, o owner) boo
 		}
 	}
 	_, hasNameless := lastAt[owner{}]
-	alsoNameless := hasNameless && len(lastAt) == 1 && max(wanted.since, h.loss(name).For(tenant.ID(wanted.id))) < q.From.UnixMilli()
+	alsoNameless := hasNameless && len(lastAt) == 1 && max(wanted.since, h.lostFor(name, tenant.ID(wanted.id))) < q.From.UnixMilli()
 	is = func(tenant string, o owner) bool {
 		return o == wanted && (o.id != 0 || tenant == name) || alsoNameless && o == owner{} && tenant == name
 	}

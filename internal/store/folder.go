@@ -62,6 +62,9 @@ func crc(parts ...[]byte) (sum uint32) {
 	return sum
 }
 
+// FolderName is that of the Folder in state_dir.
+const FolderName = "store"
+
 // Read implements Disk. It needs no right to write.
 func (f *Folder) Read(take func(batch []byte) error) (whole bool) {
 	list, isComplete, err := f.openAll()

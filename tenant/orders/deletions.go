@@ -107,6 +107,14 @@ func (b *Book) DeletedAt(name []byte, id tenant.ID) (at int64) {
 	return at
 }
 
+// LastDeletedAt is DeletedAt, but with the ID 0 it is NameDeletedAt.
+func (b *Book) LastDeletedAt(name string, id tenant.ID) int64 {
+	if id == 0 {
+		return b.NameDeletedAt(name)
+	}
+	return b.DeletedAt([]byte(name), id)
+}
+
 // Delete stores a deletion, unless there is a later or final one. Without a time, it happens now. Call EndDeleted next.
 func (b *Book) Delete(d Deletion) {
 	key := b.newKey(d.ID)
@@ -142,7 +150,7 @@ func (b *Book) EndDeleted(idOf func(name string) tenant.ID) (list []Deletion) {
 	for _, a := range arrived {
 		d := deletionOf(b.deleted.table.Get(a.key))
 		d.Before, d.IsLoaded, d.IsForeign = a.before, a.isLoaded, d.ID > 0 && b.isForeign(a.key)
-		if !d.IsForeign {
+		if !d.IsForeign || strings.HasSuffix(a.key, "@"+storeTag) { // tenants can have left the store since
 			b.deleted.names.add(d.nameHash, tenant.NameLoss{At: d.At})
 		}
 		if d.IsLoaded && d.Tenant == "" { // all has ended long ago

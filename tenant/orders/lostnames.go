@@ -3,6 +3,7 @@ package orders
 import (
 	"encoding/binary"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"jetway/internal/replica"
@@ -13,11 +14,16 @@ import (
 // renameKind is the name of the records that say for ever when a name was given up by a rename. Their key is its hash.
 const renameKind = "renamed_tenant"
 
+// leftKey is the key of one more such record. It says when another directory was in use after a rename.
+const leftKey = "left"
+
 // lostNames has the losses of all names, from the records of renames and deletions.
 type lostNames struct {
 	renames *store.Table
 	adding  sync.Mutex // serialises changes of byHash
 	byHash  sync.Map   // of uint64 and lostName
+
+	renamedAt, leftAt atomic.Int64 // the last time of each
 }
 
 type lostName struct {
@@ -37,6 +43,8 @@ func (n *lostNames) add(hash uint64, loss tenant.NameLoss) {
 	l := n.get(hash)
 	if l.NameLoss = l.Merged(loss); loss.By == 0 {
 		l.deletedAt = max(l.deletedAt, loss.At)
+	} else {
+		n.renamedAt.Store(max(n.renamedAt.Load(), loss.At))
 	}
 	n.byHash.Store(hash, l)
 }
@@ -59,6 +67,8 @@ func (n *lostNames) addKind(s *store.Store) {
 		Changed: func(_, next store.Record, _ store.Origin) {
 			if len(next.Key) == 8 {
 				n.add(binary.BigEndian.Uint64([]byte(next.Key)), lossOf(next))
+			} else if next.Key == leftKey {
+				n.leftAt.Store(next.Number)
 			}
 		}})
 }
@@ -70,9 +80,18 @@ func (b *Book) NoteRename(oldName string, id tenant.ID) {
 	b.deleted.names.renames.Take(store.Here, renameRecord(string(key), tenant.NameLoss{At: at, By: id}))
 }
 
+// NoteLeftStore stores that the tenants are not in the store, if that is so and one has been renamed since the last time.
+func (b *Book) NoteLeftStore() {
+	if n := &b.deleted.names; !b.usesStore.Load() && n.renamedAt.Load() > n.leftAt.Load() {
+		n.renames.Take(store.Here, renameRecord(leftKey, tenant.NameLoss{At: max(time.Now().UnixMilli(), n.renamedAt.Load())}))
+	}
+}
+
 // NameLoss returns when a name has lost its tenant. It takes no lock, and allocates nothing.
 func (b *Book) NameLoss(name string) tenant.NameLoss {
-	return b.deleted.names.get(hashName(name)).NameLoss
+	l := b.deleted.names.get(hashName(name)).NameLoss
+	l.HasLeftStore = l.By != 0 && b.deleted.names.leftAt.Load() >= l.At
+	return l
 }
 
 // NameDeletedAt returns when the last tenant with a name was deleted; 0: none was. It is for what has no ID.

@@ -43,3 +43,14 @@ func TestNameLostAtAllocatesNothing(t *testing.T) {
 		t.Errorf("%v allocations", n)
 	}
 }
+
+func TestRenameKnowsThatStoreWasLeft(t *testing.T) {
+	b := NewBook(store.New(store.Options{}))
+	for _, uses := range []bool{true, false} {
+		b.NoteRename("acme", 1)
+		b.UseStore(uses)
+		if b.NoteLeftStore(); b.NameLoss("acme").HasLeftStore == uses {
+			t.Errorf("with the store %v: %+v", uses, b.NameLoss("acme"))
+		}
+	}
+}

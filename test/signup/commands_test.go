@@ -119,6 +119,19 @@ func TestIDsOfFileNeverReturn(t *testing.T) {
 	}
 }
 
+// TestImportRevivesNoKey: a file without IDs cannot tell a deleted tenant from the next one with its name.
+func TestImportRevivesNoKey(t *testing.T) {
+	harness.Parallel(t)
+	all := start(t, 1, options{files: []harness.Option{harness.WithFile("t.csv", "name,plan\nacme,gold\n"),
+		harness.WithFile("api-keys.csv", fmt.Sprintf("tenant,sha256\nacme,%x\n", sha256.Sum256([]byte("secret"))))}})
+	b := all[0]
+	b.mustRun(t, "tenants", "import", "t.csv")
+	expect(t, all, "acme.app.test", "secret", fmt.Sprint("shared acme ", b.must(t, "GET", "/tenants/acme", "").ID))
+	b.mustRun(t, "tenants", "remove", "acme")
+	b.mustRun(t, "tenants", "import", "t.csv")
+	expect(t, all, "acme.app.test", "secret", "401")
+}
+
 // TestBlockFollowsNewID: an import gives IDs to tenants that had none.
 func TestBlockFollowsNewID(t *testing.T) {
 	harness.Parallel(t)
