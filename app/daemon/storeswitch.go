@@ -16,6 +16,12 @@ func (t *tenantComponent) checkStoreSwitch(old, next *config.Config, before, aft
 	other, keys, advice := before, old.OfFiles.Keys, `run "jetway tenants import --store FILE" first`
 	if before.cfg.Store {
 		other, keys, advice = after, next.OfFiles.Keys, `run "jetway tenants export" first, and name its columns`
+	} else if after.cfg.Store && before.list != nil { // the files can have changed a moment ago, or be gone
+		fresh := *old
+		fresh.OfFiles, fresh.Warnings = tenant.Credentials{}, nil
+		if list, err := fresh.ReadTenantList(&t.plans); err == nil && fresh.ReadAliases() == nil {
+			other, keys = directoryOfFile(&fresh, list), fresh.OfFiles.Keys
+		}
 	}
 	known, has := other.directory().(tenant.Inspector)
 	if before.cfg.Store == after.cfg.Store || !has || after.cfg.MaxShrink >= 1 {
