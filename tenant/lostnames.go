@@ -10,9 +10,8 @@ type NameLoss struct {
 	At     int64 // the last time
 	By     ID    // the tenant that was renamed then, and can get the name back; 0: it was deleted
 	Before int64 // with By: the last time that another tenant has lost it
-	// HasLeftStore says, with By, that another directory has been in use since. Release 7e7b4e3 can then have served the next
-	// tenant with the name.
-	HasLeftStore bool
+	// WentBack says, with By, that release 7e7b4e3 has run since. It can have served the next tenant with the name.
+	WentBack bool
 }
 
 // Merged returns the losses of both. Their order and repeats make no difference.

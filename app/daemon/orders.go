@@ -174,7 +174,9 @@ func (k *orderKeeper) restore(dir string) {
 	if was, _ := k.Store.Balancer(k.Store.NodeOfFolder()); was.Node != lb.node && was.Site != "" && was.Site != k.site() {
 		k.book.Disown()
 	}
-	k.EndDeleted()
+	if k.EndDeleted(); dir != "" && !k.folder.WasUsed {
+		k.book.NoteWentBack()
+	}
 	f := &k.oldFiles
 	f.Dir, f.Orders, f.Usage, f.Keys, f.Site, f.SaveLeftKeys = dir, &k.Env, lb.usage, lb.tenants.revoked, k.site(), lb.saveCredentials
 	f.Import(k.Store.NodeOfFolder() == "" && len(k.Store.Problems()) == 0, cfg.Standby != nil)
@@ -241,7 +243,6 @@ func (k *orderKeeper) review(next *config.Config, hasChanged bool) {
 	if next != nil {
 		k.book.Site.Store(new(next.Proxy.Site))
 		k.book.UseStore(next.Tenants.Directory.Store)
-		k.book.NoteLeftStore()
 		modified := next.ModifiedAt
 		if info, err := os.Stat(next.File); err == nil && !tenants.DirectoryPlaces() && info.ModTime().Before(modified) { // a new tenant moves nobody
 			modified = info.ModTime()

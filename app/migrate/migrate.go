@@ -113,8 +113,8 @@ func (f *Folder) AfterSave(kinds map[string]bool) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for kind := range kinds {
-		if hasOldFile := NotSavedMessage(kind) != "" || kind == order.Sizes || kind == usage.SpentKind && len(f.Orders.Store.Balancers()) > 1; hasOldFile && !f.isRaised {
-			return f.raiseLocked()
+		if hasOldFile := NotSavedMessage(kind) != "" || kind == order.Sizes || kind == usage.SpentKind && len(f.Orders.Store.Balancers()) > 1; (hasOldFile || kind == orders.RenameKind) && !f.isRaised {
+			return f.raiseLocked() // after a rename, a lower mark tells that the old release has run
 		}
 	}
 	return nil

@@ -76,11 +76,9 @@ func (h holder) with(who tenant.Who) string { return holder{h.name, who, h.servi
 type ledger struct {
 	meter *meter.Meter
 	node  string
-	// find, deletedAt and lossOf are those of Options.
-	find      func(name string) (tenant.Who, bool)
-	deletedAt func(name string, id tenant.ID) int64
-	lossOf    func(name string) tenant.NameLoss
-	table     *store.Table
+	find  func(name string) (tenant.Who, bool) // Options.FindTenant
+	past  history
+	table *store.Table
 	// ownArrived says that a peer knew more of this load balancer than its folder, which can be from a backup.
 	ownArrived atomic.Bool
 	thresholds thresholds
@@ -94,7 +92,7 @@ type ledger struct {
 }
 
 func newLedger(o Options) *ledger {
-	l := &ledger{meter: o.Meter, node: o.Node, find: o.FindTenant, deletedAt: o.DeletedAt, lossOf: o.NameLoss, accounts: map[string]*account{},
+	l := &ledger{meter: o.Meter, node: o.Node, find: o.FindTenant, past: o.history(), accounts: map[string]*account{},
 		byTenant: map[tenant.ID][]string{}, byName: map[string][]string{}, unstored: map[string]bool{}}
 	l.table = o.Store.Table(store.Kind{Name: SpentKind, Reach: store.OneSite, Lifetime: 33 * 24 * time.Hour,
 		Merge: func(a, b store.Record) store.Record {
@@ -178,7 +176,8 @@ func (l *ledger) ofTenantLocked(account string) []string {
 
 // heirLocked returns the account that gets what the one without an ID has; empty: none does.
 func (l *ledger) heirLocked(h holder) (heir string) {
-	if month, _ := meter.Bounds(l.meter.Date(), true); l.lossOf != nil && l.lossOf(h.name).HasLeftStore && l.lossOf(h.name).At >= month.UnixMilli() {
+	month, _ := meter.Bounds(l.meter.Date(), true)
+	if loss := l.past.loss(h.name); loss.At >= month.UnixMilli() && l.past.isShared(h.name, loss) {
 		return ""
 	}
 	for _, other := range l.byName[h.name] {
@@ -194,7 +193,7 @@ func (l *ledger) heirLocked(h holder) (heir string) {
 func (l *ledger) offerLocked(h holder) {
 	month, _ := meter.Bounds(l.meter.Date(), true)
 	if account := h.account(); account != h.with(tenant.Who{}) && l.heirLocked(h) == "" && h.who.Since < month.UnixMilli() &&
-		(history{deletedAt: l.deletedAt, lossOf: l.lossOf}).loss(h.name).For(h.who.ID) < month.UnixMilli() {
+		l.past.loss(h.name).For(h.who.ID) < month.UnixMilli() {
 		l.raiseLocked(account, spentPart{node: heirNode, Spent: meter.Spent{Date: l.meter.Date()}})
 	}
 }

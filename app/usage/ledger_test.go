@@ -105,7 +105,7 @@ func TestLinesWithoutID(t *testing.T) {
 func TestLinesWithoutIDOfLostName(t *testing.T) {
 	from := time.Now().Add(-time.Hour)
 	now := time.Now().UnixMilli()
-	for loss, want := range map[tenant.NameLoss][2]int{{At: now, By: 1}: {27, 1}, {At: now}: {2, 1}, {At: now, By: 1, HasLeftStore: true}: {2, 1}} {
+	for loss, want := range map[tenant.NameLoss][2]int{{At: now, By: 1}: {27, 1}, {At: now}: {2, 1}, {At: now, By: 1, WentBack: true}: {2, 1}} {
 		h := history{lossOf: func(name string) tenant.NameLoss {
 			return map[string]tenant.NameLoss{"bolt": loss}[name]
 		}, whoHas: func(string) (tenant.Who, bool) { return tenant.Who{ID: 2}, false }}

@@ -126,7 +126,7 @@ func (k *Keeper) Usage(ctx context.Context, q Query) (Result, error) {
 	own := standby.Answer{Name: k.Name, Node: k.Node}
 	own.Body, own.Err = k.answerUsage(ctx, question)
 	answers := append([]standby.Answer{own}, k.ask(ctx, askUsage, question)...)
-	r, gone, err := sumUp(q, withInherited(answers), history{k.DeletedAt, k.PlanOfToday, k.NameLoss, k.FindTenant})
+	r, gone, err := sumUp(q, withInherited(answers), k.history())
 	var unreached []string
 	for _, b := range k.Store.Standings() {
 		if !b.IsListed && !b.IsConnected && b.Node == "" && (b.Site == "" || b.Site == k.self().Site) {

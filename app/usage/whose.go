@@ -30,6 +30,10 @@ type history struct {
 	whoHas    func(name string) (tenant.Who, bool)
 }
 
+func (o *Options) history() history {
+	return history{o.DeletedAt, o.PlanOfToday, o.NameLoss, o.FindTenant}
+}
+
 // historyIn returns the deletions and renames that the folder of a store has. It need not exist.
 func historyIn(path string) history {
 	s := store.New(store.Options{Self: func() store.Balancer { return store.Balancer{} }, Log: zerolog.Nop()})
@@ -80,16 +84,10 @@ func (h history) adopt(t tally, from int64) map[string]owner {
 
 // meantBy returns the tenants that a line with only a name can be of. list has those with lines under that name.
 func (h history) meantBy(name string, list []owner, from int64) []owner {
-	loss := h.loss(name)
-	hasSuccessor := slices.ContainsFunc(list, func(o owner) bool { return o.id != int64(loss.By) })
-	if h.whoHas != nil {
-		now, _ := h.whoHas(name)
-		hasSuccessor = hasSuccessor || now.ID != 0 && now.ID != loss.By
-	}
-	switch {
+	switch loss := h.loss(name); {
 	case loss.At < from:
 		return slices.DeleteFunc(list, func(o owner) bool { return o.since >= from })
-	case loss.HasLeftStore && hasSuccessor:
+	case h.isShared(name, loss) || loss.WentBack && slices.ContainsFunc(list, func(o owner) bool { return o.id != int64(loss.By) }):
 		return nil
 	case loss.By != 0 && loss.Before < from: // it was renamed in the store, which release 7e7b4e3 knows nothing of
 		i := slices.IndexFunc(list, func(o owner) bool { return o.id == int64(loss.By) })
@@ -119,12 +117,19 @@ func (h history) loss(name string) tenant.NameLoss {
 // lostFor returns the last time before which something without an ID can have been counted for another tenant with the name.
 func (h history) lostFor(name string, id tenant.ID) int64 {
 	loss := h.loss(name)
-	if loss.HasLeftStore && h.whoHas != nil {
-		if now, _ := h.whoHas(name); now.ID != 0 && now.ID != loss.By {
-			return loss.At
-		}
+	if h.isShared(name, loss) {
+		return loss.At
 	}
 	return loss.For(id)
+}
+
+// isShared reports whether release 7e7b4e3 can have counted both a renamed tenant and the next one under a name.
+func (h history) isShared(name string, loss tenant.NameLoss) bool {
+	if !loss.WentBack || h.whoHas == nil {
+		return false
+	}
+	now, _ := h.whoHas(name)
+	return now.ID != 0 && now.ID != loss.By
 }
 
 // oneTenant returns a function that reports whether a line is of the tenant that q names: the one that has the name, or else the

@@ -11,11 +11,11 @@ import (
 	"jetway/tenant"
 )
 
-// renameKind is the name of the records that say for ever when a name was given up by a rename. Their key is its hash.
-const renameKind = "renamed_tenant"
+// RenameKind is the name of the records that say for ever when a name was given up by a rename. Their key is its hash.
+const RenameKind = "renamed_tenant"
 
-// leftKey is the key of one more such record. It says when another directory was in use after a rename.
-const leftKey = "left"
+// wentBackKey is the key of one more such record. It says when release 7e7b4e3 was found to have run after a rename.
+const wentBackKey = "back"
 
 // lostNames has the losses of all names, from the records of renames and deletions.
 type lostNames struct {
@@ -23,7 +23,7 @@ type lostNames struct {
 	adding  sync.Mutex // serialises changes of byHash
 	byHash  sync.Map   // of uint64 and lostName
 
-	renamedAt, leftAt atomic.Int64 // the last time of each
+	renamedAt, wentBackAt atomic.Int64 // the last time of each
 }
 
 type lostName struct {
@@ -62,13 +62,13 @@ func lossOf(stored store.Record) tenant.NameLoss {
 }
 
 func (n *lostNames) addKind(s *store.Store) {
-	n.renames = s.Table(store.Kind{Name: renameKind,
+	n.renames = s.Table(store.Kind{Name: RenameKind,
 		Merge: func(a, b store.Record) store.Record { return renameRecord(a.Key, lossOf(a).Merged(lossOf(b))) },
 		Changed: func(_, next store.Record, _ store.Origin) {
 			if len(next.Key) == 8 {
 				n.add(binary.BigEndian.Uint64([]byte(next.Key)), lossOf(next))
-			} else if next.Key == leftKey {
-				n.leftAt.Store(next.Number)
+			} else if next.Key == wentBackKey {
+				n.wentBackAt.Store(next.Number)
 			}
 		}})
 }
@@ -80,17 +80,17 @@ func (b *Book) NoteRename(oldName string, id tenant.ID) {
 	b.deleted.names.renames.Take(store.Here, renameRecord(string(key), tenant.NameLoss{At: at, By: id}))
 }
 
-// NoteLeftStore stores that the tenants are not in the store, if that is so and one has been renamed since the last time.
-func (b *Book) NoteLeftStore() {
-	if n := &b.deleted.names; !b.usesStore.Load() && n.renamedAt.Load() > n.leftAt.Load() {
-		n.renames.Take(store.Here, renameRecord(leftKey, tenant.NameLoss{At: max(time.Now().UnixMilli(), n.renamedAt.Load())}))
+// NoteWentBack stores that release 7e7b4e3 can have run until now, if a tenant has been renamed since the last time.
+func (b *Book) NoteWentBack() {
+	if n := &b.deleted.names; n.renamedAt.Load() > n.wentBackAt.Load() {
+		n.renames.Take(store.Here, renameRecord(wentBackKey, tenant.NameLoss{At: max(time.Now().UnixMilli(), n.renamedAt.Load())}))
 	}
 }
 
 // NameLoss returns when a name has lost its tenant. It takes no lock, and allocates nothing.
 func (b *Book) NameLoss(name string) tenant.NameLoss {
 	l := b.deleted.names.get(hashName(name)).NameLoss
-	l.HasLeftStore = l.By != 0 && b.deleted.names.leftAt.Load() >= l.At
+	l.WentBack = l.By != 0 && b.deleted.names.wentBackAt.Load() >= l.At
 	return l
 }
 

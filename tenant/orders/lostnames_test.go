@@ -44,13 +44,13 @@ func TestNameLostAtAllocatesNothing(t *testing.T) {
 	}
 }
 
-func TestRenameKnowsThatStoreWasLeft(t *testing.T) {
+func TestRenameKnowsOfGoingBack(t *testing.T) {
 	b := NewBook(store.New(store.Options{}))
-	for _, uses := range []bool{true, false} {
-		b.NoteRename("acme", 1)
-		b.UseStore(uses)
-		if b.NoteLeftStore(); b.NameLoss("acme").HasLeftStore == uses {
-			t.Errorf("with the store %v: %+v", uses, b.NameLoss("acme"))
-		}
+	b.NoteWentBack()
+	if b.NoteRename("acme", 1); b.NameLoss("acme").WentBack {
+		t.Error("that was before the rename")
+	}
+	if b.NoteWentBack(); !b.NameLoss("acme").WentBack {
+		t.Error("that was after the rename")
 	}
 }
