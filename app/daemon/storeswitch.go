@@ -27,7 +27,7 @@ func (t *tenantComponent) checkStoreSwitch(old, next *config.Config, before, aft
 	if before.cfg.Store == after.cfg.Store || !has || after.cfg.MaxShrink >= 1 {
 		return nil
 	}
-	difference := t.differentTenant(known, after.cfg.Store)
+	difference := t.differentTenant(known, after.cfg.Store, other.list != nil)
 	if other.list != nil {
 		difference = cmp.Or(difference, t.differentHost(other.hostList), t.differentKey(keys, other.list))
 	}
@@ -48,14 +48,14 @@ func (t *tenantComponent) checkStoreSwitch(old, next *config.Config, before, aft
 	return fmt.Errorf("the store and the other tenant directory differ: %s; %s, or set tenants.directory.max_shrink to 100%%", difference, advice)
 }
 
-func (t *tenantComponent) differentTenant(other tenant.Inspector, toStore bool) (difference string) {
+func (t *tenantComponent) differentTenant(other tenant.Inspector, toStore, isFile bool) (difference string) {
 	other.Each(func(name []byte, f tenant.Facts) bool {
 		own, has := t.stored.Get(name)
 		if f.ID < 0 && toStore { // the import has given it one
 			f.ID = own.ID
 		}
 		switch own.State = f.State; {
-		case !has && toStore:
+		case !has && (toStore || isFile):
 			difference = "the store has no tenant " + string(name)
 		case has && (!f.Equal(own) || toStore && f.State > t.orderedState(name, own.ID)):
 			difference = "tenant " + string(name) + " has another ID, plan, state, domain or settings"

@@ -107,7 +107,14 @@ func TestFromFileToStoreAndBack(t *testing.T) {
 	if got, want := other.must(t, "GET", "/stored-tenants", "").text, b.must(t, "GET", "/stored-tenants", "").text; !strings.HasSuffix(want, got[strings.Index(got, `"tenants"`):]) {
 		t.Errorf("the copy has %s, and not %s", got, want)
 	}
-	reload(strings.Replace(b.conf, file, "file: out/tenants.csv, state_column: state, domain_column: domain, issuer_id_column: issuer_ids", 1))
+	exported := strings.Replace(b.conf, file, "file: out/tenants.csv, state_column: state, domain_column: domain, issuer_id_column: issuer_ids", 1)
+	b.mustRun(t, "tenants", "set", "late", "--name", "later")
+	b.WriteFile(t, "loadbalancer.conf", exported)
+	_, err = b.run(t, "reload")
+	contains(t, fmt.Sprint(err), "the store has no tenant late")
+	reload(inStore)
+	b.mustRun(t, "tenants", "set", "later", "--name", "late")
+	reload(exported)
 	served()
 	expect(t, all, "new.example", key, "403")
 }
