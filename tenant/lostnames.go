@@ -10,7 +10,7 @@ type NameLoss struct {
 	At     int64 // the last time
 	By     ID    // the tenant that was renamed then, and can get the name back; 0: it was deleted
 	Before int64 // with By: the last time that another tenant has lost it
-	// WentBack says, with By, that release 7e7b4e3 has run since. It can have served the next tenant with the name.
+	// WentBack says, with By, that release 7e7b4e3 has run since Before, or else since At. It can have served the next tenant with the name.
 	WentBack bool
 }
 

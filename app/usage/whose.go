@@ -129,7 +129,7 @@ func (h history) isShared(name string, loss tenant.NameLoss) bool {
 		return false
 	}
 	now, _ := h.whoHas(name)
-	return now.ID != 0 && now.ID != loss.By
+	return loss.Before != 0 || now.ID != 0 && now.ID != loss.By
 }
 
 // oneTenant returns a function that reports whether a line is of the tenant that q names: the one that has the name, or else the

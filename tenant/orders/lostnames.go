@@ -1,6 +1,7 @@
 package orders
 
 import (
+	"cmp"
 	"encoding/binary"
 	"sync"
 	"sync/atomic"
@@ -90,7 +91,7 @@ func (b *Book) NoteWentBack() {
 // NameLoss returns when a name has lost its tenant. It takes no lock, and allocates nothing.
 func (b *Book) NameLoss(name string) tenant.NameLoss {
 	l := b.deleted.names.get(hashName(name)).NameLoss
-	l.WentBack = l.By != 0 && b.deleted.names.wentBackAt.Load() >= l.At
+	l.WentBack = l.By != 0 && b.deleted.names.wentBackAt.Load() >= cmp.Or(l.Before, l.At)
 	return l
 }
 
