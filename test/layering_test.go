@@ -56,7 +56,7 @@ func homes() map[string][]string {
 		"net/http":                        {"app/", "contrib/", "discovery/", "proxy", "proxy/trace", "tenant/directory", "tenant/proof", "internal/aws", "internal/cgroup", "internal/kubernetes", "internal/outbound"},
 		"k8s.io":                          {"internal/kubernetes"},
 		"github.com/aws":                  {"internal/aws"},
-		"database/sql":                    {"tenant/directory"},
+		"database/sql":                    {"tenant/directory", "internal/sqlconn", "app/database"},
 	}
 }
 

@@ -93,6 +93,7 @@ install_tools() {
   PATH=$PATH:/usr/sbin:/sbin command -v nft >/dev/null || missing+=(nftables)
   command -v promtool >/dev/null || missing+=(prometheus)
   compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null || missing+=(postgresql)
+  PATH=$PATH:/usr/sbin command -v pgbouncer >/dev/null || missing+=(pgbouncer)
   compgen -G '/usr/sbin/php-fpm*' >/dev/null || missing+=(php-fpm)
   [ -x /usr/share/tomcat10/bin/catalina.sh ] || missing+=(tomcat10)
   PATH=$PATH:/usr/sbin command -v mariadbd >/dev/null || missing+=(mariadb-server)

@@ -3,8 +3,8 @@
 // limits the queries. A tenants file is not a source: package config reads it
 // completely into a tenant.List.
 //
-// A source owns its connections from Open to Close. It starts no goroutines of
-// its own. It checks the format of responses, and returns
+// A source owns its connections from Open to Close. Only package sqlconn starts
+// goroutines for them. A source checks the format of responses, and returns
 // tenant.ErrInvalidResponse if it cannot use them.
 package directory
 

@@ -10,6 +10,7 @@ import (
 	"github.com/go-sql-driver/mysql"
 	"github.com/lib/pq"
 
+	"jetway/internal/sqlconn"
 	"jetway/tenant"
 )
 
@@ -29,12 +30,15 @@ func forValue(err error, value string) error {
 	} else if isOfStatement(err) {
 		return refusal{err}
 	}
-	return err
+	return sqlconn.Explain(err)
 }
 
 // isOfStatement reports whether a database has responded with an error that is not about the connection, the login, its
 // resources or a missing table.
 func isOfStatement(err error) bool {
+	if errors.Is(err, sqlconn.ErrNoConnection) {
+		return false
+	}
 	if e, ok := errors.AsType[*pq.Error](err); ok {
 		return !slices.Contains([]string{"08", "28", "3D", "42", "53", "57", "58"}, string(e.Code.Class()))
 	}

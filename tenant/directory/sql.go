@@ -4,16 +4,13 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
-	"database/sql/driver"
 	"fmt"
 	"strconv"
 	"strings"
 	"time"
 
-	"github.com/go-sql-driver/mysql"
-	"github.com/lib/pq"
-
 	"jetway/internal/problem"
+	"jetway/internal/sqlconn"
 	"jetway/tenant"
 )
 
@@ -37,15 +34,10 @@ func openSQL(cfg SQL, timeout time.Duration) (*sqlSource, error) {
 	if err != nil {
 		return nil, err
 	}
-	connector, err := cfg.connector(timeout)
+	db, err := cfg.open(timeout)
 	if err != nil {
 		return nil, err
 	}
-	db := sql.OpenDB(connector)
-	db.SetMaxOpenConns(max(cfg.Connections, 1))
-	db.SetMaxIdleConns(max(cfg.Connections, 1))
-	db.SetConnMaxIdleTime(cfg.IdleFor)
-	db.SetConnMaxLifetime(cfg.Lifetime)
 	source := &sqlSource{db: db, query: query, timeout: timeout}
 	if cfg.HostsQuery != "" {
 		if source.hostsQuery, err = cfg.withPlaceholder(cfg.HostsQuery); err != nil {
@@ -93,50 +85,30 @@ func (c *SQL) Check() error {
 			return err
 		}
 	}
-	_, err := c.connector(time.Second)
-	return err
+	db, err := c.open(0)
+	if err != nil {
+		return err
+	}
+	return db.Close()
 }
 
-// connector parses the DSN. It does not return the errors of the parsers,
-// because they may contain the password.
-func (c *SQL) connector(timeout time.Duration) (driver.Connector, error) {
-	switch c.Driver {
-	case Postgres:
-		if c.CAFile != "" || c.CertFile != "" || c.KeyFile != "" {
-			return nil, problem.New("ca_file, cert_file and key_file are for mysql", "sslrootcert, sslcert and sslkey in the DSN")
-		}
-		cfg, err := pq.NewConfig(c.DSN)
-		if err != nil {
-			return nil, problem.New("cannot read the DSN", `a PostgreSQL DSN, such as "postgres://user:password@db:5432/name"`)
-		}
-		if cfg.ConnectTimeout == 0 || cfg.ConnectTimeout > 10*timeout {
-			cfg.ConnectTimeout = 10 * timeout
-		}
-		if cfg.SSLMode == "" {
-			cfg.SSLMode = pq.SSLModePrefer // like other clients of PostgreSQL
-		}
-		cfg.BinaryParameters = true // one message per query, which also works through PgBouncer
-		return pq.NewConnectorConfig(cfg)
-	case MySQL:
-		cfg, err := mysql.ParseDSN(c.DSN)
-		if err != nil {
-			return nil, problem.New("cannot read the DSN", `a MySQL DSN, such as "user:password@tcp(db:3306)/name"`)
-		}
-		cfg.Logger = &mysql.NopLogger{} // the cache counts and reports errors
-		for _, t := range []*time.Duration{&cfg.Timeout, &cfg.ReadTimeout, &cfg.WriteTimeout} {
-			if *t == 0 || *t > 10*timeout {
-				*t = 10 * timeout
-			}
-		}
-		if c.CAFile != "" || c.CertFile != "" || c.KeyFile != "" {
-			if (c.CertFile == "") != (c.KeyFile == "") {
-				return nil, problem.New("only one of cert_file and key_file is given", "both, or none")
-			}
-			return mysqlWithTLS{cfg, c}, nil
-		}
-		return mysql.NewConnector(cfg)
+// open does not connect yet. timeout is that of a lookup.
+func (c *SQL) open(timeout time.Duration) (*sql.DB, error) {
+	o := sqlconn.Options{Connections: c.Connections, IdleFor: c.IdleFor, Lifetime: c.Lifetime, Slow: timeout / 2}
+	hasTLSFiles := c.CAFile != "" || c.CertFile != "" || c.KeyFile != ""
+	switch {
+	case c.Driver == Postgres && hasTLSFiles:
+		return nil, problem.New("ca_file, cert_file and key_file are for mysql", "sslrootcert, sslcert and sslkey in the DSN")
+	case c.Driver == Postgres:
+		return sqlconn.Postgres(c.DSN, o)
+	case c.Driver != MySQL:
+		return nil, fmt.Errorf("cannot use driver %q; expected %s or %s", c.Driver, Postgres, MySQL)
+	case (c.CertFile == "") != (c.KeyFile == ""):
+		return nil, problem.New("only one of cert_file and key_file is given", "both, or none")
+	case hasTLSFiles:
+		return sqlconn.MySQL(c.DSN, c.readTLS, o)
 	}
-	return nil, fmt.Errorf("cannot use driver %q; expected %s or %s", c.Driver, Postgres, MySQL)
+	return sqlconn.MySQL(c.DSN, nil, o)
 }
 
 // Close implements Source.

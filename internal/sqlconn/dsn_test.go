@@ -1,0 +1,42 @@
+package sqlconn
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestParseDSN(t *testing.T) {
+	f := func(dsn, want string) {
+		t.Helper()
+		if s, err := parseDSN(dsn); err != nil || s.String() != want {
+			t.Errorf("%s, %v; want %s", s, err, want)
+		} else if again, _ := parseDSN(want); again.String() != want {
+			t.Errorf("read again: %s", again)
+		}
+	}
+	f("postgresql://", "")
+	f("postgres://u:p@a:1,[::1],b:3/d\n", "dbname='d' host='a,::1,b' password='p' port='1,5432,3' user='u'")
+	f("postgres://u:p#?@x@a", "host='a' password='p#?@x' user='u'")
+	f("postgres://a?user=u@x&password=a+b%26&sslrootcert=/ca", "host='a' password='a+b&' sslrootcert='/ca' user='u@x'")
+	f("postgres:///d?host=/run&port=", "dbname='d' host='/run'")
+	f(`host = a password='b \' c' user=d\ e'f sslmode=`, `host='a' password='b \' c' user='d e\'f'`)
+}
+
+func TestCheckPostgres(t *testing.T) {
+	f := func(dsn, want string) {
+		t.Helper()
+		if err := CheckPostgres(dsn); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "s3cret") {
+			t.Errorf("%v, want %s", err, want)
+		}
+	}
+	f("postgres://u:s3cret", "a port")
+	f("postgres://u:1/s3cret@db/name", "%2F")
+	f("postgres://u:s3cret%@db", "%25")
+	f("jdbc:postgresql://db?password=s3cret", "begins with")
+	f("password=my s3cret", "not followed by =")
+	f("password='s3cret", "quote")
+	f("sslpassword=s3cret", "sslpassword")
+	f("postgres://u:s3cret@db?channel_binding=require", "channel_binding")
+	f("password=s3cret sslmode=yes", "sslmode")
+	f("host=a,b,c port=1,2", "2 port numbers to 3 hosts")
+}

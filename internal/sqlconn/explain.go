@@ -1,0 +1,84 @@
+package sqlconn
+
+import (
+	"errors"
+	"net"
+	"strings"
+	"syscall"
+
+	"github.com/go-sql-driver/mysql"
+	"github.com/lib/pq"
+)
+
+// ErrNoConnection is in the error of a call for which no host has taken a connection.
+var ErrNoConnection = errors.New("no connection to the database")
+
+// explained is an error in other words.
+type explained struct {
+	text  string
+	cause error
+}
+
+func (e *explained) Error() string { return e.text }
+func (e *explained) Unwrap() error { return e.cause }
+
+// Explain returns an error that says what is wrong: the address, the password, the database or a right. It wraps err,
+// and never contains the password. Other errors, and nil, stay as they are.
+func Explain(err error) error {
+	if _, isDone := errors.AsType[*explained](err); isDone || err == nil {
+		return err
+	}
+	if cause := causeOf(err); cause != "" {
+		return &explained{cause + ": " + strings.Replace(err.Error(), "pq: ", "", 1), err}
+	}
+	return err
+}
+
+func causeOf(err error) string {
+	const (
+		login    = "wrong user or password"
+		database = "wrong name of the database"
+		right    = "the user lacks a right"
+	)
+	if e, ok := errors.AsType[*pq.Error](err); ok {
+		switch has := func(s string) bool { return strings.Contains(e.Message, s) }; { // PgBouncer has one code for all
+		case e.Code == "28P01", has("authentication failed"), has("no such user"):
+			return login
+		case e.Code == "3D000", has("no such database"):
+			return database
+		case e.Code == "28000":
+			return "the server does not let this user in"
+		case e.Code == "42501":
+			return right
+		}
+	}
+	if e, ok := errors.AsType[*mysql.MySQLError](err); ok {
+		switch e.Number {
+		case 1045, 1698:
+			return login
+		case 1049:
+			return database
+		case 1044:
+			return database + ", or " + right
+		case 1130, 1142, 1143, 1227, 1370:
+			return right
+		}
+	}
+	switch e, isDNS := errors.AsType[*net.DNSError](err); {
+	case isDNS && e.IsNotFound:
+		return "wrong name of the host"
+	case errors.Is(err, syscall.ECONNREFUSED):
+		return "wrong address, or the server is down"
+	case isReadOnly(err):
+		return "the server only reads, as a standby does"
+	}
+	return ""
+}
+
+func isReadOnly(err error) bool {
+	if e, ok := errors.AsType[*pq.Error](err); ok {
+		return e.Code == "25006"
+	}
+	e, ok := errors.AsType[*mysql.MySQLError](err)
+	return ok && (e.Number == 1290 || e.Number == 1792 || e.Number == 1836)
+}

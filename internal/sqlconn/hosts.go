@@ -1,0 +1,157 @@
+package sqlconn
+
+import (
+	"cmp"
+	"context"
+	"database/sql/driver"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// loginTimeout limits connecting to one host, unless the DSN does.
+	loginTimeout = 5 * time.Second
+	// avoidFor is how long a host that has failed is tried last.
+	avoidFor = time.Minute
+)
+
+// hosts are the servers of one DSN.
+type hosts struct {
+	driver    driver.Driver
+	all       []*host
+	isRandom  bool
+	timeout   time.Duration // for each; 0: loginTimeout
+	keepAlive net.KeepAliveConfig
+}
+
+// host is one way to get a connection.
+type host struct {
+	address    string
+	isFallback bool // it is tried after all others
+	login      func(ctx context.Context, d *dialer) (driver.Conn, error)
+	failedAt   atomic.Int64 // in Unix nanoseconds; 0: it works
+}
+
+// defaultKeepAlive notices a dead server within 25 s, and keeps a firewall from forgetting the connection.
+func defaultKeepAlive() net.KeepAliveConfig {
+	return net.KeepAliveConfig{Enable: true, Idle: 10 * time.Second, Interval: 5 * time.Second, Count: 3}
+}
+
+// String returns the addresses.
+func (h *hosts) String() string {
+	var list []string
+	for _, one := range h.all {
+		if !one.isFallback {
+			list = append(list, one.address)
+		}
+	}
+	return strings.Join(list, ", ")
+}
+
+// connect returns a connection to the first host that takes it.
+func (h *hosts) connect(ctx context.Context) (*conn, error) {
+	var texts []string
+	var errs []error
+	for _, one := range h.inOrder() {
+		c, err := h.connectTo(ctx, one)
+		if err == nil {
+			one.failedAt.Store(0)
+			return c, nil
+		}
+		one.failedAt.Store(time.Now().UnixNano())
+		if text := fmt.Sprintf("at %s: %v", one.address, Explain(err)); !slices.Contains(texts, text) {
+			texts, errs = append(texts, text), append(errs, err)
+		}
+	}
+	return nil, &explained{"cannot connect to the database " + strings.Join(texts, "; "), errors.Join(append(errs, ErrNoConnection)...)}
+}
+
+func (h *hosts) inOrder() []*host {
+	list := slices.Clone(h.all)
+	if h.isRandom {
+		rand.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
+	}
+	rank := map[*host]int{}
+	for _, one := range list {
+		if one.isFallback {
+			rank[one] = 2
+		}
+		if time.Since(time.Unix(0, one.failedAt.Load())) < avoidFor {
+			rank[one]++
+		}
+	}
+	slices.SortStableFunc(list, func(a, b *host) int { return rank[a] - rank[b] })
+	return list
+}
+
+func (h *hosts) connectTo(ctx context.Context, one *host) (*conn, error) {
+	began, timeout := time.Now(), cmp.Or(h.timeout, loginTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	d := &dialer{keepAlive: h.keepAlive, login: ctx}
+	inner, err := one.login(ctx, d)
+	isInTime := d.endLogin()
+	switch {
+	case err == nil && isInTime:
+		return &conn{inner: inner.(driverConn), socket: d.socket, address: one.address, madeAt: time.Now(), loginTime: time.Since(began)}, nil
+	case err == nil:
+		inner.Close()
+	}
+	d.closeSocket()
+	if time.Since(began) >= timeout {
+		return nil, fmt.Errorf("no response within %v", timeout)
+	}
+	return nil, cmp.Or(err, ctx.Err())
+}
+
+// dialer opens the sockets of one connection.
+type dialer struct {
+	keepAlive net.KeepAliveConfig
+	login     context.Context // closes the socket if it ends before endLogin
+	socket    *socket
+	unwatch   func() bool
+	isDone    atomic.Bool // further sockets are for requests to cancel a query
+}
+
+// DialContext implements pq.DialerContext.
+func (d *dialer) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
+	plain := net.Dialer{KeepAlive: -1, KeepAliveConfig: d.keepAlive}
+	raw, err := plain.DialContext(ctx, network, address)
+	if err != nil || d.isDone.Load() {
+		return raw, err
+	}
+	d.closeSocket() // of an attempt with another sslmode
+	d.socket = &socket{Conn: raw}
+	d.unwatch = context.AfterFunc(d.login, func() { raw.Close() })
+	return d.socket, nil
+}
+
+// Dial implements pq.Dialer.
+func (d *dialer) Dial(network, address string) (net.Conn, error) {
+	return d.DialTimeout(network, address, loginTimeout)
+}
+
+// DialTimeout implements pq.Dialer.
+func (d *dialer) DialTimeout(network, address string, timeout time.Duration) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	return d.DialContext(ctx, network, address)
+}
+
+// endLogin reports whether there is an open socket.
+func (d *dialer) endLogin() bool {
+	d.isDone.Store(true)
+	return d.socket != nil && d.unwatch()
+}
+
+func (d *dialer) closeSocket() {
+	if d.socket != nil {
+		d.socket.Close()
+	}
+}
