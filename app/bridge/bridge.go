@@ -7,10 +7,12 @@ package bridge
 
 import (
 	"context"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"jetway/app/certificate"
 	"jetway/app/order"
 	"jetway/app/release"
 	"jetway/app/standby"
@@ -22,9 +24,10 @@ import (
 
 // Options connect a Bridge.
 type Options struct {
-	Orders *order.Env
-	Mesh   *standby.Mesh
-	Site   func() string
+	Orders       *order.Env
+	Certificates *certificate.Manager
+	Mesh         *standby.Mesh
+	Site         func() string
 	// CallSite exchanges one message with the load balancer at an address.
 	CallSite func(ctx context.Context, address string, m *SiteMessage) (*SiteMessage, error)
 	// Answer answers a question of package orders for this load balancer, and AnswerHere for this process.
@@ -34,16 +37,20 @@ type Options struct {
 // Bridge is safe for concurrent use.
 type Bridge struct {
 	Options
-	mirrors    map[string]*mirror // by kind
-	book       book
-	knownMoves replica.Reports[map[string]bool]
-	once       sync.Once
-	isActive   atomic.Bool
-	began      time.Time
-	delivered  sync.Map // its keys are of type delivery
+	mirrors      map[string]*mirror // by kind
+	book         book
+	certificates certificates
+	knownMoves   replica.Reports[map[string]bool]
+	once         sync.Once
+	isActive     atomic.Bool
+	began        time.Time
+	delivered    sync.Map // its keys are of type delivery
 }
 
-const ordersState = "tenant_orders"
+const (
+	ordersState       = "tenant_orders"
+	certificatesState = "certificates"
+)
 
 // New connects a Bridge. Call it before the store is loaded.
 func New(o Options) *Bridge {
@@ -51,6 +58,9 @@ func New(o Options) *Bridge {
 	b.book.bridge = b
 	o.Mesh.ShareWithEarlier(ordersState, &b.book)
 	o.Mesh.ShareWithEarlier("known_moves", &b.knownMoves)
+	b.certificates.bridge, b.certificates.OnPeerChange = b, b.certificates.take
+	o.Mesh.ShareWithEarlier(certificatesState, &b.certificates)
+	o.Certificates.Watch(b.certificates.copy)
 	for _, m := range b.newMirrors() {
 		m.bridge, m.OnPeerChange = b, m.take
 		o.Mesh.ShareWithEarlier(m.name, m)
@@ -76,6 +86,9 @@ func (b *Bridge) activate() {
 			for r := range b.table(kind).All() {
 				m.give(r, false)
 			}
+		}
+		for _, name := range b.Certificates.Earlier().Names() {
+			b.certificates.give(name, false)
 		}
 		b.reportMoves()
 	})
@@ -137,9 +150,14 @@ func (b *Bridge) table(kind string) *store.Table {
 // TakenFrom is store.Store.TakenFrom, with the names that the metrics of the earlier release have.
 func (b *Bridge) TakenFrom(node string) map[string]uint64 {
 	taken := b.Orders.Store.TakenFrom(node)
-	counts := map[string]uint64{ordersState: taken[orders.KindName], "known_moves": 0}
+	counts := map[string]uint64{ordersState: taken[orders.KindName], "known_moves": 0, certificatesState: 0}
 	for kind, m := range b.mirrors {
 		counts[m.name] += taken[kind]
+	}
+	for kind, n := range taken {
+		if strings.HasPrefix(kind, certificate.KindPrefix) {
+			counts[certificatesState] += n
+		}
 	}
 	return counts
 }

@@ -3,7 +3,7 @@
 // the installation.
 //
 // One load balancer, the leader, orders for all. All of them have the account key and a
-// record for each host (store.go), in memory, in files and on the peers. So the
+// record for each host in the store (store.go). So the
 // authority can check a host at any of them (challenge.go), and if the leader dies, the
 // next one continues its orders (order.go).
 // schedule.go decides what to order next.
@@ -13,11 +13,11 @@
 package certificate
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"net/netip"
-	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -25,7 +25,7 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"jetway/internal/replica"
+	"jetway/internal/store"
 	"jetway/tenant"
 )
 
@@ -41,16 +41,12 @@ const (
 	waitPoll   = 50 * time.Millisecond
 )
 
-// SharedName is the name of the state that the peers share.
-const SharedName = "certificates"
-
 // Coordinator connects the Manager to the other load balancers of the installation.
-// standby.Mesh implements it.
 type Coordinator interface {
 	// Leader reports whether this load balancer orders for all.
 	Leader() bool
-	// Synced reports whether all connected peers have all our changes of a state.
-	Synced(name string) bool
+	// Exchange gives all connected peers our records, and takes theirs. It reports whether all have answered.
+	Exchange(context.Context) bool
 	// IsolatedSince returns since when none of the peers is connected; zero: one is, there
 	// are no peers, or this process has already copied the state of one.
 	IsolatedSince() time.Time
@@ -59,21 +55,24 @@ type Coordinator interface {
 // standalone is the Coordinator of a load balancer without peers.
 type standalone struct{}
 
-func (standalone) Leader() bool             { return true }
-func (standalone) Synced(string) bool       { return true }
-func (standalone) IsolatedSince() time.Time { return time.Time{} }
+func (standalone) Leader() bool                  { return true }
+func (standalone) Exchange(context.Context) bool { return true }
+func (standalone) IsolatedSince() time.Time      { return time.Time{} }
 
 // Manager orders, renews and provides certificates. It is safe for concurrent use.
 type Manager struct {
-	log      zerolog.Logger
-	peers    Coordinator
-	ownHost  OwnHost
-	store    *store
-	settings atomic.Pointer[settings] // nil: Jetway orders no certificates
+	log       zerolog.Logger
+	peers     Coordinator
+	ownHost   OwnHost
+	all       *store.Store
+	store     *records
+	hasFolder bool
+	settings  atomic.Pointer[settings] // nil: Jetway orders no certificates
 
 	issuedCount, failedCount atomic.Uint64 // finished orders
 	waiters                  atomic.Int32  // clients that wait for a certificate
 	wake                     chan struct{} // a client waits for a certificate
+	notSaved                 reason        // why the last save has failed
 	waiting                  reason        // why nothing is ordered now; empty: it is
 
 	mu         sync.Mutex           // guards all below
@@ -108,24 +107,32 @@ type settings struct {
 // moment. known is false if this could not be found out. client can be invalid.
 type OwnHost func(host string, client netip.Addr) (name string, who tenant.Who, known bool)
 
-// New returns a Manager that saves certificates in a folder of stateDir. Without
-// stateDir, it only uses those of its peers. peers can be nil.
-func New(stateDir string, peers Coordinator, ownHost OwnHost, log zerolog.Logger) *Manager {
-	if stateDir != "" {
-		stateDir = filepath.Join(stateDir, "certificates")
-	}
-	store := newStore(stateDir, log)
+// New adds the kinds of certificates to a store that is not loaded yet. Without hasFolder, the Manager only uses those of its
+// peers. peers can be nil.
+func New(in *store.Store, hasFolder bool, peers Coordinator, ownHost OwnHost, log zerolog.Logger) *Manager {
 	if peers == nil {
-		peers, store.alone = standalone{}, true
+		peers = standalone{}
 	}
-	return &Manager{log: log, peers: peers, ownHost: ownHost, wake: make(chan struct{}, 1), store: store, running: map[string]bool{}, nextAdvice: map[string]time.Time{}}
+	return &Manager{log: log, peers: peers, ownHost: ownHost, wake: make(chan struct{}, 1), all: in, store: newRecords(in, log), hasFolder: hasFolder,
+		running: map[string]bool{}, nextAdvice: map[string]time.Time{}}
 }
 
-// Shared returns the state that the peers share under SharedName.
-func (m *Manager) Shared() replica.State { return &m.store.shared }
+// Watch calls f after each change, while the store is locked. Call it before the store is loaded.
+func (m *Manager) Watch(f func(Change)) { m.store.watchers = append(m.store.watchers, f) }
 
-// Restore loads the saved certificates. Call it before the first client connects.
-func (m *Manager) Restore() { m.store.restore() }
+// save returns when all records are on the disk.
+func (m *Manager) save() error {
+	err := m.all.Save()
+	if err == nil || !m.hasFolder {
+		m.notSaved.Store("")
+		return nil
+	}
+	if m.notSaved.get() == "" {
+		m.log.Error().Err(err).Msg("cannot save certificates; ordering no new ones until this works")
+	}
+	m.notSaved.Store(err.Error())
+	return err
+}
 
 // Prepare checks a configuration; nil: order no certificates. It takes effect when the
 // caller calls commit.
@@ -225,7 +232,6 @@ func (m *Manager) RemoveOf(is func(name string, who tenant.Who) bool) {
 			m.store.remove(host)
 		}
 	}
-	m.store.save()
 }
 
 // isDelayed reports whether the first certificate of a host needs longer than a client can

@@ -1,6 +1,7 @@
 package certificate
 
 import (
+	"errors"
 	"fmt"
 	"net/netip"
 	"strings"
@@ -8,8 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/rs/zerolog"
-
+	"jetway/internal/store"
 	"jetway/tenant"
 )
 
@@ -27,32 +27,31 @@ func (p *fakePeers) IsolatedSince() time.Time { return p.isolated }
 // and not while a peer that cannot be reached could have them.
 func TestWhyWaiting(t *testing.T) {
 	now := time.Now()
-	f := func(dir string, peers *fakePeers, hasAccount bool, want string, canContinue bool) {
+	f := func(disk store.Disk, peers *fakePeers, hasAccount bool, want string, canContinue bool) {
 		t.Helper()
-		m := New(dir, peers, nil, zerolog.Nop())
+		m := newManager(disk, peers, nil)
 		if hasAccount {
 			m.ensureAccount(now) // it cannot be saved in the last case
-			m.store.save()
 		}
 		why, can := m.whyWaiting(now)
 		if !strings.Contains(why, want) || (want == "") != (why == "") || can != canContinue {
 			t.Errorf("%q, %v, want %q, %v", why, can, want, canContinue)
 		}
 	}
-	dir := t.TempDir()
+	dir := memoryDisk{}
 	f(dir, &fakePeers{leads: true}, false, "", true)
-	f("", &fakePeers{leads: true}, false, "state_dir", false)
+	f(nil, &fakePeers{leads: true}, false, "state_dir", false)
 	f(dir, &fakePeers{}, false, otherOrders, false)
 	f(dir, &fakePeers{leads: true, isolated: now.Add(-isolationWait)}, false, "", true)
 	f(dir, &fakePeers{leads: true, isolated: now.Add(-time.Minute)}, false, "waiting until", false)
 	f(dir, &fakePeers{leads: true, isolated: now.Add(-time.Minute)}, true, "waiting until", true)
-	f("/dev/null", &fakePeers{leads: true}, true, "cannot be saved", false)
+	f(memoryDisk{errors.New("full")}, &fakePeers{leads: true}, true, "cannot be saved", false)
 }
 
 // TestDue: renewals come first, then configured hosts, then those of tenants, and then
 // certificates of another authority; failed orders wait. There is a limit for new orders, but not for renewals.
 func TestDue(t *testing.T) {
-	m := New(t.TempDir(), nil, func(string, netip.Addr) (string, tenant.Who, bool) { return "acme.com", tenant.Who{}, true }, zerolog.Nop())
+	m := newManager(memoryDisk{}, nil, func(string, netip.Addr) (string, tenant.Who, bool) { return "acme.com", tenant.Who{}, true })
 	cfg := &Config{Directory: "https://ca/dir", Hosts: []string{"a.de", "new.de", "failed.de", "good.de", "old.de"}}
 	commit, err := m.Prepare(cfg)
 	if err != nil {
@@ -106,8 +105,7 @@ func TestDue(t *testing.T) {
 // TestNoWait: a client waits for the certificate of a tenant's host only if it can come soon.
 func TestNoWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := New("", nil, func(string, netip.Addr) (string, tenant.Who, bool) { return "acme.com", tenant.Who{}, true }, zerolog.Nop())
-		m.store.dir = t.TempDir()
+		m := newManager(nil, nil, func(string, netip.Addr) (string, tenant.Who, bool) { return "acme.com", tenant.Who{}, true })
 		commit, err := m.Prepare(&Config{Directory: "https://ca/dir"})
 		if err != nil {
 			t.Fatal(err)
@@ -136,7 +134,7 @@ func TestNoWait(t *testing.T) {
 // TestWildcard: if many hosts under one domain are new, the next one shares a wildcard with
 // others, although the authority has not issued any of their certificates yet.
 func TestWildcard(t *testing.T) {
-	m := New("", nil, func(string, netip.Addr) (string, tenant.Who, bool) { return "acme.com", tenant.Who{}, true }, zerolog.Nop())
+	m := newManager(nil, nil, func(string, netip.Addr) (string, tenant.Who, bool) { return "acme.com", tenant.Who{}, true })
 	commit, err := m.Prepare(&Config{Challenge: challengeDNS})
 	if err != nil {
 		t.Fatal(err)
@@ -173,21 +171,23 @@ func TestWildcard(t *testing.T) {
 	}
 }
 
-// TestRemoveOf: the certificate of a deleted tenant goes with its file, unless its host has another owner now.
+// TestRemoveOf: the certificate of a deleted tenant is gone after a restart too, unless its host has another owner now.
 func TestRemoveOf(t *testing.T) {
 	dir, gone, later := t.TempDir(), tenant.Who{ID: 7}, tenant.Who{ID: 8}
 	owners := map[string]tenant.Who{"moved.de": later}
 	start := func() *Manager {
-		m := New(dir, nil, func(host string, _ netip.Addr) (string, tenant.Who, bool) { return "acme", owners[host], true }, zerolog.Nop())
-		m.Restore()
-		return m
+		disk := &store.Folder{Path: dir}
+		t.Cleanup(disk.Close)
+		return newManager(disk, nil, func(host string, _ netip.Addr) (string, tenant.Who, bool) { return "acme", owners[host], true })
 	}
 	m := start()
 	for host, who := range map[string]tenant.Who{"gone.de": gone, "moved.de": gone, "missing.de": later} {
 		m.store.update(host, func(r *record) { r.OnDemand, r.Tenant, r.Who, r.Issued = true, "acme", who, issue(t, host, 90) })
 	}
-	m.store.save()
-	start().RemoveOf(func(_ string, who tenant.Who) bool { return who == gone })
+	m.save()
+	m = start()
+	m.RemoveOf(func(_ string, who tenant.Who) bool { return who == gone })
+	m.save()
 	m = start()
 	if m.store.certificate("gone.de") != nil || m.store.certificate("missing.de") == nil || m.store.get("moved.de").Who != later {
 		t.Errorf("left are %v", m.store.onDemand())

@@ -146,18 +146,18 @@ func (m *Manager) Revoke(ctx context.Context, host string) error {
 	if err != nil {
 		return err
 	}
-	key, err := parseKey(i.Key)
+	key, err := parseKey([]byte(i.key))
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	err = a.client.RevokeCertificate(ctx, acme.Account{}, &x509.Certificate{Raw: i.Chain[0]}, key, acme.ReasonKeyCompromise)
+	err = a.client.RevokeCertificate(ctx, acme.Account{}, &x509.Certificate{Raw: []byte(i.der)}, key, acme.ReasonKeyCompromise)
 	if err != nil && !isProblem(err, "alreadyRevoked") {
 		return errors.New(describe(err))
 	}
 	m.store.update(host, func(r *record) {
-		if r.Issued != nil && r.Issued.tls == i.tls {
+		if r.Issued != nil && r.Issued.der == i.der {
 			r.RetryAt = time.Time{}
 			r.changeIssued(func(i *issued) { i.Revoked = true })
 		}

@@ -19,7 +19,7 @@ const (
 	orderTimeout = 10 * time.Minute
 	// syncTimeout is how long an order waits for the peers at a time.
 	syncTimeout = 10 * time.Second
-	syncPoll    = 10 * time.Millisecond
+	syncPoll    = 100 * time.Millisecond
 
 	retryPauseMin   = time.Minute
 	retryPauseMax   = 24 * time.Hour
@@ -40,7 +40,7 @@ var errPeersBehind = errors.New("the other load balancers have not received all 
 func (m *Manager) AwaitPeers(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
 	defer cancel()
-	for !m.peers.Synced(SharedName) {
+	for !m.peers.Exchange(ctx) {
 		select {
 		case <-ctx.Done():
 			return errPeersBehind
@@ -165,29 +165,32 @@ func (m *Manager) obtain(ctx context.Context, a *authority, host string) error {
 	if err != nil {
 		return fmt.Errorf("cannot download the certificate: %w", err)
 	}
-	next := &issued{Directory: a.cfg.Directory, Key: key}
+	var chain [][]byte
 	for block, rest := pem.Decode(chains[0].ChainPEM); block != nil; block, rest = pem.Decode(rest) {
-		next.Chain = append(next.Chain, block.Bytes)
+		chain = append(chain, block.Bytes)
 	}
-	if err := next.load(host); err != nil {
+	next, err := newIssued(host, chain, key)
+	if err != nil {
 		return fmt.Errorf("cannot use the certificate of the authority: %w", err)
 	}
+	next.Directory = a.cfg.Directory
 	if advice := chains[0].RenewalInfo; advice != nil {
 		next.RenewAt = advice.SelectedTime
 		m.planAdvice(host, advice.RetryAfter)
 	}
 	m.store.update(host, func(r *record) {
 		if r.Issued != nil {
+			next.firstAt = r.Issued.firstAt
 			if next.Version = r.Issued.Version; !next.replaces(r.Issued) {
 				next.Version++
 			}
 		}
-		*r = record{Host: host, OnDemand: r.OnDemand, Tenant: r.Tenant, Who: r.Who, Issued: next}
+		*r = record{progress{Host: host, OnDemand: r.OnDemand, Tenant: r.Tenant, Who: r.Who}, next}
 		if now := time.Now(); !now.Before(next.renewAt()) { // a wrong clock or wrong advice; do not order one each second
 			r.RetryAt = now.Add(time.Hour).UTC()
 		}
 	})
-	if err := m.store.saveNow(host); err != nil {
+	if err := m.save(); err != nil {
 		m.log.Warn().Err(err).Str("host", host).Msg("cannot save the new certificate; trying again")
 	}
 	m.log.Info().Str("host", host).Time("not_after", next.notAfter).Msg("new certificate in use")
@@ -232,7 +235,7 @@ func (m *Manager) openOrder(ctx context.Context, a *authority, account acme.Acco
 		return o, err
 	}
 	m.store.update(host, func(r *record) { r.Order = &order{Directory: a.cfg.Directory, URL: o.Location, Key: key} })
-	return o, m.store.saveNow(host)
+	return o, m.save()
 }
 
 // signingRequest returns a certificate signing request for a host.
@@ -297,7 +300,7 @@ func (m *Manager) updateAdvice(ctx context.Context, s *settings, host string) {
 		return // the time chosen earlier is still good
 	}
 	m.store.update(host, func(r *record) {
-		if r.Issued == i {
+		if r.Issued != nil && r.Issued.der == i.der && r.Issued.RenewAt.Equal(i.RenewAt) {
 			r.changeIssued(func(i *issued) { i.RenewAt = advice.SelectedTime })
 		}
 	})

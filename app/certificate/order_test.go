@@ -17,7 +17,6 @@ import (
 	"time"
 
 	"github.com/mholt/acmez/v3/acme"
-	"github.com/rs/zerolog"
 )
 
 // TestPauses: however long an outage has lasted, the next attempt comes before the certificate
@@ -62,7 +61,7 @@ func fakeAuthority(t *testing.T, cfg Config, respond func(w http.ResponseWriter,
 		}
 	}))
 	t.Cleanup(server.Close)
-	m := New(t.TempDir(), nil, nil, zerolog.Nop())
+	m := newManager(memoryDisk{}, nil, nil)
 	cfg.Directory = server.URL + "/dir" + t.Name() // the library keeps directories by their URL
 	commit, err := m.Prepare(&cfg)
 	if err = cmp.Or(err, m.ensureAccount(time.Now())); err != nil {

@@ -12,20 +12,29 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/mholt/acmez/v3/acme"
 
+	"jetway/internal/replica"
 	"jetway/tenant"
 )
 
 // record is what all load balancers know about the certificate of one host. Issued and
 // Order never change; a change replaces them.
 type record struct {
+	progress
+	Issued *issued // nil: there is no certificate yet
+}
+
+// progress is a record without its certificate.
+type progress struct {
 	Host      string     `json:"Host"`
-	OnDemand  bool       `json:"OnDemand,omitempty"`  // a tenant's own host, for which a client has asked
+	OnDemand  bool       `json:"OnDemand,omitempty"`  // a tenant's host, for which a client or a check has asked
 	Tenant    string     `json:"Tenant,omitempty"`    // whose host it is
 	Who       tenant.Who `json:"Who,omitzero"`        // zero: release 7e7b4e3 has ordered it
 	Order     *order     `json:"Order,omitempty"`     // nil: none is in progress
@@ -33,7 +42,6 @@ type record struct {
 	LastError string     `json:"LastError,omitempty"` // why there is no newer certificate; also for a delay
 	RetryAt   time.Time  `json:"RetryAt,omitzero"`    // do not order before
 	RetryFrom string     `json:"RetryFrom,omitempty"` // the directory for which RetryAt counts; empty: all
-	Issued    *issued    `json:"Issued,omitempty"`    // nil: there is no certificate yet; the last field, see encode
 }
 
 // mustPause reports whether it is too early to order from an authority again.
@@ -51,22 +59,21 @@ func (r *record) changeIssued(change func(*issued)) {
 	}
 }
 
-// issued is a certificate.
+// issued is a certificate. There can be hundreds of thousands, so its texts are parts of its record in the store, and
+// only a handshake parses them.
 type issued struct {
-	Directory string    `json:"Directory"`        // of the authority
-	Key       []byte    `json:"Key"`              // PKCS #8
-	RenewAt   time.Time `json:"RenewAt,omitzero"` // advice of the authority; zero: none
-	Revoked   bool      `json:"Revoked,omitempty"`
-	// Version decides which of two certificates is in use. It is greater than that of
-	// the previous one only if a certificate must replace one that ends later.
-	Version int `json:"Version,omitempty"`
-	// Chain has the certificates in DER, that of the host first. It is the last field, see
-	// encode.
-	Chain [][]byte `json:"Chain"`
+	Directory string    // of the authority
+	RenewAt   time.Time // advice of the authority; zero: none
+	Revoked   bool
+	// Version is greater than that of the previous one only if a certificate must replace one that ends later.
+	Version int
 
-	// These are set by load. There can be thousands, so tls has no Leaf, which is large.
-	tls                 *tls.Certificate
+	key, der            string // PKCS #8, and the certificate of the host
+	chainKey            string // of the record with the certificates of its authority
+	newChain            string // the value of that record, until it is stored
 	notBefore, notAfter time.Time
+	firstAt             time.Time // when the host got its first one
+	tls                 *atomic.Pointer[tls.Certificate]
 }
 
 // order is an order in progress. Another load balancer can continue it.
@@ -82,34 +89,78 @@ type order struct {
 // chainMax limits the certificates of a chain.
 const chainMax = 10
 
-// load checks the certificate and prepares it for TLS.
-func (i *issued) load(host string) error {
-	if len(i.Chain) == 0 || len(i.Chain) > chainMax {
-		return fmt.Errorf("the chain has %d certificates", len(i.Chain))
+// newIssued checks a certificate. chain is in DER, and begins with that of the host.
+func newIssued(host string, chain [][]byte, privateKey []byte) (*issued, error) {
+	if len(chain) == 0 || len(chain) > chainMax {
+		return nil, fmt.Errorf("the chain has %d certificates", len(chain))
 	}
-	leaf, err := x509.ParseCertificate(i.Chain[0])
+	leaf, err := x509.ParseCertificate(chain[0])
 	if err != nil {
-		return err
+		return nil, err
 	}
-	key, err := parseKey(i.Key)
+	key, err := parseKey(privateKey)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if public, ok := key.Public().(interface{ Equal(crypto.PublicKey) bool }); !ok || !public.Equal(leaf.PublicKey) {
-		return errors.New("the certificate has another key")
+		return nil, errors.New("the certificate has another key")
 	}
 	if !slices.ContainsFunc(leaf.DNSNames, func(name string) bool { return strings.EqualFold(name, host) }) {
-		return fmt.Errorf("the certificate is for %s", strings.Join(leaf.DNSNames, ", "))
+		return nil, fmt.Errorf("the certificate is for %s", strings.Join(leaf.DNSNames, ", "))
 	}
-	i.tls, i.notBefore, i.notAfter = &tls.Certificate{Certificate: i.Chain, PrivateKey: key}, leaf.NotBefore, leaf.NotAfter
-	return nil
+	i := &issued{key: string(privateKey), der: string(chain[0]), notBefore: leaf.NotBefore, notAfter: leaf.NotAfter, firstAt: leaf.NotBefore}
+	if len(chain) > 1 {
+		var w replica.Encoder
+		for _, der := range chain[1:] {
+			w.Text(string(der))
+		}
+		i.newChain = string(w.Bytes)
+		i.chainKey = keyOf(i.newChain)
+	}
+	return i, nil
+}
+
+// encode returns the value of its record.
+func (i *issued) encode(host string) string {
+	var w replica.Encoder
+	for _, text := range []string{host, i.Directory, i.key, i.der, i.chainKey} {
+		w.Text(text)
+	}
+	for _, t := range []time.Time{i.notBefore, i.notAfter, i.firstAt, i.RenewAt} {
+		w.Uint(uint64(t.UnixMilli()))
+	}
+	flags := uint64(i.Version) << 1
+	if i.Revoked {
+		flags |= 1
+	}
+	w.Uint(flags)
+	return string(w.Bytes)
+}
+
+// decodeIssued is the opposite of encode. A later release can add to the end.
+func decodeIssued(value string) (host string, i *issued, err error) {
+	d := replica.Decoder{Bytes: []byte(value)}
+	i = &issued{tls: new(atomic.Pointer[tls.Certificate])}
+	for _, text := range []*string{&host, &i.Directory, &i.key, &i.der, &i.chainKey} {
+		size := len(d.Text())
+		end := len(value) - len(d.Bytes)
+		*text = value[end-size : end]
+	}
+	for _, t := range []*time.Time{&i.notBefore, &i.notAfter, &i.firstAt, &i.RenewAt} {
+		*t = time.UnixMilli(int64(d.Uint())).UTC()
+	}
+	flags := d.Int(math.MaxInt32)
+	if i.Version, i.Revoked = flags>>1, flags&1 != 0; d.Invalid || host == "" {
+		return "", nil, errors.New("it is incomplete")
+	}
+	return host, i, nil
 }
 
 // leaf returns the certificate of the host.
 func (i *issued) leaf() *x509.Certificate {
-	leaf, err := x509.ParseCertificate(i.Chain[0])
+	leaf, err := x509.ParseCertificate([]byte(i.der))
 	if err != nil {
-		panic("BUG: load has accepted an invalid certificate: " + err.Error())
+		panic("BUG: newIssued has accepted an invalid certificate: " + err.Error())
 	}
 	return leaf
 }
@@ -120,7 +171,7 @@ func (i *issued) replaces(other *issued) bool {
 	if i == nil || other == nil {
 		return i != nil
 	}
-	return cmp.Or(cmp.Compare(i.Version, other.Version), i.notAfter.Compare(other.notAfter), bytes.Compare(i.Chain[0], other.Chain[0])) > 0
+	return cmp.Or(cmp.Compare(i.Version, other.Version), i.notAfter.Compare(other.notAfter), strings.Compare(i.der, other.der)) > 0
 }
 
 func (i *issued) life() time.Duration { return i.notAfter.Sub(i.notBefore) }

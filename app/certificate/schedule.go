@@ -28,13 +28,12 @@ const (
 // the next process, or on a peer.
 func (m *Manager) Run(ctx context.Context) error {
 	var workers sync.WaitGroup
-	defer m.store.save()
 	defer workers.Wait()
 	tick := time.NewTicker(checkEvery)
 	defer tick.Stop()
 	for {
-		m.store.save() // what the peers have changed
 		if s := m.settings.Load(); s != nil {
+			m.save() // whyWaiting has its error
 			m.startWork(ctx, s, &workers)
 		}
 		select {
@@ -91,13 +90,15 @@ const otherOrders = "another load balancer orders the certificates"
 func (m *Manager) whyWaiting(now time.Time) (why string, canContinue bool) {
 	since, leads := m.peers.IsolatedSince(), m.peers.Leader()
 	isIsolated := !since.IsZero() && now.Sub(since) < isolationWait
-	switch err := m.store.saveError(); {
+	switch notSaved := m.notSaved.get(); {
 	case !leads && !isIsolated:
 		return otherOrders, false
-	case m.store.dir == "":
+	case !m.hasFolder:
 		return "there is no folder for state, so each restart would order them again; set loadbalancer.state_dir", false
-	case err != nil:
-		return "certificates cannot be saved: " + err.Error(), false
+	case notSaved != "":
+		return "certificates cannot be saved: " + notSaved, false
+	case m.all.Waiting():
+		return "this load balancer is still copying the certificates of the others", false
 	case isIsolated:
 		return fmt.Sprintf("no other load balancer is connected, and one of them could have the certificates; waiting until %s", since.Add(isolationWait).Format(time.TimeOnly)), leads && m.store.currentAccount() != nil
 	}
@@ -117,8 +118,8 @@ func (m *Manager) ensureAccount(now time.Time) error {
 	if err != nil {
 		return fmt.Errorf("cannot create the account key: %w", err)
 	}
-	m.store.setAccount(a)
-	return m.store.saveNow(accountName)
+	m.store.addAccount(a)
+	return m.save()
 }
 
 // task is work for the authority.

@@ -1,375 +1,297 @@
 package certificate
 
 import (
+	"crypto/sha256"
 	"crypto/tls"
 	"encoding/json"
-	"errors"
-	"fmt"
-	"io/fs"
-	"os"
-	"path/filepath"
-	"runtime"
+	"math/rand/v2"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/rs/zerolog"
 
-	"jetway/internal/files"
 	"jetway/internal/replica"
+	"jetway/internal/store"
 )
 
-// store has the account and the records of all hosts: in memory, in files, and on all
-// peers. It is safe for concurrent use.
-type store struct {
-	dir    string // empty: nothing is saved
-	log    zerolog.Logger
-	shared replica.Map // the same values as the files, by the same names
-	alone  bool        // there are no peers; then shared has only changes, for the next process in an upgrade
+// KindPrefix begins the names of all kinds of this package. Their values can have private keys. Their keys are hashes,
+// because an end stays for ever.
+const KindPrefix = "acme-"
 
-	changing sync.Mutex // serialises changes, so that memory and peers get them in the same order
-	saving   sync.Mutex // serialises save
+// records has the account and the records of all hosts, as the store has them. It is safe for concurrent use.
+type records struct {
+	log zerolog.Logger
+	// accounts has a record for each key that was ever made. chains has the certificates of authorities, which
+	// thousands of hosts share.
+	accounts, chains, progress *store.Table
+	// certificates have their end as their number, or more. So the one that ends last wins, unless it was replaced on purpose.
+	certificates *store.Table
+	watchers     []func(Change)
+
+	changing sync.Mutex // from reading a record until its change is in effect
 
 	mu      sync.RWMutex // guards all below
-	account *account     // nil: there is none yet
-	hosts   map[string]record
-	parents map[string][]byte // certificates of authorities; thousands of hosts have the same
-	unsaved map[string]bool   // names of values whose file is old
-	saveErr error             // of the last save
+	account *account     // the oldest; nil: there is none yet
+	hosts   map[string]*record
+	parents map[string][][]byte // by the key in chains
 }
 
-// accountName is the name of the value with the account. No host has a space in its
-// name.
-const accountName = "the account"
+// Change says that what is known of a host, or the account, has changed.
+type Change struct {
+	Name string // of the host, or AccountName
+	// IsPartial says that another load balancer has changed the certificate, and that the rest can have come before.
+	IsPartial bool
+}
 
-// hostNameMax is the length of the longest host name.
-const hostNameMax = 253
+// AccountName stands for the account. No host has a space in its name.
+const AccountName = "the account"
 
-func newStore(dir string, log zerolog.Logger) *store {
-	s := &store{dir: dir, log: log, hosts: map[string]record{}, parents: map[string][]byte{}, unsaved: map[string]bool{}}
-	s.shared.OnPeerChange = s.receive
+func newRecords(in *store.Store, log zerolog.Logger) *records {
+	s := &records{log: log, hosts: map[string]*record{}, parents: map[string][][]byte{}}
+	table := func(name string, goesFirst bool, use func(old, next store.Record, from store.Origin) (Change, error)) *store.Table {
+		return in.Table(store.Kind{Name: KindPrefix + name, Reach: store.OneSite, GoesFirst: goesFirst, Changed: func(old, next store.Record, from store.Origin) {
+			s.mu.Lock()
+			c, err := use(old, next, from)
+			s.mu.Unlock()
+			if err != nil {
+				s.log.Warn().Err(err).Str("kind", KindPrefix+name).Msg("ignoring an invalid certificate of a peer")
+			}
+			for i := 0; i < len(s.watchers) && c.Name != ""; i++ {
+				s.watchers[i](c)
+			}
+		}})
+	}
+	s.accounts, s.chains = table("account", true, s.useAccountLocked), table("chain", true, s.useChainLocked)
+	s.certificates, s.progress = table("certificate", false, s.useCertificateLocked), table("host", false, s.useProgressLocked)
 	return s
 }
 
-// path returns the file of a value.
-func (s *store) path(name string) string {
-	return filepath.Join(s.dir, strings.NewReplacer("*", "_", " ", "_").Replace(name)+".json")
+func keyOf(text string) string {
+	sum := sha256.Sum256([]byte(text))
+	return string(sum[:16])
 }
 
-// restore loads the files of the previous process. Call it before all others.
-func (s *store) restore() {
-	if s.dir == "" {
-		return
+func (s *records) useAccountLocked(_, next store.Record, _ store.Origin) (Change, error) {
+	a, err := decodeAccount(next.Value)
+	if err != nil || !a.replaces(s.account) {
+		return Change{}, err
 	}
-	list, err := os.ReadDir(s.dir)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		s.log.Error().Err(err).Msg("cannot read the saved certificates; ordering new ones")
-	}
-	var wg sync.WaitGroup
-	for first := range runtime.GOMAXPROCS(0) { // there can be thousands, and clients wait
-		wg.Go(func() {
-			for i := first; i < len(list); i += runtime.GOMAXPROCS(0) {
-				s.restoreFile(list[i])
-			}
-		})
-	}
-	wg.Wait()
-	clear(s.unsaved)
+	s.account = a
+	return Change{Name: AccountName}, nil
 }
 
-func (s *store) restoreFile(file fs.DirEntry) {
-	if !strings.HasSuffix(file.Name(), ".json") || strings.HasPrefix(file.Name(), ".") {
-		return
+func decodeAccount(text string) (*account, error) {
+	a := &account{}
+	if err := json.Unmarshal([]byte(text), a); err != nil {
+		return nil, err
 	}
-	var name string
-	text, err := os.ReadFile(filepath.Join(s.dir, file.Name()))
-	if err == nil {
-		name, _, err = s.merge("", string(text))
-	}
-	if err != nil {
-		s.log.Error().Err(err).Str("file", file.Name()).Str("kept_as", files.KeepDamaged(filepath.Join(s.dir, file.Name()))).Msg("cannot use a saved certificate; ordering a new one")
-		return
-	}
-	if info, err := file.Info(); err == nil && !s.alone {
-		s.shared.Restore(name, s.encode(name), info.ModTime())
-	}
+	return a, a.load()
 }
 
-// merge stores a value from a file or a peer. want is the expected name of the value,
-// empty for any. If we have a better certificate or account, it stays, and better is
-// true.
-func (s *store) merge(want, text string) (name string, better bool, err error) {
-	var v struct {
-		record
-		account
+func (s *records) useChainLocked(_, next store.Record, _ store.Origin) (Change, error) {
+	var chain [][]byte
+	for d := (replica.Decoder{Bytes: []byte(next.Value)}); len(d.Bytes) > 0; {
+		chain = append(chain, d.Text())
 	}
-	if err := json.Unmarshal([]byte(text), &v); err != nil {
-		return "", false, err
+	s.parents[next.Key] = chain
+	return Change{}, nil
+}
+
+func (s *records) useCertificateLocked(old, next store.Record, from store.Origin) (Change, error) {
+	if next.Ended {
+		host, _, _ := decodeIssued(old.Value)
+		return s.setLocked(host, func(r *record) { r.Issued = nil }), nil
 	}
-	if v.Host == "" {
-		v.Host = accountName
+	host, i, err := decodeIssued(next.Value)
+	c := s.setLocked(host, func(r *record) { r.Issued = i })
+	c.IsPartial = from != store.Here
+	return c, err
+}
+
+func (s *records) useProgressLocked(old, next store.Record, _ store.Origin) (Change, error) {
+	var p progress
+	if next.Ended {
+		json.Unmarshal([]byte(old.Value), &p) // if there was none, there is nothing to end
+		return s.setLocked(p.Host, func(r *record) { r.progress = progress{} }), nil
 	}
-	if want != "" && v.Host != want || len(v.Host) > hostNameMax || strings.ContainsAny(v.Host, "/\x00") {
-		return "", false, fmt.Errorf("it has the wrong name %.100q", v.Host)
+	if err := json.Unmarshal([]byte(next.Value), &p); err != nil {
+		return Change{}, err
 	}
-	if v.Host == accountName {
-		err = v.account.load()
-	} else if v.Issued != nil {
-		err = v.Issued.load(v.Host)
+	return s.setLocked(p.Host, func(r *record) { r.progress = p }), nil
+}
+
+func (s *records) setLocked(host string, change func(*record)) Change {
+	if host == "" {
+		return Change{}
 	}
-	if err != nil {
-		return "", false, err
+	var r record
+	if old := s.hosts[host]; old != nil {
+		r = *old
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if v.Host == accountName {
-		if better = s.account.replaces(&v.account); !better {
-			s.account = &v.account
-		}
+	if change(&r); r == (record{}) {
+		delete(s.hosts, host)
 	} else {
-		s.shareParentsLocked(v.Issued)
-		ours := s.hosts[v.Host].Issued
-		if better = ours.replaces(v.Issued); better {
-			v.Issued = ours
-		}
-		s.hosts[v.Host] = v.record
+		s.hosts[strings.Clone(host)] = &r
 	}
-	s.unsaved[v.Host] = true
-	return v.Host, better, nil
-}
-
-// parentsMax limits the certificates of authorities that are kept for other hosts.
-const parentsMax = 100
-
-// shareParentsLocked makes a certificate use the same memory for its authorities as others.
-func (s *store) shareParentsLocked(i *issued) {
-	if i == nil {
-		return
-	}
-	for n, der := range i.Chain[1:] {
-		if known := s.parents[string(der)]; known != nil {
-			i.Chain[n+1] = known
-		} else if len(s.parents) < parentsMax {
-			s.parents[string(der)] = der
-		}
-	}
-}
-
-// receive takes over a value that a peer has changed. If ours is better, the peers get
-// it back.
-func (s *store) receive(name string) {
-	s.changing.Lock()
-	defer s.changing.Unlock()
-	text, exists := s.shared.Get(name)
-	if !exists {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		delete(s.hosts, name)
-		s.unsaved[name] = true
-		return
-	}
-	_, better, err := s.merge(name, text)
-	if err != nil {
-		s.log.Warn().Err(err).Str("host", name).Msg("ignoring an invalid certificate of a peer")
-	}
-	if better {
-		s.shared.Put(name, s.encode(name))
-	}
-}
-
-// encode returns a value as text; empty: there is none. The certificates of the authority
-// are at the end, after a newline, so that replica.Map keeps them once for all hosts.
-func (s *store) encode(name string) string {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	var v any = s.account
-	if name != accountName {
-		r, exists := s.hosts[name]
-		if !exists {
-			return ""
-		}
-		v = r
-	}
-	text, err := json.Marshal(v)
-	if err != nil {
-		panic("BUG: cannot encode a certificate: " + err.Error())
-	}
-	start, chain, _ := strings.Cut(string(text), `"Chain":[`)
-	if host, authority, found := strings.Cut(chain, ","); found {
-		return start + `"Chain":[` + host + ",\n" + authority
-	}
-	return string(text)
+	return Change{Name: host}
 }
 
 // get returns the record of a host. It is empty if there is none.
-func (s *store) get(host string) record {
+func (s *records) get(host string) (r record) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	r := s.hosts[host]
+	if found := s.hosts[host]; found != nil {
+		r = *found
+	}
 	r.Host = host
 	return r
 }
 
-// certificate returns the certificate for a host name; nil: there is none.
-func (s *store) certificate(name string) *tls.Certificate {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	i := s.hosts[name].Issued
-	if i == nil {
-		i = s.hosts[wildcardOf(name)].Issued
+// covering returns the record that has the certificate for a host name: its own, or that of its wildcard.
+func (s *records) covering(name string) record {
+	r := s.get(name)
+	if r.Issued != nil && time.Now().Before(r.Issued.notAfter) {
+		return r
 	}
+	if wildcard := s.get(wildcardOf(name)); wildcard.Issued != nil {
+		return wildcard
+	}
+	return r
+}
+
+// forTLS returns a certificate as handshakes need it; nil: there is none. It has no Leaf, which is large.
+func (s *records) forTLS(i *issued) *tls.Certificate {
 	if i == nil {
 		return nil
 	}
-	return i.tls
+	if c := i.tls.Load(); c != nil {
+		return c
+	}
+	chain := s.chainOf(i)
+	key, err := parseKey([]byte(i.key))
+	if err != nil || chain == nil {
+		return nil
+	}
+	i.tls.CompareAndSwap(nil, &tls.Certificate{Certificate: chain, PrivateKey: key})
+	return i.tls.Load()
+}
+
+// certificate returns the certificate for a host name; nil: there is none.
+func (s *records) certificate(name string) *tls.Certificate { return s.forTLS(s.covering(name).Issued) }
+
+// chainOf returns a certificate and those of its authority; nil: these have not arrived yet.
+func (s *records) chainOf(i *issued) [][]byte {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	if i.chainKey != "" && s.parents[i.chainKey] == nil {
+		return nil
+	}
+	return append([][]byte{[]byte(i.der)}, s.parents[i.chainKey]...)
 }
 
 // currentAccount returns the account; nil: there is none yet.
-func (s *store) currentAccount() *account {
+func (s *records) currentAccount() *account {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.account
 }
 
-// saveError returns the error of the last save.
-func (s *store) saveError() error {
+// addAccount adds an account. It is used unless there is an older one.
+func (s *records) addAccount(a *account) {
+	s.accounts.Take(store.Here, store.Record{Key: keyOf(string(a.Key)), Version: store.Version{Number: 1}, Value: toJSON(a)})
+}
+
+// update changes the record of a host here and on the peers. The store saves it a moment later.
+func (s *records) update(host string, change func(*record)) {
+	s.changing.Lock()
+	defer s.changing.Unlock()
+	before := s.get(host)
+	r := before
+	if change(&r); r == before {
+		return
+	}
+	if r.Issued != before.Issued {
+		s.putCertificate(host, r.Issued, before.Issued)
+	}
+	key := keyOf(host)
+	s.progress.Take(store.Here, store.Record{Key: key, Version: s.nextVersion(key), Value: toJSON(r.progress)})
+}
+
+func (s *records) nextVersion(key string) store.Version {
+	return store.Version{Number: max(time.Now().UnixMilli(), s.progress.Get(key).Number+1), Nonce: rand.Uint64()}
+}
+
+// revokedStep lets a revocation outrank any advice for the same certificate.
+const revokedStep = 1 << 20
+
+// putCertificate stores i in place of before, which can be nil.
+func (s *records) putCertificate(host string, i, before *issued) {
+	if i.newChain != "" {
+		s.chains.Take(store.Here, store.Record{Key: i.chainKey, Version: store.Version{Number: 1}, Value: i.newChain})
+	}
+	old := s.certificates.Get(keyOf(host))
+	next := store.Record{Key: keyOf(host), Version: store.Version{Number: max(i.notAfter.UnixMilli(), old.Number+1)}, Value: i.encode(host)}
+	if before != nil && before.der == i.der {
+		next.Number, next.Step = old.Number, old.Step+1
+	}
+	if i.Revoked {
+		next.Step |= revokedStep
+	}
+	s.certificates.Take(store.Here, next)
+}
+
+// remove forgets a host.
+func (s *records) remove(host string) {
+	s.changing.Lock()
+	defer s.changing.Unlock()
+	s.removeAt(keyOf(host), s.nextVersion(keyOf(host)))
+}
+
+func (s *records) removeAt(key string, v store.Version) {
+	if old := s.certificates.Get(key); old.IsOn() {
+		s.certificates.Take(store.Here, store.Record{Key: key, Version: store.Version{Number: old.Number + 1}, Ended: true})
+	}
+	s.progress.Take(store.Here, store.Record{Key: key, Version: v, Ended: true})
+}
+
+// find returns the hosts whose record is wanted.
+func (s *records) find(wanted func(*record) bool) (hosts []string) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return s.saveErr
-}
-
-// update changes the record of a host here and on the peers.
-func (s *store) update(host string, change func(*record)) {
-	s.change(host, func() {
-		r := s.hosts[host]
-		r.Host = host
-		change(&r)
-		s.hosts[host] = r
-	})
-}
-
-// setAccount sets the account, unless there is one.
-func (s *store) setAccount(a *account) {
-	s.change(accountName, func() {
-		if s.account == nil {
-			s.account = a
-		}
-	})
-}
-
-// onDemand returns the hosts of tenants for which clients have asked.
-func (s *store) onDemand() []string {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	hosts := make([]string, 0, len(s.hosts))
 	for host, r := range s.hosts {
-		if r.OnDemand {
+		if wanted(r) {
 			hosts = append(hosts, host)
 		}
 	}
 	return hosts
 }
 
+// onDemand returns the hosts of tenants.
+func (s *records) onDemand() []string { return s.find(func(r *record) bool { return r.OnDemand }) }
+
 // countNew returns how many hosts under a domain have a certificate that was issued after a
 // time, or wait for their first one.
-func (s *store) countNew(domain string, after time.Time) (n int) {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	for host, r := range s.hosts {
-		if (r.Issued == nil || r.Issued.notBefore.After(after)) && strings.HasSuffix("."+host, "."+domain) {
-			n++
-		}
-	}
-	return n
+func (s *records) countNew(domain string, after time.Time) (n int) {
+	return len(s.find(func(r *record) bool {
+		return (r.Issued == nil || r.Issued.notBefore.After(after)) && strings.HasSuffix("."+r.Host, "."+domain)
+	}))
 }
-
-// remove forgets a host.
-func (s *store) remove(host string) { s.change(host, func() { delete(s.hosts, host) }) }
 
 // removeUnused forgets hosts that are not configured, if their certificate has expired, or if
 // they have none and need none: no client has asked, or there is a wildcard now.
-func (s *store) removeUnused(now time.Time, configured map[string]bool) {
-	var old []string
-	s.mu.RLock()
-	for host, r := range s.hosts {
-		isUnused := !r.OnDemand || r.Order == nil && s.hosts[wildcardOf(host)].Issued != nil
-		if r.Issued != nil {
-			isUnused = now.After(r.Issued.notAfter)
+func (s *records) removeUnused(now time.Time, configured map[string]bool) {
+	for _, host := range s.find(func(r *record) bool { return r.Issued == nil || now.After(r.Issued.notAfter) }) {
+		if r := s.get(host); !configured[host] && (r.Issued != nil || !r.OnDemand || r.Order == nil && s.get(wildcardOf(host)).Issued != nil) {
+			s.remove(host)
 		}
-		if isUnused && !configured[host] {
-			old = append(old, host)
-		}
-	}
-	s.mu.RUnlock()
-	for _, host := range old {
-		s.remove(host)
 	}
 }
 
-// change calls change with s.mu locked, and sends the changed value. save writes its file
-// later, because clients wait for some changes.
-func (s *store) change(name string, change func()) {
-	s.changing.Lock()
-	s.mu.Lock()
-	change()
-	s.unsaved[name] = true
-	s.mu.Unlock()
-	if text := s.encode(name); text != "" {
-		s.shared.Put(name, text)
-	} else {
-		s.shared.Delete(name)
+func toJSON[T any](v T) string {
+	text, err := json.Marshal(v)
+	if err != nil {
+		panic("BUG: cannot encode a certificate: " + err.Error())
 	}
-	s.changing.Unlock()
-}
-
-// durableMax is how many files save writes so that not even a power failure loses them. If
-// there are more, they are from a peer, which still has them, or have no certificate yet.
-const durableMax = 20
-
-// save writes all files that are old.
-func (s *store) save() {
-	s.saving.Lock()
-	defer s.saving.Unlock()
-	s.mu.Lock()
-	names := s.unsaved
-	s.unsaved = map[string]bool{}
-	s.mu.Unlock()
-	if s.dir == "" || len(names) == 0 {
-		return
-	}
-	var failed error
-	for name := range names {
-		var err error
-		switch text := s.encode(name); {
-		case text == "":
-			if err = os.Remove(s.path(name)); errors.Is(err, fs.ErrNotExist) {
-				err = nil
-			}
-		case len(names) <= durableMax:
-			err = files.ReplaceText(s.path(name), 0o600, time.Time{}, text)
-		default:
-			err = files.ReplaceCopy(s.path(name), 0o600, text)
-		}
-		if err != nil {
-			failed = err
-			s.mu.Lock()
-			s.unsaved[name] = true
-			s.mu.Unlock()
-		}
-	}
-	s.mu.Lock()
-	before := s.saveErr
-	s.saveErr = failed
-	s.mu.Unlock()
-	if failed != nil && before == nil {
-		s.log.Error().Err(failed).Msg("cannot save certificates; ordering no new ones until this works")
-	}
-}
-
-// saveNow writes the file of a value immediately. save writes it again.
-func (s *store) saveNow(name string) error {
-	if s.dir == "" {
-		return nil
-	}
-	return files.ReplaceText(s.path(name), 0o600, time.Time{}, s.encode(name))
+	return string(text)
 }

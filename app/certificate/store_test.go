@@ -1,7 +1,6 @@
 package certificate
 
 import (
-	"bytes"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -10,21 +9,24 @@ import (
 	"encoding/asn1"
 	"encoding/json"
 	"fmt"
+	"iter"
 	"math/big"
 	"os"
 	"path/filepath"
 	"runtime"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/rs/zerolog"
 
-	"jetway/internal/replica"
+	"jetway/internal/store"
+	"jetway/internal/store/storetest"
 	"jetway/test/harness"
 )
 
 // issue returns a certificate for a host that ends after some days.
-func issue(t *testing.T, host string, days int) *issued {
+func issue(t *testing.T, host string, days int, parents ...[]byte) *issued {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -40,124 +42,140 @@ func issue(t *testing.T, host string, days int) *issued {
 	if err != nil {
 		t.Fatal(err)
 	}
-	i := &issued{Chain: [][]byte{der}, Key: private}
-	if err := i.load(host); err != nil {
+	i, err := newIssued(host, append([][]byte{der}, parents...), private)
+	if err != nil {
 		t.Fatal(err)
 	}
 	return i
 }
 
-// testStore is a store with the network between it and another one.
-type testStore struct {
-	*store
-	sent uint64
+// memoryDisk keeps nothing. With an error, it is full.
+type memoryDisk struct{ err error }
+
+func (memoryDisk) Read(func([]byte) error) bool                        { return true }
+func (d memoryDisk) Append([]byte) error                               { return d.err }
+func (memoryDisk) Rewrite(int64, func(func()), iter.Seq[[]byte]) error { return nil }
+func (memoryDisk) Problems() []string                                  { return nil }
+
+// newManager returns one whose store has this disk; nil: there is no folder.
+func newManager(disk store.Disk, peers Coordinator, ownHost OwnHost) *Manager {
+	in := store.New(store.Options{})
+	m := New(in, disk != nil, peers, ownHost, zerolog.Nop())
+	in.Load(disk)
+	return m
 }
 
-func newTestStore(node, dir string) *testStore {
-	s := &testStore{store: newStore(dir, zerolog.Nop())}
-	s.shared.Join(&replica.Peers{Self: node, Clock: &replica.Clock{}, ConnectedSince: func(string) time.Time { return time.Time{} }})
-	return s
+// newPair returns a world with two load balancers.
+func newPair(t *testing.T) (w *storetest.World, a, b *storetest.Host) {
+	w = storetest.New(t, 1, func(p *storetest.Process) { p.Value = newRecords(p.Store, zerolog.Nop()) })
+	a, b = w.Add("a", "", "b"), w.Add("b", "", "a")
+	w.Start(a)
+	w.Start(b)
+	time.Sleep(5 * time.Second)
+	return w, a, b
 }
 
-// exchange sends all changes in both directions, until there are none.
-func exchange(t *testing.T, a, b *testStore) {
-	t.Helper()
-	for range 10 {
-		moved := 0
-		for _, p := range [][2]*testStore{{a, b}, {b, a}} {
-			batch := replica.NewBatch()
-			p[0].sent, _ = p[0].shared.LocalChanges(0, p[0].sent, batch)
-			if _, err := p[1].shared.Apply(0, batch.Count(), batch.Records()); err != nil {
-				t.Fatal(err)
-			}
-			moved += batch.Count()
-		}
-		if moved == 0 {
-			return
-		}
+func recordsOf(h *storetest.Host) *records { return h.Process.Value.(*records) }
+
+func newAccount(t *testing.T, created time.Time) *account {
+	a := &account{Created: created}
+	a.Key, _ = newKey(false)
+	if err := a.load(); err != nil {
+		t.Fatal(err)
 	}
-	t.Fatal("the load balancers never agree")
+	return a
 }
 
 // TestMerge: after a network failure, both load balancers have the certificate that
 // ends last and the oldest account, whoever changed something last. This includes a
-// load balancer that starts with old files.
+// load balancer that starts with old files, or with none.
 func TestMerge(t *testing.T) {
-	const host = "shop.example.com"
-	dir := t.TempDir()
-	a, b := newTestStore("a", dir), newTestStore("b", "")
-	older, newer := &account{Created: time.Now().Add(-time.Hour)}, &account{Created: time.Now()}
-	for _, x := range []*account{older, newer} {
-		x.Key, _ = newKey(false)
-		if err := x.load(); err != nil {
-			t.Fatal(err)
-		}
-	}
-	long, short := issue(t, host, 90), issue(t, host, 30)
-	b.setAccount(older)
-	b.update(host, func(r *record) { r.Issued = long })
-	a.setAccount(newer)
-	a.update(host, func(r *record) { r.Issued, r.LastError = short, "from a" })
-	check := func(when string, want *issued) {
-		t.Helper()
-		exchange(t, a, b)
-		for name, s := range map[string]*testStore{"a": a, "b": b} {
-			if got := s.certificate(host); got == nil || !bytes.Equal(got.Certificate[0], want.Chain[0]) {
-				t.Errorf("%s: %s has another certificate: %v", when, name, got)
-			}
-			if got := s.currentAccount().thumbprint; got != older.thumbprint {
-				t.Errorf("%s: %s has not the oldest account", when, name)
+	synctest.Test(t, func(t *testing.T) {
+		const host = "shop.example.com"
+		w, a, b := newPair(t)
+		w.Isolate(a)
+		older, long := newAccount(t, time.Now().Add(-time.Hour)), issue(t, host, 90, []byte("authority"), []byte("root"))
+		recordsOf(b).addAccount(older)
+		recordsOf(b).update(host, func(r *record) { r.Issued = long })
+		time.Sleep(time.Second)
+		recordsOf(a).addAccount(newAccount(t, time.Now()))
+		recordsOf(a).update(host, func(r *record) { r.Issued, r.LastError = issue(t, host, 30), "from a" })
+		check := func(when string, want *issued, parents int) {
+			t.Helper()
+			w.Heal()
+			time.Sleep(5 * time.Second)
+			for _, h := range w.Hosts {
+				if got := recordsOf(h).certificate(host); got == nil || string(got.Certificate[0]) != want.der || len(got.Certificate) != 1+parents {
+					t.Errorf("%s: %s has another certificate: %v", when, h.Name, got)
+				}
+				if got := recordsOf(h).currentAccount().thumbprint; got != older.thumbprint {
+					t.Errorf("%s: %s has not the oldest account", when, h.Name)
+				}
 			}
 		}
-	}
-	check("connected", long)
+		check("connected", long, 2)
 
-	a.save()
-	info, err := os.Stat(filepath.Join(dir, host+".json"))
-	if err != nil || info.Mode().Perm() != 0o600 {
-		t.Fatalf("the file is %v, %v", info, err)
-	}
-	next := issue(t, host, 180)
-	b.update(host, func(r *record) { r.Issued = next })
-	b.sent = 0
-	a = newTestStore("a", dir)
-	a.restore()
-	if got := a.certificate(host); got == nil {
-		t.Fatal("the certificate is not restored")
-	}
-	check("restarted with old files", next)
+		w.Crash(a)
+		next := issue(t, host, 180, []byte("next authority"))
+		recordsOf(b).update(host, func(r *record) { r.Issued = next })
+		if w.Isolate(a); w.Start(a).Value.(*records).certificate(host) == nil {
+			t.Fatal("the certificate is not restored")
+		}
+		check("restarted with old files", next, 1)
+		w.Crash(a)
+		a.Folder = storetest.NewFolder()
+		w.Start(a)
+		check("started with an empty folder", next, 1)
 
-	replacement := issue(t, host, 10) // for example, of another authority
-	replacement.Version = 1
-	a.update(host, func(r *record) { r.Issued = replacement })
-	check("replaced on purpose", replacement)
-	if a.certificate("other.example.com") != nil || a.certificate("") != nil {
-		t.Error("there is a certificate for another host")
-	}
+		w.Isolate(a)
+		recordsOf(a).update(host, func(r *record) { r.changeIssued(func(i *issued) { i.Revoked = true }) })
+		for range 3 {
+			recordsOf(b).update(host, func(r *record) { r.changeIssued(func(i *issued) { i.RenewAt = time.Now() }) })
+		}
+		if check("revoked", next, 1); !recordsOf(b).get(host).Issued.Revoked {
+			t.Error("advice has undone a revocation")
+		}
+		replacement := issue(t, host, 10) // for example, of another authority
+		recordsOf(a).update(host, func(r *record) { r.Issued = replacement })
+		check("replaced on purpose", replacement, 0)
+		if recordsOf(a).certificate("other.example.com") != nil || recordsOf(a).certificate("") != nil {
+			t.Error("there is a certificate for another host")
+		}
+	})
 }
 
-// TestRestartKeepsOrders: a load balancer that starts with old files does not undo what the others have done.
+// TestRestartKeepsOrders: a load balancer that starts with old files does not undo what the others have done, in either form.
 func TestRestartKeepsOrders(t *testing.T) {
-	const host, gone = "shop.example.com", "old.example.com"
-	dir := t.TempDir()
-	a, b := newTestStore("a", dir), newTestStore("b", "")
-	for _, h := range []string{host, gone} {
-		a.update(h, func(r *record) { r.OnDemand = true })
-	}
-	exchange(t, a, b)
-	a.save()
-	b.update(host, func(r *record) { r.Order = &order{URL: "https://ca.test/1"} })
-	b.remove(gone)
-	time.Sleep(2 * time.Millisecond) // the restart is later
-	b.sent = 0
-	a = newTestStore("a", dir)
-	a.restore()
-	exchange(t, a, b)
-	for name, s := range map[string]*testStore{"a": a, "b": b} {
-		if s.get(host).Order == nil || len(s.onDemand()) != 1 {
-			t.Errorf("%s has the hosts %v and the order %v", name, s.onDemand(), s.get(host).Order)
+	synctest.Test(t, func(t *testing.T) {
+		const host, gone = "shop.example.com", "old.example.com"
+		w, a, b := newPair(t)
+		for _, h := range []string{host, gone} {
+			recordsOf(a).update(h, func(r *record) { r.OnDemand, r.Issued = true, issue(t, h, 90) })
 		}
-	}
+		time.Sleep(time.Second)
+		dir := t.TempDir()
+		if _, err := (Earlier{recordsOf(a)}).Export(dir); err != nil {
+			t.Fatal(err)
+		}
+		if info, err := os.Stat(filepath.Join(dir, "certificates", host+".json")); err != nil || info.Mode().Perm() != 0o600 {
+			t.Fatalf("the file is %v, %v", info, err)
+		}
+		w.Crash(a)
+		recordsOf(b).update(host, func(r *record) { r.Order = &order{URL: "https://ca.test/1"} })
+		recordsOf(b).remove(gone)
+		w.Start(a)
+		for range 2 { // before and after it has met the other one
+			if taken := (Earlier{recordsOf(a)}).Import(dir); len(taken) != 2 {
+				t.Errorf("it has imported %v", taken)
+			}
+			time.Sleep(5 * time.Second)
+			for _, h := range w.Hosts {
+				if s := recordsOf(h); s.get(host).Order == nil || len(s.onDemand()) != 1 || s.certificate(gone) != nil {
+					t.Errorf("%s has the hosts %v and the order %v", h.Name, s.onDemand(), s.get(host).Order)
+				}
+			}
+		}
+	})
 }
 
 func TestRenewAt(t *testing.T) {
@@ -201,15 +219,15 @@ func TestMemory(t *testing.T) {
 		n = 10_000
 	}
 	dir, parent := t.TempDir(), make([]byte, 1100)
+	os.Mkdir(folderIn(dir), 0o700)
 	for i := range n {
 		host := fmt.Sprintf("host%d.example.com", i)
 		leaf := issue(t, host, 90)
-		leaf.Chain = append(leaf.Chain, parent)
-		text, err := json.Marshal(record{Host: host, Issued: leaf})
+		text, err := json.Marshal(earlierRecord{progress{Host: host}, &earlierIssued{Key: []byte(leaf.key), Chain: [][]byte{[]byte(leaf.der), parent}}})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := os.WriteFile(filepath.Join(dir, host+".json"), text, 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(folderIn(dir), host+".json"), text, 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -220,11 +238,13 @@ func TestMemory(t *testing.T) {
 		runtime.ReadMemStats(&m)
 		return m.HeapAlloc
 	}
-	before := heap()
-	s := newTestStore("a", dir)
-	began := time.Now()
-	s.restore()
+	m := newManager(memoryDisk{}, nil, nil)
+	s, before, began := m.store, heap(), time.Now()
+	m.Earlier().Import(dir)
 	took := time.Since(began)
+	for host := range s.hosts {
+		s.certificate(host)
+	}
 	if each := (heap() - before) / uint64(n); len(s.hosts) != n || each > 5<<10 {
 		t.Errorf("%d certificates need %d bytes each", len(s.hosts), each)
 	} else {

@@ -1,13 +1,17 @@
 package daemon
 
 import (
+	"context"
 	"net/netip"
+	"slices"
 	"time"
 
 	"jetway/app/admin"
 	"jetway/app/certificate"
 	"jetway/app/config"
+	"jetway/app/standby"
 	"jetway/balancer"
+	"jetway/internal/store"
 	"jetway/proxy/certs"
 	"jetway/tenant"
 )
@@ -17,9 +21,9 @@ import (
 func (lb *loadBalancer) newCertificates(cfg *config.Config) error {
 	var peers certificate.Coordinator
 	if lb.replication != nil {
-		peers = lb.replication.mesh
+		peers = certificatePeers{lb.mesh, lb.orders.Store}
 	}
-	c := certificate.New(cfg.StateDir, peers, lb.tenantOfHost, lb.log)
+	c := certificate.New(lb.orders.Store, cfg.StateDir != "", peers, lb.tenantOfHost, lb.log)
 	lb.certificates = c
 	lb.server.UseOrderedCertificates(certs.Ordered{Certificate: c.Certificate, ChallengeResponse: c.ChallengeResponse, ChallengeCertificate: c.ChallengeCertificate})
 	use, err := lb.certificates.Prepare(cfg.ACME)
@@ -27,6 +31,19 @@ func (lb *loadBalancer) newCertificates(cfg *config.Config) error {
 		use()
 	}
 	return err
+}
+
+// certificatePeers implements certificate.Coordinator.
+type certificatePeers struct {
+	*standby.Mesh
+	store *store.Store
+}
+
+func (p certificatePeers) Exchange(ctx context.Context) bool {
+	round := p.store.Ask(ctx, store.Question{Reach: store.OneSite})
+	return !slices.ContainsFunc(p.Peers(), func(v standby.PeerView) bool {
+		return v.Connected && slices.ContainsFunc(round.Silent, func(a store.Answer) bool { return a.Node == standby.StableNode(v.NodeID) })
+	})
 }
 
 // tenantOfHost returns the tenant to which a host belongs; empty: none. known is false if

@@ -80,7 +80,7 @@ func (lb *loadBalancer) newStore(cfg *config.Config) {
 func (lb *loadBalancer) connectOrders() {
 	k := lb.orders
 	k.Router, k.Releases, k.Scaler, k.Tracer, k.Cache, k.HasEarlierPeer = lb.router, lb.releases, lb.scaler, lb.tracer, lb.server.Cache(), lb.mesh.HasEarlierPeer
-	k.bridge = bridge.New(bridge.Options{Orders: &k.Env, Mesh: lb.mesh, Site: k.site, CallSite: k.callSite, Answer: k.answer, AnswerHere: k.answerHere})
+	k.bridge = bridge.New(bridge.Options{Orders: &k.Env, Certificates: lb.certificates, Mesh: lb.mesh, Site: k.site, CallSite: k.callSite, Answer: k.answer, AnswerHere: k.answerHere})
 	lb.tenants.admission.Usage.NameOf = k.StoredName
 	k.handleQuestions()
 	k.handleCalls()
@@ -179,6 +179,7 @@ func (k *orderKeeper) restore(dir string) {
 	}
 	f := &k.oldFiles
 	f.Dir, f.Orders, f.Usage, f.Keys, f.Site, f.SaveLeftKeys = dir, &k.Env, lb.usage, lb.tenants.revoked, k.site(), lb.saveCredentials
+	f.Certificates = lb.certificates.Earlier()
 	f.Import(k.Store.NodeOfFolder() == "" && len(k.Store.Problems()) == 0, cfg.Standby != nil)
 	k.review(cfg, true)
 	if dir != "" && lb.before == nil && len(readRecord(dir)) > 0 {

@@ -96,7 +96,6 @@ func testSample(t *testing.T, s promised.Sample) {
 	defer lb.orders.folder.Close()
 	lb.members.SetStatic(cfg.AllStaticMembers())
 	lb.sessions.restore()
-	lb.certificates.Restore()
 	for file, url := range map[string]string{"cookie": "http://shop.test/", "learned": "http://a.learn.test/"} {
 		v, err := lb.findSession(admin.ExplainRequest{URL: url, Headers: [][2]string{{"Cookie", s.Read(t, file)}}})
 		if err != nil || v.Result != "kept" || v.Member.ID != "w2" {
@@ -128,6 +127,7 @@ func testSample(t *testing.T, s promised.Sample) {
 		_, back := loadOffline(t, s.Dir)
 		back.orders.restore(cfg.StateDir)
 		testOrdersOfSample(t, back)
+		lb = back
 	}
 	for _, c := range lb.certificates.List() {
 		if c.Hosts[0] == "shop.test" {

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"jetway/app/admin"
-	"jetway/app/certificate"
 	"jetway/app/config"
 	"jetway/app/standby"
 	"jetway/internal/compat"
@@ -69,7 +68,6 @@ func (lb *loadBalancer) shareStates() {
 	lb.shareCacheChanges()
 	lb.shareIssuerKeys()
 	lb.mesh.Share("scaling", &lb.scaler.Reports)
-	lb.mesh.Share(certificate.SharedName, lb.certificates.Shared())
 	if lb.replication != nil {
 		lb.mesh.Share("cookie_keys", &lb.sessions.earlierKeysOfAll)
 		lb.mesh.Share("sufferers", &lb.usage.Sufferers)

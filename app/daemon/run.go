@@ -372,7 +372,6 @@ func (lb *loadBalancer) run(ctx context.Context) error {
 	}
 	lb.sessions.saveKey()
 	lb.configureSources(cfg)
-	lb.certificates.Restore()
 	lb.ingress.Restore()
 	useAudit, _, err := lb.logging.audit.Prepare(cfg.Admin.AuditLog)
 	if err != nil {

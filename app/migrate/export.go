@@ -62,6 +62,10 @@ func (f *Folder) Export() error {
 	if err := f.Usage.ExportPeers(f.Dir); err != nil {
 		return err
 	}
+	var err error
+	if f.withKeys, err = f.Certificates.Export(f.Dir); err != nil {
+		return err
+	}
 	for _, file := range [][2]string{{movesFile, encodeMoves(moves)}, {releasesFile, toJSON(savedReleases{1, values[release.Record](e.Releases.Table, true)})},
 		{maintenanceFile, toJSON(savedMaintenance{1, values[balancer.Maintenance](e.Table(order.Maintenances), false)})},
 		{overridesFile, toJSON(savedOverrides{1, overrides})}, {revokedFile, toJSON(revoked)}, {exportedFile, ""}, {ordersFile, tenants}} { // the mark is the last

@@ -20,7 +20,11 @@ const overridesAgeMax = time.Hour
 
 // Import takes the old files into a store that is loaded, unless they count no more. isNew says that the store had no records.
 func (f *Folder) Import(isNew, hasPeers bool) {
-	if f.isRaised = IsRaised(f.Dir); f.isRaised || f.Dir == "" {
+	if f.Dir == "" {
+		return
+	}
+	f.isRaised = IsRaised(f.Dir)
+	if f.withKeys = f.Certificates.Import(f.Dir); f.isRaised { // each has its own time, so these always count
 		return
 	}
 	e := f.Orders

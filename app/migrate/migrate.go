@@ -17,6 +17,7 @@ import (
 	"sync"
 	"time"
 
+	"jetway/app/certificate"
 	"jetway/app/order"
 	"jetway/app/release"
 	"jetway/app/usage"
@@ -49,17 +50,19 @@ const (
 
 // Folder is a state_dir.
 type Folder struct {
-	Dir    string // empty: there is none
-	Orders *order.Env
-	Usage  *usage.Keeper
-	Keys   *tenant.RevokedKeys
-	Site   string
+	Dir          string // empty: there is none
+	Orders       *order.Env
+	Usage        *usage.Keeper
+	Keys         *tenant.RevokedKeys
+	Site         string
+	Certificates certificate.Earlier
 	// SaveLeftKeys saves the part of revoked-keys.json that is no order.
 	SaveLeftKeys func() error
 
 	mu       sync.Mutex // guards all below
 	isRaised bool
 	damaged  []string // files
+	withKeys []string // paths of certificates that the store has, or is about to save
 }
 
 // IsRaised reports whether the store of a folder has orders that the old files lack.
@@ -113,9 +116,18 @@ func (f *Folder) AfterSave(kinds map[string]bool) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for kind := range kinds {
-		if hasOldFile := NotSavedMessage(kind) != "" || kind == order.Sizes || kind == usage.SpentKind && len(f.Orders.Store.Balancers()) > 1; (hasOldFile || kind == orders.RenameKind) && !f.isRaised {
-			return f.raiseLocked() // after a rename, a lower mark tells that the old release has run
+		hasOldFile := NotSavedMessage(kind) != "" || kind == order.Sizes || strings.HasPrefix(kind, certificate.KindPrefix) || kind == usage.SpentKind && len(f.Orders.Store.Balancers()) > 1
+		if (hasOldFile || kind == orders.RenameKind) && !f.isRaised { // after a rename, a lower mark tells that the old release has run
+			if err := f.raiseLocked(); err != nil {
+				return err
+			}
 		}
+	}
+	if f.isRaised { // a copy would keep the keys of deleted tenants
+		for _, path := range f.withKeys {
+			os.Remove(path) // otherwise the next start does
+		}
+		f.withKeys = nil
 	}
 	return nil
 }

@@ -404,8 +404,7 @@ func TestOrderContinues(t *testing.T) {
 		ja = a.start(t, p, key)
 		b.start(t, p, key)
 		harness.Eventually(t, "b knows the order", func() bool {
-			text, _ := os.ReadFile(filepath.Join(b.stateDir, "certificates", "shop.test.json"))
-			return strings.Contains(string(text), `"Order":`)
+			return b.storeHas(`"Order":`)
 		})
 		close(started)
 		check(t, b, p)

@@ -7,14 +7,13 @@ import (
 	"jetway/test/harness"
 )
 
-// TestSynced: a load balancer knows whether its peer has its changes, and whether it is
-// alone although it has peers.
-func TestSynced(t *testing.T) {
+// TestIsolated: a load balancer knows whether it is alone although it has peers.
+func TestIsolated(t *testing.T) {
 	t.Parallel()
 	key := keyFile(t, session.NewSecret())
 	var others addressBook
 	a := newPeer(t, key, "i", "a", others.list)
-	if !a.IsolatedSince().IsZero() || !a.Synced("cells") {
+	if !a.IsolatedSince().IsZero() {
 		t.Error("a load balancer without peers waits for them")
 	}
 	gone := newPeer(t, key, "i", "gone", nil)
@@ -25,13 +24,8 @@ func TestSynced(t *testing.T) {
 	b := newPeer(t, key, "i", "b", nil)
 	others.add(b.address())
 	harness.Eventually(t, "they are connected", func() bool { return a.connected() == 1 && b.connected() == 1 })
-	a.cells.Put("k", "v")
-	harness.Eventually(t, "a knows that b has the value", func() bool { return a.Synced("cells") })
-	if value, _ := b.cells.Get("k"); value != "v" || !a.IsolatedSince().IsZero() {
-		t.Errorf("b has %q, a is isolated since %v", value, a.IsolatedSince())
-	}
-	if a.Synced("other") {
-		t.Error("b has a state that it does not know")
+	if !a.IsolatedSince().IsZero() {
+		t.Errorf("a is isolated since %v", a.IsolatedSince())
 	}
 	harness.Eventually(t, "a has copied the state of b", func() bool {
 		a.mu.Lock()

@@ -1,0 +1,217 @@
+package certificate
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"sync"
+	"time"
+
+	"jetway/internal/files"
+	"jetway/internal/replica"
+	"jetway/internal/store"
+)
+
+// This file reads and writes the values of release 7e7b4e3, which has one text for each host and one for the account. They are
+// the same in its files and in its messages.
+
+type earlierRecord struct {
+	progress
+	Issued *earlierIssued `json:"Issued,omitempty"`
+}
+
+type earlierIssued struct {
+	Directory string    `json:"Directory"`
+	Key       []byte    `json:"Key"`
+	RenewAt   time.Time `json:"RenewAt,omitzero"`
+	Revoked   bool      `json:"Revoked,omitempty"`
+	Version   int       `json:"Version,omitempty"`
+	Chain     [][]byte  `json:"Chain"` // the last field, see Give
+}
+
+// hostNameMax is the length of the longest host name.
+const hostNameMax = 253
+
+// Earlier is the view that release 7e7b4e3 has of the certificates.
+type Earlier struct{ s *records }
+
+// Earlier returns it.
+func (m *Manager) Earlier() Earlier { return Earlier{m.store} }
+
+// Names returns those of all values.
+func (e Earlier) Names() []string {
+	names := e.s.find(func(*record) bool { return true })
+	if e.s.currentAccount() != nil {
+		names = append(names, AccountName)
+	}
+	return names
+}
+
+// Give returns a value. The certificates of the authority follow a newline, so that replica.Map keeps them once for all hosts.
+func (e Earlier) Give(name string) replica.Value {
+	if a := e.s.currentAccount(); name == AccountName && a != nil {
+		return replica.Value{Text: toJSON(a), Stamp: replica.StampOf(a.Created)}
+	}
+	r, stored := e.s.get(name), e.s.progress.Get(keyOf(name))
+	v := replica.Value{Deleted: stored.Ended && r.Issued == nil, Stamp: replica.Stamp(stored.Number)<<stepBits | replica.Stamp(stored.Step)}
+	if v.Deleted {
+		return v
+	}
+	old := earlierRecord{progress: r.progress}
+	if i := r.Issued; i != nil && e.s.chainOf(i) != nil {
+		old.Issued = &earlierIssued{i.Directory, []byte(i.key), i.RenewAt, i.Revoked, i.Version, e.s.chainOf(i)}
+	}
+	v.Text = toJSON(old)
+	start, chain, _ := strings.Cut(v.Text, `"Chain":[`)
+	if host, authority, found := strings.Cut(chain, ","); found {
+		v.Text = start + `"Chain":[` + host + ",\n" + authority
+	}
+	return v
+}
+
+// A stamp is the number of a record, and its step in these bits.
+const stepBits = 16
+
+// Take merges a value. name can be empty. It reports whether ours is better, although the value is later.
+func (e Earlier) Take(name string, v replica.Value) (isOursBetter bool, err error) {
+	version := store.Version{Number: int64(v.Stamp >> stepBits), Step: int32(v.Stamp & (1<<stepBits - 1))}
+	var old earlierRecord
+	var i *issued
+	if !v.Deleted {
+		if err := json.Unmarshal([]byte(v.Text), &old); err != nil {
+			return false, err
+		}
+		if has := cmp.Or(old.Host, AccountName); name != "" && has != name || len(has) > hostNameMax || strings.ContainsAny(has, "/\x00") {
+			return false, fmt.Errorf("it has the wrong name %.100q", has)
+		}
+		if name = old.Host; name == "" {
+			a, err := decodeAccount(v.Text)
+			if err == nil {
+				e.s.addAccount(a)
+			}
+			return err == nil && e.s.currentAccount().replaces(a), err
+		}
+	}
+	if o := old.Issued; o != nil {
+		if i, err = newIssued(name, o.Chain, o.Key); err != nil {
+			return false, err
+		}
+		i.Directory, i.RenewAt, i.Revoked, i.Version = o.Directory, o.RenewAt, o.Revoked, max(o.Version, 0)
+	}
+	return e.s.takeEarlier(name, record{old.progress, i}, version), nil
+}
+
+// takeEarlier merges a record. One without a host is an end.
+func (s *records) takeEarlier(host string, r record, v store.Version) (isOursBetter bool) {
+	s.changing.Lock()
+	defer s.changing.Unlock()
+	key, ours := keyOf(host), s.get(host)
+	stored, end := s.progress.Get(key), s.certificates.Get(key)
+	isLater := cmp.Or(cmp.Compare(v.Number, stored.Number), cmp.Compare(v.Step, stored.Step)) > 0
+	if r.Host == "" {
+		if isLater && stored.Key != "" {
+			s.removeAt(key, v)
+		}
+		return false
+	}
+	switch i := r.Issued; {
+	case i == nil, stored.Ended && !isLater, end.Ended && i.notAfter.UnixMilli() < end.Number && !isLater:
+	case i.replaces(ours.Issued):
+		s.putCertificate(host, i, ours.Issued)
+	case i.der == ours.Issued.der && (i.Revoked && !ours.Issued.Revoked || isLater && i.RenewAt.UnixMilli() != ours.Issued.RenewAt.UnixMilli()):
+		i.Revoked, i.firstAt = i.Revoked || ours.Issued.Revoked, ours.Issued.firstAt
+		s.putCertificate(host, i, ours.Issued)
+	}
+	if r.Who.ID == 0 && r.Tenant == ours.Tenant {
+		r.Who = ours.Who
+	}
+	if isLater {
+		s.progress.Take(store.Here, store.Record{Key: key, Version: v, Value: toJSON(r.progress)})
+	}
+	return ours.Issued.replaces(r.Issued)
+}
+
+func folderIn(stateDir string) string { return filepath.Join(stateDir, "certificates") }
+
+func filesIn(stateDir string) (paths []string, err error) {
+	list, err := os.ReadDir(folderIn(stateDir))
+	for _, file := range list {
+		if name := file.Name(); strings.HasSuffix(name, ".json") && !strings.HasPrefix(name, ".") {
+			paths = append(paths, filepath.Join(folderIn(stateDir), name))
+		}
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		err = nil
+	}
+	return paths, err
+}
+
+// Import takes the files in a folder for state, and returns their paths.
+func (e Earlier) Import(stateDir string) (taken []string) {
+	paths, err := filesIn(stateDir)
+	if err != nil {
+		e.s.log.Error().Err(err).Msg("cannot read the saved certificates; ordering new ones")
+	}
+	var wg sync.WaitGroup
+	for first := range runtime.GOMAXPROCS(0) { // there can be thousands, and clients wait
+		wg.Go(func() {
+			for i := first; i < len(paths); i += runtime.GOMAXPROCS(0) {
+				if err := e.importFile(paths[i]); err != nil {
+					e.s.log.Error().Err(err).Str("file", filepath.Base(paths[i])).Str("kept_as", files.KeepDamaged(paths[i])).Msg("cannot use a saved certificate; ordering a new one")
+					paths[i] = ""
+				}
+			}
+		})
+	}
+	wg.Wait()
+	for _, path := range paths {
+		if path != "" {
+			taken = append(taken, path)
+		}
+	}
+	return taken
+}
+
+func (e Earlier) importFile(path string) error {
+	text, err := files.ReadMax(path, replica.ValueSizeMax)
+	if err != nil {
+		return err
+	}
+	info, err := os.Stat(path)
+	if err == nil {
+		_, err = e.Take("", replica.Value{Text: string(text), Stamp: replica.StampOf(time.UnixMilli(max(info.ModTime().UnixMilli(), 1)))})
+	}
+	return err
+}
+
+// durableMax is how many files Export writes so that not even a power failure loses them. The store still has all.
+const durableMax = 100
+
+// Export replaces the files in a folder for state, and returns their paths.
+func (e Earlier) Export(stateDir string) (paths []string, err error) {
+	outdated, err := filesIn(stateDir)
+	for _, path := range outdated {
+		err = cmp.Or(err, os.Remove(path))
+	}
+	names := e.Names()
+	for i := 0; i < len(names) && err == nil; i++ {
+		path := filepath.Join(folderIn(stateDir), strings.NewReplacer("*", "_", " ", "_").Replace(names[i])+".json")
+		v := e.Give(names[i])
+		if v.Deleted {
+			continue
+		}
+		changed := time.UnixMilli(int64(v.Stamp >> stepBits)) // otherwise the file would outrank later changes of peers
+		if paths = append(paths, path); len(names) <= durableMax {
+			err = files.ReplaceText(path, 0o600, changed, v.Text)
+		} else if err = files.ReplaceCopy(path, 0o600, v.Text); err == nil {
+			err = os.Chtimes(path, changed, changed)
+		}
+	}
+	return paths, err
+}
