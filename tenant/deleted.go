@@ -127,6 +127,9 @@ func (l *List) SetWrittenAt(at int64) { l.writtenAt = at }
 // deletedMark begins the comment NAME/ID/TIME, which tells every load balancer that gets the file of a deletion.
 const deletedMark = "#deleted "
 
+// commentTime is the layout of times in comments.
+const commentTime = "2006-01-02T15:04:05.000Z"
+
 type notedDeletion struct {
 	name string
 	at   int64
@@ -164,7 +167,7 @@ func (f *CSVFile) Delete(name string, now time.Time) error {
 	e := f.Get(name)
 	err := f.Remove(name)
 	if err == nil {
-		f.sheet.AddComment(deletedMark + e.Name + "/" + strconv.FormatInt(int64(e.ID), 10) + "/" + now.UTC().Format("2006-01-02T15:04:05.000Z"))
+		f.sheet.AddComment(deletedMark + e.Name + "/" + strconv.FormatInt(int64(e.ID), 10) + "/" + now.UTC().Format(commentTime))
 	}
 	return err
 }

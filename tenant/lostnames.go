@@ -1,17 +1,71 @@
 package tenant
 
-import "time"
+import (
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+)
 
 // This file keeps what was said of a name, in a token, a certificate or by a login service, from counting for the next tenant
 // with that name.
+
+// LostName says that a tenant has lost its name, by a deletion or a rename. The name itself does not outlive a deletion.
+type LostName struct {
+	Hash     uint64 // see HashName
+	At       int64  // in Unix milliseconds
+	ID       ID     // 0: it is not certain
+	IsRename bool
+}
+
+// HashName is FNV-1a, which is stored.
+func HashName[T string | []byte](name T) uint64 {
+	h := uint64(14695981039346656037)
+	for i := range len(name) {
+		h = (h ^ uint64(name[i])) * 1099511628211
+	}
+	return h
+}
+
+// LostNameMark begins the comment of a tenants file that has a LostName.
+const LostNameMark = "#name-lost "
+
+// String returns HASH/ID/TIME/CAUSE.
+func (l LostName) String() string {
+	cause := "deleted"
+	if l.IsRename {
+		cause = "renamed"
+	}
+	return fmt.Sprintf("%016x/%d/%s/%s", l.Hash, l.ID, time.UnixMilli(l.At).UTC().Format(commentTime), cause)
+}
+
+// ParseLostName reads what String returns. It refuses a time in the future, which would end all tokens of a tenant for good.
+func ParseLostName(text string) (LostName, error) {
+	if parts := strings.Split(text, "/"); len(parts) == 4 && (parts[3] == "deleted" || parts[3] == "renamed") {
+		hash, err1 := strconv.ParseUint(parts[0], 16, 64)
+		id, err2 := strconv.ParseInt(parts[1], 10, 64)
+		at, err3 := time.Parse(time.RFC3339, parts[2])
+		if errors.Join(err1, err2, err3) == nil && at.Unix() > 0 && time.Until(at) < time.Hour {
+			return LostName{hash, at.UnixMilli(), ID(id), parts[3] == "renamed"}, nil
+		}
+	}
+	return LostName{}, fmt.Errorf("%.80q is no line of an export, or its time is in the future", text)
+}
+
+// LostNames returns what the comments of the file say of them, apart from Deletions.
+func (l *List) LostNames() []LostName {
+	if l == nil {
+		return nil
+	}
+	return l.removed.lost
+}
 
 // NameLoss says when a name has lost its tenant, by a deletion or a rename. Times are in Unix milliseconds; 0: never.
 type NameLoss struct {
 	At     int64 // the last time
 	By     ID    // the tenant that was renamed then, and can get the name back; 0: it was deleted
 	Before int64 // with By: the last time that another tenant has lost it
-	// WentBack says, with By, that release 7e7b4e3 has run since Before, or else since At. It can have served the next tenant with the name.
-	WentBack bool
 }
 
 // Merged returns the losses of both. Their order and repeats make no difference.

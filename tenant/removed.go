@@ -15,6 +15,7 @@ type Removed struct {
 	tenants map[ID]bool // see KeyOf
 	hosts   map[string]bool
 	deleted map[ID]notedDeletion
+	lost    []LostName
 }
 
 // note reads the current row, which is a comment.
@@ -26,6 +27,10 @@ func (d *Removed) note(r *sheet.Reader, columns *Columns) {
 		d.hosts[strings.Clone(host)] = true
 	} else if comment := r.Comment(deletedMark); comment != "" {
 		d.noteDeletion(comment)
+	} else if comment := r.Comment(LostNameMark); comment != "" {
+		if lost, err := ParseLostName(comment); err == nil { // else it is somebody's own comment
+			d.lost = append(d.lost, lost)
+		}
 	} else if r.IsRemoved() {
 		if e, err := parseEntry(r, columns); err == nil {
 			d.tenants[KeyOf(strings.ToLower(e.Name), int64(e.ID))] = true

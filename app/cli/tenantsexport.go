@@ -118,22 +118,34 @@ func (x *export) add(page *order.StoredTenants) {
 	for _, id := range page.Deleted {
 		fmt.Fprintf(&x.removed, "#removed deleted-%d,%[1]d\n", id)
 	}
+	for _, lost := range page.LostNames {
+		x.removed.WriteString(tenant.LostNameMark + lost + "\n")
+	}
+}
+
+// importBody is what an import sends.
+type importBody struct {
+	Tenants   []order.WholeTenant `json:"tenants,omitempty"`
+	Deleted   []int64             `json:"deleted_ids,omitempty"`
+	LostNames []string            `json:"lost_names,omitempty"`
+	IsDry     bool                `json:"dry_run"`
 }
 
 // importToStore checks all tenants of a file at the load balancer, and then sends them, in parts.
 func importToStore(a *apiCall, args []string) error {
 	a.progress.set("reading " + args[0])
-	all, removed, err := readWholeTenants(a, args[0])
+	all, list, err := readWholeTenants(a, args[0])
 	if err != nil {
 		return err
 	}
+	removed, lost := list.RemovedIDs(), lostNamesOf(list)
 	var sum order.Imported
 	for _, isDry := range []bool{true, false} {
 		sum = order.Imported{}
-		for done := 0; done == 0 || done < max(len(all), len(removed)); done += order.ImportBatch {
+		for done := 0; done == 0 || done < max(len(all), len(removed), len(lost)); done += order.ImportBatch {
 			a.progress.set(fmt.Sprintf("%s tenants: %d of %d", map[bool]string{true: "checking", false: "importing"}[isDry], min(done, len(all)), len(all)))
 			var v order.Imported
-			if err := a.importPart(&v, part(all, done), part(removed, done), isDry); err != nil && (isDry || done == 0) {
+			if err := a.importPart(&v, importBody{part(all, done), part(removed, done), part(lost, done), isDry}); err != nil && (isDry || done == 0) {
 				return fmt.Errorf("%s: %w; nothing is imported", args[0], err)
 			} else if err != nil {
 				return fmt.Errorf("%s: %w; the first %d tenants are imported, and you can repeat the command", args[0], err, min(done, len(all)))
@@ -154,12 +166,19 @@ func part[T any](list []T, from int) []T {
 	return list[min(from, len(list)):min(from+order.ImportBatch, len(list))]
 }
 
-func (a *apiCall) importPart(into *order.Imported, tenants []order.WholeTenant, removed []int64, isDry bool) error {
-	body := struct {
-		Tenants []order.WholeTenant `json:"tenants,omitempty"`
-		Deleted []int64             `json:"deleted_ids,omitempty"`
-		IsDry   bool                `json:"dry_run"`
-	}{tenants, removed, isDry}
+// lostNamesOf returns when the names of a file have lost their tenants: before an export, or by "jetway tenants remove".
+func lostNamesOf(list *tenant.List) (lost []string) {
+	for _, l := range list.LostNames() {
+		lost = append(lost, l.String())
+	}
+	for name, next := range list.Deletions() {
+		lost = append(lost, tenant.LostName{Hash: tenant.HashName(name), At: next.Since, ID: next.ID}.String())
+	}
+	return lost
+}
+
+func (a *apiCall) importPart(into *order.Imported, body importBody) error {
+	tenants := body.Tenants
 	for {
 		status, text, err := a.request(a.Context(), http.MethodPost, "/api/v1/stored-tenants", body)
 		switch {
@@ -169,9 +188,9 @@ func (a *apiCall) importPart(into *order.Imported, tenants []order.WholeTenant, 
 			return json.Unmarshal(text, into)
 		case status == http.StatusRequestEntityTooLarge && len(tenants) > 1:
 			var first order.Imported
-			err := a.importPart(&first, tenants[:len(tenants)/2], removed, isDry)
+			err := a.importPart(&first, importBody{tenants[:len(tenants)/2], body.Deleted, body.LostNames, body.IsDry})
 			if err == nil {
-				err = a.importPart(into, tenants[len(tenants)/2:], nil, isDry)
+				err = a.importPart(into, importBody{Tenants: tenants[len(tenants)/2:], IsDry: body.IsDry})
 			}
 			into.Added, into.Changed = into.Added+first.Added, into.Changed+first.Changed
 			return err
@@ -183,7 +202,7 @@ func (a *apiCall) importPart(into *order.Imported, tenants []order.WholeTenant, 
 
 // readWholeTenants reads a tenants file, and the keys file that belongs to it. Those without an ID come last, so that they
 // get none that another has.
-func readWholeTenants(a *apiCall, path string) (all []order.WholeTenant, removed []int64, err error) {
+func readWholeTenants(a *apiCall, path string) (all []order.WholeTenant, list *tenant.List, err error) {
 	section := &config.Tenants{}
 	cfg, _ := config.Outline(a.file) // on another machine there can be none
 	if cfg != nil {
@@ -241,7 +260,7 @@ func readWholeTenants(a *apiCall, path string) (all []order.WholeTenant, removed
 		fmt.Fprintf(a.progress, "%s: the keys of %d tenants that are not in %s are left out (warning)\n", keysFile, len(keys), path)
 	}
 	slices.SortStableFunc(all, func(a, b order.WholeTenant) int { return cmp.Compare(min(b.ID, 1), min(a.ID, 1)) })
-	return all, f.List.RemovedIDs(), nil
+	return all, f.List, nil
 }
 
 // readIssuerIDs returns those of each tenant; nil: the file has no such column.

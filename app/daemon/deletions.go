@@ -161,6 +161,7 @@ func (k *orderKeeper) takeDeletionsLocked(l *tenant.List) {
 		k.EndKeys(tenants.KeysInFile(func(name string) bool { return inUse[name] }))
 	}
 	k.EndDeleted()
+	k.book.NoteLostNames(l.LostNames()...)
 }
 
 // missingMax limits tenantDirectory.missing.

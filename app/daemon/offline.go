@@ -74,7 +74,9 @@ func ReadStore(file string) (*order.Env, error) {
 		return nil, err
 	}
 	lb.tenants.current().close()
-	return &lb.orders.Env, lb.readStore(cfg)
+	err = lb.readStore(cfg)
+	lb.orders.book.EndDeleted(lb.orders.idOf) // which notes the lost names
+	return &lb.orders.Env, err
 }
 
 func (lb *loadBalancer) readStore(cfg *config.Config) error {

@@ -174,9 +174,7 @@ func (k *orderKeeper) restore(dir string) {
 	if was, _ := k.Store.Balancer(k.Store.NodeOfFolder()); was.Node != lb.node && was.Site != "" && was.Site != k.site() {
 		k.book.Disown()
 	}
-	if k.EndDeleted(); dir != "" && !k.folder.WasUsed {
-		k.book.NoteWentBack()
-	}
+	k.EndDeleted()
 	f := &k.oldFiles
 	f.Dir, f.Orders, f.Usage, f.Keys, f.Site, f.SaveLeftKeys = dir, &k.Env, lb.usage, lb.tenants.revoked, k.site(), lb.saveCredentials
 	f.Certificates = lb.certificates.Earlier()

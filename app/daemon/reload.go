@@ -175,6 +175,7 @@ func (r *reloader) applyLocked(cause string) (err error) {
 	r.files.Add(next.AllFiles())
 	c := &change{old: old, next: next, careful: cause == causeFileChanged && !old.ApplyLargeChanges, undoes: cause == causeRollback}
 	if err := r.changeLocked(c, true); err != nil {
+		r.keepFollowingFileLocked(c, err)
 		return err
 	}
 	r.current.Store(next)

@@ -2,7 +2,9 @@ package daemon
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
+	"slices"
 
 	"jetway/app/config"
 	"jetway/tenant"
@@ -11,16 +13,17 @@ import (
 // This file keeps a change to or from tenants in the store from losing or reviving anything. The import or export before it
 // can be outdated.
 
+var errSwitchRefused = errors.New("the store and the other tenant directory differ")
+
 // checkStoreSwitch refuses such a change, unless both directories say the same. A max_shrink of 100 % allows it.
 func (t *tenantComponent) checkStoreSwitch(old, next *config.Config, before, after *tenantDirectory) error {
 	other, keys, advice := before, old.OfFiles.Keys, `run "jetway tenants import --store FILE" first`
 	if before.cfg.Store {
 		other, keys, advice = after, next.OfFiles.Keys, `run "jetway tenants export" first, and name its columns`
 	} else if after.cfg.Store && before.list != nil { // the files can have changed a moment ago, or be gone
-		fresh := *old
-		fresh.OfFiles, fresh.Warnings = tenant.Credentials{}, nil
+		fresh := withFilesUnread(old)
 		if list, err := fresh.ReadTenantList(&t.plans); err == nil && fresh.ReadAliases() == nil {
-			other, keys = directoryOfFile(&fresh, list), fresh.OfFiles.Keys
+			other, keys = directoryOfFile(fresh, list), fresh.OfFiles.Keys
 		}
 	}
 	known, has := other.directory().(tenant.Inspector)
@@ -45,7 +48,25 @@ func (t *tenantComponent) checkStoreSwitch(old, next *config.Config, before, aft
 	if difference == "" {
 		return nil
 	}
-	return fmt.Errorf("the store and the other tenant directory differ: %s; %s, or set tenants.directory.max_shrink to 100%%", difference, advice)
+	return fmt.Errorf("%w: %s; %s, or set tenants.directory.max_shrink to 100%%", errSwitchRefused, difference, advice)
+}
+
+// withFilesUnread returns a copy of a configuration, with which its tenants and keys can be read again.
+func withFilesUnread(c *config.Config) *config.Config {
+	fresh := *c
+	fresh.OfFiles, fresh.Warnings = tenant.Credentials{}, slices.Clone(c.Warnings)
+	return &fresh
+}
+
+// keepFollowingFileLocked puts the changes of the tenants file into effect while its switch to the store is refused. They are
+// often the cause of that, and their commands have confirmed them.
+func (r *reloader) keepFollowingFileLocked(refused *change, why error) {
+	if errors.Is(why, errSwitchRefused) && r.tenants.current().list != nil {
+		c := &change{old: refused.old, next: withFilesUnread(refused.old), careful: refused.careful}
+		if r.changeLocked(c, true) == nil { // else the operator hears of the switch first
+			r.current.Store(c.next)
+		}
+	}
 }
 
 func (t *tenantComponent) differentTenant(other tenant.Inspector, toStore, isFile bool) (difference string) {

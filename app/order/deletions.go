@@ -102,9 +102,6 @@ func deletions() Kind {
 			if len(gone) > 0 {
 				e.Directory.Free(gone)
 			}
-			if e.HasEarlierPeer != nil && e.HasEarlierPeer() {
-				e.Book.NoteWentBack()
-			}
 			if now := time.Now(); now.Sub(w.namesForgotten) > forgetNamesEvery {
 				w.namesForgotten = now
 				e.Router.Table().Orders().ForgetNames(now)

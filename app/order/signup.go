@@ -296,12 +296,11 @@ func (c *Call) deleteStored(in *aTenant, id tenant.ID) (*DeletedTenant, error) {
 
 // finishDeletions deletes all else that deleted tenants have had. A crash can have come between.
 func (e *Env) finishDeletions(by string) {
-	for id, name := range e.Stored.Deleted() {
+	deleted := e.Stored.Deleted()
+	e.EndKeys(e.Stored.TakeEndedKeys()) // an import can have them again
+	for id, name := range deleted {
 		e.Book.Delete(orders.Deletion{Tenant: name, ID: id, IsFinal: true, By: by})
 		e.EndDeleted()
-		for _, key := range e.Stored.WithID(id).Keys() { // an import can have them again
-			e.EndKeys([]tenant.KeyHash{key.Hash})
-		}
 		e.Stored.End(id)
 	}
 }

@@ -28,9 +28,10 @@ type WholeTenant struct {
 // StoredTenants is a page of an export.
 type StoredTenants struct {
 	Head
-	Tenants []WholeTenant `json:"tenants"`
-	Deleted []int64       `json:"deleted_ids"`
-	Next    int64         `json:"next,omitempty"` // "after" for the next page; missing: this is the last one
+	Tenants   []WholeTenant `json:"tenants"`
+	Deleted   []int64       `json:"deleted_ids"`
+	LostNames []string      `json:"lost_names,omitempty"` // when names have lost their tenants, for an import
+	Next      int64         `json:"next,omitempty"`       // "after" for the next page; missing: this is the last one
 }
 
 // Imported is the result of an import.
@@ -65,6 +66,12 @@ func (e *Env) ExportTenants(after tenant.ID) *StoredTenants {
 			v.Deleted = append(v.Deleted, int64(id))
 		}
 	}
+	for _, l := range e.Book.LostNames() {
+		if (l.ID > after || after == 0) && (v.Next == 0 || int64(l.ID) <= v.Next) {
+			v.LostNames = append(v.LostNames, l.String())
+		}
+	}
+	slices.Sort(v.LostNames)
 	var partly []string
 	for _, id := range ids {
 		t := e.Stored.WithID(id)
@@ -103,12 +110,20 @@ func ifAny[T any](list []T) *[]T {
 const ImportBatch = 5000
 
 func importTenants(c *Call, in *struct {
-	Tenants []WholeTenant `body:"tenants" doc:"each replaces the tenant with its name"`
-	Deleted []int64       `body:"deleted_ids" doc:"IDs that no new tenant may get"`
+	Tenants   []WholeTenant `body:"tenants" doc:"each replaces the tenant with its name"`
+	Deleted   []int64       `body:"deleted_ids" doc:"IDs that no new tenant may get"`
+	LostNames []string      `body:"lost_names" doc:"as an export has them; tokens from before these times prove no later tenant with the name"`
 	DryRun
 }) (*Imported, error) {
-	if max(len(in.Tenants), len(in.Deleted)) > ImportBatch {
+	if max(len(in.Tenants), len(in.Deleted), len(in.LostNames)) > ImportBatch {
 		return nil, fmt.Errorf("there are too many tenants; expected at most %d in one call", ImportBatch)
+	}
+	lost := make([]tenant.LostName, len(in.LostNames))
+	for i, text := range in.LostNames {
+		var err error
+		if lost[i], err = tenant.ParseLostName(text); err != nil {
+			return nil, &FieldError{fmt.Sprintf("lost_names[%d]", i), err}
+		}
 	}
 	var v Imported
 	var all []*stored.Tenant
@@ -127,6 +142,7 @@ func importTenants(c *Call, in *struct {
 		}
 		return nil
 	}, func() {
+		c.Book.NoteLostNames(lost...)
 		for i, t := range all {
 			if s := in.Tenants[i].State; s != nil && *s > c.Book.Of([]byte(t.Name), t.ID).StateIn("").State {
 				c.Book.PutState(t.Name, t.ID, *s, c.By)

@@ -107,10 +107,8 @@ func (f *folder) add(p period, t tally) error {
 		return err
 	}
 	defer unlock()
-	in := &file{stem: p.String(), suffix: openSuffix}
-	if !exists(f.pathOf(in.stem, in.suffix)) {
-		os.Remove(f.pathOf(in.stem, in.suffix+ownersSuffix)) // release 7e7b4e3 leaves it behind
-	}
+	in := &file{period: p, stem: p.String(), suffix: openSuffix}
+	f.prepareOwners(in)
 	before, after, err := appendLines(f.pathOf(in.stem, in.suffix), journalMark, t.appendLines)
 	if err != nil {
 		return err
@@ -174,9 +172,9 @@ func (f *folder) compact(in *file, size int64) {
 	if damaged, err := f.read(in, t.add); err != nil || damaged > 0 {
 		return
 	}
-	text := t.appendLines([]byte(journalMark))
-	if files.ReplaceText(f.pathOf(in.stem, in.suffix+ownersSuffix), 0o640, time.Time{}, string(t.appendOwnerLines([]byte(ownersMark)))) == nil &&
-		files.ReplaceText(f.pathOf(in.stem, in.suffix), 0o640, time.Time{}, string(text)) == nil {
+	text, now := t.appendLines([]byte(journalMark)), time.Now() // one time for both, see prepareOwners
+	if files.ReplaceText(f.pathOf(in.stem, in.suffix+ownersSuffix), 0o640, now, string(t.appendOwnerLines([]byte(ownersMark)))) == nil &&
+		files.ReplaceText(f.pathOf(in.stem, in.suffix), 0o640, now, string(text)) == nil {
 		f.compacted = int64(len(text))
 	}
 }
@@ -205,7 +203,7 @@ func (f *folder) read(in *file, add func(payer, *line)) (damaged int, err error)
 	if err != nil {
 		return damaged, err
 	}
-	return damaged, f.divide(sums, owners, add)
+	return damaged, f.divide(sums, owners, f.writtenAt(in), add)
 }
 
 // readRecords is read for a file with records. It leaves out those whose ID has come before.
@@ -380,8 +378,12 @@ func (f *folder) recordsOf(in *file, add func(*Record)) (damaged int, err error)
 	damaged, err = f.read(in, t.add)
 	from, to := in.times()
 	for _, p := range t.payers() {
-		add(&Record{Version: formatVersion, LoadBalancer: f.name, From: from, To: to, Tenant: p.tenant, Service: p.service,
-			Amounts: AmountsOf(&t[p].Counts), Identity: identityOf(p.owner, t[p].plan), countedAt: t[p].at})
+		r := &Record{Version: formatVersion, LoadBalancer: f.name, From: from, To: to, Tenant: p.tenant, Service: p.service,
+			Amounts: AmountsOf(&t[p].Counts), Identity: identityOf(p.owner, t[p].plan), countedAt: t[p].at}
+		if p.lacksOwner() && t[p].at < to.UnixMilli() {
+			r.CountedUntil = time.UnixMilli(max(t[p].at, from.UnixMilli())).UTC()
+		}
+		add(r)
 	}
 	return damaged, err
 }

@@ -52,7 +52,7 @@ type Options struct {
 	DeletedAt   func(name string, id tenant.ID) int64
 	PlanName    func(name string, number uint8) string
 	PlanOfToday func(name string) string
-	NameLoss    func(name string) tenant.NameLoss // may be nil
+	NextLoss    func(name string, from int64) (tenant.LostName, bool) // see orders.Book.NextLoss; may be nil
 	// FindPlan is FindTenant with the quotas themselves.
 	FindPlan   func(name string) (tenant.Who, *tenant.Plan)
 	Webhooks   *webhook.Queue // may be nil
@@ -176,6 +176,9 @@ func (k *Keeper) takeLocked(now time.Time) {
 			t = k.pendingLocked(periodAt(k.takenAt, k.cfg.Period))
 		}
 		l := line{Counts: *c, at: now.UnixMilli()}
+		if ownerOf(of.Who) == (owner{}) { // it can have got an ID and lost its name since; the next tenant would have an owner
+			l.at = k.takenAt.UnixMilli()
+		}
 		if of.Name != "" && k.PlanName != nil {
 			l.plan = k.PlanName(of.Name, of.Plan)
 		}

@@ -23,8 +23,9 @@ import (
 // SpentKind is the name of the parts in the store.
 const SpentKind = "spent"
 
-// heirNode is the node of an empty part. It says that its tenant had the name when something was counted without an ID, as by
-// release 7e7b4e3. That then counts for this tenant, and for no later one.
+// heirNode is the node of a part which says that its tenant had the name when something was counted without an ID, as by release
+// 7e7b4e3. That then counts for this tenant, and for no later one. The part is empty until a rename. Then it gets what has been
+// counted so far, and the tenant gets no more.
 const heirNode = "-"
 
 // wholeMark ends the node of a part that release 7e7b4e3 has reported by name. That includes all other parts of this node
@@ -176,10 +177,6 @@ func (l *ledger) ofTenantLocked(account string) []string {
 
 // heirLocked returns the account that gets what the one without an ID has; empty: none does.
 func (l *ledger) heirLocked(h holder) (heir string) {
-	month, _ := meter.Bounds(l.meter.Date(), true)
-	if loss := l.past.loss(h.name); loss.At >= month.UnixMilli() && l.past.isShared(h.name, loss) {
-		return ""
-	}
 	for _, other := range l.byName[h.name] {
 		_, service := meter.SplitAccount(other)
 		if _, is := l.accounts[other].part(heirNode, 0); is && service == h.service && (heir == "" || other < heir) {
@@ -192,9 +189,43 @@ func (l *ledger) heirLocked(h holder) (heir string) {
 // offerLocked makes a tenant the heir of its name, unless there is one, or another tenant has lost that name in this month.
 func (l *ledger) offerLocked(h holder) {
 	month, _ := meter.Bounds(l.meter.Date(), true)
-	if account := h.account(); account != h.with(tenant.Who{}) && l.heirLocked(h) == "" && h.who.Since < month.UnixMilli() &&
-		l.past.loss(h.name).For(h.who.ID) < month.UnixMilli() {
+	if account := h.account(); account != h.with(tenant.Who{}) && l.heirLocked(h) == "" && h.who.Since < month.UnixMilli() && l.hasKept(h) {
 		l.raiseLocked(account, spentPart{node: heirNode, Spent: meter.Spent{Date: l.meter.Date()}})
+	}
+}
+
+// hasKept reports whether no other tenant has lost the name of an account in this month.
+func (l *ledger) hasKept(h holder) bool {
+	month, _ := meter.Bounds(l.meter.Date(), true)
+	return l.past.hasKept(h.name, ownerOf(h.who), month.UnixMilli())
+}
+
+// inheritedLocked returns how much of what was counted under its name without an ID is that of the tenant of an account.
+func (l *ledger) inheritedLocked(account string, date int32) meter.Spent {
+	settled, isHeir := l.accounts[account].part(heirNode, date)
+	if !isHeir {
+		return settled
+	}
+	h := holderOf(account)
+	if month, _ := meter.Bounds(date, true); l.past.isLostSince(h.name, month.UnixMilli()) {
+		if now, _ := l.find(h.name); now != h.who || !l.hasKept(h) {
+			return settled
+		}
+	}
+	if l.heirLocked(h) != account {
+		return settled
+	}
+	return l.sumLocked(h.with(tenant.Who{}), date, true)
+}
+
+// settle gives a tenant for good what has been counted without an ID under the name that it has just given up.
+func (l *ledger) settle(oldName string, who tenant.Who) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, account := range l.byName[oldName] {
+		if h := holderOf(account); h.who == who && l.heirLocked(h) == account && l.hasKept(h) {
+			l.raiseLocked(account, spentPart{node: heirNode, Spent: l.sumLocked(h.with(tenant.Who{}), l.meter.Date(), true)})
+		}
 	}
 }
 
@@ -243,25 +274,27 @@ func (l *ledger) raiseLocked(account string, p spentPart) {
 	}
 }
 
+// sumLocked adds up what the load balancers have counted for an account. withOwn includes this one.
+func (l *ledger) sumLocked(account string, date int32, withOwn bool) meter.Spent {
+	sum := meter.Spent{Date: date}
+	for i := 0; l.accounts[account] != nil && i < len(l.accounts[account].parts); i++ {
+		p := &l.accounts[account].parts[i]
+		if node, isWhole := strings.CutSuffix(p.node, wholeMark); isWhole {
+			sum.Add(l.beyondLocked(account, node, p.On(date)))
+		} else if p.node != heirNode && (withOwn || p.node != l.node) {
+			sum.Add(p.On(date))
+		}
+	}
+	return sum
+}
+
 // tellLocked brings the meter up to date for an account.
 func (l *ledger) tellLocked(account string) {
 	a, date := l.accounts[account], l.meter.Date()
 	sum := meter.Spent{Date: date}
-	add := func(other string) {
-		for i := 0; l.accounts[other] != nil && i < len(l.accounts[other].parts); i++ {
-			p := &l.accounts[other].parts[i]
-			if node, isWhole := strings.CutSuffix(p.node, wholeMark); isWhole {
-				sum.Add(l.beyondLocked(other, node, p.On(date)))
-			} else if other != account || p.node != l.node {
-				sum.Add(p.On(date))
-			}
-		}
-	}
 	for _, other := range l.ofTenantLocked(account) {
-		add(other)
-		if _, can := l.accounts[other].part(heirNode, date); can && l.heirLocked(holderOf(other)) == other {
-			add(holderOf(other).with(tenant.Who{}))
-		}
+		sum.Add(l.sumLocked(other, date, other != account))
+		sum.Add(l.inheritedLocked(other, date))
 	}
 	if before := a.told.On(date); sum != before {
 		a.told = sum

@@ -1,14 +1,18 @@
 package usage
 
 import (
+	"encoding/json"
+	"maps"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"jetway/app/standby"
+	"jetway/internal/files"
 	"jetway/internal/store"
 	"jetway/tenant"
 	"jetway/tenant/meter"
@@ -90,35 +94,129 @@ func TestLinesWithoutID(t *testing.T) {
 		if len(r.Sums) != 1 || r.Sums[0].Requests != 110 || r.Sums[0].TenantID != 1 || len(r.Records) != 2 || r.Records[0].ID == r.Records[1].ID || len(r.Missing) > 0 {
 			t.Errorf("the bill is %+v", r)
 		}
-		all := tally{}
+		var all []timedSum
 		for _, record := range r.Records {
-			all.add(record.line())
+			p, l := record.line()
+			all = append(all, timedSum{Sum: p.sum(l)})
 		}
-		deleted := history{deletedAt: func(_ string, id tenant.ID) int64 { return map[tenant.ID]int64{0: time.Now().UnixMilli()}[id] }}
+		deleted := history{nextLoss: lossesOfBolt(&[]tenant.LostName{{At: time.Now().UnixMilli(), ID: 7}})}
 		if r.setSums(all, &Query{From: r.From, Tenant: new("bolt"), Who: tenant.Who{ID: 1}}, deleted); r.Total.Requests != 50 || r.Namesakes != 1 {
 			t.Errorf("after a deletion, the bill is %+v", r)
 		}
 	})
 }
 
-// TestLinesWithoutIDOfLostName: they stay with a renamed tenant, and go to neither if release 7e7b4e3 can have served both.
-func TestLinesWithoutIDOfLostName(t *testing.T) {
-	from := time.Now().Add(-time.Hour)
-	now := time.Now().UnixMilli()
-	for loss, want := range map[tenant.NameLoss][2]int{{At: now, By: 1}: {27, 1}, {At: now}: {2, 1}, {At: now, By: 1, WentBack: true}: {2, 1}} {
-		h := history{lossOf: func(name string) tenant.NameLoss {
-			return map[string]tenant.NameLoss{"bolt": loss}[name]
-		}, whoHas: func(string) (tenant.Who, bool) { return tenant.Who{ID: 2}, false }}
-		for i, name := range []string{"volt", "bolt"} {
-			all, r := tally{}, Result{}
-			all.add(payer{tenant: "bolt"}, &line{Counts: meter.Counts{meter.Status2xx: 25}})
-			all.add(payer{tenant: "volt", owner: owner{id: 1}}, &line{Counts: meter.Counts{meter.Status2xx: 2}})
-			all.add(payer{tenant: "bolt", owner: owner{id: 2}}, &line{Counts: meter.Counts{meter.Status2xx: 1}})
-			if r.setSums(all, &Query{From: from, Tenant: &name, Who: tenant.Who{ID: tenant.ID(i + 1)}}, h); int(r.Total.Requests) != want[i] {
-				t.Errorf("%+v: %s is billed %d requests, want %d", loss, name, r.Total.Requests, want[i])
+// lossesOfBolt returns Options.NextLoss for a sorted list.
+func lossesOfBolt(list *[]tenant.LostName) func(string, int64) (tenant.LostName, bool) {
+	return func(name string, from int64) (tenant.LostName, bool) {
+		if i := slices.IndexFunc(*list, func(l tenant.LostName) bool { return l.At >= from }); i >= 0 && name == "bolt" {
+			return (*list)[i], true
+		}
+		return tenant.LostName{}, false
+	}
+}
+
+// TestNobodyIsBilledForAnother: tenants follow each other under one name, and release 7e7b4e3 counts at any time, here or as a peer.
+func TestNobodyIsBilledForAnother(t *testing.T) {
+	random := rand.New(rand.NewPCG(5, 7))
+	for round := range 2000 {
+		var losses []tenant.LostName
+		var sums []timedSum
+		sent, certain, id := map[int64]uint64{}, map[int64]uint64{}, int64(1)
+		one := func(o owner) Sum {
+			return payer{"bolt", "shop", o}.sum(&line{Counts: meter.Counts{meter.Status2xx: 1}})
+		}
+		for from := int64(10); from < 60; from += 10 {
+			withoutID, isWhole := timedSum{From: from}, true
+			pending := uint64(0)
+			for now := from; now < from+10; now++ {
+				switch random.IntN(12) {
+				case 0:
+					sums, certain[id] = append(sums, timedSum{Sum: one(owner{id: id})}), certain[id]+1
+					sent[id]++
+					losses = append(losses, tenant.LostName{At: now, ID: tenant.ID(id), IsRename: random.IntN(2) == 0})
+					id, isWhole = id+1, false
+				case 1: // in the journal of this period
+					withoutID.Until, pending = now, pending+1
+					sent[id]++
+				case 2: // by a peer, which tells no time
+					sums = append(sums, timedSum{Sum: one(owner{})})
+					sent[id]++
+				}
+			}
+			withoutID.Sum = payer{tenant: "bolt", service: "shop"}.sum(&line{Counts: meter.Counts{meter.Status2xx: pending}})
+			if sums = append(sums, withoutID); isWhole {
+				certain[id] += pending
 			}
 		}
+		var r Result
+		r.setSums(sums, &Query{From: time.UnixMilli(5)}, history{nextLoss: lossesOfBolt(&losses)})
+		billed, total := map[int64]uint64{}, uint64(0)
+		for _, s := range r.Sums {
+			billed[s.TenantID] += s.Requests
+		}
+		for who, n := range sent {
+			if total += n; billed[who] > n || who != id && billed[who] < certain[who] {
+				t.Fatalf("round %d: tenant %d has sent %d, %d of them for certain, and is billed %d", round, who, n, certain[who], billed[who])
+			}
+		}
+		if r.Total.Requests != total {
+			t.Fatalf("round %d: the bill has %d of %d requests", round, r.Total.Requests, total)
+		}
 	}
+}
+
+// TestRenameBesideEarlierRelease: a renamed tenant keeps what release 7e7b4e3 has counted before, and gets nothing of the next
+// tenant from a peer with that release.
+func TestRenameBesideEarlierRelease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir, cfg := t.TempDir(), Config{Period: time.Hour, Keep: 2 * time.Hour}
+		os.Mkdir(filepath.Join(dir, Folder), 0o700)
+		journal := filepath.Join(dir, Folder, periodAt(time.Now(), time.Hour).String()+openSuffix)
+		text := appendJournalLine([]byte(journalMark), payer{tenant: "bolt", service: "shop"}, &meter.Counts{meter.Status2xx: 60})
+		if err := files.ReplaceText(journal, 0o600, time.Now(), string(text)); err != nil {
+			t.Fatal(err)
+		}
+		var book *orders.Book
+		p := beginWithRenames(t, dir, cfg, &book)
+		p.ids.Store("bolt", tenant.ID(1))
+		time.Sleep(flushEvery + spentEvery)
+		p.ids.Store("volt", tenant.ID(1))
+		p.ids.Store("bolt", tenant.ID(2))
+		book.NoteRename("bolt", 1)
+		p.NoteRename("bolt", "volt")
+		p.takeBook("old", map[string]meter.Spent{"bolt": {Date: meter.DateOf(time.Now()), Day: meter.Use{30}, Month: meter.Use{30}}}, false)
+		if next, renamed := p.serve("bolt", 100), p.serve("volt", 100); next != 100 || renamed != 40 {
+			t.Errorf("the quota admits %d of the new tenant, and %d of the renamed one", next, renamed)
+		}
+		for _, when := range []string{"in the journal", "in the records"} {
+			q := Query{From: time.Now().Add(-2 * time.Hour).Truncate(time.Hour)}
+			question, _ := json.Marshal(q)
+			own, _ := p.answerUsage(t.Context(), question)
+			old := []byte(`{"Sums": [{"tenant": "bolt", "service": "shop", "requests": 30, "status_2xx": 30}]}`)
+			r, _, err := sumUp(q, []standby.Answer{{Body: own}, {Body: old}}, p.history())
+			billed := map[int64]uint64{}
+			for _, s := range r.Sums {
+				billed[s.TenantID] += s.Requests - s.Refused
+			}
+			if want := (map[int64]uint64{0: 30, 1: 100, 2: 100}); err != nil || !maps.Equal(billed, want) {
+				t.Errorf("%s: %v %v, want %v", when, err, billed, want)
+			}
+			time.Sleep(time.Hour + 2*time.Minute)
+		}
+	})
+}
+
+func beginWithRenames(t *testing.T, dir string, cfg Config, book **orders.Book) *process {
+	return beginWith(t, "lb", dir, cfg, func(o *Options) {
+		find := o.FindTenant
+		*book = orders.NewBook(o.Store)
+		o.NextLoss = (*book).NextLoss
+		o.FindPlan = func(name string) (tenant.Who, *tenant.Plan) {
+			who, _ := find(name)
+			return who, plan()
+		}
+	})
 }
 
 // TestRenameAtFirstRequest: a directory that is asked name by name tells of a rename only with a request.
@@ -141,20 +239,12 @@ func TestRenameAtFirstRequest(t *testing.T) {
 // TestRenameBeforeFirstRequest: what was counted without an ID goes with the tenant, and not with its name.
 func TestRenameBeforeFirstRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var loss atomic.Pointer[tenant.NameLoss]
-		loss.Store(&tenant.NameLoss{})
-		p := beginWith(t, "lb", t.TempDir(), Config{Period: time.Hour, Keep: time.Hour}, func(o *Options) {
-			find := o.FindTenant
-			o.NameLoss = func(name string) tenant.NameLoss { return map[string]tenant.NameLoss{"bolt": *loss.Load()}[name] }
-			o.FindPlan = func(name string) (tenant.Who, *tenant.Plan) {
-				who, _ := find(name)
-				return who, plan()
-			}
-		})
+		var book *orders.Book
+		p := beginWithRenames(t, t.TempDir(), Config{Period: time.Hour, Keep: time.Hour}, &book)
 		p.serve("bolt", 60)
 		time.Sleep(flushEvery + spentEvery)
 		p.ids.Store("volt", tenant.ID(1))
-		loss.Store(&tenant.NameLoss{At: time.Now().UnixMilli(), By: 1})
+		book.NoteRename("bolt", 1)
 		p.NoteRename("bolt", "volt")
 		p.ids.Store("bolt", tenant.ID(2))
 		if next, renamed := p.serve("bolt", 200), p.serve("volt", 200); next != 100 || renamed != 40 {

@@ -11,7 +11,8 @@ import (
 )
 
 // A journal has only names, because release 7e7b4e3 must read and write it during an upgrade and after going back. A second file
-// has its lines again, with the ID and the plan. What only the journal has counts without them.
+// has its lines again, with the ID and the plan. What only the journal has counts without them, and at the time when the
+// journal was last written.
 
 const (
 	// ownersSuffix follows the name of the journal.
@@ -62,8 +63,28 @@ func (f *folder) openOwners(in *file) (*file, error) {
 	return &file{journal: opened, size: info.Size()}, nil
 }
 
+// prepareOwners lets the second file catch up with what release 7e7b4e3 has added to a journal, before the time of that is lost.
+func (f *folder) prepareOwners(in *file) {
+	path := f.pathOf(in.stem, in.suffix)
+	journal, err := os.Stat(path)
+	if err != nil {
+		os.Remove(path + ownersSuffix) // that release leaves it behind
+	} else if owners, err := os.Stat(path + ownersSuffix); err != nil || owners.ModTime().Before(journal.ModTime()) {
+		f.compact(in, journal.Size())
+	}
+}
+
+// writtenAt returns a time after which a journal has counted nothing, in Unix milliseconds.
+func (f *folder) writtenAt(in *file) int64 {
+	info, err := os.Stat(f.pathOf(in.stem, in.suffix))
+	if err != nil || info.ModTime().Unix() < in.from || info.ModTime().Unix() >= in.to {
+		return in.to * 1000
+	}
+	return info.ModTime().UnixMilli()
+}
+
 // divide calls add with the sums of a journal, for the tenants that its second file names. The journal decides how much it is.
-func (f *folder) divide(sums tally, owners *file, add func(payer, *line)) (err error) {
+func (f *folder) divide(sums tally, owners *file, writtenAt int64, add func(payer, *line)) (err error) {
 	if owners != nil {
 		_, err = f.eachLine(owners, func(text []byte) bool {
 			p, l, ok := parseOwnerLine(text)
@@ -80,7 +101,7 @@ func (f *folder) divide(sums tally, owners *file, add func(payer, *line)) (err e
 		})
 	}
 	for p, rest := range sums {
-		if rest.Counts != (meter.Counts{}) {
+		if rest.at = writtenAt; rest.Counts != (meter.Counts{}) {
 			add(p, rest)
 		}
 	}

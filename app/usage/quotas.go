@@ -265,7 +265,8 @@ func (k *Keeper) WhoHad(name string) []tenant.Who {
 func (k *Keeper) NoteRename(oldName, name string) {
 	if who, plan := k.FindPlan(name); plan != nil {
 		k.Meter.SpentOf(meter.Label(oldName, who), plan) // binds its accounts
-		k.ledger.save(false)                             // to be confirmed with the rename
+		k.ledger.settle(oldName, who)
+		k.ledger.save(false) // to be confirmed with the rename
 	}
 }
 

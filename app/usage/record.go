@@ -51,6 +51,8 @@ type Record struct {
 	Service      string    `json:"service"` // empty: requests for no service
 	Amounts
 	Identity
+	// CountedUntil is in a record without an ID: it has no request after this. Missing: the end of its period.
+	CountedUntil time.Time `json:"counted_until,omitzero"`
 
 	countedAt int64 // see line.at; only from a journal
 }
@@ -82,6 +84,14 @@ func (r *Record) line() (payer, *line) {
 	return payer{r.Tenant, r.Service, r.owner()}, &line{r.Counts(), r.Plan, r.To.UnixMilli()}
 }
 
+// times returns between which Unix milliseconds the record was counted.
+func (r *Record) times() (from, until int64) {
+	if r.CountedUntil.IsZero() {
+		return r.From.UnixMilli(), r.To.UnixMilli()
+	}
+	return r.From.UnixMilli(), r.CountedUntil.UnixMilli()
+}
+
 // parseRecord reads a line of a file with records. ok is false if it has none, or its numbers contradict each other.
 func parseRecord(line []byte) (r Record, ok bool) {
 	err := json.Unmarshal(line, &r)
@@ -94,6 +104,9 @@ type payer struct {
 	tenant, service string
 	owner
 }
+
+// lacksOwner reports whether it is a tenant of which only the name is known.
+func (p payer) lacksOwner() bool { return p.owner == owner{} && p.tenant != "" }
 
 // line is what a payer has used.
 type line struct {

@@ -38,6 +38,8 @@ type Sum struct {
 type timedSum struct {
 	Sum
 	At int64 `json:",omitempty"` // see line
+	// From and Until are Record.times, if this is one record. Otherwise it can be from all the time of the query.
+	From, Until int64 `json:",omitempty"`
 }
 
 func (s *timedSum) line() (payer, *line) {
@@ -165,16 +167,18 @@ func ReadFolder(path string, q Query) (Result, error) {
 	} else if len(list) == 0 {
 		return Result{}, fmt.Errorf("%q has no usage; expected the folder %q in the state_dir of a load balancer", path, Folder)
 	}
-	p, err := f.answer(context.Background(), q, time.Now())
+	h := historyIn(filepath.Join(path, "..", store.FolderName))
+	p, err := f.answer(context.Background(), q, h, time.Now())
 	body, _ := json.Marshal(p) // never fails
-	r, _, err := sumUp(q, []standby.Answer{{Name: path, Body: body, Err: err}}, historyIn(filepath.Join(path, "..", store.FolderName)))
+	r, _, err := sumUp(q, []standby.Answer{{Name: path, Body: body, Err: err}}, h)
 	return r, err
 }
 
 // sumUp adds up the answers. gone is the number of peers that one of them has seen, and that have not answered.
 func sumUp(q Query, answers []standby.Answer, h history) (r Result, gone int, err error) {
 	peers := map[string][]string{}
-	r, all := Result{From: q.From, To: q.To, LoadBalancers: []string{}, Missing: []Missing{}}, tally{}
+	var sums []timedSum
+	r = Result{From: q.From, To: q.To, LoadBalancers: []string{}, Missing: []Missing{}}
 	if r.To.IsZero() {
 		r.To = time.Now().UTC().Truncate(time.Second)
 	}
@@ -199,13 +203,7 @@ func sumUp(q Query, answers []standby.Answer, h history) (r Result, gone int, er
 				peers[node] = append(peers[node], text)
 			}
 		}
-		for _, s := range p.Sums {
-			p, l := s.line()
-			if old := all[p]; old != nil && old.at == l.at && old.plan != l.plan && h.planOf != nil && h.planOf(p.tenant) == old.plan {
-				l.plan = old.plan // it has changed within one period
-			}
-			all.add(p, l)
-		}
+		sums = append(sums, p.Sums...)
 	}
 	for _, a := range answers {
 		delete(peers, a.Node)
@@ -213,17 +211,44 @@ func sumUp(q Query, answers []standby.Answer, h history) (r Result, gone int, er
 	for _, node := range slices.Sorted(maps.Keys(peers)) {
 		r.Missing = append(r.Missing, Missing{node, "it was a peer; if it is gone for good, remove " + strings.Join(peers[node], " and ")})
 	}
-	r.setSums(all, &q, h)
+	r.setSums(sums, &q, h)
 	return r, len(peers), nil
 }
 
 // setSums also takes the records of other tenants out.
-func (r *Result) setSums(all tally, q *Query, h history) {
-	if adopted := h.adopt(all, q.From.UnixMilli()); q.Tenant != nil {
+func (r *Result) setSums(sums []timedSum, q *Query, h history) {
+	all := tally{}
+	add := func(p payer, l *line) {
+		if old := all[p]; old != nil && old.at == l.at && old.plan != l.plan && h.planOf != nil && h.planOf(p.tenant) == old.plan {
+			l.plan = old.plan // it has changed within one period
+		}
+		all.add(p, l)
+	}
+	sums = slices.DeleteFunc(sums, func(s timedSum) bool {
+		p, l := s.line()
+		if !p.lacksOwner() {
+			add(p, l)
+		}
+		return !p.lacksOwner()
+	})
+	a, end := newAdopter(h, q, all, sums), cmp.Or(q.To, time.Unix(lastSecond, 0))
+	for _, s := range sums {
+		p, l := s.line()
+		if p.owner = a.whose(p.tenant, cmp.Or(s.From, a.from), cmp.Or(s.Until, end.UnixMilli())); !p.lacksOwner() {
+			l = &line{Counts: l.Counts}
+		}
+		add(p, l)
+	}
+	if q.Tenant != nil {
 		var is func(string, owner) bool
 		is, r.Namesakes = h.oneTenant(all, q)
 		maps.DeleteFunc(all, func(p payer, _ *line) bool { return !is(p.tenant, p.owner) })
-		r.Records = slices.DeleteFunc(r.Records, func(r Record) bool { return !is(r.Tenant, cmp.Or(r.owner(), adopted[r.Tenant])) })
+		r.Records = slices.DeleteFunc(r.Records, func(r Record) bool {
+			if from, until := r.times(); r.owner() == (owner{}) {
+				return !is(r.Tenant, a.whose(r.Tenant, from, until))
+			}
+			return !is(r.Tenant, r.owner())
+		})
 	}
 	var total meter.Counts
 	r.Sums = make([]Sum, 0, len(all))
@@ -249,7 +274,7 @@ func (r *Result) LeftOut() []string {
 func (t tally) sums() []timedSum {
 	list := make([]timedSum, 0, len(t))
 	for _, p := range t.payers() {
-		list = append(list, timedSum{p.sum(t[p]), t[p].at})
+		list = append(list, timedSum{Sum: p.sum(t[p]), At: t[p].at})
 	}
 	return list
 }
@@ -266,7 +291,7 @@ func (k *Keeper) answerUsage(ctx context.Context, question []byte) ([]byte, erro
 		return nil, errors.New("it writes no usage, because usage.keep is 0s or it has no state_dir")
 	}
 	unwritten, now := k.flushAll(ctx), time.Now()
-	p, err := (&folder{path: k.folder.path, name: k.Name}).answer(ctx, q, now)
+	p, err := (&folder{path: k.folder.path, name: k.Name}).answer(ctx, q, k.history(), now)
 	if unwritten != nil {
 		p.Gaps = append(p.Gaps, "it cannot write its newest usage: "+unwritten.Error())
 	}
@@ -279,7 +304,7 @@ func (k *Keeper) answerUsage(ctx context.Context, question []byte) ([]byte, erro
 	p.Peers, p.Inherited = map[string]string{}, map[string]part{}
 	for _, node := range k.inherited() {
 		if b, _ := k.Store.Balancer(node); b.EndedAt >= q.From.UnixMilli() {
-			if p.Inherited[node], err = (&folder{path: k.folderOf(node), name: b.Name, node: node}).answer(ctx, q, now); err != nil {
+			if p.Inherited[node], err = (&folder{path: k.folderOf(node), name: b.Name, node: node}).answer(ctx, q, k.history(), now); err != nil {
 				return nil, err
 			}
 		}
@@ -296,7 +321,7 @@ func (k *Keeper) answerUsage(ctx context.Context, question []byte) ([]byte, erro
 }
 
 // answer reads the usage that q selects.
-func (f *folder) answer(ctx context.Context, q Query, now time.Time) (p part, err error) {
+func (f *folder) answer(ctx context.Context, q Query, h history, now time.Time) (p part, err error) {
 	wanted := period{q.From.Unix(), q.To.Unix()}
 	if q.To.IsZero() || q.To.After(now) {
 		wanted.to = 1 << 62 // nothing has been counted after now
@@ -319,7 +344,12 @@ func (f *folder) answer(ctx context.Context, q Query, now time.Time) (p part, er
 			if !in.hasRecords() {
 				l.at = cmp.Or(r.countedAt, in.from*1000)
 			}
-			if all.add(who, l); q.Records {
+			if from, until := r.times(); who.lacksOwner() && h.isLostSince(r.Tenant, q.From.UnixMilli()) { // its tenant depends on its time
+				p.Sums = append(p.Sums, timedSum{who.sum(l), l.at, from, until})
+			} else {
+				all.add(who, l)
+			}
+			if q.Records {
 				p.Records = append(p.Records, *r)
 			}
 		})
@@ -335,6 +365,6 @@ func (f *folder) answer(ctx context.Context, q Query, now time.Time) (p part, er
 		}
 		err = errors.Join(err, ctx.Err())
 	}
-	p.Sums = all.sums()
+	p.Sums = append(p.Sums, all.sums()...)
 	return p, err
 }

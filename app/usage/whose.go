@@ -12,6 +12,9 @@ import (
 )
 
 // This file decides which lines of a bill belong to one tenant.
+//
+// Usage without an ID is that of the tenant which had its name all the time in which it was counted. If that is not certain,
+// it is nobody's.
 
 // owner is a tenant, as records have it. The zero value is one without an ID, or one that release 7e7b4e3 has counted.
 type owner struct{ id, since int64 }
@@ -26,13 +29,10 @@ func (o owner) who(name string) tenant.Who {
 type history struct {
 	deletedAt func(name string, id tenant.ID) int64 // see Options.DeletedAt
 	planOf    func(name string) string              // of today
-	lossOf    func(name string) tenant.NameLoss
-	whoHas    func(name string) (tenant.Who, bool)
+	nextLoss  func(name string, from int64) (tenant.LostName, bool)
 }
 
-func (o *Options) history() history {
-	return history{o.DeletedAt, o.PlanOfToday, o.NameLoss, o.FindTenant}
-}
+func (o *Options) history() history { return history{o.DeletedAt, o.PlanOfToday, o.NextLoss} }
 
 // historyIn returns the deletions and renames that the folder of a store has. It need not exist.
 func historyIn(path string) history {
@@ -40,7 +40,7 @@ func historyIn(path string) history {
 	book := orders.NewBook(s)
 	s.Read(&store.Folder{Path: path, ReadOnly: true})
 	book.EndDeleted(func(string) tenant.ID { return 0 })
-	return history{deletedAt: book.LastDeletedAt, lossOf: book.NameLoss}
+	return history{deletedAt: book.LastDeletedAt, nextLoss: book.NextLoss}
 }
 
 // endOf returns when a tenant was deleted; 0: it was not. For the zero owner, it is about any with this name.
@@ -55,81 +55,69 @@ func (h history) endOf(name string, o owner) int64 {
 	return 0
 }
 
-// adopt gives the lines without an ID to the tenant with their name, if that can be only one. So an upgrade divides no bill.
-// It returns these tenants.
-func (h history) adopt(t tally, from int64) map[string]owner {
-	candidates, adopted := map[string][]owner{}, map[string]owner{}
+// lossSince returns the first loss of a name from a time on, in Unix milliseconds.
+func (h history) lossSince(name string, from int64) (l tenant.LostName, has bool) {
+	if h.nextLoss == nil {
+		return l, false
+	}
+	return h.nextLoss(name, from)
+}
+
+// isLostSince reports whether a name has lost a tenant from a time on.
+func (h history) isLostSince(name string, from int64) bool {
+	_, is := h.lossSince(name, from)
+	return is
+}
+
+// hasKept reports whether no other tenant than o has lost a name from a time on. o can have got it back.
+func (h history) hasKept(name string, o owner, from int64) bool {
+	for {
+		loss, has := h.lossSince(name, from)
+		if !has || !loss.IsRename || int64(loss.ID) != o.id {
+			return !has
+		}
+		from = loss.At + 1
+	}
+}
+
+// adopter finds the tenants of the usage without an ID in one bill. So an upgrade divides no bill.
+type adopter struct {
+	history
+	from  int64              // of the bill
+	named map[string][]owner // for each name with such usage, the tenants that have lines under it
+}
+
+// newAdopter needs the lines with an owner, and the sums without one.
+func newAdopter(h history, q *Query, t tally, sums []timedSum) adopter {
+	a := adopter{h, q.From.UnixMilli(), map[string][]owner{}}
+	for i := range sums {
+		a.named[sums[i].Tenant] = nil
+	}
 	for p := range t {
-		if p.owner == (owner{}) && p.tenant != "" {
-			candidates[p.tenant] = nil
+		if list, has := a.named[p.tenant]; has && !slices.Contains(list, p.owner) {
+			a.named[p.tenant] = append(list, p.owner)
 		}
 	}
-	for p := range t {
-		if list, has := candidates[p.tenant]; has && p.owner != (owner{}) && !slices.Contains(list, p.owner) {
-			candidates[p.tenant] = append(list, p.owner)
-		}
-	}
-	for name, list := range candidates {
-		candidates[name] = h.meantBy(name, list, from)
-	}
-	for p, l := range t {
-		if list := candidates[p.tenant]; len(list) == 1 && p.owner == (owner{}) {
-			delete(t, p)
-			p.owner, adopted[p.tenant] = list[0], list[0]
-			t.add(p, &line{Counts: l.Counts})
-		}
-	}
-	return adopted
+	return a
 }
 
-// meantBy returns the tenants that a line with only a name can be of. list has those with lines under that name.
-func (h history) meantBy(name string, list []owner, from int64) []owner {
-	switch loss := h.loss(name); {
-	case loss.At < from:
-		return slices.DeleteFunc(list, func(o owner) bool { return o.since >= from })
-	case h.isShared(name, loss) || loss.WentBack && slices.ContainsFunc(list, func(o owner) bool { return o.id != int64(loss.By) }):
-		return nil
-	case loss.By != 0 && loss.Before < from: // it was renamed in the store, which release 7e7b4e3 knows nothing of
-		i := slices.IndexFunc(list, func(o owner) bool { return o.id == int64(loss.By) })
-		if i < 0 {
-			return []owner{{id: int64(loss.By)}}
+// whose returns the tenant that had a name from one time until another; zero: that is not certain, or it has no ID.
+func (a adopter) whose(name string, from, until int64) owner {
+	list := a.named[name]
+	if a.isLostSince(name, a.from) {
+		loss, has := a.lossSince(name, from)
+		if !has || loss.At < until || loss.ID == 0 { // also after the last loss, a peer with an older file can serve the former tenant
+			return owner{}
 		}
-		return list[i : i+1]
-	case h.whoHas != nil:
-		if now, _ := h.whoHas(name); now.ID != 0 { // a peer of that release can have counted for either
-			return nil
+		list = slices.DeleteFunc(slices.Clone(list), func(o owner) bool { return o.id != loss.ID.Public() || o.since >= loss.At })
+		if len(list) == 0 && loss.IsRename {
+			return owner{id: loss.ID.Public()}
 		}
 	}
-	if len(list) != 1 || list[0].since >= from || h.endOf(name, list[0]) == 0 {
-		return nil
+	if len(list) != 1 || list[0].since >= from {
+		return owner{}
 	}
-	return list
-}
-
-// loss returns when a name has last lost its tenant.
-func (h history) loss(name string) tenant.NameLoss {
-	if h.lossOf == nil {
-		return tenant.NameLoss{At: h.endOf(name, owner{})}
-	}
-	return h.lossOf(name)
-}
-
-// lostFor returns the last time before which something without an ID can have been counted for another tenant with the name.
-func (h history) lostFor(name string, id tenant.ID) int64 {
-	loss := h.loss(name)
-	if h.isShared(name, loss) {
-		return loss.At
-	}
-	return loss.For(id)
-}
-
-// isShared reports whether release 7e7b4e3 can have counted both a renamed tenant and the next one under a name.
-func (h history) isShared(name string, loss tenant.NameLoss) bool {
-	if !loss.WentBack || h.whoHas == nil {
-		return false
-	}
-	now, _ := h.whoHas(name)
-	return loss.Before != 0 || now.ID != 0 && now.ID != loss.By
+	return list[0]
 }
 
 // oneTenant returns a function that reports whether a line is of the tenant that q names: the one that has the name, or else the
@@ -149,7 +137,7 @@ func (h history) oneTenant(t tally, q *Query) (is func(name string, o owner) boo
 		}
 	}
 	_, hasNameless := lastAt[owner{}]
-	alsoNameless := hasNameless && len(lastAt) == 1 && max(wanted.since, h.lostFor(name, tenant.ID(wanted.id))) < q.From.UnixMilli()
+	alsoNameless := hasNameless && len(lastAt) == 1 && wanted.since < q.From.UnixMilli() && h.hasKept(name, wanted, q.From.UnixMilli())
 	is = func(tenant string, o owner) bool {
 		return o == wanted && (o.id != 0 || tenant == name) || alsoNameless && o == owner{} && tenant == name
 	}

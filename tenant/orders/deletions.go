@@ -54,15 +54,6 @@ type arrival struct {
 	isLoaded bool
 }
 
-// hashName is FNV-1a, which is stored.
-func hashName[T string | []byte](name T) uint64 {
-	h := uint64(14695981039346656037)
-	for i := range len(name) {
-		h = (h ^ uint64(name[i])) * 1099511628211
-	}
-	return h
-}
-
 func (d *Deletion) value() string {
 	var w replica.Encoder
 	w.Uint(d.nameHash)
@@ -100,7 +91,7 @@ func (b *Book) DeletedAt(name []byte, id tenant.ID) (at int64) {
 	var buf [len(keyOfID) + 2*binary.MaxVarintLen64 + 1]byte
 	key := appendKey(buf[:0], id, "")
 	b.deleted.table.WithAlias(key[:len(key)-1], func(r store.Record) {
-		if r.Number > at && (!b.isForeign(r.Key) || deletionOf(r).nameHash == hashName(name)) {
+		if r.Number > at && (!b.isForeign(r.Key) || deletionOf(r).nameHash == tenant.HashName(name)) {
 			at = r.Number
 		}
 	})
@@ -123,7 +114,7 @@ func (b *Book) Delete(d Deletion) {
 		d.At = max(time.Now().UnixMilli(), before+1)
 		b.eachOf(&d, func(_ string, r *Record) { d.At = max(d.At, r.Last()) }) // the clock of a peer can be ahead
 	}
-	if d.nameHash = hashName(d.Tenant); !old.IsFinal && d.At >= before && d.At > old.At {
+	if d.nameHash = tenant.HashName(d.Tenant); !old.IsFinal && d.At >= before && d.At > old.At {
 		b.deleted.table.Take(store.Here, store.Record{Key: key, Version: store.Version{Number: d.At}, Value: d.value(), By: d.By})
 	}
 }
@@ -151,7 +142,7 @@ func (b *Book) EndDeleted(idOf func(name string) tenant.ID) (list []Deletion) {
 		d := deletionOf(b.deleted.table.Get(a.key))
 		d.Before, d.IsLoaded, d.IsForeign = a.before, a.isLoaded, d.ID > 0 && b.isForeign(a.key)
 		if !d.IsForeign || strings.HasSuffix(a.key, "@"+storeTag) { // tenants can have left the store since
-			b.deleted.names.add(d.nameHash, tenant.NameLoss{At: d.At})
+			b.deleted.names.add(tenant.LostName{Hash: d.nameHash, At: d.At, ID: d.ID})
 		}
 		if d.IsLoaded && d.Tenant == "" { // all has ended long ago
 			continue

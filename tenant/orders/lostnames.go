@@ -3,8 +3,8 @@ package orders
 import (
 	"cmp"
 	"encoding/binary"
+	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"jetway/internal/replica"
@@ -12,21 +12,20 @@ import (
 	"jetway/tenant"
 )
 
-// RenameKind is the name of the records that say for ever when a name was given up by a rename. Their key is its hash.
+// RenameKind is the name of the records that say for ever when a name was given up by a rename, or lost in another installation.
+// Their key is its hash and the time.
 const RenameKind = "renamed_tenant"
-
-// wentBackKey is the key of one more such record. It says when release 7e7b4e3 was found to have run after a rename.
-const wentBackKey = "back"
 
 // lostNames has the losses of all names, from the records of renames and deletions.
 type lostNames struct {
 	renames *store.Table
-	adding  sync.Mutex // serialises changes of byHash
-	byHash  sync.Map   // of uint64 and lostName
+	byHash  sync.Map // of uint64 and lostName
 
-	renamedAt, wentBackAt atomic.Int64 // the last time of each
+	mu  sync.Mutex                   // guards all, and serialises changes of byHash
+	all map[uint64][]tenant.LostName // by hash, the earliest first
 }
 
+// lostName is what requests need of the losses of a name.
 type lostName struct {
 	tenant.NameLoss
 	deletedAt int64
@@ -38,62 +37,95 @@ func (n *lostNames) get(hash uint64) lostName {
 	return l
 }
 
-func (n *lostNames) add(hash uint64, loss tenant.NameLoss) {
-	n.adding.Lock()
-	defer n.adding.Unlock()
-	l := n.get(hash)
-	if l.NameLoss = l.Merged(loss); loss.By == 0 {
-		l.deletedAt = max(l.deletedAt, loss.At)
-	} else {
-		n.renamedAt.Store(max(n.renamedAt.Load(), loss.At))
+// findLocked returns the index of the first loss of a name that is not before a time, and whether it is at that time.
+func (n *lostNames) findLocked(hash uint64, at int64) (int, bool) {
+	return slices.BinarySearchFunc(n.all[hash], at, func(l tenant.LostName, at int64) int { return cmp.Compare(l.At, at) })
+}
+
+func (n *lostNames) add(lost tenant.LostName) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if i, has := n.findLocked(lost.Hash, lost.At); !has {
+		n.all[lost.Hash] = slices.Insert(n.all[lost.Hash], i, lost)
+	} else if same := &n.all[lost.Hash][i]; same.ID != lost.ID {
+		same.ID = 0
 	}
-	n.byHash.Store(hash, l)
-}
-
-func renameRecord(key string, l tenant.NameLoss) store.Record {
-	var w replica.Encoder
-	w.Uint(uint64(l.By))
-	w.Uint(uint64(l.Before))
-	return store.Record{Key: key, Version: store.Version{Number: l.At}, Value: string(w.Bytes)}
-}
-
-func lossOf(stored store.Record) tenant.NameLoss {
-	r := reader{stored.Value}
-	return tenant.NameLoss{At: stored.Number, By: tenant.ID(r.number()), Before: r.number()}
+	l, loss := n.get(lost.Hash), tenant.NameLoss{At: lost.At}
+	if lost.IsRename {
+		loss.By = lost.ID
+	} else {
+		l.deletedAt = max(l.deletedAt, lost.At)
+	}
+	l.NameLoss = l.Merged(loss)
+	n.byHash.Store(lost.Hash, l)
 }
 
 func (n *lostNames) addKind(s *store.Store) {
-	n.renames = s.Table(store.Kind{Name: RenameKind,
-		Merge: func(a, b store.Record) store.Record { return renameRecord(a.Key, lossOf(a).Merged(lossOf(b))) },
-		Changed: func(_, next store.Record, _ store.Origin) {
-			if len(next.Key) == 8 {
-				n.add(binary.BigEndian.Uint64([]byte(next.Key)), lossOf(next))
-			} else if next.Key == wentBackKey {
-				n.wentBackAt.Store(next.Number)
-			}
-		}})
+	n.all = map[uint64][]tenant.LostName{}
+	n.renames = s.Table(store.Kind{Name: RenameKind, Changed: func(_, next store.Record, _ store.Origin) {
+		if r := (reader{next.Value}); len(next.Key) >= 8 {
+			n.add(tenant.LostName{Hash: binary.BigEndian.Uint64([]byte(next.Key)), At: next.Number, ID: tenant.ID(r.number()), IsRename: r.number() == 0})
+		}
+	}})
 }
 
 // NoteRename stores that a stored tenant has given up a name now. The caller lets the store confirm this.
 func (b *Book) NoteRename(oldName string, id tenant.ID) {
 	at := max(time.Now().UnixMilli(), b.NameLoss(oldName).At+1) // the clock of a peer can be ahead
-	key := binary.BigEndian.AppendUint64(nil, hashName(oldName))
-	b.deleted.names.renames.Take(store.Here, renameRecord(string(key), tenant.NameLoss{At: at, By: id}))
+	b.NoteLostNames(tenant.LostName{Hash: tenant.HashName(oldName), At: at, ID: id, IsRename: true})
 }
 
-// NoteWentBack stores that release 7e7b4e3 can have run until now, if a tenant has been renamed since the last time.
-func (b *Book) NoteWentBack() {
-	if n := &b.deleted.names; n.renamedAt.Load() > n.wentBackAt.Load() {
-		n.renames.Take(store.Here, renameRecord(wentBackKey, tenant.NameLoss{At: max(time.Now().UnixMilli(), n.renamedAt.Load())}))
+// NoteLostNames stores the losses that are not known yet.
+func (b *Book) NoteLostNames(list ...tenant.LostName) {
+	n := &b.deleted.names
+	var records []store.Record
+	n.mu.Lock()
+	for _, l := range list {
+		if _, has := n.findLocked(l.Hash, l.At); has {
+			continue
+		}
+		var w replica.Encoder
+		w.Uint(uint64(l.ID))
+		if w.Uint(1); l.IsRename {
+			w.Bytes[len(w.Bytes)-1] = 0
+		}
+		key := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, l.Hash), uint64(l.At))
+		records = append(records, store.Record{Key: string(key), Version: store.Version{Number: l.At}, Value: string(w.Bytes)})
+	}
+	n.mu.Unlock()
+	for some := range slices.Chunk(records, 1000) {
+		n.renames.Take(store.Here, some...)
 	}
 }
 
-// NameLoss returns when a name has lost its tenant. It takes no lock, and allocates nothing.
+// LostNames returns all losses, in no order.
+func (b *Book) LostNames() (list []tenant.LostName) {
+	n := &b.deleted.names
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, ofName := range n.all {
+		list = append(list, ofName...)
+	}
+	return list
+}
+
+// NextLoss returns the first loss of a name from a time on. Its tenant is the only one that has had the name in between.
+func (b *Book) NextLoss(name string, from int64) (l tenant.LostName, has bool) {
+	n, hash := &b.deleted.names, tenant.HashName(name)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if i, _ := n.findLocked(hash, from); i < len(n.all[hash]) {
+		return n.all[hash][i], true
+	}
+	return l, false
+}
+
+// NameLoss returns when a name has last lost its tenant. It takes no lock, and allocates nothing.
 func (b *Book) NameLoss(name string) tenant.NameLoss {
-	l := b.deleted.names.get(hashName(name)).NameLoss
-	l.WentBack = l.By != 0 && b.deleted.names.wentBackAt.Load() >= cmp.Or(l.Before, l.At)
-	return l
+	return b.deleted.names.get(tenant.HashName(name)).NameLoss
 }
 
 // NameDeletedAt returns when the last tenant with a name was deleted; 0: none was. It is for what has no ID.
-func (b *Book) NameDeletedAt(name string) int64 { return b.deleted.names.get(hashName(name)).deletedAt }
+func (b *Book) NameDeletedAt(name string) int64 {
+	return b.deleted.names.get(tenant.HashName(name)).deletedAt
+}

@@ -13,13 +13,16 @@ func TestRenamesMergeInAnyOrder(t *testing.T) {
 	for range 200 {
 		b, want := NewBook(store.New(store.Options{})), [4]int64{}
 		b.NoteRename("acme", 1)
-		first := b.deleted.names.renames.Select(func(store.Record) bool { return true })[0]
-		want = [4]int64{first.Number, 0, first.Number, first.Number}
-		for range 5 {
-			loss := tenant.NameLoss{At: first.Number - 3 + random.Int64N(6), By: tenant.ID(1 + random.IntN(3))}
-			b.deleted.names.renames.Take(store.Elsewhere, renameRecord(first.Key, loss))
+		first := b.LostNames()[0]
+		want = [4]int64{first.At, 0, first.At, first.At}
+		for _, offset := range random.Perm(6) {
+			loss := tenant.LostName{Hash: first.Hash, At: first.At - 5 + 2*int64(offset), ID: tenant.ID(1 + random.IntN(3)), IsRename: true}
+			b.NoteLostNames(loss, loss)
+			if next, _ := b.NextLoss("acme", loss.At); next != loss {
+				t.Fatalf("from its time on, the first loss is %v, want %v", next, loss)
+			}
 			for id := range want {
-				if tenant.ID(id) != loss.By {
+				if tenant.ID(id) != loss.ID {
 					want[id] = max(want[id], loss.At)
 				}
 				if got := b.NameLoss("acme").For(tenant.ID(id)); got != want[id] {
@@ -41,16 +44,5 @@ func TestNameLostAtAllocatesNothing(t *testing.T) {
 		}
 	}); n != 0 {
 		t.Errorf("%v allocations", n)
-	}
-}
-
-func TestRenameKnowsOfGoingBack(t *testing.T) {
-	b := NewBook(store.New(store.Options{}))
-	b.NoteWentBack()
-	if b.NoteRename("acme", 1); b.NameLoss("acme").WentBack {
-		t.Error("that was before the rename")
-	}
-	if b.NoteWentBack(); !b.NameLoss("acme").WentBack {
-		t.Error("that was after the rename")
 	}
 }

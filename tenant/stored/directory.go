@@ -29,11 +29,12 @@ type Directory struct {
 	renames atomic.Uint64
 	ids
 
-	mu       sync.Mutex             // guards all below, and changes of Live
-	rivals   map[claim][]tenant.ID  // all who have a claim, if these are several
-	standIns map[tenant.ID]string   // the names of those who have lost theirs
-	noted    map[tenant.ID]struct{} // those with something for Conflicts
-	deleted  map[tenant.ID]string   // see Deleted
+	mu        sync.Mutex             // guards all below, and changes of Live
+	rivals    map[claim][]tenant.ID  // all who have a claim, if these are several
+	standIns  map[tenant.ID]string   // the names of those who have lost theirs
+	noted     map[tenant.ID]struct{} // those with something for Conflicts
+	deleted   map[tenant.ID]string   // see Deleted
+	endedKeys []tenant.KeyHash       // see TakeEndedKeys
 }
 
 // New adds the kinds to a store.
@@ -139,6 +140,11 @@ func (d *Directory) use(old, next store.Record, _ store.Origin) {
 	for _, c := range lost {
 		d.removeLocked(c, id)
 	}
+	if !is.exists() { // also those that the deleting side of a partition has not known
+		for _, key := range append(was.Keys(), (&Tenant{fields: is}).Keys()...) {
+			d.endedKeys = append(d.endedKeys, key.Hash)
+		}
+	}
 	delete(d.deleted, id)
 	if is.get(markDeleted).value != "" {
 		d.deleted[id] = cmp.Or(oldName, name)
@@ -189,6 +195,14 @@ func (d *Directory) Deleted() map[tenant.ID]string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return maps.Clone(d.deleted)
+}
+
+// TakeEndedKeys returns the keys of the tenants whose deletion has come since the last call.
+func (d *Directory) TakeEndedKeys() (list []tenant.KeyHash) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	list, d.endedKeys = d.endedKeys, nil
+	return list
 }
 
 // End leaves only the ID of a tenant. Call it when all else that it had is deleted. The store saves this by itself.

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"jetway/tenant"
 	"jetway/test/harness"
 )
 
@@ -66,6 +67,7 @@ func TestFromFileToStoreAndBack(t *testing.T) {
 	b.WriteFile(t, "loadbalancer.conf", inStore)
 	_, err = b.run(t, "reload")
 	contains(t, fmt.Sprint(err), "the store has no tenant last")
+	expect(t, all, "last.app.test", "", "shared last 6")
 	reload(b.conf)
 	b.mustRun(t, "tenants", "remove", "last")
 	reload(inStore)
@@ -107,6 +109,8 @@ func TestFromFileToStoreAndBack(t *testing.T) {
 	if got, want := other.must(t, "GET", "/stored-tenants", "").text, b.must(t, "GET", "/stored-tenants", "").text; !strings.HasSuffix(want, got[strings.Index(got, `"tenants"`):]) {
 		t.Errorf("the copy has %s, and not %s", got, want)
 	}
+	contains(t, other.must(t, "GET", "/stored-tenants", "").text, fmt.Sprintf("%016x/951/", tenant.HashName("new")), fmt.Sprintf("%016x/952/", tenant.HashName("brief")))
+	contains(t, other.call("POST", "/stored-tenants", `{"lost_names": ["1/1/2999-01-01T00:00:00Z/deleted"]}`).Field, "lost_names[0]")
 	exported := strings.Replace(b.conf, file, "file: out/tenants.csv, state_column: state, domain_column: domain, issuer_id_column: issuer_ids", 1)
 	b.mustRun(t, "tenants", "set", "late", "--name", "later")
 	b.WriteFile(t, "loadbalancer.conf", exported)
