@@ -106,6 +106,22 @@ func (r *Resolver) NameLostAt(name string) int64 {
 	return loss.For(f.ID)
 }
 
+// StoredID returns the ID of the tenant that has a name in the store; 0: none has, or the directory is another one. After a
+// partition, it can change without a loss. It allocates nothing.
+func (r *Resolver) StoredID(name string) ID {
+	if r == nil || name == "" {
+		return 0
+	}
+	live, is := r.directory.(*Live)
+	if !is {
+		return 0
+	}
+	b := r.borrow()
+	defer r.buffers.Put(b)
+	f, _ := live.Get(append(b[:0], name...))
+	return f.ID
+}
+
 // WasOfEarlierTenant reports whether a credential with a name is from before the second in which an earlier tenant lost
 // that name. issued is zero if it is not known.
 func (r *Resolver) WasOfEarlierTenant(name string, issued time.Time) bool {

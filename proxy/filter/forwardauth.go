@@ -65,23 +65,32 @@ type forwardAuth struct {
 // verdict is a response that lets a request pass.
 type verdict struct {
 	by      *forwardAuth
-	tenant  string   // empty: it names none
-	values  []string // for Headers
-	cookies []string // for the client
-	lostAt  [2]int64 // in the cache: see namesLostAt
+	tenant  string    // empty: it names none
+	values  []string  // for Headers
+	cookies []string  // for the client
+	holders [2]holder // in the cache: see holdersNow
 }
 
-// namesLostAt returns when the name in the request, and that in the verdict, last lost their tenants. A verdict in the cache counts
-// only while these stay the same.
-func (v *verdict) namesLostAt(x *Exchange, named string) [2]int64 {
-	return [2]int64{x.Tenants.NameLostAt(named), x.Tenants.NameLostAt(v.tenant)}
+// holder tells the tenant that has a name from the others that have had it.
+type holder struct {
+	since int64     // see tenant.Resolver.NameLostAt
+	id    tenant.ID // see tenant.Resolver.StoredID
+}
+
+// holdersNow returns those of the name in the request, and of that in the verdict. A verdict in the cache counts only while these
+// stay the same.
+func (v *verdict) holdersNow(x *Exchange, named string) (now [2]holder) {
+	for i, name := range [...]string{named, v.tenant} {
+		now[i] = holder{x.Tenants.NameLostAt(name), x.Tenants.StoredID(name)}
+	}
+	return now
 }
 
 // bindToTenants prepares a new verdict for the cache. It fails if a name is between two tenants, or may have been while the service decided.
 func (v *verdict) bindToTenants(x *Exchange, named string) (ok bool) {
-	v.lostAt = v.namesLostAt(x, named)
+	v.holders = v.holdersNow(x, named)
 	for i, name := range [...]string{named, v.tenant} {
-		if at := v.lostAt[i]; at != 0 && (at >= x.Now.UnixMilli() || x.Tenants.WhoHas(name).ID == 0) {
+		if at := v.holders[i].since; at != 0 && (at >= x.Now.UnixMilli() || x.Tenants.WhoHas(name).ID == 0) {
 			return false
 		}
 	}
@@ -202,7 +211,7 @@ func (a *forwardAuth) verdictFor(x *Exchange, named string) (*verdict, *Reply) {
 	var digest proof.Digest
 	if a.Cache > 0 {
 		digest = a.digest(x, named)
-		if v := a.known.Get(digest, x.Now.UnixNano()); v != nil && v.lostAt == v.namesLostAt(x, named) {
+		if v := a.known.Get(digest, x.Now.UnixNano()); v != nil && v.holders == v.holdersNow(x, named) {
 			x.Note("the cache has its consent")
 			return v, nil
 		}

@@ -25,3 +25,17 @@ func TestCertificateOfEarlierTenant(t *testing.T) {
 	f("acme", lost, true)
 	f("beta", lost.Add(-time.Second), true)
 }
+
+// TestConsentOfConflictsLoser: after a partition, a name can pass to the earlier of two tenants.
+func TestConsentOfConflictsLoser(t *testing.T) {
+	live := tenant.NewLive(new(tenant.PlanNumbers))
+	live.Put(&tenant.Entry{Name: "acme", ID: 2})
+	r, _ := tenant.NewResolver(tenant.Config{}, live)
+	x, v := &Exchange{Tenants: r}, &verdict{tenant: "acme"}
+	if !v.bindToTenants(x, "") || v.holders != v.holdersNow(x, "") {
+		t.Error("the consent does not count for its own tenant")
+	}
+	if live.Put(&tenant.Entry{Name: "acme", ID: 1}); v.holders == v.holdersNow(x, "") {
+		t.Error("the consent counts for the winner")
+	}
+}

@@ -197,12 +197,12 @@ func (d *Directory) Deleted() map[tenant.ID]string {
 	return maps.Clone(d.deleted)
 }
 
-// TakeEndedKeys returns the keys of the tenants whose deletion has come since the last call.
+// TakeEndedKeys returns the keys of the tenants whose deletion has come since the last call, unless another has them.
 func (d *Directory) TakeEndedKeys() (list []tenant.KeyHash) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	list, d.endedKeys = d.endedKeys, nil
-	return list
+	return slices.DeleteFunc(list, func(hash tenant.KeyHash) bool { _, owner := d.Keys.Get(hash[:]); return owner != 0 })
 }
 
 // End leaves only the ID of a tenant. Call it when all else that it had is deleted. The store saves this by itself.

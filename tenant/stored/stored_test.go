@@ -318,6 +318,23 @@ func TestDeletionOfLaterOneWithSameID(t *testing.T) {
 	})
 }
 
+// TestDeletionEndsKeyOfOtherSide: the load balancer that has made a key in a partition ends it when it hears of the deletion.
+func TestDeletionEndsKeyOfOtherSide(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := installation(t, 1)
+		a, b, key := w.ProcessOf(w.Hosts[0]), w.ProcessOf(w.Hosts[1]), tenant.Key{Hash: sha256.Sum256([]byte("late"))}
+		_, err := create(a, "acme", 42, "")
+		w.Isolate(w.Hosts[1])
+		err = errors.Join(err, change(a, func(w *Draft) error { w.Named("acme").Delete(); return nil }),
+			change(b, func(w *Draft) error { w.Named("acme").AddKey(key); return nil }))
+		at(a).End(42)
+		heal(w, false)
+		if ended := at(b).TakeEndedKeys(); err != nil || !slices.Contains(ended, key.Hash) {
+			t.Errorf("%v; the ended keys are %v", err, ended)
+		}
+	})
+}
+
 // TestRestoredFolder: a load balancer that starts alone from a backup gives no ID again, and soon waits for nobody.
 func TestRestoredFolder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
