@@ -253,9 +253,9 @@ func (r *request) appendForwardedHeaders(b []byte) []byte {
 // appendTenant adds the headers that tell the member the tenant.
 func (r *request) appendTenant(b []byte) []byte {
 	if found := &r.decision.Tenant; found.Outcome == tenant.Known {
-		if name := r.config.TenantHeaders.ID; name != "" && found.ID > 0 {
+		if name := r.config.TenantHeaders.ID; name != "" && found.HasID() {
 			b = append(append(b, name...), ": "...)
-			b = append(strconv.AppendInt(b, int64(found.ID), 10), "\r\n"...)
+			b = append(found.AppendID(b), "\r\n"...)
 		}
 		if name := r.config.TenantHeaders.Name; name != "" {
 			b = http1.AppendField(b, name, found.Name())

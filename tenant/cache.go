@@ -88,6 +88,7 @@ type Cache struct {
 	lastSuccessStartedAt atomic.Int64                      // when the latest successful lookup began
 	probe                atomic.Pointer[sourceProbe]       // the latest one
 	exchange             atomic.Pointer[DirectoryExchange] // records new entries for peers; nil: none
+	allowsAnyID          atomic.Bool
 	stats                cacheStats
 	forced               forcedRefreshes
 }
@@ -253,6 +254,7 @@ func (c *Cache) saveLocal(name string, e Entry, err error, mayRemove bool) (_ Fa
 	known := sh.known.get(&k)
 	switch {
 	case err == nil:
+		e.Name = name
 		facts := c.planNumbers.facts(&e)
 		if facts.Own.IsUnreadable() {
 			if known != nil {

@@ -45,6 +45,9 @@ const fileClockLag = 20
 
 // afterDeletions completes the result of the directory. A file from before a deletion does not bring its tenant back.
 func (r *Resolver) afterDeletions(name []byte, f Facts, o Outcome) (Facts, Outcome) {
+	if f.ID.IsOfText() {
+		f.TextID = r.plans.numbers.TextID(f.ID)
+	}
 	if f.ID == 0 || r.deletedAt == nil {
 		return f, o
 	}

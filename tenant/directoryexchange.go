@@ -2,6 +2,7 @@ package tenant
 
 import (
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 
@@ -166,6 +167,9 @@ func (a directoryRecord) encode() []byte {
 	w.Uint(flags)
 	w.Uint(uint64(a.ID))
 	w.Uint(uint64(a.freshFor.Milliseconds()))
+	if a.TextID != "" { // earlier releases ignore a record with such a name
+		a.Name += " " + a.TextID
+	}
 	w.Text(a.Name)
 	w.Text(a.Plan)
 	if a.columns != "" {
@@ -185,6 +189,7 @@ func decodeRecord(r *replica.Decoder) (a directoryRecord) {
 	a.ID = ID(r.Uint()) // applyRecord refuses invalid IDs
 	a.freshFor = time.Duration(min(r.Uint(), uint64(freshTimeMax.Milliseconds()))) * time.Millisecond
 	a.Name, a.Plan = string(r.Text()), string(r.Text())
+	a.Name, a.TextID, _ = strings.Cut(a.Name, " ")
 	if flags&recordWithPlace != 0 {
 		a.columns, a.Domain, a.State = string(r.Text()), string(r.Text()), State(r.Int(int(Suspended)))
 	}
@@ -251,10 +256,10 @@ func (t *table) walk(from uint64, f func(name string, f Facts, l *tableEntry) bo
 
 // applyRecord stores an entry from a peer and reports whether it was new.
 func (c *Cache) applyRecord(a *directoryRecord, now int64) bool {
-	if !ValidName(a.Name) || !a.removed && a.checkID() != nil {
+	if !ValidName(a.Name) || !a.removed && c.checkID(&a.Entry) != nil {
 		return false // the peer should have checked this
 	}
-	if !a.removed && c.DeletedAt != nil && c.DeletedAt([]byte(a.Name), a.ID) != 0 {
+	if !a.removed && c.DeletedAt != nil && c.DeletedAt([]byte(a.Name), a.Key()) != 0 {
 		return false
 	}
 	var k key

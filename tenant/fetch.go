@@ -108,13 +108,15 @@ func (c *Cache) lookUp(l *nameLookup) {
 	l.isConfirmed = err == nil && errorOf(l.outcome) == nil
 }
 
-// canBeDueToName reports whether only the lookup of a known tenant can tell an outage from a name that the source cannot
-// handle. Any client can choose a name. After an unspecific error, this matters only if the source would soon count as down.
+// canBeDueToName reports whether only the lookup of a known tenant can tell an outage from a name or a row that the source
+// cannot handle. Any client can choose a name. After an unspecific error, this matters only if the source has just been
+// reported as failing, or would soon count as down.
 func (c *Cache) canBeDueToName(err error, wasUp bool) bool {
 	if err == nil || errors.Is(err, ErrNotFound) {
 		return false
 	}
-	return errors.Is(err, ErrRefusedName) || wasUp && c.failures.Load() >= downAfterFailures-1
+	failures := c.failures.Load()
+	return errors.Is(err, ErrInvalidResponse) || wasUp && (failures == 1 || failures >= downAfterFailures-1)
 }
 
 // allowSourceQuery returns true if the source is up. If it is down, it returns
@@ -168,14 +170,19 @@ func (c *Cache) probeSource(ctx context.Context, after int64) bool {
 
 // hasKnownTenant reports whether the source has one of a few known tenants, or none is known.
 func (c *Cache) hasKnownTenant(ctx context.Context) bool {
-	known := c.sampleKnownNames(quickKnownNamesSampleSize, "")
+	known, isDoubtful := c.sampleKnownNames(quickKnownNamesSampleSize, ""), false
 	for _, name := range known {
 		switch _, err := c.query(ctx, name); {
 		case err == nil:
 			return true
+		case errors.Is(err, ErrInvalidResponse) || errors.Is(err, errRefusedKnown): // it can be about this one alone
+			isDoubtful = true
 		case !errors.Is(err, ErrNotFound):
 			return false
 		}
+	}
+	if isDoubtful {
+		return false
 	}
 	if len(known) > 0 && !c.believesMissing {
 		c.markIncomplete()
@@ -189,6 +196,10 @@ func (c *Cache) markIncomplete() {
 	c.stats.incomplete.Add(1)
 }
 
+// errRefusedKnown marks the refusal of a name that the source has accepted before. It counts as a failure of the source, until
+// another tenant is found.
+var errRefusedKnown = errors.New("")
+
 // query queries the source for one name, and updates the state of the source.
 func (c *Cache) query(ctx context.Context, name string) (e Entry, err error) {
 	defer func() {
@@ -197,7 +208,7 @@ func (c *Cache) query(ctx context.Context, name string) (e Entry, err error) {
 			c.stats.panics.Add(1)
 		}
 		if errors.Is(err, ErrRefusedName) && c.isKnown(name) {
-			err = errors.New(strings.TrimPrefix(err.Error(), ErrRefusedName.Error()+": ")) // it is not due to the name
+			err = fmt.Errorf("%s%w", strings.TrimPrefix(err.Error(), ErrRefusedName.Error()+": "), errRefusedKnown)
 		}
 		c.recordResult(err)
 	}()
@@ -209,7 +220,7 @@ func (c *Cache) query(ctx context.Context, name string) (e Entry, err error) {
 		}
 	}()
 	if e, err = c.source.Lookup(ctx, name); err == nil {
-		err = e.checkID()
+		err = c.checkID(&e)
 	}
 	return e, err
 }

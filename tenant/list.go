@@ -15,7 +15,8 @@ import (
 // Entry is one tenant of the directory.
 type Entry struct {
 	Name     string `key:"name,required"`                                 // lower case, see ValidName
-	ID       ID     `key:"id,optional" min:"1" max:"4611686018427387903"` // 0: none, which only a file allows
+	ID       ID     `key:"id,optional" min:"1" max:"4611686018427387903"` // 0: none, or TextID
+	TextID   string // see SetID; only a database or service has one
 	Inactive bool   `key:"active" words:"true,false"`
 	Plan     string `key:"plan" is:"name"` // "": none
 	Hosts    string `key:"hosts"`          // see ParseOwnHosts; "": none
@@ -69,13 +70,13 @@ func NewList(entries []Entry, numbers *PlanNumbers) (*List, error) {
 		if isShared {
 			e.Settings = ""
 		}
+		e.Name = name
 		facts := numbers.facts(&e)
 		if isShared {
 			facts.Own = own
 		} else if facts.Own != nil && len(same) < 1<<12 {
 			same[e.Settings] = facts.Own
 		}
-		facts.ID = KeyOf(name, int64(e.ID))
 		if ids[i] = facts.ID; !l.insert(name, facts) {
 			return nil, &EntryError{i, fmt.Errorf("tenant %q is listed twice", name)}
 		}

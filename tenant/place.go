@@ -149,12 +149,20 @@ func (p *PlanNumbers) facts(e *Entry) Facts {
 	if own != nil && p != nil {
 		p.quotas.note(&own.values)
 	}
-	return Facts{ID: e.ID, Plan: p.FindOrAdd(e.Plan), Inactive: e.Inactive, Domain: p.domainNumber(e.Domain, directoryDomainsMax), State: e.State, Own: own}
+	id := e.Key()
+	if e.TextID != "" && p != nil {
+		p.ids.texts.LoadOrStore(id, e.TextID)
+	}
+	return Facts{ID: id, Plan: p.FindOrAdd(e.Plan), Inactive: e.Inactive, Domain: p.domainNumber(e.Domain, directoryDomainsMax), State: e.State, Own: own}
 }
 
 // entry is the opposite of facts. plans is the result of names.
 func (p *PlanNumbers) entry(name string, f Facts, plans map[uint8]string) Entry {
-	return Entry{Name: name, ID: ID(f.ID.Public()), Inactive: f.Inactive, Plan: plans[f.Plan], Domain: strings.Join(p.DomainsOf(&f), " "), State: f.State, Settings: f.Own.Text()}
+	id, textID := ID(f.ID.Public()), p.TextID(f.ID)
+	if textID != "" {
+		id = 0
+	}
+	return Entry{Name: name, ID: id, TextID: textID, Inactive: f.Inactive, Plan: plans[f.Plan], Domain: strings.Join(p.DomainsOf(&f), " "), State: f.State, Settings: f.Own.Text()}
 }
 
 // Domains returns the domains that the directory names for the tenant in f, see PlanNumbers.DomainsOf.

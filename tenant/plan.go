@@ -56,6 +56,7 @@ type PlanNumbers struct {
 	// anyCase has for each number the first one whose name differs at most in case.
 	anyCase [plansMax + 1]atomic.Uint32
 	domains domainNumbers
+	ids     textIDs
 	quotas  quotaNotice
 }
 

@@ -40,13 +40,25 @@ func (c *Cache) refreshOne(ctx context.Context, name string) {
 		c.postponeRefresh(name, time.Now().UnixNano())
 		return
 	}
-	began := time.Now()
+	began, wasUp := time.Now(), c.sourceRetryAt.Load() == 0
 	e, err := c.queryForRefresh(ctx, name)
+	if c.canBeDueToName(err, wasUp) {
+		c.probeOther(ctx, name)
+	}
 	gone := errors.Is(err, ErrNotFound) && (c.believesMissing || c.othersExist(ctx, name))
 	if err != nil && !gone {
 		c.stats.refreshFailures.Add(1)
 	}
 	c.saveUnlessOlder(began, name, e, err, gone)
+}
+
+// probeOther looks up other known tenants after one has failed, so that its row alone is no outage.
+func (c *Cache) probeOther(ctx context.Context, but string) {
+	for _, name := range c.sampleKnownNames(quickKnownNamesSampleSize, but) {
+		if _, err := c.queryForRefresh(ctx, name); !errors.Is(err, ErrInvalidResponse) && !errors.Is(err, errRefusedKnown) {
+			return
+		}
+	}
 }
 
 func (c *Cache) queryForRefresh(ctx context.Context, name string) (Entry, error) {

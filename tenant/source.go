@@ -24,11 +24,3 @@ var ErrInvalidResponse = errors.New("invalid response")
 // ErrRefusedName is an ErrInvalidResponse that can be due to the name alone, which a client has chosen. It says nothing
 // about a source that has found other names.
 var ErrRefusedName = fmt.Errorf("%w", ErrInvalidResponse)
-
-// checkID returns ErrInvalidResponse if the ID is invalid.
-func (e *Entry) checkID() error {
-	if e.ID < 1 || e.ID > maxID {
-		return fmt.Errorf("%w: the id is %d, expected a number from 1 to %d", ErrInvalidResponse, e.ID, int64(maxID))
-	}
-	return nil
-}

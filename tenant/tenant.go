@@ -54,6 +54,8 @@ type Facts struct {
 	Own      *Own   // its own settings; nil: none
 	// Since is when an earlier tenant with this ID was deleted, in Unix milliseconds; 0: none was. Only a Resolver sets it.
 	Since int64
+	// TextID is the ID in the directory, if that is no number. Only a Resolver sets it.
+	TextID string
 }
 
 // Found is the tenant of a request, from Resolver.Resolve. Callers reuse it for

@@ -66,7 +66,7 @@ step "explain: 10,000 random requests, 100 random changes of a file" env JETWAY_
   go test -count=1 -timeout 30m -v -run 'Explain|AgainstLive' ./test/operate
 step "edge: attacks, memory, idle connections" env JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 go test -count=1 -parallel 1 -timeout 60m -v ./test/edge
 step "tenants: troubles of every directory, a flood of 1,000,000 names and hosts" env JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 \
-  go test -count=1 -timeout 30m -v -skip 'TestFloods$|Cutover|Pause|Resume' ./test/tenants ./tenant/directory
+  go test -count=1 -timeout 30m -v -skip 'TestFloods$|Cutover|Pause|Resume' ./test/tenants ./tenant/directory ./internal/sqlconn
 step "pauses and cutovers: PostgreSQL, sites, a failure at each step, 5,000 simulated scenes" cutovers
 step "orders: 100 runs with random faults, and 5,000 simulated ones" orders
 step "sessions: Tomcats, restarts, floods, ten million" env JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 \

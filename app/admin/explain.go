@@ -92,6 +92,7 @@ type ExplainedTenant struct {
 	Proof         string           `json:"proof,omitempty"`      // jwt, api_key, client_cert or forward_auth; empty: none
 	OnlyNamed     bool             `json:"only_named,omitempty"` // without the proof that others give, so it counts in the second allowance
 	ID            int64            `json:"id,omitempty"`
+	TextID        string           `json:"text_id,omitempty"`        // see order.TenantDetails
 	Directory     string           `json:"directory,omitempty"`      // kind of directory
 	Age           string           `json:"age,omitempty"`            // age of the entry, or time since the file was read
 	FromPeer      bool             `json:"from_peer,omitempty"`      // the entry is from a peer

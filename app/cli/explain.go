@@ -261,7 +261,7 @@ func tenantLine(t *admin.ExplainedTenant) string {
 		line += " " + t.Name
 	}
 	if t.ID != 0 {
-		line += fmt.Sprintf(", id %d", t.ID)
+		line += ", id " + cmp.Or(printable(t.TextID), tenantIDText(t.ID))
 	}
 	switch {
 	case t.Proof != "":

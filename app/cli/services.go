@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -143,7 +144,7 @@ the tenant as it does for a request.`,
 		w := c.OutOrStdout()
 		fmt.Fprintf(w, "%s  %s", v.Name, v.State)
 		if v.ID != 0 {
-			fmt.Fprintf(w, ", id %d", v.ID)
+			fmt.Fprintf(w, ", id %s", cmp.Or(printable(v.TextID), tenantIDText(v.ID)))
 		}
 		if v.Plan != "" {
 			fmt.Fprintf(w, ", plan %s", printable(v.Plan))

@@ -79,7 +79,7 @@ func printTenantTable(w io.Writer, list []order.TenantRow) error {
 	}
 	t := newTable(w, heads...)
 	for _, r := range list {
-		t.row(tenantIDText(r.ID), r.Name, *r.Active, r.Plan, cellOfHosts(r.Hosts), r.Domain, r.Text(), r.From)
+		t.row(cmp.Or(r.TextID, tenantIDText(r.ID)), r.Name, *r.Active, r.Plan, cellOfHosts(r.Hosts), r.Domain, r.Text(), r.From)
 	}
 	return t.flush()
 }

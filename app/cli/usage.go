@@ -104,7 +104,7 @@ func printUsage(w io.Writer, v *admin.UsageReport) error {
 		t.row(tenant, service, a.Requests, a.Status4xx, a.Status5xx, a.Refused, formatVolume(float64(a.BytesIn)), formatVolume(float64(a.BytesOut)), formatTime(a.MemberSeconds), id, plan)
 	}
 	for _, s := range v.Sums {
-		row(cmp.Or(s.Tenant, noTenant), cmp.Or(s.Service, "(none)"), &s.Amounts, tenantIDText(s.TenantID), cmp.Or(s.Plan, "-"))
+		row(cmp.Or(s.Tenant, noTenant), cmp.Or(s.Service, "(none)"), &s.Amounts, cmp.Or(s.TenantTextID, tenantIDText(s.TenantID)), cmp.Or(s.Plan, "-"))
 	}
 	row("(total)", "", &v.Total, "", "")
 	return t.flush()
@@ -126,7 +126,7 @@ func printUsageCSV(w io.Writer, v *admin.UsageReport) error {
 		for _, n := range []uint64{s.Requests, s.Status1xx, s.Status2xx, s.Status3xx, s.Status4xx, s.Status5xx, s.Refused, s.BytesIn, s.BytesOut} {
 			row = append(row, strconv.FormatUint(n, 10))
 		}
-		id := strings.TrimPrefix(strconv.FormatInt(s.TenantID, 10), "0")
+		id := cmp.Or(spreadsheetText(s.TenantTextID), strings.TrimPrefix(strconv.FormatInt(s.TenantID, 10), "0"))
 		out.Write(append(row, strconv.FormatFloat(s.MemberSeconds, 'f', 6, 64), strconv.FormatFloat(s.QueueSeconds, 'f', 6, 64), id, spreadsheetText(s.Plan)))
 	}
 	out.Flush()

@@ -134,7 +134,7 @@ func (lb *loadBalancer) explainedTenant(e *proxy.Explanation, took time.Duration
 		t.Proof = "" // the name is the other one
 	}
 	if f.Outcome == tenant.Known || f.Outcome == tenant.Inactive {
-		t.ID = f.ID.Public()
+		t.ID, t.TextID = f.ID.Public(), f.TextID
 	}
 	if f.Outcome == tenant.None || f.Outcome == tenant.Super || t.Name == "" {
 		return t

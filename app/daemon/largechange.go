@@ -56,7 +56,11 @@ func cachedTenants(d tenant.Directory) (names []string, list *tenant.List, err e
 	known.Each(func(name []byte, f tenant.Facts) bool {
 		if !ids[f.ID] {
 			ids[f.ID] = true
-			entries = append(entries, tenant.Entry{Name: string(name), ID: tenant.ID(f.ID.Public()), Inactive: f.Inactive, Plan: numbers.PlanOf(&f), Domain: strings.Join(numbers.DomainsOf(&f), " ")})
+			e := tenant.Entry{Name: string(name), TextID: numbers.TextID(f.ID), Inactive: f.Inactive, Plan: numbers.PlanOf(&f), Domain: strings.Join(numbers.DomainsOf(&f), " ")}
+			if !f.ID.IsOfText() {
+				e.ID = tenant.ID(f.ID.Public())
+			}
+			entries = append(entries, e)
 			if !f.Inactive {
 				names = append(names, string(name))
 			}

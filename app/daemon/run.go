@@ -211,6 +211,7 @@ func newLoadBalancer(cfg *config.Config, self identity, files *files.Watcher, lo
 	}
 	lb.prober = probe.New(probe.Options{Checks: func() []*balancer.Check { return lb.router.Table().Checks() }, TLS: proxy.MemberTLSConfig, Dial: proxy.DialMemberTCP, BeginHTTP2: proxy.BeginHTTP2, ParseStatus: http1.ResponseStatus}, log)
 	lb.tenants.admission = lb.router.Admission()
+	directory.followRanges(cfg)
 	lb.tenants.commit(directory)
 	if lb.server, err = proxy.New(cfg.Proxy, lb.router, log); err != nil {
 		return nil, err

@@ -138,6 +138,7 @@ func (t *tenantComponent) prepareChange(c *change) (commit, abort func(), err er
 	}
 	return func() {
 		t.revoked.NoteLeft(c.next.OfFiles.Keys, t.current().list, c.directory.list)
+		c.directory.followRanges(c.next)
 		t.commit(c.directory)
 	}, abort, nil
 }
@@ -240,6 +241,13 @@ func (t *tenantComponent) current() *tenantDirectory {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.inUse
+}
+
+// followRanges makes the cache demand numbers as IDs where a file would need them.
+func (u *tenantDirectory) followRanges(cfg *config.Config) {
+	if u.cache != nil {
+		u.cache.AllowAnyID(cfg.Tenants.Directory.Columns.IDColumnOptional)
+	}
 }
 
 // commit makes next the directory in use. Run closes the old one.

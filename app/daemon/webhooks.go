@@ -15,7 +15,7 @@ import (
 
 // newWebhooks creates the queue of events. The store must not be loaded yet.
 func (lb *loadBalancer) newWebhooks(cfg *config.Config) error {
-	lb.webhooks = webhook.New(webhook.Options{Store: lb.orders.Store, Installation: cfg.Installation, Node: lb.node, Log: lb.log, Leads: func() bool {
+	lb.webhooks = webhook.New(webhook.Options{Store: lb.orders.Store, Installation: cfg.Installation, Node: lb.node, Log: lb.log, TextID: lb.tenants.plans.TextID, Leads: func() bool {
 		return lb.ownsState.Load() && lb.orders.state() == order.Running && (lb.replication == nil || lb.mesh.Leader())
 	}})
 	lb.orders.Webhooks = lb.webhooks

@@ -112,7 +112,7 @@ func deletions() Kind {
 
 func deleteTenant(c *Call, in *struct {
 	aTenant
-	ID int64 `query:"id" max:"4611686018427387903" doc:"its ID, so that a repeat never deletes a later tenant with the name; missing: the one that Jetway knows"`
+	ID int64 `query:"id" max:"9223372036854775807" doc:"its ID, so that a repeat never deletes a later tenant with the name; missing: the one that Jetway knows"`
 }) (*DeletedTenant, error) {
 	if c.usesStore() {
 		return c.deleteStored(&in.aTenant, tenant.ID(in.ID))

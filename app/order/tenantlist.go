@@ -90,8 +90,9 @@ func (s *Standing) Obstacles(name string) (lines []string) {
 // TenantDetails is a tenant without its name, ID and plan.
 type TenantDetails struct {
 	Standing
-	Active   *bool            `json:"active,omitempty"` // missing: the directory does not have the tenant
-	Domain   string           `json:"domain,omitempty"` // that the directory names
+	TextID   string           `json:"text_id,omitempty"` // its ID in the directory, if that is no number; id then follows from it
+	Active   *bool            `json:"active,omitempty"`  // missing: the directory does not have the tenant
+	Domain   string           `json:"domain,omitempty"`  // that the directory names
 	Settings *tenant.Settings `json:"settings,omitempty"`
 	// Only a tenant in the store has the rest.
 	Hosts     []Host            `json:"hosts,omitempty"`
@@ -165,7 +166,7 @@ func (e *Env) rowOfStored(t *stored.Tenant) TenantRow {
 
 // RowOfEntry returns a tenant with these orders, without its hosts.
 func RowOfEntry(entry *tenant.Entry, o orders.Orders) TenantRow {
-	r := TenantRow{Name: entry.Name, ID: entry.ID.Public(), Plan: entry.Plan, TenantDetails: TenantDetails{Active: new(!entry.Inactive), Domain: entry.Domain,
+	r := TenantRow{Name: entry.Name, ID: entry.Key().Public(), Plan: entry.Plan, TenantDetails: TenantDetails{TextID: entry.TextID, Active: new(!entry.Inactive), Domain: entry.Domain,
 		Standing: StandingOf(&tenant.Facts{Inactive: entry.Inactive, State: entry.State}, o)}}
 	if settings, err := tenant.ParseSettings(entry.Settings); err == nil && entry.Settings != "" {
 		r.Settings = &settings

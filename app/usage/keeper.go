@@ -47,6 +47,7 @@ type Options struct {
 	Store *store.Store
 	// FindTenant returns who has a name, or zero if only a query would tell, and whether it has a quota.
 	FindTenant func(name string) (tenant.Who, bool)
+	TextID     func(tenant.ID) string // see tenant.PlanNumbers.TextID; may be nil
 	// DeletedAt returns when the last tenant with an ID was deleted; with the ID 0, with a name. PlanName returns the plan of
 	// a tenant with this Facts.Plan, and PlanOfToday the one that it has now. All three can be nil.
 	DeletedAt   func(name string, id tenant.ID) int64
@@ -181,6 +182,9 @@ func (k *Keeper) takeLocked(now time.Time) {
 		}
 		if of.Name != "" && k.PlanName != nil {
 			l.plan = k.PlanName(of.Name, of.Plan)
+		}
+		if of.Who.ID.IsOfText() && k.TextID != nil {
+			l.plan = k.TextID(of.Who.ID) + "\n" + l.plan
 		}
 		t.add(payer{of.Name, service, ownerOf(of.Who)}, &l)
 	})

@@ -96,7 +96,7 @@ func (k *Keeper) announceFile(ctx context.Context, f *folder, in *file) error {
 			return
 		}
 		// A time within the period, because its end can belong to the next month.
-		batch = append(batch, webhook.Event{Type: webhook.UsageRecorded, Fact: r.ID, Tenant: r.Tenant, TenantID: tenant.ID(r.TenantID), Time: r.From, Until: time.Now().Add(deliverWithin),
+		batch = append(batch, webhook.Event{Type: webhook.UsageRecorded, Fact: r.ID, Tenant: r.Tenant, TenantID: tenant.ID(r.TenantID), TextID: r.TenantTextID, Time: r.From, Until: time.Now().Add(deliverWithin),
 			Data: webhook.Fields(recordedUsage{r.Service, r.LoadBalancer, r.From, r.To, r.Amounts, r.Plan})})
 		if len(batch) == webhook.BatchMax {
 			add()

@@ -5,8 +5,10 @@ import (
 	"encoding/json"
 	"math"
 	"strconv"
+	"strings"
 	"time"
 
+	"jetway/tenant"
 	"jetway/tenant/meter"
 )
 
@@ -61,16 +63,28 @@ type Record struct {
 type Identity struct {
 	// AfterDeletion is when an earlier tenant with the same ID was deleted; for one without an ID, with the same name.
 	AfterDeletion time.Time `json:"after_deletion,omitzero"`
-	TenantID      int64     `json:"tenant_id,omitempty"` // missing: it has none, or release 7e7b4e3 has counted this
-	Plan          string    `json:"plan,omitempty"`      // that it had at its last request
+	TenantID      int64     `json:"tenant_id,omitempty"`      // missing: it has none, or release 7e7b4e3 has counted this
+	TenantTextID  string    `json:"tenant_text_id,omitempty"` // its ID in the directory, if that is no number; tenant_id then follows from it
+	Plan          string    `json:"plan,omitempty"`           // that it had at its last request
 }
 
 func identityOf(o owner, plan string) Identity {
 	v := Identity{TenantID: o.id, Plan: plan}
+	if tenant.ID(o.id).IsOfText() {
+		v.TenantTextID, v.Plan, _ = strings.Cut(plan, "\n")
+	}
 	if o.since != 0 {
 		v.AfterDeletion = time.UnixMilli(o.since).UTC()
 	}
 	return v
+}
+
+// linePlan returns line.plan.
+func (v *Identity) linePlan() string {
+	if tenant.ID(v.TenantID).IsOfText() {
+		return v.TenantTextID + "\n" + v.Plan
+	}
+	return v.Plan
 }
 
 func (v *Identity) owner() owner {
@@ -81,7 +95,7 @@ func (v *Identity) owner() owner {
 }
 
 func (r *Record) line() (payer, *line) {
-	return payer{r.Tenant, r.Service, r.owner()}, &line{r.Counts(), r.Plan, r.To.UnixMilli()}
+	return payer{r.Tenant, r.Service, r.owner()}, &line{r.Counts(), r.linePlan(), r.To.UnixMilli()}
 }
 
 // times returns between which Unix milliseconds the record was counted.
@@ -111,8 +125,8 @@ func (p payer) lacksOwner() bool { return p.owner == owner{} && p.tenant != "" }
 // line is what a payer has used.
 type line struct {
 	meter.Counts
-	plan string
-	at   int64 // up to when, in Unix milliseconds; the later plan counts
+	plan string // for an ID that is a text: that text and a line break first
+	at   int64  // up to when, in Unix milliseconds; the later plan counts
 }
 
 // tally has lines by payer.

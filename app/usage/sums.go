@@ -43,7 +43,7 @@ type timedSum struct {
 }
 
 func (s *timedSum) line() (payer, *line) {
-	return payer{s.Tenant, s.Service, s.owner()}, &line{s.Counts(), s.Plan, s.At}
+	return payer{s.Tenant, s.Service, s.owner()}, &line{s.Counts(), s.linePlan(), s.At}
 }
 
 // Result is the usage of all load balancers.
@@ -219,7 +219,7 @@ func sumUp(q Query, answers []standby.Answer, h history) (r Result, gone int, er
 func (r *Result) setSums(sums []timedSum, q *Query, h history) {
 	all := tally{}
 	add := func(p payer, l *line) {
-		if old := all[p]; old != nil && old.at == l.at && old.plan != l.plan && h.planOf != nil && h.planOf(p.tenant) == old.plan {
+		if old := all[p]; old != nil && old.at == l.at && old.plan != l.plan && h.planOf != nil && h.planOf(p.tenant) == identityOf(p.owner, old.plan).Plan {
 			l.plan = old.plan // it has changed within one period
 		}
 		all.add(p, l)

@@ -42,6 +42,7 @@ type Event struct {
 	Fact     string
 	Tenant   string    // empty: it is not about one
 	TenantID tenant.ID // 0: it has none
+	TextID   string    // of the tenant; empty: the queue finds it
 	// Time is when it has happened; zero: now. Set it for a fact that can be found again for longer than Lifetime, because
 	// one that is older is left out. So is one from before its type had a receiver.
 	Time time.Time
@@ -77,7 +78,8 @@ func (e *Event) body(installation string) string {
 	data := encode(struct {
 		Tenant   string `json:"tenant,omitempty"`
 		TenantID int64  `json:"tenant_id,omitempty"`
-	}{e.Tenant, e.TenantID.Public()})
+		TextID   string `json:"tenant_text_id,omitempty"`
+	}{e.Tenant, e.TenantID.Public(), e.TextID})
 	if e.Tenant == "" && e.TenantID.Public() == 0 && len(e.Data) > 0 {
 		data = e.Data
 	} else if len(e.Data) > len("{}") {

@@ -14,6 +14,7 @@ import (
 
 	"jetway/internal/loop"
 	"jetway/internal/store"
+	"jetway/tenant"
 )
 
 const (
@@ -32,8 +33,9 @@ type Options struct {
 	Store              *store.Store
 	Installation, Node string
 	// Leads reports whether this process is to send. Two that do only send some events twice.
-	Leads func() bool
-	Log   zerolog.Logger
+	Leads  func() bool
+	Log    zerolog.Logger
+	TextID func(tenant.ID) string // see tenant.PlanNumbers.TextID; may be nil
 }
 
 // Queue has the events that are still to be delivered. It is safe for concurrent use. A nil Queue wants none.
@@ -197,6 +199,9 @@ func (q *Queue) Add(events ...Event) bool {
 	bodies := make([]string, len(events))
 	for i, e := range events {
 		e.Time = cmp.Or(e.Time, now)
+		if e.TextID == "" && q.TextID != nil {
+			e.TextID = q.TextID(e.TenantID)
+		}
 		bodies[i] = e.body(q.Installation)
 	}
 	b.bodies = strings.Join(bodies, "\n")

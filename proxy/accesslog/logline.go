@@ -63,6 +63,9 @@ func (l *Log) appendDecision(b []byte, o *Outcome) []byte {
 		b = append(escapeJSON(append(b, `,"tenant":"`...), f.Name()), '"')
 		if id, ok := tenantID(f); ok {
 			b = appendInt(append(b, `,"tenant_id":`...), int64(id))
+			if f.TextID != "" {
+				b = append(escapeJSON(append(b, `,"tenant_text_id":"`...), []byte(f.TextID)), '"')
+			}
 		}
 		b = append(append(append(b, `,"tenant_state":"`...), l.Compatibility.Value(compat.Tenants, f.Outcome.String())...), '"')
 	}

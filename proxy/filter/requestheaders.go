@@ -110,12 +110,7 @@ func placeholder(name string) part {
 	case "tenant":
 		return ofTenant(func(b []byte, x *Exchange) []byte { return append(b, x.Route.Tenant.Name()...) })
 	case "tenant_id":
-		return ofTenant(func(b []byte, x *Exchange) []byte {
-			if id := x.Route.Tenant.ID.Public(); id > 0 {
-				return strconv.AppendInt(b, id, 10)
-			}
-			return b
-		})
+		return ofTenant(func(b []byte, x *Exchange) []byte { return x.Route.Tenant.AppendID(b) })
 	case "plan":
 		return ofTenant(func(b []byte, x *Exchange) []byte {
 			if p := x.Tenants.Plan(&x.Route.Tenant); p != nil {

@@ -189,10 +189,10 @@ func (s *httpSource) get(ctx context.Context, url string) ([]byte, error) {
 
 // response is the response of the service. Other keys are ignored.
 type response struct {
-	ID     *json.Number `json:"id"`
-	Name   *string      `json:"name"`
-	Active *bool        `json:"active"`
-	Plan   string       `json:"plan"`
+	ID     json.RawMessage `json:"id"` // a number, a text or null
+	Name   *string         `json:"name"`
+	Active *bool           `json:"active"`
+	Plan   string          `json:"plan"`
 }
 
 func parseEntry(name string, body []byte) (tenant.Entry, error) {
@@ -203,12 +203,17 @@ func parseEntry(name string, body []byte) (tenant.Entry, error) {
 	if a.ID == nil {
 		return tenant.Entry{}, invalidResponse("it has no id")
 	}
-	id, err := a.ID.Int64()
-	if err != nil {
-		return tenant.Entry{}, invalidResponse("the id is %q", a.ID.String())
+	e, id := tenant.Entry{Name: name, Plan: a.Plan, Inactive: a.Active != nil && !*a.Active}, ""
+	if json.Unmarshal(a.ID, &id) != nil {
+		if id = string(a.ID); !isPlainInteger(id) {
+			return tenant.Entry{}, invalidResponse("the id is %.60q", id)
+		}
+	}
+	if err := e.SetID(id); err != nil {
+		return tenant.Entry{}, invalidResponse("%v", err)
 	}
 	if a.Name != nil && !strings.EqualFold(*a.Name, name) {
 		return tenant.Entry{}, invalidResponse("its name is not the one that was looked up")
 	}
-	return tenant.Entry{Name: name, ID: tenant.ID(id), Plan: a.Plan, Inactive: a.Active != nil && !*a.Active}, nil
+	return e, nil
 }

@@ -13,7 +13,7 @@ import (
 // This file reads the domain, the state and the settings of a tenant.
 
 // scanners returns where the columns of a query go. Those that named has can be anywhere. The others are id, active
-// and plan, in this order.
+// and plan, in this order. They begin later if the first has the name "active" or "plan".
 func scanners(e *tenant.Entry, columns []string, named *tenant.Columns) ([]any, error) {
 	values, rest := make([]any, len(columns)), len(columns)
 	for _, c := range placeColumns(e, named) {
@@ -25,8 +25,11 @@ func scanners(e *tenant.Entry, columns []string, named *tenant.Columns) ([]any, 
 		rest--
 	}
 	usual := []any{idColumn{e}, activeColumn{e}, planColumn{e}}
-	if rest < 1 || rest > len(usual) {
-		return nil, invalidResponse("the query returns %d columns, expected %d to %d", len(columns), len(columns)-rest+1, len(columns)-rest+len(usual))
+	if first := slices.Index(values, nil); first >= 0 {
+		usual = usual[slices.Index([]string{"active", "plan"}, strings.ToLower(columns[first]))+1:]
+	}
+	if rest > len(usual) {
+		return nil, invalidResponse("the query returns %d columns, expected at most %d", len(columns), len(columns)-rest+len(usual))
 	}
 	for i := range values {
 		if values[i] == nil {

@@ -26,6 +26,8 @@ func TestNamedColumns(t *testing.T) {
 	f(both, "id,cell,status", []any{int64(4), nil, nil}, tenant.Entry{ID: 4}, "")
 	f(tenant.Columns{}, "id,active,domain", []any{int64(4), true, "x"}, tenant.Entry{ID: 4, Plan: "x"}, "")
 	f(both, "id,cell", nil, tenant.Entry{}, `no column "status"`)
-	f(both, "cell,status", nil, tenant.Entry{}, "returns 2 columns, expected 3 to 5")
+	f(both, "cell,status", []any{"a", nil}, tenant.Entry{Domain: "a"}, "")
+	f(both, "cell,status,plan", []any{"a", nil, "gold"}, tenant.Entry{Domain: "a", Plan: "gold"}, "")
+	f(both, "cell,status,id,active,plan,more", nil, tenant.Entry{}, "returns 6 columns, expected at most 5")
 	f(both, "id,cell,status", []any{int64(4), "a", "gone"}, tenant.Entry{}, "not a state")
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
@@ -122,7 +121,7 @@ func (d *sqlSource) Lookup(ctx context.Context, name string) (tenant.Entry, erro
 			ctx, cancel := d.forExtraQuery(ctx)
 			defer cancel()
 			found, err := d.queryEntry(ctx, other)
-			return found.ID == e.ID, err
+			return found.ID == e.ID && found.TextID == e.TextID, err
 		})
 	}
 	return e, forValue(err, name)
@@ -150,7 +149,7 @@ func (d *sqlSource) queryEntry(ctx context.Context, name string) (tenant.Entry, 
 		return tenant.Entry{}, tenant.ErrNotFound
 	}
 	if err := rows.Scan(values...); err != nil {
-		return tenant.Entry{}, invalidResponse("%v", err)
+		return tenant.Entry{}, cmp.Or(ctx.Err(), invalidResponse("%v", err))
 	}
 	if rows.Next() {
 		return tenant.Entry{}, invalidResponse("the query returns several rows for one name")
@@ -186,17 +185,19 @@ type (
 // Scan implements sql.Scanner.
 func (c idColumn) Scan(v any) error {
 	switch v := v.(type) {
-	case int64:
-		c.e.ID = tenant.ID(v)
+	case nil:
 		return nil
-	case uint64: // BIGINT UNSIGNED in MySQL
-		return c.Scan(strconv.FormatUint(v, 10))
-	case []byte, string:
-		id, err := strconv.ParseInt(text(v), 10, 64)
-		c.e.ID = tenant.ID(id)
-		return err
+	case int64, uint64:
+		return c.e.SetID(fmt.Sprint(v))
+	case []byte:
+		if len(v) == 16 && !tenant.ValidTextID(string(v)) { // a UUID in BINARY(16)
+			return c.e.SetID(fmt.Sprintf("%x-%x-%x-%x-%x", v[:4], v[4:6], v[6:8], v[8:10], v[10:]))
+		}
+		return c.e.SetID(text(v))
+	case string:
+		return c.e.SetID(text(v))
 	}
-	return fmt.Errorf("the id has type %T, expected a number", v)
+	return fmt.Errorf("the id has type %T, expected a number or text", v)
 }
 
 // Scan implements sql.Scanner. NULL means active.

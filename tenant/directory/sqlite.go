@@ -26,6 +26,7 @@ type sqliteSource struct {
 // sqliteRow is a tenant, or why its row cannot be used.
 type sqliteRow struct {
 	id       tenant.ID
+	textID   string
 	inactive bool
 	err      error
 }
@@ -100,7 +101,7 @@ func (s *sqliteSource) Lookup(ctx context.Context, name string) (tenant.Entry, e
 	if !exists {
 		return tenant.Entry{}, tenant.ErrNotFound
 	}
-	return tenant.Entry{Name: name, ID: row.id, Inactive: row.inactive}, row.err
+	return tenant.Entry{Name: name, ID: row.id, TextID: row.textID, Inactive: row.inactive}, row.err
 }
 
 func (s *sqliteSource) read(f *sqlite.File) error {
@@ -124,7 +125,7 @@ func (s *sqliteSource) read(f *sqlite.File) error {
 		} else if err != nil {
 			err = invalidResponse("%v", err)
 		}
-		s.rows[e.Name] = sqliteRow{e.ID, e.Inactive, err}
+		s.rows[e.Name] = sqliteRow{e.ID, e.TextID, e.Inactive, err}
 		return nil
 	})
 }
