@@ -263,11 +263,16 @@ func (k *Keeper) WhoHad(name string) []tenant.Who {
 
 // NoteRename lets a tenant keep what was counted under its old name without an ID, even if it has had no request since.
 func (k *Keeper) NoteRename(oldName, name string) {
-	if who, plan := k.FindPlan(name); plan != nil {
-		k.Meter.SpentOf(meter.Label(oldName, who), plan) // binds its accounts
-		k.ledger.settle(oldName, who)
-		k.ledger.save(false) // to be confirmed with the rename
+	if !k.quotas.on.Load() {
+		return
 	}
+	who, plan := k.FindPlan(name)
+	label := meter.Label(oldName, who)
+	if k.ledger.bind(label); plan != nil { // it can get a quota later
+		k.Meter.SpentOf(label, plan) // binds the accounts for services
+	}
+	k.ledger.settle(oldName, who)
+	k.ledger.save(false) // to be confirmed with the rename
 }
 
 // SaveQuotas gives the store all used quotas.

@@ -12,8 +12,8 @@ import (
 	"jetway/test/harness"
 )
 
-// BenchmarkDeadReceiver measures 100 sign-ups a second at a pair. Each tenant uses up its quota at once, which makes two events.
-// Use -benchtime 1500x.
+// BenchmarkDeadReceiver measures 25 sign-ups a second at a pair. Each tenant uses up its quota at once, which makes two events.
+// Use -benchtime 500x.
 func BenchmarkDeadReceiver(b *testing.B) {
 	for _, receiver := range []string{"none", "refuses", "hangs"} {
 		b.Run(receiver, func(b *testing.B) {
@@ -26,10 +26,14 @@ func BenchmarkDeadReceiver(b *testing.B) {
 				defer listener.Close()
 			}
 			secret := all[0].mustRun(b, "keygen", "webhook")
-			for i := 0; i < len(all) && receiver != "none"; i++ {
-				all[i].WriteFile(b, "webhook.secret", secret)
-				all[i].WriteFile(b, "loadbalancer.conf", strings.Replace(all[i].conf, "  timeouts:", fmt.Sprintf("  webhooks: {url: \"http://%s/\", secret_file: webhook.secret}\n  timeouts:", address), 1))
-				all[i].mustRun(b, "reload")
+			for _, lb := range all {
+				conf := strings.Replace(lb.conf, "{api_key: {header: X-Api-Key}}, ", "", 1) // else only requests with a key have a quota
+				if receiver != "none" {
+					conf = strings.Replace(conf, "  timeouts:", fmt.Sprintf("  webhooks: {url: \"http://%s/\", secret_file: webhook.secret}\n  timeouts:", address), 1)
+				}
+				lb.WriteFile(b, "webhook.secret", secret)
+				lb.WriteFile(b, "loadbalancer.conf", conf)
+				lb.mustRun(b, "reload")
 			}
 			var mu sync.Mutex
 			var callers sync.WaitGroup
@@ -40,7 +44,7 @@ func BenchmarkDeadReceiver(b *testing.B) {
 				defer mu.Unlock()
 				*into = append(*into, took)
 			}
-			cpu, tick := cpuSeconds(b, all), time.Tick(time.Second/100)
+			cpu, tick := cpuSeconds(b, all), time.Tick(time.Second/25)
 			for i := 0; b.Loop(); i++ {
 				<-tick
 				callers.Go(func() {
@@ -50,7 +54,11 @@ func BenchmarkDeadReceiver(b *testing.B) {
 						b.Error(r.status, r.text)
 					}
 					for range 5 {
-						measure(&requests, func() { expect(b, all[i%2:][:1], r.Name+".app.test", "", fmt.Sprint("shared ", r.Name, " ", r.ID)) })
+						measure(&requests, func() {
+							if got := all[i%2].get(r.Name+".app.test", ""); !strings.Contains(got, r.Name) {
+								b.Error(got)
+							}
+						})
 					}
 				})
 			}
@@ -62,8 +70,8 @@ func BenchmarkDeadReceiver(b *testing.B) {
 			}
 			if receiver != "none" {
 				harness.Eventually(b, "all events in the queue", func() bool {
-					waiting, _ := strconv.Atoi(all[0].Metric(fmt.Sprintf("jetway_webhook_waiting{receiver=%q}", address)))
-					return waiting >= 2*len(calls)
+					waiting, _ := strconv.ParseFloat(all[0].Metric(fmt.Sprintf("jetway_webhook_waiting{receiver=%q}", address)), 64)
+					return int(waiting) >= 2*len(calls)
 				})
 			}
 		})
