@@ -55,6 +55,9 @@ type Round struct {
 	Answers []Answer // of those that have all our records, and whose records we have; the first is our own
 	Silent  []Answer // the others, unless they are in Skipped
 	Skipped []string // names of those that Question.Without has named
+	// NotInDatabase says why the database may lack our records; empty: it has them, or there is none.
+	NotInDatabase string
+	run           string // of the database, if it has answered
 }
 
 const (
@@ -96,6 +99,11 @@ func (s *Store) askOnce(ctx context.Context, q Question, listed []Balancer) Roun
 		}
 		all.Go(func() { parts[i+1] = s.askContact(ctx, c, q, relay) })
 	}
+	var run string
+	var err error
+	if q.only == nil && s.HasDatabase() {
+		all.Go(func() { run, err = s.SyncDatabase(ctx) })
+	}
 	parts[0] = []Answer{s.answer(ctx, q, true)}
 	all.Wait()
 	answers := slices.Concat(parts...)
@@ -104,7 +112,11 @@ func (s *Store) askOnce(ctx context.Context, q Question, listed []Balancer) Roun
 			answers = append(answers, Answer{Name: b.Name, Node: b.Node, Address: b.Address, Problem: "it is not connected"})
 		}
 	}
-	return s.sortOut(answers, q.Without)
+	r := s.sortOut(answers, q.Without)
+	if r.run = run; err != nil {
+		r.NotInDatabase = err.Error()
+	}
+	return r
 }
 
 func (s *Store) concerns(q Question, b Balancer) bool {
@@ -233,7 +245,8 @@ func (s *Store) answerAndRelay(ctx context.Context, m *message, from Path) []Ans
 
 // Unsaved moves the answers of those who cannot save to Silent, for what must survive a crash everywhere.
 func (r Round) Unsaved() Round {
-	next := Round{Silent: slices.Clone(r.Silent), Skipped: r.Skipped}
+	next := r
+	next.Answers, next.Silent = nil, slices.Clone(r.Silent)
 	for _, a := range r.Answers {
 		if a.Unsaved == "" {
 			next.Answers = append(next.Answers, a)
@@ -316,6 +329,9 @@ func (r Round) Notes() (notes []string) {
 	}
 	if len(r.Silent) > 0 {
 		notes = append(notes, "follows when it can: "+r.Silence()+"; see jetway peers")
+	}
+	if r.NotInDatabase != "" {
+		notes = append(notes, "only load balancers have this until the database works again: "+r.NotInDatabase)
 	}
 	return notes
 }

@@ -38,7 +38,7 @@ type holdQuestion struct {
 
 // Hold is CatchUp for an order that must not run beside another one with any of these keys, which can be any texts. It
 // notes them here, and then asks whether another load balancer has noted one. So of two that reach each other, at least
-// one steps back. Call release after ConfirmHeld.
+// one steps back, and so does one of two that reach the database. Call release after ConfirmHeld.
 func (t *Table) Hold(ctx context.Context, keys []string) (release func(), err error) {
 	s, q := t.store, holdQuestion{Kind: t.Name, Order: rand.Uint64()}
 	for _, key := range keys {
@@ -50,7 +50,15 @@ func (t *Table) Hold(ctx context.Context, keys []string) (release func(), err er
 	for pause := time.Millisecond; ; pause = min(2*pause, 64*time.Millisecond) {
 		if s.holds.take(&q) {
 			round := s.Ask(ctx, Question{Topic: topicHeld, Body: body, Reach: t.Reach, isUrgent: true}) // it waits longer than CatchUp, because a slow peer can hold a key
-			if ctx.Err() == nil && !slices.ContainsFunc(round.Answers, func(a Answer) bool { return len(a.Body) > 0 && !a.IsEarlier }) {
+			isFree := ctx.Err() == nil && !slices.ContainsFunc(round.Answers, func(a Answer) bool { return len(a.Body) > 0 && !a.IsEarlier })
+			if isFree && len(round.Silent) > 0 && round.run != "" {
+				releaseThere, _, err := t.holdInDatabase(ctx, keys...)
+				if err == nil {
+					return func() { releaseThere(); release() }, nil
+				}
+				isFree = err != errHeld
+			}
+			if isFree {
 				return release, nil
 			}
 			release()

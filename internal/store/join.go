@@ -19,9 +19,10 @@ const (
 
 // folderState is the record in which a folder describes itself.
 type folderState struct {
-	ID     string `json:"id"`
-	Node   string `json:"node"`
-	Joined bool   `json:"joined"`
+	ID        string `json:"id"`
+	Node      string `json:"node"`
+	Joined    bool   `json:"joined"`
+	HasJoined bool   `json:"has_joined,omitempty"` // once
 }
 
 const folderKey = "self"
@@ -30,6 +31,7 @@ const folderKey = "self"
 type joining struct {
 	folder       string
 	isNew        bool        // its namesakes are still to be replaced
+	isBlank      bool        // its folder has never had all records
 	began        time.Time   // to wait for answers
 	listing      int         // how often it has found that it is not listed
 	joined       atomic.Bool // it has been listed ever since it had all records; Joined reads it without the lock
@@ -54,9 +56,9 @@ func (s *Store) begin(whole bool) {
 	s.mu.Lock()
 	s.folder, s.isNew, s.began = f.ID, !f.Joined, time.Now()
 	s.joined.Store(f.Joined && (!isKnown || b.End == 0))
-	s.caughtUp = s.opts.Continues && s.Joined()
+	s.caughtUp, s.isBlank = s.opts.Continues && s.Joined(), !f.Joined && !f.HasJoined
+	s.waiting.Store((s.opts.HasOthers || s.isBlank && s.remote != nil) && !s.opts.Continues)
 	s.mu.Unlock()
-	s.waiting.Store(s.opts.HasOthers && !s.opts.Continues)
 }
 
 // Accept counts the records so far as all, because an earlier release has had no others.
@@ -64,7 +66,7 @@ func (s *Store) Accept() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.joined.Store(true)
-	s.isNew = false
+	s.isNew, s.isBlank = false, false
 }
 
 // Joined reports whether the load balancer has had all records once, and has been listed since.
@@ -120,7 +122,8 @@ func (s *Store) keepListed(contacts []Contact) {
 		s.began = time.Now()
 	}
 	waiting := s.decideLocked(contacts, listed)
-	state, _ := json.Marshal(folderState{s.folder, s.node, s.Joined()}) // it has only plain values
+	s.isBlank = s.isBlank && !s.Joined()
+	state, _ := json.Marshal(folderState{s.folder, s.node, s.Joined(), !s.isBlank}) // it has only plain values
 	joined, isNew := s.Joined(), s.isNew
 	s.isNew = isNew && !joined
 	s.mu.Unlock()
@@ -178,7 +181,7 @@ func (s *Store) decideLocked(contacts []Contact, listed []Balancer) (waiting boo
 		}
 	}
 	for _, b := range listed { // those of other sites are a matter of their peers
-		if b.Site == self.Site && !reached[[2]string{b.Name, b.Site}] && !slices.Contains(lacking, b.Name) {
+		if b.Site == self.Site && !reached[[2]string{b.Name, b.Site}] && !slices.Contains(lacking, b.Name) && !s.hasOnlyListLocked() {
 			lacking = append(lacking, b.Name)
 		}
 	}
@@ -187,13 +190,22 @@ func (s *Store) decideLocked(contacts []Contact, listed []Balancer) (waiting boo
 		s.whyNotJoined = "its peers have not reached all that they know"
 	}
 	age := time.Since(s.began)
+	awaitsDatabase := s.awaitsDatabaseLocked(age)
+	if awaitsDatabase {
+		s.whyNotJoined, isCopying = strings.Join(append(lacking, "the database"), ", "), isCopying || s.isBlank && s.Waiting() || s.remote.isCopyingLocked()
+	}
 	// A list of addresses without our own can be one-sided, so others get the time to call us.
-	if s.whyNotJoined == "" && (!s.opts.HasOthers || listsSelf || age >= startWait) && s.list.Get(s.node).IsOn() {
+	hasAll := s.whyNotJoined == "" && (!s.opts.HasOthers || listsSelf || age >= startWait)
+	isVouchedFor := s.hasUsLocked() && s.remote.isFilled && (!s.opts.HasOthers || age >= startWait && !s.copiesPeer)
+	if (hasAll || isVouchedFor) && s.list.Get(s.node).IsOn() {
+		if !s.caughtUp {
+			s.noteDoubtLocked(s.whyNotJoined == "")
+		}
 		s.caughtUp = true
 		s.joined.Store(true)
 	}
 	switch {
-	case s.caughtUp || !s.opts.HasOthers:
+	case s.caughtUp || !s.opts.HasOthers && !awaitsDatabase:
 		return false
 	case isCopying && (!s.Joined() || s.Waiting()):
 		return true

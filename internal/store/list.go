@@ -137,11 +137,13 @@ func (s *Store) replaceNamesakes(b Balancer, isNew bool, listed []Balancer) {
 }
 
 // end takes a load balancer off the list. If it lives, it joins again.
-func (s *Store) end(node string, why End) bool {
+func (s *Store) end(node string, why End) bool { return s.endWithHeir(node, why, s.node) }
+
+func (s *Store) endWithHeir(node string, why End, heir string) bool {
 	r := s.list.Get(node)
 	b := s.balancerOf(r)
 	if b.End, b.EndedAt = why, cmp.Or(b.EndedAt, s.opts.Now().UnixMilli()); why == Left {
-		b.Heir = s.node
+		b.Heir = heir
 	}
 	return r.Key != "" && s.list.Follow(node, r, b.record(Version{Step: int32(why)}))
 }
@@ -154,7 +156,7 @@ func (s *Store) Forget(ctx context.Context, name string) (Round, error) {
 			continue
 		}
 		if !slices.ContainsFunc(r.Answers, func(a Answer) bool { return a.Node == b.Node }) {
-			found = b.End == Left && b.Heir != "" || s.end(b.Node, Forgotten) || found // an heir goes on answering for it
+			found = b.End == Left && b.Heir != "" && b.Heir != DatabaseHeir || s.end(b.Node, Forgotten) || found // an heir goes on answering for it
 		}
 	}
 	switch isRunning := slices.ContainsFunc(r.Answers, func(a Answer) bool { return a.Name == name || a.Node == name }); {
@@ -199,7 +201,11 @@ func (s *Store) Stop(ctx context.Context, handOver func(ctx context.Context, hei
 	defer s.Save() // Run has reported an error
 	r := s.Ask(ctx, Question{Topic: topicConfigured, Body: []byte(s.node), only: s.working()})
 	if handOver == nil || s.maySave() != nil || slices.ContainsFunc(r.Answers, func(a Answer) bool { return len(a.Body) > 0 || a.IsEarlier }) {
+		s.SyncDatabase(ctx) // after an error, the folder and the peers have them
 		return ""
+	}
+	if s.leaveToDatabase(ctx, handOver) {
+		return DatabaseHeir
 	}
 	for _, c := range s.contacts() {
 		i := slices.IndexFunc(r.Answers, func(a Answer) bool { return a.Node == c.Node && a.Joined && a.Unsaved == "" })

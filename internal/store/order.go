@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"sync"
 	"time"
 )
 
@@ -178,18 +179,44 @@ func (r Record) IsDecided() bool { return r.Step >= sealed }
 // Decide replaces the record of a key with the value that choose returns for it. Of two calls that get the same
 // record, at most one succeeds, on whichever load balancer. After a *SilentError, the change may count or not.
 func (t *Table) Decide(ctx context.Context, key, by string, choose func(old Record) (string, error)) error {
+	s, standIn := t.store, "" // the run of the database that answers for the silent
+	var last Round
 	askAll := func() error {
-		r := t.store.Ask(ctx, Question{Reach: t.Reach}).Unsaved().Earlier()
+		last = s.Ask(ctx, Question{Reach: t.Reach, isUrgent: standIn != ""}).Unsaved().Earlier()
 		if t.DecidesWithoutEarlier {
-			r = t.store.WithoutEarlier(r)
+			last = s.WithoutEarlier(last)
 		}
-		return r.Err()
+		switch {
+		case last.NotInDatabase != "":
+			return databaseError(last.NotInDatabase)
+		case standIn == "":
+			return last.Err()
+		case standIn != last.run:
+			return databaseError("it has restarted")
+		}
+		return nil
 	}
-	if err := askAll(); err != nil {
+	err, release := askAll(), func() bool { return true }
+	if t.Reach == AllSites {
+		s.refill(ctx, last)
+	}
+	if err != nil && last.run != "" && last.run == s.ofDatabase.Get(refilledKey).Value && s.Joined() {
+		var run string
+		if release, run, err = t.holdInDatabase(ctx, key); err == errHeld {
+			return ErrTaken
+		} else if err != nil {
+			return databaseError(err.Error())
+		}
+		if standIn, release = last.run, sync.OnceValue(release); run != standIn {
+			err = databaseError("it has restarted")
+		}
+		defer release()
+	}
+	if err != nil {
 		return err
 	}
 	var mine Record
-	err := t.Update(true, func() ([]Record, error) {
+	err = t.Update(true, func() ([]Record, error) {
 		old := t.Get(key)
 		value, err := choose(old)
 		mine = Record{Key: key, Version: Version{Number: old.Number + 1, Nonce: rand.Uint64()}, Value: value, By: by}
@@ -201,7 +228,7 @@ func (t *Table) Decide(ctx context.Context, key, by string, choose func(old Reco
 	if err != nil {
 		return err
 	}
-	if !t.Follow(key, mine, Record{Version: Version{Step: sealed}, Value: mine.Value}) {
+	if !release() || !t.Follow(key, mine, Record{Version: Version{Step: sealed}, Value: mine.Value}) {
 		return ErrTaken
 	}
 	return askAll()

@@ -39,6 +39,7 @@ type trial struct {
 	t              *testing.T
 	skewed, gentle bool // clocks jump; no folder is lost or set back
 	pods           bool
+	vanished       []string
 
 	mu      sync.Mutex // guards all below
 	orders  []*given
@@ -47,6 +48,7 @@ type trial struct {
 	losses  int // of folders
 	backups map[*storetest.Host]*storetest.Folder
 	serial  int
+	backup  *storetest.Database
 }
 
 func (r *trial) name(prefix string) string {
@@ -81,7 +83,7 @@ func (r *trial) order(p *storetest.Process) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.ProcessOf(p.Host) == p && !slices.Contains(round.Lacking(), p.Host.Name) && losses == r.losses {
-		o.toAll = len(round.Lacking()) == 0 && joined
+		o.toAll = len(round.Lacking()) == 0 && joined && round.NotInDatabase == ""
 		r.orders = append(r.orders, o)
 	}
 }
@@ -94,12 +96,13 @@ func (r *trial) follow(p *storetest.Process) {
 }
 
 func (r *trial) giveID(p *storetest.Process) {
-	id, owner := 1, r.name("t")
+	doubt := p.Store.DoubtedAt()
+	id, owner := 1+1000*doubt, r.name("t")
 	for of(p).ids.Get(fmt.Sprint(id)).Key != "" {
 		id++
 	}
 	err := of(p).ids.Decide(p.Ctx, fmt.Sprint(id), "", func(old store.Record) (string, error) {
-		if old.Key != "" {
+		if old.Key != "" || p.Store.DoubtedAt() != doubt {
 			return "", errors.New("taken")
 		}
 		return owner, nil
@@ -130,13 +133,25 @@ func (r *trial) destroy(h *storetest.Host, next *storetest.Folder, isOld bool) {
 	r.Crash(h)
 	r.Lock()
 	h.Folder = next
-	hosts := slices.Clone(r.Hosts)
+	r.Unlock()
+	r.excuse(isOld)
+}
+
+func (r *trial) excuse(isOld bool) {
+	var folders []*storetest.Folder
+	r.Lock()
+	for _, h := range r.Hosts {
+		folders = append(folders, h.Folder)
+	}
+	if r.Database != nil {
+		folders = append(folders, r.Database.Folder())
+	}
 	r.Unlock()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.losses++
 	isKept := func(kind, key string, is func(store.Record) bool) bool {
-		return slices.ContainsFunc(hosts, func(h *storetest.Host) bool { return is(r.Saved(h.Folder, store.Kind{Name: kind}, key)) })
+		return slices.ContainsFunc(folders, func(f *storetest.Folder) bool { return is(r.Saved(f, store.Kind{Name: kind}, key)) })
 	}
 	for _, o := range r.orders {
 		o.excused = o.excused || !isKept("order", o.key, func(saved store.Record) bool { return store.Later(saved, o.record) == saved })
@@ -157,6 +172,8 @@ func (r *trial) fault() {
 	switch x := r.Chance(16); {
 	case p == nil:
 		r.Start(h)
+	case r.Database != nil && r.Chance(3) == 0:
+		r.faultWithDatabase(h)
 	case x < 2:
 		r.Crash(h)
 	case x < 3:
@@ -187,16 +204,53 @@ func (r *trial) fault() {
 	}
 }
 
-// replace stops a pod in order. If it has left, its folder goes, and a new pod comes.
-func (r *trial) replace(h *storetest.Host, p *storetest.Process) {
-	heir := p.Store.Stop(p.Ctx, func(context.Context, string) error { return nil })
-	if r.Crash(h); heir == "" {
-		return
+// faultWithDatabase stops it, cuts a host off, restores a backup as a failover can, or lets pods vanish.
+func (r *trial) faultWithDatabase(h *storetest.Host) {
+	x := r.Chance(8)
+	r.Lock()
+	d, hosts := r.Database, r.Hosts
+	switch {
+	case x < 1:
+		d.IsDown = true
+		d.Restore(d)
+	case x < 2:
+		d.Cut[h] = true
+	case x < 4:
+		r.backup = d.Copy()
+	case x < 6:
+		d.Restore(r.backup)
 	}
+	r.Unlock()
+	if x == 4 || x == 5 {
+		r.excuse(true)
+	}
+	for _, gone := range hosts {
+		if r.pods && (x == 6 && gone == h || x == 7) {
+			r.Crash(gone)
+			r.vanished = append(r.vanished, gone.Name)
+			defer r.newPodFor(gone, true)
+		}
+	}
+}
+
+func (r *trial) newPodFor(h *storetest.Host, isLost bool) {
 	r.Lock()
 	r.Hosts = slices.DeleteFunc(slices.Clone(r.Hosts), func(other *storetest.Host) bool { return other == h })
 	r.Unlock()
-	r.Start(r.Add(r.name("pod"), ""))
+	next := r.Add(r.name("pod"), "")
+	if isLost {
+		r.excuse(false)
+	}
+	r.Start(next)
+}
+
+// replace stops a pod in order. If it has left, its folder goes, and a new pod comes.
+func (r *trial) replace(h *storetest.Host, p *storetest.Process) {
+	heir := p.Store.Stop(p.Ctx, func(context.Context, string) error { return nil })
+	if r.Crash(h); heir != "" {
+		r.vanished = append(r.vanished, h.Name) // a restore can list it again
+		r.newPodFor(h, false)
+	}
 }
 
 func (r *trial) checkEnd() {
@@ -206,7 +260,13 @@ func (r *trial) checkEnd() {
 			r.Start(h)
 		}
 	}
-	time.Sleep(12 * time.Second)
+	if time.Sleep(12 * time.Second); r.Database != nil {
+		time.Sleep(10 * time.Second) // until a silent call has ended
+		for _, name := range r.vanished {
+			r.Hosts[0].Process.Store.Forget(r.t.Context(), name)
+		}
+		time.Sleep(3 * time.Second)
+	}
 	first := of(r.Hosts[0].Process)
 	all := func(t *store.Table) []store.Record {
 		return slices.SortedFunc(t.All(), func(a, b store.Record) int { return strings.Compare(a.Key, b.Key) })
@@ -224,6 +284,16 @@ func (r *trial) checkEnd() {
 			r.t.Errorf("order %s is lost or undone: %+v", o.value, got)
 		}
 	}
+	if r.Database != nil {
+		r.Lock()
+		saved := r.Database.Folder()
+		r.Unlock()
+		for record := range first.orders.All() {
+			if got := r.Saved(saved, store.Kind{Name: "order"}, record.Key); got != record {
+				r.t.Errorf("the database has %+v in place of %+v", got, record)
+			}
+		}
+	}
 	for id, owner := range r.owners {
 		if got := first.ids.Get(id).Value; got != owner {
 			r.t.Errorf("ID %s went to %s, and now has %q", id, owner, got)
@@ -233,14 +303,26 @@ func (r *trial) checkEnd() {
 
 // TestRandomFaults runs the real store through crashes, partitions, full disks, jumping clocks, lost and older folders,
 // and pods that leave.
-func TestRandomFaults(t *testing.T) {
+func TestRandomFaults(t *testing.T) { randomFaults(t, false) }
+
+// TestRandomFaultsWithDatabase adds a database that stops, fails over and is restored, and pods that vanish.
+func TestRandomFaultsWithDatabase(t *testing.T) { randomFaults(t, true) }
+
+func randomFaults(t *testing.T, hasDatabase bool) {
 	var orders, toAll, excused, ids, faults int
 	runs := storetest.Seeds(t, 20, func(t *testing.T, seed uint64) {
 		r := &trial{World: storetest.New(t, seed, setUp), t: t, skewed: seed/5%2 == 1, gentle: seed/10%2 == 0, pods: seed%5 == 4,
 			owners: map[string]string{}, backups: map[*storetest.Host]*storetest.Folder{}}
+		shape := seed % 5
+		if hasDatabase {
+			r.Database, r.backup = storetest.NewDatabase(), storetest.NewDatabase()
+			if r.pods = r.pods || shape == 1; r.pods {
+				shape = 4
+			}
+		}
 		abc := []string{"a", "b", "c"}
 		for i, name := range abc {
-			switch seed % 5 {
+			switch shape {
 			case 0: // a pair
 				if i < 2 {
 					r.Add(name, "", abc[:2]...)

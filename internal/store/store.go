@@ -34,6 +34,9 @@
 //     stands, raise its step, so that it outranks the failed attempt of a peer that is away.
 //  11. What must go on without a peer, but must not cross another order, holds its keys at all that answer (hold.go). So
 //     only a partition can make two such orders conflict, and their kind must say which one counts then.
+//  12. A Database is one more peer, which no request waits for (database.go). It lets one join and leave while no other runs.
+//     Each decision needs it, and then nobody else (witness.go); but each of its runs must first get the records of all,
+//     because it can be a restored backup.
 package store
 
 import (
@@ -76,18 +79,20 @@ type Options struct {
 
 // Store has the records of one process. It is safe for concurrent use, after the calls of Table, Handle and Load.
 type Store struct {
-	opts     Options
-	node     string
-	run      uint64
-	handlers map[string]Handler
-	watch    func(string, Record, Origin)
-	list     *Table
-	own      *Table // what this folder knows of itself
-	wake     chan struct{}
-	waiting  atomic.Bool
-	leaving  atomic.Bool
-	holds    holds
-	isRobbed atomic.Bool // files are gone, and cannot be written again
+	opts       Options
+	node       string
+	run        uint64
+	handlers   map[string]Handler
+	watch      func(string, Record, Origin)
+	list       *Table
+	own        *Table // what this folder knows of itself
+	wake       chan struct{}
+	ofDatabase *Table // see filledKey
+	wakeRemote chan struct{}
+	waiting    atomic.Bool
+	leaving    atomic.Bool
+	holds      holds
+	isRobbed   atomic.Bool // files are gone, and cannot be written again
 
 	writing sync.Mutex // one change or save at a time; guards disk and failed; locked before mu
 	disk    Disk
@@ -103,6 +108,7 @@ type Store struct {
 	changes changeLog
 	links   map[string]*link             // by Contact.Way
 	taken   map[string]map[string]uint64 // see TakenFrom
+	remote  *remote                      // nil: there is no database
 	joining
 }
 
@@ -114,10 +120,11 @@ func New(o Options) *Store {
 	if o.Self == nil {
 		o.Self = func() Balancer { return Balancer{Node: "alone", Name: "alone"} }
 	}
-	s := &Store{opts: o, node: o.Self().Node, run: rand.Uint64() | 1, handlers: map[string]Handler{}, wake: make(chan struct{}, 1),
+	s := &Store{opts: o, node: o.Self().Node, run: rand.Uint64() | 1, handlers: map[string]Handler{}, wake: make(chan struct{}, 1), wakeRemote: make(chan struct{}, 1),
 		tables: map[string]*Table{}, links: map[string]*link{}, taken: map[string]map[string]uint64{}}
 	s.list = s.Table(Kind{Name: "balancer", GoesFirst: true})
 	s.own = s.Table(Kind{Name: "folder", Reach: thisFolder})
+	s.ofDatabase = s.Table(Kind{Name: "database"})
 	s.Handle(topicCheck, s.answerCheck)
 	s.Handle(topicSettled, s.answerSettled)
 	s.Handle(topicConfigured, s.answerConfigured)
@@ -157,6 +164,8 @@ func (s *Store) Run(ctx context.Context) error {
 	var work sync.WaitGroup
 	defer work.Wait()
 	work.Go(func() { s.keepSaved(ctx) })
+	work.Go(func() { s.keepDatabase(ctx) })
+	work.Go(func() { s.keepRefilled(ctx) })
 	for {
 		contacts := s.contacts()
 		s.keepListed(contacts)

@@ -176,10 +176,11 @@ func (s *Store) TakenFrom(node string) map[string]uint64 {
 
 // source is where records come from.
 type source struct {
-	origin Origin
-	run    uint64 // of a process that has them; 0: not known
-	node   string // of a peer that has sent them
-	saved  bool   // they are on the disk already
+	origin       Origin
+	run          uint64 // of a process that has them; 0: not known
+	node         string // of a peer that has sent them
+	saved        bool   // they are on the disk already
+	isInDatabase bool
 }
 
 // mergeEncoded merges the records of a file or a message, and returns their checksums if they are from a process.
@@ -189,6 +190,10 @@ func (s *Store) mergeEncoded(encoded []byte, from source) (sums []uint64, err er
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	return s.mergeEncodedLocked(encoded, from)
+}
+
+func (s *Store) mergeEncodedLocked(encoded []byte, from source) (sums []uint64, err error) {
 	err = decodeRecords(encoded, func(kind []byte, reach Reach, r Record) {
 		t := s.tables[string(kind)]
 		if t == nil { // of a later release, which needs them kept and passed on
@@ -197,7 +202,7 @@ func (s *Store) mergeEncoded(encoded []byte, from source) (sums []uint64, err er
 		if from.origin == Loaded || t.travels(from.origin == OtherSite) {
 			s.mergeLocked(t, r, from)
 		}
-		if from.origin != Loaded {
+		if from.run != 0 {
 			sums = append(sums, checksum(t.Name, &r))
 		}
 	})
@@ -228,10 +233,15 @@ func (s *Store) mergeLocked(t *Table, r Record, from source) {
 		before = old.Record
 	}
 	next := t.merged(before, r)
+	isInDatabase := from.isInDatabase && next == r
 	if next == before || t.hasExpired(&next) {
+		if isInDatabase {
+			s.remote.noteLocked(old, nil, true, lack{})
+		}
 		return
 	}
 	e := t.newEntry(next)
+	s.remote.noteLocked(old, e, isInDatabase, lack{s.changes.newest + 1, from.origin == Here})
 	t.byKey.replace(old, e)
 	if t.byAlias != nil {
 		t.byAlias.replace(old, e)
@@ -314,6 +324,7 @@ func (s *Store) removeExpiredIn(t *Table, shard int) {
 	})
 	for _, e := range gone {
 		s.countLocked(e, -1)
+		s.remote.noteLocked(e, nil, true, lack{})
 		if t.byAlias != nil {
 			t.byAlias.rebuild(int(t.byAlias.hashOf(e)%shardCount), func(other *entry) bool { return other != e })
 		}

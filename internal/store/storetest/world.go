@@ -46,8 +46,9 @@ type World struct {
 	sync.Mutex
 	Hosts []*Host
 	// Setup adds the tables to the store of a process that starts.
-	Setup func(*Process)
-	Lossy bool // one message of 30 gets lost
+	Setup    func(*Process)
+	Lossy    bool      // one message of 30 gets lost
+	Database *Database // of the processes that start; nil: none
 
 	ctx     context.Context
 	random  *mathrand.Rand
@@ -144,6 +145,7 @@ func (w *World) ProcessOf(h *Host) *Process {
 func (w *World) Start(h *Host) *Process {
 	w.Lock()
 	p := &Process{AfterMerge: func() {}, Host: h, Node: h.Name + "-" + h.Folder.Digits, world: w, folder: h.Folder}
+	hasDatabase := w.Database != nil
 	w.Unlock()
 	p.Ctx, p.end = context.WithCancel(w.ctx)
 	p.Store = store.New(store.Options{AfterMerge: func() { p.AfterMerge() }, Network: p, HasOthers: true,
@@ -156,6 +158,9 @@ func (w *World) Start(h *Host) *Process {
 			return time.Now().Add(h.Skew)
 		}})
 	w.Setup(p)
+	if hasDatabase {
+		p.Store.UseDatabase(connection{p})
+	}
 	p.Store.Load(p)
 	w.Lock()
 	h.Process = p
@@ -187,7 +192,10 @@ func (w *World) Isolate(h *Host) {
 func (w *World) Heal() {
 	w.Lock()
 	defer w.Unlock()
-	w.Lossy = false
+	if w.Lossy = false; w.Database != nil {
+		w.Database.IsDown = false
+		clear(w.Database.Cut)
+	}
 	for _, h := range w.Hosts {
 		clear(h.Cut)
 		h.Folder.Full = false
