@@ -97,7 +97,7 @@ func (s *Server) protect(next http.Handler) http.Handler {
 const LongRequestTimeout = 15 * time.Minute
 
 func takesLong(path string) bool {
-	return slices.Contains([]string{"/api/v1/reload", "/api/v1/config", "/api/v1/tenants/known", usagePath, countSessionsPath}, path)
+	return slices.Contains([]string{"/api/v1/reload", "/api/v1/config", "/api/v1/tenants/known", usagePath, "/api/v1" + order.FetchUsagePath, countSessionsPath}, path)
 }
 
 // needsNoAuth reports whether the endpoint needs no authentication. Other load

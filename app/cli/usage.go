@@ -11,11 +11,14 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"jetway/app/admin"
+	"jetway/app/daemon"
+	"jetway/app/order"
 	"jetway/app/usage"
 )
 
@@ -28,7 +31,8 @@ func usageCommand() *cobra.Command {
 		Short: "Show what each tenant has used, for bills",
 		Long: `Sums the usage records of all load balancers, by tenant and service. Months and
 days are those of UTC. If the records of a load balancer are missing, it prints
-no numbers and fails, unless you give --partial.
+no numbers and fails, unless you give --partial. If the configuration has a
+database, no load balancer has to run.
 
 "-o records" prints the records themselves, as JSON lines. Those of a period that
 is not over have no id yet.`,
@@ -79,6 +83,11 @@ is not over have no id yet.`,
 		} else {
 			cl.progress = startProgress(c.ErrOrStderr(), "reading the usage records")
 			_, err = cl.callJSON(c.Context(), http.MethodGet, withQuery("/api/v1/usage", parameters), &v)
+			if errors.Is(err, syscall.ECONNREFUSED) && cl.address == "" {
+				if result, direct := daemon.ReadUsage(c.Context(), cl.file, q); direct != daemon.ErrNoDatabase {
+					v.Result, v.Warnings, err = result, result.LeftOut(), direct
+				}
+			}
 			cl.progress.end()
 		}
 		if err != nil {
@@ -92,6 +101,47 @@ is not over have no id yet.`,
 		}
 		printTenantWarnings(c.ErrOrStderr(), v.Warnings)
 		return print(c.OutOrStdout(), &v)
+	}
+	c.AddCommand(fetchUsageCommand())
+	return c
+}
+
+func fetchUsageCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "fetch DSN",
+		Short: "Copy usage from a database that Jetway no longer uses",
+		Long: `Copies the usage of load balancers that are gone to a running one, which then
+answers for them. Run it after you have removed store from the configuration of
+all. With "-", the connection string comes from standard input. A repeat is
+harmless.`,
+		Example: "  jetway usage fetch postgres://jetway@db/jetway",
+		Args: func(_ *cobra.Command, args []string) error {
+			if len(args) != 1 {
+				return errors.New("expected one connection string, in quotes if it has spaces")
+			}
+			return nil
+		},
+	}
+	cl := clientFlags(c)
+	c.RunE = func(c *cobra.Command, args []string) error {
+		dsn := args[0]
+		if dsn == "-" {
+			line, err := io.ReadAll(io.LimitReader(c.InOrStdin(), 64<<10))
+			if dsn = strings.TrimSpace(string(line)); err != nil {
+				return err
+			}
+		}
+		cl.progress = startProgress(c.ErrOrStderr(), "copying the usage")
+		cl.http.Timeout = admin.LongRequestTimeout
+		text, err := cl.callWithBody(c.Context(), http.MethodPost, "/api/v1"+order.FetchUsagePath, map[string]string{"dsn": dsn})
+		var v order.FetchedUsage
+		if cl.progress.end(); err == nil {
+			err = json.Unmarshal(text, &v)
+		}
+		if err == nil {
+			_, err = fmt.Fprintf(c.OutOrStdout(), "copied the usage of load balancers that are gone: %d\n", v.LoadBalancers)
+		}
+		return err
 	}
 	return c
 }

@@ -26,6 +26,7 @@ import (
 
 	"jetway/app/autoscale"
 	"jetway/app/certificate"
+	"jetway/app/database"
 	"jetway/app/ingress"
 	"jetway/app/standby"
 	"jetway/app/usage"
@@ -64,6 +65,9 @@ type Config struct {
 	// Jetway also serves the Ingress and Gateway API objects of Kubernetes, see [Ingress](ingress.md); {} is enough in a pod
 	Ingress     *ingress.Settings `key:"ingress,restart"`
 	IngressBase *ingress.Base     // nil: there is no Ingress
+	// PostgreSQL keeps orders, stored tenants, usage and certificates for all load balancers, see [database](database.md); a single
+	// value is the `dsn`; if missing: only the load balancers have them
+	Store *database.Config `key:"store" short:"dsn"`
 	// how Jetway identifies the tenant of a request
 	Tenants Tenants `key:"tenants"`
 
@@ -297,6 +301,7 @@ func (d *decoder) decodeConfig(path string) (*Config, *decoder) {
 	c.markFreeBind()
 	d.checkTenants(c)
 	d.checkUsage(c)
+	d.checkStore(c)
 	d.checkWebhooks(c)
 	clusters := d.clusters(&f)
 	d.checkAdminHost(c)

@@ -51,7 +51,7 @@ func (lb *loadBalancer) adminDependencies(cfg *config.Config) admin.Dependencies
 		Explain:           lb.explain,
 		WriteKnownTenants: lb.tenants.writeKnownTenants,
 	}
-	s.Collectors = append(s.Collectors, lb.tracer.Metrics(), lb.releases.Metrics(), lb.webhooks.Metrics())
+	s.Collectors = append(s.Collectors, lb.tracer.Metrics(), lb.releases.Metrics(), lb.webhooks.Metrics(), lb.database.metrics())
 	if lb.gossip != nil {
 		s.Gossip = lb.gossip
 		s.Collectors = append(s.Collectors, lb.gossip.Metrics())
@@ -94,7 +94,7 @@ func (lb *loadBalancer) runtimeWarnings() []string {
 	lines = append(append(lines, lb.filters.Issuers.Warnings()...), lb.tenants.revoked.Warnings()...)
 	lines = append(lines, lb.tenants.current().warnings()...)
 	lines = append(lines, lb.tracer.Warnings()...)
-	lines = append(lines, lb.orders.warnings()...)
+	lines = append(append(lines, lb.database.warnings()...), lb.orders.warnings()...)
 	lines = append(lines, lb.releases.Warnings()...)
 	for _, line := range append(lb.members.Warnings(), lb.ingress.Warnings()...) {
 		lines = append(lines, lb.logging.withoutSecrets(line))

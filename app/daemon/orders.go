@@ -82,6 +82,7 @@ func (lb *loadBalancer) connectOrders() {
 	k.Router, k.Releases, k.Scaler, k.Tracer, k.Cache, k.HasEarlierPeer = lb.router, lb.releases, lb.scaler, lb.tracer, lb.server.Cache(), lb.mesh.HasEarlierPeer
 	k.bridge = bridge.New(bridge.Options{Orders: &k.Env, Certificates: lb.certificates, Mesh: lb.mesh, Site: k.site, CallSite: k.callSite, Answer: k.answer, AnswerHere: k.answerHere})
 	lb.tenants.admission.Usage.NameOf = k.StoredName
+	k.FetchUsage = lb.database.fetchUsage
 	k.handleQuestions()
 	k.handleCalls()
 }
@@ -208,7 +209,9 @@ func (k *orderKeeper) runStore(ctx context.Context) error {
 	<-k.usageEnded
 	leaving, cancel := context.WithTimeout(running, leaveTimeout)
 	defer cancel()
-	if heir := k.Store.Stop(leaving, k.lb.usage.HandOver); heir != "" {
+	if heir := k.Store.Stop(leaving, k.lb.usage.HandOver); heir == store.DatabaseHeir && k.Store.HasDatabase() {
+		k.lb.log.Info().Msg("left the list of load balancers; the database has its orders and its usage")
+	} else if heir != "" {
 		k.lb.log.Info().Str("peer", heir).Msg("left the list of load balancers; a peer has its orders and its usage")
 	}
 	return nil
@@ -319,7 +322,7 @@ func (k *orderKeeper) warnings() []string {
 	peers := k.lb.mesh.Peers()
 	for _, b := range k.Store.Standings() {
 		isKnown := slices.ContainsFunc(peers, func(p standby.PeerView) bool { return p.Name == b.Name }) // then it is a problem already
-		if b.IsListed && !b.IsConnected && b.Site == k.site() && !isKnown && k.lb.replication != nil && time.Since(k.lb.started) > reviewEvery {
+		if b.IsListed && !b.IsConnected && b.Site == k.site() && !isKnown && (k.lb.replication != nil || k.Store.HasDatabase()) && time.Since(k.lb.started) > reviewEvery {
 			lines = append(lines, "load balancer "+b.Name+" is listed but not connected, so pauses and cutovers fail; if it is gone for good, run \"jetway peers forget "+b.Node+"\"")
 		}
 	}

@@ -146,6 +146,7 @@ type loadBalancer struct {
 	admin        *admin.Server
 	traffic      *admin.TrafficMeter
 	usage        *usage.Keeper
+	database     databaseComponent
 	webhooks     *webhook.Queue
 	prober       *probe.Prober
 	reloader     *reloader
@@ -237,6 +238,7 @@ func newLoadBalancer(cfg *config.Config, self identity, files *files.Watcher, lo
 		return nil, err
 	}
 	lb.newUsage(cfg)
+	lb.database.lb = lb
 	lb.newReleases()
 	lb.shareStates()
 	lb.connectOrders()
@@ -267,6 +269,7 @@ func (lb *loadBalancer) components() []component {
 		}},
 		{"webhooks", stageBackground, lb.webhooks.Run, lb.prepareWebhooks},
 		{"usage", stageBackground, lb.orders.runUsage, lb.prepareUsage},
+		{"database", stageGossip, lb.database.run, lb.database.prepareChange},
 		{"routes", 0, nil, lb.prepareRoutes},
 		{"store", stageBackground, lb.orders.runStore, lb.orders.prepareChange},
 		{"filters", stageBackground, lb.filters.Run, nil},
@@ -360,6 +363,11 @@ func (lb *loadBalancer) renewCookieKeys() error {
 func (lb *loadBalancer) run(ctx context.Context) error {
 	defer lb.endSharing()
 	cfg := lb.reloader.current.Load()
+	useDatabase, _, err := lb.database.prepare(cfg)
+	if err != nil {
+		return err
+	}
+	useDatabase()
 	lb.restoreCredentials(lb.stateDir)
 	lb.orders.restore(lb.stateDir)
 	defer lb.orders.folder.Close()
@@ -479,6 +487,9 @@ func (lb *loadBalancer) state() (_ admin.State, reason string) {
 	case lb.draining.Load():
 		return admin.Draining, "Jetway is stopping"
 	case !lb.ready.Load() && lb.orders.Store.Waiting() && !lb.orders.Store.Joined():
+		if lb.database.problem() != "" {
+			return admin.Starting, "waiting for the database of the store"
+		}
 		return admin.Starting, "waiting for the orders of the other load balancers"
 	case !lb.ready.Load():
 		return admin.Starting, "waiting for the first list of members and their first health checks"

@@ -43,8 +43,9 @@ type Response interface{ Header() *Head }
 // Head is the beginning of each response.
 type Head struct {
 	SchemaVersion int      `json:"schema_version"`
-	Notes         []string `json:"notes,omitempty"`   // what an operator should know, also what has failed
-	Lacking       []string `json:"lacking,omitempty"` // load balancers that lack the order, or could not save it
+	Notes         []string `json:"notes,omitempty"`           // what an operator should know, also what has failed
+	Lacking       []string `json:"lacking,omitempty"`         // load balancers that lack the order, or could not save it
+	NotInDatabase bool     `json:"not_in_database,omitempty"` // the database of the store gets it when it works again
 }
 
 // Header implements Response.
@@ -214,6 +215,7 @@ func (op *Op) Run(c *Call) (Response, error) {
 	if k, is := r.(noteKeeper); is {
 		notes = k.notes()
 	}
+	h.NotInDatabase = c.round.NotInDatabase != ""
 	h.SchemaVersion, h.Lacking, *notes = SchemaVersion, c.round.Lacking(), append(append(*notes, c.notes...), c.round.Notes()...)
 	return r, nil
 }

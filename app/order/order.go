@@ -32,7 +32,7 @@ import (
 // Kinds returns all kinds of orders, in the order in which "jetway orders" shows them.
 func Kinds() []Kind {
 	return []Kind{overview(), maintenance(), releases(), drains(), weights(), sizes(), traces(), tenants(), signUps(), moves(), revocations(), blocks(), purges(),
-		applies(), deletions(), tenantIDs(), idDigits(), webhooks(), tokens(), balancers()}
+		applies(), deletions(), tenantIDs(), idDigits(), webhooks(), tokens(), balancers(), usageFetches()}
 }
 
 // Kind is a kind of order. All its parts are optional.
@@ -76,6 +76,8 @@ type Env struct {
 	DirectoryConfig func() *directory.Config
 	// Renamed lets what is kept by name follow a stored tenant that had this name.
 	Renamed func(oldName string, id tenant.ID)
+	// FetchUsage copies the usage of load balancers that are gone from a database, and returns their number.
+	FetchUsage func(ctx context.Context, dsn string) (int, error)
 	// HasEarlierPeer reports whether a peer without a store is connected.
 	HasEarlierPeer func() bool
 

@@ -3,17 +3,13 @@ package usage
 import (
 	"bufio"
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
-	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -30,7 +26,7 @@ import (
 //	PERIOD[_N].seal    what they were, see seal
 //
 // Counts that come after the records were written, as after a full disk, get a new journal, and their
-// records a number N from 2. A lock on the folder lets both processes of an upgrade use it.
+// records a number N from 2. With a database, each process has journals with an N of its own. A lock on the folder lets both processes of an upgrade use it.
 const (
 	openSuffix    = ".open"
 	closingSuffix = ".closing"
@@ -47,6 +43,7 @@ const (
 type folder struct {
 	path       string
 	name, node string // of the load balancer
+	number     int64  // the N of its journals; 0: none
 	compacted  int64  // size of the last journal that was summed up
 }
 
@@ -54,7 +51,8 @@ type folder struct {
 type file struct {
 	period
 	stem, suffix string
-	journal      *os.File // see snapshot
+	recordsStem  string   // that it has, or will have; see snapshot
+	journal      *os.File // likewise
 	size         int64
 	owners       *file // of a journal that is open; nil: it has none
 }
@@ -84,17 +82,45 @@ func (f *folder) list() (list []file, err error) {
 	for _, e := range entries {
 		suffix := filepath.Ext(e.Name())
 		stem := strings.TrimSuffix(e.Name(), suffix)
-		times, part, _ := strings.Cut(stem, "_")
-		first, last, _ := strings.Cut(times, "-")
-		from, err1 := time.Parse(periodLayout, first)
-		to, err2 := time.Parse(periodLayout, last)
 		stems[stem] = stems[stem] || suffix == closingSuffix || suffix == recordsSuffix
 		isUsage := suffix == openSuffix || suffix == closingSuffix || suffix == recordsSuffix || suffix == sealSuffix && !stems[stem]
-		if isUsage && err1 == nil && err2 == nil && strings.Trim(part, "0123456789") == "" {
-			list = append(list, file{period: period{from.Unix(), to.Unix()}, stem: stem, suffix: suffix})
+		if p, ok := periodOfStem(stem); ok && isUsage {
+			list = append(list, file{period: p, stem: stem, suffix: suffix})
 		}
 	}
 	return list, err
+}
+
+func periodOfStem(stem string) (_ period, ok bool) {
+	times, part, _ := strings.Cut(stem, "_")
+	first, last, _ := strings.Cut(times, "-")
+	from, err1 := time.Parse(periodLayout, first)
+	to, err2 := time.Parse(periodLayout, last)
+	return period{from.Unix(), to.Unix()}, err1 == nil && err2 == nil && strings.Trim(part, "0123456789") == ""
+}
+
+// hasRecords reports whether records have a stem, or are about to.
+func (f *folder) hasRecords(stem string) bool {
+	return exists(f.pathOf(stem, recordsSuffix)) || exists(f.pathOf(stem, closingSuffix)) || exists(f.pathOf(stem, sealSuffix))
+}
+
+// journalStem returns the stem of the journal to which this process adds.
+func (f *folder) journalStem(p period) string {
+	for ; f.number != 0; f.number++ {
+		if stem := fmt.Sprintf("%s_%d", p, f.number); !f.hasRecords(stem) {
+			return stem
+		}
+	}
+	return p.String()
+}
+
+// recordsStem returns the stem that the records of a file have, or would get now.
+func (f *folder) recordsStem(in *file) string {
+	stem := in.stem
+	for n := 2; in.suffix == openSuffix && f.hasRecords(stem); n++ {
+		stem = fmt.Sprintf("%s_%d", in.period, n)
+	}
+	return stem
 }
 
 // add appends counts to the journal of a period: all of them, or none.
@@ -107,7 +133,7 @@ func (f *folder) add(p period, t tally) error {
 		return err
 	}
 	defer unlock()
-	in := &file{period: p, stem: p.String(), suffix: openSuffix}
+	in := &file{period: p, stem: f.journalStem(p), suffix: openSuffix}
 	f.prepareOwners(in)
 	before, after, err := appendLines(f.pathOf(in.stem, in.suffix), journalMark, t.appendLines)
 	if err != nil {
@@ -272,7 +298,7 @@ func (f *folder) snapshot(of period) (list []file, release func(), err error) {
 		if err != nil || in.to <= of.from || in.from >= of.to || in.suffix == closingSuffix && exists(f.pathOf(in.stem, recordsSuffix)) {
 			continue
 		}
-		if !in.hasRecords() {
+		if in.recordsStem = f.recordsStem(&in); !in.hasRecords() {
 			if in.journal, err = os.Open(f.pathOf(in.stem, in.suffix)); err == nil {
 				in.size, err = in.journal.Seek(0, io.SeekEnd)
 			}
@@ -342,11 +368,7 @@ func (f *folder) remove(in file) error {
 func (f *folder) close(in file) (damagedKeptAs string, err error) {
 	if in.suffix == openSuffix {
 		from := f.pathOf(in.stem, openSuffix)
-		isTaken := func(suffix string) bool { return exists(f.pathOf(in.stem, suffix)) }
-		for n := 2; isTaken(recordsSuffix) || isTaken(closingSuffix) || isTaken(sealSuffix); n++ {
-			in.stem = fmt.Sprintf("%s_%d", in.period, n)
-		}
-		in.suffix = closingSuffix
+		in.stem, in.suffix = f.recordsStem(&in), closingSuffix
 		if err = os.Rename(from+ownersSuffix, f.pathOf(in.stem, in.suffix+ownersSuffix)); err == nil || errors.Is(err, fs.ErrNotExist) {
 			err = os.Rename(from, f.pathOf(in.stem, in.suffix))
 		}
@@ -354,7 +376,9 @@ func (f *folder) close(in file) (damagedKeptAs string, err error) {
 	var s seal
 	if records := f.pathOf(in.stem, recordsSuffix); err == nil && !exists(records) {
 		err = files.Replace(records, 0o640, time.Time{}, func(to *os.File) (err error) {
-			if s, err = f.writeRecords(to, &in); err == nil {
+			ids := recordIDs{node: f.node, stem: in.stem}
+			s, err = writeRecords(to, func(add func(*Record)) (int, error) { return f.recordsOf(&in, func(r *Record) { ids.give(r); add(r) }) })
+			if err == nil {
 				err = f.writeSeal(in.stem, s)
 			}
 			return err
@@ -388,27 +412,28 @@ func (f *folder) recordsOf(in *file, add func(*Record)) (damaged int, err error)
 	return damaged, err
 }
 
-// writeRecords writes the records of a journal, and returns their seal.
-func (f *folder) writeRecords(w io.Writer, in *file) (s seal, err error) {
+// checkedRecordsOf is recordsOf, and says why they may be too low; empty: they are whole.
+func (f *folder) checkedRecordsOf(in *file, add func(*Record)) (gap string, err error) {
+	var found seal
+	found.lost, err = f.recordsOf(in, func(r *Record) {
+		found.add(r)
+		add(r)
+	})
+	if found.lost > 0 {
+		gap = fmt.Sprintf("%d lines of %s are damaged", found.lost, f.pathOf(in.stem, in.suffix))
+	} else if in.hasRecords() {
+		gap = f.checkSeal(in.stem, found)
+	}
+	return gap, err
+}
+
+// writeRecords writes the records that each gives it, and returns their seal.
+func writeRecords(w io.Writer, each func(add func(*Record)) (damaged int, err error)) (s seal, err error) {
 	buffer := bufio.NewWriter(w) // Flush returns the first error of all writes
 	out := json.NewEncoder(buffer)
-	last, namesakes := "", 0
-	s.lost, err = f.recordsOf(in, func(r *Record) {
-		if r.ID = f.node + "/" + in.stem + "/" + r.Service + "/" + r.Tenant; r.ID == last {
-			namesakes++
-			r.ID += "/" + strconv.Itoa(namesakes+1)
-		} else {
-			last, namesakes = r.ID, 0
-		}
+	s.lost, err = each(func(r *Record) {
 		s.add(r)
 		out.Encode(r)
 	})
 	return s, errors.Join(err, buffer.Flush())
-}
-
-// payers returns the keys, sorted.
-func (t tally) payers() []payer {
-	return slices.SortedFunc(maps.Keys(t), func(a, b payer) int {
-		return cmp.Or(cmp.Compare(a.tenant, b.tenant), cmp.Compare(a.service, b.service), cmp.Compare(a.since, b.since), cmp.Compare(a.id, b.id))
-	})
 }

@@ -29,7 +29,7 @@ const (
 	askInheritFile = "inherit a file of usage/1"
 )
 
-// HandOver gives all usage to a peer. Call it after Run has ended.
+// HandOver gives all usage to a peer, or to store.DatabaseHeir. Call it after Run has ended.
 func (k *Keeper) HandOver(ctx context.Context, heir string) error {
 	if k.StateDir == "" {
 		return nil
@@ -38,6 +38,10 @@ func (k *Keeper) HandOver(ctx context.Context, heir string) error {
 		return err
 	}
 	if err := k.closeForHeir(); err != nil {
+		return err
+	}
+	if u := k.uploads.Load(); heir == store.DatabaseHeir && u != nil {
+		_, err := k.upload(ctx, u, true)
 		return err
 	}
 	paths, sizes := map[string]string{}, map[string]int64{}
@@ -96,6 +100,10 @@ func (k *Keeper) inheritedPath(name string) (string, error) {
 	return filepath.Join(k.folderOf(node), file), nil
 }
 
+func (k *Keeper) createInherited(path string) error {
+	return errors.Join(files.CreateFolder(k.folder.path), files.CreateFolder(filepath.Dir(path)), files.CreateFolder(path))
+}
+
 func (k *Keeper) answerInherit(_ context.Context, question []byte) ([]byte, error) {
 	var sizes map[string]int64
 	if err := json.Unmarshal(question, &sizes); err != nil {
@@ -116,7 +124,7 @@ func (k *Keeper) answerInherit(_ context.Context, question []byte) ([]byte, erro
 			}
 			continue
 		}
-		if err := errors.Join(files.CreateFolder(k.folder.path), files.CreateFolder(filepath.Dir(at)), files.CreateFolder(at)); err != nil {
+		if err := k.createInherited(at); err != nil {
 			return nil, err
 		}
 		entries, _ := os.ReadDir(at) // it has just been made sure of
@@ -142,10 +150,10 @@ func (k *Keeper) answerInheritFile(_ context.Context, question []byte) ([]byte, 
 
 // heirOf returns the load balancer that answers for one that has left, which can have left in turn; empty: nobody.
 func (k *Keeper) heirOf(b store.Balancer) string {
-	if b.End != store.Left {
+	if b.End == 0 || b.Heir == "" {
 		return ""
 	}
-	for seen := map[string]bool{}; b.End == store.Left && !seen[b.Node]; b, _ = k.Store.Balancer(b.Heir) {
+	for seen := map[string]bool{}; b.End != 0 && b.Heir != "" && !seen[b.Node]; b, _ = k.Store.Balancer(b.Heir) {
 		seen[b.Node] = true
 	}
 	return b.Node

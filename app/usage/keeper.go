@@ -79,14 +79,17 @@ type Keeper struct {
 	// Sufferers has the tenants that suffer on each load balancer.
 	Sufferers replica.Reports[[]meter.Sufferer]
 
-	suffering atomic.Pointer[[]meter.Sufferer] // here
-	failure   atomic.Pointer[string]           // why the files cannot be written; nil: they can
-	wake      chan struct{}                    // for keepFiles
-	figures   figureSource
-	quotas    quotaState
-	ledger    *ledger
-	announced *store.Table  // see announcedKind
-	tidied    chan struct{} // for keepPeriods
+	suffering    atomic.Pointer[[]meter.Sufferer] // here
+	failure      atomic.Pointer[string]           // why the files cannot be written; nil: they can
+	wake         chan struct{}                    // for keepFiles
+	flushed      chan struct{}                    // for keepUploaded
+	flushedUntil atomic.Int64                     // in Unix milliseconds
+	uploads      atomic.Pointer[uploads]          // nil: there is no database
+	figures      figureSource
+	quotas       quotaState
+	ledger       *ledger
+	announced    *store.Table  // see announcedKind
+	tidied       chan struct{} // for keepPeriods
 
 	writing sync.Mutex // guards folder and all below it; locked before mu
 	folder  folder
@@ -100,8 +103,12 @@ type Keeper struct {
 
 // New returns a Keeper. Call Configure before Run.
 func New(o Options) *Keeper {
-	k := &Keeper{Options: o, wake: make(chan struct{}, 1), takenAt: time.Now(), pending: map[period]tally{}, written: true,
+	k := &Keeper{Options: o, wake: make(chan struct{}, 1), flushed: make(chan struct{}, 1), takenAt: time.Now(), pending: map[period]tally{}, written: true,
 		folder: folder{path: filepath.Join(o.StateDir, Folder), name: o.Name, node: o.Node}}
+	k.flushedUntil.Store(k.takenAt.UnixMilli())
+	if k.Site == nil {
+		k.Site = func() string { return "" }
+	}
 	k.figures.epoch = time.Now().UnixNano()
 	k.ledger, k.quotas.loaded = newLedger(o), make(chan struct{})
 	k.announced, k.tidied, k.ledger.thresholds.configured = o.Store.Table(announcedKind()), make(chan struct{}, 1), make(chan struct{}, 1)
@@ -203,7 +210,7 @@ func (k *Keeper) pendingLocked(p period) tally {
 func (k *Keeper) Run(ctx context.Context) error {
 	var jobs sync.WaitGroup
 	for name, job := range map[string]func(context.Context){"figures": k.keepFigures, "usage": k.keepTime, "usage files": k.keepFiles, "quotas": k.keepPeersSpent,
-		"thresholds": k.keepThresholds, "periods": k.keepPeriods} {
+		"thresholds": k.keepThresholds, "periods": k.keepPeriods, "uploads": k.keepUploaded} {
 		jobs.Go(func() {
 			loop.RunThroughPanics(ctx, k.Log, name, func(ctx context.Context) error { job(ctx); return nil })
 		})
@@ -216,6 +223,13 @@ func (k *Keeper) Run(ctx context.Context) error {
 	}
 	k.tellNextProcess()
 	k.handOverFigures()
+	if u := k.uploads.Load(); u != nil {
+		uploading, cancel := context.WithTimeout(context.Background(), askTimeout)
+		defer cancel()
+		if _, err := k.upload(uploading, u, false); err != nil {
+			k.Log.Warn().Err(err).Msg("the database lacks the last usage; the files have it")
+		}
+	}
 	return nil
 }
 
@@ -252,6 +266,7 @@ func (k *Keeper) keepFiles(ctx context.Context) {
 			loop.Signal(k.tidied)
 		}
 		k.noteFailure(err)
+		loop.Signal(k.flushed)
 		k.tellNextProcess()
 		select {
 		case <-ctx.Done():
@@ -271,7 +286,7 @@ func (k *Keeper) flush(around func() (after func())) (err error) {
 	if k.takeLocked(time.Now()); around != nil {
 		after = around()
 	}
-	batch := k.pending
+	batch, until := k.pending, k.takenAt
 	k.pending = map[period]tally{}
 	k.mu.Unlock()
 	for p, t := range batch {
@@ -290,23 +305,29 @@ func (k *Keeper) flush(around func() (after func())) (err error) {
 		k.mu.Unlock()
 	}
 	if err == nil {
+		k.flushedUntil.Store(until.UnixMilli())
 		after()
 	}
 	return err
 }
 
+// removeBefore returns the time before which no usage is kept; zero: all is.
+func (k *Keeper) removeBefore() time.Time {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	now := time.Now()
+	if k.cfg.Keep == 0 {
+		return time.Time{} // turning the records off removes none
+	}
+	if month, _ := meter.Bounds(meter.DateOf(now), true); k.quotas.on.Load() && month.Before(now.Add(-k.cfg.Keep)) {
+		return month // a restart reads the quotas from them
+	}
+	return now.Add(-k.cfg.Keep)
+}
+
 // tidy removes old files, and writes the records of the periods that were over at a time.
 func (k *Keeper) tidy(over time.Time) error {
-	now := time.Now()
-	k.mu.Lock()
-	removeBefore := now.Add(-k.cfg.Keep)
-	if month, _ := meter.Bounds(meter.DateOf(now), true); k.quotas.on.Load() && month.Before(removeBefore) {
-		removeBefore = month // a restart reads the quotas from them
-	}
-	if k.cfg.Keep == 0 {
-		removeBefore = time.Time{} // turning the records off removes none
-	}
-	k.mu.Unlock()
+	removeBefore := k.removeBefore()
 	if k.StateDir == "" {
 		return nil
 	}

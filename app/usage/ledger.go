@@ -82,6 +82,7 @@ type ledger struct {
 	table *store.Table
 	// ownArrived says that a peer knew more of this load balancer than its folder, which can be from a backup.
 	ownArrived atomic.Bool
+	savesOwn   atomic.Bool // as soon as the parts of peers, because all load balancers can end at once
 	thresholds thresholds
 
 	mu       sync.Mutex // guards all below
@@ -255,7 +256,7 @@ func (l *ledger) raiseLocked(account string, p spentPart) {
 	if next == old.Spent {
 		return
 	}
-	if !a.parts[i].isStored && p.node != l.node {
+	if !a.parts[i].isStored && (p.node != l.node || l.savesOwn.Load()) {
 		l.unstored[account] = true
 	}
 	changed := l.ofTenantLocked(account)
@@ -415,7 +416,7 @@ func (l *ledger) save(all bool) {
 			return
 		}
 		for _, p := range a.parts {
-			if !p.isStored && (all || p.node != l.node) {
+			if !p.isStored && (all || p.node != l.node || l.savesOwn.Load()) {
 				records = append(records, p.record(name))
 			}
 		}

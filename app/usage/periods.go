@@ -14,6 +14,7 @@ import (
 
 // Each record of a tenant becomes one event. Records never change, and the bill is their sum, so that of the events is the
 // same, without any agreement between peers. A load balancer announces its own files, and those that it has inherited.
+// The leader announces those that only the database has.
 
 const (
 	// The events of a period must arrive within 35 days of its beginning, because Stripe refuses older ones.
@@ -51,6 +52,9 @@ func (k *Keeper) keepPeriods(ctx context.Context) {
 		for _, node := range append(k.inherited(), k.Node) {
 			err = errors.Join(err, k.announceFolder(ctx, &folder{path: k.folderOf(node), node: node}))
 		}
+		if u := k.uploads.Load(); u != nil && k.Webhooks.Leads() {
+			err = errors.Join(err, k.announceGone(ctx, u))
+		}
 		if err != nil && !hasFailed {
 			k.Log.Error().Err(err).Msg("cannot read the usage for webhooks; Jetway tries again each minute")
 		}
@@ -66,20 +70,40 @@ func (k *Keeper) announceFolder(ctx context.Context, f *folder) error {
 	since := k.Webhooks.Since(webhook.UsageRecorded)
 	for _, in := range list {
 		if from, to := in.times(); in.suffix == recordsSuffix && to.After(since) && time.Since(from) < announceWithin && ctx.Err() == nil {
-			err = errors.Join(err, k.announceFile(ctx, f, &in))
+			err = errors.Join(err, k.announceFile(ctx, f.node+"/"+in.stem, to, func(add func(*Record)) error {
+				_, err := f.readRecords(&in, add) // a bill reports damaged lines
+				return err
+			}))
+		}
+	}
+	return err
+}
+
+func (k *Keeper) announceGone(ctx context.Context, db Database) error {
+	if _, err := k.databaseRun(); err != nil {
+		return nil // the store reports it
+	}
+	reading, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	byNode, err := k.filesOfGone(reading, db, time.Now().Add(-announceWithin))
+	since := k.Webhooks.Since(webhook.UsageRecorded)
+	for node, list := range byNode {
+		for _, f := range list {
+			if (f.IsClosed || time.Since(f.To) >= settleTime) && f.To.After(since) && time.Since(f.From) < announceWithin && reading.Err() == nil {
+				err = errors.Join(err, k.announceFile(ctx, node+"/"+f.Stem, f.To, func(add func(*Record)) error { return recordsInDatabase(reading, db, &f, true, add) }))
+			}
 		}
 	}
 	return err
 }
 
 // announceFile continues where it has stopped the last time. It waits while the queue has no room.
-func (k *Keeper) announceFile(ctx context.Context, f *folder, in *file) error {
-	key := f.node + "/" + in.stem
+func (k *Keeper) announceFile(ctx context.Context, key string, end time.Time, each func(add func(*Record)) error) error {
 	before := k.announced.Get(key)
 	if before.Ended {
 		return nil
 	}
-	progress, isStopped := store.Record{Key: key, Version: store.Version{Number: in.to * 1000}}, false
+	progress, isStopped := store.Record{Key: key, Version: store.Version{Number: end.UnixMilli()}}, false
 	var batch []webhook.Event
 	add := func() {
 		progress.Step++
@@ -91,7 +115,7 @@ func (k *Keeper) announceFile(ctx context.Context, f *folder, in *file) error {
 			k.announced.Take(store.Here, progress)
 		}
 	}
-	_, err := f.readRecords(in, func(r *Record) { // a bill reports damaged lines
+	err := each(func(r *Record) {
 		if r.Tenant == "" || isStopped {
 			return
 		}

@@ -2,8 +2,11 @@ package usage
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
+	"maps"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -199,4 +202,26 @@ func parseJournalLine(line []byte) (p payer, c meter.Counts, ok bool) {
 		}
 	}
 	return p, c, i == len(c) && bytes.IndexByte(line, 0) < 0
+}
+
+// payers returns the keys, sorted.
+func (t tally) payers() []payer { return slices.SortedFunc(maps.Keys(t), comparePayers) }
+
+func comparePayers(a, b payer) int {
+	return cmp.Or(cmp.Compare(a.tenant, b.tenant), cmp.Compare(a.service, b.service), cmp.Compare(a.since, b.since), cmp.Compare(a.id, b.id))
+}
+
+// recordIDs gives the records of a file their IDs, in the order of their payers.
+type recordIDs struct {
+	node, stem, last string
+	namesakes        int
+}
+
+func (ids *recordIDs) give(r *Record) {
+	if r.ID = ids.node + "/" + ids.stem + "/" + r.Service + "/" + r.Tenant; r.ID == ids.last {
+		ids.namesakes++
+		r.ID += "/" + strconv.Itoa(ids.namesakes+1)
+	} else {
+		ids.last, ids.namesakes = r.ID, 0
+	}
 }

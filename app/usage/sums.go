@@ -24,6 +24,8 @@ type Query struct {
 	Tenant   *string    // nil: all
 	Who      tenant.Who `json:",omitzero"` // that has this name; zero: nobody has
 	Records  bool       // the records themselves, instead of their sums
+	// Run is that of a database. One who can give it all its usage does that, and answers without numbers.
+	Run string `json:",omitempty"`
 }
 
 // Sum is the usage of one tenant of one service.
@@ -56,7 +58,8 @@ type Result struct {
 	Total         Amounts   `json:"total"`
 	Records       []Record  `json:"records,omitempty"` // only on request
 	// Namesakes is how many other tenants with the name of the query are left out.
-	Namesakes int `json:"-"`
+	Namesakes int      `json:"-"`
+	Notes     []string `json:"-"` // on load balancers for which the database has answered
 }
 
 // part is the answer of one load balancer.
@@ -68,7 +71,8 @@ type part struct {
 	// Peers has the others that may have served in that time, by node, each with what to remove if it is gone for good.
 	Peers map[string]string `json:",omitempty"`
 	// Inherited has the parts of those that have left, by node.
-	Inherited map[string]part `json:",omitempty"`
+	Inherited    map[string]part `json:",omitempty"`
+	IsInDatabase bool            `json:",omitempty"` // see Query.Run
 }
 
 // recordsMax limits the records in the answer of one load balancer.
@@ -123,12 +127,36 @@ func NewQuery(from, to string, now time.Time) (q Query, err error) {
 }
 
 // Usage returns the usage of all load balancers. The error says what is wrong with q.
-func (k *Keeper) Usage(ctx context.Context, q Query) (Result, error) {
-	question, _ := json.Marshal(q) // never fails for the times of NewQuery
-	own := standby.Answer{Name: k.Name, Node: k.Node}
-	own.Body, own.Err = k.answerUsage(ctx, question)
-	answers := append([]standby.Answer{own}, k.ask(ctx, askUsage, question)...)
-	r, gone, err := sumUp(q, withInherited(answers), k.history())
+func (k *Keeper) Usage(ctx context.Context, q Query) (r Result, err error) {
+	askAll := func() []standby.Answer {
+		question, _ := json.Marshal(q) // never fails for the times of NewQuery
+		own := standby.Answer{Name: k.Name, Node: k.Node}
+		own.Body, own.Err = k.answerUsage(ctx, question)
+		return append([]standby.Answer{own}, k.ask(ctx, askUsage, question)...)
+	}
+	var gone int
+	u, advice := k.uploads.Load(), `its usage is in the database that this installation has used; get it with "jetway usage fetch"`
+	if u != nil {
+		syncing, cancel := context.WithTimeout(ctx, askTimeout)
+		defer cancel()
+		if q.Run, err = k.Store.SyncDatabase(syncing); q.Run == "" {
+			err = fmt.Errorf("%w: %w", errNoDatabase, err)
+		} else {
+			r, gone, err = k.usageWithDatabase(ctx, u, q, askAll())
+		}
+		advice = `the database lacks its last usage, as after a restore; accept this with "jetway peers forget"`
+	}
+	if u == nil || errors.Is(err, errNoDatabase) {
+		if q.Run = ""; u != nil {
+			advice = "its usage is in the database, but " + err.Error()
+		}
+		r, gone, err = sumUp(q, withInherited(askAll()), k.history())
+	}
+	for i, m := range r.Missing {
+		if b, _ := k.Store.Balancer(m.LoadBalancer); b.End == store.Left && k.heirOf(b) == "" {
+			r.Missing[i].Reason = advice
+		}
+	}
 	var unreached []string
 	for _, b := range k.Store.Standings() {
 		if !b.IsListed && !b.IsConnected && b.Node == "" && (b.Site == "" || b.Site == k.self().Site) {
@@ -194,7 +222,9 @@ func sumUp(q Query, answers []standby.Answer, h history) (r Result, gone int, er
 		case p.Refusal != "":
 			return r, 0, fmt.Errorf("%s: %s", a.Name, p.Refusal)
 		}
-		r.LoadBalancers, r.Records = append(r.LoadBalancers, a.Name), append(r.Records, p.Records...)
+		if r.Records = append(r.Records, p.Records...); a.Node != store.DatabaseHeir {
+			r.LoadBalancers = append(r.LoadBalancers, a.Name)
+		}
 		for _, gap := range p.Gaps {
 			r.Missing = append(r.Missing, Missing{a.Name, gap})
 		}
@@ -263,12 +293,12 @@ func (p payer) sum(l *line) Sum {
 	return Sum{p.tenant, p.service, AmountsOf(&l.Counts), identityOf(p.owner, l.plan)}
 }
 
-// LeftOut says what a result for one tenant leaves out.
+// LeftOut says what a result leaves out, or may.
 func (r *Result) LeftOut() []string {
 	if r.Namesakes == 0 {
-		return nil
+		return r.Notes
 	}
-	return []string{"another tenant has had this name in this time; its usage is only in the bill of all tenants"}
+	return append(r.Notes, "another tenant has had this name in this time; its usage is only in the bill of all tenants")
 }
 
 func (t tally) sums() []timedSum {
@@ -277,94 +307,4 @@ func (t tally) sums() []timedSum {
 		list = append(list, timedSum{Sum: p.sum(t[p]), At: t[p].at})
 	}
 	return list
-}
-
-func (k *Keeper) answerUsage(ctx context.Context, question []byte) ([]byte, error) {
-	var q Query
-	if err := json.Unmarshal(question, &q); err != nil {
-		return nil, err
-	}
-	k.mu.Lock()
-	saves, keep := k.savesLocked(), k.cfg.Keep
-	k.mu.Unlock()
-	if !saves {
-		return nil, errors.New("it writes no usage, because usage.keep is 0s or it has no state_dir")
-	}
-	unwritten, now := k.flushAll(ctx), time.Now()
-	p, err := (&folder{path: k.folder.path, name: k.Name}).answer(ctx, q, k.history(), now)
-	if unwritten != nil {
-		p.Gaps = append(p.Gaps, "it cannot write its newest usage: "+unwritten.Error())
-	}
-	if removed, ok := k.folder.removedUntil(); ok && q.From.Before(removed) {
-		p.Gaps = append(p.Gaps, fmt.Sprintf("it has removed the records up to %s, because it keeps them for %.4g days", removed.Format(time.RFC3339), keep.Hours()/24))
-	}
-	if err != nil {
-		return nil, err
-	}
-	p.Peers, p.Inherited = map[string]string{}, map[string]part{}
-	for _, node := range k.inherited() {
-		if b, _ := k.Store.Balancer(node); b.EndedAt >= q.From.UnixMilli() {
-			if p.Inherited[node], err = (&folder{path: k.folderOf(node), name: b.Name, node: node}).answer(ctx, q, k.history(), now); err != nil {
-				return nil, err
-			}
-		}
-	}
-	site := k.self().Site
-	for _, b := range k.Store.Balancers() {
-		wasThere := b.End == 0 || b.End != store.Forgotten && b.EndedAt >= q.From.UnixMilli()
-		isRenamed := b.End == store.Left && strings.TrimPrefix(b.Node, nameOf(b.Node)) == strings.TrimPrefix(b.Heir, nameOf(b.Heir)) // its folder is still in use
-		if wasThere && !isRenamed && b.Site == site && b.Node != k.Node {
-			p.Peers[b.Node] = fmt.Sprintf("it from the list with \"jetway peers forget %s\"", b.Node)
-		}
-	}
-	return json.Marshal(p)
-}
-
-// answer reads the usage that q selects.
-func (f *folder) answer(ctx context.Context, q Query, h history, now time.Time) (p part, err error) {
-	wanted := period{q.From.Unix(), q.To.Unix()}
-	if q.To.IsZero() || q.To.After(now) {
-		wanted.to = 1 << 62 // nothing has been counted after now
-	}
-	list, release, err := f.snapshot(wanted)
-	defer release()
-	all := tally{}
-	for i := 0; i < len(list) && err == nil; i++ {
-		in := &list[i]
-		if from, to := in.times(); in.from < wanted.from || in.to > wanted.to {
-			return part{Refusal: fmt.Sprintf("the records from %s to %s cannot be divided; expected times at which a period begins or ends, see usage.period",
-				from.Format(time.RFC3339), to.Format(time.RFC3339))}, nil
-		}
-		var found seal
-		found.lost, err = f.recordsOf(in, func(r *Record) {
-			if found.add(r); q.Tenant != nil && *q.Tenant != r.Tenant && (q.Who.ID <= 0 || r.TenantID != 0 && r.owner() != ownerOf(q.Who)) { // one without an ID can have a former name
-				return
-			}
-			who, l := r.line()
-			if !in.hasRecords() {
-				l.at = cmp.Or(r.countedAt, in.from*1000)
-			}
-			if from, until := r.times(); who.lacksOwner() && h.isLostSince(r.Tenant, q.From.UnixMilli()) { // its tenant depends on its time
-				p.Sums = append(p.Sums, timedSum{who.sum(l), l.at, from, until})
-			} else {
-				all.add(who, l)
-			}
-			if q.Records {
-				p.Records = append(p.Records, *r)
-			}
-		})
-		if found.lost > 0 {
-			p.Gaps = append(p.Gaps, fmt.Sprintf("%d lines of %s are damaged", found.lost, f.pathOf(in.stem, in.suffix)))
-		} else if in.hasRecords() {
-			if gap := f.checkSeal(in.stem, found); gap != "" {
-				p.Gaps = append(p.Gaps, gap)
-			}
-		}
-		if len(p.Records) > recordsMax {
-			return part{Refusal: fmt.Sprintf("there are more than %d records; ask for a shorter time, or read the files in %s", recordsMax, f.path)}, nil
-		}
-		err = errors.Join(err, ctx.Err())
-	}
-	p.Sums = append(p.Sums, all.sums()...)
-	return p, err
 }

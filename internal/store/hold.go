@@ -54,7 +54,7 @@ func (t *Table) Hold(ctx context.Context, keys []string) (release func(), err er
 			if isFree && len(round.Silent) > 0 && round.run != "" {
 				releaseThere, _, err := t.holdInDatabase(ctx, keys...)
 				if err == nil {
-					return func() { releaseThere(); release() }, nil
+					return func() { releaseThere(); s.holds.release(&q) }, nil
 				}
 				isFree = err != errHeld
 			}

@@ -46,7 +46,7 @@ func (s *Store) balancerOf(r Record) (b Balancer) {
 	switch {
 	case r.Ended:
 		b.End = End(r.Step)
-	case b.Until != 0 && b.Until < s.opts.Now().UnixMilli():
+	case s.hasRunOut(b):
 		b.End, b.EndedAt = Lost, b.Until-EarlierStay.Milliseconds()
 	}
 	return b
@@ -57,26 +57,38 @@ func (b *Balancer) record(v Version) Record {
 	return Record{Key: b.Node, Version: v, Value: string(value), Ended: b.End != 0}
 }
 
-// Balancers returns all load balancers that have ever been listed, sorted by name.
-func (s *Store) Balancers() (list []Balancer) {
-	for r := range s.list.All() {
-		list = append(list, s.balancerOf(r))
-	}
-	return sortedByName(list)
+// decodedList has the entries of the list after a number of changes.
+type decodedList struct {
+	changes     uint64
+	all, listed []Balancer
 }
 
-// Listed returns the load balancers that may serve clients, sorted by name.
-func (s *Store) Listed() (list []Balancer) {
+// decoded reads the list only after a change, because it has an entry for each pod that there ever was.
+func (s *Store) decoded() *decodedList {
+	changes, d := s.listChanges.Load(), s.lastDecoded.Load()
+	if d != nil && d.changes == changes && !slices.ContainsFunc(d.listed, s.hasRunOut) {
+		return d
+	}
+	d = &decodedList{changes: changes}
 	for r := range s.list.All() {
-		if r.Ended {
-			continue
-		}
-		if b := s.balancerOf(r); b.End == 0 {
-			list = append(list, b)
+		d.all = append(d.all, s.balancerOf(r))
+	}
+	for _, b := range sortedByName(d.all) {
+		if b.End == 0 {
+			d.listed = append(d.listed, b)
 		}
 	}
-	return sortedByName(list)
+	s.lastDecoded.Store(d)
+	return d
 }
+
+func (s *Store) hasRunOut(b Balancer) bool { return b.Until != 0 && b.Until < s.opts.Now().UnixMilli() }
+
+// Balancers returns all load balancers that have ever been listed, sorted by name. Do not change the result.
+func (s *Store) Balancers() []Balancer { return slices.Clip(s.decoded().all) }
+
+// Listed is like Balancers, for those that may serve clients.
+func (s *Store) Listed() []Balancer { return slices.Clip(s.decoded().listed) }
 
 func sortedByName(list []Balancer) []Balancer {
 	slices.SortFunc(list, func(a, b Balancer) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Node, b.Node)) })
@@ -166,6 +178,23 @@ func (s *Store) Forget(ctx context.Context, name string) (Round, error) {
 		return r, fmt.Errorf("%s is running; stop it first", name)
 	}
 	return r, fmt.Errorf("no load balancer is listed as %q; see jetway peers", name)
+}
+
+// Inherit makes this load balancer the heir of others that have ended. The caller has all that they had.
+func (s *Store) Inherit(ctx context.Context, nodes []string) error {
+	err := s.list.Update(true, func() (records []Record, _ error) {
+		for _, node := range nodes {
+			if b, isKnown := s.Balancer(node); !isKnown || b.End != 0 {
+				v := s.list.nextVersion(node)
+				b.Node, b.End, b.Heir, b.EndedAt = node, cmp.Or(b.End, Left), s.node, cmp.Or(b.EndedAt, v.Number)
+				v.Step = int32(b.End)
+				records = append(records, b.record(v))
+			}
+		}
+		return records, nil
+	})
+	s.list.Confirm(ctx, "")
+	return err
 }
 
 // Topics of the questions of one that leaves. Their body is its node.

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"jetway/internal/loop"
 )
 
 // Order is what an operator asks for.
@@ -203,6 +205,7 @@ func (t *Table) Decide(ctx context.Context, key, by string, choose func(old Reco
 	if err != nil && last.run != "" && last.run == s.ofDatabase.Get(refilledKey).Value && s.Joined() {
 		var run string
 		if release, run, err = t.holdInDatabase(ctx, key); err == errHeld {
+			loop.Pause(ctx, rand.N(50*time.Millisecond)) // callers try again at once
 			return ErrTaken
 		} else if err != nil {
 			return databaseError(err.Error())

@@ -79,20 +79,22 @@ type Options struct {
 
 // Store has the records of one process. It is safe for concurrent use, after the calls of Table, Handle and Load.
 type Store struct {
-	opts       Options
-	node       string
-	run        uint64
-	handlers   map[string]Handler
-	watch      func(string, Record, Origin)
-	list       *Table
-	own        *Table // what this folder knows of itself
-	wake       chan struct{}
-	ofDatabase *Table // see filledKey
-	wakeRemote chan struct{}
-	waiting    atomic.Bool
-	leaving    atomic.Bool
-	holds      holds
-	isRobbed   atomic.Bool // files are gone, and cannot be written again
+	opts        Options
+	node        string
+	run         uint64
+	handlers    map[string]Handler
+	watch       func(string, Record, Origin)
+	list        *Table
+	own         *Table // what this folder knows of itself
+	wake        chan struct{}
+	ofDatabase  *Table // see filledKey
+	wakeRemote  chan struct{}
+	waiting     atomic.Bool
+	leaving     atomic.Bool
+	listChanges atomic.Uint64
+	lastDecoded atomic.Pointer[decodedList]
+	holds       holds
+	isRobbed    atomic.Bool // files are gone, and cannot be written again
 
 	writing sync.Mutex // one change or save at a time; guards disk and failed; locked before mu
 	disk    Disk
@@ -122,7 +124,7 @@ func New(o Options) *Store {
 	}
 	s := &Store{opts: o, node: o.Self().Node, run: rand.Uint64() | 1, handlers: map[string]Handler{}, wake: make(chan struct{}, 1), wakeRemote: make(chan struct{}, 1),
 		tables: map[string]*Table{}, links: map[string]*link{}, taken: map[string]map[string]uint64{}}
-	s.list = s.Table(Kind{Name: "balancer", GoesFirst: true})
+	s.list = s.Table(Kind{Name: "balancer", GoesFirst: true, Changed: func(_, _ Record, _ Origin) { s.listChanges.Add(1) }})
 	s.own = s.Table(Kind{Name: "folder", Reach: thisFolder})
 	s.ofDatabase = s.Table(Kind{Name: "database"})
 	s.Handle(topicCheck, s.answerCheck)

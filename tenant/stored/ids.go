@@ -20,7 +20,7 @@ const (
 	anyDigit  = 10
 	blockSize = 100
 	// leap is at least how many IDs a run leaves out if no peer has confirmed its folder. That can be a backup, which lacks
-	// the last IDs that this load balancer has given.
+	// the last IDs that this load balancer has given. The same holds for a database that no peer has confirmed.
 	leap = 1_000_000
 	// countedMax is the highest ID above which new ones are given. A caller can choose a higher one without using them up.
 	countedMax = 1 << 50
@@ -52,8 +52,12 @@ func (s *ids) noteID(id tenant.ID) {
 	}
 }
 
-// skippedKey is that of the block which has all IDs up to its number.
-const skippedKey = "skipped"
+const (
+	// skippedKey is that of the block which has all IDs up to its number.
+	skippedKey = "skipped"
+	// leaptKey has the last store.DoubtedAt after which IDs were left out.
+	leaptKey = "leapt"
+)
 
 // SkipUpTo lets no load balancer give out these IDs, because another directory has.
 func (s *ids) SkipUpTo(id tenant.ID) {
@@ -65,7 +69,7 @@ func (s *ids) SkipUpTo(id tenant.ID) {
 func (s *ids) skipBlock(_, r store.Record, _ store.Origin) {
 	if r.Key == skippedKey {
 		s.noteID(tenant.ID(r.Number))
-	} else {
+	} else if r.Key != leaptKey {
 		s.noteID(idOf(r.Key) + blockSize - 1)
 	}
 }
@@ -77,6 +81,10 @@ func (d *Directory) giveIDs(tenants []*Tenant) (lacking int) {
 		d.noteID(t.ID)
 	}
 	tenants = slices.DeleteFunc(slices.Clone(tenants), func(t *Tenant) bool { return t.ID != 0 })
+	if at := d.store.DoubtedAt(); len(tenants) > 0 && at > d.blocks.Get(leaptKey).Number {
+		d.SkipUpTo(d.afterLeap())
+		d.blocks.Take(store.Here, store.Record{Key: leaptKey, Version: store.Version{Number: at}})
+	}
 	digit := int64(-1)
 	if len(tenants) == 0 || len(d.store.Standings()) == 1 {
 		digit = anyDigit
@@ -87,7 +95,7 @@ func (d *Directory) giveIDs(tenants []*Tenant) (lacking int) {
 		return d.giveFromBlocks(tenants)
 	}
 	if digit != anyDigit && !d.store.CaughtUp() {
-		d.leaps.Do(func() { d.noteID(tenant.ID(d.highest.Load() + leap + rand.Int64N(leap))) })
+		d.leaps.Do(func() { d.noteID(d.afterLeap()) })
 	}
 	for _, t := range tenants {
 		for t.ID == 0 || d.table.Get(keyOf(t.ID)).Key != "" {
@@ -99,6 +107,8 @@ func (d *Directory) giveIDs(tenants []*Tenant) (lacking int) {
 	}
 	return 0
 }
+
+func (s *ids) afterLeap() tenant.ID { return tenant.ID(s.highest.Load() + leap + rand.Int64N(leap)) }
 
 func (d *Directory) giveFromBlocks(tenants []*Tenant) (lacking int) {
 	s := &d.ids

@@ -73,6 +73,22 @@ func (d *Database) Query(t testing.TB, sql string) string {
 	return strings.TrimSpace(string(out))
 }
 
+// Dump returns a backup of the database jetway of PostgreSQL.
+func (d *Database) Dump(t testing.TB) string {
+	t.Helper()
+	out, err := exec.Command(postgresTool(t, "pg_dump"), "--clean", "--if-exists", d.DSN()).Output()
+	if err != nil {
+		t.Fatalf("pg_dump: %v", err)
+	}
+	return string(out)
+}
+
+// Restore drops the tables of a Dump and fills them again, statement by statement.
+func (d *Database) Restore(t testing.TB, dump string) {
+	t.Helper()
+	d.Query(t, dump)
+}
+
 // Exec runs statements.
 func (d *Database) Exec(t testing.TB, sql string) {
 	t.Helper()

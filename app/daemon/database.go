@@ -1,0 +1,159 @@
+package daemon
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"reflect"
+	"sync/atomic"
+	"time"
+
+	"jetway/app/config"
+	"jetway/app/database"
+	"jetway/app/usage"
+	"jetway/internal/loop"
+	"jetway/internal/metrics"
+	"jetway/tenant"
+)
+
+// databaseComponent connects the store and the usage with the database of the configuration.
+type databaseComponent struct {
+	lb      *loadBalancer
+	current atomic.Pointer[openDatabase] // nil: there is none
+}
+
+type openDatabase struct {
+	*database.DB
+	options *database.Options
+}
+
+// prepare opens no connection, so a configuration is taken while its database is down.
+func (c *databaseComponent) prepare(cfg *config.Config) (commit, abort func(), err error) {
+	o, err := cfg.Database()
+	old := cmp.Or(c.current.Load(), &openDatabase{})
+	if err != nil || reflect.DeepEqual(o, old.options) {
+		return func() {}, nil, err
+	}
+	if o == nil {
+		return func() {
+			c.current.Store(nil)
+			c.lb.orders.Store.UseDatabase(nil)
+			c.lb.usage.UseDatabase(nil)
+			go old.Close()
+		}, nil, nil
+	}
+	db, err := database.Open(*o)
+	if err != nil {
+		return nil, nil, err
+	}
+	return func() {
+		c.current.Store(&openDatabase{db, o})
+		c.lb.orders.Store.UseDatabase(db)
+		c.lb.usage.UseDatabase(db)
+		go old.Close()
+	}, db.Close, nil
+}
+
+func (c *databaseComponent) prepareChange(next *change) (commit, abort func(), err error) {
+	return c.prepare(next.next)
+}
+
+// run removes expired records now and then, and closes the database at the end.
+func (c *databaseComponent) run(ctx context.Context) error {
+	for loop.Pause(ctx, time.Minute+rand.N(time.Hour)) {
+		if db := c.current.Load(); db != nil && c.problem() == "" {
+			removing, cancel := context.WithTimeout(ctx, time.Minute)
+			if err := db.RemoveExpired(removing); err != nil && ctx.Err() == nil {
+				c.lb.log.Warn().Err(err).Msg("cannot tidy the database; nothing is lost")
+			}
+			cancel()
+		}
+	}
+	if db := c.current.Load(); db != nil {
+		db.Close()
+	}
+	return nil
+}
+
+// problem says why the database lacks something; empty: it does not, or there is none.
+func (c *databaseComponent) problem() string {
+	v, _ := c.lb.orders.Store.DatabaseState()
+	return cmp.Or(v.Problem, c.lb.usage.UploadFailure())
+}
+
+func (c *databaseComponent) warnings() (lines []string) {
+	db := c.current.Load()
+	if db == nil {
+		return nil
+	}
+	switch v, _ := c.lb.orders.Store.DatabaseState(); {
+	case v.Problem != "" && c.lb.orders.Store.Waiting():
+		lines = append(lines, "this new load balancer serves no tenant until it can read the database of the store: "+v.Problem)
+	case v.Problem != "":
+		lines = append(lines, fmt.Sprintf("the database of the store cannot be used, so only load balancers have the orders and the usage since %s: %s",
+			v.InStepAt.UTC().Format(time.RFC3339), v.Problem))
+	case c.problem() != "":
+		lines = append(lines, "the database of the store lacks usage, which the files keep meanwhile: "+c.problem())
+	}
+	if n := db.Unreadable(); n > 0 {
+		lines = append(lines, fmt.Sprintf("%d records of certificates in the database are encrypted with another key; add that key to store.key_file", n))
+	}
+	return lines
+}
+
+func (c *databaseComponent) metrics() metrics.Collector {
+	return metrics.New(c.problem, metrics.Gauge("database_failing", "1 while the database of the store cannot be used, or lacks usage.",
+		func(problem string) float64 { return metrics.Bool(problem != "") }))
+}
+
+// fetchUsage copies the usage of load balancers that are gone from a database, and returns their number.
+func (c *databaseComponent) fetchUsage(ctx context.Context, dsn string) (int, error) {
+	if c.current.Load() != nil {
+		return 0, errors.New("this load balancer still uses a database; remove store from the configuration of all first")
+	}
+	db, err := database.Open(database.Options{DSN: dsn, Installation: c.lb.reloader.current.Load().Installation, OnlyReads: true})
+	if err != nil {
+		return 0, err
+	}
+	defer db.Close()
+	if err := db.Check(ctx); err != nil {
+		return 0, fmt.Errorf("cannot use the database: %w", err)
+	}
+	return c.lb.usage.Fetch(ctx, db)
+}
+
+// ErrNoDatabase means that a configuration has no section store, or cannot be read.
+var ErrNoDatabase = errors.New("the configuration has no database")
+
+// ReadUsage makes a bill from the database of a configuration, without any load balancer.
+func ReadUsage(ctx context.Context, file string, q usage.Query) (r usage.Result, err error) {
+	cfg, err := config.Load(file)
+	if err != nil || cfg.Store == nil {
+		return r, ErrNoDatabase
+	}
+	o, err := cfg.Database()
+	if err != nil {
+		return r, err
+	}
+	o.OnlyReads = true
+	db, err := database.Open(*o)
+	if err != nil {
+		return r, err
+	}
+	defer db.Close()
+	lb, err := newOffline(cfg)
+	if err != nil {
+		return r, err
+	}
+	defer lb.tenants.current().close()
+	lb.orders.book.UseStore(cfg.Tenants.Directory.Store)
+	if err := lb.orders.Store.ReadDatabase(ctx, db); err != nil {
+		return r, fmt.Errorf("cannot read the database of the store: %w", err)
+	}
+	if f := new(tenant.Found); q.Tenant != nil && lb.router.Table().Tenants().ResolveName(f, *q.Tenant, time.Now().UnixNano()) == nil {
+		q.Who = f.Who()
+	}
+	return lb.usage.ReadDatabase(ctx, db, q)
+}

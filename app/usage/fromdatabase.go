@@ -1,0 +1,196 @@
+package usage
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"time"
+
+	"jetway/app/standby"
+	"jetway/internal/files"
+	"jetway/internal/store"
+)
+
+// settleTime is how long after its period a journal counts as final, if its load balancer is gone.
+const settleTime = time.Hour
+
+// usageWithDatabase takes the numbers from the database. Those who answer bring it up to date first, or else give their own.
+func (k *Keeper) usageWithDatabase(ctx context.Context, db Database, q Query, answers []standby.Answer) (r Result, gone int, err error) {
+	nodes, err := db.Nodes(ctx)
+	if err != nil {
+		return r, 0, fmt.Errorf("%w: %w", errNoDatabase, err)
+	}
+	s := Selection{Sites: k.sitesOfBill(), From: q.From, Tenant: q.Tenant, TenantID: q.Who.ID.Public()}
+	c := collector{Query: q, history: k.history(), wanted: q.period(time.Now())}
+	if c.wanted.to == q.To.Unix() {
+		s.To = q.To
+	}
+	answers = withInherited(answers)
+	hasAnswered := map[string]bool{}
+	for _, a := range answers {
+		var p struct{ IsInDatabase bool }
+		if hasAnswered[a.Node] = a.Err == nil && json.Unmarshal(a.Body, &p) == nil; hasAnswered[a.Node] && !p.IsInDatabase {
+			s.NotFolders = append(s.NotFolders, folderID(a.Node))
+		}
+	}
+	if err := c.addDatabase(ctx, db, s); err != nil {
+		return r, 0, fmt.Errorf("%w: %w", errNoDatabase, err)
+	}
+	c.Peers = k.peersOfBill(q.From)
+	var notes []string
+	for _, n := range nodes {
+		b, _ := k.Store.Balancer(n.Node)
+		_, isNeeded := c.Peers[n.Node]
+		switch {
+		case !slices.Contains(s.Sites, n.Site):
+		case n.Node == "" && q.From.Before(n.Until):
+			c.Gaps = append(c.Gaps, "it lacks the records up to "+n.Until.UTC().Format(time.RFC3339)+", because they are older than usage.keep")
+		case !isNeeded || hasAnswered[n.Node]:
+		case b.End == store.Left && !(n.HasLeft && n.Until.UnixMilli() >= b.Since) && (s.To.IsZero() || n.Until.Before(s.To)): // a restore has lost its end
+		default:
+			if b.End != store.Left && (s.To.IsZero() || n.Until.Before(s.To)) {
+				notes = append(notes, fmt.Sprintf("%s does not answer; the database has its usage up to %s", n.Node, n.Until.UTC().Format(time.RFC3339)))
+			}
+			answers = slices.DeleteFunc(answers, func(a standby.Answer) bool { return a.Node == n.Node })
+			answers, hasAnswered[n.Node] = append(answers, standby.Answer{Name: b.Name, Node: n.Node, Body: []byte("{}")}), true
+		}
+	}
+	body, _ := json.Marshal(c.result()) // never fails
+	r, gone, err = sumUp(q, append(answers, standby.Answer{Name: "the database", Node: store.DatabaseHeir, Body: body}), k.history())
+	r.Notes = notes
+	return r, gone, err
+}
+
+// sitesOfBill returns this site. The one that was there first also has the usage from before it had a name.
+func (k *Keeper) sitesOfBill() []string {
+	first := store.Balancer{Site: k.Site(), Since: lastSecond * 1000}
+	for _, b := range k.Store.Balancers() {
+		if b.Site != "" && b.Since < first.Since {
+			first = b
+		}
+	}
+	if first.Site == k.Site() {
+		return []string{k.Site(), ""}
+	}
+	return []string{k.Site()}
+}
+
+func (c *collector) addDatabase(ctx context.Context, db Database, s Selection) error {
+	list, err := db.Files(ctx, s)
+	for i := 0; i < len(list) && err == nil; i++ {
+		f := &list[i]
+		if !c.takes(period{f.From.Unix(), f.To.Unix()}) {
+			return nil
+		}
+		if f.Problem != "" {
+			c.Gaps = append(c.Gaps, "at "+nameOf(f.Node)+", "+f.Problem)
+		}
+		if c.Query.Records {
+			err = recordsInDatabase(ctx, db, f, f.IsClosed, func(r *Record) { c.add(r, r.countedAt) })
+		}
+		if c.isFull("the table jetway_usage") {
+			return nil
+		}
+	}
+	if err != nil || c.Query.Records {
+		return err
+	}
+	return db.Rows(ctx, s, func(r *Row) { c.add(r.record(), r.CountedAt) })
+}
+
+// recordsInDatabase calls add with the records of a file, in the order of the file. withIDs gives them the IDs that it has, or would get.
+func recordsInDatabase(ctx context.Context, db Database, f *StoredFile, withIDs bool, add func(*Record)) error {
+	rows := map[payer]*Row{}
+	if err := db.Rows(ctx, Selection{Folders: []string{f.Folder}, Stem: f.Stem}, func(r *Row) { rows[r.payer()] = r }); err != nil {
+		return err
+	}
+	ids := recordIDs{node: f.Node, stem: f.Stem}
+	for _, p := range slices.SortedFunc(maps.Keys(rows), comparePayers) {
+		r := rows[p].record()
+		if withIDs || time.Since(f.To) >= settleTime {
+			ids.give(r)
+		}
+		add(r)
+	}
+	return nil
+}
+
+// ReadDatabase is Usage for a load balancer that does not run. The Store must have read the database.
+func (k *Keeper) ReadDatabase(ctx context.Context, db Database, q Query) (Result, error) {
+	r, _, err := k.usageWithDatabase(ctx, db, q, nil)
+	return r, err
+}
+
+// filesOfGone returns the files in the database for which no load balancer answers, by node.
+func (k *Keeper) filesOfGone(ctx context.Context, db Database, from time.Time) (map[string][]StoredFile, error) {
+	list, err := db.Files(ctx, Selection{Sites: k.sitesOfBill(), From: from})
+	inUse := map[string]bool{}
+	for _, b := range k.Store.Balancers() {
+		if heir, isKnown := k.Store.Balancer(k.heirOf(b)); b.End == 0 || isKnown && heir.End == 0 {
+			inUse[folderID(b.Node)] = true
+		}
+	}
+	byNode := map[string][]StoredFile{}
+	for _, f := range list {
+		if !inUse[f.Folder] {
+			byNode[f.Node] = append(byNode[f.Node], f)
+		}
+	}
+	return byNode, err
+}
+
+// Fetch makes this load balancer the heir of all that are gone, with the usage that a database has of them. It returns their number.
+func (k *Keeper) Fetch(ctx context.Context, db Database) (int, error) {
+	if !k.saves() {
+		return 0, errors.New("this load balancer writes no usage, because usage.keep is 0s or it has no state_dir")
+	}
+	nodes, err := db.Nodes(ctx)
+	if err != nil {
+		return 0, err
+	}
+	byNode, err := k.filesOfGone(ctx, db, k.removeBefore())
+	if err != nil {
+		return 0, err
+	}
+	for _, n := range nodes { // those without requests
+		b, _ := k.Store.Balancer(n.Node)
+		if heir, _ := k.Store.Balancer(k.heirOf(b)); b.End != 0 && (heir.Node == "" || heir.End != 0) && slices.Contains(k.sitesOfBill(), n.Site) {
+			byNode[n.Node] = slices.Clip(byNode[n.Node])
+		}
+	}
+	for node, list := range byNode {
+		path, err := k.inheritedPath(node + "/")
+		if err == nil {
+			err = k.createInherited(path)
+		}
+		for i := 0; i < len(list) && err == nil; i++ {
+			err = (&folder{path: path}).fetch(ctx, db, &list[i])
+		}
+		if err != nil {
+			return 0, fmt.Errorf("cannot copy the usage of %s: %w", node, err)
+		}
+	}
+	return len(byNode), k.Store.Inherit(ctx, slices.Collect(maps.Keys(byNode)))
+}
+
+// fetch writes a file of the database as records, in place of what an incomplete copy has of it.
+func (f *folder) fetch(ctx context.Context, db Database, from *StoredFile) error {
+	if p, ok := periodOfStem(from.Stem); !ok || p.from != from.From.Unix() {
+		return fmt.Errorf("%q is no name of a file with usage", from.Stem)
+	}
+	if from.IsClosed && exists(f.pathOf(from.Stem, recordsSuffix)) { // from an earlier attempt
+		return nil
+	}
+	for _, suffix := range []string{openSuffix, closingSuffix} {
+		os.Remove(f.pathOf(from.Stem, suffix)) // usually there is none
+	}
+	return files.Replace(f.pathOf(from.Stem, recordsSuffix), 0o640, time.Time{}, func(to *os.File) error {
+		s, err := writeRecords(to, func(add func(*Record)) (int, error) { return 0, recordsInDatabase(ctx, db, from, true, add) })
+		return cmp.Or(err, f.writeSeal(from.Stem, s))
+	})
+}
