@@ -210,6 +210,13 @@ groups:
         annotations:
           summary: "Webhook {{ $labels.receiver }} does not take its events"
           description: "jetway status at the leader has the reason. Jetway drops events after 3 days."
+      - alert: JetwayDatabaseFailing
+        expr: jetway_database_failing == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot use the database of its store"
+          description: "jetway status has the reason. Until it works again, only the load balancers have new orders and usage."
       - alert: JetwayUsageNotWritten
         expr: jetway_usage_write_failing == 1
         for: 1m

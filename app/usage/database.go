@@ -4,6 +4,8 @@ import (
 	"context"
 	"strings"
 	"time"
+
+	"jetway/internal/loop"
 )
 
 // Database has a copy of the files of all load balancers, also of those that are gone. upload.go writes it, and
@@ -71,7 +73,7 @@ func folderID(node string) string { return node[strings.LastIndexByte(node, '-')
 func rowOf(r *Record) Row {
 	clean := func(text string) string { return strings.ReplaceAll(text, "\x00", "") } // of a file that was edited
 	_, until := r.times()
-	row := Row{LoadBalancer: clean(r.LoadBalancer), Tenant: clean(r.Tenant), TenantID: r.TenantID, AfterDeletion: r.owner().since,
+	row := Row{LoadBalancer: clean(r.LoadBalancer), Tenant: clean(r.Tenant), TenantID: r.TenantID, TenantTextID: clean(r.TenantTextID), AfterDeletion: r.owner().since,
 		Service: clean(r.Service), Plan: clean(r.Plan), Amounts: r.Amounts, CountedAt: until}
 	if r.countedAt != 0 && r.CountedUntil.IsZero() {
 		row.CountedAt = min(r.countedAt, until)
@@ -87,7 +89,7 @@ func (row *Row) record() *Record {
 	p := row.payer()
 	r := &Record{Version: formatVersion, LoadBalancer: row.LoadBalancer, From: row.From.UTC(), To: row.To.UTC(), Tenant: p.tenant, Service: p.service,
 		Amounts: row.Amounts, Identity: identityOf(p.owner, ""), countedAt: row.CountedAt}
-	if r.Plan = row.Plan; p.lacksOwner() && row.CountedAt < r.To.UnixMilli() {
+	if r.Plan, r.TenantTextID = row.Plan, row.TenantTextID; p.lacksOwner() && row.CountedAt < r.To.UnixMilli() {
 		r.CountedUntil = time.UnixMilli(row.CountedAt).UTC()
 	}
 	return r
@@ -102,7 +104,8 @@ func (k *Keeper) UseDatabase(db Database) {
 		k.folder.number = 0
 		return
 	}
-	k.uploads.Store(&uploads{Database: db, turn: make(chan struct{}, 1)})
+	k.uploads.Store(&uploads{Database: db, since: time.Now(), turn: make(chan struct{}, 1)})
+	loop.Signal(k.flushed)
 	if k.folder.number == 0 {
 		k.folder.number = time.Now().UnixMilli()
 	}

@@ -28,7 +28,9 @@ const (
 // uploads is what a process knows of a Database.
 type uploads struct {
 	Database
-	failure atomic.Pointer[string] // of the last attempt; nil: none
+	failure   atomic.Pointer[string] // of the last attempt; nil: none
+	since     time.Time              // when it came into use
+	hasHadAll atomic.Bool
 
 	turn     chan struct{} // has an element while all below is used
 	run      string
@@ -73,6 +75,9 @@ func (k *Keeper) keepUploaded(ctx context.Context) {
 }
 
 func (k *Keeper) noteUpload(ctx context.Context, u *uploads, err error) {
+	if err == nil {
+		u.hasHadAll.Store(true)
+	}
 	if err == nil || errors.Is(err, errNoDatabase) || ctx.Err() != nil { // the store reports that
 		u.failure.Store(nil)
 	} else if text := firstLine(err); u.failure.Swap(&text) == nil {
@@ -87,8 +92,14 @@ func firstLine(err error) string {
 
 // UploadFailure says why the database lacks usage although it has the orders; empty: it does not.
 func (k *Keeper) UploadFailure() string {
-	if u := k.uploads.Load(); u != nil {
-		return *cmp.Or(u.failure.Load(), new(string))
+	u := k.uploads.Load()
+	if u == nil {
+		return ""
+	}
+	if text := u.failure.Load(); text != nil {
+		return *text
+	} else if !u.hasHadAll.Load() && time.Since(u.since) > 2*flushEvery {
+		return "it is still being copied"
 	}
 	return ""
 }
