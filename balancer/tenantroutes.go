@@ -2,6 +2,9 @@ package balancer
 
 import (
 	"cmp"
+	"errors"
+	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -49,6 +52,58 @@ func (t *Table) TenantsAt(host, path string) (names []string, isServed bool) {
 		return nil, false
 	}
 	return h.identify.AllNames(&req), h.takesOwnHosts()
+}
+
+// TenantNamedBy returns the tenant of the directory that a host name stands for; empty: none. It can block like OwnHost.
+func (t *Table) TenantNamedBy(host string, client netip.Addr, now int64) (string, tenant.Who, RouteResult) {
+	names, _ := t.TenantsAt(host, "")
+	if len(names) == 0 {
+		return "", tenant.Who{}, OK
+	}
+	switch who, outcome := t.tenants.FindWho(names[0], hashClient(client), now); {
+	case outcome == tenant.LookupFailed:
+		return "", who, DirectoryUnavailable
+	case who.ID == 0:
+		return "", who, OK
+	default:
+		return names[0], who, OK
+	}
+}
+
+// OnlyTarget returns the target for an own host of a tenant, if it has only one. An address with its name counts before a host
+// that all tenants share, and a whole host before one of its folders.
+func (t *Table) OnlyTarget(name string) (string, error) {
+	var byRank [3][]string
+	for _, h := range t.hosts {
+		if !h.takesOwnHosts() || !h.clusters[0].Config.HasDomain() {
+			continue
+		}
+		host, _, _ := strings.Cut(h.Pattern, "/")
+		add := func(rank int, host, path string) {
+			if path == h.Folder() && path != "" {
+				rank = 2
+			}
+			if !strings.HasPrefix(host, "*") && t.host([]byte(host), []byte(path+"/")) == h && !slices.Contains(byRank[rank], host+path) {
+				byRank[rank] = append(byRank[rank], host+path)
+			}
+		}
+		hosts, paths := h.identify.Addresses(name)
+		for _, own := range hosts {
+			add(0, own, h.Folder())
+		}
+		for _, path := range paths {
+			add(0, host, path)
+		}
+		add(1, host, h.Folder())
+	}
+	for _, targets := range byRank {
+		if slices.Sort(targets); len(targets) == 1 {
+			return targets[0], nil
+		} else if len(targets) > 1 {
+			return "", fmt.Errorf("the target is missing, and the tenant has several; expected one such as %s", strings.Join(targets[:min(len(targets), 5)], " or "))
+		}
+	}
+	return "", errors.New("the target is missing; expected the host at which Jetway serves the tenant, which can have a path")
 }
 
 // ListsName returns where the configuration lists a tenant by its name; empty: nowhere.

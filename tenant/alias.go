@@ -104,9 +104,10 @@ func (a *Aliases) Len() int {
 	return a.list.count
 }
 
-// Outdate makes the cached aliases of a tenant wait for the source at their next use.
+// Outdate makes the cached aliases of a tenant wait for the source at their next use. So do those that it has lacked.
 func (a *Aliases) Outdate(tenant string) {
 	if a != nil && a.cache != nil {
+		a.cache.ForgetUnknown()
 		a.tenants.outdate(tenant)
 	}
 }

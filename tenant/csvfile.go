@@ -20,6 +20,7 @@ import (
 // A removed tenant keeps its line as a comment. So no other tenant gets its ID. The line never returns, because its cells, such as
 // hosts and the issuer's IDs, would let its customer into a new tenant with the same name.
 type CSVFile struct {
+	claims  map[string]string // the tenant by each host that a change has given out
 	sheet   *sheet.Editor
 	columns *Columns
 	rows    []*csvRow
@@ -157,6 +158,7 @@ func (f *CSVFile) Put(e Entry, withHosts bool) {
 	}
 	if e.Hosts != row.Hosts {
 		f.noteRemovedHosts(e.Name, row.Hosts, e.Hosts)
+		f.noteClaims(e.Name, row.Hosts, e.Hosts)
 		f.sheet.Set(row.at, hostsColumn, strings.Join(strings.Fields(e.Hosts), " "))
 		_, err := ParseOwnHosts(e.Name, e.Hosts)
 		if hosts := strings.Join(strings.Fields(e.Hosts), " "); err == nil && sheet.Harmless(hosts) != hosts {
@@ -176,6 +178,33 @@ func (f *CSVFile) Put(e Entry, withHosts bool) {
 	f.err = cmp.Or(f.err, e.Check())
 	row.changed = row.changed || row.Entry != e
 	row.Entry, f.maxID = e, max(f.maxID, e.ID)
+}
+
+func (f *CSVFile) noteClaims(name, before, after string) {
+	old, _ := ParseOwnHosts(name, before) // Put refuses what is invalid
+	all, _ := ParseOwnHosts(name, after)
+	for _, h := range all {
+		if f.claims == nil {
+			f.claims = map[string]string{}
+		}
+		if !slices.ContainsFunc(old, func(o OwnHost) bool { return o.Host == h.Host }) {
+			f.claims[h.Host] = name
+		}
+	}
+}
+
+// checkClaims refuses a change that gives out the host of another tenant.
+func (f *CSVFile) checkClaims() error {
+	for i := 0; i < len(f.rows) && len(f.claims) > 0; i++ {
+		row := f.rows[i]
+		hosts, _ := ParseOwnHosts(row.Name, row.Hosts)
+		for _, h := range hosts {
+			if claimant := f.claims[h.Host]; claimant != "" && claimant != row.Name && !row.removed {
+				return fmt.Errorf("tenant %q cannot have the host %s, because tenant %q has it; take it from that one first", claimant, h.Host, row.Name)
+			}
+		}
+	}
+	return nil
 }
 
 // setNamed changes a cell of a column that has its name from a key of the configuration.
@@ -216,10 +245,10 @@ func spellLike(sample string, yes bool) string {
 }
 
 // Text returns the new text of the file. It returns an error if a value is invalid, or if a
-// tenant has the ID of another one, even of a removed one.
+// tenant has the ID of another one, even of a removed one, or gets its host.
 func (f *CSVFile) Text() (string, error) {
-	if f.err != nil {
-		return "", f.err
+	if err := cmp.Or(f.err, f.checkClaims()); err != nil {
+		return "", err
 	}
 	ids := make(map[ID]string, len(f.rows))
 	var want []Entry

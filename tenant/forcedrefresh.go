@@ -77,3 +77,16 @@ func (c *Cache) Forget(name string) {
 	defer sh.mu.Unlock()
 	sh.known.remove(&k)
 }
+
+// ForgetUnknown makes the next use of each name that the source has lacked wait for a lookup. c can be nil.
+func (c *Cache) ForgetUnknown() {
+	for i := 0; c != nil && i < len(c.shards); i++ {
+		sh := &c.shards[i]
+		sh.mu.Lock()
+		entries := sh.unknown.table.Load().entries
+		for n := range entries {
+			entries[n].freshUntil.Store(0)
+		}
+		sh.mu.Unlock()
+	}
+}

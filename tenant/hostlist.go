@@ -1,19 +1,23 @@
 package tenant
 
 import (
+	"cmp"
 	"hash/maphash"
 	"iter"
+	"maps"
 	"math/bits"
 	"strings"
+	"sync/atomic"
 )
 
 // HostList has the own hosts of the tenants in a file. It is a Directory in which the ID of a
-// host is its number. It does not change once it is in use. A nil one is empty.
+// host is its number. Once it is in use, only Prefer changes it. A nil one is empty.
 type HostList struct {
 	seed   maphash.Seed
-	hosts  []OwnHost // their texts are parts of the file
-	slots  []uint32  // open addressing, half full: the number of a host, from 1; 0: free
-	claims []uint32  // hosts that an earlier entry has, too
+	hosts  []OwnHost           // their texts are parts of the file
+	slots  []atomic.Uint32     // open addressing, half full: the number of a host, from 1; 0: free
+	claims []uint32            // hosts that an earlier entry has, too
+	rivals map[string][]uint32 // all numbers of each such host
 }
 
 // newHostList returns the hosts of entries; nil: there are none.
@@ -27,7 +31,7 @@ func newHostList(entries []Entry) (*HostList, error) {
 	if n == 0 {
 		return nil, nil
 	}
-	l := &HostList{seed: maphash.MakeSeed(), hosts: make([]OwnHost, 0, n), slots: make([]uint32, 2*n)}
+	l := &HostList{seed: maphash.MakeSeed(), hosts: make([]OwnHost, 0, n), slots: make([]atomic.Uint32, 2*n)}
 	for i := range entries {
 		var err error
 		if l.hosts, err = appendOwnHosts(l.hosts, entries[i].Name, entries[i].Hosts); err != nil {
@@ -35,9 +39,17 @@ func newHostList(entries []Entry) (*HostList, error) {
 		}
 	}
 	for i := range l.hosts {
-		if slot := l.slot([]byte(l.hosts[i].Host)); *slot == 0 {
-			*slot = uint32(i + 1)
+		if slot := l.slot([]byte(l.hosts[i].Host)); slot.Load() == 0 {
+			slot.Store(uint32(i + 1))
 		} else {
+			if l.rivals == nil {
+				l.rivals = map[string][]uint32{}
+			}
+			if host := l.hosts[i].Host; l.rivals[host] == nil {
+				l.rivals[host] = []uint32{slot.Load(), uint32(i + 1)}
+			} else {
+				l.rivals[host] = append(l.rivals[host], uint32(i+1))
+			}
 			l.claims = append(l.claims, uint32(i+1))
 		}
 	}
@@ -45,9 +57,9 @@ func newHostList(entries []Entry) (*HostList, error) {
 }
 
 // slot returns the slot of a host, or the free one where it belongs.
-func (l *HostList) slot(name []byte) *uint32 {
+func (l *HostList) slot(name []byte) *atomic.Uint32 {
 	at, _ := bits.Mul64(maphash.Bytes(l.seed, name), uint64(len(l.slots)))
-	for l.slots[at] != 0 && l.hosts[l.slots[at]-1].Host != string(name) {
+	for l.slots[at].Load() != 0 && l.hosts[l.slots[at].Load()-1].Host != string(name) {
 		at = (at + 1) % uint64(len(l.slots))
 	}
 	return &l.slots[at]
@@ -56,7 +68,7 @@ func (l *HostList) slot(name []byte) *uint32 {
 // Lookup implements Directory.
 func (l *HostList) Lookup(name []byte, _ int64) (Facts, Outcome) {
 	if l != nil {
-		if n := *l.slot(name); n > 0 {
+		if n := l.slot(name).Load(); n > 0 {
 			return Facts{ID: ID(n)}, Known
 		}
 	}
@@ -86,17 +98,46 @@ func (l *HostList) Find(name string) *OwnHost {
 func (l *HostList) All() iter.Seq[*OwnHost] {
 	return func(yield func(*OwnHost) bool) {
 		for i := 0; l != nil && i < len(l.slots); i++ {
-			if n := l.slots[i]; n > 0 && !yield(&l.hosts[n-1]) {
+			if n := l.slots[i].Load(); n > 0 && !yield(&l.hosts[n-1]) {
 				return
 			}
 		}
 	}
 }
 
+// Of returns the hosts that a tenant has.
+func (l *HostList) Of(tenant string) (hosts []string) {
+	for i := 0; l != nil && i < len(l.hosts); i++ {
+		if h := &l.hosts[i]; h.Tenant == tenant && l.Find(h.Host) == h {
+			hosts = append(hosts, h.Host)
+		}
+	}
+	return hosts
+}
+
+// Contested returns the hosts that are listed more than once.
+func (l *HostList) Contested() iter.Seq[string] {
+	return maps.Keys(cmp.Or(l, &HostList{}).rivals)
+}
+
+// IsContested reports whether a host is one of these.
+func (l *HostList) IsContested(host string) bool { return l != nil && l.rivals[host] != nil }
+
+// Prefer gives a contested host to a tenant, and reports whether that lists it.
+func (l *HostList) Prefer(host, tenant string) bool {
+	for _, n := range cmp.Or(l, &HostList{}).rivals[host] {
+		if l.hosts[n-1].Tenant == tenant {
+			l.slot([]byte(host)).Store(n)
+			return true
+		}
+	}
+	return false
+}
+
 // countMissingIn returns how many hosts of l are missing in next, without those whose loss is meant.
 func (l *HostList) countMissingIn(next *HostList, isMeant func(*OwnHost) bool) (lost int) {
 	for i := 0; l != nil && i < len(l.slots); i++ {
-		if n := l.slots[i]; n > 0 {
+		if n := l.slots[i].Load(); n > 0 {
 			if _, o := next.Lookup([]byte(l.hosts[n-1].Host), 0); o == Unknown && !isMeant(&l.hosts[n-1]) {
 				lost++
 			}
@@ -115,7 +156,7 @@ func (l *List) Hosts(before *HostList) *HostList {
 	for _, n := range l.hosts.claims {
 		h := &l.hosts.hosts[n-1]
 		if f, _ := before.Lookup([]byte(h.Host), 0); f.ID > 0 && before.hosts[f.ID-1].Tenant == h.Tenant {
-			*l.hosts.slot([]byte(h.Host)) = n
+			l.hosts.slot([]byte(h.Host)).Store(n)
 		}
 	}
 	return l.hosts

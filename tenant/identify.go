@@ -192,6 +192,18 @@ func (id *Identifier) AllNames(req *Request) (names []string) {
 	return names
 }
 
+// Addresses returns the host names, and the beginnings of paths, by which a request names a tenant.
+func (id *Identifier) Addresses(name string) (hosts, paths []string) {
+	for i := range id.rules {
+		if r := &id.rules[i]; r.suffix != nil {
+			hosts = append(hosts, string(r.prefix)+name+string(r.suffix))
+		} else if r.isPath() && !r.anywhere {
+			paths = append(paths, string(r.fixedPath)+name)
+		}
+	}
+	return hosts, paths
+}
+
 // Find finds the name of the tenant and stores it in f, decoded and in lower
 // case. An invalid or ambiguous name is stored as empty. It reports whether any
 // rule found a name.

@@ -169,6 +169,9 @@ func findOwned[T any](l *Live, o *Owned[T], alias []byte) (value T, outcome Outc
 
 // Owned has things that belong to one tenant each, by their names.
 type Owned[T any] struct {
+	// OnChange is called after Set. It must not block, and can be nil.
+	OnChange func(name string)
+
 	seed   maphash.Seed
 	count  atomic.Int64
 	shards [liveShards]struct {
@@ -193,6 +196,9 @@ func (o *Owned[T]) Get(name []byte) (T, ID) {
 
 // Set gives a thing to a tenant; 0: it removes it.
 func (o *Owned[T]) Set(name string, value T, owner ID) {
+	if o.OnChange != nil {
+		defer o.OnChange(name)
+	}
 	sh := &o.shards[maphash.String(o.seed, name)%liveShards]
 	sh.mu.Lock()
 	defer sh.mu.Unlock()

@@ -69,6 +69,25 @@ type OwnHosts struct{ bindings[OwnHost] }
 // ownHostsMax is the largest number of hosts, including earlier versions.
 const ownHostsMax = 10_000_000
 
+// Of returns the hosts that the source has named for a tenant. It can have lost some since.
+func (o *OwnHosts) Of(tenant string) (hosts []string) {
+	for _, b := range o.all() {
+		if b.tenant == tenant {
+			hosts = append(hosts, b.value.Host)
+		}
+	}
+	return hosts
+}
+
+// Outdate makes the hosts of a tenant wait for the source at their next use.
+func (o *OwnHosts) Outdate(tenant string) {
+	for _, b := range o.all() {
+		if b.tenant == tenant {
+			b.outdated.Store(true)
+		}
+	}
+}
+
 // HostSource finds the hosts of tenants, one at a time. Its errors are those of Source.
 type HostSource interface {
 	LookupHost(ctx context.Context, host string) (OwnHost, error)
@@ -106,9 +125,33 @@ func (r *Resolver) HasOwnHosts() bool {
 	return r.ownHosts != nil
 }
 
-// OwnHost finds the host of a tenant by its name, in lower case; nil: there is none. It can
+// SetHostGate makes a host count only if admits says so. Call it before the resolver is used.
+func (r *Resolver) SetHostGate(admits func(*OwnHost, Who) bool) { r.admitsHost = admits }
+
+// OwnHost finds the host of a tenant by its name, in lower case; nil: there is none, or it lacks its proof. It can
 // block until the timeout of the directory. client is a hash of the client's address.
 func (r *Resolver) OwnHost(name []byte, client uint64, now int64) (*OwnHost, Outcome) {
+	h, outcome := r.ClaimedHost(name, client, now)
+	if h == nil || r.admitsHost == nil {
+		return h, outcome
+	}
+	switch who, found := r.FindWho(h.Tenant, client, now); {
+	case found == LookupFailed:
+		return nil, found
+	case !r.admitsHost(h, who):
+		return nil, Unknown
+	}
+	return h, outcome
+}
+
+// FindWho returns the tenant that has a name. It can block like OwnHost.
+func (r *Resolver) FindWho(name string, client uint64, now int64) (Who, Outcome) {
+	f, outcome := r.findTenant(name, false, client, now)
+	return f.Who(), outcome
+}
+
+// ClaimedHost is OwnHost, also for a host without its proof. Only this says whose a host is.
+func (r *Resolver) ClaimedHost(name []byte, client uint64, now int64) (*OwnHost, Outcome) {
 	if r.ownHosts == nil || !ValidName(name) {
 		return nil, Unknown
 	}

@@ -142,9 +142,10 @@ type Resolver struct {
 	limitsSuper       bool
 	refuseUnknown     bool
 	unknownWeight     int
-	directory         Directory // nil: no tenants
-	ownHosts          Directory // of host names, see OwnHosts; nil: tenants have no own hosts
-	hosts             *OwnHosts // the hosts of ownHosts
+	directory         Directory                // nil: no tenants
+	ownHosts          Directory                // of host names, see OwnHosts; nil: tenants have no own hosts
+	admitsHost        func(*OwnHost, Who) bool // nil: all count
+	hosts             *OwnHosts                // the hosts of ownHosts
 	plans             planIndex
 	credentials       Credentials
 	deletedAt         DeletedAt                  // nil: no tenant is deleted

@@ -113,7 +113,7 @@ func (s *Server) ownState(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	v := TenantView{SchemaVersion: SchemaVersion, Name: all.Name, State: all.State, ID: all.ID, Plan: all.Plan, Quotas: all.Quotas, Routes: []TenantRoute{}}
-	v.Standing, v.Active = all.Standing, all.Active
+	v.Standing, v.Active, v.HostStates = all.Standing, all.Active, all.HostStates
 	for _, route := range all.Routes {
 		if route.State != nil {
 			v.Routes = append(v.Routes, TenantRoute{Service: route.Service, State: route.State})

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"time"
 
+	"jetway/app/hosts"
 	"jetway/app/order"
 	"jetway/balancer"
 	"jetway/tenant"
@@ -75,12 +76,13 @@ type TenantView struct {
 	ID            int64  `json:"id,omitempty"`
 	Plan          string `json:"plan,omitempty"`
 	order.TenantDetails
-	Routes   []TenantRoute    `json:"domains"` // routes of its requests by host pattern
-	LastHour *TenantHour      `json:"last_hour,omitempty"`
-	Quotas   []QuotaView      `json:"quotas,omitempty"`
-	Sites    []string         `json:"sites,omitempty"` // to which it is bound
-	Pause    *order.PauseView `json:"pause,omitempty"`
-	Warnings []string         `json:"warnings,omitempty"` // the name can be mistyped
+	HostStates []hosts.Status   `json:"host_states,omitempty"`
+	Routes     []TenantRoute    `json:"domains"` // routes of its requests by host pattern
+	LastHour   *TenantHour      `json:"last_hour,omitempty"`
+	Quotas     []QuotaView      `json:"quotas,omitempty"`
+	Sites      []string         `json:"sites,omitempty"` // to which it is bound
+	Pause      *order.PauseView `json:"pause,omitempty"`
+	Warnings   []string         `json:"warnings,omitempty"` // the name can be mistyped
 
 	SettingsInEffect []tenant.Setting `json:"settings_in_effect,omitempty"`
 	SettingsProblem  string           `json:"settings_problem,omitempty"` // why those of the directory do not count

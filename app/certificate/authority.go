@@ -2,7 +2,9 @@ package certificate
 
 import (
 	"context"
+	"crypto"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -28,10 +30,26 @@ const (
 	errorSizeMax    = 300                // bytes of an error that are kept
 )
 
+// client is the part of acme.Client that Jetway needs. A simulation of many months has another one.
+type client interface {
+	GetDirectory(context.Context) (acme.Directory, error)
+	GetAccount(context.Context, acme.Account) (acme.Account, error)
+	NewAccount(context.Context, acme.Account) (acme.Account, error)
+	NewOrder(context.Context, acme.Account, acme.Order) (acme.Order, error)
+	GetOrder(context.Context, acme.Account, acme.Order) (acme.Order, error)
+	GetAuthorization(ctx context.Context, a acme.Account, url string) (acme.Authorization, error)
+	InitiateChallenge(context.Context, acme.Account, acme.Challenge) (acme.Challenge, error)
+	PollAuthorization(context.Context, acme.Account, acme.Authorization) (acme.Authorization, error)
+	FinalizeOrder(ctx context.Context, a acme.Account, o acme.Order, request []byte) (acme.Order, error)
+	GetCertificateChain(ctx context.Context, a acme.Account, url string) ([]acme.Certificate, error)
+	GetRenewalInfo(context.Context, *x509.Certificate) (acme.RenewalInfo, error)
+	RevokeCertificate(ctx context.Context, a acme.Account, c *x509.Certificate, key crypto.Signer, reason int) error
+}
+
 // authority is the client of a certificate authority. It is safe for concurrent use.
 type authority struct {
 	cfg    *Config
-	client *acme.Client
+	client client
 
 	mu      sync.Mutex   // guards account
 	account acme.Account // without a location, it is not registered yet
@@ -74,7 +92,7 @@ func (a *authority) register(ctx context.Context, key *account) (acme.Account, e
 		} else if !isProblem(err) {
 			return wanted, fmt.Errorf("cannot look for the account: %w", err)
 		}
-		if err := wanted.SetExternalAccountBinding(ctx, a.client, acme.EAB{KeyID: a.cfg.EABKeyID, MACKey: strings.TrimRight(a.cfg.EABKey, "=")}); err != nil {
+		if err := wanted.SetExternalAccountBinding(ctx, a.client.(*acme.Client), acme.EAB{KeyID: a.cfg.EABKeyID, MACKey: strings.TrimRight(a.cfg.EABKey, "=")}); err != nil {
 			return wanted, fmt.Errorf("cannot use acme.eab: %w", err)
 		}
 	}
@@ -154,6 +172,13 @@ func describe(err error) string {
 			text += "; " + s.Detail
 		}
 	}
+	if c, is := errors.AsType[*checkError](err); is && c.before != nil {
+		return oneLine(c.before.Error()) + "; with " + c.challenge + ", " + oneLine(text)
+	}
+	return oneLine(text)
+}
+
+func oneLine(text string) string {
 	text = strings.Join(strings.FieldsFunc(text, unicode.IsControl), " ")
 	if len(text) > errorSizeMax {
 		text = strings.ToValidUTF8(text[:errorSizeMax], "") + "..."

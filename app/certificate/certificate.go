@@ -13,6 +13,7 @@
 package certificate
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -25,6 +26,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"jetway/internal/agenda"
 	"jetway/internal/store"
 	"jetway/tenant"
 )
@@ -69,11 +71,15 @@ type Manager struct {
 	hasFolder bool
 	settings  atomic.Pointer[settings] // nil: Jetway orders no certificates
 
-	issuedCount, failedCount atomic.Uint64 // finished orders
-	waiters                  atomic.Int32  // clients that wait for a certificate
-	wake                     chan struct{} // a client waits for a certificate
-	notSaved                 reason        // why the last save has failed
-	waiting                  reason        // why nothing is ordered now; empty: it is
+	issuedCount, failedCount atomic.Uint64   // finished orders
+	waiters                  atomic.Int32    // clients that wait for a certificate
+	agenda                   *agenda.Agenda  // when to look at each host
+	queued                   map[string]task // what waits for room, by host; only Run uses it
+	writingDNS               chan struct{}   // has a value while a provider changes a record
+	notSaved                 reason          // why the last save has failed
+	waiting                  reason          // why nothing is ordered now; empty: it is
+
+	demanding sync.Mutex
 
 	mu         sync.Mutex           // guards all below
 	running    map[string]bool      // hosts for which a goroutine works
@@ -113,8 +119,15 @@ func New(in *store.Store, hasFolder bool, peers Coordinator, ownHost OwnHost, lo
 	if peers == nil {
 		peers = standalone{}
 	}
-	return &Manager{log: log, peers: peers, ownHost: ownHost, wake: make(chan struct{}, 1), all: in, store: newRecords(in, log), hasFolder: hasFolder,
+	m := &Manager{log: log, peers: peers, ownHost: ownHost, agenda: agenda.New(), queued: map[string]task{}, writingDNS: make(chan struct{}, 1),
+		all: in, store: newRecords(in, log), hasFolder: hasFolder,
 		running: map[string]bool{}, nextAdvice: map[string]time.Time{}}
+	m.Watch(func(c Change) {
+		if c.Name != AccountName {
+			m.agenda.Add(c.Name, time.Time{})
+		}
+	})
+	return m
 }
 
 // Watch calls f after each change, while the store is locked. Call it before the store is loaded.
@@ -152,7 +165,10 @@ func (m *Manager) Prepare(cfg *Config) (commit func(), err error) {
 	} else if s.placeholder, err = SelfSigned(&x509.Certificate{Subject: pkix.Name{CommonName: "Jetway waits for the certificate of this host"}}); err != nil {
 		return nil, err
 	}
-	return func() { m.settings.Store(s) }, nil
+	return func() {
+		m.settings.Store(s)
+		m.agenda.Wake()
+	}, nil
 }
 
 // settingsFor returns the settings; nil: Jetway does not order the certificate of this host.
@@ -177,14 +193,18 @@ func (m *Manager) Certificate(name string, client netip.Addr, wait bool) (c *tls
 	case name == "" && len(s.Hosts) > 0:
 		name = s.Hosts[0]
 	}
-	if c = m.store.certificate(name); c != nil {
+	r := m.store.covering(name)
+	if r.Refusals.IsStopped && client.IsValid() { // it can have come back
+		m.store.update(r.Host, func(r *record) { r.Refusals.IsStopped = false })
+	}
+	if c = m.store.forTLS(r.Issued); c != nil {
 		return c, true
 	}
 	if name == "" || s.hosts[name] || s.hosts[wildcardOf(name)] {
 		return s.placeholder, false
 	}
 	ordered := name
-	if !m.store.get(name).OnDemand {
+	if !r.OnDemand {
 		if !client.IsValid() {
 			return nil, false
 		}
@@ -205,12 +225,14 @@ func (m *Manager) Certificate(name string, client netip.Addr, wait bool) (c *tls
 // demand makes the leader order a certificate for a tenant's host. It returns the host of the
 // order: the name, or its wildcard.
 func (m *Manager) demand(s *settings, name, owner string, who tenant.Who) (ordered string) {
-	m.mu.Lock() // so that clients that come at once are counted
-	defer m.mu.Unlock()
+	m.demanding.Lock() // so that clients that come at once are counted
+	defer m.demanding.Unlock()
 	ordered = name
 	wildcard := wildcardOf(name)
-	if domain := registeredDomain(wildcard); s.Challenge == challengeDNS && domain != "" && m.store.countNew(domain, time.Now().Add(-week)) >= siblingsMax {
-		ordered = wildcard
+	if domain := registeredDomain(wildcard); domain != "" && cmp.Or(s.challenges(&progress{Host: name})...) == challengeDNS && m.store.get(wildcard).Failures == 0 {
+		if issued, waiting := m.store.countNew(domain); issued+waiting >= siblingsMax {
+			ordered = wildcard
+		}
 	}
 	if !m.store.get(ordered).OnDemand {
 		m.store.update(ordered, func(r *record) { r.OnDemand, r.Tenant, r.Who = true, owner, who })
@@ -248,10 +270,6 @@ func (m *Manager) await(name, ordered string) *tls.Certificate {
 	defer m.waiters.Add(-1)
 	if m.waiters.Add(1) > waitersMax {
 		return nil
-	}
-	select {
-	case m.wake <- struct{}{}:
-	default:
 	}
 	for end := time.Now().Add(waitMax); time.Now().Before(end); time.Sleep(waitPoll) {
 		if c := m.store.certificate(name); c != nil || m.isDelayed(ordered) {

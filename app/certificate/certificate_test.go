@@ -1,6 +1,7 @@
 package certificate
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"jetway/internal/store"
+	"jetway/internal/zones"
 	"jetway/tenant"
 )
 
@@ -72,7 +74,8 @@ func TestDue(t *testing.T) {
 	m.store.update("failed.de", func(r *record) { r.RetryAt, r.RetryFrom = now.Add(time.Minute), cfg.Directory })
 	m.store.update("tenant.de", func(r *record) { r.RetryAt, r.RetryFrom = now.Add(time.Minute), "https://other/dir" })
 	m.store.update("tenant.de", func(r *record) { r.OnDemand, r.Tenant = true, "acme.com" })
-	list := m.due(m.settings.Load(), now, false)
+	m.agenda.Add("new.de", now.Add(-time.Second))
+	list := m.due(m.settings.Load(), now, nil)
 	var hosts []string
 	for _, task := range list {
 		hosts = append(hosts, task.host)
@@ -88,7 +91,7 @@ func TestDue(t *testing.T) {
 		}
 		var hosts []string
 		for _, task := range list {
-			if m.whyLimited(task, now.Add(after)) == "" {
+			if why, _ := m.whyLimited(m.settings.Load(), task, now.Add(after), nil); why == "" {
 				hosts = append(hosts, task.host)
 			}
 		}
@@ -135,7 +138,7 @@ func TestNoWait(t *testing.T) {
 // others, although the authority has not issued any of their certificates yet.
 func TestWildcard(t *testing.T) {
 	m := newManager(nil, nil, func(string, netip.Addr) (string, tenant.Who, bool) { return "acme.com", tenant.Who{}, true })
-	commit, err := m.Prepare(&Config{Challenge: challengeDNS})
+	commit, err := m.Prepare(&Config{Challenge: challengeDNS, Command: []string{"dns.sh"}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -153,14 +156,14 @@ func TestWildcard(t *testing.T) {
 		m.newOrders = append(m.newOrders, newOrder{time.Now(), "acme.com"})
 	}
 	f("new.acme.com", "*.acme.com")
-	if why := m.whyLimited(task{kind: orderOnDemand, tenant: "acme.com"}, time.Now()); why != "" {
+	if why, _ := m.whyLimited(m.settings.Load(), task{kind: orderOnDemand, tenant: "acme.com"}, time.Now(), nil); why != "" {
 		t.Errorf("the wildcard must wait: %s", why)
 	}
 	f("new.shop.acme.com", "*.shop.acme.com")
 	f("acme.com", "acme.com") // there is no *.com
 	f("new.other.com", "new.other.com")
 	m.store.update("*.acme.com", func(r *record) { r.Issued = issue(t, "*.acme.com", 90) })
-	m.store.removeUnused(time.Now(), nil)
+	m.due(m.settings.Load(), time.Now(), nil)
 	if left := m.store.onDemand(); len(left) != 4 {
 		t.Errorf("the wildcard is there; Jetway still orders %v", left)
 	}
@@ -192,4 +195,31 @@ func TestRemoveOf(t *testing.T) {
 	if m.store.certificate("gone.de") != nil || m.store.certificate("missing.de") == nil || m.store.get("moved.de").Who != later {
 		t.Errorf("left are %v", m.store.onDemand())
 	}
+}
+
+// TestChallenges: which ones a host gets, and in which order.
+func TestChallenges(t *testing.T) {
+	f := func(written string, change func(*Config), p progress, want string) {
+		t.Helper()
+		c := Config{Challenge: cmp.Or(written, challengeHTTP), IsChallengeWritten: written != "", HasPort80: true, HasPort443: true, Wildcards: []string{"*.app.ours.com"}}
+		change(&c)
+		if got := strings.Join(c.challenges(&p), " "); got != want {
+			t.Errorf("%q, %+v: %s, want %s", written, p, got, want)
+		}
+	}
+	plain, provider, script := func(*Config) {}, func(c *Config) { c.DNS.Route53 = &zones.Route53{} }, func(c *Config) { c.Command = []string{"dns.sh"} }
+	ours, theirs := progress{Host: "www.ours.com"}, progress{Host: "shop.theirs.com"}
+	f("", plain, ours, "http-01 tls-alpn-01")
+	f("", func(c *Config) { c.HasPort80 = false }, ours, "tls-alpn-01 http-01")
+	f("", provider, ours, "dns-01 http-01 tls-alpn-01")
+	f("", provider, theirs, "http-01 tls-alpn-01")
+	f("", script, theirs, "http-01 tls-alpn-01")
+	f("http-01", provider, ours, "http-01 dns-01 tls-alpn-01")
+	f("http-01", provider, progress{Host: "*.app.ours.com"}, "dns-01")
+	f("tls-alpn-01", plain, theirs, "tls-alpn-01 http-01")
+	f("dns-01", provider, theirs, "http-01 tls-alpn-01")
+	f("dns-01", script, theirs, "dns-01 http-01 tls-alpn-01")
+	f("dns-01", func(c *Config) { script(c); c.DNS.Zones = []string{"ours.com"} }, theirs, "http-01 tls-alpn-01")
+	f("http-01", provider, progress{Host: theirs.Host, Delegation: "x.ours.com"}, "http-01 dns-01 tls-alpn-01")
+	f("http-01", provider, progress{Host: theirs.Host, Delegation: "x.ours.com", IsElsewhere: true}, "dns-01 http-01 tls-alpn-01")
 }

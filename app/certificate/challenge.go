@@ -24,32 +24,85 @@ import (
 	"github.com/mholt/acmez/v3/acme"
 
 	"jetway/internal/command"
+	"jetway/internal/loop"
+	"jetway/internal/zones"
 )
 
 const (
 	tokenSizeMax   = 128
 	tokenChars     = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
-	commandTimeout = 5 * time.Minute // DNS changes can be slow
+	commandTimeout = 5 * time.Minute  // DNS changes can be slow
+	spreadMax      = 2 * time.Minute  // until all servers of a zone have a record
+	spreadUnseen   = 10 * time.Second // the same if none can be asked
 	commandKill    = 500 * time.Millisecond
 )
 
 // present prepares the answer to a challenge. cleanUp removes it; call it in any case.
-func (m *Manager) present(ctx context.Context, cfg *Config, host string, c *acme.Challenge) (cleanUp func(), err error) {
+func (m *Manager) present(ctx context.Context, cfg *Config, p *progress, c *acme.Challenge) (cleanUp func(), err error) {
+	host := p.Host
 	switch c.Type {
 	case challengeTLS:
 		digest := sha256.Sum256([]byte(c.KeyAuthorization))
 		m.setKeyDigest(host, digest[:])
 		return func() { m.setKeyDigest(host, nil) }, m.AwaitPeers(ctx)
 	case challengeDNS:
-		name, value := c.DNS01TXTRecordName(), c.DNS01KeyAuthorization()
+		name, value := cmp.Or(p.Delegation, c.DNS01TXTRecordName()), c.DNS01KeyAuthorization()
+		write := m.recordWriter(ctx, cfg, name, value)
 		cleanUp = func() {
-			if err := cfg.run(context.WithoutCancel(ctx), "cleanup", name, value); err != nil {
+			if err := write(context.WithoutCancel(ctx), false); err != nil {
 				m.log.Warn().Err(err).Str("name", name).Msg("cannot remove the DNS record of a challenge")
 			}
 		}
-		return cleanUp, cfg.run(ctx, "present", name, value)
+		return cleanUp, write(ctx, true)
 	}
 	return func() {}, nil // ChallengeResponse needs only the account key
+}
+
+// recordWriter returns what adds or removes a TXT record. After adding, the authority can see it.
+func (m *Manager) recordWriter(ctx context.Context, cfg *Config, name, value string) func(ctx context.Context, add bool) error {
+	providers := cfg.DNS.Providers()
+	if len(providers) == 0 {
+		return func(ctx context.Context, add bool) error {
+			if add {
+				return cfg.run(ctx, "present", name, value)
+			}
+			return cfg.run(ctx, "cleanup", name, value)
+		}
+	}
+	t, resolvers := zones.Text{Zone: cfg.zoneOf(name), Name: name, Value: value}, cfg.Resolvers
+	if s := cfg.DNS.RFC2136; s != nil { // it knows its zones best
+		resolvers = []string{s.Address()}
+	}
+	if len(cfg.DNS.Zones) == 0 {
+		if found := (&zones.Lookup{Resolvers: resolvers}).Zone(ctx, name); zones.IsIn(found, t.Zone) {
+			t.Zone = found
+		}
+	}
+	return func(ctx context.Context, add bool) error {
+		ctx, cancel := context.WithTimeout(ctx, commandTimeout)
+		defer cancel()
+		m.writingDNS <- struct{}{} // example.com and *.example.com have the same name
+		err := providers[0].ChangeText(ctx, t, add)
+		<-m.writingDNS
+		if err != nil {
+			return fmt.Errorf("cannot change the DNS zone %s: %w", t.Zone, err)
+		}
+		if add {
+			awaitRecord(ctx, cfg.Resolvers, t)
+		}
+		return nil
+	}
+}
+
+// awaitRecord waits until the servers of a zone have a record. Jetway can have another view of the zone than the authority, so
+// it goes on after some time.
+func awaitRecord(ctx context.Context, resolvers []string, t zones.Text) {
+	for began := time.Now(); time.Since(began) < spreadMax; {
+		have, lack := (&zones.Lookup{Resolvers: resolvers}).CountText(ctx, t.Name, t.Value)
+		if lack == 0 && (have > 0 || time.Since(began) >= spreadUnseen) || !loop.Pause(ctx, time.Second) {
+			return
+		}
+	}
 }
 
 // setKeyDigest sets what ChallengeCertificate needs, on all peers.

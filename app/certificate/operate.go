@@ -71,7 +71,7 @@ func (m *Manager) List() (list []Status) {
 		} else {
 			v.Error = cmp.Or(v.Error, m.waiting.get(), "it is being ordered")
 		}
-		if r.mustPause(now, s.Directory) {
+		if r.mustPause(now, s.Directory) && !r.Refusals.IsStopped {
 			v.RetryAt = &r.RetryAt
 		}
 		list = append(list, v)
@@ -123,7 +123,7 @@ func (m *Manager) Renew(host string) error {
 		return ErrNotOrdered
 	}
 	m.store.update(host, func(r *record) {
-		r.RetryAt = time.Time{}
+		r.RetryAt, r.Refusals.IsStopped, r.Refusals.Skip = time.Time{}, false, 0
 		r.changeIssued(func(i *issued) { i.RenewAt = time.Now().UTC() })
 	})
 	return nil

@@ -1,6 +1,7 @@
 package certificate
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/x509"
@@ -35,6 +36,9 @@ const (
 // yet.
 var errPeersBehind = errors.New("the other load balancers have not received all certificates yet")
 
+// errDoneElsewhere means that another load balancer has got the certificate, or has removed the host.
+var errDoneElsewhere = errors.New("the order is no longer needed")
+
 // AwaitPeers waits until all connected peers have our account and all records, for 10
 // seconds at most. Then it returns an error.
 func (m *Manager) AwaitPeers(ctx context.Context) error {
@@ -54,6 +58,9 @@ func (m *Manager) AwaitPeers(ctx context.Context) error {
 func (m *Manager) attempt(ctx context.Context, s *settings, host string) {
 	if r := m.store.get(host); r.OnDemand && !s.hosts[host] && !m.isStillNeeded(r) {
 		return
+	} else if r.Refusals.IsStopped && !s.hosts[host] { // it is here only to notice the removal of the host
+		m.store.update(host, func(r *record) { r.RetryAt = time.Now().Add(retryPauseMax).UTC() })
+		return
 	}
 	var retryAfter time.Duration
 	within, cancel := context.WithTimeout(context.WithValue(ctx, retryAfterKey{}, &retryAfter), orderTimeout)
@@ -65,6 +72,8 @@ func (m *Manager) attempt(ctx context.Context, s *settings, host string) {
 		return
 	case ctx.Err() != nil: // Jetway stops
 		return
+	case errors.Is(err, errDoneElsewhere):
+		return
 	case errors.Is(err, errPeersBehind): // the next attempt comes soon
 		m.explainDelay(host, err.Error())
 		return
@@ -73,13 +82,59 @@ func (m *Manager) attempt(ctx context.Context, s *settings, host string) {
 	}
 	m.failedCount.Add(1)
 	var retryAt time.Time
+	isStopped := false
 	m.store.update(host, func(r *record) {
-		pause := r.pauseAfter(err, time.Now())
+		now := time.Now().UTC()
+		pause := r.pauseAfter(err, now)
+		if c, is := errors.AsType[*checkError](err); is && isProblem(err) {
+			r.Refusals.add(c, now)
+			r.Order, r.Refusals.IsStopped = nil, r.Refusals.lastedLong() && r.OnDemand && !s.hosts[host] && !strings.HasPrefix(host, "*")
+			if c.before != nil && !r.OnDemand { // the better challenge can work again soon
+				pause = min(pause, networkPauseMax)
+			}
+			pause = max(pause, r.Refusals.allowNext().Sub(now))
+		} else {
+			r.Refusals.Detail = ""
+		}
 		r.Failures++
-		retryAt = time.Now().Add(max(pause, retryAfter)).UTC()
+		retryAt, isStopped = now.Add(max(pause, retryAfter)), r.Refusals.IsStopped
 		r.LastError, r.RetryAt, r.RetryFrom = describe(err), retryAt, s.Directory
 	})
+	if isStopped {
+		m.log.Warn().Str("host", host).Str("error", describe(err)).Msg("the authority has not reached a tenant's host for 7 days; ordering no certificate until it leads here again")
+		return
+	}
 	m.log.Warn().Str("host", host).Str("error", describe(err)).Time("retry_at", retryAt).Msg("cannot get a certificate; trying again later")
+}
+
+// checkError means that the authority's check of a host has not succeeded.
+type checkError struct {
+	challenge string
+	before    error // why a better challenge could not be prepared; nil: there was none
+	err       error
+}
+
+// Error implements error.
+func (e *checkError) Error() string {
+	return "the authority could not check the host: " + e.err.Error()
+}
+
+// Unwrap returns what the authority has said.
+func (e *checkError) Unwrap() error { return e.err }
+
+// add notes a failed check.
+func (f *refusals) add(e *checkError, now time.Time) {
+	if f.Last = now; f.First.IsZero() {
+		f.First = now
+	}
+	if f.Forgiven.Before(now) {
+		f.Forgiven = now
+	}
+	f.Forgiven = f.Forgiven.Add(checkPauseMin)
+	f.IsCAA, f.Detail = isProblem(e, "caa"), strings.TrimPrefix(describe(e.err), "the authority says: ")
+	if !f.IsCAA && (e.challenge == challengeDNS || !isProblem(e, "dns")) { // otherwise all challenges would fail
+		f.Skip++
+	}
 }
 
 // pauseAfter returns the pause after one more failed order. It doubles each time, but it gets
@@ -125,8 +180,12 @@ func (m *Manager) isStillNeeded(r record) bool {
 // obtain orders a certificate for a host, or continues its order. All peers know the
 // order and its private key before anything depends on them.
 func (m *Manager) obtain(ctx context.Context, a *authority, host string) error {
+	before := m.store.get(host)
 	if err := m.AwaitPeers(ctx); err != nil {
 		return err
+	}
+	if now := m.store.get(host); before.OnDemand && !now.OnDemand || now.Issued.replaces(before.Issued) {
+		return errDoneElsewhere
 	}
 	account, err := a.register(ctx, m.store.currentAccount())
 	if err != nil {
@@ -145,7 +204,9 @@ func (m *Manager) obtain(ctx context.Context, a *authority, host string) error {
 		}
 	}
 	pending := m.store.get(host).Order
-	if pending == nil { // the old certificate of a tenant's host has expired meanwhile, or a peer has changed the record
+	if pending == nil && before.OnDemand && !m.store.get(host).OnDemand {
+		return errDoneElsewhere
+	} else if pending == nil { // a peer has changed the record
 		return errors.New("the order was removed while the authority checked the host")
 	}
 	key := pending.Key
@@ -173,19 +234,24 @@ func (m *Manager) obtain(ctx context.Context, a *authority, host string) error {
 	if err != nil {
 		return fmt.Errorf("cannot use the certificate of the authority: %w", err)
 	}
-	next.Directory = a.cfg.Directory
+	next.Directory, next.firstAt = a.cfg.Directory, time.Now()
 	if advice := chains[0].RenewalInfo; advice != nil {
 		next.RenewAt = advice.SelectedTime
 		m.planAdvice(host, advice.RetryAfter)
 	}
 	m.store.update(host, func(r *record) {
-		if r.Issued != nil {
+		if before.OnDemand && !r.OnDemand { // its tenant is deleted
+			return
+		}
+		if r.Issued != nil && r.Issued.Directory == next.Directory {
 			next.firstAt = r.Issued.firstAt
+		}
+		if r.Issued != nil {
 			if next.Version = r.Issued.Version; !next.replaces(r.Issued) {
 				next.Version++
 			}
 		}
-		*r = record{progress{Host: host, OnDemand: r.OnDemand, Tenant: r.Tenant, Who: r.Who}, next}
+		*r = record{progress{Host: host, OnDemand: r.OnDemand, Tenant: r.Tenant, Who: r.Who, Delegation: r.Delegation, IsElsewhere: r.IsElsewhere}, next}
 		if now := time.Now(); !now.Before(next.renewAt()) { // a wrong clock or wrong advice; do not order one each second
 			r.RetryAt = now.Add(time.Hour).UTC()
 		}
@@ -234,7 +300,11 @@ func (m *Manager) openOrder(ctx context.Context, a *authority, account acme.Acco
 	if err != nil {
 		return o, err
 	}
-	m.store.update(host, func(r *record) { r.Order = &order{Directory: a.cfg.Directory, URL: o.Location, Key: key} })
+	m.store.update(host, func(now *record) {
+		if now.OnDemand || !r.OnDemand { // otherwise its tenant is deleted
+			now.Order = &order{Directory: a.cfg.Directory, URL: o.Location, Key: key}
+		}
+	})
 	return o, m.save()
 }
 
@@ -256,25 +326,49 @@ func (m *Manager) prove(ctx context.Context, a *authority, account acme.Account,
 	if authorization.Status != acme.StatusPending {
 		return nil // if it is not valid, the authority refuses the order
 	}
-	at := slices.IndexFunc(authorization.Challenges, func(c acme.Challenge) bool { return c.Type == a.cfg.Challenge })
-	if at < 0 {
-		return fmt.Errorf("the authority does not offer the challenge %s for this host", a.cfg.Challenge)
-	}
-	challenge := authorization.Challenges[at]
-	cleanUp, err := m.present(ctx, a.cfg, host, &challenge)
-	defer cleanUp()
+	challenge, cleanUp, skipped, err := m.presentBest(ctx, a.cfg, host, authorization.Challenges)
 	if err != nil {
 		return err
 	}
+	defer cleanUp()
 	if challenge.Status == acme.StatusPending {
 		if _, err := a.client.InitiateChallenge(ctx, account, challenge); err != nil {
 			return fmt.Errorf("cannot start the check of the host: %w", err)
 		}
 	}
 	if _, err := a.client.PollAuthorization(ctx, account, authorization); err != nil {
-		return fmt.Errorf("the authority could not check the host: %w", err)
+		return &checkError{challenge.Type, skipped, err}
 	}
 	return nil
+}
+
+// presentBest prepares the first challenge for which this works. skipped is the error of the first one, if that is another.
+func (m *Manager) presentBest(ctx context.Context, cfg *Config, host string, offered []acme.Challenge) (c acme.Challenge, cleanUp func(), skipped, err error) {
+	r := m.store.get(host)
+	kinds := cfg.challenges(&r.progress)
+	if n := r.Refusals.Skip % max(len(kinds), 1); n > 0 {
+		kinds = slices.Concat(kinds[n:], kinds[:n])
+	}
+	if at := slices.IndexFunc(offered, func(c acme.Challenge) bool { return c.Status == acme.StatusProcessing }); at >= 0 { // another process has begun it
+		kinds = []string{offered[at].Type}
+	}
+	for _, kind := range kinds {
+		at := slices.IndexFunc(offered, func(c acme.Challenge) bool { return c.Type == kind })
+		if at < 0 || kind == challengeDNS && !cfg.WritesDNS() {
+			continue
+		}
+		if cleanUp, err = m.present(ctx, cfg, &r.progress, &offered[at]); err == nil {
+			return offered[at], cleanUp, skipped, nil
+		}
+		if cleanUp(); kind != challengeDNS || ctx.Err() != nil {
+			return c, nil, nil, err
+		}
+		skipped = err
+	}
+	if len(kinds) == 0 {
+		return c, nil, nil, errors.New("the host is in none of your DNS zones, and no listener has port 80 or 443")
+	}
+	return c, nil, nil, cmp.Or(skipped, fmt.Errorf("the authority does not offer the challenge %s for this host", strings.Join(kinds, " or ")))
 }
 
 // updateAdvice asks the authority when to renew a certificate (RFC 9773). It can change
@@ -312,7 +406,14 @@ func (m *Manager) planAdvice(host string, at *time.Time) {
 	if at != nil {
 		pause = min(max(time.Until(*at), advicePauseMin), advicePauseMax)
 	}
+	m.planAdviceAt(host, time.Now().Add(pause))
+}
+
+// planAdviceAt is planAdvice with a time; zero: never.
+func (m *Manager) planAdviceAt(host string, at time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.nextAdvice[host] = time.Now().Add(pause)
+	if m.nextAdvice[host] = at; at.IsZero() {
+		delete(m.nextAdvice, host)
+	}
 }

@@ -42,7 +42,29 @@ type progress struct {
 	LastError string     `json:"LastError,omitempty"` // why there is no newer certificate; also for a delay
 	RetryAt   time.Time  `json:"RetryAt,omitzero"`    // do not order before
 	RetryFrom string     `json:"RetryFrom,omitempty"` // the directory for which RetryAt counts; empty: all
+
+	// Release 7e7b4e3 lacks the rest.
+	Delegation  string   `json:"Delegation,omitempty"`  // the name in the operator's zone to which _acme-challenge leads
+	IsElsewhere bool     `json:"IsElsewhere,omitempty"` // the host itself does not lead here
+	Refusals    refusals `json:"Refusals,omitzero"`
 }
+
+// refusals says how the authority's own check of a host has failed since the last certificate.
+type refusals struct {
+	First     time.Time `json:"First"`
+	Last      time.Time `json:"Last"`
+	IsCAA     bool      `json:"IsCAA,omitempty"`
+	Detail    string    `json:"Detail,omitempty"`    // what the authority has said last
+	Skip      int       `json:"Skip,omitempty"`      // so many challenges, because they have failed
+	Forgiven  time.Time `json:"Forgiven"`            // when the authority counts none of them any more
+	IsStopped bool      `json:"IsStopped,omitempty"` // Jetway orders nothing until a client or a check asks for it
+}
+
+// lastedLong reports whether the check has failed for so long that the host must have left.
+func (f *refusals) lastedLong() bool { return f.Last.Sub(f.First) >= week }
+
+// allowNext returns when the authority allows the next failure. It allows 5, and forgets one each checkPauseMin.
+func (f *refusals) allowNext() time.Time { return f.Forgiven.Add(-4 * checkPauseMin) }
 
 // mustPause reports whether it is too early to order from an authority again.
 func (r *record) mustPause(now time.Time, directory string) bool {

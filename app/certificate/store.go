@@ -1,9 +1,11 @@
 package certificate
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"crypto/tls"
 	"encoding/json"
+	"maps"
 	"math/rand/v2"
 	"strings"
 	"sync"
@@ -34,7 +36,8 @@ type records struct {
 	mu      sync.RWMutex // guards all below
 	account *account     // the oldest; nil: there is none yet
 	hosts   map[string]*record
-	parents map[string][][]byte // by the key in chains
+	parents map[string][][]byte             // by the key in chains
+	recent  map[string]map[string]time.Time // by registered domain and host: when it got its first certificate; zero: it waits
 }
 
 // Change says that what is known of a host, or the account, has changed.
@@ -48,7 +51,7 @@ type Change struct {
 const AccountName = "the account"
 
 func newRecords(in *store.Store, log zerolog.Logger) *records {
-	s := &records{log: log, hosts: map[string]*record{}, parents: map[string][][]byte{}}
+	s := &records{log: log, hosts: map[string]*record{}, parents: map[string][][]byte{}, recent: map[string]map[string]time.Time{}}
 	table := func(name string, goesFirst bool, use func(old, next store.Record, from store.Origin) (Change, error)) *store.Table {
 		return in.Table(store.Kind{Name: KindPrefix + name, Reach: store.OneSite, GoesFirst: goesFirst, Changed: func(old, next store.Record, from store.Origin) {
 			s.mu.Lock()
@@ -125,15 +128,15 @@ func (s *records) setLocked(host string, change func(*record)) Change {
 	if host == "" {
 		return Change{}
 	}
-	var r record
-	if old := s.hosts[host]; old != nil {
-		r = *old
-	}
+	host = strings.Clone(host) // it must not keep an outdated value in memory
+	old := cmp.Or(s.hosts[host], &record{})
+	r := *old
 	if change(&r); r == (record{}) {
 		delete(s.hosts, host)
 	} else {
-		s.hosts[strings.Clone(host)] = &r
+		s.hosts[host] = &r
 	}
+	s.noteNewLocked(host, old, &r)
 	return Change{Name: host}
 }
 
@@ -146,6 +149,12 @@ func (s *records) get(host string) (r record) {
 	}
 	r.Host = host
 	return r
+}
+
+func (s *records) has(host string) bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.hosts[host] != nil
 }
 
 // covering returns the record that has the certificate for a host name: its own, or that of its wildcard.
@@ -270,22 +279,50 @@ func (s *records) find(wanted func(*record) bool) (hosts []string) {
 // onDemand returns the hosts of tenants.
 func (s *records) onDemand() []string { return s.find(func(r *record) bool { return r.OnDemand }) }
 
-// countNew returns how many hosts under a domain have a certificate that was issued after a
-// time, or wait for their first one.
-func (s *records) countNew(domain string, after time.Time) (n int) {
-	return len(s.find(func(r *record) bool {
-		return (r.Issued == nil || r.Issued.notBefore.After(after)) && strings.HasSuffix("."+r.Host, "."+domain)
-	}))
+// noteNewLocked keeps recent up to date.
+func (s *records) noteNewLocked(host string, old, next *record) {
+	waits := func(r *record) bool { return r.OnDemand && r.Issued == nil }
+	isNew := next.Issued != nil && time.Since(next.Issued.firstAt) < week
+	if !isNew && !waits(old) && !waits(next) {
+		return
+	}
+	domain := registeredDomain(host)
+	if s.recent[domain] == nil {
+		s.recent[domain] = map[string]time.Time{}
+	}
+	switch hosts := s.recent[domain]; {
+	case isNew:
+		hosts[host] = next.Issued.firstAt
+	case !hosts[host].IsZero(): // the authority still counts it
+	case waits(next):
+		hosts[host] = time.Time{}
+	default:
+		delete(hosts, host)
+	}
 }
 
-// removeUnused forgets hosts that are not configured, if their certificate has expired, or if
-// they have none and need none: no client has asked, or there is a wildcard now.
-func (s *records) removeUnused(now time.Time, configured map[string]bool) {
-	for _, host := range s.find(func(r *record) bool { return r.Issued == nil || now.After(r.Issued.notAfter) }) {
-		if r := s.get(host); !configured[host] && (r.Issued != nil || !r.OnDemand || r.Order == nil && s.get(wildcardOf(host)).Issued != nil) {
-			s.remove(host)
+// countNew returns how many hosts under a registered domain have got their first certificate in the last week, and how many wait for it.
+func (s *records) countNew(domain string) (issued, waiting int) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	for _, at := range s.recent[domain] {
+		if at.IsZero() {
+			waiting++
+		} else if time.Since(at) < week {
+			issued++
 		}
 	}
+	return issued, waiting
+}
+
+// forgetOld frees the memory of what countNew no longer counts.
+func (s *records) forgetOld() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.recent, func(_ string, hosts map[string]time.Time) bool {
+		maps.DeleteFunc(hosts, func(_ string, at time.Time) bool { return !at.IsZero() && time.Since(at) >= week })
+		return len(hosts) == 0
+	})
 }
 
 func toJSON[T any](v T) string {

@@ -208,7 +208,8 @@ func TestWhyNever(t *testing.T) {
 	f("192.0.2.1", Config{CAFile: "own.pem"}, false)
 	f("*", Config{Challenge: challengeDNS}, false)
 	f("*.jetway.org", Config{Challenge: challengeHTTP}, false)
-	f("*.jetway.org", Config{Challenge: challengeDNS}, true)
+	f("*.jetway.org", Config{Command: []string{"dns.sh"}}, true)
+	f("*.jetway.org", Config{Command: []string{"dns.sh"}, DNS: DNS{Zones: []string{"way.org"}}}, false)
 }
 
 // TestMemory: thousands of certificates need little memory. The process can need twice as

@@ -161,6 +161,11 @@ the tenant as it does for a request.`,
 		if len(v.Hosts) > 0 {
 			fmt.Fprint(w, "\nhosts: "+printable(cellOfHosts(v.Hosts)))
 		}
+		for i := range v.HostStates {
+			for _, line := range order.HostLines(&v.HostStates[i]) {
+				fmt.Fprint(w, "\n"+printable(line))
+			}
+		}
 		for _, conflict := range v.Conflicts {
 			fmt.Fprint(w, "\n"+printable(order.ConflictText(conflict)))
 		}

@@ -18,6 +18,7 @@ import (
 
 	"jetway/app/admin"
 	"jetway/app/config"
+	"jetway/app/daemon"
 	"jetway/app/order"
 	"jetway/internal/compat"
 	"jetway/internal/files"
@@ -226,7 +227,29 @@ func requireReloaded(c *cobra.Command, file string, written time.Time) error {
 
 func requireTenantName(_ *cobra.Command, args []string) error { return order.CheckTenantName(args) }
 
-const hostsFlagHelp = "all its own hosts, each as `HOST=TARGET/PATH`, with commas or spaces between them; the path is optional"
+const hostsFlagHelp = "all its own hosts, each as `HOST=TARGET/PATH`, with commas or spaces between them; the path is optional, and so is the target if the tenant has only one"
+
+// withTargets returns the cell of a tenants file for the flag hosts. A host without a target keeps that of the cell before, or gets
+// the only one of its tenant.
+func withTargets(c *cobra.Command, name, before string, lists []string) (string, error) {
+	words, old := strings.Fields(tenant.JoinOwnHosts(lists)), hostsOfCell(before)
+	for i, word := range words {
+		if !tenant.ValidName(strings.ToLower(word)) {
+			continue
+		}
+		if at := slices.IndexFunc(old, func(h order.Host) bool { return strings.EqualFold(h.Host, word) }); at >= 0 {
+			words[i] += "=" + old[at].Target
+			continue
+		}
+		file, _ := c.Flags().GetString("config")
+		target, err := daemon.OnlyTarget(file, strings.ToLower(name))
+		if err != nil {
+			return "", fmt.Errorf("cannot add the host %s: %w", text.Quote(word), err)
+		}
+		words[i] += "=" + target
+	}
+	return strings.Join(words, " "), nil
+}
 
 func tenantsAdd() *cobra.Command {
 	var id int64
@@ -241,9 +264,12 @@ func tenantsAdd() *cobra.Command {
 	c.Flags().BoolVar(&inactive, "inactive", false, "disable the tenant: Jetway refuses its requests")
 	setPlace := placeFlags(c)
 	return editsTenants(c, requireTenantName, func(f *tenant.CSVFile, _ *config.Tenants, args []string) (string, error) {
-		e := tenant.Entry{Name: args[0], ID: tenant.ID(id), Plan: plan, Inactive: inactive, Hosts: tenant.JoinOwnHosts(hosts)}
+		e := tenant.Entry{Name: args[0], ID: tenant.ID(id), Plan: plan, Inactive: inactive}
 		setPlace(&e)
 		var err error
+		if e.Hosts, err = withTargets(c, e.Name, "", hosts); err != nil {
+			return "", err
+		}
 		if e.ID, err = uniqueID(c, f, strings.ToLower(e.Name), e.ID); err != nil {
 			return "", err
 		}
@@ -278,6 +304,10 @@ func tenantsSet() *cobra.Command {
 				return "", err
 			}
 		}
+		cell, err := withTargets(c, args[0], f.Get(strings.ToLower(args[0])).Hosts, hosts)
+		if err != nil {
+			return "", err
+		}
 		return "", f.Set(args[0], func(e *tenant.Entry) {
 			setPlace(e)
 			if c.Flags().Changed("id") {
@@ -287,7 +317,7 @@ func tenantsSet() *cobra.Command {
 				e.Plan = plan
 			}
 			if c.Flags().Changed("hosts") {
-				e.Hosts = tenant.JoinOwnHosts(hosts)
+				e.Hosts = cell
 			}
 			if c.Flags().Changed("active") {
 				e.Inactive = !active

@@ -2,12 +2,14 @@ package config
 
 import (
 	"cmp"
+	"encoding/base64"
 	"fmt"
 	"slices"
 	"strings"
 
 	"jetway/proxy"
 	"jetway/proxy/certs"
+	"jetway/tenant"
 )
 
 // checkACME checks how Jetway gets certificates by itself, and that listeners without
@@ -22,12 +24,25 @@ func (d *decoder) checkACME(c *Config) {
 	if a == nil {
 		return
 	}
-	a.Dir = d.dir
-	if usesDNS := a.Challenge == "dns-01"; usesDNS != (len(a.Command) > 0) {
-		if usesDNS {
-			d.problem(d.at(a), "the challenge dns-01 needs a command that creates DNS records", "the key command")
-		} else {
-			d.problem(d.at(&a.Command), "command is only for the challenge dns-01", "challenge: dns-01")
+	a.Dir, a.Resolvers, a.IsChallengeWritten = d.dir, c.Resolvers, d.at(&a.Challenge) != nil
+	a.HasPort80, a.HasPort443 = c.Proxy.HasPublicPort("80", false), c.Proxy.HasPublicPort("443", true)
+	switch n := len(a.DNS.Providers()); {
+	case n > 1 || n > 0 && len(a.Command) > 0:
+		d.problem(d.at(a), "there are several ways to create DNS records", "only one of dns.cloudflare, dns.route53, dns.rfc2136 and command")
+	case a.Challenge == "dns-01" && !a.WritesDNS():
+		d.problem(d.at(a), "the challenge dns-01 needs a command that creates DNS records", "the key command, or a provider in dns")
+	case len(a.DNS.Zones) > 0 && !a.WritesDNS():
+		d.problem(d.at(&a.DNS.Zones), "Jetway cannot create records in these zones", "cloudflare, route53 or rfc2136 beside them, or the key command")
+	}
+	for i := range a.DNS.Zones {
+		zone := &a.DNS.Zones[i]
+		if *zone = strings.ToLower(strings.TrimSuffix(*zone, ".")); !tenant.ValidName(*zone) {
+			d.problem(d.at(zone), quote(*zone)+" is not the name of a zone", "one such as example.com")
+		}
+	}
+	if s := a.DNS.RFC2136; s != nil {
+		if _, err := base64.StdEncoding.DecodeString(s.Key); err != nil {
+			d.problem(d.at(&s.Key), "the key is not in base64", "the secret of the TSIG key, as the DNS server has it")
 		}
 	}
 	if !slices.ContainsFunc(c.Proxy.Listeners, func(l proxy.ListenerConfig) bool { return l.TLS != nil }) {
@@ -45,16 +60,27 @@ func (d *decoder) setOrderedHosts(c *Config) {
 	seen := map[string]bool{}
 	add := func(pattern *string, listeners []string) {
 		host, _, _ := strings.Cut(*pattern, "/")
+		if strings.HasPrefix(host, "*.") && !slices.Contains(a.Wildcards, host) {
+			a.Wildcards = append(a.Wildcards, host)
+		}
 		if seen[host] || !c.lacksCertificate(host, listeners) {
 			return
 		}
 		seen[host] = true
 		at := cmp.Or(d.at(pattern), d.at(a))
-		if why := a.WhyNever(host); why != "" {
+		switch why, isWildcard := a.WhyNever(host), strings.HasPrefix(host, "*."); {
+		case why == "":
+			a.Hosts = append(a.Hosts, host)
+		case isWildcard && a.PerTenant && a.WhyNever(host[2:]) == "":
+			host = host[2:] // for its port
+		case isWildcard && !a.WritesDNS():
+			d.warn(at, fmt.Sprintf("host %s gets no certificate: %s", quote(host), why), "your DNS provider in acme.dns, or acme.per_tenant: true, or a certificate from a file")
+			return
+		default:
 			d.warn(at, fmt.Sprintf("host %s gets no certificate: %s", quote(host), why), "a certificate from a file, or another host")
 			return
 		}
-		if port, usesTLS := a.ValidationPort(); port != "" && !c.Proxy.HasPublicPort(port, usesTLS) {
+		if port, usesTLS := a.MissingPort(host); port != "" {
 			listener := "without"
 			if usesTLS {
 				listener = "with"
@@ -62,7 +88,6 @@ func (d *decoder) setOrderedHosts(c *Config) {
 			d.warn(at, fmt.Sprintf("host %s gets no certificate: the authority checks it on port %s, but no listener has this port", quote(host), port),
 				fmt.Sprintf("a listener %s tls on port %s, or with public_port: %s", listener, port, port))
 		}
-		a.Hosts = append(a.Hosts, host)
 	}
 	for i := range c.Clusters {
 		cl := &c.Clusters[i]
@@ -74,6 +99,22 @@ func (d *decoder) setOrderedHosts(c *Config) {
 		add(&c.Admin.Host, nil)
 	}
 }
+
+// checkOwnHosts completes the section tenants.own_hosts.
+func (d *decoder) checkOwnHosts(c *Config) {
+	h := &c.Tenants.OwnHosts
+	h.Resolvers, h.CNAME = c.Resolvers, strings.ToLower(strings.TrimSuffix(h.CNAME, "."))
+	if h.CNAME != "" && !tenant.ValidName(strings.ReplaceAll(h.CNAME, "{tenant}", "a")) {
+		d.problem(d.at(&h.CNAME), quote(h.CNAME)+" is not a host name", `one such as "{tenant}.customers.example.com"`)
+	}
+	if at := d.at(&h.Check); at != nil && h.Proof && !h.Check {
+		d.problem(at, "no host could give its proof without checks", "check: true, or no proof")
+	}
+	h.ChecksByDefault = d.at(&h.Check) == nil && (h.Proof || c.Tenants.Directory.Store && c.ACME != nil && len(c.Proxy.Sites) == 0)
+}
+
+// OrdersFor reports whether a tenant's host needs a certificate from the authority.
+func (c *Config) OrdersFor(host string) bool { return c.ACME != nil && c.lacksCertificate(host, nil) }
 
 // lacksCertificate reports whether a host is served with TLS on a listener that has no
 // certificate file for it. Without names, it can be any listener.

@@ -27,6 +27,7 @@ import (
 	"jetway/app/autoscale"
 	"jetway/app/certificate"
 	"jetway/app/database"
+	"jetway/app/hosts"
 	"jetway/app/ingress"
 	"jetway/app/standby"
 	"jetway/app/usage"
@@ -89,6 +90,8 @@ type Config struct {
 	// Jetway gets certificates for all hosts by itself and renews them (ACME), see [certificates](https.md#automatic-certificates); if missing: only those
 	// of listeners
 	ACME *certificate.Config `key:"loadbalancer.acme"`
+	// DNS servers for the [hosts of tenants](hosts.md) and the records of `acme`; empty: those of the system
+	Resolvers []string `key:"loadbalancer.resolvers" is:"IP:port"`
 	// records of what each tenant has used, in state_dir, see [usage](usage.md)
 	Usage usage.Config `key:"loadbalancer.usage"`
 	// services that get events about tenants, see [webhooks](webhooks.md); a single one needs no list
@@ -143,6 +146,8 @@ type Tenants struct {
 	tenant.Config `key:",inline"`
 	// where tenant IDs come from: one of file, sql and http; if missing: all tenants are unknown
 	Directory directory.Config `key:"directory"` // without the content of secret files, see Config.TenantDirectoryWithSecrets
+	// how Jetway checks the [hosts that tenants bring](hosts.md)
+	OwnHosts hosts.Config `key:"own_hosts"`
 	// limits by plan; the directory or this file assigns plans to tenants
 	_ struct{} `key:"plans"`
 	// limits that replace those of the service; missing ones stay as they are; 0: no limit
@@ -292,6 +297,7 @@ func (d *decoder) decodeConfig(path string) (*Config, *decoder) {
 	var claims listenAddresses
 	d.checkListeners(c, &claims)
 	d.checkACME(c)
+	d.checkOwnHosts(c)
 	d.checkAdmin(&c.Admin)
 	claims.add(d, &c.Admin.Address)
 	d.checkGossip(c, &claims)

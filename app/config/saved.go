@@ -10,6 +10,7 @@ import (
 
 	"jetway/internal/files"
 	"jetway/internal/text"
+	"jetway/tenant"
 )
 
 // savedConfig is the name of the copy in the folder for state.
@@ -38,6 +39,20 @@ func (c *Config) SaveCopy() error {
 	}
 	defer f.Close()
 	return writeCopy(savedTenants(c.StateDir, path), f, c.ModifiedAt, c.fileFingerprints[path].hash)
+}
+
+// SavedTenants returns the copy of the tenants file in a folder for state, and when its original was written; nil: there is none.
+func (c *Config) SavedTenants(stateDir string) (*tenant.List, time.Time) {
+	path := savedTenants(stateDir, c.Tenants.Directory.TenantsFile)
+	info, err := os.Stat(path)
+	if err != nil || stateDir == "" {
+		return nil, time.Time{}
+	}
+	f, err := c.Tenants.LoadFile(path, new(tenant.PlanNumbers))
+	if err != nil {
+		return nil, time.Time{}
+	}
+	return f.List, info.ModTime()
 }
 
 // RemoveSaved removes the copy of the configuration file.

@@ -118,6 +118,7 @@ func (lb *loadBalancer) tenant(ctx context.Context, name string) (admin.TenantVi
 	v := admin.TenantView{Name: string(f.Name()), State: f.Outcome.String(), ID: f.ID.Public(), Plan: lb.tenants.plans.PlanOf(&f.Facts)}
 	v.Sites, v.TenantDetails = t.Tenants().Sites(&f), lb.orders.RowOf(&f).TenantDetails
 	v.SettingsInEffect, v.SettingsProblem = t.AllSettingsOf(&f), t.Tenants().SettingsProblem(&f)
+	v.HostStates = lb.hosts.StatusesOf(v.Name)
 	record := t.OrdersOf(&f)
 	if record.IsPaused() {
 		v.Pause = order.ViewOrders(record.Decode(), lb.orders.held(ctx)[v.Name]).Pause

@@ -1,8 +1,8 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
-	"net/netip"
 	"slices"
 	"time"
 
@@ -10,10 +10,8 @@ import (
 	"jetway/app/certificate"
 	"jetway/app/config"
 	"jetway/app/standby"
-	"jetway/balancer"
 	"jetway/internal/store"
 	"jetway/proxy/certs"
-	"jetway/tenant"
 )
 
 // newCertificates creates what orders certificates, and connects it to the listeners and
@@ -25,7 +23,9 @@ func (lb *loadBalancer) newCertificates(cfg *config.Config) error {
 	}
 	c := certificate.New(lb.orders.Store, cfg.StateDir != "", peers, lb.tenantOfHost, lb.log)
 	lb.certificates = c
-	lb.server.UseOrderedCertificates(certs.Ordered{Certificate: c.Certificate, ChallengeResponse: c.ChallengeResponse, ChallengeCertificate: c.ChallengeCertificate})
+	lb.server.UseOrderedCertificates(certs.Ordered{Certificate: c.Certificate, ChallengeCertificate: c.ChallengeCertificate, ChallengeResponse: func(host, token string) string {
+		return cmp.Or(lb.hosts.ProbeResponse(host, token), c.ChallengeResponse(host, token))
+	}})
 	use, err := lb.certificates.Prepare(cfg.ACME)
 	if err == nil {
 		use()
@@ -44,16 +44,6 @@ func (p certificatePeers) Exchange(ctx context.Context) bool {
 	return !slices.ContainsFunc(p.Peers(), func(v standby.PeerView) bool {
 		return v.Connected && slices.ContainsFunc(round.Silent, func(a store.Answer) bool { return a.Node == standby.StableNode(v.NodeID) })
 	})
-}
-
-// tenantOfHost returns the tenant to which a host belongs; empty: none. known is false if
-// the tenant directory could not be asked.
-func (lb *loadBalancer) tenantOfHost(host string, client netip.Addr) (name string, who tenant.Who, known bool) {
-	h, reason := lb.router.Table().OwnHost([]byte(host), client, time.Now().UnixNano())
-	if h != nil {
-		name, who = h.Tenant, lb.router.Table().Tenants().WhoHas(h.Tenant)
-	}
-	return name, who, reason == balancer.OK
 }
 
 // certificateFuncs returns what the admin API does with certificates.

@@ -119,6 +119,8 @@ func (k *orderKeeper) Free(gone order.Deletions) {
 		names[d.Tenant] = true
 	}
 	k.lb.certificates.RemoveOf(func(name string, who tenant.Who) bool { return gone.Has(who) || who.ID == 0 && names[name] })
+	k.lb.hosts.RemoveOf(gone.Has)
+	k.lb.tenants.forgetOwners(names)
 	k.freeSessions(gone)
 }
 

@@ -40,7 +40,12 @@ func (k *orderKeeper) refresh(ctx context.Context, name string, q *orders.Questi
 		if !q.Places {
 			u.aliases.Keys.Outdate(name)
 			u.aliases.IssuerIDs.Outdate(name)
+			k.lb.tenants.ownHosts.Outdate(name)
+			u.hostCache.ForgetUnknown()
 		}
+	}
+	if !q.Places && k.lb.hosts.Leads() {
+		k.lb.hosts.CheckSoon(name)
 	}
 	return nil
 }

@@ -26,6 +26,7 @@ import (
 	"jetway/app/autoscale"
 	"jetway/app/certificate"
 	"jetway/app/config"
+	"jetway/app/hosts"
 	"jetway/app/ingress"
 	"jetway/app/release"
 	"jetway/app/standby"
@@ -157,6 +158,7 @@ type loadBalancer struct {
 	sessions     *sessionStorage
 	scaler       *autoscale.Scaler
 	certificates *certificate.Manager
+	hosts        *hosts.Watcher
 	ingress      *ingress.Controller // nil: not configured
 	panicked     sync.Map            // the names of components that ended in a panic
 	*succession
@@ -181,6 +183,7 @@ func newLoadBalancer(cfg *config.Config, self identity, files *files.Watcher, lo
 	logging.hideSecrets(cfg)
 	lb.tenants = newTenants(log)
 	lb.newStore(cfg)
+	lb.tenants.newHostOwners(lb.orders.Store)
 	directory, err := lb.tenants.prepare(cfg)
 	if err != nil {
 		return nil, err
@@ -237,6 +240,7 @@ func newLoadBalancer(cfg *config.Config, self identity, files *files.Watcher, lo
 	if err := lb.newWebhooks(cfg); err != nil {
 		return nil, err
 	}
+	lb.newHosts(cfg)
 	lb.newUsage(cfg)
 	lb.database.lb = lb
 	lb.newReleases()
@@ -282,6 +286,7 @@ func (lb *loadBalancer) components() []component {
 			commit, err = lb.certificates.Prepare(c.next.ACME)
 			return commit, nil, err
 		}},
+		{"hosts", stageBackground, lb.exclusively(lb.hosts.Run), lb.prepareHosts},
 		{"admin", stageAdmin, lb.exclusively(lb.admin.Run), func(c *change) (commit, abort func(), err error) {
 			commit, err = lb.admin.Prepare(c.next.Admin.Config)
 			return commit, nil, err
@@ -371,6 +376,7 @@ func (lb *loadBalancer) run(ctx context.Context) error {
 	lb.restoreCredentials(lb.stateDir)
 	lb.orders.restore(lb.stateDir)
 	defer lb.orders.folder.Close()
+	lb.tenants.restoreOwners(cfg, lb.stateDir)
 	lb.tenants.revoked.NoteLeft(cfg.OfFiles.Keys, nil, lb.tenants.current().list)
 	lb.restoreSizes(cfg.StateDir)
 	lb.members.SetStatic(cfg.AllStaticMembers())

@@ -13,7 +13,9 @@ import (
 	"github.com/rs/zerolog"
 
 	"jetway/app/config"
+	"jetway/app/hosts"
 	"jetway/balancer"
+	"jetway/internal/store"
 	"jetway/tenant"
 	"jetway/tenant/directory"
 	"jetway/tenant/stored"
@@ -26,15 +28,17 @@ const oldDirectoryLifetime = 15 * time.Second
 // tenantComponent owns the tenant directory. If a reload does not change which
 // directory it is, it keeps the cached tenants.
 type tenantComponent struct {
-	log       zerolog.Logger
-	admission *tenant.Admission
-	plans     tenant.PlanNumbers
-	ownHosts  tenant.OwnHosts
-	revoked   *tenant.RevokedKeys
-	deletedAt tenant.DeletedAt
-	nameLoss  func(name string) tenant.NameLoss
-	stored    *stored.Directory // also while it is not in use
-	changed   chan struct{}     // capacity 1: inUse is another one
+	log        zerolog.Logger
+	admission  *tenant.Admission
+	plans      tenant.PlanNumbers
+	ownHosts   tenant.OwnHosts
+	revoked    *tenant.RevokedKeys
+	deletedAt  tenant.DeletedAt
+	nameLoss   func(name string) tenant.NameLoss
+	stored     *stored.Directory // also while it is not in use
+	hosts      *hosts.Watcher
+	hostOwners *store.Table  // see hostowners.go
+	changed    chan struct{} // capacity 1: inUse is another one
 
 	orderedState func(name []byte, id tenant.ID) tenant.State // in all services
 
@@ -85,7 +89,8 @@ func (t *tenantComponent) prepare(cfg *config.Config) (*tenantDirectory, error) 
 	if err := cfg.ReadAliases(); err != nil {
 		return nil, err
 	}
-	next.hostList = next.list.Hosts(now.hostList)
+	next.hostList = next.list.Hosts(nil)
+	t.settleOwners(next.hostList, now.hostList, now.modified, false)
 	if next.list != nil {
 		next.follow(now)
 	} else if dir.Store {
@@ -139,7 +144,9 @@ func (t *tenantComponent) prepareChange(c *change) (commit, abort func(), err er
 	return func() {
 		t.revoked.NoteLeft(c.next.OfFiles.Keys, t.current().list, c.directory.list)
 		c.directory.followRanges(c.next)
+		before := t.current()
 		t.commit(c.directory)
+		t.settleOwners(c.directory.hostList, before.hostList, before.modified, true)
 	}, abort, nil
 }
 
@@ -232,6 +239,9 @@ func (t *tenantComponent) routingConfig(cfg *config.Config, u *tenantDirectory) 
 		routing.Tenants.SetDeletions(t.deletedAt)
 		routing.Tenants.SetNameLosses(t.nameLoss)
 		routing.Tenants.SetOwnHosts(u.hosts(), &t.ownHosts)
+		if own := &cfg.Tenants.OwnHosts; own.Proof || own.Check && u.hostCache != nil {
+			routing.Tenants.SetHostGate(func(h *tenant.OwnHost, who tenant.Who) bool { return t.hosts.Admits(h, who, own.Proof) })
+		}
 		routing.Tenants.SetCredentials(tenant.Credentials{Keys: cmp.Or(cfg.OfFiles.Keys, u.aliases.Keys), IssuerIDs: cmp.Or(cfg.OfFiles.IssuerIDs, u.aliases.IssuerIDs), Revoked: t.revoked})
 	}
 	return routing, err

@@ -16,6 +16,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"jetway/app/autoscale"
+	"jetway/app/hosts"
 	"jetway/app/release"
 	"jetway/app/webhook"
 	"jetway/balancer"
@@ -31,7 +32,7 @@ import (
 
 // Kinds returns all kinds of orders, in the order in which "jetway orders" shows them.
 func Kinds() []Kind {
-	return []Kind{overview(), maintenance(), releases(), drains(), weights(), sizes(), traces(), tenants(), signUps(), moves(), revocations(), blocks(), purges(),
+	return []Kind{overview(), maintenance(), releases(), drains(), weights(), sizes(), traces(), tenants(), signUps(), ownHosts(), moves(), revocations(), blocks(), purges(),
 		applies(), deletions(), tenantIDs(), idDigits(), webhooks(), tokens(), balancers(), usageFetches()}
 }
 
@@ -63,6 +64,7 @@ type Env struct {
 	Tracer     *trace.Tracer
 	Cache      *cache.Store
 	Webhooks   *webhook.Queue
+	Hosts      *hosts.Watcher
 	Directory  Directory
 	Book       *orders.Book
 	Stored     *stored.Directory

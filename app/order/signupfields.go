@@ -2,7 +2,6 @@ package order
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -29,7 +28,7 @@ type tenantFields struct {
 // Host is a host name that belongs to a tenant.
 type Host struct {
 	Host   string `json:"host"`
-	Target string `json:"target"` // a host of a service, which can have a path
+	Target string `json:"target,omitempty"` // a host of a service, which can have a path; missing: the only one of the tenant
 }
 
 func inField(name string, err error) error {
@@ -175,7 +174,12 @@ func (e *Env) setHost(t *stored.Tenant, h Host, mustWork bool) (string, error) {
 		return "", fmt.Errorf("%s is not a host name; expected one such as shop.acme.com, in ASCII and without a scheme or port", text.Quote(h.Host))
 	}
 	if h.Target == "" {
-		return "", errors.New("the target is missing; expected the host at which Jetway serves the tenant, which can have a path")
+		var err error
+		if at := slices.IndexFunc(t.Hosts(), func(o tenant.OwnHost) bool { return strings.EqualFold(o.Host, h.Host) }); at >= 0 {
+			return t.Hosts()[at].Host, nil // it keeps its target
+		} else if h.Target, err = e.Router.Table().OnlyTarget(t.Name); err != nil {
+			return "", err
+		}
 	}
 	list, err := tenant.ParseOwnHosts(t.Name, h.Host+"="+h.Target)
 	if _, isASCII := tenant.CleanName(strings.SplitN(h.Target, "/", 2)[0]); err != nil || len(list) != 1 || !isASCII || len(h.Target) > targetMax {

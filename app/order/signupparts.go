@@ -29,7 +29,7 @@ func hasHost(t *stored.Tenant, host string) bool {
 
 func putHost(c *Call, in *struct {
 	aHost
-	Target string `query:"target" doc:"the host at which Jetway serves the tenant, which can have a path; {tenant} is its name"`
+	Target string `query:"target" doc:"the host at which Jetway serves the tenant, which can have a path; {tenant} is its name; missing: its only one"`
 	DryRun
 }) (*TenantResult, error) {
 	if err := c.requireStore("set --hosts"); err != nil {

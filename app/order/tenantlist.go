@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"jetway/app/hosts"
 	"jetway/internal/text"
 	"jetway/tenant"
 	"jetway/tenant/orders"
@@ -120,7 +121,8 @@ func (r TenantRow) isLike(other TenantRow) bool {
 type TenantResult struct {
 	Head
 	TenantRow
-	IsUnchanged bool `json:"unchanged,omitempty"` // it was so already
+	HostStates  []hosts.Status `json:"host_states,omitempty"`
+	IsUnchanged bool           `json:"unchanged,omitempty"` // it was so already
 }
 
 // result returns a tenant as it is now; after a dry run, as it would be.
@@ -129,7 +131,9 @@ func (c *Call) result(t *stored.Tenant) *TenantResult {
 		t = now
 	}
 	v := &TenantResult{TenantRow: c.rowOfStored(t)}
-	c.SetHeader("ETag", v.ETag)
+	if c.SetHeader("ETag", v.ETag); !c.dryRun && len(v.Hosts) > 0 {
+		v.HostStates = c.Hosts.StatusesOf(t.Name)
+	}
 	for _, conflict := range v.Conflicts {
 		c.Note(ConflictText(conflict))
 	}

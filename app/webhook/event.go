@@ -26,6 +26,7 @@ const (
 	TenantFlooding  = "tenant.flooding"
 	TenantSuffering = "tenant.suffering"
 	TenantConflict  = "tenant.conflict"
+	HostChanged     = "host.changed"
 	ReleaseEnded    = "release.ended"
 	CutoverEnded    = "cutover.ended"
 )

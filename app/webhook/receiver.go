@@ -31,7 +31,7 @@ type Config struct {
 	// a file with one secret in each line, instead of secret
 	SecretFile string `key:"secret_file" is:"file" check:"webhook secrets"`
 	// the events that it gets; if missing: all
-	Types []string `key:"types" words:"quota.reached,usage.recorded,tenant.limited,tenant.flooding,tenant.suffering,tenant.conflict,release.ended,cutover.ended"`
+	Types []string `key:"types" words:"quota.reached,usage.recorded,tenant.limited,tenant.flooding,tenant.suffering,tenant.conflict,host.changed,release.ended,cutover.ended"`
 	// PEM; empty: the system's CAs
 	CAFile string `key:"ca_file" is:"file" check:"certificates"`
 	// for one response

@@ -187,8 +187,8 @@ func (cs *Store) Choose(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 }
 
 // Find returns the certificate for a name in lower case. If the authority has not issued
-// it yet, it is a self-signed one, and issued is false. For client and wait, see
-// Ordered.
+// it yet, it is a self-signed one, and issued is false. Where Jetway orders certificates, it is also false for
+// a default that does not cover the name. For client and wait, see Ordered.
 func (cs *Store) Find(name string, client netip.Addr, wait bool) (c *tls.Certificate, issued bool) {
 	if list := cs.named(name); len(list) > 0 {
 		return list[0], true
@@ -198,10 +198,11 @@ func (cs *Store) Find(name string, client netip.Addr, wait bool) (c *tls.Certifi
 			return c, issued
 		}
 	}
+	c, issued = cs.Ordered.find("", client, false)
 	if len(cs.Pairs) == 0 {
-		return cs.Ordered.find("", client, false)
+		return c, issued && name == ""
 	}
-	return cs.Pairs[0].Loaded, true
+	return cs.Pairs[0].Loaded, c == nil || name == "" || cs.Pairs[0].Loaded.Leaf.VerifyHostname(name) == nil
 }
 
 // AllowsHost reports whether an HTTP/2 client may use a connection with this server

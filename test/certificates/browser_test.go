@@ -19,15 +19,14 @@ import (
 // pingPage sends requests until the browser ends.
 const pingPage = `<!doctype html><title>x</title><script>setInterval(() => fetch("/ping").catch(() => 0), 200)</script>`
 
-// testBrowser: Chromium accepts the certificate, and continues its TLS session at the other
-// load balancer. Both must have the same ticket keys already.
-func testBrowser(t *testing.T, a, b *site, p *harness.Pebble) {
-	chromium, certutil := harness.RequireTool(t, "chromium"), harness.RequireTool(t, "certutil")
+// chromium returns the command for a browser that trusts an authority.
+func chromium(t *testing.T, p *harness.Pebble) *exec.Cmd {
+	path, certutil := harness.RequireTool(t, "chromium"), harness.RequireTool(t, "certutil")
 	dir, err := os.MkdirTemp("", "jetway-browser-") // not t.TempDir: its helpers may still write a moment after it ended
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer os.RemoveAll(dir)
+	t.Cleanup(func() { os.RemoveAll(dir) })
 	database, root := filepath.Join(dir, ".pki", "nssdb"), filepath.Join(dir, "root.pem")
 	if err := os.MkdirAll(database, 0o700); err != nil {
 		t.Fatal(err)
@@ -40,15 +39,33 @@ func testBrowser(t *testing.T, a, b *site, p *harness.Pebble) {
 			t.Fatalf("certutil: %v: %s", err, out)
 		}
 	}
+	cmd := exec.Command(path, "--headless", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--disable-background-networking", "--no-proxy-server", "--user-data-dir="+dir)
+	cmd.Env = append(os.Environ(), "HOME="+dir)
+	return cmd
+}
+
+// browse returns the page that Chromium shows for a URL.
+func browse(t *testing.T, p *harness.Pebble, resolverRules, url string) string {
+	cmd := chromium(t, p)
+	cmd.Args = append(cmd.Args, "--host-resolver-rules="+resolverRules, "--timeout=30000", "--dump-dom", url)
+	page, err := cmd.Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(page)
+}
+
+// testBrowser: Chromium accepts the certificate, and continues its TLS session at the other
+// load balancer. Both must have the same ticket keys already.
+func testBrowser(t *testing.T, a, b *site, p *harness.Pebble) {
+	cmd := chromium(t, p)
 	for _, s := range []*site{a, b} {
 		s.member.SetScript(func(c *harness.MemberConn, r *harness.Request) {
 			c.Send(fmt.Sprintf("HTTP/1.1 200 OK\r\nContent-Type: text/html\r\nContent-Length: %d\r\n\r\n%s", len(pingPage), pingPage))
 		})
 	}
 	r := startRelay(t, a.tls)
-	cmd := exec.Command(chromium, "--headless", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--disable-background-networking", "--no-proxy-server",
-		"--host-resolver-rules=MAP shop.test 127.0.0.1", "--user-data-dir="+dir, "--remote-debugging-port=0", fmt.Sprintf("https://shop.test:%d/", r.port))
-	cmd.Env = append(os.Environ(), "HOME="+dir)
+	cmd.Args = append(cmd.Args, "--host-resolver-rules=MAP shop.test 127.0.0.1", "--remote-debugging-port=0", fmt.Sprintf("https://shop.test:%d/", r.port))
 	if err := harness.StartCommand(cmd); err != nil {
 		t.Fatal(err)
 	}

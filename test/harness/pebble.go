@@ -48,6 +48,17 @@ func StartPebble(t testing.TB, httpPort, tlsPort int, env ...string) *Pebble {
 // StartPebbleWithLife is like StartPebble, for certificates that are valid this long.
 func StartPebbleWithLife(t testing.TB, life time.Duration, httpPort, tlsPort int, env ...string) *Pebble {
 	t.Helper()
+	return startPebble(t, life, httpPort, tlsPort, "", env)
+}
+
+// StartPebbleWithResolver starts an authority that checks hosts at the ports 80 and 443, and asks this DNS server.
+func StartPebbleWithResolver(t testing.TB, resolver string) *Pebble {
+	t.Helper()
+	return startPebble(t, 90*24*time.Hour, 80, 443, resolver, nil)
+}
+
+func startPebble(t testing.TB, life time.Duration, httpPort, tlsPort int, resolver string, env []string) *Pebble {
+	t.Helper()
 	tools, err := pebbleTools()
 	if err != nil {
 		missing(t, err.Error())
@@ -62,8 +73,11 @@ func StartPebbleWithLife(t testing.TB, life time.Duration, httpPort, tlsPort int
 			t.Fatal(err)
 		}
 	}
-	StartTool(t, tools[1], "-dnsserver", Loopback(dnsPort), "-management", Loopback(dnsManagement), "-defaultIPv6", "", "-http01", "", "-https01", "", "-tlsalpn01", "", "-doh", "").AwaitTCP(Loopback(dnsManagement))
-	cmd := exec.Command(tools[0], "-strict", "-config", "pebble.json", "-dnsserver", Loopback(dnsPort))
+	if resolver == "" {
+		resolver = Loopback(dnsPort)
+		StartTool(t, tools[1], "-dnsserver", Loopback(dnsPort), "-management", Loopback(dnsManagement), "-defaultIPv6", "", "-http01", "", "-https01", "", "-tlsalpn01", "", "-doh", "").AwaitTCP(Loopback(dnsManagement))
+	}
+	cmd := exec.Command(tools[0], "-strict", "-config", "pebble.json", "-dnsserver", resolver)
 	cmd.Dir, cmd.Env = dir, append(append(os.Environ(), "PEBBLE_VA_NOSLEEP=1", "PEBBLE_AUTHZREUSE=0"), env...)
 	p := &Pebble{t: t, Process: startProcess(t, cmd), Directory: fmt.Sprintf("https://localhost:%d/dir", port), CA: cert, DNS: "http://" + Loopback(dnsManagement),
 		management: fmt.Sprintf("https://localhost:%d", management)}

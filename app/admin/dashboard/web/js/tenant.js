@@ -10,6 +10,7 @@ const TYPING = 250; // pause after which a search begins, in ms
 const FOUND = 8; // tenants in its result
 const MINUTES = 61; // in a chart: an hour, and the minute that has begun
 const HEIGHT = 40;
+const HOSTS = 20; // in a sheet
 
 async function request(path) {
   const response = await fetch('api/v1/' + path, {signal: AbortSignal.timeout(TIMEOUT)});
@@ -103,8 +104,16 @@ export function tenant(v, key, t) {
       ['Number', t.id],
       ['Plan', t.plan],
       ...placeFacts(t),
+      ...(t.host_states ?? []).slice(0, HOSTS).map(host),
+      ['More hosts', t.host_states?.length > HOSTS && count(t.host_states.length - HOSTS)],
     ],
   };
+}
+
+function host(h) {
+  const tone = {active: 'good', ordering: 'busy', unchecked: 'none'}[h.state] ?? 'warn';
+  const records = h.state === 'active' ? [] : h.records.filter(r => !r.optional);
+  return [h.host, [el('p', {}, mark(tone), `${h.state.replaceAll('_', ' ')}: ${h.reason}`), records.map(r => el('p', {}, el('code', {}, `${r.name} ${r.type} ${r.value}`)))]];
 }
 
 const volume = n => {

@@ -1,0 +1,131 @@
+package daemon
+
+import (
+	"context"
+	"iter"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"jetway/app/config"
+	"jetway/app/hosts"
+	"jetway/app/order"
+	"jetway/balancer"
+	"jetway/tenant"
+)
+
+// newHosts creates what looks after the own hosts of tenants. The store must not be loaded yet.
+func (lb *loadBalancer) newHosts(cfg *config.Config) {
+	lb.hosts = hosts.New(hosts.Options{Store: lb.orders.Store, Directory: hostDirectory{lb}, Certificates: lb.certificates, Installation: cfg.Installation,
+		NeedsCertificate: func(host string) bool { return lb.reloader.current.Load().OrdersFor(host) }, Announce: lb.webhooks.Announce, Log: lb.log,
+		Leads: func() bool {
+			return lb.orders.state() == order.Running && (lb.replication == nil || lb.mesh.Leader())
+		}}, cfg.Tenants.OwnHosts)
+	lb.orders.Hosts, lb.tenants.hosts, lb.tenants.stored.Hosts.OnChange = lb.hosts, lb.hosts, lb.hosts.Changed
+}
+
+func (lb *loadBalancer) prepareHosts(c *change) (commit, abort func(), err error) {
+	return func() { lb.hosts.Configure(c.next.Tenants.OwnHosts) }, nil, nil
+}
+
+// hostDirectory implements hosts.Directory.
+type hostDirectory struct{ lb *loadBalancer }
+
+func (d hostDirectory) Claim(host string) (*hosts.Claim, bool) {
+	t, now := d.lb.router.Table(), time.Now().UnixNano()
+	if t.NamesHost([]byte(host)) {
+		return nil, true
+	}
+	h, outcome := t.Tenants().ClaimedHost([]byte(host), 0, now)
+	if h == nil {
+		return nil, outcome != tenant.LookupFailed
+	}
+	who, outcome := t.Tenants().FindWho(h.Tenant, 0, now)
+	if who.ID == 0 {
+		return nil, outcome != tenant.LookupFailed
+	}
+	named, _ := t.TenantsAt(h.Target, "")
+	loss := d.lb.tenants.nameLoss(h.Tenant)
+	return &hosts.Claim{Host: strings.Clone(h.Host), Tenant: h.Tenant, Who: who, Target: h.Target + h.Path, NamesTenant: slices.Contains(named, h.Tenant),
+		IsNameReused: loss.At != 0 && (loss.By != who.ID || loss.Before != 0)}, true
+}
+
+func (d hostDirectory) IsCached(host string) bool {
+	c := d.lb.tenants.current().hostCache
+	return c == nil || c.Inspect([]byte(host), time.Now().UnixNano()).Outcome != tenant.NotCached
+}
+
+func (d hostDirectory) Refresh(ctx context.Context, host string) error {
+	if u := d.lb.tenants.current(); u.hostCache != nil && tenant.ValidName(host) {
+		return u.hostCache.Refresh(ctx, host)
+	} else if u.list != nil {
+		return d.lb.reloader.catchUp()
+	}
+	return nil
+}
+
+func (d hostDirectory) HostsOf(name string) (who tenant.Who, list []string) {
+	switch u := d.lb.tenants.current(); {
+	case u.live != nil:
+		for _, h := range d.lb.tenants.stored.Named(name).Hosts() {
+			list = append(list, h.Host)
+		}
+	case u.hostCache != nil:
+		list = slices.DeleteFunc(d.lb.tenants.ownHosts.Of(name), func(host string) bool { return !d.IsCached(host) })
+	default:
+		list = u.hostList.Of(name)
+	}
+	return d.lb.router.Table().Tenants().WhoHas(name), list
+}
+
+func (d hostDirectory) Hosts() iter.Seq[string] {
+	u := d.lb.tenants.current()
+	if u.hostCache != nil {
+		return nil
+	}
+	return func(yield func(string) bool) {
+		for h := range u.hostList.All() {
+			if !yield(h.Host) {
+				return
+			}
+		}
+		if u.live == nil {
+			return
+		}
+		for host := range u.live.Hosts.All() {
+			if !yield(host) {
+				return
+			}
+		}
+	}
+}
+
+// tenantOfHost implements certificate.OwnHost.
+func (lb *loadBalancer) tenantOfHost(host string, client netip.Addr) (name string, who tenant.Who, known bool) {
+	t, now := lb.router.Table(), time.Now().UnixNano()
+	h, reason := t.OwnHost([]byte(host), client, now)
+	if h != nil {
+		name, who = h.Tenant, t.Tenants().WhoHas(h.Tenant)
+	} else if acme := lb.reloader.current.Load().ACME; acme != nil && acme.IsPerTenant(host) && tenant.ValidName(host) {
+		name, who, reason = t.TenantNamedBy(host, client, now)
+	}
+	return name, who, reason == balancer.OK
+}
+
+// OnlyTarget is that of balancer.Table for a configuration whose other files need not exist.
+func OnlyTarget(file, name string) (string, error) {
+	cfg, err := config.Outline(file)
+	if err != nil {
+		return "", err
+	}
+	routing, err := cfg.RoutingConfig(nil, new(tenant.PlanNumbers))
+	if err != nil {
+		return "", err
+	}
+	router, err := balancer.NewRouter(routing, balancer.Options{})
+	if err != nil {
+		return "", err
+	}
+	return router.Table().OnlyTarget(name)
+}

@@ -1,0 +1,221 @@
+package hosts
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"jetway/app/certificate"
+	"jetway/app/webhook"
+	"jetway/internal/loop"
+	"jetway/internal/store"
+)
+
+const (
+	checkEvery   = time.Second / 10 // of all hosts together
+	checksAtOnce = 64
+	pauseMin     = 30 * time.Second // between two checks of a host
+	day          = 24 * time.Hour
+)
+
+// pause returns the time until the next check. A customer who repairs something should not have to wait, and a host that has
+// worked for long seldom changes.
+func (r *record) pause(now time.Time) time.Duration {
+	switch age := now.Sub(r.Since); {
+	case r.State == Active || r.State == Ordering:
+		return min(max(age/4, pauseMin), day)
+	case age < day:
+		return pauseMin
+	case age < 7*day:
+		return 30 * time.Minute
+	}
+	return 6 * time.Hour
+}
+
+// urgently returns a time at which a check comes before all others, also before earlier urgent ones: those can be a whole import.
+func urgently() time.Time { return time.UnixMilli(-time.Now().UnixMilli()) }
+
+// Run looks after the hosts until ctx ends.
+func (w *Watcher) Run(ctx context.Context) error {
+	var work sync.WaitGroup
+	defer work.Wait()
+	work.Go(func() { w.runChecks(ctx, &work) })
+	var reviewed *Config // with which it has reviewed all hosts as the leader
+	for wait := time.Duration(0); w.reviews.Wait(ctx, wait); {
+		cfg, leads := w.config.Load(), w.Leads()
+		if wait = time.Second; leads {
+			wait = time.Minute
+		}
+		if leads && cfg != reviewed {
+			w.reviewAll(cfg)
+		}
+		if reviewed = nil; leads {
+			reviewed = cfg
+		}
+		for host, ok := w.reviews.Take(time.Now()); ok && ctx.Err() == nil; host, ok = w.reviews.Take(time.Now()) {
+			w.review(host, leads)
+		}
+	}
+	return nil
+}
+
+func (w *Watcher) reviewAll(cfg *Config) {
+	for host := range w.records.Range {
+		w.reviews.Add(host.(string), time.Time{})
+	}
+	if all := w.Directory.Hosts(); all != nil && cfg.ChecksAll() {
+		for host := range all {
+			w.reviews.Add(host, time.Time{})
+		}
+	}
+}
+
+// review compares the record of a host with the directory and the certificate, and plans its check.
+func (w *Watcher) review(host string, leads bool) {
+	cfg, old, isListed := w.config.Load(), w.get(host), w.Directory.Hosts() != nil
+	if isListed && !leads || old == nil && !cfg.ChecksAll() {
+		return
+	}
+	c, isKnown := w.claim(host, old, isListed)
+	switch {
+	case !isKnown:
+		w.reviews.Add(host, time.Now().Add(pauseMin))
+	case c == nil && leads:
+		w.remove(host)
+	case c == nil, !leads && old != nil && old.Who == c.Who:
+	default:
+		r := w.update(cfg, c, func(*record) {})
+		if at := time.Now(); !r.IsChecked || r.IsDue || old == nil || old.Claim != r.Claim || r.HasCertificate && !old.HasCertificate && r.State != Active || cfg.Proof && !r.IsProved && old.State == Active {
+			w.checks.Add(host, urgently())
+		} else {
+			w.checks.Add(host, at.Add(r.pause(at)/2+rand.N(r.pause(at)/2))) // not all at once after a start
+		}
+	}
+}
+
+// claim is Directory.Claim, but spares a database the questions for all hosts after a start. Each check asks it.
+func (w *Watcher) claim(host string, r *record, isListed bool) (c *Claim, isKnown bool) {
+	if r != nil && !isListed && !w.Directory.IsCached(host) {
+		return &r.Claim, true
+	}
+	return w.Directory.Claim(host)
+}
+
+func (w *Watcher) runChecks(ctx context.Context, work *sync.WaitGroup) {
+	running := make(chan struct{}, checksAtOnce)
+	for w.checks.Wait(ctx, day) {
+		host, ok := w.checks.Take(time.Now())
+		if !ok || w.get(host) == nil || !w.Leads() || !w.awaitTurn(ctx, day) {
+			continue // the next leader plans them anew
+		}
+		select {
+		case running <- struct{}{}:
+		case <-ctx.Done():
+			return
+		}
+		work.Go(func() {
+			defer func() { <-running }()
+			defer loop.RecoverPanic(w.Log, "hosts")
+			switch c, isKnown := w.Directory.Claim(host); {
+			case !isKnown:
+				w.checks.Add(host, time.Now().Add(pauseMin))
+			case c == nil:
+				w.remove(host)
+			default:
+				w.check(ctx, c, false)
+			}
+		})
+	}
+}
+
+// awaitTurn waits until the next check may begin. It reports false if that takes longer than most.
+func (w *Watcher) awaitTurn(ctx context.Context, most time.Duration) bool {
+	for {
+		now, before := time.Now().UnixNano(), w.nextAt.Load()
+		wait := time.Duration(max(before-now, 0))
+		if wait > most && wait < time.Minute { // more means that the clock was set back
+			return false
+		} else if wait >= time.Minute {
+			wait = 0
+		}
+		if w.nextAt.CompareAndSwap(before, now+int64(wait+checkEvery)) {
+			return wait == 0 || loop.Pause(ctx, wait)
+		}
+	}
+}
+
+// check checks a host, and asks for its certificate if it is ready for one.
+func (w *Watcher) check(ctx context.Context, c *Claim, isRequested bool) {
+	cfg, old := w.config.Load(), w.recordOf(c)
+	q := w.questionFor(cfg, c)
+	q.Before = old.Finding
+	found := w.Inspect(ctx, cfg, q)
+	if now, _ := w.Directory.Claim(c.Host); ctx.Err() != nil || now == nil || now.Who != c.Who {
+		w.Changed(c.Host)
+		return
+	}
+	r := w.update(cfg, c, func(r *record) {
+		if !found.IsUnsure || !r.IsChecked || r.Finding.Problem != "" {
+			r.Finding = found
+		}
+		r.IsChecked, r.IsDue = true, false
+		r.IsProved = r.IsProved || found.IsProof || cfg.Proof && w.Certificates.WasIssuedFor(c.Host, c.Tenant, c.Who)
+	})
+	w.checks.Add(c.Host, time.Now().Add(r.pause(time.Now())))
+	isRepaired := isRequested || old.IsDue || !old.IsChecked || r.Finding != old.Finding || r.IsProved != old.IsProved
+	if f := w.factsOf(cfg, &r); f.isReady() && f.cert.State != "" && (isRepaired || !f.cert.IsWanted || f.cert.IsGivenUp || old.Claim != r.Claim) {
+		need := certificate.Need{Host: c.Host, Tenant: c.Tenant, Who: c.Who, IsRepaired: isRepaired}
+		if r.Finding.IsDelegated {
+			need.Delegation, need.IsElsewhere = q.Delegation, r.Finding.Problem != ""
+		}
+		w.Certificates.Want(need)
+	}
+}
+
+// update changes the record of a claim, and announces a new state.
+func (w *Watcher) update(cfg *Config, c *Claim, change func(*record)) record {
+	w.changing.Lock()
+	defer w.changing.Unlock()
+	r := w.recordOf(c)
+	if r.Began == 0 {
+		r.Began, r.WasActive = time.Now().UnixMilli(), w.Certificates.WasIssuedFor(c.Host, c.Tenant, c.Who)
+	}
+	change(&r)
+	f := w.factsOf(cfg, &r)
+	state, _ := f.state()
+	was, isNews := r.State, state != r.State || f.hasCertificate() != r.HasCertificate
+	if isNews {
+		r.State, r.HasCertificate, r.Since, r.WasActive = state, f.hasCertificate(), time.Now().UTC().Truncate(time.Second), r.WasActive || state == Active
+		r.Changes++
+	}
+	if old := w.get(c.Host); old != nil && *old == r {
+		return r
+	}
+	w.put(c.Host, r.encode())
+	if isNews && state != Unchecked {
+		w.Log.Info().Str("host", c.Host).Str("tenant", c.Tenant).Str("state", string(state)).Msg("a tenant's host has a new state")
+		w.Announce(webhook.Event{Type: webhook.HostChanged, Fact: fmt.Sprintln(c.Host, r.Began, r.Changes, state), Tenant: c.Tenant, TenantID: c.Who.ID,
+			Data: webhook.Fields(struct {
+				Status
+				Before State `json:"state_before,omitempty"`
+			}{w.status(cfg, f), was})})
+	}
+	return r
+}
+
+func (w *Watcher) remove(host string) {
+	w.changing.Lock()
+	defer w.changing.Unlock()
+	if w.get(host) != nil {
+		w.put(host, "")
+	}
+}
+
+// put stores a value; empty: an end.
+func (w *Watcher) put(host, value string) {
+	key := keyOf(host)
+	v := store.Version{Number: max(time.Now().UnixMilli(), w.Table.Get(key).Number+1), Nonce: rand.Uint64()}
+	w.Table.Take(store.Here, store.Record{Key: key, Version: v, Value: value, Ended: value == ""})
+}

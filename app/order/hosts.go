@@ -1,0 +1,93 @@
+package order
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+
+	"jetway/app/hosts"
+	"jetway/internal/text"
+	"jetway/tenant"
+)
+
+// This file shows and checks the own hosts of tenants, with any directory. Package hosts has their records.
+
+// HostResult is one host of a tenant.
+type HostResult struct {
+	Head
+	Tenant string `json:"tenant"`
+	hosts.Status
+}
+
+type hostPath struct {
+	Tenant string `path:"tenant"`
+	Host   string `path:"host"`
+}
+
+func ownHosts() Kind {
+	const one = "/tenants/{tenant}/hosts/{host}"
+	check := Post(one+"/check", "check the DNS records of a tenant's host now, and order its certificate if they are right", checkHost).ForTenants()
+	return Kind{
+		Ops: []*Op{check, Get(one, "the state of a tenant's host, its reason, and the DNS records to set", func(c *Call, in *hostPath) (*HostResult, error) {
+			claim, err := in.claim(c)
+			if err != nil {
+				return nil, err
+			}
+			return &HostResult{Tenant: claim.Tenant, Status: c.Hosts.Status(claim)}, nil
+		}).ForTenants()},
+		Commands: []Command{{Below: "tenants", Use: "check NAME HOST", Op: check, Args: []string{"tenant", "host"},
+			Short: "Check the DNS records of a tenant's own host now",
+			Long: `Looks up the host, says what is wrong, and shows the records to set. If they are
+right, Jetway orders the certificate. From then on, it checks the host by itself.`,
+			Example: "  jetway tenants check acme shop.acme.com",
+			Print:   func(r Response) []string { return HostLines(&r.(*HostResult).Status) }}},
+	}
+}
+
+// HostLines describes a host, with the records to set unless it is active.
+func HostLines(s *hosts.Status) []string {
+	lines := []string{fmt.Sprintf("%s  %s: %s", s.Host, strings.ReplaceAll(string(s.State), "_", " "), s.Reason)}
+	for i := 0; i < len(s.Records) && s.State != hosts.Active; i++ {
+		r := s.Records[i]
+		line := fmt.Sprintf("  %s  %s  %s", r.Name, r.Type, r.Value)
+		if r.Optional {
+			line += "  (optional, for the " + r.For + ")"
+		}
+		lines = append(lines, line)
+	}
+	return lines
+}
+
+func (in *hostPath) name() string { return strings.ToLower(strings.TrimSuffix(in.Host, ".")) }
+
+// claim returns the host, if the tenant has it.
+func (in *hostPath) claim(c *Call) (*hosts.Claim, error) {
+	name, _ := tenant.CleanName(in.Tenant)
+	switch claim, isKnown := c.Hosts.Directory.Claim(in.name()); {
+	case !isKnown:
+		return nil, busy("the tenant directory is not available;")
+	case claim == nil || claim.Tenant != name:
+		return nil, &Refusal{http.StatusNotFound, fmt.Errorf("tenant %s has no host %s", text.Quote(in.Tenant), text.Quote(in.Host))}
+	default:
+		return claim, nil
+	}
+}
+
+func checkHost(c *Call, in *hostPath) (*HostResult, error) {
+	c.Hosts.Table.CatchUp(c)
+	c.Hosts.Directory.Refresh(c, in.name()) // after an error, what it knows counts
+	claim, err := in.claim(c)
+	if err == nil {
+		err = c.Hosts.CheckNow(c, claim)
+	}
+	if errors.Is(err, hosts.ErrBusy) {
+		c.SetHeader("Retry-After", "2")
+		err = &Refusal{http.StatusTooManyRequests, err}
+	}
+	if err != nil {
+		return nil, err
+	}
+	c.round = c.Hosts.Table.Confirm(c, "")
+	return &HostResult{Tenant: claim.Tenant, Status: c.Hosts.Status(claim)}, nil
+}

@@ -1,0 +1,277 @@
+// Package zones reads and changes public DNS zones. It asks the servers of a zone themselves, because a resolver remembers
+// old records, and also that a name does not exist. Names are in lower case, and have no dot at the end.
+package zones
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/miekg/dns"
+)
+
+const (
+	queryTimeout = 2 * time.Second
+	serversMax   = 4 // of one zone that are asked
+	aliasesMax   = 8
+	queriesMax   = 200 // of one Lookup, because strangers write the zones
+)
+
+// Lookup is a series of questions. It remembers the servers of zones, so it must not live long. Only one goroutine can use it.
+type Lookup struct {
+	Resolvers []string // as IP:port; empty: those of the system
+	// MayAsk says whether it may send to a server that a zone names; nil: to all. Otherwise the resolvers answer.
+	MayAsk func(netip.Addr) bool
+
+	zones   map[string]*zone // by each name in them that was asked for
+	queries int
+}
+
+type zone struct {
+	name    string // empty: it was not found
+	servers []string
+}
+
+// Addresses returns the names to which CNAME records lead from a name, and the addresses of the last one.
+func (l *Lookup) Addresses(ctx context.Context, name string) (aliases []string, addresses []netip.Addr, err error) {
+	aliases, records, err := l.follow(ctx, name, dns.TypeA)
+	if err != nil {
+		return aliases, nil, err
+	}
+	if len(aliases) > 0 {
+		name = aliases[len(aliases)-1]
+	}
+	more, err := l.ask(ctx, name, dns.TypeAAAA)
+	return aliases, addressesIn(append(records, more...)), err
+}
+
+func addressesIn(records []dns.RR) (list []netip.Addr) {
+	for _, r := range records {
+		var a netip.Addr
+		switch r := r.(type) {
+		case *dns.A:
+			a, _ = netip.AddrFromSlice(r.A.To4())
+		case *dns.AAAA:
+			a, _ = netip.AddrFromSlice(r.AAAA)
+		}
+		if a.IsValid() {
+			list = append(list, a)
+		}
+	}
+	slices.SortFunc(list, netip.Addr.Compare)
+	return slices.Compact(list)
+}
+
+// Alias returns the target of the CNAME record of a name; empty: it has none.
+func (l *Lookup) Alias(ctx context.Context, name string) (string, error) {
+	records, err := l.ask(ctx, name, dns.TypeCNAME)
+	return aliasIn(records), err
+}
+
+func aliasIn(records []dns.RR) string {
+	for _, r := range records {
+		if c, is := r.(*dns.CNAME); is {
+			return plain(c.Target)
+		}
+	}
+	return ""
+}
+
+// Texts returns the TXT records of a name.
+func (l *Lookup) Texts(ctx context.Context, name string) ([]string, error) {
+	_, records, err := l.follow(ctx, name, dns.TypeTXT)
+	return textsIn(records), err
+}
+
+func textsIn(records []dns.RR) (texts []string) {
+	for _, r := range records {
+		if t, is := r.(*dns.TXT); is {
+			texts = append(texts, strings.Join(t.Txt, ""))
+		}
+	}
+	return texts
+}
+
+// Forbidder returns the name whose CAA records forbid a certificate for a host to an authority with these identities
+// (RFC 8659); empty: none does.
+func (l *Lookup) Forbidder(ctx context.Context, host string, identities []string) (string, error) {
+	for name := host; strings.Contains(name, "."); _, name, _ = strings.Cut(name, ".") {
+		_, records, err := l.follow(ctx, name, dns.TypeCAA)
+		if err != nil {
+			return "", err
+		}
+		if len(records) == 0 {
+			continue
+		}
+		isRestricted, isAllowed := false, false
+		for _, r := range records {
+			caa, is := r.(*dns.CAA)
+			if !is {
+				continue
+			}
+			switch issuer, _, _ := strings.Cut(caa.Value, ";"); strings.ToLower(caa.Tag) {
+			case "issue":
+				isRestricted = true
+				isAllowed = isAllowed || slices.ContainsFunc(identities, func(id string) bool { return strings.EqualFold(id, strings.TrimSpace(issuer)) })
+			case "issuewild", "iodef", "issuemail", "issuevmc", "contactemail", "contactphone":
+			default:
+				if caa.Flag&128 != 0 { // critical
+					return name, nil
+				}
+			}
+		}
+		if isRestricted && !isAllowed {
+			return name, nil
+		}
+		break
+	}
+	return "", nil
+}
+
+// Zone returns the zone that has a name; empty: it was not found.
+func (l *Lookup) Zone(ctx context.Context, name string) string { return l.zoneOf(ctx, name).name }
+
+// CountText asks each server of the zone of a name for a TXT record, and counts those that answer.
+func (l *Lookup) CountText(ctx context.Context, name, text string) (have, lack int) {
+	for _, server := range l.zoneOf(ctx, name).servers {
+		switch reply, err := l.exchange(ctx, server, name, dns.TypeTXT, false); {
+		case err != nil || !reply.Authoritative:
+		case slices.Contains(textsIn(reply.Answer), text):
+			have++
+		default:
+			lack++
+		}
+	}
+	return have, lack
+}
+
+// follow is ask through CNAME records.
+func (l *Lookup) follow(ctx context.Context, name string, kind uint16) (aliases []string, records []dns.RR, err error) {
+	for len(aliases) <= aliasesMax {
+		if records, err = l.ask(ctx, name, kind); err != nil {
+			return aliases, nil, err
+		}
+		if name = aliasIn(records); name == "" {
+			return aliases, records, nil
+		}
+		aliases = append(aliases, name)
+	}
+	return aliases, nil, errors.New("its CNAME records lead in a circle")
+}
+
+// ask returns the records of a name that have this type, or its CNAME record. A name that does not exist has none.
+func (l *Lookup) ask(ctx context.Context, name string, kind uint16) ([]dns.RR, error) {
+	for z := l.zoneOf(ctx, name); len(z.servers) > 0; z.servers = z.servers[1:] {
+		reply, err := l.exchange(ctx, z.servers[0], name, kind, false)
+		if err == nil && reply.Authoritative {
+			return recordsOf(reply, name, kind), nil
+		} else if err == nil {
+			break // it refers to other servers
+		}
+	}
+	reply, err := l.resolve(ctx, name, kind)
+	if err != nil {
+		return nil, err
+	}
+	return recordsOf(reply, name, kind), nil
+}
+
+func recordsOf(reply *dns.Msg, name string, kind uint16) []dns.RR {
+	return slices.DeleteFunc(reply.Answer, func(r dns.RR) bool {
+		h := r.Header()
+		return plain(h.Name) != name || h.Rrtype != kind && h.Rrtype != dns.TypeCNAME
+	})
+}
+
+// zoneOf finds the nearest zone above a name, but no top-level domain.
+func (l *Lookup) zoneOf(ctx context.Context, name string) *zone {
+	if z := l.zones[name]; z != nil {
+		return z
+	}
+	if !strings.Contains(name, ".") {
+		return &zone{}
+	}
+	z := &zone{}
+	reply, err := l.resolve(ctx, name, dns.TypeNS)
+	if err == nil {
+		for _, r := range recordsOf(reply, name, dns.TypeNS) {
+			if ns, is := r.(*dns.NS); is && len(z.servers) < serversMax {
+				z.name, z.servers = name, append(z.servers, l.serverAt(ctx, plain(ns.Ns))...)
+			}
+		}
+	}
+	if _, isSilent := errors.AsType[net.Error](err); z.name == "" && !isSilent {
+		_, parent, _ := strings.Cut(name, ".")
+		z = l.zoneOf(ctx, parent)
+	}
+	if l.zones == nil {
+		l.zones = map[string]*zone{}
+	}
+	l.zones[name] = z
+	return z
+}
+
+// serverAt returns one address of a name server, or none.
+func (l *Lookup) serverAt(ctx context.Context, name string) []string {
+	for _, kind := range []uint16{dns.TypeA, dns.TypeAAAA} {
+		reply, err := l.resolve(ctx, name, kind)
+		if err != nil {
+			return nil
+		}
+		for _, a := range addressesIn(reply.Answer) {
+			if l.MayAsk == nil || l.MayAsk(a) {
+				return []string{netip.AddrPortFrom(a, 53).String()}
+			}
+		}
+	}
+	return nil
+}
+
+// resolve asks one resolver after the other.
+func (l *Lookup) resolve(ctx context.Context, name string, kind uint16) (reply *dns.Msg, err error) {
+	if len(l.Resolvers) == 0 {
+		system, err := dns.ClientConfigFromFile("/etc/resolv.conf")
+		if err != nil || len(system.Servers) == 0 {
+			return nil, errors.New("this machine names no DNS server")
+		}
+		for _, server := range system.Servers {
+			l.Resolvers = append(l.Resolvers, net.JoinHostPort(server, system.Port))
+		}
+	}
+	for range l.Resolvers {
+		if reply, err = l.exchange(ctx, l.Resolvers[0], name, kind, true); err == nil {
+			break
+		}
+		l.Resolvers = slices.Concat(l.Resolvers[1:], l.Resolvers[:1])
+	}
+	return reply, err
+}
+
+func (l *Lookup) exchange(ctx context.Context, server, name string, kind uint16, recurse bool) (*dns.Msg, error) {
+	if l.queries++; l.queries > queriesMax {
+		return nil, errors.New("it needs too many questions")
+	}
+	query := new(dns.Msg).SetQuestion(name+".", kind).SetEdns0(1232, false)
+	query.RecursionDesired = recurse
+	reply, _, err := (&dns.Client{Timeout: queryTimeout}).ExchangeContext(ctx, query, server)
+	if err == nil && reply.Truncated {
+		reply, _, err = (&dns.Client{Net: "tcp", Timeout: queryTimeout}).ExchangeContext(ctx, query, server)
+	}
+	if err == nil && reply.Rcode != dns.RcodeSuccess && reply.Rcode != dns.RcodeNameError {
+		err = fmt.Errorf("the DNS server answers %s", dns.RcodeToString[reply.Rcode])
+	}
+	return reply, err
+}
+
+func plain(name string) string { return strings.ToLower(strings.TrimSuffix(name, ".")) }
+
+// IsIn reports whether a name is a zone, or lies below it.
+func IsIn(name, zone string) bool {
+	rest, found := strings.CutSuffix(name, zone)
+	return found && (rest == "" || strings.HasSuffix(rest, "."))
+}

@@ -1,0 +1,21 @@
+package operate
+
+import (
+	"testing"
+
+	"jetway/test/harness"
+)
+
+// TestHostIsOnTheScreen: the sheet of a tenant has its own hosts, with the state, the reason and the record to set.
+func TestHostIsOnTheScreen(t *testing.T) {
+	harness.LongOnly(t)
+	s := &scene{browser: startBrowser(t)}
+	s.size(1440, 900)
+	s.begin()
+	s.run(0, "tenants", "set", "acme.com", "--hosts", "shop.acme.test="+workerHost)
+	s.eval(`document.querySelector('[data-pick="tenant acme.com"]').click()`)
+	s.shows("#detail", `(?s)shop\.acme\.test.*unchecked: The DNS records of the host have not been checked yet\..*shop\.acme\.test CNAME `)
+	s.screenshot("host")
+	s.clean()
+	s.open("about:blank")
+}
