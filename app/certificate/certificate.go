@@ -244,8 +244,8 @@ func (m *Manager) demand(s *settings, name, owner string, who tenant.Who) (order
 // is configured, or belongs to another tenant now, and so do wildcards, which tenants can share.
 func (m *Manager) RemoveOf(is func(name string, who tenant.Who) bool) {
 	s := m.settings.Load()
-	for _, host := range m.store.onDemand() {
-		if r := m.store.get(host); !is(r.Tenant, r.Who) || strings.HasPrefix(host, "*") || s != nil && s.hosts[host] {
+	for _, host := range m.store.find(func(r *record) bool { return r.OnDemand && is(r.Tenant, r.Who) }) {
+		if strings.HasPrefix(host, "*") || s != nil && s.hosts[host] {
 			continue
 		}
 		if owner, who, _ := m.ownHost(host, netip.Addr{}); who.ID != 0 {

@@ -56,13 +56,23 @@ func stateOf(i *issued, now time.Time) State {
 
 // List returns the hosts whose certificates Jetway orders, sorted by name. This includes
 // the hosts of tenants.
-func (m *Manager) List() (list []Status) {
+func (m *Manager) List() []Status { return m.list(true) }
+
+// list is List. Without withValid, it is quick also for very many hosts.
+func (m *Manager) list(withValid bool) (list []Status) {
 	s := m.settings.Load()
 	if s == nil {
 		return nil
 	}
 	now := time.Now()
-	for _, host := range m.allHosts(s) {
+	isWanted := func(r *record) bool { return withValid || stateOf(r.Issued, now) != Valid }
+	hosts := m.store.find(func(r *record) bool { return r.OnDemand && isWanted(r) && !s.hosts[r.Host] })
+	for _, host := range s.Hosts {
+		if r := m.store.get(host); isWanted(&r) {
+			hosts = append(hosts, host)
+		}
+	}
+	for _, host := range hosts {
 		r := m.store.get(host)
 		v := Status{Hosts: []string{host}, Source: authorityName(s.Directory), State: stateOf(r.Issued, now), Error: r.LastError}
 		if i := r.Issued; i != nil {
@@ -94,10 +104,7 @@ const problemsMax = 5
 // Warnings returns the hosts without a good certificate and why, one per line.
 func (m *Manager) Warnings() (lines []string) {
 	more := 0
-	for _, v := range m.List() {
-		if v.State == Valid {
-			continue
-		}
+	for _, v := range m.list(false) {
 		if len(lines) == problemsMax {
 			more++
 			continue
@@ -171,8 +178,15 @@ func (m *Manager) Metrics() metrics.Collector {
 	return metrics.New(func() *Manager { return m },
 		metrics.Gauges("certificates{state}", "Hosts whose certificate Jetway orders, by the state of the certificate.", func(m *Manager, send metrics.Send) {
 			counts := map[State]int{}
-			for _, v := range m.List() {
-				counts[v.State]++
+			if s, now := m.settings.Load(), time.Now(); s != nil {
+				for _, host := range s.Hosts {
+					counts[stateOf(m.store.get(host).Issued, now)]++
+				}
+				m.store.each(func(_ string, r *record) {
+					if r.OnDemand && !s.hosts[r.Host] {
+						counts[stateOf(r.Issued, now)]++
+					}
+				})
 			}
 			for _, s := range []State{Valid, Missing, Overdue, Expired, Revoked} {
 				send(float64(counts[s]), string(s))

@@ -39,6 +39,9 @@ var errPeersBehind = errors.New("the other load balancers have not received all 
 // errDoneElsewhere means that another load balancer has got the certificate, or has removed the host.
 var errDoneElsewhere = errors.New("the order is no longer needed")
 
+// errNotSaved means that an order goes on when whyWaiting allows it, or in the next process.
+var errNotSaved = errors.New("the order cannot be saved")
+
 // AwaitPeers waits until all connected peers have our account and all records, for 10
 // seconds at most. Then it returns an error.
 func (m *Manager) AwaitPeers(ctx context.Context) error {
@@ -72,7 +75,7 @@ func (m *Manager) attempt(ctx context.Context, s *settings, host string) {
 		return
 	case ctx.Err() != nil: // Jetway stops
 		return
-	case errors.Is(err, errDoneElsewhere):
+	case errors.Is(err, errDoneElsewhere), errors.Is(err, errNotSaved):
 		return
 	case errors.Is(err, errPeersBehind): // the next attempt comes soon
 		m.explainDelay(host, err.Error())
@@ -305,7 +308,10 @@ func (m *Manager) openOrder(ctx context.Context, a *authority, account acme.Acco
 			now.Order = &order{Directory: a.cfg.Directory, URL: o.Location, Key: key}
 		}
 	})
-	return o, m.save()
+	if m.save() != nil {
+		return o, errNotSaved
+	}
+	return o, nil
 }
 
 // signingRequest returns a certificate signing request for a host.

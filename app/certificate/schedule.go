@@ -251,11 +251,6 @@ func (m *Manager) isUnused(s *settings, r *record, now time.Time) bool {
 	return now.After(r.Issued.notAfter) || hasWildcard && s.hosts[wildcard]
 }
 
-// allHosts returns the configured hosts, and those of tenants for which clients have asked.
-func (m *Manager) allHosts(s *settings) []string {
-	return append(slices.DeleteFunc(m.store.onDemand(), func(host string) bool { return s.hosts[host] }), s.Hosts...)
-}
-
 // explainDelay says why the first certificate of a host comes later, so that the clients of
 // all load balancers do not wait for it. Without a reason, it does nothing.
 func (m *Manager) explainDelay(host, why string) {

@@ -264,20 +264,24 @@ func (s *records) removeAt(key string, v store.Version) {
 	s.progress.Take(store.Here, store.Record{Key: key, Version: v, Ended: true})
 }
 
-// find returns the hosts whose record is wanted.
-func (s *records) find(wanted func(*record) bool) (hosts []string) {
+// each calls f with all records, which it must not change.
+func (s *records) each(f func(host string, r *record)) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	for host, r := range s.hosts {
+		f(host, r)
+	}
+}
+
+// find returns the hosts whose record is wanted.
+func (s *records) find(wanted func(*record) bool) (hosts []string) {
+	s.each(func(host string, r *record) {
 		if wanted(r) {
 			hosts = append(hosts, host)
 		}
-	}
+	})
 	return hosts
 }
-
-// onDemand returns the hosts of tenants.
-func (s *records) onDemand() []string { return s.find(func(r *record) bool { return r.OnDemand }) }
 
 // noteNewLocked keeps recent up to date.
 func (s *records) noteNewLocked(host string, old, next *record) {

@@ -75,6 +75,8 @@ func newPair(t *testing.T) (w *storetest.World, a, b *storetest.Host) {
 	return w, a, b
 }
 
+func (s *records) onDemand() []string { return s.find(func(r *record) bool { return r.OnDemand }) }
+
 func recordsOf(h *storetest.Host) *records { return h.Process.Value.(*records) }
 
 func newAccount(t *testing.T, created time.Time) *account {

@@ -43,7 +43,7 @@ func isCompared(section, key string) bool {
 	case "standby":
 		return key == "virtual_address"
 	}
-	return !slices.Contains([]string{"name", "zone", "state_dir", "admin", "access_log", "tracing", "event_loops", "splice", "apply_large_changes"}, key)
+	return !slices.Contains([]string{"name", "zone", "state_dir", "admin", "access_log", "tracing", "event_loops", "splice", "apply_large_changes", "resolvers"}, key)
 }
 
 // tenantsPart is the name of the part with the content of the tenants file.

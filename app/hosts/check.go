@@ -157,7 +157,7 @@ func (c *check) judge(ctx context.Context, f *Finding, aliases []string, address
 			if wrong = append(wrong, a); r.isCDN && !cdn.IsValid() {
 				cdn = a
 			}
-		case f.Proxy == "" && (r.isCDN || len(ours) > 0):
+		case f.Proxy == "" && (r.isCDN || slices.ContainsFunc(ours, c.cfg.mayConnect)):
 			f.Proxy = a.String()
 		}
 	}

@@ -109,7 +109,7 @@ func (w *Watcher) use(old, next store.Record, from store.Origin) {
 	if w.records.Store(is.Host, &is); w.byWho[is.Who] == nil {
 		w.byWho[is.Who] = map[string]struct{}{}
 	}
-	if w.byWho[is.Who][is.Host] = struct{}{}; from == store.Elsewhere {
+	if w.byWho[is.Who][is.Host] = struct{}{}; from != store.Here && from != store.Loaded {
 		w.reviews.Add(is.Host, time.Time{})
 	}
 }

@@ -107,8 +107,12 @@ func (w *Watcher) runChecks(ctx context.Context, work *sync.WaitGroup) {
 	running := make(chan struct{}, checksAtOnce)
 	for w.checks.Wait(ctx, day) {
 		host, ok := w.checks.Take(time.Now())
-		if !ok || w.get(host) == nil || !w.Leads() || !w.awaitTurn(ctx, day) {
-			continue // the next leader plans them anew
+		if !ok || w.get(host) == nil {
+			continue
+		}
+		if !w.Leads() || !w.awaitTurn(ctx, day) {
+			w.reviews.Add(host, time.Time{}) // so Run notices it, and plans all anew when this one leads again
+			continue
 		}
 		select {
 		case running <- struct{}{}:

@@ -53,17 +53,17 @@ func (s *site) readyMade(t testing.TB, p *harness.Pebble, n int) {
 	wg.Wait()
 }
 
-// TestManyHosts: 10,000 hosts need at most 10 KiB each, on both load balancers of a pair, and
+// TestManyHosts: 100,000 hosts need at most 10 KiB each, on both load balancers of a pair, and
 // handshakes take as long as with ten.
 func TestManyHosts(t *testing.T) {
 	if !harness.Long() {
-		t.Skip("needs 10,000 certificates; JETWAY_LONG=1 runs it")
+		t.Skip("needs 100,000 certificates; JETWAY_LONG=1 runs it")
 	}
 	few := newSite(t, "few")
 	many, peer, key := newPair(t)
 	p := harness.StartPebble(t, few.http, few.tls)
 	few.readyMade(t, p, 10)
-	many.readyMade(t, p, 10_000)
+	many.readyMade(t, p, 100_000)
 	jFew, jMany, jPeer := few.start(t, p), many.start(t, p, key), peer.start(t, p, key)
 	client := func(s *site, i int) time.Duration {
 		began := time.Now()
@@ -80,19 +80,19 @@ func TestManyHosts(t *testing.T) {
 	}
 	var times [2][]time.Duration
 	for i := range 5000 { // in turn, so that both have the same disturbances
-		times[0], times[1] = append(times[0], client(few, i%10)), append(times[1], client(many, 2*i))
+		times[0], times[1] = append(times[0], client(few, i%10)), append(times[1], client(many, 20*i))
 	}
 	for _, l := range times {
 		slices.Sort(l)
 	}
 	harness.EventuallyNil(t, "the peer has all certificates", func() error {
-		if n := strings.Count(command(t, jPeer, "certificates"), " valid "); n < 10_000 {
+		if n := strings.Count(command(t, jPeer, "certificates"), " valid "); n < 100_000 {
 			return fmt.Errorf("it has %d", n)
 		}
 		return nil
 	})
-	each, eachOfPeer := (jMany.RSS()-jFew.RSS())/10_000, (jPeer.RSS()-jFew.RSS())/10_000
-	t.Logf("%d bytes each, %d on the peer; handshakes with 10 hosts: median %v, p99 %v; with 10,000: %v, %v", each, eachOfPeer, times[0][2500], times[0][4950], times[1][2500], times[1][4950])
+	each, eachOfPeer := (jMany.RSS()-jFew.RSS())/100_000, (jPeer.RSS()-jFew.RSS())/100_000
+	t.Logf("%d bytes each, %d on the peer; handshakes with 10 hosts: median %v, p99 %v; with 100,000: %v, %v", each, eachOfPeer, times[0][2500], times[0][4950], times[1][2500], times[1][4950])
 	if max(each, eachOfPeer) > 10<<10 {
 		t.Error("a host needs too much memory")
 	}

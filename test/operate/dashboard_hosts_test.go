@@ -1,6 +1,8 @@
 package operate
 
 import (
+	"os/exec"
+	"path/filepath"
 	"testing"
 
 	"jetway/test/harness"
@@ -12,7 +14,9 @@ func TestHostIsOnTheScreen(t *testing.T) {
 	s := &scene{browser: startBrowser(t)}
 	s.size(1440, 900)
 	s.begin()
-	s.run(0, "tenants", "set", "acme.com", "--hosts", "shop.acme.test="+workerHost)
+	if out, err := exec.Command(harness.Binary(t), "tenants", "set", "acme.com", "--hosts", "shop.acme.test="+workerHost, "-c", filepath.Join(s.demo.Dir, "lb1.conf")).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
 	s.eval(`document.querySelector('[data-pick="tenant acme.com"]').click()`)
 	s.shows("#detail", `(?s)shop\.acme\.test.*unchecked: The DNS records of the host have not been checked yet\..*shop\.acme\.test CNAME `)
 	s.screenshot("host")
