@@ -162,7 +162,7 @@ func (e Earlier) Import(stateDir string) (taken []string) {
 	for first := range runtime.GOMAXPROCS(0) { // there can be thousands, and clients wait
 		wg.Go(func() {
 			for i := first; i < len(paths); i += runtime.GOMAXPROCS(0) {
-				if err := e.importFile(paths[i]); err != nil {
+				if err := e.importFile(paths[i]); err != nil && !errors.Is(err, fs.ErrNotExist) {
 					e.s.log.Error().Err(err).Str("file", filepath.Base(paths[i])).Str("kept_as", files.KeepDamaged(paths[i])).Msg("cannot use a saved certificate; ordering a new one")
 					paths[i] = ""
 				}

@@ -80,6 +80,21 @@ func (f *Folder) Import(isNew, hasPeers bool) {
 	}
 }
 
+// ImportLast takes the certificates that the process before an upgrade has written while it ended.
+func (f *Folder) ImportLast() {
+	if f.Dir == "" {
+		return
+	}
+	taken := f.Certificates.Import(f.Dir)
+	if len(taken) == 0 || f.Orders.Store.Save() != nil { // the store reports an error
+		return
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.withKeys = taken
+	f.removeCertificatesLocked()
+}
+
 func (f *Folder) importTenants() {
 	e := f.Orders
 	v, _, _ := read(f, ordersFile, decodeOrders)

@@ -123,13 +123,18 @@ func (f *Folder) AfterSave(kinds map[string]bool) error {
 			}
 		}
 	}
-	if f.isRaised { // a copy would keep the keys of deleted tenants
+	f.removeCertificatesLocked()
+	return nil
+}
+
+// removeCertificatesLocked removes the files that count no more, because a copy would keep the keys of deleted tenants.
+func (f *Folder) removeCertificatesLocked() {
+	if f.isRaised {
 		for _, path := range f.withKeys {
 			os.Remove(path) // otherwise the next start does
 		}
 		f.withKeys = nil
 	}
-	return nil
 }
 
 func (f *Folder) raiseLocked() error {

@@ -2,6 +2,7 @@ package certificates
 
 import (
 	"crypto/x509"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -80,9 +81,11 @@ func TestLastRelease(t *testing.T) {
 			}
 			keepsAndRenews("after an upgrade to " + to)
 		}
-		harness.Eventually(t, "the old files are gone", func() bool {
-			left, _ := filepath.Glob(filepath.Join(s.stateDir, "certificates", "*.json"))
-			return len(left) == 0 && s.storeHas(string(cert.Raw))
+		harness.EventuallyNil(t, "the old files are gone", func() error {
+			if left, _ := filepath.Glob(filepath.Join(s.stateDir, "certificates", "*.json")); len(left) > 0 || !s.storeHas(string(cert.Raw)) {
+				return fmt.Errorf("there are %v; the store has the certificate: %v", left, s.storeHas(string(cert.Raw)))
+			}
+			return nil
 		})
 		j.Stop()
 		if out, err := exec.Command(program, "downgrade", "-c", filepath.Join(j.Dir, "loadbalancer.conf")).CombinedOutput(); err != nil {

@@ -108,7 +108,7 @@ func TestOwnHosts(t *testing.T) {
 		w.Header().Set("Server", "cloudflare")
 		w.WriteHeader(http.StatusForbidden)
 	})
-	in.serve("198.51.100.9:80", (&httputil.ReverseProxy{Director: func(r *http.Request) { r.URL.Scheme, r.URL.Host = "http", "192.0.2.2" }}).ServeHTTP)
+	in.serve("198.51.100.9:80", (&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.Out.URL.Scheme, r.Out.URL.Host = "http", "192.0.2.2" }}).ServeHTTP)
 	in.serve("198.51.100.10:80", func(w http.ResponseWriter, r *http.Request) {
 		http.Redirect(w, r, map[bool]string{true: "http://10.9.9.9/", false: "http://private.acme.test/"}[strings.HasPrefix(r.Host, "direct.")], http.StatusFound)
 	})
