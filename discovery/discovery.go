@@ -17,6 +17,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"jetway/balancer"
+	"jetway/internal/kubernetes"
 )
 
 // Source finds members in one place.
@@ -58,7 +59,10 @@ type Found struct {
 	Peers []string
 	// Zone is the one in which this load balancer runs; empty: the source does not know it, or it has
 	// returned it before.
-	Zone     string
+	Zone string
+	// PeerPods has the pods of Peers, and OwnPod the one of this load balancer; empty: not known.
+	PeerPods []kubernetes.Pod
+	OwnPod   kubernetes.Pod
 	Rejected []Rejection
 	Lost     []LostMember
 	Warnings []string // problems that an operator should solve

@@ -10,12 +10,14 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
 
 	"jetway/balancer"
 	"jetway/discovery/announce"
+	"jetway/internal/kubernetes"
 	"jetway/internal/loop"
 	"jetway/internal/metrics"
 )
@@ -31,6 +33,8 @@ type Membership struct {
 	// IsOwnListener reports whether Jetway itself listens on an address. It can block
 	// during a reload. Set it before Run; nil: not known.
 	IsOwnListener func(host string, port uint16) bool
+
+	pods atomic.Pointer[knownPods]
 
 	router     *balancer.Router
 	log        zerolog.Logger
@@ -182,6 +186,9 @@ func (m *Membership) receive(s *sourceState, f Found) {
 	}
 	if s.inherited && s.whyIncomplete() != "" {
 		return // gossip has just begun, and finds one node after another
+	}
+	if own, _ := m.PeerPods(); len(f.PeerPods) > 0 {
+		m.pods.Store(&knownPods{cmp.Or(own, f.OwnPod), f.PeerPods})
 	}
 	f.Zone = cmp.Or(f.Zone, s.found.Zone)
 	if f.Unknown != nil {
@@ -346,6 +353,22 @@ func (m *Membership) Zone() string {
 		}
 	}
 	return ""
+}
+
+// knownPods is the result of PeerPods.
+type knownPods struct {
+	own kubernetes.Pod
+	all []kubernetes.Pod
+}
+
+// PeerPods returns the pod of this load balancer, and those of all load balancers; empty: no source has known them. It takes no
+// lock, and m can be nil.
+func (m *Membership) PeerPods() (own kubernetes.Pod, all []kubernetes.Pod) {
+	if m == nil || m.pods.Load() == nil {
+		return "", nil
+	}
+	p := m.pods.Load()
+	return p.own, p.all
 }
 
 // Members returns the list that the router has. Do not change it.

@@ -95,6 +95,7 @@ func (lb *loadBalancer) runtimeWarnings() []string {
 	lines = append(lines, lb.tenants.current().warnings()...)
 	lines = append(lines, lb.tracer.Warnings()...)
 	lines = append(append(lines, lb.database.warnings()...), lb.orders.warnings()...)
+	lines = append(lines, lb.pods.warnings()...)
 	lines = append(lines, lb.releases.Warnings()...)
 	for _, line := range append(lb.members.Warnings(), lb.ingress.Warnings()...) {
 		lines = append(lines, lb.logging.withoutSecrets(line))

@@ -103,7 +103,8 @@ func (k *orderKeeper) site() string { return k.lb.reloader.current.Load().Proxy.
 // self returns this load balancer for the list.
 func (k *orderKeeper) self() store.Balancer {
 	cfg := k.lb.reloader.current.Load()
-	b := store.Balancer{Node: k.lb.node, Name: cfg.Name, Site: cfg.Proxy.Site}
+	pod, _ := k.lb.members.PeerPods()
+	b := store.Balancer{Node: k.lb.node, Name: cfg.Name, Site: cfg.Proxy.Site, Pod: string(pod)}
 	if cfg.Standby == nil {
 		return b
 	}

@@ -35,7 +35,7 @@ func (lb *loadBalancer) newMesh(cfg *config.Config) (err error) {
 	opts := standby.Options{Status: lb.statusForPeers, PeerAddresses: lb.members.Peers, ConfigParts: func() map[string]string { return lb.reloader.configHashes().parts }}
 	opts.OnConnection, opts.IsGone = lb.orders.Store.Wake, func(node string) bool {
 		b, _ := lb.orders.Store.Balancer(node)
-		return b.End == store.Left || b.End == store.Forgotten
+		return b.End == store.Left || b.End == store.Forgotten || b.End == store.Lost && b.Pod != ""
 	}
 	self := standby.OwnIdentity{Installation: cfg.Installation, NodeID: lb.node, Name: cfg.Name, Program: admin.ThisBuild().Version}
 	if lb.before != nil { // which still has this ID

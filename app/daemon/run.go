@@ -142,6 +142,7 @@ type loadBalancer struct {
 	tracer       *trace.Tracer
 	credentials  credentialStorage
 	orders       *orderKeeper
+	pods         podKeeper
 	members      *discovery.Membership
 	gossip       *gossip.Gossip // nil: not configured
 	admin        *admin.Server
@@ -246,6 +247,7 @@ func newLoadBalancer(cfg *config.Config, self identity, files *files.Watcher, lo
 	lb.newReleases()
 	lb.shareStates()
 	lb.connectOrders()
+	lb.pods.lb = lb
 	listener := cfg.Admin.Config
 	if listener.ConfigFile, err = filepath.Abs(cfg.File); err != nil {
 		return nil, err
@@ -276,6 +278,7 @@ func (lb *loadBalancer) components() []component {
 		{"database", stageGossip, lb.database.run, lb.database.prepareChange},
 		{"routes", 0, nil, lb.prepareRoutes},
 		{"store", stageBackground, lb.orders.runStore, lb.orders.prepareChange},
+		{"pods", stageBackground, lb.pods.Run, nil},
 		{"filters", stageBackground, lb.filters.Run, nil},
 		{"members", stageGossip, lb.members.Run, lb.prepareMembership},
 		{"scaling", stageBackground, lb.scaler.Run, func(c *change) (commit, abort func(), err error) {

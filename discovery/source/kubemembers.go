@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/http"
 	"net/netip"
+	"os"
 	"slices"
 	"strings"
 
@@ -26,11 +27,12 @@ const (
 
 // kubeView turns the objects of Kubernetes into members.
 type kubeView struct {
-	settings   *Kubernetes
-	own        string // namespace of Jetway
-	interfaces []netip.Prefix
-	policy     announce.Policy
-	namespaces []*kubeNamespace
+	settings          *Kubernetes
+	own               string // namespace of Jetway
+	cluster, hostname string
+	interfaces        []netip.Prefix
+	policy            announce.Policy
+	namespaces        []*kubeNamespace
 	// lastValid has the last valid settings of each Service. They stay in use if someone
 	// makes a mistake in an annotation.
 	lastValid map[string]kubeUse
@@ -38,6 +40,7 @@ type kubeView struct {
 
 func newKubeView(k *Kubernetes, access kubernetes.Access) *kubeView {
 	v := &kubeView{settings: k, own: access.Namespace, interfaces: discovery.LocalNetworks(), lastValid: map[string]kubeUse{}}
+	v.cluster, v.hostname = access.Cluster(), os.Getenv("HOSTNAME")
 	v.policy.AllowLoopback = access.IsOnLoopback()
 	names := slices.Clone(k.Namespaces)
 	if !slices.Contains(names, AllNamespaces) {
@@ -147,6 +150,9 @@ func (f *kubeFinder) add(service *kubeService, s *kubeSlice) {
 	for i := range s.Endpoints {
 		e := &s.Endpoints[i]
 		id := f.podID(service, &template, e)
+		if peerPort >= 0 && e.TargetRef.Kind == "Pod" {
+			f.addPod(s.Metadata.Namespace, e)
+		}
 		serves, terminating := e.State()
 		if !serves || len(e.Addresses) == 0 {
 			continue
@@ -184,6 +190,18 @@ func (f *kubeFinder) add(service *kubeService, s *kubeSlice) {
 		}
 		f.ids[pod] = len(f.Members)
 		f.Members = append(f.Members, m)
+	}
+}
+
+// addPod notes the pod of a load balancer. The own one has our host name, or else our address, as in the network of its node.
+func (f *kubeFinder) addPod(namespace string, e *kubernetes.Endpoint) {
+	pod := kubernetes.NewPod(f.cluster, namespace, e)
+	if len(f.PeerPods) < announce.NodesMax {
+		f.PeerPods = append(f.PeerPods, pod)
+	}
+	hasAddress := slices.ContainsFunc(f.interfaces, func(own netip.Prefix) bool { return slices.Contains(e.Addresses, own.Addr().String()) })
+	if _, terminating := e.State(); namespace == f.own && (pod.Name() == f.hostname || hasAddress && !terminating && f.OwnPod == "") {
+		f.OwnPod = pod
 	}
 }
 

@@ -4,7 +4,7 @@ package kubernetes
 type Endpoint struct {
 	Addresses  []string
 	Conditions struct{ Ready, Serving, Terminating *bool }
-	TargetRef  struct{ Kind, Name string }
+	TargetRef  struct{ Kind, Name, UID string }
 	Zone       string
 }
 

@@ -17,6 +17,7 @@ type Balancer struct {
 	Site    string `json:"site,omitempty"`
 	Address string `json:"address,omitempty"` // at which its peers reach it
 	Folder  string `json:"folder,omitempty"`  // random; another one means that it has lost its records; empty: it has no store
+	Pod     string `json:"pod,omitempty"`     // in Kubernetes; empty: it is none, or that is not known
 	Since   int64  `json:"since"`             // in Unix milliseconds, like the other times
 	// Until is when the entry of a load balancer without a store runs out, because that cannot leave.
 	Until   int64  `json:"until,omitempty"`
@@ -29,7 +30,7 @@ type Balancer struct {
 type End int32
 
 const (
-	// Lost is one that an operator has called down, or whose name a new folder has.
+	// Lost is one that an operator has called down, whose pod is gone, or whose name a new folder has.
 	Lost End = iota + 1
 	// Left is one that has given all its records to another.
 	Left
@@ -158,6 +159,17 @@ func (s *Store) endWithHeir(node string, why End, heir string) bool {
 		b.Heir = heir
 	}
 	return r.Key != "" && s.list.Follow(node, r, b.record(Version{Step: int32(why)}))
+}
+
+// Lose takes a load balancer off the list whose pod has ended, unless its entry has changed. b can add the pod to the entry.
+func (s *Store) Lose(b Balancer) bool {
+	r := s.list.Get(b.Node)
+	now := s.balancerOf(r)
+	if !r.IsOn() || now.Since != b.Since || now.Pod != "" && now.Pod != b.Pod {
+		return false
+	}
+	now.Pod, now.End, now.EndedAt = b.Pod, Lost, s.opts.Now().UnixMilli()
+	return s.list.Follow(b.Node, r, now.record(Version{Step: int32(Lost)}))
 }
 
 // Forget takes the load balancers with this name, node or address off the list for good. They must not answer.

@@ -10,7 +10,7 @@ config:
     listeners:
       - {address: ":8080", public_port: 80}
     timeouts: {drain: 30s}
-    state_dir: /tmp/state                   # only /tmp is writable; it outlives a crash of Jetway
+    state_dir: /tmp/state                   # ends with the pod, unless persistence is enabled
     apply_large_changes: true               # Kubernetes never delivers half of a file
   membership:
     kubernetes: {}
@@ -36,6 +36,20 @@ files: []
 
 # Name of your own Secret with the file peer.key. Without it, Helm makes a key.
 secret: ""
+
+# Orders, revoked keys, certificates and bills outlive a rolling restart. With one of the
+# next two values, they also outlive the end of all pods.
+
+# A volume for each load balancer, in a StatefulSet
+persistence:
+  enabled: false
+  size: 2Gi
+  storageClass: ""                          # empty: the default one
+
+# PostgreSQL for all load balancers
+database:
+  secret: ""                                # name of your Secret with the connection string
+  key: dsn                                  # its key there
 
 replicas: 2
 
@@ -66,7 +80,7 @@ serviceAccount:
   name: ""                                  # empty: that of the release
   annotations: {}
 
-# Beside the volumes "config" and "tmp"
+# Beside the volumes "config", "tmp" and "state"
 extraVolumes: []
 extraVolumeMounts: []
 

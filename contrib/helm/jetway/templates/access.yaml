@@ -51,6 +51,33 @@ subjects:
     name: {{ include "jetway.account" $ }}
     namespace: {{ $.Release.Namespace }}
 {{- end }}
+---
+# A load balancer that is silent leaves the list when its pod is gone.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: {{ .Release.Namespace }}-{{ .Release.Name }}-peers
+  namespace: {{ .Release.Namespace }}
+  labels: {{- include "jetway.labels" . | nindent 4 }}
+rules:
+  - apiGroups: [""]
+    resources: [pods]
+    verbs: [get]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: {{ .Release.Namespace }}-{{ .Release.Name }}-peers
+  namespace: {{ .Release.Namespace }}
+  labels: {{- include "jetway.labels" . | nindent 4 }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: {{ .Release.Namespace }}-{{ .Release.Name }}-peers
+subjects:
+  - kind: ServiceAccount
+    name: {{ include "jetway.account" . }}
+    namespace: {{ .Release.Namespace }}
 {{- /* It may start and stop pods only where the configuration names a Deployment. */}}
 {{- $scaled := dict }}
 {{- range regexFindAll `"kubernetes":\{"deployment":"[^"]+` (toJson .Values.config) -1 }}

@@ -31,5 +31,9 @@ kind: Secret
 metadata:
   name: {{ .Release.Name }}
   labels: {{- include "jetway.labels" . | nindent 4 }}
+  {{- if $config.store }}
+  annotations:
+    helm.sh/resource-policy: keep # the certificates in the database are encrypted with peer.key
+  {{- end }}
 data: {{- toYaml $keys | nindent 2 }}
 {{- end }}

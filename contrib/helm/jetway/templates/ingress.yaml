@@ -19,6 +19,11 @@
 {{- else if not $config.services }}
 {{- fail "set config.services, or ingress.enabled" }}
 {{- end }}
+{{- if (.Values.database).secret }}
+{{- $store := $config.store | default dict }}
+{{- if or (kindIs "string" $store) $store.dsn $store.dsn_file }}{{ fail "database.secret and config.store both name a database; keep one" }}{{ end }}
+{{- $_ := set $config "store" (set $store "dsn_file" "database.dsn") }}
+{{- end }}
 {{- toYaml $config }}
 {{- end }}
 

@@ -7,6 +7,28 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{ .Values.serviceAccount.name | default .Release.Name }}
 {{- end }}
 
+{{- /* With --reuse-values, the values of an earlier chart lack persistence and database. */}}
+{{- define "jetway.kind" -}}
+{{- $volumes := (.Values.persistence).enabled }}
+{{- if and $volumes .Values.daemonSet }}{{ fail "persistence is not for a DaemonSet; use database, or a hostPath in extraVolumes" }}{{ end }}
+{{- .Values.daemonSet | ternary "DaemonSet" ($volumes | default false | ternary "StatefulSet" "Deployment") }}
+{{- end }}
+
+{{- /* If persistence has changed, the old pods stay until the next upgrade finds the new ones ready. Otherwise they could
+end before anybody serves the clients and takes their state. */}}
+{{- define "jetway.former" -}}
+{{- $kind := include "jetway.kind" . }}
+{{- $other := get (dict "Deployment" "StatefulSet" "StatefulSet" "Deployment") $kind }}
+{{- if and $other .Release.IsUpgrade }}
+{{- $old := lookup "apps/v1" $other .Release.Namespace .Release.Name }}
+{{- $new := lookup "apps/v1" $kind .Release.Namespace .Release.Name }}
+{{- $isOurs := eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $old) .Release.Name }}
+{{- if and $isOurs (dig "status" "readyReplicas" 0 $old) (not (dig "status" "readyReplicas" 0 $new)) }}
+{{- toYaml (dict "apiVersion" "apps/v1" "kind" $other "metadata" (pick $old.metadata "name" "labels") "spec" $old.spec) }}
+{{- end }}
+{{- end }}
+{{- end }}
+
 {{- define "jetway.container" -}}
 name: jetway
 image: {{ .Values.image }}
@@ -38,6 +60,9 @@ securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true,
 volumeMounts:
   - {name: config, mountPath: /etc/jetway, readOnly: true}
   - {name: tmp, mountPath: /tmp}
+  {{- if (.Values.persistence).enabled }}
+  - {name: state, mountPath: {{ required "persistence needs config.loadbalancer.state_dir" .Values.config.loadbalancer.state_dir | quote }}}
+  {{- end }}
   {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 2 }}{{ end }}
 {{- end }}
 
@@ -48,7 +73,14 @@ serviceAccountName: {{ include "jetway.account" . }}
 enableServiceLinks: false
 terminationGracePeriodSeconds: {{ add 10 $drain 20 }} # preStop, timeouts.drain, and a reserve
 securityContext:
-  {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, fsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  {{- if (.Values.persistence).enabled }}
+  fsGroupChangePolicy: OnRootMismatch # otherwise each start opens the private files to the group
+  {{- end }}
+  seccompProfile: {type: RuntimeDefault}
 topologySpreadConstraints: # on different nodes
   - maxSkew: 1
     topologyKey: kubernetes.io/hostname
@@ -64,13 +96,20 @@ volumes:
       sources:
         - configMap: {name: {{ .Release.Name }}}
         - secret: {name: {{ .Values.secret | default .Release.Name }}}
+        {{- with (.Values.database).secret }}
+        - secret: {name: {{ quote . }}, items: [{key: {{ $.Values.database.key | default "dsn" | quote }}, path: database.dsn}]}
+        {{- end }}
         {{- with .Values.files }}{{ toYaml . | nindent 8 }}{{ end }}
   - {name: tmp, emptyDir: {}}
   {{- with .Values.extraVolumes }}{{ toYaml . | nindent 2 }}{{ end }}
 {{- end }}
 
+{{- with include "jetway.former" . }}
+{{ . }}
+---
+{{- end }}
 apiVersion: apps/v1
-kind: {{ ternary "DaemonSet" "Deployment" .Values.daemonSet }}
+kind: {{ include "jetway.kind" . }}
 metadata:
   name: {{ .Release.Name }}
   labels: {{- include "jetway.labels" . | nindent 4 }}
@@ -83,7 +122,20 @@ spec:
   {{- if not .Values.autoscaling.enabled }}
   replicas: {{ .Values.replicas }}
   {{- end }}
+  {{- if (.Values.persistence).enabled }}
+  serviceName: {{ .Release.Name }}-peers
+  podManagementPolicy: Parallel # after all have ended, none waits for another
+  volumeClaimTemplates:
+    - metadata: {name: state}
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources: {requests: {storage: {{ .Values.persistence.size | default "2Gi" }}}}
+        {{- with .Values.persistence.storageClass }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+  {{- else }}
   strategy: {rollingUpdate: {maxUnavailable: 0, maxSurge: 1}}
+  {{- end }}
   {{- end }}
   template:
     metadata:
@@ -119,7 +171,7 @@ metadata:
   name: {{ $.Release.Name }}
   labels: {{- include "jetway.labels" $ | nindent 4 }}
 spec:
-  scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: {{ $.Release.Name }}}
+  scaleTargetRef: {apiVersion: apps/v1, kind: {{ include "jetway.kind" $ }}, name: {{ $.Release.Name }}}
   minReplicas: {{ .minReplicas }}
   maxReplicas: {{ .maxReplicas }}
   metrics:
