@@ -188,7 +188,7 @@ func (m *Membership) receive(s *sourceState, f Found) {
 		return // gossip has just begun, and finds one node after another
 	}
 	if own, _ := m.PeerPods(); len(f.PeerPods) > 0 {
-		m.pods.Store(&knownPods{cmp.Or(own, f.OwnPod), f.PeerPods})
+		m.pods.Store(&knownPods{cmp.Or(f.OwnPod, own), f.PeerPods})
 	}
 	f.Zone = cmp.Or(f.Zone, s.found.Zone)
 	if f.Unknown != nil {

@@ -105,7 +105,7 @@ func (p *podKeeper) warnings() (lines []string) {
 	}
 	cfg := p.lb.reloader.current.Load()
 	isPod := os.Getenv("KUBERNETES_SERVICE_HOST") != "" && (cfg.Sources.Kubernetes != nil || cfg.Ingress != nil)
-	if isPod && (cfg.StateDir == "" || kubernetes.EndsWithPod(cfg.StateDir)) {
+	if isPod && !p.lb.orders.Store.HasDatabase() && (cfg.StateDir == "" || kubernetes.EndsWithPod(cfg.StateDir)) {
 		lines = append(lines, "state_dir ends with this pod, and there is no database: a pod that is killed loses its usage, and if all pods end at once, "+
 			"revoked keys work again and orders, stored tenants, certificates and bills are lost; set persistence or database in the chart, see docs/kubernetes.md")
 	}

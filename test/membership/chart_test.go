@@ -13,6 +13,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -115,6 +116,7 @@ func TestChart(t *testing.T) {
 		}
 	}
 	f("", "terminationGracePeriodSeconds: 60\n", "{name: port-80, port: 80, targetPort: 8080}", "kind: PodDisruptionBudget")
+	f("persistence: {enabled: true, storageClass: fast}\nautoscaling: {enabled: true}\n", "\nkind: StatefulSet", "kind: StatefulSet, name: jetway}", "mountPath: /tmp/state", `storageClassName: "fast"`)
 	f("daemonSet: true\nserviceMonitor: {enabled: true}\n", "hostPort: 80\n", "kind: ServiceMonitor")
 	f("  loadbalancer: {timeouts: {drain: 1m30s}}\n  membership: {kubernetes: {namespaces: [shop, esb]}}\n", "terminationGracePeriodSeconds: 120\n", "namespace: esb\n")
 	f("    defaults: {autoscale: {driver: {kubernetes: {deployment: esb/bus}}}}\n", "name: default-jetway-scale\n  namespace: esb\n", `resourceNames: ["bus"]`)
@@ -131,6 +133,11 @@ extraVolumeMounts: [{name: more, mountPath: /more}]
 autoscaling: {enabled: true, maxReplicas: 7}
 `, "note: a", "team: b", "serviceAccountName: own", "role: c", "{kind: ServiceAccount, name: own,", "mountPath: /more", "maxReplicas: 7", "routes-configmaps\n  namespace: old\n")
 
+	for more, want := range map[string]bool{"": true, "persistence: {enabled: true}": false} {
+		if out, err := helm(t, example+more, "install", "jetway", chartFolder, "--dry-run=client"); err != nil || strings.Contains(out, "neither volumes nor a database") != want {
+			t.Errorf("the notes for %q: %v\n%s", more, err, out)
+		}
+	}
 	if _, err := helm(t, "image: x\nconfig: {services: {shop: {host: a}}}", "template", chartFolder); err == nil || !strings.Contains(err.Error(), "host") {
 		t.Errorf("a mistake in the configuration: %v", err)
 	}
@@ -144,7 +151,7 @@ func TestClusterChart(t *testing.T) {
 		return
 	}
 	c.kubectl("", "label", "namespace", "default", "pod-security.kubernetes.io/warn=restricted")
-	for _, more := range []string{"", "daemonSet: true, "} {
+	for _, more := range []string{"", "daemonSet: true, ", "persistence: {enabled: true}, "} {
 		out := c.kubectl(chart(t, "{"+more+chartExample[1:]), "apply", "--validate=strict", "--dry-run=server", "-f", "-")
 		if strings.Contains(strings.ReplaceAll(out, "Warning: would violate PodSecurity \"restricted:latest\": hostPort", ""), "Warning") {
 			t.Errorf("the API server has warnings:\n%s", out)
@@ -215,6 +222,104 @@ func TestClusterChart(t *testing.T) {
 	}
 }
 
+// TestClusterChartKeepsState upgrades from the chart of the last release, loses a pod, and changes to volumes.
+func TestClusterChartKeepsState(t *testing.T) {
+	c := enterCluster(t)
+	if c == nil {
+		return
+	}
+	release, program := harness.LastRelease(t)
+	earlier := t.TempDir()
+	if out, err := exec.Command("sh", "-c", `git -C ../.. archive "$1" contrib/helm | tar -x -C "$2"`, "sh", release, earlier).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	var mu sync.Mutex // guards files, program and all
+	var files map[string]string
+	all := map[string]*harness.Jetway{}
+	c.startBalancer = func(pod, ip string) running {
+		mu.Lock()
+		defer mu.Unlock()
+		b := startBalancer(c, files, pod, ip, harness.WithProgram(program))
+		all[pod] = b.Jetway
+		return b
+	}
+	// upgrade returns the notes, and waits until there are n pods, of which none is ending.
+	upgrade := func(folder, values string, n int, flags ...string) (notes string, pods []string) {
+		t.Helper()
+		mu.Lock()
+		notes, err := helm(t, "{pod: {nodeName: node}, "+values+chartExample[1:], append([]string{"upgrade", "--install", "jetway", folder, "--kubeconfig=" + c.files + "/admin.conf"}, flags...)...)
+		key := files["peer.key"]
+		files = chartFiles(t, c.kubectl("", "get", "configmap", "jetway", "-o", "yaml")+"---\n"+c.kubectl("", "get", "secret", "jetway", "-o", "yaml"))
+		if folder == chartFolder {
+			program = ""
+		}
+		mu.Unlock()
+		if err != nil || key != "" && key != files["peer.key"] {
+			t.Fatalf("the upgrade has failed, or has changed the key: %v", err)
+		}
+		return notes, c.awaitBalancers(n)
+	}
+	command := func(pod string, args ...string) (string, error) {
+		mu.Lock()
+		defer mu.Unlock()
+		cmd := exec.Command(harness.Binary(t), args...)
+		cmd.Dir, cmd.Env = all[pod].Dir, append(os.Environ(), "HOSTNAME="+pod, "RUNTIME_DIRECTORY="+all[pod].RuntimeDir)
+		out, err := cmd.CombinedOutput()
+		return string(out), err
+	}
+	awaitListed := func(pods []string) {
+		t.Helper()
+		harness.EventuallyNil(t, fmt.Sprint("the list has only ", pods), func() error {
+			out, _ := command(pods[0], "peers")
+			_, list, _ := strings.Cut(out, "LISTED")
+			if got := regexp.MustCompile(`(?m)^jetway\S+`).FindAllString(list, -1); !slices.Equal(got, pods) {
+				return errors.New(out)
+			}
+			return nil
+		})
+	}
+	c.preStop = 3 * time.Second
+	c.runPods()
+	c.deploy(1)
+	upgrade(earlier+"/contrib/helm/jetway", "", 2)
+	notes, pods := upgrade(chartFolder, "container: {image: new}, ", 2, "--reuse-values")
+	if awaitListed(pods); !strings.Contains(notes, "neither volumes nor a database") {
+		t.Error(notes)
+	}
+	if out, err := command(pods[0], "block", "192.0.2.1"); err != nil {
+		t.Fatal(out)
+	}
+
+	all[pods[0]].Kill()
+	c.kubectl("", "delete", "pod", pods[0], "--force", "--grace-period=0")
+	awaitListed(c.awaitBalancers(2))
+
+	if notes, pods = upgrade(chartFolder, "persistence: {enabled: true}, container: {image: new}, ", 4); !strings.Contains(notes, "The old pods still run") {
+		t.Error(notes)
+	}
+	awaitListed(pods)
+	_, pods = upgrade(chartFolder, "persistence: {enabled: true}, container: {image: new}, ", 2)
+	awaitListed([]string{"jetway-0", "jetway-1"})
+	if out, _ := command(pods[0], "orders"); !strings.Contains(out, "192.0.2.1") {
+		t.Errorf("the order is lost: %s", out)
+	}
+}
+
+// awaitBalancers returns the names of the pods of the chart, when there are n and all rollouts have ended.
+func (c *cluster) awaitBalancers(n int) (pods []string) {
+	c.t.Helper()
+	const own = "--selector=app.kubernetes.io/name=jetway"
+	harness.EventuallyNil(c.t, fmt.Sprint(n, " load balancers run"), func() error {
+		c.kubectl("", "rollout", "status", "deployments,statefulsets", own)
+		out := c.kubectl("", "get", "pods", own, "--no-headers")
+		if pods = regexp.MustCompile(`(?m)^jetway\S+`).FindAllString(out, -1); len(pods) != n || strings.Count(out, "Running") != n {
+			return errors.New(out)
+		}
+		return nil
+	})
+	return pods
+}
+
 // balancerPod is a load balancer that gets SIGTERM when its pod ends.
 type balancerPod struct{ *harness.Jetway }
 
@@ -222,10 +327,10 @@ func (b balancerPod) Close() { b.Stop() }
 
 // startBalancer starts Jetway as in a pod. All pods share one network here, so each listens
 // on its own address.
-func startBalancer(c *cluster, files map[string]string, pod, ip string) running {
+func startBalancer(c *cluster, files map[string]string, pod, ip string, options ...harness.Option) balancerPod {
 	conf := strings.NewReplacer(":8080", ip+":8080", "0.0.0.0", ip, "kubernetes: {}", "kubernetes: {kubeconfig: kubeconfig}", "/tmp/state", "state").Replace(files["loadbalancer.conf"])
-	j := harness.Start(c.t, conf, harness.WithFile("peer.key", files["peer.key"]), harness.WithFile("kubeconfig", c.account()),
-		harness.WithEnv("HOSTNAME="+pod), harness.AwaitTCP(ip+":8080"))
+	j := harness.Start(c.t, conf, append(options, harness.WithFile("peer.key", files["peer.key"]), harness.WithFile("kubeconfig", c.account()),
+		harness.WithEnv("HOSTNAME="+pod), harness.AwaitTCP(ip+":8080"))...)
 	harness.Eventually(c.t, pod+" is ready", func() bool {
 		cmd := exec.Command(harness.Binary(c.t), "health", "-c", filepath.Join(j.Dir, "loadbalancer.conf"))
 		cmd.Env = append(os.Environ(), "HOSTNAME="+pod, "RUNTIME_DIRECTORY="+j.RuntimeDir)

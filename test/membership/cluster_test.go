@@ -64,7 +64,7 @@ func startCluster(t *testing.T, dir string) *cluster {
 	harness.StartToolIn(t, c.files, filepath.Join(dir, "etcd"), "--data-dir=etcd", "--log-level=error")
 	c.startAPI()
 	harness.StartTool(t, filepath.Join(dir, "kube-controller-manager"), "--kubeconfig="+c.files+"/admin.conf", "--cert-dir="+c.files+"/certs",
-		"--leader-elect=false", "--controllers=deployment,replicaset,endpointslice")
+		"--leader-elect=false", "--controllers=deployment,replicaset,statefulset,garbagecollector,endpointslice")
 	c.kubectl(`{"apiVersion": "v1", "kind": "Node", "metadata": {"name": "node"}}`, "create", "-f", "-")
 	return c
 }

@@ -6,13 +6,13 @@
 {{- end }}
 {{- $cluster := "" }}
 {{- if has "*" $namespaces }}{{ $namespaces = list "*" }}{{ $cluster = "Cluster" }}{{ end }}
-{{- if .Values.serviceAccount.create }}
+{{- if dig "create" true (.Values.serviceAccount | default dict) }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: {{ include "jetway.account" . }}
   labels: {{- include "jetway.labels" . | nindent 4 }}
-  {{- with .Values.serviceAccount.annotations }}
+  {{- with (.Values.serviceAccount).annotations }}
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
 {{- end }}

@@ -4,10 +4,10 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end }}
 
 {{- define "jetway.account" -}}
-{{ .Values.serviceAccount.name | default .Release.Name }}
+{{ (.Values.serviceAccount).name | default .Release.Name }}
 {{- end }}
 
-{{- /* With --reuse-values, the values of an earlier chart lack persistence and database. */}}
+{{- /* With --reuse-values, the values of an earlier chart lack newer keys, so they are in parentheses. */}}
 {{- define "jetway.kind" -}}
 {{- $volumes := (.Values.persistence).enabled }}
 {{- if and $volumes .Values.daemonSet }}{{ fail "persistence is not for a DaemonSet; use database, or a hostPath in extraVolumes" }}{{ end }}
@@ -119,7 +119,7 @@ spec:
   {{- if .Values.daemonSet }}
   updateStrategy: {rollingUpdate: {maxUnavailable: 1}}
   {{- else }}
-  {{- if not .Values.autoscaling.enabled }}
+  {{- if not (.Values.autoscaling).enabled }}
   replicas: {{ .Values.replicas }}
   {{- end }}
   {{- if (.Values.persistence).enabled }}
@@ -139,7 +139,7 @@ spec:
   {{- end }}
   template:
     metadata:
-      labels: {{- merge (include "jetway.labels" . | fromYaml) .Values.podLabels | toYaml | nindent 8 }}
+      labels: {{- merge (include "jetway.labels" . | fromYaml) (.Values.podLabels | default dict) | toYaml | nindent 8 }}
       annotations:
         {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
         # Pods are replaced if this changes: Jetway cannot change these keys while it runs.
