@@ -8,8 +8,9 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"os"
 	"strings"
+
+	"jetway/internal/text"
 )
 
 // podSizeMax is above the size of any object that Kubernetes stores.
@@ -38,7 +39,7 @@ func (a *Access) Cluster() string {
 	if cfg, _, err := a.restConfig(); err == nil && len(cfg.CAData) > 0 {
 		mark = cfg.CAData
 	} else if err == nil && cfg.CAFile != "" {
-		mark, _ = os.ReadFile(cfg.CAFile) // without it, no request works
+		mark, _ = text.Read(cfg.CAFile, text.SmallFile) // without it, no request works
 	}
 	return fmt.Sprintf("%.6x", sha256.Sum256(mark))
 }

@@ -241,28 +241,66 @@ func (s *Store) inherit(_ context.Context, node []byte) ([]byte, error) {
 func (s *Store) Stop(ctx context.Context, handOver func(ctx context.Context, heir string) error) (heirName string) {
 	defer s.Save() // Run has reported an error
 	r := s.Ask(ctx, Question{Topic: topicConfigured, Body: []byte(s.node), only: s.working()})
-	if handOver == nil || s.maySave() != nil || slices.ContainsFunc(r.Answers, func(a Answer) bool { return len(a.Body) > 0 || a.IsEarlier }) {
+	if handOver == nil || s.maySave() != nil || mustStay(r) {
 		s.SyncDatabase(ctx) // after an error, the folder and the peers have them
 		return ""
 	}
 	if s.leaveToDatabase(ctx, handOver) {
 		return DatabaseHeir
 	}
+	heirName, err := s.leaveToPeer(ctx, r, handOver)
+	if heirName == "" && err != nil { // its folder may end with it, so peers that have just failed get another try
+		if r = s.Ask(ctx, Question{Topic: topicConfigured, Body: []byte(s.node), only: s.connected()}); mustStay(r) {
+			return ""
+		}
+		heirName, err = s.leaveToPeer(ctx, r, handOver)
+	}
+	if heirName == "" && err != nil {
+		s.opts.Log.Warn().Err(err).Msg("cannot hand over to a peer; only the folder for state has the usage of this load balancer")
+	}
+	return heirName
+}
+
+// mustStay reports whether a configuration names this load balancer, or an earlier release would miss it.
+func mustStay(r Round) bool {
+	return slices.ContainsFunc(r.Answers, func(a Answer) bool { return len(a.Body) > 0 || a.IsEarlier })
+}
+
+// leaveToPeer returns the heir, or else why the last connected peer is none; nil: there is no such peer.
+func (s *Store) leaveToPeer(ctx context.Context, r Round, handOver func(ctx context.Context, heir string) error) (heirName string, why error) {
 	for _, c := range s.contacts() {
-		i := slices.IndexFunc(r.Answers, func(a Answer) bool { return a.Node == c.Node && a.Joined && a.Unsaved == "" })
-		if c.Path != Peer || i < 0 || c.Node == s.node {
+		if c.Path != Peer || c.Node == s.node || c.Node == "" || c.Problem != "" {
+			continue
+		}
+		if !slices.ContainsFunc(r.Answers, func(a Answer) bool { return a.Node == c.Node && a.Joined && a.Unsaved == "" }) {
+			why = fmt.Errorf("%s has not answered, has not joined, or cannot save", c.Name)
 			continue
 		}
 		s.leaving.Store(true) // first, so that it inherits nothing that the heir would miss
-		if handOver(ctx, c.Node) != nil {
-			continue
+		err := handOver(ctx, c.Node)
+		var answers []Answer
+		if err == nil {
+			answers, err = s.visit(ctx, c, Question{Topic: topicInherit, Body: []byte(s.node)}, nil)
 		}
-		answers, err := s.visit(ctx, c, Question{Topic: topicInherit, Body: []byte(s.node)}, nil)
 		if err == nil && answers[0].Problem == "" {
-			return c.Name
+			return c.Name, nil
+		} else if err == nil {
+			err = errors.New(answers[0].Problem)
+		}
+		why = fmt.Errorf("%s: %w", c.Name, err)
+	}
+	return "", why
+}
+
+// connected returns this load balancer and its connected peers.
+func (s *Store) connected() []Answer {
+	list := []Answer{{Node: s.node}}
+	for _, c := range s.contacts() {
+		if c.Node != "" && c.Path == Peer && c.Problem == "" {
+			list = append(list, Answer{Node: c.Node})
 		}
 	}
-	return ""
+	return list
 }
 
 // working returns this load balancer, and the others that are likely to answer.

@@ -192,6 +192,22 @@ func TestOnlyThoseLeaveThatNobodyHasConfigured(t *testing.T) {
 	}
 }
 
+func TestOneFailureLeavesNobodyWithoutHeir(t *testing.T) {
+	scene(t, false, setUp, func(t *testing.T, w *storetest.World, a, b *storetest.Host) {
+		stopped, stop := context.WithCancel(t.Context())
+		stop()
+		b.Process.Store.Ask(stopped, store.Question{}) // as a part that stops earlier can do
+		errs := []error{errors.New("a file has just been replaced"), nil}
+		heir := b.Process.Store.Stop(t.Context(), func(context.Context, string) (err error) {
+			err, errs = errs[0], errs[1:]
+			return err
+		})
+		if heir != "a" {
+			t.Errorf("the heir is %q", heir)
+		}
+	})
+}
+
 func TestOneSiteAndLifetime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := storetest.New(t, 1, func(p *storetest.Process) {

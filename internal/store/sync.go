@@ -249,6 +249,10 @@ func (s *Store) visit(ctx context.Context, c Contact, q Question, relay []string
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if err != nil && errors.Is(ctx.Err(), context.Canceled) { // that says nothing about the other process
+		l.inStep = false
+		return nil, err
+	}
 	if !l.failed {
 		l.failedAt = time.Now()
 	}

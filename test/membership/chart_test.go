@@ -103,7 +103,9 @@ func TestChart(t *testing.T) {
 			}
 		}
 		dir := t.TempDir()
-		for name, text := range chartFiles(t, objects) {
+		files := chartFiles(t, objects)
+		files["database.dsn"] = "postgres://jetway@db/jetway"
+		for name, text := range files {
 			if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 				t.Fatal(err)
 			}
@@ -117,6 +119,7 @@ func TestChart(t *testing.T) {
 	}
 	f("", "terminationGracePeriodSeconds: 60\n", "{name: port-80, port: 80, targetPort: 8080}", "kind: PodDisruptionBudget")
 	f("persistence: {enabled: true, storageClass: fast}\nautoscaling: {enabled: true}\n", "\nkind: StatefulSet", "kind: StatefulSet, name: jetway}", "mountPath: /tmp/state", `storageClassName: "fast"`)
+	f("database: {secret: db, key: uri}\n", "dsn_file: database.dsn", "- key: uri\n", "resource-policy: keep")
 	f("daemonSet: true\nserviceMonitor: {enabled: true}\n", "hostPort: 80\n", "kind: ServiceMonitor")
 	f("  loadbalancer: {timeouts: {drain: 1m30s}}\n  membership: {kubernetes: {namespaces: [shop, esb]}}\n", "terminationGracePeriodSeconds: 120\n", "namespace: esb\n")
 	f("    defaults: {autoscale: {driver: {kubernetes: {deployment: esb/bus}}}}\n", "name: default-jetway-scale\n  namespace: esb\n", `resourceNames: ["bus"]`)
@@ -133,7 +136,7 @@ extraVolumeMounts: [{name: more, mountPath: /more}]
 autoscaling: {enabled: true, maxReplicas: 7}
 `, "note: a", "team: b", "serviceAccountName: own", "role: c", "{kind: ServiceAccount, name: own,", "mountPath: /more", "maxReplicas: 7", "routes-configmaps\n  namespace: old\n")
 
-	for more, want := range map[string]bool{"": true, "persistence: {enabled: true}": false} {
+	for more, want := range map[string]bool{"": true, "persistence: {enabled: true}": false, "database: {secret: db}": false} {
 		if out, err := helm(t, example+more, "install", "jetway", chartFolder, "--dry-run=client"); err != nil || strings.Contains(out, "neither volumes nor a database") != want {
 			t.Errorf("the notes for %q: %v\n%s", more, err, out)
 		}

@@ -330,6 +330,19 @@ func TestRolloutsWithVolumes(t *testing.T) {
 	r.killAll()
 }
 
+// TestRolloutsWithDatabase: with a database, all pods can end at once, and new ones have other names and empty folders.
+func TestRolloutsWithDatabase(t *testing.T) {
+	harness.LongOnly(t)
+	r := newRollout(t, "database: {secret: own}\n")
+	r.files["database.dsn"] = harness.StartPostgres(t).DSN()
+	r.restartOften()
+	r.end(2, r.stop)
+	r.start("", "")
+	r.awaitPeers()
+	r.check()
+	r.killAll()
+}
+
 // killAll: the bill lacks at most the requests of the last seconds.
 func (r *rollout) killAll() {
 	r.t.Helper()
@@ -346,7 +359,7 @@ func (r *rollout) killAll() {
 	}
 	r.awaitPeers()
 	r.checkOrders()
-	lost := r.unbilled("--partial")
+	lost := r.unbilled("")
 	if r.t.Logf("all pods killed: the bill lacks %d requests; the last %v had %d", lost, documented+reserve, recent); lost < 0 || lost > recent {
 		r.t.Error("the bill is wrong")
 	}
