@@ -177,15 +177,16 @@ func (r *Resolver) TenantOfKey(hash KeyHash, client uint64, now int64) (name str
 	} else if name, err = a.inFile(hash); err == nil {
 		err = r.RequireTenant(name, client, now)
 	}
-	if err == nil && r.credentials.Revoked.LeftBy(hash).Tenant == name {
+	if err == nil && !r.credentials.Keys.isLive() && r.credentials.Revoked.LeftBy(hash).Tenant == name {
 		err = ErrLeftKey
 	}
 	return name, err
 }
 
-// IsKeyEnded reports whether a key is revoked, or of an earlier tenant. It does not block.
-func (r *Resolver) IsKeyEnded(hash KeyHash) bool {
-	return r.credentials.Revoked.Has(hash) || r.credentials.Revoked.LeftBy(hash).Tenant != ""
+// IsKeyEnded reports whether a key is revoked, or was left by another tenant than the one with this ID. It does not block.
+func (r *Resolver) IsKeyEnded(hash KeyHash, id ID) bool {
+	by := r.credentials.Revoked.LeftBy(hash)
+	return r.credentials.Revoked.Has(hash) || by.Tenant != "" && (by.ID == 0 || by.ID != int64(id))
 }
 
 // TenantOfIssuerID returns the tenant for which the issuer of tokens has this ID.

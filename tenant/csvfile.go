@@ -25,6 +25,7 @@ type CSVFile struct {
 	columns *Columns
 	rows    []*csvRow
 	byName  map[string]*csvRow // without the removed ones
+	undated map[string]ID      // see List.UndatedLosses
 	maxID   ID
 	yesOrNo string // a cell of the column active, whose spelling new ones get
 	err     error  // about the first value that was refused
@@ -55,6 +56,7 @@ func ParseCSVFile(content string, columns *Columns) (*CSVFile, error) {
 		}
 		f.maxID, f.yesOrNo = max(f.maxID, e.ID), cmp.Or(f.yesOrNo, f.sheet.Values[activeColumn])
 	}
+	f.findUndated(content)
 	return f, f.sheet.Err()
 }
 
@@ -136,6 +138,7 @@ func (f *CSVFile) Put(e Entry, withHosts bool) {
 	row := f.current(e.Name)
 	exists := row != nil
 	if !exists {
+		f.dateRemoval(e.Name)
 		row = &csvRow{at: f.sheet.Add()}
 		f.rows = append(f.rows, row)
 		f.sheet.Set(row.at, nameColumn, e.Name)

@@ -2,7 +2,9 @@ package tenant
 
 import (
 	"slices"
+	"strconv"
 	"strings"
+	"time"
 
 	"jetway/internal/sheet"
 )
@@ -12,7 +14,7 @@ const removedHostMark = "#removed-host "
 
 // Removed is what commands have removed from a tenants file, as its comments say. Such a loss is no accident.
 type Removed struct {
-	tenants map[ID]bool // see KeyOf
+	tenants map[ID]string // the names, see KeyOf
 	hosts   map[string]bool
 	deleted map[ID]notedDeletion
 	lost    []LostName
@@ -21,7 +23,7 @@ type Removed struct {
 // note reads the current row, which is a comment.
 func (d *Removed) note(r *sheet.Reader, columns *Columns) {
 	if d.tenants == nil {
-		d.tenants, d.hosts, d.deleted = map[ID]bool{}, map[string]bool{}, map[ID]notedDeletion{}
+		d.tenants, d.hosts, d.deleted = map[ID]string{}, map[string]bool{}, map[ID]notedDeletion{}
 	}
 	if host := r.Comment(removedHostMark); host != "" {
 		d.hosts[strings.Clone(host)] = true
@@ -33,7 +35,7 @@ func (d *Removed) note(r *sheet.Reader, columns *Columns) {
 		}
 	} else if r.IsRemoved() {
 		if e, err := parseEntry(r, columns); err == nil {
-			d.tenants[KeyOf(strings.ToLower(e.Name), int64(e.ID))] = true
+			d.tenants[KeyOf(strings.ToLower(e.Name), int64(e.ID))] = strings.Clone(strings.ToLower(e.Name))
 		}
 	}
 }
@@ -52,11 +54,52 @@ func (l *List) RemovedIDs() (ids []int64) {
 	return ids
 }
 
+// HasRemoved reports whether a command has removed the tenant with an ID from its file.
+func (l *List) HasRemoved(id ID) bool { return l != nil && l.removed.tenants[id] != "" }
+
+// RetiredName returns what an export writes for the name of a deleted tenant.
+func RetiredName(id ID) string { return "deleted-" + strconv.FormatInt(int64(id), 10) }
+
+// UndatedLosses returns the names that release 7e7b4e3 has removed from the file, and that are still free. It has noted no time,
+// so they get this one. It has deleted nothing either, so they count as renames: only the same ID gets back what the name had.
+func (l *List) UndatedLosses(at time.Time) (list []LostName) {
+	if l == nil {
+		return nil
+	}
+	for id, name := range l.removed.tenants {
+		if _, o := l.Lookup([]byte(name), 0); o == Unknown && l.removed.deleted[id].at == 0 && name != RetiredName(id) {
+			list = append(list, LostName{HashName(name), at.UnixMilli(), id, true})
+		}
+	}
+	return list
+}
+
+// dateRemoval notes such a loss before a new tenant gets the name, which hides it from UndatedLosses.
+func (f *CSVFile) dateRemoval(name string) {
+	if id, is := f.undated[name]; is {
+		f.sheet.AddComment(LostNameMark + LostName{HashName(name), time.Now().UnixMilli(), id, true}.String())
+	}
+}
+
+// findUndated fills CSVFile.undated.
+func (f *CSVFile) findUndated(content string) {
+	f.undated = map[string]ID{}
+	for _, row := range f.rows {
+		if row.removed {
+			f.undated[row.Name] = KeyOf(row.Name, int64(row.ID))
+		}
+	}
+	for _, rest := range strings.Split(content, deletedMark)[1:] {
+		name, _, _ := strings.Cut(rest, "/")
+		delete(f.undated, name)
+	}
+}
+
 // IsRemovedIn reports whether a command has removed a tenant of l from next. A new tenant can have its name there.
 func (l *List) IsRemovedIn(next *List, name string) bool {
 	f, before := l.Lookup([]byte(name), 0)
 	now, after := next.Lookup([]byte(name), 0)
-	return next != nil && before != Unknown && (after == Unknown || now.ID != f.ID) && next.removed.tenants[f.ID]
+	return next != nil && before != Unknown && (after == Unknown || now.ID != f.ID) && next.HasRemoved(f.ID)
 }
 
 // CountHostsMissingIn returns how many hosts of l are missing in next, although no command has removed them.

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -34,7 +35,8 @@ func tenantsExport() *cobra.Command {
 	c := &cobra.Command{Use: "export FILE", Short: "Write the tenants of the store to a file",
 		Long: `Writes all tenants of the store to a .csv file, with their states, hosts and
 settings. The hashes of their API keys go to api-keys.csv in the same folder.
-"jetway tenants import" reads both again. Jetway need not run for this.`,
+"jetway tenants import" reads both again. Jetway need not run for this.
+It never replaces a file that is in use as the directory.`,
 		Example: "  jetway tenants export tenants.csv"}
 	cl := clientFlags(c)
 	c.Args = func(_ *cobra.Command, args []string) error {
@@ -53,10 +55,15 @@ settings. The hashes of their API keys go to api-keys.csv in the same folder.
 		if x.count == 0 && !usesStore(cl.file) && cl.address == "" { // it must not empty the file that is in use
 			return fmt.Errorf("the store has no tenants, because %s has another directory; see \"jetway tenants list\"", cl.file)
 		}
+		keys := filepath.Join(filepath.Dir(args[0]), config.DefaultKeysFile)
+		for _, path := range x.filesInUse {
+			if sameFile(path, args[0]) || sameFile(path, keys) {
+				return fmt.Errorf("the export would replace %s, which is in use; export to another folder", printable(path))
+			}
+		}
 		printTenantWarnings(c.ErrOrStderr(), x.notes)
 		x.tenants.Flush()
 		x.keys.Flush()
-		keys := filepath.Join(filepath.Dir(args[0]), config.DefaultKeysFile)
 		if _, err := os.Stat(keys); err == nil || x.keyCount > 0 { // an older one would bring revoked keys back
 			if err := files.ReplaceText(keys, 0o640, time.Time{}, x.keysText.String()); err != nil {
 				return err
@@ -90,7 +97,7 @@ func eachPageOfStore(c *cobra.Command, cl *client, take func(*order.StoredTenant
 type export struct {
 	tenantsText, removed, keysText strings.Builder
 	tenants, keys                  *csv.Writer
-	notes                          []string
+	notes, filesInUse              []string
 	count, keyCount                int
 }
 
@@ -105,7 +112,7 @@ func newExport() *export {
 func valueOf[T any](p *T) T { return *cmp.Or(p, new(T)) }
 
 func (x *export) add(page *order.StoredTenants) {
-	x.notes = append(x.notes, page.Notes...)
+	x.notes, x.filesInUse = append(x.notes, page.Notes...), append(x.filesInUse, page.FilesInUse...)
 	for _, t := range page.Tenants {
 		x.count++
 		x.tenants.Write([]string{t.Name, strconv.FormatInt(t.ID, 10), strconv.FormatBool(t.Active), sheet.Harmless(t.Plan), cellOfHosts(valueOf(t.Hosts)),
@@ -116,7 +123,7 @@ func (x *export) add(page *order.StoredTenants) {
 		}
 	}
 	for _, id := range page.Deleted {
-		fmt.Fprintf(&x.removed, "#removed deleted-%d,%[1]d\n", id)
+		fmt.Fprintf(&x.removed, "#removed %s,%d\n", tenant.RetiredName(tenant.ID(id)), id)
 	}
 	for _, lost := range page.LostNames {
 		x.removed.WriteString(tenant.LostNameMark + lost + "\n")
@@ -128,6 +135,7 @@ type importBody struct {
 	Tenants   []order.WholeTenant `json:"tenants,omitempty"`
 	Deleted   []int64             `json:"deleted_ids,omitempty"`
 	LostNames []string            `json:"lost_names,omitempty"`
+	Removed   []string            `json:"removed_names,omitempty"`
 	IsDry     bool                `json:"dry_run"`
 }
 
@@ -139,25 +147,33 @@ func importToStore(a *apiCall, args []string) error {
 		return err
 	}
 	removed, lost := list.RemovedIDs(), lostNamesOf(list)
+	var undated []string
+	for _, l := range list.UndatedLosses(time.Now()) {
+		undated = append(undated, l.String())
+	}
 	var sum order.Imported
 	for _, isDry := range []bool{true, false} {
 		sum = order.Imported{}
-		for done := 0; done == 0 || done < max(len(all), len(removed), len(lost)); done += order.ImportBatch {
+		for done := 0; done == 0 || done < max(len(all), len(removed), len(lost), len(undated)); done += order.ImportBatch {
 			a.progress.set(fmt.Sprintf("%s tenants: %d of %d", map[bool]string{true: "checking", false: "importing"}[isDry], min(done, len(all)), len(all)))
 			var v order.Imported
-			if err := a.importPart(&v, importBody{part(all, done), part(removed, done), part(lost, done), isDry}); err != nil && (isDry || done == 0) {
+			if err := a.importPart(&v, importBody{part(all, done), part(removed, done), part(lost, done), part(undated, done), isDry}); err != nil && (isDry || done == 0) {
 				return fmt.Errorf("%s: %w; nothing is imported", args[0], err)
 			} else if err != nil {
 				return fmt.Errorf("%s: %w; the first %d tenants are imported, and you can repeat the command", args[0], err, min(done, len(all)))
 			}
 			v.Notes = slices.Compact(slices.Sorted(slices.Values(append(v.Notes, sum.Notes...))))
-			sum.Added, sum.Changed, sum.Head = sum.Added+v.Added, sum.Changed+v.Changed, v.Head // who has the last part has all
+			sum.Add(v)
+			sum.Head = v.Head // who has the last part has all
 		}
 	}
 	if a.output == outputJSON {
 		return printJSON(a.OutOrStdout(), sum)
 	}
 	fmt.Fprintf(a.OutOrStdout(), "%d tenants imported: %d new, %d changed\n", len(all), sum.Added, sum.Changed)
+	if sum.KeysAdded+sum.KeysEnded > 0 {
+		fmt.Fprintf(a.OutOrStdout(), "%d keys added, %d left out as revoked or of an earlier tenant\n", sum.KeysAdded, sum.KeysEnded)
+	}
 	printNotes(a.OutOrStdout(), sum.Notes)
 	return nil
 }
@@ -188,11 +204,11 @@ func (a *apiCall) importPart(into *order.Imported, body importBody) error {
 			return json.Unmarshal(text, into)
 		case status == http.StatusRequestEntityTooLarge && len(tenants) > 1:
 			var first order.Imported
-			err := a.importPart(&first, importBody{tenants[:len(tenants)/2], body.Deleted, body.LostNames, body.IsDry})
+			err := a.importPart(&first, importBody{tenants[:len(tenants)/2], body.Deleted, body.LostNames, body.Removed, body.IsDry})
 			if err == nil {
 				err = a.importPart(into, importBody{Tenants: tenants[len(tenants)/2:], IsDry: body.IsDry})
 			}
-			into.Added, into.Changed = into.Added+first.Added, into.Changed+first.Changed
+			into.Add(first)
 			return err
 		case status != http.StatusTooManyRequests || !sleep(a.Context(), time.Second/4):
 			return a.responseError(status, text)
@@ -210,7 +226,8 @@ func readWholeTenants(a *apiCall, path string) (all []order.WholeTenant, list *t
 	}
 	dir := &section.Directory
 	keysFile := filepath.Join(filepath.Dir(path), config.DefaultKeysFile)
-	if sameFile(dir.TenantsFile, path) {
+	isDirectory := sameFile(dir.TenantsFile, path)
+	if isDirectory {
 		keysFile = cmp.Or(dir.KeysFile, keysFile)
 	} else {
 		dir.Columns, dir.IssuerIDColumn = *tenant.WrittenColumns(), issuerIDsColumn
@@ -256,8 +273,16 @@ func readWholeTenants(a *apiCall, path string) (all []order.WholeTenant, list *t
 		}
 		all = append(all, t)
 	}
-	if len(keys) > 0 {
+	switch {
+	case len(keys) == 0:
+	case isDirectory:
 		fmt.Fprintf(a.progress, "%s: the keys of %d tenants that are not in %s are left out (warning)\n", keysFile, len(keys), path)
+	default: // it is that of another file, where a name can mean another tenant
+		for i := range all {
+			all[i].Keys = nil
+		}
+		fmt.Fprintf(a.progress, "%s: no key is imported, because it has %d tenants that are not in %s, such as %s; "+
+			"to import keys, put that file in a folder with only the keys of its tenants (warning)\n", keysFile, len(keys), path, printable(slices.Min(slices.Collect(maps.Keys(keys)))))
 	}
 	slices.SortStableFunc(all, func(a, b order.WholeTenant) int { return cmp.Compare(min(b.ID, 1), min(a.ID, 1)) })
 	return all, f.List, nil

@@ -332,8 +332,8 @@ func tenantsImport() *cobra.Command {
 replaces those of the same name: all of them, or none if something is wrong.
 If the file has no column for hosts, domains, states or settings, tenants keep theirs.
 
-The store also takes the keys of api-keys.csv in the same folder, and the columns
-that "jetway tenants export" writes.`,
+The store also takes the columns that "jetway tenants export" writes, and the keys
+of api-keys.csv in the same folder, unless that belongs to other tenants.`,
 		Example: "  jetway tenants import more.csv\n  jetway tenants import --store tenants.csv"}
 	c.Flags().Bool("store", false, "into the store, before the configuration changes to it")
 	one := func(_ *cobra.Command, args []string) error {

@@ -379,6 +379,6 @@ func (r *reloader) rollbackConfig(id string) error {
 		return err
 	}
 	r.tenants.revoked.RestoreLeft(st.leftKeys) // no tenant has left or come
-	r.tenants.revoked.NoteLeft(r.current.Load().OfFiles.Keys, nil, r.tenants.current().list)
+	r.tenants.noteLeftKeys(r.current.Load(), nil, r.tenants.current().list)
 	return nil
 }

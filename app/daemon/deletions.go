@@ -164,6 +164,7 @@ func (k *orderKeeper) takeDeletionsLocked(l *tenant.List) {
 	}
 	k.EndDeleted()
 	k.book.NoteLostNames(l.LostNames()...)
+	k.book.NoteUndated(l.UndatedLosses(time.Now()))
 }
 
 // missingMax limits tenantDirectory.missing.

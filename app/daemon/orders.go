@@ -177,6 +177,7 @@ func (k *orderKeeper) restore(dir string) {
 		k.book.Disown()
 	}
 	k.EndDeleted()
+	k.book.NoteLostNames(lb.tenants.current().list.LostNames()...) // the old files have orders by name
 	f := &k.oldFiles
 	f.Dir, f.Orders, f.Usage, f.Keys, f.Site, f.SaveLeftKeys = dir, &k.Env, lb.usage, lb.tenants.revoked, k.site(), lb.saveCredentials
 	f.Certificates = lb.certificates.Earlier()
@@ -256,7 +257,7 @@ func (k *orderKeeper) review(next *config.Config, hasChanged bool) {
 		k.book.CopyPutOff(k.idOf)
 	}
 	k.book.Review(orders.Directory{Tenants: tenants, At: at, HasChanged: hasChanged, WasRemoved: func(id tenant.ID) bool {
-		return removed()[id] || k.DirectoryConfig().Store && k.Stored.WasDeleted(id)
+		return removed()[id] || k.lb.tenants.current().list.HasRemoved(id) || k.DirectoryConfig().Store && k.Stored.WasDeleted(id)
 	}})
 	if hasChanged {
 		k.bridge.FollowTenants()

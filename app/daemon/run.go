@@ -380,7 +380,7 @@ func (lb *loadBalancer) run(ctx context.Context) error {
 	lb.orders.restore(lb.stateDir)
 	defer lb.orders.folder.Close()
 	lb.tenants.restoreOwners(cfg, lb.stateDir)
-	lb.tenants.revoked.NoteLeft(cfg.OfFiles.Keys, nil, lb.tenants.current().list)
+	lb.tenants.noteLeftKeys(cfg, nil, lb.tenants.current().list)
 	lb.restoreSizes(cfg.StateDir)
 	lb.members.SetStatic(cfg.AllStaticMembers())
 	if lb.before != nil {

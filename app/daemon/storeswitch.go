@@ -121,3 +121,10 @@ func (t *tenantComponent) differentKey(file *tenant.Aliases, tenants *tenant.Lis
 	}
 	return ""
 }
+
+// noteLeftKeys calls NoteLeft. With tenants in the store, the keys that were left before stay so, because an import can meet them.
+func (t *tenantComponent) noteLeftKeys(cfg *config.Config, before, after *tenant.List) {
+	if !cfg.Tenants.Directory.Store {
+		t.revoked.NoteLeft(cfg.OfFiles.Keys, before, after)
+	}
+}

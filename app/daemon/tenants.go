@@ -142,7 +142,7 @@ func (t *tenantComponent) prepareChange(c *change) (commit, abort func(), err er
 		return nil, nil, err
 	}
 	return func() {
-		t.revoked.NoteLeft(c.next.OfFiles.Keys, t.current().list, c.directory.list)
+		t.noteLeftKeys(c.next, t.current().list, c.directory.list)
 		c.directory.followRanges(c.next)
 		before := t.current()
 		t.commit(c.directory)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -34,7 +35,7 @@ func signUps() Kind {
 		},
 		Deleted: func(e *Env, gone Deletions) { // of another directory, from which the store has a copy
 			for id, d := range gone {
-				if t := e.Stored.Named(d.Tenant); !d.IsFinal && t.Exists() && (t.ID == id || id < 0) && t.Created().UnixMilli() <= d.At {
+				if t := e.Stored.Named(d.Tenant); !d.IsFinal && t.Exists() && (t.ID == id || id < 0) && t.Created().UnixMilli() <= d.At && (id > 0 || !e.isRenamedInDirectory(t)) {
 					e.Stored.End(t.ID)
 				}
 			}
@@ -48,7 +49,7 @@ func signUps() Kind {
 			if len(all) > 10 {
 				lines = append(lines, fmt.Sprintf("%d more tenants have lost something in this way; GET /api/v1/tenants?conflicts=1 lists them", len(all)-10))
 			}
-			return lines
+			return append(lines, e.missingPlans()...)
 		},
 		Tidy: func(ctx context.Context, e *Env) {
 			e.Stored.SettleConflicts(ctx)
@@ -58,6 +59,33 @@ func signUps() Kind {
 			}
 		},
 	}
+}
+
+// isRenamedInDirectory reports whether the directory in use has the ID of a stored tenant under another name.
+func (e *Env) isRenamedInDirectory(t *stored.Tenant) bool {
+	_, owner := e.withoutCurrent([]tenant.ID{t.ID})
+	return owner != "" && owner != t.Name
+}
+
+// missingPlans warns of the first plans of stored tenants that the configuration does not have.
+func (e *Env) missingPlans() (lines []string) {
+	counts := e.Stored.Plans()
+	for _, plan := range slices.Sorted(maps.Keys(counts)) {
+		if len(lines) < 10 && e.usesStore() && e.Router.Table().Tenants().PlanNamed(plan) == nil {
+			lines = append(lines, fmt.Sprintf("no plan is called %q, so its %d stored tenants get the limits of the service; add it to tenants.plans, or give them another one", plan, counts[plan]))
+		}
+	}
+	return lines
+}
+
+// topicUsesStore asks whether the load balancers of the site in its body serve the stored tenants.
+const topicUsesStore = "uses stored tenants"
+
+func (e *Env) answerUsesStore(_ context.Context, site []byte) ([]byte, error) {
+	if string(site) == *e.Book.Site.Load() && !e.usesStore() {
+		return nil, errors.New("it uses another tenant directory")
+	}
+	return nil, nil
 }
 
 // ConflictText says what has happened, and what ends the warning.
@@ -102,7 +130,11 @@ func (e *Env) requireStore(command string) error {
 
 // changeStored changes stored tenants. The functions are those of stored.Change.
 func (c *Call) changeStored(edit func(*stored.Draft) error, before, then func()) (err error) {
-	c.round, err = c.Stored.Change(c, stored.Change{By: c.By, DryRun: c.dryRun, Before: before, Then: then, Edit: func(w *stored.Draft) error {
+	var confirm store.Question
+	if c.usesStore() {
+		confirm = store.Question{Topic: topicUsesStore, Body: []byte(*c.Book.Site.Load())}
+	}
+	c.round, err = c.Stored.Change(c, stored.Change{Confirm: confirm, By: c.By, DryRun: c.dryRun, Before: before, Then: then, Edit: func(w *stored.Draft) error {
 		if c.State() == Upgrading { // both processes would give out the same IDs
 			return busy("Jetway is being upgraded;")
 		}
@@ -182,8 +214,8 @@ func createTenant(c *Call, in *struct {
 	var t *stored.Tenant
 	isRepeat := false
 	err = c.changeStored(func(w *stored.Draft) (err error) {
-		t = w.Named(name)
-		if isRepeat = t.Exists() && (t.ID == tenant.ID(in.ID) || in.ID == 0 && t.IsFromCall(in.Call)); isRepeat {
+		t = w.CreatedBy(name, tenant.ID(in.ID), in.Call)
+		if isRepeat = t != nil; isRepeat {
 			return nil
 		}
 		if t, err = w.Create(name, tenant.ID(in.ID), in.Call); err != nil {

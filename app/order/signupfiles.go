@@ -1,6 +1,7 @@
 package order
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -28,17 +29,25 @@ type WholeTenant struct {
 // StoredTenants is a page of an export.
 type StoredTenants struct {
 	Head
-	Tenants   []WholeTenant `json:"tenants"`
-	Deleted   []int64       `json:"deleted_ids"`
-	LostNames []string      `json:"lost_names,omitempty"` // when names have lost their tenants, for an import
-	Next      int64         `json:"next,omitempty"`       // "after" for the next page; missing: this is the last one
+	Tenants    []WholeTenant `json:"tenants"`
+	Deleted    []int64       `json:"deleted_ids"`
+	LostNames  []string      `json:"lost_names,omitempty"`   // when names have lost their tenants, for an import
+	FilesInUse []string      `json:"files_in_use,omitempty"` // those of the directory, while the store has only a copy
+	Next       int64         `json:"next,omitempty"`         // "after" for the next page; missing: this is the last one
 }
 
 // Imported is the result of an import.
 type Imported struct {
 	Head
-	Added   int `json:"added"`
-	Changed int `json:"changed"`
+	Added     int `json:"added"`
+	Changed   int `json:"changed"`
+	KeysAdded int `json:"keys_added"`
+	KeysEnded int `json:"keys_ended"` // left out, because they are revoked or of an earlier tenant
+}
+
+// Add adds the numbers of another part of an import.
+func (v *Imported) Add(part Imported) {
+	v.Added, v.Changed, v.KeysAdded, v.KeysEnded = v.Added+part.Added, v.Changed+part.Changed, v.KeysAdded+part.KeysAdded, v.KeysEnded+part.KeysEnded
 }
 
 // exportPage is the number of tenants in one response.
@@ -53,7 +62,7 @@ func exportTenants(c *Call, in *struct {
 	return c.ExportTenants(tenant.ID(in.After)), nil
 }
 
-// ExportTenants returns a page of the stored tenants. It needs only Stored and Book of its Env.
+// ExportTenants returns a page of the stored tenants. It needs only Stored, Book and DirectoryConfig of its Env.
 func (e *Env) ExportTenants(after tenant.ID) *StoredTenants {
 	v := &StoredTenants{Tenants: []WholeTenant{}, Deleted: []int64{}}
 	ids, deleted := e.Stored.IDs()
@@ -89,6 +98,10 @@ func (e *Env) ExportTenants(after tenant.ID) *StoredTenants {
 	if len(partly) > 0 {
 		v.Notes = []string{fmt.Sprintf(`%d tenants, such as %s, have a state for one service, a status, a message or a cutover, which a file cannot hold; "jetway orders" lists them`, len(partly), partly[0])}
 	}
+	if d := e.DirectoryConfig(); !d.Store && after == 0 {
+		v.FilesInUse = slices.DeleteFunc([]string{d.TenantsFile, d.KeysFile}, func(path string) bool { return path == "" })
+		v.Notes = append(v.Notes, "another directory is in use, so the tenants of the store can be outdated")
+	}
 	return v
 }
 
@@ -113,24 +126,24 @@ func importTenants(c *Call, in *struct {
 	Tenants   []WholeTenant `body:"tenants" doc:"each replaces the tenant with its name"`
 	Deleted   []int64       `body:"deleted_ids" doc:"IDs that no new tenant may get"`
 	LostNames []string      `body:"lost_names" doc:"as an export has them; tokens from before these times prove no later tenant with the name"`
+	Removed   []string      `body:"removed_names" doc:"like lost_names, for removals whose time is not known; only the first time counts"`
 	DryRun
 }) (*Imported, error) {
-	if max(len(in.Tenants), len(in.Deleted), len(in.LostNames)) > ImportBatch {
+	if max(len(in.Tenants), len(in.Deleted), len(in.LostNames), len(in.Removed)) > ImportBatch {
 		return nil, fmt.Errorf("there are too many tenants; expected at most %d in one call", ImportBatch)
 	}
-	lost := make([]tenant.LostName, len(in.LostNames))
-	for i, text := range in.LostNames {
-		var err error
-		if lost[i], err = tenant.ParseLostName(text); err != nil {
-			return nil, &FieldError{fmt.Sprintf("lost_names[%d]", i), err}
-		}
+	lost, err := parseLostNames("lost_names", in.LostNames)
+	removed, wrong := parseLostNames("removed_names", in.Removed)
+	if err = cmp.Or(err, wrong); err != nil {
+		return nil, err
 	}
 	var v Imported
 	var all []*stored.Tenant
-	err := c.changeStored(func(w *stored.Draft) error {
-		v, all = Imported{}, all[:0]
+	var oldNames map[tenant.ID]string
+	err = c.changeStored(func(w *stored.Draft) error {
+		v, all, oldNames = Imported{}, all[:0], c.followRenames(w, in.Tenants)
 		for i := range in.Tenants {
-			t, err := c.importOne(w, &in.Tenants[i], &v)
+			t, err := c.importOne(w, &in.Tenants[i], oldNames, &v)
 			if all = append(all, t); err != nil {
 				return &FieldError{fmt.Sprintf("tenants[%d]", i), fmt.Errorf("tenant %.253q: %w", in.Tenants[i].Name, err)}
 			}
@@ -143,12 +156,17 @@ func importTenants(c *Call, in *struct {
 		return nil
 	}, func() {
 		c.Book.NoteLostNames(lost...)
+		c.Book.NoteUndated(removed)
 		for i, t := range all {
 			if s := in.Tenants[i].State; s != nil && *s > c.Book.Of([]byte(t.Name), t.ID).StateIn("").State {
 				c.Book.PutState(t.Name, t.ID, *s, c.By)
 			}
 		}
-	}, nil)
+	}, func() {
+		for id, name := range oldNames {
+			c.Renamed(name, id)
+		}
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -159,21 +177,51 @@ func importTenants(c *Call, in *struct {
 	return &v, nil
 }
 
-func (c *Call) importOne(w *stored.Draft, in *WholeTenant, counts *Imported) (t *stored.Tenant, err error) {
+func parseLostNames(field string, list []string) (lost []tenant.LostName, err error) {
+	lost = make([]tenant.LostName, len(list))
+	for i, text := range list {
+		if lost[i], err = tenant.ParseLostName(text); err != nil {
+			return nil, &FieldError{fmt.Sprintf("%s[%d]", field, i), err}
+		}
+	}
+	return lost, nil
+}
+
+// followRenames gives stored tenants the names that their IDs have in the directory in use, and returns their old ones. Any other
+// file can be older than the store, so it renames nobody.
+func (c *Call) followRenames(w *stored.Draft, list []WholeTenant) map[tenant.ID]string {
+	oldNames := map[tenant.ID]string{}
+	for i := 0; i < len(list) && !c.usesStore(); i++ {
+		name, _ := tenant.CleanName(list[i].Name)
+		if id := tenant.ID(list[i].ID); id > 0 && c.Router.Table().Tenants().WhoHas(name).ID == id {
+			if t := w.WithID(id); t.Exists() && t.Name != name {
+				oldNames[id] = t.Name
+				t.Rename(name)
+			}
+		}
+	}
+	return oldNames
+}
+
+func (c *Call) importOne(w *stored.Draft, in *WholeTenant, oldNames map[tenant.ID]string, counts *Imported) (t *stored.Tenant, err error) {
 	name, _ := tenant.CleanName(in.Name)
 	if err := (&tenant.Entry{Name: name, ID: tenant.ID(in.ID)}).Check(); err != nil || len(name) != len(in.Name) || len(in.Plan) > tenant.MaxName {
 		return nil, errors.Join(err, errors.New("its name, ID or plan is invalid"))
 	}
 	t, before := w.Named(name), ""
+	isRenamed := oldNames[tenant.ID(in.ID)] != ""
+	if isRenamed {
+		t = w.WithID(tenant.ID(in.ID))
+	}
 	switch {
 	case name == reservedName:
 		return nil, errors.New("this name is a route of the API; give it another one")
-	case !t.Exists():
+	case !t.Exists() || t.Name != name:
 		if t, err = w.Create(name, tenant.ID(in.ID), ""); err != nil {
 			return nil, err
 		}
 	case in.ID != 0 && t.ID != tenant.ID(in.ID):
-		return nil, fmt.Errorf("it has the ID %d in the store, and not %d; an ID never changes", t.ID, in.ID)
+		return nil, fmt.Errorf("it has the ID %d in the store, and not %d; an ID never changes, so give it that one, or another name", t.ID, in.ID)
 	default:
 		before = t.Content()
 	}
@@ -192,13 +240,19 @@ func (c *Call) importOne(w *stored.Draft, in *WholeTenant, counts *Imported) (t 
 	for i := 0; i < len(in.Keys) && err == nil; i++ {
 		var k tenant.Key
 		k, err = parseKey(in.Keys[i])
-		if err == nil && !c.Router.Table().Tenants().IsKeyEnded(k.Hash) {
-			t.AddKey(k)
+		switch _, owner := c.Stored.Keys.Get(k.Hash[:]); {
+		case err != nil:
+		case c.Router.Table().Tenants().IsKeyEnded(k.Hash, t.ID):
+			counts.KeysEnded++
+		default:
+			if t.AddKey(k); owner == 0 {
+				counts.KeysAdded++
+			}
 		}
 	}
 	if before == "" {
 		counts.Added++
-	} else if before != t.Content() {
+	} else if isRenamed || before != t.Content() {
 		counts.Changed++
 	}
 	return t, err

@@ -70,8 +70,9 @@ func (t *Table) Hold(ctx context.Context, keys []string) (release func(), err er
 }
 
 // ConfirmHeld is Confirm for a kind that no earlier release knows. Like Hold, it does not wait for those that have long been silent.
-func (t *Table) ConfirmHeld(ctx context.Context) Round {
-	return t.store.Ask(context.WithoutCancel(ctx), Question{Reach: t.Reach, isUrgent: true}).Earlier()
+func (t *Table) ConfirmHeld(ctx context.Context, q Question) Round {
+	q.Reach, q.isUrgent = t.Reach, true
+	return t.store.Ask(context.WithoutCancel(ctx), q).Earlier()
 }
 
 // isLongSilent reports whether all calls to a contact have failed for some time. Run goes on trying.

@@ -264,6 +264,9 @@ func (b *Book) Merge(idOf func(name string) tenant.ID, records ...*Record) {
 			continue
 		}
 		id := idOf(r.Tenant)
+		if owner := b.earlierOwner(r); id != 0 && owner != 0 && owner != id {
+			continue
+		}
 		r = r.Merged(r) // a copy
 		r.remove(b.OfEarlierTenants(r.Tenant, id))
 		if now := b.Get(r.Tenant, id); !now.Merged(r).sameOrders(now) {

@@ -220,6 +220,7 @@ func (b *Book) Review(d Directory) {
 			left := Orders(r.Value).Decode()
 			left.IsPassedOn = true
 			b.table.Take(store.Here, left.stored(r.Key))
+		case is.ID == 0 && b.leaveToRemoved(d, r, f.Identity()):
 		case f.Identity() > 0 && is.ID <= 0 && is.countsForName(f.ID):
 			b.table.Take(store.Here, b.writes(name, f.ID, &Record{}, false)...)
 		case b.isForeign(r.Key) && is.IsGone && f.Outcome == tenant.Unknown:
@@ -267,6 +268,20 @@ func (b *Book) Review(d Directory) {
 	if d.Only == "" {
 		b.doubts = doubts
 	}
+}
+
+// leaveToRemoved gives a record without an ID to the removed tenant that had its name then, and reports whether there is one.
+// now has the name today.
+func (b *Book) leaveToRemoved(d Directory, stored store.Record, now tenant.ID) bool {
+	r := Orders(stored.Value).Decode()
+	owner := b.earlierOwner(r)
+	if owner == 0 || owner == now || d.WasRemoved == nil || !d.WasRemoved(owner) {
+		return false
+	}
+	list := b.writes(r.Tenant, owner, &Record{}, false)
+	b.table.Take(store.Here, list...)
+	b.rename(list[0], r.Tenant, true)
+	return true
 }
 
 // followRenames takes those out of astray whose ID has another name now.

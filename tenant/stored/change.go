@@ -89,6 +89,23 @@ func (w *Draft) Create(name string, id tenant.ID, call string) (*Tenant, error) 
 	return t, nil
 }
 
+// CreatedBy returns the tenant that Create has made with these arguments, also after a rename; nil: there is none.
+func (w *Draft) CreatedBy(name string, id tenant.ID, call string) *Tenant {
+	if t := w.Named(name); t.Exists() && (t.ID == id || id == 0 && t.IsFromCall(call)) {
+		return t
+	}
+	if id == 0 {
+		w.d.mu.Lock()
+		id = w.d.renamed[shortHash(name)+shortHash(call)]
+		w.d.mu.Unlock()
+	}
+	t := w.WithID(id)
+	if first, _ := t.fields.birth(); t.Exists() && t.FormerName() != "" && first == shortHash(name) {
+		return t
+	}
+	return nil
+}
+
 // Retire makes sure that no tenant gets an ID, unless one has it.
 func (w *Draft) Retire(id tenant.ID) {
 	if t := w.WithID(id); len(t.fields) == 0 {
@@ -171,6 +188,8 @@ type Change struct {
 	Before func()
 	// Then is called when the tenants are changed here, and before the others are told. May be nil.
 	Then func()
+	// Confirm is the question with which the others are told. One that answers with an error lacks the change. May be zero.
+	Confirm store.Question
 }
 
 // Change makes all changes of a draft, or after an error none. It returns when they are saved and all others have them, as
@@ -215,7 +234,7 @@ func (d *Directory) Change(ctx context.Context, c Change) (store.Round, error) {
 			if c.Then != nil {
 				c.Then()
 			}
-			round = d.table.ConfirmHeld(ctx)
+			round = d.table.ConfirmHeld(ctx, c.Confirm)
 		}
 		if release(); !errors.Is(err, errNeedsMore) {
 			return round, err

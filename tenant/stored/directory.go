@@ -34,13 +34,15 @@ type Directory struct {
 	standIns  map[tenant.ID]string   // the names of those who have lost theirs
 	noted     map[tenant.ID]struct{} // those with something for Conflicts
 	deleted   map[tenant.ID]string   // see Deleted
+	renamed   map[string]tenant.ID   // by markBirth, those of a call with a key that have been renamed
+	plans     map[string]int         // how many tenants each has
 	endedKeys []tenant.KeyHash       // see TakeEndedKeys
 }
 
 // New adds the kinds to a store.
 func New(s *store.Store, numbers *tenant.PlanNumbers) *Directory {
 	d := &Directory{Live: tenant.NewLive(numbers), store: s, rivals: map[claim][]tenant.ID{}, standIns: map[tenant.ID]string{},
-		noted: map[tenant.ID]struct{}{}, deleted: map[tenant.ID]string{}}
+		noted: map[tenant.ID]struct{}{}, deleted: map[tenant.ID]string{}, renamed: map[string]tenant.ID{}, plans: map[string]int{}}
 	d.table = s.Table(store.Kind{Name: KindName, Merge: merge, Changed: d.use})
 	d.blocks = s.Table(store.Kind{Name: "id_block", DecidesWithoutEarlier: true, Changed: d.skipBlock})
 	d.Missing = func() tenant.Outcome {
@@ -117,6 +119,7 @@ func (d *Directory) use(old, next store.Record, _ store.Origin) {
 	if was.Exists() {
 		oldName = was.Name
 	}
+	d.indexLocked(id, was.fields, is)
 	claims := is.claims()
 	lost := slices.DeleteFunc(was.fields.claims(), func(c claim) bool { return is.has(c) })
 	var others []tenant.ID
@@ -153,6 +156,31 @@ func (d *Directory) use(old, next store.Record, _ store.Origin) {
 	if is.exists() && len(is.marked(markWanted)) > 0 || len(is.marked(markDisplaced)) > 0 {
 		d.noted[id] = struct{}{}
 	}
+}
+
+// indexLocked lets renamed and plans follow the change of a tenant.
+func (d *Directory) indexLocked(id tenant.ID, was, is fields) {
+	if plan := was.get(markPlan).value; was.exists() && plan != "" {
+		if d.plans[plan]--; d.plans[plan] == 0 {
+			delete(d.plans, plan)
+		}
+	}
+	if plan := is.get(markPlan).value; is.exists() && plan != "" {
+		d.plans[plan]++
+	}
+	if birth := was.get(markBirth).value; d.renamed[birth] == id {
+		delete(d.renamed, birth)
+	}
+	if _, call := is.birth(); is.exists() && call != "" && is.get(markFormer).value != "" {
+		d.renamed[is.get(markBirth).value] = id
+	}
+}
+
+// Plans returns how many tenants have each plan.
+func (d *Directory) Plans() map[string]int {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return maps.Clone(d.plans)
 }
 
 // installLocked gives a tenant all claims that it wins. oldName is the one that requests have used for it; empty: none.

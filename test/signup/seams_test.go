@@ -1,0 +1,109 @@
+package signup
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"strings"
+	"testing"
+
+	"jetway/test/harness"
+)
+
+const inFile = "file: tenants.csv"
+
+func keysOf(names ...string) string {
+	text := "tenant,sha256\n"
+	for _, name := range names {
+		text += fmt.Sprintf("%s,%x\n", name, sha256.Sum256([]byte("key-of-"+name)))
+	}
+	return text
+}
+
+func startWithFile(t *testing.T, count int, keys ...string) []*balancer {
+	return start(t, count, options{directory: inFile, files: []harness.Option{
+		harness.WithFile("tenants.csv", "name,id\nacme,1\nbolt,2\ncore,3\n"), harness.WithFile("api-keys.csv", keysOf(keys...))}})
+}
+
+func (b *balancer) switchToStore(t *testing.T) {
+	b.mustRun(t, "tenants", "import", "--store", "tenants.csv")
+	b.WriteFile(t, "loadbalancer.conf", strings.Replace(b.conf, inFile, "store: true", 1))
+	b.mustRun(t, "reload")
+}
+
+func TestExportReplacesNoFileInUse(t *testing.T) {
+	harness.Parallel(t)
+	b := startWithFile(t, 1, "acme")[0]
+	contains(t, b.mustRun(t, "tenants", "import", "--store", "tenants.csv"), "1 keys added")
+	refused := func() {
+		for _, file := range []string{"tenants.csv", "backup.csv"} {
+			_, err := b.run(t, "tenants", "export", file)
+			contains(t, fmt.Sprint(err), "which is in use")
+		}
+	}
+	refused()
+	b.Stop()
+	refused()
+}
+
+func TestImportTakesNoKeyOfAnotherTenant(t *testing.T) {
+	harness.Parallel(t)
+	all := startWithFile(t, 1, "acme", "fox")
+	b := all[0]
+	b.switchToStore(t)
+	b.WriteFile(t, "more.csv", "name,id\nacme,1\nfox,77\n")
+	contains(t, b.mustRun(t, "tenants", "import", "more.csv"), "1 left out")
+	expect(t, all, "fox.app.test", "key-of-fox", "401")
+	b.WriteFile(t, "api-keys.csv", keysOf("acme", "owl"))
+	b.WriteFile(t, "more.csv", "name,id\nowl,78\n")
+	b.mustRun(t, "tenants", "import", "more.csv")
+	expect(t, all, "owl.app.test", "key-of-owl", "401")
+}
+
+func TestImportFollowsRenamesOfTheDirectory(t *testing.T) {
+	harness.Parallel(t)
+	all := startWithFile(t, 1)
+	b := all[0]
+	b.mustRun(t, "tenants", "import", "--store", "tenants.csv")
+	b.WriteFile(t, "tenants.csv", "name,id\nbolt,9\ncore,1\nbolt2,2\nacme,3\n")
+	b.mustRun(t, "reload")
+	b.switchToStore(t)
+	for name, id := range map[string]int{"bolt": 9, "core": 1, "bolt2": 2, "acme": 3} {
+		expect(t, all, name+".app.test", "", fmt.Sprint("shared ", name, " ", id))
+	}
+	b.mustRun(t, "tenants", "set", "bolt2", "--name", "bolt3")
+	_, err := b.run(t, "tenants", "import", "tenants.csv")
+	contains(t, fmt.Sprint(err), "bolt3 already has the id 2")
+}
+
+func TestMissingPlanOfStoredTenantsWarns(t *testing.T) {
+	harness.Parallel(t)
+	b := start(t, 1, options{files: []harness.Option{harness.WithFile("t.csv", "name,plan\nacme,tin\nbolt,gold\n")}})[0]
+	b.mustRun(t, "tenants", "import", "t.csv")
+	contains(t, b.must(t, "GET", "/overview", "").text, "so its 1 stored tenants get the limits")
+	b.mustRun(t, "tenants", "set", "acme", "--plan", "gold")
+	if text := b.must(t, "GET", "/overview", "").text; strings.Contains(text, "no plan is called") {
+		t.Errorf("the warning stays: %s", text)
+	}
+}
+
+func TestLackingNamesPeerWithFile(t *testing.T) {
+	harness.Parallel(t)
+	all := startWithFile(t, 2)
+	all[0].switchToStore(t)
+	contains(t, all[0].call("POST", "/tenants", `{"name": "new"}`).text, `"lacking"`, "another tenant directory")
+}
+
+func TestSignUpRepeatsAfterRename(t *testing.T) {
+	harness.Parallel(t)
+	b := start(t, 1, options{})[0]
+	first := b.must(t, "POST", "/tenants", `{"name": "acme"}`, "Idempotency-Key", "one")
+	b.mustRun(t, "tenants", "set", "acme", "--name", "acme2")
+	for _, body := range []string{`{"name": "acme"}`, fmt.Sprintf(`{"name": "acme", "id": %d}`, first.ID)} {
+		if r := b.must(t, "POST", "/tenants", body, "Idempotency-Key", "one"); r.status != 200 || r.ID != first.ID {
+			t.Errorf("%s gives %d %s", body, r.status, r.text)
+		}
+	}
+	if r := b.must(t, "POST", "/tenants", `{"name": "acme"}`, "Idempotency-Key", "two"); r.status != 201 {
+		t.Errorf("another sign-up gives %d %s", r.status, r.text)
+	}
+}
