@@ -92,8 +92,8 @@ step "credentials: rotated keys, a login in the browser, a flood of bad ones, a 
 step "webhooks: 50 killed leaders, 100,000 quotas, the bill, npm's verifier" env JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 \
   go test -count=1 -parallel 1 -timeout 60m -v ./test/webhooks
 step "install a control plane of Kubernetes" install_kubernetes
-step "membership: noise for a minute, gossip blocked, signatures that run out, Kubernetes" env JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 \
-  go test -count=1 -timeout 30m -v ./test/membership ./internal/kubernetes
+step "membership: noise for a minute, gossip blocked, signatures that run out, Kubernetes, 20 rolling restarts of the chart" env JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 \
+  go test -count=1 -timeout 60m -v ./test/membership ./internal/kubernetes
 step "Gateway API: the official suite" test/conformance.sh
 step "Ingress and Gateway API: 5,000 routes that change under load" test/conformance.sh TestClusterMany
 step "routes beside the specification, and broken ones" env JETWAY_ROUNDS=5000 go test -count=1 ./app/ingress

@@ -278,7 +278,7 @@ func (r *rollout) restartOften() {
 // TestRollouts: rolling restarts of the chart lose nothing, and block nothing.
 func TestRollouts(t *testing.T) {
 	harness.LargeOnly(t)
-	t.Parallel()
+	harness.Parallel(t)
 	r := newRollout(t, "")
 	r.restartOften()
 
