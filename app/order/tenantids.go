@@ -117,6 +117,10 @@ func giveID(c *Call, in *struct {
 		}
 		return []store.Record{{Key: key, Version: store.Version{Number: t.Get(key).Number + 2}, Value: name, By: c.By}}, nil // above an attempt to decide it
 	})
+	c.Store.SyncDatabase(c)    // likewise
+	if c.State() == Stopping { // it may have left without this ID
+		return nil, busy("Jetway is stopping; use another load balancer, or")
+	}
 	return &TenantID{ID: id}, conflict(err)
 }
 

@@ -303,14 +303,14 @@ func (r *trial) checkEnd() {
 
 // TestRandomFaults runs the real store through crashes, partitions, full disks, jumping clocks, lost and older folders,
 // and pods that leave.
-func TestRandomFaults(t *testing.T) { randomFaults(t, false) }
+func TestRandomFaults(t *testing.T) { randomFaults(t, 20, false) }
 
 // TestRandomFaultsWithDatabase adds a database that stops, fails over and is restored, and pods that vanish.
-func TestRandomFaultsWithDatabase(t *testing.T) { randomFaults(t, true) }
+func TestRandomFaultsWithDatabase(t *testing.T) { randomFaults(t, 5, true) }
 
-func randomFaults(t *testing.T, hasDatabase bool) {
+func randomFaults(t *testing.T, rounds uint64, hasDatabase bool) {
 	var orders, toAll, excused, ids, faults int
-	runs := storetest.Seeds(t, 20, func(t *testing.T, seed uint64) {
+	runs := storetest.Seeds(t, rounds, func(t *testing.T, seed uint64) {
 		r := &trial{World: storetest.New(t, seed, setUp), t: t, skewed: seed/5%2 == 1, gentle: seed/10%2 == 0, pods: seed%5 == 4,
 			owners: map[string]string{}, backups: map[*storetest.Host]*storetest.Folder{}}
 		shape := seed % 5

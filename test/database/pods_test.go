@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"jetway/test/harness"
 )
@@ -168,7 +169,9 @@ func (p *pod) expect(n int, tenant string, key result, want int) {
 func (p *pod) get(tenant string, key result) int {
 	req, _ := http.NewRequest("GET", "http://"+p.http, nil)
 	req.Host, req.Close = tenant+".app.test", true
-	req.Header.Set("X-Api-Key", key.Key)
+	if key.Key != "" {
+		req.Header.Set("X-Api-Key", key.Key)
+	}
 	status, _ := exchange(&http.Client{Timeout: harness.ClientTimeout}, req)
 	return status
 }
@@ -197,7 +200,11 @@ func (p *pod) awaitStatus(text string, has bool) (out string) {
 
 // run runs jetway in the folder of the pod, and returns both outputs.
 func (p *pod) run(args ...string) (output string, err error) {
-	ctx, cancel := context.WithTimeout(context.Background(), 3*harness.ClientTimeout)
+	return p.runFor(3*harness.ClientTimeout, args...)
+}
+
+func (p *pod) runFor(limit time.Duration, args ...string) (output string, err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, harness.Binary(p.t), args...)
 	cmd.Dir, cmd.Env = p.Dir, append(os.Environ(), "STATE_DIRECTORY="+filepath.Dir(p.state()), "RUNTIME_DIRECTORY="+p.RuntimeDir)

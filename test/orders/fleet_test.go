@@ -24,11 +24,12 @@ func TestMain(m *testing.M) { harness.Main(m) }
 
 // fleet has load balancers with relays between them, and one member in each of the domains a, b and c of three services.
 type fleet struct {
-	t           testing.TB
-	all         []*balancer
-	relays      map[[2]*balancer][]*harness.Relay // by who dials whom
-	moreTenants string                            // lines of the tenants file
-	page        atomic.Int64                      // the content of /cached
+	t                testing.TB
+	all              []*balancer
+	relays           map[[2]*balancer][]*harness.Relay // by who dials whom
+	moreTenants      string                            // lines of the tenants file
+	page             atomic.Int64                      // the content of /cached
+	primary, standby *harness.Database                 // nil: there is no database
 
 	mu       sync.Mutex
 	arrivals []arrival
@@ -46,6 +47,7 @@ type balancer struct {
 	http, peer, link string // addresses
 	isUnlisted       bool   // no configuration names it, as with a pod
 	program          string // which a test can replace
+	toDatabase       []*harness.Relay
 }
 
 const keyCount = 300
@@ -150,7 +152,7 @@ tenants:
 services:
 %s  elastic: {hosts: [elastic.test], min_app_instances: 0, max_app_instances: 1000, domains: {elastic: {}},
     autoscale: {dry_run: true, driver: {exec: {start: ["true"], stop: ["true"]}}}}
-`, b.name, b.http, sites, strings.Join(members, ", "), standby, services)
+`, b.name, b.http, sites, strings.Join(members, ", "), standby+"\n"+f.storeLine(b), services)
 }
 
 func (f *fleet) others(b *balancer) []*balancer {
@@ -182,6 +184,7 @@ func (f *fleet) cut(state harness.Link, b *balancer, others ...*balancer) {
 func (f *fleet) heal() {
 	for _, b := range f.all {
 		f.link(harness.Open, b, f.others(b)...)
+		b.linkDatabase(harness.Open)
 	}
 }
 
@@ -203,6 +206,7 @@ type result struct {
 	status         int // 0: there was none
 	text           string
 	Lacking, Notes []string
+	NotInDatabase  bool `json:"not_in_database"`
 }
 
 func (r result) isConfirmed() bool { return r.status == 200 && len(r.Lacking) == 0 }

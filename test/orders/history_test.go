@@ -16,19 +16,21 @@ import (
 
 // history is what has happened in a run. All times count from began.
 type history struct {
-	began time.Time
+	began       time.Time
+	hasDatabase bool
 
-	notes   sync.Mutex // guards all below
-	journal []string
-	kinds   []kind
-	orders  map[string][]given // by name of the kind
-	seen    map[view][]sight
-	runs    map[*balancer]int // odd while its process changes
-	losses  []span            // from the loss of a folder until all are in step again
-	settled []span
-	ids     map[int64]span
-	twice   [][2]span
-	owners  map[string][]owner
+	notes    sync.Mutex // guards all below
+	journal  []string
+	kinds    []kind
+	orders   map[string][]given // by name of the kind
+	seen     map[view][]sight
+	runs     map[*balancer]int // odd while its process changes
+	losses   []span            // from the loss of a folder until all are in step again
+	replaced []span            // losses of folders while a database worked
+	settled  []span
+	ids      map[int64]span
+	twice    [][2]span
+	owners   map[string][]owner
 }
 
 const never = time.Duration(math.MaxInt64)
@@ -41,8 +43,9 @@ type span struct {
 // given is an order that was not refused.
 type given struct {
 	span
-	number int
-	savers []*balancer // by its response
+	number       int
+	savers       []*balancer // by its response
+	isInDatabase bool        // if there is one
 }
 
 // view is a kind at one process. A process never forgets, but the next one can lack what was not confirmed.
@@ -93,6 +96,10 @@ func (h *history) noteLoss(b *balancer) {
 	h.note(func() { h.losses = append(h.losses, span{b, h.now(), never}) })
 }
 
+func (h *history) noteLossBesideDatabase(b *balancer) {
+	h.note(func() { h.replaced = append(h.replaced, span{b, h.now(), h.now()}) })
+}
+
 func (h *history) noteSettled(began time.Time) {
 	h.note(func() {
 		h.settled = append(h.settled, span{nil, began.Sub(h.began), h.now()})
@@ -120,7 +127,7 @@ func (h *history) noteID(id int64, b *balancer, began time.Time) {
 func (h *history) order(k kind, n int, b *balancer, reach []*balancer) {
 	o := given{span: span{at: b, from: h.now()}, number: n}
 	r := k.give(b, n)
-	o.until = h.now()
+	o.until, o.isInDatabase = h.now(), h.hasDatabase && r.status == 200 && !r.NotInDatabase
 	h.say("%s %s %d, to be %s, sent %.3f: %d %s", b.name, k.name, n, k.effect(n), o.from.Seconds(), r.status, brief(r))
 	if r.status != 200 && r.status != 0 {
 		return
@@ -160,7 +167,8 @@ func (h *history) isBlind(s span) bool {
 // due returns from when a process that runs at a time must have an order, or a later one.
 func (h *history) due(o given, b *balancer, at time.Duration) time.Duration {
 	keeps := func(b *balancer, until time.Duration) bool {
-		return slices.Contains(o.savers, b) && !slices.ContainsFunc(h.losses, func(l span) bool { return l.at == b && o.from <= l.from && l.from <= until })
+		isSince := func(l span) bool { return l.at == b && o.from <= l.from && l.from <= until }
+		return slices.Contains(o.savers, b) && !slices.ContainsFunc(h.losses, isSince) && (o.isInDatabase || !slices.ContainsFunc(h.replaced, isSince))
 	}
 	if keeps(b, at) {
 		return o.until
@@ -169,7 +177,7 @@ func (h *history) due(o given, b *balancer, at time.Duration) time.Duration {
 		if s.from < o.until {
 			continue
 		}
-		if slices.ContainsFunc(o.savers, func(b *balancer) bool { return keeps(b, s.until) }) {
+		if o.isInDatabase || slices.ContainsFunc(o.savers, func(b *balancer) bool { return keeps(b, s.until) }) {
 			return s.until
 		}
 		break

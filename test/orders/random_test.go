@@ -18,12 +18,15 @@ import (
 
 // TestRandomFaults gives orders of every kind while load balancers crash, stop, are cut off, and lose their folders. The
 // seed fixes the choices, but not the timing, so it is judged by what has happened. JETWAY_SEED and JETWAY_ROUNDS choose other runs.
-func TestRandomFaults(t *testing.T) {
+func TestRandomFaults(t *testing.T) { playStorms(t, 3, func(*fleet, uint64) {}) }
+
+// playStorms makes so many runs in the short form. prepare changes the fleet before its start.
+func playStorms(t *testing.T, short int, prepare func(f *fleet, seed uint64)) {
 	harness.Thorough(t)
 	first, _ := strconv.ParseUint(os.Getenv("JETWAY_SEED"), 10, 64)
 	rounds, err := strconv.ParseUint(os.Getenv("JETWAY_ROUNDS"), 10, 64)
 	if err != nil {
-		rounds = uint64(harness.Scale(3, 100))
+		rounds = uint64(harness.Scale(short, 100))
 	}
 	var sum tally
 	t.Cleanup(func() { t.Logf("%d runs: %s", rounds, &sum) })
@@ -31,7 +34,10 @@ func TestRandomFaults(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			shapes := [][]string{{"eu", "eu"}, {"eu", "eu", "eu"}, {"eu", "eu", "us"}}
-			s := &storm{fleet: newFleet(t, shapes[seed%3]...).start(), seed: seed, tally: &sum, history: newHistory(), over: make(chan struct{})}
+			f := newFleet(t, shapes[seed%3]...)
+			prepare(f, seed)
+			s := &storm{fleet: f.start(), seed: seed, tally: &sum, history: newHistory(), over: make(chan struct{})}
+			s.hasDatabase = f.primary != nil
 			s.play(harness.Scale(3, 5))
 		})
 	}
@@ -109,28 +115,36 @@ func (s *storm) settleAll() {
 	s.noteSettled(began)
 }
 
+func (s *storm) end(b *balancer, inOrder bool) {
+	s.noteUnsteady(b)
+	if inOrder {
+		syscall.Kill(b.Current(), syscall.SIGTERM)
+		harness.Eventually(s.t, b.name+" stops", func() bool { return !harness.Running(b.Current()) })
+	}
+	b.KillAll()
+}
+
+func (s *storm) back(all ...*balancer) {
+	for _, b := range all {
+		b.StartAgain(s.t)
+	}
+	for _, b := range all {
+		b.awaitReady(s.t)
+		s.noteSteady(b)
+	}
+}
+
+type fault struct {
+	name string
+	play func()
+}
+
 // disturb plays one fault, and ends it.
 func (s *storm) disturb(r *rand.Rand) {
 	t, b := s.t, pick(r, s.all)
 	other, link := pick(r, s.others(b)), pick(r, []harness.Link{harness.Closed, harness.Silent})
 	wait := func() { s.rest(r, 4*time.Second) }
-	end := func(b *balancer, inOrder bool) {
-		s.noteUnsteady(b)
-		if inOrder {
-			syscall.Kill(b.Current(), syscall.SIGTERM)
-			harness.Eventually(t, b.name+" stops", func() bool { return !harness.Running(b.Current()) })
-		}
-		b.KillAll()
-	}
-	back := func(all ...*balancer) {
-		for _, b := range all {
-			b.StartAgain(t)
-		}
-		for _, b := range all {
-			b.awaitReady(t)
-			s.noteSteady(b)
-		}
-	}
+	end, back := s.end, s.back
 	loseFolder := func(copy string) {
 		s.cut(link, b, s.others(b)...)
 		wait()
@@ -145,10 +159,7 @@ func (s *storm) disturb(r *rand.Rand) {
 		s.heal()
 		s.settleAll()
 	}
-	faults := []struct {
-		name string
-		play func()
-	}{
+	faults := []fault{
 		{"isolate", func() { s.cut(link, b, s.others(b)...); wait() }},
 		{"cut a pair", func() { s.cut(link, b, other); wait() }},
 		{"let one side dial", func() { s.cut(harness.Closed, b, other); s.heal(); s.link(harness.NoNew, b, other); wait() }},
@@ -195,9 +206,17 @@ func (s *storm) disturb(r *rand.Rand) {
 			loseFolder(copy)
 		}},
 	}
+	if s.hasDatabase {
+		if s.settleAll(); r.IntN(4) > 0 { // now the database has all that it has missed
+			faults = s.faultsWithDatabase(r, b, link, wait)
+		}
+	}
 	fault := pick(r, faults)
 	s.say("%s: %s, other %s, link %d", fault.name, b.name, other.name, link)
 	s.tally.add("faults", 1)
+	if s.hasDatabase {
+		s.tally.add("fault: "+fault.name, 1)
+	}
 	fault.play()
 	s.heal()
 	s.say("healed")
