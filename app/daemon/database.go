@@ -110,9 +110,6 @@ func (c *databaseComponent) metrics() metrics.Collector {
 
 // fetchUsage copies the usage of load balancers that are gone from a database, and returns their number.
 func (c *databaseComponent) fetchUsage(ctx context.Context, dsn string) (int, error) {
-	if c.current.Load() != nil {
-		return 0, errors.New("this load balancer still uses a database; remove store from the configuration of all first")
-	}
 	db, err := database.Open(database.Options{DSN: dsn, Installation: c.lb.reloader.current.Load().Installation, OnlyReads: true})
 	if err != nil {
 		return 0, err

@@ -46,6 +46,8 @@ type DB struct {
 	// Long bills must not use up the connections for orders.
 	orders, usage *sql.DB
 	secrets
+	scripts    []string  // at index N, what makes version N+1 of the one before
+	headReadAt time.Time // by a Read that found no change; zero: something has happened since
 
 	mu           sync.Mutex // guards the next line
 	seen, missed time.Time  // when the tables were last there, and since when they are not
@@ -53,7 +55,7 @@ type DB struct {
 
 // Open connects when it is first used.
 func Open(o Options) (db *DB, err error) {
-	db = &DB{opts: o}
+	db = &DB{opts: o, scripts: []string{tables1}}
 	if err = db.secrets.init(o.Keys); err != nil {
 		return nil, err
 	}
@@ -72,13 +74,10 @@ func (db *DB) Close() {
 	}
 }
 
-// tables1 makes version 1. To change the tables, add a script to scripts, and never change one that was released.
+// tables1 makes version 1. To change the tables, add a script in Open, and never change one that was released.
 //
 //go:embed tables1.sql
 var tables1 string
-
-// scripts has at index N what makes version N+1 of the one before.
-func scripts() []string { return []string{tables1} }
 
 // runSQL identifies the run, in a statement that reads jetway_schema as s. It is NULL until a restore has made the
 // primary keys, which it does after it has copied the rows.
@@ -115,11 +114,11 @@ func (db *DB) readHead(ctx context.Context) (h head, err error) {
 		err = db.orders.QueryRowContext(ctx, `SELECT s.version, s.installation, `+runSQL+`, h.change, pg_is_in_recovery() FROM jetway_schema s, jetway_head h`).
 			Scan(&version, &installation, &run, &h.change, &isStandby)
 		if h.run = run.String; hasCode(err, "42703") || hasCode(err, "42P01") { // a later version can have other tables and columns
-			if version, err = db.readVersion(ctx); err == nil && version == len(scripts()) && try == 0 {
+			if version, err = db.readVersion(ctx); err == nil && version == len(db.scripts) && try == 0 {
 				continue // another process has just made them
 			}
 		}
-		switch known := len(scripts()); {
+		switch known := len(db.scripts); {
 		case errors.Is(err, sql.ErrNoRows) || err == nil && version == known && !run.Valid:
 			return h, errors.New("its tables are incomplete, as during a restore")
 		case err != nil:
@@ -167,11 +166,11 @@ func (db *DB) noteTables(areThere bool) bool {
 
 // migrate runs all scripts after a version as one transaction. If several processes try, all but one fail.
 func (db *DB) migrate(ctx context.Context, from int) (err error) {
-	if from == len(scripts()) {
+	if from == len(db.scripts) {
 		_, err = db.orders.ExecContext(ctx, `UPDATE jetway_schema SET installation = $1 WHERE installation IS NULL`, db.opts.Installation)
 		return sqlconn.Explain(err)
 	}
-	if _, err = db.orders.ExecContext(ctx, `SELECT pg_advisory_xact_lock(hashtext('jetway_schema'));`+strings.Join(scripts()[from:], "")); err == nil {
+	if _, err = db.orders.ExecContext(ctx, `SELECT pg_advisory_xact_lock(hashtext('jetway_schema'));`+strings.Join(db.scripts[from:], "")); err == nil {
 		return nil
 	}
 	if now, _ := db.readVersion(ctx); now > from {

@@ -20,7 +20,8 @@ const (
 	// keySizeMax is the length from which a key is hashed, because an index cannot take any.
 	keySizeMax = 256
 	// holdFor is longer than any order takes.
-	holdFor = 15 * time.Second
+	holdFor       = 15 * time.Second
+	runCheckEvery = 3 * time.Second
 )
 
 func keyOf(key string) []byte {
@@ -31,8 +32,15 @@ func keyOf(key string) []byte {
 	return append([]byte(key[:keySizeMax-len(sum)]), sum[:]...)
 }
 
-// Read implements store.Database. At rest, it reads only the head.
+// Read implements store.Database. At rest, it reads one number. Another run can have the same one, so that is noticed
+// at the next Write, or after runCheckEvery.
 func (db *DB) Read(ctx context.Context, site string, after store.Position) (page store.Page, err error) {
+	if change := int64(-1); after.Run != "" && time.Since(db.headReadAt) < runCheckEvery {
+		if db.orders.QueryRowContext(ctx, `SELECT change FROM jetway_head`).Scan(&change); change == after.Change { // readHead explains an error
+			return store.Page{Position: after}, nil
+		}
+	}
+	db.headReadAt = time.Time{}
 	h, err := db.readHead(ctx)
 	if err != nil {
 		return page, err
@@ -43,6 +51,7 @@ func (db *DB) Read(ctx context.Context, site string, after store.Position) (page
 		db.secrets.forget()
 	}
 	if after.Change == h.change {
+		db.headReadAt = time.Now()
 		return page, nil
 	}
 	var last int64
@@ -82,6 +91,7 @@ func (db *DB) Takes(kind string) bool { return len(db.opts.Keys) > 0 || !db.isSe
 
 // Write implements store.Database.
 func (db *DB) Write(ctx context.Context, site string, known store.Position, rows []store.Row) error {
+	db.headReadAt = time.Time{}
 	var kinds, reaches pq.StringArray
 	var keys, records pq.ByteaArray
 	var first pq.BoolArray

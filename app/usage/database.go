@@ -2,6 +2,8 @@ package usage
 
 import (
 	"context"
+	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
@@ -69,6 +71,16 @@ type Selection struct {
 
 // folderID returns the digits of a node. They stay if a load balancer gets another name.
 func folderID(node string) string { return node[strings.LastIndexByte(node, '-')+1:] }
+
+// folderOfFile returns the folder that has counted a file, if that has records of this node. A file that has come into
+// another folder, as by a partial restore, must not count twice.
+func folderOfFile(stem, node string) string {
+	if _, n, _ := strings.Cut(stem, "_"); len(n) > 20 {
+		digits, _ := strconv.ParseUint(n[len(n)-10:], 10, 32)
+		return fmt.Sprintf("%08x", digits)
+	}
+	return folderID(node)
+}
 
 func rowOf(r *Record) Row {
 	clean := func(text string) string { return strings.ReplaceAll(text, "\x00", "") } // of a file that was edited

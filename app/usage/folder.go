@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -43,7 +44,7 @@ const (
 type folder struct {
 	path       string
 	name, node string // of the load balancer
-	number     int64  // the N of its journals; 0: none
+	number     int64  // begins the N of its journals; 0: they have none
 	compacted  int64  // size of the last journal that was summed up
 }
 
@@ -106,8 +107,9 @@ func (f *folder) hasRecords(stem string) bool {
 
 // journalStem returns the stem of the journal to which this process adds.
 func (f *folder) journalStem(p period) string {
+	digits, _ := strconv.ParseUint(folderID(f.node), 16, 32) // see folderOfFile
 	for ; f.number != 0; f.number++ {
-		if stem := fmt.Sprintf("%s_%d", p, f.number); !f.hasRecords(stem) {
+		if stem := fmt.Sprintf("%s_%d%010d", p, f.number, digits); !f.hasRecords(stem) {
 			return stem
 		}
 	}

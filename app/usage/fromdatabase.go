@@ -63,7 +63,17 @@ func (k *Keeper) usageWithDatabase(ctx context.Context, db Database, q Query, an
 	body, _ := json.Marshal(c.result()) // never fails
 	r, gone, err = sumUp(q, append(answers, standby.Answer{Name: "the database", Node: store.DatabaseHeir, Body: body}), k.history())
 	r.Notes = notes
+	k.explainLeft(&r, `the database lacks its last usage, as after a restore; get it from an earlier one with "jetway usage fetch", or accept this with "jetway peers forget"`)
 	return r, gone, err
+}
+
+// explainLeft gives a reason to the missing load balancers that have left their usage to a database.
+func (k *Keeper) explainLeft(r *Result, reason string) {
+	for i, m := range r.Missing {
+		if b, _ := k.Store.Balancer(m.LoadBalancer); b.End == store.Left && k.heirOf(b) == "" {
+			r.Missing[i].Reason = reason
+		}
+	}
 }
 
 // sitesOfBill returns this site. The one that was there first also has the usage from before it had a name.

@@ -144,18 +144,13 @@ func (k *Keeper) Usage(ctx context.Context, q Query) (r Result, err error) {
 		} else {
 			r, gone, err = k.usageWithDatabase(ctx, u, q, askAll())
 		}
-		advice = `the database lacks its last usage, as after a restore; accept this with "jetway peers forget"`
 	}
 	if u == nil || errors.Is(err, errNoDatabase) {
 		if q.Run = ""; u != nil {
 			advice = "its usage is in the database, but " + err.Error()
 		}
 		r, gone, err = sumUp(q, withInherited(askAll()), k.history())
-	}
-	for i, m := range r.Missing {
-		if b, _ := k.Store.Balancer(m.LoadBalancer); b.End == store.Left && k.heirOf(b) == "" {
-			r.Missing[i].Reason = advice
-		}
+		k.explainLeft(&r, advice)
 	}
 	var unreached []string
 	for _, b := range k.Store.Standings() {

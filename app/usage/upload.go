@@ -215,7 +215,7 @@ func (up *upload) checksum(r *Row) uint64 {
 
 // uploadFile writes the rows that differ.
 func (k *Keeper) uploadFile(ctx context.Context, u *uploads, f *folder, in *file, up *upload) error {
-	stored := StoredFile{Folder: folderID(f.node), Stem: in.recordsStem, Node: f.node, Site: k.Site()}
+	stored := StoredFile{Folder: folderOfFile(in.recordsStem, f.node), Stem: in.recordsStem, Node: f.node, Site: k.Site()}
 	stored.From, stored.To = in.times()
 	if up.rows == nil {
 		reading, cancel := context.WithTimeout(ctx, 3*uploadTimeout)
@@ -237,8 +237,8 @@ func (k *Keeper) uploadFile(ctx context.Context, u *uploads, f *folder, in *file
 		for _, n := range row.Counts() {
 			stored.Total += int64(n)
 		}
-		if node, _, has := strings.Cut(r.ID, "/"); has {
-			stored.Node = node
+		if node, _, has := strings.Cut(r.ID, "/"); has && node != stored.Node {
+			stored.Node, stored.Folder = node, folderOfFile(stored.Stem, node)
 		}
 		if now[p] = sum; up.rows[p] != sum {
 			changes = append(changes, row)

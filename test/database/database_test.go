@@ -1,12 +1,16 @@
 package database
 
 import (
+	"encoding/json"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -237,6 +241,7 @@ func TestThereAndBack(t *testing.T) {
 }
 
 // TestOlderFolder: a load balancer that continues with a backup of its folder adds to the bill, also under another name.
+// Files that come into another folder count once.
 func TestOlderFolder(t *testing.T) {
 	pg := begin(t)
 	f := newFleet(t, pg.DSN())
@@ -263,6 +268,15 @@ func TestOlderFolder(t *testing.T) {
 	}
 	a.expect(1, "acme", key, 200)
 	a.expectBill("acme", 14)
+
+	a.KillAll()
+	b := f.start()
+	b.Stop()
+	if err := os.CopyFS(filepath.Join(b.state(), "usage"), os.DirFS(filepath.Join(a.state(), "usage"))); err != nil {
+		t.Fatal(err)
+	}
+	b.StartAgain(t)
+	b.awaitReady().expectBill("acme", 14)
 }
 
 // TestOneNameOnce: load balancers that cannot reach each other still give out each name and ID once.
@@ -342,4 +356,48 @@ func TestMistakes(t *testing.T) {
 	}
 	p.Reload(t, p.conf+fmt.Sprintf("store: %q\n", pg.DSN()))
 	settle(p.awaitReady())
+}
+
+// TestSites: sites that share only the database get the orders that are for all, and each has its own bill.
+func TestSites(t *testing.T) {
+	pg := begin(t)
+	var all []*pod
+	for i, site := range []string{"eu", "us"} {
+		f := newFleet(t, pg.DSN())
+		f.started, f.more = i, "site: "+site
+		all = append(all, f.start())
+	}
+	eu, us := all[0], all[1]
+	_, key := eu.signUp("acme", "")
+	harness.Eventually(t, "the other site has the key", func() bool { return us.get("acme", key) == 200 })
+	eu.must("POST", "/services/app/maintenance/on", "")
+	us.must("POST", "/stored-tenants", "{}") // it reads the database
+	eu.expect(2, "acme", key, 503)
+	us.expect(3, "acme", key, 200)
+	us.expectBill("acme", 4)
+	eu.expectBill("acme", 2)
+	if got := requestsIn(t, pg, "acme"); got != "6" {
+		t.Errorf("the table has %s requests", got)
+	}
+}
+
+// TestUsageOfGonePods: webhooks get the usage that only the database has.
+func TestUsageOfGonePods(t *testing.T) {
+	harness.LongOnly(t)
+	pg := begin(t)
+	var requests atomic.Int64
+	receiver := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		var e struct{ Data struct{ Requests int64 } }
+		json.NewDecoder(r.Body).Decode(&e) // after an error, it counts nothing
+		requests.Add(e.Data.Requests)
+	}))
+	t.Cleanup(receiver.Close)
+	f := newFleet(t, pg.DSN())
+	f.more = fmt.Sprintf("webhooks: {url: %q, secret: whsec_MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=, types: [usage.recorded]}", receiver.URL)
+	a := f.start()
+	_, key := a.signUp("acme", "")
+	a.expect(3, "acme", key, 200)
+	a.Stop()
+	f.start()
+	harness.Eventually(t, "the event arrives", func() bool { return requests.Load() == 3 })
 }

@@ -45,7 +45,7 @@ type given struct {
 	span
 	number       int
 	savers       []*balancer // by its response
-	isInDatabase bool        // if there is one
+	isInDatabase bool
 }
 
 // view is a kind at one process. A process never forgets, but the next one can lack what was not confirmed.

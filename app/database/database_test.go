@@ -1,0 +1,146 @@
+package database
+
+import (
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"jetway/app/usage"
+	"jetway/internal/store"
+	"jetway/test/harness"
+)
+
+func open(t *testing.T, pg *harness.Database, schema, settings string) *DB {
+	t.Helper()
+	pg.Query(t, "CREATE SCHEMA IF NOT EXISTS "+schema)
+	db, err := Open(Options{DSN: pg.DSN() + "&search_path=" + schema + settings, Installation: "test", SecretKinds: "secret-"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(db.Close)
+	return db
+}
+
+// readAll returns the records after a position, and the next one.
+func readAll(t *testing.T, db *DB, site string, at store.Position) (records []string, _ store.Position) {
+	t.Helper()
+	for page := (store.Page{HasMore: true}); page.HasMore; at = page.Position {
+		var err error
+		if page, err = db.Read(t.Context(), site, at); err != nil {
+			t.Error(err)
+			break
+		}
+		for _, r := range page.Rows {
+			records = append(records, string(r.Record))
+		}
+	}
+	return records, at
+}
+
+func write(t *testing.T, db *DB, site string, at store.Position, rows ...store.Row) {
+	t.Helper()
+	if err := db.Write(t.Context(), site, at, rows); err != nil {
+		t.Error(err)
+	}
+}
+
+func row(key, record string) store.Row { return store.Row{Kind: "k", Key: key, Record: []byte(record)} }
+
+func TestPostgres(t *testing.T) {
+	harness.Thorough(t)
+	pg := harness.StartPostgres(t)
+	expect := func(t *testing.T, db *DB, site, want string) store.Position {
+		t.Helper()
+		got, at := readAll(t, db, site, store.Position{})
+		if strings.Join(got, " ") != want {
+			t.Errorf("site %q reads %q, want %q", site, got, want)
+		}
+		return at
+	}
+
+	t.Run("a write replaces only what it has read, in its run", func(t *testing.T) {
+		db := open(t, pg, "writes", "")
+		empty := expect(t, db, "", "")
+		odd := "'); DROP TABLE jetway_head; --\x00\xff\\" + strings.Repeat("long", 5000)
+		write(t, db, "", empty, row("a", "first"), row(odd+"1", "\x00\xff"), row(odd+"2", `{"\`))
+		write(t, db, "", empty, row("a", "blind"))
+		at := expect(t, db, "", "first \x00\xff {\"\\")
+		write(t, db, "", store.Position{Run: "earlier", Change: at.Change}, row("a", "stale"), row("b", "stale"))
+		write(t, db, "", at, row("a", "second"))
+		expect(t, db, "", "\x00\xff {\"\\ second")
+	})
+	t.Run("sites, and what expires", func(t *testing.T) {
+		db := open(t, pg, "sites", "")
+		at := expect(t, db, "eu", "")
+		for _, site := range []string{"eu", "us"} {
+			write(t, db, site, at, row(site, "all-"+site), store.Row{Kind: "one", Key: "k", IsOneSite: true, Record: []byte(site)})
+		}
+		write(t, db, "eu", at, store.Row{Kind: "k", Key: "old", Expires: time.Now().Add(-time.Hour), Record: []byte("old")},
+			store.Row{Kind: "k", Key: "new", Expires: time.Now().Add(time.Hour), Record: []byte("new")})
+		if err := db.RemoveExpired(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		expect(t, db, "us", "all-eu all-us us new")
+	})
+	t.Run("a reader misses nothing of many writers", func(t *testing.T) {
+		const writers, each = 4, 3 * store.RowsMax / 4
+		var work sync.WaitGroup
+		for w := range writers {
+			db := open(t, pg, "many", "&default_transaction_isolation=serializable&synchronous_commit=off")
+			work.Go(func() {
+				_, at := readAll(t, db, "", store.Position{}) // all make the tables at once
+				for n := 0; n < each; {
+					var rows []store.Row
+					for ; len(rows) < 100; n++ {
+						rows = append(rows, row(fmt.Sprint(w, " ", n), "r"))
+					}
+					write(t, db, "", at, rows...)
+				}
+			})
+		}
+		reader, seen, at := open(t, pg, "many", ""), 0, store.Position{}
+		harness.Eventually(t, "it has read all", func() bool {
+			var got []string
+			got, at = readAll(t, reader, "", at)
+			seen += len(got)
+			return seen >= writers*each || t.Failed()
+		})
+		if work.Wait(); seen != writers*each {
+			t.Errorf("it has read %d of %d", seen, writers*each)
+		}
+		if again, _ := readAll(t, reader, "", store.Position{}); len(again) != seen {
+			t.Errorf("the pages have %d of %d", len(again), seen)
+		}
+	})
+	t.Run("a later release migrates the tables, and the earlier one refuses them", func(t *testing.T) {
+		old, next := open(t, pg, "versions", ""), open(t, pg, "versions", "")
+		at := expect(t, old, "", "")
+		write(t, old, "", at, row("a", "kept"))
+		next.scripts = append(next.scripts, "ALTER TABLE jetway_usage ADD more int; UPDATE jetway_schema SET version = 2;")
+		expect(t, next, "", "kept")
+		write(t, old, "", at, row("b", "late"))
+		if _, err := old.Read(t.Context(), "", at); err == nil || !strings.Contains(err.Error(), "newer Jetway") {
+			t.Error(err)
+		}
+		expect(t, next, "", "kept")
+	})
+	t.Run("usage goes after its time, at one site", func(t *testing.T) {
+		db := open(t, pg, "usage", "")
+		run, day := expect(t, db, "", "").Run, func(n int) time.Time { return time.Date(2026, 3, n, 0, 0, 0, 0, time.UTC) }
+		for i, site := range []string{"eu", "eu", "eu", "us"} {
+			f := usage.StoredFile{Folder: site, Stem: fmt.Sprint(i), Site: site, From: day(1 + i%3), To: day(2 + i%3)}
+			if err := db.WriteFile(t.Context(), run, f, []usage.Row{{Tenant: "acme", CountedAt: 1, Amounts: usage.Amounts{Requests: 1 << i}}}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := db.RemoveUsage(t.Context(), "eu", day(4)); err != nil {
+			t.Fatal(err)
+		}
+		nodes, err := db.Nodes(t.Context())
+		if got := pg.Query(t, "SELECT sum(requests) FROM usage.jetway_usage"); got != "12" || err != nil || len(nodes) != 1 || !nodes[0].Until.Equal(day(3)) {
+			t.Errorf("%s requests are left; %v, %v", got, nodes, err)
+		}
+	})
+}
