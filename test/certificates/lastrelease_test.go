@@ -42,6 +42,9 @@ func TestLastRelease(t *testing.T) {
 				next := b.awaitCertificate(t, "shop.test", p)
 				return !next.Equal(first) && a.awaitCertificate(t, "shop.test", p).Equal(next)
 			})
+			if _, peers := ja.Get("/api/v1/peers"); strings.Contains(peers, "acme") || strings.Contains(peers, "own_hosts") {
+				t.Errorf("they see different settings: %s", peers)
+			}
 			if n := strings.Count(ja.Log()+jb.Log(), "new certificate in use"); n > 2 || strings.Contains(p.Log(), "There are now 2 accounts") {
 				t.Errorf("%d certificates were ordered, or there are two accounts", n)
 			}

@@ -170,6 +170,8 @@ func TestEveryEndpoint(t *testing.T) {
 	f("POST", "/api/v1/config/decide?version=abc", "", 200, `"schema_version": 1`)
 	f("POST", "/api/v1/zones/z/drain", "", 404, "no member is in zone")
 	f("POST", "/api/v1/zones/z/undrain", "", 404, "no member is in zone")
+	f("GET", "/api/v1/tenants/acme.com/hosts/a.test", "", 404, "has no host")
+	f("POST", "/api/v1/tenants/acme.com/hosts/a.test/check", "", 404, "has no host")
 	for _, route := range []string{"POST ", "PATCH /acme", "PUT /acme/hosts/a.test", "DELETE /acme/hosts/a.test", "GET /acme/keys", "POST /acme/keys", "DELETE /acme/keys/ab", "DELETE /acme"} {
 		method, path, _ := strings.Cut(route, " ")
 		f(method, "/api/v1/tenants"+path, "", 409, "jetway tenants ") // they are in a file
