@@ -248,6 +248,7 @@ func heap() int64 {
 // TestMonths: 50 hosts arrive each hour, 5 % of them broken, and 90 days follow. Each working host has its certificate within an hour,
 // none expires, and no limit of Let's Encrypt is passed. In its long form there are 100,000; JETWAY_HOSTS names another number.
 func TestMonths(t *testing.T) {
+	harness.LargeOnly(t)
 	n := harness.Scale(200, 100_000)
 	if given, err := strconv.Atoi(os.Getenv("JETWAY_HOSTS")); err == nil {
 		n = given
@@ -294,6 +295,7 @@ func TestMonths(t *testing.T) {
 // TestHostLeaves: wrong lookups of Jetway never end a working host. Renewal stops only when the authority's own check has failed for 7 days,
 // and begins again when the host is back.
 func TestHostLeaves(t *testing.T) {
+	harness.LargeOnly(t)
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		misjudged, left, removed := w.add(1, "shop.misjudged.com", true, true), w.add(2, "shop.left.com", true, true), w.add(3, "shop.removed.com", true, true)
@@ -326,6 +328,7 @@ func TestHostLeaves(t *testing.T) {
 // TestRepairs: a repaired host is active within a minute, whoever has seen the mistake. A customer who checks again and again, and one with
 // many hosts under one domain, stay within the limits.
 func TestRepairs(t *testing.T) {
+	harness.LargeOnly(t)
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		for i, after := range []time.Duration{time.Second, 16 * time.Minute, 5 * time.Hour, 23 * time.Hour} {
