@@ -49,7 +49,7 @@ func homes() map[string][]string {
 		"github.com/hashicorp/serf":       {"discovery/gossip"},
 		"github.com/hashicorp/memberlist": {"discovery/gossip"},
 		"github.com/miekg/dns":            {"discovery/", "internal/zones"},
-		"github.com/libdns":               {"internal/zones"},
+		"github.com/libdns":               {"internal/aws", "internal/zones"},
 		"gopkg.in/yaml.v3":                {"app/config"},
 		"github.com/spf13/cobra":          {"app/cli/"},
 		"github.com/valyala/fasthttp":     {"proxy", "proxy/filter", "discovery/", "app/"},

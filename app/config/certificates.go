@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"jetway/internal/aws"
 	"jetway/proxy"
 	"jetway/proxy/certs"
 	"jetway/tenant"
@@ -39,6 +40,9 @@ func (d *decoder) checkACME(c *Config) {
 		if *zone = strings.ToLower(strings.TrimSuffix(*zone, ".")); !tenant.ValidName(*zone) {
 			d.problem(d.at(zone), quote(*zone)+" is not the name of a zone", "one such as example.com")
 		}
+	}
+	if a.DNS.Route53 != nil {
+		a.DNS.Route53.API = aws.Route53{}
 	}
 	if s := a.DNS.RFC2136; s != nil {
 		if _, err := base64.StdEncoding.DecodeString(s.Key); err != nil {

@@ -149,13 +149,3 @@ func domainsOf(region string) (normal, dualStack string) {
 	}
 	return "amazonaws.com", "api.aws"
 }
-
-// GlobalRegion returns a region for a service that has none. The error says why the SDK cannot load its usual configuration
-// with this profile. It sends no request.
-func GlobalRegion(ctx context.Context, profile string) (string, error) {
-	cfg, err := config.LoadDefaultConfig(ctx, config.WithSharedConfigProfile(profile), config.WithDefaultRegion("us-east-1"))
-	if err != nil {
-		return "", fmt.Errorf("cannot use the profile or the variables of AWS: %w", err)
-	}
-	return cfg.Region, nil
-}

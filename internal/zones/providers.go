@@ -11,10 +11,7 @@ import (
 
 	"github.com/libdns/cloudflare"
 	"github.com/libdns/libdns"
-	"github.com/libdns/route53"
 	"github.com/miekg/dns"
-
-	"jetway/internal/aws"
 )
 
 // Provider adds a TXT record to a zone, or removes it. It leaves all other records of the name as they are.
@@ -40,30 +37,32 @@ type Cloudflare struct {
 
 // ChangeText implements Provider.
 func (c *Cloudflare) ChangeText(ctx context.Context, t Text, add bool) error {
-	return changeWith(ctx, &cloudflare.Provider{APIToken: c.Token, HTTPClient: &http.Client{Transport: c.Transport, Timeout: updateTimeout}}, t, add)
+	return ChangeWith(ctx, &cloudflare.Provider{APIToken: c.Token, HTTPClient: &http.Client{Transport: c.Transport, Timeout: updateTimeout}}, t, add)
 }
 
 // Route53 has zones at Amazon.
 type Route53 struct {
 	// a profile of ~/.aws; empty: the usual variables, files and roles of AWS
 	Profile string `key:"profile"`
+	// API is aws.Route53, which package config sets. So the users of this package need not build the SDK.
+	API interface {
+		ChangeText(ctx context.Context, profile string, t Text, add bool) error
+	}
 }
 
 // ChangeText implements Provider. Do not change one name twice at a time, because it replaces all its records.
 func (r *Route53) ChangeText(ctx context.Context, t Text, add bool) error {
-	region, err := aws.GlobalRegion(ctx, r.Profile) // the library would end the process for a wrong profile
-	if err != nil {
-		return err
-	}
-	return changeWith(ctx, &route53.Provider{Profile: r.Profile, Region: region, MaxRetries: 3, WaitForRoute53Sync: add, Route53MaxWait: 3 * time.Minute}, t, add)
+	return r.API.ChangeText(ctx, r.Profile, t, add)
 }
 
-type library interface {
+// Library is a provider of libdns.
+type Library interface {
 	libdns.RecordAppender
 	libdns.RecordDeleter
 }
 
-func changeWith(ctx context.Context, p library, t Text, add bool) (err error) {
+// ChangeWith is Provider.ChangeText for a Library.
+func ChangeWith(ctx context.Context, p Library, t Text, add bool) (err error) {
 	records := []libdns.Record{libdns.TXT{Name: libdns.RelativeName(t.Name+".", t.Zone+"."), TTL: textTTL, Text: t.Value}}
 	if add {
 		_, err = p.AppendRecords(ctx, t.Zone+".", records)

@@ -1,4 +1,4 @@
-package zones
+package zones_test
 
 import (
 	"encoding/json"
@@ -14,6 +14,9 @@ import (
 	"testing"
 
 	"github.com/miekg/dns"
+
+	"jetway/internal/aws"
+	"jetway/internal/zones"
 )
 
 // standIn has the TXT records of _acme-challenge.app.example.com, in the forms of Cloudflare and of Route 53.
@@ -112,13 +115,13 @@ func TestStandIns(t *testing.T) {
 		"AWS_EC2_METADATA_DISABLED": "true", "AWS_CONFIG_FILE": none, "AWS_SHARED_CREDENTIALS_FILE": none} {
 		t.Setenv(name, value)
 	}
-	for _, p := range []Provider{&Cloudflare{Token: "right", Transport: s}, &Route53{}} {
+	for _, p := range []zones.Provider{&zones.Cloudflare{Token: "right", Transport: s}, &zones.Route53{API: aws.Route53{}}} {
 		for _, step := range []struct {
 			value string
 			add   bool
 			want  string
 		}{{"one", true, `"one"`}, {"two", true, `"one" "two"`}, {"one", false, `"two"`}, {"two", false, ""}} {
-			err := p.ChangeText(t.Context(), Text{"example.com", recordName, step.value}, step.add)
+			err := p.ChangeText(t.Context(), zones.Text{"example.com", recordName, step.value}, step.add)
 			s.mu.Lock()
 			if got := strings.Join(s.values, " "); err != nil || got != step.want {
 				t.Errorf("%T, %+v: %s, %v", p, step, got, err)
@@ -126,8 +129,8 @@ func TestStandIns(t *testing.T) {
 			s.mu.Unlock()
 		}
 	}
-	for p, want := range map[Provider]string{&Cloudflare{Token: "wrong", Transport: s}: "Invalid access token", &Route53{Profile: "missing"}: "profile"} {
-		if err := p.ChangeText(t.Context(), Text{"example.com", recordName, "x"}, true); err == nil || !strings.Contains(err.Error(), want) {
+	for p, want := range map[zones.Provider]string{&zones.Cloudflare{Token: "wrong", Transport: s}: "Invalid access token", &zones.Route53{Profile: "missing", API: aws.Route53{}}: "profile"} {
+		if err := p.ChangeText(t.Context(), zones.Text{"example.com", recordName, "x"}, true); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%T: %v", p, err)
 		}
 	}
@@ -154,7 +157,7 @@ func TestForbidder(t *testing.T) {
 	}))
 	for host, want := range map[string]string{"a.b.top.test": "top.test", "a.own.top.test": "", "mail.top.test": "", "a.wild.test": "", "none.test": "none.test",
 		"a.odd.test": "odd.test", "a.free.test": "", "alias.free.test": "alias.free.test"} {
-		l := Lookup{Resolvers: []string{packets.LocalAddr().String()}}
+		l := zones.Lookup{Resolvers: []string{packets.LocalAddr().String()}}
 		if got, err := l.Forbidder(t.Context(), host, []string{"ca.example"}); got != want || err != nil {
 			t.Errorf("%s: %q, %v, want %q", host, got, err, want)
 		}
