@@ -33,6 +33,9 @@ func parseDSN(dsn string) (s settings, err error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := s.checkDialect(); err != nil {
+		return nil, err
+	}
 	maps.DeleteFunc(s, func(_, value string) bool { return value == "" })
 	for key, value := range s {
 		if !regexp.MustCompile(`^[\w.]+$`).MatchString(key) || strings.Contains(value, "\x00") {
@@ -95,7 +98,9 @@ func parseURL(rest string) (settings, error) {
 	s["user"], s["password"], _ = strings.Cut(login, ":")
 	for pair := range strings.SplitSeq(query, "&") {
 		key, value, ok := strings.Cut(pair, "=")
-		if !ok && pair != "" {
+		if pair == "" {
+			continue
+		} else if !ok {
 			return nil, unreadable("a parameter has no =")
 		}
 		if key != "password" && key != "user" && !strings.HasPrefix(key, "ssl") { // as programs write a space

@@ -39,4 +39,29 @@ func TestCheckPostgres(t *testing.T) {
 	f("postgres://u:s3cret@db?channel_binding=require", "channel_binding")
 	f("password=s3cret sslmode=yes", "sslmode")
 	f("host=a,b,c port=1,2", "2 port numbers to 3 hosts")
+	f("host=db;user=v;password=s3cret", "other settings")
+	f("host=db; user=v; password=s3cret", "other settings")
+	f("Host=db;Username=v;Password=s3cret", "other settings")
+	f("user= password=s3cret", "other settings")
+	f("host=v:s3cret@db", "other settings")
+	f("postgres://db/name&password=s3cret", "other settings")
+	f("Host=db Password=s3cret", "neither psql")
+	f("password=my s3cret=", "neither psql")
+	f("postgres://u:s3cret@db?connection_limit=5", "neither psql")
+	f("postgres://u:s3cret@db?schema=a", "search_path")
+	f("postgres://u:s3cret@db?pgbouncer=true", "pgbouncer")
+	f("sslmode=require,s3cret", "verify-full")
+	f("connect_timeout=5,s3cret", "connect_timeout")
+}
+
+func TestCheckPostgresAcceptsSettingsOfServer(t *testing.T) {
+	for _, dsn := range []string{
+		"postgres://u:a;password=b@db/name?search_path=a,b&default_transaction_isolation=serializable&synchronous_commit=off&",
+		"host=/cloudsql/a:b:c,@abstract,::1 user=u@x password='a;b=c' TimeZone=UTC work_mem=4MB role=r app.site=a",
+		"options='-c any_name=1' statement_timeout=5s binary_parameters=yes keepalives=1 sslmode=",
+	} {
+		if err := CheckPostgres(dsn); err != nil {
+			t.Errorf("%s: %v", dsn, err)
+		}
+	}
 }

@@ -10,6 +10,7 @@ import (
 	"maps"
 	"net"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -65,8 +66,8 @@ func postgresHosts(dsn string) (*hosts, error) {
 		return nil, err
 	}
 	cfg, err := pq.NewConfig(s.String())
-	if err != nil { // the syntax is right, so it does not quote the password
-		return nil, errors.New("cannot use the DSN: " + strings.TrimPrefix(err.Error(), "pq: "))
+	if err != nil {
+		return nil, withoutValue(err)
 	}
 	h.timeout, h.isRandom = max(cfg.ConnectTimeout, 0), cfg.LoadBalanceHosts == pq.LoadBalanceHostsRandom
 	cfg.ConnectTimeout = cmp.Or(h.timeout, loginTimeout) // it also limits a request to cancel a query
@@ -91,6 +92,15 @@ func postgresHosts(dsn string) (*hosts, error) {
 		h.all = append(h.all, postgresHost(one, false))
 	}
 	return h, nil
+}
+
+// withoutValue returns an error of lib/pq without the wrong value, which a mistake can have joined with the password.
+func withoutValue(err error) error {
+	text := strings.TrimPrefix(err.Error(), "pq: ")
+	if m := regexp.MustCompile(`(?s)^(wrong value for \S+): (?:.*(; supported values are .*))?`).FindStringSubmatch(text); m != nil {
+		text = m[1] + m[2]
+	}
+	return errors.New("cannot use the DSN: " + text)
 }
 
 func isSocket(cfg pq.Config) bool {
