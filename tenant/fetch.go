@@ -102,7 +102,10 @@ func (c *Cache) lookUp(l *nameLookup) {
 	} else if c.canBeDueToName(err, wasUp) {
 		ctx, cancel := context.WithTimeout(c.ctx, c.cfg.Timeout) // the name can have used up the time
 		defer cancel()
-		c.probeSource(ctx, started) // its result decides whether the source is down
+		// Its result decides whether the source is down.
+		if c.probeSource(ctx, started) && c.lastSuccessStartedAt.Load() >= started {
+			c.stats.badRows.add(l.name, err)
+		}
 	}
 	l.facts, l.outcome = c.saveUnlessOlder(time.Unix(0, started), l.name, e, err, c.believesMissing)
 	l.isConfirmed = err == nil && errorOf(l.outcome) == nil
@@ -211,6 +214,7 @@ func (c *Cache) query(ctx context.Context, name string) (e Entry, err error) {
 			err = fmt.Errorf("%s%w", strings.TrimPrefix(err.Error(), ErrRefusedName.Error()+": "), errRefusedKnown)
 		}
 		c.recordResult(err)
+		c.stats.badRows.record(name, err)
 	}()
 	c.stats.lookups.Add(1)
 	started := time.Now().UnixNano()
@@ -245,8 +249,7 @@ func (c *Cache) recordResult(err error) {
 		return // Jetway is stopping
 	default:
 		c.stats.failed.Add(1)
-		text := strings.ToValidUTF8(err.Error(), "?")
-		c.stats.lastError.Store(&SourceError{time.Now(), text[:min(len(text), 300)]})
+		c.stats.lastError.Store(&SourceError{time.Now(), errorText(err)})
 		if errors.Is(err, ErrInvalidResponse) {
 			if !errors.Is(err, ErrRefusedName) || c.lastSuccessStartedAt.Load() == 0 {
 				c.stats.invalidResponse.Store(true)

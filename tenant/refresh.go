@@ -123,6 +123,7 @@ type cacheStats struct {
 	fromPeers                                              atomic.Uint64
 	invalidResponse                                        atomic.Bool
 	lastError, badSettings                                 atomic.Pointer[SourceError]
+	badRows                                                badRows
 }
 
 // SourceError is the last error of a source.
@@ -149,6 +150,7 @@ type CacheStatus struct {
 	FromPeers                                           uint64       // number of tenants received from peers
 	LastError                                           *SourceError // nil: no error yet
 	BadSettings                                         *SourceError // the last ones that could not be read; nil: none yet
+	BadRows                                             []BadRow     // the latest few; empty unless Up
 }
 
 // Status returns the current state.
@@ -160,6 +162,9 @@ func (c *Cache) Status() CacheStatus {
 		Lookups:    st.lookups.Load(), Found: st.found.Load(), NotFound: st.notFound.Load(), Failed: st.failed.Load(),
 		RefusedDown: st.refusedDown.Load(), RefusedBusy: st.refusedBusy.Load(), RefusedRate: st.refusedRate.Load(),
 		WaitTimeouts: st.waitTimeouts.Load(), RefreshFailures: st.refreshFailures.Load(), Evicted: st.evicted.Load(), FromPeers: st.fromPeers.Load(), LastError: st.lastError.Load(), BadSettings: st.badSettings.Load(),
+	}
+	if s.Up {
+		s.BadRows = st.badRows.recent()
 	}
 	for i := range c.shards {
 		sh := &c.shards[i]

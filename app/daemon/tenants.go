@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"reflect"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -209,20 +210,24 @@ func (t *tenantComponent) writeKnownTenants(w io.Writer) error {
 	return tenant.WriteCSV(w, d, &t.plans)
 }
 
-// warnings names a tenant whose settings in the directory are invalid.
-func (u *tenantDirectory) warnings() []string {
+// warnings names tenants whose rows or settings in the directory are invalid.
+func (u *tenantDirectory) warnings() (list []string) {
 	if u.cache == nil {
 		return nil
 	}
-	bad := u.cache.Status().BadSettings
+	status := u.cache.Status()
+	for _, row := range status.BadRows {
+		list = append(list, fmt.Sprintf("the last lookup of tenant %q in the directory failed: %s", row.Name, row.Cause))
+	}
+	bad := status.BadSettings
 	if bad == nil {
-		return nil
+		return list
 	}
 	name, _, _ := strings.Cut(strings.TrimPrefix(bad.Text, "tenant "), ":")
 	if u.cache.Inspect([]byte(name), 0).Own.Problem() == "" {
-		return nil
+		return list
 	}
-	return []string{bad.Text}
+	return append(list, bad.Text)
 }
 
 func (u *tenantDirectory) close() {
@@ -369,6 +374,11 @@ func (t *tenantComponent) logAvailability(ctx context.Context, c *tenant.Cache, 
 		}
 		if now.BadSettings != nil && (was.BadSettings == nil || was.BadSettings.Text != now.BadSettings.Text) {
 			log.Warn().Str("error", now.BadSettings.Text).Msg("the directory has invalid settings for a tenant")
+		}
+		for _, row := range now.BadRows {
+			if row.IsCertain && !slices.ContainsFunc(was.BadRows, func(old tenant.BadRow) bool { return old.Name == row.Name }) {
+				log.Warn().Str("tenant", row.Name).Str("error", row.Cause).Msg("the directory has an invalid entry for a tenant")
+			}
 		}
 		was = now
 	}
