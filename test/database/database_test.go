@@ -289,9 +289,7 @@ func TestOneNameOnce(t *testing.T) {
 		all = append(all, f.start())
 		if i == 0 {
 			settle(all[0])
-			harness.Eventually(t, "the database can decide", func() bool {
-				return pg.Query(t, "SELECT count(*) FROM jetway_records WHERE key = 'refilled'") == "1"
-			})
+			harness.Eventually(t, "the database can decide", func() bool { return canDecide(t, pg) })
 		}
 	}
 	var work sync.WaitGroup
@@ -358,25 +356,31 @@ func TestMistakes(t *testing.T) {
 	settle(p.awaitReady())
 }
 
-// TestSites: sites that share only the database get the orders that are for all, and each has its own bill.
+// TestSites: sites that share a database get the orders that are for all, also without their link, and each has its own bill.
 func TestSites(t *testing.T) {
 	pg := begin(t)
 	var all []*pod
+	links := []string{harness.Loopback(harness.FreePort(t)), harness.Loopback(harness.FreePort(t))}
+	relays := []*harness.Relay{harness.StartRelay(t, links[0]), harness.StartRelay(t, links[1])}
 	for i, site := range []string{"eu", "us"} {
 		f := newFleet(t, pg.DSN())
-		f.started, f.more = i, "site: "+site
-		all = append(all, f.start())
+		f.started = i
+		f.more = fmt.Sprintf("site: %s\n  site_link: {listen: %q, key_file: site.key}\n  sites: {eu: {balancers: [%q]}, us: {balancers: [%q]}}", site, links[i], relays[0].Addr, relays[1].Addr)
+		all = append(all, f.launch())
 	}
+	settle(all...)
 	eu, us := all[0], all[1]
+	harness.Eventually(t, "the database can decide", func() bool { return canDecide(t, pg) })
+	relays[0].Set(harness.Closed)
+	relays[1].Set(harness.Closed)
 	_, key := eu.signUp("acme", "")
-	harness.Eventually(t, "the other site has the key", func() bool { return us.get("acme", key) == 200 })
 	eu.must("POST", "/services/app/maintenance/on", "")
 	us.must("POST", "/stored-tenants", "{}") // it reads the database
 	eu.expect(2, "acme", key, 503)
 	us.expect(3, "acme", key, 200)
-	us.expectBill("acme", 4)
+	us.expectBill("acme", 3)
 	eu.expectBill("acme", 2)
-	if got := requestsIn(t, pg, "acme"); got != "6" {
+	if got := requestsIn(t, pg, "acme"); got != "5" {
 		t.Errorf("the table has %s requests", got)
 	}
 }

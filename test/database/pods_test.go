@@ -73,7 +73,8 @@ tenants:
 services:
   app: {hosts: ["*.app.test"], health: {type: none, slow_start: 0s}, domains: {shared: {}}}
 `, p.name, p.http, address(), f.more, f.gossip[len(f.gossip)-1], strings.Join(f.gossip, ", "), f.member, address())
-	p.Jetway = harness.Start(f.t, p.conf+f.store, harness.Unready(), harness.WithFile("peer.key", "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=\n"))
+	p.Jetway = harness.Start(f.t, p.conf+f.store, harness.Unready(), harness.WithFile("peer.key", "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=\n"),
+		harness.WithFile("site.key", "ZmVkY2JhOTg3NjU0MzIxMGZlZGNiYTk4NzY1NDMyMTA=\n"))
 	p.operator = p.Operator()
 	return p
 }
@@ -85,7 +86,14 @@ func (f *fleet) start() *pod {
 
 func (p *pod) awaitReady() *pod {
 	p.t.Helper()
-	harness.Eventually(p.t, p.name+" is ready", p.isReady)
+	harness.Eventually(p.t, p.name+" is ready", func() bool {
+		select {
+		case <-p.Gone():
+			p.t.Fatalf("%s has ended", p.name)
+		default:
+		}
+		return p.isReady()
+	})
 	return p
 }
 
@@ -217,4 +225,10 @@ func (p *pod) state() string { return filepath.Join(p.Dir, "state", p.name) }
 func requestsIn(t testing.TB, pg *harness.Database, tenant string) string {
 	t.Helper()
 	return pg.Query(t, "SELECT coalesce(sum(requests), 0) FROM jetway_usage WHERE tenant = '"+tenant+"'")
+}
+
+// canDecide reports whether the database has got the records of all, so that it stands in for silent ones.
+func canDecide(t testing.TB, pg *harness.Database) bool {
+	t.Helper()
+	return pg.Query(t, "SELECT count(*) FROM jetway_records WHERE key = 'refilled'") == "1"
 }
