@@ -83,24 +83,11 @@ func (c *databaseComponent) problem() string {
 	return cmp.Or(v.Problem, c.lb.usage.UploadFailure())
 }
 
-func (c *databaseComponent) warnings() (lines []string) {
-	db := c.current.Load()
-	if db == nil {
-		return nil
+func (c *databaseComponent) warnings() []string {
+	if db := c.current.Load(); db != nil && db.Unreadable() > 0 {
+		return []string{fmt.Sprintf("%d records of certificates in the database are encrypted with another key; add that key to store.key_file", db.Unreadable())}
 	}
-	switch v, _ := c.lb.orders.Store.DatabaseState(); {
-	case v.Problem != "" && c.lb.orders.Store.Waiting():
-		lines = append(lines, "this new load balancer serves no tenant until it can read the database of the store: "+v.Problem)
-	case v.Problem != "":
-		lines = append(lines, fmt.Sprintf("the database of the store cannot be used, so only load balancers have the orders and the usage since %s: %s",
-			v.InStepAt.UTC().Format(time.RFC3339), v.Problem))
-	case c.problem() != "":
-		lines = append(lines, "the database of the store lacks usage, which the files keep meanwhile: "+c.problem())
-	}
-	if n := db.Unreadable(); n > 0 {
-		lines = append(lines, fmt.Sprintf("%d records of certificates in the database are encrypted with another key; add that key to store.key_file", n))
-	}
-	return lines
+	return nil
 }
 
 func (c *databaseComponent) metrics() metrics.Collector {

@@ -28,7 +28,7 @@ func readAll(t *testing.T, db *DB, site string, at store.Position) (records []st
 	t.Helper()
 	for page := (store.Page{HasMore: true}); page.HasMore; at = page.Position {
 		var err error
-		if page, err = db.Read(t.Context(), site, at); err != nil {
+		if page, err = db.Read(t.Context(), []string{site}, at); err != nil {
 			t.Error(err)
 			break
 		}
@@ -121,7 +121,7 @@ func TestPostgres(t *testing.T) {
 		next.scripts = append(next.scripts, "ALTER TABLE jetway_usage ADD more int; UPDATE jetway_schema SET version = 2;")
 		expect(t, next, "", "kept")
 		write(t, old, "", at, row("b", "late"))
-		if _, err := old.Read(t.Context(), "", at); err == nil || !strings.Contains(err.Error(), "newer Jetway") {
+		if _, err := old.Read(t.Context(), nil, at); err == nil || !strings.Contains(err.Error(), "newer Jetway") {
 			t.Error(err)
 		}
 		expect(t, next, "", "kept")

@@ -34,7 +34,7 @@ func keyOf(key string) []byte {
 
 // Read implements store.Database. At rest, it reads one number. Another run can have the same one, so that is noticed
 // at the next Write, or after runCheckEvery.
-func (db *DB) Read(ctx context.Context, site string, after store.Position) (page store.Page, err error) {
+func (db *DB) Read(ctx context.Context, sites []string, after store.Position) (page store.Page, err error) {
 	if change := int64(-1); after.Run != "" && time.Since(db.headReadAt) < runCheckEvery {
 		if db.orders.QueryRowContext(ctx, `SELECT change FROM jetway_head`).Scan(&change); change == after.Change { // readHead explains an error
 			return store.Page{Position: after}, nil
@@ -70,7 +70,7 @@ func (db *DB) Read(ctx context.Context, site string, after store.Position) (page
 			}
 			return nil
 		}, `SELECT '', ''::bytea, '', ''::bytea, 0::bigint FROM jetway_schema s WHERE `+runSQL+` = $1
-			UNION ALL (SELECT kind, key, site, record, change FROM jetway_records WHERE reach IN ('*', $2) AND `+which+`)`, append([]any{h.run, site}, args...)...)
+			UNION ALL (SELECT kind, key, site, record, change FROM jetway_records WHERE reach = ANY ($2) AND `+which+`)`, append([]any{h.run, append(pq.StringArray{allSites}, sites...)}, args...)...)
 		if err == nil && !isInRun {
 			err = errOtherRun
 		}

@@ -19,31 +19,35 @@ import (
 // settleTime is how long after its period a journal counts as final, if its load balancer is gone.
 const settleTime = time.Hour
 
+// notBySQL ends a note on what has come from the files.
+const notBySQL = "; this bill has it, but one by SQL may not"
+
 // usageWithDatabase takes the numbers from the database. Those who answer bring it up to date first, or else give their own.
 func (k *Keeper) usageWithDatabase(ctx context.Context, db Database, q Query, answers []standby.Answer) (r Result, gone int, err error) {
 	nodes, err := db.Nodes(ctx)
 	if err != nil {
 		return r, 0, fmt.Errorf("%w: %w", errNoDatabase, err)
 	}
-	s := Selection{Sites: k.sitesOfBill(), From: q.From, Tenant: q.Tenant, TenantID: q.Who.ID.Public()}
+	s := Selection{Sites: k.Store.Sites(), From: q.From, Tenant: q.Tenant, TenantID: q.Who.ID.Public()}
 	c := collector{Query: q, history: k.history(), wanted: q.period(time.Now())}
 	if c.wanted.to == q.To.Unix() {
 		s.To = q.To
 	}
 	answers = withInherited(answers)
 	hasAnswered := map[string]bool{}
+	var notes []string
 	for _, a := range answers {
-		var p struct{ IsInDatabase bool }
-		if hasAnswered[a.Node] = a.Err == nil && json.Unmarshal(a.Body, &p) == nil; hasAnswered[a.Node] && !p.IsInDatabase {
-			s.NotFolders = append(s.NotFolders, folderID(a.Node))
+		var p struct{ InDatabaseAs []string }
+		if hasAnswered[a.Node] = a.Err == nil && json.Unmarshal(a.Body, &p) == nil; hasAnswered[a.Node] && p.InDatabaseAs == nil {
+			s.NotFolders, notes = append(s.NotFolders, folderID(a.Node)), append(notes, "the database may lack usage of "+a.Node+notBySQL)
 		}
+		s.Sites = append(s.Sites, p.InDatabaseAs...) // a peer can still have the former name
 	}
 	if err := c.addDatabase(ctx, db, s); err != nil {
 		return r, 0, fmt.Errorf("%w: %w", errNoDatabase, err)
 	}
 	c.Peers = k.peersOfBill(q.From)
-	var notes []string
-	for _, n := range nodes {
+	for _, n := range slices.Backward(nodes) {
 		b, _ := k.Store.Balancer(n.Node)
 		_, isNeeded := c.Peers[n.Node]
 		switch {
@@ -70,24 +74,10 @@ func (k *Keeper) usageWithDatabase(ctx context.Context, db Database, q Query, an
 // explainLeft gives a reason to the missing load balancers that have left their usage to a database.
 func (k *Keeper) explainLeft(r *Result, reason string) {
 	for i, m := range r.Missing {
-		if b, _ := k.Store.Balancer(m.LoadBalancer); b.End == store.Left && k.heirOf(b) == "" {
+		if b, _ := k.Store.Balancer(m.LoadBalancer); b.End != 0 && (b.HasDatabase || b.End == store.Left) && k.heirOf(b) == "" {
 			r.Missing[i].Reason = reason
 		}
 	}
-}
-
-// sitesOfBill returns this site. The one that was there first also has the usage from before it had a name.
-func (k *Keeper) sitesOfBill() []string {
-	first := store.Balancer{Site: k.Site(), Since: lastSecond * 1000}
-	for _, b := range k.Store.Balancers() {
-		if b.Site != "" && b.Since < first.Since {
-			first = b
-		}
-	}
-	if first.Site == k.Site() {
-		return []string{k.Site(), ""}
-	}
-	return []string{k.Site()}
 }
 
 func (c *collector) addDatabase(ctx context.Context, db Database, s Selection) error {
@@ -138,7 +128,7 @@ func (k *Keeper) ReadDatabase(ctx context.Context, db Database, q Query) (Result
 
 // filesOfGone returns the files in the database for which no load balancer answers, by node.
 func (k *Keeper) filesOfGone(ctx context.Context, db Database, from time.Time) (map[string][]StoredFile, error) {
-	list, err := db.Files(ctx, Selection{Sites: k.sitesOfBill(), From: from})
+	list, err := db.Files(ctx, Selection{Sites: k.Store.Sites(), From: from})
 	inUse := map[string]bool{}
 	for _, b := range k.Store.Balancers() {
 		if heir, isKnown := k.Store.Balancer(k.heirOf(b)); b.End == 0 || isKnown && heir.End == 0 {
@@ -169,7 +159,7 @@ func (k *Keeper) Fetch(ctx context.Context, db Database) (int, error) {
 	}
 	for _, n := range nodes { // those without requests
 		b, _ := k.Store.Balancer(n.Node)
-		if heir, _ := k.Store.Balancer(k.heirOf(b)); b.End != 0 && (heir.Node == "" || heir.End != 0) && slices.Contains(k.sitesOfBill(), n.Site) {
+		if heir, _ := k.Store.Balancer(k.heirOf(b)); b.End != 0 && (heir.Node == "" || heir.End != 0) && slices.Contains(k.Store.Sites(), n.Site) {
 			byNode[n.Node] = slices.Clip(byNode[n.Node])
 		}
 	}
@@ -203,4 +193,14 @@ func (f *folder) fetch(ctx context.Context, db Database, from *StoredFile) error
 		s, err := writeRecords(to, func(add func(*Record)) (int, error) { return 0, recordsInDatabase(ctx, db, from, true, add) })
 		return cmp.Or(err, f.writeSeal(from.Stem, s))
 	})
+}
+
+// forgottenWithUsage returns notes on the load balancers whose usage only a database has, and that no bill waits for.
+func (k *Keeper) forgottenWithUsage(from time.Time, reason string) (notes []string) {
+	for _, b := range k.Store.Balancers() {
+		if b.End == store.Forgotten && b.HasDatabase && b.EndedAt >= from.UnixMilli() && b.Site == k.Site() && k.heirOf(b) == "" {
+			notes = append(notes, "this lacks "+b.Node+": "+reason)
+		}
+	}
+	return notes
 }

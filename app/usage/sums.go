@@ -72,7 +72,7 @@ type part struct {
 	Peers map[string]string `json:",omitempty"`
 	// Inherited has the parts of those that have left, by node.
 	Inherited    map[string]part `json:",omitempty"`
-	IsInDatabase bool            `json:",omitempty"` // see Query.Run
+	InDatabaseAs []string        `json:",omitempty"` // its sites, see Query.Run
 }
 
 // recordsMax limits the records in the answer of one load balancer.
@@ -151,6 +151,9 @@ func (k *Keeper) Usage(ctx context.Context, q Query) (r Result, err error) {
 		}
 		r, gone, err = sumUp(q, withInherited(askAll()), k.history())
 		k.explainLeft(&r, advice)
+		if r.Notes = k.forgottenWithUsage(q.From, advice); u != nil {
+			r.Notes = append(r.Notes, "the database cannot be used, so it may lack usage"+notBySQL)
+		}
 	}
 	var unreached []string
 	for _, b := range k.Store.Standings() {

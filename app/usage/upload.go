@@ -58,7 +58,9 @@ func (k *Keeper) keepUploaded(ctx context.Context) {
 			if before := k.removeBefore(); err == nil && !before.IsZero() && time.Since(tidied) >= time.Hour {
 				tidied = time.Now()
 				removing, cancel := context.WithTimeout(ctx, time.Minute)
-				err = u.RemoveUsage(removing, k.Site(), before)
+				for _, site := range k.Store.Sites() {
+					err = errors.Join(err, u.RemoveUsage(removing, site, before))
+				}
 				cancel()
 			}
 			if k.noteUpload(ctx, u, err); errors.Is(err, errNoDatabase) && loop.Pause(ctx, 100*time.Millisecond) {

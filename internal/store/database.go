@@ -16,8 +16,8 @@ import (
 
 // Database keeps the records of all load balancers, also while none runs. Calls of Read and Write come one at a time.
 type Database interface {
-	// Read returns the next rows that a site gets. It begins anew if the position is not one of its present run.
-	Read(ctx context.Context, site string, after Position) (Page, error)
+	// Read returns the next rows that these sites get. It begins anew if the position is not one of its present run.
+	Read(ctx context.Context, sites []string, after Position) (Page, error)
 	// Write replaces those rows that have not changed after a position. In another run, it does nothing.
 	Write(ctx context.Context, site string, known Position, rows []Row) error
 	// Takes reports whether it can keep the records of a kind.
@@ -57,7 +57,7 @@ type remote struct {
 	wake chan struct{}
 
 	at        Position
-	site      string
+	sites     []string        // see Store.Sites
 	lacking   map[*entry]lack // nil: it has not been read yet
 	hasCopied bool            // all rows of this run
 	next      *pass           // that orders wait for; nil: none does
@@ -208,7 +208,7 @@ func (s *Store) exchangeRows(ctx context.Context, d *remote, isDue func(lack) bo
 			var rows []Row
 			var err error
 			if rows, due = s.nextRows(d, due); len(rows) > 0 {
-				err = s.callDatabase(ctx, d, func(ctx context.Context) error { return d.Write(ctx, d.site, d.at, rows) })
+				err = s.callDatabase(ctx, d, func(ctx context.Context) error { return d.Write(ctx, d.sites[0], d.at, rows) })
 			}
 			run := d.at.Run
 			if err == nil {
@@ -278,26 +278,27 @@ func (s *Store) nextRows(d *remote, due []*entry) (rows []Row, rest []*entry) {
 
 // readRows merges all rows that have changed.
 func (s *Store) readRows(ctx context.Context, d *remote) error {
-	for page := (Page{HasMore: true}); page.HasMore; {
-		after, site := d.at, s.opts.Self().Site
-		if site != d.site {
+	for page := (Page{HasMore: true}); ; {
+		after, sites := d.at, s.Sites() // the last page can have changed them
+		if !slices.Equal(sites, d.sites) {
 			after = Position{}
+		} else if !page.HasMore {
+			return nil
 		}
 		err := s.callDatabase(ctx, d, func(ctx context.Context) (err error) {
-			page, err = d.Read(ctx, site, after)
+			page, err = d.Read(ctx, sites, after)
 			return err
 		})
 		if err != nil {
 			return err
 		}
-		if s.mergePage(d, site, &page); len(page.Rows) > 0 && s.opts.AfterMerge != nil {
+		if s.mergePage(d, sites, &page); len(page.Rows) > 0 && s.opts.AfterMerge != nil {
 			s.opts.AfterMerge()
 		}
 	}
-	return nil
 }
 
-func (s *Store) mergePage(d *remote, site string, page *Page) {
+func (s *Store) mergePage(d *remote, sites []string, page *Page) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if page.IsFirst { // it can be an older copy, so it lacks all that it does not show
@@ -309,15 +310,16 @@ func (s *Store) mergePage(d *remote, site string, page *Page) {
 		}
 	}
 	for _, row := range page.Rows {
-		from := source{origin: Elsewhere, isInDatabase: d == s.remote && (!row.IsOutdated || d.hasCopied)}
-		if row.Site != site {
+		site := slices.Index(sites, row.Site)
+		from := source{origin: Elsewhere, isInDatabase: d == s.remote && (!row.IsOutdated && site <= 0 || d.hasCopied)}
+		if site < 0 {
 			from.origin = OtherSite
 		}
 		if _, err := s.mergeEncodedLocked(row.Record, from); err != nil {
 			s.opts.Log.Error().Err(err).Msg("a row of jetway_records is damaged; only load balancers can still know it")
 		}
 	}
-	if d.at, d.site = page.Position, site; !page.HasMore {
+	if d.at, d.sites = page.Position, sites; !page.HasMore {
 		d.hasCopied = true
 	}
 	if len(d.lacking) == 0 && len(page.Rows) > 0 {

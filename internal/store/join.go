@@ -143,6 +143,9 @@ func (s *Store) listSelf() {
 	old, isKnown := s.Balancer(s.node)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if want.FormerSites, want.HasDatabase = old.FormerSites, s.remote != nil; isKnown && old.Site != want.Site && !slices.Contains(old.formerSites(), old.Site) {
+		want.FormerSites += "," + old.Site
+	}
 	if want.Folder, want.Since = s.folder, old.Since; want == old {
 		return
 	}

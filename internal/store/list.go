@@ -17,8 +17,11 @@ type Balancer struct {
 	Site    string `json:"site,omitempty"`
 	Address string `json:"address,omitempty"` // at which its peers reach it
 	Folder  string `json:"folder,omitempty"`  // random; another one means that it has lost its records; empty: it has no store
-	Pod     string `json:"pod,omitempty"`     // in Kubernetes; empty: it is none, or that is not known
-	Since   int64  `json:"since"`             // in Unix milliseconds, like the other times
+	// FormerSites has the names that its site had before, each after a comma.
+	FormerSites string `json:"former_sites,omitempty"`
+	HasDatabase bool   `json:"has_database,omitempty"`
+	Pod         string `json:"pod,omitempty"` // in Kubernetes; empty: it is none, or that is not known
+	Since       int64  `json:"since"`         // in Unix milliseconds, like the other times
 	// Until is when the entry of a load balancer without a store runs out, because that cannot leave.
 	Until   int64  `json:"until,omitempty"`
 	EndedAt int64  `json:"ended_at,omitempty"`

@@ -70,10 +70,10 @@ func (s *Store) hasOnlyListLocked() bool {
 }
 
 // noteDoubtLocked is for a process that takes the records of the database as all. That can have been restored, or have
-// been down when the last load balancers ended.
+// been down when the last load balancers ended. An empty one can be waiting for its backup.
 func (s *Store) noteDoubtLocked(hasReachedAll bool) {
 	d, last := s.remote, s.DoubtedAt()
-	if !s.hasUsLocked() || !d.isFilled || hasReachedAll && !s.isBlank {
+	if !s.hasUsLocked() || hasReachedAll && !s.isBlank {
 		return
 	}
 	isLost := func(b Balancer) bool { return b.End != 0 && b.End != Left && b.EndedAt > last }

@@ -108,7 +108,9 @@ func TestDatabaseDown(t *testing.T) {
 	b.awaitStatus("the database of the store cannot be used", true)
 	relay.Set(harness.Closed)
 	b.Stop() // a inherits its usage
-	a.expectBill("acme", 2)
+	if bill := a.expectBill("acme", 2); !strings.Contains(fmt.Sprint(bill.Warnings), "SQL") {
+		t.Errorf("warnings: %q", bill.Warnings)
+	}
 	a.Stop()
 
 	c := f.launch()
@@ -166,6 +168,34 @@ func TestRestore(t *testing.T) {
 	if id, _ := d.signUp("core", ""); id <= last {
 		t.Errorf("ID %d follows %d", id, last)
 	}
+	if last < 1_000_000 { // an empty database could have been waiting for its backup
+		t.Errorf("a new installation has given the ID %d", last)
+	}
+}
+
+// TestSiteGetsName: its orders and its bill stay, whether new pods bring the name or an old one does.
+func TestSiteGetsName(t *testing.T) {
+	pg := begin(t)
+	f := newFleet(t, pg.DSN())
+	a := f.start()
+	_, key := a.signUp("acme", "")
+	a.expect(2, "acme", key, 200)
+	a.must("POST", "/services/app/maintenance/on", "")
+	a.Stop()
+	link := harness.Loopback(harness.FreePort(t))
+	site := func(name string) string {
+		return fmt.Sprintf("site: %s\n  site_link: {listen: %q, key_file: site.key}\n  sites: {%[1]s: {balancers: [%[2]q]}}", name, link)
+	}
+	f.more = site("eu")
+	b := f.start()
+	b.expect(1, "acme", key, 503)
+	b.expectBill("acme", 3)
+	b.Stop()
+	b.WriteFile(t, "loadbalancer.conf", strings.Replace(b.conf, site("eu"), site("de"), 1)+f.store)
+	b.StartAgain(t)
+	settle(b.awaitReady())
+	b.expect(1, "acme", key, 503)
+	b.expectBill("acme", 4)
 }
 
 // TestFailover: the standby lacks the last changes, and a pod that has left in that time.

@@ -46,6 +46,9 @@ func turns(on, effect, off, usual string) func(int) (string, string) {
 func find(path, pattern string) func(*balancer) string {
 	re := regexp.MustCompile(pattern)
 	return func(b *balancer) string {
+		if b.toDatabase != nil && b.admin("GET", "/ready").status != 200 { // a new pod is still copying, and serves nobody
+			return ""
+		}
 		r := b.api("GET", path)
 		if m := re.FindStringSubmatch(r.text); m != nil {
 			return m[1]
