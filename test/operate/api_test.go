@@ -167,6 +167,7 @@ func TestEveryEndpoint(t *testing.T) {
 	f("POST", "/api/v1/tenants/acme/orders/drop", "", 409, "no orders from another ID")
 	f("POST", "/api/v1/tenants/fresh/id", "", 200, `"id": `)
 	f("POST", "/api/v1/peers/nobody/forget", "", 409, "nobody")
+	f("POST", "/api/v1/usage/fetch", "{}", 422, "dsn is missing")
 	f("POST", "/api/v1/config/decide?version=abc", "", 200, `"schema_version": 1`)
 	f("POST", "/api/v1/zones/z/drain", "", 404, "no member is in zone")
 	f("POST", "/api/v1/zones/z/undrain", "", 404, "no member is in zone")
