@@ -49,6 +49,25 @@ func ChangeSettings(text, changes string) (string, error) {
 	return o.format(), nil
 }
 
+// SplitSettings calls f for each key that there is, with its value in the Text of valid settings; empty: it has none.
+func SplitSettings(text string, f func(key, value string)) {
+	o, _ := parseOwn(text)
+	for k, name := range settingNames() {
+		f(name, o.valueOf(settingKey(k)))
+	}
+}
+
+// JoinSettings is the reverse of SplitSettings.
+func JoinSettings(valueOf func(key string) string) string {
+	var words []string
+	for _, name := range settingNames() {
+		if v := valueOf(name); v != "" {
+			words = append(words, name+"="+v)
+		}
+	}
+	return strings.Join(words, " ")
+}
+
 // Check returns an error that names the first invalid field. s may be nil.
 func (s *Settings) Check() error {
 	_, err := s.own()

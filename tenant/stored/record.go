@@ -33,7 +33,7 @@ const (
 	markKey       = "k" // and the bytes of its hash; it has the day, a line end, and what it is for
 	markName      = "n"
 	markPlan      = "p"
-	markSettings  = "s"
+	markSetting   = "s" // and its key
 	markWanted    = "w" // and a name, host or other claim that it has lost to another tenant
 	markDisplaced = "x" // and the birth of another tenant that was given this ID; it has its name
 	markDeleted   = "z" // what it had is still to be deleted

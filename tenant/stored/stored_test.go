@@ -293,6 +293,29 @@ func TestRepeatedCallAtOtherSide(t *testing.T) {
 	})
 }
 
+// TestSettingsAtBothSides: each side sets, changes and removes other keys, and all of that lasts.
+func TestSettingsAtBothSides(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := installation(t, 1)
+		a, b := w.ProcessOf(w.Hosts[0]), w.ProcessOf(w.Hosts[1])
+		set := func(p *storetest.Process, text string) error {
+			time.Sleep(time.Second)
+			return change(p, func(w *Draft) error { w.Named("acme").SetSettings(text); return nil })
+		}
+		_, err := create(a, "acme", 42, "")
+		err = errors.Join(err, set(a, "tenant_burst=1 weight=2 guaranteed=3"))
+		w.Isolate(w.Hosts[1])
+		err = errors.Join(err, set(a, "tenant_rate=1 weight=5 guaranteed=3 allow_from=192.0.2.0/24,10.0.0.0/8"), set(b, "tenant_rate=500 tenant_burst=1 weight=2"))
+		heal(w, false)
+		want, _ := tenant.ChangeSettings("", "tenant_rate=500 weight=5 allow_from=192.0.2.0/24,10.0.0.0/8")
+		for _, h := range w.Hosts {
+			if got := at(w.ProcessOf(h)).Named("acme").Entry().Settings; err != nil || got != want {
+				t.Errorf("%v; %s has %q, want %q", err, h.Name, got, want)
+			}
+		}
+	})
+}
+
 // TestOneIDAtBothSides: the key of one customer must not open the other.
 func TestOneIDAtBothSides(t *testing.T) {
 	inPartition(t, signUp("acme", 42, "", "k1"), signUp("zed", 42, "", "k2"), func(d *Directory, _, _ *Tenant) {
@@ -421,7 +444,7 @@ func TestRequestsAllocateNothing(t *testing.T) {
 // TestStoredForm: what a release has stored must open in all later ones.
 func TestStoredForm(t *testing.T) {
 	const value = "\x01!\x07\x08birth...\x01a\x07\x011\x01d\x07\x01b\x05hx.ex\x07\x10{tenant}.test/to\x02io\x07\x011\x02kk\x07\x0e2026-01-02\nuse" +
-		"\x01n\x87\x01\x04acme\x01p\x07\x04gold\x01s\x07\x08weight=2"
+		"\x01n\x87\x01\x04acme\x01p\x07\x04gold\x07sweight\x07\x012"
 	d := New(store.New(store.Options{}), new(tenant.PlanNumbers))
 	d.table.Take(store.Loaded, store.Record{Key: "42", Value: value})
 	x := d.Named("acme")

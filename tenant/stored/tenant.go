@@ -28,7 +28,15 @@ func (t *Tenant) Exists() bool { return t.fields.exists() }
 // Entry returns the tenant as a file would have it, without its hosts.
 func (t *Tenant) Entry() tenant.Entry {
 	get := func(mark string) string { return t.fields.get(mark).value }
-	return tenant.Entry{Name: t.Name, ID: t.ID, Inactive: get(markInactive) != "", Plan: get(markPlan), Domain: get(markDomain), Settings: get(markSettings)}
+	return tenant.Entry{Name: t.Name, ID: t.ID, Inactive: get(markInactive) != "", Plan: get(markPlan), Domain: get(markDomain), Settings: t.settings()}
+}
+
+func (t *Tenant) settings() string {
+	own := fields(t.fields.marked(markSetting))
+	if len(own) == 0 {
+		return ""
+	}
+	return tenant.JoinSettings(func(key string) string { return own.get(key).value })
 }
 
 // Created returns when it has signed up.
@@ -140,8 +148,11 @@ func (t *Tenant) SetDomain(domain string) { t.setPlain(markDomain, domain) }
 // SetActive enables or disables it.
 func (t *Tenant) SetActive(active bool) { t.setPlain(markInactive, flag(!active)) }
 
-// SetSettings sets Entry.Settings.
-func (t *Tenant) SetSettings(text string) { t.setPlain(markSettings, text) }
+// SetSettings sets Entry.Settings to a valid text. It leaves the keys alone that stay the same, because callers send all
+// to change one, and a load balancer that is cut off can have changed another.
+func (t *Tenant) SetSettings(text string) {
+	tenant.SplitSettings(text, func(key, value string) { t.set(markSetting+key, value, true) })
+}
 
 // SetHost gives it a valid host. target has the path, and can have NameMark; empty: it removes the host.
 func (t *Tenant) SetHost(host, target string) { t.setClaim(markHost+host, target) }
