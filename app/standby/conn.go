@@ -113,7 +113,9 @@ func (m *Mesh) handshake(ctx context.Context, raw net.Conn, dialled bool, addres
 	case err != nil:
 		return nil, nil, err
 	}
-	err = theirs.checkPeer(&m.ownHello)
+	own := m.ownHello
+	own.Continues = m.continuesOther()
+	err = theirs.checkPeer(&own)
 	if errors.Is(err, errSelf) {
 		m.mu.Lock()
 		if d := m.dialTargets[address]; d != nil && dialled {

@@ -39,6 +39,8 @@ func (h *hello) checkPeer(own *hello) error {
 		return fmt.Errorf("%w: %w", errVersion, h.tooDifferent(own))
 	case h.NodeID == own.NodeID && h.Generation == own.Generation:
 		return errSelf
+	case h.NodeID != own.NodeID && StableNode(h.NodeID) == StableNode(own.NodeID) && (h.Continues || own.Continues):
+		return errSelf // in an upgrade, both processes accept at one address
 	case h.NodeID == own.NodeID:
 		return fmt.Errorf("%w: the peer has the same node id %q; give each load balancer a different name or state_dir", errMisconfigured, h.NodeID)
 	}

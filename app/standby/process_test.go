@@ -2,6 +2,7 @@ package standby
 
 import (
 	"context"
+	"errors"
 	"net"
 	"sync"
 	"testing"
@@ -67,5 +68,16 @@ func TestServeProcess(t *testing.T) {
 	harness.Eventually(t, "a late change arrives", func() bool { _, ok := cells[1].Get("late"); return ok })
 	if n := len(before.Peers()) + len(next.Peers()); n > 0 {
 		t.Errorf("%d peers", n)
+	}
+}
+
+// TestOwnProcessIsNoPeer: a new process that dials its own address can reach the old one.
+func TestOwnProcessIsNoPeer(t *testing.T) {
+	next := hello{NodeID: "lb1-1.20", Generation: 2, Continues: true}
+	for node, want := range map[string]error{"lb1-1": errSelf, "lb1-1.10": errSelf, "lb1-2": nil, "lb2-1.20": nil} {
+		other := hello{NodeID: node, Generation: 1}
+		if here, there := other.checkPeer(&next), next.checkPeer(&other); !errors.Is(here, want) || !errors.Is(there, want) {
+			t.Errorf("%s: %v and %v, want %v", node, here, there, want)
+		}
 	}
 }
