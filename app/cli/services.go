@@ -139,7 +139,7 @@ its figures of the last hour on all load balancers. The running Jetway looks up
 the tenant as it does for a request.`,
 		Example: "  jetway tenants show acme.com",
 		Args:    requireTenantName,
-	}, func(args []string) string { return "/api/v1/tenants/" + escapePathSegment(args[0]) }, func(c *cobra.Command, v *admin.TenantView) error {
+	}, func(args []string) string { return tenantPath(args[0]) }, func(c *cobra.Command, v *admin.TenantView) error {
 		printTenantWarnings(c.ErrOrStderr(), v.Warnings)
 		w := c.OutOrStdout()
 		fmt.Fprintf(w, "%s  %s", v.Name, v.State)

@@ -77,7 +77,12 @@ func (a *apiCall) send(method, path string, body any, into order.Response, notes
 	return err
 }
 
-func tenantPath(name string) string { return "/api/v1/tenants/" + escapePathSegment(name) }
+func tenantPath(name string) string {
+	if name == "known" { // that is another route, and the case of a name does not matter
+		name = "Known"
+	}
+	return "/api/v1/tenants/" + escapePathSegment(name)
+}
 
 // tenantBody has the fields of the API for the flags of "add" and "set".
 type tenantBody struct {
