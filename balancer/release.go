@@ -276,3 +276,14 @@ func (t *Table) IsInRelease(service, domain string) bool {
 	a := t.releases[service]
 	return a != nil && (a.State == Running && (domain == a.From || domain == a.To) || a.Replaced[domain] != "")
 }
+
+// ReleaseThatChooses returns a service whose running release divides tenants by a percentage, or lists this one without
+// an ID; empty: there is none.
+func (t *Table) ReleaseThatChooses(name []byte) (service string) {
+	for _, a := range t.releases {
+		if _, listed := a.byName[string(name)]; a.State == Running && a.Percent() < 100 && (listed || a.Percent() > 0) {
+			service = max(service, a.Service)
+		}
+	}
+	return service
+}

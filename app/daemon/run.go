@@ -214,6 +214,7 @@ func newLoadBalancer(cfg *config.Config, self identity, files *files.Watcher, lo
 	if lb.router, err = balancer.NewRouter(routing, balancer.Options{NewConnPool: proxy.NewPools(log).NewEndpointPool, OnStateChange: logStateChanges(log), OnNewTable: lb.wakeProber, CheckNow: lb.wakeProber, Sessions: lb.sessions.store, Orders: lb.orders.book}); err != nil {
 		return nil, err
 	}
+	lb.tenants.router = lb.router
 	lb.prober = probe.New(probe.Options{Checks: func() []*balancer.Check { return lb.router.Table().Checks() }, TLS: proxy.MemberTLSConfig, Dial: proxy.DialMemberTCP, BeginHTTP2: proxy.BeginHTTP2, ParseStatus: http1.ResponseStatus}, log)
 	lb.tenants.admission = lb.router.Admission()
 	directory.followRanges(cfg)

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"jetway/app/config"
+	"jetway/balancer"
 	"jetway/tenant"
 )
 
@@ -45,10 +46,40 @@ func (t *tenantComponent) checkStoreSwitch(old, next *config.Config, before, aft
 			advice = "add it there, or end it with DELETE /api/v1/tenants/NAME"
 		}
 	}
+	if difference == "" && after.cfg.Store {
+		difference, advice = t.orderLostWithNewID(known)
+	}
 	if difference == "" {
 		return nil
 	}
 	return fmt.Errorf("%w: %s; %s, or set tenants.directory.max_shrink to 100%%", errSwitchRefused, difference, advice)
+}
+
+// orderLostWithNewID names a move or a release that depends on a tenant without an ID, and the way out; empty: there is none.
+// Both go by a number that is made from its name, and that the store replaces.
+func (t *tenantComponent) orderLostWithNewID(other tenant.Inspector) (difference, advice string) {
+	table := t.router.Table()
+	t.router.EachMove(func(m *balancer.Move) {
+		if f, _ := other.Lookup([]byte(m.Tenant), 0); m.ID < 0 && f.ID == m.ID && !table.IsComplete(m) {
+			undo := "jetway move " + m.Tenant + " --undo --stay 0s"
+			if m.Service != "" {
+				undo += " --service " + m.Service
+			}
+			difference = fmt.Sprintf("tenant %s has an ID only in the store, where its move to %s would not count", m.Tenant, m.To)
+			advice = fmt.Sprintf(`give it that domain in the directory and wait until "jetway move" no longer lists it, or run %q and move it again afterwards`, undo)
+		}
+	})
+	if difference != "" {
+		return difference, advice
+	}
+	other.Each(func(name []byte, f tenant.Facts) bool {
+		if service := table.ReleaseThatChooses(name); f.ID < 0 && service != "" {
+			difference = fmt.Sprintf("tenant %s has an ID only in the store, where the release of %s could choose other tenants", name, service)
+			advice = fmt.Sprintf(`run "jetway release finish %s" or "jetway release abort %[1]s" first`, service)
+		}
+		return difference == ""
+	})
+	return difference, advice
 }
 
 // withFilesUnread returns a copy of a configuration, with which its tenants and keys can be read again.

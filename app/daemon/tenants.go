@@ -42,6 +42,7 @@ type tenantComponent struct {
 	changed    chan struct{} // capacity 1: inUse is another one
 
 	orderedState func(name []byte, id tenant.ID) tenant.State // in all services
+	router       *balancer.Router                             // has the moves and releases
 
 	exchange     tenant.DirectoryExchange // with the peers; uses the cache of the directory in use
 	withPlaces   tenant.DirectoryExchange // in its place, if the directory has domains or states

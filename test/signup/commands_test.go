@@ -123,6 +123,31 @@ func TestFromFileToStoreAndBack(t *testing.T) {
 	expect(t, all, "new.example", key, "403")
 }
 
+// TestSwitchKeepsOrdersOfTenantsWithoutID: their moves and releases would not outlast the IDs of the store.
+func TestSwitchKeepsOrdersOfTenantsWithoutID(t *testing.T) {
+	harness.Parallel(t)
+	b := start(t, 1, options{directory: "file: t.csv", files: []harness.Option{harness.WithFile("t.csv", "first,1\n")}})[0]
+	b.conf = strings.Replace(b.conf, `"900-999"`, "none", 1) // a range needs IDs
+	b.Stop()
+	b.WriteFile(t, "loadbalancer.conf", b.conf)
+	b.WriteFile(t, "t.csv", "name\nfirst\nacme\n")
+	b.StartAgain(t)
+	settle(t, b)
+	contains(t, b.mustRun(t, "tenants", "show", "known"), "known unknown")
+	b.mustRun(t, "tenants", "import", "--store", "t.csv")
+	b.mustRun(t, "move", "acme", "--to", "private")
+	b.WriteFile(t, "loadbalancer.conf", strings.Replace(b.conf, "file: t.csv", "store: true", 1))
+	_, err := b.run(t, "reload")
+	contains(t, fmt.Sprint(err), "its move to private", "jetway move acme --undo --stay 0s")
+	b.mustRun(t, "move", "acme", "--undo", "--stay", "0s")
+	b.mustRun(t, "move") // ends the complete move, which the release would keep in effect
+	b.mustRun(t, "release", "start", "app", "--to", "private", "--percent", "50")
+	_, err = b.run(t, "reload")
+	contains(t, fmt.Sprint(err), "jetway release abort app")
+	b.mustRun(t, "release", "abort", "app")
+	b.mustRun(t, "reload")
+}
+
 // TestIDsOfFileNeverReturn: also a restart with an empty store gives no new tenant the bill of an old one.
 func TestIDsOfFileNeverReturn(t *testing.T) {
 	harness.Parallel(t)
