@@ -330,6 +330,8 @@ var errReplaced = errors.New("replaced by another connection")
 func (m *Mesh) serve(ctx context.Context, c *conn) error {
 	c.talk.mesh = m
 	defer c.talk.close()
+	m.serving.Add(1)
+	defer m.serving.Add(-1)
 	if m.opts.OnConnection != nil {
 		m.opts.OnConnection()
 	}
@@ -416,9 +418,14 @@ func (c *conn) read() error {
 // changesInterval.
 func (c *conn) write(ctx context.Context) error {
 	out := bufio.NewWriterSize(c.Conn, 64<<10)
-	tick := time.NewTicker(changesInterval)
+	interval := changesInterval
+	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	for {
+		if next := c.talk.mesh.lookInterval(); next != interval {
+			interval = next
+			tick.Reset(interval)
+		}
 		for {
 			f := c.link.nextFrame(time.Now())
 			if f == nil {
@@ -452,4 +459,10 @@ func (c *conn) write(ctx context.Context) error {
 			c.endWith(errStopping)
 		}
 	}
+}
+
+// lookInterval is how often each connection looks for changes. It grows with their number, so that many peers cost
+// little more at rest than three do.
+func (m *Mesh) lookInterval() time.Duration {
+	return changesInterval * time.Duration(min(max((m.serving.Load()+1)/2, 1), 10))
 }

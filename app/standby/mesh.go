@@ -74,6 +74,7 @@ type Mesh struct {
 	listener     net.Listener
 	strangers    *connlimit.Limiter // incoming connections that have not authenticated yet
 	wg           sync.WaitGroup     // goroutines of connections
+	serving      atomic.Int32       // connections with a link
 	refused      [refusalReasonCount]atomic.Uint64
 	lastWarning  atomic.Int64 // Unix nanoseconds of the last warning about a refused connection
 	started      time.Time
