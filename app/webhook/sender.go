@@ -128,6 +128,7 @@ type sender struct {
 	running   int
 	failures  int       // in a row
 	notBefore time.Time // of the next attempt
+	slowedAt  time.Time // when the last pause of paceUnavailable began
 	delivered map[string]uint32
 	markedAt  time.Time
 }
@@ -217,8 +218,8 @@ func (s *sender) finish(r result) {
 	if r.backoff.Max = retryMaxRefused; r.isUnavailable {
 		r.backoff.Max = retryMaxUnavailable
 		pause := r.retryAfter
-		if s.failures >= failuresToSlowDown {
-			pause = max(pause, paceUnavailable)
+		if s.failures >= failuresToSlowDown && time.Since(s.slowedAt) >= paceUnavailable { // attempts that end one after another must not add up their pauses
+			pause, s.slowedAt = max(pause, paceUnavailable), time.Now()
 		}
 		if until := time.Now().Add(pause); until.After(s.notBefore) {
 			s.notBefore = until
