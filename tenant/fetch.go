@@ -138,7 +138,7 @@ func (c *Cache) sourceSeemsComplete(ctx context.Context, started int64) bool {
 	if c.believesMissing || started <= c.lastSuccessStartedAt.Load() {
 		return true
 	}
-	if time.Now().UnixNano() < c.incompleteUntil.Load() {
+	if time.Now().UnixNano() < c.incompleteUntil.Load() && c.hasOtherThan("") { // else the entries that it lacked were rightly removed since
 		return false
 	}
 	return c.probeSource(ctx, started)
