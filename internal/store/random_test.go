@@ -174,6 +174,14 @@ func (r *trial) fault() {
 		r.Start(h)
 	case r.Database != nil && r.Chance(3) == 0:
 		r.faultWithDatabase(h)
+	case r.Database != nil && r.Chance(3) == 0: // otherwise hardly an order would reach all
+		r.Heal()
+		r.Sleep(4 * time.Second)
+		for _, b := range p.Store.Listed() {
+			if slices.Contains(r.vanished, b.Name) {
+				p.Store.Lose(b)
+			}
+		}
 	case x < 2:
 		r.Crash(h)
 	case x < 3:
@@ -306,7 +314,7 @@ func (r *trial) checkEnd() {
 func TestRandomFaults(t *testing.T) { randomFaults(t, 20, false) }
 
 // TestRandomFaultsWithDatabase adds a database that stops, fails over and is restored, and pods that vanish.
-func TestRandomFaultsWithDatabase(t *testing.T) { randomFaults(t, 5, true) }
+func TestRandomFaultsWithDatabase(t *testing.T) { randomFaults(t, 10, true) }
 
 func randomFaults(t *testing.T, rounds uint64, hasDatabase bool) {
 	var orders, toAll, excused, ids, faults int
