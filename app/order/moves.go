@@ -157,8 +157,9 @@ func moveTenant(c *Call, in *struct {
 	if err != nil {
 		return nil, err
 	}
-	if !c.dryRun && c.beginMoves(keys, func() {}) {
-		c.round = c.Table(Moves).Confirm(c, keys[0])
+	if !c.dryRun && len(keys) > 0 {
+		c.beginMoves(keys, func() {})
+		c.round = c.Table(Moves).Confirm(c, keys[0]) // also if a Tidy has begun them first
 	}
 	v := &MoveList{DryRun: c.dryRun}
 	for _, m := range change.Started {
@@ -172,8 +173,8 @@ func moveTenant(c *Call, in *struct {
 	return v, nil
 }
 
-// beginMoves begins those of the moves that have not begun, after tell has given them to the peers. It reports whether there were any.
-func (e *Env) beginMoves(keys []string, tell func()) (begun bool) {
+// beginMoves begins those of the moves that have not begun, after tell has given them to the peers.
+func (e *Env) beginMoves(keys []string, tell func()) {
 	var records []store.Record
 	for _, key := range keys {
 		records = append(records, e.Table(Moves).Get(key))
@@ -181,11 +182,10 @@ func (e *Env) beginMoves(keys []string, tell func()) (begun bool) {
 	tell()
 	for _, r := range records {
 		if m, on := decode[balancer.Move](r); on && !m.Begun {
-			m.Begun, begun = true, true
+			m.Begun = true
 			e.Table(Moves).Follow(r.Key, r, store.Record{Version: store.Version{Step: r.Step + 1}, Value: encode(m)})
 		}
 	}
-	return begun
 }
 
 // settleMax is how many moves one question has.
