@@ -15,7 +15,7 @@ func (s *Server) databaseProblems(r *http.Request) []Problem {
 	if why == "" {
 		what, why = "the database of the store lacks usage, which the files keep meanwhile", s.deps.Usage.UploadFailure()
 	} else if s.deps.Usage.Store.Waiting() {
-		what = "this new load balancer serves no tenant until it can read the database of the store"
+		what = "this load balancer serves no tenant until it can read the database of the store"
 	}
 	if why == "" {
 		return nil

@@ -55,6 +55,9 @@ func (k *Keeper) keepUploaded(ctx context.Context) {
 		began := time.Now()
 		if u := k.uploads.Load(); u != nil {
 			_, err := k.upload(ctx, u, false)
+			if err != nil { // it has mostly waited
+				began = time.Now()
+			}
 			if before := k.removeBefore(); err == nil && !before.IsZero() && time.Since(tidied) >= time.Hour {
 				tidied = time.Now()
 				removing, cancel := context.WithTimeout(ctx, time.Minute)

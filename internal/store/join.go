@@ -114,7 +114,7 @@ func (s *Store) keepListed(contacts []Contact) {
 		return
 	}
 	if s.maySave() == nil {
-		s.listSelf()
+		s.listSelf(contacts)
 	}
 	listed, isSearching := s.Listed(), s.opts.IsSearching != nil && s.Waiting() && s.opts.IsSearching()
 	s.mu.Lock()
@@ -138,19 +138,17 @@ func (s *Store) keepListed(contacts []Contact) {
 	}
 }
 
-func (s *Store) listSelf() {
+func (s *Store) listSelf(contacts []Contact) {
 	want := s.opts.Self()
 	old, isKnown := s.Balancer(s.node)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if want.FormerSites, want.HasDatabase = old.FormerSites, s.remote != nil; isKnown && old.Site != want.Site && !slices.Contains(old.formerSites(), old.Site) {
-		want.FormerSites += "," + old.Site
-	}
-	if want.Folder, want.Since = s.folder, old.Since; want == old {
+	want.FormerSites, want.HasDatabase = s.formerSitesLocked(want.Site, old, contacts), s.remote != nil
+	if want.Folder, want.Since, want.Before = s.folder, old.Since, old.Before; want == old {
 		return
 	}
 	if old.End != 0 || old.Folder != s.folder {
-		want.Since = s.opts.Now().UnixMilli()
+		want.Since, want.Before = s.opts.Now().UnixMilli(), cmp.Or(old.Before, old.Since)
 	}
 	if isKnown && old.End != 0 { // orders have passed it over since
 		s.caughtUp = false

@@ -17,11 +17,13 @@ type Balancer struct {
 	Site    string `json:"site,omitempty"`
 	Address string `json:"address,omitempty"` // at which its peers reach it
 	Folder  string `json:"folder,omitempty"`  // random; another one means that it has lost its records; empty: it has no store
-	// FormerSites has the names that its site had before, each after a comma.
+	// FormerSites has the other names of its site that it has seen, each after a comma. See Sites.
 	FormerSites string `json:"former_sites,omitempty"`
 	HasDatabase bool   `json:"has_database,omitempty"`
 	Pod         string `json:"pod,omitempty"` // in Kubernetes; empty: it is none, or that is not known
 	Since       int64  `json:"since"`         // in Unix milliseconds, like the other times
+	// Before is Since of its first entry, if it has been listed again.
+	Before int64 `json:"before,omitempty"`
 	// Until is when the entry of a load balancer without a store runs out, because that cannot leave.
 	Until   int64  `json:"until,omitempty"`
 	EndedAt int64  `json:"ended_at,omitempty"`
