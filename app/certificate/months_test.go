@@ -39,6 +39,7 @@ type customer struct {
 	claim hosts.Claim
 	// These say whether Jetway's lookups, and the authority's, lead here.
 	looksRight, isRight atomic.Bool
+	hasProof            atomic.Bool
 
 	mu           sync.Mutex // guards all below
 	rightSince   time.Time  // zero: it has its certificate, or is broken
@@ -67,6 +68,7 @@ type world struct {
 	manager      *certificate.Manager
 	watcher      *hosts.Watcher
 	customers    sync.Map // by host
+	missing      sync.Map // names of tenants that the directory lacks
 	signer       ed25519.PrivateKey
 	checks       atomic.Int64
 
@@ -92,7 +94,7 @@ func newWorld(t *testing.T) *world {
 	w.watcher = hosts.New(hosts.Options{Store: in, Directory: w, Certificates: w.manager, NeedsCertificate: func(string) bool { return true }, Leads: func() bool { return true },
 		Announce: func(webhook.Event) {}, Log: zerolog.Nop(), Inspect: func(_ context.Context, _ *hosts.Config, q hosts.Question) hosts.Finding {
 			if w.checks.Add(1); w.customer(q.Host).looksRight.Load() {
-				return hosts.Finding{}
+				return hosts.Finding{IsProof: w.customer(q.Host).hasProof.Load()}
 			}
 			return hosts.Finding{Problem: hosts.PointsElsewhere}
 		}}, hosts.Config{Check: true})
@@ -141,6 +143,12 @@ func (w *world) Claim(host string) (*hosts.Claim, bool) {
 		return &c.claim, true
 	}
 	return nil, true
+}
+func (w *world) Who(name string) (who tenant.Who, isKnown bool) {
+	if _, isMissing := w.missing.Load(name); !isMissing {
+		who.ID = 1
+	}
+	return who, true
 }
 func (w *world) IsCached(string) bool                  { return true }
 func (w *world) Refresh(context.Context, string) error { return nil }
@@ -378,5 +386,57 @@ func TestRateOfChecks(t *testing.T) {
 		if time.Sleep(time.Minute); w.checks.Load() > 1201 || w.checks.Load() < 1100 || w.state(c) != hosts.Active {
 			t.Errorf("%d checks in 2 minutes, and the new host is %s", w.checks.Load(), w.state(c))
 		}
+	})
+}
+
+// TestProofs: a proof lasts while its tenant has the host or is missing, and no longer, although the certificate stays.
+func TestProofs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		set := func(c *customer, isThere bool) {
+			if w.customers.Delete(c.claim.Host); isThere {
+				w.customers.Store(c.claim.Host, c)
+			}
+			w.watcher.Changed(c.claim.Host)
+			time.Sleep(time.Minute)
+		}
+		expect := func(when string, c *customer, serves bool) {
+			t.Helper()
+			if w.watcher.Admits(&tenant.OwnHost{Host: c.claim.Host, Tenant: c.claim.Tenant}, c.claim.Who, true) != serves {
+				t.Errorf("%s, %s serves %s: %v", when, c.claim.Host, c.claim.Tenant, !serves)
+			}
+		}
+		old, removed := w.add(1, "shop.old.com", true, true), w.add(2, "shop.removed.com", true, true)
+		time.Sleep(time.Minute)
+		set(removed, false)
+		w.watcher.Configure(hosts.Config{Check: true, Proof: true})
+		expect("when proofs become necessary", old, true)
+		time.Sleep(time.Minute)
+		expect("afterwards", old, true)
+		set(removed, true)
+		expect("when it is claimed again", removed, false)
+
+		c := w.add(3, "shop.new.com", true, true)
+		time.Sleep(time.Minute)
+		expect("without a proof", c, false)
+		c.hasProof.Store(true)
+		time.Sleep(time.Minute)
+		c.hasProof.Store(false)
+		w.missing.Store(c.claim.Tenant, true)
+		set(c, false)
+		expect("while its tenant is missing", w.add(4, c.claim.Host, true, true), false)
+		time.Sleep(time.Minute)
+		w.missing.Clear()
+		set(c, true)
+		expect("when its tenant is back", c, true)
+		set(c, false)
+		set(c, true)
+		expect("after it was removed", c, false)
+
+		w.missing.Store(old.claim.Tenant, true)
+		set(old, false)
+		w.customers.Clear() // so that the days pass quickly
+		time.Sleep(8 * day)
+		expect("after a week without its tenant", old, false)
 	})
 }

@@ -69,8 +69,18 @@ func (m *Manager) Of(host string) OfHost {
 // WasIssuedFor reports whether a host has a certificate of its own that was ordered for this tenant.
 func (m *Manager) WasIssuedFor(host, name string, who tenant.Who) bool {
 	r := m.store.get(host)
-	return r.Issued != nil && r.OnDemand && (r.Who == who || r.Who.ID == 0 && r.Tenant == name)
+	return r.wasIssuedOnDemand() && (r.Who == who || r.Who.ID == 0 && r.Tenant == name)
 }
+
+// WasIssuedOnDemand is WasIssuedFor for any tenant.
+func (m *Manager) WasIssuedOnDemand(host string) bool {
+	return new(m.store.get(host)).wasIssuedOnDemand()
+}
+
+// IssuedOnDemand returns the hosts for which WasIssuedOnDemand is true.
+func (m *Manager) IssuedOnDemand() []string { return m.store.find((*record).wasIssuedOnDemand) }
+
+func (r *record) wasIssuedOnDemand() bool { return r.Issued != nil && r.OnDemand }
 
 // Identities returns the names that CAA records have for the authority; nil: they are not known.
 func (m *Manager) Identities(ctx context.Context) []string {

@@ -51,6 +51,11 @@ func (d hostDirectory) Claim(host string) (*hosts.Claim, bool) {
 		IsNameReused: loss.At != 0 && (loss.By != who.ID || loss.Before != 0)}, true
 }
 
+func (d hostDirectory) Who(name string) (tenant.Who, bool) {
+	who, outcome := d.lb.router.Table().Tenants().FindWho(name, 0, time.Now().UnixNano())
+	return who, who.ID != 0 || outcome != tenant.LookupFailed
+}
+
 func (d hostDirectory) IsCached(host string) bool {
 	c := d.lb.tenants.current().hostCache
 	return c == nil || c.Inspect([]byte(host), time.Now().UnixNano()).Outcome != tenant.NotCached

@@ -1,7 +1,7 @@
 // Package hosts looks after the own hosts of tenants: it checks their DNS records (check.go), says what the customer has
 // to do (status.go), and asks package certificate for a certificate when the authority can issue it.
 //
-// The directory says whose a host is. A Watcher has a record in the store for each host that it looks after (record.go). The
+// The directory says whose a host is. A Watcher has a record in the store for each host that it looks after (record.go, proof.go). The
 // leader checks them again and again (watch.go), and any load balancer checks one on request. A check can let a host begin to
 // serve, but never ends that, because Jetway's view of the DNS can be wrong.
 package hosts
@@ -30,6 +30,8 @@ import (
 type Directory interface {
 	// Claim returns whose a host is, with or without proof; nil: nobody's. It can block. isKnown is false if it cannot say.
 	Claim(host string) (c *Claim, isKnown bool)
+	// Who returns the tenant with a name; zero: there is none. It is like Claim.
+	Who(name string) (who tenant.Who, isKnown bool)
 	// IsCached reports whether Claim needs no query.
 	IsCached(host string) bool
 	// Refresh makes Claim know what a database says now.
@@ -58,7 +60,9 @@ type Options struct {
 // Watcher is safe for concurrent use.
 type Watcher struct {
 	Options
-	Table *store.Table
+	Table      *store.Table
+	proofTable *store.Table
+	proofs     sync.Map // of type *proof, by host; they never change
 
 	config  atomic.Pointer[Config]
 	reviews *agenda.Agenda // hosts of which something has changed
@@ -79,6 +83,7 @@ func New(o Options, cfg Config) *Watcher {
 		w.Inspect = w.inspect
 	}
 	w.Table = o.Store.Table(store.Kind{Name: "own_host", Reach: store.OneSite, Changed: w.use})
+	w.proofTable = o.Store.Table(store.Kind{Name: "host_proof", Reach: store.OneSite, Changed: w.useProof})
 	o.Certificates.Watch(func(c certificate.Change) {
 		if w.get(c.Name) != nil {
 			w.reviews.Add(c.Name, time.Time{})
@@ -132,21 +137,17 @@ func (w *Watcher) recordOf(c *Claim) (r record) {
 
 // Changed says that the directory has given a host to a tenant, or has taken it. It never blocks.
 func (w *Watcher) Changed(host string) {
-	if w.config.Load().ChecksAll() || w.get(host) != nil {
+	if w.config.Load().ChecksAll() || w.get(host) != nil || w.proofOf(host) != nil {
 		w.reviews.Add(host, time.Time{})
 	}
 }
 
 // Admits reports whether a host serves the requests of its tenant. It never blocks.
 func (w *Watcher) Admits(h *tenant.OwnHost, who tenant.Who, needsProof bool) bool {
-	r := w.get(h.Host)
-	if r != nil && r.Who == who && r.IsProved {
-		return true
-	}
-	if r == nil || r.Who != who { // only now can Jetway know of a host in a database
+	if r := w.get(h.Host); r == nil || r.Who != who { // only now can Jetway know of a host in a database
 		w.Changed(h.Host)
 	}
-	return !needsProof || w.Certificates.WasIssuedFor(h.Host, h.Tenant, who)
+	return !needsProof || w.isProved(h.Host, h.Tenant, who)
 }
 
 // Status returns that of a host. It makes no check.
@@ -180,6 +181,7 @@ func (w *Watcher) StatusesOf(name string) (list []Status) {
 
 // RemoveOf forgets the hosts of some tenants.
 func (w *Watcher) RemoveOf(is func(tenant.Who) bool) {
+	w.endProofsOf(is)
 	var gone []string
 	w.mu.Lock()
 	for who, hosts := range w.byWho {

@@ -43,8 +43,7 @@ type record struct {
 	Claim
 	Finding   Finding `json:"finding"`
 	IsChecked bool    `json:"checked,omitempty"`
-	IsDue     bool    `json:"due,omitempty"`    // the leader is to check it
-	IsProved  bool    `json:"proved,omitempty"` // for as long as the tenant has the host
+	IsDue     bool    `json:"due,omitempty"` // the leader is to check it
 	WasActive bool    `json:"was_active,omitempty"`
 
 	// These are as the last event has them.

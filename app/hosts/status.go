@@ -58,7 +58,7 @@ type facts struct {
 }
 
 func (w *Watcher) factsOf(cfg *Config, r *record) facts {
-	f := facts{record: r, lacksProof: cfg.Proof && !r.IsProved && !w.Certificates.WasIssuedFor(r.Host, r.Tenant, r.Who)}
+	f := facts{record: r, lacksProof: cfg.Proof && !w.isProved(r.Host, r.Tenant, r.Who)}
 	if w.NeedsCertificate(r.Host) {
 		f.cert = w.Certificates.Of(r.Host)
 	}

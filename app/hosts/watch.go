@@ -65,6 +65,16 @@ func (w *Watcher) reviewAll(cfg *Config) {
 	for host := range w.records.Range {
 		w.reviews.Add(host.(string), time.Time{})
 	}
+	for host := range w.proofs.Range {
+		w.reviews.Add(host.(string), time.Time{})
+	}
+	if cfg.Proof {
+		for _, host := range w.Certificates.IssuedOnDemand() {
+			if w.isFromBeforeProofs(host) {
+				w.reviews.Add(host, time.Time{})
+			}
+		}
+	}
 	if all := w.Directory.Hosts(); all != nil && cfg.ChecksAll() {
 		for host := range all {
 			w.reviews.Add(host, time.Time{})
@@ -75,19 +85,22 @@ func (w *Watcher) reviewAll(cfg *Config) {
 // review compares the record of a host with the directory and the certificate, and plans its check.
 func (w *Watcher) review(host string, leads bool) {
 	cfg, old, isListed := w.config.Load(), w.get(host), w.Directory.Hosts() != nil
-	if isListed && !leads || old == nil && !cfg.ChecksAll() {
+	if isListed && !leads || old == nil && !cfg.ChecksAll() && w.proofOf(host) == nil {
 		return
 	}
 	c, isKnown := w.claim(host, old, isListed)
+	if isKnown && leads {
+		w.reviewProof(cfg, host, c)
+	}
 	switch {
 	case !isKnown:
 		w.reviews.Add(host, time.Now().Add(pauseMin))
 	case c == nil && leads:
 		w.remove(host)
-	case c == nil, !leads && old != nil && old.Who == c.Who:
+	case c == nil, old == nil && !cfg.ChecksAll(), !leads && old != nil && old.Who == c.Who:
 	default:
 		r := w.update(cfg, c, func(*record) {})
-		if at := time.Now(); !r.IsChecked || r.IsDue || old == nil || old.Claim != r.Claim || r.HasCertificate && !old.HasCertificate && r.State != Active || cfg.Proof && !r.IsProved && old.State == Active {
+		if at := time.Now(); !r.IsChecked || r.IsDue || old == nil || old.Claim != r.Claim || r.HasCertificate && !old.HasCertificate && r.State != Active || cfg.Proof && !w.isProved(host, c.Tenant, c.Who) && old.State == Active {
 			w.checks.Add(host, urgently())
 		} else {
 			w.checks.Add(host, at.Add(r.pause(at)/2+rand.N(r.pause(at)/2))) // not all at once after a start
@@ -127,6 +140,7 @@ func (w *Watcher) runChecks(ctx context.Context, work *sync.WaitGroup) {
 				w.checks.Add(host, time.Now().Add(pauseMin))
 			case c == nil:
 				w.remove(host)
+				w.Changed(host) // for its proof
 			default:
 				w.check(ctx, c, false)
 			}
@@ -160,15 +174,18 @@ func (w *Watcher) check(ctx context.Context, c *Claim, isRequested bool) {
 		w.Changed(c.Host)
 		return
 	}
+	isNewlyProved := cfg.Proof && found.IsProof && !w.isProved(c.Host, c.Tenant, c.Who)
+	if cfg.Proof && found.IsProof {
+		w.prove(c)
+	}
 	r := w.update(cfg, c, func(r *record) {
 		if !found.IsUnsure || !r.IsChecked || r.Finding.Problem != "" {
 			r.Finding = found
 		}
 		r.IsChecked, r.IsDue = true, false
-		r.IsProved = r.IsProved || found.IsProof || cfg.Proof && w.Certificates.WasIssuedFor(c.Host, c.Tenant, c.Who)
 	})
 	w.checks.Add(c.Host, time.Now().Add(r.pause(time.Now())))
-	isRepaired := isRequested || old.IsDue || !old.IsChecked || r.Finding != old.Finding || r.IsProved != old.IsProved
+	isRepaired := isRequested || old.IsDue || !old.IsChecked || r.Finding != old.Finding || isNewlyProved
 	if f := w.factsOf(cfg, &r); f.isReady() && f.cert.State != "" && (isRepaired || !f.cert.IsWanted || f.cert.IsGivenUp || old.Claim != r.Claim) {
 		need := certificate.Need{Host: c.Host, Tenant: c.Tenant, Who: c.Who, IsRepaired: isRepaired}
 		if r.Finding.IsDelegated {
@@ -197,7 +214,7 @@ func (w *Watcher) update(cfg *Config, c *Claim, change func(*record)) record {
 	if old := w.get(c.Host); old != nil && *old == r {
 		return r
 	}
-	w.put(c.Host, r.encode())
+	put(w.Table, c.Host, r.encode())
 	if isNews && state != Unchecked {
 		w.Log.Info().Str("host", c.Host).Str("tenant", c.Tenant).Str("state", string(state)).Msg("a tenant's host has a new state")
 		w.Announce(webhook.Event{Type: webhook.HostChanged, Fact: fmt.Sprintln(c.Host, r.Began, r.Changes, state), Tenant: c.Tenant, TenantID: c.Who.ID,
@@ -213,13 +230,13 @@ func (w *Watcher) remove(host string) {
 	w.changing.Lock()
 	defer w.changing.Unlock()
 	if w.get(host) != nil {
-		w.put(host, "")
+		put(w.Table, host, "")
 	}
 }
 
 // put stores a value; empty: an end.
-func (w *Watcher) put(host, value string) {
+func put(t *store.Table, host, value string) {
 	key := keyOf(host)
-	v := store.Version{Number: max(time.Now().UnixMilli(), w.Table.Get(key).Number+1), Nonce: rand.Uint64()}
-	w.Table.Take(store.Here, store.Record{Key: key, Version: v, Value: value, Ended: value == ""})
+	v := store.Version{Number: max(time.Now().UnixMilli(), t.Get(key).Number+1), Nonce: rand.Uint64()}
+	t.Take(store.Here, store.Record{Key: key, Version: v, Value: value, Ended: value == ""})
 }

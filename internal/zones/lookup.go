@@ -18,6 +18,7 @@ import (
 const (
 	queryTimeout = 2 * time.Second
 	serversMax   = 4 // of one zone that are asked
+	silencesMax  = 3 // of such servers, after which only the resolvers are asked: a firewall may allow no others
 	aliasesMax   = 8
 	queriesMax   = 200 // of one Lookup, because strangers write the zones
 )
@@ -28,8 +29,8 @@ type Lookup struct {
 	// MayAsk says whether it may send to a server that a zone names; nil: to all. Otherwise the resolvers answer.
 	MayAsk func(netip.Addr) bool
 
-	zones   map[string]*zone // by each name in them that was asked for
-	queries int
+	zones             map[string]*zone // by each name in them that was asked for
+	queries, silences int
 }
 
 type zone struct {
@@ -166,12 +167,14 @@ func (l *Lookup) follow(ctx context.Context, name string, kind uint16) (aliases 
 
 // ask returns the records of a name that have this type, or its CNAME record. A name that does not exist has none.
 func (l *Lookup) ask(ctx context.Context, name string, kind uint16) ([]dns.RR, error) {
-	for z := l.zoneOf(ctx, name); len(z.servers) > 0; z.servers = z.servers[1:] {
+	for z := l.zoneOf(ctx, name); len(z.servers) > 0 && l.silences < silencesMax; z.servers = z.servers[1:] {
 		reply, err := l.exchange(ctx, z.servers[0], name, kind, false)
 		if err == nil && reply.Authoritative {
 			return recordsOf(reply, name, kind), nil
 		} else if err == nil {
 			break // it refers to other servers
+		} else if failure, is := errors.AsType[net.Error](err); is && failure.Timeout() {
+			l.silences++
 		}
 	}
 	reply, err := l.resolve(ctx, name, kind)
