@@ -85,6 +85,8 @@ type ledger struct {
 	savesOwn   atomic.Bool // as soon as the parts of peers, because all load balancers can end at once
 	thresholds thresholds
 
+	saving sync.Mutex // held until the store has what was taken from unstored; locked before mu
+
 	mu       sync.Mutex // guards all below
 	accounts map[string]*account
 	// byTenant and byName have the accounts with an ID.
@@ -407,8 +409,20 @@ func (l *ledger) unstoredCount() int {
 	return len(l.unstored)
 }
 
-// save gives the store the parts that it lacks, if their tenant has a quota. Without all, only those of peers.
-func (l *ledger) save(all bool) {
+// scope says which parts are saved.
+type scope int
+
+const (
+	allParts     scope = iota
+	changedParts       // those of peers; with savesOwn, also the own ones
+	ownParts           // only the own ones of changedParts
+)
+
+// save gives the store the parts that it lacks, if their tenant has a quota.
+func (l *ledger) save(which scope) {
+	l.saving.Lock()
+	defer l.saving.Unlock()
+	all := which == allParts
 	var records []store.Record
 	add := func(name string, a *account) {
 		h := holderOf(name)
@@ -416,7 +430,8 @@ func (l *ledger) save(all bool) {
 			return
 		}
 		for _, p := range a.parts {
-			if !p.isStored && (all || p.node != l.node || l.savesOwn.Load()) {
+			isOwn := p.node == l.node
+			if !p.isStored && (all || isOwn && l.savesOwn.Load() || !isOwn && which == changedParts) {
 				records = append(records, p.record(name))
 			}
 		}
@@ -427,7 +442,9 @@ func (l *ledger) save(all bool) {
 			add(name, a)
 		}
 	}
-	clear(l.unstored)
+	if which != ownParts {
+		clear(l.unstored)
+	}
 	for name, a := range l.accounts {
 		if !all {
 			break

@@ -39,7 +39,7 @@ func (k *Keeper) ImportPeers(stateDir string) (seen map[string]time.Time, err er
 		}
 		k.takeBook(node, spent, false)
 	}
-	k.ledger.save(false)
+	k.ledger.save(changedParts)
 	return seen, err
 }
 

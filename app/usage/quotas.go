@@ -3,6 +3,7 @@ package usage
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -272,13 +273,29 @@ func (k *Keeper) NoteRename(oldName, name string) {
 		k.Meter.SpentOf(label, plan) // binds the accounts for services
 	}
 	k.ledger.settle(oldName, who)
-	k.ledger.save(false) // to be confirmed with the rename
+	k.ledger.save(changedParts) // to be confirmed with the rename
 }
 
 // SaveQuotas gives the store all used quotas.
 func (k *Keeper) SaveQuotas() {
 	k.noteAll()
-	k.ledger.save(true)
+	k.ledger.save(allParts)
+}
+
+// uploadQuotas returns when the database has what this load balancer has counted for quotas. New load balancers learn
+// that from the store alone, so it must be there before the same requests are on the bill.
+func (k *Keeper) uploadQuotas(ctx context.Context) error {
+	if !k.quotas.on.Load() {
+		return nil
+	}
+	k.ledger.noteOwn(k.counted(false))
+	k.ledger.save(ownParts)
+	ctx, cancel := context.WithTimeout(ctx, uploadTimeout)
+	defer cancel()
+	if _, err := k.Store.SyncDatabase(ctx); err != nil {
+		return fmt.Errorf("%w: %w", errNoDatabase, err)
+	}
+	return nil
 }
 
 // keepPeersSpent asks the peers what their tenants have spent, and keeps the ledger.
@@ -309,7 +326,7 @@ func (k *Keeper) keepPeersSpent(ctx context.Context) {
 		// What a peer has reported must stay if it fails, and a restart must begin with it. The more it is, the longer it waits.
 		if !maps.Equal(answered, connected) || time.Now().After(savedPeers) {
 			savedPeers = time.Now().Add(min(time.Duration(k.ledger.unstoredCount())*10*time.Millisecond, allSpentEvery))
-			k.ledger.save(false)
+			k.ledger.save(changedParts)
 		}
 		connected = answered
 	}

@@ -133,6 +133,7 @@ func (k *Keeper) upload(ctx context.Context, u *uploads, leaves bool) (run strin
 	}
 	if u.hasLeft = u.hasLeft || leaves; run != u.run {
 		u.run, u.folders, u.markedAt = run, map[string]map[string]*upload{}, time.Time{}
+		k.SaveQuotas() // also what was used before there was a database
 	}
 	site, until := k.Site(), time.UnixMilli(k.flushedUntil.Load())
 	mark := func(n StoredNode) error {
@@ -196,6 +197,11 @@ func (k *Keeper) uploadFolder(ctx context.Context, u *uploads, f *folder) (chang
 		}
 		if run, _ := k.databaseRun(); run != u.run || ctx.Err() != nil {
 			return changed, errors.Join(err, errNoDatabase)
+		}
+		if !changed {
+			if err := k.uploadQuotas(ctx); err != nil {
+				return false, err
+			}
 		}
 		if failure := k.uploadFile(ctx, u, f, in, up); failure != nil {
 			up.rows, up.size = nil, 0

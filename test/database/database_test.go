@@ -90,6 +90,29 @@ func TestAllPodsEnd(t *testing.T) {
 	}
 }
 
+// TestBilledCountsForQuota: a crash right after a bill gives back no request that is on it.
+func TestBilledCountsForQuota(t *testing.T) {
+	pg := begin(t)
+	f := newFleet(t, "")
+	a := f.launch()
+	settle(a)
+	_, before := a.signUp("before", `, "plan": "small"`)
+	_, after := a.signUp("after", `, "plan": "small"`)
+	a.expect(5, "before", before, 200)
+	f.use(pg.DSN())
+	if ok, why := a.ReloadAndWait(t, a.conf+f.store); !ok {
+		t.Fatal(why)
+	}
+	settle(a)
+	a.expect(5, "after", after, 200)
+	a.expectBill("after", 5)
+	a.Kill()
+
+	b := f.start()
+	b.expect(1, "before", before, 429)
+	b.expect(1, "after", after, 429)
+}
+
 // TestDatabaseDown: load balancers go on among themselves, say so, and give it everything afterwards.
 func TestDatabaseDown(t *testing.T) {
 	pg := begin(t)
