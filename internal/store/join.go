@@ -32,6 +32,7 @@ type joining struct {
 	folder       string
 	isNew        bool        // its namesakes are still to be replaced
 	isBlank      bool        // its folder has never had all records
+	beganBlank   bool        // so it was at the start
 	began        time.Time   // to wait for answers
 	listing      int         // how often it has found that it is not listed
 	joined       atomic.Bool // it has been listed ever since it had all records; Joined reads it without the lock
@@ -57,6 +58,7 @@ func (s *Store) begin(whole bool) {
 	s.folder, s.isNew, s.began = f.ID, !f.Joined, time.Now()
 	s.joined.Store(f.Joined && (!isKnown || b.End == 0))
 	s.caughtUp, s.isBlank = s.opts.Continues && s.Joined(), !f.Joined && !f.HasJoined
+	s.beganBlank = s.isBlank
 	s.waiting.Store((s.opts.HasOthers || s.isBlank && s.remote != nil) && !s.opts.Continues)
 	s.mu.Unlock()
 }
@@ -143,7 +145,8 @@ func (s *Store) listSelf(contacts []Contact) {
 	old, isKnown := s.Balancer(s.node)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	want.FormerSites, want.HasDatabase = s.formerSitesLocked(want.Site, old, contacts), s.remote != nil
+	want.HasDatabase = s.remote != nil
+	s.noteFormerSitesLocked(&want, old, contacts)
 	if want.Folder, want.Since, want.Before = s.folder, old.Since, old.Before; want == old {
 		return
 	}

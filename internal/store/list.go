@@ -17,11 +17,12 @@ type Balancer struct {
 	Site    string `json:"site,omitempty"`
 	Address string `json:"address,omitempty"` // at which its peers reach it
 	Folder  string `json:"folder,omitempty"`  // random; another one means that it has lost its records; empty: it has no store
-	// FormerSites has the other names of its site that it has seen, each after a comma. See Sites.
-	FormerSites string `json:"former_sites,omitempty"`
-	HasDatabase bool   `json:"has_database,omitempty"`
-	Pod         string `json:"pod,omitempty"` // in Kubernetes; empty: it is none, or that is not known
-	Since       int64  `json:"since"`         // in Unix milliseconds, like the other times
+	// FormerSites has the names that its site had with a database, each after a comma, and FormerSitesWithout the others. See Sites.
+	FormerSites        string `json:"former_sites,omitempty"`
+	FormerSitesWithout string `json:"former_sites_without,omitempty"`
+	HasDatabase        bool   `json:"has_database,omitempty"`
+	Pod                string `json:"pod,omitempty"` // in Kubernetes; empty: it is none, or that is not known
+	Since              int64  `json:"since"`         // in Unix milliseconds, like the other times
 	// Before is Since of its first entry, if it has been listed again.
 	Before int64 `json:"before,omitempty"`
 	// Until is when the entry of a load balancer without a store runs out, because that cannot leave.
@@ -145,7 +146,7 @@ func (s *Store) listEarlier(a Answer) {
 // have one name by mistake, so unless b is new, they must also have its address.
 func (s *Store) replaceNamesakes(b Balancer, isNew bool, listed []Balancer) {
 	for _, other := range listed {
-		if other.Name != b.Name || other.Site != b.Site || other.Node == b.Node || other.Node == s.node || !isNew && (other.Address != b.Address || b.Address == "") {
+		if other.Name != b.Name || other.Node == b.Node || other.Node == s.node || !isNew && (other.Address != b.Address || b.Address == "") || !s.wasSiteOf(b, other.Site) {
 			continue
 		}
 		if !slices.ContainsFunc(s.contacts(), func(c Contact) bool { return c.Node == other.Node && s.works(c) }) {
@@ -189,7 +190,7 @@ func (s *Store) Forget(ctx context.Context, name string) (Round, error) {
 		}
 	}
 	switch isRunning := slices.ContainsFunc(r.Answers, func(a Answer) bool { return a.Name == name || a.Node == name }); {
-	case found && !isRunning:
+	case found: // also if another one has its name now
 		return s.list.Confirm(ctx, ""), nil
 	case isRunning:
 		return r, fmt.Errorf("%s is running; stop it first", name)
