@@ -181,6 +181,8 @@ func (c *Config) WhyNever(host string) string {
 		return "wildcards need the challenge dns-01"
 	case strings.HasPrefix(host, "*.") && len(c.DNS.Zones) > 0 && c.zoneOf(host) == "":
 		return "it is in none of acme.dns.zones"
+	case strings.Contains(host, "_") && c.CAFile == "":
+		return "its name has an underscore"
 	case !isPublic && c.CAFile == "":
 		return "it is not a public name"
 	}

@@ -94,7 +94,7 @@ func newWorld(t *testing.T) *world {
 	w.watcher = hosts.New(hosts.Options{Store: in, Directory: w, Certificates: w.manager, NeedsCertificate: func(string) bool { return true }, Leads: func() bool { return true },
 		Announce: func(webhook.Event) {}, Log: zerolog.Nop(), Inspect: func(_ context.Context, _ *hosts.Config, q hosts.Question) hosts.Finding {
 			if w.checks.Add(1); w.customer(q.Host).looksRight.Load() {
-				return hosts.Finding{IsProof: w.customer(q.Host).hasProof.Load()}
+				return hosts.Finding{IsProof: w.customer(q.Host).hasProof.Load() && q.CNAMEProves}
 			}
 			return hosts.Finding{Problem: hosts.PointsElsewhere}
 		}}, hosts.Config{Check: true})
@@ -113,7 +113,7 @@ func newWorld(t *testing.T) *world {
 }
 
 func (w *world) add(id int, host string, looksRight, isRight bool) *customer {
-	c := &customer{claim: hosts.Claim{Host: host, Tenant: fmt.Sprint("t", id), Who: tenant.Who{ID: tenant.ID(id + 1)}, Target: "app.jetway.org"}}
+	c := &customer{claim: hosts.Claim{Host: host, Tenant: fmt.Sprint("t", id), Who: tenant.Who{ID: tenant.ID(id + 1)}, Target: "app.jetway.org", NamesTenant: true}}
 	c.set(looksRight, isRight)
 	w.customers.Store(host, c)
 	w.watcher.Changed(host)
@@ -432,6 +432,23 @@ func TestProofs(t *testing.T) {
 		set(c, false)
 		set(c, true)
 		expect("after it was removed", c, false)
+
+		namesake := &customer{claim: c.claim}
+		namesake.claim.Who.ID = 100
+		namesake.set(true, true)
+		namesake.hasProof.Store(true)
+		set(namesake, true)
+		expect("with the CNAME record of an earlier tenant", namesake, false)
+
+		c.hasProof.Store(true)
+		set(c, true)
+		expect("after a new proof", c, true)
+		renamed := &customer{claim: c.claim}
+		renamed.claim.Tenant = "renamed"
+		w.missing.Store(c.claim.Tenant, true)
+		set(c, false)
+		set(renamed, true)
+		expect("after it was removed with a rename", renamed, false)
 
 		w.missing.Store(old.claim.Tenant, true)
 		set(old, false)

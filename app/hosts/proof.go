@@ -23,9 +23,16 @@ type proof struct {
 	Host         string     `json:"host"`
 	Tenant       string     `json:"tenant"`
 	Who          tenant.Who `json:"who"`
+	ProvedAs     string     `json:"proved_as"`               // the name that the tenant had then
 	MissingSince int64      `json:"missing_since,omitempty"` // Unix milliseconds
+	// NeedsName says that the tenant is only missing if it returns with its name. Otherwise it was renamed, and gave the host up.
+	NeedsName bool `json:"needs_name,omitempty"`
 
 	arrivedAt time.Time // from a peer
+}
+
+func (p *proof) isOf(name string, who tenant.Who) bool {
+	return p.Who == who && (!p.NeedsName || p.Tenant == name)
 }
 
 func (w *Watcher) useProof(old, next store.Record, from store.Origin) {
@@ -52,7 +59,7 @@ func (w *Watcher) proofOf(host string) *proof {
 // isProved reports whether a host may serve a tenant if that needs a proof. It never blocks.
 func (w *Watcher) isProved(host, name string, who tenant.Who) bool {
 	if p := w.proofOf(host); p != nil {
-		return p.Who == who
+		return p.isOf(name, who)
 	}
 	return w.Certificates.WasIssuedFor(host, name, who) && w.isFromBeforeProofs(host) // until the leader has made a proof of it
 }
@@ -64,14 +71,31 @@ func (w *Watcher) isFromBeforeProofs(host string) bool {
 
 // prove gives a claim its proof, unless it has it.
 func (w *Watcher) prove(c *Claim) {
-	if p := w.proofOf(c.Host); p == nil || p.Who != c.Who || p.Tenant != c.Tenant || p.MissingSince != 0 {
-		w.putProof(proof{Host: c.Host, Tenant: c.Tenant, Who: c.Who})
+	next := proof{Host: c.Host, Tenant: c.Tenant, Who: c.Who, ProvedAs: c.Tenant}
+	if p := w.proofOf(c.Host); p != nil && p.Who == c.Who {
+		if next.ProvedAs = p.ProvedAs; p.Tenant == c.Tenant && p.MissingSince == 0 {
+			return
+		}
 	}
+	w.putProof(next)
+}
+
+// wasProvedByNamesake reports whether the last proof of a host was that of another tenant with the name of the claim.
+func (w *Watcher) wasProvedByNamesake(c *Claim) bool {
+	var p proof
+	json.Unmarshal([]byte(w.proofTable.Get(keyOf(c.Host)).Value), &p) // without a record, it was not
+	return p.Who != c.Who && (p.ProvedAs == c.Tenant || p.Tenant == c.Tenant)
+}
+
+// endProof ends a proof. The end says whose it was, but not of which host.
+func (w *Watcher) endProof(p proof) {
+	text, _ := json.Marshal(proof{Tenant: p.Tenant, Who: p.Who, ProvedAs: p.ProvedAs}) // it has only plain values
+	put(w.proofTable, p.Host, string(text), true)
 }
 
 func (w *Watcher) putProof(p proof) {
 	text, _ := json.Marshal(p) // it has only plain values
-	put(w.proofTable, p.Host, string(text))
+	put(w.proofTable, p.Host, string(text), false)
 }
 
 // reviewProof compares the proof of a host with its claim, which can be nil. A host that had its certificate before proofs
@@ -80,10 +104,10 @@ func (w *Watcher) reviewProof(cfg *Config, host string, c *Claim) {
 	p := w.proofOf(host)
 	switch {
 	case p == nil && !(cfg.Proof && w.Certificates.WasIssuedOnDemand(host) && w.isFromBeforeProofs(host)):
-	case c != nil && (p == nil || p.Who == c.Who):
+	case c != nil && (p == nil || p.isOf(c.Tenant, c.Who)):
 		w.prove(c)
 	case p == nil:
-		put(w.proofTable, host, "")
+		put(w.proofTable, host, "", true)
 	case time.Since(p.arrivedAt) < arrivalTime:
 		w.reviews.Add(host, time.Now().Add(arrivalTime))
 	default:
@@ -98,10 +122,10 @@ func (w *Watcher) reviewLostProof(p proof) {
 	case !isKnown:
 		w.reviews.Add(p.Host, time.Now().Add(pauseMin))
 	case who.ID != 0, p.MissingSince != 0 && time.Since(time.UnixMilli(p.MissingSince)) >= missingMax:
-		put(w.proofTable, p.Host, "")
+		w.endProof(p)
 	default:
 		if p.MissingSince == 0 {
-			p.MissingSince = time.Now().UnixMilli()
+			p.MissingSince, p.NeedsName = time.Now().UnixMilli(), w.Directory.Hosts() != nil // a database can be seen in the middle of a rename
 			w.putProof(p)
 		}
 		w.reviews.Add(p.Host, time.UnixMilli(p.MissingSince).Add(missingMax))
@@ -112,7 +136,7 @@ func (w *Watcher) reviewLostProof(p proof) {
 func (w *Watcher) endProofsOf(is func(tenant.Who) bool) {
 	for _, found := range w.proofs.Range {
 		if p := found.(*proof); is(p.Who) {
-			put(w.proofTable, p.Host, "")
+			put(w.proofTable, p.Host, "", true)
 		}
 	}
 }

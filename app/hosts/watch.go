@@ -214,7 +214,7 @@ func (w *Watcher) update(cfg *Config, c *Claim, change func(*record)) record {
 	if old := w.get(c.Host); old != nil && *old == r {
 		return r
 	}
-	put(w.Table, c.Host, r.encode())
+	put(w.Table, c.Host, r.encode(), false)
 	if isNews && state != Unchecked {
 		w.Log.Info().Str("host", c.Host).Str("tenant", c.Tenant).Str("state", string(state)).Msg("a tenant's host has a new state")
 		w.Announce(webhook.Event{Type: webhook.HostChanged, Fact: fmt.Sprintln(c.Host, r.Began, r.Changes, state), Tenant: c.Tenant, TenantID: c.Who.ID,
@@ -230,13 +230,12 @@ func (w *Watcher) remove(host string) {
 	w.changing.Lock()
 	defer w.changing.Unlock()
 	if w.get(host) != nil {
-		put(w.Table, host, "")
+		put(w.Table, host, "", true)
 	}
 }
 
-// put stores a value; empty: an end.
-func put(t *store.Table, host, value string) {
+func put(t *store.Table, host, value string, isEnd bool) {
 	key := keyOf(host)
 	v := store.Version{Number: max(time.Now().UnixMilli(), t.Get(key).Number+1), Nonce: rand.Uint64()}
-	t.Take(store.Here, store.Record{Key: key, Version: v, Value: value, Ended: value == ""})
+	t.Take(store.Here, store.Record{Key: key, Version: v, Value: value, Ended: isEnd})
 }
