@@ -80,10 +80,11 @@ func (b *bindings[T]) find(r *Resolver, c *Cache, alias []byte, client uint64, n
 	}
 	found := b.all()[f.ID-1]
 	owner, outcome := r.findTenant(found.tenant, isConfirmed, client, now)
-	if outcome == Unknown && r.isDeleted(found.tenant, found.who) {
-		return nil, Unknown
+	isOutdated := found.outdated.Load()
+	if outcome == Unknown && (isConfirmed || !isOutdated) { // otherwise the tenant can have a new name
+		return found.unlessDeleted(r, outcome)
 	}
-	if errorOf(outcome) != nil || owner.Who() == found.who && !found.outdated.Load() {
+	if outcome == LookupFailed || owner.Who() == found.who && !isOutdated {
 		return found, outcome
 	}
 	if !isConfirmed {
@@ -93,22 +94,30 @@ func (b *bindings[T]) find(r *Resolver, c *Cache, alias []byte, client uint64, n
 			return nil, Unknown
 		case l != nil && l.isConfirmed:
 			f = l.facts
-		case owner.Who() == found.who: // entries outlast an outage
-			return found, outcome
-		case l != nil && l.isMissing: // its tenant is gone, so the entry is of no use even if the source is incomplete
+		case l != nil && l.isMissing: // a change was announced, or its tenant is gone: so it ends even if others are missing too
 			c.save(string(alias), Entry{}, ErrNotFound, true)
 			return nil, Unknown
+		case outcome == Unknown || owner.Who() == found.who: // entries outlast an outage
+			return found.unlessDeleted(r, outcome)
 		default:
 			return nil, LookupFailed
 		}
 		found = b.all()[f.ID-1]
 		if owner, outcome = r.findTenant(found.tenant, false, client, now); errorOf(outcome) != nil {
-			return found, outcome
+			return found.unlessDeleted(r, outcome)
 		}
 	}
 	n := b.number(found.value, found.tenant, owner.Who())
 	c.saveLocal(string(alias), Entry{ID: n}, nil, false)
 	return b.all()[n-1], outcome
+}
+
+// unlessDeleted returns what find does, given the outcome of the lookup of the tenant.
+func (b *binding[T]) unlessDeleted(r *Resolver, outcome Outcome) (*binding[T], Outcome) {
+	if outcome == Unknown && r.isDeleted(b.tenant, b.who) {
+		return nil, Unknown
+	}
+	return b, outcome
 }
 
 // findTenant looks up a tenant, and can wait for the directory. A new alias can be the first sign of a new tenant with

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -73,6 +74,7 @@ func TestCachedAliasesEndWithTheID(t *testing.T) {
 		outdate := func() {
 			r.credentials.Keys.Outdate("acme")
 			r.credentials.IssuerIDs.Outdate("acme")
+			hosts.Outdate("acme")
 		}
 		s.set(1, "a.test", false)
 		want("a.test", true)
@@ -93,6 +95,53 @@ func TestCachedAliasesEndWithTheID(t *testing.T) {
 		want("c.test", true)
 		s.set(3, "d.test", false)
 		outdate()
-		want("c.test", kind == "host")
+		want("c.test", false)
 	}
+}
+
+// hostTable is a HostSource with the tenant of each host.
+type hostTable struct{ sync.Map }
+
+func (s *hostTable) LookupHost(_ context.Context, host string) (OwnHost, error) {
+	if name, has := s.Load(host); has {
+		return OwnHost{Host: host, Tenant: name.(string)}, nil
+	}
+	return OwnHost{}, ErrNotFound
+}
+
+func TestCachedHostFollowsRefresh(t *testing.T) {
+	cfg := CacheConfig{TTL: time.Hour, NegativeTTL: time.Hour, Timeout: time.Minute, Entries: 1000, Concurrency: 4}
+	source, table, hosts := newFakeSource(3), &hostTable{}, &OwnHosts{}
+	tenants, cache := NewCache(cfg, source, nil), NewCache(cfg, hosts.Source(table), nil)
+	var changes atomic.Int32
+	cache.OnChange = func(string) { changes.Add(1) }
+	r, _ := NewResolver(Config{}, tenants)
+	r.SetOwnHosts(cache, hosts)
+	f := func(refreshed, want string, isChange bool) {
+		t.Helper()
+		changes.Store(0)
+		if err := tenants.Refresh(t.Context(), refreshed); err != nil {
+			t.Fatal(err)
+		}
+		hosts.Outdate(refreshed)
+		got := ""
+		if h, _ := r.OwnHost([]byte("a.test"), 1, time.Now().UnixNano()); h != nil {
+			got = h.Tenant
+		}
+		if got != want || isChange != (changes.Load() > 0) {
+			t.Errorf("after a refresh of %s, the host belongs to %q, want %q; %d changes", refreshed, got, want, changes.Load())
+		}
+	}
+	table.Store("a.test", "t1")
+	f("t1", "t1", true)
+	f("t3", "t1", false)
+	source.set(func(s *fakeSource) { s.tenants["renamed"] = s.tenants["t1"]; delete(s.tenants, "t1") })
+	table.Store("a.test", "renamed")
+	f("t1", "renamed", true)
+	table.Store("a.test", "t2")
+	f("renamed", "t2", true)
+	table.Delete("a.test")
+	f("t2", "", true)
+	cache.ForgetUnknown()
+	f("t2", "", false)
 }

@@ -70,6 +70,9 @@ const (
 type Cache struct {
 	// DeletedAt keeps out what a peer that was away still has of a deleted tenant. Set it before the cache is used. May be nil.
 	DeletedAt DeletedAt
+	// OnChange is told of a name that has got another ID, or is newly missing. It must neither block nor use the cache.
+	// Set it before the cache is used. May be nil.
+	OnChange func(name string)
 
 	cfg             CacheConfig
 	source          Source
@@ -262,6 +265,9 @@ func (c *Cache) saveLocal(name string, e Entry, err error, mayRemove bool) (_ Fa
 			}
 			c.stats.badSettings.Store(&SourceError{time.Now(), "tenant " + name + ": " + facts.Own.Problem()})
 		}
+		if c.OnChange != nil && known != nil && sh.known.facts(&k).ID != facts.ID {
+			defer c.OnChange(name)
+		}
 		if evicted := sh.known.put(&k, facts, now+c.lifetime(&k), recentlyUsed); evicted != 0 {
 			c.stats.evicted.Add(1)
 			sh.addNoRoomLocked(evicted)
@@ -273,6 +279,9 @@ func (c *Cache) saveLocal(name string, e Entry, err error, mayRemove bool) (_ Fa
 		facts := sh.known.facts(&k)
 		return facts, outcomeOf(facts), false
 	case errors.Is(err, ErrNotFound):
+		if was := sh.unknown.get(&k); c.OnChange != nil && (was == nil || was.flags()&lookupFailed != 0) {
+			defer c.OnChange(name)
+		}
 		sh.known.remove(&k)
 		sh.unknown.put(&k, Facts{}, now+withJitter(c.cfg.NegativeTTL), 0)
 		return Facts{}, Unknown, known != nil

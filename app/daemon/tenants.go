@@ -112,6 +112,7 @@ func (t *tenantComponent) prepare(cfg *config.Config) (*tenantDirectory, error) 
 		next.cache.DeletedAt = t.deletedAt
 		if hosts, ok := next.source.(tenant.HostSource); ok && dir.HasOwnHosts() {
 			next.hostCache = tenant.NewCache(dir.Cache, t.ownHosts.Source(hosts), nil)
+			next.hostCache.OnChange = func(host string) { t.hosts.Changed(host) } // t.hosts is set after the first prepare
 		}
 		var old tenant.Credentials
 		if before := now.cfg; now.cache != nil {
