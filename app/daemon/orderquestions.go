@@ -9,6 +9,7 @@ import (
 	"maps"
 	"time"
 
+	"jetway/app/order"
 	"jetway/app/standby"
 	"jetway/internal/loop"
 	"jetway/tenant"
@@ -39,6 +40,9 @@ func (k *orderKeeper) handleQuestions() {
 		}
 	}
 	k.Store.Handle(orders.Topic, serve(k.answer))
+	k.Store.Handle(order.HostTopic, func(ctx context.Context, host []byte) ([]byte, error) {
+		return nil, k.lb.hosts.Directory.Refresh(ctx, string(host))
+	})
 	k.lb.mesh.Handle(questionOfSuccessor, serve(k.answerHere))
 	k.lb.mesh.Handle(heldQuestion, func(context.Context, []byte) ([]byte, error) { return json.Marshal(k.lb.server.HeldRequests()) })
 }

@@ -1,12 +1,15 @@
 package order
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
 	"strings"
+	"time"
 
 	"jetway/app/hosts"
+	"jetway/internal/store"
 	"jetway/internal/text"
 	"jetway/tenant"
 )
@@ -74,9 +77,26 @@ func (in *hostPath) claim(c *Call) (*hosts.Claim, error) {
 	}
 }
 
+// HostTopic is that of the question which makes a load balancer look a host up in the directory again. The body is the host.
+const HostTopic = "host"
+
+// refreshHostTimeout is how long a check waits for the other load balancers and their lookups.
+const refreshHostTimeout = 2 * time.Second
+
+// refreshHost takes the records of the others, and brings the host up to date in all that cache it. After an error, what they know counts.
+func refreshHost(c *Call, host string) {
+	if c.Hosts.Directory.Hosts() != nil {
+		c.Hosts.Table.CatchUp(c)
+		c.Hosts.Directory.Refresh(c, host)
+	} else if tenant.ValidName(host) {
+		ctx, cancel := context.WithTimeout(c, refreshHostTimeout)
+		defer cancel()
+		c.Store.Ask(ctx, store.Question{Topic: HostTopic, Body: []byte(host), Reach: c.Hosts.Table.Reach})
+	}
+}
+
 func checkHost(c *Call, in *hostPath) (*HostResult, error) {
-	c.Hosts.Table.CatchUp(c)
-	c.Hosts.Directory.Refresh(c, in.name()) // after an error, what it knows counts
+	refreshHost(c, in.name())
 	claim, err := in.claim(c)
 	if err == nil {
 		err = c.Hosts.CheckNow(c, claim)
