@@ -147,9 +147,23 @@ func (db *DB) readHead(ctx context.Context) (h head, err error) {
 // readVersion returns 0 if there are no tables.
 func (db *DB) readVersion(ctx context.Context) (version int, err error) {
 	if err = db.orders.QueryRowContext(ctx, `SELECT version FROM jetway_schema`).Scan(&version); hasCode(err, "42P01") {
-		return 0, nil
+		return 0, db.checkSchemas(ctx)
 	}
 	return version, err
+}
+
+// checkSchemas returns an error if the tables only seem to be missing: the server skips a schema of the search path that the user may not use.
+func (db *DB) checkSchemas(ctx context.Context) error {
+	var schema string
+	err := db.orders.QueryRowContext(ctx, `SELECT n.nspname FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace,
+		regexp_split_to_table(replace(current_setting('search_path'), '$user', current_user), ',') AS item
+		WHERE c.relname = 'jetway_schema' AND btrim(item, ' "') = n.nspname AND NOT has_schema_privilege(n.oid, 'USAGE')`).Scan(&schema)
+	if err == nil {
+		return fmt.Errorf("the user lacks the right USAGE on the schema %q, which has the tables of Jetway", schema)
+	} else if errors.Is(err, sql.ErrNoRows) {
+		return nil
+	}
+	return err
 }
 
 // noteTables reports whether missing tables can be made.

@@ -71,6 +71,14 @@ func TestPostgres(t *testing.T) {
 		write(t, db, "", at, row("a", "second"))
 		expect(t, db, "", "\x00\xff {\"\\ second")
 	})
+	t.Run("tables that the user may not see are not made again", func(t *testing.T) {
+		expect(t, open(t, pg, "hidden", ""), "", "")
+		pg.Query(t, "CREATE ROLE outsider")
+		db := open(t, pg, "hidden", "&role=outsider")
+		if err := db.Check(t.Context()); !strings.Contains(fmt.Sprint(err), `USAGE on the schema "hidden"`) {
+			t.Errorf("the error is %v", err)
+		}
+	})
 	t.Run("sites, and what expires", func(t *testing.T) {
 		db := open(t, pg, "sites", "")
 		at := expect(t, db, "eu", "")
