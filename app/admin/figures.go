@@ -339,7 +339,7 @@ func (s *Server) usage(w http.ResponseWriter, r *http.Request) {
 	}
 	v := UsageReport{SchemaVersion: SchemaVersion, Result: result, Warnings: result.LeftOut()}
 	if q.Tenant != nil && len(v.Sums)+len(v.Records)+v.Namesakes == 0 {
-		v.Warnings = s.unknownTenantWarningsIn(ctx, *q.Tenant, q)
+		v.Warnings = append(v.Warnings, s.unknownTenantWarningsIn(ctx, *q.Tenant, q)...)
 	}
 	respondJSON(w, http.StatusOK, v)
 }

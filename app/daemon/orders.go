@@ -83,6 +83,7 @@ func (lb *loadBalancer) connectOrders() {
 	k.bridge = bridge.New(bridge.Options{Orders: &k.Env, Certificates: lb.certificates, Mesh: lb.mesh, Site: k.site, CallSite: k.callSite, Answer: k.answer, AnswerHere: k.answerHere})
 	lb.tenants.admission.Usage.NameOf = k.StoredName
 	k.FetchUsage = lb.database.fetchUsage
+	k.UsageUntil = func(ctx context.Context) map[string]int64 { return lb.usage.UntilByNode(ctx) }
 	k.handleQuestions()
 	k.handleCalls()
 }

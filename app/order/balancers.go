@@ -47,7 +47,7 @@ func balancers() Kind {
 	forget := Post("/peers/{name}/forget", "take a load balancer off the list, because it is gone for good", func(c *Call, in *struct {
 		Name string `path:"name"`
 	}) (_ *Forgotten, err error) {
-		if c.round, err = c.Store.Forget(c, in.Name); err != nil {
+		if c.round, err = c.Store.Forget(c, in.Name, c.UsageUntil(c)); err != nil {
 			return nil, conflict(err)
 		}
 		c.Audit().Str("peer", in.Name).Msg("operator took a load balancer off the list")

@@ -78,6 +78,8 @@ type Env struct {
 	DirectoryConfig func() *directory.Config
 	// Renamed lets what is kept by name follow a stored tenant that had this name.
 	Renamed func(oldName string, id tenant.ID)
+	// UsageUntil returns up to when a database has the usage of each node, in Unix milliseconds.
+	UsageUntil func(ctx context.Context) map[string]int64
 	// FetchUsage copies the usage of load balancers that are gone from a database, and returns their number.
 	FetchUsage func(ctx context.Context, dsn string) (int, error)
 	// HasEarlierPeer reports whether a peer without a store is connected.

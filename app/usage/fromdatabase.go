@@ -66,9 +66,40 @@ func (k *Keeper) usageWithDatabase(ctx context.Context, db Database, q Query, an
 	}
 	body, _ := json.Marshal(c.result()) // never fails
 	r, gone, err = sumUp(q, append(answers, standby.Answer{Name: "the database", Node: store.DatabaseHeir, Body: body}), k.history())
-	r.Notes = notes
+	r.Notes = append(notes, k.lostOfForgotten(s, untilByNode(nodes))...)
 	k.explainLeft(&r, `the database lacks its last usage, as after a restore; get it from an earlier one with "jetway usage fetch", or accept this with "jetway peers forget"`)
 	return r, gone, err
+}
+
+// UntilByNode returns up to when the database has the usage of each node, in Unix milliseconds; nil: none answers.
+func (k *Keeper) UntilByNode(ctx context.Context) map[string]int64 {
+	u := k.uploads.Load()
+	if _, err := k.databaseRun(); u == nil || err != nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	nodes, _ := u.Nodes(ctx) // after an error, there are none
+	return untilByNode(nodes)
+}
+
+func untilByNode(nodes []StoredNode) map[string]int64 {
+	until := map[string]int64{}
+	for _, n := range nodes {
+		until[n.Node] = max(until[n.Node], n.Until.UnixMilli())
+	}
+	return until
+}
+
+// lostOfForgotten returns notes on usage that the database still had when its load balancer was forgotten.
+func (k *Keeper) lostOfForgotten(s Selection, until map[string]int64) (notes []string) {
+	for _, b := range k.Store.Balancers() {
+		from := max(until[b.Node], b.Since, s.From.UnixMilli())
+		if b.End == store.Forgotten && from < b.UsageUntil && (s.To.IsZero() || from < s.To.UnixMilli()) && slices.Contains(s.Sites, b.Site) {
+			notes = append(notes, fmt.Sprintf("the database has lost what %s counted after %s, as in a restore", b.Node, time.UnixMilli(from).UTC().Format(time.RFC3339)))
+		}
+	}
+	return notes
 }
 
 // explainLeft gives a reason to the missing load balancers that have left their usage to a database.

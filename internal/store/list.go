@@ -26,10 +26,12 @@ type Balancer struct {
 	// Before is Since of its first entry, if it has been listed again.
 	Before int64 `json:"before,omitempty"`
 	// Until is when the entry of a load balancer without a store runs out, because that cannot leave.
-	Until   int64  `json:"until,omitempty"`
-	EndedAt int64  `json:"ended_at,omitempty"`
-	Heir    string `json:"heir,omitempty"` // node that has got its records
-	End     End    `json:"-"`
+	Until   int64 `json:"until,omitempty"`
+	EndedAt int64 `json:"ended_at,omitempty"`
+	// UsageUntil is the time up to which the database had its usage when it was forgotten.
+	UsageUntil int64  `json:"usage_until,omitempty"`
+	Heir       string `json:"heir,omitempty"` // node that has got its records
+	End        End    `json:"-"`
 }
 
 // End says why a load balancer is no longer listed.
@@ -158,6 +160,13 @@ func (s *Store) replaceNamesakes(b Balancer, isNew bool, listed []Balancer) {
 // end takes a load balancer off the list. If it lives, it joins again.
 func (s *Store) end(node string, why End) bool { return s.endWithHeir(node, why, s.node) }
 
+func (s *Store) forget(node string, usageUntil int64) bool {
+	r := s.list.Get(node)
+	b := s.balancerOf(r)
+	b.End, b.EndedAt, b.UsageUntil = Forgotten, cmp.Or(b.EndedAt, s.opts.Now().UnixMilli()), usageUntil
+	return s.list.Follow(node, r, b.record(Version{Step: int32(Forgotten)}))
+}
+
 func (s *Store) endWithHeir(node string, why End, heir string) bool {
 	r := s.list.Get(node)
 	b := s.balancerOf(r)
@@ -179,14 +188,14 @@ func (s *Store) Lose(b Balancer) bool {
 }
 
 // Forget takes the load balancers with this name, node or address off the list for good. They must not answer.
-func (s *Store) Forget(ctx context.Context, name string) (Round, error) {
+func (s *Store) Forget(ctx context.Context, name string, usageUntil map[string]int64) (Round, error) {
 	r, found := s.Ask(ctx, Question{}), false
 	for _, b := range s.Balancers() {
 		if b.Name != name && b.Node != name && b.Address != name || b.End == Forgotten {
 			continue
 		}
 		if !slices.ContainsFunc(r.Answers, func(a Answer) bool { return a.Node == b.Node }) {
-			found = b.End == Left && b.Heir != "" && b.Heir != DatabaseHeir || s.end(b.Node, Forgotten) || found // an heir goes on answering for it
+			found = b.End == Left && b.Heir != "" && b.Heir != DatabaseHeir || s.forget(b.Node, usageUntil[b.Node]) || found // an heir goes on answering for it
 		}
 	}
 	switch isRunning := slices.ContainsFunc(r.Answers, func(a Answer) bool { return a.Name == name || a.Node == name }); {

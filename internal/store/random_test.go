@@ -271,7 +271,7 @@ func (r *trial) checkEnd() {
 	if time.Sleep(12 * time.Second); r.Database != nil {
 		time.Sleep(10 * time.Second) // until a silent call has ended
 		for _, name := range r.vanished {
-			r.Hosts[0].Process.Store.Forget(r.t.Context(), name)
+			r.Hosts[0].Process.Store.Forget(r.t.Context(), name, nil)
 		}
 		time.Sleep(3 * time.Second)
 	}

@@ -196,6 +196,33 @@ func TestRestore(t *testing.T) {
 	}
 }
 
+// TestRestoreAfterForget: to forget a load balancer does not accept that its usage is lost later.
+func TestRestoreAfterForget(t *testing.T) {
+	if !harness.Long() {
+		t.Skip("waits until gossip has given a peer up; runs with JETWAY_LONG=1")
+	}
+	pg := begin(t)
+	f := newFleet(t, pg.DSN())
+	a, b := f.launch(), f.launch()
+	settle(a, b)
+	_, key := a.signUp("acme", "")
+	backup := pg.Dump(t)
+	b.expect(3, "acme", key, 200)
+	a.expectBill("acme", 3)
+	b.Kill()
+	a.must("POST", "/peers/"+b.name+"/forget", "")
+	harness.Eventually(t, "the bill waits for it no more", func() bool { return len(a.must("GET", "/usage", "").Missing) == 0 })
+	const lost = "has lost what"
+	if r := a.expectBill("acme", 3); strings.Contains(r.text, lost) {
+		t.Error(r.text)
+	}
+	pg.Restore(t, backup)
+	settle(a)
+	if r := a.expectBill("acme", 0); !strings.Contains(r.text, lost) {
+		t.Error(r.text)
+	}
+}
+
 // TestSiteGetsName: its orders and its bill stay, whether new pods bring the name or an old one does.
 func TestSiteGetsName(t *testing.T) {
 	pg := begin(t)
