@@ -21,6 +21,8 @@ type Rule struct {
 	SubDomain string `key:"sub_domain,optional" is:"name" missing:"that of the host"`
 	// its requests are [served although](tenant-settings.md#paths-that-stay-open) the tenant is suspended, or has used up a quota
 	OpenWhen []string `key:"open_when,optional" words:"suspended,over_quota"`
+	// work: its requests keep a worker busy for [as long as they last](sharing.md#long-requests); idle: they only wait, like long polls
+	Long string `key:"long_requests,optional" words:"work,idle" missing:"Jetway finds out"`
 	// replace those of the service
 	Timeouts Timeouts `key:"timeouts"`
 	// limits for the requests of this rule, which also count for the limits of the service
@@ -36,6 +38,9 @@ type Rule struct {
 	// requests of one client address per second, as an average of 10 s; 0: no limit
 	SourceRate float64 `key:"limits.source_rate" is:"rate"`
 }
+
+// IsWork reports whether the rule says that its requests keep a worker busy until they end. The rule can be nil.
+func (r *Rule) IsWork() bool { return r != nil && r.Long == "work" }
 
 // Portions returns Domain as a Split, or else Split. Routing reads only Split.
 func (r *Rule) Portions() Split {
