@@ -23,6 +23,8 @@ type Rule struct {
 	OpenWhen []string `key:"open_when,optional" words:"suspended,over_quota"`
 	// work: its requests keep a worker busy for [as long as they last](sharing.md#long-requests); idle: they only wait, like long polls
 	Long string `key:"long_requests,optional" words:"work,idle" missing:"Jetway finds out"`
+	// what a request [costs](usage.md#amounts), such as 5 or `{tokens: 500}`, unless its member reports this amount
+	Cost tenant.Amounts `key:"cost,optional" is:"cost"`
 	// replace those of the service
 	Timeouts Timeouts `key:"timeouts"`
 	// limits for the requests of this rule, which also count for the limits of the service

@@ -361,6 +361,7 @@ func (a *attempt) readHead(by *time.Time) fault {
 		}
 		if n > 0 {
 			parser.Mistakes(a.countMistake)
+			a.takeAmounts()
 			a.input.Take(n)
 			a.input.Keep()
 			return noFault

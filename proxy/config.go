@@ -36,6 +36,8 @@ type Config struct {
 	SitesConfig `key:",inline"`
 	// headers in which members get the tenant; Jetway removes the client's own headers with these names
 	TenantHeaders TenantHeaders `key:"tenants.headers"`
+	// up to 8 [amounts](usage.md#amounts) that members report in the header or trailer Jetway-Amounts; empty: it is a header like others
+	Amounts       []string `key:"tenants.amounts,optional" is:"amount"`
 	Compatibility compat.Release
 }
 

@@ -14,6 +14,9 @@ import (
 //
 // A request that goes to another site counts only at the site that has its client.
 
+// streamTimeMax is how much of a response body counts for member_seconds.
+const streamTimeMax = 10 * time.Second
+
 // counted says what the meter already has of a request.
 type counted struct {
 	in       int64 // bytes from the client; while an upload or a tunnel runs, its goroutine owns this
@@ -22,6 +25,7 @@ type counted struct {
 	admitted bool // by a quota
 
 	queueTime, memberTime time.Duration
+	longTime              time.Duration // at members, beyond memberTime
 	longAfter             time.Duration // when the response of a tunnel or a long stream began; 0: it is none
 	over                  meter.Exceeded
 }
@@ -34,9 +38,12 @@ func (s *Server) Meter() *meter.Meter { return s.meter }
 // the figures, or anybody could run up the bill of a tenant.
 // A sample that is not of its domain says nothing about the members, such as one for a hit in the cache.
 func (r *request) count(s *meter.Sample, ofDomain bool) {
-	if r.conn.fromSite || r.conn.background {
-		return
+	if !r.conn.fromSite && !r.conn.background {
+		r.countAnyway(s, ofDomain)
 	}
+}
+
+func (r *request) countAnyway(s *meter.Sample, ofDomain bool) {
 	d := &r.decision
 	var room [meter.LabelMax]byte
 	var label []byte
@@ -97,16 +104,33 @@ func (r *request) addSent(s *meter.Sample, w *response, more int64) {
 }
 
 // addMemberTime notes the time of an attempt that began at from. respondedAt is zero if the member
-// has not responded. As for fair sharing, a tunnel or a long stream keeps no member busy.
+// has not responded. The rest of a tunnel or a long stream is counted apart.
 func (r *request) addMemberTime(from, respondedAt time.Time) {
-	took := time.Since(from)
-	if wait := respondedAt.Sub(from); !respondedAt.IsZero() && (r.phase == phaseTunnel || took-wait > placeTimeMax) {
+	whole := time.Since(from)
+	took := whole
+	if wait := respondedAt.Sub(from); !respondedAt.IsZero() && (r.phase == phaseTunnel || took-wait > streamTimeMax) {
 		took, r.counted.longAfter = wait, respondedAt.Sub(r.startedAt)
 		if r.phase != phaseTunnel {
-			took += placeTimeMax
+			took += streamTimeMax
 		}
 	}
 	r.counted.memberTime += took
+	r.counted.longTime += whole - took
+}
+
+// onlyWaits reports whether the rule says that the request keeps no worker busy.
+func (r *request) onlyWaits() bool { return r.routing.Rule != nil && r.routing.Rule.Long == "idle" }
+
+// addLongTime adds the time beyond member_seconds. That of a connection which only waits makes no path costly.
+func (r *request) addLongTime(s *meter.Sample) {
+	long, isWork := micros(r.counted.longTime), r.routing.Rule.IsWork()
+	list := r.amountBuffers.arrived[:0]
+	if list.Add(meter.LongMicros, long); isWork {
+		list.Add(meter.WorkMicros, long)
+	}
+	if s.Amounts, r.amountBuffers.arrived = list, list[:0]; isWork || r.head.Upgrade == "" && !r.onlyWaits() {
+		s.PathMicros += long
+	}
 }
 
 // countEnd counts all that is left of a request. total is its duration.
@@ -132,6 +156,9 @@ func (x *exchange) countEnd(total time.Duration) {
 		}
 	}
 	s.Counts[meter.MemberMicros], s.Counts[meter.QueueMicros] = micros(c.memberTime), micros(c.queueTime)
+	if s.Method, s.Path, s.PathMicros = r.head.Method, r.head.Path, s.Counts[meter.MemberMicros]; c.longTime > 0 {
+		r.addLongTime(&s)
+	}
 	r.addReceived(&s, 0)
 	r.addSent(&s, &x.response, 0)
 	r.count(&s, r.reply == nil || r.reply.Reason != "" || r.filters.CacheResult() == cache.Revalidated.String())
@@ -159,8 +186,12 @@ func (x *exchange) checkQuota() fault {
 		return noFault
 	}
 	var room [meter.LabelMax]byte
-	over, admitted := r.server.meter.Admit(r.appendLabel(room[:0]), r.decision.Service(), plan, !r.dryRun)
-	r.counted.over, r.counted.admitted = over, admitted
+	label := r.appendLabel(room[:0])
+	over, admitted := r.server.meter.Admit(label, r.decision.Service(), plan, !r.dryRun)
+	if r.counted.admitted = admitted; admitted && plan.LimitsAmounts() {
+		over, admitted = r.reserve(label, plan)
+	}
+	r.counted.over = over
 	return faultIf(!admitted && !r.decision.Cluster.Config.LimitsDryRun && !r.isOpenWhen("over_quota"), overQuota)
 }
 
@@ -178,15 +209,18 @@ func (r *request) quotaPlan() *tenant.Plan {
 // appendQuotaHeaders says which quota is used up, and when it begins again. See appendRateLimitHeaders.
 func (r *request) appendQuotaHeaders(b []byte) []byte {
 	over := &r.counted.over
-	from, to := meter.Bounds(over.Date, over.Monthly)
+	if over.IsReserved {
+		return append(b, "Retry-After: 1\r\n"...)
+	}
+	from, to := r.server.meter.Bounds(over.Period)
 	wait := strconv.FormatInt(max(to.Unix()-r.startedAt.Unix(), 1), 10)
 	b = append(b, "Retry-After: "+wait+"\r\n"...)
 	if over.Kind == meter.UseMemberMicros { // the fields have no unit for it
 		return b
 	}
-	name, unit := `"daily"`, ""
-	if over.Monthly {
-		name = `"monthly"`
+	name, unit := `"`+over.Period.Quota()+`"`, ""
+	if over.Amount != "" {
+		name = `"` + over.Period.Quota() + "-" + over.Amount + `"`
 	}
 	if over.Kind == meter.UseBytes {
 		unit = `;qu="content-bytes"`

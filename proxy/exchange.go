@@ -62,6 +62,7 @@ func (x *exchange) serve(head []byte, f fault) (keep bool) {
 		}
 		return x.fail(f)
 	}
+	r.beginAmounts()
 	if f = x.forward(); f == noFault {
 		x.endCount()
 		f = x.response.flushLast()
@@ -94,6 +95,7 @@ func (x *exchange) wasLastWord() bool {
 // a client that does not read it must not use the limits of others.
 func (x *exchange) endCount() {
 	x.request.flight.leave()
+	x.endAmounts()
 	cluster := x.cluster
 	if x.cluster = nil; cluster == nil {
 		return

@@ -76,6 +76,7 @@ func (a *attempt) forwardResponse() fault {
 				return f
 			}
 		case body.Done:
+			a.takeLastAmounts()
 			if body.Corrected {
 				a.countMistake(http1.ChunkMistake, nil)
 			}
@@ -88,7 +89,7 @@ func (a *attempt) forwardResponse() fault {
 			if f := r.grpc.messages.flush(w); f != noFault {
 				return f
 			}
-			w.finish(body, trailers)
+			a.finishResponse(trailers)
 			if r.grpc.is {
 				r.grpc.noteStatus(body.Trailer("grpc-status"))
 			}

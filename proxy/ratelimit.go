@@ -18,8 +18,11 @@ type allowance struct {
 // appendAllowances tells a client that was served what is left of its rate and its quotas, if the service wants this. See
 // appendRateLimitHeaders for the fields.
 func (r *request) appendAllowances(b []byte) []byte {
+	if r.conn.fromSite {
+		return r.appendAmountsForSite(b)
+	}
 	c := r.decision.Cluster
-	if c == nil || !c.Config.LimitHeaders || c.Config.LimitsDryRun || r.conn.fromSite || r.conn.background {
+	if c == nil || !c.Config.LimitHeaders || c.Config.LimitsDryRun || r.conn.background {
 		return b
 	}
 	var room [3]allowance

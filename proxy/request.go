@@ -57,6 +57,7 @@ type requestFacts struct {
 	collected     int64      // memory of the body, see collectBody
 
 	counted     counted
+	amounts     amountFacts
 	flight      flight
 	site        siteState
 	reply       *filter.Reply         // for fault filterReplied
@@ -76,10 +77,13 @@ type requestBuffers struct {
 	toMember  []byte // what a member gets first: headers and buffered body
 	trace     requestTrace
 	filters   filter.Runner
+
+	amountBuffers amountBuffers
 }
 
 func (m *requestBuffers) reset() {
 	m.head.Reset()
+	m.amountBuffers.arrived = m.amountBuffers.arrived[:0]
 	m.ownHost = ownHost{target: m.ownHost.target[:0], joined: m.ownHost.joined[:0]}
 	m.affinity.sessionState, m.affinity.headerBuffer = sessionState{}, m.affinity.headerBuffer[:0]
 	if m.toMember = m.toMember[:0]; cap(m.toMember) > resendBytesMax {
@@ -363,6 +367,9 @@ func (r *request) appendBodyEnd(b []byte) []byte {
 	}
 	b = append(b, "0\r\n"...)
 	if r.memberGetsTrailers() {
+		for more := r.takesAmounts(); more; {
+			_, more = r.body.CutTrailer(amountsHeader)
+		}
 		b = r.body.AppendTrailers(b, http1.HarmlessTrailers)
 	}
 	return append(b, "\r\n"...)

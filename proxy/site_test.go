@@ -310,7 +310,7 @@ func (s *site) awaitIdle() {
 func (s *site) bills() map[string]meter.Counts {
 	s.awaitIdle()
 	all := map[string]meter.Counts{}
-	s.Meter().TakeUsage(func(of *meter.Tenant, _ string, c *meter.Counts) {
+	s.Meter().TakeUsage(func(of *meter.Tenant, _ string, c *meter.Counts, _ meter.Amounts) {
 		sum := all[of.Name]
 		for i := range sum {
 			sum[i] += c[i]

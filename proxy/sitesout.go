@@ -252,6 +252,9 @@ func (r *request) leave(site *balancer.Cluster, hasSession bool) (stay func()) {
 			b = append(b, f.Line...)
 		}
 	}
+	if r.takesAmounts() {
+		b = append(b, amountsHeader+": wanted\r\n"...)
+	}
 	b = r.appendArrival(r.appendForwardedHeaders(b), hasSession)
 	r.setHead(append(b, "\r\n"...), body)
 	return func() {

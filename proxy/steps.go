@@ -69,6 +69,9 @@ func (x *exchange) parse(head []byte, f fault) fault {
 	if r.head.RawHost == nil {
 		r.head.RawHost = r.conn.localHost()
 	}
+	if r.takesAmounts() {
+		r.dropAmounts()
+	}
 	r.phase = phaseRoute
 	r.head.StartBody(&r.body)
 	r.table = r.server.router.Table()

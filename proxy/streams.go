@@ -28,7 +28,7 @@ func (a *attempt) joinStreams() {
 		return
 	}
 	member.PassOn(client)
-	if client != nil || a.request.head.Trailers && !a.request.head.HTTP10 {
+	if client != nil || a.request.takesAmounts() || a.request.head.Trailers && !a.request.head.HTTP10 {
 		member.ExpectTrailers()
 	}
 }

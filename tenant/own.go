@@ -9,7 +9,7 @@ import (
 type Own struct {
 	text       string
 	values     Plan
-	given      uint16 // a bit for each settingKey that values has
+	given      uint32 // a bit for each settingKey that values has
 	unreadable bool   // only text is valid, so it is not known who may reach the tenant
 	problem    error  // of the latest text of the directory; nil: it is this one, and valid
 }
@@ -139,6 +139,9 @@ func (r *Resolver) Terms(f *Found) *Plan {
 	if r.hasService(f.Own.values.Monthly.Service) {
 		f.Own.replaceQuota(keyMonthly, &f.terms.Monthly, &f.Own.values.Monthly)
 	}
+	if r.hasService(f.Own.values.Minute.Service) {
+		f.Own.replaceAmounts(keyMinute, &f.terms.Minute, &f.Own.values.Minute)
+	}
 	return &f.terms
 }
 
@@ -165,6 +168,8 @@ func (r *Resolver) counts(o *Own, k settingKey) bool {
 		return r.hasService(o.values.Daily.Service)
 	case k >= keyMonthly && k <= keyMonthly+quotaService:
 		return r.hasService(o.values.Monthly.Service)
+	case k == keyMinute || k == keyMinute+1:
+		return r.hasService(o.values.Minute.Service)
 	}
 	return true
 }
@@ -174,7 +179,7 @@ func (r *Resolver) SettingsProblem(f *Found) string {
 	if f.Own == nil || f.Own.problem != nil {
 		return f.Own.Problem()
 	}
-	for _, service := range [...]string{f.Own.values.Daily.Service, f.Own.values.Monthly.Service} {
+	for _, service := range [...]string{f.Own.values.Daily.Service, f.Own.values.Monthly.Service, f.Own.values.Minute.Service} {
 		if !r.hasService(service) {
 			return "there is no service " + service + ", so its own quota for that does not count"
 		}
@@ -203,7 +208,15 @@ func (o *Own) replaceQuota(first settingKey, q, own *Quota) {
 	take(o, first+quotaRequests, &q.Requests, own.Requests)
 	take(o, first+quotaBytes, &q.Bytes, own.Bytes)
 	take(o, first+quotaMemberTime, &q.MemberTime, own.MemberTime)
-	take(o, first+quotaService, &q.Service, own.Service)
+	o.replaceAmounts(first+quotaAmounts, &q.AmountQuota, &own.AmountQuota)
+}
+
+// replaceAmounts gets the key of the amounts, which that of the service follows.
+func (o *Own) replaceAmounts(k settingKey, q, own *AmountQuota) {
+	if o.has(k) {
+		q.Amounts, q.ofPlan = own.Amounts, q.Amounts
+	}
+	take(o, k+1, &q.Service, own.Service)
 }
 
 func take[T comparable](o *Own, k settingKey, to *T, own T) {

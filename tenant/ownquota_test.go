@@ -14,7 +14,7 @@ func TestOwnQuotaForMissingService(t *testing.T) {
 			t.Errorf("%+v, %q", p, problem)
 		}
 	}
-	f("app", Quota{Requests: 9, Service: "app"}, false)
+	f("app", Quota{Requests: 9, AmountQuota: AmountQuota{Service: "app"}}, false)
 	f("*", Quota{Requests: 9}, false)
 	f("ap", Quota{Requests: 2}, true)
 }

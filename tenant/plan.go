@@ -37,6 +37,8 @@ type Plan struct {
 	Daily Quota `key:"daily_quota"`
 	// the same for a month of UTC
 	Monthly Quota `key:"monthly_quota"`
+	// the same for a minute, only for amounts
+	Minute AmountQuota `key:"minute_quota"`
 	// only clients in these networks reach the tenant; others get 403, see [settings](tenant-settings.md#allowed-networks); empty: all
 	AllowFrom []netip.Prefix `key:"allow_from,optional"`
 	// only log and count the other clients, but serve them

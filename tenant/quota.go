@@ -11,18 +11,19 @@ type Quota struct {
 	Requests int `key:"requests" max:"1000000000000"`
 	// bytes from and to clients; 0B: no limit
 	Bytes int64 `key:"bytes" is:"size"`
-	// time at members; 0s: no limit
-	MemberTime time.Duration `key:"member_time"`
-	// the quota counts and limits only the requests for this service
-	Service string `key:"service,optional" is:"name" missing:"all services"`
+	// time at members, see [what counts](usage.md#what-counts); 0s: no limit
+	MemberTime  time.Duration `key:"member_time"`
+	AmountQuota `key:",inline"`
 }
 
 // HasQuota reports whether the plan has a quota. p may be nil.
-func (p *Plan) HasQuota() bool { return p != nil && (p.Daily.limits() || p.Monthly.limits()) }
+func (p *Plan) HasQuota() bool {
+	return p != nil && (p.Daily.limits() || p.Monthly.limits() || p.LimitsAmounts())
+}
 
 func (q *Quota) limits() bool { return q.Requests > 0 || q.Bytes > 0 || q.MemberTime > 0 }
 
-// Limits reports whether the quota limits the requests for a service.
+// Limits reports whether the quota limits requests, bytes or time for a service.
 func (q *Quota) Limits(service string) bool {
 	return q.limits() && (q.Service == "" || q.Service == service)
 }
@@ -39,7 +40,7 @@ const (
 // Counting returns what the quotas of the plan need.
 func (p *Plan) Counting() Counting {
 	switch {
-	case p.Daily.Service != "" || p.Monthly.Service != "":
+	case p.Daily.Service != "" || p.Monthly.Service != "" || p.Minute.Service != "":
 		return CountServices
 	case p.HasQuota():
 		return CountTenants

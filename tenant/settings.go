@@ -1,6 +1,8 @@
 package tenant
 
 import (
+	"maps"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -10,16 +12,17 @@ import (
 // Settings are what one tenant has in place of its plan and its service, in the form of the admin API. The keys are
 // those of a Plan. What is missing comes from the plan.
 type Settings struct {
-	Body            string         `json:"body,omitempty"` // a size
-	InFlight        *int           `json:"tenant_in_flight,omitempty"`
-	Rate            *float64       `json:"tenant_rate,omitempty"`
-	Burst           *int           `json:"tenant_burst,omitempty"`
-	Weight          *int           `json:"weight,omitempty"`
-	Guaranteed      *int           `json:"guaranteed,omitempty"`
-	Daily           *QuotaSettings `json:"daily_quota,omitempty"`
-	Monthly         *QuotaSettings `json:"monthly_quota,omitempty"`
-	AllowFrom       []string       `json:"allow_from,omitempty"` // addresses and networks
-	AllowFromDryRun *bool          `json:"allow_from_dry_run,omitempty"`
+	Body            string          `json:"body,omitempty"` // a size
+	InFlight        *int            `json:"tenant_in_flight,omitempty"`
+	Rate            *float64        `json:"tenant_rate,omitempty"`
+	Burst           *int            `json:"tenant_burst,omitempty"`
+	Weight          *int            `json:"weight,omitempty"`
+	Guaranteed      *int            `json:"guaranteed,omitempty"`
+	Daily           *QuotaSettings  `json:"daily_quota,omitempty"`
+	Monthly         *QuotaSettings  `json:"monthly_quota,omitempty"`
+	Minute          *AmountSettings `json:"minute_quota,omitempty"`
+	AllowFrom       []string        `json:"allow_from,omitempty"` // addresses and networks
+	AllowFromDryRun *bool           `json:"allow_from_dry_run,omitempty"`
 }
 
 // QuotaSettings are a Quota in Settings.
@@ -27,7 +30,28 @@ type QuotaSettings struct {
 	Requests   *int   `json:"requests,omitempty"`
 	Bytes      string `json:"bytes,omitempty"`       // a size
 	MemberTime string `json:"member_time,omitempty"` // a duration
-	Service    string `json:"service,omitempty"`     // "*": all
+	AmountSettings
+}
+
+// AmountSettings are an AmountQuota in Settings.
+type AmountSettings struct {
+	Amounts map[string]int64 `json:"amounts,omitempty"` // limits by name; 0: none
+	Service string           `json:"service,omitempty"` // "*": all
+}
+
+// AmountQuotas returns the quotas that the settings have, by key.
+func (s *Settings) AmountQuotas() map[string]*AmountSettings {
+	all := map[string]*AmountSettings{}
+	if s.Daily != nil {
+		all["daily_quota"] = &s.Daily.AmountSettings
+	}
+	if s.Monthly != nil {
+		all["monthly_quota"] = &s.Monthly.AmountSettings
+	}
+	if s.Minute != nil {
+		all["minute_quota"] = s.Minute
+	}
+	return all
 }
 
 // ParseSettings reads settings such as "tenant_rate=50 daily_quota.requests=1000 allow_from=10.0.0.0/8,192.0.2.7", or
@@ -97,6 +121,7 @@ func (s *Settings) own() (o Own, err error) {
 		list = append(list, assignment{"allow_from_dry_run", strconv.FormatBool(*s.AllowFromDryRun)})
 	}
 	list = s.Monthly.appendTo(s.Daily.appendTo(list, "daily_quota."), "monthly_quota.")
+	list = s.Minute.appendTo(list, "minute_quota.")
 	networks, err := joinList("allow_from", s.AllowFrom)
 	if err != nil {
 		return o, err
@@ -109,8 +134,19 @@ func (q *QuotaSettings) appendTo(list []assignment, prefix string) []assignment 
 	if q == nil {
 		return list
 	}
-	return append(list, assignment{prefix + "requests", formatInt(q.Requests)}, assignment{prefix + "bytes", q.Bytes},
-		assignment{prefix + "member_time", q.MemberTime}, assignment{prefix + "service", q.Service})
+	return q.AmountSettings.appendTo(append(list, assignment{prefix + "requests", formatInt(q.Requests)}, assignment{prefix + "bytes", q.Bytes},
+		assignment{prefix + "member_time", q.MemberTime}), prefix)
+}
+
+func (q *AmountSettings) appendTo(list []assignment, prefix string) []assignment {
+	if q == nil {
+		return list
+	}
+	list = append(list, assignment{prefix + "amounts", ""}, assignment{prefix + "service", q.Service})
+	for _, name := range slices.Sorted(maps.Keys(q.Amounts)) {
+		list = append(list, assignment{prefix + "amounts." + name, strconv.FormatInt(q.Amounts[name], 10)})
+	}
+	return list
 }
 
 func formatInt(n *int) string {
@@ -132,16 +168,30 @@ func (o *Own) Settings() Settings {
 		Body: o.valueOf(keyBody), InFlight: ifGiven(o, keyInFlight, p.InFlight), Rate: ifGiven(o, keyRate, p.Rate), Burst: ifGiven(o, keyBurst, p.Burst),
 		Weight: ifGiven(o, keyWeight, p.Weight), Guaranteed: ifGiven(o, keyGuaranteed, p.Guaranteed),
 		Daily: o.quotaSettings(keyDaily, &p.Daily), Monthly: o.quotaSettings(keyMonthly, &p.Monthly), AllowFrom: value.List(o.valueOf(keyAllowFrom)),
-		AllowFromDryRun: ifGiven(o, keyDryRun, p.AllowFromDryRun),
+		Minute: o.amountSettings(keyMinute, &p.Minute), AllowFromDryRun: ifGiven(o, keyDryRun, p.AllowFromDryRun),
 	}
 }
 
 func (o *Own) quotaSettings(first settingKey, q *Quota) *QuotaSettings {
-	s := QuotaSettings{ifGiven(o, first, q.Requests), o.valueOf(first + quotaBytes), o.valueOf(first + quotaMemberTime), o.valueOf(first + quotaService)}
-	if s == (QuotaSettings{}) {
+	s := QuotaSettings{Requests: ifGiven(o, first, q.Requests), Bytes: o.valueOf(first + quotaBytes), MemberTime: o.valueOf(first + quotaMemberTime)}
+	if amounts := o.amountSettings(first+quotaAmounts, &q.AmountQuota); amounts != nil {
+		s.AmountSettings = *amounts
+	} else if s.Requests == nil && s.Bytes+s.MemberTime == "" {
 		return nil
 	}
 	return &s
+}
+
+// amountSettings gets the key of the amounts, which that of the service follows.
+func (o *Own) amountSettings(k settingKey, q *AmountQuota) *AmountSettings {
+	if !o.has(k) && !o.has(k+1) {
+		return nil
+	}
+	s := &AmountSettings{Service: o.valueOf(k + 1)}
+	if o.has(k) {
+		s.Amounts = maps.Collect(q.Amounts.All())
+	}
+	return s
 }
 
 func ifGiven[T int | float64 | bool](o *Own, k settingKey, v T) *T {

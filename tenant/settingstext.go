@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -36,7 +37,8 @@ const (
 	keyGuaranteed
 	keyDaily     // the first key of this quota
 	keyMonthly   = keyDaily + quotaKeys
-	keyAllowFrom = keyMonthly + quotaKeys
+	keyMinute    = keyMonthly + quotaKeys // it has only the last two
+	keyAllowFrom = keyMinute + quotaKeys - quotaAmounts
 	keyDryRun    = keyAllowFrom + 1
 	keyCount     = keyDryRun + 1
 )
@@ -46,22 +48,27 @@ const (
 	quotaRequests settingKey = iota
 	quotaBytes
 	quotaMemberTime
+	quotaAmounts
 	quotaService
 	quotaKeys
 )
 
 func settingNames() [keyCount]string {
 	return [...]string{"body", "tenant_in_flight", "tenant_rate", "tenant_burst", "weight", "guaranteed",
-		"daily_quota.requests", "daily_quota.bytes", "daily_quota.member_time", "daily_quota.service",
-		"monthly_quota.requests", "monthly_quota.bytes", "monthly_quota.member_time", "monthly_quota.service", "allow_from", "allow_from_dry_run"}
+		"daily_quota.requests", "daily_quota.bytes", "daily_quota.member_time", "daily_quota.amounts", "daily_quota.service",
+		"monthly_quota.requests", "monthly_quota.bytes", "monthly_quota.member_time", "monthly_quota.amounts", "monthly_quota.service",
+		"minute_quota.amounts", "minute_quota.service", "allow_from", "allow_from_dry_run"}
 }
 
-// quotaOf returns the quota of a key from keyDaily to before keyAllowFrom, and which of its keys it is.
-func (p *Plan) quotaOf(k settingKey) (*Quota, settingKey) {
-	if k < keyMonthly {
-		return &p.Daily, k - keyDaily
+// quotaOf returns the quota of a key from keyDaily to before keyAllowFrom, and which of its keys it is. For a minute, the first result is empty.
+func (p *Plan) quotaOf(k settingKey) (*Quota, *AmountQuota, settingKey) {
+	switch {
+	case k < keyMonthly:
+		return &p.Daily, &p.Daily.AmountQuota, k - keyDaily
+	case k < keyMinute:
+		return &p.Monthly, &p.Monthly.AmountQuota, k - keyMonthly
 	}
-	return &p.Monthly, k - keyMonthly
+	return new(Quota), &p.Minute, k - keyMinute + quotaAmounts
 }
 
 // set parses the value of a key, with the limits that it has in the configuration.
@@ -84,13 +91,13 @@ func (p *Plan) set(k settingKey, s string) (err error) {
 	case keyDryRun:
 		p.AllowFromDryRun, err = value.Bool(s)
 	default:
-		q, k := p.quotaOf(k)
-		err = q.set(k, s)
+		err = p.setQuota(k, s)
 	}
 	return err
 }
 
-func (q *Quota) set(k settingKey, s string) (err error) {
+func (p *Plan) setQuota(k settingKey, s string) (err error) {
+	q, a, k := p.quotaOf(k)
 	switch k {
 	case quotaRequests:
 		q.Requests, err = value.Number(0, 1e12)(s)
@@ -98,9 +105,11 @@ func (q *Quota) set(k settingKey, s string) (err error) {
 		q.Bytes, err = value.LimitedSize(s)
 	case quotaMemberTime:
 		q.MemberTime, err = value.LimitedDuration(s)
+	case quotaAmounts:
+		a.Amounts, err = parseLimits(s)
 	case quotaService:
-		if q.Service = strings.Clone(s); s == "*" {
-			q.Service = ""
+		if a.Service = strings.Clone(s); s == "*" {
+			a.Service = ""
 		} else if len(s) > 300 || strings.Trim(strings.ToLower(s), "abcdefghijklmnopqrstuvwxyz0123456789._:[]-") != "" {
 			err = problem.New("", "the name of a service, or * for all")
 		}
@@ -132,8 +141,10 @@ func (p *Plan) get(k settingKey) string {
 		}
 		return strings.Join(list, ",")
 	}
-	q, k := p.quotaOf(k)
-	return [...]string{strconv.Itoa(q.Requests), value.FormatSize(q.Bytes), value.FormatDuration(q.MemberTime), cmp.Or(q.Service, "*")}[k]
+	q, a, k := p.quotaOf(k)
+	amounts := maps.Collect(a.ofPlan.All())
+	maps.Insert(amounts, a.Amounts.All())
+	return [...]string{strconv.Itoa(q.Requests), value.FormatSize(q.Bytes), value.FormatDuration(q.MemberTime), string(NewAmounts(amounts)), cmp.Or(a.Service, "*")}[k]
 }
 
 // parseNetworks returns at least one network: a list that only seems to have some must not allow all clients.
@@ -177,16 +188,26 @@ func (o *Own) apply(s string) error {
 
 func (o *Own) assign(list []assignment) error {
 	names := settingNames()
-	var seen [keyCount]bool
+	seen := make(map[string]bool, len(list))
 	for _, a := range list {
 		at := slices.Index(names[:], a.key)
+		quota, amount, isAmount := strings.Cut(a.key, ".amounts.")
+		if isAmount {
+			at = slices.Index(names[:], quota+".amounts")
+		}
 		switch {
 		case at < 0:
 			return problem.New(text.Quote(a.key)+" is not a setting of a tenant", cmp.Or(value.Nearest(a.key, names[:]), "one of "+SettingKeys()))
-		case seen[at]:
+		case seen[a.key]:
 			return problem.New(a.key+" is given twice", "each setting once")
 		}
-		if seen[at], o.given = true, o.given&^(1<<at); a.value == "" {
+		if seen[a.key] = true; isAmount {
+			if err := o.setAmount(settingKey(at), amount, a.value); err != nil {
+				return problem.New(text.Quote(a.key)+" cannot be "+text.Quote(a.value), problem.Of(err).Want)
+			}
+			continue
+		}
+		if o.given &^= 1 << at; a.value == "" {
 			continue
 		}
 		if err := o.values.set(settingKey(at), a.value); err != nil {
@@ -199,6 +220,16 @@ func (o *Own) assign(list []assignment) error {
 		o.given |= 1 << at
 	}
 	return nil
+}
+
+// setAmount changes the limit of one name, and leaves the others of its key.
+func (o *Own) setAmount(k settingKey, name, limit string) (err error) {
+	_, q, _ := o.values.quotaOf(k)
+	q.Amounts, err = Amounts(o.valueOf(k)).withLimit(name, limit)
+	if o.given &^= 1 << k; q.Amounts != "" {
+		o.given |= 1 << k
+	}
+	return err
 }
 
 // splitWords splits "a=1 b=2, 3". A value goes on up to the next key.
@@ -250,7 +281,10 @@ func appendJSON(list []assignment, prefix string, object json.RawMessage) ([]ass
 		case isQuota && raw[0] == 'n':
 			list = new(QuotaSettings).appendTo(list, a.key+".")
 			continue
-		case isQuota && raw[0] == '{':
+		case a.key == "minute_quota" && raw[0] == 'n':
+			list = new(AmountSettings).appendTo(list, a.key+".")
+			continue
+		case (isQuota || a.key == "minute_quota" || strings.HasSuffix(a.key, "_quota.amounts")) && raw[0] == '{':
 			if list, err = appendJSON(list, a.key+".", raw); err == nil {
 				continue
 			}

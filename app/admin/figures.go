@@ -30,10 +30,23 @@ type Figures struct {
 type TenantHour struct {
 	Figures
 	Domains   []DomainFigures `json:"domains"`
-	Spans     []SpanFigures   `json:"spans"` // single minutes, or up to ten for a tenant that is neither busy nor suffers; none without requests
+	Spans     []SpanFigures   `json:"spans"`           // single minutes, or up to ten for a tenant that is neither busy nor suffers; none without requests
+	Paths     []PathCost      `json:"paths,omitempty"` // the costliest in the last 30 to 60 minutes
 	Suffering string          `json:"suffering,omitempty"`
 	Missing   []usage.Missing `json:"missing"` // load balancers that are not included
 }
+
+// PathCost has estimates for the requests with one method and path.
+type PathCost struct {
+	Service            string  `json:"service"`
+	Path               string  `json:"path"` // such as GET /orders/{id}
+	Requests           uint64  `json:"requests"`
+	WholeMemberSeconds float64 `json:"whole_member_seconds"`
+	Share              float64 `json:"share"` // of the tenant's time, from 0 to 1
+}
+
+// pathsShown is the number of paths in a TenantHour.
+const pathsShown = 10
 
 // DomainFigures are the figures in one domain.
 type DomainFigures struct {
@@ -51,8 +64,8 @@ type SpanFigures struct {
 
 // QuotaView is a quota of a tenant.
 type QuotaView struct {
-	Period  string    `json:"period"` // day or month
-	Of      string    `json:"of"`     // requests, bytes or member_seconds
+	Period  string    `json:"period"` // minute, day or month
+	Of      string    `json:"of"`     // requests, bytes, member_seconds or an amount
 	Used    float64   `json:"used"`
 	Limit   float64   `json:"limit"`
 	Until   time.Time `json:"until"`
@@ -80,7 +93,7 @@ type RankedTenant struct {
 
 func figuresOf(f *meter.Figures) Figures {
 	seconds := func(q float64) float64 { return f.Times.Quantile(q).Round(time.Microsecond).Seconds() }
-	v := Figures{Amounts: usage.AmountsOf(&f.Counts), P50: seconds(0.5), P99: seconds(0.99), Reasons: map[string]uint64{}}
+	v := Figures{Amounts: usage.AmountsOf(&f.Counts, f.Amounts), P50: seconds(0.5), P99: seconds(0.99), Reasons: map[string]uint64{}}
 	for _, r := range f.Reasons {
 		v.Reasons[r.Code] = r.Requests
 	}
@@ -198,6 +211,10 @@ func (s *Server) addFigures(ctx context.Context, v *TenantView) {
 	slices.SortFunc(h.Domains, func(a, b DomainFigures) int {
 		return cmp.Or(cmp.Compare(a.Service, b.Service), cmp.Compare(a.Domain, b.Domain))
 	})
+	paths := s.deps.Usage.Paths(ctx, v.Name)
+	for _, p := range paths.List[:min(len(paths.List), pathsShown)] {
+		h.Paths = append(h.Paths, PathCost{p.Service, p.Text, uint64(p.Requests + 0.5), float64(p.Micros) / 1e6, float64(p.Micros) / float64(max(paths.Micros, 1))})
+	}
 	v.LastHour = h
 	var f tenant.Found
 	if tenants := s.deps.Router.Table().Tenants(); tenants.ResolveName(&f, v.Name, time.Now().UnixNano()) == nil {
@@ -224,17 +241,9 @@ func quotasOf(plan *tenant.Plan, m *meter.Meter, label string) (list []QuotaView
 	if !plan.HasQuota() {
 		return nil
 	}
-	spent := m.SpentOf(label, plan)
-	add := func(period string, q *tenant.Quota, used meter.Use) {
-		_, until := meter.Bounds(spent.Date, period == "month")
-		for kind, limit := range meter.LimitsOf(q) {
-			if unit := [...]float64{1, 1, 1e6}[kind]; limit > 0 {
-				list = append(list, QuotaView{period, [...]string{"requests", "bytes", "member_seconds"}[kind], float64(used[kind]) / unit, float64(limit) / unit, until, q.Service})
-			}
-		}
+	for _, q := range m.Quotas(label, plan) {
+		list = append(list, QuotaView{q.Period.String(), q.Name, float64(q.Used) / q.Unit, float64(q.Limit) / q.Unit, q.To, q.Service})
 	}
-	add("day", &plan.Daily, spent.Day)
-	add("month", &plan.Monthly, spent.Month)
 	return list
 }
 

@@ -50,7 +50,11 @@ func printRanking(w io.Writer, v *admin.TenantRanking) error {
 	fmt.Fprintf(w, "%d tenants had requests in the last %d minutes; by %s\n", v.Active, v.Minutes, v.By)
 	printMissing(w, v.Missing)
 	fmt.Fprintln(w)
-	t := newFiguresTable(w, "TENANT")
+	total := []*usage.Amounts{&v.Others.Amounts, &v.WithoutTenant.Amounts}
+	for i := range v.Tenants {
+		total = append(total, &v.Tenants[i].Amounts)
+	}
+	t := newFiguresTable(w, "TENANT", amountColumnsOf(total...))
 	for _, u := range v.Tenants {
 		t.figures(u.Name, &u.Figures)
 	}
@@ -71,15 +75,18 @@ func printMissing(w io.Writer, list []usage.Missing) {
 	}
 }
 
-type figuresTable struct{ *table }
+type figuresTable struct {
+	*table
+	more amountColumns
+}
 
-func newFiguresTable(w io.Writer, first string) figuresTable {
-	return figuresTable{newTable(w, first, "REQUESTS", "4XX", "5XX", "REFUSED", "MEDIAN", "P99", "QUEUE/REQUEST", "AT MEMBERS", "IN", "OUT")}
+func newFiguresTable(w io.Writer, first string, more amountColumns) figuresTable {
+	return figuresTable{newTable(w, append([]any{first, "REQUESTS", "4XX", "5XX", "REFUSED", "MEDIAN", "P99", "QUEUE/REQUEST", "AT MEMBERS", "IN", "OUT"}, more.titles()...)...), more}
 }
 
 func (t figuresTable) figures(name string, f *admin.Figures) {
-	t.row(name, f.Requests, f.Status4xx, f.Status5xx, f.Refused, formatTime(f.P50), formatTime(f.P99), formatTime(f.QueueSeconds/float64(max(f.Requests, 1))),
-		formatTime(f.MemberSeconds), formatVolume(float64(f.BytesIn)), formatVolume(float64(f.BytesOut)))
+	t.row(t.more.appendTo([]any{name, f.Requests, f.Status4xx, f.Status5xx, f.Refused, formatTime(f.P50), formatTime(f.P99), formatTime(f.QueueSeconds / float64(max(f.Requests, 1))),
+		formatTime(f.MemberSeconds), formatVolume(float64(f.BytesIn)), formatVolume(float64(f.BytesOut))}, &f.Amounts)...)
 }
 
 func formatTime(s float64) string {
@@ -112,7 +119,11 @@ func printTenantFigures(w io.Writer, v *admin.TenantView) error {
 		if text == nil {
 			text = func(n float64) string { return strconv.FormatFloat(n, 'f', 0, 64) }
 		}
-		line := fmt.Sprintf("%s of %s%s this %s", text(q.Used), text(q.Limit), map[string]string{"requests": " requests", "member_seconds": " at members"}[q.Of], q.Period)
+		unit, has := map[string]string{"bytes": "", "member_seconds": " at members"}[q.Of]
+		if !has {
+			unit = " " + printable(q.Of)
+		}
+		line := fmt.Sprintf("%s of %s%s this %s", text(q.Used), text(q.Limit), unit, q.Period)
 		if q.Service != "" {
 			line += " in service " + printable(q.Service)
 		}
@@ -143,7 +154,7 @@ func printTenantFigures(w io.Writer, v *admin.TenantView) error {
 		fmt.Fprintf(w, "reasons    %s\n", strings.Join(reasons, ", "))
 	}
 	fmt.Fprintln(w)
-	t := newFiguresTable(w, "")
+	t := newFiguresTable(w, "", amountColumnsOf(&h.Amounts))
 	t.figures("last hour", &h.Figures)
 	for _, d := range h.Domains {
 		if len(h.Domains) > 1 {
@@ -157,7 +168,57 @@ func printTenantFigures(w io.Writer, v *admin.TenantView) error {
 		}
 		t.figures(when, &s.Figures)
 	}
-	return t.flush()
+	if err := t.flush(); err != nil || len(h.Paths) == 0 {
+		return err
+	}
+	fmt.Fprintln(w)
+	paths := newTable(w, "SHARE", "WHOLE TIME", "REQUESTS", "SERVICE", "COSTLIEST PATHS")
+	for _, p := range h.Paths {
+		paths.row(fmt.Sprintf("%.0f %%", 100*p.Share), formatTime(p.WholeMemberSeconds), p.Requests, printable(p.Service), printable(p.Path))
+	}
+	return paths.flush()
+}
+
+// amountColumns are the columns that a table has only if there is something to show.
+type amountColumns struct {
+	hasLong, hasUnknown bool
+	names               []string
+}
+
+func amountColumnsOf(list ...*usage.Amounts) (c amountColumns) {
+	for _, a := range list {
+		c.hasLong, c.hasUnknown = c.hasLong || a.WholeMemberSeconds > a.MemberSeconds, c.hasUnknown || a.Unknown > 0
+		c.names = slices.AppendSeq(c.names, maps.Keys(a.Named))
+	}
+	slices.Sort(c.names)
+	c.names = slices.Compact(c.names)
+	return c
+}
+
+func (c amountColumns) titles() (list []any) {
+	if c.hasLong {
+		list = append(list, "WHOLE TIME")
+	}
+	for _, name := range c.names {
+		list = append(list, printable(strings.ToUpper(name)))
+	}
+	if c.hasUnknown {
+		list = append(list, "UNKNOWN")
+	}
+	return list
+}
+
+func (c amountColumns) appendTo(cells []any, a *usage.Amounts) []any {
+	if c.hasLong {
+		cells = append(cells, formatTime(a.WholeMemberSeconds))
+	}
+	for _, name := range c.names {
+		cells = append(cells, a.Named[name])
+	}
+	if c.hasUnknown {
+		cells = append(cells, a.Unknown)
+	}
+	return cells
 }
 
 func tenantsAdvise() *cobra.Command {

@@ -149,9 +149,10 @@ harmless.`,
 func printUsage(w io.Writer, v *admin.UsageReport) error {
 	const layout = "2006-01-02 15:04"
 	fmt.Fprintf(w, "from %s to %s UTC, on %s\n\n", v.From.UTC().Format(layout), v.To.UTC().Format(layout), printable(cmp.Or(strings.Join(v.LoadBalancers, ", "), "no load balancer")))
-	t := newTable(w, "TENANT", "SERVICE", "REQUESTS", "4XX", "5XX", "REFUSED", "IN", "OUT", "AT MEMBERS", "ID", "PLAN")
+	more := amountColumnsOf(&v.Total)
+	t := newTable(w, append([]any{"TENANT", "SERVICE", "REQUESTS", "4XX", "5XX", "REFUSED", "IN", "OUT", "AT MEMBERS", "ID", "PLAN"}, more.titles()...)...)
 	row := func(tenant, service string, a *usage.Amounts, id, plan string) {
-		t.row(tenant, service, a.Requests, a.Status4xx, a.Status5xx, a.Refused, formatVolume(float64(a.BytesIn)), formatVolume(float64(a.BytesOut)), formatTime(a.MemberSeconds), id, plan)
+		t.row(more.appendTo([]any{tenant, service, a.Requests, a.Status4xx, a.Status5xx, a.Refused, formatVolume(float64(a.BytesIn)), formatVolume(float64(a.BytesOut)), formatTime(a.MemberSeconds), id, plan}, a)...)
 	}
 	for _, s := range v.Sums {
 		row(cmp.Or(s.Tenant, noTenant), cmp.Or(s.Service, "(none)"), &s.Amounts, cmp.Or(s.TenantTextID, tenantIDText(s.TenantID)), cmp.Or(s.Plan, "-"))
@@ -170,14 +171,24 @@ func printRecords(w io.Writer, v *admin.UsageReport) (err error) {
 
 func printUsageCSV(w io.Writer, v *admin.UsageReport) error {
 	out := csv.NewWriter(w) // Error returns the first error of all writes
-	out.Write(strings.Fields("tenant service from to requests status_1xx status_2xx status_3xx status_4xx status_5xx refused bytes_in bytes_out member_seconds queue_seconds tenant_id plan"))
+	names := amountColumnsOf(&v.Total).names
+	titles := strings.Fields("tenant service from to requests status_1xx status_2xx status_3xx status_4xx status_5xx refused bytes_in bytes_out member_seconds queue_seconds tenant_id plan whole_member_seconds unknown_amounts")
+	for _, name := range names {
+		titles = append(titles, spreadsheetText("amount_"+name))
+	}
+	out.Write(titles)
 	for _, s := range v.Sums {
 		row := []string{spreadsheetText(s.Tenant), spreadsheetText(s.Service), v.From.Format(time.RFC3339), v.To.Format(time.RFC3339)}
 		for _, n := range []uint64{s.Requests, s.Status1xx, s.Status2xx, s.Status3xx, s.Status4xx, s.Status5xx, s.Refused, s.BytesIn, s.BytesOut} {
 			row = append(row, strconv.FormatUint(n, 10))
 		}
 		id := cmp.Or(spreadsheetText(s.TenantTextID), strings.TrimPrefix(strconv.FormatInt(s.TenantID, 10), "0"))
-		out.Write(append(row, strconv.FormatFloat(s.MemberSeconds, 'f', 6, 64), strconv.FormatFloat(s.QueueSeconds, 'f', 6, 64), id, spreadsheetText(s.Plan)))
+		row = append(row, strconv.FormatFloat(s.MemberSeconds, 'f', 6, 64), strconv.FormatFloat(s.QueueSeconds, 'f', 6, 64), id, spreadsheetText(s.Plan),
+			strconv.FormatFloat(s.WholeMemberSeconds, 'f', 6, 64), strconv.FormatUint(s.Unknown, 10))
+		for _, name := range names {
+			row = append(row, strconv.FormatUint(s.Named[name], 10))
+		}
+		out.Write(row)
 	}
 	out.Flush()
 	return out.Error()

@@ -307,6 +307,7 @@ func (d *decoder) decodeConfig(path string) (*Config, *decoder) {
 	c.markFreeBind()
 	d.checkTenants(c)
 	d.checkUsage(c)
+	d.checkAmounts(c)
 	d.checkStore(c)
 	d.checkWebhooks(c)
 	clusters := d.clusters(&f)

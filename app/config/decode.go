@@ -36,6 +36,7 @@ type decoder struct {
 
 	filters        []writtenFilter
 	changedHeaders []*yaml.Node // the names of the headers that filters change for members
+	amountNames    []*yaml.Node // in plans and rules
 }
 
 // fileCheck is a file that the configuration names. Load checks it.

@@ -239,6 +239,8 @@ func TestEditorSchema(t *testing.T) {
 		switch {
 		case k.kind.name == "section":
 			return map[string]any{"type": "object"}
+		case k.kind.name == "number or section":
+			return map[string]any{"type": []string{"integer", "string", "object"}}
 		case k.kind.name == "text or list":
 			return map[string]any{"type": []string{"string", "number", "array"}}
 		case k.kind.read != nil: // balance

@@ -23,7 +23,7 @@ func (d *decoder) checkTerms(c *Config) {
 		if len(p.AllowFrom) > 0 {
 			t.PlacesByName, t.EntryDecidesAccess = true, true
 		}
-		for _, service := range []*string{&p.Daily.Service, &p.Monthly.Service} {
+		for _, service := range []*string{&p.Daily.Service, &p.Monthly.Service, &p.Minute.Service} {
 			if *service != "" && !slices.Contains(services, *service) {
 				d.problem(d.at(service), "no service is called "+quote(*service), similarOr(*service, services, "the name of a service"))
 			}
@@ -99,8 +99,8 @@ func (c *Config) unknownQuotaServices(path string, f *TenantsFile) []Problem {
 			continue
 		}
 		s, _ := tenant.ParseSettings(f.Entries[i].Settings) // the file is valid
-		for _, q := range []*tenant.QuotaSettings{s.Daily, s.Monthly} {
-			if q != nil && q.Service != "" && q.Service != "*" && !slices.Contains(services, q.Service) {
+		for _, q := range s.AmountQuotas() {
+			if q.Service != "" && q.Service != "*" && !slices.Contains(services, q.Service) {
 				return []Problem{{File: path, Line: int(f.lines[i]), Message: "no service is called " + quote(q.Service) + ", so this quota does not count",
 					Expected: similarOr(q.Service, services, "the name of a service")}}
 			}

@@ -55,7 +55,7 @@ type DB struct {
 
 // Open connects when it is first used.
 func Open(o Options) (db *DB, err error) {
-	db = &DB{opts: o, scripts: []string{tables1}}
+	db = &DB{opts: o, scripts: []string{tables1, tables2}}
 	if err = db.secrets.init(o.Keys); err != nil {
 		return nil, err
 	}
@@ -78,6 +78,9 @@ func (db *DB) Close() {
 //
 //go:embed tables1.sql
 var tables1 string
+
+//go:embed tables2.sql
+var tables2 string
 
 // runSQL identifies the run, in a statement that reads jetway_schema as s. It is NULL until a restore has made the
 // primary keys, which it does after it has copied the rows.

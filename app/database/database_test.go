@@ -126,13 +126,31 @@ func TestPostgres(t *testing.T) {
 		old, next := open(t, pg, "versions", ""), open(t, pg, "versions", "")
 		at := expect(t, old, "", "")
 		write(t, old, "", at, row("a", "kept"))
-		next.scripts = append(next.scripts, "ALTER TABLE jetway_usage ADD more int; UPDATE jetway_schema SET version = 2;")
+		next.scripts = append(next.scripts, "ALTER TABLE jetway_usage ADD more int; UPDATE jetway_schema SET version = 3;")
 		expect(t, next, "", "kept")
 		write(t, old, "", at, row("b", "late"))
 		if _, err := old.Read(t.Context(), nil, at); err == nil || !strings.Contains(err.Error(), "newer Jetway") {
 			t.Error(err)
 		}
 		expect(t, next, "", "kept")
+	})
+	t.Run("the usage of version 1 stays, and amounts join it", func(t *testing.T) {
+		old, db := open(t, pg, "amounts", ""), open(t, pg, "amounts", "")
+		old.scripts = old.scripts[:1]
+		expect(t, old, "", "")
+		pg.Query(t, `INSERT INTO amounts.jetway_usage VALUES (now(), now(), '', 'lb', 'acme', 1, '', 0, 'shop', '', 1, 0, 1, 0, 0, 0, 0, 0, 0, 2.5, 0, 1, 'f', 'old')`)
+		run := expect(t, db, "", "").Run
+		for _, stem := range []string{"a", "a", "b"} {
+			a := usage.Amounts{MemberSeconds: 1, WholeMemberSeconds: 3, Unknown: 1, Named: map[string]uint64{"tokens": 7}}
+			if err := db.WriteFile(t.Context(), run, usage.StoredFile{Folder: "f", Stem: stem, From: time.Now(), To: time.Now()}, []usage.Row{{Tenant: "acme", TenantID: 1, Service: "shop", CountedAt: 1, Amounts: a}}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		var got string
+		err := db.Rows(t.Context(), usage.Selection{}, func(r *usage.Row) { got += fmt.Sprint(r.MemberSeconds, r.WholeMemberSeconds, r.Unknown, r.Named) })
+		if got != "4.5 8.5 2 map[tokens:14]" || err != nil {
+			t.Error(got, err)
+		}
 	})
 	t.Run("usage goes after its time, at one site", func(t *testing.T) {
 		db := open(t, pg, "usage", "")

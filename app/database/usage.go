@@ -19,6 +19,9 @@ var errOtherRun = errors.New("it has restarted")
 // amounts are the columns of usage.Amounts.
 const amounts = `requests, status_1xx, status_2xx, status_3xx, status_4xx, status_5xx, refused, bytes_in, bytes_out, member_seconds, queue_seconds`
 
+// moreAmounts are those of version 2.
+const moreAmounts = `whole_member_seconds, long_work_seconds, unknown_amounts, amounts`
+
 // inRun runs statements that begin with a comma, and can use in_run.
 func (db *DB) inRun(ctx context.Context, run, statements string, args ...any) error {
 	var n int
@@ -38,13 +41,14 @@ func (db *DB) WriteFile(ctx context.Context, run string, f usage.StoredFile, row
 		f AS (INSERT INTO jetway_usage_files AS old SELECT $2, $3, $4, $5, $6, $7, $8, $9, $10 FROM in_run
 			ON CONFLICT (folder, file) DO UPDATE SET node = excluded.node, total = excluded.total, is_closed = excluded.is_closed, problem = excluded.problem
 			WHERE old.total <= excluded.total RETURNING *),
-		r AS (SELECT f.period_from, f.period_to, f.site, load_balancer, tenant, tenant_id, tenant_text_id, after_deletion, service, plan, `+amounts+`, counted_at, f.folder, f.file
+		r AS (SELECT f.period_from, f.period_to, f.site, load_balancer, tenant, tenant_id, tenant_text_id, after_deletion, service, plan, `+amounts+`, counted_at, f.folder, f.file,
+			greatest(whole_member_seconds, member_seconds), coalesce(long_work_seconds, 0), coalesce(unknown_amounts, 0), coalesce(amounts, '{}')
 			FROM f, json_populate_recordset(NULL::jetway_usage, $11::json)),
 		gone AS (DELETE FROM jetway_usage u USING r WHERE r.counted_at = 0
 			AND (u.folder, u.file, u.tenant, u.service, u.tenant_id, u.after_deletion) = (r.folder, r.file, r.tenant, r.service, r.tenant_id, r.after_deletion)),
 		written AS (INSERT INTO jetway_usage SELECT * FROM r WHERE counted_at <> 0
 			ON CONFLICT (folder, file, tenant, service, tenant_id, after_deletion) DO UPDATE
-			SET (plan, counted_at, `+amounts+`) = (SELECT plan, counted_at, `+amounts+` FROM (SELECT excluded.*) e))`,
+			SET (plan, counted_at, `+amounts+`, `+moreAmounts+`) = (SELECT plan, counted_at, `+amounts+`, `+moreAmounts+` FROM (SELECT excluded.*) e))`,
 		f.Folder, f.Stem, f.Node, f.Site, f.From, f.To, f.Total, f.IsClosed, f.Problem, string(encoded))
 }
 
@@ -100,15 +104,30 @@ func (db *DB) Rows(ctx context.Context, s usage.Selection, add func(*usage.Row))
 	}
 	return each(ctx, db.usage, func(rows *sql.Rows) error {
 		var r usage.Row
+		var named []byte
 		if err := rows.Scan(&r.Tenant, &r.Service, &r.TenantID, &r.AfterDeletion, &r.From, &r.To, &r.TenantTextID, &r.LoadBalancer, &r.CountedAt, &r.Plan, &r.Requests, &r.Status1xx, &r.Status2xx,
-			&r.Status3xx, &r.Status4xx, &r.Status5xx, &r.Refused, &r.BytesIn, &r.BytesOut, &r.MemberSeconds, &r.QueueSeconds); err != nil {
+			&r.Status3xx, &r.Status4xx, &r.Status5xx, &r.Refused, &r.BytesIn, &r.BytesOut, &r.MemberSeconds, &r.QueueSeconds,
+			&r.WholeMemberSeconds, &r.LongWorkSeconds, &r.Unknown, &named); err != nil {
 			return err
+		}
+		var parts []map[string]uint64
+		if named != nil {
+			if err := json.Unmarshal(named, &parts); err != nil {
+				return err
+			}
+			r.Named = map[string]uint64{}
+		}
+		for _, part := range parts {
+			for name, n := range part {
+				r.Named[name] += n
+			}
 		}
 		add(&r)
 		return nil
 	}, `SELECT tenant, service, tenant_id, after_deletion, min(period_from), max(period_to), max(tenant_text_id COLLATE "C"), min(load_balancer COLLATE "C"), max(counted_at),
 			substr(max(lpad(counted_at::text, 16, '0') || plan COLLATE "C"), 17), sum(requests), sum(status_1xx), sum(status_2xx), sum(status_3xx),
-			sum(status_4xx), sum(status_5xx), sum(refused), sum(bytes_in), sum(bytes_out), sum(member_seconds), sum(queue_seconds)
+			sum(status_4xx), sum(status_5xx), sum(refused), sum(bytes_in), sum(bytes_out), sum(member_seconds), sum(queue_seconds),
+			sum(whole_member_seconds), sum(long_work_seconds), sum(unknown_amounts), json_agg(amounts) FILTER (WHERE amounts <> '{}')
 		FROM jetway_usage WHERE `+which+` GROUP BY 1, 2, 3, 4, CASE WHEN tenant_id = 0 THEN period_from END`, args...)
 }
 

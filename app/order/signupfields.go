@@ -1,7 +1,6 @@
 package order
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -97,13 +96,15 @@ func (e *Env) checkSettings(s *tenant.Settings) error {
 	if err := s.Check(); err != nil {
 		return inField("settings", err)
 	}
-	check := func(field string, q *tenant.QuotaSettings) error {
-		if q == nil || q.Service == "" || q.Service == "*" {
-			return nil
+	for key, q := range s.AmountQuotas() {
+		if q.Service == "" || q.Service == "*" {
+			continue
 		}
-		return inField(field, e.checkService(q.Service))
+		if err := e.checkService(q.Service); err != nil {
+			return inField("settings."+key+".service", err)
+		}
 	}
-	return cmp.Or(check("settings.daily_quota.service", s.Daily), check("settings.monthly_quota.service", s.Monthly))
+	return nil
 }
 
 // applyState gives the order for the state of a tenant that has its ID.

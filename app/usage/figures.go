@@ -23,6 +23,9 @@ const (
 	askReread    = "usage.reread/1"
 	askUnwritten = "usage.take_over/1"
 	askSpent     = "spent/1"
+	askPaths     = "paths/1"
+
+	askTakeOverAmounts = "figures.take_over/2"
 )
 
 // figureSource says whether running totals can be compared with earlier ones.
@@ -69,7 +72,10 @@ func (k *Keeper) handOverFigures() {
 	if figures := k.Meter.HandOver(); len(figures) > 0 {
 		ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
 		defer cancel()
-		k.Peers.AskProcesses(ctx, true, askTakeOver, figures) // if this fails, only figures are lost, not usage
+		answers := k.Peers.AskProcesses(ctx, true, askTakeOverAmounts, figures) // if this fails, only figures are lost, not usage
+		if len(answers) > 0 && answers[0].Err == standby.ErrOlderPeer {
+			k.Peers.AskProcesses(ctx, true, askTakeOver, meter.WithoutAmounts(figures))
+		}
 	}
 }
 
@@ -88,7 +94,29 @@ func (k *Keeper) answerFigures(_ context.Context, question []byte) ([]byte, erro
 	if err := json.Unmarshal(question, &q); err != nil {
 		return nil, err
 	}
-	return k.report(q), nil
+	report := k.report(q)
+	if end := len(report) - epochSize; !q.WithAmounts {
+		report = append(meter.WithoutAmounts(report[:end]), report[end:]...)
+	}
+	return report, nil
+}
+
+func (k *Keeper) answerPaths(_ context.Context, name []byte) ([]byte, error) {
+	return json.Marshal(k.Meter.Paths(string(name)))
+}
+
+// Paths returns the costliest paths of a tenant, on all load balancers that answer.
+func (k *Keeper) Paths(ctx context.Context, name string) meter.Paths {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	all := k.Meter.Paths(name)
+	for _, a := range k.ask(ctx, askPaths, []byte(name)) {
+		var more meter.Paths
+		if a.Err == nil && json.Unmarshal(a.Body, &more) == nil {
+			all.Add(more)
+		}
+	}
+	return all
 }
 
 // report returns the figures of this load balancer, with the epoch at their end.
@@ -105,6 +133,7 @@ func (k *Keeper) eachReport(ctx context.Context, q meter.Query, use func(node st
 	}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
+	q.WithAmounts = true
 	question, _ := json.Marshal(q) // never fails
 	answers := k.ask(ctx, askFigures, question)
 	for _, a := range append([]standby.Answer{{Name: k.Name, Node: k.Node, Body: k.report(q)}}, answers...) {

@@ -231,7 +231,8 @@ func (f *folder) read(in *file, add func(payer, *line)) (damaged int, err error)
 	if err != nil {
 		return damaged, err
 	}
-	return damaged, f.divide(sums, owners, f.writtenAt(in), add)
+	more, err := f.divide(sums, owners, f.writtenAt(in), add)
+	return damaged + more, err
 }
 
 // readRecords is read for a file with records. It leaves out those whose ID has come before.
@@ -405,7 +406,7 @@ func (f *folder) recordsOf(in *file, add func(*Record)) (damaged int, err error)
 	from, to := in.times()
 	for _, p := range t.payers() {
 		r := &Record{Version: formatVersion, LoadBalancer: f.name, From: from, To: to, Tenant: p.tenant, Service: p.service,
-			Amounts: AmountsOf(&t[p].Counts), Identity: identityOf(p.owner, t[p].plan), countedAt: t[p].at}
+			Amounts: AmountsOf(&t[p].Counts, t[p].more), Identity: identityOf(p.owner, t[p].plan), countedAt: t[p].at}
 		if p.lacksOwner() && t[p].at < to.UnixMilli() {
 			r.CountedUntil = time.UnixMilli(max(t[p].at, from.UnixMilli())).UTC()
 		}

@@ -78,6 +78,8 @@ type Keeper struct {
 	Options
 	// Sufferers has the tenants that suffer on each load balancer.
 	Sufferers replica.Reports[[]meter.Sufferer]
+	// Minutes has what each load balancer has used of the quotas for a minute.
+	Minutes replica.Reports[meter.MinuteUse]
 
 	suffering    atomic.Pointer[[]meter.Sufferer] // here
 	failure      atomic.Pointer[string]           // why the files cannot be written; nil: they can
@@ -115,6 +117,8 @@ func New(o Options) *Keeper {
 	k.quotas.beginRound()
 	o.Peers.Handle(askFigures, k.answerFigures)
 	o.Peers.Handle(askTakeOver, k.takeOverFigures)
+	o.Peers.Handle(askTakeOverAmounts, k.takeOverFigures)
+	o.Peers.Handle(askPaths, k.answerPaths)
 	o.Peers.Handle(askUsage, k.answerUsage)
 	o.Peers.Handle(askFlush, func(ctx context.Context, _ []byte) ([]byte, error) { return nil, k.flushAll(ctx) })
 	o.Peers.Handle(askReread, k.noteOtherWriter)
@@ -176,14 +180,14 @@ func (k *Keeper) savesLocked() bool { return k.StateDir != "" && k.cfg.Keep > 0 
 // is one at the end of each period.
 func (k *Keeper) takeLocked(now time.Time) {
 	var t tally
-	k.Meter.TakeUsage(func(of *meter.Tenant, service string, c *meter.Counts) {
+	k.Meter.TakeUsage(func(of *meter.Tenant, service string, c *meter.Counts, a meter.Amounts) {
 		if !k.savesLocked() {
 			return
 		}
 		if t == nil {
 			t = k.pendingLocked(periodAt(k.takenAt, k.cfg.Period))
 		}
-		l := line{Counts: *c, at: now.UnixMilli()}
+		l := line{Counts: *c, more: a, at: now.UnixMilli()}
 		if ownerOf(of.Who) == (owner{}) { // it can have got an ID and lost its name since; the next tenant would have an owner
 			l.at = k.takenAt.UnixMilli()
 		}

@@ -19,25 +19,59 @@ const (
 	ownersSuffix = ".owners"
 	// ownersMark is the first line. Each further one has ID, Since, time and quoted plan, and then a line of the journal.
 	ownersMark = "jetway usage-owners 1\n"
+	// amountsMark begins a line that has NAME=NUMBER in place of the numbers of the journal. Only this file has them.
+	amountsMark = "amounts\t"
 )
 
 func (t tally) appendOwnerLines(b []byte) []byte {
 	for p, l := range t {
-		for _, n := range [...]int64{p.id, p.since, l.at} {
-			b = append(strconv.AppendInt(b, n, 10), '\t')
+		if b = appendJournalLine(appendOwner(b, p, l), p, &l.Counts); len(l.more) == 0 {
+			continue
 		}
-		b = appendJournalLine(append(strconv.AppendQuote(b, l.plan), '\t'), p, &l.Counts)
+		b = append(appendOwner(append(b, amountsMark...), p, l), p.tenant+"\t"+p.service...)
+		for _, a := range l.more {
+			b = fmt.Appendf(b, "\t%s=%d", a.Name, a.N)
+		}
+		b = append(b, '\n')
 	}
 	return b
 }
 
+func appendOwner(b []byte, p payer, l *line) []byte {
+	for _, n := range [...]int64{p.id, p.since, l.at} {
+		b = append(strconv.AppendInt(b, n, 10), '\t')
+	}
+	return append(strconv.AppendQuote(b, l.plan), '\t')
+}
+
+// parseAmounts reads the end of a line with amountsMark.
+func parseAmounts(text string) (p payer, list meter.Amounts, ok bool) {
+	fields := strings.Split(text, "\t")
+	if len(fields) < 3 || strings.Contains(text, "\x00") {
+		return p, nil, false
+	}
+	for _, field := range fields[2:] {
+		name, digits, _ := strings.Cut(field, "=")
+		n, err := strconv.ParseUint(digits, 10, 63)
+		if list.Add(name, n); err != nil {
+			return p, nil, false
+		}
+	}
+	return payer{tenant: fields[0], service: fields[1]}, list, true
+}
+
 func parseOwnerLine(text []byte) (p payer, l line, ok bool) {
 	text, isWhole := bytes.CutSuffix(text, []byte("\n"))
+	text, hasAmounts := bytes.CutPrefix(text, []byte(amountsMark))
 	fields := bytes.SplitN(text, []byte("\t"), 5)
 	if !isWhole || len(fields) < 5 {
 		return p, l, false
 	}
-	p, l.Counts, ok = parseJournalLine(fields[4])
+	if hasAmounts {
+		p, l.more, ok = parseAmounts(string(fields[4]))
+	} else {
+		p, l.Counts, ok = parseJournalLine(fields[4])
+	}
 	var err error
 	for i, n := range [...]*int64{&p.id, &p.since, &l.at} {
 		*n, err = strconv.ParseInt(string(fields[i]), 10, 64)
@@ -84,10 +118,16 @@ func (f *folder) writtenAt(in *file) int64 {
 }
 
 // divide calls add with the sums of a journal, for the tenants that its second file names. The journal decides how much it is.
-func (f *folder) divide(sums tally, owners *file, writtenAt int64, add func(payer, *line)) (err error) {
+func (f *folder) divide(sums tally, owners *file, writtenAt int64, add func(payer, *line)) (damaged int, err error) {
 	if owners != nil {
-		_, err = f.eachLine(owners, func(text []byte) bool {
+		damaged, err = f.eachLine(owners, func(text []byte) bool {
 			p, l, ok := parseOwnerLine(text)
+			if bytes.HasPrefix(text, []byte(amountsMark)) && bytes.HasSuffix(text, []byte("\n")) {
+				if ok {
+					add(p, &l)
+				}
+				return ok
+			}
 			if rest := sums[payer{tenant: p.tenant, service: p.service}]; ok && rest != nil {
 				for i := range l.Counts {
 					l.Counts[i] = min(l.Counts[i], rest.Counts[i])
@@ -105,7 +145,7 @@ func (f *folder) divide(sums tally, owners *file, writtenAt int64, add func(paye
 			add(p, rest)
 		}
 	}
-	return err
+	return damaged, err
 }
 
 // removeLeftOwners removes the second files whose journal is gone.

@@ -174,14 +174,13 @@ func (k *Keeper) correctSpent(ctx context.Context, date int32, known map[string]
 			if p.tenant == "" {
 				return
 			}
-			label, use := p.tenant, meter.UseOf(&l.Counts)
+			label := p.tenant
 			if p.owner != (owner{}) {
 				label = meter.Label(p.tenant, p.who(p.tenant))
 			}
-			s := meter.Spent{Date: meter.DateOf(from), Day: use, Month: use}
-			if add(label, s); p.service != "" && k.Meter.CountsServices() {
-				add(meter.AccountName(label, p.service), s)
-			}
+			k.Meter.EachAccount(label, p.service, &l.Counts, l.more, func(account string, use meter.Use) {
+				add(account, meter.Spent{Date: meter.DateOf(from), Day: use, Month: use})
+			})
 		})
 		if err = errors.Join(err, ctx.Err()); err != nil {
 			return err
@@ -271,6 +270,9 @@ func (k *Keeper) NoteRename(oldName, name string) {
 	label := meter.Label(oldName, who)
 	if k.ledger.bind(label); plan != nil { // it can get a quota later
 		k.Meter.SpentOf(label, plan) // binds the accounts for services
+		for _, l := range plan.AppendAmountLimits(nil) {
+			k.Meter.AmountSpent(label, &l)
+		}
 	}
 	k.ledger.settle(oldName, who)
 	k.ledger.save(changedParts) // to be confirmed with the rename
@@ -307,6 +309,7 @@ func (k *Keeper) keepPeersSpent(ctx context.Context) {
 		if q.beginRound(); k.Replaced.Err() != nil || !q.on.Load() {
 			continue
 		}
+		k.shareMinute()
 		var question []byte
 		k.ledger.noteOwn(k.counted(false))
 		if time.Since(askedAll) >= allSpentEvery {
@@ -330,6 +333,16 @@ func (k *Keeper) keepPeersSpent(ctx context.Context) {
 		}
 		connected = answered
 	}
+}
+
+// shareMinute exchanges what is used of the quotas for a minute. It is not saved.
+func (k *Keeper) shareMinute() {
+	k.Minutes.Publish(k.Meter.UsedInMinute())
+	var peers []meter.MinuteUse
+	for _, r := range k.Minutes.OfPeers() {
+		peers = append(peers, r.Value)
+	}
+	k.Meter.SetPeersMinute(peers)
 }
 
 // restoreOwn gives the meter what this load balancer has once counted, and its folder does not have.

@@ -18,7 +18,7 @@ import (
 // formatVersion is the mark of journals and records.
 const formatVersion = 1
 
-// Amounts are meter.Counts for users.
+// Amounts are meter.Counts and meter.Amounts for users.
 type Amounts struct {
 	Requests      uint64  `json:"requests"`
 	Status1xx     uint64  `json:"status_1xx"`
@@ -31,13 +31,42 @@ type Amounts struct {
 	BytesOut      uint64  `json:"bytes_out"`
 	MemberSeconds float64 `json:"member_seconds"`
 	QueueSeconds  float64 `json:"queue_seconds"`
+	// WholeMemberSeconds includes the rest of streams and WebSockets. LongWorkSeconds is the part of that rest which counts for quotas.
+	WholeMemberSeconds float64           `json:"whole_member_seconds"`
+	LongWorkSeconds    float64           `json:"long_work_seconds,omitempty"`
+	Named              map[string]uint64 `json:"amounts,omitempty"`         // what members report, and rules cost
+	Unknown            uint64            `json:"unknown_amounts,omitempty"` // requests that have ended before their member could report
 }
 
 // AmountsOf converts counts.
-func AmountsOf(c *meter.Counts) Amounts {
+func AmountsOf(c *meter.Counts, more meter.Amounts) Amounts {
+	var named map[string]uint64
+	for _, a := range more {
+		if a.IsNamed() {
+			if named == nil {
+				named = map[string]uint64{}
+			}
+			named[a.Name] = a.N
+		}
+	}
 	return Amounts{c.Requests(), c[meter.Status1xx], c[meter.Status2xx], c[meter.Status3xx], c[meter.Status4xx], c[meter.Status5xx], c[meter.Refused],
-		c[meter.BytesIn], c[meter.BytesOut], float64(c[meter.MemberMicros]) / 1e6, float64(c[meter.QueueMicros]) / 1e6}
+		c[meter.BytesIn], c[meter.BytesOut], float64(c[meter.MemberMicros]) / 1e6, float64(c[meter.QueueMicros]) / 1e6,
+		float64(c[meter.MemberMicros]+more.Get(meter.LongMicros)) / 1e6, float64(more.Get(meter.WorkMicros)) / 1e6, named, more.Get(meter.Unknown)}
 }
+
+// more returns what Counts lacks.
+func (a *Amounts) more() (list meter.Amounts) {
+	list.Add(meter.LongMicros, uint64(max(math.Round(a.WholeMemberSeconds*1e6)-math.Round(a.MemberSeconds*1e6), 0)))
+	list.Add(meter.WorkMicros, uint64(max(math.Round(a.LongWorkSeconds*1e6), 0)))
+	list.Add(meter.Unknown, a.Unknown)
+	for name, n := range a.Named {
+		list.Add(name, n)
+	}
+	return list
+}
+
+// complete gives what release 7e7b4e3 has counted a whole time.
+func (a *Amounts) complete() { a.WholeMemberSeconds = max(a.WholeMemberSeconds, a.MemberSeconds) }
 
 // Counts converts the amounts back.
 func (a *Amounts) Counts() meter.Counts {
@@ -98,7 +127,7 @@ func (v *Identity) owner() owner {
 }
 
 func (r *Record) line() (payer, *line) {
-	return payer{r.Tenant, r.Service, r.owner()}, &line{r.Counts(), r.linePlan(), r.To.UnixMilli()}
+	return payer{r.Tenant, r.Service, r.owner()}, &line{r.Counts(), r.more(), r.linePlan(), r.To.UnixMilli()}
 }
 
 // times returns between which Unix milliseconds the record was counted.
@@ -112,6 +141,7 @@ func (r *Record) times() (from, until int64) {
 // parseRecord reads a line of a file with records. ok is false if it has none, or its numbers contradict each other.
 func parseRecord(line []byte) (r Record, ok bool) {
 	err := json.Unmarshal(line, &r)
+	r.complete()
 	c := r.Counts()
 	return r, err == nil && r.Version == formatVersion && r.Requests == c.Requests() && r.MemberSeconds >= 0 && r.QueueSeconds >= 0
 }
@@ -128,6 +158,7 @@ func (p payer) lacksOwner() bool { return p.owner == owner{} && p.tenant != "" }
 // line is what a payer has used.
 type line struct {
 	meter.Counts
+	more meter.Amounts
 	plan string // for an ID that is a text: that text and a line break first
 	at   int64  // up to when, in Unix milliseconds; the later plan counts
 }
@@ -141,6 +172,7 @@ func (t tally) add(p payer, more *line) {
 		l = new(line)
 		t[p] = l
 	}
+	l.more.AddAll(more.more)
 	if l.Counts.Add(&more.Counts); more.at >= l.at {
 		l.plan, l.at = more.plan, more.at
 	}

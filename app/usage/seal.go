@@ -16,7 +16,7 @@ import (
 type seal struct {
 	records int
 	sum     uint32
-	owners  uint32 // the same for IDs and plans
+	owners  uint32 // the same for IDs, plans and meter.Amounts
 	lost    int    // lines of the journal that were damaged
 }
 
@@ -29,6 +29,9 @@ func (s *seal) add(r *Record) {
 	p, l := r.line()
 	s.records++
 	s.sum += crc32.ChecksumIEEE(appendJournalLine(nil, p, &l.Counts))
+	for _, a := range l.more {
+		s.owners += crc32.ChecksumIEEE(fmt.Appendln(nil, p.tenant, p.service, p.id, p.since, a.Name, a.N))
+	}
 	if r.Identity != (Identity{}) {
 		s.owners += crc32.ChecksumIEEE(fmt.Appendln(nil, p.tenant, p.service, p.id, p.since, l.plan))
 	}

@@ -45,7 +45,7 @@ type timedSum struct {
 }
 
 func (s *timedSum) line() (payer, *line) {
-	return payer{s.Tenant, s.Service, s.owner()}, &line{s.Counts(), s.linePlan(), s.At}
+	return payer{s.Tenant, s.Service, s.owner()}, &line{s.Counts(), s.more(), s.linePlan(), s.At}
 }
 
 // Result is the usage of all load balancers.
@@ -220,6 +220,9 @@ func sumUp(q Query, answers []standby.Answer, h history) (r Result, gone int, er
 		case p.Refusal != "":
 			return r, 0, fmt.Errorf("%s: %s", a.Name, p.Refusal)
 		}
+		for i := range p.Records {
+			p.Records[i].complete()
+		}
 		if r.Records = append(r.Records, p.Records...); a.Node != store.DatabaseHeir {
 			r.LoadBalancers = append(r.LoadBalancers, a.Name)
 		}
@@ -263,7 +266,7 @@ func (r *Result) setSums(sums []timedSum, q *Query, h history) {
 	for _, s := range sums {
 		p, l := s.line()
 		if p.owner = a.whose(p.tenant, cmp.Or(s.From, a.from), cmp.Or(s.Until, end.UnixMilli())); !p.lacksOwner() {
-			l = &line{Counts: l.Counts}
+			l = &line{Counts: l.Counts, more: l.more}
 		}
 		add(p, l)
 	}
@@ -278,17 +281,18 @@ func (r *Result) setSums(sums []timedSum, q *Query, h history) {
 			return !is(r.Tenant, r.owner())
 		})
 	}
-	var total meter.Counts
+	var total line
 	r.Sums = make([]Sum, 0, len(all))
 	for _, p := range all.payers() {
 		total.Add(&all[p].Counts)
+		total.more.AddAll(all[p].more)
 		r.Sums = append(r.Sums, p.sum(all[p]))
 	}
-	r.Total = AmountsOf(&total)
+	r.Total = AmountsOf(&total.Counts, total.more)
 }
 
 func (p payer) sum(l *line) Sum {
-	return Sum{p.tenant, p.service, AmountsOf(&l.Counts), identityOf(p.owner, l.plan)}
+	return Sum{p.tenant, p.service, AmountsOf(&l.Counts, l.more), identityOf(p.owner, l.plan)}
 }
 
 // LeftOut says what a result leaves out, or may.

@@ -110,33 +110,25 @@ func (k *Keeper) announceThresholds(account string) {
 	if !plan.HasQuota() {
 		return
 	}
-	spent := k.Meter.SpentOf(meter.Label(name, who), plan)
-	k.announceQuota(name, who, &plan.Daily, spent, reachedQuota{Quota: "daily", Service: plan.Daily.Service})
-	k.announceQuota(name, who, &plan.Monthly, spent, reachedQuota{Quota: "monthly", Service: plan.Monthly.Service})
+	for _, q := range k.Meter.Quotas(meter.Label(name, who), plan) {
+		if q.Period != tenant.Minute {
+			k.announceQuota(name, who, &q)
+		}
+	}
 }
 
-func (k *Keeper) announceQuota(name string, who tenant.Who, quota *tenant.Quota, spent meter.Spent, r reachedQuota) {
-	used := spent.Day
-	if r.Quota == "monthly" {
-		used = spent.Month
-	}
-	for kind, limit := range meter.LimitsOf(quota) {
-		for _, r.Percent = range [...]int64{80, 100} {
-			if limit <= 0 || used[kind] < limit-limit/100*(100-r.Percent)-limit%100*(100-r.Percent)/100 {
-				break
-			}
-			r.From, r.To = meter.Bounds(spent.Date, r.Quota == "monthly")
-			r.Measure, r.Limit, r.Site = [...]string{"requests", "bytes", "member_seconds"}[kind], float64(limit), k.Site()
-			if kind == meter.UseMemberMicros {
-				r.Limit /= 1e6
-			}
-			// With another limit, it is another quota. The tenant is warned again after it has bought more.
-			e := webhook.Event{Type: webhook.QuotaReached, Tenant: name, TenantID: who.ID, Until: r.To.Add(time.Hour),
-				Fact: fmt.Sprintln(r.Site, r.Service, r.Quota, r.Measure, limit, r.From.Unix(), r.Percent, who.Since)}
-			if !k.Webhooks.Has(&e) {
-				e.Data = webhook.Fields(r)
-				k.Webhooks.Add(e) // if it has no room, a later look finds it again
-			}
+func (k *Keeper) announceQuota(name string, who tenant.Who, q *meter.Quota) {
+	r := reachedQuota{Quota: q.Period.Quota(), Measure: q.Name, Limit: float64(q.Limit) / q.Unit, Service: q.Service, Site: k.Site(), From: q.From, To: q.To}
+	for _, r.Percent = range [...]int64{80, 100} {
+		if q.Used < q.Limit-q.Limit/100*(100-r.Percent)-q.Limit%100*(100-r.Percent)/100 {
+			break
+		}
+		// With another limit, it is another quota. The tenant is warned again after it has bought more.
+		e := webhook.Event{Type: webhook.QuotaReached, Tenant: name, TenantID: who.ID, Until: r.To.Add(time.Hour),
+			Fact: fmt.Sprintln(r.Site, r.Service, r.Quota, r.Measure, q.Limit, r.From.Unix(), r.Percent, who.Since)}
+		if !k.Webhooks.Has(&e) {
+			e.Data = webhook.Fields(r)
+			k.Webhooks.Add(e) // if it has no room, a later look finds it again
 		}
 	}
 }

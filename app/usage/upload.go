@@ -219,9 +219,9 @@ func (up *upload) checksum(r *Row) uint64 {
 	}
 	return maphash.Comparable(up.seed, struct {
 		meter.Counts
-		plan string
-		at   int64
-	}{r.Counts(), r.Plan, at})
+		plan, more string
+		at         int64
+	}{r.Counts(), r.Plan, fmt.Sprint(r.more()), at})
 }
 
 // uploadFile writes the rows that differ.
@@ -247,6 +247,9 @@ func (k *Keeper) uploadFile(ctx context.Context, u *uploads, f *folder, in *file
 		}
 		for _, n := range row.Counts() {
 			stored.Total += int64(n)
+		}
+		for _, a := range row.more() {
+			stored.Total += int64(a.N)
 		}
 		if node, _, has := strings.Cut(r.ID, "/"); has && node != stored.Node {
 			stored.Node, stored.Folder = node, folderOfFile(stored.Stem, node)

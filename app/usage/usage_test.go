@@ -304,7 +304,7 @@ func TestStoredFiles(t *testing.T) {
 		damaged, err2 := f.tidy(time.Date(2026, 3, 3, 0, 0, 0, 0, time.UTC), time.Time{})
 		after, err3 := ReadFolder(f.path, Query{Records: true})
 		text, _ := os.ReadFile(f.pathOf(stem, recordsSuffix))
-		if err1 != nil || err2 != nil || err3 != nil || before.Total != after.Total || after.Total.Requests != c.requests || string(text) != record ||
+		if err1 != nil || err2 != nil || err3 != nil || !reflect.DeepEqual(before.Total, after.Total) || after.Total.Requests != c.requests || strings.Replace(string(text), `,"whole_member_seconds":1.5`, "", 1) != record || after.Total.WholeMemberSeconds != after.Total.MemberSeconds ||
 			len(before.Missing) != c.damaged || len(after.Missing) != c.damaged || len(damaged) != c.damaged || len(after.Records) == 2 && after.Records[0].ID == after.Records[1].ID {
 			t.Errorf("%s: %v %v %v\n%+v\n%+v\n%s", name, err1, err2, err3, before, after, text)
 		}
@@ -455,7 +455,7 @@ func TestLostStateAndEndOfMonth(t *testing.T) {
 // A quota for one service has what the tenant has used there before it got the quota, at peers, before a restart, and under its former name.
 func TestQuotaOfOneService(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cfg, quota := Config{24 * time.Hour, 24 * time.Hour}, &tenant.Plan{Daily: tenant.Quota{Requests: 100, Service: "shop"}}
+		cfg, quota := Config{24 * time.Hour, 24 * time.Hour}, &tenant.Plan{Daily: tenant.Quota{Requests: 100, AmountQuota: tenant.AmountQuota{Service: "shop"}}}
 		a, b := begin(t, "a", t.TempDir(), cfg), begin(t, "b", t.TempDir(), cfg)
 		connect(a, b)
 		expect := func(when string, p *process, name string, id tenant.ID, used int64) {

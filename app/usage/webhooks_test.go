@@ -146,7 +146,7 @@ func TestThresholdsOfOtherLimits(t *testing.T) {
 func TestThresholdsOfOneService(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := beginAnnouncing(t, "a", t.TempDir(), daily(), webhook.QuotaReached)
-		a.setPlan(tenant.Plan{Daily: tenant.Quota{Requests: 10, Service: "shop"}, Monthly: tenant.Quota{Requests: 10, Service: "blog"}})
+		a.setPlan(tenant.Plan{Daily: tenant.Quota{Requests: 10, AmountQuota: tenant.AmountQuota{Service: "shop"}}, Monthly: tenant.Quota{Requests: 10, AmountQuota: tenant.AmountQuota{Service: "blog"}}})
 		a.serve("acme", 8)
 		a.expect(t, 2*time.Second, "acme 80 of 10 daily requests shop")
 	})

@@ -24,6 +24,7 @@ const (
 	lengthAndChunksMistake
 	connectionMistake
 	ChunkMistake
+	AmountMistake
 	MistakeCount // number of mistakes
 )
 
@@ -43,6 +44,7 @@ func (m Mistake) Describe() (code, rule string) {
 		lengthAndChunksMistake: {"length_and_chunked", "there must be no Content-Length if the body is chunked"},
 		connectionMistake:      {"connection", "Connection must be a list of names"},
 		ChunkMistake:           {"chunk", "a chunk must begin with its size in hexadecimal and CR LF"},
+		AmountMistake:          {"amount", "Jetway-Amounts must have NAME=NUMBER, with a name of tenants.amounts and a whole number up to 1000000000; this value is not counted"},
 	}[m]
 	return d[0], d[1]
 }

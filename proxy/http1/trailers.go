@@ -76,3 +76,45 @@ func harmlessTrailer(name []byte) bool {
 	}
 	return true
 }
+
+// CutTrailer removes the first trailer with this name, and returns its value. That is valid until the next call.
+func (b *Body) CutTrailer(name string) (value []byte, has bool) {
+	at := 0
+	for line := range bytes.Lines(b.trailers) {
+		if have, value, _ := bytes.Cut(line[:len(line)-2], []byte(":")); EqualFold(have, name) {
+			all := append(b.trailers, value...) // it stays behind the others
+			b.trailers = append(all[:at], all[at+len(line):len(b.trailers)]...)
+			return Trim(all[len(all)-len(value):]), true
+		}
+		at += len(line)
+	}
+	return nil, false
+}
+
+// DropAnnouncement removes a name from the header Trailer, and reports whether it was there.
+func (h *Response) DropAnnouncement(name string) (was bool) {
+	for i := range h.Fields {
+		f := &h.Fields[i]
+		if f.kind != kindTrailer {
+			continue
+		}
+		var others [][]byte
+		has := false
+		for item, rest, ok := nextItem(f.Value); ok; item, rest, ok = nextItem(rest) {
+			if EqualFold(item, name) {
+				has = true
+			} else if len(item) > 0 {
+				others = append(others, item)
+			}
+		}
+		if was = was || has; has && others == nil {
+			f.Drop = true
+		} else if has {
+			f.SetValue(nil, bytes.Join(others, []byte(", ")))
+		}
+	}
+	return was
+}
+
+// CanHaveTrailers reports whether the body is in chunks. method is that of the request.
+func (h *Response) CanHaveTrailers(method []byte) bool { return h.framing(method) == Chunks }

@@ -48,6 +48,7 @@ type Figures struct {
 	Counts  Counts
 	Times   Histogram // response times
 	Reasons []Reason  // why Jetway refused requests or cut them off
+	Amounts Amounts
 }
 
 // Reason is the number of requests with one reason code.
@@ -65,6 +66,7 @@ func (f *Figures) Add(other *Figures) {
 	for _, r := range other.Reasons {
 		f.addReason(r.Code, r.Requests)
 	}
+	f.Amounts.AddAll(other.Amounts)
 }
 
 // Sub subtracts earlier figures. No number falls below zero.
@@ -84,15 +86,18 @@ func (f *Figures) Sub(earlier *Figures) {
 		}
 	}
 	f.Reasons = slices.DeleteFunc(f.Reasons, func(r Reason) bool { return r.Requests == 0 })
+	f.Amounts.sub(earlier.Amounts)
 }
 
 // IsZero reports whether nothing was counted.
 func (f *Figures) IsZero() bool {
-	return f.Counts == Counts{} && len(f.Times) == 0 && len(f.Reasons) == 0
+	return f.Counts == Counts{} && len(f.Times) == 0 && len(f.Reasons) == 0 && len(f.Amounts) == 0
 }
 
 // reset removes all numbers, and keeps the memory.
-func (f *Figures) reset() { *f = Figures{Times: f.Times[:0], Reasons: f.Reasons[:0]} }
+func (f *Figures) reset() {
+	*f = Figures{Times: f.Times[:0], Reasons: f.Reasons[:0], Amounts: f.Amounts[:0]}
+}
 
 func (f *Figures) addReason(code string, n uint64) {
 	for i := range f.Reasons {
@@ -125,6 +130,10 @@ func (f *Figures) pack(b []byte) []byte {
 		e.Text(r.Code)
 		e.Uint(r.Requests)
 	}
+	for _, a := range f.Amounts { // see WithoutAmounts
+		e.Text(a.Name)
+		e.Uint(a.N)
+	}
 	return e.Bytes
 }
 
@@ -149,6 +158,9 @@ func (f *Figures) addPacked(b []byte) bool {
 	}
 	for range d.Int(len(d.Bytes)) {
 		f.addReason(string(d.Text()), d.Uint())
+	}
+	for len(d.Bytes) > 0 {
+		f.Amounts.Add(string(d.Text()), d.Uint())
 	}
 	return d.Done()
 }

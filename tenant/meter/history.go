@@ -102,13 +102,16 @@ func (m *Meter) BeginMinute(now time.Time) {
 	m.chooseByMinute()
 	var w scratch
 	m.eachShard(func(sh *shard) {
+		if halves := next/pathMinutes - minute/pathMinutes; halves > 0 {
+			sh.agePaths(halves)
+		}
 		for name, e := range sh.tenants {
 			isPast := m.isPast(e)
 			e.rows = slices.DeleteFunc(e.rows, func(r *row) bool {
 				if r.endMinute(minute, next, e.byMinute, &w); isPast {
 					r.total, r.past = nil, nil
 				}
-				return len(r.past) == 0 && r.unbilled() == Counts{}
+				return len(r.past) == 0 && r.unbilled() == Counts{} && len(r.amounts) == 0
 			})
 			if len(e.rows) == 0 && e.running == 0 {
 				delete(sh.tenants, name)
@@ -168,6 +171,8 @@ type Query struct {
 	// counts if its last minute does. 0: the running totals, since the tenant became active.
 	Minutes int  `json:",omitempty"`
 	BySpan  bool `json:",omitempty"` // with Minutes: one row for each span, instead of their sum
+	// WithAmounts says that the one who asks can read them, see WithoutAmounts.
+	WithAmounts bool `json:",omitempty"`
 }
 
 // Key names a tenant in one domain of one service.
@@ -267,6 +272,18 @@ func Rows(report []byte, f func(*Row)) error {
 		f(&r)
 	}
 	return nil
+}
+
+// WithoutAmounts returns a valid report as release 7e7b4e3 can read it.
+func WithoutAmounts(report []byte) []byte {
+	var out replica.Encoder
+	var packed []byte
+	Rows(report, func(r *Row) {
+		r.Amounts = r.Amounts[:0]
+		packed = r.pack(packed[:0])
+		appendRow(&out, &entry{Tenant: Tenant{Name: r.Tenant}}, &row{service: r.Service, domain: r.Domain}, &span{r.First, r.Last, packed})
+	})
+	return out.Bytes
 }
 
 // HandOver removes all figures, and returns them for TakeOver of the process that has replaced this

@@ -97,7 +97,7 @@ func (m *Meter) Unbind(label string) {
 	m.shardOf(label).locked(func(sh *shard) {
 		if e := sh.tenants[label]; e != nil {
 			e.isBound = false
-			for u := e.services; u != nil; u = u.next {
+			for u := e.uses; u != nil; u = u.next {
 				u.isBound = false
 			}
 		}

@@ -1,5 +1,5 @@
 // Package meter counts the requests of each tenant, once, for three purposes: the figures of the
-// last hour (history.go), usage for bills (TakeUsage) and quotas (quota.go).
+// last hour (history.go), usage for bills (TakeUsage) and quotas (quota.go, reserve.go).
 //
 // A tenant needs memory from its first request until an hour after its last one. A request locks
 // only the shard of its tenant. This package knows no files and no peers, and starts no goroutines:
@@ -29,20 +29,23 @@ type Meter struct {
 	WhoHas func(name string) tenant.Who
 	IsPast func(name string, who tenant.Who) bool
 
-	seed      maphash.Seed
-	minute    atomic.Int64 // the one that is being counted, since 1970
-	day       atomic.Int32 // of the quotas, since 1970
-	quotas    atomic.Bool  // a plan has one
-	byService atomic.Bool  // see SetCounting
-	shards    [shardCount]shard
+	seed        maphash.Seed
+	minute      atomic.Int64 // the one that is being counted, since 1970
+	day         atomic.Int32 // of the quotas, since 1970
+	quotas      atomic.Bool  // a plan has one
+	byService   atomic.Bool  // see SetCounting
+	hasMinutes  atomic.Bool  // a quota for a minute has counted something
+	peersMinute atomic.Pointer[MinuteUse]
+	shards      [shardCount]shard
 }
 
 type shard struct {
 	mu         sync.Mutex          // guards all below, and what they point to
 	tenants    map[string]*entry   // by label
 	spent      map[string]*account // of all tenants with usage in this month, if there are quotas
-	hasLimited bool                // one of its entries is
-	_          [39]byte            // a cache line of its own
+	paths      []*pathTable
+	hasLimited bool     // one of its entries is
+	_          [15]byte // a cache line of its own
 }
 
 // entry is an active tenant. Requests without a tenant can have one in each shard, with the name "".
@@ -51,12 +54,14 @@ type entry struct {
 	label     string
 	rows      []*row
 	pulse     pulse
-	isBound   bool        // OnTenant has got it
-	running   int32       // requests that Admit has let in, and that are not counted yet
-	hasQuota  bool        // Admit has seen it since the last RecentlySpent
-	isLimited bool        // see TakeLimited
-	byMinute  bool        // its history keeps single minutes
-	services  *serviceUse // a list; nil: no quota is for one service
+	isBound   bool       // OnTenant has got it
+	running   int32      // requests that Admit has let in, and that are not counted yet
+	hasQuota  bool       // Admit has seen it since the last RecentlySpent
+	isLimited bool       // see TakeLimited
+	byMinute  bool       // its history keeps single minutes
+	uses      *scopeUse  // a list; nil: no quota is for one service or an amount
+	pathStep  uint64     // a request with less time counts for paths only by chance
+	paths     *pathTable // nil: it has none
 	// Most tenants have one row. Beside the entry, it costs fewer cache misses.
 	firstRows [1]*row
 	firstRow  row
@@ -69,6 +74,7 @@ type row struct {
 	total           []byte  // packed Figures of all earlier minutes
 	past            []byte  // the spans of the last hour
 	billed          Counts  // now.Counts minus this is what TakeUsage has not taken; it can wrap around
+	amounts         Amounts // that TakeUsage has not taken
 }
 
 func (r *row) unbilled() Counts {
@@ -98,6 +104,9 @@ func New(now time.Time) *Meter {
 type Sample struct {
 	Service, Domain string // empty: the request did not get that far, or Jetway itself has served it
 	Counts          Counts
+	Amounts         Amounts
+	Method, Path    []byte        // see Paths
+	PathMicros      uint64        // 0: it counts for no path
 	Plan            uint8         // see tenant.Facts
 	Ended           bool          // this is its last part, to which the other fields belong
 	Took            time.Duration // response time
@@ -127,9 +136,17 @@ func (m *Meter) Count(tenant []byte, spread uint32, s *Sample) {
 	if notBilled {
 		r.billed.Add(&s.Counts)
 	}
+	if len(s.Amounts) > 0 {
+		if r.now.Amounts.AddAll(s.Amounts); !notBilled {
+			m.billAmounts(e, r, s.Amounts)
+		}
+	}
+	if s.PathMicros > 0 && len(tenant) > 0 {
+		sh.countPath(e, s)
+	}
 	if s.Admitted {
 		e.running--
-		if u := e.findUse(s.Service); u != nil && u.running > 0 {
+		if u := e.findUse(scope{service: s.Service}); u != nil && u.running > 0 {
 			u.running--
 		}
 	}
@@ -149,6 +166,18 @@ func (m *Meter) Count(tenant []byte, spread uint32, s *Sample) {
 	e.pulse.count(bucket, s.Failed)
 }
 
+func (m *Meter) billAmounts(e *entry, r *row, a Amounts) {
+	r.amounts.AddAll(a)
+	for u := e.uses; u != nil; u = u.next {
+		if n := a.Get(u.amount); n > 0 && (u.service == "" || u.service == r.service) {
+			u.note(int64(n), m.minute.Load())
+			if u.hasQuota = true; u.perMinute && !m.hasMinutes.Load() {
+				m.hasMinutes.Store(true)
+			}
+		}
+	}
+}
+
 // billNobody adds a sample to the usage under the empty name, but not to its figures.
 func (m *Meter) billNobody(spread uint32, s *Sample) {
 	sh := m.shardFor(nil, spread, s)
@@ -158,6 +187,7 @@ func (m *Meter) billNobody(spread uint32, s *Sample) {
 	for i, n := range s.Counts {
 		r.billed[i] -= n
 	}
+	r.amounts.AddAll(s.Amounts)
 }
 
 func (m *Meter) shardFor(tenant []byte, spread uint32, s *Sample) *shard {
@@ -272,25 +302,21 @@ func (m *Meter) Busiest(n int) (names []string) {
 }
 
 // TakeUsage calls bill for all that was counted since the last call. It can call it several times
-// for one tenant and service. bill must not block or call the Meter.
-func (m *Meter) TakeUsage(bill func(of *Tenant, service string, c *Counts)) {
-	day, quotas, byService := m.day.Load(), m.quotas.Load(), m.byService.Load()
+// for one tenant and service. bill must not block, keep the amounts, or call the Meter.
+func (m *Meter) TakeUsage(bill func(of *Tenant, service string, c *Counts, a Amounts)) {
+	day, quotas := m.day.Load(), m.quotas.Load()
 	var c Counts
 	m.eachShard(func(sh *shard) {
 		for _, e := range sh.tenants {
 			for _, r := range e.rows {
-				if c = r.unbilled(); c == (Counts{}) {
+				if c = r.unbilled(); c == (Counts{}) && len(r.amounts) == 0 {
 					continue
 				}
-				bill(&e.Tenant, r.service, &c)
+				bill(&e.Tenant, r.service, &c, r.amounts)
 				if quotas && e.label != "" {
-					use := UseOf(&c)
-					sh.account(e.label).own.Add(Spent{day, use, use})
-					if byService && r.service != "" {
-						sh.account(AccountName(e.label, r.service)).own.Add(Spent{day, use, use})
-					}
+					m.EachAccount(e.label, r.service, &c, r.amounts, func(account string, use Use) { sh.account(account).own.Add(Spent{day, use, use}) })
 				}
-				r.billed = r.now.Counts
+				r.billed, r.amounts = r.now.Counts, r.amounts[:0]
 			}
 		}
 	})

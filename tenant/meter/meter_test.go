@@ -34,7 +34,7 @@ func sum(t *testing.T, m *Meter, q Query) (f Figures, rows int) {
 	return f, rows
 }
 
-func ignore(*Tenant, string, *Counts) {}
+func ignore(*Tenant, string, *Counts, Amounts) {}
 
 // Percentiles stay within 5 % through minutes, reports and an upgrade.
 func TestPercentiles(t *testing.T) {
@@ -260,7 +260,7 @@ func TestOnlyNamedIsInFiguresButNotInUsage(t *testing.T) {
 	}
 	billed, shown := map[string]uint64{}, map[string]uint64{}
 	for range 2 {
-		m.TakeUsage(func(of *Tenant, _ string, c *Counts) { billed[of.Name] += c.Requests() })
+		m.TakeUsage(func(of *Tenant, _ string, c *Counts, _ Amounts) { billed[of.Name] += c.Requests() })
 	}
 	Rows(m.Report(Query{}), func(r *Row) { shown[r.Tenant] += r.Counts.Requests() })
 	if billed["a"] != 3 || billed[""] != 6 || shown["a"] != 9 || shown[""] != 0 {

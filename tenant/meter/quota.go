@@ -15,12 +15,8 @@ const (
 	UseRequests = iota
 	UseBytes
 	UseMemberMicros
+	useAmount = 0 // the account of an amount has only this
 )
-
-// UseOf returns what counts for quotas.
-func UseOf(c *Counts) Use {
-	return Use{int64(c.Requests() - c[Refused]), int64(c[BytesIn] + c[BytesOut]), int64(c[MemberMicros])}
-}
 
 // LimitsOf returns the limits of a quota; 0: no limit.
 func LimitsOf(q *tenant.Quota) Use {
@@ -151,20 +147,20 @@ func (m *Meter) RecentlySpent(f func(tenant string, s Spent)) {
 		for name, e := range sh.tenants {
 			if e.hasQuota {
 				e.hasQuota = e.running > 0
-				f(name, e.spent(sh.spent[name], "", date, false))
+				f(name, e.spent(sh.spent[name], scope{}, date, false))
 			}
-			for u := e.services; u != nil; u = u.next {
+			for u := e.uses; u != nil; u = u.next {
 				if u.hasQuota {
 					u.hasQuota = u.running > 0
-					f(u.account, e.spent(sh.spent[u.account], u.service, date, false))
+					f(u.account, e.spent(sh.spent[u.account], u.scope, date, false))
 				}
 			}
 		}
 	})
 }
 
-// spent returns what a tenant has spent up to now, in one service or with "" in all. e and a can be nil.
-func (e *entry) spent(a *account, service string, date int32, withPeers bool) Spent {
+// spent returns what a tenant has spent up to now. e and a can be nil.
+func (e *entry) spent(a *account, of scope, date int32, withPeers bool) Spent {
 	s := Spent{Date: date}
 	if a != nil {
 		if s = a.own.On(date); withPeers {
@@ -172,11 +168,11 @@ func (e *entry) spent(a *account, service string, date int32, withPeers bool) Sp
 		}
 	}
 	for i := 0; e != nil && i < len(e.rows); i++ {
-		if service != "" && e.rows[i].service != service {
+		if of.service != "" && e.rows[i].service != of.service {
 			continue
 		}
 		c := e.rows[i].unbilled()
-		use := UseOf(&c)
+		use := of.useOf(&c, e.rows[i].amounts)
 		s.Add(Spent{date, use, use})
 	}
 	return s
@@ -189,17 +185,18 @@ func (m *Meter) Spent(tenant string) Spent { return m.spentBy(tenant, true) }
 func (m *Meter) SpentHere(tenant string) Spent { return m.spentBy(tenant, false) }
 
 func (m *Meter) spentBy(account string, withPeers bool) (s Spent) {
-	tenant, service := SplitAccount(account)
-	m.shardOf(tenant).locked(func(sh *shard) { s = sh.tenants[tenant].spent(sh.spent[account], service, m.day.Load(), withPeers) })
+	tenant, of := scopeOf(account)
+	m.shardOf(tenant).locked(func(sh *shard) { s = sh.tenants[tenant].spent(sh.spent[account], of, m.day.Load(), withPeers) })
 	return s
 }
 
 // Exceeded is a quota that a tenant has used up.
 type Exceeded struct {
-	Monthly bool
-	Kind    int // index of Use
-	Limit   int64
-	Date    int32
+	Period     tenant.Period
+	Kind       int    // index of Use
+	Amount     string // in place of Kind
+	Limit      int64
+	IsReserved bool // some is left, but running requests have reserved it
 }
 
 // Admit checks the quotas of a tenant for a request to a service. If the request may go on and reserve is set, it counts as one
@@ -210,7 +207,7 @@ func (m *Meter) Admit(label []byte, service string, plan *tenant.Plan, reserve b
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	e := sh.tenants[string(label)]
-	if u := e.findUse(service); m.OnTenant != nil && (e == nil || !e.isBound || ofService && (u == nil || !u.isBound)) {
+	if u := e.findUse(scope{service: service}); m.OnTenant != nil && (e == nil || !e.isBound || ofService && (u == nil || !u.isBound)) {
 		sh.mu.Unlock()
 		if m.OnTenant(string(label)); ofService {
 			m.OnTenant(AccountName(string(label), service))
@@ -218,7 +215,7 @@ func (m *Meter) Admit(label []byte, service string, plan *tenant.Plan, reserve b
 		if sh.mu.Lock(); reserve {
 			e = sh.entry(label)
 			if e.isBound = true; ofService {
-				e.use(service).isBound = true
+				e.use(scope{service: service}).isBound = true
 			}
 		}
 	}
@@ -227,7 +224,7 @@ func (m *Meter) Admit(label []byte, service string, plan *tenant.Plan, reserve b
 		used := [...]Use{s.Month, s.Day}[i]
 		for kind, limit := range LimitsOf(q) {
 			if limit > 0 && used[kind] >= limit && q.Limits(service) {
-				return Exceeded{i == 0, kind, limit, date}, false
+				return Exceeded{Period: tenant.Period(i), Kind: kind, Limit: limit}, false
 			}
 		}
 	}
@@ -235,7 +232,7 @@ func (m *Meter) Admit(label []byte, service string, plan *tenant.Plan, reserve b
 		e = sh.entry(label)
 		e.running++
 		if e.hasQuota = true; ofService {
-			u := e.use(service)
+			u := e.use(scope{service: service})
 			u.running++
 			u.hasQuota = true
 		}
@@ -253,7 +250,7 @@ func (m *Meter) Used(label []byte, service string, plan *tenant.Plan) Spent {
 
 func (sh *shard) used(label []byte, service string, plan *tenant.Plan, date int32) Spent {
 	e := sh.tenants[string(label)]
-	s := e.spent(sh.spent[string(label)], "", date, true)
+	s := e.spent(sh.spent[string(label)], scope{}, date, true)
 	if e != nil {
 		s.addRunning(e.running)
 	}
@@ -261,11 +258,11 @@ func (sh *shard) used(label []byte, service string, plan *tenant.Plan, date int3
 		return s
 	}
 	var part Spent
-	if u := e.findUse(service); u != nil {
-		part = e.spent(sh.spent[u.account], service, date, true)
+	if u := e.findUse(scope{service: service}); u != nil {
+		part = e.spent(sh.spent[u.account], scope{service: service}, date, true)
 		part.addRunning(u.running)
 	} else {
-		part = e.spent(sh.spent[AccountName(string(label), service)], service, date, true)
+		part = e.spent(sh.spent[AccountName(string(label), service)], scope{service: service}, date, true)
 	}
 	if plan.Daily.Service == service {
 		s.Day = part.Day
@@ -291,4 +288,32 @@ func (m *Meter) SpentOf(label string, plan *tenant.Plan) Spent {
 	s := m.Spent(daily)
 	s.Month = m.Spent(monthly).Month
 	return s
+}
+
+// Quota is one limit of a tenant, with what it has used on all load balancers.
+type Quota struct {
+	tenant.AmountLimit // its Name can also be requests, bytes or member_seconds
+	Used               int64
+	Unit               float64 // Used and Limit are so many times what users see
+	From, To           time.Time
+}
+
+// Quotas returns all limits of a plan's quotas.
+func (m *Meter) Quotas(label string, plan *tenant.Plan) (list []Quota) {
+	spent := m.SpentOf(label, plan)
+	add := func(period tenant.Period, q *tenant.Quota, used Use) {
+		from, to := Bounds(spent.Date, period == tenant.Month)
+		for kind, limit := range LimitsOf(q) {
+			if name := [...]string{"requests", "bytes", "member_seconds"}[kind]; limit > 0 {
+				list = append(list, Quota{tenant.AmountLimit{Period: period, Name: name, Service: q.Service, Limit: limit}, used[kind], [...]float64{1, 1, 1e6}[kind], from, to})
+			}
+		}
+	}
+	add(tenant.Day, &plan.Daily, spent.Day)
+	add(tenant.Month, &plan.Monthly, spent.Month)
+	for _, l := range plan.AppendAmountLimits(nil) {
+		from, to := m.Bounds(l.Period)
+		list = append(list, Quota{l, m.AmountSpent(label, &l), 1, from, to})
+	}
+	return list
 }

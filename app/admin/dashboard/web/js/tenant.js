@@ -100,6 +100,10 @@ export function tenant(v, key, t) {
       ['Now', live && `${rate(live.requests)} requests/s` + (live.inFlight ? `, ${count(live.inFlight)} in flight` : '')],
       ['By status', classes.join(', ')],
       ['Refused or cut off', h.requests > 0 && (reasons.map(([code, n]) => `${code}:\u00a0${count(n)}`).join(', ') || 'none')],
+      ['Amounts', Object.entries(h.amounts ?? {}).map(([name, n]) => `${name}:\u00a0${count(n)}`).join(', ')],
+      ['Unknown amounts', h.unknown_amounts > 0 && plural(h.unknown_amounts, 'request')],
+      ['Whole time at members', h.whole_member_seconds > h.member_seconds && duration(h.whole_member_seconds)],
+      ['Costliest paths', h.paths?.map(p => el('p', {}, el('code', {}, p.path), ` ${percent(p.share)}, ${duration(p.whole_member_seconds)}`))],
       ...(t.quotas ?? []).map(quota),
       ['Number', t.id],
       ['Plan', t.plan],
@@ -124,9 +128,9 @@ const duration = s => (s < 120 ? ms(s) : s < 7200 ? (s / 60).toFixed(1) + ' min'
 
 function quota(q) {
   const text = {bytes: volume, member_seconds: duration}[q.of] ?? count;
-  const unit = {requests: ' requests', member_seconds: ' at members'}[q.of] ?? '';
+  const unit = {bytes: '', member_seconds: ' at members'}[q.of] ?? ' ' + q.of;
   return [
-    q.period === 'day' ? 'Daily quota' : 'Monthly quota',
+    {minute: 'Quota of a minute', day: 'Daily quota', month: 'Monthly quota'}[q.period],
     [
       el('span', {}, q.used >= q.limit && mark('warn'), `${text(q.used)} of ${text(q.limit)}${unit}`),
       el('progress', {max: q.limit, value: Math.min(q.used, q.limit), 'aria-label': 'Used part of the quota'}),

@@ -1,0 +1,191 @@
+package proxy
+
+import (
+	"bytes"
+	"slices"
+	"strconv"
+
+	"jetway/proxy/http1"
+	"jetway/tenant"
+	"jetway/tenant/meter"
+)
+
+// This file counts what members report and what rules cost. An amount is counted as soon as it arrives, so the client's
+// next request meets it. The header is gone before any filter or the cache sees the response.
+//
+// A site that counts amounts sends the header to the other site, which then passes the reports on. Otherwise that one counts them.
+
+// amountsHeader has "NAME=NUMBER, ...".
+const amountsHeader = "Jetway-Amounts"
+
+// amountFacts is what a request knows about its amounts.
+type amountFacts struct {
+	isOpen     bool  // endAmounts has something to do
+	forSite    bool  // the site with the client counts them
+	isExpected bool  // the member has announced a trailer
+	reported   uint8 // a bit for each of the names
+}
+
+// amountBuffers are used again by the next request.
+type amountBuffers struct {
+	arrived     meter.Amounts // and neither counted nor passed on
+	reservation meter.Reservation
+}
+
+func (r *request) takesAmounts() bool { return len(r.config.Amounts) > 0 }
+
+// dropAmounts removes the header from a request.
+func (r *request) dropAmounts() {
+	r.amounts.forSite = r.conn.fromSite && !r.conn.background && r.head.HasAnySpelling(amountsHeader)
+	r.head.DropAllSpellings(amountsHeader)
+}
+
+func (r *request) cost() tenant.Amounts {
+	if r.routing.Rule == nil {
+		return ""
+	}
+	return r.routing.Rule.Cost
+}
+
+// reserve checks the quotas of amounts.
+func (r *request) reserve(label []byte, plan *tenant.Plan) (over meter.Exceeded, admitted bool) {
+	res := &r.amountBuffers.reservation
+	res.Cost, res.Usual, r.amounts.isOpen = r.cost(), res.Usual[:0], true
+	for i, name := range r.config.Amounts {
+		if !r.onlyWaits() {
+			res.Usual = append(res.Usual, meter.Amount{Name: name, N: uint64(r.server.usualAmounts[i].Load())})
+		}
+	}
+	return r.server.meter.Reserve(label, r.decision.Service(), plan, res, !r.dryRun)
+}
+
+// takeAmounts removes the header from a response. That of an interim one does not count, because servers repeat it in the final one.
+func (a *attempt) takeAmounts() {
+	r, h := a.request, &a.head
+	if !r.takesAmounts() {
+		return
+	}
+	isFinal := h.Status >= 200 || h.Status == 101
+	for i := range h.Fields {
+		if f := &h.Fields[i]; http1.EqualFold(f.Name, amountsHeader) {
+			if f.Drop = true; isFinal {
+				a.readAmounts(f.Value)
+			}
+		}
+	}
+	isAnnounced := h.DropAnnouncement(amountsHeader)
+	if isAnnounced && r.amounts.forSite && isFinal {
+		h.AddLine([]byte("Trailer: " + amountsHeader + "\r\n"))
+	}
+	if !isFinal || r.goesElsewhere() && h.Site() != nil {
+		return
+	}
+	r.amounts.isExpected = isAnnounced
+	r.countAmounts()
+	if !h.CanHaveTrailers(r.head.Method) {
+		r.endAmounts(h.Status, true)
+	} else if !isAnnounced && !r.grpc.is && !a.mc.isStream { // it can be an idle stream
+		r.amountBuffers.reservation.Release()
+	}
+}
+
+// takeLastAmounts removes the trailer from a complete body.
+func (a *attempt) takeLastAmounts() {
+	r := a.request
+	if !r.takesAmounts() {
+		return
+	}
+	for value, has := a.body.CutTrailer(amountsHeader); has; value, has = a.body.CutTrailer(amountsHeader) {
+		a.readAmounts(value)
+	}
+	r.endAmounts(a.head.Status, true)
+}
+
+// finishResponse ends the body. Another site gets the amounts as the last trailer.
+func (a *attempt) finishResponse(trailers http1.Trailers) {
+	r, w := a.request, a.response
+	if w.finish(&a.body, trailers); w.chunked && r.amounts.forSite {
+		w.out = append(r.appendAmountsForSite(w.out[:len(w.out)-2]), "\r\n"...)
+	}
+}
+
+func (a *attempt) readAmounts(list []byte) {
+	r := a.request
+	for item := range bytes.SplitSeq(list, []byte(",")) {
+		name, digits, _ := bytes.Cut(item, []byte("="))
+		at := slices.IndexFunc(r.config.Amounts, func(known string) bool { return http1.EqualFold(http1.Trim(name), known) })
+		switch n, ok := http1.ParseLength(http1.Trim(digits)); {
+		case len(http1.Trim(item)) == 0:
+		case at < 0 || !ok || n > tenant.AmountMax:
+			a.countMistake(http1.AmountMistake, item)
+		default:
+			r.amounts.reported |= 1 << at
+			r.amountBuffers.arrived.Add(r.config.Amounts[at], uint64(n))
+			if usual := &r.server.usualAmounts[at]; n > 0 {
+				usual.Store(meter.NextEstimate(usual.Load(), n))
+			}
+		}
+	}
+}
+
+// appendAmountsForSite passes on what has arrived.
+func (r *request) appendAmountsForSite(b []byte) []byte {
+	if !r.amounts.forSite {
+		return b
+	}
+	for i, name := range r.config.Amounts {
+		if r.amounts.reported&(1<<i) != 0 {
+			b = append(append(append(b, amountsHeader+": "...), name...), '=')
+			b = append(strconv.AppendUint(b, r.amountBuffers.arrived.Get(name), 10), "\r\n"...)
+		}
+	}
+	r.amountBuffers.arrived = r.amountBuffers.arrived[:0]
+	return b
+}
+
+// countAmounts counts what has arrived, also for a request in the background: the member has done its work for the tenant.
+func (r *request) countAmounts() {
+	if arrived := &r.amountBuffers.arrived; len(*arrived) > 0 && !r.amounts.forSite {
+		r.countAnyway(&meter.Sample{Amounts: *arrived}, true)
+		*arrived = (*arrived)[:0]
+	}
+}
+
+// beginAmounts notes that a member may get the request.
+func (r *request) beginAmounts() {
+	r.amounts.isOpen = r.amounts.isOpen || r.takesAmounts() || r.cost() != ""
+}
+
+// endAmounts counts the rest, and ends the reservation. status is 0 if the request costs nothing. isComplete says that no report can be missing.
+func (r *request) endAmounts(status int, isComplete bool) {
+	f, b := &r.amounts, &r.amountBuffers
+	if !f.isOpen {
+		return
+	}
+	if f.isOpen = false; !r.conn.fromSite && !r.conn.background {
+		for name, n := range r.cost().All() {
+			if at := slices.Index(r.config.Amounts, name); status > 0 && status < 400 && (at < 0 || f.reported&(1<<at) == 0) {
+				b.arrived.Add(name, uint64(n))
+			}
+		}
+		if !isComplete && r.takesAmounts() && (f.isExpected || f.reported == 0) {
+			b.arrived.Add(meter.Unknown, 1)
+		}
+	}
+	r.countAmounts()
+	b.reservation.Release()
+}
+
+// endAmounts is for each way out. A client that leaves pays the cost, because the member has its request.
+func (x *exchange) endAmounts() {
+	r, status := &x.request, 0
+	switch {
+	case !r.amounts.isOpen:
+		return
+	case x.touched && x.response.started:
+		status = x.response.status
+	case x.touched && (r.conn.left.Load() || x.attempt.confirmedBy != nil):
+		status = 200
+	}
+	r.endAmounts(status, !x.touched || x.attempt.confirmedBy != nil)
+}

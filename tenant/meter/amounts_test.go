@@ -1,0 +1,60 @@
+package meter
+
+import (
+	"fmt"
+	"math"
+	"testing"
+	"time"
+
+	"jetway/tenant"
+)
+
+func TestFoldedPaths(t *testing.T) {
+	for path, want := range map[string]string{
+		"/api/v2/orders/17/pdf;jsessionid=AB":      "/api/v2/orders/{id}/pdf",
+		"/u/0e3c9b5a-1f2d-4c6b-8a7e-abcdefabcdef/": "/u/{id}/",
+		"/img/4711.png":          "/img/{id}.png",
+		"/users/ann@example.com": "/users/{id}",
+		"/oauth2/\x1b[2J":        "/oauth2/%1B[2J",
+	} {
+		if got := string(appendFolded(nil, []byte("GET"), []byte(path))); got != "GET "+want {
+			t.Errorf("%q is %q", path, got)
+		}
+	}
+}
+
+func TestCostliestPaths(t *testing.T) {
+	m, name := New(start()), []byte("acme")
+	s := &Sample{Method: []byte("GET")}
+	for i := range 50_000 {
+		s.Path, s.PathMicros = fmt.Appendf(s.Path[:0], "/%c/%c/%c", 'g'+i%19, 'g'+i%17, 'g'+i%13), 1000
+		if i%100 == 99 {
+			s.Path, s.PathMicros = fmt.Appendf(s.Path[:0], "/export/%d", i), 99_000
+		}
+		m.Count(name, 0, s)
+	}
+	p := m.Paths("acme")
+	if first := p.List[0]; first.Text != "GET /export/{id}" || math.Abs(float64(first.Micros)/float64(p.Micros)-0.5) > 0.1 {
+		t.Errorf("%+v", p)
+	}
+	if n := testing.AllocsPerRun(100, func() { s.Path[1]++; m.Count(name, 0, s) }); n != 0 {
+		t.Errorf("%v allocations", n)
+	}
+	if m.BeginMinute(start().Add(time.Hour)); len(m.Paths("acme").List) > 0 {
+		t.Error("they stay for more than an hour")
+	}
+}
+
+func TestOnlyWorkCountsWhole(t *testing.T) {
+	m, s := New(start()), request(200, time.Second)
+	s.Amounts = Amounts{{LongMicros, 5e6}, {WorkMicros, 2e6}}
+	m.Count([]byte("a"), 0, s)
+	if q := m.Quotas("a", &tenant.Plan{Daily: tenant.Quota{MemberTime: time.Hour}}); q[0].Used != 3e6 {
+		t.Error(q)
+	}
+	Rows(WithoutAmounts(m.Report(Query{})), func(r *Row) {
+		if len(r.Amounts) > 0 || r.Counts != s.Counts {
+			t.Error(r)
+		}
+	})
+}

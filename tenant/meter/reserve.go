@@ -1,0 +1,239 @@
+package meter
+
+import (
+	"cmp"
+	"hash/maphash"
+	"time"
+
+	"jetway/tenant"
+)
+
+// This file checks the quotas of amounts. What a request uses is known only at its end, so it reserves an estimate until then.
+// A request whose estimate does not fit into what is left passes only if no other such one runs.
+
+// amountUse is the part of a scopeUse for an amount.
+type amountUse struct {
+	reserved  int64
+	hasLast   bool  // a request runs whose estimate did not fit
+	estimate  int64 // 0: no request has used any
+	minute    int64
+	inMinute  int64 // used in that minute
+	perMinute bool  // a quota limits that
+}
+
+// note takes what a request has used.
+func (u *amountUse) note(n, minute int64) {
+	if u.minute != minute {
+		u.minute, u.inMinute = minute, 0
+	}
+	u.inMinute += n
+	u.estimate = NextEstimate(u.estimate, n)
+}
+
+// NextEstimate returns an estimate after a request has used n. It rises faster than it falls.
+func NextEstimate(estimate, n int64) int64 {
+	switch {
+	case estimate == 0:
+		return n
+	case n > estimate:
+		return (estimate + n + 1) / 2
+	}
+	return estimate - (estimate-n+7)/8
+}
+
+// Reservation is what one request holds. It can be used again after Release.
+type Reservation struct {
+	// Cost has the estimates that are certain. Usual has the names that a member can report, with what requests of all
+	// tenants use; 0: not known.
+	Cost  tenant.Amounts
+	Usual Amounts
+
+	limits []tenant.AmountLimit
+	shard  *shard
+	holds  []hold
+}
+
+type hold struct {
+	use    *scopeUse
+	n      int64
+	isLast bool
+}
+
+// Reserve checks the quotas of a tenant's amounts for a request to a service. If the request may go on and keep is set, call Release at its end.
+func (m *Meter) Reserve(label []byte, service string, plan *tenant.Plan, r *Reservation, keep bool) (over Exceeded, admitted bool) {
+	sh := &m.shards[maphash.Bytes(m.seed, nameIn(label))%shardCount]
+	r.limits, r.shard, r.holds = plan.AppendAmountLimits(r.limits[:0]), sh, r.holds[:0]
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	for i := range r.limits {
+		l := &r.limits[i]
+		if !l.Limits(service) {
+			continue
+		}
+		e, u := m.boundUse(sh, label, l)
+		u.hasQuota, u.perMinute = true, u.perMinute || l.Period == tenant.Minute
+		left, n := l.Limit-m.usedOf(sh, e, u, l.Period), m.estimate(sh, e, u, r)
+		fits := n == 0 || u.reserved+n <= left
+		if left <= 0 || !fits && u.hasLast && over.Limit == 0 {
+			over = Exceeded{Period: l.Period, Amount: l.Name, Limit: l.Limit, IsReserved: left > 0}
+		}
+		if left <= 0 {
+			break
+		}
+		r.add(hold{u, n, !fits})
+	}
+	if over.Limit > 0 || !keep {
+		r.holds = r.holds[:0]
+	}
+	for _, h := range r.holds {
+		h.use.running++
+		h.use.reserved, h.use.hasLast = h.use.reserved+h.n, h.use.hasLast || h.isLast
+	}
+	return over, over.Limit == 0
+}
+
+// add holds an amount once, also if several periods limit it.
+func (r *Reservation) add(h hold) {
+	for i := range r.holds {
+		if old := &r.holds[i]; old.use == h.use {
+			old.isLast = old.isLast || h.isLast
+			return
+		}
+	}
+	r.holds = append(r.holds, h)
+}
+
+// Release ends a reservation. Count what the request has used first. A second call does nothing.
+func (r *Reservation) Release() {
+	if len(r.holds) == 0 {
+		return
+	}
+	r.shard.mu.Lock()
+	defer r.shard.mu.Unlock()
+	for _, h := range r.holds {
+		h.use.running--
+		h.use.reserved, h.use.hasLast, h.use.hasQuota = h.use.reserved-h.n, h.use.hasLast && !h.isLast, true
+	}
+	r.holds = r.holds[:0]
+}
+
+// boundUse returns the use for a limit, after OnTenant has got its account. It unlocks the shard for that.
+func (m *Meter) boundUse(sh *shard, label []byte, l *tenant.AmountLimit) (*entry, *scopeUse) {
+	e := sh.entry(label)
+	u := e.use(scope{l.Service, l.Name})
+	if m.OnTenant != nil && !u.isBound {
+		e.running++ // or BeginMinute could remove it
+		sh.mu.Unlock()
+		m.OnTenant(u.account)
+		sh.mu.Lock()
+		e.running--
+		u.isBound = true
+	}
+	return e, u
+}
+
+// usedOf returns what all load balancers have used of an amount. e can be nil.
+func (m *Meter) usedOf(sh *shard, e *entry, u *scopeUse, period tenant.Period) (n int64) {
+	if period != tenant.Minute {
+		s := e.spent(sh.spent[u.account], u.scope, m.day.Load(), true)
+		return [...]Use{s.Month, s.Day}[period][useAmount]
+	}
+	minute := m.minute.Load()
+	if u.minute == minute {
+		n = u.inMinute
+	}
+	if peers := m.peersMinute.Load(); peers != nil && peers.Minute == minute {
+		n += peers.Used[u.account]
+	}
+	return n
+}
+
+// estimate returns what a request reserves.
+func (m *Meter) estimate(sh *shard, e *entry, u *scopeUse, r *Reservation) int64 {
+	if n, isCertain := r.Cost.Get(u.amount); isCertain {
+		return n
+	}
+	for _, usual := range r.Usual {
+		if usual.Name != u.amount {
+			continue
+		}
+		if u.estimate > 0 {
+			return u.estimate
+		}
+		requests := e.spent(sh.spent[e.label], scope{}, m.day.Load(), true).Month[UseRequests] // from before a restart, or from peers
+		return cmp.Or(max(m.usedOf(sh, e, u, tenant.Month)/max(requests, 1), int64(usual.N)), 1)
+	}
+	return 0
+}
+
+// amountUsed returns what a tenant has used on all load balancers of the amount of a limit.
+func (m *Meter) amountUsed(label []byte, l *tenant.AmountLimit) int64 {
+	sh, of := &m.shards[maphash.Bytes(m.seed, nameIn(label))%shardCount], scope{l.Service, l.Name}
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	e := sh.tenants[string(label)]
+	if u := e.findUse(of); u != nil {
+		return m.usedOf(sh, e, u, l.Period)
+	}
+	return m.usedOf(sh, e, &scopeUse{scope: of, account: of.account(string(label))}, l.Period)
+}
+
+// AmountSpent returns what a tenant has used of a limit on all load balancers, also if it has had no request under this name.
+func (m *Meter) AmountSpent(label string, l *tenant.AmountLimit) int64 {
+	if m.OnTenant != nil {
+		m.OnTenant(scope{l.Service, l.Name}.account(label))
+	}
+	return m.amountUsed([]byte(label), l)
+}
+
+// Bounds returns the beginning and the end of the period that is being counted.
+func (m *Meter) Bounds(p tenant.Period) (from, to time.Time) {
+	if p != tenant.Minute {
+		return Bounds(m.day.Load(), p == tenant.Month)
+	}
+	from = time.Unix(m.minute.Load()*60, 0).UTC()
+	return from, from.Add(time.Minute)
+}
+
+// MinuteUse is what tenants have used in one minute, by account.
+type MinuteUse struct {
+	Minute int64
+	Used   map[string]int64
+}
+
+// minuteAccountsMax limits a MinuteUse.
+const minuteAccountsMax = 5000
+
+// UsedInMinute returns what this load balancer has used of the quotas for a minute.
+func (m *Meter) UsedInMinute() (own MinuteUse) {
+	if !m.hasMinutes.Load() {
+		return own
+	}
+	minute := m.minute.Load()
+	m.eachShard(func(sh *shard) {
+		for _, e := range sh.tenants {
+			for u := e.uses; u != nil && len(own.Used) < minuteAccountsMax; u = u.next {
+				if u.perMinute && u.minute == minute {
+					if own.Used == nil {
+						own = MinuteUse{minute, map[string]int64{}}
+					}
+					own.Used[u.account] = u.inMinute
+				}
+			}
+		}
+	})
+	return own
+}
+
+// SetPeersMinute takes the results of UsedInMinute of all others.
+func (m *Meter) SetPeersMinute(peers []MinuteUse) {
+	sum := MinuteUse{m.minute.Load(), map[string]int64{}}
+	for _, p := range peers {
+		for account, n := range p.Used {
+			if p.Minute == sum.Minute {
+				sum.Used[account] += n
+			}
+		}
+	}
+	m.peersMinute.Store(&sum)
+}

@@ -1,0 +1,74 @@
+package operate
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"jetway/test/harness"
+)
+
+// TestAmountsAgree: the member, the bill and the quota have the same sum, with retries, cache hits and an upgrade.
+func TestAmountsAgree(t *testing.T) {
+	t.Parallel()
+	var calls, reported atomic.Int64
+	member := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		n, name := calls.Add(1), "Jetway-Amounts"
+		if n%7 == 0 && r.ProtoMajor == 1 {
+			panic(http.ErrAbortHandler)
+		}
+		w.Header().Set("Cache-Control", "max-age=600")
+		if n%2 == 0 {
+			name = http.TrailerPrefix + name
+		}
+		w.Header().Set(name, fmt.Sprint("tokens=", n))
+		reported.Add(n)
+		io.WriteString(w, "text")
+	}))
+	member.Config.Protocols = new(http.Protocols)
+	member.Config.Protocols.SetHTTP1(true)
+	member.Config.Protocols.SetUnencryptedHTTP2(true)
+	member.Start()
+	defer member.Close()
+	port, month := harness.FreePort(t), time.Now().UTC().Month()
+	s := site{Jetway: harness.Start(t, fmt.Sprintf(`loadbalancer: {name: lb1, state_dir: state, listeners: [{address: "127.0.0.1:%d", public_port: 80}], admin: {address: "127.0.0.1:%d"}}
+membership: {static: [{id: a, domain: one, host: 127.0.0.1, http: %d}, {id: b, domain: two, host: 127.0.0.1, http: %[3]d}]}
+tenants: {directory: {file: tenants.csv}, amounts: [tokens], plans: {gold: {monthly_quota: {amounts: {tokens: 1000000}}}}}
+services:
+  one: {hosts: [one.test], cache: true, domains: {one: {}}}
+  two: {hosts: [two.test], member_protocol: http2, domains: {two: {}}}
+`, port, harness.FreePort(t), member.Listener.Addr().(*net.TCPAddr).Port), harness.WithFile("tenants.csv", "acme,42,true,gold\n"))}
+	s.port = port
+	visit := func() {
+		for i := range 30 {
+			if a := s.ask(t, fmt.Sprintf("GET /t/acme/%d HTTP/1.1\r\nHost: %s.test\r\n\r\n", i%10, []string{"one", "one", "two"}[i%3])); a.Status != 200 {
+				t.Fatal(a.Status, string(a.Body))
+			}
+		}
+	}
+	visit()
+	if out, err := s.Upgrade(t); err != nil {
+		t.Fatal(out)
+	}
+	visit()
+	has := func(want string, args ...string) {
+		t.Helper()
+		harness.EventuallyNil(t, fmt.Sprint(args), func() error {
+			if out := run(t, 0, append(args, "--admin", "unix:"+s.Socket())...); !strings.Contains(out, want) && time.Now().UTC().Month() == month {
+				return fmt.Errorf("no %q in\n%s", want, out)
+			}
+			return nil
+		})
+	}
+	has(fmt.Sprintf(`"tokens": %d`+"\n", reported.Load()), "usage", "-o", "json")
+	has("unknown_amounts,amount_tokens\n", "usage", "-o", "csv")
+	has(fmt.Sprintf("%d of 1000000 tokens this month", reported.Load()), "tenants", "show", "acme")
+	has("GET /t/acme/{id}", "tenants", "show", "acme")
+	has("TOKENS", "tenants", "top", "--by", "time")
+}
