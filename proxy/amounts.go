@@ -66,17 +66,14 @@ func (a *attempt) takeAmounts() {
 		return
 	}
 	isFinal := h.Status >= 200 || h.Status == 101
-	for i := range h.Fields {
-		if f := &h.Fields[i]; http1.EqualFold(f.Name, amountsHeader) {
-			if f.Drop = true; isFinal {
-				a.readAmounts(f.Value)
-			}
+	h.Fields = slices.DeleteFunc(h.Fields, func(f http1.Field) bool { // the cache also reads those that are dropped
+		is := http1.EqualFold(f.Name, amountsHeader)
+		if is && isFinal {
+			a.readAmounts(f.Value)
 		}
-	}
+		return is
+	})
 	isAnnounced := h.DropAnnouncement(amountsHeader)
-	if isAnnounced && r.amounts.forSite && isFinal {
-		h.AddLine([]byte("Trailer: " + amountsHeader + "\r\n"))
-	}
 	if !isFinal || r.goesElsewhere() && h.Site() != nil {
 		return
 	}
@@ -126,6 +123,14 @@ func (a *attempt) readAmounts(list []byte) {
 			}
 		}
 	}
+}
+
+// appendAmountHeaders is for the headers of a response to another site.
+func (r *request) appendAmountHeaders(b []byte) []byte {
+	if r.amounts.forSite && r.amounts.isExpected {
+		b = append(b, "Trailer: "+amountsHeader+"\r\n"...)
+	}
+	return r.appendAmountsForSite(b)
 }
 
 // appendAmountsForSite passes on what has arrived.

@@ -20,7 +20,9 @@ func reporter(release chan struct{}) http.HandlerFunc {
 			if w.Header().Set("Jetway-Amounts", r.URL.RawQuery); r.URL.Path == "/hints" {
 				w.WriteHeader(103)
 			}
-			mirror(w, r)
+			if r.URL.Path != "/c" { // the cache keeps nothing that has the ID of its request
+				mirror(w, r)
+			}
 			return
 		}
 		w.Header().Set("Trailer", "Jetway-Amounts")
@@ -60,8 +62,10 @@ func TestAmounts(t *testing.T) {
 	f("/trailer?tokens=7", "[{tokens 7}]")
 	f("/?tokens=-1,tokens=1.5,tokens=1000000001,tokens,other=1,rows=3", "[{rows 3}]")
 	for _, path := range []string{"/c?tokens=4", "/c/trailer?tokens=4"} {
-		f(path, "[{tokens 4}]")
-		f(path, "[]") // from the cache
+		s.want("GET acme.app.test"+path, "status 200", "!mounts")
+		s.wantAmounts("[{tokens 4}]")
+		s.want("GET acme.app.test"+path, "; hit", "!mounts")
+		s.wantAmounts("[]")
 	}
 	f("/price?rows=1", "[{cost 5} {rows 1}]")
 	f("/guess", "[{tokens 50}]")
@@ -87,15 +91,15 @@ func TestReservations(t *testing.T) {
 		c.send("GET acme.app.test/slow-trailer?tokens=100")
 		return c, must(http.ReadResponse(c.in, nil))
 	}
-	leaver, _ := begin()
+	_, first := begin()
 	_, second := begin()
-	_, last := begin() // only 50 are not reserved
+	leaver, _ := begin() // only 50 are not reserved
 	s.want("GET acme.app.test/", "status 429", "over_quota", "Retry-After: 1\n")
 	leaver.Close()
 	harness.Eventually(t, "its reservation has ended", func() bool { return s.ask("GET acme.app.test/").StatusCode == 200 })
 	close(release)
 	io.ReadAll(second.Body)
-	io.ReadAll(last.Body)
+	io.ReadAll(first.Body)
 	s.wantAmounts("[{+unknown 1} {tokens 300}]")
 	s.want("GET acme.app.test/?tokens=100", "status 200")
 	s.want("GET acme.app.test/", "status 429", `"minute-tokens";r=0`)

@@ -19,7 +19,7 @@ type allowance struct {
 // appendRateLimitHeaders for the fields.
 func (r *request) appendAllowances(b []byte) []byte {
 	if r.conn.fromSite {
-		return r.appendAmountsForSite(b)
+		return r.appendAmountHeaders(b)
 	}
 	c := r.decision.Cluster
 	if c == nil || !c.Config.LimitHeaders || c.Config.LimitsDryRun || r.conn.background {

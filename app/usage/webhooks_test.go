@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"sync"
@@ -119,7 +120,7 @@ func TestThresholdsOfPeers(t *testing.T) {
 		a.expect(t, 3*time.Second, most)
 		a.serve("acme", 30)
 		a.expect(t, 100*time.Millisecond, most, all)
-		if x, y := a.after(3*time.Second), b.after(0); !maps.Equal(x, y) {
+		if x, y := a.after(3*time.Second), b.after(0); !reflect.DeepEqual(x, y) {
 			t.Errorf("two leaders would send\n%v and\n%v", x, y)
 		}
 		a.expect(t, time.Minute, most, all)
@@ -203,7 +204,7 @@ func TestEventsOfUsageEqualTheBill(t *testing.T) {
 			}
 		}
 		bill, err := a.Usage(t.Context(), Query{From: began})
-		if err != nil || len(bill.LoadBalancers) != 2 || len(bill.Sums) != 2*webhook.BatchMax+4 || !slices.EqualFunc(bill.Sums, sums.sums(), func(a Sum, b timedSum) bool { return a == b.Sum }) {
+		if err != nil || len(bill.LoadBalancers) != 2 || len(bill.Sums) != 2*webhook.BatchMax+4 || !slices.EqualFunc(bill.Sums, sums.sums(), func(a Sum, b timedSum) bool { return reflect.DeepEqual(a, b.Sum) }) {
 			t.Errorf("%v\nbill %v\nevents %v", err, bill.Sums, sums.sums())
 		}
 	})

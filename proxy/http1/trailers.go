@@ -93,7 +93,7 @@ func (b *Body) CutTrailer(name string) (value []byte, has bool) {
 
 // DropAnnouncement removes a name from the header Trailer, and reports whether it was there.
 func (h *Response) DropAnnouncement(name string) (was bool) {
-	for i := range h.Fields {
+	for i := len(h.Fields) - 1; i >= 0; i-- {
 		f := &h.Fields[i]
 		if f.kind != kindTrailer {
 			continue
@@ -108,7 +108,7 @@ func (h *Response) DropAnnouncement(name string) (was bool) {
 			}
 		}
 		if was = was || has; has && others == nil {
-			f.Drop = true
+			h.Fields = append(h.Fields[:i], h.Fields[i+1:]...)
 		} else if has {
 			f.SetValue(nil, bytes.Join(others, []byte(", ")))
 		}

@@ -19,6 +19,9 @@ func TestAmountsAgree(t *testing.T) {
 	t.Parallel()
 	var calls, reported atomic.Int64
 	member := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !strings.HasPrefix(r.URL.Path, "/t/") { // a health check
+			return
+		}
 		n, name := calls.Add(1), "Jetway-Amounts"
 		if n%7 == 0 && r.ProtoMajor == 1 {
 			panic(http.ErrAbortHandler)
@@ -37,12 +40,16 @@ func TestAmountsAgree(t *testing.T) {
 	member.Start()
 	defer member.Close()
 	port, month := harness.FreePort(t), time.Now().UTC().Month()
-	s := site{Jetway: harness.Start(t, fmt.Sprintf(`loadbalancer: {name: lb1, state_dir: state, listeners: [{address: "127.0.0.1:%d", public_port: 80}], admin: {address: "127.0.0.1:%d"}}
+	s := site{Jetway: harness.Start(t, fmt.Sprintf(`loadbalancer:
+  name: lb1
+  state_dir: state
+  listeners: [{name: http, address: "127.0.0.1:%d", public_port: 80}]
+  admin: {address: "127.0.0.1:%d"}
 membership: {static: [{id: a, domain: one, host: 127.0.0.1, http: %d}, {id: b, domain: two, host: 127.0.0.1, http: %[3]d}]}
 tenants: {directory: {file: tenants.csv}, amounts: [tokens], plans: {gold: {monthly_quota: {amounts: {tokens: 1000000}}}}}
 services:
   one: {hosts: [one.test], cache: true, domains: {one: {}}}
-  two: {hosts: [two.test], member_protocol: http2, domains: {two: {}}}
+  two: {hosts: [two.test], member_protocol: h2, domains: {two: {}}}
 `, port, harness.FreePort(t), member.Listener.Addr().(*net.TCPAddr).Port), harness.WithFile("tenants.csv", "acme,42,true,gold\n"))}
 	s.port = port
 	visit := func() {
