@@ -79,3 +79,53 @@ services:
 	has("GET /t/acme/{id}", "tenants", "show", "acme")
 	has("TOKENS", "tenants", "top", "--by", "time")
 }
+
+// TestAmountsOfAnotherSite: the site with the client bills them, and the client sees none.
+func TestAmountsOfAnotherSite(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	member := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Jetway-Amounts", "tokens=3")
+		w.Header().Set(http.TrailerPrefix+"Jetway-Amounts", "tokens=40")
+		io.WriteString(w, "text")
+	}))
+	defer member.Close()
+	links, key := [2]int{harness.FreePort(t), harness.FreePort(t)}, run(t, 0, "keygen", "peer")
+	boot := func(i int, domain string) site {
+		port := harness.FreePort(t)
+		return site{Jetway: harness.Start(t, fmt.Sprintf(`loadbalancer:
+  name: lb%d
+  listeners: [{address: "127.0.0.1:%d", public_port: 80}]
+  admin: {address: "127.0.0.1:%d"}
+  site: s%[1]d
+  sites: {s0: {balancers: ["127.0.0.1:%[4]d"]}, s1: {balancers: ["127.0.0.1:%d"]}}
+  site_link: {listen: "127.0.0.1:%d", key_file: site.key}
+membership: {static: [{id: a, domain: %s, host: 127.0.0.1, http: %d}]}
+tenants: {directory: {file: tenants.csv}, amounts: [tokens]}
+services:
+  far: {hosts: [far.test], domains: {far: {}}}
+  near: {hosts: [near.test], domains: {near: {}}}
+`, i, port, harness.FreePort(t), links[0], links[1], links[i], domain, member.Listener.Addr().(*net.TCPAddr).Port),
+			harness.WithFile("site.key", key), harness.WithFile("tenants.csv", "acme,42\n")), port: port}
+	}
+	far, near := boot(1, "far"), boot(0, "near")
+	harness.Eventually(t, "the other site serves", func() bool {
+		conn, err := net.Dial("tcp", harness.Loopback(near.port))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		io.WriteString(conn, "GET /t/acme/ HTTP/1.1\r\nHost: far.test\r\nTE: trailers\r\nConnection: close\r\n\r\n")
+		text, _ := io.ReadAll(conn)
+		if strings.Contains(string(text), "mounts") {
+			t.Errorf("the client has got\n%s", text)
+		}
+		return strings.HasPrefix(string(text), "HTTP/1.1 200")
+	})
+	bill := func(s site) string {
+		return run(t, 0, "usage", "--from", "2020-01", "-o", "json", "--admin", "unix:"+s.Socket())
+	}
+	if here, there := bill(near), bill(far); !strings.Contains(here, `"tokens": 43`) || strings.Contains(there, "tokens") {
+		t.Error(here, there)
+	}
+}
