@@ -400,7 +400,7 @@ func TestOneNameOnce(t *testing.T) {
 
 func TestMistakes(t *testing.T) {
 	pg := begin(t)
-	pg.Query(t, `CREATE USER lb PASSWORD 's3cret-right'; CREATE SCHEMA newer; CREATE TABLE newer.jetway_schema (version int); INSERT INTO newer.jetway_schema VALUES (2)`)
+	pg.Query(t, `CREATE USER lb PASSWORD 's3cret-right'; CREATE SCHEMA newer; CREATE TABLE newer.jetway_schema (version int); INSERT INTO newer.jetway_schema VALUES (99)`)
 	if err := os.WriteFile(filepath.Join(pg.Dir, "data/pg_hba.conf"), []byte("host all lb all scram-sha-256\nhost all jetway all trust\n"), 0); err != nil {
 		t.Fatal(err)
 	}
