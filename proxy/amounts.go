@@ -13,10 +13,13 @@ import (
 // This file counts what members report and what rules cost. An amount is counted as soon as it arrives, so the client's
 // next request meets it. The header is gone before any filter or the cache sees the response.
 //
-// A site that counts amounts sends the header to the other site, which then passes the reports on. Otherwise that one counts them.
+// A site that counts amounts asks the other site for them, which then passes the reports on. Otherwise that one counts them.
 
 // amountsHeader has "NAME=NUMBER, ...".
 const amountsHeader = "Jetway-Amounts"
+
+// amountsWanted asks another site for the reports. It is hop-by-hop, so no client can send it through a site that knows no amounts.
+const amountsWanted = "Connection: " + amountsHeader + "\r\n" + amountsHeader + ": wanted\r\n"
 
 // amountFacts is what a request knows about its amounts.
 type amountFacts struct {
@@ -34,9 +37,14 @@ type amountBuffers struct {
 
 func (r *request) takesAmounts() bool { return len(r.config.Amounts) > 0 }
 
+// hidesAmounts reports whether the header is removed from the response. Another site can have amounts that this one lacks.
+func (r *request) hidesAmounts() bool { return r.takesAmounts() || r.goesElsewhere() }
+
 // dropAmounts removes the header from a request.
 func (r *request) dropAmounts() {
-	r.amounts.forSite = r.conn.fromSite && !r.conn.background && r.head.HasAnySpelling(amountsHeader)
+	r.amounts.forSite = r.conn.fromSite && !r.conn.background && slices.ContainsFunc(r.head.Fields, func(f http1.Field) bool {
+		return f.Drop && http1.EqualFold(f.Name, amountsHeader)
+	})
 	r.head.DropAllSpellings(amountsHeader)
 }
 
@@ -62,7 +70,7 @@ func (r *request) reserve(label []byte, plan *tenant.Plan) (over meter.Exceeded,
 // takeAmounts removes the header from a response. That of an interim one does not count, because servers repeat it in the final one.
 func (a *attempt) takeAmounts() {
 	r, h := a.request, &a.head
-	if !r.takesAmounts() {
+	if !r.hidesAmounts() {
 		return
 	}
 	isFinal := h.Status >= 200 || h.Status == 101
@@ -74,26 +82,39 @@ func (a *attempt) takeAmounts() {
 		return is
 	})
 	isAnnounced := h.DropAnnouncement(amountsHeader)
-	if !isFinal || r.goesElsewhere() && h.Site() != nil {
+	if !isFinal || !r.takesAmounts() || r.goesElsewhere() && h.Site() != nil {
 		return
 	}
 	r.amounts.isExpected = isAnnounced
-	r.countAmounts()
+	if r.countAmounts(); r.grpc.is {
+		status, _ := h.Field("grpc-status", 0)
+		r.grpc.noteStatus(status)
+	}
 	if !h.CanHaveTrailers(r.head.Method) {
 		r.endAmounts(h.Status, true)
 	} else if !isAnnounced && !r.grpc.is && !a.mc.isStream { // it can be an idle stream
-		r.amountBuffers.reservation.Release()
+		r.amountBuffers.reservation.ReleaseExcept(r.owesCost)
 	}
+}
+
+// owesCost reports whether the rule has a cost in an amount that the member has not reported.
+func (r *request) owesCost(name string) bool {
+	_, has := r.cost().Get(name)
+	at := slices.Index(r.config.Amounts, name)
+	return has && (at < 0 || r.amounts.reported&(1<<at) == 0)
 }
 
 // takeLastAmounts removes the trailer from a complete body.
 func (a *attempt) takeLastAmounts() {
 	r := a.request
-	if !r.takesAmounts() {
+	if !r.hidesAmounts() {
 		return
 	}
 	for value, has := a.body.CutTrailer(amountsHeader); has; value, has = a.body.CutTrailer(amountsHeader) {
 		a.readAmounts(value)
+	}
+	if r.grpc.is {
+		r.grpc.noteStatus(a.body.Trailer("grpc-status"))
 	}
 	r.endAmounts(a.head.Status, true)
 }
@@ -112,7 +133,7 @@ func (a *attempt) readAmounts(list []byte) {
 		name, digits, _ := bytes.Cut(item, []byte("="))
 		at := slices.IndexFunc(r.config.Amounts, func(known string) bool { return http1.EqualFold(http1.Trim(name), known) })
 		switch n, ok := http1.ParseLength(http1.Trim(digits)); {
-		case len(http1.Trim(item)) == 0:
+		case len(http1.Trim(item)) == 0, !r.takesAmounts():
 		case at < 0 || !ok || n > tenant.AmountMax:
 			a.countMistake(http1.AmountMistake, item)
 		default:
@@ -169,7 +190,7 @@ func (r *request) endAmounts(status int, isComplete bool) {
 	}
 	if f.isOpen = false; !r.conn.fromSite && !r.conn.background {
 		for name, n := range r.cost().All() {
-			if at := slices.Index(r.config.Amounts, name); status > 0 && status < 400 && (at < 0 || f.reported&(1<<at) == 0) {
+			if status > 0 && status < 400 && r.grpc.endStatus == 0 && r.owesCost(name) {
 				b.arrived.Add(name, uint64(n))
 			}
 		}

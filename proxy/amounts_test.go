@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -25,9 +26,11 @@ func reporter(release chan struct{}) http.HandlerFunc {
 			}
 			return
 		}
-		w.Header().Set("Trailer", "Jetway-Amounts")
+		if r.URL.Path != "/slow-no-trailer" {
+			w.Header().Set("Trailer", "Jetway-Amounts")
+		}
 		io.WriteString(w, "begun")
-		if http.NewResponseController(w).Flush(); r.URL.Path == "/slow-trailer" {
+		if http.NewResponseController(w).Flush(); strings.HasPrefix(r.URL.Path, "/slow") {
 			select {
 			case <-release:
 			case <-r.Context().Done():
@@ -105,4 +108,98 @@ func TestReservations(t *testing.T) {
 	s.want("GET acme.app.test/", "status 429", `"minute-tokens";r=0`)
 	s.Meter().BeginMinute(time.Now().Add(time.Minute))
 	s.want("GET acme.app.test/", "status 200")
+}
+
+// TestCostOfAStreamStaysReserved: it is counted only at the end, so any number of streams could begin.
+func TestCostOfAStreamStaysReserved(t *testing.T) {
+	t.Parallel()
+	release := make(chan struct{})
+	s := start(t, plan{tenants: "directory: {file: tenants.csv}, amounts: [tokens], plans: {p: {tenants: [acme], daily_quota: {amounts: {cost: 7}}}}",
+		services: `app: {hosts: ["*.app.test"], domains: {web: {}}, rules: [{path: /slow-no-trailer, cost: 5}]}`, app: reporter(release)})
+	s.Meter().SetDate(meter.DateOf(time.Now()), true)
+	var streams []*http.Response
+	for _, want := range []int{200, 200, 429} {
+		c := s.dial()
+		c.send("GET acme.app.test/slow-no-trailer")
+		if streams = append(streams, must(http.ReadResponse(c.in, nil))); streams[len(streams)-1].StatusCode != want {
+			t.Errorf("stream %d has not got %d", len(streams), want)
+		}
+	}
+	close(release)
+	for _, r := range streams {
+		io.ReadAll(r.Body)
+	}
+	s.wantAmounts("[{cost 10}]")
+}
+
+func TestAmountsInRateLimit(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{tenants: `directory: {file: tenants.csv}, amounts: [tokens, rows], plans: {p: {tenants: [acme], minute_quota: {amounts: {tokens: 350}},
+  daily_quota: {requests: 10, amounts: {rows: 9}}, monthly_quota: {amounts: {tokens: 5}, service: other}}}`,
+		services: `app: {hosts: ["*.app.test"], domains: {web: {}}, limits: {headers: true}}, other: {hosts: [other.test], domains: {other: {}}}`, app: reporter(nil)})
+	s.Meter().SetDate(meter.DateOf(time.Now()), true)
+	s.want("GET acme.app.test/?tokens=100,rows=12", "status 200", `"daily";q=10;w=86400, "daily-rows";q=9;w=86400, "minute-tokens";q=350;w=60`+"\n",
+		`"daily-rows";r=0;t=`, `"minute-tokens";r=250;t=`, "!monthly")
+}
+
+// TestWholeTimeOfAStream: only a rule lets the time after ten seconds count for a quota.
+func TestWholeTimeOfAStream(t *testing.T) {
+	harness.LongOnly(t)
+	t.Parallel()
+	s := start(t, plan{tenants: "directory: {file: tenants.csv}, plans: {p: {tenants: [acme, bolt], daily_quota: {member_time: 11500ms}}}",
+		services: `app: {hosts: ["*.app.test"], domains: {web: {}}, rules: [{path: /work, long_requests: work}]}`, app: func(w http.ResponseWriter, r *http.Request) {
+			for i := 0; i < 12 && r.URL.Path != "/"; i++ {
+				io.WriteString(w, "more")
+				http.NewResponseController(w).Flush()
+				time.Sleep(time.Second)
+			}
+		}})
+	s.Meter().SetDate(meter.DateOf(time.Now()), true)
+	var clients sync.WaitGroup
+	for _, url := range []string{"acme.app.test/work", "bolt.app.test/stream"} {
+		c := s.dial()
+		c.SetDeadline(time.Now().Add(time.Minute))
+		clients.Go(func() { c.ask("GET " + url) })
+	}
+	clients.Wait()
+	s.awaitIdle()
+	s.Meter().TakeUsage(func(of *meter.Tenant, _ string, c *meter.Counts, a meter.Amounts) {
+		usual, long := c[meter.MemberMicros], a.Get(meter.LongMicros)
+		if usual < 10e6 || usual > 11e6 || long < 1.5e6 || a.Get(meter.WorkMicros) != map[string]uint64{"acme": long}[of.Name] {
+			t.Error(of.Name, usual, a)
+		}
+	})
+	s.want("GET acme.app.test/", "status 429", "over_quota")
+	s.want("GET bolt.app.test/", "status 200")
+}
+
+// TestAmountsOfGRPC: the report is in the trailers, or in the headers of a call without a message. A call that fails has no cost.
+func TestAmountsOfGRPC(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{tenants: "directory: {file: tenants.csv}, amounts: [tokens]",
+		services: `app: {hosts: ["*.app.test"], member_protocol: h2, domains: {web: {}}, rules: [{path_prefix: /call, cost: 5}]}`, app: func(w http.ResponseWriter, r *http.Request) {
+			prefix := ""
+			if w.Header().Set("Content-Type", "application/grpc"); r.URL.Path == "/call/message" {
+				io.WriteString(w, "\x00\x00\x00\x00\x02ok")
+				http.NewResponseController(w).Flush()
+				prefix = http.TrailerPrefix
+			}
+			w.Header().Set(prefix+"Jetway-Amounts", "tokens=7")
+			w.Header().Set(prefix+"Grpc-Status", r.URL.RawQuery)
+		}})
+	transport := &http.Transport{Protocols: new(http.Protocols)}
+	transport.Protocols.SetUnencryptedHTTP2(true)
+	defer transport.CloseIdleConnections()
+	for _, path := range []string{"/call/message?", "/call/none?"} {
+		for status, want := range map[string]string{"0": "[{cost 5} {tokens 7}]", "13": "[{tokens 7}]"} {
+			q := must(http.NewRequest("POST", "http://"+s.address+path+status, nil))
+			q.Host, q.Header = "acme.app.test", http.Header{"Content-Type": {"application/grpc"}, "Te": {"trailers"}}
+			r := must(transport.RoundTrip(q))
+			io.ReadAll(r.Body)
+			if got := fmt.Sprint(r.Header, r.Trailer); strings.Contains(got, "mounts") || !strings.Contains(got, "Grpc-Status:["+status+"]") {
+				t.Errorf("%s: the client has got %s", q.URL, got)
+			}
+			s.wantAmounts(want)
+		}
+	}
 }

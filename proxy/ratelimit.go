@@ -11,8 +11,16 @@ import (
 // allowance is what a tenant has left of one limit.
 type allowance struct {
 	name, unit   string
+	amount       string // follows the name
 	limit, left  int64
 	window, wait int64 // seconds
+}
+
+func (a *allowance) appendName(b []byte) []byte {
+	if b = append(append(b, ` "`...), a.name...); a.amount != "" {
+		b = append(append(b, '-'), a.amount...)
+	}
+	return append(b, '"')
 }
 
 // appendAllowances tells a client that was served what is left of its rate and its quotas, if the service wants this. See
@@ -25,28 +33,30 @@ func (r *request) appendAllowances(b []byte) []byte {
 	if c == nil || !c.Config.LimitHeaders || c.Config.LimitsDryRun || r.conn.background {
 		return b
 	}
-	var room [3]allowance
+	var room [8]allowance
 	list := room[:0]
 	if rate, has := r.table.RateLeft(&r.decision, max(r.routing.Now, r.conn.recentTime.UnixNano())); has {
-		list = append(list, allowance{"rate", "", int64(rate.Limit), int64(rate.Left), max(int64((rate.Window+time.Second/2)/time.Second), 1), int64((rate.FullAfter + time.Second - 1) / time.Second)})
+		list = append(list, allowance{"rate", "", "", int64(rate.Limit), int64(rate.Left), max(int64((rate.Window+time.Second/2)/time.Second), 1), int64((rate.FullAfter + time.Second - 1) / time.Second)})
 	}
 	if plan := r.quotaPlan(); plan != nil {
-		var label [meter.LabelMax]byte
-		spent := r.server.meter.Used(r.appendLabel(label[:0]), r.decision.Service(), plan)
+		var room [meter.LabelMax]byte
+		label := r.appendLabel(room[:0])
+		spent := r.server.meter.Used(label, r.decision.Service(), plan)
 		list = r.appendQuotaAllowance(list, "daily", &plan.Daily, spent.Day, spent.Date)
 		list = r.appendQuotaAllowance(list, "monthly", &plan.Monthly, spent.Month, spent.Date)
+		list = r.appendAmountAllowances(list, label, plan)
 	}
 	if len(list) == 0 {
 		return b
 	}
 	b = append(b, "RateLimit-Policy:"...)
 	for _, a := range list {
-		b = strconv.AppendInt(append(append(append(b, ` "`...), a.name...), `";q=`...), a.limit, 10)
+		b = strconv.AppendInt(append(a.appendName(b), ";q="...), a.limit, 10)
 		b = append(strconv.AppendInt(append(append(b, a.unit...), ";w="...), a.window, 10), ',')
 	}
 	b = append(b[:len(b)-1], "\r\nRateLimit:"...)
 	for _, a := range list {
-		b = strconv.AppendInt(append(append(append(b, ` "`...), a.name...), `";r=`...), a.left, 10)
+		b = strconv.AppendInt(append(a.appendName(b), ";r="...), a.left, 10)
 		b = append(strconv.AppendInt(append(b, ";t="...), a.wait, 10), ',')
 	}
 	return append(b[:len(b)-1], "\r\n"...)
@@ -62,5 +72,18 @@ func (r *request) appendQuotaAllowance(list []allowance, name string, q *tenant.
 		return list
 	}
 	from, to := meter.Bounds(date, name == "monthly")
-	return append(list, allowance{name, unit, limits[kind], max(limits[kind]-used[kind], 0), to.Unix() - from.Unix(), max(to.Unix()-r.startedAt.Unix(), 1)})
+	return append(list, allowance{name, unit, "", limits[kind], max(limits[kind]-used[kind], 0), to.Unix() - from.Unix(), max(to.Unix()-r.startedAt.Unix(), 1)})
+}
+
+// appendAmountAllowances appends the limits for amounts. What running requests have reserved counts as left.
+func (r *request) appendAmountAllowances(list []allowance, label []byte, plan *tenant.Plan) []allowance {
+	var room [8]tenant.AmountLimit
+	for _, l := range plan.AppendAmountLimits(room[:0]) {
+		if l.Limits(r.decision.Service()) {
+			from, to := r.server.meter.Bounds(l.Period)
+			left := max(l.Limit-r.server.meter.AmountUsed(label, &l), 0)
+			list = append(list, allowance{l.Period.Quota(), "", l.Name, l.Limit, left, to.Unix() - from.Unix(), max(to.Unix()-r.startedAt.Unix(), 1)})
+		}
+	}
+	return list
 }

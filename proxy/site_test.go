@@ -76,6 +76,9 @@ func serve(t *testing.T, name string, h http.HandlerFunc) uint16 {
 		r.Header.Set("X-Member", name)
 		h(w, r)
 	})}
+	s.Protocols = new(http.Protocols)
+	s.Protocols.SetHTTP1(true)
+	s.Protocols.SetUnencryptedHTTP2(true)
 	go s.Serve(l)
 	t.Cleanup(func() { s.Close() })
 	return uint16(l.Addr().(*net.TCPAddr).Port)

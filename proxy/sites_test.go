@@ -16,6 +16,11 @@ import (
 // startSite starts a proxy for a site. others are the addresses of the other one.
 func startSite(t *testing.T, name, key string, ring *session.Keyring, change func(*balancer.Config), others ...string) *testProxy {
 	t.Helper()
+	return startSiteWith(t, name, key, ring, nil, change, others...)
+}
+
+func startSiteWith(t *testing.T, name, key string, ring *session.Keyring, amounts []string, change func(*balancer.Config), others ...string) *testProxy {
+	t.Helper()
 	a := balancer.Affinity{Mode: balancer.AffinityCookie, Keyring: ring.ForCluster("d/worker").ForSite(name), Timeout: time.Hour, SetCookieEvenForOneMember: true}
 	a.Cookie.Name, a.Cookie.Path, a.Cookie.SameSite = "JETWAY", "/", "Lax"
 	c := testRouting(t, balancer.ClusterConfig{Affinity: a})
@@ -31,6 +36,7 @@ func startSite(t *testing.T, name, key string, ring *session.Keyring, change fun
 	}
 	p := startCluster(t, func(cfg *Config) {
 		cfg.Site, cfg.SiteLink, cfg.Limits.HeaderBytes = name, &SiteLink{Listen: "127.0.0.1:0", KeyFile: key}, 4<<10
+		cfg.Amounts = amounts
 	}, balancer.ClusterConfig{}, nil)
 	p.router.Configure(c)
 	p.router.SetMembers(members)

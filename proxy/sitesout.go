@@ -253,7 +253,7 @@ func (r *request) leave(site *balancer.Cluster, hasSession bool) (stay func()) {
 		}
 	}
 	if r.takesAmounts() {
-		b = append(b, amountsHeader+": wanted\r\n"...)
+		b = append(b, amountsWanted...)
 	}
 	b = r.appendArrival(r.appendForwardedHeaders(b), hasSession)
 	r.setHead(append(b, "\r\n"...), body)

@@ -173,3 +173,19 @@ func (p *Plan) AppendAmountLimits(list []AmountLimit) []AmountLimit {
 
 // Limits reports whether the limit is for the requests to a service.
 func (l *AmountLimit) Limits(service string) bool { return l.Service == "" || l.Service == service }
+
+// UnknownIn returns the first name that is neither Cost nor one that members report; empty: there is none.
+func (a Amounts) UnknownIn(reported []string) string {
+	for name := range a.All() {
+		if name != Cost && !slices.Contains(reported, name) {
+			return name
+		}
+	}
+	return ""
+}
+
+// SetAmounts sets the names that members report. Call it before the resolver is used.
+func (r *Resolver) SetAmounts(reported []string) { r.amounts = reported }
+
+// Amounts returns the names of SetAmounts.
+func (r *Resolver) Amounts() []string { return r.amounts }

@@ -184,6 +184,11 @@ func (r *Resolver) SettingsProblem(f *Found) string {
 			return "there is no service " + service + ", so its own quota for that does not count"
 		}
 	}
+	for period := Month; period <= Minute; period++ {
+		if name := f.Own.values.amountQuota(period).Amounts.UnknownIn(r.amounts); name != "" {
+			return "tenants.amounts has no " + name + ", so its own limit for that does not count"
+		}
+	}
 	return ""
 }
 

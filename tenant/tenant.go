@@ -151,6 +151,7 @@ type Resolver struct {
 	deletedAt         DeletedAt                  // nil: no tenant is deleted
 	lossOf            func(name string) NameLoss // nil: no name was lost
 	allServices       map[string]bool            // see SetServices
+	amounts           []string                   // see SetAmounts
 	buffers           sync.Pool                  // see borrow
 	residencies       residencies
 	states            StatesConfig

@@ -3,6 +3,7 @@ package config
 import (
 	"slices"
 	"strconv"
+	"strings"
 
 	"gopkg.in/yaml.v3"
 
@@ -53,4 +54,21 @@ func (d *decoder) checkAmounts(c *Config) {
 			d.problem(at, "no amount is called "+quote(at.Value), similarOr(at.Value, names, "cost, or a name in tenants.amounts"))
 		}
 	}
+}
+
+// unknownOwnAmounts warns of the first tenant of a file that has a limit for an amount that does not exist.
+func (c *Config) unknownOwnAmounts(path string, f *TenantsFile) []Problem {
+	for i := range f.Entries {
+		if !strings.Contains(f.Entries[i].Settings, "amounts") {
+			continue
+		}
+		s, _ := tenant.ParseSettings(f.Entries[i].Settings) // the file is valid
+		for _, q := range s.AmountQuotas() {
+			if name := tenant.NewAmounts(q.Amounts).UnknownIn(c.Proxy.Amounts); name != "" {
+				return []Problem{{File: path, Line: int(f.lines[i]), Message: "no amount is called " + quote(name) + ", so this limit does not count",
+					Expected: similarOr(name, c.Proxy.Amounts, "cost, or a name in tenants.amounts")}}
+			}
+		}
+	}
+	return nil
 }

@@ -168,7 +168,7 @@ func (c *Config) checkFilePlaces(path string, f *TenantsFile) (warnings []Proble
 			}
 		}
 	}
-	return slices.Concat(warnings, c.missingTenants(path, f), c.unknownQuotaServices(path, f)), nil
+	return slices.Concat(warnings, c.missingTenants(path, f), c.unknownQuotaServices(path, f), c.unknownOwnAmounts(path, f)), nil
 }
 
 // missingTenants warns of the first tenants that the configuration lists, but the tenants file does not have.

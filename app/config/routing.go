@@ -17,6 +17,7 @@ func (c *Config) RoutingConfig(d tenant.Directory, numbers *tenant.PlanNumbers) 
 		return balancer.Config{}, err
 	}
 	resolver.SetPlans(c.Tenants.Plans, numbers)
+	resolver.SetAmounts(c.Proxy.Amounts)
 	if c.Ingress == nil { // its services come and go without a reload
 		resolver.SetServices(c.serviceNames())
 	}

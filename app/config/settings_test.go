@@ -48,6 +48,9 @@ func TestSettingsInFiles(t *testing.T) {
 	f(named, "t.csv", "name,id,own\nzed,2,\nacme,1,allow_from=10.0.0\n", "", `t.csv:3: allow_from cannot be "10.0.0"`)
 	f(named, "t.csv", "name,id,onw\nacme,1,allow_from=10.0.0.0/8\n", "", "own")
 	f(named, "t.csv", "name,id,own\nacme,1,daily_quota.requests=1 daily_quota.service=ap\n", "daily_quota.requests=1 daily_quota.service=ap", `t.csv:2: no service is called "ap"`)
+	const amounts = named + "}, amounts: [tokens], plans: {"
+	f(amounts, "t.csv", "name,id,own\nacme,1,minute_quota.amounts.token=1\n", "minute_quota.amounts=token:1", `t.csv:2: no amount is called "token"`)
+	f(amounts, "t.csv", "name,id,own\nacme,1,daily_quota.amounts.tokens=1 daily_quota.amounts.cost=2\n", "daily_quota.amounts=cost:2,tokens:1", "")
 	f(", ignore_columns: [settings, allow_from]", "t.csv", "name,id,settings,allow_from\nacme,1,dark,everywhere\n", "", "")
 	f(named, "t.yaml", "- {name: acme, id: 1, own: {tenant_rate: 5, daily_quota: {bytes: 1GB}, allow_from: [10.0.0.0/8, '::1']}}\n", "tenant_rate=5 daily_quota.bytes=1GB allow_from=10.0.0.0/8,::1", "")
 	f(named, "t.yaml", "- {name: acme, id: 1, own: weight=2}\n- {name: zed, id: 2, own: }\n", "weight=2", "")

@@ -97,6 +97,9 @@ func (e *Env) checkSettings(s *tenant.Settings) error {
 		return inField("settings", err)
 	}
 	for key, q := range s.AmountQuotas() {
+		if name := tenant.NewAmounts(q.Amounts).UnknownIn(e.Router.Table().Tenants().Amounts()); name != "" {
+			return inField("settings."+key+".amounts", fmt.Errorf("there is no amount %q; expected cost, or a name in tenants.amounts", name))
+		}
 		if q.Service == "" || q.Service == "*" {
 			continue
 		}

@@ -19,6 +19,7 @@ import (
 	"jetway/app/webhook"
 	"jetway/internal/store"
 	"jetway/tenant"
+	"jetway/tenant/meter"
 )
 
 type queuedEvent struct {
@@ -252,4 +253,34 @@ func TestHeirAnnouncesTheOpenPeriod(t *testing.T) {
 			t.Errorf("got %v", events)
 		}
 	})
+}
+
+func TestEventsOfAmounts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cfg := Config{Period: time.Minute, Keep: daily().Keep}
+		a, b := beginAnnouncing(t, "a", t.TempDir(), cfg, webhook.QuotaReached), beginAnnouncing(t, "b", t.TempDir(), cfg, webhook.UsageRecorded)
+		connect(a.process, b.process)
+		limits := tenant.Plan{Daily: tenant.Quota{AmountQuota: tenant.AmountQuota{Amounts: "tokens:1000"}}, Minute: tenant.AmountQuota{Amounts: "tokens:10"}}
+		a.setPlan(limits)
+		b.setPlan(limits)
+		a.report("acme", 400)
+		b.report("acme", 399)
+		a.expect(t, 3*time.Second)
+		b.report("acme", 1)
+		const most = "acme 80 of 1000 daily tokens"
+		a.expect(t, 3*time.Second, most)
+		a.report("acme", 200)
+		a.expect(t, time.Second, most, "acme 100 of 1000 daily tokens")
+		if events := slices.Collect(maps.Values(b.after(3 * time.Minute))); len(events) != 1 || events[0].Data.Named["tokens"] != 400 {
+			t.Errorf("got %v", events)
+		}
+	})
+}
+
+// report serves a request whose member reports tokens.
+func (a *announcer) report(name string, tokens uint64) {
+	var r meter.Reservation
+	defer r.Release()
+	a.Meter.Reserve([]byte(name), "shop", &a.plan, &r, true)
+	a.Meter.Count([]byte(name), 0, &meter.Sample{Service: "shop", Domain: "web", Amounts: meter.Amounts{{Name: "tokens", N: tokens}}})
 }

@@ -104,17 +104,25 @@ func (r *Reservation) add(h hold) {
 }
 
 // Release ends a reservation. Count what the request has used first. A second call does nothing.
-func (r *Reservation) Release() {
+func (r *Reservation) Release() { r.ReleaseExcept(nil) }
+
+// ReleaseExcept is Release, but not for the amounts that stay. That function can be nil, and must not call the Meter.
+func (r *Reservation) ReleaseExcept(stays func(amount string) bool) {
 	if len(r.holds) == 0 {
 		return
 	}
 	r.shard.mu.Lock()
 	defer r.shard.mu.Unlock()
+	kept := r.holds[:0]
 	for _, h := range r.holds {
+		if stays != nil && stays(h.use.amount) {
+			kept = append(kept, h)
+			continue
+		}
 		h.use.running--
 		h.use.reserved, h.use.hasLast, h.use.hasQuota = h.use.reserved-h.n, h.use.hasLast && !h.isLast, true
 	}
-	r.holds = r.holds[:0]
+	r.holds = kept
 }
 
 // boundUse returns the use for a limit, after OnTenant has got its account. It unlocks the shard for that.
@@ -166,8 +174,8 @@ func (m *Meter) estimate(sh *shard, e *entry, u *scopeUse, r *Reservation) int64
 	return 0
 }
 
-// amountUsed returns what a tenant has used on all load balancers of the amount of a limit.
-func (m *Meter) amountUsed(label []byte, l *tenant.AmountLimit) int64 {
+// AmountUsed returns what a tenant has used on all load balancers of the amount of a limit.
+func (m *Meter) AmountUsed(label []byte, l *tenant.AmountLimit) int64 {
 	sh, of := &m.shards[maphash.Bytes(m.seed, nameIn(label))%shardCount], scope{l.Service, l.Name}
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
@@ -183,7 +191,7 @@ func (m *Meter) AmountSpent(label string, l *tenant.AmountLimit) int64 {
 	if m.OnTenant != nil {
 		m.OnTenant(scope{l.Service, l.Name}.account(label))
 	}
-	return m.amountUsed([]byte(label), l)
+	return m.AmountUsed([]byte(label), l)
 }
 
 // Bounds returns the beginning and the end of the period that is being counted.

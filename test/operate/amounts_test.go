@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -128,4 +129,64 @@ services:
 	if here, there := bill(near), bill(far); !strings.Contains(here, `"tokens": 43`) || strings.Contains(there, "tokens") {
 		t.Error(here, there)
 	}
+}
+
+// startReporting starts peers whose member reports 30 tokens for each request.
+func startReporting(t *testing.T) (peers [2]site, admin int) {
+	member := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Jetway-Amounts", "tokens=30") }))
+	t.Cleanup(member.Close)
+	links, key := [2]int{harness.FreePort(t), harness.FreePort(t)}, run(t, 0, "keygen", "peer")
+	for i := range peers {
+		peers[i].port, admin = harness.FreePort(t), harness.FreePort(t)
+		peers[i].Jetway = harness.Start(t, fmt.Sprintf(`loadbalancer:
+  name: lb%d
+  state_dir: state
+  listeners: [{address: "127.0.0.1:%d", public_port: 80}]
+  admin: {address: "127.0.0.1:%d"}
+standby: {listen: "127.0.0.1:%d", peers: ["127.0.0.1:%d"], key_file: peer.key}
+membership: {static: [{id: a, domain: one, host: 127.0.0.1, http: %d}]}
+tenants: {directory: {file: tenants.csv}, amounts: [tokens], plans: {gold: {minute_quota: {amounts: {tokens: 60}}}}}
+services: {one: {hosts: [one.test], domains: {one: {}}}}
+`, i, peers[i].port, admin, links[i], links[1-i], member.Listener.Addr().(*net.TCPAddr).Port),
+			harness.WithFile("peer.key", key), harness.WithFile("tenants.csv", "acme,42,true,gold\nbolt,43,true,\n"))
+	}
+	return peers, admin
+}
+
+// TestAmountsOfPeers: the quota of a minute and the costliest paths are sums over all peers.
+func TestAmountsOfPeers(t *testing.T) {
+	t.Parallel()
+	peers, _ := startReporting(t)
+	get := func(i int, path string) int {
+		return peers[i].ask(t, "GET /t/"+path+" HTTP/1.1\r\nHost: one.test\r\n\r\n").Status
+	}
+	show := func(name string) string {
+		return run(t, 0, "tenants", "show", name, "--admin", "unix:"+peers[1].Socket())
+	}
+	get(0, "bolt/orders/1")
+	get(1, "bolt/orders/2")
+	sum := regexp.MustCompile(` 2 +one +GET /t/bolt/orders/\{id\}`)
+	harness.Eventually(t, "the path has the requests of both", func() bool { return sum.MatchString(show("bolt")) })
+	harness.Eventually(t, "a peer refuses what the other has used up", func() bool { // again, if a minute has begun
+		return get(0, "acme/") == 429 && strings.Contains(show("acme"), "tokens this minute; USED UP") && get(1, "acme/") == 429
+	})
+}
+
+// TestAmountsAreOnTheScreen: the sheet of a tenant has its amounts, their quota, and its costliest paths as text.
+func TestAmountsAreOnTheScreen(t *testing.T) {
+	harness.LongOnly(t)
+	s := &scene{browser: startBrowser(t)}
+	peers, admin := startReporting(t)
+	for _, path := range []string{"orders/1", "<b>/" + strings.Repeat("long", 30)} {
+		peers[1].ask(t, "GET /t/acme/"+path+" HTTP/1.1\r\nHost: one.test\r\n\r\n")
+	}
+	s.size(1440, 900)
+	s.open("http://" + harness.Loopback(admin) + "/")
+	s.shows("#figures", `requests/s`)
+	s.eval(`document.querySelector('#tenant-search input').value = 'acme'; document.querySelector('#tenant-search').requestSubmit()`)
+	s.shows("#detail", `(?s)Amounts\s+tokens:.60.*Costliest paths.*GET /t/acme/orders/\{id\}.*Quota of a minute.* of 60 tokens`)
+	s.shows("#detail", `GET /t/acme/<b>/long`)
+	s.screenshot("amounts")
+	s.clean()
+	s.open("about:blank")
 }

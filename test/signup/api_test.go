@@ -133,6 +133,7 @@ func TestRefusalsAndRepeats(t *testing.T) {
 		{"POST /tenants", `{"name": "b", "settings": {"allow_from": ["x"]}}`, 422, "settings", ""},
 		{"POST /tenants", `{"name": "b", "settings": {"daily_quota": {"requests": 1, "service": "ap"}}}`, 422, "settings.daily_quota.service", ""},
 		{"PATCH /tenants/acme", `{"settings": {"monthly_quota": {"service": "ap"}}}`, 422, "settings.monthly_quota.service", ""},
+		{"PATCH /tenants/acme", `{"settings": {"minute_quota": {"amounts": {"cost": 1, "tokens": 5}}}}`, 422, "settings.minute_quota.amounts", ""},
 		{"POST /tenants", `{"name": "b", "issuer_ids": ["org_1"]}`, 409, "issuer_ids", ""},
 		{"POST /tenants", `{"name": "b", "hosts": [{"host": "SHOP.example.", "target": "b.app.test"}]}`, 409, "hosts", ""},
 		{"POST /tenants", `{"name": "b", "hosts": [{"host": "b.example", "target": "acme.app.test"}]}`, 422, "hosts[0]", ""},
