@@ -132,12 +132,12 @@ services:
 }
 
 // startReporting starts peers whose member reports 30 tokens for each request.
-func startReporting(t *testing.T) (peers [2]site, admin int) {
+func startReporting(t *testing.T) (peers [2]site) {
 	member := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Jetway-Amounts", "tokens=30") }))
 	t.Cleanup(member.Close)
 	links, key := [2]int{harness.FreePort(t), harness.FreePort(t)}, run(t, 0, "keygen", "peer")
 	for i := range peers {
-		peers[i].port, admin = harness.FreePort(t), harness.FreePort(t)
+		peers[i].port = harness.FreePort(t)
 		peers[i].Jetway = harness.Start(t, fmt.Sprintf(`loadbalancer:
   name: lb%d
   state_dir: state
@@ -147,16 +147,16 @@ standby: {listen: "127.0.0.1:%d", peers: ["127.0.0.1:%d"], key_file: peer.key}
 membership: {static: [{id: a, domain: one, host: 127.0.0.1, http: %d}]}
 tenants: {directory: {file: tenants.csv}, amounts: [tokens], plans: {gold: {minute_quota: {amounts: {tokens: 60}}}}}
 services: {one: {hosts: [one.test], domains: {one: {}}}}
-`, i, peers[i].port, admin, links[i], links[1-i], member.Listener.Addr().(*net.TCPAddr).Port),
+`, i, peers[i].port, harness.FreePort(t), links[i], links[1-i], member.Listener.Addr().(*net.TCPAddr).Port),
 			harness.WithFile("peer.key", key), harness.WithFile("tenants.csv", "acme,42,true,gold\nbolt,43,true,\n"))
 	}
-	return peers, admin
+	return peers
 }
 
 // TestAmountsOfPeers: the quota of a minute and the costliest paths are sums over all peers.
 func TestAmountsOfPeers(t *testing.T) {
 	t.Parallel()
-	peers, _ := startReporting(t)
+	peers := startReporting(t)
 	get := func(i int, path string) int {
 		return peers[i].ask(t, "GET /t/"+path+" HTTP/1.1\r\nHost: one.test\r\n\r\n").Status
 	}
@@ -176,13 +176,13 @@ func TestAmountsOfPeers(t *testing.T) {
 func TestAmountsAreOnTheScreen(t *testing.T) {
 	harness.LongOnly(t)
 	s := &scene{browser: startBrowser(t)}
-	peers, admin := startReporting(t)
-	for _, path := range []string{"orders/1", "<b>/" + strings.Repeat("long", 30)} {
-		peers[1].ask(t, "GET /t/acme/"+path+" HTTP/1.1\r\nHost: one.test\r\n\r\n")
+	peers := startReporting(t)
+	for i, path := range []string{"orders/1", "<b>/" + strings.Repeat("long", 30)} {
+		peers[i].ask(t, "GET /t/acme/"+path+" HTTP/1.1\r\nHost: one.test\r\n\r\n")
 	}
 	s.size(1440, 900)
-	s.open("http://" + harness.Loopback(admin) + "/")
-	s.shows("#figures", `requests/s`)
+	s.open(regexp.MustCompile(`http://\S+`).FindString(run(t, 0, "dashboard", "--admin", "unix:"+peers[1].Socket())))
+	s.shows("#account", `is logged in`)
 	s.eval(`document.querySelector('#tenant-search input').value = 'acme'; document.querySelector('#tenant-search').requestSubmit()`)
 	s.shows("#detail", `(?s)Amounts\s+tokens:.60.*Costliest paths.*GET /t/acme/orders/\{id\}.*Quota of a minute.* of 60 tokens`)
 	s.shows("#detail", `GET /t/acme/<b>/long`)

@@ -103,7 +103,7 @@ export function tenant(v, key, t) {
       ['Amounts', Object.entries(h.amounts ?? {}).map(([name, n]) => `${name}:\u00a0${count(n)}`).join(', ')],
       ['Unknown amounts', h.unknown_amounts > 0 && plural(h.unknown_amounts, 'request')],
       ['Whole time at members', h.whole_member_seconds > h.member_seconds && duration(h.whole_member_seconds)],
-      ['Costliest paths', h.paths?.map(p => el('p', {}, el('code', {}, p.path), ` ${percent(p.share)}, ${duration(p.whole_member_seconds)}`))],
+      ['Costliest paths', h.paths?.map(p => [el('p', {}, el('code', {}, p.path)), el('p', {class: 'quiet'}, `${percent(p.share)}, ${duration(p.whole_member_seconds)} in ${p.service}`)])],
       ...(t.quotas ?? []).map(quota),
       ['Number', t.id],
       ['Plan', t.plan],
