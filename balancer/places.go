@@ -49,7 +49,7 @@ func (t *Table) isShared(c *Cluster) bool {
 
 // claimOf returns the tenant of a request as package fair knows it, and how many of its requests never wait.
 func (t *Table) claimOf(d *RoutingDecision, now int64) (c fair.Claim, guaranteed int) {
-	c = fair.Claim{Tenant: noTenant, Weight: t.tenants.UnknownWeight()}
+	c = fair.Claim{Tenant: noTenant, Weight: t.tenants.UnknownWeight(), Work: d.rule.IsWork()}
 	switch {
 	case d.Tenant.Outcome == tenant.Known:
 		c.Tenant, c.Weight = int64(d.Tenant.ID), 1
@@ -112,7 +112,14 @@ func (d *RoutingDecision) OrdersMembers() bool {
 // AwaitPlace. Otherwise call ReleasePlace when the member is done with it.
 func (d *RoutingDecision) TakePlace(e *Endpoint, now int64) bool {
 	s := &d.share
-	return s.tenant == nil || d.Cluster.Config.NotShared || e.Upstream.places.Start(&s.place, d.claim, d.Cluster.State.IsShared(now), now)
+	return s.tenant == nil || d.Cluster.Config.NotShared || d.rule.IsIdle() || e.Upstream.places.Start(&s.place, d.claim, d.Cluster.State.IsShared(now), now)
+}
+
+// SetUser says who waits, before AwaitPlace, AwaitMember or PeekPlace. Without a credential, the address tells users apart.
+func (d *RoutingDecision) SetUser(credential []byte, class fair.Class) {
+	if d.claim.Client, d.claim.Class = hashClient(d.client), class; credential != nil {
+		d.claim.Client = hashBytes(3, credential)
+	}
 }
 
 // AwaitPlace queues a request after TakePlace returned false. It returns nil if the request is refused.
@@ -132,7 +139,6 @@ func (d *RoutingDecision) AwaitPlace(e *Endpoint, movable bool, size, now int64,
 		done(r)
 	}}
 	s.moves++
-	w.Claim.Client = hashClient(d.client)
 	if count(1); !m.Wait(&s.place, w, crowded, now) {
 		count(-1)
 		return nil
@@ -166,11 +172,11 @@ func (t *Table) PeekPlace(d *RoutingDecision, e *Endpoint, size, now int64) (wai
 		return 0, 0, true
 	}
 	claim, guaranteed := t.claimOf(d, now)
-	claim.Client, claim.Guaranteed = hashClient(d.client), guaranteed > 0 && c.State.sharing.tenants.InFlight(claim.Tenant) < guaranteed
+	claim.Client, claim.Class, claim.Guaranteed = d.claim.Client, d.claim.Class, guaranteed > 0 && c.State.sharing.tenants.InFlight(claim.Tenant) < guaranteed
 	waits, fits := false, true
 	if d.needsLobby(claim, now) {
 		waits, fits = true, c.State.lobby.Fits(&fair.Waiter{Claim: claim, Bytes: size}, d.lobbyLimits())
-	} else if d.View != nil && !c.Config.NotShared {
+	} else if d.View != nil && !c.Config.NotShared && !d.rule.IsIdle() {
 		waits, fits = d.peekMembers(e, claim, now)
 	}
 	if !waits || !fits {
@@ -213,10 +219,13 @@ func (d *RoutingDecision) ReleasePlace(served bool, clock func() time.Time) {
 	}
 }
 
-// LeavePlace gives the place of a request back although it goes on: it has become a tunnel, or
-// a stream. The caller must call StreamEnded when it ends, if LeavePlace returns true.
+// LeavePlace gives the place of a request back although it goes on, unless it is work: it has become a tunnel or a stream, or its
+// rule says that it is idle. The caller must call StreamEnded when it ends, if LeavePlace returns true.
 func (d *RoutingDecision) LeavePlace(e *Endpoint, now int64) bool {
-	had := d.HasPlace()
+	if d.rule.IsWork() {
+		return false
+	}
+	had := d.HasPlace() || d.rule.IsIdle()
 	if d.share.pass.End(); had {
 		d.share.place.End(false, now)
 		e.Upstream.streams.Add(1)

@@ -23,6 +23,8 @@ type Rule struct {
 	OpenWhen []string `key:"open_when,optional" words:"suspended,over_quota"`
 	// work: its requests keep a worker busy for [as long as they last](sharing.md#long-requests); idle: they only wait, like long polls
 	Long string `key:"long_requests,optional" words:"work,idle" missing:"Jetway finds out"`
+	// true: its requests [wait first](sharing.md#inside-a-tenant), and are refused first, among those of their tenant
+	Background bool `key:"background"`
 	// what a request [costs](usage.md#amounts), such as 5 or `{tokens: 500}`, unless its member reports this amount
 	Cost tenant.Amounts `key:"cost,optional" is:"cost"`
 	// replace those of the service
@@ -43,6 +45,9 @@ type Rule struct {
 
 // IsWork reports whether the rule says that its requests keep a worker busy until they end. The rule can be nil.
 func (r *Rule) IsWork() bool { return r != nil && r.Long == "work" }
+
+// IsIdle reports whether the rule says that its requests only wait. The rule can be nil.
+func (r *Rule) IsIdle() bool { return r != nil && r.Long == "idle" }
 
 // Portions returns Domain as a Split, or else Split. Routing reads only Split.
 func (r *Rule) Portions() Split {

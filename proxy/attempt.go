@@ -17,7 +17,7 @@ const (
 	resendBytesMax = 64 << 10
 	// interimResponsesMax is how many 1xx responses may come before the final one.
 	interimResponsesMax = 1000
-	// placeTimeMax is how long a response keeps its place at the member.
+	// placeTimeMax is how long after its request was sent a response keeps its place at the member, unless it is work.
 	placeTimeMax = 10 * time.Second
 	// clientWatchDelay is how long Jetway waits for a member before it starts to
 	// watch the client.
@@ -92,6 +92,9 @@ func (a *attempt) run(e *balancer.Endpoint, first bool) (f fault, sent bool) {
 		r.conn.readClock()
 	}
 	a.startedAt = r.conn.recentTime.UnixNano()
+	if r.routing.Rule.IsIdle() {
+		a.leavePlace(r.conn.recentTime)
+	}
 	if r.trace.settings != nil {
 		a.beginSpan()
 		defer a.endSpan(&f)
@@ -137,7 +140,7 @@ func (a *attempt) wasUsual(e *balancer.Endpoint) bool {
 }
 
 // leavePlace lets another request have the place at the member, because this one may take very
-// long but needs little: it is a tunnel or a stream.
+// long but needs little: it is a tunnel, a stream, or idle by its rule.
 func (a *attempt) leavePlace(now time.Time) {
 	a.leftPlace = a.leftPlace || a.request.decision.LeavePlace(a.endpoint, now.UnixNano())
 }

@@ -195,6 +195,7 @@ func (r *request) predictQueue(e *Explanation, table *balancer.Table, f fault) f
 		r.decision.View = nil
 	}
 	fits := false
+	r.noteUser()
 	e.MaxQueueTime, e.RequestsAhead, fits = table.PeekPlace(&r.decision, r.affinity.sessionEndpoint, headBuffer, r.startedAt.UnixNano())
 	switch {
 	case fits:

@@ -142,8 +142,8 @@ func (a *attempt) awaitMore() fault {
 	}
 	var by time.Time
 	idle := r.idleTimeout(r.config.Timeouts.ResponseIdle)
-	placeUntil := r.startedAt.Add(placeTimeMax)
-	keepsPlace := r.decision.HasPlace() && !a.upload.sender.running()
+	placeUntil := time.Unix(0, a.startedAt).Add(placeTimeMax)
+	keepsPlace := r.decision.HasPlace() && !r.routing.Rule.IsWork() && !a.upload.sender.running()
 	if keepsPlace {
 		if by = r.waitUntil(r.conn.recentTime, idle); by.IsZero() || placeUntil.Before(by) {
 			by = placeUntil
@@ -180,7 +180,7 @@ func (a *attempt) splice() fault {
 	received, remaining := body.Received, body.Remaining()
 	moved, srcErr, dstErr := r.server.splicer.Splice(&c.stream, &mc.Conn, remaining, func(now time.Time, moved int64) bool {
 		c.recentTime = now
-		if now.Sub(r.startedAt) >= placeTimeMax {
+		if now.UnixNano()-a.startedAt >= int64(placeTimeMax) {
 			a.leavePlace(now)
 		}
 		a.countSent(moved)

@@ -109,6 +109,7 @@ func (r *request) takePlace(tried []*balancer.Upstream, last *balancer.Endpoint)
 // wait queues the request by await, and returns the result. needsMember says that its cluster has none.
 func (r *request) wait(needsMember bool, await func(size, now int64, done func(fair.Result)) (cancel func())) (_ fair.Result, queued bool) {
 	cluster := r.decision.Cluster
+	r.noteUser()
 	began, result := r.conn.readClock(), make(chan fair.Result, 1)
 	cancel := await(int64(r.conn.in.Size()+headBuffer), began.UnixNano(), func(is fair.Result) { result <- is })
 	if cancel == nil {

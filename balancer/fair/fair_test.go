@@ -199,3 +199,53 @@ func TestStalledProcess(t *testing.T) {
 		t.Errorf("the last of %d requests proves %.0f", len(requests), m.size.proven)
 	}
 }
+
+// TestClasses: users with a credential come first and background requests last, but none starves, and the tenant's share stays.
+func TestClasses(t *testing.T) {
+	var m Member
+	var started []int
+	var requests []*Request
+	now := second
+	m.Give(12, now)
+	for client := range uint64(60) {
+		queue(&m, Claim{Tenant: 1, Client: client}, 20, 1, now, &started, &requests)
+	}
+	queue(&m, Claim{Tenant: 1, Client: 100, Class: Proved}, 1200, 2, now, &started, &requests)
+	queue(&m, Claim{Tenant: 1, Client: 101, Class: Background}, 1200, 3, now, &started, &requests)
+	queue(&m, Claim{Tenant: 2, Class: Background}, 1200, 4, now, &started, &requests)
+	for i := range 1480 {
+		now += int64(10 * time.Millisecond)
+		requests[i].End(false, now)
+	}
+	counts := map[int]int{}
+	for _, id := range started[200:1480] {
+		counts[id]++
+	}
+	if counts[2] < 500 || counts[1] < 60 || counts[3] < 8 || counts[3] > 12 || counts[4] < 600 || counts[4] > 680 {
+		t.Errorf("of 1,280 places: %d usual, %d proved, %d background, %d of the other tenant", counts[1], counts[2], counts[3], counts[4])
+	}
+}
+
+// TestRefusedFirst: in a flood of slow work, the class that floods is refused, and the user above it goes on waiting.
+func TestRefusedFirst(t *testing.T) {
+	for _, classes := range [][2]Class{{Usual, Proved}, {Background, Usual}} {
+		var m Member
+		var refused [3]int
+		m.Give(8, second)
+		send := func(c Claim, now int64) {
+			if r := new(Request); !m.Start(r, c, true, now) && !m.Wait(r, &Waiter{Claim: c, Done: func(is Result) { refused[c.Class] += int(is) }}, true, now) {
+				refused[c.Class]++
+			}
+		}
+		for i := range int64(300) {
+			now := second + i*second/10
+			if send(Claim{Tenant: 1, Client: uint64(i % 60), Class: classes[0], Work: true}, now); i%50 == 49 {
+				send(Claim{Tenant: 1, Client: 100, Class: classes[1], Work: true}, now)
+			}
+			Tick([]*Member{&m}, nil, true, 5*time.Second, now)
+		}
+		if refused[classes[0]] < 200 || refused[classes[1]] != 0 || m.held != 7 {
+			t.Errorf("%d requests of the flood and %d of the user are refused, and work has %d of 8 workers", refused[classes[0]], refused[classes[1]], m.held)
+		}
+	}
+}

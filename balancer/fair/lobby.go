@@ -100,7 +100,7 @@ func (l *Lobby) start(w *Waiter) {
 
 func (l *Lobby) startWaiting() {
 	for len(l.waiting) > 0 && l.held < l.places {
-		l.start(l.neediest(nil).nextTurn())
+		l.start(l.neediest(nil).lanes.nextTurn(true))
 	}
 }
 
@@ -118,7 +118,7 @@ func (l *Lobby) Tick(wait time.Duration, nanos int64) {
 	defer l.mu.Unlock()
 	now := l.clock.read(nanos)
 	for _, f := range slices.Clone(l.waiting) {
-		for _, w := range f.waitingSince(now - wait.Seconds()) {
+		for _, w := range f.lanes.waitingSince(now-wait.Seconds(), now-wait.Seconds()) {
 			if l.places > 0 {
 				l.start(w)
 			} else {

@@ -30,6 +30,8 @@ type Claim struct {
 	Weight     int    // its share, compared with the other tenants; at least 1
 	Waits      bool   // the tenant has many waiting requests in the cluster
 	Guaranteed bool   // the request never waits
+	Work       bool   // it keeps a worker busy for as long as it lasts
+	Class      Class
 }
 
 // Member shares the places of one member. Its zero value is ready, and safe for concurrent use.
@@ -44,7 +46,9 @@ type Member struct {
 	peers          Peers
 	first, last    *Request // in flight and not parked, in the order of sending
 	heavy          int      // how many of them are heavy
-	meanHeld       float64  // their number, as an average
+	work           int      // and how many are work
+	meanHeld       float64  // the number of all, as an average
+	meanOthers     float64  // the same without work and floods
 	backlog        float64  // the largest of all flows
 	nextStart      float64  // see startWaiting
 	contestedUntil float64  // requests have waited a short time before
@@ -70,6 +74,7 @@ type Request struct {
 	heavy      bool    // its tenant has to wait
 	small      bool    // see isSmall
 	parked     bool
+	work       bool    // see Claim.Work
 	pause      float64 // see Pause
 }
 
@@ -94,15 +99,20 @@ func (m *Member) Start(r *Request, c Claim, shared bool, nanos int64) bool {
 	defer m.mu.Unlock()
 	now := m.advance(nanos)
 	f := m.flowOf(c)
-	if shared && !c.Guaranteed && m.mustWait(f, now) {
+	if shared && !c.Guaranteed && m.mustWait(f, c.Work, now) {
 		return false
 	}
-	m.place(r, f, now)
+	m.place(r, f, c.Work, now)
 	return true
 }
 
 // mustWait reports whether the next request of a flow has to wait.
-func (m *Member) mustWait(f *flow, now float64) bool {
+func (m *Member) mustWait(f *flow, work bool, now float64) bool {
+	if work && m.isWorkHeldBack(f) {
+		return true
+	} else if !work && f.heldWork+f.queued > 0 && f.queuedPlain() == 0 && f.held-f.heldWork < few {
+		return false
+	}
 	return f.queued > 0 || f.held >= f.burst() && (len(m.waiting) > 0 || !m.hasRoom(f, now)) && !m.isWithinShare(f, f.held+1, now)
 }
 
@@ -184,11 +194,15 @@ func (m *Member) isSmall(f *flow, now float64) bool {
 }
 
 // place gives a place to a request.
-func (m *Member) place(r *Request, f *flow, now float64) {
+func (m *Member) place(r *Request, f *flow, work bool, now float64) {
 	m.held++
 	f.held++
 	*r = Request{member: m, flow: f, prev: m.last, sent: now, stalled: m.stalled, found: m.held, ended: m.size.ends.count,
-		unqueued: m.size.isUnqueued(float64(m.held)), heavy: now-f.waitedAt < 1, small: m.isSmall(f, now)}
+		unqueued: m.size.isUnqueued(float64(m.held)), heavy: now-f.waitedAt < 1, small: !work && m.isSmall(f, now), work: work}
+	if work {
+		m.work++
+		f.heldWork++
+	}
 	beyond := !r.unqueued || m.size.known > 0 && float64(m.held) > m.size.known
 	if now < m.contestedUntil || beyond && m.size.isDominated() && len(m.flows) > 1 {
 		r.pause = min(max(f.time, m.size.small.mean)/20, pauseMax)
@@ -248,6 +262,10 @@ func (m *Member) unlink(r *Request) {
 	if r.heavy {
 		m.heavy--
 	}
+	if r.work {
+		m.work--
+		r.flow.heldWork--
+	}
 }
 
 // advance returns the time, and does what is due.
@@ -273,23 +291,36 @@ func (m *Member) tidy(now, passed float64) {
 	m.meanHeld += (float64(m.held) - m.meanHeld) * part
 	u := use{peers: m.peers, inFlight: float64(m.held), light: m.size.light + (float64(m.held-m.heavy)-m.size.light)*part,
 		large: float64(m.heavy) + m.peers.InFlight - m.peers.Light, waiting: len(m.waiting) > 0, onlyHeavy: true}
+	m.meanOthers -= m.meanOthers * min(passed/memory, 1)
 	for _, f := range m.flows {
+		if f.queuedPlain() == 0 {
+			m.meanOthers += float64(f.held-f.heldWork) * min(passed/memory, 1)
+		}
 		f.meanHeld += (float64(f.held) - f.meanHeld) * part
 		u.onlyHeavy = u.onlyHeavy && (f.held == 0 || f.queued > 0)
 		u.largest, u.large = max(u.largest, float64(f.held+f.queued)), max(u.large, float64(f.held))
 	}
 	for _, f := range m.waiting {
-		f.waitedAt, u.heavyTime, u.polls = now, max(u.heavyTime, f.time), u.polls || f.hasPolls
+		f.waitedAt, u.heavyTime = now, max(u.heavyTime, f.time)
+		if f.queuedPlain() < f.queued {
+			u.work = true
+		}
+		if f.queuedPlain() > 0 {
+			u.polls = u.polls || f.hasPolls || f.time > 2*pollAge && f.heldWork == 0
+		}
 	}
 	if m.first != nil {
 		u.oldest = now - m.first.sent
 	}
-	for r := m.first; r != nil && u.waiting && u.oldestHeavy == 0; r = r.next {
-		if r.flow.queued > 0 {
-			u.oldestHeavy = now - r.sent
+	for r := m.first; r != nil && u.waiting; r = r.next {
+		if r.flow.queued == 0 {
+			continue
+		}
+		if u.oldestHeavy = max(u.oldestHeavy, now-r.sent); !r.work && r.flow.queuedPlain() > 0 {
+			u.polls = u.polls || now-r.sent > max(pollAge, 6*u.heavyTime)
+			break
 		}
 	}
-	u.polls = u.polls || u.waiting && (u.heavyTime > 2*pollAge || u.oldestHeavy > max(pollAge, 6*u.heavyTime))
 	m.size.update(u, now, passed)
 	m.backlog = 0
 	for _, f := range m.waiting {
@@ -307,7 +338,7 @@ func (m *Member) Cost(c Claim, nanos int64) (cost float64, waits bool) {
 	defer m.mu.Unlock()
 	now, own := m.advance(nanos), 0
 	if f := m.byTenant[c.Tenant]; f != nil {
-		own, waits = f.held+f.queued, m.mustWait(f, now)
+		own, waits = f.held+f.queued, m.mustWait(f, c.Work, now)
 	}
 	limit := max(m.size.limit(), 1)
 	safe := limit

@@ -16,6 +16,7 @@ type polls struct {
 // record learns from a request that has ended.
 func (p *polls) record(r *Request, now float64) {
 	switch took := now - r.sent; {
+	case r.work:
 	case took > pollAge && (r.parked || !r.heavy) && p.overtaken > now-pollAge/2:
 		p.part += (1 - p.part) / 8
 	case took > oldAge && !r.heavy:
@@ -37,7 +38,10 @@ func (m *Member) park(now, passed float64) {
 	var next *Request
 	for r := m.first; r != nil && m.polls.overtaken-r.sent > age; r = next {
 		f := r.flow
-		if next = r.next; float64(f.parked+1) < f.habit || usual && !r.heavy && float64(f.parked) < 1.25*f.habit+1 {
+		if next = r.next; r.work {
+			continue
+		}
+		if float64(f.parked+1) < f.habit || usual && !r.heavy && float64(f.parked) < 1.25*f.habit+1 {
 			m.unlink(r)
 			m.size.ends.add(now, 0)
 			r.parked = true

@@ -1,6 +1,7 @@
 package fair
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -43,7 +44,9 @@ func (f *flow) floods() bool { return f.queued > 0 && f.checks >= floodChecks }
 
 // isRefused reports whether a request is refused if the queues are full. Each client can queue one request,
 // so that one client cannot shut out the others of its tenant.
-func (f *flow) isRefused(c Claim) bool { return f.floods() && f.byClient[c.Client] != nil }
+func (f *flow) isRefused(c Claim) bool {
+	return f.floods() && f.lanes.of(c).classes[c.Class].byClient[c.Client] != nil && !f.lanes.of(c).isSpared(c.Class)
+}
 
 // Peek reports what Start and Wait would do with a request.
 func (m *Member) Peek(c Claim, shared, crowded bool, nanos int64) (waits, refused bool) {
@@ -51,7 +54,7 @@ func (m *Member) Peek(c Claim, shared, crowded bool, nanos int64) (waits, refuse
 	defer m.mu.Unlock()
 	now, f := m.advance(nanos), m.flowOf(c)
 	defer m.forgetIfIdle(f)
-	waits = shared && !c.Guaranteed && m.mustWait(f, now)
+	waits = shared && !c.Guaranteed && m.mustWait(f, c.Work, now)
 	return waits, waits && crowded && f.isRefused(c)
 }
 
@@ -71,7 +74,7 @@ func (m *Member) Cancel(w *Waiter) bool {
 func (m *Member) finish(w *Waiter, result Result, now float64) {
 	f := m.remove(w)
 	if m.waitingNow.Add(-1); result == Started {
-		m.place(w.request, f, now)
+		m.place(w.request, f, w.Claim.Work, now)
 	}
 	m.forgetIfIdle(f)
 	w.Done(result)
@@ -84,7 +87,7 @@ func (m *Member) finish(w *Waiter, result Result, now float64) {
 func (m *Member) startWaiting(now float64) {
 	for len(m.waiting) > 0 && (m.heavy == 0 || float64(m.held)+0.5 <= m.size.limit()) {
 		f := m.neediest(func(f *flow) bool {
-			return m.heavy+f.held == 0 || (now >= m.nextStart || m.isMinor(f)) && m.hasRoom(f, now)
+			return (m.heavy+f.held == 0 || (now >= m.nextStart || m.isMinor(f)) && m.hasRoom(f, now)) && (f.queuedPlain() > 0 || !m.isWorkHeldBack(f))
 		})
 		if f == nil {
 			return
@@ -94,7 +97,7 @@ func (m *Member) startWaiting(now float64) {
 			m.nextStart = min(max(m.nextStart, now-max(gap, TickEvery.Seconds())), now) + gap
 		}
 		f.waitedAt = now
-		m.finish(f.nextTurn(), Started, now)
+		m.finish(f.lanes.nextTurn(!m.isWorkHeldBack(f)), Started, now)
 	}
 }
 
@@ -134,17 +137,23 @@ func (m *Member) tick(shared bool, wait float64, nanos int64) (free int) {
 	}
 	for _, f := range slices.Clone(m.waiting) {
 		m.checkFlood(f, wait, now)
-		result, before := Started, now-max(patience, wait)
+		latest := now - max(patience, wait)
+		result, before := Started, latest
 		switch {
 		case !shared || m.isWithinShare(f, f.held+f.queued, now):
-			before = now + 1
+			before, latest = now+1, now+1
 		case f.floods():
 			result, before = Refused, now-wait
 		case m.size.isFull() || m.size.known > 0:
 			result = Refused
 		}
-		for _, w := range f.waitingSince(before) {
-			m.finish(w, result, now)
+		for _, w := range f.lanes.waitingSince(before, latest) {
+			switch {
+			case result != Started || !shared || !w.Claim.Work || !m.isWorkHeldBack(f):
+				m.finish(w, result, now)
+			case now-w.since > max(patience, wait):
+				m.finish(w, Refused, now)
+			}
 		}
 	}
 	return 0
@@ -170,8 +179,8 @@ func (m *Member) move(most int, nanos int64) (n int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for now := m.clock.read(nanos); n < most && len(m.waiting) > 0; n++ {
-		l := m.neediest(nil).lines[0]
-		w := l.waiters[len(l.waiters)-1]
+		l := m.neediest(nil).lanes
+		w := cmp.Or(l.plain.lastInLine(), l.work.lastInLine())
 		if !w.Movable {
 			break
 		}
@@ -185,6 +194,6 @@ func (m *Member) EndQueue(nanos int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for now := m.clock.read(nanos); len(m.waiting) > 0; {
-		m.finish(m.waiting[0].nextTurn(), Moved, now)
+		m.finish(m.waiting[0].lanes.nextTurn(true), Moved, now)
 	}
 }

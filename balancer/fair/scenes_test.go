@@ -5,11 +5,12 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+	"strings"
 )
 
 // All times of the simulation are in seconds. Usual traffic runs from 0, and the event of a scene from
-// eventBegin to eventEnd.
-const eventBegin, eventEnd = 20.0, 60.0
+// eventBegin to its end.
+const eventBegin = 20.0
 
 // scene is a cluster, its usual traffic, and an event such as a flood.
 type scene struct {
@@ -26,6 +27,7 @@ type scene struct {
 	tenants          []simTenant
 	sticky           bool // the usual traffic has sessions
 
+	end             float64
 	floods          []flood
 	surge, database float64 // factors on the usual traffic and on all work during the event
 	dies            bool    // the first member dies 10 s into the event
@@ -47,6 +49,7 @@ type flood struct {
 	clients     int
 	session     bool // all requests go to the first member
 	polls       bool
+	ruled       bool // a rule says whether it is work
 	early       bool // it grows evenly before the event
 }
 
@@ -55,6 +58,11 @@ func floodKinds() []string {
 }
 
 const slowPages = "slow pages"
+
+// longKinds are floods of work that takes from 1 s to 2 minutes. Rules say which requests are work, and which idle.
+func longKinds() []string {
+	return []string{"long work", "long work beside idle streams"}
+}
 
 func harmlessKinds() []string {
 	return []string{"batch", "surge", "database", "alone", "jump", "many polls"}
@@ -79,7 +87,7 @@ func newScene(kind string, seed uint64, rateMax float64) *scene {
 	h := fnv.New64()
 	h.Write([]byte(kind))
 	d := dice{rand.New(rand.NewPCG(seed, h.Sum64()))}
-	s := &scene{seed: d.Uint64(), surge: 1, database: 1, balancers: 1, spread: d.IntN(4), sticky: d.IntN(4) == 0, load: d.even(.05, .6), slowBy: 1}
+	s := &scene{seed: d.Uint64(), end: eventBegin + 40, surge: 1, database: 1, balancers: 1, spread: d.IntN(4), sticky: d.IntN(4) == 0, load: d.even(.05, .6), slowBy: 1}
 	if d.IntN(2) == 0 {
 		s.slowPart, s.slowBy = d.even(.03, .3), d.wide(3, 15)
 	}
@@ -121,7 +129,7 @@ func (s *scene) drawMembers(kind string, d dice, rateMax float64) bool {
 		fits = s.load >= .05 && s.load <= .6
 	}
 	slowest := s.mean * s.database * s.slowBy / (1 + s.slowPart*(s.slowBy-1))
-	return fits && slowest <= 5 && (n > 1 || kind != "dies" && kind != "session") && (kind != slowPages || s.mean < .5) && (kind != "files" || s.mean > .05)
+	return fits && slowest <= 5 && (n > 1 || kind != "dies" && kind != "session") && (kind != slowPages && !slices.Contains(longKinds(), kind) || s.mean < .5) && (kind != "files" || s.mean > .05)
 }
 
 // drawTenants draws 2 to 1,000 tenants, a few large and many small ones.
@@ -152,6 +160,16 @@ func (s *scene) drawEvent(kind string, d dice) {
 	open := func(load float64) {
 		if f.connections, f.rate = 0, load*rate/s.tenants[f.tenant].pace; f.work > 0 {
 			f.rate = load * rate * s.mean / f.work
+		}
+	}
+	if slices.Contains(longKinds(), kind) {
+		f.work, f.ruled = d.wide(1, 120), true
+		s.end += 4 * f.work
+		if d.IntN(3) == 0 {
+			open(d.wide(1, 3))
+		}
+		if strings.HasSuffix(kind, "idle streams") {
+			s.floods = append(s.floods, flood{tenant: newTenant(), clients: 1, connections: int(d.wide(100, 2000)), ramp: d.even(0, 30), polls: true, ruled: true})
 		}
 	}
 	switch kind {

@@ -1,7 +1,5 @@
 package fair
 
-import "slices"
-
 // shares counts what each tenant has of something, and keeps the requests that wait for it in a fair
 // order. Its owner guards it with a lock.
 type shares struct {
@@ -18,8 +16,7 @@ type flow struct {
 	weight       float64
 	index        int // in shares.flows
 	held, queued int
-	lines        []*line // in the order of their turns
-	byClient     map[uint64]*line
+	lanes        *lanes // nil: nothing has been queued
 
 	// Only a Member uses these.
 	waitsElsewhere bool // see Claim.Waits
@@ -31,15 +28,11 @@ type flow struct {
 	parked, old int
 	habit       float64 // how many old requests it usually has
 	hasPolls    bool
+	// See work.go.
+	heldWork int
 	// See Member.checkFlood.
 	checks, queuedThen int
 	checkedAt          float64
-}
-
-// line has the queued requests of one client.
-type line struct {
-	client  uint64
-	waiters []*Waiter
 }
 
 // Waiter is a queued request.
@@ -100,45 +93,31 @@ func (s *shares) forgetIfIdle(f *flow) {
 	}
 }
 
-// add puts a request at the end of the line of its client.
+// add queues a request.
 func (s *shares) add(w *Waiter, f *flow, now float64) {
 	if f.queued++; f.queued == 1 {
 		s.waiting = append(s.waiting, f)
 	}
-	l := f.byClient[w.Claim.Client]
-	if l == nil {
-		if f.byClient == nil {
-			f.byClient = map[uint64]*line{}
-		}
-		l = &line{client: w.Claim.Client}
-		f.byClient[l.client], f.lines = l, append(f.lines, l)
+	if f.lanes == nil {
+		f.lanes = new(lanes)
 	}
-	w.flow, w.since, l.waiters = f, now, append(l.waiters, w)
+	q := f.lanes.of(w.Claim)
+	q.queued++
+	q.classes[w.Claim.Class].add(w)
+	w.flow, w.since = f, now
 }
 
 // remove takes a request out of the queue, and returns its flow.
 func (s *shares) remove(w *Waiter) *flow {
 	f := w.flow
-	l := f.byClient[w.Claim.Client]
-	if l.waiters = without(l.waiters, w); len(l.waiters) == 0 {
-		delete(f.byClient, l.client)
-		f.lines = without(f.lines, l)
-	}
+	q := f.lanes.of(w.Claim)
+	q.queued--
+	q.classes[w.Claim.Class].remove(w)
 	if f.queued--; f.queued == 0 {
 		s.waiting = without(s.waiting, f)
 	}
 	w.flow = nil
 	return f
-}
-
-// without removes an element from a list. For the first one this takes no time.
-func without[T comparable](list []T, element T) []T {
-	if list[0] == element {
-		clear(list[:1])
-		return list[1:]
-	}
-	i := slices.Index(list, element)
-	return slices.Delete(list, i, i+1)
 }
 
 // neediest returns the waiting flow that has least for its weight; of equal ones, that which wants least.
@@ -155,28 +134,6 @@ func (s *shares) neediest(may func(*flow) bool) (best *flow) {
 func (f *flow) isBefore(g *flow) bool {
 	a, b := (float64(f.held)+f.meanHeld)*g.weight, (float64(g.held)+g.meanHeld)*f.weight
 	return a < b || a == b && f.queued < g.queued
-}
-
-// nextTurn returns the queued request whose turn it is. The clients take turns.
-func (f *flow) nextTurn() *Waiter {
-	l := f.lines[0]
-	if len(l.waiters) > 1 && len(f.lines) > 1 {
-		f.lines = append(f.lines[1:], l)
-	}
-	return l.waiters[0]
-}
-
-// waitingSince returns the queued requests that came before a time.
-func (f *flow) waitingSince(before float64) (list []*Waiter) {
-	for _, l := range f.lines {
-		for _, w := range l.waiters {
-			if w.since >= before {
-				break
-			}
-			list = append(list, w)
-		}
-	}
-	return list
 }
 
 // Load is what a tenant uses now.

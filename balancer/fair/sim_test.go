@@ -54,17 +54,17 @@ func withSharing(given bool) func(*world) []sharing {
 
 func (b *simBalancer) arrive(j *job) {
 	w, now := b.w, b.w.nanos()
-	t := b.cluster.Use(int64(j.tenant), now)
+	t, ruled := b.cluster.Use(int64(j.tenant), now), j.flood != nil && j.flood.ruled
 	w.choose(j, func(i int) float64 {
 		inFlight := float64(w.servers[i].inFlight[j.balancer])
 		if b.waiting == 0 {
 			return inFlight
 		}
-		cost, _ := b.members[i].Cost(Claim{Tenant: int64(j.tenant)}, now)
+		cost, _ := b.members[i].Cost(Claim{Tenant: int64(j.tenant), Work: ruled}, now)
 		return cost
 	})
-	m, claim := &b.members[j.member], Claim{Tenant: int64(j.tenant), Client: uint64(j.client), Weight: w.tenants[j.tenant].weight, Waits: t.Waits()}
-	if m.Start(&j.request, claim, b.cluster.IsShared(now), now) {
+	m, claim := &b.members[j.member], Claim{Tenant: int64(j.tenant), Client: uint64(j.client), Weight: w.tenants[j.tenant].weight, Waits: t.Waits(), Work: ruled}
+	if ruled && j.poll || m.Start(&j.request, claim, b.cluster.IsShared(now), now) {
 		w.send(j, b)
 		return
 	}
@@ -215,6 +215,25 @@ func TestFloods(t *testing.T) {
 				t.Error("the members are not used, or requests of quiet tenants fail")
 			}
 		})
+	}
+}
+
+// TestLongWork plays floods of long work at members of a given size. They do no harm from their first request on.
+func TestLongWork(t *testing.T) {
+	t.Parallel()
+	seed, scenes, _ := sceneCount()
+	var all figures
+	for _, kind := range longKinds() {
+		f := measure(kind, seed, scenes, 150, false, withSharing(true))
+		t.Log(f.floodRow(kind))
+		all.add(f)
+	}
+	most := 90
+	if scenes < 100 {
+		most = 60
+	}
+	if quantile(all.whole, .5) > 1.1 || within(all.whole, 1.25) < most {
+		t.Error("the quiet tenants are not protected")
 	}
 }
 

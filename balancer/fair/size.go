@@ -80,6 +80,7 @@ type use struct {
 	oldestHeavy float64 // the same of waiting tenants
 	waiting     bool
 	onlyHeavy   bool // all requests in flight are of waiting tenants
+	work        bool // one asks for work, see work.go
 	polls       bool // a waiting tenant seems to have long polls
 }
 
@@ -91,7 +92,7 @@ func (s *size) isFull() bool      { return s.stops > 0 || s.isSurelyFull() }
 // isSurelyFull reports whether more heavy requests are known to harm the others. A given size counts
 // when heavy requests have ended, so that they are no long polls.
 func (s *size) isSurelyFull() bool {
-	return s.stops > 1 || s.slowdown.helped || s.isFixed() && s.heavyTime > 0 && s.oldestHeavy < max(pollAge/2, 6*s.heavyTime)
+	return s.stops > 1 || s.slowdown.helped || s.isFixed() && (s.work || s.heavyTime > 0 && s.oldestHeavy < max(pollAge/2, 6*s.heavyTime))
 }
 
 // base returns the part of the size that is for this load balancer.

@@ -126,7 +126,7 @@ func play(s *scene, calm bool, newSharing func(*world) []sharing) *result {
 		for _, b := range w.balancers {
 			b.tick()
 		}
-		if _, isDirect := w.balancers[0].(direct); !isDirect && (w.now < eventEnd || len(w.events) > 0 && w.now < eventEnd+60) {
+		if _, isDirect := w.balancers[0].(direct); !isDirect && (w.now < w.end || len(w.events) > 0 && w.now < w.end+60) {
 			w.events.add(w.now+TickEvery.Seconds(), tick)
 		}
 	}
@@ -166,7 +166,7 @@ func (w *world) startUsual() {
 		if w.now >= eventBegin {
 			rate *= w.surge
 		}
-		if at := w.now + w.usual.ExpFloat64()/rate; at < eventEnd {
+		if at := w.now + w.usual.ExpFloat64()/rate; at < w.end {
 			w.events.add(at, next)
 		}
 	}
@@ -179,7 +179,7 @@ func (w *world) startFlood(f *flood) {
 	}
 	var next func()
 	next = func() {
-		if w.sendFlood(f); w.now < eventEnd {
+		if w.sendFlood(f); w.now < w.end {
 			w.events.add(w.now+w.other.ExpFloat64()/f.rate/min(w.now/15, 1), next)
 		}
 	}
@@ -191,7 +191,7 @@ func (w *world) startFlood(f *flood) {
 }
 
 func (w *world) sendFlood(f *flood) {
-	if w.now >= eventEnd {
+	if w.now >= w.end {
 		return
 	}
 	j := &job{tenant: f.tenant, flood: f, work: w.work(w.other, f.tenant, f.work), member: -1, client: w.other.IntN(f.clients)}
@@ -269,7 +269,7 @@ func (w *world) run(j *job) {
 
 func (w *world) advance(v *server) {
 	if !v.dead {
-		w.busy += float64(min(v.jobs, v.workers)) * max(min(w.now, eventEnd)-max(v.at, eventBegin), 0)
+		w.busy += float64(min(v.jobs, v.workers)) * max(min(w.now, w.end)-max(v.at, eventBegin), 0)
 	}
 	if v.jobs > 0 {
 		v.progress += (w.now - v.at) * min(1, float64(v.workers)/float64(v.jobs))

@@ -94,7 +94,7 @@ func (b *basicAuth) check(x *Exchange) *Reply {
 		}
 	}
 	x.Note("the password is right")
-	x.login.passed = true
+	x.login.passed, x.login.user = true, *user
 	if b.UserHeader != "" {
 		x.dropOtherClaims(b.UserHeader, *user)
 		x.SetHeader(b.UserHeader, *user)

@@ -176,7 +176,9 @@ func (a *forwardAuth) check(x *Exchange, early bool) *Reply {
 	case v.tenant != named:
 		return &Reply{Status: 400, Reason: "ambiguous_tenant", Text: "The login is of another tenant than the request."}
 	}
-	x.State, x.login.passed = v, true
+	if x.State, x.login.passed = v, true; len(v.values) > 0 && x.login.user == "" {
+		x.login.user = v.values[0]
+	}
 	for i, name := range a.Headers {
 		x.dropOtherClaims(name, v.values[i])
 	}

@@ -192,7 +192,7 @@ func (id *identify) check(x *Exchange) (refusal *Reply) {
 		case count > credentialsMax:
 			refusal = p.refuse(x, "The request has too many credentials")
 		default:
-			refusal = id.checkOne(x, p, value, tokens)
+			refusal, x.login.credential = id.checkOne(x, p, value, tokens), value
 		}
 	}
 	for _, p := range id.places {

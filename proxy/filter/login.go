@@ -42,6 +42,10 @@ type login struct {
 	verified bool // one of them is good
 	passed   bool // a password or an auth service has let it in
 
+	// These tell users apart: the credential that was checked, or the name that a login has found.
+	credential []byte
+	user       string
+
 	lacksTenant bool // it has a good token without a tenant, so it cannot prove one
 
 	tokens  goodTokens
@@ -53,6 +57,19 @@ type login struct {
 func (x *Exchange) HasCredential() bool {
 	_, next := x.Request.Field("authorization", 0)
 	return next >= 0 || x.login.carries || x.login.passed || x.CertSubject != "" || x.LoggedIn
+}
+
+// User returns what tells a client that has proved who it is from the others; nil: it has not. It is complete from the step Request on.
+func (x *Exchange) User() []byte {
+	switch l := &x.login; {
+	case l.user != "":
+		return []byte(l.user)
+	case l.verified && l.credential != nil:
+		return l.credential
+	case x.CertSubject != "":
+		return []byte(x.CertSubject)
+	}
+	return nil
 }
 
 // Proof returns how the request has proved its tenant, such as "jwt"; empty: it has not.
