@@ -60,7 +60,7 @@ func (r *request) reserve(label []byte, plan *tenant.Plan) (over meter.Exceeded,
 	res := &r.amountBuffers.reservation
 	res.Cost, res.Usual, r.amounts.isOpen = r.cost(), res.Usual[:0], true
 	for i, name := range r.config.Amounts {
-		if !r.onlyWaits() {
+		if !r.routing.Rule.IsIdle() {
 			res.Usual = append(res.Usual, meter.Amount{Name: name, N: uint64(r.server.usualAmounts[i].Load())})
 		}
 	}

@@ -118,9 +118,6 @@ func (r *request) addMemberTime(from, respondedAt time.Time) {
 	r.counted.longTime += whole - took
 }
 
-// onlyWaits reports whether the rule says that the request keeps no worker busy.
-func (r *request) onlyWaits() bool { return r.routing.Rule != nil && r.routing.Rule.Long == "idle" }
-
 // addLongTime adds the time beyond member_seconds. That of a connection which only waits makes no path costly.
 func (r *request) addLongTime(s *meter.Sample) {
 	long, isWork := micros(r.counted.longTime), r.routing.Rule.IsWork()
@@ -128,7 +125,7 @@ func (r *request) addLongTime(s *meter.Sample) {
 	if list.Add(meter.LongMicros, long); isWork {
 		list.Add(meter.WorkMicros, long)
 	}
-	if s.Amounts, r.amountBuffers.arrived = list, list[:0]; isWork || r.head.Upgrade == "" && !r.onlyWaits() {
+	if s.Amounts, r.amountBuffers.arrived = list, list[:0]; isWork || r.head.Upgrade == "" && !r.routing.Rule.IsIdle() {
 		s.PathMicros += long
 	}
 }
