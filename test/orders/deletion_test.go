@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -102,9 +103,12 @@ func directories() map[string]func(t *testing.T) directory {
 
 func (b *balancer) bill(t *testing.T, flags string) (lines []string) {
 	t.Helper()
+	id := 0
 	for line := range strings.Lines(b.must(t, "usage -o csv "+flags)) {
-		if cells := strings.Split(strings.TrimSpace(line), ","); len(cells) > 10 && cells[0] != "" && cells[0] != "tenant" && cells[0] != "other" {
-			lines = append(lines, strings.Join(append([]string{cells[0], cells[6]}, cells[len(cells)-2:]...), " "))
+		if cells := strings.Split(strings.TrimSpace(line), ","); cells[0] == "tenant" {
+			id = slices.Index(cells, "tenant_id")
+		} else if len(cells) > 10 && cells[0] != "" && cells[0] != "other" {
+			lines = append(lines, strings.Join([]string{cells[0], cells[6], cells[id], cells[id+1]}, " "))
 		}
 	}
 	return lines
