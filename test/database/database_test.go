@@ -198,9 +198,7 @@ func TestRestore(t *testing.T) {
 
 // TestRestoreAfterForget: to forget a load balancer does not accept that its usage is lost later.
 func TestRestoreAfterForget(t *testing.T) {
-	if !harness.Long() {
-		t.Skip("waits until gossip has given a peer up; runs with JETWAY_LONG=1")
-	}
+	harness.LongOnly(t) // it waits until gossip has given a peer up
 	pg := begin(t)
 	f := newFleet(t, pg.DSN())
 	a, b := f.launch(), f.launch()
