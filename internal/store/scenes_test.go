@@ -113,7 +113,9 @@ func TestAnswerNamesWhoLacksTheOrder(t *testing.T) {
 		if r := a.Process.Store.Ask(t.Context(), store.Question{Without: []string{"b"}}); r.Err() != nil || put(t, a, "4").Lacking() != nil {
 			t.Errorf("without b: %+v", r)
 		}
+		w.Lock()
 		w.Hosts = append(w.Hosts, b)
+		w.Unlock()
 		w.Start(b)
 		wantEverywhere(t, w, "4")
 		if len(a.Process.Store.Listed()) != 2 || !b.Process.Store.Joined() {
