@@ -31,6 +31,7 @@ type Lookup struct {
 
 	zones             map[string]*zone // by each name in them that was asked for
 	queries, silences int
+	patience          time.Duration // with the servers of zones; 0: queryTimeout
 }
 
 type zone struct {
@@ -261,7 +262,11 @@ func (l *Lookup) exchange(ctx context.Context, server, name string, kind uint16,
 	}
 	query := new(dns.Msg).SetQuestion(name+".", kind).SetEdns0(1232, false)
 	query.RecursionDesired = recurse
-	reply, _, err := (&dns.Client{Timeout: queryTimeout}).ExchangeContext(ctx, query, server)
+	timeout := queryTimeout
+	if !recurse && l.patience != 0 {
+		timeout = l.patience
+	}
+	reply, _, err := (&dns.Client{Timeout: timeout}).ExchangeContext(ctx, query, server)
 	if err == nil && reply.Truncated {
 		reply, _, err = (&dns.Client{Net: "tcp", Timeout: queryTimeout}).ExchangeContext(ctx, query, server)
 	}
