@@ -170,6 +170,9 @@ func (w *world) NewOrder(_ context.Context, _ acme.Account, o acme.Order) (acme.
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	host := o.Identifiers[0].Value
+	if strings.HasPrefix(host, "forbidden.") {
+		return o, acme.Problem{Status: 400, Type: acme.ProblemTypeRejectedIdentifier}
+	}
 	if o.Replaces == "" && !w.newOrders.take(300, 3*time.Hour) {
 		w.t.Errorf("%s: more than 300 new orders in 3 hours", host)
 	}
@@ -455,5 +458,17 @@ func TestProofs(t *testing.T) {
 		w.customers.Clear() // so that the days pass quickly
 		time.Sleep(8 * day)
 		expect("after a week without its tenant", old, false)
+	})
+}
+
+// TestRejectedName: the customer learns that waiting does not help.
+func TestRejectedName(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		c := w.add(1, "forbidden.shop.com", true, true)
+		time.Sleep(time.Minute)
+		if reason := w.watcher.Status(&c.claim).Reason; !strings.Contains(reason, "does not accept its name") {
+			t.Error(reason)
+		}
 	})
 }

@@ -2,6 +2,7 @@ package certificate
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"jetway/tenant"
@@ -60,8 +61,10 @@ func (m *Manager) Of(host string) OfHost {
 		IsGivenUp: r.Refusals.lastedLong(), IsDelayed: r.LastError != "" && r.Refusals.Detail == ""}
 	if r.Issued != nil {
 		v.NotAfter = r.Issued.notAfter
-	} else {
-		v.Never = s.WhyNever(host)
+	} else if v.Never = s.WhyNever(host); v.Never == "" && r.IsRejected {
+		if v.Never = "the certificate authority does not accept its name"; strings.Contains(host, "_") {
+			v.Never += ", which has an underscore"
+		}
 	}
 	return v
 }

@@ -100,6 +100,7 @@ func (m *Manager) attempt(ctx context.Context, s *settings, host string) {
 			r.Refusals.Detail = ""
 		}
 		r.Failures++
+		r.IsRejected = isRejectedName(err, host)
 		retryAt, isStopped = now.Add(max(pause, retryAfter)), r.Refusals.IsStopped
 		r.LastError, r.RetryAt, r.RetryFrom = describe(err), retryAt, s.Directory
 	})
@@ -108,6 +109,12 @@ func (m *Manager) attempt(ctx context.Context, s *settings, host string) {
 		return
 	}
 	m.log.Warn().Str("host", host).Str("error", describe(err)).Time("retry_at", retryAt).Msg("cannot get a certificate; trying again later")
+}
+
+// isRejectedName reports whether the authority refuses the name itself. Some call that a malformed request.
+func isRejectedName(err error, host string) bool {
+	_, isCheck := errors.AsType[*checkError](err)
+	return !isCheck && (isProblem(err, "rejectedIdentifier", "unsupportedIdentifier") || isProblem(err, "malformed") && strings.Contains(host, "_"))
 }
 
 // checkError means that the authority's check of a host has not succeeded.

@@ -46,6 +46,7 @@ type progress struct {
 	// Release 7e7b4e3 lacks the rest.
 	Delegation  string   `json:"Delegation,omitempty"`  // the name in the operator's zone to which _acme-challenge leads
 	IsElsewhere bool     `json:"IsElsewhere,omitempty"` // the host itself does not lead here
+	IsRejected  bool     `json:"IsRejected,omitempty"`  // LastError is that the authority does not accept the name
 	Refusals    refusals `json:"Refusals,omitzero"`
 }
 
