@@ -42,6 +42,12 @@ func JoinOwnHosts(lists []string) string {
 	return strings.Join(hosts, " ")
 }
 
+// IsAddress reports whether a browser takes a host for an IPv4 address: its last label is a number.
+func IsAddress(host string) bool {
+	last := host[strings.LastIndexByte(host, '.')+1:]
+	return last != "" && strings.Trim(last, "0123456789") == ""
+}
+
 func appendOwnHosts(list []OwnHost, tenant, hosts string) ([]OwnHost, error) {
 	for part := range strings.FieldsSeq(hosts) {
 		host, target, _ := strings.Cut(part, "=")

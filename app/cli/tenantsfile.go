@@ -234,10 +234,19 @@ const hostsFlagHelp = "all its own hosts, each as `HOST=TARGET/PATH`, with comma
 func withTargets(c *cobra.Command, name, before string, lists []string) (string, error) {
 	words, old := strings.Fields(tenant.JoinOwnHosts(lists)), hostsOfCell(before)
 	for i, word := range words {
+		host, _, hasTarget := strings.Cut(word, "=")
+		at := slices.IndexFunc(old, func(h order.Host) bool { return strings.EqualFold(h.Host, host) })
+		if at < 0 && tenant.IsAddress(host) && tenant.ValidName(host) && strings.Contains(host, ".") {
+			if !hasTarget {
+				return "", fmt.Errorf("%s is an IP address; expected a host name such as shop.acme.com", host)
+			}
+			// Release 7e7b4e3 serves it, so scripts can rely on that.
+			fmt.Fprintf(c.ErrOrStderr(), "%s is an IP address, so it gets no certificate, and all requests for that address belong to this tenant (warning)\n", host)
+		}
 		if !tenant.ValidName(strings.ToLower(word)) {
 			continue
 		}
-		if at := slices.IndexFunc(old, func(h order.Host) bool { return strings.EqualFold(h.Host, word) }); at >= 0 {
+		if at >= 0 {
 			words[i] += "=" + old[at].Target
 			continue
 		}

@@ -177,6 +177,9 @@ func (e *Env) setHost(t *stored.Tenant, h Host, mustWork bool) (string, error) {
 	if _, ok := tenant.CleanName(h.Host); !ok || !strings.Contains(h.Host, ".") || strings.HasSuffix(h.Host, ".") {
 		return "", fmt.Errorf("%s is not a host name; expected one such as shop.acme.com, in ASCII and without a scheme or port", text.Quote(h.Host))
 	}
+	if mustWork && tenant.IsAddress(h.Host) && !hasHost(t, h.Host) {
+		return "", fmt.Errorf("%s is an IP address; expected a host name such as shop.acme.com", h.Host)
+	}
 	if h.Target == "" {
 		var err error
 		if at := slices.IndexFunc(t.Hosts(), func(o tenant.OwnHost) bool { return strings.EqualFold(o.Host, h.Host) }); at >= 0 {
