@@ -53,14 +53,22 @@ func (r *Resolver) afterDeletions(name []byte, f Facts, o Outcome) (Facts, Outco
 	}
 	f.Since = r.deletedAt(name, f.ID)
 	if l, isFile := r.directory.(*List); isFile {
-		noted := l.removed.deleted[f.ID].at
-		if f.Since > noted && l.writtenAt < f.Since-fileClockLag {
+		var isThere bool
+		if f.Since, isThere = l.since(f.ID, f.Since); !isThere {
 			return Facts{}, Unknown
 		}
-		f.Since = max(f.Since, noted)
 	}
 	return f, o
 }
+
+// since returns Who.Since for a tenant of the file, given the last deletion of its ID. isThere is false if the file is older.
+func (l *List) since(id ID, deletedAt int64) (_ int64, isThere bool) {
+	noted := l.DeletedAt(id)
+	return max(deletedAt, noted), deletedAt <= noted || l.writtenAt >= deletedAt-fileClockLag
+}
+
+// DeletedAt returns when the last tenant with an ID was deleted, by the comments of the file; 0: none was.
+func (l *List) DeletedAt(id ID) int64 { return l.removed.deleted[id].at }
 
 // WhoHas returns the tenant that has a name, if that is known without a query. It starts none.
 func (r *Resolver) WhoHas(name string) Who {

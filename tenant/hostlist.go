@@ -11,7 +11,7 @@ import (
 )
 
 // HostList has the own hosts of the tenants in a file. It is a Directory in which the ID of a
-// host is its number. Once it is in use, only Prefer changes it. A nil one is empty.
+// host is its number. Once it is in use, only Prefer and PreferFirst change it. A nil one is empty.
 type HostList struct {
 	seed   maphash.Seed
 	hosts  []OwnHost           // their texts are parts of the file
@@ -124,14 +124,31 @@ func (l *HostList) Contested() iter.Seq[string] {
 func (l *HostList) IsContested(host string) bool { return l != nil && l.rivals[host] != nil }
 
 // Prefer gives a contested host to a tenant, and reports whether that lists it.
-func (l *HostList) Prefer(host, tenant string) bool {
-	for _, n := range cmp.Or(l, &HostList{}).rivals[host] {
-		if l.hosts[n-1].Tenant == tenant {
-			l.slot([]byte(host)).Store(n)
+func (l *List) Prefer(host string, id ID) bool {
+	for _, n := range cmp.Or(l.Hosts(nil), &HostList{}).rivals[host] {
+		if f, _ := l.Lookup([]byte(l.hosts.hosts[n-1].Tenant), 0); f.ID == id {
+			l.hosts.slot([]byte(host)).Store(n)
 			return true
 		}
 	}
 	return false
+}
+
+// PreferFirst gives a contested host to the first tenant that lists it.
+func (l *List) PreferFirst(host string) { l.hosts.slot([]byte(host)).Store(l.hosts.rivals[host][0]) }
+
+// OwnerOf returns the tenant that has a host; zero: none has, or it has been deleted since the file was written.
+func (l *List) OwnerOf(host string, deletedAt DeletedAt) Who {
+	h := l.Hosts(nil).Find(host)
+	if h == nil {
+		return Who{}
+	}
+	name := []byte(h.Tenant)
+	f, _ := l.Lookup(name, 0)
+	if since, isThere := l.since(f.ID, deletedAt(name, f.ID)); isThere {
+		return Who{f.ID, since}
+	}
+	return Who{}
 }
 
 // countMissingIn returns how many hosts of l are missing in next, without those whose loss is meant.
@@ -153,7 +170,8 @@ func (l *List) Hosts(before *HostList) *HostList {
 	if l == nil || l.hosts == nil {
 		return nil
 	}
-	for _, n := range l.hosts.claims {
+	for i := 0; before != nil && i < len(l.hosts.claims); i++ {
+		n := l.hosts.claims[i]
 		h := &l.hosts.hosts[n-1]
 		if f, _ := before.Lookup([]byte(h.Host), 0); f.ID > 0 && before.hosts[f.ID-1].Tenant == h.Tenant {
 			l.hosts.slot([]byte(h.Host)).Store(n)
@@ -164,7 +182,7 @@ func (l *List) Hosts(before *HostList) *HostList {
 
 // RepeatedHosts returns the first host that is listed again, and how many are.
 func (l *List) RepeatedHosts() (first OwnHost, count int) {
-	if l.hosts == nil || len(l.hosts.claims) == 0 {
+	if l.Hosts(nil) == nil || len(l.hosts.claims) == 0 {
 		return OwnHost{}, 0
 	}
 	return l.hosts.hosts[l.hosts.claims[0]-1], len(l.hosts.claims)

@@ -7,6 +7,7 @@ import (
 	"hash/maphash"
 	"slices"
 	"strings"
+	"sync"
 
 	"jetway/internal/problem"
 	"jetway/internal/text"
@@ -149,6 +150,23 @@ func (l *List) Lookup(name []byte, _ int64) (Facts, Outcome) {
 
 // Fetch implements Directory.
 func (l *List) Fetch(name []byte, _ uint64) (Facts, Outcome) { return l.Lookup(name, 0) }
+
+// IDFinder returns a function that reports whether a tenant has an ID. Its first call reads the whole list.
+func (l *List) IDFinder() func(ID) bool {
+	sorted := sync.OnceValue(func() []ID {
+		ids := make([]ID, 0, l.Len())
+		l.Each(func(_ []byte, f Facts) bool {
+			ids = append(ids, f.ID)
+			return true
+		})
+		slices.Sort(ids)
+		return ids
+	})
+	return func(id ID) bool {
+		_, has := slices.BinarySearch(sorted(), id)
+		return has
+	}
+}
 
 // Len returns the number of tenants.
 func (l *List) Len() int {

@@ -251,12 +251,17 @@ func readWholeTenants(a *apiCall, path string) (all []order.WholeTenant, list *t
 	if err != nil {
 		return nil, nil, err
 	}
+	if _, n := f.List.RepeatedHosts(); n > 0 {
+		if whole, err := config.Load(a.file); err == nil {
+			daemon.SettleOwners(whole, f.List)
+		}
+	}
 	owners := f.List.Hosts(nil)
 	for i := range f.Entries {
 		e := &f.Entries[i]
 		name := strings.ToLower(e.Name)
 		t := order.WholeTenant{Name: name, ID: int64(e.ID), Active: !e.Inactive, Plan: e.Plan, Keys: keys[name]}
-		if delete(keys, name); f.HasHosts { // of two that list a host, the first has it
+		if delete(keys, name); f.HasHosts { // of two that list a host, only its owner keeps it
 			t.Hosts = new(slices.DeleteFunc(hostsOfCell(e.Hosts), func(h order.Host) bool { return owners.Find(strings.ToLower(h.Host)).Tenant != name }))
 		}
 		if f.HasDomains {

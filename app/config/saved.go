@@ -52,6 +52,7 @@ func (c *Config) SavedTenants(stateDir string) (*tenant.List, time.Time) {
 	if err != nil {
 		return nil, time.Time{}
 	}
+	f.List.SetWrittenAt(info.ModTime().UnixMilli())
 	return f.List, info.ModTime()
 }
 

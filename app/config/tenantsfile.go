@@ -164,7 +164,8 @@ func repeatedHosts(f *tenant.File, list *tenant.List) []*sheet.LineError {
 	if n == 0 {
 		return nil
 	}
-	what := fmt.Sprintf("the host %s of tenant %s is listed before, and only one counts", quote(h.Host), quote(h.Tenant))
+	what := fmt.Sprintf("the host %s of tenant %s is listed before, for tenant %s, and stays with the one that had it alone",
+		quote(h.Host), quote(h.Tenant), quote(list.Hosts(nil).Find(h.Host).Tenant))
 	if n > 1 {
 		what += fmt.Sprintf(" (the same for %d more)", n-1)
 	}

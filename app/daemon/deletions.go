@@ -120,7 +120,7 @@ func (k *orderKeeper) Free(gone order.Deletions) {
 	}
 	k.lb.certificates.RemoveOf(func(name string, who tenant.Who) bool { return gone.Has(who) || who.ID == 0 && names[name] })
 	k.lb.hosts.RemoveOf(gone.Has)
-	k.lb.tenants.forgetOwners(names)
+	k.lb.tenants.forgetOwners(gone.Has)
 	k.freeSessions(gone)
 }
 

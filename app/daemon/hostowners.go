@@ -3,68 +3,239 @@ package daemon
 import (
 	"cmp"
 	"crypto/sha256"
-	"strings"
+	"encoding/json"
+	"fmt"
+	"slices"
 	"time"
 
 	"jetway/app/config"
+	"jetway/app/hosts"
 	"jetway/internal/store"
 	"jetway/tenant"
 )
 
 // This file decides whose a host is that a tenants file lists twice: it stays with the tenant that had it alone. A load balancer
 // that knows that one writes a record, so that all others agree, also after a restart. Without one, the first line counts.
+// Each site has its own records, because it can have other IDs.
 
-// newHostOwners adds the kind. A value is the host and its tenant. The number is the time of the file that had only this one.
-func (t *tenantComponent) newHostOwners(s *store.Store) {
-	t.hostOwners = s.Table(store.Kind{Name: "host_owner", Changed: func(_, r store.Record, _ store.Origin) {
-		host, owner, _ := strings.Cut(r.Value, " ")
-		if t.current().hostList.Prefer(host, owner) && t.hosts != nil {
-			t.hosts.Changed(host)
-		}
-	}})
+// ownership is the value of such a record. Its number is at least the time of the file in which only Owner had the host.
+type ownership struct {
+	Host  string     `json:"host"`
+	Owner tenant.Who `json:"owner"`
+	// KnownAs is the name of Owner, for other sites; empty: no file was seen in which it had the host alone.
+	KnownAs string `json:"known_as,omitempty"`
+	// While the file lacks Owner, StandIn has the host.
+	MissingSince int64      `json:"missing_since,omitempty"` // Unix milliseconds
+	StandIn      tenant.Who `json:"stand_in,omitzero"`
 }
 
-func ownerKey(host string) string {
+func ownershipOf(r store.Record) (o ownership) {
+	json.Unmarshal([]byte(r.Value), &o) // an end has no value
+	return o
+}
+
+// applyTo reports whether the host is contested in a file, and has gone to one of the two.
+func (o ownership) applyTo(l *tenant.List) bool {
+	return l.Prefer(o.Host, o.Owner.ID) || l.Prefer(o.Host, o.StandIn.ID)
+}
+
+// hostHashSize is the length of the first part of a key. The name of the site follows.
+const hostHashSize = 16
+
+func (t *tenantComponent) ownerKey(host string) string {
 	sum := sha256.Sum256([]byte(host))
-	return string(sum[:16])
+	return string(sum[:hostHashSize]) + t.site()
+}
+
+// newHostOwners adds the kind.
+func (t *tenantComponent) newHostOwners(s *store.Store, site func() string) {
+	t.site = site
+	t.hostOwners = s.Table(store.Kind{Name: "host_owner", Alias: func(r store.Record) string { return r.Key[:min(len(r.Key), hostHashSize)] },
+		Changed: func(_, r store.Record, _ store.Origin) {
+			host, l := ownershipOf(r).Host, t.current().list
+			if t.ownership(host, l).applyTo(l) && t.hosts != nil {
+				t.hosts.Changed(host)
+			}
+		}})
+}
+
+// ownership returns what this site knows of a host. If that is no more than the first line, it takes the owner of another site.
+func (t *tenantComponent) ownership(host string, l *tenant.List) ownership {
+	key, newest := t.ownerKey(host), store.Record{}
+	own := ownershipOf(t.hostOwners.Get(key))
+	if own.KnownAs != "" || !l.Hosts(nil).IsContested(host) {
+		return own
+	}
+	t.hostOwners.WithAlias([]byte(key[:hostHashSize]), func(r store.Record) {
+		if ownershipOf(r).KnownAs != "" {
+			newest = store.Later(newest, r)
+		}
+	})
+	name := ownershipOf(newest).KnownAs
+	if f, _ := l.Lookup([]byte(name), 0); l.Prefer(host, f.ID) {
+		return ownership{Host: host, Owner: l.OwnerOf(host, t.deletedAt), KnownAs: name}
+	}
+	return own
+}
+
+// ownRecords returns the values of this site's records.
+func (t *tenantComponent) ownRecords() (list []ownership) {
+	for r := range t.hostOwners.All() {
+		if o := ownershipOf(r); o.Host != "" && r.Key == t.ownerKey(o.Host) {
+			list = append(list, o)
+		}
+	}
+	return list
+}
+
+// fileChange is the step from one tenants file to the next. Both can be nil.
+type fileChange struct {
+	before, next     *tenant.List
+	wasIn, isIn      func(tenant.ID) bool
+	beforeModifiedAt time.Time
+	deletedAt        tenant.DeletedAt
 }
 
 // settleOwners gives each contested host of a file to its owner. before is the previous file, which was written at some time.
 // With keep, it also writes the records.
-func (t *tenantComponent) settleOwners(l, before *tenant.HostList, written time.Time, keep bool) {
-	for host := range l.Contested() {
-		r, was := t.hostOwners.Get(ownerKey(host)), before.Find(host)
-		_, owner, _ := strings.Cut(r.Value, " ")
-		isNewer := !before.IsContested(host) && (written.UnixMilli() > r.Number || written.Year() < 2001)
-		if !isNewer && l.Prefer(host, owner) || was == nil || !l.Prefer(host, was.Tenant) {
-			l.Prefer(host, owner)
-			continue
+func (t *tenantComponent) settleOwners(next, before *tenant.List, written time.Time, keep bool) {
+	if t.hostOwners == nil || next == nil {
+		return
+	}
+	c := fileChange{before, next, before.IDFinder(), next.IDFinder(), written, t.deletedAt}
+	all := slices.AppendSeq(slices.Collect(next.Hosts(nil).Contested()), before.Hosts(nil).Contested())
+	for _, o := range t.ownRecords() {
+		all = append(all, o.Host)
+	}
+	slices.Sort(all)
+	for _, host := range slices.Compact(all) {
+		r := t.hostOwners.Get(t.ownerKey(host))
+		settle := c.followOwner
+		if next.Hosts(nil).IsContested(host) {
+			settle = c.chooseOwner
 		}
-		next := store.Record{Key: ownerKey(host), Version: store.Version{Number: r.Number + 1}, Value: host + " " + was.Tenant}
-		if isNewer {
-			next.Number = max(next.Number, written.UnixMilli())
-		}
-		if keep {
-			t.hostOwners.Take(store.Here, next)
+		switch o, number := settle(host, t.ownership(host, next), r); {
+		case !keep || o == ownershipOf(r):
+		case o.Host == "":
+			t.endOwnership(r)
+		default:
+			text, _ := json.Marshal(o) // it has only plain values
+			t.hostOwners.Take(store.Here, store.Record{Key: t.ownerKey(host), Version: store.Version{Number: number}, Value: string(text)})
 		}
 	}
+}
+
+// unlessDeleted returns a tenant, or zero.
+func (c *fileChange) unlessDeleted(who tenant.Who) tenant.Who {
+	if who.ID == 0 || max(c.next.DeletedAt(who.ID), c.deletedAt(nil, who.ID)) > who.Since {
+		return tenant.Who{}
+	}
+	return who
+}
+
+// chooseOwner decides for a host that the next file lists twice. It returns the next value of its record, and the number for that.
+func (c *fileChange) chooseOwner(host string, o ownership, r store.Record) (_ ownership, number int64) {
+	number = r.Number + 1
+	o.Host, o.Owner, o.StandIn = host, c.unlessDeleted(o.Owner), c.unlessDeleted(o.StandIn)
+	was := c.unlessDeleted(c.before.OwnerOf(host, c.deletedAt))
+	wasAlone := was.ID != 0 && !c.before.Hosts(nil).IsContested(host) && (c.beforeModifiedAt.UnixMilli() > r.Number || c.beforeModifiedAt.Year() < 2001)
+	isOverdue := c.before != nil && o.MissingSince != 0 && time.Since(time.UnixMilli(o.MissingSince)) >= hosts.MissingMax
+	if wasAlone {
+		o.StandIn = was
+	}
+	if wasIn := c.wasIn(o.Owner.ID); o.Owner.ID == 0 || wasIn && wasAlone || !wasIn && isOverdue {
+		if o.Owner, o.KnownAs, o.MissingSince = cmp.Or(o.StandIn, was), "", 0; wasAlone {
+			o.KnownAs, number = c.before.Hosts(nil).Find(host).Tenant, max(number, c.beforeModifiedAt.UnixMilli())
+		}
+		if o.Owner.ID == 0 && r.Key == "" {
+			number = 0 // the record of a peer can still be on its way, and it knows more
+		}
+	}
+	var namesake tenant.Facts // such as the owner, after the file has got other IDs
+	if h := c.before.Hosts(nil).Find(host); h != nil && was.ID != 0 {
+		namesake, _ = c.next.Lookup([]byte(h.Tenant), 0)
+	}
+	if !o.applyTo(c.next) && !c.next.Prefer(host, was.ID) && !c.next.Prefer(host, namesake.ID) {
+		c.next.PreferFirst(host)
+	}
+	has := c.next.OwnerOf(host, c.deletedAt)
+	switch {
+	case was.ID < 0 && was.ID == o.Owner.ID && has.ID > 0 && has.ID == namesake.ID: // it has got its first ID
+	case o.Owner.ID != 0 && !c.isIn(o.Owner.ID):
+		return ownership{host, o.Owner, o.KnownAs, cmp.Or(o.MissingSince, time.Now().UnixMilli()), has}, number
+	case has.ID == 0: // the file is older than its deletion
+		return ownershipOf(r), number
+	case has.ID == o.Owner.ID:
+		has = o.Owner
+	default:
+		o.KnownAs = ""
+	}
+	if o.KnownAs != "" {
+		o.KnownAs = c.next.Hosts(nil).Find(host).Tenant
+	}
+	return ownership{Host: host, Owner: has, KnownAs: o.KnownAs}, number
+}
+
+// followOwner is chooseOwner for a host that is no longer listed twice. It names no new owner, because the file of a peer can be older.
+func (c *fileChange) followOwner(host string, o ownership, r store.Record) (_ ownership, number int64) {
+	was := c.before.OwnerOf(host, c.deletedAt)
+	if number = r.Number + 1; o.Host == "" {
+		o = ownership{Host: host, Owner: was}
+	}
+	switch id := c.unlessDeleted(o.Owner).ID; {
+	case id == 0:
+		return ownership{}, number
+	case !c.isIn(id):
+		o.MissingSince = cmp.Or(o.MissingSince, time.Now().UnixMilli())
+	case c.next.OwnerOf(host, c.deletedAt).ID == id:
+		o.MissingSince, o.StandIn = 0, tenant.Who{}
+	case was.ID == id || c.before != nil && !c.wasIn(id): // it has given the host up
+		return ownership{}, number
+	}
+	return o, number
 }
 
 // restoreOwners is settleOwners for a start, when the store is loaded. The file can have changed since the last one was in use.
-func (t *tenantComponent) restoreOwners(cfg *config.Config, stateDir string) {
-	u := t.current()
-	if _, n := cmp.Or(u.list, &tenant.List{}).RepeatedHosts(); n > 0 {
+func (t *tenantComponent) restoreOwners(l *tenant.List, cfg *config.Config, stateDir string, keep bool) {
+	if _, n := l.RepeatedHosts(); n > 0 || l != nil && len(t.ownRecords()) > 0 {
 		last, written := cfg.SavedTenants(stateDir)
-		t.settleOwners(u.hostList, last.Hosts(nil), written, true)
+		for host := range last.Hosts(nil).Contested() {
+			t.ownership(host, last).applyTo(last)
+		}
+		t.settleOwners(l, last, written, keep)
 	}
 }
 
+// SettleOwners gives each host that a file lists twice to its owner, as far as the folder for state of a configuration knows that one.
+func SettleOwners(cfg *config.Config, l *tenant.List) {
+	if _, n := l.RepeatedHosts(); n == 0 {
+		return
+	}
+	if lb, err := newOffline(cfg); err == nil {
+		defer lb.tenants.current().close()
+		lb.readStore(cfg) // what it cannot read is like a first start
+		lb.tenants.restoreOwners(l, cfg, cfg.StateDir, false)
+	}
+}
+
+// ownerWarnings says who has the first host that the file lists twice.
+func (u *tenantDirectory) ownerWarnings() []string {
+	h, n := u.list.RepeatedHosts()
+	if n == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("tenant %q has the host %q, which the tenants file lists twice", u.hostList.Find(h.Host).Tenant, h.Host)}
+}
+
 // forgetOwners ends the records of deleted tenants.
-func (t *tenantComponent) forgetOwners(names map[string]bool) {
-	for r := range t.hostOwners.All() {
-		host, owner, _ := strings.Cut(r.Value, " ")
-		if h := t.current().hostList.Find(host); names[owner] && (h == nil || h.Tenant != owner) {
-			t.hostOwners.Follow(r.Key, r, store.Record{Version: store.Version{Step: r.Step + 1}, Ended: true})
+func (t *tenantComponent) forgetOwners(isDeleted func(tenant.Who) bool) {
+	for _, o := range t.ownRecords() {
+		if isDeleted(o.Owner) && o.StandIn.ID == 0 {
+			t.endOwnership(t.hostOwners.Get(t.ownerKey(o.Host)))
 		}
 	}
+}
+
+func (t *tenantComponent) endOwnership(r store.Record) {
+	t.hostOwners.Follow(r.Key, r, store.Record{Version: store.Version{Step: r.Step + 1}, Ended: true})
 }

@@ -63,7 +63,12 @@ func (d hostDirectory) IsCached(host string) bool {
 
 func (d hostDirectory) Refresh(ctx context.Context, host string) error {
 	if u := d.lb.tenants.current(); u.hostCache != nil && tenant.ValidName(host) {
-		return u.hostCache.Refresh(ctx, host)
+		if err := u.hostCache.Refresh(ctx, host); err != nil {
+			return err
+		}
+		if h, _ := d.lb.router.Table().Tenants().ClaimedHost([]byte(host), 0, time.Now().UnixNano()); h != nil {
+			return u.cache.Refresh(ctx, h.Tenant)
+		}
 	} else if u.list != nil {
 		return d.lb.reloader.catchUp()
 	}

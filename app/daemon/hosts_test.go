@@ -1,11 +1,21 @@
 package daemon
 
 import (
+	"context"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
+
+	"jetway/app/config"
+	"jetway/app/hosts"
+	"jetway/tenant"
+	"jetway/test/harness"
 )
 
 // TestOnlyTarget: a new own host needs a target only if its tenant has several.
@@ -29,4 +39,49 @@ services: {app: {hosts: [%s], domains: {d: {}}}}
 	f(`{path: "/t/{tenant}/"}`, "app.test", "app.test/t/acme")
 	f(`{query: tenant}`, "app.test, app.test/api", "app.test")
 	f(`{query: tenant}`, `"*"`, "the host at which")
+}
+
+// hostsConfig writes and loads a configuration with a section tenants.
+func hostsConfig(t *testing.T, dir, tenants string) *config.Config {
+	t.Helper()
+	file := filepath.Join(dir, "loadbalancer.conf")
+	os.WriteFile(file, fmt.Appendf(nil, "loadbalancer: {listeners: [{address: ':8280'}], state_dir: %q}\ntenants: {%s}\nservices: {app: {hosts: [app.test], domains: {d: {}}}}\n", dir, tenants), 0o600)
+	cfg, err := config.Load(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return cfg
+}
+
+// TestCacheEndsProof: a proof ends when the cache of hosts loses its host, without a check, and although this is not the leader.
+func TestCacheEndsProof(t *testing.T) {
+	var isRemoved atomic.Bool
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/hosts/shop.acme.test" && isRemoved.Load() {
+			http.NotFound(w, r)
+			return
+		}
+		fmt.Fprint(w, `{"id": 7, "tenant": "acme", "target": "app.test"}`)
+	}))
+	defer s.Close()
+	lb, err := newOffline(hostsConfig(t, t.TempDir(), fmt.Sprintf("own_hosts: {proof: true}, directory: {timeout: 10s, http: {url: '%s/{tenant}', hosts_url: '%[1]s/hosts/{host}'}}", s.URL)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer lb.tenants.current().close()
+	lb.hosts.Leads = func() bool { return false }
+	lb.hosts.Inspect = func(context.Context, *hosts.Config, hosts.Question) hosts.Finding {
+		return hosts.Finding{IsProof: true}
+	}
+	var running sync.WaitGroup
+	t.Cleanup(running.Wait)
+	running.Go(func() { lb.hosts.Run(t.Context()) })
+	c, _ := lb.hosts.Directory.Claim("shop.acme.test")
+	isProved := func() bool { return lb.hosts.Admits(&tenant.OwnHost{Host: c.Host, Tenant: c.Tenant}, c.Who, true) }
+	if err := lb.hosts.CheckNow(t.Context(), c); err != nil || !isProved() {
+		t.Fatalf("it has no proof: %v", err)
+	}
+	isRemoved.Store(true)
+	lb.tenants.current().hostCache.Refresh(t.Context(), c.Host)
+	harness.Eventually(t, "the proof has ended", func() bool { return !isProved() })
 }

@@ -32,12 +32,18 @@ func LoadAndValidate(file string) (*config.Config, error) {
 		return nil, err
 	}
 	lb, err := newOffline(cfg)
-	if err == nil && lb.tracer.Settings() != nil { // its variables can name files too
-		for _, line := range lb.tracer.Warnings() {
-			cfg.Warnings = append(cfg.Warnings, config.Problem{File: file, Message: line})
-		}
+	if err != nil {
+		return cfg, err
 	}
-	return cfg, err
+	SettleOwners(cfg, lb.tenants.current().list)
+	lines := lb.tenants.current().ownerWarnings()
+	if lb.tracer.Settings() != nil { // its variables can name files too
+		lines = append(lines, lb.tracer.Warnings()...)
+	}
+	for _, line := range lines {
+		cfg.Warnings = append(cfg.Warnings, config.Problem{File: file, Message: line})
+	}
+	return cfg, nil
 }
 
 // ExplainOffline creates a load balancer from the configuration without
@@ -58,6 +64,7 @@ func ExplainOffline(file string, q admin.ExplainRequest) (admin.Explanation, err
 			return admin.Explanation{}, err
 		}
 	}
+	SettleOwners(cfg, lb.tenants.current().list)
 	e, err := lb.explain(q)
 	e.SchemaVersion = admin.SchemaVersion
 	return e, err

@@ -184,7 +184,7 @@ func newLoadBalancer(cfg *config.Config, self identity, files *files.Watcher, lo
 	logging.hideSecrets(cfg)
 	lb.tenants = newTenants(log)
 	lb.newStore(cfg)
-	lb.tenants.newHostOwners(lb.orders.Store)
+	lb.tenants.newHostOwners(lb.orders.Store, lb.orders.site)
 	directory, err := lb.tenants.prepare(cfg)
 	if err != nil {
 		return nil, err
@@ -380,7 +380,7 @@ func (lb *loadBalancer) run(ctx context.Context) error {
 	lb.restoreCredentials(lb.stateDir)
 	lb.orders.restore(lb.stateDir)
 	defer lb.orders.folder.Close()
-	lb.tenants.restoreOwners(cfg, lb.stateDir)
+	lb.tenants.restoreOwners(lb.tenants.current().list, cfg, lb.stateDir, true)
 	lb.tenants.noteLeftKeys(cfg, nil, lb.tenants.current().list)
 	lb.restoreSizes(cfg.StateDir)
 	lb.members.SetStatic(cfg.AllStaticMembers())

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"jetway/app/config"
 	"jetway/balancer"
@@ -24,6 +25,8 @@ func (t *tenantComponent) checkStoreSwitch(old, next *config.Config, before, aft
 	} else if after.cfg.Store && before.list != nil { // the files can have changed a moment ago, or be gone
 		fresh := withFilesUnread(old)
 		if list, err := fresh.ReadTenantList(&t.plans); err == nil && fresh.ReadAliases() == nil {
+			list.SetWrittenAt(time.Now().UnixMilli())
+			t.settleOwners(list, before.list, before.modified, false)
 			other, keys = directoryOfFile(fresh, list), fresh.OfFiles.Keys
 		}
 	}

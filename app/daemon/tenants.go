@@ -38,7 +38,8 @@ type tenantComponent struct {
 	nameLoss   func(name string) tenant.NameLoss
 	stored     *stored.Directory // also while it is not in use
 	hosts      *hosts.Watcher
-	hostOwners *store.Table  // see hostowners.go
+	hostOwners *store.Table // see hostowners.go
+	site       func() string
 	changed    chan struct{} // capacity 1: inUse is another one
 
 	orderedState func(name []byte, id tenant.ID) tenant.State // in all services
@@ -92,9 +93,9 @@ func (t *tenantComponent) prepare(cfg *config.Config) (*tenantDirectory, error) 
 		return nil, err
 	}
 	next.hostList = next.list.Hosts(nil)
-	t.settleOwners(next.hostList, now.hostList, now.modified, false)
 	if next.list != nil {
 		next.follow(now)
+		t.settleOwners(next.list, now.list, now.modified, false)
 	} else if dir.Store {
 		next.live, next.aliases = t.stored.Live, t.stored.Credentials()
 	}
@@ -149,7 +150,7 @@ func (t *tenantComponent) prepareChange(c *change) (commit, abort func(), err er
 		c.directory.followRanges(c.next)
 		before := t.current()
 		t.commit(c.directory)
-		t.settleOwners(c.directory.hostList, before.hostList, before.modified, true)
+		t.settleOwners(c.directory.list, before.list, before.modified, true)
 	}, abort, nil
 }
 
@@ -212,10 +213,10 @@ func (t *tenantComponent) writeKnownTenants(w io.Writer) error {
 	return tenant.WriteCSV(w, d, &t.plans)
 }
 
-// warnings names tenants whose rows or settings in the directory are invalid.
+// warnings names tenants whose rows or settings in the directory are invalid, and the owner of a contested host.
 func (u *tenantDirectory) warnings() (list []string) {
 	if u.cache == nil {
-		return nil
+		return u.ownerWarnings()
 	}
 	status := u.cache.Status()
 	for _, row := range status.BadRows {

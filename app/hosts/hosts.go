@@ -34,7 +34,7 @@ type Directory interface {
 	Who(name string) (who tenant.Who, isKnown bool)
 	// IsCached reports whether Claim needs no query.
 	IsCached(host string) bool
-	// Refresh makes Claim know what a database says now.
+	// Refresh makes Claim know what a database says now of a host and its tenant.
 	Refresh(ctx context.Context, host string) error
 	// HostsOf returns a tenant, and its hosts as far as they are known.
 	HostsOf(name string) (tenant.Who, []string)
@@ -68,6 +68,7 @@ type Watcher struct {
 	reviews *agenda.Agenda // hosts of which something has changed
 	checks  *agenda.Agenda
 	records sync.Map     // of type *record, by host; they never change
+	news    sync.Map     // has the hosts of which a peer can know more than our cache of the directory
 	nextAt  atomic.Int64 // when the next check may begin, in Unix nanoseconds
 
 	changing sync.Mutex // from reading a record until its change is in effect
@@ -115,8 +116,14 @@ func (w *Watcher) use(old, next store.Record, from store.Origin) {
 		w.byWho[is.Who] = map[string]struct{}{}
 	}
 	if w.byWho[is.Who][is.Host] = struct{}{}; from != store.Here && from != store.Loaded {
-		w.reviews.Add(is.Host, time.Time{})
+		w.reviewNews(is.Host)
 	}
+}
+
+// reviewNews plans the review of a host for which a peer has sent a record.
+func (w *Watcher) reviewNews(host string) {
+	w.news.Store(host, true)
+	w.reviews.Add(host, time.Time{})
 }
 
 // get returns the record of a host; nil: there is none.

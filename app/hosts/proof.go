@@ -2,6 +2,7 @@ package hosts
 
 import (
 	"encoding/json"
+	"math"
 	"time"
 
 	"jetway/internal/store"
@@ -12,9 +13,9 @@ import (
 // the other side of a partition. It ends when its tenant has given the host up.
 
 const (
-	// missingMax is how long the proof of a tenant lasts that is missing from the directory.
-	missingMax = 7 * day
-	// arrivalTime is how much later than a proof a peer's change of the directory can arrive.
+	// MissingMax is how long a tenant that is missing from the directory keeps its right to a host.
+	MissingMax = 7 * day
+	// arrivalTime is how much later than a proof a peer's change of a file or the store can arrive.
 	arrivalTime = 5 * time.Second
 )
 
@@ -29,23 +30,30 @@ type proof struct {
 	NeedsName bool `json:"needs_name,omitempty"`
 
 	arrivedAt time.Time // from a peer
+	stored    store.Record
 }
 
 func (p *proof) isOf(name string, who tenant.Who) bool {
 	return p.Who == who && (!p.NeedsName || p.Tenant == name)
 }
 
+// fits is isOf for a claim, which can be nil.
+func (p *proof) fits(c *Claim) bool { return c != nil && p.isOf(c.Tenant, c.Who) }
+
 func (w *Watcher) useProof(old, next store.Record, from store.Origin) {
 	var p proof
 	if next.Ended {
 		json.Unmarshal([]byte(old.Value), &p) // the end of nothing has no host
-		w.proofs.Delete(p.Host)
+		if w.proofs.Delete(p.Host); p.Host != "" && from != store.Here && from != store.Loaded {
+			w.reviews.Add(p.Host, time.Time{}) // its tenant can have it again
+		}
 		return
 	}
 	if json.Unmarshal([]byte(next.Value), &p); from != store.Here && from != store.Loaded {
 		p.arrivedAt = time.Now()
-		defer w.reviews.Add(p.Host, time.Time{})
+		defer w.reviewNews(p.Host)
 	}
+	p.stored = next
 	w.proofs.Store(p.Host, &p)
 }
 
@@ -73,11 +81,11 @@ func (w *Watcher) isFromBeforeProofs(host string) bool {
 func (w *Watcher) prove(c *Claim) {
 	next := proof{Host: c.Host, Tenant: c.Tenant, Who: c.Who, ProvedAs: c.Tenant}
 	if p := w.proofOf(c.Host); p != nil && p.Who == c.Who {
-		if next.ProvedAs = p.ProvedAs; p.Tenant == c.Tenant && p.MissingSince == 0 {
+		if next.ProvedAs = p.ProvedAs; p.Tenant == c.Tenant && p.MissingSince == 0 || w.amend(p, next) {
 			return
 		}
 	}
-	w.putProof(next)
+	put(w.proofTable, c.Host, next.encode(), false)
 }
 
 // wasProvedByNamesake reports whether the last proof of a host was that of another tenant with the name of the claim.
@@ -87,48 +95,58 @@ func (w *Watcher) wasProvedByNamesake(c *Claim) bool {
 	return p.Who != c.Who && (p.ProvedAs == c.Tenant || p.Tenant == c.Tenant)
 }
 
-// endProof ends a proof. The end says whose it was, but not of which host.
-func (w *Watcher) endProof(p proof) {
-	text, _ := json.Marshal(proof{Tenant: p.Tenant, Who: p.Who, ProvedAs: p.ProvedAs}) // it has only plain values
-	put(w.proofTable, p.Host, string(text), true)
+func (p proof) encode() string {
+	text, _ := json.Marshal(p) // it has only plain values
+	return string(text)
 }
 
-func (w *Watcher) putProof(p proof) {
-	text, _ := json.Marshal(p) // it has only plain values
-	put(w.proofTable, p.Host, string(text), false)
+// amend changes a proof, unless it has just been changed. Like its end, this does not replace a later proof that is not here yet.
+func (w *Watcher) amend(p *proof, next proof) bool {
+	return w.proofTable.Follow(p.stored.Key, p.stored, store.Record{Version: store.Version{Step: p.stored.Step + 1}, Value: next.encode()})
+}
+
+// endProof ends a proof, whatever another load balancer has amended meanwhile. A value must not say of which host it was.
+func (w *Watcher) endProof(p *proof, value string) {
+	if !w.proofTable.Follow(p.stored.Key, p.stored, store.Record{Version: store.Version{Step: math.MaxInt32}, Value: value, Ended: true}) {
+		w.reviews.Add(p.Host, time.Time{})
+	}
 }
 
 // reviewProof compares the proof of a host with its claim, which can be nil. A host that had its certificate before proofs
 // were needed gets one, or its end if no tenant has the host: the certificate outlives it.
-func (w *Watcher) reviewProof(cfg *Config, host string, c *Claim) {
-	p := w.proofOf(host)
+//
+// Each load balancer has its own cache of a database or service, and can be the only one to see a removal. So a follower ends
+// proofs too, but changes nothing else.
+func (w *Watcher) reviewProof(cfg *Config, host string, p *proof, c *Claim, leads bool) {
 	switch {
+	case !leads && (p == nil && c != nil || p != nil && p.fits(c)):
 	case p == nil && !(cfg.Proof && w.Certificates.WasIssuedOnDemand(host) && w.isFromBeforeProofs(host)):
-	case c != nil && (p == nil || p.isOf(c.Tenant, c.Who)):
+	case c != nil && (p == nil || p.fits(c)):
 		w.prove(c)
 	case p == nil:
 		put(w.proofTable, host, "", true)
-	case time.Since(p.arrivedAt) < arrivalTime:
+	case w.Directory.Hosts() != nil && time.Since(p.arrivedAt) < arrivalTime:
 		w.reviews.Add(host, time.Now().Add(arrivalTime))
 	default:
-		w.reviewLostProof(*p)
+		w.reviewLostProof(p, leads)
 	}
 }
 
 // reviewLostProof ends the proof of a host that its tenant does not have, unless the whole tenant is missing.
-func (w *Watcher) reviewLostProof(p proof) {
+func (w *Watcher) reviewLostProof(p *proof, leads bool) {
 	who, isKnown := w.Directory.Who(p.Tenant)
 	switch {
 	case !isKnown:
 		w.reviews.Add(p.Host, time.Now().Add(pauseMin))
-	case who.ID != 0, p.MissingSince != 0 && time.Since(time.UnixMilli(p.MissingSince)) >= missingMax:
-		w.endProof(p)
-	default:
+	case who.ID != 0, p.MissingSince != 0 && time.Since(time.UnixMilli(p.MissingSince)) >= MissingMax:
+		w.endProof(p, proof{Tenant: p.Tenant, Who: p.Who, ProvedAs: p.ProvedAs}.encode())
+	case leads:
+		next := *p
 		if p.MissingSince == 0 {
-			p.MissingSince, p.NeedsName = time.Now().UnixMilli(), w.Directory.Hosts() != nil // a database can be seen in the middle of a rename
-			w.putProof(p)
+			next.MissingSince, next.NeedsName = time.Now().UnixMilli(), w.Directory.Hosts() != nil // a database can be seen in the middle of a rename
+			w.amend(p, next)
 		}
-		w.reviews.Add(p.Host, time.UnixMilli(p.MissingSince).Add(missingMax))
+		w.reviews.Add(p.Host, time.UnixMilli(next.MissingSince).Add(MissingMax))
 	}
 }
 
@@ -136,7 +154,7 @@ func (w *Watcher) reviewLostProof(p proof) {
 func (w *Watcher) endProofsOf(is func(tenant.Who) bool) {
 	for _, found := range w.proofs.Range {
 		if p := found.(*proof); is(p.Who) {
-			put(w.proofTable, p.Host, "", true)
+			w.endProof(p, "")
 		}
 	}
 }

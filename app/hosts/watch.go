@@ -55,7 +55,7 @@ func (w *Watcher) Run(ctx context.Context) error {
 			reviewed = cfg
 		}
 		for host, ok := w.reviews.Take(time.Now()); ok && ctx.Err() == nil; host, ok = w.reviews.Take(time.Now()) {
-			w.review(host, leads)
+			w.review(ctx, host, leads)
 		}
 	}
 	return nil
@@ -83,14 +83,23 @@ func (w *Watcher) reviewAll(cfg *Config) {
 }
 
 // review compares the record of a host with the directory and the certificate, and plans its check.
-func (w *Watcher) review(host string, leads bool) {
-	cfg, old, isListed := w.config.Load(), w.get(host), w.Directory.Hosts() != nil
-	if isListed && !leads || old == nil && !cfg.ChecksAll() && w.proofOf(host) == nil {
+func (w *Watcher) review(ctx context.Context, host string, leads bool) {
+	cfg, old, p, isListed := w.config.Load(), w.get(host), w.proofOf(host), w.Directory.Hosts() != nil
+	_, isNews := w.news.LoadAndDelete(host)
+	if isListed && !leads || old == nil && !cfg.ChecksAll() && p == nil {
 		return
 	}
 	c, isKnown := w.claim(host, old, isListed)
-	if isKnown && leads {
-		w.reviewProof(cfg, host, c)
+	missesProof, missesRecord := p != nil && !p.fits(c), old != nil && (c == nil || c.Who != old.Who || c.Tenant != old.Tenant)
+	if !isListed && isKnown && (isNews && (missesProof || missesRecord) || missesProof && (p.MissingSince != 0 || !w.Directory.IsCached(host))) {
+		if isKnown = w.Directory.Refresh(ctx, host) == nil; isKnown { // an old entry of the cache must not undo what is newer
+			c, isKnown = w.Directory.Claim(host)
+		}
+	}
+	if isKnown {
+		w.reviewProof(cfg, host, p, c, leads)
+	} else if isNews {
+		w.news.Store(host, true)
 	}
 	switch {
 	case !isKnown:
@@ -170,12 +179,15 @@ func (w *Watcher) check(ctx context.Context, c *Claim, isRequested bool) {
 	q := w.questionFor(cfg, c)
 	q.Before = old.Finding
 	found := w.Inspect(ctx, cfg, q)
+	isNewlyProved := cfg.Proof && found.IsProof && !w.isProved(c.Host, c.Tenant, c.Who)
+	if isNewlyProved && w.Directory.Hosts() == nil && w.Directory.Refresh(ctx, c.Host) != nil { // the claim in the cache can have ended
+		isNewlyProved, found.IsProof = false, false
+	}
 	if now, _ := w.Directory.Claim(c.Host); ctx.Err() != nil || now == nil || now.Who != c.Who {
 		w.Changed(c.Host)
 		return
 	}
-	isNewlyProved := cfg.Proof && found.IsProof && !w.isProved(c.Host, c.Tenant, c.Who)
-	if cfg.Proof && found.IsProof {
+	if isNewlyProved || cfg.Proof && found.IsProof && w.isProved(c.Host, c.Tenant, c.Who) {
 		w.prove(c)
 	}
 	r := w.update(cfg, c, func(r *record) {

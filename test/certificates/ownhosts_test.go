@@ -11,7 +11,9 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -96,6 +98,10 @@ func TestOwnHosts(t *testing.T) {
 	}
 	if _, status := call[struct{}](t, a, "POST", "/tenants", `{"name": "rival", "hosts": [{"host": "SHOP.acme.test."}]}`); status != 409 {
 		t.Errorf("a second claim gets %d", status)
+	}
+
+	if _, status := call[struct{}](t, a, "PUT", "/tenants/acme/hosts/192.0.2.1", ""); status != 422 {
+		t.Errorf("an IP address gets %d", status)
 	}
 
 	var trapped atomic.Int32
@@ -341,15 +347,21 @@ services: {app: {hosts: ["*.shop.test", www.test], domains: {d: {}}}}
 		}
 	}
 	ja := start(a, file(""))
-	tenants := func(args ...string) (string, error) {
-		cmd := exec.Command(harness.Binary(t), append([]string{"tenants"}, args...)...)
+	run := func(args ...string) (string, error) {
+		cmd := exec.Command(harness.Binary(t), args...)
 		cmd.Dir, cmd.Env = ja.Dir, append(cmd.Environ(), "RUNTIME_DIRECTORY="+ja.RuntimeDir)
 		out, err := cmd.CombinedOutput()
 		return string(out), err
 	}
+	tenants := func(args ...string) (string, error) { return run(append([]string{"tenants"}, args...)...) }
 	for _, args := range [][]string{{"set", "older", "--hosts", "A.acme.com=older.shop.test"}, {"add", "third", "--hosts", "a.acme.com"}} {
 		if out, err := tenants(args...); err == nil || !strings.Contains(out, `because tenant "acme" has it`) {
 			t.Errorf("%v: %v: %s", args, err, out)
+		}
+	}
+	for host, isTaken := range map[string]bool{"192.0.2.7": false, "192.0.2.7=older.shop.test": true} {
+		if out, err := tenants("set", "older", "--hosts", host); (err == nil) != isTaken || !strings.Contains(out, "is an IP address") {
+			t.Errorf("%s: %v: %s", host, err, out)
 		}
 	}
 	if out, err := tenants("set", "older", "--hosts", "www.older.com"); err != nil {
@@ -369,7 +381,19 @@ services: {app: {hosts: ["*.shop.test", www.test], domains: {d: {}}}}
 		}
 		ja.Stop()
 	}
+	if out, _ := run("explain", "--offline", "GET", "http://a.acme.com/"); !strings.Contains(out, "known acme") {
+		t.Errorf("explain --offline:\n%s", out)
+	}
+	if out, _ := run("check"); !strings.Contains(out, `tenant "acme" has the host "a.acme.com"`) {
+		t.Errorf("check:\n%s", out)
+	}
 	ja.StartAgain(t)
 	start(b, last)
 	holds("at a new peer", b)
+	if out, err := tenants("import", "--store", "tenants.csv"); err != nil {
+		t.Fatalf("import: %v: %s", err, out)
+	}
+	text, _ := os.ReadFile(filepath.Join(ja.Dir, "loadbalancer.conf"))
+	ja.Reload(t, strings.Replace(string(text), "file: tenants.csv", "store: true", 1))
+	holds("in the store", a)
 }

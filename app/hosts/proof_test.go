@@ -1,0 +1,124 @@
+package hosts
+
+import (
+	"context"
+	"iter"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"jetway/app/certificate"
+	"jetway/app/webhook"
+	"jetway/internal/store"
+	"jetway/tenant"
+)
+
+const testHost = "shop.acme.test"
+
+// peer is a load balancer with its own cache of a database that has one host. The cache changes only by Refresh.
+type peer struct {
+	*Watcher
+	pair   *pair
+	cached atomic.Pointer[Claim]
+}
+
+type pair struct {
+	leader, follower *peer
+	row              atomic.Pointer[Claim]
+	provedID         atomic.Int64 // by the DNS
+}
+
+func (p *peer) Claim(string) (*Claim, bool)           { return p.cached.Load(), true }
+func (p *peer) Who(string) (tenant.Who, bool)         { return tenant.Who{ID: 1}, true }
+func (p *peer) IsCached(string) bool                  { return true }
+func (p *peer) HostsOf(string) (tenant.Who, []string) { return tenant.Who{}, nil }
+func (p *peer) Hosts() iter.Seq[string]               { return nil }
+func (p *peer) Refresh(context.Context, string) error {
+	if row := p.pair.row.Load(); p.cached.Swap(row) != row {
+		p.Changed(testHost)
+	}
+	return nil
+}
+
+func newPair(t *testing.T) *pair {
+	both := &pair{}
+	var running sync.WaitGroup
+	t.Cleanup(running.Wait)
+	for _, at := range []**peer{&both.leader, &both.follower} {
+		p, s := &peer{pair: both}, store.New(store.Options{})
+		p.Watcher = New(Options{Store: s, Directory: p, Certificates: certificate.New(s, true, nil, nil, zerolog.Nop()), Log: zerolog.Nop(),
+			NeedsCertificate: func(string) bool { return false }, Leads: func() bool { return at == &both.leader }, Announce: func(webhook.Event) {},
+			Inspect: func(context.Context, *Config, Question) Finding {
+				c := p.cached.Load()
+				return Finding{IsProof: c != nil && int64(c.Who.ID) == both.provedID.Load()}
+			}}, Config{Check: true, Proof: true})
+		*at = p
+		running.Go(func() { p.Run(t.Context()) })
+	}
+	return both
+}
+
+// see gives the host to a tenant, and lets only one load balancer know.
+func (b *pair) see(t *testing.T, p *peer, c *Claim) {
+	b.row.Store(c)
+	p.Refresh(t.Context(), testHost)
+	time.Sleep(time.Second)
+}
+
+// exchange merges the records of both for some seconds.
+func (b *pair) exchange() {
+	for range 4 {
+		for from, to := range map[*peer]*peer{b.leader: b.follower, b.follower: b.leader} {
+			to.proofTable.Take(store.Elsewhere, from.proofTable.Select(func(store.Record) bool { return true })...)
+			to.Table.Take(store.Elsewhere, from.Table.Select(func(store.Record) bool { return true })...)
+		}
+		time.Sleep(time.Second / 2)
+	}
+}
+
+// TestProofWithTwoCaches: a proof ends with its claim, whichever load balancer sees that, and never by an old entry of a cache.
+func TestProofWithTwoCaches(t *testing.T) {
+	acme, rival := &Claim{Host: testHost, Tenant: "acme", Who: tenant.Who{ID: 1}}, &Claim{Host: testHost, Tenant: "rival", Who: tenant.Who{ID: 2}}
+	f := func(name string, want *Claim, change func(*testing.T, *pair)) {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b := newPair(t)
+				b.provedID.Store(1)
+				b.see(t, b.leader, acme)
+				if b.exchange(); !b.follower.isProved(testHost, acme.Tenant, acme.Who) {
+					t.Fatal("the follower has not known the host, and has ended its proof")
+				}
+				change(t, b)
+				b.exchange()
+				for _, c := range []*Claim{acme, rival} {
+					for _, p := range []*peer{b.leader, b.follower} {
+						if p.isProved(testHost, c.Tenant, c.Who) != (c == want) {
+							t.Errorf("%s has a proof: %v (leader: %v)", c.Tenant, c != want, p.Leads())
+						}
+					}
+				}
+			})
+		})
+	}
+	f("the follower sees a removal", nil, func(t *testing.T, b *pair) { b.see(t, b.follower, nil) })
+	f("it is claimed again", nil, func(t *testing.T, b *pair) {
+		b.provedID.Store(0)
+		b.see(t, b.follower, nil)
+		b.see(t, b.follower, acme)
+	})
+	f("the leader has not seen a move", rival, func(t *testing.T, b *pair) {
+		b.provedID.Store(2)
+		b.see(t, b.follower, rival)
+		b.follower.CheckNow(t.Context(), rival)
+	})
+	f("an end meets a newer proof", rival, func(t *testing.T, b *pair) {
+		b.provedID.Store(2)
+		b.see(t, b.leader, rival)
+		b.provedID.Store(0)
+		b.see(t, b.follower, rival)
+	})
+}
