@@ -35,6 +35,8 @@ type Site struct {
 	Name string
 	// addresses of its load balancers, with the port of site_link
 	Balancers []string `key:"balancers,required" is:"host:port"`
+	// the name under which the [database](database.md#sites) keeps its orders and usage, such as its former name, or `unnamed`; if missing: its name
+	StoredAs string `key:"stored_as,optional" is:"name"`
 }
 
 // SiteLink is the listener for other sites.

@@ -7,6 +7,7 @@ import (
 
 	"jetway/balancer"
 	"jetway/balancer/session"
+	"jetway/internal/store"
 )
 
 // checkSites checks the keys for several sites together.
@@ -29,6 +30,7 @@ func (d *decoder) checkSites(c *Config, claims *listenAddresses) {
 			siteOf[address] = name
 		}
 	}
+	d.checkStoredNames(c)
 	switch at, link := d.at(&s.Site), d.at(&s.SiteLink); {
 	case s.Site != "" && len(names) == 0:
 		d.problem(at, "there is a site, but the list of all sites is missing", "sites with the load balancers of each site, see docs/failover.md#sites")
@@ -39,6 +41,29 @@ func (d *decoder) checkSites(c *Config, claims *listenAddresses) {
 	case s.Site == "" && (link != nil || len(names) > 0):
 		d.problem(cmp.Or(link, d.at(&s.Sites)), "there are sites, but the one of this load balancer is not given", "the key site in section loadbalancer")
 	}
+}
+
+// checkStoredNames keeps two sites from having the same orders and bill in a database.
+func (d *decoder) checkStoredNames(c *Config) {
+	all, siteOf := c.SitesOfStore(), map[string]string{}
+	for i := range c.Proxy.Sites {
+		s := &c.Proxy.Sites[i]
+		name := all.NameOf(s.Name)
+		if other := siteOf[name]; other != "" {
+			d.problem(d.at(s), fmt.Sprintf("the database would keep the sites %s and %s under the same name %s", quote(other), quote(s.Name), quote(name)),
+				"stored_as with an unused name for the site that is new")
+		}
+		siteOf[name] = s.Name
+	}
+}
+
+// SitesOfStore returns the names of all sites.
+func (c *Config) SitesOfStore() store.Sites {
+	all := store.Sites{Own: c.Proxy.Site, StoredAs: map[string]string{}}
+	for _, s := range c.Proxy.Sites {
+		all.StoredAs[s.Name] = s.StoredAs
+	}
+	return all
 }
 
 // siteClusters returns the clusters for the load balancers of all sites.

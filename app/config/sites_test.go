@@ -17,6 +17,8 @@ func TestSites(t *testing.T) {
 	}
 	const sites, link = "  sites: {eu: {balancers: [\"10.1.0.1:4700\"]}, us: {balancers: [\"10.2.0.1:4700\"]}}\n", "  site_link: {listen: \":4700\", key_file: site.key}\n"
 	f(sites+link+"  site: eu\n", "")
+	f(strings.Replace(sites, "us: {", "us: {stored_as: unnamed, ", 1)+link+"  site: eu\n", "")
+	f(strings.Replace(sites, "us: {", "us: {stored_as: eu, ", 1)+link+"  site: eu\n", `the sites "eu" and "us" under the same name "eu"`)
 	f(sites+link, "the one of this load balancer is not given")
 	f(sites, "the one of this load balancer is not given")
 	f(sites+"  site: eu\n", "no connection between them")

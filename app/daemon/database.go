@@ -57,7 +57,15 @@ func (c *databaseComponent) prepare(cfg *config.Config) (commit, abort func(), e
 }
 
 func (c *databaseComponent) prepareChange(next *change) (commit, abort func(), err error) {
-	return c.prepare(next.next)
+	k := c.lb.orders
+	old, sites := k.sites(), next.next.SitesOfStore()
+	if next.next.Store != nil && (c.current.Load() == nil || sites.NameOf(sites.Own) != old.NameOf(old.Own)) {
+		if err := k.Store.CheckSites(sites); err != nil {
+			return nil, nil, err
+		}
+	}
+	use, abort, err := c.prepare(next.next)
+	return func() { k.siteNames.Store(&sites); use() }, abort, err
 }
 
 // run removes expired records now and then, and closes the database at the end.
@@ -85,7 +93,7 @@ func (c *databaseComponent) problem() string {
 
 func (c *databaseComponent) warnings() []string {
 	if db := c.current.Load(); db != nil && db.Unreadable() > 0 {
-		return []string{fmt.Sprintf("%d records of certificates in the database are encrypted with another key; add that key to store.key_file", db.Unreadable())}
+		return []string{fmt.Sprintf("%d records of certificates in the database are encrypted with another key, so Jetway writes none there; add that key to store.key_file, or see docs/database.md#certificates", db.Unreadable())}
 	}
 	return nil
 }
@@ -104,6 +112,9 @@ func (c *databaseComponent) fetchUsage(ctx context.Context, dsn string) (int, er
 	defer db.Close()
 	if err := db.Check(ctx); err != nil {
 		return 0, fmt.Errorf("cannot use the database: %w", err)
+	}
+	if err := c.lb.orders.Store.CheckSites(c.lb.orders.sites()); err != nil {
+		return 0, err
 	}
 	return c.lb.usage.Fetch(ctx, db)
 }

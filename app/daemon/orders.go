@@ -41,6 +41,8 @@ type orderKeeper struct {
 	bridge   *bridge.Bridge
 	oldFiles migrate.Folder
 	folder   store.Folder
+	// siteNames changes before a reload connects to a database, unlike the current configuration.
+	siteNames atomic.Pointer[store.Sites]
 
 	reviewing            sync.Mutex // guards the next two lines
 	filesAge, tenantsAge fileAge
@@ -54,7 +56,8 @@ type orderKeeper struct {
 // newStore creates the store, before all that have records in it.
 func (lb *loadBalancer) newStore(cfg *config.Config) {
 	k := &orderKeeper{lb: lb, reviewNow: make(chan struct{}, 1), usageEnded: make(chan struct{}), stopped: make(chan struct{})}
-	k.Store = store.New(store.Options{Self: k.self, Network: k, HasOthers: cfg.Standby != nil || len(cfg.Proxy.Sites) > 0, Continues: lb.before != nil,
+	k.siteNames.Store(new(cfg.SitesOfStore()))
+	k.Store = store.New(store.Options{Self: k.self, Sites: k.sites, Network: k, HasOthers: cfg.Standby != nil || len(cfg.Proxy.Sites) > 0, Continues: lb.before != nil,
 		IsSearching: k.isSearching, AfterMerge: func() { k.EndDeleted(); k.book.CopyArrived(k.idOf) },
 		MaySave: k.maySave, AfterSave: k.oldFiles.AfterSave, NotSavedMessage: migrate.NotSavedMessage, OnWaiting: k.onWaiting, Log: lb.log})
 	k.book = orders.NewBook(k.Store)
@@ -100,6 +103,8 @@ func (k *orderKeeper) idOf(name string) tenant.ID {
 }
 
 func (k *orderKeeper) site() string { return k.lb.reloader.current.Load().Proxy.Site }
+
+func (k *orderKeeper) sites() store.Sites { return *k.siteNames.Load() }
 
 // self returns this load balancer for the list.
 func (k *orderKeeper) self() store.Balancer {

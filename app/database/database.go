@@ -83,10 +83,12 @@ var tables1 string
 var tables2 string
 
 // runSQL identifies the run, in a statement that reads jetway_schema as s. It is NULL until a restore has made the
-// primary keys, which it does after it has copied the rows.
+// primary keys, which it does after it has copied the rows. A restore gives a table another file, and REINDEX does not.
 const runSQL = `(extract(epoch FROM pg_postmaster_start_time())::text || '/' || s.xmin::text
-	|| '/' || pg_relation_filenode(to_regclass('jetway_records_pkey')) || '/' || pg_relation_filenode(to_regclass('jetway_usage_pkey'))
-	|| '/' || pg_relation_filenode(to_regclass('jetway_usage_files_pkey')) || '/' || pg_relation_filenode(to_regclass('jetway_usage_nodes_pkey')))`
+	|| '/' || pg_relation_filenode(to_regclass('jetway_records')) || '/' || pg_relation_filenode(to_regclass('jetway_usage'))
+	|| '/' || pg_relation_filenode(to_regclass('jetway_usage_files')) || '/' || pg_relation_filenode(to_regclass('jetway_usage_nodes'))
+	|| CASE WHEN num_nulls(to_regclass('jetway_records_pkey'), to_regclass('jetway_usage_pkey'),
+		to_regclass('jetway_usage_files_pkey'), to_regclass('jetway_usage_nodes_pkey')) = 0 THEN '' END)`
 
 // inRunSQL has one row if $1 is the run. It also makes sure that a commit is on the disk before it is confirmed.
 const inRunSQL = `in_run AS MATERIALIZED (

@@ -28,7 +28,7 @@ func readAll(t *testing.T, db *DB, site string, at store.Position) (records []st
 	t.Helper()
 	for page := (store.Page{HasMore: true}); page.HasMore; at = page.Position {
 		var err error
-		if page, err = db.Read(t.Context(), []string{site}, at); err != nil {
+		if page, err = db.Read(t.Context(), site, at); err != nil {
 			t.Error(err)
 			break
 		}
@@ -92,6 +92,16 @@ func TestPostgres(t *testing.T) {
 		}
 		expect(t, db, "us", "all-eu all-us us new")
 	})
+	t.Run("REINDEX begins no run, and a restore of rows does", func(t *testing.T) {
+		db := open(t, pg, "runs", "")
+		first := expect(t, db, "", "")
+		pg.Query(t, "REINDEX SCHEMA runs")
+		second := expect(t, db, "", "")
+		pg.Query(t, "TRUNCATE runs.jetway_usage")
+		if third := expect(t, db, "", ""); second.Run != first.Run || third.Run == first.Run {
+			t.Errorf("the runs are %q, %q and %q", first.Run, second.Run, third.Run)
+		}
+	})
 	t.Run("a reader misses nothing of many writers", func(t *testing.T) {
 		const writers, each = 4, 3 * store.RowsMax / 4
 		var work sync.WaitGroup
@@ -129,7 +139,7 @@ func TestPostgres(t *testing.T) {
 		next.scripts = append(next.scripts, "ALTER TABLE jetway_usage ADD more int; UPDATE jetway_schema SET version = 3;")
 		expect(t, next, "", "kept")
 		write(t, old, "", at, row("b", "late"))
-		if _, err := old.Read(t.Context(), nil, at); err == nil || !strings.Contains(err.Error(), "newer Jetway") {
+		if _, err := old.Read(t.Context(), "", at); err == nil || !strings.Contains(err.Error(), "newer Jetway") {
 			t.Error(err)
 		}
 		expect(t, next, "", "kept")

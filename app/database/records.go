@@ -32,9 +32,21 @@ func keyOf(key string) []byte {
 	return append([]byte(key[:keySizeMax-len(sum)]), sum[:]...)
 }
 
+// List implements store.Database.
+func (db *DB) List(ctx context.Context) (records [][]byte, err error) {
+	if _, err := db.readHead(ctx); err != nil {
+		return nil, err
+	}
+	err = each(ctx, db.orders, func(rows *sql.Rows) error {
+		records = append(records, nil)
+		return rows.Scan(&records[len(records)-1])
+	}, `SELECT record FROM jetway_records WHERE kind = $1`, store.ListKind)
+	return records, err
+}
+
 // Read implements store.Database. At rest, it reads one number. Another run can have the same one, so that is noticed
 // at the next Write, or after runCheckEvery.
-func (db *DB) Read(ctx context.Context, sites []string, after store.Position) (page store.Page, err error) {
+func (db *DB) Read(ctx context.Context, site string, after store.Position) (page store.Page, err error) {
 	if change := int64(-1); after.Run != "" && time.Since(db.headReadAt) < runCheckEvery {
 		if db.orders.QueryRowContext(ctx, `SELECT change FROM jetway_head`).Scan(&change); change == after.Change { // readHead explains an error
 			return store.Page{Position: after}, nil
@@ -70,7 +82,7 @@ func (db *DB) Read(ctx context.Context, sites []string, after store.Position) (p
 			}
 			return nil
 		}, `SELECT '', ''::bytea, '', ''::bytea, 0::bigint FROM jetway_schema s WHERE `+runSQL+` = $1
-			UNION ALL (SELECT kind, key, site, record, change FROM jetway_records WHERE reach = ANY ($2) AND `+which+`)`, append([]any{h.run, append(pq.StringArray{allSites}, sites...)}, args...)...)
+			UNION ALL (SELECT kind, key, site, record, change FROM jetway_records WHERE reach IN ($2, '`+allSites+`') AND `+which+`)`, append([]any{h.run, site}, args...)...)
 		if err == nil && !isInRun {
 			err = errOtherRun
 		}
@@ -86,8 +98,10 @@ func (db *DB) Read(ctx context.Context, sites []string, after store.Position) (p
 
 func (db *DB) isSecret(kind string) bool { return strings.HasPrefix(kind, db.opts.SecretKinds) }
 
-// Takes implements store.Database.
-func (db *DB) Takes(kind string) bool { return len(db.opts.Keys) > 0 || !db.isSecret(kind) }
+// Takes implements store.Database. A key that does not open all secrets may be the wrong one, so it replaces none.
+func (db *DB) Takes(kind string) bool {
+	return !db.isSecret(kind) || len(db.opts.Keys) > 0 && db.Unreadable() == 0
+}
 
 // Write implements store.Database.
 func (db *DB) Write(ctx context.Context, site string, known store.Position, rows []store.Row) error {

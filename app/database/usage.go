@@ -72,7 +72,7 @@ func (db *DB) Nodes(ctx context.Context) (list []usage.StoredNode, err error) {
 }
 
 // selectionSQL is a usage.Selection without its tenant, for both tables. No period is longer than a day.
-const selectionSQL = `($1::text[] IS NULL OR site = ANY ($1)) AND ($2::text[] IS NULL OR folder = ANY ($2)) AND folder <> ALL ($3::text[]) AND ($4 = '' OR file = $4)
+const selectionSQL = `($1 = '' OR site = $1) AND ($2::text[] IS NULL OR folder = ANY ($2)) AND folder <> ALL ($3::text[]) AND ($4 = '' OR file = $4)
 	AND period_to > $5 AND period_from > $5::timestamptz - interval '24 hours' AND period_from < $6`
 
 func argumentsOf(s *usage.Selection) []any {
@@ -80,7 +80,7 @@ func argumentsOf(s *usage.Selection) []any {
 	if to.IsZero() {
 		to = time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)
 	}
-	return []any{pq.StringArray(s.Sites), pq.StringArray(s.Folders), append(pq.StringArray{}, s.NotFolders...), s.Stem, time.Unix(max(s.From.Unix(), 0), 0), to}
+	return []any{s.Site, pq.StringArray(s.Folders), append(pq.StringArray{}, s.NotFolders...), s.Stem, time.Unix(max(s.From.Unix(), 0), 0), to}
 }
 
 // Files implements usage.Database.

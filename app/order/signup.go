@@ -147,7 +147,7 @@ func (c *Call) changeStored(edit func(*stored.Draft) error, before, then func())
 	case errors.Is(err, store.ErrHeld):
 		return busy(err.Error())
 	case errors.Is(err, stored.ErrNotJoined):
-		return &Refusal{http.StatusServiceUnavailable, fmt.Errorf(`%w; start them, or take them out of standby.peers and run "jetway peers forget" for those that "jetway peers" still lists`, err)}
+		return &Refusal{http.StatusServiceUnavailable, fmt.Errorf(`%w; start them, or take them out of standby.peers or sites and run "jetway peers forget" for those that "jetway peers" still lists`, err)}
 	case isSilent:
 		return &Refusal{http.StatusServiceUnavailable, fmt.Errorf("%w; try again later, or choose the ID yourself", err)}
 	}

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"jetway/internal/store"
@@ -33,7 +32,7 @@ func (k *Keeper) answerUsage(ctx context.Context, question []byte) ([]byte, erro
 		uploading, cancel := context.WithTimeout(ctx, askTimeout)
 		defer cancel()
 		if run, err := k.upload(uploading, u, false); err == nil && run == q.Run {
-			return json.Marshal(part{InDatabaseAs: k.Store.Sites(), Gaps: gaps})
+			return json.Marshal(part{InDatabaseAs: k.Store.StoredAs(), Gaps: gaps})
 		}
 	}
 	now := time.Now()
@@ -59,14 +58,11 @@ func (k *Keeper) answerUsage(ctx context.Context, question []byte) ([]byte, erro
 
 // peersOfBill returns part.Peers, with this load balancer.
 func (k *Keeper) peersOfBill(from time.Time) map[string]string {
-	peers, sites := map[string]string{}, []string{k.Site()}
-	if k.uploads.Load() != nil {
-		sites = k.Store.Sites()
-	}
-	for _, b := range k.Store.Balancers() {
+	peers := map[string]string{}
+	for _, b := range k.Store.OfThisSite() {
 		wasThere := b.End == 0 || b.End != store.Forgotten && b.EndedAt >= from.UnixMilli()
 		isRenamed := b.End == store.Left && folderID(b.Node) == folderID(b.Heir) // its folder is still in use
-		if wasThere && !isRenamed && slices.Contains(sites, b.Site) {
+		if wasThere && !isRenamed {
 			peers[b.Node] = fmt.Sprintf("it from the list with \"jetway peers forget %s\"", b.Node)
 		}
 	}

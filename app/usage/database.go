@@ -61,9 +61,9 @@ type Row struct {
 
 // Selection selects the files that overlap a time. A field with the zero value selects all.
 type Selection struct {
-	Sites, Folders, NotFolders []string
-	Stem                       string
-	From, To                   time.Time
+	Folders, NotFolders []string
+	Site, Stem          string
+	From, To            time.Time
 	// Tenant selects the rows with this name. With a TenantID, also those with that ID or with none.
 	Tenant   *string
 	TenantID int64

@@ -28,7 +28,7 @@ func (k *Keeper) usageWithDatabase(ctx context.Context, db Database, q Query, an
 	if err != nil {
 		return r, 0, fmt.Errorf("%w: %w", errNoDatabase, err)
 	}
-	s := Selection{Sites: k.Store.Sites(), From: q.From, Tenant: q.Tenant, TenantID: q.Who.ID.Public()}
+	s := Selection{Site: k.Store.StoredAs(), From: q.From, Tenant: q.Tenant, TenantID: q.Who.ID.Public()}
 	c := collector{Query: q, history: k.history(), wanted: q.period(time.Now())}
 	if c.wanted.to == q.To.Unix() {
 		s.To = q.To
@@ -37,11 +37,12 @@ func (k *Keeper) usageWithDatabase(ctx context.Context, db Database, q Query, an
 	hasAnswered := map[string]bool{}
 	var notes []string
 	for _, a := range answers {
-		var p struct{ InDatabaseAs []string }
-		if hasAnswered[a.Node] = a.Err == nil && json.Unmarshal(a.Body, &p) == nil; hasAnswered[a.Node] && p.InDatabaseAs == nil {
+		var p struct{ InDatabaseAs string }
+		if hasAnswered[a.Node] = a.Err == nil && json.Unmarshal(a.Body, &p) == nil; hasAnswered[a.Node] && p.InDatabaseAs == "" {
 			s.NotFolders, notes = append(s.NotFolders, folderID(a.Node)), append(notes, "the database may lack usage of "+a.Node+notBySQL)
+		} else if hasAnswered[a.Node] && p.InDatabaseAs != s.Site {
+			c.Gaps = append(c.Gaps, fmt.Sprintf("it has the usage of %s under the site %q, and not under %q", a.Node, p.InDatabaseAs, s.Site))
 		}
-		s.Sites = append(s.Sites, p.InDatabaseAs...) // a peer can still have the former name
 	}
 	if err := c.addDatabase(ctx, db, s); err != nil {
 		return r, 0, fmt.Errorf("%w: %w", errNoDatabase, err)
@@ -51,7 +52,7 @@ func (k *Keeper) usageWithDatabase(ctx context.Context, db Database, q Query, an
 		b, _ := k.Store.Balancer(n.Node)
 		_, isNeeded := c.Peers[n.Node]
 		switch {
-		case !slices.Contains(s.Sites, n.Site):
+		case n.Site != s.Site:
 		case n.Node == "" && q.From.Before(n.Until):
 			c.Gaps = append(c.Gaps, "it lacks the records up to "+n.Until.UTC().Format(time.RFC3339)+", because they are older than usage.keep")
 		case !isNeeded || hasAnswered[n.Node]:
@@ -93,9 +94,9 @@ func untilByNode(nodes []StoredNode) map[string]int64 {
 
 // lostOfForgotten returns notes on usage that the database still had when its load balancer was forgotten.
 func (k *Keeper) lostOfForgotten(s Selection, until map[string]int64) (notes []string) {
-	for _, b := range k.Store.Balancers() {
+	for _, b := range k.Store.OfThisSite() {
 		from := max(until[b.Node], b.Since, s.From.UnixMilli())
-		if b.End == store.Forgotten && from < b.UsageUntil && (s.To.IsZero() || from < s.To.UnixMilli()) && slices.Contains(s.Sites, b.Site) {
+		if b.End == store.Forgotten && from < b.UsageUntil && (s.To.IsZero() || from < s.To.UnixMilli()) {
 			notes = append(notes, fmt.Sprintf("the database has lost what %s counted after %s, as in a restore", b.Node, time.UnixMilli(from).UTC().Format(time.RFC3339)))
 		}
 	}
@@ -159,7 +160,7 @@ func (k *Keeper) ReadDatabase(ctx context.Context, db Database, q Query) (Result
 
 // filesOfGone returns the files in the database for which no load balancer answers, by node.
 func (k *Keeper) filesOfGone(ctx context.Context, db Database, from time.Time) (map[string][]StoredFile, error) {
-	list, err := db.Files(ctx, Selection{Sites: k.Store.Sites(), From: from})
+	list, err := db.Files(ctx, Selection{Site: k.Store.StoredAs(), From: from})
 	inUse := map[string]bool{}
 	for _, b := range k.Store.Balancers() {
 		if heir, isKnown := k.Store.Balancer(k.heirOf(b)); b.End == 0 || isKnown && heir.End == 0 {
@@ -190,7 +191,7 @@ func (k *Keeper) Fetch(ctx context.Context, db Database) (int, error) {
 	}
 	for _, n := range nodes { // those without requests
 		b, _ := k.Store.Balancer(n.Node)
-		if heir, _ := k.Store.Balancer(k.heirOf(b)); b.End != 0 && (heir.Node == "" || heir.End != 0) && slices.Contains(k.Store.Sites(), n.Site) {
+		if heir, _ := k.Store.Balancer(k.heirOf(b)); b.End != 0 && (heir.Node == "" || heir.End != 0) && n.Site == k.Store.StoredAs() {
 			byNode[n.Node] = slices.Clip(byNode[n.Node])
 		}
 	}
@@ -228,8 +229,8 @@ func (f *folder) fetch(ctx context.Context, db Database, from *StoredFile) error
 
 // forgottenWithUsage returns notes on the load balancers whose usage only a database has, and that no bill waits for.
 func (k *Keeper) forgottenWithUsage(from time.Time, reason string) (notes []string) {
-	for _, b := range k.Store.Balancers() {
-		if b.End == store.Forgotten && b.HasDatabase && b.EndedAt >= from.UnixMilli() && b.Site == k.Site() && k.heirOf(b) == "" {
+	for _, b := range k.Store.OfThisSite() {
+		if b.End == store.Forgotten && b.HasDatabase && b.EndedAt >= from.UnixMilli() && k.heirOf(b) == "" {
 			notes = append(notes, "this lacks "+b.Node+": "+reason)
 		}
 	}

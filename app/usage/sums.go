@@ -72,7 +72,7 @@ type part struct {
 	Peers map[string]string `json:",omitempty"`
 	// Inherited has the parts of those that have left, by node.
 	Inherited    map[string]part `json:",omitempty"`
-	InDatabaseAs []string        `json:",omitempty"` // its sites, see Query.Run
+	InDatabaseAs string          `json:",omitempty"` // its site, see Query.Run
 }
 
 // recordsMax limits the records in the answer of one load balancer.
@@ -157,7 +157,7 @@ func (k *Keeper) Usage(ctx context.Context, q Query) (r Result, err error) {
 	}
 	var unreached []string
 	for _, b := range k.Store.Standings() {
-		if !b.IsListed && !b.IsConnected && b.Node == "" && (b.Site == "" || b.Site == k.self().Site) {
+		if !b.IsListed && !b.IsConnected && b.Node == "" && (b.Site == "" || b.Site == k.self().Site && !k.Store.ListsWholeSite()) {
 			unreached = append(unreached, b.Name)
 		}
 	}

@@ -61,9 +61,7 @@ func (k *Keeper) keepUploaded(ctx context.Context) {
 			if before := k.removeBefore(); err == nil && !before.IsZero() && time.Since(tidied) >= time.Hour {
 				tidied = time.Now()
 				removing, cancel := context.WithTimeout(ctx, time.Minute)
-				for _, site := range k.Store.Sites() {
-					err = errors.Join(err, u.RemoveUsage(removing, site, before))
-				}
+				err = u.RemoveUsage(removing, k.Store.StoredAs(), before)
 				cancel()
 			}
 			if k.noteUpload(ctx, u, err); errors.Is(err, errNoDatabase) && loop.Pause(ctx, 100*time.Millisecond) {
@@ -135,7 +133,7 @@ func (k *Keeper) upload(ctx context.Context, u *uploads, leaves bool) (run strin
 		u.run, u.folders, u.markedAt = run, map[string]map[string]*upload{}, time.Time{}
 		k.SaveQuotas() // also what was used before there was a database
 	}
-	site, until := k.Site(), time.UnixMilli(k.flushedUntil.Load())
+	site, until := k.Store.StoredAs(), time.UnixMilli(k.flushedUntil.Load())
 	mark := func(n StoredNode) error {
 		ctx, cancel := context.WithTimeout(ctx, uploadTimeout)
 		defer cancel()
@@ -226,7 +224,7 @@ func (up *upload) checksum(r *Row) uint64 {
 
 // uploadFile writes the rows that differ.
 func (k *Keeper) uploadFile(ctx context.Context, u *uploads, f *folder, in *file, up *upload) error {
-	stored := StoredFile{Folder: folderOfFile(in.recordsStem, f.node), Stem: in.recordsStem, Node: f.node, Site: k.Site()}
+	stored := StoredFile{Folder: folderOfFile(in.recordsStem, f.node), Stem: in.recordsStem, Node: f.node, Site: k.Store.StoredAs()}
 	stored.From, stored.To = in.times()
 	if up.rows == nil {
 		reading, cancel := context.WithTimeout(ctx, 3*uploadTimeout)

@@ -14,13 +14,15 @@ import (
 // A Database has one row for each key, and knows nothing of kinds. A process reads what has changed, and replaces only rows
 // that it has read and merged. So no write loses a record, and none holds a lock while it waits for the process.
 
-// Database keeps the records of all load balancers, also while none runs. Calls of Read and Write come one at a time.
+// Database keeps the records of all load balancers, also while none runs. Calls of List, Read and Write come one at a time.
 type Database interface {
-	// Read returns the next rows that these sites get. It begins anew if the position is not one of its present run.
-	Read(ctx context.Context, sites []string, after Position) (Page, error)
+	// List returns the records of ListKind.
+	List(ctx context.Context) ([][]byte, error)
+	// Read returns the next rows that a site gets. It begins anew if the position is not one of its present run.
+	Read(ctx context.Context, site string, after Position) (Page, error)
 	// Write replaces those rows that have not changed after a position. In another run, it does nothing.
 	Write(ctx context.Context, site string, known Position, rows []Row) error
-	// Takes reports whether it can keep the records of a kind.
+	// Takes reports whether it can keep the records of a kind. That can change with a Read.
 	Takes(kind string) bool
 	// Hold gives a holder all keys for some time, unless another one has any of them. Release reports whether it still had n keys.
 	Hold(ctx context.Context, holder uint64, keys []string) (bool, error)
@@ -57,7 +59,7 @@ type remote struct {
 	wake chan struct{}
 
 	at        Position
-	sites     []string        // see Store.Sites
+	site      string          // see Store.StoredAs; empty: not checked yet
 	lacking   map[*entry]lack // nil: it has not been read yet
 	hasCopied bool            // all rows of this run
 	next      *pass           // that orders wait for; nil: none does
@@ -208,7 +210,7 @@ func (s *Store) exchangeRows(ctx context.Context, d *remote, isDue func(lack) bo
 			var rows []Row
 			var err error
 			if rows, due = s.nextRows(d, due); len(rows) > 0 {
-				err = s.callDatabase(ctx, d, func(ctx context.Context) error { return d.Write(ctx, d.sites[0], d.at, rows) })
+				err = s.callDatabase(ctx, d, func(ctx context.Context) error { return d.Write(ctx, d.site, d.at, rows) })
 			}
 			run := d.at.Run
 			if err == nil {
@@ -264,7 +266,8 @@ func (s *Store) nextRows(d *remote, due []*entry) (rows []Row, rest []*entry) {
 	for size := 0; len(due) > 0 && size < batchSize && len(rows) < RowsMax; due = due[1:] {
 		t := due[0].table
 		e := t.find(due[0].Key)
-		if _, lacks := d.lacking[e]; !lacks {
+		if _, lacks := d.lacking[e]; !lacks || !d.Takes(t.Name) {
+			delete(d.lacking, e)
 			continue
 		}
 		row := Row{Kind: t.Name, Key: e.Key, IsOneSite: t.Reach == OneSite, GoesFirst: t.GoesFirst && !e.Ended, Record: e.appendTo(nil)}
@@ -278,27 +281,54 @@ func (s *Store) nextRows(d *remote, due []*entry) (rows []Row, rest []*entry) {
 
 // readRows merges all rows that have changed.
 func (s *Store) readRows(ctx context.Context, d *remote) error {
-	for page := (Page{HasMore: true}); ; {
-		after, sites := d.at, s.Sites() // the last page can have changed them
-		if !slices.Equal(sites, d.sites) {
-			after = Position{}
-		} else if !page.HasMore {
-			return nil
-		}
+	if err := s.chooseSite(ctx, d); err != nil {
+		return err
+	}
+	for page := (Page{HasMore: true}); page.HasMore; {
 		err := s.callDatabase(ctx, d, func(ctx context.Context) (err error) {
-			page, err = d.Read(ctx, sites, after)
+			page, err = d.Read(ctx, d.site, d.at)
 			return err
 		})
 		if err != nil {
 			return err
 		}
-		if s.mergePage(d, sites, &page); len(page.Rows) > 0 && s.opts.AfterMerge != nil {
+		if s.mergePage(d, &page); len(page.Rows) > 0 && s.opts.AfterMerge != nil {
 			s.opts.AfterMerge()
 		}
 	}
+	return nil
 }
 
-func (s *Store) mergePage(d *remote, sites []string, page *Page) {
+// chooseSite settles the name of this site, before any row of a site is read or written.
+func (s *Store) chooseSite(ctx context.Context, d *remote) error {
+	if d.site != "" {
+		return nil
+	}
+	var records [][]byte
+	err := s.callDatabase(ctx, d, func(ctx context.Context) (err error) {
+		records, err = d.List(ctx)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	s.mu.Lock()
+	for _, r := range records {
+		s.mergeEncodedLocked(r, source{origin: Elsewhere}) // mergePage reports a damaged row
+	}
+	s.mu.Unlock()
+	c := s.sites()
+	if err := s.CheckSites(c); err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	d.site, s.storedAs = c.NameOf(c.Own), c.NameOf(c.Own)
+	s.Wake()
+	return nil
+}
+
+func (s *Store) mergePage(d *remote, page *Page) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if page.IsFirst { // it can be an older copy, so it lacks all that it does not show
@@ -310,16 +340,15 @@ func (s *Store) mergePage(d *remote, sites []string, page *Page) {
 		}
 	}
 	for _, row := range page.Rows {
-		site := slices.Index(sites, row.Site)
-		from := source{origin: Elsewhere, isInDatabase: d == s.remote && (!row.IsOutdated && site <= 0 || d.hasCopied)}
-		if site < 0 {
+		from := source{origin: Elsewhere, isInDatabase: d == s.remote && (!row.IsOutdated || d.hasCopied)}
+		if row.Site != d.site {
 			from.origin = OtherSite
 		}
 		if _, err := s.mergeEncodedLocked(row.Record, from); err != nil {
 			s.opts.Log.Error().Err(err).Msg("a row of jetway_records is damaged; only load balancers can still know it")
 		}
 	}
-	if d.at, d.sites = page.Position, sites; !page.HasMore {
+	if d.at = page.Position; !page.HasMore {
 		d.hasCopied = true
 	}
 	if len(d.lacking) == 0 && len(page.Rows) > 0 {

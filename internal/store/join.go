@@ -32,7 +32,7 @@ type joining struct {
 	folder       string
 	isNew        bool        // its namesakes are still to be replaced
 	isBlank      bool        // its folder has never had all records
-	beganBlank   bool        // so it was at the start
+	storedAs     string      // the name of its site, since a database has agreed to it in this run
 	began        time.Time   // to wait for answers
 	listing      int         // how often it has found that it is not listed
 	joined       atomic.Bool // it has been listed ever since it had all records; Joined reads it without the lock
@@ -58,7 +58,6 @@ func (s *Store) begin(whole bool) {
 	s.folder, s.isNew, s.began = f.ID, !f.Joined, time.Now()
 	s.joined.Store(f.Joined && (!isKnown || b.End == 0))
 	s.caughtUp, s.isBlank = s.opts.Continues && s.Joined(), !f.Joined && !f.HasJoined
-	s.beganBlank = s.isBlank
 	s.waiting.Store((s.opts.HasOthers || s.isBlank && s.remote != nil) && !s.opts.Continues)
 	s.mu.Unlock()
 }
@@ -116,7 +115,7 @@ func (s *Store) keepListed(contacts []Contact) {
 		return
 	}
 	if s.maySave() == nil {
-		s.listSelf(contacts)
+		s.listSelf()
 	}
 	listed, isSearching := s.Listed(), s.opts.IsSearching != nil && s.Waiting() && s.opts.IsSearching()
 	s.mu.Lock()
@@ -140,18 +139,18 @@ func (s *Store) keepListed(contacts []Contact) {
 	}
 }
 
-func (s *Store) listSelf(contacts []Contact) {
+func (s *Store) listSelf() {
 	want := s.opts.Self()
+	want.StoredAs = s.storedAsOfFolder()
 	old, isKnown := s.Balancer(s.node)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	want.HasDatabase = s.remote != nil
-	s.noteFormerSitesLocked(&want, old, contacts)
-	if want.Folder, want.Since, want.Before = s.folder, old.Since, old.Before; want == old {
+	if want.Folder, want.Since = s.folder, old.Since; want == old {
 		return
 	}
 	if old.End != 0 || old.Folder != s.folder {
-		want.Since, want.Before = s.opts.Now().UnixMilli(), cmp.Or(old.Before, old.Since)
+		want.Since = s.opts.Now().UnixMilli()
 	}
 	if isKnown && old.End != 0 { // orders have passed it over since
 		s.caughtUp = false

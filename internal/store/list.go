@@ -10,6 +10,9 @@ import (
 	"time"
 )
 
+// ListKind is the name of the list in the store.
+const ListKind = "balancer"
+
 // Balancer is an entry of the list of load balancers.
 type Balancer struct {
 	Node    string `json:"-"` // its name, and the digits of its folder for state
@@ -17,14 +20,11 @@ type Balancer struct {
 	Site    string `json:"site,omitempty"`
 	Address string `json:"address,omitempty"` // at which its peers reach it
 	Folder  string `json:"folder,omitempty"`  // random; another one means that it has lost its records; empty: it has no store
-	// FormerSites has the names that its site had with a database, each after a comma, and FormerSitesWithout the others. See Sites.
-	FormerSites        string `json:"former_sites,omitempty"`
-	FormerSitesWithout string `json:"former_sites_without,omitempty"`
-	HasDatabase        bool   `json:"has_database,omitempty"`
-	Pod                string `json:"pod,omitempty"` // in Kubernetes; empty: it is none, or that is not known
-	Since              int64  `json:"since"`         // in Unix milliseconds, like the other times
-	// Before is Since of its first entry, if it has been listed again.
-	Before int64 `json:"before,omitempty"`
+	// StoredAs is the name of its site in a Database; empty: it has never used one.
+	StoredAs    string `json:"stored_as,omitempty"`
+	HasDatabase bool   `json:"has_database,omitempty"`
+	Pod         string `json:"pod,omitempty"` // in Kubernetes; empty: it is none, or that is not known
+	Since       int64  `json:"since"`         // in Unix milliseconds, like the other times
 	// Until is when the entry of a load balancer without a store runs out, because that cannot leave.
 	Until   int64 `json:"until,omitempty"`
 	EndedAt int64 `json:"ended_at,omitempty"`
@@ -148,7 +148,10 @@ func (s *Store) listEarlier(a Answer) {
 // have one name by mistake, so unless b is new, they must also have its address.
 func (s *Store) replaceNamesakes(b Balancer, isNew bool, listed []Balancer) {
 	for _, other := range listed {
-		if other.Name != b.Name || other.Node == b.Node || other.Node == s.node || !isNew && (other.Address != b.Address || b.Address == "") || !s.wasSiteOf(b, other.Site) {
+		if other.Name != b.Name || other.Node == b.Node || other.Node == s.node || !isNew && (other.Address != b.Address || b.Address == "") {
+			continue
+		}
+		if other.Site != b.Site && s.sites().has(other.Site) { // else its site can have got another name
 			continue
 		}
 		if !slices.ContainsFunc(s.contacts(), func(c Contact) bool { return c.Node == other.Node && s.works(c) }) {

@@ -2,124 +2,111 @@ package store
 
 import (
 	"cmp"
-	"math"
+	"fmt"
 	"slices"
-	"strings"
 )
 
-// A Database keeps what is for one site under the name of that site, and a site can get a name, or another one. A name has
-// followed another if
-//
-//   - a load balancer has changed from that one and kept its folder, or a new one has found it at its peers, while its
-//     configuration had no other site of that name; or
-//   - that one was the only site, all its load balancers had ended, and this is the next that began.
-//
-// Nothing else is taken for a rename, because a site must never get the orders or the bill of one that has run beside it. And
-// a site has only the names that lead to its own: two sites can both have begun without one.
+// A Database keeps what is for one site under one name, which only the configuration chooses. Nothing is taken for a rename.
+// The list has that name for each load balancer that has used the database. Where list and configuration disagree, the
+// load balancer leaves the database alone until an operator has said what is meant.
 
-// Sites returns the name of this site, and then those that it has had with a database.
-func (s *Store) Sites() []string {
-	own, list := s.opts.Self().Site, s.Balancers()
-	if !slices.ContainsFunc(list, func(b Balancer) bool { return b.Site != own || b.FormerSites != "" }) {
-		return []string{own}
-	}
-	return namesOfSite(own, otherSites(s.contacts()), list, s.opts.Now().UnixMilli())
+// Unnamed is the name in a Database of a site without one.
+const Unnamed = "unnamed"
+
+// Sites is what the configuration says of them.
+type Sites struct {
+	Own string
+	// StoredAs has all sites, each with the name that was given for a Database; empty: none was.
+	StoredAs map[string]string
 }
 
-func otherSites(contacts []Contact) (names []string) {
-	for _, c := range contacts {
-		if c.Path == Site && c.Site != "" {
-			names = append(names, c.Site)
-		}
-	}
-	return names
+// NameOf returns the name of a site in a Database.
+func (c Sites) NameOf(site string) string { return cmp.Or(c.StoredAs[site], site, Unnamed) }
+
+func (c Sites) has(site string) bool {
+	_, has := c.StoredAs[site]
+	return has || site == c.Own
 }
 
-// siteLife is when a name was in use.
-type siteLife struct {
-	began, ends int64
-	hadDatabase bool
-	former      []string
+// uses reports whether a site has this name in a Database.
+func (c Sites) uses(name string) bool {
+	for site := range c.StoredAs {
+		if c.NameOf(site) == name {
+			return true
+		}
+	}
+	return c.NameOf(c.Own) == name
 }
 
-// namesOfSite is Sites. others are the sites that the configuration has beside this one.
-func namesOfSite(own string, others []string, list []Balancer, now int64) []string {
-	lives := map[string]*siteLife{}
-	for _, b := range list {
-		l := cmp.Or(lives[b.Site], &siteLife{began: math.MaxInt64})
-		if l.began, l.ends = min(l.began, cmp.Or(b.Before, b.Since)), max(l.ends, b.EndedAt); b.End == 0 {
-			l.ends = math.MaxInt64
+// check returns why a load balancer must not use a Database. had is the name that its folder has used there; empty: none.
+func (c Sites) check(had string, list []Balancer) error {
+	name, isGiven := c.NameOf(c.Own), c.StoredAs[c.Own] != ""
+	step := func(name string) string {
+		if c.Own == "" {
+			return "give this load balancer its site, with stored_as: " + name
 		}
-		l.hadDatabase, l.former, lives[b.Site] = l.hadDatabase || b.HasDatabase, append(l.former, namesIn(b.FormerSites)...), l
+		return fmt.Sprintf("set sites.%s.stored_as to %q on all load balancers", c.Own, name)
 	}
-	lives[own] = cmp.Or(lives[own], &siteLife{began: now})
-	lives[own].ends = math.MaxInt64
-	names := []string{own}
-	add := func(name string) {
-		if !slices.Contains(names, name) && !slices.Contains(others, name) {
-			names = append(names, name)
+	if had == name {
+		return nil
+	} else if had != "" {
+		return fmt.Errorf("the database has the orders and usage of this site under the name %q; %s, or empty the state folder if this load balancer has moved to another site", had, step(had))
+	}
+	isKnown := func(name string) bool {
+		return slices.ContainsFunc(list, func(b Balancer) bool { return b.StoredAs == name })
+	}
+	ifNew := ""
+	if c.Own != "" && !isKnown(c.Own) {
+		ifNew = fmt.Sprintf(", and if this site is new, to %q", c.Own)
+	}
+	// Any other unknown name can be a typing mistake.
+	isSettled := isKnown(name) || isGiven && (name == c.Own || isKnown(c.Own))
+	for _, b := range slices.Backward(slices.SortedFunc(slices.Values(list), func(a, b Balancer) int { return cmp.Compare(a.Since, b.Since) })) {
+		switch {
+		case b.StoredAs == name && !isGiven && b.Site != c.Own && c.has(b.Site):
+			return fmt.Errorf("the database has the orders and usage of site %s under the name %q; set sites.%[1]s.stored_as to %[2]q, and that of this site to a new name", b.Site, name)
+		case b.StoredAs != "" && !isSettled && !c.uses(b.StoredAs):
+			return fmt.Errorf("the database has orders and usage under the name %q, which no site has now; if they are those of this site, %s%s", b.StoredAs, step(b.StoredAs), ifNew)
 		}
 	}
-	for i := 0; i < len(names); i++ {
-		if l := lives[names[i]]; l != nil {
-			for _, name := range l.former {
-				add(name)
-			}
-			if name, has := l.predecessor(lives); has {
-				add(name)
-			}
-		}
-	}
-	slices.Sort(names[1:])
-	return names
+	return nil
 }
 
-// predecessor returns the name that began last before this one, if it had a database, and no other site ran while it was in use.
-func (l *siteLife) predecessor(all map[string]*siteLife) (name string, has bool) {
-	var last *siteLife
-	for n, other := range all {
-		if other != l && other.began <= l.began && (last == nil || other.began > last.began) {
-			name, last = n, other
-		}
+func (s *Store) sites() Sites {
+	if s.opts.Sites == nil {
+		return Sites{Own: s.opts.Self().Site}
 	}
-	for n, other := range all {
-		if last == nil || other != last && other.began < last.ends && other.ends > last.began && (other == l || !slices.Contains(last.former, n)) {
-			return "", false
-		}
-	}
-	return name, last.hadDatabase
+	return s.opts.Sites()
 }
 
-// noteFormerSitesLocked completes the entry of this load balancer, which has been old so far.
-func (s *Store) noteFormerSitesLocked(entry *Balancer, old Balancer, contacts []Contact) {
-	entry.FormerSites, entry.FormerSitesWithout = old.FormerSites, old.FormerSitesWithout
-	note := func(b Balancer) {
-		names := &entry.FormerSitesWithout
-		if b.HasDatabase {
-			names = &entry.FormerSites
-		}
-		if b.Since != 0 && b.Site != entry.Site && !slices.Contains(namesIn(*names), b.Site) && !slices.Contains(otherSites(contacts), b.Site) {
-			*names += "," + b.Site
-		}
+// CheckSites returns why this load balancer must not use a Database with a configuration, as far as its list says.
+func (s *Store) CheckSites(c Sites) error { return c.check(s.storedAsOfFolder(), s.Balancers()) }
+
+func (s *Store) storedAsOfFolder() string {
+	b, _ := s.Balancer(s.node)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if b.Folder != s.folder {
+		b.StoredAs = ""
 	}
-	note(old)
-	for _, c := range contacts {
-		if s.beganBlank && c.Path == Peer && !c.IsSelf && s.linkLocked(c).inStep {
-			if peer, _ := s.Balancer(c.Node); peer.Folder != "" && !peer.hasHad(entry.Site) && (old.Since == 0 || peer.Since < old.Since) {
-				note(peer)
-			}
-		}
-	}
+	return cmp.Or(s.storedAs, b.StoredAs)
 }
 
-// wasSiteOf reports whether a name is that of the site of b, or was so before a rename.
-func (s *Store) wasSiteOf(b Balancer, name string) bool {
-	return name == b.Site || !slices.Contains(otherSites(s.contacts()), name) &&
-		slices.ContainsFunc(s.Balancers(), func(other Balancer) bool { return other.Site == b.Site && other.hasHad(name) })
+// StoredAs returns the name of this site in a Database.
+func (s *Store) StoredAs() string {
+	c := s.sites()
+	return cmp.Or(s.storedAsOfFolder(), c.NameOf(c.Own))
 }
 
-func (b *Balancer) hasHad(site string) bool {
-	return slices.Contains(namesIn(b.FormerSites+b.FormerSitesWithout), site)
+// OfThisSite returns the Balancers of this site, also from before it got its name.
+func (s *Store) OfThisSite() []Balancer {
+	site, name := s.opts.Self().Site, s.StoredAs()
+	return slices.DeleteFunc(slices.Clone(s.Balancers()), func(b Balancer) bool { return b.StoredAs != name && (b.StoredAs != "" || b.Site != site) })
 }
 
-func namesIn(list string) []string { return strings.Split(list, ",")[1:] }
+// ListsWholeSite reports whether the list has a load balancer for each address of this site. Only an answer tells which.
+func (s *Store) ListsWholeSite() bool {
+	site := s.opts.Self().Site
+	addresses := slices.DeleteFunc(s.contacts(), func(c Contact) bool { return c.Path != Site || c.Site != site })
+	return len(addresses) <= len(slices.DeleteFunc(s.OfThisSite(), func(b Balancer) bool { return b.End != 0 }))
+}

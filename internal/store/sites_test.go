@@ -1,45 +1,59 @@
 package store
 
 import (
-	"slices"
+	"fmt"
+	"strings"
 	"testing"
 )
 
-// TestNamesOfSite: a site has what it had under its former names, and nothing of a site that has run beside it.
-func TestNamesOfSite(t *testing.T) {
-	ran := func(site string, since, until int64, former string) (b Balancer) {
-		if b = (Balancer{Site: site, Since: since, EndedAt: until, FormerSites: former, HasDatabase: true}); until > 0 {
-			b.End = Left
+// TestCheckSites: a site gets what is stored under its name, and none begins empty beside a name that may be its former one.
+func TestCheckSites(t *testing.T) {
+	// sites has this one first. It and list have NAME or NAME=STORED_AS, and "-" for no name.
+	f := func(sites, had, list, want string) {
+		t.Helper()
+		c := Sites{StoredAs: map[string]string{}}
+		for i, site := range strings.Fields(sites) {
+			name, storedAs, _ := strings.Cut(site, "=")
+			if c.StoredAs[name] = storedAs; i == 0 {
+				c.Own = name
+			}
 		}
-		return b
-	}
-	for _, c := range []struct {
-		scene  string
-		others []string
-		list   []Balancer
-		former []string
-	}{
-		{"renamed with its folder", nil, []Balancer{ran("eu", 1, 0, ",de")}, []string{"de"}},
-		{"renamed twice in rolling restarts", nil, []Balancer{ran("", 1, 6, ""), ran("de", 5, 9, ","), ran("eu", 8, 0, ",de")}, []string{"", "de"}},
-		{"renamed beside another site", []string{"us"}, []Balancer{ran("us", 1, 0, ""), ran("de", 1, 6, ""), ran("eu", 5, 0, ",de")}, []string{"de"}},
-		{"all replaced at once, twice", nil, []Balancer{ran("", 1, 2, ""), ran("de", 3, 4, ""), ran("eu", 5, 0, "")}, []string{"", "de"}},
-		{"the same before it is listed", nil, []Balancer{ran("", 1, 2, "")}, []string{""}},
-		{"a second site begins after the rename", []string{"us"}, []Balancer{ran("", 1, 2, ""), ran("eu", 3, 0, ""), ran("us", 4, 0, "")}, []string{""}},
-		{"it is that second site", nil, []Balancer{ran("", 1, 2, ""), ran("us", 3, 0, ""), ran("eu", 4, 0, "")}, nil},
-		{"an older site is retired", nil, []Balancer{ran("us", 1, 5, ""), ran("eu", 2, 0, "")}, nil},
-		{"and then its own pods are replaced", nil, []Balancer{ran("us", 1, 5, ""), ran("eu", 2, 6, ""), ran("eu", 7, 0, "")}, nil},
-		{"or it restarts", nil, []Balancer{ran("us", 1, 5, ""), {Site: "eu", Before: 2, Since: 7}}, nil},
-		{"it begins after one of two was retired", nil, []Balancer{ran("ap", 1, 0, ""), ran("us", 2, 3, ""), ran("eu", 4, 0, "")}, nil},
-		{"it begins after both were retired", nil, []Balancer{ran("ap", 1, 4, ""), ran("us", 2, 3, ""), ran("eu", 5, 0, "")}, nil},
-		{"both sites began without a name", nil, []Balancer{ran("us", 1, 5, ","), ran("eu", 2, 0, ",")}, []string{""}},
-		{"the first had no database", nil, []Balancer{{Since: 1, EndedAt: 2, End: Left}, ran("eu", 5, 0, "")}, nil},
-		{"a rolling rename, and then all at once", nil, []Balancer{ran("", 1, 4, ""), ran("de", 3, 6, ","), ran("eu", 7, 0, "")}, []string{"", "de"}},
-		{"the only other site was killed", nil, []Balancer{ran("us", 1, 0, ""), ran("eu", 5, 0, "")}, nil},
-		{"the other site is only stopped", []string{"us"}, []Balancer{ran("us", 1, 2, ""), ran("eu", 5, 0, "")}, nil},
-		{"its former name is another site now", []string{"us"}, []Balancer{ran("eu", 1, 0, ",us"), ran("us", 5, 0, "")}, nil},
-	} {
-		if got := namesOfSite("eu", c.others, c.list, 10); got[0] != "eu" || !slices.Equal(got[1:], c.former) {
-			t.Errorf("%s: %q, want %q after the own name", c.scene, got, c.former)
+		var all []Balancer
+		for i, entry := range strings.Fields(list) {
+			name, storedAs, has := strings.Cut(entry, "=")
+			if !has {
+				storedAs = name
+			}
+			all = append(all, Balancer{Site: strings.Trim(name, "-"), StoredAs: storedAs, Since: int64(i)})
+		}
+		if err := c.check(had, all); (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("sites %q, folder %q, list %q: %v, want %q", sites, had, list, err, want)
 		}
 	}
+	f("", "", "", "")
+	f("", "", "-=unnamed", "")
+	f("eu us", "", "us", "")
+	f("eu", "", "-=", "") // it had no database then
+	// The first site gets a name, and a second one begins.
+	f("eu us", "", "-=unnamed", `set sites.eu.stored_as to "unnamed"`)
+	f("us eu", "", "-=unnamed", `if this site is new, to "us"`)
+	f("eu=unnamed us", "", "-=unnamed", "")
+	f("us eu=unnamed", "", "-=unnamed", "")
+	f("", "", "eu", "give this load balancer its site, with stored_as: eu")
+	// A rename, also with a mistake, and back.
+	f("de", "eu", "eu", `set sites.de.stored_as to "eu"`)
+	f("us eu", "eu", "eu us", `set sites.us.stored_as to "eu"`)
+	f("de=de", "eu", "eu", "empty the state folder")
+	f("de=eu", "eu", "eu", "")
+	f("de=ue", "", "eu", `to "eu"`)
+	f("de", "", "eu de=eu", `to "eu"`)
+	f("eu", "", "eu de=eu", "")
+	// The former name is used again.
+	f("eu de", "", "eu de=eu", `set sites.de.stored_as to "eu", and that of this site to a new name`)
+	f("eu=eu2 de=eu", "", "eu de=eu", "")
+	// A site is retired.
+	f("eu", "", "eu us", "")
+	f("ap eu", "", "eu us", `under the name "us", which no site has now`)
+	f("ap=ap eu", "", "eu us", "")
+	f("us=us2 eu", "", "eu us", "")
 }

@@ -55,6 +55,7 @@ import (
 type Options struct {
 	// Self returns this load balancer, as the list is to have it. Its Node must not change.
 	Self    func() Balancer
+	Sites   func() Sites
 	Network Network // nil: it is alone
 	// HasOthers says that there may be others, even while the Network has no contact.
 	HasOthers bool
@@ -124,7 +125,7 @@ func New(o Options) *Store {
 	}
 	s := &Store{opts: o, node: o.Self().Node, run: rand.Uint64() | 1, handlers: map[string]Handler{}, wake: make(chan struct{}, 1), wakeRemote: make(chan struct{}, 1),
 		tables: map[string]*Table{}, links: map[string]*link{}, taken: map[string]map[string]uint64{}}
-	s.list = s.Table(Kind{Name: "balancer", GoesFirst: true, Changed: func(_, _ Record, _ Origin) { s.listChanges.Add(1) }})
+	s.list = s.Table(Kind{Name: ListKind, GoesFirst: true, Changed: func(_, _ Record, _ Origin) { s.listChanges.Add(1) }})
 	s.own = s.Table(Kind{Name: "folder", Reach: thisFolder})
 	s.ofDatabase = s.Table(Kind{Name: "database"})
 	s.Handle(topicCheck, s.answerCheck)

@@ -10,7 +10,8 @@ import (
 	"jetway/test/harness"
 )
 
-// TestInDatabase: a new load balancer has the certificate and the account, the database cannot read them, and the key can change.
+// TestInDatabase: a new load balancer has the certificate and the account, the database cannot read them, the key can change, and a
+// wrong one replaces nothing.
 func TestInDatabase(t *testing.T) {
 	harness.Thorough(t)
 	t.Parallel()
@@ -40,10 +41,15 @@ func TestInDatabase(t *testing.T) {
 		}
 		j.Stop()
 	}
-	s.hosts = "other.test" // so that it replaces none
 	j = start("c")
 	harness.Eventually(t, "status names the key", func() bool {
 		_, body := j.Get("/api/v1/overview")
 		return strings.Contains(body, "encrypted with another key")
 	})
+	s.awaitCertificate(t, "shop.test", p) // it orders its own
+	j.Stop()
+	j = start("b")
+	if _, body := j.Get("/api/v1/overview"); !s.awaitCertificate(t, "shop.test", p).Equal(first) || strings.Contains(body, "another key") {
+		t.Errorf("a wrong key has changed the certificates in the database: %s", body)
+	}
 }

@@ -221,7 +221,7 @@ func TestRestoreAfterForget(t *testing.T) {
 	}
 }
 
-// TestSiteGetsName: its orders and its bill stay, whether new pods bring the name or an old one does.
+// TestSiteGetsName: with stored_as, its orders and its bill stay. Without, it gets no others, and is told what to do.
 func TestSiteGetsName(t *testing.T) {
 	pg := begin(t)
 	f := newFleet(t, pg.DSN())
@@ -231,19 +231,49 @@ func TestSiteGetsName(t *testing.T) {
 	a.must("POST", "/services/app/maintenance/on", "")
 	a.Stop()
 	link := harness.Loopback(harness.FreePort(t))
-	site := func(name string) string {
-		return fmt.Sprintf("site: %s\n  site_link: {listen: %q, key_file: site.key}\n  sites: {%[1]s: {balancers: [%[2]q]}}", name, link)
+	site := func(name, more string) string {
+		return fmt.Sprintf("site: %s\n  site_link: {listen: %q, key_file: site.key}\n  sites: {%[1]s: {balancers: [%[2]q]%s}}", name, link, more)
 	}
-	f.more = site("eu")
-	b := f.start()
-	b.expect(1, "acme", key, 503)
+	const step = ", stored_as: unnamed"
+	f.more = site("eu", "")
+	b := f.launch()
+	reload := func(sites string) result {
+		b.WriteFile(t, "loadbalancer.conf", strings.Replace(b.conf, f.more, sites, 1)+f.store)
+		return b.call("POST", "/reload", "")
+	}
+	b.awaitStatus("sites.eu.stored_as", true)
+	if b.isReady() {
+		t.Error("it is ready without the orders of its site")
+	}
+	reload(site("eu", step))
+	b.awaitReady().expect(1, "acme", key, 503)
 	b.expectBill("acme", 3)
-	b.Stop()
-	b.WriteFile(t, "loadbalancer.conf", strings.Replace(b.conf, site("eu"), site("de"), 1)+f.store)
-	b.StartAgain(t)
-	settle(b.awaitReady())
+	if r := reload(site("de", "")); r.status == 200 || !strings.Contains(r.text, "sites.de.stored_as") {
+		t.Errorf("a rename without stored_as: %d %s", r.status, r.text)
+	}
+	if r := reload(site("de", step)); r.status != 200 {
+		t.Errorf("a rename with stored_as: %d %s", r.status, r.text)
+	}
 	b.expect(1, "acme", key, 503)
 	b.expectBill("acme", 4)
+}
+
+// TestStoppedPeerOfSite: the database answers for it, although nothing says which address in sites it has.
+func TestStoppedPeerOfSite(t *testing.T) {
+	f := newFleet(t, begin(t).DSN())
+	links := []string{harness.Loopback(harness.FreePort(t)), harness.Loopback(harness.FreePort(t))}
+	var all []*pod
+	for _, link := range links {
+		f.more = fmt.Sprintf("site: eu\n  site_link: {listen: %q, key_file: site.key}\n  sites: {eu: {balancers: [%q, %q]}}", link, links[0], links[1])
+		all = append(all, f.launch())
+	}
+	settle(all...)
+	_, key := all[0].signUp("acme", "")
+	all[1].expect(2, "acme", key, 200)
+	all[1].Stop()
+	all[0].Stop()
+	all[0].StartAgain(t)
+	all[0].awaitReady().expectBill("acme", 2)
 }
 
 // TestFailover: the standby lacks the last changes, and a pod that has left in that time.

@@ -82,8 +82,21 @@ func (c connection) call(ctx context.Context, f func(*Database)) error {
 	return errors.New("it is silent")
 }
 
+// List implements store.Database.
+func (c connection) List(ctx context.Context) (records [][]byte, err error) {
+	err = c.call(ctx, func(d *Database) {
+		for _, r := range d.rows {
+			if r.Kind == store.ListKind {
+				records = append(records, r.Record)
+			}
+		}
+	})
+	slices.SortFunc(records, slices.Compare)
+	return records, err
+}
+
 // Read implements store.Database, with small pages.
-func (c connection) Read(ctx context.Context, sites []string, after store.Position) (page store.Page, err error) {
+func (c connection) Read(ctx context.Context, site string, after store.Position) (page store.Page, err error) {
 	err = c.call(ctx, func(d *Database) {
 		page.Position = store.Position{Run: fmt.Sprint("run ", d.run), Change: d.change}
 		if page.IsFirst = after.Run != page.Run; page.IsFirst {
@@ -91,7 +104,7 @@ func (c connection) Read(ctx context.Context, sites []string, after store.Positi
 		}
 		for _, r := range slices.SortedFunc(maps.Values(d.rows), func(a, b row) int { return cmp.Compare(a.change, b.change) }) {
 			isNew := r.change > after.Change && !page.HasMore
-			if (isNew || r.GoesFirst) && (!r.IsOneSite || slices.Contains(sites, r.Site)) {
+			if (isNew || r.GoesFirst) && (!r.IsOneSite || r.Site == site) {
 				page.Rows = append(page.Rows, r.Row)
 			}
 			if isNew && len(page.Rows) >= 20 {

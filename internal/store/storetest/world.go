@@ -152,6 +152,15 @@ func (w *World) Start(h *Host) *Process {
 		Self: func() store.Balancer {
 			return store.Balancer{Node: p.Node, Name: h.Name, Site: h.Site, Address: h.Name}
 		},
+		Sites: func() store.Sites {
+			w.Lock()
+			defer w.Unlock()
+			c := store.Sites{Own: h.Site, StoredAs: map[string]string{}}
+			for _, other := range w.Hosts {
+				c.StoredAs[other.Site] = ""
+			}
+			return c
+		},
 		Now: func() time.Time {
 			w.Lock()
 			defer w.Unlock()
