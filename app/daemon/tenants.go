@@ -19,6 +19,7 @@ import (
 	"jetway/internal/store"
 	"jetway/tenant"
 	"jetway/tenant/directory"
+	"jetway/tenant/orders"
 	"jetway/tenant/stored"
 )
 
@@ -42,8 +43,9 @@ type tenantComponent struct {
 	site       func() string
 	changed    chan struct{} // capacity 1: inUse is another one
 
-	orderedState func(name []byte, id tenant.ID) tenant.State // in all services
-	router       *balancer.Router                             // has the moves and releases
+	watchRestores func(orders.Restorable) tenant.Source        // may be nil
+	orderedState  func(name []byte, id tenant.ID) tenant.State // in all services
+	router        *balancer.Router                             // has the moves and releases
 
 	exchange     tenant.DirectoryExchange // with the peers; uses the cache of the directory in use
 	withPlaces   tenant.DirectoryExchange // in its place, if the directory has domains or states
@@ -109,7 +111,11 @@ func (t *tenantComponent) prepare(cfg *config.Config) (*tenantDirectory, error) 
 		return nil, fmt.Errorf("cannot open the tenant directory: %w", err)
 	}
 	if next.source != nil {
-		next.cache = tenant.NewCache(dir.Cache, next.source, &t.plans)
+		var source tenant.Source = next.source
+		if d, is := source.(orders.Restorable); is && t.watchRestores != nil {
+			source = t.watchRestores(d)
+		}
+		next.cache = tenant.NewCache(dir.Cache, source, &t.plans)
 		next.cache.DeletedAt = t.deletedAt
 		if hosts, ok := next.source.(tenant.HostSource); ok && dir.HasOwnHosts() {
 			next.hostCache = tenant.NewCache(dir.Cache, t.ownHosts.Source(hosts), nil)
