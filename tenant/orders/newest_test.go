@@ -59,5 +59,8 @@ func TestRestoreWatch(t *testing.T) {
 	f("the lost one signs up again", "c", restorable{"second", ids{"b": 2, "x": 3, "c": 4}})
 	f("an older one is renamed across a restart", "", restorable{"second", ids{"a": 1, "x": 2, "c": 3}})
 	f("the newest is idle after a restart, and then renamed", "", restorable{"second", ids{"a": 1, "c": 3, "idle": 3}}, restorable{"second", ids{"x": 3}})
+	f("a restore takes a rename back", "", restorable{"first", ids{"x": 3}}, restorable{"first", ids{"y": 3}}, restorable{"second", ids{"c": 3}})
+	f("the newest has two names", "", restorable{"second", ids{"x": 3, "c": 3}}, restorable{"third", ids{"y": 3, "c": 3}})
+	f("a renamed one has survived too", "", restorable{"second", ids{"c": 3}}, restorable{"second", ids{"x": 3}}, restorable{"second", ids{"y": 2, "x": 3}})
 	f("the newest is renamed after a restart", "", restorable{"second", ids{"c": 3}}, restorable{"second", ids{"x": 3}})
 }
