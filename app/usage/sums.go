@@ -132,7 +132,11 @@ func (k *Keeper) Usage(ctx context.Context, q Query) (r Result, err error) {
 		question, _ := json.Marshal(q) // never fails for the times of NewQuery
 		own := standby.Answer{Name: k.Name, Node: k.Node}
 		own.Body, own.Err = k.answerUsage(ctx, question)
-		return append([]standby.Answer{own}, k.ask(ctx, askUsage, question)...)
+		answers, needed := k.ask(ctx, askUsage, question), k.peersOfBill(q.From)
+		return append([]standby.Answer{own}, slices.DeleteFunc(answers, func(a standby.Answer) bool { // gossip gives a peer up later than the list
+			b, _ := k.Store.Balancer(a.Node)
+			return a.Err == standby.ErrNotConnected && b.End != 0 && needed[a.Node] == ""
+		})...)
 	}
 	var gone int
 	u, advice := k.uploads.Load(), `its usage is in the database that this installation has used; get it with "jetway usage fetch"`
