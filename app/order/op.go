@@ -195,6 +195,9 @@ const startPatience = 10 * time.Second
 func (op *Op) Run(c *Call) (Response, error) {
 	for began := time.Now(); op.Method != http.MethodGet && c.State() == Starting; {
 		if time.Since(began) >= startPatience || !loop.Pause(c, 10*time.Millisecond) {
+			if v, _ := c.Store.DatabaseState(); v.Problem != "" {
+				return nil, busy(`Jetway is starting, and cannot use the database of the store; see "jetway status", and`)
+			}
 			return nil, busy("Jetway is starting;")
 		}
 	}

@@ -259,6 +259,7 @@ func TestSiteGetsName(t *testing.T) {
 
 // TestStoppedPeerOfSite: the database answers for it, although nothing says which address in sites it has.
 func TestStoppedPeerOfSite(t *testing.T) {
+	harness.LongOnly(t)
 	f := newFleet(t, begin(t).DSN())
 	links := []string{harness.Loopback(harness.FreePort(t)), harness.Loopback(harness.FreePort(t))}
 	var all []*pod
