@@ -35,6 +35,9 @@ type List struct {
 	numbers   *PlanNumbers
 	removed   Removed
 	writtenAt int64
+
+	sortIDs sync.Once
+	ids     []ID // see HasID
 }
 
 // Numbers implements Inspector.
@@ -151,20 +154,47 @@ func (l *List) Lookup(name []byte, _ int64) (Facts, Outcome) {
 // Fetch implements Directory.
 func (l *List) Fetch(name []byte, _ uint64) (Facts, Outcome) { return l.Lookup(name, 0) }
 
-// IDFinder returns a function that reports whether a tenant has an ID. Its first call reads the whole list.
-func (l *List) IDFinder() func(ID) bool {
-	sorted := sync.OnceValue(func() []ID {
-		ids := make([]ID, 0, l.Len())
+// HasID reports whether a tenant has an ID. Its first call reads the whole list.
+func (l *List) HasID(id ID) bool {
+	if l == nil {
+		return false
+	}
+	l.sortIDs.Do(func() {
+		l.ids = make([]ID, 0, l.Len())
 		l.Each(func(_ []byte, f Facts) bool {
-			ids = append(ids, f.ID)
+			l.ids = append(l.ids, f.ID)
 			return true
 		})
-		slices.Sort(ids)
+		slices.Sort(l.ids)
+	})
+	_, has := slices.BinarySearch(l.ids, id)
+	return has
+}
+
+// FileHasID is List.HasID, if the directory is a file.
+func (r *Resolver) FileHasID(id ID) bool {
+	l, _ := r.directory.(*List)
+	return l.HasID(id)
+}
+
+// GivenIDFinder returns a function that says which ID the list has given to a tenant that had none; 0: it has not. Its first call
+// for such a tenant reads the whole list.
+func (l *List) GivenIDFinder() func(derived ID) ID {
+	given := sync.OnceValue(func() map[ID]ID {
+		ids := map[ID]ID{}
+		l.Each(func(name []byte, f Facts) bool {
+			if f.ID > 0 {
+				ids[derivedID(string(name))] = f.ID
+			}
+			return true
+		})
 		return ids
 	})
-	return func(id ID) bool {
-		_, has := slices.BinarySearch(sorted(), id)
-		return has
+	return func(derived ID) ID {
+		if derived >= 0 {
+			return 0
+		}
+		return given()[derived]
 	}
 }
 

@@ -84,6 +84,7 @@ step "standby: 20 crashes, host deaths and hand-overs each; 1,000 seeds; bad lin
   go test -count=1 -timeout 60m -v ./app/standby ./test/standby
 step "certificates: 100,000 hosts for half a year, repairs in real zones, a flood of names, pauses of the authority" env JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 \
   go test -count=1 -parallel 1 -timeout 120m -v ./app/certificate ./test/certificates
+step "own hosts: owners and proofs in 1,200 random histories" env JETWAY_LONG=1 go test -count=1 -timeout 30m -run RandomHosts ./app/daemon
 step "admin abuse, a blocked log, 100,000 tenants; 20 upgrades under load; usage to the byte; the dashboard: 20 times each change on the screen within 1 s, 8,000 members, a day in the browser" \
   env JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 go test -count=1 -timeout 60m -v -skip 'Explain|AgainstLive' ./test/operate
 step "install an OpenID issuer and oauth2-proxy" install_login

@@ -144,11 +144,11 @@ func (w *world) Claim(host string) (*hosts.Claim, bool) {
 	}
 	return nil, true
 }
-func (w *world) Who(name string) (who tenant.Who, isKnown bool) {
-	if _, isMissing := w.missing.Load(name); !isMissing {
-		who.ID = 1
+func (w *world) Find(_ context.Context, had *hosts.Claim) hosts.Presence {
+	if _, isMissing := w.missing.Load(had.Tenant); isMissing {
+		return hosts.MissingOrRenamed
 	}
-	return who, true
+	return hosts.Present
 }
 func (w *world) IsCached(string) bool                  { return true }
 func (w *world) Refresh(context.Context, string) error { return nil }

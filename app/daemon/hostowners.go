@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"jetway/app/config"
@@ -14,11 +15,18 @@ import (
 	"jetway/tenant"
 )
 
-// This file decides whose a host is that a tenants file lists twice: it stays with the tenant that had it alone. A load balancer
-// that knows that one writes a record, so that all others agree, also after a restart. Without one, the first line counts.
-// Each site has its own records, because it can have other IDs.
+// This file decides whose a host is that a tenants file lists twice. All load balancers with the same file give it to the same tenant,
+// whenever they have started:
+//
+//  1. It stays with its owner while that lists it. The owner is known by its ID; one without an ID stays the same when it gets one.
+//  2. While the file lacks the owner, a stand-in has the host. The owner gets it back within hosts.MissingMax, unless it was deleted.
+//  3. A new owner or stand-in is the tenant that has had the host last, or else one with its name, or else the first line.
+//
+// A load balancer that sees a host listed twice writes a record. Each site has its own records, because it can have other IDs;
+// so one that has missed files can choose another stand-in.
+// TestRandomHosts compares load balancers with these rules.
 
-// ownership is the value of such a record. Its number is at least the time of the file in which only Owner had the host.
+// ownership is the value of such a record. Its number is at least the time of the previous file, so an older one cannot overrule it.
 type ownership struct {
 	Host  string     `json:"host"`
 	Owner tenant.Who `json:"owner"`
@@ -27,6 +35,8 @@ type ownership struct {
 	// While the file lacks Owner, StandIn has the host.
 	MissingSince int64      `json:"missing_since,omitempty"` // Unix milliseconds
 	StandIn      tenant.Who `json:"stand_in,omitzero"`
+	// LastName is that of the one of them that has the host, for a load balancer without the previous file.
+	LastName string `json:"last_name,omitempty"`
 }
 
 func ownershipOf(r store.Record) (o ownership) {
@@ -91,7 +101,7 @@ func (t *tenantComponent) ownRecords() (list []ownership) {
 // fileChange is the step from one tenants file to the next. Both can be nil.
 type fileChange struct {
 	before, next     *tenant.List
-	wasIn, isIn      func(tenant.ID) bool
+	givenID          func(tenant.ID) tenant.ID // in next
 	beforeModifiedAt time.Time
 	deletedAt        tenant.DeletedAt
 }
@@ -102,7 +112,7 @@ func (t *tenantComponent) settleOwners(next, before *tenant.List, written time.T
 	if t.hostOwners == nil || next == nil {
 		return
 	}
-	c := fileChange{before, next, before.IDFinder(), next.IDFinder(), written, t.deletedAt}
+	c := fileChange{before, next, next.GivenIDFinder(), written, t.deletedAt}
 	all := slices.AppendSeq(slices.Collect(next.Hosts(nil).Contested()), before.Hosts(nil).Contested())
 	for _, o := range t.ownRecords() {
 		all = append(all, o.Host)
@@ -125,27 +135,36 @@ func (t *tenantComponent) settleOwners(next, before *tenant.List, written time.T
 	}
 }
 
-// unlessDeleted returns a tenant, or zero.
-func (c *fileChange) unlessDeleted(who tenant.Who) tenant.Who {
-	if who.ID == 0 || max(c.next.DeletedAt(who.ID), c.deletedAt(nil, who.ID)) > who.Since {
+// numberAfter returns the number for the record that replaces r.
+func (c *fileChange) numberAfter(r store.Record) int64 {
+	return max(r.Number+1, c.beforeModifiedAt.UnixMilli())
+}
+
+// inNext returns a tenant as the next file knows it; zero: it was deleted.
+func (c *fileChange) inNext(who tenant.Who) tenant.Who {
+	deletedAt := func(id tenant.ID) int64 { return max(c.next.DeletedAt(id), c.deletedAt(nil, id)) }
+	if who.ID == 0 || deletedAt(who.ID) > who.Since {
 		return tenant.Who{}
+	}
+	if id := c.givenID(who.ID); id != 0 {
+		return tenant.Who{ID: id, Since: deletedAt(id)}
 	}
 	return who
 }
 
 // chooseOwner decides for a host that the next file lists twice. It returns the next value of its record, and the number for that.
 func (c *fileChange) chooseOwner(host string, o ownership, r store.Record) (_ ownership, number int64) {
-	number = r.Number + 1
-	o.Host, o.Owner, o.StandIn = host, c.unlessDeleted(o.Owner), c.unlessDeleted(o.StandIn)
-	was := c.unlessDeleted(c.before.OwnerOf(host, c.deletedAt))
+	number, wasIn := c.numberAfter(r), c.before.HasID(o.Owner.ID)
+	o.Host, o.Owner, o.StandIn = host, c.inNext(o.Owner), c.inNext(o.StandIn)
+	was := c.inNext(c.before.OwnerOf(host, c.deletedAt))
 	wasAlone := was.ID != 0 && !c.before.Hosts(nil).IsContested(host) && (c.beforeModifiedAt.UnixMilli() > r.Number || c.beforeModifiedAt.Year() < 2001)
 	isOverdue := c.before != nil && o.MissingSince != 0 && time.Since(time.UnixMilli(o.MissingSince)) >= hosts.MissingMax
 	if wasAlone {
 		o.StandIn = was
 	}
-	if wasIn := c.wasIn(o.Owner.ID); o.Owner.ID == 0 || wasIn && wasAlone || !wasIn && isOverdue {
+	if o.Owner.ID == 0 || wasIn && wasAlone || !wasIn && isOverdue {
 		if o.Owner, o.KnownAs, o.MissingSince = cmp.Or(o.StandIn, was), "", 0; wasAlone {
-			o.KnownAs, number = c.before.Hosts(nil).Find(host).Tenant, max(number, c.beforeModifiedAt.UnixMilli())
+			o.KnownAs = c.before.Hosts(nil).Find(host).Tenant
 		}
 		if o.Owner.ID == 0 && r.Key == "" {
 			number = 0 // the record of a peer can still be on its way, and it knows more
@@ -154,15 +173,16 @@ func (c *fileChange) chooseOwner(host string, o ownership, r store.Record) (_ ow
 	var namesake tenant.Facts // such as the owner, after the file has got other IDs
 	if h := c.before.Hosts(nil).Find(host); h != nil && was.ID != 0 {
 		namesake, _ = c.next.Lookup([]byte(h.Tenant), 0)
+	} else if c.before == nil && o.Owner.ID != 0 {
+		namesake, _ = c.next.Lookup([]byte(o.LastName), 0)
 	}
 	if !o.applyTo(c.next) && !c.next.Prefer(host, was.ID) && !c.next.Prefer(host, namesake.ID) {
 		c.next.PreferFirst(host)
 	}
-	has := c.next.OwnerOf(host, c.deletedAt)
+	has, name := c.next.OwnerOf(host, c.deletedAt), c.next.Hosts(nil).Find(host).Tenant
 	switch {
-	case was.ID < 0 && was.ID == o.Owner.ID && has.ID > 0 && has.ID == namesake.ID: // it has got its first ID
-	case o.Owner.ID != 0 && !c.isIn(o.Owner.ID):
-		return ownership{host, o.Owner, o.KnownAs, cmp.Or(o.MissingSince, time.Now().UnixMilli()), has}, number
+	case o.Owner.ID != 0 && !c.next.HasID(o.Owner.ID):
+		return ownership{host, o.Owner, o.KnownAs, cmp.Or(o.MissingSince, time.Now().UnixMilli()), has, name}, number
 	case has.ID == 0: // the file is older than its deletion
 		return ownershipOf(r), number
 	case has.ID == o.Owner.ID:
@@ -171,39 +191,47 @@ func (c *fileChange) chooseOwner(host string, o ownership, r store.Record) (_ ow
 		o.KnownAs = ""
 	}
 	if o.KnownAs != "" {
-		o.KnownAs = c.next.Hosts(nil).Find(host).Tenant
+		o.KnownAs = name
 	}
-	return ownership{Host: host, Owner: has, KnownAs: o.KnownAs}, number
+	return ownership{Host: host, Owner: has, KnownAs: o.KnownAs, LastName: name}, number
 }
 
 // followOwner is chooseOwner for a host that is no longer listed twice. It names no new owner, because the file of a peer can be older.
 func (c *fileChange) followOwner(host string, o ownership, r store.Record) (_ ownership, number int64) {
 	was := c.before.OwnerOf(host, c.deletedAt)
-	if number = r.Number + 1; o.Host == "" {
+	if number = c.numberAfter(r); o.Host == "" {
 		o = ownership{Host: host, Owner: was}
 	}
-	switch id := c.unlessDeleted(o.Owner).ID; {
+	wasOwner, wasIn := was.ID == o.Owner.ID, c.before.HasID(o.Owner.ID)
+	o.Owner = c.inNext(o.Owner)
+	switch id := o.Owner.ID; {
 	case id == 0:
 		return ownership{}, number
-	case !c.isIn(id):
+	case !c.next.HasID(id):
 		o.MissingSince = cmp.Or(o.MissingSince, time.Now().UnixMilli())
 	case c.next.OwnerOf(host, c.deletedAt).ID == id:
 		o.MissingSince, o.StandIn = 0, tenant.Who{}
-	case was.ID == id || c.before != nil && !c.wasIn(id): // it has given the host up
+	case wasOwner || c.before != nil && !wasIn: // it has given the host up
 		return ownership{}, number
 	}
 	return o, number
 }
 
 // restoreOwners is settleOwners for a start, when the store is loaded. The file can have changed since the last one was in use.
-func (t *tenantComponent) restoreOwners(l *tenant.List, cfg *config.Config, stateDir string, keep bool) {
-	if _, n := l.RepeatedHosts(); n > 0 || l != nil && len(t.ownRecords()) > 0 {
-		last, written := cfg.SavedTenants(stateDir)
+// It writes nothing: call keep when the records of the others are here, because they can have seen more files meanwhile.
+func (t *tenantComponent) restoreOwners(l *tenant.List, cfg *config.Config, stateDir string) (keep func()) {
+	if _, n := l.RepeatedHosts(); n == 0 && (l == nil || len(t.ownRecords()) == 0) {
+		return func() {}
+	}
+	last, written := cfg.SavedTenants(stateDir)
+	settle := func(keep bool) {
 		for host := range last.Hosts(nil).Contested() {
 			t.ownership(host, last).applyTo(last)
 		}
 		t.settleOwners(l, last, written, keep)
 	}
+	settle(false)
+	return sync.OnceFunc(func() { settle(true) })
 }
 
 // SettleOwners gives each host that a file lists twice to its owner, as far as the folder for state of a configuration knows that one.
@@ -214,7 +242,7 @@ func SettleOwners(cfg *config.Config, l *tenant.List) {
 	if lb, err := newOffline(cfg); err == nil {
 		defer lb.tenants.current().close()
 		lb.readStore(cfg) // what it cannot read is like a first start
-		lb.tenants.restoreOwners(l, cfg, cfg.StateDir, false)
+		lb.tenants.restoreOwners(l, cfg, cfg.StateDir)
 	}
 }
 

@@ -56,7 +56,7 @@ func followOwners(t *testing.T, steps []string, restarts bool) {
 		if lb != nil {
 			next.copyOwners(lb)
 		}
-		next.restoreOwners(next.current().list, cfg, stateDir, true)
+		next.restoreOwners(next.current().list, cfg, stateDir)()
 		return next
 	}
 	for _, step := range steps {
@@ -114,7 +114,7 @@ func TestHostOwnerAtNewSite(t *testing.T) {
 		}
 		cfg := hostsConfig(t, dir, "directory: {file: tenants.csv}")
 		lb := startTenants(t, cfg, site)
-		lb.restoreOwners(lb.current().list, cfg, dir, true)
+		lb.restoreOwners(lb.current().list, cfg, dir)()
 		return lb
 	}
 	eu, us := start("eu", "zed,2,*\n", "rival,1,*\nzed,2,*\n"), start("us", "", "rival,2,*\nzed,1,*\n")

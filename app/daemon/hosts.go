@@ -51,9 +51,24 @@ func (d hostDirectory) Claim(host string) (*hosts.Claim, bool) {
 		IsNameReused: loss.At != 0 && (loss.By != who.ID || loss.Before != 0)}, true
 }
 
-func (d hostDirectory) Who(name string) (tenant.Who, bool) {
-	who, outcome := d.lb.router.Table().Tenants().FindWho(name, 0, time.Now().UnixNano())
-	return who, who.ID != 0 || outcome != tenant.LookupFailed
+func (d hostDirectory) Find(ctx context.Context, had *hosts.Claim) hosts.Presence {
+	u, now := d.lb.tenants.current(), time.Now().UnixNano()
+	if u.cache != nil && u.cache.Refresh(ctx, had.Tenant) != nil {
+		return hosts.Unsure
+	}
+	tenants := d.lb.router.Table().Tenants()
+	switch who, outcome := tenants.FindWho(had.Tenant, 0, now); {
+	case who.ID != 0, tenants.FileHasID(had.Who.ID), u.live != nil && d.lb.tenants.stored.WithID(had.Who.ID).Exists():
+		return hosts.Present
+	case outcome == tenant.LookupFailed:
+		return hosts.Unsure
+	case u.hostCache == nil:
+		return hosts.Missing
+	}
+	if h, _ := tenants.ClaimedHost([]byte(had.Host), 0, now); h != nil && h.Tenant == had.Tenant { // as in the middle of a rename
+		return hosts.Missing
+	}
+	return hosts.MissingOrRenamed
 }
 
 func (d hostDirectory) IsCached(host string) bool {

@@ -41,6 +41,7 @@ func (k *orderKeeper) handleQuestions() {
 	}
 	k.Store.Handle(orders.Topic, serve(k.answer))
 	k.Store.Handle(order.HostTopic, func(ctx context.Context, host []byte) ([]byte, error) {
+		defer k.lb.hosts.Changed(string(host)) // its missing tenant can be back without it
 		return nil, k.lb.hosts.Directory.Refresh(ctx, string(host))
 	})
 	k.lb.mesh.Handle(questionOfSuccessor, serve(k.answerHere))

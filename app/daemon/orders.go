@@ -209,6 +209,9 @@ func (k *orderKeeper) runStore(ctx context.Context) error {
 		case <-k.reviewNow:
 		case <-time.After(pause):
 		}
+		if !k.Store.Waiting() {
+			k.lb.tenants.keepOwners()
+		}
 		began, u, changes := time.Now(), k.lb.tenants.current(), k.Stored.Renames()
 		k.review(nil, u.cache != nil || u.live != nil && changes != seen)
 		seen = changes

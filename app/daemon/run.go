@@ -380,7 +380,9 @@ func (lb *loadBalancer) run(ctx context.Context) error {
 	lb.restoreCredentials(lb.stateDir)
 	lb.orders.restore(lb.stateDir)
 	defer lb.orders.folder.Close()
-	lb.tenants.restoreOwners(lb.tenants.current().list, cfg, lb.stateDir, true)
+	if lb.tenants.keepOwners = lb.tenants.restoreOwners(lb.tenants.current().list, cfg, lb.stateDir); !lb.orders.Store.Waiting() {
+		lb.tenants.keepOwners()
+	}
 	lb.tenants.noteLeftKeys(cfg, nil, lb.tenants.current().list)
 	lb.restoreSizes(cfg.StateDir)
 	lb.members.SetStatic(cfg.AllStaticMembers())

@@ -41,6 +41,7 @@ type tenantComponent struct {
 	hosts      *hosts.Watcher
 	hostOwners *store.Table // see hostowners.go
 	site       func() string
+	keepOwners func()        // see restoreOwners
 	changed    chan struct{} // capacity 1: inUse is another one
 
 	watchRestores func(orders.Restorable) tenant.Source        // may be nil
@@ -74,7 +75,7 @@ type tenantDirectory struct {
 }
 
 func newTenants(log zerolog.Logger) *tenantComponent {
-	return &tenantComponent{log: log, revoked: &tenant.RevokedKeys{}, changed: make(chan struct{}, 1), inUse: &tenantDirectory{}}
+	return &tenantComponent{log: log, revoked: &tenant.RevokedKeys{}, changed: make(chan struct{}, 1), inUse: &tenantDirectory{}, keepOwners: func() {}}
 }
 
 // prepare does the part of a configuration change that can fail: it reads the
@@ -111,32 +112,39 @@ func (t *tenantComponent) prepare(cfg *config.Config) (*tenantDirectory, error) 
 		return nil, fmt.Errorf("cannot open the tenant directory: %w", err)
 	}
 	if next.source != nil {
-		var source tenant.Source = next.source
-		if d, is := source.(orders.Restorable); is && t.watchRestores != nil {
-			source = t.watchRestores(d)
-		}
-		next.cache = tenant.NewCache(dir.Cache, source, &t.plans)
-		next.cache.DeletedAt = t.deletedAt
-		if hosts, ok := next.source.(tenant.HostSource); ok && dir.HasOwnHosts() {
-			next.hostCache = tenant.NewCache(dir.Cache, t.ownHosts.Source(hosts), nil)
-			next.hostCache.OnChange = func(host string) { t.hosts.Changed(host) } // t.hosts is set after the first prepare
-		}
-		var old tenant.Credentials
-		if before := now.cfg; now.cache != nil {
-			before.Cache = dir.Cache
-			if reflect.DeepEqual(before, dir) { // only limits have changed
-				next.cache.CopyFrom(now.cache)
-				old = now.aliases
-			}
-		}
-		keys, ids := dir.AliasSources(next.source)
-		next.aliases.Keys, next.aliases.IssuerIDs = tenant.NewAliasCache(dir.Cache, keys, old.Keys), tenant.NewAliasCache(dir.Cache, ids, old.IssuerIDs)
+		t.addCaches(next, now)
 	}
 	return next, nil
 }
 
+// addCaches puts them in front of the source of next. now is the directory in use.
+func (t *tenantComponent) addCaches(next, now *tenantDirectory) {
+	dir := next.cfg
+	var source tenant.Source = next.source
+	if d, is := source.(orders.Restorable); is && t.watchRestores != nil {
+		source = t.watchRestores(d)
+	}
+	next.cache = tenant.NewCache(dir.Cache, source, &t.plans)
+	next.cache.DeletedAt = t.deletedAt
+	if hosts, ok := next.source.(tenant.HostSource); ok && dir.HasOwnHosts() {
+		next.hostCache = tenant.NewCache(dir.Cache, t.ownHosts.Source(hosts), nil)
+		next.hostCache.OnChange = func(host string) { t.hosts.Changed(host) } // t.hosts is set after the first prepare
+	}
+	var old tenant.Credentials
+	if before := now.cfg; now.cache != nil {
+		before.Cache = dir.Cache
+		if reflect.DeepEqual(before, dir) { // only limits have changed
+			next.cache.CopyFrom(now.cache)
+			old = now.aliases
+		}
+	}
+	keys, ids := dir.AliasSources(next.source)
+	next.aliases.Keys, next.aliases.IssuerIDs = tenant.NewAliasCache(dir.Cache, keys, old.Keys), tenant.NewAliasCache(dir.Cache, ids, old.IssuerIDs)
+}
+
 // prepareChange prepares the directory of a new configuration, and its routes.
 func (t *tenantComponent) prepareChange(c *change) (commit, abort func(), err error) {
+	t.keepOwners()
 	if c.directory, err = t.prepare(c.next); err != nil {
 		return nil, nil, err
 	}

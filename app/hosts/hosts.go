@@ -30,8 +30,8 @@ import (
 type Directory interface {
 	// Claim returns whose a host is, with or without proof; nil: nobody's. It can block. isKnown is false if it cannot say.
 	Claim(host string) (c *Claim, isKnown bool)
-	// Who returns the tenant with a name; zero: there is none. It is like Claim.
-	Who(name string) (who tenant.Who, isKnown bool)
+	// Find says what has become of a tenant that has had a host. It can block, and asks a database anew.
+	Find(ctx context.Context, had *Claim) Presence
 	// IsCached reports whether Claim needs no query.
 	IsCached(host string) bool
 	// Refresh makes Claim know what a database says now of a host and its tenant.
@@ -41,6 +41,17 @@ type Directory interface {
 	// Hosts returns all; nil: the directory can only be asked for one.
 	Hosts() iter.Seq[string]
 }
+
+// Presence says whether the directory has a tenant.
+type Presence uint8
+
+const (
+	Unsure  Presence = iota // the directory does not answer
+	Present                 // or another one has its name
+	Missing
+	// MissingOrRenamed is the answer of a database that has neither the name nor the host for it. Nobody can ask it for an ID.
+	MissingOrRenamed
+)
 
 // Options connect a Watcher.
 type Options struct {
@@ -61,7 +72,7 @@ type Options struct {
 type Watcher struct {
 	Options
 	Table      *store.Table
-	proofTable *store.Table
+	ProofTable *store.Table
 	proofs     sync.Map // of type *proof, by host; they never change
 
 	config  atomic.Pointer[Config]
@@ -84,7 +95,7 @@ func New(o Options, cfg Config) *Watcher {
 		w.Inspect = w.inspect
 	}
 	w.Table = o.Store.Table(store.Kind{Name: "own_host", Reach: store.OneSite, Changed: w.use})
-	w.proofTable = o.Store.Table(store.Kind{Name: "host_proof", Reach: store.OneSite, Changed: w.useProof})
+	w.ProofTable = o.Store.Table(store.Kind{Name: "host_proof", Reach: store.OneSite, Changed: w.useProof})
 	o.Certificates.Watch(func(c certificate.Change) {
 		if w.get(c.Name) != nil {
 			w.reviews.Add(c.Name, time.Time{})

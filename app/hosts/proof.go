@@ -1,22 +1,36 @@
 package hosts
 
 import (
+	"cmp"
+	"context"
 	"encoding/json"
 	"math"
+	"slices"
+	"strings"
 	"time"
 
 	"jetway/internal/store"
 	"jetway/tenant"
 )
 
-// A proof is a record of its own, which only another proof replaces. So a claim without one cannot take it away, also not from
-// the other side of a partition. It ends when its tenant has given the host up.
+// With Config.Proof, a host serves a tenant exactly if the directory gives it to that tenant, and the tenant has its proof.
+//
+//  1. A proof begins when a check finds the tenant in the DNS of the host. A name counts only if no other tenant is known to have had it.
+//  2. It belongs to the tenant's ID, so it outlasts a rename. A tenant without an ID keeps it when it gets one.
+//  3. It ends when the tenant is seen without the host, when it is deleted or another has its name, when another tenant proves the
+//     host, and when the tenant has been missing for MissingMax. A tenant that a database has lost with its host must return with its name.
+//  4. Nothing else ends it: no check, no claim without a proof, no restart, no partition and no old entry of a cache.
+//  5. What has ended never returns without rule 1, although the certificate stays.
+//
+// For rule 4, a proof is a record of its own, which only another proof replaces. Each site has its own. TestRandomHosts in package
+// daemon compares load balancers with these rules.
 
 const (
 	// MissingMax is how long a tenant that is missing from the directory keeps its right to a host.
 	MissingMax = 7 * day
 	// arrivalTime is how much later than a proof a peer's change of a file or the store can arrive.
 	arrivalTime = 5 * time.Second
+	namesMax    = 8 // in proof.ProvedAs
 )
 
 // proof says to which tenant the DNS of a host has pointed.
@@ -24,21 +38,31 @@ type proof struct {
 	Host         string     `json:"host"`
 	Tenant       string     `json:"tenant"`
 	Who          tenant.Who `json:"who"`
-	ProvedAs     string     `json:"proved_as"`               // the name that the tenant had then
+	ProvedAs     string     `json:"proved_as"`               // the last names that the tenant has had with a proof, with spaces between them
 	MissingSince int64      `json:"missing_since,omitempty"` // Unix milliseconds
-	// NeedsName says that the tenant is only missing if it returns with its name. Otherwise it was renamed, and gave the host up.
+	// NeedsName says that the tenant is MissingOrRenamed. If it returns with another name, it has given the host up.
 	NeedsName bool `json:"needs_name,omitempty"`
 
 	arrivedAt time.Time // from a peer
 	stored    store.Record
 }
 
+// wasMadeFor reports whether the proof is or was that of a tenant.
+func (p *proof) wasMadeFor(name string, who tenant.Who) bool {
+	return p.Who == who || p.Who.ID < 0 && who.ID > 0 && p.Tenant == name // it has got its first ID
+}
+
 func (p *proof) isOf(name string, who tenant.Who) bool {
-	return p.Who == who && (!p.NeedsName || p.Tenant == name)
+	return p.wasMadeFor(name, who) && (!p.NeedsName || p.Tenant == name)
 }
 
 // fits is isOf for a claim, which can be nil.
 func (p *proof) fits(c *Claim) bool { return c != nil && p.isOf(c.Tenant, c.Who) }
+
+// isUpToDate reports whether a claim, which can be nil, is as the proof has it.
+func (p *proof) isUpToDate(c *Claim) bool {
+	return c != nil && p.Who == c.Who && p.Tenant == c.Tenant && p.MissingSince == 0
+}
 
 func (w *Watcher) useProof(old, next store.Record, from store.Origin) {
 	var p proof
@@ -74,25 +98,34 @@ func (w *Watcher) isProved(host, name string, who tenant.Who) bool {
 
 // isFromBeforeProofs reports whether a host has never had a proof, nor the end of one.
 func (w *Watcher) isFromBeforeProofs(host string) bool {
-	return w.proofTable.Get(keyOf(host)).Key == ""
+	return w.ProofTable.Get(keyOf(host)).Key == ""
 }
 
-// prove gives a claim its proof, unless it has it.
-func (w *Watcher) prove(c *Claim) {
-	next := proof{Host: c.Host, Tenant: c.Tenant, Who: c.Who, ProvedAs: c.Tenant}
-	if p := w.proofOf(c.Host); p != nil && p.Who == c.Who {
-		if next.ProvedAs = p.ProvedAs; p.Tenant == c.Tenant && p.MissingSince == 0 || w.amend(p, next) {
-			return
-		}
+// lastProof returns the proof of a host, also if it has ended; zero: it has had none.
+func (w *Watcher) lastProof(host string) (p proof) {
+	json.Unmarshal([]byte(w.ProofTable.Get(keyOf(host)).Value), &p) // without a value, it stays zero
+	return p
+}
+
+// next returns the proof for a claim that takes the place of p.
+func (p proof) next(c *Claim) proof {
+	var names []string
+	if p.wasMadeFor(c.Tenant, c.Who) {
+		names = slices.DeleteFunc(strings.Fields(p.ProvedAs), func(name string) bool { return name == c.Tenant })
 	}
-	put(w.proofTable, c.Host, next.encode(), false)
+	names = append(names[max(len(names)+1-namesMax, 0):], c.Tenant)
+	return proof{Host: c.Host, Tenant: c.Tenant, Who: c.Who, ProvedAs: strings.Join(names, " ")}
+}
+
+// prove gives a claim a new proof.
+func (w *Watcher) prove(c *Claim) {
+	put(w.ProofTable, c.Host, w.lastProof(c.Host).next(c).encode(), false)
 }
 
 // wasProvedByNamesake reports whether the last proof of a host was that of another tenant with the name of the claim.
 func (w *Watcher) wasProvedByNamesake(c *Claim) bool {
-	var p proof
-	json.Unmarshal([]byte(w.proofTable.Get(keyOf(c.Host)).Value), &p) // without a record, it was not
-	return p.Who != c.Who && (p.ProvedAs == c.Tenant || p.Tenant == c.Tenant)
+	p := w.lastProof(c.Host)
+	return !p.wasMadeFor(c.Tenant, c.Who) && (p.Tenant == c.Tenant || slices.Contains(strings.Fields(p.ProvedAs), c.Tenant))
 }
 
 func (p proof) encode() string {
@@ -102,12 +135,12 @@ func (p proof) encode() string {
 
 // amend changes a proof, unless it has just been changed. Like its end, this does not replace a later proof that is not here yet.
 func (w *Watcher) amend(p *proof, next proof) bool {
-	return w.proofTable.Follow(p.stored.Key, p.stored, store.Record{Version: store.Version{Step: p.stored.Step + 1}, Value: next.encode()})
+	return w.ProofTable.Follow(p.stored.Key, p.stored, store.Record{Version: store.Version{Step: p.stored.Step + 1}, Value: next.encode()})
 }
 
 // endProof ends a proof, whatever another load balancer has amended meanwhile. A value must not say of which host it was.
 func (w *Watcher) endProof(p *proof, value string) {
-	if !w.proofTable.Follow(p.stored.Key, p.stored, store.Record{Version: store.Version{Step: math.MaxInt32}, Value: value, Ended: true}) {
+	if !w.ProofTable.Follow(p.stored.Key, p.stored, store.Record{Version: store.Version{Step: math.MaxInt32}, Value: value, Ended: true}) {
 		w.reviews.Add(p.Host, time.Time{})
 	}
 }
@@ -115,38 +148,46 @@ func (w *Watcher) endProof(p *proof, value string) {
 // reviewProof compares the proof of a host with its claim, which can be nil. A host that had its certificate before proofs
 // were needed gets one, or its end if no tenant has the host: the certificate outlives it.
 //
-// Each load balancer has its own cache of a database or service, and can be the only one to see a removal. So a follower ends
-// proofs too, but changes nothing else.
-func (w *Watcher) reviewProof(cfg *Config, host string, p *proof, c *Claim, leads bool) {
+// Each load balancer has its own cache of a database or service, and can be the only one to see a change. So with those, a
+// follower amends and ends proofs too.
+func (w *Watcher) reviewProof(ctx context.Context, host string, p *proof, c *Claim, leads bool) {
 	switch {
-	case !leads && (p == nil && c != nil || p != nil && p.fits(c)):
-	case p == nil && !(cfg.Proof && w.Certificates.WasIssuedOnDemand(host) && w.isFromBeforeProofs(host)):
-	case c != nil && (p == nil || p.fits(c)):
-		w.prove(c)
+	case p == nil && (!leads && c != nil || !(w.config.Load().Proof && w.Certificates.WasIssuedOnDemand(host) && w.isFromBeforeProofs(host))):
+	case p == nil && c == nil:
+		put(w.ProofTable, host, "", true)
 	case p == nil:
-		put(w.proofTable, host, "", true)
+		w.prove(c)
+	case p.isUpToDate(c):
+	case p.fits(c):
+		w.amend(p, p.next(c))
 	case w.Directory.Hosts() != nil && time.Since(p.arrivedAt) < arrivalTime:
 		w.reviews.Add(host, time.Now().Add(arrivalTime))
 	default:
-		w.reviewLostProof(p, leads)
+		w.reviewLostProof(ctx, p, c)
 	}
 }
 
-// reviewLostProof ends the proof of a host that its tenant does not have, unless the whole tenant is missing.
-func (w *Watcher) reviewLostProof(p *proof, leads bool) {
-	who, isKnown := w.Directory.Who(p.Tenant)
-	switch {
-	case !isKnown:
+// reviewLostProof ends a proof that does not fit the claim, unless its whole tenant is missing.
+func (w *Watcher) reviewLostProof(ctx context.Context, p *proof, c *Claim) {
+	found, next := Present, *p
+	if c == nil || c.Who != p.Who {
+		found = w.Directory.Find(ctx, &Claim{Host: p.Host, Tenant: p.Tenant, Who: p.Who})
+	}
+	if now, _ := w.Directory.Claim(p.Host); found == Present && p.fits(now) { // it has just come back
+		w.reviews.Add(p.Host, time.Time{})
+		return
+	}
+	next.MissingSince, next.NeedsName = cmp.Or(p.MissingSince, time.Now().UnixMilli()), p.NeedsName || found == MissingOrRenamed
+	switch missing := time.Since(time.UnixMilli(next.MissingSince)); {
+	case found == Unsure:
 		w.reviews.Add(p.Host, time.Now().Add(pauseMin))
-	case who.ID != 0, p.MissingSince != 0 && time.Since(time.UnixMilli(p.MissingSince)) >= MissingMax:
+	case found == Present, missing >= MissingMax:
 		w.endProof(p, proof{Tenant: p.Tenant, Who: p.Who, ProvedAs: p.ProvedAs}.encode())
-	case leads:
-		next := *p
-		if p.MissingSince == 0 {
-			next.MissingSince, next.NeedsName = time.Now().UnixMilli(), w.Directory.Hosts() != nil // a database can be seen in the middle of a rename
+	default:
+		if next != *p {
 			w.amend(p, next)
 		}
-		w.reviews.Add(p.Host, time.UnixMilli(next.MissingSince).Add(MissingMax))
+		w.reviews.Add(p.Host, time.Now().Add(min(max(missing/4, pauseMin), MissingMax-missing))) // a database does not say when it is back
 	}
 }
 

@@ -33,7 +33,7 @@ type pair struct {
 }
 
 func (p *peer) Claim(string) (*Claim, bool)           { return p.cached.Load(), true }
-func (p *peer) Who(string) (tenant.Who, bool)         { return tenant.Who{ID: 1}, true }
+func (p *peer) Find(context.Context, *Claim) Presence { return Present }
 func (p *peer) IsCached(string) bool                  { return true }
 func (p *peer) HostsOf(string) (tenant.Who, []string) { return tenant.Who{}, nil }
 func (p *peer) Hosts() iter.Seq[string]               { return nil }
@@ -73,7 +73,7 @@ func (b *pair) see(t *testing.T, p *peer, c *Claim) {
 func (b *pair) exchange() {
 	for range 4 {
 		for from, to := range map[*peer]*peer{b.leader: b.follower, b.follower: b.leader} {
-			to.proofTable.Take(store.Elsewhere, from.proofTable.Select(func(store.Record) bool { return true })...)
+			to.ProofTable.Take(store.Elsewhere, from.ProofTable.Select(func(store.Record) bool { return true })...)
 			to.Table.Take(store.Elsewhere, from.Table.Select(func(store.Record) bool { return true })...)
 		}
 		time.Sleep(time.Second / 2)

@@ -90,14 +90,14 @@ func (w *Watcher) review(ctx context.Context, host string, leads bool) {
 		return
 	}
 	c, isKnown := w.claim(host, old, isListed)
-	missesProof, missesRecord := p != nil && !p.fits(c), old != nil && (c == nil || c.Who != old.Who || c.Tenant != old.Tenant)
-	if !isListed && isKnown && (isNews && (missesProof || missesRecord) || missesProof && (p.MissingSince != 0 || !w.Directory.IsCached(host))) {
+	missesProof, missesRecord := p != nil && !p.isUpToDate(c), old != nil && (c == nil || c.Who != old.Who || c.Tenant != old.Tenant)
+	if !isListed && isKnown && (missesProof || isNews && missesRecord) {
 		if isKnown = w.Directory.Refresh(ctx, host) == nil; isKnown { // an old entry of the cache must not undo what is newer
 			c, isKnown = w.Directory.Claim(host)
 		}
 	}
 	if isKnown {
-		w.reviewProof(cfg, host, p, c, leads)
+		w.reviewProof(ctx, host, p, c, leads)
 	} else if isNews {
 		w.news.Store(host, true)
 	}
@@ -187,7 +187,7 @@ func (w *Watcher) check(ctx context.Context, c *Claim, isRequested bool) {
 		w.Changed(c.Host)
 		return
 	}
-	if isNewlyProved || cfg.Proof && found.IsProof && w.isProved(c.Host, c.Tenant, c.Who) {
+	if isNewlyProved {
 		w.prove(c)
 	}
 	r := w.update(cfg, c, func(r *record) {
