@@ -75,7 +75,7 @@ func (t *Table) BeginShare(d *RoutingDecision, now int64) bool {
 	var guaranteed int
 	d.claim, guaranteed = t.claimOf(d, now)
 	s.tenant = c.State.sharing.tenants.Use(d.claim.Tenant, now)
-	d.claim.Waits = s.tenant.Waits()
+	d.claim.Waits, d.claim.In = s.tenant.Waits(), s.tenant
 	s.tenant.Retries.Earn(c.Config.Retry.Budget)
 	if knownAt := &c.State.sharing.knownAt; d.Tenant.Outcome == tenant.Known && max(now-knownAt.Load(), knownAt.Load()-now) > int64(time.Second) {
 		knownAt.Store(now)
@@ -219,15 +219,28 @@ func (d *RoutingDecision) ReleasePlace(served bool, clock func() time.Time) {
 	}
 }
 
-// LeavePlace gives the place of a request back although it goes on, unless it is work: it has become a tunnel or a stream, or its
-// rule says that it is idle. The caller must call StreamEnded when it ends, if LeavePlace returns true.
-func (d *RoutingDecision) LeavePlace(e *Endpoint, now int64) bool {
+// Leave is why a request leaves its place.
+type Leave uint8
+
+const (
+	LeaveIdle   Leave = iota // it is a tunnel, or idle by its rule
+	LeaveStream              // it may still turn out to be work, see fair.Request.Linger
+	LeaveSilent              // the same, but the member has sent nothing for a while
+)
+
+// LeavePlace gives the place of a request back although it goes on, unless a rule calls it work. The caller must call StreamEnded
+// when it ends, if LeavePlace returns true.
+func (d *RoutingDecision) LeavePlace(e *Endpoint, why Leave, now int64) bool {
 	if d.rule.IsWork() {
 		return false
 	}
 	had := d.HasPlace() || d.rule.IsIdle()
-	if d.share.pass.End(); had {
+	if d.share.pass.End(); why == LeaveIdle {
 		d.share.place.End(false, now)
+	} else {
+		d.share.place.Linger(why == LeaveSilent, now)
+	}
+	if had {
 		e.Upstream.streams.Add(1)
 	}
 	return had

@@ -56,8 +56,8 @@ func TestPlaces(t *testing.T) {
 	r := newRouter(t, cfg, members...)
 	first, second := view(t, r, "as.test").Endpoints()[0], view(t, r, "as.test").Endpoints()[1]
 	other := shareOf(t, r, "t3", 1)
-	if n, _ := fill(t, r, "t2", first); n != 10 {
-		t.Errorf("a tenant gets %d places of a member, want member_capacity", n)
+	if n, _ := fill(t, r, "t2", first); n != 10-1 { // they could be long work
+		t.Errorf("a tenant gets %d places of a member, want all but one of member_capacity", n)
 	}
 	if !other.TakePlace(first, r.now()) {
 		t.Error("a tenant within its share waits")
@@ -68,8 +68,8 @@ func TestPlaces(t *testing.T) {
 			t.Fatal("a request goes to a member at which it would wait")
 		}
 	}
-	if n, _ := fill(t, r, "t2", second); n != 20 {
-		t.Errorf("a tenant gets %d places of a member, want its own capacity", n)
+	if n, _ := fill(t, r, "t2", second); n != 20-1 {
+		t.Errorf("a tenant gets %d places of a member, want all but one of its own capacity", n)
 	}
 	for d.TakeRetryToken() {
 	}

@@ -4,6 +4,7 @@ import (
 	"io"
 	"time"
 
+	"jetway/balancer"
 	"jetway/proxy/http1"
 	"jetway/proxy/http2"
 	"jetway/proxy/tcp"
@@ -143,13 +144,17 @@ func (a *attempt) awaitMore() fault {
 	var by time.Time
 	idle := r.idleTimeout(r.config.Timeouts.ResponseIdle)
 	placeUntil := time.Unix(0, a.startedAt).Add(placeTimeMax)
-	keepsPlace := r.decision.HasPlace() && !r.routing.Rule.IsWork() && !a.upload.sender.running()
+	keepsPlace := r.decision.HasPlace() && !a.leftPlace && !r.routing.Rule.IsWork() && !a.upload.sender.running()
 	if keepsPlace {
 		if by = r.waitUntil(r.conn.recentTime, idle); by.IsZero() || placeUntil.Before(by) {
 			by = placeUntil
 		} else {
 			keepsPlace = false // the other limit is over first
 		}
+	}
+	why := balancer.LeaveStream
+	if keepsPlace && placeUntil.Sub(r.conn.recentTime) > silenceMin {
+		why = balancer.LeaveSilent
 	}
 	limit := a.pieceMax()
 	if a.body.InTrailers() {
@@ -160,8 +165,8 @@ func (a *attempt) awaitMore() fault {
 		if a.upload.started {
 			a.upload.responseAt.Store(time.Now().UnixNano())
 		}
-	case keepsPlace && tcp.TimedOut(err):
-		a.leavePlace(r.conn.readClock()) // then it waits for longer
+	case keepsPlace && tcp.TimedOut(err): // then it waits for longer
+		a.leavePlace(why, r.conn.readClock())
 	case err == io.EOF && a.body.Framing == http1.UntilClose && !r.conn.left.Load():
 		a.body.Done = true
 	default:
@@ -181,7 +186,7 @@ func (a *attempt) splice() fault {
 	moved, srcErr, dstErr := r.server.splicer.Splice(&c.stream, &mc.Conn, remaining, func(now time.Time, moved int64) bool {
 		c.recentTime = now
 		if now.UnixNano()-a.startedAt >= int64(placeTimeMax) {
-			a.leavePlace(now)
+			a.leavePlace(balancer.LeaveStream, now)
 		}
 		a.countSent(moved)
 		a.useLargeBuffersIfFast(received+moved, remaining-moved)

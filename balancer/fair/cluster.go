@@ -34,6 +34,7 @@ type Tenant struct {
 	Waiting  atomic.Int32 // requests that wait for a place; the caller counts them
 	Retries  RetryBudget
 	usedAt   atomic.Int64
+	verdict  verdict
 }
 
 // Waits returns the value for Claim.Waits.

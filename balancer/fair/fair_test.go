@@ -249,3 +249,25 @@ func TestRefusedFirst(t *testing.T) {
 		}
 	}
 }
+
+// TestStreamsOfManyTenants: a member does not keep track of thousands of tenants that have one idle stream each.
+func TestStreamsOfManyTenants(t *testing.T) {
+	var m Member
+	m.Give(8, second)
+	requests := make([]Request, 5*flowsMany)
+	for i := range requests {
+		m.Start(&requests[i], Claim{Tenant: int64(i)}, true, second)
+	}
+	for i := range requests {
+		requests[i].Linger(true, 11*second)
+	}
+	if m.held != 0 || len(m.flows) > flowsMany {
+		t.Errorf("%d streams count, and %d tenants are known", m.held, len(m.flows))
+	}
+	for i := range requests {
+		requests[i].End(true, 12*second)
+	}
+	if m.held != 0 || len(m.flows) != 0 {
+		t.Errorf("in the end, %d streams count, and %d tenants are known", m.held, len(m.flows))
+	}
+}

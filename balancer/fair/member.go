@@ -32,6 +32,7 @@ type Claim struct {
 	Guaranteed bool   // the request never waits
 	Work       bool   // it keeps a worker busy for as long as it lasts
 	Class      Class
+	In         *Tenant // the result of Cluster.Use; may be nil
 }
 
 // Member shares the places of one member. Its zero value is ready, and safe for concurrent use.
@@ -43,6 +44,9 @@ type Member struct {
 	clock          clock
 	size           size
 	polls          polls
+	judged         []*flow // those whose nature is not unknown
+	witnesses      witnesses
+	try            try
 	peers          Peers
 	first, last    *Request // in flight and not parked, in the order of sending
 	heavy          int      // how many of them are heavy
@@ -74,6 +78,7 @@ type Request struct {
 	heavy      bool    // its tenant has to wait
 	small      bool    // see isSmall
 	parked     bool
+	lingers    bool    // see Linger
 	work       bool    // see Claim.Work
 	pause      float64 // see Pause
 }
@@ -104,93 +109,6 @@ func (m *Member) Start(r *Request, c Claim, shared bool, nanos int64) bool {
 	}
 	m.place(r, f, c.Work, now)
 	return true
-}
-
-// mustWait reports whether the next request of a flow has to wait.
-func (m *Member) mustWait(f *flow, work bool, now float64) bool {
-	if work && m.isWorkHeldBack(f) {
-		return true
-	} else if !work && f.heldWork+f.queued > 0 && f.queuedPlain() == 0 && f.held-f.heldWork < few {
-		return false
-	}
-	return f.queued > 0 || f.held >= f.burst() && (len(m.waiting) > 0 || !m.hasRoom(f, now)) && !m.isWithinShare(f, f.held+1, now)
-}
-
-// burst returns how many requests a flow may have in any case. Otherwise eight tenants that flood a cluster of
-// small members could have three each at all of them.
-func (f *flow) burst() int {
-	if f.waitsElsewhere {
-		return 0
-	}
-	return few
-}
-
-// hasRoom reports whether there is a place for a tenant that is over its share.
-func (m *Member) hasRoom(f *flow, now float64) bool {
-	// A flood may ask for other pages than the tenant did before, and the quick ones end first.
-	time := max(f.time, m.size.oldestHeavy/2)
-	if f.time == 0 || f.queued == 0 && now-f.waitedAt > 1 {
-		time = 0
-	}
-	return float64(m.held)+0.5 <= m.size.limit() && (m.isMinor(f) || float64(max(m.heavy, f.held))+0.5 <= m.size.heavyMax(time))
-}
-
-// isMinor reports whether a tenant waits for far less work than another one, or for far shorter requests. The places
-// that heavy tenants leave free are for such as this one, too.
-func (m *Member) isMinor(f *flow) bool {
-	switch s := &m.size; {
-	case f.queued == 0:
-		return false
-	case f.time == 0:
-		return f.held == 0 && len(m.waiting) > 1 && len(m.waiting) < 2*int(s.limit()) // one request shows how long they take
-	case f.time > 4*s.small.slow() && f.time > s.heavyTime/2:
-		return false
-	}
-	return f.backlog() < m.backlog/4 || f.time < m.size.heavyTime/6
-}
-
-// backlog returns for how many seconds of work a tenant waits, for its weight.
-func (f *flow) backlog() float64 { return float64(f.queued) * f.time / f.weight }
-
-// isOverfull reports whether far more requests are in flight than should be, for example because slow
-// ones keep all workers.
-func (m *Member) isOverfull() bool { return float64(m.held) > m.overfullAt() }
-
-func (m *Member) overfullAt() float64 { return 1.25*m.shareOf() + few }
-
-// shareOf returns the number of places that shares are parts of. It is not lower than the size while the limit
-// is only being tried out, so that this concerns heavy tenants alone.
-func (m *Member) shareOf() float64 {
-	if m.size.slowdown.helped {
-		return m.size.limit()
-	}
-	return max(m.size.limit(), m.size.proven)
-}
-
-// isWithinShare reports whether a flow that wants so many places is within its share: there would be enough
-// if no other tenant got more for its weight (max-min fairness).
-//
-// Small tenants have bursts. So they may also take as much as if only the waiting tenants competed with them.
-func (m *Member) isWithinShare(f *flow, wants int, now float64) bool {
-	if wants <= f.burst() {
-		return true
-	}
-	sum, rivals, limit, held := float64(wants), 0.0, m.shareOf(), float64(m.held)
-	for _, g := range m.flows {
-		if g != f {
-			sum += min(float64(g.held+g.queued), float64(wants)*g.weight/f.weight)
-			rivals += g.weight * float64(min(g.queued, 1))
-		}
-	}
-	if rivals == 0 && sum > held { // it is the largest
-		return sum <= limit && m.hasRoom(f, now)
-	}
-	return sum <= min(max(limit, held), m.overfullAt()) || rivals > 0 && !m.isOverfull() && float64(wants) <= limit*f.weight/(f.weight+rivals)+float64(f.burst())
-}
-
-// isSmall reports whether a tenant is one of those that sharing protects, so that its times show harm.
-func (m *Member) isSmall(f *flow, now float64) bool {
-	return now-f.waitedAt > habitTime && !f.waitsElsewhere && (f.held <= few || 3*f.held <= m.held)
 }
 
 // place gives a place to a request.
@@ -229,7 +147,7 @@ func (r *Request) End(served bool, nanos int64) {
 	defer m.mu.Unlock()
 	now := m.advance(nanos)
 	// On a busy machine, responses are seen late and in any order, which would prove any size.
-	if served = served && m.stalled-r.stalled < (now-r.sent)/4+1e-9; served {
+	if served = served && m.stalled-r.stalled < (now-r.sent)/4+1e-9; served && !r.lingers {
 		m.polls.record(r, now)
 	}
 	if r.parked {
@@ -237,7 +155,9 @@ func (r *Request) End(served bool, nanos int64) {
 	} else {
 		r.small = r.small && m.isSmall(f, now)
 		m.unlink(r)
-		m.size.record(r, served, now)
+		if least, hadWorker := m.size.record(r, served, now); hadWorker && m.size.given > 0 && f.nature != idle {
+			m.hear(r, served, least, now)
+		}
 	}
 	r.member, r.flow = nil, nil
 	m.forgetIfIdle(f)
@@ -259,6 +179,7 @@ func (m *Member) unlink(r *Request) {
 	r.prev, r.next = nil, nil
 	m.held--
 	r.flow.held--
+	r.flow.ended++
 	if r.heavy {
 		m.heavy--
 	}
@@ -293,33 +214,35 @@ func (m *Member) tidy(now, passed float64) {
 		large: float64(m.heavy) + m.peers.InFlight - m.peers.Light, waiting: len(m.waiting) > 0, onlyHeavy: true}
 	m.meanOthers -= m.meanOthers * min(passed/memory, 1)
 	for _, f := range m.flows {
-		if f.queuedPlain() == 0 {
-			m.meanOthers += float64(f.held-f.heldWork) * min(passed/memory, 1)
+		f.usual -= f.usual * min(passed/memory, 1)
+		if f.oldest = 0; f.queuedPlain() == 0 && f.nature == unknown {
+			n := float64(f.held-f.heldWork) * min(passed/memory, 1)
+			m.meanOthers, f.usual = m.meanOthers+n, f.usual+n
+		}
+		if keep := 1 - min(passed/memory, 1); now-f.waitedAt < habitTime {
+			f.spent, f.ended = f.spent*keep+float64(f.held)*min(passed, 2*tidyEvery), f.ended*keep
 		}
 		f.meanHeld += (float64(f.held) - f.meanHeld) * part
 		u.onlyHeavy = u.onlyHeavy && (f.held == 0 || f.queued > 0)
 		u.largest, u.large = max(u.largest, float64(f.held+f.queued)), max(u.large, float64(f.held))
 	}
-	for _, f := range m.waiting {
-		f.waitedAt, u.heavyTime = now, max(u.heavyTime, f.time)
-		if f.queuedPlain() < f.queued {
-			u.work = true
-		}
-		if f.queuedPlain() > 0 {
-			u.polls = u.polls || f.hasPolls || f.time > 2*pollAge && f.heldWork == 0
-		}
-	}
 	if m.first != nil {
 		u.oldest = now - m.first.sent
 	}
 	for r := m.first; r != nil && u.waiting; r = r.next {
-		if r.flow.queued == 0 {
-			continue
+		if f := r.flow; f.queued > 0 {
+			if u.oldestHeavy = max(u.oldestHeavy, now-r.sent); !r.work {
+				f.oldest = max(f.oldest, m.ageOf(r, now))
+			}
 		}
-		if u.oldestHeavy = max(u.oldestHeavy, now-r.sent); !r.work && r.flow.queuedPlain() > 0 {
-			u.polls = u.polls || now-r.sent > max(pollAge, 6*u.heavyTime)
-			break
+	}
+	m.judge(now)
+	for _, f := range m.waiting {
+		if f.waitedAt = now; f.nature != idle || !f.seemsToPoll() {
+			u.heavyTime = max(u.heavyTime, f.time)
 		}
+		u.work = u.work || f.queuedPlain() < f.queued
+		u.polls = u.polls || f.queuedPlain() > 0 && !f.isSuspect() && (f.seemsToPoll() || f.nature == idle && now-f.natureAt < habitTime)
 	}
 	m.size.update(u, now, passed)
 	m.backlog = 0
@@ -330,20 +253,3 @@ func (m *Member) tidy(now, passed float64) {
 
 // Waiting returns how many requests wait for the member.
 func (m *Member) Waiting() int64 { return m.waitingNow.Load() }
-
-// Cost says how bad the member is for a request of a tenant, while requests wait in the cluster. Requests avoid
-// a member that tries a step, and one of which their tenant has much. waits says that this one would wait.
-func (m *Member) Cost(c Claim, nanos int64) (cost float64, waits bool) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	now, own := m.advance(nanos), 0
-	if f := m.byTenant[c.Tenant]; f != nil {
-		own, waits = f.held+f.queued, m.mustWait(f, c.Work, now)
-	}
-	limit := max(m.size.limit(), 1)
-	safe := limit
-	if m.size.isFull() {
-		safe = min(limit, m.size.base())
-	}
-	return float64(m.held+1)/safe + float64(own)/limit, waits
-}

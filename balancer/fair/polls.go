@@ -5,13 +5,22 @@ const (
 	pollAge, oldAge = 6.0, 1.0
 	// habitTime is in how many seconds the old requests of a tenant become its habit.
 	habitTime = 10.0
+	// Long polls are common for commonTime seconds after commonMin tenants have had old requests.
+	commonMin, commonTime = 2, 30.0
+	// With more tenants at a member, the streams of those that have few are forgotten. Otherwise tidy would visit them all.
+	flowsMany = 1000
 )
 
 // polls is what a member knows about requests that only wait in it, such as long polls.
 type polls struct {
-	part      float64 // of the requests that took longer than oldAge
-	overtaken float64 // when the last request was sent that has ended; those before it are in no queue
+	part        float64 // of the requests that took longer than oldAge
+	overtaken   float64 // when the last request was sent that has ended; those before it are in no queue
+	commonUntil float64 // see areCommon
 }
+
+// areCommon reports whether several tenants have had a few old requests each. Then the application has long polls, which
+// would mislead witnesses and make all its tenants suspects.
+func (p *polls) areCommon(now float64) bool { return now < p.commonUntil }
 
 // record learns from a request that has ended.
 func (p *polls) record(r *Request, now float64) {
@@ -38,20 +47,21 @@ func (m *Member) park(now, passed float64) {
 	var next *Request
 	for r := m.first; r != nil && m.polls.overtaken-r.sent > age; r = next {
 		f := r.flow
-		if next = r.next; r.work {
+		if next = r.next; r.work || f.isSuspect() {
 			continue
 		}
 		if float64(f.parked+1) < f.habit || usual && !r.heavy && float64(f.parked) < 1.25*f.habit+1 {
-			m.unlink(r)
-			m.size.ends.add(now, 0)
-			r.parked = true
-			f.parked++
+			m.parkRequest(r, now)
 		} else {
 			f.old++
 		}
 	}
+	tenants, sum := 0, 0
 	for _, f := range m.flows {
 		old := f.old + f.parked
+		if old > 0 && float64(old) < m.size.given && !f.isSuspect() && f.queued < floodMin {
+			tenants, sum = tenants+1, sum+old
+		}
 		if !m.size.isFull() || now-f.waitedAt > habitTime {
 			f.habit += (float64(old) - f.habit) * min(passed/habitTime, 1)
 		}
@@ -59,4 +69,47 @@ func (m *Member) park(now, passed float64) {
 		slowPage := old < 8 && f.time >= pollAge/4 && f.time <= 2*pollAge
 		f.hasPolls, f.old = f.hasPolls && old > 0 || 2*old > f.held+f.parked && !slowPage, 0
 	}
+	if tenants >= commonMin && float64(sum) >= m.size.given/4 {
+		m.polls.commonUntil = now + commonTime
+	}
 }
+
+// Linger says that the response has begun long ago, and goes on. isSilent says that the member has sent nothing for a while, as
+// is usual for an idle stream. Then it does not count any more, unless its tenant has to wait.
+func (r *Request) Linger(isSilent bool, nanos int64) {
+	m, f := r.member, r.flow
+	if m == nil {
+		return
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	now := m.advance(nanos)
+	r.lingers, f.isSilent, f.isBusy = true, isSilent, !isSilent
+	if r.work || f.isSuspect() || f.nature != idle && now-f.waitedAt <= habitTime {
+		return
+	}
+	forget := len(m.flows) > flowsMany && float64(f.held+f.parked) <= max(m.size.given/4, few)
+	if !r.parked && (forget || isSilent || f.nature == idle || m.size.given == 0) {
+		m.parkRequest(r, now)
+	}
+	if forget {
+		r.member, r.flow, f.parked = nil, nil, f.parked-1
+		m.forgetIfIdle(f)
+	}
+	m.startWaiting(now)
+}
+
+func (m *Member) parkRequest(r *Request, now float64) {
+	m.unlink(r)
+	m.size.ends.add(now, 0)
+	r.parked = true
+	r.flow.parked++
+}
+
+// seemsToPoll reports whether the requests of a waiting tenant could be long polls.
+func (f *flow) seemsToPoll() bool {
+	return f.hasPolls || f.time > 2*pollAge && f.heldWork == 0 || f.oldest > max(pollAge, 6*f.time) || f.oldest > pollAge && f.hardlyEnds()
+}
+
+// hardlyEnds reports whether a waiting tenant gets few responses for its places, as if most of its requests were long polls.
+func (f *flow) hardlyEnds() bool { return f.heldWork == 0 && f.spent > 2*pollAge*(f.ended+1) }

@@ -28,7 +28,7 @@ func (m *Member) Wait(r *Request, w *Waiter, crowded bool, nanos int64) bool {
 		return false
 	}
 	if now-f.waitedAt > habitTime {
-		f.time = 0
+		f.time, f.spent, f.ended = 0, 0, 0
 	}
 	if f.queued == 0 {
 		f.checks, f.checkedAt, f.queuedThen = 0, now, 0
@@ -85,19 +85,19 @@ func (m *Member) finish(w *Waiter, result Result, now float64) {
 // If requests of equal length begin together, they also end together, and in between no worker becomes
 // free for the others. So at a member of known size they begin evenly.
 func (m *Member) startWaiting(now float64) {
-	for len(m.waiting) > 0 && (m.heavy == 0 || float64(m.held)+0.5 <= m.size.limit()) {
+	for len(m.waiting) > 0 && (m.heavy == 0 || float64(m.held)+0.5 <= m.size.limit() || len(m.judged) > 0) {
 		f := m.neediest(func(f *flow) bool {
-			return (m.heavy+f.held == 0 || (now >= m.nextStart || m.isMinor(f)) && m.hasRoom(f, now)) && (f.queuedPlain() > 0 || !m.isWorkHeldBack(f))
+			return (m.heavy+f.held == 0 || (now >= m.nextStart || m.isMinor(f) || f.nature == idle) && m.hasRoom(f, now)) && m.mayStart(f)
 		})
 		if f == nil {
 			return
 		}
-		if (m.size.known > 0 || m.size.given > 0) && !m.isMinor(f) {
+		if (m.size.known > 0 || m.size.given > 0) && !m.isMinor(f) && f.nature != idle {
 			gap := 0.9 * max(f.floor.time, m.size.floor.time) / max(m.size.limit(), 1)
 			m.nextStart = min(max(m.nextStart, now-max(gap, TickEvery.Seconds())), now) + gap
 		}
 		f.waitedAt = now
-		m.finish(f.lanes.nextTurn(!m.isWorkHeldBack(f)), Started, now)
+		m.finish(f.lanes.nextTurn(!m.isHeldBack(f, true)), Started, now)
 	}
 }
 
@@ -149,7 +149,7 @@ func (m *Member) tick(shared bool, wait float64, nanos int64) (free int) {
 		}
 		for _, w := range f.lanes.waitingSince(before, latest) {
 			switch {
-			case result != Started || !shared || !w.Claim.Work || !m.isWorkHeldBack(f):
+			case result != Started || !shared || !m.isHeldBack(f, w.Claim.Work):
 				m.finish(w, result, now)
 			case now-w.since > max(patience, wait):
 				m.finish(w, Refused, now)
@@ -164,14 +164,24 @@ func (m *Member) tick(shared bool, wait float64, nanos int64) (free int) {
 // after their requests have piled up behind slow ones.
 func (m *Member) checkFlood(f *flow, wait, now float64) {
 	switch {
-	case !m.size.isFull(), m.isMinor(f) && f.time < m.size.heavyTime/6, f.checks < floodChecks && m.isOverfull():
+	case f.queued < floodMin && !f.waitsElsewhere, m.mayPoll(f), !m.size.isFull() && !f.isSuspect(), m.isMinor(f) && f.time < m.size.heavyTime/6,
+		f.checks < floodChecks && m.isOverfull(f):
 		f.checks, f.checkedAt = 0, now
 	case f.checks >= floodChecks || now-f.checkedAt < min(wait, 5)/2:
-	case float64(f.queued) < 0.9*float64(f.queuedThen):
+	case float64(f.queued) < 0.98*float64(f.queuedThen):
 		f.checks, f.checkedAt, f.queuedThen = 0, now, f.queued
-	case f.checks < floodChecks-1 || m.size.isSurelyFull():
-		f.checks, f.checkedAt, f.queuedThen = f.checks+1, now, f.queued
+	case f.checks < floodChecks-1 || m.size.isSurelyFull() || f.isSuspect():
+		f.checks, f.checkedAt, f.queuedThen = f.checks+1, now, max(f.queued, f.queuedThen)
 	}
+}
+
+// mayPoll reports whether a tenant may wait only because its requests are not yet known to be idle.
+func (m *Member) mayPoll(f *flow) bool {
+	if f.nature == inDoubt || m.size.given == 0 {
+		return f.nature == inDoubt
+	}
+	v := f.verdict.get(m.clock.last)
+	return (f.nature == idle || v == idle || v == inDoubt && f.nature == unknown) && f.oldest > pollAge || f.nature == unknown && f.heldWork == 0 && f.spent > pollAge*(f.ended+1)
 }
 
 // move ends the wait of up to so many requests that another member could serve, and returns their number.

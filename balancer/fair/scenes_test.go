@@ -49,6 +49,8 @@ type flood struct {
 	clients     int
 	session     bool // all requests go to the first member
 	polls       bool
+	streams     bool // its responses begin at once, and go on
+	silent      bool // their member sends nothing for seconds
 	ruled       bool // a rule says whether it is work
 	early       bool // it grows evenly before the event
 }
@@ -57,15 +59,23 @@ func floodKinds() []string {
 	return []string{"closed", "open", "other page", "ramp", "session", "invented", "several", "weights", "dies", "two balancers", "long polls", "cold", "low rate", "files"}
 }
 
-const slowPages = "slow pages"
+const (
+	slowPages   = "slow pages"
+	manyStreams = "many streams"
+	commonPolls = "common polls"           // all tenants have some
+	amongPolls  = "long pages among polls" // this needs a rule
+)
 
-// longKinds are floods of work that takes from 1 s to 2 minutes. Rules say which requests are work, and which idle.
+// longKinds are floods of work that takes from 1 s to 2 minutes. In the first two, rules say which requests are work, and which idle.
 func longKinds() []string {
-	return []string{"long work", "long work beside idle streams"}
+	return []string{"long work", "long work beside idle streams", "long pages", "long streams", "long pages beside idle streams", "long streams beside idle streams",
+		amongPolls}
 }
 
+func isRuled(kind string) bool { return strings.HasPrefix(kind, "long work") }
+
 func harmlessKinds() []string {
-	return []string{"batch", "surge", "database", "alone", "jump", "many polls"}
+	return []string{"batch", "surge", "database", "alone", "jump", "many polls", manyStreams, commonPolls}
 }
 
 // capacity returns how many requests the members can handle: at the same time, and per second.
@@ -92,7 +102,7 @@ func newScene(kind string, seed uint64, rateMax float64) *scene {
 		s.slowPart, s.slowBy = d.even(.03, .3), d.wide(3, 15)
 	}
 	switch kind {
-	case "batch", "many polls":
+	case "batch", "many polls", manyStreams:
 		s.load = d.wide(.01, .3)
 	case "surge":
 		s.surge, s.load = 3, d.even(.05, .25)
@@ -163,13 +173,13 @@ func (s *scene) drawEvent(kind string, d dice) {
 		}
 	}
 	if slices.Contains(longKinds(), kind) {
-		f.work, f.ruled = d.wide(1, 120), true
+		f.work, f.ruled, f.streams = d.wide(1, 120), isRuled(kind), strings.HasPrefix(kind, "long streams")
 		s.end += 4 * f.work
 		if d.IntN(3) == 0 {
 			open(d.wide(1, 3))
 		}
 		if strings.HasSuffix(kind, "idle streams") {
-			s.floods = append(s.floods, flood{tenant: newTenant(), clients: 1, connections: int(d.wide(100, 2000)), ramp: d.even(0, 30), polls: true, ruled: true})
+			s.floods = append(s.floods, flood{tenant: newTenant(), clients: 1, connections: int(d.wide(100, 2000)), ramp: d.even(0, 30), polls: true, streams: true, ruled: f.ruled})
 		}
 	}
 	switch kind {
@@ -194,7 +204,7 @@ func (s *scene) drawEvent(kind string, d dice) {
 		}
 	case "two balancers":
 		s.balancers = 2
-	case "long polls":
+	case "long polls", amongPolls:
 		s.polls = d.wide(.002, .03)
 	case "files":
 		s.files = d.wide(.2, 3)
@@ -211,12 +221,24 @@ func (s *scene) drawEvent(kind string, d dice) {
 	case "alone", "jump":
 		s.sticky, f.early = false, kind == "alone"
 		open(.9 - s.load)
-	case "many polls":
-		f.polls, f.connections = true, int(d.wide(100, 2000))
+	case "many polls", manyStreams:
+		f.polls, f.streams, f.connections = true, kind == manyStreams, int(d.wide(100, 2000))
+	case commonPolls:
+		s.polls = d.wide(.002, .03)
+		return
 	case "surge", "database":
 		return
 	}
 	s.floods = append(s.floods, f)
+	for i := range s.floods { // most idle streams are silent, and some that work
+		f := &s.floods[i]
+		if f.silent = d.IntN(5) > 0 == f.polls; f.polls {
+			f.work = 20
+		}
+		if f.polls && f.streams {
+			f.work = d.wide(20, 300)
+		}
+	}
 }
 
 // work draws the work of a request to a page with this mean; 0: to the usual pages.

@@ -24,12 +24,22 @@ type flow struct {
 	waitedAt       float64
 	time           float64 // how long its requests keep a worker; 0: not known
 	floor          floor
+	spent, ended   float64 // since it waits, its requests have had places for so many seconds, and so many have ended
 	// See Member.park.
 	parked, old int
 	habit       float64 // how many old requests it usually has
 	hasPolls    bool
 	// See work.go.
 	heldWork int
+	usual    float64 // its part of Member.meanOthers
+	// See natures.go.
+	nature           nature
+	natureAt         float64 // since when
+	verdict          *verdict
+	hints            float64
+	isSilent, isBusy bool    // its last stream was silent, or was not; see Request.Linger
+	oldest           float64 // age of its oldest request that counts and is no work, while it waits
+	before, long     int     // see Member.countLong
 	// See Member.checkFlood.
 	checks, queuedThen int
 	checkedAt          float64
@@ -74,6 +84,9 @@ func (s *shares) flowOf(c Claim) *flow {
 		s.byTenant[c.Tenant], s.flows = f, append(s.flows, f)
 	}
 	f.weight, f.waitsElsewhere = float64(max(c.Weight, 1)), c.Waits
+	if c.In != nil {
+		f.verdict = &c.In.verdict
+	}
 	return f
 }
 
@@ -81,7 +94,7 @@ func (s *shares) flowOf(c Claim) *flow {
 const spareMax = 256
 
 func (s *shares) forgetIfIdle(f *flow) {
-	if f.held+f.queued+f.parked > 0 {
+	if f.held+f.queued+f.parked > 0 || f.nature != unknown {
 		return
 	}
 	n := len(s.flows) - 1

@@ -17,8 +17,9 @@ func (d direct) arrive(j *job) {
 	d.w.choose(j, func(i int) float64 { return float64(d.w.servers[i].inFlight[j.balancer]) })
 	d.w.send(j, d)
 }
-func (direct) end(*job) {}
-func (direct) tick()    {}
+func (direct) linger(*job) {}
+func (direct) end(*job)    {}
+func (direct) tick()       {}
 
 func noSharing(w *world) []sharing { return slices.Repeat([]sharing{direct{w}}, w.scene.balancers) }
 
@@ -60,10 +61,10 @@ func (b *simBalancer) arrive(j *job) {
 		if b.waiting == 0 {
 			return inFlight
 		}
-		cost, _ := b.members[i].Cost(Claim{Tenant: int64(j.tenant), Work: ruled}, now)
+		cost, _ := b.members[i].Cost(Claim{Tenant: int64(j.tenant), Waits: t.Waits(), Work: ruled}, now)
 		return cost
 	})
-	m, claim := &b.members[j.member], Claim{Tenant: int64(j.tenant), Client: uint64(j.client), Weight: w.tenants[j.tenant].weight, Waits: t.Waits(), Work: ruled}
+	m, claim := &b.members[j.member], Claim{Tenant: int64(j.tenant), Client: uint64(j.client), Weight: w.tenants[j.tenant].weight, Waits: t.Waits(), Work: ruled, In: t}
 	if ruled && j.poll || m.Start(&j.request, claim, b.cluster.IsShared(now), now) {
 		w.send(j, b)
 		return
@@ -90,7 +91,8 @@ func (b *simBalancer) arrive(j *job) {
 	}
 }
 
-func (b *simBalancer) end(j *job) { j.request.End(true, b.w.nanos()) }
+func (b *simBalancer) linger(j *job) { j.request.Linger(j.flood.silent, b.w.nanos()) }
+func (b *simBalancer) end(j *job)    { j.request.End(true, b.w.nanos()) }
 
 func (b *simBalancer) tick() {
 	w, now := b.w, b.w.nanos()
@@ -135,7 +137,8 @@ func (r *result) p99(from float64) float64 {
 // figures has one value of each scene of a kind.
 type figures struct {
 	whole, from3, busy, delay, lastTimeout []float64
-	quietRefused, refused                  int // scenes with any
+	afterFirst                             []float64
+	quietRefused, refused, idleRefused     int // scenes with any
 }
 
 // measure plays so many scenes of a kind, beginning with a seed. See scene.slices.
@@ -149,6 +152,7 @@ func measure(kind string, seed uint64, scenes int, rateMax float64, slices bool,
 		}
 		none, r := play(s, false, noSharing), play(s, false, balancers)
 		f.whole, f.from3 = append(f.whole, r.p99(0)/calm.p99(0)), append(f.from3, r.p99(3)/calm.p99(3))
+		f.afterFirst, f.idleRefused = append(f.afterFirst, r.p99(r.firstEndAt)/calm.p99(r.firstEndAt)), f.idleRefused+min(r.idleRefused, 1)
 		f.busy, f.lastTimeout = append(f.busy, r.busy/none.busy), append(f.lastTimeout, r.lastQuietTimeout)
 		f.delay = append(f.delay, r.largeTime/float64(r.large)-none.largeTime/float64(none.large))
 		f.quietRefused, f.refused = f.quietRefused+min(r.quietRefused, 1), f.refused+min(r.largeRefused, 1)
@@ -169,6 +173,7 @@ func within(values []float64, limit float64) int {
 
 func (f *figures) add(g figures) {
 	f.whole, f.from3, f.busy = append(f.whole, g.whole...), append(f.from3, g.from3...), append(f.busy, g.busy...)
+	f.afterFirst, f.idleRefused = append(f.afterFirst, g.afterFirst...), f.idleRefused+g.idleRefused
 	f.delay, f.lastTimeout = append(f.delay, g.delay...), append(f.lastTimeout, g.lastTimeout...)
 	f.quietRefused, f.refused = f.quietRefused+g.quietRefused, f.refused+g.refused
 }
@@ -218,22 +223,31 @@ func TestFloods(t *testing.T) {
 	}
 }
 
-// TestLongWork plays floods of long work at members of a given size. They do no harm from their first request on.
+// TestLongWork plays floods of long work at members of a given size. With a rule, they do no harm from their first request on.
+// Without one, they do none after half as many of them have ended as there are workers.
 func TestLongWork(t *testing.T) {
 	t.Parallel()
 	seed, scenes, _ := sceneCount()
-	var all figures
+	t.Log("| flood | within 1.25 from the start | after the first have ended | members as busy, median | scenes with quiet refusals | with idle ones |")
+	var ruled, unruled figures
 	for _, kind := range longKinds() {
 		f := measure(kind, seed, scenes, 150, false, withSharing(true))
-		t.Log(f.floodRow(kind))
-		all.add(f)
+		t.Logf("| %s | %d %% | %d %% | %.2f | %d | %d |", kind, within(f.whole, 1.25), within(f.afterFirst, 1.25), quantile(f.busy, .5), f.quietRefused, f.idleRefused)
+		if isRuled(kind) {
+			ruled.add(f)
+		} else if kind != amongPolls {
+			unruled.add(f)
+		}
 	}
 	most := 90
 	if scenes < 100 {
 		most = 60
 	}
-	if quantile(all.whole, .5) > 1.1 || within(all.whole, 1.25) < most {
-		t.Error("the quiet tenants are not protected")
+	if quantile(ruled.whole, .5) > 1.1 || within(ruled.whole, 1.25) < most || ruled.idleRefused > 0 {
+		t.Error("with a rule, the quiet tenants are not protected")
+	}
+	if quantile(unruled.afterFirst, .5) > 1.1 || within(unruled.afterFirst, 1.25) < most-5 || 10*unruled.idleRefused > len(unruled.whole) {
+		t.Error("without a rule, the quiet tenants are not protected, or idle streams are refused")
 	}
 }
 
@@ -260,7 +274,11 @@ func TestNoHarm(t *testing.T) {
 			for _, kind := range harmlessKinds() {
 				f := measure(kind, seed, scenes, rateMax, false, withSharing(given))
 				t.Logf("| %s | %d | %d %% | %.2f | %.2f |", kind, f.refused, within(f.delay, .5), quantile(f.delay, .5), quantile(f.delay, .9))
-				all.add(f)
+				if kind != manyStreams && kind != commonPolls {
+					all.add(f)
+				} else if 50*f.refused > scenes || quantile(f.delay, .9) > lingerAfter+5 {
+					t.Error("idle requests are refused, or wait for long")
+				}
 			}
 			if 100*all.refused > len(all.whole) || within(all.delay, .5) < 80 || quantile(all.delay, .95) > 5 {
 				t.Error("harmless tenants are refused, or wait for long")

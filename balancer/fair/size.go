@@ -85,6 +85,7 @@ type use struct {
 }
 
 func (s *size) isFixed() bool     { return s.given > 0 && !s.polls }
+func (s *size) isRaised() bool    { return s.given > 0 && (s.polls || s.proven > s.given) }
 func (s *size) isResting() bool   { return s.rest > 0 || s.isFixed() }
 func (s *size) isDominated() bool { return s.largest >= floodMin && s.largest > 0.4*s.inFlight }
 func (s *size) isFull() bool      { return s.stops > 0 || s.isSurelyFull() }
@@ -98,10 +99,14 @@ func (s *size) isSurelyFull() bool {
 // base returns the part of the size that is for this load balancer.
 func (s *size) base() float64 {
 	if s.given > 0 {
-		return max(s.proven, s.light+(s.given-s.light-s.peers.Light)/float64(1+s.peers.Queues))
+		return max(s.proven, s.givenPart())
 	}
 	// The best proof is from a moment in which the peers happened to have few of the workers.
 	return s.proven - min(1.3*math.Sqrt(s.proven*s.peers.InFlight/(s.proven+s.peers.InFlight)), 0.4*s.proven)
+}
+
+func (s *size) givenPart() float64 {
+	return s.light + (s.given-s.light-s.peers.Light)/float64(1+s.peers.Queues)
 }
 
 // limit returns from how many requests in flight heavy tenants wait.
@@ -164,16 +169,16 @@ func (s *size) isUnqueued(found float64) bool {
 	return found <= s.base()+0.5
 }
 
-// record learns from a request that has ended.
-func (s *size) record(r *Request, served bool, now float64) {
+// record learns from a request that has ended. It returns whether it seems to have had a worker, and for how long at least.
+func (s *size) record(r *Request, served bool, now float64) (least float64, hadWorker bool) {
 	took, found, f := now-r.sent, float64(r.found), r.flow
 	if slow := s.small.slow(); took < min(slow*bypassPart, bypassMax) || r.IsFile && took < slow/4 {
-		return
+		return 0, false
 	}
 	if s.ends.add(now, s.proven); !served {
-		return
+		return 0, true
 	}
-	least := max(s.floor.time, f.floor.time-max(f.time-f.floor.time, 0)*3/(f.floor.known+1))
+	least = max(s.floor.time, f.floor.time-max(f.time-f.floor.time, 0)*3/(f.floor.known+1))
 	if took < least {
 		least = 0
 	}
@@ -181,7 +186,7 @@ func (s *size) record(r *Request, served bool, now float64) {
 	s.learnTimes(r, took, now)
 	s.noteProof(proof, found)
 	if s.isFixed() {
-		return
+		return least, true
 	}
 	s.proven = max(s.proven, proof)
 	switch mark := s.from * (1 + s.step*passPart); {
@@ -200,6 +205,7 @@ func (s *size) record(r *Request, served bool, now float64) {
 			s.stop(now)
 		}
 	}
+	return least, true
 }
 
 func (s *size) learnTimes(r *Request, took, now float64) {

@@ -5,8 +5,9 @@ import (
 	"math"
 )
 
-// A long request either keeps a worker busy, or only waits. polls.go lets those in that seem to wait. If a Claim says that its
-// request is work, that is never taken for a long poll. And work never has all workers, because a worker cannot be taken back.
+// A long request either keeps a worker busy, or only waits. polls.go lets those in that seem to wait. Work is what a Claim
+// calls so, or what a suspect asks for (natures.go). It is never taken for a long poll. And it never has all workers, because a worker
+// cannot be taken back.
 
 // queuedPlain returns how many queued requests of a flow are no work.
 func (f *flow) queuedPlain() int {
@@ -16,16 +17,65 @@ func (f *flow) queuedPlain() int {
 	return f.lanes.plain.queued
 }
 
-// isWorkHeldBack reports whether no worker is left for more work of a flow.
-func (m *Member) isWorkHeldBack(f *flow) bool {
-	if m.work == 0 {
+// heldWork returns how many requests in flight count as work.
+func (m *Member) heldWork() int {
+	n := m.work
+	for _, f := range m.judged {
+		if f.isSuspect() {
+			n += f.held - f.heldWork + f.parked
+		}
+	}
+	return n
+}
+
+// heldIdle returns how many requests of idle tenants count, and whether there are such tenants.
+func (m *Member) heldIdle() (n int, some bool) {
+	for _, f := range m.judged {
+		if f.nature == idle {
+			n, some = n+f.held-f.heldWork, true
+		}
+	}
+	return n, some
+}
+
+// needOfOthers returns how many workers all other requests need, as an average.
+func (m *Member) needOfOthers() float64 {
+	return max(m.size.small.places(), m.meanOthers) + m.size.peers.Light
+}
+
+// needBeside is needOfOthers without what a flow has needed before it had to wait.
+func (m *Member) needBeside(f *flow) float64 {
+	return max(m.needOfOthers()-f.usual, 0)
+}
+
+// fits reports whether there is a worker for more work, if so much is in flight, and so many workers stay free.
+func (m *Member) fits(work int, spare float64) bool {
+	all := cmp.Or(m.size.given, m.size.known)
+	return work == 0 || all == 0 || float64(work)+0.5 <= (all-spare)/float64(1+m.size.peers.Queues)
+}
+
+// isHeldBack reports whether no worker is left for the next request of a flow, which a rule calls work or not.
+func (m *Member) isHeldBack(f *flow, work bool) bool {
+	held, own := 0, f.heldWork
+	switch {
+	case f.isSuspect():
+		held, own = m.heldWork(), f.held
+	case work:
+		held = m.heldWork()
+	default:
 		return false
 	}
-	s := &m.size
-	all, need := cmp.Or(s.given, s.known), max(s.small.places(), m.meanOthers)+s.peers.Light
-	spare := need + 2*math.Sqrt(need) + 1
-	if f.heldWork == 0 { // each tenant can have one, as long as possible
-		spare = need + 0.6
+	if own == 0 { // each tenant can have one, as long as possible
+		return !m.fits(held, m.needOfOthers()+0.6)
 	}
-	return all > 0 && float64(m.work)+0.5 > (all-spare)/float64(1+s.peers.Queues)
+	return !m.fits(held, m.spare(f))
 }
+
+// spare returns how many workers work leaves free.
+func (m *Member) spare(f *flow) float64 {
+	need := m.needBeside(f)
+	return need + 2.3*math.Sqrt(need) + 1.2
+}
+
+// mayStart reports whether a flow has a queued request that is not held back.
+func (m *Member) mayStart(f *flow) bool { return !m.isHeldBack(f, f.queuedPlain() == 0) }

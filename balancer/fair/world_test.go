@@ -8,12 +8,13 @@ import (
 
 const (
 	clientTimeout = 10.0 // a quiet tenant's request that takes longer has failed
+	lingerAfter   = 10.0 // as in package proxy
 )
 
 // job is a request in the simulation.
 type job struct {
 	tenant, client, member, balancer int // member is -1 until one is chosen
-	arrived, work                    float64
+	arrived, sent, work              float64
 	poll, session                    bool
 	moves                            int
 	flood                            *flood // nil: usual traffic
@@ -24,6 +25,7 @@ type job struct {
 // sharing is a load balancer in the simulation. It calls world.send or world.refuse once for each job.
 type sharing interface {
 	arrive(j *job)
+	linger(j *job)
 	end(j *job)
 	tick()
 }
@@ -84,6 +86,10 @@ type result struct {
 	// Of the tenants that flood, or else of the largest one.
 	large, largeRefused int
 	largeTime           float64
+	// So many long requests have ended, up to half as many as there are workers. The last one did at this time of the event.
+	longEnded   int
+	firstEndAt  float64
+	idleRefused int
 }
 
 // world plays a scene.
@@ -196,7 +202,7 @@ func (w *world) sendFlood(f *flood) {
 	}
 	j := &job{tenant: f.tenant, flood: f, work: w.work(w.other, f.tenant, f.work), member: -1, client: w.other.IntN(f.clients)}
 	if f.polls {
-		j.poll, j.work = true, w.other.even(15, 25)
+		j.poll, j.work = true, f.work*w.other.even(.75, 1.25)
 	}
 	if f.session {
 		j.member = 0
@@ -232,7 +238,8 @@ func (w *world) send(j *job, by sharing) {
 	v := &w.servers[j.member]
 	v.inFlight[j.balancer]++
 	j.state = by
-	if j.poll {
+	if j.sent = w.now; j.poll {
+		w.stream(j, j.work)
 		w.events.add(w.now+j.work, func() { w.respond(j) })
 		return
 	}
@@ -255,7 +262,15 @@ func (w *world) workOf(j *job) float64 {
 	return j.work * w.speed[j.member]
 }
 
+// stream plans what the proxy does with a response that begins now, and lasts so long.
+func (w *world) stream(j *job, lasts float64) {
+	if at := max(j.sent+lingerAfter, w.now); j.flood != nil && j.flood.streams && at < w.now+lasts {
+		w.events.add(at, func() { j.state.(sharing).linger(j) })
+	}
+}
+
 func (w *world) run(j *job) {
+	w.stream(j, w.workOf(j))
 	w.events.add(w.now+w.workOf(j), func() {
 		v := &w.servers[j.member]
 		w.advance(v)
@@ -309,6 +324,11 @@ func (w *world) record(j *job, refused bool) {
 			pause = .5
 		}
 		w.events.add(w.now+pause, func() { w.sendFlood(f) })
+	}
+	if f := j.flood; f != nil && f.polls && refused {
+		w.idleRefused++
+	} else if workers, _ := w.capacity(); f != nil && !f.polls && !refused && 2*float64(w.longEnded) < workers {
+		w.longEnded, w.firstEndAt = w.longEnded+1, w.now-eventBegin
 	}
 	took := w.now - j.arrived
 	switch {
