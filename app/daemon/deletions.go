@@ -84,14 +84,6 @@ func (k *orderKeeper) isPast(name string, who tenant.Who) bool {
 	return time.Since(time.UnixMilli(k.book.LastDeletedAt(name, 0))) < meter.HistoryMinutes*time.Minute
 }
 
-// watchRestores keeps the next tenant with the ID of one that a restore has lost from getting what that one had.
-func (k *orderKeeper) watchRestores(d orders.Restorable) tenant.Source {
-	return &orders.RestoreWatch{Directory: d, Book: k.book, Deleted: func(d orders.Deletion) {
-		k.EndDeleted()
-		k.lb.log.Warn().Str("tenant", d.Tenant).Int64("tenant_id", int64(d.ID)).Msg("the directory has lost a tenant, as in a restore, and has given its ID to another one, which begins clean")
-	}}
-}
-
 // Drop implements order.Directory.
 func (k *orderKeeper) Drop(d orders.Deletion) {
 	if u := k.lb.tenants.current(); u.cache != nil && !d.IsLoaded {

@@ -76,7 +76,7 @@ func (lb *loadBalancer) newStore(cfg *config.Config) {
 	k.Add(order.Kinds()...)
 	lb.tenants.revoked.IsRevoked = k.IsRevoked()
 	k.Directory, lb.tenants.deletedAt, lb.tenants.nameLoss = k, k.book.DeletedAt, k.book.NameLoss
-	lb.orders, lb.tenants.watchRestores = k, k.watchRestores
+	lb.orders = k
 }
 
 // connectOrders gives the orders the parts that they change.

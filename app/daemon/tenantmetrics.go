@@ -68,7 +68,9 @@ func (lb *loadBalancer) localTenants(most int) admin.TenantsOverview {
 		v.KnownTenants = u.list.Len()
 	}
 	if u.live != nil {
-		v.KnownTenants, v.DirectoryUp = u.live.Len(), u.live.Missing() == tenant.Unknown
+		if v.KnownTenants, v.DirectoryUp = u.live.Len(), u.live.Missing() == tenant.Unknown; !v.DirectoryUp {
+			v.LastError = "this load balancer has not yet heard from its peers or its database which tenants there are"
+		}
 	}
 	if u.cache != nil {
 		s := u.cache.Status()

@@ -19,7 +19,6 @@ import (
 	"jetway/internal/store"
 	"jetway/tenant"
 	"jetway/tenant/directory"
-	"jetway/tenant/orders"
 	"jetway/tenant/stored"
 )
 
@@ -44,9 +43,8 @@ type tenantComponent struct {
 	keepOwners func()        // see restoreOwners
 	changed    chan struct{} // capacity 1: inUse is another one
 
-	watchRestores func(orders.Restorable) tenant.Source        // may be nil
-	orderedState  func(name []byte, id tenant.ID) tenant.State // in all services
-	router        *balancer.Router                             // has the moves and releases
+	orderedState func(name []byte, id tenant.ID) tenant.State // in all services
+	router       *balancer.Router                             // has the moves and releases
 
 	exchange     tenant.DirectoryExchange // with the peers; uses the cache of the directory in use
 	withPlaces   tenant.DirectoryExchange // in its place, if the directory has domains or states
@@ -120,11 +118,7 @@ func (t *tenantComponent) prepare(cfg *config.Config) (*tenantDirectory, error) 
 // addCaches puts them in front of the source of next. now is the directory in use.
 func (t *tenantComponent) addCaches(next, now *tenantDirectory) {
 	dir := next.cfg
-	var source tenant.Source = next.source
-	if d, is := source.(orders.Restorable); is && t.watchRestores != nil {
-		source = t.watchRestores(d)
-	}
-	next.cache = tenant.NewCache(dir.Cache, source, &t.plans)
+	next.cache = tenant.NewCache(dir.Cache, next.source, &t.plans)
 	next.cache.DeletedAt = t.deletedAt
 	if hosts, ok := next.source.(tenant.HostSource); ok && dir.HasOwnHosts() {
 		next.hostCache = tenant.NewCache(dir.Cache, t.ownHosts.Source(hosts), nil)

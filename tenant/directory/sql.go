@@ -19,20 +19,11 @@ const (
 	wso2QueryActive = "SELECT UM_ID, UM_ACTIVE FROM UM_TENANT WHERE UM_DOMAIN_NAME = ?"
 )
 
-// The queries for Run. A dump makes sequences and tables anew, and a copy of PostgreSQL's files needs a start. Its standbys all
-// have one result.
-const (
-	postgresRunQuery = `SELECT concat(max(relfilenode), '/', CASE WHEN NOT pg_is_in_recovery() THEN extract(epoch FROM pg_postmaster_start_time()) END)
-		FROM pg_class WHERE relkind = 'S' AND relpersistence <> 't'`
-	mysqlRunQuery = `SELECT COALESCE(UNIX_TIMESTAMP(MAX(create_time)), 0) FROM information_schema.tables WHERE table_schema = DATABASE()`
-)
-
 // sqlSource is a Source that uses database/sql.
 type sqlSource struct {
 	db         *sql.DB
 	query      string
 	hostsQuery string // empty: tenants have no own hosts
-	runQuery   string
 	columns    tenant.Columns
 	timeout    time.Duration
 }
@@ -46,10 +37,7 @@ func openSQL(cfg SQL, timeout time.Duration) (*sqlSource, error) {
 	if err != nil {
 		return nil, err
 	}
-	source := &sqlSource{db: db, query: query, runQuery: mysqlRunQuery, timeout: timeout}
-	if cfg.Driver == Postgres {
-		source.runQuery = postgresRunQuery
-	}
+	source := &sqlSource{db: db, query: query, timeout: timeout}
 	if cfg.HostsQuery != "" {
 		if source.hostsQuery, err = cfg.withPlaceholder(cfg.HostsQuery); err != nil {
 			db.Close()
@@ -124,12 +112,6 @@ func (c *SQL) open(timeout time.Duration) (*sql.DB, error) {
 
 // Close implements Source.
 func (d *sqlSource) Close() error { return d.db.Close() }
-
-// Run implements orders.Restorable.
-func (d *sqlSource) Run(ctx context.Context) (run string, err error) {
-	err = d.db.QueryRowContext(ctx, d.runQuery).Scan(&run)
-	return run, err
-}
 
 // Lookup implements tenant.Source.
 func (d *sqlSource) Lookup(ctx context.Context, name string) (tenant.Entry, error) {

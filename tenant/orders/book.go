@@ -39,8 +39,7 @@ type Book struct {
 	changed     atomic.Pointer[chan struct{}] // nil: nobody waits
 
 	deleted deletions
-	newest  *store.Table // see sighting
-	copying sync.Mutex   // see CopyArrived
+	copying sync.Mutex // see CopyArrived
 
 	mu      sync.Mutex
 	arrived []string          // keys of other sites whose orders are still to be copied
@@ -63,7 +62,6 @@ func NewBook(s *store.Store) *Book {
 	b.tagTable = s.Table(store.Kind{Name: "directory_tag", Reach: store.OneSite, GoesFirst: true, Changed: b.useTags})
 	b.formerNames = s.Table(store.Kind{Name: "former_name", Reach: store.OneSite, Merge: merge})
 	b.table = s.Table(store.Kind{Name: KindName, Changed: b.use, Merge: merge, Alias: func(r store.Record) string { return Orders(r.Value).Tenant() }})
-	b.newest = s.Table(store.Kind{Name: "newest_tenant", Reach: store.OneSite, Lifetime: newestLifetime})
 	b.addDeletions()
 	return b
 }

@@ -148,7 +148,6 @@ func (b *Book) EndDeleted(idOf func(name string) tenant.ID) (list []Deletion) {
 			continue
 		}
 		if list = append(list, d); !d.IsForeign {
-			b.endSighting(&d)
 			b.eachOf(&d, func(key string, r *Record) { b.end(&d, key, r, idOf) })
 		}
 	}
