@@ -59,7 +59,11 @@ func (k *Keeper) usageWithDatabase(ctx context.Context, db Database, q Query, an
 		case b.End == store.Left && !(n.HasLeft && n.Until.UnixMilli() >= b.Since) && (s.To.IsZero() || n.Until.Before(s.To)): // a restore has lost its end
 		default:
 			if b.End != store.Left && (s.To.IsZero() || n.Until.Before(s.To)) {
-				notes = append(notes, fmt.Sprintf("%s does not answer; the database has its usage up to %s", n.Node, n.Until.UTC().Format(time.RFC3339)))
+				note := fmt.Sprintf("%s does not answer; the database has its usage up to %s", n.Node, n.Until.UTC().Format(time.RFC3339))
+				if b.End == store.Lost { // "jetway peers" no longer shows it
+					note += fmt.Sprintf(`; if it has served nothing since, say so with "jetway peers forget %s"`, n.Node)
+				}
+				notes = append(notes, note)
 			}
 			answers = slices.DeleteFunc(answers, func(a standby.Answer) bool { return a.Node == n.Node })
 			answers, hasAnswered[n.Node] = append(answers, standby.Answer{Name: b.Name, Node: n.Node, Body: []byte("{}")}), true
