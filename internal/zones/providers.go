@@ -23,7 +23,8 @@ type Provider interface {
 type Text struct{ Zone, Name, Value string }
 
 const (
-	textTTL       = time.Minute
+	// TextTTL is the time to live of a Text.
+	TextTTL       = time.Minute
 	updateTimeout = 30 * time.Second
 )
 
@@ -36,8 +37,15 @@ type Cloudflare struct {
 }
 
 // ChangeText implements Provider.
-func (c *Cloudflare) ChangeText(ctx context.Context, t Text, add bool) error {
-	return ChangeWith(ctx, &cloudflare.Provider{APIToken: c.Token, HTTPClient: &http.Client{Transport: c.Transport, Timeout: updateTimeout}}, t, add)
+func (c *Cloudflare) ChangeText(ctx context.Context, t Text, add bool) (err error) {
+	p := &cloudflare.Provider{APIToken: c.Token, HTTPClient: &http.Client{Transport: c.Transport, Timeout: updateTimeout}}
+	records := []libdns.Record{libdns.TXT{Name: libdns.RelativeName(t.Name+".", t.Zone+"."), TTL: TextTTL, Text: t.Value}}
+	if add {
+		_, err = p.AppendRecords(ctx, t.Zone+".", records)
+	} else {
+		_, err = p.DeleteRecords(ctx, t.Zone+".", records)
+	}
+	return err
 }
 
 // Route53 has zones at Amazon.
@@ -53,23 +61,6 @@ type Route53 struct {
 // ChangeText implements Provider. Do not change one name twice at a time, because it replaces all its records.
 func (r *Route53) ChangeText(ctx context.Context, t Text, add bool) error {
 	return r.API.ChangeText(ctx, r.Profile, t, add)
-}
-
-// Library is a provider of libdns.
-type Library interface {
-	libdns.RecordAppender
-	libdns.RecordDeleter
-}
-
-// ChangeWith is Provider.ChangeText for a Library.
-func ChangeWith(ctx context.Context, p Library, t Text, add bool) (err error) {
-	records := []libdns.Record{libdns.TXT{Name: libdns.RelativeName(t.Name+".", t.Zone+"."), TTL: textTTL, Text: t.Value}}
-	if add {
-		_, err = p.AppendRecords(ctx, t.Zone+".", records)
-	} else {
-		_, err = p.DeleteRecords(ctx, t.Zone+".", records)
-	}
-	return err
 }
 
 // RFC2136 has zones on a server that takes signed updates, such as Knot, BIND or PowerDNS.
@@ -95,7 +86,7 @@ func (r *RFC2136) Address() string {
 // ChangeText implements Provider.
 func (r *RFC2136) ChangeText(ctx context.Context, t Text, add bool) error {
 	update, key := new(dns.Msg).SetUpdate(t.Zone+"."), dns.CanonicalName(r.KeyName)
-	records := []dns.RR{&dns.TXT{Hdr: dns.RR_Header{Name: t.Name + ".", Rrtype: dns.TypeTXT, Class: dns.ClassINET, Ttl: uint32(textTTL.Seconds())}, Txt: []string{t.Value}}}
+	records := []dns.RR{&dns.TXT{Hdr: dns.RR_Header{Name: t.Name + ".", Rrtype: dns.TypeTXT, Class: dns.ClassINET, Ttl: uint32(TextTTL.Seconds())}, Txt: []string{t.Value}}}
 	if add {
 		update.Insert(records)
 	} else {

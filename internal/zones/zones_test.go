@@ -77,14 +77,16 @@ func (s *standIn) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case !strings.Contains(r.Header.Get("Authorization"), "Credential=AKID/"):
 		w.WriteHeader(http.StatusForbidden)
 	case path == "hostedzonesbyname":
-		fmt.Fprint(w, `<R><HostedZones><HostedZone><Id>/hostedzone/Z1</Id><Name>example.com.</Name><Config><PrivateZone>false</PrivateZone></Config></HostedZone></HostedZones></R>`)
+		fmt.Fprint(w, `<R><HostedZones><HostedZone><Id>/hostedzone/Z0</Id><Name>example.com.</Name><Config><PrivateZone>true</PrivateZone></Config></HostedZone>`+
+			`<HostedZone><Id>/hostedzone/Z1</Id><Name>example.com.</Name><Config><PrivateZone>false</PrivateZone></Config></HostedZone></HostedZones></R>`)
 	case path == "hostedzone/Z1/rrset" && r.Method == "GET":
 		fmt.Fprint(w, `<R><IsTruncated>false</IsTruncated><ResourceRecordSets>`)
 		if len(s.values) > 0 {
 			fmt.Fprintf(w, `<ResourceRecordSet><Name>%s.</Name><Type>TXT</Type><TTL>60</TTL><ResourceRecords><ResourceRecord><Value>%s</Value></ResourceRecord></ResourceRecords></ResourceRecordSet>`,
 				recordName, strings.Join(s.values, "</Value></ResourceRecord><ResourceRecord><Value>"))
 		}
-		fmt.Fprint(w, `</ResourceRecordSets></R>`)
+		fmt.Fprint(w, `<ResourceRecordSet><Name>db.example.com.</Name><Type>SRV</Type><TTL>60</TTL><ResourceRecords><ResourceRecord><Value>1 1 5432 pg.example.com.</Value>`+
+			`</ResourceRecord></ResourceRecords></ResourceRecordSet></ResourceRecordSets></R>`)
 	case path == "hostedzone/Z1/rrset":
 		var got struct {
 			Action string   `xml:"ChangeBatch>Changes>Change>Action"`
