@@ -75,7 +75,8 @@ type Manager struct {
 	waiters                  atomic.Int32    // clients that wait for a certificate
 	agenda                   *agenda.Agenda  // when to look at each host
 	queued                   map[string]task // what waits for room, by host; only Run uses it
-	writingDNS               chan struct{}   // has a value while a provider changes a record
+	writingDNS               sync.Map        // see lockName
+	awaitingDNS              atomic.Int32    // orders that wait for a provider
 	notSaved                 reason          // why the last save has failed
 	waiting                  reason          // why nothing is ordered now; empty: it is
 
@@ -119,7 +120,7 @@ func New(in *store.Store, hasFolder bool, peers Coordinator, ownHost OwnHost, lo
 	if peers == nil {
 		peers = standalone{}
 	}
-	m := &Manager{log: log, peers: peers, ownHost: ownHost, agenda: agenda.New(), queued: map[string]task{}, writingDNS: make(chan struct{}, 1),
+	m := &Manager{log: log, peers: peers, ownHost: ownHost, agenda: agenda.New(), queued: map[string]task{},
 		all: in, store: newRecords(in, log), hasFolder: hasFolder,
 		running: map[string]bool{}, nextAdvice: map[string]time.Time{}}
 	m.Watch(func(c Change) {

@@ -53,6 +53,11 @@ func (m *Manager) present(ctx context.Context, cfg *Config, p *progress, c *acme
 				m.log.Warn().Err(err).Str("name", name).Msg("cannot remove the DNS record of a challenge")
 			}
 		}
+		if len(cfg.DNS.Providers()) > 0 { // a command may not be ready for more at a time
+			m.awaitingDNS.Add(1)
+			defer m.awaitingDNS.Add(-1)
+			m.agenda.Wake()
+		}
 		return cleanUp, write(ctx, true)
 	}
 	return func() {}, nil // ChallengeResponse needs only the account key
@@ -81,9 +86,9 @@ func (m *Manager) recordWriter(ctx context.Context, cfg *Config, name, value str
 	return func(ctx context.Context, add bool) error {
 		ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 		defer cancel()
-		m.writingDNS <- struct{}{} // example.com and *.example.com have the same name
+		unlock := m.lockName(name) // example.com and *.example.com have the same name
 		err := providers[0].ChangeText(ctx, t, add)
-		<-m.writingDNS
+		unlock()
 		if err != nil {
 			return fmt.Errorf("cannot change the DNS zone %s: %w", t.Zone, err)
 		}
@@ -91,6 +96,20 @@ func (m *Manager) recordWriter(ctx context.Context, cfg *Config, name, value str
 			awaitRecord(ctx, cfg.Resolvers, t)
 		}
 		return nil
+	}
+}
+
+// lockName waits until nobody else changes the records of a name.
+func (m *Manager) lockName(name string) (unlock func()) {
+	for done := make(chan struct{}); ; {
+		other, isBusy := m.writingDNS.LoadOrStore(name, done)
+		if !isBusy {
+			return func() {
+				m.writingDNS.Delete(name)
+				close(done)
+			}
+		}
+		<-other.(chan struct{})
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 
 const (
 	ordersAtOnce     = 4
+	awaitingDNSMax   = 12 // so many more can wait for a DNS provider
 	newOrdersPerHour = 80 // renewals do not count; Let's Encrypt allows 100
 	// perDomainDefault leaves room for configured hosts in the 50 new certificates a week that Let's Encrypt allows.
 	perDomainDefault = 45
@@ -80,7 +81,7 @@ func (m *Manager) startWork(ctx context.Context, s *settings, ready []task, work
 			m.explainDelay(t.host, failure)
 		}
 	}
-	for full := map[string]bool{}; len(ready) > 0 && m.runningCount() < ordersAtOnce; ready = ready[1:] {
+	for full := map[string]bool{}; len(ready) > 0 && m.runningCount() < ordersAtOnce+min(int(m.awaitingDNS.Load()), awaitingDNSMax); ready = ready[1:] {
 		delete(m.queued, ready[0].host)
 		t, isDue := m.look(s, ready[0].host, now) // it can have waited for long
 		switch limited, until := m.whyLimited(s, t, now, full); {
