@@ -16,6 +16,7 @@ func TestParseOwnHosts(t *testing.T) {
 		}
 	}
 	f("Shop.acme.com=as.example.com", "[{shop.acme.com acme.com as.example.com }]")
+	f("a.de.=t.de", "[{a.de acme.com t.de }]")
 	f("a.de=t.de/  b.de=t.de/x/y/", "[{a.de acme.com t.de } {b.de acme.com t.de /x/y}]")
 	for _, wrong := range []string{"a.de", "a.de=", "=t.de", "a=t.de", "*.a.de=t.de", "a.de=t.de:80", "a.de=t.de/../x", "a.de=t.de/a//b", "a.de=t.de/%61", "a.de=t.de/a?b", `a.de=t.de/a\b`, "a.de=http://t.de/"} {
 		f(wrong, "")
