@@ -115,6 +115,7 @@ func (d *decoder) checkOwnHosts(c *Config) {
 		d.problem(at, "no host could give its proof without checks", "check: true, or no proof")
 	}
 	h.ChecksByDefault = d.at(&h.Check) == nil && (h.Proof || c.Tenants.Directory.Store && c.ACME != nil && len(c.Proxy.Sites) == 0)
+	h.Site, h.IsStored = c.Proxy.Site, c.Tenants.Directory.Store
 }
 
 // OrdersFor reports whether a tenant's host needs a certificate from the authority.

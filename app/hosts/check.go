@@ -70,7 +70,7 @@ func (w *Watcher) ProbeResponse(host, token string) string {
 		return ""
 	}
 	q := w.questionFor(w.config.Load(), c)
-	return q.probeResponse(token)
+	return strings.TrimSpace(q.probeResponse(token) + " " + w.config.Load().Site)
 }
 
 // check is one look at a host.
@@ -105,6 +105,9 @@ func (w *Watcher) inspect(ctx context.Context, cfg *Config, q Question) Finding 
 		if f.Forbidder, _ = c.dns.Forbidder(ctx, q.Host, identities); f.Forbidder != "" { // after an error, the authority decides
 			f.Issuer = identities[0]
 		}
+	}
+	if cfg.Site != "" && w.NeedsCertificate(q.Host) && w.Certificates.Of(q.Host).NotAfter.IsZero() {
+		f.OtherSite = c.otherSite(ctx, addresses)
 	}
 	if isAlias && len(addresses) > 0 {
 		return f
@@ -184,7 +187,20 @@ func (c *check) judge(ctx context.Context, f *Finding, aliases []string, address
 }
 
 // reply is what an address has said to a probe.
-type reply struct{ isOurs, isCDN, isUnroutable bool }
+type reply struct {
+	isOurs, isCDN, isUnroutable bool
+	site                        string // with isOurs
+}
+
+// otherSite returns another site that responds at one of the first addresses; empty: none does.
+func (c *check) otherSite(ctx context.Context, addresses []netip.Addr) string {
+	for _, a := range addresses[:min(len(addresses), probesMax/2)] {
+		if r := c.probe(ctx, a); r.isOurs && r.site != c.cfg.Site {
+			return r.site
+		}
+	}
+	return ""
+}
 
 // probe requests a token from an address of the host, as an authority would.
 func (c *check) probe(ctx context.Context, address netip.Addr) (r reply) {
@@ -197,6 +213,7 @@ func (c *check) probe(ctx context.Context, address netip.Addr) (r reply) {
 				r.isUnroutable = !isConnected && address.Is6() && isUnroutable(err)
 				break
 			}
+			body, r.site, _ = strings.Cut(body, " ")
 			r.isCDN, r.isOurs, isConnected = r.isCDN || isFromCDN(res.Header), body == c.probeResponse(token), true
 			next, err := res.Location()
 			if err != nil || res.StatusCode/100 != 3 {

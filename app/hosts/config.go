@@ -19,6 +19,8 @@ type Config struct {
 	// Package config sets the rest.
 	Resolvers       []string
 	ChecksByDefault bool
+	Site            string // empty: there are no others
+	IsStored        bool   // the tenants are in the store
 }
 
 // ChecksAll reports whether Jetway looks after all hosts, and not only after those for which somebody has asked.

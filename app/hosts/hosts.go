@@ -73,7 +73,8 @@ type Watcher struct {
 	Options
 	Table      *store.Table
 	ProofTable *store.Table
-	proofs     sync.Map // of type *proof, by host; they never change
+	givenUp    *store.Table // see sites.go
+	proofs     sync.Map     // of type *proof, by host; they never change
 
 	config  atomic.Pointer[Config]
 	reviews *agenda.Agenda // hosts of which something has changed
@@ -96,6 +97,7 @@ func New(o Options, cfg Config) *Watcher {
 	}
 	w.Table = o.Store.Table(store.Kind{Name: "own_host", Reach: store.OneSite, Changed: w.use})
 	w.ProofTable = o.Store.Table(store.Kind{Name: "host_proof", Reach: store.OneSite, Changed: w.useProof})
+	w.givenUp = o.Store.Table(store.Kind{Name: "host_given_up", Changed: w.useGivenUp})
 	o.Certificates.Watch(func(c certificate.Change) {
 		if w.get(c.Name) != nil {
 			w.reviews.Add(c.Name, time.Time{})

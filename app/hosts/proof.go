@@ -22,8 +22,8 @@ import (
 //  4. Nothing else ends it: no check, no claim without a proof, no restart, no partition and no old entry of a cache.
 //  5. What has ended never returns without rule 1, although the certificate stays.
 //
-// For rule 4, a proof is a record of its own, which only another proof replaces. Each site has its own. TestRandomHosts in package
-// daemon compares load balancers with these rules.
+// For rule 4, a proof is a record of its own, which only another proof replaces. Each site has its own, see sites.go. TestRandomHosts
+// in package daemon compares load balancers with these rules.
 
 const (
 	// MissingMax is how long a tenant that is missing from the directory keeps its right to a host.
@@ -119,7 +119,7 @@ func (p proof) next(c *Claim) proof {
 
 // prove gives a claim a new proof.
 func (w *Watcher) prove(c *Claim) {
-	put(w.ProofTable, c.Host, w.lastProof(c.Host).next(c).encode(), false)
+	putAfter(w.ProofTable, c.Host, w.lastProof(c.Host).next(c).encode(), false, w.givenUpAt(c.Host, c.Who))
 }
 
 // wasProvedByNamesake reports whether the last proof of a host was that of another tenant with the name of the claim.
@@ -131,6 +131,11 @@ func (w *Watcher) wasProvedByNamesake(c *Claim) bool {
 func (p proof) encode() string {
 	text, _ := json.Marshal(p) // it has only plain values
 	return string(text)
+}
+
+// remains returns the value for the end of a proof.
+func (p *proof) remains() string {
+	return proof{Tenant: p.Tenant, Who: p.Who, ProvedAs: p.ProvedAs}.encode()
 }
 
 // amend changes a proof, unless it has just been changed. Like its end, this does not replace a later proof that is not here yet.
@@ -157,6 +162,8 @@ func (w *Watcher) reviewProof(ctx context.Context, host string, p *proof, c *Cla
 		put(w.ProofTable, host, "", true)
 	case p == nil:
 		w.prove(c)
+	case w.givenUpAt(host, p.Who) > p.stored.Number:
+		w.endProof(p, p.remains())
 	case p.isUpToDate(c):
 	case p.fits(c):
 		w.amend(p, p.next(c))
@@ -182,7 +189,8 @@ func (w *Watcher) reviewLostProof(ctx context.Context, p *proof, c *Claim) {
 	case found == Unsure:
 		w.reviews.Add(p.Host, time.Now().Add(pauseMin))
 	case found == Present, missing >= MissingMax:
-		w.endProof(p, proof{Tenant: p.Tenant, Who: p.Who, ProvedAs: p.ProvedAs}.encode())
+		w.tellGivenUp(p)
+		w.endProof(p, p.remains())
 	default:
 		if next != *p {
 			w.amend(p, next)

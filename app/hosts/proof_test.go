@@ -122,3 +122,29 @@ func TestProofWithTwoCaches(t *testing.T) {
 		b.see(t, b.follower, rival)
 	})
 }
+
+// TestProofAtSites: a site that has not seen a tenant give its host up ends the proof too, until it sees the record again.
+func TestProofAtSites(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		acme, sites := &Claim{Host: testHost, Tenant: "acme", Who: tenant.Who{ID: 1}}, map[string]*pair{"eu": newPair(t), "us": newPair(t)}
+		for name, b := range sites {
+			b.leader.Configure(Config{Check: true, Proof: true, Site: name, IsStored: true})
+			b.provedID.Store(1)
+			b.see(t, b.leader, acme)
+			b.provedID.Store(0)
+		}
+		eu, us := sites["eu"], sites["us"]
+		eu.see(t, eu.leader, nil)
+		if eu.see(t, eu.leader, acme); !us.leader.isProved(testHost, acme.Tenant, acme.Who) {
+			t.Fatal("the site that is away has no proof")
+		}
+		us.leader.givenUp.Take(store.OtherSite, eu.leader.givenUp.Select(func(store.Record) bool { return true })...)
+		if time.Sleep(time.Second); us.leader.isProved(testHost, acme.Tenant, acme.Who) {
+			t.Error("it keeps the proof")
+		}
+		us.provedID.Store(1)
+		if time.Sleep(time.Minute); !us.leader.isProved(testHost, acme.Tenant, acme.Who) {
+			t.Error("the tenant cannot prove the host again")
+		}
+	})
+}

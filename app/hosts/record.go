@@ -29,6 +29,8 @@ type Finding struct {
 	Detail   string `json:"detail,omitempty"` // a sentence about Problem
 	IsUnsure bool   `json:"unsure,omitempty"` // its DNS has not answered
 	Proxy    string `json:"proxy,omitempty"`  // the address of one that passes requests on to here
+	// OtherSite is the site to which it leads, if that is not this one. The authority would ask there.
+	OtherSite string `json:"other_site,omitempty"`
 
 	Forbidder   string `json:"forbidder,omitempty"` // the name whose CAA records forbid a certificate
 	Issuer      string `json:"issuer,omitempty"`    // that they lack
@@ -54,10 +56,12 @@ type record struct {
 	Changes        int       `json:"changes"`
 }
 
+const keySize = 16
+
 // keyOf is a hash, because the end of a record stays for ever.
 func keyOf(host string) string {
 	sum := sha256.Sum256([]byte(host))
-	return string(sum[:16])
+	return string(sum[:keySize])
 }
 
 func (r *record) encode() string {

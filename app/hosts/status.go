@@ -71,7 +71,7 @@ func (f *facts) hasCertificate() bool {
 
 // isReady reports whether the authority can issue a certificate, as far as Jetway sees.
 func (f *facts) isReady() bool {
-	return f.IsChecked && !f.lacksProof && f.Finding.Forbidder == "" && (f.Finding.Problem == "" || f.Finding.IsDelegated)
+	return f.IsChecked && !f.lacksProof && f.Finding.Forbidder == "" && (f.Finding.Problem == "" && f.Finding.OtherSite == "" || f.Finding.IsDelegated)
 }
 
 // state returns the state, and the reason in words for the customer.
@@ -99,6 +99,8 @@ func (f *facts) state() (State, string) {
 		return Active, fmt.Sprintf("The host works, through a CDN or proxy at %s.", found.Proxy)
 	case isSecure:
 		return Active, "The host works."
+	case found.OtherSite != "" && !found.IsDelegated && f.cert.Never == "":
+		return Active, "The host leads to another site of this service, which has its own certificate."
 	case f.cert.Never != "":
 		return Ordering, "The host cannot get a certificate, because " + f.cert.Never + "."
 	case found.Proxy != "" && f.cert.Refusal != "":

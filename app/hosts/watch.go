@@ -246,8 +246,11 @@ func (w *Watcher) remove(host string) {
 	}
 }
 
-func put(t *store.Table, host, value string, isEnd bool) {
+func put(t *store.Table, host, value string, isEnd bool) { putAfter(t, host, value, isEnd, 0) }
+
+// putAfter is put with a number above another.
+func putAfter(t *store.Table, host, value string, isEnd bool, number int64) {
 	key := keyOf(host)
-	v := store.Version{Number: max(time.Now().UnixMilli(), t.Get(key).Number+1), Nonce: rand.Uint64()}
+	v := store.Version{Number: max(time.Now().UnixMilli(), t.Get(key).Number+1, number+1), Nonce: rand.Uint64()}
 	t.Take(store.Here, store.Record{Key: key, Version: v, Value: value, Ended: isEnd})
 }
