@@ -60,6 +60,8 @@ type Found struct {
 	// Zone is the one in which this load balancer runs; empty: the source does not know it, or it has
 	// returned it before.
 	Zone string
+	// ReadyPods has the other pods in the Service of OwnPod that are ready and not ending; without OwnPod, those of any Service of peers.
+	ReadyPods []kubernetes.Pod
 	// PeerPods has the pods of Peers, and OwnPod the one of this load balancer; empty: not known.
 	PeerPods []kubernetes.Pod
 	OwnPod   kubernetes.Pod

@@ -188,7 +188,7 @@ func (m *Membership) receive(s *sourceState, f Found) {
 		return // gossip has just begun, and finds one node after another
 	}
 	if own, _ := m.PeerPods(); len(f.PeerPods) > 0 {
-		m.pods.Store(&knownPods{cmp.Or(f.OwnPod, own), f.PeerPods})
+		m.pods.Store(&knownPods{cmp.Or(f.OwnPod, own), f.PeerPods, f.ReadyPods})
 	}
 	f.Zone = cmp.Or(f.Zone, s.found.Zone)
 	if f.Unknown != nil {
@@ -357,8 +357,9 @@ func (m *Membership) Zone() string {
 
 // knownPods is the result of PeerPods.
 type knownPods struct {
-	own kubernetes.Pod
-	all []kubernetes.Pod
+	own   kubernetes.Pod
+	all   []kubernetes.Pod
+	ready []kubernetes.Pod
 }
 
 // PeerPods returns the pod of this load balancer, and those of all load balancers; empty: no source has known them. It takes no
@@ -369,6 +370,14 @@ func (m *Membership) PeerPods() (own kubernetes.Pod, all []kubernetes.Pod) {
 	}
 	p := m.pods.Load()
 	return p.own, p.all
+}
+
+// ReadyPods returns the last Found.ReadyPods.
+func (m *Membership) ReadyPods() []kubernetes.Pod {
+	if p := m.pods.Load(); p != nil {
+		return p.ready
+	}
+	return nil
 }
 
 // Members returns the list that the router has. Do not change it.

@@ -10,17 +10,20 @@ import (
 	"sync/atomic"
 	"time"
 
+	"jetway/app/standby"
 	"jetway/internal/kubernetes"
 	"jetway/internal/loop"
 	"jetway/internal/store"
 )
 
 // This file is for load balancers that are pods. One that is silent leaves the list when Kubernetes says that it has ended,
-// and never because Kubernetes says nothing.
+// and never because Kubernetes says nothing. A new one is not ready while the state is in pods that it cannot reach.
 
 const (
 	askForPodsEvery = time.Second
 	askForPodsLimit = 10 * time.Second
+	ownPodWait      = 10 * time.Second // for Kubernetes to put a new pod into its Service
+	cutOffAfter     = 5 * time.Second  // until then, a new pod may only be slow to connect
 )
 
 // podKeeper asks for the pods of silent load balancers.
@@ -31,6 +34,7 @@ type podKeeper struct {
 	connector *kubernetes.Connector
 	access    *kubernetes.Access // of connector
 	problem   atomic.Pointer[string]
+	cutOff    atomic.Pointer[string] // why awaitState waits; nil: it does not, or not for long
 }
 
 // Run asks until ctx ends.
@@ -103,11 +107,50 @@ func (p *podKeeper) warnings() (lines []string) {
 	if problem := p.problem.Load(); problem != nil {
 		lines = append(lines, *problem)
 	}
-	cfg := p.lb.reloader.current.Load()
-	isPod := os.Getenv("KUBERNETES_SERVICE_HOST") != "" && (cfg.Sources.Kubernetes != nil || cfg.Ingress != nil)
-	if isPod && !p.lb.orders.Store.HasDatabase() && (cfg.StateDir == "" || kubernetes.EndsWithPod(cfg.StateDir)) {
+	if p.stateEndsWithPod() {
 		lines = append(lines, "state_dir ends with this pod, and there is no database: a pod that is killed loses its usage, and if all pods end at once, "+
 			"revoked keys work again and orders, stored tenants, certificates and bills are lost; set persistence or database in the chart, see docs/kubernetes.md")
 	}
 	return lines
+}
+
+// stateEndsWithPod reports whether this is a pod with neither a volume nor a database.
+func (p *podKeeper) stateEndsWithPod() bool {
+	cfg := p.lb.reloader.current.Load()
+	isPod := os.Getenv("KUBERNETES_SERVICE_HOST") != "" && (cfg.Sources.Kubernetes != nil || cfg.Ingress != nil)
+	return isPod && !p.lb.orders.Store.HasDatabase() && (cfg.StateDir == "" || kubernetes.EndsWithPod(cfg.StateDir))
+}
+
+// awaitState waits while only pods that this one cannot reach have the state. If it became ready, a rollout would end them.
+func (p *podKeeper) awaitState(ctx context.Context) {
+	lb := p.lb
+	if lb.replication == nil || lb.before != nil || !p.stateEndsWithPod() {
+		return
+	}
+	defer p.cutOff.Store(nil)
+	for {
+		own, _ := lb.members.PeerPods()
+		age := time.Since(lb.started)
+		hasCopy := lb.orders.Store.Joined() && len(lb.reloader.current.Load().Proxy.Sites) == 0 // another site has only a part
+		holders := lb.members.ReadyPods()
+		if hasCopy || !isCutOff(holders, lb.mesh.Peers()) || own == "" && age > ownPodWait {
+			return
+		}
+		if own != "" && age > cutOffAfter {
+			why := "cannot copy the state from the pod " + holders[0].Name() + ": " + cmp.Or(lb.mesh.LastRefusal(), "no connection (check network policies and the port in standby.listen)") +
+				`; this pod stays unready, so that a rollout loses nothing; undo the change, as with "helm rollback", and change a peer key in steps; ` +
+				`to accept the loss of all state, delete the Deployment or DaemonSet and run "helm upgrade" again; see docs/kubernetes.md`
+			if p.cutOff.Swap(&why) == nil {
+				lb.log.Error().Str("reason", why).Msg("not ready, because other pods have the state")
+			}
+		}
+		if !loop.Pause(ctx, syncEvery) {
+			return
+		}
+	}
+}
+
+// isCutOff reports whether there are ready pods, but no ready peer. One that is starting has nothing to give.
+func isCutOff(ready []kubernetes.Pod, peers []standby.PeerView) bool {
+	return len(ready) > 0 && !slices.ContainsFunc(peers, func(v standby.PeerView) bool { return v.Connected && v.Ready })
 }

@@ -474,6 +474,9 @@ func (lb *loadBalancer) becomeReady(ctx context.Context) error {
 		case <-step.C:
 		}
 	}
+	if lb.pods.awaitState(ctx); ctx.Err() != nil {
+		return nil
+	}
 	for lb.orders.Store.Waiting() && !lb.orders.Store.Joined() && lb.router.Table().Tenants().NamesMatter() { // it would hold their requests
 		if !loop.Pause(ctx, membersPoll) {
 			return nil
@@ -495,9 +498,11 @@ func (lb *loadBalancer) becomeReady(ctx context.Context) error {
 }
 
 func (lb *loadBalancer) state() (_ admin.State, reason string) {
-	switch {
+	switch cutOff := lb.pods.cutOff.Load(); {
 	case lb.draining.Load():
 		return admin.Draining, "Jetway is stopping"
+	case cutOff != nil:
+		return admin.Starting, *cutOff
 	case !lb.ready.Load() && lb.orders.Store.Waiting() && !lb.orders.Store.Joined():
 		if lb.database.problem() != "" {
 			return admin.Starting, "waiting for the database of the store"

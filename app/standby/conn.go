@@ -315,11 +315,20 @@ func (m *Mesh) recordRefusal(err error, address string) {
 	}
 	if kind >= 0 {
 		m.refused[kind].Add(1)
+		m.lastRefusal.Store(new(err.Error()))
 	}
 	last, now := m.lastWarning.Load(), time.Now().UnixNano()
 	if now-last > int64(warningInterval) && m.lastWarning.CompareAndSwap(last, now) {
 		m.log.Warn().Err(err).Str("address", address).Msg("peer connection failed or was refused; the peers keep trying")
 	}
+}
+
+// LastRefusal returns why a connection was last refused, by either side; empty: none was.
+func (m *Mesh) LastRefusal() string {
+	if why := m.lastRefusal.Load(); why != nil {
+		return *why
+	}
+	return ""
 }
 
 // errReplaced means that another connection to the same peer has replaced this

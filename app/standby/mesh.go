@@ -76,6 +76,7 @@ type Mesh struct {
 	wg           sync.WaitGroup     // goroutines of connections
 	serving      atomic.Int32       // connections with a link
 	refused      [refusalReasonCount]atomic.Uint64
+	lastRefusal  atomic.Pointer[string]
 	lastWarning  atomic.Int64 // Unix nanoseconds of the last warning about a refused connection
 	started      time.Time
 	warm         atomic.Bool

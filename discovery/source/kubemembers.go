@@ -63,7 +63,7 @@ func newKubeView(k *Kubernetes, access kubernetes.Access) *kubeView {
 // of date. It returns no list before each namespace has one, except for namespaces that
 // Jetway must not read. Otherwise members would be missing while the API server starts.
 func (v *kubeView) find() (*discovery.Found, error) {
-	found := kubeFinder{kubeView: v, ids: map[kubePod]int{}, firstService: map[kubeDomainPod]kubeServiceUse{}}
+	found := kubeFinder{kubeView: v, ids: map[kubePod]int{}, firstService: map[kubeDomainPod]kubeServiceUse{}, readyPeers: map[string][]kubernetes.Pod{}}
 	var problem error
 	var forbidden []string
 	known, incomplete := 0, false
@@ -104,6 +104,7 @@ func (v *kubeView) find() (*discovery.Found, error) {
 	if len(forbidden) > 0 {
 		found.Unknown = func(m *balancer.Member) bool { return slices.Contains(forbidden, v.namespaceOf(m.ID)) }
 	}
+	found.ReadyPods = found.readySiblings()
 	slices.Sort(found.Peers)
 	found.Peers = slices.Compact(found.Peers)
 	found.Peers = found.Peers[:min(len(found.Peers), announce.PeersMax)]
@@ -121,6 +122,8 @@ type kubeFinder struct {
 	// firstService has the first Service of each pod, also if the pod is not ready. So an ID does
 	// not depend on which Service learns first that it is.
 	firstService map[kubeDomainPod]kubeServiceUse
+	readyPeers   map[string][]kubernetes.Pod // in the namespace of Jetway, by Service
+	ownServices  []string                    // that have OwnPod
 }
 
 // kubeDomainPod is a pod in a domain. Several Services can have it.
@@ -151,7 +154,7 @@ func (f *kubeFinder) add(service *kubeService, s *kubeSlice) {
 		e := &s.Endpoints[i]
 		id := f.podID(service, &template, e)
 		if peerPort >= 0 && e.TargetRef.Kind == "Pod" {
-			f.addPod(s.Metadata.Namespace, e)
+			f.addPod(s.Metadata.Namespace, name, e)
 		}
 		serves, terminating := e.State()
 		if !serves || len(e.Addresses) == 0 {
@@ -194,15 +197,33 @@ func (f *kubeFinder) add(service *kubeService, s *kubeSlice) {
 }
 
 // addPod notes the pod of a load balancer. The own one has our host name, or else our address, as in the network of its node.
-func (f *kubeFinder) addPod(namespace string, e *kubernetes.Endpoint) {
+func (f *kubeFinder) addPod(namespace, service string, e *kubernetes.Endpoint) {
 	pod := kubernetes.NewPod(f.cluster, namespace, e)
 	if len(f.PeerPods) < announce.NodesMax {
 		f.PeerPods = append(f.PeerPods, pod)
 	}
 	hasAddress := slices.ContainsFunc(f.interfaces, func(own netip.Prefix) bool { return slices.Contains(e.Addresses, own.Addr().String()) })
-	if _, terminating := e.State(); namespace == f.own && (pod.Name() == f.hostname || hasAddress && !terminating && f.OwnPod == "") {
+	_, terminating := e.State()
+	if namespace == f.own && (pod.Name() == f.hostname || hasAddress && !terminating && f.OwnPod == "") {
 		f.OwnPod = pod
 	}
+	// The Service of peers calls all its pods ready. Only "serving" follows their probes.
+	if serving := e.Conditions.Serving; pod == f.OwnPod {
+		f.ownServices = append(f.ownServices, service)
+	} else if namespace == f.own && serving != nil && *serving && !terminating {
+		f.readyPeers[service] = append(f.readyPeers[service], pod)
+	}
+}
+
+// readySiblings returns Found.ReadyPods. Another Service of peers belongs to another installation.
+func (f *kubeFinder) readySiblings() (list []kubernetes.Pod) {
+	for service, pods := range f.readyPeers {
+		if f.OwnPod == "" || slices.Contains(f.ownServices, service) {
+			list = append(list, pods...)
+		}
+	}
+	slices.Sort(list)
+	return slices.Compact(list)
 }
 
 // podID returns the ID of a member: the name of its pod, and the namespace if that is

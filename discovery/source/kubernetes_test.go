@@ -453,3 +453,27 @@ func FuzzKubernetes(f *testing.F) {
 		}
 	})
 }
+
+func TestKubeReadyPods(t *testing.T) {
+	t.Setenv("HOSTNAME", "own")
+	inKubeWorld(t, func(w *kubeWorld) {
+		f := func(want string, pods ...string) {
+			t.Helper()
+			w.Pods("ns", "peers", "peers", "jetway-peer:7947", pods...)
+			w.after(time.Second, "")
+			var names []string
+			for _, p := range w.ReadyPods() {
+				names = append(names, p.Name())
+			}
+			if got := strings.Join(names, " "); got != want {
+				w.t.Errorf("%q: got %q, want %q", pods, got, want)
+			}
+		}
+		w.Service("ns", "peers")
+		w.Service("ns", "second")
+		w.Pods("ns", "second", "second", "jetway-peer:7947", "stranger 10.2.1.1 ready")
+		f("old stranger", "old 10.2.0.1 ready")
+		f("old", "old 10.2.0.1 ready", "own 10.2.0.2 ready")
+		f("", "old 10.2.0.1 draining", "own 10.2.0.2 ready", "new 10.2.0.3 starting")
+	})
+}

@@ -136,6 +136,10 @@ extraVolumeMounts: [{name: more, mountPath: /more}]
 autoscaling: {enabled: true, maxReplicas: 7}
 `, "note: a", "team: b", "serviceAccountName: own", "role: c", "{kind: ServiceAccount, name: own,", "mountPath: /more", "maxReplicas: 7", "routes-configmaps\n  namespace: old\n")
 
+	f("  standby: {listen: \"0.0.0.0:7950\"}\n", "{name: jetway-peer, port: 7950}")
+	if out, err := helm(t, example+"daemonSet: true", "install", "jetway", chartFolder, "--dry-run=client"); err != nil || !strings.Contains(out, "on a single node") || strings.Contains(out, "loses nothing") {
+		t.Errorf("the notes for a DaemonSet: %v\n%s", err, out)
+	}
 	for more, want := range map[string]bool{"": true, "persistence: {enabled: true}": false, "database: {secret: db}": false} {
 		if out, err := helm(t, example+more, "install", "jetway", chartFolder, "--dry-run=client"); err != nil || strings.Contains(out, "neither volumes nor a database") != want {
 			t.Errorf("the notes for %q: %v\n%s", more, err, out)

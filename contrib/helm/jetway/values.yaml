@@ -35,6 +35,7 @@ files: []
   #- configMap: {name: tenants}
 
 # Name of your own Secret with the file peer.key. Without it, Helm makes a key.
+# In a release that runs, it must begin with the key in use, see docs/kubernetes.md.
 secret: ""
 
 # Orders, revoked keys, certificates and bills outlive a rolling restart. With one of the
@@ -62,7 +63,8 @@ autoscaling:
   targetMemoryUtilizationPercentage: 0
   behavior: {}
 
-# true: a load balancer on the public ports of each node, instead of replicas and service
+# true: a load balancer on the public ports of each node, instead of replicas and service.
+# It cannot have persistence. On a single node, its state outlives a restart only with database.
 daemonSet: false
 
 # The Service for clients

@@ -29,7 +29,7 @@ spec:
   publishNotReadyAddresses: true
   selector: {{- include "jetway.labels" . | nindent 4 }}
   ports:
-    - {name: jetway-peer, port: 7947}
+    - {name: jetway-peer, port: {{ regexFind "[0-9]+$" (.Values.config.standby | default dict | dig "listen" "") | default 7947 }}}
     - {name: admin, port: 9280}
 {{- if .Values.serviceMonitor.enabled }}
 ---
