@@ -189,11 +189,26 @@ func (k *Keeper) correctSpent(ctx context.Context, date int32, known map[string]
 	for tenant, s := range known {
 		add(tenant, s.Negative())
 	}
-	for tenant, s := range more {
-		k.Meter.AddSpent(tenant, s, true)
+	shared := k.ledger.ownSums()
+	for account, s := range more {
+		if k.Meter.AddSpent(account, s, true); s.Month != (meter.Use{}) {
+			k.noteRecent(account, shared[account])
+		}
 	}
 	k.noteAll() // so that a renamed tenant finds it
 	return nil
+}
+
+// noteRecent lets peers learn at once what another process has added to an account with a quota, if it now has more than before.
+func (k *Keeper) noteRecent(account string, before meter.Spent) {
+	if who, hasQuota := k.FindTenant(holderOf(account).name); who.ID != 0 && !hasQuota {
+		return
+	}
+	k.quotas.mu.Lock()
+	defer k.quotas.mu.Unlock()
+	if s := k.Meter.SpentHere(account); greater(s, before) != before {
+		k.quotas.recent[0][account] = s
+	}
 }
 
 // tellNextProcess lets the process that has replaced this one know that there is more usage in the folder.

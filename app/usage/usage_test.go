@@ -221,9 +221,13 @@ func TestQuotaHoldsEverywhere(t *testing.T) {
 		if sums, _ := b.Figures(t.Context(), meter.Query{Minutes: 60}); sums[key].Counts.Requests() != 40 {
 			t.Errorf("the figures after an upgrade are %v", sums[key])
 		}
+		expect("at the peer, during an upgrade", b, 40)
+		old.Meter.Count([]byte("t"), 0, &meter.Sample{Service: "shop", Amounts: meter.Amounts{{Name: "tokens", N: 500}}})
 		old.stop()
-		time.Sleep(allSpentEvery)
 		expect("at the peer", b, 40)
+		if n := b.Meter.AmountSpent("t", &tenant.AmountLimit{Period: tenant.Day, Name: "tokens"}); n != 500 {
+			t.Errorf("the peer has %d of the last tokens of the old process", n)
+		}
 		a.stop()
 		expect("after a failover", b, 40)
 		b.stop()
