@@ -16,6 +16,11 @@ import (
 
 // credentialRunner returns a function that runs the filters for a request, and returns the tenant or the reason of a refusal.
 func credentialRunner(t testing.TB, rules filter.Identify, headers, subject string) func() string {
+	return credentialRunnerWith(t, rules, headers, subject, func(*filter.Runner) {})
+}
+
+// credentialRunnerWith calls passed for a request that is not refused.
+func credentialRunnerWith(t testing.TB, rules filter.Identify, headers, subject string, passed func(*filter.Runner)) func() string {
 	chains := filter.NewSet(testLog()).Prepare(func(string) ([]byte, error) {
 		return []byte(`{"keys": [{"kty": "oct", "k": "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA"}]}`), nil
 	})
@@ -44,6 +49,7 @@ func credentialRunner(t testing.TB, rules filter.Identify, headers, subject stri
 		if f.RunRequest(); f.HasCredential() != (name != "") {
 			t.Errorf("%q: HasCredential is wrong", headers)
 		}
+		passed(f)
 		return name
 	}
 }
@@ -57,6 +63,23 @@ func TestKnownCredentialsAllocateNothing(t *testing.T) {
 		if got, n := run(), testing.AllocsPerRun(10, func() { run() }); got != want || n > 0 && !raceEnabled {
 			t.Errorf("%.20q: %q with %g allocations", headers, got, n)
 		}
+	}
+}
+
+// TestUserOfAToken: fresh tokens get no more turns.
+func TestUserOfAToken(t *testing.T) {
+	userOf := func(issuer, subject string, id int) (user string) {
+		token, _ := jwt.NewWithClaims(jwt.SigningMethodHS256, jwt.MapClaims{"iss": issuer, "aud": "api", "org": "acme", "sub": subject, "jti": id, "exp": time.Now().Add(time.Hour).Unix()}).SignedString(make([]byte, 32))
+		rules := filter.Identify{{JWT: &tenant.JWT{Issuer: issuer, Audiences: []string{"api"}, Claim: "org", Header: "Authorization", KeysFile: "keys"}}}
+		credentialRunnerWith(t, rules, "Authorization: Bearer "+token+"\r\n", "", func(f *filter.Runner) { user = string(f.User()) })()
+		return user
+	}
+	ann := userOf("app", "ann", 1)
+	if ann != userOf("app", "ann", 2) || ann == userOf("app", "bob", 1) || ann == userOf("other", "ann", 1) {
+		t.Error("the user is not the subject with its issuer")
+	}
+	if userOf("app", "", 1) == userOf("app", "", 2) {
+		t.Error("tokens without a subject are one user")
 	}
 }
 

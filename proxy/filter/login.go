@@ -61,9 +61,13 @@ func (x *Exchange) HasCredential() bool {
 
 // User returns what tells a client that has proved who it is from the others; nil: it has not. It is complete from the step Request on.
 func (x *Exchange) User() []byte {
-	switch l := &x.login; {
+	l := &x.login
+	named := slices.IndexFunc(l.tokens.list[:l.tokens.count], func(t goodToken) bool { return t.User != nil })
+	switch {
 	case l.user != "":
 		return []byte(l.user)
+	case l.verified && named >= 0: // one user can get any number of tokens
+		return l.tokens.list[named].User
 	case l.verified && l.credential != nil:
 		return l.credential
 	case x.CertSubject != "":

@@ -52,6 +52,7 @@ type Tokens struct {
 // Token is a good token.
 type Token struct {
 	Headers [][2]string // for members, from its claims
+	User    []byte      // its issuer and subject; nil: it has no subject
 	claims  []string    // see claimsOf
 	issued  time.Time   // zero: it does not say
 	rule    *TokenRule
@@ -159,7 +160,7 @@ func (t *Tokens) checkNew(text string, digest Digest, q *Request) (*Token, error
 	if _, isInvalid := err.(Invalid); token == nil || token.claims == nil && !isInvalid {
 		return nil, err
 	}
-	size := 0
+	size := len(token.User)
 	for _, claim := range token.claims {
 		size += len(claim) + 16
 	}
@@ -237,6 +238,9 @@ func (t *Tokens) checkWith(r *TokenRule, claims jwt.MapClaims, s *signature, q *
 	}
 	q.note("signature: right, with the key %s", cmp.Or(token.key.jwk.Kid, "that has no name"))
 	token.Headers = r.headersOf(claims)
+	if subject := textOf(claims["sub"]); subject != "" {
+		token.User = []byte(issuer + "\n" + subject)
+	}
 	return token, nil
 }
 
