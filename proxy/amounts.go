@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"bytes"
+	"iter"
 	"slices"
 	"strconv"
 
@@ -23,10 +24,13 @@ const amountsWanted = "Connection: " + amountsHeader + "\r\n" + amountsHeader + 
 
 // amountFacts is what a request knows about its amounts.
 type amountFacts struct {
-	isOpen     bool  // endAmounts has something to do
-	forSite    bool  // the site with the client counts them
-	isExpected bool  // the member has announced a trailer
-	reported   uint8 // a bit for each of the names
+	isOpen      bool // endAmounts has something to do
+	forSite     bool // the site with the client counts them
+	isExpected  bool // the member has announced a trailer
+	isWhole     bool // no report can follow, but the cost waits for the end of the body
+	hasReserved bool
+	reported    uint16 // a bit for each of amountNames
+	used        uint16 // the same, for more than 0
 }
 
 // amountBuffers are used again by the next request.
@@ -36,6 +40,32 @@ type amountBuffers struct {
 }
 
 func (r *request) takesAmounts() bool { return len(r.config.Amounts) > 0 }
+
+// amountNames returns the names that members can report. Cost is one of them, unless there is no other.
+func (r *request) amountNames() iter.Seq2[int, string] {
+	return func(yield func(int, string) bool) {
+		names := r.config.Amounts
+		for i, name := range names {
+			if !yield(i, name) {
+				return
+			}
+		}
+		if len(names) > 0 && !slices.Contains(names, tenant.Cost) {
+			yield(len(names), tenant.Cost)
+		}
+	}
+}
+
+func (r *request) amountKind() meter.Kind {
+	if r.amounts.hasReserved {
+		return r.amountBuffers.reservation.Kind
+	}
+	rule := ""
+	if r.routing.Rule != nil {
+		rule = r.routing.Rule.ID
+	}
+	return r.server.meter.KindOf(r.decision.Service(), rule, r.head.Method, r.head.Path)
+}
 
 // hidesAmounts reports whether the header is removed from the response. Another site can have amounts that this one lacks.
 func (r *request) hidesAmounts() bool { return r.takesAmounts() || r.goesElsewhere() }
@@ -59,10 +89,14 @@ func (r *request) cost() tenant.Amounts {
 func (r *request) reserve(label []byte, plan *tenant.Plan) (over meter.Exceeded, admitted bool) {
 	res := &r.amountBuffers.reservation
 	res.Cost, res.Usual, r.amounts.isOpen = r.cost(), res.Usual[:0], true
-	for i, name := range r.config.Amounts {
-		if !r.routing.Rule.IsIdle() {
-			res.Usual = append(res.Usual, meter.Amount{Name: name, N: uint64(r.server.usualAmounts[i].Load())})
+	for i, name := range r.amountNames() {
+		if usual := r.server.usualAmounts[i].Load(); !r.routing.Rule.IsIdle() && (usual > 0 || i < len(r.config.Amounts)) {
+			res.Usual = append(res.Usual, meter.Amount{Name: name, N: uint64(usual)})
 		}
+	}
+	if len(res.Usual) > 0 {
+		res.Kind = r.amountKind()
+		r.amounts.hasReserved = true
 	}
 	return r.server.meter.Reserve(label, r.decision.Service(), plan, res, !r.dryRun)
 }
@@ -90,9 +124,10 @@ func (a *attempt) takeAmounts() {
 		status, _ := h.Field("grpc-status", 0)
 		r.grpc.noteStatus(status)
 	}
-	if !h.CanHaveTrailers(r.head.Method) {
+	r.amounts.isWhole = !h.CanHaveTrailers(r.head.Method)
+	if r.amounts.isWhole && (r.cost() == "" || h.Status >= 400 || h.Status == 101) {
 		r.endAmounts(h.Status, true)
-	} else if !isAnnounced && !r.grpc.is && !a.mc.isStream { // it can be an idle stream
+	} else if r.amounts.isWhole || !isAnnounced && !r.grpc.is && !a.mc.isStream { // it can be an idle stream
 		r.amountBuffers.reservation.ReleaseExcept(r.owesCost)
 	}
 }
@@ -100,8 +135,18 @@ func (a *attempt) takeAmounts() {
 // owesCost reports whether the rule has a cost in an amount that the member has not reported.
 func (r *request) owesCost(name string) bool {
 	_, has := r.cost().Get(name)
-	at := slices.Index(r.config.Amounts, name)
-	return has && (at < 0 || r.amounts.reported&(1<<at) == 0)
+	for i, other := range r.amountNames() {
+		has = has && (other != name || r.amounts.reported&(1<<i) == 0)
+	}
+	return has
+}
+
+// certainCost returns the cost that a response will have unless it breaks off, if it is not counted yet.
+func (r *request) certainCost(name string) (n int64) {
+	if r.amounts.isOpen && r.amounts.isWhole && r.owesCost(name) {
+		n, _ = r.cost().Get(name)
+	}
+	return n
 }
 
 // takeLastAmounts removes the trailer from a complete body.
@@ -129,21 +174,43 @@ func (a *attempt) finishResponse(trailers http1.Trailers) {
 
 func (a *attempt) readAmounts(list []byte) {
 	r := a.request
-	for item := range bytes.SplitSeq(list, []byte(",")) {
-		name, digits, _ := bytes.Cut(item, []byte("="))
-		at := slices.IndexFunc(r.config.Amounts, func(known string) bool { return http1.EqualFold(http1.Trim(name), known) })
+	for len(list) > 0 {
+		var item []byte
+		item, list = cutAmount(list)
+		text, digits, _ := bytes.Cut(item, []byte("="))
+		at, name := -1, ""
+		for i, known := range r.amountNames() {
+			if http1.EqualFold(http1.Trim(text), known) {
+				at, name = i, known
+			}
+		}
 		switch n, ok := http1.ParseLength(http1.Trim(digits)); {
 		case len(http1.Trim(item)) == 0, !r.takesAmounts():
 		case at < 0 || !ok || n > tenant.AmountMax:
 			a.countMistake(http1.AmountMistake, item)
 		default:
 			r.amounts.reported |= 1 << at
-			r.amountBuffers.arrived.Add(r.config.Amounts[at], uint64(n))
+			r.amountBuffers.arrived.Add(name, uint64(n))
 			if usual := &r.server.usualAmounts[at]; n > 0 {
 				usual.Store(meter.NextEstimate(usual.Load(), n))
+				r.amounts.used |= 1 << at
+				r.server.meter.NoteUse(r.amountKind(), name)
 			}
 		}
 	}
+}
+
+// cutAmount cuts off the first item. No name begins with a digit, so a comma before one is part of a bad value, as in 1,000.
+func cutAmount(list []byte) (item, rest []byte) {
+	for i, c := range list {
+		if c != ',' {
+			continue
+		}
+		if rest = http1.Trim(list[i+1:]); len(rest) == 0 || rest[0] < '0' || rest[0] > '9' {
+			return list[:i], rest
+		}
+	}
+	return list, nil
 }
 
 // appendAmountHeaders is for the headers of a response to another site.
@@ -159,7 +226,7 @@ func (r *request) appendAmountsForSite(b []byte) []byte {
 	if !r.amounts.forSite {
 		return b
 	}
-	for i, name := range r.config.Amounts {
+	for i, name := range r.amountNames() {
 		if r.amounts.reported&(1<<i) != 0 {
 			b = append(append(append(b, amountsHeader+": "...), name...), '=')
 			b = append(strconv.AppendUint(b, r.amountBuffers.arrived.Get(name), 10), "\r\n"...)
@@ -188,9 +255,16 @@ func (r *request) endAmounts(status int, isComplete bool) {
 	if !f.isOpen {
 		return
 	}
+	isComplete = isComplete || f.isWhole
+	isServed := status > 0 && status < 400 && r.grpc.endStatus == 0
+	for i, name := range r.amountNames() {
+		if f.hasReserved && isServed && isComplete && f.used&(1<<i) == 0 {
+			r.server.meter.NoteNoUse(b.reservation.Kind, name)
+		}
+	}
 	if f.isOpen = false; !r.conn.fromSite && !r.conn.background {
 		for name, n := range r.cost().All() {
-			if status > 0 && status < 400 && r.grpc.endStatus == 0 && r.owesCost(name) {
+			if isServed && r.owesCost(name) {
 				b.arrived.Add(name, uint64(n))
 			}
 		}
@@ -208,6 +282,7 @@ func (x *exchange) endAmounts() {
 	switch {
 	case !r.amounts.isOpen:
 		return
+	case x.response.started && x.fault != noFault && x.fault.endedBy() != "client": // it has broken off
 	case x.touched && x.response.started:
 		status = x.response.status
 	case x.touched && (r.conn.left.Load() || x.attempt.confirmedBy != nil):

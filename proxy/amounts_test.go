@@ -64,6 +64,8 @@ func TestAmounts(t *testing.T) {
 	f("/?tokens=7,rows=2", "[{rows 2} {tokens 7}]")
 	f("/trailer?tokens=7", "[{tokens 7}]")
 	f("/?tokens=-1,tokens=1.5,tokens=1000000001,tokens,other=1,rows=3", "[{rows 3}]")
+	f("/?tokens=1,000,000,rows=3,tokens=2,5", "[{rows 3}]")
+	f("/price?cost=2", "[{cost 2}]")
 	for _, path := range []string{"/c?tokens=4", "/c/trailer?tokens=4"} {
 		s.want("GET acme.app.test"+path, "status 200", "!mounts")
 		s.wantAmounts("[{tokens 4}]")
@@ -89,6 +91,8 @@ func TestReservations(t *testing.T) {
 		services: `app: {hosts: ["*.app.test"], domains: {web: {}}}`, app: reporter(release)})
 	s.Meter().SetDate(meter.DateOf(time.Now()), true) // nothing ends the minute here
 	s.want("GET acme.app.test/?tokens=100", "status 200")
+	s.Meter().NoteUse(s.Meter().KindOf("app", "", []byte("GET"), []byte("/slow-trailer")), "tokens")
+	s.want("POST acme.app.test/free?tokens=0", "status 200")
 	begin := func() (client, *http.Response) {
 		c := s.dial()
 		c.send("GET acme.app.test/slow-trailer?tokens=100")
@@ -97,7 +101,10 @@ func TestReservations(t *testing.T) {
 	_, first := begin()
 	_, second := begin()
 	leaver, _ := begin() // only 50 are not reserved
-	s.want("GET acme.app.test/", "status 429", "over_quota", "Retry-After: 1\n")
+	s.want("GET acme.app.test/", "status 429", "over_quota", "Retry-After: 1\n", "have reserved")
+	s.want("GET acme.app.test/logo.png", "status 200")
+	s.want("POST acme.app.test/free", "status 200")
+	s.want("POST acme.app.test/new", "status 429")
 	leaver.Close()
 	harness.Eventually(t, "its reservation has ended", func() bool { return s.ask("GET acme.app.test/").StatusCode == 200 })
 	close(release)
@@ -130,6 +137,30 @@ func TestCostOfAStreamStaysReserved(t *testing.T) {
 		io.ReadAll(r.Body)
 	}
 	s.wantAmounts("[{cost 10}]")
+}
+
+// TestBrokenResponseCostsNothing: with a length or without.
+func TestBrokenResponseCostsNothing(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{tenants: "directory: {file: tenants.csv}, amounts: [tokens], plans: {p: {tenants: [acme], daily_quota: {amounts: {cost: 70}}}}",
+		services: `app: {hosts: ["*.app.test"], domains: {web: {}}, limits: {headers: true}, rules: [{path: /, cost: 5}]}`, app: func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.RawQuery == "length" {
+				w.Header().Set("Content-Length", "100")
+			}
+			if io.WriteString(w, "begun"); r.URL.RawQuery != "" {
+				http.NewResponseController(w).Flush()
+				panic(http.ErrAbortHandler)
+			}
+		}})
+	s.Meter().SetDate(meter.DateOf(time.Now()), true)
+	for query, want := range map[string]string{"length": "[]", "chunks": "[{+unknown 1}]"} {
+		c := s.dial()
+		c.send("GET acme.app.test/?" + query)
+		io.ReadAll(c)
+		s.wantAmounts(want)
+	}
+	s.want("GET acme.app.test/", `"daily-cost";r=65;`)
+	s.wantAmounts("[{cost 5}]")
 }
 
 func TestAmountsInRateLimit(t *testing.T) {

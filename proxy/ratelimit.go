@@ -81,7 +81,7 @@ func (r *request) appendAmountAllowances(list []allowance, label []byte, plan *t
 	for _, l := range plan.AppendAmountLimits(room[:0]) {
 		if l.Limits(r.decision.Service()) {
 			from, to := r.server.meter.Bounds(l.Period)
-			left := max(l.Limit-r.server.meter.AmountUsed(label, &l), 0)
+			left := max(l.Limit-r.server.meter.AmountUsed(label, &l)-r.certainCost(l.Name), 0)
 			list = append(list, allowance{l.Period.Quota(), "", l.Name, l.Limit, left, to.Unix() - from.Unix(), max(to.Unix()-r.startedAt.Unix(), 1)})
 		}
 	}

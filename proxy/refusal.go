@@ -23,6 +23,9 @@ func (r *request) describe(f fault) faultInfo {
 	if f == inMaintenance {
 		i.text = cmp.Or(r.maintenance.Message, i.text)
 	}
+	if f == overQuota && r.counted.over.IsReserved {
+		i.text = "Running requests have reserved what is left of this tenant's quota. Try again in a moment."
+	}
 	if f.isTenantState() {
 		c := r.condition()
 		i.status, i.text = cmp.Or(c.Status, i.status), cmp.Or(c.Message, i.text)

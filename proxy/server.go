@@ -56,13 +56,13 @@ type Server struct {
 	activeConfig        atomic.Pointer[activeConfig]
 	stats               stats
 	meter               *meter.Meter
-	usualAmounts        [tenant.AmountsMax]atomic.Int64 // estimates for tenants without their own, in the order of Config.Amounts
-	buffers             sync.Pool                       // of *[]byte, bufferSize each
-	exchanges           sync.Pool                       // of *exchange
-	streamConns         sync.Pool                       // of *clientConn, for HTTP/2 streams
-	largeBuffers        sync.Pool                       // of *[]byte, largeBufferSize each
-	headBuffers         sync.Pool                       // of *[]byte, headBuffer each
-	smallHeadBuffers    sync.Pool                       // of *[]byte, smallHeadBuffer each
+	usualAmounts        [tenant.AmountsMax + 1]atomic.Int64 // estimates for tenants without their own, in the order of amountNames
+	buffers             sync.Pool                           // of *[]byte, bufferSize each
+	exchanges           sync.Pool                           // of *exchange
+	streamConns         sync.Pool                           // of *clientConn, for HTTP/2 streams
+	largeBuffers        sync.Pool                           // of *[]byte, largeBufferSize each
+	headBuffers         sync.Pool                           // of *[]byte, headBuffer each
+	smallHeadBuffers    sync.Pool                           // of *[]byte, smallHeadBuffer each
 	splicer             tcp.Splicer
 	loops               *tcp.Loops                   // set by Listen; nil: package net does their work
 	dialContext         context.Context              // gives new connections to members to loops

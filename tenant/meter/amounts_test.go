@@ -3,6 +3,7 @@ package meter
 import (
 	"fmt"
 	"math"
+	"strings"
 	"testing"
 	"time"
 
@@ -42,6 +43,50 @@ func TestCostliestPaths(t *testing.T) {
 	}
 	if m.BeginMinute(start().Add(time.Hour)); len(m.Paths("acme").List) > 0 {
 		t.Error("they stay for more than an hour")
+	}
+}
+
+func TestOnlyCostlyKindsReserve(t *testing.T) {
+	m, name, plan := New(start()), []byte("acme"), &tenant.Plan{}
+	plan.Daily.Amounts = "tokens:1000"
+	kind := func(request string) Kind {
+		method, path, _ := strings.Cut(request, " ")
+		return m.KindOf("shop", "", []byte(method), []byte(path))
+	}
+	f := func(request string, want int) {
+		t.Helper()
+		passed := 0
+		for range 20 {
+			r := &Reservation{Usual: Amounts{{"tokens", 100}}, Kind: kind(request)}
+			if _, ok := m.Reserve(name, "shop", plan, r, true); ok {
+				passed++
+			}
+			defer r.Release()
+		}
+		if passed != want {
+			t.Errorf("%s: %d pass at once, want %d", request, passed, want)
+		}
+	}
+	use := func(times int) {
+		for range times {
+			m.Count(name, 0, &Sample{Service: "shop", Amounts: Amounts{{"tokens", 100}}})
+		}
+	}
+	f("GET /logo.png", 20)
+	use(5)
+	m.NoteUse(kind("GET /api/chat/1"), "tokens")
+	m.NoteNoUse(kind("GET /api/chat/2"), "tokens")
+	m.NoteNoUse(kind("POST /api/poll/1"), "tokens")
+	f("GET /api/chat/3", 6)
+	f("GET /api/new", 6)
+	f("POST /new", 6)
+	f("GET /api/new.png", 20)
+	use(4)
+	f("GET /new", 2)
+	f("POST /api/poll/2", 20)
+	path := []byte("/api/chat/17")
+	if n := testing.AllocsPerRun(10, func() { m.NoteUse(m.KindOf("shop", "", path[:3], path), "tokens") }); n != 0 {
+		t.Errorf("%v allocations", n)
 	}
 }
 

@@ -29,14 +29,15 @@ type Meter struct {
 	WhoHas func(name string) tenant.Who
 	IsPast func(name string, who tenant.Who) bool
 
-	seed        maphash.Seed
-	minute      atomic.Int64 // the one that is being counted, since 1970
-	day         atomic.Int32 // of the quotas, since 1970
-	quotas      atomic.Bool  // a plan has one
-	byService   atomic.Bool  // see SetCounting
-	hasMinutes  atomic.Bool  // a quota for a minute has counted something
-	peersMinute atomic.Pointer[MinuteUse]
-	shards      [shardCount]shard
+	seed         maphash.Seed
+	minute       atomic.Int64 // the one that is being counted, since 1970
+	day          atomic.Int32 // of the quotas, since 1970
+	quotas       atomic.Bool  // a plan has one
+	byService    atomic.Bool  // see SetCounting
+	hasMinutes   atomic.Bool  // a quota for a minute has counted something
+	peersMinute  atomic.Pointer[MinuteUse]
+	shards       [shardCount]shard
+	costly, free kindSet // apart, so that many free kinds displace no costly one
 }
 
 type shard struct {

@@ -47,6 +47,7 @@ type Reservation struct {
 	// tenants use; 0: not known.
 	Cost  tenant.Amounts
 	Usual Amounts
+	Kind  Kind
 
 	limits []tenant.AmountLimit
 	shard  *shard
@@ -72,7 +73,8 @@ func (m *Meter) Reserve(label []byte, service string, plan *tenant.Plan, r *Rese
 		}
 		e, u := m.boundUse(sh, label, l)
 		u.hasQuota, u.perMinute = true, u.perMinute || l.Period == tenant.Minute
-		left, n := l.Limit-m.usedOf(sh, e, u, l.Period), m.estimate(sh, e, u, r)
+		left := l.Limit - m.usedOf(sh, e, u, l.Period)
+		n := m.estimate(sh, e, u, r, left <= l.Limit/5)
 		fits := n == 0 || u.reserved+n <= left
 		if left <= 0 || !fits && u.hasLast && over.Limit == 0 {
 			over = Exceeded{Period: l.Period, Amount: l.Name, Limit: l.Limit, IsReserved: left > 0}
@@ -96,7 +98,7 @@ func (m *Meter) Reserve(label []byte, service string, plan *tenant.Plan, r *Rese
 func (r *Reservation) add(h hold) {
 	for i := range r.holds {
 		if old := &r.holds[i]; old.use == h.use {
-			old.isLast = old.isLast || h.isLast
+			old.n, old.isLast = max(old.n, h.n), old.isLast || h.isLast
 			return
 		}
 	}
@@ -157,12 +159,12 @@ func (m *Meter) usedOf(sh *shard, e *entry, u *scopeUse, period tenant.Period) (
 }
 
 // estimate returns what a request reserves.
-func (m *Meter) estimate(sh *shard, e *entry, u *scopeUse, r *Reservation) int64 {
+func (m *Meter) estimate(sh *shard, e *entry, u *scopeUse, r *Reservation, isNearlyEmpty bool) int64 {
 	if n, isCertain := r.Cost.Get(u.amount); isCertain {
 		return n
 	}
 	for _, usual := range r.Usual {
-		if usual.Name != u.amount {
+		if usual.Name != u.amount || !m.mayUse(r.Kind, u.amount, isNearlyEmpty || usual.N == 0 && u.estimate == 0) {
 			continue
 		}
 		if u.estimate > 0 {
