@@ -204,6 +204,12 @@ func (b *Book) Review(d Directory) {
 	var records []store.Record
 	if d.Only != "" {
 		b.table.WithAlias([]byte(d.Only), func(r store.Record) { records = append(records, r) })
+		id := idOf(d.Only)
+		for _, tag := range b.tags() { // its records can still have its former name
+			if r := b.table.GetBytes(appendKey(nil, id, tag)); id > 0 && r.Key != "" && Orders(r.Value).Tenant() != d.Only {
+				records = append(records, r)
+			}
+		}
 	} else if d.Tenants.HasDirectory() {
 		records = b.table.Select(func(r store.Record) bool {
 			name, is := (&reader{r.Value}).identity()

@@ -296,3 +296,12 @@ func TestRenameWhileWaiting(t *testing.T) {
 	b.use("volt=2 bolt=3")
 	b.expect(t, "volt=suspended bolt=active")
 }
+
+func TestReviewOfNewNameFreesOldOne(t *testing.T) {
+	p := newPlace("bob=1")
+	p.order("bob", 1, tenant.Suspended)
+	p.Review(Directory{Tenants: directoryOf("bob2=1 bob=2"), At: 1, HasChanged: true, Only: "bob2"})
+	if renamed, next := p.Of([]byte("bob2"), 1).InEffect(), p.Of([]byte("bob"), 2).InEffect(); !renamed || next {
+		t.Errorf("orders of the renamed tenant: %v; of the new one: %v", renamed, next)
+	}
+}
