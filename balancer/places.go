@@ -208,6 +208,9 @@ func (d *RoutingDecision) HasPlace() bool { return d.share.place.HasPlace() }
 // Pause returns how long a connection to the member must have been idle for this request, see fair.Request.Pause.
 func (d *RoutingDecision) Pause() time.Duration { return d.share.place.Pause() }
 
+// CountPiece says that a piece of the response has come, and that it goes on.
+func (d *RoutingDecision) CountPiece() { d.share.place.Stream() }
+
 // SetFile says whether the response looks like a file, see fair.Request.IsFile.
 func (d *RoutingDecision) SetFile(is bool) { d.share.place.IsFile = is }
 
@@ -219,26 +222,18 @@ func (d *RoutingDecision) ReleasePlace(served bool, clock func() time.Time) {
 	}
 }
 
-// Leave is why a request leaves its place.
-type Leave uint8
-
-const (
-	LeaveIdle   Leave = iota // it is a tunnel, or idle by its rule
-	LeaveStream              // it may still turn out to be work, see fair.Request.Linger
-	LeaveSilent              // the same, but the member has sent nothing for a while
-)
-
-// LeavePlace gives the place of a request back although it goes on, unless a rule calls it work. The caller must call StreamEnded
-// when it ends, if LeavePlace returns true.
-func (d *RoutingDecision) LeavePlace(e *Endpoint, why Leave, now int64) bool {
+// LeavePlace gives the place of a request back although it goes on, unless a rule calls it work. An idle one, such as a tunnel,
+// leaves for good. A stream may turn out to be work, see fair.Request.Linger. The caller must call StreamEnded when it ends, if
+// LeavePlace returns true.
+func (d *RoutingDecision) LeavePlace(e *Endpoint, isIdle bool, now int64) bool {
 	if d.rule.IsWork() {
 		return false
 	}
 	had := d.HasPlace() || d.rule.IsIdle()
-	if d.share.pass.End(); why == LeaveIdle {
+	if d.share.pass.End(); isIdle {
 		d.share.place.End(false, now)
 	} else {
-		d.share.place.Linger(why == LeaveSilent, now)
+		d.share.place.Linger(now)
 	}
 	if had {
 		e.Upstream.streams.Add(1)

@@ -17,9 +17,8 @@ const (
 	resendBytesMax = 64 << 10
 	// interimResponsesMax is how many 1xx responses may come before the final one.
 	interimResponsesMax = 1000
-	// placeTimeMax is how long after its request was sent a response counts as a stream, see leavePlace. The stream is silent if
-	// nothing has come for silenceMin then.
-	placeTimeMax, silenceMin = 10 * time.Second, 2 * time.Second
+	// placeTimeMax is how long after its request was sent a response counts as a stream, see linger.
+	placeTimeMax = 10 * time.Second
 	// clientWatchDelay is how long Jetway waits for a member before it starts to
 	// watch the client.
 	clientWatchDelay = 100 * time.Millisecond
@@ -94,7 +93,7 @@ func (a *attempt) run(e *balancer.Endpoint, first bool) (f fault, sent bool) {
 	}
 	a.startedAt = r.conn.recentTime.UnixNano()
 	if r.routing.Rule.IsIdle() {
-		a.leavePlace(balancer.LeaveIdle, r.conn.recentTime)
+		a.leavePlace(r.conn.recentTime)
 	}
 	if r.trace.settings != nil {
 		a.beginSpan()
@@ -141,9 +140,14 @@ func (a *attempt) wasUsual(e *balancer.Endpoint) bool {
 }
 
 // leavePlace lets another request have the place at the member, because this one may take very
-// long but needs little: it is a tunnel, a stream, or idle by its rule.
-func (a *attempt) leavePlace(why balancer.Leave, now time.Time) {
-	a.leftPlace = a.leftPlace || a.request.decision.LeavePlace(a.endpoint, why, now.UnixNano())
+// long but needs little: it is a tunnel, or idle by its rule.
+func (a *attempt) leavePlace(now time.Time) {
+	a.leftPlace = a.leftPlace || a.request.decision.LeavePlace(a.endpoint, true, now.UnixNano())
+}
+
+// linger is leavePlace for a stream, which may as well keep a worker busy.
+func (a *attempt) linger(now time.Time) {
+	a.leftPlace = a.leftPlace || a.request.decision.LeavePlace(a.endpoint, false, now.UnixNano())
 }
 
 // mayRepeat reports whether the request may be sent again after a failure. sent
@@ -373,7 +377,8 @@ func (a *attempt) readHead(by *time.Time) fault {
 		err := a.read(http1.ResponseHeadersMax+bufferSize, wait, by)
 		if idle := a.request.idleTimeout(wait); tcp.TimedOut(err) && !extended && (idle == 0 || idle > wait) { // many gRPC servers send their headers with the first message
 			wait, extended, *by = max(idle-wait, 0), true, time.Time{}
-			a.leavePlace(balancer.LeaveSilent, a.request.conn.readClock())
+			a.request.decision.CountPiece() // a stream without its headers
+			a.linger(a.request.conn.readClock())
 		} else if err != nil {
 			return a.readFault(err)
 		}

@@ -4,7 +4,6 @@ import (
 	"io"
 	"time"
 
-	"jetway/balancer"
 	"jetway/proxy/http1"
 	"jetway/proxy/http2"
 	"jetway/proxy/tcp"
@@ -130,6 +129,7 @@ func (a *attempt) selectTrailers() http1.Trailers {
 func (a *attempt) awaitMore() fault {
 	r, w := a.request, a.response
 	w.becomeLong()
+	r.decision.CountPiece()
 	if f := a.flushFilters(false); f != noFault {
 		return f
 	}
@@ -152,10 +152,6 @@ func (a *attempt) awaitMore() fault {
 			keepsPlace = false // the other limit is over first
 		}
 	}
-	why := balancer.LeaveStream
-	if keepsPlace && placeUntil.Sub(r.conn.recentTime) > silenceMin {
-		why = balancer.LeaveSilent
-	}
 	limit := a.pieceMax()
 	if a.body.InTrailers() {
 		limit = http1.ResponseHeadersMax + bufferSize
@@ -166,7 +162,7 @@ func (a *attempt) awaitMore() fault {
 			a.upload.responseAt.Store(time.Now().UnixNano())
 		}
 	case keepsPlace && tcp.TimedOut(err): // then it waits for longer
-		a.leavePlace(why, r.conn.readClock())
+		a.linger(r.conn.readClock())
 	case err == io.EOF && a.body.Framing == http1.UntilClose && !r.conn.left.Load():
 		a.body.Done = true
 	default:
@@ -185,8 +181,9 @@ func (a *attempt) splice() fault {
 	received, remaining := body.Received, body.Remaining()
 	moved, srcErr, dstErr := r.server.splicer.Splice(&c.stream, &mc.Conn, remaining, func(now time.Time, moved int64) bool {
 		c.recentTime = now
+		r.decision.CountPiece()
 		if now.UnixNano()-a.startedAt >= int64(placeTimeMax) {
-			a.leavePlace(balancer.LeaveStream, now)
+			a.linger(now)
 		}
 		a.countSent(moved)
 		a.useLargeBuffersIfFast(received+moved, remaining-moved)

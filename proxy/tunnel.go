@@ -5,7 +5,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"jetway/balancer"
 	"jetway/proxy/tcp"
 )
 
@@ -16,7 +15,7 @@ import (
 func (a *attempt) tunnel() {
 	r, w, c, mc := a.request, a.response, a.request.conn, a.mc
 	a.stopHelpers()
-	a.leavePlace(balancer.LeaveIdle, c.recentTime)
+	a.leavePlace(c.recentTime)
 	w.started, w.closesConn, w.status, r.phase = true, true, 101, phaseTunnel
 	a.input.Forget()
 	mc.SetReadBy(time.Time{}) // the deadline for the response does not apply to the tunnel

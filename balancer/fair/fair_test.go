@@ -259,7 +259,8 @@ func TestStreamsOfManyTenants(t *testing.T) {
 		m.Start(&requests[i], Claim{Tenant: int64(i)}, true, second)
 	}
 	for i := range requests {
-		requests[i].Linger(true, 11*second)
+		requests[i].Stream()
+		requests[i].Linger(11 * second)
 	}
 	if m.held != 0 || len(m.flows) > flowsMany {
 		t.Errorf("%d streams count, and %d tenants are known", m.held, len(m.flows))

@@ -45,6 +45,8 @@ type Member struct {
 	size           size
 	polls          polls
 	judged         []*flow // those whose nature is not unknown
+	blamedAt       float64 // see blame
+	common         common
 	witnesses      witnesses
 	try            try
 	peers          Peers
@@ -78,9 +80,11 @@ type Request struct {
 	heavy      bool    // its tenant has to wait
 	small      bool    // see isSmall
 	parked     bool
-	lingers    bool    // see Linger
-	work       bool    // see Claim.Work
-	pause      float64 // see Pause
+	pieces     atomic.Int32 // see Stream
+	runsSince  float64      // see Member.ageOf
+	lingers    bool         // see Linger
+	work       bool         // see Claim.Work
+	pause      float64      // see Pause
 }
 
 // HasPlace reports whether the request has a place. Do not call it while the request waits.
@@ -179,7 +183,7 @@ func (m *Member) unlink(r *Request) {
 	r.prev, r.next = nil, nil
 	m.held--
 	r.flow.held--
-	r.flow.ended++
+	r.flow.ended, r.flow.blamedFor = r.flow.ended+1, 0
 	if r.heavy {
 		m.heavy--
 	}
@@ -232,6 +236,9 @@ func (m *Member) tidy(now, passed float64) {
 	for r := m.first; r != nil && u.waiting; r = r.next {
 		if f := r.flow; f.queued > 0 {
 			if u.oldestHeavy = max(u.oldestHeavy, now-r.sent); !r.work {
+				if f.oldest == 0 {
+					f.isSilent, f.isBusy = r.isSilent(now), r.hasBegun() && !r.isSilent(now)
+				}
 				f.oldest = max(f.oldest, m.ageOf(r, now))
 			}
 		}
@@ -242,7 +249,7 @@ func (m *Member) tidy(now, passed float64) {
 			u.heavyTime = max(u.heavyTime, f.time)
 		}
 		u.work = u.work || f.queuedPlain() < f.queued
-		u.polls = u.polls || f.queuedPlain() > 0 && !f.isSuspect() && (f.seemsToPoll() || f.nature == idle && now-f.natureAt < habitTime)
+		u.polls = u.polls || f.queuedPlain() > 0 && !f.isSuspect() && (f.seemsToPoll() || f.nature == idle && now-f.natureAt < habitTime || f.isSilent && now < m.common.sureUntil)
 	}
 	m.size.update(u, now, passed)
 	m.backlog = 0

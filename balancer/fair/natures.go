@@ -15,6 +15,8 @@ import (
 const (
 	// doubtMax is for how many seconds a tenant is in doubt before it is tried in any case.
 	doubtMax = 25.0
+	// workMax is for how many seconds work is expected to last at most.
+	workMax = 180.0
 	// retryAfter is after how many seconds a tenant that works is in doubt again.
 	retryAfter = 600.0
 	// So many hints are a reason to try a tenant at once. They are forgotten in hintMemory seconds.
@@ -44,7 +46,7 @@ func (m *Member) setNature(f *flow, n nature, now float64) {
 		m.judged = without(m.judged, f)
 	}
 	if f.nature, f.natureAt = n, now; n == works {
-		f.habit, f.hints = 0, 0
+		f.habit, f.hints, f.blamedFor = 0, 0, 0
 	}
 	if m.try.of == f {
 		if m.try.of = nil; n != works && (n != idle || float64(f.before) < m.size.given) {
@@ -86,11 +88,12 @@ func (m *Member) nextNature(f *flow, now float64) nature {
 	case n == unknown && !waits && float64(f.parked) < size:
 	case size == 0, n != unknown && isOver, f.isSuspect() && isQuick:
 		return unknown
-	case n != works && has < size && m.polls.areCommon(now):
+	case (n != works || now < m.common.sureUntil) && has < size && m.areIdleCommon(now), f.isSuspect() && now < m.common.sureUntil:
 		return unknown
 	case n == idle, float64(f.parked) >= size && m.witnesses.last > now-oldAge:
 		return idle
-	case !waits, n == unknown && now-m.witnesses.last > doubtMax && f.seemsToPoll(): // nobody else needs the member
+	case now < m.common.sureUntil:
+	case !waits, n == unknown && !m.hasWitnesses(now) && f.seemsToPoll():
 	case n == works && mayBeIdle && f.hints >= 2*hintsMin:
 		return inDoubt
 	case n == unknown && f.ended >= 2 && f.spent < long*f.ended:
@@ -111,19 +114,13 @@ func (m *Member) nextNature(f *flow, now float64) nature {
 // blame applies rule 4, if requests that were sent before the time late are still without a response.
 func (m *Member) blame(late, now float64) {
 	size := m.size.given
-	if m.witnesses.last < now-doubtMax || m.unanswered(late, nil) < stuckMin {
+	if !m.hasWitnesses(now) || now < m.common.sureUntil || m.unanswered(late, nil) < stuckMin {
 		return
 	}
 	if f := m.try.of; f != nil && float64(f.held) >= size/2 {
 		m.setNature(f, works, now)
 	}
-	known := m.heldWork()
-	for _, f := range m.judged {
-		if f.nature == inDoubt {
-			known -= f.held - f.heldWork + f.parked
-		}
-	}
-	if float64(known) >= size/2 {
+	if float64(m.heldWork()-m.heldInDoubt(nil)) >= size/2 {
 		return
 	}
 	m.countLong(now-late, now)
@@ -134,10 +131,29 @@ func (m *Member) blame(late, now float64) {
 		sum += float64(guilty[n].long)
 	}
 	if sum >= enough && m.unanswered(late, guilty[:n]) >= stuckMin {
+		m.blamedAt, m.common.likelyUntil = now, 0
 		for _, f := range guilty[:n] {
 			m.setNature(f, works, now)
+			f.blamedFor = f.long
 		}
 	}
+}
+
+// acquit takes a blame back if the next witness is quick, although the long requests are still there. The requests without a
+// response were idle themselves, or the member has stalled.
+func (m *Member) acquit(isQuick bool, now float64) {
+	for _, f := range slices.Backward(m.judged) {
+		if isQuick && f.nature == works && f.blamedFor > 0 && f.before >= f.blamedFor {
+			m.setNature(f, unknown, now)
+			m.blamedAt = 0
+		}
+		f.blamedFor = 0
+	}
+}
+
+// hasWitnesses reports whether anybody needs a free worker. After a blame, work may be why there was no witness.
+func (m *Member) hasWitnesses(now float64) bool {
+	return now-m.witnesses.last < doubtMax || m.blamedAt > m.witnesses.last-doubtMax && now-m.blamedAt < workMax
 }
 
 // countLong sets how many requests of each flow are older than age, and how many the last witness has overtaken.
@@ -160,5 +176,8 @@ func (m *Member) ageOf(r *Request, now float64) float64 {
 	if r.unqueued {
 		return now - r.sent
 	}
-	return m.polls.overtaken - r.sent
+	if r.runsSince == 0 && (m.polls.overtaken > r.sent || r.hasBegun()) {
+		r.runsSince = now
+	}
+	return max(m.polls.overtaken-r.sent, now-cmp.Or(r.runsSince, now))
 }

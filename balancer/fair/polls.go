@@ -5,22 +5,17 @@ const (
 	pollAge, oldAge = 6.0, 1.0
 	// habitTime is in how many seconds the old requests of a tenant become its habit.
 	habitTime = 10.0
-	// Long polls are common for commonTime seconds after commonMin tenants have had old requests.
-	commonMin, commonTime = 2, 30.0
+	// A silent stream gets a piece at most once in so many seconds.
+	heartbeatMin = 4.0
 	// With more tenants at a member, the streams of those that have few are forgotten. Otherwise tidy would visit them all.
 	flowsMany = 1000
 )
 
 // polls is what a member knows about requests that only wait in it, such as long polls.
 type polls struct {
-	part        float64 // of the requests that took longer than oldAge
-	overtaken   float64 // when the last request was sent that has ended; those before it are in no queue
-	commonUntil float64 // see areCommon
+	part      float64 // of the requests that took longer than oldAge
+	overtaken float64 // when the last request was sent that has ended; those before it are in no queue
 }
-
-// areCommon reports whether several tenants have had a few old requests each. Then the application has long polls, which
-// would mislead witnesses and make all its tenants suspects.
-func (p *polls) areCommon(now float64) bool { return now < p.commonUntil }
 
 // record learns from a request that has ended.
 func (p *polls) record(r *Request, now float64) {
@@ -56,12 +51,11 @@ func (m *Member) park(now, passed float64) {
 			f.old++
 		}
 	}
-	tenants, sum := 0, 0
+	if m.size.given > 0 {
+		m.noteCommon(now)
+	}
 	for _, f := range m.flows {
 		old := f.old + f.parked
-		if old > 0 && float64(old) < m.size.given && !f.isSuspect() && f.queued < floodMin {
-			tenants, sum = tenants+1, sum+old
-		}
 		if !m.size.isFull() || now-f.waitedAt > habitTime {
 			f.habit += (float64(old) - f.habit) * min(passed/habitTime, 1)
 		}
@@ -69,14 +63,21 @@ func (m *Member) park(now, passed float64) {
 		slowPage := old < 8 && f.time >= pollAge/4 && f.time <= 2*pollAge
 		f.hasPolls, f.old = f.hasPolls && old > 0 || 2*old > f.held+f.parked && !slowPage, 0
 	}
-	if tenants >= commonMin && float64(sum) >= m.size.given/4 {
-		m.polls.commonUntil = now + commonTime
-	}
 }
 
-// Linger says that the response has begun long ago, and goes on. isSilent says that the member has sent nothing for a while, as
-// is usual for an idle stream. Then it does not count any more, unless its tenant has to wait.
-func (r *Request) Linger(isSilent bool, nanos int64) {
+// Stream says that a piece of the response has come, and that it goes on. It takes no lock.
+func (r *Request) Stream() { r.pieces.Add(1) }
+
+func (r *Request) hasBegun() bool { return r.pieces.Load() > 0 }
+
+// isSilent reports whether the member has sent hardly more than the beginning of the response, as is usual for an idle stream.
+func (r *Request) isSilent(now float64) bool {
+	age := now - r.sent
+	return r.hasBegun() && age > oldAge && float64(r.pieces.Load()) <= 2+age/heartbeatMin
+}
+
+// Linger says that the response has begun long ago, and goes on. If it is silent, it does not count any more, unless its tenant has to wait.
+func (r *Request) Linger(nanos int64) {
 	m, f := r.member, r.flow
 	if m == nil {
 		return
@@ -84,12 +85,13 @@ func (r *Request) Linger(isSilent bool, nanos int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := m.advance(nanos)
-	r.lingers, f.isSilent, f.isBusy = true, isSilent, !isSilent
-	if r.work || f.isSuspect() || f.nature != idle && now-f.waitedAt <= habitTime {
+	r.lingers = true
+	isIdle := f.nature == idle || now < m.common.sureUntil
+	if r.work || f.isSuspect() || !isIdle && now-f.waitedAt <= habitTime {
 		return
 	}
 	forget := len(m.flows) > flowsMany && float64(f.held+f.parked) <= max(m.size.given/4, few)
-	if !r.parked && (forget || isSilent || f.nature == idle || m.size.given == 0) {
+	if !r.parked && (forget || r.isSilent(now) || isIdle || m.size.given == 0) {
 		m.parkRequest(r, now)
 	}
 	if forget {

@@ -30,6 +30,9 @@ func (m *Member) hasRoom(f *flow, now float64) bool {
 	if f.time == 0 || f.queued == 0 && now-f.waitedAt > 1 {
 		time = 0
 	}
+	if f.nature == inDoubt && now < m.common.someUntil { // isHeldBack decides
+		return true
+	}
 	if held, limit, isApart := m.room(f); isApart {
 		return held+0.5 <= limit && (m.isMinor(f) || m.fits(f.held, m.spare(f)))
 	}
@@ -41,7 +44,7 @@ func (m *Member) hasRoom(f *flow, now float64) bool {
 
 // mayBeWork reports whether a tenant must leave workers free until its requests prove to be short.
 func (m *Member) mayBeWork(now float64) bool {
-	return m.size.given > 0 && !m.size.isRaised() && !m.polls.areCommon(now)
+	return m.size.given > 0 && !m.size.isRaised() && !m.areIdleCommon(now)
 }
 
 // isMinor reports whether a tenant waits for far less work than another one, or for far shorter requests. The places
@@ -67,7 +70,7 @@ func overfull(limit float64) float64 { return 1.25*limit + few }
 // room returns how many requests in flight count for a tenant, and how many places there are to share. If idle tenants have raised
 // the limit beyond the given size, all others are apart from them, and share just this size.
 func (m *Member) room(f *flow) (held, limit float64, isApart bool) {
-	if n, some := m.heldIdle(); some && f.nature != idle {
+	if n, some := m.heldIdle(); some && f.nature != idle && !m.areIdleCommon(m.clock.now()) {
 		return float64(m.held - n), m.size.givenPart(), true
 	}
 	return float64(m.held), m.shareOf(), false
@@ -133,7 +136,7 @@ func (m *Member) Cost(c Claim, nanos int64) (cost float64, waits bool) {
 		safe = min(limit, m.size.base())
 	}
 	held := float64(m.held)
-	if n, some := m.heldIdle(); some && (f == nil || f.nature != idle) {
+	if n, some := m.heldIdle(); some && (f == nil || f.nature != idle) && !m.areIdleCommon(now) {
 		limit = max(m.size.givenPart(), 1)
 		held, safe = held-float64(n), limit
 	}

@@ -60,22 +60,24 @@ func floodKinds() []string {
 }
 
 const (
-	slowPages   = "slow pages"
-	manyStreams = "many streams"
-	commonPolls = "common polls"           // all tenants have some
-	amongPolls  = "long pages among polls" // this needs a rule
+	slowPages    = "slow pages"
+	manyStreams  = "many streams"
+	commonPolls  = "common polls"            // all tenants have some
+	streamsOfAll = "streams of all"          // many tenants open a few, beside their pages
+	ofSeveral    = "long streams of several" // their first requests can take all workers
+	amongPolls   = "long pages among polls"  // this needs a rule
 )
 
 // longKinds are floods of work that takes from 1 s to 2 minutes. In the first two, rules say which requests are work, and which idle.
 func longKinds() []string {
 	return []string{"long work", "long work beside idle streams", "long pages", "long streams", "long pages beside idle streams", "long streams beside idle streams",
-		amongPolls}
+		ofSeveral, amongPolls}
 }
 
 func isRuled(kind string) bool { return strings.HasPrefix(kind, "long work") }
 
 func harmlessKinds() []string {
-	return []string{"batch", "surge", "database", "alone", "jump", "many polls", manyStreams, commonPolls}
+	return []string{"batch", "surge", "database", "alone", "jump", "many polls", manyStreams, commonPolls, streamsOfAll}
 }
 
 // capacity returns how many requests the members can handle: at the same time, and per second.
@@ -102,7 +104,7 @@ func newScene(kind string, seed uint64, rateMax float64) *scene {
 		s.slowPart, s.slowBy = d.even(.03, .3), d.wide(3, 15)
 	}
 	switch kind {
-	case "batch", "many polls", manyStreams:
+	case "batch", "many polls", manyStreams, streamsOfAll:
 		s.load = d.wide(.01, .3)
 	case "surge":
 		s.surge, s.load = 3, d.even(.05, .25)
@@ -183,6 +185,21 @@ func (s *scene) drawEvent(kind string, d dice) {
 		}
 	}
 	switch kind {
+	case ofSeveral:
+		f.connections, f.rate = int(workers*d.wide(.5, 3)), 0
+		for range 1 + d.IntN(min(4, int(workers)/4)) {
+			other := f
+			other.tenant, other.ramp = newTenant(), d.even(0, 5)
+			s.floods = append(s.floods, other)
+		}
+	case streamsOfAll:
+		f.polls, f.streams, f.ramp = true, true, d.even(0, 40)
+		for f.tenant = min(int(d.wide(1, 50)), len(s.tenants)-1); ; f.tenant-- {
+			if f.connections = 1 + int(workers*d.even(.1, 1)); f.tenant == 0 {
+				break
+			}
+			s.floods = append(s.floods, f)
+		}
 	case "open":
 		open(d.wide(1.1, 3))
 	case "other page":

@@ -36,8 +36,9 @@ type flow struct {
 	nature           nature
 	natureAt         float64 // since when
 	verdict          *verdict
+	blamedFor        int // so many long requests; see Member.acquit
 	hints            float64
-	isSilent, isBusy bool    // its last stream was silent, or was not; see Request.Linger
+	isSilent, isBusy bool    // its oldest request is a silent stream, or another stream
 	oldest           float64 // age of its oldest request that counts and is no work, while it waits
 	before, long     int     // see Member.countLong
 	// See Member.checkFlood.

@@ -91,7 +91,7 @@ func (b *simBalancer) arrive(j *job) {
 	}
 }
 
-func (b *simBalancer) linger(j *job) { j.request.Linger(j.flood.silent, b.w.nanos()) }
+func (b *simBalancer) linger(j *job) { j.request.Linger(b.w.nanos()) }
 func (b *simBalancer) end(j *job)    { j.request.End(true, b.w.nanos()) }
 
 func (b *simBalancer) tick() {
@@ -137,7 +137,7 @@ func (r *result) p99(from float64) float64 {
 // figures has one value of each scene of a kind.
 type figures struct {
 	whole, from3, busy, delay, lastTimeout []float64
-	afterFirst                             []float64
+	afterFirst, stall                      []float64
 	quietRefused, refused, idleRefused     int // scenes with any
 }
 
@@ -147,12 +147,13 @@ func measure(kind string, seed uint64, scenes int, rateMax float64, slices bool,
 		s := newScene(kind, seed, rateMax)
 		s.slices = slices
 		calm := play(s, true, noSharing)
-		if len(calm.quiet) < 30 {
+		if len(calm.quiet) < 30 && kind != streamsOfAll {
 			continue // too few for a figure
 		}
 		none, r := play(s, false, noSharing), play(s, false, balancers)
 		f.whole, f.from3 = append(f.whole, r.p99(0)/calm.p99(0)), append(f.from3, r.p99(3)/calm.p99(3))
 		f.afterFirst, f.idleRefused = append(f.afterFirst, r.p99(r.firstEndAt)/calm.p99(r.firstEndAt)), f.idleRefused+min(r.idleRefused, 1)
+		f.stall = append(f.stall, r.largeStall)
 		f.busy, f.lastTimeout = append(f.busy, r.busy/none.busy), append(f.lastTimeout, r.lastQuietTimeout)
 		f.delay = append(f.delay, r.largeTime/float64(r.large)-none.largeTime/float64(none.large))
 		f.quietRefused, f.refused = f.quietRefused+min(r.quietRefused, 1), f.refused+min(r.largeRefused, 1)
@@ -173,7 +174,7 @@ func within(values []float64, limit float64) int {
 
 func (f *figures) add(g figures) {
 	f.whole, f.from3, f.busy = append(f.whole, g.whole...), append(f.from3, g.from3...), append(f.busy, g.busy...)
-	f.afterFirst, f.idleRefused = append(f.afterFirst, g.afterFirst...), f.idleRefused+g.idleRefused
+	f.afterFirst, f.stall, f.idleRefused = append(f.afterFirst, g.afterFirst...), append(f.stall, g.stall...), f.idleRefused+g.idleRefused
 	f.delay, f.lastTimeout = append(f.delay, g.delay...), append(f.lastTimeout, g.lastTimeout...)
 	f.quietRefused, f.refused = f.quietRefused+g.quietRefused, f.refused+g.refused
 }
@@ -235,7 +236,7 @@ func TestLongWork(t *testing.T) {
 		t.Logf("| %s | %d %% | %d %% | %.2f | %d | %d |", kind, within(f.whole, 1.25), within(f.afterFirst, 1.25), quantile(f.busy, .5), f.quietRefused, f.idleRefused)
 		if isRuled(kind) {
 			ruled.add(f)
-		} else if kind != amongPolls {
+		} else if kind != amongPolls && kind != ofSeveral {
 			unruled.add(f)
 		}
 	}
@@ -248,6 +249,21 @@ func TestLongWork(t *testing.T) {
 	}
 	if quantile(unruled.afterFirst, .5) > 1.1 || within(unruled.afterFirst, 1.25) < most-5 || 10*unruled.idleRefused > len(unruled.whole) {
 		t.Error("without a rule, the quiet tenants are not protected, or idle streams are refused")
+	}
+}
+
+// TestWorkOfSeveral: tenants that begin long work at once take all workers, but give some back when the first requests end.
+func TestWorkOfSeveral(t *testing.T) {
+	for seed := range uint64(6) {
+		s := &scene{seed: seed, workers: []int{8}, speed: []float64{1}, mean: .05, load: .025, slowBy: 1, surge: 1, database: 1, balancers: 1, end: eventBegin + 100,
+			tenants: []simTenant{{.5, 1, 1}, {.5, 1, 1}}}
+		for range 2 + seed/2 {
+			s.floods = append(s.floods, flood{tenant: len(s.tenants), clients: 1, connections: 6, work: 20, ramp: .2, streams: seed%2 == 0})
+			s.tenants = append(s.tenants, simTenant{0, 1, 1})
+		}
+		if p99 := play(s, false, withSharing(true)).p99(45); !(p99 < 1) {
+			t.Errorf("beside %d tenants, the others wait for %.1f s", len(s.floods), p99)
+		}
 	}
 }
 
@@ -269,14 +285,14 @@ func TestNoHarm(t *testing.T) {
 	for name, given := range map[string]bool{"measured": false, "given": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			t.Log("| harmless | scenes with refusals | mean added delay under 0.5 s | median, s | worst tenth, s |")
+			t.Log("| harmless | scenes with refusals | mean added delay under 0.5 s | median, s | worst tenth, s | longest wait of a page, worst tenth, s |")
 			var all figures
 			for _, kind := range harmlessKinds() {
 				f := measure(kind, seed, scenes, rateMax, false, withSharing(given))
-				t.Logf("| %s | %d | %d %% | %.2f | %.2f |", kind, f.refused, within(f.delay, .5), quantile(f.delay, .5), quantile(f.delay, .9))
-				if kind != manyStreams && kind != commonPolls {
+				t.Logf("| %s | %d | %d %% | %.2f | %.2f | %.1f |", kind, f.refused, within(f.delay, .5), quantile(f.delay, .5), quantile(f.delay, .9), quantile(f.stall, .9))
+				if kind != manyStreams && kind != commonPolls && kind != streamsOfAll {
 					all.add(f)
-				} else if 50*f.refused > scenes || quantile(f.delay, .9) > lingerAfter+5 {
+				} else if 50*f.refused > scenes || quantile(f.delay, .9) > lingerAfter+5 || kind == streamsOfAll && quantile(f.stall, .5) > pollAge {
 					t.Error("idle requests are refused, or wait for long")
 				}
 			}

@@ -3,6 +3,7 @@ package fair
 import (
 	"cmp"
 	"math"
+	"slices"
 )
 
 // A try finds out whether a tenant in doubt is idle. If it is not, small tenants wait until one of its requests ends. So only one
@@ -51,7 +52,7 @@ func (m *Member) tryNext(now float64) {
 		return
 	}
 	t, isStuck := &m.try, m.unanswered(now-3*m.size.small.slow(), nil) > 0
-	if t.of != nil && t.filledAt == 0 && first != nil && first.isSilent && !t.of.isSilent && !m.seemsIdle(t.of) {
+	if t.of != nil && t.filledAt == 0 && first != nil && (t.of.queuedPlain() == 0 || first.isSilent && !t.of.isSilent && !m.seemsIdle(t.of)) {
 		m.setNature(t.of, inDoubt, t.of.natureAt)
 	}
 	if t.of == nil {
@@ -100,19 +101,23 @@ func (m *Member) isDoubtOver(queued, now float64) bool {
 	t, f := &m.try, m.try.of
 	isLate := f.isSilent || now-f.natureAt+pollAge > min(doubtWaits*m.size.given/queued, doubtMax)
 	oneEndsSoon, othersOverlap := f.oldest > 0.9*f.time, m.size.small.rate*m.needOfOthers() > 0.2
-	if f.isBusy && othersOverlap { // it probably works, and the first stage will tell
+	if f.isBusy && othersOverlap || !f.isSilent && now-m.blamedAt < workMax { // it probably works
 		isLate = now-t.began > doubtMax
 	}
-	return isLate && oneEndsSoon && (!othersOverlap || now-t.began > firstStageMin) && now-t.missedAt > missDelay*t.missed
+	isLikely := f.isSilent && now < m.common.someUntil
+	return isLate && oneEndsSoon && (!othersOverlap || isLikely || now-t.began > firstStageMin) && now-t.missedAt > missDelay*t.missed
 }
 
 // fill is the second stage.
 func (m *Member) fill(isStuck bool, now float64) {
 	t, f := &m.try, m.try.of
 	for r := m.last; r != nil && r.sent > m.witnesses.last; r = r.prev {
-		if r.flow.nature == slow || r.flow.nature == unknown && r.sent > t.filledAt-oldAge {
+		if !r.hasBegun() && (r.flow.nature == slow || r.flow.nature == unknown && r.sent > t.filledAt-oldAge) {
 			t.othersAt = now
 		}
+	}
+	if slices.ContainsFunc(m.waiting, func(g *flow) bool { return g.nature == unknown && g.time > 0 && g.time < oldAge && g.held == 0 }) {
+		t.othersAt = now
 	}
 	if now-max(t.filledAt, t.othersAt) > noWitness {
 		m.setNature(f, idle, now)

@@ -52,6 +52,9 @@ func (m *Member) hear(r *Request, served bool, least, now float64) {
 func (m *Member) witness(r *Request, least, now float64) {
 	t, size := &m.try, m.size.given
 	long, short := 0.0, m.countOvertaken(r, now)
+	if r.sent > m.blamedAt {
+		m.acquit(now-r.sent < 3*m.size.small.slow(), now)
+	}
 	for _, f := range m.judged {
 		if !f.isSuspect() {
 			continue
@@ -116,10 +119,11 @@ func (m *Member) countOvertaken(r *Request, now float64) (others float64) {
 	return others
 }
 
-// unanswered counts the requests of small tenants, except some, that were sent before a time and that no witness has overtaken.
+// unanswered counts the requests of small tenants, except some, that were sent before a time, have nothing of a response, and that
+// no witness has overtaken.
 func (m *Member) unanswered(before float64, except []*flow) (n int) {
 	for r := m.last; r != nil && r.sent > m.witnesses.last; r = r.prev {
-		if r.small && r.sent < before && r.flow.nature == unknown && !slices.Contains(except, r.flow) {
+		if r.small && r.sent < before && r.flow.nature == unknown && !r.hasBegun() && !slices.Contains(except, r.flow) {
 			n++
 		}
 	}

@@ -28,6 +28,16 @@ func (m *Member) heldWork() int {
 	return n
 }
 
+// heldInDoubt returns how many requests count as work because their tenants are in doubt, except for one.
+func (m *Member) heldInDoubt(except *flow) (n int) {
+	for _, f := range m.judged {
+		if f.nature == inDoubt && f != except {
+			n += f.held - f.heldWork + f.parked
+		}
+	}
+	return n
+}
+
 // heldIdle returns how many requests of idle tenants count, and whether there are such tenants.
 func (m *Member) heldIdle() (n int, some bool) {
 	for _, f := range m.judged {
@@ -59,7 +69,9 @@ func (m *Member) isHeldBack(f *flow, work bool) bool {
 	held, own := 0, f.heldWork
 	switch {
 	case f.isSuspect():
-		held, own = m.heldWork(), f.held
+		if held, own = m.heldWork(), f.held; f.nature != works && m.clock.now() < m.common.someUntil {
+			held -= m.heldInDoubt(f)
+		}
 	case work:
 		held = m.heldWork()
 	default:

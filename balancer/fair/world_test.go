@@ -86,6 +86,7 @@ type result struct {
 	// Of the tenants that flood, or else of the largest one.
 	large, largeRefused int
 	largeTime           float64
+	largeStall          float64 // the longest wait of one of their usual requests
 	// So many long requests have ended, up to half as many as there are workers. The last one did at this time of the event.
 	longEnded   int
 	firstEndAt  float64
@@ -264,7 +265,15 @@ func (w *world) workOf(j *job) float64 {
 
 // stream plans what the proxy does with a response that begins now, and lasts so long.
 func (w *world) stream(j *job, lasts float64) {
-	if at := max(j.sent+lingerAfter, w.now); j.flood != nil && j.flood.streams && at < w.now+lasts {
+	if j.flood == nil || !j.flood.streams {
+		return
+	}
+	w.events.add(w.now+min(.001, lasts/2), func() {
+		for j.request.Stream(); !j.flood.silent && float64(j.request.pieces.Load()) < lasts; {
+			j.request.Stream()
+		}
+	})
+	if at := max(j.sent+lingerAfter, w.now); at < w.now+lasts {
 		w.events.add(at, func() { j.state.(sharing).linger(j) })
 	}
 }
@@ -334,6 +343,9 @@ func (w *world) record(j *job, refused bool) {
 	switch {
 	case j.arrived < eventBegin:
 	case w.isBig[j.tenant]:
+		if j.flood == nil {
+			w.largeStall = max(w.largeStall, took-w.workOf(j))
+		}
 		if w.large, w.largeTime = w.large+1, w.largeTime+took; refused {
 			w.largeRefused++
 		}
