@@ -316,6 +316,9 @@ func TestHostLeaves(t *testing.T) {
 		w.customers.Delete(removed.claim.Host)
 		w.watcher.Changed(removed.claim.Host)
 		time.Sleep(80 * day)
+		if said := strings.Join(w.manager.Warnings(), "\n"); strings.Contains(said, removed.claim.Host) || !strings.Contains(said, left.claim.Host) {
+			t.Errorf("the warnings must name the host that has left, but not the removed one: %s", said)
+		}
 		left.mu.Lock()
 		if tried := left.last.Sub(left.first); tried < 7*day || tried > 8*day || w.state(left) != hosts.MovedAway {
 			t.Errorf("a host that has left is %s, and was tried for %v", w.state(left), tried)

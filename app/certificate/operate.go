@@ -65,7 +65,9 @@ func (m *Manager) list(withValid bool) (list []Status) {
 		return nil
 	}
 	now := time.Now()
-	isWanted := func(r *record) bool { return withValid || stateOf(r.Issued, now) != Valid }
+	isWanted := func(r *record) bool {
+		return withValid || stateOf(r.Issued, now) != Valid && (!r.IsRemoved || s.hosts[r.Host])
+	}
 	hosts := m.store.find(func(r *record) bool { return r.OnDemand && isWanted(r) && !s.hosts[r.Host] })
 	for _, host := range s.Hosts {
 		if r := m.store.get(host); isWanted(&r) {
@@ -80,6 +82,9 @@ func (m *Manager) list(withValid bool) (list []Status) {
 			v.Source, v.NotAfter, v.RenewAt = authorityName(i.Directory), &i.notAfter, &renewAt
 		} else {
 			v.Error = cmp.Or(v.Error, m.waiting.get(), "it is being ordered")
+		}
+		if r.IsRemoved && !s.hosts[host] {
+			v.Error = "no tenant has this host, so it is not renewed"
 		}
 		if r.mustPause(now, s.Directory) && !r.Refusals.IsStopped {
 			v.RetryAt = &r.RetryAt
@@ -130,7 +135,7 @@ func (m *Manager) Renew(host string) error {
 		return ErrNotOrdered
 	}
 	m.store.update(host, func(r *record) {
-		r.RetryAt, r.Refusals.IsStopped, r.Refusals.Skip = time.Time{}, false, 0
+		r.RetryAt, r.LastError, r.Refusals.IsStopped, r.Refusals.Skip = time.Time{}, "", false, 0
 		r.changeIssued(func(i *issued) { i.RenewAt = time.Now().UTC() })
 	})
 	return nil
@@ -183,7 +188,7 @@ func (m *Manager) Metrics() metrics.Collector {
 					counts[stateOf(m.store.get(host).Issued, now)]++
 				}
 				m.store.each(func(_ string, r *record) {
-					if r.OnDemand && !s.hosts[r.Host] {
+					if r.OnDemand && !r.IsRemoved && !s.hosts[r.Host] {
 						counts[stateOf(r.Issued, now)]++
 					}
 				})

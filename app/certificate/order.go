@@ -178,11 +178,14 @@ func (m *Manager) isStillNeeded(r record) bool {
 		if who.ID != 0 && who != r.Who {
 			m.store.update(r.Host, func(r *record) { r.Tenant, r.Who = owner, who })
 		}
+		if r.IsRemoved {
+			m.store.update(r.Host, func(r *record) { r.IsRemoved = false })
+		}
 		return true
 	case r.Issued == nil:
 		m.store.remove(r.Host)
 	default: // the certificate expires, unless the host comes back
-		m.store.update(r.Host, func(r *record) { r.RetryAt, r.RetryFrom = time.Now().Add(adviceEvery).UTC(), "" })
+		m.store.update(r.Host, func(r *record) { r.RetryAt, r.RetryFrom, r.IsRemoved = time.Now().Add(adviceEvery).UTC(), "", true })
 	}
 	return false
 }
@@ -359,7 +362,9 @@ func (m *Manager) prove(ctx context.Context, a *authority, account acme.Account,
 func (m *Manager) presentBest(ctx context.Context, cfg *Config, host string, offered []acme.Challenge) (c acme.Challenge, cleanUp func(), skipped, err error) {
 	r := m.store.get(host)
 	kinds := cfg.challenges(&r.progress)
-	if n := r.Refusals.Skip % max(len(kinds), 1); n > 0 {
+	if r.Issued == nil && r.IsElsewhere && r.Delegation != "" && cfg.WritesDNS() {
+		kinds = []string{challengeDNS}
+	} else if n := r.Refusals.Skip % max(len(kinds), 1); n > 0 {
 		kinds = slices.Concat(kinds[n:], kinds[:n])
 	}
 	if at := slices.IndexFunc(offered, func(c acme.Challenge) bool { return c.Status == acme.StatusProcessing }); at >= 0 { // another process has begun it

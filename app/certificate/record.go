@@ -47,6 +47,7 @@ type progress struct {
 	Delegation  string   `json:"Delegation,omitempty"`  // the name in the operator's zone to which _acme-challenge leads
 	IsElsewhere bool     `json:"IsElsewhere,omitempty"` // the host itself does not lead here
 	IsRejected  bool     `json:"IsRejected,omitempty"`  // LastError is that the authority does not accept the name
+	IsRemoved   bool     `json:"IsRemoved,omitempty"`   // no tenant has the host, so its certificate runs out
 	Refusals    refusals `json:"Refusals,omitzero"`
 }
 

@@ -192,14 +192,16 @@ type reply struct {
 	site                        string // with isOurs
 }
 
-// otherSite returns another site that responds at one of the first addresses; empty: none does.
-func (c *check) otherSite(ctx context.Context, addresses []netip.Addr) string {
-	for _, a := range addresses[:min(len(addresses), probesMax/2)] {
-		if r := c.probe(ctx, a); r.isOurs && r.site != c.cfg.Site {
-			return r.site
+// otherSite returns another site that responds at the first addresses; empty: none does, or this one does too.
+func (c *check) otherSite(ctx context.Context, addresses []netip.Addr) (site string) {
+	for _, a := range addresses[:min(len(addresses), probesMax)] {
+		if r := c.probe(ctx, a); r.isOurs && r.site == c.cfg.Site {
+			return ""
+		} else if r.isOurs {
+			site = r.site
 		}
 	}
-	return ""
+	return site
 }
 
 // probe requests a token from an address of the host, as an authority would.

@@ -100,7 +100,7 @@ func (f *facts) state() (State, string) {
 	case isSecure:
 		return Active, "The host works."
 	case found.OtherSite != "" && !found.IsDelegated && f.cert.Never == "":
-		return Active, "The host leads to another site of this service, which has its own certificate."
+		return Active, "The host leads to another site of this service, which looks after its certificate."
 	case f.cert.Never != "":
 		return Ordering, "The host cannot get a certificate, because " + f.cert.Never + "."
 	case found.Proxy != "" && f.cert.Refusal != "":
