@@ -247,12 +247,16 @@ func (s *Store) inherit(_ context.Context, node []byte) ([]byte, error) {
 	if string(node) == s.node {
 		return nil, nil
 	}
-	if err := s.Save(); err != nil || !s.Joined() {
+	if b, _ := s.Balancer(string(node)); s.Save() != nil || !mayInherit(s.Joined(), b) {
 		return nil, errors.New("it cannot keep the orders")
 	}
 	s.end(string(node), Left)
 	return nil, s.Save()
 }
+
+// mayInherit reports whether an heir is good enough for b. One that has not joined can be waiting for an address that only b knows,
+// and would join too early if b left the list. But a pod leaves the list in any case, see Lose, and its usage would end with it.
+func mayInherit(hasJoined bool, b Balancer) bool { return hasJoined || b.Pod != "" }
 
 // Stop gives the others the last changes. Call it when no client is served any more. If the load balancer is in no
 // configuration, and handOver gives an heir all else that it has, it leaves the list. Stop returns that heir; empty: it stays.
@@ -286,11 +290,16 @@ func mustStay(r Round) bool {
 
 // leaveToPeer returns the heir, or else why the last connected peer is none; nil: there is no such peer.
 func (s *Store) leaveToPeer(ctx context.Context, r Round, handOver func(ctx context.Context, heir string) error) (heirName string, why error) {
-	for _, c := range s.contacts() {
+	self, _ := s.Balancer(s.node)
+	hasJoined := func(c Contact) bool {
+		return slices.ContainsFunc(r.Answers, func(a Answer) bool { return a.Node == c.Node && a.Joined })
+	}
+	joinedFirst := func(a, b Contact) int { return cmp.Compare(number(hasJoined(b)), number(hasJoined(a))) }
+	for _, c := range slices.SortedStableFunc(slices.Values(s.contacts()), joinedFirst) {
 		if c.Path != Peer || c.Node == s.node || c.Node == "" || c.Problem != "" {
 			continue
 		}
-		if !slices.ContainsFunc(r.Answers, func(a Answer) bool { return a.Node == c.Node && a.Joined && a.Unsaved == "" }) {
+		if !slices.ContainsFunc(r.Answers, func(a Answer) bool { return a.Node == c.Node && mayInherit(a.Joined, self) && a.Unsaved == "" }) {
 			why = fmt.Errorf("%s has not answered, has not joined, or cannot save", c.Name)
 			continue
 		}

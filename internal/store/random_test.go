@@ -246,6 +246,7 @@ func (r *trial) newPodFor(h *storetest.Host, isLost bool) {
 	r.Hosts = slices.DeleteFunc(slices.Clone(r.Hosts), func(other *storetest.Host) bool { return other == h })
 	r.Unlock()
 	next := r.Add(r.name("pod"), "")
+	next.Pod = next.Name
 	if isLost {
 		r.excuse(false)
 	}

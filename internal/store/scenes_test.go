@@ -194,6 +194,29 @@ func TestOnlyThoseLeaveThatNobodyHasConfigured(t *testing.T) {
 	}
 }
 
+func TestPodLeavesToHeirThatHasNotJoined(t *testing.T) {
+	for pod, want := range map[string]string{"c/ns/b/1": "a", "": ""} {
+		synctest.Test(t, func(t *testing.T) {
+			w := storetest.New(t, 1, setUp)
+			a, b := w.Add("a", "eu"), w.Add("b", "eu")
+			w.Add("never up", "us")
+			b.Pod = pod
+			s, node := w.Start(a).Store, w.Start(b).Node
+			time.Sleep(6 * time.Second)
+			put(t, b, "suspended")
+			heir := b.Process.Store.Stop(t.Context(), func(context.Context, string) error { return nil })
+			w.Crash(b)
+			time.Sleep(6 * time.Second)
+			if entry, _ := s.Balancer(node); heir != want || (entry.Heir == a.Process.Node) != (want != "") {
+				t.Errorf("pod %q: heir %q, entry %+v", pod, heir, entry)
+			}
+			if s.Joined() || len(s.Problems()) == 0 || of(a.Process).orders.Get("k").Key == "" {
+				t.Errorf("pod %q: the heir must have the order, and still say that it may lack others", pod)
+			}
+		})
+	}
+}
+
 func TestOneFailureLeavesNobodyWithoutHeir(t *testing.T) {
 	scene(t, false, setUp, func(t *testing.T, w *storetest.World, a, b *storetest.Host) {
 		stopped, stop := context.WithCancel(t.Context())

@@ -59,6 +59,7 @@ type World struct {
 type Host struct {
 	Name, Site string
 	Peers      []string // names of the hosts that its configuration has
+	Pod        string   // empty: it is none
 	Folder     *Folder
 	Process    *Process      // nil: it is down
 	Skew       time.Duration // of its clock
@@ -150,7 +151,7 @@ func (w *World) Start(h *Host) *Process {
 	p.Ctx, p.end = context.WithCancel(w.ctx)
 	p.Store = store.New(store.Options{AfterMerge: func() { p.AfterMerge() }, Network: p, HasOthers: true,
 		Self: func() store.Balancer {
-			return store.Balancer{Node: p.Node, Name: h.Name, Site: h.Site, Address: h.Name}
+			return store.Balancer{Node: p.Node, Name: h.Name, Site: h.Site, Address: h.Name, Pod: h.Pod}
 		},
 		Sites: func() store.Sites {
 			w.Lock()
