@@ -24,6 +24,9 @@ const (
 	askForPodsLimit = 10 * time.Second
 	ownPodWait      = 10 * time.Second // for Kubernetes to put a new pod into its Service
 	cutOffAfter     = 5 * time.Second  // until then, a new pod may only be slow to connect
+
+	// standbyAnnotation is where the chart says whether a pod has standby.
+	standbyAnnotation = "jetway.dev/standby"
 )
 
 // podKeeper asks for the pods of silent load balancers.
@@ -137,6 +140,10 @@ func (p *podKeeper) awaitState(ctx context.Context) {
 			return
 		}
 		if own != "" && age > cutOffAfter {
+			if !p.mayHandOver(ctx, holders) {
+				lb.log.Warn().Msg("the other pods do not listen for peers, so this one begins without their state")
+				return
+			}
 			why := "cannot copy the state from the pod " + holders[0].Name() + ": " + cmp.Or(lb.mesh.LastRefusal(), "no connection (check network policies and the port in standby.listen)") +
 				`; this pod stays unready, so that a rollout loses nothing; undo the change, as with "helm rollback", and change a peer key in steps; ` +
 				`to accept the loss of all state, delete the Deployment or DaemonSet and run "helm upgrade" again; see docs/kubernetes.md`
@@ -144,10 +151,44 @@ func (p *podKeeper) awaitState(ctx context.Context) {
 				lb.log.Error().Str("reason", why).Msg("not ready, because other pods have the state")
 			}
 		}
-		if !loop.Pause(ctx, syncEvery) {
+		pause := syncEvery
+		if age > cutOffAfter {
+			pause = askForPodsEvery
+		}
+		if !loop.Pause(ctx, pause) {
 			return
 		}
 	}
+}
+
+// mayHandOver reports whether one of the pods may have standby. Without it, a pod can give its state to nobody.
+func (p *podKeeper) mayHandOver(ctx context.Context, pods []kubernetes.Pod) bool {
+	source := p.lb.reloader.current.Load().Sources.Kubernetes
+	if source == nil {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(ctx, askForPodsLimit)
+	defer cancel()
+	client, err := (&kubernetes.Connector{Access: source.Access}).Connect(ctx)
+	if err != nil {
+		return true
+	}
+	defer client.Close()
+	contacts := p.lb.mesh.Contacts()
+	return slices.ContainsFunc(pods, func(pod kubernetes.Pod) bool {
+		note, err := client.Annotation(ctx, pod, standbyAnnotation)
+		return err != nil && !kubernetes.IsRefused(err, http.StatusForbidden) || mayListen(note, contacts)
+	})
+}
+
+// mayListen reports whether a pod with this standbyAnnotation may listen for peers. Refused connections count only for a pod
+// without it, because a network policy can refuse them too.
+func mayListen(note string, contacts []store.Contact) bool {
+	if note != "" {
+		return note != "false"
+	}
+	others := slices.DeleteFunc(slices.Clone(contacts), func(c store.Contact) bool { return c.IsSelf || c.Problem == "" })
+	return len(others) == 0 || slices.ContainsFunc(others, func(c store.Contact) bool { return !c.IsDown })
 }
 
 // isCutOff reports whether there are ready pods, but no ready peer. One that is starting has nothing to give.

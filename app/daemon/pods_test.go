@@ -5,6 +5,7 @@ import (
 
 	"jetway/app/standby"
 	"jetway/internal/kubernetes"
+	"jetway/internal/store"
 )
 
 func TestIsCutOff(t *testing.T) {
@@ -19,4 +20,19 @@ func TestIsCutOff(t *testing.T) {
 	f("refused", true, old)
 	f("only another new pod", true, old, standby.PeerView{Connected: true})
 	f("a ready peer", false, old, standby.PeerView{Connected: true, Status: standby.Status{Ready: true}})
+}
+
+func TestMayListen(t *testing.T) {
+	f := func(name string, want bool, note string, contacts ...store.Contact) {
+		t.Helper()
+		if got := mayListen(note, append(contacts, store.Contact{IsSelf: true, Problem: "no"})); got != want {
+			t.Errorf("%s: got %v", name, got)
+		}
+	}
+	refuses, silent, connected := store.Contact{Problem: "no", IsDown: true}, store.Contact{Problem: "no"}, store.Contact{Node: "new"}
+	f("without standby", false, "false", silent)
+	f("a policy rejects", true, "true", refuses)
+	f("an earlier chart without standby", false, "", refuses, connected)
+	f("an earlier chart with another key, or a policy that drops", true, "", refuses, silent)
+	f("not dialled yet", true, "")
 }

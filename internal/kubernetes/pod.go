@@ -44,21 +44,40 @@ func (a *Access) Cluster() string {
 	return fmt.Sprintf("%.6x", sha256.Sum256(mark))
 }
 
+// podObject is what Jetway reads of a pod.
+type podObject struct {
+	Metadata struct {
+		UID         string
+		Annotations map[string]string
+	}
+	Status struct{ Phase string }
+}
+
+func (c *Client) getPod(ctx context.Context, p Pod) (pod podObject, _ error) {
+	body, err := c.Do(ctx, http.MethodGet, "/api/v1/namespaces/"+url.PathEscape(p.part(1))+"/pods/"+url.PathEscape(p.Name()), nil)
+	if err != nil {
+		return pod, err
+	}
+	defer body.Close()
+	if err := json.NewDecoder(io.LimitReader(body, podSizeMax)).Decode(&pod); err != nil {
+		return podObject{}, fmt.Errorf("cannot read the pod: %w", err)
+	}
+	return pod, nil
+}
+
+// Annotation returns an annotation of a pod of its cluster; empty: it has none with this name.
+func (c *Client) Annotation(ctx context.Context, p Pod, name string) (string, error) {
+	pod, err := c.getPod(ctx, p)
+	return pod.Metadata.Annotations[name], err
+}
+
 // HasEnded reports whether the API server says that a pod of its cluster is gone, or will never run again.
 func (c *Client) HasEnded(ctx context.Context, p Pod) (bool, error) {
-	body, err := c.Do(ctx, http.MethodGet, "/api/v1/namespaces/"+url.PathEscape(p.part(1))+"/pods/"+url.PathEscape(p.Name()), nil)
+	pod, err := c.getPod(ctx, p)
 	if IsRefused(err, http.StatusNotFound) && err.Error() == fmt.Sprintf("pods %q not found", p.Name()) { // a proxy has other words
 		return true, nil
 	} else if err != nil {
 		return false, err
-	}
-	defer body.Close()
-	var pod struct {
-		Metadata struct{ UID string }
-		Status   struct{ Phase string }
-	}
-	if err := json.NewDecoder(io.LimitReader(body, podSizeMax)).Decode(&pod); err != nil {
-		return false, fmt.Errorf("cannot read the pod: %w", err)
 	}
 	isOther := p.part(3) != "" && pod.Metadata.UID != "" && pod.Metadata.UID != p.part(3)
 	return isOther || pod.Status.Phase == "Failed" || pod.Status.Phase == "Succeeded", nil

@@ -142,6 +142,8 @@ spec:
       labels: {{- merge (include "jetway.labels" . | fromYaml) (.Values.podLabels | default dict) | toYaml | nindent 8 }}
       annotations:
         {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
+        # A new pod waits only for the state of pods that have standby.
+        jetway.dev/standby: {{ not (empty .Values.config.standby) | quote }}
         # Pods are replaced if this changes: Jetway cannot change these keys while it runs.
         jetway.dev/restart: {{ list .Values.config.standby (dig "membership" "gossip" "" .Values.config) .Values.serviceMonitor.enabled (pick .Values.config.loadbalancer "installation" "state_dir" "admin" "limits") | toJson | sha256sum }}
         {{- with (include "jetway.config" . | fromYaml).ingress }}
