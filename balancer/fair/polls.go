@@ -45,7 +45,7 @@ func (m *Member) park(now, passed float64) {
 		if next = r.next; r.work || f.isSuspect() {
 			continue
 		}
-		if float64(f.parked+1) < f.habit || usual && !r.heavy && float64(f.parked) < 1.25*f.habit+1 {
+		if float64(f.parked+1) < f.habit || f.nature == idle && now-r.sent > pollAge || usual && !r.heavy && float64(f.parked) < 1.25*f.habit+1 {
 			m.parkRequest(r, now)
 		} else {
 			f.old++

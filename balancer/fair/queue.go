@@ -180,6 +180,9 @@ func (m *Member) mayPoll(f *flow) bool {
 	if f.nature == inDoubt || m.size.given == 0 {
 		return f.nature == inDoubt
 	}
+	if f.nature != works && f.held <= few && f.oldest > max(pollAge, 4*f.spent/(f.ended+1)) { // a long poll has one of its few places
+		return true
+	}
 	v := f.verdict.get(m.clock.last)
 	return (f.nature == idle || v == idle || v == inDoubt && f.nature == unknown) && f.oldest > pollAge || f.nature == unknown && f.heldWork == 0 && f.spent > pollAge*(f.ended+1)
 }
