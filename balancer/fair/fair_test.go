@@ -272,3 +272,38 @@ func TestStreamsOfManyTenants(t *testing.T) {
 		t.Errorf("in the end, %d streams count, and %d tenants are known", m.held, len(m.flows))
 	}
 }
+
+// TestStalledMember: idle streams are blamed while a member stalls, but not after it has responded again.
+func TestStalledMember(t *testing.T) {
+	var m Member
+	now := second
+	m.Give(8, now)
+	begin := func(tenant int64) *Request {
+		r := new(Request)
+		m.Start(r, Claim{Tenant: tenant, Guaranteed: true}, true, now)
+		return r
+	}
+	pass := func(d time.Duration) {
+		for end := now + int64(d); now < end; now += int64(50 * time.Millisecond) {
+			m.Status(now)
+		}
+	}
+	for range 7 {
+		begin(1).Stream()
+	}
+	for range 40 {
+		r := begin(2)
+		pass(50 * time.Millisecond)
+		r.End(true, now)
+	}
+	stuck := []*Request{begin(2), begin(3), begin(4)}
+	if pass(3 * time.Second); m.byTenant[1].nature != works {
+		t.Fatal("the tenant that has nearly all places is not blamed")
+	}
+	for _, r := range stuck {
+		r.End(true, now)
+	}
+	if f := m.byTenant[1]; f.isSuspect() {
+		t.Error("it stays a suspect")
+	}
+}

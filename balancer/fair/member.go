@@ -82,6 +82,7 @@ type Request struct {
 	parked     bool
 	pieces     atomic.Int32 // see Stream
 	runsSince  float64      // see Member.ageOf
+	isBlamed   bool         // see Member.convict
 	lingers    bool         // see Linger
 	work       bool         // see Claim.Work
 	pause      float64      // see Pause
@@ -154,6 +155,9 @@ func (r *Request) End(served bool, nanos int64) {
 	if served = served && m.stalled-r.stalled < (now-r.sent)/4+1e-9; served && !r.lingers {
 		m.polls.record(r, now)
 	}
+	if r.parked || r.isBlamed {
+		f.mayBeAcquitted = false
+	}
 	if r.parked {
 		f.parked--
 	} else {
@@ -183,7 +187,7 @@ func (m *Member) unlink(r *Request) {
 	r.prev, r.next = nil, nil
 	m.held--
 	r.flow.held--
-	r.flow.ended, r.flow.blamedFor = r.flow.ended+1, 0
+	r.flow.ended++
 	if r.heavy {
 		m.heavy--
 	}

@@ -11,14 +11,15 @@ import (
 //  2. A short request that gets its response is a witness: it has had a worker. If a tenant had as many requests in the member
 //     as there are workers, they are idle. With fewer, witnesses still give hints, see witnesses.go.
 //  3. Suspects that could be idle are tried, see tries.go.
-//  4. If small tenants get no responses, those that have most of the long requests work.
+//  4. If small tenants get no responses, those that have most of the long requests work. If the responses come although
+//     none of these has ended, the member has only stalled.
 const (
 	// doubtMax is for how many seconds a tenant is in doubt before it is tried in any case.
 	doubtMax = 25.0
 	// workMax is for how many seconds work is expected to last at most.
 	workMax = 180.0
-	// retryAfter is after how many seconds a tenant that works is in doubt again.
-	retryAfter = 600.0
+	// retryAfter is after how many seconds a tenant that works is in doubt again. One with silent streams is so once after retrySilent.
+	retryAfter, retrySilent = 600.0, 15.0
 	// So many hints are a reason to try a tenant at once. They are forgotten in hintMemory seconds.
 	hintsMin, hintMemory = 1.5, 60.0
 	// stuckMin is how many requests of small tenants must be without a response for rule 4.
@@ -46,7 +47,7 @@ func (m *Member) setNature(f *flow, n nature, now float64) {
 		m.judged = without(m.judged, f)
 	}
 	if f.nature, f.natureAt = n, now; n == works {
-		f.habit, f.hints, f.blamedFor = 0, 0, 0
+		f.habit, f.hints, f.mayBeAcquitted = 0, 0, false
 	}
 	if m.try.of == f {
 		if m.try.of = nil; n != works && (n != idle || float64(f.before) < m.size.given) {
@@ -65,7 +66,8 @@ func (m *Member) judge(now float64) {
 		f.hints -= f.hints * tidyEvery / hintMemory
 		if n := m.nextNature(f, now); n != f.nature {
 			if f.nature == works {
-				f.hints = min(f.hints, hintsMin)
+				f.hints, f.wasRetried = min(f.hints, hintsMin), true
+				f.verdict.set(unknown, m.clock.last)
 			}
 			m.setNature(f, n, now)
 			m.forgetIfIdle(f)
@@ -94,12 +96,12 @@ func (m *Member) nextNature(f *flow, now float64) nature {
 		return idle
 	case now < m.common.sureUntil:
 	case !waits, n == unknown && !m.hasWitnesses(now) && f.seemsToPoll():
-	case n == works && mayBeIdle && f.hints >= 2*hintsMin:
+	case n == works && mayBeIdle && (f.hints >= 2*hintsMin || f.isDueAgain(now)):
 		return inDoubt
 	case n == unknown && f.ended >= 2 && f.spent < long*f.ended:
 	case n == inDoubt && f.hints < hintsMin && f.verdict.get(m.clock.last) == works:
 		return works
-	case mayBeIdle && (n == unknown || n == slow || n == works && now-f.natureAt > retryAfter):
+	case mayBeIdle && (n == unknown || n == slow):
 		return inDoubt
 	case n == inDoubt && f.ended >= 1 && !f.seemsToPoll() && f.oldest > 0 && f.time > pollAge/2 && f.spent/f.ended < 2*pollAge:
 		return slow
@@ -111,6 +113,12 @@ func (m *Member) nextNature(f *flow, now float64) nature {
 	return f.nature
 }
 
+// isDueAgain reports whether a flow that works is in doubt again without a hint.
+func (f *flow) isDueAgain(now float64) bool {
+	since, seemsIdle := now-f.natureAt, f.isSilent || f.parked > 0
+	return since > retryAfter || seemsIdle && !f.wasRetried && since > retrySilent && f.ended < 1 || f.oldest > workMax && since > workMax
+}
+
 // blame applies rule 4, if requests that were sent before the time late are still without a response.
 func (m *Member) blame(late, now float64) {
 	size := m.size.given
@@ -118,7 +126,7 @@ func (m *Member) blame(late, now float64) {
 		return
 	}
 	if f := m.try.of; f != nil && float64(f.held) >= size/2 {
-		m.setNature(f, works, now)
+		m.convict(f, now)
 	}
 	if float64(m.heldWork()-m.heldInDoubt(nil)) >= size/2 {
 		return
@@ -133,21 +141,30 @@ func (m *Member) blame(late, now float64) {
 	if sum >= enough && m.unanswered(late, guilty[:n]) >= stuckMin {
 		m.blamedAt, m.common.likelyUntil = now, 0
 		for _, f := range guilty[:n] {
-			m.setNature(f, works, now)
-			f.blamedFor = f.long
+			m.convict(f, now)
 		}
 	}
 }
 
-// acquit takes a blame back if the next witness is quick, although the long requests are still there. The requests without a
-// response were idle themselves, or the member has stalled.
-func (m *Member) acquit(isQuick bool, now float64) {
+// convict says that a flow works because small tenants get no responses. It marks the requests that surely are in no queue.
+func (m *Member) convict(f *flow, now float64) {
+	m.setNature(f, works, now)
+	f.mayBeAcquitted = f.parked > 0
+	for r := m.first; r != nil; r = r.next {
+		if r.flow == f && (r.hasBegun() || r.sent < m.witnesses.last) {
+			r.isBlamed, f.mayBeAcquitted = true, true
+		}
+	}
+}
+
+// acquit takes that back, because a witness has come although no marked request has ended. The member has only stalled.
+func (m *Member) acquit(now float64) {
 	for _, f := range slices.Backward(m.judged) {
-		if isQuick && f.nature == works && f.blamedFor > 0 && f.before >= f.blamedFor {
+		if f.nature == works && f.mayBeAcquitted {
 			m.setNature(f, unknown, now)
+			f.verdict.set(unknown, m.clock.last)
 			m.blamedAt = 0
 		}
-		f.blamedFor = 0
 	}
 }
 

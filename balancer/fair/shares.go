@@ -36,7 +36,8 @@ type flow struct {
 	nature           nature
 	natureAt         float64 // since when
 	verdict          *verdict
-	blamedFor        int // so many long requests; see Member.acquit
+	mayBeAcquitted   bool // see Member.convict
+	wasRetried       bool // see retrySilent
 	hints            float64
 	isSilent, isBusy bool    // its oldest request is a silent stream, or another stream
 	oldest           float64 // age of its oldest request that counts and is no work, while it waits

@@ -15,7 +15,8 @@ const (
 type witnesses struct {
 	last      float64 // when the latest one was sent
 	countedAt float64
-	ended     []span // the last requests that can have had a worker, while tenants are judged
+	calmAt    float64 // until then, they can be late because the member has stalled
+	ended     []span  // the last requests that can have had a worker, while tenants are judged
 }
 
 // span is when a request was sent, and when it ended.
@@ -39,7 +40,13 @@ func (m *Member) hear(r *Request, served bool, least, now float64) {
 	if t.of != nil && t.filledAt > 0 && f.nature == unknown && r.sent > max(t.filledAt, w.last) && took > 1.5*m.size.small.slow() {
 		t.missed += took / m.size.small.slow() / 2
 	}
+	if r.small && took > max(oldAge, 5*m.size.small.slow()) && t.filledAt == 0 { // the first stage cannot cause that
+		t.missed, w.calmAt = 0, now+oldAge
+	}
 	if r.small && took < pollAge || took < oldAge {
+		if len(m.judged) > 0 {
+			m.acquit(now)
+		}
 		if w.last = max(w.last, r.sent); now-w.countedAt >= countEvery && slices.ContainsFunc(m.judged, (*flow).isSuspect) {
 			w.countedAt = now
 			m.witness(r, least, now)
@@ -52,9 +59,6 @@ func (m *Member) hear(r *Request, served bool, least, now float64) {
 func (m *Member) witness(r *Request, least, now float64) {
 	t, size := &m.try, m.size.given
 	long, short := 0.0, m.countOvertaken(r, now)
-	if r.sent > m.blamedAt {
-		m.acquit(now-r.sent < 3*m.size.small.slow(), now)
-	}
 	for _, f := range m.judged {
 		if !f.isSuspect() {
 			continue
@@ -92,7 +96,7 @@ func (m *Member) witness(r *Request, least, now float64) {
 	case t.of == nil || t.filledAt > 0:
 	case shown > t.shown:
 		t.shown, t.missed, t.missedAt, t.widened = shown, 0, 0, false
-	case offered > t.shown:
+	case offered > t.shown && now > m.witnesses.calmAt:
 		part := min((offered-t.shown)/(offered-long), 1)
 		t.of.hints = max(t.of.hints-part*missPerHint, 0)
 		if t.missed += part * min(part/weakMiss, 1); part > weakMiss/2 {
