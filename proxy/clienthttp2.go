@@ -2,7 +2,7 @@ package proxy
 
 import (
 	"bytes"
-	"errors"
+	"cmp"
 	"io"
 	"net"
 	"os"
@@ -28,8 +28,8 @@ const (
 // beyond what is on its way. A small response waits behind it.
 const http2Unsent = 32 << 10
 
-// errIdle means that an HTTP/2 connection moves to the tcp.IdlePoller.
-var errIdle = errors.New("the connection is idle")
+// releaseAfter is how long an HTTP/2 client with an event loop is silent before Jetway frees what makes its next requests cheaper.
+const releaseAfter = 5 * time.Second
 
 // usesHTTP1 reports whether the first bytes of a connection are an HTTP/1.1 request.
 // They can also begin HTTP/2, if the listener allows it without TLS. On such a listener,
@@ -54,19 +54,19 @@ func (c *clientConn) startHTTP2(cfg *activeConfig) {
 	c.server.stats.http2Connections.Add(1)
 	c.http2.Store(http2.NewServer(&frameTransport{conn: c}, c.socket, http2.Config{
 		HeaderBytes: cfg.Limits.HeaderBytes, HeaderFields: cfg.Limits.HeaderFields, Streams: cfg.Limits.StreamsPerConnection, Buffers: &c.server.buffers, Yields: c.server.yieldsCPU,
-		SmallBuffers: &c.server.smallHeadBuffers, Serve: c.serveStream, Go: func(s *http2.Stream) { c.server.workers.serve(c.shardKey, s) }}))
+		SmallBuffers: &c.server.smallHeadBuffers, OutputBuffers: &c.server.frameBuffers, Serve: c.serveStream, Go: func(s *http2.Stream) { c.server.workers.serve(c.shardKey, s) }}))
 }
 
-// serveHTTP2 serves requests until the connection ends or becomes idle.
+// serveHTTP2 serves requests until the connection ends or is parked.
 func (c *clientConn) serveHTTP2(h *http2.Conn) {
-	c.moveToPoller = false
+	parked := false
 	defer func() {
-		if !c.moveToPoller { // also after a panic
+		if c.parked = parked; !parked { // also after a panic
 			h.Close()
 		}
 	}()
 	err := h.Serve()
-	if c.moveToPoller = err == errIdle; c.moveToPoller {
+	if parked = err == http2.ErrParked; parked {
 		return
 	}
 	if !h.Finished() { // the client has left or made a mistake
@@ -111,8 +111,9 @@ func (c *clientConn) serveStream(s *http2.Stream) {
 type frameTransport struct {
 	conn          *clientConn
 	state         http2State
-	countedMemory int64 // for data that has arrived but was not read
-	muchArrives   bool  // the last read filled a small buffer
+	waited        time.Duration // the last result of patience; 0: something has happened since
+	countedMemory int64         // for data that has arrived but was not read
+	muchArrives   bool          // the last read filled a small buffer
 }
 
 // http2State is what Jetway waits for on an HTTP/2 connection.
@@ -153,10 +154,11 @@ func (t *frameTransport) Receive() ([]byte, error) {
 		}
 		c.awaitsRequest.Store(true)
 		err := t.await(c.http2.Load(), c.server.activeConfig.Load())
-		c.awaitsRequest.Store(false)
-		if err != nil {
+		if c.awaitsRequest.Store(err == http2.ErrParked); err != nil {
 			return nil, err
 		}
+		c.countAwake()
+		t.waited = 0
 	}
 	b := c.in.Unread()
 	c.in.Take(len(b))
@@ -164,74 +166,121 @@ func (t *frameTransport) Receive() ([]byte, error) {
 	return b, nil
 }
 
-// await reads from the client. Meanwhile it wakes from time to time, because the
-// connection may have become idle or must close.
+// await reads from the client, or parks the connection. Its read times out when the connection may have become
+// idle, and when it must close.
 func (t *frameTransport) await(h *http2.Conn, cfg *activeConfig) error {
 	c := t.conn
-	patience := c.server.moveToPollerDelay()
-	for wait := patience; ; wait = min(2*wait, max(cfg.Timeouts.Idle, patience)) {
-		now := c.readClock()
-		if t.update(h, cfg, now) {
-			wait = patience
+	_, hasLoop := c.socket.(*tcp.Socket)
+	if c.parked && hasLoop { // the deadline is still right
+		if err := c.fillOrPark(bufferSize); c.parked {
+			return http2.ErrParked
+		} else if !tcp.TimedOut(err) {
+			return err
 		}
+		c.stream.ReadInterrupted()
+		t.release(h)
+	}
+	for c.parked = false; ; {
+		now := c.readClock()
+		incomplete := t.update(h, cfg, now)
 		expired := !c.idleUntil.IsZero() && !now.Before(c.idleUntil)
 		closing := expired || t.mustClose(cfg)
-		switch {
-		case expired && t.state == awaitsRest:
+		if expired && t.state == awaitsRest {
 			return os.ErrDeadlineExceeded
-		case closing:
-			h.Shutdown(false)
-			wait = max(wait, lastRequestWait)
-		case !c.idleUntil.IsZero():
-			wait = min(wait, c.idleUntil.Sub(now))
 		}
-		if h.Finished() {
+		if closing && h.Shutdown() {
+			t.waited = 0
+		}
+		c.stream.SetReadTimeout(t.patience(cfg, now, closing), now)
+		// The deadline that wakes this goroutine may have been overwritten.
+		if !closing && t.mustClose(cfg) {
+			continue
+		}
+		var err error
+		switch {
+		case closing && h.Finished():
 			return io.EOF
+		case closing, incomplete:
+			err = c.fill(bufferSize)
+		default:
+			if err = c.fillOrPark(bufferSize); c.parked {
+				return http2.ErrParked
+			}
 		}
-		c.stream.SetReadTimeout(wait, now)
-		if !closing && t.mustClose(cfg) || h.Finished() {
-			continue // the deadline that wakes this goroutine may have been overwritten
-		}
-		err := c.fill(bufferSize)
 		if !tcp.TimedOut(err) {
 			return err
 		}
 		c.stream.ReadInterrupted()
-		switch {
-		case closing:
-			h.Shutdown(true)
-		case t.state == awaitsRequests && c.server.idleConns != nil && !t.mustClose(cfg) && !h.Writing():
-			t.countedMemory = 0 // an idle connection has a new estimate
-			return errIdle
+		if closing {
+			h.FinishShutdown()
+		} else if t.release(h) && !hasLoop && c.server.idleConns != nil && !t.mustClose(cfg) {
+			t.update(h, cfg, c.readClock())
+			return http2.ErrParked
 		}
 	}
 }
 
-// update finds out what Jetway waits for. It returns true if this has changed.
-func (t *frameTransport) update(h *http2.Conn, cfg *activeConfig, now time.Time) (changed bool) {
-	c := t.conn
-	running, total, incomplete := h.Requests()
-	same := total == c.requestCount
-	c.requestCount = total
-	if unread := h.Unread(); unread > t.countedMemory+bufferSize || unread < t.countedMemory-bufferSize {
-		c.addMemory(unread - t.countedMemory)
-		t.countedMemory = unread
+// patience returns how long the next read may wait. It doubles while nothing happens.
+func (t *frameTransport) patience(cfg *activeConfig, now time.Time, closing bool) time.Duration {
+	c, wait := t.conn, releaseAfter
+	if _, hasLoop := c.socket.(*tcp.Socket); !hasLoop || closing || t.countedMemory > 0 {
+		wait = c.server.moveToPollerDelay()
+	} else if !c.awake {
+		wait = cfg.Timeouts.Idle
 	}
-	state, until, since := awaitsRequests, now.Add(cfg.Timeouts.Idle), now
-	switch {
-	case running > 0:
-		state, until, since = awaitsResponses, time.Time{}, time.Time{}
-	case incomplete:
-		state, until = awaitsRest, now.Add(cfg.Timeouts.Header)
+	if wait = min(max(wait, 2*t.waited), cfg.Timeouts.Idle); closing { // the idle time can begin at any moment
+		wait = max(wait, lastRequestWait)
+	} else if !c.idleUntil.IsZero() {
+		wait = min(wait, c.idleUntil.Sub(now))
 	}
-	if same && state == t.state {
+	t.waited = wait
+	return wait
+}
+
+// release frees the memory of a connection whose client is silent, and reports whether it is idle.
+func (t *frameTransport) release(h *http2.Conn) bool {
+	if !h.Release() {
 		return false
 	}
-	t.state, c.idleUntil = state, until
-	if c.setWaitingForClientSince(since); state == awaitsRequests && total > 0 {
-		c.markIdle()
-	}
+	t.countedMemory = 0
+	t.conn.countAsleep()
 	return true
+}
+
+// update finds out what Jetway waits for. It reports whether a frame or the headers of a request are incomplete.
+func (t *frameTransport) update(h *http2.Conn, cfg *activeConfig, now time.Time) (incomplete bool) {
+	c, s := t.conn, h.State()
+	same := s.Total == c.requestCount
+	c.requestCount = s.Total
+	if s.Unread > t.countedMemory+bufferSize || s.Unread < t.countedMemory-bufferSize || s.Unread == 0 && t.countedMemory > 0 {
+		c.addMemory(s.Unread - t.countedMemory)
+		t.countedMemory = s.Unread
+	}
+	state := awaitsRequests
+	switch {
+	case s.Running > 0:
+		state = awaitsResponses
+	case s.Incomplete:
+		state = awaitsRest
+	}
+	if same && state == t.state {
+		return s.Incomplete
+	}
+	switch t.state, t.waited = state, 0; state {
+	case awaitsResponses:
+		c.idleUntil = time.Time{}
+		c.setWaitingForClientSince(time.Time{})
+	case awaitsRest:
+		c.idleUntil = now.Add(cfg.Timeouts.Header)
+		c.setWaitingForClientSince(now)
+	case awaitsRequests:
+		since := cmp.Or(s.EndedAt, now)
+		c.idleUntil = since.Add(cfg.Timeouts.Idle)
+		if c.setWaitingForClientSince(since); s.Total > 0 {
+			c.markIdle()
+		}
+	}
+	return s.Incomplete
 }
 
 // mustClose reports whether the client should send further requests on another

@@ -29,7 +29,7 @@ func (cr *clientReader) startOnInput(socket *tcp.Socket, read func()) {
 			read()
 		}()
 	}
-	if cr.watched = socket; socket == nil || !socket.Watch(begin, true) {
+	if cr.watched = socket; socket == nil || !socket.Watch(begin) {
 		cr.watched = nil
 		begin()
 	}

@@ -36,7 +36,7 @@ const (
 	lingerMax  = 30 * time.Second
 )
 
-// clientConn is one client connection. Its goroutine runs Serve.
+// clientConn is one client connection. A goroutine runs Serve whenever it has something to do.
 type clientConn struct {
 	server                *Server
 	listener              *listener
@@ -63,7 +63,9 @@ type clientConn struct {
 	closedFor             atomic.Uint32 // the fault for which Jetway has closed it, also with a request; 0: it has not
 	awaitsRequest         atomic.Bool   // waits for a request
 	hadRequest            atomic.Bool   // has had a request
-	moveToPoller          bool          // Serve ends because the connection moves to the tcp.IdlePoller
+	parked                bool          // Serve ends or has ended, because the connection waits without a goroutine
+	awake                 bool          // estimatedMemory has awakeMemory
+	resume                func()        // Resume, without an allocation
 	returnsSoon           bool          // it has left the tcp.IdlePoller within moveToPollerAfter, so moving there does not pay
 	idleUntil             time.Time     // when Jetway closes the idle connection
 	requestCount          int           // number of requests
@@ -94,7 +96,7 @@ func (c *clientConn) fill(limit int) error {
 	return c.in.Fill(c.stream.Conn)
 }
 
-// Serve handles the connection until it ends or becomes idle.
+// Serve handles the connection until it ends or is parked.
 func (c *clientConn) Serve() {
 	s := c.server
 	over := true
@@ -106,31 +108,60 @@ func (c *clientConn) Serve() {
 			c.closeAndRemove()
 		}
 	}()
-	c.addMemory(awakeMemory)
+	c.countAwake()
 	if c.in.Pool == nil && !c.setUp() {
 		return
 	}
-	if !c.tls {
+	socket, hasLoop := c.socket.(*tcp.Socket)
+	if !c.tls && !hasLoop {
 		c.stream.Conn, _ = tcp.Direct(c.socket)
 	}
 	for c.http2.Load() == nil && c.serveRequest() {
 	}
 	if h := c.http2.Load(); h != nil {
 		c.serveHTTP2(h)
+	} else if c.parked {
+		c.limitMemberConns()
+		c.countAsleep()
 	}
-	if !c.moveToPoller {
+	if !c.parked {
 		return
 	}
-	c.limitMemberConns()
 	c.in.Release()
+	over = false // soon another goroutine may own the connection
+	if hasLoop {
+		c.watch(socket)
+		return
+	}
 	if !c.tls {
 		c.stream.Conn = c.socket // the faster one costs memory
 	}
-	c.reduceMemoryTo(c.idleMemory())
-	over = false // from here on another goroutine may own the connection
 	if !s.idleConns.Add(c, c.requestCount > 0, c.idleUntil) {
 		c.Expire()
 	}
+}
+
+// watch serves a parked connection again when its read would end. So deadlines and Close wake it like one with a goroutine.
+func (c *clientConn) watch(socket *tcp.Socket) {
+	if c.resume == nil {
+		c.resume = c.Resume
+	}
+	if !socket.Watch(c.resume) {
+		c.Resume()
+	}
+}
+
+// fillOrPark is fill, but sets c.parked in place of a wait if the connection has an event loop. Then Serve must end.
+func (c *clientConn) fillOrPark(limit int) error {
+	socket, hasLoop := c.socket.(*tcp.Socket)
+	if !hasLoop {
+		return c.fill(limit)
+	}
+	socket.SetNoWait(true)
+	err := c.fill(limit) // TLS can have data although the socket has none
+	socket.SetNoWait(false)
+	c.parked = err == tcp.ErrWouldWait
+	return err
 }
 
 // headerRulesFor returns the header rules for this connection with

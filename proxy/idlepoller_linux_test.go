@@ -19,7 +19,7 @@ func idle(t *testing.T, p *testProxy, n int) []net.Conn {
 	conns := make([]net.Conn, n)
 	for i := range conns {
 		conns[i] = dial(t, p.address)
-		if i%2 == 0 {
+		if i%2 == 1 { // also the last one, so all were accepted
 			askPlain(t, conns[i])
 		}
 	}

@@ -22,8 +22,7 @@ import (
 // this process may use.
 //
 // Each connection has an estimate of its memory, which changes only when the
-// connection opens, sleeps or wakes, or needs a larger buffer. A plain request
-// on an open connection changes nothing here. If the sum is too large, Jetway
+// connection opens, sleeps or wakes, or needs a larger buffer. If the sum is too large, Jetway
 // closes the connections that make it wait, see makeRoom. This happens before
 // the memory is used, so it also works if thousands of clients connect at once.
 //
@@ -100,12 +99,21 @@ func (c *clientConn) reduceMemoryTo(n int64) {
 	c.server.memory.estimate.Add(n - c.estimatedMemory.Swap(n))
 }
 
-// idleMemory returns the memory of the connection while it is idle.
-func (c *clientConn) idleMemory() int64 {
-	if c.tls {
-		return connMemory + tlsMemory
+// countAwake counts the memory of a connection that has something to do.
+func (c *clientConn) countAwake() {
+	if !c.awake && c.closedFor.Load() == 0 {
+		c.awake = true
+		c.addMemory(awakeMemory)
 	}
-	return connMemory
+}
+
+// countAsleep counts only the memory of an idle connection.
+func (c *clientConn) countAsleep() {
+	if c.awake = false; c.tls {
+		c.reduceMemoryTo(connMemory + tlsMemory)
+	} else {
+		c.reduceMemoryTo(connMemory)
+	}
 }
 
 // setWaitingForClientSince notes that Jetway has waited for the client since t.
@@ -137,7 +145,7 @@ func (c *clientConn) markIdle() {
 func (c *clientConn) waitsForClient() (since int64, idle bool) {
 	since = c.waitingForClientSince.Load()
 	if h := c.http2.Load(); h != nil && since == 0 {
-		return h.WaitingForClientSince(), false
+		return h.WaitingForClientSince()
 	}
 	return since, since&idleBit != 0
 }

@@ -11,7 +11,7 @@ import (
 // This file waits for the next request of a client with HTTP/1.1, and reads its headers.
 
 const (
-	// moveToPollerAfter is how long a connection may be idle before it gives up
+	// moveToPollerAfter is how long a connection without an event loop may be idle before it gives up
 	// its goroutine and buffer. moveNewToPollerAfter is the same for a new
 	// connection without a request.
 	moveToPollerAfter    = time.Second
@@ -52,7 +52,7 @@ func (c *clientConn) readRequestHeaders(cfg *activeConfig) ([]byte, fault) {
 			return in.Unread(), fault(err)
 		}
 		if n > 0 {
-			if _, hasLoop := c.stream.Conn.(*tcp.Socket); hasLoop && n == in.Len() && n < smallHeadBuffer && in.Size() == headBuffer && string(in.Unread()[:4]) == "GET " {
+			if _, hasLoop := c.socket.(*tcp.Socket); hasLoop && n == in.Len() && n < smallHeadBuffer && in.Size() == headBuffer && string(in.Unread()[:4]) == "GET " {
 				in.MoveTo(&c.server.smallHeadBuffers) // the request can wait for long; awaitRequest gives it back
 			}
 			head := in.Unread()[:n]
@@ -88,58 +88,82 @@ func (c *clientConn) readRequestHeaders(cfg *activeConfig) ([]byte, fault) {
 	}
 }
 
-// awaitRequest waits for the first byte of a request.
+// awaitRequest waits for the first byte of a request, or parks the connection.
 func (c *clientConn) awaitRequest(cfg *activeConfig) bool {
-	wait, patience := cfg.Timeouts.Idle, c.server.moveToPollerDelay()
-	if c.returnsSoon && c.server.clientMemory() < c.server.memory.makeRoomAbove.Load()/2 {
-		patience = moveToPollerAfter
-	}
+	wait, woken := cfg.Timeouts.Idle, c.parked
 	if c.requestCount == 0 && cfg.Timeouts.Header > 0 {
-		wait, patience = cfg.Timeouts.Header, moveNewToPollerAfter // a new connection must send something soon
+		wait = cfg.Timeouts.Header // a new connection must send something soon
 	}
-	if c.server.idleConns == nil || wait <= 2*patience {
-		patience = wait
-	}
-	if c.requestCount == 0 {
-		c.recentTime = time.Now()
-	}
-	woken := c.moveToPoller
-	if woken { // the tcp.IdlePoller returned it because there is something to read
-		c.moveToPoller = false
-		before := c.recentTime
-		c.returnsSoon = c.readClock().Sub(before) < moveToPollerAfter && c.requestCount > 0
-		wait, patience = max(time.Until(c.idleUntil), lastRequestWait), wait
+	if c.parked = false; !woken {
+		if c.requestCount == 0 {
+			c.readClock()
+		}
+		if c.idleUntil = c.recentTime.Add(wait); wait == 0 {
+			c.idleUntil = time.Time{}
+		}
 	}
 	c.awaitsRequest.Store(true)
-	defer c.awaitsRequest.Store(false)
-	if c.acceptsNoRequests() {
-		return c.mayHaveRequest(woken) && c.awaitLastRequest(cfg)
-	}
-	c.stream.SetReadTimeout(min(wait, patience), c.recentTime)
-	if c.acceptsNoRequests() { // the deadline that wakes this goroutine may have been overwritten
-		return c.mayHaveRequest(woken) && c.awaitLastRequest(cfg)
-	}
-	if _, hasLoop := c.stream.Conn.(*tcp.Socket); hasLoop && (c.in.Size() == headBuffer || c.in.Size() == smallHeadBuffer) {
-		c.in.ReleaseUnused() // so few buffers are in use, and they are in the CPU's cache
-	} else if _, hasLoop = c.socket.(*tcp.Socket); !hasLoop && c.server.yieldsCPU && c.requestCount > 0 && !woken {
-		runtime.Gosched()
-	}
-	err := c.fill(cfg.Limits.HeaderBytes + bufferSize)
+	defer func() { c.awaitsRequest.Store(c.parked) }()
+	_, hasLoop := c.socket.(*tcp.Socket)
+	patient := !hasLoop || c.memberConn != nil && !woken // limitMemberConns must not interrupt a login
 	switch {
-	case !tcp.TimedOut(err):
-	case c.acceptsNoRequests():
-		return c.mayHaveRequest(woken) && c.awaitLastRequest(cfg)
-	case patience < wait:
-		c.moveToPoller, c.idleUntil = true, time.Now().Add(wait-patience)
+	case patient:
+		c.stream.SetReadTimeout(c.patience(wait, woken), c.recentTime)
+	case !woken:
+		c.stream.SetReadTimeout(wait, c.recentTime)
 	}
-	return err == nil
+	for limit := cfg.Limits.HeaderBytes + bufferSize; !c.acceptsNoRequests(); { // the deadline that wakes this goroutine may have been overwritten
+		var err error
+		if hasLoop {
+			c.in.ReleaseUnused() // so few buffers are in use, and they are in the CPU's cache
+		} else if c.server.yieldsCPU && c.requestCount > 0 && !woken {
+			runtime.Gosched()
+		}
+		if patient {
+			err = c.fill(limit)
+		} else {
+			err = c.fillOrPark(limit)
+		}
+		if !tcp.TimedOut(err) {
+			return err == nil
+		}
+		if c.acceptsNoRequests() {
+			break
+		}
+		if !c.idleUntil.IsZero() && !time.Now().Before(c.idleUntil) {
+			return false
+		}
+		if c.parked = !hasLoop && c.server.idleConns != nil && !c.idleUntil.IsZero(); c.parked {
+			return false
+		}
+		patient = false
+		c.stream.ReadInterrupted()
+		c.stream.SetReadBy(c.idleUntil)
+	}
+	return c.mayHaveRequest(woken) && c.awaitLastRequest(cfg)
+}
+
+// patience returns how long a connection that cannot be parked at once waits with its goroutine. wait is its time-out.
+func (c *clientConn) patience(wait time.Duration, woken bool) time.Duration {
+	s := c.server
+	switch {
+	case woken: // the tcp.IdlePoller returned it because there is something to read
+		before := c.recentTime
+		c.returnsSoon = c.readClock().Sub(before) < moveToPollerAfter && c.requestCount > 0
+		return max(c.idleUntil.Sub(c.recentTime), lastRequestWait)
+	case c.requestCount == 0:
+		return min(wait, moveNewToPollerAfter)
+	case c.returnsSoon && s.clientMemory() < s.memory.makeRoomAbove.Load()/2:
+		return min(wait, moveToPollerAfter)
+	}
+	return min(wait, s.moveToPollerDelay())
 }
 
 // mayHaveRequest reports whether a request of a connection that must close is perhaps on its way.
-// If the connection was idle for long, the request must have arrived already. woken says that the
-// tcp.IdlePoller had it.
+// If the connection was idle for long, the request must have arrived already. woken says that it was parked.
 func (c *clientConn) mayHaveRequest(woken bool) bool {
-	if !woken || c.requestCount == 0 { // a new one can be idle after a moment, because the client is busy
+	_, hasLoop := c.socket.(*tcp.Socket)
+	if !woken || c.requestCount == 0 || hasLoop && time.Since(c.recentTime) < moveToPollerAfter { // a new one can be idle after a moment, because the client is busy
 		return true
 	}
 	arrived := false

@@ -39,7 +39,9 @@ func (x *exchange) record() {
 		}
 		return
 	}
-	total := c.headerReadTime + time.Since(r.startedAt)
+	took := time.Since(r.startedAt)
+	total := c.headerReadTime + took
+	c.recentTime = r.startedAt.Add(took)                                         // the idle time begins
 	if cluster := r.decision.Cluster; cluster != nil && r.phase != phaseTunnel { // a tunnel's duration is not a latency
 		cluster.State.Latency.Observe(c.shardKey, total)
 	}

@@ -42,6 +42,7 @@ import (
 	"jetway/proxy/cache"
 	"jetway/proxy/certs"
 	"jetway/proxy/http1"
+	"jetway/proxy/http2"
 	"jetway/proxy/tcp"
 	"jetway/proxy/trace"
 	"jetway/tenant"
@@ -63,6 +64,7 @@ type Server struct {
 	largeBuffers        sync.Pool                           // of *[]byte, largeBufferSize each
 	headBuffers         sync.Pool                           // of *[]byte, headBuffer each
 	smallHeadBuffers    sync.Pool                           // of *[]byte, smallHeadBuffer each
+	frameBuffers        sync.Pool                           // of *[]byte, http2.OutputBuffer each
 	splicer             tcp.Splicer
 	loops               *tcp.Loops                   // set by Listen; nil: package net does their work
 	dialContext         context.Context              // gives new connections to members to loops
@@ -137,6 +139,7 @@ func New(cfg Config, router *balancer.Router, log zerolog.Logger) (*Server, erro
 	s.largeBuffers.New = func() any { b := make([]byte, largeBufferSize); return &b }
 	s.headBuffers.New = func() any { b := make([]byte, headBuffer); return &b }
 	s.smallHeadBuffers.New = func() any { b := make([]byte, smallHeadBuffer); return &b }
+	s.frameBuffers.New = func() any { b := make([]byte, http2.OutputBuffer); return &b }
 	s.streamConns.New = func() any { return new(clientConn) }
 	s.exchanges.New = func() any { return new(exchange) }
 	var states []*listenerState

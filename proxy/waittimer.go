@@ -44,7 +44,7 @@ func (a *attempt) startWaitTimer(now, by time.Time) {
 	}
 	switch s := c.socket.(type) {
 	case *tcp.Socket:
-		w.quiet = s.Watch(w.hurryFunc, true)
+		w.quiet = s.Watch(w.hurryFunc)
 	case *http2.Stream:
 		s.WhenCancelled(w.hurryFunc)
 		w.quiet = true

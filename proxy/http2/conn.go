@@ -19,6 +19,7 @@ import (
 	"errors"
 	"net"
 	"sync"
+	"time"
 )
 
 const (
@@ -49,8 +50,8 @@ const (
 
 // Transport is the connection that carries the frames.
 type Transport interface {
-	// Receive waits for data. The result is valid until the next call. Only Serve
-	// calls it.
+	// Receive waits for data, or returns ErrParked. The result is valid until the next
+	// call. Only Serve calls it.
 	Receive() ([]byte, error)
 	// Wake makes a waiting Receive look at the state of the Conn.
 	Wake()
@@ -61,17 +62,18 @@ type Transport interface {
 
 // Config says how a Conn works.
 type Config struct {
-	HeaderBytes  int           // largest size of the headers of a message
-	HeaderFields int           // largest number of headers
-	Streams      int           // how many requests of a client Jetway serves at a time, including cancelled ones that it still works on
-	Scheme       string        // of the requests to a member, http or https
-	Expected     Limits        // what a member will probably say; zero: nothing is known
-	Greeted      func(Limits)  // gets what it has said, and must not use the Conn; nil: nobody does
-	Buffers      *sync.Pool    // of *[]byte: for data that has arrived but was not read
-	SmallBuffers *sync.Pool    // the same, with SmallBuffer bytes, for a request without a body; nil: none
-	Yields       bool          // let other goroutines continue before frames are written, so that they can add some
-	Serve        func(*Stream) // serves a request of the client in its own goroutine; nil: the other side is a member
-	Go           func(*Stream) // provides that goroutine, which calls Stream.Serve; it must not block; nil: a new one
+	HeaderBytes   int           // largest size of the headers of a message
+	HeaderFields  int           // largest number of headers
+	Streams       int           // how many requests of a client Jetway serves at a time, including cancelled ones that it still works on
+	Scheme        string        // of the requests to a member, http or https
+	Expected      Limits        // what a member will probably say; zero: nothing is known
+	Greeted       func(Limits)  // gets what it has said, and must not use the Conn; nil: nobody does
+	Buffers       *sync.Pool    // of *[]byte: for data that has arrived but was not read
+	SmallBuffers  *sync.Pool    // the same, with SmallBuffer bytes, for a request without a body; nil: none
+	OutputBuffers *sync.Pool    // the same, with OutputBuffer bytes, for frames until they are written; nil: the connection has its own
+	Yields        bool          // let other goroutines continue before frames are written, so that they can add some
+	Serve         func(*Stream) // serves a request of the client in its own goroutine; nil: the other side is a member
+	Go            func(*Stream) // provides that goroutine, which calls Stream.Serve; it must not block; nil: a new one
 }
 
 // Conn is an HTTP/2 connection.
@@ -92,6 +94,7 @@ type Conn struct {
 	streams      map[uint32]*Stream
 	arrived      []*Stream // requests that begin when all frames that have arrived are read, or when others end
 	total        int       // requests so far
+	endedAt      time.Time // when the last request of a client has ended
 	lastID       uint32    // the newest stream
 	lastCutID    uint32    // the newest stream that Jetway has reset or ignored; more of its request can be on its way
 	window       receiveWindow
@@ -108,6 +111,9 @@ type Conn struct {
 
 var (
 	errClosed = errors.New("the HTTP/2 connection has ended")
+	// ErrParked from Receive makes Serve return. The streams go on, and Serve can be called again.
+	// Receive must not return it while State.Incomplete.
+	ErrParked = errors.New("the connection waits without a goroutine")
 	// ErrNotProcessed means that a member has not looked at a request, so that it can
 	// be sent again.
 	ErrNotProcessed = errors.New("the member has refused the HTTP/2 stream")
@@ -127,12 +133,11 @@ func newConn(t Transport, socket net.Conn, cfg Config) *Conn {
 	c.window = receiveWindow{size: connWindow, left: connWindow, sizeMax: windowsMax}
 	c.headers.init(&c.config)
 	c.input.conn = c
-	c.output.encoder.sizeMax = tableSizeMax
+	c.output.encoder.sizeMax, c.output.pool = tableSizeMax, cfg.OutputBuffers
 	return c
 }
 
-// Serve reads frames until the connection ends or Receive returns an error. If that
-// error came between two frames, Serve can be called again.
+// Serve reads frames until the connection ends or is parked.
 func (c *Conn) Serve() error {
 	for {
 		err := c.greet()
@@ -199,8 +204,7 @@ func (c *Conn) finishRound() error {
 // end ends the connection after an error. It tells the other side if that made a
 // mistake.
 func (c *Conn) end(err error) error {
-	if running, _, incomplete := c.Requests(); c.config.Serve != nil && err == c.input.err && running == 0 && !incomplete {
-		c.release()
+	if err == ErrParked {
 		return err
 	}
 	c.mu.Lock()
@@ -216,13 +220,16 @@ func (c *Conn) end(err error) error {
 	return err
 }
 
-// release reduces the memory of an idle connection.
-func (c *Conn) release() {
-	c.tasks.Wait()
+// Release reduces the memory of a connection, and reports whether it could, because there is nothing to do. Only Receive may call it.
+func (c *Conn) Release() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if len(c.streams) > 0 || c.output.writing || c.incomplete() {
+		return false
+	}
 	c.input.joined, c.headers.text, c.headers.cookies = nil, nil, nil
 	c.output.release()
+	return true
 }
 
 // Fail ends all streams with an error of the transport, which the caller then closes.

@@ -320,8 +320,8 @@ func TestCancelledRequests(t *testing.T) {
 			f.WriteRSTStream(id, h2.ErrCodeCancel)
 		}
 	})
-	if err != nil || c.Unread() > 0 {
-		t.Errorf("%v, %d bytes are not read", err, c.Unread())
+	if err != nil || c.State().Unread > 0 {
+		t.Errorf("%v, %d bytes are not read", err, c.State().Unread)
 	}
 	if err := requests(second, third); err != nil || len(begun) > 0 || len(c.arrived) != streamsMax {
 		t.Errorf("%v, %d new requests have begun, %d wait", err, len(begun), len(c.arrived))
@@ -340,12 +340,12 @@ func TestWriting(t *testing.T) {
 	ours, theirs := net.Pipe()
 	c := NewServer(testTransport{ours}, ours, Config{Serve: func(*Stream) {}})
 	receive(c, func(f *h2.Framer) { f.WriteSettings() })
-	if !c.Writing() {
+	if c.greeted, c.input.partial = true, false; c.Release() {
 		t.Error("nobody reads, but nothing is being written")
 	}
 	theirs.Close()
 	c.Close()
-	if c.Writing() {
+	if !c.Release() {
 		t.Error("it does not end")
 	}
 }
@@ -356,7 +356,8 @@ func TestCrowded(t *testing.T) {
 	c := startServer(t, func(*Stream) {})
 	f := func(arrived int, want bool) {
 		t.Helper()
-		if c.countUnreadLocked(arrived); c.WaitingForClientSince() > 1 != want {
+		c.countUnreadLocked(arrived)
+		if since, _ := c.WaitingForClientSince(); since > 1 != want {
 			t.Errorf("after %d bytes, since %d", arrived, c.crowdedSince)
 		}
 	}

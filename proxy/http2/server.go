@@ -145,41 +145,40 @@ func (c *Conn) countLocked(cancelled bool) (n int) {
 	return n
 }
 
-// Requests returns the number of running requests and of all requests, and whether a
-// frame or the headers of a request are incomplete. Only Receive may call it.
-func (c *Conn) Requests() (running, total int, incomplete bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return len(c.streams), c.total, c.input.partial || c.block.open || !c.greeted
+// State is what a connection with a client does.
+type State struct {
+	Running, Total int       // requests
+	EndedAt        time.Time // when the last one has ended, if none runs
+	Incomplete     bool      // a frame or the headers of a request are
+	Unread         int64     // bytes that have arrived but were not read
 }
 
-// Writing reports whether the client has not read all responses.
-func (c *Conn) Writing() bool {
+// State returns the state. Only Receive may call it.
+func (c *Conn) State() State {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.output.writing
+	return State{len(c.streams), c.total, c.endedAt, c.incomplete(), int64(c.unread + len(c.block.data))}
 }
 
-// Unread returns how much has arrived but was not read. Only Receive may call it.
-func (c *Conn) Unread() int64 {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return int64(c.unread + len(c.block.data))
-}
+func (c *Conn) incomplete() bool { return c.input.partial || c.block.open || !c.greeted }
 
 // WaitingForClientSince returns since when the first stream has waited for the client,
 // in Unix nanoseconds; 0: none waits. If much data waits for the members, it is the time
 // since they have read nothing: if memory is short, such a connection must close, too.
-func (c *Conn) WaitingForClientSince() (since int64) {
+// idle says that all requests have ended, at that time.
+func (c *Conn) WaitingForClientSince() (since int64, idle bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if len(c.streams) == 0 && c.total > 0 {
+		return c.endedAt.UnixNano(), true
+	}
 	since = c.crowdedSince
 	for _, s := range c.streams {
 		if t := s.WaitingForClientSince.Load(); t != 0 && (since == 0 || t < since) {
 			since = t
 		}
 	}
-	return since
+	return since, false
 }
 
 // unreadMax is how many responses a client can leave unread for long if others need their
@@ -202,19 +201,26 @@ func (c *Conn) EndUnread(before time.Time) {
 	}
 }
 
-// Shutdown asks the other side to begin no more streams. It has to do so in two steps,
-// because some may be on their way. Call it again to finish the second step if there
-// is no response to the first one.
-func (c *Conn) Shutdown(finish bool) {
+// Shutdown asks the other side to begin no more streams, and reports whether this is new. It has
+// to do so in two steps, because some may be on their way.
+func (c *Conn) Shutdown() (began bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	switch {
-	case c.shutdown == shutdownNone:
-		c.shutdown = shutdownAnnounced
-		c.output.addNumbers(goAwayFrame, 0, 1<<31-1, uint32(noError))
-		c.output.addFrame(pingFrame, 0, 0, []byte(shutdownPing))
-		c.flushLocked()
-	case c.shutdown == shutdownAnnounced && finish:
+	if c.shutdown != shutdownNone {
+		return false
+	}
+	c.shutdown = shutdownAnnounced
+	c.output.addNumbers(goAwayFrame, 0, 1<<31-1, uint32(noError))
+	c.output.addFrame(pingFrame, 0, 0, []byte(shutdownPing))
+	c.flushLocked()
+	return true
+}
+
+// FinishShutdown takes the second step if there is no response to the first one.
+func (c *Conn) FinishShutdown() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.shutdown == shutdownAnnounced {
 		c.finishShutdownLocked()
 		c.flushLocked()
 	}

@@ -84,7 +84,13 @@ func (c *Conn) removeLocked(s *Stream) {
 	c.grown -= s.window.size - s.window.sizeMin
 	s.releasePromiseLocked()
 	s.dropInputLocked()
-	if len(c.streams) == 0 && (c.shutdown == shutdownFinal || c.member.leaves) {
+	if len(c.streams) > 0 {
+		return
+	}
+	if c.config.Serve != nil {
+		c.endedAt = time.Now()
+	}
+	if c.shutdown == shutdownFinal || c.member.leaves {
 		c.transport.Wake()
 	}
 }

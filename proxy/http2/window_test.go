@@ -41,7 +41,7 @@ func TestStalledStreams(t *testing.T) {
 			synctest.Wait()
 		}
 		ask(t, c, fmt.Sprintf("POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: %d\r\n\r\n%s", 600<<10, strings.Repeat("x", 600<<10)))
-		if n := (<-servers).Unread(); n > windowsMax+10*streamWindow {
+		if n := (<-servers).State().Unread; n > windowsMax+10*streamWindow {
 			t.Errorf("%d bytes are not read", n)
 		}
 	})

@@ -218,7 +218,7 @@ func TestMemory(t *testing.T) {
 	first := read(func(f *h2.Framer) {
 		f.WriteHeaders(h2.HeadersFrameParam{StreamID: 1, BlockFragment: append(block, make([]byte, size/2)...), EndStream: true})
 	})
-	if n := c.Unread(); n < size/2 {
+	if n := c.State().Unread; n < size/2 {
 		t.Errorf("%d bytes are not read", n)
 	}
 	headers := weak.Make(&c.block.data[0])
@@ -232,7 +232,7 @@ func TestMemory(t *testing.T) {
 	c.mu.Lock()
 	c.output.data = append(make([]byte, 0, outputMax), c.output.data...)
 	c.mu.Unlock()
-	if c.release(); cap(c.output.data) > 0 {
+	if c.output.release(); cap(c.output.data) > 0 {
 		t.Errorf("%d bytes for output", cap(c.output.data))
 	}
 }

@@ -13,7 +13,7 @@ const expiryDelayMax = 250 * time.Millisecond
 
 // IdlePoller watches all idle client connections with one epoll instance. An
 // idle connection needs a file descriptor and an entry, but no goroutine and
-// no buffer. The Go runtime's poller watches the epoll instance. A Socket is watched by its loop.
+// no buffer. The Go runtime's poller watches the epoll instance. A Socket does not need this: it has Watch.
 //
 // A nil *IdlePoller takes no connections, so that they keep their goroutine.
 type IdlePoller[C IdleConn] struct {
@@ -24,7 +24,7 @@ type IdlePoller[C IdleConn] struct {
 	// queues have the connections by the end of their idle time: new ones in one, used ones in the other. All
 	// connections in a queue have the same idle timeout, so the first one expires first. Each is the head of a ring.
 	queues     [2]idleEntry[C]
-	byNumber   map[uint64]*idleEntry[C] // those in the epoll instance
+	byNumber   map[uint64]*idleEntry[C]
 	lastNumber uint64
 	closed     bool
 }
@@ -34,7 +34,7 @@ type idleEntry[C IdleConn] struct {
 	conn           C
 	previous, next *idleEntry[C] // nil: it has left
 	until          time.Time
-	number         uint64 // 0: its loop watches it
+	number         uint64
 }
 
 // NewIdlePoller returns nil if the system has no epoll instance left.
@@ -66,19 +66,13 @@ func (p *IdlePoller[C]) Add(c C, used bool, until time.Time) bool {
 	if p.closed || !c.MayIdle() { // under the lock, so that TakeIf finds the connection otherwise
 		return false
 	}
-	e := &idleEntry[C]{conn: c, until: until}
-	if s, ok := c.Socket().(*Socket); !ok {
-		p.lastNumber++
-		e.number = p.lastNumber
-		event := syscall.EpollEvent{Events: syscall.EPOLLIN | syscall.EPOLLRDHUP | syscall.EPOLLONESHOT, Fd: int32(e.number), Pad: int32(e.number >> 32)} // the last two are free for our use
-		if p.control(c, syscall.EPOLL_CTL_ADD, &event) != nil {
-			return false
-		}
-		p.byNumber[e.number] = e
-	} else if !s.Watch(func() { p.resumeEntry(e) }, false) {
-		c.Resume()
-		return true
+	p.lastNumber++
+	e := &idleEntry[C]{conn: c, until: until, number: p.lastNumber}
+	event := syscall.EpollEvent{Events: syscall.EPOLLIN | syscall.EPOLLRDHUP | syscall.EPOLLONESHOT, Fd: int32(e.number), Pad: int32(e.number >> 32)} // the last two are free for our use
+	if p.control(c, syscall.EPOLL_CTL_ADD, &event) != nil {
+		return false
 	}
+	p.byNumber[e.number] = e
 	q := &p.queues[0]
 	if used {
 		q = &p.queues[1]
@@ -151,19 +145,10 @@ func (p *IdlePoller[C]) Run(ctx context.Context) {
 func (p *IdlePoller[C]) resume(events []syscall.EpollEvent) {
 	for i := range events {
 		p.mu.Lock()
-		e := p.byNumber[uint64(uint32(events[i].Fd))|uint64(events[i].Pad)<<32]
-		p.mu.Unlock()
-		if e != nil {
-			p.resumeEntry(e)
+		if e := p.byNumber[uint64(uint32(events[i].Fd))|uint64(events[i].Pad)<<32]; e != nil {
+			p.takeLocked(e).Resume()
 		}
-	}
-}
-
-func (p *IdlePoller[C]) resumeEntry(e *idleEntry[C]) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if e.next != nil {
-		p.takeLocked(e).Resume() // under the lock, so that it is not after the end of Run
+		p.mu.Unlock()
 	}
 }
 
@@ -182,12 +167,8 @@ func (p *IdlePoller[C]) nextExpiry(by time.Time) time.Time {
 func (p *IdlePoller[C]) takeLocked(e *idleEntry[C]) C {
 	e.previous.next, e.next.previous = e.next, e.previous
 	e.previous, e.next = nil, nil
-	if e.number == 0 {
-		e.conn.Socket().(*Socket).Unwatch()
-	} else {
-		delete(p.byNumber, e.number)
-		p.control(e.conn, syscall.EPOLL_CTL_DEL, nil) // an error means that the socket is closed
-	}
+	delete(p.byNumber, e.number)
+	p.control(e.conn, syscall.EPOLL_CTL_DEL, nil) // an error means that the socket is closed
 	return e.conn
 }
 
@@ -202,11 +183,7 @@ func (p *IdlePoller[C]) expire(now time.Time) {
 	}
 	p.mu.Unlock()
 	for _, c := range ended {
-		if s, ok := c.Socket().(*Socket); ok && !s.Silent() { // its loop is late
-			c.Resume()
-		} else {
-			c.Expire()
-		}
+		c.Expire()
 	}
 }
 

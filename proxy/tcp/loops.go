@@ -3,6 +3,7 @@ package tcp
 import (
 	"context"
 	"errors"
+	"syscall"
 )
 
 // Mode says how Jetway waits for its sockets, and how it reads and writes them.
@@ -17,6 +18,9 @@ const (
 
 // ErrNotSilent means that WriteRead has sent nothing, because the other side had sent something or closed the connection.
 var ErrNotSilent = errors.New("the idle connection is not silent")
+
+// ErrWouldWait is the error of a read after SetNoWait. It is temporary, so TLS goes on afterwards.
+const ErrWouldWait = syscall.EAGAIN
 
 type loopsKey struct{}
 

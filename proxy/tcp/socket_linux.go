@@ -14,6 +14,7 @@ import (
 type Socket struct {
 	loop   *loop
 	remote netip.AddrPort
+	noWait bool // see SetNoWait; it belongs to the reader
 
 	mu       sync.Mutex // guards all below
 	fd       int32
@@ -25,8 +26,6 @@ type Socket struct {
 	holds    bool // see HoldNextWrite
 	held     bool // the last write
 	in, out  side
-	watcher  func()        // see Watch; nil: none
-	wakeAll  bool          // Close calls it too
 	timer    *time.Timer   // for both deadlines; nil: none
 	timerAt  time.Duration // when it fires, never after a deadline; 0: it does not, because nobody has waited since, see waitLocked
 }
@@ -36,6 +35,7 @@ type side struct {
 	turn    sync.Mutex    // held during a read or write; Socket.mu does not guard it
 	by      time.Duration // deadline, relative to Loops.epoch; 0: none, or it has expired
 	waiter  *op           // nil: none
+	watcher func()        // in place of a waiter, see Watch; nil: none
 	expired bool
 	ready   bool // there was an event since the last call that could do no more
 }
@@ -68,7 +68,6 @@ func (s *Socket) registerLocked(events uint32) error {
 // handle gets events from the loop. It returns the read that the loop must make; nil: none.
 func (s *Socket) handle(events uint32) (read *op) {
 	const failed = syscall.EPOLLERR | syscall.EPOLLHUP
-	var watcher func()
 	s.mu.Lock()
 	if events&(syscall.EPOLLOUT|failed) != 0 {
 		s.out.ready = true
@@ -80,14 +79,11 @@ func (s *Socket) handle(events uint32) (read *op) {
 			read, s.in.waiter = o, nil
 			s.users++
 		} else {
-			s.in.ready, watcher = true, s.takeWatcherLocked()
+			s.in.ready = true
 			s.in.wakeLocked()
 		}
 	}
 	s.mu.Unlock()
-	if watcher != nil {
-		watcher()
-	}
 	return read
 }
 
@@ -96,34 +92,38 @@ func (d *side) wakeLocked() {
 		d.waiter = nil
 		o.wake <- struct{}{}
 	}
+	if f := d.watcher; f != nil {
+		d.watcher = nil
+		f()
+	}
 }
 
-// Watch calls f once when there may be something to read, in place of a goroutine that waits. f must not block. With
-// alsoClose, Close calls it too. Watch returns false and does nothing if that time has come already.
-func (s *Socket) Watch(f func(), alsoClose bool) bool {
+// Watch calls f once, in place of a goroutine that waits in Read: when there may be something to read, at the read
+// deadline, or when the socket closes. f must not block or use the socket. Watch returns false and does nothing if that
+// time has come already.
+func (s *Socket) Watch(f func()) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closed || s.in.ready || s.registerLocked(inEvents) != nil {
+	if s.timerAt == 0 && s.in.by != 0 {
+		s.checkDeadlinesLocked()
+	}
+	if s.closed || s.in.ready || s.in.expired || s.registerLocked(inEvents) != nil {
 		return false
 	}
-	if s.watcher, s.wakeAll = f, alsoClose; !alsoClose && s.timer != nil && s.out.waiter == nil { // it can be idle for long
-		s.timer.Stop()
-		s.timer, s.timerAt = nil, 0
-	}
+	s.in.watcher = f
 	return true
 }
 
-// Unwatch undoes Watch. It returns false if f was called, or is about to be.
-func (s *Socket) Unwatch() bool {
+// Unwatch undoes Watch. It returns false if f was called.
+func (s *Socket) Unwatch() (watched bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.takeWatcherLocked() != nil
+	watched, s.in.watcher = s.in.watcher != nil, nil
+	return watched
 }
 
-func (s *Socket) takeWatcherLocked() (f func()) {
-	f, s.watcher = s.watcher, nil
-	return f
-}
+// SetNoWait says whether reads return ErrWouldWait in place of a wait. Only the goroutine that reads may call it.
+func (s *Socket) SetNoWait(noWait bool) { s.noWait = noWait }
 
 // MayHaveInput reports false if a read would have waited when the loop last looked.
 func (s *Socket) MayHaveInput() bool {
@@ -149,12 +149,11 @@ func (s *Socket) Silent() (silent bool) {
 func (s *Socket) Awaited() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return !s.closed && (s.in.waiter != nil || s.watcher != nil) && Silent(uintptr(s.fd))
+	return !s.closed && (s.in.waiter != nil || s.in.watcher != nil) && Silent(uintptr(s.fd))
 }
 
 // Close implements net.Conn.
 func (s *Socket) Close() error {
-	var watcher func()
 	s.mu.Lock()
 	if s.closed {
 		s.mu.Unlock()
@@ -163,9 +162,6 @@ func (s *Socket) Close() error {
 	if s.closed = true; s.timer != nil {
 		s.timer.Stop()
 	}
-	if s.wakeAll {
-		watcher = s.takeWatcherLocked()
-	}
 	if s.borrowed && s.events != 0 { // another process can keep the listener open
 		s.loop.control(syscall.EPOLL_CTL_DEL, s.fd, 0)
 	}
@@ -173,9 +169,7 @@ func (s *Socket) Close() error {
 	s.out.wakeLocked()
 	s.users++
 	s.mu.Unlock()
-	if s.endUse(); watcher != nil {
-		watcher()
-	}
+	s.endUse()
 	return nil
 }
 
@@ -232,7 +226,7 @@ func (s *Socket) setDeadline(t time.Time, sides ...*side) error {
 	for _, d := range sides {
 		d.by, d.expired = by, false
 	}
-	if by != 0 && (s.timerAt == 0 && (s.in.waiter != nil || s.out.waiter != nil) || by < s.timerAt) {
+	if by != 0 && (s.timerAt == 0 && (s.in.waiter != nil || s.in.watcher != nil || s.out.waiter != nil) || by < s.timerAt) {
 		s.checkDeadlinesLocked()
 	}
 	return nil

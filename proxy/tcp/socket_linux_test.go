@@ -154,14 +154,15 @@ func TestNotSilent(t *testing.T) {
 
 func TestWatch(t *testing.T) {
 	inEachMode(t, func(t *testing.T, n *network) {
-		for _, end := range []func(ours, other *Socket){func(_, other *Socket) { other.Write([]byte{1}) }, func(_, other *Socket) { other.Close() }, func(ours, _ *Socket) { ours.Close() }} {
+		for _, end := range []func(ours, other *Socket){func(_, other *Socket) { other.Write([]byte{1}) }, func(_, other *Socket) { other.Close() }, func(ours, _ *Socket) { ours.Close() },
+			func(ours, _ *Socket) { ours.SetReadDeadline(time.Unix(1, 0)) }, func(ours, _ *Socket) { ours.SetReadDeadline(time.Now().Add(time.Millisecond)) }} {
 			ours, other := n.pair(t)
 			called := make(chan struct{})
-			if !ours.Watch(func() { t.Error("it was undone") }, true) || !ours.Unwatch() || !ours.Watch(func() { close(called) }, true) {
+			if !ours.Watch(func() { t.Error("it was undone") }) || !ours.Unwatch() || !ours.Watch(func() { close(called) }) {
 				t.Fatal("it cannot watch a silent socket")
 			}
 			end(ours, other)
-			if <-called; ours.Unwatch() || ours.Watch(func() {}, true) {
+			if <-called; ours.Unwatch() || ours.Watch(func() {}) {
 				t.Error("it watches although there is something")
 			}
 		}

@@ -109,7 +109,7 @@ func (s *Socket) readPooled(pool *sync.Pool) (lent *[]byte, n int, err error) {
 
 // read waits until o is done. Before a wait times out, it looks at the socket, because the loop can be late.
 func (s *Socket) read(o *op, waited bool) (int, error) {
-	for !o.done {
+	for waited = waited || s.noWait; !o.done; { // with noWait, Watch has waited
 		s.mu.Lock()
 		err := s.errLocked(&s.in)
 		switch lastLook := waited && err == os.ErrDeadlineExceeded; {
@@ -122,7 +122,9 @@ func (s *Socket) read(o *op, waited bool) (int, error) {
 			s.endRead(o)
 			continue
 		case err == nil:
-			err = s.registerLocked(inEvents)
+			if err = s.registerLocked(inEvents); err == nil && s.noWait {
+				err = ErrWouldWait
+			}
 		}
 		if err != nil {
 			s.mu.Unlock()
