@@ -9,7 +9,6 @@ import (
 	"net/netip"
 	"os"
 	"runtime"
-	"slices"
 	"strings"
 	"testing"
 	"text/template"
@@ -169,70 +168,5 @@ func TestInsert(t *testing.T) {
 	}
 	if _, err := insert("no lines", "x"); err == nil {
 		t.Fatal("a page without the lines is accepted")
-	}
-}
-
-// TestTargets: the targets apply to the first build of Jetway, and only to
-// measured values.
-func TestTargets(t *testing.T) {
-	of := func(name string, cpu, p99 float64) measured {
-		o := outcome{Requests: 1e6, Usage: usage{User: cpu, Seconds: 1}}
-		fixed := o
-		fixed.Latency = &latency{P99: p99}
-		return measured{Name: name, Closed: []outcome{o}, Fixed: []outcome{fixed}}
-	}
-	r := &report{Results: []*result{
-		{Scenario: "a", Name: "plain", Units: 1, Proxies: []measured{of("new", 9, 100), of("haproxy", 10, 50), of("nginx", 8, 100)}},
-		{Scenario: "h", Name: "1 members", Units: 1, Proxies: []measured{of("new", 10, 1)}},
-		{Scenario: "h", Name: "10 members", Units: 1, Proxies: []measured{of("new", 12, 1)}},
-	}}
-	got := ""
-	for _, tg := range r.targets() {
-		got += fmt.Sprintf("%.2f/%.2f ", tg.got, tg.limit)
-	}
-	if want := "1.12/0.75 2.00/1.00 1.20/1.10 "; got != want {
-		t.Fatalf("%s, want %s", got, want)
-	}
-}
-
-// TestSummary: the table marks noisy figures, and names the loads without one.
-func TestSummary(t *testing.T) {
-	of := func(name string, others float64, costs ...float64) measured {
-		m := measured{Name: name}
-		for _, cost := range costs {
-			m.Closed = append(m.Closed, outcome{Requests: 1e6, Usage: usage{User: cost, Others: others}})
-		}
-		return m
-	}
-	load := func(scenario, name string, rival measured) *result {
-		return &result{Scenario: scenario, Name: name, Unit: "request", Units: 1, Proxies: []measured{of("jetway", 1, 9, 10, 11), rival}}
-	}
-	void := of("nginx", 1, 10)
-	void.Void = []string{"EOF"}
-	r := &report{Results: []*result{
-		load("a", "plain", of("nginx", 1, 120)),
-		load("b", "a typical site", of("nginx", 0)),
-		load("c", "1024 connections", of("nginx", 8, 10)),
-		load("e", "no keep-alive", of("nginx", 1, 10, 15)),
-		load("j", "2,000 connections", void),
-	}}
-	s := r.summary()
-	var table strings.Builder
-	s.table(&table)
-	for _, want := range []string{"| Unit | jetway | nginx | to the best rival |\n", "from all | µs per request | 10.0 | 120 | 0.08 (0.07 to 0.09) |\n", "cookie | µs per request | 10.0 | - | |\n",
-		"connection, lean † | µs per request | 10.0 | 12.5 |", "differ by over 30 %.", "disturbed: (c) 1,024 connections; (j) WebSocket, lean.", "(m) HTTP/2, lean; (g) memory."} {
-		if !strings.Contains(table.String(), want) {
-			t.Errorf("there is no %q in\n%s", want, &table)
-		}
-	}
-	if svg := s.chart(); strings.Count(svg, "<rect x=") != 5 || strings.Contains(svg, "NaN") {
-		t.Errorf("the chart does not have five bars:\n%s", svg)
-	}
-	for _, l := range shownLoads() {
-		if !slices.ContainsFunc(scenarios(), func(s scenario) bool {
-			return s.letter == l.scenario && slices.ContainsFunc(s.points, func(p point) bool { return p.Name == l.name })
-		}) {
-			t.Errorf("no scenario has the load %v", l)
-		}
 	}
 }

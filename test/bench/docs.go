@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"runtime"
 	"strings"
 )
@@ -38,37 +37,33 @@ func insert(page, figures string) (string, error) {
 	return page[:begin+len(figuresBegin)] + "\n\n" + strings.TrimSpace(figures) + "\n\n" + page[end:], nil
 }
 
-// writeDocs writes the summary of a run into the page, and its chart beside it.
+// writeDocs writes the table into the page. If the README above its folder has a place for figures, that gets the headline.
 func (f *flags) writeDocs(r *report) error {
-	page, err := os.ReadFile(f.docs)
+	if r.Web == nil || len(r.Web.Rows) == 0 {
+		return errors.New("-docs needs a load of scenario " + webLetter)
+	}
+	var all, headline strings.Builder
+	r.Web.write(&all)
+	fmt.Fprintf(&all, "\nMachine: %s, Linux %s. Built with %s.\n", r.Machine, r.Kernel, runtime.Version())
+	if err := rewrite(f.docs, all.String()); err != nil {
+		return err
+	}
+	readme := filepath.Join(filepath.Dir(f.docs), "..", "README.md")
+	if text, _ := os.ReadFile(readme); !strings.Contains(string(text), figuresBegin) {
+		return nil
+	}
+	r.Web.headline().write(&headline)
+	return rewrite(readme, headline.String())
+}
+
+func rewrite(path, figures string) error {
+	page, err := os.ReadFile(path)
 	if err != nil {
-		return fmt.Errorf("cannot read the page of -docs: %w", err)
+		return fmt.Errorf("cannot write the figures: %w", err)
 	}
-	s := r.summary()
-	if len(s.rows) == 0 {
-		return errors.New("the run has no reliable figure, so the page stays as it is; run it again on an idle machine")
-	}
-	svg := strings.TrimSuffix(filepath.Base(f.docs), ".md") + ".svg"
-	var b strings.Builder
-	s.table(&b)
-	fmt.Fprintf(&b, "\n![The table as bars](%s)\n\n", svg)
-	fmt.Fprintf(&b, "Machine: %s, Linux %s.\nRuns: %s.\n", r.Machine, r.Kernel, r.Settings)
-	var rivals []string
-	for _, name := range s.proxies[1:] {
-		if isRival(name) {
-			rivals = append(rivals, name+" "+regexp.MustCompile(`\d+(\.\d+)+`).FindString(r.Versions[name]))
-		}
-	}
-	fmt.Fprintf(&b, "Versions: %s.\n", strings.Join(append(rivals, "Jetway built with "+runtime.Version()), ", "))
-	text, err := insert(string(page), b.String())
+	text, err := insert(string(page), figures)
 	if err != nil {
 		return err
 	}
-	if err := os.WriteFile(filepath.Join(filepath.Dir(f.docs), svg), []byte(s.chart()), 0o644); err != nil {
-		return fmt.Errorf("cannot write the chart: %w", err)
-	}
-	if err := os.WriteFile(f.docs, []byte(text), 0o644); err != nil {
-		return fmt.Errorf("cannot write the figures: %w", err)
-	}
-	return nil
+	return os.WriteFile(path, []byte(text), 0o644)
 }

@@ -22,7 +22,7 @@ type feature struct {
 }
 
 func (f feature) isKnownTo(k *kind) bool {
-	return f == feature{} || k.config == jetwayConfig || k.config == "nginx.conf" && f.Nginx != "" || k.Name == "haproxy" && f.HAProxy != ""
+	return f == feature{} || k.config == jetwayConfig || k.config == "nginx.conf" && f.Nginx != "" || k.config == "haproxy.cfg" && f.HAProxy != ""
 }
 
 // rulePoints returns points that are compared with the first of their group.

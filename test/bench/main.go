@@ -3,15 +3,17 @@
 // Command bench compares Jetway with HAProxy, nginx, Caddy and Traefik: on one machine,
 // in one run, with the same members, the same client and the same work.
 //
-//	go run ./test/bench                    everything; tables in Markdown on standard output
-//	go run ./test/bench -scenario a,g      these scenarios
-//	go run ./test/bench -docs docs/performance.md   the usual loads in 17 minutes; one table and a chart into that page
-//	go run ./test/bench -short             (a) and (g) in a few seconds; fails on gross regression
-//	go run ./test/bench -jetway old=/tmp/jetway1,new=/tmp/jetway2 -proxies old,new -scenario a
+//	go run ./test/bench                             scenario (w) in five minutes, as a table in Markdown
+//	go run ./test/bench -docs docs/performance.md   the same, also into that page and the README
+//	go run ./test/bench -jetway new=,old=/tmp/jetway -load HTTP/2 -scenario w
+//	go run ./test/bench -scenario a,g               other scenarios; "all" takes hours
+//	go run ./test/bench -short                      (a) and (g) in a few seconds; fails on gross regression
 //
-// The proxies run one at a time on one core. The client and the members are
-// processes of this same program, and run on another core. The most important
-// result is the CPU time of the proxy per request, from /proc.
+// The proxies run on one core. The client and the members are processes of this
+// same program, and run on another core. The most important result is the CPU
+// time of the proxy per request. In (w), the proxies run side by side (web.go),
+// so that a change of the machine's speed hits all alike. In the other
+// scenarios they run one at a time (measure.go), which shows only large differences.
 //
 // docs/performance.md explains the method and has the results. The folder configs
 // has the configuration of each proxy. All processes end with this program.
@@ -42,6 +44,7 @@ const (
 	roleMembers  = "members"
 	roleClient   = "client"
 	roleHold     = "hold"
+	roleSite     = "site"
 )
 
 func main() {
@@ -73,6 +76,8 @@ func play(role string) error {
 			return fmt.Errorf("cannot read orders: %w", err)
 		}
 		return runMembers(spec)
+	case roleSite:
+		return runSite(orders)
 	case roleHold:
 		var h holding
 		if err := orders.Decode(&h); err != nil {
@@ -110,19 +115,19 @@ type flags struct {
 func parse(args []string) (*flags, error) {
 	f := &flags{}
 	set := flag.NewFlagSet("bench", flag.ContinueOnError)
-	set.StringVar(&f.scenarios, "scenario", "", "letters of scenarios, separated by commas; empty: all")
+	set.StringVar(&f.scenarios, "scenario", "", "letters of scenarios, separated by commas, or all; empty: w, and with -load all")
 	set.StringVar(&f.load, "load", "", "part of the names of the loads of a scenario that are wanted, such as \"10 MB\"; empty: all")
 	set.StringVar(&f.proxies, "proxies", "", "names, separated by commas; empty: every jetway and rival")
-	set.StringVar(&f.jetways, "jetway", "", "NAME=BINARY,...: builds of Jetway; empty: jetway, built from this module")
-	set.StringVar(&f.rivals, "rival", "", "NAME=BINARY,...: traefik, or a name that begins with nginx, such as nginx-new")
+	set.StringVar(&f.jetways, "jetway", "", "NAME=BINARY,...: builds of Jetway, of which the first is compared with the rest; without BINARY, or by default, this module")
+	set.StringVar(&f.rivals, "rival", "", "NAME=BINARY,...: traefik, or a name that begins with haproxy or nginx, such as haproxy-new")
 	set.StringVar(&f.cores, "cores", "0,1", "core of client and members, core of the proxies")
-	set.IntVar(&f.rounds, "rounds", 5, "runs of each proxy and load")
-	set.Float64Var(&f.seconds, "seconds", 4, "measured per run")
+	set.IntVar(&f.rounds, "rounds", 5, "runs of each proxy and load, except in (w)")
+	set.Float64Var(&f.seconds, "seconds", 4, "measured per run; each load of (w) has its own default")
 	set.Float64Var(&f.warm, "warm", 1, "seconds of warm-up per run")
 	set.BoolVar(&f.short, "short", false, "(a) and (g) in a few seconds; exit 1 on gross regression")
-	set.StringVar(&f.svg, "svg", "", "file for a chart of the loads that -docs shows")
+	set.StringVar(&f.svg, "svg", "", "file for a chart of the run")
 	set.StringVar(&f.json, "json", "", "file for every figure")
-	set.StringVar(&f.docs, "docs", "", "page whose figures are replaced, with a chart beside it; about 17 minutes")
+	set.StringVar(&f.docs, "docs", "", "page that gets the table of (w); the README gets its headline")
 	set.StringVar(&f.own, "pprof", "", "directory for CPU profiles that Jetway makes of itself, one a load")
 	set.StringVar(&f.profile, "perf", "", "directory for a record of perf of each proxy")
 	if err := set.Parse(args); err != nil {
@@ -134,12 +139,19 @@ func parse(args []string) (*flags, error) {
 	if f.short {
 		f.rounds, f.seconds, f.warm = min(f.rounds, 3), min(f.seconds, 2), min(f.warm, 0.5)
 	}
-	if f.docs != "" { // what two cores can measure in 17 minutes; with many short rounds, a short disturbance changes the median less
-		f.rounds, f.seconds, f.warm = min(f.rounds, 5), min(f.seconds, 1.2), min(f.warm, 0.3)
-		f.sparing = true
+	if f.scenarios == "" && f.load == "" {
+		f.scenarios = webLetter
 	}
 	f.measure = time.Duration(f.seconds * float64(time.Second))
 	f.options.warm = time.Duration(f.warm * float64(time.Second))
+	set.Visit(func(given *flag.Flag) {
+		switch given.Name {
+		case "seconds":
+			f.webMeasure = f.measure
+		case "warm":
+			f.webWarm = max(f.options.warm, 1)
+		}
+	})
 	if _, err := fmt.Sscanf(f.cores, "%d,%d", &f.loadCore, &f.proxyCore); err != nil || f.loadCore == f.proxyCore {
 		return nil, fmt.Errorf("-cores %q is not two different numbers", f.cores)
 	}
@@ -174,7 +186,6 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		err = b.all(ctx, f, out, r)
 	}
 	if err == nil && f.docs != "" {
-		r.verdicts(out)
 		err = f.writeDocs(r)
 	}
 	return errors.Join(err, f.write(r))
@@ -190,6 +201,12 @@ func (b *bench) find(ctx context.Context, f *flags) (missing []string, err error
 		}
 	}
 	if len(order) == 0 {
+		order = append(order, "jetway")
+	}
+	for _, name := range order {
+		if jetways[name] != "" {
+			continue
+		}
 		path := filepath.Join(b.dir, "jetway")
 		module, err := exec.CommandContext(ctx, "go", "list", "-m").Output()
 		if err != nil {
@@ -198,14 +215,13 @@ func (b *bench) find(ctx context.Context, f *flags) (missing []string, err error
 		if out, err := exec.CommandContext(ctx, "go", "build", "-o", path, strings.TrimSpace(string(module))).CombinedOutput(); err != nil {
 			return nil, fmt.Errorf("cannot build jetway: %w\n%s", err, out)
 		}
-		jetways["jetway"] = path
-		order = append(order, "jetway")
+		jetways[name] = path
 	}
 	order = append(order, "haproxy", "nginx")
 	rivals := map[string]string{}
 	for _, pair := range strings.Split(f.rivals, ",") {
 		if name, path, ok := strings.Cut(pair, "="); ok {
-			if rivals[name] = path; strings.HasPrefix(name, "nginx") && name != "nginx" {
+			if rivals[name] = path; !slices.Contains(order, name) && (strings.HasPrefix(name, "nginx") || strings.HasPrefix(name, "haproxy")) {
 				order = append(order, name)
 			}
 		}
@@ -225,13 +241,24 @@ func (b *bench) find(ctx context.Context, f *flags) (missing []string, err error
 }
 
 // all measures the selected scenarios and writes each result immediately.
-func (b *bench) all(ctx context.Context, f *flags, out io.Writer, r *report) error {
+func (b *bench) all(ctx context.Context, f *flags, out io.Writer, r *report) (err error) {
 	wanted := strings.Split(f.scenarios, ",")
 	for _, s := range scenarios() {
-		if f.scenarios != "" && !slices.Contains(wanted, s.letter) {
+		if f.scenarios != "" && f.scenarios != "all" && !slices.Contains(wanted, s.letter) {
 			continue
 		}
 		fmt.Fprintf(out, "\n## (%s) %s\n", s.letter, s.title)
+		if s.letter == webLetter {
+			if r.Web, err = b.web(ctx, f.load); r.Web != nil && len(r.Web.Rows) > 0 {
+				fmt.Fprintln(out)
+				r.Web.write(out)
+				err = errors.Join(err, r.Web.failures())
+			}
+			if err != nil {
+				return err
+			}
+			continue
+		}
 		if s.letter == "g" {
 			memory, err := b.memory(ctx, false)
 			if err != nil {
@@ -278,11 +305,6 @@ func (b *bench) scenario(ctx context.Context, s *scenario, load string, out io.W
 		if pt.Scenario = s.letter; !strings.Contains(pt.Name, load) {
 			continue
 		}
-		if b.sparing {
-			if pt.Latency = pt.Latency && s.letter == "a"; !slices.ContainsFunc(shownLoads(), func(l shownLoad) bool { return l.scenario == s.letter && l.name == pt.Name }) {
-				continue
-			}
-		}
 		if s.letter == "l" && slices.ContainsFunc(r.Results, func(o *result) bool { return o.Name == pt.Name }) {
 			continue
 		}
@@ -309,8 +331,7 @@ func (b *bench) scenario(ctx context.Context, s *scenario, load string, out io.W
 func (f *flags) write(r *report) error {
 	var errs []error
 	if f.svg != "" {
-		s := r.summary()
-		errs = append(errs, os.WriteFile(f.svg, []byte(s.chart()), 0o644))
+		errs = append(errs, os.WriteFile(f.svg, []byte(r.chart()), 0o644))
 	}
 	if f.json != "" {
 		b, err := json.MarshalIndent(r, "", " ")

@@ -20,7 +20,8 @@ type options struct {
 	proxyCore int
 	profile   string // directory for records of perf; "": none
 	own       string // directory for profiles that Jetway makes of itself; "": none
-	sparing   bool   // measure only the loads of the summary, and Caddy and Traefik only in the first ones
+	// For scenario (w), where each load has its own times; 0: use these.
+	webWarm, webMeasure time.Duration
 }
 
 // bench runs measurements one after the other.
@@ -128,9 +129,6 @@ func (b *bench) begin(ctx context.Context, pt *point, k *kind, members []int) (*
 	if (pt.Tenants > 0 || pt.Load.Learned) && !k.tenants || !pt.Feature.isKnownTo(k) || k.Name == "traefik" && !pt.Lean {
 		return nil, errNoEquivalent
 	}
-	if b.sparing && (k.Name == "caddy" || k.Name == "traefik") && !pt.Load.Wrk && pt.Scenario != "g" {
-		return nil, errSpared
-	}
 	if pt.Load.Wrk && installed("wrk") == "" {
 		return nil, errors.New("wrk is not installed")
 	}
@@ -138,7 +136,7 @@ func (b *bench) begin(ctx context.Context, pt *point, k *kind, members []int) (*
 	if err != nil {
 		return nil, err
 	}
-	p, err := k.start(ctx, b.proxyCore, s)
+	p, err := k.start(ctx, []int{b.proxyCore, b.loadCore}[:pt.Threads], s)
 	if err != nil {
 		return nil, err
 	}
@@ -222,11 +220,8 @@ func (b *bench) once(ctx context.Context, pt *point, u runner, l load) (*outcome
 			}
 		}()
 	}
-	if b.own != "" && l.Rate == 0 && u.proxy.config == jetwayConfig {
-		defer b.ownProfile(u.proxy, pt, l)()
-	}
-	if b.profile != "" && l.Rate == 0 {
-		end, err := b.record(u.proxy, l)
+	if l.Rate == 0 {
+		end, err := b.profiles(u.proxy, pt, l)
 		if err != nil {
 			return nil, err
 		}

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"net/http"
 	"os"
 	"slices"
 	"strconv"
@@ -40,6 +41,7 @@ type memberSpec struct {
 //	bN    N bytes
 //	pN    N bytes of real text
 //	up    100 bytes, after the whole request body
+//	dN-T  N bytes with the headers of an application, after T microseconds
 //	echo  the headers of the request
 //	hold  no response
 //	slow  100 bytes, after 50 to 250 ms
@@ -53,12 +55,16 @@ type members struct {
 	buf       []byte
 	text      []byte    // see realText; nil until it is needed
 	delayed   []delayed // the next one first
+	page      []byte    // pageMax bytes of the pattern
+	pages     uint64    // how many were sent
+	held      int       // requests that get no response
 }
 
 // delayed is a response that is sent later.
 type delayed struct {
 	at   time.Time
 	conn *memberConn
+	page int // its size; 0: the response to slow
 }
 
 // memberConn is one connection from a proxy.
@@ -76,34 +82,51 @@ type memberConn struct {
 
 // runMembers serves until standard input is closed.
 func runMembers(spec memberSpec) error {
-	p, err := newPoller()
+	s, err := newMembers(spec)
 	if err != nil {
 		return err
-	}
-	s := &members{poll: p, listeners: map[int]bool{}, answers: map[int][]byte{}, buf: make([]byte, 64<<10)}
-	if s.file, err = patternFile(); err != nil {
-		return err
-	}
-	var ports []int
-	for range spec.Count {
-		fd, port, err := listen([4]byte{127, 0, 0, 2})
-		if err != nil {
-			return err
-		}
-		if err := p.add(fd, readable); err != nil {
-			return fmt.Errorf("cannot poll a listener: %w", err)
-		}
-		s.listeners[fd] = true
-		ports = append(ports, port)
-	}
-	if err := json.NewEncoder(os.Stdout).Encode(ports); err != nil {
-		return fmt.Errorf("cannot report the ports: %w", err)
 	}
 	go func() {
 		io.Copy(io.Discard, os.Stdin) // until the process that started this one ends
 		os.Exit(0)
 	}()
-	return s.run()
+	for {
+		events, err := s.poll.wait(int64(s.sendDelayed()))
+		if err != nil {
+			return err
+		}
+		for _, e := range events {
+			s.handle(e)
+		}
+	}
+}
+
+// newMembers listens, and reports the ports on standard output.
+func newMembers(spec memberSpec) (*members, error) {
+	p, err := newPoller()
+	if err != nil {
+		return nil, err
+	}
+	s := &members{poll: p, listeners: map[int]bool{}, answers: map[int][]byte{}, buf: make([]byte, 64<<10), page: pattern(pageMax)}
+	if s.file, err = patternFile(); err != nil {
+		return nil, err
+	}
+	var ports []int
+	for range spec.Count {
+		fd, port, err := listen([4]byte{127, 0, 0, 2})
+		if err != nil {
+			return nil, err
+		}
+		if err := p.add(fd, readable); err != nil {
+			return nil, fmt.Errorf("cannot poll a listener: %w", err)
+		}
+		s.listeners[fd] = true
+		ports = append(ports, port)
+	}
+	if err := json.NewEncoder(os.Stdout).Encode(ports); err != nil {
+		return nil, fmt.Errorf("cannot report the ports: %w", err)
+	}
+	return s, nil
 }
 
 // patternFile creates a file in memory with answerMax bytes of the pattern.
@@ -131,24 +154,20 @@ func pattern(n int) []byte {
 	return b
 }
 
-func (s *members) run() error {
-	for {
-		events, err := s.poll.wait(int64(s.sendDelayed()))
-		if err != nil {
-			return err
-		}
-		for i := range events {
-			fd := int(events[i].Fd)
-			if s.listeners[fd] {
-				s.accept(fd)
-				continue
-			}
-			if c := s.conns[fd]; c != nil && !s.serve(c, events[i].Events) {
-				syscall.Close(fd)
-				s.conns[fd] = nil
-			}
-		}
+func (s *members) handle(e syscall.EpollEvent) {
+	fd := int(e.Fd)
+	if s.listeners[fd] {
+		s.accept(fd)
+	} else if c := s.conns[fd]; c != nil && !s.serve(c, e.Events) {
+		syscall.Close(fd)
+		s.conns[fd] = nil
 	}
+}
+
+func (s *members) delay(c *memberConn, by time.Duration, page int) {
+	at := time.Now().Add(by)
+	i, _ := slices.BinarySearchFunc(s.delayed, at, func(d delayed, at time.Time) int { return d.at.Compare(at) })
+	s.delayed = slices.Insert(s.delayed, i, delayed{at, c, page})
 }
 
 // sendDelayed sends the responses whose time has come, and returns the time until the next.
@@ -158,8 +177,12 @@ func (s *members) sendDelayed() time.Duration {
 		if wait := time.Until(d.at); wait > 0 {
 			return wait
 		}
-		if s.conns[d.conn.fd] == d.conn {
-			s.send(d.conn, 100) // after an error, the connection has an event
+		switch { // after an error, the connection has an event
+		case s.conns[d.conn.fd] != d.conn:
+		case d.page > 0:
+			s.sendPage(d.conn, d.page)
+		default:
+			s.send(d.conn, 100)
 		}
 	}
 	return time.Second
@@ -267,11 +290,19 @@ func (s *members) request(c *memberConn, head []byte, body int64) bool {
 		c.out = append(answerHead(len(head)), head...)
 		return s.flush(c)
 	case string(what) == "slow":
-		at := time.Now().Add(50*time.Millisecond + rand.N(200*time.Millisecond))
-		i, _ := slices.BinarySearchFunc(s.delayed, at, func(d delayed, at time.Time) int { return d.at.Compare(at) })
-		s.delayed = slices.Insert(s.delayed, i, delayed{at, c})
+		s.delay(c, 50*time.Millisecond+rand.N(200*time.Millisecond), 0)
+		return true
+	case len(what) > 1 && what[0] == 'd':
+		size, micros, _ := bytes.Cut(what[1:], []byte("-"))
+		n, _ := strconv.Atoi(string(size))
+		after, err := strconv.Atoi(string(micros))
+		if err != nil || n < 1 || n > pageMax {
+			return false
+		}
+		s.delay(c, time.Duration(after)*time.Microsecond, n)
 		return true
 	case string(what) == "hold":
+		s.held++
 		return true
 	case string(what) == "ws":
 		sum := sha1.Sum(append(bytes.Clone(value(head, "sec-websocket-key")), "258EAFA5-E914-47DA-95CA-C5AB0DC85B11"...))
@@ -322,7 +353,20 @@ func (s *members) send(c *memberConn, n int) bool {
 		c.off, c.left = 0, int64(n)
 		return s.flush(c)
 	}
-	a := s.small(n)
+	return s.sendBytes(c, s.small(n))
+}
+
+// sendPage sends n bytes with the headers of an application.
+func (s *members) sendPage(c *memberConn, n int) bool {
+	s.pages++
+	a := time.Now().UTC().AppendFormat(append(s.buf[:0], "HTTP/1.1 200 OK\r\nDate: "...), http.TimeFormat)
+	a = fmt.Appendf(a, "\r\nContent-Type: application/json; charset=utf-8\r\nContent-Length: %d\r\nCache-Control: private, no-cache\r\nETag: \"%08x\"\r\n"+
+		"Vary: Accept-Encoding\r\nX-Content-Type-Options: nosniff\r\nStrict-Transport-Security: max-age=31536000\r\n\r\n", n, s.pages)
+	return s.sendBytes(c, append(a, s.page[:n]...))
+}
+
+// sendBytes copies only what it cannot write at once.
+func (s *members) sendBytes(c *memberConn, a []byte) bool {
 	if len(c.out) == 0 {
 		sent, e := write(c.fd, a, 0)
 		if e != 0 && !again(e) {

@@ -87,9 +87,6 @@ func (b *bench) memory(ctx context.Context, short bool) (*memoryResult, error) {
 	defer members.stop()
 	r.Proxies = make([]memoryOf, len(b.kinds))
 	rounds := min(b.rounds, memoryRounds)
-	if b.sparing {
-		rounds = 1
-	}
 	for round := range rounds {
 		for i, k := range b.kinds {
 			r.Proxies[i].Name = k.Name

@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"time"
 	"unsafe"
+
+	"golang.org/x/sys/unix"
 )
 
 // ticksPerSecond is USER_HZ, the unit of /proc. It is the same on every Linux.
@@ -208,13 +210,25 @@ func resident(root int) (sum int64) {
 	return sum
 }
 
-// pin binds the calling thread, and processes that it starts, to one core.
-func pin(core int) error {
+// cpuClock returns the CPU time of processes. It is exact, while /proc counts in ticks.
+func cpuClock(processes []processStat) (sum time.Duration) {
+	for _, p := range processes {
+		var t unix.Timespec
+		unix.ClockGettime(int32(^p.pid<<3|2), &t) // the ID that clock_getcpuclockid(3) gives; 0 for a process that has ended
+		sum += time.Duration(t.Nano())
+	}
+	return sum
+}
+
+// pin binds the calling thread, and processes that it starts, to some cores.
+func pin(cores ...int) error {
 	var mask [16]uint64
-	mask[core/64] = 1 << (core % 64)
+	for _, core := range cores {
+		mask[core/64] |= 1 << (core % 64)
+	}
 	_, _, e := syscall.RawSyscall(syscall.SYS_SCHED_SETAFFINITY, 0, unsafe.Sizeof(mask), uintptr(unsafe.Pointer(&mask)))
 	if e != 0 {
-		return fmt.Errorf("cannot bind to core %d: %w", core, e)
+		return fmt.Errorf("cannot bind to the cores %v: %w", cores, e)
 	}
 	return nil
 }

@@ -19,7 +19,7 @@ import (
 // stopPatience is how long a process may need to stop after SIGTERM.
 const stopPatience = 5 * time.Second
 
-// process is a program that runs on one core. Only the main goroutine may start
+// process is a program that runs on given cores. Only the main goroutine may start
 // it, and that goroutine keeps the main thread: the kernel sends SIGTERM to the
 // program when this thread ends, even after a crash.
 type process struct {
@@ -52,7 +52,7 @@ func (l *lastBytes) String() string {
 }
 
 // start runs a program. out receives its standard output; nil: the log does.
-func start(core int, out io.Writer, env []string, path string, args ...string) (*process, error) {
+func start(cores []int, out io.Writer, env []string, path string, args ...string) (*process, error) {
 	p := &process{name: path, cmd: exec.Command(path, args...), gone: make(chan struct{})}
 	p.cmd.Env = append(os.Environ(), env...)
 	p.cmd.Stdout, p.cmd.Stderr = &p.log, &p.log
@@ -64,7 +64,7 @@ func start(core int, out io.Writer, env []string, path string, args ...string) (
 	if p.in, err = p.cmd.StdinPipe(); err != nil {
 		return nil, fmt.Errorf("cannot start %s: %w", path, err)
 	}
-	if err := pin(core); err != nil {
+	if err := pin(cores...); err != nil {
 		return nil, err
 	}
 	if err := p.cmd.Start(); err != nil {
@@ -81,6 +81,11 @@ func (p *process) pid() int { return p.cmd.Process.Pid }
 
 // stop ends a process and all its descendants.
 func (p *process) stop() {
+	select {
+	case <-p.gone:
+		return // another process can have its ID by now
+	default:
+	}
 	family := tree(p.pid())
 	p.in.Close()
 	p.cmd.Process.Signal(syscall.SIGTERM)
@@ -118,7 +123,7 @@ func self(core int, role string, orders any) (*process, *bufio.Reader, error) {
 	if err != nil {
 		return nil, nil, fmt.Errorf("cannot make a pipe: %w", err)
 	}
-	p, err := start(core, w, []string{roleVariable + "=" + role}, path)
+	p, err := start([]int{core}, w, []string{roleVariable + "=" + role}, path)
 	w.Close()
 	if err != nil {
 		r.Close()

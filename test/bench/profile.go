@@ -16,6 +16,20 @@ import (
 	"time"
 )
 
+// profiles starts the profiles that the flags ask for. The function that it returns waits for them.
+func (b *bench) profiles(p *proxy, pt *point, l load) (end func(), err error) {
+	own, perf := func() {}, func() {}
+	if b.profile != "" {
+		if perf, err = b.record(p, l); err != nil {
+			return nil, err
+		}
+	}
+	if b.own != "" && p.config == jetwayConfig {
+		own = b.ownProfile(p, pt, l)
+	}
+	return func() { perf(); own() }, nil
+}
+
 // record lets perf sample a proxy during the measured time of one run. The
 // function that it returns waits for perf to finish.
 func (b *bench) record(p *proxy, l load) (func(), error) {

@@ -8,6 +8,7 @@ import (
 	"embed"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"net/netip"
@@ -15,6 +16,7 @@ import (
 	"os/exec"
 	"os/user"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"text/template"
@@ -26,6 +28,7 @@ var configs embed.FS
 
 const (
 	jetwayConfig = "jetway.conf"
+	accessLog    = "access.log"
 	// unshared is the name of a build of Jetway that runs with "sharing: off".
 	unshared = "unshared"
 )
@@ -54,8 +57,9 @@ type setup struct {
 	Half, AboveHalf   int // IDs in the middle, for tenant ranges
 	Clusters          []string
 	Sticky, Learned   bool
-	TLS, Socket, Bulk bool   // what the scenario needs
-	Lean              bool   // see point
+	TLS, Socket, Bulk bool // what the scenario needs
+	Lean, Web, Beside bool // see point
+	Threads           int
 	Master            bool   // the proxy will reload
 	Log               string // format of the access log; empty: no log
 	Connections       int    // number of client connections
@@ -92,7 +96,7 @@ func kinds(jetways, rivals map[string]string, order []string) (found []*kind, mi
 		switch {
 		case k.Path != "":
 			about = []string{"version"}
-		case name == "haproxy":
+		case strings.HasPrefix(name, "haproxy"):
 			k.config, about = "haproxy.cfg", []string{"-v"}
 			k.args = func(s *setup, config string) []string {
 				if s.Master {
@@ -138,6 +142,20 @@ func kinds(jetways, rivals map[string]string, order []string) (found []*kind, mi
 	return found, missing
 }
 
+// title returns the name for a table, with the version of a rival.
+func (k *kind) title() string {
+	version := regexp.MustCompile(`\d+\.\d+`).FindString(k.Version)
+	switch {
+	case k.config == "haproxy.cfg":
+		return "HAProxy " + version
+	case k.config == "nginx.conf":
+		return "nginx " + version
+	case k.Name == "jetway":
+		return "Jetway"
+	}
+	return k.Name
+}
+
 func installed(name string) string {
 	for _, dir := range append(filepath.SplitList(os.Getenv("PATH")), "/usr/sbin", "/sbin") {
 		path := filepath.Join(dir, name)
@@ -148,16 +166,33 @@ func installed(name string) string {
 	return ""
 }
 
-// start writes the configuration, starts the program on core and waits until
+// start writes the configuration, starts the program on cores and waits until
 // it serves.
-func (k *kind) start(ctx context.Context, core int, s setup) (*proxy, error) {
+func (k *kind) start(ctx context.Context, cores []int, s setup) (*proxy, error) {
 	p := &proxy{kind: k, setup: s, file: filepath.Join(s.Dir, k.config)}
 	if err := p.configure(); err != nil {
 		return nil, err
 	}
-	var err error
-	env := append([]string{"XDG_CONFIG_HOME=" + s.Dir, "XDG_DATA_HOME=" + s.Dir}, k.env...) // where Caddy stores its files
-	if p.proc, err = start(core, nil, env, k.Path, k.args(&s, p.file)...); err != nil {
+	env := append([]string{"XDG_CONFIG_HOME=" + s.Dir, "XDG_DATA_HOME=" + s.Dir, // where Caddy stores its files
+		"STATE_DIRECTORY=" + s.Dir, "RUNTIME_DIRECTORY=" + s.Dir, "AWS_EC2_METADATA_DISABLED=true"}, k.env...)
+	path, err := exec.LookPath(k.Path)
+	if err == nil && s.Beside {
+		env = append(env, "LD_LIBRARY_PATH="+filepath.Join(filepath.Dir(path), "..", "lib")) // some builds look for libraries beside themselves
+		path, err = copyProgram(path, s.Dir)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("cannot start %s: %w", k.Name, err)
+	}
+	var out io.Writer
+	if s.Web && k.config == "haproxy.cfg" { // it cannot open a log file itself
+		log, err := os.Create(filepath.Join(s.Dir, accessLog))
+		if err != nil {
+			return nil, fmt.Errorf("cannot make the access log: %w", err)
+		}
+		defer log.Close()
+		out = log
+	}
+	if p.proc, err = start(cores, out, env, path, k.args(&s, p.file)...); err != nil {
 		return nil, err
 	}
 	if err := p.await(ctx); err != nil {
@@ -165,6 +200,21 @@ func (k *kind) start(ctx context.Context, core int, s setup) (*proxy, error) {
 		return nil, fmt.Errorf("%s does not serve: %w\n%s", k.Name, err, p.proc.log.String())
 	}
 	return p, nil
+}
+
+// copyProgram gives a process its own program. Two processes of one file share
+// their code in the CPU's caches, which makes both cheaper.
+func copyProgram(path, dir string) (string, error) {
+	program, err := os.ReadFile(path)
+	if err != nil {
+		return "", err
+	}
+	f, err := os.OpenFile(filepath.Join(dir, "program"), os.O_CREATE|os.O_WRONLY, 0o755)
+	if err != nil {
+		return "", err
+	}
+	_, err = f.Write(program)
+	return f.Name(), errors.Join(err, f.Close())
 }
 
 // startPatience is how long a proxy may need to start with its configuration.
@@ -281,9 +331,11 @@ func (p *proxy) verify(l load) error {
 		n, _ := conn.Read(buf)
 		seen = buf[:n]
 	}
-	want := []string{"Host", "X-Forwarded-For", "X-Forwarded-Proto", "X-Forwarded-Host", "X-Forwarded-Port", "Via", "X-Request-Id"}
+	want := []string{"Host", "X-Forwarded-For", "X-Forwarded-Proto", "X-Forwarded-Host", "X-Request-Id", "X-Forwarded-Port", "Via"}
 	if p.Lean {
 		want = want[:2]
+	} else if p.Web {
+		want = want[:5]
 	}
 	if p.Tenants > 0 {
 		want = append(want, "X-Tenant-Id", "X-Tenant-Name")
@@ -293,7 +345,7 @@ func (p *proxy) verify(l load) error {
 			return fmt.Errorf("%s sends members no %s: answer %.200q, request %.1000q", p.Name, name, head, seen)
 		}
 	}
-	if len(value(head, "via")) == 0 && !p.Lean {
+	if len(value(head, "via")) == 0 && !p.Lean && !p.Web {
 		return fmt.Errorf("%s sends clients no Via: %.300q", p.Name, head)
 	}
 	return nil

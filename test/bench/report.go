@@ -23,6 +23,7 @@ type report struct {
 	Settings string
 	Versions map[string]string
 	Missing  []string
+	Web      *table // scenario (w)
 	Results  []*result
 	Memory   *memoryResult
 }
@@ -30,8 +31,8 @@ type report struct {
 func newReport(b *bench, missing []string) *report {
 	r := &report{Time: time.Now().UTC(), Machine: machine(), Kernel: kernel(), Load: firstLine("/proc/loadavg"),
 		Versions: map[string]string{}, Missing: missing}
-	r.Settings = fmt.Sprintf("%d rounds, %v warm-up and %v measured each; proxies on core %d, client and members on core %d",
-		b.rounds, b.warm, b.measure, b.proxyCore, b.loadCore)
+	r.Settings = fmt.Sprintf("proxies on core %d, client and members on core %d; except in (w), %d rounds with %v warm-up and %v measured each",
+		b.proxyCore, b.loadCore, b.rounds, b.warm, b.measure)
 	for _, k := range b.kinds {
 		r.Versions[k.Name] = k.Version
 	}

@@ -26,6 +26,9 @@ type point struct {
 	Anew     bool          // a new process in each round, because two processes can differ by more than the points do
 	Feature  feature
 	Lean     bool // the rivals have their leanest usual configuration, and Jetway its defaults
+	Web      bool // the setup of a web site: HTTP/2 over TLS, tenants by host, and an access log at all proxies
+	Beside   bool // the proxies run at the same time
+	Threads  int
 	Load     load
 }
 
@@ -33,11 +36,11 @@ const benchHost = "bench.test"
 
 // newPoint returns scenario (a). The others are variants of it.
 func newPoint(scenario, name string) point {
-	return point{Scenario: scenario, Name: name, Unit: "request", Units: 1, Members: 3, Hosts: 1,
+	return point{Scenario: scenario, Name: name, Unit: "request", Units: 1, Members: 3, Threads: 1, Hosts: 1,
 		Load: load{Host: benchHost, Path: "/b100", Length: 100, Conns: 64}}
 }
 
-// scenario is one of the scenarios in docs/performance.md.
+// scenario is a group of loads, which -scenario selects by its letter.
 type scenario struct {
 	letter string
 	title  string
@@ -47,6 +50,7 @@ type scenario struct {
 
 func scenarios() []scenario {
 	return []scenario{
+		{webLetter, "side by side: a web site, and plain requests", nil, ""},
 		{"a", "plain: one host, one cluster of 3 members, responses of 100 B, 64 connections", plain(), ""},
 		{"b", "a typical site: 20 hosts, 1,000 tenants in the path, 3 domains, sticky cookie", typicalSite(),
 			"nginx without its commercial part has no sticky cookie: it hashes one that the client has."},

@@ -6,13 +6,11 @@ import (
 	"errors"
 	"math"
 	"slices"
+	"strings"
 )
 
 // errNoEquivalent: the proxy has no such feature.
 var errNoEquivalent = errors.New("has no equivalent")
-
-// errSpared: left out to save time.
-var errSpared = errors.New("left out")
 
 // busyMax is the largest load of the core of client and members, in percent.
 // Above it, the client may be the limit, and rates and latencies say nothing
@@ -110,4 +108,31 @@ func (r *result) of(name string) *measured {
 		}
 	}
 	return nil
+}
+
+// growing lists what (h) and (l) vary the number of.
+const growing = "members tenants sessions hosts"
+
+// group returns the points that vary the number of one thing.
+func (r *report) group(noun string) (group []*result) {
+	for _, o := range r.Results {
+		if _, of, _ := strings.Cut(o.Name, " "); of == noun {
+			group = append(group, o)
+		}
+	}
+	return group
+}
+
+// flat returns the highest cost of some points, divided by the lowest.
+func flat(name string, results []*result) float64 {
+	least, most := math.Inf(1), 0.0
+	for _, r := range results {
+		if cost := ratio(r.of(name), results[0].of(name), r.Units, results[0].Units).Median; !math.IsNaN(cost) {
+			least, most = min(least, cost), max(most, cost)
+		}
+	}
+	if len(results) < 2 || most == 0 {
+		return math.NaN()
+	}
+	return most / least
 }
