@@ -52,6 +52,7 @@ type siteTask struct {
 	Warm     time.Duration
 	Measure  time.Duration
 	Patience time.Duration // how long a response may be missing
+	Cores    []int         // of the site and the proxies
 	Proxies  []entrant
 }
 
@@ -75,7 +76,7 @@ type score struct {
 type siteResult struct {
 	Scores []score // in the order of the task
 	Busy   float64 // CPU time of all proxies, in percent of one core
-	Lost   float64 // percent of its core that a spinning site did not get
+	Others float64 // the same of other programs and virtual machines
 }
 
 // contender is the state of an entrant.

@@ -43,11 +43,11 @@ func (s *site) measureTime() (r siteResult) {
 		c.next = time.Duration(i) * 13 * time.Millisecond // the same arrivals, but not at the same moment
 	}
 	s.offer(warm)
-	before := clocks()
+	before, idle := clocks(), s.idle()
 	s.measuring = true
 	s.offer(warm + measure)
 	s.measuring, s.flooded = false, nil
-	after := clocks()
+	after, idle := clocks(), s.idle()-idle
 	for i, c := range s.contenders {
 		s.await(c, func() int { return c.open })
 		used := after[i+1] - before[i+1]
@@ -61,10 +61,16 @@ func (s *site) measureTime() (r siteResult) {
 			c.Latency = l.P50
 		}
 	}
-	if s.Spin {
-		r.Lost = max(100-100*float64(after[0]-before[0])/float64(measure), 0)
-	}
+	r.Others = max(100*float64(time.Duration(len(s.Cores))*measure-idle-(after[0]-before[0]))/float64(measure)-r.Busy, 0)
 	return r
+}
+
+// idle returns how long the cores have been idle, together.
+func (s *site) idle() (sum time.Duration) {
+	for _, core := range s.Cores {
+		sum += time.Duration(coreTimes(core).idle) * time.Second / ticksPerSecond
+	}
+	return sum
 }
 
 // offer sends the load until the given time. At a fixed rate, requests come at
@@ -170,15 +176,17 @@ func (s *site) measureMemory() {
 }
 
 // holdRequests sends n requests on each connection, and waits until the members have them.
+// A proxy may keep a few in its own queue, because members that never respond seem to be full.
 func (s *site) holdRequests(n int) {
 	for _, c := range s.contenders {
-		want := s.members.held
+		before, want := s.members.held, 0
 		for _, b := range c.browsers {
 			if c.Failed == "" {
 				s.ask(b, n, askHold)
 				want += n
-				s.await(c, func() int { return want - s.members.held })
+				s.step(s.now() + time.Millisecond)
 			}
 		}
+		s.await(c, func() int { return want*98/100 - (s.members.held - before) })
 	}
 }

@@ -24,8 +24,8 @@ const (
 	twin = "twin"
 	// firstTenant begins the host with which the setup of a web site is checked.
 	firstTenant = "tenant0."
-	// lostMax is the percent of the clients' core that other programs may take. Above it, a row gets a mark.
-	lostMax = 5
+	// othersMax is the percent of one core that other programs may take. Above it, a row gets a mark.
+	othersMax = 10
 	// skippedMax is the share of its requests for which a proxy may have no free connection. Above it, it did not carry the load.
 	skippedMax = 0.1
 )
@@ -95,12 +95,12 @@ func (b *bench) web(ctx context.Context, part string) (*table, error) {
 		if l.Memory == "" {
 			l.Measure, l.Warm = cmp.Or(b.webMeasure, l.Measure), cmp.Or(b.webWarm, l.Warm)
 		}
-		l.Spin, l.Patience = l.Memory == "" && !l.threads, 3*drainTime
+		l.Spin, l.Patience, l.Cores = l.Memory == "" && !l.threads, 3*drainTime, []int{b.loadCore, b.proxyCore}
 		r, err := b.sideBySide(ctx, &l, kinds)
 		if err != nil {
 			return t, fmt.Errorf("cannot measure %q: %w", l.name, err)
 		}
-		b.say("%s: the proxies used %.0f %% of a core, and the clients lost %.0f %% of theirs", l.name, r.Busy, r.Lost)
+		b.say("%s: the proxies used %.0f %% of a core, and other programs %.0f %%", l.name, r.Busy, r.Others)
 		for i, s := range r.Scores {
 			b.say("  %s: %+v", kinds[i%len(kinds)].Name, s)
 		}
@@ -190,7 +190,7 @@ func (l *webLoad) rows(r siteResult) []row {
 		n /= 2
 	}
 	of := func(label, unit string, figure func(one, two score) float64) row {
-		w := row{Label: label, Unit: unit, Headline: l.headline, Disturbed: r.Lost > lostMax}
+		w := row{Label: label, Unit: unit, Headline: l.headline, Disturbed: r.Others > othersMax}
 		for i, one := range r.Scores[:n] {
 			two := r.Scores[len(r.Scores)-n+i]
 			c := cell{Failed: cmp.Or(one.Failed, two.Failed)}
