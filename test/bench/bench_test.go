@@ -112,7 +112,11 @@ func TestStats(t *testing.T) {
 // TestConfigurations fills every template with the values of each scenario.
 func TestConfigurations(t *testing.T) {
 	b := &bench{dir: t.TempDir(), port: 20000}
-	for _, s := range scenarios() {
+	var web scenario
+	for _, l := range webLoads() {
+		web.points = append(web.points, *l.point(2))
+	}
+	for _, s := range append(scenarios(), web) {
 		for _, pt := range s.points {
 			pt.Tenants, pt.Hosts = min(pt.Tenants, 100), min(pt.Hosts, 100)
 			filled, err := b.newSetup(&pt, "test", []int{1, 2, 3})
