@@ -29,6 +29,7 @@ func TestMain(m *testing.M) {
 
 // TestClient sends every kind of load directly to a member.
 func TestClient(t *testing.T) {
+	t.Parallel()
 	runtime.LockOSThread() // see process; the thread ends with the test
 	members, ports, err := startMembers(t.Context(), 0, 1)
 	if err != nil {
