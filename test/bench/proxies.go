@@ -146,10 +146,10 @@ func kinds(jetways, rivals map[string]string, order []string) (found []*kind, mi
 func (k *kind) title() string {
 	version := regexp.MustCompile(`\d+\.\d+`).FindString(k.Version)
 	switch {
-	case k.config == "haproxy.cfg":
+	case k.Name == "haproxy":
 		return "HAProxy " + version
-	case k.config == "nginx.conf":
-		return "nginx " + version
+	case k.config != jetwayConfig:
+		return k.Name + " " + version
 	case k.Name == "jetway":
 		return "Jetway"
 	}

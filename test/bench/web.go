@@ -9,7 +9,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -100,9 +99,8 @@ func (b *bench) web(ctx context.Context, part string) (*table, error) {
 		if err != nil {
 			return t, fmt.Errorf("cannot measure %q: %w", l.name, err)
 		}
-		b.say("%s: the proxies used %.0f %% of a core, and other programs %.0f %%", l.name, r.Busy, r.Others)
-		for i, s := range r.Scores {
-			b.say("  %s: %+v", kinds[i%len(kinds)].Name, s)
+		if b.say("%s: measured", l.name); l.Memory == "" {
+			b.say("  the proxies used %.0f %% of a core, and other programs %.0f %%", r.Busy, r.Others)
 		}
 		t.Rows = append(t.Rows, l.rows(r)...)
 	}
@@ -194,8 +192,8 @@ func (l *webLoad) rows(r siteResult) []row {
 		for i, one := range r.Scores[:n] {
 			two := r.Scores[len(r.Scores)-n+i]
 			c := cell{Failed: cmp.Or(one.Failed, two.Failed)}
-			if v := figure(one, two); c.Failed == "" && !math.IsNaN(v) {
-				c.Value = v
+			if c.Failed == "" {
+				c.Value = figure(one, two)
 			}
 			w.Cells = append(w.Cells, c)
 		}
