@@ -52,7 +52,7 @@ func (t *table) write(w io.Writer) {
 		fmt.Fprintln(w)
 	}
 	if slices.ContainsFunc(t.Rows, func(r row) bool { return r.Disturbed }) {
-		fmt.Fprintf(w, "\n† Other programs took over %d %% of a core, so this row is less exact.\n", othersMax)
+		fmt.Fprintf(w, "\n† Other programs took over %d %% of a core, so this row is less exact. Above %d %%, latency has no figure.\n", othersMax, latencyOthersMax)
 	}
 }
 

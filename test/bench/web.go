@@ -25,6 +25,8 @@ const (
 	firstTenant = "tenant0."
 	// othersMax is the percent of one core that other programs may take. Above it, a row gets a mark.
 	othersMax = 10
+	// latencyOthersMax is the same for latency. Above it, there is no figure, because requests wait for other programs.
+	latencyOthersMax = 30
 	// skippedMax is the share of its requests for which a proxy may have no free connection. Above it, it did not carry the load.
 	skippedMax = 0.1
 )
@@ -150,7 +152,11 @@ func (b *bench) sideBySide(ctx context.Context, l *webLoad, kinds []*kind) (r si
 		return r, err
 	}
 	for i, p := range up {
-		if s := &r.Scores[i]; s.Failed == "" {
+		s := &r.Scores[i]
+		if r.Others > othersMax {
+			s.Skipped = 0 // no fault of the proxy, and the row gets a mark
+		}
+		if s.Failed == "" {
 			s.Failed = p.shirked(s)
 		}
 	}
@@ -207,7 +213,12 @@ func (l *webLoad) rows(r siteResult) []row {
 	}
 	rows := []row{of("CPU time: "+l.name, "µs", func(s, _ score) float64 { return s.CPU })}
 	if l.latency {
-		rows = append(rows, of("added median latency: "+l.name, "µs", func(s, _ score) float64 { return s.Latency }))
+		rows = append(rows, of("added median latency: "+l.name, "µs", func(s, _ score) float64 {
+			if r.Others > latencyOthersMax {
+				return 0
+			}
+			return s.Latency
+		}))
 	}
 	return rows
 }
