@@ -25,6 +25,8 @@ require (
 	github.com/miekg/dns v1.1.73
 	github.com/molecule-man/go-brrr v1.3.0
 	github.com/pires/go-proxyproto v0.15.0
+	github.com/quic-go/qpack v0.6.0
+	github.com/quic-go/quic-go v0.66.0
 	github.com/rs/zerolog v1.35.1
 	github.com/spf13/cobra v1.10.2
 	github.com/spf13/pflag v1.0.10

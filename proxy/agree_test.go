@@ -16,7 +16,7 @@ import (
 
 // TestFeaturesAgree plays random scenes twice: one request after the other without cache and compression, and with them while all
 // visitors come at once. Both must look the same, let in only whom the manual lets in, and do what explain and check say.
-// JETWAY_SEED and JETWAY_ROUNDS choose the scenes.
+// JETWAY_SEED and JETWAY_ROUNDS choose the scenes. In every fourth, or with JETWAY_HTTP3 in all, the second play uses HTTP/3.
 func TestFeaturesAgree(t *testing.T) {
 	t.Parallel()
 	number := func(name string, otherwise uint64) uint64 {
@@ -27,7 +27,8 @@ func TestFeaturesAgree(t *testing.T) {
 	for seed := first; seed < first+rounds; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			s := newScene(seed)
-			plain, full := s.play(t, false), s.play(t, true)
+			http3 := seed%4 == 0 || os.Getenv("JETWAY_HTTP3") != ""
+			plain, full := s.play(t, false, http3), s.play(t, true, http3)
 			for i, v := range s.visitors {
 				for k, one := range v.visits {
 					hits += strings.Count(full[i][k].Header.Get("Cache-Status"), "ttl=")
@@ -48,8 +49,8 @@ func TestFeaturesAgree(t *testing.T) {
 }
 
 // play returns the responses of each visitor.
-func (s *scene) play(t *testing.T, full bool) [][]reply {
-	p := plan{balancer: "trusted_proxies: [127.0.0.1],", services: s.services("cache", "compress"), members: s.members, app: newApplication()}
+func (s *scene) play(t *testing.T, full, http3 bool) [][]reply {
+	p := plan{balancer: "trusted_proxies: [127.0.0.1],", services: s.services("cache", "compress"), members: s.members, app: newApplication(), http3: http3 && full, tlsInFront: http3 && !full}
 	if full {
 		p.services = s.services()
 	}

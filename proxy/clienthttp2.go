@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"io"
 	"net"
+	"net/netip"
 	"os"
 	"time"
 
@@ -78,7 +79,17 @@ func (c *clientConn) serveHTTP2(h *http2.Conn) {
 }
 
 // serveStream serves one request.
-func (c *clientConn) serveStream(s *http2.Stream) {
+func (c *clientConn) serveStream(s *http2.Stream) { c.serveStreamFrom(c.addr, s, fault(s.Fault())) }
+
+// requestStream is a request of a client with HTTP/2 or HTTP/3.
+type requestStream interface {
+	net.Conn
+	IsSmall() bool
+	WhenCancelled(func())
+}
+
+// serveStreamFrom serves one request of a client that has this address now. f is the fault of its headers.
+func (c *clientConn) serveStreamFrom(addr netip.Addr, s requestStream, f fault) {
 	sc := c.server.streamConns.Get().(*clientConn)
 	*sc = clientConn{server: c.server, listener: c.listener, carrier: c, socket: s, stream: tcp.Conn{Conn: s}, shardKey: c.shardKey,
 		tls: c.tls, sni: c.sni, cert: c.cert, shown: c.shown, tlsInFrontPort: c.tlsInFrontPort, awaitsCertificate: c.awaitsCertificate, addr: c.addr, addrText: c.addrText, sourceNetwork: c.sourceNetwork}
@@ -96,8 +107,11 @@ func (c *clientConn) serveStream(s *http2.Stream) {
 		sc.in.Pool = &c.server.smallHeadBuffers
 	}
 	sc.headerRulesConfig, sc.headerRules = c.headerRulesConfig, c.headerRules
-	if f := s.Fault(); f != 0 {
-		sc.serveExchange(c.server.activeConfig.Load(), nil, fault(f))
+	if addr != c.addr {
+		sc.addr, sc.addrText, sc.headerRulesConfig = addr, addr.String(), nil
+	}
+	if f != noFault {
+		sc.serveExchange(c.server.activeConfig.Load(), nil, f)
 		return
 	}
 	if sc.fill(headBuffer) == nil { // the request has arrived
@@ -185,7 +199,7 @@ func (t *frameTransport) await(h *http2.Conn, cfg *activeConfig) error {
 		incomplete := t.update(h, cfg, now)
 		expired := !c.idleUntil.IsZero() && !now.Before(c.idleUntil)
 		closing := expired || t.mustClose(cfg)
-		if expired && t.state == awaitsRest {
+		if t.state == awaitsRest && (expired || c.isSpare(cfg, now)) {
 			return os.ErrDeadlineExceeded
 		}
 		if closing && h.Shutdown() {
@@ -247,8 +261,15 @@ func (t *frameTransport) release(h *http2.Conn) bool {
 	return true
 }
 
+// streamCarrier is a connection with HTTP/2 or HTTP/3.
+type streamCarrier interface {
+	State() http2.State
+	WaitingForClientSince() (since int64, idle bool)
+	EndUnread(before time.Time)
+}
+
 // update finds out what Jetway waits for. It reports whether a frame or the headers of a request are incomplete.
-func (t *frameTransport) update(h *http2.Conn, cfg *activeConfig, now time.Time) (incomplete bool) {
+func (t *frameTransport) update(h streamCarrier, cfg *activeConfig, now time.Time) (incomplete bool) {
 	c, s := t.conn, h.State()
 	same := s.Total == c.requestCount
 	c.requestCount = s.Total

@@ -82,6 +82,8 @@ type ListenerConfig struct {
 	// clients that may use HTTP/2: `tls`: those with TLS; `always`: also those without TLS that begin with HTTP/2, such as
 	// gRPC clients; `never`: none
 	HTTP2 HTTP2Mode `key:"http2" words:"tls,always,never" default:"tls"`
+	// also offer [HTTP/3](https.md#http3), on the same port with UDP; needs tls
+	HTTP3 bool `key:"http3"`
 	// redirect all requests over plain HTTP to HTTPS (status 308), see [HTTPS](https.md); empty: serve them
 	RedirectPort uint16 `key:"redirect" is:"https"` // the public port for HTTPS; 0: none
 	// SiteKeyFile has the shared key of the sites. Then the clients are load balancers of other sites.
@@ -158,7 +160,7 @@ type Limits struct {
 	UploadsPerSource int `key:"uploads_per_source" default:"50"`
 	// Jetway closes a client connection after this many requests; 0: no limit
 	RequestsPerConnection int `key:"requests_per_connection"`
-	// largest number of requests at a time on one HTTP/2 connection; a gRPC client with more calls waits until one ends
+	// largest number of requests at a time on one connection with HTTP/2 or HTTP/3; a gRPC client with more calls waits until one ends
 	StreamsPerConnection int `key:"streams_per_connection" default:"128" min:"1" max:"10000"`
 	// largest number of upgraded connections (WebSocket); 0: no limit
 	Upgrades int `key:"upgrades"`

@@ -25,7 +25,7 @@ func (a *attempt) writeHead() {
 	}
 	b := h.AppendHead(w.takeBuffer())
 	if !interim {
-		b = r.appendAllowances(r.config.appendVia(b, h.Version()))
+		b = r.conn.appendAltSvc(r.appendAllowances(r.config.appendVia(b, h.Version())))
 		switch {
 		case h.Status == 101:
 			b = http1.AppendUpgrade(b, r.head.Upgrade)

@@ -2,10 +2,10 @@ package proxy
 
 import (
 	"context"
-	"net"
 	"net/netip"
 	"time"
 
+	"jetway/internal/connlimit"
 	"jetway/proxy/tcp"
 )
 
@@ -23,6 +23,7 @@ const (
 func (s *Server) DisableKeepAlives(disable bool) {
 	if disable {
 		s.keepAlives.CompareAndSwap(keepAlivesOn, keepAlivesOff)
+		s.wakeHTTP3Clients()
 		return
 	}
 	s.keepAlives.Store(keepAlivesOn)
@@ -30,7 +31,7 @@ func (s *Server) DisableKeepAlives(disable bool) {
 
 // CloseIdleClientConnections closes the connections that have had a request and
 // are idle now. It does not close new connections, because their first request
-// may be on its way.
+// may be on its way. New connections with HTTP/3 wait until DisableKeepAlives(false).
 func (s *Server) CloseIdleClientConnections() {
 	s.keepAlives.Store(keepAlivesOffIdleClosed)
 	used := func(c *clientConn) bool { return c.hadRequest.Load() }
@@ -47,6 +48,9 @@ func (s *Server) StopAccepting() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	closeAll(s.listeners)
+	for _, p := range s.udpPorts {
+		p.HandOver()
+	}
 }
 
 // LeaveClients waits until the clients have gone to another process, for
@@ -73,8 +77,7 @@ func (s *Server) LeaveClients(ctx context.Context) {
 // host, also those in use.
 func (s *Server) CloseClientConnections(to netip.Addr) {
 	s.conns.closeIf(func(c *clientConn) bool {
-		local, ok := c.socket.LocalAddr().(*net.TCPAddr)
-		return ok && local.AddrPort().Addr().Unmap() == to
+		return to.IsValid() && connlimit.AddrOf(c.socket.LocalAddr()) == to.WithZone("")
 	})
 }
 

@@ -30,6 +30,7 @@ type listenerState struct {
 	tls            *tls.Config // nil: plain HTTP
 	certs          *certs.Store
 	publicPortText string // PublicPort in decimal
+	altSvc         string // the line that offers HTTP/3; empty: none
 }
 
 func (s *Server) newListener(lc ListenerConfig) (*listener, error) {
@@ -136,19 +137,27 @@ func (l *listener) run(s *Server) {
 
 // serveAccepted serves an accepted client, unless a limit is reached.
 func (l *listener) serveAccepted(s *Server, conn net.Conn) {
-	s.stats.acceptedConnections.Add(1)
 	c := newClientConn(s, l, conn)
-	if s.memory.full.Load() {
-		c.refuseConnection(outOfMemory)
-		return
-	}
-	if !s.conns.add(c, s.activeConfig.Load().connectionsMax) {
-		c.refuseConnection(tooManyConnections)
+	if !s.admit(c) {
 		return
 	}
 	c.setWaitingForClientSince(time.Now())
 	c.addMemory(connMemory)
 	s.workers.serve(c.shardKey, c)
+}
+
+// admit counts a new connection. If a limit is reached, it refuses it and returns false.
+func (s *Server) admit(c *clientConn) bool {
+	s.stats.acceptedConnections.Add(1)
+	switch {
+	case s.memory.full.Load():
+		c.refuseConnection(outOfMemory)
+	case !s.conns.add(c, s.activeConfig.Load().connectionsMax):
+		c.refuseConnection(tooManyConnections)
+	default:
+		return true
+	}
+	return false
 }
 
 // PauseNewConnections delays new connections to addr until you call

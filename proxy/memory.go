@@ -15,6 +15,7 @@ import (
 
 	"jetway/internal/cgroup"
 	"jetway/proxy/http2"
+	"jetway/proxy/http3"
 	"jetway/proxy/tcp"
 )
 
@@ -125,7 +126,10 @@ func (c *clientConn) setWaitingForClientSince(t time.Time) {
 		since = t.UnixNano() &^ idleBit
 	}
 	c.waitingForClientSince.Store(since)
-	if s, ok := c.socket.(*http2.Stream); ok {
+	switch s := c.socket.(type) {
+	case *http2.Stream:
+		s.WaitingForClientSince.Store(since)
+	case *http3.Stream:
 		s.WaitingForClientSince.Store(since)
 	}
 }
@@ -144,7 +148,7 @@ func (c *clientConn) markIdle() {
 // not. idle says that the client has no request.
 func (c *clientConn) waitsForClient() (since int64, idle bool) {
 	since = c.waitingForClientSince.Load()
-	if h := c.http2.Load(); h != nil && since == 0 {
+	if h := c.streams(); h != nil && since == 0 {
 		return h.WaitingForClientSince()
 	}
 	return since, since&idleBit != 0

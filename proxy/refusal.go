@@ -57,6 +57,9 @@ func (x *exchange) writeOwnHead(f fault, keep bool) (body []byte) {
 	if f == filterReplied && r.reply.Status < 400 && x.cluster != nil {
 		b = r.appendAllowances(b)
 	}
+	if !r.grpc.is {
+		b = r.conn.appendAltSvc(b)
+	}
 	if len(r.head.Host) == 0 && !r.head.NoHost { // an unchecked host counts for no service, see hostOfRefused
 		r.decision.Host = nil
 	}

@@ -143,10 +143,13 @@ func (r *request) id() []byte {
 
 // protocol returns the protocol of the client.
 func (r *request) protocol() string {
-	if r.conn.carrier != nil {
-		return "HTTP/2.0"
+	switch {
+	case r.conn.carrier == nil:
+		return r.head.Version()
+	case r.conn.usesHTTP3():
+		return "HTTP/3.0"
 	}
-	return r.head.Version()
+	return "HTTP/2.0"
 }
 
 // clientUsesHTTPS reports whether the client uses HTTPS, with Jetway or with a

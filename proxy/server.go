@@ -19,6 +19,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"iter"
 	"net"
 	"net/http"
@@ -92,13 +93,15 @@ type Server struct {
 	adminHandler        http.HandlerFunc // set before Listen
 	tracer              *trace.Tracer    // set before Run; nil: none
 	addedCerts          atomic.Pointer[AddedCertificates]
-	fullSites           sync.Map // from siteCluster to fullSite
+	http3Secret         func() [32]byte // set before Listen; nil: a random one
+	fullSites           sync.Map        // from siteCluster to fullSite
 
 	mu             sync.Mutex // serialises Listen, Prepare and the start of Run; guards all below
 	drainBy        time.Time  // end of the time for running requests; zero: timeouts.drain from the end of Run's context
 	listeners      []*listener
-	listens        bool            // from Listen until Run ends
-	startAccepting func(*listener) // starts the accept loop; nil before Run
+	udpPorts       map[string]*udpPort // for HTTP/3, by the address of their listener
+	listens        bool                // from Listen until Run ends
+	startAccepting func(*listener)     // starts the accept loop; nil before Run
 }
 
 // activeConfig is the loaded configuration as requests read it. A reload
@@ -195,14 +198,19 @@ func (s *Server) Listen() (err error) {
 	defer func() {
 		if err != nil {
 			closeAll(s.listeners)
+			s.closeUDPPortsLocked()
 		}
 	}()
 	for _, l := range s.listeners {
 		l.takeOver(s.serviceManager)
+		s.takeOverUDPLocked(l.state.Load())
 	}
 	s.serviceManager.CloseUnused() // before bind, because the configuration can have ":80" instead of "10.0.0.1:80" now
 	for _, l := range s.listeners {
 		if err := l.bind(); err != nil && !l.isAdded() {
+			return err
+		}
+		if err := s.bindUDPLocked(l, l.state.Load()); err != nil {
 			return err
 		}
 	}
@@ -232,15 +240,16 @@ func (s *Server) Addresses() []net.Addr {
 }
 
 // Sockets returns the listening sockets by their configured address, for the process
-// that replaces this one.
-func (s *Server) Sockets() map[string]net.Listener {
+// that replaces this one. Call passed when it has started.
+func (s *Server) Sockets() (sockets map[string]io.Closer, passed func(), err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	sockets := map[string]net.Listener{}
+	sockets = map[string]io.Closer{}
 	for _, l := range s.listeners {
 		sockets[l.state.Load().Address] = l.socket.Listener
 	}
-	return sockets
+	passed, err = s.addUDPSocketsLocked(sockets)
+	return sockets, passed, err
 }
 
 // InFlight returns the number of running requests.
@@ -264,6 +273,7 @@ func (s *Server) Run(ctx context.Context) error {
 	for _, l := range s.listeners {
 		s.startAccepting(l)
 	}
+	s.useUDPPortsLocked()
 	s.mu.Unlock()
 	loops.Go(func() { s.idleConns.Run(ctx) })
 	loops.Go(func() { s.watchMemory(ctx, s.memoryGroup) })
@@ -273,6 +283,9 @@ func (s *Server) Run(ctx context.Context) error {
 	s.mu.Lock()
 	s.startAccepting, s.listens = nil, false
 	closeAll(s.listeners)
+	for _, p := range s.udpPorts {
+		p.serveFor(nil)
+	}
 	wait := s.activeConfig.Load().Timeouts.Drain
 	if !s.drainBy.IsZero() {
 		wait = max(time.Until(s.drainBy), 2*lastRequestWait)
@@ -287,6 +300,9 @@ func (s *Server) Run(ctx context.Context) error {
 	})
 	s.workers.stop()
 	timer.Stop()
+	s.mu.Lock()
+	s.closeUDPPortsLocked()
+	s.mu.Unlock()
 	if n := cut.Load(); n > 0 {
 		return fmt.Errorf("cut off %d requests: %w", n, ErrDrainTimeout)
 	}
@@ -321,7 +337,7 @@ func (s *Server) runMemberConnCleanup(ctx context.Context) {
 // many of them on one connection. Long ones keep a connection to a member.
 func (s *Server) endUnread(before time.Time) {
 	s.conns.each(func(c *clientConn) {
-		if h := c.http2.Load(); h != nil {
+		if h := c.streams(); h != nil {
 			h.EndUnread(before)
 		}
 	})
@@ -354,6 +370,7 @@ func (s *Server) Prepare(cfg Config) (commit, abort func(), err error) {
 	var states []*listenerState
 	abort = func() {
 		closeAll(added)
+		s.closeUnusedUDPPortsLocked()
 		keepLog()
 		s.mu.Unlock()
 	}
@@ -370,6 +387,9 @@ func (s *Server) Prepare(cfg Config) (commit, abort func(), err error) {
 		if err == nil && i < 0 {
 			l.state.Store(state)
 			err = l.bind()
+		}
+		if err == nil {
+			err = s.bindUDPLocked(l, state)
 		}
 		if err != nil {
 			abort()
@@ -398,6 +418,7 @@ func (s *Server) Prepare(cfg Config) (commit, abort func(), err error) {
 				s.startAccepting(l)
 			}
 		}
+		s.useUDPPortsLocked()
 	}
 	return commit, abort, nil
 }
@@ -425,6 +446,9 @@ func (s *Server) Warnings(now time.Time) (lines []string) {
 		}
 	})
 	if what := s.memory.warning(now); what != "" {
+		lines = append(lines, what)
+	}
+	if what := s.udpBufferWarning(); what != "" {
 		lines = append(lines, what)
 	}
 	if err := s.accessLogError.Load(); err != nil && *err != nil && s.accessLogWriter.Path() != "" {

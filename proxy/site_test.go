@@ -46,6 +46,8 @@ type plan struct {
 	app                  http.HandlerFunc
 	login                http.HandlerFunc // nil: see sessionLogin
 	tracer               *trace.Tracer
+	http3                bool // ask uses HTTP/3; the listener has TLS
+	tlsInFront           bool
 }
 
 // site is a running proxy. The users ann and bob have the password "secret" in the file users. The tenants acme, bolt and core are
@@ -57,6 +59,7 @@ type site struct {
 	router  *balancer.Router
 	orders  *orders.Book
 	address string
+	quic    *harness.HTTP3Client // nil: see plan.http3
 	stop    func()
 }
 
@@ -121,8 +124,16 @@ func (p *plan) load(t *testing.T) *config.Config {
 		services = strings.ReplaceAll(services, "LOGIN", fmt.Sprintf(`"http://127.0.0.1:%d/check"`, serve(t, "login", p.login)))
 	}
 	dir, hash := t.TempDir(), ":"+secretHash()+"\n"
-	for name, text := range map[string]string{"users": "ann" + hash + "bob" + hash, "tenants.csv": cmp.Or(p.tenantsFile, tenantsFile), "error.html": "<p>{status} {reason}", "lb.conf": `
-loadbalancer: {` + p.balancer + ` listeners: [{address: "127.0.0.1:8280", http2: always}], state_dir: state}
+	listener, pair := "http2: always", ""
+	if p.tlsInFront {
+		listener += ", tls_in_front: true"
+	}
+	if p.http3 {
+		_, cert, key := harness.Certificate(t, "unchecked.test")
+		listener, pair = "http3: true, tls: {certificates: [{cert_file: pair.pem, key_file: pair.pem}]}", cert+key
+	}
+	for name, text := range map[string]string{"pair.pem": pair, "users": "ann" + hash + "bob" + hash, "tenants.csv": cmp.Or(p.tenantsFile, tenantsFile), "error.html": "<p>{status} {reason}", "lb.conf": `
+loadbalancer: {` + p.balancer + ` listeners: [{address: "127.0.0.1:8280", ` + listener + `}], state_dir: state}
 membership: {exec: [{command: ["true"]}]}
 tenants: {identify: [{host: "{tenant}.app.test"}], ` + cmp.Or(p.tenants, "directory: {file: tenants.csv}") + `}
 services: {` + services + "}\n"} {
@@ -189,6 +200,9 @@ func start(t *testing.T, p plan) *site {
 			t.Errorf("%d panics", n)
 		}
 	})
+	if p.http3 {
+		s.quic = harness.DialHTTP3(t, s.address, "app.test")
+	}
 	return s
 }
 
@@ -265,6 +279,10 @@ func (c client) receive(method string) reply {
 	if err != nil {
 		return reply{&http.Response{}, err.Error()}
 	}
+	return unpacked(r, body)
+}
+
+func unpacked(r *http.Response, body []byte) reply {
 	if len(body) > 0 && r.Header.Get("Content-Encoding") == "gzip" {
 		body = must(io.ReadAll(must(gzip.NewReader(strings.NewReader(string(body))))))
 	}
@@ -278,6 +296,9 @@ func (c client) ask(request string) reply {
 
 // ask sends a request on a new connection, see parts.
 func (s *site) ask(request string) reply {
+	if s.quic != nil {
+		return askHTTP3(s.quic, request)
+	}
 	c := s.dial()
 	defer c.Close()
 	return c.ask(request)
@@ -297,6 +318,7 @@ func (s *site) want(request string, texts ...string) reply {
 
 func (s *site) explain(request string) *proxy.Explanation {
 	q, _ := parts(request)
+	q.TLS = s.quic != nil || s.config.Proxy.Listeners[0].TLSInFront
 	return must(s.Explain(q))
 }
 

@@ -183,7 +183,7 @@ func (x *exchange) appendRequestAttributes(list []trace.Attribute) []trace.Attri
 	if r.clientUsesHTTPS() {
 		scheme = "https"
 	}
-	list = append(list, trace.Text("url.scheme", scheme), trace.Text("network.protocol.version", strings.Replace(r.protocol()[len("HTTP/"):], "2.0", "2", 1)),
+	list = append(list, trace.Text("url.scheme", scheme), trace.Text("network.protocol.version", r.protocolVersion()),
 		trace.Text("client.address", r.forwarding.Client.String()), trace.Text("jetway.request_id", r.id()), trace.Text("jetway.reason", r.describe(x.fault).code))
 	if r.phase != phaseHeaders {
 		path, _, _ := bytes.Cut(r.head.Path, []byte(";"))
@@ -228,4 +228,13 @@ func (a *tracedAttempt) loginSpan(parent *trace.Span) trace.Span {
 	}
 	s.Attributes = []trace.Attribute{trace.Text("http.request.method", "GET"), result}
 	return s
+}
+
+// protocolVersion returns the version of the client's protocol as OpenTelemetry writes it: 1.0, 1.1, 2 or 3.
+func (r *request) protocolVersion() string {
+	version := r.protocol()[len("HTTP/"):]
+	if r.conn.carrier != nil {
+		return strings.TrimSuffix(version, ".0")
+	}
+	return version
 }

@@ -17,6 +17,9 @@ type stats struct {
 	inFlight              atomic.Int64
 	tunnels               atomic.Int64
 	http2Connections      atomic.Int64
+	http3Connections      atomic.Int64
+	http3Retries          atomic.Uint64
+	http3Floods           atomic.Uint64
 	http2Floods           atomic.Uint64
 	openAndPendingTunnels atomic.Int64 // tunnels, and requests that want to become one
 	acceptedConnections   atomic.Uint64
@@ -76,6 +79,9 @@ func (s *Server) Metrics() metrics.Collector {
 		metrics.Gauge("open_connections", "Open client connections.", func(s *Server) float64 { return float64(s.conns.len()) }),
 		metrics.Gauge("http2_connections", "Open client connections that use HTTP/2.", func(s *Server) float64 { return float64(s.stats.http2Connections.Load()) }),
 		metrics.Counter("http2_floods_total", "HTTP/2 connections that Jetway closed because the client sent too many frames without content.", load(&st.http2Floods)),
+		metrics.Gauge("http3_connections", "Open client connections that use HTTP/3.", func(s *Server) float64 { return float64(s.stats.http3Connections.Load()) }),
+		metrics.Counter("http3_floods_total", "HTTP/3 connections that Jetway closed because the client sent too many frames without content.", load(&st.http3Floods)),
+		metrics.Counter("http3_address_checks_total", "New HTTP/3 clients that first had to prove their address, because many connected at once.", load(&st.http3Retries)),
 		metrics.Gauge("tunnels", "Upgraded connections.", func(s *Server) float64 { return float64(s.stats.tunnels.Load()) }),
 		metrics.Counter("connections_total", "Client connections accepted.", load(&st.acceptedConnections)),
 		metrics.Counter("accept_errors_total", "Failed attempts to accept a client, for example because there are no file descriptors left.", load(&st.acceptErrors)),

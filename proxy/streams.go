@@ -28,7 +28,7 @@ func (a *attempt) joinStreams() {
 		return
 	}
 	member.PassOn(client)
-	if client != nil || a.request.takesAmounts() || a.request.head.Trailers && !a.request.head.HTTP10 {
+	if a.request.conn.carrier != nil || a.request.takesAmounts() || a.request.head.Trailers && !a.request.head.HTTP10 {
 		member.ExpectTrailers()
 	}
 }
@@ -36,7 +36,7 @@ func (a *attempt) joinStreams() {
 // endOnCancel closes mc if a client with HTTP/2 cancels its request, until stopEndOnCancel. Whoever waits
 // for the member to read the body could not notice this.
 func (c *clientConn) endOnCancel(mc *memberConn) {
-	if s := c.http2Stream(); s != nil {
+	if s, ok := c.socket.(requestStream); ok {
 		s.WhenCancelled(func() {
 			c.left.Store(true)
 			go mc.Close()
@@ -45,7 +45,7 @@ func (c *clientConn) endOnCancel(mc *memberConn) {
 }
 
 func (c *clientConn) stopEndOnCancel() {
-	if s := c.http2Stream(); s != nil {
+	if s, ok := c.socket.(requestStream); ok {
 		s.WhenCancelled(nil)
 	}
 }

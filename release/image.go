@@ -61,7 +61,7 @@ func (b *build) image(contents map[string][]file) file {
 			"created": b.date.Format(time.RFC3339), "architecture": arch, "os": "linux",
 			"config": object{
 				"User": imageUser + ":" + imageUser, "Entrypoint": []string{"/jetway"}, "Env": []string{"PATH=/", "STATE_DIRECTORY=/var/lib/jetway"},
-				"ExposedPorts": object{"8280/tcp": object{}}, "Healthcheck": object{"Test": []string{"CMD", "/jetway", "health"}},
+				"ExposedPorts": object{"8280/tcp": object{}, "8243/tcp": object{}, "8243/udp": object{}}, "Healthcheck": object{"Test": []string{"CMD", "/jetway", "health"}},
 				"Labels": object{"org.opencontainers.image.title": "Jetway", "org.opencontainers.image.version": b.version, "org.opencontainers.image.licenses": "Apache-2.0"},
 			},
 			"rootfs": object{"type": "layers", "diff_ids": []string{fmt.Sprintf("sha256:%x", sha256.Sum256(content))}},

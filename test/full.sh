@@ -101,6 +101,7 @@ step "routes beside the specification, and broken ones" env JETWAY_ROUNDS=5000 g
 step "membership: 500 memberlists, 2,000 members" env JETWAY_LONG=1 go test -count=1 -timeout 30m -v -run TestMany ./discovery/gossip
 step "HTTP cases beside HAProxy and nginx" env JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 go test -count=1 -parallel 1 -timeout 30m -skip LikeDirect ./test/httpcases -rivals
 step "gRPC and HTTP in 6,000 random rounds, with and without Jetway" env JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 go test -count=1 -timeout 60m -run LikeDirect ./test/httpcases
+step "HTTP/3: 500 random scenes" env JETWAY_HTTP3=1 JETWAY_ROUNDS=500 go test -count=1 -timeout 30m -run FeaturesAgree ./proxy
 step "a gRPC client that only listens, the whole time of a stream" env JETWAY_LONG=1 go test -count=1 -run 'ListeningClient|WholeTime' ./proxy
 for loops in epoll go; do
   step "HTTP, faults, limits and upgrades with the event loops $loops" env JETWAY_REQUIRE_ALL=1 JETWAY_EVENT_LOOPS=$loops JETWAY_BINARY="$binary/jetway" \

@@ -55,6 +55,7 @@ func homes() map[string][]string {
 		"github.com/valyala/fasthttp":     {"proxy", "proxy/filter", "discovery/", "app/"},
 		"github.com/mholt/acmez":          {"app/certificate"},
 		"net/http":                        {"app/", "contrib/", "discovery/", "proxy", "proxy/trace", "tenant/directory", "tenant/proof", "internal/aws", "internal/cgroup", "internal/kubernetes", "internal/outbound", "internal/zones"},
+		"github.com/quic-go":              {"proxy/http3"},
 		"k8s.io":                          {"internal/kubernetes"},
 		"github.com/aws":                  {"internal/aws"},
 		"database/sql":                    {"tenant/directory", "internal/sqlconn", "app/database"},

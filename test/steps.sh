@@ -86,7 +86,7 @@ install_tools() {
   for tool in sqlite3 serf haproxy nginx caddy curl openssl slowhttptest dnsmasq lighttpd litmus chromium tmux rpm logrotate debootstrap runsc; do
     PATH=$PATH:/usr/sbin:/sbin command -v "$tool" >/dev/null || missing+=("$tool")
   done
-  for tool in keepalived:keepalived systemctl:systemd nft:nftables ip:iproute2 apache2:apache2-bin aws:awscli certutil:libnss3-tools knotd:knot; do
+  for tool in keepalived:keepalived systemctl:systemd nft:nftables ip:iproute2 apache2:apache2-bin aws:awscli certutil:libnss3-tools knotd:knot gtlsclient:ngtcp2-client; do
     PATH=$PATH:/usr/sbin:/sbin command -v "${tool%%:*}" >/dev/null || missing+=("${tool##*:}")
   done
   PATH=$PATH:/usr/sbin:/sbin command -v ip >/dev/null || missing+=(iproute2)

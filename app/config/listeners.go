@@ -25,6 +25,15 @@ func (d *decoder) checkListeners(c *Config, claims *listenAddresses) {
 		} else {
 			names[l.Name] = at
 		}
+		switch {
+		case !l.HTTP3:
+		case l.TLS == nil:
+			d.problem(d.at(&l.HTTP3), "http3 needs tls on the same listener", "tls with a certificate, or no http3")
+		case l.ProxyProtocol:
+			d.problem(d.at(&l.HTTP3), "a listener with proxy_protocol cannot have http3, because UDP packets do not have the client's address then", "only one of them")
+		case c.Standby != nil && c.Standby.VirtualAddress.IsValid() && c.Standby.KeyFile == "" && c.Proxy.SiteLink == nil:
+			d.warn(d.at(&l.HTTP3), "after a failover, clients with HTTP/3 wait for their timeout, because the peers have no common key", "standby.key_file instead of standby.tls")
+		}
 		if l.TLS == nil {
 			continue
 		}

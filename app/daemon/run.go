@@ -222,6 +222,7 @@ func newLoadBalancer(cfg *config.Config, self identity, files *files.Watcher, lo
 	if lb.server, err = proxy.New(cfg.Proxy, lb.router, log); err != nil {
 		return nil, err
 	}
+	lb.server.UseHTTP3Secret(lb.sessions.currentHTTP3Secret)
 	lb.filters.UseBudget(lb.server)
 	lb.filters.UseMembers(filter.Members{Dial: proxy.DialMemberTCP, TLS: proxy.MemberTLSConfig})
 	lb.newTracer(cfg)

@@ -21,6 +21,7 @@ import (
 	"jetway/internal/replica"
 	"jetway/internal/sharedkey"
 	"jetway/internal/text"
+	"jetway/proxy"
 )
 
 // cookieKeyFile is the file in state_dir with the cookie key that is used if
@@ -32,6 +33,7 @@ const cookieKeyFile = "cookie.key"
 type sessionStorage struct {
 	log   zerolog.Logger
 	store *session.Store
+	node  string
 	// earlierKeysOfAll has the cookie key that each load balancer used before it
 	// had peers.
 	earlierKeysOfAll replica.Reports[string]
@@ -45,6 +47,7 @@ type sessionStorage struct {
 	anyLearns     bool                  // a cluster uses affinity mode learn
 	earlierKey    []byte                // content of cookieKeyFile if another key is in use now; nil: none
 	peerKeys      []*session.Keyring    // earlier keys of the peers
+	http3Secret   [32]byte              // zero: no listener has had http3
 }
 
 const (
@@ -64,7 +67,7 @@ func newSessions(cfg *config.Config, node string, log zerolog.Logger) (*sessionS
 	if err != nil {
 		return nil, err
 	}
-	s := &sessionStorage{log: log, store: store}
+	s := &sessionStorage{log: log, store: store, node: node}
 	s.earlierKeysOfAll.Lifetime = earlierKeyLifetime
 	return s, nil
 }
@@ -103,14 +106,41 @@ func (s *sessionStorage) prepare(cfg *config.Config, routing *balancer.Config) (
 	for _, ring := range rings {
 		owner.KeyFingerprints = append(owner.KeyFingerprints, ring.Fingerprints()...)
 	}
+	http3Secret, err := s.deriveHTTP3Secret(cfg)
+	if err != nil {
+		return nil, err
+	}
 	return func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
+		s.http3Secret = cmp.Or(http3Secret, s.http3Secret)
 		s.anyLearns, s.owner = learns, owner
 		if cfg.StateDir != "" {
 			s.file, s.keyFile = filepath.Join(cfg.StateDir, savedSessionsFile), filepath.Join(cfg.StateDir, cookieKeyFile)
 		}
 	}, nil
+}
+
+// deriveHTTP3Secret returns the secret with which Jetway tells clients that their connection is gone; zero: it needs none.
+// The secret outlives a restart. Peers have the same one only if just one of them gets packets at a time (RFC 9000, 21.11).
+func (s *sessionStorage) deriveHTTP3Secret(cfg *config.Config) (secret [32]byte, err error) {
+	if !slices.ContainsFunc(cfg.Proxy.Listeners, func(l proxy.ListenerConfig) bool { return l.HTTP3 }) {
+		return secret, nil
+	}
+	ring, err := s.keyring("", cfg)
+	if err != nil {
+		return secret, err
+	}
+	if cfg.Standby != nil && cfg.Standby.VirtualAddress.IsValid() {
+		return ring.Derive("http3 at " + cfg.Standby.VirtualAddress.Addr().String()), nil
+	}
+	return ring.Derive("http3 of " + s.node), nil
+}
+
+func (s *sessionStorage) currentHTTP3Secret() [32]byte {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.http3Secret
 }
 
 // restore loads the learned sessions that the previous process has saved. Call

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"net"
 	"net/netip"
 	"os"
@@ -273,12 +272,17 @@ func (lb *loadBalancer) startSuccessor() (*os.Process, *processLink, error) {
 	if lb.guard != nil {
 		c.Env = append(c.Env, guardEnv+"=1")
 	}
-	sockets := lb.server.Sockets()
-	maps.Copy(sockets, lb.admin.Sockets())
+	sockets, passed, err := lb.server.Sockets()
+	defer passed()
+	for address, l := range lb.admin.Sockets() {
+		sockets[address] = l
+	}
 	if lb.replication != nil {
 		sockets[lb.reloader.current.Load().Standby.Listen] = lb.mesh.Socket()
 	}
-	err := lb.manager.Pass(c, sockets)
+	if err == nil {
+		err = lb.manager.Pass(c, sockets)
+	}
 	theirs = append(theirs, c.ExtraFiles[n:]...)
 	switch {
 	case err != nil:

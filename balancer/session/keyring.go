@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"crypto/hkdf"
+	"crypto/hmac"
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/base64"
@@ -212,3 +213,11 @@ func StableHash(b []byte) uint64 { return siphash.Hash(stableHashKey0, stableHas
 
 // Two arbitrary numbers: they need not be secret.
 const stableHashKey0, stableHashKey1 = 0x243f6a8885a308d3, 0x13198a2e03707344
+
+// Derive returns a secret for another purpose. It does not reveal the current key, from which it follows.
+func (r *Keyring) Derive(purpose string) [32]byte {
+	k := &r.keys[0]
+	mac := hmac.New(sha256.New, binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(nil, k.k0), k.k1))
+	mac.Write([]byte(purpose))
+	return [32]byte(mac.Sum(nil))
+}

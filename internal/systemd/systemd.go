@@ -10,6 +10,7 @@ package systemd
 import (
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"os/exec"
@@ -33,16 +34,16 @@ type Manager struct {
 	conn    *net.UnixConn // nil: there is no systemd
 	address *net.UnixAddr // of systemd
 
-	mu      sync.Mutex              // guards all below
-	sockets map[string]net.Listener // of the previous process, and not in use yet; see nameOf
-	keep    bool                    // the previous process still uses them
+	mu      sync.Mutex           // guards all below
+	sockets map[string]io.Closer // of the previous process, and not in use yet; see nameOf
+	keep    bool                 // the previous process still uses them
 }
 
 // Connect takes what systemd has passed to this process. parentFiles is the number of
 // files that a parent process has passed before, see PassOn; 0: systemd has started
 // this process. Programs that Jetway starts cannot use the connection.
 func Connect(parentFiles int) (m *Manager, err error) {
-	m = &Manager{sockets: map[string]net.Listener{}}
+	m = &Manager{sockets: map[string]io.Closer{}}
 	if path := os.Getenv("NOTIFY_SOCKET"); path != "" {
 		m.address = &net.UnixAddr{Name: path, Net: "unixgram"}
 		m.conn, err = net.ListenUnixgram("unixgram", &net.UnixAddr{Net: "unixgram"}) // a connected one cannot send files
@@ -54,16 +55,26 @@ func Connect(parentFiles int) (m *Manager, err error) {
 	names := strings.Split(os.Getenv("LISTEN_FDNAMES"), ":")
 	for i := range min(passedFiles(pid), len(names)) {
 		f := os.NewFile(uintptr(firstFile+parentFiles+i), "socket")
-		l, err := net.FileListener(f) // a copy
-		f.Close()
-		if err == nil {
-			m.sockets[names[i]] = l
+		if socket, err := socketOf(f, names[i]); err == nil {
+			m.sockets[names[i]] = socket
 		}
+		f.Close()
 	}
 	for _, name := range []string{"NOTIFY_SOCKET", "LISTEN_PID", "LISTEN_FDS", "LISTEN_FDNAMES"} {
 		os.Unsetenv(name)
 	}
 	return m, err
+}
+
+// Packets begins the address of a socket that is no listener, such as one for UDP.
+const Packets = "packets "
+
+// socketOf returns a copy of the socket with this name.
+func socketOf(f *os.File, name string) (io.Closer, error) {
+	if strings.HasPrefix(name, Packets) {
+		return net.FileConn(f)
+	}
+	return net.FileListener(f)
 }
 
 // passedFiles returns how many files systemd has passed to the process with this ID.
@@ -92,7 +103,7 @@ func (m *Manager) IsConnected() bool { return m != nil && m.conn != nil }
 // Pass gives the connection to systemd and listening sockets, by their configured
 // address, to the process that replaces this one, after those in c.ExtraFiles. Its
 // Connect takes them. Close them when c has started.
-func (m *Manager) Pass(c *exec.Cmd, sockets map[string]net.Listener) error {
+func (m *Manager) Pass(c *exec.Cmd, sockets map[string]io.Closer) error {
 	var names []string
 	for address, l := range sockets {
 		f, err := copyFile(l)
@@ -110,7 +121,7 @@ func (m *Manager) Pass(c *exec.Cmd, sockets map[string]net.Listener) error {
 
 // copyFile returns a copy of a listening socket. That of package net would make the
 // socket block, also for the process that listens on it.
-func copyFile(l net.Listener) (f *os.File, err error) {
+func copyFile(l io.Closer) (f *os.File, err error) {
 	s, ok := l.(syscall.Conn)
 	if !ok {
 		return nil, errors.ErrUnsupported
@@ -139,6 +150,12 @@ func (m *Manager) send(text string, rights []byte) error {
 // Listener returns the socket that the previous process had for a configured address,
 // or nil.
 func (m *Manager) Listener(address string) net.Listener {
+	l, _ := m.Take(address).(net.Listener)
+	return l
+}
+
+// Take is Listener for any socket, see Packets.
+func (m *Manager) Take(address string) io.Closer {
 	if m == nil {
 		return nil
 	}
@@ -171,7 +188,7 @@ func (m *Manager) CloseUnused() {
 	}
 	for name, l := range m.sockets {
 		m.send("FDSTOREREMOVE=1\nFDNAME="+name, nil)
-		if s, ok := l.(syscall.Conn); ok {
+		if s, ok := l.(syscall.Conn); ok && !strings.HasPrefix(name, Packets) { // the previous process still needs its packets
 			if raw, err := s.SyscallConn(); err == nil {
 				raw.Control(stopListening) // systemd has a copy, and closes it a little later
 			}
@@ -183,7 +200,7 @@ func (m *Manager) CloseUnused() {
 
 // Keep lets systemd keep the socket for a configured address open until the next process
 // has it.
-func (m *Manager) Keep(l net.Listener, address string) error {
+func (m *Manager) Keep(l io.Closer, address string) error {
 	s, ok := l.(syscall.Conn)
 	if m == nil || m.conn == nil || !ok {
 		return nil

@@ -39,7 +39,11 @@ func IsFlood(err error) bool { return err == enhanceYourCalm }
 
 // waitedLocked reports whether a client that cancels a request now has waited for it.
 func (c *Conn) waitedLocked(s *Stream) bool {
-	return s.err == nil && !s.startedAt.IsZero() && time.Since(s.startedAt) >= honestWait*time.Duration(1+(len(c.streams)-1)/streamsMax)
+	return s.err == nil && !s.startedAt.IsZero() && time.Since(s.startedAt) >= honestWaitWith(len(c.streams))
+}
+
+func honestWaitWith(streams int) time.Duration {
+	return honestWait * time.Duration(1+(streams-1)/streamsMax)
 }
 
 // pay counts a frame with a part of a response.

@@ -98,12 +98,8 @@ func (s *Stream) writeResponse(b []byte) (rest []byte, err error) {
 	c.output.beginHeaders(s)
 	c.output.addHeader([]byte(":status"), status)
 	for name, value := range fields(lines) {
-		switch {
-		case s.tunnel && http1.EqualFold(name, "sec-websocket-accept"):
-		case string(value) == "0" && http1.EqualFold(name, "content-length") && hasField(lines, "grpc-status"):
-			h.ContentLength = 0 // these headers are the trailers of the call, and the client would take it for metadata
-		default:
-			c.output.addMessageHeader(&h.Header, name, value)
+		if clientGets(&h.Header, lines, name, value) && !(s.tunnel && http1.EqualFold(name, "sec-websocket-accept")) {
+			c.output.addHeader(name, value)
 		}
 	}
 	c.overhead.pay()
@@ -199,16 +195,32 @@ func (s *Stream) writeTrailers(lines []byte) error {
 // addMessageHeader adds a header of a message to the block, unless it is only for
 // HTTP/1.1. It notes in h how the body ends.
 func (o *output) addMessageHeader(h *http1.Header, name, value []byte) {
+	if passesOn(h, name, value) {
+		o.addHeader(name, value)
+	}
+}
+
+// passesOn reports whether a header is not only for HTTP/1.1. It notes in h how the body ends.
+func passesOn(h *http1.Header, name, value []byte) bool {
 	switch {
 	case http1.EqualFold(name, "content-length"):
 		h.ContentLength, _ = http1.ParseLength(value)
 	case http1.EqualFold(name, "transfer-encoding"):
 		h.Chunked = true
-		return
+		return false
 	case http1.EqualFold(name, "connection"), http1.EqualFold(name, "upgrade"):
-		return
+		return false
 	}
-	o.addHeader(name, value)
+	return true
+}
+
+// clientGets is passesOn for a response that has these lines.
+func clientGets(h *http1.Header, lines, name, value []byte) bool {
+	if string(value) == "0" && http1.EqualFold(name, "content-length") && hasField(lines, "grpc-status") {
+		h.ContentLength = 0
+		return false // these headers are the trailers of the call, and the client would take it for metadata
+	}
+	return passesOn(h, name, value)
 }
 
 // beginHeaders begins a header block of a stream.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -35,6 +36,15 @@ func Listen(name, address string, freeBind bool) (*Listener, error) {
 		return nil, fmt.Errorf("cannot listen on %q (listener %q): %w%s", address, name, err, cureFor(err))
 	}
 	return Use(name, socket), nil
+}
+
+// ListenUDP is Listen for the UDP port of a listener.
+func ListenUDP(name, address string, freeBind bool) (*net.UDPConn, error) {
+	socket, err := listenConfig(freeBind).ListenPacket(context.Background(), "udp", address)
+	if err != nil {
+		return nil, fmt.Errorf("cannot listen on %q with UDP (http3 of listener %q): %w%s", address, name, err, strings.Replace(cureFor(err), "-ltnp", "-lunp", 1))
+	}
+	return socket.(*net.UDPConn), nil
 }
 
 // cureFor says what an operator can do against an error of Listen.

@@ -38,7 +38,7 @@ func listenConfig(freeBind bool) *net.ListenConfig {
 				syscall.SetsockoptInt(int(fd), o.level, o.name, o.value) // optional: Jetway works without them
 			}
 			switch {
-			case freeBind && network == "tcp6":
+			case freeBind && (network == "tcp6" || network == "udp6"):
 				failed = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_IPV6, ipv6FreeBind, 1)
 			case freeBind:
 				failed = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_IP, syscall.IP_FREEBIND, 1)

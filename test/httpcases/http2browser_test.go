@@ -26,7 +26,6 @@ onload = async () => {
 func TestHTTP2Chromium(t *testing.T) {
 	t.Parallel()
 	harness.Thorough(t)
-	chromium := harness.RequireTool(t, "chromium")
 	s := startSite(t, func(c *harness.MemberConn, r *harness.Request) {
 		switch {
 		case strings.HasPrefix(r.Line, "GET / "):
@@ -38,19 +37,7 @@ func TestHTTP2Chromium(t *testing.T) {
 			harness.Echo(c, r)
 		}
 	}, "")
-	dir, err := os.MkdirTemp("", "jetway-browser-") // not t.TempDir: its helpers may still write a moment after it ended
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer os.RemoveAll(dir)
-	_, port, _ := strings.Cut(s.secure, ":")
-	cmd := exec.Command(chromium, "--headless", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--disable-background-networking", "--no-proxy-server",
-		"--ignore-certificate-errors", "--host-resolver-rules=MAP a.test 127.0.0.1", "--user-data-dir="+dir, "--remote-debugging-port=0", "https://a.test:"+port+"/")
-	if err := harness.StartCommand(cmd); err != nil {
-		t.Fatal(err)
-	}
-	defer cmd.Wait()
-	defer cmd.Process.Kill()
+	openInChromium(t, s, "--ignore-certificate-errors")
 	result := ""
 	harness.Eventually(t, "the page reports its result", func() bool {
 		for _, r := range s.member.Requests() {
@@ -66,4 +53,25 @@ func TestHTTP2Chromium(t *testing.T) {
 	if n := s.Metric("jetway_http2_connections"); n != "1" && n != "2" {
 		t.Errorf("the browser has %s connections", n)
 	}
+}
+
+// openInChromium opens the first page of a site. The browser ends with the test.
+func openInChromium(t *testing.T, s *site, flags ...string) {
+	t.Helper()
+	chromium := harness.RequireTool(t, "chromium")
+	dir, err := os.MkdirTemp("", "jetway-browser-") // not t.TempDir: its helpers may still write a moment after it ended
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	_, port, _ := strings.Cut(s.secure, ":")
+	cmd := exec.Command(chromium, append(flags, "--headless", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--disable-background-networking", "--no-proxy-server",
+		"--host-resolver-rules=MAP a.test 127.0.0.1", "--user-data-dir="+dir, "--remote-debugging-port=0", "https://a.test:"+port+"/")...)
+	if err := harness.StartCommand(cmd); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		cmd.Process.Kill()
+		cmd.Wait()
+	})
 }

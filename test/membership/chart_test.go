@@ -105,6 +105,8 @@ func TestChart(t *testing.T) {
 		dir := t.TempDir()
 		files := chartFiles(t, objects)
 		files["database.dsn"] = "postgres://jetway@db/jetway"
+		_, cert, key := harness.Certificate(t, "a.test")
+		files["pair.pem"] = cert + key
 		for name, text := range files {
 			if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 				t.Fatal(err)
@@ -119,6 +121,8 @@ func TestChart(t *testing.T) {
 	}
 	f("", "terminationGracePeriodSeconds: 60\n", "{name: port-80, port: 80, targetPort: 8080}", "kind: PodDisruptionBudget")
 	f("persistence: {enabled: true, storageClass: fast}\nautoscaling: {enabled: true}\n", "\nkind: StatefulSet", "kind: StatefulSet, name: jetway}", "mountPath: /tmp/state", `storageClassName: "fast"`)
+	f("  loadbalancer: {listeners: [{address: \":8080\", public_port: 80}, {address: \":8443\", public_port: 443, http3: true, tls: {certificates: [{cert_file: pair.pem, key_file: pair.pem}]}}]}\n",
+		"{name: udp-443, port: 443, targetPort: 8443, protocol: UDP}", "protocol: UDP\n")
 	f("database: {secret: db, key: uri}\n", "dsn_file: database.dsn", "- key: uri\n", "resource-policy: keep")
 	f("daemonSet: true\nserviceMonitor: {enabled: true}\n", "hostPort: 80\n", "kind: ServiceMonitor")
 	f("  loadbalancer: {timeouts: {drain: 1m30s}}\n  membership: {kubernetes: {namespaces: [shop, esb]}}\n", "terminationGracePeriodSeconds: 120\n", "namespace: esb\n")

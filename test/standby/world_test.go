@@ -60,11 +60,12 @@ var worlds atomic.Int32 // so far, for names of namespaces
 
 // setup describes a world.
 type setup struct {
-	domain  string // added to the domain in the configuration
-	more    string // added after this domain: other domains
-	ipv6    bool
-	gossip  bool // peers find each other by gossip
-	noAdmin bool // Jetway runs without CAP_NET_ADMIN
+	domain   string // added to the domain in the configuration
+	more     string // added after this domain: other domains
+	listener string // more keys of the listener
+	ipv6     bool
+	gossip   bool // peers find each other by gossip
+	noAdmin  bool // Jetway runs without CAP_NET_ADMIN
 
 	// prepare, if set, writes other files and returns the configuration. Then
 	// there are no members.
@@ -309,7 +310,7 @@ func (w *world) newHost(i int, key string) *host {
 	text := fmt.Sprintf(`loadbalancer:
   name: %[1]s
   state_dir: %[2]s
-  listeners: [{address: %[3]q}]
+  listeners: [{address: %[3]q%[13]s}]
   admin: {address: "127.0.0.1:9280"}
   timeouts: {drain: 30s}
 membership:
@@ -328,7 +329,7 @@ services:
     domains:
       as.domain:
         hosts: [as.example.com]
-%[11]s%[12]s`, h.name, dir, w.at("9", virtualPort), gossip, static.String(), w.at(strconv.Itoa(i+1), 7947), peers, 100+10*(1-i), w.net, w.bits, w.domain, w.more)
+%[11]s%[12]s`, h.name, dir, w.at("9", virtualPort), gossip, static.String(), w.at(strconv.Itoa(i+1), 7947), peers, 100+10*(1-i), w.net, w.bits, w.domain, w.more, w.listener)
 	if w.prepare != nil {
 		text = w.prepare(w, h)
 	}

@@ -40,6 +40,13 @@ ports:
     {{- if $.Values.daemonSet }}
     hostPort: {{ .public_port | default $port }}
     {{- end }}
+  {{- if .http3 }}
+  - containerPort: {{ $port }}
+    protocol: UDP
+    {{- if $.Values.daemonSet }}
+    hostPort: {{ .public_port | default $port }}
+    {{- end }}
+  {{- end }}
   {{- end }}
 # Ready means that Jetway knows its members and is not stopping.
 readinessProbe:

@@ -15,6 +15,9 @@ spec:
     {{- $port := regexFind "[0-9]+$" .address }}
     {{- $public := .public_port | default $port }}
     - {name: port-{{ $public }}, port: {{ $public }}, targetPort: {{ $port }}}
+    {{- if .http3 }}
+    - {name: udp-{{ $public }}, port: {{ $public }}, targetPort: {{ $port }}, protocol: UDP}
+    {{- end }}
     {{- end }}
 {{- end }}
 ---

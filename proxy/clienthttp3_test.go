@@ -1,0 +1,63 @@
+package proxy_test
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+
+	"jetway/test/harness"
+)
+
+// askHTTP3 is client.ask over HTTP/3.
+func askHTTP3(c *harness.HTTP3Client, request string) reply {
+	q, body := parts(request)
+	var fields []string
+	for _, f := range q.Headers[1:] {
+		fields = append(fields, strings.ToLower(f[0]), f[1])
+	}
+	frames := [][]byte{harness.HTTP3Head(q.Method, q.Headers[0][1], q.Target, fields...)}
+	if body != "" {
+		frames = append(frames, harness.HTTP3Frame(0, body))
+	}
+	got, err := c.Ask(frames...)
+	if err != nil {
+		return reply{&http.Response{}, err.Error()}
+	}
+	r := &http.Response{StatusCode: got.Status, Header: http.Header{}}
+	for _, f := range got.Fields {
+		if f.Name != "alt-svc" {
+			r.Header.Add(f.Name, f.Value)
+		}
+	}
+	return unpacked(r, got.Body)
+}
+
+// TestHTTP3ToHTTP2: a call has data in both directions at once, and trailers in both. Jetway's own errors are those of gRPC.
+func TestHTTP3ToHTTP2(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{http3: true, services: "app: {hosts: [app.test], member_protocol: h2, member_scheme: http, domains: {web: {}}}", app: func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "application/grpc")
+		w.Write([]byte("\x00\x00\x00\x00\x01a"))
+		w.(http.Flusher).Flush()
+		io.Copy(w, r.Body)
+		w.Header().Set(http.TrailerPrefix+"Grpc-Status", "0")
+		w.Header().Set(http.TrailerPrefix+"X-Got", r.Trailer.Get("X-Sum"))
+	}})
+	head := func(host string) []byte {
+		return harness.HTTP3Head("POST", host, "/s/Call", "content-type", "application/grpc", "te", "trailers", "trailer", "x-sum")
+	}
+	call := must(s.quic.Begin(head("app.test")))
+	must(harness.AwaitHTTP3(call, func(r *harness.HTTP2Response) bool { return len(r.Body) == 6 }))
+	call.Write(append(harness.HTTP3Frame(0, "\x00\x00\x00\x00\x01b"), harness.HTTP3Fields("x-sum", "7")...))
+	call.Close()
+	r := must(harness.AwaitHTTP3(call, nil))
+	if got := fmt.Sprint(r.Trailers); string(r.Body) != "\x00\x00\x00\x00\x01b" || !strings.Contains(got, "{grpc-status 0}") || !strings.Contains(got, "{x-got 7}") {
+		t.Errorf("%+v", r)
+	}
+	r = must(s.quic.Ask(head("other.test")))
+	if got := fmt.Sprint(r.Fields); r.Status != 200 || !strings.Contains(got, "{grpc-status ") || strings.Contains(got, "content-length") {
+		t.Errorf("an unknown host: %+v", r)
+	}
+}
