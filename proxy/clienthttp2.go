@@ -55,7 +55,7 @@ func (c *clientConn) startHTTP2(cfg *activeConfig) {
 	c.server.stats.http2Connections.Add(1)
 	c.http2.Store(http2.NewServer(&frameTransport{conn: c}, c.socket, http2.Config{
 		HeaderBytes: cfg.Limits.HeaderBytes, HeaderFields: cfg.Limits.HeaderFields, Streams: cfg.Limits.StreamsPerConnection, Buffers: &c.server.buffers, Yields: c.server.yieldsCPU,
-		SmallBuffers: &c.server.smallHeadBuffers, OutputBuffers: &c.server.frameBuffers, Serve: c.serveStream, Go: func(s *http2.Stream) { c.server.workers.serve(c.shardKey, s) }}))
+		SmallBuffers: &c.server.smallHeadBuffers, OutputBuffers: &c.server.frameBuffers, Serve: c.serveStream, Go: func(t task) { c.server.workers.serve(c.shardKey, t) }}))
 }
 
 // serveHTTP2 serves requests until the connection ends or is parked.
@@ -90,9 +90,7 @@ type requestStream interface {
 
 // serveStreamFrom serves one request of a client that has this address now. f is the fault of its headers.
 func (c *clientConn) serveStreamFrom(addr netip.Addr, s requestStream, f fault) {
-	sc := c.server.streamConns.Get().(*clientConn)
-	*sc = clientConn{server: c.server, listener: c.listener, carrier: c, socket: s, stream: tcp.Conn{Conn: s}, shardKey: c.shardKey,
-		tls: c.tls, sni: c.sni, cert: c.cert, shown: c.shown, tlsInFrontPort: c.tlsInFrontPort, awaitsCertificate: c.awaitsCertificate, addr: c.addr, addrText: c.addrText, sourceNetwork: c.sourceNetwork}
+	sc := c.newStreamConn(s)
 	served := false
 	defer func() { c.server.logPanic("HTTP/2 stream", recover()) }()
 	defer func() {
@@ -118,6 +116,16 @@ func (c *clientConn) serveStreamFrom(addr netip.Addr, s requestStream, f fault) 
 		sc.serveRequest()
 		served = true
 	}
+}
+
+// newStreamConn returns the connection for one request. It is a function of its own, because the stack of a request that waits must be small.
+//
+//go:noinline
+func (c *clientConn) newStreamConn(s net.Conn) *clientConn {
+	sc := c.server.streamConns.Get().(*clientConn)
+	*sc = clientConn{server: c.server, listener: c.listener, carrier: c, socket: s, stream: tcp.Conn{Conn: s}, shardKey: c.shardKey,
+		tls: c.tls, sni: c.sni, cert: c.cert, shown: c.shown, tlsInFrontPort: c.tlsInFrontPort, awaitsCertificate: c.awaitsCertificate, addr: c.addr, addrText: c.addrText, sourceNetwork: c.sourceNetwork}
+	return sc
 }
 
 // frameTransport implements http2.Transport. Its methods other than Wake and Send belong

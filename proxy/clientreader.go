@@ -14,13 +14,19 @@ import (
 type clientReader struct {
 	ended    chan struct{} // closed when it ends; nil: there is none
 	mustStop atomic.Bool
-	watched  *tcp.Socket // the goroutine begins only when this has something to read; nil: it has begun
+	watched  watchable // the goroutine begins only when this has something to read; nil: it has begun
+}
+
+// watchable is a connection that can wait without a goroutine, see tcp.Socket.
+type watchable interface {
+	Watch(func()) bool
+	Unwatch() bool
 }
 
 func (cr *clientReader) start(read func()) { cr.startOnInput(nil, read) }
 
 // startOnInput is start, but saves the goroutine for as long as the socket, which can be nil, is silent.
-func (cr *clientReader) startOnInput(socket *tcp.Socket, read func()) {
+func (cr *clientReader) startOnInput(socket watchable, read func()) {
 	ended := make(chan struct{})
 	cr.ended = ended
 	begin := func() {
@@ -73,7 +79,7 @@ func (cr *clientReader) stop(c *clientConn, mc *memberConn) {
 func (r *request) watchClient(gone func()) {
 	c, cr := r.conn, &r.watch
 	c.stream.SetReadBy(time.Time{}) // not in the goroutine: this would overwrite the deadline that stop sets
-	socket, _ := c.socket.(*tcp.Socket)
+	socket, _ := c.socket.(watchable)
 	isLast, missing := !r.head.KeepAlive() && c.carrier == nil && !c.background, r.body.Remaining()
 	cr.startOnInput(socket, func() {
 		defer func() { c.server.logPanic("client watch", recover()) }()

@@ -81,6 +81,13 @@ func TestParkedWithRequests(t *testing.T) {
 		unlock()
 		p.awaitParked(t, 0)
 	})
+	f("cancel after a long wait", far, func(t *testing.T, p *testProxy, c *harness.HTTP2Client, _ func()) {
+		time.Sleep(quietWaitMax + clientWatchDelay) // then it watches its stream in another way
+		unlock := c.Lock()
+		c.WriteRSTStream(1, http2.ErrCodeCancel)
+		unlock()
+		p.awaitParked(t, 0)
+	})
 	f("the client leaves", far, func(t *testing.T, p *testProxy, c *harness.HTTP2Client, _ func()) {
 		c.Close()
 		harness.Eventually(t, "nothing is left", func() bool { return p.conns.len() == 0 && p.clientMemory() == 0 })

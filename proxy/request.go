@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"time"
 
@@ -188,6 +189,9 @@ func limitWait(wait time.Duration, now, endBy time.Time) time.Duration {
 	return wait
 }
 
+// addedHeaderBytes is about how much Jetway adds to the headers of a request.
+const addedHeaderBytes = 256
+
 // writeHead writes the request headers for the member into r.toMember. It keeps
 // the client's headers, their order and case. It removes hop-by-hop headers and
 // adds those of Jetway.
@@ -198,7 +202,8 @@ func (r *request) writeHead() {
 	}
 	body := r.bufferedBody() // if another site has refused the request
 	r.head.WithTrailers = r.memberGetsTrailers()
-	b := r.appendExpect(r.appendHead(r.toMember[:0], r.filters.Target(target), r.decision.Tenant.Outcome == tenant.None))
+	b := slices.Grow(r.toMember[:0], r.headBytes+addedHeaderBytes)
+	b = r.appendExpect(r.appendHead(b, r.filters.Target(target), r.decision.Tenant.Outcome == tenant.None))
 	if c := r.decision.Cluster; c != nil && c.Config.NoKeepAlive && r.head.Upgrade == "" {
 		b = append(b, "Connection: close\r\n"...)
 	}

@@ -75,6 +75,7 @@ type Server struct {
 	serviceManager      *systemd.Manager             // keeps the listening sockets during a restart; nil: there is none
 	idleConns           *tcp.IdlePoller[*clientConn] // watches idle client connections; set by Listen; nil: they keep their goroutine
 	workers             workers
+	alarmClocks         []alarmClock
 	connsWithGoroutine  atomic.Int64 // client connections that have a goroutine
 	draining            atomic.Bool
 	keepAlives          atomic.Int32 // keepAlivesOn, keepAlivesOff or keepAlivesOffIdleClosed
@@ -134,7 +135,7 @@ func New(cfg Config, router *balancer.Router, log zerolog.Logger) (*Server, erro
 		log.Warn().Err(err).Msg("cannot get the memory limit of the ECS task; set one for the container, or GOMEMLIMIT")
 	}
 	s.memory.start(limit)
-	s.dialContext, s.workers = context.Background(), newWorkers()
+	s.dialContext, s.workers, s.alarmClocks = context.Background(), newWorkers(), newAlarmClocks()
 	s.memoryGroup, s.cache = group, cache.NewStore(s)
 	s.resizeCache(&cfg)
 	s.yieldsCPU = runtime.GOMAXPROCS(0) <= yieldCPUCoresMax

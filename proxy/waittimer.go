@@ -16,23 +16,25 @@ const quietWaitMax = acknowledgeTimeout - clientWatchDelay
 // clientWatchDelay, or quietWaitMax. Then it sets a read deadline in the past, which wakes the
 // reader.
 //
-// It needs one timer for each exchange. A read deadline for each wait would
-// need one for each connection: with 1,000 members they would be set for almost
-// every request, and none would be in the CPU cache.
+// A read deadline for each wait would need a timer of the runtime for each connection. It would be set for
+// almost every request, and wake the process although the response has come.
 type waitTimer struct {
 	quiet     bool   // the client's connection calls hurryFunc
 	hurryFunc func() // hurry, without an allocation
+	alarm     alarm
 
 	mu      sync.Mutex  // guards all below
 	mc      *memberConn // the connection that is waited for; nil: none, or the timer has fired
 	began   time.Time
-	firesAt time.Time   // when the timer fires
-	timer   *time.Timer // nil until first used
+	firesAt time.Time // when the timer fires
 }
 
 // startWaitTimer begins a wait for the member that must end by by; zero: no limit.
 func (a *attempt) startWaitTimer(now, by time.Time) {
 	w, c := &a.waitTimer, a.request.conn
+	if clocks := c.server.alarmClocks; w.alarm.clock == nil {
+		w.alarm = alarm{clock: &clocks[c.shardKey%uint32(len(clocks))], ring: w.fire}
+	}
 	_, hasLoop := c.socket.(*tcp.Socket)
 	canWatch := c.carrier != nil || hasLoop && (c.tls || c.requestCount > 0) // otherwise it can cost a system call
 	if !canWatch || a.upload.started || a.request.watch.ended != nil || !by.IsZero() && by.Sub(now) <= quietWaitMax {
@@ -77,17 +79,14 @@ func (w *waitTimer) start(mc *memberConn, now time.Time, delay time.Duration) {
 	w.mu.Unlock()
 }
 
-// setLocked keeps a timer that already runs, even if it fires a little too early: setting a timer costs
-// more than most other steps of a request.
+// setLocked keeps a timer that already runs, even if it fires a little too early. So quick
+// requests hardly ever need the lock of the alarmClock.
 func (w *waitTimer) setLocked(now time.Time, delay time.Duration) {
-	if left := w.firesAt.Sub(now); left > 0 && left >= delay-clientWatchDelay/2 && left <= delay {
+	if left := w.firesAt.Sub(now); left > 0 && left >= delay-clientWatchDelay/2+alarmSlack && left <= delay {
 		return
 	}
-	if w.firesAt = now.Add(delay); w.timer == nil {
-		w.timer = time.AfterFunc(delay, w.fire)
-	} else {
-		w.timer.Reset(delay)
-	}
+	w.firesAt = now.Add(delay)
+	w.alarm.set(w.firesAt)
 }
 
 // hurry shortens the wait to clientWatchDelay.
@@ -112,7 +111,7 @@ func (w *waitTimer) stop(mc *memberConn) {
 func (w *waitTimer) fire() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if time.Until(w.firesAt) > 0 { // the timer was set again meanwhile
+	if time.Until(w.firesAt) > alarmSlack { // the timer was set again meanwhile
 		return
 	}
 	if w.firesAt = (time.Time{}); w.mc != nil { // the next start can have a time from before this

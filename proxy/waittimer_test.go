@@ -25,6 +25,7 @@ func (d *deadlines) SetReadDeadline(time.Time) error {
 func TestAlarm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var a waitTimer
+		a.alarm = alarm{clock: &newAlarmClocks()[0], ring: a.fire}
 		conn := func() (*deadlines, *memberConn) {
 			d := &deadlines{}
 			return d, &memberConn{Conn: tcp.Conn{Conn: d}}

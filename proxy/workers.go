@@ -18,7 +18,7 @@ type workerShard struct {
 	_       [64]byte
 }
 
-type task interface{ Serve() }
+type task = interface{ Serve() }
 
 // waitingWorkersMax is the limit of a shard.
 const waitingWorkersMax = 256

@@ -119,7 +119,10 @@ func (h *Header) parse(b []byte, fieldsMax int, rules *Rules, corrected bool) Er
 		if colon == 0 || colon == len(line) || line[colon] != ':' {
 			return BadHeader
 		}
-		h.Fields = slices.Grow(h.Fields, 1)[:len(h.Fields)+1]
+		if len(h.Fields) == cap(h.Fields) {
+			h.Fields = slices.Grow(h.Fields, min(1+bytes.Count(b, []byte("\n")), fieldsMax))
+		}
+		h.Fields = h.Fields[:len(h.Fields)+1]
 		f := &h.Fields[len(h.Fields)-1] // it is filled in its place, because a copy is slow
 		f.Name, f.Value, f.Line = line[:colon], Trim(line[colon+1:]), whole
 		if rules != nil {

@@ -9,7 +9,7 @@
 // Package http1 then checks this text like that of any HTTP/1.1 connection.
 //
 // Conn.Serve reads the frames in the goroutine of its caller. Each request of a client
-// has a goroutine of its own. Another one writes frames while there are any. wire.go has
+// has a goroutine of its own. Another one writes frames while there are any, or a response its own end. wire.go has
 // their format, output.go decides which stream may write next, and flood.go limits frames
 // that carry nothing.
 package http2
@@ -73,8 +73,11 @@ type Config struct {
 	OutputBuffers *sync.Pool    // the same, with OutputBuffer bytes, for frames until they are written; nil: the connection has its own
 	Yields        bool          // let other goroutines continue before frames are written, so that they can add some
 	Serve         func(*Stream) // serves a request of the client in its own goroutine; nil: the other side is a member
-	Go            func(*Stream) // provides that goroutine, which calls Stream.Serve; it must not block; nil: a new one
+	Go            func(Task)    // provides that goroutine, and the one that writes; it must not block; nil: a new one
 }
+
+// Task is the work of a goroutine.
+type Task = interface{ Serve() }
 
 // Conn is an HTTP/2 connection.
 type Conn struct {
@@ -227,7 +230,7 @@ func (c *Conn) Release() bool {
 	if len(c.streams) > 0 || c.output.writing || c.incomplete() {
 		return false
 	}
-	c.input.joined, c.headers.text, c.headers.cookies = nil, nil, nil
+	c.input.joined = nil
 	c.output.release()
 	return true
 }

@@ -1,6 +1,10 @@
 package http2
 
-import "jetway/proxy/http1"
+import (
+	"encoding/binary"
+
+	"jetway/proxy/http1"
+)
 
 // encoder writes header blocks (HPACK, RFC 7541).
 //
@@ -8,16 +12,22 @@ import "jetway/proxy/http1"
 // on this connection, and then sends only their number. It compares the headers as the
 // member writes them, so that a known one costs no copy.
 type encoder struct {
-	table   []tableEntry // the newest last; the other side has the same table
-	size    int          // of all entries (RFC 7541, 4.1)
+	table   []byte // the entries in one piece, the newest last, see nextEntry; the other side has the same ones
+	entries int
 	sizeMax int
 	secrets []string // names of more headers that are never indexed in this block
 	resized bool     // the next block must tell the other side that the table is empty, and its new size
 }
 
-type tableEntry struct{ name, value string }
+// An entry begins with two lengths. The other side counts entryOverhead in their place (RFC 7541, 4.1).
+const entryLengths, entryOverhead = 4, 32
 
-func (e tableEntry) size() int { return len(e.name) + len(e.value) + 32 }
+// nextEntry splits a table after its first entry.
+func nextEntry(table []byte) (name, value, rest []byte) {
+	nameEnd := entryLengths + int(binary.LittleEndian.Uint16(table))
+	end := nameEnd + int(binary.LittleEndian.Uint16(table[2:]))
+	return table[entryLengths:nameEnd], table[nameEnd:end], table[end:]
+}
 
 // staticEntries is how many entries the table has that is the same for all connections
 // (RFC 7541, A).
@@ -37,34 +47,37 @@ func (e *encoder) begin(b []byte) []byte {
 
 // add appends a header.
 func (e *encoder) add(b, name, value []byte) []byte {
+	number, changes := changingHeader(name)
 	secret := e.secrets != nil && isSecret(e.secrets, name)
-	for i := len(e.table) - 1; i >= 0 && !secret; i-- {
-		if t := &e.table[i]; len(t.value) == len(value) && t.name == string(name) && t.value == string(value) {
-			return appendNumber(b, 0x80, 7, staticEntries+len(e.table)-i)
+	for i, rest := e.entries, e.table; i > 0 && !secret && !changes; i-- {
+		var n, v []byte
+		if n, v, rest = nextEntry(rest); len(n) == len(name) && string(v) == string(value) && string(n) == string(name) {
+			return appendNumber(b, 0x80, 7, staticEntries+i)
 		}
 	}
 	const indexed, literal, neverIndexed = 0x40, 0, 0x10
-	switch number, changes := changingHeader(name); {
+	switch {
 	case changes && number > 0:
 		b = appendNumber(b, neverIndexed, 4, number)
 	case changes, secret:
 		b = appendName(append(b, neverIndexed), name)
-	case len(name)+len(value)+32 > e.sizeMax/4: // it would remove many others from the table
+	case len(name)+len(value)+entryOverhead > e.sizeMax/4: // it would remove many others from the table
 		b = appendName(append(b, literal), name)
 	default:
 		b = appendName(append(b, indexed), name)
-		e.insert(tableEntry{string(name), string(value)})
+		e.insert(name, value)
 	}
 	return append(appendNumber(b, 0, 7, len(value)), value...)
 }
 
-func (e *encoder) insert(entry tableEntry) {
-	e.size += entry.size()
-	old := 0
-	for ; e.size > e.sizeMax; old++ {
-		e.size -= e.table[old].size()
+func (e *encoder) insert(name, value []byte) {
+	kept := e.table
+	for e.entries++; len(kept)+entryLengths+len(name)+len(value)+e.entries*(entryOverhead-entryLengths) > e.sizeMax; e.entries-- {
+		_, _, kept = nextEntry(kept)
 	}
-	e.table = append(e.table[:copy(e.table, e.table[old:])], entry)
+	b := e.table[:copy(e.table, kept)]
+	b = binary.LittleEndian.AppendUint16(binary.LittleEndian.AppendUint16(b, uint16(len(name))), uint16(len(value)))
+	e.table = append(append(b, name...), value...)
 }
 
 // changingHeader reports whether a header usually has another value in the next message,

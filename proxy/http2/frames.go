@@ -121,6 +121,7 @@ func (c *Conn) readBlock(part []byte, last bool) error {
 		return nil
 	}
 	c.block.open, c.block.data = false, nil
+	defer c.headers.giveBack(c.headers.borrow())
 	if c.headers.decode(part) != nil {
 		return compressionError
 	}

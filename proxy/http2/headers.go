@@ -61,6 +61,19 @@ func (h *headerReader) reset(kind blockKind) {
 	*h = headerReader{config: h.config, decoder: h.decoder, text: h.text[:0], cookies: h.cookies[:0], length: -1, urgency: defaultUrgency, kind: kind, begun: kind == trailers}
 }
 
+// borrow takes the memory for the result from Config.Buffers, where it is in the CPU's cache, until giveBack.
+func (h *headerReader) borrow() *[]byte {
+	lent := h.config.Buffers.Get().(*[]byte)
+	half := len(*lent) / 2
+	h.text, h.cookies = (*lent)[:0:half], (*lent)[half:half]
+	return lent
+}
+
+func (h *headerReader) giveBack(lent *[]byte) {
+	h.text, h.cookies = nil, nil
+	h.config.Buffers.Put(lent)
+}
+
 // decode reads a complete header block.
 func (h *headerReader) decode(block []byte) error {
 	if _, err := h.decoder.Write(block); err != nil {

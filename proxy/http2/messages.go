@@ -38,8 +38,11 @@ func (s *Stream) endWrite() {
 	if s.sent {
 		s.releasePromiseLocked()
 	}
-	s.conn.wakeWritersLocked()
-	s.conn.flushLocked()
+	if s.conn.wakeWritersLocked(); s.sent && !s.tunnel && s.conn.config.Serve != nil {
+		s.conn.flushEndLocked()
+	} else {
+		s.conn.flushLocked()
+	}
 }
 
 // cutHeaders splits b after its headers. lines are those after the first one.

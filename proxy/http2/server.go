@@ -52,12 +52,12 @@ func (c *Conn) startArrivedLocked() {
 	})
 }
 
-// startLocked serves a request in its own goroutine.
-func (c *Conn) startLocked(s *Stream) {
+// startLocked serves a task in its own goroutine.
+func (c *Conn) startLocked(t Task) {
 	if c.tasks.Add(1); c.config.Go != nil {
-		c.config.Go(s)
+		c.config.Go(t)
 	} else {
-		go s.Serve()
+		go t.Serve()
 	}
 }
 

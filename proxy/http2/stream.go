@@ -150,6 +150,26 @@ func (s *Stream) Read(b []byte) (int, error) {
 	}
 }
 
+// Watch calls f once, in place of a goroutine that waits in Read without a deadline, when that may end. f must not block or
+// use the stream. Watch returns false and does nothing if that time has come already.
+func (s *Stream) Watch(f func()) bool {
+	s.conn.mu.Lock()
+	defer s.conn.mu.Unlock()
+	if s.err != nil || s.in.size > 0 || s.received && (s.tunnel || s.websocket) {
+		return false
+	}
+	s.reader.watcher = f
+	return true
+}
+
+// Unwatch undoes Watch. It returns false if f was called.
+func (s *Stream) Unwatch() (watched bool) {
+	s.conn.mu.Lock()
+	defer s.conn.mu.Unlock()
+	watched, s.reader.watcher = s.reader.watcher != nil, nil
+	return watched
+}
+
 // endInputLocked ends the message. trailers are its trailers, one on each line.
 func (s *Stream) endInputLocked(trailers []byte) error {
 	if s.length >= 0 && s.bodyBytes != s.length {
@@ -264,6 +284,7 @@ func (s *Stream) setDeadline(w *waiter, t time.Time) error {
 type waiter struct {
 	deadline time.Time // zero: none
 	waits    bool
+	watcher  func()        // in place of a goroutine, see Stream.Watch; nil: none
 	wake     chan struct{} // receives one value for each wait that signal ends; nil until the first wait
 }
 
@@ -299,6 +320,10 @@ func (w *waiter) signal() {
 	if w.waits {
 		w.waits = false
 		w.wake <- struct{}{}
+	}
+	if f := w.watcher; f != nil {
+		w.watcher = nil
+		f()
 	}
 }
 
