@@ -41,7 +41,10 @@ func TestStalledStreams(t *testing.T) {
 			synctest.Wait()
 		}
 		ask(t, c, fmt.Sprintf("POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: %d\r\n\r\n%s", 600<<10, strings.Repeat("x", 600<<10)))
-		if n := (<-servers).State().Unread; n > windowsMax+10*streamWindow {
+		server := <-servers
+		server.mu.Lock()
+		defer server.mu.Unlock()
+		if n := server.unread; n > windowsMax+10*streamWindow {
 			t.Errorf("%d bytes are not read", n)
 		}
 	})
