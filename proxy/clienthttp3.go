@@ -212,7 +212,7 @@ func (c *quicClient) serveRequests() {
 		if !closing || h.Shutdown(now) {
 			start()
 		}
-		if h.Finished(now) {
+		if h.Finished(now, c.server.keepAlives.Load() == keepAlivesOffIdleClosed) {
 			return
 		}
 		s, err := h.Accept(by, serve)

@@ -3,9 +3,11 @@ package proxy_test
 import (
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"jetway/test/harness"
 )
@@ -27,10 +29,12 @@ func askHTTP3(c *harness.HTTP3Client, request string) reply {
 	}
 	r := &http.Response{StatusCode: got.Status, Header: http.Header{}}
 	for _, f := range got.Fields {
-		if f.Name != "alt-svc" {
-			r.Header.Add(f.Name, f.Value)
-		}
+		r.Header.Add(f.Name, f.Value)
 	}
+	if len(r.Header["Alt-Svc"]) != 1 {
+		return reply{&http.Response{}, fmt.Sprint("Alt-Svc is ", r.Header["Alt-Svc"])}
+	}
+	r.Header.Del("Alt-Svc")
 	return unpacked(r, got.Body)
 }
 
@@ -59,5 +63,19 @@ func TestHTTP3ToHTTP2(t *testing.T) {
 	r = must(s.quic.Ask(head("other.test")))
 	if got := fmt.Sprint(r.Fields); r.Status != 200 || !strings.Contains(got, "{grpc-status ") || strings.Contains(got, "content-length") {
 		t.Errorf("an unknown host: %+v", r)
+	}
+}
+
+// TestUDPBufferWarning: the status says if the kernel buffers too little.
+func TestUDPBufferWarning(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{http3: true, services: "app: {hosts: [app.test], domains: {web: {}}}"})
+	sockets, passed, err := s.Sockets()
+	if passed(); err != nil {
+		t.Fatal(err)
+	}
+	sockets["packets 127.0.0.1:0"].(*net.UDPConn).SetReadBuffer(100 << 10)
+	if got := fmt.Sprint(s.Warnings(time.Now())); !strings.Contains(got, "KiB for HTTP/3") || !strings.Contains(got, "net.core.rmem_max") {
+		t.Errorf("the warnings are %s", got)
 	}
 }

@@ -28,6 +28,7 @@ type Conn struct {
 	established chan *quic.Conn
 	quic        atomic.Pointer[quic.Conn] // nil during the handshake
 	closed      atomic.Bool
+	closing     chan struct{} // Close closes it
 	flooded     atomic.Bool
 	consumed    atomic.Int64 // bytes of streams that Jetway has read and no longer keeps
 	tasks       sync.WaitGroup
@@ -54,7 +55,8 @@ type Conn struct {
 }
 
 func newConn(ctx context.Context, p *Port, remote net.Addr) *Conn {
-	return &Conn{port: p, config: p.owner.Config(), ctx: ctx, firstRemote: remote, established: make(chan *quic.Conn, 1), streams: map[*Stream]struct{}{}}
+	return &Conn{port: p, config: p.owner.Config(), ctx: ctx, firstRemote: remote, established: make(chan *quic.Conn, 1), closing: make(chan struct{}),
+		streams: map[*Stream]struct{}{}}
 }
 
 // Port returns the port of the connection.
@@ -62,14 +64,24 @@ func (c *Conn) Port() *Port { return c.port }
 
 // Establish waits for the end of the handshake. It returns false if that has failed. In any case, call End afterwards.
 func (c *Conn) Establish() (_ tls.ConnectionState, ok bool) {
-	defer c.port.handshakes.Add(-1)
 	select {
 	case <-c.ctx.Done():
-		return tls.ConnectionState{}, false
+		c.port.handshakes.Add(-1)
+	case <-c.closing: // quic-go cannot end a handshake
+		go func() {
+			defer c.port.handshakes.Add(-1)
+			select {
+			case <-c.ctx.Done():
+			case q := <-c.established:
+				q.CloseWithError(quic.ApplicationErrorCode(noError), "")
+			}
+		}()
 	case q := <-c.established:
+		c.port.handshakes.Add(-1)
 		c.quic.Store(q)
 		return q.ConnectionState().TLS, !c.closed.Load() && c.beginControl(q) == nil
 	}
+	return tls.ConnectionState{}, false
 }
 
 // Accept waits for a request until about by. It returns nil without an error after that time, or if the
@@ -237,11 +249,12 @@ func (c *Conn) End(overLimit bool) {
 	c.tasks.Wait()
 }
 
-// Close implements net.Conn. It does not wait. A connection in its handshake closes when that ends.
+// Close implements net.Conn. It does not wait.
 func (c *Conn) Close() error {
 	if c.closed.Swap(true) {
 		return nil
 	}
+	close(c.closing)
 	if q := c.quic.Load(); q != nil {
 		go q.CloseWithError(quic.ApplicationErrorCode(noError), "")
 	}

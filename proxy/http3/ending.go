@@ -22,8 +22,8 @@ const (
 	goneAfter = 3 * time.Second
 	// endingMax is the same for one that keeps sending packets.
 	endingMax = 30 * time.Second
-	// A program gets time to read a response at slowRate bytes per second, up to readingMax.
-	slowRate, readingMax = 256 << 10, 5 * time.Second
+	// A program gets time to read a response at slowRate bytes per second, up to endingMax, or hurriedMax if others wait.
+	slowRate, hurriedMax = 256 << 10, 5 * time.Second
 	// rejectAfter is when a client that ignores the request to leave must repeat new requests elsewhere.
 	rejectAfter = 5 * time.Second
 	// EndingPoll is how often to call Shutdown and Finished.
@@ -42,7 +42,7 @@ type ending struct {
 func (e *ending) rejects() bool { return !e.began.IsZero() && time.Since(e.began) > rejectAfter }
 
 func readingTime(bytes int64) time.Duration {
-	return time.Duration(min(bytes, slowRate*int64(readingMax/time.Second))) * time.Second / slowRate
+	return time.Duration(min(bytes, slowRate*int64(endingMax/time.Second))) * time.Second / slowRate
 }
 
 // Shutdown asks the client to begin no more requests. Those on their way are served (RFC 9114, 5.2).
@@ -68,8 +68,8 @@ func (c *Conn) Shutdown(now time.Time) (done bool) {
 	return true
 }
 
-// Finished reports whether the shutdown is complete, so that the connection can close.
-func (c *Conn) Finished(now time.Time) bool {
+// Finished reports whether the shutdown is complete, so that the connection can close. hurry says that other clients wait for this.
+func (c *Conn) Finished(now time.Time, hurry bool) bool {
 	e := &c.ending
 	if e.began.IsZero() {
 		return false
@@ -87,7 +87,7 @@ func (c *Conn) Finished(now time.Time) bool {
 	quiet := max(quietMin, 2*c.repeatTime())
 	since := func(t time.Time) time.Duration { return min(now.Sub(t), now.Sub(lastEnded)) }
 	switch {
-	case running > 0, now.Before(unreadUntil), since(e.began) < quiet:
+	case running > 0, now.Before(unreadUntil) && (!hurry || now.Sub(lastEnded) < hurriedMax), since(e.began) < quiet:
 		return false
 	case since(e.heardAt) >= max(goneAfter, 4*quiet), since(e.began) >= endingMax:
 		return true

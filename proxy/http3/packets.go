@@ -146,15 +146,13 @@ func (p *packets) takeOver() {
 	}
 	var generation [4]byte
 	link.SetReadDeadline(time.Now().Add(handOverTimeout))
-	if n, _ := link.Read(generation[:]); n != len(generation) {
-		closeLink(&p.previous)
-		return
+	if n, _ := link.Read(generation[:]); n == len(generation) {
+		p.generation.Store(binary.BigEndian.Uint32(generation[:]) + 1)
 	}
-	p.generation.Store(binary.BigEndian.Uint32(generation[:]) + 1)
 	link.SetReadDeadline(time.Time{})
 	link.SetWriteBuffer(linkBytes)
 	go func() {
-		link.Read(make([]byte, 1)) // until that process ends
+		io.Copy(io.Discard, link) // until that process ends
 		closeLink(&p.previous)
 	}()
 }

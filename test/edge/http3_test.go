@@ -29,6 +29,7 @@ func TestHTTP3Memory(t *testing.T) {
 			}
 			m := harness.StartMember(t, "m", nil)
 			s := newSite(t, m)
+			s.timeouts = "drain: 1s" // Jetway may not learn that a client has gone
 			s.listeners = fmt.Sprintf("    - {name: tls, address: %q, http3: true, tls: {certificates: [{cert_file: %[2]s/pair.pem, key_file: %[2]s/pair.pem}]}}\n", secure, dir)
 			program, kills := []string{"env", "GOMEMLIMIT=48MiB"}, func() string { return "0" }
 			if harness.Long() {
@@ -47,6 +48,13 @@ func TestHTTP3Memory(t *testing.T) {
 			})
 			if kills() != "0" {
 				t.Fatalf("the kernel killed Jetway after %d connections", opened.Load())
+			}
+			for range harness.Scale(2, 200) {
+				c := harness.DialHTTP3(t, secure, "a.test")
+				if r, err := c.Ask(harness.HTTP3Head("GET", "a.test", "/")); err != nil || r.Status != 200 {
+					t.Errorf("a new connection: %v, status %d", err, r.Status)
+				}
+				c.Close()
 			}
 			page, _ := admin("/metrics")
 			shed := metricOf(page, "jetway_connections_shed_total")

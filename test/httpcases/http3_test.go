@@ -29,8 +29,11 @@ func withHTTP3(config string) string {
 func startHTTP3(t testing.TB, script harness.Script, more string, edits ...string) (s *site, config string) {
 	t.Helper()
 	_, cert, key := harness.Certificate(t, host, "b.test")
-	s = &site{clear: harness.Loopback(harness.FreePort(t)), secure: harness.Loopback(harness.FreeUDPPort(t)), member: harness.StartMember(t, "m", script)}
+	s = &site{clear: harness.Loopback(harness.FreePort(t)), secure: harness.Loopback(harness.FreePort(t)), member: harness.StartMember(t, "m", script)}
 	config = strings.NewReplacer(edits...).Replace(withHTTP3(s.config(harness.FreePort(t), more)))
+	if !strings.Contains(config, s.secure) { // it listens on all addresses
+		harness.ReleaseUDP(t, s.secure)
+	}
 	s.Jetway = harness.Start(t, config, harness.WithFile("cert.pem", cert), harness.WithFile("key.pem", key))
 	return s, config
 }

@@ -263,3 +263,27 @@ func TestHTTP3Chromium(t *testing.T) {
 		t.Errorf("the page reports %q, and has repeated %d of %d requests", got, repeated.Load(), posts.Load())
 	}
 }
+
+// TestHTTP3SlowReader: a program gets a whole response that has arrived before a stop, although it reads it only later.
+func TestHTTP3SlowReader(t *testing.T) {
+	t.Parallel()
+	const size = 500 << 10 // it fits into the client's buffer
+	s, _ := startHTTP3(t, func(c *harness.MemberConn, _ *harness.Request) {
+		c.Send(fmt.Sprintf("HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s", size, strings.Repeat("x", size)))
+	}, "")
+	c := harness.DialHTTP3(t, s.secure, host)
+	stream, _ := c.Begin(get3("/"))
+	stream.Close()
+	stream.Peek(make([]byte, 1))
+	s.Signal(syscall.SIGTERM)
+	stream.Peek(make([]byte, size))
+	select {
+	case <-c.Context().Done():
+	case <-time.After(600 * time.Millisecond): // longer than Jetway waits after a short response
+	}
+	if r, err := harness.AwaitHTTP3(stream, nil); err != nil || len(r.Body) != size {
+		t.Errorf("%v, %d bytes", err, len(r.Body))
+	}
+	c.Close()
+	<-s.Gone()
+}

@@ -228,3 +228,32 @@ services:
 	s.mustRun("systemctl", "restart", "jetway")
 	s.mustRun("systemctl", "stop", "jetway")
 }
+
+// TestSystemdHTTP3: systemd also keeps the UDP port, so that new clients wait during a restart.
+func TestSystemdHTTP3(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	addr := harness.Loopback(harness.FreePort(t))
+	s := startSystemd(t, "run", fmt.Sprintf(`loadbalancer:
+  listeners: [{address: %q, http3: true, tls: {certificates: [{cert_file: pair.pem, key_file: pair.pem}]}}]
+membership:
+  static: [{id: m, domain: d, host: 127.0.0.1, http: %d}]
+services:
+  s: {hosts: [a.test], domains: {d: {}}}
+`, addr, harness.StartMember(t, "m", nil).Port))
+	_, cert, key := harness.Certificate(t, "a.test")
+	s.mustRun("sh", "-c", `printf %s "$0" > /etc/jetway/pair.pem`, cert+key)
+	s.mustRun("systemctl", "start", "jetway")
+	l := harness.StartHTTP3Load(t, harness.HTTP3Socket(t, "127.0.0.1"), addr, "a.test", "/", 4, 10*time.Millisecond)
+	l.Reach(t, 50)
+	for range harness.Scale(2, 10) {
+		for _, command := range []string{"systemctl restart jetway", "/usr/local/bin/jetway upgrade"} {
+			s.mustRun(strings.Fields(command)...)
+			l.Reach(t, l.Done.Load()+50)
+		}
+	}
+	l.StopClean(t)
+	if n := strings.TrimSpace(s.mustRun("systemctl", "show", "--property=NFileDescriptorStore", "--value", "jetway")); n != "2" {
+		t.Errorf("systemd keeps %s sockets, want 2", n)
+	}
+}
