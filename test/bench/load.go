@@ -41,6 +41,7 @@ type load struct {
 	Socket   bool    // upgraded connections that echo messages of Length bytes
 	TLS      string  // "": without TLS
 	Streams  int     // with HTTP/2: requests at a time on each connection; 0: HTTP/1.1
+	HTTP3    bool    // in place of HTTP/2
 	Rate     float64 // requests per second, even if responses are slow; 0: the next request follows each response
 	Patient  bool    // connections may end between requests, because the proxy reloads
 	Warm     time.Duration

@@ -126,7 +126,7 @@ func (b *bench) runBeside(ctx context.Context, points []*point) (all []*result, 
 
 // begin starts one proxy and checks that it works correctly.
 func (b *bench) begin(ctx context.Context, pt *point, k *kind, members []int) (*proxy, error) {
-	if (pt.Tenants > 0 || pt.Load.Learned) && !k.tenants || !pt.Feature.isKnownTo(k) || k.Name == "traefik" && !pt.Lean {
+	if (pt.Tenants > 0 || pt.Load.Learned) && !k.tenants || !pt.Feature.isKnownTo(k) || k.Name == "traefik" && !pt.Lean || pt.Load.HTTP3 && !k.hasHTTP3() {
 		return nil, errNoEquivalent
 	}
 	if pt.Load.Wrk && installed("wrk") == "" {
@@ -230,7 +230,7 @@ func (b *bench) once(ctx context.Context, pt *point, u runner, l load) (*outcome
 	if l.Wrk {
 		return putWrk(ctx, l)
 	}
-	if l.Streams > 0 {
+	if l.Streams > 0 && !l.HTTP3 {
 		return putHTTP2(ctx, l)
 	}
 	return put(ctx, l)

@@ -68,7 +68,8 @@ type setup struct {
 	HashSize          int    // size of hash tables for names
 	Weight            int    // of the first member; each reload changes it
 	Profiled          bool   // Jetway must allow profiles
-	HTTP2             bool   // the port HTTPS is for HTTP/2 without TLS
+	HTTP3             bool
+	HTTP2             bool // the port HTTPS is for HTTP/2 without TLS
 }
 
 // proxy is a running proxy.

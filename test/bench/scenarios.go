@@ -72,6 +72,7 @@ func scenarios() []scenario {
 		{"p", "hits of the cache", cachePoints(), ""},
 		{"q", "tokens and API keys", credentialPoints(), "HAProxy checks the signature, issuer, audience and end of each token."},
 		{"s", "traces", tracePoints(), ""},
+		{"t", "HTTP/3: 32 connections with 4 requests at a time", http3Points(), "The client uses quic-go, as both proxies do."},
 	}
 }
 

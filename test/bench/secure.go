@@ -47,8 +47,12 @@ func runSecure(l *load) (*outcome, error) {
 	c := &secureClient{load: l, meter: newMeter(l), request: l.requests()[0]}
 	var all sync.WaitGroup
 	stop := make(chan struct{})
+	session := c.session
+	if l.HTTP3 {
+		session = c.sessionHTTP3
+	}
 	for range l.Conns {
-		all.Go(func() { c.session(stop) })
+		all.Go(func() { session(stop) })
 	}
 	c.meter.start()
 	for !c.meter.done && c.errors.Load() < errorsMax {
@@ -77,9 +81,7 @@ func (c *secureClient) session(stop chan struct{}) {
 	for c.errors.Load() < errorsMax {
 		err := c.connection(config, buf, resumed, stop)
 		if err != nil {
-			text := err.Error()
-			c.first.CompareAndSwap(nil, &text)
-			c.errors.Add(1)
+			c.fail(err)
 		}
 		resumed = c.TLS == tlsResume && err == nil
 		select {
@@ -88,6 +90,12 @@ func (c *secureClient) session(stop chan struct{}) {
 		default:
 		}
 	}
+}
+
+func (c *secureClient) fail(err error) {
+	text := err.Error()
+	c.first.CompareAndSwap(nil, &text)
+	c.errors.Add(1)
 }
 
 // connection opens one connection and sends one request. With tlsKeep, it sends

@@ -18,7 +18,7 @@ import (
 func (b *bench) newSetup(pt *point, proxy string, members []int) (setup, error) {
 	files := descriptors()
 	s := setup{feature: pt.Feature, Lean: pt.Lean, Web: pt.Web, Beside: pt.Beside, Threads: pt.Threads, Members: members, Tenants: pt.Tenants, Half: pt.Tenants / 2, AboveHalf: pt.Tenants/2 + 1,
-		Clusters: []string{"bench"}, Sticky: pt.Sticky, Learned: pt.Load.Learned, TLS: pt.Load.TLS != "", HTTP2: pt.Load.Streams > 0, Socket: pt.Load.Socket, Bulk: pt.Units < 1 || pt.Units > 1,
+		Clusters: []string{"bench"}, Sticky: pt.Sticky, Learned: pt.Load.Learned, TLS: pt.Load.TLS != "", HTTP2: pt.Load.Streams > 0 && !pt.Load.HTTP3, HTTP3: pt.Load.HTTP3, Socket: pt.Load.Socket, Bulk: pt.Units < 1 || pt.Units > 1,
 		Master: pt.Reload > 0, Profiled: b.own != "", Log: pt.Log, Connections: (files - 300) / 2, Files: files - 100, Pool: max(1024, 4*len(members)),
 		HashSize: max(4096, 4*pt.Tenants, 4*pt.Hosts), Weight: 1}
 	if s.Bulk {
