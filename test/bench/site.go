@@ -67,7 +67,7 @@ type score struct {
 	Requests int64
 	Skipped  int64   // requests that found no free connection
 	CPU      float64 // microseconds per request
-	Latency  float64 // median of the microseconds that were not spent at the member; only in turns
+	Latency  float64 // microseconds that were not spent at the member, see calmMedian; only in turns
 	Memory   float64 // KB for each connection or request
 	Failed   string
 }
@@ -88,7 +88,7 @@ type contender struct {
 	open     int        // requests in flight
 	random   *rand.Rand // the same sequence for all proxies
 	next     time.Duration
-	waits    []float64
+	waits    map[time.Duration][]float64 // added latencies, by the number of the turn
 }
 
 // site is the clients and the members of several proxies. They share one event
@@ -145,7 +145,7 @@ func runSite(orders *json.Decoder) error {
 		s.fieldsText = fieldsText(s.fields)
 	}
 	for _, e := range s.Proxies {
-		s.contenders = append(s.contenders, &contender{entrant: e, random: rand.New(rand.NewPCG(1, 2))})
+		s.contenders = append(s.contenders, &contender{entrant: e, waits: map[time.Duration][]float64{}, random: rand.New(rand.NewPCG(1, 2))})
 	}
 	s.connect(s.Conns)
 	report := json.NewEncoder(os.Stdout)
@@ -260,7 +260,7 @@ func (s *site) answered(b *browser, f fetch) {
 	if s.measuring {
 		c.Requests++
 		if now := s.now(); s.Rate > 0 && s.isAlone(f.began, now) {
-			c.waits = append(c.waits, float64(now-f.began-f.delay)/1e3)
+			c.waits[now/s.Turn] = append(c.waits[now/s.Turn], float64(now-f.began-f.delay)/1e3)
 		}
 	}
 	if c == s.flooded {

@@ -4,6 +4,7 @@ package main
 
 import (
 	"errors"
+	"maps"
 	"os"
 	"slices"
 	"time"
@@ -57,12 +58,19 @@ func (s *site) measureTime() (r siteResult) {
 		}
 		c.CPU = float64(used) / 1e3 / float64(c.Requests)
 		r.Busy += 100 * float64(used) / float64(measure)
-		if l := quantiles(c.waits); l != nil {
-			c.Latency = l.P50
-		}
+		c.Latency = calmMedian(c.waits)
 	}
 	r.Others = max(100*float64(time.Duration(len(s.Cores))*measure-idle-(after[0]-before[0]))/float64(measure)-r.Busy, 0)
 	return r
+}
+
+// calmMedian returns the median latency of a calm turn: a quarter of the turns have a lower one.
+// A stall of the machine delays most requests of a turn, but only of the proxy that has it.
+func calmMedian(turns map[time.Duration][]float64) float64 {
+	if len(turns) == 0 {
+		return 0
+	}
+	return spreadOf(slices.Collect(maps.Values(turns)), func(waits *[]float64) float64 { return quantiles(*waits).P50 }).Low
 }
 
 // idle returns how long the cores have been idle, together.

@@ -121,6 +121,13 @@ func TestTurns(t *testing.T) {
 	}
 }
 
+// TestCalmMedian: stalls in half of the turns do not change the latency.
+func TestCalmMedian(t *testing.T) {
+	if got := calmMedian(map[time.Duration][]float64{0: {9000, 8000, 300}, 1: {200, 7000, 300}, 2: {100, 300, 400}, 3: {5000, 6000, 7000}}); got != 300 {
+		t.Fatalf("latency %v, want 300", got)
+	}
+}
+
 // TestTable: a failed proxy has no figure and no ratio, and the page and the README get their rows.
 func TestTable(t *testing.T) {
 	good, failed := score{CPU: 100, Latency: 50}, score{CPU: 1, Latency: 1, Failed: "wrong bytes"}
