@@ -28,6 +28,7 @@ const (
 // sharing is how the tenants share the members of a cluster, see package fair.
 type sharing struct {
 	tenants        fair.Cluster
+	hasSizes       atomic.Bool  // a member has a given size
 	knownAt        atomic.Int64 // about when a known tenant last had a request
 	waiting, bytes atomic.Int64 // requests that wait for a member, and their size
 }
@@ -115,6 +116,12 @@ func (d *RoutingDecision) TakePlace(e *Endpoint, now int64) bool {
 	return s.tenant == nil || d.Cluster.Config.NotShared || d.rule.IsIdle() || e.Upstream.places.Start(&s.place, d.claim, d.Cluster.State.IsShared(now), now)
 }
 
+// NeedsPath reports whether SetPath is of use.
+func (d *RoutingDecision) NeedsPath() bool { return d.Cluster.State.sharing.hasSizes.Load() }
+
+// SetPath sets fair.Claim.Path, after BeginShare or before PeekPlace.
+func (d *RoutingDecision) SetPath(hash uint64) { d.claim.Path = hash }
+
 // SetUser says who waits, before AwaitPlace, AwaitMember or PeekPlace. Without a credential, the address tells users apart.
 func (d *RoutingDecision) SetUser(credential []byte, class fair.Class) {
 	if d.claim.Client, d.claim.Class = hashClient(d.client), class; credential != nil {
@@ -172,7 +179,8 @@ func (t *Table) PeekPlace(d *RoutingDecision, e *Endpoint, size, now int64) (wai
 		return 0, 0, true
 	}
 	claim, guaranteed := t.claimOf(d, now)
-	claim.Client, claim.Class, claim.Guaranteed = d.claim.Client, d.claim.Class, guaranteed > 0 && c.State.sharing.tenants.InFlight(claim.Tenant) < guaranteed
+	claim.Client, claim.Class, claim.Path = d.claim.Client, d.claim.Class, d.claim.Path
+	claim.Guaranteed = guaranteed > 0 && c.State.sharing.tenants.InFlight(claim.Tenant) < guaranteed
 	waits, fits := false, true
 	if d.needsLobby(claim, now) {
 		waits, fits = true, c.State.lobby.Fits(&fair.Waiter{Claim: claim, Bytes: size}, d.lobbyLimits())

@@ -23,6 +23,9 @@ func (r *Router) giveSizesLocked(t *Table, now int64) {
 			sizes[u] = max(sizes[u], c.givenSize(u))
 		}
 	}
+	for _, c := range t.clusters {
+		c.State.sharing.hasSizes.Store(slices.ContainsFunc(c.Upstreams, func(u *Upstream) bool { return sizes[u] > 0 }))
+	}
 	for u, size := range sizes {
 		u.places.Give(size, now)
 		u.places.Adopt(r.savedSizes[u.name])

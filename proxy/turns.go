@@ -19,6 +19,13 @@ func (r *request) noteUser() {
 	r.decision.SetUser(user, class)
 }
 
+// notePath lets the long requests of a tenant be told from its others.
+func (r *request) notePath() {
+	if r.decision.NeedsPath() {
+		r.decision.SetPath(r.server.meter.HashPath(r.head.Method, r.head.Path))
+	}
+}
+
 // asksForBackground reports whether the client has given its request the lowest urgency (RFC 9218, 4.1).
 func asksForBackground(h *http1.Request) bool {
 	for value, next := h.Field("priority", 0); next >= 0; value, next = h.Field("priority", next) {

@@ -35,6 +35,7 @@ type Tenant struct {
 	Retries  RetryBudget
 	usedAt   atomic.Int64
 	verdict  verdict
+	paths    atomic.Pointer[pathVerdicts]
 }
 
 // Waits returns the value for Claim.Waits.

@@ -27,6 +27,7 @@ const (
 type Claim struct {
 	Tenant     int64
 	Client     uint64 // the clients of a tenant take turns in its queue
+	Path       uint64 // a hash, with IDs folded together
 	Weight     int    // its share, compared with the other tenants; at least 1
 	Waits      bool   // the tenant has many waiting requests in the cluster
 	Guaranteed bool   // the request never waits
@@ -82,10 +83,11 @@ type Request struct {
 	parked     bool
 	pieces     atomic.Int32 // see Stream
 	runsSince  float64      // see Member.ageOf
-	isBlamed   bool         // see Member.convict
-	lingers    bool         // see Linger
-	work       bool         // see Claim.Work
-	pause      float64      // see Pause
+	path       uint64
+	isBlamed   bool    // see Member.convict
+	lingers    bool    // see Linger
+	work       bool    // see Claim.Work
+	pause      float64 // see Pause
 }
 
 // HasPlace reports whether the request has a place. Do not call it while the request waits.
@@ -112,17 +114,22 @@ func (m *Member) Start(r *Request, c Claim, shared bool, nanos int64) bool {
 	if shared && !c.Guaranteed && m.mustWait(f, c.Work, now) {
 		return false
 	}
-	m.place(r, f, c.Work, now)
+	m.place(r, f, &c, now)
 	return true
 }
 
 // place gives a place to a request.
-func (m *Member) place(r *Request, f *flow, work bool, now float64) {
+func (m *Member) place(r *Request, f *flow, c *Claim, now float64) {
 	m.held++
 	f.held++
 	*r = Request{member: m, flow: f, prev: m.last, sent: now, stalled: m.stalled, found: m.held, ended: m.size.ends.count,
-		unqueued: m.size.isUnqueued(float64(m.held)), heavy: now-f.waitedAt < 1, small: !work && m.isSmall(f, now), work: work}
-	if work {
+		unqueued: m.size.isUnqueued(float64(m.held)), heavy: now-f.waitedAt < 1, small: !c.Work && m.isSmall(f, now), work: c.Work, path: c.Path}
+	if len(m.judged) > 0 {
+		if held, limit, isApart := m.room(f); isApart {
+			r.unqueued = held <= limit+0.5
+		}
+	}
+	if c.Work {
 		m.work++
 		f.heldWork++
 	}
@@ -144,13 +151,14 @@ func (m *Member) place(r *Request, f *flow, work bool, now float64) {
 // End gives the place of a request back, if it has one. served says that the member has sent a whole
 // response in the usual way, so that its time says something about the member.
 func (r *Request) End(served bool, nanos int64) {
-	m, f := r.member, r.flow
+	m := r.member
 	if m == nil {
 		return
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := m.advance(nanos)
+	f := r.flow // advance can change it
 	// On a busy machine, responses are seen late and in any order, which would prove any size.
 	if served = served && m.stalled-r.stalled < (now-r.sent)/4+1e-9; served && !r.lingers {
 		m.polls.record(r, now)
@@ -215,6 +223,10 @@ func (m *Member) advance(nanos int64) (now float64) {
 
 // tidy does all that is not done for each request.
 func (m *Member) tidy(now, passed float64) {
+	if m.size.given > 0 {
+		m.findPaths(now)
+		m.findLone()
+	}
 	m.park(now, passed)
 	part := min(passed/0.5, 1)
 	m.meanHeld += (float64(m.held) - m.meanHeld) * part
@@ -253,7 +265,7 @@ func (m *Member) tidy(now, passed float64) {
 			u.heavyTime = max(u.heavyTime, f.time)
 		}
 		u.work = u.work || f.queuedPlain() < f.queued
-		u.polls = u.polls || f.queuedPlain() > 0 && !f.isSuspect() && (f.seemsToPoll() || f.nature == idle && now-f.natureAt < habitTime || f.isSilent && now < m.common.sureUntil)
+		u.polls = u.polls || f.queuedPlain() > 0 && !f.isSuspect() && (f.seemsToPoll() || f.nature == idle && now-f.natureAt < habitTime || f.isSilent && now < m.commonFor(f).sureUntil)
 	}
 	m.size.update(u, now, passed)
 	m.backlog = 0

@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// Where no rule says whether long requests work or only wait, a member of a given size finds it out for each tenant.
+// Where no rule says whether long requests work or only wait, a member of a given size finds it out for each flow: a tenant,
+// or one of its paths, see paths.go.
 //
 //  1. A tenant that waits, and whose requests are long, is a suspect. Its requests count as work, see work.go.
 //  2. A short request that gets its response is a witness: it has had a worker. If a tenant had as many requests in the member
@@ -47,7 +48,15 @@ func (m *Member) setNature(f *flow, n nature, now float64) {
 		m.judged = without(m.judged, f)
 	}
 	if f.nature, f.natureAt = n, now; n == works {
-		f.habit, f.hints, f.mayBeAcquitted = 0, 0, false
+		f.habit, f.hints, f.hasHarmed, f.mayBeAcquitted = 0, 0, false, false
+	}
+	for _, g := range m.judged {
+		if n == idle && g != f { // its requests can have caused the hints of others
+			g.hints = 0
+		}
+	}
+	if n == idle && float64(f.before) >= m.size.given {
+		m.common.someUntil, m.common.sureUntil = 0, 0 // noteCommon finds out anew, without it
 	}
 	if m.try.of == f {
 		if m.try.of = nil; n != works && (n != idle || float64(f.before) < m.size.given) {
@@ -83,20 +92,21 @@ func (m *Member) judge(now float64) {
 func (m *Member) nextNature(f *flow, now float64) nature {
 	size, long := m.size.given, max(oldAge, 2*m.size.small.slow())
 	has, waits := float64(f.held-f.heldWork+f.parked), f.queuedPlain() > 0
-	mayBeIdle := f.seemsToPoll() && has+float64(f.queuedPlain()) >= size/2
+	mayBeIdle := f.seemsToPoll() && (f.isApart || 2*float64(f.aged+f.parked) > has) && has+float64(f.queuedPlain()) >= size/2
 	isOver := !waits && now-f.waitedAt > habitTime && (has < size/4 || f.nature == slow)
 	isQuick := f.parked == 0 && f.ended >= 1 && f.spent/f.ended < long/2 && !f.seemsToPoll() && f.oldest < pollAge
+	isCommon := now < m.commonFor(f).sureUntil
 	switch n := f.nature; {
 	case n == unknown && !waits && float64(f.parked) < size:
 	case size == 0, n != unknown && isOver, f.isSuspect() && isQuick:
 		return unknown
-	case (n != works || now < m.common.sureUntil) && has < size && m.areIdleCommon(now), f.isSuspect() && now < m.common.sureUntil:
+	case n != works && has < size && m.areIdleCommon(f, now), isCommon && (f.isSuspect() || has < size):
 		return unknown
 	case n == idle, float64(f.parked) >= size && m.witnesses.last > now-oldAge:
 		return idle
-	case now < m.common.sureUntil:
+	case isCommon:
 	case !waits, n == unknown && !m.hasWitnesses(now) && f.seemsToPoll():
-	case n == works && mayBeIdle && (f.hints >= 2*hintsMin || f.isDueAgain(now)):
+	case n == works && mayBeIdle && (f.hints >= 2*hintsMin || m.isDueAgain(f, now)):
 		return inDoubt
 	case n == unknown && f.ended >= 2 && f.spent < long*f.ended:
 	case n == inDoubt && f.hints < hintsMin && f.verdict.get(m.clock.last) == works:
@@ -113,16 +123,17 @@ func (m *Member) nextNature(f *flow, now float64) nature {
 	return f.nature
 }
 
-// isDueAgain reports whether a flow that works is in doubt again without a hint.
-func (f *flow) isDueAgain(now float64) bool {
-	since, seemsIdle := now-f.natureAt, f.isSilent || f.parked > 0
+// isDueAgain reports whether a flow that works is in doubt again without a hint. One that alone has harmed others is not so soon.
+func (m *Member) isDueAgain(f *flow, now float64) bool {
+	isSure := f.hasHarmed && !slices.ContainsFunc(m.judged, func(g *flow) bool { return g != f && g.isSuspect() })
+	since, seemsIdle := now-f.natureAt, !isSure && (f.isSilent || f.parked > 0)
 	return since > retryAfter || seemsIdle && !f.wasRetried && since > retrySilent && f.ended < 1 || f.oldest > workMax && since > workMax
 }
 
 // blame applies rule 4, if requests that were sent before the time late are still without a response.
 func (m *Member) blame(late, now float64) {
 	size := m.size.given
-	if !m.hasWitnesses(now) || now < m.common.sureUntil || m.unanswered(late, nil) < stuckMin {
+	if !m.hasWitnesses(now) || m.unanswered(late, nil) < stuckMin {
 		return
 	}
 	if f := m.try.of; f != nil && float64(f.held) >= size/2 {
@@ -132,7 +143,7 @@ func (m *Member) blame(late, now float64) {
 		return
 	}
 	m.countLong(now-late, now)
-	guilty := slices.DeleteFunc(slices.Clone(m.flows), func(f *flow) bool { return f.long < 2 || float64(f.before) >= size })
+	guilty := slices.DeleteFunc(slices.Clone(m.flows), func(f *flow) bool { return f.long < 2 || float64(f.before) >= size || now < m.commonFor(f).sureUntil })
 	slices.SortFunc(guilty, func(f, g *flow) int { return cmp.Compare(g.long, f.long) })
 	n, sum, enough := 0, 0.0, max(min(size-m.size.small.places()-1, 0.75*size), size/2)
 	for ; n < len(guilty) && sum < enough; n++ {
@@ -149,7 +160,7 @@ func (m *Member) blame(late, now float64) {
 // convict says that a flow works because small tenants get no responses. It marks the requests that surely are in no queue.
 func (m *Member) convict(f *flow, now float64) {
 	m.setNature(f, works, now)
-	f.mayBeAcquitted = f.parked > 0
+	f.hasHarmed, f.mayBeAcquitted = true, f.parked > 0
 	for r := m.first; r != nil; r = r.next {
 		if r.flow == f && (r.hasBegun() || r.sent < m.witnesses.last) {
 			r.isBlamed, f.mayBeAcquitted = true, true

@@ -78,15 +78,16 @@ func (r *Request) isSilent(now float64) bool {
 
 // Linger says that the response has begun long ago, and goes on. If it is silent, it does not count any more, unless its tenant has to wait.
 func (r *Request) Linger(nanos int64) {
-	m, f := r.member, r.flow
+	m := r.member
 	if m == nil {
 		return
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := m.advance(nanos)
+	f := r.flow // advance can change it
 	r.lingers = true
-	isIdle := f.nature == idle || now < m.common.sureUntil
+	isIdle := f.nature == idle || now < m.commonFor(f).sureUntil
 	if r.work || f.isSuspect() || !isIdle && now-f.waitedAt <= habitTime {
 		return
 	}
@@ -106,6 +107,7 @@ func (m *Member) parkRequest(r *Request, now float64) {
 	m.size.ends.add(now, 0)
 	r.parked = true
 	r.flow.parked++
+	r.flow.parkedPaths.add(r.path)
 }
 
 // seemsToPoll reports whether the requests of a waiting tenant could be long polls.

@@ -74,7 +74,7 @@ func (m *Member) Cancel(w *Waiter) bool {
 func (m *Member) finish(w *Waiter, result Result, now float64) {
 	f := m.remove(w)
 	if m.waitingNow.Add(-1); result == Started {
-		m.place(w.request, f, w.Claim.Work, now)
+		m.place(w.request, f, &w.Claim, now)
 	}
 	m.forgetIfIdle(f)
 	w.Done(result)
@@ -85,7 +85,7 @@ func (m *Member) finish(w *Waiter, result Result, now float64) {
 // If requests of equal length begin together, they also end together, and in between no worker becomes
 // free for the others. So at a member of known size they begin evenly.
 func (m *Member) startWaiting(now float64) {
-	for len(m.waiting) > 0 && (m.heavy == 0 || float64(m.held)+0.5 <= m.size.limit() || len(m.judged) > 0) {
+	for len(m.waiting) > 0 && (m.heavy == 0 || float64(m.held)+0.5 <= m.size.limit() || len(m.judged)+len(m.apart) > 0) {
 		f := m.neediest(func(f *flow) bool {
 			return (m.heavy+f.held == 0 || (now >= m.nextStart || m.isMinor(f) || f.nature == idle) && m.hasRoom(f, now)) && m.mayStart(f)
 		})

@@ -25,6 +25,7 @@ type scene struct {
 	files            float64   // requests for files, which need no worker, for each other one
 	load             float64   // part of the capacity that the usual traffic takes
 	tenants          []simTenant
+	paths            int  // onePath, ownPaths, or else one for each kind of request
 	sticky           bool // the usual traffic has sessions
 
 	end             float64
@@ -34,6 +35,12 @@ type scene struct {
 	cold            bool    // the load balancer starts with the event
 	balancers       int
 }
+
+// In most scenes, long requests have a path of their own. In some, all requests have the same, or each long one has another.
+const (
+	onePath = iota + 1
+	ownPaths
+)
 
 type simTenant struct {
 	part, pace float64 // its part of the usual requests, and a factor on their work
@@ -65,13 +72,14 @@ const (
 	commonPolls  = "common polls"            // all tenants have some
 	streamsOfAll = "streams of all"          // many tenants open a few, beside their pages
 	ofSeveral    = "long streams of several" // their first requests can take all workers
-	amongPolls   = "long pages among polls"  // this needs a rule
+	besideOwn    = "long pages beside own idle streams"
+	amongPolls   = "long pages among polls" // this needs a rule
 )
 
 // longKinds are floods of work that takes from 1 s to 2 minutes. In the first two, rules say which requests are work, and which idle.
 func longKinds() []string {
 	return []string{"long work", "long work beside idle streams", "long pages", "long streams", "long pages beside idle streams", "long streams beside idle streams",
-		ofSeveral, amongPolls}
+		besideOwn, ofSeveral, amongPolls}
 }
 
 func isRuled(kind string) bool { return strings.HasPrefix(kind, "long work") }
@@ -119,7 +127,9 @@ func newScene(kind string, seed uint64, rateMax float64) *scene {
 	for !s.drawMembers(kind, d, rateMax) {
 	}
 	s.drawTenants(d)
-	s.drawEvent(kind, d)
+	if s.drawEvent(kind, d); kind != besideOwn {
+		s.paths = d.IntN(8)
+	}
 	return s
 }
 
@@ -185,6 +195,8 @@ func (s *scene) drawEvent(kind string, d dice) {
 		}
 	}
 	switch kind {
+	case besideOwn:
+		s.floods[0].tenant = f.tenant
 	case ofSeveral:
 		f.connections, f.rate = int(workers*d.wide(.5, 3)), 0
 		for range 1 + d.IntN(min(4, int(workers)/4)) {

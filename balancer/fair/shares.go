@@ -5,12 +5,13 @@ package fair
 type shares struct {
 	held     int
 	byTenant map[int64]*flow
-	flows    []*flow // the same in a list
-	waiting  []*flow // those with queued requests
-	spare    []*flow // to be used again
+	apart    map[int64][]*flow // see paths.go
+	flows    []*flow           // both in a list
+	waiting  []*flow           // those with queued requests
+	spare    []*flow           // to be used again
 }
 
-// flow is a tenant that has requests in flight or in the queue.
+// flow is a tenant that has requests in flight or in the queue, or a part of one, see paths.go.
 type flow struct {
 	tenant       int64
 	weight       float64
@@ -29,6 +30,14 @@ type flow struct {
 	parked, old int
 	habit       float64 // how many old requests it usually has
 	hasPolls    bool
+	// See paths.go.
+	in                    *Tenant
+	isApart               bool
+	path                  uint64 // of all its requests, if it is apart
+	isLone                bool   // see Member.findLone
+	isBesideWork          bool   // it is the rest of a tenant whose other flows may work
+	aged                  int    // so many of its requests in flight are long
+	oldPaths, parkedPaths vote   // of these, and of the parked ones
 	// See work.go.
 	heldWork int
 	usual    float64 // its part of Member.meanOthers
@@ -37,6 +46,7 @@ type flow struct {
 	natureAt         float64 // since when
 	verdict          *verdict
 	mayBeAcquitted   bool // see Member.convict
+	hasHarmed        bool // see Member.convict
 	wasRetried       bool // see retrySilent
 	hints            float64
 	isSilent, isBusy bool    // its oldest request is a silent stream, or another stream
@@ -72,7 +82,7 @@ const (
 
 // flowOf returns the flow of a tenant. The caller must give it a request, or call forgetIfIdle.
 func (s *shares) flowOf(c Claim) *flow {
-	f := s.byTenant[c.Tenant]
+	f, apart := s.find(c)
 	if f == nil {
 		if n := len(s.spare) - 1; n >= 0 {
 			f, s.spare = s.spare[n], s.spare[:n]
@@ -85,9 +95,12 @@ func (s *shares) flowOf(c Claim) *flow {
 		*f = flow{tenant: c.Tenant, index: len(s.flows)}
 		s.byTenant[c.Tenant], s.flows = f, append(s.flows, f)
 	}
-	f.weight, f.waitsElsewhere = float64(max(c.Weight, 1)), c.Waits
-	if c.In != nil {
+	f.weight, f.waitsElsewhere, f.isBesideWork = float64(max(c.Weight, 1)), c.Waits, false
+	if f.in = c.In; c.In != nil && !f.isApart {
 		f.verdict = &c.In.verdict
+	}
+	if len(apart) > 0 {
+		s.divide(f, apart)
 	}
 	return f
 }
@@ -102,7 +115,11 @@ func (s *shares) forgetIfIdle(f *flow) {
 	n := len(s.flows) - 1
 	s.flows[f.index], s.flows[n].index = s.flows[n], f.index
 	s.flows[n], s.flows = nil, s.flows[:n]
-	delete(s.byTenant, f.tenant)
+	if f.isApart {
+		s.forgetApart(f)
+	} else {
+		delete(s.byTenant, f.tenant)
+	}
 	if len(s.spare) < spareMax {
 		s.spare = append(s.spare, f)
 	}

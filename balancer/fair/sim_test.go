@@ -61,10 +61,10 @@ func (b *simBalancer) arrive(j *job) {
 		if b.waiting == 0 {
 			return inFlight
 		}
-		cost, _ := b.members[i].Cost(Claim{Tenant: int64(j.tenant), Waits: t.Waits(), Work: ruled}, now)
+		cost, _ := b.members[i].Cost(Claim{Tenant: int64(j.tenant), Path: j.path, Waits: t.Waits(), Work: ruled}, now)
 		return cost
 	})
-	m, claim := &b.members[j.member], Claim{Tenant: int64(j.tenant), Client: uint64(j.client), Weight: w.tenants[j.tenant].weight, Waits: t.Waits(), Work: ruled, In: t}
+	m, claim := &b.members[j.member], Claim{Tenant: int64(j.tenant), Path: j.path, Client: uint64(j.client), Weight: w.tenants[j.tenant].weight, Waits: t.Waits(), Work: ruled, In: t}
 	if ruled && j.poll || m.Start(&j.request, claim, b.cluster.IsShared(now), now) {
 		w.send(j, b)
 		return
@@ -152,8 +152,10 @@ func measure(kind string, seed uint64, scenes int, rateMax float64, slices bool,
 		}
 		none, r := play(s, false, noSharing), play(s, false, balancers)
 		f.whole, f.from3 = append(f.whole, r.p99(0)/calm.p99(0)), append(f.from3, r.p99(3)/calm.p99(3))
-		f.afterFirst, f.idleRefused = append(f.afterFirst, r.p99(r.firstEndAt)/calm.p99(r.firstEndAt)), f.idleRefused+min(r.idleRefused, 1)
-		f.stall = append(f.stall, r.largeStall)
+		if ratio := r.p99(r.firstEndAt) / calm.p99(r.firstEndAt); !math.IsNaN(ratio) { // the first ones can outlast the scene
+			f.afterFirst = append(f.afterFirst, ratio)
+		}
+		f.stall, f.idleRefused = append(f.stall, r.largeStall), f.idleRefused+min(r.idleRefused, 1)
 		f.busy, f.lastTimeout = append(f.busy, r.busy/none.busy), append(f.lastTimeout, r.lastQuietTimeout)
 		f.delay = append(f.delay, r.largeTime/float64(r.large)-none.largeTime/float64(none.large))
 		f.quietRefused, f.refused = f.quietRefused+min(r.quietRefused, 1), f.refused+min(r.largeRefused, 1)
@@ -169,7 +171,7 @@ func within(values []float64, limit float64) int {
 			n++
 		}
 	}
-	return 100 * n / len(values)
+	return 100 * n / max(len(values), 1)
 }
 
 func (f *figures) add(g figures) {
@@ -225,18 +227,19 @@ func TestFloods(t *testing.T) {
 }
 
 // TestLongWork plays floods of long work at members of a given size. With a rule, they do no harm from their first request on.
-// Without one, they do none after half as many of them have ended as there are workers.
+// Without one, they do none after the first ones have ended.
 func TestLongWork(t *testing.T) {
 	t.Parallel()
 	seed, scenes, _ := sceneCount()
-	t.Log("| flood | within 1.25 from the start | after the first have ended | members as busy, median | scenes with quiet refusals | with idle ones |")
+	t.Log("| flood | within 1.25 from the start | after the first have ended | members as busy, median | scenes with quiet refusals | with idle ones | longest wait of an own page, median, s |")
 	var ruled, unruled figures
 	for _, kind := range longKinds() {
 		f := measure(kind, seed, scenes, 150, false, withSharing(true))
-		t.Logf("| %s | %d %% | %d %% | %.2f | %d | %d |", kind, within(f.whole, 1.25), within(f.afterFirst, 1.25), quantile(f.busy, .5), f.quietRefused, f.idleRefused)
+		t.Logf("| %s | %d %% | %d %% | %.2f | %d | %d | %.1f |", kind, within(f.whole, 1.25), within(f.afterFirst, 1.25), quantile(f.busy, .5), f.quietRefused,
+			f.idleRefused, quantile(f.stall, .5))
 		if isRuled(kind) {
 			ruled.add(f)
-		} else if kind != amongPolls && kind != ofSeveral {
+		} else if kind != amongPolls && kind != ofSeveral && kind != besideOwn {
 			unruled.add(f)
 		}
 	}

@@ -1,6 +1,9 @@
 package fair
 
-import "slices"
+import (
+	"math"
+	"slices"
+)
 
 // Class says how urgent a request is, compared with the others of its tenant. It never changes the tenant's share.
 type Class uint8
@@ -88,6 +91,19 @@ func (l *lanes) nextTurn(mayWork bool) *Waiter {
 		return l.work.nextTurn()
 	}
 	return l.plain.nextTurn()
+}
+
+// all returns the queued requests.
+func (l *lanes) all() []*Waiter {
+	if l == nil {
+		return nil
+	}
+	return l.waitingSince(math.Inf(1), math.Inf(1))
+}
+
+// has reports whether a request to a path is queued.
+func (l *lanes) has(path uint64) bool {
+	return slices.ContainsFunc(l.all(), func(w *Waiter) bool { return w.Claim.Path == path })
 }
 
 // waitingSince is appendSince of both lanes.

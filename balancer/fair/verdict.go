@@ -43,3 +43,28 @@ func (v *verdict) beginTry(nanos int64) bool {
 	old := v.state.Load()
 	return natureOf(old, nanos) != inDoubt && v.state.CompareAndSwap(old, nanos&^natureBits|int64(inDoubt))
 }
+
+// pathVerdicts are the verdicts on the paths of a tenant that are set apart.
+type pathVerdicts [apartMax]struct {
+	path atomic.Uint64
+	verdict
+}
+
+// verdictOf returns the verdict on a path. A new one takes the place of the oldest.
+func (t *Tenant) verdictOf(path uint64, nanos int64) *verdict {
+	if t.paths.Load() == nil {
+		t.paths.CompareAndSwap(nil, new(pathVerdicts))
+	}
+	all := t.paths.Load()
+	oldest := &all[0]
+	for i := range all {
+		if v := &all[i]; v.path.Load() == path {
+			return &v.verdict
+		} else if v.state.Load() < oldest.state.Load() {
+			oldest = v
+		}
+	}
+	oldest.path.Store(path)
+	oldest.set(unknown, nanos)
+	return &oldest.verdict
+}

@@ -116,7 +116,7 @@ func (m *Member) countOvertaken(r *Request, now float64) (others float64) {
 			others++
 		case f.isSuspect():
 			f.before++
-		case f.nature != idle && now-q.sent < max(oldAge, 5*m.size.small.slow()):
+		case f.nature != idle && !f.isApart && !q.hasBegun() && now-q.sent < max(oldAge, 5*m.size.small.slow()):
 			others++
 		}
 	}

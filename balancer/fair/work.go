@@ -74,6 +74,8 @@ func (m *Member) isHeldBack(f *flow, work bool) bool {
 		}
 	case work:
 		held = m.heldWork()
+	case f.isBesideWork && float64(f.held) > f.ended: // its requests may be as long
+		held, own = m.heldWork()+f.held, f.held
 	default:
 		return false
 	}

@@ -1,6 +1,7 @@
 package fair
 
 import (
+	"cmp"
 	"math"
 	"math/rand/v2"
 	"sort"
@@ -16,6 +17,7 @@ type job struct {
 	tenant, client, member, balancer int // member is -1 until one is chosen
 	arrived, sent, work              float64
 	poll, session                    bool
+	path                             uint64
 	moves                            int
 	flood                            *flood // nil: usual traffic
 	request                          Request
@@ -87,10 +89,9 @@ type result struct {
 	large, largeRefused int
 	largeTime           float64
 	largeStall          float64 // the longest wait of one of their usual requests
-	// So many long requests have ended, up to half as many as there are workers. The last one did at this time of the event.
-	longEnded   int
-	firstEndAt  float64
-	idleRefused int
+	// The first long requests are those that were sent before any had ended. They all had at firstEndAt, counted from the event.
+	anyEndAt, firstEndAt float64
+	idleRefused          int
 }
 
 // world plays a scene.
@@ -215,8 +216,26 @@ func (w *world) arrive(j *job, d dice) {
 	if j.arrived, j.balancer = w.now, d.IntN(len(w.balancers)); j.member >= 0 && w.servers[j.member].dead {
 		j.member = -1
 	}
-	j.session = j.member >= 0
+	if j.session = j.member >= 0; j.path == 0 {
+		j.path = w.pathOf(j)
+	}
 	w.balancers[j.balancer].arrive(j)
+}
+
+// pathOf returns the path of a new job. Usual requests go to a few pages.
+func (w *world) pathOf(j *job) uint64 {
+	own := math.Float64bits(j.work)>>8 | 1<<62
+	switch isLong := j.flood != nil && j.flood.work > 0; {
+	case w.paths == onePath:
+		return 1
+	case w.paths == ownPaths && isLong:
+		return own
+	case j.poll:
+		return 2
+	case isLong:
+		return 3
+	}
+	return 4 + own%8
 }
 
 // choose gives a job without a session the living member with the lowest cost.
@@ -336,8 +355,8 @@ func (w *world) record(j *job, refused bool) {
 	}
 	if f := j.flood; f != nil && f.polls && refused {
 		w.idleRefused++
-	} else if workers, _ := w.capacity(); f != nil && !f.polls && !refused && 2*float64(w.longEnded) < workers {
-		w.longEnded, w.firstEndAt = w.longEnded+1, w.now-eventBegin
+	} else if f != nil && !f.polls && !refused && (w.anyEndAt == 0 || j.sent < w.anyEndAt) {
+		w.anyEndAt, w.firstEndAt = cmp.Or(w.anyEndAt, w.now), w.now-eventBegin
 	}
 	took := w.now - j.arrived
 	switch {

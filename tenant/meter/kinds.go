@@ -41,6 +41,12 @@ func (m *Meter) KindOf(service, rule string, method, path []byte) Kind {
 		string(method) == "GET" || string(method) == "HEAD"}
 }
 
+// HashPath returns a hash of a method and a path, with IDs folded together.
+func (m *Meter) HashPath(method, path []byte) uint64 {
+	var room [2 * pathSizeMax]byte
+	return maphash.Bytes(m.seed, appendFolded(room[:0], method, path))
+}
+
 // NoteUse says that a member has reported some of an amount for a request.
 func (m *Meter) NoteUse(k Kind, amount string) {
 	name := maphash.String(m.seed, amount)

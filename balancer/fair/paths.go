@@ -1,0 +1,156 @@
+package fair
+
+import "slices"
+
+// A tenant can have pages, exports and event streams at a time. They differ by their paths. So at a member of a given size, the
+// long requests to one path are set apart as a flow of their own, which is judged alone. The rest need not wait behind them.
+
+// apartMax is how many paths of a tenant can be set apart.
+const apartMax = 3
+
+// find returns the flow of a request, or nil, and the flows that are set apart from its tenant.
+func (s *shares) find(c Claim) (f *flow, apart []*flow) {
+	if len(s.apart) > 0 {
+		apart = s.apart[c.Tenant]
+		if i := slices.IndexFunc(apart, func(f *flow) bool { return f.path == c.Path }); i >= 0 {
+			return apart[i], apart
+		}
+	}
+	return s.byTenant[c.Tenant], apart
+}
+
+// divide gives the flows of a tenant one share together while several of them wait. The rest is not blamed for the queues of the others.
+func (s *shares) divide(f *flow, apart []*flow) {
+	sharing := 1.0
+	if rest := s.byTenant[f.tenant]; rest != nil && rest != f && rest.queued > 0 {
+		sharing++
+	}
+	for _, g := range apart {
+		if g != f && g.queued > 0 && g.nature != idle {
+			sharing++
+		}
+		if !f.isApart {
+			f.isBesideWork = f.isBesideWork || g.nature != idle
+			f.waitsElsewhere = f.waitsElsewhere && (f.queued > 0 || g.queued == 0)
+		}
+	}
+	if f.queued > 0 && f.nature != idle {
+		f.weight /= sharing
+	}
+}
+
+// vote finds the path that most requests have, if there is one (Boyer and Moore).
+type vote struct {
+	path uint64
+	lead int
+}
+
+func (v *vote) add(path uint64) {
+	if v.lead == 0 {
+		v.path = path
+	}
+	if v.path == path {
+		v.lead++
+	} else {
+		v.lead--
+	}
+}
+
+// findPaths sets a path apart if requests to it are old, and more of them wait, or if a tenant has many parked ones.
+func (m *Member) findPaths(now float64) {
+	for _, f := range m.flows {
+		f.aged, f.oldPaths = 0, vote{}
+	}
+	long := min(max(oldAge, 3*m.size.small.slow()), pollAge/2)
+	for r := m.first; r != nil && now-r.sent > long; r = r.next {
+		if f := r.flow; !r.work && !f.isApart && m.ageOf(r, now) > long {
+			f.aged++
+			f.oldPaths.add(r.path)
+		}
+	}
+	for _, f := range slices.Backward(m.flows) {
+		isStuck := f.queuedPlain() > 0 && 2*f.aged > f.held-f.heldWork
+		f.parkedPaths.lead = min(f.parkedPaths.lead, f.parked)
+		switch votes := f.parkedPaths.lead; {
+		case f.isApart, len(m.apart) > 0 && len(m.apart[f.tenant]) >= apartMax:
+		case votes > 1 && (isStuck || float64(votes) >= m.size.given/2):
+			m.setApart(f, f.parkedPaths.path)
+		case f.nature == idle && f.oldPaths.lead > 1, isStuck && f.lanes.has(f.oldPaths.path):
+			m.setApart(f, f.oldPaths.path)
+		}
+	}
+}
+
+// findLone finds the flows that are set apart with a path to which no other tenant has long requests.
+func (m *Member) findLone() {
+	if len(m.apart) == 0 {
+		return
+	}
+	tenants := map[uint64]int{}
+	for _, f := range m.flows {
+		if f.isApart {
+			tenants[f.path]++
+			continue
+		}
+		if f.aged > 0 {
+			tenants[f.oldPaths.path]++
+		}
+		if f.parked > 0 {
+			tenants[f.parkedPaths.path]++
+		}
+	}
+	for _, f := range m.flows {
+		f.isLone = f.isApart && tenants[f.path] == 1
+	}
+}
+
+// isSqueezedOut reports whether the paths that are set apart leave hardly a place for a flow. It then needs none, for they may be idle.
+func (m *Member) isSqueezedOut(f *flow) bool {
+	if f.isApart || len(m.apart) == 0 {
+		return false
+	}
+	others := m.held
+	for _, list := range m.apart {
+		for _, g := range list {
+			others -= g.held
+		}
+	}
+	return others < few
+}
+
+// setApart leaves a flow to a path. Its other requests go to a new one.
+func (m *Member) setApart(f *flow, path uint64) {
+	if m.apart == nil {
+		m.apart = map[int64][]*flow{}
+	}
+	f.path, f.isApart, f.isBesideWork, m.apart[f.tenant] = path, true, false, append(m.apart[f.tenant], f)
+	delete(m.byTenant, f.tenant)
+	rest := m.flowOf(Claim{Tenant: f.tenant, Path: ^path, Weight: int(f.weight), In: f.in})
+	if rest.usual, f.usual = f.usual, 0; f.in != nil {
+		f.verdict = f.in.verdictOf(path, m.clock.last)
+	}
+	if f.time < oldAge { // it is that of the others
+		f.time, f.ended = 0, 0
+	}
+	for r := m.first; r != nil; r = r.next {
+		if r.flow == f && r.path != path {
+			if r.flow, f.held, rest.held = rest, f.held-1, rest.held+1; r.work {
+				f.heldWork, rest.heldWork = f.heldWork-1, rest.heldWork+1
+			}
+		}
+	}
+	for _, w := range f.lanes.all() {
+		if w.Claim.Path != path {
+			m.remove(w)
+			m.add(w, rest, w.since)
+		}
+	}
+	m.forgetIfIdle(rest)
+}
+
+// forgetApart is the end of a flow that was set apart.
+func (s *shares) forgetApart(f *flow) {
+	if s.apart[f.tenant] = without(s.apart[f.tenant], f); len(s.apart[f.tenant]) == 0 {
+		delete(s.apart, f.tenant)
+	}
+}
