@@ -70,7 +70,7 @@ func (c *clientConn) isSpare(cfg *activeConfig, now time.Time) bool {
 
 // Accepts implements http3.Owner.
 func (p *udpPort) Accepts() bool {
-	return p.listener.Load() != nil && p.server.keepAlives.Load() != keepAlivesOffIdleClosed
+	return p.listener.Load() != nil && p.server.keepAlives.Load() < keepAlivesOffNoHTTP3
 }
 
 // MustCheckAddress implements http3.Owner. Packets with invented addresses must not take the last places.
@@ -212,7 +212,7 @@ func (c *quicClient) serveRequests() {
 		if !closing || h.Shutdown(now) {
 			start()
 		}
-		if h.Finished(now, c.server.keepAlives.Load() == keepAlivesOffIdleClosed) {
+		if h.Finished(now, c.server.keepAlives.Load() >= keepAlivesOffNoHTTP3) {
 			return
 		}
 		s, err := h.Accept(by, serve)

@@ -14,6 +14,7 @@ import (
 const (
 	keepAlivesOn            int32 = iota
 	keepAlivesOff                 // each response closes its connection; a new connection gets one request
+	keepAlivesOffNoHTTP3          // new connections with HTTP/3 wait, too
 	keepAlivesOffIdleClosed       // idle connections are closed, too
 )
 
@@ -29,9 +30,18 @@ func (s *Server) DisableKeepAlives(disable bool) {
 	s.keepAlives.Store(keepAlivesOn)
 }
 
+// LeaveHTTP3Clients makes new connections with HTTP/3 wait until DisableKeepAlives(false). It returns when the others
+// have closed, or ctx ends. They take longer than those with TCP, which browsers use meanwhile.
+func (s *Server) LeaveHTTP3Clients(ctx context.Context) {
+	s.keepAlives.CompareAndSwap(keepAlivesOff, keepAlivesOffNoHTTP3)
+	for s.stats.http3Connections.Load() > 0 && ctx.Err() == nil {
+		time.Sleep(leavePoll)
+	}
+}
+
 // CloseIdleClientConnections closes the connections that have had a request and
 // are idle now. It does not close new connections, because their first request
-// may be on its way. New connections with HTTP/3 wait until DisableKeepAlives(false).
+// may be on its way.
 func (s *Server) CloseIdleClientConnections() {
 	s.keepAlives.Store(keepAlivesOffIdleClosed)
 	used := func(c *clientConn) bool { return c.hadRequest.Load() }

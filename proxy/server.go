@@ -78,7 +78,7 @@ type Server struct {
 	alarmClocks         []alarmClock
 	connsWithGoroutine  atomic.Int64 // client connections that have a goroutine
 	draining            atomic.Bool
-	keepAlives          atomic.Int32 // keepAlivesOn, keepAlivesOff or keepAlivesOffIdleClosed
+	keepAlives          atomic.Int32 // keepAlivesOn, or one of the values after it
 	conns               connSet
 	flights             flights
 	heldPlaces          heldPlaces

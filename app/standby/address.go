@@ -33,6 +33,7 @@ type Traffic interface {
 	Addresses() []net.Addr // of the listeners
 	ConnectionCounts() (connections, tunnels int)
 	DisableKeepAlives(disable bool)
+	LeaveHTTP3Clients(ctx context.Context)
 	CloseIdleClientConnections()
 	CloseClientConnections(to netip.Addr)
 	PauseNewConnections(to netip.Addr) error

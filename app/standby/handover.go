@@ -19,6 +19,9 @@ const (
 	// Clients repeat their first packet after one second (RFC 6298, 2.1). So this
 	// delay and the move of the address cost a client one repetition.
 	connectionPauseMax = 700 * time.Millisecond
+	// Connections with HTTP/3 begin to close so much earlier. With both times, a client that has no TCP gets its response to a
+	// first packet that it repeats after 3 seconds.
+	http3HeadStart     = 1500 * time.Millisecond
 	connectionPauseGap = 1500 * time.Millisecond
 	idleBeforeMove     = 40 * time.Millisecond  // without connections for this time: those being opened have arrived
 	syncTimeout        = 200 * time.Millisecond // for peers to receive the last changes
@@ -196,6 +199,9 @@ func (a *Address) checkPeers() error {
 func (a *Address) drainConnections(ctx context.Context, m clientMove, r *HandoverResult) error {
 	deadline := time.Now().Add(m.requestWait)
 	for try := 0; ; try++ {
+		first, cancel := context.WithTimeout(ctx, http3HeadStart)
+		a.traffic.LeaveHTTP3Clients(first)
+		cancel()
 		a.traffic.CloseIdleClientConnections()
 		began := time.Now()
 		until := began.Add(connectionPauseMax)

@@ -31,6 +31,8 @@ func TestHTTP3Moves(t *testing.T) {
 		w.unlessPaused(t, func() (wrong []string) {
 			active, other := w.active()
 			l := harness.StartHTTP3Load(t, from, w.virtual(), "as.example.com", "/", 8, 5*time.Millisecond)
+			large := harness.StartHTTP3Load(t, from, w.virtual(), "as.example.com", "/large", 3, 200*time.Millisecond) // these connections close slowly
+			defer large.Stop()
 			l.Reach(t, 200)
 			out, err := active.command("handover")
 			if err != nil {
@@ -41,10 +43,13 @@ func TestHTTP3Moves(t *testing.T) {
 			l.Reach(t, l.Done.Load()+200)
 			l.Stop()
 			t.Logf("%s; %d requests, slowest %v", strings.TrimSpace(out), l.Done.Load(), l.Slowest().Round(time.Millisecond))
-			if l.Failed.Load() > 0 {
-				return []string{l.FirstFailure().(string)}
+			large.Stop()
+			for _, load := range []*harness.Load{l, large} {
+				if load.Failed.Load() > 0 {
+					wrong = append(wrong, load.FirstFailure().(string))
+				}
 			}
-			return nil
+			return wrong
 		})
 	}
 

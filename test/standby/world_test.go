@@ -266,6 +266,8 @@ func (w *world) startMember(name string, port int) *nsMember {
 		switch r.URL.Path {
 		case "/slow":
 			time.Sleep(300 * time.Millisecond)
+		case "/large":
+			rw.Write(make([]byte, 256<<10))
 		case "/held":
 			<-w.held
 		case "/long":
