@@ -75,8 +75,8 @@ func (p *udpPort) Accepts() bool {
 
 // MustCheckAddress implements http3.Owner. Packets with invented addresses must not take the last places.
 func (p *udpPort) MustCheckAddress() bool {
-	s := p.server
-	if p.Handshakes() < min(uncheckedMax, s.handshakesMax()/2) && !nearly(s.conns.len()+1, s.activeConfig.Load().connectionsMax) {
+	s, most := p.server, p.server.activeConfig.Load().connectionsMax
+	if n := p.Handshakes(); n < min(uncheckedMax, s.handshakesMax()/2) && (most <= 0 || 4*n < most) && !nearly(s.conns.len()+1, most) {
 		return false
 	}
 	s.stats.http3Retries.Add(1)
@@ -97,7 +97,7 @@ func (p *udpPort) Config() http3.Config {
 }
 
 // Admit implements http3.Owner.
-func (p *udpPort) Admit(h *http3.Conn) bool {
+func (p *udpPort) Admit(h *http3.Conn, isProved bool) bool {
 	p.admitting.Lock()
 	defer p.admitting.Unlock()
 	s, l := p.server, p.listener.Load()
@@ -112,6 +112,10 @@ func (p *udpPort) Admit(h *http3.Conn) bool {
 	if !s.admit(c.clientConn) {
 		return false
 	}
+	if isProved && !c.countSource() {
+		s.conns.remove(c.clientConn)
+		return false
+	}
 	h.TLS = c.configureTLS
 	p.conns.Add(1)
 	s.workers.serve(c.shardKey, c)
@@ -124,6 +128,16 @@ type quicClient struct {
 	conn  *http3.Conn
 	port  *udpPort
 	state *listenerState // of the handshake
+}
+
+// countSource counts the connection for its address, once this is proved. It returns false if there are too many.
+func (c *quicClient) countSource() bool {
+	s := c.server
+	if c.sourceNetwork.IsValid() || s.conns.countSource(c.clientConn, s.activeConfig.Load().Limits.ConnectionsPerSource) {
+		return true
+	}
+	s.stats.refusedConnections[tooManyFromSource].Add(1)
+	return false
 }
 
 var errNoTLS = errors.New("the listener has no TLS any more")
@@ -165,8 +179,7 @@ func (c *quicClient) Serve() {
 		return
 	}
 	cfg := s.activeConfig.Load()
-	if overLimit = !s.conns.countSource(c.clientConn, cfg.Limits.ConnectionsPerSource); overLimit { // only now the address is proved
-		s.stats.refusedConnections[tooManyFromSource].Add(1)
+	if overLimit = !c.countSource(); overLimit {
 		return
 	}
 	c.tls, c.addrText = true, c.addr.String()

@@ -22,7 +22,7 @@ import (
 // Each connection ID begins with the generation of its process, which is one more in the new
 // one. The reader passes packets of earlier generations to the previous process, which does
 // the same if there is an even older one. If the new process ends or does not use the socket,
-// its link closes, and the old one reads again.
+// its link closes, and the old one reads again. But it begins no connections, because its configuration is outdated.
 
 const (
 	// idBytes is the length of connection IDs. quic-go tells a client that its connection is
@@ -32,6 +32,8 @@ const (
 	generationsMax = 256
 	// handOverTimeout is how long a new process waits for an old one that hangs.
 	handOverTimeout = 5 * time.Second
+	// lastClientWait is how long after HandOver a client can begin whose first packet had come before.
+	lastClientWait = 500 * time.Millisecond
 	// linkBytes is how much may wait for the previous process, if the kernel allows it.
 	linkBytes = 4 << 20
 )
@@ -45,10 +47,11 @@ type packets struct {
 	previous   atomic.Pointer[net.UnixConn] // nil: there is no such process
 	next       atomic.Pointer[net.UnixConn] // the same, also before it takes over
 	handsOver  atomic.Bool
+	leftAt     atomic.Pointer[time.Time] // when the next process got the socket; nil: it has not
 
 	// Only the reader uses these.
-	hasTakenOver, hasHandedOver bool
-	message                     []byte
+	hasTakenOver bool
+	message      []byte
 }
 
 func newPackets(socket *net.UDPConn, previous *net.UnixConn, owner Owner) *packets {
@@ -89,6 +92,12 @@ func (p *Port) NewLink() (io.Closer, error) {
 func (p *Port) HandOver() {
 	p.packets.handsOver.Store(true)
 	p.packets.SetReadDeadline(time.Unix(1, 0)) // wakes the reader
+}
+
+// hasLeft reports whether new connections are a matter for the next process.
+func (p *packets) hasLeft() bool {
+	at := p.leftAt.Load()
+	return at != nil && time.Since(*at) > lastClientWait
 }
 
 func (p *packets) close() {
@@ -160,8 +169,8 @@ func (p *packets) takeOver() {
 // read reads from the socket, or from the process that does this now.
 func (p *packets) read(list []ipv4.Message, flags int) (int, error) {
 	if link := p.next.Load(); link != nil && p.handsOver.Load() {
-		if !p.hasHandedOver {
-			p.hasHandedOver = true
+		if p.leftAt.Load() == nil {
+			p.leftAt.Store(new(time.Now()))
 			link.Write(binary.BigEndian.AppendUint32(nil, p.generation.Load())) // if this fails, so does the read
 		}
 		if p.receive(link, &list[0]) {

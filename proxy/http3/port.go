@@ -30,8 +30,8 @@ type Owner interface {
 	MustCheckAddress() bool
 	// Config returns the limits of a new connection.
 	Config() Config
-	// Admit takes a new connection, or returns false to refuse it.
-	Admit(*Conn) bool
+	// Admit takes a new connection, or returns false to refuse it. isProved says that the client has its address.
+	Admit(c *Conn, isProved bool) bool
 }
 
 // Config has the limits of a connection.
@@ -76,7 +76,7 @@ func (p *Port) Handshakes() int { return int(p.handshakes.Load()) }
 
 type connKey struct{}
 
-var errRefused = errors.New("the connection is over a limit")
+var errRefused = errors.New("the connection is refused")
 
 // Start begins to serve clients, unless it has already. Whoever has the same secret later can tell them
 // at once that their connections are gone (RFC 9000, 10.3).
@@ -116,7 +116,7 @@ func (p *Port) quicFor(*quic.ClientInfo) (*quic.Config, error) {
 
 func (p *Port) admit(ctx context.Context, client *quic.ClientInfo) (context.Context, error) {
 	c := newConn(ctx, p, client.RemoteAddr)
-	if p.handshakes.Add(1); !p.owner.Admit(c) {
+	if p.handshakes.Add(1); p.packets.hasLeft() || !p.owner.Admit(c, client.AddrVerified) {
 		p.handshakes.Add(-1)
 		return nil, errRefused
 	}

@@ -131,6 +131,15 @@ func TestHTTP3Reloads(t *testing.T) {
 		t.Fatal(err, out)
 	}
 	want3(t, c, 200, "", get3("/"))
+	from := harness.HTTP3Socket(t, "127.0.0.1")
+	harness.Eventually(t, "the old process begins no connection with its outdated configuration", func() bool {
+		late, err := harness.NewHTTP3Client(t.Context(), from, s.secure, &tls.Config{ServerName: host})
+		if err == nil {
+			late.Close()
+		}
+		refusal, ok := errors.AsType[*quic.TransportError](err)
+		return ok && refusal.ErrorCode == quic.ConnectionRefused
+	})
 	release()
 	check()
 	checkSecond()
