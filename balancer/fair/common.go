@@ -15,18 +15,9 @@ type common struct {
 	likelyUntil float64 // several tenants have a few, and long requests have done no harm lately
 }
 
-// commonFor returns the findings that hold for a flow. None does for a path to which no other tenant has long requests.
-func (m *Member) commonFor(f *flow) common {
-	if f != nil && f.isLone {
-		return common{}
-	}
-	return m.common
-}
-
-// areIdleCommon reports whether a flow is no suspect just because it has some long requests.
-func (m *Member) areIdleCommon(f *flow, now float64) bool {
-	c := m.commonFor(f)
-	return now < max(c.sureUntil, c.likelyUntil)
+// areIdleCommon reports whether a tenant is no suspect just because it has some long requests.
+func (m *Member) areIdleCommon(now float64) bool {
+	return now < max(m.common.sureUntil, m.common.likelyUntil)
 }
 
 // noteCommon counts the long requests that are in no queue: their response has begun, or a later one has come.

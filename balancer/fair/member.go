@@ -225,7 +225,6 @@ func (m *Member) advance(nanos int64) (now float64) {
 func (m *Member) tidy(now, passed float64) {
 	if m.size.given > 0 {
 		m.findPaths(now)
-		m.findLone()
 	}
 	m.park(now, passed)
 	part := min(passed/0.5, 1)
@@ -265,7 +264,7 @@ func (m *Member) tidy(now, passed float64) {
 			u.heavyTime = max(u.heavyTime, f.time)
 		}
 		u.work = u.work || f.queuedPlain() < f.queued
-		u.polls = u.polls || f.queuedPlain() > 0 && !f.isSuspect() && (f.seemsToPoll() || f.nature == idle && now-f.natureAt < habitTime || f.isSilent && now < m.commonFor(f).sureUntil)
+		u.polls = u.polls || f.queuedPlain() > 0 && !f.isSuspect() && (f.seemsToPoll() || f.nature == idle && now-f.natureAt < habitTime || f.isSilent && now < m.common.sureUntil)
 	}
 	m.size.update(u, now, passed)
 	m.backlog = 0

@@ -95,12 +95,12 @@ func (m *Member) nextNature(f *flow, now float64) nature {
 	mayBeIdle := f.seemsToPoll() && (f.isApart || 2*float64(f.aged+f.parked) > has) && has+float64(f.queuedPlain()) >= size/2
 	isOver := !waits && now-f.waitedAt > habitTime && (has < size/4 || f.nature == slow)
 	isQuick := f.parked == 0 && f.ended >= 1 && f.spent/f.ended < long/2 && !f.seemsToPoll() && f.oldest < pollAge
-	isCommon := now < m.commonFor(f).sureUntil
+	isCommon := now < m.common.sureUntil
 	switch n := f.nature; {
 	case n == unknown && !waits && float64(f.parked) < size:
 	case size == 0, n != unknown && isOver, f.isSuspect() && isQuick:
 		return unknown
-	case n != works && has < size && m.areIdleCommon(f, now), isCommon && (f.isSuspect() || has < size):
+	case n != works && has < size && m.areIdleCommon(now), isCommon && (f.isSuspect() || has < size):
 		return unknown
 	case n == idle, float64(f.parked) >= size && m.witnesses.last > now-oldAge:
 		return idle
@@ -133,7 +133,7 @@ func (m *Member) isDueAgain(f *flow, now float64) bool {
 // blame applies rule 4, if requests that were sent before the time late are still without a response.
 func (m *Member) blame(late, now float64) {
 	size := m.size.given
-	if !m.hasWitnesses(now) || m.unanswered(late, nil) < stuckMin {
+	if !m.hasWitnesses(now) || now < m.common.sureUntil || m.unanswered(late, nil) < stuckMin {
 		return
 	}
 	if f := m.try.of; f != nil && float64(f.held) >= size/2 {
@@ -143,7 +143,7 @@ func (m *Member) blame(late, now float64) {
 		return
 	}
 	m.countLong(now-late, now)
-	guilty := slices.DeleteFunc(slices.Clone(m.flows), func(f *flow) bool { return f.long < 2 || float64(f.before) >= size || now < m.commonFor(f).sureUntil })
+	guilty := slices.DeleteFunc(slices.Clone(m.flows), func(f *flow) bool { return f.long < 2 || float64(f.before) >= size })
 	slices.SortFunc(guilty, func(f, g *flow) int { return cmp.Compare(g.long, f.long) })
 	n, sum, enough := 0, 0.0, max(min(size-m.size.small.places()-1, 0.75*size), size/2)
 	for ; n < len(guilty) && sum < enough; n++ {
@@ -177,6 +177,18 @@ func (m *Member) acquit(now float64) {
 			m.blamedAt = 0
 		}
 	}
+}
+
+// forgetIdle takes back that flows are idle, because the member has more workers than was said.
+func (m *Member) forgetIdle(now float64) {
+	for _, f := range slices.Backward(m.judged) {
+		if f.nature == idle {
+			m.setNature(f, unknown, now)
+			f.verdict.set(unknown, m.clock.last)
+			m.forgetIfIdle(f)
+		}
+	}
+	m.common = common{}
 }
 
 // hasWitnesses reports whether anybody needs a free worker. After a blame, work may be why there was no witness.

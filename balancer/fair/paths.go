@@ -81,29 +81,6 @@ func (m *Member) findPaths(now float64) {
 	}
 }
 
-// findLone finds the flows that are set apart with a path to which no other tenant has long requests.
-func (m *Member) findLone() {
-	if len(m.apart) == 0 {
-		return
-	}
-	tenants := map[uint64]int{}
-	for _, f := range m.flows {
-		if f.isApart {
-			tenants[f.path]++
-			continue
-		}
-		if f.aged > 0 {
-			tenants[f.oldPaths.path]++
-		}
-		if f.parked > 0 {
-			tenants[f.parkedPaths.path]++
-		}
-	}
-	for _, f := range m.flows {
-		f.isLone = f.isApart && tenants[f.path] == 1
-	}
-}
-
 // isSqueezedOut reports whether the paths that are set apart leave hardly a place for a flow. It then needs none, for they may be idle.
 func (m *Member) isSqueezedOut(f *flow) bool {
 	if f.isApart || len(m.apart) == 0 {

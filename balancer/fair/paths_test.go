@@ -51,3 +51,32 @@ func TestPathsLeaveNothing(t *testing.T) {
 		}
 	}
 }
+
+// TestSizeCorrected: work seems idle at a member that has more workers than was said, but only until its size is corrected.
+func TestSizeCorrected(t *testing.T) {
+	for seed := range uint64(4) {
+		s := eightWorkers(seed, flood{tenant: 2, clients: 1, connections: 24, work: 8, streams: seed%2 == 0})
+		r := play(s, false, func(w *world) []sharing {
+			list := withSharing(true)(w)
+			m := &list[0].(*simBalancer).members[0]
+			w.events.add(eventBegin+10, func() { m.Give(4, w.nanos()) })
+			w.events.add(eventBegin+20, func() { m.Give(8, w.nanos()) })
+			return list
+		})
+		if p99 := r.p99(70); !(p99 < oldAge) {
+			t.Errorf("seed %d: the others wait for %.1f s", seed, p99)
+		}
+	}
+}
+
+// TestPollsWithOwnPaths: if many tenants have a few long polls, none waits for long, although each tenant has another path.
+func TestPollsWithOwnPaths(t *testing.T) {
+	s := eightWorkers(1)
+	for i := range 10 {
+		s.tenants = append(s.tenants, simTenant{0, 1, 1})
+		s.floods = append(s.floods, flood{tenant: 3 + i, clients: 1, connections: 6, work: 20, polls: true, ramp: 5, path: uint64(100 + i)})
+	}
+	if r := play(s, false, withSharing(true)); r.idleRefused > 0 || r.largeTime/float64(r.large) > 22 {
+		t.Errorf("polls of 20 s take %.1f s, and %d are refused", r.largeTime/float64(r.large), r.idleRefused)
+	}
+}

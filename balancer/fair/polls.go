@@ -87,7 +87,7 @@ func (r *Request) Linger(nanos int64) {
 	now := m.advance(nanos)
 	f := r.flow // advance can change it
 	r.lingers = true
-	isIdle := f.nature == idle || now < m.commonFor(f).sureUntil
+	isIdle := f.nature == idle || now < m.common.sureUntil
 	if r.work || f.isSuspect() || !isIdle && now-f.waitedAt <= habitTime {
 		return
 	}

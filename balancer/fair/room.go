@@ -19,7 +19,7 @@ func (m *Member) burst(f *flow) int {
 		return 0
 	} else if f.isApart && f.nature != idle {
 		return 1
-	} else if _, _, isApart := m.room(f); isApart || m.mayBeWork(f, m.clock.now()) {
+	} else if _, _, isApart := m.room(f); isApart || m.mayBeWork(m.clock.now()) {
 		return min(few, max(int(m.size.given-m.needBeside(f)-0.1), 1))
 	}
 	return few
@@ -41,15 +41,15 @@ func (m *Member) hasRoom(f *flow, now float64) bool {
 	if held, limit, isApart := m.room(f); isApart {
 		return held+0.5 <= limit && (m.isMinor(f) || m.fits(f.held, m.spare(f)))
 	}
-	if (time == 0 || f.ended < float64(f.held)) && m.mayBeWork(f, now) && !m.isMinor(f) && !m.fits(f.held, m.spare(f)) {
+	if (time == 0 || f.ended < float64(f.held)) && m.mayBeWork(now) && !m.isMinor(f) && !m.fits(f.held, m.spare(f)) {
 		return false
 	}
 	return float64(m.held)+0.5 <= m.size.limit() && (m.isMinor(f) || float64(max(m.heavy, f.held))+0.5 <= m.size.heavyMax(time))
 }
 
 // mayBeWork reports whether a tenant must leave workers free until its requests prove to be short.
-func (m *Member) mayBeWork(f *flow, now float64) bool {
-	return m.size.given > 0 && !m.size.isRaised() && !m.areIdleCommon(f, now)
+func (m *Member) mayBeWork(now float64) bool {
+	return m.size.given > 0 && !m.size.isRaised() && !m.areIdleCommon(now)
 }
 
 // isMinor reports whether a tenant waits for far less work than another one, or for far shorter requests. The places
@@ -75,7 +75,7 @@ func overfull(limit float64) float64 { return 1.25*limit + few }
 // room returns how many requests in flight count for a tenant, and how many places there are to share. If idle tenants have raised
 // the limit beyond the given size, all others are apart from them, and share just this size.
 func (m *Member) room(f *flow) (held, limit float64, isApart bool) {
-	if n, some := m.heldIdle(); some && f.nature != idle && !m.areIdleCommon(f, m.clock.now()) {
+	if n, some := m.heldIdle(); some && f.nature != idle && !m.areIdleCommon(m.clock.now()) {
 		return float64(m.held - n), m.size.givenPart(), true
 	}
 	return float64(m.held), m.shareOf(), false
@@ -141,7 +141,7 @@ func (m *Member) Cost(c Claim, nanos int64) (cost float64, waits bool) {
 		safe = min(limit, m.size.base())
 	}
 	held := float64(m.held)
-	if n, some := m.heldIdle(); some && (f == nil || f.nature != idle) && !m.areIdleCommon(f, now) {
+	if n, some := m.heldIdle(); some && (f == nil || f.nature != idle) && !m.areIdleCommon(now) {
 		limit = max(m.size.givenPart(), 1)
 		held, safe = held-float64(n), limit
 	}

@@ -56,10 +56,11 @@ type flood struct {
 	clients     int
 	session     bool // all requests go to the first member
 	polls       bool
-	streams     bool // its responses begin at once, and go on
-	silent      bool // their member sends nothing for seconds
-	ruled       bool // a rule says whether it is work
-	early       bool // it grows evenly before the event
+	streams     bool   // its responses begin at once, and go on
+	silent      bool   // their member sends nothing for seconds
+	ruled       bool   // a rule says whether it is work
+	path        uint64 // 0: see world.pathOf
+	early       bool   // it grows evenly before the event
 }
 
 func floodKinds() []string {

@@ -34,7 +34,6 @@ type flow struct {
 	in                    *Tenant
 	isApart               bool
 	path                  uint64 // of all its requests, if it is apart
-	isLone                bool   // see Member.findLone
 	isBesideWork          bool   // it is the rest of a tenant whose other flows may work
 	aged                  int    // so many of its requests in flight are long
 	oldPaths, parkedPaths vote   // of these, and of the parked ones

@@ -21,7 +21,11 @@ func (m *Member) Give(size int, nanos int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if float64(size) != m.size.given {
-		m.size.reset(float64(size), m.clock.read(nanos))
+		now := m.clock.read(nanos)
+		if float64(size) > m.size.given {
+			m.forgetIdle(now)
+		}
+		m.size.reset(float64(size), now)
 	}
 }
 

@@ -202,7 +202,7 @@ func (w *world) sendFlood(f *flood) {
 	if w.now >= w.end {
 		return
 	}
-	j := &job{tenant: f.tenant, flood: f, work: w.work(w.other, f.tenant, f.work), member: -1, client: w.other.IntN(f.clients)}
+	j := &job{tenant: f.tenant, flood: f, path: f.path, work: w.work(w.other, f.tenant, f.work), member: -1, client: w.other.IntN(f.clients)}
 	if f.polls {
 		j.poll, j.work = true, f.work*w.other.even(.75, 1.25)
 	}
