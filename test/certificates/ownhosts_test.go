@@ -359,8 +359,8 @@ services: {app: {hosts: ["*.shop.test", www.test], domains: {d: {}}}}
 			t.Errorf("%v: %v: %s", args, err, out)
 		}
 	}
-	for host, isTaken := range map[string]bool{"192.0.2.7": false, "192.0.2.7=older.shop.test": true} {
-		if out, err := tenants("set", "older", "--hosts", host); (err == nil) != isTaken || !strings.Contains(out, "is an IP address") {
+	for _, host := range []string{"192.0.2.7", "192.0.2.7=older.shop.test"} { // only the second is taken, and then the first would change nothing
+		if out, err := tenants("set", "older", "--hosts", host); (err == nil) != strings.Contains(host, "=") || !strings.Contains(out, "is an IP address") {
 			t.Errorf("%s: %v: %s", host, err, out)
 		}
 	}
