@@ -54,19 +54,20 @@ func TestPathsLeaveNothing(t *testing.T) {
 
 // TestSizeCorrected: work seems idle at a member that has more workers than was said, but only until its size is corrected.
 func TestSizeCorrected(t *testing.T) {
-	for seed := range uint64(4) {
-		s := eightWorkers(seed, flood{tenant: 2, clients: 1, connections: 24, work: 8, streams: seed%2 == 0})
-		r := play(s, false, func(w *world) []sharing {
-			list := withSharing(true)(w)
-			m := &list[0].(*simBalancer).members[0]
-			w.events.add(eventBegin+10, func() { m.Give(4, w.nanos()) })
-			w.events.add(eventBegin+20, func() { m.Give(8, w.nanos()) })
-			return list
+	s := eightWorkers(1, flood{tenant: 2, clients: 1, connections: 6, work: 100})
+	play(s, false, func(w *world) []sharing {
+		list := withSharing(true)(w)
+		m := &list[0].(*simBalancer).members[0]
+		m.Give(4, w.nanos())
+		w.events.add(eventBegin+40, func() {
+			_, before := m.heldIdle()
+			m.Give(8, w.nanos())
+			if _, after := m.heldIdle(); !before || after {
+				t.Errorf("the work seems idle with a size of 4: %v, and of 8: %v", before, after)
+			}
 		})
-		if p99 := r.p99(70); !(p99 < oldAge) {
-			t.Errorf("seed %d: the others wait for %.1f s", seed, p99)
-		}
-	}
+		return list
+	})
 }
 
 // TestPollsWithOwnPaths: if many tenants have a few long polls, none waits for long, although each tenant has another path.
