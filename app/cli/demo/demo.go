@@ -117,7 +117,7 @@ func run(ctx context.Context, o options, out io.Writer) (err error) {
 	}
 	c := newClient(timeout)
 	if err := startAll(ctx, t, ps, c); err != nil {
-		return errors.Join(err, ps.logTails())
+		return errors.Join(ps.logTails(), err)
 	}
 	if o.check {
 		t.print(out, ps)

@@ -35,6 +35,14 @@ func (p *ports) reserve(usual int) (int, error) {
 		if p.used[port] {
 			continue
 		}
+		// The claim comes first: while this demo tried the port, the process of another one could not listen on it.
+		claim, err := net.ListenPacket("udp", net.JoinHostPort(claimHost, strconv.Itoa(port)))
+		if errors.Is(err, syscall.EADDRINUSE) {
+			continue
+		}
+		if err == nil {
+			p.claims = append(p.claims, claim)
+		}
 		address := net.JoinHostPort(loopback, strconv.Itoa(port))
 		tcp, err := net.Listen("tcp", address)
 		if err != nil {
@@ -44,15 +52,6 @@ func (p *ports) reserve(usual int) (int, error) {
 		if err != nil {
 			tcp.Close()
 			continue
-		}
-		claim, err := net.ListenPacket("udp", net.JoinHostPort(claimHost, strconv.Itoa(port)))
-		if errors.Is(err, syscall.EADDRINUSE) {
-			tcp.Close()
-			udp.Close()
-			continue
-		}
-		if err == nil {
-			p.claims = append(p.claims, claim)
 		}
 		p.used[port] = true
 		p.held[port] = []io.Closer{tcp, udp}
