@@ -18,7 +18,8 @@ const (
 	pauseMin, pauseWaitMax = 75 * time.Millisecond, 300 * time.Millisecond
 	// quietMin is how long Jetway must at least have sent nothing. A request that the client began before it knew has arrived by then.
 	quietMin = 250 * time.Millisecond
-	// goneAfter is how long Jetway waits for a client that acknowledges nothing after its last response.
+	// goneAfter is how long Jetway waits for a client that acknowledges nothing after its last response. If no
+	// others wait, each client gets this time, because its program can stall while its library acknowledges.
 	goneAfter = 3 * time.Second
 	// endingMax is the same for one that keeps sending packets.
 	endingMax = 30 * time.Second
@@ -87,7 +88,7 @@ func (c *Conn) Finished(now time.Time, hurry bool) bool {
 	quiet := max(quietMin, 2*c.repeatTime())
 	since := func(t time.Time) time.Duration { return min(now.Sub(t), now.Sub(lastEnded)) }
 	switch {
-	case running > 0, now.Before(unreadUntil) && (!hurry || now.Sub(lastEnded) < hurriedMax), since(e.began) < quiet:
+	case running > 0, !hurry && now.Sub(lastEnded) < goneAfter, now.Before(unreadUntil) && (!hurry || now.Sub(lastEnded) < hurriedMax), since(e.began) < quiet:
 		return false
 	case since(e.heardAt) >= max(goneAfter, 4*quiet), since(e.began) >= endingMax:
 		return true

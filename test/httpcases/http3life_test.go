@@ -276,7 +276,15 @@ func TestHTTP3Chromium(t *testing.T) {
 // TestHTTP3SlowReader: a program gets a whole response that has arrived before a stop, although it reads it only later.
 func TestHTTP3SlowReader(t *testing.T) {
 	t.Parallel()
-	const size = 500 << 10 // it fits into the client's buffer
+	for _, size := range []int{100, 500 << 10} { // it fits into the client's buffer
+		t.Run(fmt.Sprint(size), func(t *testing.T) {
+			t.Parallel()
+			readLate(t, size)
+		})
+	}
+}
+
+func readLate(t *testing.T, size int) {
 	s, _ := startHTTP3(t, func(c *harness.MemberConn, _ *harness.Request) {
 		c.Send(fmt.Sprintf("HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s", size, strings.Repeat("x", size)))
 	}, "")
@@ -288,7 +296,7 @@ func TestHTTP3SlowReader(t *testing.T) {
 	stream.Peek(make([]byte, size))
 	select {
 	case <-c.Context().Done():
-	case <-time.After(600 * time.Millisecond): // longer than Jetway waits after a short response
+	case <-time.After(600 * time.Millisecond): // longer than packets need
 	}
 	if r, err := harness.AwaitHTTP3(stream, nil); err != nil || len(r.Body) != size {
 		t.Errorf("%v, %d bytes", err, len(r.Body))

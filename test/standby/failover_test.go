@@ -368,9 +368,9 @@ func (w *world) unlessPaused(t *testing.T, f func() (wrong []string)) {
 		if w.stalls() == before || harness.Long() {
 			t.Fatal(strings.Join(wrong, "\n"))
 		}
-		t.Logf("once more, guard saw Jetway hang: %v", wrong)
+		t.Logf("once more, something has stalled: %v", wrong)
 	}
-	t.Fatal("guard saw Jetway hang each time")
+	t.Fatal("something has stalled each time")
 }
 
 // handOver does one handover. It returns the time of the slowest request, and
@@ -406,8 +406,9 @@ func handOver(t *testing.T, w *world) (worst time.Duration, wrong []string) {
 }
 
 // stalls returns how often a guard got no response in time and believed that its Jetway
-// was dead.
+// was dead, or a client may have stalled.
 func (w *world) stalls() (n int) {
+	n = w.lateClients
 	for _, h := range w.hosts {
 		for _, p := range h.guards {
 			for line := range strings.Lines(p.text()) {

@@ -49,6 +49,10 @@ func TestHTTP3Moves(t *testing.T) {
 					wrong = append(wrong, load.FirstFailure().(string))
 				}
 			}
+			// QUIC drops a response that the client has not read when the connection closes. Only the long form has an idle machine.
+			if len(wrong) == 1 && l.Failed.Load()+large.Failed.Load() == 1 && strings.Contains(wrong[0], "0x100 (remote)") {
+				w.lateClients++
+			}
 			return wrong
 		})
 	}

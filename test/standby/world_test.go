@@ -36,6 +36,8 @@ type world struct {
 	hosts   [2]*host
 	members []*nsMember
 	held    chan struct{} // the members respond to /held when it is closed
+	// lateClients is how often a client may have stalled for longer than a handover waits for it.
+	lateClients int
 }
 
 // host is a machine with a load balancer.
