@@ -133,7 +133,8 @@ func (a *attempt) awaitMore() fault {
 	if f := a.flushFilters(false); f != noFault {
 		return f
 	}
-	if f := w.flush(); f != noFault {
+	arrived := a.readShortRest()
+	if f := w.flushJoined(arrived > 0 && arrived >= a.body.Remaining()); f != noFault || arrived > 0 {
 		return f
 	}
 	a.countSent(0)
@@ -169,6 +170,18 @@ func (a *attempt) awaitMore() fault {
 		return a.readFault(err)
 	}
 	return noFault
+}
+
+// readShortRest reads the rest of a body that was a little too long for the buffer, as far as it needs no wait, and returns its size.
+func (a *attempt) readShortRest() int64 {
+	s, hasLoop := a.mc.Conn.Conn.(*tcp.Socket)
+	if !hasLoop || !a.input.Full() || a.body.Framing != http1.Length || a.body.Remaining() > bufferSize || a.request.filters.HasBody() {
+		return 0
+	}
+	s.SetNoWait(true)
+	a.mc.fill(bufferSize) // after an error, the next read fails too
+	s.SetNoWait(false)
+	return int64(a.input.Len())
 }
 
 // splice lets the kernel move the rest of the response body to the client, while

@@ -169,7 +169,7 @@ func (p *endpointPool) get(ctx context.Context, timeout time.Duration, forceNew 
 	}
 	if r != nil && !forceNew {
 		if pause := r.decision.Pause(); pause > 0 {
-			if mc := p.getRested(pause); mc != nil {
+			if mc := p.getRested(pause, r); mc != nil {
 				return mc, nil
 			}
 		}
@@ -179,7 +179,7 @@ func (p *endpointPool) get(ctx context.Context, timeout time.Duration, forceNew 
 
 // getRested returns a connection that has been idle for some time, and at least for pause; nil: none is idle. It
 // rather waits than opens one more, because some members keep a worker for each connection.
-func (p *endpointPool) getRested(pause time.Duration) *memberConn {
+func (p *endpointPool) getRested(pause time.Duration, r *request) *memberConn {
 	now := time.Since(p.pools.epoch)
 	p.mu.Lock()
 	at := &p.idleConns
@@ -194,7 +194,7 @@ func (p *endpointPool) getRested(pause time.Duration) *memberConn {
 	if mc == nil {
 		return nil
 	}
-	if time.Sleep(pause - (now - mc.idleSince)); !mc.isUsable() {
+	if time.Sleep(pause - (now - mc.idleSince)); !mc.isUsableFor(r) {
 		mc.discard()
 		return nil
 	}

@@ -217,8 +217,8 @@ func TestPoolRested(t *testing.T) {
 	returned := time.Now()
 	b.returnToPool(returned)
 	const pause = 20 * time.Millisecond
-	first, second := p.getRested(pause), p.getRested(pause)
-	if first != a && time.Since(returned) < 10*pause || second == nil || time.Since(returned) < pause || p.getRested(pause) != nil {
+	first, second := p.getRested(pause, nil), p.getRested(pause, nil)
+	if first != a && time.Since(returned) < 10*pause || second == nil || time.Since(returned) < pause || p.getRested(pause, nil) != nil {
 		t.Error("want the older connection, then the other one after the pause, and no new one")
 	}
 	a.discard()

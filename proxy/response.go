@@ -71,7 +71,7 @@ func (w *response) write(piece []byte) fault {
 		w.out = append(w.out, piece...)
 	default:
 		w.becomeLong()
-		if f := w.flush(); f != noFault {
+		if f := w.flushJoined(true); f != noFault {
 			return f
 		}
 		return w.send(piece)
@@ -105,8 +105,11 @@ func (w *response) flush() fault {
 }
 
 // flushLast is flush for the end of the response. If the connection closes then, both share a packet.
-func (w *response) flushLast() fault {
-	if s, ok := w.conn.socket.(*tcp.Socket); ok && w.closesConn && len(w.out) > 0 {
+func (w *response) flushLast() fault { return w.flushJoined(w.closesConn) }
+
+// flushJoined is flush. more says that another write or the end of the connection follows at once, so that they can share a packet.
+func (w *response) flushJoined(more bool) fault {
+	if s, ok := w.conn.socket.(*tcp.Socket); ok && more && len(w.out) > 0 {
 		s.HoldNextWrite()
 	}
 	return w.flush()

@@ -313,15 +313,17 @@ func (s *Server) Run(ctx context.Context) error {
 // runMemberConnCleanup closes old idle connections to members, unused pipes and waiting workers,
 // until ctx ends.
 func (s *Server) runMemberConnCleanup(ctx context.Context) {
-	tick := time.NewTicker(sweepInterval)
+	tick, workersTick := time.NewTicker(sweepInterval), time.NewTicker(releaseWorkersInterval)
 	defer tick.Stop()
+	defer workersTick.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
+		case <-workersTick.C:
+			s.workers.release()
 		case now := <-tick.C:
 			s.splicer.CloseUnused()
-			s.workers.release()
 			short := false
 			for p := range s.endpointPools() {
 				p.closeExpired(now)

@@ -2,7 +2,9 @@ package proxy
 
 import (
 	"runtime"
+	"slices"
 	"sync"
+	"time"
 )
 
 // workers are the goroutines of client connections and HTTP/2 streams. Some wait for the next task, because a new one must
@@ -13,15 +15,20 @@ type workers struct {
 
 type workerShard struct {
 	busy    sync.WaitGroup
-	mu      sync.Mutex  // guards waiting
+	mu      sync.Mutex  // guards waiting and unused
 	waiting []chan task // closing one ends its goroutine
+	unused  int         // so many of the first ones have had no task since the last release
 	_       [64]byte
 }
 
 type task = interface{ Serve() }
 
-// waitingWorkersMax is the limit of a shard.
-const waitingWorkersMax = 256
+const (
+	// waitingWorkersMax is the limit of a shard.
+	waitingWorkersMax = 1024
+	// releaseWorkersInterval is how often those end that were not needed.
+	releaseWorkersInterval = 5 * time.Second
+)
 
 func newWorkers() workers { return workers{make([]workerShard, runtime.GOMAXPROCS(0))} }
 
@@ -37,7 +44,7 @@ func (w *workers) serve(shardKey uint32, t task) {
 		return
 	}
 	next := s.waiting[last]
-	s.waiting = s.waiting[:last]
+	s.waiting, s.unused = s.waiting[:last], min(s.unused, last)
 	s.mu.Unlock()
 	next <- t
 }
@@ -56,15 +63,16 @@ func (s *workerShard) work(t task) {
 	}
 }
 
-// release ends the goroutines that wait.
+// release ends the goroutines that have waited since its last call.
 func (w *workers) release() {
 	for i := range w.shards {
 		s := &w.shards[i]
 		s.mu.Lock()
-		for _, next := range s.waiting {
+		for _, next := range s.waiting[:s.unused] {
 			close(next)
 		}
-		s.waiting = nil
+		s.waiting = slices.Delete(s.waiting, 0, s.unused)
+		s.unused = len(s.waiting)
 		s.mu.Unlock()
 	}
 }
@@ -74,5 +82,6 @@ func (w *workers) stop() {
 	for i := range w.shards {
 		w.shards[i].busy.Wait()
 	}
+	w.release()
 	w.release()
 }

@@ -1,10 +1,6 @@
 package http2
 
-import (
-	"encoding/binary"
-
-	"jetway/proxy/http1"
-)
+import "encoding/binary"
 
 // encoder writes header blocks (HPACK, RFC 7541).
 //
@@ -84,16 +80,43 @@ func (e *encoder) insert(name, value []byte) {
 // or is a secret. Such headers are not worth a place in the table. number is that of the
 // name in the static table; 0: none.
 func changingHeader(name []byte) (number int, changes bool) {
-	for _, h := range [...]struct {
-		name   string
-		number int
-	}{{":path", 4}, {"authorization", 23}, {"content-length", 28}, {"cookie", 32}, {"etag", 34}, {"last-modified", 44}, {"location", 46}, {"set-cookie", 55},
-		{"x-request-id", 0}, {"grpc-timeout", 0}} {
-		if len(name) == len(h.name) && http1.EqualFold(name, h.name) {
-			return h.number, true
-		}
+	var lower [len("content-length")]byte
+	if len(name) > len(lower) {
+		return 0, false
+	}
+	for i, c := range name {
+		lower[i] = toLower(c)
+	}
+	switch string(lower[:len(name)]) {
+	case ":path":
+		return 4, true
+	case "authorization":
+		return 23, true
+	case "content-length":
+		return 28, true
+	case "cookie":
+		return 32, true
+	case "date":
+		return 33, true
+	case "etag":
+		return 34, true
+	case "last-modified":
+		return 44, true
+	case "location":
+		return 46, true
+	case "set-cookie":
+		return 55, true
+	case "x-request-id", "grpc-timeout":
+		return 0, true
 	}
 	return 0, false
+}
+
+func toLower(c byte) byte {
+	if c >= 'A' && c <= 'Z' {
+		return c + 'a' - 'A'
+	}
+	return c
 }
 
 // appendName appends a name in lower case.
@@ -102,9 +125,7 @@ func appendName(b, name []byte) []byte {
 	from := len(b)
 	b = append(b, name...)
 	for i, c := range b[from:] {
-		if c >= 'A' && c <= 'Z' {
-			b[from+i] = c + 'a' - 'A'
-		}
+		b[from+i] = toLower(c)
 	}
 	return b
 }

@@ -306,7 +306,7 @@ func validName(name string) bool {
 // validValue reports whether a value is one line (RFC 9113, 8.2.1).
 func validValue(value string) bool {
 	for i := range len(value) {
-		if c := value[i]; c == 0 || c == '\r' || c == '\n' {
+		if c := value[i]; c <= '\r' && (c == 0 || c == '\r' || c == '\n') {
 			return false
 		}
 	}
