@@ -25,7 +25,7 @@ func (x *exchange) followAdded() fault {
 	r.joinFirstSlashes()
 	for d := &r.decision; d.Host != nil; d.Host = r.table.NextHost(&r.routing, d.Host) {
 		chain, _ := d.Host.Filters.(*filter.Chain)
-		rule, isClear := r.filters.PeekAddedRule(chain, &r.head)
+		rule, isClear := r.useOwnFilters().PeekAddedRule(chain, &r.head)
 		if !isClear {
 			return badPath
 		} else if rule == nil {

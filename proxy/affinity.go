@@ -14,8 +14,8 @@ import (
 type affinity struct {
 	request *request
 	sessionState
-	scratch      session.Scratch
-	headerBuffer []byte // buffer for changed headers
+	ownScratch   *session.Scratch // see scratch
+	headerBuffer []byte           // buffer for changed headers
 }
 
 type sessionState struct {
@@ -37,6 +37,14 @@ type sessionState struct {
 	hasKey           bool
 	cookieNameSuffix [session.CookieNameSuffixSize]byte
 	routeInTarget    [2]int // start and end of the part of the request target that is not forwarded
+}
+
+// scratch returns the memory for keys and cookies. Many requests need none.
+func (a *affinity) scratch() *session.Scratch {
+	if a.ownScratch == nil {
+		a.ownScratch = new(session.Scratch)
+	}
+	return a.ownScratch
 }
 
 // cookieLookupsMax is how many session cookies of one request are looked up.
@@ -159,13 +167,13 @@ func (a *affinity) hasSessionOn(e *balancer.Endpoint) bool {
 func (a *affinity) readJetwayCookie() {
 	r := a.request
 	cfg, now := a.config, r.startedAt
-	a.cookieNameSuffix, a.mustSetCookie = cfg.Keyring.CookieNameSuffix(&a.scratch, a.tenantID), true
+	a.cookieNameSuffix, a.mustSetCookie = cfg.Keyring.CookieNameSuffix(a.scratch(), a.tenantID), true
 	value, count := a.findJetwayCookie()
 	if count == 0 {
 		return
 	}
 	a.hasSessionCookie = true
-	o, ok := cfg.Keyring.OpenCookie(&a.scratch, a.tenantID, value)
+	o, ok := cfg.Keyring.OpenCookie(a.scratch(), a.tenantID, value)
 	// The cookie is renewed after a quarter of the timeout, so it must stay valid
 	// for a quarter longer. Otherwise a session could end before the timeout.
 	age := now.Sub(o.Issued)

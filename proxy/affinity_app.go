@@ -62,7 +62,7 @@ func (a *affinity) findLearnedSession() {
 func (a *affinity) tryLearnedCookie(_ bool, _, value []byte) (more bool) {
 	r := a.request
 	store := r.server.router.Sessions()
-	key := a.config.Keyring.SessionKey(&a.scratch, a.tenantID, value)
+	key := a.config.Keyring.SessionKey(a.scratch(), a.tenantID, value)
 	member, ok := uint64(0), false
 	if r.dryRun || a.noFailOver { // a request that will be refused must not extend its session
 		member, ok = store.Get(key, r.startedAt)
@@ -70,7 +70,7 @@ func (a *affinity) tryLearnedCookie(_ bool, _, value []byte) (more bool) {
 		member, ok = store.GetAndExtend(key, r.startedAt, a.config.Timeout)
 	}
 	for i := 0; !ok; i++ {
-		old, more := a.config.Keyring.OldSessionKey(i, &a.scratch, a.tenantID, value)
+		old, more := a.config.Keyring.OldSessionKey(i, a.scratch(), a.tenantID, value)
 		if !more {
 			break
 		}

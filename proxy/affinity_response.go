@@ -95,7 +95,7 @@ func (a *affinity) editSetCookie(buf []byte, f *http1.Field, e *balancer.Endpoin
 		f.Line = buf[begin:]
 		f.Value = http1.Trim(f.Line[len(f.Name)+1 : len(f.Line)-2])
 	case len(value) <= session.AppCookieSizeMax:
-		key := a.config.Keyring.SessionKey(&a.scratch, a.tenantID, value)
+		key := a.config.Keyring.SessionKey(a.scratch(), a.tenantID, value)
 		if a.hasKey && key == a.key && !a.memberLost {
 			break // some applications send the cookie with every response
 		}
@@ -109,7 +109,7 @@ func (a *affinity) editSetCookie(buf []byte, f *http1.Field, e *balancer.Endpoin
 func (a *affinity) forget(removed []byte) {
 	a.eachSessionCookie(func(a *affinity, _ bool, name, value []byte) (more bool) {
 		if http1.EqualFold(name, removed) {
-			key := a.config.Keyring.SessionKey(&a.scratch, a.tenantID, value)
+			key := a.config.Keyring.SessionKey(a.scratch(), a.tenantID, value)
 			a.request.server.router.Sessions().Delete(key, a.request.startedAt)
 			a.hasKey = a.hasKey && key != a.key
 		}
@@ -123,7 +123,7 @@ func (a *affinity) appendCookie(b []byte, e *balancer.Endpoint) []byte {
 	b = append(append(b, "Set-Cookie: "...), c.Name...)
 	b = append(append(b, '-'), a.cookieNameSuffix[:]...)
 	b = append(b, '=')
-	b = a.config.Keyring.AppendCookieValue(b, &a.scratch, a.tenantID, e.Upstream.SessionMemberID(), a.request.startedAt)
+	b = a.config.Keyring.AppendCookieValue(b, a.scratch(), a.tenantID, e.Upstream.SessionMemberID(), a.request.startedAt)
 	b = append(append(b, "; Path="...), c.Path...)
 	if c.IsForHost(a.request.head.Host) {
 		b = append(append(b, "; Domain="...), c.Domain...)

@@ -37,8 +37,8 @@ func credentialRunnerWith(t testing.TB, rules filter.Identify, headers, subject 
 	if err := r.head.Parse([]byte("GET / HTTP/1.1\r\nHost: a.test\r\n"+headers+"\r\n"), &http1.Rules{FieldsMax: 10}); err != 0 {
 		t.Fatal(err)
 	}
+	f := new(filter.Runner)
 	return func() string {
-		f := &r.filters
 		defer f.End()
 		f.Request, f.Tenants, f.CertSubject, f.Now = &r.head, tenants, subject, time.Now()
 		f.Begin(routing.Filters.(*filter.Chain), nil)

@@ -320,5 +320,5 @@ func (x *exchange) endAfterPanic() {
 	x.touched = true                                                            // perhaps; another site must not repeat it
 	x.fail(internalError)
 	x.record()
-	x.request.filters.End()
+	x.request.endFilters()
 }

@@ -85,7 +85,7 @@ func (s *Server) Explain(q ExplainRequest) (*Explanation, error) {
 		return nil, err
 	}
 	r, table := &x.request, x.request.table
-	defer r.filters.End()
+	defer r.endFilters()
 	st := r.conn.listener.state.Load()
 	e := &Explanation{Listener: st.Name, PublicPort: st.PublicPort, TLS: r.conn.tls, Client: q.Client, Trusted: r.conn.headerRulesFor(r.config).Trusted,
 		Host: string(r.head.Host), Now: r.startedAt, RoutingDecision: &r.decision}

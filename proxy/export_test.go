@@ -1,6 +1,9 @@
 package proxy
 
-import "sync"
+import (
+	"reflect"
+	"sync"
+)
 
 // IsIdle reports whether all requests have ended, and given their exchange back.
 func (s *Server) IsIdle() bool { return s.stats.inFlight.Load() == 0 }
@@ -14,6 +17,9 @@ func (s *Server) UseOneExchange() {
 
 // Panics returns how many there were.
 func (s *Server) Panics() uint64 { return s.stats.panics.Load() }
+
+// HasChangedNoFilters reports whether a request has written to what all requests without filters share.
+func (s *Server) HasChangedNoFilters() bool { return !reflect.ValueOf(&s.noFilters).Elem().IsZero() }
 
 // FaultCodes returns the reason code of each fault.
 func FaultCodes() (codes []string) {

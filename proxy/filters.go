@@ -25,10 +25,10 @@ func (r *request) chooseFilters() bool {
 	case r.table != nil:
 		chain = r.table.Filters()
 	}
-	f := &r.filters
 	if chain == nil {
 		return false
 	}
+	f := r.useOwnFilters()
 	if !f.IsActive() {
 		f.Request, f.Path, f.Route, f.Tenants = &r.head, r.head.Path, &r.decision, r.table.Tenants()
 		f.ID, f.Client, f.CertSubject, f.Now = r.id(), r.forwarding.Client, r.clientCert().subject, r.routedAt()
@@ -46,6 +46,20 @@ func (r *request) chooseFilters() bool {
 	}
 	f.Begin(chain.(*filter.Chain), r.conn)
 	return true
+}
+
+// useOwnFilters returns a Runner that the request may change. It is large, so a request that waits without filters has none.
+func (r *request) useOwnFilters() *filter.Runner {
+	if r.filters == &r.server.noFilters {
+		r.filters = new(filter.Runner)
+	}
+	return r.filters
+}
+
+func (m *requestBuffers) endFilters() {
+	if m.filters.IsActive() {
+		m.filters.End()
+	}
 }
 
 // chooseFiltersForError is chooseFilters for the response to a fault. One that comes before routing gets those of its host too.
@@ -189,7 +203,7 @@ func (r *request) checkNewPath() fault {
 	if string(path) != "*" && (!http1.ValidPath(path) || tenant.PathAmbiguity(path) != "" || bytes.HasPrefix(path, []byte("//"))) {
 		return badPath
 	}
-	if f := faultOf(r.table.CheckRewrite(&r.routing, &r.decision, r.filters.NewHost(), path, &r.filters)); f != noFault {
+	if f := faultOf(r.table.CheckRewrite(&r.routing, &r.decision, r.filters.NewHost(), path, r.filters)); f != noFault {
 		return f
 	}
 	return faultOf(r.filters.CheckPublicPath(&r.routing))
@@ -227,7 +241,7 @@ func (a *attempt) filterResponse() (resized bool) {
 
 // writePiece passes a piece of the member's body on.
 func (a *attempt) writePiece(piece []byte) fault {
-	if f := &a.request.filters; f.HasBody() {
+	if f := a.request.filters; f.HasBody() {
 		return a.filterFault(f.WriteBody(piece))
 	}
 	return a.request.grpc.write(a.response, piece)

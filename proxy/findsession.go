@@ -38,7 +38,7 @@ func (s *Server) FindSession(q ExplainRequest) (*FoundSession, error) {
 		return nil, err
 	}
 	r, table := &x.request, x.request.table
-	defer r.filters.End()
+	defer r.endFilters()
 	v := &FoundSession{RoutingDecision: &r.decision}
 	cluster := r.decision.Cluster
 	if cluster == nil {
@@ -64,7 +64,7 @@ func (s *Server) FindSession(q ExplainRequest) (*FoundSession, error) {
 	case balancer.AffinityCookie:
 		v.Cookies = []string{cfg.Cookie.Name + "-" + string(a.cookieNameSuffix[:])}
 		value, _ := a.findJetwayCookie()
-		if o, ok := cfg.Keyring.OpenCookie(&a.scratch, a.tenantID, value); ok && (v.Result == balancer.SessionKept || v.Result == balancer.SessionBroken) {
+		if o, ok := cfg.Keyring.OpenCookie(a.scratch(), a.tenantID, value); ok && (v.Result == balancer.SessionKept || v.Result == balancer.SessionBroken) {
 			is = func(u *balancer.Upstream) bool { return u.SessionMemberID() == o.Member }
 			v.Timeout, v.Issued = cfg.Timeout, o.Issued
 			v.Left = max(cfg.Timeout+cfg.Timeout/4-r.startedAt.Sub(o.Issued), 0)

@@ -3,13 +3,14 @@ package proxy
 import (
 	"testing"
 
+	"jetway/proxy/filter"
 	"jetway/tenant"
 )
 
 // TestRemoveOwnPath: redirects lose the path of a tenant's host, but never lead to another
 // host because of this.
 func TestRemoveOwnPath(t *testing.T) {
-	r := &request{}
+	r := &request{requestBuffers: requestBuffers{filters: new(filter.Runner)}}
 	r.head.Host, r.ownHost.OwnHost = []byte("shop.de"), &tenant.OwnHost{Path: "/t/a"}
 	for from, to := range map[string]string{
 		"/t/a/x":                             "/x",

@@ -131,7 +131,7 @@ func replaceParent(path []byte, parent, prefix string, ofCookie bool) []byte {
 func (r *request) leadsToNeighbour(target []byte, own string) bool {
 	target, _, _ = bytes.Cut(target, []byte("#"))
 	path, _, _ := bytes.Cut(target, []byte("?"))
-	if h := r.table.HostFor(&r.routing, path); h != nil && h != r.decision.Host && (len(h.Folder()) > len(own) || r.filters.LeadsElsewhereIn(h.Filters, target, own)) {
+	if h := r.table.HostFor(&r.routing, path); h != nil && h != r.decision.Host && (len(h.Folder()) > len(own) || r.useOwnFilters().LeadsElsewhereIn(h.Filters, target, own)) {
 		return true
 	}
 	return r.filters.LeadsElsewhere(target, own)

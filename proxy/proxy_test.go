@@ -71,6 +71,9 @@ func startCluster(t testing.TB, change func(*Config), c balancer.ClusterConfig, 
 		if n := s.stats.panics.Load(); n > 0 {
 			t.Errorf("%d panics", n)
 		}
+		if s.HasChangedNoFilters() {
+			t.Error("a request without filters has changed their Runner")
+		}
 	})
 	return p
 }

@@ -77,7 +77,7 @@ type requestBuffers struct {
 	affinity  affinity
 	toMember  []byte // what a member gets first: headers and buffered body
 	trace     requestTrace
-	filters   filter.Runner
+	filters   *filter.Runner // only for reading, until useOwnFilters
 
 	amountBuffers amountBuffers
 }
@@ -94,13 +94,14 @@ func (m *requestBuffers) reset() {
 		clear(m.trace.attempts)
 		m.trace = requestTrace{attempts: m.trace.attempts[:0]}
 	}
-	if m.filters.IsActive() {
-		m.filters.End()
-	}
+	m.endFilters()
 }
 
 func (r *request) begin(c *clientConn, cfg *activeConfig) {
 	r.conn, r.server, r.config, r.affinity.request = c, c.server, cfg, r
+	if r.filters == nil {
+		r.filters = &c.server.noFilters
+	}
 	r.startedAt, r.forwarding.Client = c.readClock(), c.addr
 	if total := cfg.Timeouts.Total; total > 0 {
 		r.endBy = r.startedAt.Add(total)

@@ -42,6 +42,7 @@ import (
 	"jetway/proxy/accesslog"
 	"jetway/proxy/cache"
 	"jetway/proxy/certs"
+	"jetway/proxy/filter"
 	"jetway/proxy/http1"
 	"jetway/proxy/http2"
 	"jetway/proxy/tcp"
@@ -66,6 +67,7 @@ type Server struct {
 	headBuffers         sync.Pool                           // of *[]byte, headBuffer each
 	smallHeadBuffers    sync.Pool                           // of *[]byte, smallHeadBuffer each
 	frameBuffers        sync.Pool                           // of *[]byte, http2.OutputBuffer each
+	noFilters           filter.Runner                       // of all requests without filters; it never changes
 	splicer             tcp.Splicer
 	loops               *tcp.Loops                   // set by Listen; nil: package net does their work
 	dialContext         context.Context              // gives new connections to members to loops

@@ -199,6 +199,9 @@ func start(t *testing.T, p plan) *site {
 		if n := s.Panics(); n > 0 {
 			t.Errorf("%d panics", n)
 		}
+		if s.HasChangedNoFilters() {
+			t.Error("a request without filters has changed their Runner")
+		}
 	})
 	if p.http3 {
 		s.quic = harness.DialHTTP3(t, s.address, "app.test")

@@ -130,7 +130,7 @@ func (x *exchange) refuseBeforeHold() fault {
 // beginAgain forgets what rules and credentials have said, and repeats the steps before findDomain with the newest table.
 func (x *exchange) beginAgain() fault {
 	r := &x.request
-	r.filters.End()
+	r.endFilters()
 	r.recordWait()
 	r.table, r.added, x.routed = r.server.router.Table(), nil, noFault
 	r.generation, r.affinity.sessionState = r.table.Generation(), sessionState{}

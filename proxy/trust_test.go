@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"jetway/balancer"
+	"jetway/proxy/filter"
 )
 
 // requestOf parses a request from peer, with these trusted proxies.
@@ -20,7 +21,7 @@ func requestOf(t *testing.T, raw, peer string, trusted ...string) *request {
 		t.Fatal(err)
 	}
 	c := &clientConn{listener: l, addr: netip.MustParseAddr(peer), addrText: peer}
-	x := &request{}
+	x := &request{requestBuffers: requestBuffers{filters: new(filter.Runner)}}
 	x.begin(c, set)
 	copy(x.generatedID[:], strings.Repeat("0", len(x.generatedID)))
 	if err := x.head.Parse([]byte(raw), c.headerRulesFor(set)); err != 0 {
