@@ -1,10 +1,12 @@
 package proxy
 
 import (
+	"bufio"
 	"fmt"
 	"io"
 	"math"
 	"net"
+	"net/http"
 	"runtime"
 	"strings"
 	"testing"
@@ -161,5 +163,36 @@ func TestQuietHTTP2Garbage(t *testing.T) {
 	}
 	if t.Logf("%d bytes per request", least); least > bytesMax {
 		t.Errorf("want at most %d", bytesMax)
+	}
+}
+
+// TestShortRest: the client gets all that has arrived of a body that is a little longer than the buffer, also if its end is missing.
+func TestShortRest(t *testing.T) {
+	t.Parallel()
+	const size = bufferSize + 3000
+	for _, missing := range []int{0, 1, 2000, 4000} {
+		received := make(chan struct{})
+		p := startParkingProxy(t, far, func(c net.Conn) {
+			c.Read(make([]byte, 1<<10))
+			fmt.Fprintf(c, "HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s", size, strings.Repeat("x", size-missing))
+			select {
+			case <-received:
+				io.WriteString(c, strings.Repeat("y", missing))
+			case <-t.Context().Done():
+			}
+		})
+		c := dial(t, p.address)
+		io.WriteString(c, "GET / HTTP/1.1\r\nHost: a.test\r\n\r\n")
+		res, err := http.ReadResponse(bufio.NewReader(c), nil)
+		if err == nil {
+			_, err = io.ReadFull(res.Body, make([]byte, size-missing))
+		}
+		if err != nil {
+			t.Fatalf("%d bytes are missing: %v", missing, err)
+		}
+		close(received)
+		if rest, err := io.ReadAll(res.Body); err != nil || string(rest) != strings.Repeat("y", missing) {
+			t.Fatalf("%d bytes of the last %d: %v", len(rest), missing, err)
+		}
 	}
 }
