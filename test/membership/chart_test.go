@@ -121,8 +121,14 @@ func TestChart(t *testing.T) {
 	}
 	f("", "terminationGracePeriodSeconds: 60\n", "{name: port-80, port: 80, targetPort: 8080}", "kind: PodDisruptionBudget")
 	f("persistence: {enabled: true, storageClass: fast}\nautoscaling: {enabled: true}\n", "\nkind: StatefulSet", "kind: StatefulSet, name: jetway}", "mountPath: /tmp/state", `storageClassName: "fast"`)
-	f("  loadbalancer: {listeners: [{address: \":8080\", public_port: 80}, {address: \":8443\", public_port: 443, http3: true, tls: {certificates: [{cert_file: pair.pem, key_file: pair.pem}]}}]}\n",
-		"{name: udp-443, port: 443, targetPort: 8443, protocol: UDP}", "protocol: UDP\n")
+	const http3 = `  loadbalancer: {listeners: [{address: ":8443", public_port: 443, http3: true, tls: {certificates: [{cert_file: pair.pem, key_file: pair.pem}]}}]}` + "\n"
+	f(http3+"udpPorts: [443]\n", "{name: udp-443, port: 443, targetPort: 8443, protocol: UDP}", "udp-ports: 443:8443")
+	for more, want := range map[string]string{"": "patch service jetway", "daemonSet: true": "patch daemonset jetway"} {
+		out, err := helm(t, example+http3+more, "install", "jetway", chartFolder, "--dry-run=client")
+		if objects, notes, _ := strings.Cut(out, "\nNOTES:"); err != nil || strings.Contains(objects, "UDP") || !strings.Contains(notes, want) {
+			t.Errorf("http3 must change no port, because Helm 3 would lose that for TCP: %v\n%s", err, out)
+		}
+	}
 	f("database: {secret: db, key: uri}\n", "dsn_file: database.dsn", "- key: uri\n", "resource-policy: keep")
 	f("daemonSet: true\nserviceMonitor: {enabled: true}\n", "hostPort: 80\n", "kind: ServiceMonitor")
 	f("  loadbalancer: {timeouts: {drain: 1m30s}}\n  membership: {kubernetes: {namespaces: [shop, esb]}}\n", "terminationGracePeriodSeconds: 120\n", "namespace: esb\n")
@@ -178,6 +184,9 @@ func TestClusterChart(t *testing.T) {
 		if before != "" && before != files["peer.key"] {
 			t.Error("an upgrade changes the key of the load balancers")
 		}
+	}
+	if _, err := helm(t, "{udpPorts: [80], "+chartExample[1:], "upgrade", "jetway", chartFolder, "--kubeconfig="+c.files+"/admin.conf"); err == nil || !strings.Contains(err.Error(), "could remove a TCP port") {
+		t.Errorf("an upgrade that adds a UDP port: %v", err)
 	}
 	c.preStop = 2 * time.Second
 	c.startBalancer = func(pod, ip string) running { return startBalancer(c, files, pod, ip) }

@@ -74,6 +74,10 @@ service:
     type: LoadBalancer
     externalTrafficPolicy: Local            # Jetway sees the addresses of the clients
 
+# Public ports that are also open for UDP, such as [443] for a listener with http3.
+# Set it only when you install. For a release that runs, see docs/kubernetes.md.
+udpPorts: []
+
 podAnnotations: {}
 podLabels: {}
 

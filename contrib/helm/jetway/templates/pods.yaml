@@ -36,16 +36,13 @@ args: [run]
 ports:
   {{- range (include "jetway.config" . | fromYaml).loadbalancer.listeners }}
   {{- $port := regexFind "[0-9]+$" .address }}
+  {{- $public := .public_port | default $port }}
   - containerPort: {{ $port }}
-    {{- if $.Values.daemonSet }}
-    hostPort: {{ .public_port | default $port }}
-    {{- end }}
-  {{- if .http3 }}
-  - containerPort: {{ $port }}
-    protocol: UDP
-    {{- if $.Values.daemonSet }}
-    hostPort: {{ .public_port | default $port }}
-    {{- end }}
+  {{- if $.Values.daemonSet }}
+    hostPort: {{ $public }}
+  {{- if has (toString $public) (toStrings $.Values.udpPorts) }}
+  - {containerPort: {{ $port }}, hostPort: {{ $public }}, protocol: UDP}
+  {{- end }}
   {{- end }}
   {{- end }}
 # Ready means that Jetway knows its members and is not stopping.
@@ -120,6 +117,9 @@ kind: {{ include "jetway.kind" . }}
 metadata:
   name: {{ .Release.Name }}
   labels: {{- include "jetway.labels" . | nindent 4 }}
+  {{- with and .Values.daemonSet (include "jetway.udpAnnotation" .) }}
+  annotations: {{- nindent 4 . }}
+  {{- end }}
 spec:
   selector:
     matchLabels: {{- include "jetway.labels" . | nindent 6 }}

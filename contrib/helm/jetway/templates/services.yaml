@@ -6,7 +6,7 @@ kind: Service
 metadata:
   name: {{ .Release.Name }}
   labels: {{- include "jetway.labels" . | nindent 4 }}
-  annotations: {{- toYaml .Values.service.annotations | nindent 4 }}
+  annotations: {{- merge (include "jetway.udpAnnotation" . | fromYaml) (.Values.service.annotations | default dict) | toYaml | nindent 4 }}
 spec:
   {{- toYaml $spec | nindent 2 }}
   selector: {{- include "jetway.labels" . | nindent 4 }}
@@ -15,7 +15,7 @@ spec:
     {{- $port := regexFind "[0-9]+$" .address }}
     {{- $public := .public_port | default $port }}
     - {name: port-{{ $public }}, port: {{ $public }}, targetPort: {{ $port }}}
-    {{- if .http3 }}
+    {{- if has (toString $public) (toStrings $.Values.udpPorts) }}
     - {name: udp-{{ $public }}, port: {{ $public }}, targetPort: {{ $port }}, protocol: UDP}
     {{- end }}
     {{- end }}
