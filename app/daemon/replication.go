@@ -48,7 +48,7 @@ func (lb *loadBalancer) newMesh(cfg *config.Config) (err error) {
 	if lb.mesh, err = standby.New(own, self, opts, lb.log); err != nil || cfg.Standby == nil {
 		return err
 	}
-	lb.replication = &replication{lb: lb, mesh: lb.mesh, address: standby.NewAddress(own, cfg.TrackFile(), lb.mesh, lb.server, lb.log)}
+	lb.replication = &replication{lb: lb, mesh: lb.mesh, address: standby.NewAddress(own, cfg.TrackFile(), lb.mesh, lb.server, lb.beforeLeft, lb.log)}
 	return nil
 }
 

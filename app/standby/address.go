@@ -20,6 +20,7 @@ type Address struct {
 	trackFile string // in which "jetway guard" reports the health to keepalived
 	mesh      *Mesh
 	traffic   Traffic
+	oldEnded  <-chan struct{} // closed when no process from before an upgrade has clients
 	log       zerolog.Logger
 
 	active           atomic.Int32 // activeUnknown, activeNo or activeYes
@@ -47,9 +48,9 @@ const (
 )
 
 // NewAddress returns the virtual address of a load balancer with this Mesh.
-// trackFile is the path of the track file.
-func NewAddress(cfg Config, trackFile string, m *Mesh, t Traffic, log zerolog.Logger) *Address {
-	return &Address{cfg: cfg, trackFile: trackFile, mesh: m, traffic: t, log: log}
+// trackFile is the path of the track file. Close oldEnded when t has all clients of this host.
+func NewAddress(cfg Config, trackFile string, m *Mesh, t Traffic, oldEnded <-chan struct{}, log zerolog.Logger) *Address {
+	return &Address{cfg: cfg, trackFile: trackFile, mesh: m, traffic: t, oldEnded: oldEnded, log: log}
 }
 
 // AddressState is the state of the virtual address on this host.

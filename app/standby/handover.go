@@ -198,6 +198,11 @@ func (a *Address) checkPeers() error {
 // accepts the new ones and tries again, until requestWait is over.
 func (a *Address) drainConnections(ctx context.Context, m clientMove, r *HandoverResult) error {
 	deadline := time.Now().Add(m.requestWait)
+	for !m.stopsAfter && a.oldProcessRuns() && time.Now().Before(deadline) { // it gets no new connections, so they need not wait
+		if !pause(ctx, 20*time.Millisecond) {
+			return ctx.Err()
+		}
+	}
 	for try := 0; ; try++ {
 		first, cancel := context.WithTimeout(ctx, http3HeadStart)
 		a.traffic.LeaveHTTP3Clients(first)
@@ -214,6 +219,9 @@ func (a *Address) drainConnections(ctx context.Context, m clientMove, r *Handove
 		busy, tunnels := a.waitIdle(ctx, until)
 		late := time.Now().After(deadline)
 		inUse := fmt.Sprintf("%d connections were still in use after %v", busy, m.requestWait)
+		if a.oldProcessRuns() {
+			inUse = fmt.Sprintf("the process from before the upgrade still had connections after %v", m.requestWait)
+		}
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
@@ -237,13 +245,26 @@ func (a *Address) drainConnections(ctx context.Context, m clientMove, r *Handove
 	}
 }
 
+// oldProcessRuns reports whether a process from before an upgrade still has clients.
+func (a *Address) oldProcessRuns() bool {
+	select {
+	case <-a.oldEnded:
+		return false
+	default:
+		return true
+	}
+}
+
 // waitIdle waits until there has been no connection except tunnels for a
-// moment. It returns the numbers of connections that are left.
+// moment. It returns the numbers of connections that are left. Those of old processes count as one.
 func (a *Address) waitIdle(ctx context.Context, until time.Time) (busy, tunnels int) {
 	var since time.Time
 	for {
 		open, t := a.traffic.ConnectionCounts()
 		busy, tunnels = max(0, open-t), t
+		if a.oldProcessRuns() {
+			busy++
+		}
 		now := time.Now()
 		switch {
 		case busy > 0:
