@@ -80,11 +80,19 @@ services:
 
 func mustParse(t *testing.T, data string, env func(string) (string, bool)) *Config {
 	t.Helper()
-	c, err := Parse("/etc/jetway/loadbalancer.conf", []byte(data), env)
+	c, err := alsoLive(Parse("/etc/jetway/loadbalancer.conf", []byte(data), env))
 	if err != nil {
 		t.Fatal(err)
 	}
 	return c
+}
+
+// alsoLive takes the result of Parse or Load. It adds an error if "check --against live" could not read a valid configuration.
+func alsoLive(c *Config, err error) (*Config, error) {
+	if err == nil {
+		_, err = ParseEffective("live", c.ShortYAML())
+	}
+	return c, err
 }
 
 func equal(t *testing.T, what string, got, want any) {
@@ -187,7 +195,7 @@ func values(c *Config) Config {
 }
 
 func TestPrintReadsBack(t *testing.T) {
-	for _, text := range []string{smallest, full, base} {
+	for _, text := range []string{smallest, full, base, smallest + `tenants: {identify: [{query: q}], directory: {store: true}}`} {
 		c := mustParse(t, text, nil)
 		again := mustParse(t, string(c.EffectiveYAML()), nil)
 		equal(t, "what was printed and read", values(again), values(c))

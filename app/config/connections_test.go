@@ -35,8 +35,8 @@ services:
 func TestKeysForMemberConnections(t *testing.T) {
 	f := func(member, service, want string) {
 		t.Helper()
-		_, err := Parse("f", []byte("loadbalancer: {listeners: [{address: ':1'}]}\nmembership: {static: [{domain: d, "+member+"}]}\n"+
-			"services: {s: {hosts: [a.test], domains: {d: {}}, "+service+"}}"), nil)
+		_, err := alsoLive(Parse("f", []byte("loadbalancer: {listeners: [{address: ':1'}]}\nmembership: {static: [{domain: d, "+member+"}]}\n"+
+			"services: {s: {hosts: [a.test], domains: {d: {}}, "+service+"}}"), nil))
 		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%s, %s: %v, want %q", member, service, err, want)
 		}

@@ -17,7 +17,7 @@ func loadWith(t *testing.T, text string) (*Config, error) {
 			t.Fatal(err)
 		}
 	}
-	return Load(filepath.Join(dir, "f"))
+	return alsoLive(Load(filepath.Join(dir, "f")))
 }
 
 // TestCredentialExamples: those of the manual load, and their printed form means the same.

@@ -55,11 +55,19 @@ func (d *decoder) checkDirectory(t *directory.Config) {
 
 // refuseBesideStore reports the keys that would have no effect, although their author relies on it.
 func (d *decoder) refuseBesideStore(directory *yaml.Node) {
+	for _, key := range keysForFiles(directory) {
+		d.problem(key, quote(key.Value)+" is not for tenants in the store", `no such key; "jetway tenants import" brings what a file has`)
+	}
+}
+
+// keysForFiles returns the keys of a directory that describe files of tenants.
+func keysForFiles(directory *yaml.Node) (keys []*yaml.Node) {
 	for key := range entries(directory) {
 		if key.Value == "keys_file" || strings.HasSuffix(key.Value, "_column") {
-			d.problem(key, quote(key.Value)+" is not for tenants in the store", `no such key; "jetway tenants import" brings what a file has`)
+			keys = append(keys, key)
 		}
 	}
+	return keys
 }
 
 func (d *decoder) checkSQL(s *directory.SQL) {

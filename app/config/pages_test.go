@@ -16,7 +16,7 @@ func loadWithPages(t *testing.T, service, domain string) (*Config, error) {
 			t.Fatal(err)
 		}
 	}
-	return Load(filepath.Join(dir, "f"))
+	return alsoLive(Load(filepath.Join(dir, "f")))
 }
 
 func TestPagesAreInherited(t *testing.T) {

@@ -3,6 +3,7 @@ package config
 import (
 	"bytes"
 	"reflect"
+	"strings"
 
 	"gopkg.in/yaml.v3"
 
@@ -44,14 +45,34 @@ func (c *Config) tree(p printer) *yaml.Node {
 	if c.Gossip == nil && len(c.StaticMembers) == 0 && len(c.MemberSources) == 0 {
 		remove(root, "membership")
 	}
-	if c.Tenants.Directory.Kind() == "none" {
-		remove(valueOf(root, "tenants"), "directory")
-	}
-	if sql := c.Tenants.Directory.SQL; sql != nil && sql.DSNFile != "" {
-		remove(valueOf(valueOf(valueOf(root, "tenants"), "directory"), "sql"), "dsn")
-	}
+	c.removeRefused(root)
 	add(root, "services", c.printServices(p))
 	return root
+}
+
+// removeRefused removes the values that Jetway has filled in, but would refuse in a file.
+func (c *Config) removeRefused(root *yaml.Node) {
+	directory := valueOf(valueOf(root, "tenants"), "directory")
+	switch dir := &c.Tenants.Directory; {
+	case dir.Kind() == "none":
+		remove(valueOf(root, "tenants"), "directory")
+	case dir.Store:
+		for _, key := range keysForFiles(directory) {
+			remove(directory, key.Value)
+		}
+	case dir.SQL != nil && dir.SQL.DSNFile != "":
+		remove(valueOf(directory, "sql"), "dsn")
+	}
+	for i, w := range c.Webhooks {
+		if len(w.Types) == 0 {
+			remove(valueOf(valueOf(root, "loadbalancer"), "webhooks").Content[i], "types")
+		}
+	}
+	for i, m := range c.StaticMembers {
+		if strings.Contains(m.ID, "/") { // the path of its socket
+			remove(valueOf(valueOf(root, "membership"), "static").Content[i], "id")
+		}
+	}
 }
 
 // printer converts values to nodes.

@@ -34,7 +34,7 @@ func loadRules(t *testing.T, rules string) (*Config, error) {
 	if err := os.WriteFile(path, []byte(strings.Replace(withRules, "RULES", rules, 1)), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	return Load(path)
+	return alsoLive(Load(path))
 }
 
 // TestRulesAreRead: they are printed so that they can be read again, and a redirect and a response replace each other.

@@ -373,7 +373,7 @@ func TestExamples(t *testing.T) {
 				continue // only a part of the file
 			}
 			n++
-			if _, err := Parse("example", example[1], lookup); err != nil {
+			if _, err := alsoLive(Parse("example", example[1], lookup)); err != nil {
 				t.Errorf("%s:\n%s%v", page, example[1], err)
 			}
 		}

@@ -12,7 +12,7 @@ func TestWebhooks(t *testing.T) {
 		write(t, dir, "good", "\ufeff# two\r\n"+secret+"\r\n"+secret)
 		write(t, dir, "bad", "hunter2!")
 		write(t, dir, "lb.conf", "loadbalancer:\n  listeners: [{address: \":8080\"}]\n  webhooks: "+webhooks+"\nservices: {shop: {hosts: [shop.test], domains: {shop: {}}}}\n")
-		return Load(dir + "/lb.conf")
+		return alsoLive(Load(dir + "/lb.conf"))
 	}
 	t.Setenv("HOOK", secret)
 	for text, count := range map[string]int{`{url: "http://a.test", secret: "${HOOK}"}`: 1,
