@@ -25,6 +25,18 @@ const (
 	quicPollMin, quicPollMax = 250 * time.Millisecond, 2 * time.Second
 )
 
+// HTTP3Addresses returns those of Addresses that also have HTTP/3.
+func (s *Server) HTTP3Addresses() (addresses []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, l := range s.listeners {
+		if l.socket != nil && l.state.Load().HTTP3 {
+			addresses = append(addresses, l.socket.Addr().String())
+		}
+	}
+	return addresses
+}
+
 // usesHTTP3 reports whether this is a request over HTTP/3.
 func (c *clientConn) usesHTTP3() bool {
 	_, ok := c.socket.(*http3.Stream)

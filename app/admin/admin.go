@@ -110,7 +110,8 @@ type Dependencies struct {
 	InFlight          func() int64
 	EventLoops        func() string // can be nil
 	Listeners         func() []net.Addr
-	Gossip            Gossip // nil: there is none
+	HTTP3Listeners    func() []string // their addresses; can be nil
+	Gossip            Gossip          // nil: there is none
 	RejectedNodes     func() []discovery.Rejection
 	LostMembers       func() []balancer.MemberStatus // members that failed and did not come back
 	RuntimeWarnings   func() []string                // current problems outside of the configuration, one per line

@@ -197,6 +197,9 @@ func (s *Server) overview(w http.ResponseWriter, r *http.Request) {
 		State: state, Reason: reason, InFlight: s.deps.InFlight(), Listeners: addressTexts(s.deps.Listeners()),
 		ConfigFile: conf.File, ConfigVersion: conf.Version, Warnings: append(nonNil(conf.Warnings), s.deps.RuntimeWarnings()...), LastReload: s.deps.LastReload(),
 		TableGeneration: t.Generation(), Clusters: s.clusters(), LostMembers: []string{}, Gossip: s.gossip()}
+	if s.deps.HTTP3Listeners != nil {
+		v.HTTP3Listeners = s.deps.HTTP3Listeners()
+	}
 	if s.deps.EventLoops != nil {
 		v.EventLoops = s.deps.EventLoops()
 	}

@@ -63,6 +63,7 @@ type Overview struct {
 	InFlight             int64                `json:"in_flight"`
 	EventLoops           string               `json:"event_loops,omitempty"` // io_uring, epoll or go
 	Listeners            []string             `json:"listeners"`
+	HTTP3Listeners       []string             `json:"http3_listeners,omitempty"` // those that also have HTTP/3
 	ConfigFile           string               `json:"config_file"`
 	ConfigVersion        string               `json:"config_version"` // must be equal on all peers
 	PeersWithOtherConfig []string             `json:"config_differs"` // peers with another version, as text

@@ -86,6 +86,9 @@ func printOverview(w io.Writer, v *admin.Overview, now time.Time) error {
 		fmt.Fprintf(w, "sites      %s\n", printable(strings.Join(sites, ", ")))
 	}
 	fmt.Fprintf(w, "listeners  %s\n", strings.Join(v.Listeners, "  "))
+	if len(v.HTTP3Listeners) > 0 {
+		fmt.Fprintf(w, "http3      %s\n", strings.Join(v.HTTP3Listeners, "  "))
+	}
 	if v.EventLoops != "" { // earlier releases do not say
 		fmt.Fprintf(w, "sockets    %s\n", printable(v.EventLoops))
 	}

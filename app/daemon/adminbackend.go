@@ -29,6 +29,7 @@ func (lb *loadBalancer) adminDependencies(cfg *config.Config) admin.Dependencies
 		InFlight:          lb.server.InFlight,
 		EventLoops:        func() string { return string(lb.server.EventLoops()) },
 		Listeners:         lb.server.Addresses,
+		HTTP3Listeners:    lb.server.HTTP3Addresses,
 		RejectedNodes:     lb.members.Rejected,
 		LostMembers:       lb.members.LostMembers,
 		CacheStats:        lb.server.Cache().Stats,

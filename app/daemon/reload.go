@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -255,10 +256,13 @@ func (r *reloader) needsNewProcess() bool {
 // explainPortInUse adds what to do if the port belongs to a socket of this load balancer
 // that is still open.
 func explainPortInUse(err error) error {
-	if errors.Is(err, syscall.EADDRINUSE) {
-		return fmt.Errorf("%w; if Jetway itself uses this port with another IP address, restart Jetway", err)
+	if !errors.Is(err, syscall.EADDRINUSE) {
+		return err
 	}
-	return err
+	if listen, ok := errors.AsType[*net.OpError](err); ok && listen.Net == "udp" {
+		return fmt.Errorf("%w; after http3 was switched off in an upgrade, the old process keeps this port for up to timeouts.drain; try again when it has ended", err)
+	}
+	return fmt.Errorf("%w; if Jetway itself uses this port with another IP address, restart Jetway", err)
 }
 
 // restartNeeded is the error for a valid configuration that takes effect only

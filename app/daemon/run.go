@@ -551,6 +551,9 @@ func (lb *loadBalancer) logStart(cfg *config.Config) {
 	}
 	e := lb.log.Info().Str("version", admin.ThisBuild().Version).Str("file", cfg.File).Str("name", cfg.Name).
 		Int("pid", os.Getpid()).Strs("listeners", texts).Int("clusters", len(cfg.Clusters))
+	if http3 := lb.server.HTTP3Addresses(); len(http3) > 0 {
+		e = e.Strs("http3_listeners", http3)
+	}
 	if a := lb.admin.Address(); a != nil {
 		e = e.Stringer("admin", a)
 	}

@@ -297,7 +297,6 @@ func (lb *loadBalancer) leaves(ctx context.Context, failed bool) bool {
 	}
 	replaced := lb.replaced.Err() != nil
 	if replaced {
-		lb.server.StopAccepting()
 		lb.exclusive.Done()
 		lb.server.LeaveClients(ctx)
 		// Until then, an even older process learns only from this one that Jetway has crashed.

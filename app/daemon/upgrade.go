@@ -350,6 +350,7 @@ func (lb *loadBalancer) leaveTo(next successor, l *processLink) {
 	if next.AdminSocket == lb.admin.SocketPath() {
 		lb.admin.KeepSocket()
 	}
+	lb.server.StopAccepting() // before the operator gets the result, because this process has the old rules
 	lb.next = l
 	lb.replace()
 	go func() {

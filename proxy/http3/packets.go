@@ -48,6 +48,7 @@ type packets struct {
 	next       atomic.Pointer[net.UnixConn] // the same, also before it takes over
 	handsOver  atomic.Bool
 	leftAt     atomic.Pointer[time.Time] // when the next process got the socket; nil: it has not
+	readsAgain atomic.Bool               // after HandOver, because no other process does
 
 	// Only the reader uses these.
 	hasTakenOver bool
@@ -97,7 +98,7 @@ func (p *Port) HandOver() {
 // hasLeft reports whether new connections are a matter for the next process.
 func (p *packets) hasLeft() bool {
 	at := p.leftAt.Load()
-	return at != nil && time.Since(*at) > lastClientWait
+	return p.readsAgain.Load() || at != nil && time.Since(*at) > lastClientWait
 }
 
 func (p *packets) close() {
@@ -168,7 +169,8 @@ func (p *packets) takeOver() {
 
 // read reads from the socket, or from the process that does this now.
 func (p *packets) read(list []ipv4.Message, flags int) (int, error) {
-	if link := p.next.Load(); link != nil && p.handsOver.Load() {
+	handsOver := p.handsOver.Load()
+	if link := p.next.Load(); link != nil && handsOver {
 		if p.leftAt.Load() == nil {
 			p.leftAt.Store(new(time.Now()))
 			link.Write(binary.BigEndian.AppendUint32(nil, p.generation.Load())) // if this fails, so does the read
@@ -178,6 +180,7 @@ func (p *packets) read(list []ipv4.Message, flags int) (int, error) {
 		}
 		closeLink(&p.next)
 	}
+	p.readsAgain.Store(handsOver)
 	return p.batches.ReadBatch(list, flags)
 }
 
@@ -199,7 +202,8 @@ func (p *packets) keeps(m *ipv4.Message) bool {
 		p.send(link, m)
 		return false
 	}
-	return !inHandshake || p.owner.Accepts()
+	isForNext := p.handsOver.Load() && !p.readsAgain.Load() // HandOver came during this read; the client repeats the packet
+	return !inHandshake || !isForNext && p.owner.Accepts()
 }
 
 // send passes a packet on with the client's address and the control data, which has Jetway's address. If the

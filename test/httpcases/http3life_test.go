@@ -109,7 +109,14 @@ func TestHTTP3Reloads(t *testing.T) {
 	if want3(t, first, 200, "", get3("/")); first.MustLeave.Load() {
 		t.Error("a reload sends clients away")
 	}
-	reload(off)
+	isShown := func() bool {
+		_, overview := s.Get("/api/v1/overview")
+		return strings.Contains(overview, "http3_listeners")
+	}
+	before := isShown()
+	if reload(off); !before || isShown() {
+		t.Error("the status does not say whether HTTP/3 is on")
+	}
 	wantEnd(t, first, 0x100)
 	var other net.PacketConn
 	harness.EventuallyNil(t, "the port is free", func() (err error) {
@@ -130,16 +137,15 @@ func TestHTTP3Reloads(t *testing.T) {
 	if out, err := s.Upgrade(t); err != nil {
 		t.Fatal(err, out)
 	}
+	_, err := harness.NewHTTP3Client(t.Context(), harness.HTTP3Socket(t, "127.0.0.1"), s.secure, &tls.Config{ServerName: host})
+	if refusal, ok := errors.AsType[*quic.TransportError](err); !ok || refusal.ErrorCode != quic.ConnectionRefused {
+		t.Errorf("the old process must begin no connection with its outdated configuration: %v", err)
+	}
 	want3(t, c, 200, "", get3("/"))
-	from := harness.HTTP3Socket(t, "127.0.0.1")
-	harness.Eventually(t, "the old process begins no connection with its outdated configuration", func() bool {
-		late, err := harness.NewHTTP3Client(t.Context(), from, s.secure, &tls.Config{ServerName: host})
-		if err == nil {
-			late.Close()
-		}
-		refusal, ok := errors.AsType[*quic.TransportError](err)
-		return ok && refusal.ErrorCode == quic.ConnectionRefused
-	})
+	s.WriteFile(t, "loadbalancer.conf", on)
+	if out, err := s.Upgrade(t); err == nil || !strings.Contains(out, "after http3 was switched off") || strings.Contains(out, "restart") {
+		t.Errorf("HTTP/3 while the old process has its port: %v, %s", err, out)
+	}
 	release()
 	check()
 	checkSecond()
