@@ -43,7 +43,7 @@ func (m *Member) noteCommon(now float64) {
 	if float64(all) > size {
 		c.someUntil = now + commonTime
 	}
-	if float64(all-most) >= size {
+	if float64(all-most) > size {
 		c.sureUntil = now + commonTime
 	}
 	if modest >= commonMin && float64(ofModest) >= size/4 && now-m.blamedAt > retryAfter {

@@ -92,8 +92,11 @@ func (m *Member) judge(now float64) {
 func (m *Member) nextNature(f *flow, now float64) nature {
 	size, long := m.size.given, max(oldAge, 2*m.size.small.slow())
 	has, waits := float64(f.held-f.heldWork+f.parked), f.queuedPlain() > 0
-	mayBeIdle := f.seemsToPoll() && (f.isApart || 2*float64(f.aged+f.parked) > has) && has+float64(f.queuedPlain()) >= size/2
+	mayBeIdle := f.seemsToPoll() && (f.isApart || f.time > pollAge && f.isSuspect() || 2*float64(f.aged+f.parked) > has) && has+float64(f.queuedPlain()) >= size/2
 	isOver := !waits && now-f.waitedAt > habitTime && (has < size/4 || f.nature == slow)
+	if f.nature == works && f.isApart { // or it could grow slowly, and pass for a habit
+		isOver = isOver && now-f.natureAt > retryAfter
+	}
 	isQuick := f.parked == 0 && f.ended >= 1 && f.spent/f.ended < long/2 && !f.seemsToPoll() && f.oldest < pollAge
 	isCommon := now < m.common.sureUntil
 	switch n := f.nature; {
@@ -136,8 +139,13 @@ func (m *Member) blame(late, now float64) {
 	if !m.hasWitnesses(now) || now < m.common.sureUntil || m.unanswered(late, nil) < stuckMin {
 		return
 	}
-	if f := m.try.of; f != nil && float64(f.held) >= size/2 {
+	if f := m.try.of; f != nil && (float64(f.held) >= size/2 || m.try.widened) {
 		m.convict(f, now)
+	}
+	for _, f := range m.judged {
+		if f.nature == inDoubt && f.held > 0 && float64(m.heldWork()+m.heldBeside(f)) == size { // if one were idle, a worker would be free
+			m.convict(f, now)
+		}
 	}
 	if float64(m.heldWork()-m.heldInDoubt(nil)) >= size/2 {
 		return

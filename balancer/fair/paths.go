@@ -39,6 +39,23 @@ func (s *shares) divide(f *flow, apart []*flow) {
 	}
 }
 
+// heldBeside returns how many requests the other flows of a tenant have that may be work, but are not judged yet. Together, they
+// get no more workers than one flow would.
+func (m *Member) heldBeside(f *flow) (n int) {
+	if len(m.apart) == 0 || m.areIdleCommon(m.clock.now()) {
+		return 0
+	}
+	if rest := m.byTenant[f.tenant]; rest != nil && rest != f && rest.nature == unknown && float64(rest.held) > rest.ended {
+		n = rest.held - rest.heldWork
+	}
+	for _, g := range m.apart[f.tenant] {
+		if g != f && g.nature == unknown {
+			n += g.held - g.heldWork
+		}
+	}
+	return n
+}
+
 // vote finds the path that most requests have, if there is one (Boyer and Moore).
 type vote struct {
 	path uint64
@@ -77,8 +94,22 @@ func (m *Member) findPaths(now float64) {
 			m.setApart(f, f.parkedPaths.path)
 		case f.nature == idle && f.oldPaths.lead > 1, isStuck && f.lanes.has(f.oldPaths.path):
 			m.setApart(f, f.oldPaths.path)
+		case isStuck: // most old ones can be a few idle streams
+			if path := f.lanes.plain.lastInLine().Claim.Path; m.hasOld(f, path, long, now) {
+				m.setApart(f, path)
+			}
 		}
 	}
+}
+
+// hasOld reports whether a flow has a request to a path that is older than age.
+func (m *Member) hasOld(f *flow, path uint64, age, now float64) bool {
+	for r := m.first; r != nil && now-r.sent > age; r = r.next {
+		if r.flow == f && r.path == path && !r.work && m.ageOf(r, now) > age {
+			return true
+		}
+	}
+	return false
 }
 
 // isSqueezedOut reports whether the paths that are set apart leave hardly a place for a flow. It then needs none, for they may be idle.

@@ -31,6 +31,41 @@ func TestWorkBesideOwnStreams(t *testing.T) {
 	}
 }
 
+// slowPercent returns how many requests of the quiet tenants took longer than a second.
+func (r *result) slowPercent() int {
+	var times []float64
+	for _, q := range r.quiet {
+		times = append(times, q[1])
+	}
+	return 100 - within(times, 1)
+}
+
+// TestWorkOnSeveralPaths: the paths of a tenant get no more workers together than one would. Tries of several can hurt, but not for good.
+func TestWorkOnSeveralPaths(t *testing.T) {
+	for paths, most := range map[int]int{2: 0, 3: 6, 5: 25} {
+		for seed := range uint64(4) {
+			s := eightWorkers(seed)
+			for path := range uint64(paths) {
+				s.floods = append(s.floods, flood{tenant: 2, clients: 1, connections: 24 / paths, work: 20, streams: seed%2 == 0, path: 10 + path, ramp: float64(seed & 2)})
+			}
+			if slow := play(s, false, withSharing(true)).slowPercent(); slow > most {
+				t.Errorf("%d paths, seed %d: %d %% of the others' requests are slow", paths, seed, slow)
+			}
+		}
+	}
+}
+
+// TestWorkAfterFewStreams: exports are not taken for idle because the same tenant had a few streams before.
+func TestWorkAfterFewStreams(t *testing.T) {
+	for seed := range uint64(4) {
+		idle := flood{tenant: 2, clients: 1, connections: 3, work: 25, polls: true, streams: seed%2 == 0, silent: true}
+		work := flood{tenant: 2, clients: 1, connections: 24, work: 20, ramp: 10}
+		if slow := play(eightWorkers(seed, idle, work), false, withSharing(true)).slowPercent(); slow > 20 { // one try
+			t.Errorf("seed %d: %d %% of the others' requests are slow", seed, slow)
+		}
+	}
+}
+
 // TestPathsLeaveNothing: after any scene with long requests, no count is left, whichever flows they were moved between.
 func TestPathsLeaveNothing(t *testing.T) {
 	for seed, kind := range longKinds() {

@@ -102,6 +102,8 @@ func (m *Member) shareOf() float64 {
 func (m *Member) isWithinShare(f *flow, wants int, now float64) bool {
 	if wants <= m.burst(f) {
 		return true
+	} else if f.isApart && f.nature != idle && m.mayBeWork(now) && !m.fits(wants-1, m.spare(f)) {
+		return false
 	}
 	sum, rivals := float64(wants), 0.0
 	held, limit, isApart := m.room(f)

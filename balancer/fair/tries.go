@@ -18,6 +18,8 @@ const (
 	// The first stage takes narrowTime seconds to leave the fewest workers. Where it can tell something, it lasts firstStageMin
 	// seconds, and missDelay more after each miss.
 	narrowTime, firstStageMin, missDelay = 3.0, 8.0, 8.0
+	// missPause is for how many seconds after a miss the first stage takes no more workers.
+	missPause = 2.0
 	// missesMax is how many witnesses must have missed their chance before the tenant works.
 	missesMax = 5.0
 	// noWitness is how many seconds the second stage lasts without any request of others. Then nobody needs a worker.
@@ -88,10 +90,14 @@ func (m *Member) seemsIdle(f *flow) bool {
 // narrow is the first stage.
 func (m *Member) narrow(now float64) {
 	t, need := &m.try, m.needOfOthers()
-	if now-t.missedAt > 0.5 {
-		t.spare = max(t.spare-(2*math.Sqrt(need)+1)*tidyEvery/narrowTime, min(t.spare, need+0.6))
+	if now-t.missedAt > missPause {
+		least := need + 0.6
+		if t.of.isBusy { // it probably works
+			least += 0.8 * math.Sqrt(need)
+		}
+		t.spare = max(t.spare-(2*math.Sqrt(need)+1)*tidyEvery/narrowTime, min(t.spare, least))
 	}
-	for t.of.queuedPlain() > 0 && m.fits(m.heldWork(), t.spare+m.size.given-t.shown) {
+	for t.of.queuedPlain() > 0 && m.fits(m.heldWork()+m.heldBeside(t.of), t.spare+m.size.given-t.shown) {
 		m.finish(t.of.lanes.nextTurn(false), Started, now)
 	}
 }

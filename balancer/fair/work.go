@@ -53,6 +53,18 @@ func (m *Member) needOfOthers() float64 {
 	return max(m.size.small.places(), m.meanOthers) + m.size.peers.Light
 }
 
+// needNow returns what a flow adds to needOfOthers. Pages that wait beside work keep what they had, or it would take their workers for good.
+func (f *flow) needNow() float64 {
+	switch {
+	case f.nature != unknown:
+	case f.queuedPlain() == 0:
+		return float64(f.held - f.heldWork)
+	case f.isBesideWork:
+		return f.usual
+	}
+	return 0
+}
+
 // needBeside is needOfOthers without what a flow has needed before it had to wait.
 func (m *Member) needBeside(f *flow) float64 {
 	return max(m.needOfOthers()-f.usual, 0)
@@ -66,7 +78,7 @@ func (m *Member) fits(work int, spare float64) bool {
 
 // isHeldBack reports whether no worker is left for the next request of a flow, which a rule calls work or not.
 func (m *Member) isHeldBack(f *flow, work bool) bool {
-	held, own := 0, f.heldWork
+	held, own, beside := 0, f.heldWork, m.heldBeside(f)
 	switch {
 	case f.isSuspect():
 		if held, own = m.heldWork(), f.held; f.nature != works && m.clock.now() < m.common.someUntil {
@@ -74,12 +86,12 @@ func (m *Member) isHeldBack(f *flow, work bool) bool {
 		}
 	case work:
 		held = m.heldWork()
-	case f.isBesideWork && float64(f.held) > f.ended: // its requests may be as long
+	case f.isBesideWork && float64(f.held) > f.ended, f.isApart && f.nature == unknown && beside > 0: // its requests may be as long
 		held, own = m.heldWork()+f.held, f.held
 	default:
 		return false
 	}
-	if own == 0 { // each tenant can have one, as long as possible
+	if held += beside; own == 0 { // each tenant can have one, as long as possible
 		return !m.fits(held, m.needOfOthers()+0.6)
 	}
 	return !m.fits(held, m.spare(f))
