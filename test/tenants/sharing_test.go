@@ -267,6 +267,30 @@ func TestSharing(t *testing.T) {
 	}
 }
 
+// TestPagePassesExports: the page of a tenant does not wait for its exports, although they came first and none ends.
+func TestPagePassesExports(t *testing.T) {
+	t.Parallel()
+	m := startSleepers(t, 8)
+	addr, jetway := sharingSite(t, "member_capacity: 8", m)
+	defer jetway.KillAll() // a stop would wait for the exports
+	c := &clients{addr: addr}
+	defer c.stop()
+	c.request("/t/t2/1ms")
+	c.request("/t/t1/1ms")
+	for i := range 24 {
+		export, err := net.Dial("tcp", addr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer export.Close()
+		fmt.Fprintf(export, "GET /t/t1/export/%d/1h HTTP/1.1\r\nHost: app.test\r\n\r\n", i)
+	}
+	harness.Eventually(t, "exports run", func() bool { return m.has.Load() >= 3 })
+	if status := c.request("/t/t1/1ms"); status != 200 {
+		t.Errorf("the page gets %d", status)
+	}
+}
+
 // evenTimes returns a function that draws times with an exponential distribution. All of 1,000 draws are different
 // and together have exactly this distribution, so that percentiles vary little.
 func evenTimes() func() float64 {
