@@ -47,7 +47,7 @@ func (m *Member) setNature(f *flow, n nature, now float64) {
 	} else if f.nature != unknown && n == unknown {
 		m.judged = without(m.judged, f)
 	}
-	if f.nature, f.natureAt = n, now; n == works {
+	if f.nature, f.natureAt, f.fitted = n, now, 0; n == works {
 		f.habit, f.hints, f.hasHarmed, f.mayBeAcquitted = 0, 0, false, false
 	}
 	for _, g := range m.judged {
@@ -105,6 +105,8 @@ func (m *Member) nextNature(f *flow, now float64) nature {
 		return unknown
 	case n != works && has < size && m.areIdleCommon(now), isCommon && (f.isSuspect() || has < size):
 		return unknown
+	case f.fitted > 0 && has > float64(f.fitted)+1:
+		return inDoubt
 	case n == idle, float64(f.parked) >= size && m.witnesses.last > now-oldAge:
 		return idle
 	case isCommon:

@@ -47,6 +47,7 @@ type flow struct {
 	mayBeAcquitted   bool // see Member.convict
 	hasHarmed        bool // see Member.convict
 	wasRetried       bool // see retrySilent
+	fitted           int  // it counts as idle only because so few requests did no harm; 0: it does not
 	hints            float64
 	isSilent, isBusy bool    // its oldest request is a silent stream, or another stream
 	oldest           float64 // age of its oldest request that counts and is no work, while it waits

@@ -65,7 +65,9 @@ func (m *Member) witness(r *Request, least, now float64) {
 		}
 		allFit := f == t.of && t.filledAt > 0 && t.missed == 0 && f.queuedPlain() == 0 && f.before >= f.held-f.heldWork+f.parked
 		if float64(f.before) >= size || allFit {
-			m.setNature(f, idle, now)
+			if m.setNature(f, idle, now); float64(f.before) < size {
+				f.fitted, f.hints = f.before, max(f.hints, 2*hintsMin) // so more are tried at once
+			}
 			m.size.proven = max(m.size.proven, float64(m.held))
 			return
 		}
