@@ -316,5 +316,7 @@ func (t *frameTransport) update(h streamCarrier, cfg *activeConfig, now time.Tim
 // connection.
 func (t *frameTransport) mustClose(cfg *activeConfig) bool {
 	c, limit := t.conn, cfg.Limits.RequestsPerConnection
-	return c.acceptsNoRequests() || c.requestCount > 0 && c.closesAfterResponse() || limit > 0 && c.requestCount >= limit
+	// In a handover, a client with HTTP/2 would come back and be sent away again and again. Each time, Chromium can lose a request.
+	stays := c.http2.Load() != nil && !c.server.leavesClients.Load()
+	return c.acceptsNoRequests() || c.requestCount > 0 && c.closesAfterResponse() && !stays || limit > 0 && c.requestCount >= limit
 }

@@ -32,6 +32,34 @@ func TestUnreadEnd(t *testing.T) {
 	}
 }
 
+// TestHTTP2StaysInHandover: a client is sent away only once, when it cannot come back to this process.
+func TestHTTP2StaysInHandover(t *testing.T) {
+	f := func(sendAway func(*Server)) {
+		t.Helper()
+		host, port, _ := net.SplitHostPort(startMember(t, echoMember(plainAnswer)))
+		n, _ := net.LookupPort("tcp", port)
+		p := startCluster(t, func(c *Config) { c.Listeners[0].HTTP2 = HTTP2Always }, balancer.ClusterConfig{},
+			[]balancer.Member{{ID: "m", Domain: "d", Host: host, HTTP: uint16(n), Weight: 1}})
+		p.DisableKeepAlives(true)
+		c, id := harness.DialHTTP2(t, p.address, ""), uint32(1)
+		ask := func() error {
+			c.Get(id, "a.test", "/")
+			_, err := c.Await(id, nil)
+			id += 2
+			return err
+		}
+		for range 3 {
+			if err := ask(); err != nil || len(c.GoAways()) > 0 {
+				t.Fatalf("while the address is still here: %v, GOAWAY %v", err, c.GoAways())
+			}
+		}
+		sendAway(p.Server)
+		harness.Eventually(t, "the client is asked to leave", func() bool { return len(c.GoAways()) > 0 || ask() != nil && len(c.GoAways()) > 0 })
+	}
+	f((*Server).CloseIdleClientConnections)
+	f(func(s *Server) { go s.LeaveClients(t.Context()) })
+}
+
 // TestUnreadResponse: the memory of a long response is counted before the client reads it.
 func TestUnreadResponse(t *testing.T) {
 	s := &Server{}

@@ -20,7 +20,7 @@ const (
 
 // DisableKeepAlives makes clients reconnect. While it is on, every response has
 // Connection: close, and a new connection serves one request. Jetway refuses no
-// request.
+// request. Clients with HTTP/2 stay until CloseIdleClientConnections.
 func (s *Server) DisableKeepAlives(disable bool) {
 	if disable {
 		s.keepAlives.CompareAndSwap(keepAlivesOn, keepAlivesOff)
@@ -67,6 +67,7 @@ func (s *Server) StopAccepting() {
 // timeouts.drain at most, or until ctx ends. It closes no connection that a client may
 // still use: the response to the next request does. Then Run must end.
 func (s *Server) LeaveClients(ctx context.Context) {
+	s.leavesClients.Store(true)
 	s.DisableKeepAlives(true)
 	by := time.Now().Add(s.activeConfig.Load().Timeouts.Drain)
 	s.mu.Lock()

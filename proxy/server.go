@@ -81,6 +81,7 @@ type Server struct {
 	connsWithGoroutine  atomic.Int64 // client connections that have a goroutine
 	draining            atomic.Bool
 	keepAlives          atomic.Int32 // keepAlivesOn, or one of the values after it
+	leavesClients       atomic.Bool  // another process takes all new connections
 	conns               connSet
 	flights             flights
 	heldPlaces          heldPlaces
