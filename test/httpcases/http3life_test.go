@@ -134,7 +134,8 @@ func TestHTTP3Reloads(t *testing.T) {
 	harness.Eventually(t, "the client is asked to leave", c.MustLeave.Load)
 	reload(on)
 	_, checkSecond := hold(t, s, arrived)
-	s.WriteFile(t, "loadbalancer.conf", off)
+	// The key keeps the old process from reloading the file by itself.
+	s.WriteFile(t, "loadbalancer.conf", strings.Replace(off, "  access_log:", "  limits: {sessions: 2000}\n  access_log:", 1))
 	if out, err := s.Upgrade(t); err != nil {
 		t.Fatal(err, out)
 	}
