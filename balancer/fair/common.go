@@ -32,13 +32,17 @@ func (m *Member) noteCommon(now float64) {
 	}
 	c, size := &m.common, m.size.given
 	all, most, modest, ofModest := 0, 0, 0, 0
-	for _, f := range m.flows {
-		if old := f.old + f.parked; old > 0 && float64(old) < size && f.nature == unknown && now-f.waitedAt > habitTime {
-			modest, ofModest = modest+1, ofModest+old
+	for _, first := range m.flows {
+		long, old := 0, 0
+		for f := range m.ofTenantOnce(first) { // the paths of one tenant show nothing about the others
+			if n := f.old + f.parked; float64(n) < size && f.nature == unknown && now-f.waitedAt > habitTime {
+				old += n
+			}
+			if f.nature != idle || float64(f.long) < size {
+				long += f.long
+			}
 		}
-		if f.nature != idle || float64(f.long) < size {
-			all, most = all+f.long, max(most, f.long)
-		}
+		all, most, modest, ofModest = all+long, max(most, long), modest+min(old, 1), ofModest+old
 	}
 	if float64(all) > size {
 		c.someUntil = now + commonTime

@@ -52,7 +52,9 @@ func (m *Member) setNature(f *flow, n nature, now float64) {
 	}
 	for _, g := range m.judged {
 		if n == idle && g != f { // its requests can have caused the hints of others
-			g.hints = 0
+			if g.hints = 0; g.tenant == f.tenant && g.isSilent && f.isSilent { // but it is probably of the same kind
+				g.hints = 2 * hintsMin
+			}
 		}
 	}
 	if n == idle && float64(f.before) >= m.size.given {

@@ -1,6 +1,9 @@
 package fair
 
-import "slices"
+import (
+	"iter"
+	"slices"
+)
 
 // A tenant can have pages, exports and event streams at a time. They differ by their paths. So at a member of a given size, the
 // long requests to one path are set apart as a flow of their own, which is judged alone. The rest need not wait behind them.
@@ -17,6 +20,17 @@ func (s *shares) find(c Claim) (f *flow, apart []*flow) {
 		}
 	}
 	return s.byTenant[c.Tenant], apart
+}
+
+// ofTenantOnce returns all flows of a tenant for one of them, and none for the others.
+func (s *shares) ofTenantOnce(f *flow) iter.Seq[*flow] {
+	return func(yield func(*flow) bool) {
+		apart := s.apart[f.tenant]
+		if f.isApart && (f != apart[0] || s.byTenant[f.tenant] != nil) || !f.isApart && !yield(f) {
+			return
+		}
+		slices.Values(apart)(yield)
+	}
 }
 
 // divide gives the flows of a tenant one share together while several of them wait. The rest is not blamed for the queues of the others.
@@ -91,6 +105,8 @@ func (m *Member) findPaths(now float64) {
 		switch votes := f.parkedPaths.lead; {
 		case f.isApart, len(m.apart) > 0 && len(m.apart[f.tenant]) >= apartMax:
 		case votes > 1 && (isStuck || float64(votes) >= m.size.given/2):
+			m.setApart(f, f.parkedPaths.path)
+		case f.parked > 0 && f.queuedPlain() > 0 && f.lanes.plain.lastInLine().Claim.Path != f.parkedPaths.path: // or these would seem idle too
 			m.setApart(f, f.parkedPaths.path)
 		case f.nature == idle && f.oldPaths.lead > 1, isStuck && f.lanes.has(f.oldPaths.path):
 			m.setApart(f, f.oldPaths.path)

@@ -66,6 +66,21 @@ func TestWorkAfterFewStreams(t *testing.T) {
 	}
 }
 
+// TestWorkAfterIdlePaths: the idle requests of a tenant make neither its exports seem idle, nor idle requests seem common.
+func TestWorkAfterIdlePaths(t *testing.T) {
+	for _, each := range [][]int{{1}, {1, 1}, {1, 1, 1}, {3, 3, 3}} {
+		for _, work := range []float64{8, 20} {
+			s := eightWorkers(3, flood{tenant: 2, clients: 1, connections: 24, work: work, after: 30})
+			for i, n := range each {
+				s.floods = append(s.floods, flood{tenant: 2, clients: 1, connections: n, work: []float64{300, 20, 300}[i], polls: true, streams: i != 1, silent: true, path: uint64(10 + i)})
+			}
+			if r := play(s, false, withSharing(true)); r.slowPercent() > 30 || work < 2*pollAge && r.slowPercent() > 1 || r.quietRefused > 0 { // longer ones are tried
+				t.Errorf("%v idle, exports of %v s: %d %% of the others' requests are slow, and %d refused", each, work, r.slowPercent(), r.quietRefused)
+			}
+		}
+	}
+}
+
 // TestPathsLeaveNothing: after any scene with long requests, no count is left, whichever flows they were moved between.
 func TestPathsLeaveNothing(t *testing.T) {
 	for seed, kind := range longKinds() {

@@ -53,6 +53,7 @@ type flood struct {
 	rate        float64 // per second
 	work        float64 // of its page; 0: the usual pages
 	ramp        float64 // how long it takes to open the connections
+	after       float64 // they open so much later
 	clients     int
 	session     bool // all requests go to the first member
 	polls       bool

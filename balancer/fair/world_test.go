@@ -183,7 +183,7 @@ func (w *world) startUsual() {
 
 func (w *world) startFlood(f *flood) {
 	for i := range f.connections {
-		w.events.add(eventBegin+.001+(f.ramp+.02)*float64(i)/float64(f.connections), func() { w.sendFlood(f) })
+		w.events.add(eventBegin+f.after+.001+(f.ramp+.02)*float64(i)/float64(f.connections), func() { w.sendFlood(f) })
 	}
 	var next func()
 	next = func() {
