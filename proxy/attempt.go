@@ -415,6 +415,7 @@ func (a *attempt) read(limit int, wait time.Duration, by *time.Time) error {
 			return err
 		}
 		if over, err := a.upload.read(limit, a.sendContinue); !over {
+			c.readClock()
 			return err
 		}
 		now = c.recentTime
@@ -437,11 +438,14 @@ func (a *attempt) read(limit int, wait time.Duration, by *time.Time) error {
 			}
 		})
 		if err := a.readUntilAcknowledged(limit, *by); !tcp.TimedOut(err) {
+			c.readClock()
 			return err
 		}
 	}
 	mc.SetReadBy(*by)
-	return mc.fill(limit)
+	err := mc.fill(limit)
+	c.readClock() // the next limits count from here
+	return err
 }
 
 // readBriefly reads from the member, but waits only until the waitTimer fires.

@@ -141,9 +141,10 @@ func (c *clientConn) write(b []byte) (sent int, err error) {
 // send writes b to the client.
 func (w *response) send(b []byte) fault {
 	c := w.conn
-	c.stream.SetWriteTimeout(limitWait(w.idleTimeout, c.recentTime, w.endBy), c.recentTime)
+	now := c.recentTime.Add(time.Since(c.recentTime)) // whatever the request has waited for, that is not the client's fault
+	c.stream.SetWriteTimeout(limitWait(w.idleTimeout, now, w.endBy), now)
 	if w.long { // otherwise it waits since the response began
-		c.setWaitingForClientSince(time.Now())
+		c.setWaitingForClientSince(now)
 	}
 	n, err := c.write(b)
 	w.bytes += int64(n)
