@@ -59,7 +59,7 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	err := run(ctx, os.Args[1:], os.Stdout)
-	if err != nil {
+	if err != nil && !errors.Is(err, flag.ErrHelp) {
 		fmt.Fprintln(os.Stderr, "bench:", err)
 		os.Exit(1) // run has returned, so all processes have been stopped
 	}
@@ -115,7 +115,7 @@ type flags struct {
 func parse(args []string) (*flags, error) {
 	f := &flags{}
 	set := flag.NewFlagSet("bench", flag.ContinueOnError)
-	set.StringVar(&f.scenarios, "scenario", "", "letters of scenarios, separated by commas, or all; empty: w, and with -load all")
+	set.StringVar(&f.scenarios, "scenario", "", "letters of scenarios, separated by commas, or all, which takes hours; empty: w (a web site), and with -load all")
 	set.StringVar(&f.load, "load", "", "part of the names of the loads of a scenario that are wanted, such as \"10 MB\"; empty: all")
 	set.StringVar(&f.proxies, "proxies", "", "names, separated by commas; empty: every jetway and rival")
 	set.StringVar(&f.jetways, "jetway", "", "NAME=BINARY,...: builds of Jetway, of which the first is compared with the rest; without BINARY, or by default, this module")

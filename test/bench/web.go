@@ -53,7 +53,7 @@ func webLoads() []webLoad {
 		{name: "HTTP/2, in turns", siteTask: task(secureHTTP2, 400, 3000, turn, 45*second), latency: true, headline: true},
 		{name: "TLS and HTTP/1.1, together", siteTask: task(secureHTTP1, 400, 3000, 0, 20*second)},
 		{name: "TLS and HTTP/1.1, in turns", siteTask: task(secureHTTP1, 600, 3000, turn, 35*second), headline: true},
-		{name: "plain, half busy", siteTask: task(plainHTTP, 128, 12_000, 0, 15*second)},
+		{name: "plain, half busy", siteTask: task(plainHTTP, 128, 12_000, 0, 15*second), headline: true},
 		{name: "plain, saturated", siteTask: task(plainHTTP, 128, 0, shortTurn, 15*second), headline: true},
 		{name: "a second thread, HTTP/2", siteTask: task(secureHTTP2, 400, 3000, turn, 56*second), threads: true},
 		{name: "a second thread, plain", siteTask: task(plainHTTP, 128, 12_000, shortTurn, 20*second), threads: true},
