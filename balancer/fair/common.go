@@ -31,7 +31,7 @@ func (m *Member) noteCommon(now float64) {
 		}
 	}
 	c, size := &m.common, m.size.given
-	all, most, modest, ofModest := 0, 0, 0, 0
+	all, most, tenants, modest, ofModest := 0, 0, 0, 0, 0
 	for _, first := range m.flows {
 		long, old := 0, 0
 		for f := range m.ofTenantOnce(first) { // the paths of one tenant show nothing about the others
@@ -42,12 +42,13 @@ func (m *Member) noteCommon(now float64) {
 				long += f.long
 			}
 		}
-		all, most, modest, ofModest = all+long, max(most, long), modest+min(old, 1), ofModest+old
+		all, most, tenants = all+long, max(most, long), tenants+min(long, 1)
+		modest, ofModest = modest+min(old, 1), ofModest+old
 	}
 	if float64(all) > size {
 		c.someUntil = now + commonTime
 	}
-	if float64(all-most) > size {
+	if float64(all-most) > size || float64(all-most) == size && tenants > 2 { // one tenant's work can have just all workers
 		c.sureUntil = now + commonTime
 	}
 	if modest >= commonMin && float64(ofModest) >= size/4 && now-m.blamedAt > retryAfter {

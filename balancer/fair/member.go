@@ -233,8 +233,11 @@ func (m *Member) tidy(now, passed float64) {
 		large: float64(m.heavy) + m.peers.InFlight - m.peers.Light, waiting: len(m.waiting) > 0, onlyHeavy: true}
 	m.meanOthers -= m.meanOthers * min(passed/memory, 1)
 	for _, f := range m.flows {
-		need, fades := f.needNow(), min(passed/memory, 1)
-		m.meanOthers, f.usual, f.oldest = m.meanOthers+need*fades, f.usual+(need-f.usual)*fades, 0
+		f.usual -= f.usual * min(passed/memory, 1)
+		if f.oldest = 0; f.queuedPlain() == 0 && f.nature == unknown {
+			n := float64(f.held-f.heldWork) * min(passed/memory, 1)
+			m.meanOthers, f.usual = m.meanOthers+n, f.usual+n
+		}
 		if keep := 1 - min(passed/memory, 1); now-f.waitedAt < habitTime {
 			f.spent, f.ended = f.spent*keep+float64(f.held)*min(passed, 2*tidyEvery), f.ended*keep
 		}

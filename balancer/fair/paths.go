@@ -59,11 +59,11 @@ func (m *Member) heldBeside(f *flow) (n int) {
 	if len(m.apart) == 0 || m.areIdleCommon(m.clock.now()) {
 		return 0
 	}
-	if rest := m.byTenant[f.tenant]; rest != nil && rest != f && rest.nature == unknown && float64(rest.held) > rest.ended {
+	if rest := m.byTenant[f.tenant]; rest != nil && rest != f && rest.nature == unknown && rest.mayBeLong() {
 		n = rest.held - rest.heldWork
 	}
 	for _, g := range m.apart[f.tenant] {
-		if g != f && g.nature == unknown {
+		if g != f && g.nature == unknown && g.mayBeLong() {
 			n += g.held - g.heldWork
 		}
 	}
@@ -106,15 +106,28 @@ func (m *Member) findPaths(now float64) {
 		case f.isApart, len(m.apart) > 0 && len(m.apart[f.tenant]) >= apartMax:
 		case votes > 1 && (isStuck || float64(votes) >= m.size.given/2):
 			m.setApart(f, f.parkedPaths.path)
-		case f.parked > 0 && f.queuedPlain() > 0 && f.lanes.plain.lastInLine().Claim.Path != f.parkedPaths.path: // or these would seem idle too
-			m.setApart(f, f.parkedPaths.path)
-		case f.nature == idle && f.oldPaths.lead > 1, isStuck && f.lanes.has(f.oldPaths.path):
+		case f.nature == idle && f.oldPaths.lead > 1:
 			m.setApart(f, f.oldPaths.path)
-		case isStuck: // most old ones can be a few idle streams
-			if path := f.lanes.plain.lastInLine().Claim.Path; m.hasOld(f, path, long, now) {
-				m.setApart(f, path)
-			}
+		case isStuck || f.hasPolls && f.queuedPlain() > 0:
+			m.findQueuedPath(f, isStuck, long, now)
 		}
+	}
+}
+
+// findQueuedPath is for a flow whose old requests can be a few idle ones, while those to another path wait.
+func (m *Member) findQueuedPath(f *flow, isStuck bool, long, now float64) {
+	var queued vote
+	for _, w := range f.lanes.all() {
+		queued.add(w.Claim.Path)
+	}
+	isClear := queued.lead > 1 && 2*queued.lead > f.queued
+	switch {
+	case isClear && f.parked > 0 && float64(f.parked) < m.size.given/2 && f.nature == unknown && queued.path != f.parkedPaths.path && !m.areIdleCommon(now):
+		m.setApart(f, f.parkedPaths.path) // parked requests cannot be moved, and would make the others seem idle
+	case isStuck && f.lanes.has(f.oldPaths.path):
+		m.setApart(f, f.oldPaths.path)
+	case isStuck && isClear && m.hasOld(f, queued.path, long, now):
+		m.setApart(f, queued.path)
 	}
 }
 

@@ -53,18 +53,6 @@ func (m *Member) needOfOthers() float64 {
 	return max(m.size.small.places(), m.meanOthers) + m.size.peers.Light
 }
 
-// needNow returns what a flow adds to needOfOthers. Pages that wait beside work keep what they had, or it would take their workers for good.
-func (f *flow) needNow() float64 {
-	switch {
-	case f.nature != unknown:
-	case f.queuedPlain() == 0:
-		return float64(f.held - f.heldWork)
-	case f.isBesideWork:
-		return f.usual
-	}
-	return 0
-}
-
 // needBeside is needOfOthers without what a flow has needed before it had to wait.
 func (m *Member) needBeside(f *flow) float64 {
 	return max(m.needOfOthers()-f.usual, 0)
@@ -86,7 +74,7 @@ func (m *Member) isHeldBack(f *flow, work bool) bool {
 		}
 	case work:
 		held = m.heldWork()
-	case f.isBesideWork && float64(f.held) > f.ended, f.isApart && f.nature == unknown && beside > 0: // its requests may be as long
+	case (f.isBesideWork || f.isApart && f.nature == unknown && beside > 0) && f.mayBeLong():
 		held, own = m.heldWork()+f.held, f.held
 	default:
 		return false
@@ -96,6 +84,9 @@ func (m *Member) isHeldBack(f *flow, work bool) bool {
 	}
 	return !m.fits(held, m.spare(f))
 }
+
+// mayBeLong reports whether a flow has more requests in flight than have ended lately.
+func (f *flow) mayBeLong() bool { return float64(f.held) > f.ended }
 
 // spare returns how many workers work leaves free.
 func (m *Member) spare(f *flow) float64 {
