@@ -122,7 +122,7 @@ func (m *Member) findQueuedPath(f *flow, isStuck bool, long, now float64) {
 	}
 	isClear := queued.lead > 1 && 2*queued.lead > f.queued
 	switch {
-	case isClear && f.parked > 0 && float64(f.parked) < m.size.given/2 && f.nature == unknown && queued.path != f.parkedPaths.path && !m.areIdleCommon(now):
+	case isClear && f.parked > 0 && !f.isSuspect() && queued.path != f.parkedPaths.path && !m.areIdleCommon(now):
 		m.setApart(f, f.parkedPaths.path) // parked requests cannot be moved, and would make the others seem idle
 	case isStuck && f.lanes.has(f.oldPaths.path):
 		m.setApart(f, f.oldPaths.path)

@@ -68,7 +68,7 @@ func TestWorkAfterFewStreams(t *testing.T) {
 
 // TestWorkAfterIdlePaths: the idle requests of a tenant make neither its exports seem idle, nor idle requests seem common.
 func TestWorkAfterIdlePaths(t *testing.T) {
-	for _, each := range [][]int{{1}, {1, 1}, {1, 1, 1}, {3, 3, 3}} {
+	for _, each := range [][]int{{1}, {1, 1}, {2, 0, 2}, {1, 1, 1}, {2, 2, 2}, {3, 3, 3}} {
 		for _, work := range []float64{8, 20} {
 			s := eightWorkers(3, flood{tenant: 2, clients: 1, connections: 24, work: work, after: 30})
 			for i, n := range each {
