@@ -104,7 +104,8 @@ func (m *Member) findPaths(now float64) {
 		f.parkedPaths.lead = min(f.parkedPaths.lead, f.parked)
 		switch votes := f.parkedPaths.lead; {
 		case f.isApart, len(m.apart) > 0 && len(m.apart[f.tenant]) >= apartMax:
-		case votes > 1 && (isStuck || float64(votes) >= m.size.given/2):
+		case votes > 1 && (isStuck || float64(votes) >= m.size.given/2),
+			float64(f.parked) >= m.size.given/2 && f.held+f.queued == 0 && !m.areIdleCommon(now): // to several paths; the next one may be work
 			m.setApart(f, f.parkedPaths.path)
 		case f.nature == idle && f.oldPaths.lead > 1:
 			m.setApart(f, f.oldPaths.path)

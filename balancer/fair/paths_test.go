@@ -81,6 +81,18 @@ func TestWorkAfterIdlePaths(t *testing.T) {
 	}
 }
 
+// TestWorkAfterIdleBesidePages: what a try has shown about the streams of a tenant with pages does not count for its later exports.
+func TestWorkAfterIdleBesidePages(t *testing.T) {
+	s := eightWorkers(0, flood{clients: 1, connections: 24, work: 8, streams: true, after: 30})
+	s.load, s.tenants = .025, []simTenant{{.5, 1, 1}, {.25, 1, 1}, {.25, 1, 1}}
+	for path := range uint64(3) {
+		s.floods = append(s.floods, flood{clients: 1, connections: 2, work: 300, polls: true, streams: true, silent: true, path: 10 + path})
+	}
+	if slow := play(s, false, withSharing(true)).slowPercent(); slow > 1 {
+		t.Errorf("%d %% of the others' requests are slow", slow)
+	}
+}
+
 // TestPathsLeaveNothing: after any scene with long requests, no count is left, whichever flows they were moved between.
 func TestPathsLeaveNothing(t *testing.T) {
 	for seed, kind := range longKinds() {
