@@ -97,7 +97,7 @@ func TestHTTP3Upgrades(t *testing.T) {
 func TestHTTP3Reloads(t *testing.T) {
 	t.Parallel()
 	script, arrived, release := holdingMember()
-	s, on := startHTTP3(t, script, "")
+	s, on := startHTTP3(t, script, "  timeouts: {drain: 10m, response_header: 10m}")
 	off := strings.Replace(on, "http3: true, ", "", 1)
 	reload := func(config string) {
 		t.Helper()
@@ -143,7 +143,11 @@ func TestHTTP3Reloads(t *testing.T) {
 	if refusal, ok := errors.AsType[*quic.TransportError](err); !ok || refusal.ErrorCode != quic.ConnectionRefused {
 		t.Errorf("the old process must begin no connection with its outdated configuration: %v", err)
 	}
-	want3(t, c, 200, "", get3("/"))
+	// The old process still hears its clients. After some seconds, it tells those that stay to repeat new requests elsewhere.
+	r, err := c.Ask(get3("/"))
+	if rejection, ok := errors.AsType[*quic.StreamError](err); r.Status != 200 && (!ok || rejection.ErrorCode != 0x10b) {
+		t.Errorf("on an old connection: %v, status %d", err, r.Status)
+	}
 	s.WriteFile(t, "loadbalancer.conf", on)
 	if out, err := s.Upgrade(t); err == nil || !strings.Contains(out, "after http3 was switched off") || strings.Contains(out, "restart") {
 		t.Errorf("HTTP/3 while the old process has its port: %v, %s", err, out)
