@@ -104,7 +104,7 @@ func readDirectives(fields []http1.Field, header string) directives {
 				d.noStore = true
 			}
 		}
-		if bytes.Count(fields[i].Value, []byte(`"`))%2 == 1 { // a quote without an end could hide private
+		if http1.HasOpenQuote(fields[i].Value) { // it could hide private
 			d.noStore = true
 		}
 	}

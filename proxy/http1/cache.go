@@ -71,7 +71,25 @@ func NextDirective(list []byte) (token, rest []byte, ok bool) {
 	if list == nil {
 		return nil, nil, false
 	}
-	quoted := false
+	if at, _ := firstComma(list); at >= 0 {
+		return Trim(list[:at]), list[at+1:], true
+	}
+	return Trim(list), nil, true
+}
+
+// HasOpenQuote reports whether a list ends inside a quoted string.
+func HasOpenQuote(list []byte) bool {
+	for {
+		at, quoted := firstComma(list)
+		if at < 0 {
+			return quoted
+		}
+		list = list[at+1:]
+	}
+}
+
+// firstComma finds a comma outside of quoted strings. Without one, at is -1, and quoted says how the list ends.
+func firstComma(list []byte) (at int, quoted bool) {
 	for i := 0; i < len(list); i++ {
 		switch c := list[i]; {
 		case quoted && c == '\\':
@@ -79,10 +97,10 @@ func NextDirective(list []byte) (token, rest []byte, ok bool) {
 		case c == '"':
 			quoted = !quoted
 		case c == ',' && !quoted:
-			return Trim(list[:i]), list[i+1:], true
+			return i, false
 		}
 	}
-	return Trim(list), nil, true
+	return -1, quoted
 }
 
 // isCacheSpecificHeader reports whether a header controls only one kind of
