@@ -291,6 +291,7 @@ func (x *exchange) endAmounts() {
 	switch {
 	case !r.amounts.isOpen:
 		return
+	case r.conn.closedBy() == drainTimeout: // Jetway has cut it off
 	case x.response.started && x.fault != noFault && x.fault.endedBy() != "client": // it has broken off
 	case x.touched && x.response.started:
 		status = x.response.status

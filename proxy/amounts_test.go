@@ -178,6 +178,24 @@ func TestBrokenResponseCostsNothing(t *testing.T) {
 	s.wantAmounts("[{cost 5}]")
 }
 
+// TestCutOffRequestCostsNothing: at the end of timeouts.drain, its client has not left.
+func TestCutOffRequestCostsNothing(t *testing.T) {
+	t.Parallel()
+	arrived := make(chan struct{}, 1)
+	s := start(t, plan{tenants: "directory: {file: tenants.csv}", services: `app: {hosts: ["*.app.test"], domains: {web: {}}, rules: [{path: /, cost: 5}]}`,
+		app: func(_ http.ResponseWriter, r *http.Request) {
+			arrived <- struct{}{}
+			select {
+			case <-r.Context().Done():
+			case <-t.Context().Done():
+			}
+		}})
+	s.dial().send("GET acme.app.test/")
+	harness.Eventually(t, "the member has the request", func() bool { return len(arrived) > 0 })
+	s.stop()
+	s.wantAmounts("[]")
+}
+
 func TestAmountsInRateLimit(t *testing.T) {
 	t.Parallel()
 	s := start(t, plan{tenants: `directory: {file: tenants.csv}, amounts: [tokens, rows], plans: {p: {tenants: [acme], minute_quota: {amounts: {tokens: 350}},
