@@ -19,6 +19,7 @@ import (
 	"jetway/app/order"
 	"jetway/tenant"
 	"jetway/tenant/orders"
+	"jetway/tenant/stored"
 )
 
 func tenantsList() *cobra.Command {
@@ -195,6 +196,9 @@ func (cl *client) listedTenants(c *cobra.Command) (list []order.TenantRow, err e
 			return rowsOf(known, cl.ordersOfTenants(c)), err
 		}
 		if list = append(list, page.Tenants...); page.Next == "" {
+			if page.DirectoryKind == "store" && !page.DirectoryUp {
+				fmt.Fprintf(c.ErrOrStderr(), "%v (warning)\n", stored.ErrNotJoined)
+			}
 			return list, nil
 		}
 		q.Set("after", page.Next)

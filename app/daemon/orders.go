@@ -189,6 +189,9 @@ func (k *orderKeeper) restore(dir string) {
 	f.Dir, f.Orders, f.Usage, f.Keys, f.Site, f.SaveLeftKeys = dir, &k.Env, lb.usage, lb.tenants.revoked, k.site(), lb.saveCredentials
 	f.Certificates = lb.certificates.Earlier()
 	f.Import(k.Store.NodeOfFolder() == "" && len(k.Store.Problems()) == 0, cfg.Standby != nil)
+	if disk != nil && k.Store.NoticeRestore(&k.folder) {
+		lb.log.Warn().Msg("the folder for state is a copy, or the machine has failed; new IDs of tenants leave a gap, and bills can lack the last usage")
+	}
 	k.review(cfg, true)
 	if dir != "" && lb.before == nil && len(readRecord(dir)) > 0 {
 		lb.beforeEnded.Store(new(time.Now()))
@@ -225,6 +228,9 @@ func (k *orderKeeper) runStore(ctx context.Context) error {
 		k.lb.log.Info().Msg("left the list of load balancers; the database has its orders and its usage")
 	} else if heir != "" {
 		k.lb.log.Info().Str("peer", heir).Msg("left the list of load balancers; a peer has its orders and its usage")
+	}
+	if k.folder.Path != "" {
+		k.Store.NoteStop(&k.folder)
 	}
 	return nil
 }

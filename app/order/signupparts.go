@@ -61,7 +61,11 @@ func deleteHost(c *Call, in *aHost) (*TenantResult, error) {
 	had := false
 	t, err := c.changeOne(&in.aTenant, func(t *stored.Tenant) error {
 		had = hasHost(t, in.Host)
-		t.SetHost(strings.ToLower(strings.TrimSuffix(in.Host, ".")), "")
+		host := strings.ToLower(strings.TrimSuffix(in.Host, "."))
+		t.SetHost(host, "")
+		if _, isValid := tenant.CleanName(host); isValid && !had && c.IsAnybodyAway() {
+			t.RemoveUnknownHost(host)
+		}
 		return nil
 	}, nil)
 	if err != nil {

@@ -1,9 +1,11 @@
 package usage
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io/fs"
 	"maps"
 	"os"
@@ -124,7 +126,7 @@ func (k *Keeper) answerInherit(_ context.Context, question []byte) ([]byte, erro
 			}
 			continue
 		}
-		if err := k.createInherited(at); err != nil {
+		if err := cmp.Or(k.keepBefore(k.Store.Restores(), strings.TrimSuffix(name, "/")), k.createInherited(at)); err != nil {
 			return nil, err
 		}
 		entries, _ := os.ReadDir(at) // it has just been made sure of
@@ -137,6 +139,33 @@ func (k *Keeper) answerInherit(_ context.Context, question []byte) ([]byte, erro
 		}
 	}
 	return json.Marshal(wanted)
+}
+
+// keepBefore puts the copy of a folder aside, if its load balancer has since continued with a backup that is older.
+func (k *Keeper) keepBefore(restores []store.Restore, node string) error {
+	info, err := os.Stat(k.folderOf(node))
+	if err != nil { // there is no copy
+		return nil
+	}
+	for _, r := range restores {
+		aside := k.folderOf(node) + ".before-" + r.At.UTC().Format("20060102T150405Z")
+		if r.Node == node && info.ModTime().After(r.Since) && info.ModTime().Before(r.At) && !exists(aside) {
+			return os.Rename(k.folderOf(node), aside)
+		}
+	}
+	return nil
+}
+
+// restoredIn returns notes on the load balancers that may have lost usage of the time of a query with their folder.
+func (k *Keeper) restoredIn(q *Query) (notes []string) {
+	for _, r := range k.Store.Restores() {
+		if r.At.After(q.From) && (q.To.IsZero() || r.Since.Before(q.To)) {
+			notes = append(notes, fmt.Sprintf("%s started at %s with a copy of its folder, or after its machine had failed; if that was a backup, this lacks what it had counted since",
+				nameOf(r.Node), r.At.UTC().Format(time.RFC3339)))
+		}
+	}
+	slices.Sort(notes)
+	return notes
 }
 
 func (k *Keeper) answerInheritFile(_ context.Context, question []byte) ([]byte, error) {

@@ -38,6 +38,7 @@ func storedVersions() map[string]int {
 		"orders.json":         2,
 		"left-keys.json":      1,
 		"store/files":         1,
+		"store/original":      1,
 		"store/*.records":     1,
 		"overrides.json":      1,
 		"certificates/*.json": 1,

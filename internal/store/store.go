@@ -20,7 +20,8 @@
 //  5. An end is a record, and is never forgotten. "Until all have it" is not enough, because a restored folder would
 //     bring the order back. Only what expires anyway has a Lifetime.
 //  6. Changes are counted within one run of a process, because its folder can be an older copy (sync.go). Two runs
-//     that meet compare checksums first.
+//     that meet compare checksums first. A folder that may be such a copy says so (restored.go), because nobody else
+//     needs to know what it has lost.
 //  7. "All" is the addresses of the configuration, and the list (list.go). The addresses have those that were never
 //     reached, and the list those that nobody has configured. No clock removes an entry, because one that is silent
 //     can still serve clients. The list goes with each part of a copy. Otherwise one could learn that a load
@@ -89,6 +90,7 @@ type Store struct {
 	own         *Table // what this folder knows of itself
 	wake        chan struct{}
 	ofDatabase  *Table // see filledKey
+	restores    *Table // see Restore
 	wakeRemote  chan struct{}
 	waiting     atomic.Bool
 	leaving     atomic.Bool
@@ -128,6 +130,7 @@ func New(o Options) *Store {
 	s.list = s.Table(Kind{Name: ListKind, GoesFirst: true, Changed: func(_, _ Record, _ Origin) { s.listChanges.Add(1) }})
 	s.own = s.Table(Kind{Name: "folder", Reach: thisFolder})
 	s.ofDatabase = s.Table(Kind{Name: "database"})
+	s.restores = s.Table(Kind{Name: restoresKind, Reach: OneSite})
 	s.Handle(topicCheck, s.answerCheck)
 	s.Handle(topicSettled, s.answerSettled)
 	s.Handle(topicConfigured, s.answerConfigured)
@@ -145,7 +148,9 @@ func (s *Store) Load(d Disk) {
 			return err
 		})
 	}
-	s.begin(whole)
+	if s.begin(whole); !whole {
+		s.doubt()
+	}
 }
 
 // Read is Load for a Store that never runs, and counts the records of the disk as all.

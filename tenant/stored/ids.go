@@ -21,7 +21,7 @@ const (
 	anyDigit  = 10
 	blockSize = 100
 	// leap is at least how many IDs a run leaves out if no peer has confirmed its folder. That can be a backup, which lacks
-	// the last IDs that this load balancer has given. The same holds for a database that no peer has confirmed.
+	// the last IDs that this load balancer has given. The same holds after each store.DoubtedAt.
 	leap        = 1_000_000
 	clockBegins = 1767225600 // 2026-01-01, so that such IDs fit 31 bits for decades
 	// countedMax is the highest ID above which new ones are given. A caller can choose a higher one without using them up.
@@ -84,7 +84,7 @@ func (d *Directory) giveIDs(tenants []*Tenant) (lacking int) {
 	}
 	tenants = slices.DeleteFunc(slices.Clone(tenants), func(t *Tenant) bool { return t.ID != 0 })
 	if at := d.store.DoubtedAt(); len(tenants) > 0 && at > d.blocks.Get(leaptKey).Number {
-		// The database may have known no ID at all, so the clock gives a number that an earlier beginning has not reached.
+		// A backup can lack earlier leaps too, so the clock gives a number that an earlier beginning has not reached.
 		d.SkipUpTo(max(d.afterLeap(), tenant.ID(time.Now().Unix()-clockBegins+rand.Int64N(leap))))
 		d.blocks.Take(store.Here, store.Record{Key: leaptKey, Version: store.Version{Number: at}})
 	}

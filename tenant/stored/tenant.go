@@ -157,6 +157,13 @@ func (t *Tenant) SetSettings(text string) {
 // SetHost gives it a valid host. target has the path, and can have NameMark; empty: it removes the host.
 func (t *Tenant) SetHost(host, target string) { t.setClaim(markHost+host, target) }
 
+// RemoveUnknownHost takes a valid host away that only a load balancer which is cut off can have given it.
+func (t *Tenant) RemoveUnknownHost(host string) {
+	if len(t.Version()) < recordMax {
+		t.set(markHost+host, "", false)
+	}
+}
+
 // SetIssuerID gives it a valid ID of an issuer, or removes that.
 func (t *Tenant) SetIssuerID(id string, has bool) { t.setClaim(markIssuerID+id, flag(has)) }
 

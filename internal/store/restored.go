@@ -1,0 +1,101 @@
+package store
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"jetway/internal/files"
+)
+
+// A backup has whole records, and no peer needs to know that there were later ones. So only the folder can tell that it is
+// one: originalFile describes itself, which no copy can keep true. A snapshot of the disk can, but then the machine has
+// booted without a stop.
+
+const (
+	originalFile   = "original"
+	originalFormat = "jetway original 1\n%s %s %d\n" // its files.Identity, the boot or stopped, and Unix milliseconds
+	stopped        = "stopped"
+	restoresKind   = "restores"
+)
+
+// Restore says that a load balancer has started with a folder that may lack what it did between two times.
+type Restore struct {
+	Node      string
+	Since, At time.Time
+}
+
+// Restores returns those of this site.
+func (s *Store) Restores() (list []Restore) {
+	for r := range s.restores.All() {
+		node, _, _ := strings.Cut(r.Key, " ")
+		since, _ := strconv.ParseInt(r.Value, 10, 64) // 0 is early enough
+		list = append(list, Restore{node, time.UnixMilli(since), time.UnixMilli(r.Number)})
+	}
+	return list
+}
+
+// NoticeRestore tells all load balancers if the folder may be a backup, and reports this. Call it after Load.
+func (s *Store) NoticeRestore(f *Folder) (isRestored bool) {
+	if f.ReadOnly {
+		return false
+	}
+	since, isRestored := f.copiedSince(bootID())
+	if isRestored {
+		now := s.opts.Now().UnixMilli()
+		s.doubt()
+		s.restores.Take(Here, Record{Key: fmt.Sprint(s.node, " ", now), Version: Version{Number: now}, Value: strconv.FormatInt(since, 10)})
+	}
+	if !isRestored || s.Save() == nil { // else the next start notices it again
+		f.markOriginal(bootID())
+	}
+	return isRestored
+}
+
+// NoteStop says that the folder is whole, also after a reboot. Call it last.
+func (s *Store) NoteStop(f *Folder) {
+	if !f.ReadOnly && s.maySave() == nil && s.Save() == nil {
+		f.markOriginal(stopped)
+	}
+}
+
+// doubt raises DoubtedAt.
+func (s *Store) doubt() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.noteOfDatabaseLocked(doubtKey, "")
+}
+
+func bootID() string {
+	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // without one, only copies are noticed
+	return cmp.Or(strings.TrimSpace(string(id)), "unknown")
+}
+
+// copiedSince reports whether the folder may be a backup, and a time before it was made.
+func (f *Folder) copiedSince(boot string) (since int64, isCopy bool) {
+	file, err := os.Open(filepath.Join(f.Path, originalFile))
+	if err != nil { // the folder is new
+		return 0, false
+	}
+	defer file.Close()
+	var was, state string
+	fmt.Fscanf(file, originalFormat, &was, &state, &since) // a damaged one counts as a copy
+	is, err := files.Identity(file)
+	return since, err != nil || is != was || state != stopped && state != boot
+}
+
+// markOriginal writes a new file each time, so that an older one that is copied over it does not fit. After an error, the
+// next start can only take the folder for a backup.
+func (f *Folder) markOriginal(state string) {
+	files.Replace(filepath.Join(f.Path, originalFile), 0o600, time.Time{}, func(to *os.File) error {
+		identity, err := files.Identity(to)
+		if err == nil {
+			_, err = fmt.Fprintf(to, originalFormat, identity, state, time.Now().UnixMilli())
+		}
+		return err
+	})
+}

@@ -1,0 +1,37 @@
+package store
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+func TestFolderKnowsThatItIsACopy(t *testing.T) {
+	folder := &Folder{Path: t.TempDir()}
+	f := func(what, boot string, want bool) {
+		t.Helper()
+		if _, got := folder.copiedSince(boot); got != want {
+			t.Errorf("%s: a copy: %v, want %v", what, got, want)
+		}
+	}
+	f("a new folder", "one", false)
+	folder.markOriginal("one")
+	f("a crash of the process", "one", false)
+	f("a snapshot of a running machine", "two", true)
+
+	path := filepath.Join(folder.Path, originalFile)
+	older, _ := os.ReadFile(path)
+	folder.markOriginal(stopped)
+	f("a reboot", "two", false)
+	if err := os.WriteFile(path, older, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	f("a backup that was copied over it", "one", true)
+}
+
+func TestDamageRaisesDoubt(t *testing.T) {
+	s := New(Options{})
+	if s.Load(&Folder{Path: t.TempDir(), WasUsed: true}); s.DoubtedAt() == 0 {
+		t.Error("the files are gone, but IDs would go on without a gap")
+	}
+}

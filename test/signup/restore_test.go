@@ -1,0 +1,58 @@
+package signup
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"jetway/test/harness"
+)
+
+// TestRestoreGivesNoIDAgain: a restart leaves no gap. A backup does, and the bill says what it may lack.
+func TestRestoreGivesNoIDAgain(t *testing.T) {
+	harness.Parallel(t)
+	b := start(t, 1, options{})[0]
+	state, backup := filepath.Join(b.Dir, "state"), filepath.Join(t.TempDir(), "state")
+	first := b.must(t, "POST", "/tenants", `{"name": "first"}`).ID
+	b.Stop()
+	if err := os.CopyFS(backup, os.DirFS(state)); err != nil {
+		t.Fatal(err)
+	}
+	signUp := func() int64 {
+		b.StartAgain(t)
+		settle(t, b)
+		return b.must(t, "POST", "/tenants", `{"name": "later"}`).ID
+	}
+	lost := signUp()
+	if lost != first+1 {
+		t.Errorf("a restart leads from the ID %d to %d", first, lost)
+	}
+	b.Stop()
+	if err := errors.Join(os.RemoveAll(state), os.CopyFS(state, os.DirFS(backup))); err != nil {
+		t.Fatal(err)
+	}
+	if id := signUp(); id < lost+1000 {
+		t.Errorf("the lost tenant had the ID %d, and the next one has %d", lost, id)
+	}
+	contains(t, b.call("GET", "/usage?from=2026-01", "").text, "lb1 started at", "with a copy of its folder")
+}
+
+// TestHostIsTakenAcrossPartition: the later change counts, also at a load balancer that lacks the earlier one.
+func TestHostIsTakenAcrossPartition(t *testing.T) {
+	harness.Parallel(t)
+	all := start(t, 2, options{})
+	all[0].must(t, "POST", "/tenants", `{"name": "acme", "id": 5}`)
+	link := func(state harness.Link) { all[0].toPeer.Set(state); all[1].toPeer.Set(state) }
+	link(harness.Closed)
+	if r := all[0].call("PUT", "/tenants/acme/hosts/shop.acme.test", ""); r.status != 201 {
+		t.Fatal(r.text)
+	}
+	harness.Eventually(t, "lb2 takes the host", func() bool {
+		before := all[1].call("GET", "/tenants/acme", "").ETag
+		return all[1].call("DELETE", "/tenants/acme/hosts/shop.acme.test", "").ETag != before
+	})
+	link(harness.Open)
+	settle(t, all...)
+	expect(t, all, "shop.acme.test", "", "404")
+}
