@@ -12,7 +12,7 @@ import (
 
 // keysFromOwner say how to talk with members. A guest has those of the service that defines the domain, unless it has its own.
 func keysFromOwner() []string {
-	return []string{"member_scheme", "member_protocol", "member_tls", "member_keep_alive", "collect_body", "affinity"}
+	return []string{"member_scheme", "member_protocol", "member_tls", "member_keep_alive", "collect_body", "affinity", "tenant_members"}
 }
 
 // shareClusters gives a key of its own to each cluster whose domain another service defines, and the same settings for their
@@ -47,10 +47,16 @@ func (d *decoder) shareClusters(clusters []clusterAt, defaults *block) {
 // takeKeys gives a guest the values of the owner for the keys that it does not have.
 func (d *decoder) takeKeys(guest, owner *clusterAt, keys []memberKey) {
 	for _, k := range keys {
-		if !slices.ContainsFunc(guest.levels, func(b *block) bool { return d.at(k.in(b).Addr().Interface()) != nil }) {
+		verifies := k.path == "member_tls.insecure" && slices.ContainsFunc(keys, func(ca memberKey) bool { return ca.path == "member_tls.ca_file" && d.hasKey(guest, ca) })
+		if !d.hasKey(guest, k) && !verifies {
 			k.in(guest.block()).Set(k.in(owner.block()))
 		}
 	}
+}
+
+// hasKey reports whether the file has a key for a cluster, apart from the defaults.
+func (d *decoder) hasKey(c *clusterAt, k memberKey) bool {
+	return slices.ContainsFunc(c.levels, func(b *block) bool { return d.at(k.in(b).Addr().Interface()) != nil })
 }
 
 // checkGroup finds the keys of several services that do not fit together.
@@ -114,7 +120,7 @@ func (d *decoder) shareKey(k memberKey, group []*clusterAt, defaults *block) {
 	var source *clusterAt
 	for _, c := range group {
 		switch v := k.in(c.block()).Interface(); {
-		case reflect.DeepEqual(v, k.in(defaults).Interface()):
+		case reflect.DeepEqual(v, k.in(defaults).Interface()) && !d.hasKey(c, k):
 		case source == nil:
 			source = c
 		case !reflect.DeepEqual(v, k.in(source.block()).Interface()):

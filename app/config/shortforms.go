@@ -41,6 +41,15 @@ func defaultListeners(lb *yaml.Node) *yaml.Node {
 	return &yaml.Node{Kind: yaml.SequenceNode, Line: lb.Line, Column: lb.Column, Content: list}
 }
 
+// HasDefaultListeners reports whether the listeners are those of a file that names none.
+func (c *Config) HasDefaultListeners() bool {
+	var all string
+	for _, l := range c.Proxy.Listeners {
+		all += l.Name + l.Address + " "
+	}
+	return all == "http:8280 " || all == "http:80 https:443 "
+}
+
 // serviceText is a service as the file has it.
 type serviceText struct {
 	name, section *yaml.Node
@@ -78,6 +87,10 @@ func (d *decoder) withDomains(services *yaml.Node) *yaml.Node {
 				definition := definitionOf(domain, defined[domain.name.Value])
 				if definition != domain {
 					d.checkReplacedGuards(domain, definition)
+				}
+				if domain.hasMembers() && !definition.hasMembers() {
+					d.problem(definition.name, fmt.Sprintf("service %s names the tenants of domain %s first, so its keys would count in place of those beside the members", quote(definition.of.name.Value), quote(domain.name.Value)),
+						fmt.Sprintf("service %s above this one", quote(s.name.Value)))
 				}
 				n.Content, d.borrowed[domain.name] = append(n.Content, domain.name, domain.completedBy(definition)), definition != domain
 			}
@@ -156,11 +169,16 @@ func (d *decoder) domainsOf(s *serviceText, services map[string]*serviceText, de
 			if len(domains) == 0 && len(other.names) == 0 {
 				d.problem(at, fmt.Sprintf("service %s has no domains", quote(at.Value)), "a service with members or domains")
 			}
-			if usual := slices.DeleteFunc(slices.Clone(domains), func(d *domainText) bool { return hasOwnHosts(d.section) }); len(usual) > 0 {
-				domains = usual // the others have another job, such as logins
-			}
+			takesAll := !slices.ContainsFunc(domains, func(d *domainText) bool { return !hasOwnHosts(d.section) })
 			for _, domain := range domains {
-				add(at, domain.name.Value)
+				isListed := slices.ContainsFunc(s.names, func(n *yaml.Node) bool { return n.Value == domain.name.Value })
+				switch {
+				case takesAll || !domain.hasOtherJob():
+					add(at, domain.name.Value)
+				case domain.hasAny("tenants", "plans") && !isListed:
+					d.warn(at, fmt.Sprintf("service %s does not get domain %s, which has other hosts, so it sends the tenants of that domain to other members", quote(s.name.Value), quote(domain.name.Value)),
+						fmt.Sprintf("domains: [%s, %s]; if it is meant, a section for each domain of this service", at.Value, domain.name.Value))
+				}
 			}
 		case len(domains) == 0 && formOf(at.Value) == "<host>" && value.Nearest(at.Value, knownNames(s, services, defined)) == "":
 			d.problem(at, fmt.Sprintf("no other service and no domain is called %s (a domain is a pool of servers, not a DNS name)", quote(at.Value)),
@@ -216,13 +234,15 @@ func (t *domainText) subDomains() (names []string) {
 
 func (t *domainText) rank() int {
 	switch {
-	case t.hasServiceMembers() || t.hasAny("members", "tenant_range", "tenants", "plans"):
+	case t.hasMembers() || t.hasAny("tenant_range", "tenants", "plans"):
 		return 3
 	case t.name.Value == t.of.name.Value:
 		return 2
 	}
 	return min(len(t.section.Content), 1)
 }
+
+func (t *domainText) hasMembers() bool { return t.hasServiceMembers() || t.hasAny("members") }
 
 func (t *domainText) hasServiceMembers() bool {
 	return t.of.hasMembers && t.name.Value == t.of.name.Value
@@ -268,6 +288,24 @@ func (t *domainText) completedBy(definition *domainText) *yaml.Node {
 		section = without(section, "sub_domains")
 	}
 	return merged(section, t.section)
+}
+
+// hasOtherJob reports whether a domain has none of the hosts of its service, as one for logins.
+func (t *domainText) hasOtherJob() bool {
+	usual := hostsOf(t.of.section)
+	return hasOwnHosts(t.section) && !slices.ContainsFunc(hostsOf(t.section), func(host string) bool { return slices.Contains(usual, host) })
+}
+
+func hostsOf(section *yaml.Node) []string {
+	hosts := valueOf(section, "hosts")
+	if hosts == nil {
+		return nil
+	}
+	list := value.List(hosts.Value)
+	for _, host := range hosts.Content {
+		list = append(list, host.Value)
+	}
+	return list
 }
 
 // hasOwnHosts is false also for "hosts: []", with which only rules lead to a section.

@@ -142,6 +142,11 @@ func TestDomainsOfServices(t *testing.T) {
 	f(web+`, blog: {hosts: b.test, domains: {jet: {tenant_range: "*"}}}`, ofWeb+"; blog jet/worker of blog * [] b:1")
 	f("web: {hosts: w.test, domains: {d: {}, login: {hosts: l.test}, new: {hosts: []}}, rules: [{path: /n, domain: new}]}, api: {hosts: a.test, domains: web}",
 		"web d/worker * []; web login/worker * []; web new/worker * []; api d/worker of api * []; api new/worker of api * []")
+	// A private domain can have one more host.
+	const api = "api: {hosts: a.test, domains: [web]}"
+	f(strings.Replace(web, "tenants:", "hosts: [w.test, acme.test], tenants:", 1)+", "+api, ofWeb+"; "+ofAPI)
+	wantMessage(t, "services: {"+strings.Replace(web, "tenants:", "hosts: acme.test, tenants:", 1)+", "+api+"}", `service "api" does not get domain "jet"`)
+	wantMessage(t, "services: {batch: {hosts: b.test, domains: {jet: {tenants: [zed]}}}, "+web+", "+api+"}", `expected service "web" above this one`)
 	// With different sub-domains, services share nothing, as in earlier releases.
 	f("web: {hosts: w.test, domains: {d: {tenants: [acme]}}}, api: {hosts: a.test, domains: {d: {sub_domains: {api: {}}}}}", "web d/worker none [acme]; api d/api * []")
 
@@ -201,6 +206,13 @@ func TestGuestTalksLikeOwner(t *testing.T) {
 	f("", "h2 in.test false route")
 	f("member_protocol: http/1.1, member_tls: {sni: host}, affinity: {mode: cookie}", "http/1.1 in.test true cookie")
 	f("member_tls: {server_name: api.test}", "h2 api.test false route")
+	wantMessage(t, file("sharing: fair", "sharing: off"), `differ in "sharing"`)
+	if cl := parseShort(t, file("tenant_members: 2, member_tls: {insecure: true}", "")).Clusters[1]; cl.TenantMembers != 2 || !cl.MemberTLS.Insecure {
+		t.Errorf("the guest has tenant_members %d and %+v", cl.TenantMembers, cl.MemberTLS)
+	}
+	if parseShort(t, file("member_tls: {insecure: true}", "member_tls: {ca_file: ca.pem}")).Clusters[1].MemberTLS.Insecure {
+		t.Error("a guest with its own authority verifies nothing")
+	}
 	wantMessage(t, file("member_protocol: h2", "member_keep_alive: false"), "member_keep_alive is false")
 	wantMessage(t, file("", "member_protocol: h2, health: {type: grpc}"), "type grpc needs HTTP/2")
 
