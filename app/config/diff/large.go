@@ -18,7 +18,7 @@ const largeChangeShare = 0.1
 const SampleSize = 1000
 
 // DomainChanges returns the domains that next removes, the clusters that lose all their
-// members, and those that begin or end to require signatures.
+// members, those that begin or end to require signatures, and the loss of all listeners.
 func DomainChanges(old, next *config.Config) (changes []string) {
 	domains := map[string]bool{}
 	for _, c := range old.Clusters {
@@ -32,8 +32,24 @@ func DomainChanges(old, next *config.Config) (changes []string) {
 	for _, domain := range slices.Sorted(maps.Keys(domains)) {
 		changes = append(changes, fmt.Sprintf("domain %s is removed", domain))
 	}
+	changes = append(changes, lostListeners(old, next)...)
 	changes = append(changes, emptiedClusters(old, next)...)
 	return append(changes, signatureChanges(old, next)...)
+}
+
+// lostListeners notices a file that ends before its listeners. The default ones are open to all networks.
+func lostListeners(old, next *config.Config) []string {
+	if !next.HasDefaultListeners() {
+		return nil
+	}
+	for _, was := range old.Proxy.Listeners {
+		for _, is := range next.Proxy.Listeners {
+			if was.Address == is.Address {
+				return nil
+			}
+		}
+	}
+	return []string{"the default listeners replace all others"}
 }
 
 // emptiedClusters returns the clusters of next that lose all their members, for example

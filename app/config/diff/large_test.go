@@ -83,3 +83,30 @@ services: {s: {hosts: [a.example.com], domains: {d: {}, jet: {tenant_range: "`+i
 		t.Errorf("%d of %d, and %q", d.MovedTenants, d.KnownTenants, large)
 	}
 }
+
+// TestLostListeners: a file that ends before its listeners must not open the default ones.
+func TestLostListeners(t *testing.T) {
+	load := func(address string) *config.Config {
+		t.Helper()
+		text := "services: {s: {hosts: a.test, members: a:1}}\n"
+		if address != "" {
+			text += "loadbalancer: {listeners: [{address: '" + address + "'}]}"
+		}
+		c, err := config.Parse("lb.conf", []byte(text), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return c
+	}
+	f := func(old, next string, want int) {
+		t.Helper()
+		if got := DomainChanges(load(old), load(next)); len(got) != want {
+			t.Errorf("%q, then %q: %q", old, next, got)
+		}
+	}
+	f("127.0.0.1:80", "", 1)
+	f("127.0.0.1:80", ":81", 0)
+	f(":8280", "", 0)
+	f("", "", 0)
+	f("", ":80", 0)
+}
