@@ -1,6 +1,7 @@
 package balancer
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -50,16 +51,16 @@ func (t *Table) ConditionUpTo(most tenant.State, f *tenant.Found, record orders.
 	return c
 }
 
-// serviceOfCutover returns the service whose cutover counts for a host. One that was added later follows those with the same members,
-// because the data of the tenant is with them.
+// serviceOfCutover returns the service whose cutover counts for a host. One that has missed the last cutover, because it was added
+// later or was absent, follows those with the same members: the data of the tenant is with them.
 func (h *Host) serviceOfCutover(record orders.Orders) string {
-	if len(h.partners) == 0 || record.PlaceIn(h.Service).Number != 0 {
+	if len(h.partners) == 0 || record == "" {
 		return h.Service
 	}
-	service, last := h.Service, int64(0)
+	service, last := h.Service, record.PlaceIn(h.Service).LastCutover()
 	for _, other := range h.partners {
-		if p := record.PlaceIn(other); p.Cutover > last && h.byDomain[p.Domain] != nil {
-			service, last = other, p.Cutover
+		if p := record.PlaceIn(other); p.LastCutover() > last && h.sharesWith(other, cmp.Or(p.Domain, p.Was)) {
+			service, last = other, p.LastCutover()
 		}
 	}
 	return service
@@ -68,7 +69,8 @@ func (h *Host) serviceOfCutover(record orders.Orders) string {
 // isVoid reports whether a cutover for a host has come after the move.
 func (t *Table) isVoid(m *Move, h *Host) bool {
 	record := t.orders.Of([]byte(m.Tenant), m.ID)
-	return m.After < record.PlaceIn(h.serviceOfCutover(record)).Cutover
+	p := record.PlaceIn(h.serviceOfCutover(record))
+	return p.Domain != "" && m.After < p.Cutover
 }
 
 // PlanCutover returns what a cutover of a tenant to a domain would do. service is empty for all that have the domain.
@@ -160,7 +162,9 @@ func (t *Table) PlacesOf(f *tenant.Found) (domains map[string]string, settled []
 		hasVoidMove := slices.ContainsFunc(t.moves.of(f.ID), func(m *activeMove) bool { return m.target(h, f) != nil && t.isVoid(&m.Move, h) })
 		without := t.released(h, f, t.ConfiguredPlace(h, f))
 		isSame := t.lastingPlace(h, f).Cluster == r.Cluster && !without.HasRelease() && h.splitsAgree(f, r.Place, without)
-		needed[h.Service] = needed[h.Service] || !isKnown || hasVoidMove || !isSame
+		for _, service := range []string{h.Service, h.serviceOfCutover(t.OrdersOf(f))} {
+			needed[service] = needed[service] || !isKnown || hasVoidMove || !isSame
+		}
 	}
 	for service, p := range t.OrdersOf(f).Decode().Places {
 		if isNeeded, exists := needed[service]; p.Domain != "" && exists && !isNeeded {
@@ -168,4 +172,23 @@ func (t *Table) PlacesOf(f *tenant.Found) (domains map[string]string, settled []
 		}
 	}
 	return domains, settled
+}
+
+// LostCutover returns the service and domain of the last cutover of a tenant, if that service is gone and the tenant is therefore
+// no longer in the domain. So it is after a service has got another name.
+func (t *Table) LostCutover(record orders.Orders) (service, domain string) {
+	var last orders.Place
+	for in, p := range record.Decode().Places {
+		if cmp.Or(cmp.Compare(p.LastCutover(), last.LastCutover()), cmp.Compare(in, service)) > 0 {
+			service, last = in, p
+		}
+	}
+	if !t.places.domains[last.Domain] || slices.ContainsFunc(t.clusters, func(c *Cluster) bool { return c.Config.Service == service }) {
+		return "", ""
+	}
+	f := t.tenants.Peek(record.Tenant())
+	if f.Outcome == tenant.NotCached || f.Outcome == tenant.LookupFailed || slices.ContainsFunc(t.RoutesOf(&f), func(r TenantRoute) bool { return r.domain() == last.Domain }) {
+		return "", ""
+	}
+	return service, last.Domain
 }

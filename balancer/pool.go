@@ -94,6 +94,12 @@ func (t *Table) setPartners() {
 	}
 }
 
+// sharesWith reports whether another service uses the members that the host has in a domain.
+func (h *Host) sharesWith(service, domain string) bool {
+	c := h.byDomain[domain]
+	return c != nil && slices.ContainsFunc(c.State.Users(), func(s *ClusterState) bool { return s.service == service })
+}
+
 // setUsers tells each pool which clusters use it.
 func setUsers(clusters []*Cluster) {
 	users := make(map[*PoolState][]*ClusterState, len(clusters))

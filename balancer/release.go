@@ -136,7 +136,7 @@ func (t *Table) setReleases(all []*activeRelease) {
 	t.releases = map[string]*activeRelease{}
 	for _, a := range all {
 		for _, service := range t.ServicesOfRelease(a.whole) {
-			if other := t.releases[service]; other == nil || a.whole.Outranks(other.whole) {
+			if other := t.releases[service]; other == nil || t.Outranks(service, a.whole, other.whole) {
 				t.releases[service] = a
 			}
 		}
@@ -161,9 +161,13 @@ func (t *Table) ServicesOfReleaseIn(r *Release, domains ...string) []string {
 	return slices.Compact(list)
 }
 
-// Outranks reports whether r counts in place of the release of another service, if both concern one. This happens only if
+// Outranks reports whether r counts for a service in place of another release, if both concern it. This happens only if
 // services with a release each begin to share members.
-func (r *Release) Outranks(other *Release) bool {
+func (t *Table) Outranks(service string, r, other *Release) bool {
+	fits := func(r *Release) bool { return t.HasDomain(service, r.From) || t.UsesResultOf(service, r) }
+	if fits(r) != fits(other) { // one is from the time when the service had other domains
+		return fits(r)
+	}
 	if (r.State == Running) != (other.State == Running) {
 		return r.State == Running
 	}
@@ -174,6 +178,16 @@ func (r *Release) Outranks(other *Release) bool {
 		return t
 	}
 	return cmp.Or(began(r).Compare(began(other)), cmp.Compare(r.Service, other.Service)) > 0
+}
+
+// UsesResultOf reports whether a service has a domain that a finished release has replaced, and the one that serves in its place.
+func (t *Table) UsesResultOf(service string, r *Release) bool {
+	for domain, serving := range r.Replaced {
+		if t.HasDomain(service, domain) && t.HasDomain(service, serving) {
+			return true
+		}
+	}
+	return false
 }
 
 // WithRelease returns a copy of the table that has only this release, to find out what it would do.

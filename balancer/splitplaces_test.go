@@ -110,3 +110,24 @@ func TestCutoverAgainstRouting(t *testing.T) {
 		t.Errorf("too few of a kind: %v", counts)
 	}
 }
+
+// TestFollowerKeepsPlace: the place of a cutover stays while a service that follows it needs it.
+func TestFollowerKeepsPlace(t *testing.T) {
+	f := func(oneOfAPI, twoOfAPI string, want int) {
+		t.Helper()
+		cfg := example(t)
+		cfg.Clusters = []ClusterConfig{cluster(t, "web", "one", "worker", "1-2", "web.test"), cluster(t, "web", "two", "worker", "*", "web.test"),
+			cluster(t, "api", "one", "worker", oneOfAPI, "api.test"), cluster(t, "api", "two", "worker", twoOfAPI, "api.test")}
+		cfg.Clusters[2].Key.Guest, cfg.Clusters[3].Key.Guest = "api", "api"
+		r := newRouter(t, cfg, member("one", "a", 8001), member("two", "b", 8002))
+		r.opts.Orders = orders.NewBook(store.New(store.Options{}))
+		r.rebuildLocked()
+		r.opts.Orders.Merge(func(string) tenant.ID { return 0 }, &orders.Record{Tenant: "t7", ChangedAt: time.Now().UnixMilli(), Places: map[string]orders.Place{"web": {Number: 1, Domain: "two", Cutover: 1}}})
+		found := r.Table().Tenants().Peek("t7")
+		if domains, settled := r.Table().PlacesOf(&found); domains["api.test"] != "two" || len(settled) != want {
+			t.Errorf("the tenant is in %v, and the places in %v end", domains, settled)
+		}
+	}
+	f("1-2", "*", 1)
+	f("*", "1-2", 0)
+}

@@ -117,7 +117,7 @@ func tenants() Kind {
 		OfTenant: func(e *Env, name string, add func(Item)) {
 			t := e.Router.Table()
 			f := t.Tenants().Peek(name)
-			addItemsOf(t.Orders().Get(name, f.Identity()), add)
+			addItemsOf(t, t.Orders().Get(name, f.Identity()), add)
 		},
 		Warnings: func(e *Env) (list []problem.Problem) {
 			t := e.Router.Table()
@@ -126,6 +126,7 @@ func tenants() Kind {
 					list = append(list, problem.TenantPaused.Sayf("tenant %s is paused for so long that its requests fail; \"jetway tenants resume %[1]s\" ends this", r.Tenant).OfTenant(r.Tenant))
 				}
 			}
+			list = append(list, lostCutovers(t)...)
 			doubts := t.Orders().Doubts()
 			if list = append(list, problem.TenantConflict.Each(doubts[:min(len(doubts), 10)])...); len(doubts) > 10 {
 				list = append(list, problem.TenantConflict.Sayf("%d more tenants with orders have got another ID", len(doubts)-10))
@@ -245,12 +246,12 @@ func listTenantOrders(c *Call, in *struct {
 func tenantsInEffect(e *Env, most int, add func(Item)) (more int) {
 	records, count := e.Router.Table().Orders().InEffect(most)
 	for _, r := range records {
-		addItemsOf(r, add)
+		addItemsOf(e.Router.Table(), r, add)
 	}
 	return count - len(records)
 }
 
-func addItemsOf(r *orders.Record, add func(Item)) {
+func addItemsOf(t *balancer.Table, r *orders.Record, add func(Item)) {
 	name, v := word(r.Tenant), ViewOrders(r, 0)
 	in := func(service string) (text, flag string) {
 		if service == "" {
@@ -273,9 +274,28 @@ func addItemsOf(r *orders.Record, add func(Item)) {
 	for _, service := range slices.Sorted(maps.Keys(v.Cutovers)) {
 		p := r.Places[service]
 		text, flag := in(service)
+		if len(t.ServicesWith(service, p.Domain)) > 1 { // a cutover is for all of them
+			flag = ""
+		}
 		add(Item{"cutover", r.Tenant, "placed in " + p.Domain + text + ", until the configuration says the same", timeOf(p.Number), p.By,
 			"jetway move " + name + flag + " --to DOMAIN --cutover -- COMMAND", r.Tenant})
 	}
+}
+
+// lostCutovers names the first tenants that are back with their old members, because the service of their cutover is gone.
+func lostCutovers(t *balancer.Table) (list []problem.Problem) {
+	for o := range t.Orders().All() {
+		if !o.IsPlaced() {
+			continue
+		}
+		if service, domain := t.LostCutover(o); domain != "" {
+			list = append(list, problem.TenantConflict.Sayf("a cutover has moved tenant %s to %s, but counts no more, because service %s is gone; place the tenant in %[2]s", o.Tenant(), domain, service).OfTenant(o.Tenant()))
+		}
+		if len(list) == 10 {
+			break
+		}
+	}
+	return list
 }
 
 // settleCutovers ends the places of cutovers that the configuration of all load balancers has caught up with.

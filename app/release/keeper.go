@@ -119,8 +119,14 @@ func (k *Keeper) record(service string) (Record, bool) {
 // LastOf returns the last release that concerns a service. It can be that of another one with the same members.
 func (k *Keeper) LastOf(service string) (last Record, exists bool) {
 	table := k.Router.Table()
+	isLater := func(r *Record) bool {
+		if (r.State == balancer.Running) != (last.State == balancer.Running) { // also if its domains are gone, so that an order can end it
+			return r.State == balancer.Running
+		}
+		return table.Outranks(service, &r.Release, &last.Release)
+	}
 	for _, r := range k.all() {
-		if slices.Contains(table.ServicesOfRelease(&r.Release), service) && (!exists || r.Outranks(&last.Release)) {
+		if slices.Contains(table.ServicesOfRelease(&r.Release), service) && (!exists || isLater(&r)) {
 			last, exists = r, true
 		}
 	}

@@ -56,9 +56,13 @@ func (k *Keeper) Start(ctx context.Context, o Order) (_ Status, round store.Roun
 		if r, notes, err = k.planStart(o); err != nil {
 			return nil, err
 		}
+		kept, err := k.keepResults(&r)
+		if err != nil {
+			return nil, err
+		}
 		if len(k.Store.Standings()) <= 1 {
 			stored, err := r.next()
-			return []store.Record{stored}, err
+			return slices.Insert(kept, 0, stored), err
 		}
 		// First the peers learn to look for sessions in both domains. Only then may one begin in the new one.
 		announced := r
@@ -67,7 +71,7 @@ func (k *Keeper) Start(ctx context.Context, o Order) (_ Status, round store.Roun
 			announcement, err = announced.next()
 		}
 		r.Revision = announced.Revision
-		return []store.Record{announcement}, err
+		return slices.Insert(kept, 0, announcement), err
 	}})
 	if err == nil && !o.DryRun && announcement.Key != "" {
 		if r.stored = k.Table.Get(o.Service); r.stored.Value != announcement.Value {
@@ -110,6 +114,33 @@ func (k *Keeper) planStart(o Order) (r Record, notes []string, err error) {
 	}
 	notes, err = k.addStage(&r, &o, notes)
 	return r, notes, err
+}
+
+// keepResults returns copies of the record that next replaces, for the services that need its result and are no part of next.
+// They have shared members with its service, and do so no more.
+func (k *Keeper) keepResults(next *Record) (list []store.Record, err error) {
+	table := k.Router.Table()
+	old, exists := k.record(next.Service)
+	if !exists {
+		return nil, nil
+	}
+	covered := table.ServicesOfRelease(&next.Release)
+	for _, service := range table.ServicesOfRelease(&old.Release) {
+		if last, _ := k.LastOf(service); slices.Contains(covered, service) || last.Service != old.Service || !table.UsesResultOf(service, &old.Release) {
+			continue
+		}
+		kept := old
+		own, _ := k.record(service)
+		kept.Service, kept.Number, kept.stored, kept.SharedWith = service, max(old.Number, own.Number+1), own.stored, nil
+		sharing := table.ServicesOfRelease(&kept.Release)
+		kept.SharedWith = slices.DeleteFunc(slices.Clone(sharing), func(other string) bool { return other == service })
+		stored, err := kept.next()
+		if err != nil {
+			return nil, err
+		}
+		list, covered = append(list, stored), append(covered, sharing...)
+	}
+	return list, nil
 }
 
 func (k *Keeper) requireNoRelease(service string) error {

@@ -460,7 +460,7 @@ func (d *Desk) Settle(ctx context.Context, o Order) (services []string, err erro
 		next := &Record{Places: map[string]Place{}}
 		for service, p := range before.Places {
 			if now.sameOrders(before) && !now.Pause.IsOn() && p.Domain != "" && !slices.ContainsFunc(r.answers, func(a Answer) bool { return !slices.Contains(a.Settled, service) }) {
-				next.Places[service], services = Place{Number: p.Number + numberEnded - numberMoved, ID: p.ID, Was: p.Domain, FilesAt: min(filesAt, p.Number)}, append(services, service)
+				next.Places[service], services = Place{Number: p.Number + numberEnded - numberMoved, Cutover: p.Cutover, ID: p.ID, Was: p.Domain, FilesAt: min(filesAt, p.Number)}, append(services, service)
 			}
 		}
 		if len(services) == 0 {

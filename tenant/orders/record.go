@@ -88,13 +88,21 @@ func (p Pause) services() []string {
 type Place struct {
 	Number  int64  `json:"number"`
 	Domain  string `json:"domain,omitempty"`  // empty: the configuration decides again
-	Cutover int64  `json:"cutover,omitempty"` // moves from before this number are void
+	Cutover int64  `json:"cutover,omitempty"` // its number; while Domain is set, moves from before it are void
 	ID      string `json:"id,omitempty"`      // of the cutover
 	By      string `json:"-"`
 	// Was is the Domain before the configuration decided again. It goes on deciding at a load balancer whose files are
 	// from before FilesAt, because that one was away.
 	Was     string `json:"-"`
 	FilesAt int64  `json:"-"`
+}
+
+// LastCutover returns the number of the cutover, also if the configuration decides again; 0: there was none.
+func (p Place) LastCutover() int64 {
+	if p.Cutover == 0 && p.Was != "" { // release 0.3.0 does not keep it
+		return p.Number
+	}
+	return p.Cutover
 }
 
 // State is the state that an operator has given a tenant.

@@ -153,6 +153,106 @@ services:
 	f("web.test", "acme", "next")
 }
 
+// changingServices is a Jetway with the service web, whose other services change.
+type changingServices struct {
+	reload func(services string)
+	order  func(path, want string)
+	want   func(host, member string) // for the tenant acme
+	get    func(path string) string
+}
+
+// startChangingServices gives reload a text in which $web, $next, $cell and $own are members, and $WEB is the service web.
+func startChangingServices(t *testing.T) changingServices {
+	t.Parallel()
+	var members []string
+	for _, name := range []string{"web", "next", "cell", "own"} {
+		members = append(members, "$"+name, harness.Loopback(harness.StartMember(t, name, nil).Port))
+	}
+	address := harness.Loopback(harness.FreePort(t))
+	base := fmt.Sprintf(`loadbalancer:
+  state_dir: %q
+  listeners: [{address: %q}]
+  admin: {address: "127.0.0.1:%d"}
+tenants: {directory: {file: tenants.csv}}
+`, t.TempDir(), address, harness.FreePort(t))
+	file := func(services string) string {
+		services = strings.ReplaceAll(services, "$WEB", "web: {hosts: web.test, members: $web, domains: {next: {members: $next}, cell: {members: $cell}}}")
+		return base + "services: {defaults: {health: {type: none}}, " + strings.NewReplacer(members...).Replace(services) + "}\n"
+	}
+	j := harness.Start(t, file("$WEB"), harness.WithFile("tenants.csv", "acme,1\n"))
+	client, text := &http.Client{Timeout: harness.ClientTimeout}, textOf(t)
+	return changingServices{
+		reload: func(services string) {
+			t.Helper()
+			if ok, reason := j.ReloadAndWait(t, file(services)); !ok {
+				t.Fatal(reason)
+			}
+		},
+		order: func(path, want string) {
+			t.Helper()
+			if got := text(j.Operator().Post("http://"+j.Admin+"/api/v1/"+path, "", nil)); !strings.Contains(got, want) {
+				t.Fatalf("%s: %s", path, got)
+			}
+		},
+		want: func(host, member string) {
+			t.Helper()
+			req, _ := http.NewRequest(http.MethodGet, "http://"+address+"/t/acme/", nil)
+			req.Host = host
+			if got := text(client.Do(req)); !strings.HasPrefix(got, member+" ") {
+				t.Fatalf("%s: got %q, want %s", host, got, member)
+			}
+		},
+		get: func(path string) string { return text(j.Operator().Get("http://" + j.Admin + "/api/v1/" + path)) },
+	}
+}
+
+const withAPI = "$WEB, api: {hosts: api.test, domains: [web]}"
+
+// TestServiceMissesCutover: the last cutover counts for all services of its members.
+func TestServiceMissesCutover(t *testing.T) {
+	s := startChangingServices(t)
+	cutover := func(to, id, end string) {
+		t.Helper()
+		s.order("tenants/acme/cutover?to="+to+"&id="+id, `"`+to+`"`)
+		s.order("tenants/acme/cutover/"+end+"?id="+id, `"acme"`)
+	}
+	cutover("cell", "cutover-1", "finish")
+	s.reload(withAPI)
+	cutover("next", "cutover-2", "abort")
+	s.want("api.test", "cell")
+	cutover("next", "cutover-3", "finish")
+	s.reload("$WEB")
+	cutover("cell", "cutover-4", "finish")
+	s.reload(withAPI)
+	s.want("api.test", "cell")
+
+	const lost = "service web is gone; place the tenant in cell"
+	const shop = "shop: {hosts: web.test, members: $web, domains: {cell: {members: $cell%s}}}"
+	s.reload(fmt.Sprintf(shop, ""))
+	harness.Eventually(t, "the status tells of the lost cutover", func() bool { return strings.Contains(s.get("overview"), lost) })
+	s.reload(fmt.Sprintf(shop, ", tenants: [acme]"))
+	harness.Eventually(t, "the warning ends", func() bool { return !strings.Contains(s.get("overview"), lost) })
+}
+
+// TestServiceLeavesRelease: a release stays with the members, and a service that joins them gets it.
+func TestServiceLeavesRelease(t *testing.T) {
+	s := startChangingServices(t)
+	s.reload(withAPI)
+	s.order("services/api/release/start?to=next&percent=100&stay=0s", `"running"`)
+	s.order("services/api/release/finish", `"finished"`)
+	s.reload("$WEB, api: {hosts: api.test, members: $own, domains: {cell: {}}}")
+	s.order("services/api/release/start?to=cell&percent=100&stay=0s", `"running"`)
+	s.want("api.test", "cell")
+	s.want("web.test", "next")
+	s.reload(withAPI)
+	s.want("api.test", "next")
+	s.order("services/api/release/abort", `"aborted"`)
+	s.want("api.test", "next")
+	s.order("services/api/release/start?to=web&percent=100&stay=0s", `"running"`)
+	s.want("web.test", "web")
+	s.want("api.test", "web")
+}
+
 // textOf returns a function that reads the body of a response.
 func textOf(t *testing.T) func(*http.Response, error) string {
 	return func(res *http.Response, err error) string {

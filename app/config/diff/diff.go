@@ -116,7 +116,7 @@ func (s *Side) UseCutovers(tenants []order.TenantOrders) {
 	for _, t := range tenants {
 		r := &orders.Record{Tenant: t.Tenant, ChangedAt: 1, Places: map[string]orders.Place{}}
 		for service, domain := range t.Cutovers {
-			r.Places[service] = orders.Place{Number: 1, Domain: domain}
+			r.Places[service] = orders.Place{Number: 1, Domain: domain, Cutover: 1}
 		}
 		records = append(records, r)
 	}
