@@ -68,11 +68,11 @@ func (lb *loadBalancer) shareStates() {
 	lb.shareCacheChanges()
 	lb.shareIssuerKeys()
 	lb.mesh.Share("scaling", &lb.scaler.Reports)
+	lb.mesh.Share("current_quotas", &lb.usage.Currents)
 	if lb.replication != nil {
 		lb.mesh.Share("cookie_keys", &lb.sessions.earlierKeysOfAll)
 		lb.mesh.Share("sufferers", &lb.usage.Sufferers)
 		lb.mesh.Share("survey", &lb.usage.Surveys)
-		lb.mesh.Share("minute_quotas", &lb.usage.Minutes)
 		lb.mesh.Share("load", &lb.traffic.Reports)
 		lb.mesh.Share("ticket_keys", &lb.replication.tickets.Shared)
 	}

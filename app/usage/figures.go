@@ -27,6 +27,7 @@ const (
 
 	askTakeOverAmounts = "figures.take_over/2"
 	askPathsOfDay      = "paths.day/1"
+	askTakeOverPaths   = "paths.take_over/1"
 )
 
 // figureSource says whether running totals can be compared with earlier ones.
@@ -71,6 +72,7 @@ func (k *Keeper) handOverFigures() {
 	}
 	k.figures.mu.Lock()
 	defer k.figures.mu.Unlock()
+	paths := k.Meter.HandOverPaths()
 	if figures := k.Meter.HandOver(); len(figures) > 0 {
 		ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
 		defer cancel()
@@ -79,6 +81,23 @@ func (k *Keeper) handOverFigures() {
 			k.Peers.AskProcesses(ctx, true, askTakeOver, meter.WithoutAmounts(figures))
 		}
 	}
+	if len(paths) > 0 {
+		ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
+		defer cancel()
+		question, _ := json.Marshal(paths) // never fails
+		k.Peers.AskProcesses(ctx, true, askTakeOverPaths, question)
+	}
+}
+
+func (k *Keeper) takeOverPaths(_ context.Context, question []byte) ([]byte, error) {
+	var paths []meter.PathsPart
+	if err := json.Unmarshal(question, &paths); err != nil {
+		return nil, err
+	}
+	k.figures.mu.Lock()
+	defer k.figures.mu.Unlock()
+	k.Meter.TakeOverPaths(paths)
+	return nil, nil
 }
 
 func (k *Keeper) takeOverFigures(_ context.Context, figures []byte) ([]byte, error) {

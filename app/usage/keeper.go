@@ -1,6 +1,6 @@
 // Package usage does everything with the counts of a meter.Meter that needs time, files or peers: figures of
 // all load balancers (figures.go), records for bills (folder.go, sums.go), and quotas that hold for all of
-// them and across restarts (quotas.go).
+// them and across restarts (quotas.go, current.go).
 package usage
 
 import (
@@ -80,8 +80,8 @@ type Keeper struct {
 	Sufferers replica.Reports[[]meter.Sufferer]
 	// Surveys has how the tenants are served on each load balancer.
 	Surveys replica.Reports[meter.Survey]
-	// Minutes has what each load balancer has used of the quotas for a minute.
-	Minutes replica.Reports[meter.MinuteUse]
+	// Currents has the reservations of each process, and what it has used of the quotas for a minute.
+	Currents replica.Reports[currentReport]
 
 	suffering    atomic.Pointer[[]meter.Sufferer] // here
 	failure      atomic.Pointer[string]           // why the files cannot be written; nil: they can
@@ -91,6 +91,7 @@ type Keeper struct {
 	uploads      atomic.Pointer[uploads]          // nil: there is no database
 	figures      figureSource
 	quotas       quotaState
+	current      currentState
 	ledger       *ledger
 	announced    *store.Table  // see announcedKind
 	tidied       chan struct{} // for keepPeriods
@@ -117,9 +118,12 @@ func New(o Options) *Keeper {
 	k.ledger, k.quotas.loaded = newLedger(o), make(chan struct{})
 	k.announced, k.tidied, k.ledger.thresholds.configured = o.Store.Table(announcedKind()), make(chan struct{}, 1), make(chan struct{}, 1)
 	k.quotas.beginRound()
+	k.current.changed = make(chan struct{}, 1)
+	k.Currents.OnPeerChange = func(string) { loop.Signal(k.current.changed) }
 	o.Peers.Handle(askFigures, k.answerFigures)
 	o.Peers.Handle(askTakeOver, k.takeOverFigures)
 	o.Peers.Handle(askTakeOverAmounts, k.takeOverFigures)
+	o.Peers.Handle(askTakeOverPaths, k.takeOverPaths)
 	o.Peers.Handle(askPaths, answerPaths(o.Meter.Paths))
 	o.Peers.Handle(askPathsOfDay, answerPaths(o.Meter.PathsOfDay))
 	o.Peers.Handle(askUsage, k.answerUsage)
@@ -217,7 +221,7 @@ func (k *Keeper) pendingLocked(p period) tally {
 func (k *Keeper) Run(ctx context.Context) error {
 	var jobs sync.WaitGroup
 	for name, job := range map[string]func(context.Context){"figures": k.keepFigures, "usage": k.keepTime, "usage files": k.keepFiles, "quotas": k.keepPeersSpent,
-		"thresholds": k.keepThresholds, "periods": k.keepPeriods, "uploads": k.keepUploaded} {
+		"thresholds": k.keepThresholds, "periods": k.keepPeriods, "uploads": k.keepUploaded, "reservations": k.keepCurrent} {
 		jobs.Go(func() {
 			loop.RunThroughPanics(ctx, k.Log, name, func(ctx context.Context) error { job(ctx); return nil })
 		})

@@ -107,6 +107,7 @@ func (k *Keeper) setCounting(change func(*quotaState)) {
 
 // AwaitQuotas waits until the quotas know the usage from before the start, but not for long. Run must be running.
 func (k *Keeper) AwaitQuotas(ctx context.Context) {
+	defer k.takeCurrent()
 	if k.quotas.on.Load() {
 		select {
 		case <-k.quotas.loaded:
@@ -293,8 +294,9 @@ func (k *Keeper) NoteRename(oldName, name string) {
 	k.ledger.save(changedParts) // to be confirmed with the rename
 }
 
-// SaveQuotas gives the store all used quotas.
+// SaveQuotas gives the store all used quotas, and other processes what is never saved.
 func (k *Keeper) SaveQuotas() {
+	k.publishCurrent()
 	k.noteAll()
 	k.ledger.save(allParts)
 }
@@ -324,7 +326,6 @@ func (k *Keeper) keepPeersSpent(ctx context.Context) {
 		if q.beginRound(); k.Replaced.Err() != nil || !q.on.Load() {
 			continue
 		}
-		k.shareMinute()
 		var question []byte
 		k.ledger.noteOwn(k.counted(false))
 		if time.Since(askedAll) >= allSpentEvery {
@@ -335,7 +336,9 @@ func (k *Keeper) keepPeersSpent(ctx context.Context) {
 		if q.corrected.Swap(false) || question != nil && !k.saves() || !q.isBusy.Load() && !q.reread.Load() && k.ledger.ownArrived.Swap(false) {
 			k.restoreOwn()
 		}
+		reserved := k.othersCurrent().Reserved
 		answered := k.askSpent(ctx, question)
+		k.holdReserved(reserved)
 		for node := range answered {
 			if !connected[node] && question == nil {
 				askedAll, pause = time.Time{}, time.Millisecond
@@ -348,16 +351,6 @@ func (k *Keeper) keepPeersSpent(ctx context.Context) {
 		}
 		connected = answered
 	}
-}
-
-// shareMinute exchanges what is used of the quotas for a minute. It is not saved.
-func (k *Keeper) shareMinute() {
-	k.Minutes.Publish(k.Meter.UsedInMinute())
-	var peers []meter.MinuteUse
-	for _, r := range k.Minutes.OfPeers() {
-		peers = append(peers, r.Value)
-	}
-	k.Meter.SetPeersMinute(peers)
 }
 
 // restoreOwn gives the meter what this load balancer has once counted, and its folder does not have.

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -18,6 +19,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"jetway/app/standby"
+	"jetway/internal/replica"
 	"jetway/internal/store"
 	"jetway/tenant"
 	"jetway/tenant/meter"
@@ -85,6 +87,8 @@ func beginWith(t *testing.T, name, dir string, cfg Config, change func(*Options)
 	o := Options{Meter: meter.New(time.Now()), Peers: p, Store: records, FindTenant: p.find, Name: name, Node: name + "-1", StateDir: dir, Replaced: replaced, Log: zerolog.Nop()}
 	change(&o)
 	p.Keeper = New(o)
+	self := o.Node + "." + strconv.Itoa(rand.Int()) // as after an upgrade
+	p.Currents.Join(&replica.Peers{Self: self, Clock: new(replica.Clock), ConnectedSince: func(string) time.Time { return time.Time{} }})
 	p.Configure(cfg, []tenant.Plan{*plan()})
 	records.Load(folder)
 	ctx, cancel := context.WithCancel(context.Background())

@@ -90,6 +90,15 @@ func TestOnlyCostlyKindsReserve(t *testing.T) {
 	}
 }
 
+// TestReservationOutlastsItsMinute: also if its request is the tenant's first.
+func TestReservationOutlastsItsMinute(t *testing.T) {
+	m, plan := New(start()), &tenant.Plan{Daily: tenant.Quota{AmountQuota: tenant.AmountQuota{Amounts: "tokens:1000"}}}
+	m.Reserve([]byte("acme"), "shop", plan, &Reservation{Cost: "tokens:100"}, true)
+	if m.BeginMinute(start().Add(time.Minute)); len(m.Current().Reserved) != 1 {
+		t.Error(m.Current())
+	}
+}
+
 func TestOnlyWorkCountsWhole(t *testing.T) {
 	m, s := New(start()), request(200, time.Second)
 	s.Amounts = Amounts{{LongMicros, 5e6}, {WorkMicros, 2e6}}

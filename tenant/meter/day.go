@@ -102,10 +102,12 @@ func (all *days) keepPaths(label string, minute int64, paths Paths) {
 		return
 	}
 	all.change(label, func(d *day) {
-		if first := minute / pathPartMinutes * pathPartMinutes; len(d.paths) == 0 || d.paths[len(d.paths)-1].first != first {
-			d.paths = append(d.paths, pathPart{first: first})
+		first := minute / pathPartMinutes * pathPartMinutes
+		i := slices.IndexFunc(d.paths, func(p pathPart) bool { return p.first == first })
+		if i < 0 {
+			i, d.paths = len(d.paths), append(d.paths, pathPart{first: first})
 		}
-		part := &d.paths[len(d.paths)-1]
+		part := &d.paths[i]
 		part.Add(paths)
 		part.List = slices.Clone(part.List[:min(len(part.List), pathsOfPart)])
 	})

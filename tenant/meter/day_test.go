@@ -31,8 +31,12 @@ func TestDay(t *testing.T) {
 	}
 	m.IsPast = nil
 	next := New(start().Add(20 * time.Hour))
+	next.TakeOverPaths(m.HandOverPaths())
 	if err := next.TakeOver(m.HandOver()); err != nil {
 		t.Fatal(err)
+	}
+	if paths := next.PathsOfDay("acme"); len(paths.List) != 1 || paths.List[0].Requests != 600 || len(next.Paths("acme").List) > 0 {
+		t.Errorf("paths after an upgrade: %v", paths)
 	}
 	for _, step := range [][2]int{{21, 10}, {27, 7}, {34, 0}} {
 		next.BeginMinute(start().Add(time.Duration(step[0]) * time.Hour))

@@ -116,7 +116,7 @@ func (m *Meter) BeginMinute(now time.Time) {
 				}
 				return len(r.past) == 0 && r.unbilled() == Counts{} && len(r.amounts) == 0
 			})
-			if len(e.rows) == 0 && e.running == 0 {
+			if len(e.rows) == 0 && e.running == 0 && !e.hasReserved() {
 				delete(sh.tenants, name)
 			}
 		}

@@ -34,8 +34,8 @@ type Meter struct {
 	day          atomic.Int32 // of the quotas, since 1970
 	quotas       atomic.Bool  // a plan has one
 	byService    atomic.Bool  // see SetCounting
-	hasMinutes   atomic.Bool  // a quota for a minute has counted something
-	peersMinute  atomic.Pointer[MinuteUse]
+	hasCurrent   atomic.Bool  // a request has reserved something, or a quota for a minute has counted it
+	ofPeers      atomic.Pointer[Current]
 	survey       atomic.Pointer[Survey]
 	shards       [shardCount]shard
 	costly, free kindSet // apart, so that many free kinds displace no costly one
@@ -101,6 +101,7 @@ func (r *row) resetNow() {
 func New(now time.Time) *Meter {
 	m := &Meter{seed: maphash.MakeSeed()}
 	m.minute.Store(now.Unix() / 60)
+	m.SetPeersCurrent(Current{})
 	return m
 }
 
@@ -183,8 +184,8 @@ func (m *Meter) billAmounts(e *entry, r *row, a Amounts) {
 	for u := e.uses; u != nil; u = u.next {
 		if n := a.Get(u.amount); n > 0 && (u.service == "" || u.service == r.service) {
 			u.note(int64(n), m.minute.Load())
-			if u.hasQuota = true; u.perMinute && !m.hasMinutes.Load() {
-				m.hasMinutes.Store(true)
+			if u.hasQuota = true; u.perMinute {
+				m.noteCurrent()
 			}
 		}
 	}

@@ -57,7 +57,7 @@ func (sh *shard) countPath(e *entry, s *Sample) {
 		return
 	}
 	var room [2 * pathSizeMax]byte
-	e.paths.add(s.Service, appendFolded(room[:0], s.Method, s.Path), weight, float32(weight)/float32(s.PathMicros))
+	e.paths.add(0, s.Service, appendFolded(room[:0], s.Method, s.Path), weight, float32(weight)/float32(s.PathMicros))
 	e.pathStep = e.paths.total() / pathSteps
 }
 
@@ -78,8 +78,8 @@ func (sh *shard) givePathTable(e *entry, micros uint64) bool {
 	return true
 }
 
-func (t *pathTable) add(service string, text []byte, micros uint64, requests float32) {
-	t.micros[0] += micros
+func (t *pathTable) add(half int, service string, text []byte, micros uint64, requests float32) {
+	t.micros[half] += micros
 	hash, at := uint32(2166136261), -1
 	for _, c := range text {
 		hash = (hash ^ uint32(c)) * 16777619
@@ -100,8 +100,8 @@ func (t *pathTable) add(service string, text []byte, micros uint64, requests flo
 		copy(t.paths[at].text[:], text)
 	}
 	t.ranks[at] += micros
-	t.paths[at].micros[0] += micros
-	t.paths[at].requests[0] += requests
+	t.paths[at].micros[half] += micros
+	t.paths[at].requests[half] += requests
 }
 
 // agePaths moves the older half of the tables to the days, as many times as given. The newer half has begun in a minute.
@@ -240,4 +240,63 @@ func (t *pathTable) half(i int) Paths {
 		}
 	}
 	return half
+}
+
+// PathsPart has the paths of a tenant in a half hour, or in a part of its day.
+type PathsPart struct {
+	Tenant string
+	First  int64 // minute
+	OfDay  bool
+	Paths
+}
+
+// HandOverPaths is HandOver for the paths. Call it first, because that one removes the days.
+func (m *Meter) HandOverPaths() (parts []PathsPart) {
+	first := m.minute.Load() / pathMinutes * pathMinutes
+	m.eachShard(func(sh *shard) {
+		for _, t := range sh.paths {
+			for i, micros := range t.micros {
+				if micros > 0 && !m.isPast(t.owner) {
+					parts = append(parts, PathsPart{t.owner.Name, first - int64(i)*pathMinutes, false, t.half(i)})
+				}
+			}
+			t.owner.paths, t.owner.pathStep = nil, 0
+		}
+		sh.paths = nil
+		for label := range sh.days.byLabel {
+			name, _ := SplitLabel(label)
+			sh.days.change(label, func(d *day) {
+				for _, part := range d.paths {
+					if !m.isLabelPast(label) {
+						parts = append(parts, PathsPart{name, part.first, true, part.Paths})
+					}
+				}
+				d.paths = nil
+			})
+		}
+	})
+	return parts
+}
+
+// TakeOverPaths adds the result of HandOverPaths. It must not run at the same time as BeginMinute.
+func (m *Meter) TakeOverPaths(parts []PathsPart) {
+	for _, part := range parts {
+		label, _ := m.labelOfToday(part.Tenant)
+		half := int(max(m.minute.Load()/pathMinutes-part.First/pathMinutes, 0))
+		m.shardOf(label).locked(func(sh *shard) {
+			if part.OfDay || half > 1 {
+				sh.days.keepPaths(label, part.First, part.Paths)
+			} else if e := sh.entry([]byte(label)); e.paths != nil || sh.givePathTable(e, part.Micros) {
+				e.paths.addAll(half, part.Paths)
+			}
+		})
+	}
+}
+
+func (t *pathTable) addAll(half int, more Paths) {
+	all := t.micros[half] + more.Micros // it includes paths that are not listed
+	for _, p := range more.List {
+		t.add(half, p.Service, []byte(p.Text[:min(len(p.Text), pathSizeMax)]), max(p.Micros, 1), float32(p.Requests))
+	}
+	t.micros[half] = all
 }

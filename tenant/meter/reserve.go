@@ -9,7 +9,7 @@ import (
 )
 
 // This file checks the quotas of amounts. What a request uses is known only at its end, so it reserves an estimate until then.
-// A request whose estimate does not fit into what is left passes only if no other such one runs.
+// A request whose estimate does not fit into what is left passes only if no other such one runs in this process.
 
 // amountUse is the part of a scopeUse for an amount.
 type amountUse struct {
@@ -64,6 +64,7 @@ type hold struct {
 func (m *Meter) Reserve(label []byte, service string, plan *tenant.Plan, r *Reservation, keep bool) (over Exceeded, admitted bool) {
 	sh := &m.shards[maphash.Bytes(m.seed, nameIn(label))%shardCount]
 	r.limits, r.shard, r.holds = plan.AppendAmountLimits(r.limits[:0]), sh, r.holds[:0]
+	peers := m.ofPeers.Load()
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	for i := range r.limits {
@@ -75,7 +76,7 @@ func (m *Meter) Reserve(label []byte, service string, plan *tenant.Plan, r *Rese
 		u.hasQuota, u.perMinute = true, u.perMinute || l.Period == tenant.Minute
 		left := l.Limit - m.usedOf(sh, e, u, l.Period)
 		n := m.estimate(sh, e, u, r, left <= l.Limit/5)
-		fits := n == 0 || u.reserved+n <= left
+		fits := n == 0 || u.reserved+peers.Reserved[u.account]+n <= left
 		if left <= 0 || !fits && u.hasLast && over.Limit == 0 {
 			over = Exceeded{Period: l.Period, Amount: l.Name, Limit: l.Limit, IsReserved: left > 0}
 		}
@@ -89,6 +90,7 @@ func (m *Meter) Reserve(label []byte, service string, plan *tenant.Plan, r *Rese
 	}
 	for _, h := range r.holds {
 		h.use.running++
+		m.noteCurrent()
 		h.use.reserved, h.use.hasLast = h.use.reserved+h.n, h.use.hasLast || h.isLast
 	}
 	return over, over.Limit == 0
@@ -127,6 +129,16 @@ func (r *Reservation) ReleaseExcept(stays func(amount string) bool) {
 	r.holds = kept
 }
 
+// hasReserved reports whether a request holds a reservation, which can be 0.
+func (e *entry) hasReserved() bool {
+	for u := e.uses; u != nil; u = u.next {
+		if u.running > 0 {
+			return true
+		}
+	}
+	return false
+}
+
 // boundUse returns the use for a limit, after OnTenant has got its account. It unlocks the shard for that.
 func (m *Meter) boundUse(sh *shard, label []byte, l *tenant.AmountLimit) (*entry, *scopeUse) {
 	e := sh.entry(label)
@@ -152,7 +164,7 @@ func (m *Meter) usedOf(sh *shard, e *entry, u *scopeUse, period tenant.Period) (
 	if u.minute == minute {
 		n = u.inMinute
 	}
-	if peers := m.peersMinute.Load(); peers != nil && peers.Minute == minute {
+	if peers := m.ofPeers.Load(); peers.Minute == minute {
 		n += peers.Used[u.account]
 	}
 	return n
@@ -203,47 +215,4 @@ func (m *Meter) Bounds(p tenant.Period) (from, to time.Time) {
 	}
 	from = time.Unix(m.minute.Load()*60, 0).UTC()
 	return from, from.Add(time.Minute)
-}
-
-// MinuteUse is what tenants have used in one minute, by account.
-type MinuteUse struct {
-	Minute int64
-	Used   map[string]int64
-}
-
-// minuteAccountsMax limits a MinuteUse.
-const minuteAccountsMax = 5000
-
-// UsedInMinute returns what this load balancer has used of the quotas for a minute.
-func (m *Meter) UsedInMinute() (own MinuteUse) {
-	if !m.hasMinutes.Load() {
-		return own
-	}
-	minute := m.minute.Load()
-	m.eachShard(func(sh *shard) {
-		for _, e := range sh.tenants {
-			for u := e.uses; u != nil && len(own.Used) < minuteAccountsMax; u = u.next {
-				if u.perMinute && u.minute == minute {
-					if own.Used == nil {
-						own = MinuteUse{minute, map[string]int64{}}
-					}
-					own.Used[u.account] = u.inMinute
-				}
-			}
-		}
-	})
-	return own
-}
-
-// SetPeersMinute takes the results of UsedInMinute of all others.
-func (m *Meter) SetPeersMinute(peers []MinuteUse) {
-	sum := MinuteUse{m.minute.Load(), map[string]int64{}}
-	for _, p := range peers {
-		for account, n := range p.Used {
-			if p.Minute == sum.Minute {
-				sum.Used[account] += n
-			}
-		}
-	}
-	m.peersMinute.Store(&sum)
 }
