@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -77,7 +78,7 @@ func (mc *memberConn) dropUnsent() {
 }
 
 // heldBackError ends an HTTP/2 connection whose data does not leave this host.
-type heldBackError struct{ since time.Time }
+type heldBackError struct{ sent int64 } // how many bytes have left it
 
 func (*heldBackError) Error() string { return "no packet of the connection leaves this host" }
 func (*heldBackError) Unwrap() error { return errConnectionLost }
@@ -85,7 +86,20 @@ func (*heldBackError) Unwrap() error { return errConnectionLost }
 // wasHeldBack reports whether err means that the member has got nothing of this attempt's stream.
 func (a *attempt) wasHeldBack(err error) bool {
 	e, ok := errors.AsType[*heldBackError](err)
-	return ok && a.startedAt > e.since.UnixNano()
+	return ok && a.mc.writtenBefore >= e.sent
+}
+
+// countedStream counts the bytes that TLS writes. Times cannot tell which requests have left: the member
+// repeats its own packets, and so the kernel sees recent acknowledgements.
+type countedStream struct {
+	tcp.Stream
+	written atomic.Int64
+}
+
+func (c *countedStream) Write(b []byte) (int, error) {
+	n, err := c.Stream.Write(b)
+	c.written.Add(int64(n))
+	return n, err
 }
 
 // watchDelivery checks a little later whether what is written now has left this host.
@@ -101,12 +115,13 @@ func (t *memberFrames) checkDelivery() {
 	mc := t.mc.Load()
 	t.watched.Store(false)
 	if n, _ := tcp.Unsent(mc.tcpConn()); n > 0 && mc.pool.acceptsConnections() {
-		n, silence := tcp.Unsent(mc.tcpConn())
-		if n > 0 {
-			t.http2.Fail(&heldBackError{time.Now().Add(-silence)})
+		if n, sent := tcp.Unsent(mc.tcpConn()); n > 0 {
+			t.http2.Fail(&heldBackError{sent})
 			mc.dropUnsent()
+			return
 		}
-	} else if pending, _ := tcp.Unacknowledged(mc.tcpConn()); pending {
+	}
+	if pending, _ := tcp.Unacknowledged(mc.tcpConn()); pending {
 		t.watchDelivery()
 	}
 }

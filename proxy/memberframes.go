@@ -17,7 +17,8 @@ type memberFrames struct {
 	in    tcp.Buffer
 	http2 *http2.Conn
 
-	watched atomic.Bool // see watchDelivery
+	watched atomic.Bool  // see watchDelivery
+	written atomic.Int64 // bytes that the kernel has got, at least
 }
 
 // Receive implements http2.Transport.
@@ -60,7 +61,12 @@ func (t *memberFrames) Send(b []byte) error {
 	mc := t.mc.Load()
 	mc.SetWriteTimeout(http2IdleTimeout, time.Now())
 	t.watchDelivery()
-	_, err := mc.Write(b)
+	n, err := mc.Write(b)
+	if below, ok := mc.tcpConn().(*countedStream); ok {
+		t.written.Store(below.written.Load())
+	} else {
+		t.written.Add(int64(n))
+	}
 	if tcp.TimedOut(err) { // after other errors, reads end, too
 		mc.Close()
 	}

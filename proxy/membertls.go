@@ -17,6 +17,7 @@ import (
 	"jetway/balancer"
 	"jetway/internal/pemfile"
 	"jetway/proxy/certs"
+	"jetway/proxy/tcp"
 )
 
 // memberTLS is TLS for the connections of a pool.
@@ -192,6 +193,9 @@ func (p *endpointPool) expireHostPools(now time.Time) {
 
 // handshake begins TLS on a connection to the member.
 func (p *endpointPool) handshake(ctx context.Context, conn net.Conn) (*tls.Conn, error) {
+	if s := tcp.TCP(conn); s != nil && p.http2 != nil {
+		conn = &countedStream{Stream: s}
+	}
 	tc := tls.Client(conn, p.tls.Config)
 	err := tc.HandshakeContext(ctx)
 	if err == nil && p.http2 != nil && tc.ConnectionState().NegotiatedProtocol != "h2" {

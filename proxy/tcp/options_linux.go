@@ -4,7 +4,6 @@ import (
 	"errors"
 	"net"
 	"syscall"
-	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -73,12 +72,11 @@ func Unacknowledged(c Stream) (pending bool, retransmits int) {
 }
 
 // Unsent returns how many bytes wait in the kernel although nothing is on its way and the other
-// side has room, after the kernel has tried again. Nothing that was written in the last time of
-// length silence has left this host.
-func Unsent(c Stream) (bytes int, silence time.Duration) {
-	const tick = 10 * time.Millisecond // of the kernel's clock, at most
+// side has room, after the kernel has tried again. So many bytes were sent before them, if this
+// host has opened the connection.
+func Unsent(c Stream) (bytes int, sent int64) {
 	if i := infoOf(c); isHeldBack(i) && i.Probes > 0 {
-		return int(i.Notsent_bytes), time.Duration(i.Last_ack_recv)*time.Millisecond - tick
+		return int(i.Notsent_bytes), int64(i.Bytes_acked) - 1 // the SYN counts as one
 	}
 	return 0, 0
 }

@@ -39,7 +39,7 @@ func LimitUnsent(net.Conn, int) {}
 func Unacknowledged(Stream) (pending bool, retransmits int) { return false, 0 }
 
 // Unsent does not know.
-func Unsent(Stream) (bytes int, silence time.Duration) { return 0, 0 }
+func Unsent(Stream) (bytes int, sent int64) { return 0, 0 }
 
 // Backlog does not know.
 func Backlog(*net.TCPListener) int { return 0 }

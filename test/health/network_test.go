@@ -389,34 +389,51 @@ membership:
 	}
 }
 
-// TestOwnFirewallWithHTTP2: the same holds for the streams of a connection with HTTP/2.
+// TestOwnFirewallWithHTTP2: the same holds for the streams of a connection with HTTP/2, also if packets of the member still arrive.
+// What the member has got is not repeated.
 func TestOwnFirewallWithHTTP2(t *testing.T) {
-	if !harness.Long() {
-		t.Skip("it depends on the timing of the kernel's packets; runs only with JETWAY_LONG=1")
-	}
+	harness.Thorough(t)
 	if !inNamespace(t) {
 		return
 	}
-	var got atomic.Int32
-	member := httptest.NewUnstartedServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { got.Add(1) }))
-	member.Config.Protocols = new(http.Protocols)
-	member.Config.Protocols.SetUnencryptedHTTP2(true)
-	member.Start()
-	defer member.Close()
-	m := &harness.TestMember{Port: member.Listener.Addr().(*net.TCPAddr).Port}
-	s := &lossySite{&site{http: harness.FreePort(t)}, []*harness.TestMember{m, m}}
-	s.Jetway = harness.Start(t, fmt.Sprintf(`loadbalancer:
+	for _, scheme := range []string{"http", "https"} {
+		var got atomic.Int32
+		respond := make(chan struct{})
+		member := httptest.NewUnstartedServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			if got.Add(1); r.Method == http.MethodPatch {
+				select {
+				case <-respond:
+				case <-t.Context().Done():
+				}
+			}
+		}))
+		member.Config.Protocols, member.EnableHTTP2 = new(http.Protocols), true
+		member.Config.Protocols.SetUnencryptedHTTP2(true)
+		member.Config.Protocols.SetHTTP2(true)
+		if scheme == "https" {
+			member.StartTLS()
+		} else {
+			member.Start()
+		}
+		t.Cleanup(member.Close)
+		m := &harness.TestMember{Port: member.Listener.Addr().(*net.TCPAddr).Port}
+		s := &lossySite{&site{http: harness.FreePort(t)}, []*harness.TestMember{m, m}}
+		s.Jetway = harness.Start(t, fmt.Sprintf(`loadbalancer:
   listeners: [{address: "127.0.0.1:%d"}]
   admin: {address: "127.0.0.1:%d"}
-membership: {static: [{domain: d, host: 127.0.0.1, http: %d}]}
+membership: {static: [{domain: d, host: 127.0.0.1, %s: %d}]}
 services:
-  s: {hosts: [h.test], member_protocol: h2, health: {type: none}, domains: {d: {}}}
-`, s.http, harness.FreePort(t), m.Port))
-	s.sendAll(t, 20, http.MethodGet, 200)
-	s.forget(t, "output")
-	time.Sleep(50 * time.Millisecond) // the clock of the kernel must show that its last packet is older than the requests
-	within(t, "response on a forgotten connection", s.sendAll(t, 20, http.MethodPost, 200), time.Second)
-	if got.Load() != 40 || !dropped(t) {
-		t.Errorf("the member got %d of 40 requests; dropped packets: %v", got.Load(), dropped(t))
+  s: {hosts: [h.test], member_protocol: h2, member_tls: {insecure: true}, health: {type: none}, domains: {d: {}}}
+`, s.http, harness.FreePort(t), scheme, m.Port))
+		s.sendAll(t, 20, http.MethodGet, 200)
+		var delivered sync.WaitGroup
+		delivered.Go(func() { s.sendAll(t, 2, http.MethodPatch, 502) })
+		harness.Eventually(t, "the member holds two requests", func() bool { return got.Load() == 22 })
+		s.forget(t, "output")
+		respond <- struct{}{} // the member repeats this response, and never sends the other
+		within(t, "response on a forgotten connection", s.sendAll(t, 20, http.MethodPost, 200), 2*time.Second)
+		if delivered.Wait(); got.Load() != 42 || !dropped(t) {
+			t.Errorf("%s: the member got %d of 42 requests; dropped packets: %v", scheme, got.Load(), dropped(t))
+		}
 	}
 }
