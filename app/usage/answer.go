@@ -24,7 +24,10 @@ func (k *Keeper) answerUsage(ctx context.Context, question []byte) ([]byte, erro
 	if !saves {
 		return nil, errors.New("it writes no usage, because usage.keep is 0s or it has no state_dir")
 	}
-	var gaps []string
+	giving, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	gaps := k.giveBack(giving, q.period(time.Now()))
+	hasGiven := time.Since(time.UnixMilli(k.gaveAt.Load())) < time.Minute
 	if err := k.flushAll(ctx); err != nil {
 		gaps = append(gaps, "it cannot write its newest usage: "+err.Error())
 	}
@@ -32,7 +35,7 @@ func (k *Keeper) answerUsage(ctx context.Context, question []byte) ([]byte, erro
 		uploading, cancel := context.WithTimeout(ctx, askTimeout)
 		defer cancel()
 		if run, err := k.upload(uploading, u, false); err == nil && run == q.Run {
-			return json.Marshal(part{InDatabaseAs: k.Store.StoredAs(), Gaps: gaps})
+			return json.Marshal(part{InDatabaseAs: k.Store.StoredAs(), Gaps: gaps, HasGiven: hasGiven})
 		}
 	}
 	now := time.Now()
@@ -40,7 +43,7 @@ func (k *Keeper) answerUsage(ctx context.Context, question []byte) ([]byte, erro
 	if err != nil {
 		return nil, err
 	}
-	p.Gaps = append(p.Gaps, gaps...)
+	p.Gaps, p.HasGiven = append(p.Gaps, gaps...), hasGiven
 	if removed, ok := k.folder.removedUntil(); ok && q.From.Before(removed) {
 		p.Gaps = append(p.Gaps, fmt.Sprintf("it has removed the records up to %s, because it keeps them for %.4g days", removed.Format(time.RFC3339), keep.Hours()/24))
 	}
@@ -58,11 +61,10 @@ func (k *Keeper) answerUsage(ctx context.Context, question []byte) ([]byte, erro
 
 // peersOfBill returns part.Peers, with this load balancer.
 func (k *Keeper) peersOfBill(from time.Time) map[string]string {
-	peers := map[string]string{}
+	peers, renames := map[string]string{}, k.renames()
 	for _, b := range k.Store.OfThisSite() {
 		wasThere := b.End == 0 || b.End != store.Forgotten && b.EndedAt >= from.UnixMilli()
-		isRenamed := b.End == store.Left && folderID(b.Node) == folderID(b.Heir) // its folder is still in use
-		if wasThere && !isRenamed {
+		if wasThere && renames[b.Node] == "" {
 			peers[b.Node] = fmt.Sprintf("it from the list with \"jetway peers forget %s\"", b.Node)
 		}
 	}
@@ -77,9 +79,13 @@ func (f *folder) answer(ctx context.Context, q Query, h history, now time.Time) 
 	for i := 0; i < len(list) && err == nil && !c.isFull("the files in "+f.path) && c.takes(list[i].period); i++ {
 		in := &list[i]
 		var gap string
+		closedAt := in.to * 1000
+		if in.to > now.Unix() { // for an heir
+			closedAt = f.writtenAt(in)
+		}
 		gap, err = f.checkedRecordsOf(in, func(r *Record) {
 			if in.hasRecords() {
-				c.add(r, r.To.UnixMilli())
+				c.add(r, closedAt)
 			} else {
 				c.add(r, cmp.Or(r.countedAt, in.from*1000))
 			}

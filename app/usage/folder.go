@@ -27,7 +27,8 @@ import (
 //	PERIOD[_N].seal    what they were, see seal
 //
 // Counts that come after the records were written, as after a full disk, get a new journal, and their
-// records a number N from 2. With a database, each process has journals with an N of its own. A lock on the folder lets both processes of an upgrade use it.
+// records a number N from 2. With a database, or if a peer may have a later copy, each process has journals with an N of its
+// own. A lock on the folder lets both processes of an upgrade use it.
 const (
 	openSuffix    = ".open"
 	closingSuffix = ".closing"
@@ -369,13 +370,7 @@ func (f *folder) remove(in file) error {
 
 // close turns a journal into records. A crash at any point neither loses nor repeats a count.
 func (f *folder) close(in file) (damagedKeptAs string, err error) {
-	if in.suffix == openSuffix {
-		from := f.pathOf(in.stem, openSuffix)
-		in.stem, in.suffix = f.recordsStem(&in), closingSuffix
-		if err = os.Rename(from+ownersSuffix, f.pathOf(in.stem, in.suffix+ownersSuffix)); err == nil || errors.Is(err, fs.ErrNotExist) {
-			err = os.Rename(from, f.pathOf(in.stem, in.suffix))
-		}
-	}
+	err = f.beginClosing(&in)
 	var s seal
 	if records := f.pathOf(in.stem, recordsSuffix); err == nil && !exists(records) {
 		err = files.Replace(records, 0o640, time.Time{}, func(to *os.File) (err error) {
@@ -394,6 +389,19 @@ func (f *folder) close(in file) (damagedKeptAs string, err error) {
 		return files.KeepDamaged(f.pathOf(in.stem, in.suffix)), nil
 	}
 	return "", os.Remove(f.pathOf(in.stem, in.suffix))
+}
+
+// beginClosing gives an open journal the stem of its records, so that nothing more is added to it.
+func (f *folder) beginClosing(in *file) error {
+	if in.suffix != openSuffix {
+		return nil
+	}
+	from := f.pathOf(in.stem, openSuffix)
+	in.stem, in.suffix = f.recordsStem(in), closingSuffix
+	if err := os.Rename(from+ownersSuffix, f.pathOf(in.stem, in.suffix+ownersSuffix)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return os.Rename(from, f.pathOf(in.stem, in.suffix))
 }
 
 // recordsOf calls add with the records of a file as they are stored, or as they would be, but without IDs.

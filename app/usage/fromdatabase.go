@@ -200,12 +200,12 @@ func (k *Keeper) Fetch(ctx context.Context, db Database) (int, error) {
 		}
 	}
 	for node, list := range byNode {
-		path, err := k.inheritedPath(node + "/")
-		if err == nil {
-			err = k.createInherited(path)
+		f, err := k.createFolderOf(node)
+		if node == k.Node {
+			err = errors.New("that is this load balancer")
 		}
 		for i := 0; i < len(list) && err == nil; i++ {
-			err = (&folder{path: path}).fetch(ctx, db, &list[i])
+			err = f.fetch(ctx, db, &list[i])
 		}
 		if err != nil {
 			return 0, fmt.Errorf("cannot copy the usage of %s: %w", node, err)

@@ -1,47 +1,230 @@
 package usage
 
 import (
+	"context"
+	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"jetway/app/standby"
 	"jetway/internal/store"
+	"jetway/tenant/meter"
 )
 
-// TestHeirKeepsWhatABackupLacks: a restored load balancer that leaves again does not replace the later copy of its heir.
-func TestHeirKeepsWhatABackupLacks(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		cfg := Config{Period: 24 * time.Hour, Keep: 24 * time.Hour}
-		a, b := begin(t, "a", t.TempDir(), cfg), begin(t, "b", t.TempDir(), cfg)
-		connect(a, b)
-		leave := func() {
-			t.Helper()
-			a.serve("acme", 3)
-			if err := a.HandOver(t.Context(), b.Node); err != nil {
-				t.Fatal(err)
-			}
-			os.Chtimes(b.folderOf(a.Node), time.Time{}, time.Now())
-			time.Sleep(time.Minute)
-		}
-		leave()
+// site has load balancers that all reach each other, and share one list.
+type site struct {
+	*testing.T
+	all    map[string]*process // by name
+	dirs   map[string]string
+	list   map[string]store.Balancer
+	served uint64
+}
 
-		backup := &store.Folder{Path: t.TempDir()}
-		os.WriteFile(filepath.Join(backup.Path, "original"), []byte("jetway original 1\n0-0 stopped 0\n"), 0o600)
-		a.Store.NoticeRestore(backup)
-		restores := a.Store.Restores()
-		if len(restores) != 1 {
-			t.Fatal(restores)
+// peersInSite are the Peers of one of them.
+type peersInSite struct {
+	*process
+	site *site
+}
+
+func (p peersInSite) Ask(ctx context.Context, name string, q []byte) (answers []standby.Answer) {
+	if name != askUsage { // only the test asks that, so nothing else reads the site
+		return nil
+	}
+	for _, other := range p.site.all {
+		if other != p.process && !other.down.Load() {
+			answers = append(answers, other.answer(ctx, name, q)...)
 		}
-		for range 2 {
-			if err := b.keepBefore(restores, a.Node); err != nil {
-				t.Fatal(err)
+	}
+	return answers
+}
+
+func (p peersInSite) Call(ctx context.Context, to store.Contact, name string, q []byte) ([]byte, error) {
+	a := p.site.all[nameOf(to.Way)].answer(ctx, name, q)[0]
+	return a.Body, a.Err
+}
+
+func inSite(t *testing.T, name string, play func(*site)) {
+	t.Run(name, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
+			s := &site{T: t, all: map[string]*process{}, dirs: map[string]string{}, list: map[string]store.Balancer{}}
+			for _, name := range []string{"a", "b", "c"} {
+				s.dirs[name] = t.TempDir()
+				s.start(name)
 			}
-			leave()
-		}
-		if kept, _ := filepath.Glob(b.folderOf(a.Node) + ".before-*/*.open"); len(kept) != 1 {
-			t.Errorf("the heir has kept %v", kept)
-		}
+			play(s)
+		})
 	})
+}
+
+func (s *site) start(name string) {
+	p := beginWith(s.T, name, s.dirs[name], daily(), func(o *Options) { o.Peers = peersInSite{o.Peers.(*process), s} })
+	s.all[name] = p
+	p.Store.NoticeRestore(&store.Folder{Path: filepath.Join(s.dirs[name], store.FolderName)})
+	s.note(store.Balancer{Node: p.Node, Name: name, Since: time.Now().UnixMilli()})
+}
+
+func (s *site) note(b store.Balancer) {
+	time.Sleep(time.Second)
+	b.EndedAt = time.Now().UnixMilli() // Import needs the time of an entry, and replaces this
+	s.list[b.Node] = b
+	for _, p := range s.all {
+		for _, b := range s.list {
+			p.Store.Import(b, time.UnixMilli(b.EndedAt))
+		}
+	}
+}
+
+func (s *site) serve(name string, n int) {
+	s.all[name].serve("acme", n)
+	s.served += uint64(n)
+}
+
+func (s *site) leave(name, heir string) {
+	p := s.all[name]
+	p.stop()
+	if err := p.HandOver(s.Context(), s.all[heir].Node); err != nil {
+		s.Fatal(err)
+	}
+	s.note(store.Balancer{Node: p.Node, Name: name, Since: s.list[p.Node].Since, End: store.Left, Heir: s.all[heir].Node})
+	time.Sleep(time.Second)
+}
+
+// backUp copies the folder of a load balancer. restore starts it with a copy of that.
+func (s *site) backUp(name string) (restore func()) {
+	backup := s.TempDir()
+	s.all[name].stop()
+	if err := os.CopyFS(backup, os.DirFS(s.dirs[name])); err != nil {
+		s.Fatal(err)
+	}
+	s.start(name)
+	return func() {
+		s.dirs[name] = s.TempDir()
+		if err := os.CopyFS(s.dirs[name], os.DirFS(backup)); err != nil {
+			s.Fatal(err)
+		}
+		s.start(name)
+	}
+}
+
+func (s *site) expectWholeBillAt(name string) {
+	s.Helper()
+	r, ids := s.all[name].usage(s.T, "2000-01", ""), map[string]bool{}
+	if r.Total.Requests != s.served || len(r.Missing) > 0 {
+		s.Errorf("the bill at %s has %d of %d requests; missing: %v", name, r.Total.Requests, s.served, r.Missing)
+	}
+	for _, record := range r.Records {
+		if ids[record.ID] {
+			s.Errorf("two records have the ID %s", record.ID)
+		}
+		ids[record.ID] = record.ID != ""
+	}
+}
+
+// TestRestoreLosesNothingThatAPeerHas: c has given 15 requests to a, and returns with a backup that has 10.
+func TestRestoreLosesNothingThatAPeerHas(t *testing.T) {
+	f := func(name string, then func(s *site, restore func())) {
+		inSite(t, name, func(s *site) {
+			s.serve("c", 10)
+			restore := s.backUp("c")
+			s.serve("c", 5)
+			s.leave("c", "a")
+			s.expectWholeBillAt("b")
+			then(s, restore)
+			s.expectWholeBillAt("b")
+			for _, p := range s.all {
+				p.tidy(time.Now().Add(48 * time.Hour))
+			}
+			s.expectWholeBillAt("b")
+		})
+	}
+	f("it stays", func(s *site, restore func()) {
+		restore()
+		s.serve("c", 3)
+		s.expectWholeBillAt("c")
+		s.serve("c", 30)
+	})
+	for _, heir := range []string{"a", "b"} {
+		f("twice, and it leaves to "+heir, func(s *site, restore func()) {
+			for _, n := range []int{3, 30} {
+				restore()
+				s.serve("c", n)
+				s.leave("c", heir)
+			}
+		})
+	}
+	f("the heir is away, and then leaves", func(s *site, restore func()) {
+		s.all["a"].stop()
+		restore()
+		s.serve("c", 3)
+		s.all["c"].stop()
+		s.start("c")
+		s.serve("c", 30)
+		s.all["c"].stop()
+		s.start("a")
+		s.leave("a", "b")
+		s.start("c")
+	})
+	f("without a bill", func(s *site, restore func()) {
+		restore()
+		time.Sleep(giveBackEvery + time.Minute)
+		if err := os.RemoveAll(s.all["a"].folderOf(s.all["c"].Node)); err != nil {
+			s.Fatal(err)
+		}
+		if got := s.all["c"].serve("acme", 100); got != 85 {
+			s.Errorf("the quota admits %d more, want 85", got)
+		}
+		s.served += 100
+	})
+}
+
+func TestRestoredHeirGetsBackWhatItHasInherited(t *testing.T) {
+	inSite(t, "", func(s *site) {
+		restore := s.backUp("a")
+		s.serve("c", 7)
+		s.serve("a", 2)
+		s.leave("c", "a")
+		s.leave("a", "b")
+		restore()
+		s.expectWholeBillAt("a")
+	})
+}
+
+// TestRenamedFolderCountsOnce: it has left under one name, and returns under another.
+func TestRenamedFolderCountsOnce(t *testing.T) {
+	inSite(t, "", func(s *site) {
+		s.serve("c", 10)
+		s.leave("c", "a")
+		s.dirs["cc"] = s.dirs["c"]
+		s.start("cc")
+		s.serve("cc", 3)
+		s.expectWholeBillAt("b")
+		s.leave("cc", "b")
+		s.expectWholeBillAt("a")
+		s.leave("a", "b")
+		s.expectWholeBillAt("b")
+	})
+}
+
+// TestMergeSurvivesACrash: a journal and the records that replace it never both count.
+func TestMergeSurvivesACrash(t *testing.T) {
+	p, who := period{0, 86400}, payer{tenant: "acme"}
+	later, f := &folder{path: t.TempDir()}, &folder{path: t.TempDir()}
+	err := errors.Join(f.add(p, tally{who: {Counts: meter.Counts{meter.Status2xx: 10}}}), later.add(p, tally{who: {Counts: meter.Counts{meter.Status2xx: 15}}}))
+	journal, _ := os.ReadFile(f.pathOf(p.String(), openSuffix))
+	later.tidy(time.Now(), time.Time{})
+	c, _ := later.copyOf(p.String())
+	if isTaken, failure := f.merge(&c); !isTaken || errors.Join(err, failure) != nil {
+		t.Fatal(isTaken, err, failure)
+	}
+	os.WriteFile(f.pathOf(p.String(), closingSuffix), journal, 0o600)
+	for range 2 {
+		if r, err := ReadFolder(f.path, Query{From: time.Unix(0, 0)}); fmt.Sprint(r.Total.Requests, r.Missing, err) != "15 [] <nil>" {
+			t.Error(r.Total.Requests, r.Missing, err)
+		}
+		f.tidy(time.Now(), time.Time{})
+	}
 }

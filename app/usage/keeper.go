@@ -95,6 +95,8 @@ type Keeper struct {
 	ledger       *ledger
 	announced    *store.Table  // see announcedKind
 	tidied       chan struct{} // for keepPeriods
+	giving       chan struct{} // has an element during giveBack
+	gaveAt       atomic.Int64  // when a file was last taken from this process, in Unix milliseconds
 
 	writing sync.Mutex // guards folder and all below it; locked before mu
 	folder  folder
@@ -108,7 +110,7 @@ type Keeper struct {
 
 // New returns a Keeper. Call Configure before Run.
 func New(o Options) *Keeper {
-	k := &Keeper{Options: o, wake: make(chan struct{}, 1), flushed: make(chan struct{}, 1), takenAt: time.Now(), pending: map[period]tally{}, written: true,
+	k := &Keeper{Options: o, wake: make(chan struct{}, 1), flushed: make(chan struct{}, 1), giving: make(chan struct{}, 1), takenAt: time.Now(), pending: map[period]tally{}, written: true,
 		folder: folder{path: filepath.Join(o.StateDir, Folder), name: o.Name, node: o.Node}}
 	k.flushedUntil.Store(k.takenAt.UnixMilli())
 	if k.Site == nil {
@@ -221,7 +223,7 @@ func (k *Keeper) pendingLocked(p period) tally {
 func (k *Keeper) Run(ctx context.Context) error {
 	var jobs sync.WaitGroup
 	for name, job := range map[string]func(context.Context){"figures": k.keepFigures, "usage": k.keepTime, "usage files": k.keepFiles, "quotas": k.keepPeersSpent,
-		"thresholds": k.keepThresholds, "periods": k.keepPeriods, "uploads": k.keepUploaded, "reservations": k.keepCurrent} {
+		"thresholds": k.keepThresholds, "periods": k.keepPeriods, "uploads": k.keepUploaded, "reservations": k.keepCurrent, "copies": k.keepGivingBack} {
 		jobs.Go(func() {
 			loop.RunThroughPanics(ctx, k.Log, name, func(ctx context.Context) error { job(ctx); return nil })
 		})
@@ -300,6 +302,9 @@ func (k *Keeper) flush(around func() (after func())) (err error) {
 	batch, until := k.pending, k.takenAt
 	k.pending = map[period]tally{}
 	k.mu.Unlock()
+	if len(batch) > 0 {
+		k.avoidOldJournalsLocked()
+	}
 	for p, t := range batch {
 		if err == nil {
 			err = k.folder.add(p, t)

@@ -135,9 +135,9 @@ func (k *Keeper) announceFile(ctx context.Context, key string, end time.Time, ea
 	return err
 }
 
-// closeForHeir writes the records of the open period too, because an heir can announce only records.
-func (k *Keeper) closeForHeir() error {
-	if !k.Webhooks.Wants(webhook.UsageRecorded) {
+// closeForHeir writes the records of the open period too, because only records are given to a peer, or announced.
+func (k *Keeper) closeForHeir(heir string) error {
+	if heir == store.DatabaseHeir && !k.Webhooks.Wants(webhook.UsageRecorded) {
 		return nil
 	}
 	return k.tidy(time.Unix(lastSecond, 0))

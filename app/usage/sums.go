@@ -73,6 +73,8 @@ type part struct {
 	// Inherited has the parts of those that have left, by node.
 	Inherited    map[string]part `json:",omitempty"`
 	InDatabaseAs string          `json:",omitempty"` // its site, see Query.Run
+	// HasGiven says that another load balancer has just taken usage from it, maybe after that one has answered.
+	HasGiven bool `json:",omitempty"`
 }
 
 // recordsMax limits the records in the answer of one load balancer.
@@ -128,7 +130,7 @@ func NewQuery(from, to string, now time.Time) (q Query, err error) {
 
 // Usage returns the usage of all load balancers. The error says what is wrong with q.
 func (k *Keeper) Usage(ctx context.Context, q Query) (r Result, err error) {
-	askAll := func() []standby.Answer {
+	askOnce := func() []standby.Answer {
 		question, _ := json.Marshal(q) // never fails for the times of NewQuery
 		own := standby.Answer{Name: k.Name, Node: k.Node}
 		own.Body, own.Err = k.answerUsage(ctx, question)
@@ -137,6 +139,12 @@ func (k *Keeper) Usage(ctx context.Context, q Query) (r Result, err error) {
 			b, _ := k.Store.Balancer(a.Node)
 			return a.Err == standby.ErrNotConnected && b.End != 0 && needed[a.Node] == ""
 		})...)
+	}
+	askAll := func() []standby.Answer {
+		if answers := askOnce(); !slices.ContainsFunc(answers, hasGiven) {
+			return answers
+		}
+		return askOnce()
 	}
 	var gone int
 	u, advice := k.uploads.Load(), `its usage is in the database that this installation has used; get it with "jetway usage fetch"`
@@ -169,6 +177,12 @@ func (k *Keeper) Usage(ctx context.Context, q Query) (r Result, err error) {
 		r.Missing = append(r.Missing, Missing{strings.Join(unreached, " or "), "it is not connected"})
 	}
 	return r, err
+}
+
+func hasGiven(a standby.Answer) bool {
+	var p struct{ HasGiven bool }
+	json.Unmarshal(a.Body, &p) // sumUp reports an error
+	return p.HasGiven
 }
 
 // withInherited adds an answer for each load balancer that has left, and has not answered itself.

@@ -83,8 +83,9 @@ func begin(t *testing.T, name, dir string, cfg Config) *process {
 func beginWith(t *testing.T, name, dir string, cfg Config, change func(*Options)) *process {
 	p := &process{handlers: map[string]standby.Handler{}}
 	replaced, replace := context.WithCancel(context.Background())
-	records, folder := store.New(store.Options{Self: func() store.Balancer { return store.Balancer{Node: name + "-1", Name: name} }}), &store.Folder{Path: filepath.Join(dir, "store")}
-	o := Options{Meter: meter.New(time.Now()), Peers: p, Store: records, FindTenant: p.find, Name: name, Node: name + "-1", StateDir: dir, Replaced: replaced, Log: zerolog.Nop()}
+	node := fmt.Sprint(name, "-", name[0]-'a'+1) // each folder has its own digits
+	records, folder := store.New(store.Options{Self: func() store.Balancer { return store.Balancer{Node: node, Name: name} }}), &store.Folder{Path: filepath.Join(dir, "store")}
+	o := Options{Meter: meter.New(time.Now()), Peers: p, Store: records, FindTenant: p.find, Name: name, Node: node, StateDir: dir, Replaced: replaced, Log: zerolog.Nop()}
 	change(&o)
 	p.Keeper = New(o)
 	self := o.Node + "." + strconv.Itoa(rand.Int()) // as after an upgrade
@@ -160,7 +161,7 @@ func TestRecordsAreExact(t *testing.T) {
 			serve := func(p *process) {
 				name, n := fmt.Sprint("t", r.IntN(4)), 1+r.IntN(30)
 				p.serve(name, n)
-				want[fmt.Sprintf("%s-1/%s/shop/%s", p.Name, periodAt(time.Now(), time.Minute), name)] += uint64(n)
+				want[fmt.Sprintf("%s/%s/shop/%s", p.Node, periodAt(time.Now(), time.Minute), name)] += uint64(n)
 			}
 			pause := func() { time.Sleep(time.Duration(r.Int64N(int64(9 * time.Second)))) }
 			for range 30 {

@@ -36,6 +36,7 @@ type joining struct {
 	began        time.Time   // to wait for answers
 	listing      int         // how often it has found that it is not listed
 	joined       atomic.Bool // it has been listed ever since it had all records; Joined reads it without the lock
+	hasReturned  bool        // this run has found that its folder was off the list
 	caughtUp     bool        // in this run, and since the last listing, it has had all records
 	reachedAll   bool
 	hasPeers     bool
@@ -55,7 +56,7 @@ func (s *Store) begin(whole bool) {
 	}
 	b, isKnown := s.Balancer(s.node)
 	s.mu.Lock()
-	s.folder, s.isNew, s.began = f.ID, !f.Joined, time.Now()
+	s.folder, s.isNew, s.hasReturned, s.began = f.ID, !f.Joined, f.Node != s.node, time.Now()
 	s.joined.Store(f.Joined && (!isKnown || b.End == 0))
 	s.caughtUp, s.isBlank = s.opts.Continues && s.Joined(), !f.Joined && !f.HasJoined
 	s.waiting.Store((s.opts.HasOthers || s.isBlank && s.remote != nil) && !s.opts.Continues)
@@ -78,6 +79,13 @@ func (s *Store) CaughtUp() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.caughtUp
+}
+
+// HasReturned reports whether this run has found its folder off the list. Then an heir can know more than the folder.
+func (s *Store) HasReturned() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.hasReturned || s.list.Get(s.node).Ended
 }
 
 // Waiting reports whether requests must wait, because the others are about to give this process orders that it lacks.
@@ -153,7 +161,7 @@ func (s *Store) listSelf() {
 		want.Since = s.opts.Now().UnixMilli()
 	}
 	if isKnown && old.End != 0 { // orders have passed it over since
-		s.caughtUp = false
+		s.caughtUp, s.hasReturned = false, true
 		s.joined.Store(false)
 		for _, l := range s.links {
 			l.inStep = false
