@@ -36,12 +36,17 @@ type localJetway struct {
 	err    error // why this user cannot use the socket
 }
 
+// distrust says why a command does not send its requests to a socket.
+type distrust struct{ error }
+
+func (d distrust) Unwrap() error { return d.error }
+
 // useSocket sends all requests to an admin socket. The URL stays the same, so that
 // messages name the usual address.
 func (cl *client) useSocket(path string) {
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
 		if err := admin.CheckSocket(path, os.Geteuid()); err != nil {
-			return nil, err
+			return nil, distrust{err}
 		}
 		return new(net.Dialer).DialContext(ctx, "unix", path)
 	}

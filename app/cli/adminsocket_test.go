@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"os"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -39,5 +41,27 @@ func TestBusySocket(t *testing.T) {
 				t.Errorf("socket %q, %v", cl.socket, err)
 			}
 		})
+	}
+}
+
+// TestDistrustedSocket: a command says why it has not used a socket, and does not advise it.
+func TestDistrustedSocket(t *testing.T) {
+	t.Parallel()
+	path := filepath.Join(t.TempDir(), "jetway-lb1.sock")
+	l, err := net.Listen("unix", path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	if err := os.Chmod(filepath.Dir(path), 0o777); err != nil {
+		t.Fatal(err)
+	}
+	var cl client
+	if err := cl.findBusySocket(t.Context(), wantedJetway{any: true}, []string{path}); err != nil || cl.socket != "" {
+		t.Fatalf("socket %q, %v", cl.socket, err)
+	}
+	got := cl.responseError(http.StatusUnauthorized, []byte(`{"error": "only operators may do this; use the admin socket"}`)).Error()
+	if strings.Contains(got, "use the admin socket") || !strings.Contains(got, path+": other users can replace files") {
+		t.Error(got)
 	}
 }

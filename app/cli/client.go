@@ -321,6 +321,8 @@ func (cl *client) responseError(status int, body []byte) error {
 		for _, j := range cl.others {
 			if errors.Is(j.err, fs.ErrPermission) {
 				hints += "\nThis user " + printable(cannotOpen(j.socket)) + ", or set admin.group to one of your groups"
+			} else if why, is := errors.AsType[distrust](j.err); is {
+				hints += "\nThis command does not trust the admin socket " + printable(j.socket+": "+why.Error()) + "; correct this, or set admin.socket to a path in a folder of root"
 			}
 		}
 		if hints != "" { // the API would recommend the socket
