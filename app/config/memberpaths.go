@@ -356,8 +356,16 @@ func (d *decoder) checkSideDoors(c *Config, clusters []clusterAt) {
 		if none != "[]" && !s.guard.isOfService {
 			place = "in a rule for " + s.public
 		}
-		d.warn(at, fmt.Sprintf("members get %s also for %s, which does not get the %s of %s", s.guard.path, s.name+s.public, s.key, owner),
-			fmt.Sprintf("the same rule or host pattern for this address too, or %s: %s %s if that is meant", s.key, none, place))
+		same := "the same rule or host pattern for this address too"
+		if s.guard.isOfService && s.guard.rule.isNone {
+			same = "the same " + s.key + " here"
+		}
+		what := "its members"
+		if s.guard.path != "/" {
+			what = "the path " + s.guard.path + " of its members"
+		}
+		d.warn(at, fmt.Sprintf("%s guards %s with %s, but %s leads there without it", owner, what, s.key, s.name+s.public),
+			fmt.Sprintf("%s, or \"%s: %s\" %s if that is meant", same, s.key, none, place))
 	}
 }
 

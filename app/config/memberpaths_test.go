@@ -25,22 +25,22 @@ func TestSideDoors(t *testing.T) {
 	}
 	const public = "{path_prefix: /app/admin, LOGIN, ADMIN}"
 	f("[m.test/app], STRIP, rules: ["+public+"]", "")
-	f("[m.test/app, a.test], STRIP, rules: ["+public+"]", "members get /admin also for a.test/admin, which does not get the forward_auth")
-	f("[m.test/app, m.test/old], STRIP, rules: ["+public+"]", "also for m.test/old/admin")
+	f("[m.test/app, a.test], STRIP, rules: ["+public+"]", "guards the path /admin of its members with forward_auth, but a.test/admin leads there without it")
+	f("[m.test/app, m.test/old], STRIP, rules: ["+public+"]", "but m.test/old/admin")
 	f("[m.test/app, a.test], STRIP, rules: ["+public+", {path_prefix: /admin, LOGIN, ADMIN}]", "")
 	f("[m.test/app, a.test], STRIP, rules: ["+public+", {path_prefix: /admin, forward_auth: off, ADMIN}]", "")
 	f("[m.test/app, a.test], STRIP, rules: [{path: /admin, LOGIN}]", "")
-	f(`[m.test/app, a.test], STRIP, rules: [{path_regex: '^/app/\.(git|env)', respond: 404}]`, "also for a.test/.git")
+	f(`[m.test/app, a.test], STRIP, rules: [{path_regex: '^/app/\.(git|env)', respond: 404}]`, "but a.test/.git")
 	f(`[m.test/app, a.test], STRIP, rules: [{path_regex: '/\.(git|env)', respond: 404}]`, "")
 	f("[m.test/app], STRIP, rules: [{path_regex: '^/admin', LOGIN}]", "can never match")
-	f("[a.test], rules: [{path_prefix: /app, STRIP}, "+public+"]", "also for a.test/admin")
-	f("[m.test/app], STRIP, rules: ["+public+", {path_regex: '^/app/f/(.*)', url_rewrite: {replace_full_path: /$1}}]", "also for m.test/app/f/admin")
-	f("[m.test/app], STRIP, rules: ["+public+", {path: /app/f, url_rewrite: {replace_full_path: /admin}}]", "also for m.test/app/f,")
+	f("[a.test], rules: [{path_prefix: /app, STRIP}, "+public+"]", "but a.test/admin")
+	f("[m.test/app], STRIP, rules: ["+public+", {path_regex: '^/app/f/(.*)', url_rewrite: {replace_full_path: /$1}}]", "but m.test/app/f/admin")
+	f("[m.test/app], STRIP, rules: ["+public+", {path: /app/f, url_rewrite: {replace_full_path: /admin}}]", "but m.test/app/f leads")
 
 	const mgt = "domains: {d: {sub_domains: {worker: {%s}, mgt: {hosts: [a.test/admin%s], allow_from: [10.0.0.0/8]}}}}"
 	f("[a.test], "+fmt.Sprintf(mgt, "", ""), "")
-	f("[a.test, w.test], "+fmt.Sprintf(mgt, "", ""), "also for w.test/admin, which does not get the allow_from")
-	f("[a.test, m.test/app], STRIP, "+fmt.Sprintf(mgt, "", ""), "also for m.test/app/admin")
+	f("[a.test, w.test], "+fmt.Sprintf(mgt, "", ""), "with allow_from, but w.test/admin leads")
+	f("[a.test, m.test/app], STRIP, "+fmt.Sprintf(mgt, "", ""), "but m.test/app/admin")
 	f("[a.test, w.test], "+fmt.Sprintf(mgt, "", ", w.test/admin"), "")
 	f("[a.test, w.test], "+fmt.Sprintf(mgt, "allow_from: []", ""), "")
 }

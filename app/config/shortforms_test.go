@@ -251,9 +251,9 @@ func TestGuardsOfSharedDomains(t *testing.T) {
 	f(web+"domains: {web: {allow_from: []}}", "hosts: a.test, allow_from: [11.0.0.0/8], domains: {web: {"+inside+"}}", none)
 
 	// What one service guards is open through the other.
-	f(web+inside, api, `members get / also for a.test/, which does not get the allow_from of "w.test"`)
-	f(web+login, "hosts: a.test/v1, domains: [web]", "members get /v1 also for a.test/v1, which does not get the forward_auth")
-	f(web, "hosts: a.test/admin, domains: [web], "+login, "members get /admin also for w.test/admin")
+	f(web+inside, api, `"w.test" guards its members with allow_from, but a.test/ leads there without it`)
+	f(web+login, "hosts: a.test/v1, domains: [web]", "the path /v1 of its members with forward_auth, but a.test/v1 leads")
+	f(web, "hosts: a.test/admin, domains: [web], "+login, "the path /admin of its members with forward_auth, but w.test/admin leads")
 	f(web, "hosts: w.test/admin, domains: [web], "+login, none)
 	f(web+login, "hosts: w.test/api, domains: [web]", "1 warnings")
 	f(web+login, api+login, none)
