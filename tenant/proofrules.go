@@ -58,11 +58,15 @@ func (r Rule) Proves() bool { return r.JWT != nil || r.APIKey != nil || r.Client
 
 // ProofRules returns the rules of a service that check a credential.
 func (c *Config) ProofRules(service string) []Rule {
-	rules, hasOwn := c.Services[service]
-	if !hasOwn {
-		rules = c.Identify
+	return slices.DeleteFunc(slices.Clone(c.RulesOf(service)), func(r Rule) bool { return !r.Proves() })
+}
+
+// RulesOf returns the rules that find the tenant in a service. Without any, only an own host can name one.
+func (c *Config) RulesOf(service string) []Rule {
+	if rules, hasOwn := c.Services[service]; hasOwn {
+		return rules
 	}
-	return slices.DeleteFunc(slices.Clone(rules), func(r Rule) bool { return !r.Proves() })
+	return c.Identify
 }
 
 // CredentialPlaces returns the headers and cookies in which any service expects a credential.

@@ -346,6 +346,30 @@ services:
 		"no tenant -> nowhere (404 no_domain)", "unknown tenant -> nowhere (403 unknown_tenant)")
 }
 
+// TestPrintRoutesFollowsService: the lines say what the service does with a request, and name all its domains.
+func TestPrintRoutesFollowsService(t *testing.T) {
+	f := func(service string, want ...string) {
+		t.Helper()
+		c := mustParse(t, "tenants: {directory: {store: true}, unknown: refuse}\nservices: {app: {hosts: a.test, members: a:1, "+service+"}}", nil)
+		var b strings.Builder
+		if err := c.PrintRoutes(&b); err != nil {
+			t.Fatal(err)
+		}
+		var lines []string
+		for line := range strings.Lines(b.String()) {
+			lines = append(lines, strings.Join(strings.Fields(line), " "))
+		}
+		equal(t, service, lines[1:], want)
+	}
+	const key, unknown = "identify: [{api_key: {header: X-Key}}], credential: required", "unknown tenant -> nowhere (403 unknown_tenant)"
+	f("identify: []", "all requests -> app")
+	f("identify: [], domains: {next: {members: b:1}}", "all requests -> app", "if placed there -> next")
+	f("identify: [], domains: {own: {members: b:1, tenants: [acme]}}", "acme -> own", "any tenant -> app", "no own host -> app")
+	f("domains: {private: {members: b:1}}", "any tenant -> app", "if placed there -> private", "no tenant -> app", unknown)
+	f(key, "any tenant -> app", "no credential -> nowhere (401 credential_required)", unknown)
+	f(key+", rules: [{path: /up, credential: optional}]", "any tenant -> app", "no credential -> nowhere (401 credential_required), unless a rule needs none", unknown)
+}
+
 func write(t *testing.T, dir, name, text string) string {
 	t.Helper()
 	path := filepath.Join(dir, name)

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"jetway/balancer"
+	"jetway/proxy/filter"
 	"jetway/tenant"
 )
 
@@ -33,12 +34,61 @@ func (c *Config) PrintRoutes(w io.Writer) error {
 			fmt.Fprintf(b, "  %-21s -> %s\n", "all requests", "Jetway itself")
 			continue
 		}
-		for _, r := range c.withNamedRoutes(clusters[p], routes(clusters[p], &c.Tenants.Config)) {
+		for _, r := range c.routesOfHost(clusters[p]) {
 			fmt.Fprintf(b, "  %-21s -> %s\n", r.tenants, r.destination)
 		}
 	}
 	c.printResidency(b)
 	return b.Flush()
+}
+
+// routesOfHost returns the lines of a host pattern. clusters are those that list it.
+func (c *Config) routesOfHost(clusters []*balancer.ClusterConfig) []route {
+	byID, rest := routesByID(clusters)
+	needsCredential := !slices.ContainsFunc(clusters, func(cl *balancer.ClusterConfig) bool {
+		return c.filters[cl.Key].Credential != filter.CredentialRequired
+	})
+	list := c.withNamedRoutes(clusters, byID)
+	hasRules := len(c.Tenants.RulesOf(clusters[0].Service)) > 0
+	if !hasRules && (len(clusters) == 1 || len(list) == 1) {
+		return append([]route{{"all requests", rest}}, otherDomains(clusters)...)
+	}
+	switch list = append(list, otherDomains(clusters)...); {
+	case !hasRules: // the other lines count for own hosts
+		return append(list, route{"no own host", rest})
+	case needsCredential:
+		refusal := "nowhere (401 credential_required)"
+		if slices.ContainsFunc(c.filters[clusters[0].Key].Rules, func(r filter.Rule) bool {
+			return r.Filters.Credential != "" && r.Filters.Credential != filter.CredentialRequired
+		}) {
+			refusal += ", unless a rule needs none"
+		}
+		if c.Tenants.RefuseUnknown {
+			rest = unknownRefused
+		}
+		return append(list, route{"no credential", refusal}, route{"unknown tenant", rest})
+	case !c.Tenants.RefuseUnknown:
+		return append(list, route{"no or unknown tenant", rest})
+	case c.Tenants.Super != "" && c.Tenants.Super != tenant.NoSuper:
+		return append(list, route{"no or super tenant", rest}, route{"unknown tenant", unknownRefused})
+	}
+	return append(list, route{"no tenant", rest}, route{"unknown tenant", unknownRefused})
+}
+
+// otherDomains names the domains of a host pattern that get tenants only from the directory, an order or a split.
+func otherDomains(clusters []*balancer.ClusterConfig) (list []route) {
+	isNamed := map[string]bool{}
+	for _, cl := range clusters {
+		if len(cl.Tenants)+len(cl.Plans)+len(cl.TenantRanges.IDRanges()) > 0 || cl.TenantRanges.HasWildcard() {
+			isNamed[cl.Key.Domain] = true
+		}
+	}
+	for _, cl := range clusters {
+		if !isNamed[cl.Key.Domain] {
+			isNamed[cl.Key.Domain], list = true, append(list, route{"if placed there", cl.Key.Domain})
+		}
+	}
+	return list
 }
 
 // withNamedRoutes adds the places that do not depend on IDs to the routes of a host pattern.
@@ -124,14 +174,17 @@ type route struct{ tenants, destination string }
 // noDestination is the destination of tenants that are in no tenant range.
 const noDestination = "nowhere (404 no_domain)"
 
-func routes(clusters []*balancer.ClusterConfig, tenants *tenant.Config) []route {
+const unknownRefused = "nowhere (403 unknown_tenant)"
+
+// routesByID returns the routes of all tenant IDs, and the destination of requests without one.
+func routesByID(clusters []*balancer.ClusterConfig) (list []route, rest string) {
 	type span struct {
 		tenant.IDRange
 		domain string
 		jet    bool // the only ID of its domain
 	}
 	var spans []span
-	rest := noDestination
+	rest = noDestination
 	severalSubDomains := strings.Contains(ServiceAndSubDomains(clusters), ",")
 	for _, c := range clusters {
 		name := c.Key.Domain
@@ -148,7 +201,6 @@ func routes(clusters []*balancer.ClusterConfig, tenants *tenant.Config) []route 
 	}
 	slices.SortStableFunc(spans, func(a, b span) int { return cmp.Compare(a.Lo, b.Lo) })
 
-	var list []route
 	next := tenant.ID(1) // first ID that is not printed yet
 	for i := 0; i < len(spans); i++ {
 		s := spans[i]
@@ -170,13 +222,5 @@ func routes(clusters []*balancer.ClusterConfig, tenants *tenant.Config) []route 
 	if next > 1 {
 		others = fmt.Sprintf("%d and above", next)
 	}
-	list = append(list, route{others, rest})
-	if tenants.RefuseUnknown {
-		none := "no tenant"
-		if tenants.Super != "" && tenants.Super != tenant.NoSuper {
-			none = "no or super tenant"
-		}
-		return append(list, route{none, rest}, route{"unknown tenant", "nowhere (403 unknown_tenant)"})
-	}
-	return append(list, route{"no or unknown tenant", rest})
+	return append(list, route{others, rest}), rest
 }
