@@ -42,6 +42,17 @@ func (t *Table) TenantsAt(host, path string) (names []string, isServed bool) {
 	return h.identify.AllNames(&req), h.takesOwnHosts()
 }
 
+// LeadsTo reports whether requests for the target of an own host, which can have a path, get to a host pattern.
+func (t *Table) LeadsTo(target string, h *Host) bool {
+	host, path, _ := strings.Cut(target, "/")
+	for _, path := range []string{"/" + path + "/", h.Folder() + "/"} {
+		if at := t.host([]byte(host), []byte(path)); at != nil && at.Pattern == h.Pattern {
+			return true
+		}
+	}
+	return false
+}
+
 // TenantNamedBy returns the tenant of the directory that a host name stands for; empty: none. It can block like OwnHost.
 func (t *Table) TenantNamedBy(host string, client netip.Addr, now int64) (string, tenant.Who, RouteResult) {
 	names, _ := t.TenantsAt(host, "")
@@ -132,6 +143,32 @@ func (t *Table) TakenAddress(name string) string {
 		return ""
 	}
 	return slices.Min(taken)
+}
+
+// DeepHostsOf returns the hosts of a tenant whose name has a dot, sorted, if they are all below the first label of a wildcard
+// pattern. It returns none if a path can name the tenant too, or if the configuration lists it.
+func (t *Table) DeepHostsOf(name string) (deep []string) {
+	if !strings.Contains(name, ".") || t.ListsName(name) != "" {
+		return nil
+	}
+	for _, h := range t.hosts {
+		hosts, paths := h.identify.Addresses(name)
+		if len(paths) > 0 && h.clusters[0].Config.HasDomain() {
+			return nil
+		}
+		pattern, _, _ := strings.Cut(h.Pattern, "/")
+		for _, host := range hosts {
+			if t.host([]byte(host), []byte(h.Folder()+"/")) != h {
+				continue
+			}
+			if _, parent, _ := strings.Cut(host, "."); pattern == host || pattern == "*."+parent {
+				return nil
+			}
+			deep = append(deep, host)
+		}
+	}
+	slices.Sort(deep)
+	return deep
 }
 
 // ListsName returns where the configuration lists a tenant by its name; empty: nowhere.

@@ -114,6 +114,7 @@ type Dependencies struct {
 	EventLoops        func() string // can be nil
 	Listeners         func() []net.Addr
 	HTTP3Listeners    func() []string // their addresses; can be nil
+	HostURL           func() string   // that of Config.Host, empty if there is none; can be nil
 	Gossip            Gossip          // nil: there is none
 	RejectedNodes     func() []discovery.Rejection
 	LostMembers       func() []balancer.MemberStatus // members that failed and did not come back

@@ -169,6 +169,7 @@ type LoginLink struct {
 	SchemaVersion int       `json:"schema_version"`
 	URL           string    `json:"url"`
 	Expires       time.Time `json:"expires"`
+	HostURL       string    `json:"host_url,omitempty"` // the dashboard at admin.host, which needs a token
 }
 
 // loginRoutes lists the endpoints for the login to the dashboard.
@@ -244,5 +245,9 @@ func (s *Server) createLoginLink(w http.ResponseWriter, r *http.Request) {
 	}
 	_, port, _ := net.SplitHostPort(address.String()) // the configuration can have port 0
 	secret, end := s.loginLinks.issue(who, a)
-	respondJSON(w, http.StatusOK, LoginLink{SchemaVersion, scheme + "://" + net.JoinHostPort(host, port) + "/#login=" + secret, end.UTC()})
+	v := LoginLink{SchemaVersion: SchemaVersion, URL: scheme + "://" + net.JoinHostPort(host, port) + "/#login=" + secret, Expires: end.UTC()}
+	if s.deps.HostURL != nil {
+		v.HostURL = s.deps.HostURL()
+	}
+	respondJSON(w, http.StatusOK, v)
 }

@@ -19,7 +19,7 @@ func dashboardCommand() *cobra.Command {
 		Long: `Prints a link to the dashboard of a running Jetway. Open it in a browser. It logs
 you in without a token. It works once and for 5 minutes, so do not share it.
 
-This login can change nothing.`,
+This login can change nothing. At admin.host, the dashboard needs a token instead.`,
 		Example: "  jetway dashboard",
 		Args:    noArguments,
 	}
@@ -32,7 +32,9 @@ This login can change nothing.`,
 		if _, err := fmt.Fprintln(c.OutOrStdout(), v.URL); err != nil {
 			return err
 		}
-		if u, err := url.Parse(v.URL); err == nil && os.Getenv("SSH_CONNECTION") != "" && admin.IsLoopbackAddress(u.Host) {
+		if v.HostURL != "" {
+			fmt.Fprintf(c.ErrOrStderr(), "\nFrom other machines, open %s and log in with a token. To make one:\n  jetway tokens create NAME --scope read\n", printable(v.HostURL))
+		} else if u, err := url.Parse(v.URL); err == nil && os.Getenv("SSH_CONNECTION") != "" && admin.IsLoopbackAddress(u.Host) {
 			host, err := os.Hostname()
 			if err != nil {
 				host = "HOST"

@@ -76,6 +76,14 @@ func (d *decoder) checkAdmin(a *Admin) {
 	}
 }
 
+// AdminHostURL returns the address of the dashboard at admin.host; empty: there is none.
+func (c *Config) AdminHostURL() string {
+	if c.Admin.Host == "" {
+		return ""
+	}
+	return "https://" + strings.TrimSuffix(fmt.Sprint(c.Admin.Host, ":", c.Proxy.HTTPSPort()), ":443") + "/"
+}
+
 // checkAdminHost rejects a host that could not serve the admin API, or that a service has too.
 func (d *decoder) checkAdminHost(c *Config) {
 	host, at := c.Admin.Host, d.at(&c.Admin.Host)

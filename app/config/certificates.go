@@ -121,6 +121,14 @@ func (d *decoder) checkOwnHosts(c *Config) {
 // OrdersFor reports whether a tenant's host needs a certificate from the authority.
 func (c *Config) OrdersFor(host string) bool { return c.ACME != nil && c.lacksCertificate(host, nil) }
 
+// CanCertify reports whether a host that no wildcard of the authority covers has or gets a certificate, or needs none.
+func (c *Config) CanCertify(host string) bool {
+	if a := c.ACME; a != nil && (a.IsPerTenant(host) || slices.Contains(a.Hosts, host)) {
+		return true
+	}
+	return !c.lacksCertificate(host, nil)
+}
+
 // lacksCertificate reports whether a host is served with TLS on a listener that has no
 // certificate file for it. Without names, it can be any listener.
 func (c *Config) lacksCertificate(host string, listeners []string) bool {

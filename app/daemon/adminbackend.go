@@ -2,12 +2,14 @@ package daemon
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
 	"jetway/app/admin"
 	"jetway/app/config"
 	"jetway/app/order"
+	"jetway/balancer"
 	"jetway/internal/metrics"
 	"jetway/internal/problem"
 	"jetway/tenant"
@@ -31,6 +33,7 @@ func (lb *loadBalancer) adminDependencies(cfg *config.Config) admin.Dependencies
 		EventLoops:        func() string { return string(lb.server.EventLoops()) },
 		Listeners:         lb.server.Addresses,
 		HTTP3Listeners:    lb.server.HTTP3Addresses,
+		HostURL:           func() string { return lb.reloader.current.Load().AdminHostURL() },
 		RejectedNodes:     lb.members.Rejected,
 		LostMembers:       lb.members.LostMembers,
 		CacheStats:        lb.server.Cache().Stats,
@@ -110,7 +113,11 @@ func (lb *loadBalancer) tenant(ctx context.Context, name string) (admin.TenantVi
 	if record.IsPaused() {
 		v.Pause = order.ViewOrders(record.Decode(), lb.orders.held(ctx)[v.Name]).Pause
 	}
+	cfg := lb.reloader.current.Load()
 	for _, p := range t.RoutesOf(&f) {
+		if len(cfg.Tenants.RulesOf(p.Host.Service)) == 0 && !lb.mayHaveOwnHostAt(&v, p.Host) {
+			continue // no request there is of this tenant
+		}
 		route := admin.TenantRoute{Service: p.Host.Service, Host: p.Host.Pattern, SubDomain: p.Host.SubDomains, PlacedBy: p.By, MissingDomain: p.Missing, Rules: p.Host.Detours(&f, p.Place)}
 		route.State = order.ViewCondition(p.Host.Service, t.ConditionOf(&f, record, p.Host.Service))
 		if p.Cluster != nil {
@@ -119,6 +126,19 @@ func (lb *loadBalancer) tenant(ctx context.Context, name string) (admin.TenantVi
 		v.Routes = append(v.Routes, route)
 	}
 	return v, nil
+}
+
+// mayHaveOwnHostAt reports whether an own host of a tenant can lead to a host pattern.
+func (lb *loadBalancer) mayHaveOwnHostAt(v *admin.TenantView, h *balancer.Host) bool {
+	t, u := lb.router.Table(), lb.tenants.current()
+	if u.hostList != nil {
+		for own := range u.hostList.All() {
+			if own.Tenant == v.Name && t.LeadsTo(own.Target+own.Path, h) {
+				return true
+			}
+		}
+	}
+	return u.hostCache != nil || slices.ContainsFunc(v.Hosts, func(own order.Host) bool { return t.LeadsTo(own.Target, h) })
 }
 
 func (lb *loadBalancer) setLogLevel(level string) error {

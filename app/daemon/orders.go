@@ -68,6 +68,7 @@ func (lb *loadBalancer) newStore(cfg *config.Config) {
 	k.Book, k.Stored = k.book, stored.New(k.Store, &lb.tenants.plans)
 	k.Stored.OwnDigit, lb.tenants.stored = k.OwnDigit, k.Stored
 	k.DirectoryConfig = func() *directory.Config { return &lb.tenants.current().cfg }
+	k.CanCertify = func(host string) bool { return lb.reloader.current.Load().CanCertify(host) }
 	lb.tenants.orderedState = func(name []byte, id tenant.ID) tenant.State { return k.book.Of(name, id).StateIn("").State }
 	k.Renamed = func(oldName string, id tenant.ID) {
 		k.book.NoteRename(oldName, id)

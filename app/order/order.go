@@ -79,6 +79,8 @@ type Env struct {
 	Held func(context.Context) map[string]int
 	// DirectoryConfig says where the tenants are.
 	DirectoryConfig func() *directory.Config
+	// CanCertify reports whether HTTPS can work for the host of a tenant that has more than one label below its wildcard.
+	CanCertify func(host string) bool
 	// Renamed lets what is kept by name follow a stored tenant that had this name.
 	Renamed func(oldName string, id tenant.ID)
 	// UsageUntil returns up to when a database has the usage of each node, in Unix milliseconds.

@@ -56,6 +56,9 @@ func (e *Env) newName(given string) (string, error) {
 	if address := e.Router.Table().TakenAddress(name); address != "" && !e.Stored.Named(name).Exists() {
 		return "", conflict(&FieldError{"name", fmt.Errorf("the name %s is taken, because the configuration uses %s for something else", name, address)})
 	}
+	if hosts := e.Router.Table().DeepHostsOf(name); len(hosts) > 0 && !slices.ContainsFunc(hosts, e.CanCertify) && !e.Stored.Named(name).Exists() {
+		return "", badField("name", fmt.Sprintf("has a dot, so no wildcard certificate covers %s; expected a name without dots", hosts[0]))
+	}
 	return name, nil
 }
 

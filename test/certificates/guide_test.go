@@ -40,6 +40,7 @@ func TestGuide(t *testing.T) {
 	if whole := r.take("The whole file", "yaml"); whole != r.file() || strings.Count(whole, "\n") > 40 {
 		t.Errorf("the whole file should have at most 40 lines, and the steps lead to:\n%s", r.file())
 	}
+	r.api()
 	if len(r.examples) > 0 {
 		t.Errorf("the test has not run %q", r.examples)
 	}
@@ -222,6 +223,13 @@ func (r *reader) deletion() {
 	r.first.run("jetway tenants add acme")
 	r.want(secondAddress, "https://acme.app.example.com/", "^200 new")
 	r.want(secondAddress, "https://shop.acme.test/", "^404|^tls: ")
+}
+
+func (r *reader) api() {
+	r.edit("An API on the same servers")
+	r.await(firstAddress, "https://bolt.app.example.com/", "^200 new")
+	r.run("An API on the same servers", "new tenant=bolt")
+	r.want(firstAddress, "https://api.app.example.com/", "^401")
 }
 
 const firstAddress, secondAddress = "10.0.0.4", "10.0.0.5"

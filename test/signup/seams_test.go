@@ -3,6 +3,7 @@ package signup
 import (
 	"crypto/sha256"
 	"fmt"
+	"os/exec"
 	"strings"
 	"testing"
 
@@ -99,6 +100,41 @@ func TestNoTenantGetsTheHostOfAService(t *testing.T) {
 	if text := b.mustRun(t, "tenants", "show", "www"); strings.Contains(text, "active") {
 		t.Errorf("an unknown tenant is active:\n%s", text)
 	}
+}
+
+func TestShowLeavesOutServicesWithoutTenants(t *testing.T) {
+	harness.Parallel(t)
+	b := start(t, 1, options{})[0]
+	b.WriteFile(t, "loadbalancer.conf", b.conf+"  site: {hosts: [site.test], domains: [app], identify: []}\n")
+	b.mustRun(t, "reload")
+	b.mustRun(t, "tenants", "add", "acme")
+	if text := b.mustRun(t, "tenants", "show", "acme"); strings.Contains(text, "site.test") || !strings.Contains(text, "*.app.test") {
+		t.Errorf("the services of the tenant are:\n%s", text)
+	}
+	b.mustRun(t, "tenants", "set", "acme", "--hosts", "acme.test=site.test")
+	contains(t, b.mustRun(t, "tenants", "show", "acme"), "site site.test shared")
+}
+
+// TestNamesOverHTTPS: a name with a dot needs a certificate for its host, and "jetway dashboard" names admin.host.
+func TestNamesOverHTTPS(t *testing.T) {
+	harness.Parallel(t)
+	b := start(t, 1, options{})[0]
+	b.mustRun(t, "tenants", "add", "before.tls")
+	_, cert, key := harness.Certificate(t, "*.app.test", "*.eu.app.test", "lb.test")
+	b.WriteFile(t, "app.crt", cert)
+	b.WriteFile(t, "app.key", key)
+	address := harness.Loopback(harness.FreePort(t))
+	b.WriteFile(t, "loadbalancer.conf", strings.NewReplacer("admin: {", "admin: {host: lb.test, ",
+		"listeners: [", fmt.Sprintf("listeners: [{address: %q, public_port: 8443, tls: {certificates: [{cert_file: app.crt, key_file: app.key}]}}, ", address)).Replace(b.conf))
+	b.mustRun(t, "reload")
+	b.mustRun(t, "tenants", "add", "acme.eu")
+	b.mustRun(t, "tenants", "set", "before.tls", "--plan", "gold")
+	for _, args := range [][]string{{"tenants", "add", "a.b"}, {"tenants", "set", "acme.eu", "--name", "a.b"}} {
+		_, err := b.run(t, args...)
+		contains(t, fmt.Sprint(err), "no wildcard certificate covers a.b.app.test")
+	}
+	out, _ := exec.CommandContext(t.Context(), harness.Binary(t), "dashboard", "--admin", "unix:"+b.Socket()).CombinedOutput()
+	contains(t, string(out), "open https://lb.test:8443/ and log in with a token")
 }
 
 func TestStatusKnowsTheDomainsOfStoredTenants(t *testing.T) {

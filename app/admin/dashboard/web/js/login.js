@@ -2,14 +2,16 @@
 // the address stays.
 
 import {$, el, fill, mark} from './dom.js';
-import {login, logout} from './source.js';
+import {login, logout, request} from './source.js';
 
 // loginWithLink uses the secret in the address, and replaces that with the address of a page. It returns whether there was one.
 export async function loginWithLink(page = '') {
   const secret = /^#login=(\w+)$/.exec(location.hash)?.[1];
   if (!secret) return false;
   history.replaceState(null, '', location.pathname + page);
-  const ok = await tryLogin(secret, 'This link has been used, or it is older than 5 minutes. Run the command again to get another one.');
+  const who = await request('whoami').catch(() => undefined);
+  const ok = await tryLogin(secret, who?.only_tokens ? 'Links do not work at this address. Log in with a token.'
+    : 'This link has been used, or it is older than 5 minutes. Run the command again to get another one.');
   if (!ok && !/^#\/(tenants|orders|explain)/.test(page)) history.replaceState(null, '', '#/login');
   return true;
 }
