@@ -86,7 +86,7 @@ func (*heldBackError) Unwrap() error { return errConnectionLost }
 // wasHeldBack reports whether err means that the member has got nothing of this attempt's stream.
 func (a *attempt) wasHeldBack(err error) bool {
 	e, ok := errors.AsType[*heldBackError](err)
-	return ok && a.mc.writtenBefore >= e.sent
+	return ok && a.request.writtenBefore >= e.sent
 }
 
 // countedStream counts the bytes that TLS writes. Times cannot tell which requests have left: the member

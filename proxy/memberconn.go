@@ -28,7 +28,6 @@ type memberConn struct {
 	hasLargeReceiveBuffer bool          // its kernel receive buffer is enlarged, see growReceiveBuffer
 	idleSince             time.Duration // when it became idle, relative to ConnPools.epoch
 	idleTimeout           time.Duration
-	writtenBefore         int64 // of a stream: the bytes that its connection had before it, at least
 }
 
 func newMemberConn(p *endpointPool, c net.Conn) *memberConn {

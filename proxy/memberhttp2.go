@@ -101,7 +101,10 @@ func (hs *http2Conns) openStream(ctx context.Context, timeout time.Duration, r *
 		s.Close()
 		return nil, nil, h.err
 	}
-	return &memberConn{Conn: tcp.Conn{Conn: s}, pool: hs.pool, fd: -1, isStream: true, reused: reused, writtenBefore: h.frames.written.Load()}, h, nil
+	if r != nil {
+		r.writtenBefore = h.frames.written.Load()
+	}
+	return &memberConn{Conn: tcp.Conn{Conn: s}, pool: hs.pool, fd: -1, isStream: true, reused: reused}, h, nil
 }
 
 // takeStream finds a connection on which no other request can hold up this one, or begins to open one.

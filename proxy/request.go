@@ -56,6 +56,7 @@ type requestFacts struct {
 	asksMember    bool       // the member decides whether the client sends its body, see appendExpect
 	headersBuffer tcp.Buffer // read buffer of the client connection, while a larger one replaces it for the body
 	collected     int64      // memory of the body, see collectBody
+	writtenBefore int64      // what the HTTP/2 connection to the member had before this stream, see wasHeldBack
 
 	counted     counted
 	amounts     amountFacts
