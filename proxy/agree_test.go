@@ -6,12 +6,12 @@ import (
 	"net/http"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
 
 	"jetway/tenant/meter"
+	"jetway/test/harness"
 )
 
 // TestFeaturesAgree plays random scenes twice: one request after the other without cache and compression, and with them while all
@@ -19,12 +19,9 @@ import (
 // JETWAY_SEED and JETWAY_ROUNDS choose the scenes. In every fourth, or with JETWAY_HTTP3 in all, the second play uses HTTP/3.
 func TestFeaturesAgree(t *testing.T) {
 	t.Parallel()
-	number := func(name string, otherwise uint64) uint64 {
-		n, _ := strconv.ParseUint(os.Getenv(name), 10, 64) // 0 if it is not set
-		return cmp.Or(n, otherwise)
-	}
-	first, rounds, hits := number("JETWAY_SEED", 1), number("JETWAY_ROUNDS", 20), 0
-	for seed := first; seed < first+rounds; seed++ {
+	first, end := harness.Seeds(20)
+	hits := 0
+	for seed := first; seed < end; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			s := newScene(seed)
 			http3 := seed%4 == 0 || os.Getenv("JETWAY_HTTP3") != ""
@@ -43,7 +40,7 @@ func TestFeaturesAgree(t *testing.T) {
 		})
 	}
 	t.Logf("%d responses came from the cache", hits)
-	if hits == 0 && rounds >= 20 {
+	if hits == 0 && end-first >= 20 {
 		t.Error("the scenes do not reach the cache")
 	}
 }

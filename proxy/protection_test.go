@@ -10,6 +10,7 @@ import (
 
 	"jetway/app/config/diff"
 	"jetway/tenant"
+	"jetway/test/harness"
 )
 
 // This file compares what orders, check and check --against say about protection with what requests get.
@@ -97,7 +98,8 @@ func TestNoProtectionVanishesSilently(t *testing.T) {
 		return must(diff.NewSide(s.config, list))
 	}
 	counts := map[string]int{}
-	for seed := range uint64(200) {
+	first, end := harness.Seeds(200)
+	for seed := first; seed < end; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			scene := newGuardedScene(t, seed)
 			was, old := scene.String(), start(t, plan{services: scene.String()})
@@ -140,7 +142,7 @@ func TestNoProtectionVanishesSilently(t *testing.T) {
 			}
 		})
 	}
-	if min(counts["against"], counts["check"], counts["order"]) < 3 {
+	if min(counts["against"], counts["check"], counts["order"]) < 3 && end-first >= 200 {
 		t.Errorf("too few of a kind: %v", counts)
 	}
 }

@@ -15,6 +15,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"jetway/test/harness"
 )
 
 // documentedKey is a key as users see it.
@@ -395,6 +397,7 @@ func testShippedFile(t *testing.T, file string) {
 // TestSchemaIsDecoded puts something impossible at every key of the schema:
 // each must be looked at and refused.
 func TestSchemaIsDecoded(t *testing.T) {
+	harness.Thorough(t)
 	for _, k := range documentedKeys(t) {
 		path := strings.NewReplacer("<block>", "services.app", "<service>", "app", "<domain>", "d", "<sub_domain>", "s", "<plan>", "p", "<site>", "eu").Replace(k.path)
 		value := `["\u0001"]` // no section, no text, and no good element of a list

@@ -18,7 +18,6 @@ import (
 	"jetway/app/hosts"
 	"jetway/app/order"
 	"jetway/internal/store"
-	"jetway/internal/store/storetest"
 	"jetway/tenant"
 	"jetway/tenant/stored"
 	"jetway/test/harness"
@@ -31,7 +30,7 @@ const sharedHost = "shop.acme.test"
 func TestRandomHosts(t *testing.T) {
 	for _, kind := range []string{"file", "file without IDs", "store", "database"} {
 		t.Run(kind, func(t *testing.T) {
-			storetest.Seeds(t, uint64(harness.Scale(2, 300)), func(t *testing.T, seed uint64) {
+			harness.Play(t, harness.Scale(2, 300), func(t *testing.T, seed uint64) {
 				time.Sleep(20 * 365 * 24 * time.Hour) // earlier times of files do not count
 				w := newHostWorld(t, kind, seed)
 				for range 30 {

@@ -5,20 +5,18 @@ import (
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
+
+	"jetway/test/harness"
 )
 
-// eachSeed runs a scene with some seeds. JETWAY_SEED is the first, and JETWAY_ROUNDS their number.
+// eachSeed runs a scene with each of harness.Seeds.
 func eachSeed(t *testing.T, scene func(seed int, pick func(...string) string)) {
-	first, _ := strconv.Atoi(os.Getenv("JETWAY_SEED"))
-	rounds, _ := strconv.Atoi(os.Getenv("JETWAY_ROUNDS"))
-	for seed := first; seed < first+cmp.Or(rounds, 60) && !t.Failed(); seed++ {
-		random := rand.New(rand.NewPCG(uint64(seed), 0))
-		scene(seed, func(list ...string) string { return list[random.IntN(len(list))] })
+	for seed, end := harness.Seeds(60); seed < end && !t.Failed(); seed++ {
+		random := rand.New(rand.NewPCG(seed, 0))
+		scene(int(seed), func(list ...string) string { return list[random.IntN(len(list))] })
 	}
 }
 

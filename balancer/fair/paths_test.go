@@ -1,6 +1,10 @@
 package fair
 
-import "testing"
+import (
+	"testing"
+
+	"jetway/test/harness"
+)
 
 // eightWorkers is a member whose two tenants have a few pages a second. A third has none.
 func eightWorkers(seed uint64, floods ...flood) *scene {
@@ -10,6 +14,7 @@ func eightWorkers(seed uint64, floods ...flood) *scene {
 
 // TestPagesPassLongRequests: the pages of a tenant wait neither for its exports nor for its streams in doubt.
 func TestPagesPassLongRequests(t *testing.T) {
+	harness.SingleGoroutine(t)
 	for seed := range uint64(8) {
 		f := flood{clients: 1, connections: 24, work: 20, streams: seed%2 == 0, polls: seed%4 < 2}
 		s := eightWorkers(seed, f)
@@ -22,6 +27,7 @@ func TestPagesPassLongRequests(t *testing.T) {
 
 // TestWorkBesideOwnStreams: the idle streams of a tenant do not let its exports pass.
 func TestWorkBesideOwnStreams(t *testing.T) {
+	harness.SingleGoroutine(t)
 	for seed := range uint64(4) {
 		idle := flood{tenant: 2, clients: 1, connections: 200, work: 300, polls: true, streams: true, silent: true, ramp: float64(seed)}
 		work := flood{tenant: 2, clients: 1, connections: 24, work: 8, ramp: 10 * float64(seed)}
@@ -42,6 +48,7 @@ func (r *result) slowPercent() int {
 
 // TestWorkOnSeveralPaths: the paths of a tenant get no more workers together than one would. Tries of several can hurt, but not for good.
 func TestWorkOnSeveralPaths(t *testing.T) {
+	harness.SingleGoroutine(t)
 	for paths, most := range map[int]int{2: 0, 3: 6, 5: 25} {
 		for seed := range uint64(4) {
 			s := eightWorkers(seed)
@@ -57,6 +64,7 @@ func TestWorkOnSeveralPaths(t *testing.T) {
 
 // TestWorkAfterFewStreams: exports are not taken for idle because the same tenant had a few streams before.
 func TestWorkAfterFewStreams(t *testing.T) {
+	harness.SingleGoroutine(t)
 	for seed := range uint64(4) {
 		idle := flood{tenant: 2, clients: 1, connections: 3, work: 25, polls: true, streams: seed%2 == 0, silent: true}
 		work := flood{tenant: 2, clients: 1, connections: 24, work: 20, ramp: 10}
@@ -68,6 +76,7 @@ func TestWorkAfterFewStreams(t *testing.T) {
 
 // TestWorkAfterIdlePaths: the idle requests of a tenant make neither its exports seem idle, nor idle requests seem common.
 func TestWorkAfterIdlePaths(t *testing.T) {
+	harness.SingleGoroutine(t)
 	for _, each := range [][]int{{1}, {1, 1}, {2, 0, 2}, {1, 1, 1}, {2, 2, 2}, {3, 3, 3}} {
 		for _, c := range []struct {
 			work    float64
@@ -87,6 +96,7 @@ func TestWorkAfterIdlePaths(t *testing.T) {
 
 // TestWorkAfterIdleBesidePages: what a try has shown about the streams of a tenant with pages does not count for its later exports.
 func TestWorkAfterIdleBesidePages(t *testing.T) {
+	harness.SingleGoroutine(t)
 	s := eightWorkers(0, flood{clients: 1, connections: 24, work: 8, streams: true, after: 30})
 	s.load, s.tenants = .025, []simTenant{{.5, 1, 1}, {.25, 1, 1}, {.25, 1, 1}}
 	for path := range uint64(3) {
@@ -99,6 +109,7 @@ func TestWorkAfterIdleBesidePages(t *testing.T) {
 
 // TestPathsLeaveNothing: after any scene with long requests, no count is left, whichever flows they were moved between.
 func TestPathsLeaveNothing(t *testing.T) {
+	harness.SingleGoroutine(t)
 	for seed, kind := range longKinds() {
 		var b *simBalancer
 		s := newScene(kind, uint64(seed), 50)
@@ -120,6 +131,7 @@ func TestPathsLeaveNothing(t *testing.T) {
 
 // TestSizeCorrected: work seems idle at a member that has more workers than was said, but only until its size is corrected.
 func TestSizeCorrected(t *testing.T) {
+	harness.SingleGoroutine(t)
 	s := eightWorkers(1, flood{tenant: 2, clients: 1, connections: 6, work: 100})
 	play(s, false, func(w *world) []sharing {
 		list := withSharing(true)(w)
@@ -138,6 +150,7 @@ func TestSizeCorrected(t *testing.T) {
 
 // TestPollsWithOwnPaths: if many tenants have a few long polls, none waits for long, although each tenant has another path.
 func TestPollsWithOwnPaths(t *testing.T) {
+	harness.SingleGoroutine(t)
 	s := eightWorkers(1)
 	for i := range 10 {
 		s.tenants = append(s.tenants, simTenant{0, 1, 1})
@@ -150,6 +163,7 @@ func TestPollsWithOwnPaths(t *testing.T) {
 
 // TestPollsOfSomeSeconds: a crowd of long polls passes, also if each ends after little more than pollAge.
 func TestPollsOfSomeSeconds(t *testing.T) {
+	harness.SingleGoroutine(t)
 	for seed := range uint64(12) {
 		f := flood{tenant: 2, clients: 1, connections: []int{20, 60, 500}[seed%3], work: float64(7 + seed/3), polls: true, ramp: float64(seed & 1 * 6)}
 		if r := play(eightWorkers(seed, f), false, withSharing(true)); r.idleRefused > 0 {
@@ -160,6 +174,7 @@ func TestPollsOfSomeSeconds(t *testing.T) {
 
 // TestTryOfEqualPages: pages that begin and end together are tried only in their last moments.
 func TestTryOfEqualPages(t *testing.T) {
+	harness.SingleGoroutine(t)
 	for seed := range uint64(20) {
 		s := eightWorkers(seed, flood{tenant: 2, clients: 1, connections: 24, work: 8, ramp: .24})
 		s.load, s.end = .0125, eventBegin+30
@@ -171,6 +186,7 @@ func TestTryOfEqualPages(t *testing.T) {
 
 // TestWorkAtTwoBalancers: work that begins at both at once leaves a worker free.
 func TestWorkAtTwoBalancers(t *testing.T) {
+	harness.SingleGoroutine(t)
 	for seed := range uint64(8) {
 		s := eightWorkers(seed, flood{tenant: 2, clients: 1, connections: 24, work: 8, ruled: true, ramp: float64(seed%4) / 4})
 		s.balancers, s.end = 2, eventBegin+30

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"testing"
 	"time"
+
+	"jetway/test/harness"
 )
 
 // direct is a load balancer that does not share.
@@ -200,6 +202,8 @@ func sceneCount() (seed uint64, scenes int, rateMax float64) {
 
 // TestFloods plays random floods. Ratios are the p99 of the quiet tenants to that without the flood.
 func TestFloods(t *testing.T) {
+	harness.Thorough(t)
+	harness.SingleGoroutine(t)
 	seed, scenes, rateMax := sceneCount()
 	for name, given := range map[string]bool{"measured": false, "given": true} {
 		t.Run(name, func(t *testing.T) {
@@ -233,6 +237,7 @@ func TestFloods(t *testing.T) {
 //
 // "The first ones" are all long requests that were sent before any had ended.
 func TestLongWork(t *testing.T) {
+	harness.SingleGoroutine(t)
 	t.Parallel()
 	seed, scenes, _ := sceneCount()
 	t.Log("| flood | within 1.25 from the start | after the first have ended | members as busy, median | scenes with quiet refusals | with idle ones | longest wait of an own page, median, s |")
@@ -261,6 +266,7 @@ func TestLongWork(t *testing.T) {
 
 // TestWorkOfSeveral: tenants that begin long work at once take all workers, but give some back when the first requests end.
 func TestWorkOfSeveral(t *testing.T) {
+	harness.SingleGoroutine(t)
 	for seed := range uint64(6) {
 		s := &scene{seed: seed, workers: []int{8}, speed: []float64{1}, mean: .05, load: .025, slowBy: 1, surge: 1, database: 1, balancers: 1, end: eventBegin + 100,
 			tenants: []simTenant{{.5, 1, 1}, {.5, 1, 1}}}
@@ -276,6 +282,8 @@ func TestWorkOfSeveral(t *testing.T) {
 
 // TestFloodsAtProcessors plays floods at members that have no queue. Most get far better than without sharing.
 func TestFloodsAtProcessors(t *testing.T) {
+	harness.Thorough(t)
+	harness.SingleGoroutine(t)
 	seed, scenes, rateMax := sceneCount()
 	none := measure("open", seed, 3*scenes, rateMax, true, noSharing)
 	measured, given := measure("open", seed, 3*scenes, rateMax, true, withSharing(false)), measure("open", seed, 3*scenes, rateMax, true, withSharing(true))
@@ -287,6 +295,8 @@ func TestFloodsAtProcessors(t *testing.T) {
 
 // TestNoHarm plays random scenes in which there is room for all.
 func TestNoHarm(t *testing.T) {
+	harness.Thorough(t)
+	harness.SingleGoroutine(t)
 	const rateMax = 600 // some kinds have little usual traffic
 	seed, scenes, _ := sceneCount()
 	for name, given := range map[string]bool{"measured": false, "given": true} {

@@ -13,6 +13,7 @@ import (
 
 	"jetway/internal/store"
 	"jetway/internal/store/storetest"
+	"jetway/test/harness"
 )
 
 // tables are those of a simulated process.
@@ -317,9 +318,9 @@ func TestRandomFaults(t *testing.T) { randomFaults(t, 20, false) }
 // TestRandomFaultsWithDatabase adds a database that stops, fails over and is restored, and pods that vanish.
 func TestRandomFaultsWithDatabase(t *testing.T) { randomFaults(t, 10, true) }
 
-func randomFaults(t *testing.T, rounds uint64, hasDatabase bool) {
+func randomFaults(t *testing.T, rounds int, hasDatabase bool) {
 	var orders, toAll, excused, ids, faults int
-	runs := storetest.Seeds(t, rounds, func(t *testing.T, seed uint64) {
+	runs := harness.Play(t, rounds, func(t *testing.T, seed uint64) {
 		r := &trial{World: storetest.New(t, seed, setUp), t: t, skewed: seed/5%2 == 1, gentle: seed/10%2 == 0, pods: seed%5 == 4,
 			owners: map[string]string{}, backups: map[*storetest.Host]*storetest.Folder{}}
 		shape := seed % 5

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"jetway/internal/store/storetest"
 	"jetway/tenant"
+	"jetway/test/harness"
 )
 
 // customers is an installation whose sites give the same tenants the same or different IDs.
@@ -105,7 +105,7 @@ func (c *customers) step() {
 
 // TestOrdersStayWithTheirTenant renames, removes and adds tenants, replaces load balancers, and adds sites.
 func TestOrdersStayWithTheirTenant(t *testing.T) {
-	storetest.Seeds(t, 20, func(t *testing.T, seed uint64) {
+	harness.Play(t, 20, func(t *testing.T, seed uint64) {
 		c := &customers{Rand: rand.New(rand.NewPCG(seed, 0)), offset: int(seed % 2), ids: map[string]int{}, states: map[int]tenant.State{},
 			sites: [][]*place{{newPlace(""), newPlace("")}, {newPlace("")}}}
 		for range 25 {

@@ -14,6 +14,7 @@ import (
 	"jetway/internal/store"
 	"jetway/internal/store/storetest"
 	"jetway/tenant"
+	"jetway/test/harness"
 )
 
 // world has load balancers that crash, lose messages and fill their disks, and one tenant whose domains each have their own data.
@@ -214,7 +215,7 @@ func playScene(t *testing.T, seed uint64) (moved, written int) {
 // TestNeverTwoDomains plays random scenes of cutovers, pauses and failures on the real store.
 func TestNeverTwoDomains(t *testing.T) {
 	cutovers, rows := 0, 0
-	rounds := storetest.Seeds(t, 20, func(t *testing.T, seed uint64) {
+	rounds := harness.Play(t, 20, func(t *testing.T, seed uint64) {
 		moved, written := playScene(t, seed)
 		cutovers, rows = cutovers+moved, rows+written
 	})

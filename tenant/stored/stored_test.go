@@ -16,6 +16,7 @@ import (
 	"jetway/internal/store"
 	"jetway/internal/store/storetest"
 	"jetway/tenant"
+	"jetway/test/harness"
 )
 
 // installation has three load balancers. The last one has no digit of its own.
@@ -186,7 +187,7 @@ func (r *run) fault() {
 // With them, all that was confirmed lasts, and all load balancers end with the same directory, in whatever order records come.
 func TestRandomSignUps(t *testing.T) {
 	conflicts := 0
-	played := storetest.Seeds(t, 6, func(t *testing.T, seed uint64) {
+	played := harness.Play(t, 6, func(t *testing.T, seed uint64) {
 		r := &run{World: installation(t, seed), keys: map[string]tenant.ID{}, created: map[tenant.ID]int{}, tried: map[tenant.ID]bool{}, deleted: map[tenant.ID]bool{}}
 		hasFaults := seed%3 > 0
 		if _, err := create(r.ProcessOf(r.Hosts[0]), "counter", 0, ""); err != nil {

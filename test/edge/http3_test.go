@@ -18,6 +18,7 @@ import (
 // TestHTTP3Memory: connections that never finish their request cannot fill the memory, and normal clients notice nothing.
 // The short form has fewer, and tells Jetway a limit that the kernel does not enforce.
 func TestHTTP3Memory(t *testing.T) {
+	harness.Thorough(t)
 	harness.Parallel(t)
 	part := strings.Repeat("~", 20<<10)
 	f := func(name string, streams int, frames []byte) {

@@ -52,6 +52,7 @@ func hold(t *testing.T, s *site, arrived <-chan struct{}) (c *harness.HTTP3Clien
 
 // TestHTTP3Upgrades: no request fails, also while all processes still have clients. The long form also loses packets.
 func TestHTTP3Upgrades(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	if harness.Long() && os.Getenv("JETWAY_LOSS") == "" {
 		defer harness.InNamespace(t, "JETWAY_LOSS=3")

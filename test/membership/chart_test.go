@@ -85,6 +85,7 @@ func chartFiles(t testing.TB, objects string) map[string]string {
 // TestChart: the Helm chart makes valid objects, and a configuration that Jetway accepts.
 // Helm refuses a mistake in it.
 func TestChart(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	page, err := os.ReadFile("../../docs/kubernetes.md")
 	if err != nil {

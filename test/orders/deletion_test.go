@@ -218,6 +218,7 @@ services:
 
 // TestDeletionReachesAll: also one that was away with its old files, and another site. A stopped Jetway deletes at its start.
 func TestDeletionReachesAll(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	f := newFleet(t, "eu", "eu", "us").start()
 	a, b, far := f.all[0], f.all[1], f.all[2]

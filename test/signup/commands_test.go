@@ -23,6 +23,7 @@ func contains(t *testing.T, text string, parts ...string) {
 
 // TestFromFileToStoreAndBack: the commands tell the truth with both directories, and the changes between them lose nothing.
 func TestFromFileToStoreAndBack(t *testing.T) {
+	harness.Thorough(t)
 	harness.Parallel(t)
 	const file = "file: tenants.csv, state_column: status"
 	all := start(t, 1, options{directory: file, files: []harness.Option{

@@ -9,37 +9,15 @@ import (
 	"fmt"
 	"iter"
 	mathrand "math/rand/v2"
-	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"jetway/internal/loop"
 	"jetway/internal/store"
 )
-
-// Seeds plays a scene for each seed, in a bubble of its own. JETWAY_SEED and JETWAY_ROUNDS choose others.
-func Seeds(t *testing.T, rounds uint64, play func(t *testing.T, seed uint64)) (played int) {
-	first, _ := strconv.ParseUint(os.Getenv("JETWAY_SEED"), 10, 64)
-	if n, err := strconv.ParseUint(os.Getenv("JETWAY_ROUNDS"), 10, 64); err == nil {
-		rounds = n
-	}
-	for seed := first; seed < first+rounds; seed++ {
-		synctest.Test(t, func(t *testing.T) {
-			defer func() {
-				if t.Failed() {
-					t.Logf("seed %d", seed)
-				}
-			}()
-			play(t, seed)
-		})
-	}
-	return int(rounds)
-}
 
 // World has hosts, and the network between them. Lock it to use the fields of hosts.
 type World struct {
