@@ -107,8 +107,8 @@ type Config struct {
 	// false: after a failed connection, do not try another member; respond with 503 if the member of a session is not
 	// available; see [sessions](sessions.md)
 	FailOver bool `key:"loadbalancer.fail_over" default:"true"`
-	// true: apply every valid change of a file at once; false: if a changed file removes a domain or all its members, or
-	// moves more than 10 % of the hosts or tenants, it waits for `jetway reload` or SIGHUP
+	// true: apply every valid change of a file at once; false: if a changed file removes a domain, all its members or the key
+	// `listeners`, or moves more than 10 % of the hosts or tenants, it waits for `jetway reload` or SIGHUP
 	ApplyLargeChanges bool `key:"loadbalancer.apply_large_changes"`
 	// time between two decisions of the scaling policy wso2
 	ScalingInterval time.Duration `key:"loadbalancer.autoscaler_task_interval" default:"60s" min:"1s" max:"1h"`

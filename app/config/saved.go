@@ -56,6 +56,12 @@ func (c *Config) SavedTenants(stateDir string) (*tenant.List, time.Time) {
 	return f.List, info.ModTime()
 }
 
+// IsSaved reports whether the copy in the folder for state has the text of this configuration.
+func (c *Config) IsSaved() bool {
+	saved, err := readFileMax(filepath.Join(c.StateDir, savedConfig), yamlSizeMax)
+	return err == nil && bytes.Equal(saved, c.text)
+}
+
 // RemoveSaved removes the copy of the configuration file.
 func RemoveSaved(stateDir string) { os.Remove(filepath.Join(stateDir, savedConfig)) }
 

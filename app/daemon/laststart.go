@@ -56,9 +56,21 @@ func startRecord(file string, stopped bool) string {
 // file, whatever it changes. After a crash or a reboot, the file may be
 // half-written, and perhaps no operator has checked it. If it is then invalid
 // or makes a large change, LoadConfigOrSaved returns the last configuration
-// that was in use, and the problem.
+// that was in use, and the problem. It always does so if the file would end orders.
 func LoadConfigOrSaved(file string) (cfg *config.Config, problem, err error) {
-	return loadConfigOrSaved(file, "/run/systemd/container")
+	cfg, problem, err = loadConfigOrSaved(file, "/run/systemd/container")
+	if problem == nil && err == nil && config.CheckRegular(file) == nil && usesFile(cfg.StateDir, file) {
+		if last, problem := checkRenamesSince(cfg); problem != nil {
+			return last, problem, nil
+		}
+	}
+	return cfg, problem, err
+}
+
+// usesFile reports whether the last process with a folder for state has used a file.
+func usesFile(dir, file string) bool {
+	path, _ := filepath.Abs(file)
+	return dir != "" && strings.HasPrefix(string(readRecord(dir)), path+"\n")
 }
 
 // loadConfigOrSaved also gets the file that systemd writes when it boots a container.
@@ -73,9 +85,7 @@ func loadConfigOrSaved(file, containerFile string) (cfg *config.Config, problem,
 	} else {
 		dir = config.StateDir(file)
 	}
-	record := readRecord(dir)
-	path, _ := filepath.Abs(file)
-	if dir == "" || !strings.HasPrefix(string(record), path+"\n") || string(record) == startRecord(file, true) && !hasContainerBooted(containerFile, dir) {
+	if !usesFile(dir, file) || string(readRecord(dir)) == startRecord(file, true) && !hasContainerBooted(containerFile, dir) {
 		return cfg, nil, err
 	}
 	last, lastErr := config.LoadSaved(dir, file)

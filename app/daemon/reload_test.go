@@ -88,6 +88,7 @@ func newReloadFixture(t *testing.T) *reloadFixture {
 	f.lb = &loadBalancer{router: router, filters: filter.NewSet(zerolog.Nop()), members: discovery.NewMembership(router, discovery.DNSConfig{}, zerolog.Nop())}
 	f.reloader = newReloader(cfg, files.NewWatcher(), zerolog.New(&f.log))
 	f.tenants = known
+	known.router = router
 	f.components = []component{{prepare: known.prepareChange}, {prepare: f.lb.prepareRoutes}, {prepare: f.server.prepare}}
 	f.lb.members.SetStatic(cfg.StaticMembers)
 	return f

@@ -71,8 +71,11 @@ func Run(ctx context.Context, file string, logging *Logging) (err error) {
 	}
 	logging.release = cfg.Compatibility
 	if problem != nil {
-		log.Error().Str("file", file).Strs("problems", strings.Split(problem.Error(), "\n")).
-			Msg("restarted after a crash or reboot with a changed configuration; still using the previous one; check the file, then run jetway reload")
+		message := "restarted after a crash or reboot with a changed configuration; still using the previous one; check the file, then run jetway reload"
+		if errors.Is(problem, errEndsOrders) {
+			message = "the changed configuration would end orders; still using the previous one; follow the advice, then run jetway reload"
+		}
+		log.Error().Str("file", file).Strs("problems", strings.Split(problem.Error(), "\n")).Msg(message)
 		files.SetOutdated(file) // the reloader tries it again and reports the problem
 	}
 	if err := compat.CheckStored(cfg.StateDir); err != nil {

@@ -145,7 +145,7 @@ func (t *tenantComponent) prepareChange(c *change) (commit, abort func(), err er
 	}
 	abort = func() { t.closeUnused(c.directory) }
 	if c.routing, err = t.routingConfig(c.next, c.directory); err == nil && !c.undoes {
-		err = cmp.Or(checkShrink(t.current(), c.directory), t.checkStoreSwitch(c.old, c.next, t.current(), c.directory), checkKeysShrink(c.old, c.next, t.current().list, c.directory.list), checkLeftKeys(c.old, c.next, t.current().list, c.directory.list, t.revoked))
+		err = cmp.Or(checkShrink(t.current(), c.directory), t.checkStoreSwitch(c.old, c.next, t.current(), c.directory), checkKeysShrink(c.old, c.next, t.current().list, c.directory.list), checkLeftKeys(c.old, c.next, t.current().list, c.directory.list, t.revoked), t.checkRenames(c.routing))
 	}
 	if err == nil && c.careful {
 		err = checkLargeChange(c.old, c.next, t.current(), c.directory)

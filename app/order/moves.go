@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"jetway/balancer"
+	"jetway/internal/problem"
 	"jetway/internal/store"
 	"jetway/internal/text"
 	"jetway/tenant"
@@ -76,6 +77,18 @@ func moves() Kind {
 			Post("/tenants/{tenant}/move", "move a tenant to another domain without breaking its sessions", moveTenant)},
 		InEffect: movesInEffect,
 		OfTenant: amongAll(movesInEffect),
+		Warnings: func(e *Env) (list []problem.Problem) {
+			exists := map[string]bool{"": true}
+			for _, c := range e.Router.Table().Clusters() {
+				exists[c.Config.Service] = true
+			}
+			e.Router.EachMove(func(m *balancer.Move) {
+				if !exists[m.Service] && len(list) < 10 {
+					list = append(list, problem.TenantConflict.Sayf("the move of tenant %s to %s does not count here, because service %s does not exist; if it has another name now, move the tenant again", m.Tenant, m.To, m.Service).OfTenant(m.Tenant))
+				}
+			})
+			return list
+		},
 		Deleted: func(e *Env, gone Deletions) {
 			for id := range gone {
 				for _, key := range e.Router.MoveKeysOf(id) {

@@ -126,7 +126,7 @@ func tenants() Kind {
 					list = append(list, problem.TenantPaused.Sayf("tenant %s is paused for so long that its requests fail; \"jetway tenants resume %[1]s\" ends this", r.Tenant).OfTenant(r.Tenant))
 				}
 			}
-			list = append(list, lostCutovers(t)...)
+			list = slices.Concat(list, lostCutovers(t), lostStates(e))
 			doubts := t.Orders().Doubts()
 			if list = append(list, problem.TenantConflict.Each(doubts[:min(len(doubts), 10)])...); len(doubts) > 10 {
 				list = append(list, problem.TenantConflict.Sayf("%d more tenants with orders have got another ID", len(doubts)-10))
@@ -290,6 +290,23 @@ func lostCutovers(t *balancer.Table) (list []problem.Problem) {
 		}
 		if service, domain := t.LostCutover(o); domain != "" {
 			list = append(list, problem.TenantConflict.Sayf("a cutover has moved tenant %s to %s, but counts no more, because service %s is gone; place the tenant in %[2]s", o.Tenant(), domain, service).OfTenant(o.Tenant()))
+		}
+		if len(list) == 10 {
+			break
+		}
+	}
+	return list
+}
+
+// lostStates names the first tenants that have a state in a service that is gone. With sites, another one can have the service.
+func lostStates(e *Env) (list []problem.Problem) {
+	if site := e.Book.Site.Load(); site != nil && *site != "" {
+		return nil
+	}
+	for o := range e.Book.All() {
+		if state, service := o.Strictest(); state != tenant.Active && service != "" && e.checkService(service) != nil {
+			list = append(list, problem.TenantConflict.Sayf(`tenant %s is %s in service %s, which does not exist here; if it has another name now, give the state there; "jetway tenants state %[1]s active --service %[3]s" ends this`,
+				o.Tenant(), state, service).OfTenant(o.Tenant()))
 		}
 		if len(list) == 10 {
 			break

@@ -159,6 +159,8 @@ type changingServices struct {
 	order  func(path, want string)
 	want   func(host, member string) // for the tenant acme
 	get    func(path string) string
+	file   func(services string) string
+	*harness.Jetway
 }
 
 // startChangingServices gives reload a text in which $web, $next, $cell and $own are members, and $WEB is the service web.
@@ -181,7 +183,7 @@ tenants: {directory: {file: tenants.csv}}
 	}
 	j := harness.Start(t, file("$WEB"), harness.WithFile("tenants.csv", "acme,1\n"))
 	client, text := &http.Client{Timeout: harness.ClientTimeout}, textOf(t)
-	return changingServices{
+	return changingServices{Jetway: j, file: file,
 		reload: func(services string) {
 			t.Helper()
 			if ok, reason := j.ReloadAndWait(t, file(services)); !ok {
@@ -228,6 +230,7 @@ func TestServiceMissesCutover(t *testing.T) {
 
 	const lost = "service web is gone; place the tenant in cell"
 	const shop = "shop: {hosts: web.test, members: $web, domains: {cell: {members: $cell%s}}}"
+	s.reload("other: {hosts: other.test, members: $own}") // in one step, Jetway would refuse this
 	s.reload(fmt.Sprintf(shop, ""))
 	harness.Eventually(t, "the status tells of the lost cutover", func() bool { return strings.Contains(s.get("overview"), lost) })
 	s.reload(fmt.Sprintf(shop, ", tenants: [acme]"))

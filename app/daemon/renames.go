@@ -1,0 +1,76 @@
+package daemon
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"jetway/app/config"
+	"jetway/balancer"
+)
+
+// This file refuses a configuration that would end orders because it renames their service: in a reload, in an upgrade and at a start.
+
+var errEndsOrders = errors.New("this renames or replaces a service, whose orders would count no more")
+
+// checkRenames returns errEndsOrders with the first of these orders.
+func (t *tenantComponent) checkRenames(next balancer.Config) error {
+	const most = 10
+	lost, err := t.router.OrdersLostBy(next)
+	if len(lost) == 0 {
+		return err
+	}
+	if len(lost) > most {
+		lost = append(lost[:most], fmt.Sprintf(`and %d more, see "jetway orders"`, len(lost)-most))
+	}
+	return fmt.Errorf("%w; keep its old name until none is left\n  %s", errEndsOrders, strings.Join(lost, "\n  "))
+}
+
+// checkRenamesIn is checkRenames for a configuration that a new process would use. It leaves other problems to that process.
+func (lb *loadBalancer) checkRenamesIn(next *config.Config) error {
+	if len(balancer.Successors(lb.reloader.current.Load().Clusters, next.Clusters)) == 0 {
+		return nil
+	}
+	directory, err := lb.tenants.prepare(next)
+	if err != nil {
+		return nil
+	}
+	defer lb.tenants.closeUnused(directory)
+	routing, err := lb.tenants.routingConfig(next, directory)
+	if err != nil {
+		return nil
+	}
+	return lb.tenants.checkRenames(routing)
+}
+
+// checkRenamesInFile is for an upgrade.
+func (lb *loadBalancer) checkRenamesInFile() error {
+	lb.reloader.mu.Lock()
+	defer lb.reloader.mu.Unlock()
+	next, err := loadNext(lb.reloader.current.Load())
+	if err != nil { // the new program may understand it
+		return nil
+	}
+	return lb.checkRenamesIn(next)
+}
+
+// checkRenamesSince compares next with the last configuration that has run with its folder for state, by the orders in this folder.
+// With an error, it returns that configuration.
+func checkRenamesSince(next *config.Config) (last *config.Config, err error) {
+	if next.StateDir == "" || next.IsSaved() {
+		return nil, nil
+	}
+	last, err = config.LoadSaved(next.StateDir, next.File)
+	if err != nil || len(balancer.Successors(last.Clusters, next.Clusters)) == 0 {
+		return nil, nil
+	}
+	// Both get warnings when their files are read, so the trial has copies.
+	lb, err := newOffline(withFilesUnread(last))
+	if err != nil {
+		return nil, nil
+	}
+	defer lb.tenants.current().close()
+	lb.readStore(last) // what it cannot read is like a first start
+	lb.orders.book.FilesAt.Store(last.ModifiedAt.UnixMilli())
+	return last, lb.checkRenamesIn(withFilesUnread(next))
+}

@@ -1,0 +1,188 @@
+package balancer
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"jetway/tenant"
+	"jetway/tenant/orders"
+)
+
+// Orders name their service, and do not follow it to another name: nobody can tell a rename from a new service with other data.
+// This file finds the orders that a configuration would end in this way, so that it can be refused.
+
+// Successors returns the services of old that next lacks, each with those that take its place. These have one of its host patterns,
+// or they are new and have one of its domains. A service that is only removed has none, and is left out.
+func Successors(old, next []ClusterConfig) map[string][]string {
+	isOld, isKept := map[string]bool{}, map[string]bool{}
+	for i := range next {
+		isKept[next[i].Service] = true
+	}
+	byHost, byPool := map[string][]string{}, map[ClusterID][]string{} // the services that are gone
+	for i := range old {
+		c := &old[i]
+		if isOld[c.Service] = true; !isKept[c.Service] {
+			for _, pattern := range c.Hosts {
+				byHost[pattern] = append(byHost[pattern], c.Service)
+			}
+			if c.HasDomain() {
+				byPool[c.Key.Pool()] = append(byPool[c.Key.Pool()], c.Service)
+			}
+		}
+	}
+	all := map[string][]string{}
+	for i := range next {
+		c := &next[i]
+		var replaced []string
+		if !isOld[c.Service] {
+			replaced = slices.Clone(byPool[c.Key.Pool()])
+		}
+		for _, pattern := range c.Hosts {
+			replaced = append(replaced, byHost[pattern]...)
+		}
+		for _, gone := range replaced {
+			if !slices.Contains(all[gone], c.Service) {
+				all[gone] = append(all[gone], c.Service)
+			}
+		}
+	}
+	return all
+}
+
+// OrdersLostBy describes the orders that next would end because it replaces their service, each with its way out. It changes nothing.
+func (r *Router) OrdersLostBy(next Config) ([]string, error) {
+	r.mu.Lock()
+	old, releases := r.cfg.Clusters, r.releases
+	r.mu.Unlock()
+	successors := Successors(old, next.Clusters)
+	if len(successors) == 0 {
+		return nil, nil
+	}
+	routes := Config{Tenants: next.Tenants}
+	for i := range next.Clusters {
+		c := &next.Clusters[i]
+		routes.Clusters = append(routes.Clusters, ClusterConfig{Service: c.Service, Key: c.Key, Hosts: c.Hosts, TenantRanges: c.TenantRanges, Tenants: c.Tenants, Plans: c.Plans})
+	}
+	trial, err := NewRouter(routes, Options{Orders: r.opts.Orders})
+	if err != nil {
+		return nil, err
+	}
+	before, after := r.Table(), trial.Table()
+	after.setReleases(releases)
+	after.moves = &r.moves
+
+	lost, all := map[string]bool{}, renamings(before, after, successors)
+	for _, n := range all {
+		if on := r.maintenance.Load(); on != nil && (*on)[n.old.Service] != nil && (*on)[n.next.Service] == nil {
+			lost[fmt.Sprintf(`service %s is in maintenance: run "jetway maintenance off %[1]s"`, n.old.Service)] = true
+		}
+		lost[n.lostRelease()] = true
+	}
+	all = slices.DeleteFunc(all, func(n renaming) bool { return !n.next.clusters[0].Config.HasDomain() }) // these have no tenants
+	for record := range before.orders.All() {
+		if !record.InEffect() || record.Decode().IsGone {
+			continue
+		}
+		was, is := before.tenants.Peek(record.Tenant()), after.tenants.Peek(record.Tenant())
+		for _, n := range all {
+			lost[n.lostPlace(&was, &is)], lost[n.lostState(record)], lost[n.lostPause(record)] = true, true, true
+		}
+	}
+	r.EachMove(func(m *Move) {
+		was, _ := before.knownTenant(m.Tenant, m.ID)
+		is, _ := after.knownTenant(m.Tenant, m.ID)
+		for _, n := range all {
+			lost[n.lostPlace(&was, &is)] = true
+		}
+	})
+	delete(lost, "")
+	return slices.Sorted(maps.Keys(lost)), nil
+}
+
+// renaming is a host of a service that is gone, and one that takes its place. Its methods return an empty text if nothing is lost.
+type renaming struct {
+	before, after *Table
+	old, next     *Host
+}
+
+func renamings(before, after *Table, successors map[string][]string) (list []renaming) {
+	for key, old := range before.hosts {
+		services := successors[old.Service]
+		if len(services) == 0 {
+			continue
+		}
+		if same := after.hosts[key]; same != nil {
+			list = append(list, renaming{before, after, old, same})
+			continue
+		}
+		for key, next := range after.hosts {
+			if slices.Contains(services, next.Service) && before.hosts[key] == nil {
+				list = append(list, renaming{before, after, old, next})
+			}
+		}
+	}
+	return list
+}
+
+// domainAfter returns the new name of a domain. The one of a service's own members has the name of the service.
+func (n renaming) domainAfter(domain string) string {
+	if domain == n.old.Service && n.next.byDomain[domain] == nil {
+		return n.next.Service
+	}
+	return domain
+}
+
+func (n renaming) lostPlace(was, is *tenant.Found) string {
+	p, next := n.before.PlaceOf(n.old, was), n.after.PlaceOf(n.next, is)
+	if p.Cluster == nil || p.By != ByCutover && p.By != ByMove {
+		return ""
+	}
+	domain := p.Cluster.Config.Key.Domain
+	switch now := n.domainAfter(domain); {
+	case next.Cluster != nil && next.Cluster.Config.Key.Domain == now:
+		return ""
+	case n.old.Pattern != n.next.Pattern && n.next.byDomain[now] == nil && n.after.places.domains[now]: // the domain is for other hosts
+		return ""
+	}
+	return fmt.Sprintf(`a %s has put tenant %s in domain %s of service %s: place it there in the configuration or the directory, and wait until "jetway orders" no longer lists it`,
+		p.By, was.Name(), domain, n.old.Service)
+}
+
+func (n renaming) lostState(record orders.Orders) string {
+	was := record.StateIn(n.old.Service)
+	if was == record.StateIn("") || was.State == record.StateIn(n.next.Service).State {
+		return ""
+	}
+	return fmt.Sprintf(`tenant %s is %s in service %s: run "jetway tenants state %[1]s STATE" without --service`, record.Tenant(), was.State, n.old.Service)
+}
+
+func (n renaming) lostPause(record orders.Orders) string {
+	switch p := record.Pause(); {
+	case p.IsOn() && p.To != "" && p.Covers(n.old.Service): // its finish would place the tenant in the old service
+		return fmt.Sprintf("tenant %s is in a cutover: wait for its end", record.Tenant())
+	case p.Covers(n.old.Service) && !p.Covers(n.next.Service):
+		return fmt.Sprintf(`tenant %s is paused in service %s: run "jetway tenants pause %[1]s" without --service, or resume it`, record.Tenant(), n.old.Service)
+	}
+	return ""
+}
+
+func (n renaming) lostRelease() string {
+	a := n.before.releases[n.old.Service]
+	if a == nil {
+		return ""
+	}
+	kept := n.after.releases[n.next.Service] == a
+	keeps := func(from, to string) bool { return kept && n.next.byDomain[from] != nil && n.next.byDomain[to] != nil }
+	if a.whole.State == Running && n.old.byDomain[a.From] != nil && n.old.byDomain[a.To] != nil && !keeps(a.From, a.To) {
+		return fmt.Sprintf("service %s has a release to %s: finish or abort it", n.old.Service, a.To)
+	}
+	for _, from := range slices.Sorted(maps.Keys(a.Replaced)) {
+		to := a.Replaced[from]
+		if n.old.byDomain[from] != nil && n.old.byDomain[to] != nil && !keeps(from, to) &&
+			n.next.byDomain[n.domainAfter(from)] != nil && n.next.byDomain[n.domainAfter(to)] != nil {
+			return fmt.Sprintf("a release has replaced domain %s of service %s by %s: keep only one of both, with the new members", from, n.old.Service, to)
+		}
+	}
+	return ""
+}

@@ -1,0 +1,80 @@
+package tenants
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"jetway/test/harness"
+)
+
+// renamed is the service web with another name.
+const renamed = "shop: {hosts: web.test, members: $web, domains: {next: {members: $next}, cell: {members: $cell}}}"
+
+func (s changingServices) refuses(t *testing.T, services, want string) {
+	t.Helper()
+	if ok, reason := s.ReloadAndWait(t, s.file(services)); ok || !strings.Contains(reason, want) {
+		t.Fatalf("%s: got %q, want %q", services, reason, want)
+	}
+}
+
+// TestRenameEndsNoOrder: each kind of order stops the rename of its service, and the advice helps.
+func TestRenameEndsNoOrder(t *testing.T) {
+	s := startChangingServices(t)
+	f := func(give, refusal, end string) {
+		t.Helper()
+		s.order(give, "schema_version")
+		s.refuses(t, renamed, refusal)
+		s.refuses(t, strings.Replace(renamed, "web.test", "shop.test", 1), refusal)
+		s.reload("$WEB")
+		s.order(end, "schema_version")
+		s.reload(renamed)
+		s.reload("$WEB")
+	}
+	f("tenants/acme/state?state=suspended&service=web", "tenant acme is suspended in service web", "tenants/acme/state?state=active")
+	f("tenants/acme/pause?service=web", "tenant acme is paused in service web", "tenants/acme/resume")
+	f("tenants/acme/cutover?to=cell&id=cutover-1", "tenant acme is in a cutover", "tenants/acme/cutover/abort?id=cutover-1")
+	f("services/web/maintenance/on", "service web is in maintenance", "services/web/maintenance/off")
+	f("services/web/release/start?to=next&percent=100&stay=0s", "service web has a release to next", "services/web/release/abort")
+
+	s.order("services/web/release/start?to=next&percent=100&stay=0s", `"running"`)
+	s.order("services/web/release/finish", `"finished"`)
+	s.refuses(t, renamed, "a release has replaced domain web of service web by next")
+	const both = "{hosts: web.test, members: $next, domains: {cell: {members: $cell}}}, api: {hosts: api.test, members: $own, domains: {cell: {}}}"
+	s.reload("shop: " + both)
+	s.want("web.test", "next")
+
+	s.order("tenants/acme/move?to=cell&service=shop&stay=1h", `"cell"`)
+	s.order("tenants/acme/state?state=read-only&service=shop", `"read-only"`)
+	s.refuses(t, "store: "+both, "a move has put tenant acme in domain cell of service shop")
+	s.reload("api: {hosts: api.test, members: $own}") // a service can still be removed
+	harness.Eventually(t, "the status tells of both orders", func() bool {
+		text := s.get("overview")
+		return strings.Contains(text, "the move of tenant acme to cell does not count") && strings.Contains(text, "service shop, which does not exist")
+	})
+}
+
+// TestRenameKeepsCutover: no way to load a file sends a tenant back to its old members.
+func TestRenameKeepsCutover(t *testing.T) {
+	s := startChangingServices(t)
+	const refusal = "a cutover has put tenant acme in domain cell of service web"
+	s.order("tenants/acme/cutover?to=cell&id=cutover-1", `"cell"`)
+	s.order("tenants/acme/cutover/finish?id=cutover-1", `"acme"`)
+	s.refuses(t, renamed, refusal)
+	s.order("upgrade", refusal)
+	s.Stop()
+
+	check := exec.CommandContext(t.Context(), harness.Binary(t), "check", "-W", "-c", filepath.Join(s.Dir, "loadbalancer.conf"))
+	check.Env = append(os.Environ(), "RUNTIME_DIRECTORY="+s.RuntimeDir)
+	if out, err := check.CombinedOutput(); err == nil || !strings.Contains(string(out), refusal) {
+		t.Errorf("check: %v: %s", err, out)
+	}
+	s.StartAgain(t)
+	s.want("web.test", "cell")
+	harness.Eventually(t, "the status has the refusal", func() bool { _, _, reason := s.LastReload(t); return strings.Contains(reason, refusal) })
+
+	s.reload(strings.Replace(renamed, "$cell", "$cell, tenants: [acme]", 1))
+	s.want("web.test", "cell")
+}
