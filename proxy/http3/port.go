@@ -43,6 +43,9 @@ type Config struct {
 }
 
 const (
+	// firstPacketBytes is the size of packets until the path has passed larger ones. With its headers, the default of quic-go
+	// does not fit into an MTU of 1280, as some VPNs have it.
+	firstPacketBytes = 1200
 	// streamWindow is how much of a body a client may send at first. It grows up to windowMax if it is read fast.
 	streamWindow, windowMax = 128 << 10, 8 << 20
 	// windowsMax is the same for all streams of a connection. Up to this, a body that nobody reads holds up no other.
@@ -108,7 +111,7 @@ func (p *Port) Start(secret [32]byte) error {
 
 func (p *Port) quicFor(*quic.ClientInfo) (*quic.Config, error) {
 	cfg := p.owner.Config()
-	return &quic.Config{HandshakeIdleTimeout: cfg.HeaderTimeout / 2, MaxIdleTimeout: silenceMax, KeepAlivePeriod: probeAfter,
+	return &quic.Config{HandshakeIdleTimeout: cfg.HeaderTimeout / 2, MaxIdleTimeout: silenceMax, KeepAlivePeriod: probeAfter, InitialPacketSize: firstPacketBytes,
 		MaxIncomingStreams: int64(cfg.Streams), MaxIncomingUniStreams: otherStreams, RequireStreamCreditRelease: true,
 		InitialStreamReceiveWindow: streamWindow, MaxStreamReceiveWindow: windowMax,
 		InitialConnectionReceiveWindow: min(uint64(cfg.Streams+otherStreams)*streamWindow, windowsMax), MaxConnectionReceiveWindow: windowsMax}, nil

@@ -1,0 +1,35 @@
+package httpcases
+
+import (
+	"crypto/tls"
+	"net"
+	"testing"
+
+	"github.com/quic-go/quic-go"
+
+	"jetway/test/harness"
+)
+
+// narrowPath loses the packets that IPv6 cannot carry with an MTU of 1280.
+type narrowPath struct{ net.PacketConn }
+
+func (p narrowPath) ReadFrom(b []byte) (int, net.Addr, error) {
+	for {
+		if n, from, err := p.PacketConn.ReadFrom(b); err != nil || n <= 1280-48 {
+			return n, from, err
+		}
+	}
+}
+
+func TestHTTP3SmallestMTU(t *testing.T) {
+	t.Parallel()
+	s, _ := startHTTP3(t, nil, "")
+	from := &quic.Transport{Conn: narrowPath{harness.HTTP3Socket(t, "127.0.0.1").Conn}}
+	defer from.Close()
+	c, err := harness.NewHTTP3Client(t.Context(), from, s.secure, &tls.Config{ServerName: host})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	want3(t, c, 200, "", get3("/"))
+}
