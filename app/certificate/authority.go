@@ -59,8 +59,8 @@ type authority struct {
 
 // newAuthority reads ca_file. It sends nothing.
 func newAuthority(cfg *Config) (*authority, error) {
-	t := http.DefaultTransport.(*http.Transport).Clone()
-	t.ResponseHeaderTimeout, t.DialContext = requestTimeout, (&net.Dialer{Timeout: connectTimeout}).DialContext
+	t := &http.Transport{Proxy: http.ProxyFromEnvironment, DialContext: (&net.Dialer{Timeout: connectTimeout}).DialContext, // so without HTTP/2
+		TLSHandshakeTimeout: connectTimeout, ResponseHeaderTimeout: requestTimeout, MaxIdleConnsPerHost: ordersAtOnce, IdleConnTimeout: time.Minute}
 	if cfg.CAFile != "" {
 		roots, _, err := pemfile.ReadAuthorities(cfg.CAFile)
 		if err != nil {
@@ -69,7 +69,7 @@ func newAuthority(cfg *Config) (*authority, error) {
 		t.TLSClientConfig = &tls.Config{RootCAs: roots}
 	}
 	a := &authority{cfg: cfg}
-	a.client = &acme.Client{Directory: cfg.Directory, UserAgent: "jetway", HTTPClient: &http.Client{Transport: transport{t, a}, Timeout: 2 * requestTimeout}}
+	a.client = &acme.Client{Directory: cfg.Directory, UserAgent: "jetway", HTTPClient: &http.Client{Transport: transport{outbound.Watch(t), a}, Timeout: 2 * requestTimeout}}
 	return a, nil
 }
 

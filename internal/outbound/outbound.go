@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"net/http"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"jetway/internal/pemfile"
@@ -22,8 +23,30 @@ func NewClient(caFile string, timeout time.Duration, connections int) (*http.Cli
 		verify.RootCAs = roots
 	}
 	return &http.Client{Timeout: timeout, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-		Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, MaxConnsPerHost: connections, MaxIdleConnsPerHost: connections,
-			IdleConnTimeout: time.Minute, TLSHandshakeTimeout: timeout, TLSClientConfig: verify}}, nil
+		Transport: Watch(&http.Transport{Proxy: http.ProxyFromEnvironment, MaxConnsPerHost: connections, MaxIdleConnsPerHost: connections,
+			IdleConnTimeout: time.Minute, TLSHandshakeTimeout: timeout, TLSClientConfig: verify})}, nil
+}
+
+// Watch returns a transport that closes its idle connections when a request gets no response, and no other one has got
+// any meanwhile. A failover or a firewall silences all connections at once, and net/http would wait for each in turn.
+// t must not use HTTP/2, whose one connection may never be idle.
+func Watch(t *http.Transport) http.RoundTripper { return &watched{Transport: t} }
+
+type watched struct {
+	*http.Transport
+	responses atomic.Uint64
+}
+
+// RoundTrip implements http.RoundTripper.
+func (w *watched) RoundTrip(r *http.Request) (*http.Response, error) {
+	before := w.responses.Load()
+	res, err := w.Transport.RoundTrip(r)
+	if err == nil {
+		w.responses.Add(1)
+	} else if w.responses.Load() == before {
+		w.CloseIdleConnections()
+	}
+	return res, err
 }
 
 // RetryAfter reads seconds or a date (RFC 9110, 10.2.3), and returns 0 if there is neither. A date counts by the clock

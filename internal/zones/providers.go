@@ -38,7 +38,11 @@ type Cloudflare struct {
 
 // ChangeText implements Provider.
 func (c *Cloudflare) ChangeText(ctx context.Context, t Text, add bool) (err error) {
-	p := &cloudflare.Provider{APIToken: c.Token, HTTPClient: &http.Client{Transport: c.Transport, Timeout: updateTimeout}}
+	transport := c.Transport
+	if transport == nil { // the default one would go on using a connection that has fallen silent
+		transport = &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true}
+	}
+	p := &cloudflare.Provider{APIToken: c.Token, HTTPClient: &http.Client{Transport: transport, Timeout: updateTimeout}}
 	records := []libdns.Record{libdns.TXT{Name: libdns.RelativeName(t.Name+".", t.Zone+"."), TTL: TextTTL, Text: t.Value}}
 	if add {
 		_, err = p.AppendRecords(ctx, t.Zone+".", records)
