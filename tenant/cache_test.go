@@ -151,6 +151,20 @@ func TestCacheAsksOncePerName(t *testing.T) {
 	})
 }
 
+// TestCacheDistantSource: the query that confirms a missing name has its own time.
+func TestCacheDistantSource(t *testing.T) {
+	s := newFakeSource(1)
+	s.delay = 150 * time.Millisecond
+	inCache(t, testCacheConfig(), s, func(c *Cache) {
+		ask(c, "t1")
+		ask(c, "nobody")
+		time.Sleep(s.delay)
+		if _, o := lookup(c, "nobody"); o != Unknown || c.Status().Failed != 0 {
+			t.Fatalf("%v, %+v", o, c.Status())
+		}
+	})
+}
+
 // TestCacheSlowSource: no request waits longer than the timeout, a source that
 // is down gets few queries, and cached tenants stay valid.
 func TestCacheSlowSource(t *testing.T) {

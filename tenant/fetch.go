@@ -93,15 +93,11 @@ func (c *Cache) lookUp(l *nameLookup) {
 	defer cancel()
 	wasUp := c.sourceRetryAt.Load() == 0
 	e, err := c.query(ctx, l.name)
-	if ctx.Err() != nil { // the name has used up the time
-		ctx, cancel = context.WithTimeout(c.ctx, c.cfg.Timeout)
-		defer cancel()
-	}
+	ctx, cancel = context.WithTimeout(c.ctx, c.cfg.Timeout) // the name can have used up the time
+	defer cancel()
 	if l.isMissing = errors.Is(err, ErrNotFound); l.isMissing && !c.sourceSeemsComplete(ctx, started) {
 		err = errIncomplete
 	} else if c.canBeDueToName(err, wasUp) {
-		ctx, cancel := context.WithTimeout(c.ctx, c.cfg.Timeout) // the name can have used up the time
-		defer cancel()
 		// Its result decides whether the source is down.
 		if c.probeSource(ctx, started) && c.lastSuccessStartedAt.Load() >= started {
 			c.stats.badRows.add(l.name, err)

@@ -38,8 +38,9 @@ type conn struct {
 	loginTime time.Duration
 	isSpoiled atomic.Bool
 
-	pool   *pool
-	expiry *time.Timer // guarded by pool.mu
+	pool      *pool
+	expiry    *time.Timer // guarded by pool.mu
+	offeredAt time.Time   // when it last came into the pool
 }
 
 // watch interrupts the connection if ctx ends before stop is called.
@@ -72,6 +73,13 @@ func (c *conn) failure(ctx context.Context, err error) error {
 }
 
 func (c *conn) works() bool { return !c.isSpoiled.Load() && c.inner.IsValid() }
+
+// responds asks the server whether the connection works.
+func (c *conn) responds(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, max(c.loginTime, checkTimeMin))
+	defer cancel()
+	return c.Ping(ctx) == nil && c.works()
+}
 
 // end closes the connection, and waits for nothing.
 func (c *conn) end() {

@@ -60,6 +60,15 @@ func checkNetwork(t *testing.T, server *harness.Database, open func(string, Opti
 			return err == nil && c.Close() == nil
 		})
 	})
+	t.Run("idle connections have fallen silent", func(t *testing.T) {
+		old := harness.StartRelay(t, harness.Loopback(server.Port))
+		db := mustOpen(t, open, fmt.Sprintf(dsn, old.Addr+","+harness.Loopback(server.Port)), Options{Connections: 2, CheckAfter: 1})
+		fill(t, db, 2)
+		old.Set(harness.Silent)
+		if got, err := ask(db, time.Minute, echo, "a"); got != "a" {
+			t.Errorf("%q, %v", got, err)
+		}
+	})
 	t.Run("all connections fall silent", func(t *testing.T) {
 		old := harness.StartRelay(t, harness.Loopback(server.Port))
 		db := mustOpen(t, open, fmt.Sprintf(dsn, old.Addr+","+harness.Loopback(server.Port)), Options{Connections: 8})
@@ -154,6 +163,12 @@ func TestPostgres(t *testing.T) {
 		"postgres://jetway@" + at + "/jetway?options=-c+search_path%3Dother":                    `"t" does not exist`,
 		fmt.Sprintf("host=%s port=%d user=jetway client_encoding=auto", pg.Dir, pg.Port):        "<nil>",
 		fmt.Sprintf("postgres://jetway@%s:%d", strings.ReplaceAll(pg.Dir, "/", "%2F"), pg.Port): "<nil>",
+	})
+	t.Run("a slow login makes connections ready", func(t *testing.T) {
+		fill(t, mustOpen(t, Postgres, "postgres://jetway@"+at+"/jetway?application_name=far", Options{Connections: 3, Slow: 1}), 1)
+		harness.Eventually(t, "3 connections", func() bool {
+			return pg.Query(t, "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'far'") == "3"
+		})
 	})
 	t.Run("PgBouncer", func(t *testing.T) {
 		bouncer := pg.StartPgBouncer(t)

@@ -27,12 +27,17 @@ type Options struct {
 	Connections int           // the largest number; at least 1
 	IdleFor     time.Duration // closes a connection after this time without use; 0: never
 	Lifetime    time.Duration // replaces each connection after this time; 0: never
-	// Slow keeps one connection ready, once connecting has taken longer than this; 0: never.
+	// Slow keeps up to readyMax connections ready, while connecting takes longer than this; 0: never.
 	Slow time.Duration
+	// CheckAfter checks a connection before its use if it was idle for this time, for callers that wait long; 0: never.
+	CheckAfter time.Duration
 }
 
-// checkTimeMin is the least time that an idle connection gets to show that it works.
-const checkTimeMin = time.Second
+const (
+	// checkTimeMin is the least time that an idle connection gets to show that it works.
+	checkTimeMin = time.Second
+	readyMax     = 8
+)
 
 // pool is a driver.Connector that lends its connections.
 type pool struct {
@@ -74,10 +79,17 @@ func (p *pool) Connect(ctx context.Context) (driver.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		if c.inner.ResetSession(ctx) == nil {
+		switch {
+		case c.inner.ResetSession(ctx) != nil:
+			p.discard(c, false)
+		case p.CheckAfter > 0 && time.Since(c.offeredAt) >= p.CheckAfter && !c.responds(ctx):
+			c.isSpoiled.Store(true)
+			if p.giveBack(c); ctx.Err() != nil {
+				return nil, c.failure(ctx, ctx.Err())
+			}
+		default:
 			return c, nil
 		}
-		p.discard(c, false)
 	}
 }
 
@@ -143,6 +155,9 @@ func (p *pool) connectLocked() {
 		if p.lastErr = err; err == nil {
 			c.pool = p
 			p.offerLocked(c)
+			for range p.lackingLocked(c) {
+				p.connectLocked()
+			}
 			return
 		}
 		p.total--
@@ -155,6 +170,14 @@ func (p *pool) connectLocked() {
 	}()
 }
 
+// lackingLocked returns how many more connections should be ready, judging by the login of one.
+func (p *pool) lackingLocked(c *conn) int {
+	if p.Slow == 0 || c.loginTime <= p.Slow {
+		return 0
+	}
+	return min(p.Connections, readyMax) - p.total
+}
+
 func (p *pool) answerLocked(o offer) {
 	p.waiting[0] <- o
 	p.waiting = slices.Delete(p.waiting, 0, 1)
@@ -162,7 +185,7 @@ func (p *pool) answerLocked(o offer) {
 
 // offerLocked gives a working connection to a caller that waits, or keeps it.
 func (p *pool) offerLocked(c *conn) {
-	switch {
+	switch c.offeredAt = time.Now(); {
 	case p.ctx.Err() != nil:
 		c.end()
 	case len(p.waiting) > 0:
@@ -229,9 +252,7 @@ func (p *pool) giveBack(c *conn) {
 
 // check keeps a connection if it still works.
 func (p *pool) check(c *conn) {
-	ctx, cancel := context.WithTimeout(p.ctx, max(c.loginTime, checkTimeMin))
-	defer cancel()
-	if c.Ping(ctx) != nil || !c.works() {
+	if !c.responds(p.ctx) {
 		p.discard(c, false)
 		return
 	}
@@ -246,7 +267,7 @@ func (p *pool) discard(c *conn, replace bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.total--
-	if replace || len(p.waiting) > p.connecting || p.total == 0 && p.Slow > 0 && c.loginTime > p.Slow {
+	if replace || len(p.waiting) > p.connecting || p.lackingLocked(c) > 0 {
 		p.connectLocked()
 	}
 }

@@ -1,8 +1,8 @@
 package directory
 
 import (
-	"cmp"
 	"context"
+	"database/sql"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
@@ -70,19 +70,15 @@ func (d *sqlSource) aliasSource(cfg *SQL, query string) tenant.AliasSource {
 
 // queryName runs a query that returns the name of a tenant.
 func (d *sqlSource) queryName(ctx context.Context, query, value string) (name string, err error) {
-	rows, err := d.db.QueryContext(ctx, query, value)
+	err = d.ask(ctx, query, value, func(rows *sql.Rows) error {
+		err := scanFirst(rows, &name)
+		if err == nil && rows.Next() {
+			return invalidResponse("the query returns several tenants")
+		}
+		return err
+	})
 	if err != nil {
 		return "", err
-	}
-	defer rows.Close()
-	if !rows.Next() {
-		return "", cmp.Or(rows.Err(), tenant.ErrNotFound)
-	}
-	if err := rows.Scan(&name); err != nil {
-		return "", cmp.Or(ctx.Err(), invalidResponse("%v", err))
-	}
-	if rows.Next() {
-		return "", invalidResponse("the query returns several tenants")
 	}
 	return cleanName(text(name))
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net"
 	"net/http"
 	"net/http/httptrace"
@@ -15,6 +16,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"jetway/internal/outbound"
 	"jetway/internal/pemfile"
 	"jetway/internal/problem"
 	"jetway/tenant"
@@ -57,9 +59,9 @@ func openHTTP(cfg HTTP, cache tenant.CacheConfig) (*httpSource, error) {
 	return &httpSource{url: cfg.URL, hostsURL: strings.ReplaceAll(cfg.HostsURL, hostPlaceholder, tenantPlaceholder), token: cfg.Token, client: &http.Client{
 		// Do not follow redirects: the operator has named this address.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-		Transport: &http.Transport{DialContext: dialer.DialContext, TLSClientConfig: verify, TLSHandshakeTimeout: dialer.Timeout,
+		Transport: outbound.Watch(&http.Transport{DialContext: dialer.DialContext, TLSClientConfig: verify, TLSHandshakeTimeout: dialer.Timeout,
 			MaxConnsPerHost: most, MaxIdleConns: most, MaxIdleConnsPerHost: most, IdleConnTimeout: time.Minute,
-			MaxResponseHeaderBytes: headMax, DisableCompression: true},
+			MaxResponseHeaderBytes: headMax, DisableCompression: true}),
 	}}, nil
 }
 
@@ -153,7 +155,14 @@ func (s *httpSource) LookupHost(ctx context.Context, host string) (tenant.OwnHos
 // tenant.ErrNotFound.
 func (s *httpSource) get(ctx context.Context, url string) ([]byte, error) {
 	var wasSent atomic.Bool
-	trace := &httptrace.ClientTrace{GetConn: func(string) { wasSent.Store(false) }, WroteHeaders: func() { wasSent.Store(true) }}
+	ctx, limit, cancel := forWaiting(ctx)
+	defer cancel()
+	ctx, end := context.WithCancelCause(ctx)
+	defer end(nil)
+	late := time.AfterFunc(math.MaxInt64, func() { end(context.DeadlineExceeded) })
+	defer late.Stop()
+	trace := &httptrace.ClientTrace{GetConn: func(string) { wasSent.Store(false) }, GotConn: func(httptrace.GotConnInfo) { late.Reset(limit) },
+		WroteHeaders: func() { wasSent.Store(true) }}
 	failure := func(err error) error {
 		if wasSent.Load() && ctx.Err() == nil { // the service can have closed the connection because of the value
 			return refusal{err}

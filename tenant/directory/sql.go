@@ -128,48 +128,46 @@ func (d *sqlSource) Lookup(ctx context.Context, name string) (tenant.Entry, erro
 }
 
 func (d *sqlSource) queryEntry(ctx context.Context, name string) (tenant.Entry, error) {
-	rows, err := d.db.QueryContext(ctx, d.query, name)
-	if err != nil {
-		return tenant.Entry{}, err
-	}
-	defer rows.Close()
-	columns, err := rows.Columns()
-	if err != nil {
-		return tenant.Entry{}, err
-	}
 	e := tenant.Entry{Name: name}
-	values, err := scanners(&e, columns, &d.columns)
+	err := d.ask(ctx, d.query, name, func(rows *sql.Rows) error {
+		columns, err := rows.Columns()
+		if err != nil {
+			return err
+		}
+		values, err := scanners(&e, columns, &d.columns)
+		if err != nil {
+			return err
+		}
+		if err := scanFirst(rows, values...); err != nil {
+			return err
+		}
+		if rows.Next() {
+			return invalidResponse("the query returns several rows for one name")
+		}
+		return rows.Err()
+	})
 	if err != nil {
 		return tenant.Entry{}, err
 	}
+	return e, nil
+}
+
+// scanFirst returns tenant.ErrNotFound if there is no row.
+func scanFirst(rows *sql.Rows, values ...any) error {
 	if !rows.Next() {
-		if err := rows.Err(); err != nil {
-			return tenant.Entry{}, err
-		}
-		return tenant.Entry{}, tenant.ErrNotFound
+		return cmp.Or(rows.Err(), tenant.ErrNotFound)
 	}
 	if err := rows.Scan(values...); err != nil {
-		return tenant.Entry{}, cmp.Or(ctx.Err(), invalidResponse("%v", err))
+		return invalidResponse("%v", err)
 	}
-	if rows.Next() {
-		return tenant.Entry{}, invalidResponse("the query returns several rows for one name")
-	}
-	return e, rows.Err()
+	return nil
 }
 
 // LookupHost implements tenant.HostSource.
 func (d *sqlSource) LookupHost(ctx context.Context, host string) (tenant.OwnHost, error) {
-	rows, err := d.db.QueryContext(ctx, d.hostsQuery, host)
-	if err != nil {
-		return tenant.OwnHost{}, forValue(err, host)
-	}
-	defer rows.Close()
-	if !rows.Next() {
-		return tenant.OwnHost{}, cmp.Or(forValue(rows.Err(), host), tenant.ErrNotFound)
-	}
 	var name, target string
-	if err := rows.Scan(&name, &target); err != nil {
-		return tenant.OwnHost{}, cmp.Or(ctx.Err(), invalidResponse("%v", err))
+	if err := d.ask(ctx, d.hostsQuery, host, func(rows *sql.Rows) error { return scanFirst(rows, &name, &target) }); err != nil {
+		return tenant.OwnHost{}, forValue(err, host)
 	}
 	return parseTarget(host, text(name), text(target))
 }
