@@ -61,6 +61,7 @@ func Open(o Options) (db *DB, err error) {
 	}
 	limits := sqlconn.Options{Connections: 2, IdleFor: time.Minute}
 	if db.orders, err = sqlconn.PostgresPrimary(o.DSN, limits); err == nil {
+		limits.CheckAfter = time.Second // a bill has no time limit, and a process that stops has only one try
 		db.usage, err = sqlconn.PostgresPrimary(o.DSN, limits)
 	}
 	return db, err

@@ -16,6 +16,8 @@ import (
 
 var errOtherRun = errors.New("it has restarted")
 
+const nodesTimeout = 20 * time.Second
+
 // amounts are the columns of usage.Amounts.
 const amounts = `requests, status_1xx, status_2xx, status_3xx, status_4xx, status_5xx, refused, bytes_in, bytes_out, member_seconds, queue_seconds`
 
@@ -60,8 +62,10 @@ func (db *DB) WriteNode(ctx context.Context, run string, n usage.StoredNode) err
 		n.Site, n.Node, n.Until, n.HasLeft, n.OnlyIfLater)
 }
 
-// Nodes implements usage.Database.
+// Nodes implements usage.Database. A bill begins with it, so its time limit keeps that from waiting for a silent server.
 func (db *DB) Nodes(ctx context.Context) (list []usage.StoredNode, err error) {
+	ctx, cancel := context.WithTimeout(ctx, nodesTimeout)
+	defer cancel()
 	err = each(ctx, db.usage, func(rows *sql.Rows) error {
 		var n usage.StoredNode
 		err := rows.Scan(&n.Site, &n.Node, &n.Until, &n.HasLeft)
