@@ -13,12 +13,6 @@ import (
 	"jetway/internal/problem"
 )
 
-// CheckMySQL returns an error if MySQL would refuse the DSN.
-func CheckMySQL(dsn string) error {
-	_, err := mysqlHosts(dsn, nil)
-	return err
-}
-
 // MySQL opens a database of MySQL or MariaDB. The address in the DSN can be a list, as in tcp(a:3306,b:3306). If readTLS
 // is not nil, each connection calls it and uses the result, because certificates are renewed.
 func MySQL(dsn string, readTLS func() (*tls.Config, error), o Options) (*sql.DB, error) {

@@ -91,14 +91,6 @@ func (s *Store) HasReturned() bool {
 // Waiting reports whether requests must wait, because the others are about to give this process orders that it lacks.
 func (s *Store) Waiting() bool { return s.waiting.Load() }
 
-// HasAllOf reports whether the last exchange with each contact on a path was complete.
-func (s *Store) HasAllOf(p Path) bool {
-	contacts := s.contacts()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return !slices.ContainsFunc(contacts, func(c Contact) bool { return c.Path == p && !s.linkLocked(c).inStep })
-}
-
 // noteCopyLocked notes that we have all records of a process, and that it has our entry.
 func (s *Store) noteCopyLocked(c Contact, a Answer) {
 	if c.Path == Process {
