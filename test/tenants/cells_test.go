@@ -2,6 +2,7 @@ package tenants
 
 import (
 	"bytes"
+	"cmp"
 	"database/sql"
 	"fmt"
 	"io"
@@ -42,6 +43,7 @@ type cellOptions struct {
 	tenants   string   // more keys of the section
 	directory string   // empty: a file
 	programs  []string // empty: this build
+	drain     string   // timeouts.drain
 }
 
 const sharedKey = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=\n"
@@ -67,7 +69,7 @@ func startCells(t *testing.T, o cellOptions) *cells {
 	}
 	for i, site := range o.sites {
 		c.addrs = append(c.addrs, harness.Loopback(harness.FreePort(t)))
-		text := fmt.Sprintf("loadbalancer:\n  name: lb%d\n  listeners: [{name: http, address: %q, public_port: 80}]\n  admin: {address: %q}\n  timeouts: {drain: 4s}\n", i, c.addrs[i], harness.Loopback(harness.FreePort(t)))
+		text := fmt.Sprintf("loadbalancer:\n  name: lb%d\n  listeners: [{name: http, address: %q, public_port: 80}]\n  admin: {address: %q}\n  timeouts: {drain: %s}\n", i, c.addrs[i], harness.Loopback(harness.FreePort(t)), cmp.Or(o.drain, "4s"))
 		if len(siteLinks) > 1 {
 			text += fmt.Sprintf("  site: %s\n  site_link: {listen: %q, key_file: shared.key}\n  sites:\n", site, links[i])
 			for _, name := range slices.Compact(slices.Clone(o.sites)) {

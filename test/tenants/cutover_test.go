@@ -200,9 +200,9 @@ func lastLine(text string) string {
 
 // TestPause: what a pause waits for, what it ends, and what it survives.
 func TestPause(t *testing.T) {
-	longOnly(t)
+	harness.Thorough(t)
 	t.Parallel()
-	c := startCells(t, cellOptions{sites: []string{"", ""}, tenants: "  pause: {requests: 2, drain: 200ms, abandoned: 1s}\n"})
+	c := startCells(t, cellOptions{sites: []string{"", ""}, drain: "10m", tenants: "  pause: {time: 10m, requests: 2, drain: 200ms, abandoned: 1s}\n"})
 	socket := harness.Dial(t, c.addrs[1])
 	socket.Send("GET /t/acme/socket HTTP/1.1\r\nHost: app.test\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n")
 	events, write := c.later(0, "GET", "/t/acme/events"), c.later(1, "POST", "/t/acme/block")
@@ -210,10 +210,10 @@ func TestPause(t *testing.T) {
 	if _, err := c.lbs[1].Upgrade(t); err != nil { // the old process keeps its clients
 		t.Fatal(err)
 	}
-	c.run(0, 1, "requests have not ended in time: 1 at lb1; the tenant stays paused", "tenants", "pause", "acme", "--timeout", "2s")
-	if c.expect(<-events, 0, "EOF"); c.busy() != 1 {
-		t.Errorf("%d requests in flight, want only the write", c.busy())
-	}
+	harness.Eventually(t, "only the write is left", func() bool {
+		return strings.Contains(c.run(0, 1, "the tenant stays paused", "tenants", "pause", "acme", "--timeout", "1s"), "have not ended in time: 1 at lb1;") && c.busy() == 1
+	})
+	c.expect(<-events, 0, "EOF")
 	c.unblock()
 	c.expect(<-write, 200, "a")
 	c.run(0, 0, "no request in flight on 2 load balancers", "tenants", "pause", "acme")
@@ -226,7 +226,7 @@ func TestPause(t *testing.T) {
 	c.expect(c.send(1, "GET", "/t/zed/"), 200, "a")
 	c.run(0, 0, "2 requests are held", "tenants", "show", "acme")
 	c.lbs[0].Kill()
-	c.run(1, 1, "lb0 (it is not connected)", "tenants", "pause", "zed")
+	c.run(1, 1, "add --without lb0; nothing has changed", "tenants", "pause", "zed")
 	c.expect(c.send(1, "GET", "/t/zed/"), 200, "a")
 	os.RemoveAll(filepath.Join(c.lbs[0].Dir, "state")) // it learns of the pause before it serves the tenant
 	c.lbs[0].StartAgain(t)
@@ -280,7 +280,7 @@ func TestPause(t *testing.T) {
 
 // TestResumeAfterFailover: the peer that is left can resume a tenant by itself, unless its place has changed.
 func TestResumeAfterFailover(t *testing.T) {
-	longOnly(t)
+	harness.Thorough(t)
 	t.Parallel()
 	c := startCells(t, cellOptions{sites: []string{"", ""}})
 	c.run(0, 0, "is paused", "tenants", "pause", "acme")
@@ -298,7 +298,7 @@ func TestResumeAfterFailover(t *testing.T) {
 
 // TestCutoverAtSites: one site has no members, and passes all requests on.
 func TestCutoverAtSites(t *testing.T) {
-	longOnly(t)
+	harness.Thorough(t)
 	t.Parallel()
 	c := startCells(t, cellOptions{sites: []string{"eu", "eu", "empty"}})
 	w, home := c.startWriters(6), "a"
@@ -312,7 +312,7 @@ func TestCutoverAtSites(t *testing.T) {
 		t.Errorf("a request failed: %v", w.failed[0])
 	}
 	c.lbs[1].Kill()
-	c.run(2, 1, "lb1 (it is not connected)", "tenants", "pause", "acme")
+	c.run(2, 1, "add --without lb1; nothing has changed", "tenants", "pause", "acme")
 	c.lbs[2].Kill()
 	c.run(0, 0, "follows when it can", "tenants", "state", "acme", "suspended")
 	c.lbs[2].StartAgain(t)
