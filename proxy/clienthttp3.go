@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"jetway/internal/connlimit"
+	"jetway/proxy/http1"
 	"jetway/proxy/http3"
 )
 
@@ -54,12 +55,24 @@ func (c *clientConn) streams() streamCarrier {
 	return nil
 }
 
-// appendAltSvc appends the header that offers HTTP/3, if the listener has it. Clients that use it get it too, or they would forget it.
-func (c *clientConn) appendAltSvc(b []byte) []byte {
-	if !c.tls {
-		return b
+// altSvc returns the line that offers HTTP/3; empty: there is none. Clients that use it get it too, or they would forget it.
+func (r *request) altSvc() string {
+	if !r.conn.tls {
+		return ""
 	}
-	return append(b, c.listener.state.Load().altSvc...)
+	if line := r.conn.listener.state.Load().altSvc; line != "" && !r.filters.ChangesAltSvc() {
+		return line
+	}
+	return ""
+}
+
+// replaceAltSvc is altSvc for a response that can have the offer of a member. Clients would try its port first.
+func (r *request) replaceAltSvc(h *http1.Response) string {
+	line := r.altSvc()
+	if line != "" {
+		h.Drop("alt-svc")
+	}
+	return line
 }
 
 // wakeHTTP3Clients makes the connections of listeners with HTTP/3 notice that they must close. While a browser is idle,

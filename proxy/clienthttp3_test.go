@@ -79,3 +79,32 @@ func TestUDPBufferWarning(t *testing.T) {
 		t.Errorf("the warnings are %s", got)
 	}
 }
+
+// TestAltSvc: clients get one offer of HTTP/3, also from the cache, unless the operator decides about the header.
+func TestAltSvc(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{http3: true, services: `app: {hosts: [app.test], cache: true, member_scheme: http, domains: {web: {}}, rules: [` +
+		`{path: /none, response_headers: {Alt-Svc: ""}}, {path: /clear, response_headers: {alt-svc: clear}}, {path: /own, respond: 200, response_headers: {Alt-Svc: ""}}]}`,
+		app: func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Alt-Svc", `h3=":1"`)
+			w.Header().Set("Cache-Control", "max-age=60")
+		}})
+	f := func(path, wantEnd string) {
+		t.Helper()
+		for range 2 {
+			var offers []string
+			for _, f := range must(s.quic.Ask(harness.HTTP3Head("GET", "app.test", path))).Fields {
+				if f.Name == "alt-svc" {
+					offers = append(offers, f.Value)
+				}
+			}
+			if got := fmt.Sprint(offers); len(offers) > 1 || !strings.HasSuffix(got, wantEnd) {
+				t.Errorf("%s has %s", path, got)
+			}
+		}
+	}
+	f("/", "ma=3600]")
+	f("/none", "[]")
+	f("/clear", "[clear]")
+	f("/own", "[]")
+}

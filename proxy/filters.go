@@ -310,6 +310,7 @@ func (x *exchange) filterOwn(head, body []byte, f fault) (_, _ []byte) {
 		body = out.Bytes()
 	}
 	x.addOwnCookies(h, f)
+	r.replaceAltSvc(h) // a response from the cache can have one
 	b := h.AppendHead(head)
 	if resized && hasBody(h.Status) {
 		b = appendLength(b, body)

@@ -20,12 +20,14 @@ func (a *attempt) writeHead() {
 	}
 	sticky := !interim && r.affinity.update(a.endpoint, h)
 	a.editCookies(sticky)
+	altSvc := ""
 	if !interim {
 		r.addCookies(h, a.endpoint, sticky)
+		altSvc = r.replaceAltSvc(h)
 	}
 	b := h.AppendHead(w.takeBuffer())
 	if !interim {
-		b = r.conn.appendAltSvc(r.appendAllowances(r.config.appendVia(b, h.Version())))
+		b = append(r.appendAllowances(r.config.appendVia(b, h.Version())), altSvc...)
 		switch {
 		case h.Status == 101:
 			b = http1.AppendUpgrade(b, r.head.Upgrade)

@@ -58,7 +58,7 @@ func (x *exchange) writeOwnHead(f fault, keep bool) (body []byte) {
 		b = r.appendAllowances(b)
 	}
 	if !r.grpc.is {
-		b = r.conn.appendAltSvc(b)
+		b = append(b, r.altSvc()...)
 	}
 	if len(r.head.Host) == 0 && !r.head.NoHost { // an unchecked host counts for no service, see hostOfRefused
 		r.decision.Host = nil

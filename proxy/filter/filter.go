@@ -60,6 +60,8 @@ type Filter struct {
 	rules *ruleIndex // of the filter Rules
 	adds  bool       // in a rule, it runs after the filter of the service, and not in place of it
 
+	changesAltSvc bool // see Runner.ChangesAltSvc
+
 	isLogin  bool     // it keeps out clients that it does not know
 	proves   bool     // it names tenants by their credentials
 	identity []string // headers that tell members who the client is, and that no client may send

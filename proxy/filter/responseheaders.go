@@ -63,7 +63,8 @@ func (list ResponseHeaders) New(*Env) (Filter, error) {
 			}
 		}
 	}
-	return Filter{About: describe(list), adds: true, Response: func(x *Exchange) {
+	changesAltSvc := slices.ContainsFunc(list, func(h Header) bool { return strings.EqualFold(h.Name, "Alt-Svc") })
+	return Filter{About: describe(list), adds: true, changesAltSvc: changesAltSvc, Response: func(x *Exchange) {
 		if x.Reason != "" || x.Response.Status < 200 {
 			return
 		}

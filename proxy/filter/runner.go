@@ -158,6 +158,19 @@ func (r *Runner) HasDone() bool {
 	return r.chain != nil && (r.chain.hasDone || r.override != nil && r.override.hasDone)
 }
 
+// ChangesAltSvc reports whether the operator decides about the header Alt-Svc for this request, and not the listener.
+func (r *Runner) ChangesAltSvc() bool {
+	if r.chain == nil {
+		return false
+	}
+	for i := range r.chain.filters {
+		if f, first := r.at(i), r.addedTo(i); f != nil && (f.changesAltSvc || first != nil && first.changesAltSvc) {
+			return true
+		}
+	}
+	return false
+}
+
 // RunResponse runs the step Response. It reports whether the length of the body is no longer known.
 func (r *Runner) RunResponse(h *http1.Response, own bool, reason string) (resized bool) {
 	r.Response, r.Own, r.Reason, r.memberFields = h, own, reason, len(h.Fields)
