@@ -135,6 +135,8 @@ type frameTransport struct {
 	state         http2State
 	waited        time.Duration // the last result of patience; 0: something has happened since
 	countedMemory int64         // for data that has arrived but was not read
+	firstIdleAt   int64         // when it first waited for a request, in Unix nanoseconds
+	shutdownAt    int64         // the same for the first step of its shutdown; 0: there is none
 	muchArrives   bool          // the last read filled a small buffer
 }
 
@@ -211,7 +213,9 @@ func (t *frameTransport) await(h *http2.Conn, cfg *activeConfig) error {
 			return os.ErrDeadlineExceeded
 		}
 		if closing && h.Shutdown() {
-			t.waited = 0
+			t.waited, t.shutdownAt = 0, now.UnixNano()
+		} else if closing && now.UnixNano()-t.shutdownAt >= int64(cfg.Timeouts.Header) { // the client is not silent, but ignores the first step
+			h.FinishShutdown()
 		}
 		c.stream.SetReadTimeout(t.patience(cfg, now, closing), now)
 		// The deadline that wakes this goroutine may have been overwritten.
@@ -303,7 +307,8 @@ func (t *frameTransport) update(h streamCarrier, cfg *activeConfig, now time.Tim
 		c.idleUntil = now.Add(cfg.Timeouts.Header)
 		c.setWaitingForClientSince(now)
 	case awaitsRequests:
-		since := cmp.Or(s.EndedAt, now)
+		t.firstIdleAt = cmp.Or(t.firstIdleAt, now.UnixNano()) // frames that arrive in parts must not begin the time anew
+		since := cmp.Or(s.EndedAt, now.Add(time.Duration(t.firstIdleAt-now.UnixNano())))
 		c.idleUntil = since.Add(cfg.Timeouts.Idle)
 		if c.setWaitingForClientSince(since); s.Total > 0 {
 			c.markIdle()

@@ -1,8 +1,10 @@
 package proxy
 
 import (
+	"io"
 	"net"
 	"testing"
+	"time"
 
 	"jetway/balancer"
 	"jetway/proxy/tcp"
@@ -75,4 +77,30 @@ func TestUnreadResponse(t *testing.T) {
 	}
 	theirs.Close()
 	<-sent
+}
+
+// TestPingsKeepNothingAlive: a connection without requests ends, also if its client is never silent and ignores GOAWAY.
+func TestPingsKeepNothingAlive(t *testing.T) {
+	t.Parallel()
+	p := startCluster(t, func(c *Config) {
+		c.Listeners[0].HTTP2, c.Timeouts.Idle, c.Timeouts.Header = HTTP2Always, 100*time.Millisecond, 300*time.Millisecond
+	}, balancer.ClusterConfig{}, nil)
+	const settings, ping = "\x00\x00\x00\x04\x00\x00\x00\x00\x00", "\x00\x00\x08\x06\x00\x00\x00\x00\x0012345678"
+	for _, parts := range [][]string{{ping}, {ping[:5], ping[5:]}} {
+		c := dial(t, p.address)
+		io.WriteString(c, http2.ClientPreface+settings)
+		go func() {
+			for i := 0; t.Context().Err() == nil; i++ {
+				if _, err := io.WriteString(c, parts[i%len(parts)]); err != nil {
+					return
+				}
+				time.Sleep(5 * time.Millisecond)
+			}
+		}()
+		c.SetReadDeadline(time.Now().Add(harness.ClientTimeout))
+		if _, err := io.Copy(io.Discard, c); tcp.TimedOut(err) {
+			t.Errorf("with PINGs in %d parts, the connection stays", len(parts))
+		}
+		c.Close()
+	}
 }
