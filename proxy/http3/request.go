@@ -217,7 +217,7 @@ func (s *Stream) step(b []byte, mayWait bool) (n int, err error) {
 		return 0, err
 	case s.trailers != nil:
 		return 0, s.conn.fail(frameUnexpected)
-	case s.frame == headersFrame && !mayWait:
+	case s.frame == headersFrame && !mayWait && int64(len(s.in)) < s.left: // after a body with a length, nobody may ask again
 		return 0, errNeedsMore
 	case s.frame == headersFrame:
 		return 0, s.readTrailers()

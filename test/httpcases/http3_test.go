@@ -175,6 +175,9 @@ func TestHTTP3Requests(t *testing.T) {
 			t.Errorf("a body of %d bytes with the length 5: %+v", len(body), r)
 		}
 	}
+	if r, _ := c.Ask(slices.Concat(post("content-length", "5"), data("12345"), harness.HTTP3Fields("X Sum", "1"))); !r.IsReset && r.Status != 400 {
+		t.Errorf("a malformed trailer after a body with a length: %+v", r)
+	}
 
 	slow, _ := c.Begin()
 	for _, b := range slices.Concat(post(), data("abc"), harness.HTTP3Fields("x-sum", "1")) {
