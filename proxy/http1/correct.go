@@ -2,6 +2,7 @@ package http1
 
 import (
 	"bytes"
+	"cmp"
 	"strconv"
 )
 
@@ -104,6 +105,17 @@ func firstLine(b []byte) []byte {
 
 func trimCR(line []byte) []byte { return bytes.TrimRight(line, "\r") }
 
+// otherProtocol returns the rule for the first bytes of a member that speaks TLS or HTTP/2; empty: they are neither.
+func otherProtocol(b []byte) string {
+	switch {
+	case bytes.HasPrefix(b, []byte("\x15\x03")): // an alert
+		return ruleStatusLine + ", but this is TLS, which needs a member with https"
+	case len(b) >= 9 && b[0] == 0 && (b[3] == 4 || b[3] == 7) && string(b[4:9]) == "\x00\x00\x00\x00\x00": // SETTINGS or GOAWAY
+		return ruleStatusLine + ", but this is HTTP/2, which needs member_protocol: h2, and for WebSocket a member with RFC 8441"
+	}
+	return ""
+}
+
 // parse parses malformed headers after it has corrected them. b is what has
 // arrived, and n is the result of findMalformedEnd. If the headers have no certain
 // meaning, it returns the rule that they break, and the line.
@@ -113,7 +125,7 @@ func (c *corrector) parse(h *Response, b []byte, n int) (rule string, line []byt
 	m := min(len(start), len("HTTP/"))
 	switch {
 	case string(start[:m]) != "HTTP/"[:m]:
-		return ruleStatusLine, first
+		return cmp.Or(otherProtocol(b), ruleStatusLine), first
 	case n > ResponseHeadersMax, n == 0 && len(b) >= ResponseHeadersMax:
 		return RuleTooLarge, first
 	case n == 0:

@@ -271,7 +271,8 @@ func TestResponseHead(t *testing.T) {
 	refused("HTTP/1.1 2000\r\n\r\n", ruleStatusLine)
 	refused("HTTP/1.1 099 X\r\n\r\n", ruleStatusLine)
 	refused("HTTP/1.1 200 O\x00K\r\n\r\n", ruleNUL)
-	refused("\x15\x03\x01\x00\x02\x02\x46", ruleStatusLine) // TLS
+	refused("\x15\x03\x01\x00\x02\x02\x46", ruleStatusLine+", but this is TLS, which needs a member with https")
+	refused("\x00\x00\x00\x04\x00\x00\x00\x00\x00", ruleStatusLine+", but this is HTTP/2, which needs member_protocol: h2, and for WebSocket a member with RFC 8441")
 	refused(ok+"X: a\x00\r\n\r\n", ruleNUL)
 	refused(ok+"X: a\rContent-Length: 5\r\n\r\n", ruleNUL)
 	refused(ok+"nocolon\r\n\r\n", ruleColon)
