@@ -36,7 +36,7 @@ func classOf(name []byte) headerClass {
 	case "host", "accept", "accept-encoding", "accept-language", "user-agent", "referer", "cookie", "authorization", "cache-control", "pragma", "priority", "te",
 		"if-none-match", "if-modified-since", "if-range", "range", "content-length", "upgrade-insecure-requests", "dnt", "sec-gpc", "sec-purpose", "purpose", "from",
 		"sec-fetch-dest", "sec-fetch-mode", "sec-fetch-site", "sec-fetch-user", "sec-fetch-storage-access", "sec-ch-ua", "sec-ch-ua-mobile", "sec-ch-ua-platform",
-		"traceparent", "tracestate":
+		"alt-used", "traceparent", "tracestate":
 		return usualHeader
 	case "via", "x-real-ip", "true-client-ip", "cf-connecting-ip", "fastly-client-ip", "x-azure-clientip", "x-azure-socketip", "x-envoy-external-address", "x-original-forwarded-for",
 		"cf-ray", "x-amz-cf-id", "x-azure-ref", "x-varnish", "x-timer", "x-cloud-trace-context", "sentry-trace", "baggage", "b3", "newrelic":

@@ -157,9 +157,12 @@ func (v *Visit) readPolicy(status int, fields []http1.Field, now time.Time) (p p
 	d, cdn := readDirectives(fields, "cache-control"), readDirectives(fields, "cdn-cache-control")
 	d.private = d.private && !(v.IsPublic && o.IgnorePrivate)
 	kind, _ := find(fields, "content-type")
+	ofNginx, _ := find(fields, "x-accel-expires") // an application that ran behind its cache may have no other way to say no
 	switch why = cmp.Or(d.forbids(), cdn.forbids(), readDirectives(fields, "surrogate-control").forbids()); {
 	case why != none:
 		return p, why
+	case string(ofNginx) == "0", string(ofNginx) == "off":
+		return p, noStore
 	case has("set-cookie"), has("set-cookie2"):
 		return p, setsCookie
 	case status < 200, status > 599, status == 206, status == 304, status == 401, status == 407, status == 412, status == 416, status == 429,
