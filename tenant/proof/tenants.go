@@ -2,7 +2,6 @@ package proof
 
 import (
 	"errors"
-	"maps"
 	"slices"
 	"strings"
 
@@ -30,7 +29,7 @@ func (r *TokenRule) claimsOf(claims map[string]any, inIssuer string, q *Request)
 	slices.Sort(list)
 	switch list = slices.Compact(list); {
 	case isEmpty(claim):
-		q.note("claim: %q is missing; the token has %.300q", r.Claim, strings.Join(slices.Sorted(maps.Keys(claims)), " "))
+		q.noteMissing("claim", r.Claim, claims)
 		if r.ClaimIsOptional {
 			return nil, nil
 		}

@@ -237,7 +237,7 @@ func (t *Tokens) checkWith(r *TokenRule, claims jwt.MapClaims, s *signature, q *
 		return nil, err
 	}
 	q.note("signature: right, with the key %s", cmp.Or(token.key.jwk.Kid, "that has no name"))
-	token.Headers = r.headersOf(claims)
+	token.Headers = r.headersOf(claims, q)
 	if subject := textOf(claims["sub"]); subject != "" {
 		token.User = []byte(issuer + "\n" + subject)
 	}

@@ -266,7 +266,7 @@ func TestClaims(t *testing.T) {
 		s.want(t, k.sign(fields{"iss": issuerURL + "/realms/beta"}), "signature")
 	})
 	r := TokenRule{JWT: &tenant.JWT{ClaimHeaders: map[string]string{"A": "text", "B": "list", "C": "comma", "D": "space", "E": "number", "F": "missing"}}}
-	got := fmt.Sprint(r.headersOf(fields{"text": "a,b", "list": []any{"a", "b"}, "comma": []any{"a,admin"}, "space": "admin\n", "number": json.Number("12345678901234567890")}))
+	got := fmt.Sprint(r.headersOf(fields{"text": "a,b", "list": []any{"a", "b"}, "comma": []any{"a,admin"}, "space": "admin\n", "number": json.Number("12345678901234567890")}, &Request{}))
 	if want := `[[A a,b] [B a,b] [C ["a,admin"]] [D "admin\n"] [E 12345678901234567890]]`; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
@@ -453,5 +453,16 @@ func TestMemoIsBounded(t *testing.T) {
 		if kept < 10 || kept > 256 || kept*(size+memoEntryBytes) > 256*memoSlotBytes {
 			t.Errorf("%d of size %d are kept", kept, size)
 		}
+	}
+}
+
+// TestMissingClaims: explain says why a header gets no value.
+func TestMissingClaims(t *testing.T) {
+	r := TokenRule{JWT: &tenant.JWT{ClaimHeaders: map[string]string{"X-Mail": "email", "X-Roles": "realm.roles", "X-User": "sub"}}}
+	var notes []string
+	r.headersOf(map[string]any{"sub": "ann", "realm": map[string]any{"roles": "admin"}}, &Request{Notes: &notes})
+	const want = `X-Mail: "email" is missing; the token has "realm sub"` + "\n" + `X-Roles: "realm.roles" is missing; write the nested claim as "/realm/roles"`
+	if got := strings.Join(notes, "\n"); got != want {
+		t.Error(got)
 	}
 }

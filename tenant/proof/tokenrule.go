@@ -185,10 +185,25 @@ func find(claims map[string]any, name string) (value any) {
 	return value
 }
 
+// noteMissing says that a token lacks a claim. Other programs write a nested one with dots.
+func (q *Request) noteMissing(purpose, name string, claims map[string]any) {
+	if q.Notes == nil {
+		return
+	}
+	if nested := "/" + strings.ReplaceAll(name, ".", "/"); strings.Contains(name, ".") && find(claims, nested) != nil {
+		q.note("%s: %q is missing; write the nested claim as %q", purpose, name, nested)
+		return
+	}
+	q.note("%s: %q is missing; the token has %.300q", purpose, name, strings.Join(slices.Sorted(maps.Keys(claims)), " "))
+}
+
 // headersOf returns the headers for members. A list of plain texts has commas between them, and other values are JSON.
-func (r *TokenRule) headersOf(claims map[string]any) (headers [][2]string) {
+func (r *TokenRule) headersOf(claims map[string]any, q *Request) (headers [][2]string) {
 	for _, name := range slices.Sorted(maps.Keys(r.ClaimHeaders)) {
 		value := find(claims, r.ClaimHeaders[name])
+		if value == nil {
+			q.noteMissing(name, r.ClaimHeaders[name], claims)
+		}
 		list, isList := value.([]any)
 		if !isList {
 			list = []any{value}
