@@ -23,6 +23,11 @@ func parseMemberAddress(s string) (string, error) {
 	if strings.HasPrefix(s, balancer.SocketPrefix+"/") {
 		return parseHostOrSocket(s)
 	}
+	for _, prefix := range []string{"unix//", "http://unix:/"} { // of Caddy and nginx
+		if path, ok := strings.CutPrefix(s, prefix); ok {
+			return "", problem.New("a socket is written in another way", balancer.SocketPrefix+"/"+strings.TrimSuffix(strings.TrimSuffix(path, ":/"), ":"))
+		}
+	}
 	scheme, address, hasScheme := strings.Cut(s, "://")
 	if scheme = strings.ToLower(scheme); !hasScheme {
 		scheme, address = "http", s
@@ -33,6 +38,7 @@ func parseMemberAddress(s string) (string, error) {
 		host, port = strings.TrimSuffix(strings.TrimPrefix(address, "["), "]"), map[string]int{"http": 80, "https": 443}[scheme]
 	}
 	number, notPort := parsePort(strings.TrimPrefix(s, ":"))
+	endsWithDot := strings.HasSuffix(host, ".")
 	host, notHost := parseHost(host)
 	switch {
 	case scheme == "h2c" || scheme == "grpc":
@@ -45,6 +51,8 @@ func parseMemberAddress(s string) (string, error) {
 		return "", problem.New("a member has no path", "host:port, and url_rewrite beside members to change paths")
 	case strings.ContainsAny(s, " \t"):
 		return "", problem.New("it has more than an address", "host:port; a member with weight, backup or zone belongs in membership.static")
+	case endsWithDot:
+		return "", problem.New("its name ends with a dot", "the name without it, or the full name in membership.dns_records")
 	case notHost != nil || port == 0:
 		return "", want(memberExample)
 	}

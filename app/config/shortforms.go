@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"gopkg.in/yaml.v3"
 
@@ -133,11 +134,15 @@ func (d *decoder) readServiceText(name, section *yaml.Node) *serviceText {
 		return s
 	case domains == nil:
 	case domains.Kind == yaml.SequenceNode:
-		s.names = domains.Content
-	case domains.Kind == yaml.ScalarNode && domains.Tag != "!!null":
-		for _, name := range value.List(domains.Value) {
-			s.names = append(s.names, textAt(domains, name))
+		for _, n := range domains.Content {
+			if n.Kind == yaml.ScalarNode && strings.Contains(n.Value, "${") {
+				s.names = append(s.names, d.namesIn(n)...)
+			} else {
+				s.names = append(s.names, n)
+			}
 		}
+	case domains.Kind == yaml.ScalarNode && domains.Tag != "!!null":
+		s.names = d.namesIn(domains)
 	}
 	if s.hasMembers && valueOf(domains, name.Value) == nil {
 		s.domains = append(s.domains, &domainText{name: name, section: sectionAt(name), of: s})
@@ -146,6 +151,20 @@ func (d *decoder) readServiceText(name, section *yaml.Node) *serviceText {
 		s.domains = append(s.domains, &domainText{name: name, section: section, of: s})
 	}
 	return s
+}
+
+// namesIn returns the names in a text of the list "domains", with variables replaced.
+func (d *decoder) namesIn(n *yaml.Node) (names []*yaml.Node) {
+	text, expanded, wrong := expandVariables(n.Value, d.lookupEnv)
+	if wrong != nil {
+		d.problem(n, wrong.What, wrong.Want)
+	} else if expanded {
+		d.environment.add("domains", text, n.Value)
+	}
+	for _, name := range value.List(text) {
+		names = append(names, textAt(n, name))
+	}
+	return names
 }
 
 // domainsOf returns the domains of a service. A name in its list stands for all domains of another service, or else for a domain.

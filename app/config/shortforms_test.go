@@ -95,20 +95,23 @@ func TestMemberAddresses(t *testing.T) {
 	f(`["[::1]:80", "http://[::2]"]`, "::1 80 0;::2 80 0;")
 	f("[unix:/run/app.sock]", "unix:/run/app.sock 0 0;")
 	for members, want := range map[string]string{
-		"[3000]":               "it has no host; expected 127.0.0.1:3000",
-		`[":3000"]`:            "it has no host; expected 127.0.0.1:3000",
-		"[web]":                `f:1:45: "web" is wrong for "members"; expected a host and port`,
-		"[web:0]":              "expected a host and port",
-		"[http://web:99999]":   "expected a host and port",
-		"[http://web:80/app]":  "url_rewrite",
-		"[h2c://web:80]":       "member_protocol: h2",
-		"[fastcgi://web:9000]": "only HTTP",
-		"[web:80 weight=3]":    "membership.static",
-		"[{host: a, http: 1}]": "membership.static",
-		"[a:1, http://a:1]":    "listed twice",
-		"[a:1, https://a:1]":   "defined twice",
-		"[a:443]":              "warning f:1:45: Jetway sends plain HTTP",
-		"[]":                   "warning f:1:12: app/worker will have no members",
+		"[unix//run/a]":            "expected unix:/run/a",
+		`["http://unix:/run/a:/"]`: "expected unix:/run/a",
+		"[app.internal.:80]":       "ends with a dot",
+		"[3000]":                   "it has no host; expected 127.0.0.1:3000",
+		`[":3000"]`:                "it has no host; expected 127.0.0.1:3000",
+		"[web]":                    `f:1:45: "web" is wrong for "members"; expected a host and port`,
+		"[web:0]":                  "expected a host and port",
+		"[http://web:99999]":       "expected a host and port",
+		"[http://web:80/app]":      "url_rewrite",
+		"[h2c://web:80]":           "member_protocol: h2",
+		"[fastcgi://web:9000]":     "only HTTP",
+		"[web:80 weight=3]":        "membership.static",
+		"[{host: a, http: 1}]":     "membership.static",
+		"[a:1, http://a:1]":        "listed twice",
+		"[a:1, https://a:1]":       "defined twice",
+		"[a:443]":                  "warning f:1:45: Jetway sends plain HTTP",
+		"[]":                       "warning f:1:12: app/worker will have no members",
 	} {
 		wantMessage(t, file(members), want)
 	}
@@ -142,6 +145,9 @@ func TestDomainsOfServices(t *testing.T) {
 	f(web+`, blog: {hosts: b.test, domains: {jet: {tenant_range: "*"}}}`, ofWeb+"; blog jet/worker of blog * [] b:1")
 	f("web: {hosts: w.test, domains: {d: {}, login: {hosts: l.test}, new: {hosts: []}}, rules: [{path: /n, domain: new}]}, api: {hosts: a.test, domains: web}",
 		"web d/worker * []; web login/worker * []; web new/worker * []; api d/worker of api * []; api new/worker of api * []")
+	for _, list := range []string{`"${OF:-web}"`, `["${OF:-web}"]`} {
+		f(web+", api: {hosts: a.test, domains: "+list+"}", ofWeb+"; "+ofAPI)
+	}
 	// A private domain can have one more host.
 	const api = "api: {hosts: a.test, domains: [web]}"
 	f(strings.Replace(web, "tenants:", "hosts: [w.test, acme.test], tenants:", 1)+", "+api, ofWeb+"; "+ofAPI)
@@ -153,6 +159,7 @@ func TestDomainsOfServices(t *testing.T) {
 	for api, want := range map[string]string{
 		"domains: [wep]":       `no other service and no domain is called "wep"; expected "web"`,
 		"domains: [api]":       `no other service and no domain is called "api"`,
+		`domains: "${OF}"`:     `variable "OF" is not set`,
 		"domains: [{jet: {}}]": `in the list "domains"`,
 		"domains: []":          `instead of the section "domains"`,
 		"domains: [c]}, c: {hosts: c.test, domains: [web]": "which takes its own from",
