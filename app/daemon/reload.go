@@ -260,7 +260,7 @@ func explainPortInUse(err error) error {
 		return err
 	}
 	if listen, ok := errors.AsType[*net.OpError](err); ok && listen.Net == "udp" {
-		return fmt.Errorf("%w; after http3 was switched off in an upgrade, the old process keeps this port for up to timeouts.drain; try again when it has ended", err)
+		return fmt.Errorf("%w; stop that process, or choose another port; only if it is Jetway, after http3 was switched off in an upgrade, wait for timeouts.drain and try again", err)
 	}
 	return fmt.Errorf("%w; if Jetway itself uses this port with another IP address, restart Jetway", err)
 }
