@@ -27,6 +27,7 @@ type backend struct {
 	options  backendOptions
 	external []netip.Addr // of its ExternalName
 	hasPods  bool
+	misfit   string                 // why its pods are no members, although it has some; empty: there is no such reason
 	filters  balancer.Filters       // if they are not the defaults
 	cluster  *balancer.AddedCluster // nil: it is in effect
 }
@@ -137,10 +138,33 @@ func (t *translation) backendFor(key string, s *service, port *servicePort, o *b
 	if b = t.knownBackends[domain]; b == nil || b.service != s || !slices.Equal(b.slices, all) || b.options.Texts != o.Texts || !slices.Equal(b.external, external) {
 		b = &backend{domain: strings.Clone(domain), service: s, slices: all, options: *o, external: external}
 		b.cluster = &balancer.AddedCluster{Config: t.clusterOf(b), Members: t.members(b, port)}
-		b.hasPods = len(b.cluster.Members) > 0
+		b.hasPods, b.misfit = len(b.cluster.Members) > 0, misfitOf(key, port, all)
 	}
 	t.backends[b.domain] = b
 	return b
+}
+
+// misfitOf finds a usual mistake in EndpointSlices that are written by hand: ports count by their names, not their numbers.
+func misfitOf(key string, port *servicePort, all []*endpointSlice) string {
+	hasEndpoints := false
+	for _, slice := range all {
+		if slices.ContainsFunc(slice.Ports, func(p servicePort) bool { return p.Name == port.Name }) {
+			return ""
+		}
+		hasEndpoints = hasEndpoints || len(slice.Endpoints) > 0
+	}
+	if !hasEndpoints {
+		return ""
+	}
+	return fmt.Sprintf("no EndpointSlice of the Service %s has a port with the name %q; expected the same name in both", key, port.Name)
+}
+
+// misfitAt returns the fault for an object that leads to the domain of a backend; nil: there is none. Its requests get 503.
+func (t *translation) misfitAt(domain string) *fault {
+	if b := t.backends[domain]; b != nil && b.misfit != "" {
+		return faultf("NoEndpoints", "%s", b.misfit).harmless()
+	}
+	return nil
 }
 
 func (t *translation) clusterOf(b *backend) balancer.ClusterConfig {

@@ -126,3 +126,14 @@ func TestStatusSettles(t *testing.T) {
 		t.Errorf("parents: %+v", p)
 	}
 }
+
+// TestMisnamedPort: an object learns why its Service has no members, although it has endpoints.
+func TestMisnamedPort(t *testing.T) {
+	w := newWorld(t)
+	put(t, &w.Services, `{"metadata": {"namespace": "ns", "name": "nas"}, "spec": {"ports": [{"name": "http", "port": 80}]}}`)
+	put(t, &w.Slices, `{"metadata": {"namespace": "ns", "name": "nas", "labels": {"kubernetes.io/service-name": "nas"}}, "addressType": "IPv4",
+		"ports": [{"port": 80}], "endpoints": [{"addresses": ["192.0.2.5"]}]}`)
+	w.ingress("own", "Prefix / nas")
+	w.want("/", "503")
+	w.wrote("no EndpointSlice of the Service ns/nas has a port with the name")
+}

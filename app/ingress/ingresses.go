@@ -256,7 +256,7 @@ func (all *ingresses) add(in *ingress) bool {
 func (all *ingresses) findBackends(s *pathState, in *ingress, path *parsedPath, options backendOptions) {
 	var f *fault
 	s.to, f = all.targetOf(in, path, options)
-	all.report("Ingress", &in.Metadata, f)
+	all.report("Ingress", &in.Metadata, cmp.Or(f, all.misfitAt(s.to.domain)))
 	all.findCanary(s, in, path, options)
 	if in.parsed().fallback != "" {
 		all.useFallback(s, in)

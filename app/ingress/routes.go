@@ -233,6 +233,7 @@ func (t *translation) resolveRule(split balancer.Split, kind string, r *route, p
 			break
 		}
 		domain, f := t.domainOfBackend(from, b, g, serves)
+		t.report(kind, &r.Metadata, t.misfitAt(domain))
 		first, split = cmp.Or(first, f), append(split, balancer.Portion{Domain: cmp.Or(domain, invalidDomain), Weight: b.weight})
 	}
 	return split, to, first
