@@ -4,11 +4,14 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"net"
 	"net/netip"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/miekg/dns"
 
 	"jetway/internal/store"
 	"jetway/internal/zones"
@@ -222,4 +225,52 @@ func TestChallenges(t *testing.T) {
 	f("dns-01", func(c *Config) { script(c); c.DNS.Zones = []string{"ours.com"} }, theirs, "http-01 tls-alpn-01")
 	f("http-01", provider, progress{Host: theirs.Host, Delegation: "x.ours.com"}, "http-01 dns-01 tls-alpn-01")
 	f("http-01", provider, progress{Host: theirs.Host, Delegation: "x.ours.com", IsElsewhere: true}, "dns-01 http-01 tls-alpn-01")
+}
+
+// TestRemovedHost: the list does not call a certificate overdue that nobody needs.
+func TestRemovedHost(t *testing.T) {
+	m := newManager(memoryDisk{}, nil, func(string, netip.Addr) (string, tenant.Who, bool) { return "", tenant.Who{}, true })
+	commit, err := m.Prepare(&Config{Directory: "https://ca/dir"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	commit()
+	m.store.update("gone.de", func(r *record) { r.OnDemand, r.Issued = true, issue(t, "gone.de", 90) })
+	m.isStillNeeded(m.store.get("gone.de"))
+	if list := m.List(); len(list) != 1 || list[0].State != Removed || list[0].RenewAt != nil || list[0].RetryAt != nil {
+		t.Errorf("%+v", list)
+	}
+}
+
+// TestDelegatedChallenge: the record belongs where a CNAME record of its name leads, but not where that of a wildcard does.
+func TestDelegatedChallenge(t *testing.T) {
+	resolver, err := net.ListenPacket("udp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resolver.Close()
+	aliases := map[string]string{"_acme-challenge.a.shop.test.": "a.acme.shop.test.", "_acme-challenge.b.shop.test.": "b.all.shop.test.", "_acme-challenge.c.shop.test.": "c.other.test."}
+	go dns.ActivateAndServe(nil, resolver, dns.HandlerFunc(func(w dns.ResponseWriter, query *dns.Msg) {
+		name, reply := query.Question[0].Name, new(dns.Msg).SetReply(query)
+		target := aliases[name]
+		if strings.HasSuffix(name, ".all.shop.test.") {
+			target = "lb.cloud.test."
+		}
+		if target != "" {
+			reply.Answer = []dns.RR{&dns.CNAME{Hdr: dns.RR_Header{Name: name, Rrtype: dns.TypeCNAME, Class: dns.ClassINET}, Target: target}}
+		}
+		w.WriteMsg(reply)
+	}))
+	cfg := &Config{Hosts: []string{"shop.test"}, Resolvers: []string{resolver.LocalAddr().String()}}
+	f := func(host, want string) {
+		t.Helper()
+		if got, err := cfg.delegationOf(t.Context(), "_acme-challenge."+host); got != want && (err == nil || !strings.Contains(err.Error(), want)) {
+			t.Errorf("%s: %q, %v", host, got, err)
+		}
+	}
+	f("shop.test", "_acme-challenge.shop.test")
+	f("a.shop.test", "a.acme.shop.test")
+	f("all.shop.test", "_acme-challenge.all.shop.test")
+	f("b.shop.test", "b.all.shop.test")
+	f("c.shop.test", "c.other.test, which is in none of your DNS zones")
 }

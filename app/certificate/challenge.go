@@ -47,6 +47,11 @@ func (m *Manager) present(ctx context.Context, cfg *Config, p *progress, c *acme
 		return func() { m.setKeyDigest(host, nil) }, m.AwaitPeers(ctx)
 	case challengeDNS:
 		name, value := cmp.Or(p.Delegation, c.DNS01TXTRecordName()), c.DNS01KeyAuthorization()
+		if !p.OnDemand && len(cfg.DNS.Providers()) > 0 { // strangers write the records of other hosts, and a command gets the name as it is
+			if name, err = cfg.delegationOf(ctx, name); err != nil {
+				return func() {}, err
+			}
+		}
 		write := m.recordWriter(ctx, cfg, name, value)
 		cleanUp = func() {
 			if err := write(context.WithoutCancel(ctx), false); err != nil {
@@ -61,6 +66,15 @@ func (m *Manager) present(ctx context.Context, cfg *Config, p *progress, c *acme
 		return cleanUp, write(ctx, true)
 	}
 	return func() {}, nil // ChallengeResponse needs only the account key
+}
+
+// delegationOf returns where the authority looks for the TXT record of a name, which is at the end of its CNAME records.
+func (c *Config) delegationOf(ctx context.Context, name string) (string, error) {
+	target := (&zones.Lookup{Resolvers: c.Resolvers}).Delegation(ctx, name)
+	if target != name && c.zoneOf(target) == "" {
+		return "", fmt.Errorf("%s has a CNAME record for %s, which is in none of your DNS zones; remove it, or list all zones in acme.dns.zones", name, target)
+	}
+	return target, nil
 }
 
 // recordWriter returns what adds or removes a TXT record. After adding, the authority can see it.

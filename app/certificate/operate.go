@@ -35,6 +35,7 @@ const (
 	Overdue State = "overdue" // it should have been renewed long ago
 	Expired State = "expired"
 	Revoked State = "revoked" // until the next one is there
+	Removed State = "removed" // no tenant has the host any more
 )
 
 // stateOf returns the state of a certificate; nil: there is none.
@@ -84,9 +85,8 @@ func (m *Manager) list(withValid bool) (list []Status) {
 			v.Error = cmp.Or(v.Error, m.waiting.get(), "it is being ordered")
 		}
 		if r.IsRemoved && !s.hosts[host] {
-			v.Error = "no tenant has this host, so it is not renewed"
-		}
-		if r.mustPause(now, s.Directory) && !r.Refusals.IsStopped {
+			v.State, v.RenewAt, v.Error = Removed, nil, "no tenant has this host, so it is not renewed"
+		} else if r.mustPause(now, s.Directory) && !r.Refusals.IsStopped {
 			v.RetryAt = &r.RetryAt
 		}
 		list = append(list, v)

@@ -24,7 +24,8 @@ orders by itself (section acme).
   missing  the authority has not issued it yet; clients get a self-signed one
   overdue  should have been renewed long ago; LAST ERROR says why it was not
   expired  clients refuse it
-  revoked  a new one is being ordered` + c.Long
+  revoked  a new one is being ordered
+  removed  no tenant has the host any more, so it is not renewed` + c.Long
 	c.Example = "  jetway certificates\n  jetway certificates renew shop.example.com"
 	c.Args = noArguments
 	renew := certificateCommand("renew HOST", "Order a new certificate for a host now", "/renew")

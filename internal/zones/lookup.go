@@ -75,6 +75,23 @@ func (l *Lookup) Alias(ctx context.Context, name string) (string, error) {
 	return aliasIn(records), err
 }
 
+// Delegation returns the name to which CNAME records lead from a name, as far as they can be read. That of a wildcard does
+// not count, because a new record of the name hides it.
+func (l *Lookup) Delegation(ctx context.Context, name string) string {
+	for range aliasesMax {
+		alias, err := l.Alias(ctx, name)
+		if err != nil || alias == "" {
+			break
+		}
+		_, parent, _ := strings.Cut(name, ".")
+		if ofAll, err := l.Alias(ctx, "_jetway-unused."+parent); err != nil || ofAll == alias {
+			break
+		}
+		name = alias
+	}
+	return name
+}
+
 func aliasIn(records []dns.RR) string {
 	for _, r := range records {
 		if c, is := r.(*dns.CNAME); is {
