@@ -103,6 +103,9 @@ func TestCasesHTTP3(t *testing.T) {
 				if (err != nil || a.IsReset || a3.IsReset) && refuses(a3) && (err != nil || refuses(a)) {
 					return // it depends on the packets whether a wrong length is known before the response
 				}
+				if at := slices.Index(fields, "content-length"); a3.IsReset && at >= 0 && fields[at+1] == "0" && body != "" {
+					return // over HTTP/2, the headers were a whole request, which can get its response before the body is sent
+				}
 				if got := seen(a3); got != want {
 					t.Errorf("%s\nHTTP/2: %.1500s\nHTTP/3: %.1500s", r.what, want, got)
 				}
