@@ -2,14 +2,17 @@ package store
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"jetway/internal/files"
+	"jetway/internal/loop"
 )
 
 // A backup has whole records, and no peer needs to know that there were later ones. So only the folder can tell that it is
@@ -21,6 +24,7 @@ const (
 	originalFormat = "jetway original 1\n%s %s %d\n" // its files.Identity, the boot or stopped, and Unix milliseconds
 	stopped        = "stopped"
 	restoresKind   = "restores"
+	markEvery      = time.Hour
 )
 
 // Restore says that a load balancer has started with a folder that may lack what it did between two times.
@@ -39,9 +43,20 @@ func (s *Store) Restores() (list []Restore) {
 	return list
 }
 
+// original is the folder that a process keeps marked as in use.
+type original struct {
+	mu       sync.Mutex // guards all below
+	folder   *Folder    // nil: none
+	markedAt time.Time
+}
+
 // NoticeRestore tells all load balancers if the folder may be a backup, and reports this. Call it after Load.
 func (s *Store) NoticeRestore(f *Folder) (isRestored bool) {
 	if f.ReadOnly {
+		return false
+	}
+	s.original.folder = f
+	if s.opts.Continues { // the folder is still that of the other process
 		return false
 	}
 	since, isRestored := f.copiedSince(bootID())
@@ -51,14 +66,33 @@ func (s *Store) NoticeRestore(f *Folder) (isRestored bool) {
 		s.restores.Take(Here, Record{Key: fmt.Sprint(s.node, " ", now), Version: Version{Number: now}, Value: strconv.FormatInt(since, 10)})
 	}
 	if !isRestored || s.Save() == nil { // else the next start notices it again
-		f.markOriginal(bootID())
+		f.markOriginal(stopped) // until Run, because a start can fail, and some commands only load the folder
 	}
 	return isRestored
 }
 
+// keepMarked says that the folder is in use. It says so again and again, so that a failure casts no doubt on earlier bills.
+func (s *Store) keepMarked(ctx context.Context) {
+	for s.markIfDue() && loop.Pause(ctx, time.Second) {
+	}
+}
+
+func (s *Store) markIfDue() (hasFolder bool) {
+	o := &s.original
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.folder != nil && time.Since(o.markedAt) >= markEvery && s.maySave() == nil && s.Save() == nil {
+		o.markedAt = time.Now()
+		o.folder.markOriginal(bootID())
+	}
+	return o.folder != nil
+}
+
 // NoteStop says that the folder is whole, also after a reboot. Call it last.
 func (s *Store) NoteStop(f *Folder) {
-	if !f.ReadOnly && s.maySave() == nil && s.Save() == nil {
+	s.original.mu.Lock()
+	defer s.original.mu.Unlock()
+	if s.original.folder = nil; !f.ReadOnly && s.maySave() == nil && s.Save() == nil {
 		f.markOriginal(stopped)
 	}
 }

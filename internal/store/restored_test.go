@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 )
 
 func TestFolderKnowsThatItIsACopy(t *testing.T) {
@@ -34,4 +35,28 @@ func TestDamageRaisesDoubt(t *testing.T) {
 	if s.Load(&Folder{Path: t.TempDir(), WasUsed: true}); s.DoubtedAt() == 0 {
 		t.Error("the files are gone, but IDs would go on without a gap")
 	}
+}
+
+// TestOnlyARunLeavesTheFolderInUse: a reboot after a failed start or upgrade, or after a command, is no restore.
+func TestOnlyARunLeavesTheFolderInUse(t *testing.T) {
+	folder := &Folder{Path: t.TempDir()}
+	defer folder.Close()
+	f := func(what string, want bool) {
+		t.Helper()
+		if _, got := folder.copiedSince("the next boot"); got != want {
+			t.Errorf("a reboot after %s is a restore: %v, want %v", what, got, want)
+		}
+	}
+	New(Options{Continues: true}).NoticeRestore(folder)
+	f("an upgrade that has failed", false)
+	s := New(Options{})
+	s.Load(folder)
+	s.NoticeRestore(folder)
+	f("a start that has failed", false)
+	s.markIfDue()
+	f("a run", true)
+	s.NoteStop(folder)
+	s.original.markedAt = time.Time{}
+	s.markIfDue()
+	f("a stop", false)
 }

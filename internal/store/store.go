@@ -91,6 +91,7 @@ type Store struct {
 	wake        chan struct{}
 	ofDatabase  *Table // see filledKey
 	restores    *Table // see Restore
+	original    original
 	wakeRemote  chan struct{}
 	waiting     atomic.Bool
 	leaving     atomic.Bool
@@ -174,6 +175,7 @@ func (s *Store) Run(ctx context.Context) error {
 	work.Go(func() { s.keepSaved(ctx) })
 	work.Go(func() { s.keepDatabase(ctx) })
 	work.Go(func() { s.keepRefilled(ctx) })
+	work.Go(func() { s.keepMarked(ctx) })
 	for {
 		contacts := s.contacts()
 		s.keepListed(contacts)
