@@ -373,7 +373,7 @@ func (s *Server) usage(w http.ResponseWriter, r *http.Request) {
 	}
 	v := UsageReport{SchemaVersion: SchemaVersion, Result: result, Warnings: result.LeftOut()}
 	if q.Tenant != nil && len(v.Sums)+len(v.Records)+v.Namesakes == 0 {
-		unknown, _ := s.unknownTenantWarningsIn(ctx, *q.Tenant, q)
+		unknown, _ := s.unknownTenantWarningsIn(ctx, *q.Tenant, q, true)
 		v.Warnings = append(v.Warnings, unknown...)
 	}
 	respondJSON(w, http.StatusOK, v)

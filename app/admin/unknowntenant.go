@@ -22,11 +22,11 @@ const suggestionTimeout = 5 * time.Second
 // the usage of this month has a tenant. Otherwise it returns nil. hint is the end of the warning. It can wait for the directory and for peers.
 func (s *Server) unknownTenantWarnings(ctx context.Context, name string) (warnings []string, hint string) {
 	month, _ := usage.NewQuery("", "", time.Now()) // the defaults are valid
-	return s.unknownTenantWarningsIn(ctx, name, month)
+	return s.unknownTenantWarningsIn(ctx, name, month, false)
 }
 
-// unknownTenantWarningsIn is the same with the usage in the time of q. Errors only cost the suggestion.
-func (s *Server) unknownTenantWarningsIn(ctx context.Context, name string, q usage.Query) (warnings []string, hint string) {
+// unknownTenantWarningsIn is the same with the usage in the time of q. Only a warning for a bill speaks of it. Errors only cost the suggestion.
+func (s *Server) unknownTenantWarningsIn(ctx context.Context, name string, q usage.Query, isBill bool) (warnings []string, hint string) {
 	name = strings.ToLower(name)
 	t, err := s.deps.Tenant(ctx, name)
 	if err == nil && isKnown(&t) {
@@ -37,8 +37,13 @@ func (s *Server) unknownTenantWarningsIn(ctx context.Context, name string, q usa
 		return nil, ""
 	}
 	warning := UnusedTenantWarning(name)
-	if t.State == tenant.Unknown.String() {
+	switch isUnknown := t.State == tenant.Unknown.String(); {
+	case isUnknown && isBill:
 		warning += ", nor has the directory or an order"
+	case isUnknown:
+		warning = fmt.Sprintf("neither the directory nor an order has the tenant %q", name)
+	case !isBill:
+		warning = fmt.Sprintf("this load balancer does not know the tenant %q, and cannot look it up now", name)
 	}
 	hint = value.DidYouMean(name, append(s.namesInDirectory(), known...))
 	return []string{warning + hint}, hint
