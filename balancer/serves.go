@@ -77,6 +77,17 @@ func (d *DomainFilter) has(p Place) bool {
 	return p.Cluster != nil && p.Cluster.Config.Key.Domain == d.domain
 }
 
+// ServicesWithoutRange returns the services that place tenants by ranges, and have no place for a known one, sorted.
+func (t *Table) ServicesWithoutRange(f *tenant.Found) (services []string) {
+	for _, h := range t.hosts {
+		if len(h.tenantRanges) > 0 && f.Outcome == tenant.Known && t.PlaceOf(h, f).Cluster == nil {
+			services = append(services, h.Service)
+		}
+	}
+	slices.Sort(services)
+	return slices.Compact(services)
+}
+
 // DomainsOf returns the domains that serve a tenant, sorted.
 func (t *Table) DomainsOf(f *tenant.Found) (domains []string) {
 	for _, h := range t.hosts {

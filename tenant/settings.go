@@ -73,6 +73,18 @@ func ChangeSettings(text, changes string) (string, error) {
 	return o.format(), nil
 }
 
+// NamedSettings returns the keys of SplitSettings that valid changes set or remove.
+func NamedSettings(changes string) (keys []string) {
+	list, _ := splitAssignments(changes) // they are valid
+	for _, a := range list {
+		if quota, _, isAmount := strings.Cut(a.key, ".amounts."); isAmount {
+			a.key = quota + ".amounts"
+		}
+		keys = append(keys, a.key)
+	}
+	return keys
+}
+
 // SplitSettings calls f for each key that there is, with its value in the Text of valid settings; empty: it has none.
 func SplitSettings(text string, f func(key, value string)) {
 	o, _ := parseOwn(text)

@@ -169,8 +169,14 @@ type assignment struct{ key, value string }
 
 // apply changes o by a text in one of the forms of ParseSettings.
 func (o *Own) apply(s string) error {
-	var list []assignment
-	var err error
+	list, err := splitAssignments(s)
+	if err != nil {
+		return err
+	}
+	return o.assign(list)
+}
+
+func splitAssignments(s string) (list []assignment, err error) {
 	switch s = strings.TrimSpace(s); {
 	case len(s) > settingsSizeMax:
 		err = problem.New("the settings are too long", "at most "+value.FormatSize(settingsSizeMax))
@@ -180,10 +186,7 @@ func (o *Own) apply(s string) error {
 	default:
 		list, err = splitWords(s)
 	}
-	if err != nil {
-		return err
-	}
-	return o.assign(list)
+	return list, err
 }
 
 func (o *Own) assign(list []assignment) error {

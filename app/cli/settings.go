@@ -1,11 +1,8 @@
 package cli
 
 import (
-	"net/http"
-
 	"github.com/spf13/cobra"
 
-	"jetway/app/admin"
 	"jetway/tenant"
 )
 
@@ -29,20 +26,12 @@ func changedSettings(c *cobra.Command, settings string) (_ string, err error) {
 	return settings, err
 }
 
-// settingsForStore returns all settings that a tenant has after --set; nil: it is not given. The next request fails if the
-// tenant has changed meanwhile. name is empty for a new one.
-func (a *apiCall) settingsForStore(name string) (*tenant.Settings, error) {
+// settingsOfNew returns the settings of a new tenant; nil: --set is not given.
+func (a *apiCall) settingsOfNew() (*tenant.Settings, error) {
 	if !a.Flags().Changed("set") {
 		return nil, nil
 	}
-	var now admin.TenantView
-	if name != "" {
-		if _, err := a.callJSON(a.Context(), http.MethodGet, tenantPath(name), &now); err != nil {
-			return nil, err
-		}
-	}
-	a.ifMatch = now.ETag
-	text, err := changedSettings(a.Command, now.Settings.Text())
+	text, err := changedSettings(a.Command, "")
 	if err != nil {
 		return nil, err
 	}

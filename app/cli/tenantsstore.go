@@ -95,6 +95,7 @@ type tenantBody struct {
 	Hosts     *[]order.Host    `json:"hosts,omitempty"`
 	IssuerIDs *[]string        `json:"issuer_ids,omitempty"`
 	Settings  *tenant.Settings `json:"settings,omitempty"`
+	Set       []string         `json:"set,omitempty"`
 }
 
 func (a *apiCall) given(flag string) *string {
@@ -158,14 +159,14 @@ func addInStore(a *apiCall, args []string) (err error) {
 	b := a.bodyOfFlags()
 	b.Name = args[0]
 	b.ID, _ = a.Flags().GetInt64("id")
-	if b.Settings, err = a.settingsForStore(""); err != nil {
+	if b.Settings, err = a.settingsOfNew(); err != nil {
 		return err
 	}
 	var v order.TenantResult
 	return a.send(http.MethodPost, "/api/v1/tenants", b, &v, a.ErrOrStderr(), func(w io.Writer) { fmt.Fprintln(w, v.ID) })
 }
 
-func setInStore(a *apiCall, args []string) (err error) {
+func setInStore(a *apiCall, args []string) error {
 	if a.Flags().Changed("id") {
 		return errors.New("the ID of a tenant in the store never changes")
 	}
@@ -175,9 +176,7 @@ func setInStore(a *apiCall, args []string) (err error) {
 			return errors.New("--name is empty; expected the new name")
 		}
 	}
-	if b.Settings, err = a.settingsForStore(args[0]); err != nil {
-		return err
-	}
+	b.Set, _ = a.Flags().GetStringArray("set")
 	var v order.TenantResult
 	return a.send(http.MethodPatch, tenantPath(args[0]), b, &v, a.OutOrStdout(), func(io.Writer) {})
 }

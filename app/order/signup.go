@@ -252,14 +252,26 @@ func createTenant(c *Call, in *struct {
 			c.SetHeader("Location", "/api/v1/tenants/"+name)
 		}
 		c.Audit().Str("tenant", name).Int64("tenant_id", int64(t.ID)).Msg("operator created a tenant")
+		c.noteNoRange(name)
 	}
 	return c.result(t), nil
+}
+
+// noteNoRange warns of a new tenant whose ID is in no range of a service that has no other place for it. IDs leap after a restore.
+func (c *Call) noteNoRange(name string) {
+	table := c.Router.Table()
+	f := table.Tenants().Peek(name)
+	if services := table.ServicesWithoutRange(&f); len(services) > 0 {
+		c.Note(fmt.Sprintf(`no tenant_range of %s has the ID %d, so the tenant gets 404 there; widen a range, or run "jetway tenants set %s --domain DOMAIN"`,
+			strings.Join(services, " or "), f.ID, word(name)))
+	}
 }
 
 func changeTenant(c *Call, in *struct {
 	aTenant
 	Name *string `query:"name" doc:"its new name; it keeps its ID, orders, keys, hosts and quota"`
 	tenantFields
+	Set []string `body:"set" doc:"changes single settings, each as KEY=VALUE; KEY= removes one"`
 	DryRun
 }) (*TenantResult, error) {
 	if err := c.requireStore("set"); err != nil {
@@ -287,7 +299,11 @@ func changeTenant(c *Call, in *struct {
 		if where := c.Router.Table().ListsName(before.Name); where != "" && t.Name != before.Name {
 			return conflict(&FieldError{"name", fmt.Errorf("the configuration lists %s by name in %s, so it would lose that; list its ID or its plan there, or remove the name", before.Name, where)})
 		}
-		return in.apply(c, t)
+		if err := in.apply(c, t); err != nil {
+			return err
+		}
+		noteLists(t, in.Hosts, in.IssuerIDs)
+		return c.changeSettings(t, in.Set)
 	}, func(t *stored.Tenant) {
 		if name != oldName {
 			c.Renamed(oldName, t.ID)
@@ -311,6 +327,32 @@ func changeTenant(c *Call, in *struct {
 	}
 	c.Audit().Str("tenant", oldName).Int64("tenant_id", int64(t.ID)).Interface("tenant_now", v.TenantRow).Msg("operator changed a tenant")
 	return v, nil
+}
+
+// noteLists lets the lists that a caller has given win over what a load balancer that is cut off has added before.
+func noteLists(t *stored.Tenant, hosts *[]Host, issuerIDs *[]string) {
+	if hosts != nil {
+		t.NoteAllHosts()
+	}
+	if issuerIDs != nil {
+		t.NoteAllIssuerIDs()
+	}
+}
+
+func (e *Env) changeSettings(t *stored.Tenant, changes []string) error {
+	if len(changes) == 0 {
+		return nil
+	}
+	for _, change := range changes {
+		if err := t.ChangeSettings(change); err != nil {
+			return inField("set", err)
+		}
+	}
+	settings, err := tenant.ParseSettings(t.Entry().Settings)
+	if err != nil {
+		return inField("set", err)
+	}
+	return e.checkSettings(&settings)
 }
 
 // deleteStored is the part of deleteTenant that is for the store. id can be 0.

@@ -237,6 +237,7 @@ func (c *Call) importOne(w *stored.Draft, in *WholeTenant, oldNames map[tenant.I
 	if err = fields.apply(c, t); err == nil && in.Hosts != nil {
 		err = c.setHosts(t, *in.Hosts, false)
 	}
+	noteLists(t, in.Hosts, in.IssuerIDs)
 	for i := 0; i < len(in.Keys) && err == nil; i++ {
 		var k tenant.Key
 		k, err = parseKey(in.Keys[i])

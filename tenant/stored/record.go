@@ -31,6 +31,7 @@ const (
 	markHost      = "h" // and the host; it has the target
 	markIssuerID  = "i" // and the issuer's ID
 	markKey       = "k" // and the bytes of its hash; it has the day, a line end, and what it is for
+	markList      = "l" // and the mark of a list that was written as a whole; it has a byte, and the hashes of the names in it
 	markName      = "n"
 	markPlan      = "p"
 	markSetting   = "s" // and its key
@@ -126,6 +127,22 @@ func (list *fields) put(f field) {
 	}
 }
 
+// removeUnlisted removes the entries that are older than the last write of their whole list, and not in it. Its writer has
+// not known them.
+func (list fields) removeUnlisted() {
+	for _, whole := range list.marked(markList) {
+		listed := map[string]bool{}
+		for rest := whole.value[1:]; len(rest) >= hashSize; rest = rest[hashSize:] {
+			listed[rest[:hashSize]] = true
+		}
+		for _, f := range list.marked(whole.name) {
+			if f.stamp < whole.stamp && !listed[shortHash(f.name)] {
+				list.put(field{whole.name + f.name, f.stamp + 1, ""})
+			}
+		}
+	}
+}
+
 // exists reports whether the fields are those of a tenant that is not deleted.
 func (list fields) exists() bool {
 	return list.get(markName).value != "" && list.get(markDeleted).value == ""
@@ -168,6 +185,7 @@ func merge(a, b store.Record) store.Record {
 			x.put(f)
 		}
 	}
+	x.removeUnlisted()
 	if x.put(first); hasEnded {
 		x = x.ended()
 	}

@@ -149,6 +149,7 @@ func (r *run) act(p *storetest.Process) {
 			t.SetHost(other+".example", NameMark+".test")
 		case 4:
 			t.SetHost(other+".example", "")
+			t.NoteAllHosts()
 		case 5:
 			t.AddKey(tenant.Key{Hash: sha256.Sum256([]byte(key))})
 		case 6:
@@ -301,12 +302,13 @@ func TestSettingsAtBothSides(t *testing.T) {
 		a, b := w.ProcessOf(w.Hosts[0]), w.ProcessOf(w.Hosts[1])
 		set := func(p *storetest.Process, text string) error {
 			time.Sleep(time.Second)
-			return change(p, func(w *Draft) error { w.Named("acme").SetSettings(text); return nil })
+			return change(p, func(w *Draft) error { return w.Named("acme").ChangeSettings(text) })
 		}
 		_, err := create(a, "acme", 42, "")
 		err = errors.Join(err, set(a, "tenant_burst=1 weight=2 guaranteed=3"))
 		w.Isolate(w.Hosts[1])
-		err = errors.Join(err, set(a, "tenant_rate=1 weight=5 guaranteed=3 allow_from=192.0.2.0/24,10.0.0.0/8"), set(b, "tenant_rate=500 tenant_burst=1 weight=2"))
+		err = errors.Join(err, set(a, "tenant_rate=1 tenant_burst= weight=5 allow_from=192.0.2.0/24,10.0.0.0/8 daily_quota.requests=9"),
+			set(b, "tenant_rate=500 guaranteed= daily_quota.requests="))
 		heal(w, false)
 		want, _ := tenant.ChangeSettings("", "tenant_rate=500 weight=5 allow_from=192.0.2.0/24,10.0.0.0/8")
 		for _, h := range w.Hosts {
@@ -315,6 +317,53 @@ func TestSettingsAtBothSides(t *testing.T) {
 			}
 		}
 	})
+}
+
+// TestWholeListAtBothSides: a list replaces what the other side has added before, but not what it adds afterwards.
+func TestWholeListAtBothSides(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := installation(t, 1)
+		a, b := w.ProcessOf(w.Hosts[0]), w.ProcessOf(w.Hosts[1])
+		_, err := create(a, "acme", 42, "")
+		edit := func(p *storetest.Process, f func(*Tenant)) {
+			time.Sleep(time.Second)
+			err = errors.Join(err, change(p, func(w *Draft) error { f(w.Named("acme")); return nil }))
+		}
+		edit(a, func(x *Tenant) { x.SetHost("kept.example", "acme.test"); x.SetSettings("weight=2") })
+		w.Isolate(w.Hosts[1])
+		edit(a, func(x *Tenant) {
+			x.SetHost("before.example", "acme.test")
+			x.SetIssuerID("before", true)
+			x.SetSettings("tenant_rate=500 weight=5")
+		})
+		edit(b, func(x *Tenant) {
+			x.NoteAllHosts()
+			x.NoteAllIssuerIDs()
+			x.SetSettings("weight=2")
+		})
+		edit(a, func(x *Tenant) { x.SetHost("later.example", "acme.test"); x.ChangeSettings("guaranteed=3") })
+		heal(w, false)
+		settings, _ := tenant.ChangeSettings("", "weight=2 guaranteed=3")
+		for _, h := range w.Hosts {
+			d := at(w.ProcessOf(h))
+			x := d.Named("acme")
+			if hosts := x.Hosts(); err != nil || len(hosts) != 2 || d.Hosts.Len() != 2 || hosts[0].Host != "kept.example" || len(x.IssuerIDs()) > 0 || x.Entry().Settings != settings {
+				t.Errorf("%v; %s has %v, %v and %q", err, h.Name, hosts, x.IssuerIDs(), x.Entry().Settings)
+			}
+		}
+	})
+}
+
+// TestEntryAfterListWithEarlierClock: it must not count as one that the list has replaced.
+func TestEntryAfterListWithEarlierClock(t *testing.T) {
+	x := &Tenant{fields: fields{{markBirth, 1, "birth"}, {markName, 1, "acme"}}, now: 100}
+	x.NoteAllHosts()
+	before := x.fields.record(1, "")
+	x.now = 50
+	x.SetHost("shop.example", "acme.test")
+	if got := decode(merge(before, x.fields.record(1, "")).Value).marked(markHost); len(got) != 1 {
+		t.Errorf("the hosts are %v", got)
+	}
 }
 
 // TestOneIDAtBothSides: the key of one customer must not open the other.

@@ -47,7 +47,7 @@ func (t *Tenant) Version() string { return t.Name + " " + t.fields.record(t.ID, 
 
 // Content is like Version, but stays the same if a change sets what the tenant has.
 func (t *Tenant) Content() string {
-	list := slices.DeleteFunc(slices.Clone(t.fields), func(f field) bool { return f.value == "" })
+	list := slices.DeleteFunc(slices.Clone(t.fields), func(f field) bool { return f.value == "" || strings.HasPrefix(f.name, markList) })
 	for i := range list {
 		list[i].stamp = 0
 	}
@@ -104,8 +104,20 @@ func (t *Tenant) IssuerIDs() (list []string) {
 // set changes a field, so that it wins over all earlier values. It does so also if the value is the same, unless keep is set.
 func (t *Tenant) set(name, value string, keep bool) {
 	if old := t.fields.get(name); old.value != value || !keep {
-		t.fields.put(field{name, max(t.now, old.stamp+1), value})
+		t.fields.put(field{name, max(t.now, old.stamp+1, t.fields.get(markList+name[:1]).stamp), value})
 	}
+}
+
+// noteList says that a list is whole, so that it also replaces what only a load balancer that is cut off has in it.
+func (t *Tenant) noteList(mark string) {
+	if t.IsNew() {
+		return
+	}
+	hashes := []string{flag(true)}
+	for _, f := range t.fields.marked(mark) {
+		hashes = append(hashes, shortHash(f.name))
+	}
+	t.set(markList+mark, strings.Join(hashes, ""), false)
 }
 
 // setPlain changes a field that is no claim. A load balancer that is cut off can have another value, which must lose.
@@ -148,11 +160,28 @@ func (t *Tenant) SetDomain(domain string) { t.setPlain(markDomain, domain) }
 // SetActive enables or disables it.
 func (t *Tenant) SetActive(active bool) { t.setPlain(markInactive, flag(!active)) }
 
-// SetSettings sets Entry.Settings to a valid text. It leaves the keys alone that stay the same, because callers send all
-// to change one, and a load balancer that is cut off can have changed another.
+// SetSettings replaces all of Entry.Settings by a valid text.
 func (t *Tenant) SetSettings(text string) {
-	tenant.SplitSettings(text, func(key, value string) { t.set(markSetting+key, value, true) })
+	tenant.SplitSettings(text, func(key, value string) { t.set(markSetting+key, value, value == "" || t.IsNew()) })
+	t.noteList(markSetting)
 }
+
+// ChangeSettings changes the keys that a text names, as tenant.ChangeSettings does. A load balancer that is cut off can change others.
+func (t *Tenant) ChangeSettings(changes string) error {
+	text, err := tenant.ChangeSettings(t.settings(), changes)
+	if err != nil {
+		return err
+	}
+	named := tenant.NamedSettings(changes)
+	tenant.SplitSettings(text, func(key, value string) { t.set(markSetting+key, value, !slices.Contains(named, key)) })
+	return nil
+}
+
+// NoteAllHosts says that it is to have no other hosts, not even those that this load balancer has not heard of.
+func (t *Tenant) NoteAllHosts() { t.noteList(markHost) }
+
+// NoteAllIssuerIDs is like NoteAllHosts.
+func (t *Tenant) NoteAllIssuerIDs() { t.noteList(markIssuerID) }
 
 // SetHost gives it a valid host. target has the path, and can have NameMark; empty: it removes the host.
 func (t *Tenant) SetHost(host, target string) { t.setClaim(markHost+host, target) }

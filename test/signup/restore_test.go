@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"jetway/test/harness"
@@ -55,4 +56,37 @@ func TestHostIsTakenAcrossPartition(t *testing.T) {
 	link(harness.Open)
 	settle(t, all...)
 	expect(t, all, "shop.acme.test", "", "404")
+}
+
+// TestListsAreReplacedAcrossPartition: a whole list takes away what its side has not heard of, and --set only what it names.
+func TestListsAreReplacedAcrossPartition(t *testing.T) {
+	harness.Parallel(t)
+	all := start(t, 2, options{})
+	all[0].must(t, "POST", "/tenants", `{"name": "acme", "id": 5}`)
+	link := func(state harness.Link) { all[0].toPeer.Set(state); all[1].toPeer.Set(state) }
+	link(harness.Closed)
+	all[0].call("PATCH", "/tenants/acme", `{"hosts": [{"host": "shop.acme.test"}], "issuer_ids": ["org_1"], "set": ["tenant_rate=500", "weight=7"]}`)
+	contains(t, all[0].call("GET", "/tenants/acme", "").text, "shop.acme.test", "org_1", "tenant_rate")
+	all[1].run(t, "tenants", "set", "acme", "--hosts", "", "--issuer-ids", "", "--set", "tenant_rate=")
+	link(harness.Open)
+	settle(t, all...)
+	expect(t, all, "shop.acme.test", "", "404")
+	text := all[0].must(t, "GET", "/stored-tenants", "").text
+	if contains(t, text, `"weight=7"`); strings.Contains(text, "org_1") {
+		t.Error(text)
+	}
+}
+
+func TestSignUpOutsideAllRanges(t *testing.T) {
+	harness.Parallel(t)
+	b := start(t, 1, options{})[0]
+	if r := b.must(t, "POST", "/tenants", `{"name": "served", "id": 31000000}`); len(r.Notes) > 0 {
+		t.Error(r.Notes)
+	}
+	b.WriteFile(t, "loadbalancer.conf", strings.Replace(b.conf, "shared: {}", `shared: {tenant_range: "1-899"}`, 1))
+	b.mustRun(t, "reload")
+	contains(t, b.must(t, "POST", "/tenants", `{"name": "acme"}`).text, "no tenant_range of app has the ID 31000001", "jetway tenants set acme --domain")
+	if r := b.must(t, "POST", "/tenants", `{"name": "placed", "domain": "shared"}`); len(r.Notes) > 0 {
+		t.Error(r.Notes)
+	}
 }
