@@ -80,7 +80,6 @@ type client struct {
 	baseURL       string
 	addressSource string // where the address comes from, for errors; empty: --admin
 	http          http.Client
-	ifMatch       string // the ETag for which requests are meant; empty: any
 
 	tokenFile, caFile, certFile, keyFile string    // flags
 	token                                string    // sent with each request over TCP; empty: none
@@ -245,9 +244,6 @@ func (cl *client) requestOnce(ctx context.Context, method, path string, body any
 	}
 	if body != nil {
 		req.Header.Set("Content-Type", "application/json")
-	}
-	if cl.ifMatch != "" {
-		req.Header.Set("If-Match", cl.ifMatch)
 	}
 	resp, err := cl.do(req)
 	if err != nil {
