@@ -342,6 +342,9 @@ func (lb *loadBalancer) handOverTo(ctx context.Context, l *processLink) (next su
 		lb.ownsState.Store(true)
 		return next, fmt.Errorf("the new process failed when it took over; the log has its messages: %w", err)
 	}
+	if !next.HasStore {
+		lb.orders.Store.NoteGoingBack()
+	}
 	return next, l.SetDeadline(time.Time{})
 }
 

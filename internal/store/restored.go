@@ -97,6 +97,16 @@ func (s *Store) NoteStop(f *Folder) {
 	}
 }
 
+// NoteGoingBack is NoteStop for a process that an earlier release has replaced, which will never note its stop.
+func (s *Store) NoteGoingBack() {
+	s.original.mu.Lock()
+	defer s.original.mu.Unlock()
+	if f := s.original.folder; f != nil {
+		s.original.folder = nil
+		f.markOriginal(stopped)
+	}
+}
+
 // doubt raises DoubtedAt.
 func (s *Store) doubt() {
 	s.mu.Lock()

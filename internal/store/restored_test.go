@@ -59,4 +59,8 @@ func TestOnlyARunLeavesTheFolderInUse(t *testing.T) {
 	s.original.markedAt = time.Time{}
 	s.markIfDue()
 	f("a stop", false)
+	s.NoticeRestore(folder)
+	s.markIfDue()
+	s.NoteGoingBack()
+	f("going back", false)
 }
