@@ -12,42 +12,86 @@ import (
 // Orders name their service, and do not follow it to another name: nobody can tell a rename from a new service with other data.
 // This file finds the orders that a configuration would end in this way, so that it can be refused.
 
-// Successors returns the services of old that next lacks, each with those that take its place. These have one of its host patterns,
-// or they are new and have one of its domains. A service that is only removed has none, and is left out.
+// Successors returns the services of old whose orders next can end, each with the services that must then do the same for a tenant:
+//   - A service is gone, and another one has one of its host patterns, or a new one has one of its domains.
+//   - Its name stays, and another service has one of its patterns, with one of its domains or because it has kept none.
+//   - It has followed the orders of a service that is gone, because they shared members. It is then its own successor.
 func Successors(old, next []ClusterConfig) map[string][]string {
-	isOld, isKept := map[string]bool{}, map[string]bool{}
-	for i := range next {
-		isKept[next[i].Service] = true
-	}
-	byHost, byPool := map[string][]string{}, map[ClusterID][]string{} // the services that are gone
-	for i := range old {
-		c := &old[i]
-		if isOld[c.Service] = true; !isKept[c.Service] {
-			for _, pattern := range c.Hosts {
-				byHost[pattern] = append(byHost[pattern], c.Service)
-			}
-			if c.HasDomain() {
-				byPool[c.Key.Pool()] = append(byPool[c.Key.Pool()], c.Service)
-			}
-		}
-	}
+	before, after := partsOf(old), partsOf(next)
 	all := map[string][]string{}
-	for i := range next {
-		c := &next[i]
-		var replaced []string
-		if !isOld[c.Service] {
-			replaced = slices.Clone(byPool[c.Key.Pool()])
+	add := func(service, successor string) {
+		if !slices.Contains(all[service], successor) {
+			all[service] = append(all[service], successor)
 		}
-		for _, pattern := range c.Hosts {
-			replaced = append(replaced, byHost[pattern]...)
+	}
+	for name, was := range before.services {
+		now := after.services[name]
+		isGone := now == nil
+		hasOtherJob := isGone || !overlap(was.hosts, now.hosts)
+		for pattern := range was.hosts {
+			for _, other := range after.byHost[pattern] {
+				if other != name && (hasOtherJob || !now.hosts[pattern] && overlap(was.pools, after.services[other].pools)) {
+					add(name, other)
+				}
+			}
 		}
-		for _, gone := range replaced {
-			if !slices.Contains(all[gone], c.Service) {
-				all[gone] = append(all[gone], c.Service)
+		if !isGone {
+			continue
+		}
+		for pool := range was.pools {
+			for _, other := range after.byPool[pool] {
+				if before.services[other] == nil {
+					add(name, other)
+				} else if before.services[other].pools[pool] {
+					add(other, other)
+				}
 			}
 		}
 	}
 	return all
+}
+
+// serviceParts has the host patterns and pools of a service.
+type serviceParts struct {
+	hosts map[string]bool
+	pools map[ClusterID]bool
+}
+
+// configParts has those of all services, and the services of each.
+type configParts struct {
+	services map[string]*serviceParts
+	byHost   map[string][]string
+	byPool   map[ClusterID][]string
+}
+
+func partsOf(clusters []ClusterConfig) configParts {
+	all := configParts{map[string]*serviceParts{}, map[string][]string{}, map[ClusterID][]string{}}
+	for i := range clusters {
+		c := &clusters[i]
+		s := all.services[c.Service]
+		if s == nil {
+			s = &serviceParts{map[string]bool{}, map[ClusterID]bool{}}
+			all.services[c.Service] = s
+		}
+		for _, pattern := range c.Hosts {
+			if !s.hosts[pattern] {
+				s.hosts[pattern], all.byHost[pattern] = true, append(all.byHost[pattern], c.Service)
+			}
+		}
+		if pool := c.Key.Pool(); c.HasDomain() {
+			s.pools[pool], all.byPool[pool] = true, append(all.byPool[pool], c.Service)
+		}
+	}
+	return all
+}
+
+func overlap[K comparable](a, b map[K]bool) bool {
+	for key := range a {
+		if b[key] {
+			return true
+		}
+	}
+	return false
 }
 
 // OrdersLostBy describes the orders that next would end because it replaces their service, each with its way out. It changes nothing.
@@ -100,7 +144,7 @@ func (r *Router) OrdersLostBy(next Config) ([]string, error) {
 	return slices.Sorted(maps.Keys(lost)), nil
 }
 
-// renaming is a host of a service that is gone, and one that takes its place. Its methods return an empty text if nothing is lost.
+// renaming is a host of a service with successors, and one that takes its place. Its methods return an empty text if nothing is lost.
 type renaming struct {
 	before, after *Table
 	old, next     *Host
@@ -113,7 +157,9 @@ func renamings(before, after *Table, successors map[string][]string) (list []ren
 			continue
 		}
 		if same := after.hosts[key]; same != nil {
-			list = append(list, renaming{before, after, old, same})
+			if slices.Contains(services, same.Service) {
+				list = append(list, renaming{before, after, old, same})
+			}
 			continue
 		}
 		for key, next := range after.hosts {
@@ -127,7 +173,8 @@ func renamings(before, after *Table, successors map[string][]string) (list []ren
 
 // domainAfter returns the new name of a domain. The one of a service's own members has the name of the service.
 func (n renaming) domainAfter(domain string) string {
-	if domain == n.old.Service && n.next.byDomain[domain] == nil {
+	isOfService := domain == n.old.Service || n.old.sharesWith(domain, domain)
+	if isOfService && n.next.byDomain[domain] == nil {
 		return n.next.Service
 	}
 	return domain

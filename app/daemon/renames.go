@@ -23,7 +23,7 @@ func (t *tenantComponent) checkRenames(next balancer.Config) error {
 	if len(lost) > most {
 		lost = append(lost[:most], fmt.Sprintf(`and %d more, see "jetway orders"`, len(lost)-most))
 	}
-	return fmt.Errorf("%w; keep its old name until none is left\n  %s", errEndsOrders, strings.Join(lost, "\n  "))
+	return fmt.Errorf("%w; keep it as it is until none is left\n  %s", errEndsOrders, strings.Join(lost, "\n  "))
 }
 
 // checkRenamesIn is checkRenames for a configuration that a new process would use. It leaves other problems to that process.

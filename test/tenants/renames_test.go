@@ -78,3 +78,32 @@ func TestRenameKeepsCutover(t *testing.T) {
 	s.reload(strings.Replace(renamed, "$cell", "$cell, tenants: [acme]", 1))
 	s.want("web.test", "cell")
 }
+
+// TestOtherChangesEndNoOrder: a service also loses its orders if its name gets another job, a host leaves it, or it is removed.
+func TestOtherChangesEndNoOrder(t *testing.T) {
+	s := startChangingServices(t)
+	const (
+		domains = "members: $web, domains: {next: {members: $next}, cell: {members: $cell}}"
+		shared  = "$WEB, api: {hosts: api.test, domains: [web]}"
+		onlyAPI = "api: {hosts: api.test, " + domains + "}"
+	)
+	s.reload("web: {hosts: [web.test, api.test], " + domains + "}")
+	s.order("tenants/acme/state?state=suspended&service=web", "schema_version")
+	s.refuses(t, shared, "tenant acme is suspended in service web")
+	s.reload("$WEB")
+	s.order("tenants/acme/state?state=active", "schema_version")
+
+	s.order("services/web/release/start?to=next&percent=100&stay=0s", `"running"`)
+	s.order("services/web/release/finish", `"finished"`)
+	s.reload(shared)
+	s.refuses(t, onlyAPI, "a release has replaced domain web")
+	s.reload("$WEB")
+
+	s.order("tenants/acme/cutover?to=cell&id=cutover-1", `"cell"`)
+	s.order("tenants/acme/cutover/finish?id=cutover-1", `"acme"`)
+	s.refuses(t, renamed+", web: {hosts: www.test, members: $own}", "a cutover has put tenant acme in domain cell")
+	s.reload(shared)
+	s.refuses(t, onlyAPI, "a cutover has put tenant acme in domain cell")
+	s.reload("api: {hosts: api.test, members: $next, domains: {cell: {members: $cell, tenants: [acme]}}}")
+	s.want("api.test", "cell")
+}
