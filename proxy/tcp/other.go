@@ -102,7 +102,7 @@ func (*Listener) UseLoops(*Loops)                 {}
 func (*Listener) acceptSocket() (net.Conn, error) { return nil, errors.ErrUnsupported }
 
 // Socket is never used here.
-type Socket struct{ net.Conn }
+type Socket struct{ Stream }
 
 func (*Socket) Watch(func()) bool  { return false }
 func (*Socket) Unwatch() bool      { return false }
