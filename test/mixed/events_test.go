@@ -123,6 +123,8 @@ func (s *site) upgrade(*rand.Rand, int) {
 }
 
 func (s *site) awaitRequests(n int) {
-	until := s.requests.Load() + int64(n)
-	harness.Eventually(s.t, "more requests", func() bool { return s.requests.Load() >= until || s.t.Failed() })
+	for until := s.requests.Load() + int64(n); s.requests.Load() < until && !s.t.Failed(); { // in steps, because only a standstill is a failure
+		next := min(until, s.requests.Load()+1000)
+		harness.Eventually(s.t, "more requests", func() bool { return s.requests.Load() >= next || s.t.Failed() })
+	}
 }
