@@ -43,6 +43,7 @@ type spentPart struct {
 type account struct {
 	parts []spentPart
 	told  meter.Spent // to the meter
+	isNew bool        // bound since the last tidy: the meter can have usage that is not noted here yet
 }
 
 // part returns the part of a node. a can be nil.
@@ -378,7 +379,7 @@ func (l *ledger) bind(account string) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.accountLocked(account)
+	l.accountLocked(account).isNew = true
 	withoutID := h.with(tenant.Who{})
 	for _, other := range append(l.ofTenantLocked(account)[1:], withoutID) {
 		if s := l.meter.SpentHere(other); s.Month != (meter.Use{}) {
@@ -470,9 +471,10 @@ func (l *ledger) tidy() {
 	}
 	var unused []string
 	for name, a := range l.accounts {
-		if l.tellLocked(name); len(a.parts) == 0 && a.told.On(date).Month == (meter.Use{}) {
+		if l.tellLocked(name); !a.isNew && len(a.parts) == 0 && a.told.On(date).Month == (meter.Use{}) {
 			unused = append(unused, name)
 		}
+		a.isNew = false
 	}
 	if len(unused) == 0 {
 		return

@@ -223,6 +223,7 @@ func beginWithRenames(t *testing.T, dir string, cfg Config, book **orders.Book) 
 func TestRenameAtFirstRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := begin(t, "lb", t.TempDir(), Config{Period: time.Hour, Keep: time.Hour})
+		synctest.Wait()
 		for i, step := range []struct {
 			name        string
 			id          tenant.ID
@@ -231,6 +232,9 @@ func TestRenameAtFirstRequest(t *testing.T) {
 			p.ids.Store(step.name, step.id)
 			if got := p.serve(step.name, step.send); got != step.admit {
 				t.Errorf("step %d: %d requests are admitted, want %d", i, got, step.admit)
+			}
+			if i == 0 {
+				p.ledger.tidy() // before the ledger has taken the first requests from the meter
 			}
 		}
 	})

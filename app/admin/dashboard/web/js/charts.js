@@ -37,12 +37,14 @@ function chart({first, step, slots, spans}, name, text, layers) {
   if (!most) return false;
   const time = slot => clock((first + slot) * step).slice(0, 5);
   const bar = s => {
-    const from = Date.parse(s.from) / step - first;
-    const [x, end] = [Math.max(from, 0), Math.min(from + (s.minutes * 60e3) / step, slots)];
-    const box = (look, height) => svg('rect', {class: look, x: x + 0.1, width: end - x - 0.2, y: HEIGHT - height, height});
+    const slotAt = minutes => (Date.parse(s.from) + minutes * 60e3) / step - first;
+    const [x, end] = [Math.max(slotAt(0), 0), Math.min(slotAt(s.minutes), slots)];
+    if (end <= x) return [];
+    const gap = Math.min(0.1, (end - x) / 4);
+    const box = (look, height) => svg('rect', {class: look, x: x + gap, width: end - x - 2 * gap, y: HEIGHT - height, height});
     const values = layers.map(([, height, name, own = height]) => `${name ? name + ' ' : ''}${text(own(s))}`);
     const parts = layers.filter(([, value]) => value(s)).map(([look, value]) => box(look, Math.max((value(s) / most) * HEIGHT, 1.5)));
-    return end > x ? svg('g', {}, svg('title', {}, `${time(x)}: ${values.join(', ')}`), box('slot', HEIGHT), parts) : [];
+    return svg('g', {}, svg('title', {}, `${time(x)}: ${values.join(', ')}`), box('slot', HEIGHT), parts);
   };
   const keys = layers.filter(([, height, name, own = height]) => name && spans.some(own));
   return el(
