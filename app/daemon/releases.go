@@ -1,8 +1,11 @@
 package daemon
 
-import "jetway/app/release"
+import (
+	"jetway/app/config"
+	"jetway/app/release"
+)
 
-func (lb *loadBalancer) newReleases() {
+func (lb *loadBalancer) newReleases(cfg *config.Config) {
 	lb.releases = release.New(release.Options{Router: lb.router, Usage: lb.usage, Peers: lb.mesh, Ready: func() bool { return lb.ready.Load() && !lb.orders.Store.Waiting() }, Log: lb.log,
-		Store: lb.orders.Store, Site: lb.orders.site, OnChange: lb.orders.AnnounceRelease})
+		Store: lb.orders.Store, Node: lb.node, Members: cfg.MemberChecksums(), Site: lb.orders.site, OnChange: lb.orders.AnnounceRelease})
 }

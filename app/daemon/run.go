@@ -253,7 +253,7 @@ func newLoadBalancer(cfg *config.Config, self identity, files *files.Watcher, lo
 	lb.newHosts(cfg)
 	lb.newUsage(cfg)
 	lb.database.lb = lb
-	lb.newReleases()
+	lb.newReleases(cfg)
 	lb.shareStates()
 	lb.connectOrders()
 	lb.pods.lb = lb
@@ -348,14 +348,15 @@ func (lb *loadBalancer) prepareRoutes(c *change) (commit, abort func(), err erro
 		return nil, nil, err
 	}
 	chains.Fill(&c.routing)
-	return func() {
+	apply := func() {
 		// Add new members before their domain, and remove old members after their
 		// domain. So no request reaches a domain without members.
 		lb.members.SetStatic(memberUnion(c.old.AllStaticMembers(), c.next.AllStaticMembers()))
 		lb.router.Configure(c.routing)
 		lb.filters.Commit(chains)
 		lb.members.SetStatic(c.next.AllStaticMembers())
-	}, nil, nil
+	}
+	return func() { lb.releases.Reconfigure(c.next.MemberChecksums(), c.undoes, apply) }, nil, nil
 }
 
 // memberUnion returns old plus the members of next that are new.

@@ -80,8 +80,11 @@ type Options struct {
 	Usage  *usage.Keeper
 	Peers  *standby.Mesh
 	Store  *store.Store
-	Site   func() string
-	Ready  func() bool // the members are known
+	Node   string // of this load balancer
+	// Members are those of the configuration at the start. Reconfigure replaces them.
+	Members Members
+	Site    func() string
+	Ready   func() bool // the members are known
 	// OnChange gets each new record, also those from the disk. It must not change the store. May be nil.
 	OnChange func(*Record)
 	Log      zerolog.Logger
@@ -93,17 +96,22 @@ type Keeper struct {
 	Table   *store.Table
 	Reports replica.Reports[map[string]Progress] // of the leader
 
-	changed chan struct{}
+	changed       chan struct{}
+	startedAt     time.Time
+	sightingTable *store.Table
+	configuring   sync.Mutex // keeps the Router in step with Members while sightings are noted; locked first
 
-	mu       sync.Mutex // guards all below, and keeps the records in step with the Router
-	records  map[string]Record
-	routedAt time.Time
-	progress map[string]Progress
+	mu        sync.Mutex // guards Members and all below, and keeps the records in step with the Router
+	records   map[string]Record
+	sightings map[resultID]map[string]sighting // by node
+	routedAt  time.Time
+	progress  map[string]Progress
 }
 
 // New adds the kind to the store. The caller shares Reports.
 func New(o Options) *Keeper {
-	k := &Keeper{Options: o, changed: make(chan struct{}, 1), records: map[string]Record{}}
+	k := &Keeper{Options: o, changed: make(chan struct{}, 1), startedAt: time.Now(), records: map[string]Record{}, sightings: map[resultID]map[string]sighting{}}
+	k.sightingTable = o.Store.Table(store.Kind{Name: sightingKind, Reach: store.OneSite, Changed: k.useSighting})
 	k.Table = o.Store.Table(store.Kind{Name: KindName, Reach: store.OneSite, Merge: merge, Check: k.checkOrder, Settled: k.agrees, Changed: k.use})
 	o.Peers.Handle(askKnown, func(context.Context, []byte) ([]byte, error) { return nil, nil })
 	return k
@@ -198,16 +206,19 @@ func (k *Keeper) checkOrder(stored store.Record) error {
 	r, ok := decode(stored)
 	hasTarget := func(service string) bool { return k.Router.Table().HasDomain(service, r.To) }
 	if ok && r.State != balancer.Aborted && !slices.ContainsFunc(k.servicesOf(&r), hasTarget) {
-		return fmt.Errorf("service %s has no domain %s; give all load balancers the same configuration first", r.Service, r.To)
+		return fmt.Errorf("service %s has no domain %s; %w", r.Service, r.To, errOtherConfiguration)
 	}
-	return nil
+	if !ok || r.State != balancer.Running {
+		return nil
+	}
+	return k.checkResultsStay(&r)
 }
 
 // agrees reports whether a peer may store this change: what it no longer replaces is not needed here either.
 func (k *Keeper) agrees(proposed store.Record) bool {
 	next, ok := decode(proposed)
 	now, _ := k.record(next.Service)
-	for domain, serving := range now.Replaced {
+	for domain, serving := range k.Results(&now) {
 		if _, stays := next.Replaced[domain]; !stays && next.State == now.State && !k.isFollowed(&next, domain, serving) {
 			return false
 		}
@@ -231,6 +242,7 @@ func (k *Keeper) use(_, stored store.Record, _ store.Origin) {
 func (k *Keeper) routeLocked() {
 	var all []balancer.Release
 	for _, r := range k.records {
+		r.Replaced = k.routedResultsLocked(&r)
 		all = append(all, r.Release)
 	}
 	k.routedAt = time.Now()
@@ -260,6 +272,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 		}
 		began := time.Now()
 		k.endStays()
+		k.keepSightings()
 		k.look(ctx, watches)
 		pause = max(lookEvery, min(4*time.Since(began), 5*lookEvery)) // many tenants must not cost a core
 	}

@@ -92,7 +92,7 @@ func (k *Keeper) planStart(o Order) (r Record, notes []string, err error) {
 	if err := k.requireNoRelease(o.Service); err != nil {
 		return r, nil, err
 	}
-	r = Record{Release: balancer.Release{Service: o.Service, From: o.From, To: o.To, Site: k.Site(), State: balancer.Running, Replaced: inEffect.Replaced},
+	r = Record{Release: balancer.Release{Service: o.Service, From: o.From, To: o.To, Site: k.Site(), State: balancer.Running, Replaced: k.Results(&inEffect)},
 		Number: last.Number + 1, Steps: o.Steps, Stay: o.Stay.Seconds()}
 	r.Name = cmp.Or(o.Name, fmt.Sprint(o.To, "-", r.Number))
 	if err := r.setSteps(&o); err != nil {
@@ -109,7 +109,7 @@ func (k *Keeper) planStart(o Order) (r Record, notes []string, err error) {
 		}
 		notes = slices.Concat(notes, lost, k.Router.Table().OwnHostsLost(service, r.From, r.To))
 	}
-	if inEffect.HasTwoVersions(time.Now()) && inEffect.From != r.To {
+	if inEffect.HasTwoVersions(time.Now()) && inEffect.From != r.To && inEffect.From != r.From {
 		notes = append(notes, "sessions that are still in "+inEffect.From+" end")
 	}
 	notes, err = k.addStage(&r, &o, notes)

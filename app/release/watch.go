@@ -201,7 +201,7 @@ func (k *Keeper) history(ctx context.Context, r *Record) map[string][]meter.Figu
 // that it decides again. It reports whether the record has changed.
 func (k *Keeper) forgetReplaced(ctx context.Context, r Record) bool {
 	before := len(r.Replaced)
-	r.Replaced = maps.Clone(r.Replaced)
+	r.Replaced = k.Results(&r)
 	maps.DeleteFunc(r.Replaced, func(domain, serving string) bool { return k.isFollowed(&r, domain, serving) })
 	return len(r.Replaced) < before && k.follow(ctx, &r, 0, true) == nil
 }

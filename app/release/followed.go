@@ -1,0 +1,191 @@
+package release
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"jetway/internal/store"
+)
+
+// This file ends the result of a finished release at one load balancer, when its configuration has followed it.
+//
+// The record keeps the result until all have followed, because one with the earlier configuration still needs it. But the
+// name of the serving domain can be in use for the next version by then, which must not get the tenants. So each load
+// balancer notes what it sees. Only it writes its notes, and they tell a peer that has been away which members are released.
+
+const sightingKind = "release_result"
+
+// Members has a checksum of the members that the configuration gives each domain. It is empty if they announce themselves.
+type Members map[string]string
+
+// resultID names a result: that a domain serves in place of another one.
+type resultID struct {
+	Began   int64  `json:"began"` // the release, in Unix nanoseconds
+	Domain  string `json:"domain"`
+	Serving string `json:"serving"`
+}
+
+func resultOf(r *Record, domain string) resultID {
+	return resultID{r.Stages[0].Since.UnixNano(), domain, r.Replaced[domain]}
+}
+
+// sighting is what the configuration of one load balancer has said of a result.
+type sighting struct {
+	resultID
+	Node string `json:"node"`
+	// The members of Domain and of Serving, when the result has last counted there.
+	Old string `json:"old"`
+	New string `json:"new"`
+	// When the configuration has followed, in Unix milliseconds, and the members of Domain then. 0: it has not.
+	FollowedAt int64  `json:"followed_at,omitempty"`
+	Followed   string `json:"followed,omitempty"`
+}
+
+// hasMovedMembers reports whether the configuration has followed with other members.
+func (s sighting) hasMovedMembers() bool { return s.FollowedAt != 0 && s.Followed != s.Old }
+
+// Reconfigure calls apply, which gives the Router another configuration, with these members. undoes says that this was in
+// use a moment ago, and that the one since was a mistake.
+func (k *Keeper) Reconfigure(members Members, undoes bool, apply func()) {
+	k.configuring.Lock()
+	defer k.configuring.Unlock()
+	k.noteSightings(false)
+	k.mu.Lock()
+	if k.Members = members; len(k.records) > 0 {
+		k.routeLocked()
+	}
+	k.mu.Unlock()
+	apply()
+	k.noteSightings(undoes)
+}
+
+func (k *Keeper) keepSightings() {
+	k.configuring.Lock()
+	defer k.configuring.Unlock()
+	k.noteSightings(false)
+}
+
+// noteSightings saves what has changed since the last call. The caller holds configuring.
+func (k *Keeper) noteSightings(undoes bool) {
+	var changed []store.Record
+	for _, r := range k.all() {
+		for domain := range r.Replaced {
+			s, isNew := k.sight(&r, domain, undoes)
+			if !isNew {
+				continue
+			}
+			text, _ := json.Marshal(s) // it has only plain values
+			key := strings.Join([]string{k.Node, r.Service, domain}, " ")
+			changed = append(changed, store.Record{Key: key, Value: string(text), Version: store.Version{Number: max(time.Now().UnixMilli(), k.sightingTable.Get(key).Number+1)}})
+		}
+	}
+	if len(changed) > 0 {
+		k.sightingTable.Update(false, func() ([]store.Record, error) { return changed, nil }) // the store reports a disk that fails
+	}
+}
+
+// sight returns the sighting of this load balancer for a result, and whether the store lacks it.
+func (k *Keeper) sight(r *Record, domain string, undoes bool) (s sighting, isNew bool) {
+	serves, _ := k.inConfiguration(r, r.Replaced[domain])
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	s = sighting{resultID: resultOf(r, domain), Node: k.Node}
+	last, isKnown := k.sightings[s.resultID][k.Node]
+	s.Old, s.New = k.Members[domain], k.Members[s.Serving]
+	hasEnded := k.hasEndedLocked(s.resultID)
+	switch {
+	case serves && (!hasEnded || undoes && isKnown && s.Old == last.Old && s.New == last.New):
+	case isKnown && last.FollowedAt != 0 && (serves || last.Followed == s.Old):
+		return last, false
+	case isKnown:
+		s.Old, s.New, s.Followed, s.FollowedAt = last.Old, last.New, s.Old, time.Now().UnixMilli()
+	case hasEnded: // it has never counted here
+		s.New, s.Followed, s.FollowedAt = "", s.Old, time.Now().UnixMilli()
+	default: // the configuration can be older than the release
+		return s, false
+	}
+	return s, s != last
+}
+
+func (k *Keeper) useSighting(_, stored store.Record, _ store.Origin) {
+	var s sighting
+	if json.Unmarshal([]byte(stored.Value), &s) != nil {
+		return
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	had := k.hasEndedLocked(s.resultID)
+	if k.sightings[s.resultID] == nil {
+		k.sightings[s.resultID] = map[string]sighting{}
+	}
+	if k.sightings[s.resultID][s.Node] = s; had != k.hasEndedLocked(s.resultID) {
+		k.routeLocked()
+	}
+}
+
+// hasEndedLocked reports whether the configuration of this load balancer has followed a result.
+func (k *Keeper) hasEndedLocked(of resultID) bool {
+	members := k.Members[of.Domain]
+	for _, s := range k.sightings[of] {
+		switch {
+		case members == s.New && s.New != s.Old && s.New != "": // the released members have moved
+			return true
+		case s.FollowedAt == 0:
+		case s.Node == k.Node:
+			if isTakenBack := s.hasMovedMembers() && members == s.Old && k.Members[of.Serving] == s.New; !isTakenBack {
+				return true
+			}
+		// If the old members have got the new version, nothing shows this. One that was running gets the change itself.
+		case members == s.Followed && (s.hasMovedMembers() || s.FollowedAt < k.startedAt.UnixMilli()):
+			return true
+		}
+	}
+	return false
+}
+
+// Results returns those of r.Replaced that count at this load balancer.
+func (k *Keeper) Results(r *Record) map[string]string {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	results := maps.Clone(r.Replaced)
+	maps.DeleteFunc(results, func(domain, _ string) bool { return k.hasEndedLocked(resultOf(r, domain)) })
+	return results
+}
+
+// routedResultsLocked is Results for the Router. A result whose serving domain is about to go stays, so that no request
+// gets to the old members before these are replaced. Afterwards it has no effect.
+func (k *Keeper) routedResultsLocked(r *Record) map[string]string {
+	results := maps.Clone(r.Replaced)
+	maps.DeleteFunc(results, func(domain, serving string) bool {
+		_, stays := k.Members[serving]
+		return stays && k.hasEndedLocked(resultOf(r, domain))
+	})
+	return results
+}
+
+// checkResultsStay refuses a new release that drops a result, if that would bring the old version back here.
+func (k *Keeper) checkResultsStay(next *Record) error {
+	last, exists := k.record(next.Service)
+	if !exists || last.Number == next.Number {
+		return nil
+	}
+	for domain, serving := range k.Results(&last) {
+		if _, stays := next.Replaced[domain]; stays || k.isFollowed(&last, domain, serving) {
+			continue
+		}
+		k.mu.Lock()
+		lags := slices.ContainsFunc(slices.Collect(maps.Values(k.sightings[resultOf(&last, domain)])), sighting.hasMovedMembers)
+		k.mu.Unlock()
+		if lags {
+			return fmt.Errorf("%s still serves in place of %s; %w", serving, domain, errOtherConfiguration)
+		}
+	}
+	return nil
+}
+
+var errOtherConfiguration = errors.New("give all load balancers the same configuration first")
