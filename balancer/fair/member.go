@@ -246,7 +246,9 @@ func (m *Member) tidy(now, passed float64) {
 		}
 		f.meanHeld += (float64(f.held) - f.meanHeld) * part
 		u.onlyHeavy = u.onlyHeavy && (f.held == 0 || f.queued > 0)
-		u.largest, u.large = max(u.largest, float64(f.held+f.queued)), max(u.large, float64(f.held))
+		if u.large = max(u.large, float64(f.held)); float64(f.held+f.queued) > u.largest {
+			u.largest, u.largestTenant = float64(f.held+f.queued), f.tenant
+		}
 	}
 	if m.first != nil {
 		u.oldest = now - m.first.sent

@@ -293,6 +293,16 @@ func TestFloodsAtProcessors(t *testing.T) {
 	}
 }
 
+// TestCeilingInVain: in these scenes pages become slow for another reason than the processor, and the rate of responses hides that.
+func TestCeilingInVain(t *testing.T) {
+	harness.SingleGoroutine(t)
+	for _, seed := range []uint64{150020, 150146, 150290} {
+		if r := play(newScene("database", seed, 600), false, withSharing(false)); r.largeRefused > 0 {
+			t.Errorf("seed %d: %d of %d requests are refused", seed, r.largeRefused, r.large)
+		}
+	}
+}
+
 // TestNoHarm plays random scenes in which there is room for all.
 func TestNoHarm(t *testing.T) {
 	harness.Thorough(t)

@@ -70,18 +70,19 @@ type size struct {
 
 // use is how a member is used, see Member.tidy.
 type use struct {
-	peers       Peers
-	inFlight    float64
-	light       float64 // requests in flight of tenants that do not wait, as an average
-	largest     float64 // requests of the tenant that wants most
-	large       float64 // requests in flight of heavy tenants, or of the largest one
-	heavyTime   float64 // how long the requests of the slowest waiting tenant take; 0: not known
-	oldest      float64 // age of the oldest request in flight
-	oldestHeavy float64 // the same of waiting tenants
-	waiting     bool
-	onlyHeavy   bool // all requests in flight are of waiting tenants
-	work        bool // one asks for work, see work.go
-	polls       bool // a waiting tenant seems to have long polls
+	peers         Peers
+	inFlight      float64
+	light         float64 // requests in flight of tenants that do not wait, as an average
+	largest       float64 // requests of the tenant that wants most
+	largestTenant int64
+	large         float64 // requests in flight of heavy tenants, or of the largest one
+	heavyTime     float64 // how long the requests of the slowest waiting tenant take; 0: not known
+	oldest        float64 // age of the oldest request in flight
+	oldestHeavy   float64 // the same of waiting tenants
+	waiting       bool
+	onlyHeavy     bool // all requests in flight are of waiting tenants
+	work          bool // one asks for work, see work.go
+	polls         bool // a waiting tenant seems to have long polls
 }
 
 func (s *size) isFixed() bool     { return s.given > 0 && !s.polls }
@@ -220,7 +221,7 @@ func (s *size) learnTimes(r *Request, took, now float64) {
 	if r.sent >= s.began {
 		s.requests, s.took = s.requests+1, s.took+took
 	}
-	if r.small {
+	if s.slowdown.compare(r, took); r.small {
 		s.small.add(took, r.unqueued && (took < pollAge || took < 5*s.small.slow())) // not a rare long poll
 		if s.given == 0 && float64(r.found) <= s.proven+0.5 {
 			s.slowdown.record(s, took, float64(r.found), now)

@@ -9,6 +9,8 @@ const (
 	usualMin, usualMax = 12, 200
 	rateRequests       = 40 // so many responses show their rate
 	trialsMax          = 3  // so many measurements of the rate must show that a ceiling helps
+	// On a busy processor, times fall with the places. A ceiling must show this part of that, as a logarithm.
+	gainMin = 0.3
 )
 
 // slowdown limits members that have no queue, but work on all requests at once, as a busy processor
@@ -16,7 +18,8 @@ const (
 //
 // If small tenants take far longer than usual while another one has much of the member, a ceiling first stops
 // the growth, and then falls to where they would not (Little's law). It stays only if it costs little: with
-// far fewer places, the large tenants must get nearly as many responses. Otherwise they were not the cause.
+// far fewer places, the large tenants must get nearly as many responses, and get each one sooner. Otherwise they
+// were not the cause.
 type slowdown struct {
 	// Usual are these times, as logarithms, from so many requests, which found so many in flight.
 	usual, variance, known, level float64
@@ -33,11 +36,44 @@ type slowdown struct {
 	trials                   int
 	helped                   bool
 	failures                 int // ceilings in a row that did not help
+
+	// The times of the largest tenant: of its requests that were sent from setAt to cutAt, and of those below the lowered ceiling.
+	tenant        int64
+	setAt, cutAt  float64
+	before, after logTimes
+	highest       float64 // requests in flight at cutAt
+}
+
+// logTimes sums up the logarithms of times.
+type logTimes struct{ count, sum float64 }
+
+func (t *logTimes) add(took float64) { t.count, t.sum = t.count+1, t.sum+logTime(took) }
+
+// logTime ignores a few milliseconds, which nobody notices.
+func logTime(took float64) float64 { return math.Log(took + 0.005) }
+
+// compare learns from a request of any tenant.
+func (d *slowdown) compare(r *Request, took float64) {
+	switch {
+	case d.ceiling == 0 || r.flow.tenant != d.tenant || r.sent < d.setAt:
+	case d.rate == 0 || r.sent < d.cutAt:
+		d.before.add(took)
+	case float64(r.found) < d.highest/2:
+		d.after.add(took)
+	}
+}
+
+// isInVain reports whether the requests of the largest tenant have hardly become faster with fewer places.
+func (d *slowdown) isInVain() bool {
+	if d.before.count < few || d.after.count < few {
+		return false
+	}
+	return d.after.sum/d.after.count-d.before.sum/d.before.count > gainMin*math.Log(min(d.ceiling/d.highest, 0.5))
 }
 
 // record learns from a request of a small tenant.
 func (d *slowdown) record(s *size, took, found, now float64) {
-	x := math.Log(took+0.005) - d.usual // nobody notices a few milliseconds
+	x := logTime(took) - d.usual
 	if d.known == 0 {
 		d.usual, d.variance, d.level, x = x, 0.5, found, 0
 	}
@@ -56,6 +92,7 @@ func (d *slowdown) record(s *size, took, found, now float64) {
 			}
 			if d.wanted = max(math.Exp(slowdownMax+(d.inFlight-d.slow)/d.requests), s.small.places()+few); d.ceiling == 0 {
 				d.ceiling, d.rate, d.trials, d.began, d.large = max(s.inFlight, 1), 0, 0, now, 0
+				d.tenant, d.setAt, d.before, d.after = s.largestTenant, now, logTimes{}, logTimes{}
 			}
 		}
 	}
@@ -68,8 +105,9 @@ func (d *slowdown) update(s *size, now float64) {
 	if d.rate > 0 {
 		longest = min(longest, 2*rateRequests/d.rate)
 	}
-	if d.ceiling > 0 && d.rate > 0 && !d.helped && s.large < s.inFlight/4 && s.inFlight > 2*d.ceiling {
-		*d = slowdown{} // the large tenants are out, and the others are as slow as before
+	isOut := !d.helped && s.large < s.inFlight/4 && s.inFlight > 2*d.ceiling // the large tenants, and the others are as slow as before
+	if d.ceiling > 0 && d.rate > 0 && (isOut || d.isInVain()) {
+		*d = slowdown{}
 	}
 	if d.ceiling == 0 || passed < longest && (d.large < rateRequests || passed < s.small.slow()) {
 		return
@@ -77,6 +115,7 @@ func (d *slowdown) update(s *size, now float64) {
 	switch rate := d.large / passed; {
 	case d.rate == 0:
 		d.cut(s, rate)
+		d.cutAt, d.highest = now, s.inFlight
 	case !d.helped:
 		d.try(s, rate)
 	default:
