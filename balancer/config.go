@@ -12,10 +12,11 @@ import (
 type Config struct {
 	Listeners []Listener
 	Clusters  []ClusterConfig
-	Tenants   *tenant.Resolver // never nil
-	Filters   Filters          // for requests without a host pattern; nil: none
-	AdminHost string           // has the admin API; empty: none
-	FailOver  bool             // false: after a failed connection, do not try another member
+	Tenants   *tenant.Resolver  // never nil
+	Filters   Filters           // for requests without a host pattern; nil: none
+	AdminHost string            // has the admin API; empty: none
+	FailOver  bool              // false: after a failed connection, do not try another member
+	Members   map[string]string // for each domain, a checksum of the members that the file names
 }
 
 // Filters is what package proxy does to the requests of a cluster. Routing only carries it.

@@ -162,6 +162,10 @@ func (t *Table) PlacesOf(f *tenant.Found) (domains map[string]string, settled []
 		hasVoidMove := slices.ContainsFunc(t.moves.of(f.ID), func(m *activeMove) bool { return m.target(h, f) != nil && t.isVoid(&m.Move, h) })
 		without := t.released(h, f, t.ConfiguredPlace(h, f))
 		isSame := t.lastingPlace(h, f).Cluster == r.Cluster && !without.HasRelease() && h.splitsAgree(f, r.Place, without)
+		if record := t.OrdersOf(f); r.By != ByMove { // a service that lacks the domain does not agree with the cutover
+			domain := record.PlaceIn(h.serviceOfCutover(record)).Domain
+			isSame = isSame && (domain == "" || t.HasDomain(h.Service, domain))
+		}
 		for _, service := range []string{h.Service, h.serviceOfCutover(t.OrdersOf(f))} {
 			needed[service] = needed[service] || !isKnown || hasVoidMove || !isSame
 		}

@@ -7,10 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"time"
 
 	"jetway/app/order"
 	"jetway/app/standby"
+	"jetway/balancer"
 	"jetway/internal/loop"
 	"jetway/tenant"
 	"jetway/tenant/orders"
@@ -72,6 +74,7 @@ func (k *orderKeeper) answerHere(ctx context.Context, q *orders.Question) (a ord
 	if tenants := lb.router.Table().Tenants(); q.ID > 0 && q.Site != k.site() && !q.Refresh {
 		a.IsUnknown = tenants.HasDirectory() && tenants.Peek(name).Outcome == tenant.Unknown
 	}
+	a.LacksService = q.Service != "" && q.Site == k.site() && !slices.ContainsFunc(lb.router.Table().Clusters(), func(c *balancer.Cluster) bool { return c.Config.Service == q.Service })
 	if t, f := lb.router.Table(), new(tenant.Found); (q.Places || q.To != "") && t.Tenants().ResolveName(f, name, time.Now().UnixNano()) == nil {
 		if q.Places && f.Outcome != tenant.LookupFailed {
 			a.Places, a.Settled = t.PlacesOf(f)

@@ -9,9 +9,9 @@ import (
 	"jetway/balancer"
 )
 
-// This file refuses a configuration that would end orders because it renames their service: in a reload, in an upgrade and at a start.
+// This file refuses a configuration that would end orders because it renames their service or domain: in a reload, in an upgrade and at a start.
 
-var errEndsOrders = errors.New("this renames or replaces a service, whose orders would count no more")
+var errEndsOrders = errors.New("this changes a service or domain so that its orders would count no more")
 
 // checkRenames returns errEndsOrders with the first of these orders.
 func (t *tenantComponent) checkRenames(next balancer.Config) error {

@@ -249,6 +249,7 @@ func (u *tenantDirectory) close() {
 func (t *tenantComponent) routingConfig(cfg *config.Config, u *tenantDirectory) (balancer.Config, error) {
 	routing, err := cfg.RoutingConfig(u.directory(), &t.plans)
 	if err == nil {
+		routing.Members = cfg.MemberChecksums()
 		routing.Tenants.SetDeletions(t.deletedAt)
 		routing.Tenants.SetNameLosses(t.nameLoss)
 		routing.Tenants.SetOwnHosts(u.hosts(), &t.ownHosts)

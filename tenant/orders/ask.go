@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 
 	"jetway/internal/store"
@@ -35,9 +36,10 @@ type Question struct {
 
 // Answer is what one load balancer says.
 type Answer struct {
-	IsUnknown bool   `json:"unknown,omitempty"`  // its site has no tenant with this name
-	FilesAt   int64  `json:"files_at,omitempty"` // see Book.FilesAt
-	Name      string `json:"-"`
+	IsUnknown    bool   `json:"unknown,omitempty"`       // its site has no tenant with this name
+	LacksService bool   `json:"lacks_service,omitempty"` // it is of the same site, and does not have Question.Service
+	FilesAt      int64  `json:"files_at,omitempty"`      // see Book.FilesAt
+	Name         string `json:"-"`
 
 	Load
 	Places       map[string]string `json:"places,omitempty"`  // the domain of the tenant, by host pattern
@@ -109,6 +111,14 @@ func (d *Desk) ask(ctx context.Context, o *Order, q Question) (r round) {
 func (r *round) err() error {
 	if err := r.Err(); err != nil {
 		return fmt.Errorf("%w; only if you are sure that it serves no clients, add --without %s", err, strings.Join(r.Lacking(), ","))
+	}
+	return nil
+}
+
+// checkService returns an error if an order for one service would not count at a load balancer.
+func (r *round) checkService(service string) error {
+	if i := slices.IndexFunc(r.answers, func(a Answer) bool { return a.LacksService }); i >= 0 {
+		return fmt.Errorf("%s has no service %s; give all load balancers the same configuration first, or name no service", r.answers[i].Name, service)
 	}
 	return nil
 }

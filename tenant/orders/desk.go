@@ -87,7 +87,16 @@ func (d *Desk) tell(ctx context.Context, o *Order, err error) (Result, error) {
 
 // SetState gives a tenant a state.
 func (d *Desk) SetState(ctx context.Context, o Order, s State) (Result, error) {
-	d.Book.table.CatchUp(ctx)
+	if o.Service == "" || s.State == tenant.Active {
+		d.Book.table.CatchUp(ctx)
+	} else {
+		asking, cancel := context.WithTimeout(ctx, time.Second) // as CatchUp
+		defer cancel()
+		r := d.ask(asking, &o, Question{Service: o.Service})
+		if err := r.checkService(o.Service); err != nil {
+			return Result{}, err
+		}
+	}
 	return d.tell(ctx, &o, d.Book.change(&o, false, func(now *Record) (*Record, error) {
 		s.Number, s.By = d.Book.nextNumber(now), o.By
 		return &Record{States: map[string]State{o.Service: s}}, nil
@@ -114,6 +123,9 @@ func (d *Desk) Pause(ctx context.Context, o Order) (Result, error) {
 	first, err := d.askEvery(ctx, &o, Question{To: o.To, Service: o.Service, Places: true})
 	p := Pause{Routes: first.routes(), ID: cmp.Or(o.ID, rand.Text()), Phase: Sealed, Service: o.Service, To: o.To, By: o.By}
 	var plan Plan
+	if err == nil {
+		err = first.checkService(o.Service)
+	}
 	if err == nil && o.To != "" {
 		plan, err = commonPlan(&o, first.answers)
 		p.Moves = strings.Join(slices.Sorted(maps.Keys(plan.From)), ",")

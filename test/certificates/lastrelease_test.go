@@ -45,7 +45,7 @@ func TestLastRelease(t *testing.T) {
 			if _, peers := ja.Get("/api/v1/peers"); strings.Contains(peers, "acme") || strings.Contains(peers, "own_hosts") {
 				t.Errorf("they see different settings: %s", peers)
 			}
-			if n := strings.Count(ja.Log()+jb.Log(), "new certificate in use"); n > 2 || strings.Contains(p.Log(), "There are now 2 accounts") {
+			if n := strings.Count(p.Log(), "Added order "); n > 2 || strings.Contains(p.Log(), "There are now 2 accounts") {
 				t.Errorf("%d certificates were ordered, or there are two accounts", n)
 			}
 		})

@@ -338,7 +338,11 @@ services: {app: {hosts: ["*.shop.test", www.test], domains: {d: {}}}}
 		if s.get(t, false, host).StatusCode != 200 {
 			return ""
 		}
-		return strings.Join(harness.Values(s.member.Take()[0].Fields, "X-Tenant-Name"), "")
+		var names []string // health checks have none
+		for _, r := range s.member.Take() {
+			names = append(names, harness.Values(r.Fields, "X-Tenant-Name")...)
+		}
+		return strings.Join(names, "")
 	}
 	holds := func(when string, s *site) {
 		t.Helper()

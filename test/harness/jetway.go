@@ -1,6 +1,7 @@
 package harness
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -129,7 +130,8 @@ func (j *Jetway) WriteFile(t testing.TB, name, content string) {
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
+	next := filepath.Join(filepath.Dir(path), ".next-"+filepath.Base(path)) // so that Jetway never reads half of it
+	if err := cmp.Or(os.WriteFile(next, []byte(content), 0o600), os.Rename(next, path)); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -107,3 +107,35 @@ func TestOtherChangesEndNoOrder(t *testing.T) {
 	s.reload("api: {hosts: api.test, members: $next, domains: {cell: {members: $cell, tenants: [acme]}}}")
 	s.want("api.test", "cell")
 }
+
+// TestDomainsKeepOrders: a service that keeps its name can still lose an order with a domain, or with some of its requests.
+func TestDomainsKeepOrders(t *testing.T) {
+	s := startChangingServices(t)
+	renaming := func(domain string) string {
+		return strings.Replace("web: {hosts: web.test, members: $web, domains: {next: {members: $next}, cell: {members: $cell}}}", domain+":", "other:", 1)
+	}
+	s.order("tenants/acme/state?state=suspended&service=web", "schema_version")
+	s.refuses(t, "$WEB, api: {hosts: web.test/api, domains: [web]}", "tenant acme is suspended in service web")
+	s.reload("web: {hosts: '*.test', members: $web}")
+	s.refuses(t, "web: {hosts: '*.test', members: $web}, api: {hosts: api.test/v1, domains: [web]}", "tenant acme is suspended in service web")
+	s.order("tenants/acme/state?state=active", "schema_version")
+
+	s.reload(withAPI)
+	s.order("services/web/release/start?to=next&percent=100&stay=0s", `"running"`)
+	s.refuses(t, renaming("next"), "service web has a release to next")
+	s.order("services/web/release/finish", `"finished"`)
+	for _, services := range []string{renaming("next"), "$WEB, api: {hosts: api.test, domains: {web: {}}}",
+		"web: {hosts: web.test, domains: {base: {members: $web}, next: {members: $next, tenants: [bolt]}}}"} {
+		s.refuses(t, services, "a release has replaced domain web")
+	}
+	s.reload(strings.Replace(renaming("next"), "members: $web", "members: $own", 1)) // the old members are gone
+	s.reload(withAPI)
+
+	s.order("tenants/acme/cutover?to=cell&id=cutover-1", `"cell"`)
+	s.order("tenants/acme/cutover/finish?id=cutover-1", `"acme"`)
+	s.refuses(t, "$WEB, api: {hosts: api.test, domains: {web: {timeouts: {total: 5m}}}}", "keep this domain for api.test")
+	s.refuses(t, "$WEB, api: {hosts: api.test, members: $own}", "keep this domain for api.test")
+	s.refuses(t, renaming("cell"), "keep this domain for web.test")
+	s.reload("$WEB, api: {hosts: api.test, domains: {web: {}, next: {}, cell: {timeouts: {total: 5m}}}}")
+	s.want("api.test", "cell")
+}
