@@ -20,10 +20,12 @@ import (
 
 	"jetway/app/config"
 	"jetway/app/standby"
+	"jetway/app/release"
 	"jetway/balancer"
 	"jetway/discovery"
 	"jetway/discovery/gossip"
 	"jetway/internal/files"
+	"jetway/internal/store"
 	"jetway/proxy/filter"
 )
 
@@ -86,6 +88,7 @@ func newReloadFixture(t *testing.T) *reloadFixture {
 		t.Fatal(err)
 	}
 	f.lb = &loadBalancer{router: router, filters: filter.NewSet(zerolog.Nop()), members: discovery.NewMembership(router, discovery.DNSConfig{}, zerolog.Nop())}
+	f.lb.releases = release.New(release.Options{Router: router, Store: store.New(store.Options{Self: func() store.Balancer { return store.Balancer{} }})})
 	f.reloader = newReloader(cfg, files.NewWatcher(), zerolog.New(&f.log))
 	f.tenants = known
 	known.router = router

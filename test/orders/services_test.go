@@ -19,8 +19,9 @@ func TestPeerLacksService(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if ok, reason := b.ReloadAndWait(t, strings.Replace(string(text), "  shop: {", "  store: {", 1)); !ok {
-		t.Fatal(reason)
+	b.WriteFile(t, "loadbalancer.conf", strings.Replace(string(text), "  shop: {", "  store: {", 1))
+	if err := b.post("/reload").err(); err != nil {
+		t.Fatal(err)
 	}
 	for _, order := range []string{"pause?service=shop", "state?state=suspended&service=shop"} {
 		if r := a.post("/tenants/acme/" + order); !strings.Contains(r.text, "lb2 has no service shop") {
