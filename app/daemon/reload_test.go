@@ -19,8 +19,9 @@ import (
 	"github.com/rs/zerolog"
 
 	"jetway/app/config"
-	"jetway/app/standby"
 	"jetway/app/release"
+	"jetway/app/standby"
+	"jetway/app/standby"
 	"jetway/balancer"
 	"jetway/discovery"
 	"jetway/discovery/gossip"
@@ -88,7 +89,8 @@ func newReloadFixture(t *testing.T) *reloadFixture {
 		t.Fatal(err)
 	}
 	f.lb = &loadBalancer{router: router, filters: filter.NewSet(zerolog.Nop()), members: discovery.NewMembership(router, discovery.DNSConfig{}, zerolog.Nop())}
-	f.lb.releases = release.New(release.Options{Router: router, Store: store.New(store.Options{Self: func() store.Balancer { return store.Balancer{} }})})
+	alone, _ := standby.New(standby.Config{}, standby.OwnIdentity{}, standby.Options{}, zerolog.Nop()) // only keys can fail
+	f.lb.releases = release.New(release.Options{Router: router, Peers: alone, Store: store.New(store.Options{Self: func() store.Balancer { return store.Balancer{} }})})
 	f.reloader = newReloader(cfg, files.NewWatcher(), zerolog.New(&f.log))
 	f.tenants = known
 	known.router = router
