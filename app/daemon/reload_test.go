@@ -21,7 +21,6 @@ import (
 	"jetway/app/config"
 	"jetway/app/release"
 	"jetway/app/standby"
-	"jetway/app/standby"
 	"jetway/balancer"
 	"jetway/discovery"
 	"jetway/discovery/gossip"
