@@ -102,6 +102,44 @@ warn | Configuration`
 	if !strings.Contains(got, "shop, partners") || !strings.Contains(got, "A zone") || strings.Contains(got, "undefined") {
 		t.Errorf("got %s", got)
 	}
+
+	// The page asks twice a second, and a peer reports once.
+	got = b.eval(`(async () => {
+		const {Model} = await import('/model.js'), model = new Model();
+		const frame = {...await (await fetch('/dashboard.json')).json(), who: {operator: true}};
+		return Array.from({length: 10}, (_, i) => {
+			frame.tenants.top = [{name: 'bolt', requests: 0, installation: {requests: 25 * ((i >> 1) + 1), refused: 0}}];
+			return Math.round(model.next({...frame, at: 1e6 + 500 * i}).tenants[0].requests);
+		}).slice(4).join();
+	})()`)
+	if got != "25,25,25,25,25,25" {
+		t.Errorf("25 requests per second at a peer are shown as %s", got)
+	}
+
+	// A tenant is deleted while its page is open, and another one gets its name.
+	got = b.eval(`(async () => {
+		const {openTenant} = await import('/tenant.js'), page = new AbortController(), setTimer = setTimeout;
+		document.body.innerHTML = ['h', 'status', 'facts', 'body'].map(id => '<p id="tenant-' + id + '"></p>').join('');
+		let id = 1;
+		const hour = {requests: 0, spans: [], missing: []}, shows = async text => {
+			for (let n = 0; n < 2000 && !document.body.textContent.includes(text); n++) await new Promise(done => setTimer(done, 10));
+			return ['key of 1', '111'].filter(old => document.body.textContent.includes(old)).length;
+		};
+		window.setTimeout = (f, ms) => ms < 10000 && setTimer(f, 10); // the slow parts come only once
+		window.fetch = async url => ({ok: true, json: async () =>
+			url.includes('day=1') ? {name: 'acme', state: 'known', id, domains: [], last_hour: hour, last_day: hour}
+			: {orders: [], keys: [{sha256: 'ab', name: 'key of ' + id}], total: {requests: 111 * id}, missing: []}});
+		openTenant({name: 'acme', query: {}}, () => ({time: Date.now(), directory: {lists_keys: true}}), page.signal);
+		const before = await shows('111');
+		id = 2;
+		const after = await shows('ID 2');
+		await shows('222');
+		page.abort();
+		return [before, after, document.body.textContent.includes('key of 2')].join();
+	})()`)
+	if got != "2,0,true" {
+		t.Errorf("parts of the deleted tenant before and after, and whether the new key is there: %s", got)
+	}
 }
 
 // replaceProblemTexts runs in the page of every test. It leaves summary and detail, which the page shows.

@@ -7,10 +7,11 @@ import {troubleIssues} from './trouble.js';
 
 const HISTORY = 300; // seconds
 const EVENTS = 500;
+const PEERS_SPAN = 1900; // ms; peers send their counters once a second, so these stand still between some frames
 
 export class Model {
   #speed = new Map(); // smoothed rates
-  #counters = new Map(); // tenants: the last value of each counter
+  #counters = new Map(); // tenants: the last values of each counter
   #last; // time of the last frame
   #history = [];
   #events = [];
@@ -69,11 +70,13 @@ export class Model {
     return now;
   }
 
-  // perSecond is the growth of a counter, smoothed.
-  #perSecond(key, value, seconds) {
-    const old = this.#counters.get(key);
-    this.#counters.set(key, value);
-    return old === undefined || seconds <= 0 ? 0 : this.#smooth(key, Math.max(0, value - old) / seconds, seconds);
+  // perSecond is the growth of a counter in at least span ms, smoothed.
+  #perSecond(key, value, seconds, span) {
+    const past = this.#counters.get(key) ?? [];
+    const at = this.#last;
+    const i = past.findLastIndex(old => at - old.at >= span);
+    this.#counters.set(key, [...past.slice(Math.max(i, 0)), {at, value}]);
+    return i < 0 ? 0 : this.#smooth(key, (1000 * Math.max(0, value - past[i].value)) / (at - past[i].at), seconds);
   }
 
   #total(traffic, seconds) {
@@ -195,13 +198,14 @@ export class Model {
     return (tenants.top ?? [])
       .map(t => {
         const all = t.installation ?? t;
+        const span = t.installation?.requests > t.requests ? PEERS_SPAN : 1;
         return {
           id: t.id,
           name: t.name,
           total: all.requests,
           inFlight: all.in_flight ?? 0,
-          requests: this.#perSecond('tenant ' + t.name, all.requests, seconds),
-          refused: this.#perSecond('refused ' + t.name, all.refused, seconds),
+          requests: this.#perSecond('tenant ' + t.name, all.requests, seconds, span),
+          refused: this.#perSecond('refused ' + t.name, all.refused, seconds, span),
         };
       })
       .sort((a, b) => b.requests - a.requests || b.total - a.total);

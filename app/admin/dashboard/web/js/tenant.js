@@ -17,32 +17,45 @@ const NAME = /^(?!.*\.\.)[a-z0-9][a-z0-9._-]{0,252}$/;
 
 // openTenant shows a tenant until signal ends. Its parts arrive one by one, so that a slow one keeps no other waiting.
 export function openTenant({name, query}, view, signal) {
-  const all = {orders: [], keys: [], errors: {}};
+  const nothing = () => ({orders: [], keys: [], usage: undefined, errors: {}});
+  const all = nothing();
   const draw = () => page(all, query.range, view());
   if ($('tenant-h').textContent !== name) for (const id of ['tenant-status', 'tenant-facts', 'tenant-body']) fill($(id));
   fill($('tenant-h'), name);
   if (!NAME.test(name)) return fill($('tenant-body'), missing());
   const path = 'tenants/' + (name === 'known' ? 'KNOWN' : name); // tenants/known is another route
-  const part = (what, every, load) => {
+  const part = (what, every, signal, load) => {
     const done = error => {
       all.errors[what] = error?.message;
       draw();
     };
-    follow(signal, every, async () => done(void (all[what] = await load())), done);
+    const get = async () => {
+      const value = await load();
+      if (!signal.aborted) done(void (all[what] = value));
+    };
+    follow(signal, every, get, done);
   };
-  const usage = from => request(withQuery('usage', {tenant: name, from}), signal);
-  let hasBegun = false;
-  part('figures', EVERY, async () => {
+  const otherParts = (t, signal) => {
+    const usage = from => request(withQuery('usage', {tenant: name, from}), signal);
+    part('orders', EVERY, signal, async () => (await request('orders/all?tenant=' + name, signal)).orders);
+    part('usage', EVERY_USAGE, signal, async () => [await usage(new Date(view().time).toISOString().slice(0, 10)), await usage()]);
+    if (view().directory.lists_keys && t.state !== 'unknown') part('keys', 5 * EVERY, signal, async () => (await request(path + '/keys', signal)).keys);
+  };
+  let shown; // the tenant that has the other parts; another one can get its name
+  let others = new AbortController();
+  signal.addEventListener('abort', () => others.abort());
+  part('figures', EVERY, signal, async () => {
     const t = await request(path + '?day=1', signal);
-    if (!hasBegun && exists(t)) {
-      hasBegun = true;
-      part('orders', EVERY, async () => (await request('orders/all?tenant=' + name, signal)).orders);
-      part('usage', EVERY_USAGE, async () => [await usage(new Date(view().time).toISOString().slice(0, 10)), await usage()]);
-      if (view().directory.lists_keys && t.state !== 'unknown') part('keys', 5 * EVERY, async () => (await request(path + '/keys', signal)).keys);
-    }
+    if (signal.aborted || identity(t) === shown || (shown && t.state === 'failed')) return t;
+    others.abort();
+    [shown, others] = [identity(t), new AbortController()];
+    Object.assign(all, nothing());
+    if (exists(t)) otherParts(t, others.signal);
     return t;
   });
 }
+
+const identity = t => JSON.stringify([exists(t), t.state === 'unknown', t.text_id ?? t.id, t.created]);
 
 const exists = t => t.state !== 'unknown' || t.last_day?.requests > 0 || !!t.current_state || !!t.plan_in_effect || t.domains.some(d => d.placed_by === 'tenants');
 
