@@ -23,7 +23,7 @@ func (t *Table) ProtectionLost(service, from, to string) []string {
 				if slices.ContainsFunc(next.Config.guards(), func(g Guard) bool { return g.Key == key }) {
 					text = "%s has %s, and %s has it with other settings"
 				}
-				found[fmt.Sprintf(text, old.Config.Key, key, next.Config.Key)] = true
+				found[fmt.Sprintf(text, old.Config.Key.WithGuest(), key, next.Config.Key.WithGuest())] = true
 			}
 		}
 		for _, old := range olds {
@@ -152,7 +152,7 @@ func (t *Table) OwnHostsLost(service, from, to string) (notes []string) {
 		nexts := h.clustersIn(to)
 		i := slices.IndexFunc(nexts, (*Cluster).IsRestricted)
 		if i >= 0 && t.tenants.HasOwnHosts() && slices.ContainsFunc(h.clustersIn(from), func(c *Cluster) bool { return !c.IsRestricted() }) {
-			return []string{fmt.Sprintf("own hosts of tenants get 404 in %s, because it has allow_from or listeners", nexts[i].Config.Key)}
+			return []string{fmt.Sprintf("own hosts of tenants get 404 in %s, because it has allow_from or listeners", nexts[i].Config.Key.WithGuest())}
 		}
 	}
 	return nil

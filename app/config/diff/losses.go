@@ -45,9 +45,9 @@ func (d *Changes) compareAccess(before, after *Side) {
 		if were[c.before] == nil || are[c.after] == nil || !are[c.after].HasDomain() {
 			continue
 		}
-		who := c.before.String()
+		who := c.before.WithGuest()
 		if c.after != c.before {
-			who = fmt.Sprintf("requests that go from %s to %s", c.before, c.after)
+			who = fmt.Sprintf("requests that go from %s to %s", who, c.after.WithGuest())
 		}
 		old, oldRules := before.cfg.AccessOf(c.before)
 		next, nextRules := after.cfg.AccessOf(c.after)

@@ -55,6 +55,8 @@ services: {app: {hosts: ["*.a.test"], `+strings.ReplaceAll(keys, "URL", `"http:/
 	f("rules: ["+admin+"]", "rules: ["+admin+", {path: /admin/a}]", "the rule for path /admin/a now lets clients in without forward_auth")
 	f("forward_auth: URL", "forward_auth: URL, rules: [{path: /a, forward_auth: off}]", "the rule for path /a now lets clients in")
 	f("domains: {d: {}, e: {tenants: [bank], allow_from: [10.0.0.0/8]}}", none, "from e/worker to d/worker: allow_from no longer")
+	const api = "domains: {d: {}} BESIDE api: {hosts: [api.test], domains: [d]"
+	f(api+", allow_from: [10.0.0.0/8]}", api+"}", "d/worker of api: allow_from no longer")
 	f(none, "forward_auth: {url: URL, tenant_header: X-Org}", "d/worker: requests that only name their tenant are no longer in its bill")
 	f(none, "rules: [{path: /a, forward_auth: {url: URL, tenant_header: X-Org}}]", "in the rule for path /a, requests that only name")
 	f(none, "identify: [{query: t}]", "no longer in their bills: acme, bank$")
