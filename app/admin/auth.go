@@ -32,7 +32,6 @@ type operator struct {
 	uid      int    // on the admin socket; -1: unknown
 	scope    order.Scope
 	stored   *order.Token      // nil: its token is not in the store
-	onHost   bool              // has logged in at Config.Host
 	token    [sha256.Size]byte // hash of the token; zero: has none
 	loginEnd time.Time         // end of the login or of the login link; zero: sends the proof with each request
 }

@@ -16,7 +16,7 @@ import (
 // A browser can neither use the admin socket nor send a token with each request.
 // So an operator logs in to the dashboard once: with a token, or with a link that
 // "jetway dashboard" gets over the admin socket. The browser then sends a cookie
-// with a random value.
+// with a random value. Logins at Config.Host are in the store, see order.Env.LogIn.
 //
 // The cookie only allows reading. Browsers also send it to servers on other
 // ports of the same host, so another user of this machine could receive it.
@@ -29,8 +29,8 @@ const (
 
 	loginLinkAge  = 5 * time.Minute
 	loginLinksMax = 16
-	loginAge      = 12 * time.Hour
-	loginsMax     = 100
+	loginAge      = order.LoginAge
+	loginsMax     = order.LoginsMax
 )
 
 // issuedSecrets are random values that prove who an operator is for a time. It is
@@ -53,7 +53,7 @@ type issuedSecret struct {
 // are too many.
 func (s *issuedSecrets) issue(who operator, a *auth) (secret string, end time.Time) {
 	secret, now := rand.Text(), time.Now()
-	who = operator{name: who.String(), token: who.token, stored: who.stored, onHost: who.onHost, scope: order.ScopeRead, loginEnd: now.Add(s.age)}
+	who = operator{name: who.String(), token: who.token, stored: who.stored, scope: order.ScopeRead, loginEnd: now.Add(s.age)}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.removeExpiredLocked(now)
@@ -122,13 +122,35 @@ func (s *Server) identifyBrowser(r *http.Request) (operator, bool) {
 	if err != nil || !changesNothing(r) || site != "" && site != "none" && site != "same-origin" {
 		return operator{}, false
 	}
+	if isOnHost(r) {
+		return s.findHostLogin(cookie.Value)
+	}
 	who, ok := s.browserLogins.find(cookie.Value, s.auth.Load())
 	if ok && who.stored != nil {
 		_, ok = s.storedToken(who.token)
 	}
-	if !ok || who.onHost != isOnHost(r) {
+	if !ok {
 		return operator{}, false
 	}
+	return who, true
+}
+
+// findHostLogin returns the operator who has logged in at Config.Host, through any load balancer. The token must count here.
+func (s *Server) findHostLogin(secret string) (operator, bool) {
+	token, end, ok := s.deps.Orders.FindLogin(secret)
+	if !ok {
+		return operator{}, false
+	}
+	who, ok := s.storedToken(token)
+	for _, t := range s.auth.Load().tokens {
+		if t.token == token {
+			who, ok = t, true
+		}
+	}
+	if !ok || who.scope != order.ScopeAll && who.scope != order.ScopeRead {
+		return operator{}, false
+	}
+	who.scope, who.loginEnd = order.ScopeRead, end
 	return who, true
 }
 
@@ -198,7 +220,6 @@ func (s *Server) respondWhoami(w http.ResponseWriter, r *http.Request, who opera
 
 func (s *Server) login(w http.ResponseWriter, r *http.Request) {
 	who := operatorOf(r)
-	who.onHost = isOnHost(r)
 	secret, _ := bearerToken(r)
 	switch isLink := !who.loginEnd.IsZero(); {
 	case isLink && !s.loginLinks.remove(secret):
@@ -208,7 +229,13 @@ func (s *Server) login(w http.ResponseWriter, r *http.Request) {
 		respondError(w, http.StatusConflict, "this operator needs no login")
 		return
 	}
-	value, end := s.browserLogins.issue(who, s.auth.Load())
+	var value string
+	var end time.Time
+	if isOnHost(r) {
+		value, end = s.deps.Orders.LogIn(r.Context(), who.token)
+	} else {
+		value, end = s.browserLogins.issue(who, s.auth.Load())
+	}
 	s.setLoginCookie(w, r, value)
 	s.log.Info().Stringer("operator", who).Str("from", origin(r)).Time("until", end).Msg("operator logged in to the dashboard")
 	who.loginEnd, who.scope = end, order.ScopeRead
@@ -216,7 +243,9 @@ func (s *Server) login(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *Server) logout(w http.ResponseWriter, r *http.Request) {
-	if c, err := r.Cookie(loginCookieName(r)); err == nil {
+	if c, err := r.Cookie(loginCookieName(r)); err == nil && isOnHost(r) {
+		s.deps.Orders.LogOut(r.Context(), c.Value)
+	} else if err == nil {
 		s.browserLogins.remove(c.Value)
 	}
 	s.setLoginCookie(w, r, "")

@@ -34,7 +34,7 @@ import (
 // Kinds returns all kinds of orders, in the order in which "jetway orders" shows them.
 func Kinds() []Kind {
 	return []Kind{overview(), maintenance(), releases(), drains(), weights(), sizes(), traces(), tenants(), signUps(), ownHosts(), moves(), revocations(), blocks(), purges(),
-		applies(), deletions(), tenantIDs(), idDigits(), webhooks(), tokens(), balancers(), usageFetches()}
+		applies(), deletions(), tenantIDs(), idDigits(), webhooks(), tokens(), logins(), balancers(), usageFetches()}
 }
 
 // Kind is a kind of order. All its parts are optional.
