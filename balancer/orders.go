@@ -178,6 +178,53 @@ func (t *Table) PlacesOf(f *tenant.Found) (domains map[string]string, settled []
 	return domains, settled
 }
 
+// Cutover is a finished cutover that decides where a tenant is.
+type Cutover struct {
+	Service, Domain string
+	IsShared        bool // other services use members of Service
+}
+
+// CutoversOf returns the cutovers of a tenant that count for a host, by service. The record can have others: of services that
+// are gone, that have left the domain, or that follow a later cutover of another one.
+func (t *Table) CutoversOf(record orders.Orders) (list []Cutover) {
+	if !record.IsPlaced() {
+		return nil
+	}
+	for _, h := range t.hosts {
+		service := h.serviceOfCutover(record)
+		c := Cutover{Service: service, Domain: record.PlaceIn(service).Domain, IsShared: len(h.partners) > 0}
+		if c.Domain == "" || t.places.domains[c.Domain] && h.byDomain[c.Domain] == nil {
+			continue
+		}
+		if i := slices.IndexFunc(list, func(other Cutover) bool { return other.Service == service }); i >= 0 {
+			list[i].IsShared = list[i].IsShared || c.IsShared
+		} else {
+			list = append(list, c)
+		}
+	}
+	slices.SortFunc(list, func(a, b Cutover) int { return cmp.Compare(a.Service, b.Service) })
+	return list
+}
+
+// StrandingCutover returns a cutover that gives a tenant 503, because its domain does not exist.
+func (t *Table) StrandingCutover(record orders.Orders) (c Cutover, ok bool) {
+	isMissing := func(domain string) bool { return domain != "" && !t.places.domains[domain] }
+	if !record.IsPlaced() {
+		return c, false
+	}
+	r := record.Decode()
+	if r.IsGone || !slices.ContainsFunc(slices.Collect(maps.Values(r.Places)), func(p orders.Place) bool { return isMissing(p.Domain) }) ||
+		t.tenants.HasDirectory() && t.tenants.Peek(r.Tenant).Outcome == tenant.Unknown {
+		return c, false
+	}
+	for _, c := range t.CutoversOf(record) {
+		if isMissing(c.Domain) {
+			return c, true
+		}
+	}
+	return c, false
+}
+
 // LostCutover returns the service and domain of the last cutover of a tenant, if that service is gone and the tenant is therefore
 // no longer in the domain. So it is after a service has got another name.
 func (t *Table) LostCutover(record orders.Orders) (service, domain string) {

@@ -190,6 +190,16 @@ func (t *Table) UsesResultOf(service string, r *Release) bool {
 	return false
 }
 
+// ServiceWithResult returns a service in which a release has replaced a domain, if possible its own.
+func (t *Table) ServiceWithResult(r *Release, domain string) (service string, ok bool) {
+	for _, service := range slices.Insert(t.ServicesOfReleaseIn(r, domain), 0, r.Service) {
+		if a := t.releases[service]; a != nil && a.Service == r.Service && t.HasDomain(service, domain) && t.HasDomain(service, r.Replaced[domain]) {
+			return service, true
+		}
+	}
+	return "", false
+}
+
 // WithRelease returns a copy of the table that has only this release, to find out what it would do.
 func (t *Table) WithRelease(r Release) *Table {
 	other := *t

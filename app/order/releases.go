@@ -118,8 +118,12 @@ func releases() Kind {
 					add(itemOf("release", r.Service, fmt.Sprintf("from %s to %s at %g%%", r.From, r.To, r.Percent()), "jetway release abort "+word(r.Service), stored))
 				}
 				for _, from := range slices.Sorted(maps.Keys(e.Releases.Results(&r))) {
+					service, counts := e.Router.Table().ServiceWithResult(&r.Release, from)
+					if !counts {
+						continue
+					}
 					add(itemOf("release", r.Service, fmt.Sprintf("%s serves in place of %s, until the configuration says the same", r.Replaced[from], from),
-						fmt.Sprintf("jetway release start %s --to %s --percent 100", word(r.Service), word(from)), stored))
+						fmt.Sprintf("jetway release start %s --to %s --percent 100", word(service), word(from)), stored))
 				}
 			}
 			return 0

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"math"
 	"regexp"
 	"slices"
@@ -271,10 +270,10 @@ func addItemsOf(t *balancer.Table, r *orders.Record, add func(Item)) {
 			add(Item{"state", r.Tenant, s.State + text, timeOf(r.States[s.Service].Number), r.States[s.Service].By, "jetway tenants state " + name + " active" + flag, r.Tenant})
 		}
 	}
-	for _, service := range slices.Sorted(maps.Keys(v.Cutovers)) {
-		p := r.Places[service]
-		text, flag := in(service)
-		if len(t.ServicesWith(service, p.Domain)) > 1 { // a cutover is for all of them
+	for _, c := range t.CutoversOf(r.Encode()) {
+		p := r.Places[c.Service]
+		text, flag := in(c.Service)
+		if c.IsShared { // a cutover is for all of them
 			flag = ""
 		}
 		add(Item{"cutover", r.Tenant, "placed in " + p.Domain + text + ", until the configuration says the same", timeOf(p.Number), p.By,
@@ -282,7 +281,8 @@ func addItemsOf(t *balancer.Table, r *orders.Record, add func(Item)) {
 	}
 }
 
-// lostCutovers names the first tenants that are back with their old members, because the service of their cutover is gone.
+// lostCutovers names the first tenants that are back with their old members, because the service of their cutover is gone, and
+// those that get 503, because its domain is.
 func lostCutovers(t *balancer.Table) (list []problem.Problem) {
 	for o := range t.Orders().All() {
 		if !o.IsPlaced() {
@@ -291,7 +291,11 @@ func lostCutovers(t *balancer.Table) (list []problem.Problem) {
 		if service, domain := t.LostCutover(o); domain != "" {
 			list = append(list, problem.TenantConflict.Sayf("a cutover has moved tenant %s to %s, but counts no more, because service %s is gone; place the tenant in %[2]s", o.Tenant(), domain, service).OfTenant(o.Tenant()))
 		}
-		if len(list) == 10 {
+		if c, ok := t.StrandingCutover(o); ok {
+			list = append(list, problem.TenantConflict.Sayf(`tenant %s gets 503, because a cutover has put it in domain %s, which does not exist here; add the domain again, or run "jetway move %[1]s --to DOMAIN --cutover -- COMMAND"`,
+				o.Tenant(), c.Domain).OfTenant(o.Tenant()))
+		}
+		if len(list) >= 10 {
 			break
 		}
 	}

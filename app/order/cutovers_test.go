@@ -1,0 +1,87 @@
+package order
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"jetway/balancer"
+	"jetway/internal/store"
+	"jetway/tenant"
+	"jetway/tenant/orders"
+)
+
+// routingWith returns services like "web: web cell". The first domain of each has its tenants, and domains with one name are shared.
+func routingWith(tenants []tenant.Entry, services ...string) balancer.Config {
+	list, _ := tenant.NewList(tenants, nil)
+	resolver, _ := tenant.NewResolver(tenant.Config{}, list)
+	routing, defined := balancer.Config{Tenants: resolver}, map[string]bool{}
+	for _, line := range services {
+		service, domains, _ := strings.Cut(line, ": ")
+		for i, domain := range strings.Fields(domains) {
+			c := balancer.ClusterConfig{Service: service, Key: balancer.ClusterID{Domain: domain, SubDomain: balancer.DefaultSubDomain}, Hosts: []string{service + ".test"}}
+			if defined[domain] {
+				c.Key = c.Key.For(service)
+			}
+			if defined[domain] = true; i == 0 {
+				c.TenantRanges, _ = tenant.ParseRanges("*")
+			}
+			routing.Clusters = append(routing.Clusters, c)
+		}
+	}
+	return routing
+}
+
+var onlyAcme = []tenant.Entry{{Name: "acme", ID: 1}}
+
+// afterCutover returns a router in which acme is in the domain cell, for web and api.
+func afterCutover(t *testing.T) *balancer.Router {
+	book := orders.NewBook(store.New(store.Options{}))
+	router, err := balancer.NewRouter(routingWith(onlyAcme, "web: web cell", "api: web cell"), balancer.Options{Orders: book})
+	if err != nil {
+		t.Fatal(err)
+	}
+	place := orders.Place{Number: 1, Domain: "cell", Cutover: 1}
+	book.Merge(func(string) tenant.ID { return 1 }, &orders.Record{Tenant: "acme", ChangedAt: time.Now().UnixMilli(), Places: map[string]orders.Place{"web": place, "api": place}})
+	return router
+}
+
+func TestCutoverNeedsItsDomain(t *testing.T) {
+	f := func(next balancer.Config, isLost bool) {
+		t.Helper()
+		router := afterCutover(t)
+		lost, err := router.OrdersLostBy(next)
+		if err != nil || strings.Contains(fmt.Sprint(lost), "a cutover has put tenant acme in domain cell") != isLost {
+			t.Errorf("the refusal is %q, %v", lost, err)
+		}
+		router.Configure(next)
+		if warnings := lostCutovers(router.Table()); strings.Contains(fmt.Sprint(warnings), "tenant acme gets 503") != isLost {
+			t.Errorf("the warnings are %v", warnings)
+		}
+	}
+	f(routingWith(onlyAcme, "web: web cell2", "api: web cell2"), true)
+	f(routingWith(onlyAcme, "web: web", "api: web"), true)
+	f(routingWith(onlyAcme, "web: web2 cell", "api: web2 cell"), false)
+	f(routingWith(onlyAcme, "shop: shop"), false)
+	f(routingWith([]tenant.Entry{{Name: "bolt", ID: 2}}, "web: web", "api: web"), false) // the tenant leaves with its domain
+}
+
+func TestOnlyCutoversThatCountAreListed(t *testing.T) {
+	f := func(want string, services ...string) {
+		t.Helper()
+		router, got := afterCutover(t), ""
+		router.Configure(routingWith(onlyAcme, services...))
+		tenantsInEffect(&Env{Router: router}, 10, func(item Item) {
+			text, _, _ := strings.Cut(item.Text, ",")
+			got += text + ": " + strings.TrimSuffix(item.End, " --to DOMAIN --cutover -- COMMAND") + ". "
+		})
+		if got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+	f("placed in cell in service api: jetway move acme. placed in cell in service web: jetway move acme. ", "web: web cell", "api: web cell")
+	f("placed in cell in service web: jetway move acme. ", "web: web cell", "rest: web cell")
+	f("placed in cell in service web: jetway move acme --service web. ", "web: web cell", "api: api")
+	f("", "shop: shop")
+}
