@@ -107,10 +107,10 @@ warn | Configuration`
 	got = b.eval(`(async () => {
 		const {Model} = await import('/model.js'), model = new Model();
 		const frame = {...await (await fetch('/dashboard.json')).json(), who: {operator: true}};
-		return Array.from({length: 10}, (_, i) => {
+		return Array.from({length: 14}, (_, i) => {
 			frame.tenants.top = [{name: 'bolt', requests: 0, installation: {requests: 25 * ((i >> 1) + 1), refused: 0}}];
 			return Math.round(model.next({...frame, at: 1e6 + 500 * i}).tenants[0].requests);
-		}).slice(4).join();
+		}).slice(8).join();
 	})()`)
 	if got != "25,25,25,25,25,25" {
 		t.Errorf("25 requests per second at a peer are shown as %s", got)

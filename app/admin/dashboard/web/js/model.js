@@ -70,13 +70,13 @@ export class Model {
     return now;
   }
 
-  // perSecond is the growth of a counter in at least span ms, smoothed.
+  // perSecond is the growth of a counter in the last span ms, smoothed. A new counter need not wait for so long.
   #perSecond(key, value, seconds, span) {
     const past = this.#counters.get(key) ?? [];
     const at = this.#last;
-    const i = past.findLastIndex(old => at - old.at >= span);
-    this.#counters.set(key, [...past.slice(Math.max(i, 0)), {at, value}]);
-    return i < 0 ? 0 : this.#smooth(key, (1000 * Math.max(0, value - past[i].value)) / (at - past[i].at), seconds);
+    const i = Math.max(0, past.findLastIndex(old => at - old.at >= span));
+    this.#counters.set(key, [...past.slice(i), {at, value}]);
+    return past.length ? this.#smooth(key, (1000 * Math.max(0, value - past[i].value)) / Math.max(at - past[i].at, span / 2), seconds) : 0;
   }
 
   #total(traffic, seconds) {
