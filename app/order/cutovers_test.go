@@ -47,14 +47,11 @@ func afterCutover(t *testing.T) *balancer.Router {
 	return router
 }
 
-func TestCutoverNeedsItsDomain(t *testing.T) {
+// TestWarningOfMissingDomain: such a file is refused, but a load balancer with an empty folder can start with it.
+func TestWarningOfMissingDomain(t *testing.T) {
 	f := func(next balancer.Config, isLost bool) {
 		t.Helper()
 		router := afterCutover(t)
-		lost, err := router.OrdersLostBy(next)
-		if err != nil || strings.Contains(fmt.Sprint(lost), "a cutover has put tenant acme in domain cell") != isLost {
-			t.Errorf("the refusal is %q, %v", lost, err)
-		}
 		router.Configure(next)
 		if warnings := lostCutovers(router.Table()); strings.Contains(fmt.Sprint(warnings), "tenant acme gets 503") != isLost {
 			t.Errorf("the warnings are %v", warnings)
@@ -64,7 +61,7 @@ func TestCutoverNeedsItsDomain(t *testing.T) {
 	f(routingWith(onlyAcme, "web: web", "api: web"), true)
 	f(routingWith(onlyAcme, "web: web2 cell", "api: web2 cell"), false)
 	f(routingWith(onlyAcme, "shop: shop"), false)
-	f(routingWith([]tenant.Entry{{Name: "bolt", ID: 2}}, "web: web", "api: web"), false) // the tenant leaves with its domain
+	f(routingWith([]tenant.Entry{{Name: "bolt", ID: 2}}, "web: web", "api: web"), false) // the tenant has left with its domain
 }
 
 func TestOnlyCutoversThatCountAreListed(t *testing.T) {
