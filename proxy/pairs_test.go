@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"jetway/tenant/meter"
+	"jetway/test/harness"
 )
 
 // withoutChance hides what differs from run to run: IDs, times, and the values of cookies.
@@ -22,6 +23,7 @@ func withoutChance() func(string) string {
 // TestRequestBeginsEmpty serves each kind of request after each other kind, with the same exchange. It must give the same
 // response, log line and bill as with a new one.
 func TestRequestBeginsEmpty(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	log := filepath.Join(t.TempDir(), "access.log")
 	s := start(t, plan{balancer: fmt.Sprintf("access_log: {path: %q},", log), services: `plain: {hosts: [plain.test], domains: {plain: {}}},

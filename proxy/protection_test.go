@@ -92,6 +92,7 @@ func (s *guardedScene) checkDetours(t *testing.T, direct []int, service string) 
 
 // TestNoProtectionVanishesSilently: whenever a stranger gets in who did not before, Jetway has said so.
 func TestNoProtectionVanishesSilently(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	side := func(s *site) *diff.Side {
 		list, _ := tenant.NewList([]tenant.Entry{{Name: "acme", ID: 1}}, nil)

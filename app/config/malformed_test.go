@@ -6,6 +6,8 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+
+	"jetway/test/harness"
 )
 
 // base is the file that the malformed ones are made of; it is right.
@@ -34,6 +36,7 @@ services:
 // becomes text. The problem must stand at the exact position, and say what is
 // needed to mend it.
 func TestMalformed(t *testing.T) {
+	harness.Thorough(t)
 	if _, err := Parse("f", []byte(base), nil); err != nil {
 		t.Fatalf("the base file is refused: %v", err)
 	}

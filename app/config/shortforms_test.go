@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"jetway/balancer"
+	"jetway/test/harness"
 )
 
 // parseShort parses a file, and checks that each printed form of it means the same.
@@ -122,6 +123,7 @@ func TestMemberAddresses(t *testing.T) {
 }
 
 func TestDomainsOfServices(t *testing.T) {
+	harness.Thorough(t)
 	f := func(services, want string) {
 		t.Helper()
 		if got := placesText(parseShort(t, "services: {"+services+"}")); got != want {

@@ -28,6 +28,7 @@ const sharedHost = "shop.acme.test"
 // TestRandomHosts lets three tenants claim a host, give it up, get other names and go missing, while load balancers restart. After
 // each step it compares them with the rules of hostowners.go and of package hosts.
 func TestRandomHosts(t *testing.T) {
+	harness.Thorough(t)
 	for _, kind := range []string{"file", "file without IDs", "store", "database"} {
 		t.Run(kind, func(t *testing.T) {
 			harness.Play(t, harness.Scale(2, 300), func(t *testing.T, seed uint64) {

@@ -237,6 +237,7 @@ func TestFloods(t *testing.T) {
 //
 // "The first ones" are all long requests that were sent before any had ended.
 func TestLongWork(t *testing.T) {
+	harness.Thorough(t)
 	harness.SingleGoroutine(t)
 	t.Parallel()
 	seed, scenes, _ := sceneCount()

@@ -271,6 +271,7 @@ func TestKubernetesReload(t *testing.T) {
 // TestKubernetesMisbehaves: whatever the API server does, the members stay until it
 // works again, and the status says so.
 func TestKubernetesMisbehaves(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	listsWork := false
 	f := func(name, warning string, bad func(w http.ResponseWriter, r *http.Request) bool) {

@@ -105,6 +105,7 @@ func (c *customers) step() {
 
 // TestOrdersStayWithTheirTenant renames, removes and adds tenants, replaces load balancers, and adds sites.
 func TestOrdersStayWithTheirTenant(t *testing.T) {
+	harness.Thorough(t)
 	harness.Play(t, 20, func(t *testing.T, seed uint64) {
 		c := &customers{Rand: rand.New(rand.NewPCG(seed, 0)), offset: int(seed % 2), ids: map[string]int{}, states: map[int]tenant.State{},
 			sites: [][]*place{{newPlace(""), newPlace("")}, {newPlace("")}}}

@@ -196,6 +196,7 @@ func TestJetAnnouncesManagement(t *testing.T) {
 // TestMemberOfOtherInstallation: the keys of one installation were copied to
 // another one. Its members are valid only where they were signed for.
 func TestMemberOfOtherInstallation(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	j := startJets(t)
 	conf := filepath.Join(j.jetway.Dir, "loadbalancer.conf")

@@ -13,6 +13,8 @@ import (
 	"testing"
 	"text/template"
 	"time"
+
+	"jetway/test/harness"
 )
 
 // TestMain lets this test binary also run as a client or member process.
@@ -29,6 +31,7 @@ func TestMain(m *testing.M) {
 
 // TestClient sends every kind of load directly to a member.
 func TestClient(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	runtime.LockOSThread() // see process; the thread ends with the test
 	members, ports, err := startMembers(t.Context(), 0, 1)

@@ -19,10 +19,13 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"jetway/test/harness"
 )
 
 // TestSite: of proxies side by side, exactly those fail that spoil one response during the measurement.
 func TestSite(t *testing.T) {
+	harness.Thorough(t)
 	body := func(change func([]byte) []byte) func(*http.Response) {
 		return func(r *http.Response) {
 			b, _ := io.ReadAll(r.Body)

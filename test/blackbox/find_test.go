@@ -15,6 +15,7 @@ import (
 // the commands must find it from any directory without -c. Each process sees an
 // /etc of the test.
 func TestSystemConfiguration(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	unshare := harness.RequireTool(t, "unshare")
 	s := newSite(t)

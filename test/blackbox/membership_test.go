@@ -16,6 +16,7 @@ import (
 // TestAgentLeaves: a stock agent leaves after SIGINT. Its member is removed, on
 // an idle machine within 2 s, and no request fails.
 func TestAgentLeaves(t *testing.T) {
+	harness.Thorough(t)
 	harness.EachSerf(t, func(t *testing.T, serf string) {
 		s := newSite(t)
 		j := startSite(t, s)
@@ -50,6 +51,7 @@ func TestAgentLeaves(t *testing.T) {
 // sends nothing to this address any more, while the member is ejected and after
 // gossip has reported the failure.
 func TestAgentAndApplicationKilled(t *testing.T) {
+	harness.Thorough(t)
 	harness.EachSerf(t, func(t *testing.T, serf string) {
 		s := newSite(t)
 		j := startSite(t, s)

@@ -40,6 +40,7 @@ services:
 // TestBadReload: a file with a mistake changes nothing. The log, the API and
 // the metrics report it, with its position.
 func TestBadReload(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s := newSite(t)
 	m := harness.StartMember(t, "m", nil)
@@ -228,6 +229,7 @@ func (h *halfWritten) served(t *testing.T, want string) {
 // TestHalfWrittenFile: Jetway does not apply a half-written file by itself. Only an
 // operator can apply it.
 func TestHalfWrittenFile(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	h := newHalfWritten(t)
 	j := harness.Start(t, h.whole, h.tenants)
@@ -336,6 +338,7 @@ func TestGuardKilledWithBrokenFile(t *testing.T) {
 // copied a moment later. It takes effect then, without another change of the
 // configuration.
 func TestMissingCertificateAppears(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s := newSite(t)
 	m := harness.StartMember(t, "m", nil)

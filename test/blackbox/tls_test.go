@@ -136,6 +136,7 @@ services:
 // TestTLSInFrontOfPlainMembers switches the HTTPS listener of the shipped
 // configuration on. Its members have only an http port.
 func TestTLSInFrontOfPlainMembers(t *testing.T) {
+	harness.Thorough(t)
 	harness.EachSerf(t, func(t *testing.T, serf string) {
 		s := newSite(t)
 		shipped, err := os.ReadFile("../../loadbalancer.conf")

@@ -9,6 +9,7 @@ import (
 
 // TestAdminHost: admin.host gets a certificate, and neither a pattern nor a tenant that lists it has it.
 func TestAdminHost(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s := newSite(t, "lb1")
 	s.hosts = `shop.test, "*"`

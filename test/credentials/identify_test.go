@@ -264,6 +264,7 @@ func testRevoke(t *testing.T, directory string) {
 }
 
 func TestKeysByHTTP(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	var sawKey atomic.Bool
 	_, directory := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -18,6 +18,7 @@ func basic(text string) string {
 }
 
 func TestBasicAuth(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s := start(t, "a b private c d d/mgt locked inside e f", `
 services:

@@ -10,6 +10,7 @@ import (
 
 // TestPause: strangers take no place of a request with proof, and a held request is checked again.
 func TestPause(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	const open = "rules: [{path: /open, credential: optional}]"
 	s := startWithKeys(t, "  pause: {requests: 2}", "credential: required, "+open)

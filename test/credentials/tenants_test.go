@@ -39,6 +39,7 @@ services:
 const apiKey = "\nX-Api-Key: "
 
 func TestKeysEndWithTheirTenant(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s := startWithKeys(t, "", "")
 	if out := s.run(t, "tenants", "remove", "ACME"); !strings.Contains(out, hash("a2")[:12]) {
@@ -78,6 +79,7 @@ func TestNoStateOfEarlierRequest(t *testing.T) {
 
 // TestRemovalIsNoAccident: max_shrink does not count what commands remove, and an edit fails if Jetway refuses the file.
 func TestRemovalIsNoAccident(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	const file = "name,id,hosts\nacme,1,a.test=api.test\nbolt,2,b.test=api.test\n"
 	s := start(t, "shared", `

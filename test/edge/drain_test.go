@@ -159,6 +159,7 @@ func TestDrainSlowClients(t *testing.T) {
 // TestDrainOnReload: tunnels and long responses continue when a reload changes
 // the whole configuration.
 func TestDrainOnReload(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	stop := make(chan struct{})
 	m, other := harness.StartMember(t, "m", longLived(stop)), harness.StartMember(t, "other", nil)
@@ -253,6 +254,7 @@ func TestDrainRemovedListenerCut(t *testing.T) {
 // because the last response has Connection: close. Connections that have been
 // idle for long close immediately.
 func TestRemovedListenerInUse(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	m := harness.StartMember(t, "m", nil)
 	s := newSite(t, m)

@@ -100,6 +100,7 @@ func TestTimeoutBodyMinRate(t *testing.T) {
 // TestSlowUpload: while connections are not short, only silence ends a body. So
 // a client can send a short line from time to time.
 func TestSlowUpload(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	chunked := strings.Replace(get("/", "Transfer-Encoding: chunked"), "GET", "POST", 1)
 	f := func(name, timeouts, head, line string, times int, end string, status int) {
@@ -124,6 +125,7 @@ func TestSlowUpload(t *testing.T) {
 // TestTimeoutBodySlowMember: if the member is slow, the client is not to blame.
 // The rate counts only while Jetway waits for the client.
 func TestTimeoutBodySlowMember(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	pause, rate := 6*time.Second, "3MiB" // twice the time that the rate allows for the buffers between client and member
 	if !harness.Full() {
@@ -237,6 +239,7 @@ func TestTimeoutResponseHeader(t *testing.T) {
 // TestTimeoutResponseIdle: a member that stops in the middle of a body, and a
 // client that does not read it.
 func TestTimeoutResponseIdle(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	f := func(name, head string, endless, reads bool) {
 		t.Run(name, func(t *testing.T) {
@@ -274,6 +277,7 @@ func TestTimeoutResponseIdle(t *testing.T) {
 
 // TestTimeoutTotal: the time limits the whole request, in every phase.
 func TestTimeoutTotal(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	f := func(name string, status int, request string, script func(*harness.MemberConn)) {
 		t.Run(name, func(t *testing.T) {

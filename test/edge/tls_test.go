@@ -198,6 +198,7 @@ func TestTLSClientCertificate(t *testing.T) {
 // TestTLSTickets: load balancers with the same key file resume each other's
 // sessions. With different keys, they do not.
 func TestTLSTickets(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	ca := newAuthority(t, "ca")
 	m := harness.StartMember(t, "m", nil)

@@ -26,6 +26,7 @@ func mustReload(t testing.TB, j *harness.Jetway, conf string) {
 // TestTLSCertificateSwap: certificates change under load. No handshake and no
 // request fails, and no connection closes.
 func TestTLSCertificateSwap(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	swaps := 3
 	if harness.Full() {
@@ -100,6 +101,7 @@ func TestTLSCertificateSwap(t *testing.T) {
 // TestTLSBadCertificate: an invalid certificate replaces nothing and is
 // reported. Jetway finds a valid one without a signal.
 func TestTLSBadCertificate(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	ca := newAuthority(t, "ca")
 	old := ca.issue(t, nil, "a.test")

@@ -181,6 +181,7 @@ func TestScanner(t *testing.T) {
 // ejected at once, although it accepts connections and responds to "OPTIONS *",
 // and all requests come from the same address.
 func TestNobodyGetsAResponse(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	f := func(file string) {
 		t.Run(file, func(t *testing.T) {

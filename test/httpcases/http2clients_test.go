@@ -324,6 +324,7 @@ func TestHTTP2RequestsPerConnection(t *testing.T) {
 // of an upgrade of Jetway, and it reloads its configuration. A client that repeats a POST request only if Jetway has not
 // looked at it notices nothing.
 func TestHTTP2NoRequestIsLost(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s := startSite(t, nil, "  limits: {requests_per_connection: 20}")
 	protocols := new(http.Protocols)

@@ -117,6 +117,7 @@ func TestCasesHTTP3(t *testing.T) {
 
 // TestHTTP3Requests: bodies, streams, trailers and errors in both directions.
 func TestHTTP3Requests(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	large, left := strings.Repeat("0123456789", 100_000), make(chan error, 2)
 	s, _ := startHTTP3(t, func(c *harness.MemberConn, r *harness.Request) {

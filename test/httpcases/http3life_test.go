@@ -96,6 +96,7 @@ func TestHTTP3Upgrades(t *testing.T) {
 
 // TestHTTP3Reloads: requests continue if a reload or an upgrade switches HTTP/3 off, or if Jetway stops. The port is free afterwards.
 func TestHTTP3Reloads(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	script, arrived, release := holdingMember()
 	s, on := startHTTP3(t, script, "  timeouts: {drain: 10m, response_header: 10m}")

@@ -50,6 +50,7 @@ gossip: {bind: "127.0.0.1:0", join: ["127.0.0.1:%d"]}
 // A file and a failing check drain it, and it leaves. In the full form, it is
 // also killed and started again.
 func TestMemberAgent(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s := newSite(t)
 	j := s.start(t)
@@ -98,6 +99,7 @@ func TestMemberAgent(t *testing.T) {
 // TestMemberFile: a changed file changes what `jetway member` announces, with
 // and without a signal. A file with a mistake changes nothing.
 func TestMemberFile(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s := newSite(t)
 	j := s.start(t)

@@ -47,6 +47,7 @@ users: [{name: jetway, user: {tokenFile: token}}]
 
 // TestKubernetes: pods join, drain and leave. If the API server is gone, they stay.
 func TestKubernetes(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	api := startAPIServer(t)
 	one, two := harness.StartMember(t, "one", nil), harness.StartMember(t, "two", nil)

@@ -128,6 +128,7 @@ func TestStaticNames(t *testing.T) {
 // not exist, does not respond, or is gone. No request waits for DNS.
 // Afterwards, Jetway uses the results again.
 func TestNamesWithoutDNS(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	f := func(name string, fail, mend func(dns *nameserver)) {
 		t.Run(name, func(t *testing.T) {

@@ -23,6 +23,7 @@ func keyed(t *testing.T, serf string) (s site, j *harness.Jetway, start func(nam
 
 // TestStockAgent: a stock agent joins, changes its tags and leaves.
 func TestStockAgent(t *testing.T) {
+	harness.Thorough(t)
 	harness.EachSerf(t, func(t *testing.T, serf string) {
 		s, j, start := keyed(t, serf)
 		app := harness.StartMember(t, "app", nil)

@@ -155,6 +155,7 @@ services: {one: {hosts: [one.test], domains: {one: {}}}}
 
 // TestAmountsOfPeers: the quota of a minute and the costliest paths are sums over all peers.
 func TestAmountsOfPeers(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	peers := startReporting(t)
 	get := func(i int, path string) int {

@@ -52,6 +52,7 @@ func (s site) send(t testing.TB, client *http.Client, method, path, body string,
 // TestEveryEndpoint sends a request to each endpoint that the running process
 // describes.
 func TestEveryEndpoint(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s := start(t, ", pprof: true", "")
 	s.ask(t, "GET /t/acme/ HTTP/1.1\r\nHost: "+host+"\r\n\r\n")

@@ -143,6 +143,7 @@ func (p plan) forms() (list []string) {
 // TestAgainstLive: for random changes of a file, "check --against live"
 // predicts what probes before and after the change find.
 func TestAgainstLive(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	n := 4
 	if harness.Full() {

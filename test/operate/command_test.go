@@ -64,6 +64,7 @@ func everyCommand(t *testing.T, s site, how ...string) {
 
 // TestEveryCommand runs each command that uses the API with a running Jetway.
 func TestEveryCommand(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s := start(t, "", "")
 	s.ask(t, "GET /t/acme/ HTTP/1.1\r\nHost: "+host+"\r\n\r\n")
@@ -139,6 +140,7 @@ func TestFollowEvents(t *testing.T) {
 
 // TestApply applies one file to two load balancers: to both, or to none.
 func TestApply(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	one := start(t, "", "", harness.WithEnv("JETWAY_NAME=one"))
 	// Only their environments differ.

@@ -23,6 +23,7 @@ func startDemo(t *testing.T) demo {
 // TestDemo: all endpoints that only read, and all commands, work with the two
 // load balancers of `jetway demo`, which are peers.
 func TestDemo(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	d := startDemo(t)
 	for name, admin := range map[string]string{"lb1": d.lb1, "lb2": d.lb2} {

@@ -246,6 +246,7 @@ func randomQuestion(r *rand.Rand) question {
 // same response, or the same members, the same choice if it is certain, and the
 // same headers for the member.
 func TestExplainAgrees(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	n := 200
 	if harness.Full() {

@@ -88,6 +88,7 @@ func TestContrib(t *testing.T) {
 // TestScrape: with 100,000 tenants, the response is neither long nor slow.
 // Unknown hosts, tenants and paths create no series.
 func TestScrape(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	tenants, strangers := 200, 100 // the busiest 100 tenants have series
 	if harness.Full() {
@@ -160,6 +161,7 @@ func TestScrape(t *testing.T) {
 // new file after SIGUSR1. The audit log has the actions of operators. Members
 // get the trace context.
 func TestLogs(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s := start(t, ", audit_log: audit.log", "  access_log: {path: access.log, format: text}")
 	access, audit := filepath.Join(s.Dir, "access.log"), filepath.Join(s.Dir, "audit.log")

@@ -102,6 +102,7 @@ func (s site) begin(t *testing.T, host string) string {
 // member. This does not extend the session, and no cookie is in the response or
 // in a log.
 func TestOneSession(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s := startSessions(t)
 	sent := map[string]string{}

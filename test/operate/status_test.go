@@ -42,6 +42,7 @@ func TestStatusNamesProblems(t *testing.T) {
 // TestStatusNamesRestart: an operator adds peers to the configuration. "jetway
 // status" says that this needs a new process and names the key.
 func TestStatusNamesRestart(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	m := harness.StartMember(t, "w1", nil)
 	text := conf(harness.FreePort(t), harness.FreePort(t), m, "", "")

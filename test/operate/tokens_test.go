@@ -85,6 +85,7 @@ func (h *hosted) get(path string, status int, parts ...string) string {
 }
 
 func TestAdminHost(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	h := startHosted(t, 1, "")[0]
 	h.get("/", 200, "<title>Jetway</title>")
@@ -151,6 +152,7 @@ func TestAdminHostBehindProxy(t *testing.T) {
 
 // TestTokensOfPeers: a token counts at the peer at once, and survives a crash. One that was down does not accept a revoked one.
 func TestTokensOfPeers(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	both := startHosted(t, 2, "")
 	a, b := both[0], both[1]

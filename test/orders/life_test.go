@@ -49,6 +49,7 @@ func (b *balancer) expect(t *testing.T, tenant, want string) {
 
 // TestRename: orders follow the ID, also if a peer starts with an older file.
 func TestRename(t *testing.T) {
+	harness.Thorough(t)
 	f, a, b := startPair(t)
 	a.must(t, "tenants state bolt suspended")
 	a.edit(t, "tenants.csv", "bolt,20,small\n", "volt,20,small\nbolt,21\n")
@@ -64,6 +65,7 @@ func TestRename(t *testing.T) {
 
 // TestAnotherID: the orders hold until the operator says what was meant.
 func TestAnotherID(t *testing.T) {
+	harness.Thorough(t)
 	_, a, _ := startPair(t)
 	a.must(t, "tenants state bolt suspended")
 	a.edit(t, "tenants.csv", "bolt,20", "bolt,21")
@@ -114,6 +116,7 @@ func TestLeaving(t *testing.T) {
 
 // TestOldBackup: the files of an earlier release, copied over the folder, undo no later order.
 func TestOldBackup(t *testing.T) {
+	harness.Thorough(t)
 	f, a, b := startPair(t)
 	a.must(t, "maintenance on shop")
 	a.must(t, "drain shopb1")
@@ -145,6 +148,7 @@ func TestOldBackup(t *testing.T) {
 
 // TestRenameDuringCutover: its owner ends it with the name that it began with.
 func TestRenameDuringCutover(t *testing.T) {
+	harness.Thorough(t)
 	_, a, b := startPair(t)
 	for _, name := range []string{"bolt", "cut0"} {
 		if err := a.post("/tenants/" + name + "/cutover?service=app&to=b&id=the-same-id").err(); err != nil {

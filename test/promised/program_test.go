@@ -90,6 +90,7 @@ func has(t *testing.T, text string, parts ...string) {
 
 // TestOldAndNew: old names are always there, and old values only with the key.
 func TestOldAndNew(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	f := func(key, via, reason, phase, event string) {
 		s := newSite(t, key)
@@ -112,6 +113,7 @@ func TestOldAndNew(t *testing.T) {
 
 // TestEmbeddedDirectory: the database of the first release opens whole, and stays as it is.
 func TestEmbeddedDirectory(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	samples := Samples(t)
 	db := samples[slices.IndexFunc(samples, func(s Sample) bool { return s.Release == "0.1.0" })].Read(t, "state/tenants.db")

@@ -23,6 +23,7 @@ func TestMain(m *testing.M) { harness.Main(m) }
 
 // TestListOnlyGrows: the list has every line that a commit has ever added to it.
 func TestListOnlyGrows(t *testing.T) {
+	harness.Thorough(t)
 	history, err := exec.Command("git", "log", "--format=", "--unified=0", "--no-color", "--no-ext-diff", "-p", "--", "names.txt").Output()
 	if err != nil {
 		t.Skip("there is no history: ", err)

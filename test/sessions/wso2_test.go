@@ -165,6 +165,7 @@ const wso2Axis2 = `<axisconfig>
 // TestFromWSO2 replaces a WSO2 Elastic Load Balancer as docs/wso2.md says. No request fails,
 // and no session is lost.
 func TestFromWSO2(t *testing.T) {
+	harness.Thorough(t)
 	old := &wso2{sessions: map[string]*url.URL{}}
 	files := map[string]string{"elb/loadbalancer.conf": wso2Conf}
 	args := []string{"convert", "elb/loadbalancer.conf"}

@@ -66,6 +66,7 @@ func TestLifeOfTenant(t *testing.T) {
 
 // TestRaces: two load balancers give a name to one caller only, and If-Match loses no update.
 func TestRaces(t *testing.T) {
+	harness.Thorough(t)
 	harness.Parallel(t)
 	all := start(t, 2, options{})
 	all[0].must(t, "POST", "/tenants", `{"name": "shared"}`)

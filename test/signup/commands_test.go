@@ -126,6 +126,7 @@ func TestFromFileToStoreAndBack(t *testing.T) {
 
 // TestSwitchKeepsOrdersOfTenantsWithoutID: their moves and releases would not outlast the IDs of the store.
 func TestSwitchKeepsOrdersOfTenantsWithoutID(t *testing.T) {
+	harness.Thorough(t)
 	harness.Parallel(t)
 	b := start(t, 1, options{directory: "file: t.csv", files: []harness.Option{harness.WithFile("t.csv", "first,1\n")}})[0]
 	b.conf = strings.Replace(b.conf, `"900-999"`, "none", 1) // a range needs IDs
@@ -190,6 +191,7 @@ func TestBlockFollowsNewID(t *testing.T) {
 
 // TestSettingsInTheStore: they hold at once on both peers, also the first quota, and go along in an export.
 func TestSettingsInTheStore(t *testing.T) {
+	harness.Thorough(t)
 	harness.Parallel(t)
 	all := start(t, 2, options{})
 	b := all[0]

@@ -33,6 +33,7 @@ func (b *balancer) as(token, path string) (status int, body string) {
 
 // TestWhoCannotWork: a load balancer names the tenants that its peer refuses, with the reason, until that has ended.
 func TestWhoCannotWork(t *testing.T) {
+	harness.Thorough(t)
 	harness.Parallel(t)
 	all := start(t, 2, options{})
 	a, b := all[0], all[1]

@@ -41,6 +41,7 @@ func TestRestoreGivesNoIDAgain(t *testing.T) {
 
 // TestHostIsTakenAcrossPartition: the later change counts, also at a load balancer that lacks the earlier one.
 func TestHostIsTakenAcrossPartition(t *testing.T) {
+	harness.Thorough(t)
 	harness.Parallel(t)
 	all := start(t, 2, options{})
 	all[0].must(t, "POST", "/tenants", `{"name": "acme", "id": 5}`)
@@ -60,6 +61,7 @@ func TestHostIsTakenAcrossPartition(t *testing.T) {
 
 // TestListsAreReplacedAcrossPartition: a whole list takes away what its side has not heard of, and --set only what it names.
 func TestListsAreReplacedAcrossPartition(t *testing.T) {
+	harness.Thorough(t)
 	harness.Parallel(t)
 	all := start(t, 2, options{})
 	all[0].must(t, "POST", "/tenants", `{"name": "acme", "id": 5}`)

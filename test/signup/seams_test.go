@@ -61,6 +61,7 @@ func TestImportTakesNoKeyOfAnotherTenant(t *testing.T) {
 }
 
 func TestImportFollowsRenamesOfTheDirectory(t *testing.T) {
+	harness.Thorough(t)
 	harness.Parallel(t)
 	all := startWithFile(t, 1)
 	b := all[0]
@@ -159,6 +160,7 @@ func TestReplacedHostIsNamed(t *testing.T) {
 }
 
 func TestLackingNamesPeerWithFile(t *testing.T) {
+	harness.Thorough(t)
 	harness.Parallel(t)
 	all := startWithFile(t, 2)
 	all[0].switchToStore(t)

@@ -12,6 +12,7 @@ import (
 
 // TestPurgeOnAllPeers: a purge counts on the other peer, also if it is repeated. So does a change by a client.
 func TestPurgeOnAllPeers(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	var version atomic.Int64
 	m := harness.StartMember(t, "w", func(c *harness.MemberConn, _ *harness.Request) {
@@ -59,6 +60,7 @@ func TestPurgeOnAllPeers(t *testing.T) {
 
 // TestNoticesForOtherSite: a purge and the end of a key count there too.
 func TestNoticesForOtherSite(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	sites := startSites(t, options{service: "    cache: 10m\n"})
 	eu, us := sites[0], sites[1]

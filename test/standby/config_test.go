@@ -56,6 +56,7 @@ func versionPair(t *testing.T, member string) func(i int, balance string) *harne
 // TestConfigVersions: peers see which of them has another configuration and
 // which one is newer. "jetway apply" makes them equal.
 func TestConfigVersions(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	member := harness.Loopback(harness.StartMember(t, "w", nil).Port)
 	start := versionPair(t, member)

@@ -13,6 +13,7 @@ import (
 // TestEarlierCookieKey: a load balancer gets its first peer. Earlier sessions
 // stay on their member, with both load balancers.
 func TestEarlierCookieKey(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	ports := [6]int{}
 	for i := range ports {

@@ -138,6 +138,7 @@ func (s *site) close() {
 // TestSiteTakesOver: if all members of a site are gone, the other site serves its requests. Without
 // members anywhere, no circle forms. A client cannot pretend to be a site.
 func TestSiteTakesOver(t *testing.T) {
+	harness.Thorough(t)
 	sites := startSites(t, options{})
 	eu, us := sites[0], sites[1]
 	const forged = "POST /x HTTP/1.1\r\nHost: app.test\r\nContent-Length: 5\r\nX-Forwarded-For: 8.8.8.8\r\nJetway-Site: 1 us 8.8.8.8 443 https proxy session\r\n\r\nhello"

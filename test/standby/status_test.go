@@ -14,6 +14,7 @@ import (
 // has the virtual address. Its first lines must name the worst problem and the
 // command that shows more.
 func TestStatusOfPair(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	p := startPair(t, harness.Loopback(harness.StartMember(t, "w", nil).Port))
 	a, b := p.a, p.b

@@ -16,6 +16,7 @@ import (
 // serves exactly the tenants that its peer has looked up. Both show the
 // requests of a tenant in the whole installation.
 func TestTenantsOfPeers(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	directory := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !strings.HasSuffix(r.URL.Path, "/acme.com") {

@@ -14,6 +14,7 @@ import (
 // TestZones: two load balancers, each with a member in its zone, keep their requests there. The
 // commands show it.
 func TestZones(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	key := harness.WithFile("peer.key", peerKey())
 	static, peers := "", [2]int{harness.FreePort(t), harness.FreePort(t)}

@@ -338,6 +338,7 @@ func TestPauseWithEarlierRelease(t *testing.T) {
 
 // TestPauseAfterRestart: a member can still work on a write that only the last process knew.
 func TestPauseAfterRestart(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	for _, how := range []string{"upgrade", "restart"} {
 		c := startCells(t, cellOptions{sites: []string{""}, tenants: "  pause: {abandoned: 10m}\n"})

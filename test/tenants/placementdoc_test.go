@@ -13,6 +13,7 @@ import (
 
 // TestDocumentedPlacement asks where the tenants of the example in docs/placement.md go.
 func TestDocumentedPlacement(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	page, err := os.ReadFile("../../docs/placement.md")
 	if err != nil {

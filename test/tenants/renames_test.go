@@ -22,6 +22,7 @@ func (s changingServices) refuses(t *testing.T, services, want string) {
 
 // TestRenameEndsNoOrder: each kind of order stops the rename of its service, and the advice helps.
 func TestRenameEndsNoOrder(t *testing.T) {
+	harness.Thorough(t)
 	s := startChangingServices(t)
 	f := func(give, refusal, end string) {
 		t.Helper()
@@ -58,6 +59,7 @@ func TestRenameEndsNoOrder(t *testing.T) {
 
 // TestRenameKeepsCutover: no way to load a file sends a tenant back to its old members.
 func TestRenameKeepsCutover(t *testing.T) {
+	harness.Thorough(t)
 	s := startChangingServices(t)
 	const refusal = "a cutover has put tenant acme in domain cell of service web"
 	s.order("tenants/acme/cutover?to=cell&id=cutover-1", `"cell"`)
@@ -81,6 +83,7 @@ func TestRenameKeepsCutover(t *testing.T) {
 
 // TestOtherChangesEndNoOrder: a service also loses its orders if its name gets another job, a host leaves it, or it is removed.
 func TestOtherChangesEndNoOrder(t *testing.T) {
+	harness.Thorough(t)
 	s := startChangingServices(t)
 	const (
 		domains = "members: $web, domains: {next: {members: $next}, cell: {members: $cell}}"
@@ -110,6 +113,7 @@ func TestOtherChangesEndNoOrder(t *testing.T) {
 
 // TestDomainsKeepOrders: a service that keeps its name can still lose an order with a domain, or with some of its requests.
 func TestDomainsKeepOrders(t *testing.T) {
+	harness.Thorough(t)
 	s := startChangingServices(t)
 	renaming := func(domain string) string {
 		return strings.Replace("web: {hosts: web.test, members: $web, domains: {next: {members: $next}, cell: {members: $cell}}}", domain+":", "other:", 1)

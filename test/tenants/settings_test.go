@@ -25,6 +25,7 @@ import (
 
 // TestSettingsOfADirectory: the allowed networks of a tenant reach a peer and a new process, and hold while the directory is silent.
 func TestSettingsOfADirectory(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	var entries sync.Map
 	var down atomic.Bool
@@ -99,6 +100,7 @@ func TestSettingsInPostgres(t *testing.T) {
 
 // TestSettingsByCommand: the commands write them into a file, and they hold for keys and tokens.
 func TestSettingsByCommand(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	public, private, _ := ed25519.GenerateKey(nil)
 	der, _ := x509.MarshalPKIXPublicKey(public)
@@ -150,6 +152,7 @@ services: {app: {hosts: [app.test], domains: {d: {}}}}
 
 // TestBlocksAndNetworksAtSites: a site judges a request of another one by its client.
 func TestBlocksAndNetworksAtSites(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	c := startCells(t, cellOptions{sites: []string{"eu", "empty"}})
 	both := func(name string, status int, has string) {

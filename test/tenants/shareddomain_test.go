@@ -87,6 +87,7 @@ services:
 
 // TestServicesComeAndGo: orders stay with the members, whichever services use these. So do the headers that members trust.
 func TestServicesComeAndGo(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	old, next, cell := harness.StartMember(t, "old", nil), harness.StartMember(t, "next", nil), harness.StartMember(t, "cell", nil)
 	address := harness.Loopback(harness.FreePort(t))
@@ -212,6 +213,7 @@ const withAPI = "$WEB, api: {hosts: api.test, domains: [web]}"
 
 // TestServiceMissesCutover: the last cutover counts for all services of its members.
 func TestServiceMissesCutover(t *testing.T) {
+	harness.Thorough(t)
 	s := startChangingServices(t)
 	cutover := func(to, id, end string) {
 		t.Helper()

@@ -232,6 +232,7 @@ services:
 // TestSharing: one tenant sends ten times as many requests as the member can handle. They wait in
 // Jetway, and those of another tenant go first.
 func TestSharing(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	m := startSleepers(t, 1000)
 	addr, _ := sharingSite(t, "member_capacity: 5", m)

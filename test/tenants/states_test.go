@@ -14,6 +14,7 @@ import (
 
 // TestStatesAndPlaces changes the entry of a tenant in a directory, and gives it states.
 func TestStatesAndPlaces(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	var entries sync.Map
 	entries.Store("zed", `{"id": 2, "domain": "zed.com", "state": "Texas"}`)

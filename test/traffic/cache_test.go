@@ -149,6 +149,7 @@ func (s *cacheScene) visit(client *http.Client, random *rand.Rand) {
 // TestCacheMixesNothing: with random tenants, credentials, moves, purges and reloads, each client gets the page that
 // is made for it. JETWAY_SEED chooses other scenes.
 func TestCacheMixesNothing(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	seed, _ := strconv.ParseUint(os.Getenv("JETWAY_SEED"), 10, 64)
 	random := rand.New(rand.NewPCG(seed, 0))
