@@ -11,6 +11,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"jetway/proxy/filter"
+	"jetway/test/harness"
 )
 
 func parseApp(t *testing.T, service string) *Config {
@@ -99,6 +100,7 @@ func TestRuleLeavesGuardedDomain(t *testing.T) {
 
 // TestCostOfRules counts allocations, which follow the time but do not depend on the machine.
 func TestCostOfRules(t *testing.T) {
+	harness.SingleGoroutine(t)
 	cost := func(rule string, rules, domains int) float64 {
 		text := "domains: {d: {}"
 		for i := range domains {
@@ -124,6 +126,7 @@ func TestCostOfRules(t *testing.T) {
 
 // TestFileOfManyRules: it is checked and watched once.
 func TestFileOfManyRules(t *testing.T) {
+	harness.SingleGoroutine(t)
 	dir := t.TempDir()
 	cost := func(rules int) float64 {
 		text := `{loadbalancer: {listeners: [{address: ":80"}]}, services: {app: {hosts: [a.test], respond: 200, rules: [`

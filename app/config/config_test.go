@@ -16,6 +16,7 @@ import (
 	"jetway/proxy"
 	"jetway/proxy/filter"
 	"jetway/tenant"
+	"jetway/test/harness"
 )
 
 // smallest is a complete file: everything else has a default.
@@ -195,6 +196,7 @@ func values(c *Config) Config {
 }
 
 func TestPrintReadsBack(t *testing.T) {
+	harness.SingleGoroutine(t)
 	for _, text := range []string{smallest, full, base, smallest + `tenants: {identify: [{query: q}], directory: {store: true}}`} {
 		c := mustParse(t, text, nil)
 		again := mustParse(t, string(c.EffectiveYAML()), nil)

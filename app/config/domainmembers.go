@@ -8,9 +8,10 @@ import (
 	"strings"
 )
 
-// MemberChecksums returns for each domain a checksum of the members that the file names. It stays the same if they get another domain.
-// It is empty if the file names none.
+// MemberChecksums returns for each domain the checksums of the members that the file names, with spaces between them: one of all, and one of each
+// up to a limit. They stay the same if the members get another domain. The text is empty if the file names none.
 func (c *Config) MemberChecksums() map[string]string {
+	const most = 32
 	named := map[string][]string{}
 	for _, m := range c.StaticMembers {
 		named[m.Domain] = append(named[m.Domain], fmt.Sprintln(m.Host, m.HTTP, m.HTTPS, m.Ports))
@@ -29,11 +30,19 @@ func (c *Config) MemberChecksums() map[string]string {
 		sums[c.Clusters[i].Key.Domain] = ""
 	}
 	for domain := range sums {
-		if list := named[domain]; len(list) > 0 {
-			slices.Sort(list)
-			sum := sha256.Sum256([]byte(strings.Join(slices.Compact(list), "")))
-			sums[domain] = hex.EncodeToString(sum[:8])
+		var list []string
+		for _, member := range named[domain] {
+			list = append(list, checksum(member))
+		}
+		slices.Sort(list)
+		if list = slices.Compact(list); len(list) > 0 {
+			sums[domain] = checksum(strings.Join(list, "")) + " " + strings.Join(list[:min(len(list), most)], " ")
 		}
 	}
 	return sums
+}
+
+func checksum(text string) string {
+	sum := sha256.Sum256([]byte(text))
+	return hex.EncodeToString(sum[:8])
 }

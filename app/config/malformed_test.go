@@ -36,6 +36,7 @@ services:
 // becomes text. The problem must stand at the exact position, and say what is
 // needed to mend it.
 func TestMalformed(t *testing.T) {
+	harness.SingleGoroutine(t)
 	harness.Thorough(t)
 	if _, err := Parse("f", []byte(base), nil); err != nil {
 		t.Fatalf("the base file is refused: %v", err)

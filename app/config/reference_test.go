@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"jetway/test/harness"
 )
 
 const (
@@ -59,6 +61,7 @@ func referenceKeys(all []documentedKey) (keys []documentedKey) {
 
 // TestDocumentation wants the tables of docs/configuration.md to have all keys just as the code has them, each once.
 func TestDocumentation(t *testing.T) {
+	harness.SingleGoroutine(t)
 	data, err := os.ReadFile(referenceFile)
 	if err != nil {
 		t.Fatal(err)

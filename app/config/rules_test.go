@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"jetway/balancer"
+	"jetway/test/harness"
 )
 
 const withRules = `loadbalancer:
@@ -61,6 +62,7 @@ func TestRulesAreRead(t *testing.T) {
 }
 
 func TestRuleMistakes(t *testing.T) {
+	harness.SingleGoroutine(t)
 	f := func(rules, want string) {
 		t.Helper()
 		c, err := loadRules(t, "["+rules+", {path: /app/m, sub_domain: mgt}]")

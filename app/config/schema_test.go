@@ -198,6 +198,7 @@ func updateGolden(t *testing.T, file, text string) {
 
 // TestEditorSchema wants schema.json to have all keys just as the code has them.
 func TestEditorSchema(t *testing.T) {
+	harness.SingleGoroutine(t)
 	keys := map[string]documentedKey{}
 	for _, k := range documentedKeys(t) {
 		keys[k.path] = k
@@ -339,6 +340,7 @@ func TestEditorSchema(t *testing.T) {
 // TestExamples parses every YAML example of the documentation that is a whole
 // file.
 func TestExamples(t *testing.T) {
+	harness.SingleGoroutine(t)
 	pages, err := filepath.Glob("../../docs/*.md")
 	if err != nil {
 		t.Fatal(err)
@@ -397,6 +399,7 @@ func testShippedFile(t *testing.T, file string) {
 // TestSchemaIsDecoded puts something impossible at every key of the schema:
 // each must be looked at and refused.
 func TestSchemaIsDecoded(t *testing.T) {
+	harness.SingleGoroutine(t)
 	harness.Thorough(t)
 	for _, k := range documentedKeys(t) {
 		path := strings.NewReplacer("<block>", "services.app", "<service>", "app", "<domain>", "d", "<sub_domain>", "s", "<plan>", "p", "<site>", "eu").Replace(k.path)

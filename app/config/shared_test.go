@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"jetway/test/harness"
 )
 
 // writeCertificate writes a new certificate for a name, and its key.
@@ -37,6 +39,7 @@ func writeCertificate(t *testing.T, dir, name string, until time.Time) {
 // TestShared changes one thing on the second of two hosts, and compares which
 // parts of the configuration differ.
 func TestShared(t *testing.T) {
+	harness.SingleGoroutine(t)
 	const text = `loadbalancer:
   name: lb1
   state_dir: /var/lib/lb1

@@ -77,6 +77,7 @@ func TestDefaultListeners(t *testing.T) {
 }
 
 func TestMemberAddresses(t *testing.T) {
+	harness.SingleGoroutine(t)
 	file := func(members string) string { return "services: {app: {hosts: app.test, members: " + members + "}}" }
 	f := func(members, want string) {
 		t.Helper()
@@ -123,6 +124,7 @@ func TestMemberAddresses(t *testing.T) {
 }
 
 func TestDomainsOfServices(t *testing.T) {
+	harness.SingleGoroutine(t)
 	harness.Thorough(t)
 	f := func(services, want string) {
 		t.Helper()
@@ -202,6 +204,7 @@ web jet/worker 2 7s /up true [10.0.0.0/8] 0s true
 
 // TestGuestTalksLikeOwner: a service that shares members reaches them in the same way, unless it says otherwise.
 func TestGuestTalksLikeOwner(t *testing.T) {
+	harness.SingleGoroutine(t)
 	file := func(web, api string) string {
 		return "services: {web: {hosts: w.test, members: a:1, " + web + "}, api: {hosts: a.test, domains: [web], " + api + "}}"
 	}

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"jetway/test/harness"
 )
 
 func parseService(service string) (*Config, error) {
@@ -14,6 +16,7 @@ func parseService(service string) (*Config, error) {
 }
 
 func TestSpellings(t *testing.T) {
+	harness.SingleGoroutine(t)
 	const host = "hosts: [a.test]\n    "
 	for _, forms := range [][]string{
 		{"hosts: [a.test, b.test]", "hosts: a.test, b.test", "hosts: a.test b.test", "hosts: |\n      a.test # ours\n      b.test"},

@@ -9,10 +9,13 @@ import (
 	"testing"
 
 	"gopkg.in/yaml.v3"
+
+	"jetway/test/harness"
 )
 
 // TestWishTable: each hint names a real key, and its example has this key and is valid.
 func TestWishTable(t *testing.T) {
+	harness.SingleGoroutine(t)
 	t.Parallel()
 	root := keysOf(reflect.TypeFor[configFile]())
 	tried := map[string]bool{}
@@ -74,6 +77,7 @@ tenants: {directory: {store: true}}, services: {app: {hosts: [app.example.com], 
 }
 
 func TestMistakes(t *testing.T) {
+	harness.SingleGoroutine(t)
 	t.Parallel()
 	text, err := os.ReadFile("testdata/mistakes.txt")
 	if err != nil {

@@ -20,8 +20,14 @@ import (
 
 const sightingKind = "release_result"
 
-// Members has a checksum of the members that the configuration gives each domain. It is empty if they announce themselves.
+// Members has checksums of the members that the configuration gives each domain, with spaces between them. It is empty if they announce themselves.
 type Members map[string]string
+
+// haveCommon reports whether two values of Members have a member in common.
+func haveCommon(a, b string) bool {
+	others := strings.Fields(b)
+	return slices.ContainsFunc(strings.Fields(a), func(sum string) bool { return slices.Contains(others, sum) })
+}
 
 // resultID names a result: that a domain serves in place of another one.
 type resultID struct {
@@ -133,7 +139,7 @@ func (k *Keeper) hasEndedLocked(of resultID) bool {
 	members := k.Members[of.Domain]
 	for _, s := range k.sightings[of] {
 		switch {
-		case members == s.New && s.New != s.Old && s.New != "": // the released members have moved
+		case haveCommon(members, s.New) && (members == s.New && s.New != s.Old || !haveCommon(members, s.Old)): // released members have replaced the old ones
 			return true
 		case s.FollowedAt == 0:
 		case s.Node == k.Node:

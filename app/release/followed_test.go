@@ -96,6 +96,14 @@ func TestEndOfFinishedRelease(t *testing.T) {
 			p.t.Error("the record keeps the result")
 		}
 	})
+	f("peers skip the end, and the members have changed since", func(p *pair) {
+		later := Members{"blue": "more of v2", "green": "v3"}
+		p.Crash(p.hosts["b"])
+		p.reload("a", later)
+		p.expect("a", "more of v2")
+		p.restart("b", later)
+		p.expect("b", "more of v2")
+	})
 	f("a peer keeps its file", func(p *pair) {
 		p.reload("a", afterRelease, nextRelease)
 		p.restart("b", duringRelease)

@@ -127,7 +127,9 @@ func TestDomainsKeepOrders(t *testing.T) {
 	s.reload(withAPI)
 	s.order("services/web/release/start?to=next&percent=100&stay=0s", `"running"`)
 	s.refuses(t, renaming("next"), "service web has a release to next")
+	s.refuses(t, "web: {hosts: web.test, members: $web}", "service web has a release to next")
 	s.order("services/web/release/finish", `"finished"`)
+	s.refuses(t, withAPI+", upload: {hosts: web.test/upload, domains: {web: {}}}", "a release has replaced domain web")
 	for _, services := range []string{renaming("next"), "$WEB, api: {hosts: api.test, domains: {web: {}}}",
 		"web: {hosts: web.test, domains: {base: {members: $web}, next: {members: $next, tenants: [bolt]}}}"} {
 		s.refuses(t, services, "a release has replaced domain web")
@@ -139,7 +141,23 @@ func TestDomainsKeepOrders(t *testing.T) {
 	s.order("tenants/acme/cutover/finish?id=cutover-1", `"acme"`)
 	s.refuses(t, "$WEB, api: {hosts: api.test, domains: {web: {timeouts: {total: 5m}}}}", "keep this domain for api.test")
 	s.refuses(t, "$WEB, api: {hosts: api.test, members: $own}", "keep this domain for api.test")
+	s.refuses(t, withAPI+", upload: {hosts: web.test/upload, domains: {web: {}}}", "keep this domain for web.test/upload")
 	s.refuses(t, renaming("cell"), "keep this domain for web.test")
 	s.reload("$WEB, api: {hosts: api.test, domains: {web: {}, next: {}, cell: {timeouts: {total: 5m}}}}")
 	s.want("api.test", "cell")
+}
+
+// TestHarmlessChanges: these files lose no order, although they take a host or a domain from a service.
+func TestHarmlessChanges(t *testing.T) {
+	harness.Thorough(t)
+	s := startChangingServices(t)
+	const web = "web: {hosts: ['*.test', web.test], identify: [{path: '/t/{tenant}/'}, {host: '{tenant}.test'}], members: "
+	s.reload(web + "$web, domains: {next: {members: $next}}}")
+	s.order("tenants/acme/move?to=next&stay=1h", `"next"`)
+	s.reload(web + "$next}")
+	s.want("web.test", "next")
+
+	s.order("tenants/acme/state?state=suspended&service=web", "schema_version")
+	s.reload(web + "$next}, www: {hosts: www.test, domains: [web]}")
+	s.refuses(t, web+"$next}, own: {hosts: acme.test, domains: [web]}", "tenant acme is suspended in service web")
 }

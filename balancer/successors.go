@@ -1,0 +1,137 @@
+package balancer
+
+import (
+	"slices"
+	"strings"
+)
+
+// This file finds the changes of a configuration that can end orders. Only for these is it worth comparing the routes, see renames.go.
+
+// Successors returns the services of old whose orders next can end, each with the services that must then do the same for a tenant:
+//   - A service is gone, and another one has one of its host patterns, or a new one has one of its domains.
+//   - Its name stays, and another service has one of its patterns, with one of its domains or because it has kept none.
+//   - Another service with one of its domains has a new pattern, which takes some of its requests.
+//   - It has followed the orders of a service that is gone, because they shared members. It is then its own successor.
+//   - So it is if one of its patterns loses a domain.
+func Successors(old, next []ClusterConfig) map[string][]string {
+	before, after := partsOf(old), partsOf(next)
+	all := map[string][]string{}
+	add := func(service, successor string) {
+		if !slices.Contains(all[service], successor) {
+			all[service] = append(all[service], successor)
+		}
+	}
+	for name, was := range before.services {
+		now := after.services[name]
+		isGone := now == nil
+		hasOtherJob := isGone || !overlap(was.hosts, now.hosts)
+		for pattern := range was.hosts {
+			for _, other := range after.byHost[pattern] {
+				if other != name && (hasOtherJob || !now.hosts[pattern] && overlap(was.pools, after.services[other].pools)) {
+					add(name, other)
+				}
+			}
+		}
+		if !isGone {
+			if was.losesDomain(now) {
+				add(name, name)
+			}
+			continue
+		}
+		for pool := range was.pools {
+			for _, other := range after.byPool[pool] {
+				if before.services[other] == nil {
+					add(name, other)
+				} else if before.services[other].pools[pool] {
+					add(other, other)
+				}
+			}
+		}
+	}
+	for pattern, services := range after.byHost {
+		for _, name := range before.byHost[before.widerThan(pattern)] {
+			for _, other := range services {
+				if other != name && overlap(before.services[name].pools, after.services[other].pools) {
+					add(name, other)
+				}
+			}
+		}
+	}
+	return all
+}
+
+// serviceParts has the host patterns and pools of a service.
+type serviceParts struct {
+	hosts   map[string]bool
+	pools   map[ClusterID]bool
+	domains map[[2]string]bool // patterns and their domains
+}
+
+func (s *serviceParts) losesDomain(now *serviceParts) bool {
+	for pair := range s.domains {
+		if now.hosts[pair[0]] && !now.domains[pair] {
+			return true
+		}
+	}
+	return false
+}
+
+// configParts has those of all services, and the services of each.
+type configParts struct {
+	services map[string]*serviceParts
+	byHost   map[string][]string
+	byPool   map[ClusterID][]string
+}
+
+// widerThan returns the pattern that has the requests of one that does not exist; empty: none has them, or it does exist.
+func (all configParts) widerThan(pattern string) string {
+	if all.byHost[pattern] != nil {
+		return ""
+	}
+	name, _, _ := strings.Cut(pattern, "/")
+	for path := pattern[len(name):]; ; {
+		for end := len(path); end >= 0; end = strings.LastIndexByte(path[:end], '/') {
+			if wider := name + path[:end]; all.byHost[wider] != nil {
+				return wider
+			}
+		}
+		if name == "*" {
+			return ""
+		}
+		_, rest, _ := strings.Cut(strings.TrimPrefix(name, "*."), ".")
+		name = strings.TrimSuffix("*."+rest, ".")
+	}
+}
+
+func partsOf(clusters []ClusterConfig) configParts {
+	all := configParts{map[string]*serviceParts{}, map[string][]string{}, map[ClusterID][]string{}}
+	for i := range clusters {
+		c := &clusters[i]
+		s := all.services[c.Service]
+		if s == nil {
+			s = &serviceParts{map[string]bool{}, map[ClusterID]bool{}, map[[2]string]bool{}}
+			all.services[c.Service] = s
+		}
+		for _, pattern := range c.Hosts {
+			if c.HasDomain() {
+				s.domains[[2]string{pattern, c.Key.Domain}] = true
+			}
+			if !s.hosts[pattern] {
+				s.hosts[pattern], all.byHost[pattern] = true, append(all.byHost[pattern], c.Service)
+			}
+		}
+		if pool := c.Key.Pool(); c.HasDomain() {
+			s.pools[pool], all.byPool[pool] = true, append(all.byPool[pool], c.Service)
+		}
+	}
+	return all
+}
+
+func overlap[K comparable](a, b map[K]bool) bool {
+	for key := range a {
+		if b[key] {
+			return true
+		}
+	}
+	return false
+}
