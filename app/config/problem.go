@@ -70,6 +70,7 @@ func (ps *Problems) add(p Problem) {
 // sortAndCompact sorts problems by position and removes duplicates. It changes
 // ps, so use only the result.
 func (ps Problems) sortAndCompact() Problems {
+	ps = slices.Clone(ps) // Compact would leave empty ones in the original
 	slices.SortStableFunc(ps, func(a, b Problem) int {
 		return cmp.Or(cmp.Compare(a.Line, b.Line), cmp.Compare(a.Column, b.Column))
 	})
