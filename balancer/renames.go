@@ -182,7 +182,7 @@ func (n renaming) lostRelease() string {
 		onlyElsewhere := n.next.byDomain[to] == nil && n.after.places.domains[to] && (n.isPart || n.old.Pattern == n.next.Pattern)
 		return n.hasMembersOf(from) && (n.hasMembersOf(to) || onlyElsewhere)
 	}
-	if a.whole.State == Running && loses(a.From, a.To) && (n.old.Service != n.next.Service || n.hasMembersOf(a.From)) {
+	if a.whole.State == Running && loses(a.From, a.To) && (n.old.Service != n.next.Service || n.next.byDomain[a.To] == nil || n.hasMembersOf(a.From)) {
 		return fmt.Sprintf("service %s has a release to %s: finish or abort it", n.old.Service, a.To)
 	}
 	for _, from := range slices.Sorted(maps.Keys(a.Replaced)) {

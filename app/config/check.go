@@ -79,7 +79,7 @@ func (d *decoder) checkRanges(clusters []*clusterAt) {
 			continue
 		}
 		d.problem(c.rangeAt, fmt.Sprintf(`domain %s has the tenant range "*", but domain %s at line %d column %d already has it`,
-			quote(c.Key.Domain), quote(star.Key.Domain), star.rangeAt.Line, star.rangeAt.Column), `one domain with "*" per host`)
+			quote(c.Key.Domain), quote(star.Key.Domain), star.rangeAt.Line, star.rangeAt.Column), `one domain with "*" per host, which is the default, and "tenant_range: none" in the others`)
 	}
 	slices.SortStableFunc(spans, func(a, b span) int { return cmp.Compare(a.Lo, b.Lo) })
 	type pair struct{ a, b *clusterAt }

@@ -139,7 +139,7 @@ func (k *Keeper) status(r Record) Status {
 func (k *Keeper) replacedNotes(r *Record) (notes []string) {
 	for _, named := range slices.Sorted(maps.Keys(r.Replaced)) {
 		if _, hasTenants := k.inConfiguration(r, named); hasTenants && !k.isFollowed(r, named, r.Replaced[named]) {
-			notes = append(notes, fmt.Sprintf(`%s serves in place of %s only because of a release; move its members to %[2]s and remove it, or give it the tenants in the configuration, and %[2]s "tenant_range: none"`, r.Replaced[named], named))
+			notes = append(notes, fmt.Sprintf(`%s serves in place of %s only because of a release; move its members to %[2]s and remove it, or give it the tenants in the configuration and remove %[2]s`, r.Replaced[named], named))
 		}
 	}
 	return notes

@@ -2,6 +2,7 @@ package operate
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -339,9 +340,12 @@ func (s *scene) names() {
 // level AA).
 func (s *scene) contrast() {
 	s.t.Helper()
-	if bad := s.eval(contrastScript); bad != "" {
-		s.t.Errorf("texts with too little contrast:\n%s", bad)
-	}
+	harness.EventuallyNil(s.t, "all texts have enough contrast", func() error { // Chromium can show parts in the last colour scheme for a moment
+		if bad := s.eval(contrastScript); bad != "" {
+			return errors.New(bad)
+		}
+		return nil
+	})
 }
 
 const contrastScript = `(() => {

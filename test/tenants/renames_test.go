@@ -128,6 +128,7 @@ func TestDomainsKeepOrders(t *testing.T) {
 	s.order("services/web/release/start?to=next&percent=100&stay=0s", `"running"`)
 	s.refuses(t, renaming("next"), "service web has a release to next")
 	s.refuses(t, "web: {hosts: web.test, members: $web}", "service web has a release to next")
+	s.refuses(t, "web: {hosts: web.test, members: $next}", "service web has a release to next")
 	s.order("services/web/release/finish", `"finished"`)
 	s.refuses(t, withAPI+", upload: {hosts: web.test/upload, domains: {web: {}}}", "a release has replaced domain web")
 	for _, services := range []string{renaming("next"), "$WEB, api: {hosts: api.test, domains: {web: {}}}",

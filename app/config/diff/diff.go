@@ -420,6 +420,8 @@ func testRequest(pattern string, form tenant.Rule, name string) balancer.Request
 		if host := strings.Replace(strings.ToLower(form.Host), "{tenant}", name, 1); strings.HasPrefix(pattern, "*.") && strings.HasSuffix(host, pattern[1:]) {
 			r.Host = []byte(host)
 		}
+	default: // a credential
+		r.Proven = name
 	}
 	return r
 }

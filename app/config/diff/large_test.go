@@ -34,6 +34,25 @@ services: {s: {hosts: [a.example.com/api, b.example.com], domains: {d: {}, jet: 
 	}
 }
 
+// TestMoveByCredential: a tenant also moves in a service that knows it only by its key.
+func TestMoveByCredential(t *testing.T) {
+	list, _ := tenant.NewList([]tenant.Entry{{Name: "acme", ID: 5}}, nil)
+	var sides []*Side
+	for _, ids := range []string{"6", "5"} {
+		c, err := config.Parse("lb.conf", []byte(`tenants: {directory: {store: true}}
+loadbalancer: {state_dir: /var/lib/jetway}
+services: {s: {hosts: [a.example.com], identify: [{api_key: {header: X-Key}}], domains: {d: {}, jet: {tenant_range: "`+ids+`"}}}}`), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		s, _ := NewSide(c, list)
+		sides = append(sides, s)
+	}
+	if d := Compare(sides[0], sides[1]); d.MovedTenants != 1 {
+		t.Errorf("%d tenants move, want 1: %+v", d.MovedTenants, d.Moves)
+	}
+}
+
 // TestEmptiedClusters: an operator must confirm a file that leaves a domain without members.
 func TestEmptiedClusters(t *testing.T) {
 	load := func(membership string) *config.Config {
