@@ -99,7 +99,7 @@ func TestNoProtectionVanishesSilently(t *testing.T) {
 		return must(diff.NewSide(s.config, list))
 	}
 	counts := map[string]int{}
-	first, end := harness.Seeds(200)
+	first, end := harness.Seeds(100)
 	for seed := first; seed < end; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			scene := newGuardedScene(t, seed)

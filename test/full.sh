@@ -74,6 +74,7 @@ part_http() {
   step "HTTP cases beside HAProxy and nginx" env JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 go test -count=1 -parallel 1 -timeout 30m -skip LikeDirect ./test/httpcases -rivals
   step "gRPC and HTTP in 6,000 random rounds, with and without Jetway" env JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 go test -count=1 -timeout 60m -run LikeDirect ./test/httpcases
   step "HTTP/3: 500 random scenes" env JETWAY_HTTP3=1 JETWAY_ROUNDS=500 go test -count=1 -timeout 30m -run FeaturesAgree ./proxy
+  step "guards in 1,000 random changes" env JETWAY_REQUIRE_ALL=1 JETWAY_ROUNDS=1000 go test -count=1 -timeout 30m -run NoProtectionVanishes ./proxy
   step "a gRPC client that only listens, the whole time of a stream" env JETWAY_LONG=1 go test -count=1 -run 'ListeningClient|WholeTime' ./proxy
   step "the cache with a crowd of 1,000" env JETWAY_LONG=1 go test -count=1 -run Cache ./proxy
   step "HTTP cases with a filter that copies every body" cases_with_filter

@@ -46,7 +46,7 @@ await_background() {
 }
 
 # slow_packages take longest, so they begin first.
-slow_packages="./test/operate ./test/standby ./test/httpcases ./test/membership ./test/blackbox ./test/health ./test/traffic ./test/tenants ./test/orders"
+slow_packages="./test/operate ./test/standby ./test/httpcases ./test/membership ./test/blackbox ./test/health ./test/traffic ./test/tenants ./test/orders ./test/certificates ./test/database ./test/sessions"
 
 # test_all FLAGS... PACKAGES runs go test and keeps how long each test took.
 # It prints a line for each package, and all output of tests that fail.

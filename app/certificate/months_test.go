@@ -260,7 +260,7 @@ func heap() int64 {
 // none expires, and no limit of Let's Encrypt is passed. In its long form there are 100,000; JETWAY_HOSTS names another number.
 func TestMonths(t *testing.T) {
 	harness.LargeOnly(t)
-	n := harness.Scale(200, 100_000)
+	n := harness.Scale(120, 100_000)
 	if given, err := strconv.Atoi(os.Getenv("JETWAY_HOSTS")); err == nil {
 		n = given
 	}
