@@ -67,8 +67,7 @@ func (ps *Problems) add(p Problem) {
 	}
 }
 
-// sortAndCompact sorts problems by position and removes duplicates. It changes
-// ps, so use only the result.
+// sortAndCompact returns the problems in the order of their position, without duplicates.
 func (ps Problems) sortAndCompact() Problems {
 	ps = slices.Clone(ps) // Compact would leave empty ones in the original
 	slices.SortStableFunc(ps, func(a, b Problem) int {
