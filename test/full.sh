@@ -62,7 +62,7 @@ part_build() {
 }
 
 part_races() {
-  step "go test -race, three times, nothing skipped" env JETWAY_REQUIRE_ALL=1 go test -race -count=3 -timeout 60m ./...
+  step "go test -race, three times, nothing skipped" env JETWAY_REQUIRE_ALL=1 go test $race_flags -count=3 -timeout 60m ./...
   step "black-box tests, $repeat times" env JETWAY_REQUIRE_ALL=1 JETWAY_BINARY="$binary/jetway" \
     go test -count="$repeat" -timeout 120m ./test/blackbox
 }

@@ -4,6 +4,10 @@
 # By default, each program with the race detector sleeps for a second at its end.
 export GORACE=atexit_sleep_ms=50
 
+# With several threads, the timers of testing/synctest can crash the race detector (golang/go#78156).
+# It finds races by the order that locks and channels give, so it needs only one.
+race_flags="-race -cpu 1 -parallel 4"
+
 passed=0
 failed=0
 failures=()
@@ -48,12 +52,15 @@ await_background() {
 # slow_packages take longest, so they begin first.
 slow_packages="./test/operate ./test/standby ./test/httpcases ./test/membership ./test/blackbox ./test/health ./test/traffic ./test/tenants ./test/orders ./test/certificates ./test/database ./test/sessions"
 
-# test_all FLAGS... PACKAGES runs go test and keeps how long each test took.
+# build_gotestsum builds it once, so that the flags of later steps cause no second build.
+build_gotestsum() {
+  gotestsum=$(GOGC=400 go -C test/tools tool -n gotestsum)
+}
+
+# test_all FLAGS... PACKAGES runs go test and keeps how long each test took. It needs build_gotestsum.
 # It prints a line for each package, and all output of tests that fail.
 test_all() {
-  local tool
-  tool=$(go -C test/tools tool -n gotestsum) &&
-    "$tool" --format pkgname --hide-summary skipped --jsonfile "$results/$SECONDS.json" -- "$@"
+  "$gotestsum" --format pkgname --hide-summary skipped --jsonfile "$results/$SECONDS.json" -- "$@"
 }
 
 # slowest prints the ten slowest steps, and the ten slowest tests of test_all.
@@ -62,7 +69,7 @@ slowest() {
   printf '%s\n' "${durations[@]}" | sort -rn | head -10 | sed 's/^\([0-9]*\) /  \1 s  /'
   compgen -G "$results/*.json" >/dev/null || return 0
   printf '\nthe slowest tests:\n'
-  cat "$results"/*.json | "$(go -C test/tools tool -n gotestsum)" tool slowest --num 10 | sed 's/^/  /'
+  cat "$results"/*.json | "$gotestsum" tool slowest --num 10 | sed 's/^/  /'
 }
 
 # finish prints what came of all steps; its status is that of the script.
@@ -140,7 +147,7 @@ formatted() {
 
 static_check() {
   local tool
-  tool=$(go -C test/tools tool -n staticcheck) && "$tool" ./...
+  tool=$(GOGC=400 go -C test/tools tool -n staticcheck) && "$tool" ./...
 }
 
 # fuzz_all TIME runs every fuzz target of the module for that long, one on each

@@ -231,7 +231,8 @@ func TestHTTP3BadClients(t *testing.T) {
 	s, _ := startHTTP3(t, nil, "  timeouts: {header: 2s, idle: 1s}")
 	half, _ := harness.DialHTTP3(t, s.secure, host).Begin(get3("/")[:5])
 	stalled, _ := harness.DialHTTP3(t, s.secure, host).Begin(harness.HTTP3Head("POST", host, "/"), harness.HTTP3Frame(0, "abcdef")[:5])
-	idle := harness.DialHTTP3(t, s.secure, host)
+	unused, idle := harness.DialHTTP3(t, s.secure, host), harness.DialHTTP3(t, s.secure, host)
+	want3(t, idle, 200, "", get3("/")) // only after a response has a client some seconds to read GOAWAY
 	f := func(code quic.ApplicationErrorCode, frames ...[]byte) {
 		t.Helper()
 		c := harness.DialHTTP3(t, s.secure, host)
@@ -248,6 +249,7 @@ func TestHTTP3BadClients(t *testing.T) {
 			t.Errorf("an incomplete request: %v, %+v", err, r)
 		}
 	}
+	wantEnd(t, unused, 0x100)
 	if wantEnd(t, idle, 0x100); !idle.MustLeave.Load() {
 		t.Error("an idle client was not asked to leave")
 	}
