@@ -1,6 +1,7 @@
 package database
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -162,6 +163,32 @@ func TestPostgres(t *testing.T) {
 			t.Error(got, err)
 		}
 	})
+	t.Run("a clock that is ahead removes no usage", func(t *testing.T) {
+		db, now := open(t, pg, "ahead", ""), time.Now()
+		f := usage.StoredFile{Folder: "f", Stem: "s", Site: "eu", From: now.Add(-2 * time.Hour), To: now.Add(-time.Hour)}
+		err := errors.Join(db.WriteFile(t.Context(), expect(t, db, "", "").Run, f, []usage.Row{{Tenant: "acme", CountedAt: 1}}),
+			db.RemoveUsage(t.Context(), "eu", now.AddDate(1, 0, 0), now.AddDate(2, 0, 0)))
+		if got := pg.Query(t, "SELECT count(*) FROM ahead.jetway_usage"); got != "1" || err != nil {
+			t.Errorf("%s rows are left; %v", got, err)
+		}
+	})
+	t.Run("a bill meets a lock in its first call, which has a time limit", func(t *testing.T) {
+		db := open(t, pg, "locks", "&lock_timeout=1")
+		expect(t, open(t, pg, "locks", ""), "", "")
+		for _, table := range []string{"jetway_usage", "jetway_usage_files"} {
+			tx, err := open(t, pg, "locks", "").orders.BeginTx(t.Context(), nil)
+			if err == nil {
+				_, err = tx.Exec("LOCK TABLE " + table)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			if _, err := db.Nodes(t.Context()); !hasCode(err, "55P03") {
+				t.Errorf("%s: %v", table, err)
+			}
+			tx.Rollback()
+		}
+	})
 	t.Run("usage goes after its time, at one site", func(t *testing.T) {
 		db := open(t, pg, "usage", "")
 		run, day := expect(t, db, "", "").Run, func(n int) time.Time { return time.Date(2026, 3, n, 0, 0, 0, 0, time.UTC) }
@@ -171,7 +198,7 @@ func TestPostgres(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if err := db.RemoveUsage(t.Context(), "eu", day(4)); err != nil {
+		if err := db.RemoveUsage(t.Context(), "eu", day(4), time.Now()); err != nil {
 			t.Fatal(err)
 		}
 		nodes, err := db.Nodes(t.Context())

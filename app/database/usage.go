@@ -63,6 +63,7 @@ func (db *DB) WriteNode(ctx context.Context, run string, n usage.StoredNode) err
 }
 
 // Nodes implements usage.Database. A bill begins with it, so its time limit keeps that from waiting for a silent server.
+// It names the other tables, so that the limit also holds for a lock on these.
 func (db *DB) Nodes(ctx context.Context) (list []usage.StoredNode, err error) {
 	ctx, cancel := context.WithTimeout(ctx, nodesTimeout)
 	defer cancel()
@@ -71,7 +72,7 @@ func (db *DB) Nodes(ctx context.Context) (list []usage.StoredNode, err error) {
 		err := rows.Scan(&n.Site, &n.Node, &n.Until, &n.HasLeft)
 		list = append(list, n)
 		return err
-	}, `SELECT site, node, until, has_left FROM jetway_usage_nodes ORDER BY until`)
+	}, `SELECT site, node, until, has_left FROM jetway_usage_nodes WHERE NOT EXISTS (SELECT FROM jetway_usage_files, jetway_usage WHERE false) ORDER BY until`)
 	return list, err
 }
 
@@ -135,15 +136,16 @@ func (db *DB) Rows(ctx context.Context, s usage.Selection, add func(*usage.Row))
 		FROM jetway_usage WHERE `+which+` GROUP BY 1, 2, 3, 4, CASE WHEN tenant_id = 0 THEN period_from END`, args...)
 }
 
-// RemoveUsage implements usage.Database.
-func (db *DB) RemoveUsage(ctx context.Context, site string, before time.Time) error {
+// RemoveUsage implements usage.Database. The usage must be that old by both clocks, because the database can have the only copy.
+func (db *DB) RemoveUsage(ctx context.Context, site string, before, now time.Time) error {
 	for {
 		n, err := db.change(ctx, db.usage, `WITH
 			f AS (DELETE FROM jetway_usage_files WHERE (folder, file) =
-				(SELECT folder, file FROM jetway_usage_files WHERE site = $1 AND period_to < $2 LIMIT 1 FOR UPDATE SKIP LOCKED) RETURNING *),
+				(SELECT folder, file FROM jetway_usage_files WHERE site = $1 AND period_to < least($2, now() - make_interval(secs => $3))
+					LIMIT 1 FOR UPDATE SKIP LOCKED) RETURNING *),
 			u AS (DELETE FROM jetway_usage u USING f WHERE (u.folder, u.file) = (f.folder, f.file))
 			INSERT INTO jetway_usage_nodes AS old SELECT site, '', period_to, false FROM f
-			ON CONFLICT (site, node) DO UPDATE SET until = greatest(old.until, excluded.until)`, site, before)
+			ON CONFLICT (site, node) DO UPDATE SET until = greatest(old.until, excluded.until)`, site, before, now.Sub(before).Seconds())
 		if err != nil || n == 0 {
 			return err
 		}

@@ -21,8 +21,8 @@ type Database interface {
 	Files(ctx context.Context, s Selection) ([]StoredFile, error)
 	// Rows calls add with the sums by tenant and service; for a tenant without an ID, also by period.
 	Rows(ctx context.Context, s Selection, add func(*Row)) error
-	// RemoveUsage removes the files of a site whose period has ended before a time.
-	RemoveUsage(ctx context.Context, site string, before time.Time) error
+	// RemoveUsage removes the files of a site whose period has ended before a time. now is the caller's clock.
+	RemoveUsage(ctx context.Context, site string, before, now time.Time) error
 }
 
 // StoredFile is a journal, or the records that it has become.

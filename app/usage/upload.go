@@ -61,7 +61,7 @@ func (k *Keeper) keepUploaded(ctx context.Context) {
 			if before := k.removeBefore(); err == nil && !before.IsZero() && time.Since(tidied) >= time.Hour {
 				tidied = time.Now()
 				removing, cancel := context.WithTimeout(ctx, time.Minute)
-				err = u.RemoveUsage(removing, k.Store.StoredAs(), before)
+				err = u.RemoveUsage(removing, k.Store.StoredAs(), before, tidied)
 				cancel()
 			}
 			if k.noteUpload(ctx, u, err); errors.Is(err, errNoDatabase) && loop.Pause(ctx, 100*time.Millisecond) {
