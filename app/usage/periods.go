@@ -1,9 +1,11 @@
 package usage
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
+	"slices"
 	"time"
 
 	"jetway/app/webhook"
@@ -14,7 +16,8 @@ import (
 
 // Each record of a tenant becomes one event. Records never change, and the bill is their sum, so that of the events is the
 // same, without any agreement between peers. A load balancer announces its own files, and those that it has inherited.
-// The leader announces those that only the database has.
+// The leader announces those that only the database has. A file is due if the one that has counted it had a webhook in its
+// period, because the one that announces it can be newer.
 
 const (
 	// The events of a period must arrive within 35 days of its beginning, because Stripe refuses older ones.
@@ -49,11 +52,12 @@ func (k *Keeper) keepPeriods(ctx context.Context) {
 			continue
 		}
 		var err error
+		aliases := k.aliases()
 		for _, node := range append(k.inherited(), k.Node) {
-			err = errors.Join(err, k.announceFolder(ctx, &folder{path: k.folderOf(node), node: node}))
+			err = errors.Join(err, k.announceFolder(ctx, &folder{path: k.folderOf(node), node: node}, aliases(node)))
 		}
 		if u := k.uploads.Load(); u != nil && k.Webhooks.Leads() {
-			err = errors.Join(err, k.announceGone(ctx, u))
+			err = errors.Join(err, k.announceGone(ctx, u, aliases))
 		}
 		if err != nil && !hasFailed {
 			k.Log.Error().Err(err).Msg("cannot read the usage for webhooks; Jetway tries again each minute")
@@ -62,14 +66,31 @@ func (k *Keeper) keepPeriods(ctx context.Context) {
 	}
 }
 
-func (k *Keeper) announceFolder(ctx context.Context, f *folder) error {
+// aliases returns a function that gives all nodes that the folder of a node has been.
+func (k *Keeper) aliases() func(node string) []string {
+	renames, earlier := k.renames(), map[string][]string{}
+	for node, last := range renames {
+		earlier[last] = append(earlier[last], node)
+	}
+	return func(node string) []string {
+		last := cmp.Or(renames[node], node)
+		return append([]string{last}, earlier[last]...)
+	}
+}
+
+// isDue reports whether the records of a file are still to be announced. nodes are the aliases of its folder.
+func (k *Keeper) isDue(nodes []string, stem string, from, to time.Time) bool {
+	return time.Since(from) < announceWithin && to.After(k.Webhooks.Since(webhook.UsageRecorded, nodes...)) &&
+		!slices.ContainsFunc(nodes, func(node string) bool { return k.announced.Get(node + "/" + stem).Ended })
+}
+
+func (k *Keeper) announceFolder(ctx context.Context, f *folder, nodes []string) error {
 	list, err := f.list()
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	since := k.Webhooks.Since(webhook.UsageRecorded)
 	for _, in := range list {
-		if from, to := in.times(); in.suffix == recordsSuffix && to.After(since) && time.Since(from) < announceWithin && ctx.Err() == nil {
+		if from, to := in.times(); in.suffix == recordsSuffix && k.isDue(nodes, in.stem, from, to) && ctx.Err() == nil {
 			err = errors.Join(err, k.announceFile(ctx, f.node+"/"+in.stem, to, func(add func(*Record)) error {
 				_, err := f.readRecords(&in, add) // a bill reports damaged lines
 				return err
@@ -79,17 +100,16 @@ func (k *Keeper) announceFolder(ctx context.Context, f *folder) error {
 	return err
 }
 
-func (k *Keeper) announceGone(ctx context.Context, db Database) error {
+func (k *Keeper) announceGone(ctx context.Context, db Database, aliases func(string) []string) error {
 	if _, err := k.databaseRun(); err != nil {
 		return nil // the store reports it
 	}
 	reading, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	byNode, err := k.filesOfGone(reading, db, time.Now().Add(-announceWithin))
-	since := k.Webhooks.Since(webhook.UsageRecorded)
 	for node, list := range byNode {
 		for _, f := range list {
-			if (f.IsClosed || time.Since(f.To) >= settleTime) && f.To.After(since) && time.Since(f.From) < announceWithin && reading.Err() == nil {
+			if (f.IsClosed || time.Since(f.To) >= settleTime) && k.isDue(aliases(node), f.Stem, f.From, f.To) && reading.Err() == nil {
 				err = errors.Join(err, k.announceFile(ctx, node+"/"+f.Stem, f.To, func(add func(*Record)) error { return recordsInDatabase(reading, db, &f, true, add) }))
 			}
 		}
@@ -100,9 +120,6 @@ func (k *Keeper) announceGone(ctx context.Context, db Database) error {
 // announceFile continues where it has stopped the last time. It waits while the queue has no room.
 func (k *Keeper) announceFile(ctx context.Context, key string, end time.Time, each func(add func(*Record)) error) error {
 	before := k.announced.Get(key)
-	if before.Ended {
-		return nil
-	}
 	progress, isStopped := store.Record{Key: key, Version: store.Version{Number: end.UnixMilli()}}, false
 	var batch []webhook.Event
 	add := func() {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"os"
 	"path/filepath"
 	"reflect"
 	"slices"
@@ -253,6 +254,44 @@ func TestHeirAnnouncesTheOpenPeriod(t *testing.T) {
 			t.Errorf("got %v", events)
 		}
 	})
+}
+
+// A load balancer stops before the end of a period, and the one that gets its files begins after it.
+func TestLaterNodeAnnouncesWhatAnEarlierOneHasCounted(t *testing.T) {
+	f := func(isRename bool) {
+		t.Helper()
+		synctest.Test(t, func(t *testing.T) {
+			dir, cfg := t.TempDir(), Config{Period: time.Minute, Keep: daily().Keep}
+			a := beginAnnouncing(t, "a", dir, cfg, webhook.UsageRecorded)
+			a.serve("acme", 3)
+			a.after(90 * time.Second)
+			a.serve("acme", 7)
+			a.stop()
+			left := time.Now()
+			time.Sleep(10 * 24 * time.Hour) // the queue forgets the first event
+			next, name := dir, "again"      // with the same digits
+			if !isRename {
+				next, name = t.TempDir(), "b"
+				if err := os.CopyFS(filepath.Join(next, "store"), os.DirFS(filepath.Join(dir, "store"))); err != nil {
+					t.Fatal(err)
+				}
+			}
+			b := beginAnnouncing(t, name, next, cfg, webhook.UsageRecorded)
+			if !isRename {
+				connect(a.process, b.process)
+				if err := a.HandOver(t.Context(), b.Node); err != nil {
+					t.Fatal(err)
+				}
+			}
+			b.Store.Import(store.Balancer{Node: b.Node, Name: b.Name, Since: time.Now().UnixMilli()}, time.Now())
+			b.Store.Import(store.Balancer{Node: a.Node, Name: a.Name, Since: left.UnixMilli(), End: store.Left, Heir: b.Node}, time.Now().Add(time.Second))
+			if events := slices.Collect(maps.Values(b.after(2 * time.Minute))); len(events) != 1 || events[0].Data.Requests != 7 {
+				t.Errorf("at %s: %v", name, events)
+			}
+		})
+	}
+	f(true)
+	f(false)
 }
 
 func TestEventsOfAmounts(t *testing.T) {

@@ -148,12 +148,19 @@ func (q *Queue) Wants(eventType string) bool {
 	return q != nil && slices.ContainsFunc(q.setup.Load().receivers, func(r *receiver) bool { return r.wants(eventType) })
 }
 
-// Since returns since when a type that the Queue wants has had a receiver, also before a restart.
-func (q *Queue) Since(eventType string) time.Time {
+// Since returns since when a type that the Queue wants has had a receiver, also before a restart: here, or at one of
+// some other nodes, which can be gone.
+func (q *Queue) Since(eventType string, others ...string) time.Time {
+	since := q.setup.Load().at
 	if r := q.since.Get(q.Node + " " + eventType); r.IsOn() {
-		return time.UnixMilli(r.Number)
+		since = time.UnixMilli(r.Number)
 	}
-	return q.setup.Load().at
+	for _, node := range others {
+		if r := q.since.Get(node + " " + eventType); r.IsOn() && r.Number < since.UnixMilli() {
+			since = time.UnixMilli(r.Number)
+		}
+	}
+	return since
 }
 
 // Announce adds an event soon, unless that has been done before. It never blocks, so the store can call it.
