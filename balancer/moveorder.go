@@ -106,7 +106,8 @@ func (p *movePlan) make() error {
 	case len(p.notes) == 0:
 		return fmt.Errorf("no service sends tenant %q anywhere", p.Tenant)
 	case p.To == "":
-		return fmt.Errorf("the domain that tenant %q came from does not exist any more; name another one", p.Tenant)
+		return fmt.Errorf("the domain that tenant %q came from does not exist any more; the move ends when the tenant is placed in its new domain, "+
+			"or when you move it with --to", p.Tenant)
 	case p.Service != "":
 		return fmt.Errorf("service %s has no domain %q that lists a host of tenant %q", p.Service, p.To, p.Tenant)
 	}

@@ -13,8 +13,8 @@ import (
 )
 
 // Move is a tenant that moves to another domain. New sessions begin in the new domain. Those of the
-// old domain stay there until they end, or until the limit. A move ends when the limit is over and
-// the configuration sends the tenant to the new domain, too.
+// old domain stay there until they end, or until the limit. A move ends when the limit is over or
+// the old domain is gone, and the configuration sends the tenant to the new domain, too.
 //
 // It begins when all connected peers know it. Until then, they only look for sessions in both domains.
 type Move struct {
@@ -167,7 +167,7 @@ func (r *Router) Moves() (list []MoveProgress) {
 // IsComplete reports whether no session can be in the old domain any more, and the
 // configuration sends the tenant to the new one, or whether a cutover has replaced the move.
 func (t *Table) IsComplete(m *Move) bool {
-	isOver := m.Begun && !time.Now().Before(m.StayTill)
+	isOver := m.Begun && (!time.Now().Before(m.StayTill) || !t.places.domains[m.From])
 	if !isOver && t.orders.Of([]byte(m.Tenant), m.ID) == "" {
 		return false
 	}

@@ -45,6 +45,20 @@ func TestMoveToSubDomain(t *testing.T) {
 	}
 }
 
+// TestMoveFromRemovedDomain: no session can be there, and no order can go back, so the move ends as soon as it decides nothing.
+func TestMoveFromRemovedDomain(t *testing.T) {
+	r := newRouter(t, example(t), member("shared", "w1", 8001), member("jet", "j1", 8002))
+	f := func(from, to string, want bool) {
+		t.Helper()
+		if got := r.Table().IsComplete(&Move{ID: 5, Tenant: "t5", Begun: true, From: from, To: to, StayTill: time.Now().Add(time.Hour)}); got != want {
+			t.Errorf("from %s to %s: complete is %v", from, to, got)
+		}
+	}
+	f("removed", "shared", true)
+	f("removed", "jet", false) // the tenant is placed in shared
+	f("jet", "shared", false)
+}
+
 // TestMovesPerService gives seeded orders. After each, every service sends the tenant where its own
 // last order said, and looks for sessions where it came from. Planning changes nothing.
 func TestMovesPerService(t *testing.T) {

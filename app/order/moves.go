@@ -242,6 +242,9 @@ func movesInEffect(e *Env, most int, add func(Item)) (more int) {
 	}
 	for _, m := range list[:min(len(list), most)] {
 		text, end := fmt.Sprintf("from %s to %s", m.From, m.To), "jetway move "+word(names[m.ID])+" --undo"
+		if !e.Router.Table().HasDomain(m.Service, m.From) {
+			text, end = text+", until the tenant is placed there", "jetway move "+word(names[m.ID])+" --to DOMAIN"
+		}
 		if m.Service != "" {
 			text, end = text+" in service "+m.Service, end+" --service "+word(m.Service)
 		}
