@@ -59,7 +59,7 @@ func (s *Store) begin(whole bool) {
 	s.folder, s.isNew, s.hasReturned, s.began = f.ID, !f.Joined, f.Node != s.node, time.Now()
 	s.joined.Store(f.Joined && (!isKnown || b.End == 0))
 	s.caughtUp, s.isBlank = s.opts.Continues && s.Joined(), !f.Joined && !f.HasJoined
-	s.waiting.Store((s.opts.HasOthers || s.isBlank && s.remote != nil) && !s.opts.Continues)
+	s.waiting.Store((s.opts.HasOthers || s.remote != nil) && !s.opts.Continues)
 	s.mu.Unlock()
 }
 

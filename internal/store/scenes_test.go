@@ -281,3 +281,34 @@ func TestLargeCopyThroughAnEarlierRelease(t *testing.T) {
 		}
 	})
 }
+
+func TestReturnWithoutPeersWaitsForTheDatabase(t *testing.T) {
+	f := func(isDown bool, want string) {
+		t.Helper()
+		synctest.Test(t, func(t *testing.T) {
+			w := storetest.New(t, 1, setUp)
+			w.Database = storetest.NewDatabase()
+			a, b := w.Add("a", ""), w.Add("b", "")
+			a.IsAlone, b.IsAlone = true, true
+			w.Start(a)
+			time.Sleep(3 * time.Second)
+			w.Crash(a)
+			w.Start(b)
+			time.Sleep(3 * time.Second)
+			put(t, b, "revoked")
+			w.Crash(b)
+			w.Lock()
+			w.Database.IsDown = isDown
+			w.Unlock()
+			p, began := w.Start(a), time.Now()
+			for p.Store.Waiting() && time.Since(began) < time.Minute {
+				time.Sleep(time.Millisecond)
+			}
+			if got := of(p).orders.Get("k").Value; got != want || time.Since(began) > 3*time.Second {
+				t.Errorf("it serves after %v, with the order %q", time.Since(began), got)
+			}
+		})
+	}
+	f(false, "revoked")
+	f(true, "")
+}

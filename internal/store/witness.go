@@ -53,10 +53,10 @@ func (s *Store) hasUsLocked() bool {
 }
 
 // awaitsDatabaseLocked reports whether the records of the peers cannot count as all yet. A folder that has joined once
-// waits only as it would for a peer.
+// waits only as it would for a peer. It does so also without peers, because others can have used the database meanwhile.
 func (s *Store) awaitsDatabaseLocked(age time.Duration) bool {
 	d := s.remote
-	return d != nil && !s.hasUsLocked() && (s.isBlank || s.opts.HasOthers && (d.isCopyingLocked() || d.failure == nil && age < startWait))
+	return d != nil && !s.hasUsLocked() && (s.isBlank || d.isCopyingLocked() || d.failure == nil && age < startWait)
 }
 
 // hasOnlyListLocked reports whether nobody has given any order, so that new load balancers need not wait for each other.

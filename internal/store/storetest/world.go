@@ -38,6 +38,7 @@ type Host struct {
 	Name, Site string
 	Peers      []string // names of the hosts that its configuration has
 	Pod        string   // empty: it is none
+	IsAlone    bool     // its configuration has neither peers nor sites
 	Folder     *Folder
 	Process    *Process      // nil: it is down
 	Skew       time.Duration // of its clock
@@ -127,7 +128,7 @@ func (w *World) Start(h *Host) *Process {
 	hasDatabase := w.Database != nil
 	w.Unlock()
 	p.Ctx, p.end = context.WithCancel(w.ctx)
-	p.Store = store.New(store.Options{AfterMerge: func() { p.AfterMerge() }, Network: p, HasOthers: true,
+	p.Store = store.New(store.Options{AfterMerge: func() { p.AfterMerge() }, Network: p, HasOthers: !h.IsAlone,
 		Self: func() store.Balancer {
 			return store.Balancer{Node: p.Node, Name: h.Name, Site: h.Site, Address: h.Name, Pod: h.Pod}
 		},
