@@ -191,6 +191,8 @@ func (r *Record) pauseFor(want Pause, number int64) (Pause, error) {
 	default:
 		if want.Since, want.Routes, want.WasPaused = p.Since, p.Routes, want.To != ""; p.Covers(want.Service) {
 			want.Service, want.Phase = p.Service, min(p.Phase, Sealed)
+		} else if want.WasPaused {
+			want.WasIn = p.Service
 		}
 	}
 	want.Number = number
@@ -330,7 +332,8 @@ func (d *Desk) Abort(ctx context.Context, o Order) (Result, error) {
 		case p.ID != o.ID || !p.IsOn() || p.To == "":
 			return nil, nil
 		case p.WasPaused && p.Phase < Cancelled:
-			return &Record{Pause: Pause{Number: d.Book.nextNumber(now), ID: rand.Text(), Phase: min(p.Phase, Sealed), Since: p.Since, Routes: p.Routes, Service: p.Service, By: p.By}}, nil
+			return &Record{Pause: Pause{Number: d.Book.nextNumber(now), ID: rand.Text(), Phase: min(p.Phase, Sealed), Since: p.Since, Routes: p.Routes,
+				Service: cmp.Or(p.WasIn, p.Service), By: p.By}}, nil
 		}
 		return now.resumed(), nil
 	}))

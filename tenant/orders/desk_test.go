@@ -3,6 +3,10 @@ package orders
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
+
+	"jetway/internal/store/storetest"
 )
 
 // The command of a cutover must not copy from a domain that only some load balancers use.
@@ -19,4 +23,31 @@ func TestOldDomainInDoubt(t *testing.T) {
 			t.Errorf("%s with force: %+v, %v", other, plan, err)
 		}
 	}
+}
+
+func TestFailedCutoverLeavesThePauseAsItWas(t *testing.T) {
+	f := func(pausedIn, cutoverIn string) {
+		t.Helper()
+		synctest.Test(t, func(t *testing.T) {
+			w := &world{t: t}
+			w.World = storetest.New(t, 1, w.setUp)
+			w.Add("a", "", "a")
+			w.Start(w.Hosts[0])
+			time.Sleep(time.Second)
+			p, pause, cutover := w.processOf(w.Hosts[0]), acme(), acme()
+			pause.Service, cutover.Service, cutover.To, cutover.ID = pausedIn, cutoverIn, "d1", "first"
+			for _, o := range []Order{pause, cutover} {
+				if _, err := p.desk.Pause(t.Context(), o); err != nil || !p.orders().Pause().Covers(o.Service) {
+					t.Fatalf("%+v: %v", p.orders().Pause(), err)
+				}
+			}
+			_, err := p.desk.Abort(t.Context(), cutover)
+			if got := p.orders().Pause(); err != nil || !got.IsOn() || got.Service != pausedIn {
+				t.Errorf("paused in %q, with a cutover in %q: %+v, %v", pausedIn, cutoverIn, got, err)
+			}
+		})
+	}
+	f("app", "")
+	f("app", "app")
+	f("", "app")
 }

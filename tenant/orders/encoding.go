@@ -60,7 +60,9 @@ func (r *Record) Encode() Orders {
 	for _, text := range [...]string{p.ID, p.Routes, p.To, p.Moves, p.By, r.Witnesses.Folders} {
 		w.Text(text)
 	}
-	flag(p.WasPaused)
+	if flag(p.WasPaused); p.WasIn != "" {
+		w.Text(p.WasIn)
+	}
 	return Orders(w.Bytes)
 }
 
@@ -221,7 +223,7 @@ func (o Orders) Decode() *Record {
 	for _, text := range [...]*string{&p.ID, &p.Routes, &p.To, &p.Moves, &p.By, &v.Witnesses.Folders} {
 		*text = r.text()
 	}
-	p.WasPaused = r.number() == 1
+	p.WasPaused, p.WasIn = r.number() == 1, r.text()
 	return v
 }
 

@@ -69,6 +69,7 @@ type Pause struct {
 	To        string `json:"to,omitempty"`
 	Moves     string `json:"moves,omitempty"`
 	WasPaused bool   `json:"was_paused,omitempty"` // so the tenant stays paused if the cutover fails
+	WasIn     string `json:"-"`                    // the Service of that earlier pause
 	By        string `json:"-"`
 }
 
