@@ -131,6 +131,33 @@ func (r *Resolver) HasOwnHosts() bool {
 	return r.ownHosts != nil
 }
 
+// OwnersOfHosts returns the names of the tenants that have a host with this text in it. Of a database or service, it knows
+// only the cached hosts.
+func (r *Resolver) OwnersOfHosts(part string) map[string]bool {
+	owners := map[string]bool{}
+	look := func(h *OwnHost) {
+		if strings.Contains(h.Host, part) {
+			owners[h.Tenant] = true
+		}
+	}
+	switch d := r.ownHosts.(type) {
+	case *Live:
+		for _, h := range d.Hosts.All() {
+			look(h)
+		}
+	case *HostList:
+		for h := range d.All() {
+			look(h)
+		}
+	case *Cache:
+		d.Each(func(_ []byte, f Facts) bool {
+			look(&r.hosts.all()[f.ID-1].value)
+			return true
+		})
+	}
+	return owners
+}
+
 // SetHostGate makes a host count only if admits says so. Call it before the resolver is used.
 func (r *Resolver) SetHostGate(admits func(*OwnHost, Who) bool) { r.admitsHost = admits }
 

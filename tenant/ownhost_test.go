@@ -46,6 +46,9 @@ func TestOwnHostOwner(t *testing.T) {
 		if own == nil {
 			return list, ""
 		}
+		if owners := r.OwnersOfHosts("x.d"); !owners[own.Tenant] || len(owners) != 1 {
+			t.Errorf("%q: a search finds the owners %v", text, owners)
+		}
 		return list, own.Tenant + own.Path
 	}
 	f := func(before *HostList, text, want string) *HostList {
@@ -81,6 +84,9 @@ func TestOwnHostCache(t *testing.T) {
 		if n > 0 && source.lookups != before {
 			t.Error("a cached host is looked up again")
 		}
+	}
+	if x, y := r.OwnersOfHosts("x.d"), r.OwnersOfHosts("y.d"); !x["acme"] || len(x)+len(y) != 1 {
+		t.Errorf("the owners are %v and %v", x, y)
 	}
 }
 

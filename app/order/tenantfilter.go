@@ -23,6 +23,7 @@ type tenantFilter struct {
 	*TenantQuery
 	table     *balancer.Table
 	search    []byte
+	owners    map[string]bool // of the hosts that the search finds
 	plan      string
 	state     string
 	conflicts map[tenant.ID]bool
@@ -69,6 +70,9 @@ func (e *Env) filterFor(q *TenantQuery) (x *tenantFilter, err error) {
 		}
 		x.domain = x.table.FilterFor(q.Domain)
 	}
+	if strings.Contains(q.Search, ".") { // a few letters could be in millions of hosts
+		x.owners = x.table.Tenants().OwnersOfHosts(string(x.search))
+	}
 	if q.Conflicts {
 		for _, c := range e.Stored.Conflicts() {
 			x.conflicts[c.ID] = true
@@ -112,7 +116,7 @@ func (e *Env) specialTenants(x *tenantFilter) []tenant.ID {
 }
 
 func (x *tenantFilter) matches(f *tenant.Found) bool {
-	if x.ID != 0 && f.ID != tenant.ID(x.ID) || len(x.search) > 0 && !bytes.Contains(f.Name(), x.search) {
+	if x.ID != 0 && f.ID != tenant.ID(x.ID) || len(x.search) > 0 && !bytes.Contains(f.Name(), x.search) && !x.owners[string(f.Name())] {
 		return false
 	}
 	if x.special == nil {
@@ -147,5 +151,8 @@ func (x *tenantFilter) matchesBesideDomain(f *tenant.Found, o orders.Orders) boo
 		return true
 	}
 	s := StandingOf(&f.Facts, o)
-	return s.Current == x.state || x.state == paused && s.Paused
+	if s.Paused && (x.state == paused || x.state == tenant.Active.String()) {
+		return x.state == paused
+	}
+	return s.Current == x.state
 }

@@ -14,10 +14,10 @@ import (
 type TenantQuery struct {
 	Limit     int     `query:"limit" default:"100" min:"1" max:"10000" doc:"largest number of tenants in the list"`
 	After     string  `query:"after" doc:"the field next of the page before"`
-	Search    string  `query:"search" doc:"only names that contain this"`
+	Search    string  `query:"search" doc:"only tenants whose name contains this; with a dot, also those with such an own host"`
 	ID        int64   `query:"id" doc:"only the tenant with this ID"`
 	Plan      *string `query:"plan" doc:"only tenants with this plan; empty: without one"`
-	State     string  `query:"state" doc:"only tenants with this current_state, or paused"`
+	State     string  `query:"state" doc:"only tenants with this current_state, or paused; active leaves out the paused ones"`
 	Domain    string  `query:"domain" doc:"only tenants that this domain serves"`
 	Conflicts bool    `query:"conflicts" doc:"only stored tenants that have lost something to another one"`
 	Suffering bool    `query:"suffering" doc:"only tenants whose requests are refused, fail or are slow"`

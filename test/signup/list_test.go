@@ -137,7 +137,7 @@ func TestFiltersAgreeWithRows(t *testing.T) {
 		f("domain="+domain, func(r *order.TenantRow) bool { return slices.Contains(r.ServedBy, domain) })
 	}
 	for _, state := range []string{"active", "read-only", "maintenance", "suspended", "disabled"} {
-		f("state="+state, func(r *order.TenantRow) bool { return r.Current == state })
+		f("state="+state, func(r *order.TenantRow) bool { return r.Current == state && !(r.Paused && state == "active") })
 	}
 	f("search=GLONG", func(r *order.TenantRow) bool { return r.ID == 5 })
 	f("state=paused", func(r *order.TenantRow) bool { return r.Paused })
