@@ -116,6 +116,18 @@ warn | Configuration`
 		t.Errorf("25 requests per second at a peer are shown as %s", got)
 	}
 
+	// A tenant that floods does not suffer.
+	got = b.eval(`(async () => {
+		const {troubleIssues} = await import('/trouble.js');
+		return [['over_share'], ['member_error'], ['limited', 'over_share'], ['limited', 'slow']].map(reasons => {
+			const tenants = reasons.map(reason => ({tenant: 'acme', reason, idle_seconds: 0}));
+			return troubleIssues({troubles: {cannot_work: 0, tenants}}, [])[0].text;
+		}).join();
+	})()`)
+	if got != "acme sends too much,acme suffers,2 tenants send too much,2 tenants suffer or send too much" {
+		t.Errorf("got %s", got)
+	}
+
 	// A tenant is deleted while its page is open, and another one gets its name.
 	got = b.eval(`(async () => {
 		const {openTenant} = await import('/tenant.js'), page = new AbortController(), setTimer = setTimeout;

@@ -94,7 +94,7 @@ func (s *scene) looksRight(name string) {
 func (s *scene) tenantPages() {
 	a := s.startSaaS()
 	s.open(a.page + "#/tenants/initech")
-	s.shows("main", `Log in to Jetway`)
+	s.shows("main", `(?s)Log in to Jetway.*jetway tokens create NAME --scope read`)
 	s.looksRight("login")
 	s.eval(`document.querySelector('#token').value = "` + readToken + `"; document.querySelector('#token').focus()`)
 	s.press("Enter")
@@ -123,6 +123,9 @@ func (s *scene) tenantPages() {
 	s.names()
 	s.click("Next")
 	s.shows("#tenant-list", `(?s)workshop-49.*51 to 54 of 54`)
+	s.choose("search", "shop.initech")
+	s.shows("#page-tenants", `(?s)1 of 54.*initech`)
+	s.choose("search", "")
 	s.choose("plan", "pro")
 	s.shows("#tenant-count", `^3 of 54$`)
 	s.choose("search", "GLO")

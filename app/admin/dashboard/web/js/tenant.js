@@ -8,7 +8,7 @@ import {placeFacts} from './place.js';
 import {listAddress, tenantAddress, withQuery} from './route.js';
 import {follow, request} from './source.js';
 import {ago, count, date, day, duration, ms, percent, plural, volume} from './text.js';
-import {capital, reasonText, statusOf} from './trouble.js';
+import {capital, reasonText, statusOf, verbOf} from './trouble.js';
 
 const EVERY = 2000; // ms
 const EVERY_USAGE = 30000; // it reads files
@@ -103,7 +103,7 @@ function page({figures: t, orders, keys, usage, errors}, range, v) {
 }
 
 const notices = (t, {tone, label, detail}, h) => [
-  t.trouble && notice(tone, el('b', {}, t.trouble.cannot_work ? 'This tenant cannot work. ' : 'This tenant suffers. '), label + '. ', el('span', {class: 'when'}, detail + '.')),
+  t.trouble && notice(tone, el('b', {}, `This tenant ${t.trouble.cannot_work ? 'cannot work' : verbOf([t.trouble])}. `), label + '. ', el('span', {class: 'when'}, detail + '.')),
   t.settings_problem && notice('warn', 'Its settings do not count: ' + t.settings_problem),
   h.missing.map(m => notice('warn', `The figures lack ${m.load_balancer}: ${m.reason}.`)),
   h.may_lack_hours && notice('none', 'Earlier hours can be missing, because busier tenants need the memory.'),

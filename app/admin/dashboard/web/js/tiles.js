@@ -4,7 +4,7 @@ import {$, el, fill, mark} from './dom.js';
 import {gauge} from './parts.js';
 import {listAddress, tenantAddress} from './route.js';
 import {count, percent, plural, rate} from './text.js';
-import {capital, reasonText, statusOf} from './trouble.js';
+import {capital, reasonText, statusOf, verbOf} from './trouble.js';
 
 const TILES = 8;
 
@@ -18,7 +18,7 @@ export function tiles(v) {
   fill($('tiles'), list.map(t => tile(t, most)), v.who.operator && nameless && withoutTenant(nameless, v.troubles.unknown_names));
   fill(
     $('tenant-links'),
-    v.troubles.count > 0 && known > 0 && el('a', {href: listAddress({suffering: 1})}, `${count(v.troubles.count)} ${v.troubles.count === 1 ? 'suffers' : 'suffer'}`),
+    v.troubles.count > 0 && known > 0 && el('a', {href: listAddress({suffering: 1})}, `${count(v.troubles.count)} ${verbOf(v.troubles.tenants, v.troubles.count)}`),
     known > 0 && el('a', {href: listAddress()}, known > 1 ? 'All ' + plural(known, 'tenant') : 'The list'),
   );
 }

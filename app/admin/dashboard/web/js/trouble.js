@@ -28,11 +28,20 @@ const REASONS = {
   client_gone: 'client has left',
 };
 const STATES = {suspended: 'warn', disabled: 'warn', maintenance: 'busy', 'read-only': 'busy'};
+const EXCESS = ['over_share', 'limited']; // the tenant causes these itself
 const RECENT = 15; // seconds
 const NAMED = 3; // tenants in the headline
 
 export const reasonText = code => REASONS[code] ?? code.replaceAll('_', ' ');
 export const capital = text => text.replace(/^./, c => c.toUpperCase());
+
+// verbOf says what is wrong with n tenants, of which these troubles are known. One that floods does not suffer.
+export function verbOf(troubles, n = 1) {
+  const excess = troubles.filter(t => EXCESS.includes(t.reason)).length;
+  if (!excess) return n === 1 ? 'suffers' : 'suffer';
+  if (excess < troubles.length) return 'suffer or send too much';
+  return n === 1 ? 'sends too much' : 'send too much';
+}
 
 // statusOf returns {tone, label, detail} for a tenant with the fields of the API: trouble, current_state and paused.
 export function statusOf({trouble, current_state: state, state_service: service, paused}) {
@@ -54,19 +63,19 @@ export function troubleIssues(v, known) {
   const {cannot_work: n, tenants, unserved, without_tenant: nameless, unknown_names: names} = v.troubles;
   const effect = unserved >= 0.001 ? `${percent(unserved)} of requests are not served.` : '';
   const shutOut = tenants.filter(t => t.cannot_work);
-  if (n) return n === 1 && suffers(v, shutOut[0]?.tenant) ? [] : [{...issue(n, shutOut, 'cannot work', 'cannot work'), effect}];
+  if (n) return n === 1 && suffers(v, shutOut[0]?.tenant) ? [] : [{...issue(n, shutOut, 'cannot work'), effect}];
   if (known.length) return [];
   const lately = tenants.filter(t => t.idle_seconds <= RECENT && t.reason !== 'tenant_read_only');
-  if (lately.length) return [{...issue(lately.length, lately, 'suffers', 'suffer'), effect}];
+  if (lately.length) return [{...issue(lately.length, lately, verbOf(lately, lately.length)), effect}];
   if (!(nameless?.unserved >= 0.2)) return [];
   return [{tone: 'warn', text: 'Requests without a known tenant are not served', more: capital(reasonText(nameless.reason)) + (names ? ': ' + listed(names) : '') + '.', effect: ''}];
 }
 
 // issue is about n tenants, of which the first ones are known to operators.
-function issue(n, first, singular, several) {
+function issue(n, first, verb) {
   if (n === 1 && first.length)
-    return {tone: 'warn', text: `${first[0].tenant} ${singular}`, more: capital(reasonText(first[0].reason)) + '.', kind: 'tenant', key: first[0].tenant};
+    return {tone: 'warn', text: `${first[0].tenant} ${verb}`, more: capital(reasonText(first[0].reason)) + '.', kind: 'tenant', key: first[0].tenant};
   const why = first.slice(0, NAMED).map(t => `${t.tenant} (${reasonText(t.reason)})`);
   const more = why.length ? listed(n > why.length ? [...why, plural(n - why.length, 'other')] : why) + '.' : '';
-  return {tone: 'warn', text: n === 1 ? 'A tenant ' + singular : `${plural(n, 'tenant')} ${several}`, more, kind: 'suffering'};
+  return {tone: 'warn', text: `${n === 1 ? 'A tenant' : plural(n, 'tenant')} ${verb}`, more, kind: 'suffering'};
 }
