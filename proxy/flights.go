@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"jetway/tenant"
 	"jetway/tenant/orders"
 )
 
@@ -24,7 +25,10 @@ type flights struct {
 	tidyAt    int                     // size of abandoned at which old entries are removed
 }
 
-type flightKey struct{ tenant, service string }
+type flightKey struct {
+	tenant, service string
+	id              tenant.ID
+}
 
 type flightShard struct {
 	mu    sync.Mutex // guards the list
@@ -36,7 +40,8 @@ type flightShard struct {
 type flight struct {
 	shard      *flightShard // nil: it has not entered
 	prev, next *flight
-	tenant     []byte
+	tenant     []byte    // its name when the request was routed
+	id         tenant.ID // 0: the directory did not have it
 	service    string
 	writes     bool // it could change something
 	isCall     bool // gRPC, whose calls can be streams
@@ -129,20 +134,25 @@ func (fs *flights) abandon(f *flight, d time.Duration) {
 		maps.DeleteFunc(fs.abandoned, func(_ flightKey, until time.Time) bool { return !now.Before(until) })
 		fs.tidyAt = 2*len(fs.abandoned) + 64
 	}
-	if key := (flightKey{string(f.tenant), f.service}); now.Add(d).After(fs.abandoned[key]) {
+	if key := (flightKey{string(f.tenant), f.service, f.id}); now.Add(d).After(fs.abandoned[key]) {
 		fs.abandoned[key] = now.Add(d)
 	}
 }
 
 // TenantLoad returns what this process has of a tenant in a service; empty: in all. With cut, it ends the requests
 // whose end does not hide work of a member: reads, streams, and those that were not sent yet.
-func (s *Server) TenantLoad(name, service string, cut bool) (l orders.Load) {
+//
+// A request can be older than the tenant's name or than its ID, so each of them is enough. id can be 0.
+func (s *Server) TenantLoad(name string, id tenant.ID, service string, cut bool) (l orders.Load) {
+	counts := func(hasName bool, itsID tenant.ID, itsService string) bool {
+		return (hasName || id != 0 && itsID == id) && (service == "" || service == itsService)
+	}
 	fs, settle := &s.flights, min(settleTime, s.router.Table().Tenants().Pause().Abandoned)
 	for i := range fs.shards {
 		shard := &fs.shards[i]
 		shard.mu.Lock()
 		for f := shard.first; f != nil; f = f.next {
-			if string(f.tenant) != name || service != "" && service != f.service || f.isCut() {
+			if !counts(string(f.tenant) == name, f.id, f.service) || f.isCut() {
 				continue
 			}
 			if l.InFlight++; cut && f.state.CompareAndSwap(flightFree, flightCut) {
@@ -159,7 +169,7 @@ func (s *Server) TenantLoad(name, service string, cut bool) (l orders.Load) {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
 	for key, until := range fs.abandoned {
-		if key.tenant == name && (service == "" || service == key.service) && time.Now().Before(until) {
+		if counts(key.tenant == name, key.id, key.service) && time.Now().Before(until) {
 			l.Abandoned++
 		}
 	}

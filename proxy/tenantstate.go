@@ -154,7 +154,8 @@ func (r *request) enterFlight() *balancer.Table {
 		return r.table
 	}
 	f := &r.flight
-	f.tenant, f.service, f.writes, f.isCall = r.decision.Tenant.Name(), r.decision.Service(), !r.changesNothing(), r.grpc.is
+	f.tenant, f.id = r.decision.Tenant.Name(), r.decision.Tenant.Identity()
+	f.service, f.writes, f.isCall = r.decision.Service(), !r.changesNothing(), r.grpc.is
 	r.server.flights.enter(f, r.conn.shardKey)
 	return r.server.router.Table()
 }
@@ -250,7 +251,7 @@ func (r *request) hold(table *balancer.Table, since time.Time) fault {
 // when it has.
 func (r *request) awaitsMember() bool {
 	f := &r.flight
-	return f.state.Load() == flightAwaited && r.table.Orders().Of(f.tenant, r.decision.Tenant.Identity()).Holds(f.service, false)
+	return f.state.Load() == flightAwaited && r.table.Orders().Of(f.tenant, f.id).Holds(f.service, false)
 }
 
 // endFlightAttempt notes the end of an attempt with result f, and returns the result to use. open says that the member

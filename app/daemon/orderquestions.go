@@ -121,10 +121,14 @@ func (k *orderKeeper) nameOf(q *orders.Question) (string, error) {
 
 // load returns what this process has of a paused tenant.
 func (k *orderKeeper) load(ctx context.Context, name string, q *orders.Question) (l orders.Load) {
+	id := q.ID
+	if f := k.lb.router.Table().Tenants().Peek(name); q.Site != k.site() { // there, the ID can be that of another tenant
+		id = f.Identity()
+	}
 	for began := time.Now(); ; {
 		pause := k.book.Get(q.Tenant, q.ID).Pause
 		isPaused := pause.IsOn()
-		l = k.lb.server.TenantLoad(name, pause.Service, q.Cut && isPaused)
+		l = k.lb.server.TenantLoad(name, id, pause.Service, q.Cut && isPaused)
 		if ended := k.lb.beforeEnded.Load(); ended != nil && time.Since(*ended) < k.lb.router.Table().Tenants().Pause().Abandoned {
 			l.Abandoned++ // the members may still work on writes that only the process before this one knew
 		}

@@ -181,3 +181,37 @@ func TestSignUpRepeatsAfterRename(t *testing.T) {
 		t.Errorf("another sign-up gives %d %s", r.status, r.text)
 	}
 }
+
+// TestPauseAfterRename: it waits for the requests that have begun under the old name, or a cutover would lose their writes.
+func TestPauseAfterRename(t *testing.T) {
+	harness.Parallel(t)
+	b, m := start(t, 1, options{})[0], harness.StartMember(t, "silent", func(c *harness.MemberConn, _ *harness.Request) { c.AwaitClose(harness.ClientTimeout) })
+	b.WriteFile(t, "loadbalancer.conf", b.conf+fmt.Sprintf("  db: {hosts: [\"*.app.test/db\"], health: {type: none}, members: [\"127.0.0.1:%d\"]}\n", m.Port))
+	b.mustRun(t, "reload")
+	b.must(t, "POST", "/tenants", `{"name": "acme"}`)
+	b.must(t, "POST", "/tenants", `{"name": "other"}`)
+	harness.Dial(t, b.http).Send("POST /db HTTP/1.1\r\nHost: acme.app.test\r\nContent-Length: 0\r\n\r\n")
+	harness.Eventually(t, "the member has the write", func() bool { return len(m.Requests()) == 1 })
+	b.must(t, "PATCH", "/tenants/acme", `{"name": "beta"}`)
+	b.must(t, "POST", "/tenants/other/pause", "")
+	harness.Eventually(t, "the pause names the write", func() bool {
+		r := b.call("POST", "/tenants/beta/pause?drain=0s&timeout=300ms", "")
+		if r.status == 200 {
+			t.Fatalf("the pause has not waited: %s", r.text)
+		}
+		return strings.Contains(r.Error, "requests have not ended in time: 1 at lb1")
+	})
+	m.Close()
+}
+
+// TestNoTenantGetsTheAddressOfAnother: own hosts come before the pattern "*", at which identify can find tenants too.
+func TestNoTenantGetsTheAddressOfAnother(t *testing.T) {
+	harness.Parallel(t)
+	b := start(t, 1, options{})[0]
+	b.WriteFile(t, "loadbalancer.conf", strings.Replace(b.conf, `["*.app.test"]`, `[app.test, "*"]`, 1))
+	b.mustRun(t, "reload")
+	b.must(t, "POST", "/tenants", `{"name": "acme"}`)
+	b.must(t, "POST", "/tenants", `{"name": "eve", "hosts": [{"host": "www.eve.test"}]}`)
+	contains(t, b.call("PUT", "/tenants/eve/hosts/acme.app.test", "").Error, "is the address of the tenant name acme")
+	contains(t, b.get("acme.app.test", ""), "shared acme")
+}
