@@ -202,11 +202,24 @@ func (t *Table) FindAddedHost(r *Request, d *RoutingDecision) bool {
 	if hosts == nil || r.Owner != "" || t.NamesHost(r.Host) {
 		return false
 	}
-	h := hosts[string(r.Host)]
-	if bytes.HasPrefix(r.Host, []byte(".")) {
+	h := addedHostFor(hosts, r.Host)
+	if h == nil {
+		h = hosts[""]
+	}
+	if h == nil || h.hasAnyName() && !r.OnlyAdded && t.host(r.Host, r.Path) != nil {
+		return false
+	}
+	d.begin(h)
+	return true
+}
+
+// addedHostFor returns the narrowest pattern of a listener that has a name, other than "*"; nil: there is none.
+func addedHostFor(hosts map[string]*Host, name []byte) *Host {
+	h := hosts[string(name)]
+	if bytes.HasPrefix(name, []byte(".")) {
 		h = nil
 	}
-	for rest, labels := r.Host, 1; h == nil && len(rest) > 1; labels++ {
+	for rest, labels := name, 1; h == nil && len(rest) > 1; labels++ {
 		i := bytes.IndexByte(rest[1:], '.')
 		if i < 0 {
 			break
@@ -216,14 +229,17 @@ func (t *Table) FindAddedHost(r *Request, d *RoutingDecision) bool {
 			h = nil
 		}
 	}
-	if h == nil {
-		h = hosts[""]
+	return h
+}
+
+// AddsHost is NamesHost for the added routes.
+func (t *Table) AddsHost(name []byte) bool {
+	for _, hosts := range t.added {
+		if addedHostFor(hosts, name) != nil {
+			return true
+		}
 	}
-	if h == nil || h.hasAnyName() && !r.OnlyAdded && t.host(r.Host, r.Path) != nil {
-		return false
-	}
-	d.begin(h)
-	return true
+	return false
 }
 
 // HasAmbiguousTenant reports whether encoded slashes in the path could name another tenant.

@@ -14,6 +14,7 @@ import (
 	"jetway/proxy/certs"
 	"jetway/proxy/filter"
 	"jetway/proxy/http1"
+	"jetway/tenant"
 )
 
 // This file has what routes that are added at run time need, see balancer.Added.
@@ -40,6 +41,8 @@ func (x *exchange) followAdded() fault {
 		case rule.As == "":
 			r.dropNginxHeaders()
 			return faultIf(r.table.HasAmbiguousTenant(&r.routing, d), badPath)
+		case tenant.PathAmbiguity(r.head.Path) != "": // the path has chosen the rule, and the service may have no filter that refuses this
+			return badPath
 		}
 		r.routing.As = []byte(rule.As)
 		f := faultOf(r.table.FindHost(&r.routing, d))
@@ -110,7 +113,7 @@ func (s *Server) SetAddedListeners(list []ListenerConfig) map[string]error {
 		}
 		state, err := s.newListenerState(lc, before)
 		if err == nil {
-			if l.state.Store(state); s.listens && l.socket == nil {
+			if s.useState(l, state); s.listens && l.socket == nil {
 				l.takeOver(s.serviceManager)
 				err = l.bind()
 			}

@@ -65,6 +65,18 @@ func TestAddedRules(t *testing.T) {
 	s.want("OPTIONS added.test/cors\nOrigin: https://a.test\nAccess-Control-Request-Method: PUT", "status 204")
 }
 
+// TestDotsInAddedRuleForService: such a service can have no filters, and the configuration no reason to read paths at this host.
+func TestDotsInAddedRuleForService(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}}, rest: {hosts: ["*"], respond: 404}`, tenantsFile: "name,id\nacme,1\n"})
+	s.addHost(s.config.Proxy.Listeners[0].Name, map[string]filter.Rule{"/public": {Route: balancer.Rule{Added: &balancer.AddedRule{As: "app.test", Service: "app"}}}})
+	s.want("GET added.test/public/x", "X-Member: web/")
+	s.want("GET added.test/admin", "no_host")
+	for _, dots := range []string{"..", "%2e%2e", "..;"} {
+		s.want("GET added.test/public/"+dots+"/admin", "bad_path")
+	}
+}
+
 // addHost gives added.test on a listener one rule for each path.
 func (s *site) addHost(listener string, rules map[string]filter.Rule) {
 	set := filter.NewSet(zerolog.Nop())

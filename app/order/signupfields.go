@@ -210,10 +210,15 @@ func (e *Env) setHost(t *stored.Tenant, h Host, mustWork bool) (string, error) {
 	own, table := &list[0], e.Router.Table()
 	named, isServed := table.TenantsAt(own.Target, own.Path)
 	named = slices.DeleteFunc(named, func(name string) bool { return name == t.Name })
+	owners, _ := table.TenantsAt(own.Host, "") // with the pattern "*"
 	switch {
 	case !mustWork:
 	case table.NamesHost([]byte(own.Host)):
 		return "", fmt.Errorf("%s is a host of a service, so no tenant can have it", own.Host)
+	case table.AddsHost([]byte(own.Host)) && !hasHost(t, own.Host): // it would get the requests of that route
+		return "", fmt.Errorf("%s is a host of a route in Kubernetes, so no tenant can have it", own.Host)
+	case len(owners) > 0 && !hasHost(t, own.Host):
+		return "", fmt.Errorf("%s is the address of the tenant name %s, so it is no own host", own.Host, owners[0])
 	case !isServed:
 		return "", targetError{fmt.Errorf("no service takes own hosts at the target %s", own.Target)}
 	case len(named) > 0:

@@ -31,6 +31,12 @@ type routes struct {
 }
 
 func startRoutes(t *testing.T) *routes {
+	r := newRoutes(t)
+	r.start()
+	return r
+}
+
+func newRoutes(t *testing.T) *routes {
 	r := &routes{T: t, api: startAPIServer(t), http: harness.FreePort(t), https: harness.FreePort(t), pods: map[string]*harness.TestMember{}}
 	for _, name := range []string{"ns/a", "ns/b", "other/c", "/shared", "/private"} {
 		namespace, name, _ := strings.Cut(name, "/")
@@ -60,7 +66,6 @@ services:
       shared: {sub_domains: {worker: {}, mgt: {hosts: [shop.test/admin], allow_from: [10.0.0.0/8]}}}
       private: {tenant_range: 2}
 `, r.http, r.https, harness.FreePort(t), t.TempDir(), r.pods["shared"].Port, r.pods["private"].Port, userLine)
-	r.start()
 	return r
 }
 
@@ -396,4 +401,38 @@ func routesWithoutServer(r *routes) {
 	r.api.Misbehave(nil)
 	r.ingress("back", plain, "", "Prefix / b")
 	r.want("back.test/", "200 b")
+}
+
+// TestNoTenantGetsTheHostOfARoute: customers choose their own hosts, and would get the requests and cookies of another application.
+func TestNoTenantGetsTheHostOfARoute(t *testing.T) {
+	harness.Parallel(t)
+	r := newRoutes(t)
+	r.conf = strings.Replace(r.conf, "file: tenants.csv, keys_file: keys.csv", "store: true", 1)
+	r.start()
+	call := func(method, path string, want int) {
+		t.Helper()
+		req, _ := http.NewRequest(method, "http://jetway/api/v1/tenants"+path, nil)
+		res, err := r.j.Operator().Do(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer res.Body.Close()
+		if text, _ := io.ReadAll(res.Body); res.StatusCode != want || want == 422 && !strings.Contains(string(text), "host of a route") {
+			t.Errorf("%s: %d %s", path, res.StatusCode, text)
+		}
+	}
+	const target = "?target=shop.test"
+	call("POST", "?name=eve", 201)
+	call("PUT", "/eve/hosts/first.test"+target, 201)
+	for _, name := range []string{"first", "wiki", "wild@*.dev.test"} {
+		r.ingress(name, plain, "", "Prefix / b")
+	}
+	r.settle()
+	r.ingress("rest", plain, "defaultBackend: {service: {name: b, port: {name: http}}},", "Prefix / b")
+	r.want("free.test/", "200 b")
+	call("PUT", "/eve/hosts/wiki.test"+target, 422)
+	call("PUT", "/eve/hosts/x.dev.test"+target, 422)
+	call("PUT", "/eve/hosts/first.test"+target, 200)
+	call("PUT", "/eve/hosts/free.test"+target, 201)
+	r.want("wiki.test/", "200 b", "x.dev.test/", "200 b", "first.test/", "200 shared")
 }
