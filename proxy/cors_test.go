@@ -47,6 +47,13 @@ func TestCORSOnRefusals(t *testing.T) {
 	}
 }
 
+// TestCORSShowsRateLimit: a script learns what is left before it is refused.
+func TestCORSShowsRateLimit(t *testing.T) {
+	t.Parallel()
+	p := startFiltered(t, balancer.ClusterConfig{TenantLimits: tenant.Limits{Rate: 0.001, Burst: 5}, LimitHeaders: true}, mirrorMember(""), corsFor("*"))
+	p.expect(t, "GET /t/beta/\nOrigin: null", " 200 ", "Expose-Headers: Retry-After, RateLimit, RateLimit-Policy")
+}
+
 func TestCORSOwnHosts(t *testing.T) {
 	t.Parallel()
 	file, err := tenant.ReadCSV("name,id,hosts\nacme,42,acme.test=a.test\nbeta,7,beta.test=a.test\n", nil)

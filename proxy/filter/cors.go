@@ -111,7 +111,7 @@ func (c *CORS) New(*Env) (Filter, error) {
 				x.SetResponseHeader("Access-Control-Max-Age", age)
 				return
 			}
-			if x.Reason != "" {
+			if c := x.Route.Cluster; x.Reason != "" || c != nil && c.Config.LimitHeaders {
 				x.AddResponseHeader("Access-Control-Expose-Headers", "Retry-After, RateLimit, RateLimit-Policy, X-Request-Id")
 			}
 		}}, nil
