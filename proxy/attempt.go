@@ -171,6 +171,10 @@ func (a *attempt) connect(p *endpointPool, forceNew bool) fault {
 	}
 	if err != nil || !mc.reused {
 		c.readClock()
+		if err == nil && a.request.wouldLoop(mc) {
+			mc.discard()
+			err = errLoop
+		}
 	}
 	a.connectTime += c.recentTime.Sub(began)
 	switch {

@@ -8,12 +8,24 @@ import (
 	"time"
 
 	"jetway/balancer"
+	"jetway/internal/connlimit"
 	"jetway/proxy/tcp"
 )
 
 // errTimeoutButReachable means that a connection timed out although the member
 // was reachable at the same time.
 var errTimeoutButReachable = errors.New("a connection timed out, but the member accepts others")
+
+var errLoop = errors.New("this member is the listener of Jetway itself")
+
+// wouldLoop reports whether a connection to a member has the addresses with which the request has arrived, and the request
+// would take the same way again. It is enough to ask for new connections, because each round needs one more.
+func (r *request) wouldLoop(mc *memberConn) bool {
+	if connlimit.AddrOf(mc.LocalAddr()) != r.conn.addr || r.filters.ChangesPath() || r.filters.NewHost() != nil {
+		return false
+	}
+	return mc.RemoteAddr().String() == r.conn.socket.LocalAddr().String()
+}
 
 // DialMemberTCP opens a TCP connection to a member, as requests do. Health
 // checks use it, so that Jetway knows from them whether the member is
