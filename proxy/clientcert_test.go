@@ -6,11 +6,13 @@ import (
 	"io"
 	"net/url"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
 	"jetway/balancer"
 	"jetway/proxy/certs"
+	"jetway/test/harness"
 )
 
 // TestClientCertHeader: members get the verified certificate and nothing that the client claims, also at
@@ -52,4 +54,42 @@ func TestClientCertHeader(t *testing.T) {
 	f(balancer.CertHeaderWSO2, own, "\r\nX-Wso2-Client-Certificate: "+string(text)+"\r\n")
 	f(balancer.CertHeaderRFC9440, nil, " 200 ")
 	f("none", own, " 200 ")
+}
+
+// TestOtherCheckOfCertificates: no connection outlives the rules by which its handshake was accepted.
+func TestOtherCheckOfCertificates(t *testing.T) {
+	t.Parallel()
+	cert, other := newTestCert(t, "a.test"), newTestCert(t, "b.test")
+	optional := TLSConfig{Certificates: []certs.Certificate{{CertFile: cert.certFile, KeyFile: cert.keyFile}}, ClientCAFile: cert.certFile}
+	required, replaced := optional, optional
+	required.RequireClientCert, replaced.ClientCAFile = true, other.certFile
+	for _, next := range []*TLSConfig{&required, &replaced} {
+		p := startProxy(t, func(c *Config) { c.Listeners[0].TLS = &optional })
+		reload := func(to *TLSConfig) {
+			cfg := p.activeConfig.Load().Config
+			cfg.Listeners = slices.Clone(cfg.Listeners)
+			cfg.Listeners[0].TLS = to
+			commit, _, err := p.Prepare(cfg)
+			if err != nil {
+				t.Fatal(err)
+			}
+			commit()
+		}
+		one := harness.NewClient(tls.Client(dial(t, p.address), &tls.Config{RootCAs: cert.pool, ServerName: "a.test", Certificates: []tls.Certificate{cert.Certificate}}))
+		two := harness.DialHTTP2(t, p.address, "a.test")
+		for id := uint32(1); id < 7; id += 2 {
+			one.Send("GET / HTTP/1.1\r\nHost: b.test\r\n\r\n")
+			two.Get(id, "a.test", "/")
+			_, err := one.Await("GET", harness.ClientTimeout)
+			if r, _ := two.Await(id, nil); err != nil || r.Status == 0 || len(two.GoAways()) > 0 {
+				t.Fatalf("with the same rules: %v, %+v", err, r)
+			}
+			reload(&optional)
+		}
+		reload(next)
+		if err := one.AwaitEOF(harness.ClientTimeout); err != nil {
+			t.Errorf("HTTP/1.1: %v", err)
+		}
+		harness.Eventually(t, "the client with HTTP/2 must leave", func() bool { return len(two.GoAways()) > 0 })
+	}
 }

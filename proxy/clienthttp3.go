@@ -81,9 +81,7 @@ func (s *Server) wakeHTTP3Clients() {
 	if !slices.ContainsFunc(s.activeConfig.Load().secure, func(st *listenerState) bool { return st.HTTP3 }) {
 		return
 	}
-	which := func(c *clientConn) bool { return c.streams() != nil && c.listener.state.Load().HTTP3 }
-	s.idleConns.ResumeIf(which)
-	s.conns.closeIdleIf(which)
+	s.wakeIdle(func(c *clientConn) bool { return c.streams() != nil && c.listener.state.Load().HTTP3 })
 }
 
 // isSpare reports whether an HTTP/2 connection whose first frames are missing must close, because clients must leave. A browser

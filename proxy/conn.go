@@ -40,8 +40,9 @@ const (
 type clientConn struct {
 	server                *Server
 	listener              *listener
-	socket                net.Conn // as accepted; other goroutines may close or wake it
-	stream                tcp.Conn // for reading and writing: the socket, or TLS on top of it
+	outdated              *atomic.Bool // see listenerState; nil: no listener has accepted it
+	socket                net.Conn     // as accepted; other goroutines may close or wake it
+	stream                tcp.Conn     // for reading and writing: the socket, or TLS on top of it
 	tls                   bool
 	shardKey              uint32 // random, to spread connections over shards
 	addr                  netip.Addr
@@ -81,7 +82,8 @@ type clientConn struct {
 }
 
 func newClientConn(s *Server, l *listener, conn net.Conn) *clientConn {
-	return &clientConn{server: s, listener: l, socket: conn, stream: tcp.Conn{Conn: conn}, addr: connlimit.AddrOf(conn.RemoteAddr()), shardKey: rand.Uint32()}
+	return &clientConn{server: s, listener: l, outdated: l.state.Load().outdated, socket: conn, stream: tcp.Conn{Conn: conn},
+		addr: connlimit.AddrOf(conn.RemoteAddr()), shardKey: rand.Uint32()}
 }
 
 // fill reads once from the client. The read buffer can grow up to limit bytes.
@@ -225,7 +227,8 @@ func (c *clientConn) Expire() {
 // acceptsNoRequests reports whether the connection closes after the current
 // request.
 func (c *clientConn) acceptsNoRequests() bool {
-	return c.server.draining.Load() || c.listener.removed.Load() || c.requestCount > 0 && c.server.keepAlives.Load() == keepAlivesOffIdleClosed
+	return c.server.draining.Load() || c.listener.removed.Load() || c.outdated != nil && c.outdated.Load() ||
+		c.requestCount > 0 && c.server.keepAlives.Load() == keepAlivesOffIdleClosed
 }
 
 // localHost returns the address that the client connected to, in the form of a

@@ -44,9 +44,7 @@ func (s *Server) LeaveHTTP3Clients(ctx context.Context) {
 // may be on its way.
 func (s *Server) CloseIdleClientConnections() {
 	s.keepAlives.Store(keepAlivesOffIdleClosed)
-	used := func(c *clientConn) bool { return c.hadRequest.Load() }
-	s.idleConns.ResumeIf(used)
-	s.conns.closeIdleIf(used)
+	s.wakeIdle(func(c *clientConn) bool { return c.hadRequest.Load() })
 }
 
 // leavePoll is how often LeaveClients looks whether connections are left.

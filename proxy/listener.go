@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -31,6 +32,38 @@ type listenerState struct {
 	certs          *certs.Store
 	publicPortText string // PublicPort in decimal
 	altSvc         string // the line that offers HTTP/3; empty: none
+
+	// outdated is set when the listener begins to check client certificates in another way. The states until then share it.
+	outdated *atomic.Bool
+}
+
+// checksClientsLike reports whether both accept the same client certificates.
+func (st *listenerState) checksClientsLike(other *listenerState) bool {
+	none := &tls.Config{}
+	a, b := cmp.Or(st.tls, none), cmp.Or(other.tls, none)
+	return a.ClientAuth == b.ClientAuth && a.ClientCAs.Equal(b.ClientCAs)
+}
+
+// useState gives a listener another state. Only a handshake checks a certificate, so if that check changes, open connections
+// close after their request.
+func (s *Server) useState(l *listener, st *listenerState) {
+	before := l.state.Load()
+	if before == st {
+		return
+	}
+	if before != nil && st.checksClientsLike(before) {
+		st.outdated = before.outdated
+	}
+	if l.state.Store(st); before != nil && before.outdated != st.outdated {
+		before.outdated.Store(true)
+		s.wakeIdle(func(c *clientConn) bool { return c.outdated == before.outdated })
+	}
+}
+
+// wakeIdle makes idle connections look whether they must close.
+func (s *Server) wakeIdle(which func(*clientConn) bool) {
+	s.idleConns.ResumeIf(which)
+	s.conns.closeIdleIf(which)
 }
 
 func (s *Server) newListener(lc ListenerConfig) (*listener, error) {
@@ -46,7 +79,7 @@ func (s *Server) newListener(lc ListenerConfig) (*listener, error) {
 // newListenerState loads the configuration of a listener. before is the one
 // that it replaces; nil for a new listener.
 func (s *Server) newListenerState(lc ListenerConfig, before *listenerState) (*listenerState, error) {
-	st := &listenerState{ListenerConfig: lc}
+	st := &listenerState{ListenerConfig: lc, outdated: new(atomic.Bool)}
 	if st.PublicPort == 0 {
 		_, port, err := net.SplitHostPort(lc.Address)
 		if err != nil {

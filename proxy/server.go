@@ -410,7 +410,7 @@ func (s *Server) Prepare(cfg Config) (commit, abort func(), err error) {
 		s.resizeCache(&cfg)
 		s.activeConfig.Store(newActiveConfig(cfg, states, s.accessLogWriter))
 		for i, l := range next {
-			l.state.Store(states[i])
+			s.useState(l, states[i])
 		}
 		for _, old := range s.listeners {
 			if old.isAdded() {
@@ -437,8 +437,7 @@ func (s *Server) removeListener(l *listener, drain time.Duration) {
 	s.serviceManager.Release(l.state.Load().Address)
 	closeAll([]*listener{l})
 	of := func(c *clientConn) bool { return c.listener == l }
-	s.idleConns.ResumeIf(of)
-	s.conns.closeIdleIf(of)
+	s.wakeIdle(of)
 	time.AfterFunc(drain, func() { s.conns.closeIf(of) })
 }
 

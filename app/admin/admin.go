@@ -262,7 +262,7 @@ func New(cfg Config, src Dependencies, log zerolog.Logger) (*Server, error) {
 
 // Prepare reads the tokens and certificates of cfg, which must have the same
 // address as in New. They take effect when the caller calls commit. Open
-// connections keep the old ones.
+// connections keep the old certificate of the server.
 func (s *Server) Prepare(cfg Config) (commit func(), err error) {
 	a, err := newAuth(cfg)
 	if err != nil {

@@ -4,9 +4,11 @@ import (
 	"crypto/sha256"
 	"crypto/subtle"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -191,7 +193,7 @@ func operatorOf(r *http.Request) operator {
 // identify returns the operator who has a valid token or certificate. It compares
 // all tokens in constant time.
 func (a *auth) identify(r *http.Request) (operator, bool) {
-	if a.acceptsClientCerts && r.TLS != nil && len(r.TLS.VerifiedChains) > 0 {
+	if a.acceptsClientCerts && r.TLS != nil && slices.ContainsFunc(r.TLS.VerifiedChains, a.hasAuthorityOf) {
 		return operator{name: subject.Of(r.TLS.PeerCertificates[0]), scope: order.ScopeAll}, true
 	}
 	secret, ok := bearerToken(r)
@@ -207,6 +209,12 @@ func (a *auth) identify(r *http.Request) (operator, bool) {
 		}
 	}
 	return who, found
+}
+
+// hasAuthorityOf reports whether the chain of a handshake ends in a CA that still counts. The connection can be older than a reload.
+func (a *auth) hasAuthorityOf(chain []*x509.Certificate) bool {
+	_, err := chain[len(chain)-1].Verify(x509.VerifyOptions{Roots: a.tls.ClientCAs, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
+	return err == nil
 }
 
 // bearerToken returns the secret in the Authorization header.

@@ -3,6 +3,8 @@ package admin
 import (
 	"bufio"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -448,5 +450,22 @@ func TestAuditOfUnsaidStatus(t *testing.T) {
 	}
 	if log := s.log.String(); !strings.Contains(log, `"path":"/debug/pprof/symbol","status":200,"message":"change requested through the admin API"`) {
 		t.Fatalf("log lacks the action: %s", log)
+	}
+}
+
+// TestRemovedAuthority: a connection that is older than the reload makes no operator any more.
+func TestRemovedAuthority(t *testing.T) {
+	cert, text, key := harness.Certificate(t, "ann")
+	_, other, _ := harness.Certificate(t, "bob")
+	pair, r := tokens(t, text+key), stranger("GET", "/api/v1/config")
+	r.TLS = &tls.ConnectionState{PeerCertificates: []*x509.Certificate{cert}, VerifiedChains: [][]*x509.Certificate{{cert}}}
+	for authorities, want := range map[string]bool{text: true, other + text: true, other: false} {
+		a, err := newAuth(Config{CertFile: pair, KeyFile: pair, ClientCAFile: tokens(t, authorities)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, got := a.identify(r); got != want {
+			t.Errorf("it is an operator: %v, want %v", got, want)
+		}
 	}
 }
