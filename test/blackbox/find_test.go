@@ -35,7 +35,7 @@ func TestSystemConfiguration(t *testing.T) {
 		t.Helper()
 		cmd := exec.Command(unshare, withEtc(args...)...)
 		cmd.Dir = dir
-		out, _ := cmd.CombinedOutput()
+		out, _ := harness.Output(cmd)
 		if cmd.ProcessState.ExitCode() != code || !bytes.Contains(out, []byte(want)) {
 			t.Errorf("jetway %s exited with %d, want %d and %q:\n%s", strings.Join(args, " "), cmd.ProcessState.ExitCode(), code, want, out)
 		}

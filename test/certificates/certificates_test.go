@@ -132,7 +132,7 @@ func (s *site) get(t testing.TB, secure bool, host string) *http.Response {
 // command runs a command for operators of a load balancer and returns its output.
 func command(t testing.TB, j *harness.Jetway, args ...string) string {
 	t.Helper()
-	out, err := exec.Command(harness.Binary(t), append(args, "--admin", "unix:"+j.Socket())...).CombinedOutput()
+	out, err := harness.Output(exec.Command(harness.Binary(t), append(args, "--admin", "unix:"+j.Socket())...))
 	if err != nil {
 		t.Errorf("%q: %v: %s", args, err, out)
 	}

@@ -169,7 +169,7 @@ func (m *machine) try(line string) (ok bool, output string) {
 		Replace(line))
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Dir = m.root + "/etc/jetway"
-	out, err := cmd.CombinedOutput()
+	out, err := harness.Output(cmd)
 	return err == nil, string(out)
 }
 

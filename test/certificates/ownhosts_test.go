@@ -354,7 +354,7 @@ services: {app: {hosts: ["*.shop.test", www.test], domains: {d: {}}}}
 	run := func(args ...string) (string, error) {
 		cmd := exec.Command(harness.Binary(t), args...)
 		cmd.Dir, cmd.Env = ja.Dir, append(cmd.Environ(), "RUNTIME_DIRECTORY="+ja.RuntimeDir)
-		out, err := cmd.CombinedOutput()
+		out, err := harness.Output(cmd)
 		return string(out), err
 	}
 	tenants := func(args ...string) (string, error) { return run(append([]string{"tenants"}, args...)...) }

@@ -216,7 +216,7 @@ func (p *pod) runFor(limit time.Duration, args ...string) (output string, err er
 	defer cancel()
 	cmd := exec.CommandContext(ctx, harness.Binary(p.t), args...)
 	cmd.Dir, cmd.Env = p.Dir, append(os.Environ(), "STATE_DIRECTORY="+filepath.Dir(p.state()), "RUNTIME_DIRECTORY="+p.RuntimeDir)
-	out, err := cmd.CombinedOutput()
+	out, err := harness.Output(cmd)
 	return string(out), err
 }
 

@@ -14,7 +14,7 @@ import (
 func (j *Jetway) Upgrade(t testing.TB, args ...string) (output string, err error) {
 	t.Helper()
 	cmd := exec.Command(Binary(t), append([]string{"upgrade", "-o", "json", "--admin", "unix:" + j.Socket()}, args...)...)
-	out, err := cmd.CombinedOutput()
+	out, err := Output(cmd)
 	if err != nil {
 		return string(out), err
 	}

@@ -129,7 +129,7 @@ func (b *balancer) call(method, path, body string, result any, headers ...string
 func (b *balancer) run(t *testing.T, args ...string) {
 	harness.EventuallyNil(t, fmt.Sprint("jetway ", args), func() error {
 		cmd := exec.Command(harness.Binary(t), append(args, "--admin", "unix:"+b.Socket())...)
-		out, err := cmd.CombinedOutput()
+		out, err := harness.Output(cmd)
 		if err != nil {
 			t.Logf("jetway %v at %s: %v: %s", args, b.name, err, out)
 		}

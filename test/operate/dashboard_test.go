@@ -78,7 +78,7 @@ func (s *scene) after(what string, do func(), pattern string) {
 // run runs a command of operators for lb1 (0) or lb2 (1).
 func (s *scene) run(balancer int, args ...string) string {
 	s.t.Helper()
-	out, err := exec.Command(harness.Binary(s.t), append(args, "--admin", s.demo.Admin[balancer])...).CombinedOutput()
+	out, err := harness.Output(exec.Command(harness.Binary(s.t), append(args, "--admin", s.demo.Admin[balancer])...))
 	if err != nil {
 		s.t.Fatalf("jetway %v: %v %s", args, err, out)
 	}

@@ -103,7 +103,7 @@ func (d demo) scale(t *testing.T, to string) {
 	t.Helper()
 	harness.Eventually(t, "one of them takes an order of size "+to, func() bool {
 		for _, admin := range []string{d.lb1, d.lb2} {
-			out, err := exec.Command(harness.Binary(t), "scale", "as.elastic.domain", to, "--admin", admin).CombinedOutput()
+			out, err := harness.Output(exec.Command(harness.Binary(t), "scale", "as.elastic.domain", to, "--admin", admin))
 			if err == nil {
 				return true
 			}

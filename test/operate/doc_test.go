@@ -49,7 +49,7 @@ func runWith(t testing.TB, code int, env []string, args ...string) string {
 	if got := cmd.ProcessState.ExitCode(); got != code {
 		t.Fatalf("jetway %s exited with %d, want %d:\n%s", strings.Join(args, " "), got, code, &out)
 	}
-	return out.String()
+	return harness.WithoutProgress(out.String())
 }
 
 // site is one Jetway with one member.

@@ -178,7 +178,7 @@ func (s site) findCommand(t *testing.T, cookies string) {
 	}
 	cmd := exec.Command(harness.Binary(t), "sessions", "find", url, "--cookie", "-", "-o", "json", "--admin", s.Admin)
 	cmd.Stdin = strings.NewReader("Cookie: " + cookies + "\n")
-	out, err := cmd.CombinedOutput()
+	out, err := harness.Output(cmd)
 	var v sessionView
 	if err != nil || json.Unmarshal(out, &v) != nil || v.Result != "kept" {
 		t.Errorf("sessions find --cookie -: %v\n%s", err, out)

@@ -322,7 +322,7 @@ func TestLongRequest(t *testing.T) {
 // command runs a command of operators.
 func (s *upgradedSite) command(t *testing.T, args ...string) string {
 	t.Helper()
-	out, err := exec.Command(harness.Binary(t), append(args, "--admin", "unix:"+s.Socket())...).CombinedOutput()
+	out, err := harness.Output(exec.Command(harness.Binary(t), append(args, "--admin", "unix:"+s.Socket())...))
 	if err != nil {
 		t.Errorf("%v: %v: %s", args, err, out)
 	}

@@ -276,7 +276,7 @@ func (b *balancer) run(program string, args ...string) (output string, err error
 	defer cancel()
 	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Dir, cmd.Env = b.Dir, append(os.Environ(), "STATE_DIRECTORY="+filepath.Dir(b.state()), "RUNTIME_DIRECTORY="+b.RuntimeDir)
-	out, err := cmd.CombinedOutput()
+	out, err := harness.Output(cmd)
 	return string(out), err
 }
 

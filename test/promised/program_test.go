@@ -45,7 +45,7 @@ func (s *site) run(args string) string {
 	s.t.Helper()
 	c := exec.Command(harness.Binary(s.t), strings.Fields(args)...)
 	c.Dir = s.Dir
-	out, err := c.CombinedOutput()
+	out, err := harness.Output(c)
 	if err != nil {
 		s.t.Fatalf("jetway %s: %v\n%s", args, err, out)
 	}

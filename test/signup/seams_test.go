@@ -134,7 +134,7 @@ func TestNamesOverHTTPS(t *testing.T) {
 		_, err := b.run(t, args...)
 		contains(t, fmt.Sprint(err), "no wildcard certificate covers a.b.app.test")
 	}
-	out, _ := exec.CommandContext(t.Context(), harness.Binary(t), "dashboard", "--admin", "unix:"+b.Socket()).CombinedOutput()
+	out, _ := harness.Output(exec.CommandContext(t.Context(), harness.Binary(t), "dashboard", "--admin", "unix:"+b.Socket()))
 	contains(t, string(out), "open https://lb.test:8443/ and log in with a token")
 }
 

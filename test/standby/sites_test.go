@@ -241,7 +241,7 @@ func (s *site) says(t *testing.T, text string, args ...string) {
 }
 
 func (s *site) command(t *testing.T, args ...string) (string, error) {
-	out, err := exec.Command(harness.Binary(t), append(args, "--admin", s.Admin)...).CombinedOutput()
+	out, err := harness.Output(exec.Command(harness.Binary(t), append(args, "--admin", s.Admin)...))
 	return string(out), err
 }
 

@@ -249,7 +249,7 @@ func (c *cells) run(lb, code int, has string, args ...string) string {
 	if cmd.Run(); cmd.ProcessState.ExitCode() != code || !strings.Contains(out.String(), has) {
 		c.t.Fatalf("jetway %s: exit code %d, want %d with %q:\n%s", strings.Join(args, " "), cmd.ProcessState.ExitCode(), code, has, out)
 	}
-	return out.String()
+	return harness.WithoutProgress(out.String())
 }
 
 func cutoverArgs(to string, command ...string) []string {

@@ -108,7 +108,7 @@ func (s *releaseScene) release(lb int, args, want string) {
 	ctx, cancel := context.WithTimeout(s.t.Context(), 3*time.Minute)
 	defer cancel()
 	began := time.Now()
-	out, err := exec.CommandContext(ctx, harness.Binary(s.t), append(strings.Fields("release "+args), "--admin", "unix:"+s.lbs[lb].Socket())...).CombinedOutput()
+	out, err := harness.Output(exec.CommandContext(ctx, harness.Binary(s.t), append(strings.Fields("release "+args), "--admin", "unix:"+s.lbs[lb].Socket())...))
 	if s.t.Logf("%s: %v after %s\n%s", args, err, time.Since(began).Round(100*time.Millisecond), out); !strings.Contains(fmt.Sprint(string(out), err), want) {
 		s.t.Fatalf("expected %q", want)
 	}

@@ -59,7 +59,7 @@ services: {app: {hosts: ["*"], domains: {a: {}}}}
 		t.Helper()
 		cmd := exec.Command(harness.Binary(t), strings.Fields(args)...)
 		cmd.Dir, cmd.Env = j.Dir, append(os.Environ(), "RUNTIME_DIRECTORY="+j.RuntimeDir)
-		out, _ := cmd.CombinedOutput()
+		out, _ := harness.Output(cmd)
 		for _, want := range wants {
 			if !strings.Contains(string(out), want) {
 				t.Fatalf("%s: no %q in\n%s", args, want, out)

@@ -251,7 +251,7 @@ func (b *balancer) endCutover(t *testing.T, tenant int, verb string) string {
 }
 
 func (b *balancer) run(args ...string) string {
-	out, _ := exec.Command(b.binary, append(args, "--admin", "unix:"+b.Socket())...).CombinedOutput() // its text says enough
+	out, _ := harness.Output(exec.Command(b.binary, append(args, "--admin", "unix:"+b.Socket())...)) // its text says enough
 	return string(out)
 }
 
