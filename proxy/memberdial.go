@@ -21,7 +21,7 @@ var errLoop = errors.New("this member is the listener of Jetway itself")
 // wouldLoop reports whether a connection to a member has the addresses with which the request has arrived, and the request
 // would take the same way again. It is enough to ask for new connections, because each round needs one more.
 func (r *request) wouldLoop(mc *memberConn) bool {
-	if connlimit.AddrOf(mc.LocalAddr()) != r.conn.addr || r.filters.ChangesPath() || r.filters.NewHost() != nil {
+	if mc.isStream || connlimit.AddrOf(mc.LocalAddr()) != r.conn.addr || r.filters.ChangesPath() || r.filters.NewHost() != nil {
 		return false
 	}
 	return mc.RemoteAddr().String() == r.conn.socket.LocalAddr().String()

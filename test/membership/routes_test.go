@@ -428,7 +428,8 @@ func TestNoTenantGetsTheHostOfARoute(t *testing.T) {
 		r.ingress(name, plain, "", "Prefix / b")
 	}
 	r.settle()
-	r.ingress("rest", plain, "defaultBackend: {service: {name: b, port: {name: http}}},", "Prefix / b")
+	r.apply(`{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {namespace: ns, name: rest},
+  spec: {ingressClassName: nginx, defaultBackend: {service: {name: b, port: {name: http}}}}}`)
 	r.want("free.test/", "200 b")
 	call("PUT", "/eve/hosts/wiki.test"+target, 422)
 	call("PUT", "/eve/hosts/x.dev.test"+target, 422)
