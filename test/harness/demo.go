@@ -26,6 +26,7 @@ type Demo struct {
 // stops when the test ends.
 func StartDemo(t testing.TB) *Demo {
 	t.Helper()
+	AwaitRoom(t)
 	cmd := exec.Command(Binary(t), "demo")
 	cmd.Dir = t.TempDir()
 	d := &Demo{PIDs: map[string][]int{}, RuntimeDir: newRuntimeDir(t)}

@@ -98,6 +98,7 @@ var starter = sync.OnceValue(func() chan<- func() {
 
 func startProcess(t testing.TB, cmd *exec.Cmd) *Process {
 	t.Helper()
+	AwaitRoom(t)
 	p := &Process{Name: cmd.Args[0], t: t, cmd: cmd, gone: make(chan struct{})}
 	cmd.Stdout, cmd.Stderr = &p.log, &p.log
 	if err := StartCommand(cmd); err != nil {

@@ -84,6 +84,7 @@ func newWorld(t testing.TB, s setup) *world {
 	for _, tool := range []string{"ip", "keepalived", "nft"} {
 		harness.RequireTool(t, tool)
 	}
+	harness.AwaitRoom(t)
 	id := os.Getpid() % 200 // worlds are separate, so they can have the same addresses
 	w := &world{setup: s, t: t, prefix: fmt.Sprintf("jw%d-%d-", os.Getpid(), worlds.Add(1)), net: fmt.Sprintf("10.77.%d.", id), bits: "/24", dir: t.TempDir(), held: make(chan struct{})}
 	if s.ipv6 {
