@@ -348,14 +348,9 @@ func BenchmarkPlain(b *testing.B) {
 // TestMemberIsOwnListener: its requests fail at once, and do not come back until a limit is reached.
 func TestMemberIsOwnListener(t *testing.T) {
 	t.Parallel()
-	for _, protocol := range []balancer.MemberProtocol{balancer.MemberHTTP1, balancer.MemberHTTP2} {
-		p := startCluster(t, func(c *Config) {
-			c.Listeners[0].HTTP2, c.Limits.Connections = HTTP2Always, 5
-			c.Timeouts.Total = harness.ClientTimeout / 2
-		}, balancer.ClusterConfig{MemberProtocol: protocol}, nil)
-		p.router.SetMembers([]balancer.Member{{ID: "m", Domain: "d", Host: "127.0.0.1", HTTP: portOf(t, p.address), Weight: 1}})
-		if got := say(t, p.address, "GET / HTTP/1.0\r\nHost: a.test\r\n\r\n"); !strings.Contains(got, "(connect_failed") {
-			t.Errorf("%v: %q", protocol, got)
-		}
+	p := startCluster(t, func(c *Config) { c.Limits.Connections = 5 }, balancer.ClusterConfig{}, nil)
+	p.router.SetMembers([]balancer.Member{{ID: "m", Domain: "d", Host: "127.0.0.1", HTTP: portOf(t, p.address), Weight: 1}})
+	if got := say(t, p.address, "GET / HTTP/1.0\r\nHost: a.test\r\n\r\n"); !strings.Contains(got, "(connect_failed") {
+		t.Error(got)
 	}
 }

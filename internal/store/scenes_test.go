@@ -305,7 +305,7 @@ func TestReturnWithoutPeersWaitsForTheDatabase(t *testing.T) {
 				time.Sleep(time.Millisecond)
 			}
 			if got := of(p).orders.Get("k").Value; got != want || time.Since(began) > 3*time.Second {
-				t.Errorf("it serves after %v, with the order %q", time.Since(began), got)
+				t.Errorf("down %v: it serves after %v, with the order %q", isDown, time.Since(began), got)
 			}
 		})
 	}

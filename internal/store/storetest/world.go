@@ -194,6 +194,9 @@ func (w *World) Heal() {
 // Contacts implements store.Network. Peers are connected if one of the two has the other in its configuration, or if
 // neither has any, as with gossip.
 func (p *Process) Contacts() (list []store.Contact) {
+	if p.Host.IsAlone {
+		return nil
+	}
 	p.world.Lock()
 	defer p.world.Unlock()
 	for _, h := range p.world.Hosts {
