@@ -62,7 +62,8 @@ part_build() {
 }
 
 part_races() {
-  step "go test -race, three times, nothing skipped" env JETWAY_REQUIRE_ALL=1 go test $race_flags -count=3 -timeout 60m ./...
+  step "go test -race, three times, nothing skipped" env JETWAY_REQUIRE_ALL=1 go test $race_flags -count=3 -timeout 60m $(go list ./... | grep -v '^jetway/test')
+  step "the same for black-box tests" env JETWAY_REQUIRE_ALL=1 go test -race -count=3 -timeout 120m ./test/...
   step "black-box tests, $repeat times" env JETWAY_REQUIRE_ALL=1 JETWAY_BINARY="$binary/jetway" \
     go test -count="$repeat" -timeout 120m ./test/blackbox
 }

@@ -5,8 +5,8 @@
 export GORACE=atexit_sleep_ms=50
 
 # With several threads, the timers of testing/synctest can crash the race detector (golang/go#78156).
-# It finds races by the order that locks and channels give, so it needs only one.
-race_flags="-race -cpu 1 -parallel 4"
+# It finds races by the order that locks and channels give, so it needs only one. Tests that shared it would starve each other.
+race_flags="-race -cpu 1 -parallel 1"
 
 passed=0
 failed=0
