@@ -186,6 +186,9 @@ func (j *Jetway) Socket() string {
 func (j *Jetway) Operator() *http.Client {
 	return &http.Client{Timeout: ClientTimeout, Transport: &http.Transport{DisableKeepAlives: true,
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+			for j.Socket() == "" && ctx.Err() == nil && j.Process != nil && Running(j.Current()) { // the listeners open before it
+				time.Sleep(5 * time.Millisecond)
+			}
 			return new(net.Dialer).DialContext(ctx, "unix", j.Socket())
 		}}}
 }

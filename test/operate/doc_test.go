@@ -100,6 +100,8 @@ func (s site) ask(t testing.TB, raw string) *harness.Answer {
 	if err != nil {
 		t.Fatal(err)
 	}
+	c.CloseWrite()
+	c.AwaitEOF(harness.ClientTimeout) // Jetway counts a request after its response, and before it closes
 	c.Close()
 	return a
 }
