@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"encoding/base64"
 	"io"
+	"net"
 	"net/url"
 	"os"
 	"slices"
@@ -92,4 +93,50 @@ func TestOtherCheckOfCertificates(t *testing.T) {
 		}
 		harness.Eventually(t, "the client with HTTP/2 must leave", func() bool { return len(two.GoAways()) > 0 })
 	}
+}
+
+// TestOtherCheckOfConnections: the same holds for all else that only the beginning of a connection checks or says.
+func TestOtherCheckOfConnections(t *testing.T) {
+	t.Parallel()
+	f := func(p *testProxy, conn net.Conn, change func(*Config)) {
+		t.Helper()
+		c := harness.NewClient(conn)
+		for _, change := range []func(*Config){func(*Config) {}, func(*Config) {}, change} {
+			c.Send("GET / HTTP/1.1\r\nHost: b.test\r\n\r\n")
+			if _, err := c.Await("GET", harness.ClientTimeout); err != nil {
+				t.Fatalf("with the same rules: %v", err)
+			}
+			cfg := p.activeConfig.Load().Config
+			cfg.Listeners = slices.Clone(cfg.Listeners)
+			change(&cfg)
+			commit, _, err := p.Prepare(cfg)
+			if err != nil {
+				t.Fatal(err)
+			}
+			commit()
+		}
+		if err := c.AwaitEOF(harness.ClientTimeout); err != nil {
+			t.Error(err)
+		}
+	}
+	key := siteKey(t)
+	asSite, err := siteTLS(key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := startProxy(t, func(c *Config) { c.Site, c.SiteLink = "eu", &SiteLink{Listen: "127.0.0.1:00", KeyFile: key} }) // a reload tells listeners apart by this text
+	f(p, tls.Client(dial(t, p.Addresses()[1].String()), asSite), func(*Config) {
+		if err := os.Rename(siteKey(t), key); err != nil {
+			t.Fatal(err)
+		}
+	})
+
+	p = startProxy(t, func(c *Config) { c.Listeners[0].ProxyProtocol = true })
+	claims := dial(t, p.address)
+	io.WriteString(claims, "PROXY TCP4 10.0.0.1 10.0.0.2 1 80\r\n")
+	f(p, claims, func(c *Config) { c.Listeners[0].ProxyProtocol = false })
+	f(p, dial(t, p.address), func(c *Config) { c.Listeners[0].TLSInFront = true })
+
+	p = startProxy(t, func(*Config) {})
+	f(p, dial(t, p.address), func(c *Config) { c.Listeners[0].TLS = &TLSConfig{} })
 }

@@ -1,16 +1,18 @@
 package proxy
 
 import (
-	"cmp"
+	"bytes"
 	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"time"
 
+	"jetway/internal/sharedkey"
 	"jetway/internal/systemd"
 	"jetway/proxy/certs"
 	"jetway/proxy/tcp"
@@ -32,19 +34,25 @@ type listenerState struct {
 	certs          *certs.Store
 	publicPortText string // PublicPort in decimal
 	altSvc         string // the line that offers HTTP/3; empty: none
+	siteKeys       [][]byte
 
-	// outdated is set when the listener begins to check client certificates in another way. The states until then share it.
+	// outdated is set when the listener begins to check new connections in another way. The states until then share it.
 	outdated *atomic.Bool
 }
 
-// checksClientsLike reports whether both accept the same client certificates.
+// checksClientsLike reports whether both accept the same connections, and believe the same of them, see clientConn.setUp.
 func (st *listenerState) checksClientsLike(other *listenerState) bool {
-	none := &tls.Config{}
-	a, b := cmp.Or(st.tls, none), cmp.Or(other.tls, none)
-	return a.ClientAuth == b.ClientAuth && a.ClientCAs.Equal(b.ClientCAs)
+	if st.ProxyProtocol != other.ProxyProtocol || st.TLSInFront != other.TLSInFront {
+		return false
+	}
+	a, b := st.tls, other.tls
+	if a == nil || b == nil {
+		return a == b
+	}
+	return a.ClientAuth == b.ClientAuth && a.ClientCAs.Equal(b.ClientCAs) && slices.EqualFunc(st.siteKeys, other.siteKeys, bytes.Equal)
 }
 
-// useState gives a listener another state. Only a handshake checks a certificate, so if that check changes, open connections
+// useState gives a listener another state. A connection is checked only at its beginning, so if that check changes, open ones
 // close after their request.
 func (s *Server) useState(l *listener, st *listenerState) {
 	before := l.state.Load()
@@ -94,7 +102,9 @@ func (s *Server) newListenerState(lc ListenerConfig, before *listenerState) (*li
 	st.publicPortText = strconv.Itoa(int(st.PublicPort))
 	var err error
 	if lc.SiteKeyFile != "" {
-		st.tls, err = siteTLS(lc.SiteKeyFile)
+		if st.siteKeys, err = readSiteKeys(lc.SiteKeyFile); err == nil {
+			st.tls, err = sharedkey.Sites.TLS(st.siteKeys)
+		}
 		return st, err
 	}
 	if lc.TLS == nil {

@@ -59,11 +59,15 @@ func (c *Config) allListeners() []ListenerConfig {
 
 // siteTLS returns the TLS configuration for connections between sites, on both sides.
 func siteTLS(keyFile string) (*tls.Config, error) {
-	secrets, err := sharedkey.Sites.Read(keyFile, "site_link.key_file")
+	secrets, err := readSiteKeys(keyFile)
 	if err != nil {
 		return nil, err
 	}
 	return sharedkey.Sites.TLS(secrets)
+}
+
+func readSiteKeys(file string) ([][]byte, error) {
+	return sharedkey.Sites.Read(file, "site_link.key_file")
 }
 
 // siteState is what a request has to do with other sites. Only the files of sites use it.
