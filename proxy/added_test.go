@@ -17,6 +17,7 @@ import (
 	"regexp"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -24,8 +25,10 @@ import (
 
 	"jetway/balancer"
 	"jetway/proxy"
+	"jetway/proxy/cache"
 	"jetway/proxy/certs"
 	"jetway/proxy/filter"
+	"jetway/test/harness"
 )
 
 // TestAddedRules: each has its own access, login and way, as the routes of Kubernetes do.
@@ -240,4 +243,36 @@ func TestAddedListeners(t *testing.T) {
 	if s.SetAddedListeners(nil); len(s.Addresses()) != 1 {
 		t.Errorf("it still listens on %v", s.Addresses())
 	}
+}
+
+// TestAddedClientCertInBackground: the cache can refresh a response that only clients with a certificate get.
+func TestAddedClientCertInBackground(t *testing.T) {
+	t.Parallel()
+	var verified atomic.Int64
+	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}}`, app: func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Ssl-Client-Verify") == "SUCCESS" {
+			verified.Add(1)
+		}
+		w.Header().Set("Cache-Control", "public, max-age=1, stale-while-revalidate=6000")
+		w.Header().Set("Age", "700")
+	}})
+	s.want("GET app.test/", "status 200") // it accepts connections
+	s.SetAddedListeners([]proxy.ListenerConfig{{Name: "added", Address: "127.0.0.1:0", PublicPort: 443, TLS: new(proxy.TLSConfig)}})
+	authority := issue(nil, 1, "ca")
+	s.SetAddedCertificates(proxy.AddedCertificates{ByListener: map[string]certs.Added{"added": {"*": {issue(nil, 1, "added.test")}}}, Clients: map[string]*x509.CertPool{"*": x509.NewCertPool()}})
+	s.addHost("added", map[string]filter.Rule{"/": {Filters: filter.Config{ClientCert: &filter.ClientCert{Authorities: authority.Certificate},
+		Cache: &filter.Cache{Options: cache.Options{MaxBody: 1 << 10}}}}})
+	ann := &tls.Config{ServerName: "added.test", InsecureSkipVerify: true, Certificates: []tls.Certificate{*issue(authority, 2, "ann")}}
+	c := harness.NewClient(must(tls.Dial("tcp", s.Addresses()[1].String(), ann)))
+	defer c.Close()
+	hits := int64(0)
+	harness.Eventually(t, "the member gets a request that no client waits for", func() bool {
+		c.Send("GET / HTTP/1.1\r\nHost: added.test\r\n\r\n")
+		if r := must(c.Await("GET", harness.ClientTimeout)); strings.Contains(string(r.Head), "; hit") {
+			hits++
+		} else {
+			verified.Add(-1)
+		}
+		return hits > 0 && verified.Load() > 0
+	})
 }

@@ -173,7 +173,7 @@ func (r *request) repeatInBackground() {
 	}
 	nobody, end := net.Pipe()
 	other := &clientConn{server: s, listener: c.listener, socket: silentConn{nobody}, stream: tcp.Conn{Conn: silentConn{nobody}}, shardKey: c.shardKey,
-		tls: c.tls, addr: c.addr, addrText: c.addrText, sni: c.sni, cert: c.cert, tlsInFrontPort: c.tlsInFrontPort, fromSite: c.fromSite,
+		tls: c.tls, addr: c.addr, addrText: c.addrText, sni: c.sni, cert: c.cert, shown: c.shown, tlsInFrontPort: c.tlsInFrontPort, fromSite: c.fromSite,
 		in: tcp.Buffer{Pool: &s.headBuffers}, background: true, consent: r.filters.GivenConsent()}
 	head := bytes.Clone(r.sentHead)
 	go func() {
