@@ -242,6 +242,23 @@ func (t *Table) AddsHost(name []byte) bool {
 	return false
 }
 
+// addressesOfRoutes is TakenAddress for the added routes. It returns the hosts that name the tenant and have a route of their
+// own, while those of a tenant with a usual name share one.
+func (t *Table) addressesOfRoutes(name, usualName string) (taken []string) {
+	own, _ := t.tenants.Identifier("").Addresses(name)
+	usual, _ := t.tenants.Identifier("").Addresses(usualName)
+	for _, hosts := range t.added {
+		for i, host := range own {
+			at, shared := addedHostFor(hosts, []byte(host)), addedHostFor(hosts, []byte(usual[i]))
+			isServed := shared != nil || hosts[""] != nil || t.host([]byte(usual[i]), nil) != nil
+			if isServed && at != nil && at != shared && !t.NamesHost([]byte(host)) {
+				taken = append(taken, host)
+			}
+		}
+	}
+	return taken
+}
+
 // HasAmbiguousTenant reports whether encoded slashes in the path could name another tenant.
 func (t *Table) HasAmbiguousTenant(r *Request, d *RoutingDecision) bool {
 	return t.tenants.NamesMatter() && d.Host.identify.EncodedSlashesAmbiguous(r.Path)

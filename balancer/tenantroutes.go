@@ -42,6 +42,21 @@ func (t *Table) TenantsAt(host, path string) (names []string, isServed bool) {
 	return h.identify.AllNames(&req), h.takesOwnHosts()
 }
 
+// TenantsAtAnyName returns the tenants that a host names where a pattern "*" takes it: of the configuration, with or without a
+// path, or of an added route.
+func (t *Table) TenantsAtAnyName(host string) (names []string) {
+	patterns := append(slices.Clone(t.folders[""]), t.hosts[""])
+	for _, hosts := range t.added {
+		patterns = append(patterns, hosts[""])
+	}
+	for _, h := range patterns {
+		if h != nil {
+			names = append(names, h.identify.AllNames(&tenant.Request{Host: []byte(host), Path: []byte("/")})...)
+		}
+	}
+	return names
+}
+
 // LeadsTo reports whether requests for the target of an own host, which can have a path, get to a host pattern.
 func (t *Table) LeadsTo(target string, h *Host) bool {
 	host, path, _ := strings.Cut(target, "/")
@@ -105,15 +120,15 @@ func (t *Table) OnlyTarget(name string) (string, error) {
 	return "", errors.New("the target is missing; expected the host at which Jetway serves the tenant, which can have a path")
 }
 
-// TakenAddress returns an address that a tenant with this name would have like all others, but that the configuration uses
-// for something else, such as www.example.com beside *.example.com; empty: there is none. An address is meant for the tenant
+// TakenAddress returns an address that a tenant with this name would have like all others, but that the configuration or a
+// route uses for something else, such as www.example.com beside *.example.com; empty: there is none. An address is meant for the tenant
 // if the configuration lists its name, or if the service has rules of its own that find it there.
 func (t *Table) TakenAddress(name string) string {
 	const other = "x0-another-name"
 	if t.ListsName(name) != "" {
 		return ""
 	}
-	var taken []string
+	taken := t.addressesOfRoutes(name, other)
 	for _, h := range t.hosts {
 		if !h.clusters[0].Config.HasDomain() {
 			continue

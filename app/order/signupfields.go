@@ -54,7 +54,11 @@ func (e *Env) newName(given string) (string, error) {
 		return "", badField("name", `is "known", which is a route of this API; expected another one`)
 	}
 	if address := e.Router.Table().TakenAddress(name); address != "" && !e.Stored.Named(name).Exists() {
-		return "", conflict(&FieldError{"name", fmt.Errorf("the name %s is taken, because the configuration uses %s for something else", name, address)})
+		user := "the configuration"
+		if table := e.Router.Table(); table.AddsHost([]byte(address)) && !table.NamesHost([]byte(address)) {
+			user = "a route in Kubernetes"
+		}
+		return "", conflict(&FieldError{"name", fmt.Errorf("the name %s is taken, because %s uses %s for something else", name, user, address)})
 	}
 	if hosts := e.Router.Table().DeepHostsOf(name); len(hosts) > 0 && !slices.ContainsFunc(hosts, e.CanCertify) && !e.Stored.Named(name).Exists() {
 		return "", badField("name", fmt.Sprintf("has a dot, so no wildcard certificate covers %s; expected a name without dots", hosts[0]))
@@ -210,7 +214,7 @@ func (e *Env) setHost(t *stored.Tenant, h Host, mustWork bool) (string, error) {
 	own, table := &list[0], e.Router.Table()
 	named, isServed := table.TenantsAt(own.Target, own.Path)
 	named = slices.DeleteFunc(named, func(name string) bool { return name == t.Name })
-	owners, _ := table.TenantsAt(own.Host, "") // with the pattern "*"
+	owners := table.TenantsAtAnyName(own.Host)
 	switch {
 	case !mustWork:
 	case table.NamesHost([]byte(own.Host)):

@@ -214,4 +214,7 @@ func TestNoTenantGetsTheAddressOfAnother(t *testing.T) {
 	b.must(t, "POST", "/tenants", `{"name": "eve", "hosts": [{"host": "www.eve.test"}]}`)
 	contains(t, b.call("PUT", "/tenants/eve/hosts/acme.app.test", "").Error, "is the address of the tenant name acme")
 	contains(t, b.get("acme.app.test", ""), "shared acme")
+	b.WriteFile(t, "loadbalancer.conf", strings.Replace(b.conf, `["*.app.test"]`, `[app.test, "*/app"]`, 1))
+	b.mustRun(t, "reload")
+	contains(t, b.call("PUT", "/tenants/eve/hosts/acme.app.test?target=app.test", "").Error, "is the address of the tenant name acme")
 }
