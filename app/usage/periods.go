@@ -66,7 +66,7 @@ func (k *Keeper) keepPeriods(ctx context.Context) {
 	}
 }
 
-// aliases returns a function that gives all nodes that the folder of a node has been.
+// aliases returns a function that gives all nodes that the folder of a node has been, the last one first.
 func (k *Keeper) aliases() func(node string) []string {
 	renames, earlier := k.renames(), map[string][]string{}
 	for node, last := range renames {
@@ -80,8 +80,14 @@ func (k *Keeper) aliases() func(node string) []string {
 
 // isDue reports whether the records of a file are still to be announced. nodes are the aliases of its folder.
 func (k *Keeper) isDue(nodes []string, stem string, from, to time.Time) bool {
-	return time.Since(from) < announceWithin && to.After(k.Webhooks.Since(webhook.UsageRecorded, nodes...)) &&
-		!slices.ContainsFunc(nodes, func(node string) bool { return k.announced.Get(node + "/" + stem).Ended })
+	if time.Since(from) >= announceWithin || slices.ContainsFunc(nodes, func(node string) bool { return k.announced.Get(node + "/" + stem).Ended }) {
+		return false
+	}
+	counting := slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { // nobody ends the webhook of a former name
+		b, _ := k.Store.Balancer(node)
+		return node != nodes[0] && b.EndedAt < from.UnixMilli()
+	})
+	return to.After(k.Webhooks.Since(webhook.UsageRecorded, counting...))
 }
 
 func (k *Keeper) announceFolder(ctx context.Context, f *folder, nodes []string) error {

@@ -294,6 +294,30 @@ func TestLaterNodeAnnouncesWhatAnEarlierOneHasCounted(t *testing.T) {
 	f(false)
 }
 
+// Usage from a time without a webhook can have been billed in another way, although a former name has had one.
+func TestWebhookOfFormerNameEndsWithIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		a := beginAnnouncing(t, "a", dir, daily(), webhook.UsageRecorded)
+		a.after(time.Minute)
+		a.stop()
+		p := begin(t, "again", dir, daily())
+		p.Store.Import(store.Balancer{Node: p.Node, Name: p.Name, Since: time.Now().UnixMilli()}, time.Now())
+		p.Store.Import(store.Balancer{Node: a.Node, Name: a.Name, End: store.Left, Heir: p.Node}, time.Now().Add(time.Second))
+		p.stop()
+		time.Sleep(48 * time.Hour)
+		p = begin(t, "again", dir, daily())
+		p.serve("acme", 3)
+		synctest.Wait()
+		p.stop()
+		time.Sleep(48 * time.Hour)
+		b := beginAnnouncing(t, "again", dir, daily(), webhook.UsageRecorded)
+		if events := b.after(2 * time.Minute); len(events) != 0 || b.renames()[a.Node] != b.Node {
+			t.Errorf("got %v, with the renames %v", events, b.renames())
+		}
+	})
+}
+
 func TestEventsOfAmounts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := Config{Period: time.Minute, Keep: daily().Keep}
