@@ -85,9 +85,13 @@ func (m *Member) finish(w *Waiter, result Result, now float64) {
 // If requests of equal length begin together, they also end together, and in between no worker becomes
 // free for the others. So at a member of known size they begin evenly.
 func (m *Member) startWaiting(now float64) {
-	for len(m.waiting) > 0 && (m.heavy == 0 || float64(m.held)+0.5 <= m.size.limit() || len(m.judged)+len(m.apart) > 0) {
+	for len(m.waiting) > 0 {
+		starve := m.areStarving(now)
+		if !starve && m.heavy > 0 && float64(m.held)+0.5 > m.size.limit() && len(m.judged)+len(m.apart) == 0 {
+			return
+		}
 		f := m.neediest(func(f *flow) bool {
-			return (m.heavy+f.held == 0 || (now >= m.nextStart || m.isMinor(f) || f.nature == idle) && m.hasRoom(f, now)) && m.mayStart(f)
+			return (starve || m.heavy+f.held == 0 || (now >= m.nextStart || m.isMinor(f) || f.nature == idle) && m.hasRoom(f, now)) && m.mayStart(f)
 		})
 		if f == nil {
 			return
@@ -99,6 +103,20 @@ func (m *Member) startWaiting(now float64) {
 		f.waitedAt = now
 		m.finish(f.lanes.nextTurn(!m.isHeldBack(f, true)), Started, now)
 	}
+}
+
+// areStarving reports whether the waiting tenants have hardly a place, while requests that seem idle count as if they had all.
+func (m *Member) areStarving(now float64) bool {
+	if m.size.given == 0 || !m.areIdleCommon(now) && now >= m.common.someUntil {
+		return false
+	}
+	held := 0
+	for _, f := range m.waiting {
+		if held += f.held; held >= few {
+			return false
+		}
+	}
+	return true
 }
 
 // TickEvery is how often Tick must be called while requests wait.
@@ -170,9 +188,38 @@ func (m *Member) checkFlood(f *flow, wait, now float64) {
 	case f.checks >= floodChecks || now-f.checkedAt < min(wait, 5)/2:
 	case float64(f.queued) < 0.98*float64(f.queuedThen):
 		f.checks, f.checkedAt, f.queuedThen = 0, now, f.queued
+	case f.checks == floodChecks-1 && m.lend(f, now):
+		f.checks, f.checkedAt = 0, now
 	case f.checks < floodChecks-1 || m.size.isSurelyFull() || f.isSuspect():
-		f.checks, f.checkedAt, f.queuedThen = f.checks+1, now, max(f.queued, f.queuedThen)
+		if f.checks == 0 {
+			f.firstCheckAt, f.waitingThen = now, f.waitingInCluster()
+		}
+		if f.checks, f.checkedAt, f.queuedThen = f.checks+1, now, max(f.queued, f.queuedThen); f.floods() {
+			f.lent = -1
+		}
 	}
+}
+
+// lend reports whether a tenant gets spare workers in place of its first refusal. It does if its queue grows, but so
+// slowly that the free workers of a given size would end that. If it floods nevertheless, it loses them.
+func (m *Member) lend(f *flow, now float64) bool {
+	waiting := f.waitingInCluster()
+	if f.lent != 0 || f.nature != unknown || f.queuedPlain() < f.queued || waiting < 1.05*f.waitingThen+few {
+		return false
+	}
+	lacks := (waiting - f.waitingThen) / (now - f.firstCheckAt) * f.time * float64(f.queued) / waiting
+	if m.size.given == 0 || m.meanHeld+m.peers.InFlight+lacks > m.size.given {
+		return false
+	}
+	f.lent = f.meanHeld + 2*lacks + 1
+	return true
+}
+
+func (f *flow) waitingInCluster() float64 {
+	if f.in == nil {
+		return float64(f.queued)
+	}
+	return float64(max(int(f.in.Waiting.Load()), f.queued))
 }
 
 // mayPoll reports whether a tenant may wait only because its requests are not yet known to be idle.

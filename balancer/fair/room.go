@@ -32,7 +32,7 @@ func (m *Member) hasRoom(f *flow, now float64) bool {
 	if f.time == 0 || f.queued == 0 && now-f.waitedAt > 1 {
 		time = 0
 	}
-	if m.isSqueezedOut(f) {
+	if m.isSqueezedOut(f) || float64(f.held)+0.5 <= f.lent && float64(m.held)+0.5 <= m.size.limit() {
 		return true
 	}
 	if f.nature == inDoubt && now < m.common.someUntil { // isHeldBack decides

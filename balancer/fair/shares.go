@@ -53,8 +53,10 @@ type flow struct {
 	oldest           float64 // age of its oldest request that counts and is no work, while it waits
 	before, long     int     // see Member.countLong
 	// See Member.checkFlood.
-	checks, queuedThen int
-	checkedAt          float64
+	checks, queuedThen        int
+	checkedAt                 float64
+	firstCheckAt, waitingThen float64
+	lent                      float64 // it may have so many places, even spare ones; negative: that has not helped
 }
 
 // Waiter is a queued request.

@@ -304,6 +304,18 @@ func TestCeilingInVain(t *testing.T) {
 	}
 }
 
+// TestRoomIsUsed: in these scenes a tenant needs some of the spare workers, or idle streams of others have all places.
+func TestRoomIsUsed(t *testing.T) {
+	harness.SingleGoroutine(t)
+	for kind, seeds := range map[string][]uint64{"jump": {150232}, streamsOfAll: {70053, 70072, 140042}} {
+		for _, seed := range seeds {
+			if r := play(newScene(kind, seed, 600), false, withSharing(true)); r.largeRefused > 0 {
+				t.Errorf("%s, seed %d: %d of %d requests are refused", kind, seed, r.largeRefused, r.large)
+			}
+		}
+	}
+}
+
 // TestNoHarm plays random scenes in which there is room for all.
 func TestNoHarm(t *testing.T) {
 	harness.Thorough(t)
