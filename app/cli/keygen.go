@@ -66,8 +66,8 @@ session IDs of mode learn. With the same file, load balancers keep each other's
 sessions.
 
 To rotate the key, put a new key above the old one on all load balancers, and
-remove the old key after affinity.timeout. Jetway reads the file again when it
-changes.`, `  jetway keygen cookie --out cookie.key`)
+remove the old key after 1.25 times affinity.timeout. Jetway reads the file again
+when it changes.`, `  jetway keygen cookie --out cookie.key`)
 }
 
 func keygenGossipCommand() *cobra.Command {

@@ -108,7 +108,7 @@ type Config struct {
 	// available; see [sessions](sessions.md)
 	FailOver bool `key:"loadbalancer.fail_over" default:"true"`
 	// true: apply every valid change of a file at once; false: if a changed file removes a domain, all its members or the key
-	// `listeners`, or moves more than 10 % of the hosts or tenants, it waits for `jetway reload` or SIGHUP
+	// `listeners`, switches signatures on or off, or moves more than 10 % of the hosts or tenants, it waits for `jetway reload` or SIGHUP
 	ApplyLargeChanges bool `key:"loadbalancer.apply_large_changes"`
 	// time between two decisions of the scaling policy wso2
 	ScalingInterval time.Duration `key:"loadbalancer.autoscaler_task_interval" default:"60s" min:"1s" max:"1h"`
@@ -146,7 +146,7 @@ type Config struct {
 // Tenants says how to identify tenants, and where they are stored.
 type Tenants struct {
 	tenant.Config `key:",inline"`
-	// where tenant IDs come from: one of file, sql and http; if missing: all tenants are unknown
+	// where tenant IDs come from: one of store, file, sql and http; if missing: all tenants are unknown
 	Directory directory.Config `key:"directory"` // without the content of secret files, see Config.TenantDirectoryWithSecrets
 	// how Jetway checks the [hosts that tenants bring](hosts.md)
 	OwnHosts hosts.Config `key:"own_hosts"`
