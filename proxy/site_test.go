@@ -179,7 +179,6 @@ func start(t *testing.T, p plan) *site {
 	if p.tracer != nil {
 		s.UseTracer(p.tracer)
 	}
-	filters.UseBudget(s.Server)
 	filters.UseMembers(filter.Members{Dial: proxy.DialMemberTCP, TLS: proxy.MemberTLSConfig})
 	if err := s.Listen(); err != nil {
 		t.Fatal(err)

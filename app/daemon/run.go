@@ -230,7 +230,6 @@ func newLoadBalancer(cfg *config.Config, self identity, files *files.Watcher, lo
 		return nil, err
 	}
 	lb.server.UseHTTP3Secret(lb.sessions.currentHTTP3Secret)
-	lb.filters.UseBudget(lb.server)
 	lb.filters.UseMembers(filter.Members{Dial: proxy.DialMemberTCP, TLS: proxy.MemberTLSConfig})
 	lb.newTracer(cfg)
 	if err := lb.newMembership(cfg); err != nil {

@@ -48,6 +48,7 @@ type authService struct {
 
 // The limits for a service.
 const (
+	authHeaderBytes = 32 << 10
 	authBodyBytes   = 64 << 10
 	authConnections = 512 // to one address
 	authAttempts    = 3   // at different members
@@ -100,7 +101,7 @@ func (e *Env) readAuthorities(path string) (*x509.CertPool, error) {
 // newClient returns a client for one address. secure is nil for plain HTTP.
 func (a *authService) newClient(connectTimeout time.Duration, secure *tls.Config, dial func(context.Context) (net.Conn, error)) *fasthttp.HostClient {
 	c := &fasthttp.HostClient{Addr: "auth:80", NoDefaultUserAgentHeader: true, DisablePathNormalizing: true, MaxConns: authConnections, MaxConnWaitTimeout: a.timeout,
-		ReadBufferSize: clientHeaderBytes, MaxResponseBodySize: a.bodyMax, MaxIdemponentCallAttempts: 3}
+		ReadBufferSize: authHeaderBytes, MaxResponseBodySize: a.bodyMax, MaxIdemponentCallAttempts: 3}
 	c.Dial = func(string) (net.Conn, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), connectTimeout)
 		defer cancel()
@@ -162,7 +163,7 @@ func (a *authService) send(c *fasthttp.HostClient, req *fasthttp.Request, res *f
 	case errors.Is(err, errNotConnected), errors.Is(err, fasthttp.ErrTimeout), errors.Is(err, fasthttp.ErrNoFreeConns), errors.Is(err, fasthttp.ErrConnectionClosed):
 		return err
 	case err != nil: // its text can quote cookies
-		return fmt.Errorf("its response is invalid, incomplete, or has more than %d KiB of headers", clientHeaderBytes>>10)
+		return fmt.Errorf("its response is invalid, incomplete, or has more than %d KiB of headers", authHeaderBytes>>10)
 	case status < 200 || status >= 500 && !a.hasPages:
 		return fmt.Errorf("it responded with status %d", status)
 	}

@@ -4,33 +4,24 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"slices"
-	"sync"
 	"sync/atomic"
 
 	"github.com/rs/zerolog"
-	"github.com/valyala/fasthttp"
 )
 
 // Env is what Jetway offers to one filter.
 type Env struct {
 	Log zerolog.Logger
-	// Client is for the requests that filters make. It tries once, waits at most 10 s for a
-	// response, and reads at most 1 MiB of it.
-	Client *fasthttp.Client
 
 	set      *Set
 	chains   *Chains                      // that are being made; nil after New
 	files    map[string][sha256.Size]byte // that New has read
 	inner    []*instance                  // see Chain
 	hasInner map[*instance]bool           // the same; many rules can have one filter, whose files a reload must read only once
-
-	mu       sync.Mutex // guards all below
-	reserved int64
-	retired  bool
 }
 
 func newEnv(c *Chains, key string) *Env {
-	return &Env{Log: c.set.log.With().Str("filter", key).Logger(), Client: c.set.client, set: c.set, chains: c, files: map[string][sha256.Size]byte{}}
+	return &Env{Log: c.set.log.With().Str("filter", key).Logger(), set: c.set, chains: c, files: map[string][sha256.Size]byte{}}
 }
 
 // ReadFile reads a file, in New. If it has changed at a reload, New runs again.
@@ -78,38 +69,4 @@ func (e *Env) Counter(name, help string) *atomic.Uint64 {
 		e.set.counters[name] = &counter{help: help}
 	}
 	return &e.set.counters[name].value
-}
-
-// Reserve takes n bytes from the memory budget for what the filter keeps between requests, until Release
-// or the end of the filter. It returns false if memory is short. It is not for New.
-func (e *Env) Reserve(n int64) bool {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if e.retired || !e.set.budget.ReserveMemory(n) {
-		return false
-	}
-	e.reserved += n
-	return true
-}
-
-// Release gives back what Reserve has taken.
-func (e *Env) Release(n int64) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.releaseLocked(n)
-}
-
-func (e *Env) releaseLocked(n int64) {
-	if n = min(n, e.reserved); n > 0 {
-		e.reserved -= n
-		e.set.budget.ReleaseMemory(n)
-	}
-}
-
-// retire ends the filter. Requests that began earlier can still use it.
-func (e *Env) retire() {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.retired = true
-	e.releaseLocked(e.reserved)
 }

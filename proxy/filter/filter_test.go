@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net/http"
-	"net/http/httptest"
 	"reflect"
 	"slices"
 	"strings"
@@ -67,11 +65,12 @@ func TestEditHead(t *testing.T) {
 	}
 }
 
-// sample is a filter that reads a file, keeps memory, and works in the background.
+// sample is a filter that reads a file, counts its requests, and works in the background.
 type sample struct {
 	File    string
 	Inner   *sample // a filter for Exchange.Use
 	running *atomic.Int32
+	served  *atomic.Int32 // by the filters that run
 }
 
 func (s *sample) New(env *Env) (Filter, error) {
@@ -81,18 +80,21 @@ func (s *sample) New(env *Env) (Filter, error) {
 		inner, err = env.Chain([]Entry{{}, {Key: "inner", Settings: s.Inner, PerHost: true}, {Off: true}})
 	}
 	requests := env.Counter("sample_total", "Requests.")
+	var served atomic.Int32
 	return Filter{About: string(text),
 		Early: func(x *Exchange) *Reply {
 			if requests.Add(1); inner != nil {
 				x.Use(inner)
 			}
-			env.Reserve(10)
+			served.Add(1)
+			s.served.Add(1)
 			return nil
 		},
 		Run: func(ctx context.Context) {
 			s.running.Add(1)
 			<-ctx.Done()
 			s.running.Add(-1)
+			s.served.Add(-served.Load())
 		}}, err
 }
 
@@ -104,11 +106,9 @@ func (b *budget) ReleaseMemory(n int64)      { b.Add(-n) }
 // TestReload: a filter stays while its settings and files do.
 func TestReload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var running atomic.Int32
-		var memory budget
+		var running, served atomic.Int32
 		files := map[string]string{"a": "A", "b": "B", "c": "C"}
 		set := NewSet(zerolog.Nop())
-		set.UseBudget(&memory)
 		go set.Run(t.Context())
 		prepare := func(outer, inner string) (*Chains, *balancer.Config, error) {
 			chains := set.Prepare(func(path string) ([]byte, error) {
@@ -119,7 +119,7 @@ func TestReload(t *testing.T) {
 			})
 			routing := &balancer.Config{Clusters: []balancer.ClusterConfig{{Key: balancer.ClusterID{Domain: "x"}}, {Key: balancer.ClusterID{Domain: "y"}}}}
 			for i, c := range routing.Clusters {
-				s := &sample{outer, &sample{inner, nil, &running}, &running}
+				s := &sample{outer, &sample{inner, nil, &running, &served}, &running, &served}
 				if err := chains.Add(c.Key, []Entry{{Key: "outer", Settings: s, PerHost: true}, {}, {Key: "hsts", Settings: HSTS(i + 1)}}); err != nil {
 					return nil, nil, err
 				}
@@ -127,7 +127,7 @@ func TestReload(t *testing.T) {
 			chains.Fill(routing)
 			return chains, routing, nil
 		}
-		f := func(outer, inner, want string, wantMemory int64) {
+		f := func(outer, inner, want string, wantServed int32) {
 			t.Helper()
 			chains, routing, err := prepare(outer, inner)
 			if err != nil {
@@ -139,22 +139,22 @@ func TestReload(t *testing.T) {
 				t.Errorf("the clusters share %v", both)
 			}
 			var r Runner
-			r.Begin(x.(*Chain), &memory)
+			r.Begin(x.(*Chain), new(budget))
 			r.RunEarly()
 			synctest.Wait()
-			if got := fmt.Sprint(r.Explain()); got != want || memory.Load() != wantMemory || running.Load() != 2 {
-				t.Errorf("%s with %d bytes, %d run; want %s with %d", got, memory.Load(), running.Load(), want, wantMemory)
+			if got := fmt.Sprint(r.Explain()); got != want || served.Load() != wantServed || running.Load() != 2 {
+				t.Errorf("%s with %d requests, %d run; want %s with %d", got, served.Load(), running.Load(), want, wantServed)
 			}
 		}
-		f("a", "b", "[{outer A []} {inner B []}]", 20)
-		f("a", "b", "[{outer A []} {inner B []}]", 40)
+		f("a", "b", "[{outer A []} {inner B []}]", 2)
+		f("a", "b", "[{outer A []} {inner B []}]", 4)
 		if _, _, err := prepare("c", "d"); err == nil || !strings.Contains(err.Error(), `"d" is missing`) {
 			t.Errorf("a missing file: %v", err)
 		}
-		f("a", "b", "[{outer A []} {inner B []}]", 60) // the failed reload has changed nothing
-		f("c", "b", "[{outer C []} {inner B []}]", 50)
+		f("a", "b", "[{outer A []} {inner B []}]", 6) // the failed reload has changed nothing
+		f("c", "b", "[{outer C []} {inner B []}]", 5)
 		files["b"] = "new"
-		f("c", "b", "[{outer C []} {inner new []}]", 20)
+		f("c", "b", "[{outer C []} {inner new []}]", 2)
 		if text := string(set.AppendTo(nil, metrics.Filter{})); !strings.Contains(text, "jetway_sample_total 10\n") {
 			t.Errorf("metrics: %s", text)
 		}
@@ -166,24 +166,6 @@ func TestEveryFieldIsAFilter(t *testing.T) {
 	for field := range reflect.TypeFor[Config]().Fields() {
 		if field.Tag.Get("key") != "" && !field.Type.Implements(reflect.TypeFor[Settings]()) {
 			t.Errorf("%s has no method New", field.Name)
-		}
-	}
-}
-
-// TestClient: the client of filters sends a request once, and reads no endless body.
-func TestClient(t *testing.T) {
-	var requests atomic.Int32
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if requests.Add(1); r.URL.Path == "/break" {
-			panic(http.ErrAbortHandler)
-		}
-		w.Write(make([]byte, clientBodyBytes+1))
-	}))
-	defer server.Close()
-	client := newEnv(NewSet(zerolog.Nop()).Current(), "f").Client
-	for _, path := range []string{"/break", "/large"} {
-		if _, _, err := client.Get(nil, server.URL+path); err == nil || requests.Swap(0) != 1 {
-			t.Errorf("%s: no error, or not one request: %v", path, err)
 		}
 	}
 }

@@ -8,10 +8,8 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/rs/zerolog"
-	"github.com/valyala/fasthttp"
 
 	"jetway/balancer"
 	"jetway/internal/metrics"
@@ -29,8 +27,6 @@ type Set struct {
 // common is what a Set shares with those Beside it.
 type common struct {
 	log     zerolog.Logger
-	client  *fasthttp.Client
-	budget  Budget
 	members Members
 	seed    maphash.Seed
 
@@ -46,25 +42,13 @@ type counter struct {
 	value atomic.Uint64
 }
 
-// The limits of Env.Client.
-const (
-	clientTimeout     = 10 * time.Second
-	clientHeaderBytes = 32 << 10
-	clientBodyBytes   = 1 << 20
-)
-
 // NewSet returns a Set without filters.
 func NewSet(log zerolog.Logger) *Set {
-	s := &Set{changed: make(chan struct{}, 1), common: &common{log: log, seed: maphash.MakeSeed(), counters: map[string]*counter{}, client: &fasthttp.Client{
-		Name: "jetway", MaxIdemponentCallAttempts: 1, DisablePathNormalizing: true, DialDualStack: true,
-		ReadTimeout: clientTimeout, WriteTimeout: clientTimeout, ReadBufferSize: clientHeaderBytes, MaxResponseBodySize: clientBodyBytes}}}
+	s := &Set{changed: make(chan struct{}, 1), common: &common{log: log, seed: maphash.MakeSeed(), counters: map[string]*counter{}}}
 	s.Issuers, s.passwordGate, s.tokenGate = proof.NewIssuers(log), proof.NewGate(2, 60), proof.NewGate(20, 200)
 	s.current.Store(s.Prepare(nil))
 	return s
 }
-
-// UseBudget sets where filters reserve memory. Call it before the first request.
-func (s *Set) UseBudget(b Budget) { s.budget = b }
 
 // Prepare begins the filters of another configuration. They read their files with readFile.
 func (s *Set) Prepare(readFile func(path string) ([]byte, error)) *Chains {
@@ -74,14 +58,9 @@ func (s *Set) Prepare(readFile func(path string) ([]byte, error)) *Chains {
 // Current returns the filters in use.
 func (s *Set) Current() *Chains { return s.current.Load() }
 
-// Commit notes that these filters are in use now. The others give their memory back.
+// Commit notes that these filters are in use now.
 func (s *Set) Commit(next *Chains) {
-	stay := next.all()
-	for f := range s.current.Swap(next).all() {
-		if !stay[f] {
-			f.env.retire()
-		}
-	}
+	s.current.Store(next)
 	select {
 	case s.changed <- struct{}{}:
 	default:
