@@ -55,7 +55,6 @@ type CheckStatus struct {
 	CheckedAt time.Time // time of the last check
 	Took      time.Duration
 	Checks    uint64 // number of checks
-	Failed    uint64 // number of failed checks
 }
 
 // CheckResult is the result of one check. The zero value means success.
@@ -251,7 +250,6 @@ func (c *Check) updateStatusLocked(now int64, r *CheckResult) {
 		return
 	}
 	c.goodInARow, c.badInARow = 0, min(c.badInARow+1, 1<<20)
-	s.Failed++
 	s.Detail = r.Err.Error()
 }
 

@@ -46,7 +46,6 @@ type StateChange struct {
 	State      string
 	Reason     string        // text for operators
 	EjectedFor time.Duration // duration of an ejection
-	At         int64         // Unix nanoseconds
 }
 
 // changeState calls do with the lock held, and reports a changed state to
@@ -76,7 +75,7 @@ func (u *Upstream) changeState(now int64, reason string, d time.Duration, do fun
 	why := cmp.Or(u.ejection.reasons[after], reason) // the end of one problem can show an earlier one
 	u.mu.Unlock()
 	if u.onStateChange != nil && before != after {
-		u.onStateChange(StateChange{Member: *u.Member(), Before: before, State: after, Reason: why, EjectedFor: d, At: now})
+		u.onStateChange(StateChange{Member: *u.Member(), Before: before, State: after, Reason: why, EjectedFor: d})
 	}
 	return true
 }

@@ -175,7 +175,7 @@ func (u *Upstream) keepForOtherClients(now int64, reason string) {
 	}
 	u.mu.Unlock()
 	if log && u.onStateChange != nil {
-		u.onStateChange(StateChange{Member: *u.Member(), Before: state, State: state, Reason: reason, At: now})
+		u.onStateChange(StateChange{Member: *u.Member(), Before: state, State: state, Reason: reason})
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"jetway/tenant"
 	"jetway/tenant/meter"
 	"jetway/test/harness"
 )
@@ -104,7 +105,8 @@ func TestReservations(t *testing.T) {
 	release := make(chan struct{})
 	s := start(t, plan{tenants: "directory: {file: tenants.csv}, amounts: [tokens], plans: {p: {tenants: [acme], minute_quota: {amounts: {tokens: 350}}, daily_quota: {amounts: {tokens: 9000}}}}",
 		services: `app: {hosts: ["*.app.test"], domains: {web: {}}}`, app: reporter(release)})
-	s.Meter().SetDate(meter.DateOf(time.Now()), true) // nothing ends the minute here
+	s.Meter().SetCounting(tenant.CountTenants)
+	s.Meter().SetDay(meter.DateOf(time.Now())) // nothing ends the minute here
 	s.want("GET acme.app.test/?tokens=100", "status 200")
 	s.Meter().NoteUse(s.Meter().KindOf("app", "", []byte("GET"), []byte("/slow-trailer")), "tokens")
 	s.want("POST acme.app.test/free?tokens=0", "status 200")
@@ -138,7 +140,8 @@ func TestCostOfAStreamStaysReserved(t *testing.T) {
 	release := make(chan struct{})
 	s := start(t, plan{tenants: "directory: {file: tenants.csv}, amounts: [tokens], plans: {p: {tenants: [acme], daily_quota: {amounts: {cost: 7}}}}",
 		services: `app: {hosts: ["*.app.test"], domains: {web: {}}, rules: [{path: /slow-no-trailer, cost: 5}]}`, app: reporter(release)})
-	s.Meter().SetDate(meter.DateOf(time.Now()), true)
+	s.Meter().SetCounting(tenant.CountTenants)
+	s.Meter().SetDay(meter.DateOf(time.Now()))
 	var streams []*http.Response
 	for _, want := range []int{200, 200, 429} {
 		c := s.dial()
@@ -167,7 +170,8 @@ func TestBrokenResponseCostsNothing(t *testing.T) {
 				panic(http.ErrAbortHandler)
 			}
 		}})
-	s.Meter().SetDate(meter.DateOf(time.Now()), true)
+	s.Meter().SetCounting(tenant.CountTenants)
+	s.Meter().SetDay(meter.DateOf(time.Now()))
 	for query, want := range map[string]string{"length": "[]", "chunks": "[{+unknown 1}]"} {
 		c := s.dial()
 		c.send("GET acme.app.test/?" + query)
@@ -201,7 +205,8 @@ func TestAmountsInRateLimit(t *testing.T) {
 	s := start(t, plan{tenants: `directory: {file: tenants.csv}, amounts: [tokens, rows], plans: {p: {tenants: [acme], minute_quota: {amounts: {tokens: 350}},
   daily_quota: {requests: 10, amounts: {rows: 9}}, monthly_quota: {amounts: {tokens: 5}, service: other}}}`,
 		services: `app: {hosts: ["*.app.test"], domains: {web: {}}, limits: {headers: true}}, other: {hosts: [other.test], domains: {other: {}}}`, app: reporter(nil)})
-	s.Meter().SetDate(meter.DateOf(time.Now()), true)
+	s.Meter().SetCounting(tenant.CountTenants)
+	s.Meter().SetDay(meter.DateOf(time.Now()))
 	s.want("GET acme.app.test/?tokens=100,rows=12", "status 200", `"daily";q=10;w=86400, "daily-rows";q=9;w=86400, "minute-tokens";q=350;w=60`+"\n",
 		`"daily-rows";r=0;t=`, `"minute-tokens";r=250;t=`, "!monthly")
 }
@@ -218,7 +223,8 @@ func TestWholeTimeOfAStream(t *testing.T) {
 				time.Sleep(time.Second)
 			}
 		}})
-	s.Meter().SetDate(meter.DateOf(time.Now()), true)
+	s.Meter().SetCounting(tenant.CountTenants)
+	s.Meter().SetDay(meter.DateOf(time.Now()))
 	var clients sync.WaitGroup
 	for _, url := range []string{"acme.app.test/work", "bolt.app.test/stream"} {
 		c := s.dial()

@@ -35,7 +35,8 @@ func TestListedNamesCount(t *testing.T) {
 	p := startFilteredTenants(t, balancer.ClusterConfig{}, o.serve, func(r *tenant.Resolver) {
 		r.SetPlans([]tenant.Plan{{Name: "free", Tenants: []string{"listed"}, Weight: 1, Daily: tenant.Quota{Requests: 1}}}, nil)
 	})
-	p.Meter().SetDate(meter.DateOf(time.Now()), true)
+	p.Meter().SetCounting(tenant.CountTenants)
+	p.Meter().SetDay(meter.DateOf(time.Now()))
 	p.expect(t, "GET /t/invented/", "HTTP/1.1 200 ")
 	p.expect(t, "GET /t/listed/", "HTTP/1.1 200 ")
 	p.expect(t, "GET /t/listed/", "over_quota")

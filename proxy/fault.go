@@ -139,7 +139,6 @@ func (f fault) info() (i faultInfo) {
 
 func (f fault) status() int  { return f.info().status }
 func (f fault) code() string { return f.info().code }
-func (f fault) text() string { return f.info().text }
 
 // ErrorReasons returns the reason codes of the errors that can have a page of the operator.
 func ErrorReasons() (codes []string) {

@@ -15,8 +15,8 @@ import (
 func TestEveryFaultIsComplete(t *testing.T) {
 	codes := map[string]bool{}
 	for f := noFault + 1; f < faultCount; f++ {
-		if f.code() == "" || f.text() == "" || f.status() < 400 && f != redirected && f != certificateChallenge && f != forAdmin || f.status() > 599 {
-			t.Errorf("fault %d: code %q, text %q, status %d", f, f.code(), f.text(), f.status())
+		if f.code() == "" || f.info().text == "" || f.status() < 400 && f != redirected && f != certificateChallenge && f != forAdmin || f.status() > 599 {
+			t.Errorf("fault %d: code %q, text %q, status %d", f, f.code(), f.info().text, f.status())
 		}
 		if codes[f.code()] {
 			t.Errorf("code %q stands twice", f.code())

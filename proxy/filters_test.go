@@ -271,7 +271,7 @@ func TestReplies(t *testing.T) {
 	p.expect(t, "GET /other", "HTTP/1.1 503 ", "(no_member,")
 	c := dial(t, startFiltered(t, balancer.ClusterConfig{}, nil, compressing(), respond).address)
 	in := bufio.NewReader(c)
-	for path, want := range map[string]string{"/large": string(large), "/other": noMember.text()} { // on one connection
+	for path, want := range map[string]string{"/large": string(large), "/other": noMember.info().text} { // on one connection
 		fmt.Fprintf(c, "POST %s HTTP/1.1\r\nHost: a.test\r\nContent-Length: 1\r\n\r\nx", path)
 		response, err := http.ReadResponse(in, nil)
 		if err != nil {

@@ -212,7 +212,6 @@ func (c *Cache) query(ctx context.Context, name string) (e Entry, err error) {
 		c.recordResult(err)
 		c.stats.badRows.record(name, err)
 	}()
-	c.stats.lookups.Add(1)
 	started := time.Now().UnixNano()
 	defer func() {
 		if err == nil && started > c.lastSuccessStartedAt.Load() {

@@ -117,7 +117,7 @@ func (c *Cache) sampleKnownNames(n int, but string) []string {
 
 // cacheStats are the counters and the last error of a Cache.
 type cacheStats struct {
-	lookups, found, notFound, failed, panics               atomic.Uint64
+	found, notFound, failed, panics                        atomic.Uint64
 	waitTimeouts, refusedDown, refusedBusy, refusedRate    atomic.Uint64
 	refreshesDropped, refreshFailures, evicted, incomplete atomic.Uint64
 	fromPeers                                              atomic.Uint64
@@ -139,7 +139,6 @@ type CacheStatus struct {
 	Incomplete bool // too many known tenants are missing; none is removed
 	Known      int  // number of tenants in the cache
 	Unknown    int  // number of names that do not exist
-	Lookups    uint64
 	Found      uint64
 	NotFound   uint64
 	Failed     uint64
@@ -160,7 +159,7 @@ func (c *Cache) Status() CacheStatus {
 	s := CacheStatus{
 		Up:         c.failures.Load() == 0 && !st.invalidResponse.Load(),
 		Incomplete: time.Now().UnixNano() < c.incompleteUntil.Load(),
-		Lookups:    st.lookups.Load(), Found: st.found.Load(), NotFound: st.notFound.Load(), Failed: st.failed.Load(),
+		Found:      st.found.Load(), NotFound: st.notFound.Load(), Failed: st.failed.Load(),
 		RefusedDown: st.refusedDown.Load(), RefusedBusy: st.refusedBusy.Load(), RefusedRate: st.refusedRate.Load(),
 		WaitTimeouts: st.waitTimeouts.Load(), RefreshFailures: st.refreshFailures.Load(), Evicted: st.evicted.Load(), FromPeers: st.fromPeers.Load(), LastError: st.lastError.Load(), BadSettings: st.badSettings.Load(),
 	}

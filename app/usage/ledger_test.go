@@ -23,7 +23,8 @@ import (
 func TestLedger(t *testing.T) {
 	ids, today := map[string]tenant.ID{"bolt": 1}, meter.DateOf(time.Now())
 	m := meter.New(time.Now())
-	m.SetDate(today, true)
+	m.SetCounting(tenant.CountTenants)
+	m.SetDay(today)
 	find := func(name string) (tenant.Who, bool) { return tenant.Who{ID: ids[name]}, true }
 	l := newLedger(Options{Meter: m, Node: "here", Store: store.New(store.Options{}), FindTenant: find})
 	label := func(name string) string { return meter.Label(name, tenant.Who{ID: ids[name]}) }

@@ -103,16 +103,6 @@ func (m *Map) Put(key, text string) {
 	m.changeLocked(now, e)
 }
 
-// Restore stores a value from before a restart. at is when it was changed. Later changes of peers
-// replace it.
-func (m *Map) Restore(key, text string, at time.Time) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.peers != nil && m.entries[key] == nil && m.storeLocked(time.Now(), entry{key: key, value: newValue(text), stamp: StampOf(at), origin: m.peers.Self}) {
-		m.newest = m.stored
-	}
-}
-
 // Value is a value of a Map, or its end.
 type Value struct {
 	Text    string

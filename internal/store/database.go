@@ -53,10 +53,9 @@ type Row struct {
 	IsOutdated           bool   // in its form, so a process that starts writes it again
 }
 
-// remote is what a process knows of its Database. Store.mu guards all but the first two fields.
+// remote is what a process knows of its Database. Store.mu guards all but the first field.
 type remote struct {
 	Database
-	wake chan struct{}
 
 	at        Position
 	site      string          // see Store.StoredAs; empty: not checked yet
@@ -99,7 +98,7 @@ func (s *Store) UseDatabase(db Database) {
 		old.next = nil
 	}
 	if s.remote = nil; db != nil {
-		s.remote = &remote{Database: db, wake: s.wakeRemote, inStepAt: time.Now()}
+		s.remote = &remote{Database: db, inStepAt: time.Now()}
 	}
 	loop.Signal(s.wakeRemote)
 }
@@ -407,7 +406,6 @@ func (d *remote) isCopyingLocked() bool {
 type DatabaseState struct {
 	Problem  string    // why it may lack records, or have newer ones; empty: it works
 	InStepAt time.Time // or when it came into use
-	Lacking  int       // records, as far as that is known
 	Run      string    // in which it was last read
 }
 
@@ -419,7 +417,7 @@ func (s *Store) DatabaseState() (v DatabaseState, ok bool) {
 	if d == nil {
 		return v, false
 	}
-	v = DatabaseState{InStepAt: d.inStepAt, Lacking: len(d.lacking), Run: d.at.Run}
+	v = DatabaseState{InStepAt: d.inStepAt, Run: d.at.Run}
 	if err := d.problemLocked(); err != nil {
 		v.Problem = err.Error()
 	}

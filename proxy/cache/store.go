@@ -63,7 +63,6 @@ type shard struct {
 }
 
 type owner struct {
-	name    string
 	bytes   int64
 	index   int       // in Store.largest
 	entries list.List // the oldest first
@@ -188,7 +187,7 @@ func (s *Store) collectLocked() {
 func (s *Store) countLocked(name string, n int64) {
 	o := s.owners[name]
 	if o == nil {
-		o = &owner{name: name}
+		o = new(owner)
 		s.owners[name] = o
 		heap.Push(&s.largest, o)
 	}

@@ -180,21 +180,23 @@ func TestQuota(t *testing.T) {
 		m.Count(name, 0, refusal)
 		return n
 	}
-	m.SetDate(date, true)
+	m.SetCounting(tenant.CountTenants)
+	m.SetDay(date)
 	m.AddSpent("a", Spent{date, Use{3}, Use{3}}, false)
 	for i, want := range []int{7, 6, 10, 6, 0} { // from March 30
 		if got, again := admitted(), admitted(); got != want || again != 0 {
 			t.Errorf("day %d: %d and %d requests admitted, expected %d and 0", i, got, again, want)
 		}
 		m.TakeUsage(ignore)
-		m.SetDate(date+int32(i)+1, true)
+		m.SetDay(date + int32(i) + 1)
 	}
 }
 
 func TestCountAllocatesNothing(t *testing.T) {
 	m, s, name := New(start()), request(200, time.Millisecond), []byte("acme.com")
 	plan := &tenant.Plan{Daily: tenant.Quota{Requests: 1e6}}
-	m.SetDate(DateOf(start()), true)
+	m.SetCounting(tenant.CountTenants)
+	m.SetDay(DateOf(start()))
 	if n := testing.AllocsPerRun(100, func() { m.Admit(name, "", plan, true); m.Count(name, 0, s); m.Count(nil, 7, s) }); n != 0 {
 		t.Errorf("%v allocations", n)
 	}

@@ -87,20 +87,13 @@ func (sh *shard) account(tenant string) *account {
 	return a
 }
 
-// HasQuotas reports what SetDate has said.
+// HasQuotas reports whether SetCounting has asked for any accounts.
 func (m *Meter) HasQuotas() bool { return m.quotas.Load() }
 
-// Date returns the day of SetDate.
+// Date returns the day of SetDay.
 func (m *Meter) Date() int32 { return m.day.Load() }
 
-// SetDate says which day it is for quotas, and whether there are any. Without them, TakeUsage adds nothing to what
-// tenants have spent.
-func (m *Meter) SetDate(date int32, quotas bool) {
-	m.quotas.Store(quotas)
-	m.SetDay(date)
-}
-
-// SetDay is SetDate without a change of what is counted.
+// SetDay says which day it is for quotas.
 func (m *Meter) SetDay(date int32) {
 	if m.day.Swap(date) == date {
 		return

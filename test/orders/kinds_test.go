@@ -170,7 +170,8 @@ func digitsIn(b *balancer) (n int) {
 // spentIn returns the requests of a tenant that count for its quota, by the store in the folder of a load balancer.
 func spentIn(b *balancer, name string, id tenant.ID) int64 {
 	s, m := store.New(store.Options{}), meter.New(time.Now())
-	m.SetDate(meter.DateOf(time.Now()), true)
+	m.SetCounting(tenant.CountTenants)
+	m.SetDay(meter.DateOf(time.Now()))
 	usage.New(usage.Options{Meter: m, Peers: noPeers{}, Store: s, FindTenant: func(string) (tenant.Who, bool) { return tenant.Who{}, true }})
 	s.Load(&store.Folder{Path: b.state() + "/store"})
 	return m.Spent(meter.Label(name, tenant.Who{ID: id})).Day[meter.UseRequests]

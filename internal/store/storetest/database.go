@@ -17,7 +17,6 @@ import (
 type Database struct {
 	IsDown bool
 	Cut    map[*Host]bool // that cannot reach it
-	Writes int            // rows
 
 	run    int
 	change int64
@@ -123,7 +122,7 @@ func (c connection) Write(ctx context.Context, site string, known store.Position
 			if r.Site = site; r.IsOneSite {
 				key[2] = site
 			}
-			if d.Writes++; known.Run == fmt.Sprint("run ", d.run) && d.rows[key].change <= known.Change {
+			if known.Run == fmt.Sprint("run ", d.run) && d.rows[key].change <= known.Change {
 				d.change++
 				d.rows[key] = row{r, d.change}
 			}
