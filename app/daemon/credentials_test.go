@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 
 	"jetway/app/admin"
+	"jetway/app/migrate"
 	"jetway/tenant"
 )
 
@@ -91,5 +92,21 @@ func TestApplyKeys(t *testing.T) {
 		if err != nil || failed != nil || string(written) != text || name != "acme" || done.NewVersion != p.NewVersion || p.NewVersion == p.CurrentVersion {
 			t.Errorf("%v, %v, %q, %q, %+v, %+v", err, failed, written, name, p, done)
 		}
+	}
+}
+
+// TestEndedKeysGoBack: the earlier release knows no deletions, so it gets their keys as revoked ones.
+func TestEndedKeysGoBack(t *testing.T) {
+	hash := tenant.KeyHash(sha256.Sum256([]byte("k")))
+	dir, lb := loadWithFiles(t, map[string]string{"loadbalancer.conf": withKeys})
+	lb.orders.restore(dir)
+	defer lb.orders.folder.Close()
+	lb.orders.EndKeys([]tenant.KeyHash{hash})
+	if err := lb.orders.Store.Save(); err != nil || !migrate.IsRaised(dir) {
+		t.Errorf("the earlier release would start without the key: %v", err)
+	}
+	err := lb.orders.oldFiles.Export()
+	if text, _ := os.ReadFile(filepath.Join(dir, "revoked-keys.json")); err != nil || !strings.Contains(string(text), hash.String()) {
+		t.Errorf("%s, %v", text, err)
 	}
 }

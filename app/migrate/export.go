@@ -43,9 +43,11 @@ func (f *Folder) Export() error {
 	e := f.Orders
 	moves, overrides := values[balancer.Move](e.Table(order.Moves), true), f.overrides()
 	revoked := savedRevoked{1, map[string]time.Time{}, f.Keys.Left()}
-	for r := range e.Table(order.Revocations).All() {
-		hash, at := order.RevocationOf(r)
-		revoked.Keys[hash.String()] = at
+	for _, kind := range []string{order.EndedKeys, order.Revocations} {
+		for r := range e.Table(kind).All() {
+			hash, at := order.RevocationOf(r)
+			revoked.Keys[hash.String()] = cmp.Or(at, time.Now().UTC())
+		}
 	}
 	tenants := toJSON(f.tenants())
 	for _, limit := range []struct {

@@ -101,7 +101,7 @@ func oldFiles() []oldFile {
 		{overridesFile, []string{order.Drains, order.Weights}, "the drains and weights of members",
 			"cannot read the drains and weights of members; set them again",
 			"cannot save the drains and weights of members; until this works, a restart forgets them"},
-		{revokedFile, []string{order.Revocations}, "which API keys were revoked",
+		{revokedFile, []string{order.Revocations, order.EndedKeys}, "which API keys were revoked",
 			"cannot read saved state about credentials",
 			"cannot save the keys of issuers or the revoked API keys; until this works, a restart forgets the last changes"},
 	}

@@ -21,8 +21,8 @@ import (
 // confirms the deletion, and frees the rest in the background: no later tenant can reach that, see tenant.Who.
 
 const (
-	// endedKeys is the kind that has the hashes of the API keys which a directory still had for a deleted tenant.
-	endedKeys = "deleted_key"
+	// EndedKeys is the kind that has the hashes of the API keys which a directory still had for a deleted tenant.
+	EndedKeys = "deleted_key"
 	// topicRemains asks for the remains of the name in its body.
 	topicRemains = "remains of a tenant"
 	// forgetNamesEvery is how often old deletions lose their names.
@@ -83,7 +83,7 @@ func deletions() Kind {
 			e.Store.Handle(topicRemains, func(ctx context.Context, name []byte) ([]byte, error) {
 				return json.Marshal(remains{e.formerIDs(string(name)), e.Router.Table().Tenants().KeysLeftInSource(ctx, string(name))})
 			})
-			return store.Kind{Name: endedKeys}
+			return store.Kind{Name: EndedKeys}
 		},
 		Ops: []*Op{Delete("/tenants/{tenant}", "delete all that Jetway has of a tenant but its usage and revocations, on all peers and sites", deleteTenant).ForTenants()},
 		Tidy: func(ctx context.Context, e *Env) {
@@ -166,7 +166,7 @@ func (c *Call) deleteMissing(name string, id tenant.ID) (*DeletedTenant, error) 
 
 func (c *Call) confirmDeletion(name string, id int64) {
 	c.EndDeleted()
-	c.round = c.Table(endedKeys).Confirm(c, "")
+	c.round = c.Table(EndedKeys).Confirm(c, "")
 	c.auditDeletion(name, id)
 }
 
@@ -232,7 +232,7 @@ func (e *Env) deleteHereToo(ctx context.Context, d orders.Deletion) {
 // EndKeys ends API keys of deleted tenants for good.
 func (e *Env) EndKeys(hashes []tenant.KeyHash) {
 	for _, hash := range hashes {
-		e.Table(endedKeys).Take(store.Here, store.Record{Key: string(hash[:]), Version: store.Version{Number: 1}})
+		e.Table(EndedKeys).Take(store.Here, store.Record{Key: string(hash[:]), Version: store.Version{Number: 1}})
 	}
 }
 

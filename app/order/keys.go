@@ -70,7 +70,7 @@ func revocations() Kind {
 
 // IsRevoked returns the function for tenant.RevokedKeys.
 func (e *Env) IsRevoked() func(tenant.KeyHash) bool {
-	t, ended := e.Table(Revocations), e.Table(endedKeys)
+	t, ended := e.Table(Revocations), e.Table(EndedKeys)
 	return func(hash tenant.KeyHash) bool {
 		return t.Len() > 0 && t.Get(string(hash[:])).Key != "" || ended.Len() > 0 && ended.Get(string(hash[:])).Key != ""
 	}

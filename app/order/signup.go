@@ -267,6 +267,15 @@ func (c *Call) noteNoRange(name string) {
 	}
 }
 
+// noteOrderedPlaces warns if a move or a cutover keeps a tenant from its new place. With a peer away, these last longer.
+func (c *Call) noteOrderedPlaces(name string) {
+	table := c.Router.Table()
+	f := table.Tenants().Peek(name)
+	for _, domain := range table.DomainsOnlyByOrder(&f) {
+		c.Note(fmt.Sprintf(`the tenant stays in %s, because a move or a cutover counts first; see "jetway orders --tenant %s"`, domain, word(name)))
+	}
+}
+
 func changeTenant(c *Call, in *struct {
 	aTenant
 	Name *string `query:"name" doc:"its new name; it keeps its ID, orders, keys, hosts and quota"`
@@ -324,6 +333,9 @@ func changeTenant(c *Call, in *struct {
 	}
 	if in.Active != nil && *in.Active && in.State == nil || in.State != nil && *in.State == tenant.Active {
 		c.Note(v.Obstacles(v.Name)...)
+	}
+	if in.Domain != nil && !c.dryRun {
+		c.noteOrderedPlaces(v.Name)
 	}
 	c.Audit().Str("tenant", oldName).Int64("tenant_id", int64(t.ID)).Interface("tenant_now", v.TenantRow).Msg("operator changed a tenant")
 	return v, nil
