@@ -145,19 +145,23 @@ func tenantsKeyAdd() *cobra.Command {
 		}
 		secret, hash := tenant.NewKey()
 		k := tenant.Key{Tenant: strings.ToLower(args[0]), Hash: hash, Name: name, Created: time.Now().UTC().Format(time.DateOnly)}
+		edit := order.Edit{Key: k.Hash.String()}
 		if path := t.Directory.TenantsFile; path != "" {
 			all, err := t.LoadFile(path, nil)
 			if err != nil {
 				return err
 			}
-			if !slices.ContainsFunc(all.Entries, func(e tenant.Entry) bool { return strings.EqualFold(e.Name, k.Tenant) }) {
+			i := slices.IndexFunc(all.Entries, func(e tenant.Entry) bool { return strings.EqualFold(e.Name, k.Tenant) })
+			if i < 0 {
 				return fmt.Errorf("there is no tenant %q; add it with \"jetway tenants add %s\"%s", k.Tenant, k.Tenant, value.DidYouMean(k.Tenant, tenant.Names(all.Entries)))
 			}
+			id := tenant.KeyOf(k.Tenant, int64(all.Entries[i].ID))
+			edit.Owner, edit.Who = k.Tenant, tenant.Who{ID: id, Since: all.List.DeletedAt(id)}
 		}
 		if err := editKeysFile(t.Directory.KeysFile, false, func(f *tenant.KeysFile) (bool, error) { return true, f.Add(k) }); err != nil {
 			return err
 		}
-		noteEdit(c, t.Directory.KeysFile, args, order.Edit{Key: k.Hash.String()})
+		noteEdit(c, t.Directory.KeysFile, args, edit)
 		fmt.Fprintln(c.OutOrStdout(), secret)
 		fmt.Fprintf(c.ErrOrStderr(), "this is key %.*s of %s; it is not shown again\n", keyIDLength, k.Hash, k.Tenant)
 		return requireReloading(c, file)

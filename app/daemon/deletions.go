@@ -163,9 +163,25 @@ func (k *orderKeeper) takeDeletionsLocked(l *tenant.List) {
 	if len(inUse) > 0 { // a peer can get the new tenants file without the new keys file
 		k.EndKeys(tenants.KeysInFile(func(name string) bool { return inUse[name] }))
 	}
+	k.endKeysMadeHere()
 	k.EndDeleted()
 	k.book.NoteLostNames(l.LostNames()...)
 	k.book.NoteUndated(l.UndatedLosses(time.Now()))
+}
+
+// endKeysMadeHere ends the keys that commands on this machine have made for tenants which are deleted. A load balancer that
+// could not reach this one has not known them.
+func (k *orderKeeper) endKeysMadeHere() {
+	u := k.lb.tenants.current()
+	for _, e := range order.ReadEdits(u.cfg.KeysFile).List() {
+		hash, isKey := tenant.ParseKeyHash(e.Key)
+		if !isKey || e.Owner == "" || k.book.LastDeletedAt(e.Owner, e.Who.ID) <= e.Who.Since {
+			continue
+		}
+		if _, outcome := u.list.Lookup([]byte(e.Owner), 0); outcome != tenant.Unknown && k.whoHas(e.Owner).ID != e.Who.ID {
+			k.EndKeys([]tenant.KeyHash{hash})
+		}
+	}
 }
 
 // missingMax limits tenantDirectory.missing.

@@ -21,6 +21,9 @@ type Edit struct {
 	Tenants []string    `json:"tenants,omitempty"`
 	Removed []tenant.ID `json:"removed,omitempty"`
 	Key     string      `json:"key,omitempty"` // the hash of a new API key
+	// The tenant of Key, as the tenants file had it.
+	Owner string     `json:"owner,omitempty"`
+	Who   tenant.Who `json:"who,omitzero"`
 }
 
 // EditsFile returns the file for the edits of a file. It has one line for each, and "jetway apply" empties it.

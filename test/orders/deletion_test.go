@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -255,6 +256,41 @@ func TestDeletionReachesAll(t *testing.T) {
 	a.restart(t)
 	f.settle()
 	a.expect(t, "acme", "403")
+}
+
+// TestDeletionEndsKeysOfOnePeer: a key that only an absent peer had does not count for the next tenant with the name.
+func TestDeletionEndsKeysOfOnePeer(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	for _, c := range []struct {
+		id           string
+		whileStopped bool // the peer gets the new tenants file
+	}{{"30", false}, {"30", true}, {"1", false}} {
+		t.Run(fmt.Sprint(c), func(t *testing.T) {
+			f, a, b := startPair(t)
+			addKey := func() string { return regexp.MustCompile(`jw_\S+`).FindString(b.must(t, "tenants key add acme")) }
+			old := addKey()
+			b.KillAll()
+			a.must(t, "tenants remove acme")
+			a.must(t, "tenants add acme --id "+c.id)
+			if !c.whileStopped {
+				b.restart(t)
+				f.settle()
+			}
+			next, _ := os.ReadFile(filepath.Join(a.Dir, "tenants.csv"))
+			if b.WriteFile(t, "tenants.csv", string(next)); c.whileStopped {
+				b.restart(t)
+				f.settle()
+			}
+			fresh := addKey()
+			b.must(t, "reload")
+			for key, want := range map[string]string{old: "401", fresh: "a"} {
+				if got := b.request("GET", "acme.app.test", "/", key); got != want {
+					t.Errorf("a key gets %s, want %s", got, want)
+				}
+			}
+		})
+	}
 }
 
 // TestRenameKeepsBillsApart: one reload gives a tenant another name, and its name to a new one.
