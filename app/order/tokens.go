@@ -109,10 +109,26 @@ func tokenOf(r store.Record) Token {
 
 // FindToken returns the token with a hash, unless it is revoked. Its duration reveals nothing about secrets.
 func (e *Env) FindToken(hash [sha256.Size]byte) (_ Token, ok bool) {
-	if r := e.Table(Tokens).GetBytes(hash[:]); r.IsOn() {
+	if r := e.Table(Tokens).GetBytes(hash[:]); e.tokenCounts(r) {
 		return tokenOf(r), true
 	}
 	return Token{}, false
+}
+
+// tokenCounts reports whether a record is a token that has not ended. A revocation is for a name, so it also ends the earlier
+// tokens that its load balancer has lacked.
+func (e *Env) tokenCounts(r store.Record) bool {
+	return r.IsOn() && r.Number >= e.tokenRevokedAt(tokenOf(r).Name)
+}
+
+// tokenRevokedAt returns the number of the last revocation of a name; 0: there is none.
+func (e *Env) tokenRevokedAt(name string) (number int64) {
+	e.Table(Tokens).WithAlias([]byte(name), func(r store.Record) {
+		if r.Ended && r.Step == 0 { // the deletion of a tenant ends only its own tokens
+			number = max(number, r.Number)
+		}
+	})
+	return number
 }
 
 // HasTokens reports whether a token has ever been made.
@@ -122,7 +138,7 @@ func (e *Env) HasTokens() bool { return e.Table(Tokens).Len() > 0 }
 // and both sides of a partition can give it.
 func (e *Env) tokensNamed(name string) (all, valid []store.Record) {
 	e.Table(Tokens).WithAlias([]byte(name), func(r store.Record) {
-		if all = append(all, r); r.IsOn() {
+		if all = append(all, r); e.tokenCounts(r) {
 			valid = append(valid, r)
 		}
 	})
@@ -202,6 +218,7 @@ func createToken(c *Call, in *struct {
 		if _, valid := c.tokensNamed(in.Name); len(valid) > 0 {
 			return nil, conflict(&FieldError{"name", fmt.Errorf("there is a token %s already; revoke it, or choose another name", text.Quote(in.Name))})
 		}
+		r.Number = c.tokenRevokedAt(in.Name) + 1 // the clock of a peer can be ahead
 		return []store.Record{r}, nil
 	})
 	if err != nil {
@@ -216,7 +233,9 @@ func createToken(c *Call, in *struct {
 func listTokens(c *Call, _ *struct{}) (*TokenList, error) {
 	v := &TokenList{Tokens: []Token{}}
 	for _, r := range inEffect(c.Table(Tokens)) {
-		v.Tokens = append(v.Tokens, tokenOf(r))
+		if c.tokenCounts(r) {
+			v.Tokens = append(v.Tokens, tokenOf(r))
+		}
 	}
 	slices.SortStableFunc(v.Tokens, func(a, b Token) int { return strings.Compare(a.Name, b.Name) })
 	return v, nil
@@ -236,7 +255,7 @@ func revokeToken(c *Call, in *struct {
 		for _, r := range valid {
 			v.Tokens = append(v.Tokens, tokenOf(r))
 		}
-		if len(valid) == 0 { // a repeat must also say who lacks it
+		if len(valid) == 0 { // a repeat must also say who lacks it, and end what only they have
 			valid = all[:1]
 		}
 		for i, r := range valid {

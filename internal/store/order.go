@@ -19,7 +19,7 @@ type Order struct {
 	By     string
 	DryRun bool // it stops before the change
 	// Plan returns the keys to change, with their Value or with Ended. It runs when this load balancer has the
-	// records of those that answer.
+	// records of those that answer. A Number is the least that the record gets.
 	Plan func() ([]Record, error)
 }
 
@@ -65,8 +65,9 @@ func (t *Table) carryOut(ctx context.Context, o Order, reached Round) ([]Record,
 	}
 	t.Update(false, func() ([]Record, error) { // the confirmation says if it is not saved
 		for i := range records {
-			r := &records[i]
-			r.Version, r.By = t.nextVersion(r.Key), o.By
+			r, next := &records[i], t.nextVersion(records[i].Key)
+			next.Number = max(next.Number, r.Number)
+			r.Version, r.By = next, o.By
 		}
 		return records, nil
 	})
