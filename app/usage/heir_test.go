@@ -228,3 +228,17 @@ func TestMergeSurvivesACrash(t *testing.T) {
 		f.tidy(time.Now(), time.Time{})
 	}
 }
+
+// TestRenamedFolderUsesQuotasOnce: the store has what it has counted under both names.
+func TestRenamedFolderUsesQuotasOnce(t *testing.T) {
+	inSite(t, "", func(s *site) {
+		s.serve("c", 30)
+		s.leave("c", "a")
+		s.dirs["cc"] = s.dirs["c"]
+		s.start("cc")
+		time.Sleep(2 * spentEvery)
+		if left := s.all["cc"].serve("acme", 100); left != 70 {
+			s.Errorf("%d requests are left, want 70", left)
+		}
+	})
+}

@@ -3,6 +3,7 @@ package usage
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -94,6 +95,8 @@ type ledger struct {
 	byTenant map[tenant.ID][]string // by tenant.Who.Key
 	byName   map[string][]string
 	unstored map[string]bool // accounts with parts of peers that the store lacks
+	// renames has the load balancers that go on under another name, see Keeper.renames.
+	renames map[string]string
 }
 
 func newLedger(o Options) *ledger {
@@ -285,11 +288,28 @@ func (l *ledger) sumLocked(account string, date int32, withOwn bool) meter.Spent
 		p := &l.accounts[account].parts[i]
 		if node, isWhole := strings.CutSuffix(p.node, wholeMark); isWhole {
 			sum.Add(l.beyondLocked(account, node, p.On(date)))
+		} else if next := l.renames[p.node]; next != "" { // it counts the same folder
+			counted, _ := l.accounts[account].part(next, date)
+			sum.Add(greater(p.On(date), counted))
+			sum.Add(counted.Negative())
 		} else if p.node != heirNode && (withOwn || p.node != l.node) {
 			sum.Add(p.On(date))
 		}
 	}
 	return sum
+}
+
+// setRenames keeps a folder from counting once for each name that its load balancer has had.
+func (l *ledger) setRenames(renames map[string]string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if maps.Equal(l.renames, renames) {
+		return
+	}
+	l.renames = renames
+	for account := range l.accounts {
+		l.tellLocked(account)
+	}
 }
 
 // tellLocked brings the meter up to date for an account.
