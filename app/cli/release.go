@@ -104,7 +104,7 @@ func releaseOrder(verb, short, long, example string, flags func(*pflag.FlagSet))
 		if err != nil || !wait || dry {
 			return err
 		}
-		return awaitRelease(c, cl, args[0])
+		return awaitRelease(c, cl, args[0], &v)
 	}
 	return c
 }
@@ -129,7 +129,7 @@ func releaseStatus() *cobra.Command {
 		if err != nil || !wait {
 			return err
 		}
-		return awaitRelease(c, cl, args[0])
+		return awaitRelease(c, cl, args[0], &v)
 	}
 	return c
 }
@@ -141,10 +141,13 @@ func releasesPath(service ...string) string {
 	return withQuery("/api/v1/releases", url.Values{"service": service})
 }
 
-// awaitRelease reports each step until the release of a service ends. The load balancer may restart meanwhile.
-func awaitRelease(c *cobra.Command, cl *client, service string) error {
+// awaitRelease reports each step until the release that a command has shown ends. The load balancer may restart meanwhile.
+func awaitRelease(c *cobra.Command, cl *client, service string, first *order.ReleaseList) error {
 	const patience = time.Minute
-	number, shown := 0, ""
+	shown := ""
+	isSame := func(a, b release.Status) bool { // both sides of a partition can give a number
+		return a.Number == b.Number && a.Name == b.Name && a.To == b.To
+	}
 	for answered := time.Now(); ; time.Sleep(500 * time.Millisecond) {
 		var v order.ReleaseList
 		if _, err := cl.callJSON(c.Context(), http.MethodGet, releasesPath(service), &v); err != nil {
@@ -154,12 +157,12 @@ func awaitRelease(c *cobra.Command, cl *client, service string) error {
 			continue
 		}
 		answered = time.Now()
-		if len(v.Releases) == 0 || number != 0 && v.Releases[0].Number != number {
+		if len(v.Releases) == 0 || len(first.Releases) == 0 || !isSame(v.Releases[0], first.Releases[0]) {
 			return fmt.Errorf("service %s does not have this release", service)
 		}
 		s := &v.Releases[0]
 		line := fmt.Sprintf("%g%%", s.Percent)
-		switch number = s.Number; {
+		switch {
 		case s.State == balancer.Aborted:
 			return errors.New("the release was taken back at " + line + ": " + printable(s.Reason))
 		case s.State == balancer.Finished:

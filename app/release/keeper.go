@@ -214,10 +214,13 @@ func (k *Keeper) checkOrder(stored store.Record) error {
 	return k.checkResultsStay(&r)
 }
 
-// agrees reports whether a peer may store this change: what it no longer replaces is not needed here either.
+// agrees reports whether a peer may store this change: its new domain exists here, and what it no longer replaces is not needed here either.
 func (k *Keeper) agrees(proposed store.Record) bool {
 	next, ok := decode(proposed)
 	now, _ := k.record(next.Service)
+	if next.State != now.State && k.checkOrder(proposed) != nil { // it was away for the start
+		return false
+	}
 	for domain, serving := range k.Results(&now) {
 		if _, stays := next.Replaced[domain]; !stays && next.State == now.State && !k.isFollowed(&next, domain, serving) {
 			return false

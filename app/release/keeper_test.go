@@ -239,3 +239,20 @@ func TestWatchingWithoutTheLead(t *testing.T) {
 		}
 	})
 }
+
+// TestFinishNeedsTheDomainEverywhere: a peer that was away for the start can lack it.
+func TestFinishNeedsTheDomainEverywhere(t *testing.T) {
+	k := newKeeper(t, t.TempDir())
+	if _, _, err := k.Start(t.Context(), Order{Service: "shop", To: "green", Steps: []float64{100}}); err != nil {
+		t.Fatal(err)
+	}
+	r, _ := k.record("shop")
+	k.finish(&r, "")
+	finished, _ := r.next()
+	with := k.agrees(finished)
+	routing, _ := configure("blue")
+	routing.Clusters = routing.Clusters[:1]
+	if k.Router.Configure(routing); !with || k.agrees(finished) {
+		t.Errorf("it agrees with the domain: %v, without: %v", with, k.agrees(finished))
+	}
+}
