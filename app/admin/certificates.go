@@ -7,12 +7,14 @@ import (
 	"strings"
 
 	"jetway/app/certificate"
+	"jetway/app/order"
+	"jetway/internal/store"
 )
 
 // CertificateList has all certificates that clients get.
 type CertificateList struct {
-	SchemaVersion int                  `json:"schema_version"`
-	Certificates  []certificate.Status `json:"certificates"`
+	order.Head
+	Certificates []certificate.Status `json:"certificates"`
 }
 
 // Certificates are the functions for certificates. The zero value has none.
@@ -20,6 +22,8 @@ type Certificates struct {
 	List   func() []certificate.Status
 	Renew  func(host string) error
 	Revoke func(ctx context.Context, host string) error
+	// Confirm follows Renew and Revoke.
+	Confirm func(ctx context.Context, host string) store.Round
 }
 
 // certificateRoutes lists the endpoints for certificates. Hosts can belong to tenants,
@@ -35,7 +39,7 @@ func (s *Server) certificateRoutes() []route {
 }
 
 func (s *Server) certificates(w http.ResponseWriter, _ *http.Request) {
-	respondJSON(w, http.StatusOK, CertificateList{SchemaVersion, nonNil(s.deps.Certificates.List())})
+	respondJSON(w, http.StatusOK, CertificateList{order.Head{SchemaVersion: SchemaVersion}, nonNil(s.deps.Certificates.List())})
 }
 
 // changeCertificate returns a handler that calls change and responds with the
@@ -52,12 +56,14 @@ func (s *Server) changeCertificate(change func(ctx context.Context, host string)
 			respondError(w, http.StatusUnprocessableEntity, err.Error())
 			return
 		}
-		v := CertificateList{SchemaVersion, []certificate.Status{}}
+		v := CertificateList{Certificates: []certificate.Status{}}
 		for _, c := range s.deps.Certificates.List() {
 			if len(c.Hosts) == 1 && c.Hosts[0] == host {
 				v.Certificates = append(v.Certificates, c)
 			}
 		}
+		round := s.deps.Certificates.Confirm(r.Context(), host)
+		v.Head = order.Head{SchemaVersion: SchemaVersion, Notes: round.Notes(), Lacking: round.Lacking(), NotInDatabase: round.NotInDatabase != ""}
 		respondJSON(w, http.StatusOK, v)
 	}
 }

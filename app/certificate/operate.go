@@ -13,6 +13,7 @@ import (
 	"github.com/mholt/acmez/v3/acme"
 
 	"jetway/internal/metrics"
+	"jetway/internal/store"
 )
 
 // Status is the state of a certificate for operators.
@@ -175,6 +176,11 @@ func (m *Manager) Revoke(ctx context.Context, host string) error {
 		}
 	})
 	return nil
+}
+
+// Confirm returns when all peers that answer have saved what Renew or Revoke has changed.
+func (m *Manager) Confirm(ctx context.Context, host string) store.Round {
+	return m.store.certificates.Confirm(ctx, keyOf(host))
 }
 
 // Metrics returns the metrics of ordered certificates. They have no names of hosts,

@@ -48,7 +48,7 @@ func (p certificatePeers) Exchange(ctx context.Context) bool {
 
 // certificateFuncs returns what the admin API does with certificates.
 func (lb *loadBalancer) certificateFuncs() admin.Certificates {
-	return admin.Certificates{Renew: lb.certificates.Renew, Revoke: lb.certificates.Revoke, List: func() []certificate.Status {
+	return admin.Certificates{Renew: lb.certificates.Renew, Revoke: lb.certificates.Revoke, Confirm: lb.certificates.Confirm, List: func() []certificate.Status {
 		list, now := lb.certificates.List(), time.Now()
 		for _, f := range lb.server.CertificateFiles() {
 			v := certificate.Status{Hosts: f.Hosts, Source: f.CertFile, State: certificate.Valid, NotAfter: &f.NotAfter, Error: f.Problem}

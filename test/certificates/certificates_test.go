@@ -349,6 +349,10 @@ func TestPair(t *testing.T) {
 	if n := strings.Count(logs+ja.Log()+jb.Log(), "new certificate in use"); n != 1 {
 		t.Errorf("%d certificates were ordered", n)
 	}
+	jb.KillAll()
+	if out := command(t, ja, "certificates", "revoke", "shop.test"); !strings.Contains(out, "follows when it can") {
+		t.Errorf("the revocation does not name the peer that lacks it:\n%s", out)
+	}
 }
 
 // gate accepts the connections with which the authority checks hosts, and leads them to a
