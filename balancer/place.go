@@ -39,6 +39,17 @@ func (t *Table) PlaceOf(h *Host, f *tenant.Found) Place {
 	return t.placeWithoutMove(h, f)
 }
 
+// DomainsOnlyByOrder returns the domains in which a tenant is only because of a move or a cutover, sorted.
+func (t *Table) DomainsOnlyByOrder(f *tenant.Found) (domains []string) {
+	for _, h := range t.hosts {
+		if p := t.PlaceOf(h, f); p.Cluster != nil && p.Cluster != t.released(h, f, t.ConfiguredPlace(h, f)).Cluster {
+			domains = append(domains, p.Cluster.Config.Key.Domain)
+		}
+	}
+	slices.Sort(domains)
+	return slices.Compact(domains)
+}
+
 // placeWithoutMove returns where a tenant is, unless it moves.
 func (t *Table) placeWithoutMove(h *Host, f *tenant.Found) Place {
 	if p, decides := t.placeOfCutover(h, f); decides {

@@ -92,3 +92,14 @@ func TestSignUpOutsideAllRanges(t *testing.T) {
 		t.Error(r.Notes)
 	}
 }
+
+func TestPlaceNamesTheOrderThatCountsFirst(t *testing.T) {
+	harness.Parallel(t)
+	b := start(t, 1, options{})[0]
+	b.must(t, "POST", "/tenants", `{"name": "acme"}`)
+	b.mustRun(t, "move", "acme", "--to", "private")
+	if r := b.must(t, "PATCH", "/tenants/acme", `{"domain": "private"}`); len(r.Notes) > 0 {
+		t.Error(r.Notes)
+	}
+	contains(t, b.must(t, "PATCH", "/tenants/acme", `{"domain": "shared"}`).text, "stays in private", "jetway orders --tenant acme")
+}
