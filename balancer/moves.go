@@ -167,7 +167,7 @@ func (r *Router) Moves() (list []MoveProgress) {
 // IsComplete reports whether no session can be in the old domain any more, and the
 // configuration sends the tenant to the new one, or whether a cutover has replaced the move.
 func (t *Table) IsComplete(m *Move) bool {
-	isOver := m.Begun && (!time.Now().Before(m.StayTill) || !t.places.domains[m.From])
+	isOver := m.Begun && (!time.Now().Before(m.StayTill) || !t.places.domains[m.From] && t.HasDomain(m.Service, m.To))
 	if !isOver && t.orders.Of([]byte(m.Tenant), m.ID) == "" {
 		return false
 	}

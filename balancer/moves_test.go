@@ -57,6 +57,7 @@ func TestMoveFromRemovedDomain(t *testing.T) {
 	f("removed", "shared", true)
 	f("removed", "jet", false) // the tenant is placed in shared
 	f("jet", "shared", false)
+	f("removed", "also removed", false) // their service can come back
 }
 
 // TestMovesPerService gives seeded orders. After each, every service sends the tenant where its own
