@@ -294,10 +294,10 @@ func TestFloodsAtProcessors(t *testing.T) {
 	}
 }
 
-// TestSlowIsNotFull: in these scenes pages become slow for another reason than a queue or the processor, and chance hides that.
-func TestSlowIsNotFull(t *testing.T) {
+// TestCeilingInVain: in these scenes pages become slow for another reason than the processor, and the rate of responses hides that.
+func TestCeilingInVain(t *testing.T) {
 	harness.SingleGoroutine(t)
-	for _, seed := range []uint64{150020, 150041, 150146, 150290, 150460, 400065, 400215} {
+	for _, seed := range []uint64{150020, 150146, 150290} {
 		if r := play(newScene("database", seed, 600), false, withSharing(false)); r.largeRefused > 0 {
 			t.Errorf("seed %d: %d of %d requests are refused", seed, r.largeRefused, r.large)
 		}

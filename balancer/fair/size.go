@@ -35,7 +35,6 @@ const (
 	bypassPart, bypassMax = 0.02, 0.01
 	roundRequests         = 40
 	dipPart               = 0.8
-	slowerMin             = 2.0 // a dip that finds so many times the floor before it shows that everything has become slower
 	memory                = 5.0 // seconds in which a size that is not needed is forgotten; size.known stays
 	bestRequests          = 100 // the best proof is that of so many requests, or up to twice as many
 )
@@ -63,7 +62,6 @@ type size struct {
 	ends        ends
 	floor       floor   // of all requests
 	floorsSince float64 // when the floors were last measured anew
-	floorBefore float64 // what it was until then
 	small       times   // of small tenants
 	// A dip has not been reached since dipAt, although heavy tenants are out. dipFrom were in flight then.
 	dipAt, dipFrom float64
@@ -93,10 +91,10 @@ func (s *size) isResting() bool   { return s.rest > 0 || s.isFixed() }
 func (s *size) isDominated() bool { return s.largest >= floodMin && s.largest > 0.4*s.inFlight }
 func (s *size) isFull() bool      { return s.stops > 0 || s.isSurelyFull() }
 
-// isSurelyFull reports whether more heavy requests are known to harm the others. A measured size counts after its dip,
-// and a given one when heavy requests have ended, so that they are no long polls.
+// isSurelyFull reports whether more heavy requests are known to harm the others. A given size counts
+// when heavy requests have ended, so that they are no long polls.
 func (s *size) isSurelyFull() bool {
-	return s.stops > 1 && !s.dip || s.slowdown.helped || s.isFixed() && (s.work || s.heavyTime > 0 && s.oldestHeavy < max(pollAge/2, 6*s.heavyTime))
+	return s.stops > 1 || s.slowdown.helped || s.isFixed() && (s.work || s.heavyTime > 0 && s.oldestHeavy < max(pollAge/2, 6*s.heavyTime))
 }
 
 // base returns the part of the size that is for this load balancer.
@@ -263,7 +261,7 @@ func (s *size) stop(now float64) {
 	s.proven = max(min(s.proven, s.atMost()), s.proven/2, 1)
 	s.known, s.step, s.lent = s.base()+s.peers.InFlight, s.smallestStep(), 1
 	if s.given == 0 && s.stops%3 == 0 {
-		s.dip, s.floorsSince, s.dipAt, s.floorBefore = true, now, now, s.floor.time
+		s.dip, s.floorsSince, s.dipAt = true, now, now
 	}
 	if s.hurt >= hurtMin {
 		s.stops = max(s.stops, 2)
@@ -326,8 +324,6 @@ func (s *size) endRound(now float64) {
 	switch {
 	case s.dip && s.floor.known < floorRequests:
 		return
-	case s.dip && s.floorBefore > 0 && s.floor.time > slowerMin*s.floorBefore: // so the proofs were too low, and it may not be full
-		s.dip, s.rest, s.stops, s.step, s.known = false, 0, 0, s.largestStep(), 0
 	case s.dip:
 		s.dip, s.rest = false, s.rest-1
 	case s.isResting() && (s.waiting || s.rest > 0):
