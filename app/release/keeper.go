@@ -55,6 +55,8 @@ type Record struct {
 	Reason   string    `json:"reason,omitempty"`        // why it has ended
 	// Rank is set while the last order has only advanced it. It is the number of the order that has started it.
 	Rank int64 `json:"rank,omitempty"`
+	// Knows has the beginnings of the last releases that were known at its start, in Unix milliseconds. 0: none was finished.
+	Knows []int64 `json:"knows,omitempty"`
 
 	stored store.Record // that it was read from
 }
@@ -99,19 +101,23 @@ type Keeper struct {
 	changed       chan struct{}
 	startedAt     time.Time
 	sightingTable *store.Table
+	finishTable   *store.Table
 	configuring   sync.Mutex // keeps the Router in step with Members while sightings are noted; locked first
 
 	mu        sync.Mutex // guards Members and all below, and keeps the records in step with the Router
 	records   map[string]Record
 	sightings map[resultID]map[string]sighting // by node
+	finishes  map[string]lastFinish
 	routedAt  time.Time
 	progress  map[string]Progress
 }
 
 // New adds the kind to the store. The caller shares Reports.
 func New(o Options) *Keeper {
-	k := &Keeper{Options: o, changed: make(chan struct{}, 1), startedAt: time.Now(), records: map[string]Record{}, sightings: map[resultID]map[string]sighting{}}
+	k := &Keeper{Options: o, changed: make(chan struct{}, 1), startedAt: time.Now(), records: map[string]Record{}, sightings: map[resultID]map[string]sighting{},
+		finishes: map[string]lastFinish{}}
 	k.sightingTable = o.Store.Table(store.Kind{Name: sightingKind, Reach: store.OneSite, Changed: k.useSighting})
+	k.finishTable = o.Store.Table(store.Kind{Name: finishKind, Reach: store.OneSite, GoesFirst: true, Changed: k.useFinish})
 	k.Table = o.Store.Table(store.Kind{Name: KindName, Reach: store.OneSite, Merge: merge, Check: k.checkOrder, Settled: k.agrees, Changed: k.use})
 	o.Peers.Handle(askKnown, func(context.Context, []byte) ([]byte, error) { return nil, nil })
 	return k
@@ -195,10 +201,21 @@ func (k *Keeper) follow(ctx context.Context, r *Record, step int32, all bool) er
 			err = errors.New("a peer has another configuration, or knows more of the release")
 		}
 	}
-	if next.Step = max(step, r.stored.Step+1); err == nil && !k.Table.Follow(r.Service, r.stored, next) {
-		err = errOvertaken
+	if err != nil {
+		return err
 	}
-	return err
+	next.Step, next.By = max(step, r.stored.Step+1), r.stored.By
+	// Unlike Table.Follow, this saves first: "release start --wait" reports the change as soon as it shows.
+	err = k.Table.Update(false, func() ([]store.Record, error) {
+		if k.Table.Get(r.Service) != r.stored {
+			return nil, errOvertaken
+		}
+		return []store.Record{next}, nil
+	})
+	if k.noteFinishes(); errors.Is(err, errOvertaken) {
+		return err
+	}
+	return nil // the store reports a disk that fails
 }
 
 // checkOrder refuses the order of a peer that would take tenants to a domain that does not exist here.
@@ -233,6 +250,9 @@ func (k *Keeper) use(_, stored store.Record, _ store.Origin) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	r, ok := decode(stored)
+	if ok {
+		r = r.after(k.finishes[stored.Key])
+	}
 	if k.records[stored.Key] = r; !ok {
 		delete(k.records, stored.Key)
 	} else if k.OnChange != nil {
@@ -276,6 +296,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 		began := time.Now()
 		k.endStays()
 		k.keepSightings()
+		k.noteFinishes()
 		k.look(ctx, watches)
 		pause = max(lookEvery, min(4*time.Since(began), 5*lookEvery)) // many tenants must not cost a core
 	}

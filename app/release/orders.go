@@ -93,7 +93,7 @@ func (k *Keeper) planStart(o Order) (r Record, notes []string, err error) {
 		return r, nil, err
 	}
 	r = Record{Release: balancer.Release{Service: o.Service, From: o.From, To: o.To, Site: k.Site(), State: balancer.Running, Replaced: k.Results(&inEffect)},
-		Number: last.Number + 1, Steps: o.Steps, Stay: o.Stay.Seconds()}
+		Number: last.Number + 1, Steps: o.Steps, Stay: o.Stay.Seconds(), Knows: k.knownOf(o.Service)}
 	r.Name = cmp.Or(o.Name, fmt.Sprint(o.To, "-", r.Number))
 	if err := r.setSteps(&o); err != nil {
 		return r, nil, err
@@ -132,6 +132,7 @@ func (k *Keeper) keepResults(next *Record) (list []store.Record, err error) {
 		kept := old
 		own, _ := k.record(service)
 		kept.Service, kept.Number, kept.stored, kept.SharedWith = service, max(old.Number, own.Number+1), own.stored, nil
+		kept.Knows = k.knownOf(service)
 		sharing := table.ServicesOfRelease(&kept.Release)
 		kept.SharedWith = slices.DeleteFunc(slices.Clone(sharing), func(other string) bool { return other == service })
 		stored, err := kept.next()
@@ -335,6 +336,7 @@ func (k *Keeper) change(ctx context.Context, o Order, apply func(*Record) ([]str
 	if err != nil {
 		return Status{}, round, err
 	}
+	k.noteFinishes()
 	return k.describe(ctx, r, notes), round, nil
 }
 
