@@ -47,3 +47,6 @@ func (t *Table) CandidatesOf(id ClusterID) Candidates {
 	}
 	return Candidates{}
 }
+
+// Hosts returns the host patterns of the view's cluster.
+func (v *ListenerView) Hosts() []string { return v.config.Hosts }

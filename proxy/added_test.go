@@ -83,7 +83,7 @@ func TestDotsInAddedRuleForService(t *testing.T) {
 // addHost gives added.test on a listener one rule for each path.
 func (s *site) addHost(listener string, rules map[string]filter.Rule) {
 	set := filter.NewSet(zerolog.Nop())
-	set.UseMembers(filter.Members{Dial: proxy.DialMemberTCP, TLS: proxy.MemberTLSConfig})
+	set.UseMembers(filter.Members{Dial: proxy.DialMemberTCP, TLS: proxy.ServiceTLSConfig})
 	chains := set.Beside().Prepare(nil)
 	var list []*filter.AddedRule
 	for prefix, r := range rules {

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -136,6 +137,32 @@ func verifyMember(s tls.ConnectionState, roots *x509.CertPool, names ...string) 
 	return &tls.CertificateVerificationError{UnverifiedCertificates: s.PeerCertificates, Err: err}
 }
 
+// withHost returns a copy of MemberTLSConfig for requests with a host. The certificate must be for that, for the member, or for one of the others.
+func withHost(c *tls.Config, e *balancer.Endpoint, host string, others ...string) *tls.Config {
+	c, host = c.Clone(), cmp.Or(host, c.ServerName) // HTTP/1.0 has none
+	if names := slices.Concat(others, []string{c.ServerName, host}); !e.MemberTLS.Insecure {
+		c.VerifyConnection = func(s tls.ConnectionState) error { return verifyMember(s, c.RootCAs, names...) }
+	}
+	c.ServerName = host
+	return c
+}
+
+// ServiceTLSConfig returns the TLS configuration for the questions of filters about a request with a host. own has the
+// hosts of the member's domain, for which it may show a certificate too.
+func ServiceTLSConfig(e *balancer.Endpoint, host string, own []string) (*tls.Config, error) {
+	c, err := MemberTLSConfig(e)
+	if err != nil || !e.MemberTLS.HostAsSNI {
+		return c, err
+	}
+	var names []string
+	for _, pattern := range own {
+		if name, _, _ := strings.Cut(pattern, "/"); name != "" {
+			names = append(names, name)
+		}
+	}
+	return withHost(c, e, host, names...), nil
+}
+
 // forHost returns the pool whose connections serve requests for a host.
 func (p *endpointPool) forHost(name []byte) *endpointPool {
 	if p.tls == nil || !p.endpoint.MemberTLS.HostAsSNI || p.tls.err != nil {
@@ -145,16 +172,9 @@ func (p *endpointPool) forHost(name []byte) *endpointPool {
 	if known, ok := p.tls.byHost.Load(host); ok {
 		return known.(*endpointPool)
 	}
-	c := p.tls.Clone()
-	if host == "" { // HTTP/1.0
-		host = c.ServerName
-	}
-	if !p.endpoint.MemberTLS.Insecure {
-		c.VerifyConnection = func(s tls.ConnectionState) error { return verifyMember(s, c.RootCAs, p.tls.ServerName, host) }
-	}
-	c.ServerName = host
-	own := p.pools.newPool(p.endpoint, &memberTLS{Config: c, host: host, endpointTLS: p.tls.endpointTLS})
-	known, loaded := p.tls.byHost.LoadOrStore(host, own)
+	c := withHost(p.tls.Config, p.endpoint, host)
+	own := p.pools.newPool(p.endpoint, &memberTLS{Config: c, host: c.ServerName, endpointTLS: p.tls.endpointTLS})
+	known, loaded := p.tls.byHost.LoadOrStore(c.ServerName, own)
 	p.mu.Lock()
 	closed := p.closed
 	p.mu.Unlock()

@@ -179,7 +179,7 @@ func start(t *testing.T, p plan) *site {
 	if p.tracer != nil {
 		s.UseTracer(p.tracer)
 	}
-	filters.UseMembers(filter.Members{Dial: proxy.DialMemberTCP, TLS: proxy.MemberTLSConfig})
+	filters.UseMembers(filter.Members{Dial: proxy.DialMemberTCP, TLS: proxy.ServiceTLSConfig})
 	if err := s.Listen(); err != nil {
 		t.Fatal(err)
 	}

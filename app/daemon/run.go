@@ -230,7 +230,7 @@ func newLoadBalancer(cfg *config.Config, self identity, files *files.Watcher, lo
 		return nil, err
 	}
 	lb.server.UseHTTP3Secret(lb.sessions.currentHTTP3Secret)
-	lb.filters.UseMembers(filter.Members{Dial: proxy.DialMemberTCP, TLS: proxy.MemberTLSConfig})
+	lb.filters.UseMembers(filter.Members{Dial: proxy.DialMemberTCP, TLS: proxy.ServiceTLSConfig})
 	lb.newTracer(cfg)
 	if err := lb.newMembership(cfg); err != nil {
 		return nil, err

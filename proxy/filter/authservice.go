@@ -25,7 +25,7 @@ import (
 // Members is how filters reach members.
 type Members struct {
 	Dial func(context.Context, *balancer.Endpoint) (net.Conn, error)
-	TLS  func(*balancer.Endpoint) (*tls.Config, error)
+	TLS  func(e *balancer.Endpoint, host string, ownHosts []string) (*tls.Config, error)
 }
 
 // UseMembers sets how filters reach members. Call it before the first request.
@@ -43,7 +43,12 @@ type authService struct {
 	client  *fasthttp.HostClient // nil: it is a domain
 	cluster balancer.ClusterID
 	members *Members
-	clients sync.Map // from *balancer.Endpoint to *fasthttp.HostClient
+	clients sync.Map // from clientKey to *fasthttp.HostClient
+}
+
+type clientKey struct {
+	endpoint *balancer.Endpoint
+	host     string // only with member_tls.sni host
 }
 
 // The limits for a service.
@@ -184,7 +189,7 @@ func (a *authService) askMembers(x *Exchange, req *fasthttp.Request, res *fastht
 			until = begun.Add(by.Sub(begun) / 2)
 		}
 		var c *fasthttp.HostClient
-		if c, err = a.clientFor(e); err != nil {
+		if c, err = a.clientFor(e, x.Request.Host, members.View.Hosts()); err != nil {
 			continue
 		}
 		e.BeginRequest()
@@ -199,17 +204,21 @@ func (a *authService) askMembers(x *Exchange, req *fasthttp.Request, res *fastht
 	return err
 }
 
-func (a *authService) clientFor(e *balancer.Endpoint) (*fasthttp.HostClient, error) {
-	c, ok := a.clients.Load(e)
+func (a *authService) clientFor(e *balancer.Endpoint, host []byte, ownHosts []string) (*fasthttp.HostClient, error) {
+	key := clientKey{endpoint: e}
+	if e.TLS && e.MemberTLS.HostAsSNI {
+		key.host = string(host)
+	}
+	c, ok := a.clients.Load(key)
 	if !ok {
 		var secure *tls.Config
 		if e.TLS {
 			var err error
-			if secure, err = a.members.TLS(e); err != nil {
+			if secure, err = a.members.TLS(e, key.host, ownHosts); err != nil {
 				return nil, err
 			}
 		}
-		c, _ = a.clients.LoadOrStore(e, a.newClient(a.timeout/2, secure, func(ctx context.Context) (net.Conn, error) { return a.members.Dial(ctx, e) }))
+		c, _ = a.clients.LoadOrStore(key, a.newClient(a.timeout/2, secure, func(ctx context.Context) (net.Conn, error) { return a.members.Dial(ctx, e) }))
 	}
 	return c.(*fasthttp.HostClient), nil
 }
@@ -217,9 +226,9 @@ func (a *authService) clientFor(e *balancer.Endpoint) (*fasthttp.HostClient, err
 // closeUnused forgets the clients of members that have gone, until ctx ends. Idle connections close by themselves.
 func (a *authService) closeUnused(ctx context.Context) {
 	for loop.Pause(ctx, time.Minute) {
-		for e, c := range a.clients.Range {
+		for key, c := range a.clients.Range {
 			if c.(*fasthttp.HostClient).ConnsCount() == 0 {
-				a.clients.Delete(e)
+				a.clients.Delete(key)
 			}
 		}
 	}
