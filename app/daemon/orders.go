@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime/debug"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -85,6 +86,7 @@ func (lb *loadBalancer) newStore(cfg *config.Config) {
 func (lb *loadBalancer) connectOrders() {
 	k := lb.orders
 	k.Router, k.Releases, k.Scaler, k.Tracer, k.Cache, k.HasEarlierPeer = lb.router, lb.releases, lb.scaler, lb.tracer, lb.server.Cache(), lb.mesh.HasEarlierPeer
+	k.book.PeersAhead = lb.mesh.MostAhead
 	k.bridge = bridge.New(bridge.Options{Orders: &k.Env, Certificates: lb.certificates, Mesh: lb.mesh, Site: k.site, CallSite: k.callSite, Answer: k.answer, AnswerHere: k.answerHere})
 	lb.tenants.admission.Usage.NameOf = k.StoredName
 	k.FetchUsage = lb.database.fetchUsage
@@ -335,10 +337,18 @@ func (k *orderKeeper) prepareChange(c *change) (commit, abort func(), err error)
 	return func() { k.review(c.next, true) }, nil, nil
 }
 
+// clockOffMax is more than a message between connected peers can take.
+const clockOffMax = 30 * time.Second
+
 // warnings has the problems of the store, and the orders that must not be forgotten.
 func (k *orderKeeper) warnings() []problem.Problem {
 	list := slices.Concat(k.Env.Warnings(), problem.Store.Each(k.oldFiles.Warnings()), k.deletionWarnings())
 	peers := k.lb.mesh.Peers()
+	for _, p := range peers {
+		if p.Connected && math.Abs(p.ClockAhead) > clockOffMax.Seconds() {
+			list = append(list, problem.Clock.Sayf("the clocks of %s and %s differ by %.0f s, so tokens end at different times; set them by NTP", k.Name, p.Name, math.Abs(p.ClockAhead)))
+		}
+	}
 	for _, b := range k.Store.Standings() {
 		isKnown := slices.ContainsFunc(peers, func(p standby.PeerView) bool { return p.Name == b.Name }) // then it is a problem already
 		if b.IsListed && !b.IsConnected && b.Site == k.site() && !isKnown && (k.lb.replication != nil || k.Store.HasDatabase()) && time.Since(k.lb.started) > reviewEvery {

@@ -186,6 +186,21 @@ func (m *Mesh) Peers() []PeerView {
 	return list
 }
 
+// MostAhead returns by how much the clock of a connected peer is ahead of ours at most.
+func (m *Mesh) MostAhead() (most time.Duration) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, p := range m.peers {
+		if p.conn == nil {
+			continue
+		}
+		if v := p.conn.link.view(time.Now()); v.Remote.Clock != 0 {
+			most = max(most, v.Remote.Clock.Time().Sub(v.LastReceived))
+		}
+	}
+	return most
+}
+
 // Leader reports whether this load balancer does the work that only one of the
 // installation may do.
 //

@@ -40,6 +40,7 @@ const (
 	AccessLog      Code = "access_log"
 	APIKeys        Code = "api_keys"
 	Certificate    Code = "certificate"
+	Clock          Code = "clock"
 	Configuration  Code = "configuration"
 	DatabaseKey    Code = "database_key"
 	Ingress        Code = "ingress"

@@ -17,6 +17,8 @@ import (
 type Book struct {
 	// OnChange is called with each record that changes after the start. It must not give orders. May be nil.
 	OnChange func(old, next Orders)
+	// PeersAhead returns by how much the clock of a peer is ahead of ours at most. May be nil.
+	PeersAhead func() time.Duration
 	// FilesAt is when the configuration or the tenants file was last written, in Unix milliseconds.
 	FilesAt atomic.Int64
 

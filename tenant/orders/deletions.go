@@ -116,6 +116,7 @@ func (b *Book) Delete(d Deletion) {
 	}
 	if d.nameHash = tenant.HashName(d.Tenant); !old.IsFinal && d.At >= before && d.At > old.At {
 		b.deleted.table.Take(store.Here, store.Record{Key: key, Version: store.Version{Number: d.At}, Value: d.value(), By: d.By})
+		b.noteByLatestClock(tenant.LostName{Hash: d.nameHash, At: d.At, ID: d.ID})
 	}
 }
 

@@ -16,9 +16,17 @@ import (
 // Their key is its hash and the time.
 const RenameKind = "renamed_tenant"
 
+const (
+	// lateLossKind has the same records as RenameKind, with the time of a peer's clock. They count only for proofs, not for bills or orders.
+	lateLossKind = "name_lost_late"
+	// aheadMax limits how long a peer with a wrong clock can keep the next tenant's tokens from counting.
+	aheadMax = time.Hour
+)
+
 // lostNames has the losses of all names, from the records of renames and deletions.
 type lostNames struct {
 	renames *store.Table
+	late    *store.Table
 	byHash  sync.Map // of uint64 and lostName
 
 	mu  sync.Mutex                   // guards all, and serialises changes of byHash
@@ -50,10 +58,16 @@ func (n *lostNames) add(lost tenant.LostName) {
 	} else if same := &n.all[lost.Hash][i]; same.ID != lost.ID {
 		same.ID = 0
 	}
+	n.endProofsLocked(lost, !lost.IsRename)
+}
+
+// endProofsLocked ends what was said of a name before a loss.
+func (n *lostNames) endProofsLocked(lost tenant.LostName, isDeletion bool) {
 	l, loss := n.get(lost.Hash), tenant.NameLoss{At: lost.At}
 	if lost.IsRename {
 		loss.By = lost.ID
-	} else {
+	}
+	if isDeletion {
 		l.deletedAt = max(l.deletedAt, lost.At)
 	}
 	l.NameLoss = l.Merged(loss)
@@ -63,16 +77,56 @@ func (n *lostNames) add(lost tenant.LostName) {
 func (n *lostNames) addKind(s *store.Store) {
 	n.all = map[uint64][]tenant.LostName{}
 	n.renames = s.Table(store.Kind{Name: RenameKind, Changed: func(_, next store.Record, _ store.Origin) {
-		if r := (reader{next.Value}); len(next.Key) >= 8 {
-			n.add(tenant.LostName{Hash: binary.BigEndian.Uint64([]byte(next.Key)), At: next.Number, ID: tenant.ID(r.number()), IsRename: r.number() == 0})
+		if len(next.Key) >= 8 {
+			n.add(lossOf(next))
+		}
+	}})
+	n.late = s.Table(store.Kind{Name: lateLossKind, Changed: func(_, next store.Record, _ store.Origin) {
+		if len(next.Key) >= 8 {
+			n.mu.Lock()
+			defer n.mu.Unlock()
+			n.endProofsLocked(lossOf(next), false)
 		}
 	}})
 }
 
+func lossOf(stored store.Record) tenant.LostName {
+	r := reader{stored.Value}
+	return tenant.LostName{Hash: binary.BigEndian.Uint64([]byte(stored.Key)), At: stored.Number, ID: tenant.ID(r.number()), IsRename: r.number() == 0}
+}
+
+func recordOfLoss(l tenant.LostName) store.Record {
+	var w replica.Encoder
+	w.Uint(uint64(l.ID))
+	if w.Uint(1); l.IsRename {
+		w.Bytes[len(w.Bytes)-1] = 0
+	}
+	key := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, l.Hash), uint64(l.At))
+	return store.Record{Key: string(key), Version: store.Version{Number: l.At}, Value: string(w.Bytes)}
+}
+
+// noteByLatestClock ends the proofs of a name that has just been lost up to the time of the peer whose clock is most ahead.
+// If our own clock is the wrong one, tokens of the last minutes would otherwise count for the next tenant.
+func (b *Book) noteByLatestClock(lost tenant.LostName) {
+	if b.PeersAhead == nil || time.Since(time.UnixMilli(lost.At)) > time.Minute {
+		return
+	}
+	if ahead := min(b.PeersAhead(), aheadMax); ahead > time.Second {
+		lost.At = time.Now().Add(ahead).UnixMilli()
+		b.deleted.names.late.Take(store.Here, recordOfLoss(lost))
+	}
+}
+
 // NoteRename stores that a stored tenant has given up a name now. The caller lets the store confirm this.
 func (b *Book) NoteRename(oldName string, id tenant.ID) {
-	at := max(time.Now().UnixMilli(), b.NameLoss(oldName).At+1) // the clock of a peer can be ahead
-	b.NoteLostNames(tenant.LostName{Hash: tenant.HashName(oldName), At: at, ID: id, IsRename: true})
+	n, lost := &b.deleted.names, tenant.LostName{Hash: tenant.HashName(oldName), At: time.Now().UnixMilli(), ID: id, IsRename: true}
+	n.mu.Lock()
+	if all := n.all[lost.Hash]; len(all) > 0 {
+		lost.At = max(lost.At, all[len(all)-1].At+1) // the clock of a peer can be ahead
+	}
+	n.mu.Unlock()
+	b.NoteLostNames(lost)
+	b.noteByLatestClock(lost)
 }
 
 // NoteLostNames stores the losses that are not known yet.
@@ -81,16 +135,9 @@ func (b *Book) NoteLostNames(list ...tenant.LostName) {
 	var records []store.Record
 	n.mu.Lock()
 	for _, l := range list {
-		if _, has := n.findLocked(l.Hash, l.At); has {
-			continue
+		if _, has := n.findLocked(l.Hash, l.At); !has {
+			records = append(records, recordOfLoss(l))
 		}
-		var w replica.Encoder
-		w.Uint(uint64(l.ID))
-		if w.Uint(1); l.IsRename {
-			w.Bytes[len(w.Bytes)-1] = 0
-		}
-		key := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, l.Hash), uint64(l.At))
-		records = append(records, store.Record{Key: string(key), Version: store.Version{Number: l.At}, Value: string(w.Bytes)})
 	}
 	n.mu.Unlock()
 	for some := range slices.Chunk(records, 1000) {

@@ -3,6 +3,8 @@ package orders
 import (
 	"math/rand/v2"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"jetway/internal/store"
 	"jetway/tenant"
@@ -44,5 +46,27 @@ func TestNameLostAtAllocatesNothing(t *testing.T) {
 		}
 	}); n != 0 {
 		t.Errorf("%v allocations", n)
+	}
+}
+
+// TestLossByTheLatestClock: a clock that is behind must not let recent tokens count for the next tenant. Bills keep our own time.
+func TestLossByTheLatestClock(t *testing.T) {
+	for ahead, want := range map[time.Duration]time.Duration{0: 0, 2 * time.Minute: 2 * time.Minute, 1000 * time.Hour: aheadMax} {
+		synctest.Test(t, func(t *testing.T) {
+			b, now := NewBook(store.New(store.Options{})), time.Now().UnixMilli()
+			b.PeersAhead = func() time.Duration { return ahead }
+			b.NoteRename("acme", 1)
+			b.Delete(Deletion{Tenant: "bolt", ID: 2})
+			b.Delete(Deletion{Tenant: "old", ID: 3, At: now - 3600_000})
+			b.EndDeleted(func(string) tenant.ID { return 0 })
+			for _, name := range []string{"acme", "bolt"} {
+				if billed, _ := b.NextLoss(name, 0); b.NameLoss(name).For(9) != now+want.Milliseconds() || billed.At != now {
+					t.Errorf("%s, a peer is %v ahead: proofs end at %d, the bill at %d; now is %d", name, ahead, b.NameLoss(name).For(9), billed.At, now)
+				}
+			}
+			if b.NameLoss("acme").For(1) != 0 || b.NameDeletedAt("bolt") != now || b.NameLoss("old").At != now-3600_000 || len(b.LostNames()) != 3 {
+				t.Errorf("a peer is %v ahead: %v", ahead, b.LostNames())
+			}
+		})
 	}
 }
