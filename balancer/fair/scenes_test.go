@@ -24,6 +24,7 @@ type scene struct {
 	polls            float64   // part of the requests that are long polls
 	files            float64   // requests for files, which need no worker, for each other one
 	load             float64   // part of the capacity that the usual traffic takes
+	jitter           float64   // responses are seen so much later on average, and some far more
 	tenants          []simTenant
 	paths            int  // onePath, ownPaths, or else one for each kind of request
 	sticky           bool // the usual traffic has sessions
@@ -188,7 +189,7 @@ func (s *scene) drawEvent(kind string, d dice) {
 	}
 	if slices.Contains(longKinds(), kind) {
 		f.work, f.ruled, f.streams = d.wide(1, 120), isRuled(kind), strings.HasPrefix(kind, "long streams")
-		s.end += 4 * f.work
+		s.end, s.jitter = s.end+4*f.work, 0.001
 		if d.IntN(3) == 0 {
 			open(d.wide(1, 3))
 		}

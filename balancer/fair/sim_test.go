@@ -281,6 +281,18 @@ func TestWorkOfSeveral(t *testing.T) {
 	}
 }
 
+// TestResponsesSeenLate: a response that is seen after its worker has begun the next request does not show a free worker.
+func TestResponsesSeenLate(t *testing.T) {
+	harness.SingleGoroutine(t)
+	for seed := range uint64(20) {
+		s := &scene{seed: seed, workers: []int{8}, speed: []float64{1}, mean: .05, load: .025, jitter: .0005, slowBy: 1, surge: 1, database: 1, balancers: 1, end: eventBegin + 45,
+			tenants: []simTenant{{.5, 1, 1}, {.5, 1, 1}, {0, 1, 1}}, floods: []flood{{tenant: 2, clients: 1, connections: 24, work: 8 + 12*float64(seed%2)}}}
+		if p99 := play(s, false, withSharing(true)).p99(0); !(p99 < 1) {
+			t.Errorf("seed %d: the others wait for %.1f s", seed, p99)
+		}
+	}
+}
+
 // TestFloodsAtProcessors plays floods at members that have no queue. Most get far better than without sharing.
 func TestFloodsAtProcessors(t *testing.T) {
 	harness.Thorough(t)

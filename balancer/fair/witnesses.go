@@ -7,6 +7,8 @@ const (
 	countEvery = 0.005
 	// A witness that comes with less than this part of its fellows too many says little by being late.
 	weakMiss = 0.4
+	// A response can be seen so many seconds after its worker has begun the next request.
+	seenLate = 0.012
 	// A miss takes back this part of a hint.
 	missPerHint = 0.3
 )
@@ -75,12 +77,13 @@ func (m *Member) witness(r *Request, least, now float64) {
 	}
 	// With the witness, so many surely were in the member at a time, so many probably were, and so many were sent to it.
 	sure, shown, offered := long+short+1, long+short, long+short
+	late := max(0.02*least, min(seenLate, least/4))
 	for _, q := range slices.Backward(m.witnesses.ended) {
 		if q.ended < r.sent {
 			break
 		}
-		if q.sent <= r.sent {
-			if offered++; q.ended >= now-0.98*least {
+		if q.sent <= r.sent && q.ended >= r.sent+late {
+			if offered++; q.ended >= now-least+late {
 				shown++
 			}
 		}
@@ -96,6 +99,8 @@ func (m *Member) witness(r *Request, least, now float64) {
 	}
 	switch {
 	case t.of == nil || t.filledAt > 0:
+	case shown == t.shown+1 && sure <= t.shown && t.missed > -1: // one response that is seen very late looks the same
+		t.missed--
 	case shown > t.shown:
 		t.shown, t.missed, t.missedAt, t.widened = shown, 0, 0, false
 	case offered > t.shown && now > m.witnesses.calmAt:

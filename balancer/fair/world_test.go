@@ -306,7 +306,14 @@ func (w *world) run(j *job) {
 			w.run(v.queue[0])
 			v.queue = v.queue[1:]
 		}
-		w.respond(j)
+		switch {
+		case w.jitter == 0:
+			w.respond(j)
+		case w.other.IntN(30) == 0:
+			w.events.add(w.now+10*w.jitter*w.other.ExpFloat64(), func() { w.respond(j) })
+		default:
+			w.events.add(w.now+w.jitter*w.other.ExpFloat64(), func() { w.respond(j) })
+		}
 	})
 }
 
