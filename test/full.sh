@@ -91,7 +91,7 @@ part_loops() {
 
 part_tenants() {
   step "tenants: troubles of every directory, a flood of 1,000,000 names and hosts" env JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 \
-    go test -count=1 -timeout 30m -v -skip 'TestFloods$|Cutover|Pause|Resume' ./test/tenants ./tenant/directory ./internal/sqlconn
+    go test -count=1 -timeout 30m -v -skip 'TestFloods$|TestLongWork|TestCrawler|Cutover|Pause|Resume' ./test/tenants ./tenant/directory ./internal/sqlconn
   step "figures of 100,000 tenants for an hour, within 2 KB each" env JETWAY_LONG=1 go test -count=1 -v -run Memory ./tenant/meter
   step "install an OpenID issuer and oauth2-proxy" install_login
   step "credentials: rotated keys, a login in the browser, a flood of bad ones, a million keys" env JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 \
@@ -103,6 +103,8 @@ part_tenants() {
 part_sharing() {
   step "floods at test members, Tomcat and PHP-FPM, three times" env JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 \
     go test -count=3 -parallel 4 -timeout 60m -v -run 'TestFloods$' ./test/tenants
+  step "long work at the same members, and a crawler beside a user, three times" env JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 \
+    go test -count=3 -parallel 4 -timeout 30m -v -run 'TestLongWork|TestCrawler' ./test/tenants
   step "fair sharing simulated at full size" env JETWAY_LONG=1 go test -count=1 -timeout 90m -v ./balancer/fair
 }
 

@@ -22,6 +22,7 @@ type floodScene struct {
 	name        string
 	workers     int    // of each of two members
 	keys        string // of the service
+	identify    string // rules beside the one for paths
 	page        string // that the tenant asks for
 	connections int    // each sends the next request after a response
 	rate        int    // or so many requests a second
@@ -32,6 +33,7 @@ type floodScene struct {
 	upgrade     bool // jetway upgrade runs in its middle
 	harmless    bool // there is room for all of it
 	slow        bool // the others must wait until Jetway knows the size
+	light       bool // the others ask for four pages of 50 ms a second
 }
 
 func floodScenes() []floodScene {
@@ -71,7 +73,7 @@ type timedRequest struct {
 // user sends requests from one address, and keeps its cookie if it has a session.
 type user struct {
 	*http.Client
-	cookie string
+	cookie, token string
 }
 
 func (r *floodRun) newUser(t *testing.T, address int, http2 bool) *user {
@@ -88,6 +90,9 @@ func (r *floodRun) get(u *user, tenant, page string, list *[]timedRequest) (res 
 	request, _ := http.NewRequestWithContext(r.stop, "GET", "http://"+r.addr+"/t/"+tenant+"/"+page, nil)
 	if request.Host = "app.test"; u.cookie != "" {
 		request.Header.Set("Cookie", u.cookie)
+	}
+	if u.token != "" {
+		request.Header.Set("Authorization", "Bearer "+u.token)
 	}
 	timed := timedRequest{sent: time.Now()}
 	res, err := u.Do(request)
@@ -129,8 +134,11 @@ func (r *floodRun) startQuiet(t *testing.T) {
 			r.login(users[i], fmt.Sprint("t", i+1))
 		}
 	}
-	draw := evenTimes()
-	r.atRate(min(3*r.workers, 60), func() {
+	rate, draw := min(3*r.workers, 60), evenTimes()
+	if r.light {
+		rate, draw = 4, func() float64 { return 0.25 }
+	}
+	r.atRate(rate, func() {
 		i := rand.IntN(len(users))
 		r.get(users[i], fmt.Sprint("t", i+1), fmt.Sprintf("%dms", 1+int(200*draw())), &r.quiet)
 	})
@@ -166,7 +174,7 @@ func (r *floodRun) startFlood(t *testing.T) {
 }
 
 // startScene starts Jetway and the quiet tenants; in a cold scene also the flood.
-func startScene(t *testing.T, s floodScene, members []int) (*floodRun, *harness.Jetway) {
+func startScene(t *testing.T, s floodScene, members []int, opts ...harness.Option) (*floodRun, *harness.Jetway) {
 	var tenants, list strings.Builder
 	for i := range 100 {
 		fmt.Fprintf(&tenants, "t%d,%d\n", i+1, i+1)
@@ -182,18 +190,19 @@ func startScene(t *testing.T, s floodScene, members []int) (*floodRun, *harness.
 membership:
   static:
 %stenants:
+  identify: [{path: "**/t/{tenant}/"}, %s]
   directory: {file: tenants.csv}
 services:
   app:
     hosts: [app.test]
     %s
     domains: {d: {}}
-`, r.addr, harness.FreePort(t), list.String(), s.keys)
+`, r.addr, harness.FreePort(t), list.String(), s.identify, s.keys)
 	if harness.Binary(t); s.cold {
 		r.startQuiet(t)
 		r.startFlood(t)
 	}
-	jetway := harness.Start(t, config, harness.WithFile("tenants.csv", tenants.String()))
+	jetway := harness.Start(t, config, append(opts, harness.WithFile("tenants.csv", tenants.String()))...)
 	if !s.cold {
 		r.startQuiet(t)
 	}

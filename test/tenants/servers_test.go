@@ -12,7 +12,7 @@ import (
 )
 
 // servers starts n members with so many workers each, and returns their ports. A request such as /t/t1/250ms
-// keeps a worker for so long.
+// keeps a worker for so long, and /t/t1/stream8000ms sends parts of its response meanwhile.
 type servers func(t *testing.T, n, workers int) (ports []int)
 
 func testMembers(t *testing.T, n, workers int) (ports []int) {
@@ -63,8 +63,11 @@ func tomcats(t *testing.T, n, workers int) (ports []int) {
   <servlet><servlet-name>page</servlet-name><jsp-file>/page.jsp</jsp-file></servlet>
   <servlet-mapping><servlet-name>page</servlet-name><url-pattern>/t/*</url-pattern></servlet-mapping>
 </web-app>`,
-		"webapps/ROOT/page.jsp": `<%@ page session="false" %><% Thread.sleep(Long.parseLong(request.getRequestURI().replaceAll(".*/|ms", ""))); %>ok`,
-		"logs/.keep":            "", "temp/.keep": "",
+		"webapps/ROOT/page.jsp": `<%@ page session="false" %><%
+long left = Long.parseLong(request.getRequestURI().replaceAll(".*/(stream)?|ms", ""));
+for (; request.getRequestURI().contains("stream") && left > 250; left -= 250) { out.print("x"); out.flush(); Thread.sleep(250); }
+Thread.sleep(left); %>ok`,
+		"logs/.keep": "", "temp/.keep": "",
 	})
 	harness.StartTool(t, "/usr/bin/env", "CATALINA_HOME=/usr/share/tomcat10", "CATALINA_BASE="+dir,
 		"JAVA_OPTS=-Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1", harness.RequireTool(t, "/usr/share/tomcat10/bin/catalina.sh"), "run")
@@ -87,7 +90,10 @@ func phpPools(t *testing.T, n, workers int) (ports []int) {
 http { access_log off; client_body_temp_path DIR/a; proxy_temp_path DIR/b; fastcgi_temp_path DIR/c; uwsgi_temp_path DIR/d; scgi_temp_path DIR/e;
 ` + nginx + "}"
 	writeFiles(t, dir, map[string]string{"fpm.conf": strings.ReplaceAll(fpm, "DIR", dir), "nginx.conf": strings.ReplaceAll(nginx, "DIR", dir),
-		"page.php": `<?php usleep(1000 * intval(basename($_SERVER["REQUEST_URI"]))); echo "ok";`})
+		"page.php": `<?php $left = intval(str_replace("stream", "", basename($_SERVER["REQUEST_URI"]), $streams));
+if ($streams) { header("X-Accel-Buffering: no"); while (ob_get_level()) ob_end_flush(); }
+for (; $streams && $left > 250; $left -= 250) { echo "x"; flush(); usleep(250000); }
+usleep(1000 * $left); echo "ok";`})
 	harness.StartTool(t, harness.RequireTool(t, append(programs, "php-fpm")[0]), "-R", "-y", filepath.Join(dir, "fpm.conf"))
 	harness.StartTool(t, harness.RequireTool(t, "nginx"), "-e", "stderr", "-c", filepath.Join(dir, "nginx.conf"))
 	return awaitPages(t, ports)

@@ -69,21 +69,37 @@ func (s *sleepers) serve(c net.Conn) {
 			return // an application that closes the connection without a response
 		}
 		last, isPoll := strings.CutPrefix(last, "poll")
+		last, isStream := strings.CutPrefix(last, "stream")
 		d, _ := time.ParseDuration(last) // a health check has none
+		rest := "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 		if isPoll {
 			time.Sleep(d)
 		} else {
 			s.has.Add(1)
 			s.places <- struct{}{}
+			if isStream {
+				d, rest = streamEvents(c, d), "0\r\n\r\n"
+			}
 			time.Sleep(d)
 			<-s.places
 			s.has.Add(-1)
 		}
 		s.served.Add(1)
-		if _, err := io.WriteString(c, "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"); err != nil {
+		if _, err := io.WriteString(c, rest); err != nil {
 			return
 		}
 	}
+}
+
+// streamEvents begins a response, and sends four events a second. It returns what is left of the time.
+func streamEvents(c net.Conn, d time.Duration) time.Duration {
+	const gap = 250 * time.Millisecond
+	io.WriteString(c, "HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nTransfer-Encoding: chunked\r\n\r\n")
+	for ; d > gap; d -= gap {
+		io.WriteString(c, "9\r\ndata: x\n\n\r\n")
+		time.Sleep(gap)
+	}
+	return d
 }
 
 // clients sends requests of some tenants at random times, whether earlier ones are complete or
