@@ -8,7 +8,7 @@ import (
 
 // eightWorkers is a member whose two tenants have a few pages a second. A third has none.
 func eightWorkers(seed uint64, floods ...flood) *scene {
-	return &scene{seed: seed, workers: []int{8}, speed: []float64{1}, mean: .05, load: .05, slowBy: 1, surge: 1, database: 1, balancers: 1, end: eventBegin + 120,
+	return &scene{seed: seed, workers: []int{8}, speed: []float64{1}, mean: .05, load: .05, jitter: .001, slowBy: 1, surge: 1, database: 1, balancers: 1, end: eventBegin + 120,
 		tenants: []simTenant{{.5, 1, 1}, {.5, 1, 1}, {0, 1, 1}}, floods: floods}
 }
 
@@ -49,15 +49,18 @@ func (r *result) slowPercent() int {
 // TestWorkOnSeveralPaths: the paths of a tenant get no more workers together than one would. Tries of several can hurt, but not for good.
 func TestWorkOnSeveralPaths(t *testing.T) {
 	harness.SingleGoroutine(t)
-	for paths, most := range map[int]int{2: 0, 3: 6, 5: 25} {
-		for seed := range uint64(4) {
+	for paths, most := range map[int]int{2: 2, 3: 4, 5: 12} { // as an average, because a try hurts in one scene of ten
+		const seeds = 8
+		slow := 0
+		for seed := range uint64(seeds) {
 			s := eightWorkers(seed)
 			for path := range uint64(paths) {
 				s.floods = append(s.floods, flood{tenant: 2, clients: 1, connections: 24 / paths, work: 20, streams: seed%2 == 0, path: 10 + path, ramp: float64(seed & 2)})
 			}
-			if slow := play(s, false, withSharing(true)).slowPercent(); slow > most {
-				t.Errorf("%d paths, seed %d: %d %% of the others' requests are slow", paths, seed, slow)
-			}
+			slow += play(s, false, withSharing(true)).slowPercent()
+		}
+		if slow > most*seeds {
+			t.Errorf("%d paths: %d %% of the others' requests are slow", paths, slow/seeds)
 		}
 	}
 }
