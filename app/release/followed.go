@@ -37,7 +37,7 @@ type resultID struct {
 }
 
 func resultOf(r *Record, domain string) resultID {
-	return resultID{r.Stages[0].Since.UnixNano(), domain, r.Replaced[domain]}
+	return resultID{r.originOfResults(), domain, r.Replaced[domain]}
 }
 
 // sighting is what the configuration of one load balancer has said of a result.

@@ -1,6 +1,7 @@
 package release
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"testing"
@@ -103,6 +104,25 @@ func TestEndOfFinishedRelease(t *testing.T) {
 		p.expect("a", "more of v2")
 		p.restart("b", later)
 		p.expect("b", "more of v2")
+	})
+	f("a peer misses a finish and its end, and starts the next release", func(p *pair) {
+		p.reload("a", nextRelease)
+		p.reload("b", nextRelease)
+		p.expect("b", "v2")
+		p.Crash(p.hosts["b"])
+		if err := cmp.Or(startRelease(p.t, 100)(p.keeper("a")), finishRelease(p.t)(p.keeper("a"))); err != nil {
+			p.t.Fatal(err)
+		}
+		later := Members{"blue": "v3", "green": "v4"}
+		p.reload("a", later)
+		p.Crash(p.hosts["a"])
+		p.restart("b", later)
+		if err := startRelease(p.t, 0.01)(p.keeper("b")); err != nil {
+			p.t.Fatal(err)
+		}
+		p.restart("a", later)
+		p.expect("a", "v3")
+		p.expect("b", "v3")
 	})
 	f("a peer keeps its file", func(p *pair) {
 		p.reload("a", afterRelease, nextRelease)

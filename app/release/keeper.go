@@ -58,7 +58,8 @@ type Record struct {
 	// Knows has the beginnings of the last releases that were known at its start, in Unix milliseconds. 0: none was finished.
 	Knows []int64 `json:"knows,omitempty"`
 
-	stored store.Record // that it was read from
+	stored    store.Record // that it was read from
+	resultsOf int64        // see lastFinish.ResultsOf; 0: Replaced is its own
 }
 
 // IsValid reports whether a record is complete.
@@ -249,13 +250,20 @@ func (k *Keeper) agrees(proposed store.Record) bool {
 func (k *Keeper) use(_, stored store.Record, _ store.Origin) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	k.useLocked(stored)
+}
+
+func (k *Keeper) useLocked(stored store.Record) {
 	r, ok := decode(stored)
+	isOutdated := false // the finish has arrived before its record, so nobody knows yet how this one has ended
 	if ok {
-		r = r.after(k.finishes[stored.Key])
+		f := k.finishes[stored.Key]
+		isOutdated = r.State == balancer.Running && r.began() < f.Began
+		r = k.afterFinishesLocked(r)
 	}
 	if k.records[stored.Key] = r; !ok {
 		delete(k.records, stored.Key)
-	} else if k.OnChange != nil {
+	} else if k.OnChange != nil && !isOutdated {
 		k.OnChange(&r)
 	}
 	k.routeLocked()

@@ -93,7 +93,7 @@ func (k *Keeper) planStart(o Order) (r Record, notes []string, err error) {
 		return r, nil, err
 	}
 	r = Record{Release: balancer.Release{Service: o.Service, From: o.From, To: o.To, Site: k.Site(), State: balancer.Running, Replaced: k.Results(&inEffect)},
-		Number: last.Number + 1, Steps: o.Steps, Stay: o.Stay.Seconds(), Knows: k.knownOf(o.Service)}
+		Number: last.Number + 1, Steps: o.Steps, Stay: o.Stay.Seconds()}
 	r.Name = cmp.Or(o.Name, fmt.Sprint(o.To, "-", r.Number))
 	if err := r.setSteps(&o); err != nil {
 		return r, nil, err
@@ -102,6 +102,7 @@ func (k *Keeper) planStart(o Order) (r Record, notes []string, err error) {
 		return r, nil, err
 	}
 	r.SharedWith = slices.DeleteFunc(k.servicesOf(&r), func(service string) bool { return service == r.Service })
+	r.Knows = k.knownOf(&r)
 	for _, service := range k.servicesOf(&r) {
 		lost, err := k.Router.Table().CheckProtection(service, r.From, r.To, o.Force)
 		if err = cmp.Or(k.requireNoRelease(service), err); err != nil {
@@ -132,9 +133,9 @@ func (k *Keeper) keepResults(next *Record) (list []store.Record, err error) {
 		kept := old
 		own, _ := k.record(service)
 		kept.Service, kept.Number, kept.stored, kept.SharedWith = service, max(old.Number, own.Number+1), own.stored, nil
-		kept.Knows = k.knownOf(service)
 		sharing := table.ServicesOfRelease(&kept.Release)
 		kept.SharedWith = slices.DeleteFunc(slices.Clone(sharing), func(other string) bool { return other == service })
+		kept.Knows = k.knownOf(&kept)
 		stored, err := kept.next()
 		if err != nil {
 			return nil, err

@@ -1,6 +1,7 @@
 package release
 
 import (
+	"cmp"
 	"encoding/json"
 	"maps"
 	"slices"
@@ -18,55 +19,72 @@ const (
 	knowsMax = 8
 )
 
-// lastFinish is the finished release of a service that has begun last, and those of its results that still count.
+// lastFinish is the finished release of a service that has come last, and those of its results that still count.
 type lastFinish struct {
 	Began    int64             `json:"began"`
 	Name     string            `json:"name"`
 	Replaced map[string]string `json:"replaced,omitempty"`
+	// ResultsOf is the resultID.Began under which load balancers note whether their configuration has followed Replaced.
+	ResultsOf int64 `json:"results_of"`
 }
 
 func (r *Record) began() int64 { return r.Stages[0].Since.UnixMilli() }
+
+func (r *Record) originOfResults() int64 { return cmp.Or(r.resultsOf, r.Stages[0].Since.UnixNano()) }
 
 // hasMissed reports whether a release was started without knowing of a finish. Records of 0.3.0 do not say what they know.
 func (r *Record) hasMissed(f lastFinish) bool {
 	return f.Began != 0 && len(r.Knows) > 0 && r.State != balancer.Finished && r.began() != f.Began && !slices.Contains(r.Knows, f.Began)
 }
 
-// after returns the record as it counts after a finish.
-func (r Record) after(f lastFinish) Record {
+// afterFinishesLocked returns a record as it counts after the last finish of its service, or of one with the same members.
+func (k *Keeper) afterFinishesLocked(r Record) Record {
+	f := k.finishes[r.Service]
+	for _, service := range r.SharedWith {
+		if other := k.finishes[service]; other.Replaced[r.From] != "" && r.hasMissed(other) && (!r.hasMissed(f) || other.Began > f.Began) {
+			f = other
+		}
+	}
 	if !r.hasMissed(f) {
 		return r
 	}
 	if r.State == balancer.Running {
 		r.State, r.Reason = balancer.Aborted, "it was started at a load balancer that had missed the finish of "+f.Name
 	}
-	r.Replaced, r.Knows = f.Replaced, append(slices.Clone(r.Knows), f.Began)
+	r.Replaced, r.resultsOf, r.Knows = f.Replaced, f.ResultsOf, append(slices.Clone(r.Knows), f.Began)
 	return r
 }
 
-// knownOf returns Record.Knows for a new record of a service. It is never empty.
-func (k *Keeper) knownOf(service string) []int64 {
+// knownOf returns Record.Knows for a new record. It is never empty.
+func (k *Keeper) knownOf(next *Record) []int64 {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	var known []int64
-	finished := k.finishes[service].Began
-	if last, exists := k.records[service]; exists {
-		known = slices.DeleteFunc(append(slices.Clone(last.Knows), last.began()), func(began int64) bool { return began == finished || began == 0 })
+	finished := []int64{k.finishes[next.Service].Began}
+	for _, service := range next.SharedWith {
+		if f, exists := k.finishes[service]; exists {
+			finished = append(finished, f.Began)
+		}
 	}
-	return append(known[max(0, len(known)-knowsMax+1):], finished)
+	var known []int64
+	if last, exists := k.records[next.Service]; exists {
+		known = slices.DeleteFunc(append(slices.Clone(last.Knows), last.began()), func(began int64) bool { return began == 0 || slices.Contains(finished, began) })
+	}
+	return append(known[max(0, len(known)-knowsMax+1):], finished...)
 }
 
-func (k *Keeper) useFinish(_, stored store.Record, from store.Origin) {
+// useFinish changes the records at once, or noteFinishes would take their results for newer ones.
+func (k *Keeper) useFinish(_, stored store.Record, _ store.Origin) {
 	var f lastFinish
 	if json.Unmarshal([]byte(stored.Value), &f) != nil {
 		return
 	}
 	k.mu.Lock()
+	defer k.mu.Unlock()
 	k.finishes[stored.Key] = f
-	r, exists := k.records[stored.Key]
-	k.mu.Unlock()
-	if own, _ := decode(r.stored); exists && (own.hasMissed(f) || len(own.Knows) != len(r.Knows)) {
-		k.use(r.stored, r.stored, from)
+	for service, r := range k.records {
+		if (service == stored.Key || slices.Contains(r.SharedWith, stored.Key)) && (r.hasMissed(f) || r.resultsOf != 0) {
+			k.useLocked(r.stored)
+		}
 	}
 }
 
@@ -77,14 +95,14 @@ func (k *Keeper) noteFinishes() {
 	for service, r := range k.records {
 		f, version := k.finishes[service], k.finishTable.Get(service).Version
 		switch {
-		case r.State == balancer.Finished && r.began() > f.Began:
-			f, version = lastFinish{Began: r.began(), Name: r.Name}, store.Version{Number: r.began()}
-		case f.Began == 0 || maps.Equal(f.Replaced, r.Replaced) || r.isBefore(f):
+		case r.State == balancer.Finished && (r.began() > f.Began || r.began() < f.Began && slices.Contains(r.Knows, f.Began)): // a clock can be behind
+			f, version = lastFinish{Began: r.began(), Name: r.Name}, store.Version{Number: max(r.began(), version.Number+1)}
+		case f.Began == 0 || r.isBefore(f) || maps.Equal(f.Replaced, r.Replaced) && (len(f.Replaced) == 0 || f.ResultsOf == r.originOfResults()):
 			continue
 		default:
 			version.Step++
 		}
-		f.Replaced = r.Replaced
+		f.Replaced, f.ResultsOf = r.Replaced, r.originOfResults()
 		text, _ := json.Marshal(f) // it has only plain values
 		changed = append(changed, store.Record{Key: service, Version: version, Value: string(text)})
 	}

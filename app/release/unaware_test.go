@@ -8,6 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"jetway/balancer"
+	"jetway/internal/store"
 	"jetway/internal/store/storetest"
 )
 
@@ -86,4 +88,58 @@ func TestPeersAgreeAfterAnyOrders(t *testing.T) {
 		}
 		playApart(t, strings.Join(orders, " "))
 	}
+}
+
+// arrival is the record of a release from blue. It has begun at a time in Unix milliseconds.
+type arrival struct {
+	service, to string
+	state       balancer.ReleaseState
+	began       int64
+	knows       []int64
+}
+
+func (a arrival) at(k *Keeper) {
+	r := Record{Release: balancer.Release{Service: a.service, From: "blue", To: a.to, State: a.state, Stages: []balancer.Stage{{Since: time.UnixMilli(a.began)}}}, Knows: a.knows}
+	if a.state == balancer.Finished {
+		r.Replaced = map[string]string{"blue": a.to}
+	}
+	if a.service != "shop" {
+		r.SharedWith = []string{"shop"}
+	}
+	stored, _ := r.next()
+	stored.Number = k.Table.Get(a.service).Number + 1
+	k.Table.Take(store.Elsewhere, stored)
+	k.noteFinishes()
+}
+
+func TestWhichFinishCounts(t *testing.T) {
+	f := func(name, want string, list ...arrival) {
+		t.Helper()
+		k := newKeeper(t, t.TempDir())
+		for _, a := range list {
+			a.at(k)
+		}
+		if r, _ := k.record(list[len(list)-1].service); fmt.Sprint(r.State, " ", r.Replaced) != want {
+			t.Errorf("%s: %s %v, want %s", name, r.State, r.Replaced, want)
+		}
+	}
+	first := arrival{"shop", "green", balancer.Finished, 20, []int64{0}}
+	f("a service with the same members", "aborted map[blue:green]", first, arrival{"api", "empty", balancer.Running, 30, []int64{0}})
+	f("one that knows the finish", "running map[]", first, arrival{"api", "empty", balancer.Running, 30, []int64{0, 20}})
+	f("a second finish by a slow clock", "aborted map[blue:empty]", first, arrival{"shop", "empty", balancer.Finished, 10, []int64{20}},
+		arrival{"shop", "green", balancer.Running, 30, []int64{20}})
+
+	k := newKeeper(t, t.TempDir())
+	first.at(k)
+	if known := k.knownOf(&Record{Release: balancer.Release{Service: "api", SharedWith: []string{"shop"}}}); fmt.Sprint(known) != "[0 20]" {
+		t.Errorf("a service with the same members knows %v", known)
+	}
+}
+
+// TestLaterFinishReportsNoAbort: a peer that has been away gets the last finish before the record that replaces its own.
+func TestLaterFinishReportsNoAbort(t *testing.T) {
+	k := newKeeper(t, t.TempDir())
+	arrival{"shop", "green", balancer.Running, 10, []int64{0}}.at(k)
+	k.OnChange = func(r *Record) { t.Errorf("the release is reported as %s", r.State) }
+	k.finishTable.Take(store.Elsewhere, store.Record{Key: "shop", Version: store.Version{Number: 20}, Value: `{"began": 20}`})
 }
