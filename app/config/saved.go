@@ -56,6 +56,11 @@ func (c *Config) SavedTenants(stateDir string) (*tenant.List, time.Time) {
 	return f.List, info.ModTime()
 }
 
+// TenantsFileHash returns that of the tenants file, as it was loaded; empty: there is none.
+func (c *Config) TenantsFileHash() string {
+	return c.fileFingerprints[c.Tenants.Directory.TenantsFile].hash
+}
+
 // IsSaved reports whether the copy in the folder for state has the text of this configuration.
 func (c *Config) IsSaved() bool {
 	saved, err := readFileMax(filepath.Join(c.StateDir, savedConfig), yamlSizeMax)

@@ -1,16 +1,19 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/http"
 	"os"
+	"path/filepath"
 	"time"
 
 	"jetway/app/config"
 	"jetway/app/order"
 	"jetway/balancer/session"
+	"jetway/internal/files"
 	"jetway/internal/problem"
 	"jetway/tenant"
 	"jetway/tenant/meter"
@@ -188,7 +191,7 @@ func (k *orderKeeper) endKeysMadeHere() {
 const missingMax = 10_000
 
 // follow notes how new the file of u is, and whom it has lost. One that replaces another is new, whatever its time says.
-func (u *tenantDirectory) follow(before *tenantDirectory) {
+func (u *tenantDirectory) follow(before *tenantDirectory, stateDir string) {
 	u.writtenAt, u.missing = time.Now().UnixMilli(), map[string]tenant.ID{}
 	if info, err := os.Stat(u.cfg.TenantsFile); err == nil {
 		u.modified = info.ModTime()
@@ -199,6 +202,9 @@ func (u *tenantDirectory) follow(before *tenantDirectory) {
 		u.writtenAt = u.modified.UnixMilli()
 	case u.modified.Equal(before.modified) && u.list.Len() == before.list.Len():
 		u.writtenAt = before.writtenAt
+	}
+	if before.list == nil {
+		u.writtenAt = cmp.Or(u.savedWrittenAt(stateDir), u.writtenAt)
 	}
 	u.list.SetWrittenAt(u.writtenAt)
 	note := func(name string, id tenant.ID) {
@@ -214,4 +220,28 @@ func (u *tenantDirectory) follow(before *tenantDirectory) {
 	for name, id := range before.missing {
 		note(name, id)
 	}
+}
+
+// tenantsWritten is the file that has the hash of the tenants file, and its writtenAt. A copy can lose its time, and must not
+// bring back the tenants that have been deleted since.
+const tenantsWritten = "tenants-written"
+
+func (u *tenantDirectory) saveWrittenAt(stateDir string) error {
+	if u.hash == "" {
+		return nil
+	}
+	return files.ReplaceText(filepath.Join(stateDir, tenantsWritten), 0o600, time.Time{}, fmt.Sprintf("%q %d\n", u.hash, u.writtenAt))
+}
+
+// savedWrittenAt returns 0 if the last process has had another file.
+func (u *tenantDirectory) savedWrittenAt(stateDir string) (at int64) {
+	if stateDir == "" {
+		return 0
+	}
+	var hash string
+	text, _ := files.ReadMax(filepath.Join(stateDir, tenantsWritten), 1024) // without it, the time of the file counts
+	if _, err := fmt.Sscanf(string(text), "%q %d\n", &hash, &at); err != nil || hash != u.hash {
+		return 0
+	}
+	return at
 }

@@ -24,7 +24,9 @@ func (r *reloader) save(stopping bool) {
 	r.stopping = r.stopping || stopping
 	var err error
 	if cfg != r.saved {
-		err = cfg.SaveCopy()
+		if err = cfg.SaveCopy(); err == nil && r.tenants != nil {
+			err = r.tenants.current().saveWrittenAt(cfg.StateDir)
+		}
 	}
 	if err == nil {
 		err = files.ReplaceText(filepath.Join(cfg.StateDir, lastStart), 0o600, time.Time{}, startRecord(cfg.File, r.stopping))

@@ -61,6 +61,7 @@ type tenantDirectory struct {
 	list      *tenant.List         // tenants of a file
 	loadedAt  time.Time            // when the file was read
 	modified  time.Time            // of the file
+	hash      string               // of the file
 	writtenAt int64                // see tenant.List.SetWrittenAt
 	missing   map[string]tenant.ID // tenants that earlier files had, for their deletion
 	source    directory.Source     // nil: a file, or no directory
@@ -96,7 +97,8 @@ func (t *tenantComponent) prepare(cfg *config.Config) (*tenantDirectory, error) 
 	}
 	next.hostList = next.list.Hosts(nil)
 	if next.list != nil {
-		next.follow(now)
+		next.hash = cfg.TenantsFileHash()
+		next.follow(now, cfg.StateDir)
 		t.settleOwners(next.list, now.list, now.modified, false)
 	} else if dir.Store {
 		next.live, next.aliases = t.stored.Live, t.stored.Credentials()

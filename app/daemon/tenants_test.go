@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/rs/zerolog"
 
@@ -45,4 +46,34 @@ func TestReloadKeepsCachedTenants(t *testing.T) {
 	if reload("rate: 2000", "b").cache.Len() != 0 {
 		t.Error("another directory: the tenant is still cached")
 	}
+}
+
+// TestCopyKeepsTheAgeOfTenants: only another text is newer than the file of the last process.
+func TestCopyKeepsTheAgeOfTenants(t *testing.T) {
+	dir := t.TempDir()
+	file, table := filepath.Join(dir, "lb.conf"), filepath.Join(dir, "tenants.csv")
+	os.WriteFile(file, fmt.Appendf(nil, "loadbalancer: {state_dir: %q, listeners: [{address: '127.0.0.1:0'}]}\ntenants: {directory: {file: tenants.csv}}\nservices: {s: {hosts: [a.test], domains: {d: {}}}}\n", dir), 0o600)
+	start := func(text string, year, wantYear int) {
+		t.Helper()
+		os.WriteFile(table, []byte(text), 0o600)
+		os.Chtimes(table, time.Time{}, time.Date(year, 6, 1, 0, 0, 0, 0, time.UTC))
+		cfg, err := config.Load(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		r := &reloader{tenants: newTenants(zerolog.Nop())}
+		if r.tenants.inUse, err = r.tenants.prepare(cfg); err != nil {
+			t.Fatal(err)
+		}
+		if got := time.UnixMilli(r.tenants.inUse.writtenAt).Year(); got != wantYear {
+			t.Errorf("the file of %d counts as one of %d, want %d", year, got, wantYear)
+		}
+		os.MkdirAll(cfg.StateDir, 0o700)
+		r.current.Store(cfg)
+		r.save(true)
+	}
+	start("acme,1\n", 2020, 2020)
+	start("acme,1\n", 2021, 2020)
+	start("acme,1\n", 2022, 2020)
+	start("acme,1\nbolt,2\n", 2023, 2023)
 }

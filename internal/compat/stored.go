@@ -25,6 +25,7 @@ func storedVersions() map[string]int {
 		"gossip.keys":         1,
 		"gossip.nodes":        1,
 		"last-start":          1,
+		"tenants-written":     1,
 		"autoscale.json":      1,
 		"processes.json":      1,
 		"moves.json":          2,
