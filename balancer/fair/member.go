@@ -265,6 +265,9 @@ func (m *Member) tidy(now, passed float64) {
 	}
 	m.judge(now)
 	for _, f := range m.waiting {
+		if f.lent > 0 && f.oldest > max(2*oldAge, 4*f.time) {
+			f.lent = 0
+		}
 		if f.waitedAt = now; f.nature != idle || !f.seemsToPoll() {
 			u.heavyTime = max(u.heavyTime, f.time)
 		}

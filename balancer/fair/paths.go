@@ -167,6 +167,7 @@ func (m *Member) setApart(f *flow, path uint64) {
 	if rest.usual, f.usual = f.usual, 0; f.in != nil {
 		f.verdict = f.in.verdictOf(path, m.clock.last)
 	}
+	rest.lent, f.lent = f.lent, min(f.lent, 0)
 	if f.time < oldAge { // it is that of the others
 		f.time, f.ended = 0, 0
 	}

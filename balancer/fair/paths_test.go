@@ -198,3 +198,15 @@ func TestWorkAtTwoBalancers(t *testing.T) {
 		}
 	}
 }
+
+// TestPagesBesidePolls: the long polls of one tenant do not make the pages of another one count as work.
+func TestPagesBesidePolls(t *testing.T) {
+	harness.SingleGoroutine(t)
+	for seed := range uint64(6) {
+		s := eightWorkers(seed, flood{tenant: 3, clients: 1, rate: 27.5, work: .2}, flood{tenant: 2, clients: 1, connections: 100, work: 25, polls: true, after: -18})
+		s.tenants, s.load = append(s.tenants, simTenant{0, 1, 1}), .025
+		if r := play(s, false, withSharing(true)); r.largeRefused > 0 || r.slowPercent() > 0 {
+			t.Errorf("seed %d: %d requests are refused, and %d %% of the others' are slow", seed, r.largeRefused, r.slowPercent())
+		}
+	}
+}

@@ -201,14 +201,15 @@ func (m *Member) checkFlood(f *flow, wait, now float64) {
 }
 
 // lend reports whether a tenant gets spare workers in place of its first refusal. It does if its queue grows, but so
-// slowly that the free workers of a given size would end that. If it floods nevertheless, it loses them.
+// slowly that the free workers of a given size would end that. If it floods nevertheless, or its requests become far longer, it loses them.
 func (m *Member) lend(f *flow, now float64) bool {
 	waiting := f.waitingInCluster()
 	if f.lent != 0 || f.nature != unknown || f.queuedPlain() < f.queued || waiting < 1.05*f.waitingThen+few {
 		return false
 	}
 	lacks := (waiting - f.waitingThen) / (now - f.firstCheckAt) * f.time * float64(f.queued) / waiting
-	if m.size.given == 0 || m.meanHeld+m.peers.InFlight+lacks > m.size.given {
+	counting, _, _ := m.room(f) // without idle requests
+	if m.size.given == 0 || m.meanHeld-(float64(m.held)-counting)+m.peers.InFlight+lacks > m.size.given {
 		return false
 	}
 	f.lent = f.meanHeld + 2*lacks + 1

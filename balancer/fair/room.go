@@ -32,19 +32,35 @@ func (m *Member) hasRoom(f *flow, now float64) bool {
 	if f.time == 0 || f.queued == 0 && now-f.waitedAt > 1 {
 		time = 0
 	}
-	if m.isSqueezedOut(f) || float64(f.held)+0.5 <= f.lent && float64(m.held)+0.5 <= m.size.limit() {
+	if m.isSqueezedOut(f) || m.hasLoan(f) {
 		return true
 	}
 	if f.nature == inDoubt && now < m.common.someUntil { // isHeldBack decides
 		return true
 	}
 	if held, limit, isApart := m.room(f); isApart {
-		return held+0.5 <= limit && (m.isMinor(f) || m.fits(f.held, m.spare(f)))
+		spare := m.spare(f)
+		if time > 0 && f.ended >= float64(f.held) && !f.isSuspect() && !f.isApart { // its requests have proved to be no work
+			spare = min(spare, m.size.spareBeside(time, m.size.given, m.needBeside(f)))
+		}
+		return held+0.5 <= limit && (m.isMinor(f) || m.fits(f.held, spare))
 	}
 	if (time == 0 || f.ended < float64(f.held)) && m.mayBeWork(now) && !m.isMinor(f) && !m.fits(f.held, m.spare(f)) {
 		return false
 	}
 	return float64(m.held)+0.5 <= m.size.limit() && (m.isMinor(f) || float64(max(m.heavy, f.held))+0.5 <= m.size.heavyMax(time))
+}
+
+// hasLoan reports whether a flow may take a spare worker, see lend.
+func (m *Member) hasLoan(f *flow) bool {
+	if float64(f.held)+0.5 > f.lent {
+		return false
+	}
+	held, limit, isApart := m.room(f)
+	if !isApart {
+		limit = m.size.limit()
+	}
+	return held+0.5 <= limit
 }
 
 // mayBeWork reports whether a tenant must leave workers free until its requests prove to be short.

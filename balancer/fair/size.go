@@ -154,12 +154,17 @@ func (s *size) heavyMax(time float64) float64 {
 	if s.given > 0 && s.proven <= s.given {
 		all, need, balancers = s.given, need+s.peers.Light, 1+s.peers.Queues
 	}
+	return (all - s.spareBeside(time, all, need)) / float64(balancers)
+}
+
+// spareBeside returns how many of all workers stay free beside requests that take so long, for small tenants that need so many.
+func (s *size) spareBeside(time, all, need float64) float64 {
 	spare := need + 2*math.Sqrt(need) + 1
 	if time > 0 {
 		spare -= 0.35 * s.small.slowest() * all / time // so many become free while a small tenant can wait
 		spare = min(spare, need+all*0.07*time/s.small.slow())
 	}
-	return (all - spare) / float64(balancers)
+	return spare
 }
 
 // isUnqueued reports whether a request that finds so many in flight gets a worker at once.
