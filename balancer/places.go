@@ -48,6 +48,14 @@ func (t *Table) isShared(c *Cluster) bool {
 	return c.Config.Queue.MaxWait > 0 || !c.Config.NotShared && t.tenants.HasDirectory()
 }
 
+// TenantOfLoad returns the ID of the tenant whose requests a Load has, with a credential or without. Other loads match no tenant.
+func TenantOfLoad(l fair.Load) tenant.ID {
+	if l.Tenant <= noTenant+clientGroups {
+		return tenant.ID(l.Tenant)
+	}
+	return tenant.ID(max(l.Tenant, -l.Tenant))
+}
+
 // claimOf returns the tenant of a request as package fair knows it, and how many of its requests never wait.
 func (t *Table) claimOf(d *RoutingDecision, now int64) (c fair.Claim, guaranteed int) {
 	c = fair.Claim{Tenant: noTenant, Weight: t.tenants.UnknownWeight(), Work: d.rule.IsWork()}

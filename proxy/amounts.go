@@ -36,6 +36,7 @@ type amountFacts struct {
 // amountBuffers are used again by the next request.
 type amountBuffers struct {
 	arrived     meter.Amounts // and neither counted nor passed on
+	unlearned   meter.Amounts // the sum of the reports that no estimate has yet
 	reservation meter.Reservation
 }
 
@@ -137,8 +138,21 @@ func (a *attempt) takeAmounts() {
 	if r.amounts.isWhole && (r.cost() == "" || h.Status >= 400 || h.Status == 101) {
 		r.endAmounts(h.Status, true)
 	} else if r.amounts.isWhole || !isAnnounced && !r.grpc.is && !a.mc.isStream { // it can be an idle stream
+		r.learnAmounts()
 		r.amountBuffers.reservation.ReleaseExcept(r.owesCost)
 	}
+}
+
+// learnAmounts updates the estimates. A header and a trailer are one request.
+func (r *request) learnAmounts() {
+	b := &r.amountBuffers
+	for i, name := range r.amountNames() {
+		if usual, n := &r.server.usualAmounts[i], b.unlearned.Get(name); n > 0 {
+			usual.Store(meter.NextEstimate(usual.Load(), int64(n)))
+		}
+	}
+	b.reservation.Learn(b.unlearned)
+	b.unlearned = b.unlearned[:0]
 }
 
 // owesCost reports whether the rule has a cost in an amount that the member has not reported.
@@ -200,8 +214,8 @@ func (a *attempt) readAmounts(list []byte) {
 		default:
 			r.amounts.reported |= 1 << at
 			r.amountBuffers.arrived.Add(name, uint64(n))
-			if usual := &r.server.usualAmounts[at]; n > 0 {
-				usual.Store(meter.NextEstimate(usual.Load(), n))
+			if n > 0 {
+				r.amountBuffers.unlearned.Add(name, uint64(n))
 				r.amounts.used |= 1 << at
 				r.server.meter.NoteUse(r.amountKind(), name)
 			}
@@ -282,6 +296,7 @@ func (r *request) endAmounts(status int, isComplete bool) {
 		}
 	}
 	r.countAmounts()
+	r.learnAmounts()
 	b.reservation.Release()
 }
 

@@ -134,6 +134,45 @@ func TestReservations(t *testing.T) {
 	s.want("GET acme.app.test/", "status 200")
 }
 
+// TestEstimateHasHeaderAndTrailer: two reports of a request are not two small requests.
+func TestEstimateHasHeaderAndTrailer(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{tenants: "directory: {file: tenants.csv}, amounts: [tokens], plans: {p: {tenants: [acme], daily_quota: {amounts: {tokens: 350}}}}",
+		services: `app: {hosts: ["*.app.test"], domains: {web: {}}}`, app: func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Trailer", "Jetway-Amounts")
+			w.Header().Set("Jetway-Amounts", "tokens=1")
+			if http.NewResponseController(w).Flush(); r.URL.RawQuery == "slow" {
+				<-r.Context().Done()
+			}
+			w.Header().Set("Jetway-Amounts", "tokens=99")
+		}})
+	s.Meter().SetCounting(tenant.CountTenants)
+	s.Meter().SetDay(meter.DateOf(time.Now()))
+	s.want("GET acme.app.test/chat", "status 200")
+	for i, want := range []int{200, 200, 200, 429} {
+		c := s.dial()
+		defer c.Close()
+		c.send("GET acme.app.test/chat?slow")
+		if got := must(http.ReadResponse(c.in, nil)).StatusCode; got != want {
+			t.Errorf("stream %d has got %d, want %d", i+1, got, want)
+		}
+	}
+}
+
+// TestIdlePathCostsNothing: a long poll uses no share.
+func TestIdlePathCostsNothing(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{tenants: "directory: {file: tenants.csv}", services: `app: {hosts: ["*.app.test"], domains: {web: {}}, rules: [{path: /poll, long_requests: idle}]}`,
+		app: func(http.ResponseWriter, *http.Request) { time.Sleep(20 * time.Millisecond) }})
+	s.Meter().SetCounting(tenant.CountTenants)
+	s.want("GET acme.app.test/poll", "status 200")
+	s.want("GET acme.app.test/page", "status 200")
+	s.awaitIdle()
+	if paths := fmt.Sprint(s.Meter().Paths("acme")); strings.Contains(paths, "/poll") || !strings.Contains(paths, "/page") {
+		t.Error(paths)
+	}
+}
+
 // TestCostOfAStreamStaysReserved: it is counted only at the end, so any number of streams could begin.
 func TestCostOfAStreamStaysReserved(t *testing.T) {
 	t.Parallel()

@@ -157,7 +157,10 @@ func (x *exchange) countEnd(total time.Duration) {
 	}
 	s.Unserved = s.Unserved || s.Failed
 	s.Counts[meter.MemberMicros], s.Counts[meter.QueueMicros] = micros(c.memberTime), micros(c.queueTime)
-	if s.Method, s.Path, s.PathMicros = r.head.Method, r.head.Path, s.Counts[meter.MemberMicros]; c.longTime > 0 {
+	if !r.routing.Rule.IsIdle() {
+		s.PathMicros = s.Counts[meter.MemberMicros]
+	}
+	if s.Method, s.Path = r.head.Method, r.head.Path; c.longTime > 0 {
 		r.addLongTime(&s)
 	}
 	r.addReceived(&s, 0)

@@ -85,7 +85,7 @@ type requestBuffers struct {
 
 func (m *requestBuffers) reset() {
 	m.head.Reset()
-	m.amountBuffers.arrived = m.amountBuffers.arrived[:0]
+	m.amountBuffers.arrived, m.amountBuffers.unlearned = m.amountBuffers.arrived[:0], m.amountBuffers.unlearned[:0]
 	m.ownHost = ownHost{target: m.ownHost.target[:0], joined: m.ownHost.joined[:0]}
 	m.affinity.sessionState, m.affinity.headerBuffer = sessionState{}, m.affinity.headerBuffer[:0]
 	if m.toMember = m.toMember[:0]; cap(m.toMember) > resendBytesMax {

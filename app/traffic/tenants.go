@@ -38,7 +38,7 @@ func BusiestTenants(r *balancer.Router, most int) (top []TenantUsage, others Ten
 	inFlight, waiting := r.Admission().InFlight(), map[tenant.ID]int{}
 	for _, c := range r.Table().Pools() {
 		for _, l := range c.Loads() {
-			id := tenant.ID(l.Tenant)
+			id := balancer.TenantOfLoad(l)
 			inFlight[id], waiting[id] = max(inFlight[id], l.InFlight+l.Waiting), waiting[id]+l.Waiting
 		}
 	}

@@ -69,7 +69,11 @@ func TestOnlyCostlyKindsReserve(t *testing.T) {
 	}
 	use := func(times int) {
 		for range times {
-			m.Count(name, 0, &Sample{Service: "shop", Amounts: Amounts{{"tokens", 100}}})
+			r, used := new(Reservation), Amounts{{"tokens", 100}}
+			m.Reserve(name, "shop", plan, r, true)
+			m.Count(name, 0, &Sample{Service: "shop", Amounts: used})
+			r.Learn(used)
+			r.Release()
 		}
 	}
 	f("GET /logo.png", 20)

@@ -21,13 +21,12 @@ type amountUse struct {
 	perMinute bool  // a quota limits that
 }
 
-// note takes what a request has used.
+// note takes a report.
 func (u *amountUse) note(n, minute int64) {
 	if u.minute != minute {
 		u.minute, u.inMinute = minute, 0
 	}
 	u.inMinute += n
-	u.estimate = NextEstimate(u.estimate, n)
 }
 
 // NextEstimate returns an estimate after a request has used n. It rises faster than it falls.
@@ -52,6 +51,7 @@ type Reservation struct {
 	limits []tenant.AmountLimit
 	shard  *shard
 	holds  []hold
+	uses   []*scopeUse // of all holds, also the released ones
 }
 
 type hold struct {
@@ -63,7 +63,7 @@ type hold struct {
 // Reserve checks the quotas of a tenant's amounts for a request to a service. If the request may go on and keep is set, call Release at its end.
 func (m *Meter) Reserve(label []byte, service string, plan *tenant.Plan, r *Reservation, keep bool) (over Exceeded, admitted bool) {
 	sh := &m.shards[maphash.Bytes(m.seed, nameIn(label))%shardCount]
-	r.limits, r.shard, r.holds = plan.AppendAmountLimits(r.limits[:0]), sh, r.holds[:0]
+	r.limits, r.shard, r.holds, r.uses = plan.AppendAmountLimits(r.limits[:0]), sh, r.holds[:0], r.uses[:0]
 	peers := m.ofPeers.Load()
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
@@ -89,6 +89,7 @@ func (m *Meter) Reserve(label []byte, service string, plan *tenant.Plan, r *Rese
 		r.holds = r.holds[:0]
 	}
 	for _, h := range r.holds {
+		r.uses = append(r.uses, h.use)
 		h.use.running++
 		m.noteCurrent()
 		h.use.reserved, h.use.hasLast = h.use.reserved+h.n, h.use.hasLast || h.isLast
@@ -107,8 +108,25 @@ func (r *Reservation) add(h hold) {
 	r.holds = append(r.holds, h)
 }
 
+// Learn takes what the request has used in all, for the estimates of the tenant's next requests.
+func (r *Reservation) Learn(used Amounts) {
+	if len(r.uses) == 0 || len(used) == 0 {
+		return
+	}
+	r.shard.mu.Lock()
+	defer r.shard.mu.Unlock()
+	for _, u := range r.uses {
+		if n := used.Get(u.amount); n > 0 {
+			u.estimate = NextEstimate(u.estimate, int64(n))
+		}
+	}
+}
+
 // Release ends a reservation. Count what the request has used first. A second call does nothing.
-func (r *Reservation) Release() { r.ReleaseExcept(nil) }
+func (r *Reservation) Release() {
+	r.ReleaseExcept(nil)
+	r.uses = r.uses[:0]
+}
 
 // ReleaseExcept is Release, but not for the amounts that stay. That function can be nil, and must not call the Meter.
 func (r *Reservation) ReleaseExcept(stays func(amount string) bool) {
