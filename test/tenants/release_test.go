@@ -167,7 +167,7 @@ func TestBadRelease(t *testing.T) {
 	})
 }
 
-// TestGoodRelease: it finishes by itself, although the leader stops in the middle.
+// TestGoodRelease: it advances by itself, although the leader stops in the middle, and finishes when that is back.
 func TestGoodRelease(t *testing.T) {
 	s := startReleaseScene(t)
 	s.load()
@@ -177,6 +177,11 @@ func TestGoodRelease(t *testing.T) {
 		return strings.Contains(list, `"percent": 10,`)
 	})
 	s.lbs[0].Stop()
+	harness.Eventually(t, "the last step waits for the peer", func() bool {
+		_, list := s.lbs[1].Get("/api/v1/releases")
+		return strings.Contains(list, `"percent": 100,`) && strings.Contains(list, "not every load balancer confirms")
+	})
+	s.lbs[0].StartAgain(t)
 	s.release(1, "status app --wait", "\nfinished; next serves in place of old")
 	if got := s.version(1, 0); got != "next" {
 		t.Error(got)
