@@ -1,8 +1,10 @@
 package proxy
 
 import (
+	"math"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"jetway/internal/connlimit"
@@ -16,6 +18,9 @@ type connSet struct {
 	mu            sync.Mutex // guards all below
 	conns         map[*clientConn]struct{}
 	countBySource map[netip.Prefix]int
+
+	count    atomic.Int64 // of conns, after the last add
+	searchAt atomic.Int64 // see freeDescriptors
 }
 
 // refusal is the reason why Jetway refuses a connection.
@@ -59,6 +64,7 @@ func (cs *connSet) add(c *clientConn, limit int) bool {
 		cs.conns, cs.countBySource = map[*clientConn]struct{}{}, map[netip.Prefix]int{}
 	}
 	cs.conns[c] = struct{}{}
+	cs.count.Store(int64(len(cs.conns)))
 	return true
 }
 
@@ -120,6 +126,31 @@ func (cs *connSet) closeIf(which func(*clientConn) bool) {
 			c.socket.Close()
 		}
 	})
+}
+
+// idleMin is how long a connection is idle at least before it makes room for a new one.
+const idleMin = time.Second
+
+// freeDescriptors closes the idlest connections if the descriptors run out. Otherwise those that the flood of one
+// tenant has left would keep out the new clients of all. A limit of the operator only refuses.
+func (s *Server) freeDescriptors(cfg *activeConfig) {
+	cs, most := &s.conns, cfg.connectionsMax
+	if int(cs.count.Load()) < most-most/16 || most == cfg.Limits.Connections {
+		return
+	}
+	now := time.Now().UnixNano()
+	if last := cs.searchAt.Load(); time.Duration(now-last).Abs() < idleMin/4 || !cs.searchAt.CompareAndSwap(last, now) {
+		return
+	}
+	var idle []waiting
+	cs.each(func(c *clientConn) {
+		if since, isIdle := c.waitsForClient(); isIdle && since != 0 && now-since > int64(idleMin) && c.closedFor.Load() == 0 {
+			idle = append(idle, waiting{c, float64(now - since)})
+		}
+	})
+	s.memory.mu.Lock()
+	defer s.memory.mu.Unlock()
+	s.closeCostliest(idle, most/8, math.MaxInt64)
 }
 
 // clientDescriptorPercent is the percentage of the descriptors for clients,

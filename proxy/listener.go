@@ -192,10 +192,11 @@ func (l *listener) serveAccepted(s *Server, conn net.Conn) {
 // admit counts a new connection. If a limit is reached, it refuses it and returns false.
 func (s *Server) admit(c *clientConn) bool {
 	s.stats.acceptedConnections.Add(1)
-	switch {
+	cfg := s.activeConfig.Load()
+	switch s.freeDescriptors(cfg); {
 	case s.memory.full.Load():
 		c.refuseConnection(outOfMemory)
-	case !s.conns.add(c, s.activeConfig.Load().connectionsMax):
+	case !s.conns.add(c, cfg.connectionsMax):
 		c.refuseConnection(tooManyConnections)
 	default:
 		return true

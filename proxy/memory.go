@@ -234,10 +234,6 @@ func (s *Server) makeRoomLocked() {
 // An attack makes one of them large. Only that kind loses connections, first
 // those that have cost most: their memory multiplied by the time of the wait.
 func (s *Server) shedLocked(need int64) (freed int64) {
-	type waiting struct {
-		conn *clientConn
-		cost float64
-	}
 	var busy, idle []waiting
 	var busySum, idleSum int64
 	now := time.Now().UnixNano()
@@ -261,11 +257,26 @@ func (s *Server) shedLocked(need int64) (freed int64) {
 		return 0
 	}
 	need = min(need, sum/2) // normal clients are in the cheaper half
+	n, freed := s.closeCostliest(list, len(list), need)
+	if n > 0 {
+		s.shortLocked(time.Now())
+		s.memory.closed.Add(uint64(n))
+	}
+	return freed
+}
+
+// waiting is a connection for whose client Jetway waits.
+type waiting struct {
+	conn *clientConn
+	cost float64
+}
+
+// closeCostliest closes at most so many connections, until it has freed need bytes.
+func (s *Server) closeCostliest(list []waiting, most int, need int64) (n int, freed int64) {
 	slices.SortFunc(list, func(a, b waiting) int { return cmp.Compare(b.cost, a.cost) })
-	n := 0
 	for _, w := range list {
 		c := w.conn
-		if freed >= need {
+		if freed >= need || n >= most {
 			break
 		}
 		since, isIdle := c.waitsForClient()
@@ -278,15 +289,12 @@ func (s *Server) shedLocked(need int64) (freed int64) {
 		c.socket.Close() // wakes its goroutine
 		n++
 	}
-	if n == 0 {
-		return 0
+	if n > 0 {
+		for _, c := range s.idleConns.TakeIf(func(c *clientConn) bool { return c.closedFor.Load() != 0 }) {
+			c.closeAndRemove()
+		}
 	}
-	for _, c := range s.idleConns.TakeIf(func(c *clientConn) bool { return c.closedFor.Load() != 0 }) {
-		c.closeAndRemove()
-	}
-	s.shortLocked(time.Now())
-	s.memory.closed.Add(uint64(n))
-	return freed
+	return n, freed
 }
 
 // shortLocked notes that memory is short, and logs it if this is new.

@@ -138,6 +138,25 @@ func TestDescriptors(t *testing.T) {
 	between(t, "recovery", took, 0, time.Second)
 }
 
+// TestIdleClientsMakeRoom: connections that are only kept open do not keep new clients out.
+func TestIdleClientsMakeRoom(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	s := newSite(t, harness.StartMember(t, "m", nil))
+	runWith(t, s, "prlimit", "--nofile=256:256")
+	for range 150 { // far more than fit
+		harness.Eventually(t, "a new client is served", func() bool {
+			c := harness.Dial(t, s.addr())
+			c.Send(get("/"))
+			a, _ := c.Await("GET", harness.ClientTimeout)
+			if a.Status != 200 {
+				c.Close()
+			}
+			return a.Status == 200
+		})
+	}
+}
+
 // TestDescriptorsOfIdleMembers: open connections to members must not use up the
 // descriptors that clients and the admin address need.
 func TestDescriptorsOfIdleMembers(t *testing.T) {
