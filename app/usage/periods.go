@@ -56,8 +56,8 @@ func (k *Keeper) keepPeriods(ctx context.Context) {
 		for _, node := range append(k.inherited(), k.Node) {
 			err = errors.Join(err, k.announceFolder(ctx, &folder{path: k.folderOf(node), node: node}, aliases(node)))
 		}
-		if u := k.uploads.Load(); u != nil && k.Webhooks.Leads() {
-			err = errors.Join(err, k.announceGone(ctx, u, aliases))
+		if _, problem := k.databaseRun(); problem == nil { // the store reports one
+			err = errors.Join(err, k.announceDatabase(ctx, aliases))
 		}
 		if err != nil && !hasFailed {
 			k.Log.Error().Err(err).Msg("cannot read the usage for webhooks; Jetway tries again each minute")
@@ -106,10 +106,36 @@ func (k *Keeper) announceFolder(ctx context.Context, f *folder, nodes []string) 
 	return err
 }
 
-func (k *Keeper) announceGone(ctx context.Context, db Database, aliases func(string) []string) error {
-	if _, err := k.databaseRun(); err != nil {
-		return nil // the store reports it
+func (k *Keeper) announceDatabase(ctx context.Context, aliases func(string) []string) (err error) {
+	u := k.uploads.Load()
+	if u != nil && k.Webhooks.Leads() {
+		err = k.announceGone(ctx, u, aliases)
 	}
+	if u != nil && k.isRestoredSince(k.Node, time.Now().Add(-announceWithin)) {
+		err = errors.Join(err, k.announceLost(ctx, u, aliases))
+	}
+	return err
+}
+
+// announceLost announces the files that the folder has lost by a restore. No process counts into them any more.
+func (k *Keeper) announceLost(ctx context.Context, db Database, aliases func(string) []string) error {
+	reading, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	own := &folder{path: k.folderOf(k.Node)}
+	list, err := db.Files(reading, Selection{Folders: []string{folderID(k.Node)}, From: time.Now().Add(-announceWithin)})
+	for _, f := range list {
+		if time.Since(f.To) < closeAfter || !k.isDue(aliases(f.Node), f.Stem, f.From, f.To) || reading.Err() != nil {
+			continue
+		}
+		// In the order in which a file gets these names.
+		if !exists(own.pathOf(f.Stem, openSuffix)) && !exists(own.pathOf(f.Stem, closingSuffix)) && !own.hasRecords(f.Stem) {
+			err = errors.Join(err, k.announceFile(ctx, f.Node+"/"+f.Stem, f.To, func(add func(*Record)) error { return recordsInDatabase(reading, db, &f, true, add) }))
+		}
+	}
+	return err
+}
+
+func (k *Keeper) announceGone(ctx context.Context, db Database, aliases func(string) []string) error {
 	reading, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	byNode, err := k.filesOfGone(reading, db, time.Now().Add(-announceWithin))

@@ -347,3 +347,40 @@ func (a *announcer) report(name string, tokens uint64) {
 	a.Meter.Reserve([]byte(name), "shop", &a.plan, &r, true)
 	a.Meter.Count([]byte(name), 0, &meter.Sample{Service: "shop", Domain: "web", Amounts: meter.Amounts{{Name: "tokens", N: tokens}}})
 }
+
+// storedFiles is a Database in which each file has 7 requests.
+type storedFiles struct {
+	Database
+	list []StoredFile
+}
+
+func (db storedFiles) Files(context.Context, Selection) ([]StoredFile, error) { return db.list, nil }
+
+func (db storedFiles) Rows(_ context.Context, _ Selection, add func(*Row)) error {
+	add(&Row{From: db.list[0].From, To: db.list[0].To, Tenant: "acme", Service: "shop", Amounts: Amounts{Requests: 7}})
+	return nil
+}
+
+// A restored folder lacks the journal of the last process, which only the database has.
+func TestFilesThatARestoreHasLostAreAnnounced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := beginAnnouncing(t, "a", t.TempDir(), daily(), webhook.UsageRecorded)
+		open := period{time.Now().Unix(), time.Now().Add(time.Minute).Unix()}
+		var db storedFiles
+		for _, stem := range []string{open.String() + "_5", open.String() + "_6"} {
+			db.list = append(db.list, StoredFile{Stem: stem, Node: a.Node, From: time.Unix(open.from, 0), To: time.Unix(open.to, 0)})
+		}
+		expect := func(count int) {
+			t.Helper()
+			if err := a.announceLost(t.Context(), db, a.aliases()); err != nil || len(a.after(0)) != count {
+				t.Errorf("%v, %v; want %d events", err, a.after(0), count)
+			}
+		}
+		expect(0)
+		a.after(90 * time.Second)
+		os.MkdirAll(a.folder.path, 0o700)
+		os.WriteFile(a.folder.pathOf(db.list[1].Stem, openSuffix), nil, 0o600) // the folder announces this one
+		expect(1)
+		expect(1)
+	})
+}
