@@ -224,7 +224,7 @@ func createTenant(c *Call, in *struct {
 		return nil, err
 	}
 	var t *stored.Tenant
-	isRepeat := false
+	isRepeat, hasState := false, false
 	err = c.changeStored(func(w *stored.Draft) (err error) {
 		t = w.CreatedBy(name, tenant.ID(in.ID), in.Call)
 		if isRepeat = t != nil; isRepeat {
@@ -237,10 +237,14 @@ func createTenant(c *Call, in *struct {
 	}, func() {
 		if !isRepeat {
 			in.applyState(c, t)
+			hasState = in.State != nil && *in.State != tenant.Active
 		}
 	}, nil)
 	switch {
 	case err != nil:
+		if hasState { // the tenant could not be saved, and the next one with its name or ID must not get this
+			c.Book.PutState(name, t.ID, tenant.Active, c.By)
+		}
 		return nil, err
 	case isRepeat:
 		c.Note("the tenant exists already, and nothing has changed")
