@@ -54,7 +54,7 @@ func blocks() Kind {
 	var hadNoID atomic.Bool // there has been a block for a tenant without an ID
 	return Kind{
 		Records: func(e *Env) store.Kind {
-			return store.Kind{Name: Blocks, Lifetime: 31 * 24 * time.Hour, Changed: func(old, r store.Record, _ store.Origin) {
+			return store.Kind{Name: Blocks, Lifetime: 31 * 24 * time.Hour, Check: e.checkBlock, Changed: func(old, r store.Record, _ store.Origin) {
 				var until int64
 				if b, ok := blockOf(r); ok {
 					until = b.Until.UnixNano()
@@ -97,6 +97,20 @@ func blocks() Kind {
 			}
 		},
 	}
+}
+
+// checkBlock refuses the block of another load balancer if it would miss its tenant here, and could hit another one.
+func (e *Env) checkBlock(r store.Record) error {
+	b, ok := blockOf(r)
+	if !ok || b.Tenant == "" {
+		return nil
+	}
+	var f tenant.Found
+	e.Router.Table().Tenants().ResolveName(&f, b.Tenant, time.Now().UnixNano()) // after an error it has no ID
+	if id := parseBlockKey(r.Key).Tenant; id > 0 && f.Identity() > 0 && f.Identity() != id {
+		return fmt.Errorf("tenant %s has the ID %d, not %d; give it the same ID everywhere, or block the address for all tenants", b.Tenant, f.Identity(), id)
+	}
+	return nil
 }
 
 // FollowNewIDs keeps the blocks of tenants that had no ID, and have got one.

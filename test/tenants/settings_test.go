@@ -186,4 +186,11 @@ func TestBlocksAndNetworksAtSites(t *testing.T) {
 	for _, address := range c.addrs {
 		c.expect(sendTo(&http.Client{Transport: &http.Transport{DialContext: dialer.DialContext, DisableKeepAlives: true}}, address, "GET", "/t/zed/", ""), 403, "address_not_allowed")
 	}
+
+	// At a site with other IDs, a block would miss its tenant.
+	c.lbs[1].WriteFile(t, "tenants.csv", "name,id\nacme,7777\n")
+	if ok, why := c.lbs[1].ReloadAndWait(t, c.conf[1]); !ok {
+		t.Fatal(why)
+	}
+	c.run(0, 1, "tenant acme has the ID 7777", "block", "192.0.2.7", "--tenant", "acme")
 }
