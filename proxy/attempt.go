@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"errors"
 	"strconv"
 	"time"
@@ -49,6 +50,7 @@ type attemptFacts struct {
 	reconnected bool       // a closed connection was replaced by a new one; once per request
 
 	memberFields int       // how many of the headers in head are the member's
+	heldForHead  int       // see holdHead
 	responseBy   time.Time // when the response headers must be complete; zero: not set yet
 	slow         bool      // the response did not come before the waitTimer fired
 	bodySince    time.Time // when the response headers were complete
@@ -370,6 +372,9 @@ func (a *attempt) readHead(by *time.Time) fault {
 		n, rule, line := parser.Parse(&a.head, a.input.Unread())
 		if rule != "" {
 			return a.invalid(rule, line)
+		}
+		if !a.holdHead(cmp.Or(n, a.input.Len())) {
+			return overloaded
 		}
 		if n > 0 {
 			parser.Mistakes(a.countMistake)

@@ -34,6 +34,9 @@ func (r *request) filterServe() fault {
 	if !r.filters.HasServe() {
 		return noFault
 	}
+	if !r.Hold(2 * r.headBytes) { // for key and variant
+		return overloaded
+	}
 	if r.reply = r.filters.RunServe(); r.filters.Refresh {
 		r.repeatInBackground()
 	}

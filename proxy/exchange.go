@@ -196,8 +196,14 @@ func (r *request) hasNewMember(table *balancer.Table) bool {
 // prepareAttempts buffers the body as far as it has arrived, and counts a request for an upgrade.
 func (x *exchange) prepareAttempts() fault {
 	r := &x.request
-	if f := r.bufferArrivedBody(); f != noFault || r.head.Upgrade == "" || x.upgrades {
+	if f := r.bufferArrivedBody(); f != noFault {
 		return f
+	}
+	if !r.Hold(len(r.toMember)) {
+		return overloaded
+	}
+	if r.head.Upgrade == "" || x.upgrades {
+		return noFault
 	}
 	x.upgrades = true
 	if n, limit := r.server.stats.openAndPendingTunnels.Add(1), r.config.Limits.Upgrades; limit > 0 && n > int64(limit) {
@@ -242,7 +248,7 @@ func (x *exchange) tryMembers(table *balancer.Table) fault {
 			state.RetryResults[balancer.RetryFailed].Add(1)
 		}
 		switch {
-		case last == noFault, last == filterReplied, last == invalidResponse, last == responseTimeout, a.notProcessed, !a.mayRepeat(sent):
+		case last == noFault, last == filterReplied, last == invalidResponse, last == responseTimeout, last == overloaded && sent, a.notProcessed, !a.mayRepeat(sent):
 			return last
 		case last == memberDisconnected && x.attempts > 1 && r.affinity.hasSessionOn(a.endpoint):
 			return last // another member does not know the session, and could end it

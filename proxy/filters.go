@@ -186,6 +186,9 @@ func (x *exchange) filterRequest() fault {
 			return f
 		}
 	}
+	if !r.Hold(r.filters.TextSize()) {
+		return overloaded
+	}
 	if f := r.filterServe(); f != noFault {
 		return f
 	}

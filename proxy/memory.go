@@ -50,6 +50,10 @@ const (
 	requestMemory = 16 << 10 // more with a request, whose member takes its time
 	uploadMemory  = 8 << 10  // more while a body arrives
 	streamMemory  = 32 << 10 // more while a long response is sent
+	fieldMemory   = 80       // a parsed header
+
+	// The figures above include copies of a request, and the headers of a response, up to these sizes. See Hold.
+	usualCopyMemory, usualHeadMemory = 4 << 10, 48 << 10
 )
 
 const (
@@ -92,6 +96,28 @@ func (c *clientConn) addMemory(n int64) {
 	if n > 0 && c.server.clientMemory() > c.server.memory.makeRoomAbove.Load() {
 		c.server.makeRoom()
 	}
+}
+
+// Hold implements filter.Proxy. Whatever keeps a copy of a size that a client or member chooses must call it. Many requests
+// can have been admitted while they were small, so it can still refuse them.
+func (r *request) Hold(n int) bool {
+	if n <= usualCopyMemory || r.dryRun {
+		return true
+	}
+	r.held += int64(n)
+	r.conn.addMemory(int64(n))
+	return !r.server.memory.full.Load()
+}
+
+// holdHead is Hold for the headers of a response, of which n bytes have arrived: in a buffer that grows by half, parsed, and
+// as the client gets them.
+func (a *attempt) holdHead(n int) bool {
+	more := 5*n/2 + fieldMemory*len(a.head.Fields) - usualHeadMemory - a.heldForHead
+	if more <= usualCopyMemory {
+		return true
+	}
+	a.heldForHead += more
+	return a.request.Hold(more)
 }
 
 // reduceMemoryTo sets the estimate of this connection to n bytes. It must not be

@@ -56,6 +56,7 @@ type requestFacts struct {
 	asksMember    bool       // the member decides whether the client sends its body, see appendExpect
 	headersBuffer tcp.Buffer // read buffer of the client connection, while a larger one replaces it for the body
 	collected     int64      // memory of the body, see collectBody
+	held          int64      // memory of copies, see Hold
 	writtenBefore int64      // what the HTTP/2 connection to the member had before this stream, see wasHeldBack
 
 	counted     counted
@@ -130,6 +131,9 @@ func (r *request) end() {
 		c.in.Replace(large.Unread())
 		large.Release()
 		c.addMemory(-largeBufferSize - r.collected)
+	}
+	if r.held > 0 {
+		r.conn.addMemory(-r.held)
 	}
 	r.reset()
 	r.requestFacts = requestFacts{}

@@ -222,9 +222,15 @@ func (a *forwardAuth) verdictFor(x *Exchange, named string) (*verdict, *Reply) {
 	defer fasthttp.ReleaseRequest(req)
 	defer fasthttp.ReleaseResponse(res)
 	a.describe(&req.Header, x, named)
+	if !x.Proxy.Hold(2 * len(req.Header.Header())) { // as fields, and as text
+		return nil, LoginUnavailable()
+	}
 	if err := a.service.ask(x, req, res); err != nil {
 		x.Note("it has failed: " + err.Error())
 		return nil, undecided(err)
+	}
+	if !x.Proxy.Hold(len(res.Header.Header()) + len(res.Body())) { // for the verdict or the refusal
+		return nil, LoginUnavailable()
 	}
 	if x.DryRun {
 		x.Note(fmt.Sprintf("the service responds with status %d", res.StatusCode()))

@@ -108,6 +108,9 @@ func (r *Runner) RunRequest() (reply *Reply) {
 	return reply
 }
 
+// TextSize returns the bytes of the headers and paths that filters have made.
+func (r *Runner) TextSize() int { return len(r.text) + len(r.normal) + len(r.target) }
+
 // HasServe reports whether the request may have a filter with the step Serve.
 func (r *Runner) HasServe() bool {
 	return r.chain != nil && (r.chain.hasServe || r.override != nil && r.override.hasServe)
@@ -265,10 +268,13 @@ func (r *Runner) End() {
 	if cap(r.normal) > keptTextMax {
 		r.normal = nil
 	}
+	if r.target = r.target[:0]; cap(r.target) > keptTextMax {
+		r.target = nil
+	}
 	r.DropBodies()
 	clear(r.slots)
 	clear(r.edits)
-	r.chain, r.Exchange = nil, Exchange{edits: r.edits[:0], text: r.text[:0], normal: r.normal, bodies: r.bodies}
+	r.chain, r.Exchange = nil, Exchange{edits: r.edits[:0], text: r.text[:0], normal: r.normal[:0], bodies: r.bodies}
 }
 
 // Explained is what explain says about one filter.
