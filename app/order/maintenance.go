@@ -101,6 +101,9 @@ func (e *Env) checkService(name string) error {
 	if slices.Contains(services, name) {
 		return nil
 	}
+	if len(e.Router.Table().HostsOf(name)) > 0 {
+		return fmt.Errorf("service %s has no members, so it takes no orders; change its respond or redirect_to instead", text.Quote(name))
+	}
 	services = slices.Compact(services)
 	return fmt.Errorf("there is no service %s; expected one such as %s", text.Quote(name), strings.Join(services[:min(len(services), 5)], ", "))
 }

@@ -169,7 +169,7 @@ func checkOrder(c *Call, verb string, o *orders.Order, f *tenant.Found) error {
 	_, hadService := record.States[o.Service]
 	switch {
 	case o.Service != "" && !hadService && c.checkService(o.Service) != nil:
-		return &FieldError{"service", fmt.Errorf("there is no service %s", text.Quote(o.Service))}
+		return &FieldError{"service", c.checkService(o.Service)}
 	case strings.HasPrefix(verb, "cutover") && !o.DryRun && !regexp.MustCompile(`^[A-Za-z0-9-]{8,64}$`).MatchString(o.ID):
 		return &FieldError{"id", fmt.Errorf(`parameter "id" is %s; expected 8 to 64 letters, digits and hyphens`, text.Quote(o.ID))}
 	case verb == "refresh" || record.InEffect():
