@@ -201,7 +201,7 @@ func (e Earlier) Export(stateDir string) (paths []string, err error) {
 	}
 	names := e.Names()
 	for i := 0; i < len(names) && err == nil; i++ {
-		path := filepath.Join(folderIn(stateDir), strings.NewReplacer("*", "_", " ", "_").Replace(names[i])+".json")
+		path := filepath.Join(folderIn(stateDir), files.Name(strings.NewReplacer("*", "_", " ", "_").Replace(names[i]), ".json"))
 		v := e.Give(names[i])
 		if v.Deleted {
 			continue

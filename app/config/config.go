@@ -37,6 +37,7 @@ import (
 	"jetway/discovery"
 	"jetway/discovery/gossip"
 	"jetway/internal/compat"
+	"jetway/internal/files"
 	"jetway/proxy"
 	"jetway/proxy/filter"
 	"jetway/proxy/trace"
@@ -237,7 +238,7 @@ func defaultStateDir(env func(string) (string, bool), name string) string {
 	if dir == "" {
 		return ""
 	}
-	return filepath.Join(dir, name)
+	return filepath.Join(dir, files.Name(name, ""))
 }
 
 // DisableStateDir makes Jetway run without saved state.

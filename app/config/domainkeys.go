@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 
 	"jetway/balancer"
 )
@@ -31,7 +32,7 @@ func DomainKeyName(c balancer.ClusterID) string {
 func FindDomainKey(dir string, c balancer.ClusterID, extension string) string {
 	for _, id := range []balancer.ClusterID{c, {Domain: c.Domain}} {
 		path := filepath.Join(dir, DomainKeyName(id)+extension)
-		if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
+		if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENAMETOOLONG) {
 			return path
 		}
 	}

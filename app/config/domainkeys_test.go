@@ -67,3 +67,20 @@ services:
 		t.Errorf("a damaged key file was accepted: %v", err)
 	}
 }
+
+// TestLongestNames: they become parts of the names of files, which must be shorter.
+func TestLongestNames(t *testing.T) {
+	dir, name := t.TempDir(), strings.Repeat("n", nameSizeMax)
+	t.Setenv("STATE_DIRECTORY", dir)
+	path := filepath.Join(dir, "loadbalancer.conf")
+	if err := os.WriteFile(path, []byte("loadbalancer: {name: "+name+"}\nservices: {"+name+": {hosts: [a.test], members: [127.0.0.1:1]}}"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	c, err := Load(path)
+	if err == nil {
+		err = os.Mkdir(c.StateDir, 0o700)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+}

@@ -5,6 +5,8 @@ import (
 	"net/netip"
 	"path/filepath"
 	"slices"
+
+	"jetway/internal/files"
 )
 
 // checkStandby checks the section for peers, if there is one.
@@ -69,5 +71,5 @@ func (c *Config) TrackFile() string {
 	if c.Standby.TrackFile != "" {
 		return c.Standby.TrackFile
 	}
-	return filepath.Join("/run", "jetway-"+c.Name+".track") // keepalived ignores a file whose folder is missing when it starts
+	return filepath.Join("/run", files.Name("jetway-"+c.Name, ".track")) // keepalived ignores a file whose folder is missing when it starts
 }

@@ -3,6 +3,7 @@
 package files
 
 import (
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -109,7 +110,22 @@ func ReplaceText(path string, perm fs.FileMode, modified time.Time, text string)
 // files of a folder ignore them.
 const temporarySuffix = ".tmp"
 
-func temporaryPrefix(path string) string { return "." + filepath.Base(path) + "." }
+func temporaryPrefix(path string) string {
+	name := filepath.Base(path)
+	return "." + name[:min(len(name), nameSizeMax-32)] + "." // digits and the suffix follow
+}
+
+// nameSizeMax is the longest name of a file that file systems take.
+const nameSizeMax = 255
+
+// Name returns the name of a file. If the two parts are too long together, a hash stands for the end of the stem.
+func Name(stem, suffix string) string {
+	if len(stem)+len(suffix) <= nameSizeMax {
+		return stem + suffix
+	}
+	sum := sha256.Sum256([]byte(stem))
+	return fmt.Sprintf("%.200s-%x%s", stem, sum[:8], suffix)
+}
 
 // leftoverAge is the age from which a temporary file is certainly not in use any
 // more.

@@ -92,3 +92,20 @@ func TestReadMax(t *testing.T) {
 		}
 	}
 }
+
+func TestLongNames(t *testing.T) {
+	dir := t.TempDir()
+	for size := 245; size < 255; size++ {
+		stem := strings.Repeat("n", size)
+		name := Name(stem, ".json")
+		if isWhole := name == stem+".json"; isWhole != (size <= 250) {
+			t.Errorf("a stem of %d bytes has the name %q", size, name)
+		}
+		if err := ReplaceText(filepath.Join(dir, name), 0o600, time.Time{}, "text"); err != nil {
+			t.Error(err)
+		}
+	}
+	if list, _ := os.ReadDir(dir); len(list) != 10 {
+		t.Errorf("%d files, want 10", len(list))
+	}
+}

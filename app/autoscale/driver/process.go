@@ -236,7 +236,7 @@ func (t *processTable) openLog(c *child) (*os.File, error) {
 	running := map[string]bool{}
 	for _, o := range t.children {
 		if !o.Dead {
-			running[o.Member+".log"] = true
+			running[files.Name(o.Member, ".log")] = true
 		}
 	}
 	entries, _ := os.ReadDir(dir) // sorted by name; on an error there are none to remove
@@ -244,7 +244,7 @@ func (t *processTable) openLog(c *child) (*os.File, error) {
 	for i := range max(len(old)-logFilesMax, 0) {
 		os.Remove(filepath.Join(dir, old[i].Name())) // on an error, the next start tries again
 	}
-	return os.OpenFile(filepath.Join(dir, c.Member+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	return os.OpenFile(filepath.Join(dir, files.Name(c.Member, ".log")), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 }
 
 // freePortLocked returns a port that is in use neither by a child nor by any
