@@ -12,12 +12,14 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"os/signal"
 	"path/filepath"
 	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -55,6 +57,8 @@ var ErrLogged = errors.New("jetway stopped with an error; see the log")
 // Run runs a load balancer with this configuration file until ctx ends or an operator
 // stops it.
 func Run(ctx context.Context, file string, logging *Logging) (err error) {
+	earlyHangup := make(chan os.Signal, 1) // reading the files can take seconds, and SIGHUP would end the process
+	signal.Notify(earlyHangup, syscall.SIGHUP)
 	log := logging.logger()
 	program := findProgram()
 	guard := connectGuard()
@@ -108,6 +112,9 @@ func Run(ctx context.Context, file string, logging *Logging) (err error) {
 	lb.useSockets()
 	ctx, stop := UntilSignal(ctx, log, lb.reloader.hangup)
 	defer stop()
+	if len(earlyHangup) > 0 {
+		loop.Signal(lb.reloader.hangup)
+	}
 	defer context.AfterFunc(lb.replaced, func() { lb.passOn(ctx) })()
 	if err = lb.run(guard.untilStop(ctx, log)); err != nil {
 		before.fail(err)
