@@ -116,3 +116,17 @@ func TestOnlyWorkCountsWhole(t *testing.T) {
 		}
 	})
 }
+
+func TestDeletedTenantLeavesItsPathTable(t *testing.T) {
+	m := New(start())
+	for _, name := range []string{"acme", "gone"} {
+		m.Count([]byte(name), 0, &Sample{Service: "shop", Ended: true, Method: []byte("GET"), Path: []byte("/"), PathMicros: 1000})
+	}
+	m.IsPast = func(name string, _ tenant.Who) bool { return name == "gone" }
+	m.BeginMinute(start().Add(time.Minute))
+	tables := 0
+	m.eachShard(func(sh *shard) { tables += len(sh.paths) })
+	if tables != 1 || len(m.Paths("acme").List) != 1 {
+		t.Errorf("%d tables, and acme has %v", tables, m.Paths("acme"))
+	}
+}
