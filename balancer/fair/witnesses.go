@@ -91,6 +91,7 @@ func (m *Member) witness(r *Request, least, now float64) {
 	for _, f := range m.judged { // what the other suspects cannot explain is a hint
 		switch others := long - float64(f.before); {
 		case !f.isSuspect() || shown-others <= size:
+		case f == t.of && t.filledAt == 0 && t.missed > 0 && shown-others == size+1: // after a miss, one late response is more likely
 		case sure-others > size:
 			f.hints += 2
 		case f.nature != works:
@@ -99,8 +100,10 @@ func (m *Member) witness(r *Request, least, now float64) {
 	}
 	switch {
 	case t.of == nil || t.filledAt > 0:
-	case shown == t.shown+1 && sure <= t.shown && t.missed > -1: // one response that is seen very late looks the same
-		t.missed--
+	case shown == t.shown+1 && t.missed > -1: // one response that is seen very late looks the same
+		if t.missed--; sure > t.shown {
+			t.missed = -1
+		}
 	case shown > t.shown:
 		t.shown, t.missed, t.missedAt, t.widened = shown, 0, 0, false
 	case offered > t.shown && now > m.witnesses.calmAt:
