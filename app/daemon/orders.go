@@ -72,7 +72,6 @@ func (lb *loadBalancer) newStore(cfg *config.Config) {
 	k.CanCertify = func(host string) bool { return lb.reloader.current.Load().CanCertify(host) }
 	lb.tenants.orderedState = func(name []byte, id tenant.ID) tenant.State { return k.book.Of(name, id).StateIn("").State }
 	k.Renamed = func(oldName string, id tenant.ID) {
-		k.book.NoteRename(oldName, id)
 		k.followName(oldName)
 		lb.usage.NoteRename(oldName, k.StoredName(id))
 	}

@@ -146,7 +146,7 @@ func (c *Call) changeStored(edit func(*stored.Draft) error, before, then func())
 	if c.usesStore() {
 		confirm = store.Question{Topic: topicUsesStore, Body: []byte(*c.Book.Site.Load())}
 	}
-	c.round, err = c.Stored.Change(c, stored.Change{Confirm: confirm, By: c.By, DryRun: c.dryRun, Before: before, Then: then, Edit: func(w *stored.Draft) error {
+	c.round, err = c.Stored.Change(c, stored.Change{Confirm: confirm, By: c.By, DryRun: c.dryRun, Before: before, GivesUp: c.noteFreedName, Then: then, Edit: func(w *stored.Draft) error {
 		if c.State() == Upgrading { // both processes would give out the same IDs
 			return Busy("Jetway is being upgraded;")
 		}
@@ -164,6 +164,15 @@ func (c *Call) changeStored(edit func(*stored.Draft) error, before, then func())
 		return &Refusal{http.StatusServiceUnavailable, fmt.Errorf("%w; try again later, or choose the ID yourself", err)}
 	}
 	return err
+}
+
+// noteFreedName ends what was said of a name before the name is free, so that no crash comes between.
+func (e *Env) noteFreedName(name string, t *stored.Tenant) {
+	if t.Exists() {
+		e.Book.NoteRename(name, t.ID)
+	} else {
+		e.Book.NoteLeaving(name, t.ID)
+	}
 }
 
 func fieldOfClaim(kind string) string {

@@ -17,7 +17,8 @@ import (
 const RenameKind = "renamed_tenant"
 
 const (
-	// lateLossKind has the same records as RenameKind, with the time of a peer's clock. They count only for proofs, not for bills or orders.
+	// lateLossKind has the same records as RenameKind, with the time of a peer's clock or ahead of a deletion. They count only for
+	// proofs, not for bills or orders.
 	lateLossKind = "name_lost_late"
 	// aheadMax limits how long a peer with a wrong clock can keep the next tenant's tokens from counting.
 	aheadMax = time.Hour
@@ -117,7 +118,16 @@ func (b *Book) noteByLatestClock(lost tenant.LostName) {
 	}
 }
 
-// NoteRename stores that a stored tenant has given up a name now. The caller lets the store confirm this.
+// NoteLeaving keeps the proofs of a stored tenant that is about to be deleted from the next one with its name. They still count for
+// itself, because the deletion can fail.
+func (b *Book) NoteLeaving(name string, id tenant.ID) {
+	lost := tenant.LostName{Hash: tenant.HashName(name), At: time.Now().UnixMilli(), ID: id, IsRename: true}
+	b.deleted.names.late.Take(store.Here, recordOfLoss(lost))
+	b.noteByLatestClock(lost)
+}
+
+// NoteRename stores that a stored tenant gives up a name now. If it keeps the name after all, it has got it back. The caller lets the
+// store confirm this.
 func (b *Book) NoteRename(oldName string, id tenant.ID) {
 	n, lost := &b.deleted.names, tenant.LostName{Hash: tenant.HashName(oldName), At: time.Now().UnixMilli(), ID: id, IsRename: true}
 	n.mu.Lock()

@@ -186,6 +186,9 @@ type Change struct {
 	Edit func(*Draft) error
 	// Before is called when new tenants have their IDs, but requests cannot find them yet. It must not wait. May be nil.
 	Before func()
+	// GivesUp is called like Before, with each tenant that is about to free a name. What it stores is saved and shared no later
+	// than the change, but stays if that fails. May be nil.
+	GivesUp func(name string, t *Tenant)
 	// Then is called when the tenants are changed here, and before the others are told. May be nil.
 	Then func()
 	// Confirm is the question with which the others are told. One that answers with an error lacks the change. May be zero.
@@ -227,6 +230,9 @@ func (d *Directory) Change(ctx context.Context, c Change) (store.Round, error) {
 			if c.Before != nil {
 				c.Before()
 			}
+			if c.GivesUp != nil {
+				w.eachFreedName(c.GivesUp)
+			}
 			return w.records(c.By), nil
 		})
 		var round store.Round
@@ -247,6 +253,15 @@ func (d *Directory) Change(ctx context.Context, c Change) (store.Round, error) {
 
 // errNeedsMore means that a draft needs IDs, or must hold more than it seemed before the records of others came.
 var errNeedsMore = errors.New("the tenants have changed")
+
+// eachFreedName calls f with the tenants that the draft renames or deletes, and the names that they still have.
+func (w *Draft) eachFreedName(f func(name string, t *Tenant)) {
+	for _, t := range w.tenants {
+		if was := w.d.WithID(t.ID); was.Exists() && (!t.Exists() || t.Name != was.Name) {
+			f(was.Name, t)
+		}
+	}
+}
 
 // records returns those of the tenants that have changed.
 func (w *Draft) records(by string) (list []store.Record) {
