@@ -141,7 +141,7 @@ func (s *Store) keepListed(contacts []Contact) {
 
 func (s *Store) listSelf() {
 	want := s.opts.Self()
-	want.StoredAs = s.storedAsOfFolder()
+	want.StoredAs, want.RestoredAt = s.storedAsOfFolder(), s.lastRestore()
 	old, isKnown := s.Balancer(s.node)
 	s.mu.Lock()
 	defer s.mu.Unlock()

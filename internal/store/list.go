@@ -25,6 +25,8 @@ type Balancer struct {
 	HasDatabase bool   `json:"has_database,omitempty"`
 	Pod         string `json:"pod,omitempty"` // in Kubernetes; empty: it is none, or that is not known
 	Since       int64  `json:"since"`         // in Unix milliseconds, like the other times
+	// RestoredAt is that of its last Restore, for all sites; 0: it has had none.
+	RestoredAt int64 `json:"restored_at,omitempty"`
 	// Until is when the entry of a load balancer without a store runs out, because that cannot leave.
 	Until   int64 `json:"until,omitempty"`
 	EndedAt int64 `json:"ended_at,omitempty"`

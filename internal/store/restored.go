@@ -61,14 +61,29 @@ func (s *Store) NoticeRestore(f *Folder) (isRestored bool) {
 	}
 	since, isRestored := f.copiedSince(bootID())
 	if isRestored {
-		now := s.opts.Now().UnixMilli()
-		s.doubt()
-		s.restores.Take(Here, Record{Key: fmt.Sprint(s.node, " ", now), Version: Version{Number: now}, Value: strconv.FormatInt(since, 10)})
+		s.NoteRestore(since)
 	}
 	if !isRestored || s.Save() == nil { // else the next start notices it again
 		f.markOriginal(stopped) // until Run, because a start can fail, and some commands only load the folder
 	}
 	return isRestored
+}
+
+// NoteRestore is the result of NoticeRestore for a backup from after a time, in Unix milliseconds.
+func (s *Store) NoteRestore(since int64) {
+	now := s.opts.Now().UnixMilli()
+	s.doubt()
+	s.restores.Take(Here, Record{Key: fmt.Sprint(s.node, " ", now), Version: Version{Number: now}, Value: strconv.FormatInt(since, 10)})
+}
+
+// lastRestore returns Balancer.RestoredAt for this load balancer.
+func (s *Store) lastRestore() (at int64) {
+	for r := range s.restores.All() {
+		if node, _, _ := strings.Cut(r.Key, " "); node == s.node {
+			at = max(at, r.Number)
+		}
+	}
+	return at
 }
 
 // keepMarked says that the folder is in use. It says so again and again, so that a failure casts no doubt on earlier bills.

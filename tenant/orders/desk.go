@@ -418,12 +418,20 @@ func (d *Desk) witnesses(p Pause, asked []store.Answer) (w Witnesses) {
 	}
 	for _, a := range asked {
 		b, _ := d.Book.store.Balancer(a.Node)
-		w = Witnesses{p.Number, strings.TrimSpace(w.Folders + " " + a.Node + "=" + b.Folder)}
+		w = Witnesses{p.Number, strings.TrimSpace(w.Folders + " " + a.Node + "=" + folderOf(b))}
 	}
 	return w
 }
 
-// checkWitnesses returns an error if a load balancer that could have finished the cutover has lost its records, unless
+// folderOf returns a word that changes whenever a load balancer may have lost records. It needs no right clock.
+func folderOf(b store.Balancer) string {
+	if b.RestoredAt == 0 {
+		return b.Folder
+	}
+	return fmt.Sprint(b.Folder, "/", b.RestoredAt)
+}
+
+// checkWitnesses returns an error if a load balancer that could have finished the cutover may have lost its records, unless
 // the operator has named it.
 func (d *Desk) checkWitnesses(o *Order) error {
 	r := d.Book.Get(o.Tenant, o.TenantID)
@@ -434,9 +442,9 @@ func (d *Desk) checkWitnesses(o *Order) error {
 		_, folder, wasAsked := strings.Cut(" "+r.Witnesses.Folders, " "+b.Node+"=")
 		folder, _, _ = strings.Cut(folder, " ")
 		isGone := b.End == store.Lost || b.End == store.Forgotten
-		isLost := wasAsked && (isGone || folder != "" && folder != b.Folder) || isGone && b.Since > r.Pause.Since
+		isLost := wasAsked && (isGone || folder != "" && folder != folderOf(b)) || isGone && b.Since > r.Pause.Since || !wasAsked && b.RestoredAt > r.Pause.Since
 		if isLost && !slices.ContainsFunc(o.Without, func(name string) bool { return name == b.Name || name == b.Node || name == b.Address }) {
-			return fmt.Errorf("what %s knew of it is lost; if the data is in %s, run \"jetway move %s --finish %s\", and otherwise add --force",
+			return fmt.Errorf("what %s knew of it may be lost; if the data is in %s, run \"jetway move %s --finish %s\", and otherwise add --force",
 				b.Name, r.Pause.To, o.Tenant, r.Pause.ID)
 		}
 	}

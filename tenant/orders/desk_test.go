@@ -51,3 +51,64 @@ func TestFailedCutoverLeavesThePauseAsItWas(t *testing.T) {
 	f("app", "app")
 	f("", "app")
 }
+
+// TestFinishLostByARestore: only the operator knows where the data is. A restore from before the cutover casts no doubt.
+func TestFinishLostByARestore(t *testing.T) {
+	f := func(site string, skew time.Duration, joinsLater, isRestored bool) {
+		t.Helper()
+		synctest.Test(t, func(t *testing.T) {
+			w := &world{t: t}
+			w.World = storetest.New(t, 1, w.setUp)
+			a, b := w.Add("a", ""), w.Add("b", site)
+			b.Skew = skew
+			var backup *storetest.Folder
+			start := func() {
+				w.Start(b).Store.NoteRestore(0)
+				time.Sleep(10 * time.Second)
+				w.Lock()
+				defer w.Unlock()
+				backup = b.Folder.Copy()
+			}
+			o := acme()
+			o.To, o.ID = "d1", "first"
+			if joinsLater {
+				a.Peers, b.Peers = []string{"a"}, []string{"a"}
+			}
+			if w.Start(a); !joinsLater {
+				start()
+			}
+			time.Sleep(10 * time.Second)
+			if _, err := w.processOf(a).desk.Pause(t.Context(), o); err != nil {
+				t.Fatal(err)
+			}
+			if joinsLater {
+				start()
+			}
+			if isRestored {
+				w.Isolate(b)
+				if _, err := w.processOf(b).desk.Finish(t.Context(), o); err != nil {
+					t.Fatal(err)
+				}
+				w.Crash(b)
+				w.Lock()
+				b.Folder = backup
+				w.Unlock()
+				w.Heal()
+				start()
+			}
+			desk := &w.processOf(a).desk
+			_, err := desk.Resume(t.Context(), acme())
+			if asks := err != nil && strings.Contains(err.Error(), "--finish first"); asks != isRestored || !asks && err != nil {
+				t.Errorf("site %q, skew %v, joins later: %v: %v", site, skew, joinsLater, err)
+			}
+			if _, err := desk.Finish(t.Context(), o); (err == nil) != isRestored {
+				t.Errorf("site %q, skew %v, joins later: %v: the finish: %v", site, skew, joinsLater, err)
+			}
+		})
+	}
+	f("", 0, false, true)
+	f("us", 0, false, true)
+	f("", -time.Hour, false, true)
+	f("", 0, true, true)
+	f("", time.Hour, false, false)
+}

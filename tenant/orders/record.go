@@ -12,7 +12,7 @@
 //   - The new place and the end of the pause are one change. So each one either holds the requests or has the new place.
 //   - Only the owner of a cutover ends it at one load balancer alone, and it decides once. Anybody else must first
 //     get the phase Cancelled to all. If one of them has already moved the tenant, that wins; if none has, none will.
-//   - If the folder of one that had confirmed the pause is lost, nobody knows this. Then only an operator can decide.
+//   - If the folder of one that had confirmed the pause is lost or restored, nobody knows this. Then only an operator can decide.
 package orders
 
 import (
@@ -42,7 +42,7 @@ type Record struct {
 // Witnesses are the load balancers that were asked before a cutover.
 type Witnesses struct {
 	Pause   int64  // its number
-	Folders string // NODE=FOLDER, with spaces between them
+	Folders string // NODE=FOLDER, with spaces between them; see folderOf
 }
 
 // Phase is how far a pause has got. It only grows.
