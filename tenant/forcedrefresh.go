@@ -68,14 +68,33 @@ func (c *Cache) saveUnlessOlder(began time.Time, name string, e Entry, err error
 func (c *Cache) Forget(name string) {
 	c.forced.mu.RLock()
 	defer c.forced.mu.RUnlock()
-	if time.Since(c.forced.beganAt[name]) < forcedMemory/6 {
-		return
+	if time.Since(c.forced.beganAt[name]) >= forcedMemory/6 {
+		c.forget(name)
 	}
+}
+
+func (c *Cache) forget(name string) {
 	var k key
 	sh := c.keyAndShard(&k, []byte(name))
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	sh.known.remove(&k)
+}
+
+// ForgetAll makes the next use of each name wait for a lookup. Peers that have an entry from here look it up again. c can be nil.
+func (c *Cache) ForgetAll() {
+	if c == nil {
+		return
+	}
+	var names []string
+	c.Each(func(name []byte, _ Facts) bool { names = append(names, string(name)); return true })
+	for _, name := range names {
+		c.forget(name)
+		if peers := c.exchange.Load(); peers != nil {
+			peers.add(name)
+		}
+	}
+	c.ForgetUnknown()
 }
 
 // ForgetUnknown makes the next use of each name that the source has lacked wait for a lookup. c can be nil.

@@ -36,3 +36,29 @@ func TestRefreshWins(t *testing.T) {
 		}
 	})
 }
+
+func TestForgetAll(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		id, name := ID(1), []byte("acme")
+		c := NewCache(CacheConfig{TTL: time.Hour, Timeout: time.Minute, Entries: 1000, Concurrency: 2}, sourceFunc(func(string) (Entry, error) {
+			return Entry{ID: id}, nil
+		}), new(PlanNumbers))
+		var peers DirectoryExchange
+		peers.SetCache(c)
+		if err := c.Refresh(t.Context(), "acme"); err != nil {
+			t.Fatal(err)
+		}
+		_, before := peers.Digest(0)
+		id = 2
+		c.ForgetAll()
+		if _, after := peers.Digest(0); after == before {
+			t.Error("the peers are not told")
+		}
+		if _, o := c.Lookup(name, time.Now().UnixNano()); o != NotCached {
+			t.Errorf("the entry is still used: %v", o)
+		}
+		if f, _ := c.Fetch(name, 0); f.ID != 2 {
+			t.Errorf("the ID is %d", f.ID)
+		}
+	})
+}

@@ -61,7 +61,7 @@ func (lb *loadBalancer) newStore(cfg *config.Config) {
 	k.siteNames.Store(new(cfg.SitesOfStore()))
 	k.Store = store.New(store.Options{Self: k.self, Sites: k.sites, Network: k, HasOthers: cfg.Standby != nil || len(cfg.Proxy.Sites) > 0, Continues: lb.before != nil,
 		IsSearching: k.isSearching, AfterMerge: func() { k.EndDeleted(); k.book.CopyArrived(k.idOf) },
-		MaySave: k.maySave, AfterSave: k.oldFiles.AfterSave, NotSavedMessage: migrate.NotSavedMessage, OnWaiting: k.onWaiting, Log: lb.log})
+		MaySave: k.maySave, AfterSave: k.oldFiles.AfterSave, NotSavedMessage: migrate.NotSavedMessage, OnWaiting: k.onWaiting, OnReturn: k.onReturn, Log: lb.log})
 	k.book = orders.NewBook(k.Store)
 	k.book.OnChange = k.onChange
 	k.book.Site.Store(new(cfg.Proxy.Site))
@@ -97,6 +97,18 @@ func (lb *loadBalancer) connectOrders() {
 func (k *orderKeeper) onWaiting() {
 	if k.book.Wake(); !k.Store.Waiting() { // the orders of other sites are still to be copied
 		loop.Signal(k.reviewNow)
+	}
+}
+
+// onReturn empties the caches of the directory. The others may have refreshed tenants, and ended cutovers that relied on this.
+func (k *orderKeeper) onReturn() {
+	u := k.lb.tenants.current()
+	u.cache.ForgetAll()
+	u.hostCache.ForgetAll()
+	for _, a := range []*tenant.Aliases{u.aliases.Keys, u.aliases.IssuerIDs} {
+		if a != nil {
+			a.Cache().ForgetAll()
+		}
 	}
 }
 

@@ -114,8 +114,8 @@ func (s *Store) keepListed(contacts []Contact) {
 	if s.leaving.Load() {
 		return
 	}
-	if s.maySave() == nil {
-		s.listSelf()
+	if s.maySave() == nil && s.listSelf() && s.opts.OnReturn != nil {
+		s.opts.OnReturn()
 	}
 	listed, isSearching := s.Listed(), s.opts.IsSearching != nil && s.Waiting() && s.opts.IsSearching()
 	s.mu.Lock()
@@ -139,7 +139,8 @@ func (s *Store) keepListed(contacts []Contact) {
 	}
 }
 
-func (s *Store) listSelf() {
+// listSelf reports whether Options.OnReturn is due.
+func (s *Store) listSelf() (returns bool) {
 	want := s.opts.Self()
 	want.StoredAs, want.RestoredAt = s.storedAsOfFolder(), s.lastRestore()
 	old, isKnown := s.Balancer(s.node)
@@ -147,13 +148,13 @@ func (s *Store) listSelf() {
 	defer s.mu.Unlock()
 	want.HasDatabase = s.remote != nil
 	if want.Folder, want.Since = s.folder, old.Since; want == old {
-		return
+		return false
 	}
 	if old.End != 0 || old.Folder != s.folder {
 		want.Since = s.opts.Now().UnixMilli()
 	}
 	if isKnown && old.End != 0 { // orders have passed it over since
-		s.caughtUp, s.hasReturned = false, true
+		returns, s.caughtUp, s.hasReturned = s.caughtUp, false, true
 		s.joined.Store(false)
 		for _, l := range s.links {
 			l.inStep = false
@@ -161,6 +162,7 @@ func (s *Store) listSelf() {
 	}
 	s.listing++
 	s.mergeLocked(s.list, want.record(s.list.nextVersion(s.node)), source{origin: Here})
+	return returns
 }
 
 // decideLocked begins a new installation if that is right, and returns whether requests must wait.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -311,4 +312,31 @@ func TestReturnWithoutPeersWaitsForTheDatabase(t *testing.T) {
 	}
 	f(false, "revoked")
 	f(true, "")
+}
+
+// TestOnlyARunningProcessReturns: one that starts has nothing from the time in which it was off the list.
+func TestOnlyARunningProcessReturns(t *testing.T) {
+	for _, c := range []struct {
+		isForgotten, restarts bool
+		want                  int32
+	}{{true, false, 1}, {true, true, 0}, {false, false, 0}} {
+		var returns atomic.Int32
+		count := func(p *storetest.Process) { setUp(p); p.OnReturn = func() { returns.Add(1) } }
+		scene(t, true, count, func(t *testing.T, w *storetest.World, a, b *storetest.Host) {
+			if w.Isolate(b); c.isForgotten {
+				if _, err := a.Process.Store.Forget(t.Context(), "b", nil); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if c.restarts {
+				w.Crash(b)
+				w.Start(b)
+			}
+			w.Heal()
+			time.Sleep(10 * time.Second)
+			if got := returns.Load(); got != c.want || !b.Process.Store.Joined() {
+				t.Errorf("%+v: %d calls, joined: %v", c, got, b.Process.Store.Joined())
+			}
+		})
+	}
 }

@@ -75,8 +75,10 @@ type Options struct {
 	NotSavedMessage func(kind string) string
 	// OnWaiting is called when the result of Waiting changes. It must not block.
 	OnWaiting func()
-	Now       func() time.Time
-	Log       zerolog.Logger
+	// OnReturn is called when a process that has had all records finds that it was taken off the list. Questions have passed it over.
+	OnReturn func()
+	Now      func() time.Time
+	Log      zerolog.Logger
 }
 
 // Store has the records of one process. It is safe for concurrent use, after the calls of Table, Handle and Load.

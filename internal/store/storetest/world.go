@@ -66,8 +66,8 @@ type Process struct {
 	Node  string
 	Ctx   context.Context // ends with the process
 	Value any             // for Setup
-	// AfterMerge is that of store.Options. Setup can set it.
-	AfterMerge func()
+	// AfterMerge and OnReturn are those of store.Options. Setup can set them.
+	AfterMerge, OnReturn func()
 
 	world  *World
 	folder *Folder
@@ -124,11 +124,11 @@ func (w *World) ProcessOf(h *Host) *Process {
 // Start starts a host that is down.
 func (w *World) Start(h *Host) *Process {
 	w.Lock()
-	p := &Process{AfterMerge: func() {}, Host: h, Node: h.Name + "-" + h.Folder.Digits, world: w, folder: h.Folder}
+	p := &Process{AfterMerge: func() {}, OnReturn: func() {}, Host: h, Node: h.Name + "-" + h.Folder.Digits, world: w, folder: h.Folder}
 	hasDatabase := w.Database != nil
 	w.Unlock()
 	p.Ctx, p.end = context.WithCancel(w.ctx)
-	p.Store = store.New(store.Options{AfterMerge: func() { p.AfterMerge() }, Network: p, HasOthers: !h.IsAlone,
+	p.Store = store.New(store.Options{AfterMerge: func() { p.AfterMerge() }, OnReturn: func() { p.OnReturn() }, Network: p, HasOthers: !h.IsAlone,
 		Self: func() store.Balancer {
 			return store.Balancer{Node: p.Node, Name: h.Name, Site: h.Site, Address: h.Name, Pod: h.Pod}
 		},
