@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
 	"path/filepath"
 	"sync"
 	"time"
@@ -97,8 +98,11 @@ func (lb *loadBalancer) saveCredentials() error {
 	s, dir, issuers, revoked := &lb.credentials, lb.reloader.current.Load().StateDir, lb.filters.Issuers, lb.tenants.revoked
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return errors.Join(saveChanged(dir, leftKeysFile, &s.revoked, revoked.Changes(), func() savedLeftKeys { return savedLeftKeys{1, revoked.Left()} }),
-		saveChanged(dir, issuerKeysFile, &s.issuers, issuers.Changes(), func() savedIssuers { return savedIssuers{1, issuers.Saved()} }))
+	err := saveChanged(dir, issuerKeysFile, &s.issuers, issuers.Changes(), func() savedIssuers { return savedIssuers{1, issuers.Saved()} })
+	if err != nil {
+		os.Remove(filepath.Join(dir, issuerKeysFile)) // it can have a key that was withdrawn; a full disk allows this
+	}
+	return errors.Join(saveChanged(dir, leftKeysFile, &s.revoked, revoked.Changes(), func() savedLeftKeys { return savedLeftKeys{1, revoked.Left()} }), err)
 }
 
 func saveChanged[T any](dir, name string, saved *uint64, changes uint64, content func() T) error {
