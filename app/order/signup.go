@@ -141,7 +141,7 @@ func (e *Env) requireStore(command string) error {
 }
 
 // changeStored changes stored tenants. The functions are those of stored.Change.
-func (c *Call) changeStored(edit func(*stored.Draft) error, before, then func()) (err error) {
+func (c *Call) changeStored(edit func(*stored.Draft) error, before func(*store.Batch), then func()) (err error) {
 	var confirm store.Question
 	if c.usesStore() {
 		confirm = store.Question{Topic: topicUsesStore, Body: []byte(*c.Book.Site.Load())}
@@ -233,7 +233,7 @@ func createTenant(c *Call, in *struct {
 		return nil, err
 	}
 	var t *stored.Tenant
-	isRepeat, hasState := false, false
+	isRepeat := false
 	err = c.changeStored(func(w *stored.Draft) (err error) {
 		t = w.CreatedBy(name, tenant.ID(in.ID), in.Call)
 		if isRepeat = t != nil; isRepeat {
@@ -243,17 +243,13 @@ func createTenant(c *Call, in *struct {
 			return err
 		}
 		return in.apply(c, t)
-	}, func() {
+	}, func(b *store.Batch) {
 		if !isRepeat {
-			in.applyState(c, t)
-			hasState = in.State != nil && *in.State != tenant.Active
+			in.applyState(c, t, b)
 		}
 	}, nil)
 	switch {
 	case err != nil:
-		if hasState { // the tenant could not be saved, and the next one with its name or ID must not get this
-			c.Book.PutState(name, t.ID, tenant.Active, c.By)
-		}
 		return nil, err
 	case isRepeat:
 		c.Note("the tenant exists already, and nothing has changed")
@@ -330,7 +326,7 @@ func changeTenant(c *Call, in *struct {
 		if name != oldName {
 			c.Renamed(oldName, t.ID)
 		}
-		in.applyState(c, t)
+		in.applyState(c, t, nil) // a suspension counts even if the disk is full
 	})
 	if err != nil {
 		return nil, err

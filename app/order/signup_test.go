@@ -2,9 +2,11 @@ package order
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"iter"
 	"slices"
+	"strings"
 	"testing"
 
 	"jetway/balancer"
@@ -72,6 +74,28 @@ func TestCrashWhileANameIsFreed(t *testing.T) {
 			isFree, loss := !e.Stored.Named("acme").Exists(), e.Book.NameLoss("acme")
 			if isFree && loss.For(2) == 0 || !isFree && (loss.For(1) != 0 || n == len(disk.all)) {
 				t.Errorf("%s, a crash after %d of %d writes: the name is free: %v; %+v", what, n, len(disk.all), isFree, loss)
+			}
+		}
+	}
+}
+
+// TestStateOnlyWithItsTenant: otherwise the next customer gets the ID, and is suspended.
+func TestStateOnlyWithItsTenant(t *testing.T) {
+	for path, params := range map[string]map[string]string{"/tenants": {"name": "acme", "id": "7", "state": "suspended"}, "/stored-tenants": nil} {
+		disk := &batches{}
+		e, ops := withStoredTenants(t, disk), signUps().Ops
+		op := ops[slices.IndexFunc(ops, func(op *Op) bool { return op.Method == "POST" && strings.HasSuffix(op.Path, path) })]
+		for _, disk.isFull = range []bool{true, false} {
+			c := &Call{Context: t.Context(), Env: e, Param: func(p Param) string { return params[p.Name] }}
+			c.Body = map[string]json.RawMessage{"tenants": []byte(`[{"name": "acme", "id": 7, "state": "suspended"}]`)}
+			if _, err := op.Run(c); (err != nil) != disk.isFull || (e.Book.Of([]byte("acme"), 7) == "") != disk.isFull {
+				t.Fatalf("%s, the disk is full: %v: %v, %+v", path, disk.isFull, err, e.Book.Get("acme", 7))
+			}
+		}
+		for n := range len(disk.all) + 1 {
+			e := withStoredTenants(t, &batches{all: disk.all[:n:n]})
+			if exists, state := e.Stored.Named("acme").Exists(), e.Book.Get("acme", 7).StateIn("").State; exists != (state == tenant.Suspended) {
+				t.Errorf("%s, a crash after %d writes: it exists: %v, and is %s", path, n, exists, state)
 			}
 		}
 	}

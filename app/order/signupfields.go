@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"jetway/internal/store"
 	"jetway/internal/text"
 	"jetway/internal/value"
 	"jetway/tenant"
@@ -120,10 +121,10 @@ func (e *Env) checkSettings(s *tenant.Settings) error {
 	return nil
 }
 
-// applyState gives the order for the state of a tenant that has its ID.
-func (in *tenantFields) applyState(c *Call, t *stored.Tenant) {
+// applyState gives the order for the state of a tenant that has its ID. b can be nil.
+func (in *tenantFields) applyState(c *Call, t *stored.Tenant, b *store.Batch) {
 	if book := c.Book; in.State != nil && (*in.State != tenant.Active || book.Of([]byte(t.Name), t.ID) != "" || len(c.Store.Standings()) > 1 && !t.IsNew()) {
-		book.PutState(t.Name, t.ID, *in.State, c.By) // one that is cut off can have another state
+		book.PutState(b, t.Name, t.ID, *in.State, c.By) // one that is cut off can have another state
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"jetway/internal/store"
 	"jetway/tenant"
 	"jetway/tenant/stored"
 )
@@ -154,12 +155,12 @@ func importTenants(c *Call, in *struct {
 			}
 		}
 		return nil
-	}, func() {
+	}, func(b *store.Batch) {
 		c.Book.NoteLostNames(lost...)
 		c.Book.NoteUndated(removed)
 		for i, t := range all {
 			if s := in.Tenants[i].State; s != nil && *s > c.Book.Of([]byte(t.Name), t.ID).StateIn("").State {
-				c.Book.PutState(t.Name, t.ID, *s, c.By)
+				c.Book.PutState(b, t.Name, t.ID, *s, c.By)
 			}
 		}
 	}, func() {

@@ -106,26 +106,45 @@ func (s *Store) afterSave(kinds map[string]bool) error {
 // Update changes records here alone. No other Update or Save runs between change and the effect of its result. If the
 // error is a *NotSavedError, the records are in effect unless mustSave is set.
 func (t *Table) Update(mustSave bool, change func() ([]Record, error)) error {
-	s := t.store
+	return t.store.Update(mustSave, func(b *Batch) error {
+		records, err := change()
+		b.Add(t, records...)
+		return err
+	})
+}
+
+// Batch has records of any kinds. A crash or a full disk leaves all of them, or none.
+type Batch struct{ entries []*entry }
+
+// Add adds records. They take effect in this order. A nil Batch is Table.Take.
+func (b *Batch) Add(t *Table, records ...Record) {
+	if b == nil {
+		t.Take(Here, records...)
+		return
+	}
+	for _, r := range records {
+		b.entries = append(b.entries, t.newEntry(t.merged(t.Get(r.Key), r)))
+	}
+}
+
+// Update is Table.Update for several kinds.
+func (s *Store) Update(mustSave bool, change func(*Batch) error) error {
 	s.writing.Lock()
 	defer s.writing.Unlock()
-	records, err := change()
-	if err != nil || len(records) == 0 {
+	var b Batch
+	err := change(&b)
+	if err != nil || len(b.entries) == 0 {
 		return err
 	}
-	entries := make([]*entry, len(records))
-	for i, r := range records {
-		entries[i] = t.newEntry(t.merged(t.Get(r.Key), r))
-	}
-	if err = s.saveLocked(entries); err != nil {
+	if err = s.saveLocked(b.entries); err != nil {
 		if err = (&NotSavedError{err}); mustSave {
 			return err
 		}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, e := range entries {
-		s.mergeLocked(t, e.Record, source{origin: Here, saved: err == nil})
+	for _, e := range b.entries {
+		s.mergeLocked(e.table, e.Record, source{origin: Here, saved: err == nil})
 	}
 	return err
 }

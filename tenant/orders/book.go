@@ -288,11 +288,11 @@ func (b *Book) Merge(idOf func(name string) tenant.ID, records ...*Record) {
 	}
 }
 
-// PutState gives a tenant a state in all services, here alone. The caller lets the store confirm this.
-func (b *Book) PutState(name string, id tenant.ID, state tenant.State, by string) {
+// PutState gives a tenant a state in all services, here alone. in can be nil. The caller lets the store confirm this.
+func (b *Book) PutState(in *store.Batch, name string, id tenant.ID, state tenant.State, by string) {
 	now := b.Get(name, id)
 	next := &Record{States: map[string]State{"": {State: state, Number: b.nextNumber(now), By: by}}, ChangedAt: max(time.Now().UnixMilli(), now.ChangedAt)}
-	b.table.Take(store.Here, b.writes(name, id, next, false)...)
+	in.Add(b.table, b.writes(name, id, next, false)...)
 }
 
 // nextNumber returns the number for a new order.

@@ -184,8 +184,9 @@ type Change struct {
 	DryRun bool
 	// Edit changes the draft. It is called several times, and the last call counts.
 	Edit func(*Draft) error
-	// Before is called when new tenants have their IDs, but requests cannot find them yet. It must not wait. May be nil.
-	Before func()
+	// Before is called when new tenants have their IDs, but requests cannot find them yet. It must not wait. What it adds
+	// counts only together with the change. May be nil.
+	Before func(*store.Batch)
 	// GivesUp is called like Before, with each tenant that is about to free a name. What it stores is saved and shared no later
 	// than the change, but stays if that fails. May be nil.
 	GivesUp func(name string, t *Tenant)
@@ -217,23 +218,24 @@ func (d *Directory) Change(ctx context.Context, c Change) (store.Round, error) {
 			return store.Round{}, err
 		}
 		lackingIDs := 0
-		err = d.table.Update(true, func() (_ []store.Record, err error) {
+		err = d.store.Update(true, func(b *store.Batch) (err error) {
 			if w, err = draft(); err != nil || c.DryRun {
-				return nil, err
+				return err
 			}
 			if slices.ContainsFunc(w.read, func(key string) bool { _, has := slices.BinarySearch(held, key); return !has }) {
-				return nil, errNeedsMore
+				return errNeedsMore
 			}
 			if lackingIDs = d.giveIDs(w.tenants); lackingIDs > 0 {
-				return nil, errNeedsMore
+				return errNeedsMore
 			}
 			if c.Before != nil {
-				c.Before()
+				c.Before(b)
 			}
 			if c.GivesUp != nil {
 				w.eachFreedName(c.GivesUp)
 			}
-			return w.records(c.By), nil
+			b.Add(d.table, w.records(c.By)...)
+			return nil
 		})
 		var round store.Round
 		if err == nil && !c.DryRun {
