@@ -30,7 +30,12 @@ func TestPasswords(t *testing.T) {
 		s.want("GET /\nX_User: eve"+password("ann", "secret"), "status 200", "X-User: ann", "!eve")
 	}
 	s.want("GET /open\nX-User: eve", "status 200", "!eve")
-	harness.Eventually(t, "guesses are refused", func() bool { return s.ask("GET /"+password("ann", "guess")).StatusCode == 429 })
+	harness.Eventually(t, "guesses are refused", func() bool {
+		for range 60 {
+			s.ask("GET /" + password("ann", "guess"))
+		}
+		return s.ask("GET /"+password("ann", "guess")).StatusCode == 429
+	})
 	s.want("GET /"+password("ann", "secret"), "status 200")
 }
 
