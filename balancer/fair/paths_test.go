@@ -1,6 +1,7 @@
 package fair
 
 import (
+	"slices"
 	"testing"
 
 	"jetway/test/harness"
@@ -208,5 +209,28 @@ func TestPagesBesidePolls(t *testing.T) {
 		if r := play(s, false, withSharing(true)); r.largeRefused > 0 || r.slowPercent() > 0 {
 			t.Errorf("seed %d: %d requests are refused, and %d %% of the others' are slow", seed, r.largeRefused, r.slowPercent())
 		}
+	}
+}
+
+// TestLoanEnds: a tenant that was lent spare workers for its pages does not keep them for its exports.
+func TestLoanEnds(t *testing.T) {
+	harness.SingleGoroutine(t)
+	const exportsAfter = 20
+	for seed := range uint64(16) {
+		pages := flood{tenant: 2, clients: 1, connections: 2, work: 1}
+		exports := flood{tenant: 2, clients: 1, connections: 7, work: 20, after: exportsAfter, path: seed % 2 * 10, ramp: float64(seed&2) * 4}
+		s := eightWorkers(seed, pages, exports)
+		s.load, s.end = .0125, eventBegin+exportsAfter+40
+		play(s, false, func(w *world) []sharing {
+			list := withSharing(true)(w)
+			m := &list[0].(*simBalancer).members[0]
+			w.events.add(eventBegin+exportsAfter, func() { slices.MaxFunc(m.flows, func(a, b *flow) int { return a.held - b.held }).lent = 9 })
+			w.events.add(eventBegin+exportsAfter+30, func() {
+				if slices.ContainsFunc(m.flows, func(f *flow) bool { return f.lent > 0 }) {
+					t.Errorf("seed %d: the loan lasts", seed)
+				}
+			})
+			return list
+		})
 	}
 }
