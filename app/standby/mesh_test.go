@@ -119,6 +119,7 @@ func (b *addressBook) list() []string {
 // pair has one connection, and all have the same state, also after one has
 // restarted.
 func TestMesh(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	key := keyFile(t, session.NewSecret())
 	book := &addressBook{}

@@ -159,6 +159,7 @@ func agreed(all []*meshPeer) bool {
 // When they work again, all peers are equal, no deleted session has returned,
 // and no data has piled up.
 func TestBadLinks(t *testing.T) {
+	harness.Thorough(t)
 	if !harness.Full() { // in the full form, it measures the heap of this process
 		t.Parallel()
 	}

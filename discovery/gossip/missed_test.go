@@ -11,6 +11,7 @@ import (
 
 	"jetway/balancer"
 	"jetway/discovery"
+	"jetway/test/harness"
 )
 
 // inPool runs a test with a load balancer on a network in memory. Time is not
@@ -127,6 +128,7 @@ func TestLeaveWhileJoining(t *testing.T) {
 // TestLeaveDuringExchange: nodes leave at any time, also while Jetway exchanges
 // its state with them. None is seen as failed.
 func TestLeaveDuringExchange(t *testing.T) {
+	harness.Thorough(t)
 	inPool(t, func(t *testing.T, n *network, lb *watcher) {
 		for i := range 40 {
 			_, stop := n.join(t, lb, "web")

@@ -28,6 +28,7 @@ import (
 // join at once, a tenth is replaced, and a Router sees each list. The long form
 // has 500, as many as the target for a pool on one such machine.
 func TestManyMembers(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	// 500 nodes each have a tenth of what a core does for all: at the library's
 	// pace they would miss each other's probes, and spread nothing but suspicion.
@@ -125,6 +126,7 @@ func TestManyMembers(t *testing.T) {
 // TestManyEvents feeds the events of 2,000 members to the very parts that run:
 // debounce, roster, Set, Router. However many come, few tables are built.
 func TestManyEvents(t *testing.T) {
+	harness.Thorough(t)
 	const members = 2000
 	length := 15 * time.Second // alone: what it costs is to be told
 	if !harness.Long() {

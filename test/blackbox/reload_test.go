@@ -160,6 +160,7 @@ func withSlow(conf string, port int) string {
 // TestFileWatch: a changed file takes effect without a signal, also if it was
 // replaced by renaming, as editors do. The same applies to the tenants file.
 func TestFileWatch(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s := newSite(t)
 	m := harness.StartMember(t, "m", nil)

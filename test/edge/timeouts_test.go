@@ -16,6 +16,7 @@ import (
 // TestTimeoutHeader: the time counts from the first byte, so a slow client gets
 // 408. The connection of a silent one closes without a response.
 func TestTimeoutHeader(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s, _, m := edge(t, nil, func(s *site) { s.timeouts = "header: 2s" })
 	t.Cleanup(func() {
@@ -151,6 +152,7 @@ func TestTimeoutBodySlowMember(t *testing.T) {
 
 // TestTimeoutIdle: an idle connection closes without a response.
 func TestTimeoutIdle(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s, _, _ := edge(t, nil, func(s *site) { s.timeouts = "idle: 2s" })
 	var c *harness.Client
@@ -197,6 +199,7 @@ func deaf(t testing.TB) int {
 // TestTimeoutConnect: the client gets 504, and this counts as a failure of the
 // member.
 func TestTimeoutConnect(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s := newSite(t, nil)
 	s.member, s.timeouts = deaf(t), "connect: 500ms"
@@ -212,6 +215,7 @@ func TestTimeoutConnect(t *testing.T) {
 // TestTimeoutResponseHeader: the client gets 504, and the connection to the
 // member closes.
 func TestTimeoutResponseHeader(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	gone := make(chan time.Duration, 1)
 	s, _, m := edge(t, func(c *harness.MemberConn, r *harness.Request) {

@@ -227,6 +227,7 @@ func wantEnd(t testing.TB, c *harness.HTTP3Client, code quic.ApplicationErrorCod
 
 // TestHTTP3BadClients: mistakes and floods end a connection, and silence has a limit.
 func TestHTTP3BadClients(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s, _ := startHTTP3(t, nil, "  timeouts: {header: 2s, idle: 1s}")
 	half, _ := harness.DialHTTP3(t, s.secure, host).Begin(get3("/")[:5])

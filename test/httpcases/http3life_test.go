@@ -161,6 +161,7 @@ func TestHTTP3Reloads(t *testing.T) {
 
 // TestHTTP3Restart: a stop finishes the requests. After a crash, clients learn at once that their connection is gone.
 func TestHTTP3Restart(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	script, arrived, release := holdingMember()
 	s, _ := startHTTP3(t, script, "  state_dir: state")

@@ -24,6 +24,7 @@ func other(domain string) string { return map[string]string{"a": "b", "b": "a"}[
 
 // TestCutover moves a tenant while clients write through two load balancers. No request fails, and no row is lost.
 func TestCutover(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	c := startCells(t, cellOptions{sites: []string{"", ""}})
 	w := c.startWriters(4)
