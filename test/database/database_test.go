@@ -198,7 +198,6 @@ func TestRestore(t *testing.T) {
 
 // TestRestoreAfterForget: no bill waits for a forgotten load balancer, but to forget it does not accept that its usage is lost later.
 func TestRestoreAfterForget(t *testing.T) {
-	harness.LongOnly(t)
 	pg := begin(t)
 	f := newFleet(t, pg.DSN())
 	a, b := f.launch(), f.launch()
@@ -259,7 +258,6 @@ func TestSiteGetsName(t *testing.T) {
 
 // TestStoppedPeerOfSite: the database answers for it, although nothing says which address in sites it has.
 func TestStoppedPeerOfSite(t *testing.T) {
-	harness.LongOnly(t)
 	f := newFleet(t, begin(t).DSN())
 	links := []string{harness.Loopback(harness.FreePort(t)), harness.Loopback(harness.FreePort(t))}
 	var all []*pod
@@ -495,7 +493,6 @@ func TestSites(t *testing.T) {
 
 // TestUsageOfGonePods: webhooks get the usage that only the database has.
 func TestUsageOfGonePods(t *testing.T) {
-	harness.LongOnly(t)
 	pg := begin(t)
 	var requests atomic.Int64
 	receiver := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {

@@ -237,7 +237,7 @@ func percentile(sorted []time.Duration, percent int) float64 {
 
 // TestFloodsByCounts is a short form of three scenes, which counts requests and measures no time.
 func TestFloodsByCounts(t *testing.T) {
-	harness.LongOnly(t)
+	harness.Thorough(t)
 	for _, s := range []floodScene{
 		{name: "batch", workers: 1000, page: "300ms", rate: 100, harmless: true},
 		{name: "invented names", workers: 8, page: "100ms", connections: 200, invented: 50},

@@ -82,7 +82,8 @@ func TestSettingsOfADirectory(t *testing.T) {
 
 // TestSettingsInPostgres reads a column of the type jsonb.
 func TestSettingsInPostgres(t *testing.T) {
-	longOnly(t)
+	harness.Thorough(t)
+	t.Parallel()
 	db := harness.StartPostgres(t)
 	db.Exec(t, `CREATE TABLE t (name text, id int, own jsonb);
 		INSERT INTO t VALUES ('zed', 1, NULL), ('acme', 2, '{"allow_from": ["10.0.0.0/8"]}'), ('bolt', 3, '{"daily_quota": {"requests": 2, "service": "app"}, "allow_from": null}')`)

@@ -71,7 +71,7 @@ func TestStatesAndPlaces(t *testing.T) {
 
 // TestResidency: tenants that are bound to eu never reach a member at us, whatever happens to eu.
 func TestResidency(t *testing.T) {
-	longOnly(t)
+	harness.Thorough(t)
 	t.Parallel()
 	c := startCells(t, cellOptions{sites: []string{"eu", "us"}, tenants: "  plans: {gold: {}}\n  residency: [{sites: [eu], plans: [gold]}]\n"})
 	f := func(lb int, name string, status int, site string) {
