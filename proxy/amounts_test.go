@@ -134,6 +134,25 @@ func TestReservations(t *testing.T) {
 	s.want("GET acme.app.test/", "status 200")
 }
 
+// TestHitsPassReservations: the cache and rules respond while others have reserved all that is left.
+func TestHitsPassReservations(t *testing.T) {
+	t.Parallel()
+	release := make(chan struct{})
+	defer close(release)
+	s := start(t, plan{tenants: "directory: {file: tenants.csv}, amounts: [tokens], plans: {p: {tenants: [acme], daily_quota: {amounts: {tokens: 150}}}}",
+		services: `app: {hosts: ["*.app.test"], domains: {web: {}}, rules: [{path: /c, cache: true}, {path: /own, respond: {status: 204}}]}`, app: reporter(release)})
+	s.Meter().SetCounting(tenant.CountTenants)
+	s.Meter().SetDay(meter.DateOf(time.Now()))
+	s.want("GET acme.app.test/c?tokens=100", "status 200")
+	s.Meter().NoteUse(s.Meter().KindOf("app", "", []byte("GET"), []byte("/slow-trailer")), "tokens")
+	c := s.dial()
+	c.send("GET acme.app.test/slow-trailer?tokens=100")
+	must(http.ReadResponse(c.in, nil))
+	s.want("GET acme.app.test/c?tokens=100", "status 200")
+	s.want("POST acme.app.test/own", "status 204")
+	s.want("GET acme.app.test/c?tokens=101", "status 429", "have reserved")
+}
+
 // TestEstimateHasHeaderAndTrailer: two reports of a request are not two small requests.
 func TestEstimateHasHeaderAndTrailer(t *testing.T) {
 	t.Parallel()

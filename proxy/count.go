@@ -202,7 +202,23 @@ func (x *exchange) checkQuota() fault {
 		over, admitted = r.reserve(label, plan)
 	}
 	r.counted.over = over
-	return faultIf(!admitted && !r.decision.Cluster.Config.LimitsDryRun && !r.isOpenWhen("over_quota"), overQuota)
+	return faultIf(!admitted && !over.IsReserved && r.obeysQuota(), overQuota)
+}
+
+// checkReserved refuses a request for what others have reserved, but only if neither the cache nor a rule has responded.
+func (x *exchange) checkReserved() fault {
+	r := &x.request
+	if !r.counted.over.IsReserved {
+		return noFault
+	}
+	var room [meter.LabelMax]byte
+	over, admitted := r.reserve(r.appendLabel(room[:0]), r.quotaPlan()) // it may have waited for the cache
+	r.counted.over = over
+	return faultIf(!admitted && r.obeysQuota(), overQuota)
+}
+
+func (r *request) obeysQuota() bool {
+	return !r.decision.Cluster.Config.LimitsDryRun && !r.isOpenWhen("over_quota")
 }
 
 // quotaPlan returns the quotas that count for the request; nil: none.

@@ -39,6 +39,7 @@ func (x *exchange) decide(head []byte, f fault) fault {
 		(*exchange).admit,
 		(*exchange).selectUpgrade,
 		(*exchange).filterRequest,
+		(*exchange).checkReserved,
 		(*exchange).findSession,
 		(*exchange).admitFromSite,
 		(*exchange).collectBody,

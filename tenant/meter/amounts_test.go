@@ -14,9 +14,11 @@ func TestFoldedPaths(t *testing.T) {
 	for path, want := range map[string]string{
 		"/api/v2/orders/17/pdf;jsessionid=AB":      "/api/v2/orders/{id}/pdf",
 		"/u/0e3c9b5a-1f2d-4c6b-8a7e-abcdefabcdef/": "/u/{id}/",
-		"/img/4711.png":          "/img/{id}.png",
-		"/users/ann@example.com": "/users/{id}",
-		"/oauth2/\x1b[2J":        "/oauth2/%1B[2J",
+		"/shop.v1.Catalog/GetOAuth2Token":          "/shop.v1.Catalog/GetOAuth2Token",
+		"/shop/GetOAuth2Token":                     "/shop/{id}",
+		"/img/4711.png":                            "/img/{id}.png",
+		"/users/ann@example.com":                   "/users/{id}",
+		"/oauth2/\x1b[2J":                          "/oauth2/%1B[2J",
 	} {
 		if got := string(appendFolded(nil, []byte("GET"), []byte(path))); got != "GET "+want {
 			t.Errorf("%q is %q", path, got)

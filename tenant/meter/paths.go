@@ -127,11 +127,11 @@ func (sh *shard) agePaths(minute, halves int64) {
 // appendFolded appends "METHOD /path" in printable ASCII, with {id} for each ID and without parameters. It has at most pathSizeMax bytes.
 func appendFolded(b, method, path []byte) []byte {
 	b = append(append(b, method[:min(len(method), 32)]...), ' ')
-	for more := true; more && len(b) <= pathSizeMax; {
+	for more, isCall := true, isGRPCCall(path); more && len(b) <= pathSizeMax; {
 		var segment []byte
 		segment, path, more = bytes.Cut(path, []byte("/"))
 		segment, _, _ = bytes.Cut(segment, []byte(";"))
-		if stem, ending := cutEnding(segment); isID(stem) {
+		if stem, ending := cutEnding(segment); !isCall && isID(stem) {
 			b, segment = append(b, "{id}"...), ending
 		}
 		for i := 0; i < len(segment) && len(b) <= pathSizeMax; i++ {
@@ -149,6 +149,17 @@ func appendFolded(b, method, path []byte) []byte {
 		b = append(b[:pathSizeMax-3], "..."...)
 	}
 	return b
+}
+
+// isGRPCCall reports whether a path is like /package.Service/Method, whose names can look like IDs.
+func isGRPCCall(path []byte) bool {
+	slash := bytes.LastIndexByte(path, '/')
+	if slash <= 0 || bytes.IndexByte(path[1:slash], '/') >= 0 {
+		return false
+	}
+	isCapital := func(i int) bool { return i < len(path) && path[i] >= 'A' && path[i] <= 'Z' }
+	dot := bytes.LastIndexByte(path[:slash], '.')
+	return dot > 0 && isCapital(dot+1) && isCapital(slash+1) && !isAddress(path)
 }
 
 // cutEnding cuts off an ending such as ".pdf", unless the segment is a mail address.
