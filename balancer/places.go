@@ -238,6 +238,13 @@ func (d *RoutingDecision) ReleasePlace(served bool, clock func() time.Time) {
 	}
 }
 
+// AbandonPlace is ReleasePlace for a request that the member may go on with, see fair.Request.Abandon.
+func (d *RoutingDecision) AbandonPlace(clock func() time.Time) {
+	if d.HasPlace() {
+		d.share.place.Abandon(clock().UnixNano())
+	}
+}
+
 // LeavePlace gives the place of a request back although it goes on, unless a rule calls it work. An idle one, such as a tunnel,
 // leaves for good. A stream may turn out to be work, see fair.Request.Linger. The caller must call StreamEnded when it ends, if
 // LeavePlace returns true.
@@ -281,7 +288,7 @@ func (c *Cluster) UpdateQueue(now int64) {
 		}
 	}
 	wait, _, _ := c.queueLimits()
-	fair.Tick(available, others, c.State.IsShared(now) && !c.Config.NotShared, wait, now)
+	c.State.sharing.tenants.Tick(available, others, !c.Config.NotShared, wait, now)
 }
 
 // isOut reports whether a member gets no new sessions of the cluster.

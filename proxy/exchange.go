@@ -238,6 +238,9 @@ func (x *exchange) tryMembers(table *balancer.Table) fault {
 		x.tried[x.attempts] = e.Upstream
 		x.attempts++
 		last, sent = x.sendUntilProcessed(table, e)
+		if sent && (last == clientGone || last == responseTimeout) && !x.response.started {
+			r.decision.AbandonPlace(time.Now)
+		}
 		r.decision.ReleasePlace(last == noFault && a.wasUsual(e), time.Now)
 		x.touched = x.touched || sent
 		switch {

@@ -52,6 +52,16 @@ func (c *Cluster) Begin(now int64) { c.startedAt.Store(now) }
 
 // Use records a request of a tenant, and returns the tenant.
 func (c *Cluster) Use(id, now int64) *Tenant {
+	c.note(id, now)
+	t := c.tenant(id, now)
+	if !isRecent(t.usedAt.Load(), now, forgetEvery) {
+		t.usedAt.Store(now)
+	}
+	return t
+}
+
+// note records that a tenant uses the cluster now.
+func (c *Cluster) note(id, now int64) {
 	other, at := c.recent.Load() != id, c.recentAt.Load()
 	switch {
 	case at == 0 && now-c.startedAt.Load() < startTime:
@@ -63,11 +73,6 @@ func (c *Cluster) Use(id, now int64) *Tenant {
 		c.recent.Store(id)
 		c.recentAt.Store(now)
 	}
-	t := c.tenant(id, now)
-	if !isRecent(t.usedAt.Load(), now, forgetEvery) {
-		t.usedAt.Store(now)
-	}
-	return t
 }
 
 // isRecent reports whether a time is at most so long ago. After the clock was set back, it is not.

@@ -242,7 +242,7 @@ func TestRefusedFirst(t *testing.T) {
 			if send(Claim{Tenant: 1, Client: uint64(i % 60), Class: classes[0], Work: true}, now); i%50 == 49 {
 				send(Claim{Tenant: 1, Client: 100, Class: classes[1], Work: true}, now)
 			}
-			Tick([]*Member{&m}, nil, true, 5*time.Second, now)
+			sharedCluster(now).Tick([]*Member{&m}, nil, true, 5*time.Second, now)
 		}
 		if refused[classes[0]] < 200 || refused[classes[1]] != 0 || m.held != 7 {
 			t.Errorf("%d requests of the flood and %d of the user are refused, and work has %d of 8 workers", refused[classes[0]], refused[classes[1]], m.held)
@@ -306,4 +306,12 @@ func TestStalledMember(t *testing.T) {
 	if f := m.byTenant[1]; f.isSuspect() {
 		t.Error("it stays a suspect")
 	}
+}
+
+// sharedCluster returns one that two tenants have just used.
+func sharedCluster(now int64) *Cluster {
+	c := new(Cluster)
+	c.Use(1, now)
+	c.Use(2, now)
+	return c
 }

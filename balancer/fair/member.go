@@ -9,6 +9,7 @@
 package fair
 
 import (
+	"cmp"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -51,6 +52,7 @@ type Member struct {
 	witnesses      witnesses
 	try            try
 	peers          Peers
+	abandoned      []abandoned
 	first, last    *Request // in flight and not parked, in the order of sending
 	heavy          int      // how many of them are heavy
 	work           int      // and how many are work
@@ -161,10 +163,19 @@ func (r *Request) End(served bool, nanos int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := m.advance(nanos)
-	f := r.flow // advance can change it
+	m.release(r, served, now)
+	m.startWaiting(now)
+}
+
+// release is End, but starts no waiting request.
+func (m *Member) release(r *Request, served bool, now float64) {
+	f := r.flow
 	// On a busy machine, responses are seen late and in any order, which would prove any size.
 	if served = served && m.stalled-r.stalled < (now-r.sent)/4+1e-9; served && !r.lingers {
 		m.polls.record(r, now)
+	}
+	if served && r.work {
+		f.workTime = (cmp.Or(f.workTime, now-r.sent) + now - r.sent) / 2
 	}
 	if r.parked || r.isBlamed {
 		f.mayBeAcquitted = false
@@ -180,7 +191,6 @@ func (r *Request) End(served bool, nanos int64) {
 	}
 	r.member, r.flow = nil, nil
 	m.forgetIfIdle(f)
-	m.startWaiting(now)
 }
 
 // unlink ends the count of a request.
@@ -226,7 +236,7 @@ func (m *Member) advance(nanos int64) (now float64) {
 
 // tidy does all that is not done for each request.
 func (m *Member) tidy(now, passed float64) {
-	if m.size.given > 0 {
+	if m.endAbandoned(now); m.size.given > 0 {
 		m.findPaths(now)
 	}
 	m.park(now, passed)

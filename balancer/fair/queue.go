@@ -123,9 +123,15 @@ func (m *Member) areStarving(now float64) bool {
 const TickEvery = 5 * time.Millisecond
 
 // Tick looks after the queues of the members of a cluster. Requests of a flood are refused after the time wait.
-// If available members have free places, it moves requests away from the rest.
-func Tick(available, others []*Member, shared bool, wait time.Duration, nanos int64) {
-	free := 0
+// If available members have free places, it moves requests away from the rest. Without mayWait, all queued requests begin.
+func (c *Cluster) Tick(available, others []*Member, mayWait bool, wait time.Duration, nanos int64) {
+	all := slices.Concat(others, available)
+	for _, m := range all {
+		if tenant, waits := m.waitingTenant(); waits { // it uses the cluster, although it may send nothing new
+			c.note(tenant, nanos)
+		}
+	}
+	free, shared := 0, mayWait && c.IsShared(nanos)
 	for _, m := range available {
 		free += m.tick(shared, wait.Seconds(), nanos)
 	}
@@ -134,11 +140,24 @@ func Tick(available, others []*Member, shared bool, wait time.Duration, nanos in
 			m.tick(shared, wait.Seconds(), nanos)
 		}
 	}
-	for _, m := range slices.Concat(others, available) {
+	for _, m := range all {
 		if free > 0 && m.Waiting() > 0 {
 			free -= m.move(free, nanos)
 		}
 	}
+}
+
+// waitingTenant returns one of the tenants that wait.
+func (m *Member) waitingTenant() (tenant int64, waits bool) {
+	if m.Waiting() == 0 {
+		return 0, false
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if len(m.waiting) == 0 {
+		return 0, false
+	}
+	return m.waiting[0].tenant, true
 }
 
 // tick returns how many places are free, but only once for each call of tidy.

@@ -55,6 +55,7 @@ type flood struct {
 	work        float64 // of its page; 0: the usual pages
 	ramp        float64 // how long it takes to open the connections
 	after       float64 // they open so much later
+	givesUp     float64 // a client leaves after so long, and the member goes on; 0: never
 	clients     int
 	session     bool // all requests go to the first member
 	polls       bool

@@ -39,6 +39,7 @@ type flow struct {
 	oldPaths, parkedPaths vote   // of these, and of the parked ones
 	// See work.go.
 	heldWork int
+	workTime float64 // how long its work lasts; 0: none has ended
 	usual    float64 // its part of Member.meanOthers
 	// See natures.go.
 	nature           nature

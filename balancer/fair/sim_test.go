@@ -21,6 +21,7 @@ func (d direct) arrive(j *job) {
 }
 func (direct) linger(*job) {}
 func (direct) end(*job)    {}
+func (direct) giveUp(*job) {}
 func (direct) tick()       {}
 
 func noSharing(w *world) []sharing { return slices.Repeat([]sharing{direct{w}}, w.scene.balancers) }
@@ -56,6 +57,9 @@ func withSharing(given bool) func(*world) []sharing {
 }
 
 func (b *simBalancer) arrive(j *job) {
+	if j.isOver {
+		return
+	}
 	w, now := b.w, b.w.nanos()
 	t, ruled := b.cluster.Use(int64(j.tenant), now), j.flood != nil && j.flood.ruled
 	w.choose(j, func(i int) float64 {
@@ -77,7 +81,7 @@ func (b *simBalancer) arrive(j *job) {
 		t.Waiting.Add(int32(n))
 	}
 	count(1)
-	if !m.Wait(&j.request, &Waiter{Claim: claim, Movable: !j.session && j.moves < MovesMax, Done: func(r Result) {
+	waiter := &Waiter{Claim: claim, Movable: !j.session && j.moves < MovesMax, Done: func(r Result) {
 		switch count(-1); r {
 		case Started:
 			w.send(j, b)
@@ -87,10 +91,23 @@ func (b *simBalancer) arrive(j *job) {
 		default:
 			w.refuse(j)
 		}
-	}}, crowded, now) {
+	}}
+	j.cancel = func() {
+		if m.Cancel(waiter) {
+			count(-1)
+		}
+	}
+	if !m.Wait(&j.request, waiter, crowded, now) {
 		count(-1)
 		w.refuse(j)
 	}
+}
+
+func (b *simBalancer) giveUp(j *job) {
+	if j.cancel != nil {
+		j.cancel()
+	}
+	j.request.Abandon(b.w.nanos())
 }
 
 func (b *simBalancer) linger(j *job) { j.request.Linger(b.w.nanos()) }
@@ -107,7 +124,7 @@ func (b *simBalancer) tick() {
 				available = append(available, &b.members[i])
 			}
 		}
-		Tick(available, nil, b.cluster.IsShared(now), 5*time.Second, now)
+		b.cluster.Tick(available, nil, true, 5*time.Second, now)
 	}
 	if b.peer != nil && w.now-b.syncedAt >= .5 {
 		b.syncedAt = w.now

@@ -16,7 +16,8 @@ const (
 type job struct {
 	tenant, client, member, balancer int // member is -1 until one is chosen
 	arrived, sent, work              float64
-	poll, session                    bool
+	poll, session, isOver            bool
+	cancel                           func() // ends its wait
 	path                             uint64
 	moves                            int
 	flood                            *flood // nil: usual traffic
@@ -28,6 +29,7 @@ type job struct {
 type sharing interface {
 	arrive(j *job)
 	linger(j *job)
+	giveUp(j *job)
 	end(j *job)
 	tick()
 }
@@ -209,7 +211,14 @@ func (w *world) sendFlood(f *flood) {
 	if f.session {
 		j.member = 0
 	}
-	w.arrive(j, w.other)
+	if w.arrive(j, w.other); f.givesUp > 0 {
+		w.events.add(w.now+f.givesUp, func() {
+			if !j.isOver {
+				w.balancers[j.balancer].giveUp(j)
+				w.record(j, false)
+			}
+		})
+	}
 }
 
 func (w *world) arrive(j *job, d dice) {
@@ -353,6 +362,10 @@ func (w *world) respond(j *job) {
 func (w *world) refuse(j *job) { w.record(j, true) }
 
 func (w *world) record(j *job, refused bool) {
+	if j.isOver {
+		return
+	}
+	j.isOver = true
 	if f := j.flood; f != nil && f.connections > 0 {
 		pause := .001
 		if refused {
