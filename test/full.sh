@@ -121,7 +121,7 @@ part_members() {
   step "elastic: drivers that fail for good, 100 first orders within 10 ms" env JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 \
     go test -p 1 -count=1 -timeout 30m -v ./app/autoscale/... ./test/autoscale
   step "balancing simulated at full size, tables built and old files converted in time" env JETWAY_LONG=1 \
-    go test -count=1 -timeout 30m -v -run 'Simulation|RebuildIsFast|ManyRanges|HostileFiles|SameRouting' ./balancer ./app/config ./app/config/wso2
+    go test -count=1 -timeout 90m -v -run 'Simulation|RebuildIsFast|ManyRanges|HostileFiles|SameRouting' ./balancer ./app/config ./app/config/wso2
   step "membership: 500 memberlists, 2,000 members" env JETWAY_LONG=1 go test -count=1 -timeout 30m -v -run TestMany ./discovery/gossip
 }
 

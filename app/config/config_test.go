@@ -252,6 +252,7 @@ func TestWrongHostIsOneProblem(t *testing.T) {
 }
 
 func TestWarnings(t *testing.T) {
+	harness.SingleGoroutine(t)
 	f := func(text string, want ...string) {
 		t.Helper()
 		c := mustParse(t, text, nil)

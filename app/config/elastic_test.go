@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"jetway/test/harness"
 )
 
 // elasticFile has a place for a line at each level that has keys about size.
@@ -28,6 +30,7 @@ services:
 // before what is wrong: the problem is there, and says what it is about and
 // what is expected.
 func TestElasticMalformed(t *testing.T) {
+	harness.SingleGoroutine(t)
 	f := func(place, line, about, expected string) {
 		t.Helper()
 		text := strings.Replace(elasticFile, "#"+place, line, 1)

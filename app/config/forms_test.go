@@ -7,6 +7,7 @@ import (
 	"unicode/utf16"
 
 	"jetway/tenant"
+	"jetway/test/harness"
 )
 
 func inUTF16(s string) string {
@@ -80,6 +81,7 @@ func TestTenantsFileWarnings(t *testing.T) {
 
 // TestSuperTenant: only a super tenant that the operator has named is free of limits and of refusal.
 func TestSuperTenant(t *testing.T) {
+	harness.SingleGoroutine(t)
 	f := func(keys, name string, want tenant.Outcome, limited bool) {
 		t.Helper()
 		content := []byte(smallest + "tenants: {directory: {file: t.csv}, " + keys + "}")

@@ -58,6 +58,7 @@ func wantMessage(t *testing.T, text, want string) {
 }
 
 func TestDefaultListeners(t *testing.T) {
+	harness.SingleGoroutine(t)
 	f := func(loadbalancer, want string) {
 		t.Helper()
 		c := parseShort(t, loadbalancer+"\nservices:\n  app: {hosts: [app.test], members: [127.0.0.1:3000]}")

@@ -8,12 +8,14 @@ import (
 	"jetway/app/traffic"
 	"jetway/tenant"
 	"jetway/tenant/admission"
+	"jetway/test/harness"
 )
 
 // TestTenantSeries: while the busiest tenants change, no counter decreases,
 // unless the tenant was removed in the meantime. The sum of all counters is the
 // number of requests.
 func TestTenantSeries(t *testing.T) {
+	harness.SingleGoroutine(t)
 	a := admission.New()
 	r := rand.New(rand.NewPCG(1, 2))
 	var s tenantSeries

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"jetway/proxy"
+	"jetway/test/harness"
 )
 
 // piece is an Ingress or a route. Each has a Service with its name.
@@ -144,6 +145,7 @@ func (o outcome) isKeptOut() bool { return o.Service == "" && o.Origin != "" && 
 
 // TestHostRules checks the rules of hosts.go with random objects, and that the report agrees with the controller.
 func TestHostRules(t *testing.T) {
+	harness.SingleGoroutine(t)
 	w := sharedWorld(t)
 	eachSeed(t, func(seed int, pick func(...string) string) {
 		var pieces []piece

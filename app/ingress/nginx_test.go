@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"jetway/proxy"
+	"jetway/test/harness"
 )
 
 // sample is an Ingress with one rule.
@@ -175,6 +176,7 @@ func writeServers(w io.Writer, servers map[string][]nginxLocation, socket, pods 
 
 // TestLikeNginx sends requests to real nginx, with the locations that ingress-nginx makes of random objects, and compares who gets which path.
 func TestLikeNginx(t *testing.T) {
+	harness.SingleGoroutine(t)
 	program, err := exec.LookPath("nginx")
 	if err != nil && os.Getenv("JETWAY_REQUIRE_ALL") != "" {
 		t.Fatal(err)

@@ -309,6 +309,7 @@ func hostile(size int) map[string]string {
 
 // TestHostileFiles: no file takes long.
 func TestHostileFiles(t *testing.T) {
+	harness.SingleGoroutine(t)
 	size := 10_000
 	if harness.Long() {
 		size = fileSizeMax
