@@ -19,15 +19,13 @@ import (
 )
 
 const (
-	ObjectsMax   = 50_000   // of one kind, in one namespace or in all
-	pageObjects  = "200"    // in one response to a list
-	pageOfLarge  = "20"     // if that was too long; an object has up to 3 MB
-	pageSizeMax  = 64 << 20 // bytes of such a response
-	eventSizeMax = 8 << 20
-	listTimeout  = time.Minute     // for the whole list
-	watchTime    = 5 * time.Minute // at least; at most twice this time
-	retryFirst   = 100 * time.Millisecond
-	retryMax     = 10 * time.Second
+	ObjectsMax    = 50_000          // of one kind, in one namespace or in all
+	pageObjects   = "200"           // in one response to a list
+	objectSizeMax = 16 << 20        // the server stores up to 1.5 MiB, and JSON can need six bytes for one
+	listTimeout   = time.Minute     // for the whole list
+	watchTime     = 5 * time.Minute // at least; at most twice this time
+	retryFirst    = 100 * time.Millisecond
+	retryMax      = 10 * time.Second
 	// steadyTime is how long a watch must work until its last problem is over.
 	steadyTime = 3 * time.Second
 )
@@ -181,32 +179,17 @@ func (r *Watch[T]) list(ctx context.Context, client *Client) (version string, er
 	defer cancel()
 	objects := make(map[string]T)
 	for query := (url.Values{"limit": {pageObjects}}); ; {
-		var page struct {
-			Kind     string
-			Metadata struct{ ResourceVersion, Continue string }
-			Items    []T
-		}
 		body, err := client.Do(ctx, http.MethodGet, r.url(query), nil)
 		if err != nil {
 			return "", err
 		}
-		err = json.NewDecoder(&limitedReader{r: body, left: pageSizeMax}).Decode(&page)
+		page, err := r.readPage(body, objects)
 		body.Close()
-		if errors.Is(err, tooLong{}) && query.Get("limit") != pageOfLarge {
-			query.Set("limit", pageOfLarge)
-			continue
-		}
 		if err != nil {
 			return "", fmt.Errorf("cannot read the list of the Kubernetes API server: %w", StableError(err))
 		}
 		if !strings.HasSuffix(page.Kind, "List") || page.Metadata.ResourceVersion == "" { // an empty list would remove all members
 			return "", errors.New("the response is not a list of the Kubernetes API server")
-		}
-		for _, o := range page.Items {
-			objects[o.Key()] = o
-		}
-		if len(objects) > ObjectsMax {
-			return "", fmt.Errorf("the list of the Kubernetes API server has more than %d objects", ObjectsMax)
 		}
 		if page.Metadata.Continue == "" {
 			r.Replace(objects)
@@ -217,6 +200,62 @@ func (r *Watch[T]) list(ctx context.Context, client *Client) (version string, er
 		}
 		query.Set("continue", page.Metadata.Continue)
 	}
+}
+
+// listPage is one response to a list, without its objects.
+type listPage struct {
+	Kind     string
+	Metadata struct{ ResourceVersion, Continue string }
+}
+
+// readPage decodes one object at a time. The text of a page can have hundreds of megabytes, of which Jetway keeps little.
+func (r *Watch[T]) readPage(body io.Reader, objects map[string]T) (page listPage, err error) {
+	text := limitedReader{r: body, left: objectSizeMax}
+	d := json.NewDecoder(&text)
+	readObject := func() error {
+		var o T
+		text.left = objectSizeMax
+		err := d.Decode(&o)
+		if err == nil {
+			objects[o.Key()] = o
+		}
+		if len(objects) > ObjectsMax {
+			return fmt.Errorf("it has more than %d objects", ObjectsMax)
+		}
+		return err
+	}
+	err = readParts(d, '{', func() error {
+		key, err := d.Token()
+		switch name, _ := key.(string); {
+		case err != nil:
+			return err
+		case strings.EqualFold(name, "items"):
+			return readParts(d, '[', readObject)
+		case strings.EqualFold(name, "kind"):
+			return d.Decode(&page.Kind)
+		case strings.EqualFold(name, "metadata"):
+			return d.Decode(&page.Metadata)
+		}
+		return d.Decode(new(json.RawMessage))
+	})
+	return page, err
+}
+
+// readParts calls read for each part of the next value, which is null or begins with this bracket.
+func readParts(d *json.Decoder, bracket json.Delim, read func() error) error {
+	first, err := d.Token()
+	if err != nil || first == nil {
+		return err
+	} else if first != bracket {
+		return fmt.Errorf("expected %s", bracket)
+	}
+	for d.More() {
+		if err := read(); err != nil {
+			return err
+		}
+	}
+	_, err = d.Token()
+	return err
 }
 
 // watch applies the changes since a version until the server ends the watch. It
@@ -244,7 +283,7 @@ func (r *Watch[T]) watch(ctx context.Context, client *Client, version string, ch
 			Type   string
 			Object json.RawMessage
 		}
-		events.left = eventSizeMax
+		events.left = objectSizeMax
 		if err := decoder.Decode(&event); errors.Is(err, io.EOF) {
 			return nil
 		} else if err != nil {
@@ -289,10 +328,6 @@ func (r *Watch[T]) apply(kind string, object json.RawMessage) error {
 	return nil
 }
 
-type tooLong struct{}
-
-func (tooLong) Error() string { return "the response is too long" }
-
 // limitedReader fails after left bytes.
 type limitedReader struct {
 	r    io.Reader
@@ -301,7 +336,7 @@ type limitedReader struct {
 
 func (l *limitedReader) Read(p []byte) (int, error) {
 	if l.left <= 0 {
-		return 0, tooLong{}
+		return 0, errors.New("an object is too large")
 	}
 	n, err := l.r.Read(p[:min(len(p), l.left)])
 	l.left -= n

@@ -3,11 +3,12 @@ package kubernetes
 import (
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"runtime"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 )
@@ -36,19 +37,10 @@ func TestReplace(t *testing.T) {
 	}
 }
 
-// TestLargeObjects: those of one namespace can make a page too long, which must not keep all others from being read.
-func TestLargeObjects(t *testing.T) {
-	if os.Getenv("JETWAY_LONG") == "" {
-		t.Skip("it reads 64 MiB; set JETWAY_LONG=1")
-	}
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		limit, _ := strconv.Atoi(r.FormValue("limit"))
-		fmt.Fprint(w, `{"kind": "List", "metadata": {"resourceVersion": "1"}, "items": [{"name": "small"}`)
-		for range limit - 1 {
-			fmt.Fprintf(w, `, {"name": "large", "data": "%s"}`, strings.Repeat("x", 1<<20))
-		}
-		fmt.Fprint(w, "]}")
-	}))
+// listFrom returns the names that a list has after this response.
+func listFrom(t *testing.T, respond http.HandlerFunc) ([]string, error) {
+	t.Helper()
+	server := httptest.NewServer(respond)
 	defer server.Close()
 	client, err := mustConnector(t, t.TempDir(), "server: "+server.URL, "token: t").Connect(t.Context())
 	if err != nil {
@@ -56,7 +48,54 @@ func TestLargeObjects(t *testing.T) {
 	}
 	defer client.Close()
 	w := Watch[*thing]{Path: "/things"}
-	if _, err := w.list(t.Context(), client); err != nil || len(w.Snapshot()) != 2 {
-		t.Error(w.Snapshot(), err)
+	_, err = w.list(t.Context(), client)
+	return slices.Sorted(maps.Keys(w.Snapshot())), err
+}
+
+const listBegin = `{"kind": "List", "metadata": {"resourceVersion": "1"}, "items": [{"name": "small"}`
+
+// TestLargeObjects: those of one namespace must neither keep all others from being read, nor use up the memory.
+func TestLargeObjects(t *testing.T) {
+	count := 16
+	if os.Getenv("JETWAY_LONG") != "" {
+		count = 199 // a full page
 	}
+	large := fmt.Appendf(nil, `, {"name": "large", "data": "%s"}`, strings.Repeat("x", 1<<20))
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	names, err := listFrom(t, func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprint(w, listBegin)
+		for range count {
+			w.Write(large)
+		}
+		fmt.Fprint(w, "]}")
+	})
+	if err != nil || len(names) != 2 {
+		t.Error(names, err)
+	}
+	runtime.ReadMemStats(&after)
+	if used := after.TotalAlloc - before.TotalAlloc; used > 16<<20 {
+		t.Errorf("%d objects of 1 MiB have needed %d MiB", count, used>>20)
+	}
+}
+
+// TestFormsOfList: only a complete list replaces the objects.
+func TestFormsOfList(t *testing.T) {
+	f := func(text, want string) {
+		t.Helper()
+		names, err := listFrom(t, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, text) })
+		if got := fmt.Sprint(names, err == nil); got != want {
+			t.Errorf("%.100s: got %s (%v), want %s", text, got, err, want)
+		}
+	}
+	f(listBegin+"]}", "[small] true")
+	f(`{"apiVersion": "v1", "items": [{"name": "a"}, {"name": "b"}], "kind": "List", "metadata": {"resourceVersion": "1"}}`, "[a b] true")
+	f(`{"kind": "List", "metadata": {"resourceVersion": "1"}, "items": null}`, "[] true")
+	f(`{"kind": "List", "metadata": {"resourceVersion": "1"}, "items": {}}`, "[] false")
+	f(`{"kind": "Status", "metadata": {}}`, "[] false")
+	f(`["kind", "List", "metadata", {"resourceVersion": "1"}]`, "[] false")
+	f(listBegin, "[] false")
+	f(listBegin+"]", "[] false")
+	f("", "[] false")
+	f(listBegin+`, {"name": "`+strings.Repeat("x", 17<<20)+`"}]}`, "[] false")
 }
