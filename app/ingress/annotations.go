@@ -262,6 +262,16 @@ func plain(others string) func(string) (string, error) {
 	}
 }
 
+// notTooLong limits a parser to texts that fit into a regular expression.
+func notTooLong(parse func(string) (string, error)) func(string) (string, error) {
+	return func(s string) (string, error) {
+		if len(s) > literalSizeMax {
+			return "", fmt.Errorf("at most %d KiB", literalSizeMax>>10)
+		}
+		return parse(s)
+	}
+}
+
 // oneOf returns a parser for some words in any case.
 func oneOf(words ...string) func(string) (string, error) {
 	return func(s string) (string, error) {
@@ -406,8 +416,8 @@ func withoutUselessStar(c *filter.CORS) *filter.CORS {
 }
 
 func (r reader) readCanary() {
-	c := &canaryRules{header: read(r, "canary-by-header", plain("-_")), value: read(r, "canary-by-header-value", anyText), cookie: read(r, "canary-by-cookie", plain("-_.")),
-		weight: read(r, "canary-weight", number), total: cmp.Or(read(r, "canary-weight-total", number), 100),
+	c := &canaryRules{header: read(r, "canary-by-header", plain("-_")), value: read(r, "canary-by-header-value", notTooLong(anyText)),
+		cookie: read(r, "canary-by-cookie", notTooLong(plain("-_."))), weight: read(r, "canary-weight", number), total: cmp.Or(read(r, "canary-weight-total", number), 100),
 		pattern: read(r, "canary-by-header-pattern", expression)}
 	if r.flag("canary", false) {
 		r.canary = c

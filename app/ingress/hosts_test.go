@@ -6,6 +6,8 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"jetway/internal/pattern"
 )
 
 // sharedWorld also has the Service c in the namespace other, and the Secret ca.
@@ -138,6 +140,30 @@ func TestPatternsThatGuard(t *testing.T) {
 	w.want("/a.env", "403", "/a.env%0a", "403", "/a.envy", "a", "/$a$", "403", "/keys%0a", "404", "/keys/x", "a")
 	w.ingress("block", "ImplementationSpecific /(?!public).*admin b", "use-regex", "true", "configuration-snippet", "return 403;")
 	w.want("/x/admin", "500")
+}
+
+// TestUnusualPatterns: one that Jetway cannot use neither loses its guard, nor keeps other objects from being served.
+func TestUnusualPatterns(t *testing.T) {
+	long := strings.Repeat("a", pattern.SizeMax)
+	f := func(name, path, target, want string, notes ...string) {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t)
+			w.ingress("jetway:app", "Prefix / a ImplementationSpecific /v[12] a", "use-regex", "true")
+			w.ingress(name, path+" b", notes...)
+			w.want("/", "a", target, want)
+		})
+	}
+	guarded := []string{"whitelist-source-range", office, "use-regex", "true"}
+	f("steps", "ImplementationSpecific /admin/(x|"+strings.Repeat("b{1000}", 21)+")", "/admin/x", "404", guarded...)
+	f("steps-at-end", "ImplementationSpecific /admin/(x|"+strings.Repeat("b$", pattern.SizeMax/3)+")", "/admin/x", "404", guarded...)
+	f("wrong", "ImplementationSpecific /"+long+"(", "/"+long, "404", guarded...)
+	f("jetway:prefix", "Prefix /"+long, "/"+long, "404", guarded[:2]...)
+	f("jetway:plain", "ImplementationSpecific /%61"+long, "/a"+long, "404", guarded[:2]...)
+	f("jetway:latin1", "Prefix /caf%E9", "/caf%E9/x", "404", guarded[:2]...)
+	f("jetway:latin1-open", "ImplementationSpecific /caf%E9", "/caf%E9s", "b")
+	f("length", "ImplementationSpecific /x["+strings.Repeat("y", 32<<10-len("(?i)^/x[]"))+"]", "/xy", "500", guarded[2:]...)
+	f("jetway:value", "Prefix /", "/x", "a", "canary", "true", "canary-by-header", "X-New", "canary-by-header-value", long+"a")
+	f("jetway:cookie", "Prefix /", "/x", "a", "canary", "true", "canary-by-cookie", long)
 }
 
 func TestInputHeadersChangeBeforeLogin(t *testing.T) {

@@ -5,7 +5,6 @@ import (
 	"crypto/x509"
 	"fmt"
 	"reflect"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -333,7 +332,7 @@ func (p *parsedIngress) ruleFor(in *ingress, path *parsedPath, s pathState) filt
 		s.to.setIn(&r.Route)
 	}
 	if folder := r.Match.Folder(); folder != "" && s.amongPatterns { // with regular expressions, the longest path wins, whatever its kind is
-		r.Match, r.Rank, r.Order = filter.Match{Regex: "^" + regexp.QuoteMeta(folder) + "(?:/|$)", Also: r.Match.Also}, -len(path.path), path.path
+		r.Match, r.Rank, r.Order = filter.Match{Regex: "^" + quotePath(folder) + "(?:/|$)", Also: r.Match.Also}, -len(path.path), path.path
 	}
 	return r
 }

@@ -104,7 +104,7 @@ func (p *parsedIngress) addNginxPattern(in *ingress, one parsedPath, t traits) {
 	path, hasExact := one.path, slices.Contains(t.twice, one.path)
 	add := func(written string) {
 		expr := written
-		if _, err := regexp.Compile(written); err != nil && !p.regex { // the annotation of a neighbour must not break it
+		if !p.regex && checkMatch(&filter.Match{Regex: written}) != nil { // the annotation of a neighbour must not break it
 			expr = regexp.QuoteMeta(written)
 		}
 		one.match.Regex, one.rank, one.order = "(?i)^"+expr, -len(path), path

@@ -205,11 +205,11 @@ func (p *parsedIngress) addPath(in *ingress, host string, of *ingressPath, t tra
 		one.path = cmp.Or(strings.TrimRight(strings.TrimSuffix(path, "/*"), "/"), "/")
 		one.match.Prefix = decoded(one.path)
 	default: // /app also matches /application
-		one.match.Regex = "^" + regexp.QuoteMeta(decoded(path))
+		one.match.Regex = "^" + quotePath(decoded(path))
 	}
 	if amongPatterns && one.match.Regex == "" && path != "/" && p.canary == nil && p.restricts() { // it guards all that it would in ingress-nginx
 		wide := one
-		wide.place, wide.match = place{host: host, path: path + ".*"}, filter.Match{Regex: "(?i)^" + regexp.QuoteMeta(decoded(path))}
+		wide.place, wide.match = place{host: host, path: path + ".*"}, filter.Match{Regex: "(?i)^" + quotePath(decoded(path))}
 		wide.rank, wide.order = -len(path), path
 		defer p.finishPath(in, wide, path, t)
 	}
@@ -221,26 +221,25 @@ func (p *parsedIngress) addPath(in *ingress, host string, of *ingressPath, t tra
 
 // finishPath adds a path with its filters, or as one that is refused. written is the text of its match.
 func (p *parsedIngress) finishPath(in *ingress, one parsedPath, written string, t traits) {
-	var err error
-	if strings.HasPrefix(one.match.Regex, "(?i)") {
-		if _, err = regexp.Compile(one.match.Regex); err == nil && p.guardsPaths() {
-			one.match.Regex = withEndOfPCRE(one.match.Regex)
-		}
+	err, isPattern := checkMatch(&one.match), strings.HasPrefix(one.match.Regex, "(?i)")
+	if err == nil && isPattern && p.guardsPaths() {
+		one.match.Regex = withEndOfPCRE(one.match.Regex)
+		err = checkMatch(&one.match)
 	}
 	if err != nil {
+		if !isPattern {
+			written, one.rank = decoded(written), -len(written)
+		}
 		// It must keep its requests from a wider path only if that could let in more clients.
 		one.match = filter.Match{Regex: "(?i)^" + regexp.QuoteMeta(certainStart(written))}
 		if certainStart(written) == "/" && !p.guardsPaths() {
 			one.rank = rankYields
 		}
-		err = fmt.Errorf("%w; expected the syntax of RE2", err)
-	} else if err = checkMatch(&one.match); err != nil {
-		one.match, one.rank = filter.Match{}, rankYields
 	} else if err = p.addFilters(in, &one, written, t); err == nil {
 		err = checkRule(filter.Rule{Match: one.match, Filters: one.filters})
 	}
 	if one.refused = err != nil || t.closedBy != ""; err != nil {
-		p.pathFaults = append(p.pathFaults, faultf("Refused", "the path %s is not served: %v", cmp.Or(one.written, "/"), err))
+		p.pathFaults = append(p.pathFaults, faultf("Refused", "the path %.200s is not served: %v", cmp.Or(one.written, "/"), err))
 	}
 	if one.backend != nil || one.refused || one.responds() || one.rewritten != nil {
 		p.paths = append(p.paths, one)
@@ -264,8 +263,11 @@ func certainStart(pattern string) string {
 	if end > 1 && end < len(pattern) && strings.Contains("?*{", pattern[end:end+1]) {
 		end--
 	}
-	return cmp.Or(strings.ToValidUTF8(pattern[:end], ""), "/")
+	return cmp.Or(strings.ToValidUTF8(pattern[:min(end, literalSizeMax)], ""), "/")
 }
+
+// quotePath returns a regular expression for a decoded path. A byte that is not UTF-8 becomes U+FFFD, which matches any such byte.
+func quotePath(path string) string { return regexp.QuoteMeta(string([]rune(path))) }
 
 // withEndOfPCRE lets $ also match before a last line break, as it does in nginx.
 func withEndOfPCRE(expr string) string {

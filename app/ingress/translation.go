@@ -262,13 +262,22 @@ func checkRule(r filter.Rule) error {
 
 func hasFilters(c *filter.Config) bool { return !reflect.ValueOf(c).Elem().IsZero() }
 
+// literalSizeMax limits a text that becomes part of a regular expression later, so that this cannot be too large.
+const literalSizeMax = 8 << 10
+
+// checkMatch returns why the conditions could make no rule. One such rule would keep all routes from being used.
 func checkMatch(m *filter.Match) error {
+	if len(m.Prefix) > literalSizeMax {
+		return fmt.Errorf("it has more than %d KiB", literalSizeMax>>10)
+	}
 	for _, expr := range slices.Concat([]string{m.Regex}, slices.Collect(maps.Values(m.HeaderRegexes)), slices.Collect(maps.Values(m.QueryRegexes))) {
 		if expr == "" {
 			continue
 		}
-		if _, err := pattern.Compile(expr); err != nil {
-			return fmt.Errorf("error parsing regexp: %w; expected the syntax of RE2", err)
+		for _, flags := range []string{"", "(?is)"} { // rules add these
+			if _, err := pattern.Compile(flags + expr); err != nil {
+				return fmt.Errorf("error parsing regexp: %w; expected the syntax of RE2", err)
+			}
 		}
 	}
 	return nil
