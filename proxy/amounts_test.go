@@ -153,6 +153,32 @@ func TestHitsPassReservations(t *testing.T) {
 	s.want("GET acme.app.test/c?tokens=101", "status 429", "have reserved")
 }
 
+// TestQuotaEndsDuringWait: a request that has waited in the cache is judged by the quotas that there are then.
+func TestQuotaEndsDuringWait(t *testing.T) {
+	t.Parallel()
+	arrived, release := make(chan struct{}, 2), make(chan struct{})
+	s := start(t, plan{tenants: "directory: {file: tenants.csv}, plans: {p: {tenants: [acme], daily_quota: {amounts: {cost: 3}}}}",
+		services: `app: {hosts: ["*.app.test"], domains: {web: {}}, rules: [{path: /c, cache: true, cost: 5}]}`, app: func(w http.ResponseWriter, _ *http.Request) {
+			arrived <- struct{}{}
+			<-release
+			w.Header().Set("Cache-Control", "private")
+		}})
+	s.Meter().SetCounting(tenant.CountTenants)
+	s.Meter().SetDay(meter.DateOf(time.Now()))
+	first, second := s.dial(), s.dial()
+	first.send("GET acme.app.test/c")
+	<-arrived
+	second.send("GET acme.app.test/c")
+	harness.Eventually(t, "both have arrived", func() bool { return s.InFlight() == 2 })
+	s.Meter().SetCounting(tenant.CountNothing)
+	close(release)
+	for _, c := range []client{first, second} {
+		if res := must(http.ReadResponse(c.in, nil)); res.StatusCode != 200 {
+			t.Error(res.Status)
+		}
+	}
+}
+
 // TestEstimateHasHeaderAndTrailer: two reports of a request are not two small requests.
 func TestEstimateHasHeaderAndTrailer(t *testing.T) {
 	t.Parallel()

@@ -211,8 +211,12 @@ func (x *exchange) checkReserved() fault {
 	if !r.counted.over.IsReserved {
 		return noFault
 	}
+	plan := r.quotaPlan() // quotas and reservations can have changed while it has waited for the cache
+	if r.counted.over = (meter.Exceeded{}); plan == nil {
+		return noFault
+	}
 	var room [meter.LabelMax]byte
-	over, admitted := r.reserve(r.appendLabel(room[:0]), r.quotaPlan()) // it may have waited for the cache
+	over, admitted := r.reserve(r.appendLabel(room[:0]), plan)
 	r.counted.over = over
 	return faultIf(!admitted && r.obeysQuota(), overQuota)
 }
