@@ -238,7 +238,7 @@ func (x *exchange) tryMembers(table *balancer.Table) fault {
 		x.tried[x.attempts] = e.Upstream
 		x.attempts++
 		last, sent = x.sendUntilProcessed(table, e)
-		if sent && (last == clientGone || last == responseTimeout) && !x.response.started {
+		if sent && (last == clientGone || last == responseTimeout) {
 			r.decision.AbandonPlace(time.Now)
 		}
 		r.decision.ReleasePlace(last == noFault && a.wasUsual(e), time.Now)

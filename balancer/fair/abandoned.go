@@ -1,15 +1,16 @@
 package fair
 
-import (
-	"cmp"
-	"slices"
-)
+import "slices"
 
 // Most members go on with a request whose connection was closed, and nothing tells when they are done. If its place went
 // to the next request, a tenant with impatient clients would get all workers. So the place stays in use for an estimated time.
 
-// These are in seconds: how long work is taken to last if none has ended, and how long a place stays in use at most.
-const workGuess, abandonedMax = 30.0, 60.0
+const (
+	// If no such request has ended, it is taken to last guessTimes as long as its client has waited, but at most guessMax seconds.
+	guessTimes, guessMax = 8, 30.0
+	// abandonedMax is for how many seconds a place stays in use at most.
+	abandonedMax = 60.0
+)
 
 // abandoned stands in for a request that was given up.
 type abandoned struct {
@@ -35,18 +36,27 @@ func (r *Request) Abandon(nanos int64) {
 	m.startWaiting(now)
 }
 
-// restOf estimates how long the member goes on with a request; 0: it does not matter. A stream ends when it cannot write.
+// restOf estimates how long the member goes on with a request; 0: it does not matter. A stream ends with its next piece.
+//
+// Users also cancel at members that stop. So only a tenant that waits, or gives up again and again, gets a long guess.
 func (m *Member) restOf(r *Request, now float64) float64 {
 	f, age := r.flow, now-r.sent
-	isFlood := m.size.given > 0 && (r.heavy || f.queued > 0) && f.nature != idle && age < pollAge
-	if r.parked || r.hasBegun() || !r.work && !f.isSuspect() && !isFlood {
+	waits := r.heavy || f.queued > 0
+	isWork, isFlood := r.work || f.isSuspect(), m.size.given > 0 && waits && f.nature != idle && age < pollAge
+	if r.parked || r.hasBegun() && (!r.work || r.hasManyPieces(now)) || !isWork && !isFlood {
 		return 0
 	}
-	lasts := cmp.Or(f.time, pollAge)
-	if r.work {
-		lasts = cmp.Or(f.workTime, workGuess)
-	} else if !isFlood && f.time < age {
-		lasts = workGuess
+	lasts, most := f.time, guessMax
+	switch {
+	case r.work:
+		lasts = f.workTime
+	case isFlood:
+		most = pollAge
+	case lasts < age: // it is that of other pages
+		lasts = 0
+	}
+	if lasts == 0 && (waits || slices.ContainsFunc(m.abandoned, func(a abandoned) bool { return a.flow == f })) {
+		lasts = min(guessTimes*(r.waited+age), most)
 	}
 	return min(max(lasts-age, age), abandonedMax)
 }

@@ -10,13 +10,14 @@ import (
 func TestImpatientClients(t *testing.T) {
 	harness.SingleGoroutine(t)
 	for f, most := range map[flood]int{ // percent of the others' requests that may be slow
-		{connections: 6, work: 20, givesUp: 10, ruled: true}:  0,
-		{connections: 24, work: 20, givesUp: 3, ruled: true}:  0,
-		{connections: 6, work: 100, givesUp: 60, ruled: true}: 0,
-		{connections: 24, work: 1, givesUp: .5}:               1,
-		{connections: 24, work: 3, givesUp: 2}:                1,
-		{connections: 24, work: 8, givesUp: 10}:               6,
-		{connections: 24, work: 20, givesUp: 10}:              30, // these could be long polls, and are tried
+		{connections: 6, work: 20, givesUp: 10, ruled: true}:                              0,
+		{connections: 24, work: 20, givesUp: 3, ruled: true}:                              0,
+		{connections: 6, work: 100, givesUp: 60, ruled: true}:                             0,
+		{connections: 24, work: 20, givesUp: 5, ruled: true, streams: true, silent: true}: 0,
+		{connections: 24, work: 1, givesUp: .5}:                                           1,
+		{connections: 24, work: 3, givesUp: 2}:                                            1,
+		{connections: 24, work: 8, givesUp: 10}:                                           6,
+		{connections: 24, work: 20, givesUp: 10}:                                          30, // these could be long polls, and are tried
 	} {
 		const seeds = 3
 		f.tenant, f.clients = 2, 1
@@ -51,6 +52,45 @@ func TestShortWorkIsNotKeptLong(t *testing.T) {
 	for after, want := range []int{1, 0} {
 		if m.Status(now + (5+2*int64(after))*second/2); m.held != want {
 			t.Errorf("%d places are in use, want %d", m.held, want)
+		}
+	}
+}
+
+// TestCancelsCostLittle: a few early cancels keep their workers only for moments, and a stream that flows keeps none.
+func TestCancelsCostLittle(t *testing.T) {
+	for _, c := range []struct{ tenants, pieces, age, freeAfter int64 }{{1, 0, 300, 2500}, {6, 0, 300, 400}, {6, 0, 5000, 5100}, {1, 50, 5000, 0}} {
+		var m Member
+		var requests [6]Request
+		now := int64(1000 * second)
+		m.Give(20, now)
+		for i := range requests {
+			m.Start(&requests[i], Claim{Tenant: int64(i) % c.tenants, Work: true}, true, now)
+			requests[i].pieces.Store(int32(c.pieces))
+		}
+		now += c.age * second / 1000
+		for i := range requests {
+			requests[i].Abandon(now)
+		}
+		if m.Status(now + c.freeAfter*second/1000); m.held != 0 {
+			t.Errorf("%+v: %d places are in use", c, m.held)
+		}
+	}
+}
+
+// TestPeersEchoNoSharing: a tenant that is left alone at two load balancers shares with nobody.
+func TestPeersEchoNoSharing(t *testing.T) {
+	var a, b Cluster
+	for step := range int64(200) {
+		now := 1000*second + step*second/2
+		a.Use(1, now)
+		if b.Use(1, now); step < 10 {
+			b.Use(2, now+second/4)
+		}
+		now += second / 3
+		a.Add(b.Report(now), now)
+		b.Add(a.Report(now), now)
+		if want := step < 60; (want || step > 80) && (a.IsShared(now) != want || b.IsShared(now) != want) {
+			t.Fatalf("after %d s, shared: %v and %v", step/2, a.IsShared(now), b.IsShared(now))
 		}
 	}
 }

@@ -25,6 +25,7 @@ type Cluster struct {
 	// The tenant of a recent request, and its time.
 	recent, recentAt atomic.Int64
 	sharedUntil      atomic.Int64
+	ownUntil         atomic.Int64 // the same without what peers report, which must not go back to them
 	shards           [shardCount]tenantShard
 }
 
@@ -68,6 +69,7 @@ func (c *Cluster) note(id, now int64) {
 		c.share(now + startDoubt)
 	case other && isRecent(at, now, lately):
 		c.share(at + lately)
+		extend(&c.ownUntil, at+lately)
 	}
 	if !isRecent(at, now, noteEvery) || other && c.sharedUntil.Load() < now+lately-10*noteEvery {
 		c.recent.Store(id)
@@ -79,9 +81,12 @@ func (c *Cluster) note(id, now int64) {
 func isRecent(at, now, most int64) bool { return now-at <= most && at-now <= int64(time.Second) }
 
 // share says that the cluster counts as shared until then.
-func (c *Cluster) share(t int64) {
-	if old := c.sharedUntil.Load(); t-old > noteEvery || old-t > 2*lately {
-		c.sharedUntil.Store(t)
+func (c *Cluster) share(t int64) { extend(&c.sharedUntil, t) }
+
+// extend sets a later time, or an earlier one after the clock was set back.
+func extend(until *atomic.Int64, t int64) {
+	if old := until.Load(); t-old > noteEvery || old-t > 2*lately {
+		until.Store(t)
 	}
 }
 
@@ -100,7 +105,7 @@ type Tenants struct {
 // Report returns which tenants have used the cluster in the last second.
 func (c *Cluster) Report(now int64) (t Tenants) {
 	if isRecent(c.recentAt.Load(), now, int64(time.Second)) {
-		t.Recent, t.Shared = new(c.recent.Load()), c.sharedUntil.Load() > now+lately-int64(2*time.Second)
+		t.Recent, t.Shared = new(c.recent.Load()), c.ownUntil.Load() > now+lately-int64(2*time.Second)
 	}
 	return t
 }

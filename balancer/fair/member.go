@@ -77,6 +77,7 @@ type Request struct {
 	flow       *flow
 	prev, next *Request
 	sent       float64
+	waited     float64 // for its place
 	stalled    float64 // Member.stalled then
 	found      int     // requests in flight when it was sent, with itself
 	ended      uint64  // requests that had ended by then

@@ -72,8 +72,11 @@ func (r *Request) hasBegun() bool { return r.pieces.Load() > 0 }
 
 // isSilent reports whether the member has sent hardly more than the beginning of the response, as is usual for an idle stream.
 func (r *Request) isSilent(now float64) bool {
-	age := now - r.sent
-	return r.hasBegun() && age > oldAge && float64(r.pieces.Load()) <= 2+age/heartbeatMin
+	return r.hasBegun() && now-r.sent > oldAge && !r.hasManyPieces(now)
+}
+
+func (r *Request) hasManyPieces(now float64) bool {
+	return float64(r.pieces.Load()) > 2+(now-r.sent)/heartbeatMin
 }
 
 // Linger says that the response has begun long ago, and goes on. If it is silent, it does not count any more, unless its tenant has to wait.

@@ -75,6 +75,7 @@ func (m *Member) finish(w *Waiter, result Result, now float64) {
 	f := m.remove(w)
 	if m.waitingNow.Add(-1); result == Started {
 		m.place(w.request, f, &w.Claim, now)
+		w.request.waited = now - w.since
 	}
 	m.forgetIfIdle(f)
 	w.Done(result)
