@@ -11,6 +11,7 @@ import (
 // TestForesee: for every policy, the next pick returns the predicted member, or
 // one of those that are named as possible. The prediction changes nothing.
 func TestForesee(t *testing.T) {
+	harness.Thorough(t)
 	harness.SingleGoroutine(t)
 	f := func(policy string, n int, certain bool) {
 		t.Helper()

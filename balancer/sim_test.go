@@ -144,6 +144,7 @@ func queues(t testing.TB, policy string, n, arrivals int, lambda float64, seed u
 // TestSimulationTwoChoices: the mean time of requests, by the
 // formulas of Mitzenmacher (1996) and Vvedenskaya et al. (1996).
 func TestSimulationTwoChoices(t *testing.T) {
+	harness.Thorough(t)
 	harness.SingleGoroutine(t)
 	t.Parallel()
 	f := func(policy string, lambda, published float64, arrivals int, within float64) {
@@ -280,6 +281,7 @@ func newRing(v *ListenerView, points int) func(*ListenerView, uint64) int {
 // TestSimulationDisruption: how many keys move if one member leaves,
 // compared with those that must move.
 func TestSimulationDisruption(t *testing.T) {
+	harness.Thorough(t)
 	harness.SingleGoroutine(t)
 	t.Parallel()
 	runs, n := 10, 100
@@ -336,6 +338,7 @@ func TestSimulationDisruption(t *testing.T) {
 // TestSimulationSlowMember: 11 members respond within 167 ms. One of them
 // then needs 2 s for half a minute (Linkerd's experiment of 2016).
 func TestSimulationSlowMember(t *testing.T) {
+	harness.Thorough(t)
 	harness.SingleGoroutine(t)
 	t.Parallel()
 	f := func(policy string, published string, lo, hi float64) {

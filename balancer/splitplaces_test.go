@@ -10,11 +10,13 @@ import (
 	"jetway/internal/store"
 	"jetway/tenant"
 	"jetway/tenant/orders"
+	"jetway/test/harness"
 )
 
 // TestCutoverAgainstRouting: with any rules and releases, an accepted cutover goes from the domain that has served the
 // tenant to the new one, and its place ends only if no request then goes elsewhere.
 func TestCutoverAgainstRouting(t *testing.T) {
+	harness.Thorough(t)
 	domains, counts := []string{"one", "two", "three", "search"}, map[string]int{}
 	cfg := example(t)
 	for seed := range uint64(600) {

@@ -45,6 +45,7 @@ func TestParkedConnections(t *testing.T) {
 // TestParkedConnectionsEnd: idle connections without a goroutine close after
 // the idle timeout.
 func TestParkedConnectionsEnd(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	const end = 3 * moveToPollerAfter // a connection that closes earlier still has its goroutine
 	start := time.Now()

@@ -17,11 +17,14 @@ import (
 	"time"
 
 	"github.com/mholt/acmez/v3/acme"
+
+	"jetway/test/harness"
 )
 
 // TestPauses: however long an outage has lasted, the next attempt comes before the certificate
 // ends. Refusals near the end of an ordinary certificate stay within 5 in an hour.
 func TestPauses(t *testing.T) {
+	harness.Thorough(t)
 	refusal, outage := acme.Problem{Status: 403}, acme.Problem{Status: 503, Type: acme.ProblemTypeServerInternal}
 	random := rand.New(rand.NewPCG(1, 2))
 	for range 200 {

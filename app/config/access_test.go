@@ -100,6 +100,7 @@ func TestRuleLeavesGuardedDomain(t *testing.T) {
 
 // TestCostOfRules counts allocations, which follow the time but do not depend on the machine.
 func TestCostOfRules(t *testing.T) {
+	harness.Thorough(t)
 	harness.SingleGoroutine(t)
 	cost := func(rule string, rules, domains int) float64 {
 		text := "domains: {d: {}"

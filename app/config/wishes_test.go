@@ -15,6 +15,7 @@ import (
 
 // TestWishTable: each hint names a real key, and its example has this key and is valid.
 func TestWishTable(t *testing.T) {
+	harness.Thorough(t)
 	harness.SingleGoroutine(t)
 	t.Parallel()
 	root := keysOf(reflect.TypeFor[configFile]())

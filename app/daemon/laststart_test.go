@@ -13,11 +13,13 @@ import (
 
 	"jetway/app/config"
 	"jetway/internal/files"
+	"jetway/test/harness"
 )
 
 // TestLoadStart: whether a new process uses a changed file depends on how the last
 // process ended.
 func TestLoadStart(t *testing.T) {
+	harness.Thorough(t)
 	const jet = `, jet: {tenant_range: "1-9", hosts: [a.example.com]}`
 	conf := strings.Replace(reloadConf, "hosts: [a.example.com]}", "hosts: [a.example.com]}"+jet, 1)
 	f := func(text, tenants, record, want string) {

@@ -27,6 +27,7 @@ import (
 	"jetway/internal/files"
 	"jetway/internal/store"
 	"jetway/proxy/filter"
+	"jetway/test/harness"
 )
 
 // fakeServer only records its calls.
@@ -265,6 +266,7 @@ func TestReloadOnFileChange(t *testing.T) {
 // TestLargeChangeWaits: a changed file that removes a domain or moves many hosts
 // or tenants is applied only by an operator.
 func TestLargeChangeWaits(t *testing.T) {
+	harness.Thorough(t)
 	conf := strings.Replace(reloadConf, "{d: {tenant_range: \"*\", hosts: [a.example.com]}}",
 		`{d: {tenant_range: "*", hosts: [a.example.com, b.example.com, c.example.com]}, jet: {tenant_range: "1-9", hosts: [a.example.com]}}`, 1)
 	f := func(want string, tenants string, pairs ...string) {

@@ -176,6 +176,7 @@ func writeServers(w io.Writer, servers map[string][]nginxLocation, socket, pods 
 
 // TestLikeNginx sends requests to real nginx, with the locations that ingress-nginx makes of random objects, and compares who gets which path.
 func TestLikeNginx(t *testing.T) {
+	harness.Thorough(t)
 	harness.SingleGoroutine(t)
 	program, err := exec.LookPath("nginx")
 	if err != nil && os.Getenv("JETWAY_REQUIRE_ALL") != "" {

@@ -49,6 +49,7 @@ func (r *result) slowPercent() int {
 
 // TestWorkOnSeveralPaths: the paths of a tenant get no more workers together than one would. Tries of several can hurt, but not for good.
 func TestWorkOnSeveralPaths(t *testing.T) {
+	harness.Thorough(t)
 	harness.SingleGoroutine(t)
 	for paths, most := range map[int]int{2: 2, 3: 4, 5: 12} { // as an average, because a try hurts in one scene of ten
 		const seeds = 8
@@ -80,6 +81,7 @@ func TestWorkAfterFewStreams(t *testing.T) {
 
 // TestWorkAfterIdlePaths: the idle requests of a tenant make neither its exports seem idle, nor idle requests seem common.
 func TestWorkAfterIdlePaths(t *testing.T) {
+	harness.Thorough(t)
 	harness.SingleGoroutine(t)
 	for _, each := range [][]int{{1}, {1, 1}, {2, 0, 2}, {1, 1, 1}, {2, 2, 2}, {3, 3, 3}} {
 		for _, c := range []struct {

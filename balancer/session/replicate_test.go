@@ -269,6 +269,7 @@ func TestToldInTime(t *testing.T) {
 // TestVisitInSlices: copying a whole shard releases the lock regularly, because
 // requests need it.
 func TestVisitInSlices(t *testing.T) {
+	harness.Thorough(t)
 	s := newStore(t, Options{Node: 1, Replicated: true})
 	now := time.Now()
 	for i := range Shards * 4 * sweepSlotsMax {

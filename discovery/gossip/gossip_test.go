@@ -206,6 +206,7 @@ func testLog(t testing.TB) zerolog.Logger {
 }
 
 func TestGossipAgentJoinsDrainsAndLeaves(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	key := filepath.Join(t.TempDir(), "gossip.key")
 	if err := os.WriteFile(key, []byte(NewSharedKey()), 0o600); err != nil {

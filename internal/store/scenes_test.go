@@ -13,6 +13,7 @@ import (
 
 	"jetway/internal/store"
 	"jetway/internal/store/storetest"
+	"jetway/test/harness"
 )
 
 // scene starts hosts that all have each other in their configuration, or else find each other by gossip.
@@ -259,6 +260,7 @@ func TestOneSiteAndLifetime(t *testing.T) {
 
 // More changes than a process remembers, and a kind that the peer does not know.
 func TestLargeCopyThroughAnEarlierRelease(t *testing.T) {
+	harness.Thorough(t)
 	setUp := func(p *storetest.Process) {
 		if p.Host.Name != "b" {
 			setUp(p)

@@ -226,6 +226,7 @@ func TestLocalUserOnSocket(t *testing.T) {
 // TestLocalUserLooksAround: other users learn nothing from the arguments, the
 // environment and the files of Jetway.
 func TestLocalUserLooksAround(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	j := victim(t, ", token_file: tokens")
 	proc := fmt.Sprintf("/proc/%d/", j.PID())

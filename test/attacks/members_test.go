@@ -233,6 +233,7 @@ func TestMemberOfOtherInstallation(t *testing.T) {
 // Such programs do not get the variables that the configuration uses. Their
 // values are not in the logs, the API or the printed configuration.
 func TestSecretsOfJetway(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	const secret = `hunter2 "quoted"`
 	admin := harness.FreePort(t)

@@ -18,6 +18,7 @@ import (
 // because starting a command would take most of the time. Each request is for
 // another cluster, at another moment between two ticks.
 func TestOrderedAtOnce(t *testing.T) {
+	harness.Thorough(t)
 	harness.Parallel(t)
 	const most = 10 * time.Millisecond
 	hook, err := net.Listen("tcp", harness.Loopback(harness.FreePort(t)))

@@ -101,6 +101,7 @@ func awaitRefused(t *testing.T, s site) {
 // TestSecondSignal: a second SIGTERM ends the process immediately with 2, also
 // with requests in flight. "timeout" sends two at the same time, which count as one.
 func TestSecondSignal(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s := newSite(t)
 	slow, release := slowMember(t)
@@ -140,6 +141,7 @@ func TestSecondSignal(t *testing.T) {
 
 // TestDrainDeadline: a request that never ends is cut off after timeouts.drain.
 func TestDrainDeadline(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s := newSite(t)
 	slow, release := slowMember(t)

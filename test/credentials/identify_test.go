@@ -188,6 +188,7 @@ services:
 }
 
 func TestKeysInFile(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s := start(t, "shared", `
   identify: [{api_key: {header: X-Api-Key}}, {api_key: {header: Authorization}}]

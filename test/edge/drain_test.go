@@ -117,6 +117,7 @@ func refused(addr string) bool {
 // TestDrainCut: at the end of timeouts.drain, Jetway cuts off everything and
 // exits with 1.
 func TestDrainCut(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	m := harness.StartMember(t, "m", longLived(nil))
 	s := newSite(t, m)
@@ -141,6 +142,7 @@ func TestDrainCut(t *testing.T) {
 // stop for longer than timeouts.drain, and neither does a request that was cut
 // off.
 func TestDrainSlowClients(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s, j, _ := edge(t, nil, func(s *site) { s.timeouts = "drain: 1s" })
 	half := harness.Dial(t, s.addr())
@@ -239,6 +241,7 @@ func TestDrainRemovedListener(t *testing.T) {
 
 // TestDrainRemovedListenerCut: its tunnels end after timeouts.drain.
 func TestDrainRemovedListenerCut(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	r := removeListener(t, "drain: 1s")
 	if err := r.tunnel.AwaitEOF(harness.ClientTimeout); err != nil && !strings.Contains(err.Error(), "reset") {

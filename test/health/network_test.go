@@ -146,6 +146,7 @@ func TestLostSYN(t *testing.T) {
 // TestDeadHost: if a host does not respond at all, only one request takes a
 // second, with and without health checks.
 func TestDeadHost(t *testing.T) {
+	harness.Thorough(t)
 	if !inNamespace(t) {
 		return
 	}

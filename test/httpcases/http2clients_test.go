@@ -285,6 +285,7 @@ func (u unread) Read([]byte) (int, error) {
 // TestHTTP2ClientReadsNothing: the connection of such a client ends, because it would accept
 // requests and lose their responses.
 func TestHTTP2ClientReadsNothing(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s := startSite(t, func(c *harness.MemberConn, _ *harness.Request) {
 		c.Send("HTTP/1.1 200 OK\r\nContent-Length: 1000000000\r\n\r\n")

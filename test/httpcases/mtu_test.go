@@ -22,6 +22,7 @@ func (p narrowPath) ReadFrom(b []byte) (int, net.Addr, error) {
 }
 
 func TestHTTP3SmallestMTU(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s, _ := startHTTP3(t, nil, "")
 	from := &quic.Transport{Conn: narrowPath{harness.HTTP3Socket(t, "127.0.0.1").Conn}}

@@ -152,6 +152,7 @@ func TestSwitchKeepsOrdersOfTenantsWithoutID(t *testing.T) {
 
 // TestIDsOfFileNeverReturn: also a restart with an empty store gives no new tenant the bill of an old one.
 func TestIDsOfFileNeverReturn(t *testing.T) {
+	harness.Thorough(t)
 	harness.Parallel(t)
 	b := start(t, 1, options{directory: "file: t.csv", files: []harness.Option{harness.WithFile("t.csv", "a,1\n#removed b,7\n")}})[0]
 	b.Stop()
@@ -165,6 +166,7 @@ func TestIDsOfFileNeverReturn(t *testing.T) {
 
 // TestImportRevivesNoKey: a file without IDs cannot tell a deleted tenant from the next one with its name.
 func TestImportRevivesNoKey(t *testing.T) {
+	harness.Thorough(t)
 	harness.Parallel(t)
 	all := start(t, 1, options{files: []harness.Option{harness.WithFile("t.csv", "name,plan\nacme,gold\n"),
 		harness.WithFile("api-keys.csv", fmt.Sprintf("tenant,sha256\nacme,%x\n", sha256.Sum256([]byte("secret"))))}})
@@ -178,6 +180,7 @@ func TestImportRevivesNoKey(t *testing.T) {
 
 // TestBlockFollowsNewID: an import gives IDs to tenants that had none.
 func TestBlockFollowsNewID(t *testing.T) {
+	harness.Thorough(t)
 	harness.Parallel(t)
 	b := start(t, 1, options{directory: "file: t.csv, domain_column: domain", files: []harness.Option{harness.WithFile("t.csv", "name,domain\nacme,\n")}})[0]
 	b.mustRun(t, "block", "127.0.0.1", "--tenant", "acme")

@@ -95,6 +95,7 @@ func TestWhoCannotWork(t *testing.T) {
 
 // TestFiltersAgreeWithRows: the filters take short cuts, so they must find what the rows say, however a tenant is placed.
 func TestFiltersAgreeWithRows(t *testing.T) {
+	harness.Thorough(t)
 	harness.Parallel(t)
 	file := "name,id,active,plan,domain,state\n"
 	for i := range 60 {

@@ -12,6 +12,7 @@ import (
 
 // TestRestoreGivesNoIDAgain: a restart leaves no gap. A backup does, and the bill says what it may lack.
 func TestRestoreGivesNoIDAgain(t *testing.T) {
+	harness.Thorough(t)
 	harness.Parallel(t)
 	b := start(t, 1, options{})[0]
 	state, backup := filepath.Join(b.Dir, "state"), filepath.Join(t.TempDir(), "state")
@@ -94,6 +95,7 @@ func TestSignUpOutsideAllRanges(t *testing.T) {
 }
 
 func TestPlaceNamesTheOrderThatCountsFirst(t *testing.T) {
+	harness.Thorough(t)
 	harness.Parallel(t)
 	b := start(t, 1, options{})[0]
 	b.must(t, "POST", "/tenants", `{"name": "acme"}`)

@@ -184,6 +184,7 @@ func TestSignUpRepeatsAfterRename(t *testing.T) {
 
 // TestPauseAfterRename: it waits for the requests that have begun under the old name, or a cutover would lose their writes.
 func TestPauseAfterRename(t *testing.T) {
+	harness.Thorough(t)
 	harness.Parallel(t)
 	b, m := start(t, 1, options{})[0], harness.StartMember(t, "silent", func(c *harness.MemberConn, _ *harness.Request) { c.AwaitClose(harness.ClientTimeout) })
 	b.WriteFile(t, "loadbalancer.conf", b.conf+fmt.Sprintf("  db: {hosts: [\"*.app.test/db\"], health: {type: none}, members: [\"127.0.0.1:%d\"]}\n", m.Port))

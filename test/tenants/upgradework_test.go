@@ -18,6 +18,7 @@ import (
 
 // TestWorkAcrossUpgrade: the new process knows the exports that the old one has at a member, so together they leave a worker free.
 func TestWorkAcrossUpgrade(t *testing.T) {
+	harness.Thorough(t)
 	workOutlives(t, func(j *harness.Jetway, _ context.CancelFunc) {
 		if out, err := j.Upgrade(t); err != nil {
 			t.Fatal(out, err)
@@ -27,6 +28,7 @@ func TestWorkAcrossUpgrade(t *testing.T) {
 
 // TestWorkOfClientsThatLeft: the member goes on with it, so it keeps its workers.
 func TestWorkOfClientsThatLeft(t *testing.T) {
+	harness.Thorough(t)
 	workOutlives(t, func(j *harness.Jetway, leave context.CancelFunc) {
 		leave()
 		harness.Eventually(t, "Jetway has no request", func() bool {

@@ -132,6 +132,7 @@ func TestSameRouting(t *testing.T) {
 
 // TestSameRoutingOfRandomFiles does the same for random files.
 func TestSameRoutingOfRandomFiles(t *testing.T) {
+	harness.Thorough(t)
 	harness.SingleGoroutine(t)
 	const idMax = 40
 	list, converted := tenantList(t, idMax), 0
