@@ -238,7 +238,7 @@ func (x *exchange) tryMembers(table *balancer.Table) fault {
 		x.tried[x.attempts] = e.Upstream
 		x.attempts++
 		last, sent = x.sendUntilProcessed(table, e)
-		if sent && (last == clientGone || last == responseTimeout) {
+		if sent && (last == clientGone || last == responseTimeout) && (!a.upload.started || a.upload.complete) {
 			r.decision.AbandonPlace(time.Now)
 		}
 		r.decision.ReleasePlace(last == noFault && a.wasUsual(e), time.Now)

@@ -95,6 +95,20 @@ func TestPeersEchoNoSharing(t *testing.T) {
 	}
 }
 
+// TestOtherTenantAtAPeer: the first request of a second tenant finds the cluster shared.
+func TestOtherTenantAtAPeer(t *testing.T) {
+	var a, b Cluster
+	now := int64(1000 * second)
+	b.Use(1, now)
+	a.Add(b.Report(now), now)
+	if a.Use(2, now+second); !a.IsShared(now + second) {
+		t.Error("it is not shared")
+	}
+	if a.Use(2, now+40*second); a.IsShared(now + 40*second) {
+		t.Error("it stays shared")
+	}
+}
+
 // TestWorkBesideOneTenant: a tenant uses the cluster for as long as its requests wait.
 func TestWorkBesideOneTenant(t *testing.T) {
 	harness.SingleGoroutine(t)

@@ -24,6 +24,7 @@ type Cluster struct {
 	startedAt atomic.Int64
 	// The tenant of a recent request, and its time.
 	recent, recentAt atomic.Int64
+	atPeer, atPeerAt atomic.Int64 // the same at a peer
 	sharedUntil      atomic.Int64
 	ownUntil         atomic.Int64 // the same without what peers report, which must not go back to them
 	shards           [shardCount]tenantShard
@@ -71,6 +72,9 @@ func (c *Cluster) note(id, now int64) {
 		c.share(at + lately)
 		extend(&c.ownUntil, at+lately)
 	}
+	if at := c.atPeerAt.Load(); at != 0 && c.atPeer.Load() != id && isRecent(at, now, lately) {
+		c.share(at + lately)
+	}
 	if !isRecent(at, now, noteEvery) || other && c.sharedUntil.Load() < now+lately-10*noteEvery {
 		c.recent.Store(id)
 		c.recentAt.Store(now)
@@ -112,6 +116,10 @@ func (c *Cluster) Report(now int64) (t Tenants) {
 
 // Add applies the report of a peer.
 func (c *Cluster) Add(t Tenants, now int64) {
+	if t.Recent != nil {
+		c.atPeer.Store(*t.Recent)
+		c.atPeerAt.Store(now)
+	}
 	if t.Shared || t.Recent != nil && *t.Recent != c.recent.Load() && c.recentAt.Load() != 0 {
 		c.share(now + lately)
 	}
