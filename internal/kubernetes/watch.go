@@ -238,6 +238,9 @@ func (r *Watch[T]) readPage(body io.Reader, objects map[string]T) (page listPage
 		}
 		return d.Decode(new(json.RawMessage))
 	})
+	if errors.Is(err, io.EOF) { // between two parts
+		err = io.ErrUnexpectedEOF
+	}
 	return page, err
 }
 
