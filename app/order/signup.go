@@ -146,7 +146,7 @@ func (c *Call) changeStored(edit func(*stored.Draft) error, before func(*store.B
 	if c.usesStore() {
 		confirm = store.Question{Topic: topicUsesStore, Body: []byte(*c.Book.Site.Load())}
 	}
-	c.round, err = c.Stored.Change(c, stored.Change{Confirm: confirm, By: c.By, DryRun: c.dryRun, Before: before, GivesUp: c.noteFreedName, Then: then, Edit: func(w *stored.Draft) error {
+	c.round, err = c.Stored.Change(c, stored.Change{Confirm: confirm, By: c.By, DryRun: c.dryRun, Before: before, GivesUp: c.noteFreedName, Takes: c.Book.NoteTaking, Then: then, Edit: func(w *stored.Draft) error {
 		if c.State() == Upgrading { // both processes would give out the same IDs
 			return Busy("Jetway is being upgraded;")
 		}

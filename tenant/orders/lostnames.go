@@ -20,6 +20,8 @@ const (
 	// lateLossKind has the same records as RenameKind, with the time of a peer's clock or ahead of a deletion. They count only for
 	// proofs, not for bills or orders.
 	lateLossKind = "name_lost_late"
+	// takenKind says which tenant was last renamed to a name. Its key is the hash of the name.
+	takenKind = "name_taken"
 	// aheadMax limits how long a peer with a wrong clock can keep the next tenant's tokens from counting.
 	aheadMax = time.Hour
 )
@@ -28,6 +30,7 @@ const (
 type lostNames struct {
 	renames *store.Table
 	late    *store.Table
+	taken   *store.Table
 	byHash  sync.Map // of uint64 and lostName
 
 	mu  sync.Mutex                   // guards all, and serialises changes of byHash
@@ -82,6 +85,7 @@ func (n *lostNames) addKind(s *store.Store) {
 			n.add(lossOf(next))
 		}
 	}})
+	n.taken = s.Table(store.Kind{Name: takenKind})
 	n.late = s.Table(store.Kind{Name: lateLossKind, Changed: func(_, next store.Record, _ store.Origin) {
 		if len(next.Key) >= 8 {
 			n.mu.Lock()
@@ -137,6 +141,22 @@ func (b *Book) NoteRename(oldName string, id tenant.ID) {
 	n.mu.Unlock()
 	b.NoteLostNames(lost)
 	b.noteByLatestClock(lost)
+}
+
+// NoteTaking is called before a stored tenant gets a name. A rename in a partition can lose to a rename or deletion at the other side,
+// and then no order has given the name up. So renames are noted, and the next tenant with the name makes up for the loss.
+func (b *Book) NoteTaking(name string, id tenant.ID, isRename bool) {
+	n, taking := &b.deleted.names, tenant.LostName{Hash: tenant.HashName(name), At: time.Now().UnixMilli(), ID: id}
+	next := recordOfLoss(taking)
+	next.Key = next.Key[:8]
+	last := n.taken.Get(next.Key)
+	if last.Key != "" && lossOf(last).ID != id && n.get(taking.Hash).At < last.Number {
+		b.NoteLeaving(name, lossOf(last).ID)
+	}
+	if isRename {
+		next.Number = max(next.Number, last.Number+1)
+		n.taken.Take(store.Here, next)
+	}
 }
 
 // NoteLostNames stores the losses that are not known yet.

@@ -190,6 +190,8 @@ type Change struct {
 	// GivesUp is called like Before, with each tenant that is about to free a name. What it stores is saved and shared no later
 	// than the change, but stays if that fails. May be nil.
 	GivesUp func(name string, t *Tenant)
+	// Takes is called after GivesUp and like it, with each tenant that is about to get a name. May be nil.
+	Takes func(name string, id tenant.ID, isRename bool)
 	// Then is called when the tenants are changed here, and before the others are told. May be nil.
 	Then func()
 	// Confirm is the question with which the others are told. One that answers with an error lacks the change. May be zero.
@@ -234,6 +236,9 @@ func (d *Directory) Change(ctx context.Context, c Change) (store.Round, error) {
 			if c.GivesUp != nil {
 				w.eachFreedName(c.GivesUp)
 			}
+			if c.Takes != nil {
+				w.eachNewName(c.Takes)
+			}
 			b.Add(d.table, w.records(c.By)...)
 			return nil
 		})
@@ -261,6 +266,15 @@ func (w *Draft) eachFreedName(f func(name string, t *Tenant)) {
 	for _, t := range w.tenants {
 		if was := w.d.WithID(t.ID); was.Exists() && (!t.Exists() || t.Name != was.Name) {
 			f(was.Name, t)
+		}
+	}
+}
+
+// eachNewName calls f with the tenants that the draft creates or renames.
+func (w *Draft) eachNewName(f func(name string, id tenant.ID, isRename bool)) {
+	for _, t := range w.tenants {
+		if t.Exists() && w.d.owner(claim{markName, t.Name}) != t.ID {
+			f(t.Name, t.ID, w.d.table.Get(keyOf(t.ID)).Key != "")
 		}
 	}
 }
