@@ -8,9 +8,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"jetway/balancer"
 	"jetway/internal/store"
+	"jetway/internal/store/storetest"
 	"jetway/tenant"
 	"jetway/tenant/directory"
 	"jetway/tenant/orders"
@@ -40,7 +43,13 @@ func (*batches) Problems() []string                                  { return ni
 
 // withStoredTenants starts a load balancer from a disk.
 func withStoredTenants(t *testing.T, d *batches) *Env {
-	e := &Env{Store: store.New(store.Options{}), Directory: noDirectory{}, State: func() State { return Running }, Renamed: func(string, tenant.ID) {},
+	e := storedTenantsIn(t, store.New(store.Options{}))
+	e.Store.Read(d)
+	return e
+}
+
+func storedTenantsIn(t *testing.T, s *store.Store) *Env {
+	e := &Env{Store: s, Directory: noDirectory{}, State: func() State { return Running }, Renamed: func(string, tenant.ID) {},
 		DirectoryConfig: func() *directory.Config { return &directory.Config{Store: true} }}
 	e.Book, e.Stored = orders.NewBook(e.Store), stored.New(e.Store, new(tenant.PlanNumbers))
 	e.Book.Site.Store(new(""))
@@ -51,8 +60,86 @@ func withStoredTenants(t *testing.T, d *batches) *Env {
 	if e.Router, err = balancer.NewRouter(balancer.Config{Tenants: tenants}, balancer.Options{Orders: e.Book}); err != nil {
 		t.Fatal(err)
 	}
-	e.Store.Read(d)
 	return e
+}
+
+// pair starts two peers, and returns calls at them.
+func pair(t *testing.T) (w *storetest.World, a, b *Call) {
+	w = storetest.New(t, 1, func(p *storetest.Process) { p.Value = &Call{Context: p.Ctx, Env: storedTenantsIn(t, p.Store)} })
+	first, second := w.Add("a", "", "a", "b"), w.Add("b", "", "a", "b")
+	a, b = w.Start(first).Value.(*Call), w.Start(second).Value.(*Call)
+	time.Sleep(10 * time.Second)
+	return w, a, b
+}
+
+func postTo(path string) *Op {
+	ops := signUps().Ops
+	return ops[slices.IndexFunc(ops, func(op *Op) bool { return op.Method == "POST" && strings.HasSuffix(op.Path, path) })]
+}
+
+// TestNameLostInAMerge: the tokens of a name that no order has given up count for no other tenant.
+func TestNameLostInAMerge(t *testing.T) {
+	renameTo := func(name string) func(*stored.Tenant) { return func(t *stored.Tenant) { t.Rename(name) } }
+	for _, winner := range []func(*stored.Tenant){(*stored.Tenant).Delete, renameTo("y")} {
+		for _, byRename := range []bool{false, true} {
+			synctest.Test(t, func(t *testing.T) {
+				w, a, b := pair(t)
+				change := func(c *Call, id tenant.ID, name string, edit func(*stored.Tenant)) {
+					t.Helper()
+					err := c.changeStored(func(w *stored.Draft) (err error) {
+						if edit == nil {
+							_, err = w.Create(name, id, "")
+						} else {
+							edit(w.WithID(id))
+						}
+						return err
+					}, nil, nil)
+					if time.Sleep(time.Second); err != nil {
+						t.Fatal(err)
+					}
+				}
+				change(a, 1, "acme", nil)
+				w.Isolate(w.Hosts[0])
+				change(b, 1, "", renameTo("x"))
+				change(a, 1, "", winner)
+				issued := time.Now().UnixMilli()
+				w.Heal()
+				time.Sleep(15 * time.Second)
+				if byRename {
+					change(a, 2, "bolt", nil)
+					change(a, 2, "", renameTo("x"))
+				} else {
+					change(a, 2, "x", nil)
+				}
+				taken := time.Now().UnixMilli()
+				change(b, 2, "", func(t *stored.Tenant) { t.SetPlan("gold") })
+				change(b, 2, "", renameTo("z"))
+				change(b, 2, "", renameTo("x"))
+				for _, c := range []*Call{a, b} {
+					if lost := c.Book.NameLoss("x").For(2); lost <= issued || lost >= taken {
+						t.Errorf("tokens count from %d; the old one is from %d, and a new one from %d", lost, issued, taken)
+					}
+				}
+			})
+		}
+	}
+}
+
+// TestImportNeedsAllPeers, if the store is not in use yet: only a silent one may know that a tenant of the file is deleted.
+func TestImportNeedsAllPeers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, a, _ := pair(t)
+		a.DirectoryConfig, a.Param = func() *directory.Config { return &directory.Config{} }, func(Param) string { return "" }
+		a.Body = map[string]json.RawMessage{"tenants": []byte(`[{"name": "acme", "id": 7}]`)}
+		w.Isolate(w.Hosts[0])
+		for _, isAlone := range []bool{true, false} {
+			if _, err := postTo("/stored-tenants").Run(a); (err != nil) != isAlone || a.Stored.Named("acme").Exists() == isAlone {
+				t.Errorf("it is alone: %v: %v", isAlone, err)
+			}
+			w.Heal()
+			time.Sleep(15 * time.Second)
+		}
+	})
 }
 
 // TestCrashWhileANameIsFreed: whenever the name is free, its tokens count for no other tenant. Its own keeps them if the call fails.
@@ -83,8 +170,7 @@ func TestCrashWhileANameIsFreed(t *testing.T) {
 func TestStateOnlyWithItsTenant(t *testing.T) {
 	for path, params := range map[string]map[string]string{"/tenants": {"name": "acme", "id": "7", "state": "suspended"}, "/stored-tenants": nil} {
 		disk := &batches{}
-		e, ops := withStoredTenants(t, disk), signUps().Ops
-		op := ops[slices.IndexFunc(ops, func(op *Op) bool { return op.Method == "POST" && strings.HasSuffix(op.Path, path) })]
+		e, op := withStoredTenants(t, disk), postTo(path)
 		for _, disk.isFull = range []bool{true, false} {
 			c := &Call{Context: t.Context(), Env: e, Param: func(p Param) string { return params[p.Name] }}
 			c.Body = map[string]json.RawMessage{"tenants": []byte(`[{"name": "acme", "id": 7, "state": "suspended"}]`)}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 
 	"jetway/internal/store"
@@ -137,6 +138,11 @@ func importTenants(c *Call, in *struct {
 	removed, wrong := parseLostNames("removed_names", in.Removed)
 	if err = cmp.Or(err, wrong); err != nil {
 		return nil, err
+	}
+	if !c.usesStore() && !c.dryRun { // a copy that is newer than a deletion counts as a new tenant
+		if err := c.Store.WithoutEarlier(c.Store.Ask(c, store.Question{Reach: store.OneSite})).Err(); err != nil {
+			return nil, &Refusal{http.StatusServiceUnavailable, fmt.Errorf(`%w; one of them may have deleted a tenant of this file; start it, or run "jetway peers forget"`, err)}
+		}
 	}
 	var v Imported
 	var all []*stored.Tenant
