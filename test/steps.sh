@@ -90,7 +90,7 @@ finish() {
 install_tools() {
   local missing=() tool
   install_helm || return 1
-  for tool in sqlite3 serf haproxy nginx caddy curl openssl slowhttptest dnsmasq lighttpd litmus chromium tmux rpm logrotate debootstrap runsc; do
+  for tool in sqlite3 serf haproxy nginx caddy curl openssl slowhttptest dnsmasq lighttpd litmus chromium tmux rpm logrotate debootstrap runsc brotli zstd; do
     PATH=$PATH:/usr/sbin:/sbin command -v "$tool" >/dev/null || missing+=("$tool")
   done
   for tool in keepalived:keepalived systemctl:systemd nft:nftables ip:iproute2 apache2:apache2-bin aws:awscli certutil:libnss3-tools knotd:knot gtlsclient:ngtcp2-client; do
