@@ -2,7 +2,10 @@ package proxy
 
 import (
 	"fmt"
+	"io"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync"
 	"testing"
@@ -161,6 +164,38 @@ func TestClosedWithoutResponse(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestSessionOfDyingMember: its other idle connections are no sign of life, so another member gets the request.
+func TestSessionOfDyingMember(t *testing.T) {
+	const idle = 3
+	s := newSticky(t, balancer.Affinity{Mode: balancer.AffinityCookie})
+	var arrived, clients sync.WaitGroup
+	arrived.Add(idle)
+	var member *httptest.Server
+	member = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case "/together":
+			arrived.Done()
+			arrived.Wait()
+		case "/last":
+			member.Listener.Close()
+			panic(http.ErrAbortHandler)
+		}
+		io.WriteString(w, "m0")
+	}))
+	defer member.Close()
+	s.list[0].HTTP = uint16(member.Listener.Addr().(*net.TCPAddr).Port)
+	s.router.SetMembers(s.list)
+	first := s.get("/", "")
+	for first.member != "m0" {
+		first = s.get("/", "")
+	}
+	for range idle {
+		clients.Go(func() { s.get("/together", first.set) })
+	}
+	clients.Wait()
+	s.want("status", s.get("/last", first.set).status, 200)
 }
 
 // TestCookieModeAlone: if only one member is left, it does not get an old

@@ -79,6 +79,8 @@ func (a *attempt) begin(r *request, w *response) {
 // reports whether the member may have received part of the request.
 func (a *attempt) run(e *balancer.Endpoint, first bool) (f fault, sent bool) {
 	r := a.request
+	// Only a new connection tells whether a member that has just failed is still there.
+	forceNew := !first && a.endpoint == e && !a.notProcessed
 	a.endpoint, r.phase, a.notProcessed = e, phaseConnect, false
 	p := e.ConnPool.(*endpointPool)
 	if !r.complete {
@@ -101,7 +103,7 @@ func (a *attempt) run(e *balancer.Endpoint, first bool) (f fault, sent bool) {
 		a.beginSpan()
 		defer a.endSpan(&f)
 	}
-	for forceNew := false; ; forceNew = true {
+	for ; ; forceNew = true {
 		if f := a.connect(p, forceNew); f != noFault {
 			return f, sent
 		}
