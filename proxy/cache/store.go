@@ -168,7 +168,7 @@ func (s *Store) release(name string, n int64) {
 func (s *Store) releaseLocked(name string, n int64) {
 	s.budget.ReleaseMemory(n)
 	s.countLocked(name, -n)
-	if s.garbage += n; s.garbage > s.size/garbageShare/2 {
+	if s.garbage += n; s.garbage > s.size/garbageShare/4 { // more comes while it runs
 		s.collectLocked()
 	}
 }
