@@ -133,6 +133,17 @@ func TestPostgres(t *testing.T) {
 			t.Errorf("the pages have %d of %d", len(again), seen)
 		}
 	})
+	t.Run("large records come in small pages", func(t *testing.T) {
+		db, large := open(t, pg, "large", ""), strings.Repeat("x", pageBytes/4)
+		at := expect(t, db, "", "")
+		for i := range 10 {
+			write(t, db, "", at, row(fmt.Sprint(i), large))
+		}
+		page, err := db.Read(t.Context(), "", at)
+		if rest, _ := readAll(t, db, "", page.Position); err != nil || len(page.Rows) != 4 || !page.HasMore || len(rest) != 6 {
+			t.Errorf("%d records, and then %d: %v", len(page.Rows), len(rest), err)
+		}
+	})
 	t.Run("a later release migrates the tables, and the earlier one refuses them", func(t *testing.T) {
 		old, next := open(t, pg, "versions", ""), open(t, pg, "versions", "")
 		at := expect(t, old, "", "")

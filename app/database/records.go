@@ -44,6 +44,9 @@ func (db *DB) List(ctx context.Context) (records [][]byte, err error) {
 	return records, err
 }
 
+// pageBytes ends a page of large records, so that it arrives within the time of one call.
+const pageBytes = 2 << 20
+
 // Read implements store.Database. At rest, it reads one number. Another run can have the same one, so that is noticed
 // at the next Write, or after runCheckEvery.
 func (db *DB) Read(ctx context.Context, site string, after store.Position) (page store.Page, err error) {
@@ -67,7 +70,8 @@ func (db *DB) Read(ctx context.Context, site string, after store.Position) (page
 		return page, nil
 	}
 	var last int64
-	read := func(which string, args ...any) (n int, err error) { // the row without a kind proves the run
+	size := 0
+	read := func(query string, args ...any) (n int, err error) { // the row without a kind proves the run
 		isInRun := false
 		err = each(ctx, db.orders, func(rows *sql.Rows) error {
 			var r store.Row
@@ -77,21 +81,23 @@ func (db *DB) Read(ctx context.Context, site string, after store.Position) (page
 				isInRun = true
 				return err
 			}
-			if n, last = n+1, max(last, change); !db.isSecret(r.Kind) || db.secrets.open(&r, key) {
+			if n, last, size = n+1, max(last, change), size+len(r.Record); !db.isSecret(r.Kind) || db.secrets.open(&r, key) {
 				page.Rows = append(page.Rows, r)
 			}
 			return nil
 		}, `SELECT '', ''::bytea, '', ''::bytea, 0::bigint FROM jetway_schema s WHERE `+runSQL+` = $1
-			UNION ALL (SELECT kind, key, site, record, change FROM jetway_records WHERE reach IN ($2, '`+allSites+`') AND `+which+`)`, append([]any{h.run, site}, args...)...)
+			UNION ALL (SELECT kind, key, site, record, change FROM `+query+`)`, append([]any{h.run, site}, args...)...)
 		if err == nil && !isInRun {
 			err = errOtherRun
 		}
 		return n, err
 	}
-	n, err := read(`change > $3 AND change <= $4 ORDER BY change LIMIT $5`, after.Change, h.change, store.RowsMax)
-	if page.HasMore = n == store.RowsMax; err == nil && page.HasMore {
+	const ofSite = `jetway_records WHERE reach IN ($2, '` + allSites + `')`
+	n, err := read(`(SELECT *, sum(octet_length(record)) OVER (ORDER BY change) - octet_length(record) AS before FROM `+ofSite+`
+		AND change > $3 AND change <= $4 ORDER BY change LIMIT $5) page WHERE before < $6`, after.Change, h.change, store.RowsMax, pageBytes)
+	if page.HasMore = n == store.RowsMax || size >= pageBytes; err == nil && page.HasMore {
 		page.Change = last
-		_, err = read(`goes_first`)
+		_, err = read(ofSite + ` AND goes_first`)
 	}
 	return page, err
 }
