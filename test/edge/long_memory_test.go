@@ -42,7 +42,7 @@ func TestLongIdleConnections(t *testing.T) {
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &own); err != nil {
 		t.Fatal(err)
 	}
-	n := min(20000, allowed-10, int(own.Cur)-200)
+	n := min(20000, allowed-allowed/16-10, int(own.Cur)-200) // near the limit, idle connections close early
 	conns := make([]net.Conn, 0, n)
 	closeAll := func() {
 		for _, c := range conns {
