@@ -64,6 +64,21 @@ func strangerGets(s *site) (statuses []int) {
 	return statuses
 }
 
+// withoutCaution takes those refusals out of statuses that only a redirect to itself has caused. Jetway refuses there
+// whatever the login behind it would say, and also for a domain with the weight 0.
+func (s guardedScene) withoutCaution(t *testing.T, statuses []int) []int {
+	n := len(s.rules)
+	s.rules = slices.DeleteFunc(slices.Clone(s.rules), func(rule string) bool { return strings.Contains(rule, "redirect_to") })
+	if len(s.rules) < n && slices.Contains(statuses, 403) {
+		for i, direct := range strangerGets(start(t, plan{services: s.String()})) {
+			if statuses[i] == 403 && direct == 200 {
+				statuses[i] = direct
+			}
+		}
+	}
+	return statuses
+}
+
 func letsIn(before, after []int) bool {
 	for i := range before {
 		if (before[i] == 401 || before[i] == 403) && after[i] == 200 {
@@ -104,7 +119,7 @@ func TestNoProtectionVanishesSilently(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			scene := newGuardedScene(t, seed)
 			was, old := scene.String(), start(t, plan{services: scene.String()})
-			before, added := strangerGets(old), ""
+			before, added := scene.withoutCaution(t, strangerGets(old)), ""
 			switch i := scene.IntN(len(scene.rules)); scene.IntN(6) {
 			case 0:
 				scene.guards[scene.IntN(3)] = scene.guard()
