@@ -105,7 +105,8 @@ func (db *DB) Files(ctx context.Context, s usage.Selection) (list []usage.Stored
 func (db *DB) Rows(ctx context.Context, s usage.Selection, add func(*usage.Row)) error {
 	which, args := selectionSQL, argumentsOf(&s)
 	if s.Tenant != nil {
-		which, args = which+` AND (tenant = $7 OR $8::bigint > 0 AND tenant_id IN (0, $8))`, append(args, *s.Tenant, s.TenantID)
+		which += ` AND (tenant = $7 OR $8::bigint > 0 AND (tenant_id IN (0, $8) OR tenant = ANY ($9::text[])))`
+		args = append(args, *s.Tenant, s.TenantID, append(pq.StringArray{}, s.Names...))
 	}
 	return each(ctx, db.usage, func(rows *sql.Rows) error {
 		var r usage.Row

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"jetway/internal/store"
@@ -131,10 +132,24 @@ func (c *collector) isFull(source string) bool {
 	return c.Refusal != ""
 }
 
+// wants reports whether a record can be of the tenant of the query, or can decide whose another one is.
+func (c *collector) wants(r *Record) bool {
+	switch q := &c.Query; {
+	case q.Tenant == nil, *q.Tenant == r.Tenant, slices.Contains(q.Names, r.Tenant):
+		return true
+	case q.Who.ID <= 0:
+		return false
+	case r.TenantID != 0:
+		return r.owner() == ownerOf(q.Who)
+	default:
+		return q.Names == nil || c.wasLostBy(r.Tenant, q.Who.ID, q.From.UnixMilli())
+	}
+}
+
 // add takes a record if the query wants it. at is line.at.
 func (c *collector) add(r *Record, at int64) {
 	q := &c.Query
-	if q.Tenant != nil && *q.Tenant != r.Tenant && (q.Who.ID <= 0 || r.TenantID != 0 && r.owner() != ownerOf(q.Who)) { // one without an ID can have a former name
+	if !c.wants(r) {
 		return
 	}
 	if c.all == nil {

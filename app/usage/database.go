@@ -64,8 +64,9 @@ type Selection struct {
 	Folders, NotFolders []string
 	Site, Stem          string
 	From, To            time.Time
-	// Tenant selects the rows with this name. With a TenantID, also those with that ID or with none.
+	// Tenant selects the rows with this name. With a TenantID, also those with that ID, with none, or with one of Names.
 	Tenant   *string
+	Names    []string
 	TenantID int64
 }
 

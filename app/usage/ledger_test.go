@@ -1,6 +1,7 @@
 package usage
 
 import (
+	"context"
 	"encoding/json"
 	"maps"
 	"math/rand/v2"
@@ -272,6 +273,79 @@ func TestFolderKnowsDeletions(t *testing.T) {
 		r, err := ReadFolder(filepath.Join(p.StateDir, Folder), Query{})
 		if err != nil || len(r.Sums) != 2 || slices.ContainsFunc(r.Sums, func(s Sum) bool { return s.TenantID == 2 && s.Requests != 1 }) {
 			t.Errorf("%v %+v", err, r.Sums)
+		}
+	})
+}
+
+// billOf returns the requests in the bill of one tenant by its names, and what this load balancer answers for that.
+func (p *process) billOf(t *testing.T, name string, id tenant.ID) (bill map[string]uint64, answered []Record) {
+	t.Helper()
+	peer, bill := begin(t, "z", t.TempDir(), p.cfg), map[string]uint64{}
+	defer peer.stop()
+	connect(p, peer)
+	peer.Handle(askUsage, func(ctx context.Context, question []byte) ([]byte, error) {
+		var own part
+		body, _ := p.answerUsage(ctx, question)
+		json.Unmarshal(body, &own)
+		answered = append(answered, own.Records...)
+		return []byte("{}"), nil
+	})
+	r, err := p.Usage(t.Context(), Query{From: time.Now().Truncate(time.Hour), Tenant: &name, Who: tenant.Who{ID: id}, Records: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, s := range r.Sums {
+		bill[s.Tenant] += s.Requests
+	}
+	return bill, answered
+}
+
+// TestRenameBesideTenantWithoutID: a database does not say when a name changes hands.
+func TestRenameBesideTenantWithoutID(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := begin(t, "lb", t.TempDir(), Config{Period: time.Hour, Keep: time.Hour})
+		p.serve("volt", 5) // an earlier one
+		p.ids.Store("bolt", tenant.ID(1))
+		p.serve("bolt", 1)
+		p.ids.Store("volt", tenant.ID(1))
+		p.ids.Delete("bolt")
+		p.serve("volt", 2)
+		p.serve("bolt", 7)
+		billed := map[int64]uint64{}
+		for _, s := range p.usage(t, "", "").Sums {
+			billed[s.TenantID] += s.Requests
+		}
+		if !maps.Equal(billed, map[int64]uint64{0: 12, 1: 3}) {
+			t.Errorf("the bill of all has %v", billed)
+		}
+		if bill, _ := p.billOf(t, "volt", 1); !maps.Equal(bill, map[string]uint64{"bolt": 1, "volt": 2}) {
+			t.Errorf("the bill of the renamed tenant has %v", bill)
+		}
+	})
+}
+
+// TestBillOfOneTenant: it has the lines that the bill of all gives to this tenant, and needs no records of strangers.
+func TestBillOfOneTenant(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var book *orders.Book
+		p := beginWithRenames(t, t.TempDir(), Config{Period: time.Hour, Keep: time.Hour}, &book)
+		for _, name := range []string{"stranger", "acme", "bolt", "core"} {
+			p.serve(name, 10)
+		}
+		for _, has := range []struct {
+			name string
+			id   tenant.ID
+		}{{"acme", 1}, {"core", 3}, {"core", 4}} {
+			p.ids.Store(has.name, has.id)
+			p.serve(has.name, 1)
+		}
+		time.Sleep(2 * flushEvery)
+		book.NoteRename("bolt", 2)
+		for id, want := range map[tenant.ID]map[string]uint64{1: {"acme": 11}, 2: {"bolt": 10}, 4: {"core": 1}} {
+			bill, answered := p.billOf(t, "renamed", id)
+			if !maps.Equal(bill, want) || slices.ContainsFunc(answered, func(r Record) bool { return want[r.Tenant] == 0 }) {
+				t.Errorf("tenant %d has %v, want %v; the answers have %+v", id, bill, want, answered)
+			}
 		}
 	})
 }

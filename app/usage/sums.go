@@ -24,6 +24,8 @@ type Query struct {
 	Tenant   *string    // nil: all
 	Who      tenant.Who `json:",omitzero"` // that has this name; zero: nobody has
 	Records  bool       // the records themselves, instead of their sums
+	// Names are those that Who has had in this time; nil: it can have had any. Usage sets them.
+	Names []string `json:",omitempty"`
 	// Run is that of a database. One who can give it all its usage does that, and answers without numbers.
 	Run string `json:",omitempty"`
 }
@@ -129,7 +131,25 @@ func NewQuery(from, to string, now time.Time) (q Query, err error) {
 }
 
 // Usage returns the usage of all load balancers. The error says what is wrong with q.
-func (k *Keeper) Usage(ctx context.Context, q Query) (r Result, err error) {
+func (k *Keeper) Usage(ctx context.Context, q Query) (Result, error) {
+	if q.Tenant == nil {
+		return k.usageOfNames(ctx, q)
+	}
+	// A customer can ask this, so the records of other tenants must not come into memory. Only its own tell its former names.
+	q.Names = []string{*q.Tenant}
+	r, err := k.usageOfNames(ctx, q)
+	for _, s := range r.Sums {
+		if !slices.Contains(q.Names, s.Tenant) {
+			q.Names = append(q.Names, s.Tenant)
+		}
+	}
+	if err != nil || len(q.Names) == 1 {
+		return r, err
+	}
+	return k.usageOfNames(ctx, q)
+}
+
+func (k *Keeper) usageOfNames(ctx context.Context, q Query) (r Result, err error) {
 	askOnce := func() []standby.Answer {
 		question, _ := json.Marshal(q) // never fails for the times of NewQuery
 		own := standby.Answer{Name: k.Name, Node: k.Node}

@@ -69,6 +69,17 @@ func (h history) isLostSince(name string, from int64) bool {
 	return is
 }
 
+// wasLostBy reports whether a tenant has lost a name from a time on.
+func (h history) wasLostBy(name string, id tenant.ID, from int64) bool {
+	for {
+		loss, has := h.lossSince(name, from)
+		if !has || loss.ID == id {
+			return has
+		}
+		from = loss.At + 1
+	}
+}
+
 // hasKept reports whether no other tenant than o has lost a name from a time on. o can have got it back.
 func (h history) hasKept(name string, o owner, from int64) bool {
 	for {
@@ -83,20 +94,26 @@ func (h history) hasKept(name string, o owner, from int64) bool {
 // adopter finds the tenants of the usage without an ID in one bill. So an upgrade divides no bill.
 type adopter struct {
 	history
-	from  int64              // of the bill
-	named map[string][]owner // for each name with such usage, the tenants that have lines under it
+	from    int64              // of the bill
+	named   map[string][]owner // for each name with such usage, the tenants that have lines under it
+	renamed map[owner]bool     // those with lines under several names
 }
 
 // newAdopter needs the lines with an owner, and the sums without one.
 func newAdopter(h history, q *Query, t tally, sums []timedSum) adopter {
-	a := adopter{h, q.From.UnixMilli(), map[string][]owner{}}
+	a := adopter{h, q.From.UnixMilli(), map[string][]owner{}, map[owner]bool{}}
 	for i := range sums {
 		a.named[sums[i].Tenant] = nil
 	}
+	names := map[owner]string{}
 	for p := range t {
 		if list, has := a.named[p.tenant]; has && !slices.Contains(list, p.owner) {
 			a.named[p.tenant] = append(list, p.owner)
 		}
+		if name, has := names[p.owner]; has && name != p.tenant && p.id != 0 {
+			a.renamed[p.owner] = true
+		}
+		names[p.owner] = p.tenant
 	}
 	return a
 }
@@ -113,6 +130,8 @@ func (a adopter) whose(name string, from, until int64) owner {
 		if len(list) == 0 && loss.IsRename {
 			return owner{id: loss.ID.Public()}
 		}
+	} else if len(list) == 1 && a.renamed[list[0]] { // before or after it, a tenant without an ID can have had the name
+		return owner{}
 	}
 	if len(list) != 1 || list[0].since >= from {
 		return owner{}
