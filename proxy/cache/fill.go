@@ -276,7 +276,7 @@ func (s *Store) isGone(e *entry) bool {
 // renew makes v.entry one with the headers of a 304 (RFC 9111, 3.2), and stores it if they allow this.
 func (v *Visit) renew(update *http1.Response, now time.Time) {
 	old := v.entry
-	e := &entry{key: old.key, hash: old.hash, context: old.context, owner: old.owner, shared: old.shared, encoding: old.encoding, body: old.body}
+	e := &entry{alias: old.alias, key: old.key, hash: old.hash, context: old.context, owner: old.owner, shared: old.shared, encoding: old.encoding, body: old.body}
 	var h http1.Response
 	new(http1.ResponseParser).Parse(&h, slices.Concat(old.head, []byte("\r\n"))) // it was valid before
 	var news []http1.Field

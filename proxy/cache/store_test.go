@@ -143,3 +143,34 @@ func TestPurge(t *testing.T) {
 		}
 	}
 }
+
+// TestWriteRemovesRenewedEntry: a write at the target of an own host also reaches an entry that a member has confirmed.
+func TestWriteRemovesRenewedEntry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := NewStore(&surroundings{limit: 1 << 20})
+		s.Resize(1 << 20)
+		f := func(status string, want Result) {
+			t.Helper()
+			var request http1.Request
+			var h http1.Response
+			request.Parse([]byte("GET /a HTTP/1.1\r\nHost: acme.test\r\n\r\n"), &http1.Rules{FieldsMax: 10})
+			new(http1.ResponseParser).Parse(&h, []byte("HTTP/1.1 "+status+"\r\nCache-Control: max-age=60\r\nETag: \"1\"\r\nContent-Length: 0\r\n\r\n"))
+			v := &Visit{Request: Request{Store: s, Options: &Options{}, Head: &request, Path: request.Path, Tenant: []byte("acme"), Sender: &surroundings{},
+				RoutedHost: []byte("acme.app.test"), RoutedPath: request.Path, Client: netip.IPv6Loopback(), Now: time.Now()}}
+			defer v.End(true)
+			v.Begin()
+			if v.Conditions(func(_, _ string) {}); v.Result < Hit && !v.Replace(&h) {
+				v.Receive(&h, len(h.Fields))
+			}
+			if v.Result != want {
+				t.Errorf("%v, want %v", v.Result, want)
+			}
+		}
+		f("200 OK", Miss)
+		time.Sleep(2 * time.Minute)
+		f("304 Not Modified", Revalidated)
+		f("200 OK", Hit)
+		s.NoteWrite([]byte("acme"), []byte("acme.app.test"), "", []byte("/a"))
+		f("200 OK", Miss)
+	})
+}
