@@ -84,6 +84,8 @@ func (k *orderKeeper) isPast(name string, who tenant.Who) bool {
 		return now.ID != 0 && now != who || k.book.LastDeletedAt(name, who.ID) > who.Since
 	case now.ID < 0:
 		return now.Since != 0
+	case now.ID > 0:
+		return k.book.LastDeletedAt(name, 0) != 0
 	}
 	return time.Since(time.UnixMilli(k.book.LastDeletedAt(name, 0))) < meter.HistoryMinutes*time.Minute
 }
