@@ -124,6 +124,11 @@ func (a *configComparison) loadBefore(c *cobra.Command) (*diff.Side, error) {
 	if err != nil {
 		return nil, err
 	}
+	if cfg.Tenants.Directory.Store {
+		if err := a.client.addStoredHosts(c.Context(), entries); err != nil { // the file may be what lets it reach its peers
+			fmt.Fprintf(c.ErrOrStderr(), "own hosts are not compared: %v\n", err)
+		}
+	}
 	list, err := tenant.NewList(entries, new(tenant.PlanNumbers))
 	if err != nil {
 		return nil, fmt.Errorf("cannot use the tenants that the running Jetway knows: %w", err)
@@ -146,6 +151,22 @@ func (cl *client) knownTenants(ctx context.Context) ([]tenant.Entry, error) {
 		return nil, fmt.Errorf("invalid list of tenants from the admin API: %w", err)
 	}
 	return f.Entries, nil
+}
+
+// addStoredHosts gives the tenants their own hosts, which the list of known ones lacks.
+func (cl *client) addStoredHosts(ctx context.Context, entries []tenant.Entry) error {
+	hosts := map[string]string{}
+	err := cl.eachStoredPage(ctx, func(page *order.StoredTenants) {
+		for _, t := range page.Tenants {
+			if t.Hosts != nil {
+				hosts[t.Name] = cellOfHosts(*t.Hosts)
+			}
+		}
+	})
+	for i := range entries {
+		entries[i].Hosts = hosts[entries[i].Name]
+	}
+	return err
 }
 
 // loadAfter returns the configuration of the file. If it has a tenant directory

@@ -219,3 +219,11 @@ func TestNoTenantGetsTheAddressOfAnother(t *testing.T) {
 	b.mustRun(t, "reload")
 	contains(t, b.call("PUT", "/tenants/eve/hosts/acme.app.test?target=app.test", "").Error, "is the address of the tenant name acme")
 }
+
+func TestCheckNamesLostHostsOfTheStore(t *testing.T) {
+	harness.Parallel(t)
+	b := start(t, 1, options{})[0]
+	b.mustRun(t, "tenants", "add", "acme", "--hosts", "shop.acme.test=acme.app.test")
+	b.WriteFile(t, "new.conf", strings.ReplaceAll(b.conf, "app.test", "new.test"))
+	contains(t, b.mustRun(t, "check", "-c", "new.conf", "--against", "live"), "no longer reach their tenant: shop.acme.test of acme")
+}

@@ -172,6 +172,7 @@ func Compare(before, after *Side) *Changes {
 	d.compareReleases(before, after)
 	d.compareFilters(before, after)
 	d.compareAccess(before, after)
+	d.compareNetworks(before, after, names)
 	d.compareOwnHosts(before, after)
 	d.compareMembers(before, after)
 	d.compareSessions(before, after)

@@ -95,23 +95,46 @@ func lostNetworks(old, next *config.Tenants) (losses []string) {
 		losses = append(losses, "tenants: without settings_column, their own allow_from, limits and quotas no longer count")
 	}
 	for _, was := range old.Plans {
-		if len(was.AllowFrom) == 0 || was.AllowFromDryRun {
-			continue
-		}
-		var is tenant.Plan
+		var is *tenant.Plan
 		if at := slices.IndexFunc(next.Plans, func(p tenant.Plan) bool { return p.Name == was.Name }); at >= 0 {
-			is = next.Plans[at]
+			is = &next.Plans[at]
 		}
-		isNew := func(n netip.Prefix) bool {
-			return !slices.ContainsFunc(was.AllowFrom, func(o netip.Prefix) bool { return o.Bits() <= n.Bits() && o.Contains(n.Addr()) })
-		}
-		if len(is.AllowFrom) == 0 || is.AllowFromDryRun {
+		switch {
+		case !allowsMore(&was, is):
+		case !keepsOut(is):
 			losses = append(losses, "plan "+was.Name+": allow_from no longer keeps clients out")
-		} else if slices.ContainsFunc(is.AllowFrom, isNew) {
+		default:
 			losses = append(losses, "plan "+was.Name+": allow_from has changed, so it can let other clients in")
 		}
 	}
 	return losses
+}
+
+// keepsOut reports whether a plan, which can be nil, refuses some clients.
+func keepsOut(p *tenant.Plan) bool { return p != nil && len(p.AllowFrom) > 0 && !p.AllowFromDryRun }
+
+// allowsMore reports whether the next plan lets a client in that the old one does not. Both can be nil.
+func allowsMore(old, next *tenant.Plan) bool {
+	isNew := func(n netip.Prefix) bool {
+		return !slices.ContainsFunc(old.AllowFrom, func(o netip.Prefix) bool { return o.Bits() <= n.Bits() && o.Contains(n.Addr()) })
+	}
+	return keepsOut(old) && (!keepsOut(next) || slices.ContainsFunc(next.AllowFrom, isNew))
+}
+
+// compareNetworks names the tenants that lose allowed networks by another plan or their own settings. lostNetworks has the others.
+func (d *Changes) compareNetworks(before, after *Side, names []string) {
+	var lost []string
+	old, next := before.table.Tenants(), after.table.Tenants()
+	for _, name := range slices.AppendSeq(slices.Clip(names), old.NamesInPlans()) {
+		was, is := old.Peek(name), next.Peek(name)
+		isRefused := is.Outcome == tenant.Inactive || is.Outcome == tenant.Unknown && next.RefuseUnknown()
+		if !isRefused && allowsMore(old.Terms(&was), next.Terms(&is)) && (was.Own != nil || is.Own != nil || old.PlanName(name, was.Plan) != next.PlanName(name, is.Plan)) {
+			lost = append(lost, name)
+		}
+	}
+	if slices.Sort(lost); lost != nil {
+		d.Losses = append(d.Losses, "the allow_from of these tenants has changed, so it can let other clients in: "+fewOf(slices.Compact(lost)))
+	}
 }
 
 // lostClientCerts names the listeners that let in clients whom a demand for certificates has kept out. A new listener counts if all
@@ -235,7 +258,7 @@ func (g *hostGroup) noteLosses() {
 func (d *Changes) compareOwnHosts(before, after *Side) {
 	var lost []string
 	were, are, next := clustersByKey(before.cfg), clustersByKey(after.cfg), after.List.Hosts(before.List.Hosts(nil))
-	for old := range cmp.Or(before.List.Hosts(nil), next).All() { // a running Jetway does not tell its own hosts
+	for old := range cmp.Or(before.List.Hosts(nil), next).All() { // a running Jetway tells only those of the store
 		if own := next.Find(old.Host); before.serves(old, were) && (own == nil || own.Tenant != old.Tenant || !after.serves(own, are)) {
 			lost = append(lost, old.Host+" of "+old.Tenant)
 		}
@@ -243,6 +266,9 @@ func (d *Changes) compareOwnHosts(before, after *Side) {
 	slices.Sort(lost)
 	if lost != nil {
 		d.Losses = append(d.Losses, "these own hosts no longer reach their tenant: "+fewOf(lost))
+	}
+	if after.cfg.Tenants.OwnHosts.Proof && !before.cfg.Tenants.OwnHosts.Proof {
+		d.Losses = append(d.Losses, "own hosts without a certificate from acme stop until they are proved")
 	}
 }
 

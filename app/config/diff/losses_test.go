@@ -117,3 +117,40 @@ func TestLostNetworks(t *testing.T) {
 	f(plan+"}}", "plans: {q: {}}", "no longer keeps clients out")
 	f(directory+", settings_column: s}", directory+"}", "without settings_column")
 }
+
+// TestLossesOfTenants: they can come from another plan or entry, although no list of networks and no host changes.
+func TestLossesOfTenants(t *testing.T) {
+	side := func(keys, plan, settings string) *Side {
+		t.Helper()
+		c, err := config.Parse("f", []byte(`{loadbalancer: {listeners: [{address: ":80"}]}, services: {app: {hosts: ["*.a.test"], members: [127.0.0.1:1]}},
+tenants: {identify: [{host: "{tenant}.a.test"}], directory: {file: t.csv, settings_column: s}, `+keys+`}}`), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		list, err := tenant.NewList([]tenant.Entry{{Name: "acme", ID: 1, Hosts: "acme.test=acme.a.test"}, {Name: "bank", ID: 2, Plan: plan, Settings: settings}}, new(tenant.PlanNumbers))
+		if err != nil {
+			t.Fatal(err)
+		}
+		s, err := NewSide(c, list)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return s
+	}
+	f := func(before, after *Side, want string) {
+		t.Helper()
+		if got := Compare(before, after).Losses; len(got) != min(len(want), 1) || !strings.Contains(strings.Join(got, "")+"$", want) {
+			t.Errorf("%q, want %q", got, want)
+		}
+	}
+	const plans, own = "plans: {open: {}, closed: {allow_from: [10.0.0.0/8]", "allow_from=10.0.0.0/8"
+	open, closed := side(plans+"}}", "open", ""), side(plans+"}}", "closed", "")
+	f(open, closed, "")
+	f(closed, open, "can let other clients in: bank$")
+	f(closed, side(plans+"}}", "open", own), "")
+	f(side(plans+"}}", "open", own), open, "can let other clients in: bank$")
+	f(closed, side(plans+"}}", "closed", "allow_from=10.0.0.0/7"), "can let other clients in: bank$")
+	f(side(plans+", tenants: [acme, listed]}}", "", ""), open, "can let other clients in: acme, listed$")
+	f(closed, side("plans: {closed: {}}", "closed", ""), "plan closed: allow_from no longer")
+	f(open, side(plans+"}}, own_hosts: {proof: true}", "open", ""), "stop until they are proved")
+}
