@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 
+	"jetway/proxy/cache"
 	"jetway/proxy/http1"
 	"jetway/tenant"
 	"jetway/tenant/meter"
@@ -126,6 +127,10 @@ func (a *attempt) takeAmounts() {
 		return is
 	})
 	isAnnounced := h.DropAnnouncement(amountsHeader)
+	if isFinal && r.goesElsewhere() && cache.IsHit(h) {
+		r.endAmounts(0, true)
+		return
+	}
 	if !isFinal || !r.takesAmounts() || r.goesElsewhere() && h.Site() != nil {
 		return
 	}

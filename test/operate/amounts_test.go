@@ -81,16 +81,8 @@ services:
 	has("TOKENS", "tenants", "top", "--by", "time")
 }
 
-// TestAmountsOfAnotherSite: the site with the client bills them, and the client sees none.
-func TestAmountsOfAnotherSite(t *testing.T) {
-	harness.Thorough(t)
-	t.Parallel()
-	member := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set("Jetway-Amounts", "tokens=3")
-		w.Header().Set(http.TrailerPrefix+"Jetway-Amounts", "tokens=40")
-		io.WriteString(w, "text")
-	}))
-	defer member.Close()
+// startFarAndNear starts two sites. Only the first one has a member for far.test.
+func startFarAndNear(t *testing.T, member *httptest.Server) (far, near site) {
 	links, key := [2]int{harness.FreePort(t), harness.FreePort(t)}, run(t, 0, "keygen", "peer")
 	boot := func(i int, domain string) site {
 		port := harness.FreePort(t)
@@ -104,12 +96,50 @@ func TestAmountsOfAnotherSite(t *testing.T) {
 membership: {static: [{id: a, domain: %s, host: 127.0.0.1, http: %d}]}
 tenants: {directory: {file: tenants.csv}, amounts: [tokens]}
 services:
-  far: {hosts: [far.test], domains: {far: {}}}
+  far: {hosts: [far.test], cache: true, rules: [{path_prefix: /, cost: 5}], domains: {far: {}}}
   near: {hosts: [near.test], domains: {near: {}}}
 `, i, port, harness.FreePort(t), links[0], links[1], links[i], domain, member.Listener.Addr().(*net.TCPAddr).Port),
 			harness.WithFile("site.key", key), harness.WithFile("tenants.csv", "acme,42\n")), port: port}
 	}
-	far, near := boot(1, "far"), boot(0, "near")
+	return boot(1, "far"), boot(0, "near")
+}
+
+// TestHitAtAnotherSiteCostsNothing: the site with the client bills the cost of a rule, but only the other one has the cache.
+func TestHitAtAnotherSiteCostsNothing(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	var asked atomic.Int64
+	member := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if w.Header().Set("Cache-Control", "max-age=600"); r.URL.Path == "/t/acme/" {
+			asked.Add(1)
+		}
+	}))
+	defer member.Close()
+	_, near := startFarAndNear(t, member)
+	served := int64(0)
+	harness.Eventually(t, "the other site has had hits", func() bool {
+		if near.ask(t, "GET /t/acme/ HTTP/1.1\r\nHost: far.test\r\n\r\n").Status == 200 {
+			served++
+		}
+		return served > asked.Load()+2
+	})
+	bill := run(t, 0, "usage", "--from", "2020-01", "-o", "json", "--admin", "unix:"+near.Socket())
+	if !strings.Contains(bill, fmt.Sprintf(`"cost": %d`+"\n", 5*asked.Load())) {
+		t.Errorf("the member has had %d requests, and the bill is %s", asked.Load(), bill)
+	}
+}
+
+// TestAmountsOfAnotherSite: the site with the client bills them, and the client sees none.
+func TestAmountsOfAnotherSite(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	member := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Jetway-Amounts", "tokens=3")
+		w.Header().Set(http.TrailerPrefix+"Jetway-Amounts", "tokens=40")
+		io.WriteString(w, "text")
+	}))
+	defer member.Close()
+	far, near := startFarAndNear(t, member)
 	harness.Eventually(t, "the other site serves", func() bool {
 		conn, err := net.Dial("tcp", harness.Loopback(near.port))
 		if err != nil {
