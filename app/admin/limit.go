@@ -113,13 +113,18 @@ func (s *Server) servePublic(next http.Handler, w http.ResponseWriter, r *http.R
 	advance := time.Duration(s.publicCost.Load())
 	s.publicCPU.take(advance.Seconds())
 	s.publicCPU.awaitRepaid(r.Context())
+	cost := serveMeasured(next, w, r)
+	s.publicCPU.take((cost - advance).Seconds())
+	s.publicCost.Store(int64(max(cost, advance-advance/8)))
+}
+
+// serveMeasured returns the CPU time of a response.
+func serveMeasured(next http.Handler, w http.ResponseWriter, r *http.Request) time.Duration {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	before := threadCPUTime()
 	next.ServeHTTP(w, r)
-	cost := threadCPUTime() - before
-	s.publicCPU.take((cost - advance).Seconds())
-	s.publicCost.Store(int64(max(cost, advance-advance/8)))
+	return threadCPUTime() - before
 }
 
 func threadCPUTime() time.Duration {

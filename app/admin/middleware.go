@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	stdlog "log"
 	"net"
 	"net/http"
@@ -79,6 +80,10 @@ func (s *Server) protect(next http.Handler) http.Handler {
 			s.servePublic(next, w, r)
 			return
 		}
+		if who.scope == order.ScopeOneTenant && changesNothing(r) {
+			s.tenantReaders.pay(&who, serveMeasured(next, w, r))
+			return
+		}
 		if changesNothing(r) {
 			next.ServeHTTP(w, r)
 			return
@@ -144,6 +149,10 @@ func (s *Server) authorize(r *http.Request, who operator, known bool, crossSite 
 		return s.requireOperator(r, now)
 	case known && !who.allows(s.routeOf(r)):
 		return http.StatusForbidden, who.refusal(r)
+	case who.scope == order.ScopeOneTenant && changesNothing(r) && hasBody(r): // a slow one would keep a place that all tenants share
+		return http.StatusBadRequest, "the request has a body; expected its parameters in the query"
+	case who.scope == order.ScopeOneTenant && s.tenantReaders.isInDebt(&who):
+		return http.StatusTooManyRequests, "the last responses have taken too much work; slow down, or ask for a shorter time"
 	case changesNothing(r) || who.scope == order.ScopeOneTenant: // this scope gets here with a change only if there is no such endpoint
 		if !s.quotaOf(r).allowsRead(now) {
 			return http.StatusTooManyRequests, "too many requests; slow down"
@@ -152,6 +161,12 @@ func (s *Server) authorize(r *http.Request, who operator, known bool, crossSite 
 		return http.StatusTooManyRequests, "too many changes; slow down"
 	}
 	return http.StatusOK, ""
+}
+
+// hasBody waits for the first byte, because the length can be unknown.
+func hasBody(r *http.Request) bool {
+	_, err := io.ReadFull(r.Body, make([]byte, 1))
+	return err != io.EOF
 }
 
 // requireOperator refuses a request without valid proof of an operator.

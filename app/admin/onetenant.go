@@ -20,6 +20,8 @@ const (
 	// nameSearchPause is the time between two searches for the new name of a tenant, because each looks at all tenants.
 	nameSearchPause = 5 * time.Second
 	tenantIdleTime  = time.Minute
+	// A bill reads the files of all tenants. So each tenant has publicCPUShare, and can use that of tenantCreditTime in advance.
+	tenantCreditTime = time.Minute
 )
 
 // tenantReaders has the tenants whose tokens were used lately. It is safe for concurrent use.
@@ -35,6 +37,7 @@ type tenantReader struct {
 	quota              quota
 	name               string // the last one that it is known to have had
 	usedAt, searchedAt time.Time
+	repaidAt           time.Time // its CPU time
 }
 
 func (t *tenantReaders) of(who *operator) *tenantReader {
@@ -42,7 +45,9 @@ func (t *tenantReaders) of(who *operator) *tenantReader {
 	defer t.mu.Unlock()
 	now := time.Now()
 	if now.Sub(t.sweptAt) > tenantIdleTime {
-		maps.DeleteFunc(t.byID, func(_ tenant.ID, r *tenantReader) bool { return now.Sub(r.usedAt) > tenantIdleTime })
+		maps.DeleteFunc(t.byID, func(_ tenant.ID, r *tenantReader) bool {
+			return now.Sub(r.usedAt) > tenantIdleTime && now.After(r.repaidAt)
+		})
 		t.sweptAt = now
 	}
 	r := t.byID[who.stored.Who().ID]
@@ -52,6 +57,21 @@ func (t *tenantReaders) of(who *operator) *tenantReader {
 	}
 	r.usedAt = now
 	return r
+}
+
+// pay notes the CPU time of a response.
+func (t *tenantReaders) pay(who *operator, cost time.Duration) {
+	r, now := t.of(who), time.Now()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	r.repaidAt = now.Add(max(r.repaidAt.Sub(now), 0) + time.Duration(float64(cost)/publicCPUShare))
+}
+
+func (t *tenantReaders) isInDebt(who *operator) bool {
+	r := t.of(who)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return time.Until(r.repaidAt) > tenantCreditTime
 }
 
 // ownTenant returns the name that the tenant of a token has now. If the request names one, it must be this. Otherwise ok is

@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"encoding/json"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"regexp"
@@ -194,5 +195,36 @@ func TestRatesAreApart(t *testing.T) {
 		}
 		f(request("GET", "/api/v1/members"), readsPerSecond)
 		f(request("POST", "/api/v1/reload"), changesPerSecond)
+	})
+}
+
+// TestTenantCannotKeepOthersOut: it can neither hold a place with a body, nor a core with its bills.
+func TestTenantCannotKeepOthersOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newFixture(t, Config{})
+		acme, other := s.token(t, "a", "tenant 1 acme"), s.token(t, "b", "tenant 2 other")
+		handler := s.protect(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+			for began := threadCPUTime(); threadCPUTime()-began < time.Millisecond; {
+			}
+		}))
+		f := func(token, body string, want int) {
+			t.Helper()
+			w, r := httptest.NewRecorder(), bearing(token, stranger("GET", usagePath))
+			r.ContentLength, r.Body = -1, io.NopCloser(strings.NewReader(body))
+			if handler.ServeHTTP(w, r); w.Code != want {
+				t.Errorf("%d %s, want %d", w.Code, w.Body, want)
+			}
+		}
+		f(acme, "{", 400)
+		who, _ := s.identify(bearing(acme, stranger("GET", usagePath)))
+		s.tenantReaders.pay(&who, 3*time.Second-time.Millisecond/2)
+		f(acme, "", 200)
+		f(acme, "", 429)
+		f(other, "", 200)
+		s.tenantReaders.pay(&who, 10*time.Second)
+		time.Sleep(2 * tenantIdleTime)
+		f(acme, "", 429)
+		time.Sleep(2 * tenantIdleTime)
+		f(acme, "", 200)
 	})
 }
