@@ -321,6 +321,9 @@ func TestRenameBesideTenantWithoutID(t *testing.T) {
 		if bill, _ := p.billOf(t, "volt", 1); !maps.Equal(bill, map[string]uint64{"bolt": 1, "volt": 2}) {
 			t.Errorf("the bill of the renamed tenant has %v", bill)
 		}
+		if bill, _ := p.billOf(t, "bolt", tenant.KeyOf("bolt", 0)); !maps.Equal(bill, map[string]uint64{"bolt": 7}) {
+			t.Errorf("the bill of the new tenant has %v", bill)
+		}
 	})
 }
 

@@ -96,7 +96,7 @@ type adopter struct {
 	history
 	from    int64              // of the bill
 	named   map[string][]owner // for each name with such usage, the tenants that have lines under it
-	renamed map[owner]bool     // those with lines under several names
+	renamed map[owner]bool     // those with lines under several names, or under that of a tenant without an ID
 }
 
 // newAdopter needs the lines with an owner, and the sums without one.
@@ -110,7 +110,7 @@ func newAdopter(h history, q *Query, t tally, sums []timedSum) adopter {
 		if list, has := a.named[p.tenant]; has && !slices.Contains(list, p.owner) {
 			a.named[p.tenant] = append(list, p.owner)
 		}
-		if name, has := names[p.owner]; has && name != p.tenant && p.id != 0 {
+		if name, has := names[p.owner]; p.id != 0 && (has && name != p.tenant || q.Who.ID < 0) {
 			a.renamed[p.owner] = true
 		}
 		names[p.owner] = p.tenant
