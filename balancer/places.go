@@ -179,6 +179,12 @@ func (c *Cluster) isCrowded() bool {
 	return c.State.sharing.waiting.Load() >= requests/2 || c.State.sharing.bytes.Load() >= bytes
 }
 
+// FillsQueues reports whether the queues of the cluster are crowded, and the request's tenant has a notable part of them.
+func (d *RoutingDecision) FillsQueues() bool {
+	const least, part = 10, 64
+	return d.Cluster.isCrowded() && int64(d.share.tenant.Waiting.Load()) >= max(least, d.Cluster.State.sharing.waiting.Load()/part)
+}
+
 // PeekPlace returns how long a request would have to wait at most, and the number of requests before it. It
 // takes no place. e is the only endpoint that may serve it; nil: any. fits is false if it would be refused.
 func (t *Table) PeekPlace(d *RoutingDecision, e *Endpoint, size, now int64) (wait time.Duration, ahead int, fits bool) {

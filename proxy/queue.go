@@ -89,7 +89,7 @@ func (r *request) takePlace(tried []*balancer.Upstream, last *balancer.Endpoint)
 		if e = r.affinity.chooseMember(tried, last); e == nil || d.TakePlace(e, r.conn.recentTime.UnixNano()) {
 			return e, noFault
 		}
-		if !r.mayWait() {
+		if !r.mayWait() || d.FillsQueues() && r.isShortOfRoom() {
 			return nil, overShare
 		}
 		result, _ := r.wait(false, func(size, now int64, done func(fair.Result)) func() {
@@ -105,6 +105,13 @@ func (r *request) takePlace(tried []*balancer.Upstream, last *balancer.Endpoint)
 		}
 	}
 	return nil, f
+}
+
+// isShortOfRoom reports whether requests have nearly all connections or memory. A fast flood gets there before it is known
+// as one, and then the clients of all tenants would be refused.
+func (r *request) isShortOfRoom() bool {
+	n, forClients := int(r.server.stats.inFlight.Load()), r.server.memory.percent(clientsPercent)
+	return nearly(n, int(forClients/(connMemory+awakeMemory+requestMemory))) || r.conn.carrier == nil && nearly(n, r.config.connectionsMax)
 }
 
 // wait queues the request by await, and returns the result. needsMember says that its cluster has none.

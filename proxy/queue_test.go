@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -31,6 +32,12 @@ type waitingProxy struct {
 
 func startWaiting(t *testing.T, wait balancer.QueueLimits) *waitingProxy {
 	t.Helper()
+	return startWaitingWith(t, wait, Limits{}, 0)
+}
+
+// startWaitingWith also sets the limits, and the memory unless it is 0.
+func startWaitingWith(t *testing.T, wait balancer.QueueLimits, limits Limits, memory int64) *waitingProxy {
+	t.Helper()
 	list, err := tenant.NewList([]tenant.Entry{{Name: "t1", ID: 1}, {Name: "t2", ID: 2}}, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -48,10 +55,13 @@ func startWaiting(t *testing.T, wait balancer.QueueLimits) *waitingProxy {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, err := New(Config{Listeners: []ListenerConfig{{Name: "http", Address: "127.0.0.1:0", PublicPort: 80}},
+	s, err := New(Config{Listeners: []ListenerConfig{{Name: "http", Address: "127.0.0.1:0", PublicPort: 80}}, Limits: limits,
 		Timeouts: Timeouts{Header: far, Idle: far, Connect: far, ResponseHeader: far, ResponseIdle: far, Drain: far}}, router, testLog())
 	if err != nil {
 		t.Fatal(err)
+	}
+	if memory > 0 {
+		s.memory.start(memory)
 	}
 	w := &waitingProxy{Server: s, t: t, router: router, state: router.Table().Clusters()[0].State}
 	s.OnRequestQueued(func(k balancer.ClusterID) {
@@ -113,6 +123,45 @@ func (w *waitingProxy) await(n int64) {
 		}
 		return nil
 	})
+}
+
+// TestQueueLeavesRoom: the queue of one tenant never takes the last connections or memory, even before it counts as a flood.
+func TestQueueLeavesRoom(t *testing.T) {
+	const room = 40
+	for _, memory := range []int64{0, (room + 0.5) * (connMemory + awakeMemory + requestMemory) * 100 / clientsPercent} {
+		limits := Limits{Connections: room}
+		if memory > 0 {
+			limits.Connections = 0
+		}
+		w := startWaitingWith(t, balancer.QueueLimits{MaxWait: far, Requests: 20}, limits, memory)
+		end, running := make(chan struct{}), new(atomic.Int64)
+		member := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/t/t1/slow" {
+				running.Add(1)
+				<-end
+			}
+		}))
+		w.router.SetMembers([]balancer.Member{{ID: "m", Domain: "d", Host: "127.0.0.1", HTTP: uint16(member.Listener.Addr().(*net.TCPAddr).Port), Weight: 1, Capacity: 8}})
+		w.ask("/t/t2/", "")
+		var flood sync.WaitGroup
+		harness.Eventually(t, "it has ended", func() bool { return w.stats.inFlight.Load() == 0 })
+		for range room*3/4 - 1 {
+			flood.Go(func() { w.ask("/t/t1/slow", "") })
+		}
+		harness.Eventually(t, "all run or wait", func() bool { return running.Load()+w.state.Waiting() == room*3/4-1 })
+		for _, want := range []struct {
+			path   string
+			status int
+		}{{"/t/t1/slow", 429}, {"/t/t2/", 200}} {
+			if status, _ := w.ask(want.path, ""); status != want.status {
+				t.Errorf("memory %d: %s gets %d", memory, want.path, status)
+			}
+		}
+		close(end)
+		flood.Wait()
+		w.stop()
+		member.Close()
+	}
 }
 
 // TestWaitFromZero: requests wait for the first member. It gets them in order,
