@@ -31,7 +31,7 @@ func (s *Server) resizeCache(cfg *Config) {
 
 // filterServe lets filters respond in place of a member. This can wait for the response to another request.
 func (r *request) filterServe() fault {
-	if !r.filters.HasServe() {
+	if !r.filters.HasServe() || r.isForeign() { // the responses here are from before its tenant was bound to other sites
 		return noFault
 	}
 	if !r.Hold(2 * r.headBytes) { // for key and variant

@@ -6,6 +6,8 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"sync/atomic"
@@ -126,6 +128,26 @@ func TestHitAtAnotherSiteCostsNothing(t *testing.T) {
 	bill := run(t, 0, "usage", "--from", "2020-01", "-o", "json", "--admin", "unix:"+near.Socket())
 	if !strings.Contains(bill, fmt.Sprintf(`"cost": %d`+"\n", 5*asked.Load())) {
 		t.Errorf("the member has had %d requests, and the bill is %s", asked.Load(), bill)
+	}
+}
+
+// TestBoundTenantLeavesTheCache: a site that may no longer serve a tenant does not do so with stored responses.
+func TestBoundTenantLeavesTheCache(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	member := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Cache-Control", "max-age=600") }))
+	defer member.Close()
+	far, _ := startFarAndNear(t, member)
+	status := func() int { return far.ask(t, "GET /t/acme/ HTTP/1.1\r\nHost: far.test\r\n\r\n").Status }
+	harness.Eventually(t, "it serves", func() bool { return status() == 200 })
+	text, err := os.ReadFile(filepath.Join(far.Dir, "loadbalancer.conf"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	far.WriteFile(t, "loadbalancer.conf", strings.Replace(string(text), "amounts: [tokens]", "amounts: [tokens], residency: [{sites: [s0], tenants: [acme]}]", 1))
+	run(t, 0, "reload", "--admin", "unix:"+far.Socket())
+	if got := status(); got != 503 {
+		t.Errorf("status %d, although the other site has no member", got)
 	}
 }
 
