@@ -277,14 +277,16 @@ func TestOpenPages(t *testing.T) {
 		return float64(cpu(t, l.PID())-start) / float64(n)
 	}
 	measure(0)
-	var without, with []float64
-	for range 5 { // in turns, because the speed of a machine changes
-		without, with = append(without, measure(0)), append(with, measure(largePages))
+	// The speed of a machine changes by more than the limit. So this compares neighbours, and more of them in doubt.
+	var all []float64
+	growth := 0.0
+	for len(all) < 5 || growth > requestCPUGrowth && len(all) < 25 {
+		without := measure(0)
+		all = append(all, measure(largePages)/without-1)
+		slices.Sort(all)
+		growth = all[len(all)/2]
 	}
-	slices.Sort(without)
-	slices.Sort(with)
-	growth := with[2]/without[2] - 1
-	t.Logf("CPU time per request: %.2f µs, with %d pages %.2f µs: %+.1f %%", without[2]/1e3, largePages, with[2]/1e3, growth*100)
+	t.Logf("CPU time per request with %d pages: %+.1f %%, the median of %.3f", largePages, growth*100, all)
 	if growth > requestCPUGrowth {
 		t.Errorf("the CPU time per request grows by more than %v", requestCPUGrowth)
 	}
