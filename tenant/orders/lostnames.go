@@ -154,7 +154,7 @@ func (b *Book) NoteTaking(name string, id tenant.ID, isRename bool) {
 		b.NoteLeaving(name, lossOf(last).ID)
 	}
 	if isRename {
-		next.Number = max(next.Number, last.Number+1)
+		next.Number = max(next.Number, last.Number+1, n.get(taking.Hash).At+1) // only a later loss is that of this tenant
 		n.taken.Take(store.Here, next)
 	}
 }
