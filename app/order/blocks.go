@@ -113,16 +113,23 @@ func (e *Env) checkBlock(r store.Record) error {
 	return nil
 }
 
-// FollowNewIDs keeps the blocks of tenants that had no ID, and have got one.
+// FollowNewIDs keeps the blocks of tenants that had no ID, and have got one. An end from before that can arrive later.
 func (e *Env) FollowNewIDs() {
 	t := e.Table(Blocks)
 	for _, r := range e.blocksOfTenants() {
 		key := parseBlockKey(r.Key)
-		if b, ok := blockOf(r); ok && key.Tenant < 0 {
-			if key.Tenant = e.Router.Table().Tenants().WhoHas(b.Tenant).ID; key.Tenant > 0 {
-				t.Take(store.Here, store.Record{Key: blockKey(key), Version: r.Version, Value: r.Value, By: r.By})
-				t.Follow(r.Key, r, store.Record{Version: store.Version{Step: lastStep}, Ended: true})
-			}
+		b, ok := blockOf(r)
+		if !ok {
+			continue
+		}
+		now := balancer.Block{Network: key.Network, Tenant: e.Router.Table().Tenants().WhoHas(b.Tenant).ID}
+		before := t.Get(blockKey(balancer.Block{Network: key.Network, Tenant: tenant.KeyOf(b.Tenant, 0)}))
+		switch {
+		case key.Tenant < 0 && now.Tenant > 0:
+			t.Take(store.Here, store.Record{Key: blockKey(now), Version: r.Version, Value: r.Value, By: r.By})
+			fallthrough
+		case key == now && before.Ended && before.Step == 0 && before.Number > r.Number:
+			t.Follow(r.Key, r, store.Record{Version: store.Version{Step: lastStep}, Ended: true})
 		}
 	}
 }

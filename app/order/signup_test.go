@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"iter"
 	"slices"
 	"strings"
@@ -121,6 +122,69 @@ func TestNameLostInAMerge(t *testing.T) {
 					}
 				}
 			})
+		}
+	}
+}
+
+// TestNameLostTwice: a rename counts as later than all losses that its load balancer knows.
+func TestNameLostTwice(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		book := withStoredTenants(t, &batches{}).Book
+		for id := range tenant.ID(3) {
+			issued := time.Now().UnixMilli()
+			time.Sleep(time.Second)
+			if book.NoteTaking("x", id+1, true); id > 0 && book.NameLoss("x").For(id+1) <= issued {
+				t.Errorf("the tokens of tenant %d count for the next one", id)
+			}
+		}
+	})
+}
+
+// TestImportRevivesNobody: the file of a peer can be older than a deletion that it knows.
+func TestImportRevivesNobody(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, a, _ := pair(t)
+		a.DirectoryConfig, a.Param = func() *directory.Config { return &directory.Config{TenantsFile: "t.csv"} }, func(Param) string { return "" }
+		for _, id := range []int64{0, 7} {
+			a.Book.Delete(orders.Deletion{Tenant: "acme", ID: tenant.KeyOf("acme", id)})
+			a.Body = map[string]json.RawMessage{"tenants": []byte(encode([]WholeTenant{{Name: "acme", ID: id}}))}
+			if _, err := postTo("/stored-tenants").Run(a); err == nil || !strings.Contains(err.Error(), "was deleted") {
+				t.Errorf("ID %d: %v", id, err)
+			}
+		}
+	})
+}
+
+// TestImportNeedsAllSites: they share the store, and deletions.
+func TestImportNeedsAllSites(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, a, _ := pair(t)
+		far := w.Add("c", "us", "a", "b", "c")
+		w.Start(far)
+		time.Sleep(15 * time.Second)
+		w.Isolate(far)
+		a.DirectoryConfig, a.Param = func() *directory.Config { return &directory.Config{} }, func(Param) string { return "" }
+		a.Body = map[string]json.RawMessage{"tenants": []byte(`[{"name": "acme", "id": 7}]`)}
+		if _, err := postTo("/stored-tenants").Run(a); err == nil {
+			t.Error("the import has gone on")
+		}
+	})
+}
+
+// TestEndOfBlockFollowsNewID: a peer that has missed the end has kept the block for the new ID.
+func TestEndOfBlockFollowsNewID(t *testing.T) {
+	for ended, want := range map[int64]bool{10: true, 30: false} {
+		e := withStoredTenants(t, &batches{})
+		c := &Call{Context: t.Context(), Env: e}
+		e.Add(blocks())
+		if err := c.changeStored(func(w *stored.Draft) error { _, err := w.Create("acme", 7, ""); return err }, nil, nil); err != nil {
+			t.Fatal(err)
+		}
+		now, key := time.Now().UnixMilli(), func(id tenant.ID) string { return fmt.Sprint("192.0.2.1/32 ", int64(id)) }
+		e.Table(Blocks).Take(store.Elsewhere, store.Record{Key: key(tenant.KeyOf("acme", 0)), Version: store.Version{Number: now + ended}, Ended: true},
+			store.Record{Key: key(7), Version: store.Version{Number: now + 20}, Value: encode(Block{Tenant: "acme", Until: time.Now().Add(time.Hour)})})
+		if e.FollowNewIDs(); e.Table(Blocks).Get(key(7)).IsOn() != want {
+			t.Errorf("ended at %d: want that it is on: %t", ended, want)
 		}
 	}
 }

@@ -140,7 +140,7 @@ func importTenants(c *Call, in *struct {
 		return nil, err
 	}
 	if !c.usesStore() && !c.dryRun { // a copy that is newer than a deletion counts as a new tenant
-		if err := c.Store.WithoutEarlier(c.Store.Ask(c, store.Question{Reach: store.OneSite})).Err(); err != nil {
+		if err := c.Store.WithoutEarlier(c.Store.Ask(c, store.Question{})).Err(); err != nil {
 			return nil, &Refusal{http.StatusServiceUnavailable, fmt.Errorf(`%w; one of them may have deleted a tenant of this file; start it, or run "jetway peers forget"`, err)}
 		}
 	}
@@ -223,6 +223,8 @@ func (c *Call) importOne(w *stored.Draft, in *WholeTenant, oldNames map[tenant.I
 	switch {
 	case name == reservedName:
 		return nil, errors.New("this name is a route of the API; give it another one")
+	case c.isOnlyInOldFile(name, in.ID):
+		return nil, errors.New(`it was deleted after this file was written; remove its line, or run "jetway apply" where it was removed`)
 	case !t.Exists() || t.Name != name:
 		if t, err = w.Create(name, tenant.ID(in.ID), ""); err != nil {
 			return nil, err
@@ -264,4 +266,9 @@ func (c *Call) importOne(w *stored.Draft, in *WholeTenant, oldNames map[tenant.I
 		counts.Changed++
 	}
 	return t, err
+}
+
+// isOnlyInOldFile reports whether a tenant is deleted, and the tenants file in use has not added it again.
+func (c *Call) isOnlyInOldFile(name string, id int64) bool {
+	return c.DirectoryConfig().TenantsFile != "" && c.Book.DeletedAt([]byte(name), tenant.KeyOf(name, id)) != 0 && c.Router.Table().Tenants().WhoHas(name).ID == 0
 }
