@@ -242,16 +242,16 @@ func (m *Manager) demand(s *settings, name, owner string, who tenant.Who) (order
 }
 
 // RemoveOf removes the certificates that were ordered for some tenants, with their keys, also at the peers. Those stay whose host
-// is configured, or belongs to another tenant now, and so do wildcards, which tenants can share.
+// is configured, or may belong to another tenant now, and so do wildcards, which tenants can share.
 func (m *Manager) RemoveOf(is func(name string, who tenant.Who) bool) {
 	s := m.settings.Load()
 	for _, host := range m.store.find(func(r *record) bool { return r.OnDemand && is(r.Tenant, r.Who) }) {
 		if strings.HasPrefix(host, "*") || s != nil && s.hosts[host] {
 			continue
 		}
-		if owner, who, _ := m.ownHost(host, netip.Addr{}); who.ID != 0 {
+		if owner, who, known := m.ownHost(host, netip.Addr{}); who.ID != 0 {
 			m.store.update(host, func(r *record) { r.Tenant, r.Who = owner, who })
-		} else {
+		} else if known {
 			m.store.remove(host)
 		}
 	}

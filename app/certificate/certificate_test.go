@@ -177,17 +177,19 @@ func TestWildcard(t *testing.T) {
 	}
 }
 
-// TestRemoveOf: the certificate of a deleted tenant is gone after a restart too, unless its host has another owner now.
+// TestRemoveOf: the certificate of a deleted tenant is gone after a restart too, unless its host may have another owner now.
 func TestRemoveOf(t *testing.T) {
 	dir, gone, later := t.TempDir(), tenant.Who{ID: 7}, tenant.Who{ID: 8}
 	owners := map[string]tenant.Who{"moved.de": later}
 	start := func() *Manager {
 		disk := &store.Folder{Path: dir}
 		t.Cleanup(disk.Close)
-		return newManager(disk, nil, func(host string, _ netip.Addr) (string, tenant.Who, bool) { return "acme", owners[host], true })
+		return newManager(disk, nil, func(host string, _ netip.Addr) (string, tenant.Who, bool) {
+			return "acme", owners[host], host != "unknown.de"
+		})
 	}
 	m := start()
-	for host, who := range map[string]tenant.Who{"gone.de": gone, "moved.de": gone, "missing.de": later} {
+	for host, who := range map[string]tenant.Who{"gone.de": gone, "unknown.de": gone, "moved.de": gone, "missing.de": later} {
 		m.store.update(host, func(r *record) { r.OnDemand, r.Tenant, r.Who, r.Issued = true, "acme", who, issue(t, host, 90) })
 	}
 	m.save()
@@ -195,7 +197,7 @@ func TestRemoveOf(t *testing.T) {
 	m.RemoveOf(func(_ string, who tenant.Who) bool { return who == gone })
 	m.save()
 	m = start()
-	if m.store.certificate("gone.de") != nil || m.store.certificate("missing.de") == nil || m.store.get("moved.de").Who != later {
+	if m.store.certificate("gone.de") != nil || m.store.certificate("missing.de") == nil || m.store.certificate("unknown.de") == nil || m.store.get("moved.de").Who != later {
 		t.Errorf("left are %v", m.store.onDemand())
 	}
 }
