@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"jetway/internal/files"
+	"jetway/internal/store"
 )
 
 // lockFile is the file whose lock says that a process uses the folder for state.
@@ -31,6 +32,11 @@ func nodeName(label, stateDir, before string) string {
 		}
 	}
 	digits := before[strings.LastIndexByte(before, '-')+1:]
+	if _, err := os.Stat(path); digits == "" && stateDir != "" && err == nil { // it is damaged; with other digits, usage would count twice
+		s := store.New(store.Options{})
+		s.Read(&store.Folder{Path: filepath.Join(stateDir, store.FolderName), ReadOnly: true})
+		digits = s.NodeOfFolder()[strings.LastIndexByte(s.NodeOfFolder(), '-')+1:]
+	}
 	if digits == "" {
 		var fresh [4]byte
 		rand.Read(fresh[:]) // never fails, says its documentation

@@ -1,9 +1,13 @@
 package daemon
 
 import (
+	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
+
+	"jetway/internal/store"
 )
 
 func TestNodeName(t *testing.T) {
@@ -58,5 +62,23 @@ func TestLockIsNoLink(t *testing.T) {
 	if lock, err := lockStateDir(dir); err == nil {
 		lock.Close()
 		t.Error("the lock can be a link")
+	}
+}
+
+// TestDamagedNodeFile: the store knows the digits too.
+func TestDamagedNodeFile(t *testing.T) {
+	dir := t.TempDir()
+	node, folder := nodeName("lb1", dir, ""), &store.Folder{Path: filepath.Join(dir, store.FolderName)}
+	defer folder.Close()
+	s := store.New(store.Options{Self: func() store.Balancer { return store.Balancer{Node: node} }})
+	s.Load(folder)
+	ctx, stop := context.WithCancel(t.Context())
+	stop()
+	s.Run(ctx) // one round
+	if err := errors.Join(s.Save(), os.WriteFile(filepath.Join(dir, "node"), nil, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	if next := nodeName("lb1", dir, ""); next != node {
+		t.Errorf("%s has become %s", node, next)
 	}
 }
