@@ -93,7 +93,7 @@ func (lb *loadBalancer) processWarnings() (list []problem.Problem) {
 		list = append(list, problem.ProgramChanged.Say("the program file has changed, but the previous version still runs; run jetway upgrade"))
 	}
 	if lb.stateLock == nil {
-		list = append(list, problem.StateDir.Say("Jetway cannot save its state, so a restart forgets members, sessions and keys; the log has the reason"))
+		list = append(list, problem.StateDir.Say("Jetway cannot save its state, so a restart forgets members, sessions and keys, and bills lack its requests; the log has the reason"))
 	}
 	return list
 }

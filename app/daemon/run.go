@@ -120,7 +120,9 @@ func Run(ctx context.Context, file string, logging *Logging) (err error) {
 		before.fail(err)
 		log.Error().Err(err).Msg("stopped with an error") // in the log, like everything else
 	}
-	lb.outlivePredecessor()
+	if lb.manager.IsConnected() { // when the main process has ended, systemd sends a second SIGTERM to all others, which would end them at once
+		lb.outlivePredecessor()
+	}
 	switch replaced := lb.replaced.Err() != nil; {
 	case replaced && lb.follower != nil: // also after an error, such as a request that took too long
 		log.Info().Int("pid", os.Getpid()).Msg("upgrade: the old process has no clients any more; it waits for the new one, because its parent knows only this one")
@@ -469,7 +471,11 @@ func (lb *loadBalancer) serve(ctx context.Context) error {
 	case <-ctx.Done():
 	}
 	lb.usage.AwaitQuotas(ctx)
-	return lb.server.Run(ctx)
+	err := lb.server.Run(ctx)
+	if ctx.Err() != nil && (lb.replication != nil || lb.orders.Store.HasDatabase()) { // an heir must get the usage of both
+		lb.outlivePredecessor()
+	}
+	return err
 }
 
 const (

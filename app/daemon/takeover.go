@@ -281,6 +281,9 @@ func (lb *loadBalancer) takeOver(ctx context.Context) error {
 	now := time.Now()
 	lb.tookOverAt.Store(&now)
 	lb.ownsState.Store(true)
+	if p.stateLock != nil && p.stateLock != lb.stateLock { // state_dir has changed, and the usage stays behind
+		lb.orders.Store.NoteRestore(0)
+	}
 	lb.orders.Store.Save() // what it has imported; the store reports an error
 	close(lb.inCharge)
 	close(lb.membersKnown)
@@ -349,10 +352,9 @@ func (lb *loadBalancer) leaves(ctx context.Context, failed bool) bool {
 	return replaced
 }
 
-// outlivePredecessor waits until the process before this one has finished its requests. When the main process
-// has ended, systemd sends a second SIGTERM to all others, which would end that one at once.
+// outlivePredecessor waits until the process before this one has finished its requests, and has written their usage.
 func (lb *loadBalancer) outlivePredecessor() {
-	if lb.before != nil && lb.before.knowsStop && lb.manager.IsConnected() {
+	if lb.before != nil && lb.before.knowsStop {
 		<-lb.beforeLeft
 	}
 }

@@ -29,6 +29,7 @@ const folderKey = "self"
 
 // joining says how far a process has got with rule 8.
 type joining struct {
+	formerNode   string // see endFormerName; only Load and Run use it
 	folder       string
 	isNew        bool        // its namesakes are still to be replaced
 	isBlank      bool        // its folder has never had all records
@@ -51,9 +52,10 @@ func (s *Store) begin(whole bool) {
 	if f.ID == "" || !whole {
 		f = folderState{ID: strings.ToLower(rand.Text()[:12]), Node: s.node}
 	}
-	if f.Node != s.node { // it has another name now
-		s.end(f.Node, Left)
+	if f.Node != s.node {
+		s.formerNode = f.Node
 	}
+	s.endFormerName()
 	b, isKnown := s.Balancer(s.node)
 	s.mu.Lock()
 	s.folder, s.isNew, s.hasReturned, s.began = f.ID, !f.Joined, f.Node != s.node, time.Now()
@@ -61,6 +63,14 @@ func (s *Store) begin(whole bool) {
 	s.caughtUp, s.isBlank = s.opts.Continues && s.Joined(), !f.Joined && !f.HasJoined
 	s.waiting.Store((s.opts.HasOthers || s.remote != nil) && !s.opts.Continues)
 	s.mu.Unlock()
+}
+
+// endFormerName takes the name that the folder has had off the list. In an upgrade, the old process would put it back until it is replaced.
+func (s *Store) endFormerName() {
+	if s.formerNode != "" && s.maySave() == nil {
+		s.end(s.formerNode, Left)
+		s.formerNode = ""
+	}
 }
 
 // Accept counts the records so far as all, because an earlier release has had no others.
@@ -114,7 +124,7 @@ func (s *Store) keepListed(contacts []Contact) {
 	if s.leaving.Load() {
 		return
 	}
-	if s.maySave() == nil && s.listSelf() && s.opts.OnReturn != nil {
+	if s.endFormerName(); s.maySave() == nil && s.listSelf() && s.opts.OnReturn != nil {
 		s.opts.OnReturn()
 	}
 	listed, isSearching := s.Listed(), s.opts.IsSearching != nil && s.Waiting() && s.opts.IsSearching()
