@@ -97,12 +97,27 @@ func (k *Keeper) announceFolder(ctx context.Context, f *folder, nodes []string) 
 	}
 	for _, in := range list {
 		if from, to := in.times(); in.suffix == recordsSuffix && k.isDue(nodes, in.stem, from, to) && ctx.Err() == nil {
-			err = errors.Join(err, k.announceFile(ctx, f.node+"/"+in.stem, to, func(add func(*Record)) error {
-				_, err := f.readRecords(&in, add) // a bill reports damaged lines
-				return err
-			}))
+			err = errors.Join(err, k.announceFile(ctx, f.node+"/"+in.stem, to, func(add func(*Record)) error { return k.readFullerCopy(ctx, f, &in, add) }))
 		}
 	}
+	return err
+}
+
+// readFullerCopy calls add with the records of a file. If the folder is a snapshot, the database can have more of them.
+func (k *Keeper) readFullerCopy(ctx context.Context, f *folder, in *file, add func(*Record)) error {
+	if u := k.uploads.Load(); u != nil && k.isRestoredSince(f.node, time.Unix(in.from, 0)) {
+		ctx, cancel := context.WithTimeout(ctx, time.Minute)
+		defer cancel()
+		var total uint64
+		_, err := f.read(in, func(_ payer, l *line) { total += l.total() })
+		list, failure := u.Files(ctx, Selection{Folders: []string{folderOfFile(in.stem, f.node)}, Stem: in.stem})
+		if err = errors.Join(err, failure); err != nil {
+			return err
+		} else if len(list) > 0 && uint64(list[0].Total) > total {
+			return recordsInDatabase(ctx, u, &list[0], true, add)
+		}
+	}
+	_, err := f.readRecords(in, add) // a bill reports damaged lines
 	return err
 }
 

@@ -384,3 +384,23 @@ func TestFilesThatARestoreHasLostAreAnnounced(t *testing.T) {
 		expect(1)
 	})
 }
+
+// A snapshot has only the beginning of a journal. But the database can also be the one that lacks something.
+func TestFullerCopyIsAnnouncedAfterARestore(t *testing.T) {
+	for total, want := range map[int64]uint64{1: 2, 1 << 40: 7} {
+		synctest.Test(t, func(t *testing.T) {
+			a := beginAnnouncing(t, "a", t.TempDir(), daily(), webhook.UsageRecorded)
+			a.serve("acme", 2)
+			time.Sleep(time.Second)
+			a.stop()
+			a.closeForHeir("b")
+			list, _ := a.folder.list()
+			a.Store.NoteRestore(0)
+			a.UseDatabase(storedFiles{list: []StoredFile{{Stem: list[0].stem, Node: a.Node, Total: total}}})
+			var got uint64
+			if err := a.readFullerCopy(t.Context(), &a.folder, &list[0], func(r *Record) { got += r.Requests }); err != nil || got != want {
+				t.Errorf("%d requests, want %d: %v", got, want, err)
+			}
+		})
+	}
+}
