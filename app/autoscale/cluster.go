@@ -28,6 +28,10 @@ type cluster struct {
 	input            Input
 	recommendation   Recommendation
 
+	// drainingAtPeers has the sums of Report.Draining, and reportAge the age of the oldest of these reports.
+	drainingAtPeers map[string]int64
+	reportAge       time.Duration
+
 	instancesListed bool      // the driver has returned its list of instances
 	nextListAt      time.Time // earliest time of the next list
 	listInProgress  bool

@@ -28,6 +28,8 @@ const orderSyncTimeout = 500 * time.Millisecond
 type Report struct {
 	MeasuredAt time.Duration // when Loads were measured: time since the start of the sender
 	Loads      []Load        // of the sender's elastic clusters
+	// Draining has its requests at draining members, by DOMAIN/ID.
+	Draining map[string]int64 `json:",omitempty"`
 	// SavedState is a SavedState: the open orders. The one with the highest serial
 	// is the newest. A load balancer that is not the leader passes on what it has
 	// received.

@@ -3,6 +3,7 @@ package autoscale
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"strings"
 	"sync"
 	"testing"
@@ -133,6 +134,62 @@ func TestScalerTakeOver(t *testing.T) {
 	f("2 up", func(r *rig) { // the dead one has no more requests
 		for len(r.starts()) == 0 {
 			time.Sleep(time.Microsecond)
+		}
+	})
+}
+
+// withPeer runs a leader with three members, and returns the reports of a peer.
+func withPeer(r *rig) *replica.Reports[Report] {
+	both, peer := &relay{leader: "a", reports: map[string]*replica.Reports[Report]{}}, &Scaler{}
+	r.peers = relayPeer{both, "a"}
+	r.run()
+	relayPeer{both, "b"}.join(peer)
+	r.sizes.TakeSize("", new(3), true)
+	r.want(r.after(10500*time.Millisecond), "3 up, 0 draining")
+	return &peer.Reports
+}
+
+// TestStopWaitsForRequestsOfPeers, or of the process before an upgrade.
+func TestStopWaitsForRequestsOfPeers(t *testing.T) {
+	inRig(t, func(r *rig) {
+		peer, busy := withPeer(r), map[string]int64{}
+		for _, m := range r.Observe(time.Now())[0].Members {
+			busy[simKey.Domain+"/"+m.ID] = 1
+		}
+		report := func(draining map[string]int64) string {
+			for range 10 {
+				peer.Publish(Report{MeasuredAt: time.Since(r.begun), Loads: []Load{{Key: simKey}}, Draining: draining})
+				time.Sleep(time.Second)
+			}
+			return r.after(0)
+		}
+		r.scale(new(1))
+		r.want(report(busy), "1 up, 2 draining")
+		r.want(report(nil), "1 up, 0 draining")
+	})
+}
+
+// TestLeaderAdoptsOrdersOfAnother: that one has led while this one stood still.
+func TestLeaderAdoptsOrdersOfAnother(t *testing.T) {
+	inRig(t, func(r *rig) {
+		peer, known := withPeer(r), memberIDs(r.Observe(time.Now())[0].Members)
+		start := &PendingStart{Order: driver.NewOrder(simKey, driver.ActionStart, 1), OrderedAt: time.Now(), Confirmed: true, OtherMembers: known}
+		start.Order.Count = 2
+		state, _ := json.Marshal(SavedState{FollowsOrders: true, Clusters: map[string]*SavedCluster{simKey.String(): {Starts: []*PendingStart{start}}}})
+		peer.Publish(Report{StateSerial: 1000, SavedState: state})
+		r.peers.AwaitPeers(0)
+		r.sizes.TakeSize("", new(5), true)
+		r.want(r.after(20*time.Second), "3 up, 0 draining")
+	})
+}
+
+// TestDrainWithoutStopEnds: the drain is an order that all have, but its stop can be lost with a folder.
+func TestDrainWithoutStopEnds(t *testing.T) {
+	inRig(t, func(r *rig) {
+		r.members = []MemberLoad{{ID: "m", State: "draining", IsDrained: true}}
+		r.run()
+		if got := r.after(40 * time.Second); got != "1 up, 0 draining" {
+			t.Error(got)
 		}
 	})
 }

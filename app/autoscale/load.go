@@ -29,11 +29,12 @@ type Observation struct {
 
 // MemberLoad is the state and the load of one member.
 type MemberLoad struct {
-	ID, Host string
-	State    string // see balancer.MemberStatus
-	Static   bool   // configured as a static member, so the Scaler never stops it
-	InFlight int64
-	Sessions int // bound to it; 1 if they cannot be counted
+	ID, Host  string
+	State     string // see balancer.MemberStatus
+	Static    bool   // configured as a static member, so the Scaler never stops it
+	InFlight  int64
+	Sessions  int  // bound to it; 1 if they cannot be counted
+	IsDrained bool // by an order, and not by itself
 }
 
 // RouterFleet is the Fleet of a running load balancer.
@@ -65,7 +66,7 @@ func (f *RouterFleet) Observe(now time.Time) []Observation {
 			if s.Member.Backup {
 				continue // it only helps until there are enough others
 			}
-			m := MemberLoad{ID: s.Member.ID, Host: s.Member.Host, State: s.State, Static: s.Member.Source == balancer.SourceStatic, InFlight: s.InFlight}
+			m := MemberLoad{ID: s.Member.ID, Host: s.Member.Host, State: s.State, Static: s.Member.Source == balancer.SourceStatic, InFlight: s.InFlight, IsDrained: s.Drained}
 			switch c.Config.Affinity.Mode {
 			case balancer.AffinityCookie, balancer.AffinityRoute:
 				m.Sessions = 1 // stored at the clients, so there may be some until the end of the drain

@@ -228,6 +228,7 @@ func (s *Scaler) tick() {
 		room := s.roomForMembersLocked(current)
 		for _, c := range s.sortedClustersLocked() {
 			if c.input.Now.Equal(now) { // Observe has returned this cluster
+				s.endLostDrainsLocked(c)
 				s.giveOrdersLocked(c, now, &room)
 			}
 		}
@@ -248,11 +249,16 @@ func (s *Scaler) updateLocked(c *cluster, now time.Time, o *Observation, reports
 	c.setMembers(o.Members, now, problem)
 	s.recordJoinedLocked(c)
 	loads := map[string]measuredLoad{"": {Load{o.Key, o.Totals}, now.Sub(s.startedAt), 0}}
+	c.drainingAtPeers, c.reportAge = map[string]int64{}, 0
 	for i := range reports {
 		r := &reports[i]
 		for _, l := range r.Value.Loads {
 			if l.Key == c.key && !r.ConnectedSince.IsZero() {
 				loads[r.Node] = measuredLoad{l, r.Value.MeasuredAt, r.Age}
+				c.reportAge = max(c.reportAge, r.Age)
+				for id, n := range r.Value.Draining {
+					c.drainingAtPeers[id] += n
+				}
 			}
 		}
 	}

@@ -89,7 +89,7 @@ func (s *Scaler) drainLostMembersLocked(c *cluster, now time.Time, want int) {
 // members that are gone.
 func (s *Scaler) followStopsLocked(c *cluster, now time.Time) {
 	for _, st := range slices.Clone(c.saved.Stops) {
-		m := c.findMember(st.Member)
+		m, atPeers := c.findMember(st.Member), c.drainingAtPeers[c.key.Domain+"/"+st.Member]
 		switch {
 		case st.callInProgress:
 		case st.Confirmed && m == nil:
@@ -108,8 +108,8 @@ func (s *Scaler) followStopsLocked(c *cluster, now time.Time) {
 		case m.State != balancer.StateDraining: // it was unknown when this process became the leader
 			s.fleet.Drain(c.key, st.Member, true)
 		case !now.Before(st.Deadline):
-			s.orderStopLocked(c, now, st, fmt.Sprintf("the drain time of %s is over; %d requests and %d sessions are cut off", c.settings.DrainTimeout, m.InFlight, m.Sessions))
-		case m.InFlight == 0 && m.Sessions == 0 && now.Sub(st.DrainingSince) >= idleBeforeStop:
+			s.orderStopLocked(c, now, st, fmt.Sprintf("the drain time of %s is over; %d requests and %d sessions are cut off", c.settings.DrainTimeout, m.InFlight+atPeers, m.Sessions))
+		case m.InFlight+atPeers == 0 && m.Sessions == 0 && now.Sub(st.DrainingSince) >= idleBeforeStop+c.reportAge:
 			s.orderStopLocked(c, now, st, "it is idle")
 		}
 	}

@@ -1,11 +1,13 @@
 package autoscale
 
 import (
+	"cmp"
 	"encoding/json"
 	"maps"
 	"slices"
 	"time"
 
+	"jetway/balancer"
 	"jetway/internal/replica"
 )
 
@@ -15,8 +17,14 @@ import (
 func (s *Scaler) exchangeReports(now time.Time, seen []Observation) []replica.Report[Report] {
 	s.mu.Lock()
 	s.report.MeasuredAt, s.report.Loads = now.Sub(s.startedAt), make([]Load, len(seen))
+	s.report.Draining = map[string]int64{}
 	for i := range seen {
 		s.report.Loads[i] = Load{seen[i].Key, seen[i].Totals}
+		for _, m := range seen[i].Members {
+			if m.State == balancer.StateDraining && m.InFlight > 0 {
+				s.report.Draining[seen[i].Key.Domain+"/"+m.ID] = m.InFlight
+			}
+		}
 	}
 	s.Reports.Publish(s.report)
 	s.mu.Unlock()
@@ -28,18 +36,26 @@ func (s *Scaler) exchangeReports(now time.Time, seen []Observation) []replica.Re
 	})
 	for _, r := range reports {
 		s.takeEarlierSizesLocked(r.Node, &r.Value)
-		if v := &r.Value; v.StateSerial > s.report.StateSerial && len(v.SavedState) > 0 && !s.leader {
+		if v := &r.Value; v.StateSerial > s.report.StateSerial && len(v.SavedState) > 0 {
 			s.importStateLocked(r.Node, v)
 		}
 	}
 	return reports
 }
 
-// importStateLocked replaces our saved state by that of the leader.
+// importStateLocked replaces our saved state by that of the leader. If we lead, another one has done so too, and we only add its open orders.
 func (s *Scaler) importStateLocked(node string, r *Report) {
 	past, err := parseSavedState(r.SavedState)
 	if err != nil {
 		s.log.Warn().Str("peer", node).Err(err).Msg("ignoring invalid scaling state from a peer")
+		return
+	}
+	if s.leader {
+		for key, c := range s.clusters {
+			c.adoptOrders(cmp.Or(past.Clusters[key.String()], &SavedCluster{}))
+		}
+		s.report.StateSerial = r.StateSerial
+		s.publishStateLocked()
 		return
 	}
 	s.report.StateSerial, s.report.SavedState, s.removedClusters = r.StateSerial, r.SavedState, past.Clusters
@@ -56,6 +72,35 @@ func (s *Scaler) importStateLocked(node string, r *Report) {
 		}
 	}
 	s.saveStateLocked(r.SavedState)
+}
+
+// adoptOrders adds the open orders of another leader.
+func (c *cluster) adoptOrders(from *SavedCluster) {
+	h := c.saved
+	h.LastOrderSequence = max(h.LastOrderSequence, from.LastOrderSequence)
+	for _, st := range from.Starts {
+		if !slices.ContainsFunc(h.Starts, func(own *PendingStart) bool { return own.Order.ID == st.Order.ID }) {
+			h.Starts = append(h.Starts, st)
+		}
+	}
+	for _, st := range from.Stops {
+		if st.Member != "" && c.findStop(st.Member) == nil {
+			h.Stops = append(h.Stops, st)
+		}
+	}
+}
+
+// endLostDrainsLocked uses members again that were drained for a stop whose record is lost. Nothing else would ever stop them.
+func (s *Scaler) endLostDrainsLocked(c *cluster) {
+	for _, m := range c.members {
+		isLost := m.IsDrained
+		for key, other := range s.clusters {
+			isLost = isLost && (key.Domain != c.key.Domain || other.findStop(m.ID) == nil)
+		}
+		if isLost {
+			s.fleet.Drain(c.key, m.ID, false) // the drain of an operator stays
+		}
+	}
 }
 
 // setLeaderLocked starts or stops giving orders.
