@@ -69,10 +69,10 @@ func (m *Manager) Of(host string) OfHost {
 	return v
 }
 
-// WasIssuedFor reports whether a host has a certificate of its own that was ordered for this tenant.
+// WasIssuedFor reports whether a host has a certificate of its own that was ordered for this tenant, also before it got an ID.
 func (m *Manager) WasIssuedFor(host, name string, who tenant.Who) bool {
 	r := m.store.get(host)
-	return r.wasIssuedOnDemand() && (r.Who == who || r.Who.ID == 0 && r.Tenant == name)
+	return r.wasIssuedOnDemand() && (r.Who == who || r.Tenant == name && (r.Who.ID == 0 || r.Who.ID < 0 && who.ID > 0))
 }
 
 // WasIssuedOnDemand is WasIssuedFor for any tenant.

@@ -151,14 +151,14 @@ func (w *Watcher) endProof(p *proof, value string) {
 }
 
 // reviewProof compares the proof of a host with its claim, which can be nil. A host that had its certificate before proofs
-// were needed gets one, or its end if no tenant has the host: the certificate outlives it.
+// were needed gets one, or its end if its tenant has lost it: the certificate outlives it.
 //
 // Each load balancer has its own cache of a database or service, and can be the only one to see a change. So with those, a
 // follower amends and ends proofs too.
 func (w *Watcher) reviewProof(ctx context.Context, host string, p *proof, c *Claim, leads bool) {
 	switch {
 	case p == nil && (!leads && c != nil || !(w.config.Load().Proof && w.Certificates.WasIssuedOnDemand(host) && w.isFromBeforeProofs(host))):
-	case p == nil && c == nil:
+	case p == nil && (c == nil || !w.Certificates.WasIssuedFor(host, c.Tenant, c.Who)):
 		put(w.ProofTable, host, "", true)
 	case p == nil:
 		w.prove(c)

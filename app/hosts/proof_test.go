@@ -2,6 +2,8 @@ package hosts
 
 import (
 	"context"
+	"crypto/x509"
+	"fmt"
 	"iter"
 	"sync"
 	"sync/atomic"
@@ -13,6 +15,7 @@ import (
 
 	"jetway/app/certificate"
 	"jetway/app/webhook"
+	"jetway/internal/replica"
 	"jetway/internal/store"
 	"jetway/tenant"
 )
@@ -121,6 +124,27 @@ func TestProofWithTwoCaches(t *testing.T) {
 		b.provedID.Store(0)
 		b.see(t, b.follower, rival)
 	})
+}
+
+// TestCertificateProvesOnlyItsTenant: the host can change hands after proofs were switched on, and before a leader looks at it.
+func TestCertificateProvesOnlyItsTenant(t *testing.T) {
+	for c, want := range map[Claim]bool{{Tenant: "acme", Who: tenant.Who{ID: 1}}: true, {Tenant: "rival", Who: tenant.Who{ID: 2}}: false} {
+		synctest.Test(t, func(t *testing.T) {
+			b := newPair(t)
+			time.Sleep(time.Second)
+			issued, _ := certificate.SelfSigned(&x509.Certificate{DNSNames: []string{testHost}})
+			key, _ := x509.MarshalPKCS8PrivateKey(issued.PrivateKey)
+			text := fmt.Sprintf(`{"Host": %q, "OnDemand": true, "Tenant": "acme", "Who": %s, "Issued": {"Key": %s, "Chain": %s}}`,
+				testHost, webhook.Fields(tenant.Who{ID: tenant.KeyOf("acme", 0)}), webhook.Fields(key), webhook.Fields(issued.Certificate))
+			if _, err := b.leader.Certificates.Earlier().Take("", replica.Value{Text: text, Stamp: replica.StampOf(time.Now())}); err != nil {
+				t.Fatal(err)
+			}
+			c.Host = testHost
+			if b.see(t, b.leader, &c); b.leader.isProved(testHost, c.Tenant, c.Who) != want {
+				t.Errorf("%s has a proof: %t", c.Tenant, !want)
+			}
+		})
+	}
 }
 
 // TestProofAtSites: a site that has not seen a tenant give its host up ends the proof too, until it sees the record again.
