@@ -51,10 +51,13 @@ func (k *Keeper) answerUsage(ctx context.Context, question []byte) ([]byte, erro
 	p.Peers, p.Inherited = k.peersOfBill(q.From), map[string]part{}
 	delete(p.Peers, k.Node)
 	for _, node := range k.inherited() {
-		if b, _ := k.Store.Balancer(node); b.EndedAt >= q.From.UnixMilli() {
-			if p.Inherited[node], err = (&folder{path: k.folderOf(node), name: b.Name, node: node}).answer(ctx, q, k.history(), now); err != nil {
-				return nil, err
-			}
+		b, _ := k.Store.Balancer(node)
+		theirs, err := (&folder{path: k.folderOf(node), name: b.Name, node: node}).answer(ctx, q, k.history(), now)
+		if err != nil {
+			return nil, err
+		}
+		if b.EndedAt >= q.From.UnixMilli() || len(theirs.Sums) > 0 { // its clock can have been ahead of ours
+			p.Inherited[node] = theirs
 		}
 	}
 	return json.Marshal(p)

@@ -242,3 +242,21 @@ func TestRenamedFolderUsesQuotasOnce(t *testing.T) {
 		}
 	})
 }
+
+// The heir notes the end by its own clock, which can still be in an earlier period.
+func TestHeirWithSlowClockBillsAll(t *testing.T) {
+	inSite(t, "b leaves", func(s *site) {
+		a, b, slowClock := s.all["a"], s.all["b"], time.Now().Add(time.Second)
+		b.Configure(Config{Period: time.Minute, Keep: time.Hour}, nil)
+		time.Sleep(2 * time.Minute)
+		s.serve("b", 3)
+		b.stop()
+		if err := b.HandOver(s.Context(), a.Node); err != nil {
+			s.Fatal(err)
+		}
+		a.Store.Import(store.Balancer{Node: b.Node, Name: "b", End: store.Left, Heir: a.Node}, slowClock)
+		if r := a.usage(s.T, "2000-01-01T00:02Z", ""); r.Total.Requests != 3 {
+			s.Errorf("the bill has %d of 3 requests", r.Total.Requests)
+		}
+	})
+}
