@@ -89,7 +89,9 @@ func TestContrib(t *testing.T) {
 // Unknown hosts, tenants and paths create no series.
 func TestScrape(t *testing.T) {
 	harness.Thorough(t)
-	t.Parallel()
+	if !harness.Long() { // which measures a time
+		t.Parallel()
+	}
 	tenants, strangers := 200, 100 // the busiest 100 tenants have series
 	if harness.Full() {
 		strangers = 500

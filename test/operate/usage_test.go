@@ -369,7 +369,7 @@ func TestTenantPanel(t *testing.T) {
 	s.eval(`document.forms.filters.elements.search.focus()`)
 	s.call("Input.insertText", map[string]any{"text": "ACM"}, nil)
 	s.shows("main", `(?s)1 of 2.*acme.com.*Errors of members.*[\d,]+\s+100 %`)
-	s.click("acme.com")
+	s.eval(`document.querySelector('main a[href*="acme.com"]').click()`) // the heading names it too, and leads to the overview
 	s.shows("main", `(?s)cannot work\. Errors of members.*failed\s+100 %.*5xx`)
 	s.looksRight("errors")
 	s.clean()
