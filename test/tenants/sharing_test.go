@@ -350,12 +350,14 @@ func TestSharingTable(t *testing.T) {
 			// attacker gets.
 			measure := func(name string, attack *clients, d time.Duration) (p99 time.Duration, part float64) {
 				t.Helper()
+				served := m.served.Load()
 				p50, p99, status := others.measure(d)
+				served = m.served.Load() - served - int64(status[200]) // also those that an earlier attack has left in the queue
 				line := fmt.Sprintf("| %s | %s | %.3f s | %.3f s | %v |", sharing, name, p50.Seconds(), p99.Seconds(), status)
 				if attack != nil {
 					_, _, status := attack.reset()
 					attack.stopped.Store(true)
-					part = float64(status[200]) / d.Seconds() / capacity
+					part = float64(served) / d.Seconds() / capacity
 					line += fmt.Sprintf(" attacker: %.1f %% %v |", 100*part, status)
 				}
 				t.Log(line, "capacity", jetway.Metric(`jetway_member_capacity{domain="d",member="m1"}`))
