@@ -400,6 +400,7 @@ func TestProofs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		set := func(c *customer, isThere bool) {
+			synctest.Wait() // a review must not see half of a change
 			if w.customers.Delete(c.claim.Host); isThere {
 				w.customers.Store(c.claim.Host, c)
 			}
@@ -432,6 +433,7 @@ func TestProofs(t *testing.T) {
 		set(c, false)
 		expect("while its tenant is missing", w.add(4, c.claim.Host, true, true), false)
 		time.Sleep(time.Minute)
+		synctest.Wait()
 		w.missing.Clear()
 		set(c, true)
 		expect("when its tenant is back", c, true)

@@ -93,7 +93,14 @@ func (w *Watcher) isProved(host, name string, who tenant.Who) bool {
 	if p := w.proofOf(host); p != nil {
 		return p.isOf(name, who)
 	}
-	return w.Certificates.WasIssuedFor(host, name, who) && w.isFromBeforeProofs(host) // until the leader has made a proof of it
+	switch r := w.ProofTable.Get(keyOf(host)); {
+	case r.Key == "": // until the leader has made a proof of it
+		return w.Certificates.WasIssuedFor(host, name, who)
+	case r.IsOn(): // it has just done so
+		var p proof
+		return json.Unmarshal([]byte(r.Value), &p) == nil && p.isOf(name, who)
+	}
+	return false
 }
 
 // isFromBeforeProofs reports whether a host has never had a proof, nor the end of one.
