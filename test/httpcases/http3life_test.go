@@ -1,6 +1,7 @@
 package httpcases
 
 import (
+	"crypto/sha1"
 	"crypto/sha256"
 	"crypto/tls"
 	"encoding/base64"
@@ -233,6 +234,16 @@ onload = async () => {
 }
 </script>`
 
+// greetSocket accepts a WebSocket, and sends one text. A browser that has no HTTP/2 connection uses HTTP/1.1, and checks the key.
+func greetSocket(c *harness.MemberConn, r *harness.Request) {
+	sum := sha1.Sum([]byte(strings.Join(harness.Values(r.Fields, "Sec-WebSocket-Key"), "") + "258EAFA5-E914-47DA-95CA-C5AB0DC85B11"))
+	c.Send("HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Accept: " +
+		base64.StdEncoding.EncodeToString(sum[:]) + "\r\n\r\n\x81\x05hello")
+	c.SetReadDeadline(time.Now().Add(harness.ClientTimeout))
+	c.Read(make([]byte, 1)) // until the browser has the text, and closes
+	c.Close()
+}
+
 // TestHTTP3Chromium: a browser finds HTTP/3 by Alt-Svc, uses TCP for its WebSocket, and neither loses nor repeats a request in upgrades.
 func TestHTTP3Chromium(t *testing.T) {
 	t.Parallel()
@@ -247,8 +258,7 @@ func TestHTTP3Chromium(t *testing.T) {
 			c.Send(fmt.Sprintf("HTTP/1.1 200 OK\r\nContent-Type: text/html\r\nContent-Length: %d\r\n\r\n%s", len(busyPage), busyPage))
 			return
 		case strings.HasPrefix(r.Line, "GET /socket "):
-			c.Send("HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n\r\n\x81\x05hello") // a text frame
-			c.Close()
+			greetSocket(c, r)
 			return
 		case strings.HasPrefix(r.Line, "GET /result/"):
 			result.Store(r.Line)
