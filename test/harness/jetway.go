@@ -20,6 +20,8 @@ import (
 
 // Jetway is a running `jetway run`.
 type Jetway struct {
+	killed <-chan struct{} // gone of the run that KillAll has ended
+
 	*Process
 	Admin string // host:port of the admin address; "" if the configuration has none
 	Dir   string // has loadbalancer.conf and the files of WithFile
@@ -236,7 +238,7 @@ func (j *Jetway) check() {
 	j.t.Helper()
 	select {
 	case <-j.gone: // the test has stopped it, or it has crashed
-		if strings.Contains(fmt.Sprint(j.err), "killed") {
+		if strings.Contains(fmt.Sprint(j.err), "killed") || j.killed == j.gone { // an old process ends by itself if it sees the new one die
 			return
 		}
 	default:

@@ -39,7 +39,7 @@ func (j *Jetway) Current() int {
 // KillAll is Kill, also for the process of the last upgrade.
 func (j *Jetway) KillAll() {
 	j.t.Helper()
-	if j.upgraded != 0 {
+	if j.killed = j.gone; j.upgraded != 0 {
 		syscall.Kill(j.upgraded, syscall.SIGKILL) // an error means that it has ended
 		Eventually(j.t, "the process has ended", func() bool { return !Running(j.upgraded) })
 	}
