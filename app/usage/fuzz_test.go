@@ -14,6 +14,7 @@ func FuzzJournal(f *testing.F) {
 		f.Add(text)
 	}
 	f.Add(book{"acme": {Date: 1}}.encode())
+	f.Add([]byte("\x04acme111111" + "\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01")) // too large for a count
 	f.Fuzz(func(t *testing.T, text []byte) {
 		if first, ok := decodeBook(text); ok {
 			if second, ok := decodeBook(first.encode()); !ok || !maps.Equal(first, second) {

@@ -60,7 +60,7 @@ func encodeSpent(e *replica.Encoder, s meter.Spent) {
 func decodeSpent(d *replica.Decoder) meter.Spent {
 	s := meter.Spent{Date: int32(d.Uint())}
 	for i := range s.Day {
-		s.Day[i], s.Month[i] = int64(d.Uint()), int64(d.Uint())
+		s.Day[i], s.Month[i] = max(int64(d.Uint()), 0), max(int64(d.Uint()), 0)
 	}
 	return s
 }

@@ -195,7 +195,7 @@ func FuzzOpen(f *testing.F) {
 	f.Add(bytes.Repeat([]byte("1"), 8<<10))
 	f.Fuzz(func(t *testing.T, value []byte) {
 		o, ok := s.OpenCookie(w, 1, value)
-		if ok && !bytes.Equal(value, known) {
+		if ok && !bytes.Equal(value[1:], known[1:]) { // the version is not sealed; it only says whether the salt has a site
 			t.Fatalf("%q opens: %+v", value, o)
 		}
 		if again, ok2 := s.OpenCookie(w, 1, value); again != o || ok2 != ok {

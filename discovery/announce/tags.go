@@ -104,6 +104,9 @@ func ParseTags(a Node, p Policy) (balancer.Member, error) {
 	if r.Err == nil && len(MemberPorts(&m)) == 0 {
 		r.Err = errors.New("cannot use announcement without a port: expected a tag http, https or port.mapping.P")
 	}
+	if m.ID == "" { // the node has no name
+		r.Fail(TagID, "", ExpectedID)
+	}
 	if r.Err != nil {
 		return balancer.Member{}, r.Err
 	}

@@ -196,6 +196,7 @@ func TestTagsOfRoundTrip(t *testing.T) {
 func FuzzParseTags(f *testing.F) {
 	f.Add("web1", []byte{10, 0, 0, 21}, "domain=as.shared.domain\nsub_domain=worker,mgt\nhttp=9763\nhttps=9443\nport.mapping.8280=9763\nhost=10.0.0.1\nweight=3\nzone=z\nid=i\nstate=draining")
 	f.Add("", []byte{}, "domain=\nhttp=99999999999999999999")
+	f.Add("", []byte{10, 0, 0, 21}, "domain=d\nhttp=1")
 	f.Add("x", []byte{127, 0, 0, 1}, "domain=d\nport.mapping.=\nhost=::%")
 	f.Fuzz(func(t *testing.T, name string, addr []byte, lines string) {
 		a := Node{Name: name, Tags: map[string]string{}}
