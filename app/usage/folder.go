@@ -351,10 +351,13 @@ func (f *folder) tidy(now, removeBefore time.Time) (damaged []string, err error)
 // removedFile is empty. Its time is the end of the newest period whose records were removed.
 const removedFile = "removed"
 
-func (f *folder) removedUntil() (until time.Time, ok bool) {
-	info, err := os.Stat(filepath.Join(f.path, removedFile))
+func (f *folder) removedUntil() (until time.Time, ok bool) { return f.timeOf(removedFile) }
+
+// timeOf returns when a file of the folder was modified.
+func (f *folder) timeOf(name string) (_ time.Time, ok bool) {
+	info, err := os.Stat(filepath.Join(f.path, name))
 	if err != nil {
-		return until, false
+		return time.Time{}, false
 	}
 	return info.ModTime().UTC(), true
 }

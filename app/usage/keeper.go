@@ -100,6 +100,7 @@ type Keeper struct {
 
 	writing sync.Mutex // guards folder and all below it; locked before mu
 	folder  folder
+	aging   aging
 	written bool // something, which the next process does not know yet
 
 	mu      sync.Mutex // guards all below
@@ -112,6 +113,7 @@ type Keeper struct {
 func New(o Options) *Keeper {
 	k := &Keeper{Options: o, wake: make(chan struct{}, 1), flushed: make(chan struct{}, 1), giving: make(chan struct{}, 1), takenAt: time.Now(), pending: map[period]tally{}, written: true,
 		folder: folder{path: filepath.Join(o.StateDir, Folder), name: o.Name, node: o.Node}}
+	k.aging = aging{k.takenAt, k.takenAt}
 	k.flushedUntil.Store(k.takenAt.UnixMilli())
 	if k.Site == nil {
 		k.Site = func() string { return "" }
@@ -327,28 +329,15 @@ func (k *Keeper) flush(around func() (after func())) (err error) {
 	return err
 }
 
-// removeBefore returns the time before which no usage is kept; zero: all is.
-func (k *Keeper) removeBefore() time.Time {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	now := time.Now()
-	if k.cfg.Keep == 0 {
-		return time.Time{} // turning the records off removes none
-	}
-	if month, _ := meter.Bounds(meter.DateOf(now), true); k.quotas.on.Load() && month.Before(now.Add(-k.cfg.Keep)) {
-		return month // a restart reads the quotas from them
-	}
-	return now.Add(-k.cfg.Keep)
-}
-
 // tidy removes old files, and writes the records of the periods that were over at a time.
 func (k *Keeper) tidy(over time.Time) error {
-	removeBefore := k.removeBefore()
 	if k.StateDir == "" {
 		return nil
 	}
 	k.writing.Lock()
 	defer k.writing.Unlock()
+	k.aging.move(&k.folder, time.Now())
+	removeBefore := k.removeBefore()
 	k.tidyInherited(removeBefore)
 	damaged, err := k.folder.tidy(over, removeBefore)
 	for _, path := range damaged {
