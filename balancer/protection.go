@@ -108,7 +108,7 @@ func LostGuards(old, next []Guard) (lost []string) {
 func LostKeys(old, next *ClusterConfig, guards, nextGuards []Guard) []string {
 	lost := LostGuards(guards, nextGuards)
 	switch {
-	case !allowsMore(old.AllowFrom, next.AllowFrom, func(a, b netip.Prefix) bool { return a.Bits() <= b.Bits() && a.Contains(b.Addr()) }):
+	case !AllowsMoreClients(old.AllowFrom, next.AllowFrom):
 	case len(next.AllowFrom) == 0:
 		lost = append(lost, "allow_from")
 	default:
@@ -118,6 +118,11 @@ func LostKeys(old, next *ClusterConfig, guards, nextGuards []Guard) []string {
 		lost = append(lost, fmt.Sprint("listeners ", old.Listeners))
 	}
 	return lost
+}
+
+// AllowsMoreClients is allowsMore for lists of networks.
+func AllowsMoreClients(old, next []netip.Prefix) bool {
+	return allowsMore(old, next, func(a, b netip.Prefix) bool { return a.Bits() <= b.Bits() && a.Contains(b.Addr()) })
 }
 
 // allowsMore reports whether the next list allows something that the old one does not. An empty list allows all.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"net/netip"
 	"reflect"
 	"slices"
 	"strings"
@@ -34,7 +33,7 @@ func (d *Changes) compareAccess(before, after *Side) {
 		rest      string
 	}
 	losses, seen := map[string]bool{}, map[comparison]bool{}
-	for _, text := range append(lostClientCerts(before, after), lostNetworks(&before.cfg.Tenants, &after.cfg.Tenants)...) {
+	for _, text := range slices.Concat(lostClientCerts(before, after), lostNetworks(&before.cfg.Tenants, &after.cfg.Tenants), lostChecks(before, after)) {
 		losses[text] = true
 	}
 	ofRules := config.NewAccessChange(before.cfg, after.cfg)
@@ -115,10 +114,18 @@ func keepsOut(p *tenant.Plan) bool { return p != nil && len(p.AllowFrom) > 0 && 
 
 // allowsMore reports whether the next plan lets a client in that the old one does not. Both can be nil.
 func allowsMore(old, next *tenant.Plan) bool {
-	isNew := func(n netip.Prefix) bool {
-		return !slices.ContainsFunc(old.AllowFrom, func(o netip.Prefix) bool { return o.Bits() <= n.Bits() && o.Contains(n.Addr()) })
+	return keepsOut(old) && (!keepsOut(next) || balancer.AllowsMoreClients(old.AllowFrom, next.AllowFrom))
+}
+
+// lostChecks names what Jetway no longer checks of a request, whatever its service is.
+func lostChecks(before, after *Side) (losses []string) {
+	if old, next := before.cfg.Proxy.TrustedProxies, after.cfg.Proxy.TrustedProxies; len(next) > 0 && (len(old) == 0 || balancer.AllowsMoreClients(old, next)) {
+		losses = append(losses, "trusted_proxies has more addresses, and each can name any address as that of its client")
 	}
-	return keepsOut(old) && (!keepsOut(next) || slices.ContainsFunc(next.AllowFrom, isNew))
+	if before.table.Tenants().RefuseUnknown() && !after.table.Tenants().RefuseUnknown() {
+		losses = append(losses, "tenants: requests for unknown tenants are no longer refused")
+	}
+	return losses
 }
 
 // compareNetworks names the tenants that lose allowed networks by another plan or their own settings. lostNetworks has the others.

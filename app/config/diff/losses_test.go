@@ -122,7 +122,8 @@ func TestLostNetworks(t *testing.T) {
 func TestLossesOfTenants(t *testing.T) {
 	side := func(keys, plan, settings string) *Side {
 		t.Helper()
-		c, err := config.Parse("f", []byte(`{loadbalancer: {listeners: [{address: ":80"}]}, services: {app: {hosts: ["*.a.test"], members: [127.0.0.1:1]}},
+		keys, proxies, _ := strings.Cut(keys, " BEHIND ")
+		c, err := config.Parse("f", []byte(`{loadbalancer: {listeners: [{address: ":80"}], trusted_proxies: [`+proxies+`]}, services: {app: {hosts: ["*.a.test"], members: [127.0.0.1:1]}},
 tenants: {identify: [{host: "{tenant}.a.test"}], directory: {file: t.csv, settings_column: s}, `+keys+`}}`), nil)
 		if err != nil {
 			t.Fatal(err)
@@ -153,4 +154,11 @@ tenants: {identify: [{host: "{tenant}.a.test"}], directory: {file: t.csv, settin
 	f(side(plans+", tenants: [acme, listed]}}", "", ""), open, "can let other clients in: acme, listed$")
 	f(closed, side("plans: {closed: {}}", "closed", ""), "plan closed: allow_from no longer")
 	f(open, side(plans+"}}, own_hosts: {proof: true}", "open", ""), "stop until they are proved")
+	refusing, behind := side(plans+"}}, unknown: refuse", "open", ""), side(plans+"}} BEHIND 10.1.0.0/16", "open", "")
+	f(open, refusing, "")
+	f(refusing, open, "unknown tenants are no longer refused")
+	f(open, behind, "trusted_proxies has more")
+	f(behind, side(plans+"}} BEHIND 10.0.0.0/8", "open", ""), "trusted_proxies has more")
+	f(behind, side(plans+"}} BEHIND 10.1.2.3", "open", ""), "")
+	f(behind, open, "")
 }
