@@ -181,25 +181,33 @@ func (c *Cluster) isCrowded() bool {
 
 // FillsQueues reports whether the queues of the cluster are crowded, and the request's tenant has a notable part of them.
 func (d *RoutingDecision) FillsQueues() bool {
+	return d.Cluster.isFilledBy(d.share.tenant.Waiting.Load())
+}
+
+// isFilledBy is FillsQueues for a tenant with so many waiting requests.
+func (c *Cluster) isFilledBy(waiting int32) bool {
 	const least, part = 10, 64
-	return d.Cluster.isCrowded() && int64(d.share.tenant.Waiting.Load()) >= max(least, d.Cluster.State.sharing.waiting.Load()/part)
+	return c.isCrowded() && int64(waiting) >= max(least, c.State.sharing.waiting.Load()/part)
 }
 
 // PeekPlace returns how long a request would have to wait at most, and the number of requests before it. It
-// takes no place. e is the only endpoint that may serve it; nil: any. fits is false if it would be refused.
-func (t *Table) PeekPlace(d *RoutingDecision, e *Endpoint, size, now int64) (wait time.Duration, ahead int, fits bool) {
+// takes no place. e is the only endpoint that may serve it; nil: any. fits is false if it would be refused. isShort says
+// that it would be if it FillsQueues.
+func (t *Table) PeekPlace(d *RoutingDecision, e *Endpoint, isShort bool, size, now int64) (wait time.Duration, ahead int, fits bool) {
 	c := d.Cluster
 	if !t.isShared(c) {
 		return 0, 0, true
 	}
 	claim, guaranteed := t.claimOf(d, now)
 	claim.Client, claim.Class, claim.Path = d.claim.Client, d.claim.Class, d.claim.Path
-	claim.Guaranteed = guaranteed > 0 && c.State.sharing.tenants.InFlight(claim.Tenant) < guaranteed
+	inFlight, waiting := c.State.sharing.tenants.Requests(claim.Tenant)
+	claim.Guaranteed = int(inFlight) < guaranteed
 	waits, fits := false, true
 	if d.needsLobby(claim, now) {
 		waits, fits = true, c.State.lobby.Fits(&fair.Waiter{Claim: claim, Bytes: size}, d.lobbyLimits())
 	} else if d.View != nil && !c.Config.NotShared && !d.rule.IsIdle() {
 		waits, fits = d.peekMembers(e, claim, now)
+		fits = fits && !(waits && isShort && c.isFilledBy(waiting))
 	}
 	if !waits || !fits {
 		return 0, 0, fits

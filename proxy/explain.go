@@ -198,7 +198,7 @@ func (r *request) predictQueue(e *Explanation, table *balancer.Table, f fault) f
 	fits := false
 	r.noteUser()
 	r.notePath()
-	e.MaxQueueTime, e.RequestsAhead, fits = table.PeekPlace(&r.decision, r.affinity.sessionEndpoint, headBuffer, r.startedAt.UnixNano())
+	e.MaxQueueTime, e.RequestsAhead, fits = table.PeekPlace(&r.decision, r.affinity.sessionEndpoint, r.isShortOfRoom(), headBuffer, r.startedAt.UnixNano())
 	switch {
 	case fits:
 		return noFault

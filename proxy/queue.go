@@ -111,6 +111,9 @@ func (r *request) takePlace(tried []*balancer.Upstream, last *balancer.Endpoint)
 // as one, and then the clients of all tenants would be refused.
 func (r *request) isShortOfRoom() bool {
 	n, forClients := int(r.server.stats.inFlight.Load()), r.server.memory.percent(clientsPercent)
+	if r.dryRun { // it is not counted
+		n++
+	}
 	return nearly(n, int(forClients/(connMemory+awakeMemory+requestMemory))) || r.conn.carrier == nil && nearly(n, r.config.connectionsMax)
 }
 

@@ -2,12 +2,14 @@ package proxy
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -153,6 +155,10 @@ func TestQueueLeavesRoom(t *testing.T) {
 			path   string
 			status int
 		}{{"/t/t1/slow", 429}, {"/t/t2/", 200}} {
+			e, err := w.Explain(ExplainRequest{Method: "GET", Target: want.path, Headers: [][2]string{{"Host", "a.test"}}, Client: netip.MustParseAddr("127.0.0.1")})
+			if err != nil || cmp.Or(e.Status, 200) != want.status {
+				t.Errorf("memory %d: %s is explained as %+v, %v", memory, want.path, e, err)
+			}
 			if status, _ := w.ask(want.path, ""); status != want.status {
 				t.Errorf("memory %d: %s gets %d", memory, want.path, status)
 			}

@@ -125,12 +125,12 @@ func (c *Cluster) Add(t Tenants, now int64) {
 	}
 }
 
-// InFlight returns Tenant.InFlight of a tenant.
-func (c *Cluster) InFlight(id int64) int {
+// Requests returns Tenant.InFlight and Tenant.Waiting of a tenant.
+func (c *Cluster) Requests(id int64) (inFlight, waiting int32) {
 	if _, t := c.find(id); t != nil {
-		return int(t.InFlight.Load())
+		return t.InFlight.Load(), t.Waiting.Load()
 	}
-	return 0
+	return 0, 0
 }
 
 func (c *Cluster) find(id int64) (*tenantShard, *Tenant) {
