@@ -39,7 +39,7 @@ cases_with_filter() {
 cutovers() {
   git clone -q . "$binary/earlier" && git -C "$binary/earlier" checkout -q 841825d && go -C "$binary/earlier" build -o jetway . &&
     JETWAY_EARLIER=$binary/earlier/jetway JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 go test -count=1 -timeout 60m -v -run 'Cutover|Pause|Resume' ./test/tenants &&
-    JETWAY_ROUNDS=5000 go test -count=1 -v ./tenant/orders
+    JETWAY_REQUIRE_ALL=1 JETWAY_ROUNDS=5000 go test -count=1 -timeout 60m -v ./tenant/orders
 }
 
 orders() {
