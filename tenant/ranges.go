@@ -41,9 +41,15 @@ func ParseRanges(s string) (Ranges, error) {
 	case noTenants:
 		return r, nil
 	}
+	tooMany := func(parts int) error {
+		return problem.New(fmt.Sprintf("it has %d parts", parts), fmt.Sprintf("at most %d", MaxIDRanges))
+	}
+	if commas := strings.Count(s, ","); commas >= MaxIDRanges && !strings.Contains(s, "#") {
+		return r, tooMany(commas + 1)
+	}
 	parts := rangeParts(s)
 	if len(parts) > MaxIDRanges {
-		return r, problem.New(fmt.Sprintf("it has %d parts", len(parts)), fmt.Sprintf("at most %d", MaxIDRanges))
+		return r, tooMany(len(parts))
 	} else if len(parts) == 0 {
 		return r, wrongRange("it is empty")
 	}

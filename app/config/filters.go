@@ -113,11 +113,13 @@ func (k *key) isOff(v reflect.Value) bool {
 // setFilters sets the filters of a cluster. Only those count as switched off that it would inherit in the
 // printed file, see printDefaults.
 func (c *Config) setFilters(id balancer.ClusterID, filters filter.Config) {
-	own := filters.Entries()
 	filters.Off = nil
-	for i, e := range c.filters[balancer.ClusterID{}].Entries() {
-		if e.Settings != nil && own[i].Settings == nil {
-			filters.Off = append(filters.Off, e.Key)
+	if ofNoHost := c.filters[balancer.ClusterID{}]; !reflect.ValueOf(ofNoHost).IsZero() {
+		own := filters.Entries()
+		for i, e := range ofNoHost.Entries() {
+			if e.Settings != nil && own[i].Settings == nil {
+				filters.Off = append(filters.Off, e.Key)
+			}
 		}
 	}
 	c.filters[id] = filters

@@ -67,7 +67,8 @@ type Entry struct {
 }
 
 // Entries returns all fields, in their order.
-func (c Config) Entries() (list []Entry) {
+func (c Config) Entries() []Entry {
+	list := make([]Entry, 0, reflect.TypeFor[Config]().NumField())
 	for field, value := range reflect.ValueOf(c).Fields() {
 		key, _, _ := strings.Cut(field.Tag.Get("key"), ",")
 		if key = cmp.Or(key, field.Tag.Get("from")); key == "" {
