@@ -208,13 +208,14 @@ func (d *RoutingDecision) MayStay(now int64) bool { return now < d.move.StayTill
 // HasBegun reports whether new sessions begin in the new domain.
 func (d *RoutingDecision) HasBegun() bool { return d.move.Begun }
 
-// FollowMove changes the decision to the other domain of the move.
-func (d *RoutingDecision) FollowMove(r *Request) RouteResult {
-	to := d.move.To
-	if d.Cluster.Config.Key.Domain == to {
-		to = d.move.From
-	}
-	c := d.Host.clusterOf(to, &d.Tenant)
+// FollowMove changes the decision to the new domain of the move.
+func (d *RoutingDecision) FollowMove(r *Request) RouteResult { return d.useDomain(d.move.To, r) }
+
+// StayBehind changes the decision back to the old domain, whatever FollowMove has returned.
+func (d *RoutingDecision) StayBehind(r *Request) RouteResult { return d.useDomain(d.move.From, r) }
+
+func (d *RoutingDecision) useDomain(domain string, r *Request) RouteResult {
+	c := d.Host.clusterOf(domain, &d.Tenant)
 	result := d.useCluster(c, r)
 	if d.Host.restricted && !c.allowsClient(r.Listener, r.Client) {
 		return UnknownHost

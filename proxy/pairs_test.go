@@ -96,3 +96,18 @@ func requireSameLines(t *testing.T, log string, kinds int) {
 		t.Errorf("%d kinds of request have %d different lines: %v", kinds, len(counts), counts)
 	}
 }
+
+// TestReleaseLeavesOthersAlone: what the new domain refuses does not concern the tenants that stay in the old one.
+func TestReleaseLeavesOthersAlone(t *testing.T) {
+	t.Parallel()
+	for _, next := range []string{"allow_from: [10.0.0.1], sub_domains: {worker: {}, mgt: {hosts: []}}", "sub_domains: {worker: {}, mgt: {hosts: [], allow_from: [10.0.0.1]}}"} {
+		s := start(t, plan{services: `app: {hosts: ["*.app.test"], rules: [{path_prefix: /admin, sub_domain: mgt}],
+			domains: {web: {sub_domains: {worker: {}, mgt: {hosts: []}}}, new: {tenant_range: none, ` + next + `}}}`})
+		s.release("web", "new", 0, "bolt")
+		for _, host := range []string{"acme.app.test", "shop.acme.test"} {
+			s.want("GET "+host+"/", "X-Member: web/worker")
+			s.want("GET "+host+"/admin", "X-Member: web/mgt")
+		}
+		s.want("GET bolt.app.test/admin", "status 404")
+	}
+}

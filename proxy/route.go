@@ -141,7 +141,7 @@ func (r *request) routeMove(table *balancer.Table) fault {
 	if d.HasBegun() || hasSession() {
 		return f
 	}
-	return faultOf(d.FollowMove(&r.routing)) // not all peers know the move yet
+	return faultOf(d.StayBehind(&r.routing)) // not all peers know the move yet, or the release has not taken the tenant
 }
 
 // faultOf returns the fault for the result of routing. Both have the same reason
