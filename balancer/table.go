@@ -37,6 +37,7 @@ type Table struct {
 	releases   map[string]*activeRelease // by service
 	sites      []*Cluster                // the other sites
 	cookies    []*Affinity               // one for each name of a session cookie of Jetway
+	routed     []string                  // the names of the application's cookies that get a route
 	caches     bool                      // some service does
 	ownSite    *Upstream                 // shows whether this site drains; nil: there are no sites
 }
@@ -159,6 +160,14 @@ func (t *Table) Caches() bool { return t.caches }
 func (t *Table) IsOwnCookie(c *Cluster, name, value []byte) bool {
 	return bytes.HasPrefix(name, []byte(versionCookie)) || c.Config.Affinity.IsJetwayCookie(name) ||
 		session.LooksSealed(value) && slices.ContainsFunc(t.cookies, func(a *Affinity) bool { return a.IsJetwayCookie(name) })
+}
+
+// RouteSizeIn returns how many bytes Jetway has appended to a cookie of the application, in any cluster. value has no quotes.
+func (t *Table) RouteSizeIn(name, value []byte) int {
+	if dot := bytes.LastIndexByte(value, '.'); dot > 0 && IsCookieRoute(value[dot+1:]) && slices.Contains(t.routed, string(name)) {
+		return len(value) - dot
+	}
+	return 0
 }
 
 // Clusters returns all clusters. The caller must not change the slice.
@@ -443,6 +452,8 @@ func (t *Table) addCluster(c *Cluster) {
 	}
 	if a := &c.Config.Affinity; a.Mode == AffinityCookie && !slices.ContainsFunc(t.cookies, func(b *Affinity) bool { return a.Cookie.Name == b.Cookie.Name }) {
 		t.cookies = append(t.cookies, a)
+	} else if a.Mode == AffinityRoute {
+		t.routed = slices.Compact(slices.Sorted(slices.Values(append(t.routed, a.Cookies...))))
 	}
 }
 

@@ -306,7 +306,7 @@ func (a *forwardAuth) describe(h *fasthttp.RequestHeader, x *Exchange, named str
 	h.Add("Host", cmp.Or(a.service.host, string(r.RawHost)))
 	for i := range r.Fields {
 		if f := &r.Fields[i]; !f.Drop && a.passesOn(x, f.Name) || f.IsProxyLogin() {
-			h.AddBytesKV(f.Name, f.Value)
+			h.AddBytesKV(f.Name, x.withoutRoutes(f))
 		}
 	}
 	for _, f := range [...][2]string{{"X-Forwarded-Method", string(r.Method)}, {"X-Forwarded-Proto", x.scheme()}, {"X-Forwarded-Host", string(r.RawHost)},
@@ -332,6 +332,20 @@ func (a *forwardAuth) describe(h *fasthttp.RequestHeader, x *Exchange, named str
 	if a.target != nil {
 		h.SetRequestURI(x.fill(a.target))
 	}
+}
+
+// withoutRoutes returns the value of a header, with its cookies as the application has set them. The service can share its sessions.
+func (x *Exchange) withoutRoutes(f *http1.Field) []byte {
+	list := f.Value
+	for rest := list; len(rest) > 0 && http1.EqualFold(f.Name, "cookie"); {
+		var name, value []byte
+		_, name, value, rest = http1.NextCookie(rest)
+		value = http1.Unquote(value)
+		if n := x.Table.RouteSizeIn(name, value); n > 0 {
+			list = bytes.ReplaceAll(list, value, value[:len(value)-n])
+		}
+	}
+	return list
 }
 
 // passesOn reports whether the service gets a header of the client.
