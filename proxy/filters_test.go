@@ -13,6 +13,7 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+	"time"
 
 	"jetway/balancer"
 	"jetway/balancer/session"
@@ -378,4 +379,25 @@ func TestFiltersOfTwoSites(t *testing.T) {
 func headerFilters() []filter.Settings {
 	return []filter.Settings{filter.HSTS(1e12), filter.ResponseHeaders{{Name: "X-Frame-Options", Value: "DENY"}, {Name: "Server"}},
 		filter.RequestHeaders{{Name: "X-Who", Value: "{tenant} {plan} {client} {request_id}"}, {Name: "Accept", Value: "text/x", Add: true}, {Name: "User-Agent"}}}
+}
+
+// TestHealthCheckRepeatsWhatTheMemberGot: the client's own host and path can lead outside of the rewrite.
+func TestHealthCheckRepeatsWhatTheMemberGot(t *testing.T) {
+	t.Parallel()
+	health := balancer.HealthConfig{Type: balancer.CheckTCP, Interval: far, Timeout: far, Failures: 1, Fall: 1, Rise: 1}
+	p := startFiltered(t, balancer.ClusterConfig{Health: health}, mirrorMember(""), &filter.URLRewrite{Hostname: "inner.test:81", Path: filter.NewPath{Prefix: "/public"}})
+	table := p.router.Table()
+	check := table.Checks()[0]
+	p.expect(t, "GET /reset?a", "GET /public/reset?a ")
+	harness.Eventually(t, "a failure calls for the check", func() bool { // the success can be recorded after it
+		var d balancer.RoutingDecision
+		table.Route(&balancer.Request{Host: []byte("a.test"), Path: []byte("/"), PublicPort: 80}, &d)
+		now := time.Now().UnixNano()
+		d.View.RecordBrokenAttempt(table.Upstreams()[0].Endpoints()[0], balancer.RequestOrigin{Client: 1, Tenant: 1, Path: 1}, now, now, "closed")
+		got := check.Target().KnownGoodRequest
+		if got != nil && *got != (balancer.KnownGoodRequest{Host: "inner.test", Path: "/public/reset"}) {
+			t.Errorf("it repeats %+v", *got)
+		}
+		return got != nil
+	})
 }

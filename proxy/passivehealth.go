@@ -66,7 +66,8 @@ func (a *attempt) reportHeaders(from time.Time) {
 	r, took := a.request, int64(a.responseTime)
 	remember := r.decision.View.RecordResponseHeaders(a.endpoint, a.head.Status, took, from.UnixNano()+took)
 	if remember && string(r.head.Method) == "GET" && r.head.Upgrade == "" && bytes.IndexByte(r.head.Path, ';') < 0 { // a path parameter can be a session ID
-		a.endpoint.RememberRequest(r.head.Host, r.head.Path)
+		path, _, _ := bytes.Cut(r.filters.Target(r.head.Path), []byte("?"))
+		a.endpoint.RememberRequest(r.hostForMember(), path) // as the member has got it: clients must not choose its other paths
 	}
 }
 
