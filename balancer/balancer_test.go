@@ -582,3 +582,19 @@ func BenchmarkPick(b *testing.B) {
 		})
 	}
 }
+
+// TestCandidatesOfKeepHTTPS: the question to a login service has the cookies of its client.
+func TestCandidatesOfKeepHTTPS(t *testing.T) {
+	both := member("shared", "w1", 8001)
+	both.HTTPS = 8443
+	table := newRouter(t, example(t), both, member("jet", "j1", 8002)).Table()
+	f := func(domain string, https bool, want string) {
+		t.Helper()
+		if got := table.CandidatesOf(ClusterID{Domain: domain, SubDomain: "worker"}, https).View.Endpoints()[0].Port(); got != want {
+			t.Errorf("%s with https %v: port %s, want %s", domain, https, got, want)
+		}
+	}
+	f("shared", false, "8001")
+	f("shared", true, "8443")
+	f("jet", true, "8002")
+}

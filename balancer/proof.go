@@ -34,18 +34,15 @@ func (d *RoutingDecision) TotalTimeout(inherited time.Duration) (longest time.Du
 }
 
 // CandidatesOf returns the members of a cluster, for a request of Jetway itself. Their View is nil if there are none.
-func (t *Table) CandidatesOf(id ClusterID) Candidates {
-	for _, c := range t.clusters {
-		if c.Config.Key != id {
-			continue
-		}
-		for i := range c.views {
-			if len(c.views[i].slots) > 0 {
-				return Candidates{View: &c.views[i]}
-			}
+// The request has the secrets of a client, so if that one uses HTTPS, the ports for such clients come first.
+func (t *Table) CandidatesOf(id ClusterID, https bool) (members Candidates) {
+	c := t.byKey[id]
+	for i := 0; c != nil && i < len(c.views); i++ {
+		if v := &c.views[i]; len(v.slots) > 0 && (members.View == nil || https && v.tls && !members.View.tls) {
+			members.View = v
 		}
 	}
-	return Candidates{}
+	return members
 }
 
 // Hosts returns the host patterns of the view's cluster.

@@ -177,7 +177,7 @@ func (a *authService) send(c *fasthttp.HostClient, req *fasthttp.Request, res *f
 
 // askMembers tries members until one decides. Each but the last gets half of the time that is left.
 func (a *authService) askMembers(x *Exchange, req *fasthttp.Request, res *fasthttp.Response, by time.Time) error {
-	err, members := errors.New("it has no available member"), x.Table.CandidatesOf(a.cluster)
+	err, members := errors.New("it has no available member"), x.Table.CandidatesOf(a.cluster, x.HTTPS)
 	var tried []*balancer.Upstream
 	for members.View != nil && len(tried) < authAttempts && time.Now().Before(by) {
 		begun, until := time.Now(), by
