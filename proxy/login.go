@@ -20,15 +20,15 @@ func (r *request) afterLogin() fault {
 		return clientGone
 	}
 	if r.reply == nil && now.Sub(began) > time.Millisecond {
-		if by := r.loginEndBy(); !by.IsZero() && !now.Before(by) { // a member would do the work for nothing
+		if by := r.endByOfRoute(); !by.IsZero() && !now.Before(by) { // a member would do the work for nothing
 			r.reply = filter.LoginUnavailable()
 		}
 	}
 	return faultIf(r.reply != nil, filterReplied)
 }
 
-// loginEndBy returns what endBy will be after useClusterTimeouts, or the latest time if the domain is not known yet.
-func (r *request) loginEndBy() (by time.Time) {
+// endByOfRoute returns what endBy will be after useClusterTimeouts, or the latest time if the domain is not known yet.
+func (r *request) endByOfRoute() (by time.Time) {
 	total := r.decision.TotalTimeout(r.config.Timeouts.Total)
 	if rule, _ := r.filters.Rule(); rule != nil {
 		total = rule.Timeouts.Total.Or(total)
@@ -42,7 +42,7 @@ func (r *request) loginEndBy() (by time.Time) {
 // AskService implements filter.Proxy.
 func (r *request) AskService(ask func(by time.Time, traceparent string) (status int)) {
 	if r.dryRun {
-		ask(r.loginEndBy(), "")
+		ask(r.endByOfRoute(), "")
 		return
 	}
 	watching := make(chan struct{})
@@ -58,12 +58,12 @@ func (r *request) AskService(ask func(by time.Time, traceparent string) (status 
 	}()
 	t := &r.trace
 	if t.settings == nil {
-		ask(r.loginEndBy(), "")
+		ask(r.endByOfRoute(), "")
 		return
 	}
 	r.isSampled()
 	t.login = tracedAttempt{id: trace.NewSpanID(), begin: time.Now()}
 	line := t.AppendHeader(nil, t.login.id)
-	t.login.status = ask(r.loginEndBy(), string(line[len("traceparent: "):len(line)-2]))
+	t.login.status = ask(r.endByOfRoute(), string(line[len("traceparent: "):len(line)-2]))
 	t.login.end = time.Now()
 }

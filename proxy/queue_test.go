@@ -359,3 +359,18 @@ func TestExplainSaysThatItWaits(t *testing.T) {
 	}
 	f(0, 0, 503, overloaded.code())
 }
+
+// TestNoMemberGetsALateRequest: its client would get an error for something that happens nevertheless.
+func TestNoMemberGetsALateRequest(t *testing.T) {
+	t.Parallel()
+	p := startCluster(t, nil, balancer.ClusterConfig{Elastic: true, Queue: balancer.QueueLimits{MaxWait: far, Requests: 10, MemberInFlight: 10},
+		Timeouts: balancer.Timeouts{Total: balancer.Timeout(time.Nanosecond)}}, nil)
+	c := dial(t, p.address)
+	io.WriteString(c, "POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 0\r\n\r\n")
+	harness.Eventually(t, "it waits", func() bool { return p.router.Table().Clusters()[0].State.LoadMeter.Queued() == 1 })
+	p.router.SetMembers([]balancer.Member{{ID: "m", Domain: "d", Host: "127.0.0.1", HTTP: portOf(t, startMember(t, echoMember(plainAnswer))), Weight: 1}})
+	resp, err := http.ReadResponse(bufio.NewReader(c), nil)
+	if n := p.router.Table().Upstreams()[0].Requests(); err != nil || resp.StatusCode != 504 || n != 0 {
+		t.Errorf("the member has got %d requests: %v, %v", n, resp, err)
+	}
+}

@@ -185,3 +185,14 @@ func TestOpenRuleOpensNothingElse(t *testing.T) {
 	s.want("GET acme.app.test/billing", "status 200")
 	s.want("POST acme.app.test/billing", "tenant_read_only")
 }
+
+// TestPauseEndsAtTotalTimeout: also at that of a service or rule.
+func TestPauseEndsAtTotalTimeout(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{tenants: "directory: {file: tenants.csv}, pause: {time: 1h}",
+		services: `app: {hosts: ["*.app.test"], domains: {web: {}}, timeouts: {total: 1h}, rules: [{path: /rule, timeouts: {total: 10ms}}]},
+		short: {hosts: ["*.app.test/service"], domains: [web], timeouts: {total: 10ms}}`})
+	s.order(orders.Record{ChangedAt: 1, Pause: orders.Pause{Number: 1, ID: "p", Phase: orders.Holding}})
+	s.want("POST acme.app.test/rule\n\nx", "tenant_paused")
+	s.want("POST acme.app.test/service\n\nx", "tenant_paused")
+}

@@ -228,7 +228,10 @@ func (r *request) hold(table *balancer.Table, since time.Time) fault {
 		r.recordWait()
 		r.counted.queueTime += time.Since(began)
 	}()
-	by, book, d := r.waitUntil(since, max(limits.Time, 1)), table.Orders(), &r.decision
+	by, book, d := since.Add(limits.Time), table.Orders(), &r.decision
+	if end := r.endByOfRoute(); !end.IsZero() && end.Before(by) {
+		by = end
+	}
 	for changed := book.Changed(); table.OrdersOf(&d.Tenant) == d.Orders && (book.Waiting() || d.Orders.Holds(d.Service(), r.isPassedOn())); {
 		if last := time.Now().Add(r.config.Timeouts.Drain / 4); r.server.draining.Load() && last.Before(by) {
 			by = last // the client gets a response before Jetway closes its connection
