@@ -255,3 +255,17 @@ func TestShortUserName(t *testing.T) {
 		s.want(get+"Ym9iOnNlY3JldA==", want)
 	}
 }
+
+// TestExplainNamesStaleIfError: it cannot know whether the member will fail, but it knows what the client gets then.
+func TestExplainNamesStaleIfError(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], cache: true, domains: {web: {}}}`, app: lasting()})
+	for query, want := range map[string]bool{"stale-if-error=600": true, "stale-if-error=1": false} {
+		request := "GET /?Age=60&Cache-Control=max-age=1," + query
+		s.want(request, "status 200")
+		s.awaitIdle()
+		if notes := fmt.Sprint(s.explain(request).Filters); strings.Contains(notes, "in place of an error") != want {
+			t.Errorf("%s: %s", query, notes)
+		}
+	}
+}

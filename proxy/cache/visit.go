@@ -367,7 +367,11 @@ func (v *Visit) Explain() (lines []string) {
 		if overdue < v.entry.whileRevalidate {
 			v.Result = Stale
 		}
-		return append(lines, fmt.Sprintf("its response has been stale for %v, so a member is asked", overdue.Round(time.Second)))
+		lines = append(lines, fmt.Sprintf("its response has been stale for %v, so a member is asked", overdue.Round(time.Second)))
+		if v.Result != Stale && overdue < v.entry.ifError {
+			lines = append(lines, "if no member can serve the request, the client gets that response in place of an error")
+		}
+		return lines
 	}
 	if _, text := v.Store.lastRefusal(v.kind, v.Now).describe(); text != "" {
 		return append(lines, "the last response to such a request was not stored: "+text)
