@@ -285,3 +285,12 @@ func TestLoginGetsCookiesWithoutRoute(t *testing.T) {
 	cookie := s.want("GET /", "Set-Cookie: sid=ann.r").cookies()
 	s.want("GET /files"+cookie+"; other=b.r1234567", "<sid=ann; other=b.r1234567>")
 }
+
+// TestRulesIgnoreHeadersOfLogins: a client cannot choose its rule by a header that only a login may set.
+func TestRulesIgnoreHeadersOfLogins(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}, basic_auth: users,
+		rules: [{path: /admin, headers: {X-User: ann}}, {path: /admin, headers: {X-Own: ann}}, {path: /admin, respond: 403}]}`})
+	s.want("GET /admin\nX-User: ann"+password("bob", "secret"), "status 403")
+	s.want("GET /admin\nX-Own: ann"+password("bob", "secret"), "status 200")
+}

@@ -83,3 +83,28 @@ func TestRoutesOfKubernetesCheckCredentials(t *testing.T) {
 		t.Errorf("%+v", rules)
 	}
 }
+
+// TestWarningsOfLogins: of keys that read what a login sets later, and of a login service that nothing starts.
+func TestWarningsOfLogins(t *testing.T) {
+	f := func(keys, want string) {
+		t.Helper()
+		c, err := loadWith(t, "loadbalancer: {listeners: [{address: \":80\"}]}\nmembership: {exec: [{command: [\"true\"]}]}\nservices:\n"+
+			"  app: {hosts: [a.test], domains: {web: {}}, "+keys+"}\n  api: {hosts: [api.test], domains: {api: {}}, basic_auth: {file: users.htpasswd, user_header: X-Other}}\n")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := fmt.Sprint(c.Warnings); !strings.Contains(got, want) || (want == "") != (len(c.Warnings) == 0) {
+			t.Errorf("%s: %s", keys, got)
+		}
+	}
+	const password, elastic = "basic_auth: users.htpasswd, ", `forward_auth: {domain: web}, autoscale: {driver: {exec: {start: ["true"], stop: ["true"]}}}, `
+	f(password+"rules: [{headers: {X-User: ann}, cost: 1}]", "the rule can never match")
+	f(password+"rules: [{headers: {X-Other: ann}, cost: 1}]", "")
+	f(`identify: [{jwt: {issuer: "https://id.test", audience: a, claim: c, claim_headers: {X-Role: role}}}], rules: [{headers_regex: {x_role: guest}, respond: 403}]`, `the header "x_role"`)
+	f("rules: [{headers: {X-Tenant-Name: acme}, respond: 403}]", "the rule can never match")
+	f(`rules: [{path: /a, forward_auth: {url: "http://a.test", headers: [X-Mail]}}], balance: {hash: "header:X-Mail"}`, "balance lacks its key")
+	f(`forward_auth: {url: "http://a.test", headers: [Authorization]}, rules: [{headers_regex: {Authorization: Bearer}, cost: 1}]`, "")
+	f(password+`affinity: {mode: source, source: "header:X-User"}`, "affinity lacks its key")
+	f(elastic+"min_app_instances: 0", "starts no member of web/worker")
+	f(elastic+"min_app_instances: 1", "")
+}

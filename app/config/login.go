@@ -2,10 +2,15 @@ package config
 
 import (
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
+
+	"gopkg.in/yaml.v3"
 
 	"jetway/balancer"
 	"jetway/proxy/filter"
+	"jetway/proxy/http1"
 )
 
 // This file checks what logins need from the rest of the configuration.
@@ -31,6 +36,47 @@ func (d *decoder) checkLogins(c *Config, clusters []clusterAt) {
 			d.problem(f.at, fmt.Sprintf("forward_auth asks %s, which no service has", s.ClusterID()), "a domain and sub-domain of services")
 		case clusters[i].MemberProtocol == balancer.MemberHTTP2:
 			d.problem(f.at, fmt.Sprintf("forward_auth speaks HTTP/1.1, but %s has member_protocol h2", s.ClusterID()), "another sub-domain, or url")
+		case clusters[i].Queue.MaxWait > 0 && c.scaling[s.ClusterID()].Settings.Min == 0:
+			d.warn(f.at, fmt.Sprintf("forward_auth starts no member of %s, so its requests get 503 while there is none", s.ClusterID()), "min_app_instances: 1 there")
+		}
+	}
+	d.warnOfLateHeaders(c, clusters)
+}
+
+// warnOfLateHeaders warns of keys that read a header which only members get, because a login or Jetway sets it after routing.
+func (d *decoder) warnOfLateHeaders(c *Config, clusters []clusterAt) {
+	ofService, ofPool := map[string][]string{}, map[balancer.ClusterID][]string{}
+	for i := range clusters {
+		service, filters := clusters[i].Service, c.filters[clusters[i].Key]
+		ofService[service] = slices.Compact(slices.Sorted(slices.Values(append(ofService[service], filters.LoginHeaders()...))))
+	}
+	for i := range clusters {
+		pool := clusters[i].Key.Pool()
+		ofPool[pool] = append(ofPool[pool], ofService[clusters[i].Service]...)
+	}
+	ofTenant := []string{c.Proxy.TenantHeaders.Proof}
+	if len(c.Proxy.TrustedProxies) == 0 {
+		ofTenant = append(ofTenant, c.Proxy.TenantHeaders.ID, c.Proxy.TenantHeaders.Name)
+	}
+	for i := range clusters {
+		cl := &clusters[i]
+		warn := func(at *yaml.Node, what, name string) {
+			is := func(late string) bool { return http1.SameHeader([]byte(name), late) }
+			if name != "" && (slices.ContainsFunc(ofPool[cl.Key.Pool()], is) || slices.ContainsFunc(ofTenant, is)) {
+				d.warn(at, fmt.Sprintf("%s, because Jetway sets the header %s only for members", what, quote(name)), "a header of the client")
+			}
+		}
+		for k := range cl.settings.Rules {
+			r := &cl.settings.Rules[k]
+			for _, name := range slices.AppendSeq(slices.Collect(maps.Keys(r.Match.Headers)), maps.Keys(r.Match.HeaderRegexes)) {
+				warn(d.at(r), "the rule can never match", name)
+			}
+		}
+		if name, ok := strings.CutPrefix(cl.HashBy, "header:"); ok {
+			warn(cl.at, "balance lacks its key", name)
+		}
+		if cl.Affinity.Mode == balancer.AffinitySource {
+			warn(cl.at, "affinity lacks its key", cl.Affinity.SourceHeader)
 		}
 	}
 }

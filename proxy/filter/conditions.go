@@ -52,7 +52,11 @@ func (x *Exchange) hasHeadersOf(r *rule) bool {
 }
 
 // lacksHeader reports whether a request does not meet a condition. A preflight names only the headers that its request will have.
+// Rules come before logins, so a header of a login is the client's own and does not count.
 func (x *Exchange) lacksHeader(c condition) bool {
+	if x.isSetByLogin([]byte(c.name)) {
+		return true
+	}
 	if x.announced != nil && hasItem(&x.Request.Header, "access-control-request-headers", c.name) {
 		return false
 	}

@@ -2,6 +2,7 @@ package filter
 
 import (
 	"errors"
+	"maps"
 	"slices"
 	"strings"
 
@@ -136,6 +137,25 @@ func (c *Config) Logins() (list []Entry) {
 		list = append(list, Entry{Key: "forward_auth", Settings: c.ForwardAuth})
 	}
 	return list
+}
+
+// LoginHeaders returns the headers that its logins and those of its rules set, so that no client may send them.
+func (c *Config) LoginHeaders() (names []string) {
+	if c.BasicAuth != nil {
+		names = append(names, c.BasicAuth.UserHeader)
+	}
+	if c.ForwardAuth != nil {
+		names = append(append(names, c.ForwardAuth.Headers...), c.ForwardAuth.TenantHeader)
+	}
+	for _, r := range c.Identify {
+		if r.JWT != nil {
+			names = slices.AppendSeq(names, maps.Keys(r.JWT.ClaimHeaders))
+		}
+	}
+	for i := range c.Rules {
+		names = addNames(names, c.Rules[i].Filters.LoginHeaders())
+	}
+	return slices.DeleteFunc(names, func(name string) bool { return name == "" || isClientsOwn(name) })
 }
 
 // Refuses reports whether all clients get an error.
