@@ -93,7 +93,8 @@ func (j *jwk) decode() crypto.PublicKey {
 		return &rsa.PublicKey{N: new(big.Int).SetBytes(field(j.N)), E: int(new(big.Int).SetBytes(field(j.E)).Int64())}
 	case j.Kty == "EC" && curve != nil:
 		point, size := []byte{4}, (curve.Params().BitSize+7)/8
-		for _, b := range [][]byte{field(j.X), field(j.Y)} { // some issuers leave zeros at the beginning out
+		for _, b := range [][]byte{field(j.X), field(j.Y)} {
+			b = bytes.TrimLeft(b, "\x00") // some issuers leave zeros at the beginning out, and some add one as a sign
 			point = append(append(point, make([]byte, max(size-len(b), 0))...), b...)
 		}
 		if p, err := ecdsa.ParseUncompressedPublicKey(curve, point); err == nil {

@@ -129,6 +129,9 @@ func (s *keySet) isStale(now time.Time) bool {
 func (t *Tokens) checkNew(text string, digest Digest, q *Request) (*Token, error) {
 	claims := jwt.MapClaims{}
 	parsed, parts, err := t.parser.ParseUnverified(text, claims)
+	if errors.Is(err, jwt.ErrTokenUnverifiable) && parsed.Header["alg"] == "Ed25519" { // the newer name (RFC 9864), which the library lacks
+		parsed.Method, err = jwt.SigningMethodEdDSA, nil
+	}
 	if errors.Is(err, jwt.ErrTokenUnverifiable) || err == nil && parsed.Method == jwt.SigningMethodNone {
 		return nil, Invalid("The algorithm of the token is not accepted")
 	} else if err != nil {

@@ -233,6 +233,26 @@ func TestAlgorithms(t *testing.T) {
 	}
 }
 
+// TestNewerNameOfEdDSA: RFC 9864 calls it Ed25519, in keys and in tokens.
+func TestNewerNameOfEdDSA(t *testing.T) {
+	k, other, j := newSigner("e"), newSigner("e"), usual()
+	k.jwk.Alg, j.KeysFile = "Ed25519", "keys.json"
+	file, _ := json.Marshal(k.jwk)
+	s := newScene(t, j, file)
+	s.want(t, k.sign(nil, fields{"alg": "Ed25519"}), "acme")
+	s.want(t, other.sign(nil, fields{"alg": "Ed25519"}), string(errSignature))
+}
+
+// TestSignOfCoordinate: a key counts if its numbers begin with a zero as their sign, as Java writes them.
+func TestSignOfCoordinate(t *testing.T) {
+	private, _ := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	point, _ := private.PublicKey.Bytes()
+	j := jwk{Kty: "EC", Crv: "P-256", X: b64(append([]byte{0}, point[1:33]...)), Y: b64(point[33:])}
+	if !private.PublicKey.Equal(j.decode()) {
+		t.Errorf("%+v %s", j, j.flaw())
+	}
+}
+
 func TestClaims(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := newSigner("1")
