@@ -62,3 +62,17 @@ func TestHSTSOfEarlyRefusals(t *testing.T) {
 	f("GET /app/"+long+" HTTP/1.1\r\nHost: a.test\r\n", "414", true)
 	f("TRACE /app/a HTTP/1.1\r\nHost: a.test\r\n", "405", true)
 }
+
+// TestHTTP10InHandshake: a client that names HTTP/1.0 in its handshake is served, as curl --http1.0 does it.
+func TestHTTP10InHandshake(t *testing.T) {
+	t.Parallel()
+	cert := newTestCert(t, "a.test")
+	p := startProxy(t, func(c *Config) {
+		c.Listeners[0].TLS = &TLSConfig{Certificates: []certs.Certificate{{CertFile: cert.certFile, KeyFile: cert.keyFile}}}
+	})
+	c := tls.Client(dial(t, p.address), &tls.Config{RootCAs: cert.pool, ServerName: "a.test", NextProtos: []string{"http/1.0"}})
+	io.WriteString(c, "GET / HTTP/1.0\r\nHost: a.test\r\n\r\n")
+	if _, err := http.ReadResponse(bufio.NewReader(c), nil); err != nil {
+		t.Error(err)
+	}
+}

@@ -18,7 +18,7 @@ func newServerTLS(lc *ListenerConfig, store *certs.Store, before *listenerState)
 	if before.TLS != nil && before.TLS.TicketKeyFile == "" {
 		c = before.tls.Clone()
 	}
-	c.MinVersion, c.NextProtos, c.GetCertificate = tls.VersionTLS12, []string{"h2", "http/1.1"}, store.Choose
+	c.MinVersion, c.NextProtos, c.GetCertificate = tls.VersionTLS12, []string{"h2", "http/1.1", "http/1.0"}, store.Choose
 	if lc.HTTP2 == HTTP2Never {
 		c.NextProtos = c.NextProtos[1:]
 	}
