@@ -177,7 +177,7 @@ func (h *headerReader) begin() {
 	if h.websocket { // HTTP/2 does without this handshake, but the member needs it (RFC 8441, 5)
 		var key [16]byte
 		rand.Read(key[:])
-		h.text = append(h.text, "connection: upgrade\r\nupgrade: websocket\r\nsec-websocket-key: "...)
+		h.text = append(h.text, "connection: upgrade\r\nupgrade: websocket\r\nSec-WebSocket-Key: "...)
 		h.text = append(base64.StdEncoding.AppendEncode(h.text, key[:]), "\r\n"...)
 	}
 }
@@ -223,6 +223,10 @@ func (h *headerReader) addField(name, value string) {
 	case "sec-websocket-key":
 		if h.websocket {
 			return
+		}
+	case "sec-websocket-version", "sec-websocket-protocol", "sec-websocket-extensions":
+		if rest := name[len("sec-websocket-"):]; h.websocket { // some members know only the spelling of RFC 6455
+			name = "Sec-WebSocket-" + strings.ToUpper(rest[:1]) + rest[1:]
 		}
 	case "priority":
 		h.urgency = urgencyOf(value)

@@ -47,8 +47,9 @@ func TestHeaders(t *testing.T) {
 	f("CONNECT a.test:443 HTTP/1.1\r\nhost: a.test:443\r\n\r\n", true, ":method=CONNECT", ":authority=a.test:443") // http1 refuses the method
 
 	h := read(false, ":method=CONNECT", ":protocol=websocket", ":scheme=https", ":authority=a.test", ":path=/ws", "sec-websocket-key=x", "sec-websocket-version=13")
-	if text := string(h.text); h.problem != 0 || !h.websocket || h.chunked || strings.Count(text, "sec-websocket-key") != 1 ||
-		!strings.HasPrefix(text, "GET /ws HTTP/1.1\r\nhost: a.test\r\nconnection: upgrade\r\nupgrade: websocket\r\nsec-websocket-key: ") {
+	if text := string(h.text); h.problem != 0 || !h.websocket || h.chunked || strings.Count(strings.ToLower(text), "sec-websocket-key") != 1 ||
+		!strings.Contains(text, "\r\nSec-WebSocket-Version: 13\r\n") ||
+		!strings.HasPrefix(text, "GET /ws HTTP/1.1\r\nhost: a.test\r\nconnection: upgrade\r\nupgrade: websocket\r\nSec-WebSocket-Key: ") {
 		t.Errorf("a WebSocket request gives %q", text)
 	}
 }
