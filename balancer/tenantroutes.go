@@ -162,10 +162,28 @@ func (t *Table) TakenAddress(name string) string {
 
 // DeepHostsOf returns the hosts of a tenant whose name has a dot, sorted, if they are all below the first label of a wildcard
 // pattern. It returns none if a path can name the tenant too, or if the configuration lists it.
-func (t *Table) DeepHostsOf(name string) (deep []string) {
-	if !strings.Contains(name, ".") || t.ListsName(name) != "" {
+func (t *Table) DeepHostsOf(name string) []string {
+	if !strings.Contains(name, ".") {
 		return nil
 	}
+	return t.oddHostsOf(name, func(host, pattern string) bool {
+		_, parent, _ := strings.Cut(host, ".")
+		return pattern != host && pattern != "*."+parent
+	})
+}
+
+// LabelSizeMax is the length of the longest part of a DNS name between two dots (RFC 1035, 2.3.4).
+const LabelSizeMax = 63
+
+// LongHostsOf is like DeepHostsOf for hosts that DNS cannot have, because a label is too long.
+func (t *Table) LongHostsOf(name string) []string {
+	return t.oddHostsOf(name, func(host, _ string) bool {
+		return slices.ContainsFunc(strings.Split(host, "."), func(label string) bool { return len(label) > LabelSizeMax })
+	})
+}
+
+// oddHostsOf returns the hosts of a tenant, sorted, if all are odd, and no path or list names it.
+func (t *Table) oddHostsOf(name string, isOdd func(host, pattern string) bool) (odd []string) {
 	for _, h := range t.hosts {
 		hosts, paths := h.identify.Addresses(name)
 		if len(paths) > 0 && h.clusters[0].Config.HasDomain() {
@@ -176,14 +194,17 @@ func (t *Table) DeepHostsOf(name string) (deep []string) {
 			if t.host([]byte(host), []byte(h.Folder()+"/")) != h {
 				continue
 			}
-			if _, parent, _ := strings.Cut(host, "."); pattern == host || pattern == "*."+parent {
+			if !isOdd(host, pattern) {
 				return nil
 			}
-			deep = append(deep, host)
+			odd = append(odd, host)
 		}
 	}
-	slices.Sort(deep)
-	return deep
+	if t.ListsName(name) != "" {
+		return nil
+	}
+	slices.Sort(odd)
+	return odd
 }
 
 // ListsName returns where the configuration lists a tenant by its name; empty: nowhere.

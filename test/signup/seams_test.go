@@ -138,6 +138,17 @@ func TestNamesOverHTTPS(t *testing.T) {
 	contains(t, string(out), "open https://lb.test:8443/ and log in with a token")
 }
 
+// TestNameTooLongForDNS: nobody could reach such a tenant.
+func TestNameTooLongForDNS(t *testing.T) {
+	harness.Parallel(t)
+	b, name := start(t, 1, options{})[0], strings.Repeat("a", 63)
+	b.mustRun(t, "tenants", "add", name)
+	for _, args := range [][]string{{"tenants", "add", name + "b"}, {"tenants", "set", name, "--name", name + "b"}} {
+		_, err := b.run(t, args...)
+		contains(t, fmt.Sprint(err), "is too long for the host "+name+"b.app.test")
+	}
+}
+
 func TestStatusKnowsTheDomainsOfStoredTenants(t *testing.T) {
 	harness.Parallel(t)
 	b := start(t, 1, options{})[0]
