@@ -250,3 +250,12 @@ func TestLookupHost(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// TestResponseMistakes: the error says what the service must send instead.
+func TestResponseMistakes(t *testing.T) {
+	for body, want := range map[string]string{`{"id": 1, "active": 1}`: "its active is a JSON number; expected", `{"id": 1, "name": "Acme Inc."}`: `or no field "name"`} {
+		if _, err := parseEntry("acme", []byte(body)); !errors.Is(err, tenant.ErrInvalidResponse) || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v", body, err)
+		}
+	}
+}

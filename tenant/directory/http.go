@@ -206,7 +206,10 @@ type response struct {
 
 func parseEntry(name string, body []byte) (tenant.Entry, error) {
 	var a response
-	if err := json.Unmarshal(body, &a); err != nil {
+	err := json.Unmarshal(body, &a)
+	if wrong, is := errors.AsType[*json.UnmarshalTypeError](err); is && wrong.Field != "" {
+		return tenant.Entry{}, invalidResponse(`its %s is a JSON %s; expected values as in {"id": 42, "active": true, "plan": "gold"}`, wrong.Field, wrong.Value)
+	} else if err != nil {
 		return tenant.Entry{}, invalidResponse("%v", err)
 	}
 	if a.ID == nil {
@@ -222,7 +225,7 @@ func parseEntry(name string, body []byte) (tenant.Entry, error) {
 		return tenant.Entry{}, invalidResponse("%v", err)
 	}
 	if a.Name != nil && !strings.EqualFold(*a.Name, name) {
-		return tenant.Entry{}, invalidResponse("its name is not the one that was looked up")
+		return tenant.Entry{}, invalidResponse("its name is not the one that was looked up; expected that one, or no field \"name\"")
 	}
 	return e, nil
 }
