@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/mholt/acmez/v3/acme"
 	"github.com/miekg/dns"
 
 	"jetway/internal/store"
@@ -275,4 +276,35 @@ func TestDelegatedChallenge(t *testing.T) {
 	f("all.shop.test", "_acme-challenge.all.shop.test")
 	f("b.shop.test", "b.all.shop.test")
 	f("c.shop.test", "c.other.test, which is in none of your DNS zones")
+}
+
+// TestHostOfWildcardRecord: dns-01 comes last for a host whose address its record would hide.
+func TestHostOfWildcardRecord(t *testing.T) {
+	resolver, err := net.ListenPacket("udp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resolver.Close()
+	go dns.ActivateAndServe(nil, resolver, dns.HandlerFunc(func(w dns.ResponseWriter, query *dns.Msg) {
+		name, reply := query.Question[0].Name, new(dns.Msg).SetReply(query)
+		for zone, address := range map[string]string{".public.shop.com.": "192.0.2.1", ".private.shop.com.": "10.0.0.1"} {
+			if strings.HasSuffix(name, zone) && !strings.HasSuffix(name, ".own"+zone) && query.Question[0].Qtype == dns.TypeA {
+				reply.Answer = []dns.RR{&dns.A{Hdr: dns.RR_Header{Name: name, Rrtype: dns.TypeA, Class: dns.ClassINET}, A: net.ParseIP(address)}}
+			}
+		}
+		w.WriteMsg(reply)
+	}))
+	f := func(host, written, want string) {
+		t.Helper()
+		cfg := &Config{Hosts: []string{host}, Command: []string{"true"}, Challenge: cmp.Or(written, challengeHTTP), IsChallengeWritten: written != "", HasPort80: true,
+			Resolvers: []string{resolver.LocalAddr().String()}}
+		offered := []acme.Challenge{{Type: challengeDNS}, {Type: challengeHTTP}}
+		if c, _, _, err := newManager(memoryDisk{}, nil, nil).presentBest(t.Context(), cfg, host, offered); c.Type != want || err != nil {
+			t.Errorf("%s: %q, %v", host, c.Type, err)
+		}
+	}
+	f("www.public.shop.com", "", challengeHTTP)
+	f("www.public.shop.com", challengeDNS, challengeDNS)
+	f("own.public.shop.com", "", challengeDNS)
+	f("www.private.shop.com", "", challengeDNS)
 }

@@ -15,6 +15,7 @@ import (
 	"errors"
 	"fmt"
 	"math/big"
+	"net/netip"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -66,6 +67,13 @@ func (m *Manager) present(ctx context.Context, cfg *Config, p *progress, c *acme
 		return cleanUp, write(ctx, true)
 	}
 	return func() {}, nil // ChallengeResponse needs only the account key
+}
+
+// wouldHide reports whether the record for dns-01 would take the addresses of a host away, at which the authority can reach it.
+func (c *Config) wouldHide(ctx context.Context, host string) bool {
+	return slices.ContainsFunc((&zones.Lookup{Resolvers: c.Resolvers}).OfWildcard(ctx, host), func(a netip.Addr) bool {
+		return c.CAFile != "" || a.IsGlobalUnicast() && !a.IsPrivate()
+	})
 }
 
 // delegationOf returns where the authority looks for the TXT record of a name, which is at the end of its CNAME records.

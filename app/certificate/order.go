@@ -27,6 +27,8 @@ const (
 	networkPauseMax = 10 * time.Minute // if the authority has not refused anything
 	// checkPauseMin keeps the failed checks of a host within the 5 in an hour of Let's Encrypt.
 	checkPauseMin = 12 * time.Minute
+	// orderFailuresMax is after how many failures Jetway begins a new order. An authority can leave one unfinished for months.
+	orderFailuresMax = 10
 	// wildcardFailuresMax is after how many failures Jetway forgets a wildcard for hosts of
 	// tenants. They could have left. If not, the next client orders it again.
 	wildcardFailuresMax = 10
@@ -99,7 +101,9 @@ func (m *Manager) attempt(ctx context.Context, s *settings, host string) {
 		} else {
 			r.Refusals.Detail = ""
 		}
-		r.Failures++
+		if r.Failures++; r.Failures%orderFailuresMax == 0 || isProblem(err, "badCSR", "badPublicKey") { // a new order has a new key
+			r.Order = nil
+		}
 		r.IsRejected = isRejectedName(err, host)
 		retryAt, isStopped = now.Add(max(pause, retryAfter)), r.Refusals.IsStopped
 		r.LastError, r.RetryAt, r.RetryFrom = describe(err), retryAt, s.Directory
@@ -362,6 +366,9 @@ func (m *Manager) prove(ctx context.Context, a *authority, account acme.Account,
 func (m *Manager) presentBest(ctx context.Context, cfg *Config, host string, offered []acme.Challenge) (c acme.Challenge, cleanUp func(), skipped, err error) {
 	r := m.store.get(host)
 	kinds := cfg.challenges(&r.progress)
+	if len(kinds) > 1 && kinds[0] == challengeDNS && !cfg.IsChallengeWritten && cfg.wouldHide(ctx, host) {
+		kinds = append(kinds[1:], challengeDNS)
+	}
 	if r.Issued == nil && r.IsElsewhere && r.Delegation != "" && cfg.WritesDNS() {
 		kinds = []string{challengeDNS}
 	} else if n := r.Refusals.Skip % max(len(kinds), 1); n > 0 {

@@ -140,3 +140,28 @@ func TestOrderReplaces(t *testing.T) {
 		}
 	}
 }
+
+// TestStuckOrder: Jetway begins a new order if the authority refuses the key of one, or never finishes it.
+func TestStuckOrder(t *testing.T) {
+	f := func(finalize func(http.ResponseWriter), attempts int) {
+		t.Helper()
+		var orders atomic.Int32
+		m, s := fakeAuthority(t, Config{}, func(w http.ResponseWriter, path, _ string) {
+			if path == "/finalize" {
+				finalize(w)
+				return
+			} else if path == "/order" {
+				orders.Add(1)
+			}
+			fmt.Fprintf(w, `{"status": "ready", "finalize": %q}`, strings.TrimSuffix(w.Header().Get("Location"), "location")+"finalize")
+		})
+		s.authority.client.(*acme.Client).PollTimeout = -1
+		for i := range attempts + 1 {
+			if m.attempt(t.Context(), s, "a.de"); int(orders.Load()) != 1+i/attempts {
+				t.Fatalf("%d orders after %d attempts: %s", orders.Load(), i+1, m.store.get("a.de").LastError)
+			}
+		}
+	}
+	f(func(w http.ResponseWriter) { refuse(w, http.StatusBadRequest, "badCSR") }, 1)
+	f(func(w http.ResponseWriter) { io.WriteString(w, `{"status": "processing"}`) }, orderFailuresMax)
+}

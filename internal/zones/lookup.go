@@ -52,6 +52,13 @@ func (l *Lookup) Addresses(ctx context.Context, name string) (aliases []string, 
 	return aliases, addressesIn(append(records, more...)), err
 }
 
+// OfWildcard returns the addresses of a name if it has them only from a wildcard. A new record below it then takes them
+// away (RFC 4592, 2.2.2).
+func (l *Lookup) OfWildcard(ctx context.Context, name string) []netip.Addr {
+	_, addresses, _ := l.Addresses(ctx, "_jetway-unused.*."+name) // neither "*.name" nor one above a name that exists can match this
+	return addresses
+}
+
 func addressesIn(records []dns.RR) (list []netip.Addr) {
 	for _, r := range records {
 		var a netip.Addr
