@@ -101,6 +101,23 @@ func TestLoadStart(t *testing.T) {
 	f(broken, tenants, "runs", "lb.conf:9")
 }
 
+// TestCrashAfterReload: a large change that an operator has confirmed stays, however soon the process ends.
+func TestCrashAfterReload(t *testing.T) {
+	t.Setenv("STATE_DIRECTORY", t.TempDir())
+	r := newReloadFixture(t)
+	if err := os.MkdirAll(r.current.Load().StateDir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	r.save(false)
+	r.write("lb.conf", strings.NewReplacer("domain: d", "domain: e", "{d: {", "{e: {").Replace(reloadConf))
+	if err := r.reload("test"); err != nil {
+		t.Fatal(err)
+	}
+	if got, problem, err := LoadConfigOrSaved(r.path); problem != nil || err != nil || configVersion(got) != configVersion(r.current.Load()) {
+		t.Errorf("the next start has another configuration: %v, %v", problem, err)
+	}
+}
+
 // TestDowngradeWithoutState: it must not report success for a folder that no load balancer has used.
 func TestDowngradeWithoutState(t *testing.T) {
 	t.Setenv("STATE_DIRECTORY", t.TempDir())

@@ -285,6 +285,7 @@ func (lb *loadBalancer) takeOver(ctx context.Context) error {
 		lb.orders.Store.NoteRestore(0)
 	}
 	lb.orders.Store.Save() // what it has imported; the store reports an error
+	lb.reloader.save(false)
 	close(lb.inCharge)
 	close(lb.membersKnown)
 	if err := lb.guard.watchThis(); err != nil {
