@@ -5,6 +5,8 @@ import (
 	"errors"
 	"net/http"
 	"unicode/utf8"
+
+	"jetway/app/order"
 )
 
 // ConfigTransaction changes the configuration of several load balancers together: first
@@ -136,7 +138,7 @@ func (s *Server) respondPrepared(w http.ResponseWriter) func(PreparedConfig, err
 		case errors.Is(err, ErrNotPrepared):
 			respondError(w, http.StatusConflict, err.Error())
 		case err != nil:
-			respondError(w, http.StatusUnprocessableEntity, err.Error())
+			respondFailure(w, order.StatusOf(err), err)
 		default:
 			p.SchemaVersion, p.Warnings = SchemaVersion, nonNil(p.Warnings)
 			respondJSON(w, http.StatusOK, p)

@@ -303,7 +303,7 @@ func (s *Server) reload(w http.ResponseWriter, r *http.Request) {
 		err = s.deps.Reload(RequesterOf(r.Context()))
 	}
 	if err != nil {
-		respondError(w, http.StatusUnprocessableEntity, err.Error())
+		respondFailure(w, order.StatusOf(err), err)
 		return
 	}
 	v.Reload = s.deps.LastReload()

@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/rand"
 	"crypto/sha256"
 	"errors"
@@ -163,6 +164,9 @@ func epochTime(epoch uint64) (time.Time, error) {
 func (r *reloader) prepareConfig(o admin.ConfigFile) (admin.PreparedConfig, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if err := r.checkNoUpgrade(); err != nil {
+		return admin.PreparedConfig{}, err
+	}
 	old, drafts := r.current.Load(), drafts{}
 	defer drafts.remove()
 	next, files, err := stageFiles(old, o, drafts)
@@ -326,7 +330,7 @@ func (r *reloader) commitConfig(o admin.ApplyStepRequest) (admin.PreparedConfig,
 		return p, nil // done already
 	}
 	at, err := epochTime(o.Epoch)
-	if err != nil {
+	if err = cmp.Or(r.checkNoUpgrade(), err); err != nil {
 		return p, err
 	}
 	for i, f := range st.files { // they may have changed since

@@ -17,8 +17,10 @@ import (
 
 	"jetway/app/admin"
 	"jetway/app/config"
+	"jetway/app/order"
 	"jetway/balancer"
 	"jetway/internal/files"
+	"jetway/internal/problem"
 )
 
 // change is a new configuration that is being prepared.
@@ -39,6 +41,7 @@ type reloader struct {
 	renewKeys     func() error  // sets the cookie keys of all clusters again
 	applied       func() int64  // see order.Env.Applied
 	isAnybodyAway func() bool   // likewise
+	isUpgrading   func() bool   // see checkNoUpgrade
 	hangup        chan struct{} // requests a reload
 	newCookieKeys chan struct{} // the peers have shared other cookie keys
 
@@ -62,7 +65,7 @@ type reloader struct {
 // its file before it was read.
 func newReloader(cfg *config.Config, files *files.Watcher, log zerolog.Logger) *reloader {
 	r := &reloader{log: log, hangup: make(chan struct{}, 1), newCookieKeys: make(chan struct{}, 1), files: files,
-		applied: func() int64 { return 0 }, isAnybodyAway: func() bool { return false }}
+		applied: func() int64 { return 0 }, isAnybodyAway: func() bool { return false }, isUpgrading: func() bool { return false }}
 	r.files.Add(cfg.AllFiles())
 	r.current.Store(cfg)
 	r.lastResult.Store(&admin.Reload{Time: time.Now(), OK: true})
@@ -81,7 +84,9 @@ func (r *reloader) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-r.hangup:
-			r.reload("SIGHUP")
+			if err := r.reload("SIGHUP"); problem.CodeOf(err) == problem.Busy {
+				r.log.Warn().Err(err).Msg("SIGHUP is ignored")
+			}
 		case <-r.newCookieKeys:
 			if err := r.renewCookieKeys(); err != nil {
 				r.log.Error().Err(err).Msg("cannot accept the earlier cookie keys of the peers; sessions that began with them can be lost; fix the error, then run jetway reload")
@@ -122,7 +127,18 @@ func (r *reloader) reload(cause string) error { return r.reloadFor(admin.Request
 func (r *reloader) reloadFor(by admin.Requester, cause string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if err := r.checkNoUpgrade(); err != nil {
+		return err
+	}
 	return r.reloadLocked(by, cause)
+}
+
+// checkNoUpgrade refuses a change that the next process would take back, because it has read the files already.
+func (r *reloader) checkNoUpgrade() error {
+	if r.isUpgrading() {
+		return order.Busy("Jetway is being upgraded;")
+	}
+	return nil
 }
 
 func (r *reloader) reloadLocked(by admin.Requester, cause string) error {

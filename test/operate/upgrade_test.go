@@ -274,6 +274,54 @@ func TestFailedUpgrade(t *testing.T) {
 	harness.Eventually(t, "the new process reopens its logs", func() bool { return strings.Contains(s.Log(), "log files reopened") })
 }
 
+// TestReloadDuringUpgrade: the old process confirms no configuration that the new one would take back, and a crash takes
+// back none that the new one has read.
+func TestReloadDuringUpgrade(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	dir := t.TempDir()
+	program, gate := filepath.Join(dir, "jetway"), filepath.Join(dir, "gate")
+	if err := os.Symlink(harness.Binary(t), program); err != nil {
+		t.Fatal(err)
+	}
+	s := startUpgraded(t, harness.WithProgram(program))
+	harness.Install(t, program, fmt.Appendf(nil, "#!/bin/sh\nuntil [ -e %q ]; do sleep 0.05; done\nexec %q \"$@\"\n", gate, harness.Binary(t)))
+	conf, err := os.ReadFile(filepath.Join(s.Dir, "loadbalancer.conf"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.WriteFile(t, "loadbalancer.conf", regexp.MustCompile(`(?m)^.*learn.*\n`).ReplaceAllString(string(conf), "")) // a large change
+	upgraded := make(chan error, 1)
+	go func() {
+		_, err := s.Upgrade(t)
+		upgraded <- err
+	}()
+	status := func(path, body string) int {
+		res, err := s.Operator().Post("http://jetway/api/v1"+path, "application/json", strings.NewReader(body))
+		if err != nil {
+			t.Fatal(err)
+		}
+		res.Body.Close()
+		return res.StatusCode
+	}
+	harness.Eventually(t, "apply is refused", func() bool {
+		time.Sleep(100 * time.Millisecond) // the API limits the rate
+		return status("/config/prepare", `{"text": "invalid"}`) == 503
+	})
+	if got := status("/reload", ""); got != 503 {
+		t.Errorf("a reload gets %d, want 503", got)
+	}
+	harness.Install(t, gate, nil)
+	if err := <-upgraded; err != nil {
+		t.Fatal(err)
+	}
+	s.KillAll()
+	s.StartAgain(t)
+	if out := s.command(t, "members"); strings.Contains(out, "learn") {
+		t.Errorf("the crash has brought the old configuration back:\n%s", out)
+	}
+}
+
 // TestCrash: if the newest process crashes, all older ones end at once, also if they have
 // clients. The service manager waits for them before it starts Jetway again.
 func TestCrash(t *testing.T) {
