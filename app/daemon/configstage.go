@@ -32,6 +32,7 @@ type stagedConfig struct {
 	files     []stagedFile
 	committed bool
 	leftKeys  map[string]tenant.LeftBy // before the commit
+	writtenAt int64                    // likewise, see tenantDirectory
 	edits     map[string]order.Edits   // of the files that it replaces, by path
 	expires   time.Time
 }
@@ -346,7 +347,7 @@ func (r *reloader) commitConfig(o admin.ApplyStepRequest) (admin.PreparedConfig,
 			return p, fmt.Errorf("a command has changed %s meanwhile; try again", path)
 		}
 	}
-	st.leftKeys = r.tenants.revoked.Left()
+	st.leftKeys, st.writtenAt = r.tenants.revoked.Left(), r.tenants.current().writtenAt
 	if err = st.write(at); err == nil {
 		err = r.reloadLocked(admin.Requester{}, "apply")
 	}
@@ -371,7 +372,7 @@ func (r *reloader) rollbackConfig(id string) error {
 	if err != nil {
 		return err
 	}
-	r.staged = nil
+	defer func() { r.staged = nil }()
 	if !st.committed {
 		return nil
 	}

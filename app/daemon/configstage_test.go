@@ -61,6 +61,27 @@ func TestApplyTenants(t *testing.T) {
 	}
 }
 
+// TestOldTenantsStayOld: a file that counts as new brings deleted tenants back. Neither a copy nor a rollback makes it new.
+func TestOldTenantsStayOld(t *testing.T) {
+	r := newReloadFixture(t)
+	const old = 1234
+	r.tenants.current().writtenAt = old
+	expect := func(after string, isOld bool, err error) {
+		t.Helper()
+		if at := r.tenants.current().writtenAt; err != nil || (at == old) != isOld {
+			t.Fatalf("after %s, the file is from %d: %v", after, at, err)
+		}
+	}
+	os.Chtimes(filepath.Join(filepath.Dir(r.path), "tenants.csv"), time.Time{}, time.Now().Add(time.Minute))
+	expect("a copy", true, r.reload(causeFileChanged))
+	p, err := r.prepareConfig(admin.ConfigFile{Text: reloadConf, TenantsText: "acme.com,7\nb.com,8\n"})
+	if err == nil {
+		_, err = r.commitConfig(admin.ApplyStepRequest{ID: p.ID})
+	}
+	expect("a commit", false, err)
+	expect("the rollback", true, r.rollbackConfig(p.ID))
+}
+
 // TestAllWaysAgree: apply and a dry run accept exactly the files that a reload accepts, and what was applied can be
 // rolled back.
 func TestAllWaysAgree(t *testing.T) {

@@ -192,13 +192,15 @@ func (k *orderKeeper) endKeysMadeHere() {
 // missingMax limits tenantDirectory.missing.
 const missingMax = 10_000
 
-// follow notes how new the file of u is, and whom it has lost. One that replaces another is new, whatever its time says.
+// follow notes how new the file of u is, and whom it has lost. One that replaces another text is new, whatever its time says.
 func (u *tenantDirectory) follow(before *tenantDirectory, stateDir string) {
 	u.writtenAt, u.missing = time.Now().UnixMilli(), map[string]tenant.ID{}
 	if info, err := os.Stat(u.cfg.TenantsFile); err == nil {
 		u.modified = info.ModTime()
 	}
 	switch {
+	case before.list != nil && u.hash != "" && u.hash == before.hash:
+		u.writtenAt = before.writtenAt
 	case u.modified.Year() < 2001: // some packages have no real times
 	case before.list == nil:
 		u.writtenAt = u.modified.UnixMilli()

@@ -28,6 +28,7 @@ type change struct {
 	old, next *config.Config
 	careful   bool             // refuse a large change, because no operator has requested this one
 	undoes    bool             // next was in use a moment ago, so what it lacks is no mistake
+	writtenAt int64            // with undoes, that of the tenants file then
 	directory *tenantDirectory // of next
 	routing   balancer.Config  // of next
 }
@@ -194,6 +195,9 @@ func (r *reloader) applyLocked(cause string) (err error) {
 	}
 	r.files.Add(next.AllFiles())
 	c := &change{old: old, next: next, careful: cause == causeFileChanged && !old.ApplyLargeChanges, undoes: cause == causeRollback}
+	if c.undoes {
+		c.writtenAt = r.staged.writtenAt
+	}
 	if err := r.changeLocked(c, true); err != nil {
 		r.keepFollowingFileLocked(c, err)
 		return err

@@ -145,6 +145,10 @@ func (t *tenantComponent) prepareChange(c *change) (commit, abort func(), err er
 	if c.directory, err = t.prepare(c.next); err != nil {
 		return nil, nil, err
 	}
+	if u := c.directory; c.undoes && u.list != nil { // as a new file, it would bring deleted tenants back
+		u.writtenAt = c.writtenAt
+		u.list.SetWrittenAt(u.writtenAt)
+	}
 	abort = func() { t.closeUnused(c.directory) }
 	if c.routing, err = t.routingConfig(c.next, c.directory); err == nil && !c.undoes {
 		err = cmp.Or(checkShrink(t.current(), c.directory), t.checkStoreSwitch(c.old, c.next, t.current(), c.directory), checkKeysShrink(c.old, c.next, t.current().list, c.directory.list), checkLeftKeys(c.old, c.next, t.current().list, c.directory.list, t.revoked), t.checkRenames(c.routing))
