@@ -510,7 +510,8 @@ func (lb *loadBalancer) becomeReady(ctx context.Context) error {
 	if lb.pods.awaitState(ctx); ctx.Err() != nil {
 		return nil
 	}
-	for lb.orders.Store.Waiting() && !lb.orders.Store.Joined() && lb.router.Table().Tenants().NamesMatter() { // it would hold their requests
+	// It would hold the requests of tenants, and serve others without the blocks, maintenance and releases of the database.
+	for s := lb.orders.Store; s.Waiting() && !s.Joined() && (s.HasDatabase() || lb.router.Table().Tenants().NamesMatter()); {
 		if !loop.Pause(ctx, membersPoll) {
 			return nil
 		}

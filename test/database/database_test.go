@@ -113,6 +113,28 @@ func TestBilledCountsForQuota(t *testing.T) {
 	b.expect(1, "after", after, 429)
 }
 
+// TestNewPodWithoutTenants: it is not ready without the orders either.
+func TestNewPodWithoutTenants(t *testing.T) {
+	pg := begin(t)
+	relay := harness.StartRelay(t, harness.Loopback(pg.Port))
+	relay.Set(harness.Closed)
+	p := &pod{t: t, name: "pod"}
+	p.Jetway = harness.Start(t, fmt.Sprintf(`loadbalancer: {listeners: [{address: "127.0.0.1:0"}], admin: {address: %q}}
+store: postgres://jetway@%s/jetway?sslmode=disable
+services: {app: {hosts: [app.test], health: {type: none}, members: ["127.0.0.1:1"]}}
+`, harness.Loopback(harness.FreePort(t)), relay.Addr), harness.Unready())
+	p.operator = p.Operator()
+	began := time.Now()
+	harness.Eventually(t, "the pod has run for longer than it waits for members", func() bool {
+		if p.isReady() {
+			t.Fatal("a new pod is ready without any records")
+		}
+		return time.Since(began) > 4*time.Second
+	})
+	relay.Set(harness.Open)
+	p.awaitReady()
+}
+
 // TestDatabaseDown: load balancers go on among themselves, say so, and give it everything afterwards.
 func TestDatabaseDown(t *testing.T) {
 	pg := begin(t)
