@@ -124,13 +124,10 @@ store: postgres://jetway@%s/jetway?sslmode=disable
 services: {app: {hosts: [app.test], health: {type: none}, members: ["127.0.0.1:1"]}}
 `, harness.Loopback(harness.FreePort(t)), relay.Addr), harness.Unready())
 	p.operator = p.Operator()
-	began := time.Now()
-	harness.Eventually(t, "the pod has run for longer than it waits for members", func() bool {
-		if p.isReady() {
-			t.Fatal("a new pod is ready without any records")
-		}
-		return time.Since(began) > 4*time.Second
-	})
+	p.awaitStatus("until it can read the database", true)
+	if p.isReady() {
+		t.Error("a new pod is ready without any records")
+	}
 	relay.Set(harness.Open)
 	p.awaitReady()
 }

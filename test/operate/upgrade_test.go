@@ -285,7 +285,7 @@ func TestReloadDuringUpgrade(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := startUpgraded(t, harness.WithProgram(program))
-	harness.Install(t, program, fmt.Appendf(nil, "#!/bin/sh\nuntil [ -e %q ]; do sleep 0.05; done\nexec %q \"$@\"\n", gate, harness.Binary(t)))
+	harness.Install(t, program, fmt.Appendf(nil, "#!/bin/sh\nuntil [ $1 = version ] || [ -e %q ]; do sleep 0.05; done\nexec %q \"$@\"\n", gate, harness.Binary(t)))
 	conf, err := os.ReadFile(filepath.Join(s.Dir, "loadbalancer.conf"))
 	if err != nil {
 		t.Fatal(err)
@@ -296,20 +296,13 @@ func TestReloadDuringUpgrade(t *testing.T) {
 		_, err := s.Upgrade(t)
 		upgraded <- err
 	}()
-	status := func(path, body string) int {
-		res, err := s.Operator().Post("http://jetway/api/v1"+path, "application/json", strings.NewReader(body))
-		if err != nil {
-			t.Fatal(err)
+	harness.Eventually(t, "the upgrade has begun", func() bool { return strings.Contains(s.Log(), "upgrade: starting the new process") })
+	for path, body := range map[string]string{"/reload": "", "/config/prepare": `{"text": "invalid"}`} {
+		if res, err := s.Operator().Post("http://jetway/api/v1"+path, "application/json", strings.NewReader(body)); err != nil {
+			t.Error(err)
+		} else if res.Body.Close(); res.StatusCode != 503 {
+			t.Errorf("%s gets %d, want 503", path, res.StatusCode)
 		}
-		res.Body.Close()
-		return res.StatusCode
-	}
-	harness.Eventually(t, "apply is refused", func() bool {
-		time.Sleep(100 * time.Millisecond) // the API limits the rate
-		return status("/config/prepare", `{"text": "invalid"}`) == 503
-	})
-	if got := status("/reload", ""); got != 503 {
-		t.Errorf("a reload gets %d, want 503", got)
 	}
 	harness.Install(t, gate, nil)
 	if err := <-upgraded; err != nil {
