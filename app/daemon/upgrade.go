@@ -206,6 +206,7 @@ func (lb *loadBalancer) upgrade(ctx context.Context, o admin.UpgradeRequest) (r 
 	}
 	lb.log.Info().EmbedObject(by).Str("program", lb.program.path).Msg("upgrade: starting the new process")
 	lb.usage.SaveQuotas()
+	lb.reloader.save(false) // later, it could replace the copy of the new process
 	next, link, err := lb.replaceBy(ctx)
 	if migrate.IsRefusal(err) { // it is the release before the store
 		lb.log.Info().Msg("upgrade: writing the orders for the earlier release")
