@@ -46,7 +46,6 @@ import (
 	"jetway/internal/systemd"
 	"jetway/proxy"
 	"jetway/proxy/filter"
-	"jetway/proxy/http1"
 	"jetway/proxy/trace"
 )
 
@@ -231,7 +230,7 @@ func newLoadBalancer(cfg *config.Config, self identity, files *files.Watcher, lo
 		return nil, err
 	}
 	lb.tenants.router = lb.router
-	lb.prober = probe.New(probe.Options{Checks: func() []*balancer.Check { return lb.router.Table().Checks() }, TLS: proxy.MemberTLSConfig, Dial: proxy.DialMemberTCP, BeginHTTP2: proxy.BeginHTTP2, ParseStatus: http1.ResponseStatus}, log)
+	lb.prober = probe.New(probe.Options{Checks: func() []*balancer.Check { return lb.router.Table().Checks() }, TLS: proxy.MemberTLSConfig, Dial: proxy.DialMemberTCP, BeginHTTP2: proxy.BeginHTTP2, ReadResponse: proxy.ReadResponse}, log)
 	lb.tenants.admission = lb.router.Admission()
 	directory.followRanges(cfg)
 	lb.tenants.commit(directory)

@@ -23,10 +23,8 @@ import (
 const (
 	// bodySizeMax is how many bytes of a response body are searched.
 	bodySizeMax = 64 << 10
-	// headerSizeMax limits the response headers; longer headers are a failure.
+	// headerSizeMax limits the response headers of gRPC; longer headers are a failure.
 	headerSizeMax = 16 << 10
-	// repeatHeaderSizeMax limits the response headers of a repeated request.
-	repeatHeaderSizeMax = 64 << 10
 	// userAgent is the User-Agent of health checks.
 	userAgent = "jetway-check"
 	// restTimeout is how long a check waits for the rest of a response. Then it
@@ -91,7 +89,7 @@ func (p *Prober) probe(ctx context.Context, j *job, t *balancer.CheckTarget, sen
 	switch {
 	case h.Type == balancer.CheckHTTP:
 		var status int
-		status, err = checkHTTP(conn, t)
+		status, err = p.checkHTTP(conn, t)
 		r.Detail, r.SiteDrains = fmt.Sprintf("status %d", status), t.Endpoint.MemberTLS.Site && status == balancer.SiteDrains
 	case h.Type == balancer.CheckGRPC:
 		r.Detail, err = checkGRPC(conn, t)
@@ -146,21 +144,12 @@ func (p *Prober) repeatRequest(ctx context.Context, j *job, t *balancer.CheckTar
 	defer conn.Close()
 	defer readRest(conn, t.FailingEndpoint)
 	_, err = io.WriteString(conn, "GET "+t.KnownGoodRequest.Path+" HTTP/1.1\r\nHost: "+t.KnownGoodRequest.Host+"\r\nUser-Agent: "+userAgent+"\r\nAccept: */*\r\nConnection: close\r\n\r\n")
-	for head := make([]byte, 0, repeatHeaderSizeMax); err == nil; {
-		var n int
-		n, err = conn.Read(head[len(head):cap(head)])
-		head = head[:len(head)+n]
-		switch status := p.opts.ParseStatus(head); {
-		case status < 0, status == 0 && len(head) == repeatHeaderSizeMax:
-			return errors.New("it sent an invalid response")
-		case status > 0 && t.Health.ServerErrors && status >= 500:
-			return fmt.Errorf("it responded with status %d", status)
-		case status > 0:
-			return nil
-		}
+	if err != nil {
+		return shortError(err, t)
 	}
-	if errors.Is(err, io.EOF) {
-		return errors.New("it closed the connection without a response")
+	status, _, err := p.opts.ReadResponse(conn, 0)
+	if err == nil && t.Health.ServerErrors && status >= 500 {
+		return fmt.Errorf("it responded with status %d", status)
 	}
 	return shortError(err, t)
 }
@@ -199,9 +188,8 @@ func (p *Prober) handshake(ctx context.Context, conn net.Conn, j *job, e *balanc
 }
 
 // checkHTTP sends a GET request, and checks status and body of the response. It returns the status.
-func checkHTTP(conn net.Conn, t *balancer.CheckTarget) (status int, _ error) {
+func (p *Prober) checkHTTP(conn net.Conn, t *balancer.CheckTarget) (int, error) {
 	var req fasthttp.RequestHeader
-	var resp fasthttp.Response
 	h := &t.Health
 	req.SetMethod(fasthttp.MethodGet)
 	req.SetRequestURI(h.Path)
@@ -219,23 +207,18 @@ func checkHTTP(conn net.Conn, t *balancer.CheckTarget) (status int, _ error) {
 	if err := w.Flush(); err != nil {
 		return 0, err
 	}
-	resp.StreamBody = true // do not refuse a long body: only its beginning matters
-	if err := readResponse(conn, &resp); err != nil {
-		return 0, err
-	}
-	defer resp.CloseBodyStream()
-	status = resp.StatusCode()
-	if !isGoodStatus(status, h.ExpectedStatus) {
-		return 0, fmt.Errorf("unexpected status %d", status)
-	}
+	bodyMax := 0
 	if h.ExpectedText != "" {
-		text, err := bodyStart(&resp)
-		if err != nil {
-			return 0, err
-		}
-		if !bytes.Contains(text, []byte(h.ExpectedText)) {
-			return 0, fmt.Errorf("the body of the response (status %d) does not contain %.60q", status, h.ExpectedText)
-		}
+		bodyMax = bodySizeMax
+	}
+	status, body, err := p.opts.ReadResponse(conn, bodyMax)
+	switch {
+	case status != 0 && !isGoodStatus(status, h.ExpectedStatus):
+		return 0, fmt.Errorf("unexpected status %d", status)
+	case err != nil:
+		return 0, err
+	case !bytes.Contains(body, []byte(h.ExpectedText)):
+		return 0, fmt.Errorf("the body of the response (status %d) does not contain %.60q", status, h.ExpectedText)
 	}
 	return status, nil
 }
@@ -276,14 +259,6 @@ func readResponse(conn net.Conn, resp *fasthttp.Response) error {
 		return err
 	}
 	return resp.ReadLimitBody(r, bodySizeMax)
-}
-
-// bodyStart returns the first bodySizeMax bytes of the body.
-func bodyStart(resp *fasthttp.Response) ([]byte, error) {
-	if s := resp.BodyStream(); s != nil {
-		return io.ReadAll(io.LimitReader(s, bodySizeMax))
-	}
-	return resp.Body(), nil
 }
 
 func isGoodStatus(status int, good []balancer.StatusRange) bool {

@@ -13,6 +13,7 @@ import (
 	"context"
 	"crypto/tls"
 	"fmt"
+	"io"
 	"net"
 	"runtime/debug"
 	"sync/atomic"
@@ -39,9 +40,9 @@ type Options struct {
 	// BeginHTTP2 begins to use HTTP/2 on a connection to a member. The result takes one
 	// request in HTTP/1.1.
 	BeginHTTP2 func(net.Conn, *balancer.Endpoint) net.Conn
-	// ParseStatus returns the status of the response whose headers b begins with:
-	// 0 if they are incomplete, -1 if they are invalid.
-	ParseStatus func(b []byte) int
+	// ReadResponse returns the status of the response to a GET, and the first bodyMax bytes of
+	// its body. It accepts all that a client would get.
+	ReadResponse func(r io.Reader, bodyMax int) (status int, body []byte, err error)
 }
 
 // Prober runs the health checks of all members.

@@ -1,7 +1,6 @@
 package probe
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -21,6 +20,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"jetway/balancer"
+	"jetway/proxy"
 	"jetway/tenant"
 	"jetway/test/harness"
 )
@@ -61,13 +61,7 @@ func newSite(t *testing.T, h balancer.HealthConfig, roots *x509.CertPool) *site 
 		Dial: func(ctx context.Context, e *balancer.Endpoint) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "tcp", e.Address)
 		},
-		ParseStatus: func(b []byte) int {
-			status := 0
-			if bytes.Contains(b, []byte("\r\n\r\n")) {
-				fmt.Sscanf(string(b), "HTTP/1.1 %d", &status)
-			}
-			return status
-		}}, zerolog.Nop())
+		ReadResponse: proxy.ReadResponse}, zerolog.Nop())
 	if s.Router, err = balancer.NewRouter(s.cfg, balancer.Options{OnNewTable: s.prober.Wake, CheckNow: s.prober.Wake}); err != nil {
 		t.Fatal(err)
 	}
@@ -211,7 +205,7 @@ func TestWholeResponse(t *testing.T) {
 			}
 			result <- err
 		}()
-		p := New(Options{Dial: func(ctx context.Context, e *balancer.Endpoint) (net.Conn, error) {
+		p := New(Options{ReadResponse: proxy.ReadResponse, Dial: func(ctx context.Context, e *balancer.Endpoint) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "tcp", e.Address)
 		}}, zerolog.Nop())
 		h := standard(kind)
@@ -279,6 +273,24 @@ func TestHTTP(t *testing.T) {
 	f("201 "+strings.Repeat("x", 50<<10)+"fine"+strings.Repeat("x", 1<<20), balancer.StateUp, "status 201")
 	f("200 broken", balancer.StateDown, "does not contain")
 	f("200 fine", balancer.StateUp, "status 200")
+}
+
+// TestHTTPLikeRequests: a response that clients would get fails no check.
+func TestHTTPLikeRequests(t *testing.T) {
+	for _, rest := range []string{"Transfer-Encoding: chunked\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n", "Content-Length: 2\r\nContent-Length: 2\r\n\r\nok",
+		"Transfer-Encoding: identity\r\n\r\nok", "Content-Length: 2\n\nok", "Link: " + strings.Repeat("a", 20<<10) + "\r\n\r\nok"} {
+		conn, member := net.Pipe()
+		go func() {
+			member.Read(make([]byte, 4<<10))
+			io.WriteString(member, "HTTP/1.1 200 OK\r\n"+rest)
+			member.Close()
+		}()
+		target := balancer.CheckTarget{Endpoint: &balancer.Endpoint{Address: "m"}, Health: balancer.HealthConfig{Path: "/", ExpectedText: "ok"}}
+		if _, err := New(Options{ReadResponse: proxy.ReadResponse}, zerolog.Nop()).checkHTTP(conn, &target); err != nil {
+			t.Errorf("%.60q: %v", rest, err)
+		}
+		conn.Close()
+	}
 }
 
 // TestHTTPSilence: a member that takes connections and says nothing is silent,
@@ -379,7 +391,7 @@ func TestFailuresInARow(t *testing.T) {
 func TestSilenceIsNoPause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		sent := 0
-		p := New(Options{ParseStatus: func([]byte) int { return 0 }, Dial: func(context.Context, *balancer.Endpoint) (net.Conn, error) {
+		p := New(Options{ReadResponse: proxy.ReadResponse, Dial: func(context.Context, *balancer.Endpoint) (net.Conn, error) {
 			sent++
 			c, member := net.Pipe()
 			go io.Copy(io.Discard, member)

@@ -447,22 +447,6 @@ func FuzzChunked(f *testing.F) {
 	})
 }
 
-func TestResponseStatus(t *testing.T) {
-	f := func(raw string, want int) {
-		t.Helper()
-		if got := ResponseStatus([]byte(raw)); got != want {
-			t.Errorf("%q: %d, want %d", raw, got, want)
-		}
-	}
-	f("HTTP/1.1 204 No Content\r\n\r\n", 204)
-	f("HTTP/1.1 200 OK\nX: a\n\nbody", 200) // a client would get it as well
-	f("HTTP/1.1 200 OK\r\nX", 0)
-	f("HTTP/1.1 200 OK\nX", 0)
-	f("", 0)
-	f("HTTP/1.1 200 OK\r\nContent-Length: x\r\n\r\n", -1)
-	f("220 mail.test ESMTP\r\n", -1)
-}
-
 // BenchmarkParse parses the headers of a browser.
 func BenchmarkParse(b *testing.B) {
 	head := []byte("GET /t/acme.com/cart HTTP/1.1\r\nHost: app.example.com\r\nConnection: keep-alive\r\nsec-ch-ua: \"Chromium\";v=\"131\"\r\n" +

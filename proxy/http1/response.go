@@ -64,20 +64,6 @@ func (p *ResponseParser) Mistakes(report func(m Mistake, line []byte)) {
 	}
 }
 
-// ResponseStatus returns the status of the response whose headers b begins with:
-// 0 if they are incomplete, -1 if a client would get 502 for them.
-func ResponseStatus(b []byte) int {
-	var h Response
-	var p ResponseParser
-	switch length, rule, _ := p.Parse(&h, b); {
-	case rule != "":
-		return -1
-	case length == 0:
-		return 0
-	}
-	return h.Status
-}
-
 // parse parses complete headers. It reports only whether they are valid.
 // corrected says that they come from a corrector.
 func (h *Response) parse(b []byte, corrected bool) bool {
