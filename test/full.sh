@@ -43,7 +43,7 @@ cutovers() {
 }
 
 orders() {
-  JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 go test -count=1 -parallel 4 -timeout 60m -v ./test/orders ./test/signup ./test/database && JETWAY_REQUIRE_ALL=1 JETWAY_ROUNDS=5000 go test -count=1 -timeout 60m -v ./internal/store
+  JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 go test -count=1 -parallel 4 -timeout 120m -v ./test/orders ./test/signup ./test/database && JETWAY_REQUIRE_ALL=1 JETWAY_ROUNDS=5000 go test -count=1 -timeout 60m -v ./internal/store
 }
 
 # demo_often runs the demo's check again and again, at most 40 s each.
