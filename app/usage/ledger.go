@@ -160,14 +160,45 @@ func (l *ledger) accountLocked(name string) *account {
 	if a == nil {
 		a = &account{}
 		l.accounts[name] = a
-		l.indexLocked(name)
+		if h := holderOf(name); h.who.ID != 0 {
+			l.byTenant[h.who.Key()], l.byName[h.name] = append(l.byTenant[h.who.Key()], name), append(l.byName[h.name], name)
+		}
 	}
 	return a
 }
 
-func (l *ledger) indexLocked(account string) {
-	if h := holderOf(account); h.who.ID != 0 {
-		l.byTenant[h.who.Key()], l.byName[h.name] = append(l.byTenant[h.who.Key()], account), append(l.byName[h.name], account)
+func (l *ledger) removeLocked(account string) {
+	h := holderOf(account)
+	delete(l.accounts, account)
+	removeFrom(l.byTenant, h.who.Key(), account)
+	removeFrom(l.byName, h.name, account)
+	label, _ := meter.SplitAccount(account)
+	l.meter.Unbind(label)
+}
+
+func removeFrom[K comparable](index map[K][]string, key K, account string) {
+	if index[key] = slices.DeleteFunc(index[key], func(other string) bool { return other == account }); len(index[key]) == 0 {
+		delete(index, key)
+	}
+}
+
+// names returns those of all accounts.
+func (l *ledger) names() []string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.AppendSeq(make([]string, 0, len(l.accounts)), maps.Keys(l.accounts))
+}
+
+// each calls f for the accounts that are still there. It takes the lock anew for each, because the first request of a tenant needs it too.
+func (l *ledger) each(names []string, f func(name string, a *account)) {
+	for _, name := range names {
+		func() {
+			l.mu.Lock()
+			defer l.mu.Unlock()
+			if a := l.accounts[name]; a != nil {
+				f(name, a)
+			}
+		}()
 	}
 }
 
@@ -302,13 +333,11 @@ func (l *ledger) sumLocked(account string, date int32, withOwn bool) meter.Spent
 // setRenames keeps a folder from counting once for each name that its load balancer has had.
 func (l *ledger) setRenames(renames map[string]string) {
 	l.mu.Lock()
-	defer l.mu.Unlock()
-	if maps.Equal(l.renames, renames) {
-		return
-	}
+	isSame := maps.Equal(l.renames, renames)
 	l.renames = renames
-	for account := range l.accounts {
-		l.tellLocked(account)
+	l.mu.Unlock()
+	if !isSame {
+		l.each(l.names(), func(name string, _ *account) { l.tellLocked(name) })
 	}
 }
 
@@ -329,24 +358,20 @@ func (l *ledger) tellLocked(account string) {
 
 // noteOwn takes what the meter has for some accounts, and returns it.
 func (l *ledger) noteOwn(counted book) book {
-	l.mu.Lock()
-	defer l.mu.Unlock()
 	for account, s := range counted {
-		l.raiseLocked(account, spentPart{node: l.node, Spent: s})
+		l.raise(account, spentPart{node: l.node, Spent: s})
 	}
 	return counted
 }
 
 // ownSums returns all that this load balancer has counted.
 func (l *ledger) ownSums() book {
-	l.mu.Lock()
-	defer l.mu.Unlock()
 	sums := book{}
-	for name, a := range l.accounts {
+	l.each(l.names(), func(name string, a *account) {
 		if s, _ := a.part(l.node, l.meter.Date()); s.Month != (meter.Use{}) {
 			sums[name] = s
 		}
-	}
+	})
 	return sums
 }
 
@@ -458,21 +483,15 @@ func (l *ledger) save(which scope) {
 		}
 	}
 	l.mu.Lock()
-	for name := range l.unstored {
-		if a := l.accounts[name]; a != nil && !all {
-			add(name, a)
-		}
-	}
+	names := slices.Collect(maps.Keys(l.unstored))
 	if which != ownParts {
 		clear(l.unstored)
 	}
-	for name, a := range l.accounts {
-		if !all {
-			break
-		}
-		add(name, a)
-	}
 	l.mu.Unlock()
+	if all {
+		names = l.names()
+	}
+	l.each(names, add)
 	for some := range slices.Chunk(records, 1000) {
 		l.table.Take(store.Here, some...)
 	}
@@ -480,33 +499,17 @@ func (l *ledger) save(which scope) {
 
 // tidy forgets earlier months, and tells the meter what a new day has changed.
 func (l *ledger) tidy() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	date := l.meter.Date()
+	names, date := l.names(), l.meter.Date()
 	month, _ := meter.Bounds(date, true)
-	for _, a := range l.accounts {
+	l.each(names, func(_ string, a *account) {
 		a.parts = slices.DeleteFunc(a.parts, func(p spentPart) bool {
 			return p.Date <= date && p.On(date).Month == meter.Use{} && (p.node != heirNode || p.Date < meter.DateOf(month))
 		})
-	}
-	var unused []string
-	for name, a := range l.accounts {
-		if l.tellLocked(name); !a.isNew && len(a.parts) == 0 && a.told.On(date).Month == (meter.Use{}) {
-			unused = append(unused, name)
+	})
+	l.each(names, func(name string, a *account) {
+		if l.tellLocked(name); !a.isNew && len(a.parts) == 0 && a.told.On(l.meter.Date()).Month == (meter.Use{}) {
+			l.removeLocked(name)
 		}
 		a.isNew = false
-	}
-	if len(unused) == 0 {
-		return
-	}
-	for _, name := range unused {
-		delete(l.accounts, name)
-		label, _ := meter.SplitAccount(name)
-		l.meter.Unbind(label)
-	}
-	clear(l.byTenant)
-	clear(l.byName)
-	for name := range l.accounts {
-		l.indexLocked(name)
-	}
+	})
 }

@@ -3,11 +3,14 @@ package usage
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"maps"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -53,6 +56,40 @@ func TestLedger(t *testing.T) {
 	l.raise(label("volt"), part("peer", today, 2))
 	expect("volt", 159)
 	expect("bolt", 0)
+}
+
+// TestFirstRequestDuringSave: it does not wait until the ledger has looked at all other tenants.
+func TestFirstRequestDuringSave(t *testing.T) {
+	const tenants = 10_000
+	var l *ledger
+	var request sync.WaitGroup
+	var isBound atomic.Bool
+	before := 0
+	find := func(string) (tenant.Who, bool) {
+		if isBound.Load() {
+			return tenant.Who{}, false
+		}
+		if before++; before == 1 {
+			request.Go(func() {
+				l.bind(meter.Label("new", tenant.Who{ID: tenants + 1}))
+				isBound.Store(true)
+			})
+		}
+		time.Sleep(time.Millisecond) // as work that takes long
+		return tenant.Who{}, false
+	}
+	l = newLedger(Options{Meter: meter.New(time.Now()), Node: "here", Store: store.New(store.Options{}), FindTenant: find})
+	for id := range tenant.ID(tenants) {
+		l.bind(meter.Label(fmt.Sprint("t", id), tenant.Who{ID: id + 1}))
+	}
+	l.save(allParts)
+	if request.Wait(); before == tenants {
+		t.Error("it has waited for all")
+	}
+	l.tidy()
+	if l.tidy(); len(l.accounts)+len(l.byName)+len(l.byTenant) > 0 {
+		t.Errorf("%d unused accounts stay, with %d names and %d tenants", len(l.accounts), len(l.byName), len(l.byTenant))
+	}
 }
 
 // TestRenameWithRequestInFlight: it counts for the tenant that has sent it, also after a restart.

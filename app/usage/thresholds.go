@@ -3,7 +3,6 @@ package usage
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -83,10 +82,8 @@ func (k *Keeper) keepThresholds(ctx context.Context) {
 }
 
 // spenders returns the names with usage in this month, on any peer.
-func (k *Keeper) spenders() (names []string) {
-	k.ledger.mu.Lock() // the first request of a tenant needs it too
-	names = slices.AppendSeq(make([]string, 0, len(k.ledger.accounts)), maps.Keys(k.ledger.accounts))
-	k.ledger.mu.Unlock()
+func (k *Keeper) spenders() []string {
+	names := k.ledger.names()
 	k.Meter.EachSpent(func(name string, _ meter.Spent) { names = append(names, name) })
 	slices.Sort(names)
 	return slices.Compact(names)
