@@ -35,8 +35,12 @@ func (c condition) accepts(value []byte) bool {
 	return string(value) == c.value
 }
 
-// hasHeadersOf reports whether a request meets a rule's conditions for headers.
+// hasHeadersOf reports whether a request meets a rule's conditions for headers. Rules come before logins, so a header of a login is
+// the client's own and does not count. An added rule is chosen before the route, and must match in the same way afterwards.
 func (x *Exchange) hasHeadersOf(r *rule) bool {
+	if r.Route.Added == nil && slices.ContainsFunc(r.headers, func(c condition) bool { return x.isSetByLogin([]byte(c.name)) }) {
+		return false
+	}
 	if !x.looksAround || len(r.headers) == 0 {
 		return !slices.ContainsFunc(r.headers, x.lacksHeader)
 	}
@@ -52,11 +56,7 @@ func (x *Exchange) hasHeadersOf(r *rule) bool {
 }
 
 // lacksHeader reports whether a request does not meet a condition. A preflight names only the headers that its request will have.
-// Rules come before logins, so a header of a login is the client's own and does not count.
 func (x *Exchange) lacksHeader(c condition) bool {
-	if x.isSetByLogin([]byte(c.name)) {
-		return true
-	}
 	if x.announced != nil && hasItem(&x.Request.Header, "access-control-request-headers", c.name) {
 		return false
 	}
