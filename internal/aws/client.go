@@ -2,8 +2,7 @@
 // credentials and the region, and signs the requests. Errors say how to solve the
 // problem.
 //
-// It only supports services with the Query protocol: requests are forms, and
-// responses are XML. These are EC2 and Auto Scaling, whose clients in the SDK are huge.
+// It has the requests for EC2, Auto Scaling and Route 53, because their clients in the SDK are huge.
 package aws
 
 import (
@@ -54,6 +53,7 @@ type Config struct {
 // Client sends requests to AWS. It is safe for concurrent use.
 type Client struct {
 	cfg        Config
+	anyRegion  string                                // for a service that has no regions, if nothing names one
 	proxy      func(*http.Request) (*url.URL, error) // of all requests, also those of the SDK
 	clockError atomic.Int64                          // how far the clock of this machine is ahead, as a time.Duration; 0: no problem
 
@@ -131,14 +131,25 @@ func parse(response []byte, service string, result any) error {
 
 // Send is like Call, but returns the response.
 func (c *Client) Send(ctx context.Context, service string, form url.Values) (response []byte, err error) {
+	return c.send(ctx, request{service: service, action: form.Get("Action"), body: form.Encode(), bodyType: "application/x-www-form-urlencoded; charset=utf-8"})
+}
+
+// request is a POST, or without a body a GET. Its response is XML.
+type request struct {
+	service, action string // as in IAM policies
+	path            string // with the query; empty: that of the endpoint
+	body, bodyType  string
+}
+
+func (c *Client) send(ctx context.Context, r request) (response []byte, err error) {
 	from, err := c.prepare(ctx)
 	if err != nil {
 		return nil, err
 	}
 	before := c.clockError.Load()
-	response, err = c.post(ctx, from, service, form)
+	response, err = c.sendOnce(ctx, from, r)
 	if isUnauthenticated(err) && c.clockError.Load() != before { // AWS has not executed it
-		response, err = c.post(ctx, from, service, form)
+		response, err = c.sendOnce(ctx, from, r)
 	}
 	if isUnauthenticated(err) {
 		c.mu.Lock()
@@ -179,7 +190,7 @@ func (c *Client) regionLocked(ctx context.Context) (_ string, err error) {
 		if c.setup, err = c.readSetup(ctx); err != nil {
 			return "", err
 		}
-		c.region = c.setup.sdk.Region
+		c.region = cmp.Or(c.setup.sdk.Region, c.anyRegion)
 	}
 	if c.region == "" {
 		if c.region, err = c.setup.metadata(ctx, "placement/region"); err != nil {
@@ -197,17 +208,24 @@ func (c *Client) Zone(ctx context.Context) (string, error) {
 	return c.setup.metadata(ctx, "placement/availability-zone") // it no longer changes
 }
 
-// post signs a request and sends it.
-func (c *Client) post(ctx context.Context, from sender, service string, form url.Values) (response []byte, err error) {
-	body, action := form.Encode(), form.Get("Action")
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, from.endpoint(ctx, service, from.region), strings.NewReader(body))
+// sendOnce signs a request and sends it.
+func (c *Client) sendOnce(ctx context.Context, from sender, r request) (response []byte, err error) {
+	service, action := r.service, r.action
+	target, signedFor := from.endpoint(ctx, service, from.region)
+	if r.path != "" {
+		target = strings.TrimSuffix(target, "/") + r.path
+	}
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, target, strings.NewReader(r.body))
 	if err != nil {
 		return nil, fmt.Errorf("cannot use the region %q: %w", from.region, err)
 	}
-	req.Header.Set("Content-Type", "application/x-www-form-urlencoded; charset=utf-8")
+	if r.body != "" {
+		req.Method = http.MethodPost
+		req.Header.Set("Content-Type", r.bodyType)
+	}
 	req.Header.Set("User-Agent", "jetway")
 	at := time.Now().Add(-time.Duration(c.clockError.Load()))
-	if err := v4.NewSigner().SignHTTP(ctx, from.Credentials, req, fmt.Sprintf("%x", sha256.Sum256([]byte(body))), service, from.region, at); err != nil {
+	if err := v4.NewSigner().SignHTTP(ctx, from.Credentials, req, fmt.Sprintf("%x", sha256.Sum256([]byte(r.body))), service, signedFor, at); err != nil {
 		return nil, fmt.Errorf("cannot sign a request: %w", err)
 	}
 	resp, err := from.http.Do(req)
@@ -267,8 +285,9 @@ func explainUnreachable(err error, host, region string) error {
 func (c *Client) explainRefusal(resp *http.Response, content io.Reader, action string, from sender) error {
 	type problem struct{ Code, Message string }
 	var body struct {
-		Problem problem   `xml:"Error"`        // Auto Scaling, STS
-		List    []problem `xml:"Errors>Error"` // EC2
+		Problem problem   `xml:"Error"`            // Auto Scaling, Route 53, STS
+		List    []problem `xml:"Errors>Error"`     // EC2
+		OfBatch string    `xml:"Messages>Message"` // Route 53
 	}
 	if xml.NewDecoder(content).Decode(&body) == nil && len(body.List) > 0 {
 		body.Problem = body.List[0]
@@ -288,7 +307,7 @@ func (c *Client) explainRefusal(resp *http.Response, content io.Reader, action s
 	case isUnauthenticated(e), e.Code == "OptInRequired":
 		e.text = fmt.Sprintf("AWS does not accept %s in region %s (%s); check the keys, and whether the region is enabled for this account", from.owner, from.region, e.Code)
 	default:
-		e.text = fmt.Sprintf("AWS refused %s: %s: %s", action, e.Code, clip(body.Problem.Message))
+		e.text = fmt.Sprintf("AWS refused %s: %s: %s", action, e.Code, clip(cmp.Or(body.Problem.Message, body.OfBatch)))
 	}
 	return e
 }

@@ -291,19 +291,27 @@ func TestEndpoint(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := s.endpoint(t.Context(), service, region); got != want {
+		got, signedFor := s.endpoint(t.Context(), service, region)
+		if signedFor != region {
+			got += " for " + signedFor
+		}
+		if got != want {
 			t.Errorf("%s, want %s", got, want)
 		}
 	}
 	f("ec2", "eu-central-1", "https://ec2.eu-central-1.amazonaws.com/")
 	f("ec2", "cn-north-1", "https://ec2.cn-north-1.amazonaws.com.cn/")
 	f("ec2", "us-isob-east-1", "https://ec2.us-isob-east-1.sc2s.sgov.gov/")
+	f("route53", "eu-central-1", "https://route53.amazonaws.com/ for us-east-1")
+	f("route53", "cn-north-1", "https://route53.amazonaws.com.cn/ for cn-northwest-1")
 	t.Setenv("AWS_ENDPOINT_URL_AUTO_SCALING", "https://vpce.example.com")
 	f("autoscaling", "eu-central-1", "https://vpce.example.com")
 	f("ec2", "eusc-de-east-1", "https://ec2.eusc-de-east-1.amazonaws.eu/")
 	t.Setenv("AWS_USE_FIPS_ENDPOINT", "true")
 	f("ec2", "us-east-1", "https://ec2-fips.us-east-1.amazonaws.com/")
 	f("ec2", "us-gov-west-1", "https://ec2.us-gov-west-1.amazonaws.com/")
+	f("route53", "us-east-1", "https://route53-fips.amazonaws.com/")
+	f("route53", "us-gov-east-1", "https://route53.us-gov.amazonaws.com/ for us-gov-west-1")
 	t.Setenv("AWS_USE_DUALSTACK_ENDPOINT", "true")
 	f("ec2", "us-east-1", "https://ec2-fips.us-east-1.api.aws/")
 }

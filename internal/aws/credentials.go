@@ -76,7 +76,7 @@ func (c *Client) readCredentialsLocked(ctx context.Context) (found credentials, 
 	found.Credentials, err = process.insteadOf(cfg.Credentials).Retrieve(ctx)
 	switch {
 	case err != nil && ofInstance:
-		return found, fmt.Errorf("found no AWS credentials; give this machine an IAM role, or set access_key and secret_key: %w", explainMetadata(err))
+		return found, fmt.Errorf("found no AWS credentials; give this machine an IAM role, or name a profile or keys: %w", explainMetadata(err))
 	case err != nil:
 		return found, fmt.Errorf("cannot get the credentials of %s: %w", found.owner, cause(err))
 	case !found.HasKeys():

@@ -1,89 +1,143 @@
 package aws
 
 import (
+	"cmp"
 	"context"
+	"encoding/xml"
 	"errors"
 	"fmt"
+	"net/url"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
-	"github.com/aws/aws-sdk-go-v2/aws"
-	"github.com/aws/aws-sdk-go-v2/config"
-	"github.com/aws/aws-sdk-go-v2/service/route53"
-	"github.com/aws/aws-sdk-go-v2/service/route53/types"
-
+	"jetway/internal/loop"
 	"jetway/internal/zones"
 )
 
 const (
-	syncPoll, syncMax    = 5 * time.Second, 3 * time.Minute
-	route53Attempts      = 5
-	zonesWithOneNameMost = 100
+	syncPoll, syncMax = 5 * time.Second, 3 * time.Minute
+	route53Attempts   = 5
+	route53Version    = "/2013-04-01"
 )
 
 // Route53 is the API of zones.Route53. The provider of libdns is not used: it can take a private zone for the public one, and fails
 // on records that have nothing to do with the change.
 type Route53 struct{}
 
+// recordSet has the records of one name and type.
+type recordSet struct {
+	Name, Type string
+	TTL        int64
+	Records    []record `xml:"ResourceRecords>ResourceRecord"`
+}
+
+type record struct{ Value string }
+
+type changeRequest struct {
+	XMLName xml.Name  `xml:"https://route53.amazonaws.com/doc/2013-04-01/ ChangeResourceRecordSetsRequest"`
+	Action  string    `xml:"ChangeBatch>Changes>Change>Action"`
+	Set     recordSet `xml:"ChangeBatch>Changes>Change>ResourceRecordSet"`
+}
+
+type changeState struct {
+	ID     string `xml:"ChangeInfo>Id"`
+	Status string `xml:"ChangeInfo>Status"`
+}
+
 // ChangeText adds or removes a TXT record. After adding, it waits until all servers have it.
 func (Route53) ChangeText(ctx context.Context, profile string, t zones.Text, add bool) error {
-	cfg, err := config.LoadDefaultConfig(ctx, config.WithSharedConfigProfile(profile), config.WithDefaultRegion("us-east-1"), config.WithRetryMaxAttempts(route53Attempts))
-	if err != nil {
-		return fmt.Errorf("cannot use the profile or the variables of AWS: %w", err)
-	}
-	client := route53.NewFromConfig(cfg)
-	zone, err := findZone(ctx, client, t.Zone+".")
+	c := NewClient(Config{Profile: profile})
+	c.anyRegion = partitionOf("").home
+	defer c.closeIdle()
+	zone, err := c.findZone(ctx, t.Zone+".")
 	if err != nil {
 		return err
 	}
-	name := t.Name + "."
-	found, err := client.ListResourceRecordSets(ctx, &route53.ListResourceRecordSetsInput{HostedZoneId: zone, StartRecordName: &name, StartRecordType: types.RRTypeTxt, MaxItems: aws.Int32(1)})
+	records := "/hostedzone/" + zone + "/rrset"
+	old, err := c.findTexts(ctx, records, t.Name+".")
 	if err != nil {
 		return err
 	}
-	old := types.ResourceRecordSet{Name: &name, Type: types.RRTypeTxt, TTL: aws.Int64(int64(zones.TextTTL.Seconds()))}
-	if sets := found.ResourceRecordSets; len(sets) > 0 && strings.EqualFold(aws.ToString(sets[0].Name), name) && sets[0].Type == types.RRTypeTxt {
-		old = sets[0]
-	}
-	value, next := strconv.Quote(t.Value), old
-	next.ResourceRecords = slices.DeleteFunc(slices.Clone(old.ResourceRecords), func(r types.ResourceRecord) bool { return aws.ToString(r.Value) == value })
-	change := types.Change{Action: types.ChangeActionUpsert, ResourceRecordSet: &next}
+	own, change := record{strconv.Quote(t.Value)}, changeRequest{Action: "UPSERT", Set: old}
+	others := slices.DeleteFunc(slices.Clone(old.Records), func(r record) bool { return r == own })
 	switch {
 	case add:
-		next.ResourceRecords = append(next.ResourceRecords, types.ResourceRecord{Value: &value})
-	case len(next.ResourceRecords) == len(old.ResourceRecords):
+		change.Set.Records = append(others, own)
+	case len(others) == len(old.Records):
 		return nil
-	case len(next.ResourceRecords) == 0:
-		change = types.Change{Action: types.ChangeActionDelete, ResourceRecordSet: &old}
+	case len(others) == 0:
+		change.Action = "DELETE"
+	default:
+		change.Set.Records = others
 	}
-	changed, err := client.ChangeResourceRecordSets(ctx, &route53.ChangeResourceRecordSetsInput{HostedZoneId: zone, ChangeBatch: &types.ChangeBatch{Changes: []types.Change{change}}})
-	if err != nil || !add || changed.ChangeInfo == nil {
-		return err
+	body, _ := xml.Marshal(change) // never fails
+	state, err := askRoute53[changeState](ctx, c, "ChangeResourceRecordSets", records, string(body))
+	for began, pause := time.Now(), time.Duration(0); err == nil && add && state.Status != "INSYNC"; pause = syncPoll {
+		if time.Since(began) > syncMax || !loop.Pause(ctx, pause) {
+			return cmp.Or(ctx.Err(), fmt.Errorf("the servers of Route 53 do not have the record after %v", syncMax))
+		}
+		state, err = askRoute53[changeState](ctx, c, "GetChange", "/change/"+path.Base(state.ID), "")
 	}
-	return route53.NewResourceRecordSetsChangedWaiter(client, func(o *route53.ResourceRecordSetsChangedWaiterOptions) {
-		o.MinDelay, o.MaxDelay = syncPoll, 2*syncPoll
-	}).Wait(ctx, &route53.GetChangeInput{Id: changed.ChangeInfo.Id}, syncMax)
+	return err
 }
 
 // findZone returns the ID of the public zone with a name. Only an authority in the same network sees a private one, so that comes last.
-func findZone(ctx context.Context, client *route53.Client, name string) (id *string, err error) {
-	found, err := client.ListHostedZonesByName(ctx, &route53.ListHostedZonesByNameInput{DNSName: &name, MaxItems: aws.Int32(zonesWithOneNameMost)})
+func (c *Client) findZone(ctx context.Context, name string) (id string, err error) {
+	found, err := askRoute53[struct {
+		Zones []struct {
+			ID        string `xml:"Id"`
+			Name      string
+			IsPrivate bool `xml:"Config>PrivateZone"`
+		} `xml:"HostedZones>HostedZone"`
+	}](ctx, c, "ListHostedZonesByName", "/hostedzonesbyname?maxitems=100&dnsname="+url.QueryEscape(name), "")
 	if err != nil {
-		return nil, err
+		return "", err
 	}
-	for _, z := range found.HostedZones {
+	for _, z := range found.Zones {
 		switch {
-		case !strings.EqualFold(aws.ToString(z.Name), name):
-		case z.Config == nil || !z.Config.PrivateZone:
-			return z.Id, nil
-		case id == nil:
-			id = z.Id
+		case !strings.EqualFold(z.Name, name):
+		case !z.IsPrivate:
+			return path.Base(z.ID), nil
+		case id == "":
+			id = path.Base(z.ID)
 		}
 	}
-	if id == nil {
-		return nil, errors.New("the account has no hosted zone with this name")
+	if id == "" {
+		return "", errors.New("the account has no hosted zone with this name")
 	}
 	return id, nil
+}
+
+// findTexts returns the TXT records of a name, which can have none. records is the path for those of its zone.
+func (c *Client) findTexts(ctx context.Context, records, name string) (recordSet, error) {
+	found, err := askRoute53[struct {
+		Sets []recordSet `xml:"ResourceRecordSets>ResourceRecordSet"`
+	}](ctx, c, "ListResourceRecordSets", records+"?maxitems=1&type=TXT&name="+url.QueryEscape(name), "")
+	if sets := found.Sets; len(sets) > 0 && strings.EqualFold(sets[0].Name, name) && sets[0].Type == "TXT" { // otherwise it is the next one
+		return sets[0], err
+	}
+	return recordSet{Name: name, Type: "TXT", TTL: int64(zones.TextTTL.Seconds())}, err
+}
+
+// askRoute53 tries again after a temporary refusal, because an account gets only five requests in a second.
+func askRoute53[Result any](ctx context.Context, c *Client, action, path, body string) (result Result, err error) {
+	r, backoff := request{"route53", action, route53Version + path, body, "application/xml"}, loop.Backoff{First: time.Second, Max: 20 * time.Second}
+	response, err := c.send(ctx, r)
+	for attempt := 1; attempt < route53Attempts && IsTemporary(err) && loop.Pause(ctx, backoff.Next()); attempt++ {
+		response, err = c.send(ctx, r)
+	}
+	if err == nil {
+		err = parse(response, r.service, &result)
+	}
+	return result, err
+}
+
+// closeIdle ends the connections of a Client that is no longer used.
+func (c *Client) closeIdle() {
+	if c.setup != nil {
+		c.setup.http.CloseIdleConnections()
+	}
 }

@@ -117,35 +117,47 @@ func (s *setup) ownEndpoint(ctx context.Context, id string) string {
 	}), sdk.ToString(s.sdk.BaseEndpoint))
 }
 
-// endpoint returns the URL of a service.
-func (s *setup) endpoint(ctx context.Context, service, region string) string {
-	if own := s.ownEndpoint(ctx, map[string]string{"ec2": "EC2", "autoscaling": "Auto Scaling"}[service]); own != "" {
-		return own
+// endpoint returns the URL of a service, and the region for which its requests are signed.
+func (s *setup) endpoint(ctx context.Context, service, region string) (url, signedFor string) {
+	if own := s.ownEndpoint(ctx, map[string]string{"ec2": "EC2", "autoscaling": "Auto Scaling", "route53": "Route 53"}[service]); own != "" {
+		return own, region
 	}
-	domain, dualStack := domainsOf(region)
-	isDual := setting(ctx, s, source.GetUseDualStackEndpoint) == sdk.DualStackEndpointStateEnabled
-	if isDual {
-		domain = dualStack
+	p, host := partitionOf(region), service
+	isDual, isGov := setting(ctx, s, source.GetUseDualStackEndpoint) == sdk.DualStackEndpointStateEnabled, p.prefix == "us-gov-"
+	if setting(ctx, s, source.GetUseFIPSEndpoint) == sdk.FIPSEndpointStateEnabled && (isDual || !isGov) { // there it is the normal one
+		host += "-fips"
 	}
-	if setting(ctx, s, source.GetUseFIPSEndpoint) == sdk.FIPSEndpointStateEnabled && (isDual || !strings.HasPrefix(region, "us-gov-")) { // there it is the normal one
-		service += "-fips"
+	switch {
+	case isDual:
+		return "https://" + host + "." + region + "." + p.dualStack + "/", region
+	case service != "route53":
+		return "https://" + host + "." + region + "." + p.domain + "/", region
+	case isGov:
+		host += ".us-gov"
 	}
-	return "https://" + service + "." + region + "." + domain + "/"
+	return "https://" + host + "." + p.domain + "/", p.home
 }
 
-// domainsOf returns the domains of the partition of a region: the normal one, and the one that also has IPv6.
-func domainsOf(region string) (normal, dualStack string) {
-	for _, p := range [][3]string{
-		{"cn-", "amazonaws.com.cn", "api.amazonwebservices.com.cn"},
-		{"eusc-", "amazonaws.eu", "api.amazonwebservices.eu"},
-		{"us-iso-", "c2s.ic.gov", "api.aws.ic.gov"},
-		{"us-isob-", "sc2s.sgov.gov", "api.aws.scloud"},
-		{"eu-isoe-", "cloud.adc-e.uk", "api.cloud-aws.adc-e.uk"},
-		{"us-isof-", "csp.hci.ic.gov", "api.aws.hci.ic.gov"},
+// partition is a part of AWS with its own accounts.
+type partition struct {
+	prefix            string // of its regions
+	domain, dualStack string // the normal one, and the one that also has IPv6
+	home              string // the region of Route 53
+}
+
+func partitionOf(region string) partition {
+	for _, p := range []partition{
+		{"cn-", "amazonaws.com.cn", "api.amazonwebservices.com.cn", "cn-northwest-1"},
+		{"eusc-", "amazonaws.eu", "api.amazonwebservices.eu", "eusc-de-east-1"},
+		{"us-gov-", "amazonaws.com", "api.aws", "us-gov-west-1"},
+		{"us-iso-", "c2s.ic.gov", "api.aws.ic.gov", "us-iso-east-1"},
+		{"us-isob-", "sc2s.sgov.gov", "api.aws.scloud", "us-isob-east-1"},
+		{"eu-isoe-", "cloud.adc-e.uk", "api.cloud-aws.adc-e.uk", "eu-isoe-west-1"},
+		{"us-isof-", "csp.hci.ic.gov", "api.aws.hci.ic.gov", "us-isof-south-1"},
 	} {
-		if strings.HasPrefix(region, p[0]) {
-			return p[1], p[2]
+		if strings.HasPrefix(region, p.prefix) {
+			return p
 		}
 	}
-	return "amazonaws.com", "api.aws"
+	return partition{"", "amazonaws.com", "api.aws", "us-east-1"}
 }

@@ -21,9 +21,10 @@ import (
 
 // standIn has the TXT records of _acme-challenge.app.example.com, in the forms of Cloudflare and of Route 53.
 type standIn struct {
-	t      *testing.T
-	mu     sync.Mutex
-	values []string // in quotes
+	t         *testing.T
+	mu        sync.Mutex
+	values    []string // in quotes
+	isPending bool     // nobody has asked whether all servers have the last change
 }
 
 const recordName = "_acme-challenge.app.example.com"
@@ -72,21 +73,21 @@ func (s *standIn) RoundTrip(r *http.Request) (*http.Response, error) {
 func (s *standIn) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	const change = `<R><ChangeInfo><Id>/change/C1</Id><Status>INSYNC</Status></ChangeInfo></R>`
+	const change = `<%[1]sResponse><ChangeInfo><Id>/change/C1</Id><Status>%[2]s</Status></ChangeInfo></%[1]sResponse>`
 	switch path := strings.Trim(strings.TrimPrefix(r.URL.Path, "/2013-04-01"), "/"); {
 	case !strings.Contains(r.Header.Get("Authorization"), "Credential=AKID/"):
 		w.WriteHeader(http.StatusForbidden)
 	case path == "hostedzonesbyname":
-		fmt.Fprint(w, `<R><HostedZones><HostedZone><Id>/hostedzone/Z0</Id><Name>example.com.</Name><Config><PrivateZone>true</PrivateZone></Config></HostedZone>`+
-			`<HostedZone><Id>/hostedzone/Z1</Id><Name>example.com.</Name><Config><PrivateZone>false</PrivateZone></Config></HostedZone></HostedZones></R>`)
+		fmt.Fprint(w, `<ListHostedZonesByNameResponse><HostedZones><HostedZone><Id>/hostedzone/Z0</Id><Name>example.com.</Name><Config><PrivateZone>true</PrivateZone></Config></HostedZone>`+
+			`<HostedZone><Id>/hostedzone/Z1</Id><Name>example.com.</Name><Config><PrivateZone>false</PrivateZone></Config></HostedZone></HostedZones></ListHostedZonesByNameResponse>`)
 	case path == "hostedzone/Z1/rrset" && r.Method == "GET":
-		fmt.Fprint(w, `<R><IsTruncated>false</IsTruncated><ResourceRecordSets>`)
+		fmt.Fprint(w, `<ListResourceRecordSetsResponse><IsTruncated>false</IsTruncated><ResourceRecordSets>`)
 		if len(s.values) > 0 {
 			fmt.Fprintf(w, `<ResourceRecordSet><Name>%s.</Name><Type>TXT</Type><TTL>60</TTL><ResourceRecords><ResourceRecord><Value>%s</Value></ResourceRecord></ResourceRecords></ResourceRecordSet>`,
 				recordName, strings.Join(s.values, "</Value></ResourceRecord><ResourceRecord><Value>"))
 		}
 		fmt.Fprint(w, `<ResourceRecordSet><Name>db.example.com.</Name><Type>SRV</Type><TTL>60</TTL><ResourceRecords><ResourceRecord><Value>1 1 5432 pg.example.com.</Value>`+
-			`</ResourceRecord></ResourceRecords></ResourceRecordSet></ResourceRecordSets></R>`)
+			`</ResourceRecord></ResourceRecords></ResourceRecordSet></ResourceRecordSets></ListResourceRecordSetsResponse>`)
 	case path == "hostedzone/Z1/rrset":
 		var got struct {
 			Action string   `xml:"ChangeBatch>Changes>Change>Action"`
@@ -99,9 +100,11 @@ func (s *standIn) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if s.values = got.Values; got.Action == "DELETE" {
 			s.values = nil
 		}
-		fmt.Fprint(w, change)
+		s.isPending = true
+		fmt.Fprintf(w, change, "ChangeResourceRecordSets", "PENDING")
 	case path == "change/C1":
-		fmt.Fprint(w, change)
+		s.isPending = false
+		fmt.Fprintf(w, change, "GetChange", "INSYNC")
 	default:
 		s.t.Errorf("unexpected: %s %s", r.Method, r.URL)
 	}
@@ -125,7 +128,7 @@ func TestStandIns(t *testing.T) {
 		}{{"one", true, `"one"`}, {"two", true, `"one" "two"`}, {"one", false, `"two"`}, {"two", false, ""}} {
 			err := p.ChangeText(t.Context(), zones.Text{"example.com", recordName, step.value}, step.add)
 			s.mu.Lock()
-			if got := strings.Join(s.values, " "); err != nil || got != step.want {
+			if got := strings.Join(s.values, " "); err != nil || got != step.want || step.add && s.isPending {
 				t.Errorf("%T, %+v: %s, %v", p, step, got, err)
 			}
 			s.mu.Unlock()
