@@ -110,10 +110,16 @@ func (d *decoder) clusters(f *configFile) (list []clusterAt) {
 	d.checkBlock(&f.Block, c)
 	c.filters = map[balancer.ClusterID]filter.Config{{}: f.Block.Filters.ForNoHost()}
 	c.routeNamespaces = map[string][]string{}
+	size := 0 // clusters are large, so the lists should not grow
 	for i := range f.Services {
-		list = append(list, d.clustersOfService(c, &f.Services[i])...)
+		size += max(len(f.Services[i].Domains), 1)
+	}
+	list = slices.Grow(list, size)
+	for i := range f.Services {
+		list = d.appendClusters(list, c, &f.Services[i])
 	}
 	d.shareClusters(list, &f.Block)
+	c.Clusters = slices.Grow(c.Clusters, len(list))
 	for i := range list {
 		d.completeCluster(c, &list[i])
 		c.Clusters = append(c.Clusters, list[i].ClusterConfig)
@@ -123,8 +129,8 @@ func (d *decoder) clusters(f *configFile) (list []clusterAt) {
 	return list
 }
 
-// clustersOfService checks a service. Its clusters have only what says which they are, see completeCluster.
-func (d *decoder) clustersOfService(c *Config, s *service) (list []clusterAt) {
+// appendClusters checks a service. Its clusters have only what says which they are, see completeCluster.
+func (d *decoder) appendClusters(list []clusterAt, c *Config, s *service) []clusterAt {
 	c.routeNamespaces[s.Name] = s.Rules.RouteNamespaces
 	d.checkBlock(&s.Block, c)
 	if d.at(&s.Rules.Identify) != nil {
