@@ -280,8 +280,10 @@ func TestLoginGetsCookiesWithoutRoute(t *testing.T) {
 	t.Parallel()
 	s := start(t, plan{members: 2, services: `app: {hosts: [app.test], domains: {web: {}}, affinity: {mode: route, cookies: [sid]}},
 		files: {hosts: [app.test/files], domains: {files: {}}, forward_auth: {url: LOGIN}}`,
-		app:   func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Set-Cookie", "sid=ann") },
-		login: func(w http.ResponseWriter, r *http.Request) { http.Error(w, "<"+r.Header.Get("Cookie")+">", http.StatusForbidden) }})
+		app: func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Set-Cookie", "sid=ann") },
+		login: func(w http.ResponseWriter, r *http.Request) {
+			http.Error(w, "<"+r.Header.Get("Cookie")+">", http.StatusForbidden)
+		}})
 	cookie := s.want("GET /", "Set-Cookie: sid=ann.r").cookies()
 	s.want("GET /files"+cookie+"; other=b.r1234567", "<sid=ann; other=b.r1234567>")
 }
