@@ -1,10 +1,13 @@
 package database
 
 import (
+	"bufio"
+	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -174,14 +177,26 @@ func (p *pod) expect(n int, tenant string, key result, want int) {
 	}
 }
 
+// get returns the status, or 0. It waits until the connection is closed, because a refusal is counted only after it is sent.
 func (p *pod) get(tenant string, key result) int {
 	req, _ := http.NewRequest("GET", "http://"+p.http, nil)
 	req.Host, req.Close = tenant+".app.test", true
 	if key.Key != "" {
 		req.Header.Set("X-Api-Key", key.Key)
 	}
-	status, _ := exchange(&http.Client{Timeout: harness.ClientTimeout}, req)
-	return status
+	conn, err := net.DialTimeout("tcp", p.http, harness.ClientTimeout)
+	if err != nil {
+		return 0
+	}
+	defer conn.Close()
+	conn.SetDeadline(time.Now().Add(harness.ClientTimeout))
+	req.Write(conn) // otherwise there is no response
+	all, _ := io.ReadAll(conn)
+	response, err := http.ReadResponse(bufio.NewReader(bytes.NewReader(all)), req)
+	if err != nil {
+		return 0
+	}
+	return response.StatusCode
 }
 
 // expectBill checks that the bill of a tenant is whole, and has so many requests.
