@@ -193,6 +193,9 @@ func (p *pod) get(tenant string, key result) int {
 	req.Write(conn) // otherwise there is no response
 	all, _ := io.ReadAll(conn)
 	response, err := http.ReadResponse(bufio.NewReader(bytes.NewReader(all)), req)
+	if err == nil {
+		_, err = io.Copy(io.Discard, response.Body)
+	}
 	if err != nil {
 		return 0
 	}
