@@ -167,7 +167,7 @@ func (c *cluster) runPods() {
 					}
 					if err := c.request(http.MethodPatch, path+"/"+name+"/status", fmt.Sprintf(
 						`{"status": {"phase": "Running", "podIP": %q, "podIPs": [{"ip": %q}], "conditions": [{"type": "Ready", "status": "True", "lastTransitionTime": %q}]}}`,
-						ip, ip, time.Now().Format(time.RFC3339)), nil); err != nil {
+						ip, ip, time.Now().Format(time.RFC3339)), nil); err != nil && !strings.HasPrefix(err.Error(), "status 404") { // deleted meanwhile
 						c.t.Error(err)
 					}
 				}

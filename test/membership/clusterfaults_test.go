@@ -93,13 +93,23 @@ func TestClusterRollout(t *testing.T) {
 	}
 	scale(8)
 	settles(8)
-	old := c.livePods("app=as,version!=new")
+	stops := func() int { return strings.Count(j.Log(), `"result":"stop `) }
+	stopsBefore := stops()
 	c.kubectl("", "patch", "deployment/as", "-p", `{"spec": {"minReadySeconds": 2}}`)
 	for _, n := range []int{3, 9, 4} {
 		scale(n)
 		time.Sleep(3 * time.Second)
 	}
-	harness.Eventually(t, "all pods are new", func() bool { return len(c.livePods("app=as,version!=new")) == 0 })
+	harness.Eventually(t, "all pods are new", func() bool {
+		n, old := stops()-stopsBefore, c.livePods("app=as,version!=new")
+		if n > 0 && len(old) > 0 {
+			t.Fatalf("Jetway has stopped %d pods during the update", n)
+		}
+		return len(old) == 0
+	})
+	// The update also ends new pods: if the Deployment grows meanwhile, they get a share of the surge.
+	c.kubectl("", "rollout", "status", "deployment/as")
+	updated := c.livePods("app=as")
 	settles(4)
 
 	// The canary has the last name, so Jetway chooses it first.
@@ -120,7 +130,7 @@ func TestClusterRollout(t *testing.T) {
 		switch {
 		case strings.Contains(j.Log(), `"result":"stop `+pod+`"`):
 			drained++
-		case strings.HasPrefix(pod, old[0][:strings.LastIndexByte(old[0], '-')]):
+		case !slices.Contains(updated, pod):
 			byUpdate++
 		default:
 			t.Errorf("%s has ended, but Jetway has not drained it", pod)
