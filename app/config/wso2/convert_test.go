@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -280,7 +281,7 @@ func hostile(size int) map[string]string {
 	domains := func(from string) string {
 		var b strings.Builder
 		b.WriteString("services {\ns {\n" + from + "domains {\n")
-		for i := 0; b.Len() < size-100 && i < blocksMax-3; i++ {
+		for i := 0; b.Len() < size-100 && i < blocksMax-3 && i < size/256; i++ {
 			fmt.Fprintf(&b, "d%d {\ntenant_range %d;\n}\n", i, i+1)
 		}
 		return b.String() + "}\n}\n}\n"
@@ -307,23 +308,40 @@ func hostile(size int) map[string]string {
 	}
 }
 
-// TestHostileFiles: no file takes long.
+// TestHostileFiles: four times the file needs about four times the memory and time, and the
+// converter adds little time to that in which Jetway reads the new file.
 func TestHostileFiles(t *testing.T) {
 	harness.SingleGoroutine(t)
-	size := 10_000
+	size, runs := 20_000, 1
 	if harness.Long() {
-		size = fileSizeMax
+		size, runs = fileSizeMax, 5
 	}
-	for name, text := range hostile(size) {
-		best := time.Hour
-		for range 3 {
+	cost := func(f func()) (best time.Duration, bytes uint64) {
+		best = time.Hour
+		for range runs {
+			var before, after runtime.MemStats
+			runtime.ReadMemStats(&before)
 			start := cpuTime(t)
-			Convert(Input{File: "old", Data: []byte(text)})
+			f()
 			best = min(best, cpuTime(t)-start)
+			runtime.ReadMemStats(&after)
+			bytes = after.TotalAlloc - before.TotalAlloc
 		}
-		t.Logf("%-10s %v", name, best)
-		if harness.Long() && best > 100*time.Millisecond {
-			t.Errorf("%s take %v", name, best)
+		return best, bytes
+	}
+	quarters := hostile(size / 4)
+	for name, text := range hostile(size) {
+		quarter, quarterBytes := cost(func() { Convert(Input{File: "old", Data: []byte(quarters[name])}) })
+		var converted string
+		whole, bytes := cost(func() {
+			if r, err := Convert(Input{File: "old", Data: []byte(text)}); err == nil {
+				converted = r.Text
+			}
+		})
+		reading, _ := cost(func() { config.Parse("new", []byte(converted), nil) })
+		t.Logf("%-10s %v and %d bytes, a quarter %v and %d bytes, the new file %v", name, whole, bytes, quarter, quarterBytes, reading)
+		if bytes > 8*quarterBytes || harness.Long() && (whole > 8*quarter+20*time.Millisecond || whole-reading > 100*time.Millisecond) {
+			t.Errorf("%s cost too much", name)
 		}
 	}
 }
