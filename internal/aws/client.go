@@ -259,6 +259,11 @@ func rootElement(document []byte) string {
 	}
 }
 
+// noResponse is the error of a request that AWS may or may not have executed.
+type noResponse struct{ error }
+
+func (e noResponse) Unwrap() error { return e.error }
+
 // explainUnreachable returns an error for a request without a response. The same problem
 // always has the same text, without the local port.
 func explainUnreachable(err error, host, region string) error {
@@ -271,13 +276,13 @@ func explainUnreachable(err error, host, region string) error {
 	case errors.Is(err, context.DeadlineExceeded):
 		err = errors.New("no response in time")
 	case errors.As(err, &dns):
-		return fmt.Errorf("cannot find %s, because DNS server %s does not answer", host, dns.Server)
+		return noResponse{fmt.Errorf("cannot find %s, because DNS server %s does not answer", host, dns.Server)}
 	case errors.As(err, &network):
 		err = network.Err
 	case errors.As(err, &failed):
 		err = failed.Err // without the URL
 	}
-	return fmt.Errorf("cannot reach %s; from a private subnet this needs a NAT gateway or a VPC endpoint: %w", host, err)
+	return noResponse{fmt.Errorf("cannot reach %s; from a private subnet this needs a NAT gateway or a VPC endpoint: %w", host, err)}
 }
 
 // explainRefusal returns an error for a response with an error. action is as in IAM

@@ -122,11 +122,12 @@ func (c *Client) findTexts(ctx context.Context, records, name string) (recordSet
 	return recordSet{Name: name, Type: "TXT", TTL: int64(zones.TextTTL.Seconds())}, err
 }
 
-// askRoute53 tries again after a temporary refusal, because an account gets only five requests in a second.
+// askRoute53 tries again after a temporary refusal, because an account gets only a few requests in a second, and if there is no
+// response. A change can be repeated: it names all records that are to remain, or all that are to go.
 func askRoute53[Result any](ctx context.Context, c *Client, action, path, body string) (result Result, err error) {
 	r, backoff := request{"route53", action, route53Version + path, body, "application/xml"}, loop.Backoff{First: time.Second, Max: 20 * time.Second}
 	response, err := c.send(ctx, r)
-	for attempt := 1; attempt < route53Attempts && IsTemporary(err) && loop.Pause(ctx, backoff.Next()); attempt++ {
+	for attempt := 1; attempt < route53Attempts && (IsTemporary(err) || errors.As(err, new(noResponse))) && loop.Pause(ctx, backoff.Next()); attempt++ {
 		response, err = c.send(ctx, r)
 	}
 	if err == nil {

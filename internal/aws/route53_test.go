@@ -28,3 +28,19 @@ func TestRoute53Refusals(t *testing.T) {
 		t.Errorf("after %d calls: %v", calls.Load(), err)
 	}
 }
+
+// TestRoute53WithoutResponse: one broken connection does not cost the order of a certificate.
+func TestRoute53WithoutResponse(t *testing.T) {
+	var calls atomic.Int64
+	_, newClient := mock(t, func(w http.ResponseWriter, _ *http.Request) bool {
+		if calls.Add(1) == 1 {
+			panic(http.ErrAbortHandler)
+		}
+		fmt.Fprint(w, "<GetChangeResponse><ChangeInfo><Status>INSYNC</Status></ChangeInfo></GetChangeResponse>")
+		return true
+	})
+	c := newClient(Config{Region: harness.AWSRegion, AccessKey: harness.AWSKey, SecretKey: "s"})
+	if state, err := askRoute53[changeState](t.Context(), c, "GetChange", "/change/C1", ""); state.Status != "INSYNC" {
+		t.Errorf("after %d calls: %+v, %v", calls.Load(), state, err)
+	}
+}
