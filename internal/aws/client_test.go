@@ -314,6 +314,10 @@ func TestEndpoint(t *testing.T) {
 	f("route53", "us-gov-east-1", "https://route53.us-gov.amazonaws.com/ for us-gov-west-1")
 	t.Setenv("AWS_USE_DUALSTACK_ENDPOINT", "true")
 	f("ec2", "us-east-1", "https://ec2-fips.us-east-1.api.aws/")
+	f("route53", "us-east-1", "https://route53-fips.global.api.aws/")
+	f("route53", "us-gov-west-1", "https://route53.us-gov.api.aws/")
+	t.Setenv("AWS_USE_FIPS_ENDPOINT", "false")
+	f("route53", "eu-central-1", "https://route53.global.api.aws/ for us-east-1")
 }
 
 // TestUnreachable: a problem of the network has the same text each time, so that it is logged once.

@@ -124,18 +124,22 @@ func (s *setup) endpoint(ctx context.Context, service, region string) (url, sign
 	}
 	p, host := partitionOf(region), service
 	isDual, isGov := setting(ctx, s, source.GetUseDualStackEndpoint) == sdk.DualStackEndpointStateEnabled, p.prefix == "us-gov-"
-	if setting(ctx, s, source.GetUseFIPSEndpoint) == sdk.FIPSEndpointStateEnabled && (isDual || !isGov) { // there it is the normal one
+	if setting(ctx, s, source.GetUseFIPSEndpoint) == sdk.FIPSEndpointStateEnabled && (!isGov || isDual && service != "route53") { // there it is the normal one
 		host += "-fips"
 	}
+	domain := p.domain
+	if isDual {
+		domain = p.dualStack
+	}
 	switch {
-	case isDual:
-		return "https://" + host + "." + region + "." + p.dualStack + "/", region
 	case service != "route53":
-		return "https://" + host + "." + region + "." + p.domain + "/", region
+		return "https://" + host + "." + region + "." + domain + "/", region
 	case isGov:
 		host += ".us-gov"
+	case isDual:
+		host += ".global"
 	}
-	return "https://" + host + "." + p.domain + "/", p.home
+	return "https://" + host + "." + domain + "/", p.home
 }
 
 // partition is a part of AWS with its own accounts.
