@@ -19,6 +19,11 @@ import (
 func (lb *loadBalancer) newHosts(cfg *config.Config) {
 	lb.hosts = hosts.New(hosts.Options{Store: lb.orders.Store, Directory: hostDirectory{lb}, Certificates: lb.certificates, Installation: cfg.Installation,
 		NeedsCertificate: func(host string) bool { return lb.reloader.current.Load().OrdersFor(host) }, Announce: lb.webhooks.Announce, Log: lb.log,
+		Serves: func(target string) bool {
+			host, path, _ := strings.Cut(target, "/")
+			_, isServed := lb.router.Table().TenantsAt(host, "/"+path)
+			return isServed
+		},
 		Leads: func() bool {
 			return lb.orders.state() == order.Running && (lb.replication == nil || lb.mesh.Leader())
 		}}, cfg.Tenants.OwnHosts)

@@ -61,8 +61,10 @@ type Options struct {
 	Installation string
 	// NeedsCertificate reports whether a listener with TLS has no file for a host.
 	NeedsCertificate func(host string) bool
-	Leads            func() bool
-	Announce         func(webhook.Event)
+	// Serves reports whether a service takes own hosts at a target, which can have a path; nil: it always does.
+	Serves   func(target string) bool
+	Leads    func() bool
+	Announce func(webhook.Event)
 	// Inspect replaces the network in a simulation; nil: it is real.
 	Inspect func(context.Context, *Config, Question) Finding
 	Log     zerolog.Logger
