@@ -241,6 +241,22 @@ func TestCacheConditionsAndRanges(t *testing.T) {
 	p.expect(t, "GET /\nAccept-Encoding: gzip", "fwd=miss")
 }
 
+// TestCacheKeepsSignedRange: clients of S3 sign Accept-Encoding, so the member must get it. They still get no compressed entry.
+func TestCacheKeepsSignedRange(t *testing.T) {
+	t.Parallel()
+	var o origin
+	p := startFiltered(t, balancer.ClusterConfig{}, o.serve, cacheAll(), compressAll())
+	o.set(func(r *http.Request, _ int64) string {
+		if r.Header.Get("Range") != "" {
+			return withBody("206 Part\nContent-Range: bytes 0-1/10\nX-Got: "+r.Header.Get("Accept-Encoding"), "01")
+		}
+		return withBody("200 OK\nContent-Type: text/css\nCache-Control: public, max-age=600", "0123456789")
+	})
+	const signed = "GET /\nAuthorization: signature\nAccept-Encoding: gzip"
+	p.expect(t, signed, "stored", "Content-Encoding: gzip")
+	p.expect(t, signed+"\nRange: bytes=0-1", "HTTP/1.1 206 ", "X-Got: gzip", "!Content-Encoding")
+}
+
 // TestCacheFillsForParts: ranges and conditions fill the cache too, if the whole response may be stored.
 func TestCacheFillsForParts(t *testing.T) {
 	t.Parallel()

@@ -126,6 +126,9 @@ func (v *Visit) buildContext() {
 	}
 	v.Personal = v.Personal && !v.IsPublic
 	v.accepted, v.refused = readEncodings(v.Head)
+	if _, next := v.Head.Field("range", 0); next >= 0 && v.accepted != 0 { // preparePart has had to leave Accept-Encoding
+		v.accepted, v.refused = 0, ^encodings(0)
+	}
 	v.kind = v.hash ^ maphash.Bytes(v.Store.seed, v.Context)
 	if v.Personal {
 		v.kind = ^v.kind

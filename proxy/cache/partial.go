@@ -17,7 +17,8 @@ const takeoverWait = time.Second
 func (v *Visit) preparePart() {
 	r := v.Head
 	has := func(name string) bool { _, next := r.Field(name, 0); return next >= 0 }
-	if has("range") { // a compressed entry has no ranges; browsers do the same
+	// A compressed entry has no ranges, and browsers do the same. But Authorization can have a signature of this header.
+	if has("range") && (v.Background || !has("authorization")) {
 		r.Drop("accept-encoding")
 	}
 	if v.Background {
