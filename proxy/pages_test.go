@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"strings"
 	"testing"
 
 	"jetway/balancer"
@@ -106,4 +107,22 @@ func TestPagesLeaveGoodResponses(t *testing.T) {
 	if _, err := io.ReadAll(res.Body); err != nil || res.Trailer.Get("X-Sum") != "7" {
 		t.Errorf("trailers %v, %v", res.Trailer, err)
 	}
+}
+
+// TestLargePageNeedsMemory: each response has its own copy of a page, for as long as its client needs.
+func TestLargePageNeedsMemory(t *testing.T) {
+	t.Parallel()
+	p := startFiltered(t, balancer.ClusterConfig{}, obedientMember)
+	if p.memory.limit == 0 {
+		t.Skip("the size of the memory is not known")
+	}
+	pages := &filter.Pages{File: "small page", For: []filter.PageFile{{For: "503", File: "large page" + strings.Repeat(" ", 100<<10)}}, MemberErrors: []balancer.StatusRange{{Lo: 502, Hi: 503}}}
+	p.router.Configure(testRouting(t, balancer.ClusterConfig{Filters: pagesAsText(t, pages)}))
+	p.memory.estimate.Add(p.memory.percent(sparePercent))
+	p.expect(t, "GET /\nStatus: 502"+browser, "small page")
+	p.expect(t, "GET /\nStatus: 503"+browser, "(member_error, request ", "!large page")
+	p.router.SetMembers(nil)
+	p.expect(t, "GET /"+browser, "(no_member, request ", "!large page")
+	p.memory.estimate.Add(-p.memory.percent(sparePercent))
+	p.expect(t, "GET /"+browser, "large page")
 }

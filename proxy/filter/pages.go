@@ -40,6 +40,9 @@ const MemberError = "member_error"
 // PageType is the Content-Type of pages.
 const PageType = "text/html; charset=utf-8"
 
+// smallPage is the size up to which a page is shown although memory is short. Each response has its own copy.
+const smallPage = 16 << 10
+
 // PageFacts is what a page can say.
 type PageFacts struct {
 	Status                             int
@@ -149,10 +152,14 @@ func (p *Pages) New(env *Env) (Filter, error) {
 		}
 		status := strconv.Itoa(facts.Status)
 		for _, name := range [...]string{facts.Reason, status, status[:1] + "xx", ""} {
-			if page := pages[name]; page != nil {
-				showPage(x, page.fill(&facts))
+			if pages[name] == nil {
+				continue
+			}
+			if page := pages[name].fill(&facts); len(page) <= smallPage || x.Reserve(int64(cap(page))) {
+				showPage(x, page)
 				return
 			}
+			break
 		}
 		if !x.Own {
 			showPage(x, facts.BuiltInPage())
