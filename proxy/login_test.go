@@ -286,6 +286,8 @@ func TestLoginGetsCookiesWithoutRoute(t *testing.T) {
 		}})
 	cookie := s.want("GET /", "Set-Cookie: sid=ann.r").cookies()
 	s.want("GET /files"+cookie+"; other=b.r1234567", "<sid=ann; other=b.r1234567>")
+	_, value, _ := strings.Cut(cookie, "=")
+	s.want("GET /files"+cookie+"; back=/"+value+`; sid="`+value+`"`, "<sid=ann; back=/"+value+`; sid="ann">`)
 }
 
 // TestRulesIgnoreHeadersOfLogins: a client cannot choose its rule by a header that only a login may set.

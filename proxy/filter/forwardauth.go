@@ -336,16 +336,20 @@ func (a *forwardAuth) describe(h *fasthttp.RequestHeader, x *Exchange, named str
 
 // withoutRoutes returns the value of a header, with its cookies as the application has set them. The service can share its sessions.
 func (x *Exchange) withoutRoutes(f *http1.Field) []byte {
-	list := f.Value
+	list, before := f.Value, []byte(nil)
 	for rest := list; len(rest) > 0 && http1.EqualFold(f.Name, "cookie"); {
 		var name, value []byte
 		_, name, value, rest = http1.NextCookie(rest)
 		value = http1.Unquote(value)
 		if n := x.Table.RouteSizeIn(name, value); n > 0 {
-			list = bytes.ReplaceAll(list, value, value[:len(value)-n])
+			end := cap(list) - cap(value) + len(value) // value points into list
+			before, list = append(before, list[:end-n]...), list[end:]
 		}
 	}
-	return list
+	if before == nil {
+		return list
+	}
+	return append(before, list...)
 }
 
 // passesOn reports whether the service gets a header of the client.
