@@ -36,7 +36,7 @@ func (s *Server) Meter() *meter.Meter { return s.meter }
 // count adds a sample for the tenant of the request. Names that neither the directory nor the configuration has count
 // as none, because clients can invent any number of them. A name without the proof that its service takes counts only for
 // the figures, or anybody could run up the bill of a tenant.
-// A sample that is not of its domain says nothing about the members, such as one for a hit in the cache.
+// A sample that is not of its domain says nothing about the members, such as one for a hit in the cache. Nor does one of another site.
 func (r *request) count(s *meter.Sample, ofDomain bool) {
 	if !r.conn.fromSite && !r.conn.background {
 		r.countAnyway(s, ofDomain)
@@ -55,11 +55,7 @@ func (r *request) countAnyway(s *meter.Sample, ofDomain bool) {
 	if d.Host != nil {
 		s.Service = d.Service()
 	}
-	switch {
-	case !ofDomain:
-	case r.site.elsewhere:
-		s.Domain = r.site.homeDomain
-	case d.Cluster != nil:
+	if ofDomain && !r.isOfOtherSite() && d.Cluster != nil {
 		s.Domain = d.Cluster.Config.Key.Domain
 	}
 	r.server.meter.Count(label, r.conn.shardKey, s)

@@ -161,11 +161,11 @@ func start(t *testing.T, p plan) *site {
 	if p.app == nil {
 		p.app = mirror
 	}
-	var members []balancer.Member
+	members := s.config.AllStaticMembers()
 	for i := range routing.Clusters {
 		c := &routing.Clusters[i]
 		c.Affinity.Keyring, c.Health.Type = ring.ForCluster(c.Key.String()), balancer.CheckNone
-		for k := range max(p.members, 1) {
+		for k := 0; k < max(p.members, 1) && c.Site == ""; k++ {
 			id := fmt.Sprint(c.Key, "/", k)
 			members = append(members, balancer.Member{ID: id, Domain: c.Key.Domain, SubDomains: []string{c.Key.SubDomain}, Host: "127.0.0.1", HTTP: serve(t, id, p.app), Weight: 1})
 		}
@@ -175,6 +175,9 @@ func start(t *testing.T, p plan) *site {
 	s.router.SetMembers(members)
 	settings := s.config.Proxy
 	settings.Listeners[0].Address, settings.Timeouts.Drain = "127.0.0.1:0", time.Millisecond
+	if settings.SiteLink != nil {
+		settings.SiteLink.Listen = "127.0.0.1:0"
+	}
 	s.Server = must(proxy.New(settings, s.router, zerolog.Nop()))
 	if p.tracer != nil {
 		s.UseTracer(p.tracer)

@@ -77,7 +77,7 @@ type siteState struct {
 	stays       bool     // it must not go to another site
 	leavesQueue bool     // try other sites before it waits for a place here
 	elsewhere   bool     // it goes to another site now
-	homeDomain  string   // its domain here, while it is elsewhere
+	served      bool     // another site has had the last word
 	refusal     string   // why that site has not processed it, see trySite; empty: it has
 }
 

@@ -15,6 +15,9 @@ func (r *request) stayHere() { r.site.stays = true }
 // goesElsewhere reports whether the current attempt is with another site.
 func (r *request) goesElsewhere() bool { return r.site.elsewhere }
 
+// isOfOtherSite reports whether another site serves the request, or has served it.
+func (r *request) isOfOtherSite() bool { return r.site.elsewhere || r.site.served }
+
 // mayLeave reports whether another site may serve the request. This is the only way out of this site.
 func (r *request) mayLeave(table *balancer.Table) bool {
 	return table.HasOtherSites() && r.site.from == nil && !r.site.stays && !r.decision.Cluster.IsRestricted() && r.added == nil
@@ -207,7 +210,7 @@ func (x *exchange) trySite(site *balancer.Cluster, hasSession bool) (served bool
 	defer func() {
 		stay()
 		site.EndRequest(x.response.status)
-		if !served {
+		if r.site.served = served; !served {
 			clear(x.tried[before:x.attempts])
 			x.attempts, a.endpoint = before, last
 		}
@@ -237,7 +240,6 @@ func (x *exchange) trySite(site *balancer.Cluster, hasSession bool) (served bool
 // leave writes the request for another site: as the client has sent it, because that site looks for tenant, domain
 // and session itself. It sets r.decision to the load balancers there. stay undoes all this.
 func (r *request) leave(site *balancer.Cluster, hasSession bool) (stay func()) {
-	r.site.homeDomain = r.decision.Cluster.Config.Key.Domain
 	undo := r.decision.UseSite(site, hasSession || r.isForeign())
 	own, session, target, path := r.ownHost.OwnHost, r.affinity.config, r.head.Target, r.head.Path
 	if own != nil && len(r.ownHost.joined) > 0 {

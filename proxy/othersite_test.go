@@ -1,0 +1,46 @@
+package proxy_test
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"jetway/balancer"
+	"jetway/balancer/session"
+	"jetway/tenant/meter"
+)
+
+// startTwoSites starts two sites with the same plan. Only eu can reach the other one.
+func startTwoSites(t *testing.T, p plan) (eu, us *site) {
+	t.Helper()
+	key := filepath.Join(t.TempDir(), "site.key")
+	if err := os.WriteFile(key, []byte(session.NewSecret()+"\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	const keys = `site: %s, sites: {eu: {balancers: ["127.0.0.1:1"]}, us: {balancers: [%q]}}, site_link: {listen: "127.0.0.1:4700", key_file: %q},`
+	p.balancer = fmt.Sprintf(keys, "us", "127.0.0.1:2", key)
+	us = start(t, p)
+	p.balancer = fmt.Sprintf(keys, "eu", us.Addresses()[1], key)
+	return start(t, p), us
+}
+
+// drain lets us serve the requests of eu.
+func (s *site) drain() { must(s.router.SetDrained(balancer.SiteMemberName("eu"), true)) }
+
+// TestOtherSiteCountsForNoDomain: a release would judge its new version by responses that it has not made.
+func TestOtherSiteCountsForNoDomain(t *testing.T) {
+	t.Parallel()
+	eu, _ := startTwoSites(t, plan{services: `app: {hosts: ["*.app.test"], domains: {web: {}}}`})
+	eu.want("GET acme.app.test/", "status 200")
+	eu.drain()
+	eu.want("GET acme.app.test/", "status 200")
+	eu.want("GET acme.app.test/", "status 200")
+	eu.awaitIdle()
+	got := map[string]uint64{}
+	meter.Rows(eu.Meter().Report(meter.Query{}), func(r *meter.Row) { got[r.Domain] += r.Counts.Requests() })
+	if !maps.Equal(got, map[string]uint64{"web": 1, "": 2}) {
+		t.Errorf("requests by domain: %v", got)
+	}
+}
