@@ -53,7 +53,7 @@ func (t *Table) Admit(d *RoutingDecision, now int64) admission.Result {
 
 // tenantLimits returns the limits of the tenant, from its cluster, its plan, its settings and the rule.
 func (t *Table) tenantLimits(d *RoutingDecision) tenant.Limits {
-	limits := t.tenants.Terms(&d.Tenant).Replace(d.Cluster.Config.TenantLimits)
+	limits := t.tenants.Terms(&d.Tenant).Replace(d.Home().Config.TenantLimits)
 	limits.Body = d.rule.bodyLimit(limits.Body)
 	return limits
 }

@@ -202,15 +202,23 @@ func (t *Table) SiteStates(now int64) (list []SiteState) {
 // says that the site has the session of the request. The request must have no place here.
 func (d *RoutingDecision) UseSite(site *Cluster, hasSession bool) (undo func()) {
 	c, candidates, limit := d.Cluster, d.Candidates, d.BodyLimit
-	d.Cluster, d.Candidates = site, Candidates{View: site.view(0, hasSession)}
+	d.home, d.Cluster, d.Candidates = c, site, Candidates{View: site.view(0, hasSession)}
 	if c.Config.LimitsDryRun {
 		d.BodyLimit = 0 // the other site counts it
 	}
 	c.State.use.elsewhere.Add(1)
 	return func() {
 		c.State.use.elsewhere.Add(-1)
-		d.Cluster, d.Candidates, d.BodyLimit = c, candidates, limit
+		d.home, d.Cluster, d.Candidates, d.BodyLimit = nil, c, candidates, limit
 	}
+}
+
+// Home returns the cluster that has admitted the request, also after UseSite.
+func (d *RoutingDecision) Home() *Cluster {
+	if d.home != nil {
+		return d.home
+	}
+	return d.Cluster
 }
 
 // MayOrderMembers reports whether a request of this tenant can start a member of an elastic cluster.

@@ -129,6 +129,7 @@ type RoutingDecision struct {
 	rule          *Rule
 	ruleTicket    admission.Ticket
 	move          *activeMove // of the tenant, see IsMoving
+	home          *Cluster    // see Home
 	share         share       // see BeginShare
 	client        netip.Addr
 	onlyNamed     bool

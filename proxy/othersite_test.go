@@ -44,3 +44,13 @@ func TestOtherSiteCountsForNoDomain(t *testing.T) {
 		t.Errorf("requests by domain: %v", got)
 	}
 }
+
+// TestRateLimitThroughOtherSite: the site with the client says what is left.
+func TestRateLimitThroughOtherSite(t *testing.T) {
+	t.Parallel()
+	eu, _ := startTwoSites(t, plan{services: `app: {hosts: ["*.app.test"], domains: {web: {}}, limits: {headers: true, tenant_rate: 100, tenant_burst: 100}}`})
+	eu.drain()
+	if r := eu.want("GET acme.app.test/", `Ratelimit-Policy: "rate";q=100;w=1`); len(r.Header.Values("RateLimit")) != 1 {
+		t.Errorf("want one RateLimit in\n%s", r)
+	}
+}

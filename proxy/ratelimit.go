@@ -29,7 +29,7 @@ func (r *request) appendAllowances(b []byte) []byte {
 	if r.conn.fromSite {
 		return r.appendAmountHeaders(b)
 	}
-	c := r.decision.Cluster
+	c := r.decision.Home()
 	if c == nil || !c.Config.LimitHeaders || c.Config.LimitsDryRun || r.conn.background {
 		return b
 	}
