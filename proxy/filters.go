@@ -229,7 +229,11 @@ func (r *request) isRewrittenHost(name []byte) bool {
 // of the body.
 func (a *attempt) filterResponse() (resized bool) {
 	r, h := a.request, &a.head
-	if !r.filters.IsActive() || h.Status < 200 && h.Status != 101 || r.goesElsewhere() { // the site with the member runs them
+	if !r.filters.IsActive() || h.Status < 200 && h.Status != 101 {
+		return false
+	}
+	if r.goesElsewhere() { // the site with the member runs them
+		r.filters.AddLoginCookies(h)
 		return false
 	}
 	resized = r.filters.RunResponse(h, false, "")

@@ -3,8 +3,10 @@ package proxy_test
 import (
 	"fmt"
 	"maps"
+	"net/http"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"testing"
 
 	"jetway/balancer"
@@ -53,4 +55,21 @@ func TestRateLimitThroughOtherSite(t *testing.T) {
 	if r := eu.want("GET acme.app.test/", `Ratelimit-Policy: "rate";q=100;w=1`); len(r.Header.Values("RateLimit")) != 1 {
 		t.Errorf("want one RateLimit in\n%s", r)
 	}
+}
+
+// TestLoginCookieThroughOtherSite: both sites ask the service, and the client needs the session that it has made last.
+func TestLoginCookieThroughOtherSite(t *testing.T) {
+	t.Parallel()
+	var questions, renewals atomic.Int64
+	eu, _ := startTwoSites(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}, forward_auth: {url: LOGIN}}`,
+		login: func(w http.ResponseWriter, _ *http.Request) {
+			if n := questions.Add(1); renewals.Add(-1) >= 0 {
+				w.Header().Set("Set-Cookie", fmt.Sprint("sid=", n))
+			}
+		}})
+	eu.drain()
+	renewals.Store(1)
+	eu.want("GET /", "Set-Cookie: sid=1", "Cache-Control: private")
+	renewals.Store(2)
+	eu.want("GET /", "Set-Cookie: sid=4", "!sid=3")
 }
