@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strconv"
 
-	"jetway/proxy/cache"
 	"jetway/proxy/http1"
 	"jetway/tenant"
 	"jetway/tenant/meter"
@@ -22,6 +21,9 @@ const amountsHeader = "Jetway-Amounts"
 
 // amountsWanted asks another site for the reports. It is hop-by-hop, so no client can send it through a site that knows no amounts.
 const amountsWanted = "Connection: " + amountsHeader + "\r\n" + amountsHeader + ": wanted\r\n"
+
+// amountsNone tells another site that no member has made a response, so that it costs nothing. It is hop-by-hop too.
+const amountsNone = "Connection: " + amountsHeader + "\r\n" + amountsHeader + ": none\r\n"
 
 // amountFacts is what a request knows about its amounts.
 type amountFacts struct {
@@ -118,16 +120,18 @@ func (a *attempt) takeAmounts() {
 	if !r.hidesAmounts() {
 		return
 	}
-	isFinal := h.Status >= 200 || h.Status == 101
+	isFinal, isFree := h.Status >= 200 || h.Status == 101, false
 	h.Fields = slices.DeleteFunc(h.Fields, func(f http1.Field) bool { // the cache also reads those that are dropped
 		is := http1.EqualFold(f.Name, amountsHeader)
-		if is && isFinal {
+		if is && f.Drop && r.goesElsewhere() && string(f.Value) == "none" {
+			isFree = true
+		} else if is && isFinal {
 			a.readAmounts(f.Value)
 		}
 		return is
 	})
 	isAnnounced := h.DropAnnouncement(amountsHeader)
-	if isFinal && r.goesElsewhere() && cache.IsHit(h) {
+	if isFree {
 		r.endAmounts(0, true)
 		return
 	}

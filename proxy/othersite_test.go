@@ -11,6 +11,7 @@ import (
 
 	"jetway/balancer"
 	"jetway/balancer/session"
+	"jetway/tenant"
 	"jetway/tenant/meter"
 )
 
@@ -72,4 +73,30 @@ func TestLoginCookieThroughOtherSite(t *testing.T) {
 	eu.want("GET /", "Set-Cookie: sid=1", "Cache-Control: private")
 	renewals.Store(2)
 	eu.want("GET /", "Set-Cookie: sid=4", "!sid=3")
+}
+
+// TestCostThroughOtherSite: only the other site knows whether a member has served the request.
+func TestCostThroughOtherSite(t *testing.T) {
+	t.Parallel()
+	for _, amounts := range []string{"", ", amounts: [tokens]"} {
+		eu, _ := startTwoSites(t, plan{tenants: "directory: {file: tenants.csv}" + amounts, services: `app: {hosts: ["*.app.test"], domains: {web: {}},
+			rules: [{path: /hidden, cost: 1, cache: true, response_headers: {Cache-Status: ""}}, {path: /claims, cost: 10}]}`,
+			app: func(w http.ResponseWriter, r *http.Request) {
+				if w.Header().Set("Cache-Control", "max-age=600"); r.URL.Path == "/claims" {
+					w.Header().Set("Cache-Status", "Jetway; hit; ttl=1")
+					w.Header().Set("Jetway-Amounts", "none")
+				}
+			}})
+		eu.drain()
+		for range 3 {
+			eu.want("GET acme.app.test/hidden", "status 200", "!Amounts")
+			eu.want("GET acme.app.test/claims", "status 200", "!Amounts")
+		}
+		eu.awaitIdle()
+		var all meter.Amounts
+		eu.Meter().TakeUsage(func(_ *meter.Tenant, _ string, _ *meter.Counts, a meter.Amounts) { all.AddAll(a) })
+		if got := all.Get(tenant.Cost); got != 31 {
+			t.Errorf("%q: the cost is %d, want 31", amounts, got)
+		}
+	}
 }

@@ -55,7 +55,9 @@ func (x *exchange) writeOwnHead(f fault, keep bool) (body []byte) {
 		b, body = x.filterOwn(b, body, f)
 	}
 	if f == filterReplied && r.reply.Status < 400 && x.cluster != nil {
-		b = r.appendAllowances(b)
+		if b = r.appendAllowances(b); r.conn.fromSite && x.attempt.confirmedBy == nil {
+			b = append(b, amountsNone...)
+		}
 	}
 	if !r.grpc.is {
 		b = append(b, r.altSvc()...)

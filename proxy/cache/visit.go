@@ -324,15 +324,6 @@ func (v *Visit) Status() string {
 	return text
 }
 
-// IsHit reports whether the cache of another site has made a response without asking a member. Its Cache-Status is the last one.
-func IsHit(h *http1.Response) bool {
-	var last []byte
-	for value, next := h.Field("cache-status", 0); next >= 0; value, next = h.Field("cache-status", next) {
-		last = value
-	}
-	return hasPrefix(last, "jetway; hit;") || hasPrefix(last, "jetway; fwd=miss; collapsed;")
-}
-
 // Explain says what Begin would do, and changes nothing. If Result is then Hit or above, the client would get Response.
 func (v *Visit) Explain() (lines []string) {
 	if !v.prepare() {
