@@ -170,7 +170,7 @@ func (r *request) replaceFault(f fault) fault {
 func (r *request) repeatInBackground() {
 	s, c := r.server, r.conn
 	r.filters.Refresh = false
-	if s.refreshes.Add(1) > refreshesMax || s.draining.Load() {
+	if s.refreshes.Add(1) > refreshesMax || s.draining.Load() || r.wouldLeave() {
 		s.refreshes.Add(-1)
 		return
 	}

@@ -80,7 +80,7 @@ func (r *request) memberForSession() *balancer.Endpoint {
 		return nil
 	case s.sessionEndpoint != nil:
 		return s.sessionEndpoint
-	case r.mayLeave(r.table) && r.reasonToLeave(r.table) != "":
+	case r.wouldLeave():
 		return nil
 	}
 	return s.chooseMember(nil, nil)

@@ -31,3 +31,6 @@ func FaultCodes() (codes []string) {
 
 // FillMemory makes s act as if it had no memory left.
 func (s *Server) FillMemory() { s.memory.full.Store(true) }
+
+// Refreshes returns how many requests run in the background.
+func (s *Server) Refreshes() int { return int(s.refreshes.Load()) }

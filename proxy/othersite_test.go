@@ -13,6 +13,7 @@ import (
 	"jetway/balancer/session"
 	"jetway/tenant"
 	"jetway/tenant/meter"
+	"jetway/test/harness"
 )
 
 // startTwoSites starts two sites with the same plan. Only eu can reach the other one.
@@ -98,5 +99,25 @@ func TestCostThroughOtherSite(t *testing.T) {
 		if got := all.Get(tenant.Cost); got != 31 {
 			t.Errorf("%q: the cost is %d, want 31", amounts, got)
 		}
+	}
+}
+
+// TestNoRefreshAtOtherSite: the cache would not store the response, and that site would ask the login service again.
+func TestNoRefreshAtOtherSite(t *testing.T) {
+	t.Parallel()
+	var asked atomic.Int64
+	eu, _ := startTwoSites(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}, cache: true}`,
+		app: func(w http.ResponseWriter, _ *http.Request) {
+			asked.Add(1)
+			w.Header().Set("Cache-Control", "max-age=60, stale-while-revalidate=6000")
+			w.Header().Set("Age", "61")
+		}})
+	eu.want("GET /", "stored")
+	eu.awaitIdle()
+	eu.drain()
+	eu.want("GET /", "Jetway; hit; ttl=-")
+	harness.Eventually(t, "nothing runs in the background", func() bool { return eu.Refreshes() == 0 })
+	if n := asked.Load(); n != 1 {
+		t.Errorf("members have got %d requests, want 1", n)
 	}
 }

@@ -18,10 +18,14 @@ func (r *request) goesElsewhere() bool { return r.site.elsewhere }
 // isOfOtherSite reports whether another site serves the request, or has served it.
 func (r *request) isOfOtherSite() bool { return r.site.elsewhere || r.site.served }
 
-// mayLeave reports whether another site may serve the request. This is the only way out of this site.
+// mayLeave reports whether another site may serve the request. This is the only way out of this site. The cache stores no
+// response of another site, so its own requests stay.
 func (r *request) mayLeave(table *balancer.Table) bool {
-	return table.HasOtherSites() && r.site.from == nil && !r.site.stays && !r.decision.Cluster.IsRestricted() && r.added == nil
+	return table.HasOtherSites() && r.site.from == nil && !r.site.stays && !r.decision.Cluster.IsRestricted() && r.added == nil && !r.conn.background
 }
+
+// wouldLeave reports whether other sites are asked before the members here.
+func (r *request) wouldLeave() bool { return r.mayLeave(r.table) && r.reasonToLeave(r.table) != "" }
 
 // reasonToLeave returns why other sites are asked before the members here; empty: they are not.
 func (r *request) reasonToLeave(table *balancer.Table) string {
