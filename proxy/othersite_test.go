@@ -121,3 +121,20 @@ func TestNoRefreshAtOtherSite(t *testing.T) {
 		t.Errorf("members have got %d requests, want 1", n)
 	}
 }
+
+// TestWriteThroughOtherSite: a write at an own host with a path also removes the response for its target here.
+func TestWriteThroughOtherSite(t *testing.T) {
+	t.Parallel()
+	eu, _ := startTwoSites(t, plan{services: `app: {hosts: ["*.app.test"], domains: {web: {}}, cache: true}`,
+		app: func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Cache-Control", "max-age=600")
+			w.Header().Set("Content-Location", "/site/site/b")
+			fmt.Fprintln(w, r.Method, r.RequestURI)
+		}})
+	eu.want("GET acme.app.test/site/a", "stored")
+	eu.awaitIdle()
+	eu.drain()
+	eu.want("GET acme.app.test/site/a", "Jetway; hit")
+	eu.want("POST www.acme.test/a", "POST /site/a\n", "Content-Location: /site/b\n")
+	eu.want("GET acme.app.test/site/a", "Jetway; fwd=miss")
+}

@@ -249,7 +249,7 @@ func (r *request) leave(site *balancer.Cluster, hasSession bool) (stay func()) {
 	if own != nil && len(r.ownHost.joined) > 0 {
 		r.head.Target, r.head.Path = target[len(own.Path):], path[len(own.Path):]
 	}
-	r.ownHost.OwnHost, r.affinity.config, r.site.elsewhere = nil, nil, true
+	r.affinity.config, r.site.elsewhere = nil, true
 	body := r.bufferedBody()
 	r.head.RestoreCookies()
 	b := r.appendSiteExpect(r.appendHead(r.toMember[:0], r.head.Target, true))
@@ -265,7 +265,7 @@ func (r *request) leave(site *balancer.Cluster, hasSession bool) (stay func()) {
 	r.setHead(append(b, "\r\n"...), body)
 	return func() {
 		undo()
-		r.ownHost.OwnHost, r.affinity.config, r.head.Target, r.head.Path, r.site.elsewhere = own, session, target, path, false
+		r.affinity.config, r.head.Target, r.head.Path, r.site.elsewhere = session, target, path, false
 	}
 }
 
