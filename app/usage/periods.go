@@ -51,6 +51,11 @@ func (k *Keeper) keepPeriods(ctx context.Context) {
 		if !k.Webhooks.Wants(webhook.UsageRecorded) || k.StateDir == "" {
 			continue
 		}
+		for k.Store.Waiting() { // a restored folder can have a part of a file that the others know as announced
+			if !loop.Pause(ctx, thresholdsEvery) {
+				return
+			}
+		}
 		var err error
 		aliases := k.aliases()
 		for _, node := range append(k.inherited(), k.Node) {

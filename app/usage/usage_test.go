@@ -87,6 +87,7 @@ func beginWith(t *testing.T, name, dir string, cfg Config, change func(*Options)
 	records, folder := store.New(store.Options{Self: func() store.Balancer { return store.Balancer{Node: node, Name: name} }}), &store.Folder{Path: filepath.Join(dir, "store")}
 	o := Options{Meter: meter.New(time.Now()), Peers: p, Store: records, FindTenant: p.find, Name: name, Node: node, StateDir: dir, Replaced: replaced, Log: zerolog.Nop()}
 	change(&o)
+	records = o.Store
 	p.Keeper = New(o)
 	self := o.Node + "." + strconv.Itoa(rand.Int()) // as after an upgrade
 	p.Currents.Join(&replica.Peers{Self: self, Clock: new(replica.Clock), ConnectedSince: func(string) time.Time { return time.Time{} }})

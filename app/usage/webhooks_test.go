@@ -41,10 +41,13 @@ type announcer struct {
 	events map[string]queuedEvent
 }
 
-func beginAnnouncing(t *testing.T, name, dir string, cfg Config, eventType string) *announcer {
+func beginAnnouncing(t *testing.T, name, dir string, cfg Config, eventType string, changes ...func(*Options)) *announcer {
 	a := &announcer{plan: *plan(), events: map[string]queuedEvent{}}
 	var queue *webhook.Queue
 	a.process = beginWith(t, name, dir, cfg, func(o *Options) {
+		for _, change := range changes {
+			change(o)
+		}
 		queue = webhook.New(webhook.Options{Store: o.Store, Node: o.Node, Leads: func() bool { return false }, Log: zerolog.Nop()})
 		commit, err := queue.Prepare([]webhook.Config{{URL: "http://app.test", Secret: strings.Repeat("A", 32), Types: []string{eventType}}})
 		if err != nil {
@@ -403,4 +406,26 @@ func TestFullerCopyIsAnnouncedAfterARestore(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A restored folder has only the beginning of a period. Its events must not compete with those that a peer has.
+func TestNothingIsAnnouncedBeforeThePeersHaveAnswered(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		a := beginAnnouncing(t, "a", dir, daily(), webhook.UsageRecorded)
+		a.serve("acme", 2)
+		a.after(time.Minute)
+		a.stop()
+		time.Sleep(24 * time.Hour)
+		a = beginAnnouncing(t, "a", dir, daily(), webhook.UsageRecorded, func(o *Options) {
+			o.Store = store.New(store.Options{HasOthers: true, Self: func() store.Balancer { return store.Balancer{Node: o.Node, Name: o.Name} }})
+		})
+		if events := a.after(time.Second); len(events) != 0 || !a.Store.Waiting() {
+			t.Fatalf("got %v; the store waits: %v", events, a.Store.Waiting())
+		}
+		go a.Store.Run(t.Context())
+		if events := a.after(10 * time.Second); len(events) != 1 {
+			t.Errorf("got %v", events)
+		}
+	})
 }
