@@ -38,7 +38,7 @@ const (
 // yet.
 var errPeersBehind = errors.New("the other load balancers have not received all certificates yet")
 
-// errDoneElsewhere means that another load balancer has got the certificate, or has removed the host.
+// errDoneElsewhere means that another load balancer has got the certificate, has begun its own order, or has removed the host.
 var errDoneElsewhere = errors.New("the order is no longer needed")
 
 // errNotSaved means that an order goes on when whyWaiting allows it, or in the next process.
@@ -201,36 +201,39 @@ func (m *Manager) obtain(ctx context.Context, a *authority, host string) error {
 	if err := m.AwaitPeers(ctx); err != nil {
 		return err
 	}
-	if now := m.store.get(host); before.OnDemand && !now.OnDemand || now.Issued.replaces(before.Issued) {
-		return errDoneElsewhere
-	}
 	account, err := a.register(ctx, m.store.currentAccount())
-	if err != nil {
+	if now := m.store.get(host); now.overtakes(&before) {
+		return errDoneElsewhere
+	} else if err != nil {
 		return err
 	}
 	o, err := m.openOrder(ctx, a, account, host)
 	if err != nil {
 		return fmt.Errorf("cannot order a certificate: %w", err)
 	}
-	for _, url := range o.Authorizations {
+	for _, authorization := range o.Authorizations {
 		if o.Status != acme.StatusPending {
 			break
 		}
-		if err := m.prove(ctx, a, account, host, url); err != nil {
+		if err := m.prove(ctx, a, account, host, authorization); err != nil {
 			return err
 		}
 	}
 	pending := m.store.get(host).Order
-	if pending == nil && before.OnDemand && !m.store.get(host).OnDemand {
+	if o.Status != acme.StatusValid {
+		if err := m.AwaitPeers(ctx); err != nil {
+			return err
+		}
+	}
+	now := m.store.get(host)
+	pending = cmp.Or(now.Order, pending)
+	if now.overtakes(&before) || pending != nil && pending.URL != o.Location { // of two leaders, only one completes its order
 		return errDoneElsewhere
 	} else if pending == nil { // a peer has changed the record
 		return errors.New("the order was removed while the authority checked the host")
 	}
 	key := pending.Key
 	if o.Status != acme.StatusValid {
-		if err := m.AwaitPeers(ctx); err != nil {
-			return err
-		}
 		request, err := signingRequest(host, key)
 		if err != nil {
 			return err
@@ -285,7 +288,7 @@ func (m *Manager) openOrder(ctx context.Context, a *authority, account acme.Acco
 	r := m.store.get(host)
 	if r.Order != nil && r.Order.Directory == a.cfg.Directory {
 		o, err := a.client.GetOrder(ctx, account, acme.Order{Location: r.Order.URL})
-		if err == nil && o.Status != acme.StatusInvalid {
+		if o.Location = r.Order.URL; err == nil && o.Status != acme.StatusInvalid {
 			return o, nil
 		}
 		if err != nil && !isProblem(err) { // the order can still be good
@@ -318,10 +321,13 @@ func (m *Manager) openOrder(ctx context.Context, a *authority, account acme.Acco
 		return o, err
 	}
 	m.store.update(host, func(now *record) {
-		if now.OnDemand || !r.OnDemand { // otherwise its tenant is deleted
+		if !now.overtakes(&r) && (now.Order == nil || r.Order != nil && now.Order.URL == r.Order.URL) { // another leader can have been faster
 			now.Order = &order{Directory: a.cfg.Directory, URL: o.Location, Key: key}
 		}
 	})
+	if now := m.store.get(host).Order; now == nil || now.URL != o.Location {
+		return o, errDoneElsewhere
+	}
 	if m.save() != nil {
 		return o, errNotSaved
 	}

@@ -165,3 +165,34 @@ func TestStuckOrder(t *testing.T) {
 	f(func(w http.ResponseWriter) { refuse(w, http.StatusBadRequest, "badCSR") }, 1)
 	f(func(w http.ResponseWriter) { io.WriteString(w, `{"status": "processing"}`) }, orderFailuresMax)
 }
+
+// TestTwoLeaders: if the leader changes while the authority is slow, both have an order. Only the one in the record is completed.
+func TestTwoLeaders(t *testing.T) {
+	f := func(during string, peer func(*record)) {
+		t.Helper()
+		var m *Manager
+		m, s := fakeAuthority(t, Config{}, func(w http.ResponseWriter, path, _ string) {
+			switch path {
+			case "/finalize":
+				t.Errorf("a second order is completed, although a peer was faster during %s", during)
+				refuse(w, http.StatusForbidden, "rateLimited")
+				return
+			case during:
+				m.store.update("a.de", peer)
+			}
+			base := strings.TrimSuffix(w.Header().Get("Location"), "/location")
+			status := map[string]string{"/order": "pending", "/check": "valid", "/account": "valid"}[path]
+			fmt.Fprintf(w, `{"status": %q, "authorizations": ["%s/check"], "finalize": "%[2]s/finalize"}`, status, base)
+		})
+		m.attempt(t.Context(), s, "a.de")
+		if r := m.store.get("a.de"); r.Failures != 0 || r.Order != nil && r.Order.URL != "theirs" {
+			t.Errorf("during %s: %+v", during, r.progress)
+		}
+	}
+	key, _ := newKey(false)
+	newer := issue(t, "a.de", 91)
+	for _, during := range []string{"/order", "/check"} {
+		f(during, func(r *record) { r.Order = &order{URL: "theirs", Key: key} })
+		f(during, func(r *record) { r.Order, r.Issued = nil, newer })
+	}
+}

@@ -73,6 +73,11 @@ func (r *record) mustPause(now time.Time, directory string) bool {
 	return now.Before(r.RetryAt) && (r.RetryFrom == "" || r.RetryFrom == directory)
 }
 
+// overtakes reports whether an order that began with another record is needless: there is a newer certificate, or the tenant is deleted.
+func (r *record) overtakes(before *record) bool {
+	return r.Issued.replaces(before.Issued) || before.OnDemand && !r.OnDemand
+}
+
 // changeIssued changes a copy of the certificate, because others read the old one; nothing if
 // there is none.
 func (r *record) changeIssued(change func(*issued)) {
