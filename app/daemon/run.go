@@ -462,14 +462,17 @@ func (lb *loadBalancer) run(ctx context.Context) error {
 	return runComponents(ctx, lb.components(), stopping, func(component string) { lb.panicked.Store(component, nil) }, lb.log)
 }
 
-// serve serves clients as soon as the members are known. Until then, their
+// serve serves clients as soon as the members and the orders are known. Until then, their
 // connections wait in the accept queue.
 func (lb *loadBalancer) serve(ctx context.Context) error {
 	select {
 	case <-lb.membersKnown:
 	case <-ctx.Done():
 	}
+	end := time.Now().Add(ordersTimeout)
 	lb.usage.AwaitQuotas(ctx)
+	for lb.orders.Store.Waiting() && time.Now().Before(end) && loop.Pause(ctx, membersPoll) {
+	}
 	err := lb.server.Run(ctx)
 	if ctx.Err() != nil && (lb.replication != nil || lb.orders.Store.HasDatabase()) { // an heir must get the usage of both
 		lb.outlivePredecessor()
@@ -480,6 +483,8 @@ func (lb *loadBalancer) serve(ctx context.Context) error {
 const (
 	membersTimeout = 3 * time.Second // do not wait longer than this, even if no gossip node responds
 	membersPoll    = 20 * time.Millisecond
+	// ordersTimeout is short, because a peer that is down costs all clients this time. Requests of tenants wait longer.
+	ordersTimeout = time.Second
 )
 
 // becomeReady waits for the first complete list of members. Then Jetway is

@@ -529,3 +529,23 @@ func TestUsageOfGonePods(t *testing.T) {
 	f.start()
 	harness.Eventually(t, "the event arrives", func() bool { return requests.Load() == 3 })
 }
+
+// TestStartWaitsForOrders: a client that ignores /ready gets no response without the orders, unless they take long.
+func TestStartWaitsForOrders(t *testing.T) {
+	pg := begin(t)
+	relay := harness.StartRelay(t, harness.Loopback(pg.Port))
+	relay.Set(harness.Silent)
+	harness.Binary(t) // building it must not count as waiting
+	address, began := harness.Loopback(harness.FreePort(t)), time.Now()
+	harness.Start(t, fmt.Sprintf(`loadbalancer: {listeners: [{address: %q}], admin: {address: %q}}
+store: postgres://jetway@%s/jetway?sslmode=disable
+services: {app: {hosts: [app.test], health: {type: none}, members: ["127.0.0.1:1"]}}
+`, address, harness.Loopback(harness.FreePort(t)), relay.Addr), harness.Unready())
+	harness.Eventually(t, "a client gets a response", func() bool {
+		resp, err := http.Get("http://" + address)
+		return err == nil && resp.Body.Close() == nil
+	})
+	if took := time.Since(began); took < time.Second {
+		t.Errorf("the response came after %v, without the orders", took)
+	}
+}
