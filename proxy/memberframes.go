@@ -43,6 +43,7 @@ func (t *memberFrames) Receive() ([]byte, error) {
 		if _, retransmits := tcp.Unacknowledged(mc.tcpConn()); retransmits >= retransmitsMax { // new requests must not use it
 			return nil, errConnectionLost
 		}
+		t.http2.NoteSilence()
 		if t.http2.Idle() && time.Since(began) >= http2IdleTimeout {
 			t.http2.Leave()
 		}

@@ -42,6 +42,7 @@ type memberState struct {
 	streams     int    // how many are open
 	promised    int64  // sum of Stream.promised
 	resets      int    // how many Jetway has cancelled
+	gaveUp      bool   // Jetway has cancelled one since the member's last frame
 	leaves      bool   // the connection accepts no more streams
 	speaksHTTP2 bool   // it has sent its settings
 }
@@ -107,6 +108,15 @@ func (c *Conn) Leave() {
 	c.transport.Wake()
 }
 
+// NoteSilence tells that the member has sent nothing for many seconds. If a request was given up
+// meanwhile, later ones use another connection: a proxy on the way can have lost this one, and
+// still acknowledge its packets. Members of gRPC punish a PING, which would tell for sure.
+func (c *Conn) NoteSilence() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.member.leaves = c.member.leaves || c.member.gaveUp
+}
+
 // Left reports whether the connection can close.
 func (c *Conn) Left() bool {
 	c.mu.Lock()
@@ -125,6 +135,7 @@ func (c *Conn) Idle() bool {
 // final one, or its trailers.
 func (c *Conn) endResponseLocked() error {
 	id, h := c.block.id, &c.headers
+	c.member.gaveUp = false
 	s := c.streams[id]
 	mistake := streamError{id, protocolError}
 	switch {

@@ -80,6 +80,29 @@ func TestManyResets(t *testing.T) {
 	}
 }
 
+// TestSilentMember: a silent connection is replaced, but only if a request on it was given up.
+func TestSilentMember(t *testing.T) {
+	c := startClient(t)
+	slow := sendGet(t, c)
+	c.NoteSilence()
+	sendGet(t, c).Close()
+	receive(c, func(f *h2.Framer) { f.WriteWindowUpdate(0, 1) })
+	c.NoteSilence()
+	sendGet(t, c).Close()
+	receive(c, func(f *h2.Framer) {
+		f.WriteHeaders(h2.HeadersFrameParam{StreamID: slow.id, BlockFragment: []byte{0x88}, EndHeaders: true}) // :status 200
+	})
+	c.NoteSilence()
+	sendGet(t, c).Close()
+	c.NoteSilence()
+	if c.Open(0) != nil {
+		t.Error("the connection accepts more requests")
+	}
+	if c.Left() || slow.err != nil {
+		t.Errorf("the running request has ended: %v", slow.err)
+	}
+}
+
 // TestMemberResets: clients can make a member reset many streams. This does not end the
 // connection, which others use.
 func TestMemberResets(t *testing.T) {

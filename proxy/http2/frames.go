@@ -30,6 +30,7 @@ func (c *Conn) handle(f frame) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.member.gaveUp = false
 	switch f.kind {
 	case dataFrame:
 		return c.readDataLocked(f)

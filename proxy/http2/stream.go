@@ -238,6 +238,7 @@ func (s *Stream) closeLocked() {
 		code = cancelled
 		m := &s.conn.member
 		m.resets++
+		m.gaveUp = true
 		m.leaves = m.leaves || m.resets >= resetsMax
 	case !s.sent:
 		code = s.failureCode()
