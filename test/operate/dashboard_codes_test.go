@@ -42,11 +42,9 @@ func TestCodesExist(t *testing.T) {
 	f("issues.js", "code", 10, "OF_MEMBERS", "SUFFERING", "EFFECTS")
 }
 
-// TestOtherWords gives the scripts a recorded response of /api/v1/dashboard with its events. They decide the same if all
-// texts of problems, warnings and events are other words.
-func TestOtherWords(t *testing.T) {
-	harness.Thorough(t)
-	harness.Parallel(t)
+// openScripts returns a browser that can import the scripts of the dashboard.
+func openScripts(t *testing.T) *browser {
+	t.Helper()
 	files := http.NewServeMux()
 	files.Handle("/", http.FileServer(http.Dir(scripts)))
 	files.Handle("/dashboard.json", http.FileServer(http.Dir("testdata")))
@@ -55,6 +53,33 @@ func TestOtherWords(t *testing.T) {
 	b := startBrowser(t)
 	b.open(server.URL + "/")
 	harness.Eventually(t, "the page is there", func() bool { return b.eval("location.protocol") == "http:" })
+	return b
+}
+
+// TestRoles: the dashboard calls no peer ready that is not, and none a standby that serves.
+func TestRoles(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	b := openScripts(t)
+	f := func(balancers, want string) {
+		t.Helper()
+		if got := b.eval(`import('/panels.js').then(m => m.roles([` + balancers + `]))`); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+	f(`{name: 'a', ok: true}`, "a works alone, without a standby")
+	f(`{name: 'a', ok: true}, {name: 'b', ok: true}`, "a and b accept requests")
+	f(`{name: 'a', ok: true}, {name: 'b', state: 'stopping'}`, "a accepts requests, b is stopping")
+	f(`{name: 'a', ok: true}, {name: 'b', ok: true, active: true}`, "b has the virtual address, a is ready to take over")
+	f(`{name: 'a', ok: true, active: true}, {name: 'b', state: 'stopping'}`, "a has the virtual address, b is stopping")
+}
+
+// TestOtherWords gives the scripts a recorded response of /api/v1/dashboard with its events. They decide the same if all
+// texts of problems, warnings and events are other words.
+func TestOtherWords(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	b := openScripts(t)
 	const want = `bad | tenant | jet.com | Other tenants are well. | jetway tenants show jet.com
 bad | cluster | shop/worker | jetway top
 warn | cluster | blog/worker | Its clients get error 503.

@@ -51,7 +51,17 @@ services:
 
 func (a *saas) post(path, body string) {
 	a.s.t.Helper()
-	res, err := a.Operator().Post("http://jetway/api/v1/"+path, "application/json", strings.NewReader(body))
+	a.send(http.MethodPost, path, body)
+}
+
+func (a *saas) send(method, path, body string) {
+	a.s.t.Helper()
+	req, err := http.NewRequest(method, "http://jetway/api/v1/"+path, strings.NewReader(body))
+	if err != nil {
+		a.s.t.Fatal(err)
+	}
+	req.Header.Set("Content-Type", "application/json")
+	res, err := a.Operator().Do(req)
 	if err != nil {
 		a.s.t.Fatal(err)
 	}
@@ -152,6 +162,9 @@ func (s *scene) tenantPages() {
 		s.open(a.page + "#/tenants/" + name)
 		s.shows("main", `No tenant has this name`)
 	}
+	a.send(http.MethodPatch, "tenants/globex", `{"name": "globex2"}`)
+	s.open(a.page + "#/tenants/globex")
+	s.shows("main", `Not in the directory`)
 	s.eval(`document.querySelector('#logout').click()`)
 	s.shows("main", `Log in to Jetway`)
 	if html := s.eval("document.body.innerHTML"); strings.Contains(html, "umbra") || strings.Contains(html, "globex") {

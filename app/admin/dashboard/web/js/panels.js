@@ -2,7 +2,7 @@
 
 import {$, el, fill, mark, svg} from './dom.js';
 import {byName, worse} from './states.js';
-import {ago, before, clock, count, ms, percent, rate} from './text.js';
+import {ago, before, clock, count, listed, ms, percent, rate} from './text.js';
 import {joinCommand} from './issues.js';
 import {command, figure, tenantLink} from './parts.js';
 import {listAddress} from './route.js';
@@ -69,19 +69,27 @@ function tenantFigure({troubles: {cannot_work: n}, directory: {known, directory}
   return all > 0 && figure(all === 1 ? 'tenant' : 'tenants', count(all));
 }
 
-// allWell says who has the virtual address, and the latest change.
+// roles says what each load balancer does.
+export function roles(balancers) {
+  const holder = balancers.find(b => b.active);
+  const others = balancers.filter(b => b !== holder);
+  if (!holder && others.length === 1) return `${others[0].name} works alone, without a standby`;
+  const ready = others.filter(b => b.ok).map(b => b.name);
+  const [one, many] = holder ? ['is ready to take over', 'are ready to take over'] : ['accepts requests', 'accept requests'];
+  return [
+    holder && `${holder.name} has the virtual address`,
+    ready.length && `${listed(ready)} ${ready.length > 1 ? many : one}`,
+    ...others.filter(b => !b.ok).map(b => `${b.name} is ${b.state}`),
+  ]
+    .filter(Boolean)
+    .join(', ');
+}
+
+// allWell says who serves, and the latest change.
 function allWell(v) {
-  const holder = v.balancers.find(b => b.active);
-  const others = v.balancers.filter(b => b !== (holder ?? v.balancers.find(b => b.self))).map(b => b.name);
-  const ready = `${others.join(', ')} ${others.length > 1 ? 'are' : 'is'} ready to take over`;
-  const text = holder
-    ? `${holder.name} has the virtual address` + (others.length ? ', ' + ready : '')
-    : others.length
-      ? `${v.own.name} accepts requests, ${ready}`
-      : `${v.own.name} works alone, without a standby`;
   const late = v.changes.findLast(e => e.tone !== 'good' && v.time - e.at < 60000);
   return [
-    text + '. ',
+    roles(v.balancers) + '. ',
     late &&
       `${before((v.time - late.at) / 1000).replace(/^j/, 'J')}: ${late.name} ${late.what}${late.by ? ', by ' + late.by : ''}.`,
   ];

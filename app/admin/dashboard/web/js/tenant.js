@@ -68,11 +68,18 @@ const missing = (warnings = []) =>
     el('p', {}, el('a', {href: listAddress()}, 'Show all tenants')),
   );
 
+// statusIn is like statusOf, but also knows of names that the kind of directory lacks, such as one from before a rename.
+function statusIn(directory, t) {
+  if (t.state === 'failed') return {tone: 'warn', label: 'The directory is unavailable'};
+  const status = statusOf(t);
+  return status.tone === 'good' && t.state === 'unknown' && directory && directory !== 'none' ? {tone: 'warn', label: 'Not in the directory'} : status;
+}
+
 function page({figures: t, orders, keys, usage, errors}, range, v) {
   const failures = Object.entries(errors).map(([what, why]) => why && notice('warn', `Cannot get its ${what}: ${why}`));
   if (!t) return fill($('tenant-body'), failures);
   const isThere = exists(t);
-  const status = t.state === 'failed' ? {tone: 'warn', label: 'The directory is unavailable'} : statusOf(t);
+  const status = statusIn(v.directory?.directory, t);
   const about = [t.plan_in_effect && 'Plan ' + t.plan_in_effect, (t.text_id ?? t.id) && 'ID ' + (t.text_id ?? t.id), t.created && 'since ' + day(t.created)];
   fill($('tenant-status'), isThere && badge(status));
   fill($('tenant-facts'), about.filter(Boolean).join(' · '));
