@@ -92,7 +92,10 @@ func (r *Router) ChangeAdded(a Added) {
 	r.addedHosts = r.withHostsLocked(a.Hosts)
 	for domain, c := range a.Domains {
 		if delete(r.added, domain); c != nil {
-			r.added[domain] = &AddedCluster{c.Config, preparedMembers(c.Members)}
+			own := &AddedCluster{c.Config, preparedMembers(c.Members)}
+			if r.added[domain] = own; c.Config.Filters != nil {
+				own.Config.OfService = c.Config.Filters.OfService()
+			}
 		}
 	}
 	if len(a.Domains) > patchesMax || !slices.Equal(r.addedListeners, a.Listeners) {
@@ -127,6 +130,7 @@ func (r *Router) patchLocked(t *Table, domain string) (before []*Upstream) {
 	for _, c := range part.clusters {
 		i, _ := slices.BinarySearchFunc(t.clusters, c, compareClusters)
 		t.clusters, t.byKey[key], r.states[key] = slices.Insert(t.clusters, i, c), c, c.State
+		t.noteSettings(c)
 	}
 	i, _ := slices.BinarySearchFunc(t.upstreams, domain, func(u *Upstream, domain string) int { return cmp.Compare(u.key.domain, domain) })
 	t.upstreams = slices.Replace(t.upstreams, i, i+len(before), part.upstreams...)
@@ -153,7 +157,8 @@ func (r *Router) withHostsLocked(changed []AddedHost) addedHosts {
 		}
 		hosts, key := all[h.Listener], strings.TrimPrefix(h.Pattern, "*")
 		if delete(hosts, key); h.Filters != nil {
-			hosts[key] = &Host{Pattern: h.Pattern, Filters: h.Filters, anyTenant: none, identify: r.cfg.Tenants.Identifier(""), isAdded: true, oneLabel: h.OneLabel, next: h.Next}
+			hosts[key] = &Host{Pattern: h.Pattern, Filters: h.Filters, OfService: h.Filters.OfService(), anyTenant: none,
+				identify: r.cfg.Tenants.Identifier(""), isAdded: true, oneLabel: h.OneLabel, next: h.Next}
 		}
 	}
 	for listener, hosts := range r.addedHosts {

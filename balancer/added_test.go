@@ -56,3 +56,16 @@ func TestTenantsAtAnyName(t *testing.T) {
 type noFilters struct{}
 
 func (noFilters) Common(Filters) Filters { return nil }
+
+func (noFilters) OfService() ServiceFilters { return ServiceFilters{} }
+
+// A Table that is changed in place of being built must know the cookies of its new clusters too.
+func TestCookiesOfAddedCluster(t *testing.T) {
+	r := newRouter(t, Config{Tenants: tableWithRoutes(t, "shop.test").Tenants()})
+	c := cluster(t, "wiki", "wiki", DefaultSubDomain, "*")
+	c.IsAdded, c.Affinity.Mode, c.Affinity.Cookies = true, AffinityRoute, []string{"sid"}
+	r.ChangeAdded(Added{Domains: map[string]*AddedCluster{"wiki": {Config: c}}})
+	if got := r.Table().routed; !slices.Equal(got, c.Affinity.Cookies) {
+		t.Errorf("got %q", got)
+	}
+}

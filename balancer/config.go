@@ -23,6 +23,8 @@ type Config struct {
 type Filters interface {
 	// Common returns the filters that both have; nil: none.
 	Common(Filters) Filters
+	// OfService returns what they mean for an added host or cluster, which has no other filters in its service.
+	OfService() ServiceFilters
 }
 
 // ServiceFilters is what the filters of a service mean for all its requests, whatever their rule and domain.

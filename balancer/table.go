@@ -447,10 +447,16 @@ func (h *Host) allowsClient(listener string, addr netip.Addr) bool {
 
 // addCluster adds a cluster, but not yet to its hosts.
 func (t *Table) addCluster(c *Cluster) {
-	t.byKey[c.Config.Key], t.clusters, t.caches = c, append(t.clusters, c), t.caches || c.Config.OfService.Caches
+	t.byKey[c.Config.Key], t.clusters = c, append(t.clusters, c)
 	if c.Config.Key.IsGuest() {
 		t.guests = append(t.guests, c)
 	}
+	t.noteSettings(c)
+}
+
+// noteSettings adds what the requests of all clusters must know about one: whether it caches, and its cookies.
+func (t *Table) noteSettings(c *Cluster) {
+	t.caches = t.caches || c.Config.OfService.Caches
 	if a := &c.Config.Affinity; a.Mode == AffinityCookie && !slices.ContainsFunc(t.cookies, func(b *Affinity) bool { return a.Cookie.Name == b.Cookie.Name }) {
 		t.cookies = append(t.cookies, a)
 	} else if a.Mode == AffinityRoute {

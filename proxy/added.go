@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"jetway/proxy/certs"
-	"jetway/proxy/filter"
 	"jetway/proxy/http1"
 	"jetway/tenant"
 )
@@ -25,8 +24,7 @@ func (x *exchange) followAdded() fault {
 	r := &x.request
 	r.joinFirstSlashes()
 	for d := &r.decision; d.Host != nil; d.Host = r.table.NextHost(&r.routing, d.Host) {
-		chain, _ := d.Host.Filters.(*filter.Chain)
-		rule, isClear := r.useOwnFilters().PeekAddedRule(chain, &r.head)
+		rule, isClear := r.useOwnFilters().PeekAddedRule(d, &r.head)
 		if !isClear {
 			return badPath
 		} else if rule == nil {

@@ -276,3 +276,55 @@ func TestAddedClientCertInBackground(t *testing.T) {
 		return hits > 0 && verified.Load() > 0
 	})
 }
+
+// addDomains gives added.test these rules, and each of their domains a cluster like the only one of the configuration. All
+// have the filters of services.defaults.
+func (s *site) addDomains(defaults filter.Config, app http.HandlerFunc, rules ...filter.Rule) {
+	set := filter.NewSet(zerolog.Nop())
+	set.UseMembers(filter.Members{Dial: proxy.DialMemberTCP, TLS: proxy.ServiceTLSConfig})
+	chains, change := set.Beside().Prepare(nil), balancer.Added{Domains: map[string]*balancer.AddedCluster{}}
+	filters := must(chains.New(defaults))
+	var list []*filter.AddedRule
+	for i, r := range rules {
+		c, domain := *s.router.Table().Clusters()[0].Config, r.Route.Domain
+		c.IsAdded, c.Service, c.Key.Domain, c.Hosts, c.Filters, c.MemberScheme = true, domain, domain, nil, filters, balancer.SchemeHTTP
+		change.Domains[domain] = &balancer.AddedCluster{Config: c, Members: []balancer.Member{{ID: "pod", Domain: domain, Host: "127.0.0.1", HTTP: serve(s.t, domain, app)}}}
+		r.Route.Added = new(balancer.AddedRule)
+		list = append(list, &filter.AddedRule{Rule: r})
+		if err := chains.Use(list[i]); err != nil {
+			s.t.Fatal(err)
+		}
+	}
+	change.Hosts = []balancer.AddedHost{{Listener: s.config.Proxy.Listeners[0].Name, Pattern: "added.test", Filters: filter.WithRules(filters, list)}}
+	s.router.ChangeAdded(change)
+}
+
+func TestWriteAtAddedRoute(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}}`})
+	s.addDomains(filter.Config{Cache: &filter.Cache{Options: cache.Options{MaxBody: 1 << 20}, SharedPaths: []string{"/static"}}}, lasting(), filter.Rule{Route: balancer.Rule{Domain: "shop"}})
+	for _, page := range []string{"added.test/page", "added.test/static/file"} {
+		s.want("GET " + page)
+		s.awaitIdle()
+		s.want("GET "+page, hit)
+		s.want("PUT "+page, "status 200")
+		s.want("GET "+page, miss)
+	}
+}
+
+func TestLoginHeadersAtAddedRoutes(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}}`})
+	login := func(headers ...string) *filter.ForwardAuth {
+		port := serve(t, "login", func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("X-Role", "guest") })
+		return &filter.ForwardAuth{URL: fmt.Sprint("http://127.0.0.1:", port), Timeout: time.Minute, Headers: headers}
+	}
+	s.addDomains(filter.Config{ForwardAuth: login("X-Role")}, mirror,
+		filter.Rule{Route: balancer.Rule{Domain: "shop"}},
+		filter.Rule{Route: balancer.Rule{Domain: "canary"}, Match: filter.Match{Headers: map[string]string{"X-Canary": "yes"}}},
+		filter.Rule{Route: balancer.Rule{Domain: "admin"}, Match: filter.Match{Headers: map[string]string{"X-Role": "admin"}}},
+		filter.Rule{Route: balancer.Rule{Domain: "wiki"}, Match: filter.Match{Prefix: "/wiki"}, Filters: filter.Config{ForwardAuth: login()}})
+	s.want("GET added.test/\nX-Canary: yes", "X-Member: canary")
+	s.want("GET added.test/\nX-Role: admin", "X-Member: shop", "X-Role: guest")
+	s.want("GET added.test/wiki\nX-Role: admin", "X-Member: wiki", "!X-Role")
+}

@@ -132,7 +132,10 @@ func asWritten(target, named []byte) []byte {
 // forgetResponses removes the stored responses for a path and query at the host of the request.
 func (r *request) forgetResponses(target []byte) {
 	path, _, _ := bytes.Cut(target, []byte("?"))
-	h, store := r.table.HostFor(&r.routing, r.routedPath(path)), r.server.cache
+	h, store := r.decision.Host, r.server.cache
+	if r.added == nil || r.added.As != "" { // an added host has all its paths
+		h = r.table.HostFor(&r.routing, r.routedPath(path))
+	}
 	if h == nil || !h.OfService.Caches {
 		return
 	}

@@ -85,14 +85,15 @@ func WithRules(filters balancer.Filters, rules []*AddedRule) balancer.Filters {
 	return chain
 }
 
-// PeekAddedRule returns the rule that a chain has for a request, before Begin; nil: none. ok is as for Rule.
-func (r *Runner) PeekAddedRule(c *Chain, request *http1.Request) (_ *balancer.AddedRule, ok bool) {
+// PeekAddedRule returns the rule that the host of a route has for a request, before Begin; nil: none. ok is as for Rule.
+func (r *Runner) PeekAddedRule(route *balancer.RoutingDecision, request *http1.Request) (_ *balancer.AddedRule, ok bool) {
+	c, _ := route.Host.Filters.(*Chain)
 	if c == nil || c.rules == nil {
 		return nil, true
 	}
-	r.Request = request
+	r.Request, r.Route = request, route
 	found, ambiguous := c.rules.findForRequest(&r.Exchange, request.Path)
-	if r.Request = nil; found == nil {
+	if r.Request, r.Route = nil, nil; found == nil {
 		return nil, !ambiguous
 	}
 	return found.Route.Added, !ambiguous

@@ -44,6 +44,9 @@ func join(a, b balancer.ServiceFilters) balancer.ServiceFilters {
 	return balancer.ServiceFilters{LoginHeaders: addNames(slices.Clip(a.LoginHeaders), b.LoginHeaders), Caches: a.Caches || b.Caches, SharesPaths: a.SharesPaths || b.SharesPaths}
 }
 
+// OfService implements balancer.Filters.
+func (c *Chain) OfService() balancer.ServiceFilters { return c.ofService }
+
 // Common implements balancer.Filters.
 func (c *Chain) Common(with balancer.Filters) balancer.Filters {
 	other := with.(*Chain)

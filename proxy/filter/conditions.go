@@ -36,9 +36,9 @@ func (c condition) accepts(value []byte) bool {
 }
 
 // hasHeadersOf reports whether a request meets a rule's conditions for headers. Rules come before logins, so a header of a login is
-// the client's own and does not count. An added rule is chosen before the route, and must match in the same way afterwards.
+// the client's own and does not count.
 func (x *Exchange) hasHeadersOf(r *rule) bool {
-	if r.Route.Added == nil && slices.ContainsFunc(r.headers, func(c condition) bool { return x.isSetByLogin([]byte(c.name)) }) {
+	if slices.ContainsFunc(r.headers, func(c condition) bool { return x.isSetByLogin([]byte(c.name)) }) {
 		return false
 	}
 	if !x.looksAround || len(r.headers) == 0 {
