@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"jetway/balancer"
 	"jetway/balancer/session"
@@ -137,4 +138,27 @@ func TestWriteThroughOtherSite(t *testing.T) {
 	eu.want("GET acme.app.test/site/a", "Jetway; hit")
 	eu.want("POST www.acme.test/a", "POST /site/a\n", "Content-Location: /site/b\n")
 	eu.want("GET acme.app.test/site/a", "Jetway; fwd=miss")
+}
+
+// TestRefreshWithoutOtherSite: a site that drains serves all requests while no other one takes them, so it renews its responses too.
+func TestRefreshWithoutOtherSite(t *testing.T) {
+	t.Parallel()
+	var asked atomic.Int64
+	eu, _ := startTwoSites(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}, cache: true}`,
+		app: func(w http.ResponseWriter, _ *http.Request) {
+			asked.Add(1)
+			w.Header().Set("Cache-Control", "max-age=60, stale-while-revalidate=6000")
+			w.Header().Set("Age", "61")
+		}})
+	eu.drain()
+	for _, site := range eu.router.Table().OtherSites(time.Now().UnixNano()) {
+		must(eu.router.SetDrained(site.Config.Key.Domain+"/"+site.Upstreams[0].Member().ID, true))
+	}
+	eu.want("GET /", "stored")
+	eu.awaitIdle()
+	eu.want("GET /", "Jetway; hit; ttl=-")
+	harness.Eventually(t, "nothing runs in the background", func() bool { return eu.Refreshes() == 0 })
+	if n := asked.Load(); n != 2 {
+		t.Errorf("members have got %d requests, want 2", n)
+	}
 }

@@ -24,8 +24,14 @@ func (r *request) mayLeave(table *balancer.Table) bool {
 	return table.HasOtherSites() && r.site.from == nil && !r.site.stays && !r.decision.Cluster.IsRestricted() && r.added == nil && !r.conn.background
 }
 
-// wouldLeave reports whether other sites are asked before the members here.
-func (r *request) wouldLeave() bool { return r.mayLeave(r.table) && r.reasonToLeave(r.table) != "" }
+// wouldLeave reports whether another site is asked before the members here.
+func (r *request) wouldLeave() bool {
+	if !r.mayLeave(r.table) {
+		return false
+	}
+	name, _ := r.firstSite(r.table)
+	return name != ""
+}
 
 // reasonToLeave returns why other sites are asked before the members here; empty: they are not.
 func (r *request) reasonToLeave(table *balancer.Table) string {
