@@ -9,6 +9,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"encoding/pem"
 	"fmt"
 	"io"
 	"math/big"
@@ -28,6 +29,7 @@ import (
 	"jetway/proxy/cache"
 	"jetway/proxy/certs"
 	"jetway/proxy/filter"
+	"jetway/tenant"
 	"jetway/test/harness"
 )
 
@@ -275,6 +277,30 @@ func TestAddedClientCertInBackground(t *testing.T) {
 		}
 		return hits > 0 && verified.Load() > 0
 	})
+}
+
+// TestAuthorityOfAddedListener: the owner of a Gateway chooses it, so only the pods of its routes learn of its certificates.
+func TestAuthorityOfAddedListener(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}, client_cert_header: rfc9440}`})
+	s.want("GET app.test/", "status 200") // it accepts connections
+	authority := issue(nil, 1, "ca")
+	text := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: authority.Leaf.Raw})
+	s.SetAddedListeners([]proxy.ListenerConfig{{Name: "added", Address: "127.0.0.1:0", PublicPort: 443, TLS: &proxy.TLSConfig{ClientCAText: string(text), RequireClientCert: true}}})
+	s.SetAddedCertificates(proxy.AddedCertificates{ByListener: map[string]certs.Added{"added": {"*": {issue(nil, 1, "added.test")}}}})
+	s.addHost("added", map[string]filter.Rule{"/pods": {Filters: filter.Config{Identify: filter.Identify{{ClientCert: &tenant.ClientCert{Attribute: "CN"}}}}},
+		"/as": {Route: balancer.Rule{Added: &balancer.AddedRule{As: "app.test", Service: "app"}}}})
+	f := func(path, want, unwanted string) {
+		t.Helper()
+		c := must(tls.Dial("tcp", s.Addresses()[1].String(), &tls.Config{ServerName: "added.test", InsecureSkipVerify: true, Certificates: []tls.Certificate{*issue(authority, 2, "acme")}}))
+		defer c.Close()
+		fmt.Fprintf(c, "GET %s HTTP/1.0\r\nHost: added.test\r\n\r\n", path)
+		if got, _ := io.ReadAll(c); !strings.Contains(string(got), want) || strings.Contains(string(got), unwanted) {
+			t.Errorf("%s: want %q and no %q in\n%s", path, want, unwanted, got)
+		}
+	}
+	f("/pods", "X-Client-Cert-Subject: CN=acme", "X-Tenant")
+	f("/as", "X-Member: web/", "Client-Cert")
 }
 
 // addDomains gives added.test these rules, and each of their domains a cluster like the only one of the configuration. All

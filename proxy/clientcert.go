@@ -16,6 +16,17 @@ import (
 type clientCert struct {
 	subject string // empty: members do not get it
 	der     []byte // empty: not known
+	// isOfAdded says that its CA is that of an added listener, which the operator has not chosen. It then counts only for the
+	// members of added routes: not for logins, and not for a service of the configuration.
+	isOfAdded bool
+}
+
+// subjectForLogins returns the subject if it can say who the client is.
+func (c clientCert) subjectForLogins() string {
+	if c.isOfAdded {
+		return ""
+	}
+	return c.subject
 }
 
 // subjectMax is the longest certificate subject that is sent to members.
@@ -29,7 +40,7 @@ func newClientCert(c *x509.Certificate, sorted bool) *clientCert {
 	if len(text) > subjectMax {
 		text = ""
 	}
-	return &clientCert{text, c.Raw}
+	return &clientCert{subject: text, der: c.Raw}
 }
 
 // clientCert returns the certificate that the client has shown to the first site.
@@ -37,7 +48,7 @@ func (r *request) clientCert() clientCert {
 	if a := r.site.from; a != nil {
 		return a.cert
 	}
-	if c := r.conn.cert; c != nil {
+	if c := r.conn.cert; c != nil && (!c.isOfAdded || r.routing.As == nil) {
 		return *c
 	}
 	return clientCert{}

@@ -31,7 +31,7 @@ func (r *request) chooseFilters() bool {
 	f := r.useOwnFilters()
 	if !f.IsActive() {
 		f.Request, f.Path, f.Route, f.Tenants = &r.head, r.head.Path, &r.decision, r.table.Tenants()
-		f.ID, f.Client, f.CertSubject, f.Now = r.id(), r.forwarding.Client, r.clientCert().subject, r.routedAt()
+		f.ID, f.Client, f.CertSubject, f.Now = r.id(), r.forwarding.Client, r.clientCert().subjectForLogins(), r.routedAt()
 		f.HTTPS, f.SelfSigned, f.FromSite, f.DryRun = r.clientUsesHTTPS(), r.conn.awaitsCertificate, r.isPassedOn(), r.dryRun
 		f.Forwarding, f.Cache, f.Background, f.Consent = &r.forwarding, r.server.cache, r.conn.background, r.conn.consent
 		f.Proxy, f.LoggedIn = r, r.conn.memberConn != nil || len(r.clientCert().der) > 0

@@ -62,6 +62,7 @@ func (c *clientConn) setTLSInfo(st *listenerState, state tls.ConnectionState) {
 	c.awaitsCertificate, c.shown = !issued, state.PeerCertificates
 	if len(state.VerifiedChains) > 0 {
 		c.cert = newClientCert(state.PeerCertificates[0], st.TLS.SortedSubject || c.server.activeConfig.Load().Compatibility == compat.First)
+		c.cert.isOfAdded = st.OnlyAdded
 	}
 }
 
