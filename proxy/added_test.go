@@ -279,6 +279,34 @@ func TestAddedClientCertInBackground(t *testing.T) {
 	})
 }
 
+// TestVerdictIsForOneCertificate: the login service learns of it, and two users can have one address.
+func TestVerdictIsForOneCertificate(t *testing.T) {
+	t.Parallel()
+	var asked atomic.Int64
+	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}}`})
+	login := fmt.Sprint("http://127.0.0.1:", serve(t, "login", func(w http.ResponseWriter, r *http.Request) {
+		asked.Add(1)
+		w.Header().Set("X-User", r.Header.Get("Ssl-Client-Subject-Dn"))
+	}))
+	s.want("GET app.test/", "status 200") // it accepts connections
+	s.SetAddedListeners([]proxy.ListenerConfig{{Name: "added", Address: "127.0.0.1:0", PublicPort: 443, TLS: new(proxy.TLSConfig)}})
+	authority := issue(nil, 1, "ca")
+	s.SetAddedCertificates(proxy.AddedCertificates{ByListener: map[string]certs.Added{"added": {"*": {issue(nil, 1, "added.test")}}}, Clients: map[string]*x509.CertPool{"*": x509.NewCertPool()}})
+	s.addHost("added", map[string]filter.Rule{"/": {Filters: filter.Config{ClientCert: &filter.ClientCert{Authorities: authority.Certificate},
+		ForwardAuth: &filter.ForwardAuth{URL: login, Timeout: time.Minute, Headers: []string{"X-User"}, Cache: time.Hour}}}})
+	for _, user := range []string{"ann", "bob", "ann"} {
+		c := must(tls.Dial("tcp", s.Addresses()[1].String(), &tls.Config{ServerName: "added.test", InsecureSkipVerify: true, Certificates: []tls.Certificate{*issue(authority, 2, user)}}))
+		io.WriteString(c, "GET / HTTP/1.0\r\nHost: added.test\r\n\r\n")
+		got, _ := io.ReadAll(c)
+		if c.Close(); !strings.Contains(string(got), "X-User: CN="+user) {
+			t.Errorf("%s has got\n%s", user, got)
+		}
+	}
+	if n := asked.Load(); n != 2 {
+		t.Errorf("%d questions, want 2", n)
+	}
+}
+
 // TestAuthorityOfAddedListener: the owner of a Gateway chooses it, so only the pods of its routes learn of its certificates.
 func TestAuthorityOfAddedListener(t *testing.T) {
 	t.Parallel()

@@ -266,6 +266,11 @@ func (a *forwardAuth) digest(x *Exchange, named string) proof.Digest {
 			b = append(append(append(append(b, f.Name...), ':'), f.Value...), '\n')
 		}
 	}
+	for _, e := range x.edits {
+		if strings.HasPrefix(e.name, certHeaders) { // see describe
+			b = append(append(append(append(b, e.name...), ' '), e.value...), '\n')
+		}
+	}
 	x.text = b[:begin]
 	return a.known.Digest(b[begin:])
 }
