@@ -232,8 +232,8 @@ func (m *Manager) obtain(ctx context.Context, a *authority, host string) error {
 	} else if pending == nil { // a peer has changed the record
 		return errors.New("the order was removed while the authority checked the host")
 	}
-	key := pending.Key
-	if o.Status != acme.StatusValid {
+	key, wasComplete := pending.Key, o.Status == acme.StatusValid
+	if !wasComplete {
 		request, err := signingRequest(host, key)
 		if err != nil {
 			return err
@@ -253,6 +253,11 @@ func (m *Manager) obtain(ctx context.Context, a *authority, host string) error {
 	next, err := newIssued(host, chain, key)
 	if err != nil {
 		return fmt.Errorf("cannot use the certificate of the authority: %w", err)
+	}
+	if i := now.Issued; wasComplete && i != nil && (next.der == i.der || next.notBefore.Before(i.notBefore)) {
+		// A peer that was cut off has brought back an old order. Its certificate can be revoked.
+		m.store.update(host, func(r *record) { r.Order = nil })
+		return errDoneElsewhere
 	}
 	next.Directory, next.firstAt = a.cfg.Directory, time.Now()
 	if advice := chains[0].RenewalInfo; advice != nil {

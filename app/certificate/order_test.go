@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/base64"
 	"encoding/json"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"io"
@@ -195,4 +196,40 @@ func TestTwoLeaders(t *testing.T) {
 		f(during, func(r *record) { r.Order = &order{URL: "theirs", Key: key} })
 		f(during, func(r *record) { r.Order, r.Issued = nil, newer })
 	}
+}
+
+// TestSpentOrder: a peer that was cut off can bring back an order that is complete. Its certificate must not replace a revoked one.
+func TestSpentOrder(t *testing.T) {
+	f := func(what string, change func(current *issued), isUsed bool) {
+		t.Helper()
+		old := issue(t, "a.de", 90)
+		m, s := fakeAuthority(t, Config{}, func(w http.ResponseWriter, path, _ string) {
+			switch {
+			case path == "/certificate":
+				w.Header().Set("Content-Type", "application/pem-certificate-chain")
+				pem.Encode(w, &pem.Block{Type: "CERTIFICATE", Bytes: []byte(old.der)})
+			case strings.HasPrefix(path, "/advice"):
+				io.WriteString(w, `{"suggestedWindow": {"start": "2100-01-01T00:00:00Z", "end": "2100-01-02T00:00:00Z"}}`)
+			default:
+				fmt.Fprintf(w, `{"status": "valid", "certificate": "%s/certificate"}`, strings.TrimSuffix(w.Header().Get("Location"), "/location"))
+			}
+		})
+		base, _, _ := strings.Cut(s.Directory, "/dir")
+		m.store.update("a.de", func(r *record) {
+			r.Order = &order{Directory: s.Directory, URL: base + "/spent", Key: []byte(old.key)}
+			r.changeIssued(func(i *issued) {
+				*i = *old
+				i.Directory, i.Revoked = s.Directory, true
+				change(i)
+			})
+		})
+		m.attempt(t.Context(), s, "a.de")
+		if r := m.store.get("a.de"); r.Issued.Revoked == isUsed || r.Order != nil || r.Failures != 0 {
+			t.Errorf("%s: revoked is %v, %+v", what, r.Issued.Revoked, r.progress)
+		}
+	}
+	other := issue(t, "a.de", 90)
+	f("the same certificate", func(*issued) {}, false)
+	f("an earlier one", func(i *issued) { i.der, i.notBefore = other.der, i.notBefore.Add(time.Hour) }, false)
+	f("a later one", func(i *issued) { i.der, i.notBefore = other.der, i.notBefore.Add(-time.Hour) }, true)
 }
