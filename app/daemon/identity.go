@@ -20,7 +20,7 @@ import (
 const lockFile = "lock"
 
 // nodeName returns the name in the gossip pool: label and eight hexadecimal
-// digits. The digits are made once and stored in stateDir. Without stateDir, or if
+// digits. The digits are made once and stored in stateDir. Without stateDir, or while
 // its disk is full, they are new at each start, but not in an upgrade: before is the
 // name of the process that this one replaces; empty: none.
 func nodeName(label, stateDir, before string) string {
@@ -32,7 +32,7 @@ func nodeName(label, stateDir, before string) string {
 		}
 	}
 	digits := before[strings.LastIndexByte(before, '-')+1:]
-	if _, err := os.Stat(path); digits == "" && stateDir != "" && err == nil { // it is damaged; with other digits, usage would count twice
+	if digits == "" && stateDir != "" { // the file can be damaged, or the disk was full; with other digits, usage would count twice
 		s := store.New(store.Options{})
 		s.Read(&store.Folder{Path: filepath.Join(stateDir, store.FolderName), ReadOnly: true})
 		digits = s.NodeOfFolder()[strings.LastIndexByte(s.NodeOfFolder(), '-')+1:]

@@ -81,4 +81,10 @@ func TestDamagedNodeFile(t *testing.T) {
 	if next := nodeName("lb1", dir, ""); next != node {
 		t.Errorf("%s has become %s", node, next)
 	}
+	if err := os.Remove(filepath.Join(dir, "node")); err != nil { // as if the disk was full at the first start
+		t.Fatal(err)
+	}
+	if next := nodeName("lb1", dir, ""); next != node {
+		t.Errorf("without the file, %s has become %s", node, next)
+	}
 }
