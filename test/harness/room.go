@@ -15,12 +15,14 @@ const (
 	threadsPerProcessor = 2 // that may want to run when a test begins
 	testsAtLeast        = 2 // of a package run however busy the machine is
 	roomPoll            = 15 * time.Millisecond
+	// After roomTime, a test no longer counts. Its parallel subtests can be waiting for the tests that wait for room.
+	roomTime = 30 * time.Second
 )
 
 var room struct {
-	door    sync.Mutex // held by the test that is next
-	mu      sync.Mutex // guards running
-	running map[string]bool
+	door    sync.Mutex           // held by the test that is next
+	mu      sync.Mutex           // guards running
+	running map[string]time.Time // since when
 }
 
 // AwaitRoom returns when the test may begin; at once if it or a test above it has begun. The functions with which
@@ -39,9 +41,9 @@ func AwaitRoom(t testing.TB) {
 	room.mu.Lock()
 	defer room.mu.Unlock()
 	if room.running == nil {
-		room.running = map[string]bool{}
+		room.running = map[string]time.Time{}
 	}
-	room.running[t.Name()] = true
+	room.running[t.Name()] = time.Now()
 	t.Cleanup(func() {
 		room.mu.Lock()
 		defer room.mu.Unlock()
@@ -49,10 +51,15 @@ func AwaitRoom(t testing.TB) {
 	})
 }
 
-func begun() int {
+func begun() (n int) {
 	room.mu.Lock()
 	defer room.mu.Unlock()
-	return len(room.running)
+	for _, since := range room.running {
+		if time.Since(since) < roomTime {
+			n++
+		}
+	}
+	return n
 }
 
 func hasBegun(name string) bool {
