@@ -156,15 +156,15 @@ func (s *scene) tenantPages() {
 	s.click("Members")
 	s.shows("main", `(?s)^Members.*private`)
 	s.looksRight("members")
+	a.send(http.MethodPatch, "tenants/globex", `{"name": "globex2"}`)
+	s.open(a.page + "#/tenants/globex")
+	s.shows("main", `Not in the directory`)
 	for _, name := range []string{"nobody", "known", "%3Cb%3E%", "../config"} {
 		s.click("Orders")
 		s.shows("main", `^Orders`)
 		s.open(a.page + "#/tenants/" + name)
 		s.shows("main", `No tenant has this name`)
 	}
-	a.send(http.MethodPatch, "tenants/globex", `{"name": "globex2"}`)
-	s.open(a.page + "#/tenants/globex")
-	s.shows("main", `Not in the directory`)
 	s.eval(`document.querySelector('#logout').click()`)
 	s.shows("main", `Log in to Jetway`)
 	if html := s.eval("document.body.innerHTML"); strings.Contains(html, "umbra") || strings.Contains(html, "globex") {

@@ -197,10 +197,10 @@ func TestPage(t *testing.T) {
 			s.scheme(scheme)
 			for _, width := range []int{1440, 390} {
 				s.size(width, 844)
+				harness.Eventually(t, fmt.Sprint("the page fits a width of ", width), func() bool {
+					return s.eval("document.documentElement.scrollWidth") == strconv.Itoa(width)
+				})
 				s.contrast()
-				if got := s.eval("document.documentElement.scrollWidth"); got != strconv.Itoa(width) {
-					t.Errorf("the page is %s pixels wide in a window of %d", got, width)
-				}
 				s.screenshot(fmt.Sprintf("page-%s-%d-%v", scheme, width, stale))
 			}
 		}
