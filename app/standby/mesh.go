@@ -95,6 +95,7 @@ type Mesh struct {
 	continuedSince time.Time              // when this process continued another one; zero: it did not
 	dialTargets    map[string]*dialTarget // by address
 	coldReason     string                 // why this load balancer is cold; empty: it is warm
+	warmSince      time.Time              // when it last became warm
 	copiedPeer     bool                   // this process has had a full copy of the state of a peer
 }
 

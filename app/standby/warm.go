@@ -11,6 +11,7 @@ const (
 	warmLagMax        = 100 * time.Millisecond // with a greater delay, a peer's changes arrive too late
 	warmDelay         = 3 * time.Second        // the delay must be smaller for this long
 	peerSearchTimeout = 5 * time.Second        // without any peer for this long, there is nothing to copy
+	warmSpread        = time.Second            // peers that start together become warm within this time
 )
 
 // ownStatus returns the status that the peers receive.
@@ -71,7 +72,7 @@ func (m *Mesh) updateWarmLocked(now time.Time) {
 	if m.warm.Swap(warm) != warm {
 		what := "cold: without the full state of the peers, a takeover would lose some of it"
 		if warm {
-			what = "warm: ready to take over from the peers"
+			what, m.warmSince = "warm: ready to take over from the peers", now
 		}
 		m.log.Info().Bool("warm", warm).Str("reason", cold).Int("peers", connected).Msg(what)
 		m.sendStatusNowLocked()
@@ -234,7 +235,16 @@ func (m *Mesh) leaderLocked(now time.Time) string {
 	case now.Sub(m.started) >= peerSearchTimeout:
 		all[0].Warm = true // cold, but it is the only one that can do the work
 	}
-	return leaderOf(all)
+	leader := leaderOf(all)
+	if leader == m.ownHello.NodeID && now.Sub(m.warmSince) < warmSpread {
+		for i := range all {
+			all[i].Warm = true
+		}
+		if leaderOf(all) != leader { // otherwise it would begin work that the other one begins too, a moment later
+			return ""
+		}
+	}
+	return leader
 }
 
 // leaderOf returns the node ID of the leader, or an empty text if there is

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"jetway/balancer/session"
+	"jetway/test/harness"
 
 	"github.com/rs/zerolog"
 )
@@ -35,4 +36,35 @@ func TestUnreachedPeer(t *testing.T) {
 	f(nil, peerSearchTimeout, "")
 	f(map[string]*dialTarget{"10.0.0.1:9281": {isSelf: true}}, peerSearchTimeout, "")
 	f(map[string]*dialTarget{"10.0.0.1:9281": {isSelf: true}, "10.0.0.2:9281": {}}, peerSearchTimeout, "cannot reach the peer 10.0.0.2:9281, which may have newer state")
+}
+
+// TestPeersStartTogether: the second one does not lead for a moment because it is warm first.
+func TestPeersStartTogether(t *testing.T) {
+	key, book := keyFile(t, session.NewSecret()), &addressBook{}
+	first, second := newPeer(t, key, "i", "lb0-1", book.list), newPeer(t, key, "i", "lb1-1", book.list)
+	book.add(first.address())
+	book.add(second.address())
+	knowsOther := func(p *testPeer) bool { all := p.Peers(); return len(all) == 1 && all[0].Ready }
+	harness.Eventually(t, "each has the status of the other", func() bool { return knowsOther(first) && knowsOther(second) })
+	f := func(p *testPeer, warmFor time.Duration) (leads, isOtherWarm bool) {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		now := time.Now()
+		defer p.warm.Store(p.warm.Swap(true))
+		p.warmSince = now.Add(-warmFor)
+		leads = p.leaderLocked(now) == p.ownHello.NodeID
+		for _, other := range p.peers {
+			isOtherWarm = other.conn == nil || other.conn.link.view(now).Remote.Warm || !other.conn.link.view(now).Remote.Ready // or it reconnects
+		}
+		return leads, isOtherWarm
+	}
+	if leads, isOtherWarm := f(second, 0); leads && !isOtherWarm {
+		t.Error("the second one leads at once")
+	}
+	if leads, isOtherWarm := f(second, warmSpread); !leads && !isOtherWarm {
+		t.Error("the second one does not lead although the first one stays cold")
+	}
+	if leads, _ := f(first, 0); !leads {
+		t.Error("the first one waits")
+	}
 }
