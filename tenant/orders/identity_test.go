@@ -188,7 +188,7 @@ func (p *place) expect(t *testing.T, states string) {
 		if got := p.Of(text, id).StateIn("").State.String(); got != want {
 			t.Errorf("%s is %s, want %s", name, got, want)
 		}
-		if testing.AllocsPerRun(1, func() { p.Of(text, id) }) > 0 {
+		if testing.AllocsPerRun(100, func() { p.Of(text, id) }) > 0 { // one run would also count those of other goroutines
 			t.Errorf("reading %s allocates", name)
 		}
 	}
