@@ -55,8 +55,17 @@ func TestSignUpsUnderFaults(t *testing.T) {
 	}
 	seed, _ := strconv.ParseUint(os.Getenv("JETWAY_SEED"), 10, 64)
 	random, all := rand.New(rand.NewPCG(seed, 57)), start(t, 2, options{})
-	for _, b := range all { // each needs the other for its first ID
-		b.must(t, "POST", "/tenants", fmt.Sprintf(`{"name": %q}`, b.name))
+	earlier := 0
+	for _, b := range all { // each needs the other until it has a last digit of its own
+		var last int64
+		harness.Eventually(t, b.name+" gives out IDs alone", func() bool {
+			r, before := b.call("POST", "/tenants", fmt.Sprintf(`{"name": "first%d"}`, earlier)), last
+			if r.status/100 != 2 {
+				return false
+			}
+			earlier, last = earlier+1, r.ID
+			return before != 0 && before%10 == last%10
+		})
 	}
 	var mu sync.Mutex
 	var customers []signedUp
@@ -105,10 +114,10 @@ func TestSignUpsUnderFaults(t *testing.T) {
 	stop.Store(true)
 	callers.Wait()
 	settle(t, all...)
-	judge(t, all, customers)
+	judge(t, all, customers, earlier)
 }
 
-func judge(t *testing.T, all []*balancer, customers []signedUp) {
+func judge(t *testing.T, all []*balancer, customers []signedUp, earlier int) {
 	byID, owners, renamed := map[int64]result{}, map[int64]bool{}, 0
 	for page := (result{Next: "0"}); page.Next != ""; {
 		page = all[0].must(t, "GET", "/tenants?limit=10000&after="+page.Next, "")
@@ -136,5 +145,5 @@ func judge(t *testing.T, all []*balancer, customers []signedUp) {
 	if _, overview := all[1].Get("/api/v1/overview"); renamed > 0 && !strings.Contains(all[1].call("GET", "/overview", "").text, "have both given out the name") {
 		t.Errorf("the status does not report %d conflicts: %s", renamed, overview)
 	}
-	t.Logf("%d sign-ups were confirmed; %d of them have lost their name in a conflict; %d tenants are from calls without a response", len(customers), renamed, len(byID)-2-len(customers))
+	t.Logf("%d sign-ups were confirmed; %d of them have lost their name in a conflict; %d tenants are from calls without a response", len(customers), renamed, len(byID)-earlier-len(customers))
 }
