@@ -2,6 +2,8 @@ package daemon
 
 import (
 	"cmp"
+	"net"
+	"net/netip"
 	"slices"
 
 	"jetway/app/config"
@@ -47,4 +49,32 @@ func (lb *loadBalancer) configureSources(cfg *config.Config) {
 		sources = append(sources, exclusiveGossip{lb.gossip, lb}) // the last one, because operators have configured the others
 	}
 	lb.members.Configure(cfg.DNS, sources)
+}
+
+// isOwnListener reports whether Jetway itself listens on an address. A member
+// with such an address would make Jetway forward requests to itself.
+func (lb *loadBalancer) isOwnListener(host string, port uint16) bool {
+	addrs := lb.server.Addresses()
+	if a := lb.admin.Address(); a != nil {
+		addrs = append(slices.Clone(addrs), a)
+	}
+	for _, a := range addrs {
+		ap, err := netip.ParseAddrPort(a.String())
+		if err == nil && ap.Port() == port && (ap.Addr().Unmap().String() == host || ap.Addr().IsUnspecified() && isOwnAddress(host)) {
+			return true
+		}
+	}
+	return false
+}
+
+func isOwnAddress(host string) bool {
+	ip := net.ParseIP(host)
+	addrs, err := net.InterfaceAddrs()
+	if ip == nil || err != nil {
+		return false
+	}
+	return ip.IsLoopback() || slices.ContainsFunc(addrs, func(a net.Addr) bool {
+		n, ok := a.(*net.IPNet)
+		return ok && n.IP.Equal(ip)
+	})
 }
