@@ -49,14 +49,14 @@ func parseMembers(data []byte) ([]balancer.Member, error) {
 	members := make([]balancer.Member, 0, len(list))
 	ids := make(map[[2]string]int, len(list))
 	for i := range list {
-		line, _ := lineAndColumn(data, at[i])
+		line := func() int { n, _ := lineAndColumn(data, at[i]); return n }
 		m, err := list[i].toMember()
 		if err != nil {
-			return nil, fmt.Errorf("line %d: member %d of the list: %w", line, i+1, err)
+			return nil, fmt.Errorf("line %d: member %d of the list: %w", line(), i+1, err)
 		}
 		id := [2]string{m.Domain, m.ID}
 		if first, ok := ids[id]; ok {
-			return nil, fmt.Errorf("line %d: member %d of the list has the same id %q in domain %q as member %d; expected a unique id", line, i+1, m.ID, m.Domain, first)
+			return nil, fmt.Errorf("line %d: member %d of the list has the same id %q in domain %q as member %d; expected a unique id", line(), i+1, m.ID, m.Domain, first)
 		}
 		ids[id] = i + 1
 		members = append(members, m)
@@ -118,13 +118,13 @@ func readableJSONError(data []byte, at int, err error) error {
 		}
 	case errors.As(err, &kind):
 		at += int(kind.Offset)
-		if kind.Field == "" {
-			err = fmt.Errorf("found %s; expected a JSON array of members, such as [{...}]", kind.Value)
+		if found := announce.Clip(kind.Value); kind.Field == "" { // it has all digits of a number
+			err = fmt.Errorf("found %s; expected a JSON array of members, such as [{...}]", found)
 		} else {
-			err = fmt.Errorf("found %s in %q; expected %s", kind.Value, kind.Field, expectedKind(kind.Type.String()))
+			err = fmt.Errorf("found %s in %q; expected %s", found, announce.Clip(kind.Field), expectedKind(kind.Type.String()))
 		}
 	default:
-		err = errors.New(strings.TrimPrefix(err.Error(), "json: "))
+		err = errors.New(announce.Clip(strings.TrimPrefix(err.Error(), "json: ")))
 	}
 	line, column := lineAndColumn(data, at)
 	return fmt.Errorf("line %d column %d: %w", line, column, err)

@@ -81,6 +81,10 @@ func TestParseMembers(t *testing.T) {
 func FuzzParseMembers(f *testing.F) {
 	f.Add([]byte(`[{"id": "a", "domain": "d", "sub_domain": "w", "host": "h", "http": 1, "https": 2, "port_mapping": {"3": 4}, "weight": 5, "zone": "z", "state": "up"}]`))
 	f.Add([]byte("[{},"))
+	long := strings.Repeat("1", 5000)
+	for _, member := range []string{`{"` + long + `": 1}`, `{"http": ` + long + `}`, `{"port_mapping": {"` + long + `": ""}}`} {
+		f.Add([]byte("[" + member + "]"))
+	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		members, err := parseMembers(data)
 		if err != nil && len(err.Error()) > 4096 {
