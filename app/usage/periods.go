@@ -23,6 +23,8 @@ const (
 	// The events of a period must arrive within 35 days of its beginning, because Stripe refuses older ones.
 	announceWithin = 28 * 24 * time.Hour
 	deliverWithin  = 7 * 24 * time.Hour
+	// restoreWait is how long a restored folder waits for a peer that is away. It covers a weekend.
+	restoreWait = 3 * 24 * time.Hour
 )
 
 // announcedKind has a record for each file, by NODE/STEM. Its step is the number of batches in the queue. It ends with the last one.
@@ -51,7 +53,7 @@ func (k *Keeper) keepPeriods(ctx context.Context) {
 		if !k.Webhooks.Wants(webhook.UsageRecorded) || k.StateDir == "" {
 			continue
 		}
-		for k.Store.Waiting() { // a restored folder can have a part of a file that the others know as announced
+		for k.Store.Waiting() { // the others know what has been announced
 			if !loop.Pause(ctx, thresholdsEvery) {
 				return
 			}
@@ -95,13 +97,20 @@ func (k *Keeper) isDue(nodes []string, stem string, from, to time.Time) bool {
 	return to.After(k.Webhooks.Since(webhook.UsageRecorded, counting...))
 }
 
+// awaitsPeer reports whether a file that begins at a time must wait. A restored folder can have only a part of it, while the
+// events of the whole file wait at a peer. They have the same IDs, so the receiver would keep the smaller numbers.
+func (k *Keeper) awaitsPeer(node string, from time.Time) bool {
+	return !k.Store.CaughtUp() && k.isRestoredSince(node, from) && k.isRestoredSince(node, time.Now().Add(-restoreWait)) &&
+		time.Since(from) < announceWithin-time.Hour
+}
+
 func (k *Keeper) announceFolder(ctx context.Context, f *folder, nodes []string) error {
 	list, err := f.list()
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	for _, in := range list {
-		if from, to := in.times(); in.suffix == recordsSuffix && k.isDue(nodes, in.stem, from, to) && ctx.Err() == nil {
+		if from, to := in.times(); in.suffix == recordsSuffix && k.isDue(nodes, in.stem, from, to) && !k.awaitsPeer(f.node, from) && ctx.Err() == nil {
 			err = errors.Join(err, k.announceFile(ctx, f.node+"/"+in.stem, to, func(add func(*Record)) error { return k.readFullerCopy(ctx, f, &in, add) }))
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -428,4 +429,37 @@ func TestNothingIsAnnouncedBeforeThePeersHaveAnswered(t *testing.T) {
 			t.Errorf("got %v", events)
 		}
 	})
+}
+
+// The same holds while the peer is away, but not for ever.
+func TestRestoredFolderWaitsForAPeerThatIsAway(t *testing.T) {
+	for name, goOn := range map[string]func(*announcer){
+		"it is forgotten": func(a *announcer) { a.Store.Forget(context.Background(), "b", nil) },
+		"it stays away":   func(a *announcer) { a.after(5 * time.Minute) },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			dir := t.TempDir()
+			a := beginAnnouncing(t, "a", dir, daily(), webhook.UsageRecorded)
+			a.serve("acme", 2)
+			a.after(time.Minute)
+			a.stop()
+			time.Sleep(24*time.Hour + restoreWait)
+			var ago atomic.Int64
+			a = beginAnnouncing(t, "a", dir, daily(), webhook.UsageRecorded, func(o *Options) {
+				o.Store = store.New(store.Options{HasOthers: true, Now: func() time.Time { return time.Now().Add(-time.Duration(ago.Load())) },
+					Self: func() store.Balancer { return store.Balancer{Node: o.Node, Name: o.Name} }})
+			})
+			ago.Store(int64(restoreWait - 6*time.Minute))
+			a.Store.NoteRestore(0)
+			ago.Store(0)
+			a.Store.Import(store.Balancer{Node: "b-1", Name: "b"}, time.Now())
+			go a.Store.Run(t.Context())
+			if events := a.after(2 * time.Minute); len(events) != 0 || a.Store.Waiting() {
+				t.Fatalf("got %v; the store waits: %v", events, a.Store.Waiting())
+			}
+			if goOn(a); len(a.after(2*time.Minute)) != 1 {
+				t.Errorf("%s: got %v", name, a.after(0))
+			}
+		})
+	}
 }
