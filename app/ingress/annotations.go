@@ -27,7 +27,8 @@ type parsedIngress struct {
 	dialect *dialect
 	order   string // lowest for the one that wins a conflict
 	faults  []*fault
-	refused bool // it wants to restrict access in a way that Jetway cannot
+	price   int64 // see priceOfAnnotations
+	refused bool  // it wants to restrict access in a way that Jetway cannot
 
 	hasLostGuard           bool     // it is refused for a source range or a login
 	serverWithoutLocations *snippet // for the hosts on which they cannot be
@@ -73,7 +74,12 @@ var errNotSupported = errors.New("it is not supported")
 func parseIngress(in *ingress, d *dialect) *parsedIngress {
 	r := reader{&parsedIngress{dialect: d, order: in.Metadata.order()}, d.annotationsOf(in)}
 	if delete(r.left, classAnnotation); len(r.left) > 0 {
+		r.price = priceOfAnnotations(r.left)
 		r.readPaths()
+		if n := len(in.Spec.Rules); n*len(r.aliases) > costMax/rulePrice {
+			r.reject(nginxPrefix+"server-alias", "", fmt.Errorf("%d names are too many for %d rules", len(r.aliases), n))
+			r.aliases = nil
+		}
 		r.readLimits(in)
 		r.readBackend()
 		r.readErrorPages()
@@ -420,6 +426,6 @@ func (r reader) readCanary() {
 		cookie: read(r, "canary-by-cookie", notTooLong(plain("-_."))), weight: read(r, "canary-weight", number), total: cmp.Or(read(r, "canary-weight-total", number), 100),
 		pattern: read(r, "canary-by-header-pattern", expression)}
 	if r.flag("canary", false) {
-		r.canary = c
+		r.canary, c.price = c, priceOfPattern(c.pattern)+int64(len(c.value)+2*len(c.cookie))*stepPrice
 	}
 }

@@ -16,6 +16,7 @@ type canaryRules struct {
 	name                           string // of its Ingress
 	header, value, pattern, cookie string
 	weight, total                  int
+	price                          int64 // of its conditions
 }
 
 // canary is a path of an Ingress with canaryRules.
@@ -30,6 +31,9 @@ func (c canary) whyNotFor(main *ingress) *fault {
 	own := &c.ingress.Metadata
 	if main == nil || main.Metadata.Namespace != own.Namespace {
 		return faultf("Refused", "the canary gets no requests: no other Ingress of its namespace has the path %s of %s", c.path.path, c.path.host)
+	}
+	if costOfCanary(c.ingress.parsed(), main.parsed()) > costMax {
+		return tooCostly("canary", "its conditions, which each path and each rewrite has again")
 	}
 	for _, name := range slices.Sorted(maps.Keys(own.Annotations)) {
 		isIgnored := c.ingress.parsed().dialect != nil && !strings.HasPrefix(name, nginxPrefix)

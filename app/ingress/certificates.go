@@ -96,11 +96,14 @@ func (all *ingresses) addTLS(in *ingress, host string) {
 	var found, other *tls.Certificate
 	var listed bool
 	entries := in.Spec.TLS
-	if i, ok := in.parsed().tlsOf[host]; ok {
+	i, isNamed := in.parsed().tlsOf[host]
+	if isNamed {
 		entries = entries[i : i+1]
+	} else if in.parsed().isTooCostly {
+		return
 	}
 	for _, entry := range entries {
-		names := slices.ContainsFunc(entry.Hosts, func(h string) bool { return includes(h, host) }) || host == "*" || len(entry.Hosts) == 0
+		names := isNamed || slices.ContainsFunc(entry.Hosts, func(h string) bool { return includes(h, host) }) || host == "*" || len(entry.Hosts) == 0
 		if listed = listed || names; entry.SecretName == "" {
 			continue
 		}

@@ -166,8 +166,13 @@ func (t *translation) ownIngresses() []*ingress {
 // prepare reads the paths of an Ingress, and adds its certificates.
 func (all *ingresses) prepare(in *ingress) {
 	p, now := in.parsed(), make([]traits, 0, 4)
-	for _, r := range in.Spec.Rules {
-		now = append(now, all.traitsFor(in, r.Host))
+	first := map[string]int{}
+	for i, r := range in.Spec.Rules {
+		if k, ok := first[r.Host]; ok {
+			now = append(now, now[k])
+		} else {
+			now, first[r.Host] = append(now, all.traitsFor(in, r.Host)), i
+		}
 	}
 	if p.layout == nil || !slices.EqualFunc(p.traits, now, traits.equal) {
 		p.parsePaths(in, slices.Clone(now))
@@ -182,7 +187,9 @@ func (all *ingresses) prepare(in *ingress) {
 		if p.canary != nil {
 			all.canaries[path.place] = append(all.canaries[path.place], canary{in, path})
 		} else if path.match.Regex != "" {
-			all.patterns[path.host] = append(all.patterns[path.host], in)
+			if list := all.patterns[path.host]; list == nil || list[len(list)-1] != in {
+				all.patterns[path.host] = append(list, in)
+			}
 		}
 	}
 	for _, host := range p.hosts {
@@ -320,7 +327,11 @@ func (p *parsedIngress) ruleFor(in *ingress, path *parsedPath, s pathState) filt
 		}
 	}
 	if p.dialect != nil && p.dialect.blocked != nil && !path.isChallenge {
-		added.Deny = slices.Concat(added.Deny, p.dialect.blocked)
+		if own := added.Deny; own == nil {
+			added.Deny = p.dialect.blocked
+		} else {
+			added.Deny = slices.Concat(own, p.dialect.blocked)
+		}
 	}
 	if s.isFallback || s.pagesDomain != "" {
 		p.addErrorPages(&r.Filters, variablesOf(in, path), s)

@@ -72,7 +72,7 @@ func asFolder(path string) string { return strings.TrimSuffix(path, "/") + "/" }
 // addNginxPath adds what ingress-nginx makes of a path.
 func (p *parsedIngress) addNginxPath(in *ingress, one parsedPath, t traits) {
 	path := one.path
-	if isChallenge(path) && p.canary == nil && one.backend.Resource == nil {
+	if isChallenge(path) && p.canary == nil && !p.isTooCostly && one.backend.Resource == nil {
 		p.paths = append(p.paths, parsedPath{place: place{one.host, "GET " + path, true}, backend: one.backend, service: one.service, origin: one.origin + ", for cert-manager",
 			match: filter.Match{Path: path, Methods: []string{"GET"}}, rank: rankFirst, isOpen: true, isChallenge: true,
 			filters: filter.Config{Credential: filter.CredentialIgnored, Off: []string{"basic_auth", "forward_auth"}}})
@@ -92,7 +92,7 @@ func (p *parsedIngress) addNginxPath(in *ingress, one parsedPath, t traits) {
 		one.path = cmp.Or(strings.TrimRight(path, "/"), "/")
 		one.match.Prefix = decoded(one.path)
 	}
-	if short, isFolder := strings.CutSuffix(decoded(path), "/"); isFolder && short != "" && p.canary == nil {
+	if short, isFolder := strings.CutSuffix(decoded(path), "/"); isFolder && short != "" && p.canary == nil && !p.isTooCostly {
 		p.folders = append(p.folders, parsedPath{place: place{one.host, strings.TrimSuffix(path, "/"), one.exact}, origin: one.origin + ", without its slash", match: filter.Match{Path: short}, isOpen: true,
 			filters: filter.Config{Redirect: &filter.Redirect{Template: "{scheme}://{header_host}" + literal(strings.ReplaceAll(path, "$", "%24")) + "{search}", Status: "301"}}})
 	}
@@ -169,8 +169,13 @@ func (p *parsedIngress) addLocations(in *ingress, host string, list []location, 
 		case t.regex && p.dialect != nil && l.status < 400: // a pattern always matches, and comes first
 			continue
 		}
+		if p.isTooCostly {
+			one.refused = true
+			p.paths = append(p.paths, one)
+			continue
+		}
 		err := l.within(p.serverOf(t), false).addFilters(&one.filters, variables{namespace: in.Metadata.Namespace, ingress: in.Metadata.Name}, groupsOf(one.match))
-		if err = cmp.Or(l.problem, err, checkRule(filter.Rule{Match: one.match, Filters: one.filters})); err != nil {
+		if err = cmp.Or(l.problem, err, one.check()); err != nil {
 			one.refused = true
 			p.pathFaults = append(p.pathFaults, faultf("Refused", "the location %.60q of a server-snippet is not served: %v", l.path, err).remedy("make it a path of an Ingress"))
 		}
@@ -183,5 +188,11 @@ func (p *parsedIngress) serverOf(t traits) *snippet {
 	if p.dialect == nil {
 		return t.server.and(nil)
 	}
-	return t.server.and(p.dialect.server)
+	if t.server == nil {
+		return p.dialect.server
+	}
+	if p.lastServer[0] != t.server {
+		p.lastServer = [2]*snippet{t.server, t.server.and(p.dialect.server)}
+	}
+	return p.lastServer[1]
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"jetway/balancer"
 	"jetway/proxy/filter"
@@ -31,6 +32,10 @@ type layout struct {
 	twins      []parsedPath // see addTwins
 	folders    []parsedPath // see addFolders
 	pathFaults []*fault
+
+	lastServer  [2]*snippet // the last argument and result of serverOf
+	prices      prices
+	isTooCostly bool // all paths are refused, and have no filters
 }
 
 // parsedPath is a path of an Ingress, or its default backend.
@@ -63,17 +68,34 @@ func (p *parsedIngress) parsePaths(in *ingress, all []traits) {
 			p.tlsOf[host] = i
 		}
 	}
+	if p.prices = p.pricesOf(in, all); p.prices.total > costMax {
+		p.isTooCostly, p.pathFaults = true, []*fault{tooCostly("Ingress", p.prices.why)}
+	}
+	if p.isTooCostly && p.canary != nil { // it has no requests of its own
+		return
+	}
+	var closed closing
 	seen := map[string]bool{}
 	for i := range in.Spec.Rules {
-		rule, t := &in.Spec.Rules[i], all[i]
+		rule, t, price := &in.Spec.Rules[i], all[i], &p.prices.rules[i]
 		if t.closedBy != "" && t.closedBy != in.Key() && !p.refused && !seen[rule.Host] {
 			p.pathFaults = append(p.pathFaults, faultf("Refused", "the host %s is not served: the Ingress %s restricts all its paths in a way that Jetway cannot", rule.Host, t.closedBy).
 				remedy("see what is wrong with that Ingress"))
 		}
-		for _, host := range append([]string{cmp.Or(rule.Host, "*")}, t.aliases...) {
+		start := sync.OnceValue(func() string { return startOfPaths(rule.HTTP.Paths) })
+		for k, host := range append([]string{cmp.Or(rule.Host, "*")}, t.aliases...) {
 			if !seen[host] {
 				seen[host] = true
-				p.addHost(in, host, t)
+				locations := p.locationsOn(t)
+				if p.isTooCostly && !closed.affords(price.locations, k > 0) {
+					closed.include(host, price.start)
+					locations = nil
+				}
+				p.addHost(in, host, locations, t)
+			}
+			if p.isTooCostly && !closed.affords(price.paths, k > 0) {
+				closed.include(host, start())
+				continue
 			}
 			for j := range rule.HTTP.Paths {
 				if path := &rule.HTTP.Paths[j]; host == rule.Host || !p.yieldsAtAlias(host, path, t) {
@@ -81,8 +103,8 @@ func (p *parsedIngress) parsePaths(in *ingress, all []traits) {
 				}
 			}
 		}
-		p.guardForeignAliases(in, i, t)
-		if p.fromWWW && p.canary == nil && isPlain(rule.Host, ".-") {
+		p.guardForeignAliases(in, i, t, &closed)
+		if p.fromWWW && p.canary == nil && !p.isTooCostly && isPlain(rule.Host, ".-") {
 			twin, had := strings.CutPrefix(rule.Host, "www.")
 			if !had {
 				twin = "www." + twin
@@ -91,9 +113,10 @@ func (p *parsedIngress) parsePaths(in *ingress, all []traits) {
 				filters: filter.Config{Redirect: &filter.Redirect{Hostname: rule.Host, Status: "308"}}})
 		}
 	}
-	if p.hosts == nil && in.Spec.DefaultBackend != nil {
-		p.addHost(in, "*", traits{guards: guards{server: p.server}})
-		p.addRoot(in, fallbackPattern, traits{guards: guards{server: p.server}})
+	p.closeStarts(in, closed.starts)
+	if t := (traits{guards: guards{server: p.server}}); p.hosts == nil && in.Spec.DefaultBackend != nil {
+		p.addHost(in, "*", p.locationsOn(t), t)
+		p.addRoot(in, fallbackPattern, t)
 	}
 }
 
@@ -109,19 +132,33 @@ func (p *parsedIngress) yieldsAtAlias(alias string, path *ingressPath, t traits)
 
 // guardForeignAliases keeps the requests for guarded paths of a rule from the wider paths of the namespace that has named an alias.
 // It does not serve them there, because that namespace would choose the host of their auth-url.
-func (p *parsedIngress) guardForeignAliases(in *ingress, rule int, t traits) {
+func (p *parsedIngress) guardForeignAliases(in *ingress, rule int, t traits, c *closing) {
 	if t.foreignAliases == nil || p.canary != nil {
 		return
 	}
 	r, reason, closed := &in.Spec.Rules[rule], "AnnotationIgnored", t
 	closed.closedBy = in.Key()
+	own := &p.prices.rules[rule]
+	var locations []location
+	var paths []ingressPath
+	var price int64
+	var starts []string
+	if p.server != nil && t.server == p.server && p.server.locations != nil {
+		locations, starts = p.server.locations, append(starts, own.start)
+		price += own.locations + own.theirFilters
+	}
+	if p.guardsPaths() && len(r.HTTP.Paths) > 0 {
+		paths, starts, reason = r.HTTP.Paths, append(starts, startOfPaths(r.HTTP.Paths)), "Refused"
+		price += (own.paths + int64(len(paths))*p.prices.perPath) * p.prices.variants
+	}
 	for _, alias := range t.foreignAliases {
-		if p.server != nil && t.server == p.server {
-			p.addLocations(in, alias, p.server.locations, t)
+		if !c.affords(price, true) { // the aliases of others must not make it too costly
+			c.include(alias, commonStart(starts[0], starts[len(starts)-1]))
+			continue
 		}
-		for j := 0; j < len(r.HTTP.Paths) && p.guardsPaths(); j++ {
-			reason = "Refused"
-			p.addPath(in, alias, &r.HTTP.Paths[j], closed)
+		p.addLocations(in, alias, locations, t)
+		for j := range paths {
+			p.addPath(in, alias, &paths[j], closed)
 		}
 	}
 	p.pathFaults = append(p.pathFaults, faultf(reason, "its paths are not served at %.200s: only another namespace has this server-alias for %s", strings.Join(t.foreignAliases, ", "), r.Host).
@@ -135,7 +172,7 @@ const (
 )
 
 // addHost adds a host with what it has beside the paths of its rules.
-func (p *parsedIngress) addHost(in *ingress, host string, t traits) {
+func (p *parsedIngress) addHost(in *ingress, host string, locations []location, t traits) {
 	p.hosts = append(p.hosts, host)
 	if p.dialect == nil || host != "*" || len(in.Spec.Rules) == 0 {
 		p.addRoot(in, host, t)
@@ -143,21 +180,28 @@ func (p *parsedIngress) addHost(in *ingress, host string, t traits) {
 	if p.canary != nil {
 		return
 	}
-	if p.appRoot != nil && !p.refused && t.closedBy == "" {
+	if p.appRoot != nil && !p.refused && !p.isTooCostly && t.closedBy == "" {
 		one := parsedPath{place: place{host, "/", true}, origin: "Ingress " + in.Key() + ", app-root", match: filter.Match{Path: "/"}, filters: filter.Config{Redirect: p.appRoot}}
 		if p.dialect != nil {
 			one.path, one.rank, one.isOpen = "app-root", rankFirst, true
 		}
 		p.paths = append(p.paths, one)
 	}
-	if p.server != nil && t.server == p.server {
-		p.addLocations(in, host, p.serverOf(t).locations, t)
-	} else if p.dialect != nil {
-		p.addLocations(in, host, p.dialect.server.locations, t)
-	}
+	p.addLocations(in, host, locations, t)
 	if p.server != nil && t.server != nil && t.server != p.server && t.closedBy == "" {
 		p.pathFaults = append(p.pathFaults, faultf("AnnotationIgnored", "the annotation %sserver-snippet is ignored: an older Ingress has one for %s", nginxPrefix, host).harmless())
 	}
+}
+
+// locationsOn returns those that it adds to a host.
+func (p *parsedIngress) locationsOn(t traits) []location {
+	switch {
+	case p.server != nil && t.server == p.server:
+		return p.serverOf(t).locations
+	case p.dialect != nil:
+		return p.dialect.server.locations
+	}
+	return nil
 }
 
 // respondsAtRoot reports whether its redirect or return is also for the requests that no path has, as in ingress-nginx.
@@ -235,15 +279,24 @@ func (p *parsedIngress) finishPath(in *ingress, one parsedPath, written string, 
 		if certainStart(written) == "/" && !p.guardsPaths() {
 			one.rank = rankYields
 		}
-	} else if err = p.addFilters(in, &one, written, t); err == nil {
-		err = checkRule(filter.Rule{Match: one.match, Filters: one.filters})
+	} else if !p.isTooCostly {
+		if err = p.addFilters(in, &one, written, t); err == nil {
+			err = one.check()
+		}
 	}
-	if one.refused = err != nil || t.closedBy != ""; err != nil {
+	if one.refused, one.isOpen = err != nil || t.closedBy != "" || p.isTooCostly, p.isTooCostly; err != nil {
 		p.pathFaults = append(p.pathFaults, faultf("Refused", "the path %.200s is not served: %v", cmp.Or(one.written, "/"), err))
 	}
 	if one.backend != nil || one.refused || one.responds() || one.rewritten != nil {
 		p.paths = append(p.paths, one)
 	}
+}
+
+// check is checkRule for a path. clientCertOf has checked the authorities, which can be large.
+func (path *parsedPath) check() error {
+	r := filter.Rule{Match: path.match, Filters: path.filters}
+	r.Filters.ClientCert = nil
+	return checkRule(r)
 }
 
 // responds reports whether the path needs no backend.

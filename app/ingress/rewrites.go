@@ -66,7 +66,7 @@ func (p *parsedIngress) addRewritten(in *ingress, path *parsedPath, own *snippet
 		default:
 			one.filters.URLRewrite = &filter.URLRewrite{Path: filter.NewPath{Full: target}, Hostname: host}
 		}
-		if err = cmp.Or(p.addForwardAuth(&one.filters, in, path.host, v, own.input), checkRule(filter.Rule{Match: one.match, Filters: one.filters})); err != nil {
+		if err = cmp.Or(p.addForwardAuth(&one.filters, in, path.host, v, own.input), one.check()); err != nil {
 			return err
 		}
 		path.rewritten = append(path.rewritten, one)

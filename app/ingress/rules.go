@@ -40,11 +40,16 @@ type parsedBackend struct {
 func (b *parsedBackend) isOfFile() bool { return b.Group == fileGroup && b.Kind == "Service" }
 
 func parseRoute(kind string, r *route) []parsedRule {
-	list := make([]parsedRule, len(r.Spec.Rules))
+	list, isTooCostly := make([]parsedRule, len(r.Spec.Rules)), costOfRoute(r) > costMax
 	for i := range list {
 		p, rule := &list[i], &r.Spec.Rules[i]
 		name := "rule " + cmp.Or(rule.Name, strconv.Itoa(i+1))
 		p.origin = kind + " " + r.Key() + ", " + name
+		if isTooCostly {
+			p.invalid = tooCostly(kind, "its regular expressions")
+			p.invalid.reason = "UnsupportedValue"
+			continue
+		}
 		if err := cmp.Or(p.parseMatches(kind, rule.Matches), p.parseAction(rule)); err != nil {
 			p.invalid = faultf("UnsupportedValue", "%s: %v", name, err)
 		}
@@ -109,12 +114,16 @@ func setPathAndMethod(m *filter.Match, of *routeMatch) error {
 	return json.Unmarshal(of.Method, &m.Methods[0])
 }
 
+func parseGRPCMethod(text json.RawMessage) (of struct{ Type, Service, Method string }, err error) {
+	err = json.Unmarshal(text, &of)
+	return of, err
+}
+
 func setGRPCMethod(m *filter.Match, text json.RawMessage) error {
-	var of struct{ Type, Service, Method string }
 	if text == nil {
 		return nil
 	}
-	switch err := json.Unmarshal(text, &of); {
+	switch of, err := parseGRPCMethod(text); {
 	case err != nil:
 		return err
 	case of.Type == "RegularExpression":

@@ -67,6 +67,10 @@ func (s *snippet) read(text string, in block) error {
 		s.closesHost = guardsHost(text)
 		return fmt.Errorf("it has more than %d KiB", snippetSizeMax>>10)
 	}
+	if isSlowToParse(text) {
+		s.closesHost = guardsHost(text)
+		return errors.New("it has too many classes or ranges of Unicode")
+	}
 	list, _, first := parseDirectives(text, 0)
 	s.closesHost = first != nil && guardsHost(text)
 	for _, d := range list {

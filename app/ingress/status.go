@@ -146,6 +146,14 @@ func (t *translation) note(kind string, m *metadata, f *fault) {
 	}
 }
 
+// reportsMax limits the events of one object with one reason. It can have a fault for each of thousands of paths.
+const reportsMax = 20
+
+type reportsOf struct {
+	object *metadata
+	reason string
+}
+
 // report tells the owner of an object by an event, and operators. The event has the same name on all load balancers, so
 // it exists once.
 func (t *translation) report(kind string, m *metadata, f *fault) {
@@ -154,6 +162,9 @@ func (t *translation) report(kind string, m *metadata, f *fault) {
 	}
 	if t.findings != nil {
 		t.findings[m] = append(t.findings[m], f)
+	}
+	if t.reported[reportsOf{m, f.reason}]++; t.reported[reportsOf{m, f.reason}] > reportsMax {
+		return
 	}
 	if !strings.HasSuffix(f.reason, "Ignored") { // the object is served
 		t.note(kind, m, f)

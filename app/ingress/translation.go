@@ -62,6 +62,7 @@ type translation struct {
 	slices       map[string][]*endpointSlice // by Service
 	grants       map[string][]*referenceGrant
 	policies     policyIndex
+	reported     map[reportsOf]int
 	claims       map[hostKey]claim
 	parents      map[[3]string]*parent  // by kind, namespace and name
 	shared       []proxy.ListenerConfig // those of the configuration that routes may use
@@ -100,7 +101,7 @@ func translate(in input) *translation {
 	routes := len(in.Ingresses) + len(in.HTTPRoutes) + len(in.GRPCRoutes)
 	t := &translation{input: in, hosts: make(map[hostKey]*host, in.lastHosts+spare), hostList: make([]*host, 0, in.lastHosts+spare),
 		writes: make([]write, 0, in.lastWrites+spare), backends: make(map[string]*backend, len(in.knownBackends)),
-		certs: proxy.AddedCertificates{ByListener: map[string]certs.Added{}, Sources: map[*tls.Certificate]string{}}, claims: map[hostKey]claim{},
+		certs: proxy.AddedCertificates{ByListener: map[string]certs.Added{}, Sources: map[*tls.Certificate]string{}}, claims: map[hostKey]claim{}, reported: map[reportsOf]int{},
 		wanted: make([]lookup, 0, routes+spare), slices: make(map[string][]*endpointSlice, len(in.Slices)), grants: map[string][]*referenceGrant{}, parents: map[[3]string]*parent{}}
 	for _, s := range t.Slices {
 		key := s.service()
@@ -125,7 +126,7 @@ func translate(in input) *translation {
 	for _, h := range t.hostList {
 		h.next = t.next(h)
 	}
-	t.knownBackends = nil
+	t.knownBackends, t.reported = nil, nil
 	return t
 }
 
@@ -273,6 +274,9 @@ func checkMatch(m *filter.Match) error {
 	for _, expr := range slices.Concat([]string{m.Regex}, slices.Collect(maps.Values(m.HeaderRegexes)), slices.Collect(maps.Values(m.QueryRegexes))) {
 		if expr == "" {
 			continue
+		}
+		if isSlowToParse(expr) {
+			return errors.New("it has too many classes or ranges of Unicode")
 		}
 		for _, flags := range []string{"", "(?is)"} { // rules add these
 			if _, err := pattern.Compile(flags + expr); err != nil {

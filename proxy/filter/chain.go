@@ -86,6 +86,7 @@ type Chains struct {
 	readFile    func(path string) ([]byte, error)
 	instances   map[string][]*instance // by id
 	byFirstRule map[*Rule]*instance
+	byPointer   map[Settings]*instance
 	clusters    map[balancer.ClusterID]balancer.Filters
 	noHost      balancer.Filters
 	empty       *Chain // see emptyChain
@@ -181,6 +182,13 @@ func (c *Chains) instance(e Entry) (f *instance, err error) {
 			return f, nil
 		}
 		defer func() { c.byFirstRule[&rules[0]] = f }()
+	}
+	switch e.Settings.(type) {
+	case *BasicAuth, *ClientCert: // many added rules share a long list of users or authorities
+		if f = c.byPointer[e.Settings]; f != nil {
+			return f, nil
+		}
+		defer func() { c.byPointer[e.Settings] = f }()
 	}
 	text, _ := json.Marshal(e.Settings)
 	id := fmt.Sprintf("%s %x", e.Key, maphash.Bytes(c.set.seed, text)) // it only narrows the search

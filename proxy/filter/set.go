@@ -52,7 +52,8 @@ func NewSet(log zerolog.Logger) *Set {
 
 // Prepare begins the filters of another configuration. They read their files with readFile.
 func (s *Set) Prepare(readFile func(path string) ([]byte, error)) *Chains {
-	return &Chains{set: s, readFile: readFile, instances: map[string][]*instance{}, byFirstRule: map[*Rule]*instance{}, clusters: map[balancer.ClusterID]balancer.Filters{}}
+	return &Chains{set: s, readFile: readFile, instances: map[string][]*instance{}, byFirstRule: map[*Rule]*instance{}, byPointer: map[Settings]*instance{},
+		clusters: map[balancer.ClusterID]balancer.Filters{}}
 }
 
 // Current returns the filters in use.

@@ -1,0 +1,103 @@
+package ingress
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+// numbered repeats a text, with a number in place of #.
+func numbered(n int, text string) string {
+	var all strings.Builder
+	for i := range n {
+		all.WriteString(strings.ReplaceAll(text, "#", fmt.Sprint(i)))
+	}
+	return all.String()
+}
+
+// wantRules checks that the objects have made at most so many.
+func (w *world) wantRules(most int) {
+	w.Helper()
+	n := 0
+	for _, h := range w.settle().hostList {
+		if h.listener == "http" {
+			n += len(h.rules)
+		}
+	}
+	if n > most {
+		w.Errorf("%d rules, want at most %d", n, most)
+	}
+}
+
+// TestCostlyIngress: it is refused alone, and its guarded paths do not go to a wider one.
+func TestCostlyIngress(t *testing.T) {
+	longPattern := strings.Repeat("[a-z]{0,1000}", 9)
+	for why, notes := range map[string][]string{
+		"server-alias or rewrite":       {numbered(200, "Prefix /p# a "), "configuration-snippet", numbered(100, "rewrite ^/q# /r# break;")},
+		"its long paths":                {numbered(50, "Prefix /p#"+longPattern+" a "), "use-regex", "true"},
+		"its long paths or regular":     {numbered(100, `Prefix /p#[B-\x{1E942}]? a `), "use-regex", "true"},
+		"its annotations and snippets,": {numbered(100, "Prefix /p# a "), "configuration-snippet", numbered(500, "add_header h# $host;")},
+		"its many hosts and paths":      {numbered(15_000, "Prefix /p# a ")},
+	} {
+		w := newWorld(t)
+		w.ingress("wide", "Prefix / b Prefix /p1 b Prefix /other b")
+		w.ingress("costly", notes[0], append(notes[1:], "whitelist-source-range", office)...)
+		w.want("/p2/x", "500", "/P2/x 198.51.100.1", "500", "/other", "b", "/", "b")
+		w.wrote("the Ingress is not served: its rules would need more than 64 MiB, because of " + why)
+		w.wantRules(300)
+	}
+}
+
+func TestCostlyIngressWithoutGuard(t *testing.T) {
+	w := newWorld(t)
+	w.ingress("narrow", "Prefix /pay b")
+	w.ingress("costly", numbered(15_000, "Prefix /p# a "))
+	w.want("/p2", "500", "/pay", "b", "/other", "404")
+}
+
+// TestCostlyAliases: the guarded paths are closed at each one.
+func TestCostlyAliases(t *testing.T) {
+	w := newWorld(t)
+	w.ingress("wide", "Prefix / b Prefix /pay b")
+	w.ingress("costly", numbered(450, "Prefix /p# a "), "server-alias", numbered(32, "a#.test "), "whitelist-source-range", office)
+	w.want("/p2", "500", "/pay", "b")
+	for _, host := range []string{"a0.test", "a9.test"} {
+		if guarded, other := serviceFor(t, w.Controller, "GET", host, "/p2"), serviceFor(t, w.Controller, "GET", host, "/"); guarded != "500" || other != "b" {
+			t.Errorf("%s: %s and %s, want 500 and b", host, guarded, other)
+		}
+	}
+	w.wantRules(2500)
+}
+
+// TestAliasesOfOthersCostLittle: they refuse nothing, and open nothing.
+func TestAliasesOfOthersCostLittle(t *testing.T) {
+	w := sharedWorld(t)
+	w.ingress("guarded", numbered(450, "Prefix /p# a "), "whitelist-source-range", office)
+	w.ingress("other/wide", "Prefix / c", "server-alias", numbered(32, "a#.test "))
+	w.want("/p2 198.51.100.1", "a")
+	if got := serviceFor(t, w.Controller, "GET", "a9.test", "/p2"); got != "500" {
+		t.Errorf("at the alias: %s, want 500", got)
+	}
+	w.wantRules(2500)
+}
+
+func TestCostlyCanary(t *testing.T) {
+	w := newWorld(t)
+	w.ingress("main", numbered(100, "Prefix /p# a "))
+	w.ingress("canary", numbered(100, "Prefix /p# b "), "canary", "true", "canary-weight", "100", "canary-by-header", "h", "canary-by-header-pattern", strings.Repeat("[a-z]{0,1000}", 9))
+	w.want("/p2", "a")
+	w.wrote("the canary is not served: its rules would need more")
+	if n := len(w.last.writes); n > reportsMax+2 {
+		t.Errorf("%d writes", n)
+	}
+}
+
+func TestCostlyRoute(t *testing.T) {
+	w := newWorld(t)
+	putGateway(t, w.objects)
+	putRoute(t, w.objects, "wide", `"x.test"`, "{"+to("b")+"}")
+	matches := numbered(50, `{"path": {"type": "RegularExpression", "value": "/p#`+strings.Repeat("[a-z]{0,1000}", 9)+`"}},`)
+	putRoute(t, w.objects, "costly", `"x.test"`, `{"matches": [`+matches+`{"path": {"value": "/p"}}], `+to("a")+"}")
+	w.want("/p2", "b")
+	w.wrote("the HTTPRoute is not served: its rules would need more")
+}
