@@ -3,6 +3,7 @@ package ingress
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -10,7 +11,8 @@ import (
 	"jetway/proxy/filter"
 )
 
-// apply puts into effect what differs between two translations.
+// apply puts into effect what differs between two translations. A rule or backend that package filter refuses gets 500, so only
+// the configuration can make it fail.
 func (c *Controller) apply(last, t *translation) (err error) {
 	chains := c.Filters.Prepare(t.base.ReadFile)
 	if t.defaults = last.defaults; last.base == t.base {
@@ -48,7 +50,8 @@ func (c *Controller) changedDomains(last, t *translation, chains *filter.Chains)
 			own := t.base.Filters
 			own.RequestHeaders, own.ResponseHeaders = slices.Concat(own.RequestHeaders, o.RequestHeaders), slices.Concat(own.ResponseHeaders, o.ResponseHeaders)
 			if b.filters, err = chains.New(own); err != nil {
-				return nil, err
+				changed[b.domain], t.refusedDomains = nil, append(t.refusedDomains, fmt.Sprintf("Service %s: a route cannot change its headers: %v", b.service.Key(), err))
+				continue
 			}
 		}
 		b.cluster.Config.Filters = cmp.Or(b.filters, t.defaults)
@@ -78,7 +81,7 @@ func changedHosts(last, t *translation, chains *filter.Chains) (changed []balanc
 	for i, h := range t.hostList {
 		key := h.hostKey
 		for _, r := range h.rules {
-			if err := chains.Use(&r.AddedRule); err != nil {
+			if err := t.useRule(r, chains); err != nil {
 				return nil, fmt.Errorf("%s: %w", r.Route.Added.Origin, err)
 			}
 		}
@@ -118,7 +121,57 @@ func oldestRulesFirst(rules []*rule) []*filter.AddedRule {
 	slices.SortStableFunc(rules, func(a, b *rule) int { return strings.Compare(a.created, b.created) })
 	list := make([]*filter.AddedRule, len(rules))
 	for i, r := range rules {
-		list[i] = &r.AddedRule
+		if list[i] = &r.AddedRule; r.refused != nil {
+			list[i] = &r.refused.AddedRule
+		}
 	}
 	return list
+}
+
+// refusedRule takes the place of a rule that package filter refuses, so that its requests do not reach a wider one.
+type refusedRule struct {
+	filter.AddedRule
+	fault *fault
+}
+
+// useRule creates the filters of a rule, or else refuses its requests.
+func (t *translation) useRule(r *rule, chains *filter.Chains) error {
+	if r.refused == nil {
+		err := chains.Use(&r.AddedRule)
+		if err == nil {
+			return nil
+		}
+		origin := r.Route.Added.Origin
+		_, part, _ := strings.Cut(origin, ", ")
+		closed := filter.Rule{Match: r.Match, Rank: r.Rank, Order: r.Order, Restricted: true, Route: balancer.Rule{Added: &balancer.AddedRule{Origin: origin}, Split: refusal()}}
+		r.refused = &refusedRule{filter.AddedRule{Rule: closed}, faultf("Refused", "its requests for %.200s get 500: %v", part, err)}
+		if m := &r.refused.Match; checkMatch(m) != nil || checkMatch(&filter.Match{Regex: m.Also}) != nil {
+			m.HeaderRegexes, m.QueryRegexes, m.Also = nil, nil, ""
+			if rest, isAnchored := strings.CutPrefix(strings.TrimPrefix(m.Regex, "(?i)"), "^"); isAnchored && checkMatch(m) != nil {
+				m.Regex = "^" + regexp.QuoteMeta(certainStart(rest))
+			} else if checkMatch(m) != nil {
+				m.Regex = "^/"
+			}
+		}
+	}
+	t.refusedRules = append(t.refusedRules, r.refused)
+	return chains.Use(&r.refused.AddedRule)
+}
+
+// reportRefused tells the owners of what apply has refused in a translation.
+func (t *translation) reportRefused(in *translation) {
+	t.problems = append(t.problems, slices.Sorted(slices.Values(in.refusedDomains))...)
+	seen := map[*refusedRule]bool{}
+	for _, r := range in.refusedRules {
+		object, _, _ := strings.Cut(r.Route.Added.Origin, ",")
+		kind, key, _ := strings.Cut(object, " ")
+		switch routes := map[string]map[string]*route{"HTTPRoute": t.HTTPRoutes, "GRPCRoute": t.GRPCRoutes}[kind]; {
+		case seen[r]:
+		case routes[key] != nil:
+			t.report(kind, &routes[key].Metadata, r.fault)
+		case t.Ingresses[key] != nil:
+			t.report(kind, &t.Ingresses[key].Metadata, r.fault)
+		}
+		seen[r] = true
+	}
 }

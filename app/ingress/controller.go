@@ -213,9 +213,11 @@ func (c *Controller) use(o *objects) *translation {
 		}
 		return &translation{}
 	}
+	t.reportRefused(t)
 	if !maps.EqualFunc(in.unbound, c.unbound, func(a, b error) bool { return a.Error() == b.Error() }) {
 		in.unbound, in.knownBackends, in.knownDialect = c.unbound, t.backends, t.dialect
 		again := translate(in)
+		again.reportRefused(t)
 		t.writes, t.problems = again.writes, again.problems
 	}
 	c.logNews(last, t)

@@ -137,3 +137,40 @@ func TestMisnamedPort(t *testing.T) {
 	w.want("/", "503")
 	w.wrote("no EndpointSlice of the Service ns/nas has a port with the name")
 }
+
+// TestRefusedRuleStopsNoOther: the checks of the translation can miss a rule that package filter refuses.
+func TestRefusedRuleStopsNoOther(t *testing.T) {
+	for name, spoil := range map[string]func(*parsedPath){
+		"filter":     func(p *parsedPath) { p.filters.ForwardAuth = new(filter.ForwardAuth) },
+		"condition":  func(p *parsedPath) { p.match.HeaderRegexes = map[string]string{"h": "("} },
+		"expression": func(p *parsedPath) { p.match = filter.Match{Regex: "(?i)^/admin("} },
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t)
+			wrong := w.ingress("wrong", "Prefix /admin a Prefix /good a")
+			w.settle()
+			path := &wrong.parsed().paths[0]
+			spoil(path)
+			path.rules = nil
+			for _, added := range []string{"Prefix / b", "Prefix /new b"} {
+				w.ingress(fmt.Sprint("n", len(added)), added)
+				w.want("/admin", "500", "/good", "a", "/new", "b")
+				w.wrote(`"name":"wrong"`, "its requests for path /admin get 500")
+			}
+		})
+	}
+}
+
+func TestRefusedBackendStopsNoOther(t *testing.T) {
+	w := newWorld(t)
+	putGateway(t, w.objects)
+	r := putRoute(t, w.objects, "wrong", `"x.test"`, `{"matches": [{"path": {"value": "/admin"}}], `+to("a")+"}")
+	options := &backendOptions{RequestHeaders: filter.RequestHeaders{{Name: "H", Value: "{unknown}"}}}
+	options.seal()
+	r.parsed("HTTPRoute")[0].backends[0].options = options
+	w.ingress("wide", "Prefix / b")
+	w.want("/admin", "500", "/", "b")
+	if all := fmt.Sprint(w.Warnings()); !strings.Contains(all, "Service ns/a: a route cannot change its headers") {
+		t.Errorf("warnings: %s", all)
+	}
+}

@@ -53,8 +53,10 @@ type translation struct {
 	certs          proxy.AddedCertificates
 	writes         []write // what the leader must tell the API server
 	problems       []string
-	configMapNotes []string // those of problems that say where the ConfigMap of ingress-nginx does not count
-	wanted         []lookup // the objects that others name, also missing ones
+	configMapNotes []string       // those of problems that say where the ConfigMap of ingress-nginx does not count
+	wanted         []lookup       // the objects that others name, also missing ones
+	refusedRules   []*refusedRule // see apply
+	refusedDomains []string       // the same, as problems
 	dialect        *dialect
 	externalNames  []string
 	internal       map[string]bool // for each Gateway, whether keepInternalApart has left it without an address
@@ -75,11 +77,12 @@ type hostKey struct{ listener, pattern string }
 // rule is a rule of an object. A translation takes it over from the last one if it is the same, which saves most of the time.
 type rule struct {
 	filter.AddedRule
-	created string // of its object, which it must not keep: each new status replaces that
+	created string       // of its object, which it must not keep: each new status replaces that
+	refused *refusedRule // nil: package filter has not refused it
 }
 
 func ruleOf(owner *metadata, r filter.Rule) *rule {
-	return &rule{filter.AddedRule{Rule: r}, owner.CreationTimestamp}
+	return &rule{AddedRule: filter.AddedRule{Rule: r}, created: owner.CreationTimestamp}
 }
 
 // host has the rules of all objects for a hostKey.
@@ -126,7 +129,7 @@ func translate(in input) *translation {
 	for _, h := range t.hostList {
 		h.next = t.next(h)
 	}
-	t.knownBackends, t.reported = nil, nil
+	t.knownBackends = nil
 	return t
 }
 
@@ -266,7 +269,7 @@ func hasFilters(c *filter.Config) bool { return !reflect.ValueOf(c).Elem().IsZer
 // literalSizeMax limits a text that becomes part of a regular expression later, so that this cannot be too large.
 const literalSizeMax = 8 << 10
 
-// checkMatch returns why the conditions could make no rule. One such rule would keep all routes from being used.
+// checkMatch returns why the conditions could make no rule.
 func checkMatch(m *filter.Match) error {
 	if len(m.Prefix) > literalSizeMax {
 		return fmt.Errorf("it has more than %d KiB", literalSizeMax>>10)
