@@ -382,3 +382,18 @@ func TestLoginHeadersAtAddedRoutes(t *testing.T) {
 	s.want("GET added.test/\nX-Role: admin", "X-Member: shop", "X-Role: guest")
 	s.want("GET added.test/wiki\nX-Role: admin", "X-Member: wiki", "!X-Role")
 }
+
+// TestLoginGetsNoClaimedCertificate: a service that names the tenant is asked before the certificate is checked.
+func TestLoginGetsNoClaimedCertificate(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}}`, tenantsFile: "name,id\nacme,1\n"})
+	login := fmt.Sprint("http://127.0.0.1:", serve(t, "login", func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("X-Org", r.Header.Get("Ssl-Client-Subject-Dn")+r.Header.Get("Ssl_client_subject_dn"))
+	}))
+	s.addDomains(filter.Config{ForwardAuth: &filter.ForwardAuth{URL: login, Timeout: time.Minute, TenantHeader: "X-Org"}}, mirror,
+		filter.Rule{Route: balancer.Rule{Domain: "open"}, Match: filter.Match{Prefix: "/open"}},
+		filter.Rule{Route: balancer.Rule{Domain: "shop"}, Filters: filter.Config{ClientCert: &filter.ClientCert{Authorities: issue(nil, 1, "ca").Certificate, Optional: true}}})
+	s.want("GET added.test/\nSsl-Client-Subject-Dn: acme", "status 200", "!acme")
+	s.want("GET added.test/\nSsl_Client_Subject_Dn: acme", "status 200", "!acme")
+	s.want("GET added.test/open\nSsl-Client-Subject-Dn: acme", "status 200", "!X-Tenant-Proof")
+}
