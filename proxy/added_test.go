@@ -397,3 +397,33 @@ func TestLoginGetsNoClaimedCertificate(t *testing.T) {
 	s.want("GET added.test/\nSsl_Client_Subject_Dn: acme", "status 200", "!acme")
 	s.want("GET added.test/open\nSsl-Client-Subject-Dn: acme", "status 200", "!X-Tenant-Proof")
 }
+
+// TestTicketOfRemovedAuthority: a listener that only asks for a certificate resumes a session without a look at its chains.
+func TestTicketOfRemovedAuthority(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}}`})
+	s.want("GET app.test/", "status 200") // it accepts connections
+	removed := issue(nil, 1, "removed")
+	trust := func(authority *tls.Certificate, isRequired bool) {
+		text := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: authority.Leaf.Raw})
+		s.SetAddedListeners([]proxy.ListenerConfig{{Name: "added", Address: "127.0.0.1:0", PublicPort: 443, TLS: &proxy.TLSConfig{ClientCAText: string(text), RequireClientCert: isRequired}}})
+	}
+	s.SetAddedCertificates(proxy.AddedCertificates{ByListener: map[string]certs.Added{"added": {"*": {issue(nil, 1, "added.test")}}}})
+	s.addHost("added", map[string]filter.Rule{"/": {}})
+	client := &tls.Config{ServerName: "added.test", InsecureSkipVerify: true, Certificates: []tls.Certificate{*issue(removed, 2, "acme")}, ClientSessionCache: tls.NewLRUClientSessionCache(1)}
+	f := func(resumes, counts bool) {
+		t.Helper()
+		c := must(tls.Dial("tcp", s.Addresses()[1].String(), client))
+		defer c.Close()
+		io.WriteString(c, "GET / HTTP/1.0\r\nHost: added.test\r\n\r\n")
+		got, _ := io.ReadAll(c)
+		if !strings.Contains(string(got), "X-Member") || strings.Contains(string(got), "CN=acme") != counts || c.ConnectionState().DidResume != resumes {
+			t.Errorf("resumed: %v, want %v; the certificate must count: %v\n%s", c.ConnectionState().DidResume, resumes, counts, got)
+		}
+	}
+	trust(removed, true)
+	f(false, true)
+	f(true, true)
+	trust(issue(nil, 1, "next"), false)
+	f(true, false)
+}

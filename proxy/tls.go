@@ -60,7 +60,8 @@ func (c *clientConn) setTLSInfo(st *listenerState, state tls.ConnectionState) {
 	c.sni = strings.ToLower(strings.TrimSuffix(state.ServerName, "."))
 	_, issued := st.certs.Find(c.sni, netip.Addr{}, false)
 	c.awaitsCertificate, c.shown = !issued, state.PeerCertificates
-	if len(state.VerifiedChains) > 0 {
+	// A resumed session has the chains of its ticket. Only a listener that verifies certificates checks that their CA still counts.
+	if len(state.VerifiedChains) > 0 && st.tls.ClientAuth >= tls.VerifyClientCertIfGiven {
 		c.cert = newClientCert(state.PeerCertificates[0], st.TLS.SortedSubject || c.server.activeConfig.Load().Compatibility == compat.First)
 		c.cert.isOfAdded = st.OnlyAdded
 	}
