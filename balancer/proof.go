@@ -45,5 +45,13 @@ func (t *Table) CandidatesOf(id ClusterID, https bool) (members Candidates) {
 	return members
 }
 
+// LoginHeadersOf returns the headers in which the members of a cluster expect only what a login has found.
+func (t *Table) LoginHeadersOf(id ClusterID) []string {
+	if c := t.byKey[id]; c != nil {
+		return c.Config.OfService.LoginHeaders
+	}
+	return nil
+}
+
 // Hosts returns the host patterns of the view's cluster.
 func (v *ListenerView) Hosts() []string { return v.config.Hosts }

@@ -298,3 +298,19 @@ func TestRulesIgnoreHeadersOfLogins(t *testing.T) {
 	s.want("GET /admin\nX-User: ann"+password("bob", "secret"), "status 403")
 	s.want("GET /admin\nX-Own: ann"+password("bob", "secret"), "status 200")
 }
+
+// TestLoginDomainGetsNoClaims: its members trust the headers that Jetway sets for them, also in a question about another service.
+func TestLoginDomainGetsNoClaims(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `files: {hosts: [files.test], domains: {files: {}}, forward_auth: {domain: web, path: /check}},
+		app: {hosts: [app.test], domains: {web: {}}, basic_auth: users, client_cert_header: wso2}`,
+		app: func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/check" && r.Header.Get("X-User")+r.Header.Get("X_user")+r.Header.Get("X-Wso2-Client-Certificate")+r.Header.Get("X-Key") == "" {
+				w.WriteHeader(http.StatusUnauthorized)
+			}
+		}})
+	s.want("GET files.test/\nX-Key: secret", "status 200")
+	for _, claim := range []string{"X-User", "X_User", "X-WSO2-CLIENT-CERTIFICATE"} {
+		s.want("GET files.test/\n"+claim+": ann", "status 401")
+	}
+}

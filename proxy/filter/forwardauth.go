@@ -362,7 +362,8 @@ func (a *forwardAuth) passesOn(x *Exchange, name []byte) bool {
 	switch {
 	case slices.ContainsFunc(a.Sent, func(h Header) bool { return http1.SameHeader(name, h.Name) }),
 		!http1.MaySet(string(name)), beginsWithOneOf(name, "x-forwarded-", "x-original-", "content-", "if-"),
-		isOneOf(name, "host", "forwarded", "x-real-ip", "x-request-id", "x-auth-request-redirect", "range", "accept-encoding", "client-cert", "client-cert-chain"),
+		isOneOf(name, "host", "forwarded", "x-real-ip", "x-request-id", "x-auth-request-redirect", "range", "accept-encoding", "client-cert", "client-cert-chain", "x-wso2-client-certificate"),
+		a.Domain != "" && isOneOf(name, x.Table.LoginHeadersOf(a.service.cluster)...),
 		beginsWithOneOf(name, certHeaders) && (!x.FromProxy || x.rule != nil && x.rule.Route.Added != nil), // also before ClientCert has run
 		(x.isSetByLogin(name) || isOneOf(name, a.Headers...) || isOneOf(name, a.TenantHeader)) && !isOneOf(name, "authorization", "cookie"):
 		return false
