@@ -98,7 +98,7 @@ func (s *Server) applyRoutes() []route {
 	return []route{
 		{method: "POST", path: preparePath, summary: "check a configuration file and keep it for a minute; 422 if it is invalid", handle: s.prepareConfig, body: ConfigFile{}, response: PreparedConfig{}},
 		{method: "POST", path: "/api/v1/config/commit", summary: "replace the configuration file with a prepared one and load it", handle: s.commitConfig, body: ApplyStepRequest{}, response: PreparedConfig{}},
-		{method: "POST", path: "/api/v1/config/rollback", summary: "undo a commit of the last minute, or remove a prepared file", handle: s.rollbackConfig, body: ApplyStepRequest{}, response: OKResponse{}},
+		{method: "POST", path: "/api/v1/config/rollback", summary: "undo a commit of the last ten minutes, or remove a prepared file", handle: s.rollbackConfig, body: ApplyStepRequest{}, response: OKResponse{}},
 	}
 }
 

@@ -280,9 +280,10 @@ func adminAddressOf(p *standby.PeerView) (string, error) {
 // rolloutTarget is one load balancer to which the file is applied.
 type rolloutTarget struct {
 	admin.PreparedConfig
-	client   *client
-	result   string
-	warnings []string // of the preparation
+	client    *client
+	result    string
+	warnings  []string // of the preparation
+	mayHaveIt bool     // it may have committed the file
 }
 
 // rollout applies one file to all load balancers.
@@ -324,7 +325,8 @@ func (a *rollout) run(ctx context.Context, dry bool) error {
 		epoch = max(epoch, t.CurrentEpoch+1)
 	}
 	for _, t := range a.targets {
-		if err := t.sendStep(whole, "commit", admin.ApplyStepRequest{ID: t.ID, Epoch: epoch}); err != nil {
+		err := t.sendStep(whole, "commit", admin.ApplyStepRequest{ID: t.ID, Epoch: epoch})
+		if t.mayHaveIt = problem.CodeOf(err) != problem.Conflict; err != nil {
 			t.result = "failed"
 			return errors.Join(fmt.Errorf("%s failed; rolling back the others:\n%w", t.client.baseURL, err), a.rollBack(whole, "rolled back"))
 		}
@@ -374,7 +376,7 @@ func (a *rollout) rollBack(ctx context.Context, said string) error {
 		var done admin.OKResponse
 		err := t.post(ctx, "/api/v1/config/rollback", admin.ApplyStepRequest{ID: t.ID}, &done)
 		switch {
-		case err != nil:
+		case err != nil && t.mayHaveIt:
 			t.result = "NOT rolled back"
 			errs = append(errs, fmt.Errorf("%s was not rolled back and has a different configuration now:\n%w", t.client.baseURL, err))
 		case t.result != "failed":

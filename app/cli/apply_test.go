@@ -15,6 +15,21 @@ import (
 	"jetway/app/standby"
 )
 
+// TestApplyReplaced: a load balancer at which another operator has prepared a file has nothing to roll back.
+func TestApplyReplaced(t *testing.T) {
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if path.Base(r.URL.Path) != "prepare" {
+			w.WriteHeader(http.StatusConflict)
+		}
+		io.WriteString(w, `{"id": "a", "error": "not prepared", "code": "conflict"}`)
+	}))
+	defer s.Close()
+	a := rollout{targets: []*rolloutTarget{{client: &client{baseURL: s.URL}}, {client: &client{baseURL: s.URL}}}}
+	if err := a.run(t.Context(), false); err == nil || strings.Contains(err.Error(), "different configuration") {
+		t.Error(err)
+	}
+}
+
 // TestApplyInterrupted: after Ctrl-C, all load balancers have the same version.
 // It is the old one if none had the new one yet.
 func TestApplyInterrupted(t *testing.T) {

@@ -7,11 +7,9 @@ import (
 	"io"
 	"io/fs"
 	"net/http"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -48,12 +46,12 @@ Exit codes: 0 success, 1 failure, 2 the command line is wrong.`
 }
 
 // editTenantsFile changes the tenants file of a configuration. Other processes
-// see the old or the new file, never a part of it.
-func editTenantsFile(path string, columns *tenant.Columns, edit func(*tenant.CSVFile) error) error {
+// see the old or the new file, never a part of it. It calls changed before another one can change the file.
+func editTenantsFile(path string, columns *tenant.Columns, edit func(*tenant.CSVFile) error, changed func()) error {
 	if err := compat.MigrateTenants(path); err != nil {
 		return err
 	}
-	unlock, err := lockFolder(filepath.Dir(path))
+	unlock, err := files.LockFolders(0, filepath.Dir(path))
 	if err != nil {
 		return err
 	}
@@ -82,7 +80,10 @@ func editTenantsFile(path string, columns *tenant.Columns, edit func(*tenant.CSV
 	if content, err = f.Text(); err != nil {
 		return fmt.Errorf("tenants file %q not changed: %w", path, err)
 	}
-	return files.ReplaceText(path, 0o640, time.Time{}, encoding.Encode(content))
+	if err = files.ReplaceText(path, 0o640, time.Time{}, encoding.Encode(content)); err == nil {
+		changed()
+	}
+	return err
 }
 
 // editableTenants returns the section tenants of a configuration. Its file need not exist.
@@ -114,20 +115,6 @@ func loadTenantsFile(c *cobra.Command, t *config.Tenants, path string) (*config.
 	return f, nil
 }
 
-// lockFolder waits until no other command changes the files of a folder. A lock
-// on the file itself would be lost when the file is replaced.
-func lockFolder(dir string) (unlock func(), err error) {
-	f, err := os.Open(dir)
-	if err != nil {
-		return nil, err
-	}
-	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX); err != nil {
-		f.Close()
-		return nil, fmt.Errorf("cannot lock %q: %w", dir, err)
-	}
-	return func() { f.Close() }, nil
-}
-
 // editsTenants makes c run edit on the tenants file. Afterwards it prints the
 // result.
 func editsTenants(c *cobra.Command, args cobra.PositionalArgs, edit func(f *tenant.CSVFile, t *config.Tenants, args []string) (result string, err error)) *cobra.Command {
@@ -141,15 +128,18 @@ func editsTenants(c *cobra.Command, args cobra.PositionalArgs, edit func(f *tena
 		}
 		var result string
 		var edited order.Edit
+		var written time.Time
 		err = editTenantsFile(t.Directory.TenantsFile, &t.Directory.Columns, func(f *tenant.CSVFile) error {
 			return endKeysWithTenants(c.ErrOrStderr(), t, f, func() (err error) {
 				result, err = edit(f, t, args)
 				edited.Tenants, edited.Removed = f.Changed()
 				return err
 			})
-		})
-		if written := time.Now(); err == nil {
+		}, func() {
+			written = time.Now()
 			noteEdit(c, t.Directory.TenantsFile, args, edited)
+		})
+		if err == nil {
 			fmt.Fprint(c.OutOrStdout(), result)
 			if plan, _ := c.Flags().GetString("plan"); plan != "" && !tenant.HasPlan(t.Plans, plan) {
 				fmt.Fprintf(c.ErrOrStderr(), "%s: no plan is called %s, so the tenant gets the limits of the service (warning)\n", file, text.Quote(plan))

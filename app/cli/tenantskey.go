@@ -72,7 +72,7 @@ func readKeysFile(path string) (*tenant.KeysFile, text.Encoding, error) {
 // editKeysFile is like editTenantsFile. isLocked says that the caller has locked the folder.
 func editKeysFile(path string, isLocked bool, edit func(*tenant.KeysFile) (changed bool, err error)) error {
 	if !isLocked {
-		unlock, err := lockFolder(filepath.Dir(path))
+		unlock, err := files.LockFolders(0, filepath.Dir(path))
 		if err != nil {
 			return err
 		}
@@ -158,10 +158,16 @@ func tenantsKeyAdd() *cobra.Command {
 			id := tenant.KeyOf(k.Tenant, int64(all.Entries[i].ID))
 			edit.Owner, edit.Who = k.Tenant, tenant.Who{ID: id, Since: all.List.DeletedAt(id)}
 		}
-		if err := editKeysFile(t.Directory.KeysFile, false, func(f *tenant.KeysFile) (bool, error) { return true, f.Add(k) }); err != nil {
+		unlock, err := files.LockFolders(0, filepath.Dir(t.Directory.KeysFile))
+		if err != nil {
 			return err
 		}
-		noteEdit(c, t.Directory.KeysFile, args, edit)
+		if err = editKeysFile(t.Directory.KeysFile, true, func(f *tenant.KeysFile) (bool, error) { return true, f.Add(k) }); err == nil {
+			noteEdit(c, t.Directory.KeysFile, args, edit)
+		}
+		if unlock(); err != nil {
+			return err
+		}
 		fmt.Fprintln(c.OutOrStdout(), secret)
 		fmt.Fprintf(c.ErrOrStderr(), "this is key %.*s of %s; it is not shown again\n", keyIDLength, k.Hash, k.Tenant)
 		return requireReloading(c, file)

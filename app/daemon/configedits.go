@@ -15,6 +15,9 @@ import (
 // noteEdits notes what commands have changed in the files that are to be replaced, and returns those whose change would be lost.
 func (s *stagedConfig) noteEdits(old *config.Config, o admin.ConfigFile, drafts drafts) (drops []string) {
 	dir := &old.Tenants.Directory
+	for _, f := range s.files[1:] { // the first one is the configuration
+		s.edits[f.path] = "" // so that the commit notices a first edit
+	}
 	if edits := order.ReadEdits(dir.TenantsFile); edits != "" && o.TenantsText != "" {
 		s.edits[dir.TenantsFile] = edits
 		for draft, path := range drafts {
@@ -46,14 +49,18 @@ func entriesOf(cfg *config.Config, path string) map[string]tenant.Entry {
 	return all
 }
 
-// keepEdits forgets the edits after a commit, because all load balancers have the same files then, or brings them back. If this
-// fails, the next apply only asks once more.
-func (s *stagedConfig) keepEdits(keep bool) {
+// forgetEdits is for a commit after which all load balancers have the same files. If it fails, the next apply only asks once more.
+func (s *stagedConfig) forgetEdits() {
+	for path := range s.edits {
+		os.Remove(order.EditsFile(path))
+	}
+}
+
+// restoreEdits undoes forgetEdits, and keeps later edits.
+func (s *stagedConfig) restoreEdits() {
 	for path, edits := range s.edits {
-		if keep {
-			files.ReplaceText(order.EditsFile(path), 0o640, time.Time{}, string(edits))
-		} else {
-			os.Remove(order.EditsFile(path))
+		if now := order.ReadEdits(path); !strings.HasPrefix(string(now), string(edits)) {
+			files.ReplaceText(order.EditsFile(path), 0o640, time.Time{}, string(edits+now))
 		}
 	}
 }

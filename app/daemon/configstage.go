@@ -1,7 +1,6 @@
 package daemon
 
 import (
-	"bytes"
 	"cmp"
 	"crypto/rand"
 	"crypto/sha256"
@@ -17,74 +16,26 @@ import (
 	"jetway/app/admin"
 	"jetway/app/config"
 	"jetway/app/order"
-	"jetway/internal/files"
 	"jetway/tenant"
 )
 
-// stagedConfigLifetime is how long a prepared configuration can be committed,
-// and how long a commit can be rolled back.
-const stagedConfigLifetime = time.Minute
+const (
+	// stagedConfigLifetime is how long a prepared configuration can be committed.
+	stagedConfigLifetime = time.Minute
+	// rollbackTime is how long a commit can be rolled back. The command first waits more than a minute for a silent peer.
+	rollbackTime = 10 * time.Minute
+)
 
 // stagedConfig is a prepared configuration that is not active yet, or has just
 // been committed.
 type stagedConfig struct {
 	id        string
 	files     []stagedFile
-	committed bool
 	leftKeys  map[string]tenant.LeftBy // before the commit
 	writtenAt int64                    // likewise, see tenantDirectory
+	hash      string                   // likewise
 	edits     map[string]order.Edits   // of the files that it replaces, by path
 	expires   time.Time
-}
-
-// stagedFile is the new content of a file.
-type stagedFile struct {
-	path         string
-	content      []byte
-	previous     []byte    // previous content
-	previousTime time.Time // modification time of previous
-	isNew        bool      // it does not exist yet
-}
-
-// newStagedFile reads the current content of a file.
-func newStagedFile(path, text string) (f stagedFile, err error) {
-	f = stagedFile{path: path, content: []byte(text)}
-	if err := config.CheckRegular(path); err != nil {
-		return f, fmt.Errorf("%s %w", path, err)
-	}
-	info, err := os.Stat(path)
-	if err == nil {
-		f.previousTime = info.ModTime()
-		f.previous, err = os.ReadFile(path)
-	}
-	if err != nil {
-		return f, fmt.Errorf("cannot read %q: %w", path, err)
-	}
-	return f, nil
-}
-
-// hasChanges reports whether a file gets another content.
-func (s *stagedConfig) hasChanges() bool {
-	return slices.ContainsFunc(s.files, func(f stagedFile) bool { return !bytes.Equal(f.previous, f.content) })
-}
-
-// write replaces all files. On an error, restore brings the old ones back.
-func (s *stagedConfig) write(at time.Time) error {
-	for _, f := range s.files {
-		if err := files.ReplaceText(f.path, 0o640, at, string(f.content)); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// restore brings the previous content of all files back.
-func (s *stagedConfig) restore() error {
-	var errs []error
-	for _, f := range s.files {
-		errs = append(errs, files.ReplaceText(f.path, 0o640, f.previousTime, string(f.previous)))
-	}
-	return errors.Join(errs...)
 }
 
 // configVersion identifies a configuration: a short hash of all settings that
@@ -307,13 +258,9 @@ func writeTemporaryFile(path string, text []byte) (string, error) {
 	return f.Name(), nil
 }
 
-// stagedLocked returns the prepared configuration with this ID. The caller
-// holds r.mu.
-func (r *reloader) stagedLocked(id string) (*stagedConfig, error) {
-	if r.staged == nil || r.staged.id != id || time.Now().After(r.staged.expires) {
-		return nil, admin.ErrNotPrepared
-	}
-	return r.staged, nil
+// is reports whether s has this ID, and can still be used. s may be nil.
+func (s *stagedConfig) is(id string) bool {
+	return s != nil && s.id == id && !time.Now().After(s.expires)
 }
 
 // commitConfig writes the prepared files and loads them. On an error, the files
@@ -321,43 +268,25 @@ func (r *reloader) stagedLocked(id string) (*stagedConfig, error) {
 func (r *reloader) commitConfig(o admin.ApplyStepRequest) (admin.PreparedConfig, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	st, err := r.stagedLocked(o.ID)
-	if err != nil {
-		return admin.PreparedConfig{}, err
-	}
-	old := r.current.Load()
+	st, old := r.staged, r.current.Load()
 	p := admin.PreparedConfig{ID: o.ID, CurrentVersion: configVersion(old), NewVersion: configVersion(old), CurrentEpoch: configEpoch(old)}
-	if st.committed {
+	if r.committed.is(o.ID) {
 		return p, nil // done already
+	} else if !st.is(o.ID) {
+		return admin.PreparedConfig{}, admin.ErrNotPrepared
 	}
 	at, err := epochTime(o.Epoch)
 	if err = cmp.Or(r.checkNoUpgrade(), err); err != nil {
 		return p, err
 	}
-	for i, f := range st.files { // they may have changed since
-		if f.isNew {
-			continue
-		}
-		if st.files[i], err = newStagedFile(f.path, string(f.content)); err != nil {
-			return p, err
-		}
+	st.leftKeys, st.writtenAt, st.hash = r.tenants.revoked.Left(), r.tenants.current().writtenAt, r.tenants.current().hash
+	if err := st.write(at, !r.isAnybodyAway()); err != nil { // one that is away could come back, and apply its own files
+		return p, err
 	}
-	for path, edits := range st.edits {
-		if order.ReadEdits(path) != edits {
-			return p, fmt.Errorf("a command has changed %s meanwhile; try again", path)
-		}
-	}
-	st.leftKeys, st.writtenAt = r.tenants.revoked.Left(), r.tenants.current().writtenAt
-	if err = st.write(at); err == nil {
-		err = r.reloadLocked(admin.Requester{}, "apply")
-	}
-	if err != nil {
+	if err := r.reloadLocked(admin.Requester{}, "apply"); err != nil {
 		return p, errors.Join(err, st.restore())
 	}
-	if !r.isAnybodyAway() { // it could come back, and apply its own files
-		st.keepEdits(false)
-	}
-	st.committed, st.expires = true, time.Now().Add(stagedConfigLifetime)
+	r.staged, r.committed, st.expires = nil, st, time.Now().Add(rollbackTime)
 	p.Changed, p.NewVersion = st.hasChanges(), configVersion(r.current.Load())
 	p.CurrentEpoch = configEpoch(r.current.Load())
 	return p, nil
@@ -368,22 +297,23 @@ func (r *reloader) commitConfig(o admin.ApplyStepRequest) (admin.PreparedConfig,
 func (r *reloader) rollbackConfig(id string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	st, err := r.stagedLocked(id)
-	if err != nil {
-		return err
-	}
-	defer func() { r.staged = nil }()
-	if !st.committed {
+	st := r.committed
+	if r.staged.is(id) {
+		r.staged = nil
 		return nil
+	} else if !st.is(id) {
+		return admin.ErrNotPrepared
 	}
+	defer func() { r.committed = nil }()
 	if err := st.restore(); err != nil {
 		return err
 	}
-	st.keepEdits(true)
 	if err := r.reloadLocked(admin.Requester{}, causeRollback); err != nil {
 		return err
 	}
-	r.tenants.revoked.RestoreLeft(st.leftKeys) // no tenant has left or come
-	r.tenants.noteLeftKeys(r.current.Load(), nil, r.tenants.current().list)
+	if r.tenants.current().hash == st.hash { // no tenant has left or come
+		r.tenants.revoked.RestoreLeft(st.leftKeys)
+		r.tenants.noteLeftKeys(r.current.Load(), nil, r.tenants.current().list)
+	}
 	return nil
 }

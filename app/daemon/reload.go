@@ -29,6 +29,7 @@ type change struct {
 	careful   bool             // refuse a large change, because no operator has requested this one
 	undoes    bool             // next was in use a moment ago, so what it lacks is no mistake
 	writtenAt int64            // with undoes, that of the tenants file then
+	hash      string           // likewise
 	directory *tenantDirectory // of next
 	routing   balancer.Config  // of next
 }
@@ -50,9 +51,10 @@ type reloader struct {
 	currentHash atomic.Pointer[configHash] // see configHashes
 	lastResult  atomic.Pointer[admin.Reload]
 
-	mu     sync.Mutex    // one reload at a time; guards staged, files and refusedFiles
-	staged *stagedConfig // nil: none
-	files  *files.Watcher
+	mu        sync.Mutex    // one reload at a time; guards staged, committed, files and refusedFiles
+	staged    *stagedConfig // nil: none
+	committed *stagedConfig // the last one, which a later preparation must not keep from its rollback; nil: none
+	files     *files.Watcher
 	// refusedFiles has the files that the last refused configuration names. If one
 	// of them changes or appears, the configuration can be valid.
 	refusedFiles []string
@@ -196,7 +198,7 @@ func (r *reloader) applyLocked(cause string) (err error) {
 	r.files.Add(next.AllFiles())
 	c := &change{old: old, next: next, careful: cause == causeFileChanged && !old.ApplyLargeChanges, undoes: cause == causeRollback}
 	if c.undoes {
-		c.writtenAt = r.staged.writtenAt
+		c.writtenAt, c.hash = r.committed.writtenAt, r.committed.hash
 	}
 	if err := r.changeLocked(c, true); err != nil {
 		r.keepFollowingFileLocked(c, err)

@@ -145,7 +145,7 @@ func (t *tenantComponent) prepareChange(c *change) (commit, abort func(), err er
 	if c.directory, err = t.prepare(c.next); err != nil {
 		return nil, nil, err
 	}
-	if u := c.directory; c.undoes && u.list != nil { // as a new file, it would bring deleted tenants back
+	if u := c.directory; c.undoes && u.list != nil && u.hash == c.hash { // as a new file, it would bring deleted tenants back
 		u.writtenAt = c.writtenAt
 		u.list.SetWrittenAt(u.writtenAt)
 	}

@@ -1,0 +1,134 @@
+package daemon
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"jetway/app/config"
+	"jetway/app/order"
+	"jetway/internal/files"
+)
+
+// This file replaces the files of an apply, and brings them back. Neither step undoes what others have written meanwhile.
+
+// stagedFile is the new content of a file.
+type stagedFile struct {
+	path         string
+	content      []byte
+	previous     []byte    // previous content
+	previousTime time.Time // modification time of previous
+	isNew        bool      // it does not exist yet
+}
+
+// newStagedFile reads the current content of a file.
+func newStagedFile(path, text string) (f stagedFile, err error) {
+	f = stagedFile{path: path, content: []byte(text)}
+	if err := config.CheckRegular(path); err != nil {
+		return f, fmt.Errorf("%s %w", path, err)
+	}
+	info, err := os.Stat(path)
+	if err == nil {
+		f.previousTime = info.ModTime()
+		f.previous, err = os.ReadFile(path)
+	}
+	if err != nil {
+		return f, fmt.Errorf("cannot read %q: %w", path, err)
+	}
+	return f, nil
+}
+
+func (f stagedFile) changes() bool { return !bytes.Equal(f.previous, f.content) }
+
+// look reports whether the file has the new content now, or one that somebody else has written.
+func (f stagedFile) look() (isWritten, isEdited bool, err error) {
+	if _, err := os.Stat(f.path); f.isNew && errors.Is(err, fs.ErrNotExist) {
+		return false, false, nil
+	}
+	now, err := newStagedFile(f.path, "")
+	isWritten = bytes.Equal(now.previous, f.content)
+	return isWritten, !isWritten && !bytes.Equal(now.previous, f.previous), err
+}
+
+// hasChanges reports whether a file gets another content.
+func (s *stagedConfig) hasChanges() bool { return slices.ContainsFunc(s.files, stagedFile.changes) }
+
+// editWait is how long a step waits for a command that edits one of its files.
+const editWait = 10 * time.Second
+
+// lockFolders keeps commands such as "jetway tenants add" from the files. A reload can need these locks.
+func (s *stagedConfig) lockFolders() (unlock func(), err error) {
+	var dirs []string
+	for _, f := range s.files {
+		dirs = append(dirs, filepath.Dir(f.path))
+	}
+	if unlock, err = files.LockFolders(editWait, dirs...); err != nil && !errors.Is(err, files.ErrLocked) {
+		return func() {}, nil // on a file system without locks, those commands fail
+	}
+	return unlock, err
+}
+
+// write replaces all files, or none. forgetsEdits says that all load balancers get them.
+func (s *stagedConfig) write(at time.Time, forgetsEdits bool) error {
+	unlock, err := s.lockFolders()
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	for path, edits := range s.edits {
+		if order.ReadEdits(path) != edits {
+			return fmt.Errorf("a command has changed %s meanwhile; try again", path)
+		}
+	}
+	for _, f := range s.files {
+		if _, isEdited, err := f.look(); err != nil {
+			return err
+		} else if isEdited {
+			return fmt.Errorf("%s has changed meanwhile; try again", f.path)
+		}
+	}
+	for _, f := range s.files {
+		if err := files.ReplaceText(f.path, 0o640, at, string(f.content)); err != nil {
+			return errors.Join(err, s.restoreLocked())
+		}
+	}
+	if forgetsEdits {
+		s.forgetEdits()
+	}
+	return nil
+}
+
+// restore undoes write. If that would undo a later change too, it changes nothing.
+func (s *stagedConfig) restore() error {
+	unlock, err := s.lockFolders()
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	return s.restoreLocked()
+}
+
+func (s *stagedConfig) restoreLocked() error {
+	var written []stagedFile
+	for _, f := range s.files {
+		switch isWritten, isEdited, err := f.look(); {
+		case err != nil:
+			return err
+		case isWritten:
+			written = append(written, f)
+		case isEdited && f.changes():
+			return fmt.Errorf("%s has changed again, and a rollback would undo that; apply the files that you want", f.path)
+		}
+	}
+	var errs []error
+	for _, f := range written {
+		errs = append(errs, files.ReplaceText(f.path, 0o640, f.previousTime, string(f.previous)))
+	}
+	s.restoreEdits()
+	return errors.Join(errs...)
+}

@@ -1,0 +1,95 @@
+package daemon
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"jetway/app/admin"
+	"jetway/app/order"
+	"jetway/internal/files"
+)
+
+// TestApplyKeepsLaterChanges: neither a commit nor a rollback undoes what has been written since the step before.
+func TestApplyKeepsLaterChanges(t *testing.T) {
+	const old, applied, edited = "acme.com,7\n", "acme.com,7\nb.com,8\n", "acme.com,7\nc.com,9\n"
+	f := func(tenants string, isCommitted bool, wantErr string) {
+		t.Helper()
+		r := newReloadFixture(t)
+		path := filepath.Join(filepath.Dir(r.path), "tenants.csv")
+		r.tenants.current().writtenAt = 1234
+		order.NoteEdit(path, order.Edit{Command: "first"})
+		p, err := r.prepareConfig(admin.ConfigFile{Text: reloadConf + "# new\n", TenantsText: tenants})
+		step := func() error { _, err := r.commitConfig(admin.ApplyStepRequest{ID: p.ID}); return err }
+		if err == nil && isCommitted {
+			err, step = step(), func() error { return r.rollbackConfig(p.ID) }
+			order.NoteEdit(path, order.Edit{Command: "second"})
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.write("tenants.csv", edited)
+		if err = step(); !strings.Contains(fmt.Sprint(err), wantErr) {
+			t.Errorf("%v, want %q", err, wantErr)
+		}
+		if now, _ := os.ReadFile(path); string(now) != edited {
+			t.Errorf("the tenants are %q", now)
+		}
+		if now, _ := os.ReadFile(r.path); (string(now) == reloadConf) != (err == nil || !isCommitted) {
+			t.Errorf("after %v, the configuration is %q", err, now)
+		}
+		if edits := order.ReadEdits(path).List(); err == nil && (len(edits) != 2 || r.tenants.current().writtenAt == 1234) {
+			t.Errorf("after the rollback, the file is from %d, and has the edits %v", r.tenants.current().writtenAt, edits)
+		}
+	}
+	f(applied, false, "has changed meanwhile")
+	f(applied, true, "a rollback would undo that")
+	f(old, true, "<nil>")
+}
+
+// TestApplyWaitsForCommand: a command that has read a file would write its old content over the applied one.
+func TestApplyWaitsForCommand(t *testing.T) {
+	r := newReloadFixture(t)
+	p, err := r.prepareConfig(admin.ConfigFile{Text: reloadConf, TenantsText: "acme.com,8\n"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	unlock, err := files.LockFolders(0, filepath.Dir(r.path))
+	if err != nil {
+		t.Fatal(err)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		if _, err := r.commitConfig(admin.ApplyStepRequest{ID: p.ID}); !strings.Contains(fmt.Sprint(err), "another command is changing") {
+			t.Errorf("during a command: %v", err)
+		}
+	})
+	unlock()
+	if _, err := r.commitConfig(admin.ApplyStepRequest{ID: p.ID}); err != nil {
+		t.Errorf("after it: %v", err)
+	}
+}
+
+// TestLateRollback: a commit can be rolled back after the wait for a silent peer, and after the dry run of another operator.
+func TestLateRollback(t *testing.T) {
+	r := newReloadFixture(t)
+	prepare := func() admin.PreparedConfig {
+		p, err := r.prepareConfig(admin.ConfigFile{Text: reloadConf, TenantsText: "acme.com,8\n"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return p
+	}
+	p := prepare()
+	if _, err := r.commitConfig(admin.ApplyStepRequest{ID: p.ID}); err != nil {
+		t.Fatal(err)
+	}
+	r.committed.expires = r.committed.expires.Add(-2 * time.Minute)
+	if err := errors.Join(r.rollbackConfig(prepare().ID), r.rollbackConfig(p.ID)); err != nil || configVersion(r.current.Load()) != p.CurrentVersion {
+		t.Errorf("not rolled back: %v", err)
+	}
+}
