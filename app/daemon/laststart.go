@@ -13,17 +13,18 @@ import (
 )
 
 // save copies the configuration in use to the folder for state, unless it has done
-// so already. stopping says that an operator has told this process to stop.
+// so already. After an error, a later call tries again. stopping says that an operator has told this process to stop.
 func (r *reloader) save(stopping bool) {
 	r.saving.Lock()
 	defer r.saving.Unlock()
-	cfg := r.current.Load()
-	if cfg.StateDir == "" || cfg == r.saved && !stopping {
+	cfg, began, failedBefore := r.current.Load(), time.Now(), !r.saveAgainAt.IsZero()
+	isDue := failedBefore && !began.Before(r.saveAgainAt) && !r.isUpgrading() // the next process saves its own
+	if cfg.StateDir == "" || cfg == r.saved && !stopping && !isDue {
 		return
 	}
 	r.stopping = r.stopping || stopping
 	var err error
-	if cfg != r.saved {
+	if cfg != r.saved || failedBefore {
 		if err = cfg.SaveCopy(); err == nil && r.tenants != nil {
 			err = r.tenants.current().saveWrittenAt(cfg.StateDir)
 		}
@@ -31,12 +32,18 @@ func (r *reloader) save(stopping bool) {
 	if err == nil {
 		err = files.ReplaceText(filepath.Join(cfg.StateDir, lastStart), 0o600, time.Time{}, startRecord(cfg.File, r.stopping))
 	}
-	if err != nil {
-		config.RemoveSaved(cfg.StateDir) // an older copy would undo changes after a crash
+	if r.saved, r.saveAgainAt = cfg, (time.Time{}); err == nil {
+		return
+	}
+	config.RemoveSaved(cfg.StateDir)                                                       // an older copy would undo changes after a crash
+	r.saveAgainAt = time.Now().Add(max(saveAgainPause, savePauseFactor*time.Since(began))) // a large file must not keep the disk full
+	if !failedBefore {
 		r.log.Warn().Err(err).Msg("cannot save a copy of the configuration; after a crash or reboot Jetway applies any valid change of the file")
 	}
-	r.saved = cfg
 }
+
+// saveAgainPause is the least time between two attempts to save a configuration.
+const saveAgainPause = 5 * time.Second
 
 // lastStart is the name of the file that has the startRecord of the last process.
 const lastStart = "last-start"

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -116,6 +117,33 @@ func TestCrashAfterReload(t *testing.T) {
 	if got, problem, err := LoadConfigOrSaved(r.path); problem != nil || err != nil || configVersion(got) != configVersion(r.current.Load()) {
 		t.Errorf("the next start has another configuration: %v, %v", problem, err)
 	}
+}
+
+// TestCopyAfterFullDisk: without the copy, a start would accept a file that ends orders, and fail with an invalid one.
+func TestCopyAfterFullDisk(t *testing.T) {
+	f := func(stopping, isUpgrading bool) {
+		t.Helper()
+		t.Setenv("STATE_DIRECTORY", t.TempDir())
+		r := newReloadFixture(t)
+		cfg := r.current.Load()
+		synctest.Test(t, func(t *testing.T) {
+			err := os.WriteFile(cfg.StateDir, nil, 0o600) // nothing can be written there
+			r.save(false)
+			if err := errors.Join(err, os.Remove(cfg.StateDir), os.Mkdir(cfg.StateDir, 0o700)); err != nil {
+				t.Fatal(err)
+			}
+			if r.isUpgrading = func() bool { return isUpgrading }; !stopping {
+				time.Sleep(time.Minute)
+			}
+			r.save(stopping)
+		})
+		if cfg.IsSaved() == isUpgrading {
+			t.Errorf("stopping %v, upgrading %v: saved %v", stopping, isUpgrading, cfg.IsSaved())
+		}
+	}
+	f(false, false)
+	f(true, false)
+	f(false, true)
 }
 
 // TestDowngradeWithoutState: it must not report success for a folder that no load balancer has used.

@@ -59,9 +59,10 @@ type reloader struct {
 	// of them changes or appears, the configuration can be valid.
 	refusedFiles []string
 
-	saving   sync.Mutex     // guards all below
-	saved    *config.Config // the copy in the folder for state
-	stopping bool           // an operator has told this process to stop
+	saving      sync.Mutex     // guards all below
+	saved       *config.Config // the copy in the folder for state
+	saveAgainAt time.Time      // zero: the last save has worked
+	stopping    bool           // an operator has told this process to stop
 }
 
 // newReloader returns a reloader. cfg is already loaded; files has the state of
