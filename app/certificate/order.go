@@ -254,8 +254,9 @@ func (m *Manager) obtain(ctx context.Context, a *authority, host string) error {
 	if err != nil {
 		return fmt.Errorf("cannot use the certificate of the authority: %w", err)
 	}
-	if i := now.Issued; wasComplete && i != nil && (next.der == i.der || next.notBefore.Before(i.notBefore)) {
-		// A peer that was cut off has brought back an old order. Its certificate can be revoked.
+	if i := now.Issued; wasComplete && i != nil && !next.notBefore.After(i.notBefore) {
+		// A peer that was cut off has brought back an old order. Its certificate can be revoked. Some authorities let all
+		// certificates of a day begin at midnight, so in doubt Jetway orders another one.
 		m.store.update(host, func(r *record) { r.Order = nil })
 		return errDoneElsewhere
 	}

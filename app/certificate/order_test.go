@@ -231,5 +231,6 @@ func TestSpentOrder(t *testing.T) {
 	other := issue(t, "a.de", 90)
 	f("the same certificate", func(*issued) {}, false)
 	f("an earlier one", func(i *issued) { i.der, i.notBefore = other.der, i.notBefore.Add(time.Hour) }, false)
+	f("one that begins at the same time", func(i *issued) { i.der = other.der }, false)
 	f("a later one", func(i *issued) { i.der, i.notBefore = other.der, i.notBefore.Add(-time.Hour) }, true)
 }
