@@ -314,3 +314,15 @@ func TestLoginDomainGetsNoClaims(t *testing.T) {
 		s.want("GET files.test/\n"+claim+": ann", "status 401")
 	}
 }
+
+// TestLoginGetsNoOtherTenant: a trusted proxy can pass on the client's headers. Members get them only without a tenant.
+func TestLoginGetsNoOtherTenant(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{balancer: "trusted_proxies: [127.0.0.1],", services: `app: {hosts: ["*.app.test", app.test], domains: {web: {}}, forward_auth: {url: LOGIN, headers: [X-Seen]}}`,
+		login: func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("X-Seen", "<"+r.Header.Get("X-Tenant-Name")+r.Header.Get("X-Tenant-Id")+">")
+		}})
+	s.want("GET acme.app.test/\nX-Tenant-Name: bolt\nX-Tenant-Id: 2", "X-Seen: <>", "X-Tenant-Name: acme")
+	s.want("GET acme.app.test/\nX-Tenant-Name: acme", "X-Seen: <acme>")
+	s.want("GET app.test/\nX-Tenant-Name: bolt\nX-Tenant-Id: 2", "X-Seen: <bolt2>")
+}

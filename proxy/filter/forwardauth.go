@@ -310,7 +310,9 @@ func (a *forwardAuth) describe(h *fasthttp.RequestHeader, x *Exchange, named str
 	h.DisableSpecialHeader() // cookies stay as they are
 	h.Add("Host", cmp.Or(a.service.host, string(r.RawHost)))
 	for i := range r.Fields {
-		if f := &r.Fields[i]; !f.Drop && a.passesOn(x, f.Name) || f.IsProxyLogin() {
+		f := &r.Fields[i]
+		isOfOtherTenant := f.IsAboutTenant() && named != "" && !bytes.EqualFold(f.Value, []byte(named)) // a trusted proxy can have it from its client
+		if !f.Drop && !isOfOtherTenant && a.passesOn(x, f.Name) || f.IsProxyLogin() {
 			h.AddBytesKV(f.Name, x.withoutRoutes(f))
 		}
 	}

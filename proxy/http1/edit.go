@@ -61,6 +61,9 @@ func (f *Field) IsProxyLogin() bool {
 	return f.kind == kindAlwaysDropped && EqualFold(f.Name, "proxy-authorization")
 }
 
+// IsAboutTenant reports whether the header of a request is one in which members get the name or ID of their tenant.
+func (f *Field) IsAboutTenant() bool { return f.kind == kindTenant }
+
 // AddLine adds a header that Jetway has written, as "Name: value" with its CRLF.
 func (h *Response) AddLine(line []byte) {
 	name, value, _ := bytes.Cut(line[:len(line)-2], []byte(": "))
