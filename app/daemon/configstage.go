@@ -303,6 +303,8 @@ func (r *reloader) rollbackConfig(id string) error {
 		return nil
 	} else if !st.is(id) {
 		return admin.ErrNotPrepared
+	} else if err := r.checkNoUpgrade(); err != nil {
+		return err
 	}
 	defer func() { r.committed = nil }()
 	if err := st.restore(); err != nil {

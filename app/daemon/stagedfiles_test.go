@@ -74,7 +74,8 @@ func TestApplyWaitsForCommand(t *testing.T) {
 	}
 }
 
-// TestLateRollback: a commit can be rolled back after the wait for a silent peer, and after the dry run of another operator.
+// TestLateRollback: a commit can be rolled back after the wait for a silent peer, and after the dry run of another operator,
+// but not during an upgrade.
 func TestLateRollback(t *testing.T) {
 	r := newReloadFixture(t)
 	prepare := func() admin.PreparedConfig {
@@ -88,6 +89,11 @@ func TestLateRollback(t *testing.T) {
 	if _, err := r.commitConfig(admin.ApplyStepRequest{ID: p.ID}); err != nil {
 		t.Fatal(err)
 	}
+	r.isUpgrading = func() bool { return true }
+	if err := r.rollbackConfig(p.ID); err == nil {
+		t.Fatal("a rollback is confirmed that the next process does not know")
+	}
+	r.isUpgrading = func() bool { return false }
 	r.committed.expires = r.committed.expires.Add(-2 * time.Minute)
 	if err := errors.Join(r.rollbackConfig(prepare().ID), r.rollbackConfig(p.ID)); err != nil || configVersion(r.current.Load()) != p.CurrentVersion {
 		t.Errorf("not rolled back: %v", err)
