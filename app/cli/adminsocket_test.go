@@ -65,3 +65,33 @@ func TestDistrustedSocket(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+// TestInvalidFileMeansNoOtherJetway: if the file does not say where its Jetway is, a command does not take
+// the one at the default address for it.
+func TestInvalidFileMeansNoOtherJetway(t *testing.T) {
+	dir := t.TempDir()
+	t.Chdir(dir)
+	t.Setenv("RUNTIME_DIRECTORY", dir)
+	l, err := net.Listen("unix", filepath.Join(dir, "jetway-lb1.sock"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var orders atomic.Int64
+	s := http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method != http.MethodGet {
+			orders.Add(1)
+		}
+		json.NewEncoder(w).Encode(admin.Version{Name: "lb1", AdminAddress: admin.DefaultAddress, ConfigFile: "/other/loadbalancer.conf"})
+	})}
+	go s.Serve(l)
+	defer s.Close()
+	for _, text := range []string{`loadbalancer: {admin: {listen: "127.0.0.1:1"}}`, `loadbalancer: {admin: {address: "127.0.0.1:1"}`} {
+		if err := os.WriteFile("loadbalancer.conf", []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		var out, errs strings.Builder
+		if code := execute([]string{"maintenance", "on", "shop"}, &out, &errs); code != 1 || orders.Load() != 0 || !strings.Contains(errs.String(), "/other/loadbalancer.conf") {
+			t.Errorf("%s: exit code %d, %d orders: %s", text, code, orders.Load(), &errs)
+		}
+	}
+}

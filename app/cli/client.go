@@ -145,6 +145,7 @@ func (cl *client) setUp(stderr io.Writer) error {
 			return fmt.Errorf("cannot find the Jetway that uses %q: %w", cl.file, fs.ErrNotExist)
 		case cl.fileGiven || !errors.Is(err, fs.ErrNotExist): // Jetway may still run with the previous configuration
 			cl.addressSource, fileErr = "the default address", err
+			cl.fileToCheck = cl.fileGiven || !errors.Is(err, fs.ErrPermission) // the address is a guess, and can be that of another Jetway
 		default:
 			want.any = true
 		}
@@ -260,8 +261,8 @@ func (cl *client) requestOnce(ctx context.Context, method, path string, body any
 	return resp.StatusCode, text, nil
 }
 
-// do sends a request with the token. With -c, it refuses to use a Jetway that
-// runs with another file.
+// do sends a request with the token. With -c, or if the admin address of the file is
+// invalid, it refuses to use a Jetway that runs with another file.
 func (cl *client) do(req *http.Request) (*http.Response, error) {
 	if cl.fileToCheck {
 		cl.fileToCheck = false
@@ -282,7 +283,7 @@ func (cl *client) do(req *http.Request) (*http.Response, error) {
 }
 
 // checkFile returns an error if the Jetway at the address uses another file than
-// the one of -c. Several configurations can have the same admin address.
+// that of the command. Several configurations can have the same admin address.
 func (cl *client) checkFile(ctx context.Context) error {
 	status, body, err := cl.request(ctx, http.MethodGet, "/version", nil)
 	if err != nil || status == http.StatusUnauthorized { // then the API allows no change either
