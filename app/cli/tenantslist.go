@@ -109,6 +109,9 @@ func listTenants(c *cobra.Command, cl *client) ([]order.TenantRow, error) {
 	}
 	cfg, err := config.Load(cl.file)
 	if err != nil {
+		if usesStore(cl.file) && cl.isRunning(c) { // with its previous configuration
+			return cl.listedTenants(c)
+		}
 		return nil, err
 	}
 	switch d := &cfg.Tenants.Directory; {
