@@ -230,9 +230,9 @@ func printScaling(w io.Writer, v *admin.AutoscaleList) error {
 		return err
 	}
 	fmt.Fprintln(w)
-	t = newTable(w, "TIME", "DOMAIN", "SUB-DOMAIN", "DESIRED", "RESULT", "FORMULA")
+	t = newTable(w, "TIME", "DOMAIN", "SUB-DOMAIN", "DESIRED", "RESULT", "FORMULA", "REASON")
 	for _, d := range v.Decisions[:min(len(v.Decisions), 20)] {
-		t.row(d.Time.Local().Format(time.TimeOnly), d.Domain, d.SubDomain, d.Desired, d.Result, d.Formula)
+		t.row(d.Time.Local().Format(time.TimeOnly), d.Domain, d.SubDomain, d.Desired, d.Result, d.Formula, d.Reason)
 	}
 	return t.flush()
 }
