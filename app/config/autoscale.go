@@ -48,6 +48,12 @@ func (d *decoder) checkScaling(e *clusterScaling) {
 	if k := e.Driver.Kubernetes; k != nil {
 		d.readKubeconfig(&k.Access)
 	}
+	if x := e.Driver.Exec; x != nil {
+		x.ConfigDir = d.dir
+	}
+	if p := e.Driver.Process; p != nil {
+		p.ConfigDir = d.dir
+	}
 	if w := e.Driver.Webhook; w != nil && w.Secret != "" && w.SecretFile != "" {
 		d.problem(d.at(&w.SecretFile), "secret and secret_file are both given", "one of them")
 	}

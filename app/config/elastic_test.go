@@ -3,11 +3,17 @@ package config
 import (
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"reflect"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/rs/zerolog"
+
+	"jetway/app/autoscale/driver"
 	"jetway/test/harness"
 )
 
@@ -113,4 +119,32 @@ func TestElasticMalformed(t *testing.T) {
 	f("AUTOSCALE", "driver: {aws: |{region: eu-central-1}}", `"group"`, "")
 	f("AUTOSCALE", "driver: |{aws: {group: web}}", "uses driver aws, but membership.aws is missing", "membership.aws")
 	f("AUTOSCALE", "panic_window: 2m\n      driver: |{exec: {start: [a], stop: [b]}}", "panic_window 2m0s of a/worker is longer than stable_window 1m0s", "panic_window up to the stable_window")
+}
+
+// TestProgramsBesideTheFile: the drivers find ./start beside the configuration, wherever Jetway runs.
+func TestProgramsBesideTheFile(t *testing.T) {
+	for _, setting := range []string{"exec: {start: [./start], stop: [./start]}", "process: {command: [./start]}"} {
+		if strings.HasPrefix(setting, "process") && runtime.GOOS != "linux" {
+			continue
+		}
+		dir := t.TempDir()
+		if err := os.Symlink("/bin/sh", filepath.Join(dir, "start")); err != nil {
+			t.Fatal(err)
+		}
+		setting = strings.ReplaceAll(setting, "./start", `./start, -c, ":"`)
+		c, err := Parse(filepath.Join(dir, "loadbalancer.conf"), []byte(strings.Replace(elasticFile, "#AUTOSCALE", "driver: {"+setting+"}", 1)), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		cluster := c.Autoscale.Clusters[0]
+		d, err := driver.NewFactory("", nil, zerolog.Nop()).NewDriver(cluster.Settings.Driver)
+		if err != nil {
+			t.Fatal(err)
+		}
+		order := driver.NewOrder(cluster.Key, driver.ActionStart, 1)
+		order.Count = 1
+		if _, err := d.Start(t.Context(), order); err != nil {
+			t.Errorf("%s: %v", setting, err)
+		}
+	}
 }

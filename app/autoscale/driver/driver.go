@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"time"
@@ -129,7 +130,8 @@ type Instance struct {
 type Config struct {
 	// an Auto Scaling group of AWS; its instances must be in [membership.aws](membership.md#aws)
 	AWS *AWSConfig `key:"aws"`
-	// commands; they get the order as JSON on standard input and in environment variables JETWAY_*
+	// commands; they get the order as JSON on standard input and in environment variables JETWAY_*; a program such as `./start` runs in the
+	// directory of this file
 	Exec *ExecConfig `key:"exec"`
 	// the pods of a Deployment, see [Kubernetes](kubernetes.md#start-and-stop-pods-by-load)
 	Kubernetes *KubernetesConfig `key:"kubernetes"`
@@ -153,8 +155,9 @@ type ExecConfig struct {
 	// program and arguments that list the running members; empty: there is no such command
 	List []string `key:"list"`
 	// for one command
-	Timeout  time.Duration    `key:"timeout" default:"30s" min:"1ms"`
-	Settings command.Settings `key:",inline"`
+	Timeout   time.Duration    `key:"timeout" default:"30s" min:"1ms"`
+	Settings  command.Settings `key:",inline"`
+	ConfigDir string           // see workingDir
 }
 
 // WebhookConfig configures the driver "webhook", which posts orders to an HTTP
@@ -179,13 +182,23 @@ type WebhookConfig struct {
 type ProcessConfig struct {
 	// program and arguments; `{id}`, `{port}`, `{domain}`, `{sub_domain}` and `{order}` are replaced
 	Command []string `key:"command,required"`
-	// working directory; empty: that of Jetway
+	// working directory; empty: that of this file for a program such as `./start`, otherwise that of Jetway
 	Directory string `key:"directory" is:"directory"`
 	// ports for `{port}`, such as 9800-9899
 	Ports PortRange `key:"ports,optional" is:"ports"`
 	// time between SIGTERM and SIGKILL
-	StopWait time.Duration    `key:"stop_wait" default:"10s" min:"1ms"`
-	Settings command.Settings `key:",inline"`
+	StopWait  time.Duration    `key:"stop_wait" default:"10s" min:"1ms"`
+	Settings  command.Settings `key:",inline"`
+	ConfigDir string           // see workingDir
+}
+
+// workingDir returns the directory in which a program runs; empty: that of Jetway. A relative path starts at
+// the configuration, like all file names. Other programs do not run there, because their user may not have access.
+func workingDir(program, configDir string) string {
+	if filepath.IsAbs(program) || filepath.Base(program) == program {
+		return ""
+	}
+	return configDir
 }
 
 // PortRange is a range of ports, including both ends. The zero value is none.

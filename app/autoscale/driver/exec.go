@@ -70,6 +70,7 @@ func (d *execDriver) run(ctx context.Context, argv []string, o Order) ([]byte, e
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 	stdout, stderr := &command.Output{Max: outputSizeMax}, &command.Output{Max: outputSizeMax}
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(append(input, '\n')), stdout, stderr
+	cmd.Dir = workingDir(argv[0], d.cfg.ConfigDir)
 	command.SetGroup(cmd)
 	if err := d.cfg.Settings.Apply(cmd, orderEnvironment(&o)...); err != nil {
 		return nil, err

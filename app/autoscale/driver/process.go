@@ -1,6 +1,7 @@
 package driver
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -208,7 +209,7 @@ func (t *processTable) spawn(cfg *ProcessConfig, c *child) (*exec.Cmd, error) {
 		argv[i] = replace.Replace(a)
 	}
 	cmd := exec.Command(argv[0], argv[1:]...)
-	cmd.Dir = cfg.Directory
+	cmd.Dir = cmp.Or(cfg.Directory, workingDir(argv[0], cfg.ConfigDir))
 	cmd.SysProcAttr = newSession()
 	err := cfg.Settings.Apply(cmd, c.environmentVariable(), "JETWAY_ORDER="+c.Order, "JETWAY_MEMBER="+c.Member,
 		"JETWAY_DOMAIN="+c.Domain, "JETWAY_SUB_DOMAIN="+c.SubDomain, "JETWAY_PORT="+strconv.Itoa(int(c.Port)))
