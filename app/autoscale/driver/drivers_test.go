@@ -330,3 +330,13 @@ func TestProcessDriverKnowsItsOwn(t *testing.T) {
 	}
 	harness.Eventually(t, "the process is gone", func() bool { return startTime(b.PID) == "" })
 }
+
+// TestOutputInBackground: a member that has kept the output of its start command gets a broken pipe, so the log warns.
+func TestOutputInBackground(t *testing.T) {
+	t.Parallel()
+	var log strings.Builder
+	d := &execDriver{ExecConfig{Start: []string{"/bin/sh", "-c", "while echo >&2; do sleep 0.1; done &"}, Timeout: harness.ClientTimeout}, zerolog.New(&log)}
+	if _, err := d.Start(t.Context(), startOrder(1, 1)); err != nil || !strings.Contains(log.String(), "redirect it") {
+		t.Errorf("%v: %s", err, &log)
+	}
+}

@@ -80,6 +80,9 @@ func (d *execDriver) run(ctx context.Context, argv []string, o Order) ([]byte, e
 	err = d.cfg.Settings.Explain(cmd.Run())
 	if errors.Is(err, exec.ErrWaitDelay) {
 		err = nil // the command succeeded and left a process in the background, as start scripts do
+		// To go on reading would only put the failure off until Jetway restarts.
+		d.log.Warn().Str("domain", o.Domain).Str("sub_domain", o.SubDomain).Str("order", o.ID).Str("command", argv[0]).
+			Msg("a process in the background still has the output of the scaling command, and fails when it writes there; redirect it, as in: app >app.log 2>&1 &")
 	}
 	e := d.log.Info()
 	if err != nil {
