@@ -340,3 +340,25 @@ func TestOutputInBackground(t *testing.T) {
 		t.Errorf("%v: %s", err, &log)
 	}
 }
+
+// TestLongList: a list can have as many instances as a cluster. Without its list, a cluster gets no orders.
+func TestLongList(t *testing.T) {
+	t.Parallel()
+	const instance = `{"order": "as.d/worker/3683463994530707", "member": "i-0123456789abcdef0"}`
+	list := `{"complete": true, "instances": [` + strings.Repeat(instance+",", 9_999) + instance + "]}"
+	file := filepath.Join(t.TempDir(), "list")
+	if err := os.WriteFile(file, []byte(list), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, list) }))
+	defer srv.Close()
+	webhook, err := newWebhook(WebhookConfig{URL: srv.URL, Timeout: harness.ClientTimeout, List: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, d := range []Driver{webhook, &execDriver{ExecConfig{List: []string{"cat", file}, Timeout: harness.ClientTimeout}, zerolog.Nop()}} {
+		if l, err := d.List(t.Context(), testKey()); err != nil || len(l.Instances) != 10_000 {
+			t.Errorf("%T: %d instances, %v", d, len(l.Instances), err)
+		}
+	}
+}

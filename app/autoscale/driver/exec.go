@@ -17,9 +17,12 @@ import (
 	"jetway/internal/command"
 )
 
-// outputSizeMax limits the stored output of a command and the body of a webhook
-// response.
-const outputSizeMax = 64 << 10
+const (
+	// outputSizeMax limits the stored output of a command and the body of a webhook
+	// response. A list can have 10,000 instances.
+	outputSizeMax = 8 << 20
+	errorSizeMax  = 64 << 10 // of the stored standard error
+)
 
 // exitCodeUnconfirmed is the exit code of a command that does not know whether
 // it has executed the order: EX_TEMPFAIL in sysexits.h.
@@ -68,7 +71,7 @@ func (d *execDriver) run(ctx context.Context, argv []string, o Order) ([]byte, e
 		return nil, fmt.Errorf("BUG: cannot encode the order as JSON: %w", err)
 	}
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
-	stdout, stderr := &command.Output{Max: outputSizeMax}, &command.Output{Max: outputSizeMax}
+	stdout, stderr := &command.Output{Max: outputSizeMax}, &command.Output{Max: errorSizeMax}
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(append(input, '\n')), stdout, stderr
 	cmd.Dir = workingDir(argv[0], d.cfg.ConfigDir)
 	command.SetGroup(cmd)
