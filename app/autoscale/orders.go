@@ -119,7 +119,7 @@ func (s *Scaler) addMembersLocked(c *cluster, now time.Time, n int, room *int) {
 	s.counts.StartsOrdered += uint64(allowed)
 	c.lastLogged = ""
 	s.recordDecisionLocked(c, newResult(decisionStart, "start %d", allowed), c.recommendation.Reason, st.Order.ID, zerolog.InfoLevel)
-	s.sendStartLocked(c, st)
+	s.sendStartLocked(c, st, false)
 }
 
 // nextSequence returns the number of the next order. It grows, and is made of the time and of random bits,
@@ -132,12 +132,12 @@ func (c *cluster) nextSequence(now time.Time) uint64 {
 
 // sendStartLocked sends a start order to the driver, for the first time or
 // again.
-func (s *Scaler) sendStartLocked(c *cluster, st *PendingStart) {
+func (s *Scaler) sendStartLocked(c *cluster, st *PendingStart, isRepeat bool) {
 	st.callInProgress = true
 	st.tries++
 	s.publishStateLocked()
 	order, d := st.Order, c.driver
-	order.MembersMax = c.settings.Max + len(c.saved.Stops)
+	order.MembersMax, order.IsRepeat = c.settings.Max+len(c.saved.Stops), isRepeat
 	s.queueDriverCallLocked(c, func(ctx context.Context) {
 		named, err := []string(nil), driver.ErrUnconfirmed // the result if the driver panics
 		defer func() { s.handleStartResult(c, order.ID, named, err) }()
@@ -244,7 +244,7 @@ func (s *Scaler) resendStartsLocked(c *cluster, now time.Time) {
 	for _, st := range c.saved.Starts {
 		if !st.Confirmed && !st.callInProgress && !now.Before(st.retryAt) && c.callsInProgress < driverCallsMax {
 			s.recordDecisionLocked(c, newResult(decisionStart, "start %d again", st.Order.Count), "the driver did not confirm the order; sending it again with the same id", st.Order.ID, zerolog.InfoLevel)
-			s.sendStartLocked(c, st)
+			s.sendStartLocked(c, st, true)
 		}
 	}
 }

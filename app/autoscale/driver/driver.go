@@ -88,7 +88,8 @@ type Order struct {
 	Members     []string `json:"members,omitempty"` // members of FailedStart, if the driver named them
 	Joined      []string `json:"joined,omitempty"`
 
-	MembersMax int `json:"-"` // that the cluster may have after a start, with those that are stopping; 0: not known
+	MembersMax int  `json:"-"` // that the cluster may have after a start, with those that are stopping; 0: not known
+	IsRepeat   bool `json:"-"` // the start may have been sent before
 }
 
 // Key returns the cluster that the order is for.

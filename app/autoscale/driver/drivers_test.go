@@ -17,6 +17,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -361,4 +362,33 @@ func TestLongList(t *testing.T) {
 			t.Errorf("%T: %d instances, %v", d, len(l.Instances), err)
 		}
 	}
+}
+
+// TestWebhookStillWorks: 409 for a repeated order means that the service still works on it, so members can start.
+func TestWebhookStillWorks(t *testing.T) {
+	f := func(isRepeat bool, want string, statuses ...int) {
+		t.Helper()
+		synctest.Test(t, func(t *testing.T) {
+			d := &webhookDriver{cfg: WebhookConfig{URL: "http://scaler.test"}, http: &http.Client{Transport: &statusList{statuses}}}
+			o := startOrder(1, 1)
+			o.IsRepeat = isRepeat
+			_, err := d.Start(t.Context(), o)
+			if have := fmt.Sprint(err == nil, errors.Is(err, ErrUnconfirmed)); have != want {
+				t.Errorf("%v: done and unconfirmed are %s, want %s: %v", statuses, have, want, err)
+			}
+		})
+	}
+	f(false, "false false", 409)
+	f(false, "true false", 504, 409, 200)
+	f(false, "false true", 504, 409, 409)
+	f(true, "false true", 409, 409, 409)
+}
+
+// statusList responds with one status after the other.
+type statusList struct{ next []int }
+
+func (s *statusList) RoundTrip(*http.Request) (*http.Response, error) {
+	status := s.next[0]
+	s.next = s.next[1:]
+	return &http.Response{StatusCode: status, Body: http.NoBody}, nil
 }

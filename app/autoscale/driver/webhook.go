@@ -94,6 +94,7 @@ func (d *webhookDriver) post(ctx context.Context, o Order) (out []byte, err erro
 		if try == webhookTries {
 			return nil, fmt.Errorf("%w: %w", err, ErrUnconfirmed)
 		}
+		o.IsRepeat = true
 		select {
 		case <-ctx.Done():
 			return nil, fmt.Errorf("%w: %w", err, ErrUnconfirmed)
@@ -134,6 +135,8 @@ func (d *webhookDriver) postOnce(ctx context.Context, o *Order, body []byte) (ou
 		return out, false, nil
 	case o.Action == ActionStop && (code == http.StatusNotFound || code == http.StatusGone):
 		return nil, false, nil // the member is already gone
+	case code == http.StatusConflict && o.IsRepeat: // the usual response while the first request with an Idempotency-Key still runs
+		return nil, true, fmt.Errorf("the webhook returned status %d for the repeated order", code)
 	case code >= 500 || code == http.StatusTooManyRequests || code == http.StatusRequestTimeout:
 		return nil, true, fmt.Errorf("the webhook returned status %d", code)
 	default:
