@@ -295,3 +295,30 @@ func TestRulesAllocateNothing(t *testing.T) {
 	}
 	requireNoAllocations(t, startRuled(t, filter.Config{Rules: manyRules(1000)}, echoMember(plainAnswer)))
 }
+
+// TestRulesSeeReplacedHeaders: a rule reads the headers that Jetway writes anew for members, in each spelling that Jetway follows.
+// Those about the client count only from a trusted proxy.
+func TestRulesSeeReplacedHeaders(t *testing.T) {
+	t.Parallel()
+	type is = filter.Match
+	type has = map[string]string
+	rules := filter.Rules{responding(is{Prefix: "/a", Headers: has{"upgrade": "websocket"}}, "rule"), responding(is{Prefix: "/b", Headers: has{"connection": "Upgrade"}}, "rule"),
+		responding(is{Prefix: "/c", HeaderRegexes: has{"upgrade": "^websocket$"}}, "rule"), responding(is{Prefix: "/d", Headers: has{"x-forwarded-proto": "http"}}, "rule"),
+		responding(is{Prefix: "/e", Headers: has{"x-forwarded-for": "10.0.0.1"}}, "rule")}
+	for i := range 10 { // so many have an index
+		rules = append(rules, responding(is{Prefix: "/a", Headers: has{"x-v": fmt.Sprint(i)}}, "other"))
+	}
+	p := startRuled(t, filter.Config{Rules: rules}, mirrorMember(""))
+	for _, path := range []string{"/a", "/b", "/c"} {
+		p.expect(t, "GET "+path, "!<rule>")
+		for _, headers := range []string{"Connection: Upgrade\nUpgrade: websocket", "Connection: keep-alive, upgrade\nUpgrade: WebSocket"} {
+			p.expect(t, "GET "+path+"\n"+headers+"\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\nSec-WebSocket-Version: 13", "<rule>")
+		}
+	}
+	p.expect(t, "GET /d\nX-Forwarded-Proto: http", "!<rule>")
+	cfg := *p.activeConfig.Load()
+	cfg.TrustedProxies = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
+	p.activeConfig.Store(&cfg)
+	p.expect(t, "GET /d\nX-Forwarded-Proto: http", "<rule>")
+	p.expect(t, "GET /e\nX-Forwarded-For: 10.0.0.1", "!<rule>")
+}

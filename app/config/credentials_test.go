@@ -105,6 +105,10 @@ func TestWarningsOfLogins(t *testing.T) {
 	f(`rules: [{path: /a, forward_auth: {url: "http://a.test", headers: [X-Mail]}}], balance: {hash: "header:X-Mail"}`, "balance lacks its key")
 	f(`forward_auth: {url: "http://a.test", headers: [Authorization]}, rules: [{headers_regex: {Authorization: Bearer}, cost: 1}]`, "")
 	f(password+`affinity: {mode: source, source: "header:X-User"}`, "affinity lacks its key")
+	f("rules: [{headers: {Upgrade: websocket}, respond: 403}]", "")
+	for _, name := range []string{"X-Forwarded-For", "X-Forwarded-Proto", "X-Real-IP", "Proxy-Authorization"} {
+		f("rules: [{headers: {"+name+": a}, respond: 403}]", "the rule can never match, because Jetway removes")
+	}
 	f(elastic+"min_app_instances: 0", "starts no member of web/worker")
 	f(elastic+"min_app_instances: 1", "")
 }

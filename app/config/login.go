@@ -43,7 +43,8 @@ func (d *decoder) checkLogins(c *Config, clusters []clusterAt) {
 	d.warnOfLateHeaders(c, clusters)
 }
 
-// warnOfLateHeaders warns of keys that read a header which only members get, because a login or Jetway sets it after routing.
+// warnOfLateHeaders warns of keys that read a header which only members get, because a login or Jetway sets it after routing,
+// or one that Jetway removes.
 func (d *decoder) warnOfLateHeaders(c *Config, clusters []clusterAt) {
 	ofService, ofPool := map[string][]string{}, map[balancer.ClusterID][]string{}
 	for i := range clusters {
@@ -70,6 +71,9 @@ func (d *decoder) warnOfLateHeaders(c *Config, clusters []clusterAt) {
 			r := &cl.settings.Rules[k]
 			for _, name := range slices.AppendSeq(slices.Collect(maps.Keys(r.Match.Headers)), maps.Keys(r.Match.HeaderRegexes)) {
 				warn(d.at(r), "the rule can never match", name)
+				if http1.IsHiddenFromRules(name, len(c.Proxy.TrustedProxies) > 0) {
+					d.warn(d.at(r), "the rule can never match, because Jetway removes the header "+quote(name), "another header; for addresses, allow_from")
+				}
 			}
 		}
 		if name, ok := strings.CutPrefix(cl.HashBy, "header:"); ok {

@@ -14,12 +14,16 @@ type condition struct {
 	regex       *pattern.Pattern // in place of value
 }
 
-func newConditions(exact, patterns map[string]string) (list []condition, err error) {
+func newConditions(exact, patterns map[string]string, ofHeaders bool) (list []condition, err error) {
 	for name, value := range exact {
 		list = append(list, condition{name: name, value: value})
 	}
 	for name, expr := range patterns {
-		regex, err := pattern.Compile("(?s)" + expr)
+		flags := "(?s)"
+		if ofHeaders && hasTokens(name) {
+			flags = "(?is)"
+		}
+		regex, err := pattern.Compile(flags + expr)
 		if err != nil {
 			return nil, err
 		}
@@ -33,6 +37,19 @@ func (c condition) accepts(value []byte) bool {
 		return c.regex.Match(value)
 	}
 	return string(value) == c.value
+}
+
+// hasTokens reports whether a header is a list of words in any case. Jetway follows each spelling, so a rule must know all.
+func hasTokens(name string) bool { return name == "upgrade" || name == "connection" }
+
+func (c condition) acceptsToken(list []byte) bool {
+	for token := range bytes.SplitSeq(list, []byte(",")) {
+		token, _, _ = bytes.Cut(token, []byte(";"))
+		if token = bytes.TrimSpace(token); c.accepts(token) || c.regex == nil && bytes.EqualFold(token, []byte(c.value)) {
+			return true
+		}
+	}
+	return false
 }
 
 // hasHeadersOf reports whether a request meets a rule's conditions for headers. Rules come before logins, so a header of a login is
@@ -60,8 +77,8 @@ func (x *Exchange) lacksHeader(c condition) bool {
 	if x.announced != nil && hasItem(&x.Request.Header, "access-control-request-headers", c.name) {
 		return false
 	}
-	for value, next := x.Request.Field(c.name, 0); next >= 0; value, next = x.Request.Field(c.name, next) {
-		if c.accepts(value) {
+	for value, next := x.Request.FieldForRules(c.name, 0); next >= 0; value, next = x.Request.FieldForRules(c.name, next) {
+		if c.accepts(value) || hasTokens(c.name) && c.acceptsToken(value) {
 			return false
 		}
 	}

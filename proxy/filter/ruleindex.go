@@ -71,7 +71,9 @@ func (l *ruleList) prepare() {
 	keys, uses := make([][]string, len(l.rules)), map[string]int{}
 	for i, r := range l.rules {
 		for name, value := range r.Match.Headers {
-			keys[i] = append(keys[i], string(appendHeaderKey(nil, []byte(name), []byte(value))))
+			if !hasTokens(name) {
+				keys[i] = append(keys[i], string(appendHeaderKey(nil, []byte(name), []byte(value))))
+			}
 		}
 		for name, value := range r.Match.Query {
 			keys[i] = append(keys[i], string(appendParameterKey(nil, []byte(name), []byte(value))))

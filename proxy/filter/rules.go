@@ -43,7 +43,7 @@ type Match struct {
 	Plans []string `key:"plans,optional" is:"name"`
 	// the method is one of these; empty: any
 	Methods []string `key:"methods,optional" is:"method"`
-	// `NAME: value`; the request has all these headers, with exactly these values
+	// `NAME: value`; the request has all these headers, with exactly these values; `Upgrade` and `Connection` in any case, and among others
 	Headers map[string]string `key:"headers,optional" is:"header conditions"`
 	// `NAME: value`; the query has all these parameters, with exactly these values
 	Query map[string]string `key:"query_params,optional" is:"query conditions"`
@@ -161,10 +161,10 @@ func newRule(settings *Rule, number int, env *Env) (r *rule, err error) {
 		r.Route.ID = fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, m.String(), m.Headers, m.Query, m.HeaderRegexes, m.QueryRegexes)))
 		r.Route.Split = r.Route.Portions()
 	}
-	if r.headers, err = newConditions(m.Headers, m.HeaderRegexes); err != nil {
+	if r.headers, err = newConditions(m.Headers, m.HeaderRegexes, true); err != nil {
 		return nil, err
 	}
-	if r.query, err = newConditions(m.Query, m.QueryRegexes); err != nil {
+	if r.query, err = newConditions(m.Query, m.QueryRegexes, false); err != nil {
 		return nil, err
 	}
 	groups := 0

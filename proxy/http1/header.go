@@ -45,6 +45,7 @@ type Field struct {
 	Name, Value []byte
 	Line        []byte // what is forwarded: the header as sent, with its CRLF, unless the caller replaces it
 	Drop        bool   // do not forward
+	isReplaced  bool   // it counts, and is dropped only because Jetway writes such a header itself
 	kind        kind
 }
 
@@ -124,7 +125,7 @@ func (h *Header) parse(b []byte, fieldsMax int, rules *Rules, corrected bool) Er
 		}
 		h.Fields = h.Fields[:len(h.Fields)+1]
 		f := &h.Fields[len(h.Fields)-1] // it is filled in its place, because a copy is slow
-		f.Name, f.Value, f.Line = line[:colon], Trim(line[colon+1:]), whole
+		f.Name, f.Value, f.Line, f.isReplaced = line[:colon], Trim(line[colon+1:]), whole, false
 		if rules != nil {
 			f.kind, f.Drop = classifyRequestHeader(f.Name, rules)
 		} else {
@@ -233,6 +234,32 @@ func (h *Header) Field(name string, from int) (value []byte, next int) {
 		}
 	}
 	return nil, -1
+}
+
+// FieldForRules is Field, but also returns the headers that Jetway follows and writes anew, such as Upgrade.
+func (h *Header) FieldForRules(name string, from int) (value []byte, next int) {
+	for i := from; i < len(h.Fields); i++ {
+		if f := &h.Fields[i]; (!f.Drop || f.isReplaced) && len(f.Name) == len(name) && EqualFold(f.Name, name) {
+			return f.Value, i + 1
+		}
+	}
+	return nil, -1
+}
+
+// IsHiddenFromRules reports whether FieldForRules never finds a header, if a request is from a trusted proxy or not. Even
+// behind such a proxy, the client chooses how a list of addresses begins.
+func IsHiddenFromRules(name string, trusted bool) bool {
+	k, drop := classifyRequestHeader([]byte(name), &Rules{Trusted: trusted})
+	return drop || k == kindKeepAlive || k == kindTrailer || k == kindForwardedFor || k == kindForwarded
+}
+
+// isReplaced reports whether Jetway follows such a header of a request, and writes its own for the member.
+func (k kind) isReplaced() bool {
+	switch k {
+	case kindConnection, kindUpgrade, kindExpect, kindForwardedProto, kindForwardedHost, kindForwardedPort, kindRequestID:
+		return true
+	}
+	return false
 }
 
 // Drop drops all headers with this name.

@@ -177,9 +177,10 @@ func (r *Request) checkFields() Error {
 	hosts, websocket := 0, false
 	for i := range r.Fields {
 		f := &r.Fields[i]
-		if f.Drop {
+		if f.Drop || f.kind == kindOther {
 			continue
 		}
+		f.isReplaced = f.kind.isReplaced()
 		switch f.kind {
 		case kindHost:
 			hosts++
