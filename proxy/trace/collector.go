@@ -55,7 +55,7 @@ func (s *Settings) post(ctx context.Context, body []byte, protobuf bool) result 
 	}
 	response, err := s.client.Do(request)
 	if failed, ok := errors.AsType[*url.Error](err); ok {
-		return result{err: failed.Err} // without the URL, which can have a secret
+		return result{err: s.explain(failed.Err)} // without the URL, which can have a secret
 	} else if err != nil {
 		return result{err: err}
 	}
@@ -69,6 +69,10 @@ func (s *Settings) post(ctx context.Context, body []byte, protobuf bool) result 
 	r := result{again: -1, message: s.printable(failureMessage(answer, response.Header.Get("Content-Type")))}
 	r.err = errors.New(strings.TrimSuffix(fmt.Sprintf("status %d: %s", status, r.message), ": "))
 	switch status {
+	case http.StatusNotFound:
+		if strings.HasSuffix(s.url.Path, "/v1/traces/v1/traces") {
+			r.err = fmt.Errorf("%w; expected OTEL_EXPORTER_OTLP_ENDPOINT without /v1/traces", r.err)
+		}
 	case http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
 		r.again = outbound.RetryAfter(response.Header, retryAfterMax)
 	case http.StatusUnsupportedMediaType:
@@ -78,6 +82,14 @@ func (s *Settings) post(ctx context.Context, body []byte, protobuf bool) result 
 		r.refusesEncoding, _ = regexp.MatchString(`(?i)json|proto(buf|:)|content.type|media type|wire.?(type|format)`, r.message)
 	}
 	return r
+}
+
+// explain adds a likely cause to the error of a request without a response. At a port for gRPC, that error differs by chance.
+func (s *Settings) explain(err error) error {
+	if s.url.Port() == "4317" || strings.Contains(err.Error(), `malformed HTTP response "\x00`) {
+		return fmt.Errorf("%w; this seems to be the port for gRPC; expected the one for HTTP, usually 4318", err)
+	}
+	return err
 }
 
 // printable returns the beginning of a collector's message as one line, without the secrets of the request.

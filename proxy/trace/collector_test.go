@@ -2,6 +2,7 @@ package trace
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -102,4 +103,26 @@ func TestRetryAfter(t *testing.T) {
 			t.Errorf("%s: %s", name, got)
 		}
 	}
+}
+
+// TestMistakenEndpoint: the warning names the two usual mistakes.
+func TestMistakenEndpoint(t *testing.T) {
+	f := func(endpoint string, err error, want string) {
+		t.Helper()
+		_, s := settingsOf(nil, "ENDPOINT="+endpoint)
+		s.client.Transport = collector(func(*http.Request) (*http.Response, error) {
+			if err != nil {
+				return nil, err
+			}
+			return &http.Response{StatusCode: http.StatusNotFound, Body: http.NoBody}, nil
+		})
+		if got := s.post(t.Context(), nil, false).err.Error(); !strings.HasSuffix(got, want) {
+			t.Errorf("%s: got %s, want %s", endpoint, got, want)
+		}
+	}
+	f("http://c:4317", errors.New("closed"), "usually 4318")
+	f("http://c:80", fmt.Errorf("malformed HTTP response %q", "\x00\x00\x06\x04"), "usually 4318")
+	f("http://c:4318", errors.New("closed"), "closed")
+	f("http://c:4318/v1/traces", nil, "without /v1/traces")
+	f("http://c:4318", nil, "status 404")
 }
