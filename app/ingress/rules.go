@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/url"
 	"regexp"
+	"regexp/syntax"
 	"slices"
 	"strconv"
 	"strings"
@@ -127,7 +128,7 @@ func setGRPCMethod(m *filter.Match, text json.RawMessage) error {
 	case err != nil:
 		return err
 	case of.Type == "RegularExpression":
-		m.Regex = whole("/(?:" + cmp.Or(of.Service, "[^/]+") + ")/(?:" + cmp.Or(of.Method, "[^/]+") + ")")
+		m.Regex = whole("/(?:" + withoutAnchors(cmp.Or(of.Service, "[^/]+")) + ")/(?:" + withoutAnchors(cmp.Or(of.Method, "[^/]+")) + ")")
 	case of.Method == "":
 		m.Prefix = "/" + of.Service
 	case of.Service == "":
@@ -136,6 +137,26 @@ func setGRPCMethod(m *filter.Match, text json.RawMessage) error {
 		m.Path = "/" + of.Service + "/" + of.Method
 	}
 	return nil
+}
+
+// withoutAnchors returns an expression for a whole name as one for a part of a path, where ^ and $ would never match.
+// It leaves an invalid one to checkMatch.
+func withoutAnchors(expr string) string {
+	tree, err := syntax.Parse(expr, syntax.Perl)
+	if err != nil {
+		return expr
+	}
+	for todo := []*syntax.Regexp{tree}; len(todo) > 0; {
+		n := todo[0]
+		switch todo = append(todo[1:], n.Sub...); n.Op {
+		case syntax.OpBeginText, syntax.OpEndText, syntax.OpBeginLine, syntax.OpEndLine:
+			n.Op, expr = syntax.OpEmptyMatch, ""
+		}
+	}
+	if expr == "" {
+		return tree.String()
+	}
+	return expr
 }
 
 // conditions returns those for headers or parameters. Of equal names, the first one counts.
