@@ -80,20 +80,23 @@ var errNewerState = errors.New("a newer Jetway has written the scaling state")
 // stateStore stores the saved state in a file. Without a directory it does
 // nothing.
 type stateStore struct {
-	dir     string
-	maySave func() bool // nil: always
-	damage  error       // why the file cannot be used; it stays until the next save
+	dir      string
+	maySave  func() bool // nil: always
+	damage   error       // why the file cannot be used; it stays until the next save
+	isBehind bool        // the last save has written nothing
 }
 
 func (h *stateStore) save(b []byte) error {
-	if h.dir == "" || h.maySave != nil && !h.maySave() {
+	if h.isBehind = h.dir != ""; h.dir == "" || h.maySave != nil && !h.maySave() {
 		return nil
 	}
 	if h.damage != nil {
 		files.KeepDamaged(filepath.Join(h.dir, savedStateFile))
 		h.damage = nil
 	}
-	return files.ReplaceText(filepath.Join(h.dir, savedStateFile), 0o600, time.Time{}, string(b))
+	err := files.ReplaceText(filepath.Join(h.dir, savedStateFile), 0o600, time.Time{}, string(b))
+	h.isBehind = err != nil
+	return err
 }
 
 // load returns the stored state, or nil if there is none or it is damaged.

@@ -53,6 +53,7 @@ type Scaler struct {
 	fleet         Fleet
 	coordinator   Coordinator
 	newDriver     func(driver.Config) (driver.Driver, error)
+	drivers       *driver.Factory
 	store         stateStore
 	sizes         SizeOrders
 	log           zerolog.Logger
@@ -93,8 +94,8 @@ func New(cfg Config, opts Options) (*Scaler, error) {
 	if s.coordinator == nil {
 		s.coordinator = standalone{}
 	}
-	if s.newDriver == nil {
-		s.newDriver = driver.NewFactory(cfg.StateDir, opts.OwnsState, opts.Log).NewDriver
+	if s.drivers = driver.NewFactory(cfg.StateDir, opts.OwnsState, opts.Log); s.newDriver == nil {
+		s.newDriver = s.drivers.NewDriver
 	}
 	past, err := s.store.load()
 	if err != nil {
@@ -180,9 +181,11 @@ func (s *Scaler) Run(ctx context.Context) error {
 			patience := time.AfterFunc(shutdownTimeout, cancel)
 			defer patience.Stop()
 			s.runningCalls.Wait()
+			s.saveAgain()
 			return nil
 		case <-tick.C:
 			s.tick()
+			s.saveAgain()
 		case key := <-s.emptyClusters:
 			s.startFirstMember(key)
 		case <-s.actNow:

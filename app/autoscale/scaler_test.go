@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -261,6 +263,34 @@ func TestScalerRestart(t *testing.T) {
 			if sum != 5 {
 				t.Errorf("%d members started by %v, want 5", sum, r.starts())
 			}
+		})
+	}
+}
+
+// TestScalerRestartAfterFullDisk: an order that could not be saved at once is saved later.
+func TestScalerRestartAfterFullDisk(t *testing.T) {
+	for _, wait := range []time.Duration{0, 2 * time.Second} {
+		inRig(t, func(r *rig) {
+			r.dir, r.boot = t.TempDir(), 30*time.Second
+			r.asked.Store(45)
+			r.run()
+			path := filepath.Join(r.dir, savedStateFile)
+			synctest.Wait()
+			os.Remove(path)
+			if err := os.Mkdir(path, 0o700); err != nil {
+				t.Fatal(err)
+			}
+			r.after(15500 * time.Millisecond)
+			before := r.starts()
+			os.Remove(path)
+			r.after(wait)
+			if _, err := os.Stat(path); wait > 0 && err != nil {
+				t.Errorf("a crash would lose the orders: %v", err)
+			}
+			r.end()
+			r.run()
+			r.want(r.after(30*time.Second), "5 up, 0 draining")
+			r.want(fmt.Sprint(r.starts()), fmt.Sprint(before))
 		})
 	}
 }

@@ -159,6 +159,16 @@ func (s *Scaler) saveStateLocked(b []byte) {
 	s.lastSaveError = why
 }
 
+// saveAgain writes what could not be written when it changed. The next change can be days away.
+func (s *Scaler) saveAgain() {
+	s.drivers.SaveAgain()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.store.isBehind {
+		s.saveStateLocked(s.report.SavedState)
+	}
+}
+
 func (h *SavedCluster) empty() bool {
 	return h.LastOrderSequence == 0 && h.Paused == "" && h.ManualSize == nil && h.SizeOrder == 0 && h.Failures == 0
 }

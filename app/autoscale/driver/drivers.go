@@ -26,6 +26,16 @@ func NewFactory(dir string, ownsState func() bool, log zerolog.Logger) *Factory 
 	return &Factory{log: log, processes: processes}
 }
 
+// SaveAgain writes the table of local processes if its last change is not on the disk.
+func (d *Factory) SaveAgain() {
+	t := d.processes
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.isUnsaved {
+		t.saveLocked()
+	}
+}
+
 // NewDriver returns the driver for cfg.
 func (d *Factory) NewDriver(cfg Config) (Driver, error) {
 	switch {

@@ -225,6 +225,24 @@ func (n *processTable) find(pid int) *child {
 	return n.children[slices.IndexFunc(n.children, func(c *child) bool { return c.PID == pid })]
 }
 
+// TestProcessesAfterFullDisk: the next Jetway must find a process that could not be saved at once.
+func TestProcessesAfterFullDisk(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	d, path := processOf(t, dir, "sleep", "60"), filepath.Join(dir, processFile)
+	if err := os.Mkdir(path, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	_, err := d.Start(t.Context(), startOrder(ownOrders(), 1))
+	if err := errors.Join(err, os.Remove(path)); err != nil {
+		t.Fatal(err)
+	}
+	(&Factory{processes: d.table}).SaveAgain()
+	if found := processOf(t, dir, "sleep", "60").table.all(); len(found) != 1 || found[0].Dead {
+		t.Errorf("found %+v", found)
+	}
+}
+
 // TestProcessDriver starts real processes, is replaced by a new driver as after
 // a restart, and stops them.
 func TestProcessDriver(t *testing.T) {

@@ -45,9 +45,10 @@ type processTable struct {
 	ownsState func() bool // see NewDriverFactory
 	log       zerolog.Logger
 
-	mu       sync.Mutex // guards all below
-	opened   bool
-	children []*child
+	mu        sync.Mutex // guards all below
+	opened    bool
+	isUnsaved bool // the file lacks a change
+	children  []*child
 }
 
 func newProcessTable(dir string, log zerolog.Logger) *processTable {
@@ -132,14 +133,15 @@ func (t *processTable) saveLocked() {
 		dead--
 		return true
 	})
-	if t.dir == "" || !t.mayUseFile() {
+	wasUnsaved := t.isUnsaved
+	if t.isUnsaved = t.dir != ""; t.dir == "" || !t.mayUseFile() {
 		return
 	}
 	b, err := json.Marshal(t.children)
 	if err == nil {
 		err = files.ReplaceText(filepath.Join(t.dir, processFile), 0o600, time.Time{}, string(b))
 	}
-	if err != nil {
+	if t.isUnsaved = err != nil; t.isUnsaved && !wasUnsaved {
 		t.log.Error().Err(err).Msg("cannot save the list of member processes; after a restart, Jetway may not find them and cannot stop them; check state_dir")
 	}
 }
