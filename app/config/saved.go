@@ -3,6 +3,7 @@ package config
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -26,9 +27,24 @@ func savedTenants(stateDir, file string) string {
 // were loaded, to the folder for state. It does not copy certificates and keys.
 func (c *Config) SaveCopy() error {
 	saved := filepath.Join(c.StateDir, savedConfig)
-	if err := writeCopy(saved, bytes.NewReader(c.text), c.ModifiedAt, ""); err != nil {
+	if err := c.saveTenants(); err != nil {
 		return err
 	}
+	if _, err := os.Stat(saved); err != nil && !c.hasTenantsCopy() { // since RemoveSaved, that copy can be of any age
+		return fmt.Errorf("cannot copy %q: %w", c.Tenants.Directory.TenantsFile, errOriginalChanged)
+	}
+	return writeCopy(saved, bytes.NewReader(c.text), c.ModifiedAt, "")
+}
+
+// HasCopy reports whether the folder for state has all that SaveCopy writes.
+func (c *Config) HasCopy() bool { return c.IsSaved() && c.hasTenantsCopy() }
+
+func (c *Config) hasTenantsCopy() bool {
+	hash := c.TenantsFileHash()
+	return hash == "" || fingerprintFile(savedTenants(c.StateDir, c.Tenants.Directory.TenantsFile)).hash == hash
+}
+
+func (c *Config) saveTenants() error {
 	path := c.Tenants.Directory.TenantsFile
 	if path == "" || CheckRegular(path) != nil {
 		return nil

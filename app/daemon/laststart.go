@@ -35,7 +35,10 @@ func (r *reloader) save(stopping bool) {
 	if r.saved, r.saveAgainAt = cfg, (time.Time{}); err == nil {
 		return
 	}
-	config.RemoveSaved(cfg.StateDir)                                                       // an older copy would undo changes after a crash
+	// An older copy would undo changes after a crash. And without its record, a stop looks like a crash.
+	if r.stopping || !cfg.HasCopy() || !usesFile(cfg.StateDir, cfg.File) {
+		config.RemoveSaved(cfg.StateDir)
+	}
 	r.saveAgainAt = time.Now().Add(max(saveAgainPause, savePauseFactor*time.Since(began))) // a large file must not keep the disk full
 	if !failedBefore {
 		r.log.Warn().Err(err).Msg("cannot save a copy of the configuration; after a crash or reboot Jetway applies any valid change of the file")

@@ -146,6 +146,49 @@ func TestCopyAfterFullDisk(t *testing.T) {
 	f(false, true)
 }
 
+// TestNoOlderTenantsAfterFullDisk: a later attempt cannot copy a tenants file that has changed again.
+func TestNoOlderTenantsAfterFullDisk(t *testing.T) {
+	f := func(spoil func(path string) error) {
+		t.Helper()
+		t.Setenv("STATE_DIRECTORY", t.TempDir())
+		r := newReloadFixture(t)
+		r.save(false)
+		dir := r.current.Load().StateDir
+		r.write("tenants.csv", "acme.com,7,false\n")
+		cfg, err := config.Load(r.path)
+		if err := errors.Join(err, spoil(filepath.Join(filepath.Dir(r.path), "tenants.csv"))); err != nil {
+			t.Fatal(err)
+		}
+		config.RemoveSaved(dir) // as the first attempt does
+		r.current.Store(cfg)
+		r.save(false)
+		if _, err := config.LoadSaved(dir, r.path); err == nil {
+			t.Error("a start after a crash would use the earlier tenants")
+		}
+	}
+	f(os.Remove)
+	f(func(path string) error { return os.WriteFile(path, []byte(`"acme`), 0o600) })
+}
+
+// TestCurrentCopyStays: a start on a full disk must not remove the copy of the configuration that it uses.
+func TestCurrentCopyStays(t *testing.T) {
+	t.Setenv("STATE_DIRECTORY", t.TempDir())
+	r := newReloadFixture(t)
+	r.save(false)
+	cfg := r.current.Load()
+	blocker := filepath.Join(cfg.StateDir, tenantsWritten)
+	if err := errors.Join(os.Remove(blocker), os.Mkdir(blocker, 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	r.saved = nil // as in the next process
+	if r.save(false); r.saveAgainAt.IsZero() || !cfg.IsSaved() {
+		t.Errorf("next attempt at %v, saved: %v", r.saveAgainAt, cfg.IsSaved())
+	}
+	if r.save(true); cfg.IsSaved() {
+		t.Error("the next start would take the stop for a crash")
+	}
+}
+
 // TestDowngradeWithoutState: it must not report success for a folder that no load balancer has used.
 func TestDowngradeWithoutState(t *testing.T) {
 	t.Setenv("STATE_DIRECTORY", t.TempDir())
