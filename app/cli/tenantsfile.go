@@ -47,11 +47,12 @@ Exit codes: 0 success, 1 failure, 2 the command line is wrong.`
 
 // editTenantsFile changes the tenants file of a configuration. Other processes
 // see the old or the new file, never a part of it. It calls changed before another one can change the file.
-func editTenantsFile(path string, columns *tenant.Columns, edit func(*tenant.CSVFile) error, changed func()) error {
+func editTenantsFile(t *config.Tenants, edit func(*tenant.CSVFile) error, changed func()) error {
+	path, columns := t.Directory.TenantsFile, &t.Directory.Columns
 	if err := compat.MigrateTenants(path); err != nil {
 		return err
 	}
-	unlock, err := files.LockFolders(0, filepath.Dir(path))
+	unlock, err := files.LockFoldersOf(0, path, t.KeysFileOrDefault())
 	if err != nil {
 		return err
 	}
@@ -129,7 +130,7 @@ func editsTenants(c *cobra.Command, args cobra.PositionalArgs, edit func(f *tena
 		var result string
 		var edited order.Edit
 		var written time.Time
-		err = editTenantsFile(t.Directory.TenantsFile, &t.Directory.Columns, func(f *tenant.CSVFile) error {
+		err = editTenantsFile(t, func(f *tenant.CSVFile) error {
 			return endKeysWithTenants(c.ErrOrStderr(), t, f, func() (err error) {
 				result, err = edit(f, t, args)
 				edited.Tenants, edited.Removed = f.Changed()

@@ -9,8 +9,6 @@ import (
 	"io"
 	"io/fs"
 	"net/http"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -72,7 +70,7 @@ func readKeysFile(path string) (*tenant.KeysFile, text.Encoding, error) {
 // editKeysFile is like editTenantsFile. isLocked says that the caller has locked the folder.
 func editKeysFile(path string, isLocked bool, edit func(*tenant.KeysFile) (changed bool, err error)) error {
 	if !isLocked {
-		unlock, err := files.LockFolders(0, filepath.Dir(path))
+		unlock, err := files.LockFoldersOf(0, path)
 		if err != nil {
 			return err
 		}
@@ -93,12 +91,11 @@ func editKeysFile(path string, isLocked bool, edit func(*tenant.KeysFile) (chang
 }
 
 // endKeysWithTenants calls edit, and removes the keys of each name that it adds to the tenants or removes from them. So
-// no tenant gets the keys of an earlier one. The caller has locked the folder of the tenants file, and writes that file
-// afterwards.
+// no tenant gets the keys of an earlier one. The caller has locked both files, and writes the tenants file afterwards.
 func endKeysWithTenants(w io.Writer, t *config.Tenants, tenants *tenant.CSVFile, edit func() error) error {
 	path, existed := t.KeysFileOrDefault(), map[string]bool{}
 	var ended []tenant.Key
-	err := editKeysFile(path, isSameFolder(path, t.Directory.TenantsFile), func(f *tenant.KeysFile) (bool, error) {
+	err := editKeysFile(path, true, func(f *tenant.KeysFile) (bool, error) {
 		for _, k := range f.Keys {
 			existed[k.Tenant] = tenants.Get(k.Tenant).Name != ""
 		}
@@ -123,12 +120,6 @@ func endKeysWithTenants(w io.Writer, t *config.Tenants, tenants *tenant.CSVFile,
 		fmt.Fprintf(w, "key %.*s of %s is removed from %s\n", keyIDLength, k.Hash, whose, path)
 	}
 	return nil
-}
-
-func isSameFolder(file, other string) bool {
-	a, _ := os.Stat(filepath.Dir(file))
-	b, _ := os.Stat(filepath.Dir(other))
-	return os.SameFile(a, b)
 }
 
 func tenantsKeyAdd() *cobra.Command {
@@ -158,7 +149,7 @@ func tenantsKeyAdd() *cobra.Command {
 			id := tenant.KeyOf(k.Tenant, int64(all.Entries[i].ID))
 			edit.Owner, edit.Who = k.Tenant, tenant.Who{ID: id, Since: all.List.DeletedAt(id)}
 		}
-		unlock, err := files.LockFolders(0, filepath.Dir(t.Directory.KeysFile))
+		unlock, err := files.LockFoldersOf(0, t.Directory.KeysFile)
 		if err != nil {
 			return err
 		}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -63,11 +62,11 @@ const editWait = 10 * time.Second
 
 // lockFolders keeps commands such as "jetway tenants add" from the files. A reload can need these locks.
 func (s *stagedConfig) lockFolders() (unlock func(), err error) {
-	var dirs []string
+	var paths []string
 	for _, f := range s.files {
-		dirs = append(dirs, filepath.Dir(f.path))
+		paths = append(paths, f.path)
 	}
-	if unlock, err = files.LockFolders(editWait, dirs...); err != nil && !errors.Is(err, files.ErrLocked) {
+	if unlock, err = files.LockFoldersOf(editWait, paths...); err != nil && !errors.Is(err, files.ErrLocked) {
 		return func() {}, nil // on a file system without locks, those commands fail
 	}
 	return unlock, err

@@ -59,7 +59,7 @@ func TestApplyWaitsForCommand(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	unlock, err := files.LockFolders(0, filepath.Dir(r.path))
+	unlock, err := files.LockFoldersOf(0, r.path)
 	if err != nil {
 		t.Fatal(err)
 	}

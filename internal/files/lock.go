@@ -4,17 +4,23 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"syscall"
 	"time"
 )
 
-// ErrLocked means that LockFolders has waited in vain.
+// ErrLocked means that LockFoldersOf has waited in vain.
 var ErrLocked = errors.New("another command is changing a file there")
 
-// LockFolders waits until no other process edits the files of some folders, for at most wait; 0: without a limit. A lock
-// on a file itself would be lost when the file is replaced.
-func LockFolders(wait time.Duration, dirs ...string) (unlock func(), err error) {
+// LockFoldersOf waits until no other process edits some files, for at most wait; 0: without a limit. It locks the folders
+// in which Replace writes them, because a lock on a file itself would be lost when the file is replaced.
+func LockFoldersOf(wait time.Duration, paths ...string) (unlock func(), err error) {
+	var dirs []string
+	for _, path := range paths {
+		dirs = append(dirs, folderOf(path))
+	}
+	slices.Sort(dirs) // so that no two processes wait for each other
 	var locked []*os.File
 	var infos []os.FileInfo
 	unlock = func() {
@@ -39,6 +45,21 @@ func LockFolders(wait time.Duration, dirs ...string) (unlock func(), err error) 
 		}
 	}
 	return unlock, nil
+}
+
+// folderOf returns the folder of a file, which need not exist, without symbolic links.
+func folderOf(path string) string {
+	if target, err := filepath.EvalSymlinks(path); err == nil {
+		path = target
+	}
+	dir := filepath.Dir(path)
+	if wd, err := syscall.Getwd(); err == nil && !filepath.IsAbs(dir) { // unlike os.Getwd, it has no links
+		dir = filepath.Join(wd, dir)
+	}
+	if target, err := filepath.EvalSymlinks(dir); err == nil {
+		return target
+	}
+	return dir
 }
 
 func lock(f *os.File, wait time.Duration) error {
