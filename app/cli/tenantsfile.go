@@ -141,6 +141,9 @@ func editsTenants(c *cobra.Command, args cobra.PositionalArgs, edit func(f *tena
 			noteEdit(c, t.Directory.TenantsFile, args, edited)
 		})
 		if err == nil {
+			err = requireSameFiles(file, t)
+		}
+		if err == nil {
 			fmt.Fprint(c.OutOrStdout(), result)
 			if plan, _ := c.Flags().GetString("plan"); plan != "" && !tenant.HasPlan(t.Plans, plan) {
 				fmt.Fprintf(c.ErrOrStderr(), "%s: no plan is called %s, so the tenant gets the limits of the service (warning)\n", file, text.Quote(plan))
@@ -159,6 +162,19 @@ func editsTenants(c *cobra.Command, args cobra.PositionalArgs, edit func(f *tena
 		return err
 	}
 	return c
+}
+
+// requireSameFiles returns an error if the configuration has got another directory during an edit, which then has no effect.
+// A later change to the store notices the edit itself.
+func requireSameFiles(file string, edited *config.Tenants) error {
+	if config.CheckRegular(file) != nil { // a pipe cannot be read again
+		return nil
+	}
+	cfg, err := config.Outline(file)
+	if err != nil || cfg.Tenants.Directory.TenantsFile == edited.Directory.TenantsFile && cfg.Tenants.Directory.KeysFile == edited.Directory.KeysFile {
+		return nil
+	}
+	return fmt.Errorf("%s has got another tenant directory meanwhile, and only the former one is changed; try again", file)
 }
 
 // requireReloading returns why a running Jetway will not use a file that was just changed.

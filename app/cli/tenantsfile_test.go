@@ -2,11 +2,18 @@ package cli
 
 import (
 	"bytes"
+	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/spf13/cobra"
+
+	"jetway/app/config"
+	"jetway/tenant"
 )
 
 // TestTenantsList lists the tenants of each directory that works without a
@@ -54,6 +61,27 @@ func TestMistypedKeyOwner(t *testing.T) {
 	f("key add acme", 0, false)
 	f("key list acmee", 0, true)
 	f("key list ACME", 0, false)
+}
+
+// TestEditOfFormerDirectory: a command must not confirm a change of a file that the configuration has just given up.
+func TestEditOfFormerDirectory(t *testing.T) {
+	f := func(directory string, fails bool) {
+		t.Helper()
+		const tenants = "tenants: {identify: [{query: t}], directory: {%s}}\n"
+		file := writeConf(t, goodConf+fmt.Sprintf(tenants, "file: tenants.csv"))
+		c := editsTenants(&cobra.Command{Use: "edit"}, nil, func(*tenant.CSVFile, *config.Tenants, []string) (string, error) {
+			return "", os.WriteFile(file, []byte(goodConf+fmt.Sprintf(tenants, directory)), 0o600)
+		})
+		c.SetArgs([]string{"acme", "-c", file})
+		c.SetOut(io.Discard)
+		c.SetErr(io.Discard)
+		if err := c.Execute(); (err != nil) != fails || fails && !strings.Contains(err.Error(), "another tenant directory") {
+			t.Errorf("%s: %v", directory, err)
+		}
+	}
+	f("file: tenants.csv", false)
+	f("file: other.csv", true)
+	f("store: true", true)
 }
 
 func TestTenantsEdit(t *testing.T) {

@@ -156,7 +156,8 @@ func tenantsKeyAdd() *cobra.Command {
 		if err = editKeysFile(t.Directory.KeysFile, true, func(f *tenant.KeysFile) (bool, error) { return true, f.Add(k) }); err == nil {
 			noteEdit(c, t.Directory.KeysFile, args, edit)
 		}
-		if unlock(); err != nil {
+		unlock()
+		if err := cmp.Or(err, requireSameFiles(file, t)); err != nil {
 			return err
 		}
 		fmt.Fprintln(c.OutOrStdout(), secret)
