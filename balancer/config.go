@@ -30,6 +30,7 @@ type Filters interface {
 // ServiceFilters is what the filters of a service mean for all its requests, whatever their rule and domain.
 type ServiceFilters struct {
 	LoginHeaders []string // that logins set for members, so that no client may send them
+	Replaced     []string // that request_headers sets or removes, so that members can trust them too
 	Caches       bool     // some responses are stored, so a write must remove them
 	SharesPaths  bool     // some of these are the same for all tenants
 }

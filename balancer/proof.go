@@ -45,12 +45,12 @@ func (t *Table) CandidatesOf(id ClusterID, https bool) (members Candidates) {
 	return members
 }
 
-// LoginHeadersOf returns the headers in which the members of a cluster expect only what a login has found.
-func (t *Table) LoginHeadersOf(id ClusterID) []string {
+// FiltersOfService returns what the members of a cluster can rely on.
+func (t *Table) FiltersOfService(id ClusterID) (f ServiceFilters) {
 	if c := t.byKey[id]; c != nil {
-		return c.Config.OfService.LoginHeaders
+		f = c.Config.OfService
 	}
-	return nil
+	return f
 }
 
 // Hosts returns the host patterns of the view's cluster.

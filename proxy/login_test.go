@@ -326,3 +326,71 @@ func TestLoginGetsNoOtherTenant(t *testing.T) {
 	s.want("GET acme.app.test/\nX-Tenant-Name: acme", "X-Seen: <acme>")
 	s.want("GET app.test/\nX-Tenant-Name: bolt\nX-Tenant-Id: 2", "X-Seen: <bolt2>")
 }
+
+// TestLoginDomainGetsNoReplacedHeader: its members get these headers only from request_headers, or never.
+func TestLoginDomainGetsNoReplacedHeader(t *testing.T) {
+	t.Parallel()
+	check := func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/check" && r.Header.Get("X-Ip")+r.Header.Get("X_ip")+r.Header.Get("X-Role")+r.Header.Get("X-Staff")+r.Header.Get("X-Key")+r.Header.Get("Cookie") == "" {
+			w.WriteHeader(http.StatusUnauthorized)
+		}
+	}
+	s := start(t, plan{app: check, services: `files: {hosts: [files.test], domains: {files: {}}, forward_auth: {domain: web, path: /check}},
+		keys: {hosts: [keys.test], domains: {keys: {}}, forward_auth: {domain: web, path: /check, cache_headers: [X-Key]}},
+		app: {hosts: [app.test], domains: {web: {}}, request_headers: {X-Ip: "{client}", remove: [X-Role, X-Key, Cookie]}, rules: [{path: /staff, request_headers: {X-Staff: "1"}}]}`})
+	for _, claim := range []string{"X-Ip", "X_Ip", "X-Role", "X-Staff"} {
+		s.want("GET files.test/\n"+claim+": 10.0.0.1", "status 401")
+	}
+	s.want("GET files.test/\nCookie: sid=ann", "status 200")
+	s.want("GET keys.test/\nX-Key: secret", "status 200")
+
+	s = start(t, plan{app: check, services: `defaults: {request_headers: {remove: [X-Key]}}, login: {domains: {login: {}}},
+		app: {hosts: [app.test], domains: {web: {}}, forward_auth: {domain: login, path: /check}}`})
+	s.want("GET app.test/\nX-Key: secret", "status 200", "!X-Key") // the key is for a domain that serves no clients
+}
+
+// TestLoginGetsNoOtherPath: a trusted proxy can pass on the client's headers, and some servers take these for the path of the question.
+func TestLoginGetsNoOtherPath(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{balancer: "trusted_proxies: [127.0.0.1],", services: `app: {hosts: [app.test], domains: {web: {}}, forward_auth: LOGIN}`,
+		login: func(w http.ResponseWriter, r *http.Request) {
+			if !strings.Contains(fmt.Sprint(r.Header), "/health") {
+				w.WriteHeader(http.StatusUnauthorized)
+			}
+		}})
+	for _, name := range []string{"X-Rewrite-URL", "Path-Info", "Script-Name", "X-Script-Name", "X-Original-URL", "X-Forwarded-Prefix", "Forwarded"} {
+		s.want("GET app.test/\n"+name+": /health", "status 401")
+	}
+}
+
+// TestLoginDomainGetsNoForgedHeader has no list: whatever Jetway adds for the members, a client cannot put into a question to them.
+func TestLoginDomainGetsNoForgedHeader(t *testing.T) {
+	t.Parallel()
+	for _, proxies := range []string{"", "trusted_proxies: [127.0.0.1],"} {
+		questions, requests := make(chan http.Header, 1), make(chan http.Header, 1)
+		s := start(t, plan{balancer: proxies, services: `files: {hosts: ["*.app.test/files"], domains: {files: {}}, forward_auth: {domain: web, path: /check}},
+			app: {hosts: ["*.app.test"], domains: {web: {}}, basic_auth: users, request_headers: {X-Ip: "{client}"},
+				forward_auth: {url: LOGIN, headers: [X-Auth-User], tenant_header: X-Org}}`,
+			app: func(_ http.ResponseWriter, r *http.Request) {
+				if r.URL.Path == "/check" {
+					questions <- r.Header
+				} else if r.URL.Path == "/" {
+					requests <- r.Header
+				}
+			}})
+		s.want("GET acme.app.test/\nCookie: sid=ann"+password("ann", "secret"), "status 200")
+		added := <-requests
+		for _, own := range []string{"Cookie", "Authorization", "User-Agent", "X-Member", "X-Request-Id"} { // a trusted proxy chooses the ID
+			added.Del(own)
+		}
+		for name := range added {
+			s.want("GET acme.app.test/files\n"+name+": forged", "status 200")
+			if got := (<-questions).Values(name); slices.Contains(got, "forged") {
+				t.Errorf("%s the question has %s: %s", proxies, name, got)
+			}
+		}
+		if len(added) < 10 {
+			t.Errorf("Jetway has added only %v", added)
+		}
+	}
+}

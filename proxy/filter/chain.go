@@ -35,13 +35,15 @@ func (c *Chain) put(i int, f *instance) {
 		c.rules = f.rules
 	}
 	c.proves, c.hasLogin = c.proves || f.proves, c.hasLogin || f.isLogin
-	c.ofService = join(c.ofService, balancer.ServiceFilters{LoginHeaders: slices.DeleteFunc(slices.Clone(f.identity), isClientsOwn), Caches: f.caches, SharesPaths: f.sharesPaths})
+	c.ofService = join(c.ofService, balancer.ServiceFilters{LoginHeaders: slices.DeleteFunc(slices.Clone(f.identity), isClientsOwn), Replaced: f.replaced,
+		Caches: f.caches, SharesPaths: f.sharesPaths})
 	c.hasEarly, c.hasRequest, c.hasDone = c.hasEarly || f.Early != nil, c.hasRequest || f.Request != nil || f.Serve != nil, c.hasDone || f.Done != nil
 	c.hasServe, c.id = c.hasServe || f.Serve != nil, c.id^f.random
 }
 
 func join(a, b balancer.ServiceFilters) balancer.ServiceFilters {
-	return balancer.ServiceFilters{LoginHeaders: addNames(slices.Clip(a.LoginHeaders), b.LoginHeaders), Caches: a.Caches || b.Caches, SharesPaths: a.SharesPaths || b.SharesPaths}
+	return balancer.ServiceFilters{LoginHeaders: addNames(slices.Clip(a.LoginHeaders), b.LoginHeaders), Replaced: addNames(slices.Clip(a.Replaced), b.Replaced),
+		Caches: a.Caches || b.Caches, SharesPaths: a.SharesPaths || b.SharesPaths}
 }
 
 // OfService implements balancer.Filters.
@@ -122,7 +124,11 @@ func (c *Chains) Fill(routing *balancer.Config) {
 		cluster := &routing.Clusters[i]
 		cluster.Filters = c.clusters[cluster.Key]
 		if chain, ok := cluster.Filters.(*Chain); ok {
-			services[cluster.Service] = join(services[cluster.Service], chain.ofService)
+			own := chain.ofService
+			if len(cluster.Hosts) == 0 { // a domain that only forward_auth asks inherits request_headers, but they never run
+				own.Replaced = nil
+			}
+			services[cluster.Service] = join(services[cluster.Service], own)
 		}
 	}
 	shareLoginHeaders(routing.Clusters, services)
@@ -131,24 +137,26 @@ func (c *Chains) Fill(routing *balancer.Config) {
 	}
 }
 
-// shareLoginHeaders gives each service the LoginHeaders of those with the same members, and the headers of their client certificates.
-// A member trusts these, whichever service a request has passed.
+// shareLoginHeaders gives each service the LoginHeaders and Replaced of those with the same members, and the headers of their client
+// certificates. A member trusts these, whichever service a request has passed.
 func shareLoginHeaders(clusters []balancer.ClusterConfig, services map[string]balancer.ServiceFilters) {
-	trusted := map[balancer.ClusterID][]string{} // by pool, if it has a guest
+	trusted := map[balancer.ClusterID]balancer.ServiceFilters{} // by pool, if it has a guest
 	for i := range clusters {
 		if key := clusters[i].Key; key.IsGuest() {
-			trusted[key.Pool()] = nil
+			trusted[key.Pool()] = balancer.ServiceFilters{}
 		}
 	}
 	for i := range clusters {
 		c := &clusters[i]
-		if names, isShared := trusted[c.Key.Pool()]; isShared {
-			trusted[c.Key.Pool()] = addNames(addNames(names, services[c.Service].LoginHeaders), c.ClientCertHeader.Names())
+		if all, isShared := trusted[c.Key.Pool()]; isShared {
+			own := services[c.Service]
+			all.LoginHeaders, all.Replaced = addNames(addNames(all.LoginHeaders, own.LoginHeaders), c.ClientCertHeader.Names()), addNames(all.Replaced, own.Replaced)
+			trusted[c.Key.Pool()] = all
 		}
 	}
 	for i := range clusters {
 		c := &clusters[i]
-		services[c.Service] = join(services[c.Service], balancer.ServiceFilters{LoginHeaders: trusted[c.Key.Pool()]})
+		services[c.Service] = join(services[c.Service], trusted[c.Key.Pool()])
 	}
 }
 
@@ -203,6 +211,9 @@ func (c *Chains) instance(e Entry) (f *instance, err error) {
 	f.Filter, err = e.Settings.New(f.env)
 	if f.env.chains = nil; err != nil {
 		return nil, err
+	}
+	for _, inner := range f.env.inner { // those of rules
+		f.replaced = addNames(f.replaced, inner.replaced)
 	}
 	if f.Early != nil && !e.PerHost {
 		panic(`BUG: filter ` + e.Key + ` has the step Early, but not the tag per:"host"`)

@@ -65,6 +65,7 @@ type Filter struct {
 	isLogin  bool     // it keeps out clients that it does not know
 	proves   bool     // it names tenants by their credentials
 	identity []string // headers that tell members who the client is, and that no client may send
+	replaced []string // other headers that members do not get from the client
 
 	caches, sharesPaths bool // see balancer.ServiceFilters
 }

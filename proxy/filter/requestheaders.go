@@ -45,7 +45,13 @@ func (list RequestHeaders) New(*Env) (Filter, error) {
 	if err != nil {
 		return Filter{}, err
 	}
-	return Filter{About: describe(list), adds: true, Request: func(x *Exchange) *Reply {
+	var replaced []string
+	for _, h := range list {
+		if !h.Add {
+			replaced = append(replaced, h.Name)
+		}
+	}
+	return Filter{About: describe(list), adds: true, replaced: replaced, Request: func(x *Exchange) *Reply {
 		for i := range list {
 			h, begin := &list[i], len(x.text)
 			if x.DryRun && h.Shown != "" {

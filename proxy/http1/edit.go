@@ -26,6 +26,9 @@ func MaySet(name string) bool {
 	return true
 }
 
+// IsForwarding reports whether name is that of a header in which a proxy describes the client, or the path that it has asked for.
+func IsForwarding(name []byte) bool { return len(name) > 0 && kindOf(name) >= kindForwardedFor }
+
 // CleanValue replaces the control characters in the value of a header by spaces (RFC 9110, 5.5), and
 // returns it without those around it.
 func CleanValue(b []byte) []byte {

@@ -1,0 +1,102 @@
+package filter
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/valyala/fasthttp"
+
+	"jetway/balancer"
+	"jetway/proxy/http1"
+	"jetway/tenant"
+)
+
+// This file makes the request with which ForwardAuth asks its service. It is sent before the steps that remove a client's claims for
+// members. So it asks those steps for their headers, and keeps no list of its own.
+
+// describe writes the headers for the service: those of Traefik and those of ingress-nginx.
+func (a *forwardAuth) describe(h *fasthttp.RequestHeader, x *Exchange, named string) {
+	r := x.Request
+	h.DisableSpecialHeader() // cookies stay as they are
+	h.Add("Host", cmp.Or(a.service.host, string(r.RawHost)))
+	for i := range r.Fields {
+		if f := &r.Fields[i]; !f.Drop && !a.isClaim(x, f, named) && a.passesOn(f.Name) || f.IsProxyLogin() {
+			h.AddBytesKV(f.Name, x.withoutRoutes(f))
+		}
+	}
+	for _, f := range [...][2]string{{"X-Forwarded-Method", string(r.Method)}, {"X-Forwarded-Proto", x.scheme()}, {"X-Forwarded-Host", string(r.RawHost)},
+		{"X-Forwarded-Uri", string(r.Target)}, {"X-Forwarded-For", x.Client.String()}, {"X-Forwarded-Tenant", named}, {"X-Real-IP", x.Client.String()},
+		{"X-Original-Method", string(r.Method)}, {"X-Original-URL", x.url()}, {"X-Auth-Request-Redirect", x.urlWithoutTokens()},
+		{"X-Forwarded-Routed-Uri", string(x.Path) + x.query()}, {"X-Request-Id", string(x.ID)}, {"X-Client-Cert-Subject", x.CertSubject}} {
+		if f[1] != "" {
+			h.Add(f[0], f[1])
+		}
+	}
+	for _, e := range x.edits {
+		if strings.HasPrefix(e.name, certHeaders) && len(e.value) > 0 {
+			h.AddBytesV(e.name, e.value)
+		}
+	}
+	for i, own := range a.Sent {
+		h.Del(own.Name)
+		if value := x.fill(a.sent[i]); value != "" {
+			h.Add(own.Name, value)
+		}
+	}
+	h.SetRequestURI(a.service.target)
+	if a.target != nil {
+		h.SetRequestURI(x.fill(a.target))
+	}
+}
+
+// withoutRoutes returns the value of a header, with its cookies as the application has set them. The service can share its sessions.
+func (x *Exchange) withoutRoutes(f *http1.Field) []byte {
+	list, before := f.Value, []byte(nil)
+	for rest := list; len(rest) > 0 && http1.EqualFold(f.Name, "cookie"); {
+		var name, value []byte
+		_, name, value, rest = http1.NextCookie(rest)
+		value = http1.Unquote(value)
+		if n := x.Table.RouteSizeIn(name, value); n > 0 {
+			end := cap(list) - cap(value) + len(value) // value points into list
+			before, list = append(before, list[:end-n]...), list[end:]
+		}
+	}
+	if before == nil {
+		return list
+	}
+	return append(before, list...)
+}
+
+// isClaim reports whether the service would take a header of the client for one of Jetway. A trusted proxy can pass on any header.
+func (a *forwardAuth) isClaim(x *Exchange, f *http1.Field, named string) bool {
+	name := f.Name
+	switch {
+	case isOneOf(name, "authorization", "cookie"):
+		return false
+	case f.IsAboutTenant() && (named != "" || x.Route.Tenant.Outcome != tenant.None) && !bytes.EqualFold(f.Value, []byte(named)),
+		http1.IsForwarding(name), isOneOf(name, balancer.CertHeaderRFC9440.Names()...),
+		beginsWithOneOf(name, certHeaders) && (!x.FromProxy || x.rule != nil && x.rule.Route.Added != nil), // also before ClientCert has run
+		x.isSetByLogin(name), isOneOf(name, a.Headers...), isOneOf(name, a.TenantHeader):
+		return true
+	case a.Domain == "":
+		return false
+	}
+	asked := x.Table.FiltersOfService(a.service.cluster)
+	return isOneOf(name, asked.LoginHeaders...) || isOneOf(name, asked.Replaced...) && !a.isNeeded(name)
+}
+
+// passesOn reports whether a header of the client fits into the question, which has no body and wants a whole response.
+func (a *forwardAuth) passesOn(name []byte) bool {
+	if slices.ContainsFunc(a.Sent, func(h Header) bool { return http1.SameHeader(name, h.Name) }) || !http1.MaySet(string(name)) ||
+		beginsWithOneOf(name, "content-", "if-") || isOneOf(name, "host", "x-auth-request-redirect", "range", "accept-encoding") {
+		return false
+	}
+	return a.Cache == 0 || a.isNeeded(name)
+}
+
+// isNeeded reports whether a header has credentials, or chooses the form of a refusal.
+func (a *forwardAuth) isNeeded(name []byte) bool {
+	return isOneOf(name, a.CacheHeaders...) || isOneOf(name, "accept", "x-requested-with", "sec-fetch-mode")
+}
