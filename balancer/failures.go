@@ -216,19 +216,22 @@ func (u *Upstream) avoidedBy(client uint64, now int64) bool {
 
 // KnownGoodRequest is a GET request that a member has responded to. If others
 // fail, the health check repeats it.
-type KnownGoodRequest struct{ Host, Path string }
+type KnownGoodRequest struct {
+	Host, Path string
+	Client     netip.Addr // without it, the member would take a stranger's request for one from its own network
+}
 
 // RememberRequest stores a request that the member has responded to. Call it
 // when RecordResponseHeaders returns true.
-func (e *Endpoint) RememberRequest(host, path []byte) {
+func (e *Endpoint) RememberRequest(host, path []byte, client netip.Addr) {
 	u := e.Upstream
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if w := u.knownGoodRequests[e]; w != nil && w.Host == string(host) && w.Path == string(path) {
+	if w := u.knownGoodRequests[e]; w != nil && w.Host == string(host) && w.Path == string(path) && w.Client == client {
 		return
 	}
 	if u.knownGoodRequests == nil {
 		u.knownGoodRequests = map[*Endpoint]*KnownGoodRequest{}
 	}
-	u.knownGoodRequests[e] = &KnownGoodRequest{string(host), string(path)}
+	u.knownGoodRequests[e] = &KnownGoodRequest{string(host), string(path), client}
 }

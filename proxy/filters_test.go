@@ -395,7 +395,7 @@ func TestHealthCheckRepeatsWhatTheMemberGot(t *testing.T) {
 		now := time.Now().UnixNano()
 		d.View.RecordBrokenAttempt(table.Upstreams()[0].Endpoints()[0], balancer.RequestOrigin{Client: 1, Tenant: 1, Path: 1}, now, now, "closed")
 		got := check.Target().KnownGoodRequest
-		if got != nil && *got != (balancer.KnownGoodRequest{Host: "inner.test", Path: "/public/reset"}) {
+		if got != nil && *got != (balancer.KnownGoodRequest{Host: "inner.test", Path: "/public/reset", Client: netip.MustParseAddr("127.0.0.1")}) {
 			t.Errorf("it repeats %+v", *got)
 		}
 		return got != nil

@@ -143,7 +143,9 @@ func (p *Prober) repeatRequest(ctx context.Context, j *job, t *balancer.CheckTar
 	conn = p.beginHTTP2(ctx, conn, t.FailingEndpoint)
 	defer conn.Close()
 	defer readRest(conn, t.FailingEndpoint)
-	_, err = io.WriteString(conn, "GET "+t.KnownGoodRequest.Path+" HTTP/1.1\r\nHost: "+t.KnownGoodRequest.Host+"\r\nUser-Agent: "+userAgent+"\r\nAccept: */*\r\nConnection: close\r\n\r\n")
+	good := t.KnownGoodRequest
+	_, err = fmt.Fprintf(conn, "GET %s HTTP/1.1\r\nHost: %s\r\nX-Forwarded-For: %s\r\nX-Real-IP: %[3]s\r\nUser-Agent: %s\r\nAccept: */*\r\nConnection: close\r\n\r\n",
+		good.Path, good.Host, good.Client, userAgent)
 	if err != nil {
 		return shortError(err, t)
 	}

@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -341,7 +342,7 @@ func TestFailuresInARow(t *testing.T) {
 			var closed atomic.Bool
 			var repeated atomic.Int64
 			handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				if r.URL.Path == "/works" && r.Host == "shop.test" {
+				if r.URL.Path == "/works" && r.Host == "shop.test" && r.Header.Get("X-Forwarded-For") == "192.0.2.7" && r.Header.Get("X-Real-IP") == "192.0.2.7" && r.UserAgent() == userAgent {
 					repeated.Add(1)
 					if closed.Load() {
 						panic(http.ErrAbortHandler)
@@ -362,7 +363,7 @@ func TestFailuresInARow(t *testing.T) {
 			s.await(t, balancer.StateUp, "")
 			v := s.route(t).View
 			e := s.Table().Upstreams()[0].Endpoints()[0]
-			e.RememberRequest([]byte("shop.test"), []byte("/works"))
+			e.RememberRequest([]byte("shop.test"), []byte("/works"), netip.MustParseAddr("192.0.2.7"))
 			fail := func() {
 				now := time.Now().UnixNano()
 				for range 5 {
