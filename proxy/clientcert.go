@@ -6,6 +6,7 @@ import (
 	"encoding/pem"
 	"net/url"
 	"strings"
+	"time"
 
 	"jetway/balancer"
 	"jetway/internal/subject"
@@ -14,8 +15,9 @@ import (
 
 // clientCert is the verified certificate of a client.
 type clientCert struct {
-	subject string // empty: members do not get it
-	der     []byte // empty: not known
+	subject string    // empty: members do not get it
+	der     []byte    // empty: not known
+	end     time.Time // of the chain that was verified
 	// isOfAdded says that its CA is that of an added listener, which the operator has not chosen. It then counts only for the
 	// members of added routes: not for logins, and not for a service of the configuration.
 	isOfAdded bool
@@ -28,6 +30,9 @@ func (c clientCert) subjectForLogins() string {
 	}
 	return c.subject
 }
+
+// hasExpired reports whether a certificate would no longer pass a handshake. c can be nil.
+func (c *clientCert) hasExpired() bool { return c != nil && time.Now().After(c.end) }
 
 // subjectMax is the longest certificate subject that is sent to members.
 const subjectMax = 2 << 10

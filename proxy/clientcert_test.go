@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"crypto/tls"
+	"crypto/x509"
 	"encoding/base64"
 	"io"
 	"net"
@@ -10,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"jetway/balancer"
 	"jetway/proxy/certs"
@@ -139,4 +141,26 @@ func TestOtherCheckOfConnections(t *testing.T) {
 
 	p = startProxy(t, func(*Config) {})
 	f(p, dial(t, p.address), func(c *Config) { c.Listeners[0].TLS = &TLSConfig{} })
+}
+
+// TestExpiredCertificateEndsConnection: a client that keeps its connection busy never has another handshake.
+func TestExpiredCertificateEndsConnection(t *testing.T) {
+	t.Parallel()
+	cert := newTestCert(t, "a.test")
+	p := startProxy(t, func(c *Config) {
+		c.Listeners[0].TLS = &TLSConfig{Certificates: []certs.Certificate{{CertFile: cert.certFile, KeyFile: cert.keyFile}}, ClientCAFile: cert.certFile}
+	})
+	good, old := &x509.Certificate{NotAfter: time.Now().Add(time.Hour)}, &x509.Certificate{NotAfter: time.Now().Add(-time.Hour)}
+	f := func(closes bool, chains ...[]*x509.Certificate) {
+		t.Helper()
+		c := &clientConn{server: p.Server, listener: p.listeners[0]}
+		c.setTLSInfo(c.listener.state.Load(), tls.ConnectionState{PeerCertificates: chains[0], VerifiedChains: chains})
+		if c.acceptsNoRequests() != closes {
+			t.Errorf("it must close: %v", closes)
+		}
+	}
+	f(false, []*x509.Certificate{good, good})
+	f(true, []*x509.Certificate{old, good})
+	f(true, []*x509.Certificate{good, old, good})
+	f(false, []*x509.Certificate{good, old}, []*x509.Certificate{good, good})
 }

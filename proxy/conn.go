@@ -227,7 +227,7 @@ func (c *clientConn) Expire() {
 // acceptsNoRequests reports whether the connection closes after the current
 // request.
 func (c *clientConn) acceptsNoRequests() bool {
-	return c.server.draining.Load() || c.listener.removed.Load() || c.outdated != nil && c.outdated.Load() ||
+	return c.server.draining.Load() || c.listener.removed.Load() || c.outdated != nil && c.outdated.Load() || c.cert.hasExpired() ||
 		c.requestCount > 0 && c.server.keepAlives.Load() == keepAlivesOffIdleClosed
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"jetway/internal/compat"
+	"jetway/internal/subject"
 	"jetway/proxy/certs"
 )
 
@@ -63,7 +64,7 @@ func (c *clientConn) setTLSInfo(st *listenerState, state tls.ConnectionState) {
 	// A resumed session has the chains of its ticket. Only a listener that verifies certificates checks that their CA still counts.
 	if len(state.VerifiedChains) > 0 && st.tls.ClientAuth >= tls.VerifyClientCertIfGiven {
 		c.cert = newClientCert(state.PeerCertificates[0], st.TLS.SortedSubject || c.server.activeConfig.Load().Compatibility == compat.First)
-		c.cert.isOfAdded = st.OnlyAdded
+		c.cert.isOfAdded, c.cert.end = st.OnlyAdded, subject.EndOf(state.VerifiedChains...)
 	}
 }
 

@@ -211,10 +211,11 @@ func (a *auth) identify(r *http.Request) (operator, bool) {
 	return who, found
 }
 
-// hasAuthorityOf reports whether the chain of a handshake ends in a CA that still counts. The connection can be older than a reload.
+// hasAuthorityOf reports whether the chain of a handshake has not expired, and ends in a CA that still counts. The connection can be
+// older than a reload, and last for any time.
 func (a *auth) hasAuthorityOf(chain []*x509.Certificate) bool {
 	_, err := chain[len(chain)-1].Verify(x509.VerifyOptions{Roots: a.tls.ClientCAs, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
-	return err == nil
+	return err == nil && !time.Now().After(subject.EndOf(chain))
 }
 
 // bearerToken returns the secret in the Authorization header.

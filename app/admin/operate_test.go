@@ -467,5 +467,10 @@ func TestRemovedAuthority(t *testing.T) {
 		if _, got := a.identify(r); got != want {
 			t.Errorf("it is an operator: %v, want %v", got, want)
 		}
+		expired := stranger("GET", "/api/v1/config") // since the handshake
+		expired.TLS = &tls.ConnectionState{PeerCertificates: []*x509.Certificate{cert}, VerifiedChains: [][]*x509.Certificate{{{NotAfter: cert.NotBefore}, cert}}}
+		if _, got := a.identify(expired); got {
+			t.Error("an expired certificate counts")
+		}
 	}
 }

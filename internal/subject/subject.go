@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 	"unicode"
 	"unicode/utf8"
 )
@@ -112,4 +113,14 @@ func Value(subject, attribute string) (value string) {
 		return ""
 	}
 	return value
+}
+
+// EndOf returns until when one of the verified chains proves its subject.
+func EndOf(chains ...[]*x509.Certificate) (end time.Time) {
+	for _, chain := range chains {
+		if own := slices.MinFunc(chain, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) }).NotAfter; own.After(end) {
+			end = own
+		}
+	}
+	return end
 }
