@@ -162,3 +162,13 @@ func TestRefreshWithoutOtherSite(t *testing.T) {
 		t.Errorf("members have got %d requests, want 2", n)
 	}
 }
+
+// TestSameRuleThroughOtherSite: the headers that the first site adds are not those of a trusted proxy.
+func TestSameRuleThroughOtherSite(t *testing.T) {
+	t.Parallel()
+	eu, _ := startTwoSites(t, plan{services: `app: {hosts: [app.test], domains: {web: {}},
+    rules: [{headers_regex: {X-Forwarded-Proto: http}, respond: 403}, {headers_regex: {X-Request-Id: .}, respond: 404}]}`})
+	eu.want("GET /", "status 200")
+	eu.drain()
+	eu.want("GET /", "status 200")
+}

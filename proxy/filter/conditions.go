@@ -2,10 +2,11 @@ package filter
 
 import (
 	"bytes"
-	"net/url"
+	"encoding/hex"
 	"slices"
 
 	"jetway/internal/pattern"
+	"jetway/proxy/http1"
 )
 
 // condition is a header or a parameter of the query that a rule wants.
@@ -20,7 +21,7 @@ func newConditions(exact, patterns map[string]string, ofHeaders bool) (list []co
 	}
 	for name, expr := range patterns {
 		flags := "(?s)"
-		if ofHeaders && hasTokens(name) {
+		if ofHeaders && isFollowed(name) {
 			flags = "(?is)"
 		}
 		regex, err := pattern.Compile(flags + expr)
@@ -39,13 +40,23 @@ func (c condition) accepts(value []byte) bool {
 	return string(value) == c.value
 }
 
-// hasTokens reports whether a header is a list of words in any case. Jetway follows each spelling, so a rule must know all.
-func hasTokens(name string) bool { return name == "upgrade" || name == "connection" }
+// isFollowed reports whether Jetway itself follows a header in several spellings, so that a rule must know all.
+func isFollowed(name string) bool {
+	switch name {
+	case "upgrade", "connection", "expect", "te", "transfer-encoding", "host", "x-forwarded-proto", "x-forwarded-host", "x-forwarded-port":
+		return true
+	}
+	return false
+}
+
+func (c condition) acceptsWord(word []byte) bool {
+	return c.accepts(word) || c.regex == nil && http1.EqualFold(word, c.value)
+}
 
 func (c condition) acceptsToken(list []byte) bool {
 	for token := range bytes.SplitSeq(list, []byte(",")) {
 		token, _, _ = bytes.Cut(token, []byte(";"))
-		if token = bytes.TrimSpace(token); c.accepts(token) || c.regex == nil && bytes.EqualFold(token, []byte(c.value)) {
+		if c.acceptsWord(bytes.TrimSpace(token)) {
 			return true
 		}
 	}
@@ -58,39 +69,63 @@ func (x *Exchange) hasHeadersOf(r *rule) bool {
 	if slices.ContainsFunc(r.headers, func(c condition) bool { return x.isSetByLogin([]byte(c.name)) }) {
 		return false
 	}
+	lacks := func(c condition) bool { return !x.hasHeader(c, r.protects) }
 	if !x.looksAround || len(r.headers) == 0 {
-		return !slices.ContainsFunc(r.headers, x.lacksHeader)
+		return !slices.ContainsFunc(r.headers, lacks)
 	}
 	has, known := x.hasHeaders[r]
 	if !known {
 		if x.hasHeaders == nil {
 			x.hasHeaders = map[*rule]bool{}
 		}
-		has = !slices.ContainsFunc(r.headers, x.lacksHeader)
+		has = !slices.ContainsFunc(r.headers, lacks)
 		x.hasHeaders[r] = has
 	}
 	return has
 }
 
-// lacksHeader reports whether a request does not meet a condition. A preflight names only the headers that its request will have.
-func (x *Exchange) lacksHeader(c condition) bool {
-	if x.announced != nil && hasItem(&x.Request.Header, "access-control-request-headers", c.name) {
-		return false
+// hasHeader reports whether a request meets a condition. A preflight names only the headers that its request will have.
+// With anySpelling, X_A counts as X-A, as it does for some members.
+func (x *Exchange) hasHeader(c condition, anySpelling bool) bool {
+	r := x.Request
+	if x.announced != nil && hasItem(&r.Header, "access-control-request-headers", c.name) {
+		return true
 	}
-	for value, next := x.Request.FieldForRules(c.name, 0); next >= 0; value, next = x.Request.FieldForRules(c.name, next) {
-		if c.accepts(value) || hasTokens(c.name) && c.acceptsToken(value) {
-			return false
+	if value, is := x.valueOfProxy(c.name); is { // another site writes these headers for all its clients
+		return len(value) > 0 && (x.FromProxy || !x.FromSite) && (c.accepts(value) || isFollowed(c.name) && c.acceptsWord(value))
+	}
+	if c.name == "host" && len(r.Host) > 0 && c.acceptsWord(r.Host) {
+		return true
+	}
+	for i := range r.Fields {
+		f := &r.Fields[i]
+		isNamed := len(f.Name) == len(c.name) && (http1.EqualFold(f.Name, c.name) || anySpelling && http1.SameHeader(f.Name, c.name))
+		if isNamed && f.CountsForRules() && (c.accepts(f.Value) || isFollowed(c.name) && c.acceptsToken(f.Value)) {
+			return true
 		}
 	}
-	return true
+	return false
+}
+
+// valueOfProxy returns the value that members get, if name is that of such a header of a trusted proxy. Other lines and items can be the client's.
+func (x *Exchange) valueOfProxy(name string) (value []byte, is bool) {
+	switch name {
+	case "x-forwarded-proto":
+		return x.Forwarding.Proto, true
+	case "x-forwarded-host":
+		return x.Forwarding.Host, true
+	case "x-forwarded-port":
+		return x.Forwarding.Port, true
+	case "x-request-id":
+		return x.Request.ID, true
+	}
+	return nil, false
 }
 
 func (x *Exchange) lacksParameter(c condition) bool {
 	for name, value := range x.parameters {
-		if string(name) == c.name {
-			if value, ok := decodeQuery(value); ok && c.accepts(value) {
-				return false
-			}
+		if string(name) == c.name && c.accepts(decodeQuery(value)) {
+			return false
 		}
 	}
 	return true
@@ -99,17 +134,28 @@ func (x *Exchange) lacksParameter(c condition) bool {
 // parameters returns the decoded names of the query's parameters, and their values as they were sent.
 func (x *Exchange) parameters(yield func(name, value []byte) bool) {
 	for parameter := range bytes.SplitSeq(x.Request.Query, []byte("&")) {
-		name, value, _ := bytes.Cut(parameter, []byte("="))
-		if name, ok := decodeQuery(name); ok && !yield(name, value) {
+		if name, value, _ := bytes.Cut(parameter, []byte("=")); !yield(decodeQuery(name), value) {
 			return
 		}
 	}
 }
 
-func decodeQuery(sent []byte) (_ []byte, ok bool) {
+// decodeQuery decodes a name or value. Like most members, it keeps a % that begins no escape.
+func decodeQuery(sent []byte) []byte {
 	if !bytes.ContainsAny(sent, "%+") {
-		return sent, true
+		return sent
 	}
-	text, err := url.QueryUnescape(string(sent))
-	return []byte(text), err == nil
+	text := make([]byte, 0, len(sent))
+	for i := 0; i < len(sent); i++ {
+		c := [1]byte{sent[i]}
+		if c[0] == '+' {
+			c[0] = ' '
+		} else if c[0] == '%' && i+2 < len(sent) {
+			if n, _ := hex.Decode(c[:], sent[i+1:i+3]); n == 1 {
+				i += 2
+			}
+		}
+		text = append(text, c[0])
+	}
+	return text
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -231,7 +232,11 @@ func (id *identify) check(x *Exchange) (refusal *Reply) {
 
 // tokenInQuery returns the token in the value of a parameter, with or without Bearer.
 func tokenInQuery(sent []byte) []byte {
-	value, _ := decodeQuery(sent) // an invalid one is empty, so it is refused
+	value := sent
+	if bytes.ContainsAny(sent, "%+") {
+		text, _ := url.QueryUnescape(string(sent)) // an invalid one is empty, so it is refused
+		value = []byte(text)
+	}
 	if rest, isBearer := afterScheme(value, "bearer "); isBearer {
 		return rest
 	}

@@ -71,7 +71,7 @@ func (l *ruleList) prepare() {
 	keys, uses := make([][]string, len(l.rules)), map[string]int{}
 	for i, r := range l.rules {
 		for name, value := range r.Match.Headers {
-			if !hasTokens(name) {
+			if !isFollowed(name) {
 				keys[i] = append(keys[i], string(appendHeaderKey(nil, []byte(name), []byte(value))))
 			}
 		}
@@ -96,8 +96,18 @@ func (l *ruleList) prepare() {
 	}
 }
 
+// appendHeaderKey gives all spellings of a name the same key.
 func appendHeaderKey(b, name, value []byte) []byte {
-	return append(append(appendLower(append(b, ':'), name), ':'), value...)
+	b = append(b, ':')
+	for _, c := range name {
+		if lower := c | 0x20; lower >= 'a' && lower <= 'z' {
+			c = lower
+		} else if c < '0' || c > '9' {
+			c = '-'
+		}
+		b = append(b, c)
+	}
+	return append(append(b, ':'), value...)
 }
 
 func appendParameterKey(b, name, value []byte) []byte {
@@ -135,9 +145,7 @@ func (l *ruleList) firstByValues(x *Exchange, path []byte) *rule {
 		}
 	}
 	for name, value := range x.parameters {
-		if value, ok := decodeQuery(value); ok {
-			add(appendParameterKey(buf[:0], name, value))
-		}
+		add(appendParameterKey(buf[:0], name, decodeQuery(value)))
 	}
 	slices.Sort(candidates)
 	best := len(l.rules)

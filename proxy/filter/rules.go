@@ -43,7 +43,7 @@ type Match struct {
 	Plans []string `key:"plans,optional" is:"name"`
 	// the method is one of these; empty: any
 	Methods []string `key:"methods,optional" is:"method"`
-	// `NAME: value`; the request has all these headers, with exactly these values; `Upgrade` and `Connection` in any case, and among others
+	// `NAME: value`; the request has all these headers, with exactly these values; `Host`, `Upgrade` and others that Jetway follows count in each spelling
 	Headers map[string]string `key:"headers,optional" is:"header conditions"`
 	// `NAME: value`; the query has all these parameters, with exactly these values
 	Query map[string]string `key:"query_params,optional" is:"query conditions"`

@@ -236,30 +236,14 @@ func (h *Header) Field(name string, from int) (value []byte, next int) {
 	return nil, -1
 }
 
-// FieldForRules is Field, but also returns the headers that Jetway follows and writes anew, such as Upgrade.
-func (h *Header) FieldForRules(name string, from int) (value []byte, next int) {
-	for i := from; i < len(h.Fields); i++ {
-		if f := &h.Fields[i]; (!f.Drop || f.isReplaced) && len(f.Name) == len(name) && EqualFold(f.Name, name) {
-			return f.Value, i + 1
-		}
-	}
-	return nil, -1
-}
+// CountsForRules reports whether the header of a request is forwarded, or Jetway follows it and writes its own, as for Upgrade.
+func (f *Field) CountsForRules() bool { return !f.Drop || f.isReplaced || f.kind == kindConnection }
 
-// IsHiddenFromRules reports whether FieldForRules never finds a header, if a request is from a trusted proxy or not. Even
+// IsHiddenFromRules reports whether rules never see a header, if a request is from a trusted proxy or not. Even
 // behind such a proxy, the client chooses how a list of addresses begins.
 func IsHiddenFromRules(name string, trusted bool) bool {
 	k, drop := classifyRequestHeader([]byte(name), &Rules{Trusted: trusted})
 	return drop || k == kindKeepAlive || k == kindTrailer || k == kindForwardedFor || k == kindForwarded
-}
-
-// isReplaced reports whether Jetway follows such a header of a request, and writes its own for the member.
-func (k kind) isReplaced() bool {
-	switch k {
-	case kindConnection, kindUpgrade, kindExpect, kindForwardedProto, kindForwardedHost, kindForwardedPort, kindRequestID:
-		return true
-	}
-	return false
 }
 
 // Drop drops all headers with this name.

@@ -180,7 +180,7 @@ func (r *Request) checkFields() Error {
 		if f.Drop || f.kind == kindOther {
 			continue
 		}
-		f.isReplaced = f.kind.isReplaced()
+		f.isReplaced = f.kind == kindUpgrade || f.kind == kindExpect
 		switch f.kind {
 		case kindHost:
 			hosts++
