@@ -98,12 +98,13 @@ func (d *decoder) checkHostRules(c *Config, clusters []clusterAt) {
 		}
 	}
 	c.ruleAccess = map[balancer.ClusterID]*RuleAccess{}
-	patternSize := 0
+	patternSize, usualPath := 0, usualPaths()
 	for _, first := range lists {
 		list := users[first]
 		rules := list[0].settings.Rules
 		for i := range rules {
 			d.checkRulePath(&rules[i], list)
+			d.checkConditions(&rules[i], usualPath)
 			d.checkInheritedRewrite(&rules[i], list)
 			d.checkRuleOfTenants(c, &rules[i], list)
 			patternSize = d.addPatterns(patternSize, &rules[i])
@@ -117,6 +118,7 @@ func (d *decoder) checkHostRules(c *Config, clusters []clusterAt) {
 	}
 	for i := range clusters {
 		cl := &clusters[i]
+		d.checkPathsOfHosts(cl)
 		if cl.Key.IsGuest() && slices.ContainsFunc(clusters, func(c clusterAt) bool { return c.Service == cl.Service && len(c.Hosts) > 0 }) {
 			continue // only the rules of another service lead there
 		}

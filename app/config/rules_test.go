@@ -83,6 +83,15 @@ func TestRuleMistakes(t *testing.T) {
 	f(`{path: /other}`, "13: the rule can never match, because its path is outside")
 	f(`{path_prefix: /app}, {path_prefix: /app/}`, "34: the rule can never match, because the one at line 10 column 13")
 	f(`{methods: [GET]}, {methods: [PUT]}, {methods: [PUT, GET]}`, "49: the rule can never match")
+	for _, condition := range []string{`path_prefix: "/app/{tenant}/a"`, `path: /app/:id`, `path: "/app/(a|b)"`, `path: /app$`, `path_prefix: "/app/a, /app/b"`,
+		`path_regex: "^a"`, `path_regex: "/a%20b"`, `path_regex: 'php\?a'`, `path_regex: ";id="`, `methods: [ALL]`, `methods: [CONNECT]`, `headers: {A: "*b*"}`,
+		`headers: {A: "b "}`, `headers: {Cookie: a=1}`, `headers: {Host: "a.test:81"}`, `query_params: {a: "b%2Fc"}`} {
+		f("{"+condition+"}", "13: the rule misses its requests")
+	}
+	if c, err := loadRules(t, `[{path: /app/$metadata}, {path_regex: 'a%2Fb'}, {path_regex: '/a b/$'}, {headers: {Accept: "*/*", Host: "[::1]"}}, {query_params: {a: 5%}},
+      {path: /app/m, sub_domain: mgt}]`); err != nil || strings.Contains(fmt.Sprint(c.Warnings), "misses") {
+		t.Error(err, c.Warnings)
+	}
 	const login = `forward_auth: "http://127.0.0.1:1/"`
 	f(`{path_prefix: /app/a/b}, {path_prefix: /app/a, `+login+`}`, "13: only one rule applies, so these requests do not get the forward_auth of the rule at line 10 column 38")
 	f(`{path: /app/a, methods: [PUT]}, {path_prefix: /app/a, sub_domain: mgt}`, "13: only one rule applies, so these requests do not get the domain or sub_domain")

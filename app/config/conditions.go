@@ -1,0 +1,74 @@
+package config
+
+import (
+	"fmt"
+	"maps"
+	"net/url"
+	"slices"
+	"strings"
+
+	"jetway/internal/pattern"
+	"jetway/proxy/filter"
+)
+
+// This file warns of conditions that are valid, but do not match what they seem to. The login of such a rule keeps nobody out.
+
+// usualPaths returns the pattern for paths as rules see them, without the characters that only a further escape leaves there.
+func usualPaths() *pattern.Pattern {
+	p, _ := pattern.Compile(`^(?:\*|/|(?:/(?:[^/?;%]|%2F)+)+/?)$`) // it is valid
+	return p
+}
+
+func (d *decoder) checkConditions(r *filter.Rule, usualPath *pattern.Pattern) {
+	m := &r.Match
+	warn := func(why, expected string) { d.warn(d.at(r), "the rule misses its requests, because "+why, expected) }
+	if path := m.Path + m.Prefix; looksLikePattern(path) {
+		warn(quote(path)+" counts as plain text", "one plain path, or path_regex")
+	}
+	if m.Regex != "" {
+		if own, err := r.PathPattern(); err == nil && !pattern.MayOverlap(usualPath, own) {
+			warn("path_regex sees only the path: decoded, from its first /, and without // and ;parameters", "an expression for such a path; for the query, query_params")
+		}
+	}
+	for _, method := range m.Methods {
+		if method == "ALL" || method == "ANY" {
+			warn(method+" counts as the name of one method", "no methods, which means any")
+		} else if method == "CONNECT" && len(m.Methods) == 1 {
+			warn("WebSockets count as GET in all protocols", "headers: {Upgrade: websocket}")
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(m.Headers)) {
+		value := m.Headers[name]
+		hasOwnStars := strings.HasPrefix(name, "accept") || strings.HasPrefix(name, "if-")
+		switch {
+		case strings.Trim(value, " \t\r\n") != value:
+			warn("the value of "+quote(name)+" begins or ends with a blank", "the value without it")
+		case strings.Trim(value, "*") != value && !hasOwnStars:
+			warn("the * in the value of "+quote(name)+" counts as plain text", "headers_regex")
+		case name == "cookie":
+			warn("the header has all cookies of the client", "headers_regex, such as {Cookie: '(^|; )beta=1(;|$)'}")
+		case name == "host" && strings.LastIndexByte(value, ':') > strings.LastIndexByte(value, ']'):
+			warn("clients choose the port in Host", "the name without a port")
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(m.Query)) {
+		text := name + "=" + m.Query[name]
+		if plain, err := url.PathUnescape(text); err == nil && plain != text {
+			warn("it sees the parameter "+quote(name)+" decoded", "its name and value without escapes")
+		}
+	}
+}
+
+func (d *decoder) checkPathsOfHosts(cl *clusterAt) {
+	for _, host := range cl.Hosts {
+		if _, path, _ := strings.Cut(host, "/"); looksLikePattern("/" + path) {
+			d.warn(cl.at, fmt.Sprintf("the path of %s counts as plain text", quote(host)), "a plain path, or a rule with path_regex")
+		}
+	}
+}
+
+// looksLikePattern reports whether a path seems to have a placeholder, a regular expression or a second path.
+func looksLikePattern(path string) bool {
+	has := func(part string) bool { return strings.Contains(path, part) }
+	return strings.ContainsAny(path, "{|^") || strings.HasSuffix(path, "$") || slices.ContainsFunc([]string{"/:", "]+", ",/", " /"}, has)
+}
