@@ -9,6 +9,7 @@ import (
 
 	"jetway/balancer"
 	"jetway/proxy/filter"
+	"jetway/proxy/http1"
 )
 
 // canaryRules says which requests a canary takes from the Ingress with the same host and path.
@@ -46,6 +47,9 @@ func (c canary) whyNotFor(main *ingress) *fault {
 
 // checkCanary reports why an Ingress that is a canary gets no requests.
 func (all *ingresses) checkCanary(in *ingress) {
+	if c := in.parsed().canary; c != nil && c.header != "" && http1.IsHiddenFromRules(c.header, all.base.TrustsProxies) {
+		all.report("Ingress", &in.Metadata, faultf("AnnotationIgnored", "the annotation %scanary-by-header is ignored: Jetway removes the header %s", nginxPrefix, c.header).harmless())
+	}
 	for i, p := 0, in.parsed(); p.canary != nil && i < len(p.paths); i++ {
 		c := canary{in, &p.paths[i]}
 		if c.path.backend != nil {

@@ -46,6 +46,7 @@ func (t *translation) addRoutes(kind string, all map[string]*route) {
 		t.note(kind, &r.Metadata, first)
 		for i := 0; len(own) > 0 && i < len(m.route); i++ {
 			t.report(kind, &r.Metadata, m.route[i].ignored)
+			t.report(kind, &r.Metadata, m.route[i].unseen(t.base.TrustsProxies))
 		}
 		if m.status.of == r && slices.Equal(m.status.list, own) {
 			t.writes = append(t.writes, m.status.writes...)

@@ -15,6 +15,7 @@ import (
 
 	"jetway/balancer"
 	"jetway/proxy/filter"
+	"jetway/proxy/http1"
 )
 
 // parsedRule is what follows from a rule of a route alone.
@@ -85,6 +86,27 @@ func (p *parsedRule) parseMatches(kind string, list []routeMatch) (first error) 
 		first = cmp.Or(first, err)
 	}
 	return first
+}
+
+// unseen returns why a match of the rule misses its requests; nil: none is known to.
+func (p *parsedRule) unseen(trustsProxies bool) *fault {
+	for i := range p.matches {
+		m, hidden := &p.matches[i], ""
+		for _, values := range [...]map[string]string{m.Headers, m.HeaderRegexes} {
+			for name := range values {
+				if http1.IsHiddenFromRules(name, trustsProxies) {
+					hidden = max(hidden, name) // the same one each time
+				}
+			}
+		}
+		_, name, _ := strings.Cut(p.origin, ", ")
+		if hidden != "" {
+			return faultf("Ignored", "%s: a match never applies, because Jetway removes the header %s", name, hidden)
+		} else if expr := strings.ReplaceAll(m.Regex, "%2F", ""); decoded(expr) != expr {
+			return faultf("Ignored", "%s: the escapes in an expression do not match, because it sees the path decoded", name)
+		}
+	}
+	return nil
 }
 
 // decoded returns a path as rules see it.

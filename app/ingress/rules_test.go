@@ -26,3 +26,27 @@ func TestAnchorsOfGRPCMethods(t *testing.T) {
 	f("", `^Get$|^List$`, "/shop.Cart/ListAll", false)
 	f(`[^a]+`, `Get`, "/shop/Get", true)
 }
+
+// TestEventsOfUnseenMatches: the object is served, and an event says which of its conditions cannot be met.
+func TestEventsOfUnseenMatches(t *testing.T) {
+	f := func(match, event string) {
+		t.Helper()
+		w := newWorld(t)
+		w.gateway("g", `"listeners": [{"name": "http", "port": 80, "protocol": "HTTP"}]`)
+		putRoute(t, w.objects, "r", `"x.test"`, `{"matches": [`+match+`], `+to("b")+"}, {"+to("a")+"}").Spec.ParentRefs[0].Name = "g"
+		w.want("/", "a")
+		w.wrote(event)
+	}
+	f(`{"headers": [{"name": "X-Forwarded-For", "value": "10.0.0.1"}]}`, "removes the header x-forwarded-for")
+	f(`{"headers": [{"name": "Upgrade", "value": "websocket"}]}`, "!removes the header")
+	f(`{"path": {"type": "RegularExpression", "value": "/a%20b"}}`, "sees the path decoded")
+	f(`{"path": {"type": "RegularExpression", "value": "/a%2Fb"}}`, "!sees the path decoded")
+}
+
+func TestEventOfCanaryByHiddenHeader(t *testing.T) {
+	w := newWorld(t)
+	w.ingress("own", "Prefix / a")
+	w.ingress("bird", "Prefix / b", "canary", "true", "canary-by-header", "X-Forwarded-For", "canary-by-header-value", "10.0.0.1")
+	w.want("/", "a")
+	w.wrote("removes the header X-Forwarded-For")
+}
