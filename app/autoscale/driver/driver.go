@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -195,9 +196,15 @@ type ProcessConfig struct {
 
 // workingDir returns the directory in which a program runs; empty: that of Jetway. A relative path starts at
 // the configuration, like all file names. Other programs do not run there, because their user may not have access.
+// A program that is only in Jetway's directory runs there, as in earlier releases.
 func workingDir(program, configDir string) string {
 	if filepath.IsAbs(program) || filepath.Base(program) == program {
 		return ""
+	}
+	if _, err := os.Stat(filepath.Join(configDir, program)); err != nil {
+		if _, err := os.Stat(program); err == nil {
+			return ""
+		}
 	}
 	return configDir
 }
