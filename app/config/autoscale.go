@@ -8,6 +8,7 @@ import (
 	"jetway/app/autoscale"
 	"jetway/app/autoscale/driver"
 	"jetway/balancer"
+	"jetway/internal/text"
 )
 
 // clusterScaling has the inherited keys for the size of a cluster.
@@ -56,6 +57,10 @@ func (d *decoder) checkScaling(e *clusterScaling) {
 	}
 	if w := e.Driver.Webhook; w != nil && w.Secret != "" && w.SecretFile != "" {
 		d.problem(d.at(&w.SecretFile), "secret and secret_file are both given", "one of them")
+	} else if w != nil && w.SecretFile != "" {
+		if saved, err := text.ReadSaved(w.SecretFile, text.SmallFile); err == nil && strings.TrimSpace(saved) == "" {
+			d.warn(d.at(&w.SecretFile), "the file is empty, so orders have no signature", "a secret in it, or no secret_file")
+		}
 	}
 	if p := e.Driver.Process; p != nil && p.Ports.First == 0 && strings.Contains(strings.Join(p.Command, " "), "{port}") {
 		d.problem(d.at(p), "the command uses {port}, but ports is missing", "ports: 9800-9899")

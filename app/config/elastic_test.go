@@ -148,3 +148,17 @@ func TestProgramsBesideTheFile(t *testing.T) {
 		}
 	}
 }
+
+// TestEmptySecretOfOrders: a failed copy leaves such a file, and the receiver only sees that the signature is missing.
+func TestEmptySecretOfOrders(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "secret"), []byte("\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	file := strings.Replace(elasticFile, "#AUTOSCALE", `driver: {webhook: {url: "https://a.test/", secret_file: secret}}`, 1)
+	if c, err := Parse(filepath.Join(dir, "loadbalancer.conf"), []byte(file), nil); err != nil {
+		t.Fatal(err)
+	} else if !strings.Contains(fmt.Sprint(c.Warnings), "orders have no signature") {
+		t.Error(c.Warnings)
+	}
+}
