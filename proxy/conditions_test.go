@@ -25,3 +25,12 @@ func TestRulesReadAsMembersDo(t *testing.T) {
 		s.want("GET c.app.test/"+request, "status "+status)
 	}
 }
+
+func TestConditionsWithHTTP3(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{http3: true, services: `app: {hosts: [app.test], domains: {web: {}}, rules: [{path: /a, headers: {Host: app.test}, respond: 403},
+    {headers_regex: {Cookie: "^a=b; beta=1$"}, respond: 403}]}`})
+	s.want("GET /", "status 200")
+	s.want("GET app.test:8443/a", "status 403")
+	s.want("GET /\nCookie: a=b\nCookie: beta=1", "status 403")
+}
