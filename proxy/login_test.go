@@ -324,6 +324,7 @@ func TestLoginGetsNoOtherTenant(t *testing.T) {
 		}})
 	s.want("GET acme.app.test/\nX-Tenant-Name: bolt\nX-Tenant-Id: 2", "X-Seen: <>", "X-Tenant-Name: acme")
 	s.want("GET acme.app.test/\nX-Tenant-Name: acme", "X-Seen: <acme>")
+	s.want("GET 2.app.test/\nX-Tenant-Id: 2", "X-Seen: <>")
 	s.want("GET app.test/\nX-Tenant-Name: bolt\nX-Tenant-Id: 2", "X-Seen: <bolt2>")
 }
 

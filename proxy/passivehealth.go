@@ -65,7 +65,8 @@ func (a *attempt) reportFailure(f fault, stale bool) {
 func (a *attempt) reportHeaders(from time.Time) {
 	r, took := a.request, int64(a.responseTime)
 	remember := r.decision.View.RecordResponseHeaders(a.endpoint, a.head.Status, took, from.UnixNano()+took)
-	remember = remember && a.head.Status != 403                                                                      // the member may have refused it for a header that the repetition lacks
+	// The member may have refused it for a header that the repetition lacks.
+	remember = remember && a.head.Status != 403
 	if remember && string(r.head.Method) == "GET" && r.head.Upgrade == "" && bytes.IndexByte(r.head.Path, ';') < 0 { // a path parameter can be a session ID
 		path, _, _ := bytes.Cut(r.filters.Target(r.head.Path), []byte("?"))
 		a.endpoint.RememberRequest(r.hostForMember(), path, r.forwarding.Client) // as the member has got it: clients must not choose its other paths

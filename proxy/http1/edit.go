@@ -65,7 +65,12 @@ func (f *Field) IsProxyLogin() bool {
 }
 
 // IsAboutTenant reports whether the header of a request is one in which members get the name or ID of their tenant.
-func (f *Field) IsAboutTenant() bool { return f.kind == kindTenant }
+func (f *Field) IsAboutTenant() bool { return f.kind == kindTenantID || f.kind == kindTenantName }
+
+// NamesTenant reports whether it is the one for the name, and has this name.
+func (f *Field) NamesTenant(name string) bool {
+	return f.kind == kindTenantName && bytes.EqualFold(f.Value, []byte(name))
+}
 
 // AddLine adds a header that Jetway has written, as "Name: value" with its CRLF.
 func (h *Response) AddLine(line []byte) {

@@ -30,7 +30,8 @@ const (
 	kindForwarded
 	kindForwardedOther // other forwarding headers, and those that replace the path
 	kindRequestID
-	kindTenant      // one of the configured tenant headers
+	kindTenantID // the configured tenant headers
+	kindTenantName
 	kindCertSubject // subject of the client's certificate
 	kindSite        // what load balancers of two sites tell each other, see SiteHeader
 )
@@ -334,9 +335,9 @@ func classifyRequestHeader(name []byte, rules *Rules) (k kind, drop bool) {
 		if sameVariable(name, rules.ProofHeader) {
 			return kindAlwaysDropped, true
 		}
-		for _, tenantName := range rules.TenantHeaders {
+		for i, tenantName := range rules.TenantHeaders {
 			if sameVariable(name, tenantName) {
-				k, misspelled = kindTenant, !EqualFold(name, tenantName)
+				k, misspelled = kindTenantID+kind(i), !EqualFold(name, tenantName)
 			}
 		}
 	}

@@ -56,7 +56,7 @@ type Rules struct {
 	FieldsMax          int       // largest number of headers
 	Trusted            bool      // the client is a trusted proxy: accept its forwarding headers
 	FromSite           bool      // the client is a load balancer of another site: accept SiteHeader, too
-	TenantHeaders      [2]string // lower-case names of the headers that tell members the tenant
+	TenantHeaders      [2]string // lower-case names of the headers that tell members the tenant: its ID, and its name
 	ProofHeader        string    // lower-case name of the header that not even a trusted proxy may send
 	ProxyTenantHeaders []string  // lower-case names of the headers in which trusted proxies name tenants
 }
@@ -448,7 +448,7 @@ func (r *Request) AppendHead(b, target []byte, withTenant bool) []byte {
 		switch f := &r.Fields[i]; {
 		case f.kind == kindTrailer && r.WithTrailers:
 			b = append(b, f.Line...)
-		case f.Drop, f.kind == kindTransferEncoding, f.kind == kindTenant && !withTenant:
+		case f.Drop, f.kind == kindTransferEncoding, f.IsAboutTenant() && !withTenant:
 		case f.kind == kindContentLength: // the parsed length, so that all recipients read the same number
 			b = append(append(b, f.Name...), ": "...)
 			b = append(strconv.AppendInt(b, r.ContentLength, 10), "\r\n"...)
@@ -485,7 +485,7 @@ func (r *Request) RestoreCookies() {
 func (r *Request) DropProxyHeaders() {
 	for i := range r.Fields {
 		f := &r.Fields[i]
-		f.Drop = f.Drop || f.kind == kindForwardedOther || f.kind == kindTenant
+		f.Drop = f.Drop || f.kind == kindForwardedOther || f.IsAboutTenant()
 	}
 }
 
