@@ -117,8 +117,10 @@ func (db *DB) readHead(ctx context.Context) (h head, err error) {
 		var version int
 		var installation, run sql.NullString
 		var isStandby bool
-		err = db.orders.QueryRowContext(ctx, `SELECT s.version, s.installation, `+runSQL+`, h.change, pg_is_in_recovery() FROM jetway_schema s, jetway_head h`).
-			Scan(&version, &installation, &run, &h.change, &isStandby)
+		err = again(ctx, func() error {
+			return db.orders.QueryRowContext(ctx, `SELECT s.version, s.installation, `+runSQL+`, h.change, pg_is_in_recovery() FROM jetway_schema s, jetway_head h`).
+				Scan(&version, &installation, &run, &h.change, &isStandby)
+		})
 		if h.run = run.String; hasCode(err, "42703") || hasCode(err, "42P01") { // a later version can have other tables and columns
 			if version, err = db.readVersion(ctx); err == nil && version == len(db.scripts) && try == 0 {
 				continue // another process has just made them
@@ -187,8 +189,8 @@ func (db *DB) noteTables(areThere bool) bool {
 // migrate runs all scripts after a version as one transaction. If several processes try, all but one fail.
 func (db *DB) migrate(ctx context.Context, from int) (err error) {
 	if from == len(db.scripts) {
-		_, err = db.orders.ExecContext(ctx, `UPDATE jetway_schema SET installation = $1 WHERE installation IS NULL`, db.opts.Installation)
-		return sqlconn.Explain(err)
+		_, err = db.change(ctx, db.orders, `UPDATE jetway_schema SET installation = $1 WHERE installation IS NULL`, db.opts.Installation)
+		return err
 	}
 	if _, err = db.orders.ExecContext(ctx, `SELECT pg_advisory_xact_lock(hashtext('jetway_schema'));`+strings.Join(db.scripts[from:], "")); err == nil {
 		return nil
