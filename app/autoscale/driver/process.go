@@ -277,8 +277,8 @@ func (t *processTable) awaitEnd(cmd *exec.Cmd, c *child) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	c.Dead = true
-	close(c.ended)
 	t.saveLocked()
+	close(c.ended)
 	e := t.log.Info()
 	if err != nil {
 		e = e.Str("end", err.Error())
