@@ -32,7 +32,7 @@ func (b *bench) runHTTP2(t *testing.T, r *row) {
 	b.take()
 	c := harness.DialHTTP2(t, b.addr, "")
 	defer c.Close()
-	fields, body := asHTTP2(r.in)
+	fields, body := r.asHTTP2()
 	c.Request(1, body == "", fields...)
 	if body != "" {
 		unlock := c.Lock()
@@ -44,7 +44,7 @@ func (b *bench) runHTTP2(t *testing.T, r *row) {
 		unlock()
 	}
 	a, err := c.Await(1, func(a *harness.HTTP2Response) bool { return a.Complete || a.IsReset })
-	got := b.take()
+	got := b.takeFor(r)
 	for _, m := range got {
 		if strings.Contains(m.Line, "/smuggled") {
 			t.Fatalf("%s: a member got %q", r.what, m.Line)
@@ -62,10 +62,25 @@ func (b *bench) runHTTP2(t *testing.T, r *row) {
 	}
 }
 
-// asHTTP2 translates a request as carelessly as a gateway could: whatever is before the
+// rowHeader has the ID of the row that has sent a request.
+const rowHeader = "x-row"
+
+// takeFor is take, without the plain requests of other rows. Jetway can reset a stream before its member has read the request.
+func (b *bench) takeFor(r *row) []harness.Request {
+	return slices.DeleteFunc(b.take(), func(m harness.Request) bool {
+		for _, f := range m.Fields {
+			if f.Name == rowHeader && f.Value != r.id && !strings.Contains(m.Line, "/smuggled") {
+				return true
+			}
+		}
+		return false
+	})
+}
+
+// asHTTP2 translates the request as carelessly as a gateway could: whatever is before the
 // first colon of a line becomes the name, and the rest the value.
-func asHTTP2(request string) (fields []string, body string) {
-	head, body, _ := strings.Cut(request, "\r\n\r\n")
+func (r *row) asHTTP2() (fields []string, body string) {
+	head, body, _ := strings.Cut(r.in, "\r\n\r\n")
 	lines := strings.Split(head, "\r\n")
 	method, rest, _ := strings.Cut(lines[0], " ")
 	path := strings.TrimSuffix(strings.TrimSuffix(rest, " HTTP/1.1"), " HTTP/1.0")
@@ -82,5 +97,5 @@ func asHTTP2(request string) (fields []string, body string) {
 		}
 		regular = append(regular, name, value)
 	}
-	return append(fields, regular...), body
+	return append(append(fields, regular...), rowHeader, r.id), body
 }

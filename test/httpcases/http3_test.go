@@ -59,12 +59,12 @@ func TestCasesHTTP3(t *testing.T) {
 	harness.Start(t, withHTTP3(b.jetwayConfig(t, harness.FreePort(t), roomy())), harness.WithFile("site.crt", cert), harness.WithFile("site.key", key),
 		harness.WithFile("tenants.csv", "name,id\nt1,1\nt2,2\n"), harness.WithFile("cookie.key", cookieSecret+"\n"))
 	varies := regexp.MustCompile(`\b[pk][12]\b|(?i:x-request-id|date|set-cookie) [^}]*|\{Expect 100-continue\} |request[ _][^)}]*`) // members get no Expect if the body has arrived
-	seen := func(r harness.HTTP2Response) string {
+	seen := func(sent *row, r harness.HTTP2Response) string {
 		if r.IsReset {
 			return "reset"
 		}
 		text := fmt.Sprintf("%d %v %v %q", r.Status, r.Interim, r.Fields, r.Body)
-		for _, m := range b.take() {
+		for _, m := range b.takeFor(sent) {
 			if m.Complete {
 				text += fmt.Sprintf("\n%s %s %v %q %v", m.Member, m.Line, m.Fields, m.Body, m.Trailers)
 			}
@@ -79,7 +79,7 @@ func TestCasesHTTP3(t *testing.T) {
 			}
 			rows++
 			t.Run(g.name+"/"+r.id, func(t *testing.T) {
-				fields, body := asHTTP2(r.in)
+				fields, body := r.asHTTP2()
 				b.take()
 				two := harness.DialHTTP2(t, b.addr, "t1.lb.test")
 				two.Request(1, body == "", fields...)
@@ -96,7 +96,7 @@ func TestCasesHTTP3(t *testing.T) {
 					unlock()
 				}
 				a, err := two.Await(1, func(a *harness.HTTP2Response) bool { return a.Complete || a.IsReset })
-				want := seen(a)
+				want := seen(&r, a)
 				b.take()
 				a3, _ := harness.DialHTTP3(t, b.addr, "t1.lb.test").Ask(frames...)
 				refuses := func(a harness.HTTP2Response) bool { return a.IsReset || a.Status >= 400 }
@@ -106,7 +106,7 @@ func TestCasesHTTP3(t *testing.T) {
 				if at := slices.Index(fields, "content-length"); a3.IsReset && at >= 0 && fields[at+1] == "0" && body != "" {
 					return // over HTTP/2, the headers were a whole request, which can get its response before the body is sent
 				}
-				if got := seen(a3); got != want {
+				if got := seen(&r, a3); got != want {
 					t.Errorf("%s\nHTTP/2: %.1500s\nHTTP/3: %.1500s", r.what, want, got)
 				}
 			})
