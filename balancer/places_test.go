@@ -10,6 +10,7 @@ import (
 
 	"jetway/balancer/fair"
 	"jetway/tenant"
+	"jetway/test/harness"
 )
 
 // shareOf routes a request of a tenant, and begins its share.
@@ -135,6 +136,7 @@ func TestRestoredSizes(t *testing.T) {
 // TestPlacesWithPeers: one tenant floods a load balancer. The tenants of the other one still get the
 // places that they need, and both together do not overload the members.
 func TestPlacesWithPeers(t *testing.T) {
+	harness.Thorough(t)
 	synctest.Test(t, func(t *testing.T) {
 		p, rnd := newSharingPair(t), rand.New(rand.NewPCG(1, 1))
 		for _, r := range []*Router{p.a, p.b} {

@@ -35,6 +35,7 @@ func (w *world) shares(requests, load int, hash func(k int) uint64) []float64 {
 // TestWeights: with every policy, members get their share by weight, in small
 // and large clusters, with many requests in flight and with almost none.
 func TestWeights(t *testing.T) {
+	harness.Thorough(t)
 	harness.SingleGoroutine(t)
 	for _, p := range Policies() {
 		policy := p.Name

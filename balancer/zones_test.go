@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"jetway/internal/replica"
+	"jetway/test/harness"
 )
 
 // zoneSim simulates a load balancer in each zone, with all their members.
@@ -135,6 +136,7 @@ func (s *zoneSim) wantEqual(what string) {
 
 // TestZones: requests stay in their zone, but all members get the same number of them.
 func TestZones(t *testing.T) {
+	harness.Thorough(t)
 	f := func(what, policy string, members, requests []int, near ...float64) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
@@ -175,6 +177,7 @@ func TestZonePicksAllocateNothing(t *testing.T) {
 // TestZoneFails: if all members of a zone fail, the others take over at once. When they return, the
 // requests do so in one direction, without going back and forth.
 func TestZoneFails(t *testing.T) {
+	harness.Thorough(t)
 	synctest.Test(t, func(t *testing.T) {
 		s := newZoneSim(t, "least_requests", 3, 3)
 		s.run(10*time.Second, 2, 2)

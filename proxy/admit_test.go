@@ -13,6 +13,7 @@ import (
 
 	"jetway/balancer"
 	"jetway/tenant"
+	"jetway/test/harness"
 )
 
 // limitedRouter routes a.test to domain d, with five tenants that have limits.
@@ -53,6 +54,7 @@ func limitedRouter(t *testing.T, transport func(*balancer.Endpoint) io.Closer, a
 // There are complete ones, clients that leave at any time, members that hang or
 // close the connection, bodies over the limit, and panics.
 func TestTenantsInFlightReturnToZero(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	member := startMember(t, func(c net.Conn) {
 		defer c.Close()

@@ -18,6 +18,7 @@ import (
 // visitors come at once. Both must look the same, let in only whom the manual lets in, and do what explain and check say.
 // JETWAY_SEED and JETWAY_ROUNDS choose the scenes. In every fourth, or with JETWAY_HTTP3 in all, the second play uses HTTP/3.
 func TestFeaturesAgree(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	first, end := harness.Seeds(20)
 	hits := 0

@@ -388,6 +388,7 @@ func crowd(t *testing.T, p *testProxy, n int, path string) func() map[string]int
 }
 
 func TestCacheCrowd(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	var o origin
 	n := int64(harness.Scale(100, 1000))
@@ -420,6 +421,7 @@ func TestCacheCrowd(t *testing.T) {
 
 // TestCacheSlowFirstClient: the others do not wait for a client that reads nothing.
 func TestCacheSlowFirstClient(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	var o origin
 	page := withBody(lasts, strings.Repeat("x", 12<<20))

@@ -138,6 +138,7 @@ func TestOwnFetchesUseNoLimit(t *testing.T) {
 }
 
 func TestWriteInvalidates(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	for _, keys := range []string{
 		"rules: [{methods: [GET], cache: true}], domains: {web: {}}",

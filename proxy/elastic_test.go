@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"jetway/balancer"
+	"jetway/test/harness"
 )
 
 // elasticRound returns a function that sends a plain request to an elastic
@@ -43,6 +44,7 @@ func elasticRound(t testing.TB) func() {
 // TestElasticPathAllocatesNothing: requests of an elastic cluster need no more
 // allocations than others.
 func TestElasticPathAllocatesNothing(t *testing.T) {
+	harness.Thorough(t)
 	if raceEnabled {
 		t.Skip("the race detector allocates")
 	}

@@ -75,6 +75,7 @@ func refusalScenes() map[string]refusalScene {
 
 // TestExplainPredictsEveryRefusal: each fault has a scene in which explain says what the client then gets, or a reason why not.
 func TestExplainPredictsEveryRefusal(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	withoutScene := map[string]string{}
 	for why, codes := range map[string]string{

@@ -148,6 +148,7 @@ func (c *bodyCopy) Close() error { c.to <- c.Bytes(); return nil }
 
 // TestBodiesPassFilters: bodies of any size and framing arrive whole, also those that would be spliced.
 func TestBodiesPassFilters(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	const seed = 1
 	random := rand.New(rand.NewPCG(seed, 0))

@@ -61,6 +61,7 @@ func TestHasten(t *testing.T) {
 // kernel or through buffers, with every kind of end. Afterwards, no large
 // buffer is left.
 func TestLongAnswers(t *testing.T) {
+	harness.Thorough(t)
 	want := pattern(6 * mebibyte)
 	p := startProxy(t, nil, startMember(t, func(c net.Conn) {
 		for {

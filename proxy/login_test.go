@@ -228,6 +228,7 @@ func TestOwnHostsLost(t *testing.T) {
 }
 
 func TestProtectionLost(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	f := func(old, next string, want ...string) {
 		t.Helper()

@@ -6,6 +6,8 @@ import (
 	"net/url"
 	"strings"
 	"testing"
+
+	"jetway/test/harness"
 )
 
 // startPrefixed starts applications below prefixes. They respond with the request, and with the header in the parameter h.
@@ -99,6 +101,7 @@ func TestRuleOfOtherServiceIsNeighbour(t *testing.T) {
 // TestNeighbourByConditions: a URL counts with its own query, and with the headers of the request. So many URLs beside a long query or
 // header cost no more than their sum; their product would take minutes, and the client would give up.
 func TestNeighbourByConditions(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	rules := "{path_prefix: /wiki, query_params: {v: '2'}, domain: other}, {path_prefix: /beta, headers_regex: {X-Beta: ^y}, domain: other}"
 	for i := range 100 {

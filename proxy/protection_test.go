@@ -216,6 +216,7 @@ func TestRedirectToItselfAtOwnHost(t *testing.T) {
 
 // TestFinalFormMeetsNoOtherGuard has requests that fall through a redirect, or are rewritten.
 func TestFinalFormMeetsNoOtherGuard(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	const (
 		strip = `{path_prefix: /old, url_rewrite: {replace_prefix_match: /}`
@@ -251,6 +252,7 @@ func TestFinalFormMeetsNoOtherGuard(t *testing.T) {
 
 // TestRewriteClosesOnlyHoles has rewrites that must work beside a guard, and those that would lead past one.
 func TestRewriteClosesOnlyHoles(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	const (
 		strip = `url_rewrite: {replace_prefix_match: /}`

@@ -129,6 +129,7 @@ func (w *waitingProxy) await(n int64) {
 
 // TestQueueLeavesRoom: the queue of one tenant never takes the last connections or memory, even before it counts as a flood.
 func TestQueueLeavesRoom(t *testing.T) {
+	harness.Thorough(t)
 	const room = 40
 	for _, memory := range []int64{0, (room + 0.5) * (connMemory + awakeMemory + requestMemory) * 100 / clientsPercent} {
 		limits := Limits{Connections: room}

@@ -6,9 +6,12 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
+
+	"jetway/test/harness"
 )
 
 func TestReadResponse(t *testing.T) {
+	harness.Thorough(t)
 	f := func(raw string, bodyMax int, want string) {
 		t.Helper()
 		for _, r := range []io.Reader{strings.NewReader(raw), iotest.OneByteReader(strings.NewReader(raw)), iotest.DataErrReader(strings.NewReader(raw))} {

@@ -12,6 +12,7 @@ import (
 	"jetway/balancer"
 	"jetway/proxy/filter"
 	"jetway/tenant"
+	"jetway/test/harness"
 )
 
 // startRuled starts a proxy with these filters for a.test, *.apps.test and a.test/shop. Domain d has the sub-domains worker, api
@@ -290,6 +291,7 @@ func manyRules(n int) (rules filter.Rules) {
 }
 
 func TestRulesAllocateNothing(t *testing.T) {
+	harness.Thorough(t)
 	if raceEnabled {
 		t.Skip("the race detector allocates")
 	}

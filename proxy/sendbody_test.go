@@ -47,6 +47,7 @@ func TestBodyPause(t *testing.T) {
 // TestEarlyResponseSurvivesUpload: many clients send the whole body before they
 // read the response. They still get a response that came much earlier.
 func TestEarlyResponseSurvivesUpload(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	p := startProxy(t, nil, startMember(t, func(c net.Conn) {
 		c.Read(make([]byte, 4096))

@@ -87,6 +87,7 @@ func startUnsteadySite(t *testing.T, key string, serve func(net.Conn)) string {
 // TestNothingStaysCounted: members and the other site fail or refuse at random. Each request gets at most one response,
 // no POST is processed twice, and all counters return to zero.
 func TestNothingStaysCounted(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	key := siteKey(t)
 	u := &unsteady{processed: map[string]int{}}

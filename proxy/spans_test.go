@@ -17,6 +17,7 @@ import (
 
 	"jetway/balancer"
 	"jetway/proxy/trace"
+	"jetway/test/harness"
 )
 
 type gotSpan struct {
@@ -124,6 +125,7 @@ func TestSpans(t *testing.T) {
 
 // TestWhatIsStored: errors, also hidden ones, a followed tenant, and what a trusted proxy samples; not what a stranger does.
 func TestWhatIsStored(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	for trusted, want := range map[bool]string{false: "/fail /retry /t/acme/", true: "/fail /retry /sampled /t/acme/"} {
 		stored := map[string]bool{}

@@ -12,6 +12,7 @@ import (
 	"jetway/balancer/session"
 	"jetway/proxy/filter"
 	"jetway/tenant"
+	"jetway/test/harness"
 )
 
 // newSplit starts a proxy with the domains d (all tenants), jet (tenant t7), new (no tenants), apart (no hosts) and
@@ -78,6 +79,7 @@ func halves(a, b string) balancer.Split {
 }
 
 func TestSplit(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s := newSplit(t, balancer.AffinityNone, map[string]balancer.Rule{"/half": {Split: halves("d", "new")}, "/each": {Split: halves("d", "new"), SplitByRequest: true},
 		"/one": {Domain: "apart"}, "/inner": {Domain: "inner"}, "/broken": {Split: halves("apart", "gone")}, "/none": {Split: balancer.Split{{Domain: "d"}}},

@@ -128,6 +128,7 @@ func postTo(t *testing.T, p *testProxy, body []byte, chunked, http2 bool) int {
 
 // TestUnprocessed: a request that is refused arrives whole, however often this happens and however far it had come.
 func TestUnprocessed(t *testing.T) {
+	harness.Thorough(t)
 	var member refuser
 	p := startHTTP2Proxy(t, nil, member.start(t))
 	data := make([]byte, loanMax+1<<20)

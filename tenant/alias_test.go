@@ -12,6 +12,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"jetway/test/harness"
 )
 
 func hashOf(key any) KeyHash { return sha256.Sum256(fmt.Append(nil, key)) }
@@ -94,6 +96,7 @@ func TestKeyCache(t *testing.T) {
 }
 
 func TestMemoryOfKeys(t *testing.T) {
+	harness.Thorough(t)
 	n := 30_000
 	if os.Getenv("JETWAY_LONG") == "1" {
 		n = 1_000_000

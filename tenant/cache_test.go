@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"jetway/test/harness"
 )
 
 // fakeSource is a Source that can fail in several ways.
@@ -281,6 +283,7 @@ func TestCacheForgets(t *testing.T) {
 // TestCacheFlood: unknown names need limited memory and a limited number of
 // queries, and do not push out known tenants.
 func TestCacheFlood(t *testing.T) {
+	harness.Thorough(t)
 	cfg := testCacheConfig()
 	cfg.Rate, cfg.Entries = 1000, 64*20
 	s := newFakeSource(100)

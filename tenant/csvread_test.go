@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"jetway/test/harness"
 )
 
 // readCSV returns the tenants and the warnings of a file in short, or its error.
@@ -135,6 +137,7 @@ func randomTable(r *rand.Rand) (entries []Entry, content string) {
 
 // TestAnyFormReadsTheSame also changes each table, and reads it again.
 func TestAnyFormReadsTheSame(t *testing.T) {
+	harness.Thorough(t)
 	seeds := uint64(400)
 	if os.Getenv("JETWAY_LONG") != "" {
 		seeds = 100_000

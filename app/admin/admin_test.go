@@ -338,6 +338,7 @@ func TestMetricsOfHostileMembers(t *testing.T) {
 }
 
 func TestServe(t *testing.T) {
+	harness.Thorough(t)
 	s := newFixture(t, Config{Address: "127.0.0.1:0", FailIfAddressInUse: true})
 	if err := s.Listen(); err != nil {
 		t.Fatal(err)

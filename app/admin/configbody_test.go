@@ -4,10 +4,13 @@ import (
 	"io"
 	"strings"
 	"testing"
+
+	"jetway/test/harness"
 )
 
 // TestConfigBody: each file has its own limit, and an escape counts as one byte.
 func TestConfigBody(t *testing.T) {
+	harness.Thorough(t)
 	const limit = 8 << 20
 	f := func(body string, fits bool) {
 		t.Helper()

@@ -251,6 +251,7 @@ func TestBeyondLoopbackNeedsAuthentication(t *testing.T) {
 }
 
 func TestRates(t *testing.T) {
+	harness.Thorough(t)
 	synctest.Test(t, func(t *testing.T) { // so that no time passes
 		s := newFixture(t, Config{})
 		got := map[int]int{}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"jetway/internal/connlimit"
+	"jetway/test/harness"
 )
 
 // endless is a listener with an endless number of connections.
@@ -24,6 +25,7 @@ func (endless) Accept() (net.Conn, error) {
 // Many connections from one source are accepted at a limited rate, including
 // those that are closed immediately.
 func TestNewConnectionsArePaced(t *testing.T) {
+	harness.Thorough(t)
 	synctest.Test(t, func(t *testing.T) {
 		var refused atomic.Uint64
 		l := newLimitedListener(endless{}, connlimit.New(10, 0), &refused, connectionsPerSecond)

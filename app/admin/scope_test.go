@@ -15,6 +15,7 @@ import (
 
 	"jetway/app/order"
 	"jetway/internal/store"
+	"jetway/test/harness"
 )
 
 // token returns a new token. value is that of its record, without the name.
@@ -45,6 +46,7 @@ func (f *fixture) onHost(r *http.Request) *httptest.ResponseRecorder {
 
 // TestEveryRouteAndScope has all that a narrow scope can reach. A route that is not named here must be closed to it.
 func TestEveryRouteAndScope(t *testing.T) {
+	harness.Thorough(t)
 	const anyToken = `GET /(ping|ready|api/v1/(whoami|openapi.json))`
 	const operate = `/api/v1/tenants/\{\w+\}/(pause|resume|cutover.*|move|trace|orders/.*|id)`
 	open := map[string]string{
@@ -167,6 +169,7 @@ func TestRevocationEndsLoginsAndStreams(t *testing.T) {
 
 // TestRatesAreApart: each kind of client gets its whole burst, after all before it have used theirs up.
 func TestRatesAreApart(t *testing.T) {
+	harness.Thorough(t)
 	synctest.Test(t, func(t *testing.T) {
 		s := newFixture(t, Config{})
 		acme, acmeToo, other := s.token(t, "a", "tenant 1 acme"), s.token(t, "b", "tenant 1 acme"), s.token(t, "c", "tenant 2 other")

@@ -47,6 +47,7 @@ func over(path string) *http.Client {
 }
 
 func TestSocket(t *testing.T) {
+	harness.Thorough(t)
 	dir := t.TempDir()
 	first := listenIn(t, dir, Config{})
 	path := first.SocketPath()

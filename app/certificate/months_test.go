@@ -382,6 +382,7 @@ func TestRepairs(t *testing.T) {
 
 // TestRateOfChecks: there are at most 10 checks a second, and a new host does not wait for a large import.
 func TestRateOfChecks(t *testing.T) {
+	harness.Thorough(t)
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		for i := range 5000 {

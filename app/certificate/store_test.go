@@ -217,6 +217,7 @@ func TestWhyNever(t *testing.T) {
 // TestMemory: thousands of certificates need little memory. The process can need twice as
 // much, until the next garbage collection.
 func TestMemory(t *testing.T) {
+	harness.Thorough(t)
 	n := 300
 	if harness.Long() {
 		n = 10_000

@@ -7,11 +7,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"jetway/test/harness"
 )
 
 // TestCheckReport: the JSON report has the same content and the same exit code
 // as the text.
 func TestCheckReport(t *testing.T) {
+	harness.Thorough(t)
 	good := writeConf(t, goodConf)
 	warns := writeConf(t, goodConf+"tenants: {unknown: refuse}\n")
 	bad := writeConf(t, strings.Replace(goodConf, "http: 9763", "htp: 9763", 1)+"tenants: {identify: [{query: \"\"}]}\n")

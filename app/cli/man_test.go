@@ -6,10 +6,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"jetway/test/harness"
 )
 
 // TestManPages: each command has a page, with all of its help.
 func TestManPages(t *testing.T) {
+	harness.Thorough(t)
 	dir := t.TempDir()
 	var out bytes.Buffer
 	if code := execute([]string{"man", dir}, &out, &out); code != 0 {

@@ -14,6 +14,7 @@ import (
 
 	"jetway/app/config"
 	"jetway/tenant"
+	"jetway/test/harness"
 )
 
 // TestTenantsList lists the tenants of each directory that works without a
@@ -85,6 +86,7 @@ func TestEditOfFormerDirectory(t *testing.T) {
 }
 
 func TestTenantsEdit(t *testing.T) {
+	harness.Thorough(t)
 	file := writeConf(t, goodConf+"tenants: {identify: [{query: t}], directory: {file: tenants.csv}}\n")
 	tenants := filepath.Join(filepath.Dir(file), "tenants.csv")
 	more := filepath.Join(filepath.Dir(file), "more.csv")

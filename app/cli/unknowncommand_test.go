@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"strings"
 	"testing"
+
+	"jetway/test/harness"
 )
 
 // TestCommandsOfHints: each hint, and each command of the first month, is a valid command line.
@@ -33,6 +35,7 @@ func TestCommandsOfHints(t *testing.T) {
 }
 
 func TestUnknownCommands(t *testing.T) {
+	harness.Thorough(t)
 	f := func(want string, lines ...string) {
 		t.Helper()
 		for _, line := range lines {

@@ -196,6 +196,7 @@ func values(c *Config) Config {
 }
 
 func TestPrintReadsBack(t *testing.T) {
+	harness.Thorough(t)
 	harness.SingleGoroutine(t)
 	for _, text := range []string{smallest, full, base, smallest + `tenants: {identify: [{query: q}], directory: {store: true}}`} {
 		c := mustParse(t, text, nil)
@@ -252,6 +253,7 @@ func TestWrongHostIsOneProblem(t *testing.T) {
 }
 
 func TestWarnings(t *testing.T) {
+	harness.Thorough(t)
 	harness.SingleGoroutine(t)
 	f := func(text string, want ...string) {
 		t.Helper()

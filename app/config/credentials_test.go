@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"jetway/test/harness"
 )
 
 // loadWith loads a configuration beside a tenants file and a file with passwords.
@@ -86,6 +88,7 @@ func TestRoutesOfKubernetesCheckCredentials(t *testing.T) {
 
 // TestWarningsOfLogins: of keys that read what a login sets later, and of a login service that nothing starts.
 func TestWarningsOfLogins(t *testing.T) {
+	harness.Thorough(t)
 	f := func(keys, want string) {
 		t.Helper()
 		c, err := loadWith(t, "loadbalancer: {listeners: [{address: \":80\"}]}\nmembership: {exec: [{command: [\"true\"]}]}\nservices:\n"+

@@ -36,6 +36,7 @@ services:
 // before what is wrong: the problem is there, and says what it is about and
 // what is expected.
 func TestElasticMalformed(t *testing.T) {
+	harness.Thorough(t)
 	harness.SingleGoroutine(t)
 	f := func(place, line, about, expected string) {
 		t.Helper()

@@ -81,6 +81,7 @@ func TestTenantsFileWarnings(t *testing.T) {
 
 // TestSuperTenant: only a super tenant that the operator has named is free of limits and of refusal.
 func TestSuperTenant(t *testing.T) {
+	harness.Thorough(t)
 	harness.SingleGoroutine(t)
 	f := func(keys, name string, want tenant.Outcome, limited bool) {
 		t.Helper()

@@ -62,6 +62,7 @@ func TestRulesAreRead(t *testing.T) {
 }
 
 func TestRuleMistakes(t *testing.T) {
+	harness.Thorough(t)
 	harness.SingleGoroutine(t)
 	f := func(rules, want string) {
 		t.Helper()

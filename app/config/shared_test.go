@@ -39,6 +39,7 @@ func writeCertificate(t *testing.T, dir, name string, until time.Time) {
 // TestShared changes one thing on the second of two hosts, and compares which
 // parts of the configuration differ.
 func TestShared(t *testing.T) {
+	harness.Thorough(t)
 	harness.SingleGoroutine(t)
 	const text = `loadbalancer:
   name: lb1

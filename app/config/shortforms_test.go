@@ -58,6 +58,7 @@ func wantMessage(t *testing.T, text, want string) {
 }
 
 func TestDefaultListeners(t *testing.T) {
+	harness.Thorough(t)
 	harness.SingleGoroutine(t)
 	f := func(loadbalancer, want string) {
 		t.Helper()
@@ -78,6 +79,7 @@ func TestDefaultListeners(t *testing.T) {
 }
 
 func TestMemberAddresses(t *testing.T) {
+	harness.Thorough(t)
 	harness.SingleGoroutine(t)
 	file := func(members string) string { return "services: {app: {hosts: app.test, members: " + members + "}}" }
 	f := func(members, want string) {
@@ -205,6 +207,7 @@ web jet/worker 2 7s /up true [10.0.0.0/8] 0s true
 
 // TestGuestTalksLikeOwner: a service that shares members reaches them in the same way, unless it says otherwise.
 func TestGuestTalksLikeOwner(t *testing.T) {
+	harness.Thorough(t)
 	harness.SingleGoroutine(t)
 	file := func(web, api string) string {
 		return "services: {web: {hosts: w.test, members: a:1, " + web + "}, api: {hosts: a.test, domains: [web], " + api + "}}"

@@ -16,6 +16,7 @@ func parseService(service string) (*Config, error) {
 }
 
 func TestSpellings(t *testing.T) {
+	harness.Thorough(t)
 	harness.SingleGoroutine(t)
 	const host = "hosts: [a.test]\n    "
 	for _, forms := range [][]string{

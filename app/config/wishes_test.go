@@ -78,6 +78,7 @@ tenants: {directory: {store: true}}, services: {app: {hosts: [app.example.com], 
 }
 
 func TestMistakes(t *testing.T) {
+	harness.Thorough(t)
 	harness.SingleGoroutine(t)
 	t.Parallel()
 	text, err := os.ReadFile("testdata/mistakes.txt")

@@ -13,6 +13,7 @@ import (
 	"jetway/app/admin"
 	"jetway/app/config"
 	"jetway/internal/files"
+	"jetway/test/harness"
 )
 
 // TestApplyTenants: the tenants file arrives with the configuration, only in the
@@ -85,6 +86,7 @@ func TestOldTenantsStayOld(t *testing.T) {
 // TestAllWaysAgree: apply and a dry run accept exactly the files that a reload accepts, and what was applied can be
 // rolled back.
 func TestAllWaysAgree(t *testing.T) {
+	harness.Thorough(t)
 	key := func(tenant string) string { return strings.Repeat("a", 64) + "," + tenant + "\n" }
 	const hosts, header = "name,id,org,hosts\nacme.com,7,o1,shop.acme.com=a.example.com\n", "sha256,tenant\n"
 	conf := strings.Replace(reloadConf, "tenants.csv}", "tenants.csv, issuer_id_column: org}, identify: [{api_key: {header: X-Key}}]", 1)

@@ -14,11 +14,13 @@ import (
 	"jetway/app/config"
 	"jetway/internal/store"
 	"jetway/tenant"
+	"jetway/test/harness"
 )
 
 // TestHostOwners follows a host through tenants files. A step is the owner, a colon and the lines of the file, in which a star stands for the
 // host. Each file comes by a reload, or while Jetway is stopped. A new peer must agree after each.
 func TestHostOwners(t *testing.T) {
+	harness.Thorough(t)
 	f := func(name string, steps ...string) {
 		t.Run(name, func(t *testing.T) {
 			for _, restarts := range []bool{false, true} {

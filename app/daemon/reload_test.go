@@ -119,6 +119,7 @@ func (f *reloadFixture) table() string {
 }
 
 func TestReloadIsAllOrNothing(t *testing.T) {
+	harness.Thorough(t)
 	f := func(problem, table string, pairs ...string) {
 		t.Helper()
 		r := newReloadFixture(t)
@@ -153,6 +154,7 @@ func TestReloadIsAllOrNothing(t *testing.T) {
 // TestReloadAbortsAll: if a component refuses a change, the components before
 // it undo their preparation, the last one first. None applies the change.
 func TestReloadAbortsAll(t *testing.T) {
+	harness.Thorough(t)
 	const all = 4
 	for bad := range all {
 		for _, panics := range []bool{false, true} {

@@ -15,6 +15,7 @@ import (
 // unless the tenant was removed in the meantime. The sum of all counters is the
 // number of requests.
 func TestTenantSeries(t *testing.T) {
+	harness.Thorough(t)
 	harness.SingleGoroutine(t)
 	a := admission.New()
 	r := rand.New(rand.NewPCG(1, 2))

@@ -145,6 +145,7 @@ func (o outcome) isKeptOut() bool { return o.Service == "" && o.Origin != "" && 
 
 // TestHostRules checks the rules of hosts.go with random objects, and that the report agrees with the controller.
 func TestHostRules(t *testing.T) {
+	harness.Thorough(t)
 	harness.SingleGoroutine(t)
 	w := sharedWorld(t)
 	eachSeed(t, func(seed int, pick func(...string) string) {

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"jetway/internal/pattern"
+	"jetway/test/harness"
 )
 
 // sharedWorld also has the Service c in the namespace other, and the Secret ca.
@@ -144,6 +145,7 @@ func TestPatternsThatGuard(t *testing.T) {
 
 // TestUnusualPatterns: one that Jetway cannot use neither loses its guard, nor keeps other objects from being served.
 func TestUnusualPatterns(t *testing.T) {
+	harness.Thorough(t)
 	long := strings.Repeat("a", pattern.SizeMax)
 	f := func(name, path, target, want string, notes ...string) {
 		t.Run(name, func(t *testing.T) {

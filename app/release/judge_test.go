@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"jetway/tenant/meter"
+	"jetway/test/harness"
 )
 
 // scene is an installation with a release. Tenants have Zipf's distribution of sizes, and each has its own times and errors.
@@ -156,6 +157,7 @@ func only(when func(tenant int, isNew bool, at time.Duration) bool, fails, facto
 // TestScenes plays releases with seeded tenants. By default it plays the small scenes once; JETWAY_LONG=1 plays all, JETWAY_ROUNDS times
 // from JETWAY_SEED on.
 func TestScenes(t *testing.T) {
+	harness.Thorough(t)
 	long := os.Getenv("JETWAY_LONG") == "1"
 	first, _ := strconv.ParseUint(os.Getenv("JETWAY_SEED"), 10, 64)
 	rounds, _ := strconv.Atoi(os.Getenv("JETWAY_ROUNDS"))

@@ -11,6 +11,7 @@ import (
 	"jetway/balancer"
 	"jetway/internal/store"
 	"jetway/internal/store/storetest"
+	"jetway/test/harness"
 )
 
 // playApart gives orders to two peers that cannot reach each other, and returns what both then have, also after a restart.
@@ -57,6 +58,7 @@ func playApart(t *testing.T, orders string) (result string) {
 }
 
 func TestStartThatMissedAFinish(t *testing.T) {
+	harness.Thorough(t)
 	for orders, want := range map[string]string{
 		"| 1s 1f 2s":                "aborted in green map[blue:green]",
 		"| 1s 1f 2s 2x":             "aborted in green map[blue:green]",
@@ -78,6 +80,7 @@ func TestStartThatMissedAFinish(t *testing.T) {
 
 // TestPeersAgreeAfterAnyOrders relies on the comparison in playApart.
 func TestPeersAgreeAfterAnyOrders(t *testing.T) {
+	harness.Thorough(t)
 	random := rand.New(rand.NewPCG(1, 2))
 	for range 30 {
 		var orders []string

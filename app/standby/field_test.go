@@ -7,6 +7,7 @@ import (
 
 	"jetway/balancer/session"
 	"jetway/internal/replica"
+	"jetway/test/harness"
 )
 
 // What went wrong with others in the field, and which test says that it does
@@ -52,6 +53,7 @@ import (
 // TestTurnsAreBounded: the size of a frame is limited, and so is the number of
 // frames that a peer has not acknowledged. Larger frames of a peer are refused.
 func TestTurnsAreBounded(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	now := time.Now()
 	a, b := tableOf(t, "a", 100_000), tableOf(t, "b", 100_000)
@@ -91,6 +93,7 @@ func TestTurnsAreBounded(t *testing.T) {
 // TestSlowPeerCostsNothing: data that a peer does not read needs no memory.
 // When it reads again, it gets everything.
 func TestSlowPeerCostsNothing(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	now := time.Now()
 	a, b := tableOf(t, "a", 100_000), tableOf(t, "b", 100_000)
@@ -180,6 +183,7 @@ func TestOldValueStaysOld(t *testing.T) {
 // TestRestartStorm: a peer that restarts again and again during a full sync
 // damages nothing, and has everything in the end.
 func TestRestartStorm(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	now := time.Now()
 	a := tableOf(t, "a", 20_000)
@@ -209,6 +213,7 @@ func TestRestartStorm(t *testing.T) {
 
 // TestChangesPassCopies: a change does not wait for the end of a full sync.
 func TestChangesPassCopies(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	now := time.Now()
 	a, b := tableOf(t, "a", 200_000), tableOf(t, "b", 200_000)

@@ -341,6 +341,7 @@ func (s *sim) same(n *simNode, want map[string]simRecord) {
 // TestSimulation: after any faults, all peers have the same records, the newest
 // of each key. No key ever returns to an older value, not even a deleted one.
 func TestSimulation(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	first, seeds := uint64(1), uint64(3)
 	switch {

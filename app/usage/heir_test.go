@@ -13,6 +13,7 @@ import (
 	"jetway/app/standby"
 	"jetway/internal/store"
 	"jetway/tenant/meter"
+	"jetway/test/harness"
 )
 
 // site has load balancers that all reach each other, and share one list.
@@ -126,6 +127,7 @@ func (s *site) expectWholeBillAt(name string) {
 
 // TestRestoreLosesNothingThatAPeerHas: c has given 15 requests to a, and returns with a backup that has 10.
 func TestRestoreLosesNothingThatAPeerHas(t *testing.T) {
+	harness.Thorough(t)
 	f := func(name string, then func(s *site, restore func())) {
 		inSite(t, name, func(s *site) {
 			s.serve("c", 10)

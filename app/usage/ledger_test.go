@@ -21,6 +21,7 @@ import (
 	"jetway/tenant"
 	"jetway/tenant/meter"
 	"jetway/tenant/orders"
+	"jetway/test/harness"
 )
 
 // TestLedger: what a peer has counted follows the ID of its tenant, also what it has counted without one, and a wrong clock hides nothing.
@@ -116,6 +117,7 @@ func TestRenameWithRequestInFlight(t *testing.T) {
 
 // TestLinesWithoutID: what release 0.3.0 has written into a journal joins the line and the quota of its tenant, unless that is deleted.
 func TestLinesWithoutID(t *testing.T) {
+	harness.Thorough(t)
 	synctest.Test(t, func(t *testing.T) {
 		dir, cfg := t.TempDir(), Config{Period: time.Hour, Keep: 2 * time.Hour}
 		os.Mkdir(filepath.Join(dir, Folder), 0o700)
@@ -208,6 +210,7 @@ func TestNobodyIsBilledForAnother(t *testing.T) {
 // TestRenameBesideEarlierRelease: a renamed tenant keeps what release 0.3.0 has counted before, and gets nothing of the next
 // tenant from a peer with that release.
 func TestRenameBesideEarlierRelease(t *testing.T) {
+	harness.Thorough(t)
 	synctest.Test(t, func(t *testing.T) {
 		dir, cfg := t.TempDir(), Config{Period: time.Hour, Keep: 2 * time.Hour}
 		os.Mkdir(filepath.Join(dir, Folder), 0o700)

@@ -23,6 +23,7 @@ import (
 	"jetway/internal/store"
 	"jetway/tenant"
 	"jetway/tenant/meter"
+	"jetway/test/harness"
 )
 
 // process is a Keeper whose peers are called directly.
@@ -153,6 +154,7 @@ func (p *process) usage(t *testing.T, from, to string) Result {
 
 // Random requests, upgrades and restarts on two peers: each request is in the record of its minute, once.
 func TestRecordsAreExact(t *testing.T) {
+	harness.Thorough(t)
 	for seed := range uint64(3) {
 		synctest.Test(t, func(t *testing.T) {
 			r, cfg := rand.New(rand.NewPCG(seed, 47)), Config{time.Minute, time.Hour}
@@ -330,6 +332,7 @@ func TestStoredFiles(t *testing.T) {
 }
 
 func TestJournalStaysSmall(t *testing.T) {
+	harness.Thorough(t)
 	f, p, many := folder{path: t.TempDir()}, period{0, 60}, tally{}
 	path := filepath.Join(f.path, p.String()+openSuffix)
 	os.WriteFile(path, []byte(journalMark+"t1\tshop\t5"), 0o600) // after a crash

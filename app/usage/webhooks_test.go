@@ -22,6 +22,7 @@ import (
 	"jetway/internal/store"
 	"jetway/tenant"
 	"jetway/tenant/meter"
+	"jetway/test/harness"
 )
 
 type queuedEvent struct {
@@ -187,6 +188,7 @@ func TestThresholdIsFoundAgain(t *testing.T) {
 }
 
 func TestEventsOfUsageEqualTheBill(t *testing.T) {
+	harness.Thorough(t)
 	synctest.Test(t, func(t *testing.T) {
 		began, cfg, dir := time.Now(), Config{Period: time.Minute, Keep: daily().Keep}, t.TempDir()
 		a, b := beginAnnouncing(t, "a", dir, cfg, webhook.UsageRecorded), beginAnnouncing(t, "b", t.TempDir(), cfg, webhook.UsageRecorded)
@@ -433,6 +435,7 @@ func TestNothingIsAnnouncedBeforeThePeersHaveAnswered(t *testing.T) {
 
 // The same holds while the peer is away, but not for ever.
 func TestRestoredFolderWaitsForAPeerThatIsAway(t *testing.T) {
+	harness.Thorough(t)
 	for name, goOn := range map[string]func(*announcer){
 		"it is forgotten": func(a *announcer) { a.Store.Forget(context.Background(), "b", nil) },
 		"it stays away":   func(a *announcer) { a.after(5 * time.Minute) },

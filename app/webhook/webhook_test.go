@@ -237,6 +237,7 @@ func TestDeliveredOnceAcrossRestarts(t *testing.T) {
 
 // Receivers refuse a signature that is older than 5 minutes, and Lago drops a repeat only if it has the same time.
 func TestEachAttemptIsSignedAnew(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		n := &network{respond: always(500)}
@@ -258,6 +259,7 @@ func TestEachAttemptIsSignedAnew(t *testing.T) {
 }
 
 func TestRetryAfter(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	f := func(status int, value string, want time.Duration, holdsOthers bool) {
 		synctest.Test(t, func(t *testing.T) {
@@ -283,6 +285,7 @@ func TestRetryAfter(t *testing.T) {
 }
 
 func TestRefusedEventsBlockNoOthers(t *testing.T) {
+	harness.Thorough(t)
 	for _, status := range []int{400, 410, 500, 503, 302, 0, -1} {
 		synctest.Test(t, func(t *testing.T) {
 			n := &network{respond: func(a *attempt, _ http.Header) int {
@@ -325,6 +328,7 @@ func TestWarningsDoNotWaitForUsage(t *testing.T) {
 }
 
 func TestDeadReceiver(t *testing.T) {
+	harness.Thorough(t)
 	synctest.Test(t, func(t *testing.T) {
 		n := &network{respond: always(0)}
 		p := begin(t, n, "", to("a"))
@@ -419,6 +423,7 @@ func TestOnlyFactsSinceTheReceiver(t *testing.T) {
 }
 
 func TestTroublesAreNoStorm(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		n := &network{}

@@ -8,6 +8,7 @@ import (
 
 // TestImpatientClients: requests whose clients have left still keep their workers.
 func TestImpatientClients(t *testing.T) {
+	harness.Thorough(t)
 	harness.SingleGoroutine(t)
 	for f, most := range map[flood]int{ // percent of the others' requests that may be slow
 		{connections: 6, work: 20, givesUp: 10, ruled: true}:                              0,

@@ -115,6 +115,7 @@ func TestWorkAfterIdleBesidePages(t *testing.T) {
 
 // TestPathsLeaveNothing: after any scene with long requests, no count is left, whichever flows they were moved between.
 func TestPathsLeaveNothing(t *testing.T) {
+	harness.Thorough(t)
 	harness.SingleGoroutine(t)
 	for seed, kind := range longKinds() {
 		var b *simBalancer
@@ -169,6 +170,7 @@ func TestPollsWithOwnPaths(t *testing.T) {
 
 // TestPollsOfSomeSeconds: a crowd of long polls passes, also if each ends after little more than pollAge.
 func TestPollsOfSomeSeconds(t *testing.T) {
+	harness.Thorough(t)
 	harness.SingleGoroutine(t)
 	for seed := range uint64(12) {
 		f := flood{tenant: 2, clients: 1, connections: []int{20, 60, 500}[seed%3], work: float64(7 + seed/3), polls: true, ramp: float64(seed & 1 * 6)}

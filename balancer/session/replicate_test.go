@@ -184,6 +184,7 @@ func TestFarClock(t *testing.T) {
 
 // TestCursorFallsOff: a peer that was away for too long needs the whole shard.
 func TestCursorFallsOff(t *testing.T) {
+	harness.Thorough(t)
 	harness.SingleGoroutine(t)
 	a := newStore(t, Options{Node: 1, Replicated: true})
 	b := newStore(t, Options{Node: 2, Replicated: true})

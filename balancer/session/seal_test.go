@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"jetway/test/harness"
 )
 
 // TestSIV: the examples of RFC 5297, A.1 and A.2.
@@ -162,6 +164,7 @@ func TestParseKeyring(t *testing.T) {
 // TestForged: no random cookie is valid, and no valid one after one bit has
 // changed. With JETWAY_LONG, it tries 10,000,000.
 func TestForged(t *testing.T) {
+	harness.Thorough(t)
 	n := 200_000
 	if os.Getenv("JETWAY_LONG") != "" {
 		n = 10_000_000

@@ -141,6 +141,7 @@ func checkCounts(t *testing.T, s *Store) {
 // other tenants stay, because they are within their share. With JETWAY_LONG, it
 // adds 10,000,000.
 func TestFlood(t *testing.T) {
+	harness.Thorough(t)
 	harness.SingleGoroutine(t)
 	const max, others, each = 64_000, 50, 400
 	s := newStore(t, Options{Max: max})

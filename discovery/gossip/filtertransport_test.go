@@ -124,6 +124,7 @@ func TestEncryptionVersion0(t *testing.T) {
 // TestStreamsOfNodes: what a node sends arrives unchanged, also if many send
 // the state of a large pool at the same time, as after a network failure.
 func TestStreamsOfNodes(t *testing.T) {
+	harness.Thorough(t)
 	g, key, address := newTestFilter(t, allowAll)
 	state := make([]byte, 1500<<10) // 2,000 nodes
 	rand.Read(state)

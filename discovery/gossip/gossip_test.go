@@ -282,6 +282,7 @@ func TestGossipPortBusyIsAnErrorAtFirst(t *testing.T) {
 // A second node with the same name harms nobody. It takes over when the first
 // one has left.
 func TestGossipNameConflict(t *testing.T) {
+	harness.Thorough(t)
 	inPool(t, func(t *testing.T, n *network, lb *watcher) {
 		lb2 := startGossipIn(t, n, "lb2", Config{Join: []string{lb.addr}})
 		_, stopFirst := n.join(t, lb, "web")

@@ -13,6 +13,7 @@ import (
 	"jetway/discovery"
 	"jetway/discovery/announce"
 	"jetway/discovery/discoverytest"
+	"jetway/test/harness"
 )
 
 // pooled makes a node of "name 10.0.0.1 status k=v ...".
@@ -158,6 +159,7 @@ func TestRosterGrace(t *testing.T) {
 // Operators see a member that failed for an hour, unless it comes back, leaves or
 // is replaced. Members with ever new names do not fill the memory.
 func TestLostMembers(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	r := newRosterTest(t, zerolog.Nop())
 	others := []string{"a 10.0.0.1 alive domain=d http=80", "b 10.0.0.2 alive domain=d http=80", "c 10.0.0.3 alive domain=d http=80"}

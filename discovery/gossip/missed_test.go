@@ -40,6 +40,7 @@ func (n *network) join(t *testing.T, lb *watcher, node string) (a *Agent, stop f
 // TestMissedAnnouncement: Jetway soon learns what a member announced while no
 // packet of gossip reached Jetway.
 func TestMissedAnnouncement(t *testing.T) {
+	harness.Thorough(t)
 	inPool(t, func(t *testing.T, n *network, lb *watcher) {
 		a, _ := n.join(t, lb, "web")
 		time.Sleep(time.Minute) // it repeats its first announcement for a while
@@ -63,6 +64,7 @@ func TestMissedAnnouncement(t *testing.T) {
 // TestRepeatedLeave: a member that left and came back stays, although nodes
 // that missed its return still say that it left.
 func TestRepeatedLeave(t *testing.T) {
+	harness.Thorough(t)
 	inPool(t, func(t *testing.T, n *network, lb *watcher) {
 		a, _ := n.join(t, lb, "a")
 		b, _ := n.join(t, lb, "b")

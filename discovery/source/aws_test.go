@@ -255,6 +255,7 @@ func TestPollerWaits(t *testing.T) {
 
 // TestAWSManyMembers measures what 2,000 members cost, in the long form.
 func TestAWSManyMembers(t *testing.T) {
+	harness.Thorough(t)
 	members := harness.Scale(20, 2000)
 	fake := harness.StartAWS(t)
 	fake.Use(t)

@@ -151,6 +151,7 @@ func (w *kubeWorld) after(d time.Duration, want string) {
 }
 
 func TestKubernetes(t *testing.T) {
+	harness.Thorough(t)
 	inKubeWorld(t, func(w *kubeWorld) {
 		w.after(time.Second, "")
 		w.Service("ns", "web")

@@ -82,6 +82,7 @@ func credentialServices(w http.ResponseWriter, r *http.Request) bool {
 // TestCredentials: credentials come from the first place that has any, in the order of
 // the SDKs.
 func TestCredentials(t *testing.T) {
+	harness.Thorough(t)
 	address, newClient := mock(t, credentialServices)
 	home := t.TempDir()
 	t.Setenv("HOME", home)
@@ -222,6 +223,7 @@ func TestWrongClock(t *testing.T) {
 
 // TestErrors: errors name the cause and the solution.
 func TestErrors(t *testing.T) {
+	harness.Thorough(t)
 	f := func(status int, body string, clock time.Duration, want string, throttled bool) {
 		t.Helper()
 		_, newClient := mock(t, func(w http.ResponseWriter, _ *http.Request) bool {
@@ -283,6 +285,7 @@ func TestOwnAuthority(t *testing.T) {
 
 // TestEndpoint only computes addresses. It sends nothing.
 func TestEndpoint(t *testing.T) {
+	harness.Thorough(t)
 	_, newClient := mock(t, nil)
 	t.Setenv("AWS_ENDPOINT_URL", "")
 	f := func(service, region, want string) {

@@ -12,6 +12,7 @@ import (
 
 // TestRoute53Refusals: only a temporary one is repeated. Package zones tests the changes themselves.
 func TestRoute53Refusals(t *testing.T) {
+	harness.Thorough(t)
 	var calls atomic.Int64
 	_, newClient := mock(t, func(w http.ResponseWriter, _ *http.Request) bool {
 		w.WriteHeader(http.StatusBadRequest)

@@ -54,6 +54,7 @@ func writerTo(path string, s *sink) *Writer {
 }
 
 func TestLinesComeWholeAndInOrder(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s := &sink{}
 	w := writerTo("x", s)

@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"jetway/test/harness"
 )
 
 func TestLimitedReader(t *testing.T) {
@@ -56,6 +58,7 @@ const listBegin = `{"kind": "List", "metadata": {"resourceVersion": "1"}, "items
 
 // TestLargeObjects: those of one namespace must neither keep all others from being read, nor use up the memory.
 func TestLargeObjects(t *testing.T) {
+	harness.Thorough(t)
 	count := 16
 	if os.Getenv("JETWAY_LONG") != "" {
 		count = 199 // a full page
@@ -81,6 +84,7 @@ func TestLargeObjects(t *testing.T) {
 
 // TestFormsOfList: only a complete list replaces the objects.
 func TestFormsOfList(t *testing.T) {
+	harness.Thorough(t)
 	f := func(text, want string) {
 		t.Helper()
 		names, err := listFrom(t, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, text) })

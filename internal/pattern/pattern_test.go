@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"jetway/test/harness"
 )
 
 func must(t *testing.T, expr string) *Pattern {
@@ -45,6 +47,7 @@ func texts() (all [][]byte) {
 
 // TestLikeRegexp: the automaton agrees with package regexp, and two patterns overlap if some text matches both.
 func TestLikeRegexp(t *testing.T) {
+	harness.Thorough(t)
 	r, texts := rand.New(rand.NewPCG(1, 2)), texts()
 	apart := 0
 	for range 60 {
@@ -119,6 +122,7 @@ func TestCostOfPatterns(t *testing.T) {
 
 // TestOnlyTheTailIsRead: that changes no result.
 func TestOnlyTheTailIsRead(t *testing.T) {
+	harness.Thorough(t)
 	for _, expr := range []string{`[^/]{1,100}\.php$`, `/.{20}\.php$`, `^a{1,9}\.php$`, `\ba{3}\.php$`, `(?i)(é{9}|/A)\.PHP$`, `(?m:^)a?\.php$`} {
 		p, plain := must(t, expr), regexp.MustCompile(expr)
 		if p.tail == 0 {

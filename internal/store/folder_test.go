@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"jetway/test/harness"
 )
 
 func open(t *testing.T, dir string) (*Store, *Table) {
@@ -135,6 +137,7 @@ func TestRemovedFiles(t *testing.T) {
 }
 
 func TestReading(t *testing.T) {
+	harness.Thorough(t)
 	_, table := open(t, t.TempDir())
 	for round := range int64(2) {
 		for i := range 20_000 {

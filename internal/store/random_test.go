@@ -319,6 +319,7 @@ func TestRandomFaults(t *testing.T) { randomFaults(t, 20, false) }
 func TestRandomFaultsWithDatabase(t *testing.T) { randomFaults(t, 10, true) }
 
 func randomFaults(t *testing.T, rounds int, hasDatabase bool) {
+	harness.Thorough(t)
 	var orders, toAll, excused, ids, faults int
 	runs := harness.Play(t, rounds, func(t *testing.T, seed uint64) {
 		r := &trial{World: storetest.New(t, seed, setUp), t: t, skewed: seed/5%2 == 1, gentle: seed/10%2 == 0, pods: seed%5 == 4,

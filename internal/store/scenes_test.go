@@ -80,6 +80,7 @@ func TestSlowClockLosesNoOrder(t *testing.T) {
 }
 
 func TestOldFolderBringsNothingBack(t *testing.T) {
+	harness.Thorough(t)
 	scene(t, true, setUp, func(t *testing.T, w *storetest.World, a, b *storetest.Host) {
 		put(t, a, "drained")
 		backup := b.Folder.Copy()
@@ -236,6 +237,7 @@ func TestOneFailureLeavesNobodyWithoutHeir(t *testing.T) {
 }
 
 func TestOneSiteAndLifetime(t *testing.T) {
+	harness.Thorough(t)
 	synctest.Test(t, func(t *testing.T) {
 		w := storetest.New(t, 1, func(p *storetest.Process) {
 			p.Value = tables{orders: p.Store.Table(store.Kind{Name: "order", Reach: store.OneSite, Lifetime: time.Hour})}

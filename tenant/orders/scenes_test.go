@@ -214,6 +214,7 @@ func playScene(t *testing.T, seed uint64) (moved, written int) {
 
 // TestNeverTwoDomains plays random scenes of cutovers, pauses and failures on the real store.
 func TestNeverTwoDomains(t *testing.T) {
+	harness.Thorough(t)
 	cutovers, rows := 0, 0
 	rounds := harness.Play(t, 20, func(t *testing.T, seed uint64) {
 		moved, written := playScene(t, seed)
@@ -226,6 +227,7 @@ func TestNeverTwoDomains(t *testing.T) {
 
 // TestAnyOrder merges the same records in random orders.
 func TestAnyOrder(t *testing.T) {
+	harness.Thorough(t)
 	random := rand.New(rand.NewPCG(1, 1))
 	pick := func() string { return fmt.Sprint(random.IntN(2)) }
 	for range 200 {

@@ -187,6 +187,7 @@ func (r *run) fault() {
 // TestRandomSignUps: callers fight for a few names and hosts. Without faults nothing is given out twice, and no update is lost.
 // With them, all that was confirmed lasts, and all load balancers end with the same directory, in whatever order records come.
 func TestRandomSignUps(t *testing.T) {
+	harness.Thorough(t)
 	conflicts := 0
 	played := harness.Play(t, 6, func(t *testing.T, seed uint64) {
 		r := &run{World: installation(t, seed), keys: map[string]tenant.ID{}, created: map[tenant.ID]int{}, tried: map[tenant.ID]bool{}, deleted: map[tenant.ID]bool{}}
@@ -283,6 +284,7 @@ func TestOneNameAtBothSides(t *testing.T) {
 
 // TestRepeatedCallAtOtherSide: the caller has not heard of the first tenant, so the second one must keep the name.
 func TestRepeatedCallAtOtherSide(t *testing.T) {
+	harness.Thorough(t)
 	inPartition(t, signUp("acme", 0, "x", "k1"), signUp("acme", 0, "x", "k2"), func(d *Directory, _, second *Tenant) {
 		if got := d.Named("acme").ID; got != second.ID {
 			t.Errorf("acme is %d, want %d", got, second.ID)

@@ -125,6 +125,7 @@ func operations(t *testing.T, j *harness.Jetway) (all [][2]string) {
 // TestLocalUserOverTCP: another user, or a container that shares the network of
 // this host, tries every operation of the API on loopback.
 func TestLocalUserOverTCP(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	j := victim(t, ", token_file: tokens")
 	bodies := map[string]string{"/api/v1/config/prepare": `{"text": "membership: {exec: [{command: [touch, /tmp/owned]}]}"}`, "/api/v1/log-level": `{"level": "debug"}`,
@@ -186,6 +187,7 @@ func checkUnchanged(t *testing.T, j *harness.Jetway) {
 // TestLocalUserOnSocket: users who are not in admin.group cannot open the socket;
 // a member can, and the audit log has the name.
 func TestLocalUserOnSocket(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	j := victim(t, fmt.Sprintf(", group: %d", group))
 	drain := func() error {

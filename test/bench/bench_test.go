@@ -115,6 +115,7 @@ func TestStats(t *testing.T) {
 
 // TestConfigurations fills every template with the values of each scenario.
 func TestConfigurations(t *testing.T) {
+	harness.Thorough(t)
 	b := &bench{dir: t.TempDir(), port: 20000}
 	var web scenario
 	for _, l := range webLoads() {
@@ -142,6 +143,7 @@ func TestConfigurations(t *testing.T) {
 
 // TestStops: all processes end when the context ends.
 func TestStops(t *testing.T) {
+	harness.Thorough(t)
 	runtime.LockOSThread()
 	members, ports, err := startMembers(t.Context(), 0, 1)
 	if err != nil {

@@ -82,6 +82,7 @@ func TestBadReload(t *testing.T) {
 // TestReloadDropsNothing: 20 reloads change routes, members and listeners while
 // requests are running. No request fails, and no connection closes.
 func TestReloadDropsNothing(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s := newSite(t)
 	m := harness.StartMember(t, "m", nil)
@@ -296,6 +297,7 @@ func TestHalfWrittenFileAtStart(t *testing.T) {
 // TestGuardKilledWithBrokenFile: "jetway guard" is killed while the file is invalid.
 // The service manager starts it again, and it serves as before.
 func TestGuardKilledWithBrokenFile(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s, dir := newSite(t), t.TempDir()
 	m := harness.StartMember(t, "m", nil)
@@ -361,6 +363,7 @@ func TestMissingCertificateAppears(t *testing.T) {
 // TestNamedPipe: the tenants file or the configuration is a named pipe. Opening
 // it could take forever, so Jetway refuses it, and the next reload works.
 func TestNamedPipe(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s := newSite(t)
 	m := harness.StartMember(t, "m", nil)

@@ -51,6 +51,7 @@ func startSite(t testing.TB, s site) *harness.Jetway {
 // TestRoutingWithSerfAgents routes to members of stock Serf agents: by host,
 // sub-domain, tenant range, port, listener and client.
 func TestRoutingWithSerfAgents(t *testing.T) {
+	harness.Thorough(t)
 	harness.EachSerf(t, func(t *testing.T, serf string) {
 		s := newSite(t)
 		j := startSite(t, s)

@@ -142,6 +142,7 @@ func command(t testing.TB, j *harness.Jetway, args ...string) string {
 // TestFirstCertificate: until a host has a certificate, clients can use plain HTTP, and
 // the status says why. After a restart, nothing is ordered again.
 func TestFirstCertificate(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s := newSite(t, "lb1")
 	s.hosts = "shop.test, blocked.test" // pebble refuses the second one

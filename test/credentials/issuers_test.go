@@ -32,6 +32,7 @@ func usualTokens() map[string]string {
 
 // TestUsualIssuers runs the lines of the manual. Only the address of each issuer is replaced.
 func TestUsualIssuers(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	manual, err := os.ReadFile("../../docs/credentials.md")
 	if err != nil {
@@ -61,6 +62,7 @@ func TestUsualIssuers(t *testing.T) {
 }
 
 func TestTokensOfUsers(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	i, log := startIssuer(t), filepath.Join(t.TempDir(), "access.log")
 	s := start(t, "shared", fmt.Sprintf(`

@@ -120,6 +120,7 @@ func authService(asked *atomic.Int64) http.HandlerFunc {
 }
 
 func TestForwardAuth(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	var asked atomic.Int64
 	port, first := serve(t, authService(&asked))

@@ -7,10 +7,13 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"jetway/test/harness"
 )
 
 // TestNameChangesHands: what was said of a name ends with its tenant, and what is shown of a tenant follows its name.
 func TestNameChangesHands(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	var loggedOut atomic.Bool
 	var asked, version atomic.Int64

@@ -11,6 +11,7 @@ import (
 
 // TestSeveralCredentials: in each order of header, cookie and query, the claims are of one user of the proved tenant.
 func TestSeveralCredentials(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	i := startIssuer(t)
 	_, auth := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -100,6 +100,7 @@ services:
 
 // TestRemovedNameIsTakenAtOnce: the hosts of a removed tenant are no loss if one reload also brings a new tenant with its name.
 func TestRemovedNameIsTakenAtOnce(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s := start(t, "shared", `
   directory: {file: few.csv}

@@ -83,6 +83,7 @@ func metricOf(page, series string) string {
 // 256. Jetway continues, the admin address responds, members are not affected,
 // and everything works when the clients are gone.
 func TestDescriptors(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	m := harness.StartMember(t, "m", nil)
 	s := newSite(t, m)
@@ -160,6 +161,7 @@ func TestIdleClientsMakeRoom(t *testing.T) {
 // TestDescriptorsOfIdleMembers: open connections to members must not use up the
 // descriptors that clients and the admin address need.
 func TestDescriptorsOfIdleMembers(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	const domains, clients = 4, 60 // together more than there are descriptors
 	release := make(chan struct{})

@@ -111,6 +111,7 @@ func TestLimitHead(t *testing.T) {
 // TestLimitBody: a body that is too large gets 413: immediately with
 // Content-Length, and in chunks with the first byte above the limit.
 func TestLimitBody(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s, _, m := edge(t, nil, func(s *site) { s.service = "    limits: {body: 100KiB}\n" })
 	const limit = 100 << 10

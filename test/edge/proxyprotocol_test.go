@@ -98,6 +98,7 @@ func TestProxyProtocol(t *testing.T) {
 // TestProxyProtocolSlow: if the PROXY header takes longer than timeouts.header,
 // the connection closes.
 func TestProxyProtocolSlow(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s, _, m := edge(t, nil, func(s *site) { s.listener, s.timeouts = ", proxy_protocol: true", "header: 1s" })
 	t.Cleanup(func() {

@@ -63,6 +63,7 @@ func (r *rewriteSite) lines(t testing.TB, secure bool, host, field string, give 
 // TestRewriteLocation: an address of the member becomes the one that the client
 // uses. Everything else stays the same.
 func TestRewriteLocation(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	r := startRewriting(t, "") // the default
 	f := func(secure bool, host, in, want string) {
@@ -216,6 +217,7 @@ func TestResponseHeaders(t *testing.T) {
 // TestRewriteMember: a member with an IPv6 address, and one whose name is
 // written in another case.
 func TestRewriteMember(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	f := func(listen, host string, locations ...string) {
 		ln, err := net.Listen("tcp", listen)

@@ -56,6 +56,7 @@ func TestTimeoutHeader(t *testing.T) {
 // TestTimeoutBodyMinRate: if connections are short, a body must reach its rate
 // on average, after a grace period of timeouts.header.
 func TestTimeoutBodyMinRate(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s, _, m := edge(t, nil, func(s *site) {
 		s.timeouts, s.limits = "header: 1s, body_min_rate: 1KiB", "connections: 20"

@@ -142,6 +142,7 @@ func TestTLSStrictServerName(t *testing.T) {
 // TestTLSClientCertificate: Jetway checks who signed the certificate, and sends
 // the subject to members. Clients cannot set this header.
 func TestTLSClientCertificate(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	ca, clients, stranger := newAuthority(t, "ca"), newAuthority(t, "clients"), newAuthority(t, "stranger")
 	m := harness.StartMember(t, "m", nil)
@@ -282,6 +283,7 @@ func TestTLSTicketOfOldAuthority(t *testing.T) {
 // TestTLSMember: Jetway sends no request to a member with an invalid
 // certificate.
 func TestTLSMember(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	ca, other := newAuthority(t, "members"), newAuthority(t, "others")
 	s := newSite(t, harness.StartMember(t, "m", nil))

@@ -118,6 +118,7 @@ func closing(c *harness.MemberConn, r *harness.Request) {
 // TestLostSYN: if the first packet of a connection to a member is lost, the
 // request takes a little longer, and the member stays in service.
 func TestLostSYN(t *testing.T) {
+	harness.Thorough(t)
 	if !inNamespace(t) {
 		return
 	}
@@ -242,6 +243,7 @@ func TestForgottenConnections(t *testing.T) {
 // TestOwnFirewall: if the firewall of its own host forgets the connections, Jetway knows that the requests
 // were never sent. So it repeats all of them, and members get each one once.
 func TestOwnFirewall(t *testing.T) {
+	harness.Thorough(t)
 	if !inNamespace(t) {
 		return
 	}

@@ -81,6 +81,7 @@ func TestGRPCMembersRestart(t *testing.T) {
 // TestGRPCRefusals: a gRPC client gets errors of Jetway as a gRPC status, and its time
 // limit ends a call.
 func TestGRPCRefusals(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	silent := harness.StartMember(t, "m", func(*harness.MemberConn, *harness.Request) {}) // it does not understand HTTP/2
 	c := harness.DialHTTP2(t, startGRPC(t, "none", harness.Loopback(silent.Port)), "")

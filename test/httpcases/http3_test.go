@@ -259,6 +259,7 @@ func TestHTTP3BadClients(t *testing.T) {
 
 // TestHTTP3Addresses: limits count connections of both kinds, and lists see the address of each request.
 func TestHTTP3Addresses(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s, _ := startHTTP3(t, nil, "  limits: {connections: 4, connections_per_source: 2}", "{tenant_range: \"*\"}", "{tenant_range: \"*\", allow_from: [127.0.0.1]}",
 		`https, address: "127.0.0.1`, `https, address: "`)

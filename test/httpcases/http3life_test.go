@@ -304,6 +304,7 @@ func TestHTTP3Chromium(t *testing.T) {
 
 // TestHTTP3SlowReader: a program gets a whole response that has arrived before a stop, although it reads it only later.
 func TestHTTP3SlowReader(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	for _, size := range []int{100, 500 << 10} { // it fits into the client's buffer
 		t.Run(fmt.Sprint(size), func(t *testing.T) {

@@ -249,6 +249,7 @@ func oddResponses() []oddResponse {
 // also sends them through nginx and HAProxy, and prints what clients get. Jetway
 // must serve every response that the table does not give a reason for.
 func TestOddResponses(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	benches := []*bench{startBench(t, roomy())}
 	if harness.Full() {

@@ -24,6 +24,7 @@ func instance(id, state string, port string) harness.AWSInstance {
 // TestAWS: instances join, drain and leave. If AWS does not give a list, the members
 // stay, and Jetway says why.
 func TestAWS(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s, aws := awsSite(t)
 	dir := t.TempDir()

@@ -405,6 +405,7 @@ func routesWithoutServer(r *routes) {
 
 // TestNoTenantGetsTheHostOfARoute: customers choose their own hosts, and would get the requests and cookies of another application.
 func TestNoTenantGetsTheHostOfARoute(t *testing.T) {
+	harness.Thorough(t)
 	harness.Parallel(t)
 	r := newRoutes(t)
 	r.conf = strings.Replace(r.conf, "file: tenants.csv, keys_file: keys.csv", "store: true", 1)

@@ -102,6 +102,7 @@ func namedSite(t *testing.T, dns *nameserver) site {
 // TestStaticNames: members with DNS names follow their addresses, also if there
 // are several.
 func TestStaticNames(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	dns := startNameserver(t, "127.0.0.1 web.test\n")
 	s := namedSite(t, dns)
@@ -200,6 +201,7 @@ func execMember(id string, port int, more string) string {
 // TestExec: members join, change, drain and leave as the output of a command
 // says.
 func TestExec(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s := newSite(t)
 	s.gossip = 0

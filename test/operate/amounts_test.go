@@ -19,6 +19,7 @@ import (
 
 // TestAmountsAgree: the member, the bill and the quota have the same sum, with retries, cache hits and an upgrade.
 func TestAmountsAgree(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	var calls, reported atomic.Int64
 	member := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -94,6 +94,7 @@ func TestEveryCommand(t *testing.T) {
 
 // TestFollowEvents: `jetway events -f` shows changes as they happen.
 func TestFollowEvents(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s := start(t, "", "")
 	cmd := exec.Command(harness.Binary(t), "events", "-f", "-o", "json", "--admin", s.Admin)

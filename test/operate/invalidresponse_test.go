@@ -15,6 +15,7 @@ import (
 // meaning. The operator must find the broken rule in the 502 response, the
 // access log, the log (a few times at most) and jetway explain.
 func TestInvalidResponse(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	began := time.Now()
 	s := start(t, "", "  access_log: {path: access.log}")

@@ -13,6 +13,7 @@ import (
 // directory, then also the only member. "jetway status" must begin with the
 // worst of these problems.
 func TestStatusNamesProblems(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	m := harness.StartMember(t, "w1", nil)
 	port, admin := harness.FreePort(t), harness.FreePort(t)

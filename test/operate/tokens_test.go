@@ -193,6 +193,7 @@ func TestTokensOfPeers(t *testing.T) {
 }
 
 func TestTokenOfOneTenant(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	h := startHosted(t, 1, "")[0]
 	visit := func(name string, n int) {
@@ -250,6 +251,7 @@ func TestTokenOfOneTenant(t *testing.T) {
 
 // TestTokensWithTenantsInTheStore: sign-up code cannot take admin.host, and the token of a tenant follows it until its deletion.
 func TestTokensWithTenantsInTheStore(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	app := startHosted(t, 1, "", "file: tenants.csv", "store: true", "host: localhost", "host: jetway.test")[0]
 	customer := *app

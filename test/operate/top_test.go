@@ -58,6 +58,7 @@ func TestTop(t *testing.T) {
 
 // TestTopWithoutTerminal: scripts get one screen as plain text.
 func TestTopWithoutTerminal(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s := start(t, "", "")
 	out := run(t, 0, "top", "--admin", s.Admin)

@@ -125,7 +125,7 @@ func (b *balancer) metric(name string) string {
 func TestDeletion(t *testing.T) {
 	for name, open := range directories() {
 		t.Run(name, func(t *testing.T) {
-			if name == "CSV, same ID" || name == "HTTP" {
+			if name != "CSV" {
 				harness.Thorough(t)
 			}
 			t.Parallel()
@@ -295,6 +295,7 @@ func TestDeletionEndsKeysOfOnePeer(t *testing.T) {
 
 // TestRenameKeepsBillsApart: one reload gives a tenant another name, and its name to a new one.
 func TestRenameKeepsBillsApart(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	f := newFleet(t, "eu")
 	f.moreTenants = "small0,20,small\n"

@@ -106,6 +106,7 @@ func TestRaces(t *testing.T) {
 }
 
 func TestRefusalsAndRepeats(t *testing.T) {
+	harness.Thorough(t)
 	harness.Parallel(t)
 	b := start(t, 1, options{})[0]
 	b.must(t, "POST", "/tenants", `{"name": "acme", "issuer_ids": ["org_1"], "hosts": [{"host": "shop.example", "target": "{tenant}.app.test/shop"}]}`, "Idempotency-Key", "first")

@@ -32,6 +32,7 @@ func (b *balancer) switchToStore(t *testing.T) {
 }
 
 func TestExportReplacesNoFileInUse(t *testing.T) {
+	harness.Thorough(t)
 	harness.Parallel(t)
 	b := startWithFile(t, 1, "acme")[0]
 	contains(t, b.mustRun(t, "tenants", "import", "--store", "tenants.csv"), "1 keys added")
@@ -47,6 +48,7 @@ func TestExportReplacesNoFileInUse(t *testing.T) {
 }
 
 func TestImportTakesNoKeyOfAnotherTenant(t *testing.T) {
+	harness.Thorough(t)
 	harness.Parallel(t)
 	all := startWithFile(t, 1, "acme", "fox")
 	b := all[0]
@@ -78,6 +80,7 @@ func TestImportFollowsRenamesOfTheDirectory(t *testing.T) {
 }
 
 func TestMissingPlanOfStoredTenantsWarns(t *testing.T) {
+	harness.Thorough(t)
 	harness.Parallel(t)
 	b := start(t, 1, options{files: []harness.Option{harness.WithFile("t.csv", "name,plan\nacme,tin\nbolt,gold\n")}})[0]
 	b.mustRun(t, "tenants", "import", "t.csv")
@@ -89,6 +92,7 @@ func TestMissingPlanOfStoredTenantsWarns(t *testing.T) {
 }
 
 func TestNoTenantGetsTheHostOfAService(t *testing.T) {
+	harness.Thorough(t)
 	harness.Parallel(t)
 	b := start(t, 1, options{})[0]
 	b.WriteFile(t, "loadbalancer.conf", b.conf+"  www: {hosts: [www.app.test], respond: 200}\n")
@@ -104,6 +108,7 @@ func TestNoTenantGetsTheHostOfAService(t *testing.T) {
 }
 
 func TestShowLeavesOutServicesWithoutTenants(t *testing.T) {
+	harness.Thorough(t)
 	harness.Parallel(t)
 	b := start(t, 1, options{})[0]
 	b.WriteFile(t, "loadbalancer.conf", b.conf+"  site: {hosts: [site.test], domains: [app], identify: []}\n")
@@ -118,6 +123,7 @@ func TestShowLeavesOutServicesWithoutTenants(t *testing.T) {
 
 // TestNamesOverHTTPS: a name with a dot needs a certificate for its host, and "jetway dashboard" names admin.host.
 func TestNamesOverHTTPS(t *testing.T) {
+	harness.Thorough(t)
 	harness.Parallel(t)
 	b := start(t, 1, options{})[0]
 	b.mustRun(t, "tenants", "add", "before.tls")
@@ -140,6 +146,7 @@ func TestNamesOverHTTPS(t *testing.T) {
 
 // TestNameTooLongForDNS: nobody could reach such a tenant.
 func TestNameTooLongForDNS(t *testing.T) {
+	harness.Thorough(t)
 	harness.Parallel(t)
 	b, name := start(t, 1, options{})[0], strings.Repeat("a", 63)
 	b.mustRun(t, "tenants", "add", name)
@@ -150,6 +157,7 @@ func TestNameTooLongForDNS(t *testing.T) {
 }
 
 func TestStatusKnowsTheDomainsOfStoredTenants(t *testing.T) {
+	harness.Thorough(t)
 	harness.Parallel(t)
 	b := start(t, 1, options{})[0]
 	b.mustRun(t, "tenants", "add", "acme", "--domain", "private")
@@ -232,6 +240,7 @@ func TestNoTenantGetsTheAddressOfAnother(t *testing.T) {
 }
 
 func TestCheckNamesLostHostsOfTheStore(t *testing.T) {
+	harness.Thorough(t)
 	harness.Parallel(t)
 	b := start(t, 1, options{})[0]
 	b.mustRun(t, "tenants", "add", "acme", "--hosts", "shop.acme.test=acme.app.test")

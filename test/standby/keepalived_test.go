@@ -14,6 +14,7 @@ import (
 // TestKeepalivedAccepts: keepalived accepts the output of "jetway keepalived",
 // in both forms, for IPv4 and IPv6.
 func TestKeepalivedAccepts(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	if os.Getuid() != 0 {
 		t.Skip("keepalived needs root to check a configuration")

@@ -12,6 +12,7 @@ import (
 
 // TestSharedDomains: an application and its API have the same servers. One order serves both, whichever service it names.
 func TestSharedDomains(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	old, next, jet := harness.StartMember(t, "old", nil), harness.StartMember(t, "next", nil), harness.StartMember(t, "jet", nil)
 	address := harness.Loopback(harness.FreePort(t))
@@ -241,6 +242,7 @@ func TestServiceMissesCutover(t *testing.T) {
 
 // TestServiceLeavesRelease: a release stays with the members, and a service that joins them gets it.
 func TestServiceLeavesRelease(t *testing.T) {
+	harness.Thorough(t)
 	s := startChangingServices(t)
 	s.reload(withAPI)
 	s.order("services/api/release/start?to=next&percent=100&stay=0s", `"running"`)

@@ -80,6 +80,7 @@ func sized() int {
 // TestStreamEvents: each event reaches the client immediately, with every
 // framing and HTTP version.
 func TestStreamEvents(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	st, results := make(stream, streamEvents), make(chan error, 1)
 	member := startRaw(t, func(conn net.Conn) {
@@ -129,6 +130,7 @@ func TestStreamEvents(t *testing.T) {
 // TestStreamUpload: each piece of a request body reaches the member
 // immediately.
 func TestStreamUpload(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	st, results := make(stream, streamEvents), make(chan error, 1)
 	member := startRaw(t, func(conn net.Conn) {

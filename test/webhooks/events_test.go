@@ -20,6 +20,7 @@ const fiveRequests = "monthly_quota: {requests: 5}"
 
 // TestEachFactOnce follows facts through a dead receiver and restarts.
 func TestEachFactOnce(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	avoidNewMonth(time.Minute)
 	s := start(t, options{plan: fiveRequests})

@@ -91,6 +91,7 @@ func TestAWSDriver(t *testing.T) {
 
 // TestAWSWeights: the size of a group can be in other units than instances.
 func TestAWSWeights(t *testing.T) {
+	harness.Thorough(t)
 	f := func(g harness.AWSGroup, want string) {
 		t.Helper()
 		fake := harness.StartAWS(t)

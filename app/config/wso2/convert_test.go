@@ -80,6 +80,7 @@ acme.esb.domain acme.esb.domain/worker * esb.example.com
 // TestOddFiles converts small files, each with something unusual. $domain is the beginning
 // of a domain d for all tenants. Text without services is in a service s with host h.org.
 func TestOddFiles(t *testing.T) {
+	harness.Thorough(t)
 	const one = "s d/worker * h.org\n"
 	f := func(old, want string) {
 		t.Helper()
@@ -311,6 +312,7 @@ func hostile(size int) map[string]string {
 // TestHostileFiles: four times the file needs about four times the memory and time, and the
 // converter adds little time to that in which Jetway reads the new file.
 func TestHostileFiles(t *testing.T) {
+	harness.Thorough(t)
 	harness.SingleGoroutine(t)
 	size, runs := 20_000, 1
 	if harness.Long() {
