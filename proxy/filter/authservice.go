@@ -110,7 +110,8 @@ func (a *authService) newClient(connectTimeout time.Duration, secure *tls.Config
 	c.Dial = func(string) (net.Conn, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), connectTimeout)
 		defer cancel()
-		conn, err := dial(ctx)
+		socket, err := dial(ctx)
+		conn := socket
 		if err == nil && secure != nil {
 			encrypted := tls.Client(conn, secure)
 			if conn, err = encrypted, encrypted.HandshakeContext(ctx); err != nil {
@@ -120,7 +121,7 @@ func (a *authService) newClient(connectTimeout time.Duration, secure *tls.Config
 		if err != nil {
 			return nil, fmt.Errorf("%w: %w", errNotConnected, err)
 		}
-		return conn, nil
+		return &serviceConn{Conn: conn, socket: socket}, nil
 	}
 	c.RetryIfErr = func(_ *fasthttp.Request, _ int, err error) (resetTimeout, retry bool) {
 		if errors.Is(err, errNotConnected) || errors.Is(err, fasthttp.ErrTimeout) || errors.Is(err, fasthttp.ErrBodyTooLarge) {
