@@ -15,6 +15,19 @@ import (
 	"jetway/test/harness"
 )
 
+// TestConsentCountsForOneHost: "http" and "staff" are the same letters as "https" and "taff".
+func TestConsentCountsForOneHost(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{balancer: "trusted_proxies: [127.0.0.1],", services: `app: {hosts: ["*.site.test"], domains: {web: {}}, forward_auth: {url: LOGIN, cache: 1h}}`,
+		login: func(w http.ResponseWriter, r *http.Request) {
+			if r.Header.Get("X-Forwarded-Host") != "taff.site.test" {
+				w.WriteHeader(403)
+			}
+		}})
+	s.want("GET taff.site.test/\nX-Forwarded-Proto: https", "status 200")
+	s.want("GET staff.site.test/\nX-Forwarded-Proto: http", "status 403")
+}
+
 // TestLoginResponseWithoutQuestion: what a service sends on an idle connection decides about nobody.
 func TestLoginResponseWithoutQuestion(t *testing.T) {
 	t.Parallel()
