@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"bytes"
+	"time"
 
 	"jetway/balancer"
 	"jetway/balancer/session"
@@ -162,7 +163,7 @@ func (a *affinity) hasSessionOn(e *balancer.Endpoint) bool {
 }
 
 // readJetwayCookie reads the Jetway cookie for this cluster and tenant. If the
-// cookie is forged, expired, duplicated or for another cluster or tenant,
+// cookie is forged, expired or for another cluster or tenant,
 // Jetway ignores and replaces it.
 func (a *affinity) readJetwayCookie() {
 	r := a.request
@@ -178,11 +179,11 @@ func (a *affinity) readJetwayCookie() {
 	// for a quarter longer. Otherwise a session could end before the timeout.
 	age := now.Sub(o.Issued)
 	tooOld := age > cfg.Timeout+cfg.Timeout/4
-	if ok && count == 1 && cfg.Keyring.NamesOtherSite(&o) { // which also judges its age, because clocks can differ
+	if ok && cfg.Keyring.NamesOtherSite(&o) { // which also judges its age, because clocks can differ
 		a.otherSite, a.otherEnded, a.byHash, a.hash = o.Site, tooOld, true, session.StableHash(value)
 		return
 	}
-	if count > 1 || !ok || tooOld || age < -clockSkew {
+	if !ok || tooOld || age < -clockSkew {
 		return
 	}
 	if r.decision.View == nil {
@@ -198,12 +199,15 @@ func (a *affinity) readJetwayCookie() {
 	if cfg.Cookie.MaxAge > 0 {
 		lives = min(lives, cfg.Cookie.MaxAge) // otherwise browsers would delete the cookie too early
 	}
-	a.mustSetCookie = o.OldKey || age > lives/4
+	a.mustSetCookie = o.OldKey || age > lives/4 || count > 1
 }
 
 // findJetwayCookie returns the value of the Jetway cookie for this cluster and
 // tenant, and how many there are. It marks all Jetway cookies, so that none is
 // sent to the member.
+//
+// After a change of the cookie's domain, a browser keeps the old cookie beside the
+// new one. So of several, the newest counts, and readJetwayCookie renews it.
 func (a *affinity) findJetwayCookie() (value []byte, count int) {
 	r := a.request
 	for name, v := range r.head.Cookies() {
@@ -212,11 +216,20 @@ func (a *affinity) findJetwayCookie() (value []byte, count int) {
 		}
 		a.stripCookies = true
 		if string(name[len(name)-session.CookieNameSuffixSize:]) == string(a.cookieNameSuffix[:]) {
-			value = v
-			count++
+			if count++; count == 1 || count <= cookieLookupsMax && !a.issuedAt(v).Before(a.issuedAt(value)) {
+				value = v
+			}
 		}
 	}
 	return value, count
+}
+
+// issuedAt returns when a Jetway cookie was set; zero: it is not valid.
+func (a *affinity) issuedAt(value []byte) time.Time {
+	if o, ok := a.config.Keyring.OpenCookie(a.scratch(), a.tenantID, value); ok {
+		return o.Issued
+	}
+	return time.Time{}
 }
 
 // removeSessionData removes Jetway's cookies and routes from the headers for the

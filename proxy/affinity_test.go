@@ -170,6 +170,11 @@ func TestCookieMode(t *testing.T) {
 		t.Fatal("an old cookie was not refreshed")
 	}
 	s.same(3, "/", seal(0, "m2", 10*time.Second), "m2")
+	newest := seal(0, "m2", 0)
+	for _, left := range []string{seal(0, "m1", 10*time.Second), seal(0, "m0", time.Hour), name + "=x"} { // from before a change of the domain
+		s.want("member of the newest cookie", s.get("/", left+"; "+newest).member, "m2")
+		s.want("member of the newest cookie", s.get("/", newest+"; "+left).member, "m2")
+	}
 	if other := s.get("/", strings.Replace(first.set, name, "JETWAY-zzzz", 1)); other.cookie != "" || other.set == "" {
 		t.Fatalf("the cookie of another cluster: member saw %q", other.cookie)
 	}
