@@ -21,10 +21,11 @@ type conn struct {
 	net.Conn
 	link      *link
 	talk      *talk
-	dialled   bool          // by this load balancer
-	isProcess bool          // to another process of this load balancer, see ServeProcess: the system closes it if that one dies
-	wake      chan struct{} // capacity 1: there may be data to send
-	done      chan struct{} // closed when both goroutines have ended
+	shown     *tls.ConnectionState // of the handshake; nil: there was none
+	dialled   bool                 // by this load balancer
+	isProcess bool                 // to another process of this load balancer, see ServeProcess: the system closes it if that one dies
+	wake      chan struct{}        // capacity 1: there may be data to send
+	done      chan struct{}        // closed when both goroutines have ended
 
 	mu     sync.Mutex // guards reason
 	reason error      // why this load balancer ends the connection; nil: it does not
@@ -97,6 +98,7 @@ func (m *Mesh) handshake(ctx context.Context, raw net.Conn, dialled bool, addres
 		return nil, nil, fmt.Errorf("%w: %w", errUntrusted, err)
 	}
 	c := newConn(tc, dialled)
+	c.shown = new(tc.ConnectionState())
 	if _, isOld := m.firstRelease.LoadAndDelete(address); isOld && dialled {
 		c.Conn = &firstReleaseConn{Conn: tc}
 	}

@@ -220,6 +220,13 @@ func (m *Mesh) Address() net.Addr {
 // Run keeps the connections to the peers until ctx ends.
 func (m *Mesh) Run(ctx context.Context) error {
 	m.wg.Go(func() { m.acceptAll(ctx) })
+	if m.cfg.TLS.CAFile != "" {
+		m.wg.Go(func() {
+			for pause(ctx, verifyInterval) {
+				m.endUntrusted()
+			}
+		})
+	}
 	tick := time.NewTicker(maintainInterval)
 	defer tick.Stop()
 	for n := 0; ; n++ {

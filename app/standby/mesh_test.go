@@ -58,9 +58,15 @@ func keyFile(t testing.TB, lines ...string) string {
 // newPeer starts a mesh. addresses returns the addresses of the others.
 func newPeer(t testing.TB, key, installation, node string, addresses func() []string) *testPeer {
 	t.Helper()
+	return newPeerWith(t, Config{KeyFile: key}, installation, node, addresses)
+}
+
+func newPeerWith(t testing.TB, cfg Config, installation, node string, addresses func() []string) *testPeer {
+	t.Helper()
 	p := &testPeer{log: &syncBuffer{}, cells: &replica.Map{}}
+	cfg.Listen, cfg.Priority = "127.0.0.1:0", 100
 	var err error
-	p.Mesh, err = New(Config{Listen: "127.0.0.1:0", KeyFile: key, Priority: 100}, OwnIdentity{installation, node, node, "1.0.0"},
+	p.Mesh, err = New(cfg, OwnIdentity{installation, node, node, "1.0.0"},
 		Options{Status: func() Status { return Status{Ready: true, Priority: 100} }, PeerAddresses: addresses}, zerolog.New(p.log))
 	if err != nil {
 		t.Fatal(err)

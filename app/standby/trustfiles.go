@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"fmt"
 	"sync"
+	"time"
 
 	"jetway/internal/pemfile"
 	"jetway/internal/sharedkey"
@@ -55,6 +56,28 @@ func tlsFromFiles(base *tls.Config, files TLSFiles) (*tls.Config, error) {
 		return nil
 	}
 	return base, nil
+}
+
+// verifyInterval is how often the certificates of connected peers are verified again.
+const verifyInterval = 5 * time.Second
+
+// endUntrusted ends the connections that would not pass a handshake any more, because a certificate
+// has expired or its authority was removed. A peer with a renewed one connects again at once.
+func (m *Mesh) endUntrusted() {
+	defer m.recoverPanic("certificates of peers")
+	var conns []*conn
+	m.mu.Lock()
+	for _, p := range m.peers {
+		if p.conn != nil && p.conn.shown != nil {
+			conns = append(conns, p.conn)
+		}
+	}
+	m.mu.Unlock()
+	for _, c := range conns {
+		if err := m.tls.VerifyConnection(*c.shown); err != nil {
+			c.endWith(err)
+		}
+	}
 }
 
 // current returns the certificates for a handshake. If the files are invalid, for

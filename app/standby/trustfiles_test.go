@@ -18,6 +18,7 @@ import (
 
 	"jetway/balancer/session"
 	"jetway/internal/sharedkey"
+	"jetway/test/harness"
 )
 
 // authority signs certificates of peers.
@@ -195,4 +196,24 @@ func TestCertificateRenewal(t *testing.T) {
 	f("with one that has expired", false)
 	fresh.issue(t, dirs[0], later, both...)
 	f("with one that is renewed", true)
+}
+
+// TestLinkEndsWithItsAuthority: a peer that is connected loses its link too.
+func TestLinkEndsWithItsAuthority(t *testing.T) {
+	t.Parallel()
+	old, later, dir := newAuthority(t), time.Now().Add(time.Hour), t.TempDir()
+	a := newPeerWith(t, Config{TLS: old.issue(t, dir, later)}, "i", "a-1", nil)
+	newPeerWith(t, Config{TLS: old.issue(t, t.TempDir(), later)}, "i", "b-1", func() []string { return []string{a.address()} })
+	harness.Eventually(t, "they connect", func() bool { return a.connected() == 1 })
+	a.mu.Lock()
+	c := a.peers["b-1"].conn
+	a.mu.Unlock()
+	if a.endUntrusted(); c.endReason() != nil {
+		t.Fatalf("a good link ends: %v", c.endReason())
+	}
+	newAuthority(t).issue(t, dir, later)
+	if a.endUntrusted(); !errors.Is(c.endReason(), errUntrusted) {
+		t.Fatalf("the link goes on: %v", c.endReason())
+	}
+	harness.Eventually(t, "the link ends", func() bool { return a.connected() == 0 })
 }
