@@ -20,6 +20,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -137,6 +138,8 @@ type Config struct {
 	// or its copy, see LoadSaved.
 	tenantsFile string
 	keysFile    string // see UseKeysFile
+	// tenantsText is what ReadTenantList has read, until SaveCopy has written it. The file can change before that.
+	tenantsText *atomic.Pointer[string]
 	// fileFingerprints has the files that peers compare, as they were when Load
 	// read them.
 	fileFingerprints  map[string]fileFingerprint

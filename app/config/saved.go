@@ -46,6 +46,13 @@ func (c *Config) hasTenantsCopy() bool {
 
 func (c *Config) saveTenants() error {
 	path := c.Tenants.Directory.TenantsFile
+	if kept := c.tenantsText; kept != nil && kept.Load() != nil {
+		err := files.ReplaceText(savedTenants(c.StateDir, path), 0o600, c.ModifiedAt, *kept.Load())
+		if err == nil {
+			kept.Store(nil)
+		}
+		return err
+	}
 	if path == "" || CheckRegular(path) != nil {
 		return nil
 	}

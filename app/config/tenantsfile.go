@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"gopkg.in/yaml.v3"
 
@@ -47,6 +48,7 @@ type TenantsFile struct {
 	HasDomains, HasStates, HasSettings bool
 
 	lines []int32 // of each entry
+	text  string  // as the file has it
 }
 
 // ReadTenantList reads the tenants file, and adds its warnings to those of c. It returns nil if
@@ -73,13 +75,20 @@ func (c *Config) ReadTenantList(numbers *tenant.PlanNumbers) (*tenant.List, erro
 			c.Warnings = append(c.Warnings, w)
 		}
 	}
+	if c.tenantsText = new(atomic.Pointer[string]); c.StateDir != "" {
+		c.tenantsText.Store(new(f.text))
+	}
 	return f.List, nil
 }
 
 // LoadFile reads a tenants file: a table with name, id, active, plan and hosts, or YAML with a
 // list of sections with these keys. Errors and warnings have the file and the line. numbers may be nil.
 func (t *Tenants) LoadFile(path string, numbers *tenant.PlanNumbers) (*TenantsFile, error) {
-	f, err := t.readFile(path)
+	saved, err := readTenantsFile(path)
+	if err != nil {
+		return nil, err
+	}
+	f, err := t.parseFile(path, saved)
 	if err != nil {
 		return nil, err
 	}
@@ -91,7 +100,7 @@ func (t *Tenants) LoadFile(path string, numbers *tenant.PlanNumbers) (*TenantsFi
 		return nil, Problems{problemInLine(path, &sheet.LineError{Line: int(f.Lines[wrong.Index]), Err: wrong.Err})}
 	}
 	list.SetRemoved(f.Removed)
-	result := &TenantsFile{Entries: f.Entries, HasHosts: f.HasHosts, List: list, HasDomains: f.HasDomains, HasStates: f.HasStates, HasSettings: f.HasSettings, lines: f.Lines}
+	result := &TenantsFile{Entries: f.Entries, HasHosts: f.HasHosts, List: list, HasDomains: f.HasDomains, HasStates: f.HasStates, HasSettings: f.HasSettings, lines: f.Lines, text: saved}
 	inLines := func(warnings []*sheet.LineError) (list []Problem) {
 		for _, w := range warnings {
 			list = append(list, problemInLine(path, w))
@@ -108,9 +117,9 @@ func problemInLine(path string, at *sheet.LineError) Problem {
 	return Problem{File: path, Line: at.Line, Message: e.What, Expected: e.Want}
 }
 
-func (t *Tenants) readFile(path string) (*tenant.File, error) {
+func readTenantsFile(path string) (string, error) {
 	if !isTenantsFileName(path) {
-		return nil, fmt.Errorf("cannot read tenants file %q: expected %s", path, tenantsFileNames)
+		return "", fmt.Errorf("cannot read tenants file %q: expected %s", path, tenantsFileNames)
 	}
 	limit := int64(yamlSizeMax)
 	if IsTable(path) {
@@ -121,8 +130,12 @@ func (t *Tenants) readFile(path string) (*tenant.File, error) {
 		saved, err = compat.MigratedTenants(path)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("cannot read tenants file: %w", err)
+		return "", fmt.Errorf("cannot read tenants file: %w", err)
 	}
+	return saved, nil
+}
+
+func (t *Tenants) parseFile(path, saved string) (*tenant.File, error) {
 	if !IsTable(path) {
 		return parseTenantsYAML(path, []byte(saved), &t.Directory.Columns)
 	}

@@ -170,6 +170,21 @@ func TestNoOlderTenantsAfterFullDisk(t *testing.T) {
 	f(func(path string) error { return os.WriteFile(path, []byte(`"acme`), 0o600) })
 }
 
+// TestCopyHasTheTenantsInUse: their file can change again while Jetway loads it.
+func TestCopyHasTheTenantsInUse(t *testing.T) {
+	t.Setenv("STATE_DIRECTORY", t.TempDir())
+	r := newReloadFixture(t)
+	r.save(false)
+	r.write("tenants.csv", "acme.com,7,false\n")
+	if err := r.reload(causeFileChanged); err != nil {
+		t.Fatal(err)
+	}
+	r.write("tenants.csv", `"acme`)
+	if r.save(false); !r.current.Load().HasCopy() {
+		t.Error("a start after a crash would use the earlier tenants")
+	}
+}
+
 // TestCurrentCopyStays: a start on a full disk must not remove the copy of the configuration that it uses.
 func TestCurrentCopyStays(t *testing.T) {
 	t.Setenv("STATE_DIRECTORY", t.TempDir())
