@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"bytes"
+	"context"
 	"encoding/base64"
 	"errors"
 	"net/netip"
@@ -229,4 +230,48 @@ func TestNetworksHoldOurselves(t *testing.T) {
 	f(Config{Bind: "[::1]:0"}, "::1/128")
 	f(Config{Bind: "0.0.0.0:0", Advertise: "10.8.0.1:0"}, "10.8.0.1/32")
 	f(Config{Bind: "0.0.0.0:0"}, "127.0.0.1/32")
+}
+
+// TestKeysOfThePreviousProcess: in an upgrade, the keys can change after the new process has read them.
+func TestKeysOfThePreviousProcess(t *testing.T) {
+	t.Parallel()
+	cfg := Config{Bind: "127.0.0.1:0", KeyFile: writeKey(t, NewSharedKey(), 0o600), StateDir: t.TempDir()}
+	old, _ := newKeyring(cfg.KeyFile, cfg.StateDir, zerolog.Nop())
+	g, err := New(cfg, Identity{Node: "lb"}, nil, zerolog.Nop())
+	rotated, _ := ParseKeys([]byte(NewSharedKey()))
+	if err := errors.Join(err, old.use(rotated), old.save()); err != nil {
+		t.Fatal(err)
+	}
+	inBackground(t, "lb", func(ctx context.Context) error { return g.serf.run(ctx, g.tags, nil) })
+	if _, err := g.Addr(t.Context()); err != nil || hashKeys(g.serf.keys.ring.GetKeys()) != hashKeys(rotated) {
+		t.Errorf("it has the removed key: %v", err)
+	}
+}
+
+// TestKeysAreSavedBeforeTheyAreListed: by this list a node confirms a change.
+func TestKeysAreSavedBeforeTheyAreListed(t *testing.T) {
+	t.Parallel()
+	cfg := Config{KeyFile: writeKey(t, NewSharedKey(), 0o600), StateDir: t.TempDir()}
+	lb := startGossip(t, "lb", cfg)
+	added, _ := ParseKeys([]byte(NewSharedKey()))
+	lb.serf.keys.mu.Lock()
+	err := lb.serf.keys.ring.AddKey(added[0])
+	lb.serf.keys.mu.Unlock()
+	_, listErr := lb.ManageKeys(t.Context(), "list", "", "", false)
+	next, _ := newKeyring(cfg.KeyFile, cfg.StateDir, zerolog.Nop())
+	if err := errors.Join(err, listErr); err != nil || len(next.ring.GetKeys()) != 2 {
+		t.Errorf("a restart finds %d keys: %v", len(next.ring.GetKeys()), err)
+	}
+}
+
+// TestRemovedKeyWithoutNewFile: on a full disk, the copy cannot be replaced. Here the name is too long for a temporary file.
+func TestRemovedKeyWithoutNewFile(t *testing.T) {
+	k, _ := newKeyring(writeKey(t, NewSharedKey(), 0o600), "", zerolog.Nop())
+	k.storedPath = filepath.Join(t.TempDir(), strings.Repeat("k", 255))
+	rotated, _ := ParseKeys([]byte(NewSharedKey()))
+	both := formatStoredKeys(append(rotated, k.ring.GetPrimaryKey()), k.keyFileHash)
+	err := errors.Join(os.WriteFile(k.storedPath, []byte(both), 0o600), k.use(rotated), k.save())
+	if text, _ := os.ReadFile(k.storedPath); err != nil || string(text) != formatStoredKeys(rotated, k.keyFileHash) {
+		t.Errorf("the copy has %d of %d bytes: %v", len(text), len(both), err)
+	}
 }

@@ -86,6 +86,35 @@ func (k *keyring) reload() error {
 		return nil
 	}
 	k.keyFileHash = sum
+	k.log.Info().Str("key", Fingerprint(keys[0])).Int("keys", len(keys)).Msg("key_file changed; using its gossip keys")
+	return k.use(keys)
+}
+
+// catchUp takes the keys that another process has stored since newKeyring. In an upgrade, that one has been in the pool until now.
+func (k *keyring) catchUp() error {
+	if k == nil || k.storedPath == "" {
+		return nil
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	text, _, err := announce.ReadFile(k.storedPath, keyFileSizeMax)
+	var keys [][]byte
+	switch {
+	case k.damaged || string(text) == k.savedText:
+	case os.IsNotExist(err): // the pool has the keys of key_file again
+		keys, _, err = ReadKeys(k.keyFile)
+	case err == nil:
+		keys, err = parseStoredKeys(text, k.keyFileHash)
+	}
+	if len(keys) == 0 || err != nil {
+		return nil // it keeps those that it has
+	}
+	k.savedText = string(text)
+	return k.use(keys)
+}
+
+// use replaces all keys. The first one encrypts.
+func (k *keyring) use(keys [][]byte) (err error) {
 	for _, key := range keys {
 		err = errors.Join(err, k.ring.AddKey(key))
 	}
@@ -95,7 +124,6 @@ func (k *keyring) reload() error {
 			err = errors.Join(err, k.ring.RemoveKey(old))
 		}
 	}
-	k.log.Info().Str("key", Fingerprint(keys[0])).Int("keys", len(keys)).Msg("key_file changed; using its gossip keys")
 	return err
 }
 
@@ -106,9 +134,9 @@ func (k *keyring) save() error {
 	if k == nil {
 		return nil
 	}
-	keys := k.ring.GetKeys()
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	keys := k.ring.GetKeys() // with the lock, or an earlier call could write last
 	same := hashKeys(keys) == k.keyFileHash
 	text := ""
 	if !same {
@@ -134,8 +162,8 @@ func (k *keyring) save() error {
 		var err error
 		if same {
 			err = os.Remove(k.storedPath)
-		} else {
-			err = files.ReplaceText(k.storedPath, 0o600, time.Time{}, text)
+		} else if err = files.ReplaceText(k.storedPath, 0o600, time.Time{}, text); err != nil && overwrite(k.storedPath, text) == nil {
+			err = nil
 		}
 		if err != nil && !os.IsNotExist(err) {
 			return fmt.Errorf("cannot store the gossip keys: %w", err) // the next call tries again
@@ -143,4 +171,16 @@ func (k *keyring) save() error {
 	}
 	k.savedText = text
 	return nil
+}
+
+// overwrite changes a file in place, which most full disks allow. The keys fit into the block that it has.
+func overwrite(path, text string) error {
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	if _, err = f.WriteString(text); err == nil {
+		err = errors.Join(f.Truncate(int64(len(text))), f.Sync())
+	}
+	return errors.Join(err, f.Close())
 }

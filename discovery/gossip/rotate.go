@@ -121,11 +121,13 @@ func (p *serfRunner) changeKeys(ctx context.Context, change func(*serf.KeyManage
 	if resp == nil {
 		return before, err
 	}
-	p.saveKeys()
 	after, err := p.queryKeys(ctx) // the response to the change has only counts, no names
 	after.Refusals = map[string]string{}
 	for node, text := range resp.Messages {
 		after.Refusals[announce.Clip(node)] = announce.Clip(text)
+	}
+	if err := p.saveKeys(); err != nil {
+		after.Refusals[p.name] = "a restart would forget this: " + err.Error()
 	}
 	if err == nil {
 		err = check(after)

@@ -81,7 +81,7 @@ func (p *serfRunner) setTransport(ml *memberlist.Config) error {
 }
 
 func (p *serfRunner) serfConfig(tags map[string]string) (*serf.Config, error) {
-	logger := log.New(&serfLog{log: p.log, onWarning: p.countWarning}, "", 0)
+	logger := log.New(&serfLog{log: p.log, onWarning: p.countWarning, beforeKeyList: p.saveKeys}, "", 0)
 	conf := serf.DefaultConfig()
 	conf.NodeName = p.name
 	conf.Tags = tags

@@ -17,7 +17,9 @@ const logLineMax = 512 // bytes kept of one log line of Serf
 type serfLog struct {
 	log       zerolog.Logger
 	onWarning func(text string) // called for every warning; Serf may hold its locks meanwhile
-	limiter   discovery.LogLimiter
+	// beforeKeyList is called before this node lists its keys, by which it confirms a change. Serf has no other hook there.
+	beforeKeyList func() error
+	limiter       discovery.LogLimiter
 }
 
 // Write takes one line such as "[WARN] memberlist: ...".
@@ -25,6 +27,9 @@ func (w *serfLog) Write(line []byte) (int, error) {
 	level, text, ok := strings.Cut(strings.TrimSpace(string(line)), "] ")
 	if !ok {
 		level, text = "", level
+	}
+	if text == "serf: Received list-keys query" {
+		w.beforeKeyList() // it reports an error itself
 	}
 	to := zerolog.WarnLevel
 	switch strings.TrimPrefix(level, "[") {

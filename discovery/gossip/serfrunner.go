@@ -115,6 +115,9 @@ func newSerfRunner(s gossipSettings, name string, log zerolog.Logger) *serfRunne
 func (p *serfRunner) run(ctx context.Context, tags map[string]string, farewell func()) error {
 	defer close(p.ended)
 	p.nodes.load(time.Now())
+	if err := p.keys.catchUp(); err != nil {
+		return err
+	}
 	s, err := p.start(tags)
 	if err != nil {
 		return err
@@ -206,11 +209,14 @@ func (p *serfRunner) keepSavingKeys(ctx context.Context) {
 	}
 }
 
-func (p *serfRunner) saveKeys() {
-	if err := p.keys.save(); err != nil {
+// saveKeys also reports its error as a problem.
+func (p *serfRunner) saveKeys() error {
+	err := p.keys.save()
+	if err != nil {
 		p.recordProblem(err.Error())
 		p.recordError(err)
 	}
+	return err
 }
 
 // currentSerf returns the running Serf instance.
