@@ -67,6 +67,12 @@ func (r *Record) IsValid() bool {
 	return r.Service != "" && len(r.Stages) > 0 && len(r.Stages) <= stagesMax && slices.Contains([]balancer.ReleaseState{balancer.Running, balancer.Finished, balancer.Aborted}, r.State)
 }
 
+// isAnnouncement reports whether a release has no tenants yet, because Start is still telling the peers.
+func (r *Record) isAnnouncement() bool {
+	s := &r.Stages[len(r.Stages)-1]
+	return r.State == balancer.Running && len(r.Stages) == 1 && s.Percent == 0 && len(s.Tenants)+len(s.Plans) == 0
+}
+
 // nextStep returns the percentage of the next step; 0: there is none.
 func (r *Record) nextStep() float64 {
 	if i := slices.IndexFunc(r.Steps, func(p float64) bool { return p > r.Percent() }); i >= 0 {

@@ -2,6 +2,7 @@ package release
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -151,6 +152,24 @@ func TestOrders(t *testing.T) {
 		if got := k.domainOfAcme(); got != shared || len(k.Warnings()) > 0 {
 			t.Errorf("%s in place of %s, %q", got, shared, k.Warnings())
 		}
+	}
+}
+
+// TestLeaderLeavesAnnouncementAlone: its change would replace that by which Start gives the release its tenants.
+func TestLeaderLeavesAnnouncementAlone(t *testing.T) {
+	k := newKeeper(t, t.TempDir())
+	if err := errors.Join(startRelease(t, 100)(k), finishRelease(t)(k)); err != nil {
+		t.Fatal(err)
+	}
+	routing, _ := configure("green")
+	k.Router.Configure(routing)
+	if _, _, err := k.Start(t.Context(), Order{Service: "shop", To: "blue", Percent: 50}); err != nil {
+		t.Fatal(err)
+	}
+	announced := k.all()[0]
+	announced.Stages = []balancer.Stage{{Since: announced.Stages[0].Since}}
+	if k.forgetReplaced(t.Context(), announced) || !k.forgetReplaced(t.Context(), k.all()[0]) {
+		t.Errorf("%+v", k.all()[0])
 	}
 }
 

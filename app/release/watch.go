@@ -200,6 +200,9 @@ func (k *Keeper) history(ctx context.Context, r *Record) map[string][]meter.Figu
 // forgetReplaced ends the results of finished releases when the configuration of all peers has followed them, so
 // that it decides again. It reports whether the record has changed.
 func (k *Keeper) forgetReplaced(ctx context.Context, r Record) bool {
+	if r.isAnnouncement() { // Start is about to follow it, and only one of two changes would count
+		return false
+	}
 	before := len(r.Replaced)
 	r.Replaced = k.Results(&r)
 	maps.DeleteFunc(r.Replaced, func(domain, serving string) bool { return k.isFollowed(&r, domain, serving) })
