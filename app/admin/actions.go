@@ -100,6 +100,10 @@ func (s *Server) runMemberAction(w http.ResponseWriter, r *http.Request, a membe
 		respondError(w, http.StatusServiceUnavailable, "Jetway is stopping; use another load balancer, or try again when it has started")
 		return
 	}
+	if s.deps.Orders.State() == order.Upgrading && !isDryRun(r) { // the new process has got the ejections already
+		respondRefusal(w, order.Busy("Jetway is being upgraded;"))
+		return
+	}
 	id := memberID(r)
 	hit := s.findMembers(id)
 	var err error

@@ -21,11 +21,23 @@ import (
 
 	"jetway/app/autoscale"
 	"jetway/app/events"
+	"jetway/app/order"
 	"jetway/app/standby"
 	"jetway/balancer"
 	"jetway/internal/compat"
 	"jetway/test/harness"
 )
+
+// TestNoEjectionDuringUpgrade: the new process would not have it.
+func TestNoEjectionDuringUpgrade(t *testing.T) {
+	s := newFixture(t, Config{})
+	s.deps.Orders.State = func() order.State { return order.Upgrading }
+	for path, want := range map[string]int{"eject": 503, "restore": 503, "eject?dry_run=1": 200, "drain": 200} {
+		if w := s.do(request("POST", "/api/v1/members/w2/"+path)); w.Code != want {
+			t.Errorf("%s = %d %s, want %d", path, w.Code, w.Body, want)
+		}
+	}
+}
 
 func TestMemberActions(t *testing.T) {
 	s := newFixture(t, Config{})
