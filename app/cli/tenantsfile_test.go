@@ -64,6 +64,23 @@ func TestMistypedKeyOwner(t *testing.T) {
 	f("key list ACME", 0, false)
 }
 
+// TestRevocationThatNoSiteGets: without a running Jetway, the key ends only in the file of this machine.
+func TestRevocationThatNoSiteGets(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "lb.conf")
+	conf := "loadbalancer: {site: eu, sites: {eu: {balancers: ['127.0.0.1:1']}, us: {balancers: ['127.0.0.1:2']}}, site_link: {listen: '127.0.0.1:1', key_file: site.key}}\n" +
+		"services: {shop: {hosts: [shop.test], members: ['127.0.0.1:3']}}\ntenants: {identify: [{api_key: {}}], directory: {file: tenants.csv}}\n"
+	hash := strings.Repeat("ab", 32)
+	for path, text := range map[string]string{file: conf, filepath.Join(filepath.Dir(file), "api-keys.csv"): "tenant,sha256\nacme," + hash + "\n"} {
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	var out bytes.Buffer
+	if code := execute([]string{"tenants", "key", "revoke", hash, "-c", file, "--admin", "127.0.0.1:1"}, &out, &out); code != 1 || !strings.Contains(out.String(), "still accept") {
+		t.Errorf("%d: %s", code, &out)
+	}
+}
+
 // TestEditOfFormerDirectory: a command must not confirm a change of a file that the configuration has just given up.
 func TestEditOfFormerDirectory(t *testing.T) {
 	f := func(directory string, fails bool) {

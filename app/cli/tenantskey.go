@@ -290,8 +290,8 @@ reads the key itself from standard input.`,
 			return errors.Join(err, failed)
 		}
 		fmt.Fprintf(c.OutOrStdout(), "key %.*s is removed from %s\n", keyIDLength, hash, path)
-		if cfg, _ := config.Outline(cl.file); err != nil && cfg != nil && cfg.Standby != nil {
-			return fmt.Errorf("the peers still accept the key; run \"jetway tenants key revoke %s\" on one of them: %w", hash, err)
+		if cfg, _ := config.Outline(cl.file); err != nil && cfg != nil && hasOthers(cfg) {
+			return fmt.Errorf("the other load balancers still accept the key; run \"jetway tenants key revoke %s\" on one of them: %w", hash, err)
 		} else if err == nil {
 			return nil // the order has ended the key, whatever becomes of the file
 		}
