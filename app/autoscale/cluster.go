@@ -20,6 +20,7 @@ type cluster struct {
 	members          []MemberLoad
 	unavailable      map[string]time.Time     // members that are down or ejected, and since when
 	lost             []string                 // those that have been unavailable for too long, see findLost
+	drained          int                      // members that drain, although the Scaler is not stopping them
 	loads            map[string]*reportedLoad // load by node; "" is this load balancer
 	requestSeconds   float64                  // sum of request durations in seconds, and
 	requestsEnded    float64                  // number of requests; both of about the last minute
@@ -88,13 +89,15 @@ func (c *cluster) booting() int {
 // them; empty: these are all.
 func (c *cluster) setMembers(members []MemberLoad, now time.Time, problem string) {
 	c.members = members
-	c.input.Ready, c.input.Stopping, c.scaleDownBlocked = 0, 0, problem
+	c.input.Ready, c.input.Stopping, c.drained, c.scaleDownBlocked = 0, 0, 0, problem
 	c.findLost(now)
 	for i := range members {
 		switch m := &members[i]; {
 		case m.State == balancer.StateDraining:
 			if c.findStop(m.ID) != nil {
 				c.input.Stopping++
+			} else if !m.Static {
+				c.drained++
 			}
 		case slices.Contains(c.lost, m.ID):
 		default:
@@ -136,8 +139,12 @@ func (c *cluster) findLost(now time.Time) {
 }
 
 // totalMembers returns the number of members that exist or are starting,
-// including the lost ones.
-func (c *cluster) totalMembers() int { return c.input.Ready + c.booting() + len(c.lost) }
+// including the unavailable ones.
+func (c *cluster) totalMembers() int { return c.input.Ready + c.booting() + c.countUnavailable() }
+
+// countUnavailable returns the number of members that count towards the maximum, but do not serve. Drained ones are
+// replaced, but not for ever: in a drained zone, each new one drains too.
+func (c *cluster) countUnavailable() int { return len(c.lost) + max(c.drained-c.settings.Max, 0) }
 
 func (c *cluster) findMember(id string) *MemberLoad {
 	for i := range c.members {

@@ -93,7 +93,7 @@ func (s *Scaler) addMembersLocked(c *cluster, now time.Time, n int, room *int) {
 	case n <= 0:
 		return
 	case free <= 0:
-		s.recordDecisionOnceLocked(c, newResult(decisionLimited, "limited"), fmt.Sprintf("%d unavailable members count towards max_app_instances", len(c.lost)))
+		s.recordDecisionOnceLocked(c, newResult(decisionLimited, "limited"), fmt.Sprintf("%d unavailable members count towards max_app_instances", c.countUnavailable()))
 		return
 	case now.Before(c.saved.RetryAt):
 		s.recordDecisionOnceLocked(c, newResult(decisionWait, "wait"), fmt.Sprintf("%d starts failed in a row; next attempt at %s", c.saved.Failures, c.saved.RetryAt.Format(time.TimeOnly)))

@@ -83,6 +83,23 @@ func TestScalerKeepsWhoIsNeededAgain(t *testing.T) {
 	})
 }
 
+// TestScalerInDrainedZone: drained members are replaced, but not without end.
+func TestScalerInDrainedZone(t *testing.T) {
+	inRig(t, func(r *rig) {
+		r.settings.Min, r.settings.Max = 2, 2
+		r.run()
+		for range 10 {
+			r.after(10 * time.Second)
+			r.mu.Lock()
+			for i := range r.members {
+				r.members[i].State = "draining"
+			}
+			r.mu.Unlock()
+		}
+		r.want(r.after(10*time.Second), "0 up, 4 draining")
+	})
+}
+
 // TestScalerFromZero: the first member is ordered immediately, not at the next
 // tick.
 func TestScalerFromZero(t *testing.T) {
