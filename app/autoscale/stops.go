@@ -1,6 +1,7 @@
 package autoscale
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -54,7 +55,7 @@ func (s *Scaler) drainMemberLocked(c *cluster, now time.Time, m *MemberLoad, why
 		s.recordDecisionOnceLocked(c, newResult(decisionKeep, "keep"), err.Error())
 		return false
 	}
-	c.saved.Stops = append(c.saved.Stops, &PendingStop{Member: m.ID, Host: m.Host, DrainingSince: now, Deadline: now.Add(c.settings.DrainTimeout)})
+	c.saved.Stops = append(c.saved.Stops, &PendingStop{Member: m.ID, Host: m.Host, DrainingSince: now, Deadline: now.Add(c.settings.DrainTimeout), wasDrained: true})
 	c.input.Stopping++
 	c.lastLogged = ""
 	s.recordDecisionLocked(c, newResult(decisionDrain, "drain %s", m.ID), why, "", zerolog.InfoLevel)
@@ -90,6 +91,7 @@ func (s *Scaler) drainLostMembersLocked(c *cluster, now time.Time, want int) {
 func (s *Scaler) followStopsLocked(c *cluster, now time.Time) {
 	for _, st := range slices.Clone(c.saved.Stops) {
 		m, atPeers := c.findMember(st.Member), c.drainingAtPeers[c.key.Domain+"/"+st.Member]
+		st.wasDrained = st.wasDrained || m != nil && m.State == balancer.StateDraining
 		switch {
 		case st.callInProgress:
 		case st.Confirmed && m == nil:
@@ -105,8 +107,13 @@ func (s *Scaler) followStopsLocked(c *cluster, now time.Time) {
 			if s.fleetProblem == "" {
 				s.orderStopLocked(c, now, st, "it is no longer in the list of members")
 			}
+		case m.State != balancer.StateDraining && st.wasDrained:
+			s.keepMemberLocked(c, st, "an operator has ended its drain", now.Add(backoffMax))
+			s.publishStateLocked()
 		case m.State != balancer.StateDraining: // it was unknown when this process became the leader
-			s.fleet.Drain(c.key, st.Member, true)
+			if s.fleet.Drain(c.key, st.Member, true) == nil && !slices.Contains(c.lost, m.ID) {
+				c.input.Ready-- // or another one would drain too
+			}
 		case !now.Before(st.Deadline):
 			s.orderStopLocked(c, now, st, fmt.Sprintf("the drain time of %s is over; %d requests and %d sessions are cut off", c.settings.DrainTimeout, m.InFlight+atPeers, m.Sessions))
 		case m.InFlight+atPeers == 0 && m.Sessions == 0 && now.Sub(st.DrainingSince) >= idleBeforeStop+c.reportAge:
@@ -206,7 +213,7 @@ func (s *Scaler) finishStopLocked(c *cluster, st *PendingStop) {
 	s.publishStateLocked()
 }
 
-// keepMemberLocked uses a member again that cannot be stopped. It is not stopped before
+// keepMemberLocked uses a member again that cannot or must not be stopped. It is not stopped before
 // again; zero: never.
 func (s *Scaler) keepMemberLocked(c *cluster, st *PendingStop, why string, again time.Time) {
 	if st.Member != "" {
@@ -217,7 +224,7 @@ func (s *Scaler) keepMemberLocked(c *cluster, st *PendingStop, why string, again
 		}
 	}
 	s.removeStopLocked(c, st)
-	s.recordDecisionLocked(c, newResult(decisionKeep, "keep %s", st.Member), why, st.Order.ID, zerolog.WarnLevel)
+	s.recordDecisionLocked(c, newResult(decisionKeep, "keep %s", st.Member), why, cmp.Or(st.Order, &driver.Order{}).ID, zerolog.WarnLevel)
 }
 
 func (s *Scaler) removeStopLocked(c *cluster, st *PendingStop) {
