@@ -76,6 +76,14 @@ func (c *cluster) wantedMembers() int {
 	return max(min(c.recommendation.WantedMembers, c.settings.Max), c.settings.Min)
 }
 
+// reason says why wantedMembers is not what the load needs.
+func (c *cluster) reason() string {
+	if c.saved.ManualSize != nil {
+		return "an operator has set the size"
+	}
+	return c.recommendation.Reason
+}
+
 // booting returns the number of ordered members that have not joined yet.
 func (c *cluster) booting() int {
 	n := 0

@@ -176,7 +176,7 @@ func (s *Scaler) Status() []ClusterStatus {
 	for _, c := range s.sortedClustersLocked() {
 		v := ClusterStatus{Domain: c.key.Domain, SubDomain: c.key.SubDomain, Policy: string(c.settings.Policy), DryRun: !c.canOrder(), Leader: s.leader,
 			Min: c.settings.Min, Max: c.settings.Max, Ready: c.input.Ready, Booting: c.booting(), Stopping: c.input.Stopping,
-			Demand: c.input.Demand, Queued: c.queued, Desired: c.wantedMembers(), Formula: c.recommendation.Formula, Reason: c.recommendation.Reason, ManualSize: c.saved.ManualSize,
+			Demand: c.input.Demand, Queued: c.queued, Desired: c.wantedMembers(), Formula: c.recommendation.Formula, Reason: c.reason(), ManualSize: c.saved.ManualSize,
 			Paused: c.saved.Paused, Alarm: c.saved.Alarm, Failures: c.saved.Failures, ScaleDownBlocked: c.scaleDownBlocked, Orders: []string{},
 			Lost: append([]string{}, c.lost...)}
 		if at := c.saved.RetryAt; at.After(s.now()) {

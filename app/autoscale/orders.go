@@ -67,9 +67,9 @@ func (s *Scaler) giveOrdersLocked(c *cluster, now time.Time, room *int) {
 func (s *Scaler) recordDryRunLocked(c *cluster) {
 	switch want, current := c.wantedMembers(), c.input.Ready; {
 	case want > current:
-		s.recordDecisionOnceLocked(c, newResult(decisionDryRun, "dry run: would start %d", want-current), c.recommendation.Reason)
+		s.recordDecisionOnceLocked(c, newResult(decisionDryRun, "dry run: would start %d", want-current), c.reason())
 	case want < current:
-		s.recordDecisionOnceLocked(c, newResult(decisionDryRun, "dry run: would stop %d", current-want), c.recommendation.Reason)
+		s.recordDecisionOnceLocked(c, newResult(decisionDryRun, "dry run: would stop %d", current-want), c.reason())
 	default:
 		c.lastLogged = ""
 	}
@@ -118,7 +118,7 @@ func (s *Scaler) addMembersLocked(c *cluster, now time.Time, n int, room *int) {
 	c.saved.Starts = append(c.saved.Starts, st)
 	s.counts.StartsOrdered += uint64(allowed)
 	c.lastLogged = ""
-	s.recordDecisionLocked(c, newResult(decisionStart, "start %d", allowed), c.recommendation.Reason, st.Order.ID, zerolog.InfoLevel)
+	s.recordDecisionLocked(c, newResult(decisionStart, "start %d", allowed), c.reason(), st.Order.ID, zerolog.InfoLevel)
 	s.sendStartLocked(c, st, false)
 }
 

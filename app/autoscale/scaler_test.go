@@ -109,6 +109,7 @@ func TestScalerRespectsUndrain(t *testing.T) {
 			t.Fatal(err)
 		}
 		r.want(r.after(3500*time.Millisecond), "1 up, 2 draining")
+		r.want(r.scaler.Decisions()[0].Reason, "an operator has set the size; it has the fewest requests (0) and sessions (1)")
 		r.Drain(simKey, "b", false)
 		r.want(r.after(time.Second), "1 up, 2 draining")
 		r.want(r.after(10*time.Minute), "1 up, 0 draining")

@@ -40,8 +40,8 @@ func (s *Scaler) drainMembersLocked(c *cluster, now time.Time, n int) {
 	}
 	for _, m := range candidates {
 		why := fmt.Sprintf("it has the fewest requests (%d) and sessions (%d)", m.InFlight, m.Sessions)
-		if c.recommendation.Reason != "" {
-			why = c.recommendation.Reason + "; " + why
+		if c.reason() != "" {
+			why = c.reason() + "; " + why
 		}
 		if s.drainMemberLocked(c, now, &m, why) {
 			c.input.Ready--
