@@ -27,13 +27,19 @@ func (s *Server) autoscale(w http.ResponseWriter, _ *http.Request) {
 	respondJSON(w, http.StatusOK, AutoscaleList{SchemaVersion, s.deps.Scaler.Status(), nonNil(s.deps.Scaler.Decisions())})
 }
 
-// scalingAlarms returns a problem for each domain that cannot start members.
-func (s *Server) scalingAlarms() (list []problem.Problem) {
-	for _, c := range s.deps.Scaler.Status() {
-		if id := (balancer.ClusterID{Domain: c.Domain, SubDomain: c.SubDomain}); c.Alarm && len(list) < problemNamesMax {
-			list = append(list, problem.ScalingFails.Sayf("%s cannot start members", id).And(fmt.Sprintf("%d starts failed in a row", c.Failures)).
-				See("jetway scale "+c.Domain).OfCluster(c.Domain, c.SubDomain))
+// scalingAlarms returns a problem for each domain that cannot start members. It is a warning until scaling pauses.
+func scalingAlarms(all []autoscale.ClusterStatus) []problem.Problem {
+	var alarms, warnings []problem.Problem
+	for _, c := range all {
+		p := problem.ScalingFails.Sayf("%s cannot start members", balancer.ClusterID{Domain: c.Domain, SubDomain: c.SubDomain}).
+			See("jetway scale "+c.Domain).OfCluster(c.Domain, c.SubDomain)
+		if c.Alarm {
+			alarms = append(alarms, p.And(fmt.Sprintf("%d starts failed in a row", c.Failures)))
+		} else if c.Failures > 0 && c.Ready < c.Desired {
+			p.Severity = problem.Warning
+			warnings = append(warnings, p.And("the last start failed, and Jetway tries again"))
 		}
 	}
-	return list
+	alarms = append(alarms, warnings...)
+	return alarms[:min(len(alarms), problemNamesMax)]
 }

@@ -232,7 +232,7 @@ func (s *Server) overview(w http.ResponseWriter, r *http.Request) {
 	suffering := s.usageProblems(r, tenants.Floods)
 	hideOverviewDetails(r, &v, &tenants)
 	v.Problems = problems(&v, &tenants, unavailableMembers(t, time.Now().UnixNano()), time.Now(),
-		slices.Concat(s.scalingAlarms(), suffering, s.databaseProblems(r), s.failingDomains(v.Clusters))...)
+		slices.Concat(scalingAlarms(s.deps.Scaler.Status()), suffering, s.databaseProblems(r), s.failingDomains(v.Clusters))...)
 	respondCompressed(w, r, v)
 }
 

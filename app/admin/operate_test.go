@@ -25,6 +25,7 @@ import (
 	"jetway/app/standby"
 	"jetway/balancer"
 	"jetway/internal/compat"
+	"jetway/internal/problem"
 	"jetway/test/harness"
 )
 
@@ -443,6 +444,15 @@ func TestScale(t *testing.T) {
 		f("jet", "size=x", 422, "expectedanumber")
 		f("shared", "size=1", 422, "shared")
 	})
+}
+
+// TestFirstFailedStartIsAWarning: the alarm comes minutes later.
+func TestFirstFailedStartIsAWarning(t *testing.T) {
+	list := scalingAlarms([]autoscale.ClusterStatus{{Domain: "well", Desired: 1}, {Domain: "not needed", Failures: 1}, {Domain: "first", Failures: 1, Desired: 1},
+		{Domain: "paused", Failures: 5, Alarm: true}})
+	if len(list) != 2 || list[0].Domain != "paused" || list[0].Severity != problem.Critical || list[1].Domain != "first" || list[1].Severity != problem.Warning {
+		t.Errorf("%+v", list)
+	}
 }
 
 // TestHeadOfEvents: HEAD has no body, so it opens no event stream.
