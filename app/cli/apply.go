@@ -365,7 +365,7 @@ func (a *rollout) decide(ctx context.Context, dry bool) error {
 
 // rollBack rolls back what was committed and discards what was prepared.
 func (a *rollout) rollBack(ctx context.Context, said string) error {
-	var errs []error
+	failed := map[*rolloutTarget]error{}
 	for _, t := range a.targets {
 		if t.ID == "" {
 			if t.result == "" {
@@ -377,13 +377,40 @@ func (a *rollout) rollBack(ctx context.Context, said string) error {
 		err := t.post(ctx, "/api/v1/config/rollback", admin.ApplyStepRequest{ID: t.ID}, &done)
 		switch {
 		case err != nil && t.mayHaveIt:
-			t.result = "NOT rolled back"
-			errs = append(errs, fmt.Errorf("%s was not rolled back and has a different configuration now:\n%w", t.client.baseURL, err))
+			failed[t] = err
 		case t.result != "failed":
 			t.result = said
 		}
 	}
+	var errs []error
+	isOvertaken := len(failed) > 0 && a.isOvertaken(ctx)
+	for _, t := range a.targets {
+		if err := failed[t]; err != nil && isOvertaken {
+			t.result = "replaced"
+		} else if err != nil {
+			t.result = "NOT rolled back"
+			errs = append(errs, fmt.Errorf("%s was not rolled back and has a different configuration now:\n%w", t.client.baseURL, err))
+		}
+	}
+	if isOvertaken {
+		return errors.New("another configuration has replaced this one meanwhile, and all load balancers have that")
+	}
 	return errors.Join(errs...)
+}
+
+// isOvertaken reports whether all load balancers have the same version, and it is neither their previous one nor that of this rollout.
+func (a *rollout) isOvertaken(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, peersTimeout)
+	defer cancel()
+	versions := map[string]bool{}
+	for _, t := range a.targets {
+		var v admin.Overview
+		if _, err := t.client.callJSON(ctx, http.MethodGet, "/api/v1/overview", &v); err != nil || v.ConfigVersion == t.NewVersion || v.ConfigVersion == t.CurrentVersion {
+			return false
+		}
+		versions[v.ConfigVersion] = true
+	}
+	return len(versions) == 1
 }
 
 // sendStep sends one step and stores the response.

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"testing"
 
+	"jetway/app/admin"
 	"jetway/app/standby"
 )
 
@@ -28,6 +29,30 @@ func TestApplyReplaced(t *testing.T) {
 	if err := a.run(t.Context(), false); err == nil || strings.Contains(err.Error(), "different configuration") {
 		t.Error(err)
 	}
+}
+
+// TestApplyOvertaken: a rollback that fails is no fault if another apply has reached all load balancers.
+func TestApplyOvertaken(t *testing.T) {
+	f := func(first, second, want string) {
+		t.Helper()
+		start := func(version, refused string) *rolloutTarget {
+			s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if strings.Contains(refused, path.Base(r.URL.Path)) {
+					w.WriteHeader(http.StatusConflict)
+				}
+				fmt.Fprintf(w, `{"id": "a", "config_version": %q, "error": "not prepared", "code": "conflict"}`, version)
+			}))
+			t.Cleanup(s.Close)
+			return &rolloutTarget{client: &client{baseURL: s.URL}, PreparedConfig: admin.PreparedConfig{CurrentVersion: "old", NewVersion: "ours"}}
+		}
+		a := rollout{targets: []*rolloutTarget{start(first, "rollback"), start(second, "commit rollback")}}
+		if err := a.run(t.Context(), false); err == nil || a.targets[0].result != want {
+			t.Errorf("%s and %s: %s, %v", first, second, a.targets[0].result, err)
+		}
+	}
+	f("later", "later", "replaced")
+	f("later", "old", "NOT rolled back")
+	f("ours", "ours", "NOT rolled back")
 }
 
 // TestApplyInterrupted: after Ctrl-C, all load balancers have the same version.
