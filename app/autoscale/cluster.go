@@ -2,6 +2,7 @@ package autoscale
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -21,6 +22,7 @@ type cluster struct {
 	unavailable      map[string]time.Time     // members that are down or ejected, and since when
 	lost             []string                 // those that have been unavailable for too long, see findLost
 	drained          int                      // members that drain, although the Scaler is not stopping them
+	wasDrained       map[string]bool          // members with a stop whose drain has been in effect here, so that its end is an operator's
 	loads            map[string]*reportedLoad // load by node; "" is this load balancer
 	requestSeconds   float64                  // sum of request durations in seconds, and
 	requestsEnded    float64                  // number of requests; both of about the last minute
@@ -99,10 +101,12 @@ func (c *cluster) setMembers(members []MemberLoad, now time.Time, problem string
 	c.members = members
 	c.input.Ready, c.input.Stopping, c.drained, c.scaleDownBlocked = 0, 0, 0, problem
 	c.findLost(now)
+	maps.DeleteFunc(c.wasDrained, func(id string, _ bool) bool { return c.findStop(id) == nil })
 	for i := range members {
 		switch m := &members[i]; {
 		case m.State == balancer.StateDraining:
 			if c.findStop(m.ID) != nil {
+				c.wasDrained[m.ID] = true
 				c.input.Stopping++
 			} else if !m.Static {
 				c.drained++

@@ -68,7 +68,6 @@ type PendingStop struct {
 
 	retryAt        time.Time
 	callInProgress bool
-	wasDrained     bool // this leader has drained the member, or seen it drain
 }
 
 const (

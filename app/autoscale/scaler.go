@@ -142,7 +142,7 @@ func (s *Scaler) configure(cfg Config, drivers map[balancer.ClusterID]driver.Dri
 	for _, cc := range cfg.Clusters {
 		c := old[cc.Key]
 		if c == nil {
-			c = &cluster{key: cc.Key, saved: s.removedClusters[cc.Key.String()], loads: map[string]*reportedLoad{}, unstoppable: map[string]time.Time{}}
+			c = &cluster{key: cc.Key, saved: s.removedClusters[cc.Key.String()], loads: map[string]*reportedLoad{}, unstoppable: map[string]time.Time{}, wasDrained: map[string]bool{}}
 			delete(s.removedClusters, cc.Key.String())
 			if c.saved == nil {
 				c.saved = &SavedCluster{}

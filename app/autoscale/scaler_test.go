@@ -102,19 +102,24 @@ func TestScalerInDrainedZone(t *testing.T) {
 
 // TestScalerRespectsUndrain: another member goes in place of the one that an operator wants.
 func TestScalerRespectsUndrain(t *testing.T) {
-	inRig(t, func(r *rig) {
-		r.members = []MemberLoad{{ID: "a", State: "up", Sessions: 1}, {ID: "b", State: "up", Sessions: 1}, {ID: "c", State: "up", Sessions: 1}}
-		r.run()
-		if err := r.scale(new(1)); err != nil {
-			t.Fatal(err)
-		}
-		r.want(r.after(3500*time.Millisecond), "1 up, 2 draining")
-		r.want(r.scaler.Decisions()[0].Reason, "an operator has set the size; it has the fewest requests (0) and sessions (1)")
-		r.Drain(simKey, "b", false)
-		r.want(r.after(time.Second), "1 up, 2 draining")
-		r.want(r.after(10*time.Minute), "1 up, 0 draining")
-		r.want(r.Observe(time.Now())[0].Members[0].ID, "b")
-	})
+	for _, isNewLeader := range []bool{false, true} {
+		inRig(t, func(r *rig) {
+			r.members = []MemberLoad{{ID: "a", State: "up", Sessions: 1}, {ID: "b", State: "up", Sessions: 1}, {ID: "c", State: "up", Sessions: 1}}
+			r.run()
+			if err := r.scale(new(1)); err != nil {
+				t.Fatal(err)
+			}
+			r.want(r.after(3500*time.Millisecond), "1 up, 2 draining")
+			r.want(r.scaler.Decisions()[0].Reason, "an operator has set the size; it has the fewest requests (0) and sessions (1)")
+			r.Drain(simKey, "b", false)
+			r.scaler.mu.Lock()
+			r.scaler.leader = !isNewLeader
+			r.scaler.mu.Unlock()
+			r.want(r.after(time.Second), "1 up, 2 draining")
+			r.want(r.after(10*time.Minute), "1 up, 0 draining")
+			r.want(r.Observe(time.Now())[0].Members[0].ID, "b")
+		})
+	}
 }
 
 // TestScalerFromZero: the first member is ordered immediately, not at the next

@@ -55,7 +55,8 @@ func (s *Scaler) drainMemberLocked(c *cluster, now time.Time, m *MemberLoad, why
 		s.recordDecisionOnceLocked(c, newResult(decisionKeep, "keep"), err.Error())
 		return false
 	}
-	c.saved.Stops = append(c.saved.Stops, &PendingStop{Member: m.ID, Host: m.Host, DrainingSince: now, Deadline: now.Add(c.settings.DrainTimeout), wasDrained: true})
+	c.saved.Stops = append(c.saved.Stops, &PendingStop{Member: m.ID, Host: m.Host, DrainingSince: now, Deadline: now.Add(c.settings.DrainTimeout)})
+	c.wasDrained[m.ID] = true
 	c.input.Stopping++
 	c.lastLogged = ""
 	s.recordDecisionLocked(c, newResult(decisionDrain, "drain %s", m.ID), why, "", zerolog.InfoLevel)
@@ -91,7 +92,6 @@ func (s *Scaler) drainLostMembersLocked(c *cluster, now time.Time, want int) {
 func (s *Scaler) followStopsLocked(c *cluster, now time.Time) {
 	for _, st := range slices.Clone(c.saved.Stops) {
 		m, atPeers := c.findMember(st.Member), c.drainingAtPeers[c.key.Domain+"/"+st.Member]
-		st.wasDrained = st.wasDrained || m != nil && m.State == balancer.StateDraining
 		switch {
 		case st.callInProgress:
 		case st.Confirmed && m == nil:
@@ -107,7 +107,7 @@ func (s *Scaler) followStopsLocked(c *cluster, now time.Time) {
 			if s.fleetProblem == "" {
 				s.orderStopLocked(c, now, st, "it is no longer in the list of members")
 			}
-		case m.State != balancer.StateDraining && st.wasDrained:
+		case m.State != balancer.StateDraining && c.wasDrained[m.ID]:
 			s.keepMemberLocked(c, st, "an operator has ended its drain", now.Add(backoffMax))
 			s.publishStateLocked()
 		case m.State != balancer.StateDraining: // it was unknown when this process became the leader

@@ -117,7 +117,7 @@ func (s *Scaler) setLeaderLocked(leader bool) {
 	for _, c := range s.clusters {
 		c.instancesListed, c.nextListAt = false, time.Time{}
 		for _, st := range c.saved.Stops { // the old leader may be the only one that knows about these drains
-			if st.wasDrained = false; st.Member != "" {
+			if st.Member != "" && !c.wasDrained[st.Member] {
 				s.fleet.Drain(c.key, st.Member, true) // followStopsLocked handles members that are gone
 			}
 		}
