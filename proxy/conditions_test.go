@@ -2,6 +2,7 @@ package proxy_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 )
 
@@ -33,4 +34,50 @@ func TestConditionsWithHTTP3(t *testing.T) {
 	s.want("GET /", "status 200")
 	s.want("GET app.test:8443/a", "status 403")
 	s.want("GET /\nCookie: a=b\nCookie: beta=1", "status 403")
+}
+
+func (s *site) wantStatuses(all map[string]string) {
+	s.t.Helper()
+	for request, status := range all {
+		s.want("GET "+request, "status "+status)
+	}
+}
+
+// TestGuardReadsAnyParameter: PHP, ASP.NET, Ruby and Node.js know other spellings of a parameter.
+func TestGuardReadsAnyParameter(t *testing.T) {
+	t.Parallel()
+	for _, others := range []string{"", strings.Repeat(`{headers: {X-V: "1"}, respond: 404}, `, 10)} { // so many have an index
+		s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}, rules: [` + others + `
+    {query_params: {my_action: delete}, basic_auth: users}, {query_params_regex: {export: "^all$"}, respond: 403}, {query_params: {plain: "1"}, respond: {status: 202}}]}`})
+		s.wantStatuses(map[string]string{"/?my_action=delete": "401", "/?my.action=delete": "401", "/?+my_action=delete": "401", "/?MY_action=d%65lete": "401", "/?my[action=delete": "401",
+			"/?my_action[]=delete": "401", "/?a=1;my_action=delete": "401", "/?my_action=delete;a": "401", "/?my_action=x&my_action=delete": "401", "/?Export=all": "403",
+			"/?my_actions=delete": "200", "/?a=delete": "200", "/?my_action=deleted": "200", "/?plain=1": "202", "/?PLAIN=1": "200"})
+		s.want("GET /?my_action=x&my_action=delete"+password("ann", "secret"), "status 200")
+	}
+}
+
+// TestSecondValuePassesNoGuard: one value must not choose the rule while the member follows the other.
+func TestSecondValuePassesNoGuard(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}, basic_auth: users, rules: [{query_params: {action: login}, basic_auth: off},
+    {query_params: {action: "a;b"}, basic_auth: off}, {headers: {X-Action: ping}, basic_auth: off}, {headers_regex: {Cookie: open=1}, basic_auth: off},
+    {query_params: {action: view}, basic_auth: off, forward_auth: LOGIN}, {query_params: {tag: a}, timeouts: {total: 1m}}]},
+  open: {hosts: [open.test], domains: {other: {}}, rules: [{query_params: {tag: a}, timeouts: {total: 1m}}, {query_params: {tag: b}, timeouts: {total: 2m}},
+    {query_params: {tag: secret}, basic_auth: users}]}`})
+	s.wantStatuses(map[string]string{"/?action=login": "200", "/?action=login&action=login": "200", "/?action=a;b": "200", "/?Action=login": "401",
+		"/?action=login&action=delete": "400", "/?action=delete&action=login": "400", "/?action=login&+action=delete": "400", "/?action=login&a;action=delete": "400",
+		"/\nX-Action: ping": "200", "/\nX-Action: ping\nX-Action: delete": "400", "/\nX-Action: ping\nX_Action: delete": "400", "/\nCookie: a=1\nCookie: open=1": "200",
+		"/?action=view\nCookie: sid=1": "200", "/?action=view&action=delete\nCookie: sid=1": "400", "/?Action=view\nCookie: sid=1": "400",
+		"/?tag=a&tag=b" + password("ann", "secret"): "200", "open.test/?tag=a&tag=b": "200", "open.test/?tag=a&tag=b&tag=secret": "400"})
+}
+
+// TestQueryReplacesNoRewrite: PHP takes the last value of a parameter, which is the client's.
+func TestQueryReplacesNoRewrite(t *testing.T) {
+	t.Parallel()
+	const rewrite = `{path_regex: "^/(.*)", url_rewrite: {replace_full_path: "/index.php?a=1&p=$1"}}`
+	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}, basic_auth: users, rules: [{path: /status, basic_auth: off, url_rewrite: {replace_full_path: "/index.php?p=status"}}]},
+  guarded: {hosts: [guarded.test], domains: {second: {}}, rules: [{path_prefix: /admin, respond: 403}, ` + rewrite + `]},
+  open: {hosts: [open.test], domains: {third: {}}, rules: [` + rewrite + `]}`})
+	s.wantStatuses(map[string]string{"/status?q=admin": "200", "/status?p=st%61tus": "200", "/status?p=admin": "400", "/status?+p=admin": "400",
+		"guarded.test/items?p=items": "200", "guarded.test/items?p=admin": "400", "open.test/items?p=other": "200"})
 }

@@ -122,24 +122,6 @@ func (x *Exchange) valueOfProxy(name string) (value []byte, is bool) {
 	return nil, false
 }
 
-func (x *Exchange) lacksParameter(c condition) bool {
-	for name, value := range x.parameters {
-		if string(name) == c.name && c.accepts(decodeQuery(value)) {
-			return false
-		}
-	}
-	return true
-}
-
-// parameters returns the decoded names of the query's parameters, and their values as they were sent.
-func (x *Exchange) parameters(yield func(name, value []byte) bool) {
-	for parameter := range bytes.SplitSeq(x.Request.Query, []byte("&")) {
-		if name, value, _ := bytes.Cut(parameter, []byte("=")); !yield(decodeQuery(name), value) {
-			return
-		}
-	}
-}
-
 // decodeQuery decodes a name or value. Like most members, it keeps a % that begins no escape.
 func decodeQuery(sent []byte) []byte {
 	if !bytes.ContainsAny(sent, "%+") {

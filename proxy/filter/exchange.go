@@ -76,6 +76,7 @@ type Exchange struct {
 	hasHeaders   map[*rule]bool // what it has found out
 	looksBelow   bool           // while hiddenRules runs
 	hidden       []*rule        // what it has found so far
+	doubted      *rule          // while passesGuardByValue runs
 	liftsRefusal bool           // the rule of the path that Guard has seen last has respond: off
 	ambiguous    bool           // members could take the path for one of another rule
 	announced    []byte         // while rules see a preflight as the request that follows it: its method

@@ -76,6 +76,9 @@ func (l *ruleList) prepare() {
 			}
 		}
 		for name, value := range r.Match.Query {
+			if r.protects { // it knows other spellings of the name
+				name = ""
+			}
 			keys[i] = append(keys[i], string(appendParameterKey(nil, []byte(name), []byte(value))))
 		}
 		for _, key := range keys[i] {
@@ -144,8 +147,10 @@ func (l *ruleList) firstByValues(x *Exchange, path []byte) *rule {
 			add(appendHeaderKey(buf[:0], f.Name, f.Value))
 		}
 	}
-	for name, value := range x.parameters {
-		add(appendParameterKey(buf[:0], name, decodeQuery(value)))
+	for p := range x.readings {
+		value := decodeQuery(p.value)
+		add(appendParameterKey(buf[:0], decodeQuery(p.name), value))
+		add(appendParameterKey(buf[:0], nil, value))
 	}
 	slices.Sort(candidates)
 	best := len(l.rules)
@@ -207,19 +212,17 @@ func (index *ruleIndex) findForRequest(x *Exchange, path []byte) (own *rule, amb
 func (r *rule) takesPreflightFrom(own *rule) bool {
 	changesAccess := func(r *rule) bool {
 		f := &r.Filters
-		return r.protects || f.Respond != nil || f.Redirect != nil || f.Credential != "" || slices.ContainsFunc(f.Off, func(key string) bool {
-			return key == "basic_auth" || key == "forward_auth" || key == "credential" || key == "respond"
-		})
+		return r.protects || f.Respond != nil || f.Redirect != nil || r.liftsGuard()
 	}
 	return r.Filters.CORS != nil ||
 		r.number > 0 && (r.hasOwnWay() || slices.Contains(r.Filters.Off, "cors")) && !changesAccess(r) && (own == nil || !changesAccess(own))
 }
 
-// findInAllReadings returns the rule for a path; nil: none. It also reports whether members could take the path for
+// findInAllReadings returns the rule for a path; nil: none. It also reports whether members could take the request for
 // one of another rule. For some, /\ begins a host name.
 func (index *ruleIndex) findInAllReadings(x *Exchange, path []byte) (r *rule, ambiguous bool) {
 	r = index.find(x, x.normalize(path))
-	return r, bytes.HasPrefix(path, []byte(`/\`)) ||
+	return r, bytes.HasPrefix(path, []byte(`/\`)) || index.passesGuardByValue(x, r, path) ||
 		slices.ContainsFunc(tenant.OtherReadings(path), func(other []byte) bool { return index.find(x, x.normalize(other)) != r })
 }
 

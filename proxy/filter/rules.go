@@ -208,8 +208,9 @@ func (r *rule) matches(x *Exchange, path []byte) bool {
 	}
 	return (string(have) == want || r.protects && bytes.EqualFold(have, []byte(want))) &&
 		(r.methods == nil || slices.ContainsFunc(r.methods, func(one string) bool { return bytes.EqualFold(method, []byte(one)) })) &&
-		(m.Plans == nil || slices.Contains(m.Plans, x.Plan)) && x.hasHeadersOf(r) && !slices.ContainsFunc(r.query, x.lacksParameter) && (r.regex == nil || r.regex.Match(path)) &&
-		(r.also == nil || r.also.Match(path)) && !(x.looksBelow && x.passesOver(r))
+		(m.Plans == nil || slices.Contains(m.Plans, x.Plan)) && x.hasHeadersOf(r) &&
+		!slices.ContainsFunc(r.query, func(c condition) bool { return !x.hasParameter(c, r.protects) }) && (r.regex == nil || r.regex.Match(path)) &&
+		(r.also == nil || r.also.Match(path)) && !(x.looksBelow && x.passesOver(r)) && !(x.doubted != nil && x.looksFurther(r))
 }
 
 // HasRules reports whether the chain has rules.

@@ -1,0 +1,150 @@
+package filter
+
+import (
+	"bytes"
+	"reflect"
+	"slices"
+
+	"jetway/balancer"
+	"jetway/proxy/http1"
+	"jetway/tenant"
+)
+
+// This file is about parameters and headers that members can read in other ways than a rule: they take the first value or the
+// last, and know other spellings of a name. Such a reading must lead past no guard.
+
+// reading is a value that a member could find for a parameter, as it was sent.
+type reading struct {
+	name, value []byte
+	isPlain     bool // all members split the query like this
+	isCut       bool // it is a plain one, up to a semicolon
+}
+
+// readings returns the parameters of the query, also as Ruby, Perl and older Python separate them.
+func (x *Exchange) readings(yield func(reading) bool) {
+	for parameter := range bytes.SplitSeq(x.Request.Query, []byte("&")) {
+		if name, value, _ := bytes.Cut(parameter, []byte("=")); !yield(reading{name: name, value: value, isPlain: true}) {
+			return
+		}
+		if bytes.IndexByte(parameter, ';') < 0 {
+			continue
+		}
+		isFirst := true
+		for part := range bytes.SplitSeq(parameter, []byte(";")) {
+			if name, value, _ := bytes.Cut(part, []byte("=")); !yield(reading{name: name, value: value, isCut: isFirst}) {
+				return
+			}
+			isFirst = false
+		}
+	}
+}
+
+// isNamed reports whether all members take it for this parameter.
+func (p reading) isNamed(name string) bool { return p.isPlain && string(decodeQuery(p.name)) == name }
+
+// mayBeNamed reports whether some members do.
+func (p reading) mayBeNamed(name string) bool {
+	return tenant.SimilarName(p.name, name) || string(decodeQuery(p.name)) == name
+}
+
+// hasParameter reports whether a request meets a condition; with anySpelling, for some members.
+func (x *Exchange) hasParameter(c condition, anySpelling bool) bool {
+	for p := range x.readings {
+		if (anySpelling && p.mayBeNamed(c.name) || !anySpelling && p.isNamed(c.name)) && c.accepts(decodeQuery(p.value)) {
+			return true
+		}
+	}
+	return false
+}
+
+// hasOtherParameter reports whether a member could read a value that does not meet a condition.
+func (x *Exchange) hasOtherParameter(c condition) bool {
+	for p := range x.readings {
+		if !p.isCut && p.mayBeNamed(c.name) && !c.accepts(decodeQuery(p.value)) {
+			return true
+		}
+	}
+	return false
+}
+
+// hasOtherHeader is hasOtherParameter for a header. The lines of cookies and of the lists that Jetway follows count together.
+func (x *Exchange) hasOtherHeader(c condition) bool {
+	return c.name != "cookie" && !isFollowed(c.name) && slices.ContainsFunc(x.Request.Fields, func(f http1.Field) bool {
+		return !f.Drop && http1.SameHeader(f.Name, c.name) && !c.accepts(f.Value)
+	})
+}
+
+// doubts reports whether a request that matches a rule does not do so for all members.
+func (x *Exchange) doubts(r *rule) bool {
+	return slices.ContainsFunc(r.headers, x.hasOtherHeader) ||
+		slices.ContainsFunc(r.query, func(c condition) bool { return x.hasOtherParameter(c) || r.protects && !x.hasParameter(c, false) })
+}
+
+// passesGuardByValue reports whether a request would meet a guard that its rule r lacks, if it had only the values that a member
+// could read. Added rules choose as Kubernetes says.
+func (index *ruleIndex) passesGuardByValue(x *Exchange, r *rule, path []byte) bool {
+	switch {
+	case r == nil || r.number == 0 || r.Filters.Refuses() || !x.doubts(r):
+		return false
+	case x.replacesGuard(r):
+		return true
+	case !index.protects:
+		return false
+	}
+	x.doubted = r
+	defer func() { x.doubted = nil }()
+	return x.lacksGuard(r, index.find(x, x.normalize(path)))
+}
+
+// looksFurther reports whether passesGuardByValue goes on after a rule that matches.
+func (x *Exchange) looksFurther(r *rule) bool {
+	return r == x.doubted || !x.lacksGuard(x.doubted, r) && x.doubts(r)
+}
+
+// lacksGuard reports whether the other rule keeps out clients that pass with r. Both can be nil.
+func (x *Exchange) lacksGuard(r, other *rule) bool {
+	if other == nil || other == r || !other.protects || r != nil && r.Filters.Refuses() {
+		return false
+	}
+	passed := slices.DeleteFunc(x.guardsOfHost(), func(g balancer.Guard) bool { return r.names(g.Key) })
+	if r != nil {
+		passed = append(passed, r.chain.Guards()...)
+	}
+	isSamePlace := r != nil && r.number > 0 && r.Route.SubDomain == other.Route.SubDomain && reflect.DeepEqual(r.Route.Split, other.Route.Split)
+	return other.Restricted && !isSamePlace || balancer.LostGuards(other.chain.Guards(), passed) != nil
+}
+
+// guardsOfHost returns those that all domains of the request's host have.
+func (x *Exchange) guardsOfHost() []balancer.Guard {
+	if c, ok := x.Route.Host.Filters.(*Chain); ok {
+		return c.Guards()
+	}
+	return nil
+}
+
+// liftsGuard reports whether the rule switches off a login or refusal of its service.
+func (r *rule) liftsGuard() bool {
+	return r.Filters.Credential != "" && r.Filters.Credential != CredentialRequired || slices.ContainsFunc(r.Filters.Off, func(key string) bool {
+		return key == "basic_auth" || key == "forward_auth" || key == "credential" || key == "respond"
+	})
+}
+
+// replacesGuard reports whether a rule lifts a guard of the request's host, or has another login in its place.
+func (x *Exchange) replacesGuard(r *rule) bool {
+	return r.liftsGuard() || r.protects && slices.ContainsFunc(balancer.LostGuards(x.guardsOfHost(), r.chain.Guards()), r.names)
+}
+
+// contradictsRewrite reports whether the client has another value for a parameter of a rewrite, on a host whose guards depend on rules.
+// The client's comes last, so it counts for PHP and others.
+func (x *Exchange) contradictsRewrite(query string) bool {
+	if query == "" || len(x.Request.Query) == 0 || x.ofHost == nil || x.ofHost.rules == nil || x.rule != nil && x.rule.number == 0 {
+		return false
+	}
+	for parameter := range bytes.SplitSeq([]byte(query), []byte("&")) {
+		name, value, _ := bytes.Cut(parameter, []byte("="))
+		if len(name) > 0 && x.hasOtherParameter(condition{name: string(decodeQuery(name)), value: string(decodeQuery(value))}) {
+			return x.ofHost.rules.protects || x.rule != nil && x.replacesGuard(x.rule)
+		}
+	}
+	return false
+}
