@@ -81,3 +81,14 @@ func TestQueryReplacesNoRewrite(t *testing.T) {
 	s.wantStatuses(map[string]string{"/status?q=admin": "200", "/status?p=st%61tus": "200", "/status?p=admin": "400", "/status?+p=admin": "400",
 		"guarded.test/items?p=items": "200", "guarded.test/items?p=admin": "400", "open.test/items?p=other": "200"})
 }
+
+// TestGuardReadsAnyPath: for Express and Rails, a last slash means nothing. For nginx and Apache, a semicolon is a part of the name.
+func TestGuardReadsAnyPath(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}, rules: [{path: /metrics, basic_auth: users}, {path: /files/, respond: 403},
+    {path: /own, respond: 403}, {path: /own/, respond: {status: 202}}, {path: /plain, respond: {status: 202}}, {path_regex: '\.php$', respond: 403}]},
+  closed: {hosts: [closed.test], domains: {other: {}}, basic_auth: users, rules: [{path: /a, basic_auth: users}, {path: /b, forward_auth: LOGIN}, {path_prefix: /b, forward_auth: LOGIN}]}`})
+	s.wantStatuses(map[string]string{"closed.test/a/": "401", "closed.test/b/": "401"})
+	s.wantStatuses(map[string]string{"/metrics/": "400", "/Metrics//": "400", "/metrics/;a": "400", "/metrics/a": "200", "/files": "400", "/files/a": "200", "/own/": "202", "/plain/": "200", "/": "200",
+		"/a.php;b": "403", "/a;b.php": "400", "/a;jsessionid=1": "200"})
+}

@@ -222,8 +222,33 @@ func (r *rule) takesPreflightFrom(own *rule) bool {
 // one of another rule. For some, /\ begins a host name.
 func (index *ruleIndex) findInAllReadings(x *Exchange, path []byte) (r *rule, ambiguous bool) {
 	r = index.find(x, x.normalize(path))
-	return r, bytes.HasPrefix(path, []byte(`/\`)) || index.passesGuardByValue(x, r, path) ||
+	return r, bytes.HasPrefix(path, []byte(`/\`)) || index.passesGuardByValue(x, r, path) || index.passesGuardBySpelling(x, r, path) ||
 		slices.ContainsFunc(tenant.OtherReadings(path), func(other []byte) bool { return index.find(x, x.normalize(other)) != r })
+}
+
+// passesGuardBySpelling reports whether a path with the rule r is that of another rule's guard for some members. A last slash means
+// nothing to Express and Rails, except that Kubernetes wants it exact. For nginx and Apache, a semicolon is a part of a name.
+func (index *ruleIndex) passesGuardBySpelling(x *Exchange, r *rule, path []byte) bool {
+	if !index.protects {
+		return false
+	}
+	if len(index.exact) > 0 && len(path) > 1 && (r == nil || r.Match.Path == "") {
+		twin, hasSlash := bytes.CutSuffix(x.normalize(path), []byte("/"))
+		if !hasSlash {
+			x.normal = append(twin, '/')
+			twin = x.normal
+		}
+		var buf [256]byte
+		other := index.exact[string(appendLowerPath(buf[:0], twin[:min(len(twin), index.longest+1)]))].first(x, twin)
+		if other != nil && other.number > 0 && x.lacksGuard(r, other) {
+			return true
+		}
+	}
+	if bytes.IndexByte(path, ';') < 0 {
+		return false
+	}
+	other := index.find(x, x.normalize(bytes.ReplaceAll(path, []byte(";"), []byte("%3B"))))
+	return other != nil && other.regex != nil && !other.matches(x, x.normalize(path)) && x.lacksGuard(r, other)
 }
 
 // normalize returns the path as rules see it. It is valid until the next call.
