@@ -100,14 +100,8 @@ func (r *request) appendCertForSite(b []byte) []byte {
 
 // certFromSite reads what appendCertForSite has written.
 func (r *request) certFromSite() []byte {
-	for i := range r.head.Fields {
-		if f := &r.head.Fields[i]; string(f.Name) == http1.SiteHeader {
-			if text, ok := strings.CutPrefix(string(f.Value), siteCertPrefix); ok {
-				if der, err := base64.StdEncoding.DecodeString(text); err == nil {
-					return der
-				}
-			}
-		}
+	if der, err := base64.StdEncoding.DecodeString(r.fromSite(siteCertPrefix)); err == nil && len(der) > 0 {
+		return der
 	}
 	return nil
 }

@@ -92,3 +92,10 @@ func TestGuardReadsAnyPath(t *testing.T) {
 	s.wantStatuses(map[string]string{"/metrics/": "400", "/Metrics//": "400", "/metrics/;a": "400", "/metrics/a": "200", "/files": "400", "/files/a": "200", "/own/": "202", "/plain/": "200", "/": "200",
 		"/a.php;b": "403", "/a;b.php": "400", "/a;jsessionid=1": "200"})
 }
+
+// TestRuleReadsHostOfProxy: like Host, X-Forwarded-Host has the client's spelling.
+func TestRuleReadsHostOfProxy(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{balancer: "trusted_proxies: [127.0.0.1],", services: `app: {hosts: [app.test], domains: {web: {}}, rules: [{headers: {X-Forwarded-Host: admin.test}, respond: 403}]}`})
+	s.wantStatuses(map[string]string{"/\nX-Forwarded-Host: admin.test:443": "403", "/\nX-Forwarded-Host: Admin.test.": "403", "/\nX-Forwarded-Host: admin.test.a": "200"})
+}

@@ -36,6 +36,9 @@ func (r *request) chooseFilters() bool {
 		f.Forwarding, f.Cache, f.Background, f.Consent = &r.forwarding, r.server.cache, r.conn.background, r.conn.consent
 		f.Proxy, f.LoggedIn = r, r.conn.memberConn != nil || len(r.clientCert().der) > 0
 		f.Plan, f.Certificates, f.ForOtherHost = r.plan, r.conn.shown, r.conn.tls && r.conn.sni != "" && r.conn.sni != string(r.head.Host)
+		if from := r.site.from; from != nil {
+			f.AddedBySite = from.added
+		}
 		if f.Table = r.table; r.decision.Host != nil {
 			f.RoutedHost = r.routing.Host
 			f.Path, f.FromProxy, f.Owner, f.PublicPort = r.routing.Path, r.routing.FromTrustedProxy, r.routing.Owner, r.routing.PublicPort

@@ -25,9 +25,10 @@ func startTwoSites(t *testing.T, p plan) (eu, us *site) {
 		t.Fatal(err)
 	}
 	const keys = `site: %s, sites: {eu: {balancers: ["127.0.0.1:1"]}, us: {balancers: [%q]}}, site_link: {listen: "127.0.0.1:4700", key_file: %q},`
-	p.balancer = fmt.Sprintf(keys, "us", "127.0.0.1:2", key)
+	others := p.balancer
+	p.balancer = others + fmt.Sprintf(keys, "us", "127.0.0.1:2", key)
 	us = start(t, p)
-	p.balancer = fmt.Sprintf(keys, "eu", us.Addresses()[1], key)
+	p.balancer = others + fmt.Sprintf(keys, "eu", us.Addresses()[1], key)
 	return start(t, p), us
 }
 
@@ -171,4 +172,17 @@ func TestSameRuleThroughOtherSite(t *testing.T) {
 	eu.want("GET /", "status 200")
 	eu.drain()
 	eu.want("GET /", "status 200")
+}
+
+// TestSameRuleBehindProxy: the other site knows which of these headers the trusted proxy has sent.
+func TestSameRuleBehindProxy(t *testing.T) {
+	t.Parallel()
+	eu, _ := startTwoSites(t, plan{balancer: "trusted_proxies: [127.0.0.1],", services: `app: {hosts: [app.test], domains: {web: {}}, basic_auth: users, rules: [
+    {headers_regex: {X-Forwarded-Proto: .}, basic_auth: off}, {headers_regex: {X-Forwarded-Host: .}, basic_auth: off}, {headers_regex: {X-Forwarded-Port: .}, basic_auth: off},
+    {headers_regex: {X-Request-Id: .}, basic_auth: off}, {headers_regex: {X-Real-IP: .}, basic_auth: off}]}`})
+	eu.drain()
+	eu.want("GET /"+password("ann", "secret"), "X-User: ann", "X-Real-Ip: 127.0.0.1", "X-Forwarded-Proto: http")
+	for _, header := range []string{"X-Forwarded-Proto: https", "X-Forwarded-Host: a.test", "X-Forwarded-Port: 1", "X-Request-Id: a", "X-Real-Ip: 192.0.2.1"} {
+		eu.want("GET /\n"+header, "status 200", header)
+	}
 }

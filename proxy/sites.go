@@ -95,6 +95,7 @@ type arrival struct {
 	fromProxy  bool // the client was a trusted proxy
 	hasSession bool // this site has its session
 	cert       clientCert
+	added      []string // see appendAddedForSite
 }
 
 // A site adds headers to the requests that it passes on: at most so many, of so many bytes.
@@ -124,8 +125,43 @@ func (r *request) appendArrival(b []byte, hasSession bool) []byte {
 	if hasSession {
 		why = "session"
 	}
-	return fmt.Appendf(r.appendCertForSite(b), "%s: %s %s %s %d %s %s %s %s\r\n", http1.SiteHeader, arrivalVersion, r.config.Site, r.forwarding.Client,
+	return fmt.Appendf(r.appendCertForSite(r.appendAddedForSite(b)), "%s: %s %s %s %d %s %s %s %s\r\n", http1.SiteHeader, arrivalVersion, r.config.Site, r.forwarding.Client,
 		r.conn.listener.state.Load().PublicPort, scheme, from, why, r.clientCert().subject)
+}
+
+// siteAddedPrefix begins a further http1.SiteHeader, like siteCertPrefix.
+const siteAddedPrefix = "added"
+
+// appendAddedForSite names the headers that this site writes although its trusted proxy has sent none. Rules must not see them there either.
+func (r *request) appendAddedForSite(b []byte) []byte {
+	if !r.conn.headerRules.Trusted {
+		return b
+	}
+	b = append(b, http1.SiteHeader+": "+siteAddedPrefix...)
+	add := func(name string, isMissing bool) {
+		if isMissing {
+			b = append(append(b, ' '), name...)
+		}
+	}
+	_, realIP := r.head.Field("x-real-ip", 0)
+	add("x-forwarded-proto", len(r.forwarding.Proto) == 0)
+	add("x-forwarded-host", len(r.forwarding.Host) == 0)
+	add("x-forwarded-port", len(r.forwarding.Port) == 0)
+	add("x-request-id", r.head.ID == nil)
+	add("x-real-ip", realIP < 0)
+	return append(b, "\r\n"...)
+}
+
+// fromSite returns what follows a prefix in an http1.SiteHeader; empty: there is none.
+func (r *request) fromSite(prefix string) string {
+	for i := range r.head.Fields {
+		if f := &r.head.Fields[i]; string(f.Name) == http1.SiteHeader {
+			if text, ok := strings.CutPrefix(string(f.Value), prefix); ok {
+				return text
+			}
+		}
+	}
+	return ""
 }
 
 // parseArrival reads what appendArrival has written.

@@ -3,6 +3,8 @@ package proxy
 import (
 	"bytes"
 	"fmt"
+	"slices"
+	"strings"
 
 	"jetway/balancer"
 	"jetway/proxy/http1"
@@ -62,7 +64,10 @@ func (r *request) readArrival() fault {
 	if !ok {
 		return siteCheck // another version: that site sees that its request was not served
 	}
-	a.cert.der = r.certFromSite()
+	a.cert.der, a.added = r.certFromSite(), strings.Fields(r.fromSite(siteAddedPrefix))
+	if slices.Contains(a.added, "x-real-ip") {
+		r.head.Drop("x-real-ip") // this site writes the same
+	}
 	if r.site.from, r.forwarding.Client = a, a.client; !a.fromProxy {
 		r.head.DropProxyHeaders()
 	}

@@ -92,7 +92,8 @@ func (x *Exchange) hasHeader(c condition, anySpelling bool) bool {
 		return true
 	}
 	if value, is := x.valueOfProxy(c.name); is { // another site writes these headers for all its clients
-		return len(value) > 0 && (x.FromProxy || !x.FromSite) && (c.accepts(value) || isFollowed(c.name) && c.acceptsWord(value))
+		return len(value) > 0 && (x.FromProxy || !x.FromSite) && !slices.Contains(x.AddedBySite, c.name) &&
+			(c.accepts(value) || isFollowed(c.name) && c.acceptsWord(value) || c.name == "x-forwarded-host" && c.acceptsWord(nameOfHost(value)))
 	}
 	if c.name == "host" && len(r.Host) > 0 && c.acceptsWord(r.Host) {
 		return true
@@ -105,6 +106,14 @@ func (x *Exchange) hasHeader(c condition, anySpelling bool) bool {
 		}
 	}
 	return false
+}
+
+// nameOfHost returns a host without its port and its last dot.
+func nameOfHost(host []byte) []byte {
+	if i := bytes.LastIndexByte(host, ':'); i > bytes.LastIndexByte(host, ']') {
+		host = host[:i]
+	}
+	return bytes.TrimSuffix(host, []byte("."))
 }
 
 // valueOfProxy returns the value that members get, if name is that of such a header of a trusted proxy. Other lines and items can be the client's.

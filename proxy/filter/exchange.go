@@ -42,6 +42,7 @@ type Exchange struct {
 	Plan        string            // of the tenant, if rules ask for it; empty: none, or not known yet
 	RoutedHost  []byte            // with Owner: the host to which it leads
 	Forwarding  *http1.Forwarding // what a trusted proxy says
+	AddedBySite []string          // the headers of a trusted proxy that the first site has written without one
 	PublicPort  uint16
 	Cache       *cache.Store
 	Proxy       Proxy
