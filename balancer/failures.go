@@ -219,19 +219,20 @@ func (u *Upstream) avoidedBy(client uint64, now int64) bool {
 type KnownGoodRequest struct {
 	Host, Path string
 	Client     netip.Addr // without it, the member would take a stranger's request for one from its own network
+	Tenant     string     // the lines that have named its tenant, without which the member could act for all
 }
 
 // RememberRequest stores a request that the member has responded to. Call it
 // when RecordResponseHeaders returns true.
-func (e *Endpoint) RememberRequest(host, path []byte, client netip.Addr) {
+func (e *Endpoint) RememberRequest(good KnownGoodRequest) {
 	u := e.Upstream
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if w := u.knownGoodRequests[e]; w != nil && w.Host == string(host) && w.Path == string(path) && w.Client == client {
+	if w := u.knownGoodRequests[e]; w != nil && *w == good {
 		return
 	}
 	if u.knownGoodRequests == nil {
 		u.knownGoodRequests = map[*Endpoint]*KnownGoodRequest{}
 	}
-	u.knownGoodRequests[e] = &KnownGoodRequest{string(host), string(path), client}
+	u.knownGoodRequests[e] = &good
 }

@@ -114,10 +114,11 @@ func TestCheckDecides(t *testing.T) {
 	if !v.RecordResponseHeaders(e, 200, int64(time.Millisecond), w.now) || v.RecordResponseHeaders(e, 200, int64(time.Millisecond), w.now) {
 		t.Fatal("want to remember the first response after a check, and only this one")
 	}
-	e.RememberRequest([]byte("as.test"), []byte("/ok"), netip.IPv6Loopback())
+	good := KnownGoodRequest{Host: "as.test", Path: "/ok", Client: netip.IPv6Loopback()}
+	e.RememberRequest(good)
 	fail(4, 0)
 	fail(9, 1)
-	if got := c.Target().KnownGoodRequest; got == nil || *got != (KnownGoodRequest{"as.test", "/ok", netip.IPv6Loopback()}) {
+	if got := c.Target().KnownGoodRequest; got == nil || *got != good {
 		t.Fatalf("the check repeats %+v", got)
 	}
 

@@ -382,23 +382,43 @@ func headerFilters() []filter.Settings {
 		filter.RequestHeaders{{Name: "X-Who", Value: "{tenant} {plan} {client} {request_id}"}, {Name: "Accept", Value: "text/x", Add: true}, {Name: "User-Agent"}}}
 }
 
-// TestHealthCheckRepeatsWhatTheMemberGot: the client's own host and path can lead outside of the rewrite.
+// TestHealthCheckRepeatsWhatTheMemberGot: the client's own host and path can lead outside of the rewrite. Without a header of
+// Jetway, the member could run what it has refused, or act for all tenants.
 func TestHealthCheckRepeatsWhatTheMemberGot(t *testing.T) {
 	t.Parallel()
-	health := balancer.HealthConfig{Type: balancer.CheckTCP, Interval: far, Timeout: far, Failures: 1, Fall: 1, Rise: 1}
-	p := startFiltered(t, balancer.ClusterConfig{Health: health}, mirrorMember(""), &filter.URLRewrite{Hostname: "inner.test:81", Path: filter.NewPath{Prefix: "/public"}})
-	table := p.router.Table()
-	check := table.Checks()[0]
-	p.expect(t, "GET /reset?a", "GET /public/reset?a ")
-	harness.Eventually(t, "a failure calls for the check", func() bool { // the success can be recorded after it
-		var d balancer.RoutingDecision
-		table.Route(&balancer.Request{Host: []byte("a.test"), Path: []byte("/"), PublicPort: 80}, &d)
-		now := time.Now().UnixNano()
-		d.View.RecordBrokenAttempt(table.Upstreams()[0].Endpoints()[0], balancer.RequestOrigin{Client: 1, Tenant: 1, Path: 1}, now, now, "closed")
-		got := check.Target().KnownGoodRequest
-		if got != nil && *got != (balancer.KnownGoodRequest{Host: "inner.test", Path: "/public/reset", Client: netip.MustParseAddr("127.0.0.1")}) {
-			t.Errorf("it repeats %+v", *got)
+	f := func(status int, target string, to filter.NewPath, want balancer.KnownGoodRequest) {
+		t.Helper()
+		health := balancer.HealthConfig{Type: balancer.CheckTCP, Interval: far, Timeout: far, Failures: 1, Fall: 1, Rise: 1}
+		member := func(c net.Conn) {
+			buf := make([]byte, 4096)
+			for _, err := c.Read(buf); err == nil; _, err = c.Read(buf) {
+				fmt.Fprintf(c, "HTTP/1.1 %d X\r\nContent-Length: 0\r\n\r\n", status)
+			}
 		}
-		return got != nil
-	})
+		p := startFiltered(t, balancer.ClusterConfig{Health: health}, member, &filter.URLRewrite{Hostname: "inner.test:81", Path: to})
+		table := p.router.Table()
+		check := table.Checks()[0]
+		p.expect(t, "GET "+target, fmt.Sprint("HTTP/1.1 ", status))
+		harness.Eventually(t, "a failure calls for the check", func() bool { // the success can be recorded after it
+			var d balancer.RoutingDecision
+			table.Route(&balancer.Request{Host: []byte("a.test"), Path: []byte("/"), PublicPort: 80}, &d)
+			now := time.Now().UnixNano()
+			d.View.RecordBrokenAttempt(table.Upstreams()[0].Endpoints()[0], balancer.RequestOrigin{Client: 1, Tenant: 1, Path: 1}, now, now, "closed")
+			target, got := check.Target(), balancer.KnownGoodRequest{}
+			if target.KnownGoodRequest != nil {
+				got = *target.KnownGoodRequest
+			}
+			if target.FailingEndpoint != nil && got != want {
+				t.Errorf("after status %d, it repeats %+v", status, got)
+			}
+			return target.FailingEndpoint != nil
+		})
+	}
+	client, public := netip.MustParseAddr("127.0.0.1"), filter.NewPath{Prefix: "/public"}
+	f(200, "/reset?a", public, balancer.KnownGoodRequest{Host: "inner.test", Path: "/public/reset", Client: client})
+	f(200, "/reset?a", filter.NewPath{Full: "/index.php?public=1"}, balancer.KnownGoodRequest{Host: "inner.test", Path: "/index.php?public=1", Client: client})
+	f(200, "/t/acme/reset", public, balancer.KnownGoodRequest{Host: "inner.test", Path: "/public/t/acme/reset", Client: client, Tenant: "X-Tenant-Name: acme\r\n"})
+	for _, status := range []int{302, 401, 403, 404} {
+		f(status, "/reset", public, balancer.KnownGoodRequest{})
+	}
 }

@@ -5,6 +5,9 @@ import (
 	"errors"
 	"syscall"
 	"time"
+
+	"jetway/balancer"
+	"jetway/tenant"
 )
 
 // Requests show whether a member works (passive health check). Errors of the
@@ -64,13 +67,26 @@ func (a *attempt) reportFailure(f fault, stale bool) {
 // request was sent.
 func (a *attempt) reportHeaders(from time.Time) {
 	r, took := a.request, int64(a.responseTime)
-	remember := r.decision.View.RecordResponseHeaders(a.endpoint, a.head.Status, took, from.UnixNano()+took)
-	// The member may have refused it for a header that the repetition lacks.
-	remember = remember && a.head.Status != 403
-	if remember && string(r.head.Method) == "GET" && r.head.Upgrade == "" && bytes.IndexByte(r.head.Path, ';') < 0 { // a path parameter can be a session ID
-		path, _, _ := bytes.Cut(r.filters.Target(r.head.Path), []byte("?"))
-		a.endpoint.RememberRequest(r.hostForMember(), path, r.forwarding.Client) // as the member has got it: clients must not choose its other paths
+	if r.decision.View.RecordResponseHeaders(a.endpoint, a.head.Status, took, from.UnixNano()+took) && r.mayRepeatInCheck(a.head.Status) {
+		a.endpoint.RememberRequest(r.forCheck())
 	}
+}
+
+// mayRepeatInCheck reports whether a health check may repeat a request that got this status. The member may have refused or redirected
+// it for a header that the repetition lacks. A path parameter can be a session ID.
+func (r *request) mayRepeatInCheck(status int) bool {
+	return (status/100 == 2 || status == 304) && string(r.head.Method) == "GET" && r.head.Upgrade == "" && bytes.IndexByte(r.head.Path, ';') < 0
+}
+
+// forCheck returns the request as the member has got it, but only with the query of a rewrite. Clients must not choose its other paths or tenants.
+func (r *request) forCheck() balancer.KnownGoodRequest {
+	lines := r.appendTenantNames(nil)
+	for i := range r.head.Fields {
+		if f := &r.head.Fields[i]; f.IsAboutTenant() && !f.Drop && r.decision.Tenant.Outcome == tenant.None { // of a trusted proxy
+			lines = append(lines, f.Line...)
+		}
+	}
+	return balancer.KnownGoodRequest{Host: string(r.hostForMember()), Path: string(r.filters.Target(r.head.Path)), Client: r.forwarding.Client, Tenant: string(lines)}
 }
 
 // reportComplete reports a complete response to the balancer.

@@ -270,6 +270,15 @@ func (r *request) appendForwardedHeaders(b []byte) []byte {
 
 // appendTenant adds the headers that tell the member the tenant.
 func (r *request) appendTenant(b []byte) []byte {
+	b = r.appendTenantNames(b)
+	if name, proof := r.config.TenantHeaders.Proof, r.filters.Proof(); proof != "" && name != "" && r.decision.Tenant.Outcome == tenant.Known {
+		b = http1.AppendField(b, name, proof)
+	}
+	return b
+}
+
+// appendTenantNames is appendTenant without the proof.
+func (r *request) appendTenantNames(b []byte) []byte {
 	if found := &r.decision.Tenant; found.Outcome == tenant.Known {
 		if name := r.config.TenantHeaders.ID; name != "" && found.HasID() {
 			b = append(append(b, name...), ": "...)
@@ -277,9 +286,6 @@ func (r *request) appendTenant(b []byte) []byte {
 		}
 		if name := r.config.TenantHeaders.Name; name != "" {
 			b = http1.AppendField(b, name, found.Name())
-		}
-		if name, proof := r.config.TenantHeaders.Proof, r.filters.Proof(); proof != "" && name != "" {
-			b = http1.AppendField(b, name, proof)
 		}
 	}
 	return b

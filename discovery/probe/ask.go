@@ -144,8 +144,8 @@ func (p *Prober) repeatRequest(ctx context.Context, j *job, t *balancer.CheckTar
 	defer conn.Close()
 	defer readRest(conn, t.FailingEndpoint)
 	good := t.KnownGoodRequest
-	_, err = fmt.Fprintf(conn, "GET %s HTTP/1.1\r\nHost: %s\r\nX-Forwarded-For: %s\r\nX-Real-IP: %[3]s\r\nUser-Agent: %s\r\nAccept: */*\r\nConnection: close\r\n\r\n",
-		good.Path, good.Host, good.Client, userAgent)
+	_, err = fmt.Fprintf(conn, "GET %s HTTP/1.1\r\nHost: %s\r\nX-Forwarded-For: %s\r\nX-Real-IP: %[3]s\r\n%sUser-Agent: %s\r\nAccept: */*\r\nConnection: close\r\n\r\n",
+		good.Path, good.Host, good.Client, good.Tenant, userAgent)
 	if err != nil {
 		return shortError(err, t)
 	}

@@ -342,7 +342,8 @@ func TestFailuresInARow(t *testing.T) {
 			var closed atomic.Bool
 			var repeated atomic.Int64
 			handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				if r.URL.Path == "/works" && r.Host == "shop.test" && r.Header.Get("X-Forwarded-For") == "192.0.2.7" && r.Header.Get("X-Real-IP") == "192.0.2.7" && r.UserAgent() == userAgent {
+				if r.URL.Path == "/works" && r.Host == "shop.test" && r.Header.Get("X-Forwarded-For") == "192.0.2.7" && r.Header.Get("X-Real-IP") == "192.0.2.7" && r.UserAgent() == userAgent &&
+					r.Header.Get("X-Tenant-Id") == "7" {
 					repeated.Add(1)
 					if closed.Load() {
 						panic(http.ErrAbortHandler)
@@ -363,7 +364,7 @@ func TestFailuresInARow(t *testing.T) {
 			s.await(t, balancer.StateUp, "")
 			v := s.route(t).View
 			e := s.Table().Upstreams()[0].Endpoints()[0]
-			e.RememberRequest([]byte("shop.test"), []byte("/works"), netip.MustParseAddr("192.0.2.7"))
+			e.RememberRequest(balancer.KnownGoodRequest{Host: "shop.test", Path: "/works", Client: netip.MustParseAddr("192.0.2.7"), Tenant: "X-Tenant-Id: 7\r\n"})
 			fail := func() {
 				now := time.Now().UnixNano()
 				for range 5 {
