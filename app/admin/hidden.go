@@ -79,7 +79,7 @@ func isCheckResult(reason string) bool { return strings.HasPrefix(reason, balanc
 // new field stays hidden until it is added here.
 func publicEventFields() []string {
 	return []string{"domain", "sub_domain", "sub_domains", "member", "node", "peer", "listener", "listeners", "state", "before", "now",
-		"change", "action", "to", "cause", "signal", "name", "version", "kind", "component", "mistake", "rule"}
+		"change", "action", "to", "cause", "signal", "version", "kind", "component", "mistake", "rule"}
 }
 
 // hideEventDetails removes the other texts from events.
@@ -93,7 +93,7 @@ func hideEventDetails(r *http.Request, list []events.Event) {
 			switch value.(type) {
 			case float64, bool:
 			default:
-				if !slices.Contains(public, name) {
+				if !slices.Contains(public, name) && (name != "name" || e.Code != "started") { // in other events, it can be a tenant's host
 					delete(e.Fields, name)
 				}
 			}

@@ -476,6 +476,15 @@ func TestAuditOfUnsaidStatus(t *testing.T) {
 	}
 }
 
+// TestEventHidesHost: the record of a challenge has the name of a tenant's host.
+func TestEventHidesHost(t *testing.T) {
+	t.Parallel()
+	list := []events.Event{{Fields: map[string]any{"name": "_acme-challenge.shop.acme.test"}}, {Code: "started", Fields: map[string]any{"name": "lb1"}}}
+	if hideEventDetails(stranger("GET", "/api/v1/events"), list); len(list[0].Fields) != 0 || len(list[1].Fields) != 1 {
+		t.Errorf("others see %v", list)
+	}
+}
+
 // TestRemovedAuthority: a connection that is older than the reload makes no operator any more.
 func TestRemovedAuthority(t *testing.T) {
 	cert, text, key := harness.Certificate(t, "ann")
