@@ -36,7 +36,7 @@ func (o *operator) refusal(r *http.Request) string {
 // scopes returns those that may use a route.
 func (r *route) scopes() (list []order.Scope) {
 	for _, scope := range []order.Scope{order.ScopeAll, order.ScopeRead, order.ScopeTenants, order.ScopeOneTenant} {
-		if o := (operator{scope: scope, stored: &order.Token{}}); o.allows(r) {
+		if o := (operator{scope: scope, stored: &order.Token{}}); o.allows(r) || r.access() == "everybody" {
 			list = append(list, scope)
 		}
 	}
