@@ -264,10 +264,16 @@ func TestKeysAreSavedBeforeTheyAreListed(t *testing.T) {
 	}
 }
 
-// TestRemovedKeyWithoutNewFile: on a full disk, the copy cannot be replaced. Here the name is too long for a temporary file.
+// TestRemovedKeyWithoutNewFile: on a full disk, the copy cannot be replaced. Here the path is too long for a temporary file.
 func TestRemovedKeyWithoutNewFile(t *testing.T) {
 	k, _ := newKeyring(writeKey(t, NewSharedKey(), 0o600), "", zerolog.Nop())
-	k.storedPath = filepath.Join(t.TempDir(), strings.Repeat("k", 255))
+	k.storedPath = t.TempDir()
+	for _, name := range []string{strings.Repeat("k", 200), "kkkk"} {
+		for os.Mkdir(filepath.Join(k.storedPath, name), 0o700) == nil {
+			k.storedPath = filepath.Join(k.storedPath, name)
+		}
+	}
+	os.Remove(k.storedPath)
 	rotated, _ := ParseKeys([]byte(NewSharedKey()))
 	both := formatStoredKeys(append(rotated, k.ring.GetPrimaryKey()), k.keyFileHash)
 	err := errors.Join(os.WriteFile(k.storedPath, []byte(both), 0o600), k.use(rotated), k.save())
