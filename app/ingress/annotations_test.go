@@ -235,6 +235,20 @@ func TestRewriteWithCanary(t *testing.T) {
 	}
 }
 
+// TestRedirectWithCanary: a rule that responds itself has no requests to share.
+func TestRedirectWithCanary(t *testing.T) {
+	for _, notes := range [][]string{
+		{"configuration-snippet", "rewrite ^/old /new permanent;"},
+		{"configuration-snippet", "rewrite ^/app /new break;", "permanent-redirect", "https://y.test/"},
+		{"configuration-snippet", "rewrite ^/app /new break; return 301 /new;"},
+	} {
+		w := newWorld(t)
+		w.ingress("own", "Prefix / a", notes...)
+		w.ingress("bird", "Prefix / b", "canary", "true", "canary-weight", "100", "canary-by-header", "X-New")
+		w.want("/old", "301", "/app", "b")
+	}
+}
+
 func TestHeadersForPods(t *testing.T) {
 	w := newWorld(t)
 	w.ingress("own", "Prefix / a", "upstream-vhost", "$service_name.$namespace.svc:$service_port", "configuration-snippet",

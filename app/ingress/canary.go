@@ -81,7 +81,7 @@ func (all *ingresses) findCanary(s *pathState, in *ingress, path *parsedPath, op
 
 // rulesFor returns the rules that take the place of r: those by header, by cookie, and last by weight. by can be nil.
 func (by *canaryRules) rulesFor(r filter.Rule, domain string) (rules []filter.Rule) {
-	if by == nil {
+	if by == nil || len(r.Route.Split) == 0 { // a rule that responds itself has no pods
 		return []filter.Rule{r}
 	}
 	r.Route.Added.Origin += ", with the canary " + by.name
