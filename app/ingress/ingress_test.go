@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -124,6 +125,22 @@ func TestStatusSettles(t *testing.T) {
 	}
 	if p := r.Status.Parents; len(p) != 2 || p[0].ParentRef.Name != "theirs" || p[1].Conditions[1].Reason != "BackendNotFound" {
 		t.Errorf("parents: %+v", p)
+	}
+}
+
+// TestFreedPortGetsItsRoutes: also at a load balancer that writes no status, and when no object changes.
+func TestFreedPortGetsItsRoutes(t *testing.T) {
+	w := newWorld(t)
+	putGateway(t, w.objects)
+	w.Gateways["ns/g"].Spec.Listeners[0].Port = 9000
+	putRoute(t, w.objects, "r", `"x.test"`, "{"+to("a")+"}")
+	w.unbound = map[string]error{":9000": syscall.EADDRINUSE} // at the last attempt
+	w.settle()
+	if w.update(true); w.current.Load().hosts[hostKey{"gateway :9000", "x.test"}] == nil {
+		t.Errorf("the port has no routes; problems %q", w.Warnings())
+	}
+	if w.update(true) {
+		t.Error("it goes on translating")
 	}
 }
 
