@@ -17,6 +17,8 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/net/publicsuffix"
+
 	"jetway/internal/zones"
 )
 
@@ -97,7 +99,7 @@ func (w *Watcher) inspect(ctx context.Context, cfg *Config, q Question) Finding 
 		f.IsDelegated = alias == q.Delegation
 	}
 	isAlias := slices.Contains(aliases, q.CNAME)
-	if f.IsProof = f.IsDelegated || isAlias && q.CNAMEProves; !f.IsProof && q.Text != "" {
+	if f.IsProof = f.IsDelegated || q.CNAMEProves && c.isPointedToTenant(ctx, aliases); !f.IsProof && q.Text != "" {
 		texts, _ := c.dns.Texts(ctx, proofLabel+q.Host) // after an error, the next time
 		f.IsProof = slices.Contains(texts, q.Text)
 	}
@@ -128,6 +130,16 @@ func (w *Watcher) inspect(ctx context.Context, cfg *Config, q Question) Finding 
 		f.Problem, f.Detail = WaitingForDNS, fmt.Sprintf("%s has no DNS record yet. Point it to %s.", q.Host, q.CNAME)
 	}
 	return f
+}
+
+// isPointedToTenant reports whether somebody has chosen the tenant's name for this host. The operator's own records can lead all
+// hosts on to one name, which a tenant can take. So neither a later CNAME record counts, nor a wildcard in the operator's domain.
+func (c *check) isPointedToTenant(ctx context.Context, aliases []string) bool {
+	if len(aliases) == 0 || aliases[0] != c.CNAME {
+		return false
+	}
+	domain, _ := publicsuffix.EffectiveTLDPlusOne(c.CNAME) // no host is in an empty one
+	return !zones.IsIn(c.Host, domain) || c.dns.Delegation(ctx, c.Host) != c.Host
 }
 
 func (w *Watcher) identities(ctx context.Context, host string) []string {
