@@ -121,11 +121,14 @@ func (t *translation) servicePort(key, name string, number int) (*service, *serv
 
 // backendFor returns the backend for a port of the Service with this key. Neither the configuration nor a member can have the
 // name of its domain.
-func (t *translation) backendFor(key string, s *service, port *servicePort, o *backendOptions) *backend {
+func (t *translation) backendFor(owner *metadata, key string, s *service, port *servicePort, o *backendOptions) (*backend, *fault) {
 	domain := "svc@" + s.Metadata.Name + "." + s.Metadata.Namespace + ":" + strconv.Itoa(port.Port) + o.suffix()
 	b := t.backends[domain]
 	if b != nil {
-		return b
+		return b, nil
+	}
+	if f := t.payForPods(owner, key); f != nil {
+		return nil, f
 	}
 	all := t.slices[key]
 	slices.SortFunc(all, func(a, b *endpointSlice) int { // IPv4 first
@@ -141,7 +144,7 @@ func (t *translation) backendFor(key string, s *service, port *servicePort, o *b
 		b.hasPods, b.misfit = len(b.cluster.Members) > 0, misfitOf(key, port, all)
 	}
 	t.backends[b.domain] = b
-	return b
+	return b, nil
 }
 
 // misfitOf finds a usual mistake in EndpointSlices that are written by hand: ports count by their names, not their numbers.

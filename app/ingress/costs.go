@@ -25,6 +25,7 @@ const (
 	headerPrice = 256
 	stepPrice   = 100 // of a regular expression
 	rangePrice  = 40
+	memberPrice = 3 << 10
 )
 
 // tooCostly is the fault of an object. why names what is large in it.
@@ -271,6 +272,23 @@ func (p *parsedIngress) closeStarts(in *ingress, starts map[string]string) {
 		}
 		p.paths = append(p.paths, one)
 	}
+}
+
+// payForPods lets an object pay for a new backend, unless that is the first one of its Service. With a fault, it cannot have it.
+func (t *translation) payForPods(owner *metadata, key string) *fault {
+	if !t.hasBackend[key] {
+		t.hasBackend[key] = true
+		return nil
+	}
+	sum := t.paidForPods[owner]
+	for _, slice := range t.slices[key] {
+		sum += int64(len(slice.Endpoints)) * memberPrice
+	}
+	if sum > costMax {
+		return tooCostly("backend "+key, "its ports and filters, of which each one has all its pods again")
+	}
+	t.paidForPods[owner] = sum
+	return nil
 }
 
 // costOfRoute returns that of its regular expressions, or of enough of them. The API server limits all else.

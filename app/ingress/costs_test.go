@@ -2,6 +2,7 @@ package ingress
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -100,4 +101,21 @@ func TestCostlyRoute(t *testing.T) {
 	putRoute(t, w.objects, "costly", `"x.test"`, `{"matches": [`+matches+`{"path": {"value": "/p"}}], `+to("a")+"}")
 	w.want("/p2", "b")
 	w.wrote("the HTTPRoute is not served: its rules would need more")
+}
+
+// TestCostlyCopiesOfPods: each port, and each backend with filters, has all pods of its Service again.
+func TestCostlyCopiesOfPods(t *testing.T) {
+	w := newWorld(t)
+	putGateway(t, w.objects)
+	slice := w.Slices["ns/a"]
+	slice.Endpoints = slices.Repeat(slice.Endpoints, costMax/memberPrice/2) // they are one pod, so that the test is quick
+	var rules []string
+	for i := range 4 {
+		rules = append(rules, fmt.Sprintf(`{"matches": [{"path": {"value": "/%d"}}], "backendRefs": [{"kind": "Service", "name": "a", "port": 80,
+			"filters": [{"type": "RequestHeaderModifier", "requestHeaderModifier": {"set": [{"name": "h", "value": "%[1]d"}]}}]}]}`, i))
+	}
+	putRoute(t, w.objects, "costly", `"x.test"`, strings.Join(rules, ","))
+	putRoute(t, w.objects, "other", `"x.test"`, "{"+to("a")+"}")
+	w.want("/0", "a", "/2", "a", "/3", "500", "/", "a")
+	w.wrote("has all its pods again")
 }

@@ -382,5 +382,5 @@ func (all *ingresses) backendOfPath(in *ingress, path *parsedPath, options backe
 	if port.AppProtocol == "kubernetes.io/h2c" && in.Metadata.Annotations[nginxPrefix+"backend-protocol"] == "" {
 		options.HTTP2 = true
 	}
-	return all.backendFor(key, s, port, &options), nil
+	return all.backendFor(&in.Metadata, key, s, port, &options)
 }

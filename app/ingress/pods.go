@@ -119,8 +119,10 @@ func (all *ingresses) useFallback(s *pathState, in *ingress) {
 	if all.report("Ingress", &in.Metadata, f); f != nil || s.to.as != "" {
 		return
 	}
-	b, own := all.backendFor(key, service, port, new(backendOptions)), all.backends[s.to.domain]
-	switch {
+	b, f := all.backendFor(&in.Metadata, key, service, port, new(backendOptions))
+	switch own := all.backends[s.to.domain]; {
+	case f != nil:
+		all.report("Ingress", &in.Metadata, f)
 	case !b.hasPods:
 	case own == nil || !own.hasPods:
 		s.to, s.isFallback = target{domain: b.domain}, true

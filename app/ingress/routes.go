@@ -233,7 +233,7 @@ func (t *translation) resolveRule(split balancer.Split, kind string, r *route, p
 			to, first = t.passOn(from.Namespace, b.Name)
 			break
 		}
-		domain, f := t.domainOfBackend(from, b, g, serves)
+		domain, f := t.domainOfBackend(&r.Metadata, from, b, g, serves)
 		t.report(kind, &r.Metadata, t.misfitAt(domain))
 		first, split = cmp.Or(first, f), append(split, balancer.Portion{Domain: cmp.Or(domain, invalidDomain), Weight: b.weight})
 	}
@@ -241,7 +241,7 @@ func (t *translation) resolveRule(split balancer.Split, kind string, r *route, p
 }
 
 // domainOfBackend returns the domain for a backend of a route; empty: it cannot be used.
-func (t *translation) domainOfBackend(from reference, b *parsedBackend, g *gatewayState, serves bool) (string, *fault) {
+func (t *translation) domainOfBackend(owner *metadata, from reference, b *parsedBackend, g *gatewayState, serves bool) (string, *fault) {
 	key, f := t.resolve(from, b.reference, "Service", "InvalidKind")
 	if f != nil {
 		return "", f
@@ -266,5 +266,9 @@ func (t *translation) domainOfBackend(from reference, b *parsedBackend, g *gatew
 			o.Texts.Cert, o.Texts.Key, o.Source = string(g.client.Data.Cert), string(g.client.Data.Key), o.Source+" "+g.client.Key()
 		}
 	}
-	return t.backendFor(key, s, port, &o).domain, nil
+	pods, f := t.backendFor(owner, key, s, port, &o)
+	if f != nil {
+		return "", f
+	}
+	return pods.domain, nil
 }

@@ -65,6 +65,8 @@ type translation struct {
 	grants       map[string][]*referenceGrant
 	policies     policyIndex
 	reported     map[reportsOf]int
+	hasBackend   map[string]bool // by Service
+	paidForPods  map[*metadata]int64
 	claims       map[hostKey]claim
 	parents      map[[3]string]*parent  // by kind, namespace and name
 	shared       []proxy.ListenerConfig // those of the configuration that routes may use
@@ -105,7 +107,8 @@ func translate(in input) *translation {
 	t := &translation{input: in, hosts: make(map[hostKey]*host, in.lastHosts+spare), hostList: make([]*host, 0, in.lastHosts+spare),
 		writes: make([]write, 0, in.lastWrites+spare), backends: make(map[string]*backend, len(in.knownBackends)),
 		certs: proxy.AddedCertificates{ByListener: map[string]certs.Added{}, Sources: map[*tls.Certificate]string{}}, claims: map[hostKey]claim{}, reported: map[reportsOf]int{},
-		wanted: make([]lookup, 0, routes+spare), slices: make(map[string][]*endpointSlice, len(in.Slices)), grants: map[string][]*referenceGrant{}, parents: map[[3]string]*parent{}}
+		wanted: make([]lookup, 0, routes+spare), slices: make(map[string][]*endpointSlice, len(in.Slices)), grants: map[string][]*referenceGrant{}, parents: map[[3]string]*parent{},
+		hasBackend: make(map[string]bool, len(in.knownBackends)), paidForPods: map[*metadata]int64{}}
 	for _, s := range t.Slices {
 		key := s.service()
 		t.slices[key] = append(t.slices[key], s)
