@@ -49,7 +49,7 @@ func TestKeysFile(t *testing.T) {
 		}
 	}
 	for content, want := range map[string]string{"name,id\nacme,1\n": `no column "org"`, "acme,1\n": `no column "org"`, "name,org\na,x\nb,x\n": "line 3", "name,org\na,x/y\n": "line 2"} {
-		if _, err := ReadIssuerIDs(content, "org"); !strings.Contains(fmt.Sprint(err), want) {
+		if _, err := ReadIssuerIDs(content, "org", nil); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%q: %v", content, err)
 		}
 	}
@@ -131,6 +131,24 @@ func TestMemoryOfKeys(t *testing.T) {
 		each := (heap() - before) / n
 		if t.Logf("%s: %d bytes for each of %d keys", name, each, n); each > 100 || keys.Len() != n && keys.cache.Len() != n {
 			t.Error("too many, or keys are missing")
+		}
+	}
+}
+
+// A spreadsheet puts a comment in quotes. The issuer's IDs in it must not lead to the next tenant with the name.
+func TestCommentHasNoIssuerIDs(t *testing.T) {
+	columns := &Columns{Domain: "cell"}
+	for _, content := range []string{
+		"name,id,org\n\"#removed acme\",1,old\nacme,2,new\n",
+		"id,name,org\n\"#removed 1\",acme,old\n\"#deleted acme/1/2026-01-01T00:00:00.000Z\",,\n2,acme,new\n",
+		"id,name,org\n\"#1\",acme,old\n2,acme,new\n",
+		"cell,name,id,org\n\"#removed c\",acme,1,old\nc,acme,2,new\n",
+	} {
+		if f, err := ReadCSV(content, columns); err != nil || len(f.Entries) != 1 {
+			t.Fatalf("%q: %v, %v", content, f, err)
+		}
+		if all, err := IssuerIDsByTenant(content, "org", columns); fmt.Sprint(all) != "map[acme:[new]]" {
+			t.Errorf("%q: %v, %v", content, all, err)
 		}
 	}
 }

@@ -1,10 +1,12 @@
 package tenant
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"hash/maphash"
 	"math/bits"
+	"slices"
 	"strings"
 
 	"jetway/internal/problem"
@@ -148,30 +150,33 @@ func ReadKeys(content string) (*Aliases, error) {
 }
 
 // ReadIssuerIDs reads a column of a tenants file. A cell can have several IDs, with spaces between them. The error is a
-// *sheet.LineError.
-func ReadIssuerIDs(content, column string) (*Aliases, error) {
-	return readIssuerIDs(content, column, func(_, _ string) {})
+// *sheet.LineError. others is as for ReadCSV.
+func ReadIssuerIDs(content, column string, others *Columns) (*Aliases, error) {
+	return readIssuerIDs(content, issuerIDsSchema(column, others), func(_, _ string) {})
 }
 
 // IssuerIDsByTenant is like ReadIssuerIDs. It returns nil if the file has no such column.
-func IssuerIDsByTenant(content, column string) (map[string][]string, error) {
-	if sheet.NewReader(content, issuerIDsSchema(column)).Err() != nil {
+func IssuerIDsByTenant(content, column string, others *Columns) (map[string][]string, error) {
+	schema := issuerIDsSchema(column, others)
+	if sheet.NewReader(content, schema).Err() != nil {
 		return nil, nil
 	}
 	all := map[string][]string{}
-	_, err := readIssuerIDs(content, column, func(tenant, id string) { all[tenant] = append(all[tenant], id) })
+	_, err := readIssuerIDs(content, schema, func(tenant, id string) { all[tenant] = append(all[tenant], id) })
 	return all, err
 }
 
-func issuerIDsSchema(column string) sheet.Schema {
-	return sheet.Schema{Row: "tenant", Unnamed: 2, Columns: []sheet.Column{nameOfTenant(), {Name: column, Required: true}},
+// issuerIDsSchema also has the columns that it does not read, because the first one decides which rows are comments.
+func issuerIDsSchema(column string, others *Columns) sheet.Schema {
+	columns := slices.Insert(csvColumns(cmp.Or(others, &Columns{})), 1, sheet.Column{Name: column, Required: true})
+	return sheet.Schema{Row: "tenant", Unnamed: 2, Columns: columns,
 		Check: func([]string) error {
 			return problem.New("the file has no column "+text.Quote(column), "a header with this column")
 		}}
 }
 
-func readIssuerIDs(content, column string, found func(tenant, id string)) (*Aliases, error) {
-	l, r := newAliasBuilder(0), sheet.NewReader(content, issuerIDsSchema(column))
+func readIssuerIDs(content string, schema sheet.Schema, found func(tenant, id string)) (*Aliases, error) {
+	l, r := newAliasBuilder(0), sheet.NewReader(content, schema)
 	for r.Next() {
 		for id := range strings.FieldsSeq(r.Values[1]) {
 			if _, ok := CleanName(id); r.IsComment() {

@@ -29,27 +29,30 @@ const (
 func csvSchema(c *Columns, content string) sheet.Schema {
 	s := sheet.Schema{
 		Row: "tenant", Unnamed: hostsColumn, Ignored: c.Ignored, HowToIgnore: ", and the columns in tenants.directory.ignore_columns",
-		Columns: []sheet.Column{
-			nameOfTenant(),
-			{Name: "id", Aliases: []string{"UM_ID", "tenant id"}, Required: true},
-			{Name: "active", Aliases: []string{"UM_ACTIVE"}},
-			{Name: "plan"},
-			{Name: "hosts"},
-			{Name: c.Domain},
-			{Name: c.State},
-			{Name: c.Settings},
-		},
+		Columns: csvColumns(c),
 		Check: func(values []string) error {
 			_, err := parseNameAndID(values, false) // without an ID, any title would be a tenant
 			return err
 		},
 	}
-	s.Columns[idColumn].Required = !c.IDColumnOptional || sheet.NewReader(content, s).Err() == nil
+	s.Columns[idColumn].Required = true
+	if c.IDColumnOptional && sheet.NewReader(content, s).Err() != nil {
+		s.Columns[idColumn].Required = false
+	}
 	return s
 }
 
-func nameOfTenant() sheet.Column {
-	return sheet.Column{Name: "name", Aliases: []string{"UM_DOMAIN_NAME", "tenant domain", "tenant name", "tenant"}, Required: true}
+func csvColumns(c *Columns) []sheet.Column {
+	return []sheet.Column{
+		{Name: "name", Aliases: []string{"UM_DOMAIN_NAME", "tenant domain", "tenant name", "tenant"}, Required: true},
+		{Name: "id", Aliases: []string{"UM_ID", "tenant id"}},
+		{Name: "active", Aliases: []string{"UM_ACTIVE"}},
+		{Name: "plan"},
+		{Name: "hosts"},
+		{Name: c.Domain},
+		{Name: c.State},
+		{Name: c.Settings},
+	}
 }
 
 // File is the content of a tenants file.

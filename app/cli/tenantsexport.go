@@ -243,7 +243,7 @@ func readWholeTenants(a *apiCall, path string) (all []order.WholeTenant, list *t
 			fmt.Fprintf(a.progress, "%s (warning)\n", w)
 		}
 	}
-	issuerIDs, err := readIssuerIDs(path, dir.IssuerIDColumn)
+	issuerIDs, err := readIssuerIDs(path, dir.IssuerIDColumn, &dir.Columns)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -294,7 +294,7 @@ func readWholeTenants(a *apiCall, path string) (all []order.WholeTenant, list *t
 }
 
 // readIssuerIDs returns those of each tenant; nil: the file has no such column.
-func readIssuerIDs(path, column string) (map[string][]string, error) {
+func readIssuerIDs(path, column string, others *tenant.Columns) (map[string][]string, error) {
 	if column == "" || !config.IsTable(path) {
 		return nil, nil
 	}
@@ -302,7 +302,7 @@ func readIssuerIDs(path, column string) (map[string][]string, error) {
 	content, _, wrong := text.Decode(saved)
 	var all map[string][]string
 	if err = cmp.Or(err, wrong); err == nil {
-		all, err = tenant.IssuerIDsByTenant(content, column)
+		all, err = tenant.IssuerIDsByTenant(content, column, others)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("cannot read tenants file %q: %w", path, err)

@@ -160,7 +160,7 @@ func (c *Config) ReadAliases() (err error) {
 	}
 	if dir.IssuerIDColumn != "" {
 		c.OfFiles.IssuerIDs, err = readAliases(c.tenantsFile, func(content string) (*tenant.Aliases, error) {
-			return tenant.ReadIssuerIDs(content, dir.IssuerIDColumn)
+			return tenant.ReadIssuerIDs(content, dir.IssuerIDColumn, &dir.Columns)
 		})
 	}
 	return err

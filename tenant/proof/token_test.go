@@ -127,7 +127,7 @@ func newScene(t *testing.T, j tenant.JWT, file []byte, keys ...signer) *scene {
 	s.Tokens = NewTokens([]*TokenRule{rule}, NewIssuers(zerolog.Nop()), NewGate(20, 200))
 	list, _ := tenant.NewList([]tenant.Entry{{Name: "acme", ID: 1}, {Name: "beta", ID: 2}}, nil)
 	s.tenants, _ = tenant.NewResolver(tenant.Config{}, list)
-	ids, err := tenant.ReadIssuerIDs("name,org\nacme,org_A1 77\nbeta,org_B2\n", "org")
+	ids, err := tenant.ReadIssuerIDs("name,org\nacme,org_A1 77\nbeta,org_B2\n", "org", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
