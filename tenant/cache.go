@@ -260,7 +260,7 @@ func (c *Cache) saveLocal(name string, e Entry, err error, mayRemove bool) (_ Fa
 		e.Name = name
 		facts := c.planNumbers.facts(&e)
 		if facts.Own.IsUnreadable() {
-			if known != nil {
+			if known != nil && sh.known.facts(&k).ID == facts.ID {
 				facts.Own = facts.Own.orLast(sh.known.facts(&k).Own)
 			}
 			c.stats.badSettings.Store(&SourceError{time.Now(), "tenant " + name + ": " + facts.Own.Problem(), name})

@@ -276,7 +276,7 @@ func (c *Cache) applyRecord(a *directoryRecord, now int64) bool {
 		return true
 	}
 	facts := c.planNumbers.facts(&a.Entry)
-	if l != nil {
+	if l != nil && sh.known.facts(&k).ID == facts.ID {
 		facts.Own = facts.Own.orLast(sh.known.facts(&k).Own)
 	}
 	until := now + min(int64(a.freshFor), c.lifetime(&k))

@@ -120,9 +120,10 @@ func TestCacheKeepsSettings(t *testing.T) {
 	twoCaches(t, sa, sb, func(a, b *Cache, fromA, fromB *DirectoryExchange) {
 		fromA.SetPlaces(&Columns{Settings: "s"})
 		fromB.SetPlaces(&Columns{Settings: "s"})
+		id := ID(7)
 		f := func(name, text, want string) {
 			t.Helper()
-			sa.set(func(s *fakeSource) { s.tenants[name] = Entry{ID: 7, Settings: text} })
+			sa.set(func(s *fakeSource) { s.tenants[name] = Entry{ID: id, Settings: text} })
 			time.Sleep(time.Second)
 			if err := a.Refresh(context.Background(), name); err != nil {
 				t.Fatal(err)
@@ -151,6 +152,8 @@ func TestCacheKeepsSettings(t *testing.T) {
 		if err != nil || !slices.Contains(read.Entries, Entry{Name: "acme", ID: 7, Settings: "allow_from=10.0.0.0/8,::1"}) {
 			t.Errorf("%v in\n%s", err, &file)
 		}
+		id = 8 // the next tenant with the name
+		f("acme", "allow_from=192.0.2", "closed")
 	})
 }
 
