@@ -203,3 +203,27 @@ func signerOf(seed byte) signer {
 	private := ed25519.NewKeyFromSeed(append(make([]byte, ed25519.SeedSize-1), seed))
 	return signer{jwk: jwk{Kty: "OKP", Crv: "Ed25519", Kid: fmt.Sprint(seed), X: b64(private.Public().(ed25519.PublicKey))}, private: private}
 }
+
+// A database finds a UUID in thousands of spellings. Tokens without a signature must not make each of them an issuer.
+func TestSpellingsOfUUIDAreNoIssuers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const id = "abcdefab-cdef-abcd-efab-0123456789ab"
+		key := newSigner("k")
+		s := newScene(t, tenant.JWT{Issuer: issuerURL + "/{tenant}", IsIssuerID: true}, nil, key)
+		cfg := tenant.CacheConfig{TTL: time.Hour, NegativeTTL: time.Hour, Timeout: time.Second, Entries: 1000, Concurrency: 1}
+		anySpelling := func(context.Context, string) (string, error) { return "acme", nil }
+		s.tenants.SetCredentials(tenant.Credentials{IssuerIDs: tenant.NewAliasCache(cfg, anySpelling, nil)})
+		usual := []string{id, strings.ToUpper(id), strings.ReplaceAll(id, "-", ""), "Org_aB2"}
+		for _, text := range usual {
+			s.want(t, key.sign(fields{"iss": issuerURL + "/" + text}), "acme")
+		}
+		for i := 1; i < 20; i++ {
+			for _, text := range []string{strings.ToUpper(id[:i]) + id[i:], id[:i] + "-" + id[i:]} {
+				s.checkFrom(1, newSigner("k").sign(fields{"iss": issuerURL + "/" + text}))
+			}
+		}
+		if n := len(s.issuers.list()); n != len(usual) {
+			t.Errorf("%d issuers are kept, want %d", n, len(usual))
+		}
+	})
+}

@@ -83,7 +83,18 @@ func (r *TokenRule) matchIssuer(issuer string) (inIssuer string, ok bool) {
 	rest, begins := strings.CutPrefix(issuer, before)
 	inIssuer, ends := strings.CutSuffix(rest, after)
 	name, ok := tenant.CleanName(inIssuer)
-	return inIssuer, begins && ends && ok && (r.IsIssuerID || name == inIssuer)
+	return inIssuer, begins && ends && ok && (r.IsIssuerID && !isOddUUID(inIssuer) || name == inIssuer && !r.IsIssuerID)
+}
+
+// isOddUUID reports whether a UUID has mixed case or misplaced hyphens. A database finds thousands of such spellings, and
+// each would be an issuer whose keys Jetway fetches and keeps.
+func isOddUUID(id string) bool {
+	digits := strings.ReplaceAll(id, "-", "")
+	if len(digits) != 32 || strings.Trim(digits, "0123456789abcdefABCDEF") != "" {
+		return false
+	}
+	isUsual := id == digits || id == strings.Join([]string{digits[:8], digits[8:12], digits[12:16], digits[16:20], digits[20:]}, "-")
+	return !isUsual || id != strings.ToLower(id) && id != strings.ToUpper(id)
 }
 
 // anyValue stands for all values of a required claim.
