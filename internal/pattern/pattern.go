@@ -53,7 +53,10 @@ func Compile(expr string) (*Pattern, error) {
 	p.program = sync.OnceValue(func() *program { return newProgram(expr) })
 	p.regexp = sync.OnceValue(func() *regexp.Regexp {
 		if p.size > onePassMax {
-			return regexp.MustCompile("()" + expr) // a group at the beginning prevents the tables
+			// A group at the beginning prevents the tables. It fails if the pattern is nested as deeply as it can be.
+			if re, err := regexp.Compile("()" + expr); err == nil {
+				return re
+			}
 		}
 		return regexp.MustCompile(expr)
 	})

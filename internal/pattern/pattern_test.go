@@ -149,3 +149,12 @@ func TestExamples(t *testing.T) {
 		t.Errorf("%q", got)
 	}
 }
+
+// What Compile accepts must also compile when it is first needed.
+func TestDeepestPattern(t *testing.T) {
+	for depth := 997; depth <= 1001; depth++ {
+		if p, err := Compile(strings.Repeat("(", depth) + "a" + strings.Repeat(")", depth)); err == nil && (!p.Match([]byte("a")) || len(p.FindGroups([]byte("a"))) != 2*depth) {
+			t.Errorf("depth %d does not match", depth)
+		}
+	}
+}
