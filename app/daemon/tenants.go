@@ -141,6 +141,9 @@ func (t *tenantComponent) addCaches(next, now *tenantDirectory) {
 
 // prepareChange prepares the directory of a new configuration, and its routes.
 func (t *tenantComponent) prepareChange(c *change) (commit, abort func(), err error) {
+	if err := t.checkNewPlans(c.old, c.next); err != nil && !c.undoes {
+		return nil, nil, err
+	}
 	t.keepOwners()
 	if c.directory, err = t.prepare(c.next); err != nil {
 		return nil, nil, err
@@ -167,6 +170,17 @@ func (t *tenantComponent) prepareChange(c *change) (commit, abort func(), err er
 		t.commit(c.directory)
 		t.settleOwners(c.directory.list, before.list, before.modified, true)
 	}, abort, nil
+}
+
+// checkNewPlans refuses a plan for which the names in the directory have left no number, because no tenant would get it.
+func (t *tenantComponent) checkNewPlans(old, next *config.Config) error {
+	for _, p := range next.Tenants.Plans {
+		isNew := !slices.ContainsFunc(old.Tenants.Plans, func(before tenant.Plan) bool { return before.Name == p.Name })
+		if isNew && len(p.Name) <= tenant.MaxName && t.plans.FindOrAdd(p.Name) == 0 {
+			return fmt.Errorf("cannot add plan %q, because the tenant directory has named too many other plans since the start; restart Jetway to add it", p.Name)
+		}
+	}
+	return nil
 }
 
 // directoryOfFile returns the directory of a configuration that is not in use. list can be nil.

@@ -6,6 +6,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -76,4 +77,35 @@ func TestCopyKeepsTheAgeOfTenants(t *testing.T) {
 	start("acme,1\n", 2021, 2020)
 	start("acme,1\n", 2022, 2020)
 	start("acme,1\nbolt,2\n", 2023, 2023)
+}
+
+// TestReloadRefusesPlanWithoutNumber: such a plan would not count, and neither would its allow_from.
+func TestReloadRefusesPlanWithoutNumber(t *testing.T) {
+	dir, tenants := t.TempDir(), newTenants(zerolog.Nop())
+	table := "name,id,plan\n"
+	for i := 1; i < 300; i++ {
+		table += fmt.Sprintf("t%d,%[1]d,deal%[1]d\n", i)
+	}
+	os.WriteFile(filepath.Join(dir, "tenants.csv"), []byte(table+"acme,300,gold\n"), 0o600)
+	load := func(plans string) *config.Config {
+		file := filepath.Join(dir, "lb.conf")
+		os.WriteFile(file, fmt.Appendf(nil, "loadbalancer: {state_dir: %q, listeners: [{address: '127.0.0.1:0'}]}\ntenants: {directory: {file: tenants.csv}, plans: {%s}}\nservices: {s: {hosts: [a.test], domains: {d: {}}}}\n", dir, plans), 0o600)
+		cfg, err := config.Load(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return cfg
+	}
+	first := load("free: {}")
+	var err error
+	if tenants.inUse, err = tenants.prepare(first); err != nil {
+		t.Fatal(err)
+	}
+	if err := tenants.checkNewPlans(first, load("free: {}, deal1: {}")); err != nil {
+		t.Errorf("a plan that has a number: %v", err)
+	}
+	_, _, err = tenants.prepareChange(&change{old: first, next: load("free: {}, gold: {allow_from: [10.0.0.0/8]}")})
+	if !strings.Contains(fmt.Sprint(err), `cannot add plan "gold"`) {
+		t.Errorf("a plan without a number: %v", err)
+	}
 }
