@@ -67,6 +67,9 @@ func Stamp(path string) (stamp string) {
 			stamp += fmt.Sprint(info.Size(), info.ModTime().UnixNano(), start(file)) // the clock is coarse, but the headers count changes
 		}
 	}
+	if info, err := os.Stat(beside(path, "-shm")); err == nil && info.Mode().IsRegular() { // only this header counts the commits in the log
+		stamp += fmt.Sprint(start(beside(path, "-shm")))
+	}
 	return stamp
 }
 

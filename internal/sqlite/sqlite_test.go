@@ -116,3 +116,16 @@ func TestRefusals(t *testing.T) {
 	f(".system echo name,id > a.db", "no SQLite database")
 	f("CREATE TABLE t (id, name, n, late);\n.system truncate -s 4096 a.db", "damaged")
 }
+
+// After a checkpoint, the log is written again from its beginning, so it keeps its size. Its time can be coarse.
+func TestStampChangesWithinOneTick(t *testing.T) {
+	db := filepath.Join(t.TempDir(), "live.db")
+	keep := func(name string) string {
+		return fmt.Sprintf(".system mkdir %[1]s; cp live.db* %[1]s; touch -t 202601010000 %[1]s/*\n", name)
+	}
+	sqlite3(t, db, "PRAGMA journal_mode=wal; PRAGMA synchronous=off; CREATE TABLE t (id, name, n, late); INSERT INTO t VALUES (1, 'a', 0, 0);\n"+
+		"PRAGMA wal_checkpoint; UPDATE t SET n = 1;\n"+keep("before")+"UPDATE t SET n = 2;\n"+keep("after"))
+	if in := filepath.Dir(db); Stamp(filepath.Join(in, "before", "live.db")) == Stamp(filepath.Join(in, "after", "live.db")) {
+		t.Error("a change has not changed the stamp")
+	}
+}
