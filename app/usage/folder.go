@@ -348,10 +348,17 @@ func (f *folder) tidy(now, removeBefore time.Time) (damaged []string, err error)
 	return damaged, err
 }
 
-// removedFile is empty. Its time is the end of the newest period whose records were removed.
+// removedFile has the end of the newest period whose records were removed. Release 0.3.0 has that only as the time of the
+// file, which a copy can lose.
 const removedFile = "removed"
 
-func (f *folder) removedUntil() (until time.Time, ok bool) { return f.timeOf(removedFile) }
+func (f *folder) removedUntil() (until time.Time, ok bool) {
+	text, _ := files.ReadMax(filepath.Join(f.path, removedFile), 1<<10) // usually there is none
+	if until, err := time.Parse(time.RFC3339, strings.TrimSpace(string(text))); err == nil {
+		return until, true
+	}
+	return f.timeOf(removedFile)
+}
 
 // timeOf returns when a file of the folder was modified.
 func (f *folder) timeOf(name string) (_ time.Time, ok bool) {
@@ -366,7 +373,8 @@ func (f *folder) remove(in file) error {
 	err := os.Remove(f.pathOf(in.stem, in.suffix)) // first, because the disk can be full
 	os.Remove(f.pathOf(in.stem, sealSuffix))       // if it stays, it is removed the next time
 	if until, _ := f.removedUntil(); err == nil && until.Unix() < in.to {
-		err = files.ReplaceText(filepath.Join(f.path, removedFile), 0o640, time.Unix(in.to, 0), "")
+		_, to := in.times()
+		err = files.ReplaceText(filepath.Join(f.path, removedFile), 0o640, to, to.Format(time.RFC3339)+"\n")
 	}
 	return err
 }

@@ -262,3 +262,25 @@ func TestHeirWithSlowClockBillsAll(t *testing.T) {
 		}
 	})
 }
+
+// A copy of a folder need not keep the times of its files.
+func TestCopiedFolderKnowsWhatItHasRemoved(t *testing.T) {
+	inSite(t, "", func(s *site) {
+		today := periodAt(time.Now(), 24*time.Hour)
+		for _, path := range []string{s.all["a"].folder.path, filepath.Join(s.all["a"].folder.path, leftFolder, s.all["c"].Node)} {
+			f := &folder{path: path}
+			err := f.add(period{0, 86400}, tally{{tenant: "acme"}: {Counts: meter.Counts{meter.Status2xx: 1}}})
+			for range 2 {
+				_, failure := f.tidy(time.Now(), time.Unix(today.from, 0))
+				err = errors.Join(err, failure)
+			}
+			if _, has := f.removedUntil(); !has || err != nil {
+				s.Fatal(has, err)
+			}
+		}
+		s.backUp("a")()
+		s.serve("c", 7)
+		s.leave("c", "a")
+		s.expectWholeBillAt("b")
+	})
+}
