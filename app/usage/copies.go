@@ -75,7 +75,8 @@ func (f *folder) fileOf(stem string, p period) *file {
 }
 
 // merge takes a copy, unless the folder has as much, and reports whether it has. A crash neither loses nor repeats a count.
-func (f *folder) merge(c *fileCopy) (isTaken bool, err error) {
+// Without mustSync, a file that is new here need not survive a power failure, because it is offered again.
+func (f *folder) merge(c *fileCopy, mustSync bool) (isTaken bool, err error) {
 	p, ok := periodOfStem(c.stem)
 	if !ok {
 		return false, fmt.Errorf("%q is no name of a file with usage", c.stem)
@@ -85,9 +86,17 @@ func (f *folder) merge(c *fileCopy) (isTaken bool, err error) {
 		return false, err
 	}
 	defer unlock()
-	if old := f.fileOf(c.stem, p); old != nil {
+	old := f.fileOf(c.stem, p)
+	if old == nil && !mustSync && !c.modified.IsZero() {
+		err := f.addCopy(c)
+		return err == nil, err
+	}
+	if old != nil {
 		var total uint64
-		if _, err := f.read(old, func(_ payer, l *line) { total += l.total() }); err != nil || total >= c.total() {
+		_, err := f.read(old, func(_ payer, l *line) { total += l.total() })
+		seal, failure := os.Stat(f.pathOf(c.stem, sealSuffix))
+		hasEmptySeal := failure == nil && seal.Size() == 0 && !c.modified.IsZero() // as addCopy can leave it
+		if more := c.total(); err != nil || total > more || total == more && !hasEmptySeal {
 			return false, err
 		}
 		if err := f.beginClosing(old); err != nil { // from now on, records hide the journal
@@ -114,6 +123,21 @@ func (f *folder) merge(c *fileCopy) (isTaken bool, err error) {
 		os.Remove(f.pathOf(c.stem, closingSuffix)) // if it stays, tidy removes it
 	}
 	return err == nil, err
+}
+
+// addCopy writes a file that the folder lacks, and does not wait for the disk.
+func (f *folder) addCopy(c *fileCopy) (err error) {
+	if len(c.seal) > 0 {
+		err = files.ReplaceCopy(f.pathOf(c.stem, sealSuffix), 0o640, string(c.seal))
+	}
+	if err == nil {
+		err = files.ReplaceCopy(f.pathOf(c.stem, recordsSuffix), 0o640, string(c.records))
+	}
+	if err != nil {
+		os.Remove(f.pathOf(c.stem, sealSuffix)) // it would stand for records that are missing
+		return err
+	}
+	return os.Chtimes(f.pathOf(c.stem, recordsSuffix), time.Time{}, c.modified)
 }
 
 func (c *fileCopy) total() (sum uint64) {

@@ -31,6 +31,8 @@ const (
 	// it is taken.
 	askInherit     = "inherit usage/2"
 	askInheritFile = "inherit a file of usage/2"
+	// askInheritSync returns when all copies are on the disk. To wait for that with each file would take longer than a stop may.
+	askInheritSync = "sync inherited usage/2"
 	// giveBackEvery is how often copies are offered without a bill.
 	giveBackEvery = 5 * time.Minute
 )
@@ -66,6 +68,9 @@ func (k *Keeper) HandOver(ctx context.Context, heir string) error {
 		if err := k.give(ctx, heir, k.offerOf(node, renames, allTime())); err != nil {
 			return err
 		}
+	}
+	if _, err := k.Peers.Call(ctx, store.Contact{Way: heir}, askInheritSync, nil); err != standby.ErrOlderPeer { // that waits with each file
+		return err
 	}
 	return nil
 }
@@ -193,14 +198,36 @@ func (k *Keeper) answerInheritFile(_ context.Context, question []byte) ([]byte, 
 	if err != nil {
 		return nil, err
 	}
-	if isTaken, err := f.merge(&c); !isTaken || err != nil {
+	if isTaken, err := f.merge(&c, node == k.Node); !isTaken || err != nil {
 		return nil, err
 	}
 	if node == k.Node {
 		k.quotas.reread.Store(true)
 		loop.Signal(k.wake)
+		return []byte{1}, nil
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for _, path := range []string{f.pathOf(c.stem, recordsSuffix), f.pathOf(c.stem, sealSuffix), f.path} {
+		k.unsynced[path] = true
 	}
 	return []byte{1}, nil
+}
+
+func (k *Keeper) answerInheritSync(context.Context, []byte) ([]byte, error) {
+	k.syncing.Lock()
+	defer k.syncing.Unlock()
+	k.mu.Lock()
+	paths := k.unsynced
+	k.unsynced = map[string]bool{}
+	k.mu.Unlock()
+	err := files.SyncAll(slices.Collect(maps.Keys(paths)))
+	if err != nil {
+		k.mu.Lock()
+		defer k.mu.Unlock()
+		maps.Copy(k.unsynced, paths)
+	}
+	return nil, err
 }
 
 // isRestoredSince reports whether the folder of a node, under any name, may have been restored after a time.

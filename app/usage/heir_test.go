@@ -219,7 +219,7 @@ func TestMergeSurvivesACrash(t *testing.T) {
 	journal, _ := os.ReadFile(f.pathOf(p.String(), openSuffix))
 	later.tidy(time.Now(), time.Time{})
 	c, _ := later.copyOf(p.String())
-	if isTaken, failure := f.merge(&c); !isTaken || errors.Join(err, failure) != nil {
+	if isTaken, failure := f.merge(&c, true); !isTaken || errors.Join(err, failure) != nil {
 		t.Fatal(isTaken, err, failure)
 	}
 	os.WriteFile(f.pathOf(p.String(), closingSuffix), journal, 0o600)
@@ -282,5 +282,27 @@ func TestCopiedFolderKnowsWhatItHasRemoved(t *testing.T) {
 		s.serve("c", 7)
 		s.leave("c", "a")
 		s.expectWholeBillAt("b")
+	})
+}
+
+// An heir waits for its disk once, and not for each file. Until then, the one that leaves has not handed over.
+func TestHandOverEndsWithOneSync(t *testing.T) {
+	inSite(t, "", func(s *site) {
+		a, c, failure := s.all["a"], s.all["c"], errors.New("no power")
+		s.serve("c", 7)
+		c.stop()
+		a.handlers[askInheritSync] = func(context.Context, []byte) ([]byte, error) { return nil, failure }
+		if err := c.HandOver(s.Context(), a.Node); err != failure {
+			s.Fatalf("without a sync: %v", err)
+		}
+		a.handlers[askInheritSync] = a.answerInheritSync
+		for _, lost := range []string{"*", "*" + sealSuffix, "*" + recordsSuffix} {
+			paths, _ := filepath.Glob(filepath.Join(a.folderOf(c.Node), lost))
+			for _, path := range paths {
+				os.Truncate(path, 0)
+			}
+			s.leave("c", "a")
+			s.expectWholeBillAt("b")
+		}
 	})
 }

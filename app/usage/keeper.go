@@ -97,22 +97,24 @@ type Keeper struct {
 	tidied       chan struct{} // for keepPeriods
 	giving       chan struct{} // has an element during giveBack
 	gaveAt       atomic.Int64  // when a file was last taken from this process, in Unix milliseconds
+	syncing      sync.Mutex    // held until the disk has what was taken from unsynced; locked before mu
 
 	writing sync.Mutex // guards folder and all below it; locked before mu
 	folder  folder
 	aging   aging
 	written bool // something, which the next process does not know yet
 
-	mu      sync.Mutex // guards all below
-	cfg     Config
-	takenAt time.Time
-	pending map[period]tally // taken from the meter, and not written yet
+	mu       sync.Mutex // guards all below
+	cfg      Config
+	takenAt  time.Time
+	pending  map[period]tally // taken from the meter, and not written yet
+	unsynced map[string]bool  // paths of copies, see askInheritSync
 }
 
 // New returns a Keeper. Call Configure before Run.
 func New(o Options) *Keeper {
 	k := &Keeper{Options: o, wake: make(chan struct{}, 1), flushed: make(chan struct{}, 1), giving: make(chan struct{}, 1), takenAt: time.Now(), pending: map[period]tally{}, written: true,
-		folder: folder{path: filepath.Join(o.StateDir, Folder), name: o.Name, node: o.Node}}
+		unsynced: map[string]bool{}, folder: folder{path: filepath.Join(o.StateDir, Folder), name: o.Name, node: o.Node}}
 	k.aging = aging{k.takenAt, k.takenAt}
 	k.flushedUntil.Store(k.takenAt.UnixMilli())
 	if k.Site == nil {
@@ -138,6 +140,7 @@ func New(o Options) *Keeper {
 	o.Peers.Handle(askSpentWithIDs, k.answerSpent(true))
 	o.Peers.Handle(askInherit, k.answerInherit)
 	o.Peers.Handle(askInheritFile, k.answerInheritFile)
+	o.Peers.Handle(askInheritSync, k.answerInheritSync)
 	return k
 }
 
