@@ -388,10 +388,13 @@ type unwritten struct {
 // handOverUnwritten gives what is pending to the process that has replaced this one, and reports whether it has got it.
 func (k *Keeper) handOverUnwritten() bool {
 	var list []unwritten
+	k.writing.Lock() // a bill at the new process can still ask this one to write
+	defer k.writing.Unlock()
 	k.mu.Lock()
 	for p, t := range k.pending {
 		list = append(list, unwritten{p.from, p.to, t.sums()})
 	}
+	clear(k.pending)
 	k.mu.Unlock()
 	question, _ := json.Marshal(list) // never fails
 	ctx, cancel := context.WithTimeout(context.Background(), askTimeout)

@@ -271,6 +271,9 @@ func TestDiskFails(t *testing.T) {
 			t.Error("no failure")
 		}
 		os.Remove(p.folder.path)
+		if _, err := old.handlers[askFlush](t.Context(), nil); err != nil { // for a bill, just before that process ends
+			t.Error(err)
+		}
 		time.Sleep(closeAfter + flushEvery)
 		if r := p.usage(t, "", ""); p.Failure() != "" || len(r.Records) != 2 || r.Total.Requests != 10 || r.Records[1].ID == "" {
 			t.Errorf("%s: %+v", p.Failure(), r)
