@@ -270,3 +270,19 @@ func TestExplainNamesStaleIfError(t *testing.T) {
 		}
 	}
 }
+
+// TestCookieWithoutName: browsers send such cookies, and some members read a quoted semicolon as a part of the value.
+func TestCookieWithoutName(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], cache: {public_paths: [/]}, domains: {web: {}}}`, app: func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Cache-Control", "max-age=600")
+		w.Header().Set("Vary", r.URL.Query().Get("vary"))
+		fmt.Fprint(w, r.Header.Get("Cookie"))
+	}})
+	for _, c := range [][2]string{{"/1?vary=Cookie", "NAME"}, {"/2?vary=Cookie", `user="1;NAME"`}, {"/3", "a=1; NAME-12345678"}} {
+		get := func(name string) string { return "GET " + c[0] + "\nCookie: " + strings.Replace(c[1], "NAME", name, 1) }
+		s.want(get("ann"), "stored")
+		s.want(get("ann"), hit)
+		s.want(get("bob"), miss, "!ann")
+	}
+}

@@ -18,7 +18,7 @@ func NextCookie(list []byte) (cookie, name, value, rest []byte) {
 	return cookie, name, value, rest
 }
 
-// Cookies returns the names and values of all cookies that a member may get.
+// Cookies returns the names and values of all cookies that a member may get. One without "=" is only a value, as in browsers.
 func (r *Request) Cookies() iter.Seq2[[]byte, []byte] {
 	return func(yield func(name, value []byte) bool) {
 		for i := range r.Fields {
@@ -27,8 +27,11 @@ func (r *Request) Cookies() iter.Seq2[[]byte, []byte] {
 				continue
 			}
 			for rest := f.Value; len(rest) > 0; {
-				var name, value []byte
-				if _, name, value, rest = NextCookie(rest); !yield(name, value) {
+				var cookie, name, value []byte
+				if cookie, name, value, rest = NextCookie(rest); name == nil {
+					value = cookie
+				}
+				if !yield(name, value) {
 					return
 				}
 			}
