@@ -286,3 +286,21 @@ func TestCookieWithoutName(t *testing.T) {
 		s.want(get("bob"), miss, "!ann")
 	}
 }
+
+// TestEchoOfForwardedAddress: many applications take the first address for the client's. The client chooses it.
+func TestEchoOfForwardedAddress(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{balancer: "trusted_proxies: [127.0.0.1],", services: `app: {hosts: [app.test], cache: 10m, domains: {web: {}}}`, app: func(w http.ResponseWriter, r *http.Request) {
+		if first, _, _ := strings.Cut(r.Header.Get("X-Forwarded-For"), ","); r.URL.Path == "/echo" {
+			fmt.Fprint(w, "you are ", first)
+		} else {
+			fmt.Fprint(w, "127.0.0.1")
+		}
+	}})
+	const ann, bob = "\nX-Forwarded-For: <script>evil, 192.0.2.1", "\nX-Forwarded-For: 192.0.2.2"
+	s.want("GET /echo"+ann, "stored")
+	s.want("GET /echo"+ann, hit)
+	s.want("GET /echo"+bob, miss, "!evil")
+	s.want("GET /"+ann, "stored")
+	s.want("GET /"+bob, hit)
+}

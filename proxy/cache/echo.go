@@ -80,6 +80,10 @@ func (v *Visit) newEchoSearch(inFile bool) *echoSearch {
 		if !v.differsForAll(value) && !bytes.Equal(value, v.Head.RawHost) && !bytes.Equal(value, v.Tenant) && !isWord(value) {
 			add(string(appendLower(nil, name)), value, echoMin) // such as the subject of a certificate
 		}
+		// Many members take the first address for the client's. Behind a proxy, the client chooses it.
+		if first, _, isList := bytes.Cut(value, []byte(",")); isList && isOneOf(name, "x-forwarded-for") && string(first) != v.Client.String() {
+			add("x-forwarded-for", first, echoMin)
+		}
 	}
 	// What filters tell the member, such as the name of a user, counts at any length. But most scripts have any short word.
 	least, firstEdit := 1, len(s.values)
