@@ -83,6 +83,7 @@ func TestCacheStoresOnlyWhatIsAllowed(t *testing.T) {
 	f("200 OK\nCache-Control: public", "\nCookie: a=b", "")
 	f(lasts+", Public", "\nAuthorization: Bearer x", "")
 	for head, detail := range map[string]string{lasts + "\nCache-Control: PRIVATE": "private", lasts + `, private="x"`: "private", "200 OK\nCache-Control: no-store": "no-store",
+		"200 OK\nCache-Control: private; max-age=0": "private", "200 OK\nCache-Control: must-revalidate No-Store": "no-store", lasts + ", post-check=0;no-cache": "no-store",
 		"200 OK\nX-Accel-Expires: 0": "no-store", lasts + "\nX-Accel-Expires: off": "no-store",
 		lasts + ", no-cache": "no-store", lasts + `, a="b, private`: "no-store", lasts + "\nCDN-Cache-Control: private": "private", lasts + ", public\nSet-Cookie: a=b": "set-cookie",
 		lasts + "\nVary: a, *": "vary", lasts + "\nVary: X-Forwarded-For": "vary", "404 Not Found": "no-lifetime", "200 OK\nExpires: 0": "no-lifetime", "200 OK\nPragma: no-cache": "no-lifetime",

@@ -98,10 +98,12 @@ func readDirectives(fields []http1.Field, header string) directives {
 				d.mustRevalidate = true
 			case "must-understand":
 				d.mustUnderstand = true
-			case "private":
-				d.private = true
-			case "no-store", "no-cache":
-				d.noStore = true
+			}
+			// Some applications write "private; max-age=0". What forbids counts there too, as it does for nginx.
+			unquoted, _, _ := bytes.Cut(token, []byte(`"`))
+			for word := range bytes.FieldsFuncSeq(unquoted, func(c rune) bool { return c == ';' || c == ' ' || c == '\t' }) {
+				word, _, _ = bytes.Cut(word, []byte("="))
+				d.private, d.noStore = d.private || isOneOf(word, "private"), d.noStore || isOneOf(word, "no-store", "no-cache")
 			}
 		}
 		if http1.HasOpenQuote(fields[i].Value) { // it could hide private
