@@ -59,6 +59,7 @@ func (x *exchange) parse(head []byte, f fault) fault {
 		f = fault(r.head.Parse(head, r.conn.headerRulesFor(r.config)))
 	}
 	if f == noFault {
+		r.head.StartBody(&r.body) // before a fault after which the connection stays
 		f = r.findClient()
 	}
 	r.beginTrace()
@@ -75,7 +76,6 @@ func (x *exchange) parse(head []byte, f fault) fault {
 		r.dropAmounts()
 	}
 	r.phase = phaseRoute
-	r.head.StartBody(&r.body)
 	r.table = r.server.router.Table()
 	r.generation = r.table.Generation()
 	return noFault

@@ -226,4 +226,12 @@ func TestLinkNeedsKey(t *testing.T) {
 	f(good, "app.test", "", "Jetway-Site: up")
 	f(good, "app.test", "Jetway-Site: nonsense\r\n", "Jetway-Site: up")
 	f(good, "mgt.test", arrival, "Jetway-Site: refuses")
+
+	// The body of a request that only a later release understands is a client's text, and no request of that site.
+	const head = "GET / HTTP/1.1\r\nHost: app.test\r\n"
+	body := head + arrival + "\r\n"
+	got := ask(good, "app.test", fmt.Sprintf("%s\r\n%sJetway-Site: 99\r\nContent-Length: %d\r\n\r\n%s%s", arrival, head, len(body), body, head))
+	if strings.Count(got, "HTTP/1.1 ") != 3 || strings.Count(got, "Jetway-Site: up") != 2 {
+		t.Errorf("three requests got %q", got)
+	}
 }
