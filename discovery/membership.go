@@ -30,8 +30,8 @@ const firstListTime = 10 * time.Second
 // router one list.
 type Membership struct {
 	StateDir string // where the lists of sources are saved for the next start; empty: nowhere; set it before Run
-	// IsOwnListener reports whether Jetway itself listens on an address. It can block
-	// during a reload. Set it before Run; nil: not known.
+	// IsOwnListener reports whether Jetway itself listens on an address. It must not wait
+	// for a reload, which calls it too. Set it before Run; nil: not known.
 	IsOwnListener func(host string, port uint16) bool
 
 	pods atomic.Pointer[knownPods]

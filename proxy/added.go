@@ -129,7 +129,7 @@ func (s *Server) SetAddedListeners(list []ListenerConfig) map[string]error {
 			s.removeListener(old, s.activeConfig.Load().Timeouts.Drain)
 		}
 	}
-	s.listeners = next
+	s.setListenersLocked(next)
 	return failed
 }
 

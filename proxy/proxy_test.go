@@ -354,3 +354,17 @@ func TestMemberIsOwnListener(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+// TestAddressesDuringReload: a reload merges the members before the listeners have their change, and asks for these addresses.
+func TestAddressesDuringReload(t *testing.T) {
+	t.Parallel()
+	p := startProxy(t, nil)
+	_, abort, err := p.Prepare(p.activeConfig.Load().Config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer abort()
+	if list := p.Addresses(); len(list) == 0 || list[0].String() != p.address {
+		t.Errorf("addresses %v, want %s", list, p.address)
+	}
+}

@@ -98,6 +98,7 @@ type Server struct {
 	adminHandler        http.HandlerFunc // set before Listen
 	tracer              *trace.Tracer    // set before Run; nil: none
 	addedCerts          atomic.Pointer[AddedCertificates]
+	addresses           atomic.Pointer[[]net.Addr]
 	http3Secret         func() [32]byte // set before Listen; nil: a random one
 	fullSites           sync.Map        // from siteCluster to fullSite
 
@@ -219,7 +220,8 @@ func (s *Server) Listen() (err error) {
 			return err
 		}
 	}
-	s.listeners, s.listens = slices.DeleteFunc(s.listeners, func(l *listener) bool { return l.socket == nil }), true
+	s.setListenersLocked(slices.DeleteFunc(s.listeners, func(l *listener) bool { return l.socket == nil }))
+	s.listens = true
 	useLog, _, err := s.accessLogWriter.Prepare(s.activeConfig.Load().AccessLog.Path)
 	if err != nil {
 		return err
@@ -231,17 +233,23 @@ func (s *Server) Listen() (err error) {
 }
 
 // Addresses returns the addresses of the listeners, in the order of the
-// configuration.
+// configuration. It takes no lock, because a reload calls it between Prepare and commit.
 func (s *Server) Addresses() []net.Addr {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	if addrs := s.addresses.Load(); addrs != nil {
+		return slices.Clone(*addrs)
+	}
+	return nil
+}
+
+func (s *Server) setListenersLocked(list []*listener) {
 	var addrs []net.Addr
-	for _, l := range s.listeners {
+	for _, l := range list {
 		if l.socket != nil {
 			addrs = append(addrs, l.socket.Addr())
 		}
 	}
-	return addrs
+	s.listeners = list
+	s.addresses.Store(&addrs)
 }
 
 // Sockets returns the listening sockets by their configured address, for the process
@@ -419,7 +427,7 @@ func (s *Server) Prepare(cfg Config) (commit, abort func(), err error) {
 				s.removeListener(old, cfg.Timeouts.Drain)
 			}
 		}
-		s.listeners = next
+		s.setListenersLocked(next)
 		for _, l := range added {
 			if s.startAccepting != nil {
 				s.startAccepting(l)
