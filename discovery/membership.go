@@ -217,6 +217,8 @@ func (m *Membership) keepUnknownLocked(s *sourceState, f *Found) {
 	}
 }
 
+const ownListenerReason = "its address is a listener of Jetway itself; expected the address of the application"
+
 // rejectOwnListeners rejects the members that are Jetway itself. Otherwise a DNS server
 // could lead clients to the admin API.
 func (m *Membership) rejectOwnListeners(f *Found) {
@@ -230,7 +232,7 @@ func (m *Membership) rejectOwnListeners(f *Found) {
 		}
 		own := slices.ContainsFunc(hosts, func(host string) bool { return m.isOwnListener(host, &member) })
 		if own {
-			f.Rejected = append(f.Rejected, Rejection{Node: Node{member.ID, member.Host}, Reason: "its address is a listener of Jetway itself; expected the address of the application"})
+			f.Rejected = append(f.Rejected, Rejection{Node: Node{member.ID, member.Host}, Reason: ownListenerReason})
 		}
 		return own
 	})

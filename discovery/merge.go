@@ -66,6 +66,10 @@ func merge(sources []*sourceState, names *hostNames, isOwnListener func(string, 
 				m.OtherHost = other.String()
 			}
 			for _, addr := range addrs { // one member for each address
+				if s.source != nil && isOwnListener(addr.String(), &m) { // the name can have changed since rejectOwnListeners
+					l.rejected = append(l.rejected, Rejection{Node: Node{m.ID, m.Host}, source: s.name, Reason: ownListenerReason})
+					continue
+				}
 				resolved := m
 				resolved.Host, resolved.DNSName = addr.String(), m.Host
 				if len(addrs) > 1 {

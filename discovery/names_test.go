@@ -173,3 +173,23 @@ func TestLocalNetworks(t *testing.T) {
 	f("127.0.0.1", true)
 	f("240.0.0.1", false) // nobody has it
 }
+
+// TestNameMovesToOwnListener: DNS cannot lead clients to the admin API, also after the source has listed the name.
+func TestNameMovesToOwnListener(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		z := &zone{names: map[string]string{"web": "10.0.0.1"}}
+		m := NewMembership(discoverytest.Router(t), DNSConfig{}, zerolog.Nop())
+		m.IsOwnListener = func(host string, port uint16) bool { return host == "127.0.0.1" && port == 80 }
+		m.Configure(DNSConfig{}, []Source{&printSource{name: "a", host: "web"}})
+		m.names.resolver.lookup = z.lookup
+		go m.Run(t.Context())
+		for _, address := range []string{"10.0.0.2", "127.0.0.1", "10.0.0.3"} {
+			time.Sleep(time.Second)
+			z.set(map[string]string{"web": address})
+			time.Sleep(15 * time.Second)
+			if used, rejected := len(m.Members()), len(m.Rejected()); used+rejected != 1 || rejected == 1 != (address == "127.0.0.1") {
+				t.Errorf("%s: members %v, rejected %v", address, m.Members(), m.Rejected())
+			}
+		}
+	})
+}
