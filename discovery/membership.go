@@ -104,7 +104,7 @@ func (m *Membership) Configure(dns DNSConfig, sources []Source) {
 		}
 		next = append(next, s)
 	}
-	m.sources = next
+	m.sources, m.inherited = next, nil // a source that comes later can be another one with the same name
 	m.updateLocked()
 	loop.Signal(m.newSources)
 }

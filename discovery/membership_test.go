@@ -287,3 +287,15 @@ func TestPreferIPv4(t *testing.T) {
 	f("10.0.0.1 10.0.0.2 fd00::1", "[10.0.0.1 10.0.0.2] invalid IP") // it could be that of the other machine
 	f("fd00::1 fd00::2", "[fd00::1 fd00::2] invalid IP")
 }
+
+// TestInheritedListIsUsedOnce: a source that a reload adds has nothing to do with one of that name before the upgrade.
+func TestInheritedListIsUsedOnce(t *testing.T) {
+	m := NewMembership(discoverytest.Router(t), DNSConfig{}, zerolog.Nop())
+	m.Inherit(map[string]MemberList{"exec a": {Members: []balancer.Member{{ID: "a", Domain: "d1", Host: "10.0.0.1", HTTP: 80}}}})
+	for _, want := range []int{1, 0} {
+		if m.Configure(DNSConfig{}, []Source{idleSource("exec a")}); len(m.Members()) != want {
+			t.Errorf("members %v, want %d", m.Members(), want)
+		}
+		m.Configure(DNSConfig{}, nil)
+	}
+}
