@@ -80,6 +80,11 @@ func (v *kubeView) find() (*discovery.Found, error) {
 			continue
 		}
 		known++
+		maps.DeleteFunc(v.lastValid, func(key string, _ kubeUse) bool { // the next Service of this name can be for another domain
+			namespace, _, _ := strings.Cut(key, "/")
+			service, exists := services[key]
+			return n.covers(namespace) && (!exists || v.tags(&service) == nil)
+		})
 		n.services.Age(&found.At)
 		n.slices.Age(&found.At)
 		for _, s := range v.settings.Services {
@@ -266,9 +271,6 @@ func (f *kubeFinder) template(service *kubeService, tags map[string]string, s *k
 		m, err = use.member(s)
 	}
 	if err == nil {
-		if len(f.lastValid) >= kubernetes.ObjectsMax { // Services that no longer exist
-			clear(f.lastValid)
-		}
 		f.lastValid[service.Key()] = use
 		return m
 	}

@@ -479,3 +479,18 @@ func TestKubeReadyPods(t *testing.T) {
 		f("", "old 10.2.0.1 draining", "own 10.2.0.2 ready", "new 10.2.0.3 starting")
 	})
 }
+
+// TestKubernetesNameOfEarlierService: a Service with a mistake does not get the domain that its name had before.
+func TestKubernetesNameOfEarlierService(t *testing.T) {
+	inKubeWorld(t, func(w *kubeWorld) {
+		w.Pods("ns", "app", "app", "http:80", "a 10.0.0.1 ready")
+		for _, end := range []func(){func() { w.Delete("ns", "services/app") }, func() { w.Service("ns", "app") }} {
+			w.Service("ns", "app", "jetway.dev/domain", "d1")
+			w.after(time.Second, "a=10.0.0.1:80")
+			end()
+			w.after(time.Second, "")
+			w.Service("ns", "app", "jetway.dev/domain", "d2", "jetway.dev/weight", "many")
+			w.after(time.Second, "")
+		}
+	})
+}
