@@ -281,3 +281,25 @@ func TestRemovedKeyWithoutNewFile(t *testing.T) {
 		t.Errorf("the copy has %d of %d bytes: %v", len(text), len(both), err)
 	}
 }
+
+// TestKeyFileChangedDuringRotation: a file that has got both keys does not bring back the one that was removed since.
+func TestKeyFileChangedDuringRotation(t *testing.T) {
+	old, next, other := NewSharedKey(), NewSharedKey(), NewSharedKey()
+	for inFile, want := range map[string]string{old + "\n" + next: next, other + "\n" + old: other + "\n" + old} {
+		file, dir := writeKey(t, old, 0o600), t.TempDir()
+		k, _ := newKeyring(file, dir, zerolog.Nop())
+		keys, _ := ParseKeys([]byte(old + "\n" + next))
+		err := errors.Join(k.ring.AddKey(keys[1]), k.save(), os.WriteFile(file, []byte(inFile), 0o600),
+			k.ring.UseKey(keys[1]), k.save(), k.ring.RemoveKey(keys[0]), k.save())
+		restarted, _ := newKeyring(file, dir, zerolog.Nop())
+		if err := errors.Join(err, k.reload()); err != nil {
+			t.Fatal(err)
+		}
+		wanted, _ := ParseKeys([]byte(want))
+		for after, k := range map[string]*keyring{"reload": k, "restart": restarted} {
+			if have := k.ring.GetKeys(); hashKeys(have) != hashKeys(wanted) {
+				t.Errorf("%d keys after a %s, or wrong ones; want %d", len(have), after, len(wanted))
+			}
+		}
+	}
+}

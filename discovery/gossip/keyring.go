@@ -31,6 +31,7 @@ type keyring struct {
 
 	mu              sync.Mutex // guards what follows
 	keyFileHash     string     // hash of key_file when it was last read
+	lastKeys        [][]byte   // those of ring at the last save or use
 	savedText       string     // content of the copy at storedPath; empty: there is none
 	damaged         bool       // the copy cannot be used
 	keyFileOutdated bool       // the keys of the pool differ from key_file, and this was logged
@@ -62,6 +63,7 @@ func newKeyring(file, stateDir string, log zerolog.Logger) (*keyring, error) {
 			keys = newer
 		}
 	}
+	k.lastKeys = keys
 	if k.ring, err = memberlist.NewKeyring(keys, keys[0]); err != nil {
 		return nil, fmt.Errorf("cannot use gossip key %q: %w", file, err)
 	}
@@ -115,12 +117,13 @@ func (k *keyring) catchUp() error {
 
 // use replaces all keys. The first one encrypts.
 func (k *keyring) use(keys [][]byte) (err error) {
+	k.lastKeys = keys
 	for _, key := range keys {
 		err = errors.Join(err, k.ring.AddKey(key))
 	}
 	err = errors.Join(err, k.ring.UseKey(keys[0]))
 	for _, old := range slices.Clone(k.ring.GetKeys()) {
-		if !slices.ContainsFunc(keys, func(key []byte) bool { return bytes.Equal(key, old) }) {
+		if !hasKey(keys, old) {
 			err = errors.Join(err, k.ring.RemoveKey(old))
 		}
 	}
@@ -137,6 +140,7 @@ func (k *keyring) save() error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	keys := k.ring.GetKeys() // with the lock, or an earlier call could write last
+	k.noteRemovals(keys)
 	same := hashKeys(keys) == k.keyFileHash
 	text := ""
 	if !same {
@@ -171,6 +175,25 @@ func (k *keyring) save() error {
 	}
 	k.savedText = text
 	return nil
+}
+
+// noteRemovals lets a key_file count as read that was changed during a rotation, and has a key that is removed now. Otherwise
+// the next reload or start would bring this key back. A file with a key that the pool lacks still counts as newer.
+func (k *keyring) noteRemovals(keys [][]byte) {
+	before := k.lastKeys
+	k.lastKeys = slices.Clone(keys)
+	isUnknown := func(key []byte) bool { return !hasKey(before, key) }
+	isRemoved := func(key []byte) bool { return !hasKey(keys, key) }
+	if !slices.ContainsFunc(before, isRemoved) {
+		return
+	}
+	if inFile, _, err := ReadKeys(k.keyFile); err == nil && slices.ContainsFunc(inFile, isRemoved) && !slices.ContainsFunc(inFile, isUnknown) {
+		k.keyFileHash = hashKeys(inFile)
+	}
+}
+
+func hasKey(keys [][]byte, key []byte) bool {
+	return slices.ContainsFunc(keys, func(other []byte) bool { return bytes.Equal(other, key) })
 }
 
 // overwrite changes a file in place, which most full disks allow. The keys fit into the block that it has.
