@@ -410,3 +410,14 @@ func (s *statusList) RoundTrip(*http.Request) (*http.Response, error) {
 	s.next = s.next[1:]
 	return &http.Response{StatusCode: status, Body: http.NoBody}, nil
 }
+
+// TestListWithManyEndedProcesses: one more that has ended makes the table shorter while it is listed.
+func TestListWithManyEndedProcesses(t *testing.T) {
+	d := processOf(t, "", "true")
+	for i := range deadChildrenMax + 2 {
+		d.table.children = append(d.table.children, &child{Dead: i < deadChildrenMax})
+	}
+	if l, err := d.List(t.Context(), balancer.ClusterID{}); err != nil || len(l.Instances) > 0 {
+		t.Error(l, err)
+	}
+}

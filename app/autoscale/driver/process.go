@@ -377,7 +377,7 @@ func (d *processDriver) List(_ context.Context, key balancer.ClusterID) (Instanc
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	l := InstanceList{Complete: true, CompleteFor: []string{}} // complete only for orders of this load balancer
-	for _, c := range t.children {
+	for _, c := range slices.Clone(t.children) {               // checkAliveLocked can remove some
 		if c.Domain != key.Domain || c.SubDomain != key.SubDomain {
 			continue
 		}
