@@ -84,6 +84,7 @@ func (s *Scaler) addMembersLocked(c *cluster, now time.Time, n int, room *int) {
 			s.fleet.Drain(c.key, st.Member, false)
 			s.removeStopLocked(c, st)
 			s.recordDecisionLocked(c, newResult(decisionKeep, "keep %s", st.Member), "it is needed again", "", zerolog.InfoLevel)
+			s.publishStateLocked()
 			n--
 			free--
 		}

@@ -550,3 +550,19 @@ func TestScalerFailedStartKeepsMembers(t *testing.T) {
 		}
 	})
 }
+
+// TestKeptMemberSurvivesRestart: the next process must not stop a member that was needed again.
+func TestKeptMemberSurvivesRestart(t *testing.T) {
+	dir := t.TempDir()
+	inRig(t, func(r *rig) {
+		r.dir, r.members = dir, []MemberLoad{{ID: "a", State: "up", Sessions: 1}, {ID: "b", State: "up", Sessions: 1}}
+		r.run()
+		r.scale(new(1))
+		r.want(r.after(3500*time.Millisecond), "1 up, 1 draining")
+		r.scale(new(2))
+		r.want(r.after(time.Minute), "2 up, 0 draining")
+		r.end()
+		r.run()
+		r.want(r.after(1500*time.Millisecond), "2 up, 0 draining")
+	})
+}
