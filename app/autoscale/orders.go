@@ -257,15 +257,20 @@ func (s *Scaler) listInstancesLocked(c *cluster, now time.Time) {
 	}
 	c.listInProgress, c.nextListAt = true, now.Add(listEvery)
 	key, d := c.key, c.driver
+	confirmed := map[string]bool{}
+	for _, st := range c.saved.Starts {
+		confirmed[st.Order.ID] = st.Confirmed && !st.callInProgress
+	}
 	s.queueDriverCallLocked(c, func(ctx context.Context) {
 		listing, err := driver.InstanceList{}, driver.ErrUnconfirmed
-		defer func() { s.handleInstanceList(c, d, listing, err) }()
+		defer func() { s.handleInstanceList(c, d, confirmed, listing, err) }()
 		listing, err = d.List(ctx, key)
 	})
 }
 
-// handleInstanceList compares the instances of the driver with the open orders.
-func (s *Scaler) handleInstanceList(c *cluster, d driver.Driver, l driver.InstanceList, err error) {
+// handleInstanceList compares the instances of the driver with the open orders. confirmed has the starts that were
+// done when the list was asked for. It can lack instances of all others.
+func (s *Scaler) handleInstanceList(c *cluster, d driver.Driver, confirmed map[string]bool, l driver.InstanceList, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	c.listInProgress = false
@@ -291,7 +296,7 @@ func (s *Scaler) handleInstanceList(c *cluster, d driver.Driver, l driver.Instan
 		if n := running[st.Order.ID]; n > 0 {
 			st.Confirmed = true
 		}
-		if l.IsCompleteFor(st.Order.ID) && st.Confirmed && !st.callInProgress && running[st.Order.ID] < st.Order.Count {
+		if l.IsCompleteFor(st.Order.ID) && confirmed[st.Order.ID] && running[st.Order.ID] < st.Order.Count {
 			s.giveUpStartLocked(c, now, st, fmt.Sprintf("only %d of %d are still running", running[st.Order.ID], st.Order.Count))
 		}
 	}

@@ -566,3 +566,24 @@ func TestKeptMemberSurvivesRestart(t *testing.T) {
 		r.want(r.after(1500*time.Millisecond), "2 up, 0 draining")
 	})
 }
+
+// TestListOlderThanStart: a list says nothing about a start that the driver has confirmed while it was making the list.
+func TestListOlderThanStart(t *testing.T) {
+	inRig(t, func(r *rig) {
+		var running atomic.Pointer[[]driver.Instance]
+		running.Store(new([]driver.Instance))
+		r.boot = 20 * time.Second
+		r.start = func(ctx context.Context, o driver.Order) ([]string, error) {
+			time.Sleep(4 * time.Second)
+			running.Store(&[]driver.Instance{{Order: o.ID}})
+			return r.world.Start(ctx, o)
+		}
+		r.list = func() (driver.InstanceList, error) {
+			defer time.Sleep(3 * time.Second)
+			return driver.InstanceList{Complete: true, Instances: *running.Load()}, nil
+		}
+		r.run()
+		r.after(time.Minute)
+		r.want(fmt.Sprint(r.scaler.Counts().StartsFailed, " failed"), "0 failed")
+	})
+}
