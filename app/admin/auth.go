@@ -7,6 +7,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"slices"
 	"strings"
@@ -174,6 +175,30 @@ func (s *Server) storedToken(hash [sha256.Size]byte) (operator, bool) {
 func (s *Server) awaitsTokens(r *http.Request) bool {
 	secret, _ := bearerToken(r)
 	return strings.HasPrefix(secret, order.TokenPrefix) && s.deps.Orders.Store.Waiting()
+}
+
+// stillCounts reports whether the proof of an accepted request would be accepted now.
+func (s *Server) stillCounts(r *http.Request) bool {
+	who, known := s.identify(r)
+	return known && who.allows(s.routeOf(r))
+}
+
+// provenBody is the body of an operator's request. It fails when the proof has ended, because a client can hold it back until
+// after a revocation.
+type provenBody struct {
+	io.ReadCloser
+	s *Server
+	r *http.Request
+}
+
+var errProofEnded = errors.New("the token, login or certificate of this request has ended meanwhile")
+
+func (b provenBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	if !b.s.stillCounts(b.r) {
+		return 0, errProofEnded
+	}
+	return n, err
 }
 
 type operatorKey struct{}

@@ -70,8 +70,7 @@ func (s *Server) mayStream(r *http.Request) bool {
 	if state, _ := s.deps.State(); state == Draining && isOnHost(r) {
 		return false
 	}
-	who, known := s.identify(r)
-	return !isOperator(r) || known && who.allows(s.routeOf(r))
+	return !isOperator(r) || s.stillCounts(r)
 }
 
 // streamEvents sends events until the client leaves, its token or login ends, or the server stops.

@@ -352,6 +352,8 @@ func decodeBody(w http.ResponseWriter, r *http.Request, into any) bool {
 	switch {
 	case errors.As(err, &large):
 		respondError(w, http.StatusRequestEntityTooLarge, "the body is too large")
+	case errors.Is(err, errProofEnded):
+		respondFailure(w, http.StatusUnauthorized, err)
 	case err != nil:
 		respondFailure(w, http.StatusBadRequest, &order.FieldError{Field: wrongField(err), Err: fmt.Errorf("the body is not the expected JSON: %w", err)})
 	}

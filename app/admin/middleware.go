@@ -64,6 +64,7 @@ func (s *Server) protect(next http.Handler) http.Handler {
 		}
 		if isOperator(r) {
 			trustConn(r)
+			r.Body = provenBody{r.Body, s, r}
 			if takesLong(r.URL.Path) {
 				http.NewResponseController(w).SetWriteDeadline(time.Now().Add(LongRequestTimeout)) // without it, the usual limit stays
 			}

@@ -1,0 +1,45 @@
+package admin
+
+import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"testing/synctest"
+)
+
+// heldBack sends a request to admin.host, without its body. finish sends that, and returns the response.
+func (f *fixture) heldBack(token, path string) (finish func(body string) *httptest.ResponseRecorder) {
+	r, done := bearing(token, stranger(http.MethodPost, path)), make(chan *httptest.ResponseRecorder)
+	in, out := io.Pipe()
+	r.Body, r.ContentLength = in, -1
+	go func() { done <- f.onHost(r) }()
+	synctest.Wait()
+	return func(body string) *httptest.ResponseRecorder {
+		io.Copy(out, strings.NewReader(body))
+		out.Close()
+		return <-done
+	}
+}
+
+// TestRevocationEndsSlowRequests: a client can take its time with a body, and write it after the revocation of its token.
+func TestRevocationEndsSlowRequests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newFixture(t, Config{})
+		f := func(path, body string, isRevoked bool, status int) {
+			t.Helper()
+			finish := s.heldBack(s.token(t, "ann", "all"), path)
+			if isRevoked {
+				s.do(request("DELETE", "/api/v1/tokens/ann"))
+			}
+			if w := finish(body); w.Code != status {
+				t.Errorf("%s: %d, want %d: %s", path, w.Code, status, w.Body)
+			}
+		}
+		f("/api/v1/tokens", `{"name": "next", "scope": "all"}`, true, 401)
+		f("/api/v1/tokens?name=third&scope=all", "", true, 401)
+		f("/api/v1/log-level", `{"level": "error"}`, true, 401)
+		f("/api/v1/tokens", `{"name": "bob", "scope": "all"}`, false, 201)
+	})
+}
