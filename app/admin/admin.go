@@ -178,6 +178,7 @@ type Server struct {
 	allowedHost   string // accepted in the Host header, in addition to loopback names
 	stats         stats
 	operatorQuota quota
+	socketQuota   quota // so that the holder of a token cannot prevent its revocation
 	publicQuota   quota // of all others together, so that they cannot keep operators out
 	// For the routes of sign-up code: of tokens with the scope "tenants", of other tokens, and of the admin socket. So an
 	// operator can suspend a tenant while an application floods.
@@ -227,8 +228,8 @@ func New(cfg Config, src Dependencies, log zerolog.Logger) (*Server, error) {
 	}
 	s := &Server{cfg: cfg, deps: src, log: log, inherited: func(string) net.Listener { return nil }, allowedHost: host,
 		operatorQuota: newQuota(readsPerSecond, changesPerSecond), publicQuota: newQuota(readsPerSecond, 0), hostFailureLimiter: newRateLimiter(authFailuresPerSecond),
-		tenantReaders:      tenantReaders{together: quota{reads: newRateLimiter(readsPerSecond), requestSlots: make(chan struct{}, 2*oneTenantSlotsMax)}, byID: map[tenant.ID]*tenantReader{}},
-		authFailureLimiter: newRateLimiter(authFailuresPerSecond), logLimiter: newRateLimiter(1), suggestions: newRateLimiter(1),
+		tenantReaders: tenantReaders{together: quota{reads: newRateLimiter(readsPerSecond), requestSlots: make(chan struct{}, 2*oneTenantSlotsMax)}, byID: map[tenant.ID]*tenantReader{}},
+		socketQuota:   newQuota(readsPerSecond, changesPerSecond), authFailureLimiter: newRateLimiter(authFailuresPerSecond), logLimiter: newRateLimiter(1), suggestions: newRateLimiter(1),
 		strangerRequests: newRateLimiter(strangerRequestsPerSecond), publicCPU: newRateLimiter(publicCPUShare),
 		strangers: connlimit.New(connlimit.PortMax(), 0), stopping: make(chan struct{}),
 		loginLinks: issuedSecrets{age: loginLinkAge, max: loginLinksMax}, browserLogins: issuedSecrets{age: loginAge, max: loginsMax}}

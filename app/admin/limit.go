@@ -65,6 +65,8 @@ func (s *Server) quotaOf(r *http.Request) *quota {
 		return &s.tenantReaders.of(&who).quota
 	case who.scope == order.ScopeTenants:
 		return &s.signUpQuotas[0]
+	case who.onSocket && !s.routeOf(r).forTenants:
+		return &s.socketQuota
 	case !s.routeOf(r).forTenants:
 		return &s.operatorQuota
 	case who.onSocket:

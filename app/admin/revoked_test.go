@@ -43,3 +43,17 @@ func TestRevocationEndsSlowRequests(t *testing.T) {
 		f("/api/v1/tokens", `{"name": "bob", "scope": "all"}`, false, 201)
 	})
 }
+
+// TestTokenCannotPreventItsRevocation: slow bodies keep all places of the tokens.
+func TestTokenCannotPreventItsRevocation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newFixture(t, Config{})
+		token := s.token(t, "ann", "read")
+		for range requestSlotsMax {
+			defer s.heldBack(token, explainPath)("")
+		}
+		if w := s.do(request("DELETE", "/api/v1/tokens/ann")); w.Code != 200 {
+			t.Errorf("%d %s", w.Code, w.Body)
+		}
+	})
+}
