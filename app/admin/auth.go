@@ -147,7 +147,7 @@ func ParseTokens(text string) ([]operator, error) {
 // identify returns the operator who sent a request, false if there is no proof.
 // This is the only place that knows how operators prove who they are.
 func (s *Server) identify(r *http.Request) (operator, bool) {
-	if who, ok := socketUser(r); ok {
+	if who, ok := s.auth.Load().socketUser(r); ok {
 		return who, true
 	}
 	if who, ok := s.auth.Load().identify(r); ok {

@@ -255,7 +255,7 @@ func (s *Server) logout(w http.ResponseWriter, r *http.Request) {
 // createLoginLink puts the secret into the fragment of the URL. Browsers do not
 // send that part, so it is in no log and in no Referer header.
 func (s *Server) createLoginLink(w http.ResponseWriter, r *http.Request) {
-	who, ok := socketUser(r)
+	who, ok := s.auth.Load().socketUser(r)
 	address := s.Address()
 	switch {
 	case !ok:

@@ -52,6 +52,8 @@ func (s *Server) protect(next http.Handler) http.Handler {
 		who, known := s.identify(r)
 		if known {
 			r = r.WithContext(context.WithValue(r.Context(), operatorKey{}, who))
+		} else if isOnSocket(r) { // the kernel decides about its next connection
+			h.Set("Connection", "close")
 		} else {
 			s.paceStranger(r)
 		}
@@ -191,7 +193,7 @@ func (s *Server) requireOperator(r *http.Request, now time.Time) (status int, wh
 
 // origin returns where a request comes from, for logs.
 func origin(r *http.Request) string {
-	if _, ok := socketUser(r); ok {
+	if isOnSocket(r) {
 		return "admin socket"
 	}
 	return r.RemoteAddr

@@ -4,6 +4,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -56,4 +57,28 @@ func TestTokenCannotPreventItsRevocation(t *testing.T) {
 			t.Errorf("%d %s", w.Code, w.Body)
 		}
 	})
+}
+
+// TestFormerGroupLosesItsConnections: a connection on the socket can stay open for any time.
+func TestFormerGroupLosesItsConnections(t *testing.T) {
+	s := newFixture(t, Config{SocketGroup: "4242"})
+	f := func(group string, uid, status int) {
+		t.Helper()
+		commit, err := s.Prepare(Config{SocketGroup: group})
+		if err != nil {
+			t.Fatal(err)
+		}
+		commit()
+		r := stranger("POST", "/api/v1/reload")
+		w := s.do(r.WithContext(withConn(r.Context(), &operatorConn{uid: uid, group: 4242})))
+		if w.Code != status || (w.Header().Get("Connection") == "close") != (status == 401) {
+			t.Errorf("with the group %q, user %d gets %d, %v", group, uid, w.Code, w.Header())
+		}
+	}
+	own := os.Geteuid()
+	f("4242", own+1, 200)
+	f("4243", own+1, 401)
+	f("", own+1, 401)
+	f("", own, 200)
+	f("", 0, 200)
 }

@@ -107,6 +107,7 @@ func (a *auth) setSocketMode(path string) error {
 	mode := fs.FileMode(0o600)
 	if a.socketGroup >= 0 {
 		if err := os.Chown(path, -1, a.socketGroup); err != nil {
+			os.Chmod(path, mode) // the group before must not keep it
 			return fmt.Errorf("cannot give the admin socket to admin.group; Jetway must run as root or as a member of the group: %w", err)
 		}
 		mode = 0o660
@@ -299,7 +300,7 @@ func (s *Server) serveSocket(ctx context.Context) {
 	tick := time.NewTicker(socketCheckInterval)
 	defer tick.Stop()
 	for l := s.socket.Load(); l != nil; l = s.socket.Load() {
-		go s.http.Serve(&operatorListener{Listener: l.Listener, refused: &s.stats.connectionsRefused}) // ends when l is closed
+		go s.http.Serve(&operatorListener{Listener: l.Listener, refused: &s.stats.connectionsRefused, auth: &s.auth}) // ends when l is closed
 		for exists := true; exists; {
 			select {
 			case <-ctx.Done():

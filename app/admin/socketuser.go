@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"os"
 	"os/user"
 	"strconv"
 	"sync"
@@ -19,6 +20,7 @@ type operatorListener struct {
 	net.Listener
 	open    atomic.Int64
 	refused *atomic.Uint64
+	auth    *atomic.Pointer[auth]
 }
 
 // operatorConnsMax is the largest number of connections on the admin socket.
@@ -28,6 +30,7 @@ const operatorConnsMax = 128
 type operatorConn struct {
 	net.Conn
 	uid   int    // of the client; -1: unknown
+	group int    // admin.group when it was accepted
 	leave func() // frees the place of the connection; once
 }
 
@@ -43,7 +46,7 @@ func (l *operatorListener) Accept() (net.Conn, error) {
 			return nil, err
 		}
 		if l.open.Add(1) <= operatorConnsMax {
-			return &operatorConn{c, clientUID(c), sync.OnceFunc(func() { l.open.Add(-1) })}, nil
+			return &operatorConn{c, clientUID(c), l.auth.Load().socketGroup, sync.OnceFunc(func() { l.open.Add(-1) })}, nil
 		}
 		l.open.Add(-1)
 		l.refused.Add(1)
@@ -51,10 +54,16 @@ func (l *operatorListener) Accept() (net.Conn, error) {
 	}
 }
 
-// socketUser returns the user who sent a request on the admin socket.
-func socketUser(r *http.Request) (operator, bool) {
+func isOnSocket(r *http.Request) bool {
+	_, ok := r.Context().Value(connKey{}).(*operatorConn)
+	return ok
+}
+
+// socketUser returns the operator who sent a request on the admin socket. The kernel checks only new connections, so one that a
+// group has let in counts no longer than that group.
+func (a *auth) socketUser(r *http.Request) (operator, bool) {
 	c, ok := r.Context().Value(connKey{}).(*operatorConn)
-	if !ok {
+	if !ok || c.group >= 0 && c.group != a.socketGroup && c.uid != 0 && c.uid != os.Geteuid() {
 		return operator{}, false
 	}
 	return operator{uid: c.uid, onSocket: true, scope: order.ScopeAll}, true

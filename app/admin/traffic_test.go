@@ -78,7 +78,7 @@ func TestPageState(t *testing.T) {
 	})
 }
 
-func isOperatorRequest(r *http.Request) bool { _, ok := socketUser(r); return ok }
+func isOperatorRequest(r *http.Request) bool { return isOnSocket(r) }
 
 func TestTrafficHasNoNull(t *testing.T) {
 	s := newFixture(t, Config{})
