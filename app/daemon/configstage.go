@@ -35,6 +35,7 @@ type stagedConfig struct {
 	writtenAt int64                    // likewise, see tenantDirectory
 	hash      string                   // likewise
 	edits     map[string]order.Edits   // of the files that it replaces, by path
+	notInUse  error                    // why the files before the commit were not in use; nil: they were
 	expires   time.Time
 }
 
@@ -279,6 +280,7 @@ func (r *reloader) commitConfig(o admin.ApplyStepRequest) (admin.PreparedConfig,
 	if err = cmp.Or(r.checkNoUpgrade(), err); err != nil {
 		return p, err
 	}
+	st.notInUse = r.catchUpLocked()
 	st.leftKeys, st.writtenAt, st.hash = r.tenants.revoked.Left(), r.tenants.current().writtenAt, r.tenants.current().hash
 	if err := st.write(at, !r.isAnybodyAway()); err != nil { // one that is away could come back, and apply its own files
 		return p, err
@@ -307,6 +309,9 @@ func (r *reloader) rollbackConfig(id string) error {
 		return err
 	}
 	defer func() { r.committed = nil }()
+	if err := r.checkRollbackLocked(); err != nil {
+		return err
+	}
 	if err := st.restore(); err != nil {
 		return err
 	}
@@ -316,6 +321,17 @@ func (r *reloader) rollbackConfig(id string) error {
 	if r.tenants.current().hash == st.hash { // no tenant has left or come
 		r.tenants.revoked.RestoreLeft(st.leftKeys)
 		r.tenants.noteLeftKeys(r.current.Load(), nil, r.tenants.current().list)
+	}
+	return nil
+}
+
+// checkRollbackLocked refuses a rollback that would load a file which is refused or held back, because it skips these checks.
+func (r *reloader) checkRollbackLocked() error {
+	if _, err := r.committed.written(); err != nil {
+		return err
+	}
+	if err := cmp.Or(r.committed.notInUse, r.catchUpLocked()); err != nil {
+		return fmt.Errorf("a rollback would load files that this load balancer has not accepted; apply the files that you want: %w", err)
 	}
 	return nil
 }

@@ -54,6 +54,10 @@ func (k *orderKeeper) refresh(ctx context.Context, name string, q *orders.Questi
 func (r *reloader) catchUp() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	return r.catchUpLocked()
+}
+
+func (r *reloader) catchUpLocked() error {
 	if r.files.Changed(append(r.current.Load().AllFiles(), r.refusedFiles...)) {
 		r.reloadLocked(admin.Requester{}, causeFileChanged) // lastResult has the error
 	}

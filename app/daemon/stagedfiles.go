@@ -112,17 +112,25 @@ func (s *stagedConfig) restore() error {
 	return s.restoreLocked()
 }
 
-func (s *stagedConfig) restoreLocked() error {
-	var written []stagedFile
+// written returns the files that a rollback must bring back, or why it would undo a later change.
+func (s *stagedConfig) written() (written []stagedFile, err error) {
 	for _, f := range s.files {
 		switch isWritten, isEdited, err := f.look(); {
 		case err != nil:
-			return err
+			return nil, err
 		case isWritten:
 			written = append(written, f)
 		case isEdited && f.changes():
-			return fmt.Errorf("%s has changed again, and a rollback would undo that; apply the files that you want", f.path)
+			return nil, fmt.Errorf("%s has changed again, and a rollback would undo that; apply the files that you want", f.path)
 		}
+	}
+	return written, nil
+}
+
+func (s *stagedConfig) restoreLocked() error {
+	written, err := s.written()
+	if err != nil {
+		return err
 	}
 	var errs []error
 	for _, f := range written {

@@ -13,6 +13,7 @@ import (
 	"jetway/app/admin"
 	"jetway/app/order"
 	"jetway/internal/files"
+	"jetway/test/harness"
 )
 
 // TestApplyKeepsLaterChanges: neither a commit nor a rollback undoes what has been written since the step before.
@@ -97,5 +98,39 @@ func TestLateRollback(t *testing.T) {
 	r.committed.expires = r.committed.expires.Add(-2 * time.Minute)
 	if err := errors.Join(r.rollbackConfig(prepare().ID), r.rollbackConfig(p.ID)); err != nil || configVersion(r.current.Load()) != p.CurrentVersion {
 		t.Errorf("not rolled back: %v", err)
+	}
+}
+
+// TestRollbackLoadsNoRefusedFile: a rollback skips the checks of a reload, so it may bring back only what was in use.
+func TestRollbackLoadsNoRefusedFile(t *testing.T) {
+	harness.Thorough(t)
+	f := func(before, applied, after string, wasSeen bool) {
+		t.Helper()
+		r := newReloadFixture(t)
+		write := func(tenants string) {
+			if tenants == "" {
+				return
+			}
+			if r.write("tenants.csv", tenants); wasSeen && r.reload(causeFileChanged) == nil {
+				t.Fatal("the file is not refused")
+			}
+		}
+		write(before)
+		p, err := r.prepareConfig(admin.ConfigFile{Text: reloadConf + "# new\n", TenantsText: applied})
+		if err == nil {
+			_, err = r.commitConfig(admin.ApplyStepRequest{ID: p.ID})
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		write(after)
+		err = r.rollbackConfig(p.ID)
+		if acme, _ := r.tenants.current().list.Lookup([]byte("acme.com"), 0); acme.ID != 7 || !strings.Contains(fmt.Sprint(err), "lost 1 of 1 tenants") {
+			t.Errorf("after the rollback, the tenant has the ID %d: %v", acme.ID, err)
+		}
+	}
+	for _, wasSeen := range []bool{true, false} {
+		f("other.com,8\n", "acme.com,7\n", "", wasSeen)
+		f("", "", "other.com,8\n", wasSeen)
 	}
 }
