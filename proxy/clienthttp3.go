@@ -22,7 +22,7 @@ const (
 	uncheckedMax = 32
 	// Jetway cannot close a connection during its handshake. So they get only handshakesPercent of the memory.
 	handshakesPercent = 10
-	// quicPollMax is how often Jetway at least looks at a connection with requests, because nothing says that data has arrived.
+	// quicPollMax is how often Jetway at least looks at a connection with requests, because only much data wakes it.
 	quicPollMin, quicPollMax = 250 * time.Millisecond, 2 * time.Second
 )
 

@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -64,6 +65,30 @@ func TestHTTP3ToHTTP2(t *testing.T) {
 	if got := fmt.Sprint(r.Fields); r.Status != 200 || !strings.Contains(got, "{grpc-status ") || strings.Contains(got, "content-length") {
 		t.Errorf("an unknown host: %+v", r)
 	}
+}
+
+// TestHTTP3Memory: what a client sends counts with its real memory while it is unread, also without a request.
+func TestHTTP3Memory(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	s := start(t, plan{http3: true, services: "app: {hosts: [app.test], domains: {web: {}}}", app: func(_ http.ResponseWriter, r *http.Request) { io.Copy(io.Discard, r.Body) }})
+	for _, host := range []string{"app.test", "other.test", "other.test", "other.test"} { // Jetway reads only the first body
+		must(s.quic.Ask(harness.HTTP3Head("POST", host, "/"), harness.HTTP3Frame(0, strings.Repeat("x", 300<<10))))
+	}
+	harness.Eventually(t, "uploads that have ended count no more", func() bool {
+		s.ask("GET /")
+		return s.ClientMemory() < 200<<10
+	})
+	const pieces = 400
+	unread := must(s.quic.OpenUniStream())
+	for range pieces {
+		before := s.quic.ConnectionStats().PacketsSent
+		unread.Write([]byte(strings.Repeat("\x02", 128))) // the first byte makes it the stream of a table for fields
+		for s.quic.ConnectionStats().PacketsSent == before && s.quic.Context().Err() == nil {
+			runtime.Gosched()
+		}
+	}
+	harness.Eventually(t, "each piece counts with its buffer", func() bool { return s.ClientMemory() > pieces*1000 })
 }
 
 // TestUDPBufferWarning: the status says if the kernel buffers too little.

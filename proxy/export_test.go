@@ -34,3 +34,6 @@ func (s *Server) FillMemory() { s.memory.full.Store(true) }
 
 // Refreshes returns how many requests run in the background.
 func (s *Server) Refreshes() int { return int(s.refreshes.Load()) }
+
+// ClientMemory returns the estimate for all client connections and requests.
+func (s *Server) ClientMemory() int64 { return s.clientMemory() }

@@ -30,15 +30,14 @@ type Conn struct {
 	closed      atomic.Bool
 	closing     chan struct{} // Close closes it
 	flooded     atomic.Bool
-	consumed    atomic.Int64 // bytes of streams that Jetway has read and no longer keeps
+	arrived     arrived
 	tasks       sync.WaitGroup
 
 	// Only the owner uses these.
-	control  *quic.SendStream
-	timer    *time.Timer // calls wake
-	wakesAt  time.Time
-	overhead int64 // what has arrived and is neither consumed nor unread
-	ending   ending
+	control *quic.SendStream
+	timer   *time.Timer // calls wake
+	wakesAt time.Time
+	ending  ending
 
 	mu           sync.Mutex      // guards all below
 	awake        context.Context // wake ends it; nil: Accept has not waited yet
@@ -55,8 +54,10 @@ type Conn struct {
 }
 
 func newConn(ctx context.Context, p *Port, remote net.Addr) *Conn {
-	return &Conn{port: p, config: p.owner.Config(), ctx: ctx, firstRemote: remote, established: make(chan *quic.Conn, 1), closing: make(chan struct{}),
+	c := &Conn{port: p, config: p.owner.Config(), ctx: ctx, firstRemote: remote, established: make(chan *quic.Conn, 1), closing: make(chan struct{}),
 		streams: map[*Stream]struct{}{}}
+	c.arrived = arrived{wake: c.wake, streamsMax: int64(c.config.Streams), streams: map[quic.StreamID]*pieces{}}
+	return c
 }
 
 // Port returns the port of the connection.
@@ -97,13 +98,15 @@ func (c *Conn) Accept(by time.Time, serve func(*Stream)) (*Stream, error) {
 		return nil, nil
 	case err != nil:
 		return nil, err
-	case c.ending.rejects():
+	}
+	waiting := c.arrived.accept(q.StreamID())
+	if c.ending.rejects() {
 		q.CancelRead(quic.StreamErrorCode(requestRejected))
 		q.CancelWrite(quic.StreamErrorCode(requestRejected))
-		q.ReleaseStreamCredit()
+		c.release(q)
 		return nil, nil
 	}
-	s := newStream(c, q, serve)
+	s := newStream(c, q, waiting, serve)
 	c.tasks.Add(1)
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -140,6 +143,12 @@ func (c *Conn) wake() {
 	}
 }
 
+// release lets the client begin another request in place of one that is not read any more.
+func (c *Conn) release(q *quic.Stream) {
+	c.arrived.end(q.StreamID())
+	q.ReleaseStreamCredit()
+}
+
 // remove forgets a stream whose request has ended.
 func (c *Conn) remove(s *Stream) {
 	now := time.Now()
@@ -171,28 +180,21 @@ func (c *Conn) countEmptyFrame() error {
 // Flooded reports whether the connection has ended because it had too many frames that carry nothing.
 func (c *Conn) Flooded() bool { return c.flooded.Load() }
 
-const (
-	packetOverhead = 64       // bytes of a packet that belong to no stream
-	streamMemory   = 12 << 10 // a stream in quic-go, its buffer, and its goroutine
-)
+// streamMemory is that of a stream in quic-go, its buffer, and its goroutine.
+const streamMemory = 12 << 10
 
-// State returns the state. Its Unread is an estimate, and has the memory of the streams, too. It is never
+// State returns the state. Its Unread is an estimate of memory, also of that of the streams. It is never
 // Incomplete, because each stream has its own limit for this. Only the owner may call it.
 func (c *Conn) State() http2.State {
-	stats, consumed := c.quic.Load().ConnectionStats(), c.consumed.Load()
-	unread := int64(stats.BytesReceived) - packetOverhead*int64(stats.PacketsReceived) - consumed - c.overhead
+	unread, consumed := c.arrived.report()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	running := int64(len(c.streams))
-	if running == 0 || unread < 0 {
-		c.overhead, unread = c.overhead+unread, 0
-	}
 	if unread <= streamWindow/2 {
 		c.crowdedSince = 0
 	} else if c.crowdedSince == 0 || consumed-c.crowdedAt > streamWindow/2 {
 		c.crowdedSince, c.crowdedAt = time.Now().UnixNano(), consumed
 	}
-	return http2.State{Running: len(c.streams), Total: c.total, EndedAt: c.lastEnded, Unread: min(unread, running*windowMax, windowsMax) + running*streamMemory}
+	return http2.State{Running: len(c.streams), Total: c.total, EndedAt: c.lastEnded, Unread: unread + int64(len(c.streams))*streamMemory}
 }
 
 // WaitingForClientSince is like that of http2.Conn.

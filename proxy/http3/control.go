@@ -75,7 +75,7 @@ func (c *Conn) acceptOtherStreams(q *quic.Conn) {
 			return
 		}
 		go func() {
-			in := quicvarint.NewReader(s)
+			in := quicvarint.NewReader(consumer{s, &c.arrived, c.arrived.accept(s.StreamID())})
 			switch kind, err := quicvarint.Read(in); {
 			case err != nil, kind == encoderStream, kind == decoderStream: // the last two must stay open
 			case kind == pushStream:

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/quic-go/quic-go"
+	"github.com/quic-go/quic-go/qlogwriter"
 )
 
 // Owner decides about the new connections of a Port. Its methods must not block.
@@ -114,7 +115,11 @@ func (p *Port) quicFor(*quic.ClientInfo) (*quic.Config, error) {
 	return &quic.Config{HandshakeIdleTimeout: cfg.HeaderTimeout / 2, MaxIdleTimeout: silenceMax, KeepAlivePeriod: probeAfter, InitialPacketSize: firstPacketBytes,
 		MaxIncomingStreams: int64(cfg.Streams), MaxIncomingUniStreams: otherStreams, RequireStreamCreditRelease: true,
 		InitialStreamReceiveWindow: streamWindow, MaxStreamReceiveWindow: windowMax,
-		InitialConnectionReceiveWindow: min(uint64(cfg.Streams+otherStreams)*streamWindow, windowsMax), MaxConnectionReceiveWindow: windowsMax}, nil
+		InitialConnectionReceiveWindow: min(uint64(cfg.Streams+otherStreams)*streamWindow, windowsMax), MaxConnectionReceiveWindow: windowsMax, Tracer: traceFor}, nil
+}
+
+func traceFor(ctx context.Context, _ bool, _ quic.ConnectionID) qlogwriter.Trace {
+	return &connOf(ctx).arrived
 }
 
 func (p *Port) admit(ctx context.Context, client *quic.ClientInfo) (context.Context, error) {

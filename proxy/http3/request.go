@@ -98,7 +98,7 @@ func (s *Stream) readFields(isTrailers bool) (valid bool, err error) {
 func (s *Stream) take(n int64) []byte {
 	b := s.in[:n]
 	s.in, s.left = s.in[n:], s.left-n
-	s.conn.consumed.Add(n)
+	s.conn.arrived.consume(s.pieces, n)
 	return b
 }
 
@@ -230,7 +230,7 @@ func (s *Stream) step(b []byte, mayWait bool) (n int, err error) {
 	default:
 		n, err = s.receive(b[:min(s.left, int64(len(b)))])
 		s.left -= int64(n)
-		s.conn.consumed.Add(int64(n))
+		s.conn.arrived.consume(s.pieces, int64(n))
 	}
 	if s.inFrame = s.left > 0; !s.inFrame && s.chunked {
 		s.text = append(s.line[:0], "\r\n"...)

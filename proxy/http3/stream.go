@@ -26,6 +26,7 @@ type Stream struct {
 
 	conn     *Conn
 	quic     *quic.Stream
+	pieces   *pieces
 	serve    func(*Stream)
 	began    time.Time
 	method   string
@@ -71,8 +72,8 @@ type scratch struct {
 	out    [2 << 10]byte // a write that fits needs only one call of quic-go
 }
 
-func newStream(c *Conn, q *quic.Stream, serve func(*Stream)) *Stream {
-	s := &Stream{conn: c, quic: q, serve: serve, began: time.Now()}
+func newStream(c *Conn, q *quic.Stream, p *pieces, serve func(*Stream)) *Stream {
+	s := &Stream{conn: c, quic: q, pieces: p, serve: serve, began: time.Now()}
 	s.WaitingForClientSince.Store(s.began.UnixNano())
 	return s
 }
@@ -84,7 +85,7 @@ func (s *Stream) Serve() {
 		s.scratch = new(scratch)
 	}
 	defer s.conn.remove(s)
-	defer s.quic.ReleaseStreamCredit()
+	defer s.conn.release(s.quic)
 	defer s.Close()
 	if s.readHead() == nil {
 		s.serve(s)
