@@ -232,7 +232,10 @@ func (b *Book) Review(d Directory) {
 		case b.isForeign(r.Key) && is.IsGone && f.Outcome == tenant.Unknown:
 			b.formerNames.Take(store.Here, (&Record{}).stored(r.Key))
 		case b.isForeign(r.Key):
-			b.copyInTime(r, idOf)
+			if f.Identity() != 0 && b.isOfEarlierTenant(r.Key, is, f.Identity()) { // its own site may never say so
+				b.noteSuccessor(r)
+			}
+			b.copyInTime(b.table.Get(r.Key), idOf)
 		case is.ID > 0 && b.twinOf(r.Key, is.ID).Key != "":
 			twin := b.twinOf(r.Key, is.ID)
 			both, own := Orders(twin.Value).Decode().Merged(Orders(r.Value).Decode()), Orders(r.Value).Decode()
@@ -260,9 +263,7 @@ func (b *Book) Review(d Directory) {
 		switch {
 		case f.Identity() == 0 || is.HasSuccessor:
 		case is.IsGone:
-			next := Orders(r.Value).Decode()
-			next.HasSuccessor = true
-			b.table.Take(store.Here, next.stored(r.Key))
+			b.noteSuccessor(r)
 		case !Orders(r.Value).InEffect():
 		case b.Of([]byte(name), f.Identity()).InEffect():
 			doubts[name] = fmt.Sprintf("tenant %s no longer has the ID %d, but its orders still hold; if it is the same tenant, run \"jetway tenants orders keep %[1]s\", "+
@@ -273,6 +274,13 @@ func (b *Book) Review(d Directory) {
 	defer b.mu.Unlock()
 	if d.Only == "" {
 		b.doubts = doubts
+	}
+}
+
+func (b *Book) noteSuccessor(r store.Record) {
+	if next := Orders(r.Value).Decode(); !next.HasSuccessor {
+		next.HasSuccessor = true
+		b.table.Take(store.Here, next.stored(r.Key))
 	}
 }
 

@@ -282,6 +282,18 @@ func TestNewSiteAndNamesake(t *testing.T) {
 	}
 }
 
+// TestNewSiteMeetsOneWithoutRecord: that one has seen the tenant gone, and is the first to tell of its successor.
+func TestNewSiteMeetsOneWithoutRecord(t *testing.T) {
+	a, b, c := newPlace("bolt=1"), newPlace("core=3"), newPlace("bolt=7")
+	a.order("bolt", 10, tenant.Suspended)
+	a.use("core=3")
+	meet(a, b, false)
+	b.use("bolt=2")
+	meet(b, c, false)
+	b.expect(t, "bolt=active")
+	c.expect(t, "bolt=active")
+}
+
 // TestRenameWhileWaiting: what has come from another site during the start follows a rename.
 func TestRenameWhileWaiting(t *testing.T) {
 	s := store.New(store.Options{HasOthers: true})
