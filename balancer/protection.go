@@ -136,12 +136,12 @@ func (h *Host) clustersIn(domain string) []*Cluster {
 	return slices.DeleteFunc(slices.Clone(h.clusters), func(c *Cluster) bool { return c.Config.Key.Domain != domain })
 }
 
-// logins returns the keys of the filters that ask the clients of a cluster who they are.
-func (c *ClusterConfig) logins() []string {
-	if f, ok := c.Filters.(interface{ Logins() []string }); ok {
-		return f.Logins()
-	}
-	return nil
+// guardFilters is what Filters say about the paths at which they keep clients out.
+type guardFilters interface {
+	// HasGuard reports whether they have a login or a refusal, apart from those of rules.
+	HasGuard() bool
+	// RuleGuards returns a function that reports whether a rule for a path, as it was sent, keeps clients out; nil: no rule does.
+	RuleGuards() func(path []byte) bool
 }
 
 func (c *ClusterConfig) guards() []Guard {

@@ -56,8 +56,9 @@ type Host struct {
 	tenantRanges  []tenant.IDRange // tenant ranges, sorted, without overlap
 	rangeClusters []*Cluster       // cluster of each span
 	anyTenant     *Cluster
-	restricted    bool // at least one cluster has listeners or allow_from
-	hasLogin      bool // at least one cluster asks who the client is
+	restricted    bool                   // at least one cluster has listeners or allow_from
+	hasGuard      bool                   // at least one cluster asks who the client is, or refuses all
+	ruleGuards    func(path []byte) bool // whether a rule can keep clients out there; nil: none can
 	identify      *tenant.Identifier
 	byDomain      map[string]*Cluster // the first one of each
 	listed        listedTenants
@@ -377,10 +378,11 @@ func (t *Table) host(name, path []byte) *Host {
 
 // hostFor finds the pattern with this name, or with the part after its "*", that has the longest
 // path above the one of the request. Some members ignore the case of letters, so it does not matter
-// for a restricted path.
+// for a path that keeps clients out.
 func (t *Table) hostFor(name, path []byte) *Host {
 	for _, h := range t.folders[string(name)] {
-		if path == nil || tenant.IsBelow(path, h.folder, h.restricted || h.hasLogin) {
+		if path == nil || tenant.IsBelow(path, h.folder, h.restricted || h.hasGuard) ||
+			h.ruleGuards != nil && tenant.IsBelow(path, h.folder, true) && h.ruleGuards(path) {
 			return h
 		}
 	}
@@ -493,7 +495,10 @@ func (t *Table) addHost(pattern string, c *Cluster) {
 		h.RedirectPort = 0
 	}
 	h.clusters = append(h.clusters, c)
-	h.restricted, h.hasLogin = h.restricted || c.IsRestricted(), h.hasLogin || c.Config.logins() != nil
+	h.restricted = h.restricted || c.IsRestricted()
+	if f, ok := c.Config.Filters.(guardFilters); ok {
+		h.hasGuard, h.ruleGuards = h.hasGuard || f.HasGuard(), f.RuleGuards() // all clusters have the same rules
+	}
 	h.byDomain[c.Config.Key.Domain] = cmp.Or(h.byDomain[c.Config.Key.Domain], c)
 	if c.Config.TenantRanges.HasWildcard() {
 		h.anyTenant = c

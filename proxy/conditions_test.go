@@ -99,3 +99,11 @@ func TestRuleReadsHostOfProxy(t *testing.T) {
 	s := start(t, plan{balancer: "trusted_proxies: [127.0.0.1],", services: `app: {hosts: [app.test], domains: {web: {}}, rules: [{headers: {X-Forwarded-Host: admin.test}, respond: 403}]}`})
 	s.wantStatuses(map[string]string{"/\nX-Forwarded-Host: admin.test:443": "403", "/\nX-Forwarded-Host: Admin.test.": "403", "/\nX-Forwarded-Host: admin.test.a": "200"})
 }
+
+// TestPatternWithGuardIgnoresCase: in another case, the path would go to the wider pattern, whose members can ignore that.
+func TestPatternWithGuardIgnoresCase(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}}, closed: {hosts: [app.test/internal], respond: 403}, fixed: {hosts: [app.test/ping], respond: {status: 202}},
+  api: {hosts: [app.test/api], domains: [app], rules: [{path_prefix: /api/admin, basic_auth: users}, {path_regex: ^/api/.*\.sql$, respond: 403}, {path_prefix: /api/v, respond: {status: 202}}]}`})
+	s.wantStatuses(map[string]string{"/Internal/a": "403", "/PING": "200", "/API/admin": "401", "/%41pi//Admin/a": "401", "/API/a.sql": "403", "/API/v": "200"})
+}

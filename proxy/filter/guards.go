@@ -31,6 +31,25 @@ func (c *Chain) Guards() (list []balancer.Guard) {
 	return list
 }
 
+// HasGuard reports whether Guards has any.
+func (c *Chain) HasGuard() bool {
+	return c.hasLogin || slices.ContainsFunc(c.filters, func(f *instance) bool { return f != nil && f.refuses() })
+}
+
+// RuleGuards returns a function that reports whether a rule for a path keeps clients out, whatever its other conditions are;
+// nil: no rule does.
+func (c *Chain) RuleGuards() func(path []byte) bool {
+	if c.rules == nil || !c.rules.protects {
+		return nil
+	}
+	return func(path []byte) bool {
+		path = tenant.AppendNormalPath(nil, path)
+		return slices.ContainsFunc(c.rules.all, func(r *rule) bool {
+			return r.protects && r.hasPath(path) && (r.regex == nil || r.regex.Match(path))
+		})
+	}
+}
+
 // appendGuard appends a filter if it keeps clients out. Each setting counts, also a future one, unless it is cleared here.
 func appendGuard(list []balancer.Guard, key string, settings any) []balancer.Guard {
 	switch s := settings.(type) {

@@ -95,16 +95,6 @@ func (r *Runner) CanProve() bool { return r.ofHost.proves || r.override != nil &
 // HasLogin reports whether the request may have a login.
 func (r *Runner) HasLogin() bool { return r.chain.hasLogin || r.override != nil && r.override.hasLogin }
 
-// Logins returns the keys of the filters that ask all requests who they are, unless a rule exempts them.
-func (c *Chain) Logins() (keys []string) {
-	for _, f := range c.filters {
-		if f != nil && f.isLogin {
-			keys = append(keys, f.key)
-		}
-	}
-	return keys
-}
-
 // HasLoginsOf implements balancer.Guards.
 func (r *Runner) HasLoginsOf(filters balancer.Filters) bool {
 	return r.hasLoginsOf(filters, !r.liftsRefusal && !r.rule.names("respond"))

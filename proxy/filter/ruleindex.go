@@ -16,6 +16,7 @@ import (
 
 // ruleIndex has the rules of a host. Its keys are in lower case.
 type ruleIndex struct {
+	all          []*rule
 	exact, below map[string]*ruleList
 	longest      int      // of the keys
 	protects     bool     // one of the rules does
@@ -39,7 +40,7 @@ const shortListMax = 8
 
 // chooseAmong returns the filter that finds the rule of a request. Among equal ones, the first wins.
 func chooseAmong(all []*rule) Filter {
-	index := &ruleIndex{exact: map[string]*ruleList{}, below: map[string]*ruleList{}}
+	index := &ruleIndex{all: all, exact: map[string]*ruleList{}, below: map[string]*ruleList{}}
 	for _, r := range all {
 		key := string(appendLowerPath(nil, []byte(r.Match.Path+r.Match.Folder())))
 		index.protects, index.longest = index.protects || r.protects, max(index.longest, len(key))

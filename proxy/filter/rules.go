@@ -196,17 +196,22 @@ func newRule(settings *Rule, number int, env *Env) (r *rule, err error) {
 	return r, err
 }
 
+// hasPath reports whether a normalised path meets path or path_prefix, if the rule has one.
+func (r *rule) hasPath(path []byte) bool {
+	want := cmp.Or(r.Match.Path, r.Match.Folder())
+	if r.Match.Path == "" && len(path) > len(want) && (want == "" || path[len(want)] == '/') {
+		path = path[:len(want)]
+	}
+	return string(path) == want || r.protects && bytes.EqualFold(path, []byte(want))
+}
+
 // matches reports whether a request with this normalised path meets all conditions.
 func (r *rule) matches(x *Exchange, path []byte) bool {
-	m := &r.Match
-	want, have, method := cmp.Or(m.Path, m.Folder()), path, x.Request.Method
+	m, method := &r.Match, x.Request.Method
 	if x.announced != nil {
 		method = x.announced
 	}
-	if m.Path == "" && len(path) > len(want) && (want == "" || path[len(want)] == '/') {
-		have = path[:len(want)]
-	}
-	return (string(have) == want || r.protects && bytes.EqualFold(have, []byte(want))) &&
+	return r.hasPath(path) &&
 		(r.methods == nil || slices.ContainsFunc(r.methods, func(one string) bool { return bytes.EqualFold(method, []byte(one)) })) &&
 		(m.Plans == nil || slices.Contains(m.Plans, x.Plan)) && x.hasHeadersOf(r) &&
 		!slices.ContainsFunc(r.query, func(c condition) bool { return !x.hasParameter(c, r.protects) }) && (r.regex == nil || r.regex.Match(path)) &&
