@@ -3,6 +3,7 @@ package balancer
 import (
 	"bytes"
 	"cmp"
+	"slices"
 
 	"jetway/tenant"
 )
@@ -204,6 +205,30 @@ func (d *RoutingDecision) passesPattern(c *Cluster, path []byte, guards Guards) 
 		return guards.HasLoginsOfNeighbour(c.Config.Filters)
 	}
 	return guards.HasLoginsOf(c.Config.Filters)
+}
+
+// HasGuardedNeighbour reports whether another pattern for the host name of a routed request can keep its client out.
+func (t *Table) HasGuardedNeighbour(r *Request, d *RoutingDecision, guards Guards) bool {
+	keepsOut := func(h *Host) bool {
+		if h == nil || h == d.Host {
+			return false
+		}
+		c := t.PlaceOf(h, &d.Tenant).Cluster
+		return h.ruleGuards != nil || c != nil && (c.refuses(r) || !guards.HasLoginsOf(c.Config.Filters))
+	}
+	for key := r.name(); ; { // as in Table.host
+		whole := t.hosts[string(key)]
+		if keepsOut(whole) || slices.ContainsFunc(t.folders[string(key)], keepsOut) {
+			return true
+		} else if whole != nil || len(key) == 0 {
+			return false
+		}
+		if i := bytes.IndexByte(key[1:], '.'); i >= 0 {
+			key = key[1+i:]
+		} else {
+			key = nil
+		}
+	}
 }
 
 // CheckPublicPath says whether the client could have asked for another path, which gives the member the same one.

@@ -107,3 +107,14 @@ func TestPatternWithGuardIgnoresCase(t *testing.T) {
   api: {hosts: [app.test/api], domains: [app], rules: [{path_prefix: /api/admin, basic_auth: users}, {path_regex: ^/api/.*\.sql$, respond: 403}, {path_prefix: /api/v, respond: {status: 202}}]}`})
 	s.wantStatuses(map[string]string{"/Internal/a": "403", "/PING": "200", "/API/admin": "401", "/%41pi//Admin/a": "401", "/API/a.sql": "403", "/API/v": "200"})
 }
+
+// TestQueryLeadsToNoOtherPattern is TestQueryReplacesNoRewrite for the guards of host patterns.
+func TestQueryLeadsToNoOtherPattern(t *testing.T) {
+	t.Parallel()
+	const rules = `rules: [{path_regex: "^/(.*)", url_rewrite: {replace_full_path: "/index.php?p=$1"}}]`
+	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}, basic_auth: users},
+  status: {hosts: [app.test/status], domains: [app], url_rewrite: {replace_full_path: "/index.php?p=status"}},
+  shop: {hosts: [shop.test, open.test], domains: {shop: {}}, ` + rules + `},
+  admin: {hosts: [shop.test/admin], domains: [shop], allow_from: [10.0.0.0/8]}, files: {hosts: [open.test/files], domains: [shop]}`})
+	s.wantStatuses(map[string]string{"/status?q=admin": "200", "/status?p=admin": "400", "shop.test/items?p=items": "200", "shop.test/items?p=admin": "400", "open.test/items?p=other": "200"})
+}

@@ -178,6 +178,9 @@ func (x *exchange) filterRequest() fault {
 	if r.reply = r.filters.RunRequest(); r.reply != nil {
 		return filterReplied
 	}
+	if r.reply = r.filters.CheckQuery(&r.routing); r.reply != nil {
+		return filterReplied
+	}
 	if r.reply = r.filters.CheckFallThrough(&r.routing); r.reply != nil {
 		return filterReplied
 	}

@@ -90,9 +90,6 @@ func (s *URLRewrite) New(*Env) (Filter, error) {
 		case x.Path[0] != '/': // OPTIONS *
 		case s.Path.Full != "":
 			path, query := x.withGroups(full, query)
-			if x.contradictsRewrite(query) {
-				return &Reply{Status: 400, Reason: "bad_path", Text: "The request is ambiguous: its query has a parameter that the path decides."}
-			}
 			x.SetPath(path)
 			x.path.query, x.path.written = query, full
 		case s.Path.Prefix == "":

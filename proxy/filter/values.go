@@ -134,16 +134,25 @@ func (x *Exchange) replacesGuard(r *rule) bool {
 	return r.liftsGuard() || r.protects && slices.ContainsFunc(balancer.LostGuards(x.guardsOfHost(), r.chain.Guards()), r.names)
 }
 
-// contradictsRewrite reports whether the client has another value for a parameter of a rewrite, on a host whose guards depend on rules.
-// The client's comes last, so it counts for PHP and others.
-func (x *Exchange) contradictsRewrite(query string) bool {
-	if query == "" || len(x.Request.Query) == 0 || x.ofHost == nil || x.ofHost.rules == nil || x.rule != nil && x.rule.number == 0 {
-		return false
+// CheckQuery refuses a request with another value for a parameter of its rewrite, on a host whose guards depend on paths.
+// The client's value comes last, so it counts for PHP and others.
+func (r *Runner) CheckQuery(routed *balancer.Request) *Reply {
+	if r.path.query == "" || len(r.Request.Query) == 0 || r.rule != nil && r.rule.number == 0 || !r.contradictsRewrite() {
+		return nil
 	}
-	for parameter := range bytes.SplitSeq([]byte(query), []byte("&")) {
+	if r.ofHost != nil && r.ofHost.rules != nil && r.ofHost.rules.protects || r.rule != nil && r.replacesGuard(r.rule) ||
+		r.Table.HasGuardedNeighbour(routed, r.Route, r) {
+		return &Reply{Status: 400, Reason: "bad_path", Text: "The request is ambiguous: its query has a parameter that the path decides."}
+	}
+	return nil
+}
+
+// contradictsRewrite reports whether the client has another value for a parameter of the rewrite.
+func (x *Exchange) contradictsRewrite() bool {
+	for parameter := range bytes.SplitSeq([]byte(x.path.query), []byte("&")) {
 		name, value, _ := bytes.Cut(parameter, []byte("="))
 		if len(name) > 0 && x.hasOtherParameter(condition{name: string(decodeQuery(name)), value: string(decodeQuery(value))}) {
-			return x.ofHost.rules.protects || x.rule != nil && x.replacesGuard(x.rule)
+			return true
 		}
 	}
 	return false
