@@ -427,3 +427,15 @@ func TestTicketOfRemovedAuthority(t *testing.T) {
 	trust(issue(nil, 1, "next"), false)
 	f(true, false)
 }
+
+// TestAddedRuleReadsHeadersOfProxy: the rule that decides about access is the one that the request gets.
+func TestAddedRuleReadsHeadersOfProxy(t *testing.T) {
+	t.Parallel()
+	for trusted, want := range map[string]string{"trusted_proxies: [127.0.0.1],": "X-Member: web/", "": "no_host"} {
+		s := start(t, plan{balancer: trusted, services: `app: {hosts: [app.test], domains: {web: {}}}`})
+		s.addHost(s.config.Proxy.Listeners[0].Name, map[string]filter.Rule{
+			"/a": {Match: filter.Match{Headers: map[string]string{"x-forwarded-proto": "https"}}, Route: balancer.Rule{Added: &balancer.AddedRule{}, Domain: "web"}}})
+		s.want("GET added.test/a\nX-Forwarded-Proto: https", want)
+		s.want("GET added.test/a", "no_host")
+	}
+}

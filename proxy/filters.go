@@ -32,16 +32,14 @@ func (r *request) chooseFilters() bool {
 	if !f.IsActive() {
 		f.Request, f.Path, f.Route, f.Tenants = &r.head, r.head.Path, &r.decision, r.table.Tenants()
 		f.ID, f.Client, f.CertSubject, f.Now = r.id(), r.forwarding.Client, r.clientCert().subjectForLogins(), r.routedAt()
-		f.HTTPS, f.SelfSigned, f.FromSite, f.DryRun = r.clientUsesHTTPS(), r.conn.awaitsCertificate, r.isPassedOn(), r.dryRun
-		f.Forwarding, f.Cache, f.Background, f.Consent = &r.forwarding, r.server.cache, r.conn.background, r.conn.consent
+		f.HTTPS, f.SelfSigned, f.DryRun = r.clientUsesHTTPS(), r.conn.awaitsCertificate, r.dryRun
+		f.Cache, f.Background, f.Consent = r.server.cache, r.conn.background, r.conn.consent
 		f.Proxy, f.LoggedIn = r, r.conn.memberConn != nil || len(r.clientCert().der) > 0
 		f.Plan, f.Certificates, f.ForOtherHost = r.plan, r.conn.shown, r.conn.tls && r.conn.sni != "" && r.conn.sni != string(r.head.Host)
-		if from := r.site.from; from != nil {
-			f.AddedBySite = from.added
-		}
+		r.showForwarding(f)
 		if f.Table = r.table; r.decision.Host != nil {
 			f.RoutedHost = r.routing.Host
-			f.Path, f.FromProxy, f.Owner, f.PublicPort = r.routing.Path, r.routing.FromTrustedProxy, r.routing.Owner, r.routing.PublicPort
+			f.Path, f.Owner, f.PublicPort = r.routing.Path, r.routing.Owner, r.routing.PublicPort
 		}
 		if f.SentPath, f.OwnPath = f.Path, ""; r.decision.Host != nil && r.ownHost.OwnHost != nil {
 			f.SentPath, f.OwnPath = r.routing.SentPath, r.ownPath()
@@ -49,6 +47,14 @@ func (r *request) chooseFilters() bool {
 	}
 	f.Begin(chain.(*filter.Chain), r.conn)
 	return true
+}
+
+// showForwarding tells filters how the request has come. Rules need this for the headers of proxies, also in PeekAddedRule.
+func (r *request) showForwarding(f *filter.Runner) {
+	f.Forwarding, f.FromProxy, f.FromSite, f.AddedBySite = &r.forwarding, r.decision.Host != nil && r.routing.FromTrustedProxy, r.isPassedOn(), nil
+	if from := r.site.from; from != nil {
+		f.AddedBySite = from.added
+	}
 }
 
 // useOwnFilters returns a Runner that the request may change. It is large, so a request that waits without filters has none.

@@ -45,6 +45,7 @@ func (x *exchange) findHost() fault {
 		}
 	}
 	if table.FindAddedHost(&r.routing, &r.decision) {
+		r.showForwarding(r.useOwnFilters())
 		return x.followAdded()
 	} else if st.OnlyAdded {
 		return unknownHost
