@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -88,13 +89,7 @@ func deletions() Kind {
 		Ops: []*Op{Delete("/tenants/{tenant}", "delete all that Jetway has of a tenant but its usage and revocations, on all peers and sites", deleteTenant).ForTenants()},
 		Tidy: func(ctx context.Context, e *Env) {
 			w := &e.deleting
-			w.mu.Lock()
-			elsewhere := w.elsewhere
-			w.elsewhere = nil
-			w.mu.Unlock()
-			for _, d := range elsewhere {
-				e.deleteHereToo(ctx, d)
-			}
+			e.followOtherSites(ctx)
 			e.EndDeleted()
 			w.mu.Lock()
 			gone := w.unfreed
@@ -212,21 +207,44 @@ func (e *Env) withoutCurrent(ids []tenant.ID) (rest []tenant.ID, owner string) {
 	return slices.Sorted(maps.Keys(left)), owner
 }
 
+// followOtherSites follows their deletions. While the directory is down, these wait for the next call.
+func (e *Env) followOtherSites(ctx context.Context) {
+	w, isDown := &e.deleting, false
+	w.mu.Lock()
+	list := w.elsewhere
+	w.elsewhere = nil
+	w.mu.Unlock()
+	list = slices.DeleteFunc(list, func(d orders.Deletion) bool {
+		isDone := e.deleteHereToo(ctx, d, !isDown)
+		isDown = isDown || !isDone
+		return isDone
+	})
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.elsewhere = append(list, w.elsewhere...)
+}
+
 // deleteHereToo follows the deletion of another site, if the tenant has the same name and ID here, or has left our directory too.
-func (e *Env) deleteHereToo(ctx context.Context, d orders.Deletion) {
+// It reports whether that is decided.
+func (e *Env) deleteHereToo(ctx context.Context, d orders.Deletion, mayAsk bool) bool {
 	t := e.Router.Table()
 	ids := e.formerIDs(d.Tenant)
 	if t.Tenants().WhoHas(d.Tenant).ID == d.ID {
 		ids = []tenant.ID{d.ID}
+	} else if !mayAsk {
+		return false
 	} else if err := e.Directory.RequireMissing(ctx, d.Tenant); err == nil {
 		ids, _ = e.withoutCurrent(ids)
+	} else if r, is := errors.AsType[*Refusal](err); is && r.Status == http.StatusServiceUnavailable {
+		return false
 	} else {
 		e.Log.Info().Str("tenant", d.Tenant).Msg("another site has deleted a tenant with this name; the one in this directory stays")
-		return
+		return true
 	}
 	for _, id := range ids {
 		t.Orders().Delete(orders.Deletion{Tenant: d.Tenant, ID: id, At: d.At, By: d.By})
 	}
+	return true
 }
 
 // EndKeys ends API keys of deleted tenants for good.

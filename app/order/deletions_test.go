@@ -1,6 +1,8 @@
 package order
 
 import (
+	"context"
+	"net/http"
 	"testing"
 	"time"
 
@@ -14,9 +16,8 @@ type noDirectory struct{ Directory }
 
 func (noDirectory) Drop(orders.Deletion) {}
 
-// TestFinalDeletion: it ends also an order that a load balancer gave later, and a repeat changes nothing.
-func TestFinalDeletion(t *testing.T) {
-	e := &Env{Store: store.New(store.Options{}), Directory: noDirectory{}}
+func withDeletions(t *testing.T, d Directory) (*Env, *orders.Book) {
+	e := &Env{Store: store.New(store.Options{}), Directory: d}
 	book := orders.NewBook(e.Store)
 	e.Add(deletions(), moves())
 	tenants, _ := tenant.NewResolver(tenant.Config{}, nil)
@@ -25,6 +26,43 @@ func TestFinalDeletion(t *testing.T) {
 		t.Fatal(err)
 	}
 	e.Store.Load(nil)
+	return e, book
+}
+
+// slowDirectory lacks all names, and says so unless it is down.
+type slowDirectory struct {
+	noDirectory
+	isDown bool
+	asked  int
+}
+
+func (*slowDirectory) FormerIDs(name string) []tenant.ID { return []tenant.ID{tenant.ID(len(name))} }
+
+func (d *slowDirectory) RequireMissing(context.Context, string) error {
+	if d.asked++; d.isDown {
+		return &Refusal{Status: http.StatusServiceUnavailable, Err: context.DeadlineExceeded}
+	}
+	return nil
+}
+
+func TestDeletionOfOtherSiteWaitsForDirectory(t *testing.T) {
+	d := &slowDirectory{isDown: true}
+	e, book := withDeletions(t, d)
+	e.deleting.elsewhere = []orders.Deletion{{Tenant: "owl", ID: 13, At: 1000}, {Tenant: "acme", ID: 14, At: 2000}}
+	if e.followOtherSites(t.Context()); d.asked != 1 || book.DeletedAt(nil, 3) != 0 {
+		t.Errorf("while it is down: %d questions, deleted at %d", d.asked, book.DeletedAt(nil, 3))
+	}
+	d.isDown = false
+	for range 2 {
+		if e.followOtherSites(t.Context()); d.asked != 3 || book.DeletedAt(nil, 3) != 1000 || book.DeletedAt(nil, 4) != 2000 {
+			t.Errorf("afterwards: %d questions, deleted at %d and %d", d.asked, book.DeletedAt(nil, 3), book.DeletedAt(nil, 4))
+		}
+	}
+}
+
+// TestFinalDeletion: it ends also an order that a load balancer gave later, and a repeat changes nothing.
+func TestFinalDeletion(t *testing.T) {
+	e, book := withDeletions(t, noDirectory{})
 	later := store.Version{Number: time.Now().Add(time.Hour).UnixMilli()}
 	for _, id := range []string{"7", "8"} {
 		e.Table(Moves).Take(store.Elsewhere, store.Record{Key: id, Version: later, Value: encode(balancer.Move{Tenant: "acme", From: "a", To: "b"})})
