@@ -135,3 +135,24 @@ func TestTenantsEdit(t *testing.T) {
 	}
 	f("remove nobody", 1, "no such tenant", head+"acme,8,true\n#removed zed,9,true\n#deleted zed/9\nother,10,true\nnew,50,true\nzed,51,true\n")
 }
+
+// TestRevokeKeyFromSavedFile: the key is the same in each encoding.
+func TestRevokeKeyFromSavedFile(t *testing.T) {
+	file := writeConf(t, goodConf+"tenants: {identify: [{api_key: {}}], directory: {file: tenants.csv}}\n")
+	secret, hash := tenant.NewKey()
+	keys := filepath.Join(filepath.Dir(file), config.DefaultKeysFile)
+	for _, saved := range []string{"\ufeff" + secret + "\r\n", "\xff\xfe" + strings.Join(strings.Split(secret, ""), "\x00") + "\x00"} {
+		if err := os.WriteFile(keys, []byte("tenant,sha256\nacme,"+hash.String()+"\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		c := tenantsKeyRevoke()
+		c.SetArgs([]string{"-", "-c", file, "--admin", "127.0.0.1:1"})
+		c.SetIn(strings.NewReader(saved))
+		c.SetOut(io.Discard)
+		c.SetErr(io.Discard)
+		err := c.Execute()
+		if left, _ := os.ReadFile(keys); err != nil || !strings.Contains(string(left), "#removed acme") {
+			t.Errorf("%q: %v, %s", saved, err, left)
+		}
+	}
+}

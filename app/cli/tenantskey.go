@@ -247,6 +247,9 @@ reads the key itself from standard input.`,
 		id := strings.ToLower(args[0])
 		if id == "-" {
 			key, err := io.ReadAll(io.LimitReader(c.InOrStdin(), 64<<10))
+			if err == nil {
+				key, err = text.Normalize(key) // a byte order mark would make it another key
+			}
 			if len(strings.Fields(string(key))) != 1 {
 				return cmp.Or(err, errors.New("standard input does not have exactly one key"))
 			}
