@@ -38,22 +38,25 @@ func whatDecides(before, after balancer.PlacedBy) string {
 }
 
 // placeFlags adds --domain and --state to a command that edits the tenants file. set gives an entry those that are used.
-func placeFlags(c *cobra.Command) (set func(*tenant.Entry)) {
+func placeFlags(c *cobra.Command) (set func(*tenant.Entry) error) {
 	var domain string
 	var state stateFlag
 	c.Flags().StringVar(&domain, "domain", "", "the `domain` that serves it; a file needs tenants.directory.domain_column")
 	c.Flags().Var(&state, "state", "active, read-only, maintenance or suspended; a file needs tenants.directory.state_column")
 	addSettingsFlag(c)
-	return func(e *tenant.Entry) {
-		if settings, err := changedSettings(c, e.Settings); err == nil { // the flag and the file are checked
-			e.Settings = settings
+	return func(e *tenant.Entry) error {
+		settings, err := changedSettings(c, e.Settings) // together they can be too many
+		if err != nil {
+			return err
 		}
+		e.Settings = settings
 		if c.Flags().Changed("domain") {
 			e.Domain = domain
 		}
 		if c.Flags().Changed("state") {
 			e.State = state.State
 		}
+		return nil
 	}
 }
 

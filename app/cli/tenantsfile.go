@@ -281,8 +281,10 @@ func tenantsAdd() *cobra.Command {
 	setPlace := placeFlags(c)
 	return editsTenants(c, requireTenantName, func(f *tenant.CSVFile, _ *config.Tenants, args []string) (string, error) {
 		e := tenant.Entry{Name: args[0], ID: tenant.ID(id), Plan: plan, Inactive: inactive}
-		setPlace(&e)
-		var err error
+		err := setPlace(&e)
+		if err != nil {
+			return "", err
+		}
 		if e.Hosts, err = withTargets(c, e.Name, "", hosts); err != nil {
 			return "", err
 		}
@@ -324,8 +326,9 @@ func tenantsSet() *cobra.Command {
 		if err != nil {
 			return "", err
 		}
-		return "", f.Set(args[0], func(e *tenant.Entry) {
-			setPlace(e)
+		var refused error
+		err = f.Set(args[0], func(e *tenant.Entry) {
+			refused = setPlace(e)
 			if c.Flags().Changed("id") {
 				e.ID = tenant.ID(id)
 			}
@@ -339,6 +342,7 @@ func tenantsSet() *cobra.Command {
 				e.Inactive = !active
 			}
 		})
+		return "", errors.Join(err, refused)
 	})
 }
 
