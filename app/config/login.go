@@ -20,6 +20,7 @@ func (d *decoder) checkLogins(c *Config, clusters []clusterAt) {
 	for _, f := range d.filters {
 		if s, ok := f.entry.Settings.(*filter.BasicAuth); ok {
 			d.refuseTenantHeader(f.at, s.UserHeader, c)
+			d.warnOfInheritedUsers(f.at, s)
 		}
 		s, ok := f.entry.Settings.(*filter.ForwardAuth)
 		if !ok {
@@ -41,6 +42,18 @@ func (d *decoder) checkLogins(c *Config, clusters []clusterAt) {
 		}
 	}
 	d.warnOfLateHeaders(c, clusters)
+}
+
+// warnOfInheritedUsers warns of a level that names its users in one way, and so keeps those that it inherits in the other way.
+func (d *decoder) warnOfInheritedUsers(at *yaml.Node, s *filter.BasicAuth) {
+	hasFile, hasUsers := d.at(&s.File) != nil, d.at(&s.Users) != nil
+	switch {
+	case s.File == "" || len(s.Users) == 0 || hasFile == hasUsers:
+	case hasFile:
+		d.warn(at, `the inherited "users" of basic_auth can log in here too`, "users: [] beside the file, or those users if that is meant")
+	default:
+		d.warn(at, `the users in the inherited "file" of basic_auth can log in here too`, `file: "" beside the users, or that file if that is meant`)
+	}
 }
 
 // warnOfLateHeaders warns of keys that read a header which only members get, because a login or Jetway sets it after routing,

@@ -283,6 +283,9 @@ func (d *decoder) checkMemberConnections(cl *balancer.ClusterConfig) {
 	case t.CertFile != "":
 		d.checkKeyPair(&t.CertFile, t.KeyFile)
 	}
+	if at := d.at(&t.CAFile); at != nil && t.CAFile != "" && t.Insecure && d.at(&t.Insecure) == nil {
+		d.warn(at, `"ca_file" has no effect, because this level inherits "insecure: true"`, "insecure: false beside it")
+	}
 	if at := cmp.Or(d.at(&cl.NoKeepAlive), d.at(&cl.MemberProtocol)); at != nil && cl.NoKeepAlive && cl.MemberProtocol == balancer.MemberHTTP2 {
 		d.problem(at, "requests share the connections of HTTP/2, but member_keep_alive is false", "member_keep_alive: true, or member_protocol: http/1.1")
 	}
