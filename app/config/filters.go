@@ -126,10 +126,13 @@ func (c *Config) setFilters(id balancer.ClusterID, filters filter.Config) {
 }
 
 // printDefaults adds the filters for requests without a host to the section services, and returns the rules that it has added
-// because several services have them. Other defaults are only printed in the clusters.
+// because several services have them. Other defaults are only printed in the clusters, unless routes get them.
 func (c *Config) printDefaults(p printer, services *yaml.Node) filter.Rules {
 	filters := c.filters[balancer.ClusterID{}]
 	n, _ := printer{written: p.written, omitDefaults: true}.section(keysOf(reflect.TypeOf(filters)), reflect.ValueOf(&filters).Elem())
+	if c.Ingress != nil {
+		n = c.printRouteDefaults(p)
+	}
 	p.omitDefaults = p.omitDefaults || p.shortServices
 	oneOfEach := slices.CompactFunc(slices.Clone(c.Clusters), func(a, b balancer.ClusterConfig) bool { return a.Service == b.Service })
 	rules := c.inheritRules(p, n, oneOfEach, nil)

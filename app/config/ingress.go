@@ -1,7 +1,10 @@
 package config
 
 import (
+	"reflect"
 	"strings"
+
+	"gopkg.in/yaml.v3"
 
 	"jetway/app/ingress"
 	"jetway/balancer"
@@ -63,4 +66,29 @@ func (d *decoder) checkIngress(f *configFile, claims listenAddresses) {
 		}
 	}
 	c.IngressBase = b
+}
+
+// printRouteDefaults returns the keys of services.defaults that routes get.
+func (c *Config) printRouteDefaults(p printer) *yaml.Node {
+	b := block{Cluster: c.IngressBase.Cluster, Filters: c.IngressBase.Filters}
+	b.Filters.Off = nil
+	n, _ := p.section(keysOf(reflect.TypeFor[block]()), reflect.ValueOf(&b).Elem())
+	remove(n, "hosts", "health", "require_signature")
+	for _, k := range keysOf(reflect.TypeFor[clusterScaling]()).keys {
+		remove(n, k.name)
+	}
+	return n
+}
+
+// endRouteFilters keeps a printed service from inheriting the filters of printRouteDefaults. Its clusters have their own.
+func (c *Config) endRouteFilters(service *yaml.Node) {
+	if c.Ingress == nil {
+		return
+	}
+	keys := keysOf(reflect.TypeOf(c.IngressBase.Filters))
+	for _, e := range c.IngressBase.Filters.Entries() {
+		if e.Settings != nil && keys.find(e.Key) != nil && valueOf(service, e.Key) == nil {
+			add(service, e.Key, textNode("off"))
+		}
+	}
 }

@@ -220,6 +220,7 @@ func (c *Config) printServices(p printer) *yaml.Node {
 	section := func() *yaml.Node { return &yaml.Node{Kind: yaml.MappingNode} }
 	ruleKeys, keys := keysOf(reflect.TypeFor[serviceRules]()), keysOf(reflect.TypeFor[block]())
 	services, listKeys := section(), keysOf(reflect.TypeFor[domainLists]())
+	p.shortServices = p.shortServices && c.Ingress == nil // a missing key would get the value of the routes
 	ofDefaults := c.printDefaults(p, services)
 	var ofService filter.Rules
 	var domains, subs *yaml.Node
@@ -243,7 +244,11 @@ func (c *Config) printServices(p printer) *yaml.Node {
 		if cl.Health.Type != balancer.CheckGRPC {
 			remove(valueOf(sub, "health"), "service")
 		}
+		if c.Ingress != nil && c.IngressBase.Cluster.LimitHeaders && !cl.LimitHeaders {
+			add(valueOf(sub, "limits"), "headers", textNode("false"))
+		}
 		if !cl.HasDomain() {
+			c.endRouteFilters(sub)
 			for _, k := range keysOf(reflect.TypeFor[clusterScaling]()).keys {
 				remove(sub, k.name)
 			}
@@ -257,6 +262,7 @@ func (c *Config) printServices(p printer) *yaml.Node {
 			if !hasOwn {
 				remove(service, "identify")
 			}
+			c.endRouteFilters(service)
 			end := i + 1
 			for end < len(c.Clusters) && c.Clusters[end].Service == cl.Service {
 				end++

@@ -33,7 +33,7 @@ func (d *Changes) compareAccess(before, after *Side) {
 		rest      string
 	}
 	losses, seen := map[string]bool{}, map[comparison]bool{}
-	for _, text := range slices.Concat(lostClientCerts(before, after), lostNetworks(&before.cfg.Tenants, &after.cfg.Tenants), lostChecks(before, after)) {
+	for _, text := range slices.Concat(lostClientCerts(before, after), lostNetworks(&before.cfg.Tenants, &after.cfg.Tenants), lostChecks(before, after), lostByRoutes(before.cfg, after.cfg)) {
 		losses[text] = true
 	}
 	ofRules := config.NewAccessChange(before.cfg, after.cfg)
@@ -86,6 +86,18 @@ func (d *Changes) compareAccess(before, after *Side) {
 		}
 	}
 	d.Losses = append(d.Losses, slices.Sorted(maps.Keys(losses))...)
+}
+
+// lostByRoutes names the protection that the routes of Kubernetes get from services.defaults, and lose.
+func lostByRoutes(before, after *config.Config) (losses []string) {
+	old, next := before.IngressBase, after.IngressBase
+	if old == nil || next == nil {
+		return nil
+	}
+	for _, key := range balancer.LostKeys(&old.Cluster, &next.Cluster, old.Filters.Guards(), next.Filters.Guards()) {
+		losses = append(losses, "routes of Kubernetes: "+key+" of services.defaults has changed, so it can let other clients in")
+	}
+	return losses
 }
 
 // lostNetworks names the lists of allowed networks that tenants lose.

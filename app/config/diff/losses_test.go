@@ -162,3 +162,24 @@ tenants: {identify: [{host: "{tenant}.a.test"}], directory: {file: t.csv, settin
 	f(behind, side(plans+"}} BEHIND 10.1.2.3", "open", ""), "")
 	f(behind, open, "")
 }
+
+func TestLossesOfRoutes(t *testing.T) {
+	side := func(defaults string) *Side {
+		c, err := config.Parse("f", []byte("{ingress: {}, services: {defaults: {"+defaults+"}}}"), nil)
+		if err == nil {
+			c, err = config.ParseEffective("live", c.ShortYAML())
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		s, err := NewSide(c, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return s
+	}
+	guarded := side(`allow_from: [10.0.0.0/8], forward_auth: "http://127.0.0.1:1/"`)
+	if got := Compare(guarded, side("")).Losses; len(got) != 2 || len(Compare(guarded, guarded).Losses) > 0 {
+		t.Errorf("%q", got)
+	}
+}
