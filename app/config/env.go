@@ -5,6 +5,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -209,8 +210,9 @@ func withoutLiterals(raw string) string {
 	return "${" + name + "}"
 }
 
-// withoutQuery masks the values in the query of a URL, but not those that are variables.
-func withoutQuery(raw string) string {
+// withoutQuery masks the values in the query of a URL, but not those that are variables. Without all, it masks only those whose
+// names say that they are secret, and that have no placeholder.
+func withoutQuery(raw string, all bool) string {
 	address, query, _ := strings.Cut(raw, "?")
 	if query == "" {
 		return raw
@@ -218,9 +220,20 @@ func withoutQuery(raw string) string {
 	parameters := strings.Split(query, "&")
 	for i, p := range parameters {
 		begin := strings.IndexByte(p, '=') + 1
-		parameters[i] = p[:begin] + withoutLiterals(p[begin:])
+		if all || isSecretKey(strings.ToLower(p[:begin])) && !strings.Contains(p, "{") {
+			parameters[i] = p[:begin] + withoutLiterals(p[begin:])
+		}
 	}
 	return address + "?" + strings.Join(parameters, "&")
+}
+
+// withoutPassword masks the password of a URL, unless it is a variable.
+func withoutPassword(raw string) string {
+	at := regexp.MustCompile(`^https?://[^/?:]*:([^/?]+)@`).FindStringSubmatchIndex(raw)
+	if at == nil {
+		return raw
+	}
+	return raw[:at[2]] + withoutLiterals(raw[at[2]:at[3]]) + raw[at[3]:]
 }
 
 // isSecretKey reports whether the value of a key with this name must not be

@@ -33,6 +33,7 @@ import (
 //   - single lets a list of sections be written as its only element.
 //   - names lets a section be written as a list of names, see writeOut.
 //   - want replaces the name of the kind in the message for a section in place of a value.
+//   - query says what is not printed of the query of a URL: "secret" means all values, and "named" those with names such as token.
 //   - check says what a file must contain, see fileChecks.
 type key struct {
 	name     string // "<service>" means that the user chooses the name

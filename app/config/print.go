@@ -172,8 +172,8 @@ func (p printer) scalar(k *key, field reflect.Value) *yaml.Node {
 	case text == "":
 	case k.tag.Get("is") == "secret" && p.written != nil:
 		return textNode(withoutLiterals(p.written[expandedValue{k.name, text}]))
-	case k.tag.Get("query") == "secret" && p.written != nil:
-		return textNode(withoutQuery(n.Value))
+	case k.tag.Get("query") != "" && p.written != nil:
+		return textNode(withoutPassword(withoutQuery(n.Value, k.tag.Get("query") == "secret")))
 	case n.Value == text && field.Kind() != reflect.String && field.Kind() != reflect.Struct && field.Kind() != reflect.Slice:
 		n.Tag = "" // numbers need no quotes
 	}

@@ -84,14 +84,14 @@ type SQL struct {
 
 // HTTP is a service that returns tenants by GET.
 type HTTP struct {
-	URL string `key:"url,required"` // with `{tenant}` in place of the name
+	URL string `key:"url,required" query:"named"` // with `{tenant}` in place of the name
 	// the same for the own hosts of tenants, with `{host}`; it returns `{"tenant": "acme.com", "target": "TARGET/PATH"}`,
 	// see [own hosts](tenants.md#own-hosts); empty: tenants have no own hosts
-	HostsURL string `key:"hosts_url"`
+	HostsURL string `key:"hosts_url" query:"named"`
 	// the same for API keys, with `{sha256}`; it returns `{"tenant": "acme.com"}`
-	KeysURL string `key:"keys_url,optional"`
+	KeysURL string `key:"keys_url,optional" query:"named"`
 	// the same for the IDs that the issuer of tokens has for tenants, with `{id}`
-	IssuerIDURL string `key:"issuer_id_url,optional"`
+	IssuerIDURL string `key:"issuer_id_url,optional" query:"named"`
 	CAFile      string `key:"ca_file" is:"file" check:"certificates"` // PEM; empty: the system's CAs
 	CASum       string // hash of its content, so that a new CA gets new connections
 	Token       string `key:"token,optional" is:"secret"`       // sent as bearer token

@@ -166,7 +166,7 @@ type ExecConfig struct {
 // service.
 type WebhookConfig struct {
 	// http:// or https://
-	URL string `key:"url,required" is:"URL"`
+	URL string `key:"url,required" is:"URL" query:"secret"`
 	// key for signing the orders, HMAC-SHA256 in X-Jetway-Signature; empty: no signature
 	Secret string `key:"secret" is:"secret"`
 	// a file with the secret, instead of secret
