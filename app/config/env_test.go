@@ -29,3 +29,12 @@ services: {a: {hosts: [a.test], members: ["10.0.0.1:80"], autoscale: {driver: {w
 		t.Error(text)
 	}
 }
+
+func TestMisplacedDSNIsNotQuoted(t *testing.T) {
+	for _, dsn := range []string{"postgres://ann:hunter2@db/app", "ann:hunter2@tcp(db)/app", "host=db password=hunter2"} {
+		_, err := Parse("f.conf", []byte(`tenants: {directory: {sql: "`+dsn+`"}}`), nil)
+		if err == nil || strings.Contains(err.Error(), "hunter2") || !strings.Contains(err.Error(), "found a text with a password") {
+			t.Errorf("%s: %v", dsn, err)
+		}
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"unicode/utf8"
 
 	"gopkg.in/yaml.v3"
@@ -200,6 +201,8 @@ func kindName(n *yaml.Node) string {
 		return "a list"
 	case n.Kind == yaml.ScalarNode && n.Tag == "!!null":
 		return "nothing"
+	case regexp.MustCompile(`:.+@|(?i:password) *=`).MatchString(n.Value):
+		return "a text with a password"
 	}
 	return quote(n.Value)
 }
