@@ -90,7 +90,7 @@ func TestGuardReadsAnyPath(t *testing.T) {
   closed: {hosts: [closed.test], domains: {other: {}}, basic_auth: users, rules: [{path: /a, basic_auth: users}, {path: /b, forward_auth: LOGIN}, {path_prefix: /b, forward_auth: LOGIN}]}`})
 	s.wantStatuses(map[string]string{"closed.test/a/": "401", "closed.test/b/": "401"})
 	s.wantStatuses(map[string]string{"/metrics/": "400", "/Metrics//": "400", "/metrics/;a": "400", "/metrics/a": "200", "/files": "400", "/files/a": "200", "/own/": "202", "/plain/": "200", "/": "200",
-		"/a.php;b": "403", "/a;b.php": "400", "/a;jsessionid=1": "200"})
+		"/a.php;b": "403", "/a;b.php": "400", "/a;jsessionid=1": "200", "/metrics%2F": "400", `/metrics\`: "400", "/files/a%2F": "200"})
 }
 
 // TestRuleReadsHostOfProxy: like Host, X-Forwarded-Host has the client's spelling.

@@ -224,7 +224,9 @@ func (r *rule) takesPreflightFrom(own *rule) bool {
 func (index *ruleIndex) findInAllReadings(x *Exchange, path []byte) (r *rule, ambiguous bool) {
 	r = index.find(x, x.normalize(path))
 	return r, bytes.HasPrefix(path, []byte(`/\`)) || index.passesGuardByValue(x, r, path) || index.passesGuardBySpelling(x, r, path) ||
-		slices.ContainsFunc(tenant.OtherReadings(path), func(other []byte) bool { return index.find(x, x.normalize(other)) != r })
+		slices.ContainsFunc(tenant.OtherReadings(path), func(other []byte) bool {
+			return index.find(x, x.normalize(other)) != r || index.passesGuardBySpelling(x, r, other)
+		})
 }
 
 // passesGuardBySpelling reports whether a path with the rule r is that of another rule's guard for some members. A last slash means
