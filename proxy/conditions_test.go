@@ -61,10 +61,11 @@ func TestSecondValuePassesNoGuard(t *testing.T) {
 	t.Parallel()
 	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}, basic_auth: users, rules: [{query_params: {action: login}, basic_auth: off},
     {query_params: {action: "a;b"}, basic_auth: off}, {headers: {X-Action: ping}, basic_auth: off}, {headers_regex: {Cookie: open=1}, basic_auth: off},
-    {query_params: {action: view}, basic_auth: off, forward_auth: LOGIN}, {query_params: {tag: a}, timeouts: {total: 1m}}]},
+    {query_params_regex: {file: '\.css$'}, basic_auth: off}, {query_params: {action: view}, basic_auth: off, forward_auth: LOGIN}, {query_params: {tag: a}, timeouts: {total: 1m}}]},
   open: {hosts: [open.test], domains: {other: {}}, rules: [{query_params: {tag: a}, timeouts: {total: 1m}}, {query_params: {tag: b}, timeouts: {total: 2m}},
     {query_params: {tag: secret}, basic_auth: users}]}`})
 	s.wantStatuses(map[string]string{"/?action=login": "200", "/?action=login&action=login": "200", "/?action=a;b": "200", "/?Action=login": "401",
+		"/?file=a.css": "200", "/?file=a.css;v=1.css": "200", "/?file=secret;.css": "400",
 		"/?action=login&action=delete": "400", "/?action=delete&action=login": "400", "/?action=login&+action=delete": "400", "/?action=login&a;action=delete": "400",
 		"/\nX-Action: ping": "200", "/\nX-Action: ping\nX-Action: delete": "400", "/\nX-Action: ping\nX_Action: delete": "400", "/\nCookie: a=1\nCookie: open=1": "200",
 		"/?action=view\nCookie: sid=1": "200", "/?action=view&action=delete\nCookie: sid=1": "400", "/?Action=view\nCookie: sid=1": "400",

@@ -57,10 +57,11 @@ func (x *Exchange) hasParameter(c condition, anySpelling bool) bool {
 	return false
 }
 
-// hasOtherParameter reports whether a member could read a value that does not meet a condition.
+// hasOtherParameter reports whether a member could read a value that does not meet a condition. The beginning of an exact
+// value is not the choice of the client.
 func (x *Exchange) hasOtherParameter(c condition) bool {
 	for p := range x.readings {
-		if !p.isCut && p.mayBeNamed(c.name) && !c.accepts(decodeQuery(p.value)) {
+		if (!p.isCut || c.regex != nil) && p.mayBeNamed(c.name) && !c.accepts(decodeQuery(p.value)) {
 			return true
 		}
 	}
