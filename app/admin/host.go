@@ -16,7 +16,8 @@ func (s *Server) ServeHost(w http.ResponseWriter, r *http.Request) {
 	select {
 	case <-s.stopping: // the listeners can go on for a while
 		w.Header().Set("Connection", "close")
-		if !changesNothing(r) {
+		// After an upgrade, this process still follows the store, but it would not learn that a token has left its file.
+		if who, known := s.identify(r); !changesNothing(r) || known && who.stored == nil {
 			respondRefusal(w, order.Busy("Jetway is stopping; use another load balancer, or"))
 			return
 		}

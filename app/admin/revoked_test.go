@@ -82,3 +82,20 @@ func TestFormerGroupLosesItsConnections(t *testing.T) {
 	f("", own, 200)
 	f("", 0, 200)
 }
+
+// TestReplacedProcessTakesNoTokenOfTheFile: after an upgrade, only the new process learns that such a token is removed.
+func TestReplacedProcessTakesNoTokenOfTheFile(t *testing.T) {
+	const ofFile = "0123456789abcdef-bob"
+	s := newFixture(t, Config{TokenFile: tokens(t, "bob "+ofFile+"\n")})
+	f := func(token string, status int) {
+		t.Helper()
+		if w := s.onHost(bearing(token, stranger(http.MethodGet, "/api/v1/config"))); w.Code != status {
+			t.Errorf("%d, want %d: %s", w.Code, status, w.Body)
+		}
+	}
+	stored := s.token(t, "ann", "read")
+	f(ofFile, 200)
+	close(s.stopping)
+	f(ofFile, 503)
+	f(stored, 200)
+}
