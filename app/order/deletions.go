@@ -219,6 +219,9 @@ func (e *Env) followOtherSites(ctx context.Context) {
 		isDown = isDown || !isDone
 		return isDone
 	})
+	if len(list) > 1 { // another one goes first the next time, because the directory can fail for one name only
+		list = append(list[1:], list[0])
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.elsewhere = append(list, w.elsewhere...)

@@ -34,12 +34,13 @@ type slowDirectory struct {
 	noDirectory
 	isDown bool
 	asked  int
+	broken string // it fails for this name
 }
 
 func (*slowDirectory) FormerIDs(name string) []tenant.ID { return []tenant.ID{tenant.ID(len(name))} }
 
-func (d *slowDirectory) RequireMissing(context.Context, string) error {
-	if d.asked++; d.isDown {
+func (d *slowDirectory) RequireMissing(_ context.Context, name string) error {
+	if d.asked++; d.isDown || name == d.broken {
 		return &Refusal{Status: http.StatusServiceUnavailable, Err: context.DeadlineExceeded}
 	}
 	return nil
@@ -57,6 +58,18 @@ func TestDeletionOfOtherSiteWaitsForDirectory(t *testing.T) {
 		if e.followOtherSites(t.Context()); d.asked != 3 || book.DeletedAt(nil, 3) != 1000 || book.DeletedAt(nil, 4) != 2000 {
 			t.Errorf("afterwards: %d questions, deleted at %d and %d", d.asked, book.DeletedAt(nil, 3), book.DeletedAt(nil, 4))
 		}
+	}
+}
+
+// TestDeletionOfOtherSitePassesBrokenRow: a directory can fail for one name for ever.
+func TestDeletionOfOtherSitePassesBrokenRow(t *testing.T) {
+	e, book := withDeletions(t, &slowDirectory{broken: "owl"})
+	e.deleting.elsewhere = []orders.Deletion{{Tenant: "owl", ID: 13, At: 1000}, {Tenant: "acme", ID: 14, At: 2000}}
+	for range 2 {
+		e.followOtherSites(t.Context())
+	}
+	if book.DeletedAt(nil, 3) != 0 || book.DeletedAt(nil, 4) != 2000 {
+		t.Errorf("deleted at %d and %d", book.DeletedAt(nil, 3), book.DeletedAt(nil, 4))
 	}
 }
 
