@@ -80,10 +80,10 @@ func (v *kubeView) find() (*discovery.Found, error) {
 			continue
 		}
 		known++
-		maps.DeleteFunc(v.lastValid, func(key string, _ kubeUse) bool { // the next Service of this name can be for another domain
+		maps.DeleteFunc(v.lastValid, func(key string, last kubeUse) bool { // the next Service of this name can be for another domain
 			namespace, _, _ := strings.Cut(key, "/")
 			service, exists := services[key]
-			return n.covers(namespace) && (!exists || v.tags(&service) == nil)
+			return n.covers(namespace) && (!exists || service.Metadata.UID != last.uid || v.tags(&service) == nil)
 		})
 		n.services.Age(&found.At)
 		n.slices.Age(&found.At)
@@ -271,6 +271,7 @@ func (f *kubeFinder) template(service *kubeService, tags map[string]string, s *k
 		m, err = use.member(s)
 	}
 	if err == nil {
+		use.uid = service.Metadata.UID
 		f.lastValid[service.Key()] = use
 		return m
 	}

@@ -22,9 +22,9 @@ type (
 	}
 
 	kubeMetadata struct {
-		Namespace, Name string
-		Annotations     kubeTags
-		Labels          struct {
+		Namespace, Name, UID string
+		Annotations          kubeTags
+		Labels               struct {
 			Service string `json:"kubernetes.io/service-name"`
 		}
 	}

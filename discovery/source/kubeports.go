@@ -38,6 +38,7 @@ type kubeUse struct {
 	tags   map[string]string
 	named  map[string]string // by tag, the names of the ports that tags has
 	chosen map[string]string // by tag, the names of the ports that Jetway has chosen
+	uid    string            // of the Service
 }
 
 func newKubeUse(tags map[string]string, ports []kubePort) (u kubeUse, err error) {

@@ -492,5 +492,10 @@ func TestKubernetesNameOfEarlierService(t *testing.T) {
 			w.Service("ns", "app", "jetway.dev/domain", "d2", "jetway.dev/weight", "many")
 			w.after(time.Second, "")
 		}
+		w.Service("ns", "app", "jetway.dev/domain", "d1")
+		w.after(time.Second, "a=10.0.0.1:80")
+		w.Delete("ns", "services/app") // and the next one before Jetway has looked
+		w.Service("ns", "app", "jetway.dev/domain", "d2", "jetway.dev/weight", "many")
+		w.after(time.Second, "")
 	})
 }

@@ -62,8 +62,16 @@ func (k *Kubernetes) ServiceWithPorts(namespace, name, ports string, annotations
 	for i := 0; i < len(annotations); i += 2 {
 		all[annotations[i]] = annotations[i+1]
 	}
-	k.set("/api/v1/namespaces/"+namespace+"/services", name, map[string]any{
-		"metadata": map[string]any{"namespace": namespace, "name": name, "annotations": all}, "spec": map[string]any{"ports": kubePorts(ports)}})
+	path, deletions := "/api/v1/namespaces/"+namespace+"/services", 0
+	k.mu.Lock()
+	for _, c := range k.changes {
+		if c.kind == "DELETED" && c.path == path && c.name == name {
+			deletions++
+		}
+	}
+	k.mu.Unlock()
+	k.set(path, name, map[string]any{
+		"metadata": map[string]any{"namespace": namespace, "name": name, "uid": fmt.Sprint(namespace, name, deletions), "annotations": all}, "spec": map[string]any{"ports": kubePorts(ports)}})
 }
 
 func kubePorts(ports string) (all []map[string]any) {
