@@ -18,6 +18,7 @@ import (
 	"jetway/balancer"
 
 	"jetway/discovery/discoverytest"
+	"jetway/test/harness"
 )
 
 // zone is a DNS of tests: what it answers by name; a name without addresses
@@ -59,6 +60,7 @@ func (z *zone) lookup(ctx context.Context, host string) ([]netip.Addr, error) {
 }
 
 func TestNames(t *testing.T) {
+	harness.Thorough(t)
 	synctest.Test(t, func(t *testing.T) {
 		z := &zone{}
 		n := NewMembership(discoverytest.Router(t), DNSConfig{}, zerolog.Nop())

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
+
+	"jetway/test/harness"
 )
 
 // dnsServer starts a server that answers A and AAAA with these codes; below 0: it is silent.
@@ -37,6 +39,7 @@ func dnsServer(t *testing.T, a, aaaa int) (address string, asked *atomic.Int32) 
 
 // TestSilentServer: one silent server of two does not fail a lookup, and delays only the first.
 func TestSilentServer(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	silent, asked := dnsServer(t, -1, -1)
 	good, _ := dnsServer(t, dns.RcodeSuccess, dns.RcodeSuccess)

@@ -84,6 +84,7 @@ func TestAccessLogOfOtherEnds(t *testing.T) {
 // when their time is over, also while Jetway stops. The line of the access log
 // says what has arrived, and that Jetway has waited.
 func TestHalfHeaders(t *testing.T) {
+	harness.Thorough(t)
 	const half, wait = "GET /half HTTP/1.1\r\nHos", 100 * time.Millisecond
 	f := func(stops bool) {
 		t.Helper()
@@ -126,6 +127,7 @@ func TestHalfHeaders(t *testing.T) {
 // TestCutOff: the log says that Jetway has cut off a request at the end of a stop, and not
 // that its client has left.
 func TestCutOff(t *testing.T) {
+	harness.Thorough(t)
 	f := func(request string) {
 		t.Helper()
 		path, arrived := filepath.Join(t.TempDir(), "access.log"), make(chan bool, 1)

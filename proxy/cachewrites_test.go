@@ -32,6 +32,7 @@ func TestWriteReachesAllReaders(t *testing.T) {
 }
 
 func TestRefreshDoesNotAskLoginAgain(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	var asked, fetched atomic.Int32
 	s := start(t, plan{services: `app: {hosts: [app.test], cache: true, forward_auth: LOGIN, domains: {web: {}}}`,

@@ -99,6 +99,7 @@ func TestOtherCheckOfCertificates(t *testing.T) {
 
 // TestOtherCheckOfConnections: the same holds for all else that only the beginning of a connection checks or says.
 func TestOtherCheckOfConnections(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	f := func(p *testProxy, conn net.Conn, change func(*Config)) {
 		t.Helper()

@@ -81,6 +81,7 @@ func TestUnreadResponse(t *testing.T) {
 
 // TestPingsKeepNothingAlive: a connection without requests ends, also if its client is never silent and ignores GOAWAY.
 func TestPingsKeepNothingAlive(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	p := startCluster(t, func(c *Config) {
 		c.Listeners[0].HTTP2, c.Timeouts.Idle, c.Timeouts.Header = HTTP2Always, 100*time.Millisecond, 300*time.Millisecond

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"jetway/balancer"
+	"jetway/test/harness"
 )
 
 // fullListener returns the address of a listener that drops new connections,
@@ -83,6 +84,7 @@ func TestDialTwice(t *testing.T) {
 // TestTimeoutOfReachableMember: a timeout says whether the member was reachable
 // meanwhile.
 func TestTimeoutOfReachableMember(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	address, _ := fullListener(t)
 	p := NewPools(testLog()).NewEndpointPool(&balancer.Endpoint{Address: address}).(*endpointPool)

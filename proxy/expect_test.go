@@ -6,10 +6,13 @@ import (
 	"net"
 	"net/http"
 	"testing"
+
+	"jetway/test/harness"
 )
 
 // TestExpect: the member decides whether the client sends its body. If it ignores the header, the client sends it later.
 func TestExpect(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	p := startProxy(t, nil, startMember(t, func(c net.Conn) {
 		q, err := http.ReadRequest(bufio.NewReader(c))

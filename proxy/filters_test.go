@@ -332,6 +332,7 @@ func TestNewPath(t *testing.T) {
 
 // TestDoneAndMemory: Done runs and the memory comes back, however a request ends.
 func TestDoneAndMemory(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	const reserved = 1 << 20
 	done := make(chan string, 1)

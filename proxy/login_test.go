@@ -151,6 +151,7 @@ func TestForwardAuthByDomain(t *testing.T) {
 
 // TestLoginTimeIsNotTheMembers: but it counts for timeouts.total, and no member gets a request that is over or whose client has left.
 func TestLoginTimeIsNotTheMembers(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	const memberTime = time.Second
 	var served atomic.Int32

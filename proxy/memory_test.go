@@ -146,6 +146,7 @@ func TestShortMemoryKeepsNewRequests(t *testing.T) {
 // TestShortMemoryRefuses: if all clients wait for members, Jetway closes none,
 // and refuses new ones until there is memory again.
 func TestShortMemoryRefuses(t *testing.T) {
+	harness.Thorough(t)
 	release := make(chan struct{})
 	var reached atomic.Int64 // requests at the member
 	p := smallProxy(t, 1<<20, startMember(t, func(c net.Conn) {

@@ -131,6 +131,7 @@ func TestParkedWithRequests(t *testing.T) {
 
 // TestQuietHTTP2Garbage counts what the whole process allocates for requests on many connections that are parked in between.
 func TestQuietHTTP2Garbage(t *testing.T) {
+	harness.Thorough(t)
 	if raceEnabled {
 		t.Skip("the race detector allocates")
 	}

@@ -267,6 +267,7 @@ func TestWaitTime(t *testing.T) {
 // TestWaitClientsLeave: the queue removes requests whose client has left, and
 // the server can stop while requests wait.
 func TestWaitClientsLeave(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	w := startWaiting(t, balancer.QueueLimits{MaxWait: far, Requests: 100, MemberInFlight: 5})
 	var conns []net.Conn

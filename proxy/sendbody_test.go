@@ -19,6 +19,7 @@ import (
 // TestBodyPause: a client that was much faster than the minimum rate can pause,
 // also if an older deadline is still set.
 func TestBodyPause(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	p := startProxy(t, func(cfg *Config) {
 		cfg.Timeouts.Header, cfg.Timeouts.BodyMinRate = time.Second, 1000

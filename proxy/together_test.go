@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"jetway/test/harness"
 )
 
 // This file tests requests that belong together.
@@ -43,6 +45,7 @@ func TestManyRulesByValue(t *testing.T) {
 }
 
 func TestHalfClosedClient(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	gone := make(chan bool, 1)
 	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}}`, app: func(w http.ResponseWriter, r *http.Request) {

@@ -9,10 +9,12 @@ import (
 
 	"jetway/app/admin"
 	"jetway/internal/problem"
+	"jetway/test/harness"
 )
 
 // TestErrorsCountByCode: commands do the same whatever the text of an error is. They read the text only if there is no code.
 func TestErrorsCountByCode(t *testing.T) {
+	harness.Thorough(t)
 	file := writeConf(t, goodConf)
 	f := func(command string, status int, code problem.Code, text, want string) {
 		t.Helper()

@@ -127,6 +127,7 @@ func TestCostOfRules(t *testing.T) {
 
 // TestFileOfManyRules: it is checked and watched once.
 func TestFileOfManyRules(t *testing.T) {
+	harness.Thorough(t)
 	harness.SingleGoroutine(t)
 	dir := t.TempDir()
 	cost := func(rules int) float64 {

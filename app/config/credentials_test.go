@@ -24,6 +24,7 @@ func loadWith(t *testing.T, text string) (*Config, error) {
 
 // TestCredentialExamples: those of the manual load, and their printed form means the same.
 func TestCredentialExamples(t *testing.T) {
+	harness.Thorough(t)
 	t.Setenv("TENANTS_DSN", "postgres://db/x")
 	count := 0
 	for _, page := range []string{"credentials", "logins"} {

@@ -11,6 +11,7 @@ import (
 
 	"jetway/balancer"
 	"jetway/proxy/filter"
+	"jetway/test/harness"
 )
 
 // withFilters returns base with these keys on the service and on domain a.
@@ -48,6 +49,7 @@ func TestRequestHeaders(t *testing.T) {
 
 // TestHeaderMistakes: a mistake is reported at its place, and with the key that has it.
 func TestHeaderMistakes(t *testing.T) {
+	harness.Thorough(t)
 	f := func(value, want string) {
 		t.Helper()
 		_, err := Parse("f", withFilters("request_headers: "+value+"\n    identify: [{header: X-Org}]", ""), nil)
@@ -73,6 +75,7 @@ func TestHeaderMistakes(t *testing.T) {
 
 // TestFiltersOff: every filter can be switched off.
 func TestFiltersOff(t *testing.T) {
+	harness.Thorough(t)
 	for i, e := range (filter.Config{}).Entries() {
 		if e.Key == "identify" || e.Key == "client_certificate" { // they are no keys of filters
 			continue

@@ -1,9 +1,14 @@
 package config
 
-import "testing"
+import (
+	"testing"
+
+	"jetway/test/harness"
+)
 
 // TestPrintKeepsDefaultsOfRoutes: the routes have no other place in the file, and the services keep their own values.
 func TestPrintKeepsDefaultsOfRoutes(t *testing.T) {
+	harness.Thorough(t)
 	for _, affinity := range []string{"", "affinity: {mode: cookie}"} {
 		c := parseShort(t, `ingress: {}
 tenants: {identify: [{api_key: {}}], directory: {store: true}}

@@ -14,6 +14,7 @@ import (
 // TestManyRanges: 100,000 ranges are checked, in the long form in a moment,
 // overlaps are found and gaps shown.
 func TestManyRanges(t *testing.T) {
+	harness.Thorough(t)
 	harness.SingleGoroutine(t)
 	each := 5_000
 	if harness.Large() {

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"jetway/tenant"
+	"jetway/test/harness"
 )
 
 // loadWithTenants returns the settings of the tenant acme, and all errors and warnings.
@@ -59,6 +60,7 @@ func TestSettingsInFiles(t *testing.T) {
 }
 
 func TestRulesAboutTenantsAreChecked(t *testing.T) {
+	harness.Thorough(t)
 	f := func(plans, service, want string) {
 		t.Helper()
 		if _, said := loadWithTenants(t, "directory: {file: t.csv}, plans: {gold: {"+plans+"}}", service, "t.csv", "name,id\nacme,1\n"); !strings.Contains(said, want) || want == "" && said != "" {

@@ -178,6 +178,7 @@ func TestDomainsOfServices(t *testing.T) {
 
 // TestKeysOfSharedDomains: what describes the members counts for all services, and so do the keys on a domain. Those on a service are its own.
 func TestKeysOfSharedDomains(t *testing.T) {
+	harness.Thorough(t)
 	const text = `services:
   api: {hosts: a.test, domains: [web], member_capacity: 2, health: {interval: 7s}, timeouts: {total: 5s}}
   web:

@@ -3,9 +3,12 @@ package config
 import (
 	"strings"
 	"testing"
+
+	"jetway/test/harness"
 )
 
 func TestWebhooks(t *testing.T) {
+	harness.Thorough(t)
 	const secret = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
 	load := func(webhooks string) (*Config, error) {
 		dir := t.TempDir()

@@ -108,6 +108,7 @@ func TestMistakes(t *testing.T) {
 
 // TestForeignFiles: the files of other proxies in the manual get the keys of their translation.
 func TestForeignFiles(t *testing.T) {
+	harness.Thorough(t)
 	page, err := os.ReadFile("../../docs/migrating.md")
 	if err != nil {
 		t.Fatal(err)

@@ -19,6 +19,7 @@ import (
 // TestApplyTenants: the tenants file arrives with the configuration, only in the
 // file in use, and a rollback restores both.
 func TestApplyTenants(t *testing.T) {
+	harness.Thorough(t)
 	r := newReloadFixture(t)
 	dir := filepath.Dir(r.path)
 	content := func(name string) string {

@@ -15,6 +15,7 @@ import (
 	"jetway/app/admin"
 	"jetway/app/migrate"
 	"jetway/tenant"
+	"jetway/test/harness"
 )
 
 const withKeys = `loadbalancer: {listeners: [{address: "127.0.0.1:0"}], state_dir: .}
@@ -75,6 +76,7 @@ func TestLeftKeys(t *testing.T) {
 
 // TestApplyKeys: a keys file can come with the first rule that needs it, but cannot be any other file.
 func TestApplyKeys(t *testing.T) {
+	harness.Thorough(t)
 	keys := fmt.Sprintf("acme,%x\n", sha256.Sum256([]byte("k")))
 	dir, lb := loadWithFiles(t, map[string]string{"loadbalancer.conf": strings.Replace(withKeys, "{api_key: {}}", "{query: t}", 1)})
 	r := lb.reloader

@@ -12,6 +12,7 @@ import (
 
 	"jetway/app/config"
 	"jetway/internal/files"
+	"jetway/test/harness"
 )
 
 // TestReadOnlyRecord: a record that no process can replace says nothing about the
@@ -51,6 +52,7 @@ func TestReadOnlyRecord(t *testing.T) {
 // TestFailedSave: if the folder for state is full, a crash does not bring back an
 // older configuration.
 func TestFailedSave(t *testing.T) {
+	harness.Thorough(t)
 	state, path := t.TempDir(), filepath.Join(t.TempDir(), "lb.conf")
 	t.Setenv("STATE_DIRECTORY", state)
 	state = filepath.Join(state, "lb1")

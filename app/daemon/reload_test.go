@@ -231,6 +231,7 @@ func TestStandbyNeedsRestart(t *testing.T) {
 // TestReloadOnFileChange: a changed file is loaded when it no longer changes. A
 // mistake is logged once.
 func TestReloadOnFileChange(t *testing.T) {
+	harness.Thorough(t)
 	synctest.Test(t, func(t *testing.T) {
 		r := newReloadFixture(t)
 		ctx, cancel := context.WithCancel(t.Context())
@@ -323,6 +324,7 @@ func TestLargeChangeWaits(t *testing.T) {
 // TestRefusedFileIsTriedAgain: a configuration that names a missing file takes
 // effect when the file appears.
 func TestRefusedFileIsTriedAgain(t *testing.T) {
+	harness.Thorough(t)
 	r := newReloadFixture(t)
 	settle := func() bool { // two polls see the same files
 		r.filesChanged()

@@ -18,6 +18,7 @@ import (
 
 // TestApplyKeepsLaterChanges: neither a commit nor a rollback undoes what has been written since the step before.
 func TestApplyKeepsLaterChanges(t *testing.T) {
+	harness.Thorough(t)
 	const old, applied, edited = "acme.com,7\n", "acme.com,7\nb.com,8\n", "acme.com,7\nc.com,9\n"
 	f := func(tenants string, isCommitted bool, wantErr string) {
 		t.Helper()

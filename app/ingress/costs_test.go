@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"jetway/test/harness"
 )
 
 // numbered repeats a text, with a number in place of #.
@@ -32,6 +34,7 @@ func (w *world) wantRules(most int) {
 
 // TestCostlyIngress: it is refused alone, and its guarded paths do not go to a wider one.
 func TestCostlyIngress(t *testing.T) {
+	harness.Thorough(t)
 	longPattern := strings.Repeat("[a-z]{0,1000}", 9)
 	for why, notes := range map[string][]string{
 		"server-alias or rewrite":       {numbered(200, "Prefix /p# a "), "configuration-snippet", numbered(100, "rewrite ^/q# /r# break;")},
@@ -50,6 +53,7 @@ func TestCostlyIngress(t *testing.T) {
 }
 
 func TestCostlyIngressWithoutGuard(t *testing.T) {
+	harness.Thorough(t)
 	w := newWorld(t)
 	w.ingress("narrow", "Prefix /pay b")
 	w.ingress("costly", numbered(15_000, "Prefix /p# a "))

@@ -71,6 +71,7 @@ func TestLikeSpecification(t *testing.T) {
 
 // TestBrokenObjectsHarmNoOther puts wrong values into annotations and rules, beside a good route on the same host.
 func TestBrokenObjectsHarmNoOther(t *testing.T) {
+	harness.Thorough(t)
 	names := strings.Fields(`rewrite-target app-root use-regex upstream-vhost server-alias x-forwarded-prefix permanent-redirect temporal-redirect-code proxy-body-size
 		proxy-read-timeout limit-rps backend-protocol session-cookie-name enable-cors cors-allow-origin cors-expose-headers cors-allow-methods auth-url auth-signin auth-type auth-secret
 		auth-response-headers auth-realm whitelist-source-range proxy-ssl-secret canary canary-by-header canary-by-header-pattern canary-weight canary-weight-total

@@ -14,6 +14,7 @@ import (
 )
 
 func TestAsk(t *testing.T) {
+	harness.Thorough(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	defer running.Wait()

@@ -9,6 +9,7 @@ import (
 
 // TestIsolated: a load balancer knows whether it is alone although it has peers.
 func TestIsolated(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	key := keyFile(t, session.NewSecret())
 	var others addressBook

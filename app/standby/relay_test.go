@@ -331,6 +331,7 @@ func residentMemory() int64 {
 
 // TestCopy measures the copy of a million sessions to a new peer.
 func TestCopy(t *testing.T) {
+	harness.Thorough(t)
 	n, calmFor := harness.Scale(20_000, 1_000_000), 50*time.Millisecond
 	if harness.Full() {
 		calmFor = 500 * time.Millisecond

@@ -8,6 +8,7 @@ import (
 	"jetway/internal/replica"
 	"jetway/tenant"
 	"jetway/tenant/meter"
+	"jetway/test/harness"
 )
 
 // pass lets some seconds go by, in which each pair of processes exchanges its own reports.
@@ -42,6 +43,7 @@ func (p *process) reserve(plan *tenant.Plan, most int) (running []*meter.Reserva
 }
 
 func TestReservationsHoldEverywhere(t *testing.T) {
+	harness.Thorough(t)
 	tokens := tenant.AmountQuota{Amounts: "tokens:1000"}
 	for _, plan := range []*tenant.Plan{{Daily: tenant.Quota{AmountQuota: tokens}}, {Minute: tokens}} {
 		synctest.Test(t, func(t *testing.T) {

@@ -325,6 +325,7 @@ func TestWebhookOfFormerNameEndsWithIt(t *testing.T) {
 }
 
 func TestEventsOfAmounts(t *testing.T) {
+	harness.Thorough(t)
 	synctest.Test(t, func(t *testing.T) {
 		cfg := Config{Period: time.Minute, Keep: daily().Keep}
 		a, b := beginAnnouncing(t, "a", t.TempDir(), cfg, webhook.QuotaReached), beginAnnouncing(t, "b", t.TempDir(), cfg, webhook.UsageRecorded)

@@ -206,6 +206,7 @@ func TestWorkAtTwoBalancers(t *testing.T) {
 
 // TestPagesBesidePolls: the long polls of one tenant do not make the pages of another one count as work.
 func TestPagesBesidePolls(t *testing.T) {
+	harness.Thorough(t)
 	harness.SingleGoroutine(t)
 	for seed := range uint64(6) {
 		s := eightWorkers(seed, flood{tenant: 3, clients: 1, rate: 27.5, work: .2}, flood{tenant: 2, clients: 1, connections: 100, work: 25, polls: true, after: -18})

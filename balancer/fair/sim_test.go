@@ -284,6 +284,7 @@ func TestLongWork(t *testing.T) {
 
 // TestWorkOfSeveral: tenants that begin long work at once take all workers, but give some back when the first requests end.
 func TestWorkOfSeveral(t *testing.T) {
+	harness.Thorough(t)
 	harness.SingleGoroutine(t)
 	for seed := range uint64(6) {
 		s := &scene{seed: seed, workers: []int{8}, speed: []float64{1}, mean: .05, load: .025, slowBy: 1, surge: 1, database: 1, balancers: 1, end: eventBegin + 100,
@@ -300,6 +301,7 @@ func TestWorkOfSeveral(t *testing.T) {
 
 // TestResponsesSeenLate: a response that is seen after its worker has begun the next request does not show a free worker.
 func TestResponsesSeenLate(t *testing.T) {
+	harness.Thorough(t)
 	harness.SingleGoroutine(t)
 	for seed := range uint64(20) {
 		s := &scene{seed: seed, workers: []int{8}, speed: []float64{1}, mean: .05, load: .025, jitter: .0005, slowBy: 1, surge: 1, database: 1, balancers: 1, end: eventBegin + 45,

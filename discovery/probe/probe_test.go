@@ -159,6 +159,7 @@ func TestTCP(t *testing.T) {
 // TestStandstill: the system takes connections for a process that stands
 // still; with requests waiting, a connection is no longer enough.
 func TestStandstill(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s := newSite(t, standard(balancer.CheckTCP), nil)
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -244,6 +245,7 @@ func TestBusyMembersNeedNoCheck(t *testing.T) {
 }
 
 func TestHTTP(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	var answer atomic.Value
 	answer.Store("200 all is fine")

@@ -7,6 +7,8 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"jetway/test/harness"
 )
 
 // savedForms returns the ways in which editors save a text of ASCII.
@@ -22,6 +24,7 @@ func savedForms() map[string]func(string) string {
 }
 
 func TestFilesAsSaved(t *testing.T) {
+	harness.Thorough(t)
 	const keys = "[default]\naws_access_key_id = first\naws_secret_access_key = s\n[other]\naws_access_key_id = second\naws_secret_access_key = s\n"
 	secure := httptest.NewTLSServer(http.NotFoundHandler())
 	defer secure.Close()
@@ -65,6 +68,7 @@ func TestFilesAsSaved(t *testing.T) {
 }
 
 func TestCheck(t *testing.T) {
+	harness.Thorough(t)
 	f := func(variable, content, profile, want string) {
 		t.Run(want, func(t *testing.T) {
 			mock(t, func(_ http.ResponseWriter, r *http.Request) bool { t.Errorf("a request for %s", r.URL); return true })

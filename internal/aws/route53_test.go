@@ -32,6 +32,7 @@ func TestRoute53Refusals(t *testing.T) {
 
 // TestRoute53WithoutResponse: one broken connection does not cost the order of a certificate.
 func TestRoute53WithoutResponse(t *testing.T) {
+	harness.Thorough(t)
 	var calls atomic.Int64
 	_, newClient := mock(t, func(w http.ResponseWriter, _ *http.Request) bool {
 		if calls.Add(1) == 1 {

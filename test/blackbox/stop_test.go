@@ -18,6 +18,7 @@ import (
 // TestDrainOnStop: after SIGTERM, Jetway refuses new connections, and finishes
 // a request in flight with Connection: close. Then it exits with 0.
 func TestDrainOnStop(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s := newSite(t)
 	slow, release := slowMember(t)
@@ -50,6 +51,7 @@ func TestDrainOnStop(t *testing.T) {
 // they do not tell the client to close. The client sends its next request on the
 // same connection, and gets a response.
 func TestStopDuringResponse(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s := newSite(t)
 	release := make(chan struct{})

@@ -110,6 +110,7 @@ services:
 
 // TestTokenInQueryStaysSecret: neither the way to a login nor a member that repeats the URL reveals it.
 func TestTokenInQueryStaysSecret(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	i := startIssuer(t)
 	_, auth := serve(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(401) }))

@@ -69,6 +69,7 @@ func (a *alive) ping(t testing.TB, when string) {
 // TestDrainOnStop: running requests and tunnels continue, idle connections
 // close, and new ones are refused.
 func TestDrainOnStop(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	stop := make(chan struct{})
 	m := harness.StartMember(t, "m", longLived(stop))
@@ -221,6 +222,7 @@ func removeListener(t testing.TB, timeouts string) removed {
 // TestDrainRemovedListener: if a reload removes a listener, its requests and
 // tunnels continue to their end, and no new ones begin.
 func TestDrainRemovedListener(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	r := removeListener(t, "")
 	r.ping(t, "after the removal")

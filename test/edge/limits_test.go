@@ -164,6 +164,7 @@ func TestLimitBody(t *testing.T) {
 // TestLimitUpgrades: there are never more tunnels than allowed, also if many
 // clients request one at the same time.
 func TestLimitUpgrades(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s, j, _ := edge(t, func(c *harness.MemberConn, r *harness.Request) {
 		if !strings.Contains(string(r.Head), "Upgrade:") {

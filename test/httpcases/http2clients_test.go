@@ -176,6 +176,7 @@ func TestHTTP2Coalescing(t *testing.T) {
 // TestHTTP2WebSocket: a stream becomes a WebSocket connection (RFC 8441), and the others
 // continue.
 func TestHTTP2WebSocket(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	s := startSite(t, func(c *harness.MemberConn, r *harness.Request) {
 		if len(harness.Values(r.Fields, "Sec-WebSocket-Key")) != 1 || strings.HasPrefix(r.Line, "GET /page ") {
@@ -220,6 +221,7 @@ func TestHTTP2WebSocket(t *testing.T) {
 // TestHTTP2Stop: when Jetway stops, it serves the requests that are on their way, and the
 // client learns that it must connect again.
 func TestHTTP2Stop(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	release := make(chan struct{})
 	s := startSite(t, func(c *harness.MemberConn, r *harness.Request) {

@@ -137,6 +137,7 @@ func TestAdminHost(t *testing.T) {
 }
 
 func TestAdminHostBehindProxy(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	h := startHosted(t, 1, "  trusted_proxies: [127.0.0.1]")[0]
 	h.token = h.newToken("ann", "--scope", "read")

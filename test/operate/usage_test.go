@@ -25,6 +25,7 @@ import (
 
 // TestQuotaAndBill follows a tenant with a quota through the commands.
 func TestQuotaAndBill(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	m, port, admin := harness.StartMember(t, "w1", nil), harness.FreePort(t), harness.FreePort(t)
 	text := strings.Replace(conf(port, admin, m, "", ""), "tenants:\n", "tenants:\n  plans: {gold: {monthly_quota: {requests: 3}}}\n", 1)

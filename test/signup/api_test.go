@@ -13,6 +13,7 @@ import (
 
 // TestLifeOfTenant: after each call, the first request gets the new result at both load balancers.
 func TestLifeOfTenant(t *testing.T) {
+	harness.Thorough(t)
 	harness.Parallel(t)
 	all := start(t, 2, options{})
 	a, b := all[0], all[1]

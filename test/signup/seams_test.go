@@ -226,6 +226,7 @@ func TestPauseAfterRename(t *testing.T) {
 
 // TestNoTenantGetsTheAddressOfAnother: own hosts come before the pattern "*", at which identify can find tenants too.
 func TestNoTenantGetsTheAddressOfAnother(t *testing.T) {
+	harness.Thorough(t)
 	harness.Parallel(t)
 	b := start(t, 1, options{})[0]
 	b.WriteFile(t, "loadbalancer.conf", strings.Replace(b.conf, `["*.app.test"]`, `[app.test, "*"]`, 1))

@@ -14,6 +14,7 @@ import (
 // TestMove: a tenant moves to another domain, and back. Its sessions stay where they are, new ones begin
 // in the new domain, and no request fails.
 func TestMove(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	old, next := harness.StartMember(t, "old", nil), harness.StartMember(t, "next", nil)
 	port := harness.FreePort(t)

@@ -286,6 +286,7 @@ func TestSharing(t *testing.T) {
 
 // TestPagePassesExports: the page of a tenant does not wait for its exports, although they came first and none ends.
 func TestPagePassesExports(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	m := startSleepers(t, 8)
 	addr, jetway := sharingSite(t, "member_capacity: 8", m)

@@ -110,6 +110,7 @@ func TestExecDriver(t *testing.T) {
 
 // TestWebhookDriver posts to a real server.
 func TestWebhookDriver(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	var calls atomic.Int64
 	answer := func(w http.ResponseWriter, r *http.Request, o Order) { io.WriteString(w, `{"members": ["a"]}`) }
@@ -246,6 +247,7 @@ func TestProcessesAfterFullDisk(t *testing.T) {
 // TestProcessDriver starts real processes, is replaced by a new driver as after
 // a restart, and stops them.
 func TestProcessDriver(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	own := ownOrders()
 	dir := t.TempDir()
@@ -352,6 +354,7 @@ func TestProcessDriverKnowsItsOwn(t *testing.T) {
 
 // TestOutputInBackground: a member that has kept the output of its start command gets a broken pipe, so the log warns.
 func TestOutputInBackground(t *testing.T) {
+	harness.Thorough(t)
 	t.Parallel()
 	var log strings.Builder
 	d := &execDriver{ExecConfig{Start: []string{"/bin/sh", "-c", "while echo >&2; do sleep 0.1; done &"}, Timeout: harness.ClientTimeout}, zerolog.New(&log)}
