@@ -198,6 +198,9 @@ func (b provenBody) Read(p []byte) (int, error) {
 	if !b.s.stillCounts(b.r) {
 		return 0, errProofEnded
 	}
+	if b.s.mayBeOutdated(b.r) {
+		return 0, stoppingError()
+	}
 	return n, err
 }
 

@@ -354,6 +354,8 @@ func decodeBody(w http.ResponseWriter, r *http.Request, into any) bool {
 		respondError(w, http.StatusRequestEntityTooLarge, "the body is too large")
 	case errors.Is(err, errProofEnded):
 		respondFailure(w, http.StatusUnauthorized, err)
+	case problem.CodeOf(err) == problem.Busy:
+		respondRefusal(w, err)
 	case err != nil:
 		respondFailure(w, http.StatusBadRequest, &order.FieldError{Field: wrongField(err), Err: fmt.Errorf("the body is not the expected JSON: %w", err)})
 	}

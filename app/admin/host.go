@@ -13,17 +13,35 @@ type onHostKey struct{}
 // a login that was made there with one. Without it, a client gets the files of the dashboard, and learns that it must log in.
 func (s *Server) ServeHost(w http.ResponseWriter, r *http.Request) {
 	r = r.WithContext(context.WithValue(r.Context(), onHostKey{}, true))
-	select {
-	case <-s.stopping: // the listeners can go on for a while
+	if s.hasStopped() { // the listeners can go on for a while
 		w.Header().Set("Connection", "close")
-		// After an upgrade, this process still follows the store, but it would not learn that a token has left its file.
-		if who, known := s.identify(r); !changesNothing(r) || known && who.stored == nil {
-			respondRefusal(w, order.Busy("Jetway is stopping; use another load balancer, or"))
+		if !changesNothing(r) || s.mayBeOutdated(r) {
+			respondRefusal(w, stoppingError())
 			return
 		}
-	default:
 	}
 	s.http.Handler.ServeHTTP(w, r)
+}
+
+func (s *Server) hasStopped() bool {
+	select {
+	case <-s.stopping:
+		return true
+	default:
+		return false
+	}
+}
+
+func stoppingError() error { return order.Busy("Jetway is stopping; use another load balancer, or") }
+
+// mayBeOutdated reports whether the token of a request can have ended unnoticed. After an upgrade, this process still follows
+// the store, but it would not learn that a token has left its file.
+func (s *Server) mayBeOutdated(r *http.Request) bool {
+	if !isOnHost(r) || !s.hasStopped() {
+		return false
+	}
+	who, known := s.identify(r)
+	return known && who.stored == nil
 }
 
 // isOnHost reports whether a request came through ServeHost.

@@ -99,3 +99,24 @@ func TestReplacedProcessTakesNoTokenOfTheFile(t *testing.T) {
 	f(ofFile, 503)
 	f(stored, 200)
 }
+
+// TestReplacedProcessEndsSlowRequestsOfTheFile: the body can come after an upgrade, and after the removal of the token.
+func TestReplacedProcessEndsSlowRequestsOfTheFile(t *testing.T) {
+	const ofFile = "0123456789abcdef-bob"
+	file := tokens(t, "bob "+ofFile+"\n")
+	synctest.Test(t, func(t *testing.T) {
+		s := newFixture(t, Config{TokenFile: file})
+		token, level := s.heldBack(ofFile, "/api/v1/tokens"), s.heldBack(ofFile, "/api/v1/log-level")
+		stored := s.heldBack(s.token(t, "ann", "all"), "/api/v1/tokens")
+		close(s.stopping)
+		f := func(w *httptest.ResponseRecorder, status int) {
+			t.Helper()
+			if w.Code != status {
+				t.Errorf("%d, want %d: %s", w.Code, status, w.Body)
+			}
+		}
+		f(token(`{"name": "next", "scope": "all"}`), 503)
+		f(level(`{"level": "error"}`), 503)
+		f(stored(`{"name": "third", "scope": "all"}`), 201)
+	})
+}

@@ -56,6 +56,8 @@ func (r *route) readBody(req *http.Request, query url.Values) (body requestBody,
 		return body, &order.Refusal{Status: http.StatusRequestEntityTooLarge, Err: fmt.Errorf("the body is larger than %d bytes", large.Limit)}
 	} else if errors.Is(err, errProofEnded) {
 		return body, &order.Refusal{Status: http.StatusUnauthorized, Err: err}
+	} else if problem.CodeOf(err) == problem.Busy {
+		return body, err
 	} else if err != nil {
 		return body, &order.Refusal{Status: http.StatusBadRequest, Err: fmt.Errorf("cannot read the body: %w", err)}
 	}
