@@ -122,6 +122,28 @@ func TestScalerRespectsUndrain(t *testing.T) {
 	}
 }
 
+// TestUndrainEndsStopOrder: an order that has failed, or has had no effect, is not sent again.
+func TestUndrainEndsStopOrder(t *testing.T) {
+	for _, result := range []error{driver.ErrUnconfirmed, nil} {
+		inRig(t, func(r *rig) {
+			r.members = []MemberLoad{{ID: "a", State: "up"}, {ID: "b", State: "up"}}
+			wanted := ""
+			r.stop = func(ctx context.Context, o driver.Order) error {
+				if wanted != "" {
+					return r.world.Stop(ctx, o)
+				}
+				wanted = o.Member
+				r.Drain(simKey, wanted, false)
+				return result
+			}
+			r.run()
+			r.scale(new(1))
+			r.want(r.after(10*time.Minute), "1 up, 0 draining")
+			r.want(r.Observe(time.Now())[0].Members[0].ID, wanted)
+		})
+	}
+}
+
 // TestScalerFromZero: the first member is ordered immediately, not at the next
 // tick.
 func TestScalerFromZero(t *testing.T) {

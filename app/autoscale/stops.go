@@ -99,6 +99,8 @@ func (s *Scaler) followStopsLocked(c *cluster, now time.Time) {
 		case st.Confirmed && now.Sub(st.OrderedAt) > c.settings.StartupDelay:
 			s.retryStopLocked(c, now, st)
 		case st.Confirmed:
+		case c.isUndrained(st):
+			s.keepUndrainedLocked(c, now, st)
 		case st.Order != nil:
 			if !now.Before(st.retryAt) && c.callsInProgress < driverCallsMax {
 				s.sendStopLocked(c, st)
@@ -107,9 +109,6 @@ func (s *Scaler) followStopsLocked(c *cluster, now time.Time) {
 			if s.fleetProblem == "" {
 				s.orderStopLocked(c, now, st, "it is no longer in the list of members")
 			}
-		case m.State != balancer.StateDraining && c.wasDrained[m.ID]:
-			s.keepMemberLocked(c, st, "an operator has ended its drain", now.Add(backoffMax))
-			s.publishStateLocked()
 		case m.State != balancer.StateDraining: // it was unknown when this process became the leader
 			if s.fleet.Drain(c.key, st.Member, true) == nil && !slices.Contains(c.lost, m.ID) {
 				c.input.Ready-- // or another one would drain too
@@ -120,6 +119,17 @@ func (s *Scaler) followStopsLocked(c *cluster, now time.Time) {
 			s.orderStopLocked(c, now, st, "it is idle")
 		}
 	}
+}
+
+// isUndrained reports whether an operator has ended the drain for a stop.
+func (c *cluster) isUndrained(st *PendingStop) bool {
+	m := c.findMember(st.Member)
+	return m != nil && m.State != balancer.StateDraining && c.wasDrained[m.ID]
+}
+
+func (s *Scaler) keepUndrainedLocked(c *cluster, now time.Time, st *PendingStop) {
+	s.keepMemberLocked(c, st, "an operator has ended its drain", now.Add(backoffMax))
+	s.publishStateLocked()
 }
 
 func (s *Scaler) orderStopLocked(c *cluster, now time.Time, st *PendingStop, why string) {
@@ -190,6 +200,10 @@ func (s *Scaler) handleStopResult(c *cluster, id string, err error) {
 func (s *Scaler) retryStopLocked(c *cluster, now time.Time, st *PendingStop) {
 	if d, ok := c.driver.(driver.Shrinker); ok {
 		s.followShrinkLocked(c, d, st)
+		return
+	}
+	if c.isUndrained(st) {
+		s.keepUndrainedLocked(c, now, st)
 		return
 	}
 	if st.Tries >= stopTriesMax {
