@@ -24,6 +24,8 @@ import (
 const (
 	// EndedKeys is the kind that has the hashes of the API keys which a directory still had for a deleted tenant.
 	EndedKeys = "deleted_key"
+	// undecidedKind has the deletions of other sites that are still to be followed, so that a restart forgets none.
+	undecidedKind = "undecided_deletion"
 	// topicRemains asks for the remains of the name in its body.
 	topicRemains = "remains of a tenant"
 	// forgetNamesEvery is how often old deletions lose their names.
@@ -57,11 +59,18 @@ func (gone Deletions) Has(who tenant.Who) bool { return gone[who.ID].At > who.Si
 
 // deletionWork has what is still to be done for deletions.
 type deletionWork struct {
+	undecided *store.Table
+
 	mu        sync.Mutex // guards all below; held while orders are ended
 	unfreed   Deletions
 	elsewhere []orders.Deletion // of other sites
 
 	namesForgotten time.Time // only for Tidy
+}
+
+// undecidedRecord returns the record of undecidedKind for a deletion.
+func undecidedRecord(d orders.Deletion) store.Record {
+	return store.Record{Key: fmt.Sprint(d.Tenant, " ", int64(d.ID), " ", d.At), Version: store.Version{Number: d.At}}
 }
 
 // remains is what one load balancer knows of a name that the directory lacks.
@@ -84,6 +93,7 @@ func deletions() Kind {
 			e.Store.Handle(topicRemains, func(ctx context.Context, name []byte) ([]byte, error) {
 				return json.Marshal(remains{e.formerIDs(string(name)), e.Router.Table().Tenants().KeysLeftInSource(ctx, string(name))})
 			})
+			e.deleting.undecided = e.Store.Table(store.Kind{Name: undecidedKind, Reach: store.OneSite, Lifetime: 7 * 24 * time.Hour})
 			return store.Kind{Name: EndedKeys}
 		},
 		Ops: []*Op{Delete("/tenants/{tenant}", "delete all that Jetway has of a tenant but its usage and revocations, on all peers and sites", deleteTenant).ForTenants()},
@@ -216,7 +226,10 @@ func (e *Env) followOtherSites(ctx context.Context) {
 	w.mu.Unlock()
 	list = slices.DeleteFunc(list, func(d orders.Deletion) bool {
 		isDone := e.deleteHereToo(ctx, d, !isDown)
-		isDown = isDown || !isDone
+		if isDown = isDown || !isDone; isDone {
+			r := undecidedRecord(d)
+			w.undecided.Follow(r.Key, r, store.Record{Version: store.Version{Step: 1}, Ended: true})
+		}
 		return isDone
 	})
 	if len(list) > 1 { // another one goes first the next time, because the directory can fail for one name only
@@ -265,8 +278,9 @@ func (e *Env) EndDeleted() {
 	gone := Deletions{}
 	for _, d := range t.Orders().EndDeleted(func(name string) tenant.ID { return t.Tenants().WhoHas(name).ID }) {
 		switch {
-		case d.IsForeign && (d.IsLoaded || d.Tenant == ""):
+		case d.IsForeign && (d.Tenant == "" || d.IsLoaded && !w.undecided.Get(undecidedRecord(d).Key).IsOn()):
 		case d.IsForeign:
+			w.undecided.Take(store.Here, undecidedRecord(d))
 			if w.elsewhere = append(w.elsewhere, d); slices.Contains(e.Directory.FormerIDs(d.Tenant), d.ID) {
 				e.Directory.Drop(d)
 			}

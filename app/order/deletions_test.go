@@ -17,6 +17,10 @@ type noDirectory struct{ Directory }
 func (noDirectory) Drop(orders.Deletion) {}
 
 func withDeletions(t *testing.T, d Directory) (*Env, *orders.Book) {
+	return withDeletionsOn(t, d, nil)
+}
+
+func withDeletionsOn(t *testing.T, d Directory, disk store.Disk) (*Env, *orders.Book) {
 	e := &Env{Store: store.New(store.Options{}), Directory: d}
 	book := orders.NewBook(e.Store)
 	e.Add(deletions(), moves())
@@ -25,7 +29,7 @@ func withDeletions(t *testing.T, d Directory) (*Env, *orders.Book) {
 	if e.Router, err = balancer.NewRouter(balancer.Config{Tenants: tenants}, balancer.Options{Orders: book}); err != nil {
 		t.Fatal(err)
 	}
-	e.Store.Load(nil)
+	e.Store.Load(disk)
 	return e, book
 }
 
@@ -59,6 +63,29 @@ func TestDeletionOfOtherSiteWaitsForDirectory(t *testing.T) {
 			t.Errorf("afterwards: %d questions, deleted at %d and %d", d.asked, book.DeletedAt(nil, 3), book.DeletedAt(nil, 4))
 		}
 	}
+}
+
+// TestDeletionOfOtherSiteWaitsThroughRestart: but one that is decided is not decided again, because the directory changes.
+func TestDeletionOfOtherSiteWaitsThroughRestart(t *testing.T) {
+	dir, at := t.TempDir(), time.Now().UnixMilli()
+	f := func(isDown bool, asked int, deletedAt int64) {
+		t.Helper()
+		d, folder := &slowDirectory{isDown: isDown}, &store.Folder{Path: dir}
+		defer folder.Close()
+		e, book := withDeletionsOn(t, d, folder)
+		defer e.Store.Save()
+		if isDown { // it arrives now
+			book.Delete(orders.Deletion{Tenant: "owl", ID: 13, At: at})
+			book.Disown()
+		}
+		e.EndDeleted()
+		if e.followOtherSites(t.Context()); d.asked != asked || book.DeletedAt(nil, 3) != deletedAt {
+			t.Errorf("%d questions, deleted at %d; want %d, %d", d.asked, book.DeletedAt(nil, 3), asked, deletedAt)
+		}
+	}
+	f(true, 1, 0)
+	f(false, 1, at)
+	f(false, 0, at)
 }
 
 // TestDeletionOfOtherSitePassesBrokenRow: a directory can fail for one name for ever.
