@@ -43,3 +43,13 @@ func TestNewKind(t *testing.T) {
 		t.Errorf("%+v, %v", r, err)
 	}
 }
+
+// TestStateThatNobodyHasSaved: it is in effect all the same, and the notes say who could not save it.
+func TestStateThatNobodyHasSaved(t *testing.T) {
+	for n, want := range []string{"acme is suspended", "acme is suspended on 1 load balancer"} {
+		r := &OrderResult{Balancers: n, TenantOrders: TenantOrders{Tenant: "acme", States: []StateView{{State: "suspended"}}}}
+		if got := tenants().Commands[0].Print(r)[0]; got != want {
+			t.Errorf("%q, want %q", got, want)
+		}
+	}
+}

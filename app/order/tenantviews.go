@@ -144,6 +144,9 @@ func tenantCommands(state, pause, resume, refresh, keep, drop *Op) []Command {
 	is := func(done string) func(Response) []string {
 		return func(r Response) []string {
 			v := r.(*OrderResult)
+			if v.Balancers == 0 { // it is in effect, and the notes say why none has confirmed it
+				return []string{v.Tenant + " " + done}
+			}
 			return []string{v.Tenant + " " + done + " on " + BalancersText(v.Balancers)}
 		}
 	}
