@@ -24,6 +24,10 @@ func (lb *loadBalancer) newHosts(cfg *config.Config) {
 			_, isServed := lb.router.Table().TenantsAt(host, "/"+path)
 			return isServed
 		},
+		IsDeleted: func(name string, who tenant.Who) bool {
+			l := lb.tenants.current().list // after a start, its deletions are not stored at once
+			return lb.orders.book.LastDeletedAt(name, who.ID) > who.Since || l != nil && l.DeletedAt(who.ID) > who.Since
+		},
 		Leads: func() bool {
 			return lb.orders.state() == order.Running && (lb.replication == nil || lb.mesh.Leader())
 		}}, cfg.Tenants.OwnHosts)

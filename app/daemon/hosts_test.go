@@ -11,9 +11,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"jetway/app/config"
 	"jetway/app/hosts"
+	"jetway/app/order"
 	"jetway/tenant"
 	"jetway/test/harness"
 )
@@ -84,4 +86,51 @@ func TestCacheEndsProof(t *testing.T) {
 	isRemoved.Store(true)
 	lb.tenants.current().hostCache.Refresh(t.Context(), c.Host)
 	harness.Eventually(t, "the proof has ended", func() bool { return !isProved() })
+}
+
+// TestProofOfTenantWithoutID: it stays when the tenant gets an ID, but a deleted one leaves it to no other with its name.
+func TestProofOfTenantWithoutID(t *testing.T) {
+	deletion := "#deleted acme/0/" + time.Now().UTC().Format(time.RFC3339) + "\n"
+	for comment, want := range map[string]bool{"": true, deletion: false} {
+		dir := t.TempDir()
+		file := filepath.Join(dir, "tenants.csv")
+		os.WriteFile(file, []byte("name,hosts\nacme,shop.acme.test=app.test\n"), 0o600)
+		cfg := hostsConfig(t, dir, "own_hosts: {proof: true}, directory: {file: tenants.csv}")
+		lb, err := newOffline(cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		lb.hosts.Inspect = func(context.Context, *hosts.Config, hosts.Question) hosts.Finding {
+			return hosts.Finding{IsProof: true}
+		}
+		serves := func() bool {
+			h, _ := lb.router.Table().Tenants().OwnHost([]byte("shop.acme.test"), 0, 0)
+			return h != nil
+		}
+		c, _ := lb.hosts.Directory.Claim("shop.acme.test")
+		if err := lb.hosts.CheckNow(t.Context(), c); err != nil || !serves() {
+			t.Fatalf("it has no proof: %v", err)
+		}
+		os.WriteFile(file, []byte("name,id,hosts\n"+comment+"acme,7,shop.acme.test=app.test\n"), 0o600)
+		if err := lb.reloader.changeLocked(&change{old: cfg, next: cfg}, true); err != nil {
+			t.Fatal(err)
+		}
+		if serves() != want {
+			t.Errorf("with %q, the host serves at once: %t", comment, !want)
+		}
+		var checked atomic.Bool
+		lb.hosts.Leads = func() bool { return true }
+		lb.hosts.Inspect = func(context.Context, *hosts.Config, hosts.Question) hosts.Finding {
+			checked.Store(true)
+			return hosts.Finding{}
+		}
+		var running sync.WaitGroup
+		t.Cleanup(running.Wait)
+		running.Go(func() { lb.hosts.Run(t.Context()) })
+		harness.Eventually(t, "the host is checked", checked.Load)
+		lb.orders.Free(order.Deletions{c.Who.ID: {Tenant: "acme", ID: c.Who.ID, At: lb.orders.book.NameDeletedAt("acme")}})
+		if serves() != want {
+			t.Errorf("with %q, the host serves after its review: %t", comment, !want)
+		}
+	}
 }

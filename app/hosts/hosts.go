@@ -62,9 +62,11 @@ type Options struct {
 	// NeedsCertificate reports whether a listener with TLS has no file for a host.
 	NeedsCertificate func(host string) bool
 	// Serves reports whether a service takes own hosts at a target, which can have a path; nil: it always does.
-	Serves   func(target string) bool
-	Leads    func() bool
-	Announce func(webhook.Event)
+	Serves func(target string) bool
+	// IsDeleted reports whether a tenant is deleted; nil: none is. It must not block.
+	IsDeleted func(name string, who tenant.Who) bool
+	Leads     func() bool
+	Announce  func(webhook.Event)
 	// Inspect replaces the network in a simulation; nil: it is real.
 	Inspect func(context.Context, *Config, Question) Finding
 	Log     zerolog.Logger

@@ -56,6 +56,11 @@ func (p *proof) isOf(name string, who tenant.Who) bool {
 	return p.wasMadeFor(name, who) && (!p.NeedsName || p.Tenant == name)
 }
 
+// isOfDeleted reports whether a proof is of a deleted tenant without an ID. The next one with its name looks like that one with its first ID.
+func (w *Watcher) isOfDeleted(p *proof) bool {
+	return p.Who.ID < 0 && w.IsDeleted != nil && w.IsDeleted(p.Tenant, p.Who)
+}
+
 // fits is isOf for a claim, which can be nil.
 func (p *proof) fits(c *Claim) bool { return c != nil && p.isOf(c.Tenant, c.Who) }
 
@@ -91,7 +96,7 @@ func (w *Watcher) proofOf(host string) *proof {
 // isProved reports whether a host may serve a tenant if that needs a proof. It never blocks.
 func (w *Watcher) isProved(host, name string, who tenant.Who) bool {
 	if p := w.proofOf(host); p != nil {
-		return p.isOf(name, who)
+		return p.isOf(name, who) && (p.Who == who || !w.isOfDeleted(p))
 	}
 	switch r := w.ProofTable.Get(keyOf(host)); {
 	case r.Key == "": // until the leader has made a proof of it
@@ -169,6 +174,8 @@ func (w *Watcher) reviewProof(ctx context.Context, host string, p *proof, c *Cla
 		put(w.ProofTable, host, "", true)
 	case p == nil:
 		w.prove(c)
+	case w.isOfDeleted(p):
+		w.endProof(p, "")
 	case w.givenUpAt(host, p.Who) > p.stored.Number:
 		w.endProof(p, p.remains())
 	case p.isUpToDate(c):
