@@ -55,6 +55,16 @@ func (h history) endOf(name string, o owner) int64 {
 	return 0
 }
 
+// outlastsDeletion reports whether usage without an ID can be of another tenant than o from a time on, because one of them was
+// deleted before. The WebSockets of a deleted tenant go on, and a peer that is away still serves it.
+func (h history) outlastsDeletion(name string, o owner, from int64) bool {
+	if h.deletedAt == nil {
+		return false
+	}
+	withoutID, end := h.deletedAt(name, tenant.KeyOf(name, 0)), h.endOf(name, o)
+	return withoutID != 0 && withoutID < from || end != 0 && end < from
+}
+
 // lossSince returns the first loss of a name from a time on, in Unix milliseconds.
 func (h history) lossSince(name string, from int64) (l tenant.LostName, has bool) {
 	if h.nextLoss == nil {
@@ -133,7 +143,7 @@ func (a adopter) whose(name string, from, until int64) owner {
 	} else if len(list) == 1 && a.renamed[list[0]] { // before or after it, a tenant without an ID can have had the name
 		return owner{}
 	}
-	if len(list) != 1 || list[0].since >= from {
+	if len(list) != 1 || list[0].since >= from || a.outlastsDeletion(name, list[0], from) {
 		return owner{}
 	}
 	return list[0]
@@ -156,7 +166,8 @@ func (h history) oneTenant(t tally, q *Query) (is func(name string, o owner) boo
 		}
 	}
 	_, hasNameless := lastAt[owner{}]
-	alsoNameless := hasNameless && len(lastAt) == 1 && wanted.since < q.From.UnixMilli() && h.hasKept(name, wanted, q.From.UnixMilli())
+	alsoNameless := hasNameless && len(lastAt) == 1 && wanted.since < q.From.UnixMilli() && h.hasKept(name, wanted, q.From.UnixMilli()) &&
+		!h.outlastsDeletion(name, wanted, q.From.UnixMilli())
 	is = func(tenant string, o owner) bool {
 		return o == wanted && (o.id != 0 || tenant == name) || alsoNameless && o == owner{} && tenant == name
 	}

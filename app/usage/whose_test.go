@@ -1,0 +1,36 @@
+package usage
+
+import (
+	"testing"
+	"time"
+
+	"jetway/tenant"
+	"jetway/tenant/meter"
+)
+
+// TestBillAfterDeletion: a WebSocket of a deleted tenant goes on in the time of the next bill, beside the next tenant with its name.
+func TestBillAfterDeletion(t *testing.T) {
+	const deletedAt = 5
+	f := func(former, next owner) {
+		t.Helper()
+		id := former.who("bolt").ID
+		h := history{nextLoss: lossesOfBolt(&[]tenant.LostName{{At: deletedAt, ID: id}}), deletedAt: func(_ string, other tenant.ID) int64 {
+			return map[tenant.ID]int64{0: deletedAt, id: deletedAt}[other]
+		}}
+		sum := func(o owner, bytes uint64) timedSum {
+			return timedSum{Sum: payer{"bolt", "shop", o}.sum(&line{Counts: meter.Counts{meter.BytesOut: bytes}})}
+		}
+		var r Result
+		q := Query{From: time.UnixMilli(10)}
+		if r.setSums([]timedSum{sum(former, 100), sum(next, 3)}, &q, h); len(r.Sums) != 2 {
+			t.Errorf("%v and %v have one line: %+v", former, next, r.Sums)
+		}
+		q.Tenant, q.Who = new("bolt"), next.who("bolt")
+		if r.setSums([]timedSum{sum(former, 100)}, &q, h); r.Total.BytesOut != 0 {
+			t.Errorf("the bill of %v has the usage of %v", next, former)
+		}
+	}
+	f(owner{}, owner{since: deletedAt})
+	f(owner{}, owner{id: 8})
+	f(owner{id: 7}, owner{})
+}
