@@ -39,7 +39,8 @@ type recordedUsage struct {
 	From         time.Time `json:"from"`
 	To           time.Time `json:"to"`
 	Amounts
-	Plan string `json:"plan,omitempty"`
+	Plan          string    `json:"plan,omitempty"`
+	AfterDeletion time.Time `json:"after_deletion,omitzero"` // see Identity
 }
 
 // keepPeriods announces the records after each tidy.
@@ -199,7 +200,7 @@ func (k *Keeper) announceFile(ctx context.Context, key string, end time.Time, ea
 		}
 		// A time within the period, because its end can belong to the next month.
 		batch = append(batch, webhook.Event{Type: webhook.UsageRecorded, Fact: r.ID, Tenant: r.Tenant, TenantID: tenant.ID(r.TenantID), TextID: r.TenantTextID, Time: r.From, Until: time.Now().Add(deliverWithin),
-			Data: webhook.Fields(recordedUsage{r.Service, r.LoadBalancer, r.From, r.To, r.Amounts, r.Plan})})
+			Data: webhook.Fields(recordedUsage{r.Service, r.LoadBalancer, r.From, r.To, r.Amounts, r.Plan, r.AfterDeletion})})
 		if len(batch) == webhook.BatchMax {
 			add()
 		}

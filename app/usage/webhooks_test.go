@@ -32,6 +32,7 @@ type queuedEvent struct {
 		Tenant, Quota, Measure, Service string
 		Percent, Limit                  float64
 		Amounts
+		Identity
 	}
 }
 

@@ -1,9 +1,12 @@
 package usage
 
 import (
+	"maps"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"jetway/app/webhook"
 	"jetway/tenant"
 	"jetway/tenant/meter"
 )
@@ -33,4 +36,21 @@ func TestBillAfterDeletion(t *testing.T) {
 	f(owner{}, owner{since: deletedAt})
 	f(owner{}, owner{id: 8})
 	f(owner{id: 7}, owner{})
+}
+
+// TestEventsOfNamesakes: without IDs, only the deletion tells a receiver whose usage an event has.
+func TestEventsOfNamesakes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := beginAnnouncing(t, "a", t.TempDir(), Config{Period: time.Minute, Keep: time.Hour}, webhook.UsageRecorded)
+		next := tenant.Who{ID: tenant.KeyOf("bolt", 0), Since: time.Now().UnixMilli()}
+		a.serve("bolt", 10)
+		a.Meter.Count([]byte(meter.Label("bolt", next)), 0, &meter.Sample{Service: "shop", Counts: meter.Counts{meter.Status2xx: 3}})
+		billed := map[int64]uint64{}
+		for _, e := range a.after(2 * time.Minute) {
+			billed[e.Data.owner().since] += e.Data.Requests
+		}
+		if !maps.Equal(billed, map[int64]uint64{0: 10, next.Since: 3}) {
+			t.Errorf("the events have %v", billed)
+		}
+	})
 }
