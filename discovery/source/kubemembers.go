@@ -146,7 +146,7 @@ type kubePod struct{ service, id string }
 // add adds the pods of an EndpointSlice.
 func (f *kubeFinder) add(service *kubeService, s *kubeSlice) {
 	tags := f.tags(service)
-	peerPort := slices.IndexFunc(s.Ports, func(p kubePort) bool { return p.Name == kubePeerPort && p.Port > 0 })
+	peerPort := slices.IndexFunc(s.Ports, func(p kubePort) bool { return p.Name == kubePeerPort && p.number() > 0 })
 	if tags == nil && peerPort < 0 {
 		return
 	}
@@ -174,7 +174,7 @@ func (f *kubeFinder) add(service *kubeService, s *kubeSlice) {
 			if announce.IsID(e.Zone) && slices.ContainsFunc(f.interfaces, func(own netip.Prefix) bool { return own.Addr() == addr }) {
 				f.Zone = e.Zone // the pod is this load balancer
 			}
-			f.Peers = append(f.Peers, netip.AddrPortFrom(addr, s.Ports[peerPort].Port).String())
+			f.Peers = append(f.Peers, netip.AddrPortFrom(addr, s.Ports[peerPort].number()).String())
 		}
 		if template.Domain == "" {
 			continue

@@ -2,6 +2,7 @@ package source
 
 import (
 	"encoding/json"
+	"math"
 	"strings"
 
 	"jetway/internal/kubernetes"
@@ -31,7 +32,7 @@ type (
 
 	kubePort struct {
 		Name, Protocol, AppProtocol string
-		Port                        uint16
+		Port                        int // see number
 	}
 
 	// kubeTags has the annotations for Jetway, without their prefix.
@@ -40,6 +41,14 @@ type (
 
 func (s kubeService) Key() string { return s.Metadata.Namespace + "/" + s.Metadata.Name }
 func (s kubeSlice) Key() string   { return s.Metadata.Namespace + "/" + s.Metadata.Name }
+
+// number returns 0 if the port has no valid one. The API server does not check that of an EndpointSlice.
+func (p kubePort) number() uint16 {
+	if p.Port < 0 || p.Port > math.MaxUint16 {
+		return 0
+	}
+	return uint16(p.Port)
+}
 
 // UnmarshalJSON keeps only the annotations for Jetway, because others can be large.
 func (t *kubeTags) UnmarshalJSON(data []byte) error {

@@ -60,7 +60,7 @@ func newKubeUse(tags map[string]string, ports []kubePort) (u kubeUse, err error)
 // called so, or have such an appProtocol, or else the only port. One for metrics does not count
 // beside others.
 func chooseKubePorts(ports []kubePort) map[string]string {
-	ports = slices.DeleteFunc(slices.Clone(ports), func(p kubePort) bool { return p.Port == 0 || cmp.Or(p.Protocol, "TCP") != "TCP" })
+	ports = slices.DeleteFunc(slices.Clone(ports), func(p kubePort) bool { return p.number() == 0 || cmp.Or(p.Protocol, "TCP") != "TCP" })
 	if len(ports) > 1 {
 		ports = slices.DeleteFunc(ports, func(p kubePort) bool { return strings.Contains(p.Name, "metrics") })
 	}
@@ -90,8 +90,8 @@ func (u *kubeUse) member(s *kubeSlice) (m balancer.Member, err error) {
 	tags := maps.Clone(u.tags)
 	setNumbers := func(names map[string]string) (missing error) {
 		for _, tag := range slices.Sorted(maps.Keys(names)) {
-			if i := kubePortIndex(s.Ports, names[tag]); i >= 0 && s.Ports[i].Port != 0 {
-				tags[tag] = strconv.Itoa(int(s.Ports[i].Port))
+			if i := kubePortIndex(s.Ports, names[tag]); i >= 0 && s.Ports[i].number() != 0 {
+				tags[tag] = strconv.Itoa(s.Ports[i].Port)
 			} else if missing == nil {
 				missing = fmt.Errorf("%w %q, such as %s", errPortMissing, announce.Clip(names[tag]), s.firstPod())
 			}

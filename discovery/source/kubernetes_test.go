@@ -499,3 +499,17 @@ func TestKubernetesNameOfEarlierService(t *testing.T) {
 		w.after(time.Second, "")
 	})
 }
+
+// TestKubernetesPortOutOfRange: the API server takes any number in an EndpointSlice. That must stop no list.
+func TestKubernetesPortOutOfRange(t *testing.T) {
+	inKubeWorld(t, func(w *kubeWorld) {
+		w.Service("ns", "web")
+		w.Pods("ns", "web", "web-1", "http:80", "a 10.0.0.1 ready")
+		w.after(time.Second, "a=10.0.0.1:80")
+		w.Pods("ns", "unrelated", "unrelated", "http:70000", "x 10.0.0.9 ready")
+		w.Pods("ns", "web", "web-2", "http:65616", "y 10.0.0.8 ready")
+		w.Pods("ns", "web", "web-3", "http:-1", "z 10.0.0.7 ready")
+		w.Pods("ns", "web", "web-1", "http:80", "b 10.0.0.2 ready")
+		w.after(time.Second, "b=10.0.0.2:80")
+	})
+}
