@@ -198,7 +198,7 @@ func restrictsAccess(name, value string) bool {
 		return prefix+"/" == nginxPrefix
 	}
 	return strings.Contains(prefix, "pomerium") || containsOneOf(strings.ReplaceAll(short, "-list", "list"), "auth", "whitelist", "allowlist", "denylist", "blacklist", "blocklist",
-		"source-range", "cidr", "snippet", "modsecurity", "owasp", "waf", "app-protect", "middleware", "plugin", "policies", "jwt", "oidc", "passthrough", "client-ca", "tls.options", "proxy-ssl")
+		"source-range", "cidr", "snippet", "modsecurity", "owasp", "waf", "app-protect", "mergeable", "middleware", "plugin", "policies", "jwt", "oidc", "passthrough", "client-ca", "tls.options", "proxy-ssl")
 }
 
 // reject reports an annotation that Jetway cannot follow.

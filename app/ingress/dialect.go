@@ -36,7 +36,7 @@ const (
 // isOfNginx reports whether a class is one of ingress-nginx, of which a cluster can have several under other names. Without an
 // IngressClass, controller is empty. nginx.org is another product, with guards of its own.
 func isOfNginx(class, controller string) bool {
-	return class == nginxClass || strings.Contains(cmp.Or(controller, class), nginxClass) && !strings.Contains(controller, "nginx.org")
+	return (class == nginxClass || strings.Contains(cmp.Or(controller, class), nginxClass)) && !strings.Contains(controller, "nginx.org")
 }
 
 // dialect is how the objects in the classes of ingress-nginx are read. It has what the ConfigMap of that controller says. A nil

@@ -111,7 +111,7 @@ func (a *annotations) UnmarshalJSON(data []byte) error {
 	maps.DeleteFunc(all, func(name, _ string) bool {
 		prefix, short, _ := strings.Cut(strings.ToLower(name), "/")
 		return name != classAnnotation && name != plainAnnotation && !strings.Contains(short, "source-range") &&
-			!containsOneOf(prefix, "ingress", "nginx", "haproxy", "konghq", "traefik", "apisix", "higress")
+			!containsOneOf(prefix, "ingress", "nginx", "haproxy", "konghq", "traefik", "apisix", "higress", "appprotect")
 	})
 	if len(all) > 0 {
 		*a = all
