@@ -164,11 +164,18 @@ func (s *secrets) addForwardAuth(f *filter.Config, in *ingress, host string, v v
 
 // checkInput returns an error if something would read the client's value of a header that a location has changed.
 func (s *secrets) checkInput(own *snippet) error {
+	if len(own.input) == 0 {
+		return nil
+	}
+	variable, readers := regexp.MustCompile(`\$\{?(\w+)`), map[string][]filter.Header{} // a snippet can have thousands of headers
+	for _, h := range own.and(s.authSnippet).request {
+		for _, found := range variable.FindAllStringSubmatch(strings.ToLower(h.Value), -1) {
+			readers[found[1]] = append(readers[found[1]], h)
+		}
+	}
 	for _, h := range own.input {
 		name := "http_" + strings.ReplaceAll(strings.ToLower(h.Name), "-", "_")
-		variable := regexp.MustCompile(`(?i)\$\{?` + regexp.QuoteMeta(name) + `\b`)
-		reads := func(other filter.Header) bool { return other != h && variable.MatchString(other.Value) }
-		if name == "http_authorization" && s.usersSecret != "" || slices.ContainsFunc(own.and(s.authSnippet).request, reads) {
+		if name == "http_authorization" && s.usersSecret != "" || slices.ContainsFunc(readers[name], func(other filter.Header) bool { return other != h }) {
 			return fmt.Errorf("a snippet changes the header %s before a login or another header reads it", h.Name)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"jetway/proxy/filter"
 	"jetway/test/harness"
 )
 
@@ -122,4 +123,19 @@ func TestCostlyCopiesOfPods(t *testing.T) {
 	putRoute(t, w.objects, "other", `"x.test"`, "{"+to("a")+"}")
 	w.want("/0", "a", "/2", "a", "/3", "500", "/", "a")
 	w.wrote("has all its pods again")
+}
+
+// TestCostOfManyHeaders: no header of a snippet makes work for all others.
+func TestCostOfManyHeaders(t *testing.T) {
+	const n = 300
+	s, login := new(snippet), &secrets{authSnippet: new(snippet)}
+	if err := s.read("more_clear_headers"+numbered(n, " h#")+"; more_clear_input_headers"+numbered(n, " h#")+";", inLocation); err != nil {
+		t.Fatal(err)
+	}
+	if got := testing.AllocsPerRun(1, func() { login.checkInput(s) }); got > 3*n {
+		t.Errorf("%.0f allocations for the headers of requests", got)
+	}
+	if got := testing.AllocsPerRun(1, func() { s.addFilters(new(filter.Config), variables{}, 0) }); got > n/10 {
+		t.Errorf("%.0f allocations for the headers of responses", got)
+	}
 }

@@ -368,12 +368,13 @@ func (s *snippet) addFilters(f *filter.Config, v variables, groups int) (err err
 	if s.request != nil {
 		f.RequestHeaders = slices.Concat(f.RequestHeaders, s.requestHeaders(v))
 	}
+	f.ResponseHeaders = slices.Clip(f.ResponseHeaders) // other paths share them
 	for _, h := range slices.Concat(s.hidden, s.expires, s.added, s.set) {
 		if h.Value = v.replaceIn(h.Value); strings.Contains(h.Value, "$") {
 			h.Value, _ = withPlaceholders(h.Value, false) // follow has checked it
 			h.HasPlaceholders = true
 		}
-		f.ResponseHeaders = append(slices.Clip(f.ResponseHeaders), h)
+		f.ResponseHeaders = append(f.ResponseHeaders, h)
 	}
 	switch {
 	case isRedirect(s.status):
