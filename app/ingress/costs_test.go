@@ -139,3 +139,28 @@ func TestCostOfManyHeaders(t *testing.T) {
 		t.Errorf("%.0f allocations for the headers of responses", got)
 	}
 }
+
+// TestCostOfAlias: the hosts that have it do not multiply the paths and locations that are there.
+func TestCostOfAlias(t *testing.T) {
+	harness.Thorough(t)
+	const n = 150
+	for _, others := range [][2]string{{"jetway:old", "a"}, {"jetway:other/old", "c"}} {
+		w := sharedWorld(t)
+		w.ingress(others[0], numbered(n, "Prefix /p# "+others[1]+" "), "whitelist-source-range", office)
+		in := w.ingress("jetway:new", "Prefix /p1 b", "server-alias", "x.test", "server-snippet", "location ~ ^/Z { return 410; }")
+		one := in.Spec.Rules[0]
+		in.Spec.Rules = nil
+		for i := range n {
+			one.Host = fmt.Sprint("h", i, ".test")
+			in.Spec.Rules = append(in.Spec.Rules, one)
+		}
+		got := testing.AllocsPerRun(1, func() {
+			in.Metadata.memo = nil
+			translate(input{objects: w.objects, settings: &w.settings, base: w.base.Load()})
+		})
+		if got > 300*n {
+			t.Errorf("%s: %.0f allocations", others[0], got)
+		}
+		w.want("/p1", "404", "/p1 198.51.100.1", others[1], "/Z", "410")
+	}
+}

@@ -144,23 +144,40 @@ func (all *ingresses) aliasesOf(in *ingress, host string) []string {
 	})
 }
 
+// aliasGuards is what other objects guard at the aliases of one Ingress. Thousands of its hosts can have the same alias.
+type aliasGuards struct {
+	whole map[string]string   // the Ingress that guards all of an alias
+	paths map[string][]string // the results of guardedOn; it has each alias that was looked at
+}
+
+// add looks at an alias, unless it has done so.
+func (at *aliasGuards) add(all *ingresses, in *ingress, alias string) {
+	if _, isKnown := at.paths[alias]; isKnown {
+		return
+	} else if at.paths == nil {
+		at.whole, at.paths = map[string]string{}, map[string][]string{}
+	}
+	var starts []string
+	for _, o := range all.occupantsOf(alias) {
+		if o.in == nil || o.in == in || o.in.Metadata.Namespace != in.Metadata.Namespace && o.in.Metadata.order() > in.Metadata.order() {
+			continue
+		}
+		if theirs := o.in.parsed(); theirs.clientAuth != nil || theirs.server != nil && theirs.server.guardsAllPaths() {
+			at.whole[alias] = o.in.Key()
+		}
+		starts = append(starts, guardedOn(o.in, alias)...)
+	}
+	at.paths[alias] = starts
+}
+
 // fitAliases takes from the aliases what would pass the guards of the objects that name these hosts, or take their paths.
-func (all *ingresses) fitAliases(in *ingress, t *traits) {
+func (all *ingresses) fitAliases(in *ingress, t *traits, at *aliasGuards) {
 	t.aliases = slices.DeleteFunc(slices.Clone(t.aliases), func(alias string) bool {
 		why := ""
-		if all.takesForeignPaths(t.server, alias) {
+		if at.add(all, in, alias); at.whole[alias] != "" {
+			why = "the Ingress " + at.whole[alias] + " guards this host"
+		} else if all.takesForeignPaths(t.server, alias) {
 			why = "a location of " + nginxPrefix + "server-snippet could take the paths of an older object in another namespace there"
-		}
-		for _, o := range all.occupantsOf(alias) {
-			if o.in == nil || o.in == in || o.in.Metadata.Namespace != in.Metadata.Namespace && o.in.Metadata.order() > in.Metadata.order() {
-				continue
-			}
-			if theirs := o.in.parsed(); theirs.clientAuth != nil || theirs.server != nil && theirs.server.guardsAllPaths() {
-				why = "the Ingress " + o.in.Key() + " guards this host"
-			}
-			for _, start := range guardedOn(o.in, alias) {
-				t.guardedAtAliases = append(t.guardedAtAliases, alias+start)
-			}
 		}
 		if why != "" {
 			all.report("Ingress", &in.Metadata, faultf("AnnotationIgnored", "the alias %s is ignored: %s", alias, why))
@@ -170,7 +187,7 @@ func (all *ingresses) fitAliases(in *ingress, t *traits) {
 }
 
 // traitsFor returns those that count for an Ingress on a host.
-func (all *ingresses) traitsFor(in *ingress, host string) traits {
+func (all *ingresses) traitsFor(in *ingress, host string, at *aliasGuards) traits {
 	if len(all.traits) == 0 {
 		return traits{}
 	}
@@ -189,7 +206,7 @@ func (all *ingresses) traitsFor(in *ingress, host string) traits {
 			t.foreignAliases = append(t.foreignAliases, alias)
 		}
 	}
-	all.fitAliases(in, &t)
+	all.fitAliases(in, &t, at)
 	return t
 }
 
@@ -213,9 +230,13 @@ func (all *ingresses) addSharedGuards(in *ingress, host string, own *guards, sha
 
 // noteLocations tells an Ingress that the locations of an older stranger can get its requests.
 func (all *ingresses) noteLocations(in *ingress) {
-	p := in.parsed()
+	p, seen := in.parsed(), map[string]bool{}
 	for i := 0; p.server != nil && p.server.locations != nil && i < len(in.Spec.Rules); i++ {
 		host := in.Spec.Rules[i].Host
+		if seen[host] {
+			continue
+		}
+		seen[host] = true
 		for _, o := range all.occupantsOf(host) {
 			if o.in != nil && p.traits[i].server == p.server && p.server.author.isOlderStranger(o.author()) && p.server.canTake(o, host) {
 				all.report("Ingress", &o.in.Metadata, faultf("SeparationIgnored", "a location of the older Ingress %s can get requests for its paths of %s", in.Key(), host).remedy("use another host"))

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/x509"
 	"fmt"
+	"maps"
 	"reflect"
 	"slices"
 	"strconv"
@@ -30,8 +31,7 @@ type traits struct {
 	twice   []string // the paths that are both Exact and Prefix
 	aliases []string
 
-	foreignAliases   []string // those that only other namespaces name
-	guardedAtAliases []string // each is an alias and a result of guardedOn
+	foreignAliases []string // those that only other namespaces name
 }
 
 // guards is those of a whole host.
@@ -46,7 +46,7 @@ type guards struct {
 
 func (t traits) equal(other traits) bool {
 	return t.regex == other.regex && t.guards == other.guards && slices.Equal(t.aliases, other.aliases) && slices.Equal(t.twice, other.twice) &&
-		slices.Equal(t.foreignAliases, other.foreignAliases) && slices.Equal(t.guardedAtAliases, other.guardedAtAliases)
+		slices.Equal(t.foreignAliases, other.foreignAliases)
 }
 
 // ingresses is what the Ingress objects must know of each other.
@@ -62,6 +62,7 @@ type ingresses struct {
 	usual     map[string]bool       // see servesOtherPaths
 	closed    map[hostIn]bool       // see guardsOn
 	occupants map[string][]occupant // see occupantsOf
+	taking    map[snippetOn]bool    // see takesForeignPaths
 }
 
 // parsed is valid after ownIngresses.
@@ -72,7 +73,7 @@ func (t *translation) addIngresses() {
 	t.problems = append(t.problems, t.dialect.notes...)
 	own := t.ownIngresses()
 	all := ingresses{translation: t, own: own, traits: map[hostOf]traits{}, secure: map[hostOf]bool{}, patterns: map[string][]*ingress{}, owners: make(map[place]*parsedPath, len(own)),
-		canaries: map[place][]canary{}, pools: map[*filter.ClientCert]*x509.CertPool{}, closed: map[hostIn]bool{}}
+		canaries: map[place][]canary{}, pools: map[*filter.ClientCert]*x509.CertPool{}, closed: map[hostIn]bool{}, taking: map[snippetOn]bool{}}
 	all.findPatterns(own)
 	for _, in := range own {
 		all.addTraits(in)
@@ -167,15 +168,16 @@ func (t *translation) ownIngresses() []*ingress {
 func (all *ingresses) prepare(in *ingress) {
 	p, now := in.parsed(), make([]traits, 0, 4)
 	first := map[string]int{}
+	var at aliasGuards
 	for i, r := range in.Spec.Rules {
 		if k, ok := first[r.Host]; ok {
 			now = append(now, now[k])
 		} else {
-			now, first[r.Host] = append(now, all.traitsFor(in, r.Host)), i
+			now, first[r.Host] = append(now, all.traitsFor(in, r.Host, &at)), i
 		}
 	}
-	if p.layout == nil || !slices.EqualFunc(p.traits, now, traits.equal) {
-		p.parsePaths(in, slices.Clone(now))
+	if p.layout == nil || !slices.EqualFunc(p.traits, now, traits.equal) || !maps.EqualFunc(p.guardedAtAliases, at.paths, slices.Equal) {
+		p.parsePaths(in, slices.Clone(now), at.paths)
 	}
 	for _, list := range [][]*fault{p.faults, p.pathFaults} {
 		for _, f := range list {

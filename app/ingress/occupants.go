@@ -101,14 +101,22 @@ func (l *location) start() string {
 
 // canTake reports whether a location of the snippet could get requests of an occupant.
 func (s *snippet) canTake(o occupant, host string) bool {
-	for _, path := range o.startsOn(host) {
-		for i := range s.locations {
-			if l := &s.locations[i]; strings.HasPrefix(l.start(), path) || l.modifier != "=" && strings.HasPrefix(path, l.start()) {
-				return true
-			}
+	paths := o.startsOn(host)
+	for i := range s.locations {
+		start, isExact := s.locations[i].start(), s.locations[i].modifier == "="
+		if slices.ContainsFunc(paths, func(path string) bool {
+			return strings.HasPrefix(start, path) || !isExact && strings.HasPrefix(path, start)
+		}) {
+			return true
 		}
 	}
 	return false
+}
+
+// snippetOn is a server-snippet on a host.
+type snippetOn struct {
+	server *snippet
+	host   string
 }
 
 // takesForeignPaths reports whether a snippet, which can be nil, could get requests of an older stranger on a host.
@@ -116,9 +124,14 @@ func (all *ingresses) takesForeignPaths(server *snippet, host string) bool {
 	if server == nil || server.locations == nil {
 		return false
 	}
-	isOlder := func(o occupant) bool { return o.author().isOlderStranger(server.author) }
-	return slices.ContainsFunc(all.occupantsOf(asAlias+host), isOlder) ||
-		slices.ContainsFunc(all.occupantsOf(host), func(o occupant) bool { return isOlder(o) && server.canTake(o, host) })
+	takes, isKnown := all.taking[snippetOn{server, host}]
+	if !isKnown {
+		isOlder := func(o occupant) bool { return o.author().isOlderStranger(server.author) }
+		takes = slices.ContainsFunc(all.occupantsOf(asAlias+host), isOlder) ||
+			slices.ContainsFunc(all.occupantsOf(host), func(o occupant) bool { return isOlder(o) && server.canTake(o, host) })
+		all.taking[snippetOn{server, host}] = takes
+	}
+	return takes
 }
 
 // isAmongPatterns reports whether a prefix must compete with the patterns of its host by its length. It then comes after all prefixes

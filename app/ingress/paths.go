@@ -33,6 +33,8 @@ type layout struct {
 	folders    []parsedPath // see addFolders
 	pathFaults []*fault
 
+	guardedAtAliases map[string][]string // with which it was made, see aliasGuards
+
 	lastServer  [2]*snippet // the last argument and result of serverOf
 	prices      prices
 	isTooCostly bool // all paths are refused, and have no filters
@@ -61,8 +63,8 @@ type parsedPath struct {
 }
 
 // parsePaths reads the hosts and paths of an Ingress, after its annotations.
-func (p *parsedIngress) parsePaths(in *ingress, all []traits) {
-	p.layout = &layout{traits: all, tlsOf: map[string]int{}}
+func (p *parsedIngress) parsePaths(in *ingress, all []traits, guardedAtAliases map[string][]string) {
+	p.layout = &layout{traits: all, guardedAtAliases: guardedAtAliases, tlsOf: map[string]int{}}
 	for i, entry := range slices.Backward(in.Spec.TLS) {
 		for _, host := range entry.Hosts {
 			p.tlsOf[host] = i
@@ -98,7 +100,7 @@ func (p *parsedIngress) parsePaths(in *ingress, all []traits) {
 				continue
 			}
 			for j := range rule.HTTP.Paths {
-				if path := &rule.HTTP.Paths[j]; host == rule.Host || !p.yieldsAtAlias(host, path, t) {
+				if path := &rule.HTTP.Paths[j]; host == rule.Host || !p.yieldsAtAlias(host, path) {
 					p.addPath(in, host, path, t)
 				}
 			}
@@ -121,9 +123,9 @@ func (p *parsedIngress) parsePaths(in *ingress, all []traits) {
 }
 
 // yieldsAtAlias reports whether a path without a guard lies within a guarded one of an Ingress that names the alias as its host.
-func (p *parsedIngress) yieldsAtAlias(alias string, path *ingressPath, t traits) bool {
-	own := alias + asFolder(strings.ToLower(path.Path))
-	if p.guardsPaths() || !slices.ContainsFunc(t.guardedAtAliases, func(start string) bool { return strings.HasPrefix(own, start) }) {
+func (p *parsedIngress) yieldsAtAlias(alias string, path *ingressPath) bool {
+	own := asFolder(strings.ToLower(path.Path))
+	if p.guardsPaths() || !slices.ContainsFunc(p.guardedAtAliases[alias], func(start string) bool { return strings.HasPrefix(own, start) }) {
 		return false
 	}
 	p.pathFaults = append(p.pathFaults, faultf("AnnotationIgnored", "the alias %s is ignored for the path %s: an Ingress with this host guards it", alias, cmp.Or(path.Path, "/")))
