@@ -90,8 +90,24 @@ func TestGuardReadsAnyPath(t *testing.T) {
     {path: /own, respond: 403}, {path: /own/, respond: {status: 202}}, {path: /plain, respond: {status: 202}}, {path_regex: '\.php$', respond: 403}]},
   closed: {hosts: [closed.test], domains: {other: {}}, basic_auth: users, rules: [{path: /a, basic_auth: users}, {path: /b, forward_auth: LOGIN}, {path_prefix: /b, forward_auth: LOGIN}]}`})
 	s.wantStatuses(map[string]string{"closed.test/a/": "401", "closed.test/b/": "401"})
-	s.wantStatuses(map[string]string{"/metrics/": "400", "/Metrics//": "400", "/metrics/;a": "400", "/metrics/a": "200", "/files": "400", "/files/a": "200", "/own/": "202", "/plain/": "200", "/": "200",
+	s.wantStatuses(map[string]string{"/metrics/": "401", "/Metrics//": "401", "/metrics/;a": "401", "/metrics/a": "200", "/files": "403", "/files/a": "200", "/own/": "202", "/plain/": "200", "/": "200",
 		"/a.php;b": "403", "/a;b.php": "400", "/a;jsessionid=1": "200", "/metrics%2F": "400", `/metrics\`: "400", "/files/a%2F": "200"})
+}
+
+// TestGuardTakesLastSlash: the guard lets its own users in, and no mix of spellings leads past it.
+func TestGuardTakesLastSlash(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}, rules: [{path: /metrics, basic_auth: users}, {path_regex: ^/stats$, basic_auth: users},
+    {path: /admin/, basic_auth: users}, {path_regex: ^/admin$, redirect_to: /admin/}, {path: /old/, basic_auth: users}, {path_regex: ^/old$, redirect_to: "http://app.test/old"},
+    {path: /do, query_params: {a: login}, basic_auth: off}, {path: /do, basic_auth: users}, {path: /two/a, basic_auth: users}, {path_prefix: /two, forward_auth: LOGIN},
+    {path_regex: '\.php$', respond: 403}, {path_regex: '^/u/(\w+)$', basic_auth: users, url_rewrite: {replace_full_path: /users/$1}},
+    {path: /list/a/, methods: [POST], basic_auth: users}, {path_regex: ^/list/.*/$, respond: 403}]},
+  api: {hosts: [app.test/api], domains: [app], rules: [{path: /api/metrics, basic_auth: users}, {path_regex: '\.sql$', respond: 403}]},
+  closed: {hosts: [closed.test], domains: {other: {}}, basic_auth: users, rules: [{path: /a, basic_auth: off, forward_auth: LOGIN}]}`})
+	s.wantStatuses(map[string]string{"/metrics/" + password("ann", "secret"): "200", "/stats/": "401", "/stats/" + password("ann", "secret"): "200", "/admin": "302", "/old": "403",
+		"/do/?a=login": "200", "/do/?a=login&a=delete": "400", "/do%2F?a=login&a=delete": "400", "/two/a/": "400", "/a.php/": "403", "/a;b.php/": "400", "/u/ann/": "401", "/list/a": "200",
+		"/API/metrics/": "401", "/API/a;b.sql": "400", "/API/metrics%2F": "400", "closed.test/a/\nCookie: sid=1": "400"})
+	s.want("GET /u/ann/"+password("ann", "secret"), "GET /users/ann\n")
 }
 
 // TestRuleReadsHostOfProxy: like Host, X-Forwarded-Host has the client's spelling.

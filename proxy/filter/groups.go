@@ -1,6 +1,7 @@
 package filter
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"strings"
@@ -50,7 +51,11 @@ func (x *Exchange) groups() (list [10][]byte) {
 	if x.rule == nil || x.rule.regex == nil && x.rule.also == nil {
 		return list
 	}
-	at := cmp.Or(x.rule.also, x.rule.regex).FindGroups(x.normalize(x.Path))
+	regex, path := cmp.Or(x.rule.also, x.rule.regex), x.normalize(x.Path)
+	at := regex.FindGroups(path)
+	if len(at) == 0 { // a guard also takes a last slash
+		at = regex.FindGroups(bytes.TrimSuffix(path, []byte("/")))
+	}
 	for i := range min(len(at)/2, len(list)-1) {
 		list[1+i] = tenant.SentPart(x.Path, at[2*i], at[2*i+1])
 	}

@@ -42,11 +42,15 @@ func (c *Chain) RuleGuards() func(path []byte) bool {
 	if c.rules == nil || !c.rules.protects {
 		return nil
 	}
-	return func(path []byte) bool {
-		path = tenant.AppendNormalPath(nil, path)
-		return slices.ContainsFunc(c.rules.all, func(r *rule) bool {
-			return r.protects && r.hasPath(path) && (r.regex == nil || r.regex.Match(path))
+	guards := func(s spelling) bool {
+		return s.path != nil && slices.ContainsFunc(c.rules.all, func(r *rule) bool {
+			return r.protects && r.hasPath(s.path) && (r.regex == nil || !s.addsSlash && r.regex.Match(s.path))
 		})
+	}
+	return func(sent []byte) bool {
+		path := tenant.AppendNormalPath(nil, sent)
+		others := c.rules.spellings(sent, path)
+		return guards(spelling{path: path}) || slices.ContainsFunc(others[:], guards)
 	}
 }
 
@@ -89,6 +93,9 @@ func (r *rule) names(key string) bool {
 	return slices.Contains(r.Filters.Off, key) || key == "credential" && r.Filters.Credential != "" ||
 		key == "basic_auth" && r.Filters.BasicAuth != nil || key == "forward_auth" && r.Filters.ForwardAuth != nil
 }
+
+// responds reports whether the rule has a redirect or a fixed response.
+func (r *rule) responds() bool { return r.Filters.Redirect != nil || r.Filters.Respond != nil }
 
 // choosesCluster reports whether the rule names a domain or sub-domain.
 func (r *rule) choosesCluster() bool { return r.Route.Split != nil || r.Route.SubDomain != "" }
@@ -144,14 +151,23 @@ func (r *Runner) hidesGuard(routed *balancer.Request) bool {
 }
 
 // hiddenRules returns the rules that keep clients out, among those that match the request down to the first one that leads
-// to a member. Each reading of the path counts.
+// to a member. Each reading and spelling of the path counts.
 func (x *Exchange) hiddenRules(rules *ruleIndex, path []byte) (list []*rule) {
 	if !rules.protects {
 		return nil
 	}
-	look := func(path []byte) {
-		if last := rules.find(x, x.normalize(path)); last != nil && last.protects {
+	look := func(sent []byte) {
+		path := x.normalize(sent)
+		if last := rules.find(x, path); last != nil && last.protects {
 			x.hidden = append(x.hidden, last)
+		}
+		for _, s := range rules.spellings(sent, path) {
+			if s.path == nil {
+				continue
+			}
+			if last := rules.findSpelling(x, s); last != nil && last.protects && !last.matches(x, path) {
+				x.hidden = append(x.hidden, last)
+			}
 		}
 	}
 	x.looksBelow = true
@@ -165,7 +181,7 @@ func (x *Exchange) hiddenRules(rules *ruleIndex, path []byte) (list []*rule) {
 
 // passesOver reports whether hiddenRules goes on after a rule that matches.
 func (x *Exchange) passesOver(r *rule) bool {
-	if r.Filters.Redirect == nil && r.Filters.Respond == nil {
+	if !r.responds() {
 		return false
 	}
 	if r != x.rule && r.protects {

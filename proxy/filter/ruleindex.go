@@ -212,8 +212,7 @@ func (index *ruleIndex) findForRequest(x *Exchange, path []byte) (own *rule, amb
 // Jetway responds. Otherwise members do, so both rules must let the same clients in.
 func (r *rule) takesPreflightFrom(own *rule) bool {
 	changesAccess := func(r *rule) bool {
-		f := &r.Filters
-		return r.protects || f.Respond != nil || f.Redirect != nil || r.liftsGuard()
+		return r.protects || r.responds() || r.liftsGuard()
 	}
 	return r.Filters.CORS != nil ||
 		r.number > 0 && (r.hasOwnWay() || slices.Contains(r.Filters.Off, "cors")) && !changesAccess(r) && (own == nil || !changesAccess(own))
@@ -222,42 +221,11 @@ func (r *rule) takesPreflightFrom(own *rule) bool {
 // findInAllReadings returns the rule for a path; nil: none. It also reports whether members could take the request for
 // one of another rule. For some, /\ begins a host name.
 func (index *ruleIndex) findInAllReadings(x *Exchange, path []byte) (r *rule, ambiguous bool) {
-	r = index.find(x, x.normalize(path))
-	return r, bytes.HasPrefix(path, []byte(`/\`)) || index.passesGuardByValue(x, r, path) || index.passesGuardBySpelling(x, r, path) ||
-		slices.ContainsFunc(tenant.OtherReadings(path), func(other []byte) bool {
-			return index.find(x, x.normalize(other)) != r || index.passesGuardBySpelling(x, r, other)
-		})
-}
-
-// passesGuardBySpelling reports whether a path with the rule r is that of another rule's guard for some members. A last slash means
-// nothing to Express and Rails, except that Kubernetes wants it exact. For nginx and Apache, a semicolon is a part of a name.
-func (index *ruleIndex) passesGuardBySpelling(x *Exchange, r *rule, path []byte) bool {
-	if !index.protects {
-		return false
-	}
-	if len(index.exact) > 0 && len(path) > 1 && (r == nil || r.Match.Path == "") {
-		twin, hasSlash := bytes.CutSuffix(x.normalize(path), []byte("/"))
-		if !hasSlash {
-			x.normal = append(twin, '/')
-			twin = x.normal
-		}
-		var buf [256]byte
-		other := index.exact[string(appendLowerPath(buf[:0], twin[:min(len(twin), index.longest+1)]))].first(x, twin)
-		if other != nil && other.number > 0 && x.lacksGuard(r, other) {
-			return true
-		}
-	}
-	if bytes.IndexByte(path, ';') < 0 {
-		return false
-	}
-	other := index.find(x, x.normalize(bytes.ReplaceAll(path, []byte(";"), []byte("%3B"))))
-	return other != nil && other.regex != nil && !other.matches(x, x.normalize(path)) && x.lacksGuard(r, other)
-}
-
-// normalize returns the path as rules see it. It is valid until the next call.
-func (x *Exchange) normalize(path []byte) []byte {
-	x.normal = tenant.AppendNormalPath(x.normal[:0], path)
-	return x.normal
+	r, ambiguous = index.findInAllSpellings(x, path)
+	return r, ambiguous || bytes.HasPrefix(path, []byte(`/\`)) || slices.ContainsFunc(tenant.OtherReadings(path), func(other []byte) bool {
+		found, ambiguous := index.findInAllSpellings(x, other)
+		return found != r || ambiguous
+	})
 }
 
 // find takes the same time for any number of rules with a path, a prefix, or the value of a header or parameter.
@@ -281,6 +249,12 @@ func (index *ruleIndex) findByPath(x *Exchange, path []byte) *rule {
 		}
 	}
 	return nil
+}
+
+// findExact is find among the rules with a path.
+func (index *ruleIndex) findExact(x *Exchange, path []byte) *rule {
+	var buf [256]byte
+	return index.exact[string(appendLowerPath(buf[:0], path[:min(len(path), index.longest+1)]))].first(x, path)
 }
 
 func appendLower(b, text []byte) []byte {

@@ -321,7 +321,7 @@ func (r *Runner) findRewritten(rules *ruleIndex, path []byte) (found *rule, ambi
 		r.Request.Query = slices.Concat([]byte(r.path.query), []byte("&"), sent)
 	}
 	found, ambiguous = rules.findInAllReadings(&r.Exchange, path)
-	if found != nil && !ambiguous && !found.protects && (found.Filters.Redirect != nil || found.Filters.Respond != nil) {
+	if found != nil && !ambiguous && !found.protects && found.responds() {
 		for _, hidden := range r.hiddenRules(rules, path) {
 			if hidden.Filters.Refuses() && r.aimsAt(found) && r.aimsAt(hidden) {
 				continue // both are there to keep clients from asking for the target of the rewrite themselves

@@ -82,7 +82,7 @@ func (x *Exchange) doubts(r *rule) bool {
 }
 
 // passesGuardByValue reports whether a request would meet a guard that its rule r lacks, if it had only the values that a member
-// could read. Added rules choose as Kubernetes says.
+// could read. The path is normalised. Added rules choose as Kubernetes says.
 func (index *ruleIndex) passesGuardByValue(x *Exchange, r *rule, path []byte) bool {
 	switch {
 	case r == nil || r.number == 0 || r.Filters.Refuses() || !x.doubts(r):
@@ -94,7 +94,7 @@ func (index *ruleIndex) passesGuardByValue(x *Exchange, r *rule, path []byte) bo
 	}
 	x.doubted = r
 	defer func() { x.doubted = nil }()
-	return x.lacksGuard(r, index.find(x, x.normalize(path)))
+	return x.lacksGuard(r, index.find(x, path))
 }
 
 // looksFurther reports whether passesGuardByValue goes on after a rule that matches.
