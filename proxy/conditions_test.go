@@ -110,6 +110,13 @@ func TestGuardTakesLastSlash(t *testing.T) {
 	s.want("GET /u/ann/"+password("ann", "secret"), "GET /users/ann\n")
 }
 
+// TestLateParameterLiftsNoGuard: PHP and Node.js read only the first 1,000.
+func TestLateParameterLiftsNoGuard(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}, basic_auth: users, rules: [{query_params: {do: login}, basic_auth: off}]}`})
+	s.wantStatuses(map[string]string{"/?" + strings.Repeat("a&", 999) + "do=login": "200", "/?" + strings.Repeat("a&", 1000) + "do=login": "400"})
+}
+
 // TestRuleReadsHostOfProxy: like Host, X-Forwarded-Host has the client's spelling.
 func TestRuleReadsHostOfProxy(t *testing.T) {
 	t.Parallel()

@@ -75,9 +75,13 @@ func (x *Exchange) hasOtherHeader(c condition) bool {
 	})
 }
 
+// parametersRead is the number of parameters after which PHP and Node.js ignore the rest.
+const parametersRead = 1000
+
 // doubts reports whether a request that matches a rule does not do so for all members.
 func (x *Exchange) doubts(r *rule) bool {
 	return slices.ContainsFunc(r.headers, x.hasOtherHeader) ||
+		len(r.query) > 0 && bytes.Count(x.Request.Query, []byte("&")) >= parametersRead ||
 		slices.ContainsFunc(r.query, func(c condition) bool { return x.hasOtherParameter(c) || r.protects && !x.hasParameter(c, false) })
 }
 
