@@ -424,3 +424,22 @@ func TestNamesOfDomainsStay(t *testing.T) {
 		t.Errorf("got %s", got)
 	}
 }
+
+// TestSecondValueOfRoute: the first value chooses the route, and no other leads past a guard.
+func TestSecondValueOfRoute(t *testing.T) {
+	w := newWorld(t)
+	match := func(path, value string) string {
+		return fmt.Sprintf(`"matches": [{"path": {"value": %q}, "queryParams": [{"name": "do", "value": %q}]}], `, path, value)
+	}
+	putGateway(t, w.objects)
+	putRoute(t, w.objects, "r", `"x.test"`, `{`+match("/api", "login")+to("b")+`}, {`+match("/open", "a")+to("a")+`}, {`+match("/open", "b")+to("b")+`},
+		{`+match("/open", "delete")+`"filters": [{"type": "ExternalAuth"}], `+to("a")+`}`)
+	w.ingress("jetway:api", "Prefix /api a", "allowlist-source-range", "10.0.0.0/8")
+	w.ingress("jetway:canary", "Prefix /api b", "canary", "true", "canary-by-header", "X-Canary")
+	w.ingress("jetway:page", "Exact /page a", "rewrite-target", "/index.php?p=page")
+	w.want("/api?do=login", "b", "/api?do=login&do=login", "b", "/api?do=login&do=delete", "400", "/api?do=delete&do=login", "404", "/api?do=a&do=b 10.0.0.1", "a",
+		"/open?do=a&do=b", "a", "/open?do=b&do=a", "b", "/open?do=a&do=delete", "400", "/OPEN?Do=delete", "500", "/page?q=admin", "a", "/page?p=admin", "400")
+	if e := w.explain("/api 10.0.0.1", [2]string{"X-Canary", "always"}, [2]string{"X-Canary", "other"}); e.Status != 0 {
+		t.Errorf("a canary has the guards of its Ingress, but the status is %d", e.Status)
+	}
+}

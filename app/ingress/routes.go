@@ -121,6 +121,7 @@ func (p *parsedRule) rulesFor(owner *metadata, split balancer.Split, to target) 
 		return p.rules
 	}
 	r := filter.Rule{Route: balancer.Rule{Added: &balancer.AddedRule{Origin: p.origin}, SplitByRequest: true, Timeouts: p.timeouts}}
+	r.Restricted = p.invalid != nil // what Jetway cannot follow can be a guard
 	if to.setIn(&r.Route); p.invalid == nil {
 		r.Filters = p.filters
 	}

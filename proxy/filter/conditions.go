@@ -13,6 +13,7 @@ import (
 type condition struct {
 	name, value string
 	regex       *pattern.Pattern // in place of value
+	onlyFirst   bool             // later values of the parameter do not count
 }
 
 func newConditions(exact, patterns map[string]string, ofHeaders bool) (list []condition, err error) {

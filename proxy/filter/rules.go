@@ -167,6 +167,9 @@ func newRule(settings *Rule, number int, env *Env) (r *rule, err error) {
 	if r.query, err = newConditions(m.Query, m.QueryRegexes, false); err != nil {
 		return nil, err
 	}
+	for i := range r.query { // as the Gateway API recommends; a guard takes any value, and a service of the configuration can have one
+		r.query[i].onlyFirst = !r.protects && r.Route.Added != nil && r.Route.Added.As == ""
+	}
 	groups := 0
 	if m.Regex != "" {
 		if r.regex, err = r.PathPattern(); err != nil {

@@ -52,6 +52,8 @@ func (x *Exchange) hasParameter(c condition, anySpelling bool) bool {
 	for p := range x.readings {
 		if (anySpelling && p.mayBeNamed(c.name) || !anySpelling && p.isNamed(c.name)) && c.accepts(decodeQuery(p.value)) {
 			return true
+		} else if c.onlyFirst && p.isNamed(c.name) {
+			break
 		}
 	}
 	return false
@@ -86,12 +88,12 @@ func (x *Exchange) doubts(r *rule) bool {
 }
 
 // passesGuardByValue reports whether a request would meet a guard that its rule r lacks, if it had only the values that a member
-// could read. The path is normalised. Added rules choose as Kubernetes says.
+// could read. The path is normalised.
 func (index *ruleIndex) passesGuardByValue(x *Exchange, r *rule, path []byte) bool {
 	switch {
-	case r == nil || r.number == 0 || r.Filters.Refuses() || !x.doubts(r):
+	case r == nil || r.Filters.Refuses() || !x.doubts(r):
 		return false
-	case x.replacesGuard(r):
+	case r.number > 0 && x.replacesGuard(r): // among added rules, that is a canary, and its Ingress does the same
 		return true
 	case !index.protects:
 		return false
@@ -115,8 +117,18 @@ func (x *Exchange) lacksGuard(r, other *rule) bool {
 	if r != nil {
 		passed = append(passed, r.chain.Guards()...)
 	}
-	isSamePlace := r != nil && r.number > 0 && r.Route.SubDomain == other.Route.SubDomain && reflect.DeepEqual(r.Route.Split, other.Route.Split)
-	return other.Restricted && !isSamePlace || balancer.LostGuards(other.chain.Guards(), passed) != nil
+	return other.Restricted && !r.restrictsLike(other) || balancer.LostGuards(other.chain.Guards(), passed) != nil
+}
+
+// restrictsLike reports whether two rules lead to the same place, or are variants of one added path. r can be nil.
+func (r *rule) restrictsLike(other *rule) bool {
+	switch {
+	case r == nil:
+		return false
+	case r.number == 0:
+		return r.Restricted && r.Route.Added.Origin == other.Route.Added.Origin
+	}
+	return r.Route.SubDomain == other.Route.SubDomain && reflect.DeepEqual(r.Route.Split, other.Route.Split)
 }
 
 // guardsOfHost returns those that all domains of the request's host have.
@@ -142,11 +154,11 @@ func (x *Exchange) replacesGuard(r *rule) bool {
 // CheckQuery refuses a request with another value for a parameter of its rewrite, on a host whose guards depend on paths.
 // The client's value comes last, so it counts for PHP and others.
 func (r *Runner) CheckQuery(routed *balancer.Request) *Reply {
-	if r.path.query == "" || len(r.Request.Query) == 0 || r.rule != nil && r.rule.number == 0 || !r.contradictsRewrite() {
+	if r.path.query == "" || len(r.Request.Query) == 0 || !r.contradictsRewrite() {
 		return nil
 	}
 	if r.ofHost != nil && r.ofHost.rules != nil && r.ofHost.rules.protects || r.rule != nil && r.replacesGuard(r.rule) ||
-		r.Table.HasGuardedNeighbour(routed, r.Route, r) {
+		(r.rule == nil || r.rule.number > 0) && r.Table.HasGuardedNeighbour(routed, r.Route, r) {
 		return &Reply{Status: 400, Reason: "bad_path", Text: "The request is ambiguous: its query has a parameter that the path decides."}
 	}
 	return nil
