@@ -385,7 +385,7 @@ func (d *decoder) quoteAsWritten(at *yaml.Node, text string) string {
 	if _, expanded, err := expandVariables(at.Value, d.lookupEnv); expanded && err == nil {
 		return quote(at.Value)
 	}
-	return quote(text)
+	return quoteValue(text)
 }
 
 // entries returns the keys of a section with their values.

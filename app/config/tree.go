@@ -201,8 +201,14 @@ func kindName(n *yaml.Node) string {
 		return "a list"
 	case n.Kind == yaml.ScalarNode && n.Tag == "!!null":
 		return "nothing"
-	case regexp.MustCompile(`:.+@|(?i:password) *=`).MatchString(n.Value):
+	}
+	return quoteValue(n.Value)
+}
+
+// quoteValue is quote for a value, which can be a URL or DSN with a password.
+func quoteValue(s string) string {
+	if regexp.MustCompile(`^[\w.@%+-]*:.+@|(?i:password) *=`).MatchString(s) {
 		return "a text with a password"
 	}
-	return quote(n.Value)
+	return quote(s)
 }
