@@ -150,10 +150,13 @@ func useValueGrammar(c *cobra.Command, warnings io.Writer) {
 }
 
 // markUsageErrors makes all commands return a usageError if their positional
-// arguments are wrong.
+// arguments are wrong, or if an empty variable of a script would select all tenants.
 func markUsageErrors(c *cobra.Command) {
 	if check := c.Args; check != nil {
 		c.Args = func(c *cobra.Command, args []string) error {
+			if f := c.Flags().Lookup("tenant"); f != nil && f.Changed && f.Value.String() == "" {
+				return &usageError{errors.New("--tenant is empty"), c.CommandPath()}
+			}
 			if err := check(c, args); err != nil {
 				return &usageError{err, c.CommandPath()}
 			}

@@ -68,6 +68,7 @@ func TestExitCodes(t *testing.T) {
 	f(2, "", `unknown command "statsu"; did you mean status?`, "statsu")
 	f(2, "", "unknown flag: --nope", "--nope")
 	f(2, "", `unexpected argument "x"`, "check", "x")
+	f(2, "", "--tenant is empty", "tokens", "create", "portal", "--scope", "tenants", "--tenant", "")
 	f(2, "", `--id is "x", expected a whole number`, "tenants", "add", "--id", "x", "name")
 	f(2, "", `--drain is "5", expected a duration such as`, "handover", "--drain", "5")
 	f(2, "", "expected table or json", "members", "-o", "xml")
