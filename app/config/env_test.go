@@ -24,7 +24,7 @@ func TestVariablesOfTheFile(t *testing.T) {
 
 func TestPrintMasksSecretsInURLs(t *testing.T) {
 	c := mustParse(t, `tenants: {directory: {http: {url: "https://d.test/?name={tenant}&api_key=HIDDEN&v=2", keys_url: "https://d.test/?key={sha256}&token=HIDDEN"}}}
-services: {a: {hosts: [a.test], members: ["10.0.0.1:80"], autoscale: {driver: {webhook: {url: "https://u:HIDDEN@s.test/?code=HIDDEN"}}}}}`, nil)
+services: {a: {hosts: [a.test], members: ["10.0.0.1:80"], forward_auth: {url: "https://l.test/?token=HIDDEN"}, autoscale: {driver: {webhook: {url: "https://u:HIDDEN@s.test/?code=HIDDEN"}}}}}`, nil)
 	if text := string(c.EffectiveYAML()); strings.Contains(text, "HIDDEN") || !strings.Contains(text, "?name={tenant}&api_key=******&v=2") || !strings.Contains(text, "?key={sha256}") {
 		t.Error(text)
 	}

@@ -20,7 +20,7 @@ import (
 // ForwardAuth lets a service decide about each request.
 type ForwardAuth struct {
 	// the address that Jetway asks with GET; 2xx lets the request pass
-	URL string `key:"url,optional" is:"URL"`
+	URL string `key:"url,optional" is:"URL" query:"named"`
 	// in place of `url`: a domain whose members Jetway asks, with its health checks and retries
 	Domain string `key:"domain,optional" is:"name"`
 	// with `domain`: its sub-domain
