@@ -38,6 +38,9 @@ func TestCSVFileKeepsTheRest(t *testing.T) {
 	f(`"name","id"`+"\n"+`"#removed r","9"`+"\n"+`"a","7"`, add("b"), `"name","id"`+"\n"+`"#removed r","9"`+"\n"+`"a","7"`+"\n"+`"b","10"`+"\n")
 	f("name,id,note\na,7,\"x\ny\"\n", func(f *CSVFile) error { return f.Remove("a") }, "name,id,note\n#removed a,7,\"x y\"\n")
 	f("name,id\na,7\nb,8,more\n", inactive, "name,id,,active\na,7,,false\nb,8,more\n")
+	// A script has added columns behind the line ends of Windows.
+	f("name,id\r,plan\na,7\r,gold\nb,8\r,gold\n", inactive, "name,id\r,plan,active\na,7\r,gold,false\nb,8\r,gold\n")
+	f("name,id,active\r,note\na,7,true\r,x\n", inactive, "name,id,active\r,note\na,7,false,x\n")
 	addWithID := func(id ID) func(*CSVFile) error {
 		return func(f *CSVFile) error { _, err := f.Add(Entry{Name: "a", ID: id}); return err }
 	}

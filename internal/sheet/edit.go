@@ -108,7 +108,8 @@ func (e *Editor) addColumn(column int) {
 
 func (e *Editor) withCell(row string, at int, value string) string {
 	s := newScanner(row, e.scanner.separator)
-	s.scanCells() // it was read before, or written here
+	s.hasLF = e.scanner.hasLF // or a carriage return between two cells would end the row
+	s.scanCells()             // it was read before, or written here
 	empty := ""
 	if e.quoted {
 		empty = `""`
