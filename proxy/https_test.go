@@ -76,3 +76,18 @@ func TestHTTP10InHandshake(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// TestLongServerName: a name that no host can have ends the handshake. Its requests would be too long for the access log.
+func TestLongServerName(t *testing.T) {
+	t.Parallel()
+	cert := newTestCert(t, "a.test")
+	p := startProxy(t, func(c *Config) {
+		c.Listeners[0].TLS = &TLSConfig{Certificates: []certs.Certificate{{CertFile: cert.certFile, KeyFile: cert.keyFile}}}
+	})
+	for size, works := range map[int]bool{253: true, 254: false, 33_000: false} {
+		c := tls.Client(dial(t, p.address), &tls.Config{InsecureSkipVerify: true, ServerName: strings.Repeat("a", size)})
+		if err := c.Handshake(); works != (err == nil) {
+			t.Errorf("a name of %d bytes: %v", size, err)
+		}
+	}
+}

@@ -120,7 +120,7 @@ func (s *Server) newListenerState(lc ListenerConfig, before *listenerState) (*li
 		st.certs.Ordered = &certs.Ordered{}
 	}
 	if st.tls, err = newServerTLS(&lc, st.certs, before); err == nil {
-		st.tls.GetConfigForClient = s.askingForCertificate(st)
+		st.tls.GetConfigForClient = refusingLongNames(s.askingForCertificate(st))
 	}
 	return st, err
 }

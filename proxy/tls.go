@@ -55,6 +55,20 @@ func newServerTLS(lc *ListenerConfig, store *certs.Store, before *listenerState)
 	return c, nil
 }
 
+// serverNameMax is the length of the longest host name. TLS allows 64 KiB.
+const serverNameMax = 253
+
+// refusingLongNames returns a function for GetConfigForClient, which also resumed sessions pass. The search for the certificate of
+// a longer name can take seconds, and its requests would not fit into the access log.
+func refusingLongNames(next func(*tls.ClientHelloInfo) (*tls.Config, error)) func(*tls.ClientHelloInfo) (*tls.Config, error) {
+	return func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		if len(hello.ServerName) > serverNameMax {
+			return nil, fmt.Errorf("the server name is longer than %d bytes", serverNameMax)
+		}
+		return next(hello)
+	}
+}
+
 // setTLSInfo stores the server name and the client certificate
 // for the requests of this connection.
 func (c *clientConn) setTLSInfo(st *listenerState, state tls.ConnectionState) {
