@@ -253,6 +253,8 @@ func TestServers(t *testing.T) {
 	f(`sql: {driver: mysql, dsn: "carbon:${TENANTS_PASSWORD:-}@tcp(db:3306)/um"}`, database("jdbc:mysql://db/um?autoReconnect=true"))
 	f(`sql: {driver: mysql, dsn: "carbon:${TENANTS_PASSWORD:-}@tcp(db:3307)/um"}`, database("jdbc:mariadb://db:3307/um"))
 	f(`sql: {driver: postgres, dsn: "host=db port=5432 dbname=um user=carbon password='${TENANTS_PASSWORD:-}'"}`, database("jdbc:postgresql://db/um"))
+	f("settings for TLS or a schema", database("jdbc:mysql://db/um?requireSSL=true"))
+	f("settings for TLS or a schema", database("jdbc:postgresql://db/um?currentSchema=users"))
 	f("SELECT UM_DOMAIN_NAME, UM_ID FROM UM_TENANT", database("jdbc:oracle:thin:@db:1521/um"))
 	f("SELECT UM_DOMAIN_NAME, UM_ID FROM UM_TENANT", database("jdbc:h2:repository/database/WSO2CARBON_DB;DB_CLOSE_ON_EXIT=FALSE"))
 	f("SELECT UM_DOMAIN_NAME, UM_ID FROM UM_TENANT", database("jdbc:mysql://db/${HOME}"))

@@ -189,6 +189,9 @@ func (c *converter) directory() {
 		u, err := url.Parse(strings.TrimPrefix(db.URL, "jdbc:"))
 		if err == nil && isPlain(u.Hostname()) && isPlain(strings.Trim(u.Path, "/")) && isPlain(db.User) {
 			name := strings.Trim(u.Path, "/")
+			if query := strings.ToLower(u.RawQuery); strings.Contains(query, "ssl") || strings.Contains(query, "schema") {
+				c.add(0, "# The URL of the database had settings for TLS or a schema. Add them to dsn, see docs/tenants.md")
+			}
 			switch u.Scheme {
 			case "mysql", "mariadb":
 				c.sql("mysql", fmt.Sprintf("%s:${TENANTS_PASSWORD:-}@tcp(%s:%s)/%s", db.User, u.Hostname(), cmp.Or(u.Port(), "3306"), name))
