@@ -337,6 +337,36 @@ func TestGuardKilledWithBrokenFile(t *testing.T) {
 	}
 }
 
+// TestNobodyReadsTheLog: a pipe without a reader ends neither the guard, nor a process that has only just started.
+func TestNobodyReadsTheLog(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	m := harness.StartMember(t, "m", nil)
+	for _, command := range []string{"run", "guard"} {
+		s, dir := newSite(t), t.TempDir()
+		conf := oneMember(s, m, "a.example.com") + fmt.Sprintf("standby: {listen: \"127.0.0.1:%d\", key_file: peer.key, track_file: track}\n", harness.FreePort(t))
+		path := filepath.Join(dir, "lb.conf")
+		r, w, err := os.Pipe()
+		c := exec.Command(harness.Binary(t), command, "-c", path)
+		c.Stderr = w
+		if err := errors.Join(err, r.Close(), os.WriteFile(filepath.Join(dir, "peer.key"), []byte(run(t, 0, "keygen", "peer")), 0o600),
+			os.WriteFile(path, []byte(replace(t, conf, "loadbalancer:\n", "loadbalancer:\n  state_dir: state\n")), 0o600), harness.StartCommand(c), w.Close()); err != nil {
+			t.Fatal(err)
+		}
+		ended := make(chan error, 1)
+		go func() { ended <- c.Wait() }()
+		harness.Eventually(t, "it serves", func() bool {
+			g, err := web(s.http, "a.example.com", "/").try()
+			track, _ := os.ReadFile(filepath.Join(dir, "track")) // the guard logs when it writes 0
+			return len(ended) > 0 || err == nil && g.status == 200 && (command == "run" || strings.HasPrefix(string(track), "0"))
+		})
+		c.Process.Signal(syscall.SIGTERM)
+		if err := <-ended; err != nil {
+			t.Errorf("%s: %v", command, err)
+		}
+	}
+}
+
 // TestMissingCertificateAppears: a new configuration names a certificate that is
 // copied a moment later. It takes effect then, without another change of the
 // configuration.
