@@ -387,15 +387,12 @@ func (r *request) appendBodyEnd(b []byte) []byte {
 	}
 	b = append(b, "0\r\n"...)
 	if r.memberGetsTrailers() {
-		for more := r.takesAmounts(); more; {
-			_, more = r.body.CutTrailer(amountsHeader)
-		}
-		b = r.body.AppendTrailers(b, http1.HarmlessTrailers)
+		b = r.body.AppendChecksums(b)
 	}
 	return append(b, "\r\n"...)
 }
 
-// memberGetsTrailers reports whether the member speaks HTTP/2. One with HTTP/1.1 could take trailers for headers.
+// memberGetsTrailers reports whether the member speaks HTTP/2. One with HTTP/1.1 gets not even checksums.
 func (r *request) memberGetsTrailers() bool {
 	return r.head.Chunked && r.decision.Cluster.Config.MemberProtocol == balancer.MemberHTTP2 && r.head.Upgrade == ""
 }

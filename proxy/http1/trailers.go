@@ -25,6 +25,21 @@ func (b *Body) AppendTrailers(to []byte, which Trailers) []byte {
 	return to
 }
 
+// AppendChecksums appends the trailers that are a checksum or digest of the body. A member gets no others: some let a trailer
+// replace a header, and any header can be one that Jetway has checked, set or removed.
+func (b *Body) AppendChecksums(to []byte) []byte {
+	for line := range bytes.Lines(b.trailers) {
+		name, _, _ := bytes.Cut(line, []byte(":"))
+		for word := range bytes.SplitSeq(name, []byte("-")) {
+			if (EqualFold(word, "checksum") || EqualFold(word, "sum") || EqualFold(word, "digest")) && kindOf(name) == kindOther {
+				to = append(to, line...)
+				break
+			}
+		}
+	}
+	return to
+}
+
 // HasTrailers reports whether a complete body has had any.
 func (b *Body) HasTrailers() bool { return len(b.trailers) > 0 }
 
