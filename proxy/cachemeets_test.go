@@ -304,3 +304,29 @@ func TestEchoOfForwardedAddress(t *testing.T) {
 	s.want("GET /"+ann, "stored")
 	s.want("GET /"+bob, hit)
 }
+
+// TestChosenRequestIDRemovesNoHeader: many proxies pass on the X-Request-Id of their client, and it can be a part of any header.
+func TestChosenRequestIDRemovesNoHeader(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{balancer: "trusted_proxies: [127.0.0.1],", services: `app: {hosts: [app.test], cache: true, domains: {web: {}}}`, app: func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Cache-Control", "max-age=600")
+		w.Header().Set("ETag", `"1"`)
+		w.Header().Set("X-Transaction-Id", r.Header.Get("X-Request-Id"))
+		if r.Header.Get("If-None-Match") != "" {
+			w.WriteHeader(304)
+			return
+		}
+		w.Header().Set("Content-Disposition", "attachment")
+		w.Header().Set("Age", r.URL.RawQuery)
+		io.WriteString(w, "<script>")
+	}})
+	for _, id := range []string{"attachment", "Disposition"} {
+		s.ask("GET /" + id + "?0\nX-Request-Id: " + id)
+		s.want("GET /"+id+"?0", "Content-Disposition: attachment")
+		s.want("GET /"+id+"?900", "stored")
+		s.want("GET /"+id+"?900\nX-Request-Id: "+id, "fwd-status=304")
+		s.want("GET /"+id+"?900", "Content-Disposition: attachment")
+	}
+	s.want("GET /?0\nX-Request-Id: 12345678", "stored")
+	s.want("GET /?0", hit, "!12345678")
+}

@@ -57,13 +57,13 @@ func (e *entry) validator(name string) string {
 	return string(value)
 }
 
-// setHead takes the headers that clients get, without those about one request.
-func (e *entry) setHead(h *http1.Response, requestID []byte, now time.Time) {
+// setHead takes the headers that clients get, without those about this request. It returns why they must not be stored.
+func (v *Visit) setHead(e *entry, h *http1.Response, now time.Time) refusal {
 	all := h.AppendHead(nil)
 	e.head, e.status = nil, h.Status
 	for line := range bytes.Lines(all) {
 		name, _, _ := bytes.Cut(line, []byte(":"))
-		if len(e.head) == 0 || !isAboutOneRequest(name) && !hasID(line, requestID) {
+		if len(e.head) == 0 || !isAboutOneRequest(name) && !v.onlyRepeatsID(name, line) {
 			e.head = append(e.head, line...)
 		}
 	}
@@ -74,6 +74,20 @@ func (e *entry) setHead(h *http1.Response, requestID []byte, now time.Time) {
 	if e.tag, e.modified = e.header("etag"), parseDate(e.header("last-modified")); e.modified.IsZero() {
 		e.modified = parseDate(e.header("date"))
 	}
+	if hasID(e.head, v.ID) {
+		return hasRequestID
+	}
+	return none
+}
+
+// onlyRepeatsID reports whether a header is there to repeat the ID of the request. Many proxies pass on the ID of their client,
+// who could choose a part of Content-Security-Policy. So with such an ID, the header must also be named like one.
+func (v *Visit) onlyRepeatsID(name, line []byte) bool {
+	if !hasID(line, v.ID) {
+		return false
+	}
+	name = appendLower(nil, name)
+	return v.Head.ID == nil || bytes.HasSuffix(name, []byte("id")) || classOf(name) == tracingHeader
 }
 
 func isAboutOneRequest(name []byte) bool {

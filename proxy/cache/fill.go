@@ -47,7 +47,6 @@ func (v *Visit) Receive(h *http1.Response, ofMember int) (needsBody bool) {
 	}
 	e.alias = v.alias()
 	e.key, e.hash, e.context, e.owner, e.shared = string(v.key), v.hash, string(v.Context), v.owner(), v.SharedAs != ""
-	e.setHead(h, v.ID, now)
 	e.keepOfMember(h.Fields[:ofMember])
 	v.next, v.stores = e, true
 	if f := v.flight; f != nil && v.arrival == nil {
@@ -93,8 +92,10 @@ func (v *Visit) judge(e *entry, h *http1.Response, ofMember int, now time.Time) 
 	}
 	kind, _ := find(h.Fields, "content-type")
 	e.isFile = isFile(kind)
-	e.vary, why = v.namesOfVary(h.Status, h.Fields, e.encoding)
-	return why
+	if e.vary, why = v.namesOfVary(h.Status, h.Fields, e.encoding); why != none {
+		return why
+	}
+	return v.setHead(e, h, now)
 }
 
 // refuse sends those who wait to members. lasts says that the next response will probably be like this one.
@@ -288,7 +289,7 @@ func (v *Visit) renew(update *http1.Response, now time.Time) {
 	}
 	h.Drop("date")
 	h.Fields = append(h.Fields, news...)
-	e.setHead(&h, v.ID, now)
+	ofHead := v.setHead(e, &h, now)
 
 	fields := slices.DeleteFunc(slices.Clone(update.Fields), func(f http1.Field) bool { return isOneOf(f.Name, "etag") })
 	for _, f := range old.ofMember {
@@ -302,7 +303,7 @@ func (v *Visit) renew(update *http1.Response, now time.Time) {
 	if e.vary, varies = v.namesOfVary(200, append(fields, h.Fields...), e.encoding); why == none && v.Personal && !e.public {
 		why = notPublic
 	}
-	if why = cmp.Or(why, varies); why != none {
+	if why = cmp.Or(why, varies, ofHead); why != none {
 		e.policy = policy{born: now}
 		v.Store.remove(old)
 		v.refuse(why, true, now)

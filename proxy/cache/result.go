@@ -58,7 +58,7 @@ func (r refusal) describe() (word, text string) {
 		ownStatus:        {"status", "its status is only about that request"},
 		isStream:         {"stream", "it is a stream, has trailers, or has no length and no chunks"},
 		tooLarge:         {"too-large", "it is larger than max_body"},
-		hasRequestID:     {"request-id", "its body has the ID of the request"},
+		hasRequestID:     {"request-id", "it has the ID of the request"},
 		noRoom:           {"no-room", "the cache is full, and no tenant has more than this one would have"},
 		changedMeanwhile: {"changed", "it was purged or changed on its way"},
 		fromOtherSite:    {"other-site", "it came from another site, which has its own cache"},
