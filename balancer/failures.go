@@ -218,8 +218,9 @@ func (u *Upstream) avoidedBy(client uint64, now int64) bool {
 // fail, the health check repeats it.
 type KnownGoodRequest struct {
 	Host, Path string
-	Client     netip.Addr // without it, the member would take a stranger's request for one from its own network
-	Tenant     string     // the lines that have named its tenant, without which the member could act for all
+	// Headers has the lines for client and tenant, and those of request_headers. Without them, the member could take a
+	// stranger's request for one from its own network, or act for all tenants.
+	Headers string
 }
 
 // RememberRequest stores a request that the member has responded to. Call it

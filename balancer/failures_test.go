@@ -114,7 +114,7 @@ func TestCheckDecides(t *testing.T) {
 	if !v.RecordResponseHeaders(e, 200, int64(time.Millisecond), w.now) || v.RecordResponseHeaders(e, 200, int64(time.Millisecond), w.now) {
 		t.Fatal("want to remember the first response after a check, and only this one")
 	}
-	good := KnownGoodRequest{Host: "as.test", Path: "/ok", Client: netip.IPv6Loopback()}
+	good := KnownGoodRequest{Host: "as.test", Path: "/ok", Headers: "X-Real-IP: ::1\r\n"}
 	e.RememberRequest(good)
 	fail(4, 0)
 	fail(9, 1)

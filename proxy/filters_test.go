@@ -387,6 +387,7 @@ func headerFilters() []filter.Settings {
 // Jetway, the member could run what it has refused, or act for all tenants.
 func TestHealthCheckRepeatsWhatTheMemberGot(t *testing.T) {
 	t.Parallel()
+	headers := filter.RequestHeaders{{Name: "X-Role", Value: "guest{query}{header_cookie}"}, {Name: "X-Real-IP"}}
 	f := func(status int, target string, to filter.NewPath, want balancer.KnownGoodRequest) {
 		t.Helper()
 		health := balancer.HealthConfig{Type: balancer.CheckTCP, Interval: far, Timeout: far, Failures: 1, Fall: 1, Rise: 1}
@@ -396,10 +397,10 @@ func TestHealthCheckRepeatsWhatTheMemberGot(t *testing.T) {
 				fmt.Fprintf(c, "HTTP/1.1 %d X\r\nContent-Length: 0\r\n\r\n", status)
 			}
 		}
-		p := startFiltered(t, balancer.ClusterConfig{Health: health}, member, &filter.URLRewrite{Hostname: "inner.test:81", Path: to})
+		p := startFiltered(t, balancer.ClusterConfig{Health: health}, member, headers, &filter.URLRewrite{Hostname: "inner.test:81", Path: to})
 		table := p.router.Table()
 		check := table.Checks()[0]
-		p.expect(t, "GET "+target, fmt.Sprint("HTTP/1.1 ", status))
+		p.expect(t, "GET "+target+"\nCookie: a=b", fmt.Sprint("HTTP/1.1 ", status))
 		harness.Eventually(t, "a failure calls for the check", func() bool { // the success can be recorded after it
 			var d balancer.RoutingDecision
 			table.Route(&balancer.Request{Host: []byte("a.test"), Path: []byte("/"), PublicPort: 80}, &d)
@@ -415,10 +416,10 @@ func TestHealthCheckRepeatsWhatTheMemberGot(t *testing.T) {
 			return target.FailingEndpoint != nil
 		})
 	}
-	client, public := netip.MustParseAddr("127.0.0.1"), filter.NewPath{Prefix: "/public"}
-	f(200, "/reset?a", public, balancer.KnownGoodRequest{Host: "inner.test", Path: "/public/reset", Client: client})
-	f(200, "/reset?a", filter.NewPath{Full: "/index.php?public=1"}, balancer.KnownGoodRequest{Host: "inner.test", Path: "/index.php?public=1", Client: client})
-	f(200, "/t/acme/reset", public, balancer.KnownGoodRequest{Host: "inner.test", Path: "/public/t/acme/reset", Client: client, Tenant: "X-Tenant-Name: acme\r\n"})
+	client, role, public := "X-Forwarded-For: 127.0.0.1\r\n", "X-Role: guest\r\n", filter.NewPath{Prefix: "/public"}
+	f(200, "/reset?a", public, balancer.KnownGoodRequest{Host: "inner.test", Path: "/public/reset", Headers: client + role})
+	f(200, "/reset?a", filter.NewPath{Full: "/index.php?public=1"}, balancer.KnownGoodRequest{Host: "inner.test", Path: "/index.php?public=1", Headers: client + role})
+	f(200, "/t/acme/reset", public, balancer.KnownGoodRequest{Host: "inner.test", Path: "/public/t/acme/reset", Headers: client + "X-Tenant-Name: acme\r\n" + role})
 	for _, status := range []int{302, 401, 403, 404} {
 		f(status, "/reset", public, balancer.KnownGoodRequest{})
 	}

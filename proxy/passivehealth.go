@@ -80,13 +80,14 @@ func (r *request) mayRepeatInCheck(status int) bool {
 
 // forCheck returns the request as the member has got it, but only with the query of a rewrite. Clients must not choose its other paths or tenants.
 func (r *request) forCheck() balancer.KnownGoodRequest {
-	lines := r.appendTenantNames(nil)
+	client := r.forwarding.Client.String()
+	lines := r.appendTenantNames([]byte("X-Forwarded-For: " + client + "\r\nX-Real-IP: " + client + "\r\n"))
 	for i := range r.head.Fields {
 		if f := &r.head.Fields[i]; f.IsAboutTenant() && !f.Drop && r.decision.Tenant.Outcome == tenant.None { // of a trusted proxy
 			lines = append(lines, f.Line...)
 		}
 	}
-	return balancer.KnownGoodRequest{Host: string(r.hostForMember()), Path: string(r.filters.Target(r.head.Path)), Client: r.forwarding.Client, Tenant: string(lines)}
+	return balancer.KnownGoodRequest{Host: string(r.hostForMember()), Path: string(r.filters.Target(r.head.Path)), Headers: string(r.filters.EditRepetition(lines))}
 }
 
 // reportComplete reports a complete response to the balancer.

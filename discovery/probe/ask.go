@@ -12,6 +12,7 @@ import (
 	"net"
 	"os"
 	"strconv"
+	"strings"
 	"syscall"
 	"time"
 
@@ -144,9 +145,13 @@ func (p *Prober) repeatRequest(ctx context.Context, j *job, t *balancer.CheckTar
 	defer conn.Close()
 	defer readRest(conn, t.FailingEndpoint)
 	good := t.KnownGoodRequest
-	_, err = fmt.Fprintf(conn, "GET %s HTTP/1.1\r\nHost: %s\r\nX-Forwarded-For: %s\r\nX-Real-IP: %[3]s\r\n%sUser-Agent: %s\r\nAccept: */*\r\nConnection: close\r\n\r\n",
-		good.Path, good.Host, good.Client, good.Tenant, userAgent)
-	if err != nil {
+	head := "GET " + good.Path + " HTTP/1.1\r\nHost: " + good.Host + "\r\n" + good.Headers
+	for _, f := range [...][2]string{{"User-Agent", userAgent}, {"Accept", "*/*"}} {
+		if !strings.Contains(strings.ToLower(head), "\n"+strings.ToLower(f[0])+":") {
+			head += f[0] + ": " + f[1] + "\r\n"
+		}
+	}
+	if _, err = fmt.Fprint(conn, head, "Connection: close\r\n\r\n"); err != nil {
 		return shortError(err, t)
 	}
 	status, _, err := p.opts.ReadResponse(conn, 0)

@@ -10,7 +10,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"net/netip"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -345,7 +344,7 @@ func TestFailuresInARow(t *testing.T) {
 			var repeated atomic.Int64
 			handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				if r.URL.Path == "/works" && r.Host == "shop.test" && r.Header.Get("X-Forwarded-For") == "192.0.2.7" && r.Header.Get("X-Real-IP") == "192.0.2.7" && r.UserAgent() == userAgent &&
-					r.Header.Get("X-Tenant-Id") == "7" {
+					r.Header.Get("X-Tenant-Id") == "7" && len(r.Header["Accept"]) == 1 {
 					repeated.Add(1)
 					if closed.Load() {
 						panic(http.ErrAbortHandler)
@@ -366,7 +365,7 @@ func TestFailuresInARow(t *testing.T) {
 			s.await(t, balancer.StateUp, "")
 			v := s.route(t).View
 			e := s.Table().Upstreams()[0].Endpoints()[0]
-			e.RememberRequest(balancer.KnownGoodRequest{Host: "shop.test", Path: "/works", Client: netip.MustParseAddr("192.0.2.7"), Tenant: "X-Tenant-Id: 7\r\n"})
+			e.RememberRequest(balancer.KnownGoodRequest{Host: "shop.test", Path: "/works", Headers: "X-Forwarded-For: 192.0.2.7\r\nX-Real-IP: 192.0.2.7\r\nX-Tenant-Id: 7\r\naccept: text/x\r\n"})
 			fail := func() {
 				now := time.Now().UnixNano()
 				for range 5 {
