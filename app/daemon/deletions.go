@@ -76,6 +76,25 @@ func (k *orderKeeper) whoHas(name string) tenant.Who {
 	return k.lb.router.Table().Tenants().WhoHas(name)
 }
 
+// hadName implements orders.Book.HadName.
+func (k *orderKeeper) hadName(name string, at int64) tenant.ID {
+	var knownAt int64
+	switch u, now := k.lb.tenants.current(), time.Now(); {
+	case u.cache != nil:
+		if age := u.cache.Inspect([]byte(name), now.UnixNano()).Age; age > 0 {
+			knownAt = now.Add(-age).UnixMilli()
+		}
+	case u.live == nil:
+		knownAt = u.writtenAt
+	case k.Stored.Named(name).FormerName() == "":
+		knownAt = k.Stored.Named(name).Created().UnixMilli()
+	}
+	if knownAt == 0 || knownAt >= at {
+		return 0
+	}
+	return k.whoHas(name).ID
+}
+
 // isPast implements meter.Meter.IsPast.
 func (k *orderKeeper) isPast(name string, who tenant.Who) bool {
 	now := k.whoHas(name)

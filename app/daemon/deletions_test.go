@@ -39,3 +39,46 @@ func TestDayOfTenantWithoutID(t *testing.T) {
 		}
 	}
 }
+
+// twoSites returns a load balancer with a tenants file from an hour ago, and a function that gives it the deletion of another site.
+func twoSites(t *testing.T, dir, file string) (lb *loadBalancer, deleteElsewhere func(orders.Deletion)) {
+	path, written := filepath.Join(dir, "tenants.csv"), time.Now().Add(-time.Hour)
+	os.WriteFile(path, []byte(file), 0o600)
+	os.Chtimes(path, written, written)
+	lb, err := newOffline(hostsConfig(t, dir, "directory: {file: tenants.csv}"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { lb.tenants.current().close(); lb.orders.folder.Close() })
+	lb.orders.restore(dir)
+	return lb, func(d orders.Deletion) {
+		lb.orders.book.Delete(d)
+		lb.orders.book.Disown()
+		lb.orders.EndDeleted()
+	}
+}
+
+// TestDeletionElsewhereEndsProofs: only a tenant that has had the name here all along keeps them, also after a restart.
+func TestDeletionElsewhereEndsProofs(t *testing.T) {
+	dir, now := t.TempDir(), time.Now()
+	lb, deleteElsewhere := twoSites(t, dir, "name,id\nstays,1\nnamesake,2\nsame,3\n")
+	deleteElsewhere(orders.Deletion{Tenant: "stays", ID: 11, At: now.UnixMilli()})
+	deleteElsewhere(orders.Deletion{Tenant: "namesake", ID: 12, At: now.Add(-2 * time.Hour).UnixMilli()})
+	deleteElsewhere(orders.Deletion{Tenant: "same", ID: 3, At: now.UnixMilli()})
+	deleteElsewhere(orders.Deletion{Tenant: "unknown", ID: 14, At: now.UnixMilli()})
+	check := func(when string, want map[string]bool) {
+		for name, isEnded := range want {
+			if got := lb.router.Table().Tenants().WasOfEarlierTenant(name, now.Add(-3*time.Hour)); got != isEnded {
+				t.Errorf("%s, the proofs of %s have ended: %v", when, name, got)
+			}
+		}
+	}
+	check("at once", map[string]bool{"stays": false, "namesake": true, "same": true, "unknown": true})
+	lb.orders.Store.Save()
+	lb.orders.folder.Close()
+	lb, _ = twoSites(t, dir, "name,id\nstays,1\nnamesake,2\n")
+	check("after a restart", map[string]bool{"stays": false, "namesake": true, "same": true, "unknown": true})
+	if loss := lb.orders.book.NameLoss("stays"); loss.For(6) != now.UnixMilli() {
+		t.Errorf("the next tenant would get the proofs: %+v", loss)
+	}
+}

@@ -63,7 +63,7 @@ func (lb *loadBalancer) newStore(cfg *config.Config) {
 		IsSearching: k.isSearching, AfterMerge: func() { k.EndDeleted(); k.book.CopyArrived(k.idOf) },
 		MaySave: k.maySave, AfterSave: k.oldFiles.AfterSave, NotSavedMessage: migrate.NotSavedMessage, OnWaiting: k.onWaiting, OnReturn: k.onReturn, Log: lb.log})
 	k.book = orders.NewBook(k.Store)
-	k.book.OnChange = k.onChange
+	k.book.OnChange, k.book.HadName = k.onChange, k.hadName
 	k.book.Site.Store(new(cfg.Proxy.Site))
 	k.Name, k.Node, k.Log, k.State, k.Held = cfg.Name, lb.node, lb.log, k.state, k.held
 	k.Book, k.Stored = k.book, stored.New(k.Store, &lb.tenants.plans)

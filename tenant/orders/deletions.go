@@ -144,6 +144,8 @@ func (b *Book) EndDeleted(idOf func(name string) tenant.ID) (list []Deletion) {
 		d.Before, d.IsLoaded, d.IsForeign = a.before, a.isLoaded, d.ID > 0 && b.isForeign(a.key)
 		if !d.IsForeign || strings.HasSuffix(a.key, "@"+storeTag) { // tenants can have left the store since
 			b.deleted.names.add(tenant.LostName{Hash: d.nameHash, At: d.At, ID: d.ID})
+		} else {
+			b.noteElsewhere(&d)
 		}
 		if d.IsLoaded && d.Tenant == "" { // all has ended long ago
 			continue

@@ -31,16 +31,19 @@ type lostNames struct {
 	renames *store.Table
 	late    *store.Table
 	taken   *store.Table
+	kept    *store.Table
 	byHash  sync.Map // of uint64 and lostName
 
-	mu  sync.Mutex                   // guards all, and serialises changes of byHash
-	all map[uint64][]tenant.LostName // by hash, the earliest first
+	mu        sync.Mutex                   // guards all below, and serialises changes of byHash
+	all       map[uint64][]tenant.LostName // by hash, the earliest first
+	elsewhere map[uint64][]int64           // by hash, the times of deletions at other sites
 }
 
 // lostName is what requests need of the losses of a name.
 type lostName struct {
 	tenant.NameLoss
 	deletedAt int64
+	elsewhere tenant.NameLoss // see noteElsewhere
 }
 
 func (n *lostNames) get(hash uint64) lostName {
@@ -85,6 +88,7 @@ func (n *lostNames) addKind(s *store.Store) {
 			n.add(lossOf(next))
 		}
 	}})
+	n.addKeptKind(s)
 	n.taken = s.Table(store.Kind{Name: takenKind})
 	n.late = s.Table(store.Kind{Name: lateLossKind, Changed: func(_, next store.Record, _ store.Origin) {
 		if len(next.Key) >= 8 {
@@ -199,7 +203,8 @@ func (b *Book) NextLoss(name string, from int64) (l tenant.LostName, has bool) {
 
 // NameLoss returns when a name has last lost its tenant. It takes no lock, and allocates nothing.
 func (b *Book) NameLoss(name string) tenant.NameLoss {
-	return b.deleted.names.get(tenant.HashName(name)).NameLoss
+	l := b.deleted.names.get(tenant.HashName(name))
+	return l.Merged(l.elsewhere)
 }
 
 // NameDeletedAt returns when the last tenant with a name was deleted; 0: none was. It is for what has no ID.
