@@ -253,6 +253,8 @@ func (e *Env) deleteHereToo(ctx context.Context, d orders.Deletion, mayAsk bool)
 		ids, _ = e.withoutCurrent(ids)
 	} else if r, is := errors.AsType[*Refusal](err); is && r.Status == http.StatusServiceUnavailable {
 		return false
+	} else if slices.Contains(ids, d.ID) { // the name has its next tenant already
+		ids, _ = e.withoutCurrent([]tenant.ID{d.ID})
 	} else {
 		e.Log.Info().Str("tenant", d.Tenant).Msg("another site has deleted a tenant with this name; the one in this directory stays")
 		return true
@@ -281,6 +283,9 @@ func (e *Env) EndDeleted() {
 		case d.IsForeign && (d.Tenant == "" || d.IsLoaded && !w.undecided.Get(undecidedRecord(d).Key).IsOn()):
 		case d.IsForeign:
 			w.undecided.Take(store.Here, undecidedRecord(d))
+			if t.Tenants().WhoHas(d.Tenant).ID == d.ID { // now, because nothing knows that ID after Drop
+				t.Orders().Delete(orders.Deletion{Tenant: d.Tenant, ID: d.ID, At: d.At, By: d.By})
+			}
 			if w.elsewhere = append(w.elsewhere, d); slices.Contains(e.Directory.FormerIDs(d.Tenant), d.ID) {
 				e.Directory.Drop(d)
 			}

@@ -100,6 +100,44 @@ func TestDeletionOfOtherSitePassesBrokenRow(t *testing.T) {
 	}
 }
 
+// forgetfulDirectory knows no former tenants.
+type forgetfulDirectory struct{ slowDirectory }
+
+func (*forgetfulDirectory) FormerIDs(string) []tenant.ID { return nil }
+
+// TestDeletionOfOtherSiteWithSameID: it is decided before the cache forgets the tenant.
+func TestDeletionOfOtherSiteWithSameID(t *testing.T) {
+	live := tenant.NewLive(new(tenant.PlanNumbers))
+	live.Put(&tenant.Entry{Name: "acme", ID: 14})
+	e, book := withDeletions(t, &forgetfulDirectory{})
+	tenants, _ := tenant.NewResolver(tenant.Config{}, live)
+	e.Router, _ = balancer.NewRouter(balancer.Config{Tenants: tenants}, balancer.Options{Orders: book})
+	book.Delete(orders.Deletion{Tenant: "acme", ID: 14, At: 1000})
+	book.Disown()
+	e.EndDeleted()
+	live.Remove("acme")
+	e.followOtherSites(t.Context())
+	if e.EndDeleted(); !e.deleting.unfreed.Has(tenant.Who{ID: 14}) {
+		t.Error("this site keeps what the tenant had")
+	}
+}
+
+// fullDirectory has all names.
+type fullDirectory struct{ slowDirectory }
+
+func (*fullDirectory) RequireMissing(context.Context, string) error {
+	return &Refusal{Status: http.StatusConflict, Err: context.Canceled}
+}
+
+// TestDeletionOfOtherSiteAfterNextTenant: it counts if the name has had the same ID here.
+func TestDeletionOfOtherSiteAfterNextTenant(t *testing.T) {
+	e, book := withDeletions(t, &fullDirectory{})
+	e.deleting.elsewhere = []orders.Deletion{{Tenant: "owl", ID: 3, At: 1000}, {Tenant: "acme", ID: 14, At: 2000}}
+	if e.followOtherSites(t.Context()); book.DeletedAt(nil, 3) != 1000 || book.DeletedAt(nil, 4)+book.DeletedAt(nil, 14) != 0 {
+		t.Errorf("deleted at %d, %d and %d", book.DeletedAt(nil, 3), book.DeletedAt(nil, 4), book.DeletedAt(nil, 14))
+	}
+}
+
 // TestFinalDeletion: it ends also an order that a load balancer gave later, and a repeat changes nothing.
 func TestFinalDeletion(t *testing.T) {
 	e, book := withDeletions(t, noDirectory{})
