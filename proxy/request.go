@@ -387,12 +387,16 @@ func (r *request) appendBodyEnd(b []byte) []byte {
 	}
 	b = append(b, "0\r\n"...)
 	if r.memberGetsTrailers() {
-		b = r.body.AppendChecksums(b)
+		for more := r.takesAmounts(); more; {
+			_, more = r.body.CutTrailer(amountsHeader)
+		}
+		isChecked := r.filters.IsActive() || r.added != nil || len(r.decision.Cluster.Config.OfService.LoginHeaders) > 0
+		b = r.body.AppendRequestTrailers(b, &r.conn.headerRules, isChecked)
 	}
 	return append(b, "\r\n"...)
 }
 
-// memberGetsTrailers reports whether the member speaks HTTP/2. One with HTTP/1.1 gets not even checksums.
+// memberGetsTrailers reports whether the member speaks HTTP/2. One with HTTP/1.1 could take trailers for headers.
 func (r *request) memberGetsTrailers() bool {
 	return r.head.Chunked && r.decision.Cluster.Config.MemberProtocol == balancer.MemberHTTP2 && r.head.Upgrade == ""
 }

@@ -25,19 +25,25 @@ func (b *Body) AppendTrailers(to []byte, which Trailers) []byte {
 	return to
 }
 
-// AppendChecksums appends the trailers that are a checksum or digest of the body. A member gets no others: some let a trailer
-// replace a header, and any header can be one that Jetway has checked, set or removed.
-func (b *Body) AppendChecksums(to []byte) []byte {
+// AppendRequestTrailers appends the trailers for a member. Some members let a trailer replace a header, so they get none with
+// the name of a header that they trust. onlyChecksums is for requests in which any header may have been checked, set or removed.
+func (b *Body) AppendRequestTrailers(to []byte, rules *Rules, onlyChecksums bool) []byte {
 	for line := range bytes.Lines(b.trailers) {
 		name, _, _ := bytes.Cut(line, []byte(":"))
-		for word := range bytes.SplitSeq(name, []byte("-")) {
-			if (EqualFold(word, "checksum") || EqualFold(word, "sum") || EqualFold(word, "digest")) && kindOf(name) == kindOther {
-				to = append(to, line...)
-				break
-			}
+		if k, _ := classifyRequestHeader(name, rules); k == kindOther && (isChecksum(name) || !onlyChecksums && (usualTrailer(name) || harmlessTrailer(name))) {
+			to = append(to, line...)
 		}
 	}
 	return to
+}
+
+func isChecksum(name []byte) bool {
+	for word := range bytes.SplitSeq(name, []byte("-")) {
+		if EqualFold(word, "checksum") || EqualFold(word, "sum") || EqualFold(word, "digest") {
+			return true
+		}
+	}
+	return false
 }
 
 // HasTrailers reports whether a complete body has had any.
