@@ -390,10 +390,15 @@ func (r *request) appendBodyEnd(b []byte) []byte {
 		for more := r.takesAmounts(); more; {
 			_, more = r.body.CutTrailer(amountsHeader)
 		}
-		isChecked := r.filters.IsActive() || r.added != nil || len(r.decision.Cluster.Config.OfService.LoginHeaders) > 0
-		b = r.body.AppendRequestTrailers(b, &r.conn.headerRules, isChecked)
+		b = r.body.AppendRequestTrailers(b, &r.conn.headerRules, r.memberTrustsMoreHeaders())
 	}
 	return append(b, "\r\n"...)
+}
+
+// memberTrustsMoreHeaders reports whether the configuration can check, set or remove other headers than Jetway always does.
+func (r *request) memberTrustsMoreHeaders() bool {
+	c := r.decision.Cluster.Config
+	return r.filters.IsActive() || r.added != nil || len(c.OfService.LoginHeaders)+len(c.OfService.Replaced)+len(c.ClientCertHeader.Names()) > 0
 }
 
 // memberGetsTrailers reports whether the member speaks HTTP/2. One with HTTP/1.1 could take trailers for headers.

@@ -15,6 +15,7 @@ func TestTrailersPassNoCheck(t *testing.T) {
 	t.Parallel()
 	s := start(t, plan{services: `app: {hosts: ["*.app.test"], member_protocol: h2, request_headers: {X-Role: guest}, domains: {web: {}},
 		rules: [{path_prefix: /in, basic_auth: {file: users, user_header: X-Consumer}}, {headers: {X-Admin: "1"}, respond: 403}]},
+		cert: {hosts: ["*.cert.test"], member_protocol: h2, client_cert_header: rfc9440, domains: {web3: {}}},
 		plain: {hosts: ["*.plain.test"], member_protocol: h2, domains: {web2: {}}}`, app: func(w http.ResponseWriter, r *http.Request) {
 		io.Copy(io.Discard, r.Body)
 		maps.DeleteFunc(r.Trailer, func(_ string, values []string) bool { return values == nil })
@@ -38,5 +39,6 @@ func TestTrailersPassNoCheck(t *testing.T) {
 		}
 	}
 	f("acme.app.test", "Client-Cert X-Consumer X-Role X-Admin X-Api-Key X-Amz-Checksum-Crc32", "[Content-Digest Upload-Checksum X-Amz-Checksum-Crc32]")
+	f("acme.cert.test", "Client-Cert", "[Content-Digest Upload-Checksum]")
 	f("acme.plain.test", "X-Signature", "[Content-Digest Upload-Checksum X-Signature]")
 }
