@@ -210,7 +210,7 @@ func (c *Cache) Drop(name string, id ID) {
 	sh := c.keyAndShard(&k, []byte(name))
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	if l := sh.known.get(&k); l != nil && (id == 0 || ID(l.id.Load()) == id) {
+	if l := sh.known.get(&k); l == nil || id == 0 || ID(l.id.Load()) == id {
 		sh.known.remove(&k)
 		c.forced.noteLocked(name, time.Now())
 	}

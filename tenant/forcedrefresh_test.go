@@ -37,6 +37,24 @@ func TestRefreshWins(t *testing.T) {
 	})
 }
 
+// TestDropWins: the first lookup of a tenant can have read its row before the deletion.
+func TestDropWins(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := NewCache(CacheConfig{TTL: time.Hour, Timeout: time.Minute, Entries: 1000, Concurrency: 2}, sourceFunc(func(string) (Entry, error) {
+			time.Sleep(time.Second)
+			return Entry{ID: 1}, nil
+		}), new(PlanNumbers))
+		go func() {
+			time.Sleep(time.Millisecond)
+			c.Drop("acme", 1)
+		}()
+		c.Fetch([]byte("acme"), 0)
+		if _, o := c.Lookup([]byte("acme"), time.Now().UnixNano()); o != NotCached {
+			t.Errorf("the deleted tenant is back: %v", o)
+		}
+	})
+}
+
 func TestForgetAll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		id, name := ID(1), []byte("acme")
