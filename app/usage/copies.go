@@ -5,10 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
+	"slices"
 	"time"
 
 	"jetway/internal/files"
+	"jetway/internal/replica"
 )
 
 // Only one run of a folder counts into a file, see Keeper.avoidOldJournalsLocked. So of two copies with one stem, the greater
@@ -19,6 +22,23 @@ type fileCopy struct {
 	stem          string
 	modified      time.Time
 	records, seal []byte // empty: that file is missing
+}
+
+func (c *fileCopy) encode(e *replica.Encoder) {
+	e.Text(c.stem)
+	e.Uint(uint64(max(c.modified.UnixMilli(), 0)))
+	e.Text(string(c.seal))
+	e.Uint(uint64(len(c.records))) // like Text, without a second copy of a large file
+	e.Bytes = append(e.Bytes, c.records...)
+}
+
+func decodeCopy(d *replica.Decoder) (c fileCopy) {
+	c.stem = string(d.Text())
+	if modified := d.Uint(); modified != 0 {
+		c.modified = time.UnixMilli(int64(modified))
+	}
+	c.seal, c.records = d.Text(), d.Text()
+	return c
 }
 
 // fingerprint returns a text that is the same for equal copies of records.
@@ -43,6 +63,22 @@ func (f *folder) fingerprints(of period) (map[string]string, error) {
 		}
 	}
 	return all, err
+}
+
+// differing returns the stems of the records that the folder lacks or has otherwise, unless it has removed their period.
+func (f *folder) differing(fingerprints map[string]string) (stems []string) {
+	has := map[string]bool{}
+	list, _ := f.list() // after an error, merge decides
+	for _, in := range list {
+		has[in.stem] = true
+	}
+	removed, hasRemoved := f.removedUntil()
+	for _, stem := range slices.Sorted(maps.Keys(fingerprints)) {
+		if p, ok := periodOfStem(stem); ok && (!hasRemoved || p.to > removed.Unix()) && (!has[stem] || f.fingerprint(stem) != fingerprints[stem]) {
+			stems = append(stems, stem)
+		}
+	}
+	return stems
 }
 
 func (f *folder) copyOf(stem string) (c fileCopy, err error) {
@@ -125,15 +161,26 @@ func (f *folder) merge(c *fileCopy, mustSync bool) (isTaken bool, err error) {
 	return err == nil, err
 }
 
-// addCopy writes a file that the folder lacks, and does not wait for the disk.
+// addCopy writes a file that the folder lacks, and does not wait for the disk. It needs no temporary file: the lock keeps
+// readers away, and what a crash has cut is offered again.
 func (f *folder) addCopy(c *fileCopy) (err error) {
+	write := func(suffix string, text []byte) error {
+		to, err := os.OpenFile(f.pathOf(c.stem, suffix), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o640)
+		if err != nil {
+			return err
+		}
+		files.GiveToFolderOwner(to)
+		_, err = to.Write(text)
+		return errors.Join(err, to.Close())
+	}
 	if len(c.seal) > 0 {
-		err = files.ReplaceCopy(f.pathOf(c.stem, sealSuffix), 0o640, string(c.seal))
+		err = write(sealSuffix, c.seal)
 	}
 	if err == nil {
-		err = files.ReplaceCopy(f.pathOf(c.stem, recordsSuffix), 0o640, string(c.records))
+		err = write(recordsSuffix, c.records)
 	}
 	if err != nil {
+		os.Remove(f.pathOf(c.stem, recordsSuffix))
 		os.Remove(f.pathOf(c.stem, sealSuffix)) // it would stand for records that are missing
 		return err
 	}

@@ -27,10 +27,12 @@ import (
 const (
 	// leftFolder has a folder for each such load balancer, named after its node.
 	leftFolder = "left"
-	// askInherit has an offer, and gets the stems of the files that differ. askInheritFile has one of them, and gets a byte if
-	// it is taken.
-	askInherit     = "inherit usage/2"
-	askInheritFile = "inherit a file of usage/2"
+	// askInherit has offers, and gets for each the stems of the files that differ. askInheritFiles has a batch of them, and
+	// gets a byte if any is taken.
+	askInherit      = "inherit usage/3"
+	askInheritFiles = "inherit files of usage/3"
+	// A batch ends when it has so many files or bytes.
+	batchFilesMax, batchSize = 256, 4 << 20
 	// askInheritSync returns when all copies are on the disk. To wait for that with each file would take longer than a stop may.
 	askInheritSync = "sync inherited usage/2"
 	// giveBackEvery is how often copies are offered without a bill.
@@ -63,55 +65,73 @@ func (k *Keeper) HandOver(ctx context.Context, heir string) error {
 		_, err := k.upload(ctx, u, true)
 		return err
 	}
+	var offers []*offer
 	renames := k.renames()
 	for _, node := range append(k.copies(), k.Node) {
-		if err := k.give(ctx, heir, k.offerOf(node, renames, allTime())); err != nil {
-			return err
-		}
+		offers = append(offers, k.offerOf(node, renames, allTime()))
 	}
-	if _, err := k.Peers.Call(ctx, store.Contact{Way: heir}, askInheritSync, nil); err != standby.ErrOlderPeer { // that waits with each file
+	if err := k.give(ctx, heir, offers...); err != nil {
 		return err
 	}
-	return nil
+	_, err := k.Peers.Call(ctx, store.Contact{Way: heir}, askInheritSync, nil)
+	return err
 }
 
 func (k *Keeper) offerOf(node string, renames map[string]string, of period) *offer {
 	return &offer{Node: cmp.Or(renames[node], node), from: folder{path: k.folderOf(node)}, of: of}
 }
 
-// give merges records into the copy of a load balancer, which can be this one.
-func (k *Keeper) give(ctx context.Context, to string, o *offer) (err error) {
+// give merges records into the copies of a load balancer, which can be this one. It makes few calls, because a pod has the
+// files of all pods before it.
+func (k *Keeper) give(ctx context.Context, to string, offers ...*offer) (err error) {
 	call := func(name string, here standby.Handler, question []byte) ([]byte, error) {
 		if to == k.Node {
 			return here(ctx, question)
 		}
 		return k.Peers.Call(ctx, store.Contact{Way: to}, name, question)
 	}
-	if o.Fingerprints, err = o.from.fingerprints(o.of); err != nil {
+	for _, o := range offers {
+		if o.Fingerprints, err = o.from.fingerprints(o.of); err != nil {
+			return err
+		}
+	}
+	question, _ := json.Marshal(offers) // never fails
+	answer, err := call(askInherit, k.answerInherit, question)
+	if err != nil {
 		return err
 	}
-	question, _ := json.Marshal(o) // never fails
-	answer, err := call(askInherit, k.answerInherit, question)
-	var wanted []string
-	if err == nil {
-		err = json.Unmarshal(answer, &wanted)
+	var wanted [][]string
+	if json.Unmarshal(answer, &wanted) != nil || len(wanted) != len(offers) {
+		return errors.New("its answer is invalid")
 	}
-	wanted = slices.DeleteFunc(wanted, func(stem string) bool { return o.Fingerprints[stem] == "" })
-	for i := 0; i < len(wanted) && err == nil; i++ {
-		var c fileCopy
-		if c, err = o.from.copyOf(wanted[i]); err != nil {
-			break
+	var batch replica.Encoder
+	count := 0
+	send := func() error {
+		if count == 0 {
+			return nil
 		}
-		var e replica.Encoder
-		e.Text(o.Node)
-		e.Text(c.stem)
-		e.Uint(uint64(max(c.modified.UnixMilli(), 0)))
-		e.Text(string(c.seal))
-		if answer, err = call(askInheritFile, k.answerInheritFile, append(e.Bytes, c.records...)); len(answer) > 0 {
+		answer, err := call(askInheritFiles, k.answerInheritFiles, batch.Bytes)
+		if batch, count = (replica.Encoder{}), 0; len(answer) > 0 {
 			k.gaveAt.Store(time.Now().UnixMilli())
 		}
+		return err
 	}
-	return err
+	for i, o := range offers {
+		for _, stem := range slices.DeleteFunc(wanted[i], func(stem string) bool { return o.Fingerprints[stem] == "" }) {
+			c, err := o.from.copyOf(stem)
+			if err != nil {
+				return errors.Join(err, send())
+			}
+			batch.Text(o.Node)
+			c.encode(&batch)
+			if count++; count >= batchFilesMax || len(batch.Bytes) >= batchSize {
+				if err := send(); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return send()
 }
 
 // giveBack offers the copies that overlap a time to the load balancers that answer for them. It returns what a bill may lack
@@ -168,50 +188,55 @@ func (k *Keeper) createFolderOf(node string) (*folder, error) {
 }
 
 func (k *Keeper) answerInherit(_ context.Context, question []byte) ([]byte, error) {
-	var o offer
-	if err := json.Unmarshal(question, &o); err != nil {
+	var offers []offer
+	if err := json.Unmarshal(question, &offers); err != nil {
 		return nil, err
 	}
-	f, err := k.createFolderOf(o.Node)
-	if err != nil {
-		return nil, err
-	}
-	wanted := []string{}
-	removed, hasRemoved := f.removedUntil()
-	for _, stem := range slices.Sorted(maps.Keys(o.Fingerprints)) {
-		if p, ok := periodOfStem(stem); ok && (!hasRemoved || p.to > removed.Unix()) && f.fingerprint(stem) != o.Fingerprints[stem] {
-			wanted = append(wanted, stem)
+	wanted := make([][]string, len(offers))
+	for i, o := range offers {
+		f, err := k.createFolderOf(o.Node)
+		if err != nil {
+			return nil, err
 		}
+		wanted[i] = f.differing(o.Fingerprints)
 	}
 	return json.Marshal(wanted)
 }
 
-func (k *Keeper) answerInheritFile(_ context.Context, question []byte) ([]byte, error) {
-	d := replica.Decoder{Bytes: question}
-	node, c := string(d.Text()), fileCopy{stem: string(d.Text())}
-	if modified := d.Uint(); modified != 0 {
-		c.modified = time.UnixMilli(int64(modified))
+func (k *Keeper) answerInheritFiles(_ context.Context, question []byte) (answer []byte, err error) {
+	folders := map[string]*folder{}
+	for d := (replica.Decoder{Bytes: question}); len(d.Bytes) > 0; {
+		node, c := string(d.Text()), decodeCopy(&d)
+		if d.Invalid {
+			return nil, errors.New("the question is invalid")
+		}
+		if folders[node] == nil {
+			if folders[node], err = k.createFolderOf(node); err != nil {
+				return nil, err
+			}
+		}
+		if isTaken, err := folders[node].merge(&c, node == k.Node); err != nil {
+			return nil, err
+		} else if isTaken {
+			answer = []byte{1}
+			k.noteTaken(node, folders[node], c.stem)
+		}
 	}
-	c.seal = d.Text()
-	c.records = d.Bytes
-	f, err := k.createFolderOf(node)
-	if err != nil {
-		return nil, err
-	}
-	if isTaken, err := f.merge(&c, node == k.Node); !isTaken || err != nil {
-		return nil, err
-	}
+	return answer, nil
+}
+
+// noteTaken follows the merge of a file into the folder of a node.
+func (k *Keeper) noteTaken(node string, f *folder, stem string) {
 	if node == k.Node {
 		k.quotas.reread.Store(true)
 		loop.Signal(k.wake)
-		return []byte{1}, nil
+		return
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	for _, path := range []string{f.pathOf(c.stem, recordsSuffix), f.pathOf(c.stem, sealSuffix), f.path} {
+	for _, path := range []string{f.pathOf(stem, recordsSuffix), f.pathOf(stem, sealSuffix), f.path} {
 		k.unsynced[path] = true
 	}
-	return []byte{1}, nil
 }
 
 func (k *Keeper) answerInheritSync(context.Context, []byte) ([]byte, error) {

@@ -306,3 +306,38 @@ func TestHandOverEndsWithOneSync(t *testing.T) {
 		}
 	})
 }
+
+// A pod has the files of all pods before it, and little time. So they go in few calls.
+func TestHandOverMakesFewCalls(t *testing.T) {
+	harness.Thorough(t)
+	inSite(t, "", func(s *site) {
+		a, c, calls := s.all["a"], s.all["c"], 0
+		s.serve("c", 7)
+		c.stop()
+		for i := range int64(batchFilesMax) {
+			from := time.Now().Unix()/60*60 - 60*i
+			copied := fileCopy{stem: period{from - 60, from}.String(), modified: time.Now(), records: []byte(`{"version":1,"requests":1,"status_2xx":1}` + "\n")}
+			f, _ := c.createFolderOf(fmt.Sprint("pod-", 10+i%16))
+			if err := f.addCopy(&copied); err != nil {
+				s.Fatal(err)
+			}
+		}
+		for name, h := range a.handlers {
+			a.handlers[name] = func(ctx context.Context, q []byte) ([]byte, error) { calls++; return h(ctx, q) }
+		}
+		for _, want := range []int{4, 2} { // offers, two batches and the sync; then it has all
+			calls = 0
+			if err := c.HandOver(s.Context(), a.Node); err != nil || calls != want {
+				s.Errorf("%d calls, want %d: %v", calls, want, err)
+			}
+		}
+		var got uint64
+		for _, node := range a.copies() {
+			r, _ := ReadFolder(a.folderOf(node), Query{From: time.Unix(0, 0)})
+			got += r.Total.Requests
+		}
+		if got != batchFilesMax+7 {
+			s.Errorf("the heir has %d requests", got)
+		}
+	})
+}

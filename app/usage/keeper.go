@@ -139,7 +139,7 @@ func New(o Options) *Keeper {
 	o.Peers.Handle(askSpent, k.answerSpent(false))
 	o.Peers.Handle(askSpentWithIDs, k.answerSpent(true))
 	o.Peers.Handle(askInherit, k.answerInherit)
-	o.Peers.Handle(askInheritFile, k.answerInheritFile)
+	o.Peers.Handle(askInheritFiles, k.answerInheritFiles)
 	o.Peers.Handle(askInheritSync, k.answerInheritSync)
 	return k
 }
