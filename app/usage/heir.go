@@ -281,16 +281,7 @@ func (k *Keeper) restoredIn(q *Query) (notes []string) {
 	return notes
 }
 
-// heirOf returns the load balancer that answers for one that has left, which can have left in turn; empty: nobody.
-func (k *Keeper) heirOf(b store.Balancer) string {
-	if b.End == 0 || b.Heir == "" {
-		return ""
-	}
-	for seen := map[string]bool{}; b.End != 0 && b.Heir != "" && !seen[b.Node]; b, _ = k.Store.Balancer(b.Heir) {
-		seen[b.Node] = true
-	}
-	return b.Node
-}
+func (k *Keeper) heirOf(b store.Balancer) string { return k.Store.HeirOf(b) }
 
 // renames returns the last node of each folder by its earlier ones. Those must not count, because it has their files.
 func (k *Keeper) renames() map[string]string {

@@ -341,3 +341,28 @@ func TestHandOverMakesFewCalls(t *testing.T) {
 		}
 	})
 }
+
+// An heir that is killed takes with it what it has inherited. An operator can accept that too.
+func TestForgetAfterTheHeirIsLost(t *testing.T) {
+	inSite(t, "", func(s *site) {
+		a := s.all["a"]
+		s.serve("c", 7)
+		s.leave("c", "b")
+		forget := func(name string, want store.End) {
+			_, err := a.Store.Forget(s.Context(), name, nil)
+			if b, _ := a.Store.Balancer(s.all[name].Node); err != nil || b.End != want {
+				s.Errorf("%s has the end %d, want %d: %v", name, b.End, want, err)
+			}
+		}
+		forget("c", store.Left)
+		s.all["b"].stop()
+		forget("b", store.Forgotten)
+		if r := a.usage(s.T, "2000-01", ""); len(r.Missing) != 1 {
+			s.Errorf("the bill does not miss c: %v", r.Missing)
+		}
+		forget("c", store.Forgotten)
+		if r := a.usage(s.T, "2000-01", ""); len(r.Missing) > 0 {
+			s.Errorf("the bill still misses %v", r.Missing)
+		}
+	})
+}

@@ -200,7 +200,7 @@ func (s *Store) Forget(ctx context.Context, name string, usageUntil map[string]i
 			continue
 		}
 		if !slices.ContainsFunc(r.Answers, func(a Answer) bool { return a.Node == b.Node }) {
-			found = b.End == Left && b.Heir != "" && b.Heir != DatabaseHeir || s.forget(b.Node, usageUntil[b.Node]) || found // an heir goes on answering for it
+			found = b.End == Left && s.hasListedHeir(b) || s.forget(b.Node, usageUntil[b.Node]) || found // that goes on answering for it
 		}
 	}
 	switch isRunning := slices.ContainsFunc(r.Answers, func(a Answer) bool { return a.Name == name || a.Node == name }); {
@@ -210,6 +210,22 @@ func (s *Store) Forget(ctx context.Context, name string, usageUntil map[string]i
 		return r, fmt.Errorf("%s is running; stop it first", name)
 	}
 	return r, fmt.Errorf("no load balancer is listed as %q; see jetway peers", name)
+}
+
+// HeirOf returns the load balancer that answers for one that has left, which can have left in turn; empty: nobody.
+func (s *Store) HeirOf(b Balancer) string {
+	if b.End == 0 || b.Heir == "" {
+		return ""
+	}
+	for seen := map[string]bool{}; b.End != 0 && b.Heir != "" && !seen[b.Node]; b, _ = s.Balancer(b.Heir) {
+		seen[b.Node] = true
+	}
+	return b.Node
+}
+
+func (s *Store) hasListedHeir(b Balancer) bool {
+	heir, isKnown := s.Balancer(s.HeirOf(b))
+	return isKnown && heir.End == 0
 }
 
 // Inherit makes this load balancer the heir of others that have ended. The caller has all that they had.
