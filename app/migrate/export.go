@@ -35,10 +35,15 @@ func (f *Folder) Export() error {
 	if err := f.Orders.Store.Save(); err != nil {
 		return err
 	}
+	// An order that comes meanwhile waits, and then raises the mark.
+	return f.Orders.Store.Update(true, func(*store.Batch) error { return f.export() })
+}
+
+func (f *Folder) export() error {
 	if f.Orders.Scaler != nil {
 		f.Orders.Scaler.SaveSizes()
 	}
-	f.mu.Lock() // an order that comes meanwhile waits, and then raises the mark
+	f.mu.Lock()
 	defer f.mu.Unlock()
 	e := f.Orders
 	moves, overrides := values[balancer.Move](e.Table(order.Moves), true), f.overrides()
