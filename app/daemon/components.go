@@ -79,9 +79,9 @@ const (
 	stageCount
 )
 
-// stopTimeoutAfterTraffic limits the stop of all stages after the traffic, which has
+// stopTimeoutBesideLeaving and the time to leave limit the stop of all stages after the traffic, which has
 // timeouts.drain. Each of them gets at least two seconds.
-const stopTimeoutAfterTraffic = 15 * time.Second
+const stopTimeoutBesideLeaving = 5 * time.Second
 
 // componentExit is the end of one component.
 type componentExit struct {
@@ -91,8 +91,9 @@ type componentExit struct {
 
 // runComponents starts the components in order. It stops them by stage when ctx
 // ends or one of them has ended. Before that, it calls stopping; failed says that a
-// component has ended.
-func runComponents(ctx context.Context, components []component, stopping func(failed bool), panicked func(name string), log zerolog.Logger) error {
+// component has ended. timeToLeave is called when the traffic has ended.
+func runComponents(ctx context.Context, components []component, stopping func(failed bool), panicked func(name string), log zerolog.Logger,
+	timeToLeave func() time.Duration) error {
 	exits := make(chan componentExit, len(components))
 	var contexts [stageCount]context.Context
 	var cancels [stageCount]context.CancelFunc
@@ -121,17 +122,18 @@ func runComponents(ctx context.Context, components []component, stopping func(fa
 	}
 	stopping(failed)
 	cancels[stageTraffic]()
-	errs = append(errs, awaitStage(nil, stageTraffic, &running, exits))
-	deadline := time.Now().Add(stopTimeoutAfterTraffic)
+	errs = append(errs, awaitStage(nil, 0, stageTraffic, &running, exits))
+	limit := timeToLeave().Round(time.Second) + stopTimeoutBesideLeaving
+	deadline := time.Now().Add(limit)
 	for s := stageTraffic + 1; s < stageCount; s++ {
 		cancels[s]()
-		errs = append(errs, awaitStage(time.After(max(time.Until(deadline), 2*time.Second)), s, &running, exits))
+		errs = append(errs, awaitStage(time.After(max(time.Until(deadline), 2*time.Second)), limit, s, &running, exits))
 	}
 	return errors.Join(errs...)
 }
 
-// awaitStage waits until all components of a stage have ended, or until late.
-func awaitStage(late <-chan time.Time, s stage, running *[stageCount]int, exits <-chan componentExit) error {
+// awaitStage waits until all components of a stage have ended, or until late. limit is for its error.
+func awaitStage(late <-chan time.Time, limit time.Duration, s stage, running *[stageCount]int, exits <-chan componentExit) error {
 	var errs []error
 	for running[s] > 0 {
 		select {
@@ -142,7 +144,7 @@ func awaitStage(late <-chan time.Time, s stage, running *[stageCount]int, exits 
 			}
 			errs = append(errs, e.err)
 		case <-late:
-			return errors.Join(append(errs, fmt.Errorf("%d components did not stop within %s", running[s], stopTimeoutAfterTraffic))...)
+			return errors.Join(append(errs, fmt.Errorf("%d components did not stop within %s", running[s], limit))...)
 		}
 	}
 	return errors.Join(errs...)

@@ -31,7 +31,7 @@ import (
 const (
 	// reviewEvery is how often the records of tenants are compared with the directory.
 	reviewEvery = 5 * time.Second
-	// leaveTimeout limits the last exchange with the others, and the hand-over to an heir.
+	// leaveTimeout limits the last exchange with the others, and the hand-over to an heir. A pod can have longer.
 	leaveTimeout = 10 * time.Second
 )
 
@@ -236,7 +236,7 @@ func (k *orderKeeper) runStore(ctx context.Context) error {
 		pause = max(reviewEvery, 50*time.Since(began)) // many tenants must not cost a core
 	}
 	<-k.usageEnded
-	leaving, cancel := context.WithTimeout(running, leaveTimeout)
+	leaving, cancel := context.WithTimeout(running, k.lb.pods.timeToLeave())
 	defer cancel()
 	if heir := k.Store.Stop(leaving, k.lb.usage.HandOver); heir == store.DatabaseHeir && k.Store.HasDatabase() {
 		k.lb.log.Info().Msg("left the list of load balancers; the database has its orders and its usage")

@@ -25,6 +25,8 @@ const (
 	askForPodsLimit = 10 * time.Second
 	ownPodWait      = 10 * time.Second // for Kubernetes to put a new pod into its Service
 	cutOffAfter     = 5 * time.Second  // until then, a new pod may only be slow to connect
+	// podStopReserve is the time beyond timeouts.drain in which a pod can stop. The chart gives it 5 seconds more.
+	podStopReserve = 15 * time.Second
 
 	// standbyAnnotation is where the chart says whether a pod has standby.
 	standbyAnnotation = "jetway.dev/standby"
@@ -39,6 +41,23 @@ type podKeeper struct {
 	access    *kubernetes.Access // of connector
 	problem   atomic.Pointer[string]
 	cutOff    atomic.Pointer[string] // why awaitState waits; nil: it does not, or not for long
+	stopBegan atomic.Pointer[time.Time]
+}
+
+func (p *podKeeper) noteStop() { p.stopBegan.Store(new(time.Now())) }
+
+// timeToLeave returns how long the hand-over to an heir can take.
+func (p *podKeeper) timeToLeave() time.Duration {
+	pod, _ := p.lb.members.PeerPods()
+	return timeToLeave(pod, p.stopBegan.Load(), p.lb.reloader.current.Load().Proxy.Timeouts.Drain)
+}
+
+// timeToLeave gives a pod all the time that its requests have left, because its usage can end with it.
+func timeToLeave(pod kubernetes.Pod, stopBegan *time.Time, drain time.Duration) time.Duration {
+	if pod == "" || stopBegan == nil {
+		return leaveTimeout
+	}
+	return max(leaveTimeout, drain+podStopReserve-time.Since(*stopBegan))
 }
 
 // Run asks until ctx ends.

@@ -2,6 +2,8 @@ package daemon
 
 import (
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"jetway/app/standby"
 	"jetway/internal/kubernetes"
@@ -20,6 +22,20 @@ func TestIsCutOff(t *testing.T) {
 	f("refused", true, old)
 	f("only another new pod", true, old, standby.PeerView{Connected: true})
 	f("a ready peer", false, old, standby.PeerView{Connected: true, Status: standby.Status{Ready: true}})
+}
+
+func TestTimeToLeave(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := func(pod kubernetes.Pod, stopsFor, want time.Duration) {
+			t.Helper()
+			if got := timeToLeave(pod, new(time.Now().Add(-stopsFor)), 30*time.Second); got != want {
+				t.Errorf("got %v, want %v", got, want)
+			}
+		}
+		f("", time.Second, leaveTimeout)
+		f("c/ns/a/1", time.Second, 44*time.Second)
+		f("c/ns/a/1", time.Minute, leaveTimeout)
+	})
 }
 
 func TestMayListen(t *testing.T) {

@@ -169,6 +169,7 @@ func (lb *loadBalancer) run(ctx context.Context) error {
 		if lb.leaves(untilStop, failed) {
 			return
 		}
+		lb.pods.noteStop()
 		lb.manager.Notify("STOPPING=1")
 		if !failed && context.Cause(ctx) != errGuardDied {
 			lb.reloader.save(true)
@@ -178,7 +179,7 @@ func (lb *loadBalancer) run(ctx context.Context) error {
 		}
 		lb.draining.Store(true)
 	}
-	return runComponents(ctx, lb.components(), stopping, func(component string) { lb.panicked.Store(component, nil) }, lb.log)
+	return runComponents(ctx, lb.components(), stopping, func(component string) { lb.panicked.Store(component, nil) }, lb.log, lb.pods.timeToLeave)
 }
 
 func (lb *loadBalancer) logStart(cfg *config.Config) {
