@@ -22,16 +22,22 @@ func (v *Visit) alias() string {
 
 func (s *Store) addAliasLocked(e *entry) {
 	if e.alias != "" {
+		e.aliasAt = len(s.byAlias[e.alias])
 		s.byAlias[e.alias] = append(s.byAlias[e.alias], e)
 	}
 }
 
+// removeAliasLocked does not search, because all tenants can have an entry with the same alias.
 func (s *Store) removeAliasLocked(e *entry) {
-	if rest := slices.DeleteFunc(s.byAlias[e.alias], func(other *entry) bool { return other == e }); len(rest) > 0 {
-		s.byAlias[e.alias] = rest
-	} else {
+	list := s.byAlias[e.alias]
+	last := len(list) - 1
+	if last <= 0 {
 		delete(s.byAlias, e.alias)
+		return
 	}
+	list[last].aliasAt = e.aliasAt
+	list[e.aliasAt], list[last] = list[last], nil
+	s.byAlias[e.alias] = list[:last]
 }
 
 // removeByAliasLocked removes the entries that have this alias.

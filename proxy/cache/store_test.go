@@ -5,6 +5,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -99,6 +100,26 @@ func TestNobodyIsPushedOut(t *testing.T) {
 		if budget.reserved != 0 || len(s.owners) != 0 {
 			t.Errorf("seed %d: %d bytes and %d owners are left", seed, budget.reserved, len(s.owners))
 		}
+	}
+}
+
+// TestAliasesAfterRemovals: a write must find exactly the entries that are left.
+func TestAliasesAfterRemovals(t *testing.T) {
+	s, entries := NewStore(nil), make([]*entry, 20)
+	for i := range entries {
+		entries[i] = &entry{alias: "a"}
+		s.addAliasLocked(entries[i])
+	}
+	for random := rand.New(rand.NewPCG(1, 0)); len(entries) > 0; {
+		i := random.IntN(len(entries))
+		s.removeAliasLocked(entries[i])
+		entries = slices.Delete(entries, i, i+1)
+		if left := s.byAlias["a"]; len(left) != len(entries) || slices.ContainsFunc(entries, func(e *entry) bool { return !slices.Contains(left, e) }) {
+			t.Fatalf("with %d entries left, the alias has others", len(entries))
+		}
+	}
+	if len(s.byAlias) > 0 {
+		t.Error("the alias stays")
 	}
 }
 
