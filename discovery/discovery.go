@@ -17,6 +17,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"jetway/balancer"
+	"jetway/discovery/announce"
 	"jetway/internal/kubernetes"
 )
 
@@ -54,6 +55,8 @@ type Found struct {
 	// Nodes says who announced the member with the same index. It is empty if the
 	// source itself vouches for all members.
 	Nodes []Node
+	// Announced has what these nodes have announced, so that their source can check it again.
+	Announced []announce.Node
 	// Peers has the addresses, as ip:port, at which other load balancers of this
 	// installation accept peers. They are untrusted: both sides must authenticate.
 	Peers []string

@@ -100,8 +100,9 @@ func (m *Membership) Configure(dns DNSConfig, sources []Source) {
 				s.found = old.found
 			}
 		} else if l, ok := m.inherited[s.name]; ok {
-			s.found, s.inherited = Found{Members: l.Members, Peers: l.Peers, Zone: l.Zone}, true
+			s.found, s.inherited = Found{Members: l.Members, Announced: l.Announced, Peers: l.Peers, Zone: l.Zone}, true
 		}
+		s.recheck()
 		next = append(next, s)
 	}
 	m.sources, m.inherited = next, nil // a source that comes later can be another one with the same name
@@ -185,7 +186,9 @@ func (m *Membership) receive(s *sourceState, f Found) {
 		return
 	}
 	if s.inherited && s.whyIncomplete() != "" {
-		return // gossip has just begun, and finds one node after another
+		s.recheck() // gossip has just begun, and finds one node after another; or it finds none for days
+		m.updateLocked()
+		return
 	}
 	if own, _ := m.PeerPods(); len(f.PeerPods) > 0 {
 		m.pods.Store(&knownPods{cmp.Or(f.OwnPod, own), f.PeerPods, f.ReadyPods})
@@ -284,11 +287,20 @@ func (s *sourceState) whyIncomplete() string {
 	return ""
 }
 
+// recheck removes the members that the source would reject now, for example because of another key, or the end of a signature.
+func (s *sourceState) recheck() {
+	if g, ok := s.source.(interface{ Recheck(Found) Found }); ok {
+		s.found = g.Recheck(s.found)
+	}
+}
+
 // MemberList is what a source has found, for the process that replaces this one.
 type MemberList struct {
 	Members []balancer.Member
 	Peers   []string
 	Zone    string
+
+	Announced []announce.Node // see Found
 }
 
 // CurrentLists returns the lists of all sources, by their names.
@@ -297,7 +309,7 @@ func (m *Membership) CurrentLists() map[string]MemberList {
 	defer m.mu.Unlock()
 	lists := map[string]MemberList{}
 	for _, s := range m.sources[1:] {
-		lists[s.name] = MemberList{s.found.Members, s.found.Peers, s.found.Zone}
+		lists[s.name] = MemberList{s.found.Members, s.found.Peers, s.found.Zone, s.found.Announced}
 	}
 	return lists
 }

@@ -153,7 +153,7 @@ func ParseSignature(s string) (v Validity, signature []byte, ok bool) {
 	return v, signature, err == nil && len(signature) == ed25519.SignatureSize
 }
 
-// Verifier checks signatures. Only the goroutine that builds the list may use
+// Verifier checks signatures. Only one goroutine at a time may use
 // it. It caches valid signatures, because the check takes longer than all other
 // work on an announcement.
 type Verifier struct {

@@ -19,6 +19,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hashicorp/serf/serf"
 	"github.com/rs/zerolog"
 
 	"jetway/balancer"
@@ -88,6 +89,8 @@ type Gossip struct {
 	serf        *serfRunner
 	self        Identity
 	tags        map[string]string // of this node
+	createdAt   time.Time
+	building    sync.Mutex // guards builder
 	builder     *memberBuilder
 	rejoinCheck *rejoinCheck
 	changeable  atomic.Pointer[changeableSettings]
@@ -125,7 +128,7 @@ func New(cfg Config, self Identity, reserved func(host string, port uint16) bool
 	}
 	s.pushPullInterval = pushPullInterval
 	p := announce.Policy{AllowLoopback: s.loopbackOnly, AllowedNetworks: s.AllowedCIDRs, IsOwnListener: reserved, Installation: self.Installation, Verifier: &announce.Verifier{Installation: self.Installation, Compatibility: cfg.Compatibility}}
-	g := &Gossip{serf: newSerfRunner(s, self.Node, log), self: self, tags: tags, builder: newMemberBuilder(self.Node, p, log)}
+	g := &Gossip{serf: newSerfRunner(s, self.Node, log), self: self, tags: tags, createdAt: time.Now(), builder: newMemberBuilder(self.Node, p, log)}
 	g.rejoinCheck = newRejoinCheck(g.serf.respondsToPing, g.serf.requestRefresh)
 	use, err := g.Prepare(cfg)
 	if err != nil {
@@ -181,13 +184,20 @@ func (g *Gossip) publishMembers(ctx context.Context, publish func(discovery.Foun
 	now := time.Now()
 	alive := g.serf.status().Nodes.Alive // before the nodes are read: a node that comes now may be missing in this list
 	nodes := g.rejoinCheck.keepStatusUntilPing(ctx, nodesOf(s), now)
-	settings := g.changeable.Load()
-	g.builder.failedGrace, g.builder.policy.Verifier.Keys = settings.failedGrace, settings.domainKeys
 	reliable := !g.serf.stalls.recentlyStalled(now) && s.Memberlist().GetHealthScore() == 0
-	found := g.builder.build(nodes, now, reliable)
+	found := g.build(nodes, now, reliable)
 	g.serf.saveState(s, false) // a member in service must be found again, even if this process is killed now
 	publish(found)
 	g.published.Store(&publication{alive, time.Now()})
+}
+
+// build makes the list with the current settings.
+func (g *Gossip) build(nodes []serf.Member, now time.Time, reliable bool) discovery.Found {
+	g.building.Lock()
+	defer g.building.Unlock()
+	settings := g.changeable.Load()
+	g.builder.failedGrace, g.builder.policy.Verifier.Keys = settings.failedGrace, settings.domainKeys
+	return g.builder.build(nodes, now, reliable)
 }
 
 // WhyIncomplete says why there may be members that gossip does not show. It

@@ -24,7 +24,7 @@ const (
 )
 
 // memberBuilder turns the nodes of a gossip pool into a list of members. Only
-// the publishing goroutine may use it.
+// one goroutine at a time may use it.
 type memberBuilder struct {
 	self        string
 	policy      announce.Policy
@@ -127,6 +127,7 @@ func (r *memberBuilder) build(nodes []serf.Member, now time.Time, reliable bool)
 		}
 		found.Members = append(found.Members, c.member)
 		found.Nodes = append(found.Nodes, c.node.node())
+		found.Announced = append(found.Announced, c.node.announcement)
 	}
 	found.Lost = r.currentLost(found.Members, now)
 	found.Warnings = r.checkSignatures(now)
