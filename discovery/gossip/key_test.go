@@ -303,3 +303,42 @@ func TestKeyFileChangedDuringRotation(t *testing.T) {
 		}
 	}
 }
+
+// TestFirstChangeWithoutNewFile: the disk has become full while there was no copy that could be changed in place.
+func TestFirstChangeWithoutNewFile(t *testing.T) {
+	t.Parallel()
+	cfg := Config{KeyFile: writeKey(t, NewSharedKey(), 0o600), StateDir: filepath.Join(t.TempDir(), "state")}
+	k := startGossip(t, "lb", cfg).serf.keys
+	full := t.TempDir() // its path gets too long for a temporary file
+	for _, name := range []string{strings.Repeat("k", 200), "kkkk"} {
+		for os.Mkdir(filepath.Join(full, name), 0o700) == nil {
+			full = filepath.Join(full, name)
+		}
+	}
+	for range 4 {
+		os.Remove(full)
+		full = filepath.Dir(full)
+	}
+	os.Remove(full)
+	k.mu.Lock()
+	err := errors.Join(os.MkdirAll(cfg.StateDir, 0o700), os.Rename(cfg.StateDir, full))
+	k.storedPath = filepath.Join(full, storedKeysFile)
+	k.mu.Unlock()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for rotation := range 2 {
+		next := NewSharedKey()
+		rotated, _ := ParseKeys([]byte(next))
+		k.mu.Lock()
+		err := k.use(rotated)
+		k.mu.Unlock()
+		err = errors.Join(err, k.save())
+		if restarted, _ := newKeyring(cfg.KeyFile, full, zerolog.Nop()); err != nil || hashKeys(restarted.ring.GetKeys()) != hashKeys(rotated) {
+			t.Fatalf("rotation %d: a restart has the removed key: %v", rotation, err)
+		}
+		if err := errors.Join(os.WriteFile(cfg.KeyFile, []byte(next), 0o600), k.reload(), k.save()); err != nil {
+			t.Fatal(err)
+		}
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -18,7 +19,12 @@ import (
 	"jetway/discovery/announce"
 )
 
-const storedKeysFile = "gossip.keys"
+const (
+	storedKeysFile = "gossip.keys"
+	// spareFile only holds room on the disk, so that a full one can still take the first copy of the keys.
+	spareFile = "gossip.spare"
+	spareSize = 4096
+)
 
 // keyring holds the keys of the gossip pool. It survives a restart of Serf and,
 // if there is a state_dir, a restart of the process. So a restart does not undo
@@ -33,6 +39,7 @@ type keyring struct {
 	keyFileHash     string     // hash of key_file when it was last read
 	lastKeys        [][]byte   // those of ring at the last save or use
 	savedText       string     // content of the copy at storedPath; empty: there is none
+	saveFailed      bool       // and this was logged
 	damaged         bool       // the copy cannot be used
 	keyFileOutdated bool       // the keys of the pool differ from key_file, and this was logged
 }
@@ -99,6 +106,7 @@ func (k *keyring) catchUp() error {
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	defer k.keepSpare()
 	text, _, err := announce.ReadFile(k.storedPath, keyFileSizeMax)
 	var keys [][]byte
 	switch {
@@ -141,6 +149,7 @@ func (k *keyring) save() error {
 	defer k.mu.Unlock()
 	keys := k.ring.GetKeys() // with the lock, or an earlier call could write last
 	k.noteRemovals(keys)
+	defer k.keepSpare()
 	same := hashKeys(keys) == k.keyFileHash
 	text := ""
 	if !same {
@@ -163,18 +172,47 @@ func (k *keyring) save() error {
 			files.KeepDamaged(k.storedPath)
 			k.damaged = false
 		}
-		var err error
-		if same {
-			err = os.Remove(k.storedPath)
-		} else if err = files.ReplaceText(k.storedPath, 0o600, time.Time{}, text); err != nil && overwrite(k.storedPath, text) == nil {
-			err = nil
-		}
-		if err != nil && !os.IsNotExist(err) {
+		if err := k.store(text); err != nil {
+			if !k.saveFailed { // an agent has no status
+				k.log.Error().Err(err).Msg("cannot store the gossip keys; put the new keys into key_file, or a restart brings the old ones back")
+			}
+			k.saveFailed = true
 			return fmt.Errorf("cannot store the gossip keys: %w", err) // the next call tries again
 		}
 	}
-	k.savedText = text
+	k.savedText, k.saveFailed = text, false
 	return nil
+}
+
+// store replaces the copy. An empty text removes it.
+func (k *keyring) store(text string) error {
+	spare := k.sparePath()
+	if text == "" {
+		if os.Rename(k.storedPath, spare) == nil && overwrite(spare, strings.Repeat("\n", spareSize)) != nil {
+			os.Remove(spare) // it has keys
+		}
+		if err := os.Remove(k.storedPath); !os.IsNotExist(err) {
+			return err
+		}
+		return nil
+	}
+	err := files.ReplaceText(k.storedPath, 0o600, time.Time{}, text)
+	if err == nil || overwrite(k.storedPath, text) == nil || overwrite(spare, text) == nil && os.Rename(spare, k.storedPath) == nil {
+		return nil
+	}
+	return err
+}
+
+func (k *keyring) sparePath() string { return filepath.Join(filepath.Dir(k.storedPath), spareFile) }
+
+// keepSpare creates the spare file while there is no copy.
+func (k *keyring) keepSpare() {
+	if k.storedPath == "" || k.savedText != "" {
+		return
+	}
+	if _, err := os.Stat(k.sparePath()); os.IsNotExist(err) {
+		files.ReplaceText(k.sparePath(), 0o600, time.Time{}, strings.Repeat("\n", spareSize)) // each save tries again
+	}
 }
 
 // noteRemovals lets a key_file count as read that was changed during a rotation, and has a key that is removed now. Otherwise
