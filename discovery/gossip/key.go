@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/hashicorp/memberlist"
+
 	"jetway/discovery/announce"
 	"jetway/internal/problem"
 	"jetway/internal/text"
@@ -107,13 +109,25 @@ func formatStoredKeys(keys [][]byte, fileSum string) string {
 
 // parseStoredKeys returns the stored keys, or nil if the key file is newer.
 func parseStoredKeys(text []byte, fileSum string) ([][]byte, error) {
-	line, _, _ := bytes.Cut(text, []byte("\n"))
+	damaged := errors.New("is damaged; expected the file that Jetway wrote")
+	line, rest, _ := bytes.Cut(text, []byte("\n"))
 	sum, ok := strings.CutPrefix(string(line), storedKeysHeader)
 	if !ok {
-		return nil, errors.New("is damaged; expected the file that Jetway wrote")
+		return nil, damaged
 	}
 	if sum != fileSum {
 		return nil, nil
 	}
-	return ParseKeys(text)
+	var keys [][]byte
+	for line := range bytes.FieldsSeq(rest) { // a pool can have more keys than a key file, and shorter ones from a Serf agent
+		key, err := base64.StdEncoding.Strict().DecodeString(string(line))
+		if err != nil || memberlist.ValidateKey(key) != nil {
+			return nil, damaged
+		}
+		keys = append(keys, key)
+	}
+	if len(keys) == 0 {
+		return nil, damaged
+	}
+	return keys, nil
 }

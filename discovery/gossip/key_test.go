@@ -342,3 +342,19 @@ func TestFirstChangeWithoutNewFile(t *testing.T) {
 		}
 	}
 }
+
+// TestStoredKeysOfAnyPool: a pool can have more keys than a key file, and shorter ones from a Serf agent.
+func TestStoredKeysOfAnyPool(t *testing.T) {
+	for _, c := range []struct{ keys, size int }{{keysMax + 1, keySize}, {1, 16}} {
+		file, dir := writeKey(t, NewSharedKey(), 0o600), t.TempDir()
+		k, _ := newKeyring(file, dir, zerolog.Nop())
+		var rotated [][]byte
+		for i := range c.keys {
+			rotated = append(rotated, bytes.Repeat([]byte{byte(i)}, c.size))
+		}
+		err := errors.Join(k.use(rotated), k.save())
+		if restarted, _ := newKeyring(file, dir, zerolog.Nop()); err != nil || hashKeys(restarted.ring.GetKeys()) != hashKeys(rotated) {
+			t.Errorf("%d keys of %d bytes: a restart has the removed key: %v", c.keys, c.size, err)
+		}
+	}
+}
