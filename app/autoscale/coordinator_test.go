@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -190,6 +191,26 @@ func TestDrainWithoutStopEnds(t *testing.T) {
 		r.run()
 		if got := r.after(40 * time.Second); got != "1 up, 0 draining" {
 			t.Error(got)
+		}
+	})
+}
+
+// TestAdoptedInstanceEndsAlone: an instance that is no member any more is stopped as the rest of its start. The other members of
+// that start, which was complete long ago, go on.
+func TestAdoptedInstanceEndsAlone(t *testing.T) {
+	inRig(t, func(r *rig) {
+		const order = "d/worker/7"
+		r.asked.Store(15)
+		r.members = []MemberLoad{{ID: "a", State: "up"}, {ID: "c", State: "up"}}
+		r.list = func() (driver.InstanceList, error) {
+			return driver.InstanceList{Complete: true, Instances: []driver.Instance{{Order: order, Member: "a"}, {Order: order, Member: "b"}, {Order: order, Member: "c"}}}, nil
+		}
+		r.run()
+		r.after(r.settings.StartupDelay + 5*time.Second)
+		r.orders.Lock()
+		defer r.orders.Unlock()
+		if len(r.given) != 1 || r.given[0].FailedStart != order || r.given[0].Count != 1 || !slices.Equal(r.given[0].Joined, []string{"a", "c"}) {
+			t.Errorf("orders %+v, want one that stops only b", r.given)
 		}
 	})
 }

@@ -296,6 +296,9 @@ func (s *Scaler) handleInstanceList(c *cluster, d driver.Driver, confirmed map[s
 		if n := running[st.Order.ID]; n > 0 {
 			st.Confirmed = true
 		}
+		if first {
+			c.addJoinedInstances(st, l.Instances)
+		}
 		if l.IsCompleteFor(st.Order.ID) && confirmed[st.Order.ID] && running[st.Order.ID] < st.Order.Count {
 			s.giveUpStartLocked(c, now, st, fmt.Sprintf("only %d of %d are still running", running[st.Order.ID], st.Order.Count))
 		}
@@ -308,6 +311,19 @@ func (s *Scaler) handleInstanceList(c *cluster, d driver.Driver, confirmed map[s
 	select {
 	case s.actNow <- struct{}{}:
 	default:
+	}
+}
+
+// addJoinedInstances completes an adopted start with its members that serve. Otherwise they would be stopped as its rest.
+func (c *cluster) addJoinedInstances(st *PendingStart, all []driver.Instance) {
+	if len(st.Order.Members) == 0 {
+		return // giveUpStartLocked spares all members
+	}
+	for _, in := range all {
+		if in.Order == st.Order.ID && c.findMember(in.Member) != nil && !slices.Contains(st.Order.Members, in.Member) && !slices.Contains(st.Joined, in.Member) {
+			st.Order.Members, st.Joined = append(st.Order.Members, in.Member), append(st.Joined, in.Member)
+			st.Order.Count = max(st.Order.Count, len(st.Order.Members))
+		}
 	}
 }
 
