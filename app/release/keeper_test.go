@@ -275,3 +275,34 @@ func TestFinishNeedsTheDomainEverywhere(t *testing.T) {
 		t.Errorf("it agrees with the domain: %v, without: %v", with, k.agrees(finished))
 	}
 }
+
+// TestWatchFollowsAnotherRelease: both sides of a partition give their release the same number. The one that stays must be judged.
+func TestWatchFollowsAnotherRelease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := storetest.New(t, 1, func(p *storetest.Process) {
+			k := keeperWith(t, p.Store)
+			_, members := configure("blue")
+			k.Router.SetMembers(append(members, balancer.Member{ID: "third", Domain: "empty", Host: "127.0.0.1", HTTP: 80, Weight: 1}))
+			p.Value = k
+		})
+		x, y := w.Add("a", "", "a", "b"), w.Add("b", "", "a", "b")
+		a, b, watches := w.Start(x).Value.(*Keeper), w.Start(y).Value.(*Keeper), map[string]*watch{}
+		time.Sleep(time.Second)
+		w.Isolate(y)
+		a.Start(t.Context(), Order{Service: "shop", To: "empty", Steps: []float64{50, 100}})
+		a.look(t.Context(), watches)
+		time.Sleep(time.Second)
+		b.Start(t.Context(), Order{Service: "shop", To: "green", Steps: []float64{50, 100}})
+		w.Heal()
+		time.Sleep(3 * time.Second)
+		a.look(t.Context(), watches)
+		for range 50 {
+			a.Usage.Meter.Count([]byte("acme"), 0, &meter.Sample{Service: "shop", Domain: "green", Counts: meter.Counts{meter.Status5xx: 1}, Ended: true})
+		}
+		time.Sleep(20 * time.Second)
+		a.look(t.Context(), watches)
+		if r, _ := a.record("shop"); r.To != "green" || r.State != balancer.Aborted {
+			t.Errorf("the release to %s is %s, although all requests to green fail", r.To, r.State)
+		}
+	})
+}

@@ -28,6 +28,7 @@ const (
 // watch follows one running release.
 type watch struct {
 	number       int
+	began        int64
 	services     []string // whose requests count
 	stage        balancer.Stage
 	judge        *judge
@@ -53,8 +54,8 @@ func (k *Keeper) look(ctx context.Context, watches map[string]*watch) {
 			continue
 		}
 		w := watches[r.Service]
-		if services := k.servicesOf(&r); w == nil || w.number != r.Number || !slices.Equal(w.services, services) {
-			w = &watch{number: r.Number, services: services, judge: newJudge(r.From, r.To, warmUpMax), figures: k.Usage.Watch(queryFor(services))}
+		if services := k.servicesOf(&r); w == nil || !w.isOf(&r) || !slices.Equal(w.services, services) {
+			w = &watch{number: r.Number, began: r.began(), services: services, judge: newJudge(r.From, r.To, warmUpMax), figures: k.Usage.Watch(queryFor(services))}
 			if watches[r.Service] = w; r.Every > 0 {
 				w.judge.warmUp = warmUpOf(seconds(r.Every))
 			}
@@ -76,6 +77,11 @@ func (k *Keeper) look(ctx context.Context, watches map[string]*watch) {
 		k.Reports.Publish(progress)
 	}
 	k.progress = progress
+}
+
+// isOf reports whether the watch follows a release. Both sides of a partition can give the same number to theirs.
+func (w *watch) isOf(r *Record) bool {
+	return w.number == r.Number && w.began == r.began() && w.judge.from == r.From && w.judge.to == r.To
 }
 
 // isAt reports whether the watch has begun the last stage of its release.
