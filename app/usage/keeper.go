@@ -202,7 +202,7 @@ func (k *Keeper) takeLocked(now time.Time) {
 			t = k.pendingLocked(periodAt(k.takenAt, k.cfg.Period))
 		}
 		l := line{Counts: *c, more: a, at: now.UnixMilli()}
-		if ownerOf(of.Who) == (owner{}) { // it can have got an ID and lost its name since; the next tenant would have an owner
+		if ownerOf(of.Who) == (owner{}) && !k.stillLacksID(of.Name) { // it can have got an ID and lost its name since
 			l.at = k.takenAt.UnixMilli()
 		}
 		if of.Name != "" && k.PlanName != nil {

@@ -101,6 +101,13 @@ func (h history) hasKept(name string, o owner, from int64) bool {
 	}
 }
 
+// stillLacksID reports whether requests under a name still count without an owner. Their tenant can have got the name from a
+// deleted one a moment ago.
+func (o *Options) stillLacksID(name string) bool {
+	now, _ := o.FindTenant(name)
+	return now.ID < 0 && now.Since == 0
+}
+
 // adopter finds the tenants of the usage without an ID in one bill. So an upgrade divides no bill.
 type adopter struct {
 	history

@@ -9,7 +9,31 @@ import (
 	"jetway/app/webhook"
 	"jetway/tenant"
 	"jetway/tenant/meter"
+	"jetway/tenant/orders"
 )
+
+// TestNameReusedAtOnce: the next tenant has no ID, and its first requests come before the usage is taken again.
+func TestNameReusedAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var book *orders.Book
+		p := beginWithRenames(t, t.TempDir(), Config{Period: time.Hour, Keep: time.Hour}, &book)
+		p.ids.Store("bolt", tenant.ID(7))
+		p.serve("bolt", 10)
+		time.Sleep(time.Second)
+		book.Delete(orders.Deletion{Tenant: "bolt", ID: 7})
+		book.EndDeleted(func(string) tenant.ID { return 0 })
+		p.ids.Store("bolt", tenant.KeyOf("bolt", 0))
+		time.Sleep(time.Second)
+		p.serve("bolt", 3)
+		billed := map[int64]uint64{}
+		for _, s := range p.usage(t, "", "").Sums {
+			billed[s.TenantID] += s.Requests
+		}
+		if !maps.Equal(billed, map[int64]uint64{7: 10, 0: 3}) {
+			t.Errorf("the bill has %v", billed)
+		}
+	})
+}
 
 // TestBillAfterDeletion: a WebSocket of a deleted tenant goes on in the time of the next bill, beside the next tenant with its name.
 func TestBillAfterDeletion(t *testing.T) {
