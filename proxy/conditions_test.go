@@ -110,6 +110,25 @@ func TestGuardTakesLastSlash(t *testing.T) {
 	s.want("GET /u/ann/"+password("ann", "secret"), "GET /users/ann\n")
 }
 
+// TestReplyHidesNoGuard: a rule that would respond to another reading does not respond to this request.
+func TestReplyHidesNoGuard(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}, rules: [{path: /metrics, headers: {Accept: text/html}, redirect_to: /graphs}, {path: /metrics, basic_auth: users},
+    {path: /do, query_params: {a: login}, background: true}, {path: /do, query_params: {old: "1"}, redirect_to: /new}, {path: /do, basic_auth: users},
+    {path_regex: '\.bak$', headers: {X-A: "1"}, respond: {status: 202}}, {path_regex: '\.bak$', respond: 403}, {path: /moved, redirect_to: /new}]}`})
+	s.wantStatuses(map[string]string{"/metrics\nAccept: text/html": "302", "/metrics/\nAccept: text/html": "401", "/do?a=login&old=1": "200", "/do?a=login&a=delete&old=1": "400",
+		"/do/?a=login&a=delete&old=1": "400", "/do/?old=1": "401", "/a;b.bak\nX-A: 1": "400", "/moved/": "200"})
+}
+
+// TestSecondValueBelowRedirect: the redirect lets requests for its target pass.
+func TestSecondValueBelowRedirect(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test, old.test], domains: {web: {}}, rules: [{redirect_to: {hostname: app.test}}, {path_prefix: /old, url_rewrite: {replace_prefix_match: /}},
+    {path: /do, query_params: {a: login}, basic_auth: off}, {path: /do, basic_auth: users},
+    {path: /x/do, redirect_to: {hostname: app.test}}, {path_prefix: /x, query_params: {a: login}, basic_auth: off}, {path_prefix: /x, basic_auth: users}]}`})
+	s.wantStatuses(map[string]string{"/do/?a=login": "200", "/do/?a=login&a=delete": "403", "/old/do/?a=login&a=delete": "404", "/x/do?a=login": "200", "/x/do?a=login&a=delete": "403"})
+}
+
 // TestLateParameterLiftsNoGuard: PHP and Node.js read only the first 1,000.
 func TestLateParameterLiftsNoGuard(t *testing.T) {
 	t.Parallel()

@@ -78,6 +78,7 @@ type Exchange struct {
 	looksBelow   bool           // while hiddenRules runs
 	hidden       []*rule        // what it has found so far
 	doubted      *rule          // while passesGuardByValue runs
+	asMember     bool           // while rules see a request as a member could; then those that only respond do not count
 	liftsRefusal bool           // the rule of the path that Guard has seen last has respond: off
 	ambiguous    bool           // members could take the path for one of another rule
 	announced    []byte         // while rules see a preflight as the request that follows it: its method

@@ -97,6 +97,9 @@ func (r *rule) names(key string) bool {
 // responds reports whether the rule has a redirect or a fixed response.
 func (r *rule) responds() bool { return r.Filters.Redirect != nil || r.Filters.Respond != nil }
 
+// onlyResponds reports whether it does so to all clients, without an error.
+func (r *rule) onlyResponds() bool { return !r.protects && r.responds() }
+
 // choosesCluster reports whether the rule names a domain or sub-domain.
 func (r *rule) choosesCluster() bool { return r.Route.Split != nil || r.Route.SubDomain != "" }
 
@@ -151,7 +154,7 @@ func (r *Runner) hidesGuard(routed *balancer.Request) bool {
 }
 
 // hiddenRules returns the rules that keep clients out, among those that match the request down to the first one that leads
-// to a member. Each reading and spelling of the path counts.
+// to a member, whichever of its values that one reads. Each reading and spelling of the path counts.
 func (x *Exchange) hiddenRules(rules *ruleIndex, path []byte) (list []*rule) {
 	if !rules.protects {
 		return nil
@@ -181,7 +184,7 @@ func (x *Exchange) hiddenRules(rules *ruleIndex, path []byte) (list []*rule) {
 
 // passesOver reports whether hiddenRules goes on after a rule that matches.
 func (x *Exchange) passesOver(r *rule) bool {
-	if !r.responds() {
+	if !r.responds() && !x.doubts(r) {
 		return false
 	}
 	if r != x.rule && r.protects {

@@ -214,7 +214,7 @@ func (r *rule) matches(x *Exchange, path []byte) bool {
 	if x.announced != nil {
 		method = x.announced
 	}
-	return r.hasPath(path) &&
+	return r.hasPath(path) && !(x.asMember && r.onlyResponds()) &&
 		(r.methods == nil || slices.ContainsFunc(r.methods, func(one string) bool { return bytes.EqualFold(method, []byte(one)) })) &&
 		(m.Plans == nil || slices.Contains(m.Plans, x.Plan)) && x.hasHeadersOf(r) &&
 		!slices.ContainsFunc(r.query, func(c condition) bool { return !x.hasParameter(c, r.protects) }) && (r.regex == nil || r.regex.Match(path)) &&
@@ -324,7 +324,7 @@ func (r *Runner) findRewritten(rules *ruleIndex, path []byte) (found *rule, ambi
 		r.Request.Query = slices.Concat([]byte(r.path.query), []byte("&"), sent)
 	}
 	found, ambiguous = rules.findInAllReadings(&r.Exchange, path)
-	if found != nil && !ambiguous && !found.protects && found.responds() {
+	if found != nil && !ambiguous && found.onlyResponds() {
 		for _, hidden := range r.hiddenRules(rules, path) {
 			if hidden.Filters.Refuses() && r.aimsAt(found) && r.aimsAt(hidden) {
 				continue // both are there to keep clients from asking for the target of the rewrite themselves

@@ -42,6 +42,8 @@ func (x *Exchange) normalize(path []byte) []byte {
 
 // findSpelling is find for a spelling.
 func (index *ruleIndex) findSpelling(x *Exchange, s spelling) *rule {
+	x.asMember = true
+	defer func() { x.asMember = false }()
 	if s.addsSlash {
 		return index.findExact(x, s.path)
 	}
@@ -56,7 +58,7 @@ func (index *ruleIndex) findInAllSpellings(x *Exchange, sent []byte) (r *rule, a
 	if ambiguous = index.passesGuardByValue(x, r, path); ambiguous || !index.protects {
 		return r, ambiguous
 	}
-	if r != nil && !r.protects && r.responds() { // if it does not after all, hiddenRules counts
+	if r != nil && r.onlyResponds() { // if it does not after all, hiddenRules counts
 		return r, false
 	}
 	for _, s := range index.spellings(sent, path) {

@@ -98,8 +98,8 @@ func (index *ruleIndex) passesGuardByValue(x *Exchange, r *rule, path []byte) bo
 	case !index.protects:
 		return false
 	}
-	x.doubted = r
-	defer func() { x.doubted = nil }()
+	x.doubted, x.asMember = r, true
+	defer func() { x.doubted, x.asMember = nil, false }()
 	return x.lacksGuard(r, index.find(x, path))
 }
 
