@@ -129,6 +129,15 @@ func TestSecondValueBelowRedirect(t *testing.T) {
 	s.wantStatuses(map[string]string{"/do/?a=login": "200", "/do/?a=login&a=delete": "403", "/old/do/?a=login&a=delete": "404", "/x/do?a=login": "200", "/x/do?a=login&a=delete": "403"})
 }
 
+// TestHomePageOfFrontController: the last slash of /index.php/ is that of the configuration.
+func TestHomePageOfFrontController(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}, rules: [{path_regex: '\.php$', respond: 404}, {path_regex: ^/stats$, respond: 404},
+    {path_prefix: /s, url_rewrite: {replace_prefix_match: /stats}}, {path_regex: '^/p/(.*)', url_rewrite: {replace_full_path: /$1/}}, {path_regex: '^/(.*)', url_rewrite: {replace_full_path: /index.php/$1}}]},
+  wiki: {hosts: [wiki.test], domains: {other: {}}, url_rewrite: {replace_prefix_match: /index.php}, rules: [{path: /index.php, redirect_to: /}, {path_regex: '\.php$', respond: 404}]}`})
+	s.wantStatuses(map[string]string{"/": "200", "/about": "200", "/index.php/": "404", "/s/": "404", "/p/a.php": "404", "wiki.test/": "200", "wiki.test/a.php/": "404"})
+}
+
 // TestLateParameterLiftsNoGuard: PHP and Node.js read only the first 1,000.
 func TestLateParameterLiftsNoGuard(t *testing.T) {
 	t.Parallel()

@@ -324,6 +324,9 @@ func (r *Runner) findRewritten(rules *ruleIndex, path []byte) (found *rule, ambi
 		r.Request.Query = slices.Concat([]byte(r.path.query), []byte("&"), sent)
 	}
 	found, ambiguous = rules.findInAllReadings(&r.Exchange, path)
+	if found != nil && !ambiguous && r.isHomeOfScript(found, path) {
+		found = rules.find(&r.Exchange, r.normalize(path))
+	}
 	if found != nil && !ambiguous && found.onlyResponds() {
 		for _, hidden := range r.hiddenRules(rules, path) {
 			if hidden.Filters.Refuses() && r.aimsAt(found) && r.aimsAt(hidden) {
