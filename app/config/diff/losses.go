@@ -73,7 +73,7 @@ func (d *Changes) compareAccess(before, after *Side) {
 			losses[service+fmt.Sprintf(ruleOpened, k.Rule, k.Key)] = true
 		}
 		if requiresCredential(old) && next.Identify != nil && !reflect.DeepEqual(old.Identify, next.Identify) {
-			losses[service+"identify has changed, so credential can let other clients in"] = true
+			losses[service+identifyChanged] = true
 		}
 		if next.Proves() && !old.Proves() {
 			losses[who+": "+onlyProven] = true
@@ -96,6 +96,9 @@ func lostByRoutes(before, after *config.Config) (losses []string) {
 	}
 	for _, key := range balancer.LostKeys(&old.Cluster, &next.Cluster, old.Filters.Guards(), next.Filters.Guards()) {
 		losses = append(losses, "routes of Kubernetes: "+key+" of services.defaults has changed, so it can let other clients in")
+	}
+	if requiresCredential(&old.Filters) && next.Filters.Identify != nil && !reflect.DeepEqual(old.Filters.Identify, next.Filters.Identify) {
+		losses = append(losses, "routes of Kubernetes: "+identifyChanged)
 	}
 	return losses
 }
@@ -215,6 +218,8 @@ const (
 	ruleChanged = "the %s of the rule for %s has changed, so it can let other clients in"
 	ruleOpened  = "the rule for %s now lets clients in without %s"
 )
+
+const identifyChanged = "identify has changed, so credential can let other clients in"
 
 const onlyProven = "requests that only name their tenant are no longer in its bill, and have no quota"
 

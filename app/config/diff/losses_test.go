@@ -164,8 +164,8 @@ tenants: {identify: [{host: "{tenant}.a.test"}], directory: {file: t.csv, settin
 }
 
 func TestLossesOfRoutes(t *testing.T) {
-	side := func(defaults string) *Side {
-		c, err := config.Parse("f", []byte("{ingress: {}, services: {defaults: {"+defaults+"}}}"), nil)
+	side := func(defaults string, more ...string) *Side {
+		c, err := config.Parse("f", []byte("{ingress: {}, services: {defaults: {"+defaults+"}}, "+strings.Join(more, "")+"}"), nil)
 		if err == nil {
 			c, err = config.ParseEffective("live", c.ShortYAML())
 		}
@@ -181,5 +181,11 @@ func TestLossesOfRoutes(t *testing.T) {
 	guarded := side(`allow_from: [10.0.0.0/8], forward_auth: "http://127.0.0.1:1/"`)
 	if got := Compare(guarded, side("")).Losses; len(got) != 2 || len(Compare(guarded, guarded).Losses) > 0 {
 		t.Errorf("%q", got)
+	}
+	trusts := func(issuer string) *Side {
+		return side("credential: required", `tenants: {directory: {store: true}, identify: [{jwt: {issuer: "https://`+issuer+`", audience: a, claim: org}}]}`)
+	}
+	if got := Compare(trusts("a.test"), trusts("b.test")).Losses; len(got) != 1 {
+		t.Errorf("another issuer: %q", got)
 	}
 }
