@@ -17,6 +17,8 @@ import (
 
 	"gopkg.in/yaml.v3"
 
+	"jetway/app/standby"
+	"jetway/balancer"
 	"jetway/internal/compat"
 	"jetway/internal/pemfile"
 	"jetway/proxy/filter"
@@ -49,6 +51,9 @@ func isCompared(section, key string) bool {
 
 // tenantsPart is the name of the part with the content of the tenants file.
 const tenantsPart = "tenants file"
+
+// routesSection has the defaults for the routes of Kubernetes in sharedTree. Its files count like those of services.
+const routesSection = "services.routes"
 
 // SharedParts returns the parts that must be the same on all peers. It does not
 // contain the settings of a single host: its name, its own addresses, the names
@@ -87,6 +92,8 @@ func (c *Config) SharedParts(now time.Time) []SharedPart {
 			switch {
 			case section.Value == "services":
 				add("service "+key.Value, n)
+			case section.Value == routesSection:
+				add(standby.RoutesPart, n)
 			case key.Value == "listeners":
 				for _, l := range n.Content {
 					name := "listener " + valueOf(l, "name").Value
@@ -144,13 +151,15 @@ func (c *Config) sharedTree() (*yaml.Node, *ruleLists) {
 		names[c.Proxy.Listeners[i].Name] = l.Name
 		l.Address = comparedAddress(l.Address, virtual)
 	}
-	other.Clusters = slices.Clone(c.Clusters)
-	for i := range other.Clusters {
-		cl := &other.Clusters[i]
+	renameListeners := func(cl *balancer.ClusterConfig) {
 		cl.Listeners = slices.Clone(cl.Listeners)
 		for j, name := range cl.Listeners {
 			cl.Listeners[j] = names[name]
 		}
+	}
+	other.Clusters = slices.Clone(c.Clusters)
+	for i := range other.Clusters {
+		renameListeners(&other.Clusters[i])
 	}
 	other.Ingress = nil
 	lists := &ruleLists{numbers: map[*filter.Rule]int{}}
@@ -161,6 +170,11 @@ func (c *Config) sharedTree() (*yaml.Node, *ruleLists) {
 				remove(settings, key)
 			}
 		}
+	}
+	if c.Ingress != nil {
+		other.IngressBase = new(*c.IngressBase)
+		renameListeners(&other.IngressBase.Cluster)
+		add(add(root, routesSection, sectionAt(root)), "defaults", other.printRouteDefaults(printer{omitDefaults: true}))
 	}
 	if address := valueOf(valueOf(root, "standby"), "virtual_address"); address != nil {
 		address.Value = virtual.String() // the length of its network can differ

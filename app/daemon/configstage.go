@@ -16,6 +16,7 @@ import (
 	"jetway/app/admin"
 	"jetway/app/config"
 	"jetway/app/order"
+	"jetway/app/standby"
 	"jetway/tenant"
 )
 
@@ -81,7 +82,9 @@ func hashConfig(c *config.Config, now time.Time) *configHash {
 		}
 		sum := sha256.Sum256([]byte(part.Text))
 		h.parts[part.Name] = fmt.Sprintf("%x", sum[:8])
-		fmt.Fprintf(all, "%q %x\n", part.Name, sum)
+		if part.Name != standby.RoutesPart {
+			fmt.Fprintf(all, "%q %x\n", part.Name, sum)
+		}
 	}
 	all.Sum(h.sum[:0])
 	return h

@@ -208,3 +208,18 @@ func TestConfigEpoch(t *testing.T) {
 		t.Errorf("no epoch is %v, %v", now, err)
 	}
 }
+
+// TestHashOfRouteDefaults: peers compare them, but the version stays that of 0.3.0.
+func TestHashOfRouteDefaults(t *testing.T) {
+	hash := func(address, defaults string) *configHash {
+		c, err := config.Parse("f", []byte(`{ingress: {}, loadbalancer: {listeners: [{address: "`+address+`"}]}, services: {defaults: {listeners: ["`+address+`"], `+defaults+`}}}`), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return hashConfig(c, time.Now())
+	}
+	a, b, open := hash("10.0.0.1:80", "allow_from: [10.0.0.0/8]"), hash("10.0.0.2:80", "allow_from: [10.0.0.0/8]"), hash("10.0.0.1:80", "")
+	if !maps.Equal(a.parts, b.parts) || maps.Equal(a.parts, open.parts) || a.version() != open.version() {
+		t.Errorf("%v\n%v\n%v", a, b, open)
+	}
+}

@@ -26,12 +26,28 @@ func configState(own, theirs *Status) string {
 		return ConfigUnknown
 	case own.ConfigVersion == theirs.ConfigVersion:
 		return ConfigSame
+	}
+	return configAge(own, theirs)
+}
+
+// configAge is configState for configurations that differ.
+func configAge(own, theirs *Status) string {
+	switch {
 	case own.ConfigEpoch == theirs.ConfigEpoch || own.ConfigEpoch == 0 || theirs.ConfigEpoch == 0:
 		return ConfigOther
 	case theirs.ConfigEpoch > own.ConfigEpoch:
 		return ConfigNewer
 	}
 	return ConfigOlder
+}
+
+// RoutesPart is the part with the defaults for the routes of Kubernetes. It is not in Status.ConfigVersion, because peers of 0.3.0
+// do not have it, and would take that version for another one.
+const RoutesPart = "services.defaults"
+
+// routesDiffer reports whether both have a RoutesPart, and not the same.
+func routesDiffer(own, theirs map[string]string) bool {
+	return own[RoutesPart] != "" && theirs[RoutesPart] != "" && own[RoutesPart] != theirs[RoutesPart]
 }
 
 // shareConfig sends the hashes of the parts of our configuration to the peers, so
