@@ -476,3 +476,30 @@ func TestOldSubDomain(t *testing.T) {
 		t.Errorf("the member is %s with the checks %+v", s.State, s.Checks)
 	}
 }
+
+// TestEjectionOutlastsAbsence: a member cannot end an operator's ejection by a restart, or with another port.
+func TestEjectionOutlastsAbsence(t *testing.T) {
+	w, moved := newWard(t, HealthConfig{}, workers(2)...), workers(2)
+	moved[0].HTTP++
+	leaveAndReturn := func(meanwhile func(), state string) {
+		t.Helper()
+		w.Eject("w000", time.Hour)
+		w.SetMembers(moved[1:])
+		meanwhile()
+		w.SetMembers(workers(2))
+		w.want(t, 0, state)
+		w.SetMembers(moved)
+		w.want(t, 0, state)
+		w.want(t, 1, StateUp)
+	}
+	leaveAndReturn(func() { w.now += int64(59 * time.Minute) }, StateEjected)
+	w.now += int64(time.Minute)
+	w.want(t, 0, StateUp)
+	leaveAndReturn(func() { w.now += int64(time.Hour) }, StateUp)
+	leaveAndReturn(func() { w.Restore("w000") }, StateUp)
+	leaveAndReturn(func() { // an upgrade
+		ejected := w.EjectedByOperators()
+		w = newWard(t, HealthConfig{})
+		w.InheritEjections(ejected)
+	}, StateEjected)
+}

@@ -3,6 +3,7 @@ package balancer
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -50,8 +51,8 @@ func (r *Router) SetWeight(id string, weight int) ([]*Upstream, error) {
 }
 
 // Eject stops all requests to a member for up to a day; its sessions move to
-// others. Only Restore ends this earlier. It returns the members that it
-// changed.
+// others. Only Restore ends this earlier, also if the member leaves and returns.
+// It returns the members that it changed.
 func (r *Router) Eject(id string, d time.Duration) ([]*Upstream, error) {
 	if d <= 0 || d > operatorEjectionMax {
 		return nil, fmt.Errorf("cannot eject member %q for %s: expected more than 0s, up to %s", id, d, operatorEjectionMax)
@@ -59,32 +60,70 @@ func (r *Router) Eject(id string, d time.Duration) ([]*Upstream, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	hit, err := r.FindMember(id)
-	for _, u := range hit {
-		u.eject(r.now(), flagEjectedByOperator, d, "by an operator")
+	if err == nil {
+		r.ejectLocked(hit[0].name, d)
 	}
 	return hit, err
+}
+
+func (r *Router) ejectLocked(name string, d time.Duration) {
+	now := r.now()
+	maps.DeleteFunc(r.ejected, func(_ string, until int64) bool { return until <= now })
+	r.ejected[name] = now + int64(d)
+	for _, u := range r.Table().upstreams {
+		if u.name == name {
+			r.applyEjectionLocked(u, now)
+		}
+	}
+}
+
+// applyEjectionLocked ejects an upstream if an operator has ejected its member.
+func (r *Router) applyEjectionLocked(u *Upstream, now int64) {
+	if until := r.ejected[u.name]; until > now {
+		u.eject(now, flagEjectedByOperator, time.Duration(until-now), "by an operator")
+	}
 }
 
 // EjectedByOperators returns the members that operators have ejected, in the form
 // domain/id, and for how long they stay so.
 func (r *Router) EjectedByOperators() map[string]time.Duration {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	all := map[string]time.Duration{}
-	for _, u := range r.Table().upstreams {
-		left := time.Duration(u.ejectedUntil.Load() - r.now())
-		if u.flags.Load()&flagEjectedByOperator != 0 && left > 0 {
-			all[u.name] = left
+	for name, until := range r.ejected {
+		if left := time.Duration(until - r.now()); left > 0 {
+			all[name] = left
 		}
 	}
 	return all
 }
 
+// InheritEjections sets the result of EjectedByOperators of the previous process.
+func (r *Router) InheritEjections(all map[string]time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for name, left := range all {
+		r.ejectLocked(name, left)
+	}
+}
+
 // Restore ends an ejection for any reason, without slow start. If health checks
-// fail, the member stays down. It returns the members that it changed.
+// fail, the member stays down. One that an operator has ejected need not be there.
+// It returns the members that it changed.
 func (r *Router) Restore(id string) ([]*Upstream, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	hit, err := r.FindMember(id)
+	if errors.Is(err, ErrUnknownMember) {
+		for name := range r.ejected {
+			if _, member, _ := strings.Cut(name, "/"); name == id || member == id {
+				delete(r.ejected, name)
+				err = nil
+			}
+		}
+	}
 	for _, u := range hit {
+		delete(r.ejected, u.name)
 		u.changeState(r.now(), "restored by an operator", 0, func() bool {
 			had := u.flags.Load()&(ejectedFlags|flagSlowStart) != 0
 			u.endEjectionLocked(r.now(), 0)

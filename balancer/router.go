@@ -91,6 +91,7 @@ type Router struct {
 	states         map[ClusterID]*ClusterState
 	domainsSince   map[string]int64       // since when they have members, in Unix nanoseconds
 	overrides      map[memberKey]override // set by operators
+	ejected        map[string]int64       // by operators: for each domain/ID until when, in Unix nanoseconds
 	releases       []*activeRelease
 }
 
@@ -103,7 +104,7 @@ func NewRouter(cfg Config, opts Options) (*Router, error) {
 		opts.Now = func() int64 { return time.Now().UnixNano() }
 	}
 	r := &Router{opts: opts, admission: admission.New(), upstreams: map[upstreamKey]*Upstream{},
-		added: map[string]*AddedCluster{}, states: map[ClusterID]*ClusterState{}, domainsSince: map[string]int64{}, overrides: map[memberKey]override{}, sessions: opts.Sessions}
+		added: map[string]*AddedCluster{}, states: map[ClusterID]*ClusterState{}, domainsSince: map[string]int64{}, overrides: map[memberKey]override{}, ejected: map[string]int64{}, sessions: opts.Sessions}
 	r.startedAt = r.now()
 	if r.sessions == nil {
 		var err error
@@ -306,6 +307,7 @@ func (r *Router) updateUpstreamLocked(m *Member) *Upstream {
 			u.changeFlags(flagDrainedByOperator, 0)
 			u.drainFrom.Store(now)
 		}
+		r.applyEjectionLocked(u, now)
 	}
 	old := u.member.Swap(m)
 	if old.Suspect && !m.Suspect {

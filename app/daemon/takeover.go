@@ -318,9 +318,7 @@ func (lb *loadBalancer) inherit() {
 		}
 		lb.replication.address.HandleKeepalivedState(state) // a valid one
 	}
-	for member, left := range lb.before.Ejected {
-		lb.router.Eject(member, left) // an error means that the member has gone
-	}
+	lb.router.InheritEjections(lb.before.Ejected)
 	if lb.gossip != nil {
 		for _, node := range lb.before.GossipNodes {
 			lb.gossip.SuggestNode(node)
