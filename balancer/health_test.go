@@ -3,6 +3,7 @@ package balancer
 import (
 	"errors"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 )
@@ -502,4 +503,20 @@ func TestEjectionOutlastsAbsence(t *testing.T) {
 		w = newWard(t, HealthConfig{})
 		w.InheritEjections(ejected)
 	}, StateEjected)
+}
+
+// TestCheckBesideEjection: a check that brings a member back does not end the ejection that an operator makes at that moment.
+func TestCheckBesideEjection(t *testing.T) {
+	w := newWard(t, HealthConfig{Type: CheckTCP, Interval: time.Second, Fall: 1, Rise: 1}, workers(1)...)
+	c := w.Table().Checks()[0]
+	c.upstream.onStateChange = nil
+	for range 2000 {
+		c.RecordResult(w.now, CheckResult{Err: errors.New("refused"), Refused: true})
+		var both sync.WaitGroup
+		both.Go(func() { w.Eject("w000", time.Hour) })
+		both.Go(func() { c.RecordResult(w.now, CheckResult{RequestSent: true}) })
+		both.Wait()
+		w.want(t, 0, StateEjected)
+		w.Restore("w000")
+	}
 }
