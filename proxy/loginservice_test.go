@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -70,6 +71,40 @@ func TestLoginResponseWithoutQuestion(t *testing.T) {
 			}
 			io.WriteString(*kept, stray)
 			s.want("GET /", "status 403")
+		}
+	}
+}
+
+// windowsLogin logs in connections and not requests, as IIS does.
+func windowsLogin() http.HandlerFunc {
+	var loggedIn sync.Map
+	return func(w http.ResponseWriter, r *http.Request) {
+		if len(r.Header["Authorization"])+len(r.Header["Proxy-Authorization"]) > 0 {
+			loggedIn.Store(r.RemoteAddr, true)
+		}
+		if _, ok := loggedIn.Load(r.RemoteAddr); !ok {
+			w.Header().Set("WWW-Authenticate", "Negotiate")
+			w.WriteHeader(401)
+		}
+	}
+}
+
+// TestEveryLoginOfMemberConnection: no challenge comes first, so only the request shows that its connection is logged in.
+func TestEveryLoginOfMemberConnection(t *testing.T) {
+	t.Parallel()
+	for _, request := range []string{"GET /\nAuthorization: Kerberos ann", "GET /\nAuthorization: CredSSP ann", "GET /\nAuthorization: NTLM\tann",
+		"GET /\nAuthorization: Bearer x\nAuthorization: Negotiate ann", "GET /login", "GET /header\nX-Ticket: ann"} {
+		s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}, rules: [{path: /login, forward_auth: {url: LOGIN, headers: [Authorization]}},
+			{path: /header, request_headers: {Authorization: "Negotiate {header_X_Ticket}"}}]}`,
+			app: windowsLogin(), login: func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Authorization", "Negotiate ann") }})
+		user := s.dial()
+		for _, text := range []string{request, "GET /"} { // the second one waits until the first has given up its connection
+			if r := user.ask(text); r.StatusCode != 200 {
+				t.Errorf("%q after %q: status %d", text, request, r.StatusCode)
+			}
+		}
+		if r := s.dial().ask("GET /"); r.StatusCode != 401 {
+			t.Errorf("after %q, a stranger gets status %d", request, r.StatusCode)
 		}
 	}
 }

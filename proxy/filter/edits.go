@@ -42,6 +42,16 @@ func (x *Exchange) Edit(i int) (name string, value []byte, ok bool) {
 	return x.edits[i].name, x.edits[i].value, true
 }
 
+// AuthenticatesConnection reports whether a filter gives the member a login that can count for the whole connection.
+func (x *Exchange) AuthenticatesConnection() bool {
+	for i := range x.edits {
+		if e := &x.edits[i]; strings.EqualFold(e.name, "authorization") && http1.IsLoginOfConnection(e.value) {
+			return true
+		}
+	}
+	return false
+}
+
 // addEdit adds an edit whose value is the end of x.text, from begin. A header has at most one.
 func (x *Exchange) addEdit(name string, begin int, add bool) {
 	e := edit{name, http1.CleanValue(x.text[begin:]), add}

@@ -349,8 +349,12 @@ func (r *Request) splitTarget() Error {
 // AuthenticatesConnection reports whether the client logs in with a scheme that counts for the
 // connection. It can do so without being asked, and then the response does not show it.
 func (r *Request) AuthenticatesConnection() bool {
-	login, _ := r.Field("authorization", 0)
-	return len(login) > 0 && authenticatesConnection(login)
+	for login, next := r.Field("authorization", 0); next >= 0; login, next = r.Field("authorization", next) {
+		if IsLoginOfConnection(login) {
+			return true
+		}
+	}
+	return false
 }
 
 // RemoveDots removes the segments "." from the path, as in /repo/./Packages, also escaped ones.

@@ -142,7 +142,7 @@ func (h *Response) AuthenticatesConnection() bool {
 			continue
 		}
 		for item, rest, ok := nextItem(f.Value); ok; item, rest, ok = nextItem(rest) {
-			if authenticatesConnection(item) {
+			if IsLoginOfConnection(item) {
 				return true
 			}
 		}
@@ -150,11 +150,12 @@ func (h *Response) AuthenticatesConnection() bool {
 	return false
 }
 
-// authenticatesConnection reports whether a value of WWW-Authenticate or Authorization has a scheme
-// that can log in a connection.
-func authenticatesConnection(value []byte) bool {
-	scheme, _, _ := bytes.Cut(value, []byte(" "))
-	return EqualFold(scheme, "ntlm") || EqualFold(scheme, "negotiate")
+// IsLoginOfConnection reports whether a value of WWW-Authenticate or Authorization has a scheme
+// that can log in a connection. WinRM uses the last two.
+func IsLoginOfConnection(value []byte) bool {
+	scheme, _, _ := bytes.Cut(Trim(value), []byte(" "))
+	scheme, _, _ = bytes.Cut(scheme, []byte("\t"))
+	return EqualFold(scheme, "ntlm") || EqualFold(scheme, "negotiate") || EqualFold(scheme, "kerberos") || EqualFold(scheme, "credssp")
 }
 
 // KeepAliveSeconds returns the timeout in the Keep-Alive header; 0: none.
