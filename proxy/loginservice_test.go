@@ -108,3 +108,14 @@ func TestEveryLoginOfMemberConnection(t *testing.T) {
 		}
 	}
 }
+
+// TestLoginOfServiceConnection: a stranger's question must not follow on a connection that the service has logged in.
+func TestLoginOfServiceConnection(t *testing.T) {
+	t.Parallel()
+	for _, login := range []string{"authorization: Negotiate ann", "Proxy-Authorization: NTLM ann"} {
+		s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}, forward_auth: {url: LOGIN}}`, login: windowsLogin()})
+		s.want("GET /", "status 401")
+		s.want("GET /\n"+login, "status 200")
+		s.want("GET /", "status 401")
+	}
+}

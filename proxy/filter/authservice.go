@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net"
 	"net/url"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,6 +21,7 @@ import (
 	"jetway/internal/loop"
 	"jetway/internal/pemfile"
 	"jetway/internal/problem"
+	"jetway/proxy/http1"
 )
 
 // Members is how filters reach members.
@@ -137,6 +139,11 @@ func (a *authService) newClient(connectTimeout time.Duration, secure *tls.Config
 func (a *authService) ask(x *Exchange, req *fasthttp.Request, res *fasthttp.Response) (err error) {
 	req.Header.SetHost("auth")
 	req.UseHostHeader = true
+	for _, name := range [...]string{"Authorization", "Proxy-Authorization"} {
+		if slices.ContainsFunc(req.Header.PeekAll(name), http1.IsLoginOfConnection) {
+			req.SetConnectionClose() // the service would take the next client on it for this user
+		}
+	}
 	x.Proxy.AskService(func(by time.Time, traceparent string) int {
 		if own := time.Now().Add(a.timeout); by.IsZero() || own.Before(by) {
 			by = own
