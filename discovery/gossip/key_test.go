@@ -10,10 +10,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/rs/zerolog"
 
 	"jetway/balancer"
+	"jetway/test/harness"
 )
 
 func writeKey(t *testing.T, content string, mode os.FileMode) string {
@@ -356,5 +359,34 @@ func TestStoredKeysOfAnyPool(t *testing.T) {
 		if restarted, _ := newKeyring(file, dir, zerolog.Nop()); err != nil || hashKeys(restarted.ring.GetKeys()) != hashKeys(rotated) {
 			t.Errorf("%d keys of %d bytes: a restart has the removed key: %v", c.keys, c.size, err)
 		}
+	}
+}
+
+// TestNodeFallsSilentDuringChange: the change is not confirmed.
+func TestNodeFallsSilentDuringChange(t *testing.T) {
+	harness.Thorough(t)
+	for _, verb := range []string{"use", "remove"} {
+		t.Run(verb, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				t.Cleanup(func() { time.Sleep(time.Minute) }) // Serf's last timers end
+				second := NewSharedKey()
+				keys, _ := ParseKeys([]byte(second))
+				n, file := &network{nodes: map[string]*wire{}}, writeKey(t, NewSharedKey()+"\n"+second, 0o600)
+				lb := startGossipIn(t, n, "lb", Config{KeyFile: file})
+				other := startGossipIn(t, n, "other", Config{KeyFile: file, Join: []string{lb.addr}})
+				time.Sleep(time.Minute)
+				s, _ := other.serf.currentSerf()
+				before := s.Stats()["query_time"]
+				go func() { // it responds to the first question, but does not hear the change
+					for s.Stats()["query_time"] == before {
+						time.Sleep(time.Millisecond)
+					}
+					n.node(other.addr).deaf.Store(true)
+				}()
+				if report, err := lb.ManageKeys(t.Context(), verb, "", Fingerprint(keys[0]), false); err == nil || len(report.Unresponsive) != 1 || strings.Contains(err.Error(), "nothing was changed") {
+					t.Errorf("silent: %v, error: %v", report.Unresponsive, err)
+				}
+			})
+		})
 	}
 }

@@ -78,7 +78,7 @@ func (g *Gossip) useKey(ctx context.Context, fingerprint string, force bool) (Ke
 		if key, err := after.find(fingerprint); err == nil && !key.UsedByThisNode {
 			return fmt.Errorf("this load balancer still encrypts with another key than %s; try again", fingerprint)
 		}
-		return nil
+		return after.errorIfSilent(force, "may still encrypt with another key")
 	})
 }
 
@@ -100,7 +100,7 @@ func (g *Gossip) removeKey(ctx context.Context, fingerprint string, force bool) 
 		if key, err := after.find(fingerprint); err == nil {
 			return fmt.Errorf("%d nodes still have key %s; remove it again", key.Nodes, key.Fingerprint)
 		}
-		return nil
+		return after.errorIfSilent(force, "may still have the key")
 	})
 }
 
@@ -163,6 +163,14 @@ func (r *KeyReport) errorIfMissing(fingerprint, then string) error {
 		return fmt.Errorf("%s do not have key %s or did not respond: %s", joinNames(without), fingerprint, then)
 	}
 	return nil
+}
+
+// errorIfSilent returns an error if a node has not confirmed a change, unless force is set.
+func (r *KeyReport) errorIfSilent(force bool, what string) error {
+	if force || len(r.Unresponsive) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%s did not respond after the change, and %s; try again", joinNames(r.Unresponsive), what)
 }
 
 // joinNames joins the first names of a list.
