@@ -57,6 +57,8 @@ type Found struct {
 	Nodes []Node
 	// Announced has what these nodes have announced, so that their source can check it again.
 	Announced []announce.Node
+	// DomainKeys says for which clusters the nodes need a signature.
+	DomainKeys announce.DomainKeys
 	// Peers has the addresses, as ip:port, at which other load balancers of this
 	// installation accept peers. They are untrusted: both sides must authenticate.
 	Peers []string

@@ -57,6 +57,12 @@ const (
 // change the map after you have passed it on.
 type DomainKeys map[balancer.ClusterID][]ed25519.PublicKey
 
+// Guard reports whether a member is in a cluster that requires signatures.
+func (k DomainKeys) Guard(m *balancer.Member) bool {
+	has := func(sub string) bool { return len(k[balancer.ClusterID{Domain: m.Domain, SubDomain: sub}]) > 0 }
+	return slices.ContainsFunc(m.SubDomains, has) || len(m.SubDomains) == 0 && has(balancer.DefaultSubDomain)
+}
+
 // Validity is when a signature ends, and how long it was valid in all. Both are
 // in seconds, expiry since 1970.
 type Validity struct{ Expiry, lifetime int64 }

@@ -74,6 +74,9 @@ type candidate struct {
 func (r *memberBuilder) build(nodes []serf.Member, now time.Time, reliable bool) discovery.Found {
 	r.round++
 	found := discovery.Found{Peers: r.peers(nodes)}
+	if v := r.policy.Verifier; v != nil {
+		found.DomainKeys = v.Keys
+	}
 	reject := func(k *nodeState, reason string) {
 		found.Rejected = append(found.Rejected, discovery.Rejection{Node: k.node(), Reason: reason})
 	}
@@ -114,9 +117,13 @@ func (r *memberBuilder) build(nodes []serf.Member, now time.Time, reliable bool)
 		})
 	}
 	candidates = dropReplaced(candidates)
-	// Of two members with the same ID, the first one is used: the one that appeared
-	// first or, if both appeared together, the one with the lower gossip address.
+	// Of two members with the same ID, the first one is used: a signed one, because
+	// anybody can name another sub-domain; or the one that appeared first or, if both
+	// appeared together, the one with the lower gossip address.
 	sort.Slice(candidates, func(i, j int) bool {
+		if signed := candidates[i].member.Signed; signed != candidates[j].member.Signed {
+			return signed
+		}
 		a, b := candidates[i].node, candidates[j].node
 		return cmp.Or(cmp.Compare(a.firstRound, b.firstRound), a.addr.Compare(b.addr), strings.Compare(a.announcement.Name, b.announcement.Name)) < 0
 	})
@@ -200,15 +207,20 @@ func (r *memberBuilder) updateNodes(nodes []serf.Member, now time.Time, reliable
 	}
 }
 
-// dropReplaced drops the failed members whose ID or address a live one has.
+// dropReplaced drops the failed members whose ID or address a live one has. Only a signed one replaces a signed one.
 func dropReplaced(candidates []candidate) []candidate {
+	return dropReplacedAmong(dropReplacedAmong(candidates, true), false)
+}
+
+// dropReplacedAmong is dropReplaced for the members that are signed, or for the others.
+func dropReplacedAmong(candidates []candidate, signed bool) []candidate {
 	type address struct {
 		host string
 		port uint16
 	}
 	ids, addresses := map[discovery.MemberID]bool{}, map[address]bool{}
 	for _, c := range candidates {
-		if c.member.Suspect {
+		if c.member.Suspect || signed && !c.member.Signed {
 			continue
 		}
 		ids[discovery.IDOf(&c.member)] = true
@@ -217,7 +229,7 @@ func dropReplaced(candidates []candidate) []candidate {
 		}
 	}
 	return slices.DeleteFunc(candidates, func(c candidate) bool {
-		c.node.excluded = c.member.Suspect && (ids[discovery.IDOf(&c.member)] ||
+		c.node.excluded = c.member.Suspect && c.member.Signed == signed && (ids[discovery.IDOf(&c.member)] ||
 			slices.ContainsFunc(announce.MemberPorts(&c.member), func(port uint16) bool { return addresses[address{c.member.Host, port}] }))
 		return c.node.excluded
 	})

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/serf/serf"
 	"github.com/rs/zerolog"
 
+	"jetway/balancer"
 	"jetway/discovery"
 	"jetway/discovery/announce"
 	"jetway/discovery/discoverytest"
@@ -217,5 +218,32 @@ func BenchmarkRoster(b *testing.B) {
 		if n := len(r.build(pool, time.Now(), true).Members); n != 2000 {
 			b.Fatalf("%d members", n)
 		}
+	}
+}
+
+// TestUnsignedMemberHarmsNoSignedOne: a sub-domain that is not configured needs no signature.
+func TestUnsignedMemberHarmsNoSignedOne(t *testing.T) {
+	private, public, _ := announce.NewDomainKey("")
+	key, _, _ := announce.ReadDomainKey(writeKey(t, private, 0o600))
+	keys, _ := announce.ParseDomainPublicKeys([]byte(public))
+	r := newRosterTest(t, zerolog.Nop())
+	r.policy.Verifier = &announce.Verifier{Installation: "default", Keys: announce.DomainKeys{{Domain: "d", SubDomain: balancer.DefaultSubDomain}: keys}}
+	signature, _ := announce.Sign(key, "", "a", balancer.Member{Domain: "d", Host: "10.0.0.5", HTTP: 80}, r.now, time.Hour)
+	tags, other := " domain=d http=80 sig="+signature, "x 10.0.0.1 alive domain=d http=80 "+announce.TagSubDomain+"=other "
+	f := func(want string, nodes ...string) {
+		t.Helper()
+		if have := r.list(true, nodes...); have != want {
+			t.Errorf("members %q, want %q", have, want)
+		}
+	}
+	f("a@10.0.0.1", other+"id=a")
+	f("a@10.0.0.5", other+"id=a", "a 10.0.0.5 alive"+tags)
+	f("a@10.0.0.5?", other+"id=a", "a 10.0.0.5 failed"+tags)
+	f("a@10.0.0.5 x@10.0.0.5", other+"host=10.0.0.5", "a 10.0.0.5 alive"+tags)
+	f("a@10.0.0.5? x@10.0.0.5", other+"host=10.0.0.5", "a 10.0.0.5 failed"+tags)
+
+	r.SetStatic([]balancer.Member{{ID: "w", Domain: "d", Host: "10.0.0.1", HTTP: 80, Weight: 1, Source: balancer.SourceStatic}})
+	if f("w@10.0.0.1", other+"state=draining", "a 10.0.0.5 left"); r.Members()[0].Draining {
+		t.Error("it has drained a static member")
 	}
 }

@@ -19,6 +19,7 @@ func (g *Gossip) Recheck(old discovery.Found) discovery.Found {
 	defer func() { verifier.EndingSoon = nil }() // the next list warns of them
 	f, now := old, time.Now()
 	f.Members, f.Nodes, f.Announced, f.Rejected = nil, nil, nil, slices.Clone(old.Rejected)
+	f.DomainKeys = verifier.Keys
 	for i, m := range old.Members {
 		var a announce.Node
 		if i < len(old.Announced) {
