@@ -40,6 +40,10 @@ type DeletedAt func(name []byte, id ID) int64
 // SetDeletions sets them. Call it before the resolver is used.
 func (r *Resolver) SetDeletions(d DeletedAt) { r.deletedAt = d }
 
+// SetEndsOfIDs sets the function that returns when the last tenant with a name and an ID was deleted; 0: none was. It must not
+// allocate or take a lock. Call it before the resolver is used.
+func (r *Resolver) SetEndsOfIDs(at func(name []byte) int64) { r.idEndedAt = at }
+
 // fileClockLag is how far the time of a file can be behind the clock, in milliseconds.
 const fileClockLag = 20
 
@@ -57,6 +61,9 @@ func (r *Resolver) afterDeletions(name []byte, f Facts, o Outcome) (Facts, Outco
 		if f.Since, isThere = l.since(f.ID, f.Since); !isThere {
 			return Facts{}, Unknown
 		}
+	}
+	if f.ID < 0 && r.idEndedAt != nil { // that tenant can have begun without an ID
+		f.Since = max(f.Since, r.idEndedAt(name))
 	}
 	return f, o
 }

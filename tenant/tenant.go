@@ -149,6 +149,7 @@ type Resolver struct {
 	plans             planIndex
 	credentials       Credentials
 	deletedAt         DeletedAt                  // nil: no tenant is deleted
+	idEndedAt         func(name []byte) int64    // see SetEndsOfIDs; may be nil
 	lossOf            func(name string) NameLoss // nil: no name was lost
 	allServices       map[string]bool            // see SetServices
 	amounts           []string                   // see SetAmounts

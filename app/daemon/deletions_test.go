@@ -82,3 +82,14 @@ func TestDeletionElsewhereEndsProofs(t *testing.T) {
 		t.Errorf("the next tenant would get the proofs: %+v", loss)
 	}
 }
+
+// TestNamesakeWithoutID: it is not the deleted tenant as that was before it got its ID.
+func TestNamesakeWithoutID(t *testing.T) {
+	lb, _ := twoSites(t, t.TempDir(), "name\nacme\n")
+	first := lb.orders.whoHas("acme")
+	lb.orders.book.Delete(orders.Deletion{Tenant: "acme", ID: 5, At: time.Now().Add(-2 * time.Hour).UnixMilli()})
+	lb.orders.EndDeleted()
+	if last := lb.orders.whoHas("acme"); last == first || last.ID != first.ID {
+		t.Errorf("the first is %v, and the last %v", first, last)
+	}
+}

@@ -36,6 +36,7 @@ type tenantComponent struct {
 	ownHosts   tenant.OwnHosts
 	revoked    *tenant.RevokedKeys
 	deletedAt  tenant.DeletedAt
+	idEndedAt  func(name []byte) int64
 	nameLoss   func(name string) tenant.NameLoss
 	stored     *stored.Directory // also while it is not in use
 	hosts      *hosts.Watcher
@@ -271,6 +272,7 @@ func (t *tenantComponent) routingConfig(cfg *config.Config, u *tenantDirectory) 
 	if err == nil {
 		routing.Members = cfg.MemberChecksums()
 		routing.Tenants.SetDeletions(t.deletedAt)
+		routing.Tenants.SetEndsOfIDs(t.idEndedAt)
 		routing.Tenants.SetNameLosses(t.nameLoss)
 		routing.Tenants.SetOwnHosts(u.hosts(), &t.ownHosts)
 		if own := &cfg.Tenants.OwnHosts; own.Proof || own.Check && u.hostCache != nil {

@@ -142,6 +142,9 @@ func (b *Book) EndDeleted(idOf func(name string) tenant.ID) (list []Deletion) {
 	for _, a := range arrived {
 		d := deletionOf(b.deleted.table.Get(a.key))
 		d.Before, d.IsLoaded, d.IsForeign = a.before, a.isLoaded, d.ID > 0 && b.isForeign(a.key)
+		if !d.IsForeign && d.ID > 0 {
+			b.deleted.names.noteEndOfID(d.nameHash, d.At)
+		}
 		if !d.IsForeign || strings.HasSuffix(a.key, "@"+storeTag) { // tenants can have left the store since
 			b.deleted.names.add(tenant.LostName{Hash: d.nameHash, At: d.At, ID: d.ID})
 		} else {

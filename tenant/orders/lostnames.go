@@ -43,6 +43,7 @@ type lostNames struct {
 type lostName struct {
 	tenant.NameLoss
 	deletedAt int64
+	idEndedAt int64           // see Book.IDEndedAt
 	elsewhere tenant.NameLoss // see noteElsewhere
 }
 
@@ -210,6 +211,22 @@ func (b *Book) NameLoss(name string) tenant.NameLoss {
 // NameDeletedAt returns when the last tenant with a name was deleted; 0: none was. It is for what has no ID.
 func (b *Book) NameDeletedAt(name string) int64 {
 	return b.deleted.names.get(tenant.HashName(name)).deletedAt
+}
+
+// IDEndedAt returns when the last tenant of this site with a name and an ID was deleted; 0: none was.
+func (b *Book) IDEndedAt(name []byte) int64 {
+	if b.deleted.table.Len() == 0 {
+		return 0
+	}
+	return b.deleted.names.get(tenant.HashName(name)).idEndedAt
+}
+
+func (n *lostNames) noteEndOfID(hash uint64, at int64) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	l := n.get(hash)
+	l.idEndedAt = max(l.idEndedAt, at)
+	n.byHash.Store(hash, l)
 }
 
 // NoteUndated stores those of tenant.List.UndatedLosses that are not known with any time.
