@@ -51,8 +51,11 @@ func (r *Resolver) MatchGroups(g Groups, client uint64, now int64) (m Matches) {
 	defer r.buffers.Put(b)
 	var open []string
 	for _, group := range g.List {
-		if !areIDs && r.WasOfEarlierTenant(group, g.Issued) {
-			continue
+		if !areIDs {
+			if was, err := r.WasOfEarlierTenant(group, g.Issued, client); was {
+				m.HasFailed = m.HasFailed || err != nil
+				continue
+			}
 		}
 		if cache != nil {
 			if _, outcome := cache.Lookup(append(b[:0], group...), now); outcome == NotCached {

@@ -123,11 +123,20 @@ func (r *Resolver) StoredID(name string) ID {
 }
 
 // WasOfEarlierTenant reports whether a credential with a name is from before the second in which an earlier tenant lost
-// that name. issued is zero if it is not known.
-func (r *Resolver) WasOfEarlierTenant(name string, issued time.Time) bool {
-	if issued.IsZero() {
-		return false
+// that name. issued is zero if it is not known. If that depends on who has the name, it can wait for the directory. With an
+// error, the result is true.
+func (r *Resolver) WasOfEarlierTenant(name string, issued time.Time, client uint64) (bool, error) {
+	if issued.IsZero() || r == nil || r.lossOf == nil || name == "" {
+		return false, nil
 	}
-	lost := r.NameLostAt(name)
-	return lost != 0 && issued.Unix() < lost/1000
+	isBefore := func(lost int64) bool { return lost != 0 && issued.Unix() < lost/1000 }
+	loss := r.lossOf(name)
+	if is := isBefore(loss.At); !is || loss.By == 0 || isBefore(loss.Before) {
+		return is, nil
+	}
+	f, outcome := r.findTenant(name, false, client, time.Now().UnixNano())
+	if outcome == LookupFailed {
+		return true, ErrLookupFailed
+	}
+	return f.ID != loss.By, nil
 }

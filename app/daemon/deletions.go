@@ -89,10 +89,14 @@ func (k *orderKeeper) hadName(name string, at int64) tenant.ID {
 	case k.Stored.Named(name).FormerName() == "":
 		knownAt = k.Stored.Named(name).Created().UnixMilli()
 	}
-	if knownAt == 0 || knownAt >= at {
-		return 0
+	if knownAt != 0 && knownAt < at {
+		return k.whoHas(name).ID
 	}
-	return k.whoHas(name).ID
+	// While the deletion was on its way, the entry can have been refreshed or dropped, or the file changed.
+	if ids := k.lb.usage.Meter.IDsBefore(name, time.UnixMilli(at)); len(ids) == 1 {
+		return ids[0]
+	}
+	return 0
 }
 
 // isPast implements meter.Meter.IsPast.

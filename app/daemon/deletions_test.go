@@ -1,6 +1,9 @@
 package daemon
 
 import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"testing"
@@ -68,7 +71,7 @@ func TestDeletionElsewhereEndsProofs(t *testing.T) {
 	deleteElsewhere(orders.Deletion{Tenant: "unknown", ID: 14, At: now.UnixMilli()})
 	check := func(when string, want map[string]bool) {
 		for name, isEnded := range want {
-			if got := lb.router.Table().Tenants().WasOfEarlierTenant(name, now.Add(-3*time.Hour)); got != isEnded {
+			if got, _ := lb.router.Table().Tenants().WasOfEarlierTenant(name, now.Add(-3*time.Hour), 0); got != isEnded {
 				t.Errorf("%s, the proofs of %s have ended: %v", when, name, got)
 			}
 		}
@@ -91,5 +94,48 @@ func TestNamesakeWithoutID(t *testing.T) {
 	lb.orders.EndDeleted()
 	if last := lb.orders.whoHas("acme"); last == first || last.ID != first.ID {
 		t.Errorf("the first is %v, and the last %v", first, last)
+	}
+}
+
+// TestTenantThatStaysNeedsNoCacheEntry: its earlier proofs count, although another site has deleted a tenant with its name.
+func TestTenantThatStaysNeedsNoCacheEntry(t *testing.T) {
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprintf(w, `{"id": %d}`, len(r.URL.Path))
+	}))
+	defer s.Close()
+	dir, now := t.TempDir(), time.Now()
+	lb, err := newOffline(hostsConfig(t, dir, "directory: {timeout: 10s, http: {url: '"+s.URL+"/{tenant}'}}"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { lb.tenants.current().close(); lb.orders.folder.Close() })
+	lb.orders.restore(dir)
+	cache, tenants, m := lb.tenants.current().cache, lb.router.Table().Tenants(), lb.usage.Meter
+	go cache.Run(t.Context())
+	cache.Refresh(t.Context(), "cached")
+	cache.Refresh(t.Context(), "busy")
+	cache.Refresh(t.Context(), "new")
+	m.Count([]byte(meter.Label("busy", tenants.WhoHas("busy"))), 0, &meter.Sample{Ended: true, Counts: meter.Counts{meter.Status2xx: 1}})
+	m.BeginMinute(now.Add(2 * time.Minute))
+	cache.Drop("busy", 0)
+	for i, name := range []string{"cached", "busy", "new"} {
+		at := now.Add(2 * time.Minute)
+		if name == "new" {
+			at = now.Add(-time.Minute)
+		}
+		lb.orders.book.Delete(orders.Deletion{Tenant: name, ID: tenant.ID(100 + i), At: at.UnixMilli()})
+	}
+	lb.orders.book.Disown()
+	lb.orders.EndDeleted()
+	cache.ForgetAll()
+	for name, isEnded := range map[string]bool{"cached": false, "busy": false, "new": true} {
+		if got, err := tenants.WasOfEarlierTenant(name, now.Add(-time.Hour), 0); got != isEnded || err != nil {
+			t.Errorf("the proofs of %s have ended: %v, %v", name, got, err)
+		}
+	}
+	s.Close()
+	cache.ForgetAll()
+	if got, err := tenants.WasOfEarlierTenant("cached", now.Add(-time.Hour), 0); !got || err != tenant.ErrLookupFailed {
+		t.Errorf("without the directory: %v, %v", got, err)
 	}
 }

@@ -315,9 +315,13 @@ func (id *identify) checkCert(x *Exchange) *Reply {
 	for _, attribute := range id.certs {
 		if name, ok := tenant.CleanName(subject.Value(x.CertSubject, attribute)); ok {
 			// Of a request from another site, only that one has the certificate.
-			if !x.FromSite && len(x.Certificates) > 0 && x.Tenants.WasOfEarlierTenant(name, x.Certificates[0].NotBefore) {
-				x.Note("refused: the certificate is of an earlier tenant " + name)
-				return challenge(invalidCredential, "The client certificate was issued for an earlier tenant with this name.", certChallenge)
+			if !x.FromSite && len(x.Certificates) > 0 {
+				if was, err := x.Tenants.WasOfEarlierTenant(name, x.Certificates[0].NotBefore, id.gate.Client(x.Client)); err != nil {
+					return undecided(err)
+				} else if was {
+					x.Note("refused: the certificate is of an earlier tenant " + name)
+					return challenge(invalidCredential, "The client certificate was issued for an earlier tenant with this name.", certChallenge)
+				}
 			}
 			x.verified(name, "client_cert")
 			return nil

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"jetway/tenant"
+	"jetway/tenant/proof"
 )
 
 func TestCertificateOfEarlierTenant(t *testing.T) {
@@ -17,7 +18,7 @@ func TestCertificateOfEarlierTenant(t *testing.T) {
 	f := func(name string, begins time.Time, proves bool) {
 		t.Helper()
 		x := &Exchange{Tenants: r, CertSubject: "CN=" + name, Certificates: []*x509.Certificate{{NotBefore: begins}}}
-		if refusal := (&identify{certs: []string{"CN"}}).checkCert(x); (refusal == nil) != proves || (x.tenant == name) != proves {
+		if refusal := (&identify{gate: proof.NewGate(1, 1), certs: []string{"CN"}}).checkCert(x); (refusal == nil) != proves || (x.tenant == name) != proves {
 			t.Errorf("it proves %q; refusal: %v", x.tenant, refusal)
 		}
 	}

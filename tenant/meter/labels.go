@@ -2,8 +2,10 @@ package meter
 
 import (
 	"bytes"
+	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"jetway/tenant"
 )
@@ -90,6 +92,20 @@ func (m *Meter) WhoHad(name string) (list []tenant.Who) {
 		}
 	})
 	return list
+}
+
+// IDsBefore returns the IDs of those in WhoHad that had requests before the minute of a time.
+func (m *Meter) IDsBefore(name string, at time.Time) (ids []tenant.ID) {
+	m.eachWithName(name, func(e *entry) {
+		for i := 0; e != nil && e.Who.ID > 0 && i < len(e.rows); i++ {
+			for s := range spansIn(e.rows[i].past) {
+				if s.first < at.Unix()/60 && !slices.Contains(ids, e.Who.ID) {
+					ids = append(ids, e.Who.ID)
+				}
+			}
+		}
+	})
+	return ids
 }
 
 // Unbind makes Admit call OnTenant again for the accounts of a label.

@@ -19,7 +19,7 @@ type Book struct {
 	OnChange func(old, next Orders)
 	// PeersAhead returns by how much the clock of a peer is ahead of ours at most. May be nil.
 	PeersAhead func() time.Duration
-	// HadName returns the tenant that is known to have had a name here before a time, and has it still; 0: none is. May be nil.
+	// HadName returns the tenant that is known to have had a name here before a time; 0: none is. May be nil.
 	HadName func(name string, at int64) tenant.ID
 	// FilesAt is when the configuration or the tenants file was last written, in Unix milliseconds.
 	FilesAt atomic.Int64

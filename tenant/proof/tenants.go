@@ -97,9 +97,16 @@ func (r *TokenRule) tenantOf(claim string, q *Request, missing Invalid) (name st
 	return name, err
 }
 
-// isOfEarlierTenant reports whether a claim of the token is a name that has changed hands since. An issuer's ID never is.
-func (t *Token) isOfEarlierTenant(claim string, q *Request) bool {
-	return !t.rule.IsIssuerID && q.Tenants.WasOfEarlierTenant(claim, t.issued)
+// refuseEarlierTenant returns an error if a claim of the token is a name that has changed hands since. An issuer's ID never is.
+func (t *Token) refuseEarlierTenant(claim string, q *Request) error {
+	if t.rule.IsIssuerID {
+		return nil
+	}
+	was, err := q.Tenants.WasOfEarlierTenant(claim, t.issued, q.Client)
+	if was && err == nil {
+		return errEarlierTenant
+	}
+	return err
 }
 
 // NeedsChoice reports whether Choose must find the tenant of a request: the token has several, or its only group can have
@@ -116,8 +123,8 @@ func (t *Token) Choose(named []byte, q *Request) (string, error) {
 		for _, name := range t.claims {
 			if name != string(named) {
 				continue
-			} else if t.isOfEarlierTenant(name, q) {
-				return "", errEarlierTenant
+			} else if err := t.refuseEarlierTenant(name, q); err != nil {
+				return "", err
 			}
 			return name, nil
 		}

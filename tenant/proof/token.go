@@ -112,8 +112,8 @@ func (t *Tokens) Check(text []byte, q *Request) (name string, _ *Token, err erro
 	}
 	token.set.touch(q.Now)
 	if len(token.claims) == 1 && !token.NeedsChoice(q.Tenants) {
-		if token.isOfEarlierTenant(token.claims[0], q) {
-			return "", nil, errEarlierTenant
+		if err := token.refuseEarlierTenant(token.claims[0], q); err != nil {
+			return "", nil, err
 		}
 		name, err = token.rule.tenantOf(token.claims[0], q, errNoTenant)
 	}
