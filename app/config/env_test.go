@@ -40,7 +40,8 @@ func TestMisplacedDSNIsNotQuoted(t *testing.T) {
 }
 
 func TestWrongValueWithPasswordIsNotQuoted(t *testing.T) {
-	for _, text := range []string{`tenants: {directory: {sql: {driver: "postgres://ann:hunter2@db/app"}}}`, `services: {a: {hosts: [a.test], members: ["http://ann:hunter2@10.0.0.1:80"]}}`} {
+	for _, text := range []string{`tenants: {directory: {sql: {driver: "postgres://ann:hunter2@db/app"}}}`, `services: {a: {hosts: [a.test], members: ["http://ann:hunter2@10.0.0.1:80"]}}`,
+		`tenants: {directory: {sql: "url=postgres://ann:hunter2@db/app"}}`} {
 		if _, err := Parse("f.conf", []byte(text), nil); err == nil || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("%s: %v", text, err)
 		}
