@@ -207,7 +207,7 @@ func kindName(n *yaml.Node) string {
 
 // quoteValue is quote for a value, which can be a URL or DSN with a password.
 func quoteValue(s string) string {
-	if regexp.MustCompile(`(^|=)[\w.@%+-]*:.+@|(?i:password) *=`).MatchString(s) {
+	if regexp.MustCompile(`(^|=)[\w.@%+-]*:.+@|(?i:password) *=`).MatchString(s[:min(len(s), 4096)]) { // quote shows far less
 		return "a text with a password"
 	}
 	return quote(s)
