@@ -27,8 +27,11 @@ func (s *Scaler) queueDriverCallLocked(c *cluster, f func(ctx context.Context)) 
 	})
 }
 
-// startDriverCallsLocked starts the queued calls, each in a goroutine.
+// startDriverCallsLocked starts the queued calls, each in a goroutine. It first publishes the state, once for all their orders.
 func (s *Scaler) startDriverCallsLocked() {
+	if s.isStateChanged {
+		s.publishStateLocked()
+	}
 	list := s.queuedCalls
 	if s.queuedCalls = nil; s.callContext == nil {
 		return

@@ -136,7 +136,7 @@ func (c *cluster) nextSequence(now time.Time) uint64 {
 func (s *Scaler) sendStartLocked(c *cluster, st *PendingStart, isRepeat bool) {
 	st.callInProgress = true
 	st.tries++
-	s.publishStateLocked()
+	s.isStateChanged = true
 	order, d := st.Order, c.driver
 	order.MembersMax, order.IsRepeat = c.settings.Max+len(c.saved.Stops), isRepeat
 	s.queueDriverCallLocked(c, func(ctx context.Context) {
@@ -303,11 +303,11 @@ func (s *Scaler) handleInstanceList(c *cluster, d driver.Driver, confirmed map[s
 			s.giveUpStartLocked(c, now, st, fmt.Sprintf("only %d of %d are still running", running[st.Order.ID], st.Order.Count))
 		}
 	}
-	s.startDriverCallsLocked()
 	if !first {
+		s.startDriverCallsLocked()
 		return
 	}
-	s.publishStateLocked()
+	s.isStateChanged = true // the first lists of all clusters come together
 	select {
 	case s.actNow <- struct{}{}:
 	default:

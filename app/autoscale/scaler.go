@@ -70,6 +70,7 @@ type Scaler struct {
 	fleetProblem    string                   // last result of Fleet.Problem
 	lastSaveError   string                   // the last logged error of storing the state
 	sizesChanged    bool                     // since the state was last published
+	isStateChanged  bool                     // startDriverCallsLocked must publish it
 	peerSizes       map[string]peerSizes     // by node
 	decisions       []Decision
 	decisionCounts  map[DecisionCountKey]uint64

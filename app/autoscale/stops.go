@@ -147,7 +147,7 @@ func (s *Scaler) orderStopLocked(c *cluster, now time.Time, st *PendingStop, why
 func (s *Scaler) sendStopLocked(c *cluster, st *PendingStop) {
 	st.callInProgress = true
 	st.Tries++
-	s.publishStateLocked()
+	s.isStateChanged = true
 	order, d := *st.Order, c.driver
 	s.queueDriverCallLocked(c, func(ctx context.Context) {
 		err := driver.ErrUnconfirmed

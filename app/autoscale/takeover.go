@@ -93,7 +93,10 @@ func (c *cluster) adoptOrders(from *SavedCluster) {
 // endLostDrainsLocked uses members again that were drained for a stop whose record is lost. Nothing else would ever stop them.
 func (s *Scaler) endLostDrainsLocked(c *cluster) {
 	for _, m := range c.members {
-		isLost := m.IsDrained
+		if !m.IsDrained {
+			continue
+		}
+		isLost := true
 		for key, other := range s.clusters {
 			isLost = isLost && (key.Domain != c.key.Domain || other.findStop(m.ID) == nil)
 		}
@@ -124,9 +127,9 @@ func (s *Scaler) setLeaderLocked(leader bool) {
 	}
 }
 
-// publishStateLocked stores the state and sends it to the other load
-// balancers. Call it before sending an order.
+// publishStateLocked stores the state and sends it to the other load balancers.
 func (s *Scaler) publishStateLocked() {
+	s.isStateChanged = false
 	h := SavedState{Version: savedStateVersion, FollowsOrders: true, Serial: s.report.StateSerial + 1, Clusters: map[string]*SavedCluster{}}
 	for name, c := range s.removedClusters {
 		h.Clusters[name] = c
