@@ -6,7 +6,7 @@ go 1.26.0
 
 require (
 	github.com/google/rpmpack v0.7.1
-	github.com/klauspost/compress v1.18.0
+	github.com/klauspost/compress v1.20.3
 	golang.org/x/crypto/x509roots/fallback v0.0.0-20261030153154-30a33513ff6d
 )
 

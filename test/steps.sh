@@ -147,7 +147,7 @@ formatted() {
 
 static_check() {
   local tool
-  tool=$(GOGC=400 go -C test/tools tool -n staticcheck) && "$tool" ./...
+  tool=$(GOGC=400 go -C test/tools tool -n staticcheck) && GOGC=400 GOMEMLIMIT=4GiB "$tool" ./...
 }
 
 # fuzz_all TIME runs every fuzz target of the module for that long, one on each

@@ -37,12 +37,12 @@ func LastRelease(t testing.TB) (name, binary string) {
 	}
 	name = LastCommit(t)
 	dir := t.TempDir()
-	// With these flags, the go command finds most packages in the cache, because the test of
-	// the release files builds them, too.
-	build := exec.Command("sh", "-c", `git -C "$(git rev-parse --show-toplevel)" archive "$1" | tar -x -C "$2" && cd "$2" && go run -trimpath -exec cp . "$2/last"`, "sh", name, dir)
+	// With these flags, the go command finds the libraries in the cache, because the test of
+	// the release files builds them, too. It compiles the rest faster without inlining.
+	build := exec.Command("sh", "-c", `git -C "$(git rev-parse --show-toplevel)" archive "$1" | tar -x -C "$2" && cd "$2" && go run -trimpath -gcflags="jetway/...=-l -dwarf=false" -exec cp . "$2/last"`, "sh", name, dir)
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("cannot build %s: %v\n%s", name, err, out)
+	if _, err := compile(name, build); err != nil {
+		t.Fatal(err)
 	}
 	return name, filepath.Join(dir, "last")
 }

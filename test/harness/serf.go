@@ -1,10 +1,8 @@
 package harness
 
 import (
-	"fmt"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"sync"
 	"testing"
 )
@@ -13,25 +11,15 @@ import (
 // of a second, so each test process does it only once.
 var serf = sync.OnceValues(func() (string, error) { return buildTool("serf") })
 
-// building serialises buildTool: two builds of the same command at once would write to a
-// program that a test already runs.
-var building sync.Mutex
-
 // buildTool builds a command of the module test/tools and returns its path.
 func buildTool(name string) (string, error) {
-	building.Lock()
-	defer building.Unlock()
 	root, err := moduleRoot()
 	if err != nil {
 		return "", err
 	}
 	cmd := exec.Command("go", "tool", "-n", name)
 	cmd.Dir = filepath.Join(root, "test", "tools")
-	out, err := cmd.Output()
-	if err != nil {
-		return "", fmt.Errorf("cannot build %s of test/tools: %w", name, err)
-	}
-	return strings.TrimSpace(string(out)), nil
+	return compile(name, cmd)
 }
 
 // GoTool returns the path of another command of the module test/tools.
