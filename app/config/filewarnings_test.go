@@ -31,6 +31,7 @@ func TestFilesThatCannotWork(t *testing.T) {
 	f("", "", "sql: {driver: sqlite, dsn_file: f}", "/missing/t.db\n", `"/missing/t.db": no such file`)
 	f("", "", "http: {"+url+", token_file: f}", "abc\x1b[0m\n", `the token in "f" has a control character`)
 	f("", "basic_auth: f,", "", "bob"+hash+"j\xf6rg"+hash, "not UTF-8 in line 2")
+	f("dns_records: [{name: _web._tcp.a.test, domain: d, http: 80}],", "", "", "", "is a name for SRV records")
 	f("aws: [{region: eu-central-1}],", "", "", "[default]\naws_access_key_id = k\n", "lb.conf:2:20: a file of AWS is wrong")
 }
 

@@ -94,6 +94,9 @@ func (d *decoder) checkSources(c *Config) {
 		if r.TLS && (m.HTTP != 0 || m.HTTPS != 0) {
 			d.problem(d.at(&r.TLS), "tls is only for SRV records, but http or https gives the port", "https with the port, without tls")
 		}
+		if labels := strings.Split(strings.ToLower(r.Name), "."); (m.HTTP != 0 || m.HTTPS != 0) && len(labels) > 1 && strings.HasPrefix(labels[0], "_") && labels[1] == "_tcp" {
+			d.warn(d.at(&r.Name), quote(r.Name)+" is a name for SRV records, but with http or https Jetway looks up addresses", "no port, or the name of the hosts")
+		}
 	}
 	for _, a := range c.Sources.AWS {
 		a.Name = cmp.Or(a.Name, a.Defaults.Domain, a.Account.Region, "default")
