@@ -39,6 +39,32 @@ func TestPasswords(t *testing.T) {
 	s.want("GET /"+password("ann", "secret"), "status 200")
 }
 
+// TestPasswordsEndWithoutAReload: also one that is remembered. New users wait for the reload.
+func TestPasswordsEndWithoutAReload(t *testing.T) {
+	t.Parallel()
+	hash := ":" + secretHash() + "\n"
+	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}, rules: [{path: /, basic_auth: {file: users, users: ["own:` + secretHash() + `"]}}]}`})
+	f := func(file string, allowed ...string) {
+		t.Helper()
+		if err := os.WriteFile(filepath.Join(filepath.Dir(s.config.File), "users"), []byte(file), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		s.filters.FollowUsers()
+		for _, user := range []string{"ann", "bob", "eve", "own"} {
+			if got := s.ask("GET /" + password(user, "secret")).StatusCode; (got == 200) != slices.Contains(allowed, user) {
+				t.Errorf("%q: %s gets %d", file, user, got)
+			}
+		}
+	}
+	f("ann"+hash+"bob"+hash, "ann", "bob", "own")
+	f("ann"+hash+"eve"+hash+"own"+hash, "ann", "own")
+	f("another kind of file", "ann", "own")
+	f("ann:{SHA}EfatjsUqKYSrqv18O1FlA3hcIHI=\n", "own")
+	s.want("GET /"+password("ann", "x"), "status 200")
+	f("", "own")
+	f("ann"+hash+"bob"+hash, "ann", "bob", "own")
+}
+
 // TestExplainCountsNoPasswords: and it predicts the refusals that come after routing.
 func TestExplainCountsNoPasswords(t *testing.T) {
 	t.Parallel()

@@ -56,6 +56,7 @@ type site struct {
 	*proxy.Server
 	t       *testing.T
 	config  *config.Config
+	filters *filter.Set
 	router  *balancer.Router
 	orders  *orders.Book
 	address string
@@ -158,6 +159,7 @@ func start(t *testing.T, p plan) *site {
 	}
 	chains.Fill(&routing)
 	filters.Commit(chains)
+	s.filters = filters
 	if p.app == nil {
 		p.app = mirror
 	}

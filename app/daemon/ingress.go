@@ -12,7 +12,9 @@ func (lb *loadBalancer) newIngress(cfg *config.Config) {
 	if cfg.Ingress == nil {
 		return
 	}
-	lb.ingress = ingress.New(*cfg.Ingress, cfg.IngressBase, ingress.Options{Router: lb.router, Server: lb.server, Filters: lb.filters.Beside(),
+	filters := lb.filters.Beside()
+	lb.reloader.followUsers = append(lb.reloader.followUsers, filters.FollowUsers) // routes get the login of the defaults
+	lb.ingress = ingress.New(*cfg.Ingress, cfg.IngressBase, ingress.Options{Router: lb.router, Server: lb.server, Filters: filters,
 		AddKeys: lb.addCookieKeys, Leads: scalingCoordinator{lb}.Leader, OwnsDisk: lb.ownsState.Load, StateDir: cfg.StateDir, Log: lb.log})
 }
 

@@ -105,6 +105,7 @@ func newLoadBalancer(cfg *config.Config, self identity, files *files.Watcher, lo
 	}
 	chains.Fill(&routing)
 	lb.filters.Commit(chains)
+	lb.reloader.followUsers = append(lb.reloader.followUsers, lb.filters.FollowUsers)
 	if lb.sessions, err = newSessions(cfg, node, log); err != nil {
 		return nil, err
 	}

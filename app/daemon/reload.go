@@ -41,6 +41,7 @@ type reloader struct {
 	components    []component // those that prepare a change
 	tenants       *tenantComponent
 	renewKeys     func() error  // sets the cookie keys of all clusters again
+	followUsers   []func()      // see filter.Set.FollowUsers
 	applied       func() int64  // see order.Env.Applied
 	isAnybodyAway func() bool   // likewise
 	isUpgrading   func() bool   // see checkNoUpgrade
@@ -124,7 +125,7 @@ func (r *reloader) filesChanged() bool {
 	return r.files.PollForChange(append(r.current.Load().AllFiles(), r.refusedFiles...))
 }
 
-// reload loads the configuration again. On an error, nothing changes.
+// reload loads the configuration again. On an error, only the passwords that have left their files end.
 func (r *reloader) reload(cause string) error { return r.reloadFor(admin.Requester{}, cause) }
 
 // reloadFor is reload for an operator, whom the event names.
@@ -147,6 +148,9 @@ func (r *reloader) checkNoUpgrade() error {
 
 func (r *reloader) reloadLocked(by admin.Requester, cause string) error {
 	err := r.applyLocked(cause)
+	for _, follow := range r.followUsers { // also after a success, which keeps the filters of a file that is as at first again
+		follow()
+	}
 	result := &admin.Reload{Time: time.Now(), OK: err == nil}
 	var large largeChange
 	if errors.As(err, &large) {

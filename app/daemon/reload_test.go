@@ -151,6 +151,17 @@ func TestReloadIsAllOrNothing(t *testing.T) {
 	f("cannot change loadbalancer.name, membership.gossip", "", "lb1", "lb2", `gossip: {bind: "127.0.0.1:7946", join: ["127.0.0.1:7956"]}`, "# nothing")
 }
 
+func TestEachReloadFollowsUsers(t *testing.T) {
+	r, calls := newReloadFixture(t), 0
+	r.followUsers = []func(){func() { calls++ }}
+	for i, text := range []string{reloadConf + "unknown: 1\n", strings.ReplaceAll(reloadConf, "lb1", "lb2"), reloadConf} {
+		r.write("lb.conf", text)
+		if err := r.reload(causeFileChanged); calls != i+1 {
+			t.Fatalf("reload %d: %d calls, %v", i, calls, err)
+		}
+	}
+}
+
 // TestReloadAbortsAll: if a component refuses a change, the components before
 // it undo their preparation, the last one first. None applies the change.
 func TestReloadAbortsAll(t *testing.T) {

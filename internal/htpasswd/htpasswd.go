@@ -90,6 +90,21 @@ func Usable(content string) (usable string, ignored []error, err error) {
 	return b.String(), ignored, nil
 }
 
+// Remaining returns the lines of a usable file whose users an earlier one has too.
+func Remaining(usable, earlier string) string {
+	known := map[string]bool{}
+	for l := range parse(earlier) {
+		known[l.name] = true
+	}
+	var b strings.Builder
+	for l := range parse(usable) {
+		if known[l.name] {
+			b.WriteString(l.text + "\n")
+		}
+	}
+	return b.String()
+}
+
 // OtherEncodings returns a note, like the error of Add, for each name that is not UTF-8. Such a user counts, because
 // some clients send the same bytes, but browsers do not.
 func OtherEncodings(usable string) (notes []error) {

@@ -2,10 +2,10 @@ package filter
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/base64"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"jetway/internal/htpasswd"
@@ -32,41 +32,82 @@ const (
 
 type basicAuth struct {
 	*BasicAuth
-	users          htpasswd.Users
+	passwords      atomic.Pointer[passwords]
+	first          string // the usable lines of File, as New has read them
 	gate           *proof.Gate
-	known          *proof.Memo[string] // the user
 	missing, wrong *Reply
+}
+
+// passwords are those that count at one time.
+type passwords struct {
+	users  htpasswd.Users
+	ofFile string              // the lines that are from the file
+	known  *proof.Memo[string] // the user
 }
 
 // New implements Settings.
 func (s *BasicAuth) New(env *Env) (f Filter, err error) {
 	ask := "Basic realm=" + quoted(s.Realm) + `, charset="UTF-8"`
-	b := &basicAuth{BasicAuth: s, gate: env.set.passwordGate, known: proof.NewMemo[string](passwordsKept),
+	b := &basicAuth{BasicAuth: s, gate: env.set.passwordGate,
 		missing: challenge(credentialRequired, "This needs a user and a password.", ask), wrong: challenge(invalidCredential, "The user or the password is wrong.", ask)}
 	if s.File == "" && len(s.Users) == 0 {
 		return f, problem.New("it has no users", "file or users")
-	}
-	if err := b.users.Add(strings.Join(s.Users, "\n")); err != nil {
-		return f, fmt.Errorf("users %w", err)
 	}
 	if s.File != "" {
 		data, err := env.ReadFile(s.File)
 		if err != nil {
 			return f, err
 		}
-		usable, _, err := htpasswd.Usable(string(data)) // package config warns of the rest
-		if err := cmp.Or(err, b.users.Add(usable)); err != nil {
+		if b.first, _, err = htpasswd.Usable(string(data)); err != nil { // package config warns of the rest
 			return f, fmt.Errorf("%q %w", s.File, err)
 		}
 	}
-	if b.users.Len() == 0 { // no error, or the last user could not be removed
+	if err := b.use(b.first); err != nil {
+		return f, err
+	}
+	count := b.passwords.Load().users.Len()
+	if count == 0 { // no error, or the last user could not be removed
 		env.Log.Warn().Str("file", s.File).Msg("the file of basic_auth has no users, so nobody can log in")
 	}
-	f = Filter{About: fmt.Sprintf("asks for the password of one of %d users", b.users.Len()), Routed: b.check, isLogin: true}
+	f = Filter{About: fmt.Sprintf("asks for the password of one of %d users", count), Routed: b.check, isLogin: true}
+	if s.File != "" {
+		f.followUsers = b.followUsers
+	}
 	if s.UserHeader != "" {
 		f.identity = []string{s.UserHeader}
 	}
 	return f, checkIdentityHeaders(f.identity)
+}
+
+// use lets the users of the settings log in, and those of these lines of the file.
+func (b *basicAuth) use(ofFile string) error {
+	p := &passwords{ofFile: ofFile, known: proof.NewMemo[string](passwordsKept)}
+	if err := p.users.Add(strings.Join(b.Users, "\n")); err != nil {
+		return fmt.Errorf("users %w", err)
+	}
+	if err := p.users.Add(ofFile); err != nil {
+		return fmt.Errorf("%q %w", b.File, err)
+	}
+	b.passwords.Store(p)
+	return nil
+}
+
+// followUsers changes nothing if the file is missing or of another kind. The reload reports that.
+func (b *basicAuth) followUsers(readFile func(path string) ([]byte, error)) {
+	data, err := readFile(b.File)
+	if err != nil {
+		return
+	}
+	lines, _, err := htpasswd.Usable(string(data))
+	if err != nil {
+		return
+	}
+	if lines != b.first {
+		lines = htpasswd.Remaining(lines, b.first)
+	}
+	if lines != b.passwords.Load().ofFile {
+		b.use(lines) // New has accepted these names
+	}
 }
 
 func (b *basicAuth) check(x *Exchange) *Reply {
@@ -81,12 +122,13 @@ func (b *basicAuth) check(x *Exchange) *Reply {
 		return b.wrong
 	}
 	// The memo is only for the same address. Otherwise others could guess a password there, without a limit.
-	client, digest := b.gate.Client(x.Client), b.known.Digest(encoded)
+	p := b.passwords.Load()
+	client, digest := b.gate.Client(x.Client), p.known.Digest(encoded)
 	digest[0] ^= client
-	user := b.known.Get(digest, x.Now.UnixNano())
+	user := p.known.Get(digest, x.Now.UnixNano())
 	if user == nil {
 		var err error
-		if user, err = b.checkNew(x, encoded, digest, client); err != nil {
+		if user, err = b.checkNew(x, p, encoded, digest, client); err != nil {
 			return undecided(err)
 		} else if user == nil {
 			x.Note("the user or the password is wrong")
@@ -103,7 +145,7 @@ func (b *basicAuth) check(x *Exchange) *Reply {
 }
 
 // checkNew returns the user; nil: the password is wrong.
-func (b *basicAuth) checkNew(x *Exchange, encoded []byte, digest proof.Digest, client uint64) (*string, error) {
+func (b *basicAuth) checkNew(x *Exchange, p *passwords, encoded []byte, digest proof.Digest, client uint64) (*string, error) {
 	plain, err := base64.StdEncoding.AppendDecode(nil, encoded)
 	name, password, ok := bytes.Cut(plain, []byte(":"))
 	if err != nil || !ok {
@@ -114,12 +156,12 @@ func (b *basicAuth) checkNew(x *Exchange, encoded []byte, digest proof.Digest, c
 		check = b.gate.Predict
 	}
 	ok, err = check(client, func() bool {
-		if b.known.Get(digest, now.UnixNano()) != nil { // browsers send several requests at once
+		if p.known.Get(digest, now.UnixNano()) != nil { // browsers send several requests at once
 			return true
 		}
-		ok := b.users.Check(user, password)
+		ok := p.users.Check(user, password)
 		if ok && !x.DryRun {
-			b.known.Put(digest, user, len(user), now.Add(passwordsKeptFor).UnixNano())
+			p.known.Put(digest, user, len(user), now.Add(passwordsKeptFor).UnixNano())
 		}
 		return ok
 	})

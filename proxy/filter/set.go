@@ -68,6 +68,17 @@ func (s *Set) Commit(next *Chains) {
 	}
 }
 
+// FollowUsers ends the passwords that are no longer in the files of the filters in use, so that a reload that is refused
+// keeps nobody in. It adds no user. Only one call can run at a time.
+func (s *Set) FollowUsers() {
+	c := s.Current()
+	for f := range c.all() {
+		if f.followUsers != nil {
+			f.followUsers(c.readFile)
+		}
+	}
+}
+
 // Run does the background work of the filters in use, until ctx ends.
 func (s *Set) Run(ctx context.Context) error {
 	var work sync.WaitGroup
