@@ -24,7 +24,7 @@ func (x *exchange) followAdded() fault {
 	r := &x.request
 	r.joinFirstSlashes()
 	for d := &r.decision; d.Host != nil; d.Host = r.table.NextHost(&r.routing, d.Host) {
-		rule, isClear := r.useOwnFilters().PeekAddedRule(d, &r.head)
+		rule, isClear := r.useOwnFilters().PeekAddedRule(r.table, &r.routing, d, &r.head)
 		if !isClear {
 			return badPath
 		} else if rule == nil {

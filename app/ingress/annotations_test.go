@@ -443,3 +443,36 @@ func TestSecondValueOfRoute(t *testing.T) {
 		t.Errorf("a canary has the guards of its Ingress, but the status is %d", e.Status)
 	}
 }
+
+// TestSecondValueBeforeWiderHost: with the other value alone, a wider pattern or the default backend would get the request.
+func TestSecondValueBeforeWiderHost(t *testing.T) {
+	open := `{"matches": [{"path": {"value": "/api"}, "queryParams": [{"name": "do", "value": "login"}]},
+		{"path": {"value": "/head"}, "headers": [{"name": "X-Do", "value": "login"}]}, {"path": {"type": "Exact", "value": "/a"}}], ` + to("b") + `}`
+	for _, wider := range []string{"open", "pattern", "default backend"} {
+		w := newWorld(t)
+		putGateway(t, w.objects)
+		putRoute(t, w.objects, "r", `"x.test"`, open)
+		putRoute(t, w.objects, "between", `"*.test"`, `{"matches": [{"path": {"value": "/other"}}], `+to("a")+`}`)
+		w.ingress("jetway:page", "Exact /page a", "rewrite-target", "/index.php?p=page")
+		doubted, script, status := "400", "b", 400
+		switch wider {
+		case "open":
+			putRoute(t, w.objects, "all", "", `{`+to("a")+`}`)
+			doubted, status = "b", 0
+			w.want("/page?p=admin", "a")
+		case "pattern":
+			putRoute(t, w.objects, "all", "", `{"matches": [{"path": {"value": "/api"}}, {"path": {"value": "/head"}}, {"path": {"type": "RegularExpression", "value": ".*php"}}],
+				"filters": [{"type": "ExternalAuth"}], `+to("b")+`}`)
+			script = "400"
+			w.want("/api?do=delete", "500", "/page?p=admin", "400")
+		default:
+			put(t, &w.Ingresses, `{"metadata": {"namespace": "ns", "name": "rest", "annotations": {%q: %q}},
+				"spec": {"ingressClassName": "jetway", "defaultBackend": {"service": {"name": "b", "port": {"number": 80}}}}}`, nginxPrefix+"allowlist-source-range", office)
+			w.want("/api?do=delete", "404", "/api?do=delete 198.51.100.1", "b", "/page?p=admin", "400")
+		}
+		w.want("/api?do=login", "b", "/api?do=login&do=login", "b", "/api?do=login&do=delete", doubted, "/a;id=1", "b", "/a;b.php", script, "/page?q=admin", "a")
+		if e := w.explain("/head", [2]string{"X-Do", "login"}, [2]string{"X-Do", "delete"}); e.Status != status {
+			t.Errorf("%s: two headers get the status %d", wider, e.Status)
+		}
+	}
+}

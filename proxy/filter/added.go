@@ -1,6 +1,7 @@
 package filter
 
 import (
+	"iter"
 	"math/rand/v2"
 	"slices"
 
@@ -86,17 +87,53 @@ func WithRules(filters balancer.Filters, rules []*AddedRule) balancer.Filters {
 }
 
 // PeekAddedRule returns the rule that the host of a route has for a request, before Begin; nil: none. ok is as for Rule.
-func (r *Runner) PeekAddedRule(route *balancer.RoutingDecision, request *http1.Request) (_ *balancer.AddedRule, ok bool) {
+func (r *Runner) PeekAddedRule(table *balancer.Table, routed *balancer.Request, route *balancer.RoutingDecision, request *http1.Request) (_ *balancer.AddedRule, ok bool) {
 	c, _ := route.Host.Filters.(*Chain)
 	if c == nil || c.rules == nil {
 		return nil, true
 	}
-	r.Request, r.Route = request, route
+	r.Request, r.Route, r.Table, r.peeksFor = request, route, table, routed
 	found, ambiguous := c.rules.findForRequest(&r.Exchange, request.Path)
-	if r.Request, r.Route = nil, nil; found == nil {
+	if r.Request, r.Route, r.Table, r.peeksFor = nil, nil, nil, nil; found == nil {
 		return nil, !ambiguous
 	}
 	return found.Route.Added, !ambiguous
+}
+
+// widerRules returns those of the hosts that get the requests for which the own one has no rule.
+func (x *Exchange) widerRules(routed *balancer.Request) iter.Seq[*ruleIndex] {
+	return func(yield func(*ruleIndex) bool) {
+		for h := x.Table.NextHost(routed, x.Route.Host); h != nil; h = x.Table.NextHost(routed, h) {
+			if c, _ := h.Filters.(*Chain); c != nil && c.rules != nil && !yield(c.rules) {
+				return
+			}
+		}
+	}
+}
+
+// findWider is find for a request as a member could read it, which no rule of its own host matches.
+func (x *Exchange) findWider(path []byte) *rule {
+	if x.peeksFor == nil {
+		return nil
+	}
+	x.asMember = true
+	defer func() { x.asMember = false }()
+	for index := range x.widerRules(x.peeksFor) {
+		if r := index.find(x, path); r != nil {
+			return r
+		}
+	}
+	return nil
+}
+
+// hasWiderGuard reports whether one of widerRules keeps clients out.
+func (x *Exchange) hasWiderGuard(routed *balancer.Request) bool {
+	for index := range x.widerRules(routed) {
+		if index.protects {
+			return true
+		}
+	}
+	return false
 }
 
 // enter counts the request among those of its client until End, if its rule limits them.

@@ -96,6 +96,8 @@ type Exchange struct {
 	bodies       []Body // the first one gets the bytes of the member
 	resized      bool   // one of them can change the length
 	notes        []string
+
+	peeksFor *balancer.Request // while PeekAddedRule runs
 }
 
 // Proxy is the request as package proxy has it. Filters ask it what Jetway does, and keep no lists of this.

@@ -55,7 +55,7 @@ func (index *ruleIndex) findSpelling(x *Exchange, s spelling) *rule {
 func (index *ruleIndex) findInAllSpellings(x *Exchange, sent []byte) (r *rule, ambiguous bool) {
 	path := x.normalize(sent)
 	r = index.find(x, path)
-	if ambiguous = index.passesGuardByValue(x, r, path); ambiguous || !index.protects {
+	if ambiguous = index.passesGuardByValue(x, r, path); ambiguous || !index.protects && (r == nil || x.peeksFor == nil) {
 		return r, ambiguous
 	}
 	if r != nil && r.onlyResponds() { // if it does not after all, hiddenRules counts
@@ -66,6 +66,9 @@ func (index *ruleIndex) findInAllSpellings(x *Exchange, sent []byte) (r *rule, a
 			continue
 		}
 		other := index.findSpelling(x, s)
+		if other == nil && r != nil {
+			other = x.findWider(s.path)
+		}
 		switch {
 		case index.passesGuardByValue(x, r, s.path), other != r && index.passesGuardByValue(x, other, s.path):
 			return r, true

@@ -95,12 +95,16 @@ func (index *ruleIndex) passesGuardByValue(x *Exchange, r *rule, path []byte) bo
 		return false
 	case r.number > 0 && x.replacesGuard(r): // among added rules, that is a canary, and its Ingress does the same
 		return true
-	case !index.protects:
+	case !index.protects && x.peeksFor == nil:
 		return false
 	}
 	x.doubted, x.asMember = r, true
 	defer func() { x.doubted, x.asMember = nil, false }()
-	return x.lacksGuard(r, index.find(x, path))
+	other := index.find(x, path)
+	if other == nil {
+		other = x.findWider(path)
+	}
+	return x.lacksGuard(r, other)
 }
 
 // looksFurther reports whether passesGuardByValue goes on after a rule that matches.
@@ -157,7 +161,7 @@ func (r *Runner) CheckQuery(routed *balancer.Request) *Reply {
 	if r.path.query == "" || len(r.Request.Query) == 0 || !r.contradictsRewrite() {
 		return nil
 	}
-	if r.ofHost != nil && r.ofHost.rules != nil && r.ofHost.rules.protects || r.rule != nil && r.replacesGuard(r.rule) ||
+	if r.ofHost != nil && r.ofHost.rules != nil && r.ofHost.rules.protects || r.rule != nil && r.replacesGuard(r.rule) || r.hasWiderGuard(routed) ||
 		(r.rule == nil || r.rule.number > 0) && r.Table.HasGuardedNeighbour(routed, r.Route, r) {
 		return &Reply{Status: 400, Reason: "bad_path", Text: "The request is ambiguous: its query has a parameter that the path decides."}
 	}
