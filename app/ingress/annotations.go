@@ -156,13 +156,20 @@ func (r reader) leave(in *ingress, name string) {
 	}
 	switch isOwn := name == nginxPrefix+short; {
 	case !isOwn && hasTwin && same == r.left[name]: // charts often have the same annotation for several controllers
-	case !isOwn && r.dialect != nil:
+	case !isOwn && r.dialect != nil && !isGuardOfOtherNginx(name, r.left[name]):
 		ignore("it is for another controller, so ingress-nginx ignores it too")
 	case !isOwn, restrictsAccess(name, r.left[name]), changesRequests(short, r.left[name]):
 		r.reject(name, r.left[name], errNotSupported)
 	default:
 		ignore("it only tunes nginx, or ingress-nginx does not know it either")
 	}
+}
+
+// isGuardOfOtherNginx reports whether an annotation restricts access for the controller of nginx.org. Its class is called nginx too,
+// and the IngressClass that tells them apart goes with its chart.
+func isGuardOfOtherNginx(name, value string) bool {
+	prefix, _, _ := strings.Cut(name, "/")
+	return containsOneOf(prefix, "nginx.org", "nginx.com", "f5.com") && restrictsAccess(name, value)
 }
 
 // changesRequests reports whether clients or pods can notice that Jetway ignores an annotation of ingress-nginx.

@@ -259,16 +259,20 @@ func TestOtherClassesOfNginx(t *testing.T) {
 }
 
 // TestGuardsOfOtherNginx: the controller of nginx.org also calls its class nginx. Its minions have the guards of their master.
+// The IngressClass goes with its chart, and can be made again for Jetway.
 func TestGuardsOfOtherNginx(t *testing.T) {
-	for _, class := range []string{"nginx", "jetway"} {
-		w := newWorld(t)
-		put(t, &w.IngressClasses, `{"metadata": {"name": "nginx"}, "spec": {"controller": "nginx.org/ingress-controller"}}`)
+	for _, one := range [][2]string{{"nginx", "nginx.org/ingress-controller"}, {"jetway", ""}, {"nginx", ""}, {"nginx", "jetway.dev/controller"}} {
+		w, class := newWorld(t), one[0]
+		if one[1] != "" {
+			put(t, &w.IngressClasses, `{"metadata": {"name": "nginx"}, "spec": {"controller": %q}}`, one[1])
+		}
+		w.ingress(class+":token", "Prefix /token b", "nginx.com/jwt-key", "key")
 		w.ingress(class+":open", "Prefix / a", "nginx.org/client-max-body-size", "1m")
 		w.ingress(class+":login", "Prefix /login b", "nginx.org/basic-auth-secret", "users")
 		w.ingress(class+":firewall", "Prefix /firewall b", "appprotect.f5.com/app-protect-enable", "True")
 		w.ingress(class+":master", "", "nginx.org/mergeable-ingress-type", "master", "nginx.org/basic-auth-secret", "users")
 		w.ingress(class+":minion", "Prefix /minion b", "nginx.org/mergeable-ingress-type", "minion")
-		w.want("/", "a", "/login", "500", "/firewall", "500", "/minion", "500")
+		w.want("/", "a", "/login", "500", "/token", "500", "/firewall", "500", "/minion", "500")
 	}
 }
 
