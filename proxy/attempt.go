@@ -271,7 +271,7 @@ func (a *attempt) roundTrip() (f fault, sent bool) {
 	}
 	c.setWaitingForClientSince(respondedAt) // the client must read the response, then send its next request
 	a.reportHeaders(from)
-	mc.authenticated = mc.authenticated || a.head.AuthenticatesConnection() || r.head.AuthenticatesConnection() || r.filters.AuthenticatesConnection()
+	mc.authenticated = mc.authenticated || a.head.AuthenticatesConnection() || r.authenticatesConnection()
 	keepAlive := a.head.KeepAliveSeconds()
 	if a.head.Status == 101 {
 		a.reportComplete()

@@ -119,3 +119,27 @@ func TestLoginOfServiceConnection(t *testing.T) {
 		s.want("GET /", "status 401")
 	}
 }
+
+// TestLoginOfHTTP2Connection: clients share the connections to such a member, but none that a login has used.
+func TestLoginOfHTTP2Connection(t *testing.T) {
+	t.Parallel()
+	var conns sync.Map
+	app := windowsLogin()
+	s := start(t, plan{services: `app: {hosts: [app.test], member_protocol: h2, domains: {web: {}},
+		rules: [{path: /header, request_headers: {Authorization: "Negotiate {header_X_Ticket}"}}]}`, app: func(w http.ResponseWriter, r *http.Request) {
+		conns.Store(r.RemoteAddr, true)
+		app(w, r)
+	}})
+	s.want("GET /", "status 401")
+	for _, request := range []string{"GET /\nAuthorization: Negotiate ann", "GET /\nAuthorization: NTLM bob", "GET /header\nX-Ticket: ann"} {
+		s.want(request, "status 200")
+		s.want("GET /", "status 401")
+	}
+	count := 0
+	for range conns.Range {
+		count++
+	}
+	if count != 4 {
+		t.Errorf("%d connections, want one for each login, and one for all others", count)
+	}
+}

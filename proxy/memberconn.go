@@ -115,6 +115,11 @@ func (mc *memberConn) returnToPool(now time.Time) {
 	p.mu.Unlock()
 }
 
+// authenticatesConnection reports whether the member gets a login that can count for the whole connection.
+func (r *request) authenticatesConnection() bool {
+	return r.head.AuthenticatesConnection() || r.filters.AuthenticatesConnection()
+}
+
 // keepMemberConn keeps a connection on which the member may have logged in this client. If
 // requests of several users can arrive on c, it closes the connection.
 func (c *clientConn) keepMemberConn(mc *memberConn) {

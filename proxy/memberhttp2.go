@@ -35,6 +35,8 @@ const (
 	// largeHeaders: nginx, for example, ends the connection if a header is larger than it
 	// allows: 8 KiB, before version 1.19.7 only 4 KiB.
 	largeHeaders
+	// loginRequest: the member may log in the whole connection, so no other request may use it.
+	loginRequest
 	http2Kinds
 )
 
@@ -49,6 +51,9 @@ func (r *request) http2Kind() (kind http2Kind, body int) {
 	}
 	if r.headLength+32*len(r.head.Fields) > sharedHeadersMax {
 		kind = largeHeaders
+	}
+	if r.authenticatesConnection() {
+		kind = loginRequest
 	}
 	return kind, body
 }
@@ -138,6 +143,7 @@ func (hs *http2Conns) takeStream(timeout time.Duration, r *request) (*http2Conn,
 		}
 	}
 	h, cfg := &http2Conn{client: client, ready: make(chan struct{})}, hs.config()
+	cfg.OneRequest = kind == loginRequest
 	ready := sync.OnceFunc(func() { close(h.ready) })
 	cfg.Greeted = func(l http2.Limits) {
 		hs.limits.Store(&l)

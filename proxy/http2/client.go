@@ -85,7 +85,7 @@ func (c *Conn) open(body int, anyway bool) *Stream {
 		window = m.limits.Window
 	}
 	fits := need == 0 || m.streams == 0 || need <= window-m.promised || anyway && min(need, frameMax) <= window
-	if m.leaves || c.failure != nil || m.streams >= m.limits.Streams || !fits {
+	if m.leaves || c.failure != nil || m.streams >= m.limits.Streams || m.streams > 0 && c.config.OneRequest || !fits {
 		return nil
 	}
 	s := newStream(c, 0)
@@ -211,7 +211,7 @@ func (s *Stream) writeRequest(b []byte) (rest []byte, err error) {
 	}
 	s.method, s.id = string(method), uint32(2*c.total+1)
 	s.sendWindow = c.streamWindow // the member may have changed it since Open
-	if c.total++; c.total == streamIDs {
+	if c.total++; c.total == streamIDs || c.config.OneRequest {
 		c.member.leaves = true
 	}
 	c.lastID = s.id

@@ -80,6 +80,20 @@ func TestManyResets(t *testing.T) {
 	}
 }
 
+// TestOneRequest: only a stream that was never sent leaves the connection to another request.
+func TestOneRequest(t *testing.T) {
+	c := startClient(t)
+	c.config.OneRequest = true
+	unsent := c.Open(0)
+	if c.OpenAnyway(0) != nil {
+		t.Error("two requests have the connection")
+	}
+	unsent.Close()
+	if sendGet(t, c).Close(); c.Open(0) != nil || !c.Left() {
+		t.Error("the connection accepts more requests")
+	}
+}
+
 // TestSilentMember: a silent connection is replaced, but only if a request on it was given up.
 func TestSilentMember(t *testing.T) {
 	c := startClient(t)

@@ -67,6 +67,7 @@ type Config struct {
 	Streams       int           // how many requests of a client Jetway serves at a time, including cancelled ones that it still works on
 	Scheme        string        // of the requests to a member, http or https
 	Expected      Limits        // what a member will probably say; zero: nothing is known
+	OneRequest    bool          // the connection to a member ends with its first request
 	Greeted       func(Limits)  // gets what it has said, and must not use the Conn; nil: nobody does
 	Buffers       *sync.Pool    // of *[]byte: for data that has arrived but was not read
 	SmallBuffers  *sync.Pool    // the same, with SmallBuffer bytes, for a request without a body; nil: none
