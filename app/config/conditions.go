@@ -45,6 +45,8 @@ func (d *decoder) checkConditions(r *filter.Rule, usualPath *pattern.Pattern) {
 			warn("the value of "+quote(name)+" begins or ends with a blank", "the value without it")
 		case strings.Trim(value, "*") != value && !hasOwnStars:
 			warn("the * in the value of "+quote(name)+" counts as plain text", "headers_regex")
+		case strings.HasPrefix(value, "^"):
+			warn("the value of "+quote(name)+" counts as plain text", "headers_regex")
 		case name == "cookie":
 			warn("the header has all cookies of the client", "headers_regex, such as {Cookie: '(^|; )beta=1(;|$)'}")
 		case name == "host" && strings.LastIndexByte(value, ':') > strings.LastIndexByte(value, ']'):
@@ -52,9 +54,15 @@ func (d *decoder) checkConditions(r *filter.Rule, usualPath *pattern.Pattern) {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(m.Query)) {
-		text := name + "=" + m.Query[name]
-		if plain, err := url.PathUnescape(text); err == nil && plain != text {
+		value := m.Query[name]
+		text := name + "=" + value
+		switch plain, err := url.PathUnescape(text); {
+		case err == nil && plain != text:
 			warn("it sees the parameter "+quote(name)+" decoded", "its name and value without escapes")
+		case strings.ContainsAny(name, "?=&"):
+			warn(quote(name)+" counts as the name of one parameter", "NAME: value")
+		case strings.Trim(value, "*") != value, strings.HasPrefix(value, "^"):
+			warn("the value of "+quote(name)+" counts as plain text", "query_params_regex, unless this very value is meant")
 		}
 	}
 }
@@ -70,5 +78,5 @@ func (d *decoder) checkPathsOfHosts(cl *clusterAt) {
 // looksLikePattern reports whether a path seems to have a placeholder, a regular expression or a second path.
 func looksLikePattern(path string) bool {
 	has := func(part string) bool { return strings.Contains(path, part) }
-	return strings.ContainsAny(path, "{|^") || strings.HasSuffix(path, "$") || slices.ContainsFunc([]string{"/:", "]+", ",/", " /"}, has)
+	return strings.ContainsAny(path, "{|^<") || strings.TrimRight(path, "$ ") != path || slices.ContainsFunc([]string{"/:", "/[", "/(", ".+", "]+", ",/", " /"}, has)
 }

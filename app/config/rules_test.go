@@ -86,10 +86,12 @@ func TestRuleMistakes(t *testing.T) {
 	f(`{methods: [GET]}, {methods: [PUT]}, {methods: [PUT, GET]}`, "49: the rule can never match")
 	for _, condition := range []string{`path_prefix: "/app/{tenant}/a"`, `path: /app/:id`, `path: "/app/(a|b)"`, `path: /app$`, `path_prefix: "/app/a, /app/b"`,
 		`path_regex: "^a"`, `path_regex: "/a%20b"`, `path_regex: 'php\?a'`, `path_regex: ";id="`, `methods: [ALL]`, `methods: [CONNECT]`, `headers: {A: "*b*"}`,
-		`headers: {A: "b "}`, `headers: {Cookie: a=1}`, `headers: {Host: "a.test:81"}`, `query_params: {a: "b%2Fc"}`} {
+		`headers: {A: "b "}`, `headers: {Cookie: a=1}`, `headers: {Host: "a.test:81"}`, `query_params: {a: "b%2Fc"}`,
+		`path: /app/<id>`, `path: "/app/[id]"`, `path: /app/(a)`, `path: /app/.+`, `path_prefix: "/app/a "`, `headers: {A: ^b}`,
+		`query_params: {a: "b*"}`, `query_params: {a: ^b}`, `query_params: {"?a": b}`, `query_params: {a=b: ""}`} {
 		f("{"+condition+"}", "13: the rule misses its requests")
 	}
-	if c, err := loadRules(t, `[{path: /app/$metadata}, {path_regex: 'a%2Fb'}, {path_regex: '/a b/$'}, {headers: {Accept: "*/*", Host: "[::1]"}}, {query_params: {a: 5%}},
+	if c, err := loadRules(t, `[{path: /app/$metadata}, {path: /app/Items(1)}, {path_regex: 'a%2Fb'}, {path_regex: '/a b/$'}, {headers: {Accept: "*/*", Host: "[::1]"}}, {query_params: {a: 5%}},
       {path: /app/m, sub_domain: mgt}]`); err != nil || strings.Contains(fmt.Sprint(c.Warnings), "misses") {
 		t.Error(err, c.Warnings)
 	}
