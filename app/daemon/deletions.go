@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"jetway/app/config"
@@ -22,12 +23,13 @@ import (
 
 // This file implements order.Directory, and takes the deletions that "jetway tenants remove" notes in a file.
 
+func (k *orderKeeper) refusal(status int, format string, args ...any) error {
+	return &order.Refusal{Status: status, Err: errors.New(k.lb.logging.withoutSecrets(fmt.Sprintf(format, args...)))}
+}
+
 // RequireMissing implements order.Directory.
 func (k *orderKeeper) RequireMissing(ctx context.Context, name string) error {
-	refuse := func(status int, format string, args ...any) error {
-		return &order.Refusal{Status: status, Err: errors.New(k.lb.logging.withoutSecrets(fmt.Sprintf(format, args...)))}
-	}
-	u := k.lb.tenants.current()
+	u, refuse := k.lb.tenants.current(), k.refusal
 	switch {
 	case u.cache != nil:
 		switch has, err := u.cache.SourceHas(ctx, name); {
@@ -51,6 +53,29 @@ func (k *orderKeeper) RequireMissing(ctx context.Context, name string) error {
 		return refuse(http.StatusConflict, "tenants file %q still has tenant %s; run \"jetway tenants remove %[2]s\" on the machine of %s", u.cfg.TenantsFile, name, k.Name)
 	}
 	return refuse(http.StatusConflict, "tenants file %q still has tenant %s; remove it there with an editor, and then repeat this", u.cfg.TenantsFile, name)
+}
+
+// LookUpOtherNames implements order.Directory. No query finds a tenant by its ID.
+func (k *orderKeeper) LookUpOtherNames(ctx context.Context, name string, ids []tenant.ID) error {
+	cache := k.lb.tenants.current().cache
+	if cache == nil || len(ids) == 0 {
+		return nil
+	}
+	names := k.lb.usage.NamesOf(ids)
+	k.book.EachHolder(func(name string, id tenant.ID) {
+		if id != 0 && slices.Contains(ids, id) {
+			names = append(names, name)
+		}
+	})
+	for _, other := range slices.Compact(slices.Sorted(slices.Values(names))) {
+		if other == name || other == "" || k.whoHas(other).ID != 0 {
+			continue
+		}
+		if err := cache.Refresh(ctx, other); err != nil {
+			return k.refusal(http.StatusServiceUnavailable, "nothing is deleted, because the directory may have tenant %s as %s: %v", name, other, err)
+		}
+	}
+	return nil
 }
 
 // FormerIDs implements order.Directory.

@@ -38,6 +38,8 @@ type Directory interface {
 	RequireMissing(ctx context.Context, name string) error
 	// FormerIDs returns the tenants that have had a name here, and that are not deleted.
 	FormerIDs(name string) []tenant.ID
+	// LookUpOtherNames fills the cache of the directory with the other names under which these tenants are known.
+	LookUpOtherNames(ctx context.Context, name string, ids []tenant.ID) error
 	// Drop makes the caches of the directory forget a tenant. It is quick.
 	Drop(d orders.Deletion)
 	// Free removes the sessions, cached responses and certificates of tenants. It can read all of these.
@@ -148,6 +150,9 @@ func (c *Call) deleteMissing(name string, id tenant.ID) (*DeletedTenant, error) 
 	if id != 0 {
 		ids = []tenant.ID{id}
 	}
+	if err := c.Directory.LookUpOtherNames(c, name, ids); err != nil {
+		return nil, err
+	}
 	ids, owner := c.withoutCurrent(ids)
 	if id != 0 && owner != "" {
 		return nil, conflict(fmt.Errorf("id is %d, which tenant %s has; nothing is deleted", id, owner))
@@ -247,7 +252,7 @@ func (e *Env) deleteHereToo(ctx context.Context, d orders.Deletion, mayAsk bool)
 	ids := e.formerIDs(d.Tenant)
 	if t.Tenants().WhoHas(d.Tenant).ID == d.ID {
 		ids = []tenant.ID{d.ID}
-	} else if !mayAsk {
+	} else if !mayAsk || e.Directory.LookUpOtherNames(ctx, d.Tenant, ids) != nil {
 		return false
 	} else if err := e.Directory.RequireMissing(ctx, d.Tenant); err == nil {
 		ids, _ = e.withoutCurrent(ids)

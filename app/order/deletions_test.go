@@ -16,6 +16,8 @@ type noDirectory struct{ Directory }
 
 func (noDirectory) Drop(orders.Deletion) {}
 
+func (noDirectory) LookUpOtherNames(context.Context, string, []tenant.ID) error { return nil }
+
 func withDeletions(t *testing.T, d Directory) (*Env, *orders.Book) {
 	return withDeletionsOn(t, d, nil)
 }

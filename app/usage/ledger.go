@@ -449,6 +449,17 @@ func (l *ledger) whoHad(name string) (list []tenant.Who) {
 	return list
 }
 
+func (l *ledger) namesOf(ids []tenant.ID) (names []string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for name, accounts := range l.byName {
+		if slices.ContainsFunc(accounts, func(account string) bool { return slices.Contains(ids, holderOf(account).who.ID) }) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
 func (l *ledger) unstoredCount() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()

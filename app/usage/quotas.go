@@ -278,6 +278,11 @@ func (k *Keeper) WhoHad(name string) []tenant.Who {
 	return append(k.Meter.WhoHad(name), k.ledger.whoHad(name)...)
 }
 
+// NamesOf returns those under which WhoHad has one of the IDs.
+func (k *Keeper) NamesOf(ids []tenant.ID) []string {
+	return append(k.Meter.NamesOf(ids), k.ledger.namesOf(ids)...)
+}
+
 // NoteRename lets a tenant keep what was counted under its old name without an ID, even if it has had no request since.
 func (k *Keeper) NoteRename(oldName, name string) {
 	if !k.quotas.on.Load() {

@@ -94,6 +94,18 @@ func (m *Meter) WhoHad(name string) (list []tenant.Who) {
 	return list
 }
 
+// NamesOf returns those under which WhoHad has one of the IDs.
+func (m *Meter) NamesOf(ids []tenant.ID) (names []string) {
+	m.eachShard(func(sh *shard) {
+		for _, e := range sh.tenants {
+			if e.Who.ID != 0 && slices.Contains(ids, e.Who.ID) {
+				names = append(names, e.Name)
+			}
+		}
+	})
+	return names
+}
+
 // IDsBefore returns the IDs of those in WhoHad that had requests before the minute of a time.
 func (m *Meter) IDsBefore(name string, at time.Time) (ids []tenant.ID) {
 	m.eachWithName(name, func(e *entry) {

@@ -217,6 +217,63 @@ services:
 	}
 }
 
+// TestDeletionOfFormerName: the directory lacks that name too, and the cache has forgotten the new one.
+func TestDeletionOfFormerName(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	for _, sign := range []string{"requests", "quota", "orders"} {
+		t.Run(sign, func(t *testing.T) {
+			var name atomic.Value
+			var isBroken atomic.Bool
+			s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if r.URL.Path != name.Load() {
+					http.NotFound(w, r)
+				} else if isBroken.Load() {
+					w.WriteHeader(500)
+				} else {
+					fmt.Fprintf(w, `{"id": 7, "plan": %q}`, sign)
+				}
+			}))
+			t.Cleanup(s.Close)
+			member := harness.StartMember(t, "a", func(c *harness.MemberConn, _ *harness.Request) {
+				c.Send("HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\na")
+			})
+			b := &balancer{name: "lb1", http: harness.Loopback(harness.FreePort(t))}
+			b.Jetway = harness.Start(t, fmt.Sprintf(`loadbalancer: {name: lb1, admin: {address: %q}, listeners: [{address: %q}]}
+tenants: {directory: {timeout: 5s, http: {url: "%s/{tenant}"}}, identify: [{host: "{tenant}.app.test"}], plans: {requests: {}, orders: {}, quota: {monthly_quota: {requests: 9}}}}
+services: {app: {hosts: ["*.app.test"], health: {type: none}, members: [%q]}}
+`, harness.Loopback(harness.FreePort(t)), b.http, s.URL, harness.Loopback(member.Port)), harness.Unready())
+			b.awaitReady(t)
+			name.Store("/acme")
+			b.expect(t, "acme", "a")
+			name.Store("/apex")
+			if sign == "orders" {
+				b.must(t, "tenants state apex suspended")
+			} else {
+				b.expect(t, "apex", "a")
+			}
+			if sign == "quota" {
+				b.Stop()
+				isBroken.Store(true) // so that the start caches nothing
+				b.restart(t)
+			} else {
+				isBroken.Store(true)
+				b.edit(t, "loadbalancer.conf", `/{tenant}"`, `/{tenant}?v=2"`) // a new cache
+			}
+			if r := b.api("DELETE", "/tenants/acme"); r.status != 503 {
+				t.Errorf("while the lookup of the new name fails: %d %s", r.status, r.text)
+			}
+			isBroken.Store(false)
+			if r := b.api("DELETE", "/tenants/acme"); !strings.Contains(r.text, "tenant apex has an ID that this name had, and loses nothing") {
+				t.Errorf("%d %s", r.status, r.text)
+			}
+			if sign == "orders" {
+				b.expect(t, "apex", "403")
+			}
+		})
+	}
+}
+
 // TestDeletionReachesAll: also one that was away with its old files, and another site. A stopped Jetway deletes at its start.
 func TestDeletionReachesAll(t *testing.T) {
 	harness.Thorough(t)
