@@ -1,6 +1,7 @@
 package tenant
 
 import (
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -56,6 +57,18 @@ func (l *List) RemovedIDs() (ids []int64) {
 
 // HasRemoved reports whether a command has removed the tenant with an ID from its file.
 func (l *List) HasRemoved(id ID) bool { return l != nil && l.removed.tenants[id] != "" }
+
+// RemovedFromFile returns the tenants with an ID that commands have removed from the tenants file in use, and that are not back.
+func (r *Resolver) RemovedFromFile() map[ID]string {
+	l, _ := r.directory.(*List)
+	if l == nil || len(l.removed.tenants) == 0 {
+		return nil
+	}
+	names := maps.Clone(l.removed.tenants)
+	maps.DeleteFunc(names, func(id ID, _ string) bool { return id < 0 })
+	r.EachID(func(_ []byte, id ID) { delete(names, id) })
+	return names
+}
 
 // RetiredName returns what an export writes for the name of a deleted tenant.
 func RetiredName(id ID) string { return "deleted-" + strconv.FormatInt(int64(id), 10) }

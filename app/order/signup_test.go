@@ -155,6 +155,53 @@ func TestImportRevivesNobody(t *testing.T) {
 	})
 }
 
+// useFile makes a tenants file the directory.
+func useFile(t *testing.T, e *Env, content string) {
+	t.Helper()
+	f, err := tenant.ReadCSV(content, &tenant.Columns{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	list, err := tenant.NewList(f.Entries, new(tenant.PlanNumbers))
+	if err != nil {
+		t.Fatal(err)
+	}
+	list.SetRemoved(f.Removed)
+	tenants, _ := tenant.NewResolver(tenant.Config{}, list)
+	e.DirectoryConfig = func() *directory.Config { return &directory.Config{TenantsFile: "t.csv"} }
+	if e.Router, err = balancer.NewRouter(balancer.Config{Tenants: tenants}, balancer.Options{Orders: e.Book}); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// TestImportEndsRemovedTenants: release 0.3.0 removes a tenant only from the file, and the store still has it from before the export.
+func TestImportEndsRemovedTenants(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, a, b := pair(t)
+		a.Param = func(Param) string { return "" }
+		importAll := func(list ...WholeTenant) {
+			t.Helper()
+			a.Body = map[string]json.RawMessage{"tenants": []byte(encode(list))}
+			if _, err := postTo("/stored-tenants").Run(a); err != nil {
+				t.Fatal(err)
+			}
+		}
+		importAll(WholeTenant{Name: "acme", ID: 1}, WholeTenant{Name: "bolt", ID: 2}, WholeTenant{Name: "core", ID: 3}, WholeTenant{Name: "dune", ID: 4})
+		useFile(t, a.Env, "name,id\n#removed acme,1\n#removed bolt,2\nbolt,9\n#removed core,3\ncore,3\n#removed other,4\n")
+		importAll(WholeTenant{Name: "bolt", ID: 9}, WholeTenant{Name: "core", ID: 3})
+		for _, c := range []*Call{a, b} {
+			for name, id := range map[string]tenant.ID{"acme": 0, "bolt": 9, "core": 3, "dune": 4} {
+				if got := c.Stored.Named(name).ID; got != id {
+					t.Errorf("%s has the ID %d, want %d", name, got, id)
+				}
+			}
+			if !c.Stored.WasDeleted(1) || c.Book.NameLoss("bolt").For(9) != 0 {
+				t.Errorf("the ID of acme is retired: %t; the tokens of the new bolt end at %+v", c.Stored.WasDeleted(1), c.Book.NameLoss("bolt"))
+			}
+		}
+	})
+}
+
 // TestImportNeedsAllSites: they share the store, and deletions.
 func TestImportNeedsAllSites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

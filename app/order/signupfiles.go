@@ -147,7 +147,11 @@ func importTenants(c *Call, in *struct {
 	var v Imported
 	var all []*stored.Tenant
 	var oldNames map[tenant.ID]string
+	outdated := c.removedCopies()
 	err = c.changeStored(func(w *stored.Draft) error {
+		for _, id := range outdated {
+			w.EndCopy(id)
+		}
 		v, all, oldNames = Imported{}, all[:0], c.followRenames(w, in.Tenants)
 		for i := range in.Tenants {
 			t, err := c.importOne(w, &in.Tenants[i], oldNames, &v)
@@ -180,8 +184,22 @@ func importTenants(c *Call, in *struct {
 	if i := slices.IndexFunc(in.Tenants, func(t WholeTenant) bool { _, err := c.planNamed(t.Plan); return err != nil }); i >= 0 {
 		c.Note(fmt.Sprintf("no plan is called %q, so its tenants get the limits of the service", in.Tenants[i].Plan))
 	}
+	if len(outdated) > 0 {
+		c.Note(fmt.Sprintf("%d tenants that are removed from the tenants file have left the store too", len(outdated)))
+	}
 	c.Audit().Int("added", v.Added).Int("changed", v.Changed).Msg("operator imported tenants")
 	return &v, nil
+}
+
+// removedCopies returns the stored tenants that a command has removed from the tenants file in use. Release 0.3.0 does that
+// without a deletion, which would end them.
+func (e *Env) removedCopies() (ids []tenant.ID) {
+	for id, name := range e.Router.Table().Tenants().RemovedFromFile() {
+		if t := e.Stored.WithID(id); t.Exists() && t.Name == name {
+			ids = append(ids, id)
+		}
+	}
+	return ids
 }
 
 func parseLostNames(field string, list []string) (lost []tenant.LostName, err error) {
@@ -230,7 +248,11 @@ func (c *Call) importOne(w *stored.Draft, in *WholeTenant, oldNames map[tenant.I
 			return nil, err
 		}
 	case in.ID != 0 && t.ID != tenant.ID(in.ID):
-		return nil, fmt.Errorf("it has the ID %d in the store, and not %d; an ID never changes, so give it that one, or another name", t.ID, in.ID)
+		err = fmt.Errorf("it has the ID %d in the store, and not %d; an ID never changes, so give it that one, or another name", t.ID, in.ID)
+		if c.DirectoryConfig().TenantsFile != "" {
+			err = fmt.Errorf(`%w; if that was an earlier customer, put its line back into the file in use, with "#removed " before it`, err)
+		}
+		return nil, err
 	default:
 		before = t.Content()
 	}
