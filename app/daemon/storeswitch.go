@@ -35,9 +35,6 @@ func (t *tenantComponent) checkStoreSwitch(old, next *config.Config, before, aft
 		return nil
 	}
 	difference := t.differentTenant(known, after.cfg.Store, other.list != nil)
-	if other.list != nil {
-		difference = cmp.Or(difference, t.differentHost(other.hostList), t.differentKey(keys, other.list))
-	}
 	if difference == "" && other.list != nil && other.list.Len() < t.stored.Len() {
 		t.stored.Each(func(name []byte, _ tenant.Facts) bool {
 			if _, outcome := known.Lookup(name, 0); outcome == tenant.Unknown {
@@ -48,6 +45,9 @@ func (t *tenantComponent) checkStoreSwitch(old, next *config.Config, before, aft
 		if after.cfg.Store {
 			advice = "add it there, or end it with DELETE /api/v1/tenants/NAME"
 		}
+	}
+	if other.list != nil { // last, because the advice for a host or key does not help if its tenant is missing
+		difference = cmp.Or(difference, t.differentHost(other.hostList), t.differentKey(keys, other.list))
 	}
 	if difference == "" && after.cfg.Store {
 		difference, advice = t.orderLostWithNewID(known)

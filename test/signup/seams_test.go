@@ -79,6 +79,19 @@ func TestImportFollowsRenamesOfTheDirectory(t *testing.T) {
 	contains(t, fmt.Sprint(err), "bolt3 already has the id 2")
 }
 
+func TestRefusedSwitchNamesTheMissingTenant(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	b := startWithFile(t, 1, "acme")[0]
+	b.mustRun(t, "tenants", "import", "--store", "tenants.csv")
+	b.WriteFile(t, "tenants.csv", "name,id\nbolt,2\ncore,3\n")
+	b.WriteFile(t, "api-keys.csv", keysOf())
+	b.mustRun(t, "reload")
+	b.WriteFile(t, "loadbalancer.conf", strings.Replace(b.conf, inFile, "store: true", 1))
+	_, err := b.run(t, "reload")
+	contains(t, fmt.Sprint(err), "the file has no tenant acme", "DELETE")
+}
+
 func TestMissingPlanOfStoredTenantsWarns(t *testing.T) {
 	harness.Thorough(t)
 	harness.Parallel(t)
