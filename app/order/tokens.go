@@ -17,6 +17,7 @@ import (
 	"jetway/internal/store"
 	"jetway/internal/text"
 	"jetway/tenant"
+	"jetway/tenant/stored"
 )
 
 // Tokens is the kind that has the tokens of the admin API. The key is the bytes of a token's SHA-256, so a revoked one never
@@ -63,7 +64,14 @@ type Token struct {
 // IsOf reports whether a token is for this tenant. Another issuer can have given the ID to another one, so then the name must
 // be the same too.
 func (t *Token) IsOf(e *Env, f *tenant.Found) bool {
-	return f.Identity() != 0 && f.Who() == t.who && (string(f.Name()) == t.Tenant || t.issuer == e.issuerOf(f.ID))
+	return f.Identity() != 0 && f.Who() == t.who && (string(f.Name()) == t.Tenant || t.issuer == e.issuerOf(f.ID) || t.isOfCopy(e, f))
+}
+
+// isOfCopy reports whether the store shows that an import or export has taken the tenant of a token along, and that it is
+// renamed to f.
+func (t *Token) isOfCopy(e *Env, f *tenant.Found) bool {
+	s := e.Stored.WithID(f.ID)
+	return s.Exists() && s.Name == string(f.Name()) && (t.issuer == issuerInStore(s) || t.issuer == e.issuerOfSite() && s.WasCreatedAs(t.Tenant))
 }
 
 // Who returns the tenant of ScopeOneTenant.
@@ -73,8 +81,14 @@ func (t *Token) Who() tenant.Who { return t.who }
 // partition can accept the same ID.
 func (e *Env) issuerOf(id tenant.ID) string {
 	if e.usesStore() {
-		return fmt.Sprint("store ", e.Stored.WithID(id).Created().UnixMilli())
+		return issuerInStore(e.Stored.WithID(id))
 	}
+	return e.issuerOfSite()
+}
+
+func issuerInStore(t *stored.Tenant) string { return fmt.Sprint("store ", t.Created().UnixMilli()) }
+
+func (e *Env) issuerOfSite() string {
 	return "site " + *cmp.Or(e.Router.Table().Orders().Site.Load(), new(""))
 }
 

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"jetway/internal/store/storetest"
+	"jetway/tenant"
+	"jetway/tenant/stored"
 )
 
 // TestRevocationIsForAName: it also ends a token that its load balancer has lacked, but none that is made after it.
@@ -50,4 +52,33 @@ func TestRevocationIsForAName(t *testing.T) {
 		expect(second, 0)
 		expect(run(b, create), 1) // by a clock that is behind the revocation
 	})
+}
+
+// TestTokenFollowsRenameAcrossDirectories: an import or export keeps the ID, but an ID alone can be that of another tenant.
+func TestTokenFollowsRenameAcrossDirectories(t *testing.T) {
+	e := withStoredTenants(t, &batches{})
+	c := &Call{Context: t.Context(), Env: e}
+	if err := c.changeStored(func(w *stored.Draft) error { _, err := w.Create("acme", 1, ""); return err }, nil, nil); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := c.changeOne(&aTenant{Tenant: "acme"}, func(t *stored.Tenant) error { t.Rename("bolt"); return nil }, nil); err != nil {
+		t.Fatal(err)
+	}
+	ofStore := e.issuerOf(1)
+	expect := func(madeFor, issuer, name string, want bool) {
+		t.Helper()
+		f, token := e.Router.Table().Tenants().Peek(name), Token{Tenant: madeFor, who: tenant.Who{ID: 1}, issuer: issuer}
+		if token.IsOf(e, &f) != want {
+			t.Errorf("a token for %s from %q counts for %s: want %t", madeFor, issuer, name, want)
+		}
+	}
+	expect("acme", "site ", "bolt", true)
+	expect("core", "site ", "bolt", false)
+	expect("acme", "site us", "bolt", false)
+	expect("acme", "store 1", "bolt", false)
+	useFile(t, e, "name,id\nbolt,1\n")
+	expect("acme", ofStore, "bolt", true)
+	expect("acme", "store 1", "bolt", false)
+	useFile(t, e, "name,id\ncore,1\n")
+	expect("acme", ofStore, "core", false)
 }

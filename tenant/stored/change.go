@@ -100,8 +100,7 @@ func (w *Draft) CreatedBy(name string, id tenant.ID, call string) *Tenant {
 		id = w.d.renamed[shortHash(name)+shortHash(call)]
 		w.d.mu.Unlock()
 	}
-	t := w.WithID(id)
-	if first, _ := t.fields.birth(); t.Exists() && t.FormerName() != "" && first == shortHash(name) {
+	if t := w.WithID(id); t.Exists() && t.FormerName() != "" && t.WasCreatedAs(name) {
 		return t
 	}
 	return nil

@@ -148,6 +148,12 @@ func (t *Tenant) Rename(name string) {
 	t.setClaim(markName, name)
 }
 
+// WasCreatedAs reports whether its first name was this one.
+func (t *Tenant) WasCreatedAs(name string) bool {
+	first, _ := t.fields.birth()
+	return name != "" && first == shortHash(name)
+}
+
 // FormerName returns its name before the last rename; empty: there was none.
 func (t *Tenant) FormerName() string { return t.fields.get(markFormer).value }
 
