@@ -21,10 +21,16 @@ A running Jetway needs no preparation: install the previous program, and run
 	configFlag(c, &file)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		dir, err := daemon.Downgrade(file)
-		if err == nil {
-			fmt.Fprintf(c.OutOrStdout(), "the previous release can start with %s\n", dir)
+		if err != nil {
+			return err
 		}
-		return err
+		fmt.Fprintf(c.OutOrStdout(), "the previous release can start with %s\n", dir)
+		if e, err := daemon.ReadStore(file); err != nil {
+			printTenantWarnings(c.ErrOrStderr(), []string{"cannot say which guards it would ignore: " + err.Error()})
+		} else {
+			printTenantWarnings(c.ErrOrStderr(), e.LostInLastRelease())
+		}
+		return nil
 	}
 	return c
 }
