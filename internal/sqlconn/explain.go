@@ -13,6 +13,8 @@ import (
 // ErrNoConnection is in the error of a call for which no host has taken a connection.
 var ErrNoConnection = errors.New("no connection to the database")
 
+var errOtherProtocol = errors.New("wrong port or driver: the server speaks another protocol")
+
 // explained is an error in other words.
 type explained struct {
 	text  string

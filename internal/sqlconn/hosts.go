@@ -28,6 +28,8 @@ type hosts struct {
 	isRandom  bool
 	timeout   time.Duration // for each; 0: loginTimeout
 	keepAlive net.KeepAliveConfig
+	// isGreeting reports whether a server of this kind can begin with these bytes.
+	isGreeting func(first []byte) bool
 }
 
 // host is one way to get a connection.
@@ -94,8 +96,8 @@ func (h *hosts) connectTo(ctx context.Context, one *host) (*conn, error) {
 	began, timeout := time.Now(), cmp.Or(h.timeout, loginTimeout)
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	d := &dialer{keepAlive: h.keepAlive, login: ctx}
-	inner, err := one.login(ctx, d)
+	d := &dialer{keepAlive: h.keepAlive, isGreeting: h.isGreeting, login: ctx}
+	inner, err := one.tryLogin(ctx, d)
 	isInTime := d.endLogin()
 	switch {
 	case err == nil && isInTime:
@@ -104,19 +106,32 @@ func (h *hosts) connectTo(ctx context.Context, one *host) (*conn, error) {
 		inner.Close()
 	}
 	d.closeSocket()
-	if time.Since(began) >= timeout {
+	if d.socket != nil && d.socket.isForeign {
+		return nil, errOtherProtocol
+	} else if time.Since(began) >= timeout {
 		return nil, fmt.Errorf("no response within %v", timeout)
 	}
 	return nil, cmp.Or(err, ctx.Err())
 }
 
+// tryLogin survives a panic of the driver, because no caller waits in this goroutine.
+func (h *host) tryLogin(ctx context.Context, d *dialer) (_ driver.Conn, err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("%w: %v", errOtherProtocol, p)
+		}
+	}()
+	return h.login(ctx, d)
+}
+
 // dialer opens the sockets of one connection.
 type dialer struct {
-	keepAlive net.KeepAliveConfig
-	login     context.Context // closes the socket if it ends before endLogin
-	socket    *socket
-	unwatch   func() bool
-	isDone    atomic.Bool // further sockets are for requests to cancel a query
+	keepAlive  net.KeepAliveConfig
+	isGreeting func(first []byte) bool
+	login      context.Context // closes the socket if it ends before endLogin
+	socket     *socket
+	unwatch    func() bool
+	isDone     atomic.Bool // further sockets are for requests to cancel a query
 }
 
 // DialContext implements pq.DialerContext.
@@ -127,7 +142,7 @@ func (d *dialer) DialContext(ctx context.Context, network, address string) (net.
 		return raw, err
 	}
 	d.closeSocket() // of an attempt with another sslmode
-	d.socket = &socket{Conn: raw}
+	d.socket = &socket{Conn: raw, isGreeting: d.isGreeting}
 	d.unwatch = context.AfterFunc(d.login, func() { raw.Close() })
 	return d.socket, nil
 }

@@ -31,7 +31,7 @@ func mysqlHosts(dsn string, readTLS func() (*tls.Config, error)) (*hosts, error)
 			each = append(each, m[1]+strings.TrimSpace(address)+m[3])
 		}
 	}
-	h := &hosts{driver: &mysql.MySQLDriver{}, keepAlive: defaultKeepAlive()}
+	h := &hosts{driver: &mysql.MySQLDriver{}, keepAlive: defaultKeepAlive(), isGreeting: isGreetingOfMySQL}
 	for _, dsn := range each {
 		cfg, err := mysql.ParseDSN(dsn)
 		if err != nil { // it may contain the password
@@ -44,6 +44,11 @@ func mysqlHosts(dsn string, readTLS func() (*tls.Config, error)) (*hosts, error)
 		}})
 	}
 	return h, nil
+}
+
+// isGreetingOfMySQL expects the first packet with version 10 of the protocol, or with an error.
+func isGreetingOfMySQL(b []byte) bool {
+	return len(b) < 5 || b[3] == 0 && b[4] == 10 || b[4] == 0xff
 }
 
 func loginToMySQL(ctx context.Context, cfg *mysql.Config, d *dialer, readTLS func() (*tls.Config, error)) (_ driver.Conn, err error) {

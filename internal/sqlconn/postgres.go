@@ -58,7 +58,7 @@ func postgresHosts(dsn string) (*hosts, error) {
 	if err != nil {
 		return nil, err
 	}
-	h := &hosts{driver: &pq.Driver{}}
+	h := &hosts{driver: &pq.Driver{}, isGreeting: isGreetingOfPostgres}
 	if h.keepAlive, err = s.takeKeepAlive(); err != nil {
 		return nil, err
 	}
@@ -101,6 +101,11 @@ func withoutValue(err error) error {
 		text = m[1] + m[2]
 	}
 	return errors.New("cannot use the DSN: " + text)
+}
+
+// isGreetingOfPostgres expects an error, a record of TLS, the one letter that says whether there is TLS, or a short message.
+func isGreetingOfPostgres(b []byte) bool {
+	return strings.IndexByte("E\x15\x16", b[0]) >= 0 || len(b) == 1 && strings.IndexByte("SNRv", b[0]) >= 0 || len(b) > 1 && b[1] == 0
 }
 
 func isSocket(cfg pq.Config) bool {

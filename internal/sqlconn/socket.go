@@ -15,6 +15,21 @@ const lingerMin = 100 * time.Millisecond
 type socket struct {
 	net.Conn
 	isInterrupted atomic.Bool
+	isGreeting    func(first []byte) bool // nil after the first bytes
+	isForeign     bool                    // they were of another protocol
+}
+
+// Read implements net.Conn. It keeps another protocol from the drivers, which trust the lengths that they read: one
+// panics, and the other takes a gigabyte for "HTTP/".
+func (s *socket) Read(p []byte) (int, error) {
+	n, err := s.Conn.Read(p)
+	if n > 0 && s.isGreeting != nil {
+		s.isForeign, s.isGreeting = !s.isGreeting(p[:n]), nil
+	}
+	if s.isForeign {
+		return 0, net.ErrClosed
+	}
+	return n, err
 }
 
 // interrupt makes all reading and writing fail. The socket closes later, because PgBouncer ignores a request to cancel
