@@ -65,3 +65,9 @@ func TestCheckPostgresAcceptsSettingsOfServer(t *testing.T) {
 		}
 	}
 }
+
+func TestFormerParameterOfMySQL(t *testing.T) {
+	if _, err := openMySQL("u:s3cret@tcp(db)/name?strict=true", Options{}); err == nil || strings.Contains(err.Error(), "s3cret") {
+		t.Error(err)
+	}
+}

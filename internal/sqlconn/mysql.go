@@ -33,8 +33,8 @@ func mysqlHosts(dsn string, readTLS func() (*tls.Config, error)) (*hosts, error)
 	}
 	h := &hosts{driver: &mysql.MySQLDriver{}, keepAlive: defaultKeepAlive(), isGreeting: isGreetingOfMySQL}
 	for _, dsn := range each {
-		cfg, err := mysql.ParseDSN(dsn)
-		if err != nil { // it may contain the password
+		cfg := parseMySQL(dsn)
+		if cfg == nil {
 			return nil, problem.New("cannot read the DSN", `a MySQL DSN, such as "user:password@tcp(db:3306)/name"`)
 		}
 		cfg.Logger = &mysql.NopLogger{} // the callers report errors
@@ -44,6 +44,16 @@ func mysqlHosts(dsn string, readTLS func() (*tls.Config, error)) (*hosts, error)
 		}})
 	}
 	return h, nil
+}
+
+// parseMySQL returns nil for a wrong DSN, because the driver's error may contain the password.
+func parseMySQL(dsn string) *mysql.Config {
+	defer func() { recover() }() // the driver panics for its former parameter "strict"
+	cfg, err := mysql.ParseDSN(dsn)
+	if err != nil {
+		return nil
+	}
+	return cfg
 }
 
 // isGreetingOfMySQL expects the first packet with version 10 of the protocol, or with an error.
