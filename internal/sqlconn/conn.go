@@ -63,10 +63,12 @@ func (c *conn) failure(ctx context.Context, err error) error {
 		return err
 	case ctx.Err() != nil:
 		return fmt.Errorf("the database at %s has not responded in time: %w", c.address, ctx.Err())
-	case errors.Is(err, driver.ErrBadConn):
+	case isClosed(err):
 		c.isSpoiled.Store(true)
-		return &explained{"the database at " + c.address + " has closed the connection", err}
+		return &explained{"the database at " + c.address + " has closed the connection", errors.Join(err, driver.ErrBadConn)}
 	case isReadOnly(err): // the address may lead to another server by now
+		c.isSpoiled.Store(true)
+	case !isOfServer(err): // after some, as of TLS, lib/pq calls the connection valid but refuses all further queries
 		c.isSpoiled.Store(true)
 	}
 	return err

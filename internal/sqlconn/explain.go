@@ -1,8 +1,10 @@
 package sqlconn
 
 import (
+	"database/sql/driver"
 	"errors"
 	"net"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -83,4 +85,20 @@ func isReadOnly(err error) bool {
 	}
 	e, ok := errors.AsType[*mysql.MySQLError](err)
 	return ok && (e.Number == 1290 || e.Number == 1792 || e.Number == 1836)
+}
+
+// isClosed reports whether the server has ended the connection. lib/pq notices this only by the word FATAL, which a server
+// translates.
+func isClosed(err error) bool {
+	if e, ok := errors.AsType[*pq.Error](err); ok {
+		return slices.Contains([]string{"57P01", "57P02", "57P05"}, string(e.Code))
+	}
+	return errors.Is(err, driver.ErrBadConn) || errors.Is(err, mysql.ErrInvalidConn)
+}
+
+// isOfServer reports whether an error is a response.
+func isOfServer(err error) bool {
+	_, ofPostgres := errors.AsType[*pq.Error](err)
+	_, ofMySQL := errors.AsType[*mysql.MySQLError](err)
+	return ofPostgres || ofMySQL
 }

@@ -2,10 +2,12 @@ package sqlconn
 
 import (
 	"database/sql"
+	"encoding/binary"
 	"fmt"
 	"io"
 	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -49,4 +51,31 @@ func TestOtherProtocol(t *testing.T) {
 	f(Postgres, ofPostgres+"?sslmode=disable", "SSH-2.0-server\r\n", other)
 	f(Postgres, ofPostgres+"?sslmode=disable", "R\x00\x00\x00\x04", other)
 	f(Postgres, ofPostgres, "Ecannot fork\x00", "cannot fork")
+}
+
+func TestPostgresEndsConnectionInItalian(t *testing.T) {
+	message := func(kind, text string) string {
+		return string(binary.BigEndian.AppendUint32([]byte(kind), uint32(4+len(text)))) + text
+	}
+	for code, failures := range map[string]int{"57P01": 0, "XX000": 2} { // a restart, and any other end
+		var connections atomic.Int32
+		at := serve(t, func(c net.Conn) {
+			isFirst, request := connections.Add(1) == 1, make([]byte, 4096)
+			c.Read(request)
+			io.WriteString(c, message("R", "\x00\x00\x00\x00")+message("Z", "I"))
+			if c.Read(request); isFirst {
+				io.WriteString(c, message("E", "SFATALE\x00C"+code+"\x00Mfine\x00\x00"))
+				return
+			}
+			io.WriteString(c, message("1", "")+message("2", "")+message("n", "")+message("C", "DELETE 1\x00")+message("Z", "I"))
+		})
+		db := mustOpen(t, Postgres, "postgres://u@"+at+"/d?sslmode=disable", Options{})
+		for try := 0; ; try++ {
+			if _, err := db.ExecContext(t.Context(), "DELETE FROM t WHERE n = $1", 1); err == nil {
+				break
+			} else if try == failures {
+				t.Fatalf("%s: %v", code, err)
+			}
+		}
+	}
 }
