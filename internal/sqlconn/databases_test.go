@@ -214,6 +214,11 @@ func TestMariaDB(t *testing.T) {
 	maria := harness.StartMariaDB(t)
 	at := harness.Loopback(maria.Port)
 	checkNetwork(t, maria, openMySQL, "jetway@tcp(%s)/jetway?timeout=1s", "SELECT ?")
+	maria.Exec(t, "SET GLOBAL autocommit = 0")
+	limited := mustOpen(t, openMySQL, "jetway@tcp("+at+")/jetway", Options{GiveUpAfter: time.Minute})
+	if got, err := ask(limited, time.Minute, "SELECT concat_ws(' ', @@autocommit + 0, @@lock_wait_timeout, round(@@max_statement_time))"); got != "1 61 61" {
+		t.Errorf("the session has %q, %v", got, err)
+	}
 	checkErrors(t, openMySQL, "SELECT count(*) FROM mysql.user", map[string]string{
 		"jetway:s3cret@tcp(" + harness.Loopback(harness.FreePort(t)) + ")/jetway": "wrong address",
 		"jetway:s3cret@tcp(" + at + ")/jetway":                                    "wrong user or password",

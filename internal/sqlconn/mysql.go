@@ -5,8 +5,10 @@ import (
 	"crypto/tls"
 	"database/sql"
 	"database/sql/driver"
+	"fmt"
 	"regexp"
 	"strings"
+	"time"
 
 	"github.com/go-sql-driver/mysql"
 
@@ -16,14 +18,14 @@ import (
 // MySQL opens a database of MySQL or MariaDB. The address in the DSN can be a list, as in tcp(a:3306,b:3306). If readTLS
 // is not nil, each connection calls it and uses the result, because certificates are renewed.
 func MySQL(dsn string, readTLS func() (*tls.Config, error), o Options) (*sql.DB, error) {
-	h, err := mysqlHosts(dsn, readTLS)
+	h, err := mysqlHosts(dsn, readTLS, o.GiveUpAfter)
 	if err != nil {
 		return nil, err
 	}
 	return open(h, o), nil
 }
 
-func mysqlHosts(dsn string, readTLS func() (*tls.Config, error)) (*hosts, error) {
+func mysqlHosts(dsn string, readTLS func() (*tls.Config, error), giveUpAfter time.Duration) (*hosts, error) {
 	each := []string{dsn}
 	if m := regexp.MustCompile(`^((?:.*@)?tcp\()([^()@]*,[^()@]*)(\)/[^/]*)$`).FindStringSubmatch(dsn); m != nil {
 		each = nil
@@ -40,7 +42,11 @@ func mysqlHosts(dsn string, readTLS func() (*tls.Config, error)) (*hosts, error)
 		cfg.Logger = &mysql.NopLogger{} // the callers report errors
 		h.timeout = cfg.Timeout
 		h.all = append(h.all, &host{address: cfg.Addr, login: func(ctx context.Context, d *dialer) (driver.Conn, error) {
-			return loginToMySQL(ctx, cfg.Clone(), d, readTLS)
+			c, err := loginToMySQL(ctx, cfg.Clone(), d, readTLS)
+			if err != nil {
+				return nil, err
+			}
+			return c, prepareSession(ctx, c.(driverConn), timeLimits(cfg, giveUpAfter))
 		}})
 	}
 	return h, nil
@@ -74,4 +80,42 @@ func loginToMySQL(ctx context.Context, cfg *mysql.Config, d *dialer, readTLS fun
 		return nil, err
 	}
 	return connector.Connect(ctx)
+}
+
+// prepareSession turns autocommit on. Without it, the first query begins a transaction, so all later ones see the rows of
+// that moment and block changes of the table. A server that only resembles MySQL may refuse the settings.
+func prepareSession(ctx context.Context, c driverConn, limits string) error {
+	const autocommit = "SET autocommit = 1"
+	_, err := c.ExecContext(ctx, autocommit+limits, nil)
+	if isOfServer(err) && limits != "" {
+		_, err = c.ExecContext(ctx, autocommit, nil)
+	}
+	if err == nil || isOfServer(err) {
+		return nil
+	}
+	c.Close()
+	return err
+}
+
+// timeLimits returns further settings for SET, except for those of the DSN. The driver cancels no query, and the server goes
+// on with that of a closed connection. So behind a lock, they would use up the connections that the application needs.
+func timeLimits(cfg *mysql.Config, giveUpAfter time.Duration) (settings string) {
+	if giveUpAfter == 0 {
+		return ""
+	}
+	has := map[string]bool{}
+	for name := range cfg.Params {
+		has[strings.ToLower(name)] = true
+	}
+	seconds := int64((giveUpAfter-1)/time.Second) + 2
+	if !has["lock_wait_timeout"] {
+		settings += fmt.Sprintf(", lock_wait_timeout = %d", seconds)
+	}
+	if !has["max_execution_time"] { // MariaDB skips this comment
+		settings += fmt.Sprintf(" /*!50708 , max_execution_time = %d */", seconds*1000)
+	}
+	if !has["max_statement_time"] { // and MySQL this one
+		settings += fmt.Sprintf(" /*M!100101 , max_statement_time = %d */", seconds)
+	}
+	return settings
 }

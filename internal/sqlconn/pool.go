@@ -31,6 +31,8 @@ type Options struct {
 	Slow time.Duration
 	// CheckAfter checks a connection before its use if it was idle for this time, for callers that wait long; 0: never.
 	CheckAfter time.Duration
+	// GiveUpAfter is the time after which no caller waits for a query; 0: unknown. MySQL ends the query a little later.
+	GiveUpAfter time.Duration
 }
 
 const (

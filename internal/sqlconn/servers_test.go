@@ -79,3 +79,48 @@ func TestPostgresEndsConnectionInItalian(t *testing.T) {
 		}
 	}
 }
+
+// serveMySQL lets anyone in. respond returns the number of the error for a statement, or 0.
+func serveMySQL(t *testing.T, respond func(statement string) uint16) string {
+	const ok = "\x00\x00\x00\x02\x00\x00\x00"
+	return serve(t, func(c net.Conn) {
+		send := func(number byte, text string) { c.Write(append([]byte{byte(len(text)), 0, 0, number}, text...)) }
+		send(0, "\x0a8\x00abcd12345678\x00\x00\x02"+strings.Repeat("\x00", 16)+"123456789012\x00")
+		for head := make([]byte, 4); ; {
+			if _, err := io.ReadFull(c, head); err != nil {
+				return
+			}
+			body := make([]byte, int(head[0])|int(head[1])<<8)
+			io.ReadFull(c, body)
+			response := ok
+			if head[3] == 0 && body[0] == 3 {
+				if number := respond(string(body[1:])); number != 0 {
+					response = string(binary.LittleEndian.AppendUint16([]byte{0xff}, number)) + "refused"
+				}
+			}
+			send(head[3]+1, response)
+		}
+	})
+}
+
+func TestSessionOfMySQL(t *testing.T) {
+	f := func(parameters, unknown, want string) {
+		t.Helper()
+		var last atomic.Value
+		at := serveMySQL(t, func(statement string) uint16 {
+			if strings.Contains(statement, unknown) {
+				return 1193
+			}
+			last.Store(statement)
+			return 0
+		})
+		fill(t, mustOpen(t, openMySQL, "u@tcp("+at+")/d"+parameters, Options{GiveUpAfter: 1500 * time.Millisecond}), 1)
+		if got, _ := last.Load().(string); got != want {
+			t.Errorf("%s: %q, want %q", parameters, got, want)
+		}
+	}
+	f("?autocommit=0", "nothing", "SET autocommit = 1, lock_wait_timeout = 3 /*!50708 , max_execution_time = 3000 */ /*M!100101 , max_statement_time = 3 */")
+	f("?MAX_EXECUTION_TIME=9&max_statement_time=9", "nothing", "SET autocommit = 1, lock_wait_timeout = 3")
+	f("", "lock_wait_timeout", "SET autocommit = 1")
+	f("", "SET", "")
+}
