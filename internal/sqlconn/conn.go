@@ -33,7 +33,7 @@ type driverConn interface {
 type conn struct {
 	inner     driverConn
 	socket    *socket
-	address   string
+	host      *host
 	madeAt    time.Time
 	loginTime time.Duration
 	isSpoiled atomic.Bool
@@ -62,10 +62,14 @@ func (c *conn) failure(ctx context.Context, err error) error {
 	case err == nil || err == io.EOF || err == driver.ErrSkip:
 		return err
 	case ctx.Err() != nil:
-		return fmt.Errorf("the database at %s has not responded in time: %w", c.address, ctx.Err())
+		return fmt.Errorf("the database at %s has not responded in time: %w", c.host.address, ctx.Err())
 	case isClosed(err):
 		c.isSpoiled.Store(true)
-		return &explained{"the database at " + c.address + " has closed the connection", errors.Join(err, driver.ErrBadConn)}
+		return &explained{"the database at " + c.host.address + " has closed the connection", errors.Join(err, driver.ErrBadConn)}
+	case isNotReady(err): // it takes logins, so only this leads to the next host
+		c.host.failedAt.Store(time.Now().UnixNano())
+		c.isSpoiled.Store(true)
+		return &explained{"the database at " + c.host.address + " is not ready: " + err.Error(), driver.ErrBadConn}
 	case isReadOnly(err): // the address may lead to another server by now
 		c.isSpoiled.Store(true)
 	case !isOfServer(err): // after some, as of TLS, lib/pq calls the connection valid but refuses all further queries

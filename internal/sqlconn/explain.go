@@ -102,3 +102,9 @@ func isOfServer(err error) bool {
 	_, ofMySQL := errors.AsType[*mysql.MySQLError](err)
 	return ofPostgres || ofMySQL
 }
+
+// isNotReady reports whether a node of Galera refuses all queries, as it does while it is cut off from its cluster.
+func isNotReady(err error) bool {
+	e, ok := errors.AsType[*mysql.MySQLError](err)
+	return ok && e.Number == 1047
+}

@@ -101,7 +101,7 @@ func (h *hosts) connectTo(ctx context.Context, one *host) (*conn, error) {
 	isInTime := d.endLogin()
 	switch {
 	case err == nil && isInTime:
-		return &conn{inner: inner.(driverConn), socket: d.socket, address: one.address, madeAt: time.Now(), loginTime: time.Since(began)}, nil
+		return &conn{inner: inner.(driverConn), socket: d.socket, host: one, madeAt: time.Now(), loginTime: time.Since(began)}, nil
 	case err == nil:
 		inner.Close()
 	}

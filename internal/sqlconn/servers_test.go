@@ -124,3 +124,13 @@ func TestSessionOfMySQL(t *testing.T) {
 	f("", "lock_wait_timeout", "SET autocommit = 1")
 	f("", "SET", "")
 }
+
+func TestNodeOfGaleraIsNotReady(t *testing.T) {
+	cutOff, ready := serveMySQL(t, func(string) uint16 { return 1047 }), serveMySQL(t, func(string) uint16 { return 0 })
+	if _, err := mustOpen(t, openMySQL, "u@tcp("+cutOff+","+ready+")/d", Options{}).ExecContext(t.Context(), "DO 1"); err != nil {
+		t.Error(err)
+	}
+	if _, err := mustOpen(t, openMySQL, "u@tcp("+cutOff+")/d", Options{}).ExecContext(t.Context(), "DO 1"); !strings.Contains(fmt.Sprint(err), "not ready") {
+		t.Error(err)
+	}
+}
