@@ -40,7 +40,7 @@ const (
 	noRoomMax = 1 << 16
 	// refreshGoroutines is the number of goroutines for refreshes, and
 	// refreshQueueSize the length of their queue. refreshTimeout limits one query
-	// of theirs.
+	// of theirs, unless a request may wait longer.
 	refreshGoroutines = 4
 	refreshQueueSize  = 4096
 	refreshTimeout    = 2 * time.Second

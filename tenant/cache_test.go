@@ -167,6 +167,21 @@ func TestCacheDistantSource(t *testing.T) {
 	})
 }
 
+func TestCacheRefreshesWithLongTimeout(t *testing.T) {
+	s, cfg := newFakeSource(1), testCacheConfig()
+	s.delay, cfg.Timeout = 3*time.Second, 5*time.Second
+	inCache(t, cfg, s, func(c *Cache) {
+		ask(c, "t1")
+		s.set(func(s *fakeSource) { s.tenants["t1"] = Entry{ID: 2} })
+		time.Sleep(2 * cfg.TTL)
+		lookup(c, "t1")
+		time.Sleep(cfg.Timeout)
+		if id, o := lookup(c, "t1"); id != 2 {
+			t.Errorf("%d %v after a refresh", id, o)
+		}
+	})
+}
+
 // TestCacheSlowSource: no request waits longer than the timeout, a source that
 // is down gets few queries, and cached tenants stay valid.
 func TestCacheSlowSource(t *testing.T) {

@@ -62,7 +62,7 @@ func (c *Cache) probeOther(ctx context.Context, but string) {
 }
 
 func (c *Cache) queryForRefresh(ctx context.Context, name string) (Entry, error) {
-	ctx, cancel := context.WithTimeout(ctx, refreshTimeout)
+	ctx, cancel := context.WithTimeout(ctx, max(refreshTimeout, c.cfg.Timeout))
 	defer cancel()
 	return c.query(ctx, name)
 }
