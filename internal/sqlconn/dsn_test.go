@@ -1,6 +1,8 @@
 package sqlconn
 
 import (
+	"fmt"
+	"os"
 	"strings"
 	"testing"
 )
@@ -69,5 +71,24 @@ func TestCheckPostgresAcceptsSettingsOfServer(t *testing.T) {
 func TestFormerParameterOfMySQL(t *testing.T) {
 	if _, err := openMySQL("u:s3cret@tcp(db)/name?strict=true", Options{}); err == nil || strings.Contains(err.Error(), "s3cret") {
 		t.Error(err)
+	}
+}
+
+func TestServiceReplacesNoSetting(t *testing.T) {
+	file := t.TempDir() + "/services"
+	if err := os.WriteFile(file, []byte("[a]\nhost=db\ndbname=one\nsslmode=prefer\n[b]\nhost=/run\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("PGSERVICEFILE", file)
+	t.Setenv("PGSERVICE", "a")
+	for dsn, want := range map[string]string{
+		"service=a user=u dbname=one port=1 connect_timeout=3": "<nil>",
+		"service=b sslmode=require":                            "<nil>",
+		"service=a sslmode=verify-full":                        "values for sslmode",
+		"postgres://db/two":                                    "values for dbname",
+	} {
+		if err := CheckPostgres(dsn); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: %v, want %s", dsn, err, want)
+		}
 	}
 }

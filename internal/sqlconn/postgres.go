@@ -10,6 +10,7 @@ import (
 	"maps"
 	"net"
 	"os"
+	"reflect"
 	"regexp"
 	"slices"
 	"strconv"
@@ -69,6 +70,9 @@ func postgresHosts(dsn string) (*hosts, error) {
 	if err != nil {
 		return nil, withoutValue(err)
 	}
+	if err := s.checkService(cfg); err != nil {
+		return nil, err
+	}
 	h.timeout, h.isRandom = max(cfg.ConnectTimeout, 0), cfg.LoadBalanceHosts == pq.LoadBalanceHostsRandom
 	cfg.ConnectTimeout = cmp.Or(h.timeout, loginTimeout) // it also limits a request to cancel a query
 	cfg.BinaryParameters = true                          // one message for each query, which also works through PgBouncer
@@ -92,6 +96,23 @@ func postgresHosts(dsn string) (*hosts, error) {
 		h.all = append(h.all, postgresHost(one, false))
 	}
 	return h, nil
+}
+
+// checkService returns an error if the service file has replaced a setting of the DSN. For psql, the DSN comes first.
+func (s settings) checkService(cfg pq.Config) error {
+	own, err := pq.NewConfig(s.String() + " service=''")
+	if cfg.Service == "" || err != nil { // without the service, it can be incomplete
+		return nil
+	}
+	if own.Service = cfg.Service; isSocket(cfg) { // lib/pq has turned TLS off
+		own.SSLMode = cfg.SSLMode
+	}
+	for field, value := range reflect.ValueOf(own).Fields() {
+		if key := field.Tag.Get("postgres"); s[key] != "" && !value.Equal(reflect.ValueOf(cfg).FieldByIndex(field.Index)) {
+			return problem.New("the DSN and its service have different values for "+key, "it in only one of them, or neither service nor PGSERVICE")
+		}
+	}
+	return nil
 }
 
 // withoutValue returns an error of lib/pq without the wrong value, which a mistake can have joined with the password.
