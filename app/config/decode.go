@@ -382,8 +382,8 @@ func (d *decoder) checkFile(f *fileCheck, path string) {
 // quoteAsWritten returns a value in quotes. If it comes from the environment, it
 // returns the variable.
 func (d *decoder) quoteAsWritten(at *yaml.Node, text string) string {
-	if _, expanded, err := expandVariables(at.Value, d.lookupEnv); expanded && err == nil {
-		return quote(at.Value)
+	if _, expanded, err := expandVariables(at.Value, d.lookupEnv); expanded && err == nil || hasPassword(at.Value) { // a file name has got its directory
+		return quoteValue(at.Value)
 	}
 	return quoteValue(text)
 }

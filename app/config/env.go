@@ -72,7 +72,7 @@ func expandVariables(s string, env func(string) (string, bool)) (text string, ex
 		name, standard, hasDefault := strings.Cut(inside, ":-")
 		switch v, set := lookupVariable(name, env); {
 		case !closed || !isVariableName(name):
-			return "", false, &problem.Expected{What: quote(s[i:]) + " is not a variable", Want: "${NAME} or ${NAME:-default}, or $${ for the two characters"}
+			return "", false, &problem.Expected{What: quoteValue(s[i:]) + " is not a variable", Want: "${NAME} or ${NAME:-default}, or $${ for the two characters"}
 		case hasDefault && v == "":
 			b.WriteString(standard)
 		case !set:
@@ -210,6 +210,14 @@ func withoutLiterals(raw string) string {
 	return "${" + name + "}"
 }
 
+// withoutDefaults masks the defaults of the variables in a secret.
+func withoutDefaults(raw string) string {
+	if !strings.Contains(raw, ":-") {
+		return raw
+	}
+	return regexp.MustCompile(`(\$\{\w+:-)[^}]+`).ReplaceAllString(raw, "${1}"+maskedText)
+}
+
 // withoutQuery masks the values in the query of a URL, but not those that are variables. Without all, it masks only those whose
 // names say that they are secret, and that have no placeholder.
 func withoutQuery(raw string, all bool) string {
@@ -220,8 +228,10 @@ func withoutQuery(raw string, all bool) string {
 	parameters := strings.Split(query, "&")
 	for i, p := range parameters {
 		begin := strings.IndexByte(p, '=') + 1
-		if all || isSecretKey(strings.ToLower(p[:begin])) && !strings.Contains(p, "{") {
+		if isSecret := isSecretKey(strings.ToLower(p[:begin])); all || isSecret && !strings.Contains(p, "{") {
 			parameters[i] = p[:begin] + withoutLiterals(p[begin:])
+		} else if isSecret {
+			parameters[i] = withoutDefaults(p)
 		}
 	}
 	return address + "?" + strings.Join(parameters, "&")
@@ -229,7 +239,7 @@ func withoutQuery(raw string, all bool) string {
 
 // withoutPassword masks the password of a URL, unless it is a variable.
 func withoutPassword(raw string) string {
-	at := regexp.MustCompile(`^https?://[^/?:]*:([^/?]+)@`).FindStringSubmatchIndex(raw)
+	at := regexp.MustCompile(`^(?:\$\{\w+:-)?https?://[^/?:]*:([^/?]+)@`).FindStringSubmatchIndex(raw)
 	if at == nil {
 		return raw
 	}
@@ -245,6 +255,12 @@ func isSecretKey(name string) bool {
 		}
 	}
 	return false
+}
+
+// isSecretHeader is isSecretKey for a header or parameter.
+func isSecretHeader(name string) bool {
+	name = strings.ToLower(name)
+	return isSecretKey(name) || strings.Contains(name, "auth") || name == "cookie"
 }
 
 // hide replaces values from the environment in a message by their text in the

@@ -1,8 +1,10 @@
 package config
 
 import (
+	"fmt"
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestVariablesOfTheFile(t *testing.T) {
@@ -30,6 +32,28 @@ services: {a: {hosts: [a.test], members: ["10.0.0.1:80"], forward_auth: {url: "h
 	}
 }
 
+// TestPrintMasksDefaultsOfSecrets: they are in the file, like a secret without a variable.
+func TestPrintMasksDefaultsOfSecrets(t *testing.T) {
+	c := mustParse(t, `membership: {exec: [{command: [x], environment: {DB_PASSWORD: "${A:-HIDDEN}"}}]}
+services: {a: {hosts: [a.test], members: ["10.0.0.1:80"], forward_auth: {url: "https://l.test/?token=${B:-HIDDEN}"},
+  autoscale: {driver: {webhook: {url: "${C:-https://u:HIDDEN@s.test/}"}}},
+  request_headers: {Authorization: "Bearer ${D:-HIDDEN}${E:-}", X-Stage: "${F:-test}"}, rules: [{headers: {X-Token: "${G:-HIDDEN}"}, respond: 200}]}}`, nil)
+	text := c.EffectiveYAML()
+	if s := string(text); strings.Contains(s, "HIDDEN") || !strings.Contains(s, "Bearer ${D:-******}${E:-}") || !strings.Contains(s, "${F:-test}") {
+		t.Error(s)
+	}
+	running, err := ParseEffective("f", text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	id := c.Clusters[0].Key
+	equal(t, "filters of the running one", running.FilterTexts()(id), c.FilterTexts()(id))
+	equal(t, "header in explain", c.filters[id].RequestHeaders[0].Shown, "Bearer ${D:-******}${E:-}")
+	if compared := fmt.Sprint(c.SharedParts(time.Now())); !strings.Contains(compared, "Bearer ${D:-HIDDEN}${E:-}") {
+		t.Errorf("peers of 0.3.0 have another text than %s", compared)
+	}
+}
+
 func TestMisplacedDSNIsNotQuoted(t *testing.T) {
 	for _, dsn := range []string{"postgres://ann:hunter2@db/app", "ann:hunter2@tcp(db)/app", "host=db password=hunter2"} {
 		_, err := Parse("f.conf", []byte(`tenants: {directory: {sql: "`+dsn+`"}}`), nil)
@@ -41,7 +65,10 @@ func TestMisplacedDSNIsNotQuoted(t *testing.T) {
 
 func TestWrongValueWithPasswordIsNotQuoted(t *testing.T) {
 	for _, text := range []string{`tenants: {directory: {sql: {driver: "postgres://ann:hunter2@db/app"}}}`, `services: {a: {hosts: [a.test], members: ["http://ann:hunter2@10.0.0.1:80"]}}`,
-		`tenants: {directory: {sql: "url=postgres://ann:hunter2@db/app"}}`} {
+		`tenants: {directory: {sql: "url=postgres://ann:hunter2@db/app"}}`, `tenants: {directory: {file: "postgres://ann:hunter2@db/app"}}`,
+		`tenants: {directory: {file: "${DSN:-postgres://ann:hunter2@db/app}"}}`, `tenants: {directory: {sql: "${DSN:-postgres://ann:hunter2@db/app}"}}`,
+		`tenants: {directory: {sql: {driver: postgres, dsn_file: "postgres://ann:hunter2@db/app"}}}`,
+		`tenants: {directory: {sql: {driver: postgres, dsn: "${DSN:-postgres://ann:hunter2@db/app"}}}`} {
 		if _, err := Parse("f.conf", []byte(text), nil); err == nil || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("%s: %v", text, err)
 		}

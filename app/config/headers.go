@@ -100,10 +100,12 @@ func (l *headerList) change(name, value *yaml.Node, add bool) {
 		l.warn(value, "members get "+variable+" as this text, because it is a variable of nginx", "a placeholder such as {client}, {host} or {scheme}; Jetway sets X-Forwarded-* and X-Real-IP by itself")
 	}
 	_, fromVariable, _ := expandVariables(value.Value, l.lookupEnv)
-	switch lower := strings.ToLower(h.Name); {
+	switch isSecret := isSecretHeader(h.Name); {
+	case fromVariable && isSecret:
+		h.Written, h.Shown = value.Value, withoutDefaults(value.Value)
 	case fromVariable:
-		h.Shown = value.Value
-	case h.Value != "" && (isSecretKey(lower) || strings.Contains(lower, "auth") || lower == "cookie"):
+		h.Written, h.Shown = value.Value, value.Value
+	case h.Value != "" && isSecret:
 		h.Shown = maskedText
 	}
 	l.named = append(l.named, name)
@@ -154,8 +156,10 @@ func printHeaders(p printer, k *key, field, _ any) *yaml.Node {
 	n, added := &yaml.Node{Kind: yaml.MappingNode}, &yaml.Node{Kind: yaml.MappingNode}
 	for _, h := range *headersIn(field) {
 		value := p.text(k.name, h.Value)
-		if h.Shown != "" && (p.written != nil || h.Shown != maskedText) { // peers compare their variables by name
+		if p.written != nil && h.Shown != "" {
 			value = textNode(h.Shown)
+		} else if h.Written != "" { // peers compare their variables by name
+			value = textNode(h.Written)
 		}
 		if h.Add {
 			add(added, h.Name, value)

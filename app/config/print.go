@@ -2,6 +2,7 @@ package config
 
 import (
 	"bytes"
+	"cmp"
 	"reflect"
 	"strings"
 
@@ -187,6 +188,14 @@ func (p printer) text(name, value string) *yaml.Node {
 		return textNode(raw)
 	}
 	return textNode(escapeVariables(value))
+}
+
+// secret is text for a value that is masked, apart from its variables and what stands beside them.
+func (p printer) secret(name, value string) *yaml.Node {
+	if p.written == nil {
+		return p.text(name, value)
+	}
+	return textNode(cmp.Or(withoutDefaults(p.written[expandedValue{name, value}]), maskedText))
 }
 
 func textNode(s string) *yaml.Node {

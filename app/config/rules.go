@@ -74,9 +74,9 @@ func conditionsKind(ofHeaders bool, parse func(string) (string, error)) kind {
 	return kind{name: "section", read: read, print: func(p printer, k *key, field, _ any) *yaml.Node {
 		n, all := &yaml.Node{Kind: yaml.MappingNode}, *field.(*map[string]string)
 		for _, name := range slices.Sorted(maps.Keys(all)) {
-			text, lower := p.text(k.name, all[name]), strings.ToLower(name)
-			if k.name != "claim_headers" && p.written != nil && p.written[expandedValue{k.name, all[name]}] == "" && (isSecretKey(lower) || strings.Contains(lower, "auth") || lower == "cookie") {
-				text = textNode(maskedText)
+			text := p.text(k.name, all[name])
+			if k.name != "claim_headers" && isSecretHeader(name) {
+				text = p.secret(k.name, all[name])
 			}
 			add(n, name, text)
 		}

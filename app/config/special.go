@@ -147,8 +147,8 @@ func printEnvironment(p printer, _ *key, field, _ any) *yaml.Node {
 	environment := *field.(*map[string]string)
 	for _, name := range slices.Sorted(maps.Keys(environment)) {
 		text := p.text("environment", environment[name])
-		if fromFile := p.written[expandedValue{"environment", environment[name]}] == ""; fromFile && p.written != nil && isSecretKey(strings.ToLower(name)) {
-			text = textNode(maskedText)
+		if isSecretKey(strings.ToLower(name)) {
+			text = p.secret("environment", environment[name])
 		}
 		add(n, name, text)
 	}

@@ -207,8 +207,12 @@ func kindName(n *yaml.Node) string {
 
 // quoteValue is quote for a value, which can be a URL or DSN with a password.
 func quoteValue(s string) string {
-	if regexp.MustCompile(`(^|=)[\w.@%+-]*:.+@|(?i:password) *=`).MatchString(s[:min(len(s), 4096)]) { // quote shows far less
+	if hasPassword(s) {
 		return "a text with a password"
 	}
 	return quote(s)
+}
+
+func hasPassword(s string) bool {
+	return regexp.MustCompile(`(^|=|:-)[\w.@%+-]*:.+@|(?i:password) *=`).MatchString(s[:min(len(s), 4096)]) // quote shows far less
 }

@@ -18,6 +18,8 @@ type Header struct {
 	Value string // empty: it is removed
 	Add   bool   // the values that it has stay
 	Shown string // what to show in place of a secret Value; empty: it is none
+	// Written is Value with its variables, as the file has it; empty: it has none.
+	Written string
 
 	// Only for responses.
 	HasPlaceholders bool           // as in RequestHeaders; otherwise Value is text
