@@ -138,6 +138,14 @@ func TestHomePageOfFrontController(t *testing.T) {
 	s.wantStatuses(map[string]string{"/": "200", "/about": "200", "/index.php/": "404", "/s/": "404", "/p/a.php": "404", "wiki.test/": "200", "wiki.test/a.php/": "404"})
 }
 
+// TestHomePageOfOtherFrontControllers: the group can have that slash, and the ^ of a class anchors nothing.
+func TestHomePageOfOtherFrontControllers(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}, rules: [{path_regex: '\.php$', respond: 404}, {path_regex: '^(/.*)', url_rewrite: {replace_full_path: /index.php$1}}]},
+  wiki: {hosts: [wiki.test], domains: {other: {}}, rules: [{path_regex: '/[^/]+\.php$', respond: 404}, {path_regex: '^/(.*)', url_rewrite: {replace_full_path: /index.php/$1}}]}`})
+	s.wantStatuses(map[string]string{"/": "200", "/about": "200", "/a.php/": "404", "wiki.test/": "200", "wiki.test/a.php/": "404"})
+}
+
 // TestLateParameterLiftsNoGuard: PHP and Node.js read only the first 1,000.
 func TestLateParameterLiftsNoGuard(t *testing.T) {
 	t.Parallel()

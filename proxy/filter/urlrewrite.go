@@ -20,7 +20,7 @@ import (
 //     the new path.
 //   - A refusal below a redirect does not count if both match the new path as it is written. So all pages can go to /index.php,
 //     while /index.php itself redirects and \.php$ is refused.
-//   - Nor does the refusal of an ending count for a last slash that the configuration has written, as in /index.php/$1.
+//   - Nor does the refusal of an ending count for the last slash of the home page, as in /index.php/$1 or /index.php$1.
 
 // NewPath is the path of a redirect or a rewrite.
 type NewPath struct {
@@ -114,13 +114,14 @@ func (x *Exchange) opensFolderWithoutSlash(folder string) bool {
 	return bytes.Contains(accept, []byte("text/html"))
 }
 
-// isHomeOfScript reports whether a rule refuses some ending, and the client has chosen no part of the new path.
+// isHomeOfScript reports whether a rule refuses some ending, and the new path is the fixed part of the rewrite with a last slash.
 func (x *Exchange) isHomeOfScript(found *rule, path []byte) bool {
 	fixed, _, _ := strings.Cut(x.path.written, "$")
 	if x.path.isPrefix {
-		fixed = x.path.new + "/"
+		fixed = x.path.new
 	}
-	return string(path) == fixed && found.Filters.Refuses() && found.regex != nil && !strings.Contains(found.Match.Regex, "^")
+	isAnchored := strings.Count(found.Match.Regex, "^") > strings.Count(found.Match.Regex, "[^")
+	return string(path) == strings.TrimSuffix(fixed, "/")+"/" && found.Filters.Refuses() && found.regex != nil && !isAnchored
 }
 
 // CheckPublicPath judges a request whose rule lets the client choose any path below the replace_prefix_match of the service.
