@@ -97,11 +97,32 @@ func (d *decoder) checkAccess(order []*filter.Rule, users []*clusterAt, ways map
 	}
 	refusing := slices.IndexFunc(users, func(c *clusterAt) bool { return c.settings.Refuses() })
 	access.order = make([]*rulePaths, len(order))
-	for i, r := range slices.Backward(order) {
-		own, route, opened := &rulePaths{Rule: r}, "", []string(nil)
-		if access.order[i], own.responds = own, own.alwaysResponds(users); ways[r] != nil {
-			route = fmt.Sprint(r.Route.Portions(), r.Route.SubDomain)
+	routeOf := func(r *filter.Rule) string {
+		if ways[r] == nil {
+			return ""
 		}
+		return fmt.Sprint(r.Route.Portions(), r.Route.SubDomain)
+	}
+	guardsLike := func(r *filter.Rule, key string) *guards {
+		k := kind{key: key}
+		if key == byDomain || key == bySubDomain {
+			k.route = routeOf(r)
+		}
+		if later[k] == nil {
+			later[k], kinds = &guards{byPath: map[string][]*rulePaths{}}, append(kinds, k)
+		}
+		return later[k]
+	}
+	for _, r := range order { // a guard takes the other spelling of its path, unless a rule names that, wherever in the order
+		if other := withOtherLastSlash(r.Match.Path); other != "" {
+			for _, key := range guardKeysOfRule(r, ways[r], users) {
+				guardsLike(r, key).addAt("="+strings.ToLower(other), &rulePaths{Rule: r})
+			}
+		}
+	}
+	for i, r := range slices.Backward(order) {
+		own, route, opened := &rulePaths{Rule: r}, routeOf(r), []string(nil)
+		access.order[i], own.responds = own, own.alwaysResponds(users)
 		open := func(key, message, expected string) {
 			if !own.responds && !slices.Contains(opened, key) {
 				d.warn(d.at(r), message, expected)
@@ -143,19 +164,15 @@ func (d *decoder) checkAccess(order []*filter.Rule, users []*clusterAt, ways map
 			}
 		}
 		for _, key := range guardKeysOfRule(r, ways[r], users) {
-			k := kind{key: key}
 			if key == byDomain || key == bySubDomain {
-				k.route = route
 				for _, to := range ways[r].targetsOf(r) {
 					own.guardKeys = append(own.guardKeys, to.guardKeys()...)
 				}
 			} else {
 				own.guardKeys = append(own.guardKeys, key)
 			}
-			if access.Guards = append(access.Guards, ruleKey(r, key)); later[k] == nil {
-				later[k], kinds = &guards{byPath: map[string][]*rulePaths{}}, append(kinds, k)
-			}
-			later[k].add(own)
+			access.Guards = append(access.Guards, ruleKey(r, key))
+			guardsLike(r, key).add(own)
 		}
 		access.add(r)
 	}
@@ -226,17 +243,27 @@ type guards struct {
 	byPattern []*rulePaths
 }
 
-func (g *guards) add(r *rulePaths) {
+func (g *guards) add(r *rulePaths) { g.addAt(r.pathKey(), r) }
+
+func (g *guards) addAt(key string, r *rulePaths) {
 	m := &r.Match
 	isSame := func(other *rulePaths) bool {
 		return other.Match.Regex == m.Regex && slices.Equal(other.Match.Methods, m.Methods)
 	}
-	switch key := r.pathKey(); {
+	switch {
 	case m.Regex != "" && !slices.ContainsFunc(g.byPattern, isSame):
 		g.byPattern = append(g.byPattern, r)
 	case m.Regex == "" && !slices.ContainsFunc(g.byPath[key], isSame):
 		g.byPath[key] = append(g.byPath[key], r)
 	}
+}
+
+// withOtherLastSlash adds the last slash of a path, or removes it; empty: there is no such path.
+func withOtherLastSlash(path string) string {
+	if short, has := strings.CutSuffix(path, "/"); has || path == "" {
+		return short
+	}
+	return path + "/"
 }
 
 func (r *rulePaths) pathKey() string {
@@ -263,8 +290,9 @@ func (g *guards) overlapping(r *rulePaths) *filter.Rule {
 			return g.byPath[key][i].Rule
 		}
 	}
+	short, hasSlash := strings.CutSuffix(r.Match.Path, "/")
 	for _, guard := range g.byPattern {
-		if sharesMethod(guard) && pattern.MayOverlap(guard.paths(), r.paths()) {
+		if sharesMethod(guard) && (pattern.MayOverlap(guard.paths(), r.paths()) || hasSlash && short != "" && guard.paths().Match([]byte(short))) {
 			return guard.Rule
 		}
 	}

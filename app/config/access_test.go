@@ -59,6 +59,14 @@ func TestRuleTakesFromGuard(t *testing.T) {
 	f("path_regex: ^/a, LOGIN", "path_regex: '^(/.*[^/])/*$', redirect_to: $1", login)
 	f("LOGIN", "path_regex: '^/old/(.*)', redirect_to: /new/$1", "")
 	f("LOGIN", "path: '/a b', redirect_to: /a%20b", login)
+	f("path: /a, LOGIN", "path: /a/", login) // without that rule, the guard takes the last slash
+	f("path: /a/, LOGIN", "path: /A", login)
+	f("path_regex: ^/a$, respond: 403", "path: /a/", "respond")
+	f("path: /a, sub_domain: mgt", "path: /a/", "domain or sub_domain")
+	f("path: /a, LOGIN", "path: /a/, forward_auth: off", "")
+	f("path: /a/, LOGIN", "path: /a, redirect_to: /a/", "")
+	f("path: /a, LOGIN", "path_prefix: /a", "")
+	f("path_regex: /$, LOGIN", "path: /a", "")
 	f("path_regex: admin, sub_domain: mgt", "path_prefix: /a, domain: d", "domain or sub_domain")
 	f("path_regex: admin, sub_domain: mgt", "path_prefix: /a, sub_domain: worker", "")
 }
