@@ -155,10 +155,22 @@ func printUsage(w io.Writer, v *admin.UsageReport) error {
 		t.row(more.appendTo([]any{tenant, service, a.Requests, a.Status4xx, a.Status5xx, a.Refused, formatVolume(float64(a.BytesIn)), formatVolume(float64(a.BytesOut)), formatTime(a.MemberSeconds), id, plan}, a)...)
 	}
 	for _, s := range v.Sums {
-		row(cmp.Or(s.Tenant, noTenant), cmp.Or(s.Service, "(none)"), &s.Amounts, cmp.Or(s.TenantTextID, tenantIDText(s.TenantID)), cmp.Or(s.Plan, "-"))
+		id := cmp.Or(s.TenantTextID, tenantIDText(s.TenantID))
+		if at := afterDeletion(&s.Identity); at != "" {
+			id += "@" + at
+		}
+		row(cmp.Or(s.Tenant, noTenant), cmp.Or(s.Service, "(none)"), &s.Amounts, id, cmp.Or(s.Plan, "-"))
 	}
 	row("(total)", "", &v.Total, "", "")
 	return t.flush()
+}
+
+// afterDeletion returns what tells a tenant from a deleted one with the same ID, as in JSON; empty: there is none.
+func afterDeletion(v *usage.Identity) string {
+	if v.AfterDeletion.IsZero() {
+		return ""
+	}
+	return v.AfterDeletion.Format(time.RFC3339Nano)
 }
 
 func printRecords(w io.Writer, v *admin.UsageReport) (err error) {
@@ -172,7 +184,7 @@ func printRecords(w io.Writer, v *admin.UsageReport) (err error) {
 func printUsageCSV(w io.Writer, v *admin.UsageReport) error {
 	out := csv.NewWriter(w) // Error returns the first error of all writes
 	names := amountColumnsOf(&v.Total).names
-	titles := strings.Fields("tenant service from to requests status_1xx status_2xx status_3xx status_4xx status_5xx refused bytes_in bytes_out member_seconds queue_seconds tenant_id plan whole_member_seconds unknown_amounts")
+	titles := strings.Fields("tenant service from to requests status_1xx status_2xx status_3xx status_4xx status_5xx refused bytes_in bytes_out member_seconds queue_seconds tenant_id plan whole_member_seconds after_deletion unknown_amounts")
 	for _, name := range names {
 		titles = append(titles, spreadsheetText("amount_"+name))
 	}
@@ -184,7 +196,7 @@ func printUsageCSV(w io.Writer, v *admin.UsageReport) error {
 		}
 		id := cmp.Or(spreadsheetText(s.TenantTextID), strings.TrimPrefix(strconv.FormatInt(s.TenantID, 10), "0"))
 		row = append(row, strconv.FormatFloat(s.MemberSeconds, 'f', 6, 64), strconv.FormatFloat(s.QueueSeconds, 'f', 6, 64), id, spreadsheetText(s.Plan),
-			strconv.FormatFloat(s.WholeMemberSeconds, 'f', 6, 64), strconv.FormatUint(s.Unknown, 10))
+			strconv.FormatFloat(s.WholeMemberSeconds, 'f', 6, 64), afterDeletion(&s.Identity), strconv.FormatUint(s.Unknown, 10))
 		for _, name := range names {
 			row = append(row, strconv.FormatUint(s.Named[name], 10))
 		}
