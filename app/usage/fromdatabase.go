@@ -110,7 +110,7 @@ func (k *Keeper) lostOfForgotten(s Selection, until map[string]int64) (notes []s
 // explainLeft gives a reason to the missing load balancers that have left their usage to a database.
 func (k *Keeper) explainLeft(r *Result, reason string) {
 	for i, m := range r.Missing {
-		if b, _ := k.Store.Balancer(m.LoadBalancer); b.End != 0 && (b.HasDatabase || b.End == store.Left) && k.heirOf(b) == "" {
+		if b, _ := k.Store.Balancer(m.LoadBalancer); b.End != 0 && (b.HasDatabase || b.End == store.Left) && k.Store.HeirOf(b) == "" {
 			r.Missing[i].Reason = reason
 		}
 	}
@@ -167,7 +167,7 @@ func (k *Keeper) filesOfGone(ctx context.Context, db Database, from time.Time) (
 	list, err := db.Files(ctx, Selection{Site: k.Store.StoredAs(), From: from})
 	inUse := map[string]bool{}
 	for _, b := range k.Store.Balancers() {
-		if heir, isKnown := k.Store.Balancer(k.heirOf(b)); b.End == 0 || isKnown && heir.End == 0 {
+		if heir, isKnown := k.Store.Balancer(k.Store.HeirOf(b)); b.End == 0 || isKnown && heir.End == 0 {
 			inUse[folderID(b.Node)] = true
 		}
 	}
@@ -195,7 +195,7 @@ func (k *Keeper) Fetch(ctx context.Context, db Database) (int, error) {
 	}
 	for _, n := range nodes { // those without requests
 		b, _ := k.Store.Balancer(n.Node)
-		if heir, _ := k.Store.Balancer(k.heirOf(b)); b.End != 0 && (heir.Node == "" || heir.End != 0) && n.Site == k.Store.StoredAs() {
+		if heir, _ := k.Store.Balancer(k.Store.HeirOf(b)); b.End != 0 && (heir.Node == "" || heir.End != 0) && n.Site == k.Store.StoredAs() {
 			byNode[n.Node] = slices.Clip(byNode[n.Node])
 		}
 	}
@@ -234,7 +234,7 @@ func (f *folder) fetch(ctx context.Context, db Database, from *StoredFile) error
 // forgottenWithUsage returns notes on the load balancers whose usage only a database has, and that no bill waits for.
 func (k *Keeper) forgottenWithUsage(from time.Time, reason string) (notes []string) {
 	for _, b := range k.Store.OfThisSite() {
-		if b.End == store.Forgotten && b.HasDatabase && b.EndedAt >= from.UnixMilli() && k.heirOf(b) == "" {
+		if b.End == store.Forgotten && b.HasDatabase && b.EndedAt >= from.UnixMilli() && k.Store.HeirOf(b) == "" {
 			notes = append(notes, "this lacks "+b.Node+": "+reason)
 		}
 	}

@@ -147,7 +147,7 @@ func (k *Keeper) giveBack(ctx context.Context, of period) (gaps []string) {
 		o := k.offerOf(node, renames, of)
 		b, isKnown := k.Store.Balancer(o.Node)
 		if b.End != 0 {
-			b, isKnown = k.Store.Balancer(k.heirOf(b))
+			b, isKnown = k.Store.Balancer(k.Store.HeirOf(b))
 		}
 		if !isKnown || b.End != 0 || b.Node == k.Node && o.Node == node {
 			continue
@@ -281,8 +281,6 @@ func (k *Keeper) restoredIn(q *Query) (notes []string) {
 	return notes
 }
 
-func (k *Keeper) heirOf(b store.Balancer) string { return k.Store.HeirOf(b) }
-
 // renames returns the last node of each folder by its earlier ones. Those must not count, because it has their files.
 func (k *Keeper) renames() map[string]string {
 	all, last, renames := k.Store.OfThisSite(), map[string]store.Balancer{}, map[string]string{}
@@ -319,7 +317,7 @@ func (k *Keeper) inherited() []string {
 	renames := sync.OnceValue(k.renames)
 	return slices.DeleteFunc(k.copies(), func(node string) bool {
 		b, _ := k.Store.Balancer(node)
-		return k.heirOf(b) != k.Node || renames()[node] != ""
+		return k.Store.HeirOf(b) != k.Node || renames()[node] != ""
 	})
 }
 
