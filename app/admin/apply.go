@@ -77,6 +77,8 @@ type PreparedConfig struct {
 	// OtherFiles has the begin of the SHA-256 of the files with pages, responses, users or the keys of an issuer,
 	// by name. No request replaces these.
 	OtherFiles map[string]string `json:"other_files,omitempty"`
+	// RouteDefaults is a hash of the defaults for the routes of Kubernetes, which are not in the version.
+	RouteDefaults string `json:"route_defaults,omitempty"`
 }
 
 // ApplyStepRequest identifies a prepared configuration.

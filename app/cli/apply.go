@@ -149,6 +149,13 @@ func (a *rollout) warnings(dir string) (list []string) {
 	if len(list) == said && slices.ContainsFunc(a.targets, func(t *rolloutTarget) bool { return t.NewVersion != first.NewVersion }) {
 		list = append(list, "the load balancers get different versions, because a variable or a file that apply does not copy differs; jetway peers then says where")
 	}
+	defaults := map[string]bool{}
+	for _, t := range a.targets {
+		defaults[t.RouteDefaults] = true
+	}
+	if delete(defaults, ""); len(list) == said && len(defaults) > 1 {
+		list = append(list, "the routes of Kubernetes get different services.defaults on the load balancers, because a variable or a file that apply does not copy differs")
+	}
 	return list
 }
 

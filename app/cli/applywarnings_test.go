@@ -35,6 +35,19 @@ func TestApplyWarnsOfOtherFiles(t *testing.T) {
 	f("the load balancers get different versions", "users", same, "v2")
 }
 
+// TestApplyWarnsOfRouteDefaults: they are not in the version. A load balancer of 0.3.0 does not name them.
+func TestApplyWarnsOfRouteDefaults(t *testing.T) {
+	for hashes, warns := range map[[3]string]bool{{"a", "a", "a"}: false, {"", "a", "a"}: false, {"a", "", "a"}: false, {"", "a", "b"}: true} {
+		var a rollout
+		for _, hash := range hashes {
+			a.targets = append(a.targets, &rolloutTarget{PreparedConfig: admin.PreparedConfig{NewVersion: "v1", RouteDefaults: hash}})
+		}
+		if got := a.warnings("."); (got != nil) != warns {
+			t.Errorf("%q: %q", hashes, got)
+		}
+	}
+}
+
 // TestHostOnSocket: the admin address of the file can be one that the running Jetway does not know yet.
 func TestHostOnSocket(t *testing.T) {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { w.Write([]byte(r.Host)) }))

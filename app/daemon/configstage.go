@@ -136,8 +136,9 @@ func (r *reloader) prepareConfig(o admin.ConfigFile) (admin.PreparedConfig, erro
 		return admin.PreparedConfig{}, errors.New(drafts.withRealNames(err.Error()))
 	}
 	r.staged = &stagedConfig{id: rand.Text(), files: files, edits: map[string]order.Edits{}, expires: time.Now().Add(stagedConfigLifetime)}
-	p := admin.PreparedConfig{ID: r.staged.id, CurrentVersion: configVersion(old), NewVersion: configVersion(next), Changed: r.staged.hasChanges(),
-		CurrentEpoch: configEpoch(old), OtherFiles: next.FilesOfFilters()}
+	hash := hashConfig(next, time.Now())
+	p := admin.PreparedConfig{ID: r.staged.id, CurrentVersion: configVersion(old), NewVersion: hash.version(), Changed: r.staged.hasChanges(),
+		CurrentEpoch: configEpoch(old), OtherFiles: next.FilesOfFilters(), RouteDefaults: hash.parts[standby.RoutesPart]}
 	p.Applied, p.Drops = new(r.applied()), r.staged.noteEdits(old, o, drafts)
 	for _, w := range next.Warnings {
 		p.Warnings = append(p.Warnings, drafts.withRealNames(w.String()))
