@@ -81,6 +81,16 @@ func (s *Server) findMembers(id string) (hit []*balancer.Upstream) {
 	return hit
 }
 
+// isEjected reports whether an operator has ejected a member, which need not be there.
+func (s *Server) isEjected(id string) bool {
+	for name := range s.deps.Router.EjectedByOperators() {
+		if _, member, _ := strings.Cut(name, "/"); name == id || member == id {
+			return true
+		}
+	}
+	return false
+}
+
 func (s *Server) member(w http.ResponseWriter, r *http.Request) {
 	id := memberID(r)
 	hit := s.findMembers(id)
@@ -116,7 +126,7 @@ func (s *Server) runMemberAction(w http.ResponseWriter, r *http.Request, a membe
 	switch {
 	case !isDryRun(r):
 		hit, err = a.do(id, r)
-	case len(hit) == 0:
+	case len(hit) == 0 && (a.verb != "restore" || !s.isEjected(id)):
 		err = balancer.ErrUnknownMember
 	case len(hit) > 1:
 		err = errors.New("member ID " + quote(id) + " exists in several domains; expected domain/id")

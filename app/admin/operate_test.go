@@ -40,6 +40,19 @@ func TestNoEjectionDuringUpgrade(t *testing.T) {
 	}
 }
 
+// TestRestoreOfAbsentMember: the dry run says what the change does.
+func TestRestoreOfAbsentMember(t *testing.T) {
+	s := newFixture(t, Config{})
+	s.deps.Router.InheritEjections(map[string]time.Duration{"jet/away": time.Hour})
+	for _, want := range []int{200, 404} {
+		for _, query := range []string{"?dry_run=1", ""} {
+			if w := s.do(request("POST", "/api/v1/members/away/restore"+query)); w.Code != want {
+				t.Errorf("restore%s = %d %s, want %d", query, w.Code, w.Body, want)
+			}
+		}
+	}
+}
+
 func TestMemberActions(t *testing.T) {
 	s := newFixture(t, Config{})
 	f := func(path string, status int, has string) {
