@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"encoding/json"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -55,5 +57,27 @@ func TestHostOnSocket(t *testing.T) {
 	cl := client{baseURL: s.URL, socket: "stands for one"}
 	if host, err := cl.call(t.Context(), http.MethodGet, "/"); err != nil || string(host) != "localhost" {
 		t.Errorf("%q, %v", host, err)
+	}
+}
+
+// TestLiveHasVariablesOfFile: the running Jetway names its variables, and their file is beside the configuration.
+func TestLiveHasVariablesOfFile(t *testing.T) {
+	const conf = "services: {app: {hosts: [app.test], members: [10.0.0.1:80], allow_from: [\"${TEST_OFFICE}\"]}}\n"
+	api := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasSuffix(r.URL.Path, "/known") {
+			io.WriteString(w, "name,id\n")
+			return
+		}
+		json.NewEncoder(w).Encode(admin.ConfigView{YAML: conf})
+	}))
+	defer api.Close()
+	t.Setenv("JETWAY_ADMIN_TOKEN", "none") // so that the command looks for no admin socket
+	file := writeConf(t, strings.Replace(conf, `"${TEST_OFFICE}"`, "", 1))
+	if err := os.WriteFile(filepath.Join(filepath.Dir(file), "environment"), []byte("TEST_OFFICE=10.0.0.0/8\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	var out strings.Builder
+	if execute([]string{"check", "-c", file, "--against", "live", "--admin", api.URL}, &out, &out); !strings.Contains(out.String(), "allow_from") {
+		t.Errorf("no loss in %q", &out)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -43,7 +44,7 @@ func (a *configComparison) addFlags(c *cobra.Command) {
 // another file, and prints the differences.
 func (a *configComparison) compareAndPrint(c *cobra.Command, next *config.Config) error {
 	a.client.progress.set("getting the configuration and the tenants to compare with")
-	before, err := a.loadBefore(c)
+	before, err := a.loadBefore(c, filepath.Dir(next.File))
 	if err != nil {
 		return err
 	}
@@ -92,8 +93,8 @@ func (a *configComparison) compareAndPrint(c *cobra.Command, next *config.Config
 	return nil
 }
 
-// loadBefore returns the configuration to compare with.
-func (a *configComparison) loadBefore(c *cobra.Command) (*diff.Side, error) {
+// loadBefore returns the configuration to compare with. dir has the new one, and so the file with the variables.
+func (a *configComparison) loadBefore(c *cobra.Command, dir string) (*diff.Side, error) {
 	if a.against != "live" {
 		cfg, err := config.Load(a.against)
 		if err != nil {
@@ -116,7 +117,7 @@ func (a *configComparison) loadBefore(c *cobra.Command) (*diff.Side, error) {
 	if err != nil {
 		return nil, err
 	}
-	cfg, err := config.ParseEffective("live", []byte(v.YAML))
+	cfg, err := config.ParseEffective(filepath.Join(dir, "live"), []byte(v.YAML))
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the configuration of the running Jetway; it may be another version: %w", err)
 	}

@@ -6,7 +6,7 @@ import (
 )
 
 // ParseEffective parses the output of EffectiveYAML from another process. It
-// uses the environment of this process. Secrets are masked there, so it ignores
+// uses the variables of this process and those beside file. Secrets are masked there, so it ignores
 // problems on lines with secrets and variables. It opens no other files.
 func ParseEffective(file string, data []byte) (*Config, error) {
 	d := newDecoder(file, variablesOf(file))
