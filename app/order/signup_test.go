@@ -188,6 +188,9 @@ func TestImportEndsRemovedTenants(t *testing.T) {
 		}
 		importAll(WholeTenant{Name: "acme", ID: 1}, WholeTenant{Name: "bolt", ID: 2}, WholeTenant{Name: "core", ID: 3}, WholeTenant{Name: "dune", ID: 4})
 		useFile(t, a.Env, "name,id\n#removed acme,1\n#removed bolt,2\nbolt,9\n#removed core,3\ncore,3\n#removed other,4\n")
+		lost := time.Now().UnixMilli()
+		a.Book.NoteUndated([]tenant.LostName{{Hash: tenant.HashName("bolt"), At: lost, ID: 2, IsRename: true}})
+		time.Sleep(time.Second)
 		importAll(WholeTenant{Name: "bolt", ID: 9}, WholeTenant{Name: "core", ID: 3})
 		for _, c := range []*Call{a, b} {
 			for name, id := range map[string]tenant.ID{"acme": 0, "bolt": 9, "core": 3, "dune": 4} {
@@ -195,8 +198,11 @@ func TestImportEndsRemovedTenants(t *testing.T) {
 					t.Errorf("%s has the ID %d, want %d", name, got, id)
 				}
 			}
-			if !c.Stored.WasDeleted(1) || c.Book.NameLoss("bolt").For(9) != 0 {
+			if !c.Stored.WasDeleted(1) || c.Book.NameLoss("bolt").For(9) != lost {
 				t.Errorf("the ID of acme is retired: %t; the tokens of the new bolt end at %+v", c.Stored.WasDeleted(1), c.Book.NameLoss("bolt"))
+			}
+			if at := c.Book.DeletedAt([]byte("bolt"), 2); at != lost {
+				t.Errorf("the orders of the old bolt end at %d, want %d", at, lost)
 			}
 		}
 	})

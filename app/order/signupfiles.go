@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 
 	"jetway/internal/store"
 	"jetway/tenant"
+	"jetway/tenant/orders"
 	"jetway/tenant/stored"
 )
 
@@ -149,7 +151,7 @@ func importTenants(c *Call, in *struct {
 	var oldNames map[tenant.ID]string
 	outdated := c.removedCopies()
 	err = c.changeStored(func(w *stored.Draft) error {
-		for _, id := range outdated {
+		for id := range outdated {
 			w.EndCopy(id)
 		}
 		v, all, oldNames = Imported{}, all[:0], c.followRenames(w, in.Tenants)
@@ -177,6 +179,7 @@ func importTenants(c *Call, in *struct {
 		for id, name := range oldNames {
 			c.Renamed(name, id)
 		}
+		c.deleteRemoved(outdated)
 	})
 	if err != nil {
 		return nil, err
@@ -193,13 +196,29 @@ func importTenants(c *Call, in *struct {
 
 // removedCopies returns the stored tenants that a command has removed from the tenants file in use. Release 0.3.0 does that
 // without a deletion, which would end them.
-func (e *Env) removedCopies() (ids []tenant.ID) {
-	for id, name := range e.Router.Table().Tenants().RemovedFromFile() {
-		if t := e.Stored.WithID(id); t.Exists() && t.Name == name {
-			ids = append(ids, id)
+func (e *Env) removedCopies() map[tenant.ID]string {
+	names := e.Router.Table().Tenants().RemovedFromFile()
+	maps.DeleteFunc(names, func(id tenant.ID, name string) bool { t := e.Stored.WithID(id); return !t.Exists() || t.Name != name })
+	return names
+}
+
+// deleteRemoved ends all else that such tenants have had. It dates this back to when they lost their names, so that the tokens of
+// a namesake go on.
+func (c *Call) deleteRemoved(names map[tenant.ID]string) {
+	for id, name := range names {
+		var at int64
+		for l, has := c.Book.NextLoss(name, 0); has; l, has = c.Book.NextLoss(name, l.At+1) {
+			if l.ID == id {
+				at = l.At
+			}
+		}
+		if at != 0 {
+			c.Book.Delete(orders.Deletion{Tenant: name, ID: id, At: at, By: c.By})
 		}
 	}
-	return ids
+	if len(names) > 0 {
+		c.EndDeleted()
+	}
 }
 
 func parseLostNames(field string, list []string) (lost []tenant.LostName, err error) {
