@@ -64,13 +64,17 @@ func (c *conn) failure(ctx context.Context, err error) error {
 	case ctx.Err() != nil:
 		return fmt.Errorf("the database at %s has not responded in time: %w", c.host.address, ctx.Err())
 	case isClosed(err):
+		if time.Since(c.madeAt) < loginTimeout { // PgBouncer takes logins while its server is down
+			c.host.avoid()
+		}
 		c.isSpoiled.Store(true)
 		return &explained{"the database at " + c.host.address + " has closed the connection", errors.Join(err, driver.ErrBadConn)}
 	case isNotReady(err): // it takes logins, so only this leads to the next host
-		c.host.failedAt.Store(time.Now().UnixNano())
+		c.host.avoid()
 		c.isSpoiled.Store(true)
 		return &explained{"the database at " + c.host.address + " is not ready: " + err.Error(), driver.ErrBadConn}
-	case isReadOnly(err): // the address may lead to another server by now
+	case isReadOnly(err): // the address may lead to another server by now, and PgBouncer tells a login what its server once was
+		c.host.avoid()
 		c.isSpoiled.Store(true)
 	case !isOfServer(err): // after some, as of TLS, lib/pq calls the connection valid but refuses all further queries
 		c.isSpoiled.Store(true)

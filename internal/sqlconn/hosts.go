@@ -40,6 +40,8 @@ type host struct {
 	failedAt   atomic.Int64 // in Unix nanoseconds; 0: it works
 }
 
+func (h *host) avoid() { h.failedAt.Store(time.Now().UnixNano()) }
+
 // defaultKeepAlive notices a dead server within 25 s, and keeps a firewall from forgetting the connection.
 func defaultKeepAlive() net.KeepAliveConfig {
 	return net.KeepAliveConfig{Enable: true, Idle: 10 * time.Second, Interval: 5 * time.Second, Count: 3}
@@ -66,7 +68,7 @@ func (h *hosts) connect(ctx context.Context) (*conn, error) {
 			one.failedAt.Store(0)
 			return c, nil
 		}
-		one.failedAt.Store(time.Now().UnixNano())
+		one.avoid()
 		if text := fmt.Sprintf("at %s: %v", one.address, Explain(err)); !slices.Contains(texts, text) {
 			texts, errs = append(texts, text), append(errs, err)
 		}
@@ -79,16 +81,16 @@ func (h *hosts) inOrder() []*host {
 	if h.isRandom {
 		rand.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
 	}
-	rank := map[*host]int{}
+	rank, failedAt := map[*host]int{}, map[*host]int64{}
 	for _, one := range list {
 		if one.isFallback {
-			rank[one] = 2
+			rank[one] = 1
 		}
-		if time.Since(time.Unix(0, one.failedAt.Load())) < avoidFor {
-			rank[one]++
+		if at := one.failedAt.Load(); time.Since(time.Unix(0, at)) < avoidFor {
+			failedAt[one] = at
 		}
 	}
-	slices.SortStableFunc(list, func(a, b *host) int { return rank[a] - rank[b] })
+	slices.SortStableFunc(list, func(a, b *host) int { return cmp.Or(rank[a]-rank[b], cmp.Compare(failedAt[a], failedAt[b])) })
 	return list
 }
 

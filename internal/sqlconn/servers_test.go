@@ -53,31 +53,64 @@ func TestOtherProtocol(t *testing.T) {
 	f(Postgres, ofPostgres, "Ecannot fork\x00", "cannot fork")
 }
 
-func TestPostgresEndsConnectionInItalian(t *testing.T) {
+// servePostgres lets anyone in. refuse returns the severity and the code of the error for a statement, or nothing.
+func servePostgres(t *testing.T, refuse func() (severity, code string)) string {
 	message := func(kind, text string) string {
 		return string(binary.BigEndian.AppendUint32([]byte(kind), uint32(4+len(text)))) + text
 	}
-	for code, failures := range map[string]int{"57P01": 0, "XX000": 2} { // a restart, and any other end
-		var connections atomic.Int32
-		at := serve(t, func(c net.Conn) {
-			isFirst, request := connections.Add(1) == 1, make([]byte, 4096)
-			c.Read(request)
-			io.WriteString(c, message("R", "\x00\x00\x00\x00")+message("Z", "I"))
-			if c.Read(request); isFirst {
-				io.WriteString(c, message("E", "SFATALE\x00C"+code+"\x00Mfine\x00\x00"))
-				return
-			}
-			io.WriteString(c, message("1", "")+message("2", "")+message("n", "")+message("C", "DELETE 1\x00")+message("Z", "I"))
-		})
-		db := mustOpen(t, Postgres, "postgres://u@"+at+"/d?sslmode=disable", Options{})
-		for try := 0; ; try++ {
-			if _, err := db.ExecContext(t.Context(), "DELETE FROM t WHERE n = $1", 1); err == nil {
-				break
-			} else if try == failures {
-				t.Fatalf("%s: %v", code, err)
-			}
+	return serve(t, func(c net.Conn) {
+		request, ready := make([]byte, 4096), message("Z", "I")
+		c.Read(request)
+		io.WriteString(c, message("R", "\x00\x00\x00\x00")+ready)
+		if c.Read(request); request[0] != 'P' {
+			return
+		}
+		severity, code := refuse()
+		switch failure := message("E", "S"+severity+"\x00C"+code+"\x00Mrefused\x00\x00"); severity {
+		case "":
+			io.WriteString(c, message("1", "")+message("2", "")+message("n", "")+message("C", "DELETE 1\x00")+ready)
+		case "ERROR":
+			io.WriteString(c, failure+ready)
+		default:
+			io.WriteString(c, failure)
+		}
+	})
+}
+
+// failOnce returns a function for servePostgres.
+func failOnce(severity, code string) func() (string, string) {
+	var hasFailed atomic.Bool
+	return func() (string, string) {
+		if hasFailed.Swap(true) {
+			return "", ""
+		}
+		return severity, code
+	}
+}
+
+// checkWrites expects that a statement succeeds after some failures at most.
+func checkWrites(t *testing.T, hosts string, failures int) {
+	t.Helper()
+	db := mustOpen(t, Postgres, "postgres://u@"+hosts+"/d?sslmode=disable", Options{})
+	for try := 0; ; try++ {
+		if _, err := db.ExecContext(t.Context(), "DELETE FROM t WHERE n = $1", 1); err == nil {
+			return
+		} else if try == failures {
+			t.Fatal(err)
 		}
 	}
+}
+
+func TestPostgresEndsConnectionInItalian(t *testing.T) {
+	checkWrites(t, servePostgres(t, failOnce("FATALE", "57P01")), 0) // a restart
+	checkWrites(t, servePostgres(t, failOnce("FATALE", "XX000")), 2)
+}
+
+func TestPgBouncerTakesLoginsInVain(t *testing.T) {
+	down := servePostgres(t, func() (string, string) { return "FATAL", "08P01" })
+	standby := servePostgres(t, func() (string, string) { return "ERROR", "25006" })
+	checkWrites(t, down+","+servePostgres(t, func() (string, string) { return "", "" }), 0)
+	checkWrites(t, standby+","+servePostgres(t, failOnce("ERROR", "25006")), 3) // the second one is promoted late
 }
 
 // serveMySQL lets anyone in. respond returns the number of the error for a statement, or 0.
