@@ -13,6 +13,7 @@ package journal
 import (
 	"context"
 	"fmt"
+	"io"
 	"runtime"
 	"slices"
 	"sync"
@@ -58,6 +59,7 @@ type Writer struct {
 
 	linesLost, failures atomic.Uint64 // lost: lines that could not be written
 	failing             atomic.Bool
+	cutFile             io.Writer // it ends within a line; only for Run
 }
 
 // shard is the buffer of some of the producers.
@@ -372,7 +374,7 @@ func (w *Writer) writeBuffer(b []byte, report func(error)) {
 	if to.file == nil || len(b) == 0 {
 		return
 	}
-	n, err := to.file.Write(b)
+	n, err := w.writeLines(to.file, b)
 	if err != nil {
 		w.failures.Add(1)
 		w.linesLost.Add(countLines(b[n:]))
@@ -383,6 +385,21 @@ func (w *Writer) writeBuffer(b []byte, report func(error)) {
 		}
 		report(err)
 	}
+}
+
+// writeLines first ends a line that a full disk has cut off, so that it does not spoil the next one.
+func (w *Writer) writeLines(file io.Writer, b []byte) (int, error) {
+	if w.cutFile == file {
+		if _, err := file.Write([]byte{'\n'}); err != nil {
+			return 0, err
+		}
+		w.cutFile = nil
+	}
+	n, err := file.Write(b)
+	if n > 0 && b[n-1] != '\n' {
+		w.cutFile = file
+	}
+	return n, err
 }
 
 func countLines(b []byte) (n uint64) {

@@ -276,6 +276,32 @@ func TestPipeWithoutReader(t *testing.T) {
 	r.Close()
 }
 
+// smallDisk takes only as many bytes as it has room for.
+type smallDisk struct {
+	sink
+	text string
+	room int
+}
+
+func (d *smallDisk) Write(p []byte) (int, error) {
+	n := min(len(p), d.room)
+	if d.text, d.room = d.text+string(p[:n]), d.room-n; n < len(p) {
+		return n, syscall.ENOSPC
+	}
+	return n, nil
+}
+
+func TestLineAfterFullDisk(t *testing.T) {
+	w, disk := New(), &smallDisk{}
+	w.current = target{"log", disk}
+	for _, disk.room = range []int{6, 0, 99, 99} {
+		w.writeBuffer([]byte("one\ntwo\n"), func(error) {})
+	}
+	if disk.text != "one\ntw\none\ntwo\none\ntwo\n" || w.Stats().Dropped != 3 {
+		t.Errorf("%q, %+v", disk.text, w.Stats())
+	}
+}
+
 func TestOpenSaysWhy(t *testing.T) {
 	_, _, err := New().Prepare(filepath.Join(t.TempDir(), "no", "such", "dir"))
 	if err == nil || !strings.Contains(err.Error(), "cannot open log") {
