@@ -40,6 +40,9 @@ func (k *Keeper) answerUsage(ctx context.Context, question []byte) ([]byte, erro
 		}
 	}
 	now := time.Now()
+	if q.Run != "" && k.mayLackOfDatabase(q.period(now)) { // this answer replaces the rows of its folder
+		gaps = append(gaps, "its folder may be a backup, and it cannot get the rest of its usage from the database")
+	}
 	p, err := (&folder{path: k.folder.path, name: k.Name}).answer(ctx, q, k.history(), now)
 	if err != nil {
 		return nil, err

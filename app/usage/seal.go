@@ -37,8 +37,12 @@ func (s *seal) add(r *Record) {
 	}
 }
 
+func (s *seal) text() string {
+	return fmt.Sprintf(sealFormat+sealOwners, s.records, s.sum, s.lost, s.owners)
+}
+
 func (f *folder) writeSeal(stem string, s seal) error {
-	return files.ReplaceText(f.pathOf(stem, sealSuffix), 0o640, time.Time{}, fmt.Sprintf(sealFormat+sealOwners, s.records, s.sum, s.lost, s.owners))
+	return files.ReplaceText(f.pathOf(stem, sealSuffix), 0o640, time.Time{}, s.text())
 }
 
 // checkSeal says what is wrong with a file in which found was read; empty: nothing. Records that were copied without

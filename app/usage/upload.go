@@ -31,6 +31,8 @@ type uploads struct {
 	failure   atomic.Pointer[string] // of the last attempt; nil: none
 	since     time.Time              // when it came into use
 	hasHadAll atomic.Bool
+	// hasRefilled says that the folder has all that the database had of it, see restored.go.
+	hasRefilled atomic.Bool
 
 	turn     chan struct{} // has an element while all below is used
 	run      string
@@ -57,6 +59,8 @@ func (k *Keeper) keepUploaded(ctx context.Context) {
 			_, err := k.upload(ctx, u, false)
 			if err != nil { // it has mostly waited
 				began = time.Now()
+			} else if k.Replaced.Err() == nil {
+				err = k.refill(ctx, u)
 			}
 			if before := k.removeBefore(); err == nil && !before.IsZero() && time.Since(tidied) >= time.Hour {
 				tidied = time.Now()

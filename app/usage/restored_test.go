@@ -1,0 +1,86 @@
+package usage
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"testing"
+	"time"
+)
+
+// copiedFolder is a Database with what a folder had at one time.
+type copiedFolder struct {
+	Database
+	files []StoredFile
+	nodes []StoredNode
+	rows  map[string][]Row // by stem
+}
+
+// copyToDatabase returns what a load balancer would have uploaded so far.
+func (s *site) copyToDatabase(name string) *copiedFolder {
+	p := s.all[name]
+	db := &copiedFolder{rows: map[string][]Row{}, nodes: []StoredNode{{Site: p.Store.StoredAs(), Node: p.Node, Until: time.Now()}}}
+	p.flush(nil)
+	list, release, _ := p.folder.snapshot(allTime())
+	defer release()
+	for _, in := range list {
+		f := StoredFile{Folder: folderID(p.Node), Stem: in.recordsStem, Node: p.Node}
+		f.From, f.To = in.times()
+		p.folder.recordsOf(&in, func(r *Record) {
+			_, l := r.line()
+			row := rowOf(r)
+			row.From, row.To = r.From, r.To
+			f.Total, db.rows[f.Stem] = f.Total+int64(l.total()), append(db.rows[f.Stem], row)
+		})
+		db.files = append(db.files, f)
+	}
+	return db
+}
+
+func (db *copiedFolder) Nodes(context.Context) ([]StoredNode, error) { return db.nodes, nil }
+
+func (db *copiedFolder) Files(_ context.Context, s Selection) ([]StoredFile, error) {
+	return slices.DeleteFunc(slices.Clone(db.files), func(f StoredFile) bool { return !f.To.After(s.From) || !s.To.IsZero() && !f.From.Before(s.To) }), nil
+}
+
+func (db *copiedFolder) Rows(_ context.Context, s Selection, add func(*Row)) error {
+	for _, row := range db.rows[s.Stem] {
+		add(&row)
+	}
+	return nil
+}
+
+// The backup has a part of one journal, and lacks another one. Until the folder has them back, it must not pass for whole.
+func TestRestoredFolderIsRefilledByTheDatabase(t *testing.T) {
+	inSite(t, "", func(s *site) {
+		s.serve("c", 10)
+		restore := s.backUp("c")
+		s.serve("c", 5)
+		s.all["c"].flush(nil)
+		s.all["c"].UseDatabase(new(copiedFolder))
+		s.serve("c", 4)
+		db := s.copyToDatabase("c")
+		s.all["c"].stop()
+		restore()
+		c := s.all["c"]
+		c.UseDatabase(db)
+		gaps := func() []string {
+			var p part
+			question, _ := json.Marshal(Query{From: time.Unix(0, 0), Run: "1"})
+			answer, _ := c.answerUsage(s.Context(), question)
+			json.Unmarshal(answer, &p)
+			return p.Gaps
+		}
+		if s.serve("c", 2); len(gaps()) != 1 {
+			s.Errorf("without the database, its answer has the gaps %q", gaps())
+		}
+		for range 2 {
+			c.uploads.Load().hasRefilled.Store(false)
+			if err := c.refill(s.Context(), c.uploads.Load()); err != nil || len(gaps()) > 0 {
+				s.Fatal(err, gaps())
+			}
+			s.serve("c", 1)
+			s.expectWholeBillAt("a")
+		}
+	})
+}
