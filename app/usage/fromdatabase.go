@@ -9,6 +9,7 @@ import (
 	"maps"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"jetway/app/standby"
@@ -56,7 +57,7 @@ func (k *Keeper) usageWithDatabase(ctx context.Context, db Database, q Query, an
 		case n.Node == "" && q.From.Before(n.Until):
 			c.Gaps = append(c.Gaps, "it lacks the records up to "+n.Until.UTC().Format(time.RFC3339)+", because they are older than usage.keep")
 		case !isNeeded || hasAnswered[n.Node]:
-		case b.End == store.Left && !(n.HasLeft && n.Until.UnixMilli() >= b.Since) && (s.To.IsZero() || n.Until.Before(s.To)): // a restore has lost its end
+		case n.lacksEndOf(b) && (s.To.IsZero() || n.Until.Before(s.To)): // a restore has lost its end
 		default:
 			if b.End != store.Left && (s.To.IsZero() || n.Until.Before(s.To)) {
 				note := fmt.Sprintf("%s does not answer; the database has its usage up to %s", n.Node, n.Until.UTC().Format(time.RFC3339))
@@ -74,6 +75,11 @@ func (k *Keeper) usageWithDatabase(ctx context.Context, db Database, q Query, an
 	r.Notes = append(notes, k.lostOfForgotten(s, untilByNode(nodes))...)
 	k.explainLeft(&r, `the database lacks its last usage, as after a restore; get it from an earlier one with "jetway usage fetch", or accept this with "jetway peers forget"`)
 	return r, gone, err
+}
+
+// lacksEndOf reports whether a load balancer has left, and the database does not know this.
+func (n StoredNode) lacksEndOf(b store.Balancer) bool {
+	return b.End == store.Left && !(n.HasLeft && n.Until.UnixMilli() >= b.Since)
 }
 
 // UntilByNode returns up to when the database has the usage of each node, in Unix milliseconds; nil: none answers.
@@ -199,6 +205,7 @@ func (k *Keeper) Fetch(ctx context.Context, db Database) (int, error) {
 			byNode[n.Node] = slices.Clip(byNode[n.Node])
 		}
 	}
+	lacking := k.dropIncomplete(byNode, nodes, k.UntilByNode(ctx))
 	for node, list := range byNode {
 		f, err := k.createFolderOf(node)
 		if node == k.Node {
@@ -211,7 +218,31 @@ func (k *Keeper) Fetch(ctx context.Context, db Database) (int, error) {
 			return 0, fmt.Errorf("cannot copy the usage of %s: %w", node, err)
 		}
 	}
-	return len(byNode), k.Store.Inherit(ctx, slices.Collect(maps.Keys(byNode)))
+	if err = k.Store.Inherit(ctx, slices.Collect(maps.Keys(byNode))); err == nil && len(lacking) > 0 {
+		err = fmt.Errorf(`this database lacks the last usage of %s, as after a restore; fetch that from another one, or accept this with "jetway peers forget" and fetch again; all else is copied`,
+			strings.Join(lacking, ", "))
+	}
+	return len(byNode), err
+}
+
+// dropIncomplete removes the load balancers of which a database has only a part, because an heir's copy passes for whole, and is
+// never fetched again. It returns those that the database in use has no more of.
+func (k *Keeper) dropIncomplete(byNode map[string][]StoredFile, nodes []StoredNode, untilInUse map[string]int64) (lacking []string) {
+	renames, marks := k.renames(), map[string]StoredNode{}
+	for _, n := range nodes { // the latest is the last
+		marks[n.Node] = n
+	}
+	for node := range byNode {
+		last := cmp.Or(renames[node], node)
+		switch b, _ := k.Store.Balancer(last); {
+		case untilInUse[last] > max(marks[last].Until.UnixMilli(), 0):
+			delete(byNode, node)
+		case marks[last].lacksEndOf(b):
+			delete(byNode, node)
+			lacking = append(lacking, last)
+		}
+	}
+	return slices.Compact(slices.Sorted(slices.Values(lacking)))
 }
 
 // fetch writes a file of the database as records, in place of what an incomplete copy has of it.

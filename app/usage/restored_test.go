@@ -6,6 +6,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"jetway/internal/store"
 )
 
 // copiedFolder is a Database with what a folder had at one time.
@@ -82,5 +84,25 @@ func TestRestoredFolderIsRefilledByTheDatabase(t *testing.T) {
 			s.serve("c", 1)
 			s.expectWholeBillAt("a")
 		}
+	})
+}
+
+func TestFetchTakesNoPartForTheWhole(t *testing.T) {
+	inSite(t, "", func(s *site) {
+		a, c := s.all["a"], s.all["c"]
+		s.serve("c", 5)
+		backup := s.copyToDatabase("c")
+		s.serve("c", 20)
+		whole := s.copyToDatabase("c")
+		whole.nodes[0].HasLeft, whole.nodes[0].Until = true, time.Now().Add(time.Second)
+		c.stop()
+		s.note(store.Balancer{Node: c.Node, Name: "c", Since: s.list[c.Node].Since, End: store.Left, HasDatabase: true})
+		if _, err := a.Fetch(s.Context(), backup); err == nil || len(a.usage(s.T, "2000-01", "").Missing) != 1 {
+			s.Errorf("the bill does not miss c after a fetch with the error %v", err)
+		}
+		if n, err := a.Fetch(s.Context(), whole); n != 1 || err != nil {
+			s.Error(n, err)
+		}
+		s.expectWholeBillAt("a")
 	})
 }
