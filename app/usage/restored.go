@@ -4,7 +4,10 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"slices"
 	"time"
+
+	"jetway/internal/store"
 )
 
 // A restored folder lacks what it has counted since its backup. It gets that back from the database, which would otherwise have
@@ -18,6 +21,14 @@ func (k *Keeper) lostTimes() (list []period) {
 		}
 	}
 	return list
+}
+
+// hasLostCopies reports whether a folder has inherited since its backup. What it got can be of any earlier time.
+func (k *Keeper) hasLostCopies(r store.Restore) bool {
+	return slices.ContainsFunc(k.Store.OfThisSite(), func(b store.Balancer) bool {
+		return b.End == store.Left && folderID(b.Heir) == folderID(r.Node) && folderID(b.Node) != folderID(r.Node) &&
+			b.EndedAt >= r.Since.UnixMilli() && b.EndedAt <= r.At.UnixMilli()
+	})
 }
 
 // mayLackOfDatabase reports whether a database can have more usage of a time than the folder.

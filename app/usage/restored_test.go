@@ -106,3 +106,18 @@ func TestFetchTakesNoPartForTheWhole(t *testing.T) {
 		s.expectWholeBillAt("a")
 	})
 }
+
+// The backup of an heir is from after the time of the bill, but lacks what was handed over later.
+func TestBillWarnsOfWhatARestoredHeirHasLost(t *testing.T) {
+	for name, want := range map[string]int{"a": 1, "b": 0} {
+		inSite(t, name, func(s *site) {
+			q, backedUp := Query{From: time.Unix(0, 0), To: time.Now()}, time.Now().Add(time.Second)
+			s.leave("c", "a")
+			time.Sleep(2 * time.Minute)
+			p := s.all[name]
+			if p.Store.NoteRestore(backedUp.UnixMilli()); len(p.restoredIn(&q)) != want {
+				s.Errorf("the notes are %q, want %d", p.restoredIn(&q), want)
+			}
+		})
+	}
+}
