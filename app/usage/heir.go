@@ -285,7 +285,7 @@ func (k *Keeper) restoredIn(q *Query) (notes []string) {
 func (k *Keeper) renames() map[string]string {
 	all, last, renames := k.Store.OfThisSite(), map[string]store.Balancer{}, map[string]string{}
 	for _, b := range all {
-		if id := folderID(b.Node); b.End != store.Forgotten && b.Since >= last[id].Since {
+		if id := folderID(b.Node); (b.End != store.Forgotten || b.Heir != "") && b.Since >= last[id].Since {
 			last[id] = b
 		}
 	}
@@ -294,7 +294,7 @@ func (k *Keeper) renames() map[string]string {
 		case b.End == 0:
 		case next.Since > max(b.Since, b.EndedAt-time.Minute.Milliseconds()) && next.Heir != b.Node: // a clone would have run at the same time
 			renames[b.Node] = next.Node
-		case b.End == store.Left && folderID(b.Node) == folderID(b.Heir):
+		case b.Heir != "" && folderID(b.Node) == folderID(b.Heir):
 			renames[b.Node] = b.Heir
 		}
 	}

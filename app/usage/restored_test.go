@@ -3,6 +3,7 @@ package usage
 import (
 	"context"
 	"encoding/json"
+	"os"
 	"slices"
 	"testing"
 	"time"
@@ -120,4 +121,33 @@ func TestBillWarnsOfWhatARestoredHeirHasLost(t *testing.T) {
 			}
 		})
 	}
+}
+
+func (s *site) forget(node string) {
+	for _, p := range s.all {
+		if !p.down.Load() {
+			if _, err := p.Store.Forget(s.Context(), node, nil); err != nil {
+				s.Fatal(err)
+			}
+		}
+	}
+}
+
+// Forgetting takes nothing from a bill and adds nothing, but accepts that an heir has lost its copy.
+func TestForgetOneWhoseHeirRuns(t *testing.T) {
+	inSite(t, "", func(s *site) {
+		s.serve("c", 10)
+		s.leave("c", "a")
+		s.dirs["cc"] = s.dirs["c"]
+		s.start("cc")
+		s.serve("cc", 3)
+		s.leave("cc", "b")
+		s.forget(s.all["cc"].Node)
+		s.expectWholeBillAt("a")
+		for _, heir := range []string{"a", "b"} {
+			os.RemoveAll(s.all[heir].folder.path)
+		}
+		s.served = 0
+		s.expectWholeBillAt("a")
+	})
 }

@@ -200,7 +200,8 @@ func (s *Store) Forget(ctx context.Context, name string, usageUntil map[string]i
 			continue
 		}
 		if !slices.ContainsFunc(r.Answers, func(a Answer) bool { return a.Node == b.Node }) {
-			found = b.End == Left && s.hasListedHeir(b) || s.forget(b.Node, usageUntil[b.Node]) || found // that goes on answering for it
+			// An heir goes on answering for it. But bills name the node if a restore has taken the heir's copy.
+			found = b.End == Left && b.Node != name && s.hasListedHeir(b) || s.forget(b.Node, usageUntil[b.Node]) || found
 		}
 	}
 	switch isRunning := slices.ContainsFunc(r.Answers, func(a Answer) bool { return a.Name == name || a.Node == name }); {
