@@ -142,6 +142,7 @@ func (k *Keeper) giveBack(ctx context.Context, of period) (gaps []string) {
 		defer func() { <-k.giving }()
 	case <-ctx.Done(): // each offer fails
 	}
+	k.adoptForgotten(ctx)
 	renames := k.renames()
 	for _, node := range k.copies() {
 		o := k.offerOf(node, renames, of)
@@ -157,6 +158,19 @@ func (k *Keeper) giveBack(ctx context.Context, of period) (gaps []string) {
 		}
 	}
 	return gaps
+}
+
+// adoptForgotten makes this load balancer the heir of those that have returned and were then forgotten, if it still has a copy.
+// Nobody else would answer for that usage. A database has more of it.
+func (k *Keeper) adoptForgotten(ctx context.Context) {
+	renames := sync.OnceValue(k.renames)
+	nodes := slices.DeleteFunc(k.copies(), func(node string) bool {
+		b, _ := k.Store.Balancer(node)
+		return b.End != store.Forgotten || b.Heir != "" || b.HasDatabase || renames()[node] != ""
+	})
+	if len(nodes) > 0 {
+		k.Store.Inherit(ctx, nodes) // the store reports a disk that fails
+	}
 }
 
 // keepGivingBack lets the files of a restored load balancer become whole, also if nobody asks for a bill.

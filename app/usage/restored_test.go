@@ -151,3 +151,15 @@ func TestForgetOneWhoseHeirRuns(t *testing.T) {
 		s.expectWholeBillAt("a")
 	})
 }
+
+// c has left and returned, and is then lost with its folder.
+func TestCopyOfAForgottenOneIsBilled(t *testing.T) {
+	inSite(t, "", func(s *site) {
+		s.serve("c", 10)
+		s.leave("c", "a")
+		s.start("c")
+		s.all["c"].stop()
+		s.forget("c")
+		s.expectWholeBillAt("a")
+	})
+}
