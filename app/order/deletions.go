@@ -260,6 +260,8 @@ func (e *Env) deleteHereToo(ctx context.Context, d orders.Deletion, mayAsk bool)
 		return false
 	} else if slices.Contains(ids, d.ID) { // the name has its next tenant already
 		ids, _ = e.withoutCurrent([]tenant.ID{d.ID})
+	} else if t.Orders().HasFollowed(&d) { // in EndDeleted
+		return true
 	} else {
 		e.Log.Info().Str("tenant", d.Tenant).Msg("another site has deleted a tenant with this name; the one in this directory stays")
 		return true

@@ -3,8 +3,11 @@ package order
 import (
 	"context"
 	"net/http"
+	"strings"
 	"testing"
 	"time"
+
+	"github.com/rs/zerolog"
 
 	"jetway/balancer"
 	"jetway/internal/store"
@@ -137,6 +140,17 @@ func TestDeletionOfOtherSiteAfterNextTenant(t *testing.T) {
 	e.deleting.elsewhere = []orders.Deletion{{Tenant: "owl", ID: 3, At: 1000}, {Tenant: "acme", ID: 14, At: 2000}}
 	if e.followOtherSites(t.Context()); book.DeletedAt(nil, 3) != 1000 || book.DeletedAt(nil, 4)+book.DeletedAt(nil, 14) != 0 {
 		t.Errorf("deleted at %d, %d and %d", book.DeletedAt(nil, 3), book.DeletedAt(nil, 4), book.DeletedAt(nil, 14))
+	}
+}
+
+// TestOnlyKeptTenantIsSaidToStay: the directory can still have the name of one that is deleted here too.
+func TestOnlyKeptTenantIsSaidToStay(t *testing.T) {
+	var log strings.Builder
+	e, book := withDeletions(t, &fullDirectory{})
+	e.Log, e.deleting.elsewhere = zerolog.New(&log), []orders.Deletion{{Tenant: "owl", ID: 13, At: 1000}, {Tenant: "acme", ID: 14, At: 2000}}
+	book.Delete(e.deleting.elsewhere[0]) // as EndDeleted does if the ID is the same
+	if e.followOtherSites(t.Context()); strings.Contains(log.String(), "owl") || !strings.Contains(log.String(), "acme") {
+		t.Error(&log)
 	}
 }
 

@@ -120,6 +120,16 @@ func (b *Book) Delete(d Deletion) {
 	}
 }
 
+// HasFollowed reports whether this site has its own record for the deletion of another one.
+func (b *Book) HasFollowed(d *Deletion) bool {
+	for _, tag := range b.tags() {
+		if b.deleted.table.Get(string(appendKey(nil, d.ID, tag))).Number >= d.At {
+			return true
+		}
+	}
+	return false
+}
+
 // eachOf calls f with the records of this site that have the ID of a deletion, or only its name.
 func (b *Book) eachOf(d *Deletion, f func(key string, r *Record)) {
 	for _, tag := range b.tags() {
