@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hashicorp/serf/serf"
 	"github.com/rs/zerolog"
 
 	"jetway/balancer"
@@ -388,5 +389,15 @@ func TestNodeFallsSilentDuringChange(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// TestKeyOfSilentNode: a key that only a silent node can have is not called unknown, because the operator would take it for removed.
+func TestKeyOfSilentNode(t *testing.T) {
+	for status, want := range map[serf.MemberStatus]string{serf.StatusAlive: "web", serf.StatusFailed: "web", serf.StatusLeft: "cannot find key"} {
+		r := newKeyReport([]serf.Member{{Name: "lb", Status: serf.StatusAlive}, {Name: "web", Status: status}}, map[string]nodeKeys{"lb": {}}, nil)
+		if _, err := r.find("0123"); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want %q", status, err, want)
+		}
 	}
 }
