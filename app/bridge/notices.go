@@ -69,7 +69,7 @@ func (b *Bridge) sendMissedNotices(ctx context.Context, address string, sent sto
 	}
 }
 
-// takeNotice returns the notice as a confirmation; nil: it is invalid.
+// takeNotice returns the notice as a confirmation; nil: it is invalid, or a restart would forget the revocation.
 func (b *Bridge) takeNotice(ctx context.Context, n *notice) *notice {
 	hash, isKey := tenant.ParseKeyHash(n.Revoke)
 	t, r := b.table(order.Revocations), order.Revocation(hash, time.Now())
@@ -84,5 +84,8 @@ func (b *Bridge) takeNotice(ctx context.Context, n *notice) *notice {
 	ctx, cancel := context.WithTimeout(ctx, relayTimeout)
 	defer cancel()
 	b.Orders.Store.Ask(ctx, store.Question{Reach: store.OneSite}) // the earlier release only asks whether it has arrived
+	if n.Purge == nil && b.Orders.Store.Save() != nil && b.Orders.State() != order.Upgrading {
+		return nil // its operator is told to repeat the command
+	}
 	return n
 }

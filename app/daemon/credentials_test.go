@@ -18,6 +18,7 @@ import (
 
 	"jetway/app/admin"
 	"jetway/app/autoscale"
+	"jetway/app/bridge"
 	"jetway/app/migrate"
 	"jetway/app/order"
 	"jetway/internal/store"
@@ -163,4 +164,28 @@ func TestOrderWhileGoingBack(t *testing.T) {
 	if text, _ := os.ReadFile(filepath.Join(dir, "revoked-keys.json")); err != nil || !isSaved.Load() || !migrate.IsRaised(dir) && !strings.Contains(string(text), hash.String()) {
 		t.Errorf("the earlier release would start with %s: %v", text, err)
 	}
+}
+
+// TestNoticeOfEarlierSite: a site of 0.3.0 sends a revocation only once, so it must hear if a restart would forget it.
+func TestNoticeOfEarlierSite(t *testing.T) {
+	dir, lb := loadWithFiles(t, map[string]string{"loadbalancer.conf": withKeys})
+	f := func(notice string, want bool) {
+		t.Helper()
+		var m bridge.SiteMessage
+		if err := json.Unmarshal([]byte(`{"notice":`+notice+`}`), &m); err != nil {
+			t.Fatal(err)
+		}
+		if got := lb.orders.bridge.ServeSite(t.Context(), &m).Notice != nil; got != want {
+			t.Errorf("%s is confirmed: %t", notice, got)
+		}
+	}
+	hash := tenant.KeyHash(sha256.Sum256([]byte("k")))
+	revocation := fmt.Sprintf(`{"revoke":"%s"}`, hash)
+	if f(revocation, false); !lb.tenants.revoked.Has(hash) { // it has no disk yet
+		t.Error("the key counts")
+	}
+	f(`{"purge":{}}`, true) // a restart empties the cache
+	lb.ownsState.Store(true)
+	lb.orders.restore(dir)
+	f(revocation, true)
 }
