@@ -104,35 +104,34 @@ func (e Earlier) Take(name string, v replica.Value) (isOursBetter bool, err erro
 		}
 		i.Directory, i.RenewAt, i.Revoked, i.Version = o.Directory, o.RenewAt, o.Revoked, max(o.Version, 0)
 	}
-	return e.s.takeEarlier(name, record{old.progress, i}, version), nil
+	e.s.all.Take(func(b *store.Batch) { isOursBetter = e.s.takeEarlier(b, name, record{old.progress, i}, version) })
+	return isOursBetter, nil
 }
 
 // takeEarlier merges a record. One without a host is an end.
-func (s *records) takeEarlier(host string, r record, v store.Version) (isOursBetter bool) {
-	s.changing.Lock()
-	defer s.changing.Unlock()
+func (s *records) takeEarlier(b *store.Batch, host string, r record, v store.Version) (isOursBetter bool) {
 	key, ours := keyOf(host), s.get(host)
 	stored, end := s.progress.Get(key), s.certificates.Get(key)
 	isLater := cmp.Or(cmp.Compare(v.Number, stored.Number), cmp.Compare(v.Step, stored.Step)) > 0
 	if r.Host == "" {
 		if isLater && stored.Key != "" {
-			s.removeAt(key, v)
+			s.removeAt(b, key, v)
 		}
 		return false
 	}
 	switch i := r.Issued; {
 	case i == nil, stored.Ended && !isLater, end.Ended && i.notAfter.UnixMilli() < end.Number && !isLater:
 	case i.replaces(ours.Issued):
-		s.putCertificate(host, i, ours.Issued)
+		s.putCertificate(b, host, i, ours.Issued)
 	case i.der == ours.Issued.der && (i.Revoked && !ours.Issued.Revoked || isLater && i.RenewAt.UnixMilli() != ours.Issued.RenewAt.UnixMilli()):
 		i.Revoked, i.firstAt = i.Revoked || ours.Issued.Revoked, ours.Issued.firstAt
-		s.putCertificate(host, i, ours.Issued)
+		s.putCertificate(b, host, i, ours.Issued)
 	}
 	if r.Who.ID == 0 && r.Tenant == ours.Tenant {
 		r.Who = ours.Who
 	}
 	if isLater {
-		s.progress.Take(store.Here, store.Record{Key: key, Version: v, Value: toJSON(r.progress)})
+		b.Add(s.progress, store.Record{Key: key, Version: v, Value: toJSON(r.progress)})
 	}
 	return ours.Issued.replaces(r.Issued)
 }

@@ -24,14 +24,13 @@ const KindPrefix = "acme-"
 // records has the account and the records of all hosts, as the store has them. It is safe for concurrent use.
 type records struct {
 	log zerolog.Logger
+	all *store.Store
 	// accounts has a record for each key that was ever made. chains has the certificates of authorities, which
 	// thousands of hosts share.
 	accounts, chains, progress *store.Table
 	// certificates have their end as their number, or more. So the one that ends last wins, unless it was replaced on purpose.
 	certificates *store.Table
 	watchers     []func(Change)
-
-	changing sync.Mutex // from reading a record until its change is in effect
 
 	mu      sync.RWMutex // guards all below
 	account *account     // the oldest; nil: there is none yet
@@ -51,7 +50,7 @@ type Change struct {
 const AccountName = "the account"
 
 func newRecords(in *store.Store, log zerolog.Logger) *records {
-	s := &records{log: log, hosts: map[string]*record{}, parents: map[string][][]byte{}, recent: map[string]map[string]time.Time{}}
+	s := &records{log: log, all: in, hosts: map[string]*record{}, parents: map[string][][]byte{}, recent: map[string]map[string]time.Time{}}
 	table := func(name string, goesFirst bool, use func(old, next store.Record, from store.Origin) (Change, error)) *store.Table {
 		return in.Table(store.Kind{Name: KindPrefix + name, Reach: store.OneSite, GoesFirst: goesFirst, Changed: func(old, next store.Record, from store.Origin) {
 			s.mu.Lock()
@@ -211,20 +210,21 @@ func (s *records) addAccount(a *account) {
 	s.accounts.Take(store.Here, store.Record{Key: keyOf(string(a.Key)), Version: store.Version{Number: 1}, Value: toJSON(a)})
 }
 
-// update changes the record of a host here and on the peers. The store saves it a moment later.
+// update changes the record of a host here and on the peers. The store saves it a moment later. It is locked during change:
+// what a peer has sent meanwhile would be outranked by a copy of the old certificate.
 func (s *records) update(host string, change func(*record)) {
-	s.changing.Lock()
-	defer s.changing.Unlock()
-	before := s.get(host)
-	r := before
-	if change(&r); r == before {
-		return
-	}
-	if r.Issued != before.Issued {
-		s.putCertificate(host, r.Issued, before.Issued)
-	}
-	key := keyOf(host)
-	s.progress.Take(store.Here, store.Record{Key: key, Version: s.nextVersion(key), Value: toJSON(r.progress)})
+	s.all.Take(func(b *store.Batch) {
+		before := s.get(host)
+		r := before
+		if change(&r); r == before {
+			return
+		}
+		if r.Issued != before.Issued {
+			s.putCertificate(b, host, r.Issued, before.Issued)
+		}
+		key := keyOf(host)
+		b.Add(s.progress, store.Record{Key: key, Version: s.nextVersion(key), Value: toJSON(r.progress)})
+	})
 }
 
 func (s *records) nextVersion(key string) store.Version {
@@ -235,9 +235,9 @@ func (s *records) nextVersion(key string) store.Version {
 const revokedStep = 1 << 20
 
 // putCertificate stores i in place of before, which can be nil.
-func (s *records) putCertificate(host string, i, before *issued) {
+func (s *records) putCertificate(b *store.Batch, host string, i, before *issued) {
 	if i.newChain != "" {
-		s.chains.Take(store.Here, store.Record{Key: i.chainKey, Version: store.Version{Number: 1}, Value: i.newChain})
+		b.Add(s.chains, store.Record{Key: i.chainKey, Version: store.Version{Number: 1}, Value: i.newChain})
 	}
 	old := s.certificates.Get(keyOf(host))
 	next := store.Record{Key: keyOf(host), Version: store.Version{Number: max(i.notAfter.UnixMilli(), old.Number+1)}, Value: i.encode(host)}
@@ -247,21 +247,19 @@ func (s *records) putCertificate(host string, i, before *issued) {
 	if i.Revoked {
 		next.Step |= revokedStep
 	}
-	s.certificates.Take(store.Here, next)
+	b.Add(s.certificates, next)
 }
 
 // remove forgets a host.
 func (s *records) remove(host string) {
-	s.changing.Lock()
-	defer s.changing.Unlock()
-	s.removeAt(keyOf(host), s.nextVersion(keyOf(host)))
+	s.all.Take(func(b *store.Batch) { s.removeAt(b, keyOf(host), s.nextVersion(keyOf(host))) })
 }
 
-func (s *records) removeAt(key string, v store.Version) {
+func (s *records) removeAt(b *store.Batch, key string, v store.Version) {
 	if old := s.certificates.Get(key); old.IsOn() {
-		s.certificates.Take(store.Here, store.Record{Key: key, Version: store.Version{Number: old.Number + 1}, Ended: true})
+		b.Add(s.certificates, store.Record{Key: key, Version: store.Version{Number: old.Number + 1}, Ended: true})
 	}
-	s.progress.Take(store.Here, store.Record{Key: key, Version: v, Ended: true})
+	b.Add(s.progress, store.Record{Key: key, Version: v, Ended: true})
 }
 
 // each calls f with all records, which it must not change.

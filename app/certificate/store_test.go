@@ -256,3 +256,36 @@ func TestMemory(t *testing.T) {
 	}
 	runtime.KeepAlive(s)
 }
+
+// TestChangeOfPeerDuringUpdate: what arrives after a record was read is not replaced by the old certificate.
+func TestChangeOfPeerDuringUpdate(t *testing.T) {
+	const host = "shop.example.com"
+	first, next := issue(t, host, 30), issue(t, host, 90)
+	for name, change := range map[string]func(*records){
+		"revocation": func(s *records) {
+			s.update(host, func(r *record) { r.changeIssued(func(i *issued) { i.Revoked = true }) })
+		},
+		"renewal": func(s *records) { s.update(host, func(r *record) { r.Issued = next }) },
+		"removal": func(s *records) { s.remove(host) },
+	} {
+		ours, theirs := newManager(nil, nil, nil).store, newManager(nil, nil, nil).store
+		for _, s := range []*records{ours, theirs} {
+			s.update(host, func(r *record) { r.OnDemand, r.Issued = true, first })
+		}
+		change(theirs)
+		want, arrived := theirs.certificates.Get(keyOf(host)), make(chan struct{})
+		ours.update(host, func(r *record) {
+			go func() {
+				defer close(arrived)
+				ours.certificates.Take(store.Elsewhere, want)
+			}()
+			for i := 0; i < 10_000 && ours.certificates.Get(want.Key) != want; i++ { // unless it has to wait for us
+				runtime.Gosched()
+			}
+			r.changeIssued(func(i *issued) { i.RenewAt = time.Now() })
+		})
+		if <-arrived; ours.certificates.Get(want.Key) != want {
+			t.Errorf("advice has undone the %s", name)
+		}
+	}
+}

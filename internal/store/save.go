@@ -149,6 +149,18 @@ func (s *Store) Update(mustSave bool, change func(*Batch) error) error {
 	return err
 }
 
+// Take is Table.Take for records that follow from others. No record changes from the call of change until its result is in
+// effect, so it must be quick, and can only read the Store's tables.
+func (s *Store) Take(change func(*Batch)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var b Batch
+	change(&b)
+	for _, e := range b.entries {
+		s.mergeLocked(e.table, e.Record, source{origin: Here})
+	}
+}
+
 // keepSaved saves what nobody waits for, tries again after a failure, and keeps the files small.
 func (s *Store) keepSaved(ctx context.Context) {
 	var tidied, rewriteAt time.Time
