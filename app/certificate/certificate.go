@@ -245,13 +245,23 @@ func (m *Manager) demand(s *settings, name, owner string, who tenant.Who) (order
 // is configured, or may belong to another tenant now, and so do wildcards, which tenants can share.
 func (m *Manager) RemoveOf(is func(name string, who tenant.Who) bool) {
 	s := m.settings.Load()
+	stays := func(host string) bool { return strings.HasPrefix(host, "*") || s != nil && s.hosts[host] }
 	for _, host := range m.store.find(func(r *record) bool { return r.OnDemand && is(r.Tenant, r.Who) }) {
-		if strings.HasPrefix(host, "*") || s != nil && s.hosts[host] {
+		if stays(host) {
 			continue
 		}
 		if owner, who, known := m.ownHost(host, netip.Addr{}); who.ID != 0 {
 			m.store.update(host, func(r *record) { r.Tenant, r.Who = owner, who })
 		} else if known {
+			m.store.remove(host)
+		}
+	}
+	// A peer that has removed a host has not ended a newer certificate that it lacked. Nothing says any more whose that is.
+	for _, host := range m.store.find(func(r *record) bool { return r.Host == "" }) {
+		if stays(host) || !m.store.progress.Get(keyOf(host)).Ended {
+			continue
+		}
+		if owner, _, known := m.ownHost(host, netip.Addr{}); known && owner == "" {
 			m.store.remove(host)
 		}
 	}

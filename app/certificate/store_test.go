@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"iter"
 	"math/big"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -22,6 +23,7 @@ import (
 
 	"jetway/internal/store"
 	"jetway/internal/store/storetest"
+	"jetway/tenant"
 	"jetway/test/harness"
 )
 
@@ -286,6 +288,24 @@ func TestChangeOfPeerDuringUpdate(t *testing.T) {
 		})
 		if <-arrived; ours.certificates.Get(want.Key) != want {
 			t.Errorf("advice has undone the %s", name)
+		}
+	}
+}
+
+// TestRemovalMeetsRenewal: a peer has deleted the tenant while it lacked the newest certificate.
+func TestRemovalMeetsRenewal(t *testing.T) {
+	ownHost := func(host string, _ netip.Addr) (string, tenant.Who, bool) {
+		return map[string]string{"taken.de": "bolt"}[host], tenant.Who{}, true
+	}
+	for host, stays := range map[string]bool{"gone.de": false, "taken.de": true} {
+		m, peer := newManager(nil, nil, ownHost), newManager(nil, nil, ownHost).store
+		m.store.update(host, func(r *record) { r.OnDemand, r.Tenant, r.Issued = true, "acme", issue(t, host, 90) })
+		peer.update(host, func(r *record) { r.Issued = issue(t, host, 30) })
+		peer.remove(host)
+		m.store.progress.Take(store.Elsewhere, peer.progress.Get(keyOf(host)))
+		m.store.certificates.Take(store.Elsewhere, peer.certificates.Get(keyOf(host)))
+		if m.RemoveOf(func(name string, _ tenant.Who) bool { return name == "acme" }); m.store.certificate(host) != nil != stays {
+			t.Errorf("%s has its certificate: %t", host, !stays)
 		}
 	}
 }
