@@ -3,9 +3,12 @@ package certificate
 import (
 	"context"
 	"encoding/pem"
+	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -44,4 +47,28 @@ func TestSilentConnection(t *testing.T) {
 	failOver()
 	f(20*time.Millisecond, false)
 	f(harness.ClientTimeout, true)
+}
+
+// TestRevokeAtPeerThatIsBehind: the certificate that clients get is revoked, also if it arrives only during the command.
+func TestRevokeAtPeerThatIsBehind(t *testing.T) {
+	const host = "shop.example.com"
+	m, old, next := newManager(nil, nil, nil), issue(t, host, 30), issue(t, host, 90)
+	var revocations atomic.Int32
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Replay-Nonce", "n")
+		w.Header().Set("Content-Type", "application/json")
+		if r.URL.Path != "/revoke" {
+			fmt.Fprintf(w, `{"newNonce": "http://%s/n", "newOrder": "http://%[1]s/o", "revokeCert": "http://%[1]s/revoke"}`, r.Host)
+		} else if revocations.Add(1) == 1 {
+			m.store.update(host, func(r *record) { r.Issued = next })
+		}
+	}))
+	defer server.Close()
+	old.Directory, next.Directory = server.URL, server.URL
+	m.settings.Store(&settings{Config: &Config{}})
+	m.store.update(host, func(r *record) { r.OnDemand, r.Issued = true, old })
+	err := m.Revoke(t.Context(), host)
+	if i := m.store.get(host).Issued; err != nil || revocations.Load() != 2 || i.der != next.der || !i.Revoked {
+		t.Errorf("%d revocations, the one in use is revoked: %t, error: %v", revocations.Load(), i.Revoked, err)
+	}
 }

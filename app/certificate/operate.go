@@ -153,6 +153,28 @@ func (m *Manager) Revoke(ctx context.Context, host string) error {
 	if i == nil {
 		return errors.New("this host has no certificate yet")
 	}
+	for {
+		if err := s.revoke(ctx, i); err != nil {
+			return err
+		}
+		m.store.certificates.CatchUp(ctx) // only now, because a peer with a newer one can have connected meanwhile
+		now := m.store.get(host).Issued
+		if now == nil || now.der == i.der {
+			break
+		}
+		i = now
+	}
+	m.store.update(host, func(r *record) {
+		if r.Issued != nil && r.Issued.der == i.der {
+			r.RetryAt = time.Time{}
+			r.changeIssued(func(i *issued) { i.Revoked = true })
+		}
+	})
+	return nil
+}
+
+// revoke tells the authority of a certificate.
+func (s *settings) revoke(ctx context.Context, i *issued) error {
 	cfg := *s.Config
 	cfg.Directory = i.Directory
 	a, err := newAuthority(&cfg)
@@ -169,12 +191,6 @@ func (m *Manager) Revoke(ctx context.Context, host string) error {
 	if err != nil && !isProblem(err, "alreadyRevoked") {
 		return errors.New(describe(err))
 	}
-	m.store.update(host, func(r *record) {
-		if r.Issued != nil && r.Issued.der == i.der {
-			r.RetryAt = time.Time{}
-			r.changeIssued(func(i *issued) { i.Revoked = true })
-		}
-	})
 	return nil
 }
 
