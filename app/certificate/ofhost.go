@@ -70,9 +70,11 @@ func (m *Manager) Of(host string) OfHost {
 }
 
 // WasIssuedFor reports whether a host has a certificate of its own that was ordered for this tenant, also before it got an ID.
-func (m *Manager) WasIssuedFor(host, name string, who tenant.Who) bool {
+// Only isDeleted tells that from a new tenant with the name of a deleted one.
+func (m *Manager) WasIssuedFor(host, name string, who tenant.Who, isDeleted func(name string, who tenant.Who) bool) bool {
 	r := m.store.get(host)
-	return r.wasIssuedOnDemand() && (r.Who == who || r.Tenant == name && (r.Who.ID == 0 || r.Who.ID < 0 && who.ID > 0))
+	hadOnlyName := r.Who.ID == 0 && who.Since == 0 || r.Who.ID < 0 && who.ID > 0
+	return r.wasIssuedOnDemand() && (r.Who == who || hadOnlyName && r.Tenant == name && !isDeleted(name, r.Who))
 }
 
 // WasIssuedOnDemand is WasIssuedFor for any tenant.

@@ -24,14 +24,21 @@ func (lb *loadBalancer) newHosts(cfg *config.Config) {
 			_, isServed := lb.router.Table().TenantsAt(host, "/"+path)
 			return isServed
 		},
-		IsDeleted: func(name string, who tenant.Who) bool {
-			l := lb.tenants.current().list // after a start, its deletions are not stored at once
-			return lb.orders.book.LastDeletedAt(name, who.ID) > who.Since || l != nil && l.DeletedAt(who.ID) > who.Since
-		},
+		IsDeleted: lb.isDeleted,
 		Leads: func() bool {
 			return lb.orders.state() == order.Running && (lb.replication == nil || lb.mesh.Leader())
 		}}, cfg.Tenants.OwnHosts)
 	lb.orders.Hosts, lb.tenants.hosts, lb.tenants.stored.Hosts.OnChange = lb.hosts, lb.hosts, lb.hosts.Changed
+}
+
+// isDeleted implements hosts.Options.IsDeleted. With the zero Who, any deleted tenant with the name counts.
+func (lb *loadBalancer) isDeleted(name string, who tenant.Who) bool {
+	at := lb.orders.book.LastDeletedAt(name, who.ID)
+	if who.ID < 0 { // it can have got an ID before its end
+		at = max(at, lb.orders.book.IDEndedAt([]byte(name)))
+	}
+	l := lb.tenants.current().list // after a start, its deletions are not stored at once
+	return at > who.Since || l != nil && l.DeletedAt(who.ID) > who.Since
 }
 
 func (lb *loadBalancer) prepareHosts(c *change) (commit, abort func(), err error) {

@@ -2,6 +2,8 @@ package daemon
 
 import (
 	"context"
+	"encoding/json"
+	"encoding/pem"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -16,6 +18,7 @@ import (
 	"jetway/app/config"
 	"jetway/app/hosts"
 	"jetway/app/order"
+	"jetway/internal/replica"
 	"jetway/tenant"
 	"jetway/test/harness"
 )
@@ -131,6 +134,50 @@ func TestProofOfTenantWithoutID(t *testing.T) {
 		lb.orders.Free(order.Deletions{c.Who.ID: {Tenant: "acme", ID: c.Who.ID, At: lb.orders.book.NameDeletedAt("acme")}})
 		if serves() != want {
 			t.Errorf("with %q, the host serves after its review: %t", comment, !want)
+		}
+	}
+}
+
+// TestCertificateOfNamesake: when proof is switched on, the certificate of a deleted tenant proves nothing for the next one with its name.
+func TestCertificateOfNamesake(t *testing.T) {
+	const host = "shop.acme.test"
+	leaf, _, keyPEM := harness.Certificate(t, host)
+	key, _ := pem.Decode([]byte(keyPEM))
+	f := func(isOfEarlierRelease bool, deletedID string, want bool) {
+		t.Helper()
+		dir := t.TempDir()
+		file := filepath.Join(dir, "tenants.csv")
+		os.WriteFile(file, []byte("name,hosts\nacme,"+host+"=app.test\n"), 0o600)
+		cfg := hostsConfig(t, dir, "own_hosts: {proof: true}, directory: {file: tenants.csv}")
+		lb, err := newOffline(cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		record := map[string]any{"Host": host, "OnDemand": true, "Tenant": "acme", "Issued": map[string]any{"Key": key.Bytes, "Chain": [][]byte{leaf.Raw}}}
+		if !isOfEarlierRelease {
+			record["Who"] = lb.orders.whoHas("acme")
+		}
+		text, _ := json.Marshal(record)
+		if _, err := lb.certificates.Earlier().Take(host, replica.Value{Text: string(text), Stamp: replica.StampOf(time.Now())}); err != nil {
+			t.Fatal(err)
+		}
+		comment := ""
+		if deletedID != "" {
+			comment = "#deleted acme/" + deletedID + "/" + time.Now().UTC().Format(time.RFC3339) + "\n"
+		}
+		os.WriteFile(file, []byte("name,id,hosts\n"+comment+"acme,7,"+host+"=app.test\n"), 0o600)
+		if err := lb.reloader.changeLocked(&change{old: cfg, next: cfg}, true); err != nil {
+			t.Fatal(err)
+		}
+		lb.orders.takeDeletionsLocked(lb.tenants.current().list)
+		if h, _ := lb.router.Table().Tenants().OwnHost([]byte(host), 0, 0); h != nil != want {
+			t.Errorf("of 0.3.0: %t, deleted with the ID %q: the host serves: %t", isOfEarlierRelease, deletedID, !want)
+		}
+	}
+	for _, isOfEarlierRelease := range []bool{false, true} {
+		f(isOfEarlierRelease, "", true)
+		for _, id := range []string{"0", "5", "7"} { // with 5 and 7, it has got an ID after its certificate
+			f(isOfEarlierRelease, id, false)
 		}
 	}
 }

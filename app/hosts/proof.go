@@ -58,7 +58,11 @@ func (p *proof) isOf(name string, who tenant.Who) bool {
 
 // isOfDeleted reports whether a proof is of a deleted tenant without an ID. The next one with its name looks like that one with its first ID.
 func (w *Watcher) isOfDeleted(p *proof) bool {
-	return p.Who.ID < 0 && w.IsDeleted != nil && w.IsDeleted(p.Tenant, p.Who)
+	return p.Who.ID < 0 && w.isDeleted(p.Tenant, p.Who)
+}
+
+func (w *Watcher) isDeleted(name string, who tenant.Who) bool {
+	return w.IsDeleted != nil && w.IsDeleted(name, who)
 }
 
 // fits is isOf for a claim, which can be nil.
@@ -100,7 +104,7 @@ func (w *Watcher) isProved(host, name string, who tenant.Who) bool {
 	}
 	switch r := w.ProofTable.Get(keyOf(host)); {
 	case r.Key == "": // until the leader has made a proof of it
-		return w.Certificates.WasIssuedFor(host, name, who)
+		return w.Certificates.WasIssuedFor(host, name, who, w.isDeleted)
 	case r.IsOn(): // it has just done so
 		var p proof
 		return json.Unmarshal([]byte(r.Value), &p) == nil && p.isOf(name, who)
@@ -170,7 +174,7 @@ func (w *Watcher) endProof(p *proof, value string) {
 func (w *Watcher) reviewProof(ctx context.Context, host string, p *proof, c *Claim, leads bool) {
 	switch {
 	case p == nil && (!leads && c != nil || !(w.config.Load().Proof && w.Certificates.WasIssuedOnDemand(host) && w.isFromBeforeProofs(host))):
-	case p == nil && (c == nil || !w.Certificates.WasIssuedFor(host, c.Tenant, c.Who)):
+	case p == nil && (c == nil || !w.Certificates.WasIssuedFor(host, c.Tenant, c.Who, w.isDeleted)):
 		put(w.ProofTable, host, "", true)
 	case p == nil:
 		w.prove(c)

@@ -213,7 +213,7 @@ func (w *Watcher) update(cfg *Config, c *Claim, change func(*record)) record {
 	defer w.changing.Unlock()
 	r := w.recordOf(c)
 	if r.Began == 0 {
-		r.Began, r.WasActive = time.Now().UnixMilli(), w.Certificates.WasIssuedFor(c.Host, c.Tenant, c.Who)
+		r.Began, r.WasActive = time.Now().UnixMilli(), w.Certificates.WasIssuedFor(c.Host, c.Tenant, c.Who, w.isDeleted)
 	}
 	change(&r)
 	f := w.factsOf(cfg, &r)
