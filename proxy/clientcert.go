@@ -34,6 +34,14 @@ func (c clientCert) subjectForLogins() string {
 // hasExpired reports whether a certificate would no longer pass a handshake. c can be nil.
 func (c *clientCert) hasExpired() bool { return c != nil && time.Now().After(c.end) }
 
+// limit shortens a wait for a silent client, so that Jetway notices when its certificate expires. c can be nil.
+func (c *clientCert) limit(wait time.Duration, from time.Time) time.Duration {
+	if c == nil {
+		return wait
+	}
+	return min(wait, max(c.end.Sub(from), time.Millisecond))
+}
+
 // subjectMax is the longest certificate subject that is sent to members.
 const subjectMax = 2 << 10
 

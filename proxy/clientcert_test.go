@@ -15,6 +15,8 @@ import (
 
 	"jetway/balancer"
 	"jetway/proxy/certs"
+	"jetway/proxy/http2"
+	"jetway/proxy/tcp"
 	"jetway/test/harness"
 )
 
@@ -165,3 +167,33 @@ func TestExpiredCertificateEndsConnection(t *testing.T) {
 	f(true, []*x509.Certificate{good, old, good})
 	f(false, []*x509.Certificate{good, old}, []*x509.Certificate{good, good})
 }
+
+// TestSilentConnectionEndsWithCertificate: otherwise its next requests count, however long ago the certificate has expired.
+func TestSilentConnectionEndsWithCertificate(t *testing.T) {
+	t.Parallel()
+	p := startProxy(t, func(c *Config) { c.Timeouts.Idle = 2 * time.Hour })
+	cfg, now := p.activeConfig.Load(), time.Now()
+	ours, theirs := net.Pipe()
+	theirs.Close()
+	c := &clientConn{server: p.Server, listener: p.listeners[0], socket: ours, stream: tcp.Conn{Conn: ours}, requestCount: 1, recentTime: now,
+		cert: &clientCert{end: now.Add(time.Hour)}}
+	c.in.Pool = &p.headBuffers
+	if c.awaitRequest(cfg); c.idleUntil.After(c.cert.end) {
+		t.Errorf("HTTP/1.1 waits until %v", c.idleUntil)
+	}
+	frames := &frameTransport{conn: c}
+	for running := range 2 {
+		frames.update(fixedState{state: http2.State{Total: 2, Running: running}}, cfg, now)
+		frames.waited = cfg.Timeouts.Idle
+		if wait := frames.patience(cfg, now, false); wait > time.Hour || c.idleUntil.After(c.cert.end) {
+			t.Errorf("with %d streams, it waits for %v, or until %v", running, wait, c.idleUntil)
+		}
+	}
+}
+
+type fixedState struct {
+	streamCarrier
+	state http2.State
+}
+
+func (f fixedState) State() http2.State { return f.state }

@@ -258,6 +258,8 @@ func (t *frameTransport) patience(cfg *activeConfig, now time.Time, closing bool
 		wait = max(wait, lastRequestWait)
 	} else if !c.idleUntil.IsZero() {
 		wait = min(wait, c.idleUntil.Sub(now))
+	} else {
+		wait = c.cert.limit(wait, now)
 	}
 	t.waited = wait
 	return wait
@@ -309,7 +311,7 @@ func (t *frameTransport) update(h streamCarrier, cfg *activeConfig, now time.Tim
 	case awaitsRequests:
 		t.firstIdleAt = cmp.Or(t.firstIdleAt, now.UnixNano()) // frames that arrive in parts must not begin the time anew
 		since := cmp.Or(s.EndedAt, now.Add(time.Duration(t.firstIdleAt-now.UnixNano())))
-		c.idleUntil = since.Add(cfg.Timeouts.Idle)
+		c.idleUntil = since.Add(c.cert.limit(cfg.Timeouts.Idle, since))
 		if c.setWaitingForClientSince(since); s.Total > 0 {
 			c.markIdle()
 		}

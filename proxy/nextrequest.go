@@ -98,6 +98,7 @@ func (c *clientConn) awaitRequest(cfg *activeConfig) bool {
 		if c.requestCount == 0 {
 			c.readClock()
 		}
+		wait = c.cert.limit(wait, c.recentTime)
 		if c.idleUntil = c.recentTime.Add(wait); wait == 0 {
 			c.idleUntil = time.Time{}
 		}
