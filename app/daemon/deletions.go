@@ -172,7 +172,9 @@ func (k *orderKeeper) Free(gone order.Deletions) {
 	for _, d := range gone {
 		names[d.Tenant] = true
 	}
-	k.lb.certificates.RemoveOf(func(name string, who tenant.Who) bool { return gone.Has(who) || who.ID == 0 && names[name] })
+	k.lb.certificates.RemoveOf(func(name string, who tenant.Who) bool {
+		return gone.Has(who) || names[name] && (who.ID == 0 || who.ID < 0 && k.lb.isDeleted(name, who))
+	})
 	k.lb.hosts.RemoveOf(gone.Has)
 	k.lb.tenants.forgetOwners(gone.Has)
 	k.freeSessions(gone)

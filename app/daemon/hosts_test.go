@@ -173,6 +173,11 @@ func TestCertificateOfNamesake(t *testing.T) {
 		if h, _ := lb.router.Table().Tenants().OwnHost([]byte(host), 0, 0); h != nil != want {
 			t.Errorf("of 0.3.0: %t, deleted with the ID %q: the host serves: %t", isOfEarlierRelease, deletedID, !want)
 		}
+		if deletedID == "5" {
+			if lb.orders.Free(order.Deletions{5: {Tenant: "acme", ID: 5}}); lb.certificates.WasIssuedOnDemand(host) {
+				t.Errorf("of 0.3.0: %t: the certificate outlives its tenant", isOfEarlierRelease)
+			}
+		}
 	}
 	for _, isOfEarlierRelease := range []bool{false, true} {
 		f(isOfEarlierRelease, "", true)
