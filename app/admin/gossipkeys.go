@@ -37,7 +37,7 @@ func (s *Server) gossipRoutes() []route {
 }
 
 // gossipKeysTimeout limits one change, which queries the whole gossip pool up
-// to seven times.
+// to eight times.
 const gossipKeysTimeout = 50 * time.Second
 
 // manageGossipKeys lists or changes the keys of the gossip pool.

@@ -401,3 +401,22 @@ func TestKeyOfSilentNode(t *testing.T) {
 		}
 	}
 }
+
+// TestOtherNodeCannotSaveKeys: the operator hears of it, also if that node could never write to its folder.
+func TestOtherNodeCannotSaveKeys(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		t.Cleanup(func() { time.Sleep(time.Minute) }) // Serf's last timers end
+		n, file := &network{nodes: map[string]*wire{}}, writeKey(t, NewSharedKey(), 0o600)
+		lb := startGossipIn(t, n, "lb", Config{KeyFile: file, StateDir: t.TempDir()})
+		startGossipIn(t, n, "good", Config{KeyFile: file, StateDir: t.TempDir(), Join: []string{lb.addr}})
+		k := startGossipIn(t, n, "full", Config{KeyFile: file, Join: []string{lb.addr}}).serf.keys
+		k.mu.Lock()
+		k.storedPath = filepath.Join(file, storedKeysFile)
+		k.mu.Unlock()
+		time.Sleep(10 * time.Second)
+		report, err := lb.ManageKeys(t.Context(), "install", NewSharedKey(), "", false)
+		if err != nil || len(report.Refusals) != 1 || !strings.Contains(report.Refusals["full"], "a restart would forget this: cannot store") {
+			t.Errorf("%v, error: %v", report.Refusals, err)
+		}
+	})
+}

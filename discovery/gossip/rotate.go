@@ -126,8 +126,8 @@ func (p *serfRunner) changeKeys(ctx context.Context, change func(*serf.KeyManage
 	for node, text := range resp.Messages {
 		after.Refusals[announce.Clip(node)] = announce.Clip(text)
 	}
-	if err := p.saveKeys(); err != nil {
-		after.Refusals[p.name] = "a restart would forget this: " + err.Error()
+	for node, why := range p.queryUnsaved(ctx, s, after.Nodes-len(after.Unresponsive)) {
+		after.Refusals[announce.Clip(node)] = "a restart would forget this: " + why
 	}
 	if err == nil {
 		err = check(after)

@@ -17,8 +17,8 @@ func (p *serfRunner) start(tags map[string]string) (*serf.Serf, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Serf sends events while it holds its locks, so receive them at once. The
-	// content does not matter: each one means that something changed.
+	// Serf sends events while it holds its locks, so receive them at once. Apart
+	// from one query, the content does not matter: each one means that something changed.
 	events := make(chan serf.Event, eventsBuffer)
 	conf.EventCh = events
 	if err := p.setTransport(conf.MemberlistConfig); err != nil {
@@ -34,7 +34,10 @@ func (p *serfRunner) start(tags map[string]string) (*serf.Serf, error) {
 	go func() {
 		for many := false; ; {
 			select {
-			case <-events:
+			case e := <-events:
+				if q, is := e.(*serf.Query); is && q.Name == unsavedQuery {
+					go p.respondUnsaved(q)
+				}
 				p.requestRefresh()
 				if n := len(events); n >= eventsOverload != many {
 					if many = !many; many {
