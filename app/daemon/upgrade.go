@@ -345,6 +345,9 @@ func (lb *loadBalancer) handOverTo(ctx context.Context, l *processLink) (next su
 	}
 	if !next.HasStore {
 		lb.orders.Store.NoteGoingBack()
+		for _, guard := range lb.orders.LostInLastRelease() {
+			lb.log.Warn().Str("guard", guard).Msg("upgrade: the earlier release does not know a guard that was in effect")
+		}
 	}
 	return next, l.SetDeadline(time.Time{})
 }

@@ -92,6 +92,17 @@ func TestLastRelease(t *testing.T) {
 		x.a.restart(t)
 		x.holds(x.a)
 	})
+	t.Run("going back with a block", func(t *testing.T) {
+		x := begin(t, "eu")
+		install(t, x.a, harness.Binary(t))
+		x.a.upgrade(t)
+		if err := x.a.post("/blocks?address=192.0.2.0/24").err(); err != nil {
+			t.Fatal(err)
+		}
+		install(t, x.a, last)
+		x.a.upgrade(t)
+		harness.Eventually(t, "the warning", func() bool { return strings.Contains(x.a.Log(), "0.3.0 ignores blocks") })
+	})
 	t.Run("downgrade", func(t *testing.T) {
 		x := begin(t, "eu")
 		give(x, x.a, x.a)
