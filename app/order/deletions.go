@@ -92,6 +92,7 @@ func deletions() Kind {
 	return Kind{
 		Records: func(e *Env) store.Kind {
 			e.Store.Handle(topicUsesStore, e.answerUsesStore)
+			e.Store.Handle(topicServes, e.answerServes)
 			e.Store.Handle(topicRemains, func(ctx context.Context, name []byte) ([]byte, error) {
 				return json.Marshal(remains{e.formerIDs(string(name)), e.Router.Table().Tenants().KeysLeftInSource(ctx, string(name))})
 			})

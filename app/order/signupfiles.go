@@ -4,13 +4,11 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"maps"
 	"net/http"
 	"slices"
 
 	"jetway/internal/store"
 	"jetway/tenant"
-	"jetway/tenant/orders"
 	"jetway/tenant/stored"
 )
 
@@ -146,10 +144,13 @@ func importTenants(c *Call, in *struct {
 			return nil, &Refusal{http.StatusServiceUnavailable, fmt.Errorf(`%w; one of them may have deleted a tenant of this file; start it, or run "jetway peers forget"`, err)}
 		}
 	}
+	outdated, err := c.removedCopies(in.Tenants)
+	if err != nil {
+		return nil, err
+	}
 	var v Imported
 	var all []*stored.Tenant
 	var oldNames map[tenant.ID]string
-	outdated := c.removedCopies()
 	err = c.changeStored(func(w *stored.Draft) error {
 		for id := range outdated {
 			w.EndCopy(id)
@@ -192,33 +193,6 @@ func importTenants(c *Call, in *struct {
 	}
 	c.Audit().Int("added", v.Added).Int("changed", v.Changed).Msg("operator imported tenants")
 	return &v, nil
-}
-
-// removedCopies returns the stored tenants that a command has removed from the tenants file in use. Release 0.3.0 does that
-// without a deletion, which would end them.
-func (e *Env) removedCopies() map[tenant.ID]string {
-	names := e.Router.Table().Tenants().RemovedFromFile()
-	maps.DeleteFunc(names, func(id tenant.ID, name string) bool { t := e.Stored.WithID(id); return !t.Exists() || t.Name != name })
-	return names
-}
-
-// deleteRemoved ends all else that such tenants have had. It dates this back to when they lost their names, so that the tokens of
-// a namesake go on.
-func (c *Call) deleteRemoved(names map[tenant.ID]string) {
-	for id, name := range names {
-		var at int64
-		for l, has := c.Book.NextLoss(name, 0); has; l, has = c.Book.NextLoss(name, l.At+1) {
-			if l.ID == id {
-				at = l.At
-			}
-		}
-		if at != 0 {
-			c.Book.Delete(orders.Deletion{Tenant: name, ID: id, At: at, By: c.By})
-		}
-	}
-	if len(names) > 0 {
-		c.EndDeleted()
-	}
 }
 
 func parseLostNames(field string, list []string) (lost []tenant.LostName, err error) {
