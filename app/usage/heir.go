@@ -160,16 +160,21 @@ func (k *Keeper) giveBack(ctx context.Context, of period) (gaps []string) {
 	return gaps
 }
 
-// adoptForgotten makes this load balancer the heir of those that have returned and were then forgotten, if it still has a copy.
-// Nobody else would answer for that usage. A database has more of it.
+// adoptForgotten makes this load balancer the heir of forgotten ones for which nobody answers, if it has a copy from an earlier
+// stop. A database has more of their usage.
 func (k *Keeper) adoptForgotten(ctx context.Context) {
-	renames := sync.OnceValue(k.renames)
-	nodes := slices.DeleteFunc(k.copies(), func(node string) bool {
-		b, _ := k.Store.Balancer(node)
-		return b.End != store.Forgotten || b.Heir != "" || b.HasDatabase || renames()[node] != ""
-	})
-	if len(nodes) > 0 {
-		k.Store.Inherit(ctx, nodes) // the store reports a disk that fails
+	renames, orphans := sync.OnceValue(k.renames), map[string]bool{}
+	for _, node := range k.copies() {
+		b, _ := k.Store.Balancer(cmp.Or(renames()[node], node))
+		if b.End != store.Forgotten || b.HasDatabase {
+			continue
+		}
+		if heir, _ := k.Store.Balancer(k.Store.HeirOf(b)); b.Heir == "" || heir.End == store.Forgotten {
+			orphans[b.Node] = true
+		}
+	}
+	if len(orphans) > 0 {
+		k.Store.Inherit(ctx, slices.Collect(maps.Keys(orphans))) // the store reports a disk that fails
 	}
 }
 

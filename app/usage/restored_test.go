@@ -163,3 +163,20 @@ func TestCopyOfAForgottenOneIsBilled(t *testing.T) {
 		s.expectWholeBillAt("a")
 	})
 }
+
+// a has a copy from the first stop. The heir of the second one is lost.
+func TestEarlierCopyIsBilledIfTheHeirIsForgotten(t *testing.T) {
+	for _, name := range []string{"c", "cc"} {
+		inSite(t, "it returns as "+name, func(s *site) {
+			s.serve("c", 10)
+			s.leave("c", "a")
+			s.dirs[name] = s.dirs["c"]
+			s.start(name)
+			s.leave(name, "b")
+			s.all["b"].stop()
+			s.forget("b")
+			s.forget(name)
+			s.expectWholeBillAt("a")
+		})
+	}
+}
