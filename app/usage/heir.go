@@ -173,8 +173,8 @@ func (k *Keeper) adoptForgotten(ctx context.Context) {
 			orphans[b.Node] = true
 		}
 	}
-	if len(orphans) > 0 {
-		k.Store.Inherit(ctx, slices.Collect(maps.Keys(orphans))) // the store reports a disk that fails
+	if len(orphans) > 0 && k.Store.Inherit(ctx, slices.Collect(maps.Keys(orphans))) == nil { // the store reports a disk that fails
+		k.gaveAt.Store(time.Now().UnixMilli()) // a peer can have answered for the same folder a moment ago
 	}
 }
 

@@ -96,7 +96,7 @@ type Keeper struct {
 	announced    *store.Table  // see announcedKind
 	tidied       chan struct{} // for keepPeriods
 	giving       chan struct{} // has an element during giveBack
-	gaveAt       atomic.Int64  // when a file was last taken from this process, in Unix milliseconds
+	gaveAt       atomic.Int64  // when it last changed what another one answers, in Unix milliseconds
 	syncing      sync.Mutex    // held until the disk has what was taken from unsynced; locked before mu
 
 	writing sync.Mutex // guards folder and all below it; locked before mu

@@ -180,3 +180,28 @@ func TestEarlierCopyIsBilledIfTheHeirIsForgotten(t *testing.T) {
 		})
 	}
 }
+
+// a answers for a folder under its first name, until b takes it over under the second one, in the middle of a bill.
+func TestBillThatFindsACopyCountsItOnce(t *testing.T) {
+	inSite(t, "", func(s *site) {
+		a, b := s.all["a"], s.all["b"]
+		s.serve("c", 10)
+		s.leave("c", "a")
+		s.dirs["cc"] = s.dirs["c"]
+		s.start("cc")
+		s.serve("cc", 3)
+		s.leave("cc", "b")
+		s.start("cc")
+		cc := s.all["cc"]
+		cc.stop()
+		s.forget("cc")
+		b.handlers[askUsage] = func(ctx context.Context, q []byte) ([]byte, error) {
+			defer func() { // as the store shares it
+				adopted, _ := b.Store.Balancer(cc.Node)
+				a.Store.Import(adopted, time.Now().Add(time.Second))
+			}()
+			return b.answerUsage(ctx, q)
+		}
+		s.expectWholeBillAt("a")
+	})
+}

@@ -75,7 +75,7 @@ type part struct {
 	// Inherited has the parts of those that have left, by node.
 	Inherited    map[string]part `json:",omitempty"`
 	InDatabaseAs string          `json:",omitempty"` // its site, see Query.Run
-	// HasGiven says that another load balancer has just taken usage from it, maybe after that one has answered.
+	// HasGiven says that another load balancer has just taken usage from it or lost some to it, maybe after that one has answered.
 	HasGiven bool `json:",omitempty"`
 }
 
