@@ -2,6 +2,7 @@ package usage
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -44,8 +45,12 @@ func (k *Keeper) mayLackOfDatabase(of period) bool {
 	return false
 }
 
-// refill gives the folder the files of these times of which the database has more.
-func (k *Keeper) refill(ctx context.Context, u *uploads) error {
+// refill gives the folder the files of these times of which a run of the database has more.
+func (k *Keeper) refill(ctx context.Context, u *uploads, run string) error {
+	if run != u.refillRun { // it can be a later backup
+		u.refillRun, u.refilled = run, map[string]bool{}
+		u.hasRefilled.Store(false)
+	}
 	if u.hasRefilled.Load() || !k.saves() {
 		return nil
 	}
@@ -56,7 +61,10 @@ func (k *Keeper) refill(ctx context.Context, u *uploads) error {
 		from, to := lost.times()
 		list, err := u.Files(ctx, Selection{Folders: []string{folderID(k.Node)}, From: from, To: to})
 		for i := 0; i < len(list) && err == nil; i++ {
-			err = k.refillFile(ctx, u, &list[i])
+			if f := &list[i]; !u.refilled[f.Stem] { // to compare a large file takes seconds
+				err = k.refillFile(ctx, u, f)
+				u.refilled[f.Stem], err = err == nil, cmp.Or(err, ctx.Err())
+			}
 		}
 		if err != nil {
 			return fmt.Errorf("the restored folder cannot get its usage back: %w", err)

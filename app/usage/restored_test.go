@@ -77,9 +77,19 @@ func TestRestoredFolderIsRefilledByTheDatabase(t *testing.T) {
 		if s.serve("c", 2); len(gaps()) != 1 {
 			s.Errorf("without the database, its answer has the gaps %q", gaps())
 		}
-		for range 2 {
-			c.uploads.Load().hasRefilled.Store(false)
-			if err := c.refill(s.Context(), c.uploads.Load()); err != nil || len(gaps()) > 0 {
+		files := db.files
+		db.files = nil // a backup from before these, until it is restored again
+		if err := c.refill(s.Context(), c.uploads.Load(), "1"); err != nil {
+			s.Fatal(err)
+		}
+		db.files = files
+		stopping, stop := context.WithCancel(s.Context())
+		stop()
+		if err := c.refill(stopping, c.uploads.Load(), "2"); err == nil || len(gaps()) != 1 {
+			s.Errorf("it does not end with its context: %v %q", err, gaps())
+		}
+		for _, run := range []string{"2", "3"} {
+			if err := c.refill(s.Context(), c.uploads.Load(), run); err != nil || len(gaps()) > 0 {
 				s.Fatal(err, gaps())
 			}
 			s.serve("c", 1)

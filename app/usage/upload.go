@@ -33,6 +33,8 @@ type uploads struct {
 	hasHadAll atomic.Bool
 	// hasRefilled says that the folder has all that the database had of it, see restored.go.
 	hasRefilled atomic.Bool
+	refillRun   string          // only for refill
+	refilled    map[string]bool // likewise; the stems that it has compared
 
 	turn     chan struct{} // has an element while all below is used
 	run      string
@@ -56,11 +58,11 @@ func (k *Keeper) keepUploaded(ctx context.Context) {
 	for {
 		began := time.Now()
 		if u := k.uploads.Load(); u != nil {
-			_, err := k.upload(ctx, u, false)
+			run, err := k.upload(ctx, u, false)
 			if err != nil { // it has mostly waited
 				began = time.Now()
 			} else if k.Replaced.Err() == nil {
-				err = k.refill(ctx, u)
+				err = k.refill(ctx, u, run)
 			}
 			if before := k.removeBefore(); err == nil && !before.IsZero() && time.Since(tidied) >= time.Hour {
 				tidied = time.Now()
