@@ -101,12 +101,12 @@ func preferIPv4(addrs []netip.Addr) (used []netip.Addr, other netip.Addr) {
 // Two sources that know the same address of a domain know the same member. The
 // first source decides how it is used, because an operator wrote the
 // configuration. If any source says that it is draining, it is, unless that needs a
-// signature. Of two different members with the same ID, only the first one is used.
+// signature with another key. Of two different members with the same ID, only the first one is used.
 func (l *mergedList) add(m balancer.Member, addr netip.Addr, from origin) {
 	ports := announce.MemberPorts(&m)
 	for _, port := range ports {
 		if i, ok := l.addresses[memberAddress{m.Domain, addr, port}]; ok && l.origins[i].source != from.source {
-			if m.Draining && (m.Signed || !from.source.found.DomainKeys.Guard(&l.members[i])) {
+			if m.Draining && from.source.found.DomainKeys.MayDrain(&m, &l.members[i]) {
 				l.members[i].Draining = true
 			}
 			return

@@ -57,10 +57,34 @@ const (
 // change the map after you have passed it on.
 type DomainKeys map[balancer.ClusterID][]ed25519.PublicKey
 
-// Guard reports whether a member is in a cluster that requires signatures.
-func (k DomainKeys) Guard(m *balancer.Member) bool {
-	has := func(sub string) bool { return len(k[balancer.ClusterID{Domain: m.Domain, SubDomain: sub}]) > 0 }
-	return slices.ContainsFunc(m.SubDomains, has) || len(m.SubDomains) == 0 && has(balancer.DefaultSubDomain)
+// MayDrain reports whether an announced member is signed with a key that each cluster of another member accepts, or that cluster
+// requires none.
+func (k DomainKeys) MayDrain(m, other *balancer.Member) bool {
+	own := k.of(m)
+	for _, accepted := range k.of(other) {
+		isOther := func(key ed25519.PublicKey) bool {
+			return !slices.ContainsFunc(accepted, func(a ed25519.PublicKey) bool { return a.Equal(key) })
+		}
+		// Its signature is valid with some key of each of its own lists.
+		if !m.Signed || !slices.ContainsFunc(own, func(keys []ed25519.PublicKey) bool { return !slices.ContainsFunc(keys, isOther) }) {
+			return false
+		}
+	}
+	return true
+}
+
+// of returns the keys of each cluster of a member that requires signatures.
+func (k DomainKeys) of(m *balancer.Member) (lists [][]ed25519.PublicKey) {
+	subs := m.SubDomains
+	if len(subs) == 0 {
+		subs = []string{balancer.DefaultSubDomain}
+	}
+	for _, sub := range subs {
+		if keys := k[balancer.ClusterID{Domain: m.Domain, SubDomain: sub}]; len(keys) > 0 {
+			lists = append(lists, keys)
+		}
+	}
+	return lists
 }
 
 // Validity is when a signature ends, and how long it was valid in all. Both are

@@ -40,10 +40,11 @@ type memberBuilder struct {
 // nodeState is the last known state of a node that announced a member.
 type nodeState struct {
 	announcement announce.Node
-	addr         netip.AddrPort // its gossip address
-	firstRound   uint64         // the round in which it first appeared at this address
-	failedAt     time.Time      // when gossip lost it; zero: alive
-	excluded     bool           // failed for too long, or replaced by another node: no member until it is alive again
+	addr         netip.AddrPort     // its gossip address
+	id           discovery.MemberID // of its last valid announcement
+	firstRound   uint64             // the round in which it first appeared at this address with this ID
+	failedAt     time.Time          // when gossip lost it; zero: alive
+	excluded     bool               // failed for too long, or replaced by another node: no member until it is alive again
 }
 
 // lostNode is the member of a node that did not come back in time.
@@ -94,6 +95,9 @@ func (r *memberBuilder) build(nodes []serf.Member, now time.Time, reliable bool)
 				delete(r.nodes, name) // it needs a new announcement to become a member again
 			}
 			continue
+		}
+		if id := discovery.IDOf(&m); id != k.id {
+			k.id, k.firstRound = id, r.round
 		}
 		if k.excluded {
 			continue
@@ -179,7 +183,7 @@ func (r *memberBuilder) updateNodes(nodes []serf.Member, now time.Time, reliable
 			if k == nil && len(r.nodes) >= 2*announce.NodesMax {
 				continue // far more than build accepts
 			}
-			k = &nodeState{addr: addr, firstRound: r.round}
+			k = &nodeState{addr: addr}
 		}
 		k.announcement = announce.Node{Name: n.Name, Addr: addr.Addr(), Tags: n.Tags}
 		if n.Tags[announce.TagRole] == announce.RoleBalancer && n.Tags[announce.TagInstallation] != r.policy.Installation {

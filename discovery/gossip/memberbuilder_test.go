@@ -247,3 +247,37 @@ func TestUnsignedMemberHarmsNoSignedOne(t *testing.T) {
 		t.Error("it has drained a static member")
 	}
 }
+
+// TestKeyOfOtherSubDomain: a signature gives no right over members that need another key.
+func TestKeyOfOtherSubDomain(t *testing.T) {
+	r := newRosterTest(t, zerolog.Nop())
+	r.policy.Verifier = &announce.Verifier{Installation: "default", Keys: announce.DomainKeys{}}
+	keys := map[string]announce.DomainKey{}
+	for _, subs := range [][]string{{"worker", "jobs"}, {"mgt"}} {
+		private, public, _ := announce.NewDomainKey("")
+		for _, sub := range subs {
+			keys[sub], _, _ = announce.ReadDomainKey(writeKey(t, private, 0o600))
+			r.policy.Verifier.Keys[balancer.ClusterID{Domain: "d", SubDomain: sub}], _ = announce.ParseDomainPublicKeys([]byte(public))
+		}
+	}
+	node := func(name, host, sub, id string) string {
+		signature, _ := announce.Sign(keys[sub], "", name, balancer.Member{ID: id, Domain: "d", SubDomains: []string{sub}, Host: host, HTTP: 80}, r.now, time.Hour)
+		return fmt.Sprintf("%s %s alive domain=d http=80 sub_domain=%s id=%s sig=%s", name, host, sub, id, signature)
+	}
+	t.Run("ID", func(t *testing.T) {
+		r.list(true, node("x", "10.0.0.1", "worker", "x"))
+		for _, step := range [][2]string{{"x", "a@10.0.0.5 x@10.0.0.1"}, {"a", "a@10.0.0.5"}} {
+			if have := r.list(true, node("x", "10.0.0.1", "worker", step[0]), node("a", "10.0.0.5", "mgt", "a")); have != step[1] {
+				t.Errorf("members %q, want %q", have, step[1])
+			}
+		}
+	})
+	t.Run("drain", func(t *testing.T) {
+		for subs, want := range map[string]bool{"worker": true, "jobs": true, "open": true, "mgt": false, "worker mgt": false} {
+			r.SetStatic([]balancer.Member{{ID: "w", Domain: "d", SubDomains: strings.Fields(subs), Host: "10.0.0.1", HTTP: 80, Weight: 1, Source: balancer.SourceStatic}})
+			if have := r.list(true, node("x", "10.0.0.1", "worker", "x")+" state=draining", "a 10.0.0.5 left"); have != "w@10.0.0.1" || r.Members()[0].Draining != want {
+				t.Errorf("%s: %+v, want draining %v", subs, r.Members(), want)
+			}
+		}
+	})
+}
