@@ -102,6 +102,8 @@ func (d *decoder) warnOfDirectorySecrets(c *Config) {
 	}
 	if s := dir.SQL; s != nil && s.Driver == directory.SQLite && s.DSNFile != "" {
 		d.trySQLite(d.at(&written.SQL.DSNFile), s)
+	} else if s != nil && s.Driver == directory.Postgres {
+		d.warnOfPostgres(cmp.Or(d.at(&written.SQL.DSN), d.at(&written.SQL.DSNFile)), s.DSN)
 	}
 	if h := dir.HTTP; h != nil && strings.ContainsFunc(h.Token, func(r rune) bool { return r < ' ' && r != '\t' || r == 0x7f }) {
 		at, token := d.at(&written.HTTP.Token), "the token"

@@ -28,6 +28,7 @@ type hosts struct {
 	isRandom  bool
 	timeout   time.Duration // for each; 0: loginTimeout
 	keepAlive net.KeepAliveConfig
+	warning   error // about a setting that works, but not as meant
 	// isGreeting reports whether a server of this kind can begin with these bytes.
 	isGreeting func(first []byte) bool
 }

@@ -31,6 +31,14 @@ func CheckPostgres(dsn string) error {
 	return err
 }
 
+// PostgresWarning returns what is unsafe about a DSN that Postgres accepts.
+func PostgresWarning(dsn string) error {
+	if h, err := postgresHosts(dsn); err == nil {
+		return h.warning
+	}
+	return nil
+}
+
 // Postgres opens a database of PostgreSQL. The DSN is a connection string as for psql. Parameters of the type []byte are
 // sent in binary form, so pass text and JSON as string.
 func Postgres(dsn string, o Options) (*sql.DB, error) {
@@ -88,6 +96,10 @@ func postgresHosts(dsn string) (*hosts, error) {
 	for _, server := range servers {
 		one := cfg.Clone()
 		one.Host, one.Hostaddr, one.Port, one.Multi = cmp.Or(server.Host, "localhost"), server.Hostaddr, server.Port, nil
+		if trustsAnyCertificate(one) {
+			h.warning = problem.New("sslmode=verify-ca without sslrootcert accepts anybody's public certificate for the database",
+				"sslrootcert with the authority of the database, or sslmode=verify-full")
+		}
 		if one.TargetSessionAttrs == pq.TargetSessionAttrsPreferStandby { // lib/pq would try for ever
 			one.TargetSessionAttrs = pq.TargetSessionAttrsAny
 			h.all = append(h.all, postgresHost(one, true))
@@ -96,6 +108,16 @@ func postgresHosts(dsn string) (*hosts, error) {
 		h.all = append(h.all, postgresHost(one, false))
 	}
 	return h, nil
+}
+
+// trustsAnyCertificate reports whether lib/pq would use the authorities of the system, and check no name. psql refuses that.
+func trustsAnyCertificate(cfg pq.Config) bool {
+	if cfg.SSLMode != pq.SSLModeVerifyCA || cfg.SSLRootCert != "" || isSocket(cfg) {
+		return false
+	}
+	home, _ := os.UserHomeDir()
+	_, err := os.Stat(home + "/.postgresql/root.crt")
+	return err != nil
 }
 
 // checkService returns an error if the service file has replaced a setting of the DSN. For psql, the DSN comes first.
