@@ -46,8 +46,8 @@ func (c *Cloudflare) ChangeText(ctx context.Context, t Text, add bool) (err erro
 	records := []libdns.Record{libdns.TXT{Name: libdns.RelativeName(t.Name+".", t.Zone+"."), TTL: TextTTL, Text: t.Value}}
 	if add {
 		_, err = p.AppendRecords(ctx, t.Zone+".", records)
-	} else {
-		_, err = p.DeleteRecords(ctx, t.Zone+".", records)
+	} else if records, err = p.DeleteRecords(ctx, t.Zone+".", records); err == nil && len(records) == 0 { // libdns drops an error of its search
+		err = errors.New("the search for the record at Cloudflare has failed, or found nothing")
 	}
 	return err
 }

@@ -25,6 +25,7 @@ type standIn struct {
 	mu        sync.Mutex
 	values    []string // in quotes
 	isPending bool     // nobody has asked whether all servers have the last change
+	isBusy    bool     // searches for records fail
 }
 
 const recordName = "_acme-challenge.app.example.com"
@@ -53,6 +54,9 @@ func (s *standIn) RoundTrip(r *http.Request) (*http.Response, error) {
 		}
 		s.values = append(s.values, got.Content)
 		respond(recordOf(got.Content))
+	case s.isBusy:
+		w.WriteHeader(http.StatusTooManyRequests)
+		fmt.Fprint(w, `{"errors": [{"code": 971, "message": "Please wait"}]}`)
 	case r.Method == "GET" && strings.TrimSuffix(r.URL.Query().Get("name"), ".") == recordName:
 		var all []record
 		for _, v := range s.values {
@@ -138,6 +142,13 @@ func TestStandIns(t *testing.T) {
 		if err := p.ChangeText(t.Context(), zones.Text{"example.com", recordName, "x"}, true); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%T: %v", p, err)
 		}
+	}
+}
+
+func TestFailedSearchAtCloudflare(t *testing.T) {
+	p := &zones.Cloudflare{Token: "right", Transport: &standIn{t: t, values: []string{`"one"`}, isBusy: true}}
+	if p.ChangeText(t.Context(), zones.Text{"example.com", recordName, "one"}, false) == nil {
+		t.Error("the record stays without an error")
 	}
 }
 
