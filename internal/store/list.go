@@ -294,7 +294,12 @@ func (s *Store) Stop(ctx context.Context, handOver func(ctx context.Context, hei
 		if r = s.Ask(ctx, Question{Topic: topicConfigured, Body: []byte(s.node), only: s.connected()}); mustStay(r) {
 			return ""
 		}
-		heirName, err = s.leaveToPeer(ctx, r, handOver)
+		var again error
+		if heirName, again = s.leaveToPeer(ctx, r, handOver); ctx.Err() != nil { // then no peer can have answered
+			err = fmt.Errorf("the time has run out: %w", err)
+		} else {
+			err = cmp.Or(again, err)
+		}
 	}
 	if heirName == "" && err != nil {
 		s.opts.Log.Warn().Err(err).Msg("cannot hand over to a peer; only the folder for state has the usage of this load balancer")

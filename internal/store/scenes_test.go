@@ -11,6 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/rs/zerolog"
+
 	"jetway/internal/store"
 	"jetway/internal/store/storetest"
 	"jetway/test/harness"
@@ -234,6 +236,36 @@ func TestOneFailureLeavesNobodyWithoutHeir(t *testing.T) {
 			t.Errorf("the heir is %q", heir)
 		}
 	})
+}
+
+// TestStopSaysWhyItHasNoHeir: a second try that could not begin hides nothing.
+func TestStopSaysWhyItHasNoHeir(t *testing.T) {
+	for want, happen := range map[string]func(ctx context.Context, w *storetest.World, a *storetest.Host){
+		"the time has run out: a: copy failed": func(ctx context.Context, _ *storetest.World, _ *storetest.Host) { <-ctx.Done() },
+		`"a: copy failed`: func(_ context.Context, w *storetest.World, a *storetest.Host) {
+			w.Crash(a)
+			time.Sleep(5 * time.Second)
+		},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var log strings.Builder
+			w := storetest.New(t, 1, setUp)
+			a, b := w.Add("a", ""), w.Add("b", "")
+			b.Log = zerolog.New(zerolog.SyncWriter(&log))
+			w.Start(a)
+			w.Start(b)
+			time.Sleep(3 * time.Second)
+			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+			defer cancel()
+			heir := b.Process.Store.Stop(ctx, func(ctx context.Context, _ string) error {
+				happen(ctx, w, a)
+				return errors.New("copy failed")
+			})
+			if synctest.Wait(); heir != "" || !strings.Contains(log.String(), want) {
+				t.Errorf("heir %q, want %s in %s", heir, want, &log)
+			}
+		})
+	}
 }
 
 func TestOneSiteAndLifetime(t *testing.T) {

@@ -15,6 +15,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rs/zerolog"
+
 	"jetway/internal/loop"
 	"jetway/internal/store"
 )
@@ -43,6 +45,7 @@ type Host struct {
 	Process    *Process      // nil: it is down
 	Skew       time.Duration // of its clock
 	Cut        map[*Host]bool
+	Log        zerolog.Logger // of the processes that start
 }
 
 // Folder is what survives a crash.
@@ -128,7 +131,7 @@ func (w *World) Start(h *Host) *Process {
 	hasDatabase := w.Database != nil
 	w.Unlock()
 	p.Ctx, p.end = context.WithCancel(w.ctx)
-	p.Store = store.New(store.Options{AfterMerge: func() { p.AfterMerge() }, OnReturn: func() { p.OnReturn() }, Network: p, HasOthers: !h.IsAlone,
+	p.Store = store.New(store.Options{AfterMerge: func() { p.AfterMerge() }, OnReturn: func() { p.OnReturn() }, Network: p, HasOthers: !h.IsAlone, Log: h.Log,
 		Self: func() store.Balancer {
 			return store.Balancer{Node: p.Node, Name: h.Name, Site: h.Site, Address: h.Name, Pod: h.Pod}
 		},
