@@ -466,7 +466,7 @@ func (s *Server) Warnings(now time.Time) (list []problem.Problem) {
 		list = append(list, problem.UDPBuffer.Say(what))
 	}
 	if err := s.accessLogError.Load(); err != nil && *err != nil && s.accessLogWriter.Path() != "" {
-		list = append(list, problem.AccessLog.Sayf("the access log loses list: %v", *err))
+		list = append(list, problem.AccessLog.Sayf("the access log loses lines: %v", *err))
 	}
 	return list
 }

@@ -95,6 +95,9 @@ func (lb *loadBalancer) processWarnings() (list []problem.Problem) {
 	if lb.stateLock == nil {
 		list = append(list, problem.StateDir.Say("Jetway cannot save its state, so a restart forgets members, sessions and keys, and bills lack its requests; the log has the reason"))
 	}
+	if err := lb.logging.auditError.Load(); err != nil && *err != nil && lb.logging.audit.Path() != "" {
+		list = append(list, problem.AuditLog.Sayf("the audit log loses lines: %v", *err))
+	}
 	return list
 }
 

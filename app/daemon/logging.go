@@ -19,12 +19,13 @@ import (
 // on a level that operators can change. It also adds them to the events and to
 // the audit log.
 type Logging struct {
-	out     zerolog.LevelWriter
-	level   atomic.Int32
-	events  *events.Log
-	audit   *journal.Writer
-	release compat.Release                      // set before other goroutines log
-	hide    atomic.Pointer[func(string) string] // removes secrets; nil: there are none
+	out        zerolog.LevelWriter
+	level      atomic.Int32
+	events     *events.Log
+	audit      *journal.Writer
+	auditError atomic.Pointer[error]               // of the last write; points to nil: it succeeded
+	release    compat.Release                      // set before other goroutines log
+	hide       atomic.Pointer[func(string) string] // removes secrets; nil: there are none
 }
 
 // hideSecrets removes secrets of the configuration from all later lines.
@@ -103,13 +104,14 @@ func ParseLevel(name string) (zerolog.Level, error) {
 }
 
 // Run writes the audit log until ctx ends.
-func (g *Logging) Run(ctx context.Context) error {
+func (g *Logging) Run(ctx context.Context) error { return g.audit.Run(ctx, g.noteAuditState) }
+
+func (g *Logging) noteAuditState(err error) {
+	g.auditError.Store(&err)
 	log := zerolog.New(compat.Log{Out: g.out, Release: g.release}).With().Timestamp().Logger() // without the audit log
-	return g.audit.Run(ctx, func(err error) {
-		if err != nil {
-			log.Error().Err(err).Msg("cannot write the audit log; dropping its lines until writing works again")
-			return
-		}
-		log.Info().Msg("audit log works again")
-	})
+	if err != nil {
+		log.Error().Err(err).Msg("cannot write the audit log; dropping its lines until writing works again")
+		return
+	}
+	log.Info().Msg("audit log works again")
 }

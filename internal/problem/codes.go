@@ -39,6 +39,7 @@ const (
 const (
 	AccessLog      Code = "access_log"
 	APIKeys        Code = "api_keys"
+	AuditLog       Code = "audit_log"
 	Certificate    Code = "certificate"
 	Clock          Code = "clock"
 	Configuration  Code = "configuration"
