@@ -50,7 +50,7 @@ func newAccessSide(c *Config) accessSide {
 func (a *AccessChange) Lost(from, to balancer.ClusterID) (ended, changed, opened []RuleKey) {
 	lists := [2]*RuleAccess{a.before.ruleAccess[from], a.after.ruleAccess[to]}
 	if a.pairs[lists] == nil {
-		a.pairs[lists] = rulePairs(lists[0].withNoRule(), lists[1].withNoRule())
+		a.pairs[lists] = rulePairs(lists[0].withNoRule(), lists[1].WithPathsOf(lists[0]).withNoRule())
 	}
 	was, is := a.before.clusters[from], a.after.clusters[to]
 	known := balancer.LostKeys(was, is, a.before.guards(was, &filter.Rule{}), a.after.guards(is, &filter.Rule{}))
@@ -118,6 +118,38 @@ func (s *accessSide) targets(c *balancer.ClusterConfig, r *filter.Rule) (list []
 func (s *accessSide) clusterIn(service, domain, subDomain string) *balancer.ClusterConfig {
 	id := balancer.ClusterID{Domain: domain, SubDomain: subDomain}
 	return cmp.Or(s.clusters[id.For(service)], s.clusters[id])
+}
+
+// WithPathsOf adds a copy of each guard for the other spelling of its last slash, if old has a guard for that path, and no
+// rule names it now. Then the guard takes those requests too. Both lists can be nil.
+func (a *RuleAccess) WithPathsOf(old *RuleAccess) *RuleAccess {
+	if a == nil || old == nil {
+		return a
+	}
+	unnamed := map[string]bool{}
+	for _, r := range old.order {
+		if r.Match.Path != "" && r.IgnoresCase() {
+			unnamed[r.pathKey()] = true
+		}
+	}
+	for _, r := range a.order {
+		delete(unnamed, r.pathKey())
+	}
+	more := RuleAccess{Guards: slices.Clone(a.Guards), Openings: a.Openings, Proofs: a.Proofs}
+	for _, r := range a.order {
+		more.order = append(more.order, r)
+		if path := withOtherLastSlash(r.Match.Path); r.IgnoresCase() && unnamed["="+strings.ToLower(path)] {
+			other := *r.Rule
+			other.Match.Path = path
+			more.order = append(more.order, &rulePaths{Rule: &other, responds: r.responds, guardKeys: r.guardKeys})
+			for _, k := range a.Guards {
+				if k == ruleKey(r.Rule, k.Key) {
+					more.Guards = append(more.Guards, ruleKey(&other, k.Key))
+				}
+			}
+		}
+	}
+	return &more
 }
 
 // withNoRule returns the rules as requests try them. a can be nil.

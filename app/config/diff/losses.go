@@ -80,7 +80,7 @@ func (d *Changes) compareAccess(before, after *Side) {
 		}
 		if rules := (comparison{oldRules, nextRules, fmt.Sprint(keys, old.Proves())}); !seen[rules] { // many clusters have the same
 			seen[rules] = true
-			for _, text := range compareRules(oldRules, nextRules, keys, old.Proves()) {
+			for _, text := range compareRules(oldRules, nextRules.WithPathsOf(oldRules), keys, old.Proves()) {
 				losses[service+text] = true
 			}
 		}

@@ -51,6 +51,15 @@ services: {app: {hosts: ["*.a.test"], `+strings.ReplaceAll(keys, "URL", `"http:/
 	f("rules: [{path_prefix: /a}]", "rules: [{path_regex: git, respond: 404}, {path_prefix: /a}]")
 	f("forward_auth: URL", none, "d/worker: forward_auth no longer keeps clients out")
 	f("rules: ["+admin+"]", "forward_auth: URL")
+	const slash, bare = "rules: [{path: /a/, forward_auth: URL}", "rules: [{path: /a, forward_auth: URL}"
+	f(slash+"]", bare+"]") // a guard takes both
+	f(bare+", {path_prefix: /a}]", slash+", {path_prefix: /a}]")
+	f(slash+"]", bare+", {path: /a/, forward_auth: off}]", "of the rule for path /a/ no longer", "the rule for path /a/ now lets clients in")
+	f(slash+"]", "rules: [{path: /a, forward_auth: 'http://127.0.0.1:2/'}]", "rule for path /a/ has changed")
+	f(slash+"]", "rules: [{path: /a, methods: [GET], forward_auth: URL}]", "of the rule for path /a/ no longer")
+	const wider = ", {path_prefix: /, forward_auth: 'http://127.0.0.1:2/'}]"
+	f(slash+wider, bare+wider, "the rule for path /a now lets clients in")
+	f(slash+"]", "rules: [{path: /a}]", "of the rule for path /a/ no longer")
 	f("rules: ["+admin+"]", none, "the forward_auth of the rule for path_prefix /admin no longer")
 	f("rules: ["+admin+"]", "rules: ["+admin+", {path: /admin/a}]", "the rule for path /admin/a now lets clients in without forward_auth")
 	f("forward_auth: URL", "forward_auth: URL, rules: [{path: /a, forward_auth: off}]", "the rule for path /a now lets clients in")
