@@ -140,6 +140,12 @@ func (s *Server) runMemberAction(w http.ResponseWriter, r *http.Request, a membe
 		return
 	}
 	v := order.NewMembersResponse(hit, isDryRun(r))
+	if len(hit) == 0 && v.DryRun {
+		v.Notes = []string{id + " is not there now; its ejection would end; nothing was changed"}
+	} else if len(hit) == 0 {
+		v.Notes = []string{id + " is not there now; its ejection has ended"}
+		s.log.Info().Str("code", "member_changed").EmbedObject(RequesterOf(r.Context())).Str("member", id).Str("change", a.verb).Msg("member changed by operator")
+	}
 	for i := range v.Members {
 		if m := &v.Members[i]; !v.DryRun {
 			s.log.Info().Str("code", "member_changed").EmbedObject(RequesterOf(r.Context())).Str("domain", m.Domain).Str("member", m.ID).Str("change", a.verb).Str("state", m.State).Msg("member changed by operator")

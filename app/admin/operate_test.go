@@ -46,7 +46,7 @@ func TestRestoreOfAbsentMember(t *testing.T) {
 	s.deps.Router.InheritEjections(map[string]time.Duration{"jet/away": time.Hour})
 	for _, want := range []int{200, 404} {
 		for _, query := range []string{"?dry_run=1", ""} {
-			if w := s.do(request("POST", "/api/v1/members/away/restore"+query)); w.Code != want {
+			if w := s.do(request("POST", "/api/v1/members/away/restore"+query)); w.Code != want || want == 200 && !strings.Contains(w.Body.String(), "away is not there now") {
 				t.Errorf("restore%s = %d %s, want %d", query, w.Code, w.Body, want)
 			}
 		}

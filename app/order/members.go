@@ -75,6 +75,7 @@ func changeMember(c *Call, in *ofMember, kind, verb string, r store.Record) (*Me
 		c.Audit().Str("code", "member_changed").Str("domain", m.Domain).Str("member", m.ID).Str("change", verb).Str("state", m.State).Msg("member changed by operator")
 	}
 	if len(hit) == 0 {
+		c.Audit().Str("code", "member_changed").Str("member", id).Str("change", verb).Msg("member changed by operator")
 		c.Note(id + " is not there now; the order for it has ended")
 	}
 	return v, nil
