@@ -151,12 +151,12 @@ type processProvider struct {
 	command  string
 }
 
-// insteadOf returns p if the provider of the SDK would run a program.
+// insteadOf returns p if the provider of the SDK would run a program, and otherwise that provider without its panics.
 func (p *processProvider) insteadOf(provider sdk.CredentialsProvider) sdk.CredentialsProvider {
 	if sdk.IsCredentialsProvider(provider, (*processcreds.Provider)(nil)) {
 		return p
 	}
-	return provider
+	return withoutPanics(provider)
 }
 
 // Retrieve implements sdk.CredentialsProvider.

@@ -16,6 +16,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/config"
 	"github.com/aws/aws-sdk-go-v2/feature/ec2/imds"
 	"github.com/aws/smithy-go/logging"
+	"github.com/aws/smithy-go/middleware"
 )
 
 const (
@@ -37,6 +38,7 @@ func (c *Client) load(ctx context.Context, more ...func(*config.LoadOptions) err
 		return config.LoadDefaultConfig(ctx, append([]func(*config.LoadOptions) error{
 			config.WithSharedConfigFiles(configs), config.WithSharedCredentialsFiles(credentials), c.cfg.withCABundle(ctx),
 			config.WithRegion(c.cfg.Region), config.WithSharedConfigProfile(c.cfg.Profile), config.WithHTTPClient(client), config.WithLogger(logging.Nop{}),
+			config.WithAPIOptions([]func(*middleware.Stack) error{limitResponses}),
 			config.WithRetryer(func() sdk.Retryer { return sdk.NopRetryer{} }), // the callers try again
 		}, more...)...)
 	})
