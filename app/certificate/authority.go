@@ -69,7 +69,7 @@ func newAuthority(cfg *Config) (*authority, error) {
 		t.TLSClientConfig = &tls.Config{RootCAs: roots}
 	}
 	a := &authority{cfg: cfg}
-	a.client = &acme.Client{Directory: cfg.Directory, UserAgent: "jetway", HTTPClient: &http.Client{Transport: transport{outbound.Watch(t), a}, Timeout: 2 * requestTimeout}}
+	a.client = realClient{&acme.Client{Directory: cfg.Directory, UserAgent: "jetway", HTTPClient: &http.Client{Transport: transport{outbound.Watch(t), a}, Timeout: 2 * requestTimeout}}}
 	return a, nil
 }
 
@@ -92,7 +92,7 @@ func (a *authority) register(ctx context.Context, key *account) (acme.Account, e
 		} else if !isProblem(err) {
 			return wanted, fmt.Errorf("cannot look for the account: %w", err)
 		}
-		if err := wanted.SetExternalAccountBinding(ctx, a.client.(*acme.Client), acme.EAB{KeyID: a.cfg.EABKeyID, MACKey: strings.TrimRight(a.cfg.EABKey, "=")}); err != nil {
+		if err := wanted.SetExternalAccountBinding(ctx, a.client.(realClient).Client, acme.EAB{KeyID: a.cfg.EABKeyID, MACKey: strings.TrimRight(a.cfg.EABKey, "=")}); err != nil {
 			return wanted, fmt.Errorf("cannot use acme.eab: %w", err)
 		}
 	}
@@ -138,6 +138,11 @@ func (t transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	}{io.LimitReader(resp.Body, responseSizeMax), resp.Body}
 	if pause, ok := r.Context().Value(retryAfterKey{}).(*time.Duration); ok && resp.StatusCode >= http.StatusBadRequest {
 		*pause = max(*pause, outbound.RetryAfter(resp.Header, retryAfterMax))
+	}
+	if d, ok := r.Context().Value(downloadKey{}).(*download); ok {
+		if err := d.dropLinks(resp); err != nil {
+			return nil, err
+		}
 	}
 	return resp, nil
 }

@@ -2,12 +2,16 @@ package certificate
 
 import (
 	"context"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
 	"encoding/pem"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -35,7 +39,7 @@ func TestSilentConnection(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), limit)
 		defer cancel()
 		req, _ := http.NewRequestWithContext(ctx, http.MethodGet, server.URL, nil)
-		res, err := a.client.(*acme.Client).HTTPClient.Do(req)
+		res, err := a.client.(realClient).HTTPClient.Do(req)
 		if err == nil {
 			res.Body.Close()
 		}
@@ -71,4 +75,47 @@ func TestRevokeAtPeerThatIsBehind(t *testing.T) {
 	if i := m.store.get(host).Issued; err != nil || revocations.Load() != 2 || i.der != next.der || !i.Revoked {
 		t.Errorf("%d revocations, the one in use is revoked: %t, error: %v", revocations.Load(), i.Revoked, err)
 	}
+}
+
+// mockAuthority returns the client of an authority that has a directory and nonces. respond gets all other requests.
+func mockAuthority(t *testing.T, respond http.HandlerFunc) (_ *authority, _ acme.Account, url string) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Replay-Nonce", "n")
+		w.Header().Set("Content-Type", "application/json")
+		if r.Method == http.MethodPost {
+			respond(w, r)
+		} else {
+			fmt.Fprintf(w, `{"newNonce": "http://%s/n", "newOrder": "http://%[1]s/o"}`, r.Host)
+		}
+	}))
+	t.Cleanup(server.Close)
+	a, err := newAuthority(&Config{Directory: server.URL + "/" + rand.Text()}) // the library remembers directories
+	if err != nil {
+		t.Fatal(err)
+	}
+	key, _ := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	return a, acme.Account{PrivateKey: key, Location: server.URL}, server.URL
+}
+
+// TestLinksOfChain: a download follows only the links that its chain needs, and always ends.
+func TestLinksOfChain(t *testing.T) {
+	const one = "-----BEGIN CERTIFICATE-----\nAA==\n-----END CERTIFICATE-----\n"
+	f := func(body string, up func(path string) string, want int) {
+		t.Helper()
+		var asked atomic.Int32
+		a, account, url := mockAuthority(t, func(w http.ResponseWriter, r *http.Request) {
+			if asked.Add(1) < 20 {
+				w.Header().Set("Link", fmt.Sprintf(`<http://%s/other>;rel="alternate", <http://%[1]s%s>;rel="up"`, r.Host, up(r.URL.Path)))
+			}
+			w.Header().Set("Content-Type", "application/pem-certificate-chain")
+			fmt.Fprint(w, body)
+		})
+		got, err := a.client.GetCertificateChain(t.Context(), account, url+"/leaf")
+		if err != nil || int(asked.Load()) != want || string(got[0].ChainPEM) != strings.Repeat(body, want) {
+			t.Errorf("%d requests, want %d; error: %v", asked.Load(), want, err)
+		}
+	}
+	f(one+one, func(string) string { return "/issuer" }, 1)
+	f(one, func(string) string { return "/issuer" }, 2)
+	f(one, func(path string) string { return path + "/up" }, 1+issuersMax)
 }

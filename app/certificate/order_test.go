@@ -156,7 +156,7 @@ func TestStuckOrder(t *testing.T) {
 			}
 			fmt.Fprintf(w, `{"status": "ready", "finalize": %q}`, strings.TrimSuffix(w.Header().Get("Location"), "location")+"finalize")
 		})
-		s.authority.client.(*acme.Client).PollTimeout = -1
+		s.authority.client.(realClient).PollTimeout = -1
 		for i := range attempts + 1 {
 			if m.attempt(t.Context(), s, "a.de"); int(orders.Load()) != 1+i/attempts {
 				t.Fatalf("%d orders after %d attempts: %s", orders.Load(), i+1, m.store.get("a.de").LastError)
