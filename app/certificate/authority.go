@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -139,12 +140,25 @@ func (t transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if pause, ok := r.Context().Value(retryAfterKey{}).(*time.Duration); ok && resp.StatusCode >= http.StatusBadRequest {
 		*pause = max(*pause, outbound.RetryAfter(resp.Header, retryAfterMax))
 	}
+	if r.Method == http.MethodPost {
+		simplifyRetryAfter(resp.Header)
+	}
 	if d, ok := r.Context().Value(downloadKey{}).(*download); ok {
 		if err := d.dropLinks(resp); err != nil {
 			return nil, err
 		}
 	}
 	return resp, nil
+}
+
+// simplifyRetryAfter leaves the library only a pause in seconds. It would poll without any pause after 0 or after a date
+// that has passed by our clock, and give up after a value that it cannot read.
+func simplifyRetryAfter(h http.Header) {
+	if pause := outbound.RetryAfter(h, retryAfterMax); pause >= time.Second {
+		h.Set("Retry-After", strconv.Itoa(int(pause/time.Second)))
+	} else {
+		h.Del("Retry-After") // the library has its own pause
+	}
 }
 
 // isProblem reports whether the authority itself has refused a request, and not a

@@ -119,3 +119,22 @@ func TestLinksOfChain(t *testing.T) {
 	f(one, func(string) string { return "/issuer" }, 2)
 	f(one, func(path string) string { return path + "/up" }, 1+issuersMax)
 }
+
+// TestPausesOfPolling: the library gets no Retry-After that it would take as no pause, or as an error.
+func TestPausesOfPolling(t *testing.T) {
+	a, _, url := mockAuthority(t, func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Date", "Sat, 01 Jan 2000 00:00:00 GMT")
+		w.Header().Set("Retry-After", r.Header.Get("Wanted"))
+	})
+	for sent, want := range map[string]string{"3": "3", "0": "", "0.5": "", "Sat, 01 Jan 2000 00:00:05 GMT": "5", "Sat, 01 Jan 2000 00:00:00 GMT": ""} {
+		req, _ := http.NewRequestWithContext(t.Context(), http.MethodPost, url, nil)
+		req.Header.Set("Wanted", sent)
+		res, err := a.client.(realClient).HTTPClient.Do(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if res.Body.Close(); res.Header.Get("Retry-After") != want {
+			t.Errorf("%q became %q, want %q", sent, res.Header.Get("Retry-After"), want)
+		}
+	}
+}
