@@ -167,7 +167,8 @@ func (w *Watcher) endProof(p *proof, value string) {
 }
 
 // reviewProof compares the proof of a host with its claim, which can be nil. A host that had its certificate before proofs
-// were needed gets one, or its end if its tenant has lost it: the certificate outlives it.
+// were needed gets one, or its end if its tenant has lost it: the certificate outlives it. Both have the lowest number, because
+// a peer can have later ones that are not here yet.
 //
 // Each load balancer has its own cache of a database or service, and can be the only one to see a change. So with those, a
 // follower amends and ends proofs too.
@@ -175,9 +176,9 @@ func (w *Watcher) reviewProof(ctx context.Context, host string, p *proof, c *Cla
 	switch {
 	case p == nil && (!leads && c != nil || !(w.config.Load().Proof && w.Certificates.WasIssuedOnDemand(host) && w.isFromBeforeProofs(host))):
 	case p == nil && (c == nil || !w.Certificates.WasIssuedFor(host, c.Tenant, c.Who, w.isDeleted)):
-		put(w.ProofTable, host, "", true)
+		w.ProofTable.Take(store.Here, store.Record{Key: keyOf(host), Version: store.Version{Number: 1}, Ended: true})
 	case p == nil:
-		w.prove(c)
+		w.ProofTable.Take(store.Here, store.Record{Key: keyOf(host), Version: store.Version{Number: w.givenUpAt(host, c.Who) + 1}, Value: proof{}.next(c).encode()})
 	case w.isOfDeleted(p):
 		w.endProof(p, "")
 	case w.givenUpAt(host, p.Who) > p.stored.Number:

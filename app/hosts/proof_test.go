@@ -126,19 +126,24 @@ func TestProofWithTwoCaches(t *testing.T) {
 	})
 }
 
+// giveCertificate gives the host one that was ordered for acme.
+func (p *peer) giveCertificate(t *testing.T) {
+	issued, _ := certificate.SelfSigned(&x509.Certificate{DNSNames: []string{testHost}})
+	key, _ := x509.MarshalPKCS8PrivateKey(issued.PrivateKey)
+	text := fmt.Sprintf(`{"Host": %q, "OnDemand": true, "Tenant": "acme", "Who": %s, "Issued": {"Key": %s, "Chain": %s}}`,
+		testHost, webhook.Fields(tenant.Who{ID: tenant.KeyOf("acme", 0)}), webhook.Fields(key), webhook.Fields(issued.Certificate))
+	if _, err := p.Certificates.Earlier().Take("", replica.Value{Text: text, Stamp: replica.StampOf(time.Now())}); err != nil {
+		t.Fatal(err)
+	}
+}
+
 // TestCertificateProvesOnlyItsTenant: the host can change hands after proofs were switched on, and before a leader looks at it.
 func TestCertificateProvesOnlyItsTenant(t *testing.T) {
 	for c, want := range map[Claim]bool{{Tenant: "acme", Who: tenant.Who{ID: 1}}: true, {Tenant: "rival", Who: tenant.Who{ID: 2}}: false} {
 		synctest.Test(t, func(t *testing.T) {
 			b := newPair(t)
 			time.Sleep(time.Second)
-			issued, _ := certificate.SelfSigned(&x509.Certificate{DNSNames: []string{testHost}})
-			key, _ := x509.MarshalPKCS8PrivateKey(issued.PrivateKey)
-			text := fmt.Sprintf(`{"Host": %q, "OnDemand": true, "Tenant": "acme", "Who": %s, "Issued": {"Key": %s, "Chain": %s}}`,
-				testHost, webhook.Fields(tenant.Who{ID: tenant.KeyOf("acme", 0)}), webhook.Fields(key), webhook.Fields(issued.Certificate))
-			if _, err := b.leader.Certificates.Earlier().Take("", replica.Value{Text: text, Stamp: replica.StampOf(time.Now())}); err != nil {
-				t.Fatal(err)
-			}
+			b.leader.giveCertificate(t)
 			c.Host = testHost
 			if b.see(t, b.leader, &c); b.leader.isProved(testHost, c.Tenant, c.Who) != want {
 				t.Errorf("%s has a proof: %t", c.Tenant, !want)
@@ -171,4 +176,32 @@ func TestProofAtSites(t *testing.T) {
 			t.Error("the tenant cannot prove the host again")
 		}
 	})
+}
+
+// TestCertificateAtPeerThatIsBehind: one that has missed all since proofs were switched on, and leads alone, undoes none of it.
+func TestCertificateAtPeerThatIsBehind(t *testing.T) {
+	acme, rival := &Claim{Host: testHost, Tenant: "acme", Who: tenant.Who{ID: 1}}, &Claim{Host: testHost, Tenant: "rival", Who: tenant.Who{ID: 2}}
+	f := func(name string, seen, last *Claim, want bool) {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b, away := newPair(t), newPair(t)
+				time.Sleep(time.Second)
+				b.leader.giveCertificate(t)
+				b.provedID.Store(2)
+				for _, c := range []*Claim{acme, nil, last} {
+					b.see(t, b.leader, c)
+				}
+				away.leader.giveCertificate(t)
+				away.see(t, away.leader, seen)
+				b.provedID.Store(0)
+				b.leader.ProofTable.Take(store.Elsewhere, away.leader.ProofTable.Get(keyOf(testHost)))
+				if time.Sleep(time.Minute); b.leader.isProved(testHost, last.Tenant, last.Who) != want {
+					t.Errorf("%s has a proof: %t", last.Tenant, !want)
+				}
+			})
+		})
+	}
+	f("given up and claimed again", acme, acme, false)
+	f("proved by another", acme, rival, true)
+	f("proved by another, whom the peer sees", rival, rival, true)
 }
