@@ -63,6 +63,9 @@ func (standalone) IsolatedSince() time.Time      { return time.Time{} }
 
 // Manager orders, renews and provides certificates. It is safe for concurrent use.
 type Manager struct {
+	// IsDeleted reports whether a tenant is deleted. It must not block. Set it before Run.
+	IsDeleted func(name string, who tenant.Who) bool
+
 	log       zerolog.Logger
 	peers     Coordinator
 	ownHost   OwnHost
@@ -121,7 +124,7 @@ func New(in *store.Store, hasFolder bool, peers Coordinator, ownHost OwnHost, lo
 		peers = standalone{}
 	}
 	m := &Manager{log: log, peers: peers, ownHost: ownHost, agenda: agenda.New(), queued: map[string]task{},
-		all: in, store: newRecords(in, log), hasFolder: hasFolder,
+		all: in, store: newRecords(in, log), hasFolder: hasFolder, IsDeleted: func(string, tenant.Who) bool { return false },
 		running: map[string]bool{}, nextAdvice: map[string]time.Time{}}
 	m.Watch(func(c Change) {
 		if c.Name != AccountName {

@@ -110,9 +110,12 @@ func (m *Manager) work(ctx context.Context, s *settings, t task) {
 		m.agenda.Add(t.host, time.Now().Add(checkEvery)) // not at once, because it can have changed nothing
 		m.agenda.Wake()
 	}()
-	if t.kind == askAdvice {
+	switch t.kind {
+	case findOwner:
+		m.findOwner(t.host)
+	case askAdvice:
 		m.updateAdvice(ctx, s, t.host)
-	} else {
+	default:
 		m.attempt(ctx, s, t.host)
 	}
 }
@@ -175,6 +178,7 @@ const (
 	replace // it is from another authority
 	askAdvice
 	review // whether its tenant still has a host whose orders have stopped
+	findOwner
 )
 
 // due adds the tasks that have become due to a sorted list.
@@ -209,6 +213,8 @@ func (m *Manager) look(s *settings, host string, now time.Time) (t task, isDue b
 			m.store.remove(host)
 		}
 		return t, false
+	case !s.hosts[host] && m.lacksOwner(&r):
+		t.kind = findOwner
 	case !s.hosts[host] && !r.OnDemand: // it can come back until its certificate expires
 		at = i.notAfter.Add(checkEvery)
 	case r.mustPause(now, s.Directory):

@@ -22,7 +22,7 @@ func (lb *loadBalancer) newCertificates(cfg *config.Config) error {
 		peers = certificatePeers{lb.mesh, lb.orders.Store}
 	}
 	c := certificate.New(lb.orders.Store, cfg.StateDir != "", peers, lb.tenantOfHost, lb.log)
-	lb.certificates = c
+	lb.certificates, c.IsDeleted = c, lb.isDeleted
 	lb.server.UseOrderedCertificates(certs.Ordered{Certificate: c.Certificate, ChallengeCertificate: c.ChallengeCertificate, ChallengeResponse: func(host, token string) string {
 		return cmp.Or(lb.hosts.ProbeResponse(host, token), c.ChallengeResponse(host, token))
 	}})

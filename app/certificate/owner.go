@@ -1,0 +1,50 @@
+package certificate
+
+import (
+	"net/netip"
+	"strings"
+
+	"jetway/internal/store"
+	"jetway/tenant"
+)
+
+// This file lets the leader repair what a record says of its tenant. RemoveOf runs only once for a deletion, and a peer
+// that is behind can change a record afterwards.
+
+// lacksOwner reports whether the tenant of a record is deleted, or a peer has removed the host while it lacked this certificate.
+func (m *Manager) lacksOwner(r *record) bool {
+	switch {
+	case strings.HasPrefix(r.Host, "*"):
+		return false
+	case r.OnDemand:
+		return m.IsDeleted(r.Tenant, r.Who)
+	}
+	return r.Issued != nil && m.store.progress.Get(keyOf(r.Host)).Ended
+}
+
+// findOwner gives such a record to the tenant that has its host, or else removes it.
+func (m *Manager) findOwner(host string) {
+	before := m.store.get(host)
+	if !m.lacksOwner(&before) {
+		return
+	}
+	switch owner, who, known := m.ownHost(host, netip.Addr{}); {
+	case who.ID != 0:
+		m.setOwner(before, owner, who)
+	case known:
+		m.store.all.Take(func(b *store.Batch) {
+			if m.store.get(host) == before {
+				m.store.removeAt(b, keyOf(host), m.store.nextVersion(keyOf(host)))
+			}
+		})
+	}
+}
+
+// setOwner sets the tenant of a record, unless that has changed while the directory was asked.
+func (m *Manager) setOwner(before record, name string, who tenant.Who) {
+	m.store.update(before.Host, func(r *record) {
+		if *r == before {
+			r.OnDemand, r.Tenant, r.Who = true, name, who
+		}
+	})
+}

@@ -1,0 +1,82 @@
+package certificate
+
+import (
+	"context"
+	"crypto/x509"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/mholt/acmez/v3/acme"
+
+	"jetway/internal/replica"
+	"jetway/internal/store"
+	"jetway/tenant"
+)
+
+// withoutAdvice is an authority of which nothing can be ordered.
+type withoutAdvice struct{ client }
+
+func (withoutAdvice) GetRenewalInfo(context.Context, *x509.Certificate) (acme.RenewalInfo, error) {
+	return acme.RenewalInfo{}, acme.ErrUnsupported
+}
+
+// startLeader runs a Manager with a certificate of acme for shop.de. The tenant with the ID 5 is deleted.
+func startLeader(t *testing.T, who tenant.Who, ownHost OwnHost) *Manager {
+	m := newManager(memoryDisk{}, nil, ownHost)
+	m.IsDeleted = func(_ string, who tenant.Who) bool { return who.ID == 5 }
+	m.settings.Store(&settings{Config: &Config{}, authority: &authority{client: withoutAdvice{}}})
+	m.store.update("shop.de", func(r *record) { r.OnDemand, r.Tenant, r.Who, r.Issued = true, "acme", who, issue(t, "shop.de", 90) })
+	var running sync.WaitGroup
+	t.Cleanup(running.Wait)
+	running.Go(func() { m.Run(t.Context()) })
+	return m
+}
+
+// TestDeletionLasts: a deleted tenant's certificate ends also if the directory is down at first, or 0.3.0 brings it back.
+func TestDeletionLasts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var isUp atomic.Bool
+		m := startLeader(t, tenant.Who{ID: 5}, func(string, netip.Addr) (string, tenant.Who, bool) { return "", tenant.Who{}, isUp.Load() })
+		old := m.Earlier().Give("shop.de")
+		m.RemoveOf(m.IsDeleted)
+		if time.Sleep(time.Minute); !m.store.has("shop.de") {
+			t.Fatal("it has ended, although another tenant could have the host")
+		}
+		isUp.Store(true)
+		if time.Sleep(time.Minute); m.store.has("shop.de") {
+			t.Error("it stays when the directory is back")
+		}
+		m.RemoveOf(m.IsDeleted)
+		time.Sleep(time.Minute)
+		old.Stamp = replica.StampOf(time.Now())
+		if _, err := m.Earlier().Take("shop.de", old); err != nil {
+			t.Fatal(err)
+		}
+		if time.Sleep(time.Minute); m.store.has("shop.de") {
+			t.Error("a peer that was cut off has brought it back")
+		}
+	})
+}
+
+// TestPeerForgetsOldCertificate: a peer with an old folder forgets a host whose certificate seems to have expired. The newer
+// one is still listed and renewed.
+func TestPeerForgetsOldCertificate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		who := tenant.Who{ID: 7}
+		ownHost := func(string, netip.Addr) (string, tenant.Who, bool) { return "acme", who, true }
+		peer := startLeader(t, who, ownHost)
+		time.Sleep(time.Minute)
+		m := startLeader(t, who, ownHost)
+		time.Sleep(time.Minute)
+		peer.store.remove("shop.de")
+		m.store.progress.Take(store.Elsewhere, peer.store.progress.Get(keyOf("shop.de")))
+		m.store.certificates.Take(store.Elsewhere, peer.store.certificates.Get(keyOf("shop.de")))
+		if time.Sleep(time.Minute); len(m.List()) != 1 || !m.WasIssuedFor("shop.de", "acme", who, m.IsDeleted) {
+			t.Errorf("the list is %v, the record %+v", m.List(), m.store.get("shop.de").progress)
+		}
+	})
+}
