@@ -40,6 +40,17 @@ func (m *Manager) findOwner(host string) {
 	}
 }
 
+// learnID notes the ID of a tenant that had none at the order. After a rename, nothing else would say whose the certificate is.
+func (m *Manager) learnID(host string) {
+	before := m.store.get(host)
+	if !before.OnDemand || before.Who.ID > 0 || strings.HasPrefix(host, "*") {
+		return
+	}
+	if owner, who, _ := m.ownHost(host, netip.Addr{}); who.ID != 0 && m.WasIssuedFor(host, owner, who, m.IsDeleted) {
+		m.setOwner(before, owner, who)
+	}
+}
+
 // setOwner sets the tenant of a record, unless that has changed while the directory was asked.
 func (m *Manager) setOwner(before record, name string, who tenant.Who) {
 	m.store.update(before.Host, func(r *record) {

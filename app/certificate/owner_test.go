@@ -80,3 +80,18 @@ func TestPeerForgetsOldCertificate(t *testing.T) {
 		}
 	})
 }
+
+// TestCertificateGetsID: one that was ordered without an ID stays with its tenant through a rename, long before its renewal.
+func TestCertificateGetsID(t *testing.T) {
+	for _, before := range []tenant.ID{0, tenant.KeyOf("acme", 0)} {
+		for owner, want := range map[string]bool{"acme": true, "rival": false} {
+			synctest.Test(t, func(t *testing.T) {
+				who := tenant.Who{ID: 7}
+				m := startLeader(t, tenant.Who{ID: before}, func(string, netip.Addr) (string, tenant.Who, bool) { return owner, who, true })
+				if time.Sleep(adviceEvery + time.Minute); m.WasIssuedFor("shop.de", "renamed", who, m.IsDeleted) != want {
+					t.Errorf("ordered for the ID %d, it is that of %s: %t", before, owner, !want)
+				}
+			})
+		}
+	}
+}
