@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/golang-jwt/jwt/v5"
@@ -47,6 +48,7 @@ type Tokens struct {
 	gate    *Gate
 	parser  *jwt.Parser
 	known   *Memo[Token]
+	heavy   atomic.Int64 // memory of the heavy tokens that are being checked, see weigh
 }
 
 // Token is a good token.
@@ -127,6 +129,14 @@ func (s *keySet) isStale(now time.Time) bool {
 
 // checkNew does the cheap checks first. Until the signature is checked, claims only lead to refusals.
 func (t *Tokens) checkNew(text string, digest Digest, q *Request) (*Token, error) {
+	if memory, ok := weigh(text); !ok {
+		return nil, Invalid("The token is nested too deeply")
+	} else if memory > lightMemory {
+		defer t.heavy.Add(-memory)
+		if t.heavy.Add(memory) > heavyMemoryMax {
+			return nil, ErrBusy
+		}
+	}
 	claims := jwt.MapClaims{}
 	parsed, parts, err := t.parser.ParseUnverified(text, claims)
 	if errors.Is(err, jwt.ErrTokenUnverifiable) && parsed.Header["alg"] == "Ed25519" { // the newer name (RFC 9864), which the library lacks

@@ -486,3 +486,33 @@ func TestMissingClaims(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+// TestHeavyTokens: tokens that anybody can write take little memory while they wait for their check.
+func TestHeavyTokens(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := newSigner("1")
+		s := newScene(t, usual(), nil, k)
+		nested := func(n int) json.RawMessage { return []byte(strings.Repeat("[", n) + strings.Repeat("]", n)) }
+		s.want(t, k.sign(fields{"x": nested(31), "text": `"` + strings.Repeat("[", 99) + `\`}), "acme")
+		s.want(t, k.sign(fields{"x": nested(32)}), "too deeply")
+		s.want(t, k.sign(nil, fields{"x": nested(32)}), "too deeply")
+
+		objects := fields{"x": make([]struct{}, 3000)}
+		unknown := newSigner("2").sign(objects)
+		var all sync.WaitGroup
+		var refused atomic.Int32
+		for range 20 { // they wait for the next fetch of the keys
+			all.Go(func() {
+				if strings.Contains(s.checkFrom(s.clients.Add(1), unknown), ErrBusy.Error()) {
+					refused.Add(1)
+				}
+			})
+			synctest.Wait()
+		}
+		s.want(t, k.sign(nil), "acme")
+		if all.Wait(); refused.Load() == 0 {
+			t.Error("all have waited")
+		}
+		s.want(t, k.sign(objects), "acme")
+	})
+}
