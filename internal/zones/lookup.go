@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/netip"
 	"slices"
@@ -21,6 +22,8 @@ const (
 	silencesMax  = 3 // of such servers, after which only the resolvers are asked: a firewall may allow no others
 	aliasesMax   = 8
 	queriesMax   = 200 // of one Lookup, because strangers write the zones
+	// replySizeMax limits a response by TCP. The library unpacks each name in it, which can take 500 times its size.
+	replySizeMax = 4 << 10
 )
 
 // Lookup is a series of questions. It remembers the servers of zones, so it must not live long. Only one goroutine can use it.
@@ -292,13 +295,37 @@ func (l *Lookup) exchange(ctx context.Context, server, name string, kind uint16,
 	}
 	reply, _, err := (&dns.Client{Timeout: timeout}).ExchangeContext(ctx, query, server)
 	if err == nil && reply.Truncated {
-		reply, _, err = (&dns.Client{Net: "tcp", Timeout: queryTimeout}).ExchangeContext(ctx, query, server)
+		reply, err = exchangeByTCP(ctx, query, server)
 	}
 	if err == nil && reply.Rcode != dns.RcodeSuccess && reply.Rcode != dns.RcodeNameError {
 		err = fmt.Errorf("the DNS server answers %s", dns.RcodeToString[reply.Rcode])
 	}
 	return reply, err
 }
+
+func exchangeByTCP(ctx context.Context, query *dns.Msg, server string) (*dns.Msg, error) {
+	client := dns.Client{Net: "tcp", Timeout: queryTimeout}
+	conn, err := client.DialContext(ctx, server)
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	const lengthBytes = 2
+	limited := &limitedConn{conn.Conn, io.LimitedReader{R: conn.Conn, N: lengthBytes + replySizeMax}}
+	conn.Conn = limited
+	reply, _, err := client.ExchangeWithConnContext(ctx, query, conn)
+	if err != nil && limited.rest.N == 0 {
+		err = fmt.Errorf("the response of the DNS server has more than %d bytes", replySizeMax)
+	}
+	return reply, err
+}
+
+type limitedConn struct {
+	net.Conn
+	rest io.LimitedReader
+}
+
+func (c *limitedConn) Read(b []byte) (int, error) { return c.rest.Read(b) }
 
 func plain(name string) string { return strings.ToLower(strings.TrimSuffix(name, ".")) }
 

@@ -3,6 +3,9 @@ package zones
 import (
 	"fmt"
 	"net"
+	"slices"
+	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -38,5 +41,37 @@ func TestFirewall(t *testing.T) {
 	const toResolver = 4
 	if waited := time.Duration(l.queries-toResolver) * queryTimeout; waited <= 0 || waited > 8*time.Second { // a check has 20
 		t.Errorf("it would wait %v for silent servers", waited)
+	}
+}
+
+// TestLongResponse: a response that does not fit into UDP comes by TCP, but a long one is not unpacked.
+func TestLongResponse(t *testing.T) {
+	var tcp net.Listener
+	var udp net.PacketConn
+	for udp == nil { // until a port is free for both
+		var err error
+		if tcp, err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
+			t.Fatal(err)
+		}
+		defer tcp.Close()
+		udp, _ = net.ListenPacket("udp", tcp.Addr().String())
+	}
+	defer udp.Close()
+	respond := dns.HandlerFunc(func(w dns.ResponseWriter, query *dns.Msg) {
+		name, reply := query.Question[0].Name, new(dns.Msg).SetReply(query)
+		count, _ := strconv.Atoi(plain(name))
+		if reply.Truncated = w.LocalAddr().Network() == "udp"; !reply.Truncated {
+			r, _ := dns.NewRR(name + " TXT " + strings.Repeat("x", 43))
+			reply.Answer = slices.Repeat([]dns.RR{r}, count)
+		}
+		w.WriteMsg(reply)
+	})
+	go dns.ActivateAndServe(nil, udp, respond)
+	go dns.ActivateAndServe(tcp, nil, respond)
+	for name, want := range map[string]int{"60": 60, "1000": 0} {
+		texts, err := (&Lookup{Resolvers: []string{tcp.Addr().String()}}).Texts(t.Context(), name)
+		if len(texts) != want || (err == nil) != (want > 0) {
+			t.Errorf("%d of %s records, error: %v", len(texts), name, err)
+		}
 	}
 }
