@@ -184,8 +184,8 @@ sso_start_url = `+address+"\n"))
 	f("sso", 200, "", lead)
 	f("account", 200, "{}", lead)
 	long := strings.Repeat(" ", credentialsSizeMax) + "{}"
-	f("", 200, long, "too large")
-	f("sso", 200, long, "too large")
+	f("", 200, long, "response is too large")
+	f("sso", 200, long, "response is too large")
 }
 
 // TestCredentialsRenewed: the credentials of a role are replaced before they end. If

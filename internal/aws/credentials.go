@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net/http"
 	"net/url"
 	"os"
 	"time"
@@ -178,6 +179,9 @@ func (p *processProvider) Retrieve(ctx context.Context) (sdk.Credentials, error)
 func cause(err error) error {
 	if refused, ok := errors.AsType[smithy.APIError](err); ok {
 		return fmt.Errorf("%s: %s", clip(refused.ErrorCode()), clip(refused.ErrorMessage()))
+	}
+	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
+		return errors.New("the response is too large")
 	}
 	if file, ok := errors.AsType[*fs.PathError](err); ok {
 		return file
