@@ -145,6 +145,9 @@ func (p *udpPort) Admit(h *http3.Conn, isProved bool) bool {
 	return true
 }
 
+// Recovered implements http3.Owner.
+func (p *udpPort) Recovered(cause any) { p.server.logPanic("HTTP/3 stream", cause) }
+
 // quicClient is a client connection with HTTP/3.
 type quicClient struct {
 	*clientConn
@@ -165,12 +168,17 @@ func (c *quicClient) countSource() bool {
 
 var errNoTLS = errors.New("the listener has no TLS any more")
 
-// configureTLS returns a copy of what a client would get over TCP.
-func (c *quicClient) configureTLS(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+// configureTLS returns a copy of what a client would get over TCP. It runs in a goroutine of crypto/tls.
+func (c *quicClient) configureTLS(hello *tls.ClientHelloInfo) (config *tls.Config, err error) {
+	defer func() {
+		if c.server.logPanic("HTTP/3 handshake", recover()) {
+			config, err = nil, errors.New("internal error")
+		}
+	}()
 	if c.state.certs == nil {
 		return nil, errNoTLS
 	}
-	config, err := c.state.tls.GetConfigForClient(hello)
+	config, err = c.state.tls.GetConfigForClient(hello)
 	if config == nil {
 		config = c.state.tls.Clone()
 	}

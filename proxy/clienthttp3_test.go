@@ -1,6 +1,7 @@
 package proxy_test
 
 import (
+	"crypto/tls"
 	"fmt"
 	"io"
 	"net"
@@ -89,6 +90,17 @@ func TestHTTP3Memory(t *testing.T) {
 		}
 	}
 	harness.Eventually(t, "each piece counts with its buffer", func() bool { return s.ClientMemory() > pieces*1000 })
+}
+
+// TestHTTP3HandshakePanic: it ends only that handshake, although it happens in a goroutine of a library.
+func TestHTTP3HandshakePanic(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{http3: true, services: "app: {hosts: [app.test], domains: {web: {}}}"})
+	s.PanicInHTTP3Handshakes()
+	_, err := harness.NewHTTP3Client(t.Context(), harness.HTTP3Socket(t, "127.0.0.1"), s.HTTP3Addresses()[0], &tls.Config{ServerName: "app.test"})
+	if err == nil || s.ForgetPanics() != 1 {
+		t.Errorf("the error is %v", err)
+	}
 }
 
 // TestUDPBufferWarning: the status says if the kernel buffers too little.

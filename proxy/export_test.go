@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"crypto/tls"
 	"reflect"
 	"sync"
 )
@@ -17,6 +18,9 @@ func (s *Server) UseOneExchange() {
 
 // Panics returns how many there were.
 func (s *Server) Panics() uint64 { return s.stats.panics.Load() }
+
+// ForgetPanics is Panics for a test that expects them.
+func (s *Server) ForgetPanics() uint64 { return s.stats.panics.Swap(0) }
 
 // HasChangedNoFilters reports whether a request has written to what all requests without filters share.
 func (s *Server) HasChangedNoFilters() bool { return !reflect.ValueOf(&s.noFilters).Elem().IsZero() }
@@ -37,3 +41,14 @@ func (s *Server) Refreshes() int { return int(s.refreshes.Load()) }
 
 // ClientMemory returns the estimate for all client connections and requests.
 func (s *Server) ClientMemory() int64 { return s.clientMemory() }
+
+// PanicInHTTP3Handshakes makes the choice of the TLS settings panic. Call it while s has no handshake.
+func (s *Server) PanicInHTTP3Handshakes() {
+	for _, l := range s.listeners {
+		if st := *l.state.Load(); st.HTTP3 {
+			st.tls = st.tls.Clone()
+			st.tls.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) { panic("test") }
+			l.state.Store(&st)
+		}
+	}
+}

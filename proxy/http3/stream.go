@@ -80,6 +80,7 @@ func newStream(c *Conn, q *quic.Stream, p *pieces, serve func(*Stream)) *Stream 
 
 // Serve reads the headers and serves the request.
 func (s *Stream) Serve() {
+	defer func() { s.conn.port.owner.Recovered(recover()) }()
 	pool := &s.conn.port.scratch
 	if s.scratch, _ = pool.Get().(*scratch); s.scratch == nil {
 		s.scratch = new(scratch)
