@@ -7,13 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 	"time"
 
 	"jetway/app/standby"
-	"jetway/internal/files"
 	"jetway/internal/store"
 )
 
@@ -212,22 +210,49 @@ func (k *Keeper) Fetch(ctx context.Context, db Database) (int, error) {
 	}
 	lacking := k.dropIncomplete(byNode, nodes, k.UntilByNode(ctx))
 	for node, list := range byNode {
-		f, err := k.createFolderOf(node)
-		if node == k.Node {
-			err = errors.New("that is this load balancer")
-		}
+		_, err := k.createFolderOf(node)
 		for i := 0; i < len(list) && err == nil; i++ {
-			err = f.fetch(ctx, db, &list[i])
+			err = k.takeFile(ctx, db, node, &list[i])
 		}
 		if err != nil {
 			return 0, fmt.Errorf("cannot copy the usage of %s: %w", node, err)
 		}
+	}
+	if err := k.fetchForRestored(ctx, db, nodes); err != nil {
+		return 0, err
 	}
 	if err = k.Store.Inherit(ctx, slices.Collect(maps.Keys(byNode))); err == nil && len(lacking) > 0 {
 		err = fmt.Errorf(`this database lacks the last usage of %s, as after a restore; fetch that from another one, or accept this with "jetway peers forget" and fetch again; all else is copied`,
 			strings.Join(lacking, ", "))
 	}
 	return len(byNode), err
+}
+
+// fetchForRestored copies what restored folders may have lost, of their own usage and of what they had inherited. giveBack passes it on.
+func (k *Keeper) fetchForRestored(ctx context.Context, db Database, nodes []StoredNode) error {
+	restores := k.Store.Restores()
+	for _, n := range nodes {
+		b, _ := k.Store.Balancer(n.Node)
+		if n.Node == "" || n.Site != k.Store.StoredAs() || n.lacksEndOf(b) && k.renames()[b.Node] == "" { // see dropIncomplete
+			continue
+		}
+		times := k.lostTimes(b.Node)
+		if b.End != 0 && slices.ContainsFunc(restores, func(r store.Restore) bool { return r.At.UnixMilli() >= b.EndedAt }) {
+			times = []period{allTime()}
+		}
+		for _, lost := range times {
+			list, err := k.filesOfTime(ctx, db, b.Node, lost)
+			for i := 0; i < len(list) && err == nil; i++ {
+				if list[i].Node == b.Node {
+					err = k.takeFile(ctx, db, b.Node, &list[i])
+				}
+			}
+			if err != nil {
+				return fmt.Errorf("cannot copy the usage of %s: %w", b.Node, err)
+			}
+		}
+	}
+	return nil
 }
 
 // dropIncomplete removes the load balancers of which a database has only a part, because an heir's copy passes for whole, and is
@@ -250,21 +275,14 @@ func (k *Keeper) dropIncomplete(byNode map[string][]StoredFile, nodes []StoredNo
 	return slices.Compact(slices.Sorted(slices.Values(lacking)))
 }
 
-// fetch writes a file of the database as records, in place of what an incomplete copy has of it.
-func (f *folder) fetch(ctx context.Context, db Database, from *StoredFile) error {
-	if p, ok := periodOfStem(from.Stem); !ok || p.from != from.From.Unix() {
-		return fmt.Errorf("%q is no name of a file with usage", from.Stem)
+// lostWithHeir returns notes on the load balancers that have not left in order, and of which an heir has what a database had.
+func (k *Keeper) lostWithHeir(from time.Time) (notes []string) {
+	for _, node := range slices.Sorted(maps.Keys(k.peersOfBill(from))) {
+		if b, _ := k.Store.Balancer(node); b.End == store.Lost && b.Heir != "" {
+			notes = append(notes, fmt.Sprintf(`this has only the usage of %s that was fetched from the database; if it has served nothing else, say so with "jetway peers forget %[1]s"`, node))
+		}
 	}
-	if from.IsClosed && exists(f.pathOf(from.Stem, recordsSuffix)) { // from an earlier attempt
-		return nil
-	}
-	for _, suffix := range []string{openSuffix, closingSuffix} {
-		os.Remove(f.pathOf(from.Stem, suffix)) // usually there is none
-	}
-	return files.Replace(f.pathOf(from.Stem, recordsSuffix), 0o640, time.Time{}, func(to *os.File) error {
-		s, err := writeRecords(to, func(add func(*Record)) (int, error) { return 0, recordsInDatabase(ctx, db, from, true, add) })
-		return cmp.Or(err, f.writeSeal(from.Stem, s))
-	})
+	return notes
 }
 
 // forgottenWithUsage returns notes on the load balancers whose usage only a database has, and that no bill waits for.

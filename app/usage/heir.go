@@ -142,7 +142,9 @@ func (k *Keeper) giveBack(ctx context.Context, of period) (gaps []string) {
 		defer func() { <-k.giving }()
 	case <-ctx.Done(): // each offer fails
 	}
-	k.adoptForgotten(ctx)
+	if err := k.adoptForgotten(ctx); err != nil {
+		gaps = append(gaps, "it cannot answer for its copy of the usage of a forgotten load balancer: "+err.Error())
+	}
 	renames := k.renames()
 	for _, node := range k.copies() {
 		o := k.offerOf(node, renames, of)
@@ -162,7 +164,7 @@ func (k *Keeper) giveBack(ctx context.Context, of period) (gaps []string) {
 
 // adoptForgotten makes this load balancer the heir of forgotten ones for which nobody answers, if it has a copy from an earlier
 // stop. A database has more of their usage.
-func (k *Keeper) adoptForgotten(ctx context.Context) {
+func (k *Keeper) adoptForgotten(ctx context.Context) error {
 	renames, orphans := sync.OnceValue(k.renames), map[string]bool{}
 	for _, node := range k.copies() {
 		b, _ := k.Store.Balancer(cmp.Or(renames()[node], node))
@@ -173,9 +175,12 @@ func (k *Keeper) adoptForgotten(ctx context.Context) {
 			orphans[b.Node] = true
 		}
 	}
-	if len(orphans) > 0 && k.Store.Inherit(ctx, slices.Collect(maps.Keys(orphans))) == nil { // the store reports a disk that fails
-		k.gaveAt.Store(time.Now().UnixMilli()) // a peer can have answered for the same folder a moment ago
+	if len(orphans) == 0 {
+		return nil
 	}
+	err := k.Store.Inherit(ctx, slices.Collect(maps.Keys(orphans)))
+	k.gaveAt.Store(time.Now().UnixMilli()) // a peer can have answered for the same folder a moment ago
+	return err
 }
 
 // keepGivingBack lets the files of a restored load balancer become whole, also if nobody asks for a bill.

@@ -14,15 +14,17 @@ import (
 // A restored folder lacks what it has counted since its backup. It gets that back from the database, which would otherwise have
 // the only copy.
 
-// lostTimes returns the times of which the folder may have lost usage.
-func (k *Keeper) lostTimes() (list []period) {
+// lostTimes returns the times of which the folder of a node may have lost usage.
+func (k *Keeper) lostTimes(node string) (list []period) {
 	for _, r := range k.Store.Restores() {
-		if folderID(r.Node) == folderID(k.Node) {
-			list = append(list, period{r.Since.Unix(), r.At.Unix() + 1})
+		if folderID(r.Node) == folderID(node) { // the backup lacks what was not written yet
+			list = append(list, period{r.Since.Add(-closeAfter).Unix(), r.At.Unix() + 1})
 		}
 	}
 	return list
 }
+
+func (p period) overlaps(other period) bool { return p.to > other.from && p.from < other.to }
 
 // hasLostCopies reports whether a folder has inherited since its backup. What it got can be of any earlier time.
 func (k *Keeper) hasLostCopies(r store.Restore) bool {
@@ -37,12 +39,7 @@ func (k *Keeper) mayLackOfDatabase(of period) bool {
 	if u := k.uploads.Load(); u != nil && u.hasRefilled.Load() {
 		return false
 	}
-	for _, lost := range k.lostTimes() {
-		if lost.to > of.from && lost.from < of.to {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(k.lostTimes(k.Node), of.overlaps)
 }
 
 // refill gives the folder the files of these times of which a run of the database has more.
@@ -56,13 +53,11 @@ func (k *Keeper) refill(ctx context.Context, u *uploads, run string) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Minute) // the next attempt continues
 	defer cancel()
-	for _, lost := range k.lostTimes() {
-		lost.from = max(lost.from-int64(closeAfter/time.Second), k.removeBefore().Unix()) // the backup lacks what was not written yet
-		from, to := lost.times()
-		list, err := u.Files(ctx, Selection{Folders: []string{folderID(k.Node)}, From: from, To: to})
+	for _, lost := range k.lostTimes(k.Node) {
+		list, err := k.filesOfTime(ctx, u, k.Node, lost)
 		for i := 0; i < len(list) && err == nil; i++ {
 			if f := &list[i]; !u.refilled[f.Stem] { // to compare a large file takes seconds
-				err = k.refillFile(ctx, u, f)
+				err = k.takeFile(ctx, u, k.Node, f)
 				u.refilled[f.Stem], err = err == nil, cmp.Or(err, ctx.Err())
 			}
 		}
@@ -74,17 +69,24 @@ func (k *Keeper) refill(ctx context.Context, u *uploads, run string) error {
 	return nil
 }
 
-// refillFile never takes a journal that is in use, because the database has no more of that than the folder.
-func (k *Keeper) refillFile(ctx context.Context, db Database, from *StoredFile) error {
+// filesOfTime returns what a database has of the folder of a node, unless it is too old to keep.
+func (k *Keeper) filesOfTime(ctx context.Context, db Database, node string, of period) ([]StoredFile, error) {
+	from, to := period{max(of.from, k.removeBefore().Unix()), of.to}.times()
+	return db.Files(ctx, Selection{Folders: []string{folderID(node)}, From: from, To: to})
+}
+
+// takeFile merges a file of a database into the folder of a node. It never takes a journal that is in use, because the database
+// has no more of that than the folder.
+func (k *Keeper) takeFile(ctx context.Context, db Database, node string, from *StoredFile) error {
 	p, ok := periodOfStem(from.Stem)
-	if !ok || from.Problem != "" { // a copy would hide it
-		return nil
+	if !ok || p.from != from.From.Unix() {
+		return fmt.Errorf("%q is no name of a file with usage", from.Stem)
 	}
-	f, err := k.createFolderOf(k.Node)
+	f, err := k.createFolderOf(node)
 	if err != nil {
 		return err
 	}
-	if has, err := f.totalOf(from.Stem, p); err != nil || has >= uint64(from.Total) {
+	if has, err := f.totalOf(from.Stem, p); err != nil || has >= uint64(from.Total) && (has > 0 || from.Problem == "") {
 		return err
 	}
 	var records bytes.Buffer
@@ -92,11 +94,14 @@ func (k *Keeper) refillFile(ctx context.Context, db Database, from *StoredFile) 
 	s, err := writeRecords(&records, func(add func(*Record)) (int, error) {
 		return 0, recordsInDatabase(ctx, db, from, true, func(r *Record) { last = max(last, r.countedAt); add(r) })
 	})
-	if err != nil || s.records == 0 {
+	if from.Problem != "" { // bills go on saying that it may be too low
+		s.lost = 1
+	}
+	if err != nil || s.records+s.lost == 0 {
 		return err
 	}
 	isTaken, err := f.merge(&fileCopy{from.Stem, time.UnixMilli(last), records.Bytes(), []byte(s.text())}, true)
-	if isTaken {
+	if isTaken && node == k.Node {
 		k.noteTaken(k.Node, f, from.Stem)
 	}
 	return err

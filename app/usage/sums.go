@@ -183,7 +183,7 @@ func (k *Keeper) usageOfNames(ctx context.Context, q Query) (r Result, err error
 		}
 		r, gone, err = sumUp(q, withInherited(askAll()), k.history())
 		k.explainLeft(&r, advice)
-		if r.Notes = append(k.forgottenWithUsage(q.From, advice), k.restoredIn(&q)...); u != nil {
+		if r.Notes = slices.Concat(k.forgottenWithUsage(q.From, advice), k.lostWithHeir(q.From), k.restoredIn(&q)); u != nil {
 			r.Notes = append(r.Notes, "the database cannot be used, so it may lack usage"+notBySQL)
 		}
 	}

@@ -6,11 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"hash/maphash"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	"jetway/internal/loop"
+	"jetway/internal/store"
 	"jetway/tenant/meter"
 )
 
@@ -39,6 +41,7 @@ type uploads struct {
 	turn     chan struct{} // has an element while all below is used
 	run      string
 	folders  map[string]map[string]*upload // by node and stem
+	ends     map[string]int64              // the EndedAt that it has written for each inherited node
 	markedAt time.Time
 	hasLeft  bool
 }
@@ -48,6 +51,7 @@ type upload struct {
 	total    int64
 	isClosed bool
 	size     int64            // of the journal; 0: not known
+	records  string           // their fingerprint, if a greater copy can replace them
 	rows     map[payer]uint64 // their checksums; nil: not known
 	seed     maphash.Seed
 }
@@ -136,7 +140,7 @@ func (k *Keeper) upload(ctx context.Context, u *uploads, leaves bool) (run strin
 		return run, err
 	}
 	if u.hasLeft = u.hasLeft || leaves; run != u.run {
-		u.run, u.folders, u.markedAt = run, map[string]map[string]*upload{}, time.Time{}
+		u.run, u.folders, u.ends, u.markedAt = run, map[string]map[string]*upload{}, map[string]int64{}, time.Time{}
 		k.SaveQuotas() // also what was used before there was a database
 	}
 	site, until := k.Store.StoredAs(), time.UnixMilli(k.flushedUntil.Load())
@@ -155,15 +159,17 @@ func (k *Keeper) upload(ctx context.Context, u *uploads, leaves bool) (run strin
 			u.markedAt = time.Now()
 		}
 	}
-	for _, node := range k.inherited() {
+	inherited := k.inherited()
+	for _, node := range k.copies() { // any of them can be the last one
 		b, _ := k.Store.Balancer(node)
-		isNew := u.folders[node] == nil
 		changed, more := k.uploadFolder(ctx, u, &folder{path: k.folderOf(node), name: b.Name, node: node})
-		if more == nil && (changed || isNew) {
+		if end, isMarked := u.ends[node]; more == nil && (changed || !isMarked || end != b.EndedAt) && slices.Contains(inherited, node) {
+			u.ends[node] = b.EndedAt
 			more = mark(StoredNode{Node: node, Until: time.UnixMilli(b.EndedAt), HasLeft: true, OnlyIfLater: true})
 		}
 		if err = errors.Join(err, more); more != nil {
 			delete(u.folders, node)
+			delete(u.ends, node)
 		}
 	}
 	return run, err
@@ -190,13 +196,17 @@ func (k *Keeper) uploadFolder(ctx context.Context, u *uploads, f *folder) (chang
 	if err != nil {
 		return false, err
 	}
+	lost := k.lostTimes(f.node)
 	for i := range list {
 		in := &list[i]
 		if known[in.recordsStem] == nil {
 			known[in.recordsStem] = &upload{rows: map[payer]uint64{}, seed: maphash.MakeSeed()}
 		}
-		up := known[in.recordsStem]
-		if up.isClosed || !in.hasRecords() && up.size == in.size {
+		up, records := known[in.recordsStem], ""
+		if slices.ContainsFunc(lost, in.overlaps) { // the backup can have had only a part of their journal
+			records = f.fingerprint(in.stem)
+		}
+		if in.hasRecords() && up.isClosed && up.records == records || !in.hasRecords() && up.size == in.size {
 			continue
 		}
 		if run, _ := k.databaseRun(); run != u.run || ctx.Err() != nil {
@@ -210,6 +220,8 @@ func (k *Keeper) uploadFolder(ctx context.Context, u *uploads, f *folder) (chang
 		if failure := k.uploadFile(ctx, u, f, in, up); failure != nil {
 			up.rows, up.size = nil, 0
 			err = errors.Join(err, fmt.Errorf("%s: %w", f.pathOf(in.stem, in.suffix), failure))
+		} else {
+			up.records = records
 		}
 		changed = true
 	}
@@ -273,7 +285,8 @@ func (k *Keeper) uploadFile(ctx context.Context, u *uploads, f *folder, in *file
 	for isLast := stored.Total < up.total; !isLast; { // else the folder is an older copy
 		some := changes[:min(len(changes), uploadRowsMax)]
 		changes, isLast = changes[len(some):], len(some) == len(changes)
-		stored.IsClosed = isLast && in.hasRecords()
+		b, _ := k.Store.Balancer(f.node) // a fetched copy can be a part of a journal
+		stored.IsClosed = isLast && in.hasRecords() && (f.node == k.Node || b.End == store.Left)
 		writing, cancel := context.WithTimeout(ctx, uploadTimeout)
 		err := u.WriteFile(writing, u.run, stored, some)
 		if cancel(); err != nil {
