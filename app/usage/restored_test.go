@@ -6,9 +6,11 @@ import (
 	"os"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"jetway/internal/store"
+	"jetway/internal/store/storetest"
 )
 
 // copiedFolder is a Database with what a folder had at one time.
@@ -234,5 +236,114 @@ func TestFetchTakesARenamedFolder(t *testing.T) {
 			s.Fatal(err)
 		}
 		s.expectWholeBillAt("a")
+	})
+}
+
+// TestLivesWithCopies has lives that are rare among the random ones.
+func TestLivesWithCopies(t *testing.T) {
+	f := func(name string, hasDatabase bool, play func(l *lives, a, b, c *storetest.Host)) {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				l := newLives(t, 0, 3, hasDatabase)
+				play(l, l.Hosts[0], l.Hosts[1], l.Hosts[2])
+				l.checkWithAllBack()
+			})
+		})
+	}
+	// returnAndVanish leaves a copy with a, but no heir.
+	returnAndVanish := func(l *lives, c *storetest.Host) (node string) {
+		l.count(c)
+		l.leave(c)
+		node = l.Start(c).Node
+		l.pass(3 * time.Second)
+		l.stop(c)
+		l.giveNewFolder(c)
+		return node
+	}
+	f("only a copy without an heir has it", true, func(l *lives, a, _, c *storetest.Host) {
+		l.locked(func() { l.records.IsDown = true })
+		l.pass(11 * time.Second)
+		returnAndVanish(l, c)
+	})
+	f("a backup has closed a part of a journal", false, func(l *lives, a, _, c *storetest.Host) {
+		l.count(c)
+		restore := l.backUp(c)
+		l.count(c)
+		l.leave(c)
+		l.stop(a)
+		restore()
+		l.endPeriod()
+		l.useDatabase(true)
+		l.pass(3 * time.Second)
+	})
+	for i, name := range []string{"its own usage", "what it had inherited"} {
+		f("a restored folder fetches "+name, false, func(l *lives, a, _, _ *storetest.Host) {
+			restore, h := l.backUp(a), l.Hosts[2*i]
+			if l.count(h); h != a {
+				l.leave(h)
+				l.giveNewFolder(h)
+			}
+			l.useDatabase(true)
+			l.pass(3 * time.Second)
+			l.useDatabase(false)
+			restore()
+		})
+	}
+	f("a fetch has only the beginning of a lost folder", true, func(l *lives, _, _, c *storetest.Host) {
+		l.useDatabase(false)
+		l.pass(moment)
+		l.count(c)
+		l.stop(c)
+		l.giveNewFolder(c)
+	})
+	f("a fetch has closed a part of a journal", true, func(l *lives, a, _, c *storetest.Host) {
+		l.count(c)
+		l.locked(func() { l.records.IsDown = true })
+		l.pass(11 * time.Second)
+		l.count(c)
+		l.endPeriod()
+		node := c.Process.Node
+		l.stop(c)
+		l.Heal()
+		l.forget(a, node)
+		l.fetch(a)
+		l.pass(11 * time.Second)
+	})
+	f("it leaves twice during an outage, once without requests", true, func(l *lives, a, _, c *storetest.Host) {
+		for i := range 2 {
+			l.locked(func() { l.records.IsDown = true })
+			if l.pass(11 * time.Second); i == 0 {
+				l.count(c)
+			}
+			l.leave(c)
+			l.Heal()
+			l.pass(11 * time.Second)
+			if r := keeperAt(a).usage(l.T, "2000-01", ""); len(r.Missing) > 0 {
+				l.Errorf("the bill misses %v", r.Missing)
+			}
+			l.Start(c)
+		}
+	})
+	f("a disk is full during an adoption", false, func(l *lives, a, b, c *storetest.Host) {
+		node := returnAndVanish(l, c)
+		l.locked(func() { a.Folder.Full = true })
+		l.forget(b, node)
+		l.check(b, Query{From: time.Unix(0, 0)}, false)
+	})
+}
+
+// A file that may be too low comes back too, and bills go on saying so.
+func TestRefillKeepsAProblem(t *testing.T) {
+	inSite(t, "", func(s *site) {
+		restore := s.backUp("c")
+		s.serve("c", 5)
+		db := s.copyToDatabase("c")
+		db.files[0].Problem = "1 lines are damaged"
+		s.all["c"].stop()
+		restore()
+		err := s.all["c"].refill(s.Context(), &uploads{Database: db}, "1")
+		if r := s.all["a"].usage(s.T, "2000-01", ""); err != nil || r.Total.Requests != 5 || len(r.Missing) != 1 {
+			s.Errorf("the bill has %d of 5 requests, and misses %v: %v", r.Total.Requests, r.Missing, err)
+		}
 	})
 }
