@@ -43,11 +43,11 @@ func (k *Keeper) answerUsage(ctx context.Context, question []byte) ([]byte, erro
 	if q.Run != "" && k.mayLackOfDatabase(q.period(now)) { // this answer replaces the rows of its folder
 		gaps = append(gaps, "its folder may be a backup, and it cannot get the rest of its usage from the database")
 	}
-	p, err := (&folder{path: k.folder.path, name: k.Name}).answer(ctx, q, k.history(), now)
+	p, err := (&folder{path: k.folder.path, name: k.Name, node: k.Node}).answer(ctx, q, k.history(), now)
 	if err != nil {
 		return nil, err
 	}
-	p.Gaps, p.HasGiven = append(p.Gaps, gaps...), hasGiven
+	p.Gaps, p.HasGiven, p.Cut = append(p.Gaps, gaps...), hasGiven, k.cutByRestore(k.Node, p.Totals)
 	if removed, ok := k.folder.removedUntil(); ok && q.From.Before(removed) {
 		p.Gaps = append(p.Gaps, fmt.Sprintf("it has removed the records up to %s, because it keeps them for %.4g days", removed.Format(time.RFC3339), keep.Hours()/24))
 	}
@@ -60,6 +60,7 @@ func (k *Keeper) answerUsage(ctx context.Context, question []byte) ([]byte, erro
 			return nil, err
 		}
 		if b.EndedAt >= q.From.UnixMilli() || len(theirs.Sums) > 0 { // its clock can have been ahead of ours
+			theirs.Cut = k.cutByRestore(node, theirs.Totals)
 			p.Inherited[node] = theirs
 		}
 	}
@@ -80,7 +81,7 @@ func (k *Keeper) peersOfBill(from time.Time) map[string]string {
 
 // answer reads the usage that q selects.
 func (f *folder) answer(ctx context.Context, q Query, h history, now time.Time) (part, error) {
-	c := collector{Query: q, history: h, wanted: q.period(now)}
+	c := collector{Query: q, history: h, wanted: q.period(now), part: part{Totals: map[string]uint64{}}}
 	list, release, err := f.snapshot(c.wanted)
 	defer release()
 	for i := 0; i < len(list) && err == nil && !c.isFull("the files in "+f.path) && c.takes(list[i].period); i++ {
@@ -90,14 +91,20 @@ func (f *folder) answer(ctx context.Context, q Query, h history, now time.Time) 
 		if in.to > now.Unix() { // for an heir
 			closedAt = f.writtenAt(in)
 		}
+		var total uint64
+		_, isRepeat := slices.BinarySearch(q.Repeats[f.node], in.recordsStem)
 		gap, err = f.checkedRecordsOf(in, func(r *Record) {
-			if in.hasRecords() {
+			_, l := r.line()
+			switch total += l.total(); {
+			case isRepeat:
+			case in.hasRecords():
 				c.add(r, closedAt)
-			} else {
+			default:
 				c.add(r, cmp.Or(r.countedAt, in.from*1000))
 			}
 		})
-		if err = errors.Join(err, ctx.Err()); gap != "" {
+		c.Totals[in.recordsStem] = total
+		if err = errors.Join(err, ctx.Err()); gap != "" && !isRepeat {
 			c.Gaps = append(c.Gaps, gap)
 		}
 	}

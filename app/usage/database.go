@@ -76,11 +76,17 @@ func folderID(node string) string { return node[strings.LastIndexByte(node, '-')
 // folderOfFile returns the folder that has counted a file, if that has records of this node. A file that has come into
 // another folder, as by a partial restore, must not count twice.
 func folderOfFile(stem, node string) string {
-	if _, n, _ := strings.Cut(stem, "_"); len(n) > 20 {
-		digits, _ := strconv.ParseUint(n[len(n)-10:], 10, 32)
+	if isOfOneProcess(stem) {
+		digits, _ := strconv.ParseUint(stem[len(stem)-10:], 10, 32)
 		return fmt.Sprintf("%08x", digits)
 	}
 	return folderID(node)
+}
+
+// isOfOneProcess reports whether a stem has a number, see folder.useOwnJournals.
+func isOfOneProcess(stem string) bool {
+	_, n, _ := strings.Cut(stem, "_")
+	return len(n) > 20
 }
 
 func rowOf(r *Record) Row {
@@ -119,7 +125,5 @@ func (k *Keeper) UseDatabase(db Database) {
 	}
 	k.uploads.Store(&uploads{Database: db, since: time.Now(), turn: make(chan struct{}, 1)})
 	loop.Signal(k.flushed)
-	if k.folder.number == 0 {
-		k.folder.number = time.Now().UnixMilli()
-	}
+	k.folder.useOwnJournals()
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"io/fs"
 	"os"
@@ -104,6 +105,13 @@ func periodOfStem(stem string) (_ period, ok bool) {
 // hasRecords reports whether records have a stem, or are about to.
 func (f *folder) hasRecords(stem string) bool {
 	return exists(f.pathOf(stem, recordsSuffix)) || exists(f.pathOf(stem, closingSuffix)) || exists(f.pathOf(stem, sealSuffix))
+}
+
+// useOwnJournals gives the journals of this process a number that no other one has. Clones can do this in the same millisecond.
+func (f *folder) useOwnJournals() {
+	if f.number == 0 {
+		f.number = time.Now().UnixMilli() + int64(crc32.ChecksumIEEE([]byte(f.node)))
+	}
 }
 
 // journalStem returns the stem of the journal to which this process adds.

@@ -284,12 +284,13 @@ func (k *Keeper) isRestoredSince(node string, t time.Time) bool {
 	return slices.ContainsFunc(k.Store.Restores(), func(r store.Restore) bool { return folderID(r.Node) == folderID(node) && r.At.After(t) })
 }
 
-// avoidOldJournalsLocked gives this process journals of its own if an heir may have a later copy of those in the folder.
-// Otherwise each copy would have counts that the other one lacks. The caller holds k.writing.
+// avoidOldJournalsLocked gives this process journals of its own if an heir may have a later copy of those in the folder, or a clone
+// may write to them. Otherwise each copy would have counts that the other one lacks. The caller holds k.writing.
 func (k *Keeper) avoidOldJournalsLocked() {
 	const periodMax = 24 * time.Hour
-	if k.folder.number == 0 && (k.Store.HasReturned() || k.isRestoredSince(k.Node, time.Now().Add(-periodMax))) {
-		k.folder.number = time.Now().UnixMilli()
+	isOtherName := func(b store.Balancer) bool { return b.Node != k.Node && folderID(b.Node) == folderID(k.Node) }
+	if k.folder.number == 0 && (k.Store.HasReturned() || k.isRestoredSince(k.Node, time.Now().Add(-periodMax)) || slices.ContainsFunc(k.Store.Balancers(), isOtherName)) {
+		k.folder.useOwnJournals()
 	}
 }
 

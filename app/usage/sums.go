@@ -28,6 +28,8 @@ type Query struct {
 	Names []string `json:",omitempty"`
 	// Run is that of a database. One who can give it all its usage does that, and answers without numbers.
 	Run string `json:",omitempty"`
+	// Repeats has the sorted stems of the files that count in another answer, by node. Usage sets them.
+	Repeats map[string][]string `json:",omitempty"`
 }
 
 // Sum is the usage of one tenant of one service.
@@ -70,6 +72,10 @@ type part struct {
 	Records []Record   `json:",omitempty"`
 	Gaps    []string   `json:",omitempty"` // why it may be too low
 	Refusal string     `json:",omitempty"` // what is wrong with the query
+	// Totals has StoredFile.Total of each file in that time, by stem, also of Query.Repeats.
+	Totals map[string]uint64 `json:",omitempty"`
+	// Cut has those of which a backup may have had only the beginning.
+	Cut map[string]bool `json:",omitempty"`
 	// Peers has the others that may have served in that time, by node, each with what to remove if it is gone for good.
 	Peers map[string]string `json:",omitempty"`
 	// Inherited has the parts of those that have left, by node.
@@ -161,10 +167,13 @@ func (k *Keeper) usageOfNames(ctx context.Context, q Query) (r Result, err error
 		})...)
 	}
 	askAll := func() []standby.Answer {
-		if answers := askOnce(); !slices.ContainsFunc(answers, hasGiven) {
-			return answers
-		}
-		return askOnce()
+		return k.askWithoutRepeats(&q, func() []standby.Answer {
+			answers := askOnce()
+			if slices.ContainsFunc(answers, hasGiven) {
+				answers = askOnce()
+			}
+			return withInherited(answers)
+		})
 	}
 	var gone int
 	u, advice := k.uploads.Load(), `its usage is in the database that this installation has used; get it with "jetway usage fetch"`
@@ -181,7 +190,7 @@ func (k *Keeper) usageOfNames(ctx context.Context, q Query) (r Result, err error
 		if q.Run = ""; u != nil {
 			advice = "its usage is in the database, but " + err.Error()
 		}
-		r, gone, err = sumUp(q, withInherited(askAll()), k.history())
+		r, gone, err = sumUp(q, askAll(), k.history())
 		k.explainLeft(&r, advice)
 		if r.Notes = slices.Concat(k.forgottenWithUsage(q.From, advice), k.lostWithHeir(q.From), k.restoredIn(&q)); u != nil {
 			r.Notes = append(r.Notes, "the database cannot be used, so it may lack usage"+notBySQL)

@@ -1,0 +1,86 @@
+package usage
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"jetway/internal/store"
+	"jetway/internal/store/storetest"
+	"jetway/tenant/meter"
+)
+
+// A backup has a part of the journal that an heir has whole, under another name. The list does not show that they are one folder.
+func TestBillCountsEachFileOnce(t *testing.T) {
+	inSite(t, "", func(s *site) {
+		s.serve("c", 10)
+		restore := s.backUp("c")
+		s.serve("c", 5)
+		s.all["c"].stop()
+		s.dirs["cc"] = s.dirs["c"]
+		s.start("cc")
+		s.serve("cc", 3)
+		s.leave("cc", "b")
+		restore()
+		s.note(store.Balancer{Node: s.all["c"].Node, Name: "c", Since: 1})
+		s.note(store.Balancer{Node: s.all["cc"].Node, Name: "cc", Since: time.Now().Add(time.Hour).UnixMilli(), End: store.Left, Heir: s.all["b"].Node}) // by a wrong clock
+		s.serve("c", 2)
+		s.expectWholeBillAt("a")
+	})
+}
+
+// Clones with release 0.3.0 have counted different requests into files with one stem.
+func TestOldClonesAddUp(t *testing.T) {
+	inSite(t, "", func(s *site) {
+		s.dirs["cc"] = s.TempDir()
+		s.start("cc")
+		for _, name := range []string{"c", "cc"} {
+			n := uint64(len(name))
+			if err := (&folder{path: s.all[name].folder.path}).add(periodAt(time.Now(), 24*time.Hour), tally{{tenant: "acme"}: {Counts: meter.Counts{meter.Status2xx: n}}}); err != nil {
+				s.Fatal(err)
+			}
+			s.served += n
+		}
+		s.expectWholeBillAt("a")
+	})
+}
+
+// TestClones: c runs with a copy of the folder of b.
+func TestClones(t *testing.T) {
+	all := Query{From: time.Unix(0, 0)}
+	f := func(name string, hasDatabase bool, play func(l *lives, a, b, c *storetest.Host)) {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				l := newLives(t, 0, 2, hasDatabase)
+				a, b, c := l.Hosts[0], l.Hosts[1], l.Add("c", "")
+				l.count(b)
+				clone := l.copyOf(b.Folder)
+				l.locked(func() { c.Folder = clone })
+				l.Start(c)
+				l.pass(3 * time.Second)
+				play(l, a, b, c)
+			})
+		})
+	}
+	f("what both have counts once", false, func(l *lives, a, _, _ *storetest.Host) { l.check(a, all, true) })
+	f("a merge loses nothing", false, func(l *lives, a, b, c *storetest.Host) {
+		for _, h := range []*storetest.Host{b, c} {
+			l.stop(h)
+			l.Start(h)
+			l.pass(moment)
+			l.count(h)
+		}
+		l.leave(c)
+		l.leave(b)
+		l.Start(b)
+		l.pass(moment)
+		l.check(a, all, true)
+	})
+	f("only one of them reaches the database", true, func(l *lives, a, b, c *storetest.Host) {
+		l.count(c)
+		keeperAt(b).UseDatabase(nil)
+		if r := keeperAt(a).usage(l.T, "2000-01", ""); len(r.Missing) == 0 {
+			l.Errorf("the bill has %d of 2 requests, and misses nothing", r.Total.Requests)
+		}
+	})
+}
