@@ -309,6 +309,7 @@ func (k *Keeper) restoredIn(q *Query) (notes []string) {
 // renames returns the last node of each folder by its earlier ones. Those must not count, because it has their files.
 func (k *Keeper) renames() map[string]string {
 	all, last, renames := k.Store.OfThisSite(), map[string]store.Balancer{}, map[string]string{}
+	k.redateRestored(all)
 	for _, b := range all {
 		if id := folderID(b.Node); (b.End != store.Forgotten || b.Heir != "") && b.Since >= last[id].Since {
 			last[id] = b

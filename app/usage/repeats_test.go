@@ -84,3 +84,23 @@ func TestClones(t *testing.T) {
 		}
 	})
 }
+
+// A backup brings back the time at which its name was first listed. Quotas would count the folder twice.
+func TestRestoreEndsALaterName(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLives(t, 0, 2, false)
+		a, b := l.Hosts[0], l.Hosts[1]
+		restore := l.backUp(b)
+		l.stop(b)
+		l.locked(func() { b.Name = "bx" })
+		later := l.Start(b).Node
+		l.pass(3 * time.Second)
+		l.leave(b)
+		l.locked(func() { b.Name = "b" })
+		restore()
+		l.pass(3 * time.Second)
+		if renames := keeperAt(a).renames(); renames[later] != b.Process.Node {
+			t.Errorf("the renames are %v", renames)
+		}
+	})
+}

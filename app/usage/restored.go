@@ -26,6 +26,19 @@ func (k *Keeper) lostTimes(node string) (list []period) {
 
 func (p period) overlaps(other period) bool { return p.to > other.from && p.from < other.to }
 
+// redateRestored lets a name begin with its restore, if the folder has had another one since the backup. The backup has brought
+// back an earlier time.
+func (k *Keeper) redateRestored(all []store.Balancer) {
+	for _, r := range k.Store.Restores() {
+		i := slices.IndexFunc(all, func(b store.Balancer) bool { return b.Node == r.Node })
+		if i >= 0 && slices.ContainsFunc(all, func(b store.Balancer) bool {
+			return b.Node != r.Node && folderID(b.Node) == folderID(r.Node) && b.Since >= r.Since.UnixMilli() && b.Since <= r.At.UnixMilli()
+		}) {
+			all[i].Since = max(all[i].Since, r.At.UnixMilli())
+		}
+	}
+}
+
 // hasLostCopies reports whether a folder has inherited since its backup. What it got can be of any earlier time.
 func (k *Keeper) hasLostCopies(r store.Restore) bool {
 	return slices.ContainsFunc(k.Store.OfThisSite(), func(b store.Balancer) bool {
