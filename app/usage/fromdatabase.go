@@ -175,20 +175,14 @@ func (k *Keeper) ReadDatabase(ctx context.Context, db Database, q Query) (Result
 // filesOfGone returns the files in the database for which no load balancer answers, by node.
 func (k *Keeper) filesOfGone(ctx context.Context, db Database, from time.Time) (map[string][]StoredFile, error) {
 	list, err := db.Files(ctx, Selection{Site: k.Store.StoredAs(), From: from})
-	all, lastSince := k.Store.Balancers(), map[string]int64{}
-	for _, b := range all {
-		lastSince[folderID(b.Node)] = max(lastSince[folderID(b.Node)], b.Since)
-	}
-	inUse := map[string]bool{} // nodes and folders
-	for _, b := range all {
-		if heir, isKnown := k.Store.Balancer(k.Store.HeirOf(b)); b.End == 0 || isKnown && heir.End == 0 {
-			id := folderID(b.Node) // the heir of an earlier name lacks what the folder has counted since
-			inUse[b.Node], inUse[id] = true, inUse[id] || b.End == 0 || b.Since == lastSince[id]
-		}
+	inUse := map[string]bool{} // by node, because one name of a folder need not have all that the others have counted
+	for _, b := range k.Store.Balancers() {
+		heir, isKnown := k.Store.Balancer(k.Store.HeirOf(b))
+		inUse[b.Node] = b.End == 0 || isKnown && heir.End == 0
 	}
 	byNode := map[string][]StoredFile{}
 	for _, f := range list {
-		if !inUse[f.Folder] && !inUse[f.Node] {
+		if !inUse[f.Node] {
 			byNode[f.Node] = append(byNode[f.Node], f)
 		}
 	}

@@ -218,25 +218,27 @@ func TestBillThatFindsACopyCountsItOnce(t *testing.T) {
 	})
 }
 
-// The heir of its first name has only the beginning.
+// The heir of its first name has only the beginning. A backup or a clock can make the second name look older.
 func TestFetchTakesARenamedFolder(t *testing.T) {
-	inSite(t, "", func(s *site) {
-		s.serve("c", 10)
-		s.leave("c", "a")
-		s.dirs["cc"] = s.dirs["c"]
-		s.start("cc")
-		s.serve("cc", 3)
-		cc, db := s.all["cc"], s.copyToDatabase("cc")
-		db.nodes[0].HasLeft, db.nodes[0].Until = true, time.Now().Add(time.Second)
-		cc.stop()
-		s.note(store.Balancer{Node: cc.Node, Name: "cc", Since: s.list[cc.Node].Since, End: store.Left, Heir: store.DatabaseHeir, HasDatabase: true})
-		delete(s.all, "b") // it would not learn of the fetch
-		s.note(store.Balancer{Node: "b-2", Name: "b", End: store.Forgotten})
-		if _, err := s.all["a"].Fetch(s.Context(), db); err != nil {
-			s.Fatal(err)
-		}
-		s.expectWholeBillAt("a")
-	})
+	for _, earlier := range []time.Duration{0, time.Hour} {
+		inSite(t, "", func(s *site) {
+			s.serve("c", 10)
+			s.leave("c", "a")
+			s.dirs["cc"] = s.dirs["c"]
+			s.start("cc")
+			s.serve("cc", 3)
+			cc, db := s.all["cc"], s.copyToDatabase("cc")
+			db.nodes[0].HasLeft, db.nodes[0].Until = true, time.Now().Add(time.Second)
+			cc.stop()
+			s.note(store.Balancer{Node: cc.Node, Name: "cc", Since: s.list[cc.Node].Since - earlier.Milliseconds(), End: store.Left, Heir: store.DatabaseHeir, HasDatabase: true})
+			delete(s.all, "b") // it would not learn of the fetch
+			s.note(store.Balancer{Node: "b-2", Name: "b", End: store.Forgotten})
+			if _, err := s.all["a"].Fetch(s.Context(), db); err != nil {
+				s.Fatal(err)
+			}
+			s.expectWholeBillAt("a")
+		})
+	}
 }
 
 // TestLivesWithCopies has lives that are rare among the random ones.
