@@ -311,6 +311,24 @@ func TestLivesWithCopies(t *testing.T) {
 		l.fetch(a)
 		l.pass(11 * time.Second)
 	})
+	f("the whole of that journal goes to another heir", true, func(l *lives, a, b, c *storetest.Host) {
+		l.count(c)
+		keeperAt(c).uploads.Store(nil)
+		l.count(c)
+		node := c.Process.Node
+		l.stop(c)
+		l.forget(b, node)
+		l.fetch(b)
+		l.locked(func() { l.records.IsDown = true })
+		l.Start(c)
+		l.pass(3 * time.Second)
+		l.leave(c)
+		l.giveNewFolder(c)
+		keeperAt(a).uploads.Store(nil) // b is first
+		l.Heal()
+		l.pass(11 * time.Second)
+		keeperAt(a).UseDatabase(l.db)
+	})
 	f("it leaves twice during an outage, once without requests", true, func(l *lives, a, _, c *storetest.Host) {
 		for i := range 2 {
 			l.locked(func() { l.records.IsDown = true })

@@ -286,7 +286,7 @@ func (k *Keeper) uploadFile(ctx context.Context, u *uploads, f *folder, in *file
 		some := changes[:min(len(changes), uploadRowsMax)]
 		changes, isLast = changes[len(some):], len(some) == len(changes)
 		b, _ := k.Store.Balancer(f.node) // a fetched copy can be a part of a journal
-		stored.IsClosed = isLast && in.hasRecords() && (f.node == k.Node || b.End == store.Left && k.renames()[f.node] == "")
+		stored.IsClosed = isLast && in.hasRecords() && (f.node == k.Node || b.End == store.Left && k.Store.HeirOf(b) == k.Node && k.renames()[f.node] == "")
 		writing, cancel := context.WithTimeout(ctx, uploadTimeout)
 		err := u.WriteFile(writing, u.run, stored, some)
 		if cancel(); err != nil {
