@@ -12,7 +12,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
+	"jetway/proxy/filter"
 	"jetway/test/harness"
 )
 
@@ -142,4 +144,22 @@ func TestLoginOfHTTP2Connection(t *testing.T) {
 	if count != 4 {
 		t.Errorf("%d connections, want one for each login, and one for all others", count)
 	}
+}
+
+// TestQuestionKeepsItsPath: a service can have open pages beside the one that decides. No request chooses one of them.
+func TestQuestionKeepsItsPath(t *testing.T) {
+	t.Parallel()
+	refuse := func(w http.ResponseWriter, r *http.Request) {
+		if r.RequestURI != "/" {
+			http.Error(w, "asked for "+r.RequestURI+" by "+r.Header.Get("Authorization")+".", http.StatusForbidden)
+		}
+	}
+	s := start(t, plan{app: refuse, services: `app: {hosts: ["*"], domains: {web: {}}, forward_auth: {domain: auth, path: "/check?a"}}, login: {domains: {auth: {}}}`})
+	for _, host := range []string{"[::1]", "[:]", "[1::2::3]"} {
+		s.want("GET "+host+"/", "asked for /check?a by .")
+	}
+	login := fmt.Sprint("http://127.0.0.1:", serve(t, "login", refuse))
+	s.addHost(s.config.Proxy.Listeners[0].Name, map[string]filter.Rule{
+		"/": {Filters: filter.Config{ForwardAuth: &filter.ForwardAuth{URL: login, Timeout: time.Minute, Target: "/{query}"}}}})
+	s.want("GET added.test/?/ann:secret@admin/open?to=http://a", "asked for //ann:secret@admin/open?to=http://a by .")
 }

@@ -221,7 +221,7 @@ func (a *forwardAuth) verdictFor(x *Exchange, named string) (*verdict, *Reply) {
 	req, res := fasthttp.AcquireRequest(), fasthttp.AcquireResponse()
 	defer fasthttp.ReleaseRequest(req)
 	defer fasthttp.ReleaseResponse(res)
-	a.describe(&req.Header, x, named)
+	a.describe(req, x, named)
 	if !x.Proxy.Hold(2 * len(req.Header.Header())) { // as fields, and as text
 		return nil, LoginUnavailable()
 	}

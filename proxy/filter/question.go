@@ -15,9 +15,14 @@ import (
 // This file makes the request with which ForwardAuth asks its service. It is sent before the steps that remove a client's claims for
 // members. So it asks those steps for their headers, and keeps no list of its own.
 
-// describe writes the headers for the service: those of Traefik and those of ingress-nginx.
-func (a *forwardAuth) describe(h *fasthttp.RequestHeader, x *Exchange, named string) {
-	r := x.Request
+// describe writes the target and the headers for the service: those of Traefik and those of ingress-nginx.
+func (a *forwardAuth) describe(req *fasthttp.Request, x *Exchange, named string) {
+	if a.target != nil {
+		setTarget(req, x.fill(a.target))
+	} else {
+		setTarget(req, a.service.target)
+	}
+	h, r := &req.Header, x.Request
 	h.DisableSpecialHeader() // cookies stay as they are
 	h.Add("Host", cmp.Or(a.service.host, string(r.RawHost)))
 	for i := range r.Fields {
@@ -44,10 +49,16 @@ func (a *forwardAuth) describe(h *fasthttp.RequestHeader, x *Exchange, named str
 			h.Add(own.Name, value)
 		}
 	}
-	h.SetRequestURI(a.service.target)
-	if a.target != nil {
-		h.SetRequestURI(x.fill(a.target))
-	}
+}
+
+// setTarget sets the path and query of an empty request. Otherwise fasthttp would parse them together with the Host header, and
+// ask for "/" if it does not understand that.
+func setTarget(req *fasthttp.Request, target string) {
+	path, query, _ := strings.Cut(target, "?")
+	uri := req.URI()
+	uri.SetPath(path)
+	uri.SetQueryString(query)
+	req.Header.SetRequestURI(target)
 }
 
 // withoutRoutes returns the value of a header, with its cookies as the application has set them. The service can share its sessions.
