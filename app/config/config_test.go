@@ -275,6 +275,7 @@ func TestWarnings(t *testing.T) {
 	const peers = "standby: {listen: \"10.0.0.1:2\", key_file: peer.key}\n"
 	const unsigned = "d/worker accepts unsigned members"
 	f(peers+strings.Replace(smallest, "{static:", `{gossip: {bind: "10.0.0.1:1", insecure: true, join: ["a:1"]}, static:`, 1), "join has fewer than two addresses: 1", unsigned)
+	f(strings.Replace(smallest, "{static:", `{gossip: {bind: "[::]:1", insecure: true}, static:`, 1), `gossip announces "[::]:1"`, unsigned)
 	f(strings.Replace(smallest, "{static:", `{gossip: {bind: "10.0.0.1:1", insecure: true}, static:`, 1), unsigned)                                           // the only load balancer
 	f(peers+strings.Replace(smallest, "{static:", `{gossip: {bind: "10.0.0.1:1", insecure: true, join: ["10.0.0.1:1", "10.0.0.2:1"]}, static:`, 1), unsigned) // both load balancers
 	f(peers+strings.Replace(smallest, "{static:", `{gossip: {bind: "0.0.0.0:1", advertise: "10.0.0.1:1", insecure: true, join: ["10.0.0.1:1", "10.0.0.2:1", "a:1"]}, static:`, 1), unsigned)

@@ -38,6 +38,9 @@ func (d *decoder) checkGossip(c *Config, claims *listenAddresses) {
 	if a, err := netip.ParseAddrPort(g.Bind); g.Discover != "" && err == nil && (a.Addr().IsLoopback() || a.Addr().Is6() && !a.Addr().IsUnspecified()) {
 		d.warn(bind, "discover cannot find nodes on other machines, because gossip uses "+quote(g.Bind), "0.0.0.0, or an IPv4 address of the network")
 	}
+	if a, err := netip.ParseAddrPort(g.Bind); g.Advertise == "" && err == nil && a.Addr() == netip.IPv6Unspecified() { // memberlist finds an address only for 0.0.0.0
+		d.warn(bind, "gossip announces "+quote(g.Bind)+", which cannot be reached from other machines", "advertise, or an address of this machine")
+	}
 	if isLoopback(g.Bind) {
 		return
 	}
