@@ -34,6 +34,7 @@ const (
 	localCheckIntervalDefault = 2 * time.Second
 	localCheckTimeoutDefault  = time.Second
 	localCheckConfigPoll      = time.Second // without a check: how often to look whether one was configured
+	localCheckHeaderBytes     = 128 << 10   // of a response, as at the load balancers
 )
 
 // completeAndValidate sets defaults and refuses invalid settings.
@@ -91,7 +92,7 @@ func (c *LocalCheck) runOnce(ctx context.Context) error {
 	req.SetRequestURI("http://" + address + c.Path)
 	req.Header.SetUserAgent("jetway-member")
 	req.SetConnectionClose()
-	client := fasthttp.HostClient{Addr: address, Dial: dial, StreamResponseBody: true, MaxIdemponentCallAttempts: 1}
+	client := fasthttp.HostClient{Addr: address, Dial: dial, ReadBufferSize: localCheckHeaderBytes, StreamResponseBody: true, MaxIdemponentCallAttempts: 1}
 	deadline, _ := ctx.Deadline()
 	err := client.DoDeadline(&req, &resp, deadline)
 	if errors.Is(err, fasthttp.ErrTimeout) {
