@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"io"
 	"net"
+	"net/netip"
 	"slices"
 
 	"jetway/internal/connlimit"
@@ -50,10 +51,12 @@ func saysTLS(h *proxyproto.Header) bool {
 
 // simplifyProxyHeader takes a version 2 header from r if the library would refuse it although it is
 // valid (PROXY protocol, 2.2). It returns it as LOCAL if it has no address, and of long extensions
-// only with the flags for saysTLS. For other data it returns r.
+// only with the flags for saysTLS. A version 1 header goes to simplifyProxyLine. For other data it returns r.
 func simplifyProxyHeader(r *bufio.Reader) (*bufio.Reader, error) {
 	const command, family, length, fixed = 12, 13, 14, 16
-	if first, _ := r.Peek(1); string(first) != "\r" {
+	if first, _ := r.Peek(1); string(first) == "P" {
+		return simplifyProxyLine(r), nil
+	} else if string(first) != "\r" {
 		return r, nil
 	}
 	start, _ := r.Peek(fixed)
@@ -87,6 +90,25 @@ func simplifyProxyHeader(r *bufio.Reader) (*bufio.Reader, error) {
 	}
 	binary.BigEndian.PutUint16(header[length:], uint16(len(header)-fixed))
 	return bufio.NewReaderSize(bytes.NewReader(header), len(header)), nil
+}
+
+// simplifyProxyLine takes a version 1 header from r if its addresses are of different families, which the library refuses. nginx
+// sends that for a client whose address it has from another proxy. Jetway does not use the destination, so the source replaces it.
+func simplifyProxyLine(r *bufio.Reader) *bufio.Reader {
+	const source, destination, count = 2, 3, 6
+	start, _ := r.Peek(min(r.Buffered(), proxyLineMax))
+	line := start[:bytes.IndexByte(start, '\n')+1]
+	words := bytes.Split(line, []byte(" "))
+	if len(words) != count || bytes.ContainsRune(words[source], ':') == bytes.ContainsRune(words[destination], ':') {
+		return r
+	}
+	if _, err := netip.ParseAddr(string(words[destination])); err != nil {
+		return r
+	}
+	words[destination] = words[source]
+	plain := bytes.Join(words, []byte(" "))
+	r.Discard(len(line))
+	return bufio.NewReaderSize(bytes.NewReader(plain), len(plain))
 }
 
 // proxyLineMax is the length of the longest version 1 header (PROXY protocol,

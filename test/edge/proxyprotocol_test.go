@@ -68,6 +68,8 @@ func TestProxyProtocol(t *testing.T) {
 	}
 	f("v1", "PROXY TCP4 198.51.100.1 192.0.2.1 4711 80\r\n", "198.51.100.1")
 	f("v1, IPv6", "PROXY TCP6 2001:db8::1 2001:db8::2 4711 80\r\n", "2001:db8::1")
+	f("v1 of nginx, to IPv4", "PROXY TCP6 2001:db8::1 192.0.2.1 4711 80\r\n", "2001:db8::1")
+	f("v1 of nginx, to IPv6", "PROXY TCP4 198.51.100.1 2001:db8::2 4711 80\r\n", "198.51.100.1")
 	f("v1, unknown", "PROXY UNKNOWN\r\n", "127.0.0.1")
 	f("v2", version2(1, "198.51.100.1:4711", ""), "198.51.100.1")
 	f("v2, IPv6", version2(1, "[2001:db8::1]:4711", ""), "2001:db8::1")
@@ -82,7 +84,7 @@ func TestProxyProtocol(t *testing.T) {
 	f("v2 in pieces", version2(1, "198.51.100.1:4711", ""), "198.51.100.1")
 	send = (*harness.Client).Send
 
-	refused := []string{"", "PROXY TCP4 198.51.100.1 192.0.2.1 4711\r\n", "PROXY TCP4 999.1.1.1 192.0.2.1 1 2\r\n",
+	refused := []string{"", "PROXY TCP4 198.51.100.1 192.0.2.1 4711\r\n", "PROXY TCP4 999.1.1.1 192.0.2.1 1 2\r\n", "PROXY TCP6 2001:db8::1 x 1 2\r\n",
 		"PROXY TCP4 2001:db8::1 192.0.2.1 1 2\r\n", "PROXY TCP4 198.51.100.1 192.0.2.1 4711 80\n", "proxy TCP4 198.51.100.1 192.0.2.1 4711 80\r\n",
 		"PROXY TCP4 198.51.100.1 192.0.2.1 4711 99999\r\n", "PROXY " + strings.Repeat("x", 200) + "\r\n", "\r\n", "\x16\x03\x01",
 		version2(7, "198.51.100.1:4711", ""), strings.Replace(version2(1, "198.51.100.1:4711", ""), "QUIT", "QUIZ", 1),
