@@ -25,7 +25,7 @@ import (
 // panics, in a goroutine where Jetway cannot recover. No protocol version of
 // Serf sends version 0.
 type filterTransport struct {
-	*memberlist.NetTransport
+	memberlist.Transport // not the NetTransport itself, whose other ways to connect would bypass the filter
 	*gossipFilter
 	allows   func(net.IP) error // returns an error for addresses outside allowed_cidrs
 	packets  chan *memberlist.Packet
@@ -64,7 +64,7 @@ const (
 )
 
 func newFilterTransport(nt *memberlist.NetTransport, f *gossipFilter, allows func(net.IP) error) *filterTransport {
-	g := &filterTransport{NetTransport: nt, gossipFilter: f, allows: allows, packets: make(chan *memberlist.Packet), streams: make(chan net.Conn),
+	g := &filterTransport{Transport: nt, gossipFilter: f, allows: allows, packets: make(chan *memberlist.Packet), streams: make(chan net.Conn),
 		stopping: make(chan struct{}), stopped: make(chan struct{})}
 	go g.forwardPackets()
 	go g.forwardStreams()
@@ -78,7 +78,7 @@ func (g *filterTransport) forwardPackets() {
 		select {
 		case <-g.stopped:
 			return
-		case p := <-g.NetTransport.PacketCh():
+		case p := <-g.Transport.PacketCh():
 			if g.keys != nil && len(p.Buf) > 0 && p.Buf[0] == encryptionVersion0 {
 				g.forged.Add(1)
 				continue
@@ -97,7 +97,7 @@ func (g *filterTransport) forwardStreams() {
 		select {
 		case <-g.stopped:
 			return
-		case c := <-g.NetTransport.StreamCh():
+		case c := <-g.Transport.StreamCh():
 			if !g.allowsStream(c) {
 				g.outsideCIDRs.Add(1)
 				c.Close()
@@ -149,10 +149,10 @@ func (g *filterTransport) PacketCh() <-chan *memberlist.Packet { return g.packet
 // StreamCh implements memberlist.Transport.
 func (g *filterTransport) StreamCh() <-chan net.Conn { return g.streams }
 
-// DialAddressTimeout implements memberlist.NodeAwareTransport. Responses on our
-// own connections are untrusted too, so they are checked as well.
-func (g *filterTransport) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
-	c, err := g.NetTransport.DialAddressTimeout(a, timeout)
+// DialTimeout implements memberlist.Transport. Responses on our own
+// connections are untrusted too, so they are checked as well.
+func (g *filterTransport) DialTimeout(address string, timeout time.Duration) (net.Conn, error) {
+	c, err := g.Transport.DialTimeout(address, timeout)
 	if err != nil {
 		return nil, err
 	}
@@ -165,7 +165,7 @@ func (g *filterTransport) Shutdown() error {
 	g.once.Do(func() {
 		close(g.stopping)
 		g.strangers.CloseStrangers()
-		err = g.NetTransport.Shutdown()
+		err = g.Transport.Shutdown()
 		close(g.stopped)
 	})
 	return err

@@ -80,7 +80,7 @@ func (s *gossipStream) receive() (authenticated bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	if size < encryptionOverhead || message[encryptionVersionOffset] == encryptionVersion0 {
+	if size <= encryptionOverhead || message[encryptionVersionOffset] == encryptionVersion0 { // memberlist also panics if it is empty
 		s.filter.forged.Add(1)
 		return false, errForged
 	}
