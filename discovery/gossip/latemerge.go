@@ -3,6 +3,7 @@ package gossip
 import (
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -15,7 +16,18 @@ const mergeDelay = time.Second
 // leave twice: in a message to all nodes, and in the next exchange of the whole
 // state. If the exchange comes first, Serf ignores the message, and the node counts
 // as failed. So Jetway waits before it uses such a state.
-type lateMerge struct{ memberlist.Delegate }
+type lateMerge struct {
+	memberlist.Delegate
+	created *atomic.Bool // see mergeHook
+}
+
+// NotifyMsg implements memberlist.Delegate. It drops a message that arrives before Serf is complete, because a query
+// would then panic in a goroutine where Jetway cannot recover.
+func (m lateMerge) NotifyMsg(message []byte) {
+	if m.created.Load() {
+		m.Delegate.NotifyMsg(message)
+	}
+}
 
 // MergeRemoteState implements memberlist.Delegate.
 func (m lateMerge) MergeRemoteState(state []byte, join bool) {
@@ -30,12 +42,13 @@ func (m lateMerge) MergeRemoteState(state []byte, join bool) {
 // does then is to call FinalAdvertiseAddr, before it starts goroutines.
 type mergeHook struct {
 	memberlist.Transport
-	config *memberlist.Config
-	once   sync.Once
+	config  *memberlist.Config
+	once    sync.Once
+	created atomic.Bool // serf.Create has returned
 }
 
 // FinalAdvertiseAddr implements memberlist.Transport.
 func (h *mergeHook) FinalAdvertiseAddr(ip string, port int) (net.IP, int, error) {
-	h.once.Do(func() { h.config.Delegate = lateMerge{h.config.Delegate} })
+	h.once.Do(func() { h.config.Delegate = lateMerge{h.config.Delegate, &h.created} })
 	return h.Transport.FinalAdvertiseAddr(ip, port)
 }

@@ -21,16 +21,18 @@ func (p *serfRunner) start(tags map[string]string) (*serf.Serf, error) {
 	// from one query, the content does not matter: each one means that something changed.
 	events := make(chan serf.Event, eventsBuffer)
 	conf.EventCh = events
-	if err := p.setTransport(conf.MemberlistConfig); err != nil {
+	transport, err := p.openTransport(conf.MemberlistConfig)
+	if err != nil {
 		return nil, err
 	}
+	hook := &mergeHook{Transport: transport, config: conf.MemberlistConfig}
+	conf.MemberlistConfig.Transport = hook
 	s, err := serf.Create(conf)
 	if err != nil {
-		if t := conf.MemberlistConfig.Transport; t != nil {
-			t.Shutdown() // the error of serf.Create is the one to report
-		}
+		transport.Shutdown() // the error of serf.Create is the one to report
 		return nil, fmt.Errorf("cannot start gossip on %s: %w", p.settings.bind, err)
 	}
+	hook.created.Store(true)
 	go func() {
 		for many := false; ; {
 			select {
@@ -53,12 +55,11 @@ func (p *serfRunner) start(tags map[string]string) (*serf.Serf, error) {
 	return s, nil
 }
 
-// setTransport opens the network for gossip, with a filterTransport in front of
+// openTransport opens the network for gossip, with a filterTransport in front of
 // it.
-func (p *serfRunner) setTransport(ml *memberlist.Config) error {
+func (p *serfRunner) openTransport(ml *memberlist.Config) (memberlist.Transport, error) {
 	if p.settings.transport != nil {
-		ml.Transport = &mergeHook{Transport: p.settings.transport, config: ml}
-		return nil
+		return p.settings.transport, nil
 	}
 	tries := 1
 	if ml.BindPort == 0 {
@@ -73,14 +74,13 @@ func (p *serfRunner) setTransport(ml *memberlist.Config) error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("cannot start gossip on %s: %w", p.settings.bind, err)
+		return nil, fmt.Errorf("cannot start gossip on %s: %w", p.settings.bind, err)
 	}
 	if ml.BindPort == 0 {
 		ml.BindPort = nt.GetAutoBindPort()
 		ml.AdvertisePort = ml.BindPort
 	}
-	ml.Transport = &mergeHook{Transport: newFilterTransport(nt, p.filter, ml.IPAllowed), config: ml}
-	return nil
+	return newFilterTransport(nt, p.filter, ml.IPAllowed), nil
 }
 
 func (p *serfRunner) serfConfig(tags map[string]string) (*serf.Config, error) {

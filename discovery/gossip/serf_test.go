@@ -1,9 +1,17 @@
 package gossip
 
 import (
+	"bytes"
 	"io"
 	"net"
 	"testing"
+
+	"github.com/hashicorp/go-msgpack/v2/codec"
+	"github.com/hashicorp/memberlist"
+	"github.com/hashicorp/serf/serf"
+	"github.com/rs/zerolog"
+
+	"jetway/test/harness"
 )
 
 // TestResponsesAreFiltered: memberlist panics for these two messages, also on a connection that it has opened.
@@ -31,4 +39,49 @@ func TestResponsesAreFiltered(t *testing.T) {
 			t.Errorf("response %d: %v, %d forged messages", i, err, forged)
 		}
 	}
+}
+
+// duringStart calls a function when memberlist receives messages, but Serf is not complete yet.
+type duringStart struct {
+	memberlist.Transport
+	calls int
+	call  func()
+}
+
+func (d *duringStart) FinalAdvertiseAddr(ip string, port int) (net.IP, int, error) {
+	if d.calls++; d.calls == 2 {
+		d.call()
+	}
+	return d.Transport.FinalAdvertiseAddr(ip, port)
+}
+
+// TestQueryDuringStart: after a restart, the other nodes still send to this address.
+func TestQueryDuringStart(t *testing.T) {
+	t.Parallel()
+	const userMessage, queryMessage, wantsAck = 8, 4, 1
+	encode := func(kind byte, fields map[string]any) []byte {
+		b := bytes.NewBuffer([]byte{kind})
+		codec.NewEncoder(b, &codec.MsgpackHandle{}).MustEncode(fields)
+		return b.Bytes()
+	}
+	query := encode(queryMessage, map[string]any{"LTime": 1, "Name": serf.InternalQueryPrefix + "ping", "Flags": wantsAck, "Addr": []byte{127, 0, 0, 1}, "Port": 1})
+	settings, err := validateGossipConfig(Config{Bind: "127.0.0.1:0"}, "lb1", zerolog.Nop())
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := newSerfRunner(settings, "lb1", zerolog.Nop())
+	(&network{nodes: map[string]*wire{}}).attach(p)
+	w, sent := p.settings.transport.(*wire), false
+	p.settings.transport = &duringStart{Transport: w, call: func() {
+		c, err := w.DialTimeout(w.address(), harness.ClientTimeout)
+		if sent = err == nil; sent {
+			c.Write(append(encode(userMessage, map[string]any{"UserMsgLen": len(query)}), query...))
+			io.Copy(io.Discard, c) // until it is handled
+		}
+	}}
+	s, err := p.start(nil)
+	if err != nil || !sent {
+		t.Fatalf("%v, sent: %v", err, sent)
+	}
+	s.Shutdown()
 }
