@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"errors"
 	"fmt"
 	"log"
 	"time"
@@ -10,6 +11,9 @@ import (
 
 	"jetway/discovery/announce"
 )
+
+// The versions of the protocols that this node speaks. That of memberlist follows from the other.
+const serfVersion, memberlistVersion = 4, 2
 
 // start creates Serf and the goroutine that receives its events.
 func (p *serfRunner) start(tags map[string]string) (*serf.Serf, error) {
@@ -87,6 +91,7 @@ func (p *serfRunner) serfConfig(tags map[string]string) (*serf.Config, error) {
 	logger := log.New(&serfLog{log: p.log, onWarning: p.countWarning, beforeKeyList: p.saveKeys}, "", 0)
 	conf := serf.DefaultConfig()
 	conf.NodeName = p.name
+	conf.ProtocolVersion = serfVersion
 	conf.Tags = tags
 	conf.Logger, conf.LogOutput = logger, nil
 	conf.DisableCoordinates = true // Jetway does not use them
@@ -158,6 +163,9 @@ func (invalidNodeFilter) NotifyAlive(n *memberlist.Node) error {
 		return fmt.Errorf("its address has %d bytes, expected 4 or 16", len(n.Addr))
 	case len(n.Meta) > announce.TagsSizeMax:
 		return fmt.Errorf("its tags have %d bytes, expected at most %d", len(n.Meta), announce.TagsSizeMax)
+	case n.PMin > memberlistVersion || n.PMax < memberlistVersion || n.PCur < memberlist.ProtocolVersionMin || n.PCur > memberlist.ProtocolVersionMax,
+		n.DMin > serfVersion || n.DMax < serfVersion || n.DCur < serf.ProtocolVersionMin || n.DCur > serf.ProtocolVersionMax:
+		return errors.New("it does not speak the protocol of Serf") // with it, memberlist would refuse all joins
 	}
 	return nil
 }

@@ -85,3 +85,14 @@ func TestQueryDuringStart(t *testing.T) {
 	}
 	s.Shutdown()
 }
+
+// TestNodeOfAnotherProgram: with one such node in its list, memberlist would refuse all joins.
+func TestNodeOfAnotherProgram(t *testing.T) {
+	for v, isSerf := range map[[6]uint8]bool{{1, 5, 2, 2, 5, 4}: true, {1, 5, 2, 2, 5, 5}: true, {1, 3, 2, 2, 4, 3}: true,
+		{1, 5, 2, 0, 0, 0}: false, {1, 5, 2, 5, 5, 5}: false, {1, 5, 2, 2, 9, 9}: false, {3, 5, 3, 2, 5, 4}: false, {1, 9, 9, 2, 5, 4}: false} {
+		n := &memberlist.Node{Name: "other", Addr: net.IPv4(10, 0, 0, 1), PMin: v[0], PMax: v[1], PCur: v[2], DMin: v[3], DMax: v[4], DCur: v[5]}
+		if err := (invalidNodeFilter{}).NotifyAlive(n); (err == nil) != isSerf {
+			t.Errorf("versions %v: %v", v, err)
+		}
+	}
+}
