@@ -210,12 +210,25 @@ func withoutLiterals(raw string) string {
 	return "${" + name + "}"
 }
 
-// withoutDefaults masks the defaults of the variables in a secret.
-func withoutDefaults(raw string) string {
-	if !strings.Contains(raw, ":-") {
-		return raw
+// onlyVariables masks the defaults of the variables in a secret, and the text beside them, except a scheme such as "Bearer ".
+func onlyVariables(raw string) string {
+	var b strings.Builder
+	for {
+		end := strings.Index(strings.ReplaceAll(raw, "$${", "***")+"${", "${")
+		text, rest := raw[:end], raw[end:]
+		if isScheme := b.Len() == 0 && slices.Contains([]string{"bearer ", "basic ", "token "}, strings.ToLower(text)); text != "" && !isScheme {
+			text = maskedText
+		}
+		if b.WriteString(text); rest == "" {
+			return b.String()
+		}
+		variable, after, _ := strings.Cut(rest, "}")
+		if name, standard, _ := strings.Cut(variable, ":-"); standard != "" {
+			variable = name + ":-" + maskedText
+		}
+		b.WriteString(variable + "}")
+		raw = after
 	}
-	return regexp.MustCompile(`(\$\{\w+:-)[^}]+`).ReplaceAllString(raw, "${1}"+maskedText)
 }
 
 // withoutQuery masks the values in the query of a URL, but not those that are variables. Without all, it masks only those whose
@@ -230,8 +243,8 @@ func withoutQuery(raw string, all bool) string {
 		begin := strings.IndexByte(p, '=') + 1
 		if isSecret := isSecretKey(strings.ToLower(p[:begin])); all || isSecret && !strings.Contains(p, "{") {
 			parameters[i] = p[:begin] + withoutLiterals(p[begin:])
-		} else if isSecret {
-			parameters[i] = withoutDefaults(p)
+		} else if isSecret && strings.Contains(p, "${") {
+			parameters[i] = p[:begin] + onlyVariables(p[begin:])
 		}
 	}
 	return address + "?" + strings.Join(parameters, "&")

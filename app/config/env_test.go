@@ -54,6 +54,22 @@ services: {a: {hosts: [a.test], members: ["10.0.0.1:80"], forward_auth: {url: "h
 	}
 }
 
+func TestPrintMasksTextBesideVariablesOfSecrets(t *testing.T) {
+	c := mustParse(t, `membership: {exec: [{command: [x], environment: {DB_DSN: "postgres://ann:HIDDEN@${A:-h}/app"}}]}
+services: {a: {hosts: [a.test], members: ["10.0.0.1:80"], forward_auth: {url: "https://l.test/?token=HIDDEN${B:-b}"},
+  request_headers: {Cookie: "a=HIDDEN; b=${C:-c}; d=$${{HIDDEN}}", Authorization: "HIDDEN ${D:-d}"}, rules: [{headers: {X-Token: "${E:-e}HIDDEN"}, respond: 200}]}}`, nil)
+	text := c.EffectiveYAML()
+	if s := string(text); strings.Contains(s, "HIDDEN") || !strings.Contains(s, "******${C:-******}******") {
+		t.Error(s)
+	}
+	running, err := ParseEffective("f", text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	id := c.Clusters[0].Key
+	equal(t, "filters of the running one", running.FilterTexts()(id), c.FilterTexts()(id))
+}
+
 func TestMisplacedDSNIsNotQuoted(t *testing.T) {
 	for _, dsn := range []string{"postgres://ann:hunter2@db/app", "ann:hunter2@tcp(db)/app", "host=db password=hunter2"} {
 		_, err := Parse("f.conf", []byte(`tenants: {directory: {sql: "`+dsn+`"}}`), nil)

@@ -102,7 +102,7 @@ func (l *headerList) change(name, value *yaml.Node, add bool) {
 	_, fromVariable, _ := expandVariables(value.Value, l.lookupEnv)
 	switch isSecret := isSecretHeader(h.Name); {
 	case fromVariable && isSecret:
-		h.Written, h.Shown = value.Value, withoutDefaults(value.Value)
+		h.Written, h.Shown = value.Value, onlyVariables(value.Value)
 	case fromVariable:
 		h.Written, h.Shown = value.Value, value.Value
 	case h.Value != "" && isSecret:

@@ -190,12 +190,12 @@ func (p printer) text(name, value string) *yaml.Node {
 	return textNode(escapeVariables(value))
 }
 
-// secret is text for a value that is masked, apart from its variables and what stands beside them.
+// secret is text for a value that is masked, apart from its variables.
 func (p printer) secret(name, value string) *yaml.Node {
 	if p.written == nil {
 		return p.text(name, value)
 	}
-	return textNode(cmp.Or(withoutDefaults(p.written[expandedValue{name, value}]), maskedText))
+	return textNode(cmp.Or(onlyVariables(p.written[expandedValue{name, value}]), maskedText))
 }
 
 func textNode(s string) *yaml.Node {
