@@ -275,6 +275,9 @@ func TestRedirectsStayOnTheirHost(t *testing.T) {
 	for _, url := range []string{"https://new.test$args", "https://$request_uri", "$args", "https://$http_x/", "https://a.test/$uri\r\nB: c", ""} {
 		f(url, "wrong")
 	}
+	if _, err := parseRedirect("app", "302", false); err == nil || !strings.Contains(err.Error(), "a path that begins with /") {
+		t.Errorf("a path without its slash: %v", err)
+	}
 }
 
 func TestChallenge(t *testing.T) {

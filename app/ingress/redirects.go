@@ -25,7 +25,7 @@ func parseRedirect(url, status string, keepsQuery bool) (*filter.Redirect, error
 		return nil, fmt.Errorf("a URL with other variables, because %w", err)
 	}
 	if !regexp.MustCompile(`^(\{scheme\}|https?)://([\w.-]*\{(header_)?host\}|[\w.-]+)(:\d+)?(([/?#]|\{(uri|path|search)\})[!-~]*)?$`).MatchString(template) {
-		return nil, errors.New("a URL whose host is a name or $host")
+		return nil, errors.New("a path that begins with /, or a URL whose host is a name or $host, without blanks")
 	}
 	if keepsQuery && !containsOneOf(template, "?", "#", "{uri}", "{search}") {
 		template += "{search}"
