@@ -30,24 +30,48 @@ func variablesOf(path string) func(string) (string, bool) {
 	}
 }
 
-// parseVariables reads lines of NAME=VALUE, with or without quotes around the value. It leaves out values with escapes or
-// further quotes, which systemd could read differently.
+// parseVariables reads lines of NAME=VALUE as systemd reads an EnvironmentFile, so that the service and the commands get the
+// same values. It leaves out a line whose quote never ends.
 func parseVariables(text string) map[string]string {
 	all := map[string]string{}
-	for line := range strings.Lines(text) {
-		name, value, ok := strings.Cut(line, "=")
-		if name, value = strings.TrimSpace(name), strings.TrimSpace(value); !ok || !isVariableName(name) {
-			continue
+	for text != "" {
+		line, nextLines, _ := strings.Cut(text, "\n")
+		if name, _, found := strings.Cut(line, "="); found && isVariableName(strings.TrimSpace(name)) {
+			if value, rest, ok := cutVariableValue(text[len(name)+1:]); ok {
+				all[strings.TrimSpace(name)], nextLines = value, rest
+			}
 		}
-		unclear := `\"'`
-		if n := len(value); n >= 2 && value[0] == value[n-1] && (value[0] == '"' || value[0] == '\'') {
-			value, unclear = value[1:n-1], `\`+value[:1]
-		}
-		if all[name] = value; strings.ContainsAny(value, unclear) {
-			delete(all, name)
-		}
+		text = nextLines
 	}
 	return all
+}
+
+// cutVariableValue returns the value with which s begins, and the lines after it. Quotes count only before all other text.
+func cutVariableValue(s string) (value, rest string, ok bool) {
+	var b []byte
+	var quote byte
+	isPlain, size, i := false, 0, 0 // size is without the blanks at the end
+	for ; i < len(s) && (quote != 0 || s[i] != '\n'); i++ {
+		switch c := s[i]; {
+		case quote != 0 && c == quote:
+			quote = 0
+		case c == '\\' && (quote == 0 || quote == '"' && i+1 < len(s) && strings.IndexByte("\"\\`$\n", s[i+1]) >= 0):
+			if i++; i < len(s) && s[i] != '\n' {
+				b = append(b, s[i])
+			}
+			isPlain, size = quote == 0, len(b)
+		case quote == 0 && !isPlain && (c == '"' || c == '\''):
+			quote = c
+		case quote == 0 && (c == ' ' || c == '\t' || c == '\r'):
+			if isPlain {
+				b = append(b, c)
+			}
+		default:
+			b = append(b, c)
+			isPlain, size = quote == 0, len(b)
+		}
+	}
+	return string(b[:size]), s[min(i+1, len(s)):], quote == 0
 }
 
 // expandVariables replaces ${NAME} and ${NAME:-default} in a value. YAML is

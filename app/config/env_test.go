@@ -17,11 +17,23 @@ func TestVariablesOfTheFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	equal(t, "name", c.Name, "lb7")
-	for name, want := range map[string]string{"TEST_SET": "process", "TEST_QUOTED": "it's a=b", "TEST_ESCAPE": "", "TEST_COMMENT": ""} {
+	for name, want := range map[string]string{"TEST_SET": "process", "TEST_QUOTED": "it's a=b", "TEST_ESCAPE": "a b", "TEST_COMMENT": ""} {
 		if got, ok := variablesOf(file)(name); got != want || ok != (want != "") {
 			t.Errorf("%s is %q, %v; want %q", name, got, ok, want)
 		}
 	}
+}
+
+func TestVariablesAsSystemdReadsThem(t *testing.T) {
+	equal(t, "variables", parseVariables(`APOSTROPHE=it's
+JSON={"a": "b"} # c
+NETWORKS="10.0.0.0/8
+INSIDE=1"
+ESCAPES="\"\$\n" '\'
+CONTINUED=a, \
+b
+OPEN='a
+LAST=\`), map[string]string{"APOSTROPHE": "it's", "JSON": `{"a": "b"} # c`, "NETWORKS": "10.0.0.0/8\nINSIDE=1", "ESCAPES": `"$\n\`, "CONTINUED": "a, b", "LAST": ""})
 }
 
 func TestPrintMasksSecretsInURLs(t *testing.T) {
