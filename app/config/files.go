@@ -64,7 +64,7 @@ func fileChecks() map[string]func(path string) error {
 		"gossip keys":     sharedKeys("gossip", gossip.ParseKeys),
 		"keys":            checkKeysFile,
 		"log":             checkLogPath,
-		"page":            fileContent(filter.ParsePage),
+		"page":            fileWithNotes(checkPage),
 		"passwords":       fileWithNotes(checkPasswords),
 		"peer keys":       sharedKeys("peer", sharedkey.Peers.Parse),
 		"site keys":       sharedKeys("site", sharedkey.Sites.Parse),
@@ -113,6 +113,14 @@ func checkWebhookSecret(path string) error {
 		return fileNotes{{Path: path, Err: problem.New("is empty, so orders are not signed", "a secret")}}
 	}
 	return checkReadable(path)
+}
+
+func checkPage(data []byte) (notes []error, err error) {
+	if bytes.HasPrefix(data, []byte("HTTP/1.")) {
+		notes = append(notes, problem.New("begins with a status line like an errorfile of HAProxy, so browsers show its headers as text", "only the HTML after the first empty line"))
+	}
+	_, err = filter.ParsePage(data)
+	return notes, err
 }
 
 func checkPasswords(data []byte) (ignored []error, err error) {

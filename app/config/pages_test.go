@@ -11,7 +11,8 @@ import (
 // loadWithPages loads a file with these keys on a service and a domain, from a folder with some pages.
 func loadWithPages(t *testing.T, service, domain string) (*Config, error) {
 	dir := t.TempDir()
-	for name, text := range map[string]string{"f": string(withFilters(service, domain)), "a.html": "a", "b.html": "{status}", "typo.html": "\n{tennant}", "latin.html": "\xe4"} {
+	for name, text := range map[string]string{"f": string(withFilters(service, domain)), "a.html": "a", "b.html": "{status}", "typo.html": "\n{tennant}", "latin.html": "\xe4",
+		"503.http": "HTTP/1.0 503 Service Unavailable\r\nConnection: close\r\n\r\n<html>"} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -31,6 +32,16 @@ func TestPagesAreInherited(t *testing.T) {
 	printed := c.EffectiveYAML()
 	if again, err := Parse("f", printed, nil); err != nil || string(again.EffectiveYAML()) != string(printed) {
 		t.Errorf("%v in\n%s", err, printed)
+	}
+}
+
+func TestPageWithStatusLine(t *testing.T) {
+	c, err := loadWithPages(t, "pages: {for: {503: 503.http}}", "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := fmt.Sprint(c.Warnings); !strings.Contains(got, `"503.http" begins with a status line`) {
+		t.Error(got)
 	}
 }
 
