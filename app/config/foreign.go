@@ -64,7 +64,7 @@ func foreignProgram(text string) string {
 		{"Traefik", `^\s*(\[+(http|tcp|tls|entryPoints|providers)\b|(- *)?"?traefik\.)`},
 		{"nginx", `^\s*((server|http|events|stream)\s*\{|(location|upstream)\s.*\{|[a-z_]+\s[^#\n]*;\s*$)`},
 		{"HAProxy", `^\s*(global|defaults|(frontend|backend|listen)\s+\S+)\s*$`},
-		{"Caddy", `^(\s*(reverse_proxy|file_server|php_fastcgi|redir|respond)(\s|$)|[\w*:][^\s{]*[.:]\S+.*\{\s*$)`},
+		{"Caddy", `^(\s*(reverse_proxy|file_server|php_fastcgi|redir|respond)(\s|$)|(proxy|fastcgi)\s+/|[\w*:][^\s{]*[.:]\S+.*\{\s*$)`},
 	} {
 		if regexp.MustCompile("(?m)" + p[1]).MatchString(text) {
 			return p[0]

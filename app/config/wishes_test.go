@@ -139,6 +139,7 @@ func TestForeignFiles(t *testing.T) {
 	f("services:\n  app:\n    hosts: [a.test]\n    client_max_body_size 10m;\n    compress: true\n", "not valid YAML", `f:4:5: "client_max_body_size"`, "limits: {body")
 	f("http:\n  routers:\n    auth:\n      rule: Host(`a.test`)\n  middlewares:\n    cache:\n      stripPrefix: {prefixes: [/a]}\n  services:\n    api:\n      loadBalancer:\n        servers: [{url: 'http://a'}]",
 		`f:4:7: key "rule"`, `"url_rewrite"`, `"members"`, "!basic_auth", `!"cache"`, "!admin")
+	f("a.test\nproxy / localhost:8080\n", "f:1:1: this file is for Caddy")
 	f("services: {hosts: [a.test]}", `key "hosts" belongs in a service, whose name is missing`)
 	f("services: {a: {health: {headers: {}}, compress: {max_size: 1KB}}}", "!_headers", `!expected "min_size"`)
 	f("services: {a: {proxy_pass: 'http://user:secret@a'}}", "!secret")
