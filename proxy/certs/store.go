@@ -92,6 +92,8 @@ func (p *Pair) Warning(now time.Time) string {
 		return fmt.Sprintf("cannot load the new certificate %q; still using the old one, which expires on %s: %s", p.CertFile, until, p.ReloadError)
 	case now.After(end):
 		return fmt.Sprintf("certificate %q expired on %s", p.CertFile, until)
+	case now.Before(p.Loaded.Leaf.NotBefore):
+		return fmt.Sprintf("certificate %q is not valid before %s", p.CertFile, p.Loaded.Leaf.NotBefore.UTC().Format(time.RFC3339))
 	case now.After(end.Add(-certificateWarningTime)):
 		return fmt.Sprintf("certificate %q expires on %s", p.CertFile, until)
 	}
@@ -141,15 +143,15 @@ func (cs *Store) named(name string) []*tls.Certificate {
 	return list
 }
 
-// bestFor returns the first certificate whose key the client can use, if possible one that has not
-// expired; nil: there is none.
+// bestFor returns the first certificate whose key the client can use, if possible one that is
+// valid now; nil: there is none.
 func bestFor(hello *tls.ClientHelloInfo, list []*tls.Certificate) (best *tls.Certificate) {
 	anyName, now := *hello, time.Now()
 	anyName.ServerName = ""
 	for _, c := range list {
 		switch {
 		case anyName.SupportsCertificate(c) != nil:
-		case now.Before(c.Leaf.NotAfter):
+		case now.Before(c.Leaf.NotAfter) && !now.Before(c.Leaf.NotBefore):
 			return c
 		case best == nil:
 			best = c

@@ -41,7 +41,7 @@ func TestAllowsHost(t *testing.T) {
 	f("unknown.de", "x.a.de", true) // the client does not check certificates
 }
 
-// TestChoose: each client gets a certificate that it can use, if possible one that has not expired.
+// TestChoose: each client gets a certificate that it can use, if possible one that is valid now.
 func TestChoose(t *testing.T) {
 	ec, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -77,4 +77,11 @@ func TestChoose(t *testing.T) {
 	f("b.x.de", bEC, wildRSA)
 	f("c.de", renewed, cs.Pairs[4].Loaded)
 	f("d.de", onlyEC, onlyEC)
+
+	early, current := add("e.de", ec, 2*time.Hour), add("e.de", ec, time.Hour)
+	early.Leaf.NotBefore = time.Now().Add(time.Hour)
+	f("e.de", current, early)
+	if w := (&Pair{Loaded: early}).Warning(time.Now()); !strings.Contains(w, "is not valid before") {
+		t.Errorf("the warning is %q", w)
+	}
 }
