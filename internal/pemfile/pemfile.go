@@ -7,6 +7,7 @@ package pemfile
 
 import (
 	"bytes"
+	"cmp"
 	"crypto"
 	"crypto/sha256"
 	"crypto/tls"
@@ -200,7 +201,7 @@ func subject(c certificate) string {
 	if names := c.parsed.DNSNames; len(names) > 0 {
 		return text.Quote(names[0])
 	}
-	return text.Quote(c.parsed.Subject.CommonName)
+	return text.Quote(cmp.Or(c.parsed.Subject.CommonName, c.parsed.Subject.String()))
 }
 
 // readKey returns the first private key of a file, its block, and all blocks.

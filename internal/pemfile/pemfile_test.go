@@ -107,6 +107,12 @@ func TestReadPair(t *testing.T) {
 	f("", key, "contains no certificate and no key")
 }
 
+func TestSubjectWithoutCommonName(t *testing.T) {
+	if got := subject(certificate{parsed: &x509.Certificate{Subject: pkix.Name{Organization: []string{"Acme"}}}}); got != `"O=Acme"` {
+		t.Error(got)
+	}
+}
+
 func TestReadAuthorities(t *testing.T) {
 	a, b := issue(t, "a", nil), issue(t, "b", nil)
 	f := func(content string, notes int, want ...*issued) {
