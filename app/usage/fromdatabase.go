@@ -230,7 +230,7 @@ func (k *Keeper) Fetch(ctx context.Context, db Database) (int, error) {
 
 // fetchForRestored copies what restored folders may have lost, of their own usage and of what they had inherited. giveBack passes it on.
 func (k *Keeper) fetchForRestored(ctx context.Context, db Database, nodes []StoredNode) error {
-	restores := k.Store.Restores()
+	restores, marks := k.Store.Restores(), untilByNode(nodes)
 	for _, n := range nodes {
 		b, _ := k.Store.Balancer(n.Node)
 		if n.Node == "" || n.Site != k.Store.StoredAs() || n.lacksEndOf(b) && k.renames()[b.Node] == "" { // see dropIncomplete
@@ -243,7 +243,7 @@ func (k *Keeper) fetchForRestored(ctx context.Context, db Database, nodes []Stor
 		for _, lost := range times {
 			list, err := k.filesOfTime(ctx, db, b.Node, lost)
 			for i := 0; i < len(list) && err == nil; i++ {
-				if list[i].Node == b.Node {
+				if _, hasTurn := marks[list[i].Node]; list[i].Node == b.Node || !hasTurn { // a name from before the database has no turn
 					err = k.takeFile(ctx, db, b.Node, &list[i])
 				}
 			}

@@ -241,6 +241,23 @@ func TestFetchTakesARenamedFolder(t *testing.T) {
 	}
 }
 
+// The database has files of a name that the folder had before there was a database.
+func TestFetchRefillsWhatAFormerNameHasCounted(t *testing.T) {
+	inSite(t, "", func(s *site) {
+		restore := s.backUp("c")
+		s.serve("c", 5)
+		db := s.copyToDatabase("c")
+		s.all["c"].stop()
+		db.files[0].Node = "cc-3"
+		restore()
+		s.note(store.Balancer{Node: "cc-3", Name: "cc", End: store.Left, Heir: s.all["c"].Node})
+		if _, err := s.all["c"].Fetch(s.Context(), db); err != nil {
+			s.Fatal(err)
+		}
+		s.expectWholeBillAt("a")
+	})
+}
+
 // TestLivesWithCopies has lives that are rare among the random ones.
 func TestLivesWithCopies(t *testing.T) {
 	f := func(name string, hasDatabase bool, play func(l *lives, a, b, c *storetest.Host)) {
