@@ -19,7 +19,6 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"net/netip"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -242,32 +241,6 @@ func (m *Manager) demand(s *settings, name, owner string, who tenant.Who) (order
 		m.store.update(ordered, func(r *record) { r.OnDemand, r.Tenant, r.Who = true, owner, who })
 	}
 	return ordered
-}
-
-// RemoveOf removes the certificates that were ordered for some tenants, with their keys, also at the peers. Those stay whose host
-// is configured, or may belong to another tenant now, and so do wildcards, which tenants can share.
-func (m *Manager) RemoveOf(is func(name string, who tenant.Who) bool) {
-	s := m.settings.Load()
-	stays := func(host string) bool { return strings.HasPrefix(host, "*") || s != nil && s.hosts[host] }
-	for _, host := range m.store.find(func(r *record) bool { return r.OnDemand && is(r.Tenant, r.Who) }) {
-		if stays(host) {
-			continue
-		}
-		if owner, who, known := m.ownHost(host, netip.Addr{}); who.ID != 0 {
-			m.store.update(host, func(r *record) { r.Tenant, r.Who = owner, who })
-		} else if known {
-			m.store.remove(host)
-		}
-	}
-	// A peer that has removed a host has not ended a newer certificate that it lacked. Nothing says any more whose that is.
-	for _, host := range m.store.find(func(r *record) bool { return r.Host == "" }) {
-		if stays(host) || !m.store.progress.Get(keyOf(host)).Ended {
-			continue
-		}
-		if owner, _, known := m.ownHost(host, netip.Addr{}); known && owner == "" {
-			m.store.remove(host)
-		}
-	}
 }
 
 // isDelayed reports whether the first certificate of a host needs longer than a client can

@@ -178,8 +178,8 @@ func TestWildcard(t *testing.T) {
 	}
 }
 
-// TestRemoveOf: the certificate of a deleted tenant is gone after a restart too, unless its host may have another owner now.
-func TestRemoveOf(t *testing.T) {
+// TestRemoveOfDeleted: the certificate of a deleted tenant is gone after a restart too, unless its host may have another owner now.
+func TestRemoveOfDeleted(t *testing.T) {
 	dir, gone, later := t.TempDir(), tenant.Who{ID: 7}, tenant.Who{ID: 8}
 	owners := map[string]tenant.Who{"moved.de": later}
 	start := func() *Manager {
@@ -195,7 +195,8 @@ func TestRemoveOf(t *testing.T) {
 	}
 	m.save()
 	m = start()
-	m.RemoveOf(func(_ string, who tenant.Who) bool { return who == gone })
+	m.IsDeleted = func(_ string, who tenant.Who) bool { return who == gone }
+	m.RemoveOfDeleted()
 	m.save()
 	m = start()
 	if m.store.certificate("gone.de") != nil || m.store.certificate("missing.de") == nil || m.store.certificate("unknown.de") == nil || m.store.get("moved.de").Who != later {

@@ -8,8 +8,19 @@ import (
 	"jetway/tenant"
 )
 
-// This file lets the leader repair what a record says of its tenant. RemoveOf runs only once for a deletion, and a peer
-// that is behind can change a record afterwards.
+// This file repairs what a record says of its tenant. Each load balancer does that at a deletion. The leader also does it later,
+// because the directory can be down then, and a peer that is behind can change a record afterwards.
+
+// RemoveOfDeleted removes the certificates of deleted tenants, with their keys, also at the peers. Those stay whose host is
+// configured, or may belong to another tenant now, and so do wildcards, which tenants can share.
+func (m *Manager) RemoveOfDeleted() {
+	s := m.settings.Load()
+	for _, host := range m.store.find(func(*record) bool { return true }) {
+		if s == nil || !s.hosts[host] {
+			m.findOwner(host)
+		}
+	}
+}
 
 // lacksOwner reports whether the tenant of a record is deleted, or a peer has removed the host while it lacked this certificate.
 func (m *Manager) lacksOwner(r *record) bool {

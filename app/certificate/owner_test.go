@@ -42,7 +42,7 @@ func TestDeletionLasts(t *testing.T) {
 		var isUp atomic.Bool
 		m := startLeader(t, tenant.Who{ID: 5}, func(string, netip.Addr) (string, tenant.Who, bool) { return "", tenant.Who{}, isUp.Load() })
 		old := m.Earlier().Give("shop.de")
-		m.RemoveOf(m.IsDeleted)
+		m.RemoveOfDeleted()
 		if time.Sleep(time.Minute); !m.store.has("shop.de") {
 			t.Fatal("it has ended, although another tenant could have the host")
 		}
@@ -50,7 +50,7 @@ func TestDeletionLasts(t *testing.T) {
 		if time.Sleep(time.Minute); m.store.has("shop.de") {
 			t.Error("it stays when the directory is back")
 		}
-		m.RemoveOf(m.IsDeleted)
+		m.RemoveOfDeleted()
 		time.Sleep(time.Minute)
 		old.Stamp = replica.StampOf(time.Now())
 		if _, err := m.Earlier().Take("shop.de", old); err != nil {

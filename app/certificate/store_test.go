@@ -295,7 +295,7 @@ func TestChangeOfPeerDuringUpdate(t *testing.T) {
 // TestRemovalMeetsRenewal: a peer has deleted the tenant while it lacked the newest certificate.
 func TestRemovalMeetsRenewal(t *testing.T) {
 	ownHost := func(host string, _ netip.Addr) (string, tenant.Who, bool) {
-		return map[string]string{"taken.de": "bolt"}[host], tenant.Who{}, true
+		return map[string]string{"taken.de": "bolt"}[host], map[string]tenant.Who{"taken.de": {ID: 8}}[host], true
 	}
 	for host, stays := range map[string]bool{"gone.de": false, "taken.de": true} {
 		m, peer := newManager(nil, nil, ownHost), newManager(nil, nil, ownHost).store
@@ -304,7 +304,7 @@ func TestRemovalMeetsRenewal(t *testing.T) {
 		peer.remove(host)
 		m.store.progress.Take(store.Elsewhere, peer.progress.Get(keyOf(host)))
 		m.store.certificates.Take(store.Elsewhere, peer.certificates.Get(keyOf(host)))
-		if m.RemoveOf(func(name string, _ tenant.Who) bool { return name == "acme" }); m.store.certificate(host) != nil != stays {
+		if m.RemoveOfDeleted(); m.store.certificate(host) != nil != stays {
 			t.Errorf("%s has its certificate: %t", host, !stays)
 		}
 	}

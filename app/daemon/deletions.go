@@ -168,13 +168,7 @@ func (k *orderKeeper) deletionWarnings() []problem.Problem {
 // Free implements order.Directory.
 func (k *orderKeeper) Free(gone order.Deletions) {
 	k.Cache.PurgeTenants(gone.Has)
-	names := map[string]bool{}
-	for _, d := range gone {
-		names[d.Tenant] = true
-	}
-	k.lb.certificates.RemoveOf(func(name string, who tenant.Who) bool {
-		return gone.Has(who) || names[name] && (who.ID == 0 || who.ID < 0 && k.lb.isDeleted(name, who))
-	})
+	k.lb.certificates.RemoveOfDeleted()
 	k.lb.hosts.RemoveOf(gone.Has)
 	k.lb.tenants.forgetOwners(gone.Has)
 	k.freeSessions(gone)
