@@ -238,7 +238,7 @@ func (m *Manager) demand(s *settings, name, owner string, who tenant.Who) (order
 		}
 	}
 	if !m.store.get(ordered).OnDemand {
-		m.store.update(ordered, func(r *record) { r.OnDemand, r.Tenant, r.Who = true, owner, who })
+		m.store.update(ordered, func(r *record) { r.giveTo(owner, who) })
 	}
 	return ordered
 }

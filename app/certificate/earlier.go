@@ -128,7 +128,7 @@ func (s *records) takeEarlier(b *store.Batch, host string, r record, v store.Ver
 		s.putCertificate(b, host, i, ours.Issued)
 	}
 	if r.Who.ID == 0 && r.Tenant == ours.Tenant {
-		r.Who = ours.Who
+		r.Who, r.TakenBy = ours.Who, ours.TakenBy
 	}
 	if isLater {
 		b.Add(s.progress, store.Record{Key: key, Version: v, Value: toJSON(r.progress)})

@@ -29,7 +29,8 @@ func (m *Manager) Want(n Need) {
 		return
 	}
 	m.store.update(n.Host, func(r *record) {
-		r.OnDemand, r.Tenant, r.Who, r.Delegation, r.IsElsewhere, r.Refusals.IsStopped = true, n.Tenant, n.Who, n.Delegation, n.IsElsewhere, false
+		r.giveTo(n.Tenant, n.Who)
+		r.Delegation, r.IsElsewhere, r.Refusals.IsStopped = n.Delegation, n.IsElsewhere, false
 		// Any other failure, such as a rate limit, has its own pause.
 		if next := r.Refusals.allowNext(); n.IsRepaired && (r.Refusals.Detail != "" || r.LastError == "") && next.Before(r.RetryAt) && r.RetryAt.After(time.Now()) {
 			r.RetryAt, r.Refusals.Skip = next, 0

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/mholt/acmez/v3/acme"
+
+	"jetway/tenant"
 )
 
 const (
@@ -180,7 +182,7 @@ func (m *Manager) isStillNeeded(r record) bool {
 	case !known: // the next attempt comes soon
 	case owner != "":
 		if who.ID != 0 && who != r.Who {
-			m.store.update(r.Host, func(r *record) { r.Tenant, r.Who = owner, who })
+			m.store.update(r.Host, func(r *record) { r.Tenant, r.Who, r.TakenBy = owner, who, tenant.Who{} })
 		}
 		if r.IsRemoved {
 			m.store.update(r.Host, func(r *record) { r.IsRemoved = false })
@@ -277,7 +279,7 @@ func (m *Manager) obtain(ctx context.Context, a *authority, host string) error {
 				next.Version++
 			}
 		}
-		*r = record{progress{Host: host, OnDemand: r.OnDemand, Tenant: r.Tenant, Who: r.Who, Delegation: r.Delegation, IsElsewhere: r.IsElsewhere}, next}
+		*r = record{progress{Host: host, OnDemand: r.OnDemand, Tenant: r.Tenant, Who: r.Who, TakenBy: r.TakenBy, Delegation: r.Delegation, IsElsewhere: r.IsElsewhere}, next}
 		if now := time.Now(); !now.Before(next.renewAt()) { // a wrong clock or wrong advice; do not order one each second
 			r.RetryAt = now.Add(time.Hour).UTC()
 		}

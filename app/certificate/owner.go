@@ -22,13 +22,13 @@ func (m *Manager) RemoveOfDeleted() {
 	}
 }
 
-// lacksOwner reports whether the tenant of a record is deleted, or a peer has removed the host while it lacked this certificate.
+// lacksOwner reports whether a tenant of a record is deleted, or a peer has removed the host while it lacked this certificate.
 func (m *Manager) lacksOwner(r *record) bool {
 	switch {
 	case strings.HasPrefix(r.Host, "*"):
 		return false
 	case r.OnDemand:
-		return m.IsDeleted(r.Tenant, r.Who)
+		return m.IsDeleted(r.Tenant, r.Who) || r.TakenBy.ID != 0 && m.IsDeleted("", r.TakenBy)
 	}
 	return r.Issued != nil && m.store.progress.Get(keyOf(r.Host)).Ended
 }
@@ -41,7 +41,7 @@ func (m *Manager) findOwner(host string) {
 	}
 	switch owner, who, known := m.ownHost(host, netip.Addr{}); {
 	case who.ID != 0:
-		m.setOwner(before, owner, who)
+		m.noteTenant(before, owner, who)
 	case known:
 		m.store.all.Take(func(b *store.Batch) {
 			if m.store.get(host) == before {
@@ -51,22 +51,35 @@ func (m *Manager) findOwner(host string) {
 	}
 }
 
-// learnID notes the ID of a tenant that had none at the order. After a rename, nothing else would say whose the certificate is.
+// learnID notes the ID of a tenant that had none at the order, also if nobody calls NoteTenant, as for a host that has its name.
 func (m *Manager) learnID(host string) {
 	before := m.store.get(host)
 	if !before.OnDemand || before.Who.ID > 0 || strings.HasPrefix(host, "*") {
 		return
 	}
-	if owner, who, _ := m.ownHost(host, netip.Addr{}); who.ID != 0 && m.WasIssuedFor(host, owner, who, m.IsDeleted) {
-		m.setOwner(before, owner, who)
+	if owner, who, _ := m.ownHost(host, netip.Addr{}); who.ID != 0 {
+		m.noteTenant(before, owner, who)
 	}
 }
 
-// setOwner sets the tenant of a record, unless that has changed while the directory was asked.
-func (m *Manager) setOwner(before record, name string, who tenant.Who) {
+// NoteTenant says whom a host serves now. After the deletion of that tenant, the directory would no longer tell.
+func (m *Manager) NoteTenant(host, name string, who tenant.Who) {
+	if before := m.store.get(host); before.wasIssuedOnDemand() && (before.Who != who || before.TakenBy.ID != 0) {
+		m.noteTenant(before, name, who)
+	}
+}
+
+// noteTenant changes nothing if the record has changed while the directory was asked.
+func (m *Manager) noteTenant(before record, name string, who tenant.Who) {
+	next := before
+	if !before.OnDemand || m.IsDeleted(before.Tenant, before.Who) || m.WasIssuedFor(before.Host, name, who, m.IsDeleted) {
+		next.giveTo(name, who)
+	} else {
+		next.TakenBy = who
+	}
 	m.store.update(before.Host, func(r *record) {
 		if *r == before {
-			r.OnDemand, r.Tenant, r.Who = true, name, who
+			*r = next
 		}
 	})
 }

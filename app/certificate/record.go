@@ -49,6 +49,13 @@ type progress struct {
 	IsRejected  bool     `json:"IsRejected,omitempty"`  // LastError is that the authority does not accept the name
 	IsRemoved   bool     `json:"IsRemoved,omitempty"`   // no tenant has the host, so its certificate runs out
 	Refusals    refusals `json:"Refusals,omitzero"`
+	// TakenBy is another tenant that has had the host since. Its deletion ends the certificate too, which proves nothing for it.
+	TakenBy tenant.Who `json:"TakenBy,omitzero"`
+}
+
+// giveTo makes it the record of a tenant.
+func (p *progress) giveTo(name string, who tenant.Who) {
+	p.OnDemand, p.Tenant, p.Who, p.TakenBy = true, name, who, tenant.Who{}
 }
 
 // refusals says how the authority's own check of a host has failed since the last certificate.

@@ -13,6 +13,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"jetway/app/config"
@@ -20,6 +21,7 @@ import (
 	"jetway/app/order"
 	"jetway/internal/replica"
 	"jetway/tenant"
+	"jetway/tenant/orders"
 	"jetway/test/harness"
 )
 
@@ -138,11 +140,20 @@ func TestProofOfTenantWithoutID(t *testing.T) {
 	}
 }
 
+// giveCertificate gives a host one that was ordered for acme.
+func giveCertificate(t *testing.T, lb *loadBalancer, host string, who tenant.Who) {
+	t.Helper()
+	leaf, _, keyPEM := harness.Certificate(t, host)
+	key, _ := pem.Decode([]byte(keyPEM))
+	text, _ := json.Marshal(map[string]any{"Host": host, "OnDemand": true, "Tenant": "acme", "Who": who, "Issued": map[string]any{"Key": key.Bytes, "Chain": [][]byte{leaf.Raw}}})
+	if _, err := lb.certificates.Earlier().Take(host, replica.Value{Text: string(text), Stamp: replica.StampOf(time.Now())}); err != nil {
+		t.Fatal(err)
+	}
+}
+
 // TestCertificateOfNamesake: when proof is switched on, the certificate of a deleted tenant proves nothing for the next one with its name.
 func TestCertificateOfNamesake(t *testing.T) {
 	const host = "shop.acme.test"
-	leaf, _, keyPEM := harness.Certificate(t, host)
-	key, _ := pem.Decode([]byte(keyPEM))
 	f := func(isOfEarlierRelease bool, deletedID string, want bool) {
 		t.Helper()
 		dir := t.TempDir()
@@ -153,14 +164,11 @@ func TestCertificateOfNamesake(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		record := map[string]any{"Host": host, "OnDemand": true, "Tenant": "acme", "Issued": map[string]any{"Key": key.Bytes, "Chain": [][]byte{leaf.Raw}}}
-		if !isOfEarlierRelease {
-			record["Who"] = lb.orders.whoHas("acme")
+		who := lb.orders.whoHas("acme")
+		if isOfEarlierRelease {
+			who = tenant.Who{}
 		}
-		text, _ := json.Marshal(record)
-		if _, err := lb.certificates.Earlier().Take(host, replica.Value{Text: string(text), Stamp: replica.StampOf(time.Now())}); err != nil {
-			t.Fatal(err)
-		}
+		giveCertificate(t, lb, host, who)
 		comment := ""
 		if deletedID != "" {
 			comment = "#deleted acme/" + deletedID + "/" + time.Now().UTC().Format(time.RFC3339) + "\n"
@@ -184,5 +192,76 @@ func TestCertificateOfNamesake(t *testing.T) {
 		for _, id := range []string{"0", "5", "7"} { // with 5 and 7, it has got an ID after its certificate
 			f(isOfEarlierRelease, id, false)
 		}
+	}
+}
+
+// TestCertificateEndsWithLastTenant: without checks, bolt is acme with its first ID and a new name, or has taken its host over.
+func TestCertificateEndsWithLastTenant(t *testing.T) {
+	const host = "shop.acme.test"
+	for _, first := range []string{"name,hosts\nacme,", "name,id,hosts\nacme,7,"} {
+		synctest.Test(t, func(t *testing.T) {
+			dir := t.TempDir()
+			file := filepath.Join(dir, "tenants.csv")
+			os.WriteFile(file, []byte(first+host+"=app.test\n"), 0o600)
+			cfg := hostsConfig(t, dir, "directory: {file: tenants.csv, max_shrink: 100%}")
+			lb, err := newOffline(cfg)
+			if err != nil {
+				t.Fatal(err)
+			}
+			giveCertificate(t, lb, host, lb.orders.whoHas("acme"))
+			lb.hosts.Leads = func() bool { return true }
+			var running sync.WaitGroup
+			t.Cleanup(running.Wait)
+			running.Go(func() { lb.hosts.Run(t.Context()) })
+			use := func(line string) {
+				os.WriteFile(file, []byte("name,id,hosts\nother,1,\n"+line+"\n"), 0o600)
+				if err := lb.reloader.changeLocked(&change{old: cfg, next: cfg}, true); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(time.Second)
+				lb.orders.Free(nil)
+			}
+			if use("bolt,8," + host + "=app.test"); lb.certificates.WasIssuedFor(host, "bolt", tenant.Who{ID: 8}, lb.isDeleted) {
+				t.Errorf("after %q, the certificate would prove the host for bolt", first)
+			}
+			if use(""); !lb.certificates.WasIssuedOnDemand(host) {
+				t.Errorf("after %q, it ends although bolt is only missing", first)
+			}
+			if use("#deleted bolt/8/" + time.Now().UTC().Format(time.RFC3339)); lb.certificates.WasIssuedOnDemand(host) {
+				t.Errorf("after %q, it outlives bolt", first)
+			}
+		})
+	}
+}
+
+// TestCertificateEndsWithTenantOfService: only a request shows that bolt has taken the host over, and this is not the leader.
+func TestCertificateEndsWithTenantOfService(t *testing.T) {
+	const host = "shop.acme.test"
+	var isRemoved atomic.Bool
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if isRemoved.Load() {
+			http.NotFound(w, r)
+			return
+		}
+		fmt.Fprint(w, `{"id": 8, "tenant": "bolt", "target": "app.test"}`)
+	}))
+	defer s.Close()
+	lb, err := newOffline(hostsConfig(t, t.TempDir(), fmt.Sprintf("directory: {timeout: 10s, http: {url: '%s/{tenant}', hosts_url: '%[1]s/hosts/{host}'}}", s.URL)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer lb.tenants.current().close()
+	giveCertificate(t, lb, host, tenant.Who{ID: 7})
+	lb.hosts.Leads = func() bool { return false }
+	var running sync.WaitGroup
+	t.Cleanup(running.Wait)
+	running.Go(func() { lb.hosts.Run(t.Context()) })
+	lb.router.Table().Tenants().OwnHost([]byte(host), 0, time.Now().UnixNano())
+	harness.Eventually(t, "the certificate knows of bolt", func() bool { return strings.Contains(lb.certificates.Earlier().Give(host).Text, "TakenBy") })
+	isRemoved.Store(true)
+	lb.orders.book.Delete(orders.Deletion{Tenant: "bolt", ID: 8})
+	lb.orders.EndDeleted()
+	if lb.orders.Free(nil); lb.certificates.WasIssuedOnDemand(host) {
+		t.Error("it outlives bolt")
 	}
 }

@@ -161,15 +161,20 @@ func (w *Watcher) recordOf(c *Claim) (r record) {
 
 // Changed says that the directory has given a host to a tenant, or has taken it. It never blocks.
 func (w *Watcher) Changed(host string) {
-	if w.config.Load().ChecksAll() || w.get(host) != nil || w.proofOf(host) != nil {
+	if w.looksAfter(host) || w.Certificates.WasIssuedOnDemand(host) {
 		w.reviews.Add(host, time.Time{})
 	}
 }
 
+// looksAfter takes no lock.
+func (w *Watcher) looksAfter(host string) bool {
+	return w.config.Load().ChecksAll() || w.get(host) != nil || w.proofOf(host) != nil
+}
+
 // Admits reports whether a host serves the requests of its tenant. It never blocks.
 func (w *Watcher) Admits(h *tenant.OwnHost, who tenant.Who, needsProof bool) bool {
-	if r := w.get(h.Host); r == nil || r.Who != who { // only now can Jetway know of a host in a database
-		w.Changed(h.Host)
+	if r := w.get(h.Host); (r == nil || r.Who != who) && w.looksAfter(h.Host) { // only now can Jetway know of a host in a database
+		w.reviews.Add(h.Host, time.Time{})
 	}
 	return !needsProof || w.isProved(h.Host, h.Tenant, who)
 }

@@ -68,11 +68,9 @@ func (w *Watcher) reviewAll(cfg *Config) {
 	for host := range w.proofs.Range {
 		w.reviews.Add(host.(string), time.Time{})
 	}
-	if cfg.Proof {
-		for _, host := range w.Certificates.IssuedOnDemand() {
-			if w.isFromBeforeProofs(host) {
-				w.reviews.Add(host, time.Time{})
-			}
+	for _, host := range w.Certificates.IssuedOnDemand() {
+		if w.Directory.IsCached(host) || cfg.Proof && w.isFromBeforeProofs(host) {
+			w.reviews.Add(host, time.Time{})
 		}
 	}
 	if all := w.Directory.Hosts(); all != nil && cfg.ChecksAll() {
@@ -86,7 +84,7 @@ func (w *Watcher) reviewAll(cfg *Config) {
 func (w *Watcher) review(ctx context.Context, host string, leads bool) {
 	cfg, old, p, isListed := w.config.Load(), w.get(host), w.proofOf(host), w.Directory.Hosts() != nil
 	_, isNews := w.news.LoadAndDelete(host)
-	if isListed && !leads || old == nil && !cfg.ChecksAll() && p == nil {
+	if isListed && !leads || !w.looksAfter(host) && !w.Certificates.WasIssuedOnDemand(host) {
 		return
 	}
 	c, isKnown := w.claim(host, old, isListed)
@@ -100,6 +98,10 @@ func (w *Watcher) review(ctx context.Context, host string, leads bool) {
 		w.reviewProof(ctx, host, p, c, leads)
 	} else if isNews {
 		w.news.Store(host, true)
+	}
+	// With a record, each change of the certificate is reviewed, so two caches that differ would take turns for ever.
+	if c != nil && (leads || old == nil) && (!cfg.Proof || w.isProved(host, c.Tenant, c.Who)) {
+		w.Certificates.NoteTenant(host, c.Tenant, c.Who)
 	}
 	switch {
 	case !isKnown:
