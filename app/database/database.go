@@ -94,7 +94,11 @@ const runSQL = `(extract(epoch FROM pg_postmaster_start_time())::text || '/' || 
 // inRunSQL has one row if $1 is the run. It also makes sure that a commit is on the disk before it is confirmed.
 const inRunSQL = `in_run AS MATERIALIZED (
 	SELECT CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'local', true) END
-	FROM jetway_schema s WHERE ` + runSQL + ` = $1)`
+	FROM jetway_schema s WHERE ` + runSQL + ` = $1 LIMIT 1)`
+
+// headSQL has one row. PostgreSQL never analyzes tables that small, so without the limit it expects millions, and compiles
+// the statement to machine code each time.
+const headSQL = `SELECT s.version, s.installation, ` + runSQL + `, h.change, pg_is_in_recovery() FROM jetway_schema s, jetway_head h LIMIT 1`
 
 // restoreWait is how long a process waits for a restore before it makes the tables again.
 const restoreWait = 15 * time.Second
@@ -118,8 +122,7 @@ func (db *DB) readHead(ctx context.Context) (h head, err error) {
 		var installation, run sql.NullString
 		var isStandby bool
 		err = again(ctx, func() error {
-			return db.orders.QueryRowContext(ctx, `SELECT s.version, s.installation, `+runSQL+`, h.change, pg_is_in_recovery() FROM jetway_schema s, jetway_head h`).
-				Scan(&version, &installation, &run, &h.change, &isStandby)
+			return db.orders.QueryRowContext(ctx, headSQL).Scan(&version, &installation, &run, &h.change, &isStandby)
 		})
 		if h.run = run.String; hasCode(err, "42703") || hasCode(err, "42P01") { // a later version can have other tables and columns
 			if version, err = db.readVersion(ctx); err == nil && version == len(db.scripts) && try == 0 {

@@ -61,6 +61,13 @@ func TestPostgres(t *testing.T) {
 		return at
 	}
 
+	t.Run("the server does not compile the most frequent statement", func(t *testing.T) {
+		expect(t, open(t, pg, "plans", ""), "", "")
+		if plan := pg.Query(t, "SET search_path = plans; EXPLAIN "+headSQL); strings.Contains(plan, "JIT") {
+			t.Error(plan)
+		}
+	})
+
 	t.Run("a write replaces only what it has read, in its run", func(t *testing.T) {
 		db := open(t, pg, "writes", "")
 		empty := expect(t, db, "", "")
