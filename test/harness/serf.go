@@ -3,6 +3,7 @@ package harness
 import (
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 )
@@ -40,6 +41,15 @@ func Serf(t testing.TB) string {
 		missing(t, err.Error())
 	}
 	return path
+}
+
+// CheckSerfTags fails the test if "serf tags" has not set them. Serf can miss the end of its broadcast, and report that
+// as an error, but other nodes get the tags anyway.
+func CheckSerfTags(t testing.TB, output string, err error) {
+	t.Helper()
+	if err != nil && !strings.Contains(output, "timeout waiting for update broadcast") {
+		t.Fatalf("serf tags: %v\n%s", err, output)
+	}
 }
 
 // EachSerf runs a test with this serf command. In the full form, it also runs

@@ -295,7 +295,8 @@ func (d *day) memberEvents() []event {
 		}),
 		on("a member announces that it drains, and is updated", func(m *dayMember, _ *rand.Rand) {
 			tags := func(args ...string) {
-				d.w.in("mem", append([]string{harness.Serf(d.t), "tags", "-rpc-addr=" + m.ip + ":7373"}, args...)...)
+				out, err := d.w.try("mem", append([]string{harness.Serf(d.t), "tags", "-rpc-addr=" + m.ip + ":7373"}, args...)...)
+				harness.CheckSerfTags(d.t, out, err)
 			}
 			tags("-set", "state=draining")
 			d.idle(m)
