@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 )
@@ -140,17 +141,35 @@ func postgresTool(t testing.TB, name string) string {
 func StartPostgres(t testing.TB, options ...string) *Database {
 	t.Helper()
 	d := newPostgres(t, options)
-	setup(t, d.Dir, postgresTool(t, "initdb"), "-D", "data", "-U", "jetway", "-A", "trust", "--no-sync", "-E", "UTF8", "--locale=C")
+	setup(t, d.Dir, newPostgresFiles(t), "tar", "-x")
 	d.Start(t)
-	d.Exec(t, "CREATE DATABASE jetway")
 	return d
+}
+
+var postgresFiles struct {
+	sync.Mutex
+	archive []byte
+}
+
+// newPostgresFiles returns an archive with the files of a new server. To make them takes longer than most tests.
+func newPostgresFiles(t testing.TB) []byte {
+	t.Helper()
+	postgresFiles.Lock()
+	defer postgresFiles.Unlock()
+	if postgresFiles.archive == nil {
+		dir := databaseDir(t)
+		setup(t, dir, nil, postgresTool(t, "initdb"), "-D", "data", "-U", "jetway", "-A", "trust", "--no-sync", "-E", "UTF8", "--locale=C")
+		setup(t, dir, []byte("CREATE DATABASE jetway"), postgresTool(t, "postgres"), "--single", "-F", "-D", "data", "postgres")
+		postgresFiles.archive = setup(t, dir, nil, "tar", "-c", "data")
+	}
+	return postgresFiles.archive
 }
 
 // StartStandby starts a copy of PostgreSQL that follows it by streaming, and only reads until Promote.
 func (d *Database) StartStandby(t testing.TB) *Database {
 	t.Helper()
 	standby := newPostgres(t, nil)
-	setup(t, standby.Dir, postgresTool(t, "pg_basebackup"), "-D", "data", "-d", d.DSN(), "--write-recovery-conf", "--checkpoint=fast", "--no-sync")
+	setup(t, standby.Dir, nil, postgresTool(t, "pg_basebackup"), "-D", "data", "-d", d.DSN(), "--write-recovery-conf", "--checkpoint=fast", "--no-sync")
 	standby.Start(t)
 	return standby
 }
@@ -218,7 +237,7 @@ func StartMariaDB(t testing.TB, options ...string) *Database {
 	install, mariadbd, client := RequireTool(t, "mariadb-install-db"), RequireTool(t, "mariadbd"), RequireTool(t, "mariadb")
 	dir := databaseDir(t)
 	data, socket := filepath.Join(dir, "data"), filepath.Join(dir, "sock")
-	setup(t, dir, install, "--no-defaults", "--datadir="+data, "--auth-root-authentication-method=normal", "--skip-test-db")
+	setup(t, dir, nil, install, "--no-defaults", "--datadir="+data, "--auth-root-authentication-method=normal", "--skip-test-db")
 	d := &Database{Port: FreePort(t), Dir: dir}
 	d.server = func() *exec.Cmd {
 		return exec.Command(mariadbd, append([]string{"--no-defaults", "--datadir=" + data, "--socket=" + socket, "--bind-address=127.0.0.1",
@@ -234,15 +253,17 @@ func StartMariaDB(t testing.TB, options ...string) *Database {
 	return d
 }
 
-// setup runs a program that prepares a database and ends.
-func setup(t testing.TB, dir, path string, args ...string) {
+// setup runs a program that prepares a database and ends. It returns its output.
+func setup(t testing.TB, dir string, input []byte, path string, args ...string) []byte {
 	t.Helper()
 	cmd := unprivileged(exec.Command(path, args...))
 	cmd.Dir = dir
 	cmd.Env = append(os.Environ(), "HOME="+dir, "TMPDIR="+dir)
-	var out bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &out
-	if err := cmd.Run(); err != nil {
-		t.Fatalf("%s: %v\n%s", path, err, tail(out.String(), 4<<10))
+	var problems bytes.Buffer
+	cmd.Stdin, cmd.Stderr = bytes.NewReader(input), &problems
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("%s: %v\n%s", path, err, tail(string(out)+problems.String(), 4<<10))
 	}
+	return out
 }
