@@ -293,9 +293,10 @@ func TestLocalUserAwaitsCommands(t *testing.T) {
 	defer trap.Close()
 	caught := make(chan struct{}, 1)
 	go http.Serve(trap, http.HandlerFunc(func(http.ResponseWriter, *http.Request) { caught <- struct{}{} }))
+	binary := harness.Binary(t) // can take minutes to build
 	ctx, cancel := context.WithTimeout(t.Context(), harness.ClientTimeout)
 	defer cancel()
-	out, err := exec.CommandContext(ctx, harness.Binary(t), "drain", "w1", "--admin", "unix:"+path).CombinedOutput()
+	out, err := exec.CommandContext(ctx, binary, "drain", "w1", "--admin", "unix:"+path).CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "belongs to") {
 		t.Errorf("a command uses the socket of another user: %v %s", err, out)
 	}
