@@ -258,6 +258,25 @@ func TestFetchRefillsWhatAFormerNameHasCounted(t *testing.T) {
 	})
 }
 
+// The heir of a lost load balancer has no more than the database had, so it cannot vouch for the rest.
+func TestFetchKeepsTheWarningOfADatabase(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLives(t, 0, 2, true)
+		a, b := l.Hosts[0], l.Hosts[1]
+		node := b.Process.Node
+		l.stop(b)
+		until := l.db.nodes[node].Until
+		l.pass(moment)
+		lost, _ := a.Process.Store.Balancer(node)
+		a.Process.Store.Lose(lost)
+		l.fetch(a)
+		l.pass(moment)
+		if lost, _ = a.Process.Store.Balancer(node); lost.Heir == "" || !l.db.nodes[node].Until.Equal(until) {
+			t.Errorf("with the heir %q, the database claims its usage up to %v, want %v", lost.Heir, l.db.nodes[node].Until, until)
+		}
+	})
+}
+
 // TestLivesWithCopies has lives that are rare among the random ones.
 func TestLivesWithCopies(t *testing.T) {
 	f := func(name string, hasDatabase bool, play func(l *lives, a, b, c *storetest.Host)) {

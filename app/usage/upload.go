@@ -165,7 +165,11 @@ func (k *Keeper) upload(ctx context.Context, u *uploads, leaves bool) (run strin
 		changed, more := k.uploadFolder(ctx, u, &folder{path: k.folderOf(node), name: b.Name, node: node})
 		if end, isMarked := u.ends[node]; more == nil && (changed || !isMarked || end != b.EndedAt) && slices.Contains(inherited, node) {
 			u.ends[node] = b.EndedAt
-			more = mark(StoredNode{Node: node, Until: time.UnixMilli(b.EndedAt), HasLeft: true, OnlyIfLater: true})
+			n := StoredNode{Node: node, Until: time.UnixMilli(b.EndedAt), HasLeft: true, OnlyIfLater: true}
+			if b.End == store.Lost { // the copy was fetched, and can lack its end
+				n.Until, n.HasLeft = time.UnixMilli(b.Since), false
+			}
+			more = mark(n)
 		}
 		if err = errors.Join(err, more); more != nil {
 			delete(u.folders, node)
