@@ -12,6 +12,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"jetway/test/harness"
 )
@@ -30,6 +31,7 @@ func TestWorkAcrossUpgrade(t *testing.T) {
 func TestWorkOfClientsThatLeft(t *testing.T) {
 	harness.Thorough(t)
 	workOutlives(t, func(j *harness.Jetway, leave context.CancelFunc) {
+		time.Sleep(4 * time.Second) // Jetway takes such work to last eight times as long as its client has waited
 		leave()
 		harness.Eventually(t, "Jetway has no request", func() bool {
 			return j.Metric(exportsWaiting) == "0" && j.Metric(`jetway_cluster_in_flight{domain="app",service="app",sub_domain="worker"}`) == "0"
