@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -80,6 +81,25 @@ services: {a: {hosts: [a.test], members: ["10.0.0.1:80"], forward_auth: {url: "h
 	}
 	id := c.Clusters[0].Key
 	equal(t, "filters of the running one", running.FilterTexts()(id), c.FilterTexts()(id))
+}
+
+// TestTextThatIsNotUTF8: it can come from a variable, or from the name of a folder.
+func TestTextThatIsNotUTF8(t *testing.T) {
+	parts := func(folder, value string) []SharedPart {
+		c, err := Parse(folder+"/f", []byte(`services: {a: {hosts: [a.test], members: ["10.0.0.1:80"], basic_auth: {file: users}, respond: {body: "${V}"},
+  rules: [{path: /a, respond: {body: "${V}"}}], autoscale: {driver: {exec: {start: [./start], stop: [./stop]}}}}}`), func(string) (string, bool) { return value, true })
+		if err != nil {
+			t.Fatal(err)
+		}
+		if text := string(c.EffectiveYAML()); !strings.Contains(text, asUTF8(folder)+"/users") {
+			t.Error(text)
+		}
+		return c.SharedParts(time.Now())
+	}
+	equal(t, "text", asUTF8("\xe9é\uFFFD"), "%E9é\uFFFD")
+	first := parts("/caf\xe9", "\xe4")
+	equal(t, "parts in another folder", parts("/etc", "\xe4"), first)
+	equal(t, "another value is the same", slices.Equal(parts("/etc", "\xf6"), first), false)
 }
 
 func TestMisplacedDSNIsNotQuoted(t *testing.T) {

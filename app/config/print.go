@@ -3,8 +3,10 @@ package config
 import (
 	"bytes"
 	"cmp"
+	"fmt"
 	"reflect"
 	"strings"
+	"unicode/utf8"
 
 	"gopkg.in/yaml.v3"
 
@@ -30,10 +32,37 @@ func (c *Config) print(p printer) []byte {
 	var b bytes.Buffer
 	e := yaml.NewEncoder(&b)
 	e.SetIndent(2)
-	if err := e.Encode(c.tree(p)); err != nil {
+	if err := e.Encode(treeAsUTF8(c.tree(p))); err != nil {
 		panic("BUG: a tree of plain nodes cannot be printed: " + err.Error())
 	}
 	return b.Bytes()
+}
+
+// treeAsUTF8 changes a tree so that YAML can print it. Values of variables and names of folders need not be UTF-8.
+func treeAsUTF8(n *yaml.Node) *yaml.Node {
+	n.Value = asUTF8(n.Value)
+	for _, child := range n.Content {
+		treeAsUTF8(child)
+	}
+	return n
+}
+
+// asUTF8 writes each byte that is not UTF-8 like %E9, so that different texts stay different.
+func asUTF8(s string) string {
+	if utf8.ValidString(s) {
+		return s
+	}
+	var b []byte
+	for s != "" {
+		r, size := utf8.DecodeRuneInString(s)
+		if r == utf8.RuneError && size == 1 {
+			b = fmt.Appendf(b, "%%%X", s[0])
+		} else {
+			b = append(b, s[:size]...)
+		}
+		s = s[size:]
+	}
+	return string(b)
 }
 
 // tree returns the configuration as a section.

@@ -95,7 +95,7 @@ func (l *ruleLists) eachValue(root *yaml.Node, f func(path string, value *yaml.N
 func (l *ruleLists) filler() func(text []byte) []byte {
 	texts := map[string][]byte{}
 	for i, n := range l.nodes {
-		texts[fmt.Sprint(listMark, i, "\n")], _ = yaml.Marshal(n) // plain nodes can always be printed
+		texts[fmt.Sprint(listMark, i, "\n")], _ = yaml.Marshal(treeAsUTF8(n)) // plain nodes can always be printed
 	}
 	return func(text []byte) []byte {
 		var parts [][]byte

@@ -282,7 +282,7 @@ func (c *Config) FilterTexts() func(balancer.ClusterID) map[string]string {
 				value.Value = filepath.Base(value.Value)
 			}
 		})
-		b, _ := yaml.Marshal(n) // plain nodes can always be printed
+		b, _ := yaml.Marshal(treeAsUTF8(n)) // plain nodes can always be printed
 		return string(b)
 	}
 	ofRules := map[*filter.Rule]map[string]string{} // many clusters have the same list

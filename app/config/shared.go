@@ -63,13 +63,13 @@ func (c *Config) SharedParts(now time.Time) []SharedPart {
 	var parts []SharedPart
 	var withRules func(text []byte) []byte
 	add := func(name string, n *yaml.Node) {
-		text, err := yaml.Marshal(n)
+		text, err := yaml.Marshal(treeAsUTF8(n))
 		if err != nil {
 			panic("BUG: a tree of plain nodes cannot be printed: " + err.Error())
 		}
 		text = withRules(text)
 		if abs, err := filepath.Abs(c.File); err == nil { // commands can name files, in another directory on each peer
-			text = bytes.ReplaceAll(text, []byte(filepath.Dir(abs)+"/"), nil)
+			text = bytes.ReplaceAll(text, []byte(asUTF8(filepath.Dir(abs))+"/"), nil)
 		}
 		if i := slices.IndexFunc(parts, func(p SharedPart) bool { return p.Name == name }); i >= 0 { // listeners without a name
 			parts[i].Text += string(text)
