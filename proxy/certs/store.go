@@ -37,12 +37,13 @@ type Store struct {
 type Pair struct {
 	Certificate
 	Loaded      *tls.Certificate
-	ReloadError error // why the files could not be loaded; Loaded is the previous certificate
+	ReloadError error            // why the files could not be loaded; Loaded is the previous certificate
+	previous    *tls.Certificate // for the time before Loaded is valid; nil: there is none
 }
 
 // NewStore loads the certificates. If a certificate is unreadable or has
 // expired, it keeps the one from before if that is still valid, so that a
-// failed renewal does not stop the service.
+// failed renewal does not stop the service. It also uses that one until the new one is valid.
 func NewStore(listener string, files []Certificate, before *Store, log zerolog.Logger) (*Store, error) {
 	cs := &Store{byName: map[string][]*tls.Certificate{}}
 	for _, f := range files {
@@ -59,7 +60,11 @@ func NewStore(listener string, files []Certificate, before *Store, log zerolog.L
 		default:
 			return nil, fmt.Errorf("cannot use certificate %q of listener %q: %w", f.CertFile, listener, err)
 		}
-		cs.add(Pair{f, pair, err})
+		p := Pair{Certificate: f, Loaded: pair, ReloadError: err}
+		if now := time.Now(); now.Before(pair.Leaf.NotBefore) {
+			p.previous = before.findValid(f, now)
+		}
+		cs.add(p)
 	}
 	return cs, nil
 }
@@ -93,7 +98,11 @@ func (p *Pair) Warning(now time.Time) string {
 	case now.After(end):
 		return fmt.Sprintf("certificate %q expired on %s", p.CertFile, until)
 	case now.Before(p.Loaded.Leaf.NotBefore):
-		return fmt.Sprintf("certificate %q is not valid before %s", p.CertFile, p.Loaded.Leaf.NotBefore.UTC().Format(time.RFC3339))
+		what := fmt.Sprintf("certificate %q is not valid before %s", p.CertFile, p.Loaded.Leaf.NotBefore.UTC().Format(time.RFC3339))
+		if isValid(p.previous, now) {
+			what += "; still using the old one, which expires on " + p.previous.Leaf.NotAfter.UTC().Format(time.RFC3339)
+		}
+		return what
 	case now.After(end.Add(-certificateWarningTime)):
 		return fmt.Sprintf("certificate %q expires on %s", p.CertFile, until)
 	}
@@ -114,6 +123,34 @@ func (cs *Store) findUnexpired(f Certificate) *tls.Certificate {
 	return nil
 }
 
+// findValid returns the certificate from the same files that is valid now; nil: there is none.
+func (cs *Store) findValid(f Certificate, now time.Time) *tls.Certificate {
+	if cs == nil {
+		return nil
+	}
+	for _, p := range cs.Pairs {
+		for _, c := range p.choices() {
+			if p.Certificate == f && isValid(c, now) {
+				return c
+			}
+		}
+	}
+	return nil
+}
+
+// isValid reports whether now is in the time of a certificate. c can be nil.
+func isValid(c *tls.Certificate, now time.Time) bool {
+	return c != nil && now.Before(c.Leaf.NotAfter) && !now.Before(c.Leaf.NotBefore)
+}
+
+// choices returns the certificates of a pair, the newest first.
+func (p *Pair) choices() []*tls.Certificate {
+	if p.previous == nil {
+		return []*tls.Certificate{p.Loaded}
+	}
+	return []*tls.Certificate{p.Loaded, p.previous}
+}
+
 // Names returns the host names of the certificate.
 func (p *Pair) Names() []string {
 	if names := p.Loaded.Leaf.DNSNames; len(names) > 0 {
@@ -125,8 +162,11 @@ func (p *Pair) Names() []string {
 func (cs *Store) add(p Pair) {
 	cs.Pairs = append(cs.Pairs, p)
 	for _, name := range p.Names() {
-		name = strings.TrimPrefix(strings.ToLower(name), "*")
-		cs.byName[name] = append(cs.byName[name], p.Loaded)
+		key := strings.TrimPrefix(strings.ToLower(name), "*")
+		cs.byName[key] = append(cs.byName[key], p.Loaded)
+		if p.previous != nil && p.previous.Leaf.VerifyHostname(name) == nil {
+			cs.byName[key] = append(cs.byName[key], p.previous)
+		}
 	}
 }
 
@@ -144,16 +184,16 @@ func (cs *Store) named(name string) []*tls.Certificate {
 }
 
 // bestFor returns the first certificate whose key the client can use, if possible one that is
-// valid now; nil: there is none.
+// valid now, or else has not expired, because this clock can be late; nil: there is none.
 func bestFor(hello *tls.ClientHelloInfo, list []*tls.Certificate) (best *tls.Certificate) {
 	anyName, now := *hello, time.Now()
 	anyName.ServerName = ""
 	for _, c := range list {
 		switch {
 		case anyName.SupportsCertificate(c) != nil:
-		case now.Before(c.Leaf.NotAfter) && !now.Before(c.Leaf.NotBefore):
+		case isValid(c, now):
 			return c
-		case best == nil:
+		case best == nil, now.After(best.Leaf.NotAfter) && now.Before(c.Leaf.NotAfter):
 			best = c
 		}
 	}
@@ -177,9 +217,9 @@ func (cs *Store) Choose(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 	}
 	c, _ := cs.Find(name, client, client.IsValid())
 	list := cs.named(name)
-	if len(list) == 0 && len(cs.Pairs) > 1 && c == cs.Pairs[0].Loaded {
+	if len(list) == 0 && len(cs.Pairs) > 0 && c == cs.Pairs[0].Loaded {
 		for _, p := range cs.Pairs {
-			list = append(list, p.Loaded)
+			list = append(list, p.choices()...)
 		}
 	}
 	if len(list) > 1 {

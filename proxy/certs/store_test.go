@@ -3,16 +3,23 @@ package certs
 import (
 	"crypto"
 	"crypto/ecdsa"
+	"crypto/ed25519"
 	"crypto/elliptic"
 	"crypto/rand"
 	"crypto/rsa"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/pem"
 	"math/big"
 	"net/netip"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/rs/zerolog"
 )
 
 // TestAllowsHost: an HTTP/2 client may use a connection for all hosts of an ordered
@@ -84,4 +91,53 @@ func TestChoose(t *testing.T) {
 	if w := (&Pair{Loaded: early}).Warning(time.Now()); !strings.Contains(w, "is not valid before") {
 		t.Errorf("the warning is %q", w)
 	}
+	expired, next := add("f.de", ec, -time.Hour), add("f.de", ec, time.Hour)
+	next.Leaf.NotBefore = time.Now().Add(time.Minute)
+	f("f.de", next, expired)
+}
+
+// TestRenewalBeforeItsTime: clients get the old certificate until the new one is valid, without another reload.
+func TestRenewalBeforeItsTime(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "a.pem")
+	synctest.Test(t, func(t *testing.T) {
+		var cs *Store
+		load := func() {
+			var err error
+			if cs, err = NewStore("l", []Certificate{{file, file}}, cs, zerolog.Nop()); err != nil {
+				t.Fatal(err)
+			}
+			cs.Ordered = &Ordered{}
+		}
+		write := func(serial int64, begin time.Duration) {
+			public, key, _ := ed25519.GenerateKey(nil)
+			c := &x509.Certificate{SerialNumber: big.NewInt(serial), DNSNames: []string{"a.de", "*.a.de"}, NotBefore: time.Now().Add(begin), NotAfter: time.Now().AddDate(0, 1, 0)}
+			der, _ := x509.CreateCertificate(rand.Reader, c, c, public, key)
+			private, _ := x509.MarshalPKCS8PrivateKey(key)
+			os.WriteFile(file, append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private})...), 0o600)
+			load()
+		}
+		want := func(serial int64, warning string) {
+			t.Helper()
+			for _, name := range []string{"a.de", "x.a.de", ""} {
+				c, _ := cs.Choose(&tls.ClientHelloInfo{ServerName: name, SupportedVersions: []uint16{tls.VersionTLS13}, SignatureSchemes: []tls.SignatureScheme{tls.Ed25519}})
+				if got := c.Leaf.SerialNumber.Int64(); got != serial {
+					t.Errorf("%q gets number %d, want %d", name, got, serial)
+				}
+			}
+			if w := cs.Pairs[0].Warning(time.Now()); !strings.Contains(w, warning) || warning == "" && w != "" {
+				t.Errorf("the warning is %q", w)
+			}
+		}
+		write(1, 0)
+		write(2, time.Hour)
+		want(1, "still using the old one")
+		load()
+		want(1, "is not valid before")
+		os.Remove(file)
+		load()
+		want(1, "cannot load")
+		write(3, time.Hour)
+		time.Sleep(time.Hour)
+		want(3, "")
+	})
 }
