@@ -41,6 +41,9 @@ func (a *attempt) writeHead() {
 		case r.head.HTTP10:
 			b = append(b, "Connection: keep-alive\r\n"...)
 		}
+		if h.Status == 426 && !r.head.HTTP10 { // last, because some clients read only the first Connection header
+			b = h.AppendRequiredUpgrade(b)
+		}
 	}
 	w.out = append(b, "\r\n"...)
 }

@@ -115,6 +115,16 @@ func (h *Response) Upgrades(protocol string) bool {
 	return protocol != "" && h.connUpgrade && h.requestsUpgrade(protocol)
 }
 
+// AppendRequiredUpgrade appends the protocols that a response with status 426 must name (RFC 9110, 15.5.22).
+func (h *Response) AppendRequiredUpgrade(b []byte) []byte {
+	for i := range h.Fields {
+		if f := &h.Fields[i]; f.kind == kindUpgrade {
+			b = AppendUpgrade(b, string(f.Value))
+		}
+	}
+	return b
+}
+
 // AddLength adds a Content-Length to a response in chunks, for a client with HTTP/2. buf is memory for it.
 func (h *Response) AddLength(n int64, buf []byte) {
 	const name = "content-length"
