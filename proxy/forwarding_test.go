@@ -21,6 +21,7 @@ func TestClientBehindProxies(t *testing.T) {
 	f("X-Forwarded-For: 6.6.6.6, 192.0.2.1, 10.0.0.2\r\n", "192.0.2.1", "10.0.0.0/8")
 	f("X-Forwarded-For: 6.6.6.6\r\nX-Forwarded-For: 192.0.2.1\r\n", "192.0.2.1", "10.0.0.0/8")
 	f("X-Forwarded-For: 192.0.2.1, nonsense\r\n", "10.0.0.1", "10.0.0.0/8")
+	f("X-Forwarded-For: 192.0.2.1, unknown, 10.0.0.2\r\n", "10.0.0.2", "10.0.0.0/8") // like a proxy that sends no header
 	f("X-Forwarded-For: 10.0.0.3\r\n", "10.0.0.3", "10.0.0.0/8")
 	f("X-Forwarded-For: [2001:db8::1]:443\r\n", "2001:db8::1", "10.0.0.0/8")
 	f("X-Forwarded-For: \r\n", "10.0.0.1", "10.0.0.0/8")
@@ -29,8 +30,13 @@ func TestClientBehindProxies(t *testing.T) {
 	f("Forwarded: for=6.6.6.6, for=192.0.2.1;proto=https, For=\"10.0.0.2:4711\"\r\n", "192.0.2.1", "10.0.0.0/8")
 	f("Forwarded: for=\"[2001:db8::1]\"\r\n", "2001:db8::1", "10.0.0.0/8")
 	f("Forwarded: for=\"6.6.6.6\r\nForwarded: for=192.0.2.1\r\n", "192.0.2.1", "10.0.0.0/8")
+	f("Forwarded: for=\"[2001:db8::1]:_a1\"\r\n", "2001:db8::1", "10.0.0.0/8")
 	f("Forwarded: for=192.0.2.1, for=unknown\r\n", "10.0.0.1", "10.0.0.0/8")
 	f("Forwarded: for=6.6.6.6\r\nX-Forwarded-For: 192.0.2.1\r\n", "192.0.2.1", "10.0.0.0/8")
+	for _, list := range []string{`host="a;for=6.6.6.6;";for=192.0.2.1`, `for=192.0.2.1;host="a,for=6.6.6.6"`, `for=192.0.2.1;host="a,b"`,
+		`for=192.0.2.1;host="a,for=6.6.6.6;\"\\"`, `for="6.6.6.6, for=192.0.2.1;host="a"`, `for=6.6.6.6;a="\, for="192.0.2.1"`} { // the client chooses the host
+		f("Forwarded: "+list+"\r\n", "192.0.2.1", "10.0.0.0/8")
+	}
 }
 
 // TestForwardingByHops: the value of the outermost trusted proxy counts, in

@@ -99,8 +99,7 @@ func (r *Request) hasForwardedOnly() (found bool) {
 }
 
 // itemsFromEnd returns the items of the lists in all headers of a kind, the last
-// one first. It splits quoted commas, too: no proxy sends them, but a client could
-// begin a quoted string that includes what the proxy adds.
+// one first. Only Forwarded has quoted strings.
 func (r *Request) itemsFromEnd(k kind) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		for i := len(r.Fields) - 1; i >= 0; i-- {
@@ -110,6 +109,9 @@ func (r *Request) itemsFromEnd(k kind) iter.Seq[[]byte] {
 			for list, more := r.Fields[i].Value, true; more; {
 				item := list
 				comma := bytes.LastIndexByte(list, ',')
+				if k == kindForwarded {
+					comma = lastUnquoted(list, ',')
+				}
 				if more = comma >= 0; more {
 					item, list = list[comma+1:], list[:comma]
 				}
@@ -134,21 +136,36 @@ func (r *Request) itemFromEnd(k kind, n int) (item []byte) {
 
 // forwardedParameter returns a parameter of an element of Forwarded, without
 // quotes. name must be lower case. It returns nil if there is none.
-func forwardedParameter(element []byte, name string) []byte {
+func forwardedParameter(element []byte, name string) (first []byte) {
 	for len(element) > 0 {
-		var pair []byte
-		pair, element, _ = bytes.Cut(element, []byte(";"))
-		key, value, _ := bytes.Cut(pair, []byte("="))
-		if EqualFold(Trim(key), name) {
-			return bytes.Trim(Trim(value), `"`)
+		semicolon := lastUnquoted(element, ';')
+		if key, value, _ := bytes.Cut(element[semicolon+1:], []byte("=")); EqualFold(Trim(key), name) {
+			first = bytes.Trim(Trim(value), `"`)
+		}
+		element = element[:max(semicolon, 0)]
+	}
+	return first
+}
+
+// lastUnquoted is bytes.LastIndexByte outside of quoted strings, in which a proxy repeats the client's Host. It reads from the
+// end, because a client could begin a quoted string that includes what the proxy adds.
+func lastUnquoted(b []byte, c byte) int {
+	isQuoted := false
+	for i := len(b) - 1; i >= 0; i-- {
+		switch {
+		case b[i] == c && !isQuoted:
+			return i
+		case b[i] == '"' && (!isQuoted || i == 0 || b[i-1] != '\\'):
+			isQuoted = !isQuoted
 		}
 	}
-	return nil
+	return -1
 }
 
 // parseForwarded parses an address of X-Forwarded-For or Forwarded, with or
 // without a port.
 func parseForwarded(b []byte) (netip.Addr, bool) {
+	b, _, _ = bytes.Cut(b, []byte(":_")) // a hidden port (RFC 7239, 6)
 	if len(b) == 0 || len(b) > 64 {
 		return netip.Addr{}, false
 	}
