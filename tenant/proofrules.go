@@ -32,7 +32,7 @@ type JWT struct {
 	// `HEADER: claim`; members get these claims, and no client can send these headers
 	ClaimHeaders map[string]string `key:"claim_headers,optional" is:"query conditions"`
 	// address of the keys (JWKS), in place of discovery; it can have `{tenant}`
-	KeysURL string `key:"keys_url,optional" is:"URL"`
+	KeysURL string `key:"keys_url,optional" is:"URL" query:"named"`
 	// keys can come over plain HTTP from any address; whoever can change them on their way can make tokens
 	AllowHTTP bool `key:"allow_http"`
 	// the keys as JWKS or PEM, in place of discovery; only here can they be secrets for HS256

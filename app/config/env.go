@@ -276,7 +276,7 @@ func withoutQuery(raw string, all bool) string {
 
 // withoutPassword masks the password of a URL, unless it is a variable.
 func withoutPassword(raw string) string {
-	at := regexp.MustCompile(`^(?:\$\{\w+:-)?https?://[^/?:]*:([^/?]+)@`).FindStringSubmatchIndex(raw)
+	at := regexp.MustCompile(`^(?:\$\{\w+:-)?[\w+.:-]+://[^/?:]*:([^/?]+)@`).FindStringSubmatchIndex(raw)
 	if at == nil {
 		return raw
 	}

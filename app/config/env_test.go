@@ -83,6 +83,16 @@ services: {a: {hosts: [a.test], members: ["10.0.0.1:80"], forward_auth: {url: "h
 	equal(t, "filters of the running one", running.FilterTexts()(id), c.FilterTexts()(id))
 }
 
+func TestPrintMasksPasswordsOfPrograms(t *testing.T) {
+	c := mustParse(t, `membership: {exec: [{command: [x], environment: {DATABASE_URL: "postgres://ann:HIDDEN@db/app", JDBC: "jdbc:postgresql://db/app?password=HIDDEN",
+  DB_PASS: HIDDEN, MYSQL_PWD: HIDDEN, OPEN: "http://a:80/b?c=d@e"}}]}
+tenants: {identify: [{jwt: {issuer: "https://i.test", audience: a, claim: t, keys_url: "https://i.test/keys?api_key=HIDDEN"}}]}
+services: {a: {hosts: [a.test], members: ["10.0.0.1:80"]}}`, nil)
+	if s := string(c.EffectiveYAML()); strings.Contains(s, "HIDDEN") || !strings.Contains(s, "postgres://ann:******@db/app") || !strings.Contains(s, "http://a:80/b?c=d@e") {
+		t.Error(s)
+	}
+}
+
 // TestTextThatIsNotUTF8: it can come from a variable, or from the name of a folder.
 func TestTextThatIsNotUTF8(t *testing.T) {
 	parts := func(folder, value string) []SharedPart {
