@@ -2,7 +2,6 @@ package config
 
 import (
 	"fmt"
-	"os"
 	"reflect"
 	"slices"
 
@@ -27,7 +26,7 @@ func LoadMember(path string) (*MemberFile, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot read member file %q: %w", path, err)
 	}
-	d := newDecoder(path, os.LookupEnv)
+	d := newDecoder(path, variablesOf(path))
 	root, problems := parseTree(path, data, "at least domain and a port")
 	d.problems = problems
 	var f struct {

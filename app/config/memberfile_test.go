@@ -128,3 +128,14 @@ func TestMalformedMember(t *testing.T) {
 	f(memberBase, "\xff\xfe", "")
 	f(memberBase, "domain: d\nhttp: 1\n---\ndomain: e\n", "")
 }
+
+// TestMemberFileHasVariablesBesideIt: the message about a missing variable names this file.
+func TestMemberFileHasVariablesBesideIt(t *testing.T) {
+	dir := t.TempDir()
+	write(t, dir, "environment", "TEST_DOMAIN=shop\n")
+	m, err := LoadMember(write(t, dir, "m.conf", `{domain: "${TEST_DOMAIN}", http: 80, gossip: {join: ["10.0.0.4:7946"], insecure: true}}`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	equal(t, "domain", m.Announcement.Member.Domain, "shop")
+}
