@@ -259,3 +259,12 @@ func TestResponseMistakes(t *testing.T) {
 		}
 	}
 }
+
+// TestIDsInOtherEncodings: encoding/json makes the same text of different ones.
+func TestIDsInOtherEncodings(t *testing.T) {
+	for id, isValid := range map[string]bool{"müller": true, "m\xfcller": false, `m\udcfcller`: false} {
+		if e, err := parseEntry("acme", []byte(`{"id": "`+id+`"}`)); (err == nil) != isValid {
+			t.Errorf("%q becomes %q, %v", id, e.TextID, err)
+		}
+	}
+}

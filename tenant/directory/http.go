@@ -15,6 +15,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+	"unicode/utf8"
 
 	"jetway/internal/outbound"
 	"jetway/internal/pemfile"
@@ -220,6 +221,9 @@ func parseEntry(name string, body []byte) (tenant.Entry, error) {
 		if id = string(a.ID); !isPlainInteger(id) {
 			return tenant.Entry{}, invalidResponse("the id is %.60q", id)
 		}
+	}
+	if strings.ContainsRune(id, utf8.RuneError) { // encoding/json puts it in place of any invalid byte, so two tenants could get one ID
+		return tenant.Entry{}, invalidResponse("its id is not UTF-8")
 	}
 	if err := e.SetID(id); err != nil {
 		return tenant.Entry{}, invalidResponse("%v", err)

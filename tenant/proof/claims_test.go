@@ -227,3 +227,13 @@ func TestSpellingsOfUUIDAreNoIssuers(t *testing.T) {
 		}
 	})
 }
+
+// TestClaimsInOtherEncodings: encoding/json makes the same user of "müller" and "möller" in Latin-1.
+func TestClaimsInOtherEncodings(t *testing.T) {
+	key, rule := newSigner("a"), usual()
+	rule.ClaimHeaders = map[string]string{"X-User": "sub"}
+	s, latin1 := newScene(t, rule, nil, key), json.RawMessage("\"m\xfcller\"")
+	s.want(t, key.sign(fields{"sub": latin1}), "not UTF-8")
+	s.want(t, key.sign(fields{"sub": "7", "name": latin1}), "acme")
+	s.want(t, key.sign(fields{"sub": "m\ufffdller"}), "acme")
+}

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+	"unicode/utf8"
 
 	"github.com/golang-jwt/jwt/v5"
 
@@ -173,6 +174,9 @@ func (t *Tokens) checkNew(text string, digest Digest, q *Request) (*Token, error
 	if _, isInvalid := err.(Invalid); token == nil || token.claims == nil && !isInvalid {
 		return nil, err
 	}
+	if t.hasDamagedHeader(token, parts[1]) {
+		return nil, Invalid("A claim of the token is not UTF-8")
+	}
 	size := len(token.User)
 	for _, claim := range token.claims {
 		size += len(claim) + 16
@@ -182,6 +186,16 @@ func (t *Tokens) checkNew(text string, digest Digest, q *Request) (*Token, error
 	}
 	t.known.Put(digest, *token, size, until.UnixNano())
 	return token, nil
+}
+
+// hasDamagedHeader reports whether encoding/json has replaced invalid bytes in a claim that members get. It could
+// then be that of another user.
+func (t *Tokens) hasDamagedHeader(token *Token, encodedClaims string) bool {
+	if !slices.ContainsFunc(token.Headers, func(h [2]string) bool { return strings.ContainsRune(h[1], utf8.RuneError) }) {
+		return false
+	}
+	claims, _ := t.parser.DecodeSegment(encodedClaims) // it has worked before
+	return !utf8.Valid(claims)
 }
 
 // checkTimes returns until when the result can be remembered.
