@@ -3,8 +3,11 @@ package outbound
 
 import (
 	"crypto/tls"
+	"errors"
 	"net/http"
+	"net/url"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -47,6 +50,14 @@ func (w *watched) RoundTrip(r *http.Request) (*http.Response, error) {
 		w.CloseIdleConnections()
 	}
 	return res, err
+}
+
+// WithoutQuery removes the query, which can have a secret, from the URL in the error of a request.
+func WithoutQuery(err error) error {
+	if failed, ok := errors.AsType[*url.Error](err); ok {
+		failed.URL, _, _ = strings.Cut(failed.URL, "?")
+	}
+	return err
 }
 
 // RetryAfter reads seconds or a date (RFC 9110, 10.2.3), and returns 0 if there is neither. A date counts by the clock

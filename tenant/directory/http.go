@@ -180,7 +180,7 @@ func (s *httpSource) get(ctx context.Context, url string) ([]byte, error) {
 	}
 	res, err := s.client.Do(req)
 	if err != nil {
-		return nil, failure(err)
+		return nil, failure(outbound.WithoutQuery(err))
 	}
 	defer res.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(res.Body, responseMax+1))

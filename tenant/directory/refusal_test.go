@@ -1,8 +1,10 @@
 package directory
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strconv"
@@ -53,5 +55,16 @@ func TestErrorOfAValue(t *testing.T) {
 		if got := errors.Is(forValue(e, "common"), tenant.ErrRefusedName); got != (e.Code == "22023" || e.Code == "P0001") {
 			t.Errorf("%s: %v", e.Code, got)
 		}
+	}
+}
+
+func TestErrorHasNoQuery(t *testing.T) {
+	s, err := openHTTP(HTTP{URL: "http://127.0.0.1:1/{tenant}?key=hunter2"}, tenant.CacheConfig{Timeout: time.Minute})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.client.Transport = &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) { return nil, net.ErrClosed }}
+	if _, err := s.Lookup(t.Context(), "acme"); err == nil || strings.Contains(err.Error(), "hunter2") || !strings.Contains(err.Error(), "/acme") {
+		t.Errorf("got %v", err)
 	}
 }

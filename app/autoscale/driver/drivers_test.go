@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -422,5 +423,16 @@ func TestListWithManyEndedProcesses(t *testing.T) {
 	}
 	if l, err := d.List(t.Context(), balancer.ClusterID{}); err != nil || len(l.Instances) > 0 {
 		t.Error(l, err)
+	}
+}
+
+func TestErrorOfWebhookHasNoQuery(t *testing.T) {
+	d, err := newWebhook(WebhookConfig{URL: "http://127.0.0.1:1/scale?code=hunter2"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	d.http.Transport = &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) { return nil, net.ErrClosed }}
+	if _, _, err := d.postOnce(t.Context(), &Order{}, nil); err == nil || strings.Contains(err.Error(), "hunter2") || !strings.Contains(err.Error(), "/scale") {
+		t.Errorf("got %v", err)
 	}
 }

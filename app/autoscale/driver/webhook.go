@@ -123,7 +123,7 @@ func (d *webhookDriver) postOnce(ctx context.Context, o *Order, body []byte) (ou
 	}
 	resp, err := d.http.Do(req)
 	if err != nil {
-		return nil, true, fmt.Errorf("cannot post to the webhook: %w", err)
+		return nil, true, fmt.Errorf("cannot post to the webhook: %w", outbound.WithoutQuery(err))
 	}
 	defer resp.Body.Close()
 	out, err = io.ReadAll(io.LimitReader(resp.Body, outputSizeMax))
