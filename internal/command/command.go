@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"os/user"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -32,7 +33,7 @@ type Settings struct {
 func withheldAlways() []string { return []string{"JETWAY_ADMIN_TOKEN", "PGPASSWORD"} }
 
 // Apply sets the environment and the user of c. Call it after you have set
-// c.SysProcAttr. own has variables from Jetway, as NAME=value.
+// c.Dir and c.SysProcAttr. own has variables from Jetway, as NAME=value.
 func (s *Settings) Apply(c *exec.Cmd, own ...string) error {
 	if os.Geteuid() != 0 {
 		protectProcess() // what c does not get, it must not read in /proc either
@@ -42,6 +43,9 @@ func (s *Settings) Apply(c *exec.Cmd, own ...string) error {
 		name, _, _ := strings.Cut(v, "=")
 		return slices.Contains(withheld, name)
 	})
+	if dir, err := filepath.Abs(c.Dir); c.Dir != "" && err == nil { // exec.Cmd does this only without Env
+		c.Env = append(c.Env, "PWD="+dir)
+	}
 	if s.User != "" {
 		u, err := Lookup(s.User)
 		if err != nil {

@@ -99,3 +99,10 @@ func TestEnvironmentOfParent(t *testing.T) {
 		t.Errorf("%v\n%s", err, out)
 	}
 }
+
+func TestApplyNamesTheFolder(t *testing.T) {
+	c := exec.Cmd{Dir: t.TempDir()}
+	if err := new(Settings).Apply(&c); err != nil || !slices.Contains(c.Environ(), "PWD="+c.Dir) {
+		t.Errorf("PWD is not %s: %v", c.Dir, err)
+	}
+}
