@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// Flags makes the flags of the types Duration, Bool and StringSlice accept the grammar of this
+// Flags makes the flags of the types Duration, Bool and StringSlice, and whole numbers, accept the grammar of this
 // package. They keep their variables and getters. A StringArray stays as it is: use it for
 // values that can contain blanks or commas.
 func Flags(flags *pflag.FlagSet) {
@@ -18,6 +18,8 @@ func Flags(flags *pflag.FlagSet) {
 			f.Value = durationFlag{f.Value}
 		case "bool":
 			f.Value = boolFlag{f.Value}
+		case "int", "int64", "uint16", "uint64":
+			f.Value = numberFlag{f.Value}
 		case "stringSlice":
 			f.Value = &listFlag{Value: f.Value, SliceValue: f.Value.(pflag.SliceValue)}
 		default:
@@ -37,6 +39,16 @@ func (f durationFlag) Set(s string) error {
 		return err
 	}
 	return f.Value.Set(d.String())
+}
+
+// numberFlag ignores leading zeros, with which pflag would read an octal number.
+type numberFlag struct{ pflag.Value }
+
+func (f numberFlag) Set(s string) error {
+	if n, err := strconv.ParseInt(s, 10, 64); err == nil {
+		s = strconv.FormatInt(n, 10)
+	}
+	return f.Value.Set(s)
 }
 
 type boolFlag struct{ pflag.Value }

@@ -99,6 +99,17 @@ func TestFlags(t *testing.T) {
 	}
 }
 
+func TestFlagsWithLeadingZeros(t *testing.T) {
+	fs := pflag.NewFlagSet("", pflag.ContinueOnError)
+	id := fs.Int64("id", 0, "")
+	Flags(fs)
+	for text, want := range map[string]int64{"0100": 100, "009": 9, "0": 0, "-010": -10, "0x10": 16} {
+		if err := fs.Set("id", text); err != nil || *id != want {
+			t.Errorf("%s is %d, %v; want %d", text, *id, err, want)
+		}
+	}
+}
+
 func TestNearest(t *testing.T) {
 	known := []string{"acme.org", "acme.com", "globex.com"}
 	for name, want := range map[string]string{"amce.com": "acme.com", "ACME.COM": "acme.com", "globex.co": "globex.com", "initech.com": "", "": ""} {
