@@ -60,6 +60,22 @@ func addedTenantsFlags(f *pflag.FlagSet) {
 	f.StringSlice("plans", nil, "all tenants of the plans with these `names`")
 }
 
+// refuseEmptyChoice returns an error if all flags that are given are empty. The release would take its next step.
+func refuseEmptyChoice(flags *pflag.FlagSet) (err error) {
+	hasValue := false
+	flags.VisitAll(func(f *pflag.Flag) {
+		if text := f.Value.String(); text != "" && text != "[]" {
+			hasValue = true
+		} else if f.Changed {
+			err = fmt.Errorf("--%s is empty; for the next step, leave it out", f.Name)
+		}
+	})
+	if hasValue {
+		return nil
+	}
+	return err
+}
+
 const waitUsage = "wait until the release ends, and exit with 1 if it is taken back"
 
 // releaseOrder returns a command whose own flags are the parameters of the API.
@@ -82,6 +98,8 @@ func releaseOrder(verb, short, long, example string, flags func(*pflag.FlagSet))
 			return errors.New(`expected the name of one service, see "jetway services"`)
 		case verb == "start" && !c.Flags().Changed("to"):
 			return errors.New("--to is missing; expected the domain with the new version")
+		case verb == "advance":
+			return refuseEmptyChoice(own)
 		}
 		return nil
 	}

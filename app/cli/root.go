@@ -150,12 +150,12 @@ func useValueGrammar(c *cobra.Command, warnings io.Writer) {
 }
 
 // markUsageErrors makes all commands return a usageError if their positional
-// arguments are wrong, or if an empty variable of a script would select all tenants.
+// arguments are wrong, or if an empty variable of a script would make them do more.
 func markUsageErrors(c *cobra.Command) {
 	if check := c.Args; check != nil {
 		c.Args = func(c *cobra.Command, args []string) error {
-			if f := c.Flags().Lookup("tenant"); f != nil && f.Changed && f.Value.String() == "" {
-				return &usageError{errors.New("--tenant is empty"), c.CommandPath()}
+			if err := missingValue(c.Flags()); err != nil {
+				return &usageError{err, c.CommandPath()}
 			}
 			if err := check(c, args); err != nil {
 				return &usageError{err, c.CommandPath()}
@@ -166,6 +166,26 @@ func markUsageErrors(c *cobra.Command) {
 	for _, child := range c.Commands() {
 		markUsageErrors(child)
 	}
+}
+
+// missingValue refuses an empty flag that would select all tenants or services, and one for which pflag has
+// taken the next flag, such as --dry-run, as its value.
+func missingValue(flags *pflag.FlagSet) (err error) {
+	flags.Visit(func(f *pflag.Flag) {
+		values := []string{f.Value.String()}
+		if list, ok := f.Value.(pflag.SliceValue); ok {
+			values = list.GetSlice()
+		}
+		for _, v := range values {
+			word, _, _ := strings.Cut(v, "=")
+			if name, isFlag := strings.CutPrefix(word, "--"); isFlag && flags.Lookup(name) != nil {
+				err = fmt.Errorf("--%s has no value before %s", f.Name, word)
+			} else if v == "" && (f.Name == "tenant" || f.Name == "service") {
+				err = fmt.Errorf("--%s is empty", f.Name)
+			}
+		}
+	})
+	return err
 }
 
 // noArguments refuses positional arguments. If the command has subcommands, the
