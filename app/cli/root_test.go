@@ -5,6 +5,7 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"log"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -354,4 +355,15 @@ func TestParseCheck(t *testing.T) {
 	f("https:///", "")
 	f("health", "")
 	f("", "")
+}
+
+// TestLogOfLibraries: net/http writes to the standard log, for example if a response with status 204 has a body.
+func TestLogOfLibraries(t *testing.T) {
+	defer log.SetFlags(log.Flags())
+	defer log.SetOutput(log.Writer())
+	var errs bytes.Buffer
+	execute([]string{"run", "--log-level", "debug", "-c", writeConf(t, "nonsense")}, &errs, &errs)
+	if log.Print("unsolicited"); !strings.Contains(errs.String(), `"detail":"unsolicited"`) {
+		t.Errorf("the log is %s", &errs)
+	}
 }

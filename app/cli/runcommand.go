@@ -34,6 +34,7 @@ Exit codes: 0 clean stop, 1 it could not start or cut off requests at the stop,
 			if err != nil {
 				return err
 			}
+			logging.IncludeLibraries()
 			if err := daemon.Run(c.Context(), file, logging); !errors.Is(err, daemon.ErrLogged) {
 				return err
 			}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"io"
+	stdlog "log"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -78,6 +80,19 @@ func (g *Logging) WriteLevel(level zerolog.Level, line []byte) (int, error) {
 		return 0, err
 	}
 	return len(line), nil
+}
+
+// IncludeLibraries makes the lines of the standard log, which net/http uses, lines of g with level debug.
+func (g *Logging) IncludeLibraries() {
+	stdlog.SetFlags(0)
+	stdlog.SetOutput(libraryLog{g.logger()})
+}
+
+type libraryLog struct{ log zerolog.Logger }
+
+func (w libraryLog) Write(p []byte) (int, error) {
+	w.log.Debug().Str("detail", strings.TrimSpace(string(p))).Msg("message of a library")
+	return len(p), nil
 }
 
 // Level returns the lowest level that is written.
