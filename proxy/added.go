@@ -167,6 +167,7 @@ func (s *Server) askingForCertificate(st *listenerState) func(*tls.ClientHelloIn
 		c := st.tls.Clone()
 		if asks {
 			c.ClientAuth, c.ClientCAs = tls.RequestClientCert, authorities
+			bindTickets(c, st.tls)
 		}
 		if ciphers != nil {
 			c.CipherSuites = ciphers

@@ -424,8 +424,43 @@ func TestTicketOfRemovedAuthority(t *testing.T) {
 	trust(removed, true)
 	f(false, true)
 	f(true, true)
-	trust(issue(nil, 1, "next"), false)
+	trust(issue(nil, 1, "removed"), false) // with another key
 	f(true, false)
+}
+
+// TestTicketFromBeforeAuthority: a resumed session cannot show a certificate, and its client gets ever new tickets.
+func TestTicketFromBeforeAuthority(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}}`})
+	s.want("GET app.test/", "status 200") // it accepts connections
+	trust := func(text string) {
+		s.SetAddedListeners([]proxy.ListenerConfig{{Name: "added", Address: "127.0.0.1:0", PublicPort: 443, TLS: &proxy.TLSConfig{ClientCAText: text}}})
+	}
+	authority, own := issue(nil, 1, "authority"), map[string]certs.Added{"added": {"*": {issue(nil, 1, "added.test")}}}
+	s.addHost("added", map[string]filter.Rule{"/": {}})
+	for _, version := range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
+		client := &tls.Config{ServerName: "added.test", InsecureSkipVerify: true, MaxVersion: version, ClientSessionCache: tls.NewLRUClientSessionCache(1)}
+		f := func(asked string) {
+			t.Helper()
+			for _, resumes := range []bool{false, true} {
+				c := must(tls.Dial("tcp", s.Addresses()[1].String(), client))
+				io.WriteString(c, "GET / HTTP/1.0\r\nHost: added.test\r\n\r\n")
+				io.ReadAll(c)
+				if c.Close(); c.ConnectionState().DidResume != resumes {
+					t.Errorf("%s, %s: resumed: %v", tls.VersionName(version), asked, !resumes)
+				}
+			}
+		}
+		trust("")
+		s.SetAddedCertificates(proxy.AddedCertificates{ByListener: own})
+		f("no authority")
+		pool := x509.NewCertPool()
+		pool.AddCert(authority.Leaf)
+		s.SetAddedCertificates(proxy.AddedCertificates{ByListener: own, Clients: map[string]*x509.CertPool{"added.test": pool}})
+		f("an authority of the host")
+		trust(string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: issue(nil, 1, "other").Leaf.Raw})))
+		f("another one of the listener")
+	}
 }
 
 // TestAddedRuleReadsHeadersOfProxy: the rule that decides about access is the one that the request gets.

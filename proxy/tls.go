@@ -1,9 +1,12 @@
 package proxy
 
 import (
+	"bytes"
+	"crypto/sha256"
 	"crypto/tls"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 	"time"
 
@@ -45,6 +48,7 @@ func newServerTLS(lc *ListenerConfig, store *certs.Store, before *listenerState)
 			c.ClientAuth = tls.RequireAndVerifyClientCert
 		}
 	}
+	bindTickets(c, c)
 	if lc.TLS.TicketKeyFile != "" {
 		keys, err := certs.ReadTicketKeys(lc.TLS.TicketKeyFile)
 		if err != nil {
@@ -53,6 +57,27 @@ func newServerTLS(lc *ListenerConfig, store *certs.Store, before *listenerState)
 		c.SetSessionTicketKeys(keys)
 	}
 	return c, nil
+}
+
+// bindTickets lets c resume only sessions whose clients were asked for a certificate of the same authorities. Others cannot
+// show theirs, and would get ever new tickets. keys has the keys of the tickets.
+func bindTickets(c, keys *tls.Config) {
+	if c.WrapSession, c.UnwrapSession = nil, nil; c.ClientCAs == nil {
+		return
+	}
+	//lint:ignore SA1019 Subjects is incomplete only for the pool of the system.
+	asked := sha256.Sum256(slices.Concat(c.ClientCAs.Subjects()...))
+	c.WrapSession = func(state tls.ConnectionState, session *tls.SessionState) ([]byte, error) {
+		session.Extra = append(session.Extra, asked[:])
+		return keys.EncryptTicket(state, session)
+	}
+	c.UnwrapSession = func(ticket []byte, state tls.ConnectionState) (*tls.SessionState, error) {
+		session, err := keys.DecryptTicket(ticket, state)
+		if session == nil || !slices.ContainsFunc(session.Extra, func(b []byte) bool { return bytes.Equal(b, asked[:]) }) {
+			return nil, err
+		}
+		return session, nil
+	}
 }
 
 // serverNameMax is the length of the longest host name. TLS allows 64 KiB.

@@ -92,6 +92,7 @@ func newAuth(cfg Config) (*auth, error) {
 			return nil, fmt.Errorf("cannot use admin.tls.client_ca_file: %w", err)
 		}
 		a.tls.ClientCAs, a.tls.ClientAuth, a.acceptsClientCerts = pool, tls.VerifyClientCertIfGiven, true
+		a.tls.SessionTicketsDisabled = true // a session from before a reload could not show its certificate
 	}
 	return a, nil
 }
