@@ -52,15 +52,15 @@ await_background() {
 # slow_packages take longest, so they begin first.
 slow_packages="./test/operate ./test/standby ./test/httpcases ./test/membership ./test/blackbox ./test/health ./test/traffic ./test/tenants ./test/orders ./test/certificates ./test/database ./test/sessions"
 
-# build_gotestsum builds it once, so that the flags of later steps cause no second build.
-build_gotestsum() {
-  gotestsum=$(GOGC=400 go -C test/tools tool -n gotestsum)
+# build_tool PACKAGE builds a command of test/tools into $binary. "go tool" ignores GOFLAGS, so it would compile all libraries again.
+build_tool() {
+  GOGC=400 go -C test/tools build -ldflags=-w -o "$binary/" "$1"
 }
 
-# test_all FLAGS... PACKAGES runs go test and keeps how long each test took. It needs build_gotestsum.
+# test_all FLAGS... PACKAGES runs go test and keeps how long each test took. It needs the tool gotestsum.
 # It prints a line for each package, and all output of tests that fail.
 test_all() {
-  "$gotestsum" --format pkgname --hide-summary skipped --jsonfile "$results/$SECONDS.json" -- "$@"
+  "$binary/gotestsum" --format pkgname --hide-summary skipped --jsonfile "$results/$SECONDS.json" -- "$@"
 }
 
 # slowest prints the ten slowest steps, and the ten slowest tests of test_all.
@@ -69,7 +69,7 @@ slowest() {
   printf '%s\n' "${durations[@]}" | sort -rn | head -10 | sed 's/^\([0-9]*\) /  \1 s  /'
   compgen -G "$results/*.json" >/dev/null || return 0
   printf '\nthe slowest tests:\n'
-  cat "$results"/*.json | "$gotestsum" tool slowest --num 10 | sed 's/^/  /'
+  cat "$results"/*.json | "$binary/gotestsum" tool slowest --num 10 | sed 's/^/  /'
 }
 
 # finish prints what came of all steps; its status is that of the script.
@@ -146,8 +146,7 @@ formatted() {
 }
 
 static_check() {
-  local tool
-  tool=$(GOGC=400 go -C test/tools tool -n staticcheck) && GOGC=400 GOMEMLIMIT=4GiB "$tool" ./...
+  build_tool honnef.co/go/tools/cmd/staticcheck && GOGC=400 GOMEMLIMIT=4GiB "$binary/staticcheck" ./...
 }
 
 # fuzz_all TIME runs every fuzz target of the module for that long, one on each

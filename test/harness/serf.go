@@ -1,8 +1,10 @@
 package harness
 
 import (
+	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -12,15 +14,29 @@ import (
 // of a second, so each test process does it only once.
 var serf = sync.OnceValues(func() (string, error) { return buildTool("serf") })
 
-// buildTool builds a command of the module test/tools and returns its path.
-func buildTool(name string) (string, error) {
+// buildTool builds a command of the module test/tools and returns its path in the cache.
+// "go tool" ignores GOFLAGS, so it would compile Jetway's libraries again.
+func buildTool(name string) (path string, err error) {
 	root, err := moduleRoot()
 	if err != nil {
 		return "", err
 	}
-	cmd := exec.Command("go", "tool", "-n", name)
-	cmd.Dir = filepath.Join(root, "test", "tools")
-	return compile(name, cmd)
+	dir := filepath.Join(root, "test", "tools")
+	module, err := os.ReadFile(filepath.Join(dir, "go.mod"))
+	if err != nil {
+		return "", err
+	}
+	pkg := regexp.MustCompile(`(?m)\S+/` + name + `$`).Find(module)
+	for range 2 { // if it is not in the cache yet, the first run names a temporary file
+		cmd := exec.Command("go", "run", "-C", dir, "-exec", "echo", string(pkg))
+		if path, err = compile(name, cmd); err != nil {
+			break
+		}
+		if _, err = os.Stat(path); err == nil {
+			break
+		}
+	}
+	return path, err
 }
 
 // GoTool returns the path of another command of the module test/tools.
