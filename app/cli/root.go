@@ -168,7 +168,7 @@ func markUsageErrors(c *cobra.Command) {
 	}
 }
 
-// missingValue refuses an empty flag that would select all tenants or services, and one for which pflag has
+// missingValue refuses an empty --tenant, which would select all, and a flag for which pflag has
 // taken the next flag, such as --dry-run, as its value.
 func missingValue(flags *pflag.FlagSet) (err error) {
 	flags.Visit(func(f *pflag.Flag) {
@@ -180,8 +180,8 @@ func missingValue(flags *pflag.FlagSet) (err error) {
 			word, _, _ := strings.Cut(v, "=")
 			if name, isFlag := strings.CutPrefix(word, "--"); isFlag && flags.Lookup(name) != nil {
 				err = fmt.Errorf("--%s has no value before %s", f.Name, word)
-			} else if v == "" && (f.Name == "tenant" || f.Name == "service") {
-				err = fmt.Errorf("--%s is empty", f.Name)
+			} else if v == "" && f.Name == "tenant" {
+				err = errors.New("--tenant is empty")
 			}
 		}
 	})
