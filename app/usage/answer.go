@@ -59,7 +59,7 @@ func (k *Keeper) answerUsage(ctx context.Context, question []byte) ([]byte, erro
 		if err != nil {
 			return nil, err
 		}
-		if b.EndedAt >= q.From.UnixMilli() || len(theirs.Sums) > 0 { // its clock can have been ahead of ours
+		if b.EndedAt >= q.From.UnixMilli() || len(theirs.Totals) > 0 { // its clock can have been ahead of ours
 			theirs.Cut = k.cutByRestore(node, theirs.Totals)
 			p.Inherited[node] = theirs
 		}

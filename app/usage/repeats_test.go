@@ -1,6 +1,7 @@
 package usage
 
 import (
+	"os"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -26,6 +27,25 @@ func TestBillCountsEachFileOnce(t *testing.T) {
 		s.note(store.Balancer{Node: s.all["cc"].Node, Name: "cc", Since: time.Now().Add(time.Hour).UnixMilli(), End: store.Left, Heir: s.all["b"].Node}) // by a wrong clock
 		s.serve("c", 2)
 		s.expectWholeBillAt("a")
+	})
+}
+
+// By the clock of its heir, a clone has left before the time of its only file.
+func TestRepeatAtHeirWithSlowClock(t *testing.T) {
+	inSite(t, "", func(s *site) {
+		a, c, slowClock := s.all["a"], s.all["c"], time.Now()
+		c.Configure(Config{Period: time.Minute, Keep: time.Hour}, nil)
+		time.Sleep(2 * time.Minute)
+		s.serve("c", 3)
+		c.flush(nil)
+		clone := "cc-" + folderID(c.Node)
+		if err := os.CopyFS(a.folderOf(clone), os.DirFS(c.folder.path)); err != nil {
+			s.Fatal(err)
+		}
+		a.Store.Import(store.Balancer{Node: clone, Name: "cc", Since: time.Now().UnixMilli(), End: store.Left, Heir: a.Node}, slowClock)
+		if r := a.usage(s.T, "2000-01-01T00:02Z", ""); r.Total.Requests != 3 || len(r.Missing) > 0 {
+			s.Errorf("the bill has %d of 3 requests; missing: %v", r.Total.Requests, r.Missing)
+		}
 	})
 }
 
