@@ -32,21 +32,21 @@ func (k *Keeper) usageWithDatabase(ctx context.Context, db Database, q Query, an
 	if c.wanted.to == q.To.Unix() {
 		s.To = q.To
 	}
-	hasAnswered := map[string]bool{}
-	var notes, inDatabase []string
+	hasAnswered, hasOwnNumbers := map[string]bool{}, map[string]bool{}
+	var notes []string
 	for _, a := range answers {
 		var p struct{ InDatabaseAs string }
 		if hasAnswered[a.Node] = a.Err == nil && json.Unmarshal(a.Body, &p) == nil; hasAnswered[a.Node] && p.InDatabaseAs == "" {
 			s.NotFolders, notes = append(s.NotFolders, folderID(a.Node)), append(notes, "the database may lack usage of "+a.Node+notBySQL)
+			hasOwnNumbers[a.Node] = true
 		} else if hasAnswered[a.Node] && p.InDatabaseAs != s.Site {
 			c.Gaps = append(c.Gaps, fmt.Sprintf("it has the usage of %s under the site %q, and not under %q", a.Node, p.InDatabaseAs, s.Site))
-		} else if hasAnswered[a.Node] {
-			inDatabase = append(inDatabase, a.Node)
 		}
 	}
-	for _, node := range inDatabase {
-		if slices.Contains(s.NotFolders, folderID(node)) {
-			c.Gaps = append(c.Gaps, "it has the usage of "+node+" together with that of a copy of its folder, which is not up to date there")
+	renames := k.renames()
+	for _, n := range nodes { // a clone, also one that is gone
+		if n.Site == s.Site && !n.Until.Before(q.From) && !hasOwnNumbers[n.Node] && renames[n.Node] == "" && slices.Contains(s.NotFolders, folderID(n.Node)) {
+			c.Gaps = append(c.Gaps, "it has the usage of "+n.Node+" together with that of a copy of its folder, which is not up to date there")
 		}
 	}
 	if err := c.addDatabase(ctx, db, s); err != nil {

@@ -99,9 +99,16 @@ func TestClones(t *testing.T) {
 	f("only one of them reaches the database", true, func(l *lives, a, b, c *storetest.Host) {
 		l.count(c)
 		keeperAt(b).UseDatabase(nil)
-		if r := keeperAt(a).usage(l.T, "2000-01", ""); len(r.Missing) == 0 {
-			l.Errorf("the bill has %d of 2 requests, and misses nothing", r.Total.Requests)
+		expectMissing := func(when string) {
+			if r := keeperAt(a).usage(l.T, "2000-01", ""); len(r.Missing) == 0 {
+				l.Errorf("%s, the bill has %d of 2 requests, and misses nothing", when, r.Total.Requests)
+			}
 		}
+		expectMissing("while it runs")
+		time.Sleep(time.Minute) // or else it passes for an earlier name
+		l.leave(c)
+		l.pass(moment)
+		expectMissing("after it has left")
 	})
 }
 
