@@ -113,7 +113,7 @@ type settings struct {
 }
 
 // OwnHost returns the tenant to which a host belongs; empty: none. It can block for a
-// moment. known is false if this could not be found out. client can be invalid.
+// moment. known is false if this could not be found out, or only its name. client can be invalid.
 type OwnHost func(host string, client netip.Addr) (name string, who tenant.Who, known bool)
 
 // New adds the kinds of certificates to a store that is not loaded yet. Without hasFolder, the Manager only uses those of its

@@ -179,7 +179,6 @@ func (m *Manager) isStillNeeded(r record) bool {
 		return false
 	}
 	switch owner, who, known := m.ownHost(r.Host, netip.Addr{}); {
-	case !known: // the next attempt comes soon
 	case owner != "":
 		if who.ID != 0 && who != r.Who {
 			m.store.update(r.Host, func(r *record) { r.Tenant, r.Who, r.TakenBy = owner, who, tenant.Who{} })
@@ -188,6 +187,7 @@ func (m *Manager) isStillNeeded(r record) bool {
 			m.store.update(r.Host, func(r *record) { r.IsRemoved = false })
 		}
 		return true
+	case !known: // the next attempt comes soon
 	case r.Issued == nil:
 		m.store.remove(r.Host)
 	default: // the certificate expires, unless the host comes back

@@ -147,8 +147,10 @@ func (lb *loadBalancer) tenantOfHost(host string, client netip.Addr) (name strin
 	t, now := lb.router.Table(), time.Now().UnixNano()
 	h, reason := t.OwnHost([]byte(host), client, now)
 	if h != nil {
-		name, who = h.Tenant, t.Tenants().WhoHas(h.Tenant)
-	} else if acme := lb.reloader.current.Load().ACME; acme != nil && acme.IsPerTenant(host) && tenant.ValidName(host) {
+		who, outcome := t.Tenants().FindWho(h.Tenant, 0, now)
+		return h.Tenant, who, outcome != tenant.LookupFailed
+	}
+	if acme := lb.reloader.current.Load().ACME; acme != nil && acme.IsPerTenant(host) && tenant.ValidName(host) {
 		name, who, reason = t.TenantNamedBy(host, client, now)
 	}
 	return name, who, reason == balancer.OK

@@ -265,3 +265,28 @@ func TestCertificateEndsWithTenantOfService(t *testing.T) {
 		t.Error("it outlives bolt")
 	}
 }
+
+// TestCertificateStaysIfLookupFails: the service gives the host of a deleted tenant to bolt, and is then asked for bolt.
+func TestCertificateStaysIfLookupFails(t *testing.T) {
+	const host = "shop.acme.test"
+	for _, status := range []int{http.StatusOK, http.StatusServiceUnavailable, http.StatusNotFound} {
+		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/bolt" {
+				w.WriteHeader(status)
+			}
+			fmt.Fprint(w, `{"id": 8, "tenant": "bolt", "target": "app.test"}`)
+		}))
+		defer s.Close()
+		lb, err := newOffline(hostsConfig(t, t.TempDir(), fmt.Sprintf("directory: {timeout: 10s, http: {url: '%s/{tenant}', hosts_url: '%[1]s/hosts/{host}'}}", s.URL)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer lb.tenants.current().close()
+		giveCertificate(t, lb, host, tenant.Who{ID: 7})
+		lb.orders.book.Delete(orders.Deletion{Tenant: "acme", ID: 7})
+		lb.orders.Free(nil)
+		if stays := lb.certificates.WasIssuedOnDemand(host); stays != (status != http.StatusNotFound) {
+			t.Errorf("with the status %d for bolt, the certificate stays: %t", status, stays)
+		}
+	}
+}
