@@ -52,7 +52,7 @@ It never replaces a file that is in use as the directory.`,
 		if err := eachPageOfStore(c, cl, x.add); err != nil {
 			return err
 		}
-		if x.count == 0 && !usesStore(cl.file) && cl.address == "" { // it must not empty the file that is in use
+		if x.count == 0 && !usesStore(c.Context(), cl.file) && cl.address == "" { // it must not empty the file that is in use
 			return fmt.Errorf("the store has no tenants, because %s has another directory; see \"jetway tenants list\"", cl.file)
 		}
 		keys := filepath.Join(filepath.Dir(args[0]), config.DefaultKeysFile)

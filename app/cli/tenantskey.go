@@ -257,7 +257,7 @@ reads the key itself from standard input.`,
 		}
 		hash, isWhole := tenant.ParseKeyHash(id)
 		var path string // of the file that has the key
-		if t, err := keysFileOf(cl.file); !isWhole && (usesStore(cl.file) || err != nil && cl.address != "") {
+		if t, err := keysFileOf(cl.file); !isWhole && (usesStore(c.Context(), cl.file) || err != nil && cl.address != "") {
 			var keys []tenant.Key
 			if err = locate(c, args); err == nil {
 				keys, err = cl.storedKeys(c.Context())
@@ -275,6 +275,8 @@ reads the key itself from standard input.`,
 			} else if !isWhole {
 				return err
 			}
+		} else if _, mistake := config.Outline(cl.file); !isWhole && mistake != nil && !errors.Is(mistake, fs.ErrNotExist) {
+			return mistake
 		} else if !isWhole {
 			return errors.New("without a keys file, an ID is not enough; expected the 64 digits of the key's SHA-256, or - to read the key from standard input")
 		}

@@ -109,7 +109,7 @@ func listTenants(c *cobra.Command, cl *client) ([]order.TenantRow, error) {
 	}
 	cfg, err := config.Load(cl.file)
 	if err != nil {
-		if usesStore(cl.file) && cl.isRunning(c) { // with its previous configuration
+		if usesStore(c.Context(), cl.file) && cl.isRunning(c) { // with its previous configuration
 			return cl.listedTenants(c)
 		}
 		return nil, err

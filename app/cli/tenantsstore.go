@@ -39,7 +39,7 @@ func orInStore(c *cobra.Command, viaAPI func(a *apiCall, args []string) error) *
 	c.RunE = func(c *cobra.Command, args []string) error {
 		a.file, _ = c.Flags().GetString("config")
 		a.output, a.fileGiven = outputFormat(c.Flags().Lookup("output").Value.String()), c.Flags().Changed("config")
-		if toStore, _ := c.Flags().GetBool("store"); a.address == "" && !toStore && !usesStore(a.file) {
+		if toStore, _ := c.Flags().GetBool("store"); a.address == "" && !toStore && !usesStore(c.Context(), a.file) {
 			return onFile(c, args)
 		}
 		if err := a.setUp(c.ErrOrStderr()); err != nil {
@@ -52,9 +52,19 @@ func orInStore(c *cobra.Command, viaAPI func(a *apiCall, args []string) error) *
 	return c
 }
 
-func usesStore(file string) bool {
-	cfg, err := config.Outline(file)
-	return err == nil && cfg.Tenants.Directory.Store
+// usesStore reports whether a configuration has its tenants in the store. If a mistake in the file hides this, the Jetway
+// that runs with the previous version of this file decides.
+func usesStore(ctx context.Context, file string) bool {
+	if cfg, err := config.Outline(file); err == nil {
+		return cfg.Tenants.Directory.Store
+	}
+	cl := &client{file: file, fileGiven: true}
+	if cl.setUp(io.Discard) != nil || cl.socket == "" || cl.fileToCheck {
+		return false
+	}
+	var v admin.TenantsOverview
+	_, err := cl.callJSON(ctx, http.MethodGet, "/api/v1/tenants?top=1", &v)
+	return err == nil && v.DirectoryKind == "store"
 }
 
 // send makes a request and decodes its response. With -o json it prints that, and otherwise calls print, and prints the

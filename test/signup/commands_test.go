@@ -210,6 +210,12 @@ func TestSettingsInTheStore(t *testing.T) {
 	expect(t, all, "acme.app.test", "", "403")
 	_, err := b.run(t, "tenants", "set", "acme", "--set", "allow_form=::1")
 	contains(t, fmt.Sprint(err), "expected allow_from")
+
+	// A mistake in the file does not keep the operator from ending access.
+	b.WriteFile(t, "loadbalancer.conf", "services: {")
+	b.mustRun(t, "tenants", "key", "revoke", fmt.Sprintf("%.6x", sha256.Sum256([]byte(strings.TrimSpace(key)))))
+	b.mustRun(t, "tenants", "set", "acme", "--state", "suspended")
+	contains(t, b.mustRun(t, "tenants", "list"), "suspended")
 }
 
 // TestImportIsAllOrNothing: a mistake in a later part keeps the first one out too.
