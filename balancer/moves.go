@@ -190,6 +190,13 @@ func (t *Table) IsComplete(m *Move) bool {
 	return isOver || hasVoid
 }
 
+// EndsByItself reports whether a move only waits for the end of its stay, because the tenant is placed in the new domain.
+func (t *Table) EndsByItself(m *Move) bool {
+	later := *m
+	later.Begun, later.StayTill = true, time.Time{}
+	return t.IsComplete(&later)
+}
+
 // IsMoving reports whether the tenant of a routed request moves to another domain. Then the cluster
 // is that of the old domain. Look for the session there. If there is none, call FollowMove.
 func (d *RoutingDecision) IsMoving() bool { return d.move != nil }

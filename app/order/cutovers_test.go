@@ -82,3 +82,19 @@ func TestOnlyCutoversThatCountAreListed(t *testing.T) {
 	f("placed in cell in service web: jetway move acme --service web. ", "web: web cell", "api: api")
 	f("", "shop: shop")
 }
+
+// TestMoveToItsPlaceNeedsNoCommand: to undo it would take the tenant to a domain that is not its own.
+func TestMoveToItsPlaceNeedsNoCommand(t *testing.T) {
+	e, _ := withDeletions(t, &slowDirectory{})
+	e.Router.Configure(routingWith(onlyAcme, "web: web cell"))
+	f := func(from, to, want string) {
+		t.Helper()
+		e.Router.SetMove(balancer.Move{Tenant: "acme", ID: 1, From: from, To: to, Begun: true, StayTill: time.Date(2999, 1, 2, 0, 0, 0, 0, time.UTC)}, true)
+		var got string
+		if movesInEffect(e, 10, func(item Item) { got += item.Text + ": " + item.End }); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+	f("web", "cell", "from web to cell: jetway move acme --undo")
+	f("cell", "web", "from cell to web, until 2999-01-02 00:00:00 UTC: ")
+}

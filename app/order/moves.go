@@ -241,12 +241,17 @@ func movesInEffect(e *Env, most int, add func(Item)) (more int) {
 		})
 	}
 	for _, m := range list[:min(len(list), most)] {
-		text, end := fmt.Sprintf("from %s to %s", m.From, m.To), "jetway move "+word(names[m.ID])+" --undo"
-		if !e.Router.Table().HasDomain(m.Service, m.From) {
-			text, end = text+", until the tenant is placed there", "jetway move "+word(names[m.ID])+" --to DOMAIN"
-		}
+		text, end, flag := fmt.Sprintf("from %s to %s", m.From, m.To), "jetway move "+word(names[m.ID]), ""
 		if m.Service != "" {
-			text, end = text+" in service "+m.Service, end+" --service "+word(m.Service)
+			text, flag = text+" in service "+m.Service, " --service "+word(m.Service)
+		}
+		switch t := e.Router.Table(); {
+		case t.EndsByItself(m): // --undo would take the tenant from its place, with a move that never ends
+			text, end = text+", until "+m.StayTill.UTC().Format(time.DateTime)+" UTC", ""
+		case !t.HasDomain(m.Service, m.From):
+			text, end = text+", until the tenant is placed there", end+" --to DOMAIN"+flag
+		default:
+			end += " --undo" + flag
 		}
 		add(itemOf("move", names[m.ID], text, end, e.Table(Moves).Get(m.Key())).of(names[m.ID]))
 	}
