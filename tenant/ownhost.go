@@ -26,13 +26,14 @@ func ParseOwnHosts(tenant, hosts string) ([]OwnHost, error) {
 }
 
 // JoinOwnHosts returns the text for ParseOwnHosts, from lists as value.List reads them. A comma stays in a path unless
-// a blank or HOST= follows it.
+// a blank or a host name with a dot follows it.
 func JoinOwnHosts(lists []string) string {
 	all := strings.Join(lists, "\n")
 	var hosts []string
 	for _, word := range value.List(all) {
 		host, _, hasTarget := strings.Cut(word, "=")
-		if last := len(hosts) - 1; last >= 0 && !(hasTarget && ValidName(strings.ToLower(host)) && strings.Contains(host, ".")) &&
+		isHost := ValidName(strings.ToLower(host)) && strings.Contains(host, ".") && (hasTarget || !IsAddress(host))
+		if last := len(hosts) - 1; last >= 0 && !isHost &&
 			strings.Contains(hosts[last], "/") && strings.Contains(all, hosts[last]+","+word) {
 			hosts[last] += "," + word
 		} else {

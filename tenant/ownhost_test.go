@@ -112,6 +112,8 @@ func TestJoinOwnHosts(t *testing.T) {
 	f(two, "a.test=x/s, b.test=x,")
 	f(two, "a.test=x/s # shop\r\nb.test=x\r\n")
 	f(two, "a.test=x/s", "b.test=x")
+	f("a.test=x/s b.test c.test", "a.test=x/s,b.test,c.test")
+	f("a.test=x/v,1.5", "a.test=x/v,1.5")
 	f("a.test=x/p,q,r=1 b.test=x", "a.test=x/p,q,r=1,b.test=x")
 	f("a.test=x/p q", "a.test=x/p q") // ParseOwnHosts refuses it
 	f("", "")
