@@ -198,3 +198,25 @@ func TestLossesOfRoutes(t *testing.T) {
 		t.Errorf("another issuer: %q", got)
 	}
 }
+
+func TestRemovedPlanInUse(t *testing.T) {
+	side := func(plans string) *Side {
+		c, err := config.Parse("f", []byte(`{tenants: {identify: [{host: "{tenant}.a.test"}], directory: {store: true}, plans: {`+plans+`}},
+services: {app: {hosts: ["*.a.test"], members: ["127.0.0.1:1"]}}}`), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		list, _ := tenant.NewList([]tenant.Entry{{Name: "acme", ID: 1, Plan: "free"}, {Name: "bank", ID: 2}}, new(tenant.PlanNumbers))
+		s, err := NewSide(c, list)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return s
+	}
+	for plans, want := range map[string]string{"free: {}": "", "Free: {}": "", "starter: {}, unused: {}": "1 tenants, such as acme: plan free is removed"} {
+		got, _, _ := strings.Cut(strings.Join(Compare(side("free: {}, unused: {}"), side(plans)).Remarks, "; "), ", so ")
+		if got != want {
+			t.Errorf("with %s: %q, want %q", plans, got, want)
+		}
+	}
+}
