@@ -1,6 +1,9 @@
 package order
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // Forgotten is the result of taking a load balancer off the list.
 type Forgotten struct {
@@ -51,13 +54,22 @@ func balancers() Kind {
 			return nil, conflict(err)
 		}
 		c.Audit().Str("peer", in.Name).Msg("operator took a load balancer off the list")
+		c.Note(`bills now lack any usage that only its state folder has; "jetway usage --folder" can read that`)
+		if slices.ContainsFunc(c.Listed(), func(b Listed) bool {
+			return b.Why == "configured" && !b.Self && !b.Connected && slices.Contains([]string{b.Name, b.Node, b.Address}, in.Name)
+		}) {
+			c.Note("pauses and cutovers still need it, until you remove its address from standby.peers and sites")
+		}
 		return &Forgotten{Name: in.Name}, nil
 	})
 	return Kind{Ops: []*Op{forget}, Commands: []Command{{Below: "peers", Use: "forget NAME", Op: forget, Args: []string{"name"},
 		Short: "Take a load balancer off the list, because it is gone for good",
 		Long: `Takes a load balancer off the list. Pauses, cutovers and bills then no longer
 need it. Use this only if it serves no clients. If it returns, it joins again.
-Also remove its address from standby.peers and sites.`,
+Also remove its address from standby.peers and sites.
+
+Bills then lack the usage that only its state folder has. If it can still run,
+remove its address everywhere, reload, and stop it: it then hands its usage over.`,
 		Example: "  jetway peers forget lb3",
 		Print:   func(r Response) []string { return []string{r.(*Forgotten).Name + " is no longer listed"} }}}}
 }

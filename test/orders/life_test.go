@@ -96,7 +96,9 @@ func TestLeaving(t *testing.T) {
 		harness.Eventually(t, lb.name+" has a digit", func() bool { return digitsIn(lb) == 2 })
 	}
 	b.Stop()
-	a.must(t, "peers forget lb2")
+	if out := a.must(t, "peers forget lb2"); !strings.Contains(out, "bills now lack") || strings.Contains(out, "still need it") {
+		t.Errorf("it does not say what follows: %s", out)
+	}
 	var bill struct{ Usage []struct{ Requests int } }
 	if json.Unmarshal([]byte(a.must(t, "usage --tenant acme -o json")), &bill); len(bill.Usage) != 1 || bill.Usage[0].Requests != 10 {
 		t.Errorf("the bill is %+v", bill)
