@@ -239,7 +239,11 @@ func printRelease(w io.Writer, s *release.Status) error {
 	if s.Reason != "" {
 		say("%s: %s", s.Changed.Local().Format(time.DateTime), s.Reason)
 	} else if s.NextAt != nil {
-		say("steps %s; the next one not before %s", strings.ReplaceAll(strings.Trim(fmt.Sprint(s.Steps), "[]"), " ", ", "), s.NextAt.Local().Format(time.DateTime))
+		next := "the next one"
+		if s.Percent == 100 {
+			next = "it finishes"
+		}
+		say("steps %s; %s not before %s", strings.ReplaceAll(strings.Trim(fmt.Sprint(s.Steps), "[]"), " ", ", "), next, s.NextAt.Local().Format(time.DateTime))
 	}
 	if p := s.Progress; p != nil {
 		if shares := p.Shares; s.State == balancer.Running {

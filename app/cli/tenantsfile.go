@@ -313,7 +313,7 @@ func tenantsSet() *cobra.Command {
 	setPlace := placeFlags(c)
 	return editsTenants(c, func(c *cobra.Command, args []string) error {
 		if !slices.ContainsFunc([]string{"id", "plan", "active", "hosts", "domain", "state", "name", "issuer-ids", "set"}, c.Flags().Changed) {
-			return errors.New("nothing to change; expected --id, --plan, --hosts, --domain, --state, --set or --active")
+			return errors.New("nothing to change; expected --id, --plan, --hosts, --domain, --state, --set, --active, --name or --issuer-ids")
 		}
 		return requireTenantName(c, args)
 	}, func(f *tenant.CSVFile, _ *config.Tenants, args []string) (string, error) {
