@@ -418,6 +418,7 @@ func TestSourceMode(t *testing.T) {
 // TestAffinityAllocations: a request with a session needs no more allocations
 // than one without affinity.
 func TestAffinityAllocations(t *testing.T) {
+	harness.SingleGoroutine(t)
 	s := newSticky(t, balancer.Affinity{Mode: balancer.AffinityCookie})
 	cookie := s.get("/", "").set
 	x := &request{requestFacts: requestFacts{server: s.Server, conn: &clientConn{recentTime: time.Now()}, startedAt: time.Now()}}

@@ -15,6 +15,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"jetway/proxy/http1"
+	"jetway/test/harness"
 )
 
 const someTrace, someParent = "0af7651916cd43dd8448eb211c80319c", "b7ad6b7169203331"
@@ -121,7 +122,7 @@ func TestWhoDecides(t *testing.T) {
 	f("01", true, 5000, 5000)
 	f("00", true, 0, 0)
 	c, h, b := new(Context), headerOf("traceparent: 00-T-P-01\ntracestate: a=1,b=2"), make([]byte, 0, 100)
-	if n := testing.AllocsPerRun(100, func() { s.Begin(c, h, false); c.AppendHeader(b, NewSpanID()) }); n > 0 {
+	if n := testing.AllocsPerRun(100, func() { s.Begin(c, h, false); c.AppendHeader(b, NewSpanID()) }); n > 0 && !harness.Race() {
 		t.Errorf("%v allocations", n)
 	}
 }
