@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"reflect"
+	"slices"
 	"strings"
 	"time"
 
@@ -206,6 +207,9 @@ func (op *Op) Run(c *Call) (Response, error) {
 	if op.Method != http.MethodGet && c.State() == Stopping {
 		return nil, Busy("Jetway is stopping; use another load balancer, or")
 	}
+	if op.namesStoredTenant(c) { // the name can have another tenant by now, and an order finds it before it asks the others
+		c.Stored.CatchUp(c)
+	}
 	warnings, hint := op.mistypedNames(c) // first, because the order makes them known
 	r, err := op.run(c)
 	if err != nil {
@@ -223,6 +227,11 @@ func (op *Op) Run(c *Call) (Response, error) {
 	h.NotInDatabase = c.round.NotInDatabase != ""
 	h.SchemaVersion, h.Lacking, *notes = SchemaVersion, c.round.Lacking(), append(append(*notes, c.notes...), c.round.Notes()...)
 	return r, nil
+}
+
+// namesStoredTenant reports whether a call is an order for a tenant of the store.
+func (op *Op) namesStoredTenant(c *Call) bool {
+	return op.Method != http.MethodGet && slices.ContainsFunc(op.Params, func(p Param) bool { return p.namesTenants && c.Param(p) != "" }) && c.usesStore()
 }
 
 // warningsMax limits the warnings of mistyped names, because each can ask peers.

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -49,7 +50,7 @@ func (t *Table) Hold(ctx context.Context, keys []string) (release func(), err er
 	began := time.Now()
 	for pause := time.Millisecond; ; pause = min(2*pause, 64*time.Millisecond) {
 		if s.holds.take(&q) {
-			round := s.Ask(ctx, Question{Topic: topicHeld, Body: body, Reach: t.Reach, isUrgent: true}) // it waits longer than CatchUp, because a slow peer can hold a key
+			round := s.askPatiently(ctx, Question{Topic: topicHeld, Body: body, Reach: t.Reach, isUrgent: true}) // it waits longer than CatchUp, because a slow peer can hold a key
 			isFree := ctx.Err() == nil && !slices.ContainsFunc(round.Answers, func(a Answer) bool { return len(a.Body) > 0 && !a.IsEarlier })
 			if isFree && len(round.Silent) > 0 && round.run != "" {
 				releaseThere, _, err := t.holdInDatabase(ctx, keys...)
@@ -73,6 +74,41 @@ func (t *Table) Hold(ctx context.Context, keys []string) (release func(), err er
 func (t *Table) ConfirmHeld(ctx context.Context, q Question) Round {
 	q.Reach, q.isUrgent = t.Reach, true
 	return t.store.Ask(context.WithoutCancel(ctx), q).Earlier()
+}
+
+// CatchUpPatiently is CatchUp for an order whose meaning depends on the records, see askPatiently.
+func (t *Table) CatchUpPatiently(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	t.store.askPatiently(ctx, Question{Reach: t.Reach})
+}
+
+// reconnectEvery is how often askPatiently asks.
+const reconnectEvery = 100 * time.Millisecond
+
+// askPatiently is Ask, but gives each load balancer readTimeout to return, once in each of its absences. A process that was
+// stopped for some seconds has lost its connections, and would otherwise give an order just before it learns what it has missed.
+func (s *Store) askPatiently(ctx context.Context, q Question) Round {
+	for {
+		began := time.Now()
+		if r := s.Ask(ctx, q); !s.noteMissed(r.Silent, began) || !loop.Pause(ctx, reconnectEvery) {
+			return r
+		}
+	}
+}
+
+// noteMissed keeps since when the silent are missed, and reports whether one is still to be waited for.
+func (s *Store) noteMissed(silent []Answer, at time.Time) (isRecent bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	before := s.missedAt
+	s.missedAt = make(map[string]time.Time, len(silent))
+	for _, a := range silent {
+		key := cmp.Or(a.Node, a.Name)
+		s.missedAt[key] = cmp.Or(before[key], at)
+		isRecent = isRecent || time.Since(s.missedAt[key]) < readTimeout
+	}
+	return isRecent
 }
 
 // isLongSilent reports whether all calls to a contact have failed for some time. Run goes on trying.

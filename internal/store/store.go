@@ -106,17 +106,18 @@ type Store struct {
 	disk    Disk
 	failed  bool // the last Append, so the disk may have a record that is not in effect
 
-	mu      sync.Mutex // guards all below, and changes of the tables
-	tables  map[string]*Table
-	sums    [2][shardCount]uint64 // of what goes to peers, and of what goes to other sites
-	size    int64                 // bytes of all records, as a file has them
-	unsaved []*entry
-	pruned  int // length of unsaved when it had only current records
-	saveErr error
-	changes changeLog
-	links   map[string]*link             // by Contact.Way
-	taken   map[string]map[string]uint64 // see TakenFrom
-	remote  *remote                      // nil: there is no database
+	mu       sync.Mutex // guards all below, and changes of the tables
+	tables   map[string]*Table
+	sums     [2][shardCount]uint64 // of what goes to peers, and of what goes to other sites
+	size     int64                 // bytes of all records, as a file has them
+	unsaved  []*entry
+	pruned   int // length of unsaved when it had only current records
+	saveErr  error
+	changes  changeLog
+	links    map[string]*link             // by Contact.Way
+	taken    map[string]map[string]uint64 // see TakenFrom
+	missedAt map[string]time.Time         // see noteMissed
+	remote   *remote                      // nil: there is no database
 	joining
 }
 

@@ -8,6 +8,7 @@ package stored
 
 import (
 	"cmp"
+	"context"
 	"maps"
 	"slices"
 	"strings"
@@ -58,6 +59,9 @@ func New(s *store.Store, numbers *tenant.PlanNumbers) *Directory {
 	}
 	return d
 }
+
+// CatchUp takes the records of all load balancers that answer within a second.
+func (d *Directory) CatchUp(ctx context.Context) { d.table.CatchUpPatiently(ctx) }
 
 // Renames returns how often a tenant has lost its name, by a rename or a deletion.
 func (d *Directory) Renames() uint64 { return d.renames.Load() }

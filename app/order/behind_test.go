@@ -1,0 +1,71 @@
+package order
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"jetway/internal/store/storetest"
+	"jetway/tenant"
+)
+
+// cutOffPair starts two peers that have the tenant acme with the ID 1, and separates them.
+func cutOffPair(t *testing.T) (w *storetest.World, a, b *Call) {
+	w = storetest.New(t, 1, func(p *storetest.Process) {
+		e := storedTenantsIn(t, p.Store)
+		e.Add(tokens(), blocks())
+		p.Value = &Call{Context: p.Ctx, Env: e}
+	})
+	first, second := w.Add("a", "", "a", "b"), w.Add("b", "", "a", "b")
+	a, b = w.Start(first).Value.(*Call), w.Start(second).Value.(*Call)
+	time.Sleep(2 * time.Second)
+	mustRun(t, a, "POST /tenants", "name=acme id=1")
+	w.Isolate(second)
+	return w, a, b
+}
+
+// mustRun calls a route, with parameters as NAME=VALUE.
+func mustRun(t *testing.T, c *Call, route, params string) Response {
+	t.Helper()
+	method, path, _ := strings.Cut(route, " ")
+	ops, values := slices.Concat(c.Ops(), signUps().Ops, tenants().Ops), map[string]string{}
+	for param := range strings.FieldsSeq(params) {
+		name, value, _ := strings.Cut(param, "=")
+		values[name] = value
+	}
+	op := ops[slices.IndexFunc(ops, func(op *Op) bool { return op.Method == method && op.Path == "/api/v1"+path })]
+	r, err := op.Run(&Call{Context: c.Context, Env: c.Env, Param: func(p Param) string { return values[p.Name] }, Has: func(p Param) bool { return values[p.Name] != "" }})
+	if err != nil {
+		t.Fatalf("%s %s: %v", route, params, err)
+	}
+	return r
+}
+
+// healSoon lets the peers meet while the next call runs, as they do when a process continues after a pause.
+func healSoon(w *storetest.World) { time.AfterFunc(300*time.Millisecond, w.Heal) }
+
+const renameRoute = "PATCH /tenants/{tenant}"
+
+// TestOrderAtPeerThatIsBehind: it is for the tenant that has the name now.
+func TestOrderAtPeerThatIsBehind(t *testing.T) {
+	for route, isRight := range map[string]func(*Call, Response) bool{
+		"POST /tenants/{tenant}/state": func(c *Call, _ Response) bool {
+			return c.Book.Of([]byte("acme"), 2).StateIn("").State == tenant.Suspended && c.Book.Of([]byte("bolt"), 1).StateIn("").State == tenant.Active
+		},
+		"DELETE /tenants/{tenant}": func(c *Call, _ Response) bool { return c.Stored.WasDeleted(2) && c.Stored.WithID(1).Exists() },
+		"POST /tokens":             func(_ *Call, r Response) bool { return r.(*NewToken).TenantID == 2 },
+		"POST /blocks":             func(c *Call, _ Response) bool { return slices.Equal(idsWithBlocks(c.Env, "acme"), []tenant.ID{2}) },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			w, a, b := cutOffPair(t)
+			mustRun(t, a, renameRoute, "tenant=acme name=bolt")
+			mustRun(t, a, "POST /tenants", "name=acme id=2")
+			healSoon(w)
+			if r := mustRun(t, b, route, "tenant=acme state=suspended name=ci address=192.0.2.1"); !isRight(a, r) {
+				t.Errorf("%s is for the former owner of the name: %+v", route, r)
+			}
+		})
+	}
+}
