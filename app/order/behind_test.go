@@ -69,3 +69,15 @@ func TestOrderAtPeerThatIsBehind(t *testing.T) {
 		})
 	}
 }
+
+// TestRenameRepeatedAtPeerThatIsBehind: a call without a response can be repeated at any load balancer.
+func TestRenameRepeatedAtPeerThatIsBehind(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, a, b := cutOffPair(t)
+		mustRun(t, a, renameRoute, "tenant=acme name=bolt")
+		healSoon(w)
+		if r := mustRun(t, b, renameRoute, "tenant=acme name=bolt").(*TenantResult); r.Name != "bolt" {
+			t.Errorf("%+v", r)
+		}
+	})
+}

@@ -183,12 +183,17 @@ func fieldOfClaim(kind string) string {
 type aTenant struct {
 	Tenant  string `path:"tenant"`
 	IfMatch string `header:"If-Match" doc:"the ETag of the tenant; 412 if it has changed since"`
+
+	renamedTo string // the name that it has if the call is the repeat of a rename
 }
 
 // in returns the tenant from a draft, if it is as the caller expects.
 func (in *aTenant) in(c *Call, w *stored.Draft) (*stored.Tenant, error) {
 	name, _ := tenant.CleanName(in.Tenant)
 	t := w.Named(name)
+	if !t.Exists() && in.renamedTo != "" && w.Named(in.renamedTo).FormerName() == name {
+		t = w.Named(in.renamedTo)
+	}
 	if !t.Exists() {
 		return nil, c.noTenant(in.Tenant)
 	}
@@ -302,8 +307,8 @@ func changeTenant(c *Call, in *struct {
 		if name, err = c.newName(*in.Name); err != nil {
 			return nil, err
 		}
-		if t := c.Stored.Named(name); t.FormerName() == oldName && in.IfMatch == "" && !c.Stored.Named(oldName).Exists() { // a repeat
-			in.Tenant = name
+		if in.IfMatch == "" {
+			in.renamedTo = name
 		}
 	}
 	var before TenantRow
