@@ -1,6 +1,7 @@
 package order
 
 import (
+	"crypto/sha256"
 	"slices"
 	"strings"
 	"testing"
@@ -79,5 +80,38 @@ func TestRenameRepeatedAtPeerThatIsBehind(t *testing.T) {
 		if r := mustRun(t, b, renameRoute, "tenant=acme name=bolt").(*TenantResult); r.Name != "bolt" {
 			t.Errorf("%+v", r)
 		}
+	})
+}
+
+// TestTokenForNameWithNewOwner: one that is made in a partition must not show the new owner the usage of the former one.
+func TestTokenForNameWithNewOwner(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, a, b := cutOffPair(t)
+		create := func(name string) string {
+			time.Sleep(time.Second)
+			defer time.Sleep(time.Second)
+			return mustRun(t, b, "POST /tokens", "tenant=acme name="+name).(*NewToken).Secret
+		}
+		before := create("before")
+		mustRun(t, a, renameRoute, "tenant=acme name=bolt")
+		after := create("after")
+		w.Heal()
+		expect := func(wantAfter bool) {
+			t.Helper()
+			time.Sleep(2 * time.Second)
+			for _, c := range []*Call{a, b} {
+				for secret, want := range map[string]bool{before: true, after: wantAfter} {
+					token, _ := c.FindToken(sha256.Sum256([]byte(secret)))
+					if f := c.Router.Table().Tenants().Peek("bolt"); token.IsOf(c.Env, &f) != want {
+						t.Errorf("token %q counts for the renamed tenant: want %t", token.Name, want)
+					}
+				}
+			}
+		}
+		expect(true)
+		mustRun(t, a, "POST /tenants", "name=acme id=2")
+		expect(false)
+		mustRun(t, a, renameRoute, "tenant=acme name=core")
+		expect(false)
 	})
 }

@@ -59,12 +59,37 @@ type Token struct {
 
 	who    tenant.Who
 	issuer string // see issuerOf
+	made   int64  // the number of its order
 }
 
 // IsOf reports whether a token is for this tenant. Another issuer can have given the ID to another one, so then the name must
 // be the same too.
 func (t *Token) IsOf(e *Env, f *tenant.Found) bool {
-	return f.Identity() != 0 && f.Who() == t.who && (string(f.Name()) == t.Tenant || t.issuer == e.issuerOf(f.ID) || t.isOfCopy(e, f))
+	return f.Identity() != 0 && f.Who() == t.who && (string(f.Name()) == t.Tenant || t.issuer == e.issuerOf(f.ID) || t.isOfCopy(e, f)) &&
+		!t.isOfFormerOwner(e)
+}
+
+// isOfFormerOwner reports whether a load balancer that was cut off has made a token for a name that its stored tenant had given up, and
+// that another one has got. The token can be in the hands of that one.
+func (t *Token) isOfFormerOwner(e *Env) bool {
+	if !strings.HasPrefix(t.issuer, issuerInStorePrefix) {
+		return false
+	}
+	table := e.Router.Table()
+	book := table.Orders()
+	if last := book.NameLoss(t.Tenant); last.By == t.who.ID && last.At >= t.made { // by the clock that is most ahead
+		return false
+	}
+	hadLeft := false
+	loss, has := book.NextLoss(t.Tenant, 0)
+	for ; has && loss.At < t.made; loss, has = book.NextLoss(t.Tenant, loss.At+1) {
+		hadLeft = hadLeft || loss.ID == t.who.ID
+	}
+	next := loss.ID
+	if !has {
+		next = table.Tenants().WhoHas(t.Tenant).ID
+	}
+	return hadLeft && next > 0 && next != t.who.ID
 }
 
 // isOfCopy reports whether the store shows that an import or export has taken the tenant of a token along, and that it is
@@ -86,7 +111,11 @@ func (e *Env) issuerOf(id tenant.ID) string {
 	return e.issuerOfSite()
 }
 
-func issuerInStore(t *stored.Tenant) string { return fmt.Sprint("store ", t.Created().UnixMilli()) }
+const issuerInStorePrefix = "store "
+
+func issuerInStore(t *stored.Tenant) string {
+	return fmt.Sprint(issuerInStorePrefix, t.Created().UnixMilli())
+}
 
 func (e *Env) issuerOfSite() string {
 	return "site " + *cmp.Or(e.Router.Table().Orders().Site.Load(), new(""))
@@ -118,7 +147,7 @@ func tokenOf(r store.Record) Token {
 	id, _ := strconv.ParseInt(words[2], 10, 64) // 0: no tenant has it
 	since, _ := strconv.ParseInt(words[4], 10, 64)
 	return Token{Name: words[0], Scope: Scope(words[1]), TenantID: tenant.ID(id).Public(), Tenant: words[3], Created: timeOf(r.Number), By: r.By,
-		who: tenant.Who{ID: tenant.ID(id), Since: since}, issuer: words[5]}
+		who: tenant.Who{ID: tenant.ID(id), Since: since}, issuer: words[5], made: r.Number}
 }
 
 // FindToken returns the token with a hash, unless it is revoked. Its duration reveals nothing about secrets.
