@@ -50,7 +50,7 @@ func TestPages(t *testing.T) {
 
 	p.expect(t, "GET /t/acme/\nStatus: 404"+browser, "other 404 member_error [acme] {x} <script>f(`${status}`,{a})</script>", "!Accept:")
 	p.expect(t, "GET /t/nobody/\nStatus: 404"+browser, "member_error [] ")
-	p.expect(t, "GET /\nStatus: 502\nSend: Content-Encoding: gzip\nSend: ETag: \"a\"\nSend: Cache-Control: public"+browser, "\nclass\n", "!gzip", "!ETag", "!public", "no-store")
+	p.expect(t, "GET /\nStatus: 502\nSend: Content-Encoding: gzip\nSend: ETag: \"a\"\nSend: Cache-Control: public\nSend: CDN-Cache-Control: max-age=9"+browser, "\nclass\n", "!gzip", "!ETag", "!public", "!CDN", "no-store")
 	p.expect(t, "GET /\nStatus: 503\nSend: Retry-After: 7"+browser, "\nstatus\n", "Retry-After: 7\n")
 	p.expect(t, "GET /\nStatus: 500"+browser, "Accept: text/html", "Content-Length")
 	p.expect(t, "GET /\nStatus: 503\nAccept: application/json", "Accept: application/json", "Content-Length")

@@ -190,6 +190,7 @@ func showPage(x *Exchange, page []byte) {
 		"repr-digest", "digest", "content-md5", "etag", "last-modified", "expires", "trailer"} {
 		x.Response.Drop(name)
 	}
+	x.Response.KeepPrivate(nil) // a CDN prefers its own headers to Cache-Control
 	x.SetResponseHeader("Content-Type", PageType)
 	x.SetResponseHeader("Cache-Control", "no-store")
 	x.ChangeBody(&replacement{page: page})
