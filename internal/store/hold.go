@@ -80,7 +80,7 @@ func (t *Table) ConfirmHeld(ctx context.Context, q Question) Round {
 func (t *Table) CatchUpPatiently(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	t.store.askPatiently(ctx, Question{Reach: t.Reach})
+	t.store.askPatiently(ctx, Question{Reach: t.Reach, isUrgent: true})
 }
 
 // reconnectEvery is how often askPatiently asks.
@@ -89,9 +89,9 @@ const reconnectEvery = 100 * time.Millisecond
 // askPatiently is Ask, but gives each load balancer readTimeout to return, once in each of its absences. A process that was
 // stopped for some seconds has lost its connections, and would otherwise give an order just before it learns what it has missed.
 func (s *Store) askPatiently(ctx context.Context, q Question) Round {
-	for {
+	for first := time.Now(); ; {
 		began := time.Now()
-		if r := s.Ask(ctx, q); !s.noteMissed(r.Silent, began) || !loop.Pause(ctx, reconnectEvery) {
+		if r := s.Ask(ctx, q); !s.noteMissed(r.Silent, began) || time.Since(first) >= readTimeout || !loop.Pause(ctx, reconnectEvery) {
 			return r
 		}
 	}

@@ -238,6 +238,26 @@ func TestOneFailureLeavesNobodyWithoutHeir(t *testing.T) {
 	})
 }
 
+func TestOrdersWaitOnceForPeerThatStops(t *testing.T) {
+	scene(t, false, setUp, func(t *testing.T, w *storetest.World, a, b *storetest.Host) {
+		heir := b.Process.Store.Stop(t.Context(), func(context.Context, string) error {
+			for _, most := range []time.Duration{2 * time.Second, time.Second / 2} {
+				ctx, cancel := context.WithTimeout(t.Context(), most)
+				if release, err := of(a.Process).orders.Hold(ctx, []string{"k"}); err != nil {
+					t.Errorf("within %v: %v", most, err)
+				} else {
+					release()
+				}
+				cancel()
+			}
+			return nil
+		})
+		if heir != "a" {
+			t.Errorf("the heir is %q", heir)
+		}
+	})
+}
+
 // TestStopSaysWhyItHasNoHeir: a second try that could not begin hides nothing.
 func TestStopSaysWhyItHasNoHeir(t *testing.T) {
 	for want, happen := range map[string]func(ctx context.Context, w *storetest.World, a *storetest.Host){

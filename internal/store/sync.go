@@ -261,7 +261,9 @@ func (s *Store) visit(ctx context.Context, c Contact, q Question, relay []string
 		l.isJoined = l.isJoined && ctx.Err() != nil // a copy goes on although an order does not wait for it
 		return nil, err
 	}
-	delete(s.missedAt, answers[0].Node)
+	if answers[0].Problem == "" {
+		delete(s.missedAt, answers[0].Node)
+	}
 	if l.node, l.name = answers[0].Node, answers[0].Name; listing == s.listing {
 		s.noteCopyLocked(c, answers[0])
 	}
