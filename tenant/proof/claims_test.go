@@ -236,4 +236,6 @@ func TestClaimsInOtherEncodings(t *testing.T) {
 	s.want(t, key.sign(fields{"sub": latin1}), "not UTF-8")
 	s.want(t, key.sign(fields{"sub": "7", "name": latin1}), "acme")
 	s.want(t, key.sign(fields{"sub": "m\ufffdller"}), "acme")
+	s.want(t, key.sign(fields{"sub": json.RawMessage(`"m\udcfcller"`)}), "not UTF-8")
+	s.want(t, key.sign(fields{"sub": json.RawMessage(`"\\udcfc \ud83d\ude00 \ud83d"`)}), "acme")
 }

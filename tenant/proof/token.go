@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -195,7 +196,9 @@ func (t *Tokens) hasDamagedHeader(token *Token, encodedClaims string) bool {
 		return false
 	}
 	claims, _ := t.parser.DecodeSegment(encodedClaims) // it has worked before
-	return !utf8.Valid(claims)
+	// Python escapes invalid bytes as second halves of surrogate pairs. A first half alone is only the end of a text that was cut.
+	escapes := regexp.MustCompile(`(?i)\\ud[89ab]..\\ud...|\\ud[c-f]..|\\.`).FindAll(claims, -1)
+	return !utf8.Valid(claims) || slices.ContainsFunc(escapes, func(e []byte) bool { return len(e) == len(`\udc00`) })
 }
 
 // checkTimes returns until when the result can be remembered.
