@@ -18,6 +18,7 @@ import (
 	"jetway/app/order"
 	"jetway/app/release"
 	"jetway/balancer"
+	"jetway/internal/value"
 )
 
 // releaseCommand returns the command "release".
@@ -64,7 +65,7 @@ func addedTenantsFlags(f *pflag.FlagSet) {
 func refuseEmptyChoice(flags *pflag.FlagSet) (err error) {
 	hasValue := false
 	flags.VisitAll(func(f *pflag.Flag) {
-		if text := f.Value.String(); text != "" && text != "[]" {
+		if len(value.List(strings.Trim(f.Value.String(), `[]"`))) > 0 {
 			hasValue = true
 		} else if f.Changed {
 			err = fmt.Errorf("--%s is empty; for the next step, leave it out", f.Name)
