@@ -2,12 +2,15 @@ package store
 
 import (
 	"cmp"
+	"context"
 	"crypto/rand"
 	"encoding/json"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"jetway/internal/loop"
 )
 
 // How long a process waits after its start for others that do not answer.
@@ -83,6 +86,21 @@ func (s *Store) Accept() {
 
 // Joined reports whether the load balancer has had all records once, and has been listed since.
 func (s *Store) Joined() bool { return s.joined.Load() }
+
+// askJoined is Ask for what must reach all. Only one that has joined knows who they are. Without an answer of such a one, this load
+// balancer counts as silent, once a new installation has had the time to begin. A site by itself is all that its addresses name.
+func (s *Store) askJoined(ctx context.Context, q Question) Round {
+	for began := time.Now(); ; {
+		r := s.Ask(ctx, q)
+		if q.Reach != AllSites || slices.ContainsFunc(r.Answers, func(a Answer) bool { return a.Joined }) {
+			return r
+		}
+		if len(r.Silent) > 0 || time.Since(began) >= startWait+readTimeout || !loop.Pause(ctx, reconnectEvery) {
+			r.Silent = append(r.Silent, Answer{Name: s.opts.Self().Name, Problem: "it has not reached one that has all orders"})
+			return r
+		}
+	}
+}
 
 // CaughtUp reports whether this run has had all records once. Until then, its folder can be an older copy.
 func (s *Store) CaughtUp() bool {

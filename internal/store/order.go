@@ -185,7 +185,7 @@ func (t *Table) Decide(ctx context.Context, key, by string, choose func(old Reco
 	s, standIn := t.store, "" // the run of the database that answers for the silent
 	var last Round
 	askAll := func() error {
-		last = s.Ask(ctx, Question{Reach: t.Reach, isUrgent: standIn != ""}).Unsaved().Earlier()
+		last = s.askJoined(ctx, Question{Reach: t.Reach, isUrgent: standIn != ""}).Unsaved().Earlier()
 		if t.DecidesWithoutEarlier {
 			last = s.WithoutEarlier(last)
 		}

@@ -396,3 +396,39 @@ func TestOnlyARunningProcessReturns(t *testing.T) {
 		})
 	}
 }
+
+func TestNewFoldersDecideNothingWhileTheOldOneIsDown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := storetest.New(t, 1, setUp)
+		a, b, c := w.Add("a", "eu", "a", "b"), w.Add("b", "eu", "a", "b"), w.Add("c", "us", "a") // c can know of b only by the list
+		give := func(owner string) error {
+			return of(c.Process).ids.Decide(t.Context(), "1", "", func(old store.Record) (string, error) {
+				if old.Key != "" {
+					return "", store.ErrTaken
+				}
+				return owner, nil
+			})
+		}
+		for _, h := range w.Hosts {
+			w.Start(h)
+		}
+		if err := give("first"); err != nil {
+			t.Fatalf("in a new installation: %v", err)
+		}
+		for _, h := range w.Hosts {
+			w.Crash(h)
+		}
+		a.Folder, c.Folder = storetest.NewFolder(), storetest.NewFolder()
+		w.Start(a)
+		w.Start(c)
+		time.Sleep(6 * time.Second)
+		if _, isSilent := errors.AsType[*store.SilentError](give("second")); !isSilent {
+			t.Error("c has not missed b")
+		}
+		w.Start(b)
+		time.Sleep(3 * time.Second)
+		if err := give("third"); err != store.ErrTaken || of(c.Process).ids.Get("1").Value != "first" {
+			t.Errorf("with b: %v, %+v", err, of(c.Process).ids.Get("1"))
+		}
+	})
+}
