@@ -154,7 +154,7 @@ func (t *translation) socket(ip string, port int, settings *proxy.TLSConfig) (pr
 	case i < 0:
 		t.listeners = append(t.listeners, own)
 	case !reflect.DeepEqual(t.listeners[i], own):
-		return own, faultf("PortUnavailable", "an older Gateway has the port %d, with other settings for TLS", port)
+		return own, faultf("PortUnavailable", "an earlier listener or an older Gateway has the port %d, with other settings for TLS", port)
 	}
 	if err := t.unbound[address]; err != nil {
 		return own, faultf("PortUnavailable", "%v", err)
@@ -176,7 +176,7 @@ func (t *translation) tlsOf(l *listener) (*proxy.TLSConfig, []*tls.Certificate) 
 	if len(l.TLS.CertificateRefs) == 0 {
 		l.unresolved = faultf("InvalidCertificateRef", "it has no certificateRefs")
 	}
-	check := g.Spec.TLS.Frontend.Default.Validation
+	check := cmp.Or(g.Spec.TLS.Frontend.Default.Validation, l.TLS.FrontendValidation)
 	for _, p := range g.Spec.TLS.Frontend.PerPort {
 		if p.Port == l.Port {
 			check = p.TLS.Validation

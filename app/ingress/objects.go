@@ -297,11 +297,11 @@ type (
 		Value string `json:"value"`
 	}
 
-	frontendTLS struct {
-		Validation *struct {
-			CACertificateRefs []reference
-			Mode              string
-		}
+	frontendTLS struct{ Validation *clientValidation }
+
+	clientValidation struct {
+		CACertificateRefs []reference
+		Mode              string
 	}
 
 	listenerSet struct {
@@ -316,8 +316,11 @@ type (
 	listenerSpec struct {
 		Name, Hostname, Protocol string
 		Port                     int
-		TLS                      struct{ CertificateRefs []reference }
-		AllowedRoutes            struct {
+		TLS                      struct {
+			CertificateRefs    []reference
+			FrontendValidation *clientValidation `json:",omitempty"` // up to version 1.3 of the API
+		}
+		AllowedRoutes struct {
 			Namespaces namespaceFilter
 			Kinds      []routeKind
 		}
