@@ -9,6 +9,9 @@ import (
 	"strings"
 )
 
+// addressesMax is the most that the status of a Gateway can have.
+const addressesMax = 16
+
 // parent is a Gateway or a ListenerSet: what routes attach to.
 type parent struct {
 	kind      string
@@ -229,7 +232,11 @@ func (t *translation) setGatewayStatus(g *gatewayState) {
 	if cmp.Or(g.Spec.AllowedListeners.Namespaces.From, "None") != "None" || len(g.parents) > 1 {
 		after.AttachedListenerSets = &sets
 	}
-	setStatus(t, gatewayAPI, "gateways", &g.Metadata, g.Status, after)
+	before := g.Status
+	if len(g.parents) == 1 && before.AttachedListenerSets == nil { // older versions of the API drop it
+		before.AttachedListenerSets = after.AttachedListenerSets
+	}
+	setStatus(t, gatewayAPI, "gateways", &g.Metadata, before, after)
 }
 
 func (t *translation) addressesOf(g *gatewayState) (list []gatewayAddress) {
@@ -239,7 +246,8 @@ func (t *translation) addressesOf(g *gatewayState) (list []gatewayAddress) {
 	if t.settings.GatewayAddresses != nil || g.refused != nil || g.noAddress != nil {
 		return list
 	}
-	for _, a := range t.addresses() {
+	all := t.addresses()
+	for _, a := range all[:min(len(all), addressesMax)] {
 		if list = append(list, gatewayAddress{"IPAddress", a}); !isIP(a) {
 			list[len(list)-1].Type = "Hostname"
 		}
@@ -262,7 +270,7 @@ func (t *translation) statusOf(p *parent, before listenersStatus, conditions ...
 		if f := cmp.Or(l.refused, l.unresolved); f != nil {
 			t.note(p.kind, p.meta, faultf(f.reason, "listener %s: %s", l.Name, f.message))
 		}
-		after.Listeners = append(after.Listeners, listenerStatus{l.Name, l.kinds, l.routes, t.stamp(p.meta, old, list...)})
+		after.Listeners = append(after.Listeners, listenerStatus{l.Name, append([]routeKind{}, l.kinds...), l.routes, t.stamp(p.meta, old, list...)})
 	}
 	return after
 }

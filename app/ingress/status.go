@@ -43,7 +43,7 @@ type (
 
 	listenerStatus struct {
 		Name           string      `json:"name"`
-		SupportedKinds []routeKind `json:"supportedKinds,omitempty"`
+		SupportedKinds []routeKind `json:"supportedKinds"` // never nil: versions before 1.5 of the API require it
 		AttachedRoutes int         `json:"attachedRoutes"`
 		Conditions     []condition `json:"conditions"`
 	}

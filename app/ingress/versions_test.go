@@ -1,7 +1,9 @@
 package ingress
 
 import (
+	"encoding/json"
 	"fmt"
+	"strings"
 	"testing"
 )
 
@@ -21,4 +23,32 @@ func TestClientCertificatesOfListener(t *testing.T) {
 			t.Errorf("%+v: listeners %+v", c, open)
 		}
 	}
+}
+
+// TestStatusFitsTheSchema: the API server refuses a whole status for more than 16 addresses, and up to version 1.4 for a listener
+// without supportedKinds.
+func TestStatusFitsTheSchema(t *testing.T) {
+	w := newWorld(t)
+	for i := range 16 {
+		w.settings.Addresses = append(w.settings.Addresses, fmt.Sprint("192.0.2.", i+1))
+	}
+	w.gateway("g", `"listeners": [{"name": "db", "port": 5432, "protocol": "TCP"}]`)
+	w.wrote(`"supportedKinds":[]`, `"192.0.2.15"`, `!"192.0.2.16"`)
+}
+
+// TestDroppedFieldNeedsNoWrite: a write that changes nothing leaves the version of its object, so the next one would count as done.
+func TestDroppedFieldNeedsNoWrite(t *testing.T) {
+	w := newWorld(t)
+	w.gateway("g", `"allowedListeners": {"namespaces": {"from": "All"}}, "listeners": [{"name": "db", "port": 5432, "protocol": "TCP"}]`)
+	w.wrote(`"attachedListenerSets":0`)
+	g := w.Gateways["ns/g"]
+	for _, one := range w.settle().writes {
+		if strings.Contains(one.path, "/gateways/") {
+			if err := json.Unmarshal(one.body(), g); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	g.Status.AttachedListenerSets, w.last = nil, nil
+	w.wrote("!/gateways/")
 }
