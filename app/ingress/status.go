@@ -3,6 +3,7 @@ package ingress
 import (
 	"cmp"
 	"crypto/sha256"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"reflect"
@@ -64,6 +65,15 @@ type (
 		Conditions     []condition `json:"conditions"`
 	}
 )
+
+// UnmarshalJSON also takes a plain name, as version 1.1 of the API has it.
+func (f *feature) UnmarshalJSON(text []byte) error {
+	if json.Unmarshal(text, &f.Name) == nil {
+		return nil
+	}
+	type plain feature
+	return json.Unmarshal(text, (*plain)(f))
+}
 
 // messageSizeMax is the most that an event can have.
 const messageSizeMax = 1000

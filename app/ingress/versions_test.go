@@ -52,3 +52,11 @@ func TestDroppedFieldNeedsNoWrite(t *testing.T) {
 	g.Status.AttachedListenerSets, w.last = nil, nil
 	w.wrote("!/gateways/")
 }
+
+// TestFeaturesAsNames: an object that cannot be read stops its whole list, and so all routes.
+func TestFeaturesAsNames(t *testing.T) {
+	c := put(t, &new(objects).GatewayClasses, `{"status": {"supportedFeatures": ["HTTPRoute", {"name": "Gateway"}]}}`)
+	if got := fmt.Sprint(c.Status.SupportedFeatures); got != "[{HTTPRoute} {Gateway}]" {
+		t.Error(got)
+	}
+}
