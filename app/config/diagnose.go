@@ -164,6 +164,8 @@ func (s *syntaxError) explain(p Problem) (what, expected string) {
 		return "there is a tab in the indentation", "spaces"
 	case s.insideBrackets() && strings.Contains(line, "${"):
 		return "the list or section in brackets is broken", `quotes around "${...}" between brackets`
+	case s.insideBrackets() && needsQuotesInBrackets(line):
+		return "the list or section in brackets is broken", `quotes around a value that begins with ":" or contains "?", as in ["::1"]`
 	case s.insideBrackets() && (strings.HasPrefix(rest, "[") || strings.HasPrefix(rest, "{")):
 		return "the bracket that opens here is not closed", "values separated by commas, and the closing bracket"
 	case s.insideBrackets():
@@ -188,6 +190,12 @@ func (s *syntaxError) explain(p Problem) (what, expected string) {
 		return "the file is not valid YAML from here: " + s.parserMessage, "key: value with the same indentation as the lines around it"
 	}
 	return "this is not valid YAML: " + s.parserMessage, "valid YAML"
+}
+
+// needsQuotesInBrackets reports whether a line has a value that the parser takes only outside of brackets, unlike YAML 1.2.
+func needsQuotesInBrackets(line string) bool {
+	line = regexp.MustCompile(`"[^"]*"|'[^']*'|(^|\s)#.*`).ReplaceAllString(line, "_")
+	return regexp.MustCompile(`([\[,]|: ) *:\S|\?`).MatchString(line)
 }
 
 // lineAt returns the line of p, and its part from the column of p.

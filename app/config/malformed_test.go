@@ -196,6 +196,9 @@ func TestMalformed(t *testing.T) {
 	f("documents", `services:`, "---\n---\nservices:", "11:1", `a second YAML document begins here`)
 
 	f("bad structure", `{header: 10s}`, `{header: 10s`, "6:13", `the bracket that opens here is not closed`)
+	f("bad structure", `[as.example.com]`, `[127.0.0.1, ::1]`, "16:26", `quotes around a value that begins with ":"`)
+	f("bad structure", `{header: 10s}`, `{header: a?b}`, "6:22", `or contains "?"`)
+	f("bad structure", `{header: 10s}`, `{header: "::1" # why?`, "6:13", `the bracket that opens here is not closed`)
 	f("bad structure", `name: lb1`, `name: lb1: lb2`, "2:12", `": " is not allowed here`)
 	f("bad structure", `name: lb1`, `name: @lb1`, "2:9", `"@lb1" cannot begin a value; expected quotes`)
 	f("bad structure", `  timeouts`, ` timeouts`, "6:2", `the same indentation as the lines around it`)
