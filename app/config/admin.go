@@ -33,7 +33,7 @@ func LoadAdmin(path string) (Admin, error) {
 		return Admin{}, fmt.Errorf("cannot read configuration %q: %w", path, err)
 	}
 	d := newDecoder(path, variablesOf(path))
-	root, problems := parseTree(path, data, "at least the section services")
+	root, problems, _ := parseTree(path, data, "at least the section services")
 	if root == nil {
 		return Admin{}, problems
 	}

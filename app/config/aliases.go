@@ -104,6 +104,8 @@ func (c *treeCheck) merge(n *yaml.Node) {
 	for _, section := range sections {
 		if section.Kind != yaml.MappingNode {
 			c.report(section, "found "+kindName(section)+" instead of a section to merge", "the alias of a section, as in <<: *defaults")
+		} else {
+			checkKeys(section, c.warn) // one that is written here is gone before walk
 		}
 		for key, value := range entries(section) {
 			if !has[key.Value] {

@@ -281,7 +281,7 @@ func Parse(file string, data []byte, env func(string) (string, bool)) (*Config, 
 
 func decodeFile(path string, data []byte, env func(string) (string, bool)) (*Config, *decoder) {
 	d := newDecoder(path, env)
-	d.root, d.problems = parseTree(path, data, "at least the section services")
+	d.root, d.problems, d.warnings = parseTree(path, data, "at least the section services")
 	if (d.root == nil || d.root.Kind != yaml.MappingNode) && !IsFromWSO2(data) {
 		d.explainForeignText(data)
 	}

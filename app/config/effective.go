@@ -10,7 +10,7 @@ import (
 // problems on lines with secrets and variables. It opens no other files.
 func ParseEffective(file string, data []byte) (*Config, error) {
 	d := newDecoder(file, variablesOf(file))
-	d.root, d.problems = parseTreeOfAnySize(file, data, "at least the section services") // it is larger than its file
+	d.root, d.problems, _ = parseTreeOfAnySize(file, data, "at least the section services") // it is larger than its file
 	c, _ := d.decodeConfig(file)
 	lines := strings.Split(string(data), "\n")
 	problems := slices.DeleteFunc(d.problems, func(p Problem) bool {

@@ -124,3 +124,18 @@ func TestTrustedClients(t *testing.T) {
 		}
 	}
 }
+
+// TestWhatYAMLDrops: such files stay valid, but do not mean what they seem to.
+func TestWhatYAMLDrops(t *testing.T) {
+	for key, want := range map[string]string{
+		`allow_from: ! 10.0.0.0/8`:                                   `:2:15: YAML drops this "!"`,
+		`respond: {body: ä}, allow_from: ! [10.0.0.0/8]`:             `:2:35: YAML drops this "!"`,
+		`<<: &b {allow_from: [0.0.0.0/0], allow_from: [10.0.0.0/8]}`: `:2:36: key "allow_from" is defined twice`,
+		`respond: {body: "! a ! b"}, <<: {allow_from: [10.0.0.0/8]}`: ``,
+	} {
+		got := fmt.Sprint(mustParse(t, "services: {a: {hosts: [a.test], members: ['10.0.0.1:80'],\n  "+key+"}}", nil).Warnings)
+		if !strings.Contains(got, want) || want == "" && got != "[]" {
+			t.Errorf("%s: got %s, want %s", key, got, want)
+		}
+	}
+}

@@ -45,7 +45,7 @@ func (d *decoder) readKubeconfig(a *kubernetes.Access) {
 			return nil
 		}
 		// The message of the library, and those with a quotation, could have a secret.
-		if root, problems := parseTree(path, text, ""); root == nil && len(problems) > 0 && !strings.ContainsAny(problems[0].Message, "\"'`") {
+		if root, problems, _ := parseTree(path, text, ""); root == nil && len(problems) > 0 && !strings.ContainsAny(problems[0].Message, "\"'`") {
 			return problem.New(fmt.Sprintf("is not a kubeconfig: in line %d, %s", problems[0].Line, problems[0].Message), problem.Of(err).Want)
 		}
 		return err

@@ -27,7 +27,7 @@ func LoadMember(path string) (*MemberFile, error) {
 		return nil, fmt.Errorf("cannot read member file %q: %w", path, err)
 	}
 	d := newDecoder(path, variablesOf(path))
-	root, problems := parseTree(path, data, "at least domain and a port")
+	root, problems, _ := parseTree(path, data, "at least domain and a port")
 	d.problems = problems
 	var f struct {
 		MemberFile MemberFile `key:",inline"`

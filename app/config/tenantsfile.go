@@ -193,7 +193,7 @@ func repeatedHosts(f *tenant.File, list *tenant.List) []*sheet.LineError {
 
 func parseTenantsYAML(path string, data []byte, columns *tenant.Columns) (*tenant.File, error) {
 	d := newDecoder(path, variablesOf(path))
-	root, problems := parseTree(path, data, "a list of tenants, each with name and id")
+	root, problems, _ := parseTree(path, data, "a list of tenants, each with name and id")
 	d.problems = problems
 	if root == nil {
 		return nil, d.problems

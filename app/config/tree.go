@@ -23,41 +23,41 @@ const (
 )
 
 // parseTree parses data as one YAML document without tags and
-// duplicate keys, and expands its aliases. It returns the root and all problems. The root is nil if the
+// duplicate keys, and expands its aliases. It returns the root, all problems and warnings. The root is nil if the
 // file cannot be parsed. expectedContent is for the message about an
 // empty file.
-func parseTree(file string, data []byte, expectedContent string) (*yaml.Node, Problems) {
+func parseTree(file string, data []byte, expectedContent string) (_ *yaml.Node, problems, warnings Problems) {
 	if len(data) > yamlSizeMax {
-		return nil, Problems{{File: file, Line: 1, Column: 1, Message: fmt.Sprintf("the file is larger than %d MiB", yamlSizeMax>>20), Expected: "a smaller file"}}
+		return nil, Problems{{File: file, Line: 1, Column: 1, Message: fmt.Sprintf("the file is larger than %d MiB", yamlSizeMax>>20), Expected: "a smaller file"}}, nil
 	}
 	return parseTreeOfAnySize(file, data, expectedContent)
 }
 
-func parseTreeOfAnySize(file string, data []byte, expectedContent string) (*yaml.Node, Problems) {
+func parseTreeOfAnySize(file string, data []byte, expectedContent string) (_ *yaml.Node, problems, warnings Problems) {
 	data, err := text.Normalize(data)
 	if err != nil {
 		e := problem.Of(err)
-		return nil, Problems{{File: file, Line: 1, Column: 1, Message: "the file " + e.What, Expected: e.Want}}
+		return nil, Problems{{File: file, Line: 1, Column: 1, Message: "the file " + e.What, Expected: e.Want}}, nil
 	}
 	if p, bad := checkText(data, expectedContent); bad {
 		p.File = file
-		return nil, Problems{p}
+		return nil, Problems{p}, nil
 	}
 	root, p := parseDocument(data, expectedContent)
 	if root == nil {
 		p.File = file
-		return nil, Problems{p}
+		return nil, Problems{p}, nil
 	}
-	c := treeCheck{file: file}
+	c := treeCheck{file: file, loneTags: findLoneTags(data)}
 	if !c.expandAliases(root) {
-		return nil, c.problems
+		return nil, c.problems, nil
 	}
 	c.walk(root, 1)
 	removeAnchorHolders(root)
 	if c.tooDeep {
 		root = nil
 	}
-	return root, c.problems
+	return root, c.problems, c.warnings
 }
 
 // checkText rejects data that is not plain UTF-8 text.
@@ -82,7 +82,7 @@ func checkText(data []byte, expectedContent string) (_ Problem, bad bool) {
 		case !printable(r):
 			p.Message, p.Expected = fmt.Sprintf("character %U is not allowed", r), "printable text"
 			return p, true
-		case r == '\n', r == '\u0085', r == '\u2028', r == '\u2029': // YAML treats all of these as line ends
+		case isLineEnd(r):
 			line, column = line+1, 1
 		default:
 			column++
@@ -148,8 +148,30 @@ func decodeNode(dec *yaml.Decoder) (n *yaml.Node, err error) {
 // treeCheck finds problems that do not depend on the meaning of the keys.
 type treeCheck struct {
 	file     string
+	loneTags map[[2]int]bool // see findLoneTags
 	problems Problems
+	warnings Problems
 	tooDeep  bool
+}
+
+// findLoneTags returns the line and column of each "! ". Before a value, the parser drops it without a trace.
+func findLoneTags(data []byte) map[[2]int]bool {
+	found, line, column := map[[2]int]bool{}, 1, 0
+	for i, r := range string(data) {
+		if column++; isLineEnd(r) {
+			line, column = line+1, 0
+		} else if r == '!' && bytes.HasPrefix(data[i:], []byte("! ")) {
+			found[[2]int{line, column}] = true
+		}
+	}
+	return found
+}
+
+// isLineEnd reports whether a character ends a line of YAML.
+func isLineEnd(r rune) bool { return r == '\n' || r == '\u0085' || r == '\u2028' || r == '\u2029' }
+
+func (c *treeCheck) warn(n *yaml.Node, what, expected string) {
+	c.warnings.add(Problem{File: c.file, Line: n.Line, Column: n.Column, Message: what, Expected: expected})
 }
 
 func (c *treeCheck) report(n *yaml.Node, what, expected string) {
@@ -166,26 +188,28 @@ func (c *treeCheck) walk(n *yaml.Node, depth int) {
 	}
 	if n.Style&yaml.TaggedStyle != 0 {
 		c.report(n, fmt.Sprintf("tag %s is not supported", quote(n.Tag)), "only the value, or quotes around a text that begins with !")
+	} else if c.loneTags[[2]int{n.Line, n.Column}] {
+		c.warn(n, `YAML drops this "!", so it negates nothing`, "only the value, or quotes around a text that begins with !")
 	}
 	if n.Kind == yaml.MappingNode {
-		c.checkKeys(n)
+		checkKeys(n, c.report)
 	}
 	for _, child := range n.Content {
 		c.walk(child, depth+1)
 	}
 }
 
-// checkKeys rejects keys that are not text and duplicate keys.
-func (c *treeCheck) checkKeys(n *yaml.Node) {
+// checkKeys reports keys that are not text and duplicate keys.
+func checkKeys(n *yaml.Node, report func(n *yaml.Node, what, expected string)) {
 	first := make(map[string]*yaml.Node, len(n.Content)/2)
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		k := n.Content[i]
 		if k.Kind != yaml.ScalarNode {
-			c.report(k, "found "+kindName(k)+" instead of a key", "a word and a colon, or quotes around a text that begins with [ or {")
+			report(k, "found "+kindName(k)+" instead of a key", "a word and a colon, or quotes around a text that begins with [ or {")
 			continue
 		}
 		if f := first[k.Value]; f != nil {
-			c.report(k, fmt.Sprintf("key %s is defined twice, first at line %d column %d", quote(k.Value), f.Line, f.Column), "each key once")
+			report(k, fmt.Sprintf("key %s is defined twice, first at line %d column %d", quote(k.Value), f.Line, f.Column), "each key once")
 			continue
 		}
 		first[k.Value] = k

@@ -46,7 +46,7 @@ func TestWishTable(t *testing.T) {
 // tryExample parses a file with the example in place of its own keys.
 func tryExample(t *testing.T, w *wish) error {
 	parse := func(text string) *yaml.Node {
-		root, problems := parseTree("f", []byte(text), "")
+		root, problems, _ := parseTree("f", []byte(text), "")
 		if len(problems) > 0 {
 			t.Fatal(text, problems)
 		}
