@@ -68,6 +68,7 @@ func (c *Conn) beginControl(q *quic.Conn) (err error) {
 
 // acceptOtherStreams runs until the connection ends. A client gets otherStreams of them in all.
 func (c *Conn) acceptOtherStreams(q *quic.Conn) {
+	defer c.recoverPanic()
 	first := make(chan struct{}, 1) // for the control stream
 	for {
 		s, err := q.AcceptUniStream(context.Background())
@@ -75,6 +76,7 @@ func (c *Conn) acceptOtherStreams(q *quic.Conn) {
 			return
 		}
 		go func() {
+			defer c.recoverPanic()
 			in := quicvarint.NewReader(consumer{s, &c.arrived, c.arrived.accept(s.StreamID())})
 			switch kind, err := quicvarint.Read(in); {
 			case err != nil, kind == encoderStream, kind == decoderStream: // the last two must stay open
@@ -91,6 +93,14 @@ func (c *Conn) acceptOtherStreams(q *quic.Conn) {
 				}
 			}
 		}()
+	}
+}
+
+// recoverPanic ends only this connection. Call it with defer.
+func (c *Conn) recoverPanic() {
+	if cause := recover(); cause != nil {
+		c.port.owner.Recovered(cause)
+		c.fail(internalError)
 	}
 }
 

@@ -33,7 +33,7 @@ type Owner interface {
 	Config() Config
 	// Admit takes a new connection, or returns false to refuse it. isProved says that the client has its address.
 	Admit(c *Conn, isProved bool) bool
-	// Recovered gets the result of recover at the end of each request.
+	// Recovered gets the result of recover at the end of each request, and after a panic on another stream.
 	Recovered(p any)
 }
 
