@@ -1,7 +1,6 @@
 package balancer
 
 import (
-	"net/netip"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -143,18 +142,18 @@ func (c *Cluster) IsRestricted() bool {
 	return len(c.Config.Listeners) > 0 || len(c.Config.AllowFrom) > 0
 }
 
-// allowsClient reports whether a client with this address may use the cluster
-// through this listener.
-func (c *Cluster) allowsClient(listener string, addr netip.Addr) bool {
-	if l := c.Config.Listeners; len(l) > 0 && !slices.Contains(l, listener) {
+// allowsClient reports whether the client of a request may use the cluster
+// through its listener.
+func (c *Cluster) allowsClient(r *Request) bool {
+	if l := c.Config.Listeners; len(l) > 0 && !slices.Contains(l, r.Listener) {
 		return false
 	}
 	if len(c.Config.AllowFrom) == 0 {
 		return true
 	}
-	addr = addr.Unmap().WithZone("")
+	addr := r.Client.Unmap().WithZone("")
 	for _, p := range c.Config.AllowFrom {
-		if p.Contains(addr) {
+		if p.Contains(addr) && (!r.IsClientHidden || p.Bits() == 0) {
 			return true
 		}
 	}

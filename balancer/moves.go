@@ -224,7 +224,7 @@ func (d *RoutingDecision) StayBehind(r *Request) RouteResult { return d.useDomai
 func (d *RoutingDecision) useDomain(domain string, r *Request) RouteResult {
 	c := d.Host.clusterOf(domain, &d.Tenant)
 	result := d.useCluster(c, r)
-	if d.Host.restricted && !c.allowsClient(r.Listener, r.Client) {
+	if d.Host.restricted && !c.allowsClient(r) {
 		return UnknownHost
 	}
 	return result

@@ -98,6 +98,7 @@ type Request struct {
 	Client           netip.Addr
 	Fields           tenant.Fields // nil: none
 	FromTrustedProxy bool          // the client is a trusted proxy, so its tenant headers count
+	IsClientHidden   bool          // Client is a proxy that has not told the address, which can be any
 	FromSite         bool          // another site has passed the request on
 	Owner            string        // the tenant to which the client's host belongs, see OwnHost; empty: none
 	SentPath         []byte        // with Owner: the path without that of OwnHost
@@ -200,7 +201,7 @@ func (t *Table) Route(r *Request, d *RoutingDecision) RouteResult {
 // FindHost is the first half of Route: it finds the host pattern.
 func (t *Table) FindHost(r *Request, d *RoutingDecision) RouteResult {
 	d.begin(t.host(r.name(), r.Path))
-	if d.Host == nil || d.Host.restricted && !d.Host.allowsClient(r.Listener, r.Client) || r.Owner != "" && !d.Host.takesOwnHosts() {
+	if d.Host == nil || d.Host.restricted && !d.Host.allowsClient(r) || r.Owner != "" && !d.Host.takesOwnHosts() {
 		d.Host = nil
 		return UnknownHost
 	}
@@ -435,12 +436,12 @@ func (h *Host) takesOwnHosts() bool {
 // refuses reports whether the listeners or allow_from of a cluster keep a request out. They keep out all that come by the own
 // host of a tenant, or from another site.
 func (c *Cluster) refuses(r *Request) bool {
-	return c.IsRestricted() && (r.Owner != "" || r.FromSite || !c.allowsClient(r.Listener, r.Client))
+	return c.IsRestricted() && (r.Owner != "" || r.FromSite || !c.allowsClient(r))
 }
 
-func (h *Host) allowsClient(listener string, addr netip.Addr) bool {
+func (h *Host) allowsClient(r *Request) bool {
 	for _, c := range h.clusters {
-		if c.allowsClient(listener, addr) {
+		if c.allowsClient(r) {
 			return true
 		}
 	}

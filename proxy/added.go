@@ -31,7 +31,7 @@ func (x *exchange) followAdded() fault {
 			continue
 		}
 		switch r.added = rule; {
-		case !rule.Allows(r.routing.Client):
+		case !r.forwarding.Passes(rule.Allows):
 			d.Host = nil
 			return unknownHost
 		case r.redirects(rule.RedirectPort):

@@ -474,3 +474,38 @@ func TestAddedRuleReadsHeadersOfProxy(t *testing.T) {
 		s.want("GET added.test/a", "no_host")
 	}
 }
+
+// TestUnknownClientIsNotItsProxy: all lists have the network of the proxy, which says that it forwards for somebody else.
+func TestUnknownClientIsNotItsProxy(t *testing.T) {
+	loopback := netip.MustParsePrefix("127.0.0.0/8")
+	s := start(t, plan{balancer: behindProxy, tenants: withSettings, tenantsFile: "name,id,state,settings\nacme,1,,allow_from=127.0.0.0/8\n",
+		login: func(w http.ResponseWriter, r *http.Request) {
+			if r.Header.Get("X-Forwarded-For") != "127.0.0.1" && r.Header.Get("X-Real-IP") != "127.0.0.1" {
+				w.WriteHeader(http.StatusForbidden)
+			}
+		},
+		services: `app: {hosts: ["*.app.test"], domains: {web: {}}}, inside: {hosts: [inside.test], domains: {inside: {}}, allow_from: [127.0.0.0/8]},
+all: {hosts: [all.test], domains: {all: {}}, allow_from: [0.0.0.0/0]}, nobody: {hosts: [nobody.test], domains: {nobody: {}}, allow_from: [0.0.0.0/32]},
+closed: {hosts: [closed.test], domains: {closed: {}}}, asks: {hosts: [asks.test], domains: {asks: {}}, forward_auth: {url: LOGIN, cache: 1m}}`})
+	s.router.SetMaintenance(balancer.Maintenance{Service: "closed", On: true, AllowFrom: []netip.Prefix{loopback}})
+	added := func(a balancer.AddedRule, filters filter.Config) filter.Rule {
+		return filter.Rule{Route: balancer.Rule{Added: &a}, Filters: filters}
+	}
+	s.addHost(s.config.Proxy.Listeners[0].Name, map[string]filter.Rule{
+		"/allow": added(balancer.AddedRule{Allow: []netip.Prefix{loopback}}, filter.Config{}),
+		"/deny":  added(balancer.AddedRule{Deny: []netip.Prefix{loopback}}, filter.Config{}),
+		"/login": added(balancer.AddedRule{NoLogin: []balancer.Access{{Clients: loopback, Allow: true}}}, filter.Config{BasicAuth: &filter.BasicAuth{Users: []string{"ann:" + secretHash()}}})})
+	for url, want := range map[string][2]int{"inside.test/": {200, 404}, "all.test/": {200, 200}, "nobody.test/": {404, 404}, "acme.app.test/": {200, 403}, "closed.test/": {200, 503},
+		"asks.test/": {200, 403}, "added.test/allow": {200, 404}, "added.test/deny": {404, 404}, "added.test/login": {200, 401}} {
+		for i, headers := range [][]string{{"", from(""), from("127.0.0.1"), "\nForwarded: proto=http"}, {from("unknown"), from("127.0.0.1, unix:, 127.0.0.1"), "\nForwarded: for=_a"}} {
+			for _, header := range headers {
+				if got := s.ask("GET " + url + header).StatusCode; got != want[i] {
+					t.Errorf("%s %q: %d, want %d", url, header, got, want[i])
+				}
+			}
+		}
+	}
+	if !s.explain("GET acme.app.test/" + from("unknown")).NotAllowed {
+		t.Error("explain lets the client in")
+	}
+}

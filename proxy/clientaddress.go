@@ -29,7 +29,7 @@ func (x *exchange) checkClient() fault {
 		return unreadableSettings
 	}
 	terms := r.table.Tenants().Terms(t)
-	if terms.Allows(r.forwarding.Client) {
+	if r.forwarding.Passes(terms.Allows) {
 		return noFault
 	}
 	if !terms.AllowFromDryRun {

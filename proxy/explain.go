@@ -91,7 +91,7 @@ func (s *Server) Explain(q ExplainRequest) (*Explanation, error) {
 	e := &Explanation{Listener: st.Name, PublicPort: st.PublicPort, TLS: r.conn.tls, Client: q.Client, Trusted: r.conn.headerRulesFor(r.config).Trusted,
 		Host: string(r.head.Host), Now: r.startedAt, RoutingDecision: &r.decision}
 	if r.added != nil {
-		if e.Origin = r.added.Origin; !r.added.Allows(r.routing.Client) {
+		if e.Origin = r.added.Origin; !r.forwarding.Passes(r.added.Allows) {
 			e.Origin += "; its source ranges keep this client out"
 		}
 	}
@@ -101,7 +101,7 @@ func (s *Server) Explain(q ExplainRequest) (*Explanation, error) {
 	if r.decision.Host != nil {
 		e.Client = r.routing.Client
 		e.TenantInfo = table.Tenants().Inspect(&r.decision.Tenant, time.Now().UnixNano())
-		e.Settings, e.NotAllowed = table.SettingsOf(&r.decision), !table.Tenants().Terms(&r.decision.Tenant).Allows(e.Client)
+		e.Settings, e.NotAllowed = table.SettingsOf(&r.decision), !r.forwarding.Passes(table.Tenants().Terms(&r.decision.Tenant).Allows)
 	}
 	if r.decision.Cluster != nil {
 		e.Candidates = r.decision.AllMembers(r.startedAt.UnixNano())

@@ -39,6 +39,13 @@ func TestClientBehindProxies(t *testing.T) {
 	}
 }
 
+func TestCheckRepeatsNoUnknownClientAsProxy(t *testing.T) {
+	x := requestOf(t, "GET / HTTP/1.1\r\nHost: a.test\r\nX-Forwarded-For: unknown\r\n\r\n", "10.0.0.1", "10.0.0.0/8")
+	if got := x.forCheck().Headers; strings.Contains(got, "10.0.0.1") {
+		t.Errorf("the member gets %q", got)
+	}
+}
+
 // TestForwardingByHops: the value of the outermost trusted proxy counts, in
 // every form that proxies use, and not that of the client.
 func TestForwardingByHops(t *testing.T) {

@@ -80,7 +80,7 @@ func (r *request) mayRepeatInCheck(status int) bool {
 
 // forCheck returns the request as the member has got it, but only with the query of a rewrite. Clients must not choose its other paths or tenants.
 func (r *request) forCheck() balancer.KnownGoodRequest {
-	client := r.forwarding.Client.String()
+	client := r.forwarding.Known().String()
 	lines := r.appendTenantNames([]byte("X-Forwarded-For: " + client + "\r\nX-Real-IP: " + client + "\r\n"))
 	for i := range r.head.Fields {
 		if f := &r.head.Fields[i]; f.IsAboutTenant() && !f.Drop && r.decision.Tenant.Outcome == tenant.None { // of a trusted proxy

@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"bytes"
+	"net/netip"
 
 	"jetway/tenant"
 	"jetway/tenant/admission"
@@ -112,7 +113,10 @@ func (x *exchange) checkPath() fault {
 // checkMaintenance keeps clients out of a service that an operator has closed.
 func (x *exchange) checkMaintenance() fault {
 	r := &x.request
-	r.maintenance = r.server.router.ClosedFor(r.decision.Service(), r.forwarding.Client)
+	r.forwarding.Passes(func(client netip.Addr) bool {
+		r.maintenance = r.server.router.ClosedFor(r.decision.Service(), client)
+		return r.maintenance == nil
+	})
 	return faultIf(r.maintenance != nil && x.routed != unknownHost, inMaintenance)
 }
 

@@ -256,7 +256,7 @@ func (a *forwardAuth) verdictFor(x *Exchange, named string) (*verdict, *Reply) {
 // digest returns the key for the cache. Each part ends with a line break, and none can contain one.
 func (a *forwardAuth) digest(x *Exchange, named string) proof.Digest {
 	begin, r := len(x.text), x.Request
-	b := append(append(append(x.Client.AppendTo(x.text), '\n'), x.scheme()...), '\n')
+	b := append(append(append(x.Forwarding.Known().AppendTo(x.text), '\n'), x.scheme()...), '\n')
 	b = append(append(append(append(append(append(b, r.RawHost...), '\n'), named...), '\n'), x.CertSubject...), '\n')
 	if !a.CacheAllPaths {
 		b = append(append(append(append(b, r.Method...), ' '), r.Target...), '\n')

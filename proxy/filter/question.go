@@ -30,8 +30,9 @@ func (a *forwardAuth) describe(req *fasthttp.Request, x *Exchange, named string)
 			h.AddBytesKV(f.Name, x.withoutRoutes(f))
 		}
 	}
+	client := x.Forwarding.Known().String() // the service can have networks that need no login
 	for _, f := range [...][2]string{{"X-Forwarded-Method", string(r.Method)}, {"X-Forwarded-Proto", x.scheme()}, {"X-Forwarded-Host", string(r.RawHost)},
-		{"X-Forwarded-Uri", string(r.Target)}, {"X-Forwarded-For", x.Client.String()}, {"X-Forwarded-Tenant", named}, {"X-Real-IP", x.Client.String()},
+		{"X-Forwarded-Uri", string(r.Target)}, {"X-Forwarded-For", client}, {"X-Forwarded-Tenant", named}, {"X-Real-IP", client},
 		{"X-Original-Method", string(r.Method)}, {"X-Original-URL", x.url()}, {"X-Auth-Request-Redirect", x.urlWithoutTokens()},
 		{"X-Forwarded-Routed-Uri", string(x.Path) + x.query()}, {"X-Request-Id", string(x.ID)}, {"X-Client-Cert-Subject", x.CertSubject}} {
 		if f[1] != "" {

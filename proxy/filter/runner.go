@@ -3,6 +3,7 @@ package filter
 import (
 	"cmp"
 	"io"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -83,7 +84,7 @@ func (r *Runner) RunRouted() (reply *Reply) {
 			if f.isLogin && r.login.refusal != nil {
 				break
 			}
-			if f.isLogin && r.rule != nil && f != r.chain.filters[i] && !r.rule.Route.Added.NeedsLogin(r.Client) {
+			if f.isLogin && r.rule != nil && f != r.chain.filters[i] && r.isSparedLogin() {
 				continue
 			}
 			reply = r.ask(i, f.Routed)
@@ -294,4 +295,9 @@ func (r *Runner) Explain() (list []Explained) {
 		}
 	}
 	return list
+}
+
+// isSparedLogin reports whether the client's address replaces the login of its rule.
+func (r *Runner) isSparedLogin() bool {
+	return r.Forwarding.Passes(func(client netip.Addr) bool { return !r.rule.Route.Added.NeedsLogin(client) })
 }

@@ -17,6 +17,25 @@ type Forwarding struct {
 	Proto  []byte     // scheme, host and port that the client used
 	Host   []byte
 	Port   []byte
+	// IsHidden says that Client is a proxy which has named its client by no address, but as "unknown", for example.
+	IsHidden bool
+}
+
+// Passes reports whether a check of addresses lets the client in. A hidden one is in no network but that of all addresses, and
+// gets nothing that its proxy lacks.
+func (fw *Forwarding) Passes(check func(netip.Addr) bool) bool {
+	return check(fw.Client) && (!fw.IsHidden || check(fw.Known()))
+}
+
+// Known returns Client, or for a hidden one the address that stands for none.
+func (fw *Forwarding) Known() netip.Addr {
+	switch {
+	case !fw.IsHidden:
+		return fw.Client
+	case fw.Client.Is4():
+		return netip.IPv4Unspecified()
+	}
+	return netip.IPv6Unspecified()
 }
 
 // Forwarding reads what trusted proxies report about the request. It comes from
@@ -54,6 +73,7 @@ func (r *Request) findClient(k kind, fw *Forwarding, trusted func(netip.Addr) bo
 		}
 		addr, ok := parseForwarded(item)
 		if !ok {
+			fw.IsHidden = len(item) > 0
 			break
 		}
 		if fw.Client = addr; !trusted(addr) {
