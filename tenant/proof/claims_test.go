@@ -239,3 +239,5 @@ func TestClaimsInOtherEncodings(t *testing.T) {
 	s.want(t, key.sign(fields{"sub": json.RawMessage(`"m\udcfcller"`)}), "not UTF-8")
 	s.want(t, key.sign(fields{"sub": json.RawMessage(`"\\udcfc \ud83d\ude00 \ud83d"`)}), "acme")
 }
+	s.want(t, key.sign(fields{"sub": json.RawMessage(`"\ud83d\ud83d\ude00"`)}), "acme")
+}

@@ -197,7 +197,7 @@ func (t *Tokens) hasDamagedHeader(token *Token, encodedClaims string) bool {
 	}
 	claims, _ := t.parser.DecodeSegment(encodedClaims) // it has worked before
 	// Python escapes invalid bytes as second halves of surrogate pairs. A first half alone is only the end of a text that was cut.
-	escapes := regexp.MustCompile(`(?i)\\ud[89ab]..\\ud...|\\ud[c-f]..|\\.`).FindAll(claims, -1)
+	escapes := regexp.MustCompile(`(?i)\\ud[89ab]..\\ud[c-f]..|\\ud[c-f]..|\\.`).FindAll(claims, -1)
 	return !utf8.Valid(claims) || slices.ContainsFunc(escapes, func(e []byte) bool { return len(e) == len(`\udc00`) })
 }
 
