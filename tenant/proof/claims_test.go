@@ -12,6 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/rs/zerolog"
+
 	"jetway/tenant"
 )
 
@@ -238,6 +240,22 @@ func TestClaimsInOtherEncodings(t *testing.T) {
 	s.want(t, key.sign(fields{"sub": "m\ufffdller"}), "acme")
 	s.want(t, key.sign(fields{"sub": json.RawMessage(`"m\udcfcller"`)}), "not UTF-8")
 	s.want(t, key.sign(fields{"sub": json.RawMessage(`"\\udcfc \ud83d\ude00 \ud83d"`)}), "acme")
-}
 	s.want(t, key.sign(fields{"sub": json.RawMessage(`"\ud83d\ud83d\ude00"`)}), "acme")
+}
+
+func TestKeysURLKeepsItsQuerySecret(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		key, j := newSigner("a"), usual()
+		j.KeysURL = issuerURL + "/keys?code=hunter2"
+		s := newScene(t, j, nil)
+		var log strings.Builder
+		s.issuers.log = zerolog.New(&log)
+		for _, isDown := range []bool{true, false} {
+			s.issuer.set(isDown)
+			said := s.checkFrom(1, key.sign(nil)) + fmt.Sprint(s.issuers.Warnings()) + log.String()
+			if strings.Contains(said, "hunter2") || !strings.Contains(said, "/keys") || !s.issuer.asked[j.KeysURL] {
+				t.Errorf("it has asked %v, and says %s", s.issuer.asked, said)
+			}
+		}
+	})
 }

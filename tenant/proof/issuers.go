@@ -22,6 +22,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"jetway/internal/loop"
+	"jetway/internal/outbound"
 	"jetway/internal/problem"
 )
 
@@ -60,7 +61,16 @@ type source struct {
 	AllowHTTP bool `json:"allow_http,omitempty"`
 }
 
-func (s source) String() string { return s.Issuer + s.URL }
+func (s source) address() string { return s.Issuer + s.URL }
+
+// String is for messages.
+func (s source) String() string { return withoutQuery(s.address()) }
+
+// withoutQuery removes the part of an address that can have a secret.
+func withoutQuery(address string) string {
+	address, _, _ = strings.Cut(address, "?")
+	return address
+}
 
 // keySet is the keys of one source, or of a file.
 type keySet struct {
@@ -265,7 +275,7 @@ func (s *keySet) fetch() (list keyList, err error) {
 		return list, err
 	}
 	if list, err = parseKeySet(data, false); err != nil {
-		return list, fmt.Errorf("%.200q %w", s.url, err)
+		return list, fmt.Errorf("%.200q %w", withoutQuery(s.url), err)
 	}
 	return list, nil
 }
@@ -288,7 +298,7 @@ func (s *keySet) discover(ctx context.Context) error {
 	case found.Issuer != issuer:
 		return fmt.Errorf("the issuer calls itself %.200q; expected exactly this in the rule", found.Issuer)
 	case checkAddress(found.URL, s.source.AllowHTTP) != nil, !s.source.AllowHTTP && strings.HasPrefix(issuer, "https:") && !strings.HasPrefix(found.URL, "https:"):
-		return fmt.Errorf("the issuer has its keys at %.200q; expected an address with https://, or allow_http: true", found.URL)
+		return fmt.Errorf("the issuer has its keys at %.200q; expected an address with https://, or allow_http: true", withoutQuery(found.URL))
 	}
 	s.url, s.foundAt = found.URL, time.Now()
 	return nil
@@ -302,15 +312,15 @@ func (s *keySet) get(ctx context.Context, address string) ([]byte, error) {
 	req.Header = http.Header{"Accept": {"application/json, application/jwk-set+json"}, "User-Agent": {"jetway"}, "Cache-Control": {"no-cache"}}
 	res, err := s.client.Load().Do(req)
 	if err != nil {
-		return nil, err
+		return nil, outbound.WithoutQuery(err)
 	}
 	defer res.Body.Close()
 	data, err := io.ReadAll(io.LimitReader(res.Body, responseBytesMax+1))
 	switch {
 	case res.StatusCode != http.StatusOK:
-		return nil, fmt.Errorf("%.200q responded with status %d", address, res.StatusCode)
+		return nil, fmt.Errorf("%.200q responded with status %d", withoutQuery(address), res.StatusCode)
 	case len(data) > responseBytesMax:
-		return nil, fmt.Errorf("%.200q is larger than 1 MiB", address)
+		return nil, fmt.Errorf("%.200q is larger than 1 MiB", withoutQuery(address))
 	}
 	return bytes.TrimPrefix(data, []byte("\ufeff")), err // as a web server sends a file from Windows
 }
@@ -319,7 +329,7 @@ func (all *Issuers) list() []*keySet {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	maps.DeleteFunc(all.sets, func(_ source, s *keySet) bool { return s.idle() > keptFor })
-	return slices.SortedFunc(maps.Values(all.sets), func(a, b *keySet) int { return strings.Compare(a.source.String(), b.source.String()) })
+	return slices.SortedFunc(maps.Values(all.sets), func(a, b *keySet) int { return strings.Compare(a.source.address(), b.source.address()) })
 }
 
 func (s *keySet) idle() time.Duration { return time.Since(time.Unix(s.usedAt.Load(), 0)) }

@@ -92,7 +92,7 @@ func NewTokens(rules []*TokenRule, issuers *Issuers, gate *Gate) *Tokens {
 func (t *Tokens) Run(ctx context.Context) {
 	for running := true; running; running = loop.Pause(ctx, inUseFor/4) {
 		for _, r := range t.rules {
-			if from := r.sourceFor(placeholder); r.file == nil && !strings.Contains(from.String(), placeholder) {
+			if from := r.sourceFor(placeholder); r.file == nil && !strings.Contains(from.address(), placeholder) {
 				if s := t.issuers.use(from, r.client, time.Now()); s.age() >= refreshAfter {
 					s.refresh()
 				}

@@ -56,7 +56,7 @@ func NewTokenRule(j *tenant.JWT, keys []byte, roots *x509.CertPool) (*TokenRule,
 		return r, nil
 	}
 	address := r.sourceFor(placeholder).String()
-	if err := checkAddress(r.sourceFor("t").String(), j.AllowHTTP); err != nil {
+	if err := checkAddress(r.sourceFor("t").address(), j.AllowHTTP); err != nil {
 		return nil, fmt.Errorf("%q %w", address, err)
 	}
 	if host := strings.SplitN(address, "/", 4)[2]; strings.Contains(host, placeholder) && !regexp.MustCompile(`\{tenant\}[\w-]*(\.[\w-]+)+(:\d+)?$`).MatchString(host) {
