@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -61,13 +62,16 @@ func addedTenantsFlags(f *pflag.FlagSet) {
 	f.StringSlice("plans", nil, "all tenants of the plans with these `names`")
 }
 
-// refuseEmptyChoice returns an error if all flags that are given are empty. The release would take its next step.
+// refuseEmptyChoice returns an error if all flags that are given are empty or 0. The release would take its next step.
 func refuseEmptyChoice(flags *pflag.FlagSet) (err error) {
 	hasValue := false
 	flags.VisitAll(func(f *pflag.Flag) {
-		if len(value.List(strings.Trim(f.Value.String(), `[]"`))) > 0 {
+		switch words := value.List(strings.Trim(f.Value.String(), `[]"`)); {
+		case f.Name == "percent" && len(words) == 1 && isZeroPercent(words[0]):
+			err = errors.New("--percent 0 adds no tenant; for the next step, leave it out")
+		case len(words) > 0:
 			hasValue = true
-		} else if f.Changed {
+		case f.Changed && err == nil:
 			err = fmt.Errorf("--%s is empty; for the next step, leave it out", f.Name)
 		}
 	})
@@ -75,6 +79,11 @@ func refuseEmptyChoice(flags *pflag.FlagSet) (err error) {
 		return nil
 	}
 	return err
+}
+
+func isZeroPercent(word string) bool {
+	n, err := strconv.ParseFloat(strings.TrimSuffix(word, "%"), 64)
+	return err == nil && n == 0
 }
 
 const waitUsage = "wait until the release ends, and exit with 1 if it is taken back"

@@ -72,6 +72,7 @@ func TestExitCodes(t *testing.T) {
 	f(2, "", "--tenant is empty", "tokens", "create", "portal", "--scope", "tenants", "--tenant", "")
 	f(2, "", "--tenants is empty", "release", "advance", "app", "--tenants", "", "-c", bad)
 	f(2, "", "--tenants is empty", "release", "advance", "app", "--tenants", ", ", "-c", bad)
+	f(2, "", "--percent 0 adds no tenant", "release", "advance", "app", "--percent", "0.0%", "--tenants", "", "-c", bad)
 	f(2, "", "--percent is empty", "release", "advance", "app", "--percent", "", "-c", bad)
 	f(2, "", "--name has no value before --dry-run", "release", "start", "app", "--to", "v2", "--name", "--dry-run", "-c", bad)
 	f(2, "", `--id is "x", expected a whole number`, "tenants", "add", "--id", "x", "name")
