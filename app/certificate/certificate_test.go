@@ -231,6 +231,18 @@ func TestChallenges(t *testing.T) {
 	f("http-01", provider, progress{Host: theirs.Host, Delegation: "x.ours.com", IsElsewhere: true}, "dns-01 http-01 tls-alpn-01")
 }
 
+// TestZoneOfPublicSuffix: the list of public suffixes has the domains of operators, and those in which operators have a name.
+func TestZoneOfPublicSuffix(t *testing.T) {
+	for scene, want := range map[string]string{"*.herokuapp.com _acme-challenge.herokuapp.com": "herokuapp.com", "*.herokuapp.com acme.herokuapp.com": "herokuapp.com",
+		"*.s3.amazonaws.com _acme-challenge.s3.amazonaws.com": "amazonaws.com", "*.herokuapp.com shop.acme.com": "",
+		"*.ours.eu.org _acme-challenge.ours.eu.org": "ours.eu.org", "*.ours.eu.org theirs.eu.org": "", "*.co.uk acme.co.uk": ""} {
+		pattern, name, _ := strings.Cut(scene, " ")
+		if got := (&Config{Wildcards: []string{pattern}}).zoneOf(name); got != want {
+			t.Errorf("%s: %q, want %q", scene, got, want)
+		}
+	}
+}
+
 // TestRemovedHost: the list does not call a certificate overdue that nobody needs.
 func TestRemovedHost(t *testing.T) {
 	m := newManager(memoryDisk{}, nil, func(string, netip.Addr) (string, tenant.Who, bool) { return "", tenant.Who{}, true })

@@ -94,9 +94,14 @@ func (c *Config) zoneOf(name string) (zone string) {
 	if len(c.DNS.Zones) > 0 {
 		return zone
 	}
-	zone = registeredDomain(name)
-	isThere := func(host string) bool { return zones.IsIn(host, zone) }
-	if slices.ContainsFunc(c.Hosts, isThere) || slices.ContainsFunc(c.Wildcards, isThere) {
+	has := func(is func(string) bool) bool {
+		return slices.ContainsFunc(c.Hosts, is) || slices.ContainsFunc(c.Wildcards, is)
+	}
+	// Only a host that is a public suffix itself tells the owner of that suffix from those who have a name in it.
+	if zone = zones.DomainAtRegistry(name); has(func(host string) bool { return zones.IsIn(host, zone) && registeredDomain(host) == "" }) {
+		return zone
+	}
+	if zone = registeredDomain(name); has(func(host string) bool { return zones.IsIn(host, zone) }) {
 		return zone
 	}
 	return ""
@@ -202,7 +207,7 @@ func wildcardOf(name string) string {
 }
 
 // registeredDomain returns the domain for which an authority counts a host: example.com
-// for *.shop.example.com. It is empty if no authority issues the wildcard, such as *.co.uk.
+// for *.shop.example.com. It is empty for a public suffix, such as *.co.uk, whose hosts count apart.
 func registeredDomain(host string) string {
 	domain, err := publicsuffix.EffectiveTLDPlusOne(strings.TrimPrefix(host, "*."))
 	if err != nil {

@@ -17,8 +17,6 @@ import (
 	"syscall"
 	"time"
 
-	"golang.org/x/net/publicsuffix"
-
 	"jetway/internal/zones"
 )
 
@@ -138,24 +136,7 @@ func (c *check) isPointedToTenant(ctx context.Context, aliases []string) bool {
 	if len(aliases) == 0 || aliases[0] != c.CNAME {
 		return false
 	}
-	return !zones.IsIn(c.Host, domainAtRegistry(c.CNAME)) || c.dns.Delegation(ctx, c.Host) != c.Host
-}
-
-// domainAtRegistry returns the domain that the owner of a name has registered; empty: none, and no host is in that. The list of
-// public suffixes also has the domains of operators who give names to their tenants, and these are no registries.
-func domainAtRegistry(name string) string {
-	for {
-		suffix, isRegistry := publicsuffix.PublicSuffix(name)
-		_, parent, hasParent := strings.Cut(suffix, ".")
-		if isRegistry || !hasParent {
-			domain, _ := publicsuffix.EffectiveTLDPlusOne(name)
-			return domain
-		}
-		if above, isRegistry := publicsuffix.PublicSuffix(parent); above == parent && (isRegistry || !strings.Contains(parent, ".")) {
-			return suffix
-		}
-		name = parent
-	}
+	return !zones.IsIn(c.Host, zones.DomainAtRegistry(c.CNAME)) || c.dns.Delegation(ctx, c.Host) != c.Host
 }
 
 func (w *Watcher) identities(ctx context.Context, host string) []string {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
+	"golang.org/x/net/publicsuffix"
 )
 
 const (
@@ -333,4 +334,21 @@ func plain(name string) string { return strings.ToLower(strings.TrimSuffix(name,
 func IsIn(name, zone string) bool {
 	rest, found := strings.CutSuffix(name, zone)
 	return found && (rest == "" || strings.HasSuffix(rest, "."))
+}
+
+// DomainAtRegistry returns the domain that the owner of a name has registered; empty: none, and no host is in that. The list of
+// public suffixes also has the domains of operators who give names to their tenants, and these are no registries.
+func DomainAtRegistry(name string) string {
+	for {
+		suffix, isRegistry := publicsuffix.PublicSuffix(name)
+		_, parent, hasParent := strings.Cut(suffix, ".")
+		if isRegistry || !hasParent {
+			domain, _ := publicsuffix.EffectiveTLDPlusOne(name)
+			return domain
+		}
+		if above, isRegistry := publicsuffix.PublicSuffix(parent); above == parent && (isRegistry || !strings.Contains(parent, ".")) {
+			return suffix
+		}
+		name = parent
+	}
 }
