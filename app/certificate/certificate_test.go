@@ -243,6 +243,18 @@ func TestZoneOfPublicSuffix(t *testing.T) {
 	}
 }
 
+func TestRefusalNamesWildcard(t *testing.T) {
+	m := newManager(memoryDisk{}, nil, nil)
+	m.settings.Store(&settings{Config: &Config{}, hosts: map[string]bool{"*.app.de": true}})
+	for host, want := range map[string]bool{"acme.app.de": true, "a.b.app.de": false} {
+		for _, err := range []error{m.Renew(host), m.Revoke(t.Context(), host)} {
+			if !errors.Is(err, ErrNotOrdered) || strings.Contains(err.Error(), "*.") != want {
+				t.Errorf("%s: %v", host, err)
+			}
+		}
+	}
+}
+
 // TestRemovedHost: the list does not call a certificate overdue that nobody needs.
 func TestRemovedHost(t *testing.T) {
 	m := newManager(memoryDisk{}, nil, func(string, netip.Addr) (string, tenant.Who, bool) { return "", tenant.Who{}, true })

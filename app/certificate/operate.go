@@ -130,10 +130,18 @@ func (m *Manager) Warnings() (lines []string) {
 // ErrNotOrdered means that Jetway orders no certificate for a host.
 var ErrNotOrdered = errors.New("this host is not one of those for which Jetway orders certificates")
 
+// notOrdered returns ErrNotOrdered, with the wildcard that the operator may mean.
+func (m *Manager) notOrdered(host string) error {
+	if wildcard := wildcardOf(host); m.settingsFor(wildcard) != nil {
+		return fmt.Errorf("%w, but %s covers it", ErrNotOrdered, wildcard)
+	}
+	return ErrNotOrdered
+}
+
 // Renew makes the load balancer that orders for all order a new certificate now.
 func (m *Manager) Renew(host string) error {
 	if m.settingsFor(host) == nil {
-		return ErrNotOrdered
+		return m.notOrdered(host)
 	}
 	m.store.update(host, func(r *record) {
 		r.RetryAt, r.LastError, r.Refusals.IsStopped, r.Refusals.Skip = time.Time{}, "", false, 0
@@ -147,7 +155,7 @@ func (m *Manager) Renew(host string) error {
 func (m *Manager) Revoke(ctx context.Context, host string) error {
 	s := m.settingsFor(host)
 	if s == nil {
-		return ErrNotOrdered
+		return m.notOrdered(host)
 	}
 	i := m.store.get(host).Issued
 	if i == nil {
