@@ -1,11 +1,14 @@
 package daemon
 
 import (
+	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
 	"jetway/app/config"
 	"jetway/app/config/diff"
+	"jetway/balancer"
 	"jetway/tenant"
 )
 
@@ -41,6 +44,26 @@ func checkLargeChange(old, next *config.Config, oldTenants, nextTenants *tenantD
 		return nil
 	}
 	return largeChange(strings.Join(changes, "; "))
+}
+
+// storedLosses says which domains and plans a prepared change takes from the tenants in the store.
+func (t *tenantComponent) storedLosses(c *change) (list []string) {
+	if c.directory.live == nil {
+		return nil
+	}
+	domains, plans := t.stored.Domains(), t.stored.Plans()
+	for _, name := range slices.Sorted(maps.Keys(domains)) {
+		isIt := func(cluster balancer.ClusterConfig) bool { return cluster.Key.Domain == name }
+		if slices.ContainsFunc(c.old.Clusters, isIt) && !slices.ContainsFunc(c.next.Clusters, isIt) {
+			list = append(list, fmt.Sprintf("%d stored tenants get 503, because they are placed in %s", domains[name], name))
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(plans)) {
+		if t.router.Table().Tenants().PlanNamed(name) != nil && c.routing.Tenants.PlanNamed(name) == nil {
+			list = append(list, fmt.Sprintf("%d stored tenants lose the limits and quotas of plan %s", plans[name], name))
+		}
+	}
+	return list
 }
 
 // cachedTenants returns active tenants that the directory knows without a lookup, and

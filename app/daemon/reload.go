@@ -270,10 +270,11 @@ func (r *reloader) dryRun() (changes string, err error) {
 		return "", err
 	}
 	err = checkLargeChange(c.old, c.next, r.tenants.current(), c.directory)
+	losses := r.tenants.storedLosses(c)
 	if large, ok := errors.AsType[largeChange](err); ok {
-		return string(large), nil
+		losses, err = slices.Insert(losses, 0, string(large)), nil
 	}
-	return "", err
+	return strings.Join(losses, "; "), err
 }
 
 // needsNewProcess reports whether the file is valid, and changes keys that a reload cannot change.
