@@ -16,10 +16,17 @@ import (
 func (m *Manager) RemoveOfDeleted() {
 	s := m.settings.Load()
 	for _, host := range m.store.find(func(*record) bool { return true }) {
-		if s == nil || !s.hosts[host] {
-			m.findOwner(host)
+		if r := m.store.get(host); (s == nil || !s.hosts[host]) && (m.lacksOwner(&r) || s != nil && m.hasLostNamesake(s, &r)) {
+			m.passOn(r)
 		}
 	}
+}
+
+// hasLostNamesake reports whether the host is made of a name whose tenant was deleted after the last change of the record. That
+// one can have come after a rename. It is no part of lacksOwner, because it stays true if the first tenant takes its name back.
+func (m *Manager) hasLostNamesake(s *settings, r *record) bool {
+	return r.OnDemand && !strings.HasPrefix(r.Host, "*") && s.IsPerTenant(r.Host) &&
+		m.IsDeleted(r.Tenant, tenant.Who{Since: m.store.progress.Get(keyOf(r.Host)).Number})
 }
 
 // lacksOwner reports whether a tenant of a record is deleted, or a peer has removed the host while it lacked this certificate.
@@ -33,12 +40,16 @@ func (m *Manager) lacksOwner(r *record) bool {
 	return r.Issued != nil && m.store.progress.Get(keyOf(r.Host)).Ended
 }
 
-// findOwner gives such a record to the tenant that has its host, or else removes it.
+// findOwner calls passOn for such a record.
 func (m *Manager) findOwner(host string) {
-	before := m.store.get(host)
-	if !m.lacksOwner(&before) {
-		return
+	if r := m.store.get(host); m.lacksOwner(&r) {
+		m.passOn(r)
 	}
+}
+
+// passOn gives a record to the tenant that has its host, or else removes it.
+func (m *Manager) passOn(before record) {
+	host := before.Host
 	switch owner, who, known := m.ownHost(host, netip.Addr{}); {
 	case who.ID != 0:
 		m.noteTenant(before, owner, who)
@@ -51,8 +62,8 @@ func (m *Manager) findOwner(host string) {
 	}
 }
 
-// learnID notes the ID of a tenant that had none at the order, also if nobody calls NoteTenant, as for a host that has its name.
-func (m *Manager) learnID(host string) {
+// LearnID notes the ID of a tenant that had none at the order, also if nobody calls NoteTenant, as for a host that has its name.
+func (m *Manager) LearnID(host string) {
 	before := m.store.get(host)
 	if !before.OnDemand || before.Who.ID > 0 || strings.HasPrefix(host, "*") {
 		return

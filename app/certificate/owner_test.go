@@ -95,3 +95,25 @@ func TestCertificateGetsID(t *testing.T) {
 		}
 	}
 }
+
+// TestCertificateEndsWithNamesake: acme was renamed, and the next tenant with its name has used the certificate until its deletion.
+func TestCertificateEndsWithNamesake(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newManager(memoryDisk{}, nil, func(string, netip.Addr) (string, tenant.Who, bool) { return "", tenant.Who{}, true })
+		m.settings.Store(&settings{Config: &Config{PerTenant: true, Wildcards: []string{"*.app.de"}}})
+		deletedAt := time.Now().UnixMilli()
+		m.IsDeleted = func(_ string, who tenant.Who) bool { return who.ID == 0 && deletedAt > who.Since }
+		time.Sleep(time.Second)
+		for _, host := range []string{"acme.app.de", "*.app.de", "shop.de"} {
+			m.store.update(host, func(r *record) { r.giveTo("acme", tenant.Who{ID: 7}); r.Issued = issue(t, host, 90) })
+		}
+		if m.RemoveOfDeleted(); !m.store.has("acme.app.de") {
+			t.Error("it ends with an earlier tenant")
+		}
+		time.Sleep(time.Second)
+		deletedAt = time.Now().UnixMilli()
+		if m.RemoveOfDeleted(); m.store.has("acme.app.de") || !m.store.has("*.app.de") || !m.store.has("shop.de") {
+			t.Errorf("left are %v", m.store.onDemand())
+		}
+	})
+}

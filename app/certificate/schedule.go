@@ -114,7 +114,7 @@ func (m *Manager) work(ctx context.Context, s *settings, t task) {
 	case findOwner:
 		m.findOwner(t.host)
 	case askAdvice:
-		m.learnID(t.host)
+		m.LearnID(t.host)
 		m.updateAdvice(ctx, s, t.host)
 	default:
 		m.attempt(ctx, s, t.host)

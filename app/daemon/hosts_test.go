@@ -290,3 +290,45 @@ func TestCertificateStaysIfLookupFails(t *testing.T) {
 		}
 	}
 }
+
+// TestCertificateOfNameEndsWithTenant: the host of per_tenant is in no directory, and its tenant changes between two renewals.
+func TestCertificateOfNameEndsWithTenant(t *testing.T) {
+	const host = "acme.app.test"
+	for scene, files := range map[string][]string{
+		"first ID, then another name": {"name\nacme", "name,id\nacme,8", "name,id\nbolt,8", "name,id\nother,1\n#deleted bolt/8/NOW"},
+		"next tenant with the name":   {"name,id\nacme,7", "name,id\nbolt,7\nacme,8", "name,id\nbolt,7", "name,id\nbolt,7\n#deleted acme/8/NOW"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			dir := t.TempDir()
+			write := func(name, text string) string {
+				os.WriteFile(filepath.Join(dir, name), []byte(strings.ReplaceAll(text, "NOW", time.Now().UTC().Format(time.RFC3339))+"\n"), 0o600)
+				return filepath.Join(dir, name)
+			}
+			write("tenants.csv", files[0])
+			cfg, err := config.Load(write("lb.conf", `{loadbalancer: {state_dir: state, acme: {per_tenant: true, directory: "https://127.0.0.1:1/"}}, services: {app: {hosts: ["*.app.test"], domains: {d: {}}}},
+tenants: {identify: [{host: "{tenant}.app.test"}], directory: {file: tenants.csv, max_shrink: 100%}}}`))
+			if err != nil {
+				t.Fatal(err)
+			}
+			lb, err := newOffline(cfg)
+			if err != nil {
+				t.Fatal(err)
+			}
+			giveCertificate(t, lb, host, lb.orders.whoHas("acme"))
+			lb.hosts.Leads = func() bool { return true }
+			var running sync.WaitGroup
+			t.Cleanup(running.Wait)
+			running.Go(func() { lb.hosts.Run(t.Context()) })
+			for i, text := range files {
+				write("tenants.csv", text)
+				if err := lb.reloader.changeLocked(&change{old: cfg, next: cfg}, true); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(time.Second)
+				if lb.orders.Free(nil); lb.certificates.WasIssuedOnDemand(host) != (i < len(files)-1) {
+					t.Errorf("%s: the certificate is wrong after %q", scene, text)
+				}
+			}
+		})
+	}
+}

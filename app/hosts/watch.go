@@ -107,6 +107,7 @@ func (w *Watcher) review(ctx context.Context, host string, leads bool) {
 	case !isKnown:
 		w.reviews.Add(host, time.Now().Add(pauseMin))
 	case c == nil && leads:
+		w.Certificates.LearnID(host) // it can be made of a tenant's name, which the next file may change
 		w.remove(host)
 	case c == nil, old == nil && !cfg.ChecksAll(), !leads && old != nil && old.Who == c.Who:
 	default:
