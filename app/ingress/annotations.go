@@ -69,7 +69,10 @@ func (p *parsedIngress) guardsPaths() bool {
 	return p.refused || p.restricts() || p.location != nil && (p.location.status != 0 || p.location.rewrites != nil)
 }
 
-var errNotSupported = errors.New("it is not supported")
+var (
+	errNotSupported = errors.New("it is not supported")
+	errOtherPrefix  = errors.New("its prefix is not " + nginxPrefix)
+)
 
 func parseIngress(in *ingress, d *dialect) *parsedIngress {
 	r := reader{&parsedIngress{dialect: d, order: in.Metadata.order()}, d.annotationsOf(in)}
@@ -156,6 +159,8 @@ func (r reader) leave(in *ingress, name string) {
 	}
 	switch isOwn := name == nginxPrefix+short; {
 	case !isOwn && hasTwin && same == r.left[name]: // charts often have the same annotation for several controllers
+	case !isOwn && !hasTwin && r.dialect != nil && isGuardWithOtherPrefix(name, r.left[name]):
+		r.refuse(name, errOtherPrefix)
 	case !isOwn && r.dialect != nil && !isGuardOfOtherNginx(name, r.left[name]):
 		ignore("it is for another controller, so ingress-nginx ignores it too")
 	case !isOwn, restrictsAccess(name, r.left[name]), changesRequests(short, r.left[name]):
@@ -163,13 +168,6 @@ func (r reader) leave(in *ingress, name string) {
 	default:
 		ignore("it only tunes nginx, or ingress-nginx does not know it either")
 	}
-}
-
-// isGuardOfOtherNginx reports whether an annotation restricts access for the controller of nginx.org. Its class is called nginx too,
-// and the IngressClass that tells them apart goes with its chart.
-func isGuardOfOtherNginx(name, value string) bool {
-	prefix, _, _ := strings.Cut(name, "/")
-	return containsOneOf(prefix, "nginx.org", "nginx.com", "f5.com") && restrictsAccess(name, value)
 }
 
 // changesRequests reports whether clients or pods can notice that Jetway ignores an annotation of ingress-nginx.
@@ -225,6 +223,9 @@ func (r reader) refuse(name string, why error) {
 
 // wayOutFor says what people can do about an annotation.
 func wayOutFor(name string, why error) string {
+	if errors.Is(why, errOtherPrefix) {
+		return "give all annotations for ingress-nginx that prefix, or remove this one"
+	}
 	for _, known := range [][2]string{{"snippet", "keep only headers, expires, allow, deny, return, location and rewrite with a flag there; use annotations or the application for the rest"},
 		{"modsecurity", "put a firewall in front of Jetway, and remove the annotation"}, {"owasp", "put a firewall in front of Jetway, and remove the annotation"},
 		{"passthrough", "give the pods their own Service of the type LoadBalancer, or use backend-protocol: HTTPS"}, {"auth-type", "use auth-type: basic, or auth-url"},
