@@ -202,7 +202,7 @@ func restrictsAccess(name, value string) bool {
 	case short == "permanent-redirect", short == "temporal-redirect", short == "backend-protocol": // the first two also hide paths
 		return prefix+"/" == nginxPrefix
 	}
-	return strings.Contains(prefix, "pomerium") || containsOneOf(strings.ReplaceAll(short, "-list", "list"), "auth", "whitelist", "allowlist", "denylist", "blacklist", "blocklist",
+	return prefix+"/" != nginxPrefix && restrictsInOtherWords(prefix, short, value) || containsOneOf(strings.ReplaceAll(short, "-list", "list"), "auth", "whitelist", "allowlist", "denylist", "blacklist", "blocklist",
 		"source-range", "cidr", "snippet", "modsecurity", "owasp", "waf", "app-protect", "mergeable", "middleware", "plugin", "policies", "jwt", "oidc", "passthrough", "client-ca", "tls.options", "proxy-ssl")
 }
 

@@ -110,8 +110,8 @@ func (a *annotations) UnmarshalJSON(data []byte) error {
 	err := json.Unmarshal(data, &all)
 	maps.DeleteFunc(all, func(name, _ string) bool {
 		prefix, short, _ := strings.Cut(strings.ToLower(name), "/")
-		return name != classAnnotation && name != plainAnnotation && !strings.Contains(short, "source-range") && !isGuardName(short) &&
-			!containsOneOf(prefix, "ingress", "nginx", "haproxy", "konghq", "traefik", "apisix", "higress", "appprotect")
+		return name != classAnnotation && name != plainAnnotation && !strings.Contains(short, "source-range") && !isGuardName(short) && !strings.HasPrefix(short, "skipper-") &&
+			!containsOneOf(prefix, "ingress", "nginx", "haproxy", "konghq", "traefik", "apisix", "higress", "appprotect", "ngrok")
 	})
 	if len(all) > 0 {
 		*a = all

@@ -3,15 +3,17 @@ package ingress
 import (
 	"slices"
 	"strings"
+
+	"jetway/internal/value"
 )
 
 // This file finds the guards that were written for another controller. Jetway follows none of them, so it refuses their requests.
 
 // isGuardOfOtherNginx reports whether an annotation restricts access for the controller of nginx.org. Its class is called nginx too,
 // and the IngressClass that tells them apart goes with its chart.
-func isGuardOfOtherNginx(name, value string) bool {
+func isGuardOfOtherNginx(name, text string) bool {
 	prefix, _, _ := strings.Cut(name, "/")
-	return containsOneOf(prefix, "nginx.org", "nginx.com", "f5.com") && restrictsAccess(name, value)
+	return containsOneOf(prefix, "nginx.org", "nginx.com", "f5.com") && restrictsAccess(name, text)
 }
 
 // isGuardName reports whether an annotation with this name after its prefix is a guard of ingress-nginx.
@@ -22,8 +24,28 @@ func isGuardName(short string) bool {
 
 // isGuardWithOtherPrefix reports whether an annotation restricts access for an ingress-nginx with the flag --annotations-prefix.
 // No object that Jetway reads has that flag.
-func isGuardWithOtherPrefix(name, value string) bool {
+func isGuardWithOtherPrefix(name, text string) bool {
 	prefix, short, _ := strings.Cut(name, "/")
-	return isGuardName(short) && !containsOneOf(prefix, "haproxy", "traefik", "apisix", "higress") && restrictsAccess(name, value) &&
-		(!strings.HasSuffix(short, "snippet") || guardsHost(value))
+	return isGuardName(short) && !containsOneOf(prefix, "haproxy", "traefik", "apisix", "higress") && restrictsAccess(name, text) &&
+		(!strings.HasSuffix(short, "snippet") || guardsHost(text))
+}
+
+// restrictsInOtherWords reports whether an annotation keeps clients out in a way for which ingress-nginx has no name. Its prefix
+// and the rest of its name are in lower case.
+func restrictsInOtherWords(prefix, short, text string) bool {
+	switch text = strings.ToLower(text); {
+	case prefix+"/"+short == classAnnotation: // the operator has chosen to serve that class
+		return false
+	case strings.Contains(prefix, "pomerium"), strings.Contains(prefix, "ngrok") && (short == "modules" || short == "traffic-policy"):
+		return true
+	case containsOneOf(short, "entrypoints", "entry-points"): // any other can be a port for insiders
+		return !slices.ContainsFunc(value.List(text), func(name string) bool {
+			return slices.Contains([]string{"web", "websecure", "web-secure", "http", "https"}, name) || containsOneOf(name, "public", "external")
+		})
+	case asksForInternal(short, text), short == "use-private-ip", short == "methods", short == "snis", strings.HasPrefix(short, "headers."):
+		return true
+	}
+	return containsOneOf(short, "skipper-filter", "skipper-predicate", "skipper-routes", "config-backend", // any directives
+		"conditions.", "header-match", "match-header", "match-method", "http-allow-methods", "http-block-methods", // only some requests have the route
+		"security-groups", "prefix-lists", "web-acl", "csrf")
 }

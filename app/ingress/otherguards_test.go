@@ -1,6 +1,10 @@
 package ingress
 
-import "testing"
+import (
+	"fmt"
+	"slices"
+	"testing"
+)
 
 // TestGuardsWithOtherPrefix: ingress-nginx reads the annotations that its flag --annotations-prefix names.
 func TestGuardsWithOtherPrefix(t *testing.T) {
@@ -12,4 +16,27 @@ func TestGuardsWithOtherPrefix(t *testing.T) {
 	w.ingress("open", "Prefix / a", "ingress.kubernetes.io/configuration-snippet", "expires 1h;", "haproxy-ingress.github.io/auth-url", "http://login.test/")
 	w.want("/old", "500", "/login", "500", "/snippet", "500", "/both", "404", "/both 198.51.100.1", "b", "/", "a")
 	w.wrote("its prefix is not")
+}
+
+func TestGuardsInOtherWords(t *testing.T) {
+	const alb, traefik = "alb.ingress.kubernetes.io/", "traefik.ingress.kubernetes.io/"
+	w := newWorld(t)
+	var pairs []string
+	for want, notes := range map[string][]string{
+		"500": {alb + "scheme", "internal", alb + "security-groups", "sg-1", alb + "conditions.a", "[]", traefik + "router.entrypoints", "vpn, websecure-internal",
+			"appgw.ingress.kubernetes.io/use-private-ip", "true", "zalando.org/skipper-filter", `basicAuth("users")`, "zalando.org/skipper-predicate", `ClientIP("10.0.0.0/8")`,
+			"haproxy-ingress.github.io/config-backend", "http-request deny", "konghq.com/methods", "POST", "konghq.com/headers.x-key", "1", "k8s.ngrok.com/traffic-policy", "login",
+			"ingress.pomerium.io/policy", "[]"},
+		"a": {alb + "scheme", "internet-facing", alb + "manage-backend-security-group-rules", "true", traefik + "router.entrypoints", "vpn, websecure",
+			"appgw.ingress.kubernetes.io/use-private-ip", "false", "zalando.org/skipper-loadbalancer", "random", "haproxy.org/cors-allow-methods", "GET", nginxPrefix + "methods", "POST"},
+	} {
+		for note := range slices.Chunk(notes, 2) {
+			name := fmt.Sprint("i", len(pairs))
+			path := "/" + name + "/" + note[0]
+			w.ingress("jetway:"+name, "Prefix "+path+" a", note...)
+			pairs = append(pairs, path, want)
+		}
+	}
+	w.ingress("of-nginx", "Prefix /nginx b", alb+"scheme", "internal")
+	w.want(append(pairs, "/nginx", "b")...)
 }
