@@ -378,6 +378,9 @@ func (all *ingresses) backendOfPath(in *ingress, path *parsedPath, options backe
 			}
 		}
 	}
+	if f == nil && in.parsed().dialect == nil {
+		f = guardAt("Service", &s.header, "Refused")
+	}
 	if f != nil {
 		return nil, f
 	}

@@ -49,3 +49,18 @@ func restrictsInOtherWords(prefix, short, text string) bool {
 		"conditions.", "header-match", "match-header", "match-method", "http-allow-methods", "http-block-methods", // only some requests have the route
 		"security-groups", "prefix-lists", "web-acl", "csrf")
 }
+
+// guardAt returns the fault for a Service or route with an annotation by which another controller keeps clients from it; nil: it has none.
+func guardAt(kind string, h *header, reason string) *fault {
+	found := ""
+	for name, text := range h.Metadata.Annotations {
+		if prefix, _, _ := strings.Cut(name, "/"); containsOneOf(prefix, "konghq", "haproxy", "traefik", "alb.ingress") && restrictsAccess(name, text) {
+			found = max(found, name) // the same one each time
+		}
+	}
+	if found == "" {
+		return nil
+	}
+	return faultf(reason, "the %s %s gets no requests, because its annotation %s can restrict access: %v", kind, h.Key(), found, errNotSupported).
+		remedy("remove the annotation if you can do without it")
+}

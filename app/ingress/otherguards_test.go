@@ -40,3 +40,21 @@ func TestGuardsInOtherWords(t *testing.T) {
 	w.ingress("of-nginx", "Prefix /nginx b", alb+"scheme", "internal")
 	w.want(append(pairs, "/nginx", "b")...)
 }
+
+// TestGuardsAtServicesAndRoutes: other controllers read annotations there too.
+func TestGuardsAtServicesAndRoutes(t *testing.T) {
+	w := newWorld(t)
+	putGateway(t, w.objects)
+	route := func(name, service string) *route {
+		return putRoute(t, w.objects, name, `"x.test"`, fmt.Sprintf(`{"matches": [{"path": {"value": "/%s"}}], %s}`, name, to(service)))
+	}
+	w.Services["ns/a"].Metadata.Annotations = annotations{"konghq.com/protocol": "http", "service.beta.kubernetes.io/load-balancer-source-ranges": office}
+	w.Services["ns/b"].Metadata.Annotations = annotations{"haproxy.org/allow-list": office}
+	route("service", "b")
+	route("plugin", "a").Metadata.Annotations = annotations{"konghq.com/plugins": "key-auth"}
+	route("open", "a").Metadata.Annotations = annotations{"konghq.com/strip-path": "false"}
+	w.ingress("jetway:own", "Prefix /own b Prefix / a")
+	w.ingress("of-nginx", "Prefix /nginx b")
+	w.want("/service", "500", "/plugin", "500", "/open", "a", "/own", "500", "/", "a", "/nginx", "b")
+	w.wrote("annotation haproxy.org/allow-list can restrict", "annotation konghq.com/plugins can restrict")
+}

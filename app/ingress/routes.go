@@ -248,6 +248,9 @@ func (t *translation) domainOfBackend(owner *metadata, from reference, b *parsed
 		return "", f
 	}
 	s, port, f := t.servicePort(key, "", b.Port)
+	if f == nil {
+		f = guardAt("Service", &s.header, "UnsupportedValue")
+	}
 	if f != nil || !serves {
 		return "", f
 	}

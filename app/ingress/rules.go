@@ -43,6 +43,7 @@ func (b *parsedBackend) isOfFile() bool { return b.Group == fileGroup && b.Kind 
 
 func parseRoute(kind string, r *route) []parsedRule {
 	list, isTooCostly := make([]parsedRule, len(r.Spec.Rules)), costOfRoute(r) > costMax
+	guard := guardAt(kind, &r.header, "UnsupportedValue")
 	for i := range list {
 		p, rule := &list[i], &r.Spec.Rules[i]
 		name := "rule " + cmp.Or(rule.Name, strconv.Itoa(i+1))
@@ -55,6 +56,7 @@ func parseRoute(kind string, r *route) []parsedRule {
 		if err := cmp.Or(p.parseMatches(kind, rule.Matches), p.parseAction(rule)); err != nil {
 			p.invalid = faultf("UnsupportedValue", "%s: %v", name, err)
 		}
+		p.invalid = cmp.Or(guard, p.invalid)
 		if rule.Retry != nil {
 			p.ignored = faultf("Ignored", "%s: retry is ignored; the settings of Jetway apply", name)
 		}
