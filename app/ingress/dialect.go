@@ -119,7 +119,7 @@ func isOn(text string) bool {
 
 func keyRestrictsAccess(key, text string) bool {
 	if key == "http-snippet" || key == "main-snippet" {
-		return guardsHost(text)
+		return guardsHost(strings.ReplaceAll(text, "real_ip", "")) // see behindProxy
 	}
 	return key == "proxy-set-headers" || strings.HasPrefix(key, "global-auth-") || containsOneOf(key, "block-", "modsecurity", "owasp", "-snippet", "plugins") && key != "stream-snippet"
 }
@@ -162,6 +162,11 @@ func (d *dialect) readKey(t *translation, key, text string) (err error) {
 			d.behindProxy = key
 			return errors.New("it needs trusted_proxies or proxy_protocol")
 		}
+	case "http-snippet":
+		if findsClient(text) && !t.base.knowsProxies(strings.Contains(text, "proxy_protocol")) {
+			d.behindProxy = key
+		}
+		return errNotSupported
 	case "enable-modsecurity", "enable-owasp-modsecurity-crs", "use-gzip", "enable-brotli", "enable-opentelemetry", "ssl-reject-handshake", "use-geoip2", "retry-non-idempotent":
 		if isOn(text) {
 			return errNotSupported
@@ -170,7 +175,7 @@ func (d *dialect) readKey(t *translation, key, text string) (err error) {
 		if !strings.Contains(text, "TLSv1.2") || strings.Contains(text+" ", "TLSv1 ") || strings.Contains(text, "TLSv1.1") {
 			return errors.New("the versions are always TLS 1.2 and 1.3")
 		}
-	case "block-user-agents", "block-referers", "plugins", "http-snippet", "main-snippet", "stream-snippet", "custom-http-errors", "no-auth-locations", "no-tls-redirect-locations",
+	case "block-user-agents", "block-referers", "plugins", "main-snippet", "stream-snippet", "custom-http-errors", "no-auth-locations", "no-tls-redirect-locations",
 		"limit-rate", "limit-conn-zone-variable", "limit-req-status-code", "http-redirect-code", "forwarded-for-header", "ssl-ciphers", "ssl-dh-param", "proxy-cookie-path", "proxy-cookie-domain",
 		"proxy-redirect-from", "proxy-redirect-to", "log-format-upstream":
 		return errNotSupported

@@ -58,3 +58,20 @@ func TestGuardsAtServicesAndRoutes(t *testing.T) {
 	w.want("/service", "500", "/plugin", "500", "/open", "a", "/own", "500", "/", "a", "/nginx", "b")
 	w.wrote("annotation haproxy.org/allow-list can restrict", "annotation konghq.com/plugins can restrict")
 }
+
+// TestProxyInSnippet: a range that includes the proxy would let all its clients in.
+func TestProxyInSnippet(t *testing.T) {
+	const snippet = "set_real_ip_from 10.0.0.0/8; real_ip_header X-Forwarded-For;"
+	for trusts, want := range map[bool]string{false: "500", true: "b"} {
+		w := newWorld(t)
+		w.settings.NginxConfigMap, w.base.Load().TrustsProxies = "ns/settings", trusts
+		put(t, &w.NginxSettings, `{"metadata": {"namespace": "ns", "name": "settings"}, "data": {"http-snippet": %q}}`, snippet)
+		w.ingress("open", "Prefix / a")
+		w.ingress("staff", "Prefix /staff b", "whitelist-source-range", "10.0.0.0/8")
+		w.want("/", "a", "/staff 10.0.0.1", want)
+	}
+	w := newWorld(t)
+	w.ingress("open", "Prefix / a", "server-snippet", snippet)
+	w.ingress("staff", "Prefix /staff b", "whitelist-source-range", "10.0.0.0/8")
+	w.want("/staff 10.0.0.1", "500")
+}

@@ -55,8 +55,12 @@ const snippetSizeMax = 16 << 10
 
 // guardsHost reports whether directives for a whole host can keep clients out.
 func guardsHost(text string) bool {
-	return containsOneOf(text, "deny", "return", "auth_", "ssl_verify", "ssl_client", "internal", "_by_lua", "access_by", "include", "rewrite", "modsecurity", "secure_link", "limit_except")
+	return containsOneOf(text, "deny", "return", "auth_", "ssl_verify", "ssl_client", "internal", "_by_lua", "access_by", "include", "rewrite", "modsecurity", "secure_link", "limit_except") ||
+		findsClient(text) // source ranges depend on it
 }
+
+// findsClient reports whether directives take the address of the client from a proxy in front.
+func findsClient(text string) bool { return containsOneOf(text, "set_real_ip_from", "real_ip_header") }
 
 // guardsAllPaths reports whether the directives can keep any request of a host from the pods.
 func (s *snippet) guardsAllPaths() bool { return s.closesHost || s.access != nil || s.status != 0 }
