@@ -25,12 +25,22 @@ type lives struct {
 	requests []request
 	restored map[string]bool // by digits
 	story    string
+	// A stay of a folder ends when it leaves or is forgotten. heard has those of which a folder or the database can have heard, whatever Jetway has
+	// told them.
+	leaves map[string]int // by digits
+	heard  map[any]map[stay]bool
+}
+
+type stay struct {
+	folder string
+	n      int
 }
 
 type request struct {
-	tenant, folder string
-	at             time.Time
-	mayBeLost      bool // without a warning
+	tenant string
+	stay
+	at        time.Time
+	mayBeLost bool // without a warning
 }
 
 type peersInLives struct {
@@ -71,7 +81,7 @@ func (l *lives) locked(change func()) { l.Lock(); change(); l.Unlock() }
 
 func (l *lives) copyOf(f *storetest.Folder) (c *storetest.Folder) {
 	l.locked(func() { c = f.Copy() })
-	l.dirs[c] = l.TempDir()
+	l.dirs[c], l.heard[c] = l.TempDir(), l.heard[f]
 	os.CopyFS(l.dirs[c], os.DirFS(l.dirs[f]))
 	return c
 }
@@ -94,8 +104,29 @@ func (l *lives) at(node string) *storetest.Host {
 	return nil
 }
 
+func (l *lives) stayOf(h *storetest.Host) stay {
+	return stay{h.Folder.Digits, l.leaves[h.Folder.Digits]}
+}
+
+// hear lets all that run and the database know what one of them knows, even in a partition, and returns that.
+func (l *lives) hear() map[stay]bool {
+	all, listeners := map[stay]bool{}, []any{}
+	if l.Database != nil {
+		listeners = append(listeners, l.records)
+	}
+	for _, h := range l.running() {
+		all[l.stayOf(h)], listeners = true, append(listeners, h.Folder)
+	}
+	for _, listener := range listeners {
+		maps.Copy(all, l.heard[listener])
+		l.heard[listener] = all
+	}
+	return all
+}
+
 // pass lets time pass, and does the work of Run.
 func (l *lives) pass(d time.Duration) {
+	l.hear()
 	time.Sleep(d)
 	for _, h := range l.running() {
 		p := keeperAt(h)
@@ -113,7 +144,8 @@ func (l *lives) pass(d time.Duration) {
 const moment = 1300 * time.Millisecond
 
 func newLives(t *testing.T, seed uint64, n int, hasDatabase bool) *lives {
-	l := &lives{T: t, dirs: map[*storetest.Folder]string{}, records: storetest.NewDatabase(), db: newMemoryDatabase(), restored: map[string]bool{}}
+	l := &lives{T: t, dirs: map[*storetest.Folder]string{}, records: storetest.NewDatabase(), db: newMemoryDatabase(), restored: map[string]bool{},
+		leaves: map[string]int{}, heard: map[any]map[stay]bool{}}
 	l.World = storetest.New(t, seed, l.setUp)
 	l.useDatabase(hasDatabase)
 	for _, name := range []string{"a", "b", "c", "d"}[:n] {
@@ -139,8 +171,8 @@ func (l *lives) useDatabase(uses bool) {
 }
 
 func (l *lives) count(h *storetest.Host) {
-	one := request{tenant: fmt.Sprint("t", len(l.requests)), folder: h.Folder.Digits, at: time.Now()}
-	one.mayBeLost = len(h.Cut) > 0 || len(l.running()) == 1 // the others need not know that it runs
+	one := request{tenant: fmt.Sprint("t", len(l.requests)), stay: l.stayOf(h), at: time.Now()}
+	one.mayBeLost = len(h.Cut) > 0 || len(l.running()) == 1 && (l.records.IsDown || l.records.Cut[h]) // the others need not know that it runs
 	keeperAt(h).flush(nil)
 	keeperAt(h).serve(one.tenant, 1)
 	l.requests = append(l.requests, one)
@@ -159,8 +191,11 @@ func (l *lives) stop(h *storetest.Host) {
 }
 
 func (l *lives) leave(h *storetest.Host) {
-	l.tell(h.Process.Node, "leaves to", h.Process.Store.Stop(l.Context(), keeperAt(h).HandOver))
-	l.Crash(h)
+	heir := h.Process.Store.Stop(l.Context(), keeperAt(h).HandOver)
+	l.tell(h.Process.Node, "leaves to", heir)
+	if l.Crash(h); heir != "" {
+		l.leaves[h.Folder.Digits]++
+	}
 }
 
 func (l *lives) backUp(h *storetest.Host) (restore func()) {
@@ -174,6 +209,14 @@ func (l *lives) backUp(h *storetest.Host) (restore func()) {
 		l.tell(h.Process.Node, "is restored")
 		l.restored[f.Digits] = true
 	}
+}
+
+// startClone starts a host with a copy of the folder of another one.
+func (l *lives) startClone(h, of *storetest.Host) {
+	f := l.copyOf(of.Folder)
+	l.locked(func() { h.Folder = f })
+	l.Start(h).Store.NoteRestore(time.Now().UnixMilli())
+	l.tell(h.Process.Node, "starts as a clone of", of.Name)
 }
 
 func (l *lives) backUpDatabase() (restore func()) {
@@ -197,6 +240,7 @@ func (l *lives) forget(h *storetest.Host, node string) {
 	p := keeperAt(h)
 	_, err := p.Store.Forget(l.Context(), node, p.UntilByNode(l.Context()))
 	l.tell(p.Node, "forgets", node, err)
+	l.leaves[folderID(node)]++
 	for i, r := range l.requests {
 		l.requests[i].mayBeLost = r.mayBeLost || r.folder == folderID(node)
 	}

@@ -26,11 +26,15 @@ func (l *lives) exists(tenant string) bool {
 // check compares a bill with the requests. With allAreBack, no warning excuses it.
 func (l *lives) check(h *storetest.Host, q Query, allAreBack bool) {
 	r, err := keeperAt(h).Usage(l.Context(), q)
-	billed, isStored, warns := map[string]uint64{}, map[string]bool{}, len(r.Missing)+len(r.Notes) > 0
+	billed, isStored, warns := map[string]uint64{}, map[string]bool{}, len(r.Missing) > 0
+	for _, note := range r.Notes {
+		warns = warns || !strings.HasSuffix(note, notBySQL)
+	}
 	for _, s := range r.Sums {
 		billed[s.Tenant] += s.Requests
 	}
 	l.db.Rows(l.Context(), Selection{}, func(r *Row) { isStored[r.Tenant] = allAreBack })
+	heard := l.hear()
 	fail := func(what any) {
 		l.Fatalf("%v; the bill of %s from %s to %s misses %v, and notes %q\n%s", what, h.Process.Node, q.From.Format("04:05"), q.To.Format("04:05"), r.Missing, r.Notes, l.story)
 	}
@@ -41,6 +45,7 @@ func (l *lives) check(h *storetest.Host, q Query, allAreBack bool) {
 		case n == 1, one.at.Before(q.From), !q.To.IsZero() && !one.at.Before(q.To), warns && !allAreBack:
 		case isStored[one.tenant], len(h.Cut) == 0 && l.exists(one.tenant):
 			fail(one.tenant + " is lacking although it exists")
+		case !heard[one.stay]: // all folders that knew of its load balancer are away
 		case !warns && !one.mayBeLost && !(l.Database != nil && l.restored[one.folder]): // "No bill warns of what both lack."
 			fail(one.tenant + " is lacking without a warning")
 		}
@@ -77,7 +82,7 @@ func (l *lives) checkWithAllBack() {
 }
 
 // TestRandomLives: a bill counts no request twice, lacks none without saying so, and has all that exist when all are back.
-// A third of the lives have no database, a third have one, and the others change between both.
+// A third of the lives have no database, a third have one, and the others change between both. Some have clones.
 func TestRandomLives(t *testing.T) {
 	harness.Play(t, 12, func(t *testing.T, seed uint64) {
 		random, began := rand.New(rand.NewPCG(seed, 1)), time.Now()
@@ -97,6 +102,9 @@ func TestRandomLives(t *testing.T) {
 				restore[h], restoreDatabase = l.backUp(h), l.backUpDatabase()
 			case step == 4 && l.Database != nil:
 				restoreDatabase()
+			case step == 5 && l.Database != nil && seed%5 > 2:
+				l.locked(func() { l.records.Cut[h] = !l.records.Cut[h] })
+				l.tell(h.Name, "is cut off from the database:", l.records.Cut[h])
 			case step == 5 && l.Database != nil:
 				l.locked(func() { l.records.IsDown = !l.records.IsDown })
 				l.tell("the database is down:", l.records.IsDown)
@@ -108,6 +116,9 @@ func TestRandomLives(t *testing.T) {
 				l.Heal()
 			case (step == 6 || step == 11) && seed%3 == 2:
 				l.useDatabase(l.Database == nil)
+			case h.Process == nil && seed%7 < 2 && step <= 8 && h != l.Hosts[0] && h.Folder.Digits != l.Hosts[0].Folder.Digits:
+				l.startClone(h, l.Hosts[0])
+				delete(restore, h)
 			case h.Process == nil:
 				if step == 7 || step == 8 && chance(2) == 0 {
 					l.giveNewFolder(h)
