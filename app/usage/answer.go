@@ -27,7 +27,8 @@ func (k *Keeper) answerUsage(ctx context.Context, question []byte) ([]byte, erro
 	}
 	giving, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	gaps := k.giveBack(giving, q.period(time.Now()))
+	var gaps []string
+	kept := k.giveBack(giving, q.period(time.Now()))
 	hasGiven := time.Since(time.UnixMilli(k.gaveAt.Load())) < time.Minute
 	if err := k.flushAll(ctx); err != nil {
 		gaps = append(gaps, "it cannot write its newest usage: "+err.Error())
@@ -40,28 +41,29 @@ func (k *Keeper) answerUsage(ctx context.Context, question []byte) ([]byte, erro
 		}
 	}
 	now := time.Now()
-	if q.Run != "" && k.mayLackOfDatabase(q.period(now)) { // this answer replaces the rows of its folder
-		gaps = append(gaps, "its folder may be a backup, and it cannot get the rest of its usage from the database")
-	}
 	p, err := (&folder{path: k.folder.path, name: k.Name, node: k.Node}).answer(ctx, q, k.history(), now)
 	if err != nil {
 		return nil, err
 	}
-	p.Gaps, p.HasGiven, p.Cut = append(p.Gaps, gaps...), hasGiven, k.cutByRestore(k.Node, p.Totals)
+	p.Gaps, p.HasGiven, p.Cut = append(p.Gaps, gaps...), hasGiven, k.mayBeCut(k.Node, p.Totals)
 	if removed, ok := k.folder.removedUntil(); ok && q.From.Before(removed) {
 		p.Gaps = append(p.Gaps, fmt.Sprintf("it has removed the records up to %s, because it keeps them for %.4g days", removed.Format(time.RFC3339), keep.Hours()/24))
 	}
-	p.Peers, p.Inherited = k.peersOfBill(q.From), map[string]part{}
+	p.Peers, p.Copies = k.peersOfBill(q.From), map[string]part{}
 	delete(p.Peers, k.Node)
-	for _, node := range k.inherited() {
+	inherited := k.inherited()
+	for _, node := range slices.Compact(slices.Sorted(slices.Values(append(kept, inherited...)))) {
 		b, _ := k.Store.Balancer(node)
-		theirs, err := (&folder{path: k.folderOf(node), name: b.Name, node: node}).answer(ctx, q, k.history(), now)
+		if b.EndedAt >= q.From.UnixMilli() && slices.Contains(inherited, node) {
+			p.Inherited = append(p.Inherited, node)
+		}
+		theirs, err := (&folder{path: k.folderOf(node), name: b.Name, node: copyName(k.Node, node)}).answer(ctx, q, k.history(), now)
 		if err != nil {
 			return nil, err
 		}
-		if b.EndedAt >= q.From.UnixMilli() || len(theirs.Totals) > 0 { // its clock can have been ahead of ours
-			theirs.Cut = k.cutByRestore(node, theirs.Totals)
-			p.Inherited[node] = theirs
+		if len(theirs.Totals) > 0 || theirs.Refusal != "" {
+			theirs.Cut = k.mayBeCut(node, theirs.Totals)
+			p.Copies[node] = theirs
 		}
 	}
 	return json.Marshal(p)

@@ -32,24 +32,17 @@ func (k *Keeper) usageWithDatabase(ctx context.Context, db Database, q Query, an
 	if c.wanted.to == q.To.Unix() {
 		s.To = q.To
 	}
-	hasAnswered, hasOwnNumbers := map[string]bool{}, map[string]bool{}
+	hasAnswered := map[string]bool{}
 	var notes []string
 	for _, a := range answers {
 		var p struct{ InDatabaseAs string }
-		if hasAnswered[a.Node] = a.Err == nil && json.Unmarshal(a.Body, &p) == nil; hasAnswered[a.Node] && p.InDatabaseAs == "" {
-			s.NotFolders, notes = append(s.NotFolders, folderID(a.Node)), append(notes, "the database may lack usage of "+a.Node+notBySQL)
-			hasOwnNumbers[a.Node] = true
-		} else if hasAnswered[a.Node] && p.InDatabaseAs != s.Site {
+		if hasAnswered[a.Node] = a.Err == nil && json.Unmarshal(a.Body, &p) == nil; hasAnswered[a.Node] && p.InDatabaseAs == "" && !isCopy(a) {
+			notes = append(notes, "the database may lack usage of "+a.Node+notBySQL)
+		} else if p.InDatabaseAs != "" && p.InDatabaseAs != s.Site {
 			c.Gaps = append(c.Gaps, fmt.Sprintf("it has the usage of %s under the site %q, and not under %q", a.Node, p.InDatabaseAs, s.Site))
 		}
 	}
-	renames := k.renames()
-	for _, n := range nodes { // a clone, also one that is gone
-		if n.Site == s.Site && !n.Until.Before(q.From) && !hasOwnNumbers[n.Node] && renames[n.Node] == "" && slices.Contains(s.NotFolders, folderID(n.Node)) {
-			c.Gaps = append(c.Gaps, "it has the usage of "+n.Node+" together with that of a copy of its folder, which is not up to date there")
-		}
-	}
-	if err := c.addDatabase(ctx, db, s); err != nil {
+	if err := c.addDatabase(ctx, db, s, answers); err != nil {
 		return r, 0, fmt.Errorf("%w: %w", errNoDatabase, err)
 	}
 	c.Peers = k.peersOfBill(q.From)
@@ -126,17 +119,29 @@ func (k *Keeper) explainLeft(r *Result, reason string) {
 	}
 }
 
-func (c *collector) addDatabase(ctx context.Context, db Database, s Selection) error {
+// addDatabase takes the files that no answer has.
+func (c *collector) addDatabase(ctx context.Context, db Database, s Selection, answers []standby.Answer) error {
 	list, err := db.Files(ctx, s)
+	answered, earlier, isDivided := filesIn(answers), earlierIn(answers), map[string]bool{} // the last two by folder
+	for key := range answered {
+		isDivided[key[0]] = true
+	}
+	s.NotFolders = slices.AppendSeq(slices.Collect(maps.Keys(earlier)), maps.Keys(isDivided))
 	for i := 0; i < len(list) && err == nil; i++ {
 		f := &list[i]
+		if copies := answered[[2]string{f.Folder, f.Stem}]; copies != nil || earlier[f.Folder] != "" {
+			if earlier[f.Folder] != f.Node && (copies == nil || copies[0].total < uint64(f.Total)) {
+				c.Gaps = append(c.Gaps, fmt.Sprintf("it has more of the file %s of %s than a folder that cannot exchange usage with it", f.Stem, f.Node))
+			}
+			continue
+		}
 		if !c.takes(period{f.From.Unix(), f.To.Unix()}) {
 			return nil
 		}
 		if f.Problem != "" {
 			c.Gaps = append(c.Gaps, "at "+nameOf(f.Node)+", "+f.Problem)
 		}
-		if c.Query.Records {
+		if c.Query.Records || isDivided[f.Folder] {
 			err = recordsInDatabase(ctx, db, f, f.IsClosed, func(r *Record) { c.add(r, r.countedAt) })
 		}
 		if c.isFull("the table jetway_usage") {

@@ -134,60 +134,53 @@ func (k *Keeper) give(ctx context.Context, to string, offers ...*offer) (err err
 	return send()
 }
 
-// giveBack offers the copies that overlap a time to the load balancers that answer for them. It returns what a bill may lack
-// because this has failed.
-func (k *Keeper) giveBack(ctx context.Context, of period) (gaps []string) {
+// giveBack offers the copies that overlap a time to the load balancers that answer for them. It returns the nodes of the other
+// copies, which must count here.
+func (k *Keeper) giveBack(ctx context.Context, of period) (kept []string) {
 	select {
 	case k.giving <- struct{}{}:
 		defer func() { <-k.giving }()
 	case <-ctx.Done(): // each offer fails
 	}
-	if err := k.adoptForgotten(ctx); err != nil {
-		gaps = append(gaps, "it cannot answer for its copy of the usage of a forgotten load balancer: "+err.Error())
-	}
-	renames := k.renames()
+	renames, likely := k.renames(), sync.OnceValue(k.likelyRenames)
 	for _, node := range k.copies() {
 		o := k.offerOf(node, renames, of)
-		b, isKnown := k.Store.Balancer(o.Node)
-		if b.End != 0 {
-			b, isKnown = k.Store.Balancer(k.Store.HeirOf(b))
+		switch to := k.whoAnswersFor(o.Node); {
+		case to.Node == "", to.Node == k.Node && o.Node == node:
+			kept = append(kept, node)
+		case to.Site != k.Site(): // the folder has moved, and the bills of sites add up
+		case k.give(ctx, to.Node, o) != nil:
+			kept = append(kept, node)
 		}
-		if !isKnown || b.End != 0 || b.Node == k.Node && o.Node == node {
-			continue
-		}
-		if err := k.give(ctx, b.Node, o); err != nil && k.isRestoredSince(b.Node, time.Unix(of.from, 0)) {
-			gaps = append(gaps, fmt.Sprintf("it cannot give its copy of the usage of %s to %s, which may have been restored: %v", nameOf(node), b.Name, err))
+		for _, lost := range k.lostTimes(node) { // the backup can be from before this name; only quotas need that
+			if to, _ := k.Store.Balancer(likely()[node]); to.Node != "" && to.Node != o.Node && to.End == 0 && lost.overlaps(of) {
+				k.give(ctx, to.Node, &offer{Node: to.Node, from: o.from, of: lost})
+			}
 		}
 	}
-	return gaps
+	return kept
 }
 
-// adoptForgotten makes this load balancer the heir of forgotten ones for which nobody answers, if it has a copy from an earlier
-// stop. A database has more of their usage.
-func (k *Keeper) adoptForgotten(ctx context.Context) error {
-	renames, orphans := sync.OnceValue(k.renames), map[string]bool{}
-	for _, node := range k.copies() {
-		b, _ := k.Store.Balancer(cmp.Or(renames()[node], node))
-		if b.End != store.Forgotten || b.HasDatabase {
-			continue
-		}
-		if heir, _ := k.Store.Balancer(k.Store.HeirOf(b)); b.Heir == "" || heir.End == store.Forgotten {
-			orphans[b.Node] = true
-		}
+// whoAnswersFor returns a listed node itself, or else its listed heir; zero: nobody. Each one with a copy answers for a forgotten node
+// without an heir, unless a database has more of its usage.
+func (k *Keeper) whoAnswersFor(node string) store.Balancer {
+	b, _ := k.Store.Balancer(node)
+	switch heir, isKnown := k.Store.Balancer(k.Store.HeirOf(b)); {
+	case b.End == 0:
+		return b
+	case isKnown && (heir.End == 0 || heir.Node == k.Node):
+		return heir
+	case b.End == store.Forgotten && !b.HasDatabase && (b.Heir == "" || heir.End == store.Forgotten):
+		return k.self()
 	}
-	if len(orphans) == 0 {
-		return nil
-	}
-	err := k.Store.Inherit(ctx, slices.Collect(maps.Keys(orphans)))
-	k.gaveAt.Store(time.Now().UnixMilli()) // a peer can have answered for the same folder a moment ago
-	return err
+	return store.Balancer{}
 }
 
 // keepGivingBack lets the files of a restored load balancer become whole, also if nobody asks for a bill.
 func (k *Keeper) keepGivingBack(ctx context.Context) {
 	for loop.Pause(ctx, giveBackEvery) && k.Replaced.Err() == nil {
 		giving, cancel := context.WithTimeout(ctx, giveBackEvery)
-		k.giveBack(giving, allTime()) // a bill tries again, and reports a failure
+		k.giveBack(giving, allTime()) // after a failure, the copy counts here
 		cancel()
 	}
 }
@@ -306,27 +299,6 @@ func (k *Keeper) restoredIn(q *Query) (notes []string) {
 	return notes
 }
 
-// renames returns the last node of each folder by its earlier ones. Those must not count, because it has their files.
-func (k *Keeper) renames() map[string]string {
-	all, last, renames := k.Store.OfThisSite(), map[string]store.Balancer{}, map[string]string{}
-	k.redateRestored(all)
-	for _, b := range all {
-		if id := folderID(b.Node); (b.End != store.Forgotten || b.Heir != "") && b.Since >= last[id].Since {
-			last[id] = b
-		}
-	}
-	for _, b := range all {
-		switch next := last[folderID(b.Node)]; {
-		case b.End == 0:
-		case next.Since > max(b.Since, b.EndedAt-time.Minute.Milliseconds()) && next.Heir != b.Node: // a clone would have run at the same time
-			renames[b.Node] = next.Node
-		case b.Heir != "" && folderID(b.Node) == folderID(b.Heir):
-			renames[b.Node] = b.Heir
-		}
-	}
-	return renames
-}
-
 // copies returns the nodes of whose usage this load balancer has a copy.
 func (k *Keeper) copies() (nodes []string) {
 	entries, _ := os.ReadDir(filepath.Join(k.folder.path, leftFolder)) // there are none unless one has left
@@ -342,8 +314,7 @@ func (k *Keeper) copies() (nodes []string) {
 func (k *Keeper) inherited() []string {
 	renames := sync.OnceValue(k.renames)
 	return slices.DeleteFunc(k.copies(), func(node string) bool {
-		b, _ := k.Store.Balancer(node)
-		return k.Store.HeirOf(b) != k.Node || renames()[node] != ""
+		return k.whoAnswersFor(node).Node != k.Node || renames()[node] != ""
 	})
 }
 

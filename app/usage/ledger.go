@@ -95,7 +95,7 @@ type ledger struct {
 	byTenant map[tenant.ID][]string // by tenant.Who.Key
 	byName   map[string][]string
 	unstored map[string]bool // accounts with parts of peers that the store lacks
-	// renames has the load balancers that go on under another name, see Keeper.renames.
+	// renames has the load balancers that go on under another name, see Keeper.likelyRenames.
 	renames map[string]string
 }
 

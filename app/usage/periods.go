@@ -76,7 +76,7 @@ func (k *Keeper) keepPeriods(ctx context.Context) {
 
 // aliases returns a function that gives all nodes that the folder of a node has been, the last one first.
 func (k *Keeper) aliases() func(node string) []string {
-	renames, earlier := k.renames(), map[string][]string{}
+	renames, earlier := k.likelyRenames(), map[string][]string{}
 	for node, last := range renames {
 		earlier[last] = append(earlier[last], node)
 	}

@@ -114,7 +114,7 @@ func (k *Keeper) AwaitQuotas(ctx context.Context) {
 		case <-ctx.Done():
 		case <-time.After(time.Second):
 		}
-		k.ledger.setRenames(k.renames())
+		k.ledger.setRenames(k.likelyRenames())
 	}
 }
 
@@ -333,7 +333,7 @@ func (k *Keeper) keepPeersSpent(ctx context.Context) {
 			continue
 		}
 		var question []byte
-		k.ledger.setRenames(k.renames())
+		k.ledger.setRenames(k.likelyRenames())
 		k.ledger.noteOwn(k.counted(false))
 		if time.Since(askedAll) >= allSpentEvery {
 			question, askedAll = []byte{1}, time.Now()

@@ -5,21 +5,67 @@ import (
 	"encoding/json"
 	"errors"
 	"maps"
+	"path"
 	"slices"
 	"strings"
+	"sync"
 
 	"jetway/app/standby"
 )
 
-// One file can be in several answers: in a folder and its clone, or in a folder and the copy that an heir has under another name.
-// The list cannot always tell, because restores and clocks change its times. So a bill compares the files themselves.
+// One file can be in a folder, in its clones, in the copies of peers and in the database. A bill takes all that answer, and compares the
+// files themselves. So the list of load balancers only says whom it must wait for.
+
+// copyName is the node of the answer for a copy that a holder has. Its digits are those of the copy.
+func copyName(holder, node string) string { return holder + "/" + node }
+
+func isCopy(a standby.Answer) bool { return strings.Contains(a.Node, "/") }
+
+// earlierIn returns the nodes that have answered with release 0.3.0, by folder. They name no files, so nothing else of it can count.
+func earlierIn(answers []standby.Answer) map[string]string {
+	nodes := map[string]string{}
+	for _, a := range answers {
+		var p struct {
+			Totals       json.RawMessage
+			InDatabaseAs string
+		}
+		if a.Err == nil && json.Unmarshal(a.Body, &p) == nil && p.Totals == nil && p.InDatabaseAs == "" {
+			nodes[folderID(a.Node)] = a.Node
+		}
+	}
+	return nodes
+}
+
+// withCopies adds an answer for each copy, and an empty one for each load balancer that has left, and has not answered itself.
+func withCopies(answers []standby.Answer) []standby.Answer {
+	all, earlier := slices.Clone(answers), sync.OnceValue(func() map[string]string { return earlierIn(answers) })
+	for _, a := range answers {
+		var p struct {
+			Copies    map[string]json.RawMessage
+			Inherited []string
+		}
+		json.Unmarshal(a.Body, &p) // sumUp reports an error
+		for _, node := range p.Inherited {
+			all = slices.DeleteFunc(all, func(b standby.Answer) bool { return b.Node == node && b.Err == standby.ErrNotConnected })
+			if earlier()[folderID(node)] == "" && !slices.ContainsFunc(all, func(b standby.Answer) bool { return b.Node == node }) {
+				all = append(all, standby.Answer{Name: nameOf(node), Node: node, Body: []byte(`{"Totals":{}}`)})
+			}
+		}
+		for _, node := range slices.Sorted(maps.Keys(p.Copies)) {
+			if earlier()[folderID(node)] == "" {
+				all = append(all, standby.Answer{Name: nameOf(node), Node: copyName(a.Node, node), Body: p.Copies[node]})
+			}
+		}
+	}
+	return all
+}
 
 // askWithoutRepeats asks until each file counts in one answer.
 func (k *Keeper) askWithoutRepeats(q *Query, ask func() []standby.Answer) (answers []standby.Answer) {
 	const roundsMax = 4
 	for range roundsMax {
 		answers = ask()
-		repeats := repeatsIn(answers)
+		repeats := repeatsIn(answers, k.renames())
 		if maps.EqualFunc(repeats, q.Repeats, slices.Equal) {
 			return answers
 		}
@@ -28,14 +74,16 @@ func (k *Keeper) askWithoutRepeats(q *Query, ask func() []standby.Answer) (answe
 	return append(answers, standby.Answer{Name: k.Name, Err: errors.New("copies of usage are moving between load balancers; try again")})
 }
 
-// repeatsIn returns Query.Repeats for some answers. Of the copies of a file, the greatest one counts.
-func repeatsIn(answers []standby.Answer) map[string][]string {
-	type copyAt struct {
-		node  string
-		total uint64
-		isCut bool
-	}
-	all := map[[2]string][]copyAt{} // by folder and stem
+// copyAt is a file in an answer.
+type copyAt struct {
+	node  string
+	total uint64
+	isCut bool
+}
+
+// filesIn returns the files in some answers by folder and stem, the greatest copy first.
+func filesIn(answers []standby.Answer) map[[2]string][]copyAt {
+	all := map[[2]string][]copyAt{}
 	for _, a := range answers {
 		var p struct {
 			Totals map[string]uint64
@@ -49,13 +97,22 @@ func repeatsIn(answers []standby.Answer) map[string][]string {
 			all[key] = append(all[key], copyAt{a.Node, total, p.Cut[stem]})
 		}
 	}
-	repeats := map[string][]string{}
-	for key, copies := range all {
+	for _, copies := range all {
 		slices.SortFunc(copies, func(a, b copyAt) int { return cmp.Or(cmp.Compare(b.total, a.total), strings.Compare(a.node, b.node)) })
-		for i, c := range copies[1:] {
+	}
+	return all
+}
+
+// repeatsIn returns Query.Repeats for some answers. Of the copies of a file, the greatest one counts.
+func repeatsIn(answers []standby.Answer, renames map[string]string) map[string][]string {
+	repeats, lastName := map[string][]string{}, func(c copyAt) string { return cmp.Or(renames[path.Base(c.node)], path.Base(c.node)) }
+	for key, copies := range filesIn(answers) {
+		for i, c := range copies {
 			// Otherwise they are of two clones with release 0.3.0, in which no process has journals of its own.
-			if stem := key[1]; c.total == copies[i].total || c.isCut || isOfOneProcess(stem) {
-				repeats[c.node] = append(repeats[c.node], stem)
+			if slices.ContainsFunc(copies[:i], func(greater copyAt) bool {
+				return c.total == greater.total || c.isCut || isOfOneProcess(key[1]) || lastName(c) == lastName(greater)
+			}) {
+				repeats[c.node] = append(repeats[c.node], key[1])
 			}
 		}
 	}
@@ -65,11 +122,12 @@ func repeatsIn(answers []standby.Answer) map[string][]string {
 	return repeats
 }
 
-// cutByRestore returns part.Cut for the folder of a node. Who has the folder learns first of its restore.
-func (k *Keeper) cutByRestore(node string, totals map[string]uint64) map[string]bool {
+// mayBeCut returns part.Cut for the folder of a node. Who has the folder learns first of its restore.
+func (k *Keeper) mayBeCut(node string, totals map[string]uint64) map[string]bool {
 	cut, lost := map[string]bool{}, k.lostTimes(node)
+	b, _ := k.Store.Balancer(node)
 	for stem := range totals {
-		if p, _ := periodOfStem(stem); slices.ContainsFunc(lost, p.overlaps) {
+		if p, _ := periodOfStem(stem); slices.ContainsFunc(lost, p.overlaps) || node != k.Node && b.StoredAs != "" {
 			cut[stem] = true
 		}
 	}

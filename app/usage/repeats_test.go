@@ -1,11 +1,13 @@
 package usage
 
 import (
+	"context"
 	"os"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"jetway/app/standby"
 	"jetway/internal/store"
 	"jetway/internal/store/storetest"
 	"jetway/tenant/meter"
@@ -62,6 +64,24 @@ func TestOldClonesAddUp(t *testing.T) {
 			s.served += n
 		}
 		s.expectWholeBillAt("a")
+		s.leave("c", "a") // by the times, it is an earlier name
+		s.expectWholeBillAt("a")
+	})
+}
+
+// c has returned with release 0.3.0, which takes no copy and names no files.
+func TestCopyOfAnEarlierReleaseCountsOnce(t *testing.T) {
+	inSite(t, "", func(s *site) {
+		s.serve("c", 3)
+		s.leave("c", "a")
+		s.start("c")
+		c := s.all["c"]
+		c.handlers[askInherit] = func(context.Context, []byte) ([]byte, error) { return nil, standby.ErrOlderPeer }
+		s.expectWholeBillAt("a")
+		c.handlers[askUsage] = func(context.Context, []byte) ([]byte, error) {
+			return []byte(`{"Sums": [{"tenant": "acme", "requests": 3, "status_2xx": 3}]}`), nil
+		}
+		s.expectWholeBillAt("a")
 	})
 }
 
@@ -99,16 +119,25 @@ func TestClones(t *testing.T) {
 	f("only one of them reaches the database", true, func(l *lives, a, b, c *storetest.Host) {
 		l.count(c)
 		keeperAt(b).UseDatabase(nil)
-		expectMissing := func(when string) {
-			if r := keeperAt(a).usage(l.T, "2000-01", ""); len(r.Missing) == 0 {
-				l.Errorf("%s, the bill has %d of 2 requests, and misses nothing", when, r.Total.Requests)
+		expectBoth := func(when string) {
+			if r := keeperAt(a).usage(l.T, "2000-01", ""); r.Total.Requests != 2 {
+				l.Errorf("%s, the bill has %d of 2 requests, and misses %v", when, r.Total.Requests, r.Missing)
 			}
 		}
-		expectMissing("while it runs")
-		time.Sleep(time.Minute) // or else it passes for an earlier name
+		expectBoth("while it runs")
 		l.leave(c)
 		l.pass(moment)
-		expectMissing("after it has left")
+		expectBoth("after it has left")
+	})
+	f("one is lost, and passes for an earlier name", false, func(l *lives, a, b, c *storetest.Host) {
+		l.count(c)
+		lost, _ := a.Process.Store.Balancer(c.Process.Node)
+		l.stop(c)
+		a.Process.Store.Lose(lost)
+		l.leave(b)
+		l.Start(b)
+		l.pass(3 * time.Second)
+		l.check(a, all, false)
 	})
 }
 
@@ -122,12 +151,17 @@ func TestRestoreEndsALaterName(t *testing.T) {
 		l.locked(func() { b.Name = "bx" })
 		later := l.Start(b).Node
 		l.pass(3 * time.Second)
+		l.count(b)
 		l.leave(b)
 		l.locked(func() { b.Name = "b" })
 		restore()
 		l.pass(3 * time.Second)
-		if renames := keeperAt(a).renames(); renames[later] != b.Process.Node {
+		if renames := keeperAt(a).likelyRenames(); renames[later] != b.Process.Node {
 			t.Errorf("the renames are %v", renames)
+		}
+		l.check(a, Query{From: time.Unix(0, 0)}, true)
+		if r, _ := ReadFolder(keeperAt(b).folder.path, Query{From: time.Unix(0, 0)}); r.Total.Requests != 1 {
+			t.Errorf("its folder has got %d requests back, want 1", r.Total.Requests)
 		}
 	})
 }

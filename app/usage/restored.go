@@ -26,42 +26,20 @@ func (k *Keeper) lostTimes(node string) (list []period) {
 
 func (p period) overlaps(other period) bool { return p.to > other.from && p.from < other.to }
 
-// redateRestored lets a name begin with its restore, if the folder has had another one since the backup. The backup has brought
-// back an earlier time.
-func (k *Keeper) redateRestored(all []store.Balancer) {
-	for _, r := range k.Store.Restores() {
-		i := slices.IndexFunc(all, func(b store.Balancer) bool { return b.Node == r.Node })
-		if i >= 0 && slices.ContainsFunc(all, func(b store.Balancer) bool {
-			return b.Node != r.Node && folderID(b.Node) == folderID(r.Node) && b.Since >= r.Since.UnixMilli() && b.Since <= r.At.UnixMilli()
-		}) {
-			all[i].Since = max(all[i].Since, r.At.UnixMilli())
-		}
-	}
-}
-
 // hasLostCopies reports whether a folder has inherited since its backup. What it got can be of any earlier time.
 func (k *Keeper) hasLostCopies(r store.Restore) bool {
 	return slices.ContainsFunc(k.Store.OfThisSite(), func(b store.Balancer) bool {
-		return b.End == store.Left && folderID(b.Heir) == folderID(r.Node) && folderID(b.Node) != folderID(r.Node) &&
+		return b.End == store.Left && folderID(b.Heir) == folderID(r.Node) && b.Heir != b.NextNode &&
 			b.EndedAt >= r.Since.UnixMilli() && b.EndedAt <= r.At.UnixMilli()
 	})
-}
-
-// mayLackOfDatabase reports whether a database can have more usage of a time than the folder.
-func (k *Keeper) mayLackOfDatabase(of period) bool {
-	if u := k.uploads.Load(); u != nil && u.hasRefilled.Load() {
-		return false
-	}
-	return slices.ContainsFunc(k.lostTimes(k.Node), of.overlaps)
 }
 
 // refill gives the folder the files of these times of which a run of the database has more.
 func (k *Keeper) refill(ctx context.Context, u *uploads, run string) error {
 	if run != u.refillRun { // it can be a later backup
-		u.refillRun, u.refilled = run, map[string]bool{}
-		u.hasRefilled.Store(false)
+		u.refillRun, u.refilled, u.hasRefilled = run, map[string]bool{}, false
 	}
-	if u.hasRefilled.Load() || !k.saves() {
+	if u.hasRefilled || !k.saves() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Minute) // the next attempt continues
@@ -78,7 +56,7 @@ func (k *Keeper) refill(ctx context.Context, u *uploads, run string) error {
 			return fmt.Errorf("the restored folder cannot get its usage back: %w", err)
 		}
 	}
-	u.hasRefilled.Store(true)
+	u.hasRefilled = true
 	return nil
 }
 

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"jetway/app/standby"
 	"jetway/internal/store"
 	"jetway/internal/store/storetest"
 )
@@ -29,7 +30,7 @@ func (s *site) copyToDatabase(name string) *copiedFolder {
 	list, release, _ := p.folder.snapshot(allTime())
 	defer release()
 	for _, in := range list {
-		f := StoredFile{Folder: folderID(p.Node), Stem: in.recordsStem, Node: p.Node}
+		f := StoredFile{Folder: folderOfFile(in.recordsStem, p.Node), Stem: in.recordsStem, Node: p.Node}
 		f.From, f.To = in.times()
 		p.folder.recordsOf(&in, func(r *Record) {
 			_, l := r.line()
@@ -69,15 +70,20 @@ func TestRestoredFolderIsRefilledByTheDatabase(t *testing.T) {
 		restore()
 		c := s.all["c"]
 		c.UseDatabase(db)
-		gaps := func() []string {
-			var p part
-			question, _ := json.Marshal(Query{From: time.Unix(0, 0), Run: "1"})
+		s.serve("c", 2)
+		gaps := func() []Missing {
+			q := Query{From: time.Unix(0, 0), Run: "1"}
+			question, _ := json.Marshal(q)
 			answer, _ := c.answerUsage(s.Context(), question)
-			json.Unmarshal(answer, &p)
-			return p.Gaps
+			r, _, err := c.usageWithDatabase(s.Context(), db, q, []standby.Answer{{Name: "c", Node: c.Node, Body: answer}})
+			gaps := slices.DeleteFunc(r.Missing, func(m Missing) bool { return m.LoadBalancer != "the database" })
+			if err != nil || (r.Total.Requests == s.served) != (len(gaps) == 0) {
+				s.Errorf("the bill has %d of %d requests, and the gaps %q: %v", r.Total.Requests, s.served, gaps, err)
+			}
+			return gaps
 		}
-		if s.serve("c", 2); len(gaps()) != 1 {
-			s.Errorf("without the database, its answer has the gaps %q", gaps())
+		if len(gaps()) != 1 {
+			s.Errorf("before the refill, the bill has the gaps %q", gaps())
 		}
 		files := db.files
 		db.files = nil // a backup from before these, until it is restored again
@@ -87,9 +93,10 @@ func TestRestoredFolderIsRefilledByTheDatabase(t *testing.T) {
 		db.files = files
 		stopping, stop := context.WithCancel(s.Context())
 		stop()
-		if err := c.refill(stopping, c.uploads.Load(), "2"); err == nil || len(gaps()) != 1 {
-			s.Errorf("it does not end with its context: %v %q", err, gaps())
+		if err := c.refill(stopping, c.uploads.Load(), "2"); err == nil {
+			s.Error("it does not end with its context")
 		}
+		gaps() // it has one of two files
 		for _, run := range []string{"2", "3"} {
 			if err := c.refill(s.Context(), c.uploads.Load(), run); err != nil || len(gaps()) > 0 {
 				s.Fatal(err, gaps())
@@ -152,6 +159,9 @@ func TestForgetOneWhoseHeirRuns(t *testing.T) {
 		s.leave("c", "a")
 		s.dirs["cc"] = s.dirs["c"]
 		s.start("cc")
+		former := s.list[s.all["c"].Node]
+		former.NextNode = s.all["cc"].Node
+		s.note(former)
 		s.serve("cc", 3)
 		s.leave("cc", "b")
 		s.forget(s.all["cc"].Node)
@@ -250,7 +260,7 @@ func TestFetchRefillsWhatAFormerNameHasCounted(t *testing.T) {
 		s.all["c"].stop()
 		db.files[0].Node = "cc-3"
 		restore()
-		s.note(store.Balancer{Node: "cc-3", Name: "cc", End: store.Left, Heir: s.all["c"].Node})
+		s.note(store.Balancer{Node: "cc-3", Name: "cc", End: store.Left, Heir: s.all["c"].Node, NextNode: s.all["c"].Node})
 		if _, err := s.all["c"].Fetch(s.Context(), db); err != nil {
 			s.Fatal(err)
 		}
@@ -380,7 +390,21 @@ func TestLivesWithCopies(t *testing.T) {
 			l.Start(c)
 		}
 	})
-	f("a disk is full during an adoption", false, func(l *lives, a, b, c *storetest.Host) {
+	f("the heir of a forgotten one leaves to the database, and gets another name", false, func(l *lives, a, b, _ *storetest.Host) {
+		node := b.Process.Node
+		l.count(b)
+		l.leave(b)
+		l.useDatabase(true)
+		l.pass(3 * time.Second)
+		l.forget(a, node)
+		l.leave(a)
+		l.useDatabase(false)
+		l.locked(func() { a.Name = "ax" })
+		l.Start(a)
+		l.pass(3 * time.Second)
+		l.check(a, Query{From: time.Unix(0, 0)}, true)
+	})
+	f("the holder of a forgotten copy has a full disk", false, func(l *lives, a, b, c *storetest.Host) {
 		node := returnAndVanish(l, c)
 		l.locked(func() { a.Folder.Full = true })
 		l.forget(b, node)

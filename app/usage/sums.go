@@ -28,7 +28,7 @@ type Query struct {
 	Names []string `json:",omitempty"`
 	// Run is that of a database. One who can give it all its usage does that, and answers without numbers.
 	Run string `json:",omitempty"`
-	// Repeats has the sorted stems of the files that count in another answer, by node. Usage sets them.
+	// Repeats has the sorted stems of the files that count in another answer, by node or copyName. Usage sets them.
 	Repeats map[string][]string `json:",omitempty"`
 }
 
@@ -72,14 +72,15 @@ type part struct {
 	Records []Record   `json:",omitempty"`
 	Gaps    []string   `json:",omitempty"` // why it may be too low
 	Refusal string     `json:",omitempty"` // what is wrong with the query
-	// Totals has StoredFile.Total of each file in that time, by stem, also of Query.Repeats.
-	Totals map[string]uint64 `json:",omitempty"`
-	// Cut has those of which a backup may have had only the beginning.
+	// Totals has StoredFile.Total of each file in that time, by stem, also of Query.Repeats; nil with release 0.3.0.
+	Totals map[string]uint64 `json:",omitzero"`
+	// Cut has those of which a backup or a database may have had only the beginning.
 	Cut map[string]bool `json:",omitempty"`
 	// Peers has the others that may have served in that time, by node, each with what to remove if it is gone for good.
 	Peers map[string]string `json:",omitempty"`
-	// Inherited has the parts of those that have left, by node.
-	Inherited    map[string]part `json:",omitempty"`
+	// Copies has the parts of the copies that it has not given to another one, by node.
+	Copies       map[string]part `json:",omitempty"`
+	Inherited    []string        `json:",omitempty"` // the nodes of which it has all usage
 	InDatabaseAs string          `json:",omitempty"` // its site, see Query.Run
 	// HasGiven says that another load balancer has just taken usage from it or lost some to it, maybe after that one has answered.
 	HasGiven bool `json:",omitempty"`
@@ -172,7 +173,7 @@ func (k *Keeper) usageOfNames(ctx context.Context, q Query) (r Result, err error
 			if slices.ContainsFunc(answers, hasGiven) {
 				answers = askOnce()
 			}
-			return withInherited(answers)
+			return withCopies(answers)
 		})
 	}
 	var gone int
@@ -212,21 +213,6 @@ func hasGiven(a standby.Answer) bool {
 	var p struct{ HasGiven bool }
 	json.Unmarshal(a.Body, &p) // sumUp reports an error
 	return p.HasGiven
-}
-
-// withInherited adds an answer for each load balancer that has left, and has not answered itself.
-func withInherited(answers []standby.Answer) []standby.Answer {
-	for _, a := range answers {
-		var p struct{ Inherited map[string]json.RawMessage }
-		json.Unmarshal(a.Body, &p) // sumUp reports an error
-		for _, node := range slices.Sorted(maps.Keys(p.Inherited)) {
-			answers = slices.DeleteFunc(slices.Clone(answers), func(b standby.Answer) bool { return b.Node == node && b.Err == standby.ErrNotConnected })
-			if !slices.ContainsFunc(answers, func(b standby.Answer) bool { return b.Node == node }) {
-				answers = append(answers, standby.Answer{Name: nameOf(node), Node: node, Body: p.Inherited[node]})
-			}
-		}
-	}
-	return answers
 }
 
 // nameOf returns a node without its digits.
@@ -270,7 +256,7 @@ func sumUp(q Query, answers []standby.Answer, h history) (r Result, gone int, er
 		for i := range p.Records {
 			p.Records[i].complete()
 		}
-		if r.Records = append(r.Records, p.Records...); a.Node != store.DatabaseHeir {
+		if r.Records = append(r.Records, p.Records...); a.Node != store.DatabaseHeir && !isCopy(a) {
 			r.LoadBalancers = append(r.LoadBalancers, a.Name)
 		}
 		for _, gap := range p.Gaps {

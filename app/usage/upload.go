@@ -30,13 +30,12 @@ const (
 // uploads is what a process knows of a Database.
 type uploads struct {
 	Database
-	failure   atomic.Pointer[string] // of the last attempt; nil: none
-	since     time.Time              // when it came into use
-	hasHadAll atomic.Bool
-	// hasRefilled says that the folder has all that the database had of it, see restored.go.
-	hasRefilled atomic.Bool
+	failure     atomic.Pointer[string] // of the last attempt; nil: none
+	since       time.Time              // when it came into use
+	hasHadAll   atomic.Bool
 	refillRun   string          // only for refill
 	refilled    map[string]bool // likewise; the stems that it has compared
+	hasRefilled bool            // likewise; it has compared all
 
 	turn     chan struct{} // has an element while all below is used
 	run      string

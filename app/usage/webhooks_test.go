@@ -291,7 +291,11 @@ func TestLaterNodeAnnouncesWhatAnEarlierOneHasCounted(t *testing.T) {
 				}
 			}
 			b.Store.Import(store.Balancer{Node: b.Node, Name: b.Name, Since: time.Now().UnixMilli()}, time.Now())
-			b.Store.Import(store.Balancer{Node: a.Node, Name: a.Name, Since: left.UnixMilli(), End: store.Left, Heir: b.Node}, time.Now().Add(time.Second))
+			former := store.Balancer{Node: a.Node, Name: a.Name, Since: left.UnixMilli(), End: store.Left, Heir: b.Node}
+			if isRename {
+				former.NextNode = b.Node
+			}
+			b.Store.Import(former, time.Now().Add(time.Second))
 			if events := slices.Collect(maps.Values(b.after(2 * time.Minute))); len(events) != 1 || events[0].Data.Requests != 7 {
 				t.Errorf("at %s: %v", name, events)
 			}
@@ -310,7 +314,7 @@ func TestWebhookOfFormerNameEndsWithIt(t *testing.T) {
 		a.stop()
 		p := begin(t, "again", dir, daily())
 		p.Store.Import(store.Balancer{Node: p.Node, Name: p.Name, Since: time.Now().UnixMilli()}, time.Now())
-		p.Store.Import(store.Balancer{Node: a.Node, Name: a.Name, End: store.Left, Heir: p.Node}, time.Now().Add(time.Second))
+		p.Store.Import(store.Balancer{Node: a.Node, Name: a.Name, End: store.Left, Heir: p.Node, NextNode: p.Node}, time.Now().Add(time.Second))
 		p.stop()
 		time.Sleep(48 * time.Hour)
 		p = begin(t, "again", dir, daily())
@@ -319,8 +323,8 @@ func TestWebhookOfFormerNameEndsWithIt(t *testing.T) {
 		p.stop()
 		time.Sleep(48 * time.Hour)
 		b := beginAnnouncing(t, "again", dir, daily(), webhook.UsageRecorded)
-		if events := b.after(2 * time.Minute); len(events) != 0 || b.renames()[a.Node] != b.Node {
-			t.Errorf("got %v, with the renames %v", events, b.renames())
+		if events := b.after(2 * time.Minute); len(events) != 0 || b.likelyRenames()[a.Node] != b.Node {
+			t.Errorf("got %v, with the renames %v", events, b.likelyRenames())
 		}
 	})
 }

@@ -71,7 +71,7 @@ func (s *Store) begin(whole bool) {
 // endFormerName takes the name that the folder has had off the list. In an upgrade, the old process would put it back until it is replaced.
 func (s *Store) endFormerName() {
 	if s.formerNode != "" && s.maySave() == nil {
-		s.end(s.formerNode, Left)
+		s.endAsRenamed(s.formerNode)
 		s.formerNode = ""
 	}
 }

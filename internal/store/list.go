@@ -33,7 +33,9 @@ type Balancer struct {
 	// UsageUntil is the time up to which the database had its usage when it was forgotten.
 	UsageUntil int64  `json:"usage_until,omitempty"`
 	Heir       string `json:"heir,omitempty"` // node that has got its records
-	End        End    `json:"-"`
+	// NextNode has started with its folder since.
+	NextNode string `json:"next_node,omitempty"`
+	End      End    `json:"-"`
 }
 
 // End says why a load balancer is no longer listed.
@@ -170,6 +172,20 @@ func (s *Store) forget(node string, usageUntil int64) bool {
 	b := s.balancerOf(r)
 	b.End, b.EndedAt, b.UsageUntil = Forgotten, cmp.Or(b.EndedAt, s.opts.Now().UnixMilli()), usageUntil
 	return s.list.Follow(node, r, b.record(Version{Step: int32(Forgotten)}))
+}
+
+// endAsRenamed says that this load balancer has the folder of a node, also if that has ended already.
+func (s *Store) endAsRenamed(node string) {
+	r := s.list.Get(node)
+	b, v := s.balancerOf(r), r.Version
+	if b.NextNode = s.node; b.End < Left {
+		b.End, b.Heir, b.EndedAt = Left, s.node, cmp.Or(b.EndedAt, s.opts.Now().UnixMilli())
+	} else {
+		v.Number++ // a later stay of that node still counts more
+	}
+	if v.Step = int32(b.End); r.Key != "" {
+		s.list.Take(Here, b.record(v))
+	}
 }
 
 func (s *Store) endWithHeir(node string, why End, heir string) bool {
