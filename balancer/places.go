@@ -238,6 +238,9 @@ func (d *RoutingDecision) HasPlace() bool { return d.share.place.HasPlace() }
 // Pause returns how long a connection to the member must have been idle for this request, see fair.Request.Pause.
 func (d *RoutingDecision) Pause() time.Duration { return d.share.place.Pause() }
 
+// NoteSending says that the request has got its connection, see fair.Request.Send.
+func (d *RoutingDecision) NoteSending(isNew bool) { d.share.place.Send(isNew) }
+
 // CountPiece says that a piece of the response has come, and that it goes on.
 func (d *RoutingDecision) CountPiece() { d.share.place.Stream() }
 

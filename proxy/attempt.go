@@ -191,6 +191,7 @@ func (a *attempt) connect(p *endpointPool, forceNew bool) fault {
 		return a.reportConnectError(err)
 	}
 	a.mc, a.reused = mc, mc.reused
+	a.request.decision.NoteSending(!mc.reused)
 	a.input = tcp.Buffer{Pool: &a.request.server.buffers}
 	mc.in = &a.input
 	a.joinStreams()

@@ -30,6 +30,7 @@ func (r *Request) Abandon(nanos int64) {
 	if rest := m.restOf(r, now); rest > 0 {
 		a := abandoned{new(Request), now + rest}
 		m.place(a.Request, r.flow, &Claim{Path: r.path, Work: r.work}, now)
+		m.underWay.drop(a.Request)
 		m.abandoned = append(m.abandoned, a)
 	}
 	m.release(r, false, now)

@@ -53,6 +53,7 @@ type Member struct {
 	try            try
 	peers          Peers
 	abandoned      []abandoned
+	underWay       underWay
 	first, last    *Request // in flight and not parked, in the order of sending
 	heavy          int      // how many of them are heavy
 	work           int      // and how many are work
@@ -79,7 +80,7 @@ type Request struct {
 	sent       float64
 	waited     float64 // for its place
 	stalled    float64 // Member.stalled then
-	found      int     // requests in flight when it was sent, with itself
+	found      int     // requests that the member had when it was sent, with itself
 	ended      uint64  // requests that had ended by then
 	unqueued   bool    // the member had a free worker for it, as far as is known
 	heavy      bool    // its tenant has to wait
@@ -91,6 +92,7 @@ type Request struct {
 	isBlamed   bool    // see Member.convict
 	lingers    bool    // see Linger
 	work       bool    // see Claim.Work
+	isUnsent   bool    // see Send
 	pause      float64 // see Pause
 }
 
@@ -126,7 +128,7 @@ func (m *Member) Start(r *Request, c Claim, shared bool, nanos int64) bool {
 func (m *Member) place(r *Request, f *flow, c *Claim, now float64) {
 	m.held++
 	f.held++
-	*r = Request{member: m, flow: f, prev: m.last, sent: now, stalled: m.stalled, found: m.held, ended: m.size.ends.count,
+	*r = Request{member: m, flow: f, prev: m.last, sent: now, stalled: m.stalled, found: m.held - m.underWay.unsent, ended: m.size.ends.count,
 		unqueued: m.size.isUnqueued(float64(m.held)), heavy: now-f.waitedAt < 1, small: !c.Work && m.isSmall(f, now), work: c.Work, path: c.Path}
 	if len(m.judged) > 0 {
 		if held, limit, isApart := m.room(f); isApart {
@@ -142,6 +144,9 @@ func (m *Member) place(r *Request, f *flow, c *Claim, now float64) {
 	beyond := !r.unqueued || m.size.known > 0 && float64(m.held) > m.size.known
 	if now < m.contestedUntil || beyond && m.size.isDominated() && len(m.flows) > 1 {
 		r.pause = min(max(f.time, m.size.small.mean)/20, pauseMax)
+	}
+	if r.isUnsent = r.pause > 0; r.isUnsent {
+		m.underWay.unsent++
 	}
 	if r.heavy {
 		m.heavy++
@@ -207,6 +212,7 @@ func (m *Member) unlink(r *Request) {
 		m.last = r.prev
 	}
 	r.prev, r.next = nil, nil
+	m.underWay.drop(r)
 	m.held--
 	r.flow.held--
 	r.flow.ended++

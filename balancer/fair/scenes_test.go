@@ -25,6 +25,7 @@ type scene struct {
 	files            float64   // requests for files, which need no worker, for each other one
 	load             float64   // part of the capacity that the usual traffic takes
 	jitter           float64   // responses are seen so much later on average, and some far more
+	connect          float64   // in a contest, requests wait so long for their connection on average
 	tenants          []simTenant
 	paths            int  // onePath, ownPaths, or else one for each kind of request
 	sticky           bool // the usual traffic has sessions

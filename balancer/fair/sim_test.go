@@ -312,6 +312,25 @@ func TestResponsesSeenLate(t *testing.T) {
 	}
 }
 
+// TestOvertakingProvesNoWorkers: requests that begin together reach the member in any order.
+func TestOvertakingProvesNoWorkers(t *testing.T) {
+	harness.SingleGoroutine(t)
+	for seed := range uint64(3) {
+		s := &scene{seed: seed, workers: []int{100}, speed: []float64{1}, mean: .25, spread: 2, load: .6, connect: .015, slowBy: 1, surge: 1, database: 1, balancers: 1,
+			end: eventBegin + 10, tenants: slices.Repeat([]simTenant{{.01, 1, 1}}, 100), floods: []flood{{clients: 1, rate: 800}}}
+		balancers := withSharing(false)
+		var m *Member
+		play(s, false, func(w *world) []sharing {
+			list := balancers(w)
+			m = &list[0].(*simBalancer).members[0]
+			return list
+		})
+		if m.size.known < 90 || m.size.known > 110 {
+			t.Errorf("seed %d: 100 workers are taken for %.0f", seed, m.size.known)
+		}
+	}
+}
+
 // TestFloodsAtProcessors plays floods at members that have no queue. Most get far better than without sharing.
 func TestFloodsAtProcessors(t *testing.T) {
 	harness.Thorough(t)

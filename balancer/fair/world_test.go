@@ -267,6 +267,17 @@ func (w *world) send(j *job, by sharing) {
 	v := &w.servers[j.member]
 	v.inFlight[j.balancer]++
 	j.state = by
+	if w.connect > 0 && j.request.Pause() > 0 {
+		w.events.add(w.now+w.connect*w.other.ExpFloat64(), func() { w.deliver(j, v) })
+	} else {
+		w.deliver(j, v)
+	}
+}
+
+func (w *world) deliver(j *job, v *server) {
+	if m := j.request.member; m != nil {
+		m.send(&j.request, false) // the caller may have the lock
+	}
 	if j.sent = w.now; j.poll {
 		w.stream(j, j.work)
 		w.events.add(w.now+j.work, func() { w.respond(j) })

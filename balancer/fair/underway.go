@@ -1,0 +1,46 @@
+package fair
+
+import "math"
+
+// Requests do not reach a member in the order in which they get their places: each waits for its connection, and the member has to
+// accept a new one. A request that overtakes 100 others would prove 100 workers too many. The next step would then begin even more
+// at once, and so on. So a proof counts only the requests that the member has had.
+
+// underWay has the requests that have a place, but may not have reached the member.
+type underWay struct {
+	unsent   int
+	opened   float64 // those on new connections; they count less as time passes
+	openedAt float64
+}
+
+// Send says that a request has got its connection, which can be a new one.
+func (r *Request) Send(isNew bool) {
+	if m := r.member; m != nil && r.pause > 0 { // otherwise nobody competes for the member
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.send(r, isNew)
+	}
+}
+
+func (m *Member) send(r *Request, isNew bool) {
+	u, now := &m.underWay, m.clock.now()
+	if !u.drop(r) {
+		return
+	}
+	r.found, r.ended = m.held-u.unsent, m.size.ends.count
+	if u.opened, u.openedAt = u.opened*math.Exp((u.openedAt-now)/pauseMax), now; isNew {
+		u.opened++ // they are accepted in order
+	} else {
+		r.found = max(r.found-int(u.opened), 1)
+	}
+}
+
+// drop reports whether a request has counted as unsent until now.
+func (u *underWay) drop(r *Request) bool {
+	if !r.isUnsent {
+		return false
+	}
+	r.isUnsent = false
+	u.unsent--
+	return true
+}
