@@ -48,6 +48,8 @@ type Answer struct {
 	Unsaved   string `json:",omitempty"` // why a restart would forget some of its records
 	Joined    bool   `json:",omitempty"`
 	IsEarlier bool   `json:",omitempty"` // it has a release without a store
+
+	isReported bool // see reportedContacts
 }
 
 // Round is the result of asking all.
@@ -74,6 +76,9 @@ func (s *Store) Ask(ctx context.Context, q Question) Round {
 	for {
 		listed := s.Listed()
 		r := s.askOnce(ctx, q, listed)
+		if s.mayBeStarting(r.Silent) && loop.Pause(ctx, reconnectEvery) {
+			continue
+		}
 		isNew := func(a Answer) bool {
 			return a.Node != "" && s.list.Get(a.Node).IsOn() && !slices.ContainsFunc(listed, func(b Balancer) bool { return b.Node == a.Node })
 		}
@@ -83,8 +88,16 @@ func (s *Store) Ask(ctx context.Context, q Question) Round {
 	}
 }
 
+// mayBeStarting reports whether the silent are only addresses that others have yet to reach, as in a new installation.
+func (s *Store) mayBeStarting(silent []Answer) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(silent) > 0 && time.Since(s.began) < joinWait && !slices.ContainsFunc(silent, func(a Answer) bool { return !a.isReported })
+}
+
 func (s *Store) askOnce(ctx context.Context, q Question, listed []Balancer) Round {
-	contacts := slices.DeleteFunc(s.contacts(), func(c Contact) bool { return c.IsSelf || c.Path == Site && q.Reach == OneSite })
+	isLeftOut := func(c Contact) bool { return c.IsSelf || c.Path == Site && q.Reach == OneSite }
+	contacts := slices.DeleteFunc(s.ownContacts(), isLeftOut)
 	var relay []string
 	for _, b := range listed {
 		if b.Node != s.node && s.concerns(q, b) && !slices.ContainsFunc(contacts, func(c Contact) bool { return c.Node == b.Node && s.works(c) }) {
@@ -110,6 +123,11 @@ func (s *Store) askOnce(ctx context.Context, q Question, listed []Balancer) Roun
 	for _, b := range s.Listed() { // the answers can have added some
 		if s.concerns(q, b) {
 			answers = append(answers, Answer{Name: b.Name, Node: b.Node, Address: b.Address, Problem: "it is not connected"})
+		}
+	}
+	for _, c := range s.reportedContacts(s.ownContacts()) {
+		if q.only == nil && !isLeftOut(c) {
+			answers = append(answers, Answer{Name: c.Address, Address: c.Address, Problem: c.Problem, isReported: true})
 		}
 	}
 	r := s.sortOut(answers, q.Without)

@@ -432,3 +432,39 @@ func TestNewFoldersDecideNothingWhileTheOldOneIsDown(t *testing.T) {
 		}
 	})
 }
+
+func TestAnAddressThatOnlyAnotherHasIsMissed(t *testing.T) {
+	for _, scene := range []struct {
+		site       string
+		isRestored bool
+	}{{"eu", false}, {"us", false}, {"us", true}} {
+		synctest.Test(t, func(t *testing.T) {
+			w := storetest.New(t, 1, setUp)
+			a, c := w.Add("a", "eu"), w.Add("c", scene.site, "a")
+			a.Peers = []string{"a", "b"}
+			if scene.isRestored { // from a time without b
+				w.Start(a).Store.NoteRestore(0)
+				time.Sleep(3 * time.Second)
+				w.Crash(a)
+			}
+			b := w.Add("b", "eu", "a", "b")
+			w.Start(a)
+			s := w.Start(c).Store
+			time.Sleep(6 * time.Second)
+			if lacking := s.Ask(t.Context(), store.Question{}).Lacking(); !slices.Equal(lacking, []string{"b"}) {
+				t.Errorf("%+v: it misses %q", scene, lacking)
+			}
+			if !slices.ContainsFunc(s.Standings(), func(b store.Standing) bool { return b.Name == "b" }) {
+				t.Errorf("%+v: it expects %+v", scene, s.Standings())
+			}
+			if err := s.Ask(t.Context(), store.Question{Without: []string{"b"}}).Err(); err != nil {
+				t.Errorf("%+v, without b: %v", scene, err)
+			}
+			w.Start(b)
+			time.Sleep(3 * time.Second)
+			if r := s.Ask(t.Context(), store.Question{}); r.Err() != nil || len(r.Answers) != 3 {
+				t.Errorf("%+v, with b: %+v", scene, r)
+			}
+		})
+	}
+}

@@ -23,7 +23,7 @@
 //     that meet compare checksums first. A folder that may be such a copy says so (restored.go), because nobody else
 //     needs to know what it has lost.
 //  7. "All" is the addresses of the configuration, and the list (list.go). The addresses have those that were never
-//     reached, and the list those that nobody has configured. No clock removes an entry, because one that is silent
+//     reached (also unreached.go), and the list those that nobody has configured. No clock removes an entry, because one that is silent
 //     can still serve clients. The list goes with each part of a copy. Otherwise one could learn that a load
 //     balancer has left, but not who has its records.
 //  8. A load balancer joins before it serves (join.go): one that has joined saves its entry, and gives it all

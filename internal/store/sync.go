@@ -60,6 +60,8 @@ type message struct {
 	Joined     bool `json:",omitempty"`
 	Lacks      bool `json:",omitempty"` // it has not joined, and has not reached all whom it knows
 
+	Unreached []unreached `json:",omitempty"` // only in a reply
+
 	// A call for changes names a run, and has its changes up to Change. The reply has those up to its own Change.
 	To     uint64 `json:",omitempty"`
 	Change uint64 `json:",omitempty"`
@@ -154,6 +156,7 @@ type link struct {
 	isSelf     bool
 	isJoined   bool // it has said so in its last reply, and no call has failed since
 	lacks      bool // see message
+	unreached  []unreached
 	isEarlier  bool
 	inStep     bool // the last exchange was complete
 	isBusy     bool // Run is exchanging changes with it
@@ -180,8 +183,14 @@ func (s *Store) linkLocked(c Contact) *link {
 	return l
 }
 
-// contacts returns those of the Network, with what calls have found out.
+// contacts returns our own, and those that others have reported.
 func (s *Store) contacts() []Contact {
+	own := s.ownContacts()
+	return append(own, s.reportedContacts(own)...)
+}
+
+// ownContacts returns those of the Network, with what calls have found out.
+func (s *Store) ownContacts() []Contact {
 	if s.opts.Network == nil {
 		return nil
 	}
@@ -216,7 +225,7 @@ func (s *Store) call(ctx context.Context, c Contact, l *link, m *message) (reply
 	isSelf := reply.Node == s.node && c.Path != Process
 	s.mu.Lock()
 	l.node, l.name, l.isSelf, l.isJoined, l.isEarlier = reply.Node, reply.Name, isSelf, reply.Joined && !isSelf, false
-	l.lacks = reply.Lacks
+	l.lacks, l.unreached = reply.Lacks, reply.Unreached
 	s.mu.Unlock()
 	if isSelf {
 		return nil, nil, errSelf
@@ -425,6 +434,7 @@ func (s *Store) Serve(ctx context.Context, from Path, encoded []byte) ([]byte, e
 	}
 	far, reply := from == Site, &message{}
 	s.sign(reply)
+	reply.Unreached = s.unreachedAddresses(reply.Joined)
 	if m.Node == s.node && far || m.Sums == nil && m.To != s.run {
 		return reply.encode(), nil
 	}
