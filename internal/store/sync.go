@@ -241,6 +241,14 @@ func (s *Store) sign(m *message) {
 	m.Joined, m.Lacks = s.Joined(), !s.Joined() && !s.reachedAll
 }
 
+// lacksContact reports whether the last exchange with another load balancer was not complete.
+func (s *Store) lacksContact() bool {
+	contacts := s.contacts()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.ContainsFunc(contacts, func(c Contact) bool { return !c.IsSelf && c.Path != Process && !s.linkLocked(c).inStep })
+}
+
 // visit returns when another process has all changes so far and has answered a question, and we have all changes that it
 // had then. The first answer is its own.
 func (s *Store) visit(ctx context.Context, c Contact, q Question, relay []string) (answers []Answer, err error) {
@@ -435,6 +443,9 @@ func (s *Store) Serve(ctx context.Context, from Path, encoded []byte) ([]byte, e
 	far, reply := from == Site, &message{}
 	s.sign(reply)
 	reply.Unreached = s.unreachedAddresses(reply.Joined)
+	if from == Peer { // it gets our list, and can reach some of them that we cannot
+		reply.Lacks = reply.Lacks && s.lacksContact()
+	}
 	if m.Node == s.node && far || m.Sums == nil && m.To != s.run {
 		return reply.encode(), nil
 	}
