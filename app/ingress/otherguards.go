@@ -42,10 +42,12 @@ func restrictsInOtherWords(prefix, short, text string) bool {
 		return !slices.ContainsFunc(value.List(text), func(name string) bool {
 			return slices.Contains([]string{"web", "websecure", "web-secure", "http", "https"}, name) || containsOneOf(name, "public", "external")
 		})
+	case short == "skipper-filter": // most change headers or paths
+		return containsOneOf(text, "auth", "jwt", "opa", "webhook", "secure", "status(", "inlinecontent", "block", "lua(", "tls")
 	case asksForInternal(short, text), short == "use-private-ip", short == "methods", short == "snis", strings.HasPrefix(short, "headers."):
 		return true
 	}
-	return containsOneOf(short, "skipper-filter", "skipper-predicate", "skipper-routes", "config-backend", // any directives
+	return containsOneOf(short, "skipper-predicate", "skipper-routes", "config-backend", // any directives
 		"conditions.", "header-match", "match-header", "match-method", "http-allow-methods", "http-block-methods", // only some requests have the route
 		"security-groups", "prefix-lists", "web-acl", "csrf")
 }

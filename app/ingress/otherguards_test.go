@@ -28,7 +28,8 @@ func TestGuardsInOtherWords(t *testing.T) {
 			"haproxy-ingress.github.io/config-backend", "http-request deny", "konghq.com/methods", "POST", "konghq.com/headers.x-key", "1", "k8s.ngrok.com/traffic-policy", "login",
 			"ingress.pomerium.io/policy", "[]"},
 		"a": {alb + "scheme", "internet-facing", alb + "manage-backend-security-group-rules", "true", traefik + "router.entrypoints", "vpn, websecure",
-			"appgw.ingress.kubernetes.io/use-private-ip", "false", "zalando.org/skipper-loadbalancer", "random", "haproxy.org/cors-allow-methods", "GET", nginxPrefix + "methods", "POST"},
+			"appgw.ingress.kubernetes.io/use-private-ip", "false", "zalando.org/skipper-filter", `compress() -> setPath("/")`, "zalando.org/skipper-loadbalancer", "random",
+			"haproxy.org/cors-allow-methods", "GET", nginxPrefix + "methods", "POST"},
 	} {
 		for note := range slices.Chunk(notes, 2) {
 			name := fmt.Sprint("i", len(pairs))
