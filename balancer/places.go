@@ -239,7 +239,11 @@ func (d *RoutingDecision) HasPlace() bool { return d.share.place.HasPlace() }
 func (d *RoutingDecision) Pause() time.Duration { return d.share.place.Pause() }
 
 // NoteSending says that the request has got its connection, see fair.Request.Send.
-func (d *RoutingDecision) NoteSending(isNew bool) { d.share.place.Send(isNew) }
+func (d *RoutingDecision) NoteSending(isNew bool) {
+	if d.Pause() > 0 { // only then the clock is needed
+		d.share.place.Send(isNew, time.Now().UnixNano())
+	}
+}
 
 // CountPiece says that a piece of the response has come, and that it goes on.
 func (d *RoutingDecision) CountPiece() { d.share.place.Stream() }

@@ -79,7 +79,8 @@ type Request struct {
 	prev, next *Request
 	sent       float64
 	waited     float64 // for its place
-	stalled    float64 // Member.stalled then
+	delay      float64 // it has then waited so long for its connection, see Send
+	stalled    float64 // Member.stalled when it got the place
 	found      int     // requests that the member had when it was sent, with itself
 	ended      uint64  // requests that had ended by then
 	unqueued   bool    // the member had a free worker for it, as far as is known

@@ -312,11 +312,12 @@ func TestResponsesSeenLate(t *testing.T) {
 	}
 }
 
-// TestOvertakingProvesNoWorkers: requests that begin together reach the member in any order.
+// TestOvertakingProvesNoWorkers: requests that begin together reach the member in any order. And one for a file, which
+// needs no worker, can take as long as a page, because it waits for its connection.
 func TestOvertakingProvesNoWorkers(t *testing.T) {
 	harness.SingleGoroutine(t)
 	for seed := range uint64(3) {
-		s := &scene{seed: seed, workers: []int{100}, speed: []float64{1}, mean: .25, spread: 2, load: .6, connect: .015, slowBy: 1, surge: 1, database: 1, balancers: 1,
+		s := &scene{seed: seed, workers: []int{100}, speed: []float64{1}, mean: .25, spread: 2, load: .6, connect: .015, files: float64(seed / 2), slowBy: 1, surge: 1, database: 1, balancers: 1,
 			end: eventBegin + 10, tenants: slices.Repeat([]simTenant{{.01, 1, 1}}, 100), floods: []flood{{clients: 1, rate: 800}}}
 		balancers := withSharing(false)
 		var m *Member

@@ -178,14 +178,15 @@ func (s *size) isUnqueued(found float64) bool {
 // record learns from a request that has ended. It returns whether it seems to have had a worker, and for how long at least.
 func (s *size) record(r *Request, served bool, now float64) (least float64, hadWorker bool) {
 	took, found, f := now-r.sent, float64(r.found), r.flow
-	if slow := s.small.slow(); took < min(slow*bypassPart, bypassMax) || r.IsFile && took < slow/4 {
+	atMember := took - r.delay
+	if slow := s.small.slow(); atMember < min(slow*bypassPart, bypassMax) || r.IsFile && atMember < slow/4 {
 		return 0, false
 	}
 	if s.ends.add(now, s.proven); !served {
 		return 0, true
 	}
 	least = max(s.floor.time, f.floor.time-max(f.time-f.floor.time, 0)*3/(f.floor.known+1))
-	if took < least {
+	if atMember < least {
 		least = 0
 	}
 	proof := found - max(float64(s.ends.count-r.ended)-s.ends.since(now-0.98*least), 0) // rule 1
@@ -217,8 +218,8 @@ func (s *size) record(r *Request, served bool, now float64) (least float64, hadW
 func (s *size) learnTimes(r *Request, took, now float64) {
 	f := r.flow
 	if r.sent >= s.floorsSince {
-		s.floor.learn(took, r.unqueued || s.dipFails || s.floorsSince == 0, s.floorsSince) // the first requests found an idle member
-		f.floor.learn(took, r.unqueued, s.floorsSince)
+		s.floor.learn(took-r.delay, r.unqueued || s.dipFails || s.floorsSince == 0, s.floorsSince) // the first requests found an idle member
+		f.floor.learn(took-r.delay, r.unqueued, s.floorsSince)
 	}
 	if r.unqueued { // each request counts by its time, because that is how long it keeps a worker
 		f.time += (took - f.time) * max(took/(took+4*f.time+1e-9), 0.01)

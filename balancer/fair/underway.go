@@ -4,7 +4,8 @@ import "math"
 
 // Requests do not reach a member in the order in which they get their places: each waits for its connection, and the member has to
 // accept a new one. A request that overtakes 100 others would prove 100 workers too many. The next step would then begin even more
-// at once, and so on. So a proof counts only the requests that the member has had.
+// at once, and so on. And a file that needs no worker would look like a page that has found one. So a proof counts only the requests
+// that the member has had, and only the time for which it has had them.
 
 // underWay has the requests that have a place, but may not have reached the member.
 type underWay struct {
@@ -14,20 +15,20 @@ type underWay struct {
 }
 
 // Send says that a request has got its connection, which can be a new one.
-func (r *Request) Send(isNew bool) {
+func (r *Request) Send(isNew bool, nanos int64) {
 	if m := r.member; m != nil && r.pause > 0 { // otherwise nobody competes for the member
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		m.send(r, isNew)
+		m.send(r, isNew, m.advance(nanos))
 	}
 }
 
-func (m *Member) send(r *Request, isNew bool) {
-	u, now := &m.underWay, m.clock.now()
+func (m *Member) send(r *Request, isNew bool, now float64) {
+	u := &m.underWay
 	if !u.drop(r) {
 		return
 	}
-	r.found, r.ended = m.held-u.unsent, m.size.ends.count
+	r.found, r.ended, r.delay = m.held-u.unsent, m.size.ends.count, now-r.sent
 	if u.opened, u.openedAt = u.opened*math.Exp((u.openedAt-now)/pauseMax), now; isNew {
 		u.opened++ // they are accepted in order
 	} else {

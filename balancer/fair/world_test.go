@@ -268,16 +268,19 @@ func (w *world) send(j *job, by sharing) {
 	v.inFlight[j.balancer]++
 	j.state = by
 	if w.connect > 0 && j.request.Pause() > 0 {
-		w.events.add(w.now+w.connect*w.other.ExpFloat64(), func() { w.deliver(j, v) })
-	} else {
-		w.deliver(j, v)
+		w.events.add(w.now+w.connect*w.other.ExpFloat64(), func() {
+			j.request.Send(false, w.nanos())
+			w.deliver(j, v)
+		})
+		return
 	}
+	if m := j.request.member; m != nil {
+		m.send(&j.request, false, m.clock.now()) // the caller may have the lock
+	}
+	w.deliver(j, v)
 }
 
 func (w *world) deliver(j *job, v *server) {
-	if m := j.request.member; m != nil {
-		m.send(&j.request, false) // the caller may have the lock
-	}
 	if j.sent = w.now; j.poll {
 		w.stream(j, j.work)
 		w.events.add(w.now+j.work, func() { w.respond(j) })
