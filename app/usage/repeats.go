@@ -60,6 +60,20 @@ func withCopies(answers []standby.Answer) []standby.Answer {
 	return all
 }
 
+// includedOf ends the reason of a missing node with what other answers have of its folder; empty: nothing.
+func includedOf(node string, answers []standby.Answer) (text string) {
+	for _, a := range answers {
+		switch {
+		case a.Err != nil || node == "" || a.Node == node || folderID(a.Node) != folderID(node):
+		case isCopy(a):
+			text = "; a peer has a part of its usage, which these numbers include, so do not add those of its folder"
+		default:
+			return "; but if it is now called " + a.Name + ", they lack nothing"
+		}
+	}
+	return text
+}
+
 // askWithoutRepeats asks until each file counts in one answer.
 func (k *Keeper) askWithoutRepeats(q *Query, ask func() []standby.Answer) (answers []standby.Answer) {
 	const roundsMax = 4

@@ -3,6 +3,7 @@ package usage
 import (
 	"context"
 	"os"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -82,6 +83,26 @@ func TestCopyOfAnEarlierReleaseCountsOnce(t *testing.T) {
 			return []byte(`{"Sums": [{"tenant": "acme", "requests": 3, "status_2xx": 3}]}`), nil
 		}
 		s.expectWholeBillAt("a")
+	})
+}
+
+// An operator who adds the folder of a missing load balancer to the bill would count some of it twice.
+func TestBillSaysWhatItHasOfAMissingOne(t *testing.T) {
+	expect := func(s *site, reason string) {
+		if r := s.all["a"].usage(s.T, "2000-01", ""); r.Total.Requests != 3 || len(r.Missing) != 1 || !strings.Contains(r.Missing[0].Reason, reason) {
+			s.Errorf("the bill has %d of 3 requests; missing: %v", r.Total.Requests, r.Missing)
+		}
+	}
+	inSite(t, "a copy", func(s *site) {
+		s.serve("c", 3)
+		s.leave("c", "a")
+		s.note(store.Balancer{Node: s.all["c"].Node, Name: "c", End: store.Lost})
+		expect(s, "a part of its usage")
+	})
+	inSite(t, "a name from release 0.3.0", func(s *site) {
+		s.serve("c", 3)
+		s.note(store.Balancer{Node: "old-" + folderID(s.all["c"].Node), Name: "old", End: store.Lost})
+		expect(s, "if it is now called c,")
 	})
 }
 

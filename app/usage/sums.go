@@ -248,7 +248,7 @@ func sumUp(q Query, answers []standby.Answer, h history) (r Result, gone int, er
 		}
 		switch {
 		case a.Err != nil:
-			r.Missing = append(r.Missing, Missing{a.Name, a.Err.Error()})
+			r.Missing = append(r.Missing, Missing{a.Name, a.Err.Error() + includedOf(a.Node, answers)})
 			continue
 		case p.Refusal != "":
 			return r, 0, fmt.Errorf("%s: %s", a.Name, p.Refusal)
@@ -274,7 +274,7 @@ func sumUp(q Query, answers []standby.Answer, h history) (r Result, gone int, er
 	}
 	for _, node := range slices.Sorted(maps.Keys(peers)) {
 		r.Missing = append(r.Missing, Missing{node, "it was a peer; if it is gone for good, remove " + strings.Join(peers[node], " and ") +
-			"; bills then lack its usage without a warning"})
+			"; bills then lack its usage without a warning" + includedOf(node, answers)})
 	}
 	r.setSums(sums, &q, h)
 	return r, len(peers), nil
