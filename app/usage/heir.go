@@ -146,6 +146,7 @@ func (k *Keeper) giveBack(ctx context.Context, of period) (kept []string) {
 	for _, node := range k.copies() {
 		o := k.offerOf(node, renames, of)
 		switch to := k.whoAnswersFor(o.Node); {
+		case to.Node == "" && k.hasLeftAtOtherSite(o.Node):
 		case to.Node == "", to.Node == k.Node && o.Node == node:
 			kept = append(kept, node)
 		case to.Site != k.Site(): // the folder has moved, and the bills of sites add up
@@ -159,6 +160,12 @@ func (k *Keeper) giveBack(ctx context.Context, of period) (kept []string) {
 		}
 	}
 	return kept
+}
+
+// hasLeftAtOtherSite reports whether a node has moved, and the database of its last site has all its usage.
+func (k *Keeper) hasLeftAtOtherSite(node string) bool {
+	b, _ := k.Store.Balancer(node)
+	return b.End == store.Left && b.Site != k.Site() && b.StoredAs != "" && b.StoredAs != k.Store.StoredAs()
 }
 
 // whoAnswersFor returns a listed node itself, or else its listed heir; zero: nobody. Each one with a copy answers for a forgotten node

@@ -106,6 +106,21 @@ func TestBillSaysWhatItHasOfAMissingOne(t *testing.T) {
 	})
 }
 
+// c has given a copy to a, has moved with its folder, and has left all its usage to the database of the other site.
+func TestCopyOfAMovedFolderCountsAtOneSite(t *testing.T) {
+	inSite(t, "", func(s *site) {
+		s.serve("c", 3)
+		s.leave("c", "a")
+		s.served = 0
+		moved := store.Balancer{Node: s.all["c"].Node, Name: "c", Site: "us", StoredAs: "us", HasDatabase: true}
+		s.note(moved)
+		s.expectWholeBillAt("a")
+		moved.End, moved.Heir = store.Left, store.DatabaseHeir
+		s.note(moved)
+		s.expectWholeBillAt("a")
+	})
+}
+
 // TestClones: c runs with a copy of the folder of b.
 func TestClones(t *testing.T) {
 	all := Query{From: time.Unix(0, 0)}
