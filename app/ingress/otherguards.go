@@ -56,7 +56,7 @@ func restrictsInOtherWords(prefix, short, text string) bool {
 func guardAt(kind string, h *header, reason string) *fault {
 	found := ""
 	for name, text := range h.Metadata.Annotations {
-		if prefix, _, _ := strings.Cut(name, "/"); containsOneOf(prefix, "konghq", "haproxy", "traefik", "alb.ingress") && restrictsAccess(name, text) {
+		if isReadAt(kind, name, text) && restrictsAccess(name, text) {
 			found = max(found, name) // the same one each time
 		}
 	}
@@ -64,5 +64,17 @@ func guardAt(kind string, h *header, reason string) *fault {
 		return nil
 	}
 	return faultf(reason, "the %s %s gets no requests, because its annotation %s can restrict access: %v", kind, h.Key(), found, errNotSupported).
-		remedy("remove the annotation if you can do without it")
+		remedy("if Jetway can do without it, remove it; while another controller needs it, give Jetway a second " + kind)
+}
+
+// isReadAt reports whether another controller can take a guard from this annotation of a Service or route.
+func isReadAt(kind, name, text string) bool {
+	switch prefix, short, _ := strings.Cut(name, "/"); {
+	case kind == "Service" && prefix == "traefik.ingress.kubernetes.io":
+		return strings.HasPrefix(short, "service.")
+	case kind == "Service" && prefix == "alb.ingress.kubernetes.io":
+		return containsOneOf(short, "auth", "jwt") && text != "none"
+	default:
+		return containsOneOf(prefix, "konghq", "haproxy", "traefik", "alb.ingress")
+	}
 }

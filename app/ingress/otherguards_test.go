@@ -60,6 +60,22 @@ func TestGuardsAtServicesAndRoutes(t *testing.T) {
 	w.wrote("annotation haproxy.org/allow-list can restrict", "annotation konghq.com/plugins can restrict")
 }
 
+// TestServiceWithAnnotationsOfAnIngress: they have never kept anybody out there.
+func TestServiceWithAnnotationsOfAnIngress(t *testing.T) {
+	const alb, traefik = "alb.ingress.kubernetes.io/", "traefik.ingress.kubernetes.io/"
+	for want, notes := range map[string][]string{
+		"a":   {traefik + "router.entrypoints", "vpn", traefik + "router.middlewares", "redirect@file", alb + "scheme", "internal", alb + "auth-type", "none"},
+		"500": {traefik + "service.middlewares", "login@file", alb + "auth-type", "oidc"},
+	} {
+		for note := range slices.Chunk(notes, 2) {
+			w := newWorld(t)
+			w.Services["ns/a"].Metadata.Annotations = annotations{note[0]: note[1]}
+			w.ingress("jetway:own", "Prefix / a")
+			w.want("/"+note[0], want)
+		}
+	}
+}
+
 // TestProxyInSnippet: a range that includes the proxy would let all its clients in.
 func TestProxyInSnippet(t *testing.T) {
 	const snippet = "set_real_ip_from 10.0.0.0/8; real_ip_header X-Forwarded-For;"
