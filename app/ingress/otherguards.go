@@ -49,7 +49,7 @@ func restrictsInOtherWords(prefix, short, text string) bool {
 	}
 	return containsOneOf(short, "skipper-predicate", "skipper-routes", "config-backend", // any directives
 		"conditions.", "header-match", "match-header", "match-method", "http-allow-methods", "http-block-methods", // only some requests have the route
-		"security-groups", "prefix-lists", "web-acl", "csrf")
+		"security-groups", "prefix-lists", "web-acl", "csrf", "access-control-policy")
 }
 
 // guardAt returns the fault for a Service or route with an annotation by which another controller keeps clients from it; nil: it has none.

@@ -26,7 +26,7 @@ func TestGuardsInOtherWords(t *testing.T) {
 		"500": {alb + "scheme", "internal", alb + "security-groups", "sg-1", alb + "conditions.a", "[]", traefik + "router.entrypoints", "vpn, websecure-internal",
 			"appgw.ingress.kubernetes.io/use-private-ip", "true", "zalando.org/skipper-filter", `basicAuth("users")`, "zalando.org/skipper-predicate", `ClientIP("10.0.0.0/8")`,
 			"haproxy-ingress.github.io/config-backend", "http-request deny", "konghq.com/methods", "POST", "konghq.com/headers.x-key", "1", "k8s.ngrok.com/traffic-policy", "login",
-			"ingress.pomerium.io/policy", "[]"},
+			"ingress.pomerium.io/policy", "[]", "hub.traefik.io/access-control-policy", "staff"},
 		"a": {alb + "scheme", "internet-facing", alb + "manage-backend-security-group-rules", "true", traefik + "router.entrypoints", "vpn, websecure",
 			"appgw.ingress.kubernetes.io/use-private-ip", "false", "zalando.org/skipper-filter", `compress() -> setPath("/")`, "zalando.org/skipper-loadbalancer", "random",
 			"haproxy.org/cors-allow-methods", "GET", nginxPrefix + "methods", "POST"},
