@@ -243,8 +243,12 @@ func (cl *client) peerAdmins(ctx context.Context) (addresses []string, err error
 	self := slices.IndexFunc(list.Listed, func(b order.Listed) bool { return b.Self })
 	for _, b := range list.Listed {
 		if !b.Connected && !b.Self && self >= 0 && (b.Site == list.Listed[self].Site || b.Site == "") {
+			wayOut := "run \"jetway peers forget " + b.Node + "\""
+			if b.Node == "" {
+				wayOut = "remove its address from all configurations"
+			}
 			return nil, fmt.Errorf("peer %q is %w, so its configuration cannot change; wait for it, or name all other load balancers with --also; "+
-				"if it is gone for good, run \"jetway peers forget %s\"", b.Name, errNotConnected, b.Node)
+				"if it is gone for good, %s", b.Name, errNotConnected, wayOut)
 		}
 	}
 	return addresses, nil
