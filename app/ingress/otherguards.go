@@ -43,7 +43,7 @@ func restrictsInOtherWords(prefix, short, text string) bool {
 			return slices.Contains([]string{"web", "websecure", "web-secure", "http", "https"}, name) || containsOneOf(name, "public", "external")
 		})
 	case short == "skipper-filter": // most change headers or paths
-		return containsOneOf(text, "auth", "jwt", "opa", "webhook", "secure", "status(", "inlinecontent", "block", "lua(", "tls")
+		return containsOneOf(text, "auth", "jwt", "oidc", "opa", "webhook", "redirect", "static(", "secure", "status(", "inlinecontent", "block", "lua(", "tls")
 	case asksForInternal(short, text), short == "use-private-ip", short == "methods", short == "snis", strings.HasPrefix(short, "headers."):
 		return true
 	}
