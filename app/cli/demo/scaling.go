@@ -7,7 +7,9 @@ import (
 	"io"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -38,7 +40,7 @@ const elasticConf = `  elastic:
       stable_window: 5s
       scale_down_delay: 5s
       drain: 10s
-      driver: {process: {command: {{.WorkerCommand}}, stop_wait: 5s}}
+      driver: {process: {command: {{.WorkerCommand}}, stop_wait: 20s}}
     domains:
       {{.Elastic}}: {}
 `
@@ -100,7 +102,23 @@ func (k *checks) printScalingResults(s *scalingCheck) error {
 	for _, r := range s.rows {
 		k.printResult(r.what, r.expected, r.seen)
 	}
+	if slices.ContainsFunc(s.rows, func(r resultRow) bool { return r.seen != r.expected }) {
+		k.printScalingDecisions()
+	}
 	return s.err
+}
+
+// printScalingDecisions prints them from the logs, which end with the demo.
+func (k *checks) printScalingDecisions() {
+	for _, b := range k.topology.balancers {
+		if p := k.processes.running(b.Name); p != nil {
+			for line := range strings.SplitSeq(p.tail(1000), "\n") {
+				if strings.Contains(line, "scaling_decision") {
+					fmt.Fprintln(k.out, b.Name, line)
+				}
+			}
+		}
+	}
 }
 
 // stop ends the check early.
@@ -114,6 +132,11 @@ func (s *scalingCheck) stop() {
 // run checks the start of the first member, a scale-out and a scale-in. A few
 // requests run all the time, and none of them may fail.
 func (s *scalingCheck) run(ctx context.Context, t *topology, c *client) error {
+	for i := range t.balancers { // until then either can lead, and only the one that starts a process can stop it
+		if err := retryUntil(ctx, func() error { return c.checkWarm(&t.balancers[i]) }); err != nil {
+			return err
+		}
+	}
 	b := &t.balancers[0]
 	q := request{port: b.HTTP, host: elasticHost, path: slowPath}
 	start := time.Now()
