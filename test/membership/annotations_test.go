@@ -85,7 +85,8 @@ func ingressRedirects(r *routes) {
 		{"force-ssl-redirect: 'true'", "Prefix /", "/x", `308.*Location: https://HOST/x\r`},
 		{"ssl-redirect: 'true', kubernetes.io/ingress.allow-http: 'false'", "Prefix /", "/", "200 a"},
 		{"Whitelist_Source_Range: 10.0.0.0/8", "Prefix /", "/", "500"},
-		{"ssl-redirect: 'true', example.com/allowlist-source-range: 10.0.0.0/8", "Prefix /", "/", "200 a"},
+		{"ssl-redirect: 'true', example.com/allowlist-source-range: 10.0.0.0/8", "Prefix /", "/", "500"}, // as with --annotations-prefix
+		{"ssl-redirect: 'true', haproxy.org/whitelist-source-range: 10.0.0.0/8", "Prefix /", "/", "200 a"},
 		{"ssl-redirect: 'true', alb.ingress.kubernetes.io/backend-protocol: HTTP", "Prefix /", "/", "200 a"},
 		{`whitelist-source-range: "10.0.0.0/8\n127.0.0.1,\n"`, "Prefix /", "/", "200 a"},
 		{"denylist-source-range: '::ffff:127.0.0.0/104'", "Prefix /", "/", "404"},
