@@ -73,10 +73,12 @@ const (
 func (s *Store) Ask(ctx context.Context, q Question) Round {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
+	deadline, _ := ctx.Deadline()
 	for {
-		listed := s.Listed()
+		listed, began := s.Listed(), time.Now()
 		r := s.askOnce(ctx, q, listed)
-		if s.mayBeStarting(r.Silent) && loop.Pause(ctx, reconnectEvery) {
+		hasTime := time.Until(deadline) > 2*(time.Since(began)+reconnectEvery) // a round that is cut off would call all silent
+		if hasTime && s.mayBeStarting(r.Silent) && loop.Pause(ctx, reconnectEvery) {
 			continue
 		}
 		isNew := func(a Answer) bool {

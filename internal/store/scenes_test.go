@@ -469,21 +469,23 @@ func TestAnAddressThatOnlyAnotherHasIsMissed(t *testing.T) {
 	}
 }
 
-func TestNewPeersJoinThatKnowOnlyOneOther(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := storetest.New(t, 1, setUp)
-		w.Add("a", "eu", "a", "b", "c")
-		w.Add("b", "eu", "a")
-		w.Add("c", "eu", "a")
-		for _, h := range w.Hosts {
-			w.Start(h)
-			time.Sleep(time.Second / 2)
-		}
-		time.Sleep(5 * time.Second)
-		for _, h := range w.Hosts {
-			if !h.Process.Store.Joined() {
-				t.Errorf("%s: %q", h.Name, h.Process.Store.Problems())
+func TestNewPeersJoinThatReachOnlyOneOther(t *testing.T) {
+	for name, peers := range map[string][]string{"one address": {"a"}, "a blocked link": {"a", "b", "c"}} {
+		synctest.Test(t, func(t *testing.T) {
+			w := storetest.New(t, 1, setUp)
+			w.Add("a", "eu", "a", "b", "c")
+			b, c := w.Add("b", "eu", peers...), w.Add("c", "eu", peers...)
+			b.Cut[c], c.Cut[b] = true, true
+			for _, h := range w.Hosts {
+				w.Start(h)
+				time.Sleep(time.Second / 2)
 			}
-		}
-	})
+			time.Sleep(5 * time.Second)
+			for _, h := range w.Hosts {
+				if !h.Process.Store.Joined() {
+					t.Errorf("%s, %s: %q", name, h.Name, h.Process.Store.Problems())
+				}
+			}
+		})
+	}
 }

@@ -241,9 +241,12 @@ func (s *Store) sign(m *message) {
 	m.Joined, m.Lacks = s.Joined(), !s.Joined() && !s.reachedAll
 }
 
-// lacksContact reports whether the last exchange with another load balancer was not complete.
+// lacksContact reports whether the last exchange with another load balancer was not complete, and a peer cannot tell this from the list.
 func (s *Store) lacksContact() bool {
-	contacts := s.contacts()
+	contacts := slices.DeleteFunc(s.contacts(), func(c Contact) bool {
+		b, isKnown := s.balancerAt(c)
+		return c.Path == Peer && isKnown && b.End == 0
+	})
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.ContainsFunc(contacts, func(c Contact) bool { return !c.IsSelf && c.Path != Process && !s.linkLocked(c).inStep })
@@ -274,6 +277,9 @@ func (s *Store) visit(ctx context.Context, c Contact, q Question, relay []string
 		l.failedAt = time.Now()
 	}
 	l.inStep, l.failed, l.triedAt, l.isEarlier = err == nil, err != nil, time.Now(), isEarlier
+	if isEarlier {
+		l.unreached = nil
+	}
 	if err != nil {
 		l.isJoined = l.isJoined && ctx.Err() != nil // a copy goes on although an order does not wait for it
 		return nil, err
