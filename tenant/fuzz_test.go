@@ -33,7 +33,7 @@ func FuzzKeysFile(f *testing.F) {
 // FuzzTexts: what Jetway writes for a value of a tenant, it reads as the same value.
 func FuzzTexts(f *testing.F) {
 	for _, text := range []string{"1-6, 42", "*", "tenant_rate=2.5 daily_quota.requests=1000 allow_from=10.0.0.0/8,::1", `{"tenant_rate": 5}`,
-		"Shop.acme.test=app.test/t/acme/", "00000000000000ff/7/2026-01-01T00:00:00Z/deleted"} {
+		"Shop.acme.test=app.test/t/acme/", "a.test..=b", "00000000000000ff/7/2026-01-01T00:00:00Z/deleted"} {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {

@@ -52,7 +52,7 @@ func IsAddress(host string) bool {
 func appendOwnHosts(list []OwnHost, tenant, hosts string) ([]OwnHost, error) {
 	for part := range strings.FieldsSeq(hosts) {
 		host, target, _ := strings.Cut(part, "=")
-		h := OwnHost{Host: strings.ToLower(strings.TrimSuffix(host, ".")), Tenant: strings.ToLower(tenant)}
+		h := OwnHost{Host: strings.ToLower(strings.TrimRight(host, ".")), Tenant: strings.ToLower(tenant)}
 		h.Target, h.Path, _ = strings.Cut(target, "/")
 		h.Target = strings.ToLower(h.Target)
 		if h.Path = strings.Trim(h.Path, "/"); h.Path != "" {
