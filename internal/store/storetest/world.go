@@ -129,12 +129,11 @@ func (w *World) Start(h *Host) *Process {
 	w.Lock()
 	p := &Process{AfterMerge: func() {}, OnReturn: func() {}, Host: h, Node: h.Name + "-" + h.Folder.Digits, world: w, folder: h.Folder}
 	hasDatabase := w.Database != nil
+	self := store.Balancer{Node: p.Node, Name: h.Name, Site: h.Site, Address: h.Name, Pod: h.Pod} // a crashed process can still ask when the host is renamed
 	w.Unlock()
 	p.Ctx, p.end = context.WithCancel(w.ctx)
 	p.Store = store.New(store.Options{AfterMerge: func() { p.AfterMerge() }, OnReturn: func() { p.OnReturn() }, Network: p, HasOthers: !h.IsAlone, Log: h.Log,
-		Self: func() store.Balancer {
-			return store.Balancer{Node: p.Node, Name: h.Name, Site: h.Site, Address: h.Name, Pod: h.Pod}
-		},
+		Self: func() store.Balancer { return self },
 		Sites: func() store.Sites {
 			w.Lock()
 			defer w.Unlock()
