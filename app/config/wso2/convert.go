@@ -44,6 +44,20 @@ type Result struct {
 // Convert returns the new configuration. If the old one is invalid or ambiguous, the
 // error is of type config.Problems.
 func Convert(in Input) (*Result, error) {
+	c, err := translate(in)
+	if err != nil {
+		return nil, err
+	}
+	converted := c.newFile()
+	cfg, err := config.Parse("new", []byte(converted), nil)
+	if problems := (config.Problems)(nil); errors.As(err, &problems) {
+		return nil, c.inOldFile(problems)
+	}
+	return &Result{converted, cfg, c.warnings}, nil
+}
+
+// translate makes the lines of the new file, but does not check whether Jetway accepts them.
+func translate(in Input) (*converter, error) {
 	c := &converter{Input: in, parser: parser{file: in.File}, explained: map[string]bool{}, serviceKeys: serviceKeys()}
 	if len(in.Data) > fileSizeMax {
 		return nil, fmt.Errorf("cannot convert %q: it is larger than %d KiB", in.File, fileSizeMax>>10)
@@ -69,15 +83,15 @@ func Convert(in Input) (*Result, error) {
 	if len(c.problems) > 0 {
 		return nil, c.problems
 	}
+	return c, nil
+}
+
+func (c *converter) newFile() string {
 	var b strings.Builder
 	for _, l := range c.lines {
 		b.WriteString(l.text + "\n")
 	}
-	cfg, err := config.Parse("new", []byte(b.String()), nil)
-	if problems := (config.Problems)(nil); errors.As(err, &problems) {
-		return nil, c.inOldFile(problems)
-	}
-	return &Result{b.String(), cfg, c.warnings}, nil
+	return b.String()
 }
 
 type converter struct {

@@ -336,12 +336,11 @@ func TestHostileFiles(t *testing.T) {
 	quarters := hostile(size / 4)
 	for name, text := range hostile(size) {
 		quarter, quarterBytes := cost(func() { Convert(Input{File: "old", Data: []byte(quarters[name])}) })
-		var converted string
-		whole, bytes := cost(func() {
-			if r, err := Convert(Input{File: "old", Data: []byte(text)}); err == nil {
-				converted = r.Text
-			}
-		})
+		whole, bytes := cost(func() { Convert(Input{File: "old", Data: []byte(text)}) })
+		var converted string // also one that Jetway reads only to refuse it
+		if c, err := translate(Input{File: "old", Data: []byte(text)}); err == nil {
+			converted = c.newFile()
+		}
 		reading, _ := cost(func() { config.Parse("new", []byte(converted), nil) })
 		t.Logf("%-10s %v and %d bytes, a quarter %v and %d bytes, the new file %v", name, whole, bytes, quarter, quarterBytes, reading)
 		if bytes > 8*quarterBytes || harness.Long() && (whole > 8*quarter+20*time.Millisecond || whole-reading > 100*time.Millisecond) {
