@@ -38,9 +38,10 @@ func (p *Purge) matches(e *entry) bool {
 func (s *Store) Purge(p Purge) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	n := s.removeIfLocked(p.matches)
 	s.purges[s.purged.Load()%uint64(len(s.purges))] = p
 	s.purged.Add(1)
-	return s.removeIfLocked(p.matches)
+	return n
 }
 
 // PurgeTenants removes the entries of some tenants.
@@ -96,15 +97,16 @@ func (s *Store) Invalidate(key []byte) {
 	hash := maphash.Bytes(s.seed, key)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.changes[s.changed.Load()%uint64(len(s.changes))] = hash
-	s.changed.Add(1)
 	s.removeByAliasLocked(key)
 	for _, e := range s.shardOf(hash).entries[string(key)] {
 		s.removeLocked(e)
 	}
+	s.changes[s.changed.Load()%uint64(len(s.changes))] = hash
+	s.changed.Add(1)
 }
 
-// moment is how many changes of URLs and purges there were.
+// moment is how many changes of URLs and purges there were. Each counts only when its entries are gone. Otherwise a
+// request could find one after that moment, and store it again when a member responds with 304.
 type moment struct{ changes, purges uint64 }
 
 func (s *Store) now() moment { return moment{s.changed.Load(), s.purged.Load()} }

@@ -30,16 +30,24 @@ func (*surroundings) IsOwnCookie(_, _ []byte) bool                  { return fal
 func (*surroundings) AppendAddedHeaders(b []byte) []byte            { return b }
 func (*surroundings) Edit(int) (name string, value []byte, ok bool) { return "", nil, false }
 
-// begin takes a request through the cache, up to the end of its response, which has size bytes.
-func begin(t *testing.T, s *Store, tenant, path string, size int) *Visit {
+// look lets a request look for its response.
+func look(t *testing.T, s *Store, tenant, path, headers string) *Visit {
 	t.Helper()
 	var request http1.Request
-	if err := request.Parse([]byte("GET "+path+" HTTP/1.1\r\nHost: "+tenant+".test\r\n\r\n"), &http1.Rules{FieldsMax: 10}); err != 0 {
+	if err := request.Parse([]byte("GET "+path+" HTTP/1.1\r\nHost: "+tenant+".test\r\n"+headers+"\r\n"), &http1.Rules{FieldsMax: 10}); err != 0 {
 		t.Fatal(err)
 	}
 	v := &Visit{Request: Request{Store: s, Options: &Options{MaxBody: 1 << 20}, Head: &request, Path: request.Path, Tenant: []byte(tenant), IsKnown: true,
 		Sender: &surroundings{}, Client: netip.IPv6Loopback(), Now: time.Now()}}
-	if v.Begin(); v.Result < Hit {
+	v.Begin()
+	return v
+}
+
+// begin takes a request through the cache, up to the end of its response, which has size bytes.
+func begin(t *testing.T, s *Store, tenant, path string, size int) *Visit {
+	t.Helper()
+	v := look(t, s, tenant, path, "")
+	if v.Result < Hit {
 		var h http1.Response
 		new(http1.ResponseParser).Parse(&h, fmt.Appendf(nil, "HTTP/1.1 200 OK\r\nCache-Control: max-age=86400\r\nContent-Length: %d\r\n\r\n", size))
 		if v.Receive(&h, len(h.Fields)) {
@@ -194,4 +202,59 @@ func TestWriteRemovesRenewedEntry(t *testing.T) {
 		s.NoteWrite([]byte("acme"), []byte("acme.app.test"), "", []byte("/a"))
 		f("200 OK", Miss)
 	})
+}
+
+// watchedBudget lets a test act while entries are being removed.
+type watchedBudget struct {
+	surroundings
+	onRelease func()
+}
+
+func (b *watchedBudget) ReleaseMemory(n int64) {
+	if b.surroundings.ReleaseMemory(n); b.onRelease != nil {
+		b.onRelease()
+	}
+}
+
+// TestRequestDuringRemoval: a 304 does not bring back an entry that a request has found while others were being removed.
+func TestRequestDuringRemoval(t *testing.T) {
+	for name, remove := range map[string]func(*Store){
+		"purge": func(s *Store) { s.Purge(Purge{Tenant: "a"}) },
+		"write": func(s *Store) { s.NoteWrite([]byte("a"), []byte("a.test"), "", []byte("/")) },
+	} {
+		budget := &watchedBudget{surroundings: surroundings{limit: 1 << 40}}
+		s := NewStore(budget)
+		s.Resize(1 << 20)
+		response := func(text string) *http1.Response {
+			var h http1.Response
+			new(http1.ResponseParser).Parse(&h, []byte("HTTP/1.1 "+text+"\r\nCache-Control: max-age=1\r\nAge: 5\r\nETag: \"1\"\r\n\r\n"))
+			return &h
+		}
+		themes := []string{"X-Theme: dark\r\n", "X-Theme: light\r\n"}
+		for _, theme := range themes {
+			v, h := look(t, s, "a", "/", theme), response("200 OK\r\nContent-Length: 0")
+			v.Receive(h, len(h.Fields))
+			v.End(true)
+		}
+		var found []*Visit
+		budget.onRelease = func() {
+			for _, theme := range themes {
+				if v := look(t, s, "a", "/", theme); v.Result == Expired {
+					found = append(found, v)
+				} else {
+					v.End(true)
+				}
+			}
+		}
+		remove(s)
+		budget.onRelease = nil
+		for _, v := range found {
+			v.Conditions(func(_, _ string) {})
+			v.Replace(response("304 Not Modified"))
+			v.End(true)
+		}
+		if left := s.Stats().Entries; len(found) != 1 || left != 0 {
+			t.Errorf("%s: %d requests found an entry, and %d entries are left; want 1 and 0", name, len(found), left)
+		}
+	}
 }
