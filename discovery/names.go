@@ -162,6 +162,29 @@ func (n *hostNames) addresses(host string) []netip.Addr {
 	return e.addrs
 }
 
+// CurrentAddresses returns the last known addresses of all host names, for the process that replaces this one.
+func (m *Membership) CurrentAddresses() map[string][]netip.Addr {
+	m.names.mu.Lock()
+	defer m.names.mu.Unlock()
+	all := map[string][]netip.Addr{}
+	for host, e := range m.names.hosts {
+		all[host] = e.addrs
+	}
+	return all
+}
+
+// InheritAddresses uses the addresses of the previous process until a lookup succeeds.
+func (m *Membership) InheritAddresses(all map[string][]netip.Addr) {
+	m.names.mu.Lock()
+	for host, addrs := range all {
+		if e := m.names.entryLocked(host); e != nil && len(e.addrs) == 0 {
+			e.addrs = addrs
+		}
+	}
+	m.names.mu.Unlock()
+	m.update()
+}
+
 // removeUnused removes the host names for which addresses was not called since the last time.
 // New ones stay for a while, because awaitNew may have looked them up for the next list.
 func (n *hostNames) removeUnused() {

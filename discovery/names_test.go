@@ -195,3 +195,36 @@ func TestNameMovesToOwnListener(t *testing.T) {
 		}
 	})
 }
+
+// TestInheritedAddresses: after an upgrade, a name keeps its addresses until DNS has others.
+func TestInheritedAddresses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		z := &zone{}
+		start := func(names map[string]string) *Membership {
+			z.set(names)
+			m := NewMembership(discoverytest.Router(t), DNSConfig{}, zerolog.Nop())
+			m.names.resolver.lookup = z.lookup
+			m.SetStatic([]balancer.Member{{ID: "a", Domain: "d", Host: "a", HTTP: 80}, {ID: "b", Domain: "d", Host: "b", HTTP: 80}})
+			return m
+		}
+		old := start(map[string]string{"a": "10.0.0.1", "b": "10.0.0.2"})
+		next := start(map[string]string{"a": "broken", "b": "10.0.0.3"})
+		next.InheritAddresses(old.CurrentAddresses())
+		expect := func(want ...string) {
+			t.Helper()
+			var got []string
+			for _, m := range next.members {
+				got = append(got, m.Host)
+			}
+			if !slices.Equal(got, want) {
+				t.Errorf("%v, expected %v", got, want)
+			}
+		}
+		expect("10.0.0.1", "10.0.0.3")
+		z.set(map[string]string{"a": "10.0.0.4"})
+		time.Sleep(time.Minute)
+		next.names.lookUpDue(t.Context())
+		next.update()
+		expect("10.0.0.4", "10.0.0.3")
+	})
+}

@@ -135,6 +135,7 @@ func (lb *loadBalancer) run(ctx context.Context) error {
 	lb.members.SetStatic(cfg.AllStaticMembers())
 	if lb.before != nil {
 		lb.members.Inherit(lb.before.Members)
+		lb.members.InheritAddresses(lb.before.Addresses)
 	} else {
 		lb.sessions.restore()
 	}

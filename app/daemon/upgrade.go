@@ -43,6 +43,7 @@ type inheritance struct {
 	Node        string // name in the gossip pool
 	CookieKey   string // if it is only in memory
 	Members     map[string]discovery.MemberList
+	Addresses   map[string][]netip.Addr // of the members' host names
 	GossipNodes []netip.AddrPort
 	Ejected     map[string]time.Duration // by an operator: member and remaining time
 }
@@ -310,7 +311,8 @@ func (lb *loadBalancer) startSuccessor() (*os.Process, *processLink, error) {
 func (lb *loadBalancer) handOverTo(ctx context.Context, l *processLink) (next successor, err error) {
 	stop := context.AfterFunc(ctx, func() { l.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
-	own := inheritance{Protocol: upgradeProtocol, Node: lb.node, CookieKey: lb.sessions.secretInMemory(), Members: lb.members.CurrentLists(), Ejected: lb.router.EjectedByOperators()}
+	own := inheritance{Protocol: upgradeProtocol, Node: lb.node, CookieKey: lb.sessions.secretInMemory(), Members: lb.members.CurrentLists(),
+		Addresses: lb.members.CurrentAddresses(), Ejected: lb.router.EjectedByOperators()}
 	if lb.gossip != nil {
 		own.GossipNodes = lb.gossip.NodeAddresses()
 	}
