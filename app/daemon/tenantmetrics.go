@@ -1,8 +1,6 @@
 package daemon
 
 import (
-	"strconv"
-
 	"jetway/app/admin"
 	"jetway/app/traffic"
 	"jetway/internal/metrics"
@@ -35,15 +33,7 @@ func (lb *loadBalancer) tenantMetrics() metrics.Collector {
 		metrics.Counter("directory_from_peers_total", "Tenant records received from peers.", func(v overview) uint64 { return v.FromPeers }),
 		metrics.Gauge("tenants_busy", "Tenants with limits that have a request in flight or had one recently.", func(v overview) float64 { return float64(v.TrackedTenants) }),
 		metrics.Counters("tenant_requests_total{tenant,id}", "Requests of the busiest tenants since they became busy, and of all others together.", func(v overview, send metrics.Send) {
-			own, other := series.update(v.Top, v.Others.Requests)
-			for i, u := range v.Top {
-				id := ""
-				if tenant.ID(u.ID).Public() != 0 {
-					id = strconv.FormatInt(u.ID, 10)
-				}
-				send(float64(own[i]), u.Name, id)
-			}
-			send(float64(other), "other", "")
+			series.send(v.Top, v.Others.Requests, send)
 		}),
 	)
 }

@@ -1,9 +1,12 @@
 package daemon
 
 import (
+	"strconv"
 	"sync"
 
 	"jetway/app/traffic"
+	"jetway/internal/metrics"
+	"jetway/tenant"
 )
 
 // tenantSeries turns the usage of the busiest tenants into counters that never
@@ -20,6 +23,30 @@ type tenantSeries struct {
 type tenantCount struct {
 	countedAsOther uint64 // requests that were reported as those of others
 	own            uint64 // requests in its own counter
+}
+
+// otherTenants is the name in the counter of all others, which has no ID.
+const otherTenants = "other"
+
+// send sends all counters. A tenant that would have the labels of all others counts as one of them.
+func (s *tenantSeries) send(busiest []traffic.TenantUsage, others uint64, send metrics.Send) {
+	var top []traffic.TenantUsage
+	for _, u := range busiest {
+		if u.Name == otherTenants && tenant.ID(u.ID).Public() == 0 {
+			others += u.Requests
+		} else {
+			top = append(top, u)
+		}
+	}
+	own, other := s.update(top, others)
+	for i, u := range top {
+		id := ""
+		if tenant.ID(u.ID).Public() != 0 {
+			id = strconv.FormatInt(u.ID, 10)
+		}
+		send(float64(own[i]), u.Name, id)
+	}
+	send(float64(other), otherTenants, "")
 }
 
 // update returns the counters of the busiest tenants, in the same order, and

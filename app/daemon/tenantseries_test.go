@@ -59,3 +59,14 @@ func TestTenantSeries(t *testing.T) {
 		t.Error("the busiest were always the same ones: nothing was tested")
 	}
 }
+
+// TestTenantNamedOther: Prometheus takes only one of two series with the same labels.
+func TestTenantNamedOther(t *testing.T) {
+	var s tenantSeries
+	var got []string
+	top := []traffic.TenantUsage{{ID: 7, Name: "other", Requests: 1}, {Name: "other", Requests: 2}}
+	s.send(top, 4, func(n float64, labels ...string) { got = append(got, fmt.Sprint(labels, n)) })
+	if want := "[[other 7] 1 [other ] 6]"; fmt.Sprint(got) != want {
+		t.Errorf("%v, expected %s", got, want)
+	}
+}
