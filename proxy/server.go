@@ -280,6 +280,7 @@ func (s *Server) Run(ctx context.Context) error {
 		if err := s.serviceManager.Keep(l.socket.Listener, l.state.Load().Address); err != nil {
 			s.log.Warn().Err(err).Str("listener", l.state.Load().Name).Msg("new connections will be refused during a restart")
 		}
+		l.socket.RestoreQueue()
 		l.socket.UseLoops(s.loops)
 		loops.Go(func() { l.run(s) })
 	}

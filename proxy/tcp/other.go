@@ -64,6 +64,9 @@ func (*Listener) Pause(netip.Addr, func(net.Conn)) error {
 // Resume does nothing.
 func (*Listener) Resume(func(net.Conn)) {}
 
+// RestoreQueue does nothing.
+func (*Listener) RestoreQueue() {}
+
 // IdlePoller takes no connections.
 type IdlePoller[C IdleConn] struct{}
 

@@ -71,6 +71,14 @@ func (l *Listener) Resume(serve func(net.Conn)) {
 	}
 }
 
+// RestoreQueue gives the accept queue its full length, unless l is paused. The socket can be from a process
+// that has ended during a pause. Do not call it and Pause at the same time.
+func (l *Listener) RestoreQueue() {
+	if _, ok := l.Listener.(*net.TCPListener); ok && l.paused.Load() == nil {
+		l.setBacklog(maxBacklog) // it fails only if the socket is closed
+	}
+}
+
 // serveQueue serves the clients in the accept queue of a paused listener. It
 // leaves the listener with a deadline in the past, so that it accepts no one
 // else.

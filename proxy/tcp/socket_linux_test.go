@@ -234,3 +234,23 @@ func TestHeldWrite(t *testing.T) {
 		}
 	})
 }
+
+// TestQueueOfPausedSocket: a socket can outlive a process that has ended during a pause.
+func TestQueueOfPausedSocket(t *testing.T) {
+	t.Parallel()
+	before, err := Listen("test", "127.0.0.1:0", false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer before.Close()
+	length := func() uint32 { return socketInfo(before.Listener.(*net.TCPListener)).Sacked }
+	want := length()
+	before.setBacklog(0)
+	before.paused.Store(&pause{resumed: make(chan struct{})})
+	if before.RestoreQueue(); length() != 0 {
+		t.Errorf("the queue has %d places during the pause", length())
+	}
+	if Use("test", before.Listener).RestoreQueue(); length() != want {
+		t.Errorf("the queue has %d places, expected %d", length(), want)
+	}
+}
