@@ -254,3 +254,48 @@ func TestQueueOfPausedSocket(t *testing.T) {
 		t.Errorf("the queue has %d places, expected %d", length(), want)
 	}
 }
+
+// TestReadAfterUrgentData: splice(2) stops at urgent data although a read would go on, and no further event comes.
+func TestReadAfterUrgentData(t *testing.T) {
+	inEachMode(t, func(t *testing.T, n *network) {
+		client, from := n.pair(t)
+		client.control(func(fd int) error { return syscall.Sendto(fd, []byte("!"), syscall.MSG_OOB, nil) })
+		client.Write([]byte("rest"))
+		p := newPipe()
+		defer p.close()
+		(*rawSocket)(from).Read(func(fd uintptr) bool {
+			from.mu.Lock()
+			hasEvent := from.unsure
+			from.mu.Unlock()
+			_, err := spliceOnce(int(fd), p.w, 100)
+			if hasEvent {
+				from.SetReadDeadline(time.Unix(1, 0)) // the step has taken too long
+			}
+			return err != syscall.EAGAIN
+		})
+		from.SetReadDeadline(time.Time{})
+		from.SetNoWait(true)
+		if _, err := from.Read(make([]byte, 10)); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// TestSpliceBeforeEnd: at urgent data of a stream that has ended, splice(2) returns 0 although more follows.
+func TestSpliceBeforeEnd(t *testing.T) {
+	inEachMode(t, func(t *testing.T, n *network) {
+		client, from := n.pair(t)
+		to, _ := n.pair(t)
+		client.control(func(fd int) error { return syscall.Sendto(fd, []byte("!"), syscall.MSG_OOB, nil) })
+		client.Write([]byte("rest"))
+		client.CloseWrite()
+		s := Splicer{Limit: 1}
+		_, srcErr, dstErr := s.Splice(&Conn{Conn: to}, &Conn{Conn: from}, spliceBytesMin, func(time.Time, int64) bool { return true }, func() {})
+		s.CloseUnused()
+		s.CloseUnused()
+		from.SetReadDeadline(time.Time{})
+		if rest, err := io.ReadAll(from); srcErr != nil || dstErr != nil || string(rest) != "rest" {
+			t.Error(srcErr, dstErr, rest, err)
+		}
+	})
+}

@@ -223,6 +223,7 @@ func (s *Socket) repeat(d *side, events uint32, f func(fd uintptr) bool) error {
 	for {
 		s.mu.Lock()
 		if err := s.errLocked(d); err != nil {
+			d.ready = d.ready || s.unsure // splice(2) stops at urgent data, but a read goes on
 			s.mu.Unlock()
 			return err
 		}

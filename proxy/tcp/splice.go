@@ -1,7 +1,6 @@
 package tcp
 
 import (
-	"io"
 	"net"
 	"slices"
 	"sync"
@@ -78,8 +77,8 @@ func (s *Splicer) Splice(dst, src *Conn, n int64, step func(now time.Time, moved
 		got, err := p.fill(rawFrom, int(min(n-moved, stepBytes)))
 		switch {
 		case got > 0:
-		case err == nil:
-			return moved, io.ErrUnexpectedEOF, nil
+		case err == nil: // the end, or urgent data before it; only a read can tell
+			return moved, nil, nil
 		case TimedOut(err), err == syscall.EINVAL: // EINVAL: the kernel cannot splice these sockets
 			return moved, nil, nil
 		default:
