@@ -32,6 +32,7 @@ func JoinOwnHosts(lists []string) string {
 	var hosts []string
 	for _, word := range value.List(all) {
 		host, _, hasTarget := strings.Cut(word, "=")
+		host = WithoutLastDots(host)
 		isHost := ValidName(strings.ToLower(host)) && strings.Contains(host, ".") && (hasTarget || !IsAddress(host))
 		if last := len(hosts) - 1; last >= 0 && !isHost &&
 			strings.Contains(hosts[last], "/") && strings.Contains(all, hosts[last]+","+word) {
@@ -43,6 +44,9 @@ func JoinOwnHosts(lists []string) string {
 	return strings.Join(hosts, " ")
 }
 
+// WithoutLastDots returns the name that a host or target means in the text for ParseOwnHosts. DNS records have such a dot.
+func WithoutLastDots(host string) string { return strings.TrimRight(host, ".") }
+
 // IsAddress reports whether a browser takes a host for an IPv4 address: its last label is a number.
 func IsAddress(host string) bool {
 	last := host[strings.LastIndexByte(host, '.')+1:]
@@ -52,9 +56,9 @@ func IsAddress(host string) bool {
 func appendOwnHosts(list []OwnHost, tenant, hosts string) ([]OwnHost, error) {
 	for part := range strings.FieldsSeq(hosts) {
 		host, target, _ := strings.Cut(part, "=")
-		h := OwnHost{Host: strings.ToLower(strings.TrimRight(host, ".")), Tenant: strings.ToLower(tenant)}
+		h := OwnHost{Host: strings.ToLower(WithoutLastDots(host)), Tenant: strings.ToLower(tenant)}
 		h.Target, h.Path, _ = strings.Cut(target, "/")
-		h.Target = strings.ToLower(h.Target)
+		h.Target = strings.ToLower(WithoutLastDots(h.Target))
 		if h.Path = strings.Trim(h.Path, "/"); h.Path != "" {
 			end := len(strings.TrimRight(target, "/"))
 			h.Path = target[end-len(h.Path)-1 : end] // with one slash, and without a copy

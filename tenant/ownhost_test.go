@@ -17,6 +17,7 @@ func TestParseOwnHosts(t *testing.T) {
 	}
 	f("Shop.acme.com=as.example.com", "[{shop.acme.com acme.com as.example.com }]")
 	f("a.de.=t.de", "[{a.de acme.com t.de }]")
+	f("a.de..=t.de./x.", "[{a.de acme.com t.de /x.}]")
 	f("a.de=t.de/  b.de=t.de/x/y/", "[{a.de acme.com t.de } {b.de acme.com t.de /x/y}]")
 	for _, wrong := range []string{"a.de", "a.de=", "=t.de", "a=t.de", "*.a.de=t.de", "a.de=t.de:80", "a.de=t.de/../x", "a.de=t.de/a//b", "a.de=t.de/%61", "a.de=t.de/a?b", `a.de=t.de/a\b`, "a.de=http://t.de/"} {
 		f(wrong, "")
@@ -113,6 +114,8 @@ func TestJoinOwnHosts(t *testing.T) {
 	f(two, "a.test=x/s # shop\r\nb.test=x\r\n")
 	f(two, "a.test=x/s", "b.test=x")
 	f("a.test=x/s b.test c.test", "a.test=x/s,b.test,c.test")
+	f("a.test=x/s b.test.. c.test.=x", "a.test=x/s,b.test..,c.test.=x")
+	f("a.test=x/v,1.5.", "a.test=x/v,1.5.")
 	f("a.test=x/v,1.5", "a.test=x/v,1.5")
 	f("a.test=x/p,q,r=1 b.test=x", "a.test=x/p,q,r=1,b.test=x")
 	f("a.test=x/p q", "a.test=x/p q") // ParseOwnHosts refuses it

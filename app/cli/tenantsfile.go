@@ -242,6 +242,7 @@ func withTargets(c *cobra.Command, name, before string, lists []string) (string,
 	words, old := strings.Fields(tenant.JoinOwnHosts(lists)), hostsOfCell(before)
 	for i, word := range words {
 		host, _, hasTarget := strings.Cut(word, "=")
+		host = tenant.WithoutLastDots(host)
 		at := slices.IndexFunc(old, func(h order.Host) bool { return strings.EqualFold(h.Host, host) })
 		if at < 0 && tenant.IsAddress(host) && tenant.ValidName(host) && strings.Contains(host, ".") {
 			if !hasTarget {
@@ -250,11 +251,11 @@ func withTargets(c *cobra.Command, name, before string, lists []string) (string,
 			// Release 0.3.0 serves it, so scripts can rely on that.
 			fmt.Fprintf(c.ErrOrStderr(), "%s is an IP address, so it gets no certificate, and all requests for that address belong to this tenant (warning)\n", host)
 		}
-		if !tenant.ValidName(strings.ToLower(word)) {
+		if hasTarget || !tenant.ValidName(strings.ToLower(host)) {
 			continue
 		}
 		if at >= 0 {
-			words[i] += "=" + old[at].Target
+			words[i] = host + "=" + old[at].Target
 			continue
 		}
 		file, _ := c.Flags().GetString("config")
@@ -262,7 +263,7 @@ func withTargets(c *cobra.Command, name, before string, lists []string) (string,
 		if err != nil {
 			return "", fmt.Errorf("cannot add the host %s: %w", text.Quote(word), err)
 		}
-		words[i] += "=" + target
+		words[i] = host + "=" + target
 	}
 	return strings.Join(words, " "), nil
 }

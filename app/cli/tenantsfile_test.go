@@ -136,6 +136,31 @@ func TestTenantsEdit(t *testing.T) {
 	f("remove nobody", 1, "no such tenant", head+"acme,8,true\n#removed zed,9,true\n#deleted zed/9\nother,10,true\nnew,50,true\nzed,51,true\n")
 }
 
+// TestHostsWithLastDots: the commands read a host as the directory does.
+func TestHostsWithLastDots(t *testing.T) {
+	f := func(before, flag, want string) {
+		t.Helper()
+		got, err := withTargets(&cobra.Command{}, "acme", before, []string{flag})
+		if got != want && (err == nil || !strings.Contains(err.Error(), want)) {
+			t.Errorf("--hosts %s after %q: %q, %v; want %q", flag, before, got, err, want)
+		}
+	}
+	f("a.test.=t.test/shop", "A.test", "A.test=t.test/shop")
+	f("a.test=t.test/shop", "a.test..", "a.test=t.test/shop")
+	f("", "10.1.2.3.", "10.1.2.3 is an IP address")
+
+	path := filepath.Join(t.TempDir(), "tenants.csv")
+	if err := os.WriteFile(path, []byte("name,id,hosts\nacme,1,A.test.=t.test b.test..=t.test\nzed,2,a.test..=t.test\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	progress := startProgress(io.Discard, "")
+	defer progress.end()
+	all, _, err := readWholeTenants(&apiCall{client: &client{file: path + ".conf", progress: progress}}, path)
+	if err != nil || cellOfHosts(*all[0].Hosts) != "A.test=t.test b.test=t.test" || len(*all[1].Hosts) > 0 {
+		t.Errorf("an import has %+v, %v", all, err)
+	}
+}
+
 // TestRevokeKeyFromSavedFile: the key is the same in each encoding.
 func TestRevokeKeyFromSavedFile(t *testing.T) {
 	file := writeConf(t, goodConf+"tenants: {identify: [{api_key: {}}], directory: {file: tenants.csv}}\n")

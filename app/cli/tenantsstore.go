@@ -136,7 +136,7 @@ func hostsOfCell(cell string) []order.Host {
 	hosts := []order.Host{}
 	for word := range strings.FieldsSeq(cell) {
 		host, target, _ := strings.Cut(word, "=")
-		hosts = append(hosts, order.Host{Host: host, Target: target})
+		hosts = append(hosts, order.Host{Host: tenant.WithoutLastDots(host), Target: target})
 	}
 	return hosts
 }
