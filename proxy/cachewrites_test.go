@@ -28,6 +28,7 @@ func TestWriteReachesAllReaders(t *testing.T) {
 	f("GET /org/a\nCookie: sid=ann", "PUT /org/a")
 	f("GET /i|j", "MOVE /x\nDestination: /i|j")
 	f("GET /k|l?a", "MOVE /x\nDestination: http://app.test/k|l?a")
+	f("GET app.test./m", "MOVE app.test./x\nDestination: http://app.test./m")
 	f("GET /d|e/f", "MOVE /d|e/x\nDestination: f")
 }
 

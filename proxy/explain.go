@@ -172,8 +172,8 @@ func (s *Server) simulate(q ExplainRequest) (x *exchange, f fault, err error) {
 	}
 	for _, fl := range q.Headers {
 		if strings.EqualFold(fl[0], "host") {
-			host, _, _ := strings.Cut(fl[1], ":")
-			c.sni = strings.ToLower(host) // clients send the host name as SNI
+			host, _ := splitPort([]byte(fl[1]))
+			c.sni = strings.ToLower(strings.TrimSuffix(string(host), ".")) // clients send the host name as SNI
 		}
 	}
 	x = new(exchange)

@@ -30,6 +30,20 @@ func TestExplainTellsOutOfReach(t *testing.T) {
 	f("b.test", "127.0.0.1", 404, "")
 }
 
+// TestExplainHasServerNameOfHost: with another one, a listener with TLS could respond with 421.
+func TestExplainHasServerNameOfHost(t *testing.T) {
+	p := startCluster(t, nil, balancer.ClusterConfig{}, nil)
+	for _, host := range []string{"A.test.:8443", "[::1]:8443"} {
+		x, _, err := p.simulate(ExplainRequest{Method: "GET", Target: "/", Headers: [][2]string{{"Host", host}}, Client: netip.MustParseAddr("127.0.0.1")})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if r := &x.request; r.conn.sni != string(r.head.Host) {
+			t.Errorf("the host %s has the server name %s", r.head.Host, r.conn.sni)
+		}
+	}
+}
+
 // TestFindSessionWithoutChoice: with only one member, there is no cookie.
 func TestFindSessionWithoutChoice(t *testing.T) {
 	s := newSticky(t, balancer.Affinity{Mode: balancer.AffinityCookie})
