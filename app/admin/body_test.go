@@ -3,6 +3,7 @@ package admin
 import (
 	"encoding/json"
 	"errors"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -104,4 +105,27 @@ func TestJSONBodies(t *testing.T) {
 	if s.state = Draining; send(patch, "", "").Header().Get("Retry-After") == "" || got != "" {
 		t.Error("while it stops, a change has no Retry-After, or was made")
 	}
+}
+
+// TestEmptyChoice: a script whose list or variable is empty must not reach more tenants than it means.
+func TestEmptyChoice(t *testing.T) {
+	s := newFixture(t, Config{})
+	f := func(path, body, want string) {
+		t.Helper()
+		r := request("POST", "/api/v1"+path)
+		r.Body = io.NopCloser(strings.NewReader(body))
+		if w := s.do(r); !strings.Contains(w.Body.String(), want) {
+			t.Errorf("%s %s: %d %s; want %s", path, body, w.Code, w.Body, want)
+		}
+	}
+	const advance, accepted = "/services/app/release/advance", "has no release"
+	f(advance+"?percent=0", "", `"field": "percent"`)
+	f(advance+"?plans=,", "", `"field": "plans"`)
+	f(advance, `{"tenants":[]}`, `"field": "tenants"`)
+	f(advance, `{"tenants":null,"percent":null}`, accepted)
+	f(advance, `{"tenants":[],"percent":5}`, accepted)
+	f(advance+"?percent=0&plans=gold", "", accepted)
+	f("/blocks?address=192.0.2.1&tenant=", "", `"field": "tenant"`)
+	f("/blocks/end", `{"address":"192.0.2.1","tenant":""}`, `"field": "tenant"`)
+	f("/blocks", `{"address":"192.0.2.1","tenant":null}`, `"count": 1`)
 }

@@ -87,7 +87,7 @@ func (r *route) readBody(req *http.Request, query url.Values) (body requestBody,
 		if err != nil {
 			return body, err
 		}
-		if text != "" || r.query[i].Clears {
+		if string(f.Value) != "null" || r.query[i].Clears {
 			query.Set(f.Name, text)
 		}
 	}

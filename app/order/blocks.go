@@ -223,6 +223,9 @@ func (in *whomToBlock) blocks(id tenant.ID) (list []balancer.Block, err error) {
 // tenantID returns the ID of the tenant; 0: the order names none.
 func (in *whomToBlock) tenantID(c *Call) (tenant.ID, error) {
 	if in.Tenant = strings.ToLower(in.Tenant); in.Tenant == "" {
+		if c.hasParam("tenant") {
+			return 0, &FieldError{"tenant", errors.New(`parameter "tenant" is empty; for all tenants, leave it out`)}
+		}
 		return 0, nil
 	}
 	var f tenant.Found

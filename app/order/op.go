@@ -93,6 +93,9 @@ type response[Out any] interface {
 	Response
 }
 
+// hasParam reports whether the call has a query parameter, even an empty one.
+func (c *Call) hasParam(name string) bool { return c.Has != nil && c.Has(Param{Name: name}) }
+
 // Get returns an Op that changes nothing. The tagged fields of In are its parameters, see Param.
 func Get[In, Out any, R response[Out]](path, summary string, do func(*Call, *In) (R, error)) *Op {
 	return newOp(http.MethodGet, path, summary, do)

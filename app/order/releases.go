@@ -59,6 +59,19 @@ type addedTenants struct {
 	ofRelease
 }
 
+// refuseEmptyChoice returns an error if all parameters that are given are empty or 0. The release would take its next step.
+func (in *addedTenants) refuseEmptyChoice(c *Call) error {
+	if len(in.Tenants)+len(in.Plans) > 0 || slices.ContainsFunc(in.Percent, func(p float64) bool { return p > 0 }) {
+		return nil
+	}
+	for _, name := range []string{"percent", "tenants", "plans"} {
+		if c.hasParam(name) {
+			return &FieldError{name, fmt.Errorf("parameter %q adds no tenant; for the next step, leave it out", name)}
+		}
+	}
+	return nil
+}
+
 type releaseOrder func(*release.Keeper, context.Context, release.Order) (release.Status, store.Round, error)
 
 // give gives an order to the Keeper, which owns the records of releases.
@@ -106,6 +119,9 @@ func releases() Kind {
 				return in.give(c, "start", (*release.Keeper).Start, release.Order{From: in.From, To: in.To, Name: in.Name, Steps: in.Steps, Every: in.Every, Stay: in.Stay, Force: in.Force})
 			}),
 			Post(path+"advance", "add tenants to a release; without parameters those of its next step", func(c *Call, in *addedTenants) (*ReleaseList, error) {
+				if err := in.refuseEmptyChoice(c); err != nil {
+					return nil, err
+				}
 				return in.give(c, "advance", (*release.Keeper).Advance, release.Order{})
 			}),
 			end("abort", "take a release back at once", (*release.Keeper).Abort),
