@@ -156,7 +156,7 @@ func (k *Keeper) logStep(r *Record) {
 		log.Info().Str("code", "release_advanced").Msg("release advanced")
 	}
 	for _, lost := range k.lostBy(r) {
-		log.Warn().Str("lost", lost).Msg("a step of a release lets more clients in")
+		log.Warn().Str("warning", lost).Msg("a step of a release lets more clients in")
 	}
 }
 
