@@ -128,4 +128,7 @@ func TestEmptyChoice(t *testing.T) {
 	f("/blocks?address=192.0.2.1&tenant=", "", `"field": "tenant"`)
 	f("/blocks/end", `{"address":"192.0.2.1","tenant":""}`, `"field": "tenant"`)
 	f("/blocks", `{"address":"192.0.2.1","tenant":null}`, `"count": 1`)
+	if w := s.do(request("DELETE", "/api/v1/tenants/acme?id=")); !strings.Contains(w.Body.String(), `"field": "id"`) {
+		t.Errorf("a deletion with an empty ID: %d %s", w.Code, w.Body)
+	}
 }

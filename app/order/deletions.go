@@ -123,6 +123,9 @@ func deleteTenant(c *Call, in *struct {
 	aTenant
 	ID int64 `query:"id" max:"9223372036854775807" doc:"its ID, so that a repeat never deletes a later tenant with the name; missing: the one that Jetway knows"`
 }) (*DeletedTenant, error) {
+	if c.hasParam("id") && c.Param(Param{Name: "id"}) == "" {
+		return nil, badField("id", "is empty; to delete whichever tenant has the name, leave it out")
+	}
 	if c.usesStore() {
 		return c.deleteStored(&in.aTenant, tenant.ID(in.ID))
 	}
