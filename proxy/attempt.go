@@ -213,6 +213,9 @@ func (a *attempt) roundTrip() (f fault, sent bool) {
 		a.input.Release()
 		mc.resetReceiveBuffer()
 		switch {
+		case !reuse && respondedAt.IsZero():
+			mc.abandon()
+			mc.discard()
 		case !reuse || !mayReuse || c.left.Load(): // the watch or a pause may have closed it
 			mc.discard()
 		case mc.authenticated:
@@ -449,7 +452,7 @@ func (a *attempt) read(limit int, wait time.Duration, by *time.Time) error {
 		a.slow = false
 		r.watchClient(func() {
 			if !r.awaitsMember() {
-				mc.Close() // wakes the reader
+				mc.abandon() // wakes the reader
 			}
 		})
 		if err := a.readUntilAcknowledged(limit, *by); !tcp.TimedOut(err) {

@@ -77,6 +77,15 @@ func (mc *memberConn) dropUnsent() {
 	c.Close()
 }
 
+// abandon closes the connection of a request that Jetway gives up. After a plain Close, the kernel would send a lost
+// request again for minutes. A write could then arrive after its repeat and after later writes, and undo them.
+func (mc *memberConn) abandon() {
+	if pending, _ := tcp.Unacknowledged(mc.tcpConn()); pending {
+		mc.dropUnsent()
+	}
+	mc.Close()
+}
+
 // heldBackError ends an HTTP/2 connection whose data does not leave this host.
 type heldBackError struct{ sent int64 } // how many bytes have left it
 

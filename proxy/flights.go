@@ -157,7 +157,7 @@ func (s *Server) TenantLoad(name string, id tenant.ID, service string, cut bool)
 			}
 			if l.InFlight++; cut && f.state.CompareAndSwap(flightFree, flightCut) {
 				if mc := f.mc.Load(); mc != nil {
-					go mc.Close() // with TLS it can block
+					go mc.abandon() // with TLS it can block
 					if f.writes {
 						fs.abandon(f, settle)
 					}

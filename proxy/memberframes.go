@@ -69,7 +69,7 @@ func (t *memberFrames) Send(b []byte) error {
 		t.written.Add(int64(n))
 	}
 	if tcp.TimedOut(err) { // after other errors, reads end, too
-		mc.Close()
+		mc.abandon()
 	}
 	return err
 }

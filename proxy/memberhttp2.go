@@ -168,6 +168,9 @@ func (hs *http2Conns) run(h *http2Conn, kind http2Kind, timeout time.Duration, r
 		h.frames.mc.Store(mc)
 		defer time.AfterFunc(timeout, ready).Stop() // a member that is too busy to say its limits gets the requests nevertheless
 		hs.serve(h.Conn)
+		if _, retransmits := tcp.Unacknowledged(mc.tcpConn()); retransmits > 0 { // more than the last frame is on its way
+			mc.abandon()
+		}
 		mc.Close() // ends a write that the member does not read
 		defer mc.discard()
 	}

@@ -39,7 +39,7 @@ func (c *clientConn) endOnCancel(mc *memberConn) {
 	if s, ok := c.socket.(requestStream); ok {
 		s.WhenCancelled(func() {
 			c.left.Store(true)
-			go mc.Close()
+			go mc.abandon()
 		})
 	}
 }
