@@ -105,6 +105,11 @@ func (c *clientConn) closesAfterResponse() bool {
 // advanceDialTimeout is the timeout for connections that are opened in advance.
 const advanceDialTimeout = 2 * time.Second
 
+// advanceIdleTimeout ends such a connection before its first keep-alive probe, which comes after 10 s. Apache lets
+// its kernel hold a connection back until data arrives (TCP_DEFER_ACCEPT). Newer versions of Linux reply to the probe,
+// and then drop all data for up to 20 s, because it echoes the timestamp of that reply.
+const advanceIdleTimeout = 7 * time.Second
+
 // KeepMembersConnected keeps a connection open to every endpoint until ctx
 // ends. When this load balancer takes over the virtual address, the first
 // requests need not wait for new connections.
@@ -122,10 +127,16 @@ func (s *Server) KeepMembersConnected(ctx context.Context) error {
 			if ctx.Err() != nil || !p.endpoint.KeepsConnections() || !p.needsConnection() || p.endpoint.Upstream.Status(now).State != "up" {
 				continue
 			}
-			if mc, err := p.get(tcp.WithLoops(ctx, s.loops), min(advanceDialTimeout, s.activeConfig.Load().Timeouts.Connect), true, nil); err == nil { // health checks and requests will find and report problems
-				mc.returnToPool(time.Now())
-			}
+			p.connectInAdvance(tcp.WithLoops(ctx, s.loops), min(advanceDialTimeout, s.activeConfig.Load().Timeouts.Connect))
 		}
+	}
+}
+
+// connectInAdvance adds an idle connection. Health checks and requests will find and report problems.
+func (p *endpointPool) connectInAdvance(ctx context.Context, timeout time.Duration) {
+	if mc, err := p.get(ctx, timeout, true, nil); err == nil {
+		mc.idleTimeout = advanceIdleTimeout
+		mc.returnToPool(time.Now())
 	}
 }
 

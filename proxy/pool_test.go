@@ -93,6 +93,17 @@ func TestPoolDropsWhatIsNotSilent(t *testing.T) {
 	}
 }
 
+// TestUnusedConnectionEndsBeforeItsProbe: see advanceIdleTimeout.
+func TestUnusedConnectionEndsBeforeItsProbe(t *testing.T) {
+	p := testPool(t, hold)
+	if p.connectInAdvance(t.Context(), far); p.idleConns == nil {
+		t.Fatal("no connection is ready")
+	}
+	if p.closeExpired(time.Now().Add(10*time.Second - 2*sweepInterval)); p.idleConns != nil {
+		t.Fatal("the connection stays until the kernel sends a probe")
+	}
+}
+
 func TestPoolSweepsTheOld(t *testing.T) {
 	p := testPool(t, hold)
 	mc := mustGet(t, p)
