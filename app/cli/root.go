@@ -55,6 +55,7 @@ func Execute(args []string) int {
 func execute(args []string, stdout, stderr io.Writer) int {
 	root := newRoot()
 	useValueGrammar(root, stderr)
+	refuseUnknownHelp(root)
 	root.SetArgs(args)
 	root.SetOut(stdout)
 	root.SetErr(stderr)
@@ -137,6 +138,18 @@ ended the process.`
 	root.SetCompletionCommandGroupID(other)
 	markUsageErrors(root)
 	return root
+}
+
+// refuseUnknownHelp makes "help" fail for a command that does not exist. The library would print the help of its parent.
+func refuseUnknownHelp(root *cobra.Command) {
+	root.InitDefaultHelpCmd()
+	help, _, _ := root.Find([]string{"help"})
+	help.Args = func(_ *cobra.Command, args []string) error {
+		if c, rest, _ := root.Find(args); len(rest) > 0 && c.HasSubCommands() {
+			return c.ValidateArgs(rest)
+		}
+		return nil
+	}
 }
 
 // useValueGrammar makes the flags of all commands accept what the configuration file accepts, and warn of a
