@@ -44,3 +44,17 @@ func TestErrorsCountByCode(t *testing.T) {
 	t.Chdir(strings.TrimSuffix(file, "lb.conf"))
 	both("check -c lb.conf --against live", 422, problem.UnknownParameter, `unknown query parameter "short"`, "the second request")
 }
+
+func TestNoTableWithoutRows(t *testing.T) {
+	t.Setenv("JETWAY_ADMIN_TOKEN", "none") // so that commands look for no admin socket
+	api := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Write([]byte(`{"name": "acme", "state": "known"}`))
+	}))
+	defer api.Close()
+	for command, want := range map[string]string{"peers": "no peer is connected\n", "tenants show acme": "acme  known\n"} {
+		var out strings.Builder
+		if execute(append(strings.Fields(command), "--admin", api.URL), &out, &out); out.String() != want {
+			t.Errorf("jetway %s says %q, want %q", command, &out, want)
+		}
+	}
+}

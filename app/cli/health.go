@@ -137,6 +137,10 @@ why.`,
 		Example: "  jetway peers\n  jetway peers forget lb3",
 		Args:    noArguments,
 	}, fixedPath("/api/v1/peers"), func(c *cobra.Command, v *admin.PeerList) error {
+		if len(v.Peers) == 0 {
+			fmt.Fprintln(c.OutOrStdout(), "no peer is connected")
+			return printListed(c.OutOrStdout(), v.Listed)
+		}
 		t := newTable(c.OutOrStdout(), "NAME", "NODE", "ADDRESS", "CONNECTED", "ROLE", "WARM", "VERSION", "CONFIG", "SEND LAG", "RECEIVE LAG", "DIVERGENT")
 		for i := range v.Peers {
 			p := &v.Peers[i]

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"slices"
 	"strings"
@@ -161,8 +162,12 @@ the tenant as it does for a request.`,
 		for _, conflict := range v.Conflicts {
 			fmt.Fprint(w, "\n"+printable(order.ConflictText(conflict)))
 		}
-		fmt.Fprint(w, "\n\n")
-		t := newTable(w, "SERVICE", "HOST", "DOMAIN", "SUB-DOMAIN", "PLACED BY", "STATE")
+		fmt.Fprintln(w)
+		t := newTable(io.Discard) // a token for one tenant sees no routes
+		if len(v.Routes) > 0 {
+			fmt.Fprintln(w)
+			t = newTable(w, "SERVICE", "HOST", "DOMAIN", "SUB-DOMAIN", "PLACED BY", "STATE")
+		}
 		for _, d := range v.Routes {
 			domain := d.Domain
 			if d.MissingDomain != "" {
