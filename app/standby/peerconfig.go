@@ -88,6 +88,8 @@ func partsThatDiffer(self, peer string, own, theirs map[string]string) (list []s
 		isKey := !strings.Contains(name, " ")
 		switch {
 		case a == b, isKey && here != there: // the version of one load balancer does not know this key
+		case name == "membership.static": // the lists of the services are a part of it
+			list = append(list, "members or "+name+" differs")
 		case isKey, here && there:
 			list = append(list, name+" differs")
 		case here:

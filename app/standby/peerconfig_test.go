@@ -65,6 +65,8 @@ func TestPartsThatDiffer(t *testing.T) {
 	delete(other, "loadbalancer.limits")
 	other["loadbalancer.new"] = "x"
 	f(other)
+	own["membership.static"], other["membership.static"] = "a", "b"
+	f(other, "members or membership.static differs")
 }
 
 // TestFullWarning: the warning about a full state ends some time after the state was full.

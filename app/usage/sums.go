@@ -334,7 +334,7 @@ func (r *Result) LeftOut() []string {
 	if r.Namesakes == 0 {
 		return r.Notes
 	}
-	return append(r.Notes, "another tenant has had this name in this time; its usage is only in the bill of all tenants")
+	return append(r.Notes, "another tenant has had this name in this time; its usage is not here, but in the bill of all tenants")
 }
 
 func (t tally) sums() []timedSum {
