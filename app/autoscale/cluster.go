@@ -23,6 +23,7 @@ type cluster struct {
 	lost             []string                 // those that have been unavailable for too long, see findLost
 	drained          int                      // members that drain, although the Scaler is not stopping them
 	wasDrained       map[string]bool          // members with a stop whose drain has been in effect here, so that its end is an operator's
+	withoutStop      map[string]time.Time     // since when each drained member has had no stop
 	loads            map[string]*reportedLoad // load by node; "" is this load balancer
 	requestSeconds   float64                  // sum of request durations in seconds, and
 	requestsEnded    float64                  // number of requests; both of about the last minute

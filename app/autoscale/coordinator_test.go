@@ -195,6 +195,38 @@ func TestDrainWithoutStopEnds(t *testing.T) {
 	})
 }
 
+// drainedByOrder is a Fleet whose drains are all orders.
+type drainedByOrder struct{ Fleet }
+
+func (f drainedByOrder) Observe(now time.Time) []Observation {
+	all := f.Fleet.Observe(now)
+	for i := range all[0].Members {
+		m := &all[0].Members[i]
+		m.IsDrained = m.State == "draining"
+	}
+	return all
+}
+
+// TestDrainOfAnotherLeader: the link to that one is blocked, so its drain comes before the record of its stop.
+func TestDrainOfAnotherLeader(t *testing.T) {
+	inRig(t, func(r *rig) {
+		r.fleet = drainedByOrder{r}
+		peer := withPeer(r)
+		report := func(times int) string {
+			for range times {
+				peer.Publish(Report{MeasuredAt: time.Since(r.begun), Loads: []Load{{Key: simKey}}})
+				time.Sleep(time.Second)
+			}
+			return r.after(0)
+		}
+		report(2)
+		r.Drain(simKey, r.Observe(time.Now())[0].Members[0].ID, true)
+		r.scale(new(2))
+		r.want(report(5), "2 up, 1 draining")
+		r.want(report(15), "2 up, 0 draining") // no stop has come, so it has ended that drain, and stopped a member itself
+	})
+}
+
 // TestAdoptedInstanceEndsAlone: an instance that is no member any more is stopped as the rest of its start. The other members of
 // that start, which was complete long ago, go on.
 func TestAdoptedInstanceEndsAlone(t *testing.T) {

@@ -90,8 +90,13 @@ func (c *cluster) adoptOrders(from *SavedCluster) {
 	}
 }
 
+// stopRecordWait is how much later than its drain the stop of a second leader can arrive, through a peer that reaches both.
+const stopRecordWait = 10 * time.Second
+
 // endLostDrainsLocked uses members again that were drained for a stop whose record is lost. Nothing else would ever stop them.
 func (s *Scaler) endLostDrainsLocked(c *cluster) {
+	before, now, hasPeers := c.withoutStop, c.input.Now, len(c.loads) > 1
+	c.withoutStop = nil
 	for _, m := range c.members {
 		if !m.IsDrained {
 			continue
@@ -100,7 +105,13 @@ func (s *Scaler) endLostDrainsLocked(c *cluster) {
 		for key, other := range s.clusters {
 			isLost = isLost && (key.Domain != c.key.Domain || other.findStop(m.ID) == nil)
 		}
-		if isLost {
+		if !isLost {
+			continue
+		}
+		if c.withoutStop == nil {
+			c.withoutStop = map[string]time.Time{}
+		}
+		if c.withoutStop[m.ID] = cmp.Or(before[m.ID], now); !hasPeers || now.Sub(c.withoutStop[m.ID]) >= stopRecordWait {
 			s.fleet.Drain(c.key, m.ID, false) // the drain of an operator stays
 		}
 	}
