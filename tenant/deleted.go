@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"maps"
 	"strconv"
 	"strings"
 	"time"
@@ -161,9 +162,24 @@ func (d *Removed) noteDeletion(comment string) {
 	if err1 != nil || err2 != nil || checkEntry(name, ID(public)) != nil {
 		return // somebody's own comment
 	}
-	if id := KeyOf(name, public); at.UnixMilli() > d.deleted[id].at {
+	id := KeyOf(name, public)
+	if at.UnixMilli() > d.deleted[id].at {
 		d.deleted[id] = notedDeletion{strings.Clone(name), at.UnixMilli()}
 	}
+	hosts, _ := ParseOwnHosts(name, d.rowHosts[id]) // an invalid cell has served nothing
+	for _, h := range hosts {
+		d.deletedHosts[h.Host] = max(d.deletedHosts[h.Host], at.UnixMilli())
+	}
+	delete(d.rowHosts, id)
+}
+
+// DeletedHosts returns the hosts that tenants of the file in use have had at their deletion, each with the time of the last one.
+func (r *Resolver) DeletedHosts() iter.Seq2[string, int64] {
+	var hosts map[string]int64
+	if l, _ := r.directory.(*List); l != nil {
+		hosts = l.removed.deletedHosts
+	}
+	return maps.All(hosts)
 }
 
 // Deletions returns what the comments of the file say. With each name comes the tenant that would follow it.

@@ -19,12 +19,16 @@ type Removed struct {
 	hosts   map[string]bool
 	deleted map[ID]notedDeletion
 	lost    []LostName
+
+	rowHosts     map[ID]string    // the cell of each removed row, until the comment of its deletion comes
+	deletedHosts map[string]int64 // see Resolver.DeletedHosts
 }
 
 // note reads the current row, which is a comment.
 func (d *Removed) note(r *sheet.Reader, columns *Columns) {
 	if d.tenants == nil {
 		d.tenants, d.hosts, d.deleted = map[ID]string{}, map[string]bool{}, map[ID]notedDeletion{}
+		d.rowHosts, d.deletedHosts = map[ID]string{}, map[string]int64{}
 	}
 	if host := r.Comment(removedHostMark); host != "" {
 		d.hosts[strings.Clone(host)] = true
@@ -36,7 +40,10 @@ func (d *Removed) note(r *sheet.Reader, columns *Columns) {
 		}
 	} else if r.IsRemoved() {
 		if e, err := parseEntry(r, columns); err == nil {
-			d.tenants[KeyOf(strings.ToLower(e.Name), int64(e.ID))] = strings.Clone(strings.ToLower(e.Name))
+			id := KeyOf(strings.ToLower(e.Name), int64(e.ID))
+			if d.tenants[id] = strings.Clone(strings.ToLower(e.Name)); e.Hosts != "" {
+				d.rowHosts[id] = strings.Clone(e.Hosts)
+			}
 		}
 	}
 }

@@ -128,7 +128,7 @@ func (s *records) takeEarlier(b *store.Batch, host string, r record, v store.Ver
 		s.putCertificate(b, host, i, ours.Issued)
 	}
 	if r.Who.ID == 0 && r.Tenant == ours.Tenant {
-		r.Who, r.TakenBy = ours.Who, ours.TakenBy
+		r.Who, r.TakenBy, r.IsInDoubt = ours.Who, ours.TakenBy, ours.IsInDoubt
 	}
 	if isLater {
 		b.Add(s.progress, store.Record{Key: key, Version: v, Value: toJSON(r.progress)})

@@ -16,10 +16,32 @@ import (
 func (m *Manager) RemoveOfDeleted() {
 	s := m.settings.Load()
 	for _, host := range m.store.find(func(*record) bool { return true }) {
-		if r := m.store.get(host); (s == nil || !s.hosts[host]) && (m.lacksOwner(&r) || s != nil && m.hasLostNamesake(s, &r)) {
+		switch r := m.store.get(host); {
+		case s != nil && s.hosts[host]:
+		case m.lacksOwner(&r):
 			m.passOn(r)
+		case s != nil && m.hasLostNamesake(s, &r):
+			m.doubt(host)
 		}
 	}
+}
+
+// RemoveWithTenant is RemoveOfDeleted for a host that a tenant has had at its deletion, which its record need not know. A
+// record that has changed since can be that of the next tenant, unless it says that the host has none.
+func (m *Manager) RemoveWithTenant(host string, deletedAt int64) {
+	s, r := m.settings.Load(), m.store.get(host)
+	if !r.wasIssuedOnDemand() || s != nil && s.hosts[host] {
+		return
+	}
+	if m.store.progress.Get(keyOf(host)).Number <= deletedAt || r.IsRemoved && r.Issued.notBefore.UnixMilli() <= deletedAt {
+		m.doubt(host)
+	}
+}
+
+// doubt calls passOn. If the directory does not answer, the leader repeats that.
+func (m *Manager) doubt(host string) {
+	m.store.update(host, func(r *record) { r.IsInDoubt = r.OnDemand })
+	m.findOwner(host)
 }
 
 // hasLostNamesake reports whether the host is made of a name whose tenant was deleted after the last change of the record. That
@@ -35,7 +57,7 @@ func (m *Manager) lacksOwner(r *record) bool {
 	case strings.HasPrefix(r.Host, "*"):
 		return false
 	case r.OnDemand:
-		return m.IsDeleted(r.Tenant, r.Who) || r.TakenBy.ID != 0 && m.IsDeleted("", r.TakenBy)
+		return r.IsInDoubt || m.IsDeleted(r.Tenant, r.Who) || r.TakenBy.ID != 0 && m.IsDeleted("", r.TakenBy)
 	}
 	return r.Issued != nil && m.store.progress.Get(keyOf(r.Host)).Ended
 }
@@ -86,7 +108,7 @@ func (m *Manager) noteTenant(before record, name string, who tenant.Who) {
 	if !before.OnDemand || m.IsDeleted(before.Tenant, before.Who) || m.WasIssuedFor(before.Host, name, who, m.IsDeleted) {
 		next.giveTo(name, who)
 	} else {
-		next.TakenBy = who
+		next.TakenBy, next.IsInDoubt = who, false
 	}
 	m.store.update(before.Host, func(r *record) {
 		if *r == before {

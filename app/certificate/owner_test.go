@@ -117,3 +117,27 @@ func TestCertificateEndsWithNamesake(t *testing.T) {
 		}
 	})
 }
+
+// TestNamesakeEndsDuringOutage: the directory does not answer at the deletion of the next tenant with the name.
+func TestNamesakeEndsDuringOutage(t *testing.T) {
+	const host = "acme.app.de"
+	for _, owner := range []tenant.ID{0, 7, 9} {
+		synctest.Test(t, func(t *testing.T) {
+			var who tenant.Who
+			isUp := false
+			m := newManager(memoryDisk{}, nil, func(string, netip.Addr) (string, tenant.Who, bool) { return "acme", who, isUp })
+			m.settings.Store(&settings{Config: &Config{PerTenant: true, Wildcards: []string{"*.app.de"}}})
+			m.store.update(host, func(r *record) { r.giveTo("acme", tenant.Who{ID: 7}); r.Issued = issue(t, host, 90) })
+			time.Sleep(time.Second)
+			m.IsDeleted = func(_ string, who tenant.Who) bool { return who.ID == 0 && time.Now().UnixMilli() > who.Since }
+			m.RemoveOfDeleted()
+			if task, isDue := m.look(m.settings.Load(), host, time.Now()); !isDue || task.kind != findOwner {
+				t.Errorf("the leader does not ask again: %+v", task)
+			}
+			who.ID, isUp = owner, true
+			if m.findOwner(host); m.store.has(host) != (owner != 0) || m.lacksOwner(new(m.store.get(host))) {
+				t.Errorf("with tenant %d, the record is %+v", owner, m.store.get(host).progress)
+			}
+		})
+	}
+}

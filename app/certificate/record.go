@@ -51,11 +51,13 @@ type progress struct {
 	Refusals    refusals `json:"Refusals,omitzero"`
 	// TakenBy is another tenant that has had the host since. Its deletion ends the certificate too, which proves nothing for it.
 	TakenBy tenant.Who `json:"TakenBy,omitzero"`
+	// IsInDoubt says that a deleted tenant has had the host, and that the directory has not said since who has it now.
+	IsInDoubt bool `json:"IsInDoubt,omitempty"`
 }
 
 // giveTo makes it the record of a tenant.
 func (p *progress) giveTo(name string, who tenant.Who) {
-	p.OnDemand, p.Tenant, p.Who, p.TakenBy = true, name, who, tenant.Who{}
+	p.OnDemand, p.Tenant, p.Who, p.TakenBy, p.IsInDoubt = true, name, who, tenant.Who{}, false
 }
 
 // refusals says how the authority's own check of a host has failed since the last certificate.

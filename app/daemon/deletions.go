@@ -218,6 +218,18 @@ func (k *orderKeeper) takeDeletionsLocked(l *tenant.List) {
 	k.book.NoteUndated(l.UndatedLosses(time.Now()))
 }
 
+// removeCertificatesLocked removes those of the hosts that a file has for deleted tenants. One change of the file can have both
+// given a host to a tenant and deleted it, and the deletion can have come long before the file.
+func (k *orderKeeper) removeCertificatesLocked(tenants *tenant.Resolver) {
+	if tenants == k.deletedHostsOf || k.Store.Waiting() {
+		return
+	}
+	k.deletedHostsOf = tenants
+	for host, at := range tenants.DeletedHosts() {
+		k.Hosts.RemoveCertificate(host, at)
+	}
+}
+
 // endKeysMadeHere ends the keys that commands on this machine have made for tenants which are deleted. A load balancer that
 // could not reach this one has not known them.
 func (k *orderKeeper) endKeysMadeHere() {

@@ -49,6 +49,7 @@ type orderKeeper struct {
 	reviewing            sync.Mutex // guards the next two lines
 	filesAge, tenantsAge fileAge
 	deletionsOf          *tenant.List           // the last one whose deletions are stored
+	deletedHostsOf       *tenant.Resolver       // see removeCertificatesLocked
 	lastOutdated         atomic.Pointer[string] // the last deleted tenant that the file had
 	reviewNow            chan struct{}
 	usageEnded           chan struct{} // closed when the last usage is written
@@ -296,6 +297,8 @@ func (k *orderKeeper) review(next *config.Config, hasChanged bool) {
 	}
 	if next != nil {
 		k.FollowNewIDs()
+	} else { // at a start, certificates are not configured yet
+		k.removeCertificatesLocked(tenants)
 	}
 }
 

@@ -225,6 +225,14 @@ func (w *Watcher) RemoveOf(is func(tenant.Who) bool) {
 	}
 }
 
+// RemoveCertificate removes that of a host which a tenant has had at its deletion, unless another has it now. Where hosts need a
+// proof, a mere claim must not end the certificate of a missing tenant, and review has noted each claim that was proved.
+func (w *Watcher) RemoveCertificate(host string, deletedAt int64) {
+	if !w.config.Load().Proof {
+		w.Certificates.RemoveWithTenant(host, deletedAt)
+	}
+}
+
 // CheckSoon makes the leader check the hosts of a tenant, and look after them from now on, if anything depends on that.
 func (w *Watcher) CheckSoon(name string) {
 	cfg := w.config.Load()

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"net/http"
 	"slices"
 	"strings"
@@ -418,6 +419,9 @@ func (e *Env) finishDeletions(by string) {
 	for id, name := range deleted {
 		e.Book.Delete(orders.Deletion{Tenant: name, ID: id, IsFinal: true, By: by})
 		e.EndDeleted()
+		for _, h := range e.Stored.WithID(id).Hosts() {
+			e.Hosts.RemoveCertificate(h.Host, math.MaxInt64) // this happens only once, so no time is needed
+		}
 		e.Stored.End(id)
 	}
 }
