@@ -113,6 +113,8 @@ func (c *cluster) setMembers(members []MemberLoad, now time.Time, problem string
 				c.drained++
 			}
 		case slices.Contains(c.lost, m.ID):
+		case c.isStopped(m.ID): // an operator or another leader has ended its drain too late
+			c.input.Stopping++
 		default:
 			c.input.Ready++
 			if m.State != balancer.StateUp && c.scaleDownBlocked == "" {
@@ -175,6 +177,12 @@ func (c *cluster) findStop(id string) *PendingStop {
 		}
 	}
 	return nil
+}
+
+// isStopped reports whether the driver has confirmed the stop of a member.
+func (c *cluster) isStopped(id string) bool {
+	s := c.findStop(id)
+	return s != nil && s.Confirmed
 }
 
 // measure updates c.input with the load at all load balancers. Each load

@@ -142,6 +142,24 @@ func TestUndrainEndsStopOrder(t *testing.T) {
 	}
 }
 
+// TestStoppedMemberIsNotReady: its drain has ended, but it is about to go. So no other member goes in its place.
+func TestStoppedMemberIsNotReady(t *testing.T) {
+	inRig(t, func(r *rig) {
+		r.members = []MemberLoad{{ID: "a", State: "up"}, {ID: "b", State: "up"}}
+		var stopped []string
+		r.stop = func(_ context.Context, o driver.Order) error {
+			stopped = append(stopped, o.Member)
+			return r.Drain(simKey, o.Member, false)
+		}
+		r.run()
+		r.scale(new(1))
+		r.want(r.after(r.settings.StartupDelay/2), "2 up, 0 draining")
+		if len(stopped) != 1 {
+			t.Errorf("it has stopped %v, want one member", stopped)
+		}
+	})
+}
+
 // TestScalerFromZero: the first member is ordered immediately, not at the next
 // tick.
 func TestScalerFromZero(t *testing.T) {
