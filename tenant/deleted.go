@@ -235,6 +235,6 @@ func (c *Cache) Drop(name string, id ID) {
 	defer sh.mu.Unlock()
 	if l := sh.known.get(&k); l == nil || id == 0 || ID(l.id.Load()) == id {
 		sh.known.remove(&k)
-		c.forced.noteLocked(name, time.Now())
+		c.forced.noteLocked(name, forcedRefresh{began: time.Now()})
 	}
 }

@@ -11,11 +11,17 @@ import (
 // forcedMemory is how long a forced refresh is remembered. No lookup takes longer.
 const forcedMemory = time.Minute
 
-// forcedRefreshes has when the last successful Refresh of each name began.
+// forcedRefreshes has the last successful Refresh, Drop or Forget of each name.
 type forcedRefreshes struct {
 	mu       sync.RWMutex // guards all below; held while a result is saved
-	beganAt  map[string]time.Time
+	last     map[string]forcedRefresh
 	tidiedAt time.Time
+}
+
+// forcedRefresh outdates the lookups that have begun before it.
+type forcedRefresh struct {
+	began    time.Time
+	isForget bool
 }
 
 // Refresh looks a tenant up at once, whatever the cache has. After an error, the entry stays as it is.
@@ -31,22 +37,22 @@ func (c *Cache) Refresh(ctx context.Context, name string) error {
 	f := &c.forced
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if !began.Before(f.beganAt[name]) {
-		f.noteLocked(name, began)
+	if !began.Before(f.last[name].began) {
+		f.noteLocked(name, forcedRefresh{began: began})
 		c.save(name, e, err, true)
 	}
 	return nil
 }
 
-func (f *forcedRefreshes) noteLocked(name string, began time.Time) {
-	if f.beganAt == nil {
-		f.beganAt = map[string]time.Time{}
+func (f *forcedRefreshes) noteLocked(name string, r forcedRefresh) {
+	if f.last == nil {
+		f.last = map[string]forcedRefresh{}
 	}
 	if time.Since(f.tidiedAt) > forcedMemory {
 		f.tidiedAt = time.Now()
-		maps.DeleteFunc(f.beganAt, func(_ string, at time.Time) bool { return time.Since(at) > forcedMemory })
+		maps.DeleteFunc(f.last, func(_ string, r forcedRefresh) bool { return time.Since(r.began) > forcedMemory })
 	}
-	f.beganAt[name] = began
+	f.last[name] = r
 }
 
 func (c *Cache) hasOtherThan(name string) bool { return len(c.sampleKnownNames(1, name)) > 0 }
@@ -55,7 +61,7 @@ func (c *Cache) hasOtherThan(name string) bool { return len(c.sampleKnownNames(1
 func (c *Cache) saveUnlessOlder(began time.Time, name string, e Entry, err error, mayRemove bool) (Facts, Outcome) {
 	c.forced.mu.RLock()
 	defer c.forced.mu.RUnlock()
-	if began.Before(c.forced.beganAt[name]) {
+	if began.Before(c.forced.last[name].began) {
 		if f, o := c.Lookup([]byte(name), time.Now().UnixNano()); o != NotCached {
 			return f, o
 		}
@@ -64,12 +70,13 @@ func (c *Cache) saveUnlessOlder(began time.Time, name string, e Entry, err error
 	return c.save(name, e, err, mayRemove)
 }
 
-// Forget makes the next request of a tenant wait for a lookup, unless it was just refreshed.
+// Forget makes the next request of a tenant wait for a new lookup, unless it was just refreshed.
 func (c *Cache) Forget(name string) {
-	c.forced.mu.RLock()
-	defer c.forced.mu.RUnlock()
-	if time.Since(c.forced.beganAt[name]) >= forcedMemory/6 {
+	c.forced.mu.Lock()
+	defer c.forced.mu.Unlock()
+	if last := c.forced.last[name]; last.isForget || time.Since(last.began) >= forcedMemory/6 {
 		c.forget(name)
+		c.forced.noteLocked(name, forcedRefresh{began: time.Now(), isForget: true})
 	}
 }
 

@@ -80,3 +80,26 @@ func TestForgetAll(t *testing.T) {
 		}
 	})
 }
+
+// TestForgetWins: a lookup that has read the domain during a pause does not save it after the end of that pause.
+func TestForgetWins(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		name := []byte("acme")
+		c := NewCache(CacheConfig{TTL: time.Hour, Timeout: time.Minute, Entries: 1000, Concurrency: 2}, sourceFunc(func(string) (Entry, error) {
+			time.Sleep(time.Second)
+			return Entry{ID: 1}, nil
+		}), new(PlanNumbers))
+		time.AfterFunc(time.Millisecond, func() { c.Forget("acme") })
+		c.Fetch(name, 0)
+		if _, o := c.Lookup(name, time.Now().UnixNano()); o != NotCached {
+			t.Errorf("the old entry is back: %v", o)
+		}
+		if f, _ := c.Fetch(name, 0); f.ID != 1 {
+			t.Errorf("the next lookup finds the ID %d", f.ID)
+		}
+		c.Forget("acme")
+		if _, o := c.Lookup(name, time.Now().UnixNano()); o != NotCached {
+			t.Errorf("after a second pause, the entry stays: %v", o)
+		}
+	})
+}
