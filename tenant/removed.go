@@ -43,6 +43,8 @@ func (d *Removed) note(r *sheet.Reader, columns *Columns) {
 			id := KeyOf(strings.ToLower(e.Name), int64(e.ID))
 			if d.tenants[id] = strings.Clone(strings.ToLower(e.Name)); e.Hosts != "" {
 				d.rowHosts[id] = strings.Clone(e.Hosts)
+			} else {
+				delete(d.rowHosts, id) // release 0.3.0 can have removed an earlier row, without a deletion
 			}
 		}
 	}

@@ -46,6 +46,7 @@ func TestCertificateEndsAfterUnseenTakeover(t *testing.T) {
 	f("", false, row+comment)
 	f("", true, row) // it is only missing
 	f("", true, "#removed bolt,8,\n"+comment)
+	f("", true, row+"#removed bolt,8,\n"+comment)         // it has come back without the host
 	f("", true, row+comment+"core,9,HOST\n", row+comment) // the next tenant is only missing
 	f("own_hosts: {proof: true}, ", true, row+comment)
 }
