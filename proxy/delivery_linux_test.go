@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -60,4 +61,31 @@ func TestLostRequestDoesNotArriveLater(t *testing.T) {
 	}
 	f("repeated", "PUT", "204", far)
 	f("given up", "POST", "504", 150*time.Millisecond)
+}
+
+// TestLostUploadDoesNotArriveLater: a member can act on the beginning of a request whose client has left during the body.
+func TestLostUploadDoesNotArriveLater(t *testing.T) {
+	t.Parallel()
+	over, arrived := make(chan struct{}), make(chan string, 1)
+	p := startProxy(t, nil, startMember(t, func(c net.Conn) {
+		losePackets(c, true)
+		arrived <- ""
+		<-over
+		losePackets(c, false)
+		c.(*net.TCPConn).CloseWrite()
+		late, _ := io.ReadAll(c)
+		arrived <- string(late)
+	}))
+	for pool := range p.endpointPools() {
+		mustGet(t, pool).returnToPool(time.Now().Add(far))
+	}
+	<-arrived
+	c := dial(t, p.address)
+	io.WriteString(c, "PUT /file HTTP/1.1\r\nHost: a.test\r\nContent-Length: 2000000\r\n\r\n"+strings.Repeat("x", resendBytesMax+1))
+	c.(*net.TCPConn).CloseWrite()
+	io.Copy(io.Discard, c)
+	close(over)
+	if late := <-arrived; late != "" {
+		t.Errorf("after the end of the request, the member gets %d bytes", len(late))
+	}
 }

@@ -82,12 +82,12 @@ func (u *upload) start(mc *memberConn) fault {
 		defer func() {
 			if r.server.logPanic("request body", recover()) {
 				u.fault = internalError
-				mc.Close()
+				mc.abandon()
 			}
 		}()
 		u.fault = u.send(first)
 		if u.fault != noFault && !u.sender.mustStop.Load() {
-			mc.Close() // wakes the reader: the request cannot be completed
+			mc.abandon() // wakes the reader: the request cannot be completed
 		}
 	})
 	return noFault
