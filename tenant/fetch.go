@@ -83,11 +83,23 @@ func (c *Cache) runLookups() {
 	}
 }
 
+// lookupTriesMax is how often a name is looked up for those who wait, if the tenant changes each time.
+const lookupTriesMax = 3
+
 func (c *Cache) lookUp(l *nameLookup) {
-	started := time.Now().UnixNano()
+	for range lookupTriesMax {
+		if isOutdated := c.lookUpOnce(l); !isOutdated {
+			return
+		}
+	}
+}
+
+func (c *Cache) lookUpOnce(l *nameLookup) (isOutdated bool) {
+	began := time.Now()
+	started := began.UnixNano()
 	if c.ctx.Err() != nil || !c.allowSourceQuery(started) {
 		c.stats.refusedDown.Add(1)
-		return
+		return false
 	}
 	ctx, cancel := context.WithTimeout(c.ctx, c.cfg.Timeout)
 	defer cancel()
@@ -95,7 +107,8 @@ func (c *Cache) lookUp(l *nameLookup) {
 	e, err := c.query(ctx, l.name)
 	ctx, cancel = context.WithTimeout(c.ctx, c.cfg.Timeout) // the name can have used up the time
 	defer cancel()
-	if l.isMissing = errors.Is(err, ErrNotFound); l.isMissing && !c.sourceSeemsComplete(ctx, started) {
+	isMissing := errors.Is(err, ErrNotFound)
+	if isMissing && !c.sourceSeemsComplete(ctx, started) {
 		err = errIncomplete
 	} else if c.canBeDueToName(err, wasUp) {
 		// Its result decides whether the source is down.
@@ -103,8 +116,12 @@ func (c *Cache) lookUp(l *nameLookup) {
 			c.stats.badRows.add(l.name, err)
 		}
 	}
-	l.facts, l.outcome = c.saveUnlessOlder(time.Unix(0, started), l.name, e, err, c.believesMissing)
-	l.isConfirmed = err == nil && errorOf(l.outcome) == nil
+	facts, outcome := c.saveUnlessOlder(began, l.name, e, err, c.believesMissing)
+	if outcome == NotCached {
+		return true
+	}
+	l.facts, l.outcome, l.isMissing, l.isConfirmed = facts, outcome, isMissing, err == nil && errorOf(outcome) == nil
+	return false
 }
 
 // canBeDueToName reports whether only the lookup of a known tenant can tell an outage from a name or a row that the source

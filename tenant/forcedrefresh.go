@@ -16,6 +16,8 @@ type forcedRefreshes struct {
 	mu       sync.RWMutex // guards all below; held while a result is saved
 	last     map[string]forcedRefresh
 	tidiedAt time.Time
+
+	allForgottenAt time.Time
 }
 
 // forcedRefresh outdates the lookups that have begun before it.
@@ -57,15 +59,13 @@ func (f *forcedRefreshes) noteLocked(name string, r forcedRefresh) {
 
 func (c *Cache) hasOtherThan(name string) bool { return len(c.sampleKnownNames(1, name)) > 0 }
 
-// saveUnlessOlder is save for a lookup that began at some time. It does not undo a Refresh that began later.
+// saveUnlessOlder is save for a lookup that began at some time. It does not undo what has been forced since,
+// and returns NotCached if that has left no entry.
 func (c *Cache) saveUnlessOlder(began time.Time, name string, e Entry, err error, mayRemove bool) (Facts, Outcome) {
 	c.forced.mu.RLock()
 	defer c.forced.mu.RUnlock()
-	if began.Before(c.forced.last[name].began) {
-		if f, o := c.Lookup([]byte(name), time.Now().UnixNano()); o != NotCached {
-			return f, o
-		}
-		return Facts{}, LookupFailed
+	if began.Before(c.forced.last[name].began) || began.Before(c.forced.allForgottenAt) {
+		return c.Lookup([]byte(name), time.Now().UnixNano())
 	}
 	return c.save(name, e, err, mayRemove)
 }
@@ -93,6 +93,9 @@ func (c *Cache) ForgetAll() {
 	if c == nil {
 		return
 	}
+	c.forced.mu.Lock()
+	c.forced.allForgottenAt = time.Now()
+	c.forced.mu.Unlock()
 	var names []string
 	c.Each(func(name []byte, _ Facts) bool { names = append(names, string(name)); return true })
 	for _, name := range names {

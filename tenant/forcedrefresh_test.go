@@ -40,16 +40,19 @@ func TestRefreshWins(t *testing.T) {
 // TestDropWins: the first lookup of a tenant can have read its row before the deletion.
 func TestDropWins(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := NewCache(CacheConfig{TTL: time.Hour, Timeout: time.Minute, Entries: 1000, Concurrency: 2}, sourceFunc(func(string) (Entry, error) {
+		deletedAt := time.Now().Add(time.Millisecond)
+		c := NewCache(CacheConfig{TTL: time.Hour, NegativeTTL: time.Hour, Timeout: time.Minute, Entries: 1000, Concurrency: 2}, sourceFunc(func(string) (Entry, error) {
+			if time.Now().After(deletedAt) {
+				return Entry{}, ErrNotFound
+			}
 			time.Sleep(time.Second)
 			return Entry{ID: 1}, nil
 		}), new(PlanNumbers))
-		go func() {
-			time.Sleep(time.Millisecond)
-			c.Drop("acme", 1)
-		}()
-		c.Fetch([]byte("acme"), 0)
-		if _, o := c.Lookup([]byte("acme"), time.Now().UnixNano()); o != NotCached {
+		time.AfterFunc(time.Until(deletedAt), func() { c.Drop("acme", 1) })
+		if _, o := c.Fetch([]byte("acme"), 0); o != Unknown {
+			t.Errorf("the request that has waited finds it %v", o)
+		}
+		if _, o := c.Lookup([]byte("acme"), time.Now().UnixNano()); o != Unknown {
 			t.Errorf("the deleted tenant is back: %v", o)
 		}
 	})
@@ -81,25 +84,27 @@ func TestForgetAll(t *testing.T) {
 	})
 }
 
-// TestForgetWins: a lookup that has read the domain during a pause does not save it after the end of that pause.
+// TestForgetWins: a lookup that has read a tenant during a pause, or before a return to the peers, is repeated. Who waits for it does not fail.
 func TestForgetWins(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		name := []byte("acme")
-		c := NewCache(CacheConfig{TTL: time.Hour, Timeout: time.Minute, Entries: 1000, Concurrency: 2}, sourceFunc(func(string) (Entry, error) {
-			time.Sleep(time.Second)
-			return Entry{ID: 1}, nil
-		}), new(PlanNumbers))
-		time.AfterFunc(time.Millisecond, func() { c.Forget("acme") })
-		c.Fetch(name, 0)
-		if _, o := c.Lookup(name, time.Now().UnixNano()); o != NotCached {
-			t.Errorf("the old entry is back: %v", o)
-		}
-		if f, _ := c.Fetch(name, 0); f.ID != 1 {
-			t.Errorf("the next lookup finds the ID %d", f.ID)
-		}
-		c.Forget("acme")
-		if _, o := c.Lookup(name, time.Now().UnixNano()); o != NotCached {
-			t.Errorf("after a second pause, the entry stays: %v", o)
-		}
-	})
+	for how, forget := range map[string]func(*Cache){"one": func(c *Cache) { c.Forget("acme") }, "all": (*Cache).ForgetAll} {
+		synctest.Test(t, func(t *testing.T) {
+			name, last := []byte("acme"), ID(0)
+			c := NewCache(CacheConfig{TTL: time.Hour, Timeout: time.Minute, Entries: 1000, Concurrency: 2}, sourceFunc(func(string) (Entry, error) {
+				time.Sleep(time.Second)
+				last++
+				return Entry{ID: last}, nil
+			}), new(PlanNumbers))
+			time.AfterFunc(time.Millisecond, func() { forget(c) })
+			if f, o := c.Fetch(name, 0); f.ID != 2 {
+				t.Errorf("%s: the request gets the ID %d (%v), want that of the second lookup", how, f.ID, o)
+			}
+			if f, _ := c.Lookup(name, time.Now().UnixNano()); f.ID != 2 {
+				t.Errorf("%s: the cache has the ID %d", how, f.ID)
+			}
+			forget(c)
+			if _, o := c.Lookup(name, time.Now().UnixNano()); o != NotCached {
+				t.Errorf("%s: after a second time, the entry stays: %v", how, o)
+			}
+		})
+	}
 }
