@@ -32,7 +32,7 @@ cases_with_filter() {
     "$own/copybodies.go" "$PWD/test/httpcases/testdata/copybodies.go" >"$binary/overlay.json"
   go build -overlay "$binary/overlay.json" -o "$binary/copying" . &&
     "$binary/copying" check -c loadbalancer.conf | grep copy_bodies &&
-    JETWAY_REQUIRE_ALL=1 JETWAY_BINARY=$binary/copying go test -count=1 -timeout 30m ./test/httpcases
+    JETWAY_REQUIRE_ALL=1 JETWAY_HAS_FILTER=1 JETWAY_BINARY=$binary/copying go test -count=1 -timeout 30m ./test/httpcases
 }
 
 # cutovers runs them with real parts, and then simulated. 0.2.0 (841825d) is the last release without pauses.

@@ -10,6 +10,7 @@ import (
 	"log"
 	"maps"
 	"net/http"
+	"os"
 	"strconv"
 	"strings"
 	"time"
@@ -72,6 +73,9 @@ func (r *round) newExchange() *exchange {
 	}
 	if e.Method == "POST" {
 		e.Up, e.Expect, e.UpTrailer = 1+size(rnd), rnd.IntN(4) == 0, fields(rnd, 3<<10, "X-Sum", "X-C")
+		if os.Getenv("JETWAY_HAS_FILTER") == "1" { // then members get only checksums
+			delete(e.UpTrailer, "X-C")
+		}
 		if e.Client == "h1" && e.UpLength { // it cannot send any
 			e.UpTrailer = nil
 		}
