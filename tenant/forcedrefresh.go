@@ -28,6 +28,16 @@ type forcedRefresh struct {
 
 // Refresh looks a tenant up at once, whatever the cache has. After an error, the entry stays as it is.
 func (c *Cache) Refresh(ctx context.Context, name string) error {
+	err := errOutdated
+	for try := 0; err == errOutdated && try < lookupTriesMax; try++ {
+		err = c.refreshOnce(ctx, name)
+	}
+	return err
+}
+
+var errOutdated = errors.New("the tenant has changed during each lookup")
+
+func (c *Cache) refreshOnce(ctx context.Context, name string) error {
 	began := time.Now()
 	e, err := c.queryForRefresh(ctx, name)
 	if errors.Is(err, ErrNotFound) && !c.sourceSeemsComplete(ctx, began.UnixNano()) && c.hasOtherThan(name) {
@@ -39,7 +49,10 @@ func (c *Cache) Refresh(ctx context.Context, name string) error {
 	f := &c.forced
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if !began.Before(f.last[name].began) {
+	switch last := f.last[name]; {
+	case began.Before(f.allForgottenAt), last.isForget && began.Before(last.began):
+		return errOutdated
+	case !began.Before(last.began):
 		f.noteLocked(name, forcedRefresh{began: began})
 		c.save(name, e, err, true)
 	}
@@ -64,7 +77,10 @@ func (c *Cache) hasOtherThan(name string) bool { return len(c.sampleKnownNames(1
 func (c *Cache) saveUnlessOlder(began time.Time, name string, e Entry, err error, mayRemove bool) (Facts, Outcome) {
 	c.forced.mu.RLock()
 	defer c.forced.mu.RUnlock()
-	if began.Before(c.forced.last[name].began) || began.Before(c.forced.allForgottenAt) {
+	if began.Before(c.forced.allForgottenAt) { // an entry can be one that is about to go
+		return Facts{}, NotCached
+	}
+	if began.Before(c.forced.last[name].began) {
 		return c.Lookup([]byte(name), time.Now().UnixNano())
 	}
 	return c.save(name, e, err, mayRemove)

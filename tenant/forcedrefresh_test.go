@@ -88,12 +88,8 @@ func TestForgetAll(t *testing.T) {
 func TestForgetWins(t *testing.T) {
 	for how, forget := range map[string]func(*Cache){"one": func(c *Cache) { c.Forget("acme") }, "all": (*Cache).ForgetAll} {
 		synctest.Test(t, func(t *testing.T) {
-			name, last := []byte("acme"), ID(0)
-			c := NewCache(CacheConfig{TTL: time.Hour, Timeout: time.Minute, Entries: 1000, Concurrency: 2}, sourceFunc(func(string) (Entry, error) {
-				time.Sleep(time.Second)
-				last++
-				return Entry{ID: last}, nil
-			}), new(PlanNumbers))
+			name := []byte("acme")
+			c := NewCache(CacheConfig{TTL: time.Hour, Timeout: time.Minute, Entries: 1000, Concurrency: 2}, countingSource(), new(PlanNumbers))
 			time.AfterFunc(time.Millisecond, func() { forget(c) })
 			if f, o := c.Fetch(name, 0); f.ID != 2 {
 				t.Errorf("%s: the request gets the ID %d (%v), want that of the second lookup", how, f.ID, o)
@@ -106,5 +102,29 @@ func TestForgetWins(t *testing.T) {
 				t.Errorf("%s: after a second time, the entry stays: %v", how, o)
 			}
 		})
+	}
+}
+
+// TestRefreshOutlastsForget: after a Refresh that has succeeded, the cache has the tenant. A deletion relies on that.
+func TestRefreshOutlastsForget(t *testing.T) {
+	for how, forget := range map[string]func(*Cache){"one": func(c *Cache) { c.Forget("acme") }, "all": (*Cache).ForgetAll} {
+		synctest.Test(t, func(t *testing.T) {
+			c := NewCache(CacheConfig{TTL: time.Hour, Timeout: time.Minute, Entries: 1000, Concurrency: 2}, countingSource(), new(PlanNumbers))
+			time.AfterFunc(time.Millisecond, func() { forget(c) })
+			err := c.Refresh(t.Context(), "acme")
+			if f, o := c.Lookup([]byte("acme"), time.Now().UnixNano()); err != nil || f.ID != 2 {
+				t.Errorf("%s: the cache has the ID %d (%v, %v), want that of the second lookup", how, f.ID, o, err)
+			}
+		})
+	}
+}
+
+// countingSource takes a second for a lookup, and gives the next ID each time.
+func countingSource() sourceFunc {
+	var last ID
+	return func(string) (Entry, error) {
+		time.Sleep(time.Second)
+		last++
+		return Entry{ID: last}, nil
 	}
 }
