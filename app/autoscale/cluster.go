@@ -179,10 +179,10 @@ func (c *cluster) findStop(id string) *PendingStop {
 	return nil
 }
 
-// isStopped reports whether the driver has confirmed the stop of a member.
+// isStopped reports whether the driver is stopping a member, or has confirmed that.
 func (c *cluster) isStopped(id string) bool {
 	s := c.findStop(id)
-	return s != nil && s.Confirmed
+	return s != nil && (s.callInProgress || s.Confirmed)
 }
 
 // measure updates c.input with the load at all load balancers. Each load

@@ -149,7 +149,9 @@ func TestStoppedMemberIsNotReady(t *testing.T) {
 		var stopped []string
 		r.stop = func(_ context.Context, o driver.Order) error {
 			stopped = append(stopped, o.Member)
-			return r.Drain(simKey, o.Member, false)
+			err := r.Drain(simKey, o.Member, false)
+			time.Sleep(5 * time.Second) // the call takes its time
+			return err
 		}
 		r.run()
 		r.scale(new(1))
