@@ -73,7 +73,8 @@ func (c *Cluster) HealthyMembers(now int64) int {
 	n := 0
 	for _, u := range c.Upstreams {
 		u.endExpiredStates(now)
-		if u.flags.Load()&u.subDomainMask(c.Config.Key.SubDomain)&^(flagSlowStart|flagFailedRecently|flagBackup) == 0 {
+		// Most members have no flag, and the mask needs their lock.
+		if flags := u.flags.Load() &^ (flagSlowStart | flagFailedRecently | flagBackup); flags == 0 || flags&u.subDomainMask(c.Config.Key.SubDomain) == 0 {
 			n++
 		}
 	}

@@ -85,7 +85,8 @@ func (s *Server) preparePageState(r *http.Request, size int) []byte {
 	}
 	add("overview", "", s.overview)
 	add("traffic", "", s.traffic)
-	add("members", "", s.memberTable)
+	b.WriteString(`,"members":`)
+	b.Write(s.appendMemberTable(b.AvailableBuffer(), isOperator(r), time.Now()))
 	add("peers", "", s.peers)
 	add("troubles", "", s.troublesOfPage)
 	if isOperator(r) {

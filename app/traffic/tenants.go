@@ -35,6 +35,10 @@ type TenantTotals struct {
 // others.
 func BusiestTenants(r *balancer.Router, most int) (top []TenantUsage, others TenantUsage) {
 	list, other := r.Admission().Usage.Top(most)
+	others = TenantUsage{Name: "other", Requests: other.Requests, OverLimit: other.OverLimit}
+	if len(list) == 0 { // the loads would lock each member
+		return nil, others
+	}
 	inFlight, waiting := r.Admission().InFlight(), map[tenant.ID]int{}
 	for _, c := range r.Table().Pools() {
 		for _, l := range c.Loads() {
@@ -45,5 +49,5 @@ func BusiestTenants(r *balancer.Router, most int) (top []TenantUsage, others Ten
 	for _, u := range list {
 		top = append(top, TenantUsage{Name: u.Name, ID: int64(u.ID), Requests: u.Requests, OverLimit: u.OverLimit, InFlight: inFlight[u.ID], Waiting: waiting[u.ID]})
 	}
-	return top, TenantUsage{Name: "other", Requests: other.Requests, OverLimit: other.OverLimit}
+	return top, others
 }
