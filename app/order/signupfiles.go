@@ -173,7 +173,7 @@ func importTenants(c *Call, in *struct {
 		c.Book.NoteUndated(removed)
 		for i, t := range all {
 			if s := in.Tenants[i].State; s != nil && *s > c.Book.Of([]byte(t.Name), t.ID).StateIn("").State {
-				c.Book.PutState(b, t.Name, t.ID, *s, c.By)
+				c.Book.RaiseState(b, t.Name, t.ID, *s, c.By)
 			}
 		}
 	}, func() {

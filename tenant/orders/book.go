@@ -292,9 +292,25 @@ func (b *Book) Merge(idOf func(name string) tenant.ID, records ...*Record) {
 
 // PutState gives a tenant a state in all services, here alone. in can be nil. The caller lets the store confirm this.
 func (b *Book) PutState(in *store.Batch, name string, id tenant.ID, state tenant.State, by string) {
+	in.Add(b.table, b.writes(name, id, b.stateOrder(b.Get(name, id), state, by), false)...)
+}
+
+// RaiseState is like PutState, but a service keeps its own state if that is at least as strict.
+func (b *Book) RaiseState(in *store.Batch, name string, id tenant.ID, state tenant.State, by string) {
 	now := b.Get(name, id)
-	next := &Record{States: map[string]State{"": {State: state, Number: b.nextNumber(now), By: by}}, ChangedAt: max(time.Now().UnixMilli(), now.ChangedAt)}
+	next := b.stateOrder(now, state, by)
+	for service := range now.States {
+		if own := now.StateIn(service); own.State >= state {
+			own.Number = next.States[""].Number // with a lower one it would end
+			next.States[service] = own
+		}
+	}
 	in.Add(b.table, b.writes(name, id, next, false)...)
+}
+
+// stateOrder returns what gives the tenant of a record a state in all services.
+func (b *Book) stateOrder(now *Record, state tenant.State, by string) *Record {
+	return &Record{States: map[string]State{"": {State: state, Number: b.nextNumber(now), By: by}}, ChangedAt: max(time.Now().UnixMilli(), now.ChangedAt)}
 }
 
 // nextNumber returns the number for a new order.

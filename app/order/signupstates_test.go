@@ -1,0 +1,46 @@
+package order
+
+import (
+	"encoding/json"
+	"slices"
+	"testing"
+
+	"jetway/tenant"
+	"jetway/tenant/orders"
+)
+
+// withStates returns a load balancer whose tenant acme has got these states, one after the other.
+func withStates(t *testing.T, states ...StateView) *Env {
+	t.Helper()
+	e := withStoredTenants(t, &batches{})
+	importAcme(t, e, tenant.Active)
+	desk := orders.Desk{Book: e.Book}
+	for _, s := range states {
+		state, _ := tenant.ParseState(s.State)
+		if _, err := desk.SetState(t.Context(), orders.Order{Tenant: "acme", TenantID: 7, Service: s.Service}, orders.State{State: state, Status: s.Status, Message: s.Message}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return e
+}
+
+func importAcme(t *testing.T, e *Env, state tenant.State) *Imported {
+	t.Helper()
+	c := &Call{Context: t.Context(), Env: e, Param: func(Param) string { return "" }}
+	c.Body = map[string]json.RawMessage{"tenants": []byte(encode([]WholeTenant{{Name: "acme", ID: 7, Active: true, State: &state}}))}
+	v, err := postTo("/stored-tenants").Run(c)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return v.(*Imported)
+}
+
+func TestImportKeepsStateOfAService(t *testing.T) {
+	unpaid := StateView{Service: "wiki", State: "suspended", SetBy: "operator", Status: 402, Message: "Please pay."}
+	e := withStates(t, unpaid, StateView{Service: "shop", State: "read-only"})
+	importAcme(t, e, tenant.Maintenance)
+	want := []StateView{{State: "maintenance", SetBy: "operator"}, unpaid}
+	if got := ViewOrders(e.Book.Get("acme", 7), 0).States; !slices.Equal(got, want) {
+		t.Errorf("the states are %+v, want %+v", got, want)
+	}
+}
