@@ -172,7 +172,7 @@ func importTenants(c *Call, in *struct {
 		c.Book.NoteLostNames(lost...)
 		c.Book.NoteUndated(removed)
 		for i, t := range all {
-			if s := in.Tenants[i].State; s != nil && *s > c.Book.Of([]byte(t.Name), t.ID).StateIn("").State {
+			if s := in.Tenants[i].State; c.isStricter(s, t) {
 				c.Book.RaiseState(b, t.Name, t.ID, *s, c.By)
 			}
 		}
@@ -277,10 +277,15 @@ func (c *Call) importOne(w *stored.Draft, in *WholeTenant, oldNames map[tenant.I
 	}
 	if before == "" {
 		counts.Added++
-	} else if isRenamed || before != t.Content() {
+	} else if isRenamed || before != t.Content() || c.isStricter(in.State, t) {
 		counts.Changed++
 	}
 	return t, err
+}
+
+// isStricter reports whether a state is stricter than the one that a tenant has in all services. s can be nil.
+func (e *Env) isStricter(s *tenant.State, t *stored.Tenant) bool {
+	return s != nil && *s > e.Book.Of([]byte(t.Name), t.ID).StateIn("").State
 }
 
 // isOnlyInOldFile reports whether a tenant is deleted, and the tenants file in use has not added it again.

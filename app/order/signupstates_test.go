@@ -44,3 +44,17 @@ func TestImportKeepsStateOfAService(t *testing.T) {
 		t.Errorf("the states are %+v, want %+v", got, want)
 	}
 }
+
+func TestImportCountsAState(t *testing.T) {
+	e := withStates(t)
+	f := func(state tenant.State, changed int) {
+		t.Helper()
+		if v := importAcme(t, e, state); v.Changed != changed {
+			t.Errorf("%s: %d tenants have changed, want %d", state, v.Changed, changed)
+		}
+	}
+	f(tenant.Active, 0)
+	f(tenant.Suspended, 1)
+	f(tenant.Suspended, 0)
+	f(tenant.ReadOnly, 0) // the stricter state stays
+}
