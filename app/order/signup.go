@@ -313,8 +313,9 @@ func changeTenant(c *Call, in *struct {
 		}
 	}
 	var before TenantRow
+	var statesBefore []StateView
 	t, err := c.changeOne(&in.aTenant, func(t *stored.Tenant) error {
-		if before = c.rowOfStored(t); in.Name != nil {
+		if before, statesBefore = c.rowOfStored(t), c.statesOf(t); in.Name != nil {
 			t.Rename(name)
 		}
 		if before.Paused && t.Name != before.Name { // its held requests would go on as those of a stranger
@@ -338,7 +339,7 @@ func changeTenant(c *Call, in *struct {
 		return nil, err
 	}
 	v := c.result(t)
-	if v.IsUnchanged = !c.dryRun && before.isLike(v.TenantRow); v.IsUnchanged {
+	if v.IsUnchanged = !c.dryRun && before.isLike(v.TenantRow) && slices.Equal(statesBefore, c.statesOf(t)); v.IsUnchanged {
 		c.Note("nothing has changed, because the tenant was so already")
 	}
 	for _, old := range before.Hosts {

@@ -58,3 +58,29 @@ func TestImportCountsAState(t *testing.T) {
 	f(tenant.Suspended, 0)
 	f(tenant.ReadOnly, 0) // the stricter state stays
 }
+
+// callForTenant runs a route that creates or changes a tenant.
+func callForTenant(t *testing.T, e *Env, method string, params map[string]string) *TenantResult {
+	t.Helper()
+	ops := signUps().Ops
+	op := ops[slices.IndexFunc(ops, func(op *Op) bool { return op.Method == method })]
+	v, err := op.Run(&Call{Context: t.Context(), Env: e, Param: func(p Param) string { return params[p.Name] }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return v.(*TenantResult)
+}
+
+func TestUnchangedState(t *testing.T) {
+	f := func(isUnchanged bool, before ...StateView) {
+		t.Helper()
+		v := callForTenant(t, withStates(t, before...), "PATCH", map[string]string{"tenant": "acme", "state": "suspended"})
+		if v.IsUnchanged != isUnchanged {
+			t.Errorf("unchanged is %t, with the notes %q", v.IsUnchanged, v.Notes)
+		}
+	}
+	f(true, StateView{State: "suspended"})
+	f(false, StateView{State: "suspended", Status: 402})
+	f(false, StateView{State: "suspended", Message: "Please pay."})
+	f(false, StateView{State: "suspended"}, StateView{Service: "billing", State: "active"})
+}

@@ -160,6 +160,11 @@ func (e *Env) versionOf(t *stored.Tenant) string {
 	return hex.EncodeToString(sum[:10])
 }
 
+// statesOf returns all states that a tenant has by order. Its row has only the strictest, without status and message.
+func (e *Env) statesOf(t *stored.Tenant) []StateView {
+	return ViewOrders(e.Book.Get(t.Name, t.ID), 0).States
+}
+
 func hostsOf(t *stored.Tenant) (list []Host) {
 	for _, h := range t.Hosts() {
 		list = append(list, Host{h.Host, h.Target + h.Path})
