@@ -259,6 +259,7 @@ func createTenant(c *Call, in *struct {
 		return nil, err
 	case isRepeat:
 		c.Note("the tenant exists already, and nothing has changed")
+		return c.result(t), nil
 	case !c.dryRun && !c.Stored.WithID(t.ID).IsSame(t):
 		return nil, conflict(&FieldError{"id", fmt.Errorf("another load balancer has given the ID %d to another tenant at the same time", t.ID)})
 	default:
@@ -269,7 +270,7 @@ func createTenant(c *Call, in *struct {
 		c.Audit().Str("tenant", name).Int64("tenant_id", int64(t.ID)).Msg("operator created a tenant")
 		c.noteNoRange(name)
 	}
-	return c.result(t), nil
+	return in.result(c, t), nil
 }
 
 // noteNoRange warns of a new tenant whose ID is in no range of a service that has no other place for it. IDs leap after a restore.
@@ -338,7 +339,7 @@ func changeTenant(c *Call, in *struct {
 	if err != nil {
 		return nil, err
 	}
-	v := c.result(t)
+	v := in.result(c, t)
 	if v.IsUnchanged = !c.dryRun && before.isLike(v.TenantRow) && slices.Equal(statesBefore, c.statesOf(t)); v.IsUnchanged {
 		c.Note("nothing has changed, because the tenant was so already")
 	}

@@ -10,6 +10,7 @@ import (
 	"jetway/internal/text"
 	"jetway/internal/value"
 	"jetway/tenant"
+	"jetway/tenant/orders"
 	"jetway/tenant/stored"
 )
 
@@ -130,6 +131,17 @@ func (in *tenantFields) applyState(c *Call, t *stored.Tenant, b *store.Batch) {
 	if book := c.Book; in.State != nil && (*in.State != tenant.Active || book.Of([]byte(t.Name), t.ID) != "" || len(c.Store.Standings()) > 1 && !t.IsNew()) {
 		book.PutState(b, t.Name, t.ID, *in.State, c.By) // one that is cut off can have another state
 	}
+}
+
+// result is Call.result, with the state that a dry run has not ordered.
+func (in *tenantFields) result(c *Call, t *stored.Tenant) *TenantResult {
+	v := c.result(t)
+	if c.dryRun && in.State != nil {
+		r := c.Book.Get(t.Name, t.ID)
+		r.States = map[string]orders.State{"": {State: *in.State, Number: 1}}
+		v.Standing = StandingOf(&tenant.Facts{Inactive: !*v.Active}, r.Encode())
+	}
+	return v
 }
 
 // planNamed returns the name of a plan as the configuration writes it.

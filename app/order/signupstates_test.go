@@ -84,3 +84,17 @@ func TestUnchangedState(t *testing.T) {
 	f(false, StateView{State: "suspended", Message: "Please pay."})
 	f(false, StateView{State: "suspended"}, StateView{Service: "billing", State: "active"})
 }
+
+func TestDryRunShowsTheState(t *testing.T) {
+	e := withStates(t, StateView{State: "read-only"})
+	f := func(method, key, name, state string) {
+		t.Helper()
+		v := callForTenant(t, e, method, map[string]string{key: name, "state": state, "dry_run": "true"})
+		if v.Current != state || e.Book.Get("acme", 7).StateIn("").State != tenant.ReadOnly {
+			t.Errorf("%s would be %s, and acme has the orders %+v", name, v.Current, e.Book.Get("acme", 7))
+		}
+	}
+	f("POST", "name", "bolt", "suspended")
+	f("PATCH", "tenant", "acme", "suspended")
+	f("PATCH", "tenant", "acme", "active")
+}
