@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -244,5 +245,38 @@ func TestAdoptedInstanceEndsAlone(t *testing.T) {
 		if len(r.given) != 1 || r.given[0].FailedStart != order || r.given[0].Count != 1 || !slices.Equal(r.given[0].Joined, []string{"a", "c"}) {
 			t.Errorf("orders %+v, want one that stops only b", r.given)
 		}
+	})
+}
+
+// standing is a Fleet whose next Observe takes a while, as if the process stood still.
+type standing struct {
+	Fleet
+	duration atomic.Int64
+}
+
+func (f *standing) Observe(now time.Time) []Observation {
+	all := f.Fleet.Observe(now)
+	time.Sleep(time.Duration(f.duration.Swap(0)))
+	return all
+}
+
+// TestLeaderThatStoodStill: another one has led meanwhile, and has kept a member. That is not known in the first moment.
+func TestLeaderThatStoodStill(t *testing.T) {
+	inRig(t, func(r *rig) {
+		fleet := &standing{Fleet: r}
+		r.fleet, r.members = fleet, []MemberLoad{{ID: "a", State: "up", Sessions: 1}, {ID: "b", State: "up", Sessions: 1}}
+		r.run()
+		r.scale(new(1))
+		r.want(r.after(3500*time.Millisecond), "1 up, 1 draining")
+		fleet.duration.Store(int64(time.Minute))
+		r.want(r.after(time.Minute+2*time.Second), "1 up, 1 draining")
+		r.Drain(simKey, "b", false)
+		r.scale(new(2))
+		r.want(r.after(10*time.Second), "2 up, 0 draining")
+		if starts := r.starts(); len(starts) > 0 {
+			t.Errorf("it has started %v, want no order", starts)
+		}
+		r.scale(new(1))
+		r.want(r.after(time.Minute), "1 up, 0 draining") // it leads again
 	})
 }

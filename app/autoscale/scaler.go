@@ -60,6 +60,7 @@ type Scaler struct {
 	emptyClusters chan balancer.ClusterID
 	actNow        chan struct{} // capacity 1: makes Run act before the next tick
 	startedAt     time.Time     // start time; reports contain the time since then
+	ranAt, wokeAt time.Time     // see leads; only Run uses them
 
 	mu              sync.Mutex // guards all below
 	cfg             Config
@@ -211,7 +212,7 @@ func (s *Scaler) tick() {
 	seen := s.fleet.Observe(now)
 	problem := s.fleet.Problem()
 	reports := s.exchangeReports(now, seen)
-	leader := s.coordinator.Leader()
+	leader := s.leads(now)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.fleetProblem = problem
@@ -290,7 +291,7 @@ func (s *Scaler) sortedClustersLocked() []*cluster {
 func (s *Scaler) startFirstMember(key balancer.ClusterID) {
 	now := s.now()
 	seen := s.fleet.Observe(now)
-	if !s.coordinator.Leader() {
+	if !s.leads(now) {
 		s.exchangeReports(now, seen) // the leader gets the report and gives the order
 		return
 	}
@@ -330,7 +331,7 @@ func (s *Scaler) giveOrdersNow() {
 	seen := s.fleet.Observe(now)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.leader || !s.coordinator.Leader() {
+	if !s.leader || !s.leads(now) {
 		return
 	}
 	current := 0

@@ -117,6 +117,21 @@ func (s *Scaler) endLostDrainsLocked(c *cluster) {
 	}
 }
 
+const (
+	stoodStillMin = 3 * time.Second // between two ticks
+	catchUpTime   = 5 * time.Second
+)
+
+// leads reports whether this load balancer gives the orders. After the process has stood still, its deadlines are over,
+// but it has yet to hear which members have joined, and what another leader or an operator has decided.
+func (s *Scaler) leads(now time.Time) bool {
+	if !s.ranAt.IsZero() && now.Sub(s.ranAt) >= stoodStillMin {
+		s.wokeAt = now
+	}
+	s.ranAt = now
+	return now.Sub(s.wokeAt) >= catchUpTime && s.coordinator.Leader()
+}
+
 // setLeaderLocked starts or stops giving orders.
 func (s *Scaler) setLeaderLocked(leader bool) {
 	s.leader = leader
