@@ -27,6 +27,7 @@ const orderSyncTimeout = 500 * time.Millisecond
 // and it always contains all open orders.
 type Report struct {
 	MeasuredAt time.Duration // when Loads were measured: time since the start of the sender
+	SentAt     time.Time     `json:",omitzero"` // by the clock of the sender, as the times in SavedState
 	Loads      []Load        // of the sender's elastic clusters
 	// Draining has its requests at draining members, by DOMAIN/ID.
 	Draining map[string]int64 `json:",omitempty"`

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -279,4 +280,36 @@ func TestLeaderThatStoodStill(t *testing.T) {
 		r.scale(new(1))
 		r.want(r.after(time.Minute), "1 up, 0 draining") // it leads again
 	})
+}
+
+// TestOrdersOfLeaderWithAnotherClock: after a failover, a drain and a start have the time that was left.
+func TestOrdersOfLeaderWithAnotherClock(t *testing.T) {
+	for _, ahead := range []time.Duration{-time.Hour, 0, time.Hour} {
+		inRig(t, func(r *rig) {
+			both, peer := &relay{leader: "b", reports: map[string]*replica.Reports[Report]{}}, &Scaler{}
+			r.peers, r.members = relayPeer{both, "a"}, []MemberLoad{{ID: "m", State: "draining", Sessions: 1}}
+			r.run()
+			relayPeer{both, "b"}.join(peer)
+			then := time.Now().Add(ahead)
+			start := &PendingStart{Order: driver.NewOrder(simKey, driver.ActionStart, 1), OrderedAt: then, Confirmed: true, OtherMembers: []string{"m"}}
+			start.Order.Count = 1
+			stop := &PendingStop{Member: "m", DrainingSince: then, Deadline: then.Add(30 * time.Second)}
+			state, _ := json.Marshal(SavedState{FollowsOrders: true, Clusters: map[string]*SavedCluster{simKey.String(): {Starts: []*PendingStart{start}, Stops: []*PendingStop{stop}}}})
+			peer.Reports.Publish(Report{SentAt: then, StateSerial: 1000, SavedState: state})
+			r.peers.AwaitPeers(0)
+			time.Sleep(10500 * time.Millisecond)
+			both.mu.Lock()
+			both.leader, both.dead = "a", "b"
+			both.mu.Unlock()
+			given := func(after time.Duration) string {
+				time.Sleep(after)
+				r.orders.Lock()
+				defer r.orders.Unlock()
+				return fmt.Sprint(len(r.given), " orders")
+			}
+			r.want(given(15*time.Second), "0 orders")
+			r.want(given(10*time.Second), "1 orders") // the drain is over
+			r.want(given(30*time.Second), "2 orders") // the start is late
+		})
+	}
 }

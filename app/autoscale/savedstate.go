@@ -70,6 +70,34 @@ type PendingStop struct {
 	callInProgress bool
 }
 
+func (h *SavedState) encode() []byte {
+	b, err := json.Marshal(h)
+	if err != nil {
+		panic("BUG: cannot encode the scaling state as JSON: " + err.Error())
+	}
+	return b
+}
+
+// shiftTimes converts all times to a clock that is d ahead.
+func (h *SavedState) shiftTimes(d time.Duration) {
+	shift := func(times ...*time.Time) {
+		for _, t := range times {
+			if !t.IsZero() {
+				*t = t.Add(d)
+			}
+		}
+	}
+	for _, c := range h.Clusters {
+		shift(&c.FailedAt, &c.RetryAt)
+		for _, s := range c.Starts {
+			shift(&s.OrderedAt)
+		}
+		for _, s := range c.Stops {
+			shift(&s.DrainingSince, &s.Deadline, &s.OrderedAt)
+		}
+	}
+}
+
 const (
 	savedStateVersion = 1
 	savedStateFile    = "autoscale.json"

@@ -2,7 +2,6 @@ package autoscale
 
 import (
 	"cmp"
-	"encoding/json"
 	"maps"
 	"slices"
 	"time"
@@ -26,7 +25,7 @@ func (s *Scaler) exchangeReports(now time.Time, seen []Observation) []replica.Re
 			}
 		}
 	}
-	s.Reports.Publish(s.report)
+	s.publishReportLocked()
 	s.mu.Unlock()
 	reports := s.Reports.OfPeers()
 	s.mu.Lock()
@@ -37,18 +36,25 @@ func (s *Scaler) exchangeReports(now time.Time, seen []Observation) []replica.Re
 	for _, r := range reports {
 		s.takeEarlierSizesLocked(r.Node, &r.Value)
 		if v := &r.Value; v.StateSerial > s.report.StateSerial && len(v.SavedState) > 0 {
-			s.importStateLocked(r.Node, v)
+			s.importStateLocked(r.Node, v, r.Age)
 		}
 	}
 	return reports
 }
 
+// clockDifferenceMin is the least difference of two clocks that counts. A smaller one can be the delay of a report.
+const clockDifferenceMin = 2 * time.Second
+
 // importStateLocked replaces our saved state by that of the leader. If we lead, another one has done so too, and we only add its open orders.
-func (s *Scaler) importStateLocked(node string, r *Report) {
+func (s *Scaler) importStateLocked(node string, r *Report, age time.Duration) {
 	past, err := parseSavedState(r.SavedState)
 	if err != nil {
 		s.log.Warn().Str("peer", node).Err(err).Msg("ignoring invalid scaling state from a peer")
 		return
+	}
+	if behind := s.now().Sub(r.SentAt.Add(age)); !r.SentAt.IsZero() && behind.Abs() >= clockDifferenceMin {
+		past.shiftTimes(behind)
+		r.SavedState = past.encode()
 	}
 	if s.leader {
 		for key, c := range s.clusters {
@@ -165,15 +171,17 @@ func (s *Scaler) publishStateLocked() {
 			h.Clusters[key.String()] = c.saved
 		}
 	}
-	b, err := json.Marshal(h)
-	if err != nil {
-		panic("BUG: cannot encode the scaling state as JSON: " + err.Error())
-	}
+	b := h.encode()
 	s.report.StateSerial, s.report.SavedState = h.Serial, b
 	s.saveStateLocked(b)
 	if s.leader {
-		s.Reports.Publish(s.report)
+		s.publishReportLocked()
 	}
+}
+
+func (s *Scaler) publishReportLocked() {
+	s.report.SentAt = s.now()
+	s.Reports.Publish(s.report)
 }
 
 // saveStateLocked writes the state to its file.
