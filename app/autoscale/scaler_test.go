@@ -337,6 +337,30 @@ func TestScalerDoubt(t *testing.T) {
 	})
 }
 
+// TestDoubtDuringDrain: a member that drains already is not stopped either. If no other one works, it serves again.
+func TestDoubtDuringDrain(t *testing.T) {
+	f := func(doubt, stateOfOther, during string) {
+		t.Helper()
+		inRig(t, func(r *rig) {
+			r.members = []MemberLoad{{ID: "a", State: "up", Sessions: 1}, {ID: "b", State: "up", Sessions: 1}}
+			set := func(doubt, state string) {
+				r.say(doubt)
+				r.mu.Lock()
+				defer r.mu.Unlock()
+				r.members[0].State = state
+			}
+			r.run()
+			r.want(r.after(25500*time.Millisecond), "1 up, 1 draining")
+			set(doubt, stateOfOther)
+			r.want(r.after(50*time.Second), during)
+			set("", "up")
+			r.want(r.after(2*time.Minute), "1 up, 0 draining")
+		})
+	}
+	f("gossip is lost", "up", "1 up, 1 draining")
+	f("", "down", "1 up, 0 draining")
+}
+
 // TestScalerLimitOfAll: there is a limit for the members of all clusters
 // together.
 func TestScalerLimitOfAll(t *testing.T) {

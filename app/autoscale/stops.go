@@ -113,6 +113,11 @@ func (s *Scaler) followStopsLocked(c *cluster, now time.Time) {
 			if s.fleet.Drain(c.key, st.Member, true) == nil && !slices.Contains(c.lost, m.ID) {
 				c.input.Ready-- // or another one would drain too
 			}
+		case c.scaleDownBlocked != "" && c.saved.ManualSize == nil && !st.Lost:
+			if c.input.Ready > 0 && !slices.ContainsFunc(c.members, func(m MemberLoad) bool { return m.State == balancer.StateUp }) {
+				s.keepMemberLocked(c, st, "no other member is up", now)
+				s.publishStateLocked()
+			}
 		case !now.Before(st.Deadline):
 			s.orderStopLocked(c, now, st, fmt.Sprintf("the drain time of %s is over; %d requests and %d sessions are cut off", c.settings.DrainTimeout, m.InFlight+atPeers, m.Sessions))
 		case m.InFlight+atPeers == 0 && m.Sessions == 0 && now.Sub(st.DrainingSince) >= idleBeforeStop+c.reportAge:
