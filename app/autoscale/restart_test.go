@@ -220,3 +220,18 @@ func TestOrdersAreSavedTogether(t *testing.T) {
 		s.store.dir = "" // the calls end with the test
 	})
 }
+
+// TestUndrainSurvivesRestart: the process ends before it has seen the order of the operator.
+func TestUndrainSurvivesRestart(t *testing.T) {
+	inRig(t, func(r *rig) {
+		r.dir, r.members = t.TempDir(), []MemberLoad{{ID: "a", State: "up", Sessions: 1}, {ID: "b", State: "up", Sessions: 1}}
+		r.run()
+		r.scale(new(1))
+		r.want(r.after(3500*time.Millisecond), "1 up, 1 draining")
+		r.Drain(simKey, "b", false)
+		r.end()
+		r.run()
+		r.want(r.after(10*time.Minute), "1 up, 0 draining")
+		r.want(r.Observe(time.Now())[0].Members[0].ID, "b")
+	})
+}

@@ -63,7 +63,8 @@ type PendingStop struct {
 	Order         *driver.Order `json:"order,omitempty"`
 	OrderedAt     time.Time     `json:"ordered,omitzero"`
 	Confirmed     bool          `json:"accepted,omitempty"`
-	Lost          bool          `json:"lost,omitempty"` // it was unavailable, so it is not used again
+	Lost          bool          `json:"lost,omitempty"`        // it was unavailable, so it is not used again
+	HasDrainOrder bool          `json:"drain_order,omitempty"` // its drain is in the store, so it outlives this process. Release 0.3.0 does not say this
 	Tries         int           `json:"tries,omitempty"`
 
 	retryAt        time.Time

@@ -55,7 +55,7 @@ func (s *Scaler) drainMemberLocked(c *cluster, now time.Time, m *MemberLoad, why
 		s.recordDecisionOnceLocked(c, newResult(decisionKeep, "keep"), err.Error())
 		return false
 	}
-	c.saved.Stops = append(c.saved.Stops, &PendingStop{Member: m.ID, Host: m.Host, DrainingSince: now, Deadline: now.Add(c.settings.DrainTimeout)})
+	c.saved.Stops = append(c.saved.Stops, &PendingStop{Member: m.ID, Host: m.Host, DrainingSince: now, Deadline: now.Add(c.settings.DrainTimeout), HasDrainOrder: true})
 	c.wasDrained[m.ID] = true
 	c.input.Stopping++
 	c.lastLogged = ""
@@ -129,7 +129,12 @@ func (s *Scaler) followStopsLocked(c *cluster, now time.Time) {
 // isUndrained reports whether an operator has ended the drain for a stop.
 func (c *cluster) isUndrained(st *PendingStop) bool {
 	m := c.findMember(st.Member)
-	return m != nil && m.State != balancer.StateDraining && c.wasDrained[m.ID]
+	return m != nil && m.State != balancer.StateDraining && c.hasDrained(st)
+}
+
+// hasDrained reports whether the drain for a stop has begun, so that it need not be repeated.
+func (c *cluster) hasDrained(st *PendingStop) bool {
+	return st.HasDrainOrder || c.wasDrained[st.Member]
 }
 
 func (s *Scaler) keepUndrainedLocked(c *cluster, now time.Time, st *PendingStop) {

@@ -152,7 +152,7 @@ func (s *Scaler) setLeaderLocked(leader bool) {
 	for _, c := range s.clusters {
 		c.instancesListed, c.nextListAt = false, time.Time{}
 		for _, st := range c.saved.Stops { // the old leader may be the only one that knows about these drains
-			if st.Member != "" && !c.wasDrained[st.Member] {
+			if st.Member != "" && !c.hasDrained(st) {
 				s.fleet.Drain(c.key, st.Member, true) // followStopsLocked handles members that are gone
 			}
 		}
