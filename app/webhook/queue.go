@@ -307,8 +307,10 @@ func (q *Queue) emptyInbox() {
 	if hasExpired {
 		q.Log.Error().Msg("a webhook has not taken events in time; they are lost")
 	}
+	// The clock can have been ahead when a receiver was added. What has happened since this setup counts in any case.
+	setUpAt := time.Now().Add(-time.Since(q.setup.Load().at))
 	for _, e := range inbox {
-		if e.Time.UnixMilli() >= q.Since(e.Type).UnixMilli() && !q.Add(e) {
+		if e.Time.UnixMilli() >= min(q.Since(e.Type).UnixMilli(), setUpAt.UnixMilli()) && !q.Add(e) {
 			q.mu.Lock()
 			q.dropLocked(e.Type)
 			q.mu.Unlock()

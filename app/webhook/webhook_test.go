@@ -422,6 +422,20 @@ func TestOnlyFactsSinceTheReceiver(t *testing.T) {
 	})
 }
 
+// TestReceiverAddedWithClockAhead: events must not wait until the corrected clock has reached that time.
+func TestReceiverAddedWithClockAhead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := &network{}
+		p := begin(t, n, "", to("a"))
+		wait(time.Minute)
+		p.since.Take(store.Here, store.Record{Key: p.Node + " " + ReleaseEnded, Version: store.Version{Number: time.Now().Add(2 * time.Hour).UnixMilli()}})
+		p.Announce(Event{Type: ReleaseEnded, Fact: "before", Time: time.Now().Add(-time.Hour)})
+		p.Announce(Event{Type: ReleaseEnded, Fact: "now"})
+		wait(time.Second)
+		equal(t, "delivered", len(n.all()), 1)
+	})
+}
+
 func TestTroublesAreNoStorm(t *testing.T) {
 	harness.Thorough(t)
 	t.Parallel()
