@@ -459,7 +459,7 @@ func samePlaces(answers []Answer, force bool) error {
 		for _, host := range slices.Sorted(maps.Keys(a.Places)) {
 			i := slices.IndexFunc(answers, func(b Answer) bool { _, has := b.Places[host]; return has })
 			if first := answers[i]; first.Places[host] != a.Places[host] && !force {
-				return fmt.Errorf("the tenant stays paused, because for %s %s would send it to %s, and %s to %s; give them the same configuration, or add --force",
+				return fmt.Errorf("the tenant stays paused, because for %s %s would send it to %s, and %s to %s; give them the same configuration, releases and moves, or add --force",
 					host, first.Name, first.Places[host], a.Name, a.Places[host])
 			}
 		}
