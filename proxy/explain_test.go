@@ -1,10 +1,14 @@
 package proxy
 
 import (
+	"crypto/tls"
 	"net/netip"
 	"testing"
 
+	"github.com/rs/zerolog"
+
 	"jetway/balancer"
+	"jetway/proxy/certs"
 )
 
 // TestExplainTellsOutOfReach: a client that may not use a host gets the same
@@ -40,6 +44,27 @@ func TestExplainHasServerNameOfHost(t *testing.T) {
 		}
 		if r := &x.request; r.conn.sni != string(r.head.Host) {
 			t.Errorf("the host %s has the server name %s", r.head.Host, r.conn.sni)
+		}
+	}
+}
+
+// TestExplainOrdersNoCertificate: that would publish the name of a tenant, and count for the limits of the authority.
+func TestExplainOrdersNoCertificate(t *testing.T) {
+	s, err := New(Config{Listeners: []ListenerConfig{{Name: "http", Address: "127.0.0.1:0", PublicPort: 80, RedirectPort: 443},
+		{Name: "https", Address: "127.0.0.2:0", PublicPort: 443, TLS: &TLSConfig{}}}}, newTestRouter(t, balancer.ClusterConfig{}), zerolog.Nop())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, issued := range []bool{false, true} {
+		s.UseOrderedCertificates(certs.Ordered{Certificate: func(name string, client netip.Addr, _ bool) (*tls.Certificate, bool) {
+			if client.IsValid() {
+				t.Errorf("explain orders a certificate for %q", name)
+			}
+			return new(tls.Certificate), issued
+		}})
+		e, err := s.Explain(ExplainRequest{Method: "GET", Target: "/", Headers: [][2]string{{"Host", "a.test"}}, Client: netip.MustParseAddr("127.0.0.1")})
+		if err != nil || (e.Status == 308) != issued {
+			t.Errorf("issued %v: %v, %+v", issued, err, e)
 		}
 	}
 }

@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"bytes"
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -15,16 +16,20 @@ func (s *Server) UseOrderedCertificates(o certs.Ordered) { s.ordered = o }
 
 // awaitsCertificate reports whether HTTPS on a public port does not work for the host of
 // the request, because the authority has not issued its certificate yet. This orders the
-// certificate of a tenant's host.
+// certificate of a tenant's host, except for explain.
 func (r *request) awaitsCertificate(port uint16) bool {
 	if r.added != nil && r.added.RedirectPort == port { // TLS can end in front of Jetway
 		return false
+	}
+	client := r.forwarding.Client
+	if r.dryRun {
+		client = netip.Addr{}
 	}
 	return slices.ContainsFunc(r.server.activeConfig.Load().secure, func(st *listenerState) bool {
 		if st.PublicPort != port {
 			return false
 		}
-		_, issued := st.certs.Find(string(r.head.Host), r.forwarding.Client, false)
+		_, issued := st.certs.Find(string(r.head.Host), client, false)
 		return !issued
 	})
 }
