@@ -199,6 +199,9 @@ func (r *request) predictQueue(e *Explanation, table *balancer.Table, f fault) f
 	r.noteUser()
 	r.notePath()
 	e.MaxQueueTime, e.RequestsAhead, fits = table.PeekPlace(&r.decision, r.affinity.sessionEndpoint, r.isShortOfRoom(), headBuffer, r.startedAt.UnixNano())
+	if e.MaxQueueTime > 0 {
+		e.MaxQueueTime = limitWait(e.MaxQueueTime, r.startedAt, r.endBy)
+	}
 	switch {
 	case fits:
 		return noFault

@@ -146,7 +146,7 @@ func (r *request) countRefused() {
 }
 
 // awaitResult waits for the result of a queued request. Most get it soon. Otherwise, it also
-// watches whether the client leaves.
+// watches whether the client leaves, and gives up at timeouts.total.
 func (r *request) awaitResult(cancel func(), result chan fair.Result) (is fair.Result) {
 	timer := time.NewTimer(clientWatchDelay)
 	defer timer.Stop()
@@ -154,6 +154,9 @@ func (r *request) awaitResult(cancel func(), result chan fair.Result) (is fair.R
 	case is = <-result:
 		return is
 	case <-timer.C:
+	}
+	if !r.endBy.IsZero() {
+		defer time.AfterFunc(time.Until(r.endBy), cancel).Stop()
 	}
 	r.watchClient(cancel)
 	is = <-result

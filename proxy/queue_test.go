@@ -365,14 +365,27 @@ func TestExplainSaysThatItWaits(t *testing.T) {
 // TestNoMemberGetsALateRequest: its client would get an error for something that happens nevertheless.
 func TestNoMemberGetsALateRequest(t *testing.T) {
 	t.Parallel()
-	p := startCluster(t, nil, balancer.ClusterConfig{Elastic: true, Queue: balancer.QueueLimits{MaxWait: far, Requests: 10, MemberInFlight: 10},
-		Timeouts: balancer.Timeouts{Total: balancer.Timeout(time.Nanosecond)}}, nil)
+	p := startCluster(t, nil, balancer.ClusterConfig{CollectBody: 1, Timeouts: balancer.Timeouts{Total: balancer.Timeout(time.Nanosecond)}},
+		[]balancer.Member{{ID: "m", Domain: "d", Host: "127.0.0.1", HTTP: portOf(t, startMember(t, echoMember(plainAnswer))), Weight: 1}})
 	c := dial(t, p.address)
-	io.WriteString(c, "POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 0\r\n\r\n")
-	harness.Eventually(t, "it waits", func() bool { return p.router.Table().Clusters()[0].State.LoadMeter.Queued() == 1 })
-	p.router.SetMembers([]balancer.Member{{ID: "m", Domain: "d", Host: "127.0.0.1", HTTP: portOf(t, startMember(t, echoMember(plainAnswer))), Weight: 1}})
+	io.WriteString(c, "POST / HTTP/1.1\r\nHost: a.test\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n")
 	resp, err := http.ReadResponse(bufio.NewReader(c), nil)
 	if n := p.router.Table().Upstreams()[0].Requests(); err != nil || resp.StatusCode != 504 || n != 0 {
 		t.Errorf("the member has got %d requests: %v, %v", n, resp, err)
+	}
+}
+
+// TestWaitEndsAtTotalTimeout: afterwards, no member would get the request.
+func TestWaitEndsAtTotalTimeout(t *testing.T) {
+	t.Parallel()
+	const total = 10 * time.Millisecond
+	p := startCluster(t, nil, balancer.ClusterConfig{Elastic: true, Queue: balancer.QueueLimits{MaxWait: far, Requests: 10, MemberInFlight: 10},
+		Timeouts: balancer.Timeouts{Total: balancer.Timeout(total)}}, nil)
+	if e, err := p.Explain(ExplainRequest{Method: "GET", Target: "/", Headers: [][2]string{{"Host", "a.test"}}}); err != nil || e.MaxQueueTime != total {
+		t.Fatalf("explain: %v, %+v", err, e)
+	}
+	p.expect(t, "GET /", "HTTP/1.1 503")
+	if load := &p.router.Table().Clusters()[0].State.LoadMeter; load.Queued() != 0 || load.Refused.Load() != 1 {
+		t.Errorf("%d requests wait, and %d count as demand", load.Queued(), load.Refused.Load())
 	}
 }
