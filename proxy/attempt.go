@@ -82,15 +82,15 @@ func (a *attempt) run(e *balancer.Endpoint, first bool) (f fault, sent bool) {
 	// Only a new connection tells whether a member that has just failed is still there.
 	forceNew := !first && a.endpoint == e && !a.notProcessed
 	a.endpoint, r.phase, a.notProcessed = e, phaseConnect, false
-	if !r.endBy.IsZero() && !r.conn.recentTime.Before(r.endBy) { // it has waited for so long that the member would do the work for nothing
-		return responseTimeout, false
-	}
 	p := e.ConnPool.(*endpointPool)
 	if !r.complete {
 		if a.upload.fault = a.upload.admit(p, a.response); a.upload.fault != noFault {
 			return a.upload.fault, false
 		}
 		defer a.upload.uncount()
+	}
+	if !r.endBy.IsZero() && !r.conn.recentTime.Before(r.endBy) { // it has waited for so long that the member would do the work for nothing
+		return responseTimeout, false
 	}
 	e.BeginRequest()
 	r.decision.CountTenant(e, 1)

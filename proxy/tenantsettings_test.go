@@ -2,6 +2,7 @@ package proxy_test
 
 import (
 	"fmt"
+	"io"
 	"net/http"
 	"net/netip"
 	"strings"
@@ -195,4 +196,20 @@ func TestPauseEndsAtTotalTimeout(t *testing.T) {
 	s.order(orders.Record{ChangedAt: 1, Pause: orders.Pause{Number: 1, ID: "p", Phase: orders.Holding}})
 	s.want("POST acme.app.test/rule\n\nx", "tenant_paused")
 	s.want("POST acme.app.test/service\n\nx", "tenant_paused")
+}
+
+// TestUploadWaitsOnlyForTotalTimeout: afterwards, a member would carry out a request whose client gets an error.
+func TestUploadWaitsOnlyForTotalTimeout(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	reached := make(chan bool, 2)
+	s := start(t, plan{balancer: "limits: {uploads_per_source: 1}, timeouts: {header: 1h},",
+		services: `app: {hosts: [app.test], domains: {web: {}}, rules: [{path: /pay, timeouts: {total: 50ms}}]}`,
+		app: func(_ http.ResponseWriter, r *http.Request) {
+			reached <- true
+			io.Copy(io.Discard, r.Body)
+		}})
+	s.dial().send("PUT /\nTransfer-Encoding: chunked")
+	<-reached
+	s.want("POST /pay\nTransfer-Encoding: chunked", "upload_limit")
 }

@@ -71,7 +71,7 @@ func (u *uploadCounts) nearLimit(s uploadSource, limit int) bool {
 // has the body.
 //
 // If there are too many, the request waits here. It is sent when its body is
-// complete or when another upload has ended. After timeouts.header it fails. A
+// complete or when another upload has ended. After timeouts.header, or at timeouts.total, it fails. A
 // request for an upgrade always waits until its body is complete. Members with HTTP/2
 // and other sites have no limit, because they need no thread for each request.
 func (u *upload) admit(p *endpointPool, w *response) fault {
@@ -100,7 +100,7 @@ func (u *upload) admit(p *endpointPool, w *response) fault {
 		c.setWaitingForClientSince(time.Time{})
 		c.addMemory(-resendBytesMax)
 	}()
-	for end := begun.Add(r.config.Timeouts.Header); !r.complete; {
+	for end := r.waitUntil(begun, r.config.Timeouts.Header); !r.complete; {
 		full := len(r.toMember) >= resendBytesMax
 		now := time.Now()
 		switch {
