@@ -330,3 +330,14 @@ func TestChosenRequestIDRemovesNoHeader(t *testing.T) {
 	s.want("GET /?0\nX-Request-Id: 12345678", "stored")
 	s.want("GET /?0", hit, "!12345678")
 }
+
+// TestCompressedCopyIsConfirmed: compress changes If-None-Match for the member, which must not give the request a key of its own.
+func TestCompressedCopyIsConfirmed(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{tenants: "directory: {file: tenants.csv}, plans: {gold: {tenants: [acme]}}", app: lasting(),
+		services: `app: {hosts: ["*.app.test"], cache: true, compress: {min_size: 1B}, domains: {web: {}}}`})
+	const get = "GET acme.app.test/?Etag=%22a%22\nAccept-Encoding: gzip"
+	tag := s.want(get, "stored", "-jetway-gzip").Header.Get("ETag")
+	s.awaitIdle()
+	s.want(get+"\nIf-None-Match: "+tag, "status 304", hit)
+}

@@ -148,7 +148,7 @@ func (c *Cache) describe(x *Exchange, v *cache.Visit) {
 		v.SharedAs = d.Host.Pattern
 	} else {
 		b = strconv.AppendInt(append(append(b, x.Request.RawHost...), ' ', '0'+byte(d.Tenant.Outcome)), int64(tenantID(x)), 10)
-		if plan := x.Tenants.Plan(&d.Tenant); plan != nil && len(x.edits) > 0 { // filters can tell it to the member
+		if plan := x.Tenants.Plan(&d.Tenant); plan != nil && slices.ContainsFunc(x.edits, mayHavePlan) {
 			b = append(append(b, ' '), plan.Name...)
 		}
 		b = append(append(b, ' '), x.Path[:len(x.Path)-min(len(x.Path), len(x.SentPath))]...) // the path of an own host
@@ -167,6 +167,10 @@ func (c *Cache) describe(x *Exchange, v *cache.Visit) {
 	}
 	v.Context = b
 }
+
+// mayHavePlan reports whether a changed header can tell the member the plan. Compress changes the ETags of only some requests,
+// which must find the response for the others.
+func mayHavePlan(e edit) bool { return e.name != "If-None-Match" }
 
 // sender implements cache.Sender.
 type sender struct{ *Exchange }
