@@ -130,7 +130,10 @@ func (t *memberFrames) checkDelivery() {
 			return
 		}
 	}
-	if pending, _ := tcp.Unacknowledged(mc.tcpConn()); pending {
+	switch pending, retransmits := tcp.Unacknowledged(mc.tcpConn()); {
+	case retransmits > 0 && t.http2.Idle(): // the kernel repeats only requests that are given up, see abandon
+		t.http2.Leave()
+	case pending:
 		t.watchDelivery()
 	}
 }

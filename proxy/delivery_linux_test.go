@@ -5,12 +5,16 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"jetway/proxy/tcp"
+	"jetway/test/harness"
 )
 
 // losePackets lets c drop all packets that arrive, or ends this.
@@ -87,5 +91,57 @@ func TestLostUploadDoesNotArriveLater(t *testing.T) {
 	close(over)
 	if late := <-arrived; late != "" {
 		t.Errorf("after the end of the request, the member gets %d bytes", len(late))
+	}
+}
+
+// TestLostStreamDoesNotArriveLater: with HTTP/2, the connection outlasts a request that is given up.
+func TestLostStreamDoesNotArriveLater(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	var requests atomic.Int32
+	opened, closed := make(chan net.Conn, 1), make(chan bool, 1)
+	member := httptest.NewUnstartedServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { requests.Add(1) }))
+	member.Config.Protocols = new(http.Protocols)
+	member.Config.Protocols.SetUnencryptedHTTP2(true)
+	member.Config.ConnState = func(c net.Conn, state http.ConnState) {
+		switch state {
+		case http.StateNew:
+			opened <- c
+		case http.StateClosed:
+			closed <- true
+		}
+	}
+	member.Start()
+	t.Cleanup(member.Close)
+	p := startHTTP2Proxy(t, nil, member.Listener.Addr().String())
+	p.expect(t, "GET /", "HTTP/1.1 200")
+	var h *http2Conn
+	for pool := range p.endpointPools() {
+		pool.http2.mu.Lock()
+		h = pool.http2.groups[completeRequest][0]
+		pool.http2.mu.Unlock()
+	}
+	retransmits := func() int { _, n := tcp.Unacknowledged(h.frames.mc.Load().tcpConn()); return n }
+	theirs, client := <-opened, dial(t, p.address)
+	harness.Eventually(t, "the first request is over", func() bool {
+		pending, _ := tcp.Unacknowledged(h.frames.mc.Load().tcpConn())
+		return !pending && h.Idle()
+	})
+	losePackets(theirs, true)
+	io.WriteString(client, "DELETE /file HTTP/1.1\r\nHost: a.test\r\n\r\n")
+	harness.Eventually(t, "the request is lost", func() bool { return !h.Idle() && retransmits() > 0 })
+	if h.frames.checkDelivery(); h.Idle() {
+		t.Fatal("the request does not outlast the loss")
+	}
+	client.Close()
+	harness.Eventually(t, "it is given up", h.Idle)
+	if h.frames.checkDelivery(); !h.Left() {
+		t.Fatal("the connection stays")
+	}
+	harness.Eventually(t, "the connection is closed", func() bool { return retransmits() == 0 })
+	losePackets(theirs, false)
+	theirs.(*net.TCPConn).CloseWrite()
+	if <-closed; requests.Load() != 1 {
+		t.Error("the member gets the request after it was given up")
 	}
 }
