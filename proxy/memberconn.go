@@ -189,5 +189,7 @@ func (mc *memberConn) discardList() {
 func (mc *memberConn) setIdleTimeout(n int) {
 	if n > 0 {
 		mc.idleTimeout = max(time.Duration(n)*time.Second-time.Second, 500*time.Millisecond)
+	} else if mc.idleTimeout == advanceIdleTimeout { // it is no longer unused
+		mc.idleTimeout = idleTimeoutDefault
 	}
 }
