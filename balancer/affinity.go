@@ -147,7 +147,29 @@ func (v *ListenerView) indexSessions(a *Affinity) {
 			v.sessionIndex.cookieRoutes[u.cookieRoute] = int32(i)
 			v.sessionIndex.cookieRoutes[u.key.id] = int32(i)
 		}
+		if _, taken := v.sessionIndex.members[u.formerMemberID]; u.formerMemberID != 0 && !taken {
+			v.sessionIndex.members[u.formerMemberID] = int32(i)
+			if a.Mode == AffinityRoute {
+				v.sessionIndex.cookieRoutes[cookieRouteOf(u.formerMemberID)] = int32(i)
+			}
+		}
 	}
+}
+
+// formerMemberIDLocked returns the number in sessions that the machine of a new upstream has had until now; 0: none. Its ID
+// changes when its host name gets a second address, or has only one left.
+func (r *Router) formerMemberIDLocked(key upstreamKey) uint64 {
+	if key.dnsName == "" {
+		return 0
+	}
+	id, isOneOfSeveral := strings.CutSuffix(key.id, AddressID("", key.host))
+	if key.id = id; !isOneOfSeveral {
+		key.id = AddressID(id, key.host)
+	}
+	if old := r.upstreams[key]; old != nil {
+		return old.sessionMemberID
+	}
+	return 0
 }
 
 // HasChoice reports whether there are at least two members to choose from.

@@ -1,6 +1,7 @@
 package balancer
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -50,6 +51,51 @@ func TestDrainDeadline(t *testing.T) {
 		now += 10 * int64(time.Minute)
 		want("after that", most == 0)
 	}
+}
+
+// TestSessionsOfHostName: a machine keeps its sessions when its name gets a second address or loses it, although its ID changes.
+func TestSessionsOfHostName(t *testing.T) {
+	cfg := example(t)
+	for i := range cfg.Clusters {
+		cfg.Clusters[i].Affinity = Affinity{Mode: AffinityRoute}
+	}
+	r, err := NewRouter(cfg, Options{Now: func() int64 { return second }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	domain := workers(1)[0].Domain
+	resolve := func(hosts ...string) {
+		members := slices.Repeat(workers(1), len(hosts))
+		for i, host := range hosts {
+			m := &members[i]
+			if m.ID, m.DNSName, m.Host = "web", "web.test", host; len(hosts) > 1 {
+				m.ID = AddressID(m.ID, host)
+			}
+		}
+		r.SetMembers(members)
+	}
+	f := func(id, want string) {
+		t.Helper()
+		v, number := view(t, r, "as.test"), session.MemberID(domain, id)
+		e, got := v.SessionEndpoint(number, second), ""
+		if e != nil {
+			got = e.Upstream.Member().Host
+		}
+		byRoute, _ := v.CookieRouteEndpoint([]byte(cookieRouteOf(number)), second)
+		if got != want || byRoute != e {
+			t.Errorf("sessions of %s are on %q, want %q; the same by route: %v", id, got, want, byRoute == e)
+		}
+	}
+	resolve("10.0.0.2")
+	resolve("10.0.0.1", "10.0.0.2")
+	f("web", "10.0.0.2")
+	resolve("10.0.0.1", "10.0.0.2", "10.0.0.3")
+	f("web", "10.0.0.2")
+	resolve("10.0.0.1", "10.0.0.3")
+	f("web", "")
+	resolve("10.0.0.3")
+	f("web@10.0.0.3", "10.0.0.3")
+	f("web@10.0.0.1", "")
 }
 
 // TestSessionsAfterOwnOutage: if a member became unreachable while no member responded,

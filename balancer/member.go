@@ -74,6 +74,9 @@ func (m *Member) CertificateName() string {
 	return cmp.Or(m.DNSName, m.Host)
 }
 
+// AddressID returns the ID of the member at one address of a host name that has several.
+func AddressID(id, host string) string { return id + "@" + host }
+
 // SocketPrefix begins a Host that is a Unix socket.
 const SocketPrefix = "unix:"
 

@@ -21,6 +21,7 @@ type Upstream struct {
 	name            string // domain/ID
 	hash            uint64 // hash of domain and ID, the same on all load balancers
 	sessionMemberID uint64 // its number in sessions, see session.MemberID
+	formerMemberID  uint64 // the number that its older sessions have, see formerMemberIDLocked; 0: none
 	cookieRoute     string // its short ID in the application's cookies
 	member          atomic.Pointer[Member]
 	endpoints       atomic.Pointer[[]*Endpoint]     // Router.mu guards writes, which replace the slice

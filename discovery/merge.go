@@ -73,7 +73,7 @@ func merge(sources []*sourceState, names *hostNames, isOwnListener func(string, 
 				resolved := m
 				resolved.Host, resolved.DNSName = addr.String(), m.Host
 				if len(addrs) > 1 {
-					resolved.ID += "@" + resolved.Host
+					resolved.ID = balancer.AddressID(m.ID, resolved.Host)
 				}
 				l.add(resolved, addr, from)
 			}
