@@ -136,10 +136,13 @@ func (p *Prober) reconcile(now time.Time) {
 	for _, c := range list {
 		current[c] = true
 		if j := p.jobs[c]; j != nil {
-			if j.queueIndex >= 0 && c.Urgent() {
-				j.nextRun, j.watchStarted = now, true
-				heap.Fix(&p.queue, j.queueIndex)
+			if j.queueIndex < 0 {
+				continue
 			}
+			if p.shortenPause(j, now); c.Urgent() {
+				j.nextRun, j.watchStarted = now, true
+			}
+			heap.Fix(&p.queue, j.queueIndex)
 		} else { // check a new member at once: it gets no requests before
 			j := &job{check: c, nextRun: now, watchStarted: true}
 			p.jobs[c] = j
@@ -200,12 +203,20 @@ func (p *Prober) schedule(j *job, wait time.Duration, now time.Time) {
 	j.pause, j.watchStarted, j.nextRun = wait, false, now.Add(wait-wait/2)
 }
 
+// shortenPause schedules a check anew if a reload has made its interval shorter than its pause, which is partly random.
+func (p *Prober) shortenPause(j *job, now time.Time) {
+	if interval := j.check.Target().Health.Interval; j.pause > interval+interval/5 {
+		p.schedule(j, interval, now)
+	}
+}
+
 func (p *Prober) finish(f finishedJob) {
 	p.freeSlots++
 	if f.job.removed {
 		return
 	}
 	p.schedule(f.job, f.pause, time.Now())
+	p.shortenPause(f.job, time.Now())
 	if !f.wasUrgent && f.job.check.Urgent() { // it became urgent meanwhile
 		f.job.nextRun, f.job.watchStarted = time.Now(), true
 	}

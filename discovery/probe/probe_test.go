@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -388,6 +389,27 @@ func TestFailuresInARow(t *testing.T) {
 	f(false, standard(balancer.CheckTCP))
 	f(false, standard(balancer.CheckHTTP))
 	f(true, standard(balancer.CheckTLS))
+}
+
+// TestShorterInterval: after a reload, the next check does not wait for the end of the old interval.
+func TestShorterInterval(t *testing.T) {
+	t.Parallel()
+	member := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/ok" {
+			http.NotFound(w, r)
+		}
+	}))
+	defer member.Close()
+	h := standard(balancer.CheckHTTP)
+	h.Path, h.Interval, h.Rise = "/wrong", time.Hour, 1
+	s := newSite(t, h, nil)
+	s.SetMembers([]balancer.Member{at(t, member.URL)})
+	s.await(t, balancer.StateDown, "404")
+	h.Path, h.Interval = "/ok", 50*time.Millisecond
+	s.cfg.Clusters = slices.Clone(s.cfg.Clusters)
+	s.cfg.Clusters[0].Health = h
+	s.Configure(s.cfg)
+	s.await(t, balancer.StateUp, "200")
 }
 
 // TestSilenceIsNoPause: a check does not repeat a request only because the member did not respond.
