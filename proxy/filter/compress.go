@@ -127,7 +127,7 @@ func (c *Compress) New(env *Env) (Filter, error) {
 
 // request gives the member its own ETags back. If-Range keeps Jetway's, so no client joins parts of both forms.
 func (c *compressor) request(x *Exchange) *Reply {
-	for _, name := range [...]string{"If-None-Match", "If-Match"} {
+	for _, name := range [...]string{"If-None-Match", "If-Match", "If"} { // the last one is of WebDAV (RFC 4918, 10.4)
 		if !hasText(&x.Request.Header, name, tagMark) {
 			continue
 		}
