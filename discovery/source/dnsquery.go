@@ -44,8 +44,9 @@ func queryDNS(ctx context.Context, cfg discovery.DNSConfig, name, last string, k
 
 // queryNames returns the response for the first name of a search list that has records. A search
 // domain may fail although the name itself exists. But if the name that had the records fails, the
-// next one would have other members.
+// next one would have other members. If it has none any more, the failures of the others do not count.
 func queryNames(ctx context.Context, cfg discovery.DNSConfig, names []string, last string, kind uint16) (_ *dns.Msg, failed error) {
+	isEmpty := false
 	for _, name := range names {
 		response, err := queryServers(ctx, cfg, new(dns.Msg).SetQuestion(name, kind).SetEdns0(dnsSizeMax, false))
 		if err == nil && hasRecord(response.Answer, kind) {
@@ -54,6 +55,10 @@ func queryNames(ctx context.Context, cfg discovery.DNSConfig, names []string, la
 		if failed = cmp.Or(failed, err); err != nil && strings.EqualFold(name, last) {
 			break
 		}
+		isEmpty = isEmpty || strings.EqualFold(name, last)
+	}
+	if isEmpty {
+		return nil, nil
 	}
 	return nil, failed
 }

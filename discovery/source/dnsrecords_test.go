@@ -179,6 +179,22 @@ func TestSearchList(t *testing.T) {
 	}
 }
 
+// TestFailingSearchDomain: if the name that had the records has none, the failure of another name keeps no members.
+func TestFailingSearchDomain(t *testing.T) {
+	cfg := discovery.DNSConfig{Timeout: time.Minute, Servers: []string{startDNS(t, func(query, r *dns.Msg, _ bool) {
+		if r.Rcode = dns.RcodeNameError; query.Question[0].Name == "shop.a." {
+			r.Rcode = dns.RcodeRefused
+		}
+	})}}
+	for _, names := range [][]string{{"shop.a.", "shop.b."}, {"shop.b.", "shop.a."}} {
+		for last, fails := range map[string]bool{"": true, "shop.a.": true, "shop.b.": false} {
+			if r, err := queryNames(t.Context(), cfg, names, last, dns.TypeA); (err != nil) != fails || r != nil {
+				t.Errorf("%v after %q: %v, %v", names, last, r, err)
+			}
+		}
+	}
+}
+
 // TestSilentDNS: a server that never responds costs no more than the timeout, and does not
 // delay the end of Jetway.
 func TestSilentDNS(t *testing.T) {
