@@ -104,9 +104,9 @@ func (g *Group) MeasureAndSetGoLimit() int64 {
 	}
 	used, processMemory := numberIn(g.Usage), int64(0)
 	if used > g.Percent(GoPercent)/2 { // reading more costs the kernel more
-		// The kernel can reclaim the page cache. In cgroups of version 1, the lines with
-		// total_ include the groups below this one.
-		used -= fieldOf(g.Stat, "total_active_file", "active_file") + fieldOf(g.Stat, "total_inactive_file", "inactive_file")
+		// The kernel can reclaim the page cache, and its caches of file names and inodes. Cgroups of version 1
+		// do not report the latter, and their lines with total_ include the groups below this one.
+		used -= fieldOf(g.Stat, "total_active_file", "active_file") + fieldOf(g.Stat, "total_inactive_file", "inactive_file") + fieldOf(g.Stat, "slab_reclaimable")
 		processMemory = fieldOf(g.Stat, "total_rss", "anon") + fieldOf(g.Stat, "total_shmem", "shmem")
 	}
 	list := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}, {Name: "/memory/classes/heap/free:bytes"}}

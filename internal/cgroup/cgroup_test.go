@@ -65,7 +65,7 @@ func TestFindMemoryLimit(t *testing.T) {
 	}
 }
 
-// TestMemoryUse: the page cache does not count, and the garbage collector gets
+// TestMemoryUse: the kernel's caches do not count, and the garbage collector gets
 // what others in the group leave.
 func TestMemoryUse(t *testing.T) {
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
@@ -80,6 +80,7 @@ func TestMemoryUse(t *testing.T) {
 		}
 	}
 	f("9000000000", "anon 1\nactive_file 3000000000\ninactive_file 1000000000\n", 4<<30, 5e9)
+	f("9000000000", "anon 1\ninactive_file 1000000000\nslab_reclaimable 3000000000\nslab_unreclaimable 2000000000\n", 4<<30, 5e9)
 	f("9000000000", "active_file 0\ntotal_active_file 3000000000\ntotal_inactive_file 1000000000\n", 4<<30, 5e9)
 	if n := debug.SetMemoryLimit(-1); n < 3e9 || n > 4e9 {
 		t.Errorf("the garbage collector may use %d bytes, want 8 GiB less 5 GB", n)
