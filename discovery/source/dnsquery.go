@@ -34,12 +34,24 @@ func queryDNS(ctx context.Context, cfg discovery.DNSConfig, name, last string, k
 		for _, s := range system.Servers {
 			cfg.Servers = append(cfg.Servers, net.JoinHostPort(s, system.Port))
 		}
-		names = system.NameList(name)
+		names = searchList(system, name)
 	}
 	if response, err = queryNames(ctx, cfg, names, last, kind); err != nil {
 		err = fmt.Errorf("cannot look up %s records of %q: %w", dns.TypeToString[kind], announce.Clip(name), err)
 	}
 	return response, err
+}
+
+// searchList returns the full names that a name can stand for. The library makes invalid ones of "search .", which
+// systemd-resolved writes, and of domains that are too long for the name.
+func searchList(system *dns.ClientConfig, name string) []string {
+	for i, domain := range system.Search {
+		system.Search[i] = strings.TrimPrefix(domain, ".")
+	}
+	return slices.DeleteFunc(slices.Compact(system.NameList(name)), func(full string) bool {
+		_, isValid := dns.IsDomainName(full)
+		return !isValid
+	})
 }
 
 // queryNames returns the response for the first name of a search list that has records. A search

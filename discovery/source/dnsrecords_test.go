@@ -179,6 +179,21 @@ func TestSearchList(t *testing.T) {
 	}
 }
 
+// TestRootInSearchList: each name of the search list can be sent.
+func TestRootInSearchList(t *testing.T) {
+	f := func(line, name, want string) {
+		t.Helper()
+		system, _ := dns.ClientConfigFromReader(strings.NewReader(line))
+		if got := strings.Join(searchList(system, name), " "); got != want {
+			t.Errorf("%q with %q: %q, want %q", name, line, got, want)
+		}
+	}
+	f("search .", "shop", "shop.")
+	f("domain .", "shop.test", "shop.test.")
+	f("search a. .b .", "shop", "shop.a. shop.b. shop.")
+	f("search "+strings.Repeat("long.", 50), "shop.test", "shop.test.")
+}
+
 // TestFailingSearchDomain: if the name that had the records has none, the failure of another name keeps no members.
 func TestFailingSearchDomain(t *testing.T) {
 	cfg := discovery.DNSConfig{Timeout: time.Minute, Servers: []string{startDNS(t, func(query, r *dns.Msg, _ bool) {
