@@ -140,6 +140,9 @@ func (t transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if pause, ok := r.Context().Value(retryAfterKey{}).(*time.Duration); ok && resp.StatusCode >= http.StatusBadRequest {
 		*pause = max(*pause, outbound.RetryAfter(resp.Header, retryAfterMax))
 	}
+	if end, ok := r.Context().Value(refusalKey{}).(context.CancelCauseFunc); ok && resp.StatusCode/100 == 4 {
+		end(acme.Problem{Status: resp.StatusCode})
+	}
 	if r.Method == http.MethodPost {
 		simplifyRetryAfter(resp.Header)
 	}
@@ -149,6 +152,20 @@ func (t transport) RoundTrip(r *http.Request) (*http.Response, error) {
 		}
 	}
 	return resp, nil
+}
+
+// refusalKey is the key of a context.CancelCauseFunc in the context of requests. It gets a refusal as an acme.Problem.
+type refusalKey struct{}
+
+// GetRenewalInfo implements client. The library would repeat a refused request, and return only the text of its error.
+func (c realClient) GetRenewalInfo(ctx context.Context, leaf *x509.Certificate) (acme.RenewalInfo, error) {
+	ctx, end := context.WithCancelCause(ctx)
+	defer end(nil)
+	advice, err := c.Client.GetRenewalInfo(context.WithValue(ctx, refusalKey{}, end), leaf)
+	if refusal := context.Cause(ctx); isProblem(refusal) {
+		return advice, refusal
+	}
+	return advice, err
 }
 
 // simplifyRetryAfter leaves the library only a pause in seconds. It would poll without any pause after 0 or after a date

@@ -98,6 +98,22 @@ func TestAdviceAgain(t *testing.T) {
 	}
 }
 
+// TestRefusedAdvice: a refusal is not repeated soon (RFC 9773, 4.3.3).
+func TestRefusedAdvice(t *testing.T) {
+	for _, status := range []int{http.StatusNotFound, http.StatusTooManyRequests} {
+		var asked atomic.Int32
+		m, s := fakeAuthority(t, Config{}, func(w http.ResponseWriter, _, _ string) {
+			asked.Add(1)
+			refuse(w, status, "malformed")
+		})
+		m.begin(task{kind: askAdvice, host: "a.de"}, time.Now())
+		m.updateAdvice(t.Context(), s, "a.de")
+		if pause := time.Until(m.nextAdvice["a.de"]); asked.Load() != 1 || pause < adviceEvery*3/4 {
+			t.Errorf("status %d: %d requests, and the next one in %v", status, asked.Load(), pause)
+		}
+	}
+}
+
 // TestBindingOnce: the key of an external account is sent only to create the account.
 func TestBindingOnce(t *testing.T) {
 	var bindings atomic.Int32
