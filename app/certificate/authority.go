@@ -146,8 +146,8 @@ func (t transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if r.Method == http.MethodPost {
 		simplifyRetryAfter(resp.Header)
 	}
-	if d, ok := r.Context().Value(downloadKey{}).(*download); ok {
-		if err := d.dropLinks(resp); err != nil {
+	if d, ok := r.Context().Value(downloadKey{}).(*download); ok && r.Method == http.MethodPost && resp.StatusCode/100 == 2 {
+		if err := d.receive(resp); err != nil {
 			return nil, err
 		}
 	}

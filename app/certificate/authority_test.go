@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/mholt/acmez/v3/acme"
@@ -118,6 +119,42 @@ func TestLinksOfChain(t *testing.T) {
 	f(one+one, func(string) string { return "/issuer" }, 1)
 	f(one, func(string) string { return "/issuer" }, 2)
 	f(one, func(path string) string { return path + "/up" }, 1+issuersMax)
+}
+
+type roundTripFunc func(*http.Request) (*http.Response, error)
+
+func (f roundTripFunc) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
+
+// TestChainWithoutAdvice: a new certificate does not wait long for advice when to renew it.
+func TestChainWithoutAdvice(t *testing.T) {
+	i := issue(t, "a.de", 90)
+	key, _ := parseKey([]byte(i.key))
+	chain := string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: []byte(i.der)}))
+	synctest.Test(t, func(t *testing.T) {
+		a, _ := newAuthority(&Config{Directory: "http://ca.test/" + rand.Text()})
+		a.client.(realClient).HTTPClient.Transport = transport{roundTripFunc(func(r *http.Request) (*http.Response, error) {
+			w := httptest.NewRecorder()
+			w.Header().Set("Replay-Nonce", "n")
+			switch {
+			case strings.HasPrefix(r.URL.Path, "/advice/"):
+				<-r.Context().Done()
+				return nil, r.Context().Err()
+			case r.Method == http.MethodPost:
+				time.Sleep(20 * time.Second)
+				w.Header().Set("Content-Type", "application/pem-certificate-chain")
+				fmt.Fprint(w, chain)
+			default:
+				w.Header().Set("Content-Type", "application/json")
+				fmt.Fprint(w, `{"newNonce": "http://ca.test/n", "newOrder": "http://ca.test/o", "renewalInfo": "http://ca.test/advice"}`)
+			}
+			return w.Result(), r.Context().Err()
+		}), a}
+		began := time.Now()
+		got, err := a.client.GetCertificateChain(t.Context(), acme.Account{PrivateKey: key, Location: "http://ca.test/a"}, "http://ca.test/leaf")
+		if err != nil || string(got[0].ChainPEM) != chain || time.Since(began) > 25*time.Second {
+			t.Errorf("after %v: %v", time.Since(began), err)
+		}
+	})
 }
 
 // TestPausesOfPolling: the library gets no Retry-After that it would take as no pause, or as an error.
