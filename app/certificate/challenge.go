@@ -101,7 +101,12 @@ func (m *Manager) recordWriter(ctx context.Context, cfg *Config, name, value str
 		resolvers = []string{s.Address()}
 	}
 	if len(cfg.DNS.Zones) == 0 {
-		if found := (&zones.Lookup{Resolvers: resolvers}).Zone(ctx, name); zones.IsIn(found, t.Zone) {
+		l := &zones.Lookup{Resolvers: resolvers}
+		found := l.Zone(ctx, name)
+		if cfg.CAFile == "" && cfg.DNS.RFC2136 == nil { // only the operator's own authority can see an internal zone
+			found = l.PublicZone(ctx, name, t.Zone)
+		}
+		if zones.IsIn(found, t.Zone) {
 			t.Zone = found
 		}
 	}

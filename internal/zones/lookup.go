@@ -166,6 +166,31 @@ func (l *Lookup) Forbidder(ctx context.Context, host string, identities []string
 // Zone returns the zone that has a name; empty: it was not found.
 func (l *Lookup) Zone(ctx context.Context, name string) string { return l.zoneOf(ctx, name).name }
 
+// PublicZone is like Zone, but passes over the zones below top that only the resolvers know, such as that of an office.
+func (l *Lookup) PublicZone(ctx context.Context, name, top string) string {
+	z := l.zoneOf(ctx, name)
+	for z.name != top && IsIn(z.name, top) {
+		_, parent, _ := strings.Cut(z.name, ".")
+		above := l.zoneOf(ctx, parent)
+		if !l.deniesZone(ctx, above.servers, z.name) {
+			break
+		}
+		z = above
+	}
+	return z.name
+}
+
+// deniesZone reports whether the first of these servers that answers knows that no zone begins at a name.
+func (l *Lookup) deniesZone(ctx context.Context, servers []string, name string) bool {
+	for _, server := range servers {
+		if reply, err := l.exchange(ctx, server, name, dns.TypeNS, false); err == nil {
+			isNS := func(r dns.RR) bool { return r.Header().Rrtype == dns.TypeNS && plain(r.Header().Name) == name }
+			return reply.Authoritative && !slices.ContainsFunc(slices.Concat(reply.Answer, reply.Ns), isNS)
+		}
+	}
+	return false
+}
+
 // CountText asks each server of the zone of a name for a TXT record, and counts those that answer.
 func (l *Lookup) CountText(ctx context.Context, name, text string) (have, lack int) {
 	for _, server := range l.zoneOf(ctx, name).servers {

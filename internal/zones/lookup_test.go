@@ -75,3 +75,41 @@ func TestLongResponse(t *testing.T) {
 		}
 	}
 }
+
+// TestPublicZone: a zone that the resolvers know does not count if the servers of the zone above it deny it.
+func TestPublicZone(t *testing.T) {
+	server, err := net.ListenPacket("udp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer server.Close()
+	go dns.ActivateAndServe(nil, server, dns.HandlerFunc(func(w dns.ResponseWriter, query *dns.Msg) {
+		name, reply := query.Question[0].Name, new(dns.Msg).SetReply(query)
+		ns, _ := dns.NewRR(name + " NS ns.shop.test.")
+		switch label, _, _ := strings.Cut(name, "."); label {
+		case "delegated":
+			reply.Ns = []dns.RR{ns}
+		case "hosted":
+			reply.Authoritative, reply.Answer = true, []dns.RR{ns}
+		case "refused":
+			reply.Rcode = dns.RcodeRefused
+		case "wildcard":
+			alias, _ := dns.NewRR(name + " CNAME shop.test.")
+			ofParent, _ := dns.NewRR("shop.test. NS ns.shop.test.")
+			reply.Authoritative, reply.Answer = true, []dns.RR{alias, ofParent}
+		default:
+			reply.Authoritative, reply.Rcode = true, dns.RcodeNameError
+		}
+		w.WriteMsg(reply)
+	}))
+	for label, isPublic := range map[string]bool{"delegated": true, "hosted": true, "refused": true, "office": false, "wildcard": false} {
+		name, want := label+".shop.test", "shop.test"
+		if isPublic {
+			want = name
+		}
+		l := Lookup{zones: map[string]*zone{"shop.test": {"shop.test", []string{server.LocalAddr().String()}}, "app." + name: {name: name}}}
+		if got := l.PublicZone(t.Context(), "app."+name, "shop.test"); got != want {
+			t.Errorf("%s: %q, want %q", label, got, want)
+		}
+	}
+}
