@@ -1,6 +1,7 @@
 package balancer
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -28,7 +29,7 @@ func (r *Router) SetDrained(id string, drain bool) ([]*Upstream, error) {
 	defer r.mu.Unlock()
 	hit, err := r.overrideLocked(id, func(w *override) { w.drained = drain })
 	for _, u := range hit {
-		u.setFlag(r.now(), flagDrainedByOperator, drain, "by an operator")
+		u.setFlag(r.now(), flagDrainedByOperator, r.overrideOfLocked(u.Member()).drained, "by an operator")
 	}
 	if strings.HasPrefix(id, ZoneID("")) {
 		r.rebuildLocked()
@@ -62,6 +63,7 @@ func (r *Router) Eject(id string, d time.Duration) ([]*Upstream, error) {
 	hit, err := r.FindMember(id)
 	if err == nil {
 		r.ejectLocked(hit[0].name, d)
+		r.ejected[hit[0].nameByAddress()] = r.ejected[hit[0].name]
 	}
 	return hit, err
 }
@@ -71,7 +73,7 @@ func (r *Router) ejectLocked(name string, d time.Duration) {
 	maps.DeleteFunc(r.ejected, func(_ string, until int64) bool { return until <= now })
 	r.ejected[name] = now + int64(d)
 	for _, u := range r.Table().upstreams {
-		if u.name == name {
+		if u.name == name || u.nameByAddress() == name {
 			r.applyEjectionLocked(u, now)
 		}
 	}
@@ -79,7 +81,7 @@ func (r *Router) ejectLocked(name string, d time.Duration) {
 
 // applyEjectionLocked ejects an upstream if an operator has ejected its member.
 func (r *Router) applyEjectionLocked(u *Upstream, now int64) {
-	if until := r.ejected[u.name]; until > now {
+	if until := max(r.ejected[u.name], r.ejected[u.nameByAddress()]); until > now {
 		u.eject(now, flagEjectedByOperator, time.Duration(until-now), "by an operator")
 	}
 }
@@ -117,13 +119,15 @@ func (r *Router) Restore(id string) ([]*Upstream, error) {
 	if errors.Is(err, ErrUnknownMember) {
 		for name := range r.ejected {
 			if _, member, _ := strings.Cut(name, "/"); name == id || member == id {
-				delete(r.ejected, name)
-				err = nil
+				r.forgetEjectionsLocked(name)
+				hit, err = append(hit, slices.DeleteFunc(slices.Clone(r.Table().upstreams), func(u *Upstream) bool { return !IsAddressOf(u.name, name) })...), nil
 			}
 		}
 	}
 	for _, u := range hit {
-		delete(r.ejected, u.name)
+		ofName, _ := u.Member().IDs()
+		delete(r.ejected, u.key.domain+"/"+ofName)
+		r.forgetEjectionsLocked(u.name)
 		u.changeState(r.now(), "restored by an operator", 0, func() bool {
 			had := u.flags.Load()&(ejectedFlags|flagSlowStart) != 0
 			u.endEjectionLocked(r.now(), 0)
@@ -133,6 +137,11 @@ func (r *Router) Restore(id string) ([]*Upstream, error) {
 		})
 	}
 	return hit, err
+}
+
+// forgetEjectionsLocked also forgets those for the addresses that the member's host name has had.
+func (r *Router) forgetEjectionsLocked(name string) {
+	maps.DeleteFunc(r.ejected, func(other string, _ int64) bool { return other == name || IsAddressOf(other, name) })
 }
 
 // FindMember returns the member with this ID, or "domain/id" if several domains use the same one. It returns several
@@ -160,7 +169,7 @@ func (r *Router) overrideLocked(id string, set func(*override)) (hit []*Upstream
 	domain, member, hasDomain := strings.Cut(id, "/")
 	key := memberKey{domain, member}
 	if hasDomain {
-		hit = slices.DeleteFunc(slices.Clone(r.Table().upstreams), func(u *Upstream) bool { return u.name != id })
+		hit = slices.DeleteFunc(slices.Clone(r.Table().upstreams), func(u *Upstream) bool { return u.name != id && u.nameByAddress() != id })
 	} else if hit, err = r.FindMember(id); err != nil {
 		return nil, err
 	} else {
@@ -172,6 +181,22 @@ func (r *Router) overrideLocked(id string, set func(*override)) (hit []*Upstream
 		delete(r.overrides, key)
 	}
 	return hit, nil
+}
+
+// overrideOfLocked returns what counts for a member. That includes what was set while its host name had several addresses.
+func (r *Router) overrideOfLocked(m *Member) override {
+	_, ofAddress := m.IDs()
+	own, other := r.overrides[memberKey{m.Domain, m.ID}], r.overrides[memberKey{m.Domain, ofAddress}]
+	return override{own.drained || other.drained, cmp.Or(own.weight, other.weight)}
+}
+
+// nameByAddress returns the name that u has while its host name has several addresses.
+func (u *Upstream) nameByAddress() string {
+	if u.key.dnsName == "" {
+		return u.name
+	}
+	_, id := u.Member().IDs()
+	return u.key.domain + "/" + id
 }
 
 // setFlag sets or clears one flag.

@@ -288,11 +288,11 @@ func (r *Router) updateUpstreamLocked(m *Member) *Upstream {
 	key := keyOf(m)
 	now := r.now()
 	u := r.upstreams[key]
-	w := r.overrides[memberKey{m.Domain, m.ID}]
+	w := r.overrideOfLocked(m)
 	if u == nil {
 		u = &Upstream{loadState: &loadState{}, key: key, name: key.domain + "/" + key.id, onStateChange: r.opts.OnStateChange, checkNow: r.opts.CheckNow, outages: &r.outages,
 			hash: hashString(hashString(0, m.Domain), m.ID)}
-		u.sessionMemberID, u.formerMemberID = session.MemberID(m.Domain, m.ID), r.formerMemberIDLocked(key)
+		u.sessionMemberID, u.formerMemberID = session.MemberID(m.Domain, m.ID), r.formerMemberIDLocked(m, key)
 		u.cookieRoute = cookieRouteOf(u.sessionMemberID)
 		u.member.Store(m)
 		u.ejection.stateSince = now

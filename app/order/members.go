@@ -57,13 +57,18 @@ func memberOps[In any](verb, summary string, do func(*Call, *In) (*MembersRespon
 func changeMember(c *Call, in *ofMember, kind, verb string, r store.Record) (*MembersResponse, error) {
 	id := strings.TrimPrefix(in.Domain+"/"+in.Member, "/")
 	var hit []*balancer.Upstream
-	err := c.Order(kind, func() (_ []store.Record, err error) {
+	err := c.Order(kind, func() (list []store.Record, err error) {
 		if hit, err = c.Router.FindMember(id); err == nil {
-			r.Key = hit[0].Member().Domain + "/" + hit[0].Member().ID
-		} else if r.Ended && c.Table(kind).Get(id).IsOn() { // of a member that has gone
-			r.Key, err = id, nil
+			list = recordsFor(hit[0].Member(), c.Table(kind), r)
+		} else if r.Key = id; r.Ended && c.Table(kind).Get(id).IsOn() { // of a member that has gone
+			list, err = []store.Record{r}, nil
 		}
-		return []store.Record{r}, err
+		if err == nil && r.Ended {
+			for _, old := range ofAddresses(c.Table(kind), list[0].Key) {
+				list = append(list, store.Record{Key: old.Key, Ended: true})
+			}
+		}
+		return list, err
 	})
 	if errors.Is(err, balancer.ErrUnknownMember) {
 		return nil, &Refusal{http.StatusNotFound, problem.UnknownMember.Mark(err)}
@@ -79,6 +84,38 @@ func changeMember(c *Call, in *ofMember, kind, verb string, r store.Record) (*Me
 		c.Note(id + " is not there now; the order for it has ended")
 	}
 	return v, nil
+}
+
+// recordsFor returns the records of an order. The ID of a member changes when its host name gets a second address or loses
+// it. So an order for the name is also one for its address, and one for an address replaces that for the name.
+func recordsFor(m *balancer.Member, t *store.Table, r store.Record) []store.Record {
+	ofName, ofAddress := m.IDs()
+	r.Key = m.Domain + "/" + m.ID
+	switch name := m.Domain + "/" + ofName; {
+	case m.ID != ofAddress && !r.Ended:
+		return []store.Record{r, {Key: m.Domain + "/" + ofAddress, Value: r.Value}}
+	case m.ID != ofName && t.Get(name).IsOn():
+		return []store.Record{r, {Key: name, Ended: true}}
+	}
+	return []store.Record{r}
+}
+
+// ofAddresses returns the orders for the addresses that a member's host name has or has had.
+func ofAddresses(t *store.Table, key string) []store.Record {
+	return t.Select(func(r store.Record) bool { return r.IsOn() && balancer.IsAddressOf(r.Key, key) })
+}
+
+// memberOrders is inEffect, but has one record for an order that recordsFor has given for a name and its only address.
+func (e *Env) memberOrders(kind string) []store.Record {
+	t := e.Table(kind)
+	return slices.DeleteFunc(inEffect(t), func(r store.Record) bool {
+		name := r.Key[:max(strings.LastIndexByte(r.Key, '@'), 0)]
+		if own := t.Get(name); !own.IsOn() || own.Value != r.Value || !balancer.IsAddressOf(r.Key, name) {
+			return false
+		}
+		_, gone := e.Router.FindMember(r.Key)
+		return gone != nil
+	})
 }
 
 // logPeerChange says that an order for a member has come from a peer.
@@ -110,7 +147,7 @@ func drains() Kind {
 			[]*Op{Post("/zones/{zone}/drain", "drain all members in a zone, also those that join later", drainZone(true)),
 				Post("/zones/{zone}/undrain", "use the members in a drained zone again", drainZone(false))}),
 		InEffect: func(e *Env, _ int, add func(Item)) int {
-			for _, r := range inEffect(e.Table(Drains)) {
+			for _, r := range e.memberOrders(Drains) {
 				item := itemOf("drain", r.Key, "drained", "jetway undrain "+word(r.Key), r)
 				if zone, is := strings.CutPrefix(r.Key, balancer.ZoneID("")); is {
 					item.Subject, item.End = "zone "+zone, "jetway undrain --zone "+word(zone)
@@ -159,7 +196,7 @@ func drainZone(drain bool) func(*Call, *ofZone) (*MembersResponse, error) {
 // for as long as the member is there.
 func (e *Env) DrainForScaler(domain, id string, drain bool) error {
 	key := domain + "/" + id
-	follow := func(kind string, next store.Record) {
+	follow := func(kind, key string, next store.Record) {
 		old := e.Table(kind).Get(key)
 		if next.Step = old.Step + 1; old.IsOn() == next.Ended {
 			e.Table(kind).Follow(key, old, next) // if it has changed, an operator has decided
@@ -170,12 +207,16 @@ func (e *Env) DrainForScaler(domain, id string, drain bool) error {
 	case drain && gone != nil:
 		return gone
 	case drain:
-		follow(Drains, store.Record{Value: byScaler})
+		follow(Drains, key, store.Record{Value: byScaler})
 	case gone != nil:
-		follow(Weights, store.Record{Ended: true})
-		fallthrough
+		for _, kind := range []string{Weights, Drains} {
+			follow(kind, key, store.Record{Ended: true})
+			for _, r := range ofAddresses(e.Table(kind), key) {
+				follow(kind, r.Key, store.Record{Ended: true})
+			}
+		}
 	case e.Table(Drains).Get(key).Value == byScaler:
-		follow(Drains, store.Record{Ended: true})
+		follow(Drains, key, store.Record{Ended: true})
 	}
 	return nil
 }
@@ -201,7 +242,7 @@ func weights() Kind {
 			return changeMember(c, &in.ofMember, Weights, "weight", WeightRecord(weight))
 		}),
 		InEffect: func(e *Env, _ int, add func(Item)) int {
-			for _, r := range inEffect(e.Table(Weights)) {
+			for _, r := range e.memberOrders(Weights) {
 				add(itemOf("weight", r.Key, "weight "+r.Value, "jetway weight "+word(r.Key)+" 0", r))
 			}
 			return 0

@@ -1,0 +1,102 @@
+package order
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"jetway/balancer"
+	"jetway/internal/store"
+)
+
+// TestOrdersForHostName: a member's ID changes with the number of addresses of its name, and its orders stay with it.
+func TestOrdersForHostName(t *testing.T) {
+	folder := t.TempDir()
+	var e *Env
+	var hosts []string
+	drain, weight := drains(), weights()
+	resolve := func(list ...string) {
+		var members []balancer.Member
+		for _, host := range list {
+			m := balancer.Member{ID: "web:80", Domain: "web", SubDomains: []string{balancer.DefaultSubDomain}, DNSName: "web", Host: host, HTTP: 80, Weight: 1}
+			if len(list) > 1 {
+				_, m.ID = m.IDs()
+			}
+			members = append(members, m)
+		}
+		hosts = list
+		e.Router.SetMembers(members)
+	}
+	start := func() {
+		router, err := balancer.NewRouter(routingWith(onlyAcme, "web: web"), balancer.Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		e = &Env{Router: router, Store: store.New(store.Options{}), State: func() State { return Running }}
+		e.Add(drain, weight)
+		e.Store.Load(&store.Folder{Path: folder})
+		resolve(hosts...)
+	}
+	order := func(verb, id, n string) {
+		t.Helper()
+		op := map[string]*Op{"drain": drain.Ops[0], "undrain": drain.Ops[2], "weight": weight.Ops[0]}[verb]
+		if _, err := op.Run(&Call{Context: t.Context(), Env: e, Param: func(p Param) string { return map[string]string{"member": id, "weight": n}[p.Name] }}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	f := func(want string, listed int) {
+		t.Helper()
+		var got []string
+		for _, u := range e.Router.Table().Upstreams() {
+			s := u.Status(time.Now().UnixNano())
+			got = append(got, fmt.Sprintf("%s %s %d", s.Member.Host, s.State, s.Weight))
+		}
+		slices.Sort(got)
+		if n := len(e.memberOrders(Drains)) + len(e.memberOrders(Weights)); strings.Join(got, ", ") != want || n != listed {
+			t.Fatalf("%q with %d orders, want %q with %d", got, n, want, listed)
+		}
+	}
+	const a, b = "10.0.0.1", "10.0.0.2"
+	start()
+	resolve(a)
+	order("drain", "web:80", "")
+	order("weight", "web:80", "5")
+	f(a+" draining 5", 2)
+	resolve(a, b)
+	f(a+" draining 5, "+b+" up 1", 4)
+	start()
+	f(a+" draining 5, "+b+" up 1", 4)
+	order("undrain", "web:80@"+a, "")
+	order("weight", "web:80@"+a, "7")
+	order("drain", "web:80@"+b, "")
+	resolve(a)
+	f(a+" up 7", 2)
+	resolve(b)
+	f(b+" draining 1", 2)
+	order("undrain", "web:80", "")
+	order("weight", "web:80", "0")
+	f(b+" up 1", 0)
+
+	order("drain", "web:80", "")
+	resolve(a) // a container gets another address with its restart
+	f(a+" draining 1", 1)
+	order("undrain", "web:80", "")
+	resolve(b)
+	f(b+" up 1", 0)
+
+	for _, id := range []string{"web:80", "web:80@" + b} {
+		e.Router.Eject("web:80", time.Hour)
+		resolve(a, b)
+		f(a+" up 1, "+b+" ejected 1", 0)
+		e.Router.Restore(id)
+		f(a+" up 1, "+b+" up 1", 0)
+		resolve(b)
+		f(b+" up 1", 0)
+	}
+	resolve(a, b)
+	e.Router.Eject("web:80@"+b, time.Hour)
+	resolve(b)
+	f(b+" ejected 1", 0)
+}
