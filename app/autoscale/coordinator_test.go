@@ -313,3 +313,23 @@ func TestOrdersOfLeaderWithAnotherClock(t *testing.T) {
 		})
 	}
 }
+
+// TestSlowDiskIsNoStandstill: each new leader saves the state, and repeats that while it fails. It would never stay the leader.
+func TestSlowDiskIsNoStandstill(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, err := New(Config{StateDir: t.TempDir()}, Options{Fleet: newRig(t), Log: zerolog.Nop()})
+		if err != nil {
+			t.Fatal(err)
+		}
+		s.store.isBehind, s.store.maySave = true, func() bool {
+			time.Sleep(2 * stoodStillMin)
+			return false
+		}
+		for i := range 3 {
+			if s.tick(); !s.leader {
+				t.Fatalf("it does not lead after %d slow saves", i)
+			}
+			s.saveAgain()
+		}
+	})
+}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -61,6 +62,7 @@ type Scaler struct {
 	actNow        chan struct{} // capacity 1: makes Run act before the next tick
 	startedAt     time.Time     // start time; reports contain the time since then
 	ranAt, wokeAt time.Time     // see leads; only Run uses them
+	savingTime    atomic.Int64  // nanoseconds spent on writing files since ranAt
 
 	mu              sync.Mutex // guards all below
 	cfg             Config
@@ -212,7 +214,7 @@ func (s *Scaler) tick() {
 	seen := s.fleet.Observe(now)
 	problem := s.fleet.Problem()
 	reports := s.exchangeReports(now, seen)
-	leader := s.leads(now)
+	leader := s.leads()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.fleetProblem = problem
@@ -291,7 +293,7 @@ func (s *Scaler) sortedClustersLocked() []*cluster {
 func (s *Scaler) startFirstMember(key balancer.ClusterID) {
 	now := s.now()
 	seen := s.fleet.Observe(now)
-	if !s.leads(now) {
+	if !s.leads() {
 		s.exchangeReports(now, seen) // the leader gets the report and gives the order
 		return
 	}
@@ -331,7 +333,7 @@ func (s *Scaler) giveOrdersNow() {
 	seen := s.fleet.Observe(now)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.leader || !s.leads(now) {
+	if !s.leader || !s.leads() {
 		return
 	}
 	current := 0

@@ -130,13 +130,17 @@ const (
 
 // leads reports whether this load balancer gives the orders. After the process has stood still, its deadlines are over,
 // but it has yet to hear which members have joined, and what another leader or an operator has decided.
-func (s *Scaler) leads(now time.Time) bool {
-	if !s.ranAt.IsZero() && now.Sub(s.ranAt) >= stoodStillMin {
+// A slow disk does not count: the process hears everything meanwhile.
+func (s *Scaler) leads() bool {
+	now, saving := s.now(), time.Duration(s.savingTime.Swap(0))
+	if !s.ranAt.IsZero() && now.Sub(s.ranAt)-saving >= stoodStillMin {
 		s.wokeAt = now
 	}
 	s.ranAt = now
 	return now.Sub(s.wokeAt) >= catchUpTime && s.coordinator.Leader()
 }
+
+func (s *Scaler) countSaving(begun time.Time) { s.savingTime.Add(int64(s.now().Sub(begun))) }
 
 // setLeaderLocked starts or stops giving orders.
 func (s *Scaler) setLeaderLocked(leader bool) {
@@ -186,6 +190,7 @@ func (s *Scaler) publishReportLocked() {
 
 // saveStateLocked writes the state to its file.
 func (s *Scaler) saveStateLocked(b []byte) {
+	defer s.countSaving(s.now())
 	why := ""
 	if err := s.store.save(b); err != nil {
 		why = err.Error()
@@ -198,7 +203,9 @@ func (s *Scaler) saveStateLocked(b []byte) {
 
 // saveAgain writes what could not be written when it changed. The next change can be days away.
 func (s *Scaler) saveAgain() {
+	begun := s.now()
 	s.drivers.SaveAgain()
+	s.countSaving(begun)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.store.isBehind {
