@@ -151,11 +151,9 @@ func (q *Queue) Wants(eventType string) bool {
 // Since returns since when a type that the Queue wants has had a receiver, also before a restart: here, or at one of
 // some other nodes, which can be gone.
 func (q *Queue) Since(eventType string, others ...string) time.Time {
-	since := q.setup.Load().at
-	if r := q.since.Get(q.Node + " " + eventType); r.IsOn() {
-		since = time.UnixMilli(r.Number)
-	}
-	for _, node := range others {
+	// The clock can have been ahead when a receiver was added. So this setup counts in any case, by today's clock.
+	since := time.Now().Add(-time.Since(q.setup.Load().at))
+	for _, node := range append([]string{q.Node}, others...) {
 		if r := q.since.Get(node + " " + eventType); r.IsOn() && r.Number < since.UnixMilli() {
 			since = time.UnixMilli(r.Number)
 		}
@@ -307,10 +305,8 @@ func (q *Queue) emptyInbox() {
 	if hasExpired {
 		q.Log.Error().Msg("a webhook has not taken events in time; they are lost")
 	}
-	// The clock can have been ahead when a receiver was added. What has happened since this setup counts in any case.
-	setUpAt := time.Now().Add(-time.Since(q.setup.Load().at))
 	for _, e := range inbox {
-		if e.Time.UnixMilli() >= min(q.Since(e.Type).UnixMilli(), setUpAt.UnixMilli()) && !q.Add(e) {
+		if e.Time.UnixMilli() >= q.Since(e.Type).UnixMilli() && !q.Add(e) {
 			q.mu.Lock()
 			q.dropLocked(e.Type)
 			q.mu.Unlock()

@@ -433,6 +433,7 @@ func TestReceiverAddedWithClockAhead(t *testing.T) {
 		p.Announce(Event{Type: ReleaseEnded, Fact: "now"})
 		wait(time.Second)
 		equal(t, "delivered", len(n.all()), 1)
+		equal(t, "usage waits for that time", p.Since(ReleaseEnded).After(time.Now()), false)
 	})
 }
 
