@@ -100,11 +100,14 @@ func (m *Manager) recordWriter(ctx context.Context, cfg *Config, name, value str
 	if s := cfg.DNS.RFC2136; s != nil { // it knows its zones best
 		resolvers = []string{s.Address()}
 	}
+	inZone := name // leads to the servers that get the record
 	if len(cfg.DNS.Zones) == 0 {
 		l := &zones.Lookup{Resolvers: resolvers}
 		found := l.Zone(ctx, name)
 		if cfg.CAFile == "" && cfg.DNS.RFC2136 == nil { // only the operator's own authority can see an internal zone
-			found = l.PublicZone(ctx, name, t.Zone)
+			if public := l.PublicZone(ctx, name, t.Zone); public != found {
+				found, inZone = public, public
+			}
 		}
 		if zones.IsIn(found, t.Zone) {
 			t.Zone = found
@@ -120,7 +123,7 @@ func (m *Manager) recordWriter(ctx context.Context, cfg *Config, name, value str
 			return fmt.Errorf("cannot change the DNS zone %s: %w", t.Zone, err)
 		}
 		if add {
-			awaitRecord(ctx, cfg.Resolvers, t)
+			awaitRecord(ctx, cfg.Resolvers, inZone, t)
 		}
 		return nil
 	}
@@ -142,9 +145,9 @@ func (m *Manager) lockName(name string) (unlock func()) {
 
 // awaitRecord waits until the servers of a zone have a record. Jetway can have another view of the zone than the authority, so
 // it goes on after some time.
-func awaitRecord(ctx context.Context, resolvers []string, t zones.Text) {
+func awaitRecord(ctx context.Context, resolvers []string, inZone string, t zones.Text) {
 	for began := time.Now(); time.Since(began) < spreadMax; {
-		have, lack := (&zones.Lookup{Resolvers: resolvers}).CountText(ctx, t.Name, t.Value)
+		have, lack := (&zones.Lookup{Resolvers: resolvers}).CountText(ctx, inZone, t.Name, t.Value)
 		if lack == 0 && (have > 0 || time.Since(began) >= spreadUnseen) || !loop.Pause(ctx, time.Second) {
 			return
 		}

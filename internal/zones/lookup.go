@@ -191,9 +191,9 @@ func (l *Lookup) deniesZone(ctx context.Context, servers []string, name string) 
 	return false
 }
 
-// CountText asks each server of the zone of a name for a TXT record, and counts those that answer.
-func (l *Lookup) CountText(ctx context.Context, name, text string) (have, lack int) {
-	for _, server := range l.zoneOf(ctx, name).servers {
+// CountText asks each server of the zone that has the name inZone for a TXT record, and counts those that answer.
+func (l *Lookup) CountText(ctx context.Context, inZone, name, text string) (have, lack int) {
+	for _, server := range l.zoneOf(ctx, inZone).servers {
 		switch reply, err := l.exchange(ctx, server, name, dns.TypeTXT, false); {
 		case err != nil || !reply.Authoritative:
 		case slices.Contains(textsIn(reply.Answer), text):

@@ -111,5 +111,8 @@ func TestPublicZone(t *testing.T) {
 		if got := l.PublicZone(t.Context(), "app."+name, "shop.test"); got != want {
 			t.Errorf("%s: %q, want %q", label, got, want)
 		}
+		if _, lack := l.CountText(t.Context(), "shop.test", "app."+name, "x"); lack != 1 {
+			t.Errorf("%s: %d servers of the zone above lack a record, want 1", label, lack)
+		}
 	}
 }
