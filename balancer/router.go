@@ -129,6 +129,15 @@ func (r *Router) Admission() *admission.Admission { return r.admission }
 // Sessions returns the learned sessions. The caller must start its Run.
 func (r *Router) Sessions() *session.Store { return r.sessions }
 
+// SessionsOf returns the number of learned sessions of a member.
+func (r *Router) SessionsOf(u *Upstream) int {
+	n := r.sessions.CountOfMember(u.sessionMemberID)
+	if u.formerMemberID != 0 {
+		n += r.sessions.CountOfMember(u.formerMemberID)
+	}
+	return n
+}
+
 // Configure replaces the configuration and keeps the members. The caller has
 // checked that no two clusters of a host pattern serve the same tenants.
 func (r *Router) Configure(cfg Config) {

@@ -67,8 +67,7 @@ func (s *Server) appendMemberTable(b []byte, details bool, now time.Time) []byte
 		b = appendMemberRow(b, &m, rate, sessions)
 	}
 	for _, u := range t.Upstreams() {
-		id := u.SessionMemberID()
-		add(u.Status(now.UnixNano()), rates[id], s.deps.Router.Sessions().CountOfMember(id))
+		add(u.Status(now.UnixNano()), rates[u.SessionMemberID()], s.deps.Router.SessionsOf(u))
 	}
 	for _, m := range s.deps.LostMembers() {
 		add(m, 0, 0)

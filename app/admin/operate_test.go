@@ -440,7 +440,7 @@ func TestScale(t *testing.T) {
 		}
 		scaler, err := autoscale.New(autoscale.Config{Clusters: []autoscale.ClusterConfig{{Key: balancer.ClusterID{Domain: "jet", SubDomain: "worker"},
 			Settings: autoscale.Settings{Policy: autoscale.PolicyConcurrency, Max: 4}}}},
-			autoscale.Options{Fleet: &autoscale.RouterFleet{Router: s.deps.Router, MembersKnown: func() bool { return true }, Sessions: func(string, string) int { return 0 }}, Sizes: s.deps.Orders, Log: zerolog.Nop()})
+			autoscale.Options{Fleet: &autoscale.RouterFleet{Router: s.deps.Router, MembersKnown: func() bool { return true }}, Sizes: s.deps.Orders, Log: zerolog.Nop()})
 		if err != nil {
 			t.Fatal(err)
 		}

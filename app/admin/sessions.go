@@ -119,7 +119,7 @@ func (s *Server) sessions(w http.ResponseWriter, _ *http.Request) {
 		Evicted: st.Evicted, Refused: st.Refused, Deleted: st.Deleted, FromPeers: st.FromPeers, Members: []MemberSessions{}}
 	v.InBrowsers = slices.ContainsFunc(t.Clusters(), func(c *balancer.Cluster) bool { return c.Config.Affinity.Mode == balancer.AffinityCookie })
 	for _, u := range t.Upstreams() {
-		if n := store.CountOfMember(u.SessionMemberID()); n > 0 {
+		if n := s.deps.Router.SessionsOf(u); n > 0 {
 			v.Members = append(v.Members, MemberSessions{u.Member().Domain, u.Member().ID, n})
 		}
 	}

@@ -44,8 +44,6 @@ type RouterFleet struct {
 	SetDrained func(domain, id string, drain bool) error
 	// MembersKnown reports whether the members are known; nil: they always are.
 	MembersKnown func() bool
-	// Sessions counts the sessions of a member; nil: they cannot be counted.
-	Sessions func(domain, id string) int
 	// Problems returns the first non-empty text of these functions.
 	Problems []func() string
 }
@@ -71,9 +69,7 @@ func (f *RouterFleet) Observe(now time.Time) []Observation {
 			case balancer.AffinityCookie, balancer.AffinityRoute:
 				m.Sessions = 1 // stored at the clients, so there may be some until the end of the drain
 			default:
-				if f.Sessions != nil {
-					m.Sessions = f.Sessions(s.Member.Domain, s.Member.ID)
-				}
+				m.Sessions = f.Router.SessionsOf(u)
 			}
 			o.Members = append(o.Members, m)
 		}

@@ -5,13 +5,12 @@ import (
 
 	"jetway/app/autoscale"
 	"jetway/app/config"
-	"jetway/balancer/session"
 )
 
 // newScaler creates the scaler and connects it to the routing table, the peers
 // and the request queue.
 func (lb *loadBalancer) newScaler(cfg *config.Config) (err error) {
-	fleet := &autoscale.RouterFleet{Router: lb.router, SetDrained: lb.orders.DrainForScaler, MembersKnown: lb.ready.Load, Sessions: lb.sessionsOf,
+	fleet := &autoscale.RouterFleet{Router: lb.router, SetDrained: lb.orders.DrainForScaler, MembersKnown: lb.ready.Load,
 		Problems: []func() string{lb.members.WhyIncomplete, lb.whyLoadIncomplete}}
 	opts := autoscale.Options{Fleet: fleet, Sizes: lb.orders, Log: lb.log, Coordinator: scalingCoordinator{lb}, OwnsState: lb.ownsState.Load}
 	if lb.scaler, err = autoscale.New(cfg.Autoscale, opts); err != nil {
@@ -39,11 +38,6 @@ func (c scalingCoordinator) Leader() bool {
 
 // AwaitPeers implements autoscale.Coordinator.
 func (c scalingCoordinator) AwaitPeers(timeout time.Duration) { c.lb.mesh.AwaitPeers(timeout) }
-
-// sessionsOf returns the number of learned sessions of a member.
-func (lb *loadBalancer) sessionsOf(domain, id string) int {
-	return lb.sessions.store.CountOfMember(session.MemberID(domain, id))
-}
 
 // whyLoadIncomplete says why there may be more load than measured: Jetway
 // refuses requests of unknown tenants while the directory is down.
