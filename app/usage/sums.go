@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -139,12 +138,17 @@ func NewQuery(from, to string, now time.Time) (q Query, err error) {
 
 // Usage returns the usage of all load balancers. The error says what is wrong with q.
 func (k *Keeper) Usage(ctx context.Context, q Query) (Result, error) {
+	return withFormerNames(q, func(q Query) (Result, error) { return k.usageOfNames(ctx, q) })
+}
+
+// withFormerNames calls read with Query.Names.
+func withFormerNames(q Query, read func(Query) (Result, error)) (Result, error) {
 	if q.Tenant == nil {
-		return k.usageOfNames(ctx, q)
+		return read(q)
 	}
 	// A customer can ask this, so the records of other tenants must not come into memory. Only its own tell its former names.
 	q.Names = []string{*q.Tenant}
-	r, err := k.usageOfNames(ctx, q)
+	r, err := read(q)
 	for _, s := range r.Sums {
 		if !slices.Contains(q.Names, s.Tenant) {
 			q.Names = append(q.Names, s.Tenant)
@@ -153,7 +157,7 @@ func (k *Keeper) Usage(ctx context.Context, q Query) (Result, error) {
 	if err != nil || len(q.Names) == 1 {
 		return r, err
 	}
-	return k.usageOfNames(ctx, q)
+	return read(q)
 }
 
 func (k *Keeper) usageOfNames(ctx context.Context, q Query) (r Result, err error) {
@@ -217,21 +221,6 @@ func hasGiven(a standby.Answer) bool {
 
 // nameOf returns a node without its digits.
 func nameOf(node string) string { return node[:max(strings.LastIndexByte(node, '-'), 0)] }
-
-// ReadFolder is Usage for the folder of a load balancer that need not run.
-func ReadFolder(path string, q Query) (Result, error) {
-	f := folder{path: path}
-	if list, err := f.list(); err != nil {
-		return Result{}, err
-	} else if len(list) == 0 {
-		return Result{}, fmt.Errorf("%q has no usage; expected the folder %q in the state_dir of a load balancer", path, Folder)
-	}
-	h := historyIn(filepath.Join(path, "..", store.FolderName))
-	p, err := f.answer(context.Background(), q, h, time.Now())
-	body, _ := json.Marshal(p) // never fails
-	r, _, err := sumUp(q, []standby.Answer{{Name: path, Body: body, Err: err}}, h)
-	return r, err
-}
 
 // sumUp adds up the answers. gone is the number of peers that one of them has seen, and that have not answered.
 func sumUp(q Query, answers []standby.Answer, h history) (r Result, gone int, err error) {

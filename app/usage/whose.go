@@ -4,11 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/rs/zerolog"
-
-	"jetway/internal/store"
 	"jetway/tenant"
-	"jetway/tenant/orders"
 )
 
 // This file decides which lines of a bill belong to one tenant.
@@ -33,15 +29,6 @@ type history struct {
 }
 
 func (o *Options) history() history { return history{o.DeletedAt, o.PlanOfToday, o.NextLoss} }
-
-// historyIn returns the deletions and renames that the folder of a store has. It need not exist.
-func historyIn(path string) history {
-	s := store.New(store.Options{Self: func() store.Balancer { return store.Balancer{} }, Log: zerolog.Nop()})
-	book := orders.NewBook(s)
-	s.Read(&store.Folder{Path: path, ReadOnly: true})
-	book.EndDeleted(func(string) tenant.ID { return 0 })
-	return history{deletedAt: book.LastDeletedAt, nextLoss: book.NextLoss}
-}
 
 // endOf returns when a tenant was deleted; 0: it was not. For the zero owner, it is about any with this name.
 func (h history) endOf(name string, o owner) int64 {

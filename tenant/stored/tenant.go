@@ -42,6 +42,9 @@ func (t *Tenant) settings() string {
 // Created returns when it has signed up.
 func (t *Tenant) Created() time.Time { return time.UnixMilli(t.fields.get(markBirth).stamp).UTC() }
 
+// NamedAt returns when it has asked for its name.
+func (t *Tenant) NamedAt() time.Time { return time.UnixMilli(t.fields.get(markName).stamp).UTC() }
+
 // Version changes with each change of the tenant.
 func (t *Tenant) Version() string { return t.Name + " " + t.fields.record(t.ID, "").Value }
 

@@ -1,0 +1,86 @@
+package usage
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"jetway/app/standby"
+	"jetway/internal/store"
+	"jetway/tenant"
+	"jetway/tenant/orders"
+	"jetway/tenant/stored"
+)
+
+// This file makes a bill from the folders of a load balancer, without its configuration.
+
+// ReadFolder is Usage for the folder of a load balancer that need not run. It sets Query.Who itself.
+func ReadFolder(path string, q Query) (Result, error) {
+	f := folder{path: path}
+	if list, err := f.list(); err != nil {
+		return Result{}, err
+	} else if len(list) == 0 {
+		return Result{}, fmt.Errorf("%q has no usage; expected the folder %q in the state_dir of a load balancer", path, Folder)
+	}
+	var h history
+	h, q.Who = historyIn(filepath.Join(path, "..", store.FolderName), q.Tenant)
+	read := func(q Query) (Result, error) {
+		p, err := f.answer(context.Background(), q, h, time.Now())
+		body, _ := json.Marshal(p) // never fails
+		r, _, err := sumUp(q, []standby.Answer{{Name: path, Body: body, Err: err}}, h)
+		return r, err
+	}
+	r, err := withFormerNames(q, read)
+	if err != nil || q.Tenant == nil || q.Who.ID != 0 || len(r.Sums) == 0 || r.Sums[0].TenantID == 0 {
+		return r, err
+	}
+	// The name can be a former one, and the bill for that lacks the others also while the load balancer runs.
+	q.Who, q.Records = r.Sums[0].owner().who(*q.Tenant), false
+	whole, err := read(q)
+	r.Notes = append(r.Notes, otherNamesNote(whole.Sums, *q.Tenant)...)
+	return r, err
+}
+
+// historyIn returns the deletions and renames that the folder of a store has, and the stored tenant with a name; zero: there is
+// none. The folder need not exist, and name can be nil.
+func historyIn(path string, name *string) (h history, who tenant.Who) {
+	s := store.New(store.Options{Self: func() store.Balancer { return store.Balancer{} }, Log: zerolog.Nop()})
+	book := orders.NewBook(s)
+	var tenants *stored.Directory
+	if name != nil {
+		tenants = stored.New(s, new(tenant.PlanNumbers))
+	}
+	s.Read(&store.Folder{Path: path, ReadOnly: true})
+	book.EndDeleted(func(string) tenant.ID { return 0 })
+	h = history{deletedAt: book.LastDeletedAt, nextLoss: book.NextLoss}
+	if name == nil {
+		return h, who
+	}
+	// The store keeps its tenants, with their names of that day, when another directory takes its place.
+	if t := tenants.Named(*name); t.Exists() && !h.wasLostBy(*name, t.ID, t.NamedAt().UnixMilli()+1) {
+		book.UseStore(true)
+		who = tenant.Who{ID: t.ID, Since: book.LastDeletedAt(*name, t.ID)}
+	}
+	return h, who
+}
+
+// otherNamesNote warns of the sums of one tenant that are not under a name.
+func otherNamesNote(sums []Sum, name string) []string {
+	var others []string
+	for _, s := range sums {
+		if s.Tenant != name && !slices.Contains(others, s.Tenant) {
+			others = append(others, s.Tenant)
+		}
+	}
+	if others == nil {
+		return nil
+	}
+	return []string{"the folder does not tell who has this name now, so the usage of this tenant under " + strings.Join(others, " and ") +
+		" is not here, but in the bill of all tenants"}
+}

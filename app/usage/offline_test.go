@@ -1,0 +1,79 @@
+package usage
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"jetway/tenant"
+	"jetway/tenant/orders"
+	"jetway/tenant/stored"
+)
+
+// TestFolderKnowsRenames: the bill of one tenant has its former names, or says that it lacks them.
+func TestFolderKnowsRenames(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var book *orders.Book
+		var tenants *stored.Directory
+		p := beginWith(t, "lb", t.TempDir(), Config{Period: time.Hour, Keep: time.Hour}, func(o *Options) {
+			book, tenants = orders.NewBook(o.Store), stored.New(o.Store, new(tenant.PlanNumbers))
+		})
+		go p.Store.Run(t.Context())
+		time.Sleep(10 * time.Second)
+		last := map[tenant.ID]string{}
+		inFile := func(id tenant.ID, name string, requests int) {
+			if time.Sleep(time.Second); last[id] != "" {
+				book.NoteRename(last[id], id)
+			}
+			last[id] = name
+			p.ids.Store(name, id)
+			p.serve(name, requests)
+			time.Sleep(flushEvery)
+		}
+		inStore := func(id tenant.ID, name string, requests int) {
+			t.Helper()
+			_, err := tenants.Change(t.Context(), stored.Change{Edit: func(w *stored.Draft) (err error) {
+				if last[id] == "" {
+					_, err = w.Create(name, id, "")
+				} else {
+					w.WithID(id).Rename(name)
+				}
+				return err
+			}})
+			if err != nil {
+				t.Fatal(err)
+			}
+			inFile(id, name, requests)
+		}
+		inStore(1, "bolt", 1)
+		inStore(1, "volt", 2)
+		inStore(2, "core", 3)
+		inStore(2, "bolt", 0)
+		inStore(3, "dash", 4)
+		inStore(3, "dot", 5)
+		inStore(3, "dash", 0)
+		inStore(4, "echo", 6)
+		inFile(4, "fern", 7) // the store is no longer the directory
+		inFile(5, "echo", 8)
+		p.stop()
+		f := func(name, want, warning string) {
+			t.Helper()
+			r, err := ReadFolder(filepath.Join(p.StateDir, Folder), Query{Tenant: &name})
+			bill, warnings := map[string]uint64{}, strings.Join(r.LeftOut(), "\n")
+			for _, s := range r.Sums {
+				bill[s.Tenant] += s.Requests
+			}
+			if err != nil || fmt.Sprint(bill) != want || !strings.Contains(warnings, warning) || warning == "" && warnings != "" {
+				t.Errorf("%s: %v %q %v, want %s %q", name, bill, warnings, err, want, warning)
+			}
+		}
+		f("volt", "map[bolt:1 volt:2]", "")
+		f("bolt", "map[core:3]", "another tenant")
+		f("dash", "map[dash:4 dot:5]", "")
+		f("fern", "map[fern:7]", "under echo")
+		f("echo", "map[echo:8]", "another tenant")
+	})
+}
