@@ -245,7 +245,12 @@ func (e *Env) setHost(t *stored.Tenant, h Host, mustWork bool) (string, error) {
 	case len(named) > 0:
 		return "", targetError{fmt.Errorf("the target %s is of tenant %s", own.Target+own.Path, named[0])}
 	}
-	t.SetHost(own.Host, e.withNameMark(own.Target+own.Path, t.Name))
+	// The configuration may no longer tell where the name is. A target without a mark can get one, once it does.
+	target := t.TargetOf(own.Host)
+	if !strings.Contains(target, stored.NameMark) || strings.ReplaceAll(target, stored.NameMark, t.Name) != own.Target+own.Path {
+		target = e.withNameMark(own.Target+own.Path, t.Name)
+	}
+	t.SetHost(own.Host, target)
 	return own.Host, nil
 }
 

@@ -80,6 +80,9 @@ func (t *Tenant) host(f field) tenant.OwnHost {
 	return h
 }
 
+// TargetOf returns the target of a host as SetHost has got it; empty: it lacks that host.
+func (t *Tenant) TargetOf(host string) string { return t.fields.get(markHost + host).value }
+
 // Keys returns its API keys. Some can be revoked.
 func (t *Tenant) Keys() (list []tenant.Key) {
 	for _, f := range t.fields.marked(markKey) {
