@@ -21,15 +21,17 @@ import (
 // a few classes, and the filter decides once for each class.
 type tenantFilter struct {
 	*TenantQuery
-	table     *balancer.Table
-	search    []byte
-	owners    map[string]bool // of the hosts that the search finds
-	plan      string
-	state     string
-	conflicts map[tenant.ID]bool
-	domain    *balancer.DomainFilter // nil: any
-	special   idSieve                // the tenants that are in no class; nil: the query has only a search or an ID
-	verdicts  [1 << verdictBits]verdict
+	table      *balancer.Table
+	search     []byte
+	owners     map[string]bool // of the hosts that the search finds
+	plan       string
+	gonePlan   uint8  // the number of the plan of the query, if only tenants have it
+	goneDomain string // the domain of the query, if only tenants have it
+	state      string
+	conflicts  map[tenant.ID]bool
+	domain     *balancer.DomainFilter // nil: any
+	special    idSieve                // the tenants that are in no class; nil: the query has only a search or an ID
+	verdicts   [1 << verdictBits]verdict
 }
 
 const (
@@ -62,13 +64,18 @@ func (e *Env) filterFor(q *TenantQuery) (x *tenantFilter, err error) {
 		return nil, &FieldError{"state", errors.New(`parameter "state" is ` + text.Quote(q.State) + "; expected active, read-only, maintenance, suspended, disabled or paused")}
 	}
 	if x.plan, err = e.planNamed(*cmp.Or(q.Plan, new(string))); err != nil {
-		return nil, inField("plan", err)
+		if x.gonePlan = planInUse(x.table.Tenants(), *q.Plan); x.gonePlan == 0 {
+			return nil, inField("plan", err)
+		}
 	}
 	if q.Domain != "" {
-		if err := e.checkDomains([]string{q.Domain}); err != nil {
+		if err := e.checkDomains([]string{q.Domain}); err == nil {
+			x.domain = x.table.FilterFor(q.Domain)
+		} else if isDomainInUse(x.table.Tenants(), q.Domain) {
+			x.goneDomain = q.Domain
+		} else {
 			return nil, inField("domain", err)
 		}
-		x.domain = x.table.FilterFor(q.Domain)
 	}
 	if strings.Contains(q.Search, ".") { // a few letters could be in millions of hosts
 		x.owners = x.table.Tenants().OwnersOfHosts(string(x.search))
@@ -87,6 +94,24 @@ func (e *Env) filterFor(q *TenantQuery) (x *tenantFilter, err error) {
 		}
 	}
 	return x, nil
+}
+
+// planInUse returns the number of a plan that the directory gives a tenant; 0: it gives it to none.
+func planInUse(tenants *tenant.Resolver, name string) uint8 {
+	var used [256]bool
+	tenants.Scan(func(f *tenant.Found) { used[f.Plan] = true })
+	for number, is := range used {
+		if is && tenants.PlanName("", uint8(number)) == name {
+			return uint8(number)
+		}
+	}
+	return 0
+}
+
+// isDomainInUse reports whether the directory places a tenant in a domain.
+func isDomainInUse(tenants *tenant.Resolver, name string) (is bool) {
+	tenants.Scan(func(f *tenant.Found) { is = is || slices.Contains(tenants.Domains(f), name) })
+	return is
 }
 
 // specialTenants returns those for which a condition can have another result than for their class.
@@ -142,7 +167,10 @@ func (x *tenantFilter) matchesBesideDomain(f *tenant.Found, o orders.Orders) boo
 	if x.Conflicts && !x.conflicts[f.ID] || x.Suffering && x.troubles[string(f.Name())] == nil {
 		return false
 	}
-	if x.Plan != nil {
+	if x.gonePlan != 0 && f.Plan != x.gonePlan || x.goneDomain != "" && !slices.Contains(x.table.Tenants().Domains(f), x.goneDomain) {
+		return false
+	}
+	if x.Plan != nil && x.gonePlan == 0 {
 		if p := x.table.Tenants().Plan(f); p == nil && x.plan != "" || p != nil && p.Name != x.plan {
 			return false
 		}
