@@ -330,10 +330,12 @@ func newHostGroup(hosts []string, before, after *Side) *hostGroup {
 	return g
 }
 
+const unknownTenants = "unknown tenants"
+
 // compareOtherRequests routes requests that have no known tenant.
 func (g *hostGroup) compareOtherRequests() {
 	g.compareRequest("requests without a tenant", "", tenant.Rule{}, "")
-	g.compareTenant("unknown tenants", testName+"-of-nobody")
+	g.compareTenant(unknownTenants, testName+"-of-nobody")
 	for _, super := range slices.Compact([]string{g.before.table.Tenants().Super(), g.after.table.Tenants().Super()}) {
 		if super != "" {
 			g.compareTenant("the super tenant", super)
@@ -361,6 +363,9 @@ func (g *hostGroup) compareRequest(who, name string, form tenant.Rule, tenantNam
 	if who != name || name == "" {
 		kind = who
 	}
+	if name != "" && g.isOfMadeUpTenant(name) {
+		kind = unknownTenants
+	}
 	was, is := g.beforeDecision.PlacedBy(), g.afterDecision.PlacedBy()
 	k := [5]string{kind, b, a, string(was), string(is)}
 	m := g.moves[k]
@@ -371,6 +376,13 @@ func (g *hostGroup) compareRequest(who, name string, form tenant.Rule, tenantNam
 	if kind == "tenants" && (len(m.Tenants) == 0 || m.Tenants[len(m.Tenants)-1] != name) {
 		m.Tenants = append(m.Tenants, name)
 	}
+}
+
+// isOfMadeUpTenant reports whether neither configuration has found a name in the last test request, and one has taken the label that
+// stands for the "*" of its host for the tenant.
+func (g *hostGroup) isOfMadeUpTenant(name string) bool {
+	b, a := g.beforeDecision.Tenant.Name(), g.afterDecision.Tenant.Name()
+	return strings.HasPrefix(g.hosts[0], "*.") && (string(b) == testName || string(a) == testName) && string(b) != name && string(a) != name
 }
 
 // collectMoves returns the moves and adds their tenants to moved.

@@ -1,0 +1,44 @@
+package diff
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"jetway/app/config"
+	"jetway/tenant"
+)
+
+// TestMovesAtWildcard: a test request whose host names a made-up tenant says nothing of the known ones.
+func TestMovesAtWildcard(t *testing.T) {
+	side := func(zone, moreRules, unknown, domains string) *Side {
+		t.Helper()
+		c, err := config.Parse("f", fmt.Appendf(nil, `{loadbalancer: {listeners: [{address: ":80"}]}, membership: {exec: [{command: ["true"]}]},
+tenants: {identify: [{host: "{tenant}.%s"}%s], unknown: %s, directory: {file: t.csv}},
+services: {app: {hosts: ["*.%[1]s"], domains: {%[4]s}}}}`, zone, moreRules, unknown, domains), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		list, _ := tenant.NewList([]tenant.Entry{{Name: "acme", ID: 1}, {Name: "bank", ID: 2}}, nil)
+		s, err := NewSide(c, list)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return s
+	}
+	f := func(before, after *Side, want ...string) {
+		t.Helper()
+		var got []string
+		for _, m := range Compare(before, after).Moves {
+			if m.TenantKind == "tenants" {
+				got = append(got, fmt.Sprint(m.Tenants, " ", m.Before, " -> ", m.After))
+			}
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("%q, want %q", got, want)
+		}
+	}
+	f(side("a.test", "", "refuse", "d: {}"), side("b.test", "", "refuse", "d: {}"), "[acme bank] d -> nowhere: no_host")
+	const other = `, {host: "{tenant}.b.test"}`
+	f(side("a.test", other, "default", "d: {tenants: [acme]}, e: {}"), side("a.test", other, "default", "d: {tenants: [acme]}, f: {}"), "[bank] e -> f")
+}
