@@ -120,14 +120,16 @@ func (r *Router) Restore(id string) ([]*Upstream, error) {
 		for name := range r.ejected {
 			if _, member, _ := strings.Cut(name, "/"); name == id || member == id {
 				r.forgetEjectionsLocked(name)
-				hit, err = append(hit, slices.DeleteFunc(slices.Clone(r.Table().upstreams), func(u *Upstream) bool { return !IsAddressOf(u.name, name) })...), nil
+				isOther := func(u *Upstream) bool { return !IsAddressOf(u.name, name) || r.ejected[u.name] != 0 }
+				hit, err = append(hit, slices.DeleteFunc(slices.Clone(r.Table().upstreams), isOther)...), nil
 			}
 		}
 	}
 	for _, u := range hit {
 		ofName, _ := u.Member().IDs()
-		delete(r.ejected, u.key.domain+"/"+ofName)
 		r.forgetEjectionsLocked(u.name)
+		delete(r.ejected, u.key.domain+"/"+ofName)
+		delete(r.ejected, u.nameByAddress())
 		u.changeState(r.now(), "restored by an operator", 0, func() bool {
 			had := u.flags.Load()&(ejectedFlags|flagSlowStart) != 0
 			u.endEjectionLocked(r.now(), 0)
@@ -139,9 +141,13 @@ func (r *Router) Restore(id string) ([]*Upstream, error) {
 	return hit, err
 }
 
-// forgetEjectionsLocked also forgets those for the addresses that the member's host name has had.
+// forgetEjectionsLocked also forgets the one that Eject has added for the address of that time. It has the same end, which an
+// upgrade shifts a little.
 func (r *Router) forgetEjectionsLocked(name string) {
-	maps.DeleteFunc(r.ejected, func(other string, _ int64) bool { return other == name || IsAddressOf(other, name) })
+	end := r.ejected[name]
+	maps.DeleteFunc(r.ejected, func(other string, until int64) bool {
+		return other == name || IsAddressOf(other, name) && time.Duration(until-end).Abs() < time.Second
+	})
 }
 
 // FindMember returns the member with this ID, or "domain/id" if several domains use the same one. It returns several

@@ -63,12 +63,15 @@ func changeMember(c *Call, in *ofMember, kind, verb string, r store.Record) (*Me
 		} else if r.Key = id; r.Ended && c.Table(kind).Get(id).IsOn() { // of a member that has gone
 			list, err = []store.Record{r}, nil
 		}
-		if err == nil && r.Ended {
-			for _, old := range ofAddresses(c.Table(kind), list[0].Key) {
+		if err != nil {
+			return nil, err
+		}
+		for _, old := range givenWith(c.Table(kind), list[0].Key) {
+			if !slices.ContainsFunc(list, func(r store.Record) bool { return r.Key == old.Key }) {
 				list = append(list, store.Record{Key: old.Key, Ended: true})
 			}
 		}
-		return list, err
+		return list, nil
 	})
 	if errors.Is(err, balancer.ErrUnknownMember) {
 		return nil, &Refusal{http.StatusNotFound, problem.UnknownMember.Mark(err)}
@@ -92,8 +95,10 @@ func recordsFor(m *balancer.Member, t *store.Table, r store.Record) []store.Reco
 	ofName, ofAddress := m.IDs()
 	r.Key = m.Domain + "/" + m.ID
 	switch name := m.Domain + "/" + ofName; {
-	case m.ID != ofAddress && !r.Ended:
-		return []store.Record{r, {Key: m.Domain + "/" + ofAddress, Value: r.Value}}
+	case m.ID != ofAddress:
+		second := r
+		second.Key, second.Number = m.Domain+"/"+ofAddress, t.Get(name).Number+1 // see givenWith
+		return []store.Record{r, second}
 	case m.ID != ofName && t.Get(name).IsOn():
 		return []store.Record{r, {Key: name, Ended: true}}
 	}
@@ -103,6 +108,16 @@ func recordsFor(m *balancer.Member, t *store.Table, r store.Record) []store.Reco
 // ofAddresses returns the orders for the addresses that a member's host name has or has had.
 func ofAddresses(t *store.Table, key string) []store.Record {
 	return t.Select(func(r store.Record) bool { return r.IsOn() && balancer.IsAddressOf(r.Key, key) })
+}
+
+// givenWith returns those of ofAddresses that recordsFor has added to the order for the name. Earlier ones are orders of their own,
+// and a later one would have ended it.
+func givenWith(t *store.Table, key string) []store.Record {
+	own := t.Get(key)
+	if !own.IsOn() {
+		return nil
+	}
+	return slices.DeleteFunc(ofAddresses(t, key), func(r store.Record) bool { return r.Number < own.Number || r.Value != own.Value })
 }
 
 // memberOrders is inEffect, but has one record for an order that recordsFor has given for a name and its only address.

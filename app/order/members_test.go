@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -17,6 +18,8 @@ func TestOrdersForHostName(t *testing.T) {
 	var e *Env
 	var hosts []string
 	drain, weight := drains(), weights()
+	var seconds atomic.Int64
+	tick := func() time.Time { return time.Now().Add(time.Duration(seconds.Add(1)) * time.Second) } // no two orders have the same time
 	resolve := func(list ...string) {
 		var members []balancer.Member
 		for _, host := range list {
@@ -34,7 +37,7 @@ func TestOrdersForHostName(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		e = &Env{Router: router, Store: store.New(store.Options{}), State: func() State { return Running }}
+		e = &Env{Router: router, Store: store.New(store.Options{Now: tick}), State: func() State { return Running }}
 		e.Add(drain, weight)
 		e.Store.Load(&store.Folder{Path: folder})
 		resolve(hosts...)
@@ -77,6 +80,22 @@ func TestOrdersForHostName(t *testing.T) {
 	f(b+" draining 1", 2)
 	order("undrain", "web:80", "")
 	order("weight", "web:80", "0")
+	resolve(a, b) // a was away, so these orders were not for it
+	f(a+" up 7, "+b+" up 1", 1)
+	order("weight", "web:80@"+a, "0")
+
+	resolve(a)
+	order("weight", "web:80", "5")
+	resolve(b)
+	order("weight", "web:80", "7")
+	resolve(a, b)
+	f(a+" up 1, "+b+" up 7", 2)
+	order("weight", "web:80@"+b, "0")
+
+	resolve(b)
+	earlier := store.Version{Number: e.Table(Drains).Get("web/web:80@"+b).Number + 1}
+	order("undrain", "web:80", "")
+	e.Table(Drains).Take(store.Here, store.Record{Key: "web/web:80@" + b, Version: earlier}) // from the other side of a partition
 	f(b+" up 1", 0)
 
 	order("drain", "web:80", "")
@@ -99,4 +118,9 @@ func TestOrdersForHostName(t *testing.T) {
 	e.Router.Eject("web:80@"+b, time.Hour)
 	resolve(b)
 	f(b+" ejected 1", 0)
+	resolve(a)
+	e.Router.Eject("web:80", time.Minute)
+	e.Router.Restore("web:80")
+	resolve(a, b)
+	f(a+" up 1, "+b+" ejected 1", 0)
 }
