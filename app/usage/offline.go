@@ -37,6 +37,12 @@ func ReadFolder(path string, q Query) (Result, error) {
 		return r, err
 	}
 	r, err := withFormerNames(q, read)
+	if id := q.Who.ID; err == nil && id != 0 && !h.explains(r, q, read) {
+		q.Who = tenant.Who{}
+		if r, err = withFormerNames(q, read); len(r.Sums) == 0 || r.Sums[0].TenantID != id.Public() {
+			r.Notes = append(r.Notes, fmt.Sprintf("the store has the ID %d for this name, but another directory has been in use; check tenant_id", id))
+		}
+	}
 	if err != nil || q.Tenant == nil || q.Who.ID != 0 || len(r.Sums) == 0 || r.Sums[0].TenantID == 0 {
 		return r, err
 	}
@@ -45,6 +51,23 @@ func ReadFolder(path string, q Query) (Result, error) {
 	whole, err := read(q)
 	r.Notes = append(r.Notes, otherNamesNote(whole.Sums, *q.Tenant)...)
 	return r, err
+}
+
+// explains reports whether the bill for a stored tenant fits the renames and deletions. Otherwise another directory can be in
+// use, in which the ID or the name is that of another tenant.
+func (h history) explains(r Result, q Query, read func(Query) (Result, error)) bool {
+	name, id := *q.Tenant, q.Who.ID
+	if slices.ContainsFunc(r.Sums, func(s Sum) bool { return s.Tenant != name && !h.wasLostBy(s.Tenant, id, 0) }) {
+		return false
+	}
+	if r.Namesakes == 0 {
+		return true
+	}
+	q.Who, q.Records = tenant.Who{}, false
+	last, err := read(q)
+	return err == nil && !slices.ContainsFunc(last.Sums, func(s Sum) bool {
+		return s.TenantID != 0 && s.TenantID != id.Public() && !h.wasLostBy(name, tenant.ID(s.TenantID), 0)
+	})
 }
 
 // historyIn returns the deletions and renames that the folder of a store has, and the stored tenant with a name; zero: there is

@@ -58,6 +58,11 @@ func TestFolderKnowsRenames(t *testing.T) {
 		inStore(4, "echo", 6)
 		inFile(4, "fern", 7) // the store is no longer the directory
 		inFile(5, "echo", 8)
+		inStore(6, "gale", 9)
+		delete(last, 6) // an editor notes no rename
+		inFile(6, "hail", 10)
+		inStore(7, "iris", 11)
+		inFile(8, "iris", 12)
 		p.stop()
 		f := func(name, want, warning string) {
 			t.Helper()
@@ -75,5 +80,7 @@ func TestFolderKnowsRenames(t *testing.T) {
 		f("dash", "map[dash:4 dot:5]", "")
 		f("fern", "map[fern:7]", "under echo")
 		f("echo", "map[echo:8]", "another tenant")
+		f("gale", "map[gale:9]", "under hail")
+		f("iris", "map[iris:12]", "the ID 7")
 	})
 }
