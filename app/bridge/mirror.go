@@ -51,10 +51,26 @@ func (m *mirror) take(key string) {
 		r.Number, r.Step = int64(v.Stamp>>stepBits), int32(v.Stamp&(1<<stepBits-1))
 		isNews := old.IsOn() != r.IsOn() || old.Value != r.Value && t.Name != order.Drains || t.Name == order.Purges ||
 			old.Number <= 1 // there is none, or it is from a file without times
-		if isNews && r.Key != "" {
+		switch {
+		case !isNews || r.Key == "":
+		case t.Name == order.Drains || t.Name == order.Weights:
+			takeForMember(t, r)
+		default:
 			t.Take(store.Elsewhere, r)
 		}
 	}
+}
+
+// takeForMember also ends the records that belong to the order which r replaces. The earlier release does not know that they do.
+func takeForMember(t *store.Table, r store.Record) {
+	list := []store.Record{r}
+	if store.Later(t.Get(r.Key), r) == r {
+		for _, old := range order.GivenWith(t, r.Key) {
+			old.Step++
+			list = append(list, store.Record{Key: old.Key, Version: old.Version, Ended: true})
+		}
+	}
+	t.Take(store.Elsewhere, list...)
 }
 
 // These implement replica.State, which only a link to an earlier release uses.

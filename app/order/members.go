@@ -66,7 +66,7 @@ func changeMember(c *Call, in *ofMember, kind, verb string, r store.Record) (*Me
 		if err != nil {
 			return nil, err
 		}
-		for _, old := range givenWith(c.Table(kind), list[0].Key) {
+		for _, old := range GivenWith(c.Table(kind), list[0].Key) {
 			if !slices.ContainsFunc(list, func(r store.Record) bool { return r.Key == old.Key }) {
 				list = append(list, store.Record{Key: old.Key, Ended: true})
 			}
@@ -97,7 +97,7 @@ func recordsFor(m *balancer.Member, t *store.Table, r store.Record) []store.Reco
 	switch name := m.Domain + "/" + ofName; {
 	case m.ID != ofAddress:
 		second := r
-		second.Key, second.Number = m.Domain+"/"+ofAddress, t.Get(name).Number+1 // see givenWith
+		second.Key, second.Number = m.Domain+"/"+ofAddress, t.Get(name).Number+1 // see GivenWith
 		return []store.Record{r, second}
 	case m.ID != ofName && t.Get(name).IsOn():
 		return []store.Record{r, {Key: name, Ended: true}}
@@ -110,9 +110,9 @@ func ofAddresses(t *store.Table, key string) []store.Record {
 	return t.Select(func(r store.Record) bool { return r.IsOn() && balancer.IsAddressOf(r.Key, key) })
 }
 
-// givenWith returns those of ofAddresses that recordsFor has added to the order for the name. Earlier ones are orders of their own,
+// GivenWith returns those of ofAddresses that recordsFor has added to the order for the name. Earlier ones are orders of their own,
 // and a later one would have ended it.
-func givenWith(t *store.Table, key string) []store.Record {
+func GivenWith(t *store.Table, key string) []store.Record {
 	own := t.Get(key)
 	if !own.IsOn() {
 		return nil
