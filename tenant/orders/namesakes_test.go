@@ -106,20 +106,23 @@ func (c *customers) step() {
 // TestOrdersStayWithTheirTenant renames, removes and adds tenants, replaces load balancers, and adds sites.
 func TestOrdersStayWithTheirTenant(t *testing.T) {
 	harness.Thorough(t)
-	harness.Play(t, 20, func(t *testing.T, seed uint64) {
-		c := &customers{Rand: rand.New(rand.NewPCG(seed, 0)), offset: int(seed % 2), ids: map[string]int{}, states: map[int]tenant.State{},
-			sites: [][]*place{{newPlace(""), newPlace("")}, {newPlace("")}}}
-		for range 25 {
-			c.step()
-			for site, peers := range c.sites {
-				for name, id := range c.ids {
-					for i, p := range peers {
-						if got := p.Of([]byte(name), p.idOf(name)).StateIn("").State; got != c.states[id] {
-							t.Fatalf("at %d/%d, %s is %s, want %s:\n%s", site, i, name, got, c.states[id], strings.Join(c.history, "\n"))
-						}
+	playCustomers(t, 4667) // the former owner of a name is removed, and a lost folder has left its orders under that name
+	harness.Play(t, 20, playCustomers)
+}
+
+func playCustomers(t *testing.T, seed uint64) {
+	c := &customers{Rand: rand.New(rand.NewPCG(seed, 0)), offset: int(seed % 2), ids: map[string]int{}, states: map[int]tenant.State{},
+		sites: [][]*place{{newPlace(""), newPlace("")}, {newPlace("")}}}
+	for range 25 {
+		c.step()
+		for site, peers := range c.sites {
+			for name, id := range c.ids {
+				for i, p := range peers {
+					if got := p.Of([]byte(name), p.idOf(name)).StateIn("").State; got != c.states[id] {
+						t.Fatalf("at %d/%d, %s is %s, want %s:\n%s", site, i, name, got, c.states[id], strings.Join(c.history, "\n"))
 					}
 				}
 			}
 		}
-	})
+	}
 }

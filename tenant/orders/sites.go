@@ -192,7 +192,8 @@ func (b *Book) removeOrdersOfOthers(theirKey string, theirs *Record, ownKey stri
 	}
 	for i, key := range keys {
 		other := Orders(b.table.Get(key).Value).Decode()
-		isRenamed := other.Tenant != theirs.Tenant && other.Changes > theirs.Changes && (other.IsGone || idOf(other.Tenant) != 0)
+		// Another site can be ahead with a rename. Our own record can be that of a removed tenant before Review has marked it.
+		isRenamed := other.Tenant != theirs.Tenant && other.Changes > theirs.Changes && (other.IsGone || !b.isForeign(key) || idOf(other.Tenant) != 0)
 		isReplaced := b.isOfEarlierTenant(key, other.Identity, own.ID) && !names(own, key)
 		if key != ownKey && !other.IsPassedOn && (isRenamed || i < direct && (!b.isForeign(key) || isReplaced)) {
 			theirs.remove(other)
