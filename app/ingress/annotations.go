@@ -143,7 +143,8 @@ func (r reader) followDialect(in *ingress) {
 	}
 	switch hasRanges := r.allow != nil || r.deny != nil || d.blocked != nil || r.location.and(r.server).and(d.location).and(d.server).access != nil; {
 	case d.refusal != "":
-		r.refused, r.faults = true, append(r.faults, faultf("Refused", "the Ingress is not served, because %s", d.refusal).remedy("name a copy of the ConfigMap without this in ingress.nginx_config_map"))
+		r.refused, r.faults = true, append(r.faults, faultf("Refused", "the Ingress is not served, because %s", d.refusal).
+			remedy(cmp.Or(d.wayOut, "name a copy of the ConfigMap without this in ingress.nginx_config_map")))
 	case d.behindProxy != "" && hasRanges:
 		r.refused, r.faults = true, append(r.faults, faultf("Refused", "the Ingress is not served, because its source ranges would see the address of a proxy: the ConfigMap has %s", d.behindProxy).
 			remedy("set trusted_proxies, or proxy_protocol on the listeners"))

@@ -48,8 +48,11 @@ type dialect struct {
 	location, server *snippet
 	behindProxy      string   // the key that says so, if Jetway does not know it; empty: none
 	refusal          string   // why no object is served; empty: they are
+	wayOut           string   // of refusal; empty: the usual one
 	notes            []string // about the keys that Jetway cannot follow
 	counts           *balancer.SourceCounts
+	// ifUnsure is for a class that may be one of ingress-nginx. It refuses all objects; nil: the ConfigMap has no guard to lose.
+	ifUnsure *dialect
 }
 
 // readDialect returns the last one if it is the same, so that no object is read again.
@@ -110,6 +113,17 @@ func (d *dialect) read(t *translation) {
 			d.location.set = append(d.location.set, filter.Header{Name: "Strict-Transport-Security", Value: text})
 		}
 	}
+	if d.hasGuards() {
+		closed := *d
+		closed.refusal = fmt.Sprintf("its class has no IngressClass that says whether the guards of the ConfigMap %s count for it", t.settings.NginxConfigMap)
+		closed.wayOut, d.ifUnsure = "create the IngressClass", &closed
+	}
+}
+
+// hasGuards reports whether the ConfigMap can keep clients out.
+func (d *dialect) hasGuards() bool {
+	return d.refusal != "" || d.blocked != nil || len(d.login) > 0 || d.defaults[nginxPrefix+"whitelist-source-range"]+d.defaults[nginxPrefix+"denylist-source-range"] != "" ||
+		d.location.guardsAllPaths() || d.server.guardsAllPaths() || d.server.locations != nil
 }
 
 func isOn(text string) bool {

@@ -258,6 +258,31 @@ func TestOtherClassesOfNginx(t *testing.T) {
 	}
 }
 
+// TestRemovedClassOpensNothing: the IngressClass goes with the chart of ingress-nginx, and its name need not say whose it was.
+func TestRemovedClassOpensNothing(t *testing.T) {
+	f := func(data, want string) {
+		t.Helper()
+		w := newWorld(t)
+		w.settings.Classes, w.settings.NginxConfigMap = []string{"inner"}, "nginx/main"
+		if data != "" {
+			put(t, &w.NginxSettings, `{"metadata": {"namespace": "nginx", "name": "main"}, "data": {%s}}`, data)
+		}
+		w.ingress("inner:app", "Prefix / a")
+		if w.want("/", want); !strings.Contains(fmt.Sprint(w.Warnings()), "inner, which has no IngressClass") {
+			t.Errorf("%s: warnings %q", data, w.Warnings())
+		}
+	}
+	f(`"whitelist-source-range": "10.0.0.0/8"`, "404")
+	f(`"denylist-source-range": "10.0.0.0/8"`, "500")
+	f(`"block-cidrs": "10.0.0.0/8"`, "500")
+	f(`"global-auth-url": "http://login.test/"`, "500")
+	f(`"location-snippet": "deny all;"`, "404")
+	f(`"server-snippet": "deny all;"`, "404")
+	f(`"server-snippet": "location /admin { deny all; }"`, "500")
+	f("", "500") // the ConfigMap has gone too
+	f(`"allow-snippet-annotations": "false", "proxy-body-size": "1m", "hsts": "true"`, "a")
+}
+
 // TestGuardsOfOtherNginx: the controller of nginx.org also calls its class nginx. Its minions have the guards of their master.
 // The IngressClass goes with its chart, and can be made again for Jetway.
 func TestGuardsOfOtherNginx(t *testing.T) {

@@ -134,6 +134,10 @@ func (t *translation) ownIngresses() []*ingress {
 	for _, name := range t.settings.Classes {
 		if classes[name] = nil; isOfNginx(name, "") {
 			classes[name] = t.dialect
+		} else if t.settings.NginxConfigMap != "" && t.IngressClasses["/"+name] == nil { // it goes with the chart of ingress-nginx
+			classes[name] = t.dialect.ifUnsure
+			note := fmt.Sprintf("ingress.nginx_config_map does not count for the class %s, which has no IngressClass; for a class of ingress-nginx, create one with the controller %s", name, nginxController)
+			t.problems, t.configMapNotes = append(t.problems, note), append(t.configMapNotes, note)
 		}
 	}
 	for _, c := range slices.Backward(oldestFirst(t.IngressClasses)) {
