@@ -72,10 +72,11 @@ func (c Check) Cluster(ctx context.Context) (*Report, error) {
 	defer cancel()
 	running.Go(func() { s.run(ctx, &kubernetes.Connector{Access: c.Settings.Access}, zerolog.Nop()) })
 	for {
-		if o := s.snapshot(); o != nil {
-			return c.report(o, access.Namespace, false), nil
-		} else if err := s.problem(); err != nil {
+		o := s.snapshot()
+		if err := s.problem(); err != nil {
 			return nil, err
+		} else if o != nil {
+			return c.report(o, access.Namespace, false), nil
 		}
 		select {
 		case <-s.changed:

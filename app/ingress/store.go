@@ -41,9 +41,11 @@ type lookup struct{ kind, key string }
 
 // watch is a kubernetes.Watch of any kind.
 type watch struct {
-	run     func(context.Context, *kubernetes.Connector, func())
-	problem func() error
-	copyTo  func(*objects) bool // false: there is no list yet
+	run       func(context.Context, *kubernetes.Connector, func())
+	problem   func() error
+	copyTo    func(*objects) bool // false: there is no list yet
+	namespace string              // empty: all
+	wasGone   bool                // its namespace was, see snapshot
 }
 
 // newStore returns a store for the objects that the settings need. own is the namespace of Jetway.
@@ -114,7 +116,7 @@ func addWatch[T object](s *store, namespaces []string, api, plural string, only 
 				a, b := before.meta(), after.meta()
 				return a.ResourceVersion != "" && a.ResourceVersion == b.ResourceVersion && a.UID == b.UID
 			}}
-		s.watches = append(s.watches, watch{w.Run, w.Problem, func(o *objects) bool {
+		s.watches = append(s.watches, watch{run: w.Run, problem: w.Problem, namespace: namespace, copyTo: func(o *objects) bool {
 			list := w.Snapshot()
 			if *field(o) == nil {
 				*field(o) = list
@@ -175,11 +177,23 @@ func (s *store) takeChanges() (c changes) {
 	return c
 }
 
-// snapshot returns all objects; nil: some kind has no list yet.
+// snapshot returns all objects; nil: some kind has no list yet. Only one goroutine may call it.
+//
+// The rights for a namespace are deleted with it, so the server refuses to say that it is empty. It counts as empty from then on
+// until there is a list, because the next one with its name begins without the rights too.
 func (s *store) snapshot() *objects {
 	o := new(objects)
-	for _, w := range s.watches {
-		if !w.copyTo(o) {
+	var unlisted []*watch
+	for i := range s.watches {
+		if w := &s.watches[i]; !w.copyTo(o) && !w.wasGone {
+			if !kubernetes.IsRefused(w.problem(), http.StatusForbidden) {
+				return nil
+			}
+			unlisted = append(unlisted, w)
+		}
+	}
+	for _, w := range unlisted {
+		if w.wasGone = w.namespace != "" && o.Namespaces != nil && o.Namespaces["/"+w.namespace] == nil; !w.wasGone {
 			return nil
 		}
 	}
