@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"io"
 	"net/http"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -31,8 +32,9 @@ type write struct {
 
 // sent is what came of a write.
 type sent struct {
-	again   time.Time // when to repeat it, if it is still wanted
-	refusal error
+	again    time.Time // when to repeat it, if it is still wanted
+	refusal  error
+	failedAt time.Time // zero: the server has not failed at it
 }
 
 // jsonOf encodes a value when it is needed, because most are replaced before they are sent.
@@ -79,9 +81,11 @@ func (w *writer) run(ctx context.Context, connector *kubernetes.Connector) {
 			if last := before[one.id]; time.Now().Before(last.again) {
 				done[one.id], refusal = last, cmp.Or(refusal, last.refusal)
 			} else {
-				open = append(open, one)
+				done[one.id], open = sent{failedAt: last.failedAt}, append(open, one)
 			}
 		}
+		// A failure ends a round, and can be that of one object, as with an admission webhook that is down. So the others go first.
+		slices.SortStableFunc(open, func(a, b write) int { return done[a.id].failedAt.Compare(done[b.id].failedAt) })
 		if client == nil && len(open) > 0 {
 			client, err = connector.Connect(ctx)
 		}
@@ -109,8 +113,8 @@ func (w *writer) run(ctx context.Context, connector *kubernetes.Connector) {
 // refuses does not keep the others back.
 func (w *writer) send(ctx context.Context, client *kubernetes.Client, list *[]write, open []write, done map[string]sent) error {
 	var all sync.WaitGroup
-	var mu sync.Mutex // guards done
-	ctx, fail := context.WithCancelCause(ctx)
+	var mu sync.Mutex                           // guards done
+	round, fail := context.WithCancelCause(ctx) // a write that has begun goes on
 	defer fail(nil)
 	places := make(chan struct{}, writesAtOnce)
 	for i, one := range open {
@@ -118,7 +122,7 @@ func (w *writer) send(ctx context.Context, client *kubernetes.Client, list *[]wr
 		w.turn.Lock()
 		isOld := w.wanted.Load() != list
 		w.turn.Unlock()
-		if ctx.Err() != nil || !w.leads() || i >= writesAtOnce && isOld {
+		if round.Err() != nil || !w.leads() || i >= writesAtOnce && isOld {
 			break
 		}
 		all.Go(func() {
@@ -130,14 +134,15 @@ func (w *writer) send(ctx context.Context, client *kubernetes.Client, list *[]wr
 			case err == nil:
 				done[one.id] = sent{again: time.Now().Add(repeatAfter)}
 			case kubernetes.IsRefused(err, http.StatusUnprocessableEntity), kubernetes.IsRefused(err, http.StatusForbidden), kubernetes.IsRefused(err, http.StatusBadRequest):
-				done[one.id] = sent{time.Now().Add(refusedRetry), err}
+				done[one.id] = sent{again: time.Now().Add(refusedRetry), refusal: err}
 			default:
+				done[one.id] = sent{failedAt: time.Now()}
 				fail(err)
 			}
 		})
 	}
 	all.Wait()
-	return context.Cause(ctx)
+	return context.Cause(round)
 }
 
 func (w write) send(ctx context.Context, client *kubernetes.Client) error {
