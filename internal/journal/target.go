@@ -48,10 +48,21 @@ func open(path string) (io.WriteCloser, error) {
 		}
 	}
 	f, err := os.OpenFile(path, flags|nonBlock, 0o640)
-	if err != nil {
+	if err != nil && isStdout(path) { // a path such as /dev/stdout opens no socket, as under systemd, and no pipe of another user
+		return stdout{}, nil
+	} else if err != nil {
 		return nil, fmt.Errorf("cannot open log %q: %w", path, withoutPath(err))
 	}
 	return f, nil
+}
+
+func isStdout(path string) bool {
+	named, err := os.Stat(path)
+	if err != nil {
+		return false
+	}
+	own, err := os.Stdout.Stat()
+	return err == nil && os.SameFile(named, own)
 }
 
 func withoutPath(err error) error {
