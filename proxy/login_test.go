@@ -318,6 +318,25 @@ func TestLoginGetsCookiesWithoutRoute(t *testing.T) {
 	s.want("GET /files"+cookie+"; back=/"+value+`; sid="`+value+`"`, "<sid=ann; back=/"+value+`; sid="ann">`)
 }
 
+// TestLoginDoesNotUndoCookieOfMember: browsers keep the last cookie of a name, and the member has responded after the service.
+func TestLoginDoesNotUndoCookieOfMember(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}, forward_auth: {url: LOGIN}}`,
+		app: func(w http.ResponseWriter, r *http.Request) { w.Header().Set("Set-Cookie", r.Header.Get("X-Set")) },
+		login: func(w http.ResponseWriter, _ *http.Request) {
+			w.Header()["Set-Cookie"] = []string{"sid=renewed", "seen=1"}
+		}})
+	f := func(ofMember, want string) {
+		t.Helper()
+		s.want("GET /\nCookie: a=b; sid=ann\nX-Set: "+ofMember, "status 200", "Set-Cookie: "+ofMember, "Set-Cookie: seen=1", want)
+	}
+	f("sid=; Max-Age=0", "!renewed")
+	f("sid=ann; Max-Age=0", "!renewed")
+	f("sid=bob", "!renewed")
+	f("sid=ann; Max-Age=600", "sid=renewed") // the member only repeats the one that the service has replaced
+	f("sid2=bob", "sid=renewed")
+}
+
 // TestRulesIgnoreHeadersOfLogins: a client cannot choose its rule by a header that only a login may set.
 func TestRulesIgnoreHeadersOfLogins(t *testing.T) {
 	t.Parallel()

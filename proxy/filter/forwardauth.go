@@ -358,31 +358,3 @@ func canSignIn(r *http1.Request) bool {
 }
 
 const bearerChallenge = `Bearer realm="api"`
-
-// addCookies passes on what the service has set, such as a refreshed session.
-func (a *forwardAuth) addCookies(x *Exchange) {
-	if v, _ := x.State.(*verdict); v != nil {
-		for _, c := range v.cookies {
-			x.AddCookie(c)
-		}
-	}
-}
-
-// AddLoginCookies is addCookies for the response of another site. That one has asked the service later, so its cookies count if
-// it has got any of these too.
-func (r *Runner) AddLoginCookies(h *http1.Response) {
-	v := r.GivenConsent().verdict
-	if v == nil {
-		return
-	}
-	for line, next := h.Field("set-cookie", 0); next >= 0; line, next = h.Field("set-cookie", next) {
-		_, name, _, _ := http1.NextCookie(line)
-		if slices.ContainsFunc(v.cookies, func(c string) bool { return strings.HasPrefix(c, string(name)+"=") }) {
-			return
-		}
-	}
-	r.Response = h
-	for _, c := range v.cookies {
-		r.AddCookie(c)
-	}
-}
