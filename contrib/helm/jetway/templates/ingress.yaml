@@ -104,9 +104,10 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: {{ $cluster }}Role, name: {
 subjects:
   - {kind: ServiceAccount, name: {{ include "jetway.account" $ }}, namespace: {{ $.Release.Namespace }}}
 {{- end }}
-{{- /* Its own pods, and the settings of ingress-nginx: each in one namespace. */}}
+{{- /* Its own pods, a Service in front of it, and the settings of ingress-nginx: each in one namespace. */}}
 {{- $more := dict }}
 {{- if $ingress.pod_labels }}{{ $_ := set $more "pods" .Release.Namespace }}{{ end }}
+{{- if and $ingress.namespaces (contains "/" ($ingress.service | default "")) }}{{ $_ := set $more "services" (splitList "/" $ingress.service | first) }}{{ end }}
 {{- with $ingress.nginx_config_map }}{{ $_ := set $more "configmaps" (contains "/" . | ternary (splitList "/" . | first) $.Release.Namespace) }}{{ end }}
 {{- range $resource, $namespace := $more }}
 ---
