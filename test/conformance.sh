@@ -37,7 +37,6 @@ counts() {
 }
 
 install_helm && install_kubernetes && build_suite || exit 1
-[ -n "${JETWAY_KUBERNETES:-}" ] || exit 1
 [ $# -eq 0 ] || { go test -count=1 -timeout 60m -v -run "$1" ./test/membership; exit; }
 rm -f "$dir/report.yaml" "$dir/suite.log"
 go test -count=1 -timeout 60m -run '^TestClusterConformance$' ./test/membership

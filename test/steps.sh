@@ -117,13 +117,16 @@ install_helm() {
   export PATH=$PATH:$dir/bin
 }
 
-# install_kubernetes installs the control plane that TestCluster runs, from conda-forge.
-# Without micromamba, these tests are skipped.
+# install_kubernetes installs the control plane that TestCluster runs, and kubectl, from conda-forge.
+# It fails if it cannot, because these tests would be skipped.
 install_kubernetes() {
   local dir=${XDG_CACHE_HOME:-$HOME/.cache}/jetway-kubernetes
+  if ! command -v kubectl >/dev/null; then
+    [ -x "$dir-client/bin/kubectl" ] || micromamba create -y -q -p "$dir-client" --override-channels -c conda-forge kubernetes-client >/dev/null || return 1
+    export PATH=$PATH:$dir-client/bin
+  fi
   [ -n "${JETWAY_KUBERNETES:-}" ] && return 0
-  command -v micromamba >/dev/null && command -v kubectl >/dev/null || { printf 'micromamba or kubectl is missing\n'; return 0; }
-  [ -x "$dir/bin/kube-apiserver" ] || micromamba create -y -q -p "$dir" -c conda-forge kubernetes-server etcd >/dev/null || return 1
+  [ -x "$dir/bin/kube-apiserver" ] || micromamba create -y -q -p "$dir" --override-channels -c conda-forge kubernetes-server etcd >/dev/null || return 1
   export JETWAY_KUBERNETES=$dir/bin
 }
 
