@@ -23,7 +23,7 @@ kind: {{ $cluster }}Role
 metadata:
   name: {{ $.Release.Namespace }}-{{ $.Release.Name }}
   {{- if not $cluster }}
-  namespace: {{ . }}
+  namespace: {{ toYaml . }}
   {{- end }}
   labels: {{- include "jetway.labels" $ | nindent 4 }}
 rules:
@@ -39,7 +39,7 @@ kind: {{ $cluster }}RoleBinding
 metadata:
   name: {{ $.Release.Namespace }}-{{ $.Release.Name }}
   {{- if not $cluster }}
-  namespace: {{ . }}
+  namespace: {{ toYaml . }}
   {{- end }}
   labels: {{- include "jetway.labels" $ | nindent 4 }}
 roleRef:
@@ -49,7 +49,7 @@ roleRef:
 subjects:
   - kind: ServiceAccount
     name: {{ include "jetway.account" $ }}
-    namespace: {{ $.Release.Namespace }}
+    namespace: {{ toYaml $.Release.Namespace }}
 {{- end }}
 ---
 # A load balancer that is silent leaves the list when its pod is gone.
@@ -57,7 +57,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: {{ .Release.Namespace }}-{{ .Release.Name }}-peers
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ toYaml .Release.Namespace }}
   labels: {{- include "jetway.labels" . | nindent 4 }}
 rules:
   - apiGroups: [""]
@@ -68,7 +68,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: {{ .Release.Namespace }}-{{ .Release.Name }}-peers
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ toYaml .Release.Namespace }}
   labels: {{- include "jetway.labels" . | nindent 4 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -77,7 +77,7 @@ roleRef:
 subjects:
   - kind: ServiceAccount
     name: {{ include "jetway.account" . }}
-    namespace: {{ .Release.Namespace }}
+    namespace: {{ toYaml .Release.Namespace }}
 {{- /* It may start and stop pods only where the configuration names a Deployment. */}}
 {{- $scaled := dict }}
 {{- range regexFindAll `"kubernetes":\{"deployment":"[^"]+` (toJson .Values.config) -1 }}
@@ -91,7 +91,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: {{ $.Release.Namespace }}-{{ $.Release.Name }}-scale
-  namespace: {{ $namespace }}
+  namespace: {{ toYaml $namespace }}
   labels: {{- include "jetway.labels" $ | nindent 4 }}
 rules:
   - apiGroups: [apps]
@@ -110,7 +110,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: {{ $.Release.Namespace }}-{{ $.Release.Name }}-scale
-  namespace: {{ $namespace }}
+  namespace: {{ toYaml $namespace }}
   labels: {{- include "jetway.labels" $ | nindent 4 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -119,5 +119,5 @@ roleRef:
 subjects:
   - kind: ServiceAccount
     name: {{ include "jetway.account" $ }}
-    namespace: {{ $.Release.Namespace }}
+    namespace: {{ toYaml $.Release.Namespace }}
 {{- end }}

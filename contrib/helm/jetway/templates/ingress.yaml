@@ -75,7 +75,7 @@ kind: {{ $cluster }}Role
 metadata:
   name: {{ $name }}
   {{- with . }}
-  namespace: {{ . }}
+  namespace: {{ toYaml . }}
   {{- end }}
   labels: {{- include "jetway.labels" $ | nindent 4 }}
 rules:
@@ -97,12 +97,12 @@ kind: {{ $cluster }}RoleBinding
 metadata:
   name: {{ $name }}
   {{- with . }}
-  namespace: {{ . }}
+  namespace: {{ toYaml . }}
   {{- end }}
   labels: {{- include "jetway.labels" $ | nindent 4 }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: {{ $cluster }}Role, name: {{ $name }}}
 subjects:
-  - {kind: ServiceAccount, name: {{ include "jetway.account" $ }}, namespace: {{ $.Release.Namespace }}}
+  - {kind: ServiceAccount, name: {{ include "jetway.account" $ }}, namespace: {{ toYaml $.Release.Namespace }}}
 {{- end }}
 {{- /* Its own pods, a Service in front of it, and the settings of ingress-nginx: each in one namespace. */}}
 {{- $more := dict }}
@@ -115,7 +115,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: {{ $name }}-{{ $resource }}
-  namespace: {{ $namespace }}
+  namespace: {{ toYaml $namespace }}
   labels: {{- include "jetway.labels" $ | nindent 4 }}
 rules:
   - {apiGroups: [""], resources: [{{ $resource }}], verbs: [list, watch]}
@@ -124,10 +124,10 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: {{ $name }}-{{ $resource }}
-  namespace: {{ $namespace }}
+  namespace: {{ toYaml $namespace }}
   labels: {{- include "jetway.labels" $ | nindent 4 }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}-{{ $resource }}}
 subjects:
-  - {kind: ServiceAccount, name: {{ include "jetway.account" $ }}, namespace: {{ $.Release.Namespace }}}
+  - {kind: ServiceAccount, name: {{ include "jetway.account" $ }}, namespace: {{ toYaml $.Release.Namespace }}}
 {{- end }}
 {{- end }}
