@@ -318,6 +318,35 @@ func TestLoginGetsCookiesWithoutRoute(t *testing.T) {
 	s.want("GET /files"+cookie+"; back=/"+value+`; sid="`+value+`"`, "<sid=ann; back=/"+value+`; sid="ann">`)
 }
 
+// TestLoginKeepsRouteOfCookie: the service gets the cookie without its route, so it also renews it without.
+func TestLoginKeepsRouteOfCookie(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{members: 2, services: `app: {hosts: [app.test], domains: {web: {}}, affinity: {mode: route, cookies: [sid]}, forward_auth: {url: LOGIN}}`,
+		app: func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/in" {
+				w.Header().Set("Set-Cookie", "sid=ann")
+			}
+		},
+		login: func(w http.ResponseWriter, r *http.Request) {
+			w.Header()["Set-Cookie"] = r.Header["X-Set"]
+			if r.Header.Get("X-Refuse") != "" {
+				w.WriteHeader(http.StatusForbidden)
+			}
+		}})
+	cookie := s.want("GET /in", "Set-Cookie: sid=ann.r").cookies()
+	_, route, _ := strings.Cut(cookie, "=ann")
+	f := func(ofService, want string) {
+		t.Helper()
+		s.want("GET /"+cookie+"\nX-Set: "+ofService, "status 200", "Set-Cookie: "+want+"\n")
+		s.want("GET /"+cookie+"\nX-Refuse: 1\nX-Set: "+ofService, "status 403", "Set-Cookie: "+want+"\n")
+	}
+	f("sid=ann; Max-Age=600", "sid=ann"+route+"; Max-Age=600")
+	f(`sid="next"`, `sid="next`+route+`"`)
+	f("sid=ann"+route, "sid=ann"+route)
+	f("sid=; Max-Age=0", "sid=; Max-Age=0")
+	f("other=1", "other=1")
+}
+
 // TestLoginDoesNotUndoCookieOfMember: browsers keep the last cookie of a name, and the member has responded after the service.
 func TestLoginDoesNotUndoCookieOfMember(t *testing.T) {
 	t.Parallel()

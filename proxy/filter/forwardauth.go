@@ -238,7 +238,7 @@ func (a *forwardAuth) verdictFor(x *Exchange, named string) (*verdict, *Reply) {
 	if res.StatusCode()/100 != 2 {
 		return nil, a.refusal(x, res)
 	}
-	v, size := a.readVerdict(&res.Header)
+	v, size := a.readVerdict(x, &res.Header)
 	if v.tenant != "" {
 		name, ok := tenant.CleanName(v.tenant)
 		if v.tenant = name; !ok {
@@ -305,11 +305,11 @@ func beginsWithOneOf(name []byte, prefixes ...string) bool {
 }
 
 // readVerdict returns what a response with status 2xx says, and the size of that.
-func (a *forwardAuth) readVerdict(h *fasthttp.ResponseHeader) (v *verdict, size int) {
+func (a *forwardAuth) readVerdict(x *Exchange, h *fasthttp.ResponseHeader) (v *verdict, size int) {
 	v = &verdict{by: a, values: make([]string, len(a.Headers))}
 	for name, value := range h.All() {
 		if http1.EqualFold(name, "set-cookie") {
-			v.cookies = append(v.cookies, string(value))
+			v.cookies = append(v.cookies, x.withRoute(value))
 		}
 		if http1.EqualFold(name, a.TenantHeader) {
 			v.tenant = string(appendItem([]byte(v.tenant), 0, a.TenantHeader, value))
@@ -339,7 +339,9 @@ func (a *forwardAuth) refusal(x *Exchange, res *fasthttp.Response) *Reply {
 	res.Header.SetNoDefaultContentType(true)
 	for name, value := range res.Header.All() {
 		isOfBody := beginsWithOneOf(name, "content-")
-		if reply.Status == res.StatusCode() && !isOneOf(name, "date", "server") && (reply.Body != nil || !isOfBody) || isOneOf(name, "set-cookie") {
+		if isOneOf(name, "set-cookie") {
+			reply.Header = append(reply.Header, [2]string{string(name), x.withRoute(value)})
+		} else if reply.Status == res.StatusCode() && !isOneOf(name, "date", "server") && (reply.Body != nil || !isOfBody) {
 			reply.Header = append(reply.Header, [2]string{string(name), string(value)})
 		}
 	}

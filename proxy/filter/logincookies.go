@@ -34,6 +34,18 @@ func (x *Exchange) memberChangesCookie(name []byte) bool {
 	})
 }
 
+// withRoute returns a Set-Cookie of the service with the route that withoutRoutes has removed. Otherwise the session would move.
+func (x *Exchange) withRoute(line []byte) string {
+	_, name, value, _ := http1.NextCookie(line)
+	value = http1.Unquote(value)
+	_, route := x.sentCookie(name)
+	if len(route) == 0 || http1.DeletesCookie(line, x.Now) || x.Table.RouteSizeIn(name, value) > 0 {
+		return string(line)
+	}
+	end := cap(line) - cap(value) + len(value) // value points into line
+	return string(line[:end]) + string(route) + string(line[end:])
+}
+
 // sentCookie returns a cookie of the request as the application has set it, and the suffix with its route, if there is one.
 func (x *Exchange) sentCookie(name []byte) (value, route []byte) {
 	for sent, value := range x.Request.Cookies() {
