@@ -46,6 +46,12 @@ func (f *Folder) export() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	e := f.Orders
+	var x exported // first, because it must have no record that the files lack
+	for _, t := range []*store.Table{e.Table(order.Moves), e.Releases.Table, e.Table(order.Maintenances), e.Table(order.Drains), e.Table(order.Weights), e.Table(order.Sizes)} {
+		for r := range t.All() {
+			x.add(t, r)
+		}
+	}
 	moves, overrides := values[balancer.Move](e.Table(order.Moves), true), f.overrides()
 	revoked := savedRevoked{1, map[string]time.Time{}, f.Keys.Left()}
 	for _, kind := range []string{order.EndedKeys, order.Revocations} {
@@ -75,7 +81,7 @@ func (f *Folder) export() error {
 	}
 	for _, file := range [][2]string{{movesFile, encodeMoves(moves)}, {releasesFile, toJSON(savedReleases{1, values[release.Record](e.Releases.Table, true)})},
 		{maintenanceFile, toJSON(savedMaintenance{1, values[balancer.Maintenance](e.Table(order.Maintenances), false)})},
-		{overridesFile, toJSON(savedOverrides{1, overrides})}, {revokedFile, toJSON(revoked)}, {exportedFile, ""}, {ordersFile, tenants}} { // the mark is the last
+		{overridesFile, toJSON(savedOverrides{1, overrides})}, {revokedFile, toJSON(revoked)}, {exportedFile, toJSON(x)}, {ordersFile, tenants}} { // the mark is the last
 		if err := files.ReplaceText(filepath.Join(f.Dir, file[0]), 0o600, time.Time{}, file[1]); err != nil {
 			return err
 		}

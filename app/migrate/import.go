@@ -31,29 +31,29 @@ func (f *Folder) Import(isNew, hasPeers bool) {
 	if _, err := os.Stat(filepath.Join(f.Dir, "last-start")); err == nil && isNew {
 		e.Store.Accept()
 	}
-	_, err := os.Stat(filepath.Join(f.Dir, exportedFile))
-	isNewer := err == nil
+	x, _, _ := read(f, exportedFile, fromJSON[exported])
+	had := len(x.Records)
 	f.importTenants()
 	if moves, at, ok := read(f, movesFile, decodeMoves); ok {
-		replace(isNewer, e.Table(order.Moves), at, moves, func(m balancer.Move) (store.Record, time.Time) {
+		replace(&x, e.Table(order.Moves), at, moves, func(m balancer.Move) (store.Record, time.Time) {
 			return store.Record{Key: m.Key(), Value: toJSON(m)}, m.Since
 		})
 	}
 	if v, at, ok := read(f, releasesFile, decodeReleases); ok {
 		for _, r := range v.Releases {
-			put(isNewer, e.Releases.Table, store.Record{Key: r.Service, Value: toJSON(r)}, r.Changed, at)
+			put(&x, e.Releases.Table, store.Record{Key: r.Service, Value: toJSON(r)}, r.Changed, at)
 		}
 	}
 	if v, at, ok := read(f, maintenanceFile, fromJSON[savedMaintenance]); ok {
 		for _, m := range v.Services {
-			put(isNewer, e.Table(order.Maintenances), store.Record{Key: m.Service, Value: toJSON(m), Ended: !m.On}, m.Since, at)
+			put(&x, e.Table(order.Maintenances), store.Record{Key: m.Service, Value: toJSON(m), Ended: !m.On}, m.Since, at)
 		}
 	}
 	if v, at, ok := read(f, overridesFile, fromJSON[savedOverrides]); ok && (!hasPeers || time.Since(at) < overridesAgeMax) {
-		replace(isNewer, e.Table(order.Drains), at, v.Members, func(o savedOverride) (store.Record, time.Time) {
+		replace(&x, e.Table(order.Drains), at, v.Members, func(o savedOverride) (store.Record, time.Time) {
 			return store.Record{Key: o.Domain + "/" + o.ID, Ended: !o.Drained}, time.Time{}
 		})
-		replace(isNewer, e.Table(order.Weights), at, v.Members, func(o savedOverride) (store.Record, time.Time) {
+		replace(&x, e.Table(order.Weights), at, v.Members, func(o savedOverride) (store.Record, time.Time) {
 			r := order.WeightRecord(min(max(o.Weight, 0), balancer.MaxWeight))
 			r.Key = o.Domain + "/" + o.ID
 			return r, time.Time{}
@@ -63,7 +63,7 @@ func (f *Folder) Import(isNew, hasPeers bool) {
 	if v, written, ok := read(f, revokedFile, fromJSON[savedRevoked]); ok {
 		for text, at := range v.Keys {
 			if hash, ok := tenant.ParseKeyHash(text); ok {
-				put(isNewer, e.Table(order.Revocations), order.Revocation(hash, at), at, at)
+				put(&exported{}, e.Table(order.Revocations), order.Revocation(hash, at), at, at) // they never end
 			}
 		}
 		if own, err := os.Stat(filepath.Join(f.Dir, LeftKeysFile)); err != nil || !own.ModTime().After(written) {
@@ -74,9 +74,12 @@ func (f *Folder) Import(isNew, hasPeers bool) {
 		for cluster, c := range v.Clusters {
 			r, old := order.SizeRecord(cluster, cmp.Or(c, &autoscale.SavedCluster{}).ManualSize), e.Table(order.Sizes).Get(cluster)
 			if (r.IsOn() || old.IsOn()) && (!v.FollowsOrders || old.Key == "") {
-				put(isNewer, e.Table(order.Sizes), r, time.Time{}, at)
+				put(&x, e.Table(order.Sizes), r, time.Time{}, at)
 			}
 		}
+	}
+	if len(x.Records) > had { // until the mark is raised, the earlier release can start again and end them
+		x.write(f.Dir) // the store reports a disk that fails
 	}
 }
 
@@ -125,12 +128,13 @@ func (f *Folder) importTenants() {
 
 // put stores a record of an old file, unless the store has the same. Its number is the time of its order, which can be zero.
 // If the store has another one, that counts like any later order, unless the file is newer.
-func put(isNewer bool, t *store.Table, r store.Record, ordered, written time.Time) {
+func put(x *exported, t *store.Table, r store.Record, ordered, written time.Time) {
 	old := t.Get(r.Key)
 	if old.Key != "" && old.Ended == r.Ended && (old.Value == r.Value || t.Name == order.Drains) || old.Key == "" && r.Ended && r.Value == "" {
 		return
 	}
-	if r.Number = max(ordered.UnixMilli(), 1); isNewer && old.Key != "" && ordered.IsZero() {
+	isNewer := x.has(t, old)
+	if r.Number = max(ordered.UnixMilli(), 1); isNewer && ordered.IsZero() {
 		r.Number = written.UnixMilli()
 	}
 	if old.Key != "" && r.Number <= old.Number && !isNewer {
@@ -140,19 +144,21 @@ func put(isNewer bool, t *store.Table, r store.Record, ordered, written time.Tim
 		r.Step++
 	}
 	t.Take(store.Here, r)
+	x.add(t, r)
 }
 
 // replace is put for a file that forgets what has ended.
-func replace[T any](isNewer bool, t *store.Table, written time.Time, list []T, record func(T) (store.Record, time.Time)) {
+func replace[T any](x *exported, t *store.Table, written time.Time, list []T, record func(T) (store.Record, time.Time)) {
 	has := map[string]bool{}
 	for _, v := range list {
 		r, ordered := record(v)
 		has[r.Key] = true
-		put(isNewer, t, r, ordered, written)
+		put(x, t, r, ordered, written)
 	}
 	for r := range t.All() {
-		if isNewer && r.IsOn() && !has[r.Key] {
+		if r.IsOn() && !has[r.Key] && x.has(t, r) {
 			t.Follow(r.Key, r, store.Record{Version: store.Version{Step: r.Step + 1}, Ended: true})
+			x.add(t, t.Get(r.Key))
 		}
 	}
 }

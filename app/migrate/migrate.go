@@ -40,7 +40,7 @@ const (
 	// LeftKeysFile has the part of revokedFile that is no order.
 	LeftKeysFile = "left-keys.json"
 
-	// exportedFile says that the old files are newer than the store. Without it, they may be from a backup.
+	// exportedFile says for which records the old files are newer than the store.
 	exportedFile = "store/exported"
 
 	// keptSuffix is added to the name of a file that counts no more.

@@ -1,0 +1,77 @@
+package daemon
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"jetway/app/migrate"
+	"jetway/app/order"
+	"jetway/internal/store"
+)
+
+const (
+	oneDrain = `{"version":1,"members":[{"domain":"a","id":"w","drained":true}]}`
+	noDrain  = `{"version":1,"members":[]}`
+)
+
+// startAgain returns the orders of the next process with a folder, which has saved nothing yet.
+func startAgain(t *testing.T, dir string) *orderKeeper {
+	_, lb := loadOffline(t, dir)
+	lb.orders.restore(dir)
+	t.Cleanup(lb.orders.folder.Close)
+	return lb.orders
+}
+
+func writeOldFile(t *testing.T, dir, name, text string) {
+	t.Helper()
+	if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func goBack(t *testing.T, k *orderKeeper) {
+	t.Helper()
+	if err := k.oldFiles.Export(); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// saveWithoutMark saves like a process whose disk has room for the records, but not for a new file.
+func saveWithoutMark(t *testing.T, k *orderKeeper) {
+	t.Helper()
+	k.oldFiles.SaveLeftKeys = func() error { return os.ErrInvalid }
+	if k.Store.Save() == nil || migrate.IsRaised(k.oldFiles.Dir) {
+		t.Fatal("the mark is raised")
+	}
+}
+
+// TestOrdersWithoutMark: the old files do not undo what a peer has ordered after they were written.
+func TestOrdersWithoutMark(t *testing.T) {
+	dir, _ := loadWithFiles(t, map[string]string{"loadbalancer.conf": withKeys,
+		"maintenance.json": `{"version":1,"services":[{"service":"app","since":"2020-01-01T00:00:00Z"}]}`})
+	k, now := startAgain(t, dir), store.Version{Number: time.Now().UnixMilli()}
+	goBack(t, k)
+	records := map[string]store.Record{order.Drains: {Key: "a/w", Version: now}, order.Maintenances: {Key: "app", Version: now, Value: `{"service":"app","on":true}`}}
+	for kind, r := range records {
+		k.Table(kind).Take(store.Elsewhere, r)
+	}
+	saveWithoutMark(t, k)
+	k = startAgain(t, dir)
+	for kind, r := range records {
+		if got := k.Table(kind).Get(r.Key); got != r {
+			t.Errorf("%s is %+v", kind, got)
+		}
+	}
+}
+
+// TestImportWithoutMark: after an upgrade that has failed halfway, what the earlier release ends stays ended.
+func TestImportWithoutMark(t *testing.T) {
+	dir, _ := loadWithFiles(t, map[string]string{"loadbalancer.conf": withKeys, "overrides.json": oneDrain})
+	saveWithoutMark(t, startAgain(t, dir))
+	writeOldFile(t, dir, "overrides.json", noDrain)
+	if r := startAgain(t, dir).Table(order.Drains).Get("a/w"); !r.Ended {
+		t.Errorf("the drain is %+v", r)
+	}
+}
