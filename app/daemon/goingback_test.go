@@ -75,3 +75,23 @@ func TestImportWithoutMark(t *testing.T) {
 		t.Errorf("the drain is %+v", r)
 	}
 }
+
+// TestOutdatedOverrides: with peers, an old file of drains only ends them.
+func TestOutdatedOverrides(t *testing.T) {
+	f := func(before, after string, want bool) {
+		t.Helper()
+		dir, _ := loadWithFiles(t, map[string]string{"loadbalancer.conf": withKeys, "overrides.json": before})
+		k := startAgain(t, dir)
+		goBack(t, k)
+		writeOldFile(t, dir, "overrides.json", after)
+		if err := os.Chtimes(filepath.Join(dir, "overrides.json"), time.Time{}, time.Now().Add(-2*time.Hour)); err != nil {
+			t.Fatal(err)
+		}
+		if k.oldFiles.Import(false, true); k.Table(order.Drains).Get("a/w").IsOn() != want {
+			t.Errorf("the drain is %+v", k.Table(order.Drains).Get("a/w"))
+		}
+	}
+	f(oneDrain, noDrain, false)
+	f(oneDrain, oneDrain, true)
+	f(noDrain, oneDrain, false)
+}

@@ -87,6 +87,8 @@ type savedOverride struct {
 	Weight  int    `json:"weight"` // 0: the announced weight
 }
 
+func (o savedOverride) key() string { return o.Domain + "/" + o.ID }
+
 type savedRevoked struct {
 	Version int                      `json:"version"`
 	Keys    map[string]time.Time     `json:"sha256"`

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -49,17 +50,7 @@ func (f *Folder) Import(isNew, hasPeers bool) {
 			put(&x, e.Table(order.Maintenances), store.Record{Key: m.Service, Value: toJSON(m), Ended: !m.On}, m.Since, at)
 		}
 	}
-	if v, at, ok := read(f, overridesFile, fromJSON[savedOverrides]); ok && (!hasPeers || time.Since(at) < overridesAgeMax) {
-		replace(&x, e.Table(order.Drains), at, v.Members, func(o savedOverride) (store.Record, time.Time) {
-			return store.Record{Key: o.Domain + "/" + o.ID, Ended: !o.Drained}, time.Time{}
-		})
-		replace(&x, e.Table(order.Weights), at, v.Members, func(o savedOverride) (store.Record, time.Time) {
-			r := order.WeightRecord(min(max(o.Weight, 0), balancer.MaxWeight))
-			r.Key = o.Domain + "/" + o.ID
-			return r, time.Time{}
-		})
-		e.Log.Info().Int("members", len(v.Members)).Msg("drains and weights of members restored")
-	}
+	f.importOverrides(&x, hasPeers)
 	if v, written, ok := read(f, revokedFile, fromJSON[savedRevoked]); ok {
 		for text, at := range v.Keys {
 			if hash, ok := tenant.ParseKeyHash(text); ok {
@@ -96,6 +87,30 @@ func (f *Folder) ImportLast() {
 	defer f.mu.Unlock()
 	f.withKeys = taken
 	f.removeCertificatesLocked()
+}
+
+func (f *Folder) importOverrides(x *exported, hasPeers bool) {
+	v, at, ok := read(f, overridesFile, fromJSON[savedOverrides])
+	if !ok {
+		return
+	}
+	// An outdated file begins nothing, but its ends count. The earlier release does not renew one that is empty.
+	isOutdated := hasPeers && time.Since(at) >= overridesAgeMax
+	drains, weights := f.Orders.Table(order.Drains), f.Orders.Table(order.Weights)
+	membersFor := func(t *store.Table) []savedOverride {
+		return slices.DeleteFunc(slices.Clone(v.Members), func(o savedOverride) bool { return isOutdated && !t.Get(o.key()).IsOn() })
+	}
+	replace(x, drains, at, membersFor(drains), func(o savedOverride) (store.Record, time.Time) {
+		return store.Record{Key: o.key(), Ended: !o.Drained}, time.Time{}
+	})
+	replace(x, weights, at, membersFor(weights), func(o savedOverride) (store.Record, time.Time) {
+		r := order.WeightRecord(min(max(o.Weight, 0), balancer.MaxWeight))
+		r.Key = o.key()
+		return r, time.Time{}
+	})
+	if !isOutdated {
+		f.Orders.Log.Info().Int("members", len(v.Members)).Msg("drains and weights of members restored")
+	}
 }
 
 func (f *Folder) importTenants() {
