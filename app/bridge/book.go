@@ -30,9 +30,6 @@ type entry struct {
 	sum, version uint64
 }
 
-// keepFor is how long the earlier release keeps a record without effect.
-const keepFor = 30 * 24 * time.Hour
-
 // put merges a record, and reports whether it had something new.
 func (b *book) put(r *orders.Record) bool {
 	text, _ := json.Marshal(r) // both steps leave only what the earlier release knows
@@ -41,7 +38,7 @@ func (b *book) put(r *orders.Record) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	old := b.entries[r.Tenant]
-	if old == nil && (r.IsPassedOn || r.IsGone && !r.InEffect() || time.Since(time.UnixMilli(r.ChangedAt)) > keepFor && !r.InEffect()) {
+	if old == nil && (r.IsPassedOn || r.IsGone && !r.InEffect() || time.Since(time.UnixMilli(r.ChangedAt)) > orders.EarlierKeepsFor && !r.InEffect()) {
 		return false
 	}
 	old = cmp.Or(old, &entry{record: next})

@@ -1,14 +1,17 @@
 package daemon
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"jetway/app/migrate"
 	"jetway/app/order"
 	"jetway/internal/store"
+	"jetway/tenant/orders"
 )
 
 const (
@@ -94,4 +97,30 @@ func TestOutdatedOverrides(t *testing.T) {
 	f(oneDrain, noDrain, false)
 	f(oneDrain, oneDrain, true)
 	f(noDrain, oneDrain, false)
+}
+
+// TestForgottenEnds: the earlier release drops the record of a tenant 30 days after it has ended its orders.
+func TestForgottenEnds(t *testing.T) {
+	const (
+		file      = `{"version":1,"tenants":[%s]}`
+		suspended = `{"tenant":"acme","changed_at":9,"places":{"app":{"number":8,"domain":"b"}},"states":{"":{"number":9,"state":"suspended"}}}`
+	)
+	f := func(away time.Duration, after, want string) {
+		t.Helper()
+		synctest.Test(t, func(t *testing.T) {
+			dir, _ := loadWithFiles(t, map[string]string{"loadbalancer.conf": withKeys, "orders.json": fmt.Sprintf(file, suspended)})
+			goBack(t, startAgain(t, dir))
+			time.Sleep(away)
+			writeOldFile(t, dir, "orders.json", fmt.Sprintf(file, after))
+			r := startAgain(t, dir).book.Get("acme", 1)
+			if got := fmt.Sprint(r.StateIn("app").State, " in ", r.Places["app"].Domain); got != want {
+				t.Errorf("after %v with %q, it is %s", away, after, got)
+			}
+		})
+	}
+	f(orders.EarlierKeepsFor, "", "active in ")
+	f(orders.EarlierKeepsFor, suspended, "suspended in b")
+	f(orders.EarlierKeepsFor, `{"tenant":"acme","changed_at":99,"places":{"app":{"number":99,"domain":"c"}}}`, "active in c")
+	f(orders.EarlierKeepsFor, "damaged", "suspended in b")
+	f(time.Hour, "", "suspended in b") // it is a backup
 }

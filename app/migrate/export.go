@@ -60,7 +60,9 @@ func (f *Folder) export() error {
 			revoked.Keys[hash.String()] = cmp.Or(at, time.Now().UTC())
 		}
 	}
-	tenants := toJSON(f.tenants())
+	byName := f.tenants()
+	x.Tenants, x.At = slices.DeleteFunc(slices.Clone(byName.Tenants), func(r *orders.Record) bool { return !r.InEffect() }), time.Now()
+	tenants := toJSON(byName)
 	for _, limit := range []struct {
 		what     string
 		has, max int

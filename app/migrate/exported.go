@@ -1,12 +1,14 @@
 package migrate
 
 import (
+	"cmp"
 	"fmt"
 	"path/filepath"
 	"time"
 
 	"jetway/internal/files"
 	"jetway/internal/store"
+	"jetway/tenant/orders"
 )
 
 // exported is the content of exportedFile. It names the records that the old files have had. What these say of one now is
@@ -14,6 +16,27 @@ import (
 // could not raise the mark.
 type exported struct {
 	Records map[string]bool `json:"records"` // by versionOf
+	// Tenants has the orders that were in effect at an export, and At its time.
+	Tenants []*orders.Record `json:"tenants,omitempty"`
+	At      time.Time        `json:"at,omitzero"`
+}
+
+// forgottenEnds returns the ends of those orders for tenants that the file no longer has. The earlier release drops
+// a record some time after its last effect. Until then, a file that lacks one is from a backup, or replaces a damaged one.
+func (x *exported) forgottenEnds(file []*orders.Record) (ends []*orders.Record) {
+	if time.Since(x.At) < orders.EarlierKeepsFor {
+		return nil
+	}
+	now := map[string]*orders.Record{}
+	for _, r := range file {
+		if r != nil {
+			now[r.Tenant] = r
+		}
+	}
+	for _, r := range x.Tenants {
+		ends = append(ends, r.EndsExcept(cmp.Or(now[r.Tenant], &orders.Record{})))
+	}
+	return ends
 }
 
 func versionOf(t *store.Table, r store.Record) string {

@@ -34,7 +34,7 @@ func (f *Folder) Import(isNew, hasPeers bool) {
 	}
 	x, _, _ := read(f, exportedFile, fromJSON[exported])
 	had := len(x.Records)
-	f.importTenants()
+	f.importTenants(&x)
 	if moves, at, ok := read(f, movesFile, decodeMoves); ok {
 		replace(&x, e.Table(order.Moves), at, moves, func(m balancer.Move) (store.Record, time.Time) {
 			return store.Record{Key: m.Key(), Value: toJSON(m)}, m.Since
@@ -113,9 +113,12 @@ func (f *Folder) importOverrides(x *exported, hasPeers bool) {
 	}
 }
 
-func (f *Folder) importTenants() {
+func (f *Folder) importTenants(x *exported) {
 	e := f.Orders
-	v, _, _ := read(f, ordersFile, decodeOrders)
+	v, _, ok := read(f, ordersFile, decodeOrders)
+	if ok {
+		v.Tenants = append(v.Tenants, x.forgottenEnds(v.Tenants)...)
+	}
 	t := e.Router.Table()
 	t.Orders().Merge(func(name string) tenant.ID {
 		found := t.Tenants().Peek(name)

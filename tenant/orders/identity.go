@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"jetway/internal/store"
 	"jetway/tenant"
@@ -136,6 +137,16 @@ func (b *Book) wasTakenAlong(stored store.Record) bool {
 	former := b.formerNames.Get(r.Tenant)
 	r.remove(Orders(former.Value).Decode().ended())
 	return former.Key != "" && r.Last() == 0
+}
+
+// EarlierKeepsFor is how long release 0.3.0 keeps a record without effect.
+const EarlierKeepsFor = 30 * 24 * time.Hour
+
+// EndsExcept returns the ends of those orders that another record neither has nor has replaced.
+func (r *Record) EndsExcept(other *Record) *Record {
+	ends := r.Merged(r) // a copy
+	ends.remove(other)
+	return ends.ended()
 }
 
 // ended returns the ends of the orders of a record, which is changed. Any later order outranks them.
