@@ -10,6 +10,7 @@ import (
 
 	"jetway/app/migrate"
 	"jetway/app/order"
+	"jetway/app/usage"
 	"jetway/internal/store"
 	"jetway/tenant/orders"
 )
@@ -123,4 +124,19 @@ func TestForgottenEnds(t *testing.T) {
 	f(orders.EarlierKeepsFor, `{"tenant":"acme","changed_at":99,"places":{"app":{"number":99,"domain":"c"}}}`, "active in c")
 	f(orders.EarlierKeepsFor, "damaged", "suspended in b")
 	f(time.Hour, "", "suspended in b") // it is a backup
+}
+
+// TestQuotasWhileGoingBack: what tenants use while the earlier release starts does not keep it from taking over.
+func TestQuotasWhileGoingBack(t *testing.T) {
+	for _, isUpgrading := range []bool{true, false} {
+		dir, _ := loadWithFiles(t, map[string]string{"loadbalancer.conf": withKeys})
+		k := startAgain(t, dir)
+		k.Store.Import(store.Balancer{Node: "lb2-1", Name: "lb2"}, time.Now())
+		k.Store.Import(store.Balancer{Node: "lb3-1", Name: "lb3"}, time.Now())
+		k.lb.upgrading.Store(isUpgrading)
+		goBack(t, k)
+		if err := k.oldFiles.AfterSave(map[string]bool{usage.SpentKind: true}); err != nil || migrate.IsRaised(dir) == isUpgrading {
+			t.Errorf("in an upgrade: %t, but the mark is raised: %t; %v", isUpgrading, migrate.IsRaised(dir), err)
+		}
+	}
 }

@@ -121,8 +121,10 @@ func NotSavedMessage(kind string) string {
 func (f *Folder) AfterSave(kinds map[string]bool) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	// Quotas are used all the time, so no way back would succeed with them. The earlier release asks the peers itself.
+	needsSpent := kinds[usage.SpentKind] && len(f.Orders.Store.Balancers()) > 1 && f.Orders.State() != order.Upgrading
 	for kind := range kinds {
-		hasOldFile := NotSavedMessage(kind) != "" || kind == order.Sizes || strings.HasPrefix(kind, certificate.KindPrefix) || kind == usage.SpentKind && len(f.Orders.Store.Balancers()) > 1
+		hasOldFile := NotSavedMessage(kind) != "" || kind == order.Sizes || strings.HasPrefix(kind, certificate.KindPrefix) || needsSpent
 		if (hasOldFile || kind == orders.RenameKind) && !f.isRaised { // after a rename, a lower mark tells that the old release has run
 			if err := f.raiseLocked(); err != nil {
 				return err
