@@ -3,7 +3,6 @@ package balancer
 import (
 	"cmp"
 	"net"
-	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
@@ -73,29 +72,6 @@ func (m *Member) CertificateName() string {
 		return "localhost"
 	}
 	return cmp.Or(m.DNSName, m.Host)
-}
-
-// AddressID returns the ID of the member at one address of a host name that has several.
-func AddressID(id, host string) string { return id + "@" + host }
-
-// IsAddressOf reports whether an ID is an AddressID of another one. Both can begin with their domain.
-func IsAddressOf(id, other string) bool {
-	host, has := strings.CutPrefix(id, AddressID(other, ""))
-	if !has {
-		return false
-	}
-	_, err := netip.ParseAddr(host)
-	return err == nil
-}
-
-// IDs returns the ID that a member has while its host name has one address, and while it has several. Without a host
-// name they are equal.
-func (m *Member) IDs() (ofName, ofAddress string) {
-	if m.DNSName == "" {
-		return m.ID, m.ID
-	}
-	ofName = strings.TrimSuffix(m.ID, AddressID("", m.Host))
-	return ofName, AddressID(ofName, m.Host)
 }
 
 // SocketPrefix begins a Host that is a Unix socket.

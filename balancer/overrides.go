@@ -1,7 +1,6 @@
 package balancer
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -20,14 +19,21 @@ type memberKey struct{ domain, id string }
 type override struct {
 	drained bool
 	weight  int // 0: the announced weight
+
+	drainedAt, weightAt string // see isMeantLocked
 }
 
 // SetDrained stops new sessions at a member, or allows them again. id is as for FindMember, or from ZoneID. In the form
 // "domain/id", the member need not be there yet. It returns the members that it changed.
 func (r *Router) SetDrained(id string, drain bool) ([]*Upstream, error) {
+	return r.SetDrainedAt(id, "", drain)
+}
+
+// SetDrainedAt is SetDrained for a host name that has had one address at that time.
+func (r *Router) SetDrainedAt(id, address string, drain bool) ([]*Upstream, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	hit, err := r.overrideLocked(id, func(w *override) { w.drained = drain })
+	hit, err := r.overrideLocked(id, func(w *override) { w.drained, w.drainedAt = drain, address })
 	for _, u := range hit {
 		u.setFlag(r.now(), flagDrainedByOperator, r.overrideOfLocked(u.Member()).drained, "by an operator")
 	}
@@ -39,12 +45,17 @@ func (r *Router) SetDrained(id string, drain bool) ([]*Upstream, error) {
 
 // SetWeight is like SetDrained for the weight, from 1 to MaxWeight. 0 restores the announced weight.
 func (r *Router) SetWeight(id string, weight int) ([]*Upstream, error) {
+	return r.SetWeightAt(id, "", weight)
+}
+
+// SetWeightAt is like SetDrainedAt for the weight.
+func (r *Router) SetWeightAt(id, address string, weight int) ([]*Upstream, error) {
 	if weight < 0 || weight > MaxWeight {
 		return nil, fmt.Errorf("cannot set weight %d of member %q: expected 1 to %d, or 0 for the announced one", weight, id, MaxWeight)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	hit, err := r.overrideLocked(id, func(w *override) { w.weight = weight })
+	hit, err := r.overrideLocked(id, func(w *override) { w.weight, w.weightAt = weight, address })
 	if len(hit) > 0 {
 		r.rebuildLocked()
 	}
@@ -63,7 +74,6 @@ func (r *Router) Eject(id string, d time.Duration) ([]*Upstream, error) {
 	hit, err := r.FindMember(id)
 	if err == nil {
 		r.ejectLocked(hit[0].name, d)
-		r.ejected[hit[0].nameByAddress()] = r.ejected[hit[0].name]
 	}
 	return hit, err
 }
@@ -115,20 +125,17 @@ func (r *Router) InheritEjections(all map[string]time.Duration) {
 func (r *Router) Restore(id string) ([]*Upstream, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	hit, err := r.FindMember(id)
+	hit, err := r.FindForEnd(id)
 	if errors.Is(err, ErrUnknownMember) {
 		for name := range r.ejected {
 			if _, member, _ := strings.Cut(name, "/"); name == id || member == id {
-				r.forgetEjectionsLocked(name)
-				isOther := func(u *Upstream) bool { return !IsAddressOf(u.name, name) || r.ejected[u.name] != 0 }
-				hit, err = append(hit, slices.DeleteFunc(slices.Clone(r.Table().upstreams), isOther)...), nil
+				delete(r.ejected, name)
+				err = nil
 			}
 		}
 	}
 	for _, u := range hit {
-		ofName, _ := u.Member().IDs()
-		r.forgetEjectionsLocked(u.name)
-		delete(r.ejected, u.key.domain+"/"+ofName)
+		delete(r.ejected, u.name)
 		delete(r.ejected, u.nameByAddress())
 		u.changeState(r.now(), "restored by an operator", 0, func() bool {
 			had := u.flags.Load()&(ejectedFlags|flagSlowStart) != 0
@@ -141,21 +148,17 @@ func (r *Router) Restore(id string) ([]*Upstream, error) {
 	return hit, err
 }
 
-// forgetEjectionsLocked also forgets the one that Eject has added for the address of that time. It has the same end, which an
-// upgrade shifts a little.
-func (r *Router) forgetEjectionsLocked(name string) {
-	end := r.ejected[name]
-	maps.DeleteFunc(r.ejected, func(other string, until int64) bool {
-		return other == name || IsAddressOf(other, name) && time.Duration(until-end).Abs() < time.Second
-	})
-}
-
 // FindMember returns the member with this ID, or "domain/id" if several domains use the same one. It returns several
 // upstreams if the member announces several addresses.
-func (r *Router) FindMember(id string) ([]*Upstream, error) {
+func (r *Router) FindMember(id string) ([]*Upstream, error) { return r.find(id, false) }
+
+// FindForEnd is FindMember for the end of an order, which can name a host name that has got several addresses since.
+func (r *Router) FindForEnd(id string) ([]*Upstream, error) { return r.find(id, true) }
+
+func (r *Router) find(id string, withAddresses bool) ([]*Upstream, error) {
 	var hit []*Upstream
 	for _, u := range r.Table().upstreams {
-		if u.key.id == id || u.name == id {
+		if u.key.id == id || u.name == id || withAddresses && u.isAddressOf(id) {
 			hit = append(hit, u)
 		}
 	}
@@ -175,7 +178,7 @@ func (r *Router) overrideLocked(id string, set func(*override)) (hit []*Upstream
 	domain, member, hasDomain := strings.Cut(id, "/")
 	key := memberKey{domain, member}
 	if hasDomain {
-		hit = slices.DeleteFunc(slices.Clone(r.Table().upstreams), func(u *Upstream) bool { return u.name != id && u.nameByAddress() != id })
+		hit = slices.DeleteFunc(slices.Clone(r.Table().upstreams), func(u *Upstream) bool { return u.name != id && u.nameByAddress() != id && !u.isAddressOf(id) })
 	} else if hit, err = r.FindMember(id); err != nil {
 		return nil, err
 	} else {
@@ -189,20 +192,15 @@ func (r *Router) overrideLocked(id string, set func(*override)) (hit []*Upstream
 	return hit, nil
 }
 
-// overrideOfLocked returns what counts for a member. That includes what was set while its host name had several addresses.
+// overrideOfLocked returns what counts for a member. That includes what was set while it had its other ID.
 func (r *Router) overrideOfLocked(m *Member) override {
-	_, ofAddress := m.IDs()
-	own, other := r.overrides[memberKey{m.Domain, m.ID}], r.overrides[memberKey{m.Domain, ofAddress}]
-	return override{own.drained || other.drained, cmp.Or(own.weight, other.weight)}
-}
-
-// nameByAddress returns the name that u has while its host name has several addresses.
-func (u *Upstream) nameByAddress() string {
-	if u.key.dnsName == "" {
-		return u.name
+	ofName, ofAddress := m.IDs()
+	own, w := r.overrides[memberKey{m.Domain, ofAddress}], r.overrides[memberKey{m.Domain, ofName}]
+	w.drained = own.drained || w.drained && r.isMeantLocked(m, w.drainedAt)
+	if w.weight == 0 || !r.isMeantLocked(m, w.weightAt) {
+		w.weight = own.weight
 	}
-	_, id := u.Member().IDs()
-	return u.key.domain + "/" + id
+	return w
 }
 
 // setFlag sets or clears one flag.

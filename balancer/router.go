@@ -153,6 +153,7 @@ func (r *Router) SetMembers(members []Member) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.members = preparedMembers(members)
+	r.splitEjectionsLocked()
 	r.rebuildLocked()
 }
 
@@ -327,6 +328,9 @@ func (r *Router) updateUpstreamLocked(m *Member) *Upstream {
 		suspectReason = "gossip lost it"
 	}
 	u.setFlag(now, flagSuspect, m.Suspect, suspectReason)
+	if m.DNSName != "" { // it depends on the other addresses
+		u.setFlag(now, flagDrainedByOperator, w.drained, "by an operator")
+	}
 	if !isSite(m) { // health checks find out whether a site drains
 		drains, reason := r.drainsLocked(m)
 		u.setFlag(now, flagDraining, drains, reason)

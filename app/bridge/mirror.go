@@ -2,7 +2,6 @@ package bridge
 
 import (
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
@@ -49,28 +48,12 @@ func (m *mirror) take(key string) {
 		t := m.tables[i]
 		old := t.Get(r.Key)
 		r.Number, r.Step = int64(v.Stamp>>stepBits), int32(v.Stamp&(1<<stepBits-1))
-		isNews := old.IsOn() != r.IsOn() || old.Value != r.Value && t.Name != order.Drains || t.Name == order.Purges ||
+		isNews := !order.SaysSame(t, old, r) || t.Name == order.Purges ||
 			old.Number <= 1 // there is none, or it is from a file without times
-		switch {
-		case !isNews || r.Key == "":
-		case t.Name == order.Drains || t.Name == order.Weights:
-			takeForMember(t, r)
-		default:
+		if isNews && r.Key != "" {
 			t.Take(store.Elsewhere, r)
 		}
 	}
-}
-
-// takeForMember also ends the records that belong to the order which r replaces. The earlier release does not know that they do.
-func takeForMember(t *store.Table, r store.Record) {
-	list := []store.Record{r}
-	if store.Later(t.Get(r.Key), r) == r {
-		for _, old := range order.GivenWith(t, r.Key) {
-			old.Step++
-			list = append(list, store.Record{Key: old.Key, Version: old.Version, Ended: true})
-		}
-	}
-	t.Take(store.Elsewhere, list...)
 }
 
 // These implement replica.State, which only a link to an earlier release uses.
@@ -131,7 +114,7 @@ func (b *Bridge) overrides() *mirror {
 	return &mirror{name: "overrides", tables: []*store.Table{drains, weights},
 		old: func(r store.Record) (string, replica.Value) {
 			drained := drains.Get(r.Key).IsOn()
-			weight, _ := strconv.Atoi(weights.Get(r.Key).Value)
+			weight := order.WeightOf(weights.Get(r.Key))
 			if !drained && weight == 0 {
 				return r.Key, replica.Value{Deleted: true}
 			}

@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -115,8 +114,7 @@ func (f *Folder) overrides() []savedOverride {
 	}
 	for _, key := range slices.Sorted(maps.Keys(all)) {
 		domain, id, _ := strings.Cut(key, "/")
-		weight, _ := strconv.Atoi(weights.Get(key).Value)
-		list = append(list, savedOverride{domain, id, drains.Get(key).IsOn(), weight})
+		list = append(list, savedOverride{domain, id, drains.Get(key).IsOn(), order.WeightOf(weights.Get(key))})
 	}
 	return list
 }

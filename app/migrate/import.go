@@ -148,7 +148,7 @@ func (f *Folder) importTenants(x *exported) {
 // If the store has another one, that counts like any later order, unless the file is newer.
 func put(x *exported, t *store.Table, r store.Record, ordered, written time.Time) {
 	old := t.Get(r.Key)
-	if old.Key != "" && old.Ended == r.Ended && (old.Value == r.Value || t.Name == order.Drains) || old.Key == "" && r.Ended && r.Value == "" {
+	if old.Key != "" && order.SaysSame(t, old, r) || old.Key == "" && r.Ended && r.Value == "" {
 		return
 	}
 	isNewer := x.has(t, old)

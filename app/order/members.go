@@ -58,18 +58,24 @@ func changeMember(c *Call, in *ofMember, kind, verb string, r store.Record) (*Me
 	id := strings.TrimPrefix(in.Domain+"/"+in.Member, "/")
 	var hit []*balancer.Upstream
 	err := c.Order(kind, func() (list []store.Record, err error) {
-		if hit, err = c.Router.FindMember(id); err == nil {
-			list = recordsFor(hit[0].Member(), c.Table(kind), r)
-		} else if r.Key = id; r.Ended && c.Table(kind).Get(id).IsOn() { // of a member that has gone
-			list, err = []store.Record{r}, nil
+		t, find := c.Table(kind), c.Router.FindMember
+		if r.Ended {
+			find = c.Router.FindForEnd
 		}
-		if err != nil {
+		if hit, err = find(id); err != nil {
+			if r.Key = id; r.Ended && t.Get(id).IsOn() { // of a member that has gone
+				return []store.Record{r}, nil
+			}
 			return nil, err
 		}
-		for _, old := range GivenWith(c.Table(kind), list[0].Key) {
-			if !slices.ContainsFunc(list, func(r store.Record) bool { return r.Key == old.Key }) {
-				list = append(list, store.Record{Key: old.Key, Ended: true})
-			}
+		m := hit[0].Member()
+		if id == m.ID || id == m.Domain+"/"+m.ID {
+			return c.recordsFor(m, t, r), nil
+		}
+		ofName, _ := m.IDs() // the end is for all of its addresses
+		list = []store.Record{{Key: m.Domain + "/" + ofName, Ended: true}}
+		for _, u := range hit {
+			list = append(list, store.Record{Key: m.Domain + "/" + u.Member().ID, Ended: true})
 		}
 		return list, nil
 	})
@@ -89,54 +95,10 @@ func changeMember(c *Call, in *ofMember, kind, verb string, r store.Record) (*Me
 	return v, nil
 }
 
-// recordsFor returns the records of an order. The ID of a member changes when its host name gets a second address or loses
-// it. So an order for the name is also one for its address, and one for an address replaces that for the name.
-func recordsFor(m *balancer.Member, t *store.Table, r store.Record) []store.Record {
-	ofName, ofAddress := m.IDs()
-	r.Key = m.Domain + "/" + m.ID
-	switch name := m.Domain + "/" + ofName; {
-	case m.ID != ofAddress:
-		second := r
-		second.Key, second.Number = m.Domain+"/"+ofAddress, t.Get(name).Number+1 // see GivenWith
-		return []store.Record{r, second}
-	case m.ID != ofName && t.Get(name).IsOn():
-		return []store.Record{r, {Key: name, Ended: true}}
-	}
-	return []store.Record{r}
-}
-
-// ofAddresses returns the orders for the addresses that a member's host name has or has had.
-func ofAddresses(t *store.Table, key string) []store.Record {
-	return t.Select(func(r store.Record) bool { return r.IsOn() && balancer.IsAddressOf(r.Key, key) })
-}
-
-// GivenWith returns those of ofAddresses that recordsFor has added to the order for the name. Earlier ones are orders of their own,
-// and a later one would have ended it.
-func GivenWith(t *store.Table, key string) []store.Record {
-	own := t.Get(key)
-	if !own.IsOn() {
-		return nil
-	}
-	return slices.DeleteFunc(ofAddresses(t, key), func(r store.Record) bool { return r.Number < own.Number || r.Value != own.Value })
-}
-
-// memberOrders is inEffect, but has one record for an order that recordsFor has given for a name and its only address.
-func (e *Env) memberOrders(kind string) []store.Record {
-	t := e.Table(kind)
-	return slices.DeleteFunc(inEffect(t), func(r store.Record) bool {
-		name := r.Key[:max(strings.LastIndexByte(r.Key, '@'), 0)]
-		if own := t.Get(name); !own.IsOn() || own.Value != r.Value || !balancer.IsAddressOf(r.Key, name) {
-			return false
-		}
-		_, gone := e.Router.FindMember(r.Key)
-		return gone != nil
-	})
-}
-
 // logPeerChange says that an order for a member has come from a peer.
 func (e *Env) logPeerChange(key string, hit []*balancer.Upstream, from store.Origin) {
 	if from == store.Elsewhere && len(hit) > 0 && e.State() != Starting {
-		weight, _ := strconv.Atoi(e.Table(Weights).Get(key).Value)
+		weight := WeightOf(e.Table(Weights).Get(key))
 		e.Log.Info().Str("member", key).Bool("drained", e.Table(Drains).Get(key).IsOn()).Int("weight", weight).Msg("operator changed the member on a peer; applied here too")
 	}
 }
@@ -150,19 +112,22 @@ func drains() Kind {
 	return Kind{
 		Records: func(e *Env) store.Kind {
 			return store.Kind{Name: Drains, Reach: store.OneSite, Changed: func(old, r store.Record, from store.Origin) {
-				if old.IsOn() != r.IsOn() {
-					hit, _ := e.Router.SetDrained(r.Key, r.IsOn()) // with a domain, it cannot fail
-					e.logPeerChange(r.Key, hit, from)
+				if _, at := MemberValue(r); old.IsOn() != r.IsOn() || old.Value != r.Value {
+					hit, _ := e.Router.SetDrainedAt(r.Key, at, r.IsOn()) // with a domain, it cannot fail
+					if old.IsOn() != r.IsOn() {
+						e.logPeerChange(r.Key, hit, from)
+					}
 				}
 			}}
 		},
+		Tidy: followAddresses(Drains),
 		Ops: slices.Concat(
 			memberOps("drain", "give a member no new sessions; it still serves its existing ones", drain("drain")),
 			memberOps("undrain", "send requests to a drained member again", drain("undrain")),
 			[]*Op{Post("/zones/{zone}/drain", "drain all members in a zone, also those that join later", drainZone(true)),
 				Post("/zones/{zone}/undrain", "use the members in a drained zone again", drainZone(false))}),
 		InEffect: func(e *Env, _ int, add func(Item)) int {
-			for _, r := range e.memberOrders(Drains) {
+			for _, r := range inEffect(e.Table(Drains)) {
 				item := itemOf("drain", r.Key, "drained", "jetway undrain "+word(r.Key), r)
 				if zone, is := strings.CutPrefix(r.Key, balancer.ZoneID("")); is {
 					item.Subject, item.End = "zone "+zone, "jetway undrain --zone "+word(zone)
@@ -226,7 +191,7 @@ func (e *Env) DrainForScaler(domain, id string, drain bool) error {
 	case gone != nil:
 		for _, kind := range []string{Weights, Drains} {
 			follow(kind, key, store.Record{Ended: true})
-			for _, r := range ofAddresses(e.Table(kind), key) {
+			for _, r := range e.Table(kind).Select(func(r store.Record) bool { return r.IsOn() && balancer.IsAddressOf(r.Key, key) }) {
 				follow(kind, r.Key, store.Record{Ended: true})
 			}
 		}
@@ -240,12 +205,15 @@ func weights() Kind {
 	return Kind{
 		Records: func(e *Env) store.Kind {
 			return store.Kind{Name: Weights, Reach: store.OneSite, Changed: func(old, r store.Record, from store.Origin) {
-				if weight, _ := strconv.Atoi(r.Value); old.Value != r.Value { // an end has none
-					hit, _ := e.Router.SetWeight(r.Key, min(max(weight, 0), balancer.MaxWeight))
-					e.logPeerChange(r.Key, hit, from)
+				if _, at := MemberValue(r); old.Value != r.Value { // an end has none
+					hit, _ := e.Router.SetWeightAt(r.Key, at, min(max(WeightOf(r), 0), balancer.MaxWeight))
+					if WeightOf(old) != WeightOf(r) {
+						e.logPeerChange(r.Key, hit, from)
+					}
 				}
 			}}
 		},
+		Tidy: followAddresses(Weights),
 		Ops: memberOps("weight", "set the weight of a member, or restore the announced one", func(c *Call, in *struct {
 			Weight string `query:"weight" doc:"1 to 1000; 0: the announced weight"`
 			ofMember
@@ -257,8 +225,8 @@ func weights() Kind {
 			return changeMember(c, &in.ofMember, Weights, "weight", WeightRecord(weight))
 		}),
 		InEffect: func(e *Env, _ int, add func(Item)) int {
-			for _, r := range e.memberOrders(Weights) {
-				add(itemOf("weight", r.Key, "weight "+r.Value, "jetway weight "+word(r.Key)+" 0", r))
+			for _, r := range inEffect(e.Table(Weights)) {
+				add(itemOf("weight", r.Key, "weight "+strconv.Itoa(WeightOf(r)), "jetway weight "+word(r.Key)+" 0", r))
 			}
 			return 0
 		},

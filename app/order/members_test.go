@@ -49,28 +49,41 @@ func TestOrdersForHostName(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	f := func(want string, listed int) {
+	is := func(want string) {
 		t.Helper()
 		var got []string
 		for _, u := range e.Router.Table().Upstreams() {
 			s := u.Status(time.Now().UnixNano())
 			got = append(got, fmt.Sprintf("%s %s %d", s.Member.Host, s.State, s.Weight))
 		}
-		slices.Sort(got)
-		if n := len(e.memberOrders(Drains)) + len(e.memberOrders(Weights)); strings.Join(got, ", ") != want || n != listed {
-			t.Fatalf("%q with %d orders, want %q with %d", got, n, want, listed)
+		if slices.Sort(got); strings.Join(got, ", ") != want {
+			t.Fatalf("%q, want %q", got, want)
 		}
 	}
-	const a, b = "10.0.0.1", "10.0.0.2"
+	f := func(want string, listed int) { // it holds at once, and after the records have followed
+		t.Helper()
+		is(want)
+		drain.Tidy(t.Context(), e)
+		weight.Tidy(t.Context(), e)
+		is(want)
+		if n := len(inEffect(e.Table(Drains))) + len(inEffect(e.Table(Weights))); n != listed {
+			t.Fatalf("%d orders, want %d", n, listed)
+		}
+		e.Store.Save()
+	}
+	const a, b, c = "10.0.0.1", "10.0.0.2", "10.0.0.3"
 	start()
 	resolve(a)
 	order("drain", "web:80", "")
 	order("weight", "web:80", "5")
 	f(a+" draining 5", 2)
 	resolve(a, b)
-	f(a+" draining 5, "+b+" up 1", 4)
 	start()
-	f(a+" draining 5, "+b+" up 1", 4)
+	f(a+" draining 5, "+b+" up 1", 2)
+	start()
+	resolve(b) // it has replaced the drained machine
+	f(b+" up 1", 2)
+	resolve(a, b)
 	order("undrain", "web:80@"+a, "")
 	order("weight", "web:80@"+a, "7")
 	order("drain", "web:80@"+b, "")
@@ -89,7 +102,7 @@ func TestOrdersForHostName(t *testing.T) {
 	resolve(b)
 	order("weight", "web:80", "7")
 	resolve(a, b)
-	f(a+" up 1, "+b+" up 7", 2)
+	f(a+" up 1, "+b+" up 7", 1)
 	order("weight", "web:80@"+b, "0")
 
 	resolve(b)
@@ -104,6 +117,37 @@ func TestOrdersForHostName(t *testing.T) {
 	order("undrain", "web:80", "")
 	resolve(b)
 	f(b+" up 1", 0)
+
+	order("drain", "web:80", "")
+	resolve(a)
+	f(a+" draining 1", 1)
+	start()
+	resolve(a, b) // the address that it has had first now belongs to another machine
+	f(a+" draining 1, "+b+" up 1", 1)
+	order("undrain", "web:80", "")
+	f(a+" up 1, "+b+" up 1", 0)
+
+	resolve(a)
+	order("drain", "web:80", "")
+	resolve(b, c) // either can be that machine
+	f(b+" draining 1, "+c+" draining 1", 1)
+	order("undrain", "web:80@"+c, "")
+	f(b+" draining 1, "+c+" up 1", 1)
+	order("undrain", "web:80@"+b, "")
+
+	resolve(a, b)
+	e.Table(Drains).Take(store.Here, store.Record{Key: "web/web:80", Version: store.Version{Number: tick().UnixMilli()}}) // as from 0.3.0
+	f(a+" up 1, "+b+" up 1", 1)
+	resolve(a)
+	f(a+" draining 1", 1)
+	other := e.Table(Drains).Get("web/web:80")
+	other.Step, other.Value = other.Step+1, "@"+c // a peer sees another address
+	e.Table(Drains).Take(store.Elsewhere, other)
+	if f(a+" draining 1", 1); e.Table(Drains).Get(other.Key) != other {
+		t.Fatal("two peers take turns with their addresses")
+	}
+	order("undrain", "web:80", "")
+	resolve(b)
 
 	for _, id := range []string{"web:80", "web:80@" + b} {
 		e.Router.Eject("web:80", time.Hour)
@@ -123,4 +167,12 @@ func TestOrdersForHostName(t *testing.T) {
 	e.Router.Restore("web:80")
 	resolve(a, b)
 	f(a+" up 1, "+b+" ejected 1", 0)
+	e.Router.Restore("web:80")
+	resolve(a)
+	e.Router.Eject("web:80", time.Hour)
+	resolve(b)
+	resolve(a, b)
+	f(a+" up 1, "+b+" ejected 1", 0)
+	resolve(a)
+	f(a+" up 1", 0)
 }
