@@ -36,7 +36,7 @@ func ReadFolder(path string, q Query) (Result, error) {
 		r, _, err := sumUp(q, []standby.Answer{{Name: path, Body: body, Err: err}}, h)
 		return r, err
 	}
-	r, err := withFormerNames(q, read)
+	r, err := h.bill(q, read)
 	if id := q.Who.ID; err == nil && id != 0 && !h.explains(r, q, read) {
 		q.Who = tenant.Who{}
 		if r, err = withFormerNames(q, read); len(r.Sums) == 0 || r.Sums[0].TenantID != id.Public() {
@@ -49,7 +49,7 @@ func ReadFolder(path string, q Query) (Result, error) {
 	// The name can be a former one, and the bill for that lacks the others also while the load balancer runs.
 	q.Who, q.Records = r.Sums[0].owner().who(*q.Tenant), false
 	whole, err := read(q)
-	r.Notes = append(r.Notes, otherNamesNote(whole.Sums, *q.Tenant)...)
+	r.Notes = append(r.Notes, otherNamesNote(whole.Sums, r.Sums)...)
 	return r, err
 }
 
@@ -93,11 +93,11 @@ func historyIn(path string, name *string) (h history, who tenant.Who) {
 	return h, who
 }
 
-// otherNamesNote warns of the sums of one tenant that are not under a name.
-func otherNamesNote(sums []Sum, name string) []string {
+// otherNamesNote warns of the sums of one tenant that are under other names than those of its bill.
+func otherNamesNote(sums, bill []Sum) []string {
 	var others []string
 	for _, s := range sums {
-		if s.Tenant != name && !slices.Contains(others, s.Tenant) {
+		if !slices.ContainsFunc(bill, func(b Sum) bool { return b.Tenant == s.Tenant }) && !slices.Contains(others, s.Tenant) {
 			others = append(others, s.Tenant)
 		}
 	}

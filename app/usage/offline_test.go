@@ -11,6 +11,7 @@ import (
 	"jetway/tenant"
 	"jetway/tenant/orders"
 	"jetway/tenant/stored"
+	"jetway/test/harness"
 )
 
 // TestFolderKnowsRenames: the bill of one tenant has its former names, or says that it lacks them.
@@ -82,5 +83,80 @@ func TestFolderKnowsRenames(t *testing.T) {
 		f("echo", "map[echo:8]", "another tenant")
 		f("gale", "map[gale:9]", "under hail")
 		f("iris", "map[iris:12]", "the ID 7")
+	})
+}
+
+// TestLastBillHasFormerNames: a deletion takes nothing from the bill of one tenant, and gives it nothing of another one.
+func TestLastBillHasFormerNames(t *testing.T) {
+	harness.Thorough(t)
+	synctest.Test(t, func(t *testing.T) {
+		var book *orders.Book
+		p := beginWith(t, "lb", t.TempDir(), Config{Period: time.Hour, Keep: time.Hour}, func(o *Options) {
+			book = orders.NewBook(o.Store)
+			o.DeletedAt, o.NextLoss = book.LastDeletedAt, book.NextLoss
+		})
+		go p.Store.Run(t.Context())
+		time.Sleep(10 * time.Second)
+		last := map[tenant.ID]string{}
+		serve := func(id tenant.ID, name string, requests int) {
+			if time.Sleep(time.Second); last[id] != "" {
+				book.NoteRename(last[id], id)
+			}
+			last[id] = name
+			p.ids.Store(name, id)
+			p.serve(name, requests)
+			time.Sleep(flushEvery)
+		}
+		remove := func(id tenant.ID) {
+			book.Delete(orders.Deletion{Tenant: last[id], ID: id})
+			book.EndDeleted(func(string) tenant.ID { return 0 })
+			delete(last, id)
+		}
+		serve(1, "bolt", 1)
+		serve(1, "volt", 2)
+		remove(1)
+		serve(2, "core", 3)
+		serve(2, "bolt", 0) // only its former name has usage, and an earlier tenant has some under this one
+		remove(2)
+		serve(3, "dash", 4)
+		serve(3, "echo", 5)
+		remove(3)
+		serve(4, "echo", 6)
+		serve(5, "fern", 7)
+		remove(5)
+		serve(5, "gale", 0) // a database gives the ID again
+		remove(5)
+		serve(6, "hail", 8)
+		serve(6, "iris", 0)
+		serve(7, "hail", 9)
+		remove(7)
+		serve(8, "jade", 10)
+		remove(8)
+		serve(9, "jade", 0)
+		remove(9)
+		f := func(name, want string, namesakes int) {
+			t.Helper()
+			running, err := p.Usage(t.Context(), Query{Tenant: &name})
+			copied, folderErr := ReadFolder(filepath.Join(p.StateDir, Folder), Query{Tenant: &name})
+			if err != nil || folderErr != nil {
+				t.Fatal(err, folderErr)
+			}
+			for _, r := range []Result{running, copied} {
+				bill := map[string]uint64{}
+				for _, s := range r.Sums {
+					bill[s.Tenant] += s.Requests
+				}
+				if fmt.Sprint(bill) != want || r.Namesakes != namesakes || len(r.Notes) > 0 {
+					t.Errorf("%s on %s: %v %q, want %s and %d namesakes", name, r.LoadBalancers, bill, r.LeftOut(), want, namesakes)
+				}
+			}
+		}
+		time.Sleep(flushEvery)
+		f("volt", "map[bolt:1 volt:2]", 0)
+		f("bolt", "map[core:3]", 1)
+		f("echo", "map[echo:6]", 1)
+		f("gale", "map[]", 0)
+		f("hail", "map[hail:9]", 1)
+		f("jade", "map[]", 1)
 	})
 }

@@ -138,7 +138,34 @@ func NewQuery(from, to string, now time.Time) (q Query, err error) {
 
 // Usage returns the usage of all load balancers. The error says what is wrong with q.
 func (k *Keeper) Usage(ctx context.Context, q Query) (Result, error) {
-	return withFormerNames(q, func(q Query) (Result, error) { return k.usageOfNames(ctx, q) })
+	return k.history().bill(q, func(q Query) (Result, error) { return k.usageOfNames(ctx, q) })
+}
+
+// bill is withFormerNames, also for a name whose last tenant is deleted. No directory has its ID, but its deletion has.
+func (h history) bill(q Query, read func(Query) (Result, error)) (Result, error) {
+	r, err := withFormerNames(q, read)
+	if err != nil || q.Tenant == nil || q.Who.ID != 0 {
+		return r, err
+	}
+	name := *q.Tenant
+	loss := h.lastLoss(name)
+	if loss.IsRename || loss.ID <= 0 {
+		return r, nil
+	}
+	if len(r.Sums) > 0 {
+		if o := r.Sums[0].owner(); o.id == loss.ID.Public() {
+			q.Who = o.who(name)
+			return withFormerNames(q, read)
+		} else if !h.wasLostBy(name, tenant.ID(o.id), o.since+1) { // it can have the name now
+			return r, nil
+		}
+	}
+	q.Who = tenant.Who{ID: loss.ID}
+	whole, err := withFormerNames(q, read)
+	if slices.ContainsFunc(whole.Sums, func(s Sum) bool { return s.Tenant != name && !h.wasRenamedFrom(s.Tenant, loss.ID) }) {
+		return r, nil // an earlier tenant has had the ID
+	}
+	return whole, err
 }
 
 // withFormerNames calls read with Query.Names.

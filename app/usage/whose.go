@@ -77,6 +77,24 @@ func (h history) wasLostBy(name string, id tenant.ID, from int64) bool {
 	}
 }
 
+// lastLoss returns the last loss of a name; zero: it has none.
+func (h history) lastLoss(name string) (last tenant.LostName) {
+	for loss, has := h.lossSince(name, 0); has; loss, has = h.lossSince(name, loss.At+1) {
+		last = loss
+	}
+	return last
+}
+
+// wasRenamedFrom reports whether a tenant has given up a name by a rename.
+func (h history) wasRenamedFrom(name string, id tenant.ID) bool {
+	for loss, has := h.lossSince(name, 0); has; loss, has = h.lossSince(name, loss.At+1) {
+		if loss.ID == id && loss.IsRename {
+			return true
+		}
+	}
+	return false
+}
+
 // hasKept reports whether no other tenant than o has lost a name from a time on. o can have got it back.
 func (h history) hasKept(name string, o owner, from int64) bool {
 	for {
