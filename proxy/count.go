@@ -23,6 +23,7 @@ type counted struct {
 	out      int64 // bytes to the client
 	status   bool
 	admitted bool // by a quota
+	keptOut  bool // a login or the client's address has ended it
 
 	queueTime, memberTime time.Duration
 	longTime              time.Duration // at members, beyond memberTime
@@ -35,7 +36,7 @@ func (s *Server) Meter() *meter.Meter { return s.meter }
 
 // count adds a sample for the tenant of the request. Names that neither the directory nor the configuration has count
 // as none, because clients can invent any number of them. A name without the proof that its service takes counts only for
-// the figures, or anybody could run up the bill of a tenant.
+// the figures, or anybody could run up the bill of a tenant. So does that of a stranger who is kept out.
 // A sample that is not of its domain says nothing about the members, such as one for a hit in the cache. Nor does one of another site.
 func (r *request) count(s *meter.Sample, ofDomain bool) {
 	if !r.conn.fromSite && !r.conn.background {
@@ -48,7 +49,7 @@ func (r *request) countAnyway(s *meter.Sample, ofDomain bool) {
 	var room [meter.LabelMax]byte
 	var label []byte
 	if o := d.Tenant.Outcome; o == tenant.Known || o == tenant.Inactive || o == tenant.Super || o == tenant.Unknown && r.table.Lists(d.Host, &d.Tenant) {
-		label, s.Plan, s.OnlyNamed = r.appendLabel(room[:0]), d.Tenant.Plan, d.IsOnlyNamed()
+		label, s.Plan, s.OnlyNamed = r.appendLabel(room[:0]), d.Tenant.Plan, d.IsOnlyNamed() || r.counted.keptOut && r.routing.Proven == ""
 	} else if s.Unserved && (o == tenant.Unknown || o == tenant.LookupFailed) {
 		s.Stranger = d.Tenant.Name()
 	}

@@ -154,6 +154,7 @@ func (x *exchange) filterRouted() fault {
 		return noFault
 	}
 	r.reply = r.filters.RunRouted()
+	r.counted.keptOut = r.reply != nil && r.reply.Reason != ""
 	if r.filters.HasLogin() && r.afterLogin() == clientGone {
 		return clientGone
 	}

@@ -129,6 +129,28 @@ func TestQuotaOfOneService(t *testing.T) {
 	s.want("GET acme.app.test/", "over_quota", `"monthly";q=6`)
 }
 
+// TestStrangersUseNoQuota: whom a login or allow_from turns away is in no bill of the tenant, also if that is done with a redirect.
+func TestStrangersUseNoQuota(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{tenants: withSettings + ", plans: {free: {daily_quota: {requests: 2, bytes: 5KB}}}",
+		tenantsFile: "name,id,plan,state,settings\nacme,1,free,,\nbolt,2,free,,allow_from=10.0.0.0/8\n",
+		services: `app: {hosts: ["*.app.test"], forward_auth: {url: LOGIN, sign_in: /login}, domains: {web: {}},
+			rules: [{path: /pass, forward_auth: off, basic_auth: users}]}`})
+	s.countQuotas()
+	for range 2 {
+		s.want("GET acme.app.test/", "status 302")
+		s.want("GET acme.app.test/pass\nX-Long: "+strings.Repeat("x", 3000), "status 401")
+		s.want("GET bolt.app.test/", "status 403")
+	}
+	s.want("GET acme.app.test/\nCookie: sid=ann", "status 200")
+	bills := s.bills()
+	for name, want := range map[string]uint64{"acme": 1, "bolt": 0, "": 6} {
+		if bill := bills[name]; bill.Requests() != want {
+			t.Errorf("%q pays for %d requests, want %d", name, bill.Requests(), want)
+		}
+	}
+}
+
 func TestRulesForPlans(t *testing.T) {
 	t.Parallel()
 	s := start(t, plan{app: cacheable, tenants: "directory: {file: tenants.csv}, plans: {gold: {}, free: {}}",

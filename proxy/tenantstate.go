@@ -83,6 +83,7 @@ func (x *exchange) findDomain() (f fault) {
 			return f
 		}
 		if f = x.checkClient(); f != noFault {
+			r.counted.keptOut = true
 			break
 		}
 		if r.decision.Cluster == nil && r.decision.Orders == "" || !r.hasTenantName() || x.checkState() != noFault && !r.table.Orders().Waiting() {
@@ -123,7 +124,7 @@ func (x *exchange) refuseBeforeHold() fault {
 	if f := x.filterRouted(); f == noFault || f == clientGone || r.reply.Status < 500 {
 		return f
 	}
-	r.reply = nil
+	r.reply, r.counted.keptOut = nil, false
 	return noFault
 }
 
