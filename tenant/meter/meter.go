@@ -61,6 +61,7 @@ type entry struct {
 	isBound   bool       // OnTenant has got it
 	running   int32      // requests that Admit has let in, and that are not counted yet
 	hasQuota  bool       // Admit has seen it since the last RecentlySpent
+	hasPlan   bool       // a sample has set Plan
 	isLimited bool       // see TakeLimited
 	byMinute  bool       // its history keeps single minutes
 	uses      *scopeUse  // a list; nil: no quota is for one service or an amount
@@ -138,7 +139,9 @@ func (m *Meter) Count(tenant []byte, spread uint32, s *Sample) {
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	e := sh.entry(tenant)
-	e.Plan = s.Plan
+	if s.Counts.Requests() > 0 || !e.hasPlan { // the rest of a stream has the plan with which that began
+		e.Plan, e.hasPlan = s.Plan, true
+	}
 	r := e.row(s.Service, s.Domain)
 	r.now.Counts.Add(&s.Counts)
 	if notBilled {

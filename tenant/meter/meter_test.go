@@ -274,3 +274,23 @@ func TestOnlyNamedIsInFiguresButNotInUsage(t *testing.T) {
 		t.Errorf("usage %v, figures %v", billed, shown)
 	}
 }
+
+// TestPlanIsThatOfTheLastRequest: a stream still has the plan with which it began.
+func TestPlanIsThatOfTheLastRequest(t *testing.T) {
+	m := New(time.Now())
+	f := func(plan uint8, s *Sample, want uint8) {
+		t.Helper()
+		s.Plan = plan
+		m.Count([]byte("a"), 0, s)
+		var got uint8
+		if m.TakeUsage(func(of *Tenant, _ string, _ *Counts, _ Amounts) { got = of.Plan }); got != want {
+			t.Fatalf("the bill has the plan %d, want %d", got, want)
+		}
+	}
+	ofStream := &Sample{Counts: Counts{BytesOut: 1}}
+	f(1, ofStream, 1) // no request is known
+	f(2, request(200, time.Second), 2)
+	f(1, ofStream, 2)
+	f(0, request(200, time.Second), 0)
+	f(1, ofStream, 0)
+}
