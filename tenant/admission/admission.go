@@ -72,13 +72,21 @@ type admissionShard struct {
 // admissionState is the state of one tenant of one service.
 type admissionState struct {
 	inFlight int
+	// A tenant gets another rate with a new plan, and in a domain with other limits. What it owes at one rate says nothing about
+	// the other.
+	buckets   [2]bucket
+	arrivals  float64 // requests since the last sweep, including refused ones
+	demand    float64 // requests of about the last 3 s
+	peersPart float64 // part of the limits that peers grant; 0: all of it is for this load balancer
+}
+
+// bucket is the token bucket of one rate.
+type bucket struct {
+	rate float64
 	// theoreticalArrival is the time at which the tenant's requests so far would
 	// have come at exactly the allowed rate, in Unix nanoseconds. This is a token
 	// bucket in one number (GCRA). The bucket is full when this time has passed.
 	theoreticalArrival int64
-	arrivals           float64 // requests since the last sweep, including refused ones
-	demand             float64 // requests of about the last 3 s
-	peersPart          float64 // part of the limits that peers grant; 0: all of it is for this load balancer
 }
 
 // New returns an Admission without active tenants.
@@ -142,8 +150,9 @@ func (a *Admission) Left(t *Ticket, l *tenant.Limits, now int64) (_ RateLeft, ha
 	}
 	sh := a.shard(t.key.id)
 	sh.mu.Lock()
-	fullAfter := time.Duration(max(sh.states[t.key].theoreticalArrival-now, 0))
+	st := sh.states[t.key] // a copy
 	sh.mu.Unlock()
+	fullAfter := time.Duration(max(st.bucketFor(l.Rate, now).theoreticalArrival-now, 0))
 	burst, taken := l.BurstSize(), int(math.Ceil(fullAfter.Seconds()*l.Rate-1e-6))
 	return RateLeft{burst, max(burst-taken, 0), time.Duration(float64(burst) / l.Rate * float64(time.Second)), fullAfter}, true
 }
@@ -161,15 +170,35 @@ func (st *admissionState) decide(l *tenant.Limits, now int64) (Result, ExceededL
 	step := int64(float64(time.Second) / (l.Rate * part))
 	burst := l.BurstSize()
 	window := int64(max(float64(burst)*part, 1) * float64(step))
-	if st.theoreticalArrival > now+window+int64(time.Minute) { // the clock was set back, or the limit was lower
-		st.theoreticalArrival = now
+	b := st.bucketFor(l.Rate, now)
+	if b.theoreticalArrival > now+window+int64(time.Minute) { // the clock was set back, or the limit was lower
+		b.theoreticalArrival = now
 	}
-	next := max(st.theoreticalArrival, now) + step
+	next := max(b.theoreticalArrival, now) + step
 	if over := next - now - window; over > 0 {
 		return OverRate, ExceededLimit{Limit: burst, Window: time.Duration(float64(burst) / l.Rate * float64(time.Second)), RetryAfter: time.Duration(over)}
 	}
-	st.theoreticalArrival = next
+	b.theoreticalArrival = next
 	return Admitted, ExceededLimit{}
+}
+
+// bucketFor returns the bucket of a rate. A new rate takes one that is full, or else shares that of the faster rate.
+func (st *admissionState) bucketFor(rate float64, now int64) *bucket {
+	fast, slow := &st.buckets[0], &st.buckets[1]
+	if fast.rate < slow.rate {
+		fast, slow = slow, fast
+	}
+	switch {
+	case fast.rate == rate:
+	case slow.rate == rate:
+		return slow
+	case slow.theoreticalArrival <= now:
+		slow.rate = rate
+		return slow
+	case fast.theoreticalArrival <= now:
+		fast.rate = rate
+	}
+	return fast
 }
 
 // Leave counts the end of a request. A second call does nothing.
@@ -228,7 +257,7 @@ func (a *Admission) sweep(now int64) {
 				own[k.service][k.id] = math.Round(st.demand)
 				count++
 			}
-			idle := st.inFlight == 0 && st.theoreticalArrival <= now
+			idle := st.inFlight == 0 && max(st.buckets[0].theoreticalArrival, st.buckets[1].theoreticalArrival) <= now
 			if idle && (len(peers) == 0 || st.demand < 1) {
 				delete(sh.states, k)
 				continue

@@ -62,6 +62,31 @@ func TestAdmissionRate(t *testing.T) {
 	}
 }
 
+// TestEachRateHasItsBucket: a tenant gets another rate with a new plan, and in a domain with other limits.
+func TestEachRateHasItsBucket(t *testing.T) {
+	a, now := New(), int64(1e18)
+	f := func(rate float64, want Result, wantLeft int) {
+		t.Helper()
+		var ticket Ticket
+		l := &tenant.Limits{Rate: rate, Burst: 2}
+		got, _ := a.Enter(&ticket, "s", 1, l, false, now)
+		if left, _ := a.Left(&ticket, l, now); got != want || left.Left != wantLeft {
+			t.Fatalf("at %v per second: result %d with %d left, want %d with %d", rate, got, left.Left, want, wantLeft)
+		}
+		a.Leave(&ticket)
+	}
+	f(0.05, Admitted, 1)
+	f(0.05, Admitted, 0)
+	f(100, Admitted, 1)
+	f(100, Admitted, 0)
+	f(100, OverRate, 0)
+	f(100000, OverRate, 0) // it finds no bucket of its own
+	now += int64(time.Second)
+	f(10, Admitted, 1)
+	a.sweep(now + int64(time.Second))
+	f(0.05, OverRate, 0) // the other rates have given it nothing back
+}
+
 func TestAdmissionInFlight(t *testing.T) {
 	a := New()
 	l := &tenant.Limits{InFlight: 2}
