@@ -92,6 +92,21 @@ func TestHTTP3Memory(t *testing.T) {
 	harness.Eventually(t, "each piece counts with its buffer", func() bool { return s.ClientMemory() > pieces*1000 })
 }
 
+// TestHTTP3DecoderStream: a client can report each request that it cancels there, for as long as its connection lasts.
+func TestHTTP3DecoderStream(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{http3: true, services: "app: {hosts: [app.test], domains: {web: {}}}"})
+	decoder := must(s.quic.OpenUniStream())
+	decoder.SetWriteDeadline(time.Now().Add(harness.ClientTimeout))
+	if _, err := decoder.Write([]byte("\x03" + strings.Repeat("\x40", 160<<10))); err != nil { // its type, and more than its window
+		t.Fatal(err)
+	}
+	harness.Eventually(t, "the reports need no memory", func() bool {
+		s.want("GET /", "status 200")
+		return s.ClientMemory() < 200<<10
+	})
+}
+
 // TestHTTP3HandshakePanic: it ends only that handshake, although it happens in a goroutine of a library.
 func TestHTTP3HandshakePanic(t *testing.T) {
 	t.Parallel()

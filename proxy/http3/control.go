@@ -79,7 +79,9 @@ func (c *Conn) acceptOtherStreams(q *quic.Conn) {
 			defer c.recoverPanic()
 			in := quicvarint.NewReader(consumer{s, &c.arrived, c.arrived.accept(s.StreamID())})
 			switch kind, err := quicvarint.Read(in); {
-			case err != nil, kind == encoderStream, kind == decoderStream: // the last two must stay open
+			case err != nil, kind == encoderStream: // it must stay open
+			case kind == decoderStream:
+				discard(in)
 			case kind == pushStream:
 				c.fail(streamCreationError)
 			case kind != controlStream:
@@ -93,6 +95,14 @@ func (c *Conn) acceptOtherStreams(q *quic.Conn) {
 				}
 			}
 		}()
+	}
+}
+
+// discard reads the decoder stream to its end. A client can report there each request that it cancels (RFC 9204, 4.4.2), and
+// quic-go would keep all of this. io.Copy would hold a large buffer for each connection.
+func discard(in io.Reader) {
+	for b, err := make([]byte, 128), error(nil); err == nil; {
+		_, err = in.Read(b)
 	}
 }
 
