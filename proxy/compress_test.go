@@ -73,6 +73,12 @@ func TestCompressHeaders(t *testing.T) {
 	p.expect(t, "GET /\nIf: (<urn:uuid:1> [\"v1-jetway-gzip\"]) (Not [\"v0-jetway-br\"])", "If: (<urn:uuid:1> [\"v1\"]) (Not [\"v0\"])\n")
 	p.expect(t, get+"\nStatus: 304\nSend: ETag: \"v1\"\nIf-None-Match: \"v1-jetway-gzip\"", "\nETag: \"v1-jetway-gzip\"\n", varies)
 	p.expect(t, get+"\nStatus: 304\nSend: ETag: \"v1\"\nIf-None-Match: \"v1\"", "\nETag: \"v1\"\n")
+	const byDate = "\nStatus: 304\nSend: ETag: \"v1\"\nIf-Modified-Since: Mon, 02 Jan 2006 15:04:05 GMT"
+	p.expect(t, get+byDate, "!ETag", varies)
+	p.expect(t, get+byDate+html, "!ETag")
+	for _, uncompressed := range []string{"GET /", get + "\nSend: Content-Type: image/png", get + "\nSend: Cache-Control: no-transform"} {
+		p.expect(t, uncompressed+byDate, "\nETag: \"v1\"\n")
+	}
 
 	p.ReserveMemory(p.memory.percent(sparePercent) - p.clientMemory() - 1<<20)
 	p.expect(t, get+html+"\nSend: ETag: \"v1\"", plain, "\nETag: \"v1\"\n", "Content-Length", varies)

@@ -171,6 +171,11 @@ func (c *compressor) choose(x *Exchange) *encoding {
 // confirm gives a 304 the ETag under which the client has the response.
 func (c *compressor) confirm(x *Exchange) {
 	vary(x, "Accept-Encoding")
+	_, typeAt := x.Response.Field("content-type", 0)
+	if _, tagsAt := x.Request.Field("if-none-match", 0); tagsAt < 0 && (typeAt < 0 || c.hasType(x.Response)) && mayChange(x.Response) && c.accepted(x.Request) != nil {
+		x.Response.Drop("etag") // nothing tells which form the client has, and it would store this ETag with either
+		return
+	}
 	tag, _ := x.Response.Field("etag", 0)
 	if open, ok := bytes.CutSuffix(tag, []byte(`"`)); ok {
 		for _, e := range c.encodings {
