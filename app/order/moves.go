@@ -1,6 +1,7 @@
 package order
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -125,6 +126,7 @@ func listMoves(c *Call, _ *struct{}) (*MoveList, error) {
 	c.endMoves(ctx) // so that a move is gone directly after the reload that completes it
 	v := &MoveList{Moves: []MoveView{}}
 	for _, m := range c.Router.Moves() {
+		m.Tenant = cmp.Or(c.StoredName(m.ID), m.Tenant)
 		v.Moves = append(v.Moves, moveView(m))
 	}
 	return v, nil

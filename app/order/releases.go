@@ -86,7 +86,7 @@ func (in *addedTenants) give(c *Call, verb string, do releaseOrder, o release.Or
 	}
 	c.Audit().Str("service", o.Service).Str("release", status.Name).Str("change", verb).Str("to", status.To).
 		Float64("percent", status.Percent).Strs("tenants", o.Tenants[:min(len(o.Tenants), 20)]).Strs("plans", o.Plans).Str("code", "release_changed").Msg("operator changed a release")
-	return &ReleaseList{DryRun: c.dryRun, Releases: []release.Status{status}}, nil
+	return &ReleaseList{DryRun: c.dryRun, Releases: c.withNamesOfToday([]release.Status{status})}, nil
 }
 
 func releases() Kind {
