@@ -50,6 +50,21 @@ func (t *Table) DomainsOnlyByOrder(f *tenant.Found) (domains []string) {
 	return slices.Compact(domains)
 }
 
+// ReplacedPlaces returns the domains that the directory gives a tenant and a finished release has replaced, each with the one that serves.
+func (t *Table) ReplacedPlaces(f *tenant.Found) map[string]string {
+	replaced := map[string]string{}
+	for _, h := range t.hosts {
+		a, p := t.releases[h.Service], t.ConfiguredPlace(h, f)
+		if a == nil || p.By != ByDirectory || p.Cluster == nil {
+			continue
+		}
+		if domain := p.Cluster.Config.Key.Domain; h.byDomain[a.Replaced[domain]] != nil {
+			replaced[domain] = a.Replaced[domain]
+		}
+	}
+	return replaced
+}
+
 // placeWithoutMove returns where a tenant is, unless it moves.
 func (t *Table) placeWithoutMove(h *Host, f *tenant.Found) Place {
 	if p, decides := t.placeOfCutover(h, f); decides {

@@ -268,7 +268,9 @@ func createTenant(c *Call, in *struct {
 			c.SetHeader("Location", "/api/v1/tenants/"+name)
 		}
 		c.Audit().Str("tenant", name).Int64("tenant_id", int64(t.ID)).Msg("operator created a tenant")
-		c.noteNoRange(name)
+		if c.noteNoRange(name); in.Domain != nil && !c.dryRun {
+			c.noteOrderedPlaces(name)
+		}
 	}
 	return in.result(c, t), nil
 }
@@ -283,10 +285,14 @@ func (c *Call) noteNoRange(name string) {
 	}
 }
 
-// noteOrderedPlaces warns if a move or a cutover keeps a tenant from its new place. With a peer away, these last longer.
+// noteOrderedPlaces warns if a move, a cutover or a finished release keeps a tenant from its new place. With a peer away, these last longer.
 func (c *Call) noteOrderedPlaces(name string) {
 	table := c.Router.Table()
 	f := table.Tenants().Peek(name)
+	replaced := table.ReplacedPlaces(&f)
+	for _, domain := range slices.Sorted(maps.Keys(replaced)) {
+		c.Note(fmt.Sprintf(`%s serves in place of %s, because a finished release counts first; see "jetway orders"`, replaced[domain], domain))
+	}
 	for _, domain := range table.DomainsOnlyByOrder(&f) {
 		c.Note(fmt.Sprintf(`the tenant stays in %s, because a move or a cutover counts first; see "jetway orders --tenant %s"`, domain, word(name)))
 	}

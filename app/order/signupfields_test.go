@@ -2,6 +2,7 @@ package order
 
 import (
 	"encoding/json"
+	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -38,4 +39,30 @@ func TestHostFollowsRenameAfterImport(t *testing.T) {
 	}
 	f("bolt.a.test", "*.a.test", "other.test")
 	f("bolt.a.test", "other.test", "*.a.test")
+}
+
+// TestPlaceThatAReleaseHasReplaced: after going back, the domain of the new version stays replaced for as long as it exists.
+func TestPlaceThatAReleaseHasReplaced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, c, _ := pair(t)
+		routing := routingWith(nil, "web: web next cell")
+		routing.Tenants, _ = tenant.NewResolver(tenant.Config{DirectoryPlaces: true}, c.Stored.Live)
+		routing.Tenants.SetPlans(nil, c.Stored.Live.Numbers())
+		c.Router.Configure(routing)
+		c.Router.SetReleases([]balancer.Release{{Service: "web", Replaced: map[string]string{"next": "web"}}})
+		f := func(name, domain, want string) {
+			t.Helper()
+			c.Param, c.notes = func(p Param) string { return map[string]string{"name": name, "domain": domain}[p.Name] }, nil
+			v, err := postTo("/tenants").Run(c)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got, _, _ := strings.Cut(strings.Join(v.(*TenantResult).Notes, "\n"), ","); got != want {
+				t.Errorf("in %s, the note is %q, want %q", domain, got, want)
+			}
+		}
+		f("acme", "next", "web serves in place of next")
+		f("bolt", "cell", "")
+		f("core", "web", "")
+	})
 }
