@@ -3,14 +3,19 @@ package daemon
 import (
 	"cmp"
 	"context"
+	"encoding/base64"
 	"fmt"
 	"math"
 	"net"
 	"net/netip"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
+
+	"golang.org/x/net/idna"
 
 	"jetway/app/admin"
 	"jetway/app/order"
@@ -23,6 +28,7 @@ import (
 // explain simulates a request. The load balancer does not have to run.
 func (lb *loadBalancer) explain(q admin.ExplainRequest) (v admin.Explanation, err error) {
 	defer lb.hideCredentials(&v)
+	q = withUserInHeader(q)
 	asked, err := toProxyRequest(q)
 	if err != nil {
 		return admin.Explanation{}, err
@@ -71,6 +77,30 @@ func (lb *loadBalancer) explain(q admin.ExplainRequest) (v admin.Explanation, er
 	return v, nil
 }
 
+// withUserInHeader moves the user and the password of a URL into Authorization, as clients do, unless there is such a header.
+func withUserInHeader(q admin.ExplainRequest) admin.ExplainRequest {
+	scheme, rest, _ := strings.Cut(q.URL, "://")
+	at := strings.LastIndexByte(rest[:strings.IndexAny(rest+"/", "/?#")], '@')
+	if at < 0 || strings.HasPrefix(q.URL, "/") {
+		return q
+	}
+	q.URL = scheme + "://" + rest[at+1:]
+	if at == 0 || hasHeader(q, "authorization") {
+		return q
+	}
+	user, password, _ := strings.Cut(rest[:at], ":")
+	login := user + ":" + password
+	if plain, err := url.PathUnescape(login); err == nil {
+		login = plain
+	}
+	q.Headers = append(slices.Clip(q.Headers), [2]string{"Authorization", "Basic " + base64.StdEncoding.EncodeToString([]byte(login))})
+	return q
+}
+
+func hasHeader(q admin.ExplainRequest, name string) bool {
+	return slices.ContainsFunc(q.Headers, func(f [2]string) bool { return strings.EqualFold(f[0], name) })
+}
+
 // toProxyRequest converts a request of the admin API for the proxy. It does not
 // change the path, because an unusual path can be the reason for the result.
 func toProxyRequest(q admin.ExplainRequest) (proxy.ExplainRequest, error) {
@@ -94,12 +124,12 @@ func toProxyRequest(q admin.ExplainRequest) (proxy.ExplainRequest, error) {
 		}
 		p.PublicPort = portOf(host, p.TLS)
 	}
-	hosted := slices.ContainsFunc(q.Headers, func(f [2]string) bool { return strings.EqualFold(f[0], "host") })
+	hosted := hasHeader(q, "host")
 	switch {
 	case host == "" && !hosted:
 		return p, fmt.Errorf("cannot explain %q: it has no host; expected http://HOST/PATH, or a Host header", q.URL)
 	case !hosted:
-		p.Headers = append(p.Headers, [2]string{"Host", host})
+		p.Headers = append(p.Headers, [2]string{"Host", asClientsSend(host)})
 	}
 	p.Headers = append(p.Headers, q.Headers...)
 	if q.Client != "" {
@@ -109,6 +139,19 @@ func toProxyRequest(q admin.ExplainRequest) (proxy.ExplainRequest, error) {
 		}
 	}
 	return p, nil
+}
+
+// asClientsSend returns a host, which can have a port, with the xn-- form in place of letters that are not ASCII.
+func asClientsSend(host string) string {
+	if !strings.ContainsFunc(host, func(c rune) bool { return c > unicode.MaxASCII }) {
+		return host
+	}
+	name, _, _ := strings.Cut(host, ":")
+	ascii, err := idna.New(idna.MapForLookup(), idna.StrictDomainName(false)).ToASCII(name)
+	if err != nil {
+		return host
+	}
+	return ascii + host[len(name):]
 }
 
 // portOf returns the port of host, or the default port of the scheme.
