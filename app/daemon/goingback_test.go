@@ -13,6 +13,7 @@ import (
 	"jetway/app/usage"
 	"jetway/internal/store"
 	"jetway/tenant/orders"
+	"jetway/test/harness"
 )
 
 const (
@@ -82,6 +83,7 @@ func TestImportWithoutMark(t *testing.T) {
 
 // TestOutdatedOverrides: with peers, an old file of drains only ends them.
 func TestOutdatedOverrides(t *testing.T) {
+	harness.Thorough(t)
 	f := func(before, after string, want bool) {
 		t.Helper()
 		dir, _ := loadWithFiles(t, map[string]string{"loadbalancer.conf": withKeys, "overrides.json": before})
@@ -102,6 +104,7 @@ func TestOutdatedOverrides(t *testing.T) {
 
 // TestForgottenEnds: the earlier release drops the record of a tenant 30 days after it has ended its orders.
 func TestForgottenEnds(t *testing.T) {
+	harness.Thorough(t)
 	const (
 		file      = `{"version":1,"tenants":[%s]}`
 		suspended = `{"tenant":"acme","changed_at":9,"places":{"app":{"number":8,"domain":"b"}},"states":{"":{"number":9,"state":"suspended"}}}`
@@ -128,6 +131,7 @@ func TestForgottenEnds(t *testing.T) {
 
 // TestQuotasWhileGoingBack: what tenants use while the earlier release starts does not keep it from taking over.
 func TestQuotasWhileGoingBack(t *testing.T) {
+	harness.Thorough(t)
 	for _, isUpgrading := range []bool{true, false} {
 		dir, _ := loadWithFiles(t, map[string]string{"loadbalancer.conf": withKeys})
 		k := startAgain(t, dir)
