@@ -7,6 +7,7 @@ package admission
 import (
 	"context"
 	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -72,17 +73,19 @@ type admissionShard struct {
 // admissionState is the state of one tenant of one service.
 type admissionState struct {
 	inFlight int
-	// A tenant gets another rate with a new plan, and in a domain with other limits. What it owes at one rate says nothing about
-	// the other.
-	buckets   [2]bucket
-	arrivals  float64 // requests since the last sweep, including refused ones
-	demand    float64 // requests of about the last 3 s
-	peersPart float64 // part of the limits that peers grant; 0: all of it is for this load balancer
+	// A tenant gets another rate or burst with a new plan, and in a domain with other limits. What it owes under one limit says
+	// nothing about another. Most tenants need only one bucket, which costs no allocation.
+	first     bucket
+	others    []bucket // copies of the state share them, so they need the lock too
+	arrivals  float64  // requests since the last sweep, including refused ones
+	demand    float64  // requests of about the last 3 s
+	peersPart float64  // part of the limits that peers grant; 0: all of it is for this load balancer
 }
 
-// bucket is the token bucket of one rate.
+// bucket is the token bucket of one limit.
 type bucket struct {
-	rate float64
+	rate  float64
+	burst int
 	// theoreticalArrival is the time at which the tenant's requests so far would
 	// have come at exactly the allowed rate, in Unix nanoseconds. This is a token
 	// bucket in one number (GCRA). The bucket is full when this time has passed.
@@ -117,7 +120,10 @@ func (a *Admission) Enter(t *Ticket, service string, id tenant.ID, l *tenant.Lim
 	defer sh.mu.Unlock()
 	st := sh.states[t.key]
 	st.arrivals++
-	result, left := st.decide(l, now)
+	result, left, next := st.decide(l, now)
+	if result == Admitted && l.Rate > 0 {
+		*st.bucketFor(l, now) = bucket{l.Rate, l.BurstSize(), next}
+	}
 	if result != Admitted && !dryRun {
 		sh.states[t.key] = st
 		return result, left
@@ -132,9 +138,10 @@ func (a *Admission) Enter(t *Ticket, service string, id tenant.ID, l *tenant.Lim
 func (a *Admission) Peek(service string, id tenant.ID, l *tenant.Limits, now int64) (Result, ExceededLimit) {
 	sh := a.shard(id)
 	sh.mu.Lock()
-	st := sh.states[ticketKey{service, id}] // a copy
-	sh.mu.Unlock()
-	return st.decide(l, now)
+	defer sh.mu.Unlock()
+	st := sh.states[ticketKey{service, id}]
+	result, left, _ := st.decide(l, now)
+	return result, left
 }
 
 // RateLeft is the state of a limit on the rate.
@@ -150,56 +157,68 @@ func (a *Admission) Left(t *Ticket, l *tenant.Limits, now int64) (_ RateLeft, ha
 	}
 	sh := a.shard(t.key.id)
 	sh.mu.Lock()
-	st := sh.states[t.key] // a copy
+	st := sh.states[t.key]
+	fullAfter := time.Duration(max(st.fullAt(l)-now, 0))
 	sh.mu.Unlock()
-	fullAfter := time.Duration(max(st.bucketFor(l.Rate, now).theoreticalArrival-now, 0))
 	burst, taken := l.BurstSize(), int(math.Ceil(fullAfter.Seconds()*l.Rate-1e-6))
 	return RateLeft{burst, max(burst-taken, 0), time.Duration(float64(burst) / l.Rate * float64(time.Second)), fullAfter}, true
 }
 
-// decide checks one request. If it is admitted, it takes a token from the
-// bucket.
-func (st *admissionState) decide(l *tenant.Limits, now int64) (Result, ExceededLimit) {
+// decide checks one request. If it is admitted, next is the theoreticalArrival without its token.
+func (st *admissionState) decide(l *tenant.Limits, now int64) (_ Result, _ ExceededLimit, next int64) {
 	part := 1 - st.peersPart
 	if l.InFlight > 0 && float64(st.inFlight) >= max(float64(l.InFlight)*part, 1) {
-		return OverInFlight, ExceededLimit{Limit: l.InFlight, RetryAfter: time.Second}
+		return OverInFlight, ExceededLimit{Limit: l.InFlight, RetryAfter: time.Second}, 0
 	}
 	if l.Rate <= 0 {
-		return Admitted, ExceededLimit{}
+		return Admitted, ExceededLimit{}, 0
 	}
 	step := int64(float64(time.Second) / (l.Rate * part))
 	burst := l.BurstSize()
 	window := int64(max(float64(burst)*part, 1) * float64(step))
-	b := st.bucketFor(l.Rate, now)
-	if b.theoreticalArrival > now+window+int64(time.Minute) { // the clock was set back, or the limit was lower
-		b.theoreticalArrival = now
+	fullAt := st.fullAt(l)
+	if fullAt > now+window+int64(time.Minute) { // the clock was set back, or this load balancer had a smaller part
+		fullAt = now
 	}
-	next := max(b.theoreticalArrival, now) + step
+	next = max(fullAt, now) + step
 	if over := next - now - window; over > 0 {
-		return OverRate, ExceededLimit{Limit: burst, Window: time.Duration(float64(burst) / l.Rate * float64(time.Second)), RetryAfter: time.Duration(over)}
+		return OverRate, ExceededLimit{Limit: burst, Window: time.Duration(float64(burst) / l.Rate * float64(time.Second)), RetryAfter: time.Duration(over)}, 0
 	}
-	b.theoreticalArrival = next
-	return Admitted, ExceededLimit{}
+	return Admitted, ExceededLimit{}, next
 }
 
-// bucketFor returns the bucket of a rate. A new rate takes one that is full, or else shares that of the faster rate.
-func (st *admissionState) bucketFor(rate float64, now int64) *bucket {
-	fast, slow := &st.buckets[0], &st.buckets[1]
-	if fast.rate < slow.rate {
-		fast, slow = slow, fast
+// fullAt returns the theoreticalArrival of a limit; 0: it has no bucket.
+func (st *admissionState) fullAt(l *tenant.Limits) int64 {
+	if b := st.find(func(b bucket) bool { return b.isFor(l) }); b != nil {
+		return b.theoreticalArrival
 	}
-	switch {
-	case fast.rate == rate:
-	case slow.rate == rate:
-		return slow
-	case slow.theoreticalArrival <= now:
-		slow.rate = rate
-		return slow
-	case fast.theoreticalArrival <= now:
-		fast.rate = rate
-	}
-	return fast
+	return 0
 }
+
+// bucketFor returns the bucket of a limit, or else one that is full.
+func (st *admissionState) bucketFor(l *tenant.Limits, now int64) *bucket {
+	if b := st.find(func(b bucket) bool { return b.isFor(l) }); b != nil {
+		return b
+	}
+	if b := st.find(func(b bucket) bool { return b.theoreticalArrival <= now }); b != nil {
+		return b
+	}
+	st.others = append(st.others, bucket{})
+	return &st.others[len(st.others)-1]
+}
+
+// find returns the first bucket that fits; nil: none.
+func (st *admissionState) find(fits func(bucket) bool) *bucket {
+	if fits(st.first) {
+		return &st.first
+	}
+	if i := slices.IndexFunc(st.others, fits); i >= 0 {
+		return &st.others[i]
+	}
+	return nil
+}
+
+func (b bucket) isFor(l *tenant.Limits) bool { return b.rate == l.Rate && b.burst == l.BurstSize() }
 
 // Leave counts the end of a request. A second call does nothing.
 func (a *Admission) Leave(t *Ticket) {
@@ -257,7 +276,7 @@ func (a *Admission) sweep(now int64) {
 				own[k.service][k.id] = math.Round(st.demand)
 				count++
 			}
-			idle := st.inFlight == 0 && max(st.buckets[0].theoreticalArrival, st.buckets[1].theoreticalArrival) <= now
+			idle := st.inFlight == 0 && st.find(func(b bucket) bool { return b.theoreticalArrival > now }) == nil
 			if idle && (len(peers) == 0 || st.demand < 1) {
 				delete(sh.states, k)
 				continue

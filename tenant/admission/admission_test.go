@@ -80,11 +80,39 @@ func TestEachRateHasItsBucket(t *testing.T) {
 	f(100, Admitted, 1)
 	f(100, Admitted, 0)
 	f(100, OverRate, 0)
-	f(100000, OverRate, 0) // it finds no bucket of its own
+	f(100000, Admitted, 1)
 	now += int64(time.Second)
 	f(10, Admitted, 1)
 	a.sweep(now + int64(time.Second))
 	f(0.05, OverRate, 0) // the other rates have given it nothing back
+}
+
+// TestLimitsLeaveEachOtherAlone: a request under one limit neither uses up another one, nor ends what the tenant owes there.
+func TestLimitsLeaveEachOtherAlone(t *testing.T) {
+	f := func(all ...tenant.Limits) {
+		t.Helper()
+		a, now, admitted := New(), int64(1e18), make([]int, len(all))
+		for range 50 {
+			for i := range all {
+				var ticket Ticket
+				predicted, _ := a.Peek("s", 1, &all[i], now)
+				if got, _ := a.Enter(&ticket, "s", 1, &all[i], false, now); got != predicted {
+					t.Fatalf("%+v: result %d, but Peek said %d", all[i], got, predicted)
+				} else if got == Admitted {
+					admitted[i]++
+				}
+				a.Leave(&ticket)
+			}
+			a.sweep(now)
+		}
+		for i, l := range all {
+			if admitted[i] != l.Burst {
+				t.Errorf("%d requests at once under %+v", admitted[i], l)
+			}
+		}
+	}
+	f(tenant.Limits{Rate: 0.1, Burst: 20}, tenant.Limits{Rate: 0.1, Burst: 2})
+	f(tenant.Limits{Rate: 1, Burst: 20}, tenant.Limits{Rate: 0.2, Burst: 2}, tenant.Limits{Rate: 0.01, Burst: 10})
 }
 
 func TestAdmissionInFlight(t *testing.T) {
