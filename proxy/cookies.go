@@ -45,6 +45,7 @@ func (r *request) addCookies(h *http1.Response, e *balancer.Endpoint, sticky boo
 	if len(buf) == begin && !r.filters.HasAddedCookie() {
 		return
 	}
+	r.filters.DropOutdatedCookies()
 	for line := range bytes.Lines(buf[begin:]) {
 		h.AddLine(line)
 	}

@@ -345,6 +345,7 @@ func TestLoginKeepsRouteOfCookie(t *testing.T) {
 	f("sid=ann"+route, "sid=ann"+route)
 	f("sid=; Max-Age=0", "sid=; Max-Age=0")
 	f("other=1", "other=1")
+	f("sid=own; Path=/auth", "sid=own; Path=/auth") // it is not the one that the client has sent
 }
 
 // TestLoginDoesNotUndoCookieOfMember: browsers keep the last cookie of a name, and the member has responded after the service.
@@ -364,6 +365,29 @@ func TestLoginDoesNotUndoCookieOfMember(t *testing.T) {
 	f("sid=bob", "!renewed")
 	f("sid=ann; Max-Age=600", "sid=renewed") // the member only repeats the one that the service has replaced
 	f("sid2=bob", "sid=renewed")
+}
+
+// TestLoginCookieWithOtherScopeStays: for a browser, a cookie with another path or domain is another one.
+func TestLoginCookieWithOtherScopeStays(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [www.app.test], domains: {web: {}}, affinity: {mode: route, cookies: [sid]}, forward_auth: {url: LOGIN},
+			rules: [{path_prefix: /shop, url_rewrite: {replace_prefix_match: /inner}}]}`,
+		app:   func(w http.ResponseWriter, r *http.Request) { w.Header().Set("Set-Cookie", r.Header.Get("X-Set")) },
+		login: func(w http.ResponseWriter, r *http.Request) { w.Header().Set("Set-Cookie", r.Header.Get("X-Login")) }})
+	f := func(path, ofMember, scope, want string) {
+		t.Helper()
+		s.want("GET www.app.test"+path+"\nCookie: sid=ann\nX-Set: "+ofMember+"\nX-Login: sid=renewed"+scope, "status 200", want)
+	}
+	const stays, goes = "sid=renewed", "!renewed"
+	f("/", "sid=; Path=/old; Max-Age=0", "; Path=/", stays)
+	f("/", "sid=bob; Path=/", "; Path=/; Domain=app.test", stays)
+	f("/a/b", "sid=bob", "; Path=/", stays)
+	f("/", "sid=ann; Path=/", "; Path=/", stays) // it only gets its route
+	f("/a/b", "sid=bob", "; path=/a", goes)
+	f("/out", "sid=; Path=/", "", goes)
+	f("/", "sid=bob; Domain=.App.test", "; domain=app.test", goes)
+	f("/", "sid=bob; Domain=www.app.test", "", goes)
+	f("/shop/out", "sid=; Path=/inner", "; Path=/shop", goes) // as the client gets it
 }
 
 // TestRulesIgnoreHeadersOfLogins: a client cannot choose its rule by a header that only a login may set.

@@ -37,6 +37,7 @@ type login struct {
 	proof   string // how it has proved its tenant; empty: it has not
 
 	parameters []string // of the query, that can have a token
+	cookiesAt  int      // where the cookies of an auth service begin in the headers of the response; 0: it has none
 
 	ignored  bool // credentials of identify are not checked
 	carries  bool // it has one of them

@@ -13,25 +13,60 @@ import (
 // addCookies passes on what the service has set, such as a refreshed session.
 func (a *forwardAuth) addCookies(x *Exchange) {
 	if v, _ := x.State.(*verdict); v != nil {
+		x.login.cookiesAt = len(x.Response.Fields)
 		for _, c := range v.cookies {
-			if _, name, _, _ := http1.NextCookie([]byte(c)); !x.memberChangesCookie(name) {
-				x.AddCookie(c)
-			}
+			x.AddCookie(c)
 		}
 	}
 }
 
-// memberChangesCookie reports whether the member deletes a cookie or gives it a new value, as at a logout. It has done so after
-// the service, whose cookie would undo this.
-func (x *Exchange) memberChangesCookie(name []byte) bool {
+// DropOutdatedCookies removes the cookies of the service that would undo one of the member, as at a logout. Call it when those of
+// the member have the path and domain that the client gets.
+func (r *Runner) DropOutdatedCookies() {
+	for i := r.login.cookiesAt; i > 0 && i < len(r.Response.Fields); i++ {
+		if f := &r.Response.Fields[i]; http1.EqualFold(f.Name, "set-cookie") && r.memberChangesCookie(f.Value) {
+			f.Drop = true
+		}
+	}
+}
+
+// memberChangesCookie reports whether the member deletes the cookie of a Set-Cookie, or gives it a new value. It has done so
+// after the service.
+func (x *Exchange) memberChangesCookie(line []byte) bool {
+	_, name, _, _ := http1.NextCookie(line)
 	sent, _ := x.sentCookie(name)
+	domain, path := x.cookieScope(line)
 	return slices.ContainsFunc(x.Response.Fields[:x.memberFields], func(f http1.Field) bool {
 		if f.Drop || !http1.EqualFold(f.Name, "set-cookie") {
 			return false
 		}
 		_, set, value, _ := http1.NextCookie(f.Value)
-		return bytes.Equal(set, name) && (!bytes.Equal(http1.Unquote(value), sent) || http1.DeletesCookie(f.Value, x.Now))
+		if d, p := x.cookieScope(f.Value); !bytes.Equal(set, name) || !bytes.EqualFold(d, domain) || !bytes.Equal(p, path) {
+			return false
+		}
+		value = http1.Unquote(value)
+		return !bytes.Equal(value[:len(value)-x.Table.RouteSizeIn(name, value)], sent) || http1.DeletesCookie(f.Value, x.Now)
 	})
+}
+
+// cookieScope returns the domain and path of a Set-Cookie, by which clients tell cookies with one name apart (RFC 6265, 5.3).
+func (x *Exchange) cookieScope(line []byte) (domain, path []byte) {
+	for _, _, _, rest := http1.NextCookie(line); len(rest) > 0; {
+		var name, value []byte
+		switch _, name, value, rest = http1.NextCookie(rest); {
+		case http1.EqualFold(name, "domain") && len(value) > 0:
+			domain = bytes.TrimPrefix(value, []byte("."))
+		case http1.EqualFold(name, "path"):
+			path = value
+		}
+	}
+	if len(domain) == 0 {
+		domain = x.Request.Host
+	}
+	if last := bytes.LastIndexByte(x.SentPath, '/'); last >= 0 && !bytes.HasPrefix(path, []byte("/")) {
+		path = x.SentPath[:max(last, 1)]
+	}
+	return domain, path
 }
 
 // withRoute returns a Set-Cookie of the service with the route that withoutRoutes has removed. Otherwise the session would move.
@@ -40,6 +75,9 @@ func (x *Exchange) withRoute(line []byte) string {
 	value = http1.Unquote(value)
 	_, route := x.sentCookie(name)
 	if len(route) == 0 || http1.DeletesCookie(line, x.Now) || x.Table.RouteSizeIn(name, value) > 0 {
+		return string(line)
+	}
+	if _, path := x.cookieScope(line); !bytes.HasPrefix(x.SentPath, path) { // so the client has sent another one with its name
 		return string(line)
 	}
 	end := cap(line) - cap(value) + len(value) // value points into line
