@@ -48,20 +48,24 @@ func open(path string) (io.WriteCloser, error) {
 		}
 	}
 	f, err := os.OpenFile(path, flags|nonBlock, 0o640)
-	if err != nil && isStdout(path) { // a path such as /dev/stdout opens no socket, as under systemd, and no pipe of another user
-		return stdout{}, nil
-	} else if err != nil {
-		return nil, fmt.Errorf("cannot open log %q: %w", path, withoutPath(err))
+	if err == nil {
+		return f, nil
 	}
-	return f, nil
+	// A path such as /dev/stdout opens no socket, as under systemd, and no pipe of another user.
+	if isPathOf(path, os.Stdout) {
+		return stdout{}, nil
+	} else if isPathOf(path, os.Stderr) {
+		return stderr{}, nil
+	}
+	return nil, fmt.Errorf("cannot open log %q: %w", path, withoutPath(err))
 }
 
-func isStdout(path string) bool {
+func isPathOf(path string, f *os.File) bool {
 	named, err := os.Stat(path)
 	if err != nil {
 		return false
 	}
-	own, err := os.Stdout.Stat()
+	own, err := f.Stat()
 	return err == nil && os.SameFile(named, own)
 }
 
@@ -78,3 +82,9 @@ type stdout struct{}
 
 func (stdout) Write(p []byte) (int, error) { return os.Stdout.Write(p) }
 func (stdout) Close() error                { return nil }
+
+// stderr is the same for standard error.
+type stderr struct{}
+
+func (stderr) Write(p []byte) (int, error) { return os.Stderr.Write(p) }
+func (stderr) Close() error                { return nil }
