@@ -138,6 +138,7 @@ func TestChart(t *testing.T) {
 	f("  ingress: {namespaces: [esb], gateway_api: false}\ningress: {enabled: true}\ndaemonSet: true\n", "hostPort: 443\n", "name: default-jetway-routes\n  namespace: esb\n", "[services, secrets]",
 		"pod_labels: app.kubernetes.io/name=jetway", "[nodes]", "[pods]")
 	f("  membership: {kubernetes: {namespaces: ['1001']}}\n  ingress: {namespaces: ['no']}\ningress: {enabled: true}\n", `namespace: "1001"`, `namespace: "no"`) // YAML has other types for these names
+	f("  membership: {kubernetes: {namespaces: [1001]}}\n  ingress: {namespaces: [20260101]}\ningress: {enabled: true}\n", `namespace: "1001"`, `namespace: "20260101"`)
 	f("  ingress: {namespaces: [esb], service: edge/front}\ningress: {enabled: true}\n", "routes-services\n  namespace: edge\n")
 	f(`  ingress: {nginx_config_map: old/settings}
 ingress: {enabled: true}

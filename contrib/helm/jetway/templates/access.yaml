@@ -23,7 +23,7 @@ kind: {{ $cluster }}Role
 metadata:
   name: {{ $.Release.Namespace }}-{{ $.Release.Name }}
   {{- if not $cluster }}
-  namespace: {{ toYaml . }}
+  namespace: {{ include "jetway.namespace" . }}
   {{- end }}
   labels: {{- include "jetway.labels" $ | nindent 4 }}
 rules:
@@ -39,7 +39,7 @@ kind: {{ $cluster }}RoleBinding
 metadata:
   name: {{ $.Release.Namespace }}-{{ $.Release.Name }}
   {{- if not $cluster }}
-  namespace: {{ toYaml . }}
+  namespace: {{ include "jetway.namespace" . }}
   {{- end }}
   labels: {{- include "jetway.labels" $ | nindent 4 }}
 roleRef:

@@ -75,7 +75,7 @@ kind: {{ $cluster }}Role
 metadata:
   name: {{ $name }}
   {{- with . }}
-  namespace: {{ toYaml . }}
+  namespace: {{ include "jetway.namespace" . }}
   {{- end }}
   labels: {{- include "jetway.labels" $ | nindent 4 }}
 rules:
@@ -97,7 +97,7 @@ kind: {{ $cluster }}RoleBinding
 metadata:
   name: {{ $name }}
   {{- with . }}
-  namespace: {{ toYaml . }}
+  namespace: {{ include "jetway.namespace" . }}
   {{- end }}
   labels: {{- include "jetway.labels" $ | nindent 4 }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: {{ $cluster }}Role, name: {{ $name }}}

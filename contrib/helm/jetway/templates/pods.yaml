@@ -3,6 +3,11 @@ app.kubernetes.io/name: jetway
 app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end }}
 
+{{- /* A namespace of the configuration, which can be a number there. */}}
+{{- define "jetway.namespace" -}}
+{{ kindIs "float64" . | ternary (int64 .) . | toString | toYaml }}
+{{- end }}
+
 {{- define "jetway.account" -}}
 {{ (.Values.serviceAccount).name | default .Release.Name }}
 {{- end }}
