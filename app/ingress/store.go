@@ -202,8 +202,8 @@ func (s *store) snapshot() *objects {
 
 // problem returns why the copy may be out of date; nil: it is not.
 func (s *store) problem() (err error) {
-	for _, w := range s.watches {
-		err = cmp.Or(err, w.problem())
+	for i := range s.watches { // a copy would read wasGone, which belongs to the goroutine of snapshot
+		err = cmp.Or(err, s.watches[i].problem())
 	}
 	if kubernetes.IsRefused(err, http.StatusForbidden) {
 		return fmt.Errorf("%w; give Jetway the rights that docs/ingress.md lists", err)
