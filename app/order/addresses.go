@@ -86,6 +86,10 @@ func followAddresses(kind string) func(context.Context, *Env) {
 			} else if at == m.Host {
 				end := store.Record{Key: old.Key, Version: next.Version, Ended: true, By: old.By}
 				next.Key, next.Value = balancer.AddressID(old.Key, at), value
+				if own := t.Get(next.Key); own.Ended && own.Number >= old.Number { // that end was not for this order, which is still on
+					next.Version = own.Version
+					next.Step++
+				}
 				t.Take(store.Here, next, end)
 			}
 		}

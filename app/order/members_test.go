@@ -149,6 +149,19 @@ func TestOrdersForHostName(t *testing.T) {
 	order("undrain", "web:80", "")
 	resolve(b)
 
+	resolve(a, b)
+	order("drain", "web:80@"+a, "")
+	resolve(b)
+	order("drain", "web:80", "")
+	order("undrain", "web/web:80@"+a, "") // it is later, but for a machine that has gone
+	f(b+" draining 1", 1)
+	resolve(a)
+	f(a+" draining 1", 1)
+	resolve(a, c)
+	f(a+" draining 1, "+c+" up 1", 1)
+	order("undrain", "web:80", "")
+	resolve(b)
+
 	for _, id := range []string{"web:80", "web:80@" + b} {
 		e.Router.Eject("web:80", time.Hour)
 		resolve(a, b)
