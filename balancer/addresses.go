@@ -47,6 +47,12 @@ func (u *Upstream) isAddressOf(name string) bool {
 	return u.key.dnsName != "" && (IsAddressOf(u.name, name) || IsAddressOf(u.key.id, name))
 }
 
+// hasOtherID reports whether u has an ID with another number of addresses, in the form "domain/id" or "id".
+func (u *Upstream) hasOtherID(id string) bool {
+	_, ofAddress := u.Member().IDs()
+	return u.isAddressOf(id) || id == ofAddress || id == u.nameByAddress()
+}
+
 // AddressesOf returns the members at the addresses of a host name that has several. id is as for FindMember.
 func (r *Router) AddressesOf(id string) (hit []*Upstream) {
 	for _, u := range r.Table().upstreams {

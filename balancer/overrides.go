@@ -152,13 +152,13 @@ func (r *Router) Restore(id string) ([]*Upstream, error) {
 // upstreams if the member announces several addresses.
 func (r *Router) FindMember(id string) ([]*Upstream, error) { return r.find(id, false) }
 
-// FindForEnd is FindMember for the end of an order, which can name a host name that has got several addresses since.
+// FindForEnd is FindMember for the end of an order, which can have the ID from before a host name has got or lost a second address.
 func (r *Router) FindForEnd(id string) ([]*Upstream, error) { return r.find(id, true) }
 
-func (r *Router) find(id string, withAddresses bool) ([]*Upstream, error) {
+func (r *Router) find(id string, withOtherID bool) ([]*Upstream, error) {
 	var hit []*Upstream
 	for _, u := range r.Table().upstreams {
-		if u.key.id == id || u.name == id || withAddresses && u.isAddressOf(id) {
+		if u.key.id == id || u.name == id || withOtherID && u.hasOtherID(id) {
 			hit = append(hit, u)
 		}
 	}

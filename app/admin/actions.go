@@ -126,7 +126,11 @@ func (s *Server) runMemberAction(w http.ResponseWriter, r *http.Request, a membe
 	switch {
 	case !isDryRun(r):
 		hit, err = a.do(id, r)
-	case len(hit) == 0 && (a.verb != "restore" || !s.isEjected(id)):
+	case len(hit) == 0 && a.verb == "restore":
+		if hit, err = s.deps.Router.FindForEnd(id); errors.Is(err, balancer.ErrUnknownMember) && s.isEjected(id) {
+			err = nil
+		}
+	case len(hit) == 0:
 		err = balancer.ErrUnknownMember
 	case len(hit) > 1:
 		err = errors.New("member ID " + quote(id) + " exists in several domains; expected domain/id")

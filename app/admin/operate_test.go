@@ -53,6 +53,15 @@ func TestRestoreOfAbsentMember(t *testing.T) {
 	}
 }
 
+// TestRestoreOfHostName: the dry run also finds the addresses of a name.
+func TestRestoreOfHostName(t *testing.T) {
+	s := newFixture(t, Config{})
+	s.deps.Router.SetMembers([]balancer.Member{{ID: "web@10.0.0.1", Domain: "jet", DNSName: "web", Host: "10.0.0.1", HTTP: 80}})
+	if w := s.do(request("POST", "/api/v1/members/web/restore?dry_run=1")); w.Code != 200 || !strings.Contains(w.Body.String(), "web@10.0.0.1") {
+		t.Errorf("restore = %d %s", w.Code, w.Body)
+	}
+}
+
 func TestMemberActions(t *testing.T) {
 	s := newFixture(t, Config{})
 	f := func(path string, status int, has string) {

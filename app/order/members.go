@@ -69,11 +69,11 @@ func changeMember(c *Call, in *ofMember, kind, verb string, r store.Record) (*Me
 			return nil, err
 		}
 		m := hit[0].Member()
-		if id == m.ID || id == m.Domain+"/"+m.ID {
+		ofName, _ := m.IDs()
+		if m.ID == ofName || id == m.ID || id == m.Domain+"/"+m.ID {
 			return c.recordsFor(m, t, r), nil
 		}
-		ofName, _ := m.IDs() // the end is for all of its addresses
-		list = []store.Record{{Key: m.Domain + "/" + ofName, Ended: true}}
+		list = []store.Record{{Key: m.Domain + "/" + ofName, Ended: true}} // the end is for all of its addresses
 		for _, u := range hit {
 			list = append(list, store.Record{Key: m.Domain + "/" + u.Member().ID, Ended: true})
 		}

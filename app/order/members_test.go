@@ -188,4 +188,13 @@ func TestOrdersForHostName(t *testing.T) {
 	f(a+" up 1, "+b+" ejected 1", 0)
 	resolve(a)
 	f(a+" up 1", 0)
+
+	resolve(a, c)
+	order("drain", "web:80@"+c, "")
+	e.Router.Eject("web:80@"+c, time.Hour)
+	resolve(c) // the ID of that time still ends them
+	e.Router.Restore("web:80@" + c)
+	f(c+" draining 1", 1)
+	order("undrain", "web:80@"+c, "")
+	f(c+" up 1", 0)
 }
