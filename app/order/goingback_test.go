@@ -5,13 +5,14 @@ import (
 	"testing"
 	"time"
 
+	"jetway/balancer"
 	"jetway/internal/store"
 	"jetway/tenant/stored"
 )
 
 func TestLostInLastRelease(t *testing.T) {
 	e := withStoredTenants(t, &batches{})
-	e.Add(blocks())
+	e.Add(blocks(), drains(), weights())
 	err := (&Call{Context: t.Context(), Env: e}).changeStored(func(w *stored.Draft) error {
 		acme, err := w.Create("acme", 1, "")
 		acme.SetSettings("allow_from=192.0.2.0/24")
@@ -34,4 +35,35 @@ func TestLostInLastRelease(t *testing.T) {
 			t.Errorf("%q is missing in: %s", want, all)
 		}
 	}
+}
+
+// TestOrdersLostByAddress: that release knows a member only by the ID that it has now.
+func TestOrdersLostByAddress(t *testing.T) {
+	router, err := balancer.NewRouter(routingWith(onlyAcme, "web: web"), balancer.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	e := &Env{Router: router, Store: store.New(store.Options{})}
+	e.Add(drains(), weights())
+	e.Table(Drains).Take(store.Here, store.Record{Key: "web/w@10.0.0.1"}, store.Record{Key: "web/other"})
+	e.Table(Weights).Take(store.Here, store.Record{Key: "web/w", Value: "5@10.0.0.9"})
+	f := func(want string, hosts ...string) {
+		t.Helper()
+		var members []balancer.Member
+		for _, host := range hosts {
+			m := balancer.Member{ID: "w", Domain: "web", DNSName: "web", Host: host, HTTP: 80}
+			if len(hosts) > 1 {
+				_, m.ID = m.IDs()
+			}
+			members = append(members, m)
+		}
+		router.SetMembers(members)
+		if got := strings.Join(e.ordersUnderOtherID(), " "); got != want {
+			t.Errorf("with %q: %q, want %q", hosts, got, want)
+		}
+	}
+	f("web/w@10.0.0.1", "10.0.0.1")
+	f("web/w", "10.0.0.1", "10.0.0.2")
+	f("", "10.0.0.2")
+	f("web/w@10.0.0.1") // the load balancer does not run
 }
