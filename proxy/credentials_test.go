@@ -66,6 +66,26 @@ func TestKnownCredentialsAllocateNothing(t *testing.T) {
 	}
 }
 
+// TestBearerInCookie: applications that keep the value of Authorization in a cookie quote or escape it.
+func TestBearerInCookie(t *testing.T) {
+	token, _ := jwt.NewWithClaims(jwt.SigningMethodHS256, jwt.MapClaims{"iss": "app", "aud": "api", "org": "acme", "exp": time.Now().Add(time.Hour).Unix()}).SignedString(make([]byte, 32))
+	rules := filter.Identify{{JWT: &tenant.JWT{Issuer: "app", Audiences: []string{"api"}, Claim: "org", Header: "Authorization", Cookie: "s", KeysFile: "keys"}}}
+	f := func(value, want string) {
+		t.Helper()
+		if got := credentialRunner(t, rules, "Cookie: s="+value+"\r\n", "")(); got != want {
+			t.Errorf("%.20q: %q, want %q", value, got, want)
+		}
+	}
+	f("Bearer "+token, "acme")
+	f(`"Bearer `+token+`"`, "acme")
+	f("Bearer%20"+token, "acme")
+	f("bearer+"+token, "acme")
+	f("Bearer%20", "invalid_credential")
+	f("Bearer "+token+"A", "invalid_credential")
+	f("Bearer "+token+" s=a.b.c", "invalid_credential")
+	f("Bearer a.b.c "+token, "invalid_credential")
+}
+
 // TestUserOfAToken: fresh tokens get no more turns.
 func TestUserOfAToken(t *testing.T) {
 	userOf := func(issuer, subject string, id int) (user string) {

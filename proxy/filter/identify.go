@@ -204,7 +204,7 @@ func (id *identify) check(x *Exchange) (refusal *Reply) {
 			continue
 		}
 		if p.kind == inCookie {
-			cookieReadings(x.Request, p.name, func(value []byte) { found(p, value) })
+			cookieReadings(x.Request, p.name, func(value []byte) { found(p, tokenInCookie(value)) })
 			continue
 		}
 		for i := range x.Request.Fields {
@@ -239,6 +239,16 @@ func tokenInQuery(sent []byte) []byte {
 	}
 	if rest, isBearer := afterScheme(value, "bearer "); isBearer {
 		return rest
+	}
+	return value
+}
+
+// tokenInCookie returns the token in the value of a cookie, with or without Bearer. Most frameworks escape the blank.
+func tokenInCookie(value []byte) []byte {
+	for _, scheme := range [...]string{"bearer ", "bearer%20", "bearer+"} {
+		if rest, isBearer := afterScheme(value, scheme); isBearer {
+			return rest
+		}
 	}
 	return value
 }
