@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -43,14 +42,10 @@ func ReadFolder(path string, q Query) (Result, error) {
 			r.Notes = append(r.Notes, fmt.Sprintf("the store has the ID %d for this name, but another directory has been in use; check tenant_id", id))
 		}
 	}
-	if err != nil || q.Tenant == nil || q.Who.ID != 0 || len(r.Sums) == 0 || r.Sums[0].TenantID == 0 {
+	if err != nil {
 		return r, err
 	}
-	// The name can be a former one, and the bill for that lacks the others also while the load balancer runs.
-	q.Who, q.Records = r.Sums[0].owner().who(*q.Tenant), false
-	whole, err := read(q)
-	r.Notes = append(r.Notes, otherNamesNote(whole.Sums, r.Sums)...)
-	return r, err
+	return noteOtherNames(r, q, read, "the folder does not tell who has this name now")
 }
 
 // explains reports whether the bill for a stored tenant fits the renames and deletions. Otherwise another directory can be in
@@ -91,19 +86,4 @@ func historyIn(path string, name *string) (h history, who tenant.Who) {
 		who = tenant.Who{ID: t.ID, Since: book.LastDeletedAt(*name, t.ID)}
 	}
 	return h, who
-}
-
-// otherNamesNote warns of the sums of one tenant that are under other names than those of its bill.
-func otherNamesNote(sums, bill []Sum) []string {
-	var others []string
-	for _, s := range sums {
-		if !slices.ContainsFunc(bill, func(b Sum) bool { return b.Tenant == s.Tenant }) && !slices.Contains(others, s.Tenant) {
-			others = append(others, s.Tenant)
-		}
-	}
-	if others == nil {
-		return nil
-	}
-	return []string{"the folder does not tell who has this name now, so the usage of this tenant under " + strings.Join(others, " and ") +
-		" is not here, but in the bill of all tenants"}
 }

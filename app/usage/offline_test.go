@@ -64,6 +64,10 @@ func TestFolderKnowsRenames(t *testing.T) {
 		inFile(6, "hail", 10)
 		inStore(7, "iris", 11)
 		inFile(8, "iris", 12)
+		r, err := p.Usage(t.Context(), Query{Tenant: new("gale")})
+		if warnings := strings.Join(r.LeftOut(), "\n"); err != nil || len(r.Sums) != 1 || !strings.Contains(warnings, "under hail") {
+			t.Errorf("the bill for a former name on a running load balancer: %v %q %v", r.Sums, warnings, err)
+		}
 		p.stop()
 		f := func(name, want, warning string) {
 			t.Helper()

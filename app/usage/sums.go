@@ -138,7 +138,12 @@ func NewQuery(from, to string, now time.Time) (q Query, err error) {
 
 // Usage returns the usage of all load balancers. The error says what is wrong with q.
 func (k *Keeper) Usage(ctx context.Context, q Query) (Result, error) {
-	return k.history().bill(q, func(q Query) (Result, error) { return k.usageOfNames(ctx, q) })
+	read := func(q Query) (Result, error) { return k.usageOfNames(ctx, q) }
+	r, err := k.history().bill(q, read)
+	if err != nil {
+		return r, err
+	}
+	return noteOtherNames(r, q, read, "no known tenant has this name now")
 }
 
 // bill is withFormerNames, also for a name whose last tenant is deleted. No directory has its ID, but its deletion has.

@@ -3,6 +3,7 @@ package usage
 import (
 	"cmp"
 	"slices"
+	"strings"
 
 	"jetway/tenant"
 )
@@ -189,4 +190,24 @@ func (h history) oneTenant(t tally, q *Query) (is func(name string, o owner) boo
 		}
 	}
 	return is, others
+}
+
+// noteOtherNames warns if the bill r lacks what its tenant has used under other names, as that for a former name does. why
+// begins the warning.
+func noteOtherNames(r Result, q Query, read func(Query) (Result, error), why string) (Result, error) {
+	if q.Tenant == nil || q.Who.ID != 0 || len(r.Sums) == 0 || r.Sums[0].TenantID == 0 {
+		return r, nil
+	}
+	q.Who, q.Records = r.Sums[0].owner().who(*q.Tenant), false
+	whole, err := read(q)
+	var others []string
+	for _, s := range whole.Sums {
+		if !slices.ContainsFunc(r.Sums, func(b Sum) bool { return b.Tenant == s.Tenant }) && !slices.Contains(others, s.Tenant) {
+			others = append(others, s.Tenant)
+		}
+	}
+	if others != nil {
+		r.Notes = append(r.Notes, why+", so the usage of this tenant under "+strings.Join(others, " and ")+" is not here, but in the bill of all tenants")
+	}
+	return r, err
 }
