@@ -281,6 +281,7 @@ func (m *Member) tidy(now, passed float64) {
 			}
 		}
 	}
+	u.noQueue = u.waiting && m.size.given == 0 && m.hasBegunNewest()
 	m.judge(now)
 	for _, f := range m.waiting {
 		if f.lent > 0 && f.oldest > max(2*oldAge, 4*f.time) {
@@ -297,6 +298,17 @@ func (m *Member) tidy(now, passed float64) {
 	for _, f := range m.waiting {
 		m.backlog = max(m.backlog, f.backlog())
 	}
+}
+
+// hasBegunNewest reports whether the responses have begun to the newest request of the waiting tenants, and to all later ones.
+// Then the earlier requests are in no queue either.
+func (m *Member) hasBegunNewest() bool {
+	for r := m.last; r != nil && r.hasBegun(); r = r.prev {
+		if r.flow.queued > 0 {
+			return true
+		}
+	}
+	return false
 }
 
 // Waiting returns how many requests wait for the member.

@@ -62,6 +62,7 @@ type flood struct {
 	polls       bool
 	streams     bool   // its responses begin at once, and go on
 	silent      bool   // their member sends nothing for seconds
+	twoWay      bool   // the client goes on sending, as with gRPC, so they never linger
 	ruled       bool   // a rule says whether it is work
 	path        uint64 // 0: see world.pathOf
 	early       bool   // it grows evenly before the event

@@ -367,6 +367,44 @@ func TestRoomIsUsed(t *testing.T) {
 	}
 }
 
+// onlyStreams is a member of unknown size. One tenant has had a page and has a request that stays open, and another one opens 60.
+func onlyStreams(open, crowd flood) *scene {
+	open.tenant, open.connections, open.clients, open.work, open.polls = 1, 1, 1, 100, true
+	crowd.connections, crowd.clients, crowd.work = 60, 1, 100
+	return &scene{workers: []int{8}, speed: []float64{1}, mean: .05, load: 1e-9, slowBy: 1, surge: 1, database: 1, balancers: 1, end: eventBegin + 2,
+		tenants: []simTenant{{0, 1, 1}, {1, 1, 1}}, floods: []flood{open, crowd}}
+}
+
+// TestOnlyStreams: a crowd of streams passes although no response ends, also beside an open request of another tenant. If the member
+// does not begin the responses, the crowd waits, because the other tenant may then wait for a worker.
+func TestOnlyStreams(t *testing.T) {
+	harness.SingleGoroutine(t)
+	f := func(open, crowd flood, least, most int) {
+		t.Helper()
+		var sent int
+		play(onlyStreams(open, crowd), false, func(w *world) []sharing {
+			w.events.add(eventBegin+8, func() { sent = w.servers[0].inFlight[0] - 1 })
+			return withSharing(false)(w)
+		})
+		if sent < least || sent > most {
+			t.Errorf("%+v beside %+v: after 8 s the member has %d, want %d to %d", crowd, open, sent, least, most)
+		}
+	}
+	grpc, events, download := flood{polls: true, streams: true, silent: true, twoWay: true}, flood{polls: true, streams: true, silent: true}, flood{polls: true, streams: true}
+	later := func(f flood) flood {
+		f.after = .5
+		return f
+	}
+	f(grpc, later(grpc), 60, 60)
+	f(later(grpc), grpc, 60, 60)
+	f(events, later(events), 60, 60)
+	f(download, later(download), 60, 60)
+	f(flood{}, later(events), 60, 60)           // beside a long poll
+	f(later(flood{}), events, 8, 9)             // this one may be in a queue
+	f(grpc, later(flood{}), 8, 9)               // slow pages
+	f(grpc, later(flood{streams: true}), 8, 18) // streams that work get one step beyond the 8 workers
+}
+
 // TestNoHarm plays random scenes in which there is room for all.
 func TestNoHarm(t *testing.T) {
 	harness.Thorough(t)

@@ -81,6 +81,7 @@ type use struct {
 	oldestHeavy   float64 // the same of waiting tenants
 	waiting       bool
 	onlyHeavy     bool // all requests in flight are of waiting tenants
+	noQueue       bool // streams show that none of them waits in the member; for a given size, see natures.go
 	work          bool // one asks for work, see work.go
 	polls         bool // a waiting tenant seems to have long polls
 }
@@ -303,8 +304,8 @@ func (s *size) update(u use, now, passed float64) {
 	switch {
 	case !u.waiting || s.isResting():
 		s.triedAt = now
-	case u.onlyHeavy && s.stops == 0 && s.missed == 0 && now-s.triedAt > 2:
-		// Nothing has ended that could tell, and no small tenant waits for a response. Without evidence,
+	case (u.onlyHeavy || u.noQueue) && s.stops == 0 && s.missed == 0 && now-s.triedAt > 2:
+		// Nothing has ended that could tell, and no small tenant waits for a worker. Without evidence,
 		// nobody is held back for long.
 		s.lent, s.triedAt = 2*s.lent, now
 	}

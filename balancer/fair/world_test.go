@@ -315,7 +315,7 @@ func (w *world) stream(j *job, lasts float64) {
 			j.request.Stream()
 		}
 	})
-	if at := max(j.sent+lingerAfter, w.now); at < w.now+lasts {
+	if at := max(j.sent+lingerAfter, w.now); at < w.now+lasts && !j.flood.twoWay {
 		w.events.add(at, func() { j.state.(sharing).linger(j) })
 	}
 }
