@@ -155,9 +155,13 @@ func (c *cluster) runPods() {
 			}
 			for _, pod := range list.Items {
 				name := pod.Metadata.Name
+				isBalancer := strings.HasPrefix(name, "jetway-")
+				if isBalancer && c.startBalancer == nil {
+					continue // its deployment is deleted, and its end must not count as that of a member
+				}
 				if pods[name] == nil {
 					ip := fmt.Sprintf("10.99.1.%d", len(pods)+1)
-					if c.startBalancer != nil && strings.HasPrefix(name, "jetway-") {
+					if isBalancer {
 						pods[name] = c.startBalancer(name, ip)
 					} else if ln, err := net.Listen("tcp", ip+":8080"); err == nil {
 						pods[name] = harness.ServeMember(c.t, name, 8080, ln, nil)
