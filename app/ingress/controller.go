@@ -251,7 +251,7 @@ func (c *Controller) keepSaved(ctx context.Context) {
 	failed := false
 	for running := c.StateDir != ""; running; {
 		running = loop.Pause(ctx, saveInterval)
-		if rightAt.IsZero() || c.store.problem() == nil {
+		if rightAt.IsZero() || c.store.isCurrent() {
 			rightAt = time.Now().Truncate(time.Hour)
 		}
 		t := c.current.Load()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"slices"
 	"sync"
 
 	"github.com/rs/zerolog"
@@ -22,11 +23,13 @@ const (
 
 // store watches all kinds of objects.
 type store struct {
-	watches []watch
-	changed chan struct{} // capacity 1
+	watches    []watch
+	namespaces *watch        // a copy of that among the watches; nil: there is none
+	changed    chan struct{} // capacity 1
 
-	mu      sync.Mutex // guards pending
+	mu      sync.Mutex // guards what follows
 	pending changes
+	gone    map[string]bool // see findGone; it is replaced, and never changed
 }
 
 // changes is what has happened to the objects.
@@ -45,7 +48,7 @@ type watch struct {
 	problem   func() error
 	copyTo    func(*objects) bool // false: there is no list yet
 	namespace string              // empty: all
-	wasGone   bool                // its namespace was, see snapshot
+	isExtra   bool                // routes are right without it
 }
 
 // newStore returns a store for the objects that the settings need. own is the namespace of Jetway.
@@ -73,10 +76,15 @@ func newStore(settings *Settings, own string) *store {
 		addWatch(s, []string{own}, "/api/v1", "pods", selector{labels: settings.PodLabels}, func(o *objects) *map[string]*pod { return &o.Pods }, func(*pod) lookup { return lookup{kind: "Pod"} })
 		addWatch(s, whole, "/api/v1", "nodes", selector{}, func(o *objects) *map[string]*node { return &o.Nodes }, named[*node]("Node"))
 	}
+	if settings.GatewayAPI || len(settings.Namespaces) > 0 {
+		addWatch(s, whole, "/api/v1", "namespaces", selector{}, func(o *objects) *map[string]*namespace { return &o.Namespaces }, named[*namespace]("Namespace"))
+		last := &s.watches[len(s.watches)-1]
+		last.isExtra = !settings.GatewayAPI // then only findGone needs it, and Jetway may lack the right
+		s.namespaces = new(*last)
+	}
 	if !settings.GatewayAPI {
 		return s
 	}
-	addWatch(s, whole, "/api/v1", "namespaces", selector{}, func(o *objects) *map[string]*namespace { return &o.Namespaces }, named[*namespace]("Namespace"))
 	addWatch(s, spaces, "/api/v1", "configmaps", selector{}, func(o *objects) *map[string]*configMap { return &o.ConfigMaps }, named[*configMap]("ConfigMap"))
 	addWatch(s, whole, gatewayAPI, "gatewayclasses", selector{}, func(o *objects) *map[string]*gatewayClass { return &o.GatewayClasses }, nil)
 	addWatch(s, spaces, gatewayAPI, "gateways", selector{}, func(o *objects) *map[string]*gateway { return &o.Gateways }, nil)
@@ -171,39 +179,59 @@ func (s *store) run(ctx context.Context, connector *kubernetes.Connector, log ze
 
 // takeChanges returns what has happened since the last call.
 func (s *store) takeChanges() (c changes) {
+	s.findGone()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	c, s.pending = s.pending, changes{}
 	return c
 }
 
-// snapshot returns all objects; nil: some kind has no list yet. Only one goroutine may call it.
+// findGone returns the namespaces that count as empty. Only one goroutine may call it.
 //
-// The rights for a namespace are deleted with it, so the server refuses to say that it is empty. It counts as empty from then on
-// until there is a list, because the next one with its name begins without the rights too.
-func (s *store) snapshot() *objects {
-	o := new(objects)
-	var unlisted []*watch
-	for i := range s.watches {
-		if w := &s.watches[i]; !w.copyTo(o) && !w.wasGone {
-			if !kubernetes.IsRefused(w.problem(), http.StatusForbidden) {
-				return nil
-			}
-			unlisted = append(unlisted, w)
+// The rights for a namespace are deleted with it, so the server refuses to say that it is empty. The next one with its name begins
+// without the rights too. It counts as empty until all its watches work, because an object of one kind can guard those of another.
+func (s *store) findGone() map[string]bool {
+	gone, known := map[string]bool{}, new(objects)
+	for _, w := range s.watches {
+		switch err := w.problem(); {
+		case err == nil || w.namespace == "" || s.namespaces == nil:
+		case s.gone[w.namespace]:
+			gone[w.namespace] = true
+		case kubernetes.IsRefused(err, http.StatusForbidden) && (known.Namespaces != nil || s.namespaces.copyTo(known)) && known.Namespaces["/"+w.namespace] == nil:
+			gone[w.namespace] = true
 		}
 	}
-	for _, w := range unlisted {
-		if w.wasGone = w.namespace != "" && o.Namespaces != nil && o.Namespaces["/"+w.namespace] == nil; !w.wasGone {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.gone, s.pending.spec = gone, s.pending.spec || !maps.Equal(gone, s.gone)
+	return gone
+}
+
+// snapshot returns all objects; nil: some kind has no list yet. Only the goroutine of takeChanges may call it.
+func (s *store) snapshot() *objects {
+	o, gone := new(objects), s.findGone()
+	for _, w := range s.watches {
+		if !gone[w.namespace] && !w.copyTo(o) && !w.isExtra {
 			return nil
 		}
 	}
 	return o
 }
 
+// isCurrent reports whether a snapshot is up to date. Unlike problem, it does not ask about the namespaces that count as empty.
+func (s *store) isCurrent() bool {
+	s.mu.Lock()
+	gone := s.gone
+	s.mu.Unlock()
+	return !slices.ContainsFunc(s.watches, func(w watch) bool { return !w.isExtra && !gone[w.namespace] && w.problem() != nil })
+}
+
 // problem returns why the copy may be out of date; nil: it is not.
 func (s *store) problem() (err error) {
-	for i := range s.watches { // a copy would read wasGone, which belongs to the goroutine of snapshot
-		err = cmp.Or(err, s.watches[i].problem())
+	for _, w := range s.watches {
+		if !w.isExtra {
+			err = cmp.Or(err, w.problem())
+		}
 	}
 	if kubernetes.IsRefused(err, http.StatusForbidden) {
 		return fmt.Errorf("%w; give Jetway the rights that docs/ingress.md lists", err)

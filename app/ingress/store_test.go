@@ -25,12 +25,18 @@ func runAgainst(t *testing.T, api http.Handler, run func(context.Context, *kuber
 
 // TestDeletedNamespaceStopsNoOther: its Role has gone with it. One that exists can have guards, so its objects must be known.
 func TestDeletedNamespaceStopsNoOther(t *testing.T) {
+	t.Run("with the Gateway API", func(t *testing.T) { deleteNamespace(t, true) })
+	t.Run("without", func(t *testing.T) { deleteNamespace(t, false) })
+}
+
+func namespaceNamed(name string) map[string]any {
+	return map[string]any{"apiVersion": "v1", "kind": "Namespace", "metadata": map[string]any{"name": name}}
+}
+
+func deleteNamespace(t *testing.T, hasGatewayAPI bool) {
 	api := harness.NewKubernetes()
-	namespace := func(name string) map[string]any {
-		return map[string]any{"apiVersion": "v1", "kind": "Namespace", "metadata": map[string]any{"name": name}}
-	}
-	api.Apply(namespace("shop"))
-	api.Apply(namespace("old"))
+	api.Apply(namespaceNamed("shop"))
+	api.Apply(namespaceNamed("old"))
 	api.Service("shop", "web")
 	api.Misbehave(func(w http.ResponseWriter, r *http.Request) bool {
 		isForbidden := strings.Contains(r.URL.Path, "/namespaces/old/")
@@ -39,7 +45,7 @@ func TestDeletedNamespaceStopsNoOther(t *testing.T) {
 		}
 		return isForbidden
 	})
-	s := newStore(&Settings{Namespaces: []string{"shop", "old"}, GatewayAPI: true}, "ns")
+	s := newStore(&Settings{Namespaces: []string{"shop", "old"}, GatewayAPI: hasGatewayAPI}, "ns")
 	runAgainst(t, api, func(ctx context.Context, c *kubernetes.Connector) { s.run(ctx, c, zerolog.Nop()) })
 	lists := func(namespaces int) func() bool {
 		return func() bool {
@@ -58,12 +64,58 @@ func TestDeletedNamespaceStopsNoOther(t *testing.T) {
 	}
 	api.Delete("", "namespaces/old")
 	harness.Eventually(t, "the namespace is gone", lists(1))
-	if o := s.snapshot(); o == nil || o.Services["shop/web"] == nil {
-		t.Fatalf("without the namespace: %+v", o)
+	if o := s.snapshot(); o == nil || o.Services["shop/web"] == nil || !s.isCurrent() {
+		t.Fatalf("without the namespace: %+v; are they current? %t", o, s.isCurrent())
 	}
-	api.Apply(namespace("old"))
+	api.Apply(namespaceNamed("old"))
 	harness.Eventually(t, "there is a new one", lists(2))
 	if s.snapshot() == nil || s.problem() == nil {
 		t.Errorf("the new namespace stops the others, or its lack of rights is no problem: %v", s.problem())
+	}
+}
+
+// TestNamespacesNeedNoRight: without the Gateway API, release 0.3.0 did not ask for it.
+func TestNamespacesNeedNoRight(t *testing.T) {
+	api := harness.NewKubernetes()
+	api.Misbehave(func(w http.ResponseWriter, r *http.Request) bool {
+		isForbidden := r.URL.Path == "/api/v1/namespaces"
+		if isForbidden {
+			w.WriteHeader(http.StatusForbidden)
+		}
+		return isForbidden
+	})
+	s := newStore(&Settings{Namespaces: []string{"shop"}}, "ns")
+	runAgainst(t, api, func(ctx context.Context, c *kubernetes.Connector) { s.run(ctx, c, zerolog.Nop()) })
+	harness.Eventually(t, "there are objects", func() bool { return s.snapshot() != nil && s.namespaces.problem() != nil })
+	if err := s.problem(); err != nil || !s.isCurrent() {
+		t.Errorf("it is a problem: %v", err)
+	}
+}
+
+// TestNamespaceReturnsAsWhole: each kind tries again at its own time, and a route must not be served before its guard is known.
+func TestNamespaceReturnsAsWhole(t *testing.T) {
+	s, refusals := newStore(&Settings{Namespaces: []string{"old"}}, "ns"), map[int]error{}
+	var last int
+	for i := range s.watches {
+		w := &s.watches[i]
+		w.problem, w.copyTo = func() error { return refusals[i] }, func(o *objects) bool {
+			if o.Namespaces = map[string]*namespace{}; w.namespace != "" && refusals[i] == nil {
+				putService(t, o, "web")
+			}
+			return refusals[i] == nil
+		}
+		if w.namespace != "" {
+			refusals[i], last = &kubernetes.StatusError{Code: http.StatusForbidden}, i
+		}
+	}
+	s.namespaces = &s.watches[len(s.watches)-1]
+	s.takeChanges()
+	refusals = map[int]error{last: refusals[last]}
+	if o := s.snapshot(); o == nil || len(o.Services) > 0 {
+		t.Errorf("while a kind is missing: %+v", o)
+	}
+	clear(refusals)
+	if !s.takeChanges().spec || len(s.snapshot().Services) == 0 {
+		t.Error("the namespace does not return")
 	}
 }

@@ -136,7 +136,7 @@ func TestChart(t *testing.T) {
 	f("    defaults: {autoscale: {driver: {kubernetes: {deployment: esb/bus}}}}\n", "name: default-jetway-scale\n  namespace: esb\n", `resourceNames: ["bus"]`)
 	f("ingress: {enabled: true}\n", "kind: IngressClass", "{name: port-443, port: 443, targetPort: 8443}", "httproutes/status")
 	f("  ingress: {namespaces: [esb], gateway_api: false}\ningress: {enabled: true}\ndaemonSet: true\n", "hostPort: 443\n", "name: default-jetway-routes\n  namespace: esb\n", "[services, secrets]",
-		"pod_labels: app.kubernetes.io/name=jetway", "[nodes]", "[pods]")
+		"pod_labels: app.kubernetes.io/name=jetway", "[nodes]", "[pods]", "[namespaces]")
 	f("  membership: {kubernetes: {namespaces: ['1001']}}\n  ingress: {namespaces: ['no']}\ningress: {enabled: true}\n", `namespace: "1001"`, `namespace: "no"`) // YAML has other types for these names
 	f("  membership: {kubernetes: {namespaces: [1001]}}\n  ingress: {namespaces: [20260101]}\ningress: {enabled: true}\n", `namespace: "1001"`, `namespace: "20260101"`)
 	f("  ingress: {namespaces: [esb], service: edge/front}\ningress: {enabled: true}\n", "routes-services\n  namespace: edge\n")

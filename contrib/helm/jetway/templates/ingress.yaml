@@ -84,8 +84,10 @@ rules:
   {{- if $ingress.pod_labels }}
   - {apiGroups: [""], resources: [nodes], verbs: [list, watch]}
   {{- end }}
-  {{- if $with.gateways }}
+  {{- if or $with.gateways $ingress.namespaces }}
   - {apiGroups: [""], resources: [namespaces], verbs: [list, watch]}
+  {{- end }}
+  {{- if $with.gateways }}
   - {apiGroups: [gateway.networking.k8s.io], resources: [gatewayclasses], verbs: [list, watch]}
   - {apiGroups: [gateway.networking.k8s.io], resources: [gatewayclasses/status], verbs: [patch]}
   {{- end }}
