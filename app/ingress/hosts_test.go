@@ -309,3 +309,27 @@ func TestLocationOfSettingsIsReported(t *testing.T) {
 	w.want("/", "a", "/up", "500")
 	w.predicts("app", refused)
 }
+
+// TestGuardsOutlastTheirClass: the requests of an Ingress that is no longer served must not reach a wider path.
+func TestGuardsOutlastTheirClass(t *testing.T) {
+	f := func(class, deleted string, guard ...string) {
+		t.Helper()
+		w := sharedWorld(t)
+		put(t, &w.IngressClasses, `{"metadata": {"name": "nginx", "annotations": {%q: "true"}}, "spec": {"controller": %q}}`, defaultAnnotation, nginxController)
+		w.ingress("wide", "Prefix / a")
+		for _, in := range []*ingress{w.ingress(class+":admin", "Prefix /admin b", guard...), w.ingress(class+":docs", "Prefix /docs b"), w.ingress("elsewhere:moved", "Prefix /moved b", guard...)} {
+			in.Status.LoadBalancer.Ingress = []balancerAddress{{Hostname: "lb.test"}}
+		}
+		put(t, &w.IngressClasses, `{"metadata": {"name": "elsewhere"}, "spec": {"controller": "example.com/other"}}`)
+		w.ingress(class+":new", "Prefix /new b", guard...) // another controller can take it
+		served, old := fmt.Sprint(w.explain("/admin").Status), w.IngressClasses[deleted]
+		delete(w.IngressClasses, deleted)
+		w.last = nil
+		w.want("/admin 198.51.100.1", "500", "/docs", "a", "/moved", "a", "/new", "a")
+		w.wrote("has lost its IngressClass", "!admin/status")
+		w.IngressClasses[deleted], w.last = old, nil
+		w.want("/admin", served, "/docs", "b")
+	}
+	f("", "/nginx", "whitelist-source-range", office)
+	f("jetway", "/jetway", "configuration-snippet", "return 403;")
+}

@@ -87,7 +87,7 @@ func (t *translation) addIngresses() {
 	addresses := t.ingressAddresses(len(own) > 0)
 	for _, in := range own {
 		isRefused := in.parsed().canary == nil && all.add(in)
-		t.setAddresses(in, addresses, isRefused)
+		t.setAddresses(in, addresses, isRefused && !in.parsed().hasLostClass) // see lostClassOf
 	}
 	for _, in := range own {
 		all.checkCanary(in)
@@ -157,12 +157,17 @@ func (t *translation) ownIngresses() []*ingress {
 	}
 	return sortedBy(t.Ingresses, func(in *ingress) string {
 		d, isOwn := classes[classOf(in)]
+		isLost := false
 		if !isOwn {
-			return ""
+			if d, isLost = t.lostClassOf(in, classes); !isLost {
+				return ""
+			}
 		}
 		m := in.Metadata.remembered()
-		if m.ingress == nil || m.ingress.dialect != d {
-			m.ingress = parseIngress(in, d)
+		if m.ingress == nil || m.ingress.dialect != d || m.ingress.hasLostClass != isLost {
+			if m.ingress = parseIngress(in, d); isLost {
+				m.ingress.refuseForClass()
+			}
 		}
 		return m.ingress.order
 	})

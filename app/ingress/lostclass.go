@@ -1,0 +1,35 @@
+package ingress
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+)
+
+// This file is about an Ingress whose IngressClass was deleted, or is no longer the default. If it just vanished, its requests would
+// reach a wider path of another class, which often has the same pods but not its guards.
+
+// lostClassOf reports whether an Ingress with a guard is in this state, and how to read it. classes is those that Jetway serves.
+// The address in its status shows that Jetway has served it, also after a restart, and that no other controller has taken it.
+func (t *translation) lostClassOf(in *ingress, classes map[string]*dialect) (d *dialect, isLost bool) {
+	class, have := classOf(in), in.Status.LoadBalancer.Ingress
+	if len(have) == 0 || t.IngressClasses["/"+class] != nil || class == "" && hasDefaultClass(t.objects) || isOn(in.Metadata.Annotations[nginxPrefix+"canary"]) {
+		return nil, false
+	}
+	if isOfNginx(class, "") || class == "" && cmp.Or(slices.Collect(maps.Values(classes))...) != nil {
+		d = t.dialect
+	}
+	hasGuard := d != nil && d.hasGuards()
+	for name, text := range in.Metadata.Annotations {
+		hasGuard = hasGuard || restrictsAccess(name, text)
+	}
+	return d, hasGuard && slices.ContainsFunc(t.addresses(), func(own string) bool {
+		return slices.ContainsFunc(have, func(a balancerAddress) bool { return cmp.Or(a.IP, a.Hostname) == own })
+	})
+}
+
+func (p *parsedIngress) refuseForClass() {
+	p.refused, p.hasLostClass = true, true
+	p.faults = append(p.faults, faultf("Refused", "the Ingress is not served, because it has lost its IngressClass; its paths stay closed, because it can restrict access").
+		remedy("create the IngressClass again, set its ingressClassName, or delete it"))
+}
