@@ -256,3 +256,17 @@ func TestInternalGatewayStaysApart(t *testing.T) {
 	w.Controller, w.last = newController(t), nil
 	w.want("/", "404")
 }
+
+func TestPolicyForRenamedPort(t *testing.T) {
+	w := newWorld(t)
+	putGateway(t, w.objects)
+	putRoute(t, w.objects, "r", `"x.test"`, "{"+to("a")+"}")
+	put(t, &w.TLSPolicies, `{"metadata": {"namespace": "ns", "name": "p"}, "spec": {"targetRefs": [{"kind": "Service", "name": "a", "sectionName": "https"}],
+		"validation": {"hostname": "a.inner", "wellKnownCACertificates": "System"}}}`)
+	w.wrote("TargetNotFound")
+	if all := fmt.Sprint(w.Warnings()); !strings.Contains(all, "has no port with the name https") {
+		t.Errorf("warnings: %s", all)
+	}
+	w.Services["ns/a"].Spec.Ports[0].Name, w.last = "https", nil
+	w.wrote("!TargetNotFound")
+}

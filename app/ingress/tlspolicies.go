@@ -45,6 +45,7 @@ func (t *translation) indexPolicies() {
 			if key := p.Metadata.Namespace + "/" + ref.Name; ref.Group == "" && ref.Kind == "Service" {
 				wins = wins || !slices.ContainsFunc(t.policies.byService[key], func(older policyTarget) bool { return older.port == ref.SectionName })
 				t.policies.byService[key] = append(t.policies.byService[key], policyTarget{p, ref.SectionName})
+				p.unresolved = cmp.Or(p.unresolved, t.missingPort(key, ref.SectionName))
 			}
 		}
 		if !wins {
@@ -52,6 +53,15 @@ func (t *translation) indexPolicies() {
 		}
 		t.policies.all = append(t.policies.all, p)
 	}
+}
+
+// missingPort returns the fault of a policy for a port that its Service does not have; nil: it has. After a port is renamed, its pods
+// get plain HTTP.
+func (t *translation) missingPort(key, name string) *fault {
+	if s := t.Services[key]; s == nil || name == "" || slices.ContainsFunc(s.Spec.Ports, func(p servicePort) bool { return p.Name == name }) {
+		return nil
+	}
+	return faultf("TargetNotFound", "the Service %s has no port with the name %s, so this target protects no connection", key, name)
 }
 
 // policyFor returns the policy for a port of a Service, which a route of a Gateway uses; nil: none.
