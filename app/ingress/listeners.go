@@ -80,6 +80,30 @@ func (t *translation) addListeners(g *gatewayState) {
 			}
 		}
 	}
+	t.keepHostsOfClosed(g)
+}
+
+// keepHostsOfClosed keeps the requests for a listener that cannot be opened, for example without its Secret, from the routes of a
+// wider one on its port.
+func (t *translation) keepHostsOfClosed(g *gatewayState) {
+	var closed, wide []*listener
+	for _, p := range g.parents {
+		for _, l := range p.listeners {
+			if l.sockets == nil && l.siblings != nil {
+				closed = append(closed, l)
+			} else if l.sockets != nil && l.pattern[0] == '*' {
+				wide = append(wide, l)
+			}
+		}
+	}
+	for _, l := range closed {
+		for _, other := range wide {
+			for i := 0; i < len(other.sockets) && other.Port == l.Port && includes(other.pattern, l.pattern); i++ {
+				h := t.host(other.sockets[i], l.pattern)
+				h.ofGateway, h.isolated = true, true
+			}
+		}
+	}
 }
 
 func (l *listener) chooseKinds() {

@@ -270,3 +270,18 @@ func TestPolicyForRenamedPort(t *testing.T) {
 	w.Services["ns/a"].Spec.Ports[0].Name, w.last = "https", nil
 	w.wrote("!TargetNotFound")
 }
+
+// TestListenerWithoutSecretKeepsItsHost: the certificate of the wildcard is valid for it, but the routes there can be of another team.
+func TestListenerWithoutSecretKeepsItsHost(t *testing.T) {
+	w := newWorld(t).withHTTPS()
+	const listener = `{"name": %q, "hostname": %q, "port": 443, "protocol": "HTTPS", "tls": {"certificateRefs": [{"kind": "Secret", "name": %[1]q}]}}`
+	w.gateway("g", `"listeners": [`+fmt.Sprintf(listener, "own", "x.test")+", "+fmt.Sprintf(listener, "wide", "*.test")+"]")
+	w.secret("wide", "*.test")
+	putRoute(t, w.objects, "wide", "", "{"+to("b")+"}").Spec.ParentRefs[0].SectionName = "wide"
+	if h := w.settle().hosts[hostKey{"https", "x.test"}]; h == nil || h.rules != nil || h.next != "" {
+		t.Errorf("its requests go on: %+v", h)
+	}
+	if h := w.settle().hosts[hostKey{"https", "*.test"}]; h == nil || h.rules == nil {
+		t.Errorf("the other listener has no route: %+v", h)
+	}
+}
