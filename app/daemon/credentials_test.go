@@ -82,6 +82,17 @@ func TestLeftKeys(t *testing.T) {
 	}
 }
 
+// TestKeysLeftWhileStopped: their tenant can return with its ID, as after a reload.
+func TestKeysLeftWhileStopped(t *testing.T) {
+	hash := tenant.KeyHash(sha256.Sum256([]byte("k")))
+	dir, lb := loadWithFiles(t, map[string]string{"loadbalancer.conf": withKeys, "api-keys.csv": fmt.Sprintf("beta,%s\n", hash), "last-tenants.csv": "name,id\nacme,1\nbeta,2\n"})
+	lb.restoreCredentials(dir)
+	lb.tenants.noteLeftKeysAtStart(lb.reloader.current.Load(), dir)
+	if got := lb.tenants.revoked.LeftBy(hash); got != (tenant.LeftBy{Tenant: "beta", ID: 2}) {
+		t.Errorf("the key is left by %+v", got)
+	}
+}
+
 // TestApplyKeys: a keys file can come with the first rule that needs it, but cannot be any other file.
 func TestApplyKeys(t *testing.T) {
 	harness.Thorough(t)

@@ -130,7 +130,7 @@ func (lb *loadBalancer) run(ctx context.Context) error {
 	if lb.tenants.keepOwners = lb.tenants.restoreOwners(lb.tenants.current().list, cfg, lb.stateDir); !lb.orders.Store.Waiting() {
 		lb.tenants.keepOwners()
 	}
-	lb.tenants.noteLeftKeys(cfg, nil, lb.tenants.current().list)
+	lb.tenants.noteLeftKeysAtStart(cfg, lb.stateDir)
 	lb.restoreSizes(cfg.StateDir)
 	lb.members.SetStatic(cfg.AllStaticMembers())
 	if lb.before != nil {

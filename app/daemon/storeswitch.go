@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -160,5 +161,16 @@ func (t *tenantComponent) differentKey(file *tenant.Aliases, tenants *tenant.Lis
 func (t *tenantComponent) noteLeftKeys(cfg *config.Config, before, after *tenant.List) {
 	if !cfg.Tenants.Directory.Store {
 		t.revoked.NoteLeft(cfg.OfFiles.Keys, before, after)
+	}
+}
+
+// noteLeftKeysAtStart also learns the IDs of the tenants that have left the file since the last process. Without them, Jetway would
+// refuse the file when they return.
+func (t *tenantComponent) noteLeftKeysAtStart(cfg *config.Config, stateDir string) {
+	known, list := t.revoked.Left(), t.current().list
+	if t.noteLeftKeys(cfg, nil, list); !maps.Equal(known, t.revoked.Left()) { // only then, because the file can be large
+		last, _ := cfg.SavedTenants(stateDir)
+		t.revoked.RestoreLeft(known)
+		t.noteLeftKeys(cfg, last, list)
 	}
 }
