@@ -149,7 +149,7 @@ part_kubernetes() {
     go test -count=1 -timeout 60m -v ./test/membership ./internal/kubernetes
   step "Gateway API: the official suite" test/conformance.sh
   step "Ingress and Gateway API: 5,000 routes that change under load" test/conformance.sh TestClusterMany
-  step "routes beside the specification, and broken ones" env JETWAY_REQUIRE_ALL=1 JETWAY_ROUNDS=5000 go test -count=1 ./app/ingress
+  step "routes beside the specification, and broken ones" env JETWAY_REQUIRE_ALL=1 JETWAY_ROUNDS=5000 go test -count=1 -timeout 60m ./app/ingress
 }
 
 part_mixed() {

@@ -182,6 +182,13 @@ func TestHostRules(t *testing.T) {
 		merges := slices.ContainsFunc(pieces, func(p piece) bool {
 			return added.Class != "route" && (p.Namespace == added.Namespace || p.Class == "nginx" && added.Class == "nginx")
 		})
+		// ingress-nginx ignores an alias that becomes a host. Its requests then reach a stranger, for whom its guards never counted.
+		endsAlias := func(request string, was, now outcome) bool {
+			from := slices.IndexFunc(pieces, func(p piece) bool { return p.name() == was.owner() && p.Class == "nginx" && p.Host != added.Host })
+			return from >= 0 && added.Class == "nginx" && strings.HasPrefix(request, added.Host+"/") && slices.ContainsFunc(pieces, func(p piece) bool {
+				return p.name() == now.Service && p.Host == added.Host && p.Class != "nginx" && p.Namespace != pieces[from].Namespace
+			})
+		}
 		for request, now := range after.outcomes {
 			switch was := before.outcomes[request]; {
 			case added.Class == "route" && added.Namespace != "a" && now != was:
@@ -190,6 +197,7 @@ func TestHostRules(t *testing.T) {
 				now.Service == before.outcomes[added.Host+request[len("x.test"):]].Service: // an alias adds what was open at its host
 			case merges && strings.HasPrefix(now.Origin, "HTTPRoute"): // no Ingress guards the pods of a route
 			case added.Class == "route" && strings.Contains(request, "/docs") && strings.Contains(was.Origin, ".*"): // its prefix comes before patterns
+			case endsAlias(request, was, now):
 			case was.isKeptOut() && now.Service != "" && now.Service != added.name() && !(merges && added.Notes[nginxPrefix+"use-regex"] != ""):
 				fail("another object opens", request, after, added)
 			case !merges && was.Origin != "" && (now.Status != was.Status || now.Service != was.Service) && (now.owner() != added.name() || strings.Contains(now.Origin, "location")):
