@@ -181,6 +181,20 @@ func TestPostgres(t *testing.T) {
 			t.Error(got, err)
 		}
 	})
+	t.Run("the rest of a stream does not decide on the plan", func(t *testing.T) {
+		db := open(t, pg, "plans", "")
+		run := expect(t, db, "", "").Run
+		for i, plan := range []string{"free", "gold", "free"} {
+			row := usage.Row{Tenant: "acme", TenantID: 1, Plan: plan, CountedAt: int64(i + 1), Amounts: usage.Amounts{Requests: uint64(2 - i)}}
+			if err := db.WriteFile(t.Context(), run, usage.StoredFile{Folder: "f", Stem: fmt.Sprint(i), From: time.Now(), To: time.Now()}, []usage.Row{row}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		var got string
+		if err := db.Rows(t.Context(), usage.Selection{}, func(r *usage.Row) { got += fmt.Sprint(r.Plan, r.CountedAt) }); got != "gold2" || err != nil {
+			t.Error(got, err)
+		}
+	})
 	t.Run("a clock that is ahead removes no usage", func(t *testing.T) {
 		db, now := open(t, pg, "ahead", ""), time.Now()
 		f := usage.StoredFile{Folder: "f", Stem: "s", Site: "eu", From: now.Add(-2 * time.Hour), To: now.Add(-time.Hour)}

@@ -175,7 +175,7 @@ func (c *collector) add(r *Record, at int64) {
 	if from, until := r.times(); who.lacksOwner() && c.isLostSince(r.Tenant, q.From.UnixMilli()) { // its tenant depends on its time
 		c.Sums = append(c.Sums, timedSum{who.sum(l), l.at, from, until})
 	} else {
-		c.all.add(who, l)
+		c.all.addToBill(who, l)
 	}
 	if q.Records {
 		c.Records = append(c.Records, *r)

@@ -160,22 +160,46 @@ type line struct {
 	meter.Counts
 	more meter.Amounts
 	plan string // for an ID that is a text: that text and a line break first
-	at   int64  // up to when, in Unix milliseconds; the later plan counts
+	at   int64  // when it had the plan, in Unix milliseconds; in a journal and without an owner, up to when it was counted
+}
+
+// comparePlans is positive if the plan of a is the later one. A line without requests has only the rest of streams, whose plan is
+// that of their beginning.
+func comparePlans(a, b *line) int {
+	rank := func(l *line) uint64 {
+		if l.at == 0 { // it has no plan
+			return 0
+		}
+		return min(l.Requests(), 1)
+	}
+	return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.at, b.at))
 }
 
 // tally has lines by payer.
 type tally map[payer]*line
 
+// add is for journals. There the time of the last byte decides whose the usage without an owner is.
 func (t tally) add(p payer, more *line) {
+	until := more.at
+	if l := t[p]; l != nil {
+		until = max(until, l.at)
+	}
+	if t.addToBill(p, more); p.lacksOwner() {
+		t[p].at = until
+	}
+}
+
+func (t tally) addToBill(p payer, more *line) {
 	l := t[p]
 	if l == nil {
 		l = new(line)
 		t[p] = l
 	}
-	l.more.AddAll(more.more)
-	if l.Counts.Add(&more.Counts); more.at >= l.at {
+	if comparePlans(more, l) >= 0 {
 		l.plan, l.at = more.plan, more.at
 	}
+	l.Counts.Add(&more.Counts)
+	l.more.AddAll(more.more)
 }
 
 // period is a time from one Unix second up to another.

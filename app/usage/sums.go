@@ -305,10 +305,10 @@ func sumUp(q Query, answers []standby.Answer, h history) (r Result, gone int, er
 func (r *Result) setSums(sums []timedSum, q *Query, h history) {
 	all := tally{}
 	add := func(p payer, l *line) {
-		if old := all[p]; old != nil && old.at == l.at && old.plan != l.plan && h.planOf != nil && h.planOf(p.tenant) == identityOf(p.owner, old.plan).Plan {
+		if old := all[p]; old != nil && comparePlans(old, l) == 0 && old.plan != l.plan && h.planOf != nil && h.planOf(p.tenant) == identityOf(p.owner, old.plan).Plan {
 			l.plan = old.plan // it has changed within one period
 		}
-		all.add(p, l)
+		all.addToBill(p, l)
 	}
 	sums = slices.DeleteFunc(sums, func(s timedSum) bool {
 		p, l := s.line()

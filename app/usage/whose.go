@@ -167,8 +167,8 @@ func (a adopter) whose(name string, from, until int64) owner {
 func (h history) oneTenant(t tally, q *Query) (is func(name string, o owner) bool, others int) {
 	name, lastAt := *q.Tenant, map[owner]int64{}
 	for p, l := range t {
-		if p.tenant == name {
-			lastAt[p.owner] = max(lastAt[p.owner], l.at)
+		if p.tenant == name { // a stream can outlast the name, so only requests count
+			lastAt[p.owner] = max(lastAt[p.owner], l.at*int64(min(l.Requests(), 1)))
 		}
 	}
 	wanted, isFirst := ownerOf(q.Who), true
