@@ -95,7 +95,7 @@ func TestLastBillHasFormerNames(t *testing.T) {
 	harness.Thorough(t)
 	synctest.Test(t, func(t *testing.T) {
 		var book *orders.Book
-		p := beginWith(t, "lb", t.TempDir(), Config{Period: time.Hour, Keep: time.Hour}, func(o *Options) {
+		p := beginWith(t, "lb", t.TempDir(), Config{Period: 5 * time.Minute, Keep: time.Hour}, func(o *Options) {
 			book = orders.NewBook(o.Store)
 			o.DeletedAt, o.NextLoss = book.LastDeletedAt, book.NextLoss
 		})
@@ -138,6 +138,23 @@ func TestLastBillHasFormerNames(t *testing.T) {
 		remove(8)
 		serve(9, "jade", 0)
 		remove(9)
+		serve(10, "kite", 11)
+		remove(10)
+		serve(11, "lark", 12)
+		serve(11, "kite", 0) // it passes through the name of a deleted tenant
+		serve(11, "mint", 0)
+		serve(12, "lark", 0) // and this one through that of a renamed one
+		serve(12, "nova", 0)
+		serve(13, "opal", 13)
+		serve(13, "pine", 0)
+		serve(14, "opal", 14)
+		serve(14, "reed", 0)
+		remove(14)
+		serve(15, "sage", 15)
+		serve(15, "teal", 0)
+		serve(16, "sage", 0)
+		serve(16, "vale", 0)
+		serve(15, "sage", 1) // it gets the name back
 		f := func(name, want string, namesakes int) {
 			t.Helper()
 			running, err := p.Usage(t.Context(), Query{Tenant: &name})
@@ -162,5 +179,12 @@ func TestLastBillHasFormerNames(t *testing.T) {
 		f("gale", "map[]", 0)
 		f("hail", "map[hail:9]", 1)
 		f("jade", "map[]", 1)
+		f("kite", "map[]", 1)
+		f("lark", "map[]", 1)
+		f("opal", "map[opal:14]", 1)
+		f("sage", "map[sage:16]", 0)
+		time.Sleep(5 * time.Minute) // records have only the time of their period
+		f("kite", "map[]", 1)
+		f("opal", "map[opal:14]", 1)
 	})
 }

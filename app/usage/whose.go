@@ -178,6 +178,9 @@ func (h history) oneTenant(t tally, q *Query) (is func(name string, o owner) boo
 			wanted, isFirst = o, false
 		}
 	}
+	if q.Who.ID == 0 {
+		wanted = h.lastRenamed(name, wanted, lastAt)
+	}
 	_, hasNameless := lastAt[owner{}]
 	alsoNameless := hasNameless && len(lastAt) == 1 && wanted.since < q.From.UnixMilli() && h.hasKept(name, wanted, q.From.UnixMilli()) &&
 		!h.outlastsDeletion(name, wanted, q.From.UnixMilli())
@@ -190,6 +193,25 @@ func (h history) oneTenant(t tally, q *Query) (is func(name string, o owner) boo
 		}
 	}
 	return is, others
+}
+
+// lastRenamed returns the tenant that has given up a name by a rename after o had lost it, or else o. It need not have used the
+// name. lastAt has the last request of those that have.
+func (h history) lastRenamed(name string, o owner, lastAt map[owner]int64) owner {
+	loss := h.lastLoss(name)
+	last := owner{id: loss.ID.Public()}
+	if !loss.IsRename || loss.ID <= 0 || o.id == last.id || !h.wasLostBy(name, o.who(name).ID, o.since+1) {
+		return o
+	}
+	for other := range lastAt {
+		if other.id == last.id && other.since < loss.At {
+			last.since = max(last.since, other.since)
+		}
+	}
+	if h.endOf(name, o) == 0 && lastAt[o] > max(loss.At, lastAt[last]) { // it can have got the name back
+		return o
+	}
+	return last
 }
 
 // noteOtherNames warns if the bill r lacks what its tenant has used under other names, as that for a former name does. why
