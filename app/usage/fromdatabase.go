@@ -173,7 +173,7 @@ func recordsInDatabase(ctx context.Context, db Database, f *StoredFile, withIDs 
 
 // ReadDatabase is Usage for a load balancer that does not run. The Store must have read the database.
 func (k *Keeper) ReadDatabase(ctx context.Context, db Database, q Query) (Result, error) {
-	return k.history().bill(q, func(q Query) (Result, error) {
+	return k.bill(q, func(q Query) (Result, error) {
 		r, _, err := k.usageWithDatabase(ctx, db, q, nil)
 		return r, err
 	})

@@ -138,7 +138,11 @@ func NewQuery(from, to string, now time.Time) (q Query, err error) {
 
 // Usage returns the usage of all load balancers. The error says what is wrong with q.
 func (k *Keeper) Usage(ctx context.Context, q Query) (Result, error) {
-	read := func(q Query) (Result, error) { return k.usageOfNames(ctx, q) }
+	return k.bill(q, func(q Query) (Result, error) { return k.usageOfNames(ctx, q) })
+}
+
+// bill is history.bill for one who has asked the directory for Query.Who.
+func (k *Keeper) bill(q Query, read func(Query) (Result, error)) (Result, error) {
 	r, err := k.history().bill(q, read)
 	if err != nil {
 		return r, err

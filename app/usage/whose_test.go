@@ -2,6 +2,7 @@ package usage
 
 import (
 	"maps"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -75,6 +76,19 @@ func TestEventsOfNamesakes(t *testing.T) {
 		}
 		if !maps.Equal(billed, map[int64]uint64{0: 10, next.Since: 3}) {
 			t.Errorf("the events have %v", billed)
+		}
+	})
+}
+
+// TestDatabaseWarnsOfOtherNames: the bill for a former name is only a part, also while no load balancer runs.
+func TestDatabaseWarnsOfOtherNames(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, db := begin(t, "lb", t.TempDir(), Config{Period: time.Hour, Keep: time.Hour}), newMemoryDatabase()
+		db.WriteFile(t.Context(), "", StoredFile{Folder: "f", Stem: "s", Site: p.Store.StoredAs(), From: time.Now(), To: time.Now().Add(time.Hour)},
+			[]Row{{Tenant: "bolt", TenantID: 7, CountedAt: 1}, {Tenant: "volt", TenantID: 7, CountedAt: 2}})
+		r, err := p.ReadDatabase(t.Context(), db, Query{Tenant: new("bolt")})
+		if err != nil || len(r.Sums) != 1 || !strings.Contains(strings.Join(r.Notes, " "), "under volt is not here") {
+			t.Errorf("the bill has %+v and %q; %v", r.Sums, r.Notes, err)
 		}
 	})
 }
