@@ -63,3 +63,24 @@ func TestStreamWithoutIDCountsUntilItsEnd(t *testing.T) {
 		t.Errorf("it was counted until %d", journal[p].at)
 	}
 }
+
+// TestPeersAgreeOnPlan: they have two plans for one period, and each takes its own answer first.
+func TestPeersAgreeOnPlan(t *testing.T) {
+	f := func(today, want string) {
+		t.Helper()
+		for _, plans := range [][]string{{"free", "gold"}, {"gold", "free"}} {
+			var sums []timedSum
+			for _, plan := range plans {
+				sums = append(sums, timedSum{Sum: payer{"bolt", "shop", owner{id: 7}}.sum(&line{Counts: meter.Counts{meter.Status2xx: 1}, plan: plan}), At: 10})
+			}
+			var r Result
+			if r.setSums(sums, &Query{}, history{planOf: func(string) string { return today }}); r.Sums[0].Plan != want {
+				t.Errorf("with %q today, %v give %q, want %q", today, plans, r.Sums[0].Plan, want)
+			}
+		}
+	}
+	f("free", "free")
+	f("gold", "gold")
+	f("trial", "gold")
+	f("", "gold") // it is renamed or deleted
+}

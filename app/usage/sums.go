@@ -309,8 +309,8 @@ func sumUp(q Query, answers []standby.Answer, h history) (r Result, gone int, er
 func (r *Result) setSums(sums []timedSum, q *Query, h history) {
 	all := tally{}
 	add := func(p payer, l *line) {
-		if old := all[p]; old != nil && comparePlans(old, l) == 0 && old.plan != l.plan && h.planOf != nil && h.planOf(p.tenant) == identityOf(p.owner, old.plan).Plan {
-			l.plan = old.plan // it has changed within one period
+		if old := all[p]; old != nil && comparePlans(old, l) == 0 && old.plan != l.plan {
+			l.plan = h.likelyPlan(p, old.plan, l.plan)
 		}
 		all.addToBill(p, l)
 	}
@@ -348,6 +348,15 @@ func (r *Result) setSums(sums []timedSum, q *Query, h history) {
 		r.Sums = append(r.Sums, p.sum(all[p]))
 	}
 	r.Total = AmountsOf(&total.Counts, total.more)
+}
+
+// likelyPlan chooses between two plans that peers have for one period. Records do not tell which is the later one. The order of
+// the answers must not decide, because it differs at each peer.
+func (h history) likelyPlan(p payer, a, b string) string {
+	if h.planOf != nil && h.planOf(p.tenant) == identityOf(p.owner, min(a, b)).Plan {
+		return min(a, b)
+	}
+	return max(a, b)
 }
 
 func (p payer) sum(l *line) Sum {
