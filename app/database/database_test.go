@@ -190,8 +190,8 @@ func TestPostgres(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		var got string
-		if err := db.Rows(t.Context(), usage.Selection{}, func(r *usage.Row) { got += fmt.Sprint(r.Plan, r.CountedAt) }); got != "gold2" || err != nil {
+		got := map[string]int64{}
+		if err := db.Rows(t.Context(), usage.Selection{}, func(r *usage.Row) { got[r.Plan] = r.CountedAt }); fmt.Sprint(got) != "map[free:1 gold:2]" || err != nil {
 			t.Error(got, err)
 		}
 	})

@@ -101,7 +101,7 @@ func (db *DB) Files(ctx context.Context, s usage.Selection) (list []usage.Stored
 	return list, err
 }
 
-// Rows implements usage.Database. The rest of a stream has the plan of its beginning, so rows with requests decide on the plan.
+// Rows implements usage.Database. The rest of a stream has the plan of its beginning, so rows with requests decide on the time.
 func (db *DB) Rows(ctx context.Context, s usage.Selection, add func(*usage.Row)) error {
 	which, args := selectionSQL, argumentsOf(&s)
 	if s.Tenant != nil {
@@ -132,10 +132,10 @@ func (db *DB) Rows(ctx context.Context, s usage.Selection, add func(*usage.Row))
 		return nil
 	}, `SELECT tenant, service, tenant_id, after_deletion, min(period_from), max(period_to), max(tenant_text_id COLLATE "C"), min(load_balancer COLLATE "C"),
 			coalesce(max(counted_at) FILTER (WHERE requests > 0 OR tenant_id = 0), max(counted_at)),
-			substr(max(least(requests, 1)::text || lpad(counted_at::text, 16, '0') || plan COLLATE "C"), 18), sum(requests), sum(status_1xx), sum(status_2xx), sum(status_3xx),
+			plan, sum(requests), sum(status_1xx), sum(status_2xx), sum(status_3xx),
 			sum(status_4xx), sum(status_5xx), sum(refused), sum(bytes_in), sum(bytes_out), sum(member_seconds), sum(queue_seconds),
 			sum(whole_member_seconds), sum(long_work_seconds), sum(unknown_amounts), json_agg(amounts) FILTER (WHERE amounts <> '{}')
-		FROM jetway_usage WHERE `+which+` GROUP BY 1, 2, 3, 4, CASE WHEN tenant_id = 0 THEN period_from END`, args...)
+		FROM jetway_usage WHERE `+which+` GROUP BY 1, 2, 3, 4, plan, CASE WHEN tenant_id = 0 THEN period_from END`, args...)
 }
 
 // RemoveUsage implements usage.Database. The usage must be that old by both clocks, because the database can have the only copy.

@@ -125,7 +125,8 @@ func (q *Query) period(now time.Time) period {
 type collector struct {
 	Query Query
 	history
-	wanted period
+	wanted  period
+	isOfAll bool // the records are those of several load balancers
 	part
 	all tally
 }
@@ -174,6 +175,8 @@ func (c *collector) add(r *Record, at int64) {
 	l.at = at
 	if from, until := r.times(); who.lacksOwner() && c.isLostSince(r.Tenant, q.From.UnixMilli()) { // its tenant depends on its time
 		c.Sums = append(c.Sums, timedSum{who.sum(l), l.at, from, until})
+	} else if c.isOfAll {
+		c.addInAnyOrder(c.all, who, l)
 	} else {
 		c.all.addToBill(who, l)
 	}

@@ -19,7 +19,7 @@ type Database interface {
 	Nodes(ctx context.Context) ([]StoredNode, error)
 	// Files returns them in the order of their periods.
 	Files(ctx context.Context, s Selection) ([]StoredFile, error)
-	// Rows calls add with the sums by tenant and service; for a tenant without an ID, also by period.
+	// Rows calls add with the sums by tenant, service and plan; for a tenant without an ID, also by period.
 	Rows(ctx context.Context, s Selection, add func(*Row)) error
 	// RemoveUsage removes the files of a site whose period has ended before a time. now is the caller's clock.
 	RemoveUsage(ctx context.Context, site string, before, now time.Time) error

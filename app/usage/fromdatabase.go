@@ -28,7 +28,7 @@ func (k *Keeper) usageWithDatabase(ctx context.Context, db Database, q Query, an
 		return r, 0, fmt.Errorf("%w: %w", errNoDatabase, err)
 	}
 	s := Selection{Site: k.Store.StoredAs(), From: q.From, Tenant: q.Tenant, Names: q.Names, TenantID: q.Who.ID.Public()}
-	c := collector{Query: q, history: k.history(), wanted: q.period(time.Now())}
+	c := collector{Query: q, history: k.history(), wanted: q.period(time.Now()), isOfAll: true}
 	if c.wanted.to == q.To.Unix() {
 		s.To = q.To
 	}

@@ -1,6 +1,7 @@
 package usage
 
 import (
+	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -83,4 +84,23 @@ func TestPeersAgreeOnPlan(t *testing.T) {
 	f("gold", "gold")
 	f("trial", "gold")
 	f("", "gold") // it is renamed or deleted
+}
+
+// TestDatabaseAgreesOnPlan: after an outage, it gets records that have only the time of their period.
+func TestDatabaseAgreesOnPlan(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := beginWith(t, "lb", t.TempDir(), Config{Period: time.Hour, Keep: time.Hour}, func(o *Options) { o.PlanOfToday = func(string) string { return "free" } })
+		db := newMemoryDatabase()
+		for i := range 20 { // it has its rows in no order
+			plan := "gold"
+			if i == 0 {
+				plan = "free"
+			}
+			db.WriteFile(t.Context(), "", StoredFile{Folder: fmt.Sprint(i), Stem: "s", Site: p.Store.StoredAs(), From: time.Now(), To: time.Now().Add(time.Hour)},
+				[]Row{{Tenant: "bolt", TenantID: 7, Plan: plan, CountedAt: 1}})
+		}
+		if r, err := p.ReadDatabase(t.Context(), db, Query{}); err != nil || len(r.Sums) != 1 || r.Sums[0].Plan != "free" {
+			t.Errorf("the bill has %+v; %v", r.Sums, err)
+		}
+	})
 }

@@ -308,16 +308,10 @@ func sumUp(q Query, answers []standby.Answer, h history) (r Result, gone int, er
 // setSums also takes the records of other tenants out.
 func (r *Result) setSums(sums []timedSum, q *Query, h history) {
 	all := tally{}
-	add := func(p payer, l *line) {
-		if old := all[p]; old != nil && comparePlans(old, l) == 0 && old.plan != l.plan {
-			l.plan = h.likelyPlan(p, old.plan, l.plan)
-		}
-		all.addToBill(p, l)
-	}
 	sums = slices.DeleteFunc(sums, func(s timedSum) bool {
 		p, l := s.line()
 		if !p.lacksOwner() {
-			add(p, l)
+			h.addInAnyOrder(all, p, l)
 		}
 		return !p.lacksOwner()
 	})
@@ -327,7 +321,7 @@ func (r *Result) setSums(sums []timedSum, q *Query, h history) {
 		if p.owner = a.whose(p.tenant, cmp.Or(s.From, a.from), cmp.Or(s.Until, end.UnixMilli())); !p.lacksOwner() {
 			l = &line{Counts: l.Counts, more: l.more}
 		}
-		add(p, l)
+		h.addInAnyOrder(all, p, l)
 	}
 	if q.Tenant != nil {
 		var is func(string, owner) bool
@@ -350,13 +344,16 @@ func (r *Result) setSums(sums []timedSum, q *Query, h history) {
 	r.Total = AmountsOf(&total.Counts, total.more)
 }
 
-// likelyPlan chooses between two plans that peers have for one period. Records do not tell which is the later one. The order of
-// the answers must not decide, because it differs at each peer.
-func (h history) likelyPlan(p payer, a, b string) string {
-	if h.planOf != nil && h.planOf(p.tenant) == identityOf(p.owner, min(a, b)).Plan {
-		return min(a, b)
+// addInAnyOrder is tally.addToBill for lines of several load balancers. If they have two plans for one period, records do not tell
+// which is the later one. The order of the lines must not decide, because it differs at each peer.
+func (h history) addInAnyOrder(t tally, p payer, l *line) {
+	if old := t[p]; old != nil && comparePlans(old, l) == 0 && old.plan != l.plan {
+		other := min(old.plan, l.plan)
+		if l.plan = max(old.plan, l.plan); h.planOf != nil && h.planOf(p.tenant) == identityOf(p.owner, other).Plan {
+			l.plan = other
+		}
 	}
-	return max(a, b)
+	t.addToBill(p, l)
 }
 
 func (p payer) sum(l *line) Sum {
