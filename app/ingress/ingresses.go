@@ -243,7 +243,7 @@ func (all *ingresses) add(in *ingress) bool {
 	served, closed := false, false
 	for i := range p.paths {
 		path := &p.paths[i]
-		if !all.mayHave(in, path) {
+		if !all.mayHave(in, path) || all.hasSuccessor(in, path) {
 			continue
 		}
 		if first := all.owners[path.place]; first != nil {

@@ -19,12 +19,31 @@ func (t *translation) lostClassOf(in *ingress, classes map[string]*dialect) (d *
 	if isOfNginx(class, "") || class == "" && cmp.Or(slices.Collect(maps.Values(classes))...) != nil {
 		d = t.dialect
 	}
-	hasGuard := d != nil && d.hasGuards()
-	for name, text := range in.Metadata.Annotations {
-		hasGuard = hasGuard || restrictsAccess(name, text)
-	}
-	return d, hasGuard && slices.ContainsFunc(t.addresses(), func(own string) bool {
+	return d, hasGuard(in, d) && slices.ContainsFunc(t.addresses(), func(own string) bool {
 		return slices.ContainsFunc(have, func(a balancerAddress) bool { return cmp.Or(a.IP, a.Hostname) == own })
+	})
+}
+
+// hasGuard reports whether an Ingress can keep clients out. d can be nil.
+func hasGuard(in *ingress, d *dialect) bool {
+	for name, text := range in.Metadata.Annotations {
+		if restrictsAccess(name, text) {
+			return true
+		}
+	}
+	return d != nil && d.hasGuards()
+}
+
+// hasSuccessor reports whether an Ingress without its class leaves a path to a guarded one of its namespace. People copy their
+// objects for another class, and delete the old ones last.
+func (all *ingresses) hasSuccessor(in *ingress, path *parsedPath) bool {
+	return in.parsed().hasLostClass && path.path != "" && slices.ContainsFunc(all.occupantsOf(path.host), func(o occupant) bool {
+		if o.in == nil || o.in.Metadata.Namespace != in.Metadata.Namespace {
+			return false
+		}
+		next := o.in.parsed()
+		return !next.hasLostClass && slices.ContainsFunc(next.paths, func(p parsedPath) bool { return p.place == path.place && all.mayHave(o.in, &p) }) &&
+			hasGuard(o.in, next.dialect) && (next.restricts() || !in.parsed().restricts())
 	})
 }
 

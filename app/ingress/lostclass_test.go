@@ -1,0 +1,23 @@
+package ingress
+
+import "testing"
+
+// lostIngress adds one of a class that has no IngressClass, with the address of Jetway in its status.
+func (w *world) lostIngress(name, paths string) *ingress {
+	in := w.ingress(name, paths, "whitelist-source-range", office)
+	in.Status.LoadBalancer.Ingress = []balancerAddress{{Hostname: "lb.test"}}
+	return in
+}
+
+// TestSuccessorOfLostIngress: Jetway has got the address of the former controller, whose objects are still there.
+func TestSuccessorOfLostIngress(t *testing.T) {
+	for _, class := range []string{"former", "former-nginx"} {
+		w := newWorld(t)
+		w.lostIngress(class+":old", "Prefix /admin a Prefix /open a Prefix /foreign a Prefix /left a")
+		w.ingress("wide", "Prefix / a")
+		w.ingress("jetway:copy", "Prefix /admin b", "whitelist-source-range", "192.0.2.0/24")
+		w.ingress("jetway:unguarded", "Prefix /open a")
+		w.ingress("jetway:other/stranger", "Prefix /foreign a", "whitelist-source-range", "192.0.2.0/24")
+		w.want("/admin/x 192.0.2.1", "b", "/admin 198.51.100.1", "404", "/open 198.51.100.1", "500", "/foreign 198.51.100.1", "500", "/left 198.51.100.1", "500")
+	}
+}
