@@ -169,6 +169,7 @@ func (t *translation) ownIngresses() []*ingress {
 				m.ingress.refuseForClass()
 			}
 		}
+		t.hasLostClass = t.hasLostClass || isLost
 		return m.ingress.order
 	})
 }

@@ -21,3 +21,18 @@ func TestSuccessorOfLostIngress(t *testing.T) {
 		w.want("/admin/x 192.0.2.1", "b", "/admin 198.51.100.1", "404", "/open 198.51.100.1", "500", "/foreign 198.51.100.1", "500", "/left 198.51.100.1", "500")
 	}
 }
+
+// TestHandOverReachesEachPeer: only the status tells of it, which otherwise matters to the leader alone.
+func TestHandOverReachesEachPeer(t *testing.T) {
+	w := newWorld(t)
+	w.Leads = func() bool { return false }
+	w.ingress("wide", "Prefix / a")
+	in := w.lostIngress("gce:admin", "Prefix /admin b")
+	w.want("/admin", "404")
+	w.listed.Store(true)
+	in.Status.LoadBalancer.Ingress[0].Hostname, w.store.pending.status = "other.test", true
+	w.update(true)
+	if got := serviceFor(t, w.Controller, "GET", "x.test", "/admin"); got != "a" {
+		t.Errorf("after the hand-over: %s", got)
+	}
+}

@@ -71,6 +71,7 @@ type translation struct {
 	parents      map[[3]string]*parent  // by kind, namespace and name
 	shared       []proxy.ListenerConfig // those of the configuration that routes may use
 	hasWildcards bool                   // among the hosts of the Gateway API, other than "*"
+	hasLostClass bool                   // some Ingress has, so its status matters for the routes
 }
 
 // hostKey is a host pattern on a listener.
