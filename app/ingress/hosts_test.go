@@ -321,10 +321,9 @@ func TestGuardsOutlastTheirClass(t *testing.T) {
 			in.Status.LoadBalancer.Ingress = []balancerAddress{{Hostname: "lb.test"}}
 		}
 		put(t, &w.IngressClasses, `{"metadata": {"name": "elsewhere"}, "spec": {"controller": "example.com/other"}}`)
-		w.ingress(class+":new", "Prefix /new b", guard...) // another controller can take it
 		served, old := fmt.Sprint(w.explain("/admin").Status), w.IngressClasses[deleted]
 		delete(w.IngressClasses, deleted)
-		w.last = nil
+		w.ingress(class+":new", "Prefix /new b", guard...) // another controller can take it
 		w.want("/admin 198.51.100.1", "500", "/docs", "a", "/moved", "a", "/new", "a")
 		w.wrote("has lost its IngressClass", "!admin/status")
 		w.IngressClasses[deleted], w.last = old, nil

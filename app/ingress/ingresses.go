@@ -160,6 +160,9 @@ func (t *translation) ownIngresses() []*ingress {
 		isLost := false
 		if !isOwn {
 			if d, isLost = t.lostClassOf(in, classes); !isLost {
+				if m := in.Metadata.memo; m != nil {
+					m.ingress = nil // it is no longer one of Jetway
+				}
 				return ""
 			}
 		}

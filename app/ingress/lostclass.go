@@ -11,17 +11,19 @@ import (
 
 // lostClassOf reports whether an Ingress with a guard is in this state, and how to read it. classes is those that Jetway serves.
 // The address in its status shows that Jetway has served it, also after a restart, and that no other controller has taken it.
+// One that was refused before has no address yet, so only the last translation tells.
 func (t *translation) lostClassOf(in *ingress, classes map[string]*dialect) (d *dialect, isLost bool) {
 	class, have := classOf(in), in.Status.LoadBalancer.Ingress
-	if len(have) == 0 || t.IngressClasses["/"+class] != nil || class == "" && hasDefaultClass(t.objects) || isOn(in.Metadata.Annotations[nginxPrefix+"canary"]) {
+	wasOwn := in.Metadata.memo != nil && in.Metadata.memo.ingress != nil
+	if len(have) == 0 && !wasOwn || t.IngressClasses["/"+class] != nil || class == "" && hasDefaultClass(t.objects) || isOn(in.Metadata.Annotations[nginxPrefix+"canary"]) {
 		return nil, false
 	}
 	if isOfNginx(class, "") || class == "" && cmp.Or(slices.Collect(maps.Values(classes))...) != nil {
 		d = t.dialect
 	}
-	return d, hasGuard(in, d) && slices.ContainsFunc(t.addresses(), func(own string) bool {
+	return d, hasGuard(in, d) && (len(have) == 0 || slices.ContainsFunc(t.addresses(), func(own string) bool {
 		return slices.ContainsFunc(have, func(a balancerAddress) bool { return cmp.Or(a.IP, a.Hostname) == own })
-	})
+	}))
 }
 
 // hasGuard reports whether an Ingress can keep clients out. d can be nil.

@@ -36,3 +36,19 @@ func TestHandOverReachesEachPeer(t *testing.T) {
 		t.Errorf("after the hand-over: %s", got)
 	}
 }
+
+// TestRefusedIngressOutlastsItsClass: it has no address in its status.
+func TestRefusedIngressOutlastsItsClass(t *testing.T) {
+	w := newWorld(t)
+	w.ingress("wide", "Prefix / a")
+	in := w.ingress("jetway:admin", "Prefix /admin a", "enable-modsecurity", "true")
+	w.want("/admin", "500")
+	delete(w.IngressClasses, "/jetway")
+	w.last = nil
+	w.want("/admin", "500")
+	w.wrote("has lost its IngressClass", "admin/status") // for the next process
+	for _, status := range [][]balancerAddress{{{Hostname: "other.test"}}, nil} {
+		in.Status.LoadBalancer.Ingress, w.last = status, nil
+		w.want("/admin", "a")
+	}
+}
