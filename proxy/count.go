@@ -23,7 +23,7 @@ type counted struct {
 	out      int64 // bytes to the client
 	status   bool
 	admitted bool // by a quota
-	keptOut  bool // a login or the client's address has ended it
+	keptOut  bool // a guard has ended it: a login, CORS or the client's address
 
 	queueTime, memberTime time.Duration
 	longTime              time.Duration // at members, beyond memberTime
