@@ -31,7 +31,7 @@ type parsedIngress struct {
 	refused bool  // it wants to restrict access in a way that Jetway cannot
 
 	hasLostGuard           bool     // it is refused for a source range or a login
-	hasLostClass           bool     // see lostClassOf
+	loss                   loss     // see lostClassOf
 	serverWithoutLocations *snippet // for the hosts on which they cannot be
 
 	regex, useRegex, plainHTTP, forceHTTPS, fromWWW bool

@@ -206,6 +206,7 @@ func (c *Controller) use(o *objects) *translation {
 	}
 	if last != nil {
 		in.knownDialect, in.knownInternal, in.lastHosts, in.lastWrites = last.dialect, last.internal, len(last.hostList), len(last.writes)
+		in.knownIngresses, in.knownPublished = last.Ingresses, last.published
 	}
 	t := translate(in)
 	c.names.want(t.externalNames)

@@ -69,7 +69,7 @@ type ingresses struct {
 func (in *ingress) parsed() *parsedIngress { return in.Metadata.memo.ingress }
 
 func (t *translation) addIngresses() {
-	t.dialect = t.readDialect()
+	t.dialect, t.published = t.readDialect(), t.addresses()
 	t.problems = append(t.problems, t.dialect.notes...)
 	own := t.ownIngresses()
 	all := ingresses{translation: t, own: own, traits: map[hostOf]traits{}, secure: map[hostOf]bool{}, patterns: map[string][]*ingress{}, owners: make(map[place]*parsedPath, len(own)),
@@ -87,7 +87,7 @@ func (t *translation) addIngresses() {
 	addresses := t.ingressAddresses(len(own) > 0)
 	for _, in := range own {
 		isRefused := in.parsed().canary == nil && all.add(in)
-		t.setAddresses(in, addresses, isRefused && !in.parsed().hasLostClass) // see lostClassOf
+		t.setAddresses(in, addresses, isRefused && in.parsed().loss != lostWithOwnStatus)
 	}
 	for _, in := range own {
 		all.checkCanary(in)
@@ -98,7 +98,7 @@ func (t *translation) addIngresses() {
 }
 
 func (t *translation) ingressAddresses(areNeeded bool) (list []balancerAddress) {
-	for _, a := range t.addresses() {
+	for _, a := range t.published {
 		address := balancerAddress{Hostname: a}
 		if isIP(a) {
 			address = balancerAddress{IP: a}
@@ -157,9 +157,9 @@ func (t *translation) ownIngresses() []*ingress {
 	}
 	return sortedBy(t.Ingresses, func(in *ingress) string {
 		d, isOwn := classes[classOf(in)]
-		isLost := false
+		lost := notLost
 		if !isOwn {
-			if d, isLost = t.lostClassOf(in, classes); !isLost {
+			if d, lost = t.lostClassOf(in, classes); lost == notLost {
 				if m := in.Metadata.memo; m != nil {
 					m.ingress = nil // it is no longer one of Jetway
 				}
@@ -167,12 +167,12 @@ func (t *translation) ownIngresses() []*ingress {
 			}
 		}
 		m := in.Metadata.remembered()
-		if m.ingress == nil || m.ingress.dialect != d || m.ingress.hasLostClass != isLost {
-			if m.ingress = parseIngress(in, d); isLost {
-				m.ingress.refuseForClass()
+		if m.ingress == nil || m.ingress.dialect != d || m.ingress.loss != lost {
+			if m.ingress = parseIngress(in, d); lost != notLost {
+				m.ingress.refuseForClass(lost)
 			}
 		}
-		t.hasLostClass = t.hasLostClass || isLost
+		t.hasLostClass = t.hasLostClass || lost != notLost
 		return m.ingress.order
 	})
 }

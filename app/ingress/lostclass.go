@@ -9,21 +9,50 @@ import (
 // This file is about an Ingress whose IngressClass was deleted, or is no longer the default. If it just vanished, its requests would
 // reach a wider path of another class, which often has the same pods but not its guards.
 
-// lostClassOf reports whether an Ingress with a guard is in this state, and how to read it. classes is those that Jetway serves.
-// The address in its status shows that Jetway has served it, also after a restart, and that no other controller has taken it.
-// One that was refused before has no address yet, so only the last translation tells.
-func (t *translation) lostClassOf(in *ingress, classes map[string]*dialect) (d *dialect, isLost bool) {
-	class, have := classOf(in), in.Status.LoadBalancer.Ingress
-	wasOwn := in.Metadata.memo != nil && in.Metadata.memo.ingress != nil
-	if len(have) == 0 && !wasOwn || t.IngressClasses["/"+class] != nil || class == "" && hasDefaultClass(t.objects) || isOn(in.Metadata.Annotations[nginxPrefix+"canary"]) {
-		return nil, false
+// loss says whether an Ingress with a guard is in this state.
+type loss int
+
+const (
+	notLost loss = iota
+	// Its status gets the address of Jetway. This shows, also to a new process, that no other controller has taken it.
+	lostWithOwnStatus
+	// Its status has the address of a controller that may still run, so Jetway leaves it. Only the last translation tells.
+	lostWithForeignStatus
+)
+
+// lostClassOf returns the loss of an Ingress, and how to read it. classes is those that Jetway serves.
+func (t *translation) lostClassOf(in *ingress, classes map[string]*dialect) (d *dialect, _ loss) {
+	class := classOf(in)
+	if t.IngressClasses["/"+class] != nil || class == "" && hasDefaultClass(t.objects) || isOn(in.Metadata.Annotations[nginxPrefix+"canary"]) {
+		return nil, notLost
 	}
 	if isOfNginx(class, "") || class == "" && cmp.Or(slices.Collect(maps.Values(classes))...) != nil {
 		d = t.dialect
 	}
-	return d, hasGuard(in, d) && (len(have) == 0 || slices.ContainsFunc(t.addresses(), func(own string) bool {
-		return slices.ContainsFunc(have, func(a balancerAddress) bool { return cmp.Or(a.IP, a.Hostname) == own })
-	}))
+	if l := t.lossByStatus(in); l != notLost && hasGuard(in, d) {
+		return d, l
+	}
+	return nil, notLost
+}
+
+// lossByStatus returns notLost unless Jetway has had an Ingress, and no other controller has given it an address since. Its status
+// alone does not tell: a refused one has no address or that of a former controller, and that of Jetway can change.
+func (t *translation) lossByStatus(in *ingress) loss {
+	have, before := in.Status.LoadBalancer.Ingress, t.knownIngresses[in.Key()]
+	isAmong := func(own []string) bool {
+		return slices.ContainsFunc(have, func(a balancerAddress) bool { return slices.Contains(own, cmp.Or(a.IP, a.Hostname)) })
+	}
+	switch {
+	case isAmong(t.published):
+		return lostWithOwnStatus
+	case before == nil || before.Metadata.remembered().ingress == nil || classOf(before) != classOf(in):
+		return notLost
+	case len(have) == 0, isAmong(t.knownPublished):
+		return lostWithOwnStatus
+	case slices.Equal(have, before.Status.LoadBalancer.Ingress):
+		return cmp.Or(before.parsed().loss, lostWithForeignStatus)
+	}
+	return notLost
 }
 
 // hasGuard reports whether an Ingress can keep clients out. d can be nil.
@@ -39,18 +68,18 @@ func hasGuard(in *ingress, d *dialect) bool {
 // hasSuccessor reports whether an Ingress without its class leaves a path to a guarded one of its namespace. People copy their
 // objects for another class, and delete the old ones last.
 func (all *ingresses) hasSuccessor(in *ingress, path *parsedPath) bool {
-	return in.parsed().hasLostClass && path.path != "" && slices.ContainsFunc(all.occupantsOf(path.host), func(o occupant) bool {
+	return in.parsed().loss != notLost && path.path != "" && slices.ContainsFunc(all.occupantsOf(path.host), func(o occupant) bool {
 		if o.in == nil || o.in.Metadata.Namespace != in.Metadata.Namespace {
 			return false
 		}
 		next := o.in.parsed()
-		return !next.hasLostClass && slices.ContainsFunc(next.paths, func(p parsedPath) bool { return p.place == path.place && all.mayHave(o.in, &p) }) &&
+		return next.loss == notLost && slices.ContainsFunc(next.paths, func(p parsedPath) bool { return p.place == path.place && all.mayHave(o.in, &p) }) &&
 			hasGuard(o.in, next.dialect) && (next.restricts() || !in.parsed().restricts())
 	})
 }
 
-func (p *parsedIngress) refuseForClass() {
-	p.refused, p.hasLostClass = true, true
+func (p *parsedIngress) refuseForClass(l loss) {
+	p.refused, p.loss = true, l
 	p.faults = append(p.faults, faultf("Refused", "the Ingress is not served, because it has lost its IngressClass; its paths stay closed, because it can restrict access").
 		remedy("create the IngressClass again, set its ingressClassName, or delete it"))
 }

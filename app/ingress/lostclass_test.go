@@ -1,12 +1,28 @@
 package ingress
 
-import "testing"
+import (
+	"maps"
+	"testing"
+	"time"
+)
 
 // lostIngress adds one of a class that has no IngressClass, with the address of Jetway in its status.
 func (w *world) lostIngress(name, paths string) *ingress {
 	in := w.ingress(name, paths, "whitelist-source-range", office)
 	in.Status.LoadBalancer.Ingress = []balancerAddress{{Hostname: "lb.test"}}
 	return in
+}
+
+// newStatus replaces an Ingress as its watch does, with these names in its status.
+func (w *world) newStatus(key string, hostnames ...string) *ingress {
+	in, o := *w.Ingresses[key], *w.objects
+	in.Status = balancerStatus{}
+	for _, name := range hostnames {
+		in.Status.LoadBalancer.Ingress = append(in.Status.LoadBalancer.Ingress, balancerAddress{Hostname: name})
+	}
+	o.Ingresses = maps.Clone(o.Ingresses)
+	o.Ingresses[key], w.objects, w.last = &in, &o, nil
+	return &in
 }
 
 // TestSuccessorOfLostIngress: Jetway has got the address of the former controller, whose objects are still there.
@@ -27,10 +43,11 @@ func TestHandOverReachesEachPeer(t *testing.T) {
 	w := newWorld(t)
 	w.Leads = func() bool { return false }
 	w.ingress("wide", "Prefix / a")
-	in := w.lostIngress("gce:admin", "Prefix /admin b")
+	w.lostIngress("gce:admin", "Prefix /admin b")
 	w.want("/admin", "404")
 	w.listed.Store(true)
-	in.Status.LoadBalancer.Ingress[0].Hostname, w.store.pending.status = "other.test", true
+	w.newStatus("ns/admin", "other.test")
+	w.store.watches, w.store.pending.status = []watch{{problem: func() error { return nil }, copyTo: func(o *objects) bool { *o = *w.objects; return true }}}, true
 	w.update(true)
 	if got := serviceFor(t, w.Controller, "GET", "x.test", "/admin"); got != "a" {
 		t.Errorf("after the hand-over: %s", got)
@@ -41,14 +58,55 @@ func TestHandOverReachesEachPeer(t *testing.T) {
 func TestRefusedIngressOutlastsItsClass(t *testing.T) {
 	w := newWorld(t)
 	w.ingress("wide", "Prefix / a")
-	in := w.ingress("jetway:admin", "Prefix /admin a", "enable-modsecurity", "true")
+	w.ingress("jetway:admin", "Prefix /admin a", "enable-modsecurity", "true")
 	w.want("/admin", "500")
 	delete(w.IngressClasses, "/jetway")
 	w.last = nil
 	w.want("/admin", "500")
 	w.wrote("has lost its IngressClass", "admin/status") // for the next process
-	for _, status := range [][]balancerAddress{{{Hostname: "other.test"}}, nil} {
-		in.Status.LoadBalancer.Ingress, w.last = status, nil
+	for _, status := range [][]string{{"other.test"}, nil} {
+		w.newStatus("ns/admin", status...)
 		w.want("/admin", "a")
 	}
+}
+
+// TestLostIngressStaysClosed: until another controller gives it an address, or its owner another class.
+func TestLostIngressStaysClosed(t *testing.T) {
+	f := func(name string, status []string, change func(w *world), want string, writes ...string) {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t)
+			w.ingress("wide", "Prefix / a")
+			w.ingress("jetway:admin", "Prefix /admin a", "enable-modsecurity", "true")
+			w.newStatus("ns/admin", status...)
+			w.want("/admin", "500")
+			change(w)
+			delete(w.IngressClasses, "/jetway")
+			for range 2 {
+				w.last = nil
+				w.want("/admin", want)
+				w.wrote(writes...)
+			}
+		})
+	}
+	f("address of the former controller", []string{"former.test"}, func(*world) {}, "500", "!admin/status")
+	f("address of the next controller", []string{"former.test"}, func(w *world) { w.newStatus("ns/admin", "next.test") }, "a")
+	f("Jetway loses its address", []string{"lb.test"}, func(w *world) { w.settings.Addresses = nil }, "500")
+	f("Jetway gets another address", nil, func(w *world) {
+		w.newStatus("ns/admin", "lb.test")
+		w.settings.Addresses = []string{"new.test"}
+	}, "500", "admin/status")
+	f("edit", nil, func(w *world) { w.newStatus("ns/admin").Metadata.memo = nil }, "500")
+	f("another class", nil, func(w *world) {
+		in := w.newStatus("ns/admin")
+		in.Spec.IngressClassName, in.Metadata.memo = "gce", nil
+	}, "a")
+	f("restart", nil, func(w *world) {
+		next := newController(w.T)
+		if err := save(next.StateDir, w.last.inUse(), time.Now()); err != nil {
+			w.Fatal(err)
+		}
+		w.Controller = next
+		w.Restore()
+		w.newStatus("ns/admin").Metadata.memo = nil
+	}, "500")
 }

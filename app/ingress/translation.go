@@ -36,6 +36,8 @@ type input struct {
 	resolved              *addressesOfNames // nil: none
 	knownDialect          *dialect
 	knownInternal         map[string]bool        // internal of the last translation
+	knownIngresses        map[string]*ingress    // its Ingresses, also if they were the saved ones
+	knownPublished        []string               // its published
 	findings              map[*metadata][]*fault // all faults by their object; nil: nobody asks
 	lastHosts, lastWrites int                    // how many the last translation had
 	// Those of the last translation, unless base or ownIPs have changed.
@@ -59,6 +61,7 @@ type translation struct {
 	refusedDomains []string       // the same, as problems
 	dialect        *dialect
 	externalNames  []string
+	published      []string        // the addresses for the status of Ingress objects
 	internal       map[string]bool // for each Gateway, whether keepInternalApart has left it without an address
 
 	slices       map[string][]*endpointSlice // by Service
@@ -133,7 +136,7 @@ func translate(in input) *translation {
 	for _, h := range t.hostList {
 		h.next = t.next(h)
 	}
-	t.knownBackends = nil
+	t.knownBackends, t.knownIngresses = nil, nil
 	return t
 }
 
