@@ -62,6 +62,7 @@ type ingresses struct {
 	usual     map[string]bool       // see servesOtherPaths
 	closed    map[hostIn]bool       // see guardsOn
 	occupants map[string][]occupant // see occupantsOf
+	heirs     map[place]*ingress    // see heirOf
 	taking    map[snippetOn]bool    // see takesForeignPaths
 }
 

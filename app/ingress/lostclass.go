@@ -68,14 +68,27 @@ func hasGuard(in *ingress, d *dialect) bool {
 // hasSuccessor reports whether an Ingress without its class leaves a path to a guarded one of its namespace. People copy their
 // objects for another class, and delete the old ones last.
 func (all *ingresses) hasSuccessor(in *ingress, path *parsedPath) bool {
-	return in.parsed().loss != notLost && path.path != "" && slices.ContainsFunc(all.occupantsOf(path.host), func(o occupant) bool {
-		if o.in == nil || o.in.Metadata.Namespace != in.Metadata.Namespace {
-			return false
+	if in.parsed().loss == notLost {
+		return false
+	}
+	next := all.heirOf(path.place)
+	return next != nil && next.Metadata.Namespace == in.Metadata.Namespace && hasGuard(next, next.parsed().dialect) &&
+		(next.parsed().restricts() || !in.parsed().restricts())
+}
+
+// heirOf returns the Ingress that gets a place if those without their class leave it; nil: none.
+func (all *ingresses) heirOf(at place) *ingress {
+	if all.heirs == nil {
+		all.heirs = map[place]*ingress{}
+		for _, in := range slices.Backward(all.own) {
+			for i, p := 0, in.parsed(); i < len(p.paths) && p.loss == notLost && p.canary == nil; i++ {
+				if all.mayHave(in, &p.paths[i]) {
+					all.heirs[p.paths[i].place] = in
+				}
+			}
 		}
-		next := o.in.parsed()
-		return next.loss == notLost && slices.ContainsFunc(next.paths, func(p parsedPath) bool { return p.place == path.place && all.mayHave(o.in, &p) }) &&
-			hasGuard(o.in, next.dialect) && (next.restricts() || !in.parsed().restricts())
-	})
+	}
+	return all.heirs[at]
 }
 
 func (p *parsedIngress) refuseForClass(l loss) {

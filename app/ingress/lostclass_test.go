@@ -38,6 +38,29 @@ func TestSuccessorOfLostIngress(t *testing.T) {
 	}
 }
 
+// TestSuccessorGetsAllPlaces: also those without a host of their own. It gets none that would go to an older Ingress without a guard.
+func TestSuccessorGetsAllPlaces(t *testing.T) {
+	f := func(name, target string, change func(*ingress)) {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t)
+			change(w.lostIngress("former:old", "Prefix /admin a"))
+			change(w.ingress("jetway:copy", "Prefix /admin b", "whitelist-source-range", office))
+			w.want(target+" 198.51.100.1", "b", target, "404")
+		})
+	}
+	f("all hosts", "/admin", func(in *ingress) { in.Spec.Rules[0].Host = "" })
+	f("alias", "/admin", func(in *ingress) {
+		in.Spec.Rules[0].Host, in.Metadata.Annotations[nginxPrefix+"server-alias"] = "y.test", "x.test"
+	})
+	f("default backend", "/other", func(in *ingress) { in.Spec.DefaultBackend = &in.Spec.Rules[0].HTTP.Paths[0].Backend })
+
+	w := newWorld(t)
+	w.lostIngress("former:old", "Prefix /admin a")
+	w.ingress("jetway:unguarded", "Prefix /admin a")
+	w.ingress("jetway:copy", "Prefix /admin b", "whitelist-source-range", office)
+	w.want("/admin", "404", "/admin 198.51.100.1", "500")
+}
+
 // TestHandOverReachesEachPeer: only the status tells of it, which otherwise matters to the leader alone.
 func TestHandOverReachesEachPeer(t *testing.T) {
 	w := newWorld(t)
