@@ -124,7 +124,10 @@ func containsOneOf(text string, words ...string) bool {
 }
 
 type (
-	namespace struct{ header }
+	namespace struct {
+		header
+		Status struct{ Phase string } `json:",omitzero"`
+	}
 
 	service struct {
 		header
@@ -196,6 +199,9 @@ type (
 		}
 	}
 )
+
+// isDeleted reports whether a namespace is gone or on its way, which a finalizer can hold up for ever. n can be nil.
+func (n *namespace) isDeleted() bool { return n == nil || n.Status.Phase == "Terminating" }
 
 func (s *service) externalName() string { return strings.TrimSuffix(s.Spec.ExternalName, ".") }
 

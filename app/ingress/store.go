@@ -197,7 +197,7 @@ func (s *store) findGone() map[string]bool {
 		case err == nil || w.namespace == "" || s.namespaces == nil:
 		case s.gone[w.namespace]:
 			gone[w.namespace] = true
-		case kubernetes.IsRefused(err, http.StatusForbidden) && (known.Namespaces != nil || s.namespaces.copyTo(known)) && known.Namespaces["/"+w.namespace] == nil:
+		case kubernetes.IsRefused(err, http.StatusForbidden) && (known.Namespaces != nil || s.namespaces.copyTo(known)) && known.Namespaces["/"+w.namespace].isDeleted():
 			gone[w.namespace] = true
 		}
 	}

@@ -25,15 +25,23 @@ func runAgainst(t *testing.T, api http.Handler, run func(context.Context, *kuber
 
 // TestDeletedNamespaceStopsNoOther: its Role has gone with it. One that exists can have guards, so its objects must be known.
 func TestDeletedNamespaceStopsNoOther(t *testing.T) {
-	t.Run("with the Gateway API", func(t *testing.T) { deleteNamespace(t, true) })
-	t.Run("without", func(t *testing.T) { deleteNamespace(t, false) })
+	atOnce := func(api *harness.Kubernetes) { api.Delete("", "namespaces/old") }
+	t.Run("with the Gateway API", func(t *testing.T) { deleteNamespace(t, true, atOnce) })
+	t.Run("without", func(t *testing.T) { deleteNamespace(t, false, atOnce) })
+	t.Run("held up by a finalizer", func(t *testing.T) {
+		deleteNamespace(t, false, func(api *harness.Kubernetes) {
+			old := namespaceNamed("old")
+			old["status"] = map[string]any{"phase": "Terminating"}
+			api.Apply(old)
+		})
+	})
 }
 
 func namespaceNamed(name string) map[string]any {
 	return map[string]any{"apiVersion": "v1", "kind": "Namespace", "metadata": map[string]any{"name": name}}
 }
 
-func deleteNamespace(t *testing.T, hasGatewayAPI bool) {
+func deleteNamespace(t *testing.T, hasGatewayAPI bool, remove func(*harness.Kubernetes)) {
 	api := harness.NewKubernetes()
 	api.Apply(namespaceNamed("shop"))
 	api.Apply(namespaceNamed("old"))
@@ -62,6 +70,8 @@ func deleteNamespace(t *testing.T, hasGatewayAPI bool) {
 	if s.snapshot() != nil {
 		t.Fatal("there are routes without those of a namespace that exists")
 	}
+	remove(api)
+	harness.Eventually(t, "the namespace counts as empty", func() bool { return s.snapshot() != nil })
 	api.Delete("", "namespaces/old")
 	harness.Eventually(t, "the namespace is gone", lists(1))
 	if o := s.snapshot(); o == nil || o.Services["shop/web"] == nil || !s.isCurrent() {
