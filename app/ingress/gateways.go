@@ -51,6 +51,9 @@ func (t *translation) addGateways() []*gatewayState {
 	for _, g := range gateways {
 		t.addListeners(g)
 	}
+	for _, g := range gateways {
+		t.keepHostsOfClosed(g)
+	}
 	return gateways
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/tls"
 	"net"
+	"net/netip"
 	"reflect"
 	"slices"
 	"strconv"
@@ -80,30 +81,37 @@ func (t *translation) addListeners(g *gatewayState) {
 			}
 		}
 	}
-	t.keepHostsOfClosed(g)
 }
 
-// keepHostsOfClosed keeps the requests for a listener that cannot be opened, for example without its Secret, from the routes of a
-// wider one on its port.
+// keepHostsOfClosed keeps the requests for a listener that cannot be opened, for example without its Secret, from the wider hosts on
+// its address and port. These can be of any Gateway or Ingress, so all listeners must have been opened.
 func (t *translation) keepHostsOfClosed(g *gatewayState) {
-	var closed, wide []*listener
+	if g.refused != nil || g.noAddress != nil { // it has no claim to an address
+		return
+	}
 	for _, p := range g.parents {
 		for _, l := range p.listeners {
-			if l.sockets == nil && l.siblings != nil {
-				closed = append(closed, l)
-			} else if l.sockets != nil && l.pattern[0] == '*' {
-				wide = append(wide, l)
+			if l.sockets != nil || l.siblings == nil || l.pattern == "*" {
+				continue
+			}
+			for _, socket := range slices.Concat(t.shared, t.listeners) {
+				if l.belongsOn(&socket) {
+					h := t.host(socket.Name, l.pattern)
+					h.ofGateway, h.isolated = true, true
+				}
 			}
 		}
 	}
-	for _, l := range closed {
-		for _, other := range wide {
-			for i := 0; i < len(other.sockets) && other.Port == l.Port && includes(other.pattern, l.pattern); i++ {
-				h := t.host(other.sockets[i], l.pattern)
-				h.ofGateway, h.isolated = true, true
-			}
-		}
+}
+
+// belongsOn reports whether a listener of Jetway has the address, port and protocol of l.
+func (l *listener) belongsOn(socket *proxy.ListenerConfig) bool {
+	if int(socket.PublicPort) != l.Port || (socket.TLS != nil) != (l.Protocol == "HTTPS") {
+		return false
 	}
+	ips := l.parent.gateway.ips
+	at, _ := netip.ParseAddrPort(socket.Address) // zero for all addresses
+	return ips == nil || socket.OnlyAdded && slices.Contains(ips, at.Addr())
 }
 
 func (l *listener) chooseKinds() {

@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"encoding/pem"
 	"fmt"
+	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 
@@ -284,4 +286,30 @@ func TestListenerWithoutSecretKeepsItsHost(t *testing.T) {
 	if h := w.settle().hosts[hostKey{"https", "*.test"}]; h == nil || h.rules == nil {
 		t.Errorf("the other listener has no route: %+v", h)
 	}
+}
+
+// TestListenerWithoutSecretAmongGateways: it keeps its host wherever it would have it with the Secret, and nowhere else.
+func TestListenerWithoutSecretAmongGateways(t *testing.T) {
+	f := func(name string, port int, pool []netip.Prefix, want ...string) {
+		t.Helper()
+		w := newWorld(t).withHTTPS()
+		w.settings.GatewayAddresses = pool
+		const listeners = `"listeners": [{"name": "s", "hostname": %q, "port": %d, "protocol": "HTTPS", "tls": {"certificateRefs": [{"kind": "Secret", "name": %q}]}}]`
+		w.secret("wide", "*.test")
+		w.gateway("wide", fmt.Sprintf(listeners, "*.test", port, "wide"))
+		w.gateway(name, fmt.Sprintf(listeners, "x.test", port, "none"))
+		var got []string
+		for _, h := range translate(input{objects: w.objects, settings: &w.settings, base: w.base.Load()}).hostList {
+			if h.pattern == "x.test" && h.next == "" {
+				got = append(got, h.listener)
+			}
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("%s with the port %d keeps its host on %q, want %q", name, port, got, want)
+		}
+	}
+	f("team", 443, nil, "https")
+	f("team", 9443, nil, "gateway :9443")
+	f("internal", 443, nil)
+	f("team", 443, []netip.Prefix{netip.MustParsePrefix("192.0.2.64/26")})
 }
