@@ -1,6 +1,7 @@
 package ingress
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -196,6 +197,19 @@ func (t *translation) secretOf(in *ingress, name string) (*secret, *fault) {
 	return nil, faultf("Refused", "the Ingress is not served: there is no Secret %s/%s", namespace, name).remedy("create the Secret")
 }
 
+// lackOf returns what the Secret of proxy-ssl-secret does not give to the connections with pods; nil: nothing is missing.
+func lackOf(s *secret, verifies bool) *fault {
+	switch hasAuthority := bytes.Contains(s.Data.CA, []byte("-----BEGIN CERTIFICATE-----")); {
+	case verifies && len(s.Data.CA) == 0:
+		return faultf("InvalidCertificate", "the pods are verified with the authorities of the system: the Secret %s has no ca.crt", s.Key()).remedy("add ca.crt to the Secret")
+	case verifies && !hasAuthority:
+		return faultf("InvalidCertificate", "no pod can be verified: ca.crt of the Secret %s has no certificate in PEM", s.Key()).remedy("correct ca.crt")
+	case !hasAuthority && s.Data.Cert == nil:
+		return faultf("InvalidCertificate", "the pods get no client certificate: the Secret %s has no tls.crt", s.Key()).remedy("add tls.crt and tls.key to the Secret")
+	}
+	return nil
+}
+
 // useSecrets returns the login of an Ingress, and the options for its backends. With a fault, it must not be served.
 func (t *translation) useSecrets(in *ingress) (login *filter.BasicAuth, options backendOptions, _ *fault) {
 	p, options := in.parsed(), in.parsed().options
@@ -210,6 +224,7 @@ func (t *translation) useSecrets(in *ingress) (login *filter.BasicAuth, options 
 			}
 			options.Texts.Cert, options.Texts.Key = string(s.Data.Cert), string(s.Data.Key)
 		}
+		t.report("Ingress", &in.Metadata, lackOf(s, !options.TLS.Insecure))
 	}
 	if p.usersSecret == "" {
 		return nil, options, nil

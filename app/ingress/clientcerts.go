@@ -20,6 +20,7 @@ type clientAuth struct {
 	filter  *filter.ClientCert
 	pool    *x509.CertPool
 	problem *fault
+	notice  *fault // it is served in spite of this
 }
 
 func (r reader) readClientAuth() {
@@ -56,10 +57,14 @@ func (t *translation) clientCertOf(in *ingress) (*filter.ClientCert, *fault) {
 		}
 		a.checked, a.filter, a.problem, a.pool = s, &settings, nil, x509.NewCertPool()
 		a.pool.AppendCertsFromPEM(s.Data.CA)
+		if a.notice = nil; s.Data.CRL != nil && len(s.Data.CRL) == 0 { // as in ingress-nginx, because charts write the key also without a list
+			a.notice = faultf("InvalidCertificate", "no client certificate counts as revoked: ca.crl of the Secret %s is empty; expected a revocation list, or no such key", s.Key()).harmless()
+		}
 		if err := checkRule(filter.Rule{Filters: filter.Config{ClientCert: a.filter}}); err != nil {
 			a.filter, a.problem = nil, faultf("Refused", "the Ingress is not served: ca.crt or ca.crl of the Secret %s is wrong: %v", s.Key(), err)
 		}
 	}
+	t.report("Ingress", &in.Metadata, a.notice)
 	return a.filter, a.problem
 }
 

@@ -114,6 +114,34 @@ func TestClientCertificatesOfHost(t *testing.T) {
 	w.want("/", "500")
 }
 
+// TestEmptySecretsAreReported: the job that fills one can fail, and the requests go on.
+func TestEmptySecretsAreReported(t *testing.T) {
+	authority := jsonOf([]byte(newWorld(t).secret("ca")))()
+	f := func(data, status, want string, notes ...string) {
+		t.Helper()
+		w := newWorld(t)
+		put(t, &w.Secrets, `{"metadata": {"namespace": "ns", "name": "s"}, "data": {%s}}`, strings.ReplaceAll(data, "PEM", string(authority)))
+		w.ingress("own", "Prefix / a", notes...)
+		for range 2 {
+			w.want("/", status)
+			if got := strings.Join(w.Warnings(), ""); !strings.Contains(got, want) || want == "" && got != "" {
+				t.Errorf("%s: warnings %q, want %q", data, got, want)
+			}
+			put(t, &w.Secrets, "%s", jsonOf(w.Secrets["ns/s"])()) // as from the saved objects
+			w.last = nil
+		}
+	}
+	f(`"ca.crt": PEM`, "400", "", "auth-tls-secret", "s")
+	f(`"ca.crt": PEM, "ca.crl": ""`, "400", "ca.crl of the Secret ns/s is empty", "auth-tls-secret", "s")
+	f(`"ca.crt": PEM, "ca.crl": null`, "400", "ca.crl of the Secret ns/s is empty", "auth-tls-secret", "s")
+	toPods := []string{"backend-protocol", "HTTPS", "proxy-ssl-secret", "s", "proxy-ssl-verify", "on"}
+	f(`"ca.crt": PEM`, "a", "", toPods...)
+	f(`"ca.crt": PEM`, "a", "", toPods[:4]...)
+	f(`"ca.crt": ""`, "a", "authorities of the system", toPods...)
+	f(`"ca.crt": "eA=="`, "a", "no pod can be verified", toPods...)
+	f("", "a", "has no tls.crt", toPods[:4]...)
+}
+
 func TestReferenceGrants(t *testing.T) {
 	w := newWorld(t).withHTTPS()
 	w.secret("other/tls", "g.test")
