@@ -383,7 +383,10 @@ func TestExternalNames(t *testing.T) {
 			if failure != nil {
 				return nil, failure
 			}
-			return []netip.Addr{netip.MustParseAddr(map[string]string{"far.example": "192.0.2.5", "near.example": "127.0.0.1"}[host])}, nil
+			if !strings.HasSuffix(host, ".") {
+				t.Errorf("the search domains count for %s", host)
+			}
+			return []netip.Addr{netip.MustParseAddr(map[string]string{"far.example": "192.0.2.5", "near.example": "127.0.0.1"}[strings.TrimSuffix(host, ".")])}, nil
 		}
 		w.names.resolve(t.Context())
 		w.last = nil

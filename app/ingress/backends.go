@@ -136,7 +136,8 @@ func (t *translation) backendFor(owner *metadata, key string, s *service, port *
 	})
 	var external []netip.Addr
 	if s.Spec.Type == "ExternalName" {
-		t.externalNames, external = append(t.externalNames, s.externalName()), (*cmp.Or(t.resolved, new(addressesOfNames)))[s.externalName()]
+		name := s.Spec.ExternalName // a dot at its end keeps the search domains of the resolver out
+		t.externalNames, external = append(t.externalNames, name), (*cmp.Or(t.resolved, new(addressesOfNames)))[name]
 	}
 	if b = t.knownBackends[domain]; b == nil || b.service != s || !slices.Equal(b.slices, all) || b.options.Texts != o.Texts || !slices.Equal(b.external, external) {
 		b = &backend{domain: strings.Clone(domain), service: s, slices: all, options: *o, external: external}

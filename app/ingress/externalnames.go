@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -98,7 +99,7 @@ func (e *externalNames) resolve(ctx context.Context) bool {
 
 // externalMembers returns those of a Service with the type ExternalName.
 func (t *translation) externalMembers(b *backend, port *servicePort) (list []balancer.Member) {
-	number := port.Port
+	name, number := strings.TrimSuffix(b.service.Spec.ExternalName, "."), port.Port
 	if target, err := portNumber(string(port.TargetPort)); err == nil && target > 0 {
 		number = target
 	}
@@ -107,7 +108,7 @@ func (t *translation) externalMembers(b *backend, port *servicePort) (list []bal
 		if !t.mayBeMember(at) {
 			continue
 		}
-		m := balancer.Member{ID: at.String(), Domain: b.domain, Host: ip.String(), DNSName: b.service.externalName(), HTTP: at.Port(), Source: balancer.SourceKubernetes}
+		m := balancer.Member{ID: at.String(), Domain: b.domain, Host: ip.String(), DNSName: name, HTTP: at.Port(), Source: balancer.SourceKubernetes}
 		if b.options.HTTPS {
 			m.HTTP, m.HTTPS = 0, m.HTTP
 		}

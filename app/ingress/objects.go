@@ -203,8 +203,6 @@ type (
 // isDeleted reports whether a namespace is gone or on its way, which a finalizer can hold up for ever. n can be nil.
 func (n *namespace) isDeleted() bool { return n == nil || n.Status.Phase == "Terminating" }
 
-func (s *service) externalName() string { return strings.TrimSuffix(s.Spec.ExternalName, ".") }
-
 // service returns the key of the Service to which the slice belongs.
 func (s *endpointSlice) service() string {
 	if s.of == "" { // the first call comes before another goroutine has the slice
