@@ -100,7 +100,8 @@ func (f *folder) answer(ctx context.Context, q Query, h history, now time.Time) 
 			switch total += l.total(); {
 			case isRepeat:
 			case in.hasRecords():
-				c.add(r, closedAt)
+				_, until := r.times()
+				c.add(r, min(until, closedAt))
 			default:
 				c.add(r, cmp.Or(r.countedAt, in.from*1000))
 			}

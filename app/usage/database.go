@@ -107,10 +107,9 @@ func (row *Row) payer() payer {
 func (row *Row) record() *Record {
 	p := row.payer()
 	r := &Record{Version: formatVersion, LoadBalancer: row.LoadBalancer, From: row.From.UTC(), To: row.To.UTC(), Tenant: p.tenant, Service: p.service,
-		Amounts: row.Amounts, Identity: identityOf(p.owner, ""), countedAt: row.CountedAt}
-	if r.Plan, r.TenantTextID = row.Plan, row.TenantTextID; p.lacksOwner() && row.CountedAt < r.To.UnixMilli() {
-		r.CountedUntil = time.UnixMilli(row.CountedAt).UTC()
-	}
+		Amounts: row.Amounts, Identity: identityOf(p.owner, "")}
+	r.Plan, r.TenantTextID = row.Plan, row.TenantTextID
+	r.setCountedAt(row.CountedAt)
 	return r
 }
 

@@ -433,10 +433,8 @@ func (f *folder) recordsOf(in *file, add func(*Record)) (damaged int, err error)
 	from, to := in.times()
 	for _, p := range t.payers() {
 		r := &Record{Version: formatVersion, LoadBalancer: f.name, From: from, To: to, Tenant: p.tenant, Service: p.service,
-			Amounts: AmountsOf(&t[p].Counts, t[p].more), Identity: identityOf(p.owner, t[p].plan), countedAt: t[p].at}
-		if p.lacksOwner() && t[p].at < to.UnixMilli() {
-			r.CountedUntil = time.UnixMilli(max(t[p].at, from.UnixMilli())).UTC()
-		}
+			Amounts: AmountsOf(&t[p].Counts, t[p].more), Identity: identityOf(p.owner, t[p].plan)}
+		r.setCountedAt(t[p].at)
 		add(r)
 	}
 	return damaged, err

@@ -183,8 +183,10 @@ func TestLastBillHasFormerNames(t *testing.T) {
 		f("lark", "map[]", 1)
 		f("opal", "map[opal:14]", 1)
 		f("sage", "map[sage:16]", 0)
-		time.Sleep(5 * time.Minute) // records have only the time of their period
+		time.Sleep(5 * time.Minute) // the period ends
 		f("kite", "map[]", 1)
+		f("lark", "map[]", 1)
 		f("opal", "map[opal:14]", 1)
+		f("sage", "map[sage:16]", 0)
 	})
 }

@@ -44,6 +44,27 @@ func TestStreamAtPeerKeepsNoPlan(t *testing.T) {
 	f(tenant.KeyOf("bolt", 0), 61*time.Second, 61*time.Second)
 }
 
+// TestPlanStaysWhenItsPeriodEnds: a tenant gets another plan, and its later requests go to a peer. Afterwards it goes back.
+func TestPlanStaysWhenItsPeriodEnds(t *testing.T) {
+	harness.Thorough(t)
+	synctest.Test(t, func(t *testing.T) {
+		cfg, plans := Config{Period: time.Minute, Keep: time.Hour}, func(o *Options) {
+			o.PlanName = func(_ string, number uint8) string { return []string{"free", "gold"}[number] }
+			o.PlanOfToday = func(string) string { return "free" }
+		}
+		a, b := beginWith(t, "a", t.TempDir(), cfg, plans), beginWith(t, "b", t.TempDir(), cfg, plans)
+		connect(a, b)
+		for plan, p := range []*process{a, b} {
+			p.Meter.Count([]byte(meter.Label("bolt", tenant.Who{ID: 7})), 0, &meter.Sample{Service: "shop", Plan: uint8(plan), Counts: meter.Counts{meter.Status2xx: 1}})
+			time.Sleep(2 * flushEvery)
+		}
+		time.Sleep(time.Minute)
+		if r := a.usage(t, "", ""); len(r.Sums) != 1 || r.Sums[0].Plan != "gold" {
+			t.Errorf("the bill has %+v", r.Sums)
+		}
+	})
+}
+
 // TestStreamKeepsNoName: the stream of a tenant outlasts its name, and the requests of the next one with that name.
 func TestStreamKeepsNoName(t *testing.T) {
 	sum := func(id, at int64, c meter.Counts) timedSum {
@@ -86,7 +107,7 @@ func TestPeersAgreeOnPlan(t *testing.T) {
 	f("", "gold") // it is renamed or deleted
 }
 
-// TestDatabaseAgreesOnPlan: after an outage, it gets records that have only the time of their period.
+// TestDatabaseAgreesOnPlan: its rows can have one time, such as the end of their period.
 func TestDatabaseAgreesOnPlan(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := beginWith(t, "lb", t.TempDir(), Config{Period: time.Hour, Keep: time.Hour}, func(o *Options) { o.PlanOfToday = func(string) string { return "free" } })

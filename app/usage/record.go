@@ -85,7 +85,7 @@ type Record struct {
 	Service      string    `json:"service"` // empty: requests for no service
 	Amounts
 	Identity
-	// CountedUntil is in a record without an ID: it has no request after this. Missing: the end of its period.
+	// CountedUntil says that the record of a tenant has no request after this. Missing: the end of its period.
 	CountedUntil time.Time `json:"counted_until,omitzero"`
 
 	countedAt int64 // see line.at; only from a journal
@@ -128,6 +128,13 @@ func (v *Identity) owner() owner {
 
 func (r *Record) line() (payer, *line) {
 	return payer{r.Tenant, r.Service, r.owner()}, &line{r.Counts(), r.more(), r.linePlan(), r.To.UnixMilli()}
+}
+
+// setCountedAt keeps line.at in the record, because the order within a period decides who had a name last, and which plan.
+func (r *Record) setCountedAt(at int64) {
+	if r.countedAt = at; r.Tenant != "" && at < r.To.UnixMilli() {
+		r.CountedUntil = time.UnixMilli(max(at, r.From.UnixMilli())).UTC()
+	}
 }
 
 // times returns between which Unix milliseconds the record was counted.

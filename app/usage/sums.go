@@ -344,8 +344,8 @@ func (r *Result) setSums(sums []timedSum, q *Query, h history) {
 	r.Total = AmountsOf(&total.Counts, total.more)
 }
 
-// addInAnyOrder is tally.addToBill for lines of several load balancers. If they have two plans for one period, records do not tell
-// which is the later one. The order of the lines must not decide, because it differs at each peer.
+// addInAnyOrder is tally.addToBill for lines of several load balancers. If they have two plans with one time, such as the end of a
+// period, neither is the later one. The order of the lines must not decide, because it differs at each peer.
 func (h history) addInAnyOrder(t tally, p payer, l *line) {
 	if old := t[p]; old != nil && comparePlans(old, l) == 0 && old.plan != l.plan {
 		other := min(old.plan, l.plan)

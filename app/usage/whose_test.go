@@ -2,6 +2,7 @@ package usage
 
 import (
 	"maps"
+	"path/filepath"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -11,6 +12,7 @@ import (
 	"jetway/tenant"
 	"jetway/tenant/meter"
 	"jetway/tenant/orders"
+	"jetway/test/harness"
 )
 
 // TestNameReusedAtOnce: the next tenant has no ID, and its first requests come before the usage is taken again.
@@ -91,4 +93,33 @@ func TestDatabaseWarnsOfOtherNames(t *testing.T) {
 			t.Errorf("the bill has %+v and %q; %v", r.Sums, r.Notes, err)
 		}
 	})
+}
+
+// TestBillStaysWhenItsPeriodEnds: two tenants have had a name in one period, and their directory tells of no rename.
+func TestBillStaysWhenItsPeriodEnds(t *testing.T) {
+	harness.Thorough(t)
+	f := func(former, last tenant.ID) {
+		t.Helper()
+		synctest.Test(t, func(t *testing.T) {
+			p := begin(t, "lb", t.TempDir(), Config{Period: time.Minute, Keep: time.Hour})
+			for _, id := range []tenant.ID{former, last} {
+				p.ids.Store("bolt", id)
+				p.serve("bolt", 1)
+				time.Sleep(2 * flushEvery)
+			}
+			for _, state := range []string{"open", "closed"} {
+				q := Query{Tenant: new("bolt")}
+				running, _ := p.Usage(t.Context(), q)
+				copied, _ := ReadFolder(filepath.Join(p.StateDir, Folder), q)
+				for _, r := range []Result{running, copied} {
+					if len(r.Sums) != 1 || r.Sums[0].TenantID != last.Public() {
+						t.Errorf("%s on %s: the bill of %d has %+v", state, r.LoadBalancers, last, r.Sums)
+					}
+				}
+				time.Sleep(time.Minute)
+			}
+		})
+	}
+	f(9, 3)
+	f(9, tenant.KeyOf("bolt", 0))
 }
