@@ -363,9 +363,7 @@ func (s *Server) usage(w http.ResponseWriter, r *http.Request) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), LongRequestTimeout-time.Minute)
 	defer cancel()
-	if f := new(tenant.Found); q.Tenant != nil && s.deps.Router.Table().Tenants().ResolveName(f, *q.Tenant, time.Now().UnixNano()) == nil {
-		q.Who = f.Who()
-	}
+	q.FindWho(s.deps.Router.Table().Tenants())
 	result, err := s.deps.Usage.Usage(ctx, q)
 	if err != nil {
 		respondError(w, http.StatusUnprocessableEntity, err.Error())

@@ -16,7 +16,6 @@ import (
 	"jetway/internal/loop"
 	"jetway/internal/metrics"
 	"jetway/internal/problem"
-	"jetway/tenant"
 )
 
 // databaseComponent connects the store and the usage with the database of the configuration.
@@ -148,8 +147,6 @@ func ReadUsage(ctx context.Context, file string, q usage.Query) (r usage.Result,
 	if err := lb.orders.Store.ReadDatabase(ctx, db); err != nil {
 		return r, fmt.Errorf("cannot read the database of the store: %w", err)
 	}
-	if f := new(tenant.Found); q.Tenant != nil && lb.router.Table().Tenants().ResolveName(f, *q.Tenant, time.Now().UnixNano()) == nil {
-		q.Who = f.Who()
-	}
+	q.FindWho(lb.router.Table().Tenants())
 	return lb.usage.ReadDatabase(ctx, db, q)
 }

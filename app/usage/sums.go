@@ -29,6 +29,8 @@ type Query struct {
 	Run string `json:",omitempty"`
 	// Repeats has the sorted stems of the files that count in another answer, by node or copyName. Usage sets them.
 	Repeats map[string][]string `json:",omitempty"`
+
+	lookupFailed bool // somebody can have the name although Who is zero
 }
 
 // Sum is the usage of one tenant of one service.
@@ -136,6 +138,13 @@ func NewQuery(from, to string, now time.Time) (q Query, err error) {
 	return q, nil
 }
 
+// FindWho sets Who. It can wait for the directory.
+func (q *Query) FindWho(tenants *tenant.Resolver) {
+	if f := new(tenant.Found); q.Tenant != nil && tenants.ResolveName(f, *q.Tenant, time.Now().UnixNano()) == nil {
+		q.Who, q.lookupFailed = f.Who(), f.Outcome == tenant.LookupFailed
+	}
+}
+
 // Usage returns the usage of all load balancers. The error says what is wrong with q.
 func (k *Keeper) Usage(ctx context.Context, q Query) (Result, error) {
 	return k.bill(q, func(q Query) (Result, error) { return k.usageOfNames(ctx, q) })
@@ -146,6 +155,9 @@ func (k *Keeper) bill(q Query, read func(Query) (Result, error)) (Result, error)
 	r, err := k.history().bill(q, read)
 	if err != nil {
 		return r, err
+	}
+	if q.lookupFailed {
+		r.Notes = append(r.Notes, "the directory cannot tell who has this name now, so this bill can be that of an earlier tenant, or lack former names")
 	}
 	return noteOtherNames(r, q, read, "no known tenant has this name now")
 }

@@ -123,3 +123,39 @@ func TestBillStaysWhenItsPeriodEnds(t *testing.T) {
 	f(9, 3)
 	f(9, tenant.KeyOf("bolt", 0))
 }
+
+// sameOutcome is a directory without entries.
+type sameOutcome tenant.Outcome
+
+func (d sameOutcome) Len() int { return 0 }
+
+func (d sameOutcome) Lookup([]byte, int64) (tenant.Facts, tenant.Outcome) {
+	return tenant.Facts{}, tenant.NotCached
+}
+
+func (d sameOutcome) Fetch([]byte, uint64) (tenant.Facts, tenant.Outcome) {
+	return tenant.Facts{}, tenant.Outcome(d)
+}
+
+// TestBillWhileDirectoryIsDown: the name can have gone to a tenant that has not used it yet.
+func TestBillWhileDirectoryIsDown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := begin(t, "lb", t.TempDir(), Config{Period: time.Hour, Keep: time.Hour})
+		p.ids.Store("bolt", tenant.ID(7))
+		p.serve("bolt", 1)
+		f := func(outcome tenant.Outcome, warnings int) {
+			t.Helper()
+			tenants, err := tenant.NewResolver(tenant.Config{}, sameOutcome(outcome))
+			if err != nil {
+				t.Fatal(err)
+			}
+			q := Query{Tenant: new("bolt")}
+			q.FindWho(tenants)
+			if r, err := p.Usage(t.Context(), q); err != nil || r.Total.Requests != 1 || len(r.LeftOut()) != warnings {
+				t.Errorf("%s: the bill has %d requests and %q; %v", outcome, r.Total.Requests, r.LeftOut(), err)
+			}
+		}
+		f(tenant.Unknown, 0)
+		f(tenant.LookupFailed, 1)
+	})
+}
