@@ -36,7 +36,7 @@ func (s *Server) unknownTenantWarningsIn(ctx context.Context, name string, q usa
 	if slices.Contains(known, name) {
 		return nil, ""
 	}
-	warning := UnusedTenantWarning(name)
+	warning := unusedTenantWarning(name)
 	switch isUnknown := t.State == tenant.Unknown.String(); {
 	case isUnknown && isBill:
 		warning += ", nor has the directory or an order"
@@ -58,8 +58,22 @@ func (s *Server) similarTenantWarnings(name string) []string {
 	return nil
 }
 
-// UnusedTenantWarning returns the beginning of the warning for an unknown tenant.
-func UnusedTenantWarning(name string) string {
+// UnusedTenantWarnings is for the bill r, which read has made without a load balancer. It returns a warning if that is empty, and no
+// directory has its tenant. Errors only cost the suggestion.
+func UnusedTenantWarnings(r *usage.Result, q usage.Query, read func(usage.Query) (usage.Result, error)) []string {
+	if q.Tenant == nil || q.Who.ID != 0 || len(r.Sums)+len(r.Records)+r.Namesakes > 0 {
+		return nil
+	}
+	all, _ := read(usage.Query{From: q.From, To: q.To})
+	var known []string
+	for _, s := range all.Sums {
+		known = append(known, s.Tenant)
+	}
+	return []string{unusedTenantWarning(*q.Tenant) + value.DidYouMean(*q.Tenant, known)}
+}
+
+// unusedTenantWarning returns the beginning of the warning for an unknown tenant.
+func unusedTenantWarning(name string) string {
 	return fmt.Sprintf("no usage record of this time has the tenant %q", name)
 }
 

@@ -96,8 +96,9 @@ is not over have no id yet.`,
 		if printMissing(c.ErrOrStderr(), v.Missing); len(v.Missing) > 0 && !partial {
 			return errors.New("the numbers could be wrong; add --partial to get them anyway")
 		}
-		if folder != "" && q.Tenant != nil && len(v.Sums)+len(v.Records)+v.Namesakes == 0 {
-			v.Warnings = append(v.Warnings, unknownInFolder(folder, q)...)
+		if folder != "" {
+			read := func(q usage.Query) (usage.Result, error) { return usage.ReadFolder(folder, q) }
+			v.Warnings = append(v.Warnings, admin.UnusedTenantWarnings(&v.Result, q, read)...)
 		}
 		printTenantWarnings(c.ErrOrStderr(), v.Warnings)
 		return print(c.OutOrStdout(), &v)

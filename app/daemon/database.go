@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"jetway/app/admin"
 	"jetway/app/config"
 	"jetway/app/database"
 	"jetway/app/usage"
@@ -148,5 +149,9 @@ func ReadUsage(ctx context.Context, file string, q usage.Query) (r usage.Result,
 		return r, fmt.Errorf("cannot read the database of the store: %w", err)
 	}
 	q.FindWho(lb.router.Table().Tenants())
-	return lb.usage.ReadDatabase(ctx, db, q)
+	read := func(q usage.Query) (usage.Result, error) { return lb.usage.ReadDatabase(ctx, db, q) }
+	if r, err = read(q); err == nil {
+		r.Notes = append(r.Notes, admin.UnusedTenantWarnings(&r, q, read)...)
+	}
+	return r, err
 }

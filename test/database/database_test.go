@@ -56,6 +56,12 @@ func TestAllPodsEnd(t *testing.T) {
 	if out, err := a.run("usage", "--from", "2020-01", "--tenant", "acme", "-o", "csv"); err != nil || !strings.Contains(out, "Z,7,0,7,") {
 		t.Errorf("the bill while none runs: %v: %s", err, out)
 	}
+	if out, err := a.run("usage", "--from", "2020-01", "--tenant", "amce"); err != nil || !strings.Contains(out, `did you mean "acme"?`) || strings.Count(out, "warning") != 1 {
+		t.Errorf("the bill for a mistyped name: %v: %s", err, out)
+	}
+	if out, err := a.run("usage", "--from", "2020-01", "--tenant", "unpaid"); err != nil || strings.Contains(out, "warning") {
+		t.Errorf("the bill of a tenant without requests: %v: %s", err, out)
+	}
 
 	check := func(p *pod) {
 		t.Helper()
