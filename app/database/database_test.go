@@ -29,7 +29,7 @@ func readAll(t *testing.T, db *DB, site string, at store.Position) (records []st
 	t.Helper()
 	for page := (store.Page{HasMore: true}); page.HasMore; at = page.Position {
 		var err error
-		if page, err = db.Read(t.Context(), site, at); err != nil {
+		if page, err = db.Read(t.Context(), site, at, false); err != nil {
 			t.Error(err)
 			break
 		}
@@ -146,7 +146,7 @@ func TestPostgres(t *testing.T) {
 		for i := range 10 {
 			write(t, db, "", at, row(fmt.Sprint(i), large))
 		}
-		page, err := db.Read(t.Context(), "", at)
+		page, err := db.Read(t.Context(), "", at, false)
 		if rest, _ := readAll(t, db, "", page.Position); err != nil || len(page.Rows) != 4 || !page.HasMore || len(rest) != 6 {
 			t.Errorf("%d records, and then %d: %v", len(page.Rows), len(rest), err)
 		}
@@ -158,7 +158,7 @@ func TestPostgres(t *testing.T) {
 		next.scripts = append(next.scripts, "ALTER TABLE jetway_usage ADD more int; UPDATE jetway_schema SET version = 3;")
 		expect(t, next, "", "kept")
 		write(t, old, "", at, row("b", "late"))
-		if _, err := old.Read(t.Context(), "", at); err == nil || !strings.Contains(err.Error(), "newer Jetway") {
+		if _, err := old.Read(t.Context(), "", at, false); err == nil || !strings.Contains(err.Error(), "newer Jetway") {
 			t.Error(err)
 		}
 		expect(t, next, "", "kept")

@@ -48,9 +48,9 @@ func (db *DB) List(ctx context.Context) (records [][]byte, err error) {
 const pageBytes = 2 << 20
 
 // Read implements store.Database. At rest, it reads one number. Another run can have the same one, so that is noticed
-// at the next Write, or after runCheckEvery.
-func (db *DB) Read(ctx context.Context, site string, after store.Position) (page store.Page, err error) {
-	if change := int64(-1); after.Run != "" && time.Since(db.headReadAt) < runCheckEvery {
+// at the next Write, when somebody waits, or after runCheckEvery.
+func (db *DB) Read(ctx context.Context, site string, after store.Position, isAwaited bool) (page store.Page, err error) {
+	if change := int64(-1); !isAwaited && after.Run != "" && time.Since(db.headReadAt) < runCheckEvery {
 		if db.orders.QueryRowContext(ctx, `SELECT change FROM jetway_head`).Scan(&change); change == after.Change { // readHead explains an error
 			return store.Page{Position: after}, nil
 		}

@@ -19,7 +19,8 @@ type Database interface {
 	// List returns the records of ListKind.
 	List(ctx context.Context) ([][]byte, error)
 	// Read returns the next rows that a site gets. It begins anew if the position is not one of its present run.
-	Read(ctx context.Context, site string, after Position) (Page, error)
+	// Unless isAwaited, it can take some seconds to notice another run that has the same number of changes.
+	Read(ctx context.Context, site string, after Position, isAwaited bool) (Page, error)
 	// Write replaces those rows that have not changed after a position. In another run, it does nothing.
 	Write(ctx context.Context, site string, known Position, rows []Row) error
 	// Takes reports whether it can keep the records of a kind. That can change with a Read.
@@ -172,9 +173,9 @@ func (s *Store) makePass(ctx context.Context, d *remote, p *pass, isDue func(lac
 	s.mu.Lock()
 	listing, hadFailed := s.listing, d.failure != nil
 	s.mu.Unlock()
-	err := s.exchangeRows(ctx, d, isDue)
+	err := s.exchangeRows(ctx, d, p != nil, isDue)
 	if err != nil && !hadFailed && !errors.Is(err, errNoAnswer) { // a restart of the database has closed its connection
-		err = s.exchangeRows(ctx, d, isDue)
+		err = s.exchangeRows(ctx, d, p != nil, isDue)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -199,7 +200,7 @@ func (s *Store) makePass(ctx context.Context, d *remote, p *pass, isDue func(lac
 }
 
 // exchangeRows returns when the database has the records that are due, and we have all that it had then.
-func (s *Store) exchangeRows(ctx context.Context, d *remote, isDue func(lack) bool) error {
+func (s *Store) exchangeRows(ctx context.Context, d *remote, isAwaited bool, isDue func(lack) bool) error {
 	for try := range 50 {
 		due := s.dueRows(d, isDue)
 		if len(due) == 0 && try > 0 {
@@ -213,7 +214,7 @@ func (s *Store) exchangeRows(ctx context.Context, d *remote, isDue func(lack) bo
 			}
 			run := d.at.Run
 			if err == nil {
-				err = s.readRows(ctx, d)
+				err = s.readRows(ctx, d, isAwaited)
 			}
 			if err != nil {
 				return err
@@ -279,13 +280,13 @@ func (s *Store) nextRows(d *remote, due []*entry) (rows []Row, rest []*entry) {
 }
 
 // readRows merges all rows that have changed.
-func (s *Store) readRows(ctx context.Context, d *remote) error {
+func (s *Store) readRows(ctx context.Context, d *remote, isAwaited bool) error {
 	if err := s.chooseSite(ctx, d); err != nil {
 		return err
 	}
 	for page := (Page{HasMore: true}); page.HasMore; {
 		err := s.callDatabase(ctx, d, func(ctx context.Context) (err error) {
-			page, err = d.Read(ctx, d.site, d.at)
+			page, err = d.Read(ctx, d.site, d.at, isAwaited)
 			return err
 		})
 		if err != nil {
@@ -428,5 +429,5 @@ func (s *Store) DatabaseState() (v DatabaseState, ok bool) {
 func (s *Store) ReadDatabase(ctx context.Context, db Database) error {
 	s.Accept()
 	s.waiting.Store(false)
-	return s.readRows(ctx, &remote{Database: db})
+	return s.readRows(ctx, &remote{Database: db}, true)
 }

@@ -221,6 +221,29 @@ func TestRestore(t *testing.T) {
 	}
 }
 
+// loseUsage is like the restore of a backup that has all orders, but no usage.
+const loseUsage = "TRUNCATE jetway_usage, jetway_usage_files, jetway_usage_nodes;"
+
+// TestRestoreWithoutNewOrders: a bill and a stop notice it at once, although the number of changes is the same.
+func TestRestoreWithoutNewOrders(t *testing.T) {
+	pg := begin(t)
+	f := newFleet(t, pg.DSN())
+	a := f.launch()
+	settle(a)
+	_, key := a.signUp("acme", "")
+	a.expect(2, "acme", key, 200)
+	a.expectBill("acme", 2)
+	for range 3 { // a write in the background can notice one by chance
+		pg.Query(t, loseUsage)
+		if r := a.expectBill("acme", 2); len(r.Warnings) > 0 {
+			t.Error(r.text)
+		}
+	}
+	pg.Query(t, loseUsage)
+	a.Stop()
+	f.start().expectBill("acme", 2)
+}
+
 // TestRestoreAfterForget: no bill waits for a forgotten load balancer, but to forget it does not accept that its usage is lost later.
 func TestRestoreAfterForget(t *testing.T) {
 	pg := begin(t)

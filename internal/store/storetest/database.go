@@ -95,7 +95,7 @@ func (c connection) List(ctx context.Context) (records [][]byte, err error) {
 }
 
 // Read implements store.Database, with small pages.
-func (c connection) Read(ctx context.Context, site string, after store.Position) (page store.Page, err error) {
+func (c connection) Read(ctx context.Context, site string, after store.Position, _ bool) (page store.Page, err error) {
 	err = c.call(ctx, func(d *Database) {
 		page.Position = store.Position{Run: fmt.Sprint("run ", d.run), Change: d.change}
 		if page.IsFirst = after.Run != page.Run; page.IsFirst {
