@@ -14,7 +14,7 @@ import (
 
 // This file is the usage.Database.
 
-var errOtherRun = errors.New("it has restarted")
+var errOtherRun = errors.New("it has restarted, or was restored")
 
 const nodesTimeout = 20 * time.Second
 
@@ -60,6 +60,13 @@ func (db *DB) WriteNode(ctx context.Context, run string, n usage.StoredNode) err
 		written AS (INSERT INTO jetway_usage_nodes AS old SELECT $2, $3, $4, $5 FROM in_run
 			ON CONFLICT (site, node) DO UPDATE SET until = excluded.until, has_left = excluded.has_left WHERE old.until <= excluded.until OR NOT $6)`,
 		n.Site, n.Node, n.Until, n.HasLeft, n.OnlyIfLater)
+}
+
+// CheckRun implements usage.Database.
+func (db *DB) CheckRun(ctx context.Context, run string) error {
+	ctx, cancel := context.WithTimeout(ctx, nodesTimeout)
+	defer cancel()
+	return db.inRun(ctx, run, "")
 }
 
 // Nodes implements usage.Database. A bill begins with it, so its time limit keeps that from waiting for a silent server.

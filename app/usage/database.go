@@ -16,6 +16,8 @@ type Database interface {
 	// WriteFile replaces some rows of a file, unless the database has a greater total. It removes those without CountedAt.
 	WriteFile(ctx context.Context, run string, f StoredFile, rows []Row) error
 	WriteNode(ctx context.Context, run string, n StoredNode) error
+	// CheckRun fails in another run. No run returns, so after reading it shows that all came from this one.
+	CheckRun(ctx context.Context, run string) error
 	Nodes(ctx context.Context) ([]StoredNode, error)
 	// Files returns them in the order of their periods.
 	Files(ctx context.Context, s Selection) ([]StoredFile, error)

@@ -42,7 +42,10 @@ func (k *Keeper) usageWithDatabase(ctx context.Context, db Database, q Query, an
 			c.Gaps = append(c.Gaps, fmt.Sprintf("it has the usage of %s under the site %q, and not under %q", a.Node, p.InDatabaseAs, s.Site))
 		}
 	}
-	if err := c.addDatabase(ctx, db, s, answers); err != nil {
+	if err = c.addDatabase(ctx, db, s, answers); err == nil && q.Run != "" { // the answers say nothing of another run
+		err = db.CheckRun(ctx, q.Run)
+	}
+	if err != nil {
 		return r, 0, fmt.Errorf("%w: %w", errNoDatabase, err)
 	}
 	c.Peers = k.peersOfBill(q.From)

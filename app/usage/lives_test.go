@@ -285,6 +285,8 @@ func (db *memoryDatabase) WriteNode(_ context.Context, _ string, n StoredNode) e
 	return nil
 }
 
+func (db *memoryDatabase) CheckRun(context.Context, string) error { return nil }
+
 func (db *memoryDatabase) Nodes(context.Context) ([]StoredNode, error) {
 	return slices.SortedFunc(maps.Values(db.nodes), func(a, b StoredNode) int { return a.Until.Compare(b.Until) }), nil
 }

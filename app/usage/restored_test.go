@@ -43,6 +43,8 @@ func (s *site) copyToDatabase(name string) *copiedFolder {
 	return db
 }
 
+func (db *copiedFolder) CheckRun(context.Context, string) error { return nil }
+
 func (db *copiedFolder) Nodes(context.Context) ([]StoredNode, error) { return db.nodes, nil }
 
 func (db *copiedFolder) Files(_ context.Context, s Selection) ([]StoredFile, error) {

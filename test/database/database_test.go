@@ -244,6 +244,31 @@ func TestRestoreWithoutNewOrders(t *testing.T) {
 	f.start().expectBill("acme", 2)
 }
 
+// TestRestoreDuringBill: all have said that the database has their usage, and then it loses it.
+func TestRestoreDuringBill(t *testing.T) {
+	pg := begin(t)
+	a := newFleet(t, pg.DSN()).launch()
+	settle(a)
+	_, key := a.signUp("acme", "")
+	a.expect(2, "acme", key, 200)
+	a.expectBill("acme", 2)
+	var bill result
+	var billing sync.WaitGroup
+	billing.Go(func() {
+		harness.Eventually(t, "the table is locked", func() bool {
+			return pg.Query(t, "SELECT count(*) FROM pg_locks WHERE relation = 'jetway_usage'::regclass AND mode = 'AccessExclusiveLock' AND granted") == "1"
+		})
+		bill = a.call("GET", "/usage?from=2020-01", "")
+	})
+	pg.Query(t, `SET statement_timeout = '1min'; BEGIN; LOCK jetway_usage_nodes, jetway_usage_files, jetway_usage; DO $$ BEGIN
+		WHILE NOT EXISTS (SELECT FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND query LIKE 'SELECT site, node%') LOOP
+			PERFORM pg_sleep(0.01), pg_stat_clear_snapshot();
+		END LOOP; END $$;`+loseUsage+"COMMIT")
+	if billing.Wait(); bill.Total.Requests != 2 {
+		t.Errorf("the bill: %s", bill.text)
+	}
+}
+
 // TestRestoreAfterForget: no bill waits for a forgotten load balancer, but to forget it does not accept that its usage is lost later.
 func TestRestoreAfterForget(t *testing.T) {
 	pg := begin(t)
