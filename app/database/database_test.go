@@ -110,6 +110,18 @@ func TestPostgres(t *testing.T) {
 			t.Errorf("the runs are %q, %q and %q", first.Run, second.Run, third.Run)
 		}
 	})
+	t.Run("a copy of the database in the same server is another run", func(t *testing.T) {
+		runOf := func(name string) string {
+			db := open(t, pg, "public", "&dbname="+name)
+			defer db.Close() // a template can have no connections
+			return expect(t, db, "", "").Run
+		}
+		pg.Exec(t, "CREATE DATABASE original")
+		first := runOf("original")
+		if pg.Exec(t, "CREATE DATABASE copied TEMPLATE original"); runOf("copied") == first {
+			t.Errorf("both have the run %q", first)
+		}
+	})
 	t.Run("a reader misses nothing of many writers", func(t *testing.T) {
 		const writers, each = 4, 3 * store.RowsMax / 4
 		var work sync.WaitGroup
