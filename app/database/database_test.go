@@ -207,6 +207,25 @@ func TestPostgres(t *testing.T) {
 			t.Error(got, err)
 		}
 	})
+	t.Run("a file that has lost its rows says so, and can be written again", func(t *testing.T) {
+		db := open(t, pg, "emptied", "")
+		f := usage.StoredFile{Folder: "f", Stem: "s", From: time.Now(), To: time.Now(), Total: 1, IsClosed: true}
+		expectFile := func(isWhole bool) {
+			t.Helper()
+			list, err := db.Files(t.Context(), usage.Selection{})
+			if err != nil || len(list) != 1 || list[0].IsClosed != isWhole || (list[0].Problem == "") != isWhole {
+				t.Errorf("%+v, %v", list, err)
+			}
+		}
+		for range 2 {
+			if err := db.WriteFile(t.Context(), expect(t, db, "", "").Run, f, []usage.Row{{CountedAt: 1, Amounts: usage.Amounts{Requests: 1}}}); err != nil {
+				t.Fatal(err)
+			}
+			expectFile(true)
+			pg.Query(t, "TRUNCATE emptied.jetway_usage")
+			expectFile(false)
+		}
+	})
 	t.Run("a clock that is ahead removes no usage", func(t *testing.T) {
 		db, now := open(t, pg, "ahead", ""), time.Now()
 		f := usage.StoredFile{Folder: "f", Stem: "s", Site: "eu", From: now.Add(-2 * time.Hour), To: now.Add(-time.Hour)}

@@ -95,15 +95,22 @@ func argumentsOf(s *usage.Selection) []any {
 	return []any{s.Site, pq.StringArray(s.Folders), append(pq.StringArray{}, s.NotFolders...), s.Stem, time.Unix(max(s.From.Unix(), 0), 0), to}
 }
 
-// Files implements usage.Database.
+// Files implements usage.Database. A file without its rows, as after a TRUNCATE of only jetway_usage, is not closed, so that
+// a folder that has it writes it again.
 func (db *DB) Files(ctx context.Context, s usage.Selection) (list []usage.StoredFile, err error) {
 	err = each(ctx, db.usage, func(rows *sql.Rows) error {
 		var f usage.StoredFile
-		err := rows.Scan(&f.Folder, &f.Stem, &f.Node, &f.Site, &f.From, &f.To, &f.Total, &f.IsClosed, &f.Problem)
+		var lacksRows bool
+		err := rows.Scan(&f.Folder, &f.Stem, &f.Node, &f.Site, &f.From, &f.To, &f.Total, &f.IsClosed, &f.Problem, &lacksRows)
+		if lacksRows {
+			f.IsClosed, f.Problem = false, "the table jetway_usage has lost the rows of the file "+f.Stem
+		}
 		f.From, f.To = f.From.UTC(), f.To.UTC()
 		list = append(list, f)
 		return err
-	}, `SELECT folder, file, node, site, period_from, period_to, total, is_closed, problem FROM jetway_usage_files
+	}, `SELECT folder, file, node, site, period_from, period_to, total, is_closed, problem,
+			total > 0 AND (SELECT tenant FROM jetway_usage u WHERE (u.folder, u.file) = (f.folder, f.file) ORDER BY tenant LIMIT 1) IS NULL
+		FROM jetway_usage_files f
 		WHERE `+selectionSQL+` ORDER BY period_from, node, file`, argumentsOf(&s)...)
 	return list, err
 }
