@@ -133,7 +133,7 @@ func (db *DB) readHead(ctx context.Context) (h head, err error) {
 		}
 		switch known := len(db.scripts); {
 		case errors.Is(err, sql.ErrNoRows) || err == nil && version == known && !run.Valid:
-			return h, errors.New("its tables are incomplete, as during a restore")
+			return h, errors.New("its tables are incomplete; unless a restore is running, restore a backup, or drop them all so that running load balancers fill new ones")
 		case err != nil:
 			return h, sqlconn.Explain(err)
 		case version > known:

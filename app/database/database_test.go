@@ -87,6 +87,15 @@ func TestPostgres(t *testing.T) {
 			t.Errorf("the error is %v", err)
 		}
 	})
+	t.Run("emptied tables name the way out, which works", func(t *testing.T) {
+		expect(t, open(t, pg, "cleared", ""), "", "")
+		pg.Query(t, "TRUNCATE cleared.jetway_schema, cleared.jetway_head")
+		if err := open(t, pg, "cleared", "").Check(t.Context()); !strings.Contains(fmt.Sprint(err), "drop them all") {
+			t.Errorf("the error is %v", err)
+		}
+		pg.Query(t, "DROP SCHEMA cleared CASCADE")
+		expect(t, open(t, pg, "cleared", ""), "", "")
+	})
 	t.Run("sites, and what expires", func(t *testing.T) {
 		db := open(t, pg, "sites", "")
 		at := expect(t, db, "eu", "")
