@@ -64,6 +64,7 @@ type File struct {
 	HasDomains, HasStates, HasSettings bool
 	Warnings                           []*sheet.LineError
 	Removed                            Removed
+	Gaps                               Gaps
 }
 
 // ReadCSV reads a table with the columns name, id, active, plan and hosts, in any form that
@@ -94,7 +95,7 @@ func ReadCSV(content string, columns *Columns) (*File, error) {
 		return nil, err
 	}
 	f.HasHosts, f.HasDomains, f.HasStates, f.Warnings = r.Has(hostsColumn), r.Has(domainColumn), r.Has(stateColumn), r.Warnings
-	f.HasSettings = r.Has(settingsColumn)
+	f.HasSettings, f.Gaps = r.Has(settingsColumn), Gaps{NoActive: !r.Has(activeColumn), NoPlan: !r.Has(planColumn)}
 	if last := len(f.Entries) - 1; last > 1 && slices.Contains([]string{"total", "totals", "sum", "summe", "gesamt", "totale", "totaal"}, f.Entries[last].Name) {
 		f.Warnings = append(f.Warnings, &sheet.LineError{Line: int(f.Lines[last]), Err: problem.New(text.Quote(f.Entries[last].Name)+" counts as a tenant, but looks like a row of totals", "only tenants")})
 	}

@@ -34,6 +34,7 @@ type List struct {
 
 	numbers   *PlanNumbers
 	removed   Removed
+	gaps      Gaps
 	writtenAt int64
 
 	sortIDs sync.Once

@@ -100,6 +100,7 @@ func (t *Tenants) LoadFile(path string, numbers *tenant.PlanNumbers) (*TenantsFi
 		return nil, Problems{problemInLine(path, &sheet.LineError{Line: int(f.Lines[wrong.Index]), Err: wrong.Err})}
 	}
 	list.SetRemoved(f.Removed)
+	list.SetGaps(f.Gaps)
 	result := &TenantsFile{Entries: f.Entries, HasHosts: f.HasHosts, List: list, HasDomains: f.HasDomains, HasStates: f.HasStates, HasSettings: f.HasSettings, lines: f.Lines, text: saved}
 	inLines := func(warnings []*sheet.LineError) (list []Problem) {
 		for _, w := range warnings {

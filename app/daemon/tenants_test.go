@@ -109,3 +109,29 @@ func TestReloadRefusesPlanWithoutNumber(t *testing.T) {
 		t.Errorf("a plan without a number: %v", err)
 	}
 }
+
+// TestReloadRefusesLostColumn: an export without it would enable tenants, or end the limits and networks of their plans.
+func TestReloadRefusesLostColumn(t *testing.T) {
+	conf := strings.Replace(reloadConf, "tenants: {", "tenants: {plans: {gold: {allow_from: [10.0.0.0/8]}}, ", 1)
+	r := newReloadFixture(t)
+	f := func(nextConf, tenants, want string) {
+		t.Helper()
+		r.write("lb.conf", conf)
+		r.write("tenants.csv", "name,id,active,plan\nacme.com,7,yes,gold\nbolt,8,no,\ncask,9,yes,other\n")
+		if err := r.reload("test"); err != nil {
+			t.Fatal(err)
+		}
+		r.write("lb.conf", nextConf)
+		r.write("tenants.csv", tenants)
+		if err := r.reload("SIGHUP"); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: %v, want %q", tenants, err, want)
+		}
+	}
+	const active = `column "active", which restricts 1 of 3 tenants, such as "bolt"`
+	f(conf, "name,id,plan\nacme.com,7,gold\nbolt,8,\ncask,9,\n", active)
+	f(conf, "name,id,enabled,plan\nacme.com,7,yes,gold\nrenamed,8,no,\ncask,9,yes,\n", active)
+	f(conf, "name,id,active\nacme.com,7,yes\nbolt,8,no\ncask,9,yes\n", `column "plan", which restricts 1 of 3 tenants, such as "acme.com"`)
+	f(conf, "name,id,active,plan\nacme.com,7\nbolt,8\ncask,9\n", "")
+	f(conf, "name,id,plan\nacme.com,7,gold\ncask,9,\n", "")                      // the disabled tenant goes too
+	f(reloadConf, "name,id,active\nacme.com,7,yes\nbolt,8,no\ncask,9,yes\n", "") // the plan goes too
+}

@@ -1,0 +1,44 @@
+package tenant
+
+// Gaps is what a valid tenants file leaves out. That is harmless by itself, but can be an accident of an export if the
+// file before it said more.
+type Gaps struct {
+	NoActive, NoPlan bool // its header lacks this column; other forms leave a value out to mean the default
+}
+
+// SetGaps tells l what its file leaves out. Call it before l is in use.
+func (l *List) SetGaps(g Gaps) { l.gaps = g }
+
+// LostColumn returns a column that the file of next lacks, and the tenants that are therefore no longer disabled or lose one
+// of plans: their number, and the first by name. n is 0 if there is none.
+func (l *List) LostColumn(next *List, plans []Plan) (column, first string, n int) {
+	if l == nil || next == nil {
+		return "", "", 0
+	}
+	if next.gaps.NoActive && !l.gaps.NoActive {
+		if first, n = l.countAlsoIn(next, func(f Facts) bool { return f.Inactive }); n > 0 {
+			return "active", first, n
+		}
+	}
+	if next.gaps.NoPlan && !l.gaps.NoPlan {
+		names := l.numbers.names()
+		first, n = l.countAlsoIn(next, func(f Facts) bool { return f.Plan != 0 && HasPlan(plans, names[f.Plan]) })
+	}
+	return "plan", first, n
+}
+
+// countAlsoIn counts the tenants that match, and that next still has, also with another name.
+func (l *List) countAlsoIn(next *List, match func(Facts) bool) (first string, n int) {
+	l.Each(func(name []byte, f Facts) bool {
+		if !match(f) {
+			return true
+		}
+		if _, outcome := next.Lookup(name, 0); outcome != Unknown || next.HasID(f.ID) {
+			if n++; first == "" || string(name) < first {
+				first = string(name)
+			}
+		}
+		return true
+	})
+	return first, n
+}
