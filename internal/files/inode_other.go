@@ -6,4 +6,6 @@ import "os"
 
 func inode(os.FileInfo) uint64 { return 0 }
 
+func statusChanged(string) int64 { return 0 }
+
 func keepOwner(*os.File, os.FileInfo) {}

@@ -5,6 +5,8 @@ package files
 import (
 	"os"
 	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
 func inode(info os.FileInfo) uint64 {
@@ -12,6 +14,16 @@ func inode(info os.FileInfo) uint64 {
 		return uint64(s.Ino)
 	}
 	return 0
+}
+
+// statusChanged returns the ctime of a file in Unix nanoseconds; 0: it is not known. Unlike the modification time, it
+// changes with the owner and the rights, and a program that copies the file cannot set it back.
+func statusChanged(path string) int64 {
+	var s unix.Stat_t
+	if unix.Stat(path, &s) != nil {
+		return 0
+	}
+	return s.Ctim.Nano()
 }
 
 // keepOwner gives f the owner and the group of the file that it replaces. Otherwise

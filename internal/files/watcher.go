@@ -15,6 +15,7 @@ const WatchInterval = time.Second
 // fileState identifies one version of a file.
 type fileState struct {
 	changed time.Time
+	touched int64 // see statusChanged
 	size    int64
 	inode   uint64 // inode; 0 on systems without inodes
 	missing bool
@@ -80,5 +81,5 @@ func statFile(path string) fileState {
 	if !info.Mode().IsRegular() { // the time of a pipe changes when it is read
 		return fileState{inode: inode(info)}
 	}
-	return fileState{changed: info.ModTime(), size: info.Size(), inode: inode(info)}
+	return fileState{changed: info.ModTime(), touched: statusChanged(path), size: info.Size(), inode: inode(info)}
 }

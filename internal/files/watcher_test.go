@@ -1,6 +1,7 @@
 package files
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
@@ -101,4 +102,23 @@ func TestStatFile(t *testing.T) {
 	if !statFile(filepath.Join(dir, "nothing")).missing {
 		t.Fatal("a missing file is there")
 	}
+}
+
+// A file can become readable, or get another content, and keep its size, inode and modification time.
+func TestStatFileSeesOtherChanges(t *testing.T) {
+	path, when := filepath.Join(t.TempDir(), "key"), time.Unix(1, 0)
+	copyWithTime := func() error {
+		return errors.Join(os.WriteFile(path, []byte("abc"), 0o600), os.Chtimes(path, when, when))
+	}
+	f := func(what string, change func() error) {
+		t.Helper()
+		for before, start := statFile(path), time.Now(); statFile(path) == before; { // the clock of a file system is coarse
+			if err := change(); err != nil || time.Since(start) > 5*time.Second {
+				t.Fatalf("%s is not noticed: %v", what, err)
+			}
+		}
+	}
+	f("a new file", copyWithTime)
+	f("chmod", func() error { return os.Chmod(path, 0o640) })
+	f("cp -p", copyWithTime)
 }
