@@ -3,7 +3,8 @@ package tenant
 // Gaps is what a valid tenants file leaves out. That is harmless by itself, but can be an accident of an export if the
 // file before it said more.
 type Gaps struct {
-	NoActive, NoPlan bool // its header lacks this column; other forms leave a value out to mean the default
+	NoActive, NoPlan bool   // its header lacks this column; other forms leave a value out to mean the default
+	Unended          string // the last tenant, if the file has no line end at its end
 }
 
 // SetGaps tells l what its file leaves out. Call it before l is in use.
@@ -25,6 +26,25 @@ func (l *List) LostColumn(next *List, plans []Plan) (column, first string, n int
 		first, n = l.countAlsoIn(next, func(f Facts) bool { return f.Plan != 0 && HasPlan(plans, names[f.Plan]) })
 	}
 	return "plan", first, n
+}
+
+// CutTenant returns the last tenant of next if its file may end before its line does; empty: there is no sign of that. A part
+// of a line can be valid, and then enables the tenant, or gives it the ID of another one.
+func (l *List) CutTenant(next *List) string {
+	if l == nil || next == nil || l.gaps.Unended != "" || next.gaps.Unended == "" { // some editors never write the last line end
+		return ""
+	}
+	name := next.gaps.Unended
+	was, outcome := l.Lookup([]byte(name), 0)
+	is, _ := next.Lookup([]byte(name), 0)
+	isChanged := l.HasID(is.ID)
+	if outcome != Unknown {
+		isChanged = l.numbers.entry(name, was, l.numbers.names()) != next.numbers.entry(name, is, next.numbers.names())
+	}
+	if !isChanged || is.Inactive { // the end of its access must not wait
+		return ""
+	}
+	return name
 }
 
 // countAlsoIn counts the tenants that match, and that next still has, also with another name.

@@ -100,6 +100,10 @@ func (t *Tenants) LoadFile(path string, numbers *tenant.PlanNumbers) (*TenantsFi
 		return nil, Problems{problemInLine(path, &sheet.LineError{Line: int(f.Lines[wrong.Index]), Err: wrong.Err})}
 	}
 	list.SetRemoved(f.Removed)
+	// UTF-16 has a zero byte beside each line end.
+	if end := strings.TrimRight(saved, "\x00"); len(f.Entries) > 0 && !strings.HasSuffix(end, "\n") && !strings.HasSuffix(end, "\r") {
+		f.Gaps.Unended = strings.ToLower(strings.Clone(f.Entries[len(f.Entries)-1].Name))
+	}
 	list.SetGaps(f.Gaps)
 	result := &TenantsFile{Entries: f.Entries, HasHosts: f.HasHosts, List: list, HasDomains: f.HasDomains, HasStates: f.HasStates, HasSettings: f.HasSettings, lines: f.Lines, text: saved}
 	inLines := func(warnings []*sheet.LineError) (list []Problem) {

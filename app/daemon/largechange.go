@@ -19,10 +19,14 @@ type largeChange string
 func (c largeChange) Error() string { return string(c) }
 
 // checkLargeChange returns a largeChange if next removes a domain, changes who
-// must be signed, or takes many hosts or tenants away from where they are served.
+// must be signed, takes many hosts or tenants away from where they are served, or
+// changes a tenant in a line that does not end.
 // The file may be half-written: it can be valid although its end is missing.
 func checkLargeChange(old, next *config.Config, oldTenants, nextTenants *tenantDirectory) error {
 	changes := diff.DomainChanges(old, next)
+	if name := oldTenants.list.CutTenant(nextTenants.list); name != "" {
+		changes = append(changes, fmt.Sprintf("tenant %s changes in the last line of the tenants file, which has no line end and may be cut off", name))
+	}
 	names, known, err := cachedTenants(oldTenants.directory())
 	if err != nil {
 		return err

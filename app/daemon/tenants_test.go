@@ -135,3 +135,29 @@ func TestReloadRefusesLostColumn(t *testing.T) {
 	f(conf, "name,id,plan\nacme.com,7,gold\ncask,9,\n", "")                      // the disabled tenant goes too
 	f(reloadConf, "name,id,active\nacme.com,7,yes\nbolt,8,no\ncask,9,yes\n", "") // the plan goes too
 }
+
+// TestCutLineWaits: a program that writes the file in place can stall or die within a line.
+func TestCutLineWaits(t *testing.T) {
+	r := newReloadFixture(t)
+	const start, whole = "name,id,active\nacme.com,7,yes\ncask,9,yes\n", "bolt,1045,no\nother,10,yes\n"
+	f := func(before, after, want string) {
+		t.Helper()
+		r.write("tenants.csv", start+before)
+		if err := r.reload("test"); err != nil {
+			t.Fatal(err)
+		}
+		r.write("tenants.csv", start+after)
+		r.reload(causeFileChanged)
+		if got := r.lastResult.Load(); !got.OK || (got.PendingChange == "") != (want == "") || !strings.Contains(got.PendingChange, want) {
+			t.Errorf("%q: %+v, want %q", after, got, want)
+		}
+	}
+	f(whole, "bolt,1045", "tenant bolt changes") // it would be enabled
+	f(whole, "bolt,10", "tenant bolt changes")   // it would be the other one
+	f(whole, "bolt,1045,no\nnew,10", "tenant new changes")
+	f(whole, "bolt,1045,no", "")
+	f(whole, whole+"new,11", "")
+	f(whole, "bolt,1045,no\nother,10,no", "")
+	f(whole, "other,10,yes\nbolt,1045\n", "")
+	f("bolt,1045,no", "bolt,1045", "")
+}
