@@ -115,7 +115,7 @@ func (x *export) add(page *order.StoredTenants) {
 	x.notes, x.filesInUse = append(x.notes, page.Notes...), append(x.filesInUse, page.FilesInUse...)
 	for _, t := range page.Tenants {
 		x.count++
-		x.tenants.Write([]string{t.Name, strconv.FormatInt(t.ID, 10), strconv.FormatBool(t.Active), sheet.Harmless(t.Plan), cellOfHosts(valueOf(t.Hosts)),
+		x.tenants.Write([]string{t.Name, strconv.FormatInt(t.ID, 10), strconv.FormatBool(valueOf(t.Active)), sheet.Harmless(valueOf(t.Plan)), cellOfHosts(valueOf(t.Hosts)),
 			sheet.Harmless(valueOf(t.Domain)), valueOf(t.State).String(), valueOf(t.Settings), strings.Join(valueOf(t.IssuerIDs), " ")})
 		for _, k := range t.Keys {
 			x.keyCount++
@@ -260,7 +260,13 @@ func readWholeTenants(a *apiCall, path string) (all []order.WholeTenant, list *t
 	for i := range f.Entries {
 		e := &f.Entries[i]
 		name := strings.ToLower(e.Name)
-		t := order.WholeTenant{Name: name, ID: int64(e.ID), Active: !e.Inactive, Plan: e.Plan, Keys: keys[name]}
+		t := order.WholeTenant{Name: name, ID: int64(e.ID), Keys: keys[name]}
+		if isDirectory || !f.Gaps.NoActive { // the store can have an older copy of the directory
+			t.Active = new(!e.Inactive)
+		}
+		if isDirectory || !f.Gaps.NoPlan {
+			t.Plan = &e.Plan
+		}
 		if delete(keys, name); f.HasHosts { // of two that list a host, only its owner keeps it
 			t.Hosts = new(slices.DeleteFunc(hostsOfCell(e.Hosts), func(h order.Host) bool { return owners.Find(strings.ToLower(h.Host)).Tenant != name }))
 		}

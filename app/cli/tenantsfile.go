@@ -351,7 +351,7 @@ func tenantsImport() *cobra.Command {
 	c := &cobra.Command{Use: "import FILE", Short: "Add or replace many tenants",
 		Long: `Adds the tenants of a file, .csv or .yaml as tenants.directory.file has it, and
 replaces those of the same name: all of them, or none if something is wrong.
-If the file has no column for hosts, domains, states or settings, tenants keep theirs.
+Tenants keep that for which a table has no column, such as their plan or hosts.
 
 The store also takes the columns that "jetway tenants export" writes, and the keys
 of api-keys.csv in the same folder, unless that belongs to other tenants.`,
@@ -372,14 +372,21 @@ of api-keys.csv in the same folder, unless that belongs to other tenants.`,
 			return "", err
 		}
 		for _, e := range more.Entries {
+			old := f.Get(e.Name)
+			if more.Gaps.NoActive {
+				e.Inactive = old.Inactive
+			}
+			if more.Gaps.NoPlan {
+				e.Plan = old.Plan
+			}
 			if !more.HasDomains {
-				e.Domain = f.Get(e.Name).Domain
+				e.Domain = old.Domain
 			}
 			if !more.HasStates {
-				e.State = f.Get(e.Name).State
+				e.State = old.State
 			}
 			if !more.HasSettings {
-				e.Settings = f.Get(e.Name).Settings
+				e.Settings = old.Settings
 			}
 			f.Put(e, more.HasHosts)
 		}

@@ -26,7 +26,7 @@ func TestHostFollowsRenameAfterImport(t *testing.T) {
 				if c.Router, err = balancer.NewRouter(cfg, balancer.Options{Orders: c.Book}); err != nil {
 					t.Fatal(err)
 				}
-				c.Body = map[string]json.RawMessage{"tenants": []byte(encode([]WholeTenant{{Name: "acme", ID: 1, Active: true, Hosts: &[]Host{{"acme.test", "acme.a.test"}}}}))}
+				c.Body = map[string]json.RawMessage{"tenants": []byte(encode([]WholeTenant{{Name: "acme", ID: 1, Hosts: &[]Host{{"acme.test", "acme.a.test"}}}}))}
 				if _, err := postTo("/stored-tenants").Run(c); err != nil {
 					t.Fatal(err)
 				}

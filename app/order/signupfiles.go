@@ -18,8 +18,8 @@ import (
 type WholeTenant struct {
 	Name      string        `json:"name"`
 	ID        int64         `json:"id,omitempty"`
-	Active    bool          `json:"active"`
-	Plan      string        `json:"plan,omitempty"` // missing: none
+	Active    *bool         `json:"active,omitempty"`
+	Plan      *string       `json:"plan,omitempty"`
 	Domain    *string       `json:"domain,omitempty"`
 	State     *tenant.State `json:"state,omitempty"`    // an import ends no stricter order
 	Settings  *string       `json:"settings,omitempty"` // as a tenants file has them
@@ -27,6 +27,8 @@ type WholeTenant struct {
 	IssuerIDs *[]string     `json:"issuer_ids,omitempty"`
 	Keys      []APIKey      `json:"keys,omitempty"` // an import only adds them
 }
+
+func (t *WholeTenant) planName() string { return *cmp.Or(t.Plan, new("")) }
 
 // StoredTenants is a page of an export.
 type StoredTenants struct {
@@ -94,7 +96,7 @@ func (e *Env) ExportTenants(after tenant.ID) *StoredTenants {
 		if v := ViewOrders(ordered, 0); len(v.Cutovers) > 0 || slices.ContainsFunc(v.States, func(s StateView) bool { return s.Service+s.Message != "" || s.Status != 0 }) {
 			partly = append(partly, t.Name)
 		}
-		v.Tenants = append(v.Tenants, WholeTenant{Name: t.Name, ID: int64(id), Active: !entry.Inactive, Plan: entry.Plan, Domain: ifSet(entry.Domain), Settings: ifSet(entry.Settings),
+		v.Tenants = append(v.Tenants, WholeTenant{Name: t.Name, ID: int64(id), Active: new(!entry.Inactive), Plan: ifSet(entry.Plan), Domain: ifSet(entry.Domain), Settings: ifSet(entry.Settings),
 			State: ifSet(ordered.StateIn("").State), Hosts: ifAny(hostsOf(t)), IssuerIDs: ifAny(t.IssuerIDs()), Keys: e.keysOf(t)})
 	}
 	if len(partly) > 0 {
@@ -185,8 +187,8 @@ func importTenants(c *Call, in *struct {
 	if err != nil {
 		return nil, err
 	}
-	if i := slices.IndexFunc(in.Tenants, func(t WholeTenant) bool { _, err := c.planNamed(t.Plan); return err != nil }); i >= 0 {
-		c.Note(fmt.Sprintf("no plan is called %q, so its tenants get the limits of the service", in.Tenants[i].Plan))
+	if i := slices.IndexFunc(in.Tenants, func(t WholeTenant) bool { _, err := c.planNamed(t.planName()); return err != nil }); i >= 0 {
+		c.Note(fmt.Sprintf("no plan is called %q, so its tenants get the limits of the service", in.Tenants[i].planName()))
 	}
 	if len(outdated) > 0 {
 		c.Note(fmt.Sprintf("%d tenants that are removed from the tenants file have left the store too", len(outdated)))
@@ -223,7 +225,7 @@ func (c *Call) followRenames(w *stored.Draft, list []WholeTenant) map[tenant.ID]
 
 func (c *Call) importOne(w *stored.Draft, in *WholeTenant, oldNames map[tenant.ID]string, counts *Imported) (t *stored.Tenant, err error) {
 	name, _ := tenant.CleanName(in.Name)
-	if err := (&tenant.Entry{Name: name, ID: tenant.ID(in.ID)}).Check(); err != nil || len(name) != len(in.Name) || len(in.Plan) > tenant.MaxName {
+	if err := (&tenant.Entry{Name: name, ID: tenant.ID(in.ID)}).Check(); err != nil || len(name) != len(in.Name) || len(in.planName()) > tenant.MaxName {
 		return nil, errors.Join(err, errors.New("its name, ID or plan is invalid"))
 	}
 	t, before := w.Named(name), ""
@@ -249,8 +251,12 @@ func (c *Call) importOne(w *stored.Draft, in *WholeTenant, oldNames map[tenant.I
 	default:
 		before = t.Content()
 	}
-	t.SetPlan(in.Plan)
-	t.SetActive(in.Active)
+	if in.Plan != nil {
+		t.SetPlan(*in.Plan)
+	}
+	if in.Active != nil {
+		t.SetActive(*in.Active)
+	}
 	fields := tenantFields{Domain: in.Domain, IssuerIDs: in.IssuerIDs}
 	if in.Settings != nil {
 		settings, err := tenant.ParseSettings(*in.Settings)

@@ -27,7 +27,7 @@ func withStates(t *testing.T, states ...StateView) *Env {
 func importAcme(t *testing.T, e *Env, state tenant.State) *Imported {
 	t.Helper()
 	c := &Call{Context: t.Context(), Env: e, Param: func(Param) string { return "" }}
-	c.Body = map[string]json.RawMessage{"tenants": []byte(encode([]WholeTenant{{Name: "acme", ID: 7, Active: true, State: &state}}))}
+	c.Body = map[string]json.RawMessage{"tenants": []byte(encode([]WholeTenant{{Name: "acme", ID: 7, State: &state}}))}
 	v, err := postTo("/stored-tenants").Run(c)
 	if err != nil {
 		t.Fatal(err)

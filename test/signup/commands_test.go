@@ -178,6 +178,31 @@ func TestImportRevivesNoKey(t *testing.T) {
 	expect(t, all, "acme.app.test", "secret", "401")
 }
 
+// TestImportKeepsWhatItsTableLacks: a list of hosts must not enable a tenant or end its plan.
+func TestImportKeepsWhatItsTableLacks(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	for _, directory := range []string{"store: true", "file: t.csv"} {
+		b := start(t, 1, options{directory: directory, files: []harness.Option{harness.WithFile("t.csv", "name,id,active,plan\n")}})[0]
+		f := func(table string, isActive, hasPlan bool) {
+			t.Helper()
+			b.WriteFile(t, "more.csv", table)
+			b.mustRun(t, "tenants", "import", "more.csv")
+			b.mustRun(t, "reload")
+			if got := b.get("acme.app.test", ""); (got != "403") != isActive {
+				t.Errorf("%s, after %q: the response is %s", directory, table, got)
+			}
+			if got := b.mustRun(t, "tenants", "show", "acme"); strings.Contains(got, "gold") != hasPlan {
+				t.Errorf("%s, after %q: %s", directory, table, got)
+			}
+		}
+		f("name,id,active,plan\nacme,1,no,gold\n", false, true)
+		f("name,id\nacme,1\n", false, true)
+		f("name,id,plan\nacme,1,\n", false, false)
+		f("name,id,active\nacme,1,\n", true, false)
+	}
+}
+
 // TestBlockFollowsNewID: an import gives IDs to tenants that had none.
 func TestBlockFollowsNewID(t *testing.T) {
 	harness.Thorough(t)
