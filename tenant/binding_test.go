@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -144,4 +145,39 @@ func TestCachedHostFollowsRefresh(t *testing.T) {
 	f("t2", "", true)
 	cache.ForgetUnknown()
 	f("t2", "", false)
+}
+
+// TestCachedHostOutlastsFormerName: the entry of the host is still fresh when that of its tenant's name ends.
+func TestCachedHostOutlastsFormerName(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cfg := CacheConfig{TTL: time.Hour, NegativeTTL: time.Hour, Timeout: time.Minute, Entries: 1000, Concurrency: 4}
+		source, table, hosts := newFakeSource(2), &hostTable{}, &OwnHosts{}
+		hostCache := NewCache(cfg, hosts.Source(table), nil)
+		cfg.TTL = time.Minute
+		tenants := NewCache(cfg, source, nil)
+		var gone []string
+		tenants.OnGone = func(name string) { gone = append(gone, name); hosts.Outdate(name) }
+		go tenants.Run(t.Context())
+		r, _ := NewResolver(Config{}, tenants)
+		r.SetOwnHosts(hostCache, hosts)
+		f := func(want string) {
+			t.Helper()
+			if h, _ := r.OwnHost([]byte("a.test"), 1, time.Now().UnixNano()); h == nil || h.Tenant != want {
+				t.Fatalf("the host is %+v, want that of %s", h, want)
+			}
+			synctest.Wait()
+		}
+		table.Store("a.test", "t1")
+		tenants.Fetch([]byte("t2"), 1)
+		tenants.Fetch([]byte("invented"), 1)
+		f("t1")
+		source.set(func(s *fakeSource) { s.tenants["renamed"] = s.tenants["t1"]; delete(s.tenants, "t1") })
+		table.Store("a.test", "renamed")
+		time.Sleep(cfg.TTL)
+		f("t1") // a stale entry is used once more
+		f("renamed")
+		if len(gone) != 1 {
+			t.Errorf("gone: %q", gone)
+		}
+	})
 }

@@ -124,6 +124,7 @@ func (t *tenantComponent) addCaches(next, now *tenantDirectory) {
 	dir := next.cfg
 	next.cache = tenant.NewCache(dir.Cache, next.source, &t.plans)
 	next.cache.DeletedAt = t.deletedAt
+	next.cache.OnGone = func(name string) { t.outdateAliases(next, name) } // the tenant can have a new name
 	if hosts, ok := next.source.(tenant.HostSource); ok && dir.HasOwnHosts() {
 		next.hostCache = tenant.NewCache(dir.Cache, t.ownHosts.Source(hosts), nil)
 		next.hostCache.OnChange = func(host string) { t.hosts.Changed(host) } // t.hosts is set after the first prepare
@@ -138,6 +139,14 @@ func (t *tenantComponent) addCaches(next, now *tenantDirectory) {
 	}
 	keys, ids := dir.AliasSources(next.source)
 	next.aliases.Keys, next.aliases.IssuerIDs = tenant.NewAliasCache(dir.Cache, keys, old.Keys), tenant.NewAliasCache(dir.Cache, ids, old.IssuerIDs)
+}
+
+// outdateAliases makes the cached keys, issuer's IDs and hosts that lead to a name wait for the source at their next use.
+func (t *tenantComponent) outdateAliases(u *tenantDirectory, name string) {
+	u.aliases.Keys.Outdate(name)
+	u.aliases.IssuerIDs.Outdate(name)
+	t.ownHosts.Outdate(name)
+	u.hostCache.ForgetUnknown()
 }
 
 // prepareChange prepares the directory of a new configuration, and its routes.
