@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 )
@@ -57,6 +58,26 @@ func (c *Cache) refreshOnce(ctx context.Context, name string) error {
 		c.save(name, e, err, true)
 	}
 	return nil
+}
+
+// NamesOf returns the cached names that have one of the IDs. A former name stays until it is used or refreshed, so a
+// renamed tenant can have several. It reads all entries.
+func (c *Cache) NamesOf(ids ...ID) (names []string) {
+	if !slices.ContainsFunc(ids, func(id ID) bool { return id > 0 }) { // the others follow from one name
+		return nil
+	}
+	for i := range c.shards {
+		sh := &c.shards[i]
+		sh.mu.Lock()
+		t := sh.known.table.Load()
+		for n := range t.entries {
+			if l := &t.entries[n]; l.meta.Load() != 0 && slices.Contains(ids, ID(l.id.Load())) {
+				names = append(names, string(t.nameAt(n, nil)))
+			}
+		}
+		sh.mu.Unlock()
+	}
+	return names
 }
 
 func (f *forcedRefreshes) noteLocked(name string, r forcedRefresh) {

@@ -61,14 +61,15 @@ func (k *orderKeeper) LookUpOtherNames(ctx context.Context, name string, ids []t
 	if cache == nil || len(ids) == 0 {
 		return nil
 	}
-	names := k.lb.usage.NamesOf(ids)
+	cached := cache.NamesOf(ids...) // they can be former names, too
+	names := slices.Concat(cached, k.lb.usage.NamesOf(ids))
 	k.book.EachHolder(func(name string, id tenant.ID) {
 		if id != 0 && slices.Contains(ids, id) {
 			names = append(names, name)
 		}
 	})
 	for _, other := range slices.Compact(slices.Sorted(slices.Values(names))) {
-		if other == name || other == "" || k.whoHas(other).ID != 0 {
+		if other == name || other == "" || k.whoHas(other).ID != 0 && !slices.Contains(cached, other) {
 			continue
 		}
 		if err := cache.Refresh(ctx, other); err != nil {
@@ -142,6 +143,11 @@ func (k *orderKeeper) isPast(name string, who tenant.Who) bool {
 func (k *orderKeeper) Drop(d orders.Deletion) {
 	if u := k.lb.tenants.current(); u.cache != nil && !d.IsLoaded {
 		u.cache.Drop(d.Tenant, max(d.ID, 0))
+		if !d.IsForeign { // the ID of another site can be that of another tenant here
+			for _, former := range u.cache.NamesOf(d.ID) {
+				u.cache.Drop(former, d.ID)
+			}
+		}
 	}
 	if d.Tenant != "" && k.isOnlyInOldFile(d.Tenant) {
 		k.lastOutdated.Store(&d.Tenant)

@@ -33,19 +33,36 @@ func (k *orderKeeper) refresh(ctx context.Context, name string, q *orders.Questi
 		}
 	}
 	if u := k.lb.tenants.current(); u.cache != nil {
-		if err := u.cache.Refresh(ctx, name); err != nil && (!q.Places || u.cfg.Columns.Domain != "") {
+		if err := k.refreshCached(ctx, u, name, !q.Places); err != nil && (!q.Places || u.cfg.Columns.Domain != "") {
 			return fmt.Errorf("cannot query the directory: %w", err)
 		}
 		k.followName(name)
-		if !q.Places {
-			u.aliases.Keys.Outdate(name)
-			u.aliases.IssuerIDs.Outdate(name)
-			k.lb.tenants.ownHosts.Outdate(name)
-			u.hostCache.ForgetUnknown()
-		}
 	}
 	if !q.Places && k.lb.hosts.Leads() {
 		k.lb.hosts.CheckSoon(name)
+	}
+	return nil
+}
+
+// refreshCached looks a tenant up under all its cached names, because its keys and hosts can still lead to a former one.
+func (k *orderKeeper) refreshCached(ctx context.Context, u *tenantDirectory, name string, withAliases bool) error {
+	before := k.whoHas(name).ID
+	if err := u.cache.Refresh(ctx, name); err != nil {
+		return err
+	}
+	if withAliases {
+		k.lb.tenants.outdateAliases(u, name)
+	}
+	for _, other := range u.cache.NamesOf(before, k.whoHas(name).ID) {
+		if other == name {
+			continue
+		}
+		if err := u.cache.Refresh(ctx, other); err != nil {
+			return err
+		}
+		if withAliases {
+			k.lb.tenants.outdateAliases(u, other)
+		}
 	}
 	return nil
 }

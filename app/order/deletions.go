@@ -38,7 +38,7 @@ type Directory interface {
 	RequireMissing(ctx context.Context, name string) error
 	// FormerIDs returns the tenants that have had a name here, and that are not deleted.
 	FormerIDs(name string) []tenant.ID
-	// LookUpOtherNames fills the cache of the directory with the other names under which these tenants are known.
+	// LookUpOtherNames makes the cache of the directory say which of the other names of these tenants are in use now.
 	LookUpOtherNames(ctx context.Context, name string, ids []tenant.ID) error
 	// Drop makes the caches of the directory forget a tenant. It is quick.
 	Drop(d orders.Deletion)

@@ -1,0 +1,105 @@
+package orders
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"jetway/test/harness"
+)
+
+// renamed is a pair whose directory is a service. Both have cached the tenant acme with its key and its own host,
+// and then the service has renamed it to apex.
+type renamed struct {
+	*fleet
+	rows atomic.Pointer[map[string]string]
+}
+
+func startRenamed(t *testing.T) *renamed {
+	harness.Thorough(t)
+	t.Parallel()
+	r := &renamed{fleet: newFleet(t, "eu", "eu")}
+	r.set("acme", `{"id": 7}`)
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		if row := (*r.rows.Load())[req.URL.Path]; row != "" {
+			fmt.Fprint(w, row)
+		} else {
+			http.NotFound(w, req)
+		}
+	}))
+	t.Cleanup(s.Close)
+	r.start()
+	for _, b := range r.all {
+		b.edit(t, "loadbalancer.conf", "{file: tenants.csv}", fmt.Sprintf(`{timeout: 5s, domain_column: cell,
+    http: {url: "%s/tenants/{tenant}", keys_url: "%[1]s/keys/{sha256}", hosts_url: "%[1]s/hosts/{host}"}}
+  unknown: refuse`, s.URL))
+		b.edit(t, "loadbalancer.conf", `["*.app.test"]`, `["*.app.test", api.test]`)
+	}
+	for _, b := range r.all {
+		b.expect(t, "other", "a")
+	}
+	r.expect(t, "a a a")
+	r.set("apex", `{"id": 7}`)
+	return r
+}
+
+// set gives the tenant a name and a row. Without a row, it is gone with its key and host.
+func (r *renamed) set(name, row string) {
+	rows := map[string]string{"/tenants/other": `{"id": 1}`}
+	if row != "" {
+		rows["/tenants/"+name] = row
+		rows["/keys/"+hashOf("secret")] = fmt.Sprintf(`{"tenant": %q}`, name)
+		rows["/hosts/shop.acme.test"] = fmt.Sprintf(`{"tenant": %q, "target": "%[1]s.app.test"}`, name)
+	}
+	r.rows.Store(&rows)
+}
+
+// expect checks the responses for the key, the own host and the former name.
+func (r *renamed) expect(t *testing.T, want string) {
+	t.Helper()
+	for _, b := range r.all {
+		got := strings.Join([]string{b.request("GET", "api.test", "/", "secret"), b.get("shop.acme.test"), b.get("acme.app.test")}, " ")
+		if got != want {
+			t.Errorf("the key, the own host and the former name get %q at %s, want %q", got, b.name, want)
+		}
+	}
+}
+
+// TestRefreshAfterRename: keys and hosts follow, whichever name is refreshed.
+func TestRefreshAfterRename(t *testing.T) {
+	for _, name := range []string{"apex", "acme"} {
+		t.Run(name, func(t *testing.T) {
+			r := startRenamed(t)
+			r.all[0].expect(t, "apex", "a")
+			r.set("apex", `{"id": 7, "cell": "b"}`)
+			r.all[0].must(t, "tenants refresh "+name)
+			r.expect(t, "b b 403")
+		})
+	}
+}
+
+// TestResumeAfterRename: the place that was changed during a pause counts for all requests.
+func TestResumeAfterRename(t *testing.T) {
+	r := startRenamed(t)
+	r.all[0].must(t, "tenants pause apex")
+	r.set("apex", `{"id": 7, "cell": "b"}`)
+	r.all[0].must(t, "tenants resume apex")
+	r.expect(t, "b b 403")
+}
+
+// TestDeletionAfterRename: a former name in the cache is no tenant that has the ID.
+func TestDeletionAfterRename(t *testing.T) {
+	r := startRenamed(t)
+	r.all[0].must(t, "tenants state apex read-only")
+	r.set("apex", "")
+	if out := r.all[0].must(t, "tenants remove apex"); strings.Contains(out, "loses nothing") {
+		t.Error(out)
+	}
+	r.expect(t, "401 404 403")
+	if out := r.all[1].must(t, "orders"); strings.Contains(out, "apex") {
+		t.Errorf("orders are left:\n%s", out)
+	}
+}
