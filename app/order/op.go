@@ -213,7 +213,7 @@ func (op *Op) Run(c *Call) (Response, error) {
 	if op.namesStoredTenant(c) { // the name can have another tenant by now, and an order finds it before it asks the others
 		c.Stored.CatchUp(c)
 	}
-	warnings, hint := op.mistypedNames(c) // first, because the order makes them known
+	mistyped, hint := op.mistypedNames(c) // first, because the order makes them known
 	r, err := op.run(c)
 	if err != nil {
 		if hint != "" {
@@ -221,7 +221,11 @@ func (op *Op) Run(c *Call) (Response, error) {
 		}
 		return nil, err
 	}
-	c.Note(warnings...)
+	for _, m := range mistyped {
+		if !c.directoryHas(m.name) { // a refresh can have found it
+			c.Note(m.warnings...)
+		}
+	}
 	h := r.Header()
 	notes := &h.Notes
 	if k, is := r.(noteKeeper); is {
@@ -240,24 +244,37 @@ func (op *Op) namesStoredTenant(c *Call) bool {
 // warningsMax limits the warnings of mistyped names, because each can ask peers.
 const warningsMax = 5
 
-// mistypedNames returns the warnings, and the hint of the first one.
-func (op *Op) mistypedNames(c *Call) (warnings []string, hint string) {
+// mistypedName is a name that nobody knows.
+type mistypedName struct {
+	name     string
+	warnings []string
+}
+
+// mistypedNames returns those of a call, and the hint of the first one.
+func (op *Op) mistypedNames(c *Call) (list []mistypedName, hint string) {
 	for _, p := range op.Params {
 		if !p.namesTenants || c.WarnOfTenant == nil {
 			continue
 		}
 		for _, name := range value.List(c.Param(p)) {
-			f := c.Router.Table().Tenants().Peek(strings.ToLower(name))
-			if f.Outcome != tenant.Known && len(warnings) < warningsMax && c.Router.Table().Tenants().HasDirectory() {
-				more, nearest := c.WarnOfTenant(name)
-				if len(warnings) == 0 {
+			if c.directoryHas(name) || len(list) >= warningsMax || !c.Router.Table().Tenants().HasDirectory() {
+				continue
+			}
+			if warnings, nearest := c.WarnOfTenant(name); len(warnings) > 0 {
+				if len(list) == 0 {
 					hint = nearest
 				}
-				warnings = append(warnings, more...)
+				list = append(list, mistypedName{name, warnings})
 			}
 		}
 	}
-	return warnings, hint
+	return list, hint
+}
+
+// directoryHas reports whether a tenant is known without a query.
+func (c *Call) directoryHas(name string) bool {
+	outcome := c.Router.Table().Tenants().Peek(strings.ToLower(name)).Outcome
+	return outcome == tenant.Known || outcome == tenant.Inactive
 }
 
 // Order gives an order of a kind, unless this is a dry run. It returns when the order is saved and all others have it, as

@@ -103,3 +103,15 @@ func TestDeletionAfterRename(t *testing.T) {
 		t.Errorf("orders are left:\n%s", out)
 	}
 }
+
+// TestRefreshFindsNewName: the cache has just noted that the name is missing.
+func TestRefreshFindsNewName(t *testing.T) {
+	r := startRenamed(t)
+	r.all[0].expect(t, "axis", "403")
+	r.set("axis", `{"id": 7}`)
+	for name, wantsWarning := range map[string]bool{"axis": false, "nobody": true} {
+		if out := r.all[0].must(t, "tenants refresh "+name); strings.Contains(out, "neither the directory") != wantsWarning {
+			t.Error(out)
+		}
+	}
+}
