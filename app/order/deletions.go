@@ -143,6 +143,10 @@ func (c *Call) deleteMissing(name string, id tenant.ID) (*DeletedTenant, error) 
 	}
 	ids := c.formerIDs(name) // first, because the cache is about to forget it
 	if err := c.Directory.RequireMissing(c, name); err != nil {
+		r, isRefusal := errors.AsType[*Refusal](err)
+		if now := c.Router.Table().Tenants().WhoHas(name).ID; isRefusal && r.Status == http.StatusConflict && id != 0 && now > 0 && now != id {
+			return nil, otherIDRefusal(name, id, now) // err would advise to delete the next tenant
+		}
 		return nil, err
 	}
 	keys := c.Router.Table().Tenants().KeysInFile(func(tenant string) bool { return tenant == name })
@@ -176,6 +180,11 @@ func (c *Call) deleteMissing(name string, id tenant.ID) (*DeletedTenant, error) 
 	v := &DeletedTenant{Tenant: name, ID: slices.Max(ids).Public()}
 	c.confirmDeletion(name, v.ID)
 	return v, nil
+}
+
+// otherIDRefusal refuses the deletion of id, because another tenant has the name now.
+func otherIDRefusal(name string, id, now tenant.ID) error {
+	return conflict(badField("id", fmt.Sprintf("is %d, but tenant %s has the ID %d; nothing is deleted", id, name, now)))
 }
 
 func (c *Call) confirmDeletion(name string, id int64) {

@@ -401,7 +401,7 @@ func (c *Call) deleteStored(in *aTenant, id tenant.ID) (*DeletedTenant, error) {
 		if t, err = in.in(c, w); err != nil {
 			return err
 		} else if id != 0 && t.ID != id {
-			return conflict(badField("id", fmt.Sprintf("is %d, but tenant %s has the ID %d; nothing is deleted", id, name, t.ID)))
+			return otherIDRefusal(name, id, t.ID)
 		}
 		t.Delete()
 		return nil

@@ -115,3 +115,15 @@ func TestRefreshFindsNewName(t *testing.T) {
 		}
 	}
 }
+
+// TestDeletionOfEarlierID: the refusal does not advise to delete the next tenant with the name.
+func TestDeletionOfEarlierID(t *testing.T) {
+	r := startRenamed(t)
+	r.set("acme", `{"id": 8}`)
+	r.all[0].must(t, "tenants refresh acme")
+	for id, want := range map[string]string{"7": "but tenant acme has the ID 8; nothing is deleted", "8": "the directory still has tenant acme"} {
+		if got := r.all[0].api("DELETE", "/tenants/acme?id="+id); got.status != 409 || !strings.Contains(got.text, want) {
+			t.Errorf("ID %s: %d %s", id, got.status, got.text)
+		}
+	}
+}
