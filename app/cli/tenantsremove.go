@@ -52,7 +52,11 @@ func deleteThroughAPI(c *cobra.Command, cl *client, name string) error {
 		return err
 	}
 	var v order.DeletedTenant
-	_, err := cl.callJSON(c.Context(), http.MethodDelete, "/api/v1/tenants/"+escapePathSegment(name), &v)
+	body, err := cl.callJSON(c.Context(), http.MethodDelete, "/api/v1/tenants/"+escapePathSegment(name), &v)
+	if err == nil && outputFormat(c.Flags().Lookup("output").Value.String()) == outputJSON {
+		_, err = c.OutOrStdout().Write(body)
+		return err
+	}
 	printNotes(c.ErrOrStderr(), v.Notes)
 	return err
 }

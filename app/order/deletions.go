@@ -165,6 +165,9 @@ func (c *Call) deleteMissing(name string, id tenant.ID) (*DeletedTenant, error) 
 	if id != 0 && owner != "" {
 		return nil, conflict(fmt.Errorf("id is %d, which tenant %s has; nothing is deleted", id, owner))
 	}
+	if len(ids) == 0 && owner == "" && len(keys) == 0 {
+		c.Note("Jetway knows no tenant with this name; if that is no typo and no repeat, send DELETE /api/v1/tenants/" + name + "?id=ID")
+	}
 	if len(ids) == 0 {
 		ids = append(ids, tenant.KeyOf(name, 0))
 	}

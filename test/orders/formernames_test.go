@@ -127,3 +127,15 @@ func TestDeletionOfEarlierID(t *testing.T) {
 		}
 	}
 }
+
+// TestDeletionSaysWhomItFound: a typo must not look like a success.
+func TestDeletionSaysWhomItFound(t *testing.T) {
+	r := startRenamed(t)
+	r.set("acme", "")
+	if out := r.all[0].must(t, "tenants remove acmee"); !strings.Contains(out, "knows no tenant with this name") {
+		t.Errorf("a typo gets %q", out)
+	}
+	if out := r.all[0].must(t, "tenants remove acme -o json"); !strings.Contains(out, `"id": 7`) || strings.Contains(out, "notes") {
+		t.Errorf("the right name gets %q", out)
+	}
+}
