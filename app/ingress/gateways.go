@@ -22,6 +22,14 @@ type parent struct {
 	refused   *fault       // why the Gateway does not take the set
 }
 
+// status returns the one that it has in the cluster.
+func (p *parent) status() *listenersStatus {
+	if p.set != nil {
+		return &p.set.Status
+	}
+	return &p.gateway.Status.listenersStatus
+}
+
 // gatewayState is a Gateway of a class that Jetway serves.
 type gatewayState struct {
 	*gateway

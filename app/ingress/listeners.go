@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"crypto/tls"
 	"net"
-	"net/netip"
 	"reflect"
 	"slices"
 	"strconv"
@@ -26,6 +25,9 @@ type listener struct {
 	siblings   map[string]bool // the patterns of all listeners of its Gateway on its port
 	routes     int
 	lastRoute  *route // that it has counted
+
+	isInterrupted bool     // it has been served, but cannot be opened now
+	closedOn      []string // the listeners of Jetway on which it keeps its requests from others
 }
 
 func (l *listener) isConflicted() bool {
@@ -37,6 +39,8 @@ func (l *listener) whyNotProgrammed() *fault {
 	switch {
 	case l.isConflicted():
 		return l.refused
+	case l.isInterrupted:
+		return faultf(interrupted, "%s", cmp.Or(l.refused, l.unresolved).message)
 	case l.sockets == nil:
 		return faultf("Invalid", "%s", cmp.Or(l.refused, l.unresolved, g.refused, g.noAddress).message)
 	}
@@ -81,37 +85,6 @@ func (t *translation) addListeners(g *gatewayState) {
 			}
 		}
 	}
-}
-
-// keepHostsOfClosed keeps the requests for a listener that cannot be opened, for example without its Secret, from the wider hosts on
-// its address and port. These can be of any Gateway or Ingress, so all listeners must have been opened.
-func (t *translation) keepHostsOfClosed(g *gatewayState) {
-	if g.refused != nil || g.noAddress != nil { // it has no claim to an address
-		return
-	}
-	for _, p := range g.parents {
-		for _, l := range p.listeners {
-			if l.sockets != nil || l.siblings == nil || l.pattern == "*" {
-				continue
-			}
-			for _, socket := range slices.Concat(t.shared, t.listeners) {
-				if l.belongsOn(&socket) {
-					h := t.host(socket.Name, l.pattern)
-					h.ofGateway, h.isolated = true, true
-				}
-			}
-		}
-	}
-}
-
-// belongsOn reports whether a listener of Jetway has the address, port and protocol of l.
-func (l *listener) belongsOn(socket *proxy.ListenerConfig) bool {
-	if int(socket.PublicPort) != l.Port || (socket.TLS != nil) != (l.Protocol == "HTTPS") {
-		return false
-	}
-	ips := l.parent.gateway.ips
-	at, _ := netip.ParseAddrPort(socket.Address) // zero for all addresses
-	return ips == nil || socket.OnlyAdded && slices.Contains(ips, at.Addr())
 }
 
 func (l *listener) chooseKinds() {

@@ -316,7 +316,7 @@ func TestListenerWithoutSecretKeepsItsHost(t *testing.T) {
 	}
 }
 
-// TestListenerWithoutSecretAmongGateways: it keeps its host wherever it would have it with the Secret, and nowhere else.
+// TestListenerWithoutSecretAmongGateways: it keeps its host wherever it had it with the Secret, and nowhere else.
 func TestListenerWithoutSecretAmongGateways(t *testing.T) {
 	f := func(name string, port int, pool []netip.Prefix, want ...string) {
 		t.Helper()
@@ -326,6 +326,7 @@ func TestListenerWithoutSecretAmongGateways(t *testing.T) {
 		w.secret("wide", "*.test")
 		w.gateway("wide", fmt.Sprintf(listeners, "*.test", port, "wide"))
 		w.gateway(name, fmt.Sprintf(listeners, "x.test", port, "none"))
+		w.Gateways["ns/"+name].Status.Listeners = []listenerStatus{{Name: "s", Conditions: []condition{holds("Programmed", nil)}}}
 		var got []string
 		for _, h := range translate(input{objects: w.objects, settings: &w.settings, base: w.base.Load()}).hostList {
 			if h.pattern == "x.test" && h.next == "" {
