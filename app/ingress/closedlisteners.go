@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"jetway/proxy"
+	"jetway/proxy/filter"
 )
 
 // This file is about a listener that cannot be opened, for example without its Secret. Its requests must not reach wider routes,
@@ -63,4 +64,39 @@ func (l *listener) belongsOn(socket *proxy.ListenerConfig) bool {
 	ips := l.parent.gateway.ips
 	at, _ := netip.ParseAddrPort(socket.Address) // zero for all addresses
 	return ips == nil || socket.OnlyAdded && slices.Contains(ips, at.Addr())
+}
+
+// appendClosedHosts appends where a route would serve for one of its parents, if no listener were interrupted.
+func (t *translation) appendClosedHosts(hosts []hostKey, kind string, r *route, ref reference, p *parent) []hostKey {
+	for _, l := range p.listeners {
+		if !l.isInterrupted || !l.isNamedBy(ref) || !t.allows(l, kind, r) {
+			continue
+		}
+		for _, pattern := range slices.DeleteFunc(l.intersect(nil, r.Spec.Hostnames), t.isOfFile) {
+			for i := 0; i < len(l.closedOn) && l.owns(pattern); i++ {
+				if key := (hostKey{l.closedOn[i], pattern}); !slices.Contains(hosts, key) {
+					hosts = append(hosts, key)
+				}
+			}
+		}
+	}
+	return hosts
+}
+
+// closeRoute refuses the requests of a route on some hosts. An equal rule that can be served comes first.
+func (t *translation) closeRoute(r *route, hosts []hostKey) {
+	if len(hosts) == 0 {
+		return
+	}
+	var all host
+	youngest := &metadata{CreationTimestamp: "~"}
+	for _, one := range r.Metadata.memo.route {
+		one.rules, one.filters = nil, filter.Config{}
+		all.add(one.rulesFor(youngest, nil, target{}))
+	}
+	for _, key := range hosts {
+		h := t.host(key.listener, key.pattern)
+		h.ofGateway = true
+		h.add(all.rules)
+	}
 }

@@ -99,3 +99,35 @@ func TestNewListenerWithoutSecretHarmsNoOther(t *testing.T) {
 	f("challenge", "x.test", func(w *world) { w.ingress("solver", "ImplementationSpecific /.well-known/acme-challenge/t a") },
 		"http://x.test/.well-known/acme-challenge/t", "a", "https://x.test/.well-known/acme-challenge/t", "a")
 }
+
+// TestRoutesOfInterruptedListener: their requests reach no wider route, whichever object names their host.
+func TestRoutesOfInterruptedListener(t *testing.T) {
+	f := func(pattern, hostOfOther, others string) {
+		t.Run(pattern+" beside "+hostOfOther, func(t *testing.T) {
+			w := newWorld(t).withHTTPS()
+			w.secret("wide", "*.test")
+			w.secret("team", "x.test")
+			w.httpsGateway("wide", "*.test")
+			w.httpsGateway("team", pattern)
+			w.routeOn("wide", hostOfOther, "/", "a")
+			w.routeOn("team", `"x.test"`, "/admin", "b")
+			w.routeOn("team", `"x.test"`, "/moved", "b")
+			w.routeOn("wide", `"x.test"`, "/moved", "a")
+			w.ingress("solver", "ImplementationSpecific /.well-known/acme-challenge/t b")
+			w.wantAt("https://x.test/admin", "b", "https://x.test/moved", "b", "https://x.test/", others)
+			w.writeGatewayStatus()
+			delete(w.Secrets, "ns/team")
+			for range 2 {
+				w.wantAt("https://x.test/admin", "500", "https://x.test/moved", "a", "https://x.test/", others,
+					"http://x.test/.well-known/acme-challenge/t", "b", "https://x.test/.well-known/acme-challenge/t", "b")
+				w.writeGatewayStatus()
+			}
+			w.secret("team", "x.test")
+			w.wantAt("https://x.test/admin", "b")
+		})
+	}
+	f("", "", "a")
+	f("*.test", "", "a")
+	f("x.test", "", "404")
+	f("x.test", `"x.test"`, "a")
+}

@@ -29,11 +29,11 @@ type verdicts struct {
 // addRoutes adds all routes of a kind. Among equal rules, that of the oldest route comes first.
 func (t *translation) addRoutes(kind string, all map[string]*route) {
 	var own []verdict
-	var added []hostKey
+	var added, closed []hostKey
 	for _, r := range oldestFirst(all) {
 		var first *fault
 		m := r.Metadata.remembered()
-		own, added = own[:0], added[:0]
+		own, added, closed = own[:0], added[:0], closed[:0]
 		for _, ref := range r.Spec.ParentRefs {
 			p := t.parentOf(r, ref)
 			if p == nil {
@@ -42,7 +42,9 @@ func (t *translation) addRoutes(kind string, all map[string]*route) {
 			r.parsed(kind)
 			v := t.attach(kind, r, ref, p, &added)
 			own, first = append(own, v), cmp.Or(first, v.refused, v.invalid, v.unresolved)
+			closed = t.appendClosedHosts(closed, kind, r, ref, p)
 		}
+		t.closeRoute(r, closed)
 		t.note(kind, &r.Metadata, first)
 		for i := 0; len(own) > 0 && i < len(m.route); i++ {
 			t.report(kind, &r.Metadata, m.route[i].ignored)
