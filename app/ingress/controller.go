@@ -168,7 +168,7 @@ func (c *Controller) update(lazy bool) bool {
 	changes, last := c.store.takeChanges(), c.current.Load()
 	c.isBehind = c.isBehind || changes.status
 	checkStatus := c.isBehind && c.Leads() && !c.writer.busy.Load() // most changes are its own writes
-	checkStatus = checkStatus || c.isBehind && last != nil && last.hasLostClass && !c.Leads()
+	checkStatus = checkStatus || c.isBehind && last != nil && len(last.losses) > 0 && !c.Leads()
 	// If a port has just been opened, the last translation still lacks its routes.
 	needed := last == nil || last.base != c.base.Load() || last.resolved != c.names.found.Load() || lazy && (checkStatus || len(c.unbound)+len(last.unbound) > 0 || c.problem.Load() != nil)
 	matters := needed || changes.spec || !c.listed.Load()

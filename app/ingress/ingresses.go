@@ -173,7 +173,9 @@ func (t *translation) ownIngresses() []*ingress {
 				m.ingress.refuseForClass(lost)
 			}
 		}
-		t.hasLostClass = t.hasLostClass || lost != notLost
+		if lost != notLost {
+			t.losses[in.Key()] = lost
+		}
 		return m.ingress.order
 	})
 }

@@ -9,7 +9,7 @@ import (
 // This file is about an Ingress whose IngressClass was deleted, or is no longer the default. If it just vanished, its requests would
 // reach a wider path of another class, which often has the same pods but not its guards.
 
-// loss says whether an Ingress with a guard is in this state.
+// loss says whether an Ingress with a guard is in this state. Its numbers are in savedFile.
 type loss int
 
 const (
@@ -45,6 +45,8 @@ func (t *translation) lossByStatus(in *ingress) loss {
 	switch {
 	case isAmong(t.published):
 		return lostWithOwnStatus
+	case t.Losses[in.Key()] != notLost:
+		return t.Losses[in.Key()]
 	case before == nil || before.Metadata.remembered().ingress == nil || classOf(before) != classOf(in):
 		return notLost
 	case len(have) == 0, isAmong(t.knownPublished):

@@ -25,6 +25,16 @@ func (w *world) newStatus(key string, hostnames ...string) *ingress {
 	return &in
 }
 
+// restart goes on with a new controller that has the saved objects.
+func (w *world) restart() {
+	next := newController(w.T)
+	if err := save(next.StateDir, w.settle().inUse(), time.Now()); err != nil {
+		w.Fatal(err)
+	}
+	w.Controller = next
+	w.Restore()
+}
+
 // TestSuccessorOfLostIngress: Jetway has got the address of the former controller, whose objects are still there.
 func TestSuccessorOfLostIngress(t *testing.T) {
 	for _, class := range []string{"former", "former-nginx"} {
@@ -124,12 +134,30 @@ func TestLostIngressStaysClosed(t *testing.T) {
 		in.Spec.IngressClassName, in.Metadata.memo = "gce", nil
 	}, "a")
 	f("restart", nil, func(w *world) {
-		next := newController(w.T)
-		if err := save(next.StateDir, w.last.inUse(), time.Now()); err != nil {
-			w.Fatal(err)
-		}
-		w.Controller = next
-		w.Restore()
+		w.restart()
 		w.newStatus("ns/admin").Metadata.memo = nil
 	}, "500")
+}
+
+// TestLostIngressStaysClosedAfterRestart: also if its status does not have the address of Jetway.
+func TestLostIngressStaysClosedAfterRestart(t *testing.T) {
+	for _, status := range [][]string{{"former.test"}, nil} {
+		w := newWorld(t)
+		w.ingress("wide", "Prefix / a")
+		w.ingress("jetway:admin", "Prefix /admin a", "enable-modsecurity", "true")
+		w.newStatus("ns/admin", status...)
+		w.want("/admin", "500")
+		delete(w.IngressClasses, "/jetway")
+		w.last = nil
+		for range 2 {
+			w.restart()
+			w.last = w.current.Load() // before the API server responds
+			w.want("/admin", "500")
+			w.newStatus("ns/admin", status...).Metadata.memo = nil
+			w.want("/admin", "500")
+		}
+		w.restart()
+		w.newStatus("ns/admin", "next.test").Metadata.memo = nil
+		w.want("/admin", "a")
+	}
 }

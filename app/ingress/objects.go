@@ -31,6 +31,7 @@ type objects struct {
 	NginxSettings  map[string]*settingsMap // all ConfigMaps in the namespace of that of ingress-nginx
 	Pods           map[string]*pod         // of Jetway
 	Nodes          map[string]*node
+	Losses         map[string]loss `json:",omitempty"` // of Ingresses; only saved objects have them
 }
 
 // object is a pointer to any of these types.

@@ -31,6 +31,7 @@ type saved struct {
 // inUse returns the objects without those that no route names.
 func (t *translation) inUse() *objects {
 	o := *t.objects
+	o.Losses = t.losses
 	wanted := make(map[lookup]bool, len(t.wanted))
 	for _, name := range t.wanted {
 		wanted[name] = true

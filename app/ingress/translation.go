@@ -74,7 +74,7 @@ type translation struct {
 	parents      map[[3]string]*parent  // by kind, namespace and name
 	shared       []proxy.ListenerConfig // those of the configuration that routes may use
 	hasWildcards bool                   // among the hosts of the Gateway API, other than "*"
-	hasLostClass bool                   // some Ingress has, so its status matters for the routes
+	losses       map[string]loss        // by Ingress; the status of these matters for the routes
 }
 
 // hostKey is a host pattern on a listener.
@@ -112,7 +112,7 @@ func translate(in input) *translation {
 		writes: make([]write, 0, in.lastWrites+spare), backends: make(map[string]*backend, len(in.knownBackends)),
 		certs: proxy.AddedCertificates{ByListener: map[string]certs.Added{}, Sources: map[*tls.Certificate]string{}}, claims: map[hostKey]claim{}, reported: map[reportsOf]int{},
 		wanted: make([]lookup, 0, routes+spare), slices: make(map[string][]*endpointSlice, len(in.Slices)), grants: map[string][]*referenceGrant{}, parents: map[[3]string]*parent{},
-		hasBackend: make(map[string]bool, len(in.knownBackends)), paidForPods: map[*metadata]int64{}}
+		hasBackend: make(map[string]bool, len(in.knownBackends)), paidForPods: map[*metadata]int64{}, losses: map[string]loss{}}
 	for _, s := range t.Slices {
 		key := s.service()
 		t.slices[key] = append(t.slices[key], s)
