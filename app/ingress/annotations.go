@@ -32,6 +32,7 @@ type parsedIngress struct {
 
 	hasLostGuard           bool     // it is refused for a source range or a login
 	loss                   loss     // see lostClassOf
+	keptOut                bool     // the result of keepsOut before the loss
 	serverWithoutLocations *snippet // for the hosts on which they cannot be
 
 	regex, useRegex, plainHTTP, forceHTTPS, fromWWW bool

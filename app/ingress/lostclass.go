@@ -75,7 +75,13 @@ func (all *ingresses) hasSuccessor(in *ingress, path *parsedPath) bool {
 	}
 	next := all.heirOf(path.place)
 	return next != nil && next.Metadata.Namespace == in.Metadata.Namespace && hasGuard(next, next.parsed().dialect) &&
-		(next.parsed().restricts() || !in.parsed().restricts())
+		(next.parsed().restricts() || !in.parsed().restricts()) && (next.parsed().keepsOut() || !in.parsed().keptOut)
+}
+
+// keepsOut reports whether some requests for its paths do not reach the pods. hasGuard also counts what merely could have that effect.
+func (p *parsedIngress) keepsOut() bool {
+	return p.refused || p.restricts() || p.redirectURL != "" || p.location != nil && p.location.status != 0 ||
+		p.server != nil && p.server.guardsAllPaths() || p.clientAuth != nil && !p.clientAuth.settings.Optional
 }
 
 // heirOf returns the Ingress that gets a place if those without their class leave it; nil: none.
@@ -94,6 +100,7 @@ func (all *ingresses) heirOf(at place) *ingress {
 }
 
 func (p *parsedIngress) refuseForClass(l loss) {
+	p.keptOut = p.keepsOut()
 	p.refused, p.loss = true, l
 	p.faults = append(p.faults, faultf("Refused", "the Ingress is not served, because it has lost its IngressClass; its paths stay closed, because it can restrict access").
 		remedy("create the IngressClass again, set its ingressClassName, or delete it"))

@@ -161,3 +161,31 @@ func TestLostIngressStaysClosedAfterRestart(t *testing.T) {
 		w.want("/admin", "a")
 	}
 }
+
+// TestSuccessorMustKeepClientsOut: if the old one does. An annotation that merely could is not enough.
+func TestSuccessorMustKeepClientsOut(t *testing.T) {
+	f := func(old, next [2]string, want string) {
+		t.Helper()
+		w := newWorld(t)
+		w.ingress("former:old", "Prefix /admin a", old[:]...)
+		w.newStatus("ns/old", "lb.test")
+		w.ingress("jetway:copy", "Prefix /admin b", next[:]...)
+		if w.want("/admin 198.51.100.1", want); t.Failed() {
+			t.Fatalf("from %q to %q", old, next)
+		}
+	}
+	protocol, header := [2]string{"backend-protocol", "HTTP"}, [2]string{"configuration-snippet", "add_header A b;"}
+	forbidden, foreign := [2]string{"configuration-snippet", "return 403;"}, [2]string{"traefik.ingress.kubernetes.io/router.middlewares", "login"}
+	redirect := [2]string{"permanent-redirect", "https://y.test/"}
+	f(protocol, protocol, "b")
+	f(header, header, "b")
+	f(forbidden, forbidden, "403")
+	f(redirect, redirect, "301")
+	f(foreign, [2]string{"whitelist-source-range", office}, "b")
+	f(foreign, [2]string{"server-snippet", "allow " + office + "; deny all;"}, "b")
+	for _, old := range [][2]string{forbidden, foreign, redirect} {
+		f(old, protocol, "500")
+		f(old, header, "500")
+		f(old, [2]string{"server-snippet", "location = /robots.txt { return 204; }"}, "500")
+	}
+}
