@@ -378,6 +378,7 @@ func TestExternalNames(t *testing.T) {
 	w.want("/far", "500")
 	w.settings.ExternalNames, w.last = true, nil
 	w.want("/far", "503")
+	w.wrote("!NoEndpoints") // the resolver has not been asked yet
 	resolve := func(failure error) {
 		w.names.lookup = func(_ context.Context, _, host string) ([]netip.Addr, error) {
 			if failure != nil {
@@ -394,9 +395,11 @@ func TestExternalNames(t *testing.T) {
 	for _, failure := range []error{nil, context.DeadlineExceeded} {
 		resolve(failure)
 		w.want("/far", "far", "/near", "503")
+		w.wrote("!far.example", "near.example. of the Service ns/near leads to 127.0.0.1")
 	}
 	resolve(&net.DNSError{IsNotFound: true})
 	w.want("/far", "503")
+	w.wrote("far.example. of the Service ns/far has no address")
 }
 
 func TestHashBy(t *testing.T) {

@@ -27,7 +27,7 @@ type backend struct {
 	options  backendOptions
 	external []netip.Addr // of its ExternalName
 	hasPods  bool
-	misfit   string                 // why its pods are no members, although it has some; empty: there is no such reason
+	misfit   string                 // why it has no members, although it has pods or an ExternalName; empty: there is no such reason
 	filters  balancer.Filters       // if they are not the defaults
 	cluster  *balancer.AddedCluster // nil: it is in effect
 }
@@ -143,6 +143,9 @@ func (t *translation) backendFor(owner *metadata, key string, s *service, port *
 		b = &backend{domain: strings.Clone(domain), service: s, slices: all, options: *o, external: external}
 		b.cluster = &balancer.AddedCluster{Config: t.clusterOf(b), Members: t.members(b, port)}
 		b.hasPods, b.misfit = len(b.cluster.Members) > 0, misfitOf(key, port, all)
+	}
+	if s.Spec.Type == "ExternalName" {
+		b.misfit = t.misfitOfName(key, b)
 	}
 	t.backends[b.domain] = b
 	return b, nil

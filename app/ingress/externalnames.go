@@ -1,7 +1,9 @@
 package ingress
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"net"
 	"net/netip"
@@ -115,4 +117,16 @@ func (t *translation) externalMembers(b *backend, port *servicePort) (list []bal
 		list = append(list, m)
 	}
 	return list
+}
+
+// misfitOfName returns why the ExternalName of the Service with this key gives no member; empty: it does, or it is not resolved yet.
+func (t *translation) misfitOfName(key string, b *backend) string {
+	name := b.service.Spec.ExternalName
+	switch _, isResolved := (*cmp.Or(t.resolved, new(addressesOfNames)))[name]; {
+	case b.hasPods, !isResolved:
+		return ""
+	case len(b.external) == 0:
+		return fmt.Sprintf("the externalName %s of the Service %s has no address; check the name and the resolver of Jetway", name, key)
+	}
+	return fmt.Sprintf("the externalName %s of the Service %s leads to %s; expected an address of another host", name, key, b.external[0])
 }
