@@ -2,8 +2,11 @@ package filter
 
 import (
 	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/asn1"
 	"encoding/pem"
 	"errors"
+	"math/big"
 	"net/url"
 	"slices"
 	"strings"
@@ -60,7 +63,7 @@ func (s *ClientCert) New(*Env) (f Filter, err error) {
 		return f, errors.New("it has no authority")
 	}
 	for _, der := range s.Revoked {
-		list, err := x509.ParseRevocationList(der)
+		list, err := parseRevocationList(der)
 		if err != nil {
 			return f, err
 		}
@@ -72,6 +75,38 @@ func (s *ClientCert) New(*Env) (f Filter, err error) {
 		c.subject, err = pattern.Compile(s.Subject)
 	}
 	return Filter{About: "checks the certificate of the client", Routed: c.check}, err
+}
+
+// parseRevocationList also reads the issuer and the serial numbers of version 1, which package x509 refuses. openssl ca writes
+// it unless it has a crlnumber.
+func parseRevocationList(der []byte) (*x509.RevocationList, error) {
+	list, err := x509.ParseRevocationList(der)
+	if err == nil {
+		return list, nil
+	}
+	var old struct {
+		Signed struct { // later versions begin with their number
+			Algorithm  pkix.AlgorithmIdentifier
+			Issuer     asn1.RawValue
+			ThisUpdate time.Time
+			NextUpdate time.Time     `asn1:"optional"`
+			Entries    asn1.RawValue `asn1:"optional"`
+		}
+	}
+	var entries []struct{ Serial *big.Int }
+	if _, wrong := asn1.Unmarshal(der, &old); wrong != nil {
+		return nil, err
+	}
+	if text := old.Signed.Entries.FullBytes; text != nil {
+		if _, err := asn1.Unmarshal(text, &entries); err != nil {
+			return nil, err
+		}
+	}
+	list = &x509.RevocationList{RawIssuer: old.Signed.Issuer.FullBytes}
+	for _, entry := range entries {
+		list.RevokedCertificateEntries = append(list.RevokedCertificateEntries, x509.RevocationListEntry{SerialNumber: entry.Serial})
+	}
+	return list, nil
 }
 
 func (c *clientCert) check(x *Exchange) *Reply {
