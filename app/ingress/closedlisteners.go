@@ -12,8 +12,8 @@ import (
 // which can be of another team. But one that has never been served, as while it waits for cert-manager, has no requests yet, so
 // other Gateways and Ingress objects keep theirs.
 
-// interrupted is the reason in the status of a listener that has been served before. It tells this to peers and new processes.
-const interrupted = "Interrupted"
+// interrupted is the condition of a listener that has been served before. It tells this to peers and new processes.
+const interrupted = "jetway.dev/Interrupted"
 
 // keepHostsOfClosed keeps the hosts of such listeners from the wider ones on their address and port. These can be of any Gateway,
 // so all listeners must have been opened.
@@ -51,7 +51,7 @@ func (t *translation) keepHostsOfClosed(g *gatewayState) {
 func (l *listener) wasServed() bool {
 	return slices.ContainsFunc(l.parent.status().Listeners, func(s listenerStatus) bool {
 		return s.Name == l.Name && slices.ContainsFunc(s.Conditions, func(c condition) bool {
-			return c.Type == "Programmed" && (c.Status == "True" || c.Reason == interrupted)
+			return c.Status == "True" && (c.Type == "Programmed" || c.Type == interrupted)
 		})
 	})
 }

@@ -278,6 +278,9 @@ func (t *translation) statusOf(p *parent, before listenersStatus, conditions ...
 		if l.isConflicted() {
 			list = append(list, applies("Conflicted", l.refused))
 		}
+		if l.isInterrupted {
+			list = append(list, applies(interrupted, faultf("WasServed", "its hosts and routes stay closed, so that no wider route gets their requests")))
+		}
 		if f := cmp.Or(l.refused, l.unresolved); f != nil {
 			t.note(p.kind, p.meta, faultf(f.reason, "listener %s: %s", l.Name, f.message))
 		}

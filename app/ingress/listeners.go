@@ -39,8 +39,6 @@ func (l *listener) whyNotProgrammed() *fault {
 	switch {
 	case l.isConflicted():
 		return l.refused
-	case l.isInterrupted:
-		return faultf(interrupted, "%s", cmp.Or(l.refused, l.unresolved).message)
 	case l.sockets == nil:
 		return faultf("Invalid", "%s", cmp.Or(l.refused, l.unresolved, g.refused, g.noAddress).message)
 	}
