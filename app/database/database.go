@@ -85,10 +85,9 @@ var tables2 string
 
 // runSQL identifies the run, in a statement that reads jetway_schema as s. It is NULL until a restore has made the
 // primary keys, which it does after it has copied the rows. A restore gives a table another file, and REINDEX does not.
-// A copy by CREATE DATABASE … TEMPLATE differs only in the OID of the database.
+// A copy by CREATE DATABASE … TEMPLATE differs only in the OID of the database, which is in the path of a file.
 const runSQL = `(extract(epoch FROM pg_postmaster_start_time())::text || '/' || s.xmin::text
-	|| '/' || (SELECT oid FROM pg_database WHERE datname = current_database())
-	|| '/' || pg_relation_filenode(to_regclass('jetway_records')) || '/' || pg_relation_filenode(to_regclass('jetway_usage'))
+	|| '/' || pg_relation_filepath(to_regclass('jetway_records')) || '/' || pg_relation_filenode(to_regclass('jetway_usage'))
 	|| '/' || pg_relation_filenode(to_regclass('jetway_usage_files')) || '/' || pg_relation_filenode(to_regclass('jetway_usage_nodes'))
 	|| CASE WHEN num_nulls(to_regclass('jetway_records_pkey'), to_regclass('jetway_usage_pkey'),
 		to_regclass('jetway_usage_files_pkey'), to_regclass('jetway_usage_nodes_pkey')) = 0 THEN '' END)`

@@ -131,6 +131,10 @@ func TestPostgres(t *testing.T) {
 			t.Errorf("both have the run %q", first)
 		}
 	})
+	t.Run("the server can hide the names of its databases", func(t *testing.T) {
+		pg.Query(t, "CREATE ROLE guest; CREATE SCHEMA hosted AUTHORIZATION guest; REVOKE SELECT ON pg_database FROM PUBLIC")
+		expect(t, open(t, pg, "hosted", "&role=guest"), "", "")
+	})
 	t.Run("a reader misses nothing of many writers", func(t *testing.T) {
 		const writers, each = 4, 3 * store.RowsMax / 4
 		var work sync.WaitGroup
