@@ -239,6 +239,21 @@ func TestPostgres(t *testing.T) {
 			expectFile(false)
 		}
 	})
+	t.Run("the server looks for the rows of a file in the primary key", func(t *testing.T) {
+		db := open(t, pg, "first", "")
+		f := usage.StoredFile{Folder: "f", Stem: strings.Repeat("s", 53), From: time.Now(), To: time.Now(), Total: 1}
+		var rows []usage.Row
+		for i := range 2000 {
+			rows = append(rows, usage.Row{Tenant: fmt.Sprint(i), CountedAt: 1})
+		}
+		if err := db.WriteFile(t.Context(), expect(t, db, "", "").Run, f, rows); err != nil {
+			t.Fatal(err)
+		}
+		plan := pg.Query(t, "SET search_path = first; ANALYZE jetway_usage; EXPLAIN SELECT "+lacksRowsSQL+" FROM jetway_usage_files f")
+		if !strings.Contains(plan, "jetway_usage_pkey") {
+			t.Error(plan)
+		}
+	})
 	t.Run("a clock that is ahead removes no usage", func(t *testing.T) {
 		db, now := open(t, pg, "ahead", ""), time.Now()
 		f := usage.StoredFile{Folder: "f", Stem: "s", Site: "eu", From: now.Add(-2 * time.Hour), To: now.Add(-time.Hour)}

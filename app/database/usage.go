@@ -95,6 +95,11 @@ func argumentsOf(s *usage.Selection) []any {
 	return []any{s.Site, pq.StringArray(s.Folders), append(pq.StringArray{}, s.NotFolders...), s.Stem, time.Unix(max(s.From.Unix(), 0), 0), to}
 }
 
+// lacksRowsSQL is about the file f. Only the primary key has this order. With "=", statistics from the time of the first
+// file lead the server to another index, in which it reads the whole table for each file.
+const lacksRowsSQL = `total > 0 AND (SELECT (u.folder, u.file) = (f.folder, f.file) FROM jetway_usage u
+	WHERE (u.folder, u.file) >= (f.folder, f.file) ORDER BY u.folder, u.file LIMIT 1) IS NOT TRUE`
+
 // Files implements usage.Database. A file without its rows, as after a TRUNCATE of only jetway_usage, is not closed, so that
 // a folder that has it writes it again.
 func (db *DB) Files(ctx context.Context, s usage.Selection) (list []usage.StoredFile, err error) {
@@ -108,9 +113,7 @@ func (db *DB) Files(ctx context.Context, s usage.Selection) (list []usage.Stored
 		f.From, f.To = f.From.UTC(), f.To.UTC()
 		list = append(list, f)
 		return err
-	}, `SELECT folder, file, node, site, period_from, period_to, total, is_closed, problem,
-			total > 0 AND (SELECT tenant FROM jetway_usage u WHERE (u.folder, u.file) = (f.folder, f.file) ORDER BY tenant LIMIT 1) IS NULL
-		FROM jetway_usage_files f
+	}, `SELECT folder, file, node, site, period_from, period_to, total, is_closed, problem, `+lacksRowsSQL+` FROM jetway_usage_files f
 		WHERE `+selectionSQL+` ORDER BY period_from, node, file`, argumentsOf(&s)...)
 	return list, err
 }
