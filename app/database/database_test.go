@@ -226,7 +226,7 @@ func TestPostgres(t *testing.T) {
 		expectFile := func(isWhole bool) {
 			t.Helper()
 			list, err := db.Files(t.Context(), usage.Selection{})
-			if err != nil || len(list) != 1 || list[0].IsClosed != isWhole || (list[0].Problem == "") != isWhole {
+			if err != nil || len(list) != 1 || list[0].IsClosed != isWhole || list[0].LacksRows == isWhole || (list[0].Problem == "") != isWhole {
 				t.Errorf("%+v, %v", list, err)
 			}
 		}

@@ -105,9 +105,8 @@ const lacksRowsSQL = `total > 0 AND (SELECT (u.folder, u.file) = (f.folder, f.fi
 func (db *DB) Files(ctx context.Context, s usage.Selection) (list []usage.StoredFile, err error) {
 	err = each(ctx, db.usage, func(rows *sql.Rows) error {
 		var f usage.StoredFile
-		var lacksRows bool
-		err := rows.Scan(&f.Folder, &f.Stem, &f.Node, &f.Site, &f.From, &f.To, &f.Total, &f.IsClosed, &f.Problem, &lacksRows)
-		if lacksRows {
+		err := rows.Scan(&f.Folder, &f.Stem, &f.Node, &f.Site, &f.From, &f.To, &f.Total, &f.IsClosed, &f.Problem, &f.LacksRows)
+		if f.LacksRows {
 			f.IsClosed, f.Problem = false, "the table jetway_usage has lost the rows of the file "+f.Stem
 		}
 		f.From, f.To = f.From.UTC(), f.To.UTC()

@@ -34,6 +34,7 @@ type StoredFile struct {
 	From, To     time.Time
 	Total        int64 // of all its numbers
 	IsClosed     bool
+	LacksRows    bool   // the database has lost them all, and a backup can bring them back; only from Files
 	Problem      string // why it may be too low
 }
 

@@ -232,7 +232,7 @@ func (k *Keeper) Fetch(ctx context.Context, db Database) (int, error) {
 		return 0, err
 	}
 	if err = k.Store.Inherit(ctx, slices.Collect(maps.Keys(byNode))); err == nil && len(lacking) > 0 {
-		err = fmt.Errorf(`this database lacks the last usage of %s, as after a restore; fetch that from another one, or accept this with "jetway peers forget" and fetch again; all else is copied`,
+		err = fmt.Errorf(`this database lacks usage of %s, as after a restore; fetch that from another one, or accept this with "jetway peers forget" and fetch again; all else is copied`,
 			strings.Join(lacking, ", "))
 	}
 	return len(byNode), err
@@ -272,12 +272,12 @@ func (k *Keeper) dropIncomplete(byNode map[string][]StoredFile, nodes []StoredNo
 	for _, n := range nodes { // the latest is the last
 		marks[n.Node] = n
 	}
-	for node := range byNode {
-		last := cmp.Or(renames[node], node)
+	for node, list := range byNode {
+		last, lacksRows := cmp.Or(renames[node], node), slices.ContainsFunc(list, func(f StoredFile) bool { return f.LacksRows })
 		switch b, _ := k.Store.Balancer(last); {
 		case untilInUse[last] > max(marks[last].Until.UnixMilli(), 0):
 			delete(byNode, node)
-		case marks[last].lacksEndOf(b):
+		case marks[last].lacksEndOf(b), lacksRows && (b.End == store.Left || b.End == store.Lost):
 			delete(byNode, node)
 			lacking = append(lacking, last)
 		}

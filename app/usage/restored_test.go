@@ -119,8 +119,12 @@ func TestFetchTakesNoPartForTheWhole(t *testing.T) {
 		whole.nodes[0].HasLeft, whole.nodes[0].Until = true, time.Now().Add(time.Second)
 		c.stop()
 		s.note(store.Balancer{Node: c.Node, Name: "c", Since: s.list[c.Node].Since, End: store.Left, HasDatabase: true})
-		if _, err := a.Fetch(s.Context(), backup); err == nil || len(a.usage(s.T, "2000-01", "").Missing) != 1 {
-			s.Errorf("the bill does not miss c after a fetch with the error %v", err)
+		emptied := &copiedFolder{files: slices.Clone(whole.files), nodes: whole.nodes}
+		emptied.files[0].LacksRows, emptied.files[0].Problem = true, "it has lost its rows"
+		for _, db := range []Database{backup, emptied} {
+			if _, err := a.Fetch(s.Context(), db); err == nil || len(a.usage(s.T, "2000-01", "").Missing) != 1 {
+				s.Errorf("the bill does not miss c after a fetch with the error %v", err)
+			}
 		}
 		if n, err := a.Fetch(s.Context(), whole); n != 1 || err != nil {
 			s.Error(n, err)
