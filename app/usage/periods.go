@@ -128,7 +128,7 @@ func (k *Keeper) readFullerCopy(ctx context.Context, f *folder, in *file, add fu
 		list, failure := u.Files(ctx, Selection{Folders: []string{folderOfFile(in.stem, f.node)}, Stem: in.stem})
 		if err = errors.Join(err, failure); err != nil {
 			return err
-		} else if len(list) > 0 && uint64(list[0].Total) > total {
+		} else if len(list) > 0 && uint64(list[0].Total) > total && !list[0].LacksRows {
 			return recordsInDatabase(ctx, u, &list[0], true, add)
 		}
 	}
@@ -154,7 +154,7 @@ func (k *Keeper) announceLost(ctx context.Context, db Database, aliases func(str
 	own := &folder{path: k.folderOf(k.Node)}
 	list, err := db.Files(reading, Selection{Folders: []string{folderID(k.Node)}, From: time.Now().Add(-announceWithin)})
 	for _, f := range list {
-		if time.Since(f.To) < closeAfter || !k.isDue(aliases(f.Node), f.Stem, f.From, f.To) || reading.Err() != nil {
+		if f.LacksRows || time.Since(f.To) < closeAfter || !k.isDue(aliases(f.Node), f.Stem, f.From, f.To) || reading.Err() != nil {
 			continue
 		}
 		// In the order in which a file gets these names.
@@ -171,7 +171,7 @@ func (k *Keeper) announceGone(ctx context.Context, db Database, aliases func(str
 	byNode, err := k.filesOfGone(reading, db, time.Now().Add(-announceWithin))
 	for node, list := range byNode {
 		for _, f := range list {
-			if (f.IsClosed || time.Since(f.To) >= settleTime) && k.isDue(aliases(node), f.Stem, f.From, f.To) && reading.Err() == nil {
+			if !f.LacksRows && (f.IsClosed || time.Since(f.To) >= settleTime) && k.isDue(aliases(node), f.Stem, f.From, f.To) && reading.Err() == nil {
 				err = errors.Join(err, k.announceFile(ctx, node+"/"+f.Stem, f.To, func(add func(*Record)) error { return recordsInDatabase(reading, db, &f, true, add) }))
 			}
 		}

@@ -369,6 +369,9 @@ type storedFiles struct {
 func (db storedFiles) Files(context.Context, Selection) ([]StoredFile, error) { return db.list, nil }
 
 func (db storedFiles) Rows(_ context.Context, _ Selection, add func(*Row)) error {
+	if db.list[0].LacksRows {
+		return nil
+	}
 	add(&Row{From: db.list[0].From, To: db.list[0].To, Tenant: "acme", Service: "shop", Amounts: Amounts{Requests: 7}})
 	return nil
 }
@@ -397,9 +400,28 @@ func TestFilesThatARestoreHasLostAreAnnounced(t *testing.T) {
 	})
 }
 
+// Only the database has the file, and its rows come back with a backup.
+func TestFileWithoutRowsIsAnnouncedLater(t *testing.T) {
+	for _, announce := range []func(*Keeper, context.Context, Database, func(string) []string) error{(*Keeper).announceGone, (*Keeper).announceLost} {
+		synctest.Test(t, func(t *testing.T) {
+			a := beginAnnouncing(t, "a", t.TempDir(), daily(), webhook.UsageRecorded)
+			p := periodAt(time.Now(), time.Minute)
+			f := StoredFile{Stem: p.String() + "_5", Node: a.Node}
+			f.From, f.To = p.times()
+			a.after(2 * settleTime)
+			for count, lacksRows := range []bool{true, false} {
+				f.LacksRows = lacksRows
+				if err := announce(a.Keeper, t.Context(), storedFiles{list: []StoredFile{f}}, a.aliases()); err != nil || len(a.after(0)) != count {
+					t.Errorf("%v, %v; want %d events", err, a.after(0), count)
+				}
+			}
+		})
+	}
+}
+
 // A snapshot has only the beginning of a journal. But the database can also be the one that lacks something.
 func TestFullerCopyIsAnnouncedAfterARestore(t *testing.T) {
-	for total, want := range map[int64]uint64{1: 2, 1 << 40: 7} {
+	for stored, want := range map[StoredFile]uint64{{Total: 1}: 2, {Total: 1 << 40}: 7, {Total: 1 << 40, LacksRows: true}: 2} {
 		synctest.Test(t, func(t *testing.T) {
 			a := beginAnnouncing(t, "a", t.TempDir(), daily(), webhook.UsageRecorded)
 			a.serve("acme", 2)
@@ -408,7 +430,8 @@ func TestFullerCopyIsAnnouncedAfterARestore(t *testing.T) {
 			a.closeForHeir("b")
 			list, _ := a.folder.list()
 			a.Store.NoteRestore(0)
-			a.UseDatabase(storedFiles{list: []StoredFile{{Stem: list[0].stem, Node: a.Node, Total: total}}})
+			stored.Stem, stored.Node = list[0].stem, a.Node
+			a.UseDatabase(storedFiles{list: []StoredFile{stored}})
 			var got uint64
 			if err := a.readFullerCopy(t.Context(), &a.folder, &list[0], func(r *Record) { got += r.Requests }); err != nil || got != want {
 				t.Errorf("%d requests, want %d: %v", got, want, err)
