@@ -132,7 +132,7 @@ func (db *DB) readHead(ctx context.Context) (h head, err error) {
 		}
 		switch known := len(db.scripts); {
 		case errors.Is(err, sql.ErrNoRows) || err == nil && version == known && !run.Valid:
-			return h, errors.New("its tables are incomplete; unless a restore is running, restore a backup, or drop them all so that running load balancers fill new ones")
+			return h, errors.New("its tables are incomplete; unless a restore is running, restore a backup; if you drop them all, running load balancers fill new ones, but without the usage of those that are gone")
 		case err != nil:
 			return h, sqlconn.Explain(err)
 		case version > known:

@@ -90,7 +90,7 @@ func TestPostgres(t *testing.T) {
 	t.Run("emptied tables name the way out, which works", func(t *testing.T) {
 		expect(t, open(t, pg, "cleared", ""), "", "")
 		pg.Query(t, "TRUNCATE cleared.jetway_schema, cleared.jetway_head")
-		if err := open(t, pg, "cleared", "").Check(t.Context()); !strings.Contains(fmt.Sprint(err), "drop them all") {
+		if err := open(t, pg, "cleared", "").Check(t.Context()); !strings.Contains(fmt.Sprint(err), "drop them all, running load balancers fill new ones, but without") {
 			t.Errorf("the error is %v", err)
 		}
 		pg.Query(t, "DROP SCHEMA cleared CASCADE")
