@@ -17,6 +17,7 @@ import (
 
 	"github.com/lib/pq"
 
+	"jetway/internal/loop"
 	"jetway/internal/sqlconn"
 )
 
@@ -212,10 +213,11 @@ func hasCode(err error, code string) bool {
 
 // again repeats a statement that has met another one. That happens if the server has another default isolation.
 func again(ctx context.Context, statement func() error) (err error) {
-	for try := 0; try < 20 && ctx.Err() == nil; try++ {
+	for try := 0; try < 50 && ctx.Err() == nil; try++ {
 		if err = statement(); !hasCode(err, "40001") && !hasCode(err, "40P01") {
 			return sqlconn.Explain(err)
 		}
+		loop.Pause(ctx, loop.Jitter(time.Duration(try+1)*time.Millisecond)) // or it could lose against each next writer
 	}
 	return errors.Join(err, ctx.Err())
 }
