@@ -15,6 +15,7 @@ type binding[T comparable] struct {
 	tenant   string
 	who      Who         // zero: not known yet
 	outdated atomic.Bool // the source must confirm it before its next use
+	isOrphan atomic.Bool // its tenant was missing at the last use, which has outdated it or the binding before it
 }
 
 // bindings gives each binding a number, from 1, which a Cache has as the ID of an entry. It never forgets one.
@@ -35,18 +36,21 @@ func (b *bindings[T]) all() []*binding[T] {
 func (b *bindings[T]) number(value T, tenant string, who Who) ID {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	list := b.all()
+	list, isOrphan := b.all(), false
 	if n := b.latest[value]; n > 0 {
 		last := list[n-1]
 		if who = cmp.Or(who, last.who); who == last.who && !last.outdated.Load() {
 			return n
 		}
 		last.outdated.Store(true) // outdate finds only the latest one
+		isOrphan = who == last.who && last.isOrphan.Load()
 	}
 	if b.latest == nil {
 		b.latest = map[T]ID{}
 	}
-	list = append(list, &binding[T]{value: value, tenant: tenant, who: who}) // readers of the old slice do not see it
+	next := &binding[T]{value: value, tenant: tenant, who: who}
+	next.isOrphan.Store(isOrphan)
+	list = append(list, next) // readers of the old slice do not see it
 	b.list.Store(&list)
 	b.latest[value] = ID(len(list))
 	return ID(len(list))
@@ -79,7 +83,7 @@ func (b *bindings[T]) find(r *Resolver, c *Cache, alias []byte, client uint64, n
 		return nil, outcome
 	}
 	found := b.all()[f.ID-1]
-	owner, outcome := r.findTenant(found.tenant, isConfirmed, client, now)
+	owner, outcome := found.findOwner(r, isConfirmed, client, now)
 	isOutdated := found.outdated.Load()
 	if outcome == Unknown && (isConfirmed || !isOutdated) { // otherwise the tenant can have a new name
 		return found.unlessDeleted(r, outcome)
@@ -103,13 +107,25 @@ func (b *bindings[T]) find(r *Resolver, c *Cache, alias []byte, client uint64, n
 			return nil, LookupFailed
 		}
 		found = b.all()[f.ID-1]
-		if owner, outcome = r.findTenant(found.tenant, false, client, now); errorOf(outcome) != nil {
+		if owner, outcome = found.findOwner(r, false, client, now); errorOf(outcome) != nil {
 			return found.unlessDeleted(r, outcome)
 		}
 	}
 	n := b.number(found.value, found.tenant, owner.Who())
 	c.saveLocal(string(alias), Entry{ID: n}, nil, false)
 	return b.all()[n-1], outcome
+}
+
+// findOwner is findTenant for the tenant of b. If that has gone, it can have a new name, so the source is asked once more.
+func (b *binding[T]) findOwner(r *Resolver, anew bool, client uint64, now int64) (Facts, Outcome) {
+	owner, outcome := r.findTenant(b.tenant, anew, client, now)
+	if isOrphan := outcome == Unknown && b.who.ID != 0; isOrphan != b.isOrphan.Load() && outcome != LookupFailed {
+		if isOrphan {
+			b.outdated.Store(true)
+		}
+		b.isOrphan.Store(isOrphan)
+	}
+	return owner, outcome
 }
 
 // unlessDeleted returns what find does, given the outcome of the lookup of the tenant.

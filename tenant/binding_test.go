@@ -149,35 +149,46 @@ func TestCachedHostFollowsRefresh(t *testing.T) {
 
 // TestCachedHostOutlastsFormerName: the entry of the host is still fresh when that of its tenant's name ends.
 func TestCachedHostOutlastsFormerName(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		cfg := CacheConfig{TTL: time.Hour, NegativeTTL: time.Hour, Timeout: time.Minute, Entries: 1000, Concurrency: 4}
-		source, table, hosts := newFakeSource(2), &hostTable{}, &OwnHosts{}
-		hostCache := NewCache(cfg, hosts.Source(table), nil)
-		cfg.TTL = time.Minute
-		tenants := NewCache(cfg, source, nil)
-		var gone []string
-		tenants.OnGone = func(name string) { gone = append(gone, name); hosts.Outdate(name) }
-		go tenants.Run(t.Context())
-		r, _ := NewResolver(Config{}, tenants)
-		r.SetOwnHosts(hostCache, hosts)
-		f := func(want string) {
-			t.Helper()
-			if h, _ := r.OwnHost([]byte("a.test"), 1, time.Now().UnixNano()); h == nil || h.Tenant != want {
-				t.Fatalf("the host is %+v, want that of %s", h, want)
+	for how, end := range map[string]func(c *Cache, name string){
+		"ttl":    func(c *Cache, name string) { c.Lookup([]byte(name), time.Now().Add(c.cfg.TTL).UnixNano()) },
+		"resume": func(c *Cache, name string) { c.Forget(name) },
+		"remove": func(c *Cache, name string) { c.Drop(name, 0) },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			cfg := CacheConfig{TTL: time.Hour, NegativeTTL: time.Second, Timeout: time.Minute, Entries: 1000, Concurrency: 4}
+			source, table, hosts := newFakeSource(2), &hostTable{}, &OwnHosts{}
+			tenants, hostCache := NewCache(cfg, source, nil), NewCache(cfg, hosts.Source(table), nil)
+			go tenants.Run(t.Context())
+			r, _ := NewResolver(Config{}, tenants)
+			r.SetOwnHosts(hostCache, hosts)
+			f := func(want string, lookups uint64) {
+				t.Helper()
+				before := hostCache.Status().Found
+				for range 3 {
+					if h, _ := r.OwnHost([]byte("a.test"), 1, time.Now().UnixNano()); h == nil || h.Tenant != want {
+						t.Fatalf("%s: the host is %+v, want that of %s", how, h, want)
+					}
+				}
+				if got := hostCache.Status().Found - before; got != lookups {
+					t.Errorf("%s: %d lookups of the host of %s, want %d", how, got, want, lookups)
+				}
 			}
-			synctest.Wait()
-		}
-		table.Store("a.test", "t1")
-		tenants.Fetch([]byte("t2"), 1)
-		tenants.Fetch([]byte("invented"), 1)
-		f("t1")
-		source.set(func(s *fakeSource) { s.tenants["renamed"] = s.tenants["t1"]; delete(s.tenants, "t1") })
-		table.Store("a.test", "renamed")
-		time.Sleep(cfg.TTL)
-		f("t1") // a stale entry is used once more
-		f("renamed")
-		if len(gone) != 1 {
-			t.Errorf("gone: %q", gone)
-		}
-	})
+			rename := func(from, to string) {
+				time.Sleep(time.Minute)
+				source.set(func(s *fakeSource) { s.tenants[to] = s.tenants[from]; delete(s.tenants, from) })
+				end(tenants, from)
+				synctest.Wait()
+			}
+			table.Store("a.test", "t1")
+			tenants.Fetch([]byte("t2"), 1)
+			f("t1", 1)
+			rename("t1", "away")
+			f("t1", 1) // the host stays behind, and is not looked up for each request
+			rename("away", "t1")
+			f("t1", 0)
+			table.Store("a.test", "renamed")
+			rename("t1", "renamed")
+			f("renamed", 1)
+		})
+	}
 }

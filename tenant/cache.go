@@ -73,9 +73,6 @@ type Cache struct {
 	// OnChange is told of a name that has got another ID, or is newly missing. It must neither block nor use the cache.
 	// Set it before the cache is used. May be nil.
 	OnChange func(name string)
-	// OnGone is told of a known name that the source no longer has, before its entry goes. It must not use this cache.
-	// Set it before the cache is used. May be nil.
-	OnGone func(name string)
 
 	cfg             CacheConfig
 	source          Source
@@ -242,9 +239,6 @@ var errIncomplete = errors.New("tenants are missing from the directory")
 // save stores the result of a lookup and records it for peers. It returns what
 // Lookup should return. mayRemove means that a known tenant may be removed.
 func (c *Cache) save(name string, e Entry, err error, mayRemove bool) (Facts, Outcome) {
-	if c.OnGone != nil && mayRemove && errors.Is(err, ErrNotFound) && c.isKnown(name) {
-		c.OnGone(name)
-	}
 	facts, outcome, forPeers := c.saveLocal(name, e, err, mayRemove)
 	if a := c.exchange.Load(); a != nil && forPeers {
 		a.add(name)

@@ -124,7 +124,6 @@ func (t *tenantComponent) addCaches(next, now *tenantDirectory) {
 	dir := next.cfg
 	next.cache = tenant.NewCache(dir.Cache, next.source, &t.plans)
 	next.cache.DeletedAt = t.deletedAt
-	next.cache.OnGone = func(name string) { t.outdateAliases(next, name) } // the tenant can have a new name
 	if hosts, ok := next.source.(tenant.HostSource); ok && dir.HasOwnHosts() {
 		next.hostCache = tenant.NewCache(dir.Cache, t.ownHosts.Source(hosts), nil)
 		next.hostCache.OnChange = func(host string) { t.hosts.Changed(host) } // t.hosts is set after the first prepare
