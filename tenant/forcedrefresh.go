@@ -66,12 +66,14 @@ func (c *Cache) NamesOf(ids ...ID) (names []string) {
 	if !slices.ContainsFunc(ids, func(id ID) bool { return id > 0 }) { // the others follow from one name
 		return nil
 	}
+	ids = slices.Sorted(slices.Values(ids))
 	for i := range c.shards {
 		sh := &c.shards[i]
 		sh.mu.Lock()
 		t := sh.known.table.Load()
 		for n := range t.entries {
-			if l := &t.entries[n]; l.meta.Load() != 0 && slices.Contains(ids, ID(l.id.Load())) {
+			l := &t.entries[n]
+			if _, has := slices.BinarySearch(ids, ID(l.id.Load())); has && l.meta.Load() != 0 {
 				names = append(names, string(t.nameAt(n, nil)))
 			}
 		}

@@ -143,17 +143,29 @@ func (k *orderKeeper) isPast(name string, who tenant.Who) bool {
 func (k *orderKeeper) Drop(d orders.Deletion) {
 	if u := k.lb.tenants.current(); u.cache != nil && !d.IsLoaded {
 		u.cache.Drop(d.Tenant, max(d.ID, 0))
-		if !d.IsForeign { // the ID of another site can be that of another tenant here
-			for _, former := range u.cache.NamesOf(d.ID) {
-				u.cache.Drop(former, d.ID)
-			}
-		}
 	}
 	if d.Tenant != "" && k.isOnlyInOldFile(d.Tenant) {
 		k.lastOutdated.Store(&d.Tenant)
 	}
 	if !d.IsForeign {
 		k.lb.tenants.admission.Usage.Forget(d.ID)
+	}
+}
+
+// DropOtherNames implements order.Directory.
+func (k *orderKeeper) DropOtherNames(gone order.Deletions) {
+	cache := k.lb.tenants.current().cache
+	if cache == nil {
+		return
+	}
+	var ids []tenant.ID
+	for id, d := range gone {
+		if !d.IsLoaded {
+			ids = append(ids, id)
+		}
+	}
+	for _, name := range cache.NamesOf(ids...) {
+		cache.Drop(name, 0)
 	}
 }
 

@@ -42,6 +42,8 @@ type Directory interface {
 	LookUpOtherNames(ctx context.Context, name string, ids []tenant.ID) error
 	// Drop makes the caches of the directory forget a tenant. It is quick.
 	Drop(d orders.Deletion)
+	// DropOtherNames makes them forget the former names of tenants too. It can read all entries.
+	DropOtherNames(Deletions)
 	// Free removes the sessions, cached responses and certificates of tenants. It can read all of these.
 	Free(Deletions)
 }
@@ -321,6 +323,7 @@ func (e *Env) EndDeleted() {
 	if len(gone) == 0 {
 		return
 	}
+	e.Directory.DropOtherNames(gone)
 	for _, k := range e.kinds {
 		if k.Deleted != nil {
 			k.Deleted(e, gone)

@@ -19,6 +19,8 @@ type noDirectory struct{ Directory }
 
 func (noDirectory) Drop(orders.Deletion) {}
 
+func (noDirectory) DropOtherNames(Deletions) {}
+
 func (noDirectory) LookUpOtherNames(context.Context, string, []tenant.ID) error { return nil }
 
 func withDeletions(t *testing.T, d Directory) (*Env, *orders.Book) {
@@ -174,5 +176,29 @@ func TestFinalDeletion(t *testing.T) {
 	}
 	if n := testing.AllocsPerRun(10, func() { book.DeletedAt(nil, 7) }); n != 0 {
 		t.Errorf("%v allocations", n)
+	}
+}
+
+// searchedDirectory notes for how many tenants each search of its cache was.
+type searchedDirectory struct {
+	noDirectory
+	searches []int
+}
+
+func (d *searchedDirectory) DropOtherNames(gone Deletions) {
+	d.searches = append(d.searches, len(gone))
+}
+
+// TestDeletionsShareOneSearch: a load balancer that was away can get thousands at once, and have a million cached tenants.
+func TestDeletionsShareOneSearch(t *testing.T) {
+	d := &searchedDirectory{}
+	e, book := withDeletions(t, d)
+	for i, name := range []string{"acme", "bolt", "cask"} {
+		book.Delete(orders.Deletion{Tenant: name, ID: tenant.ID(i + 1)})
+	}
+	e.EndDeleted()
+	e.EndDeleted()
+	if len(d.searches) != 1 || d.searches[0] != 3 {
+		t.Errorf("the searches were for %v tenants, want one for all", d.searches)
 	}
 }
