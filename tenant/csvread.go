@@ -62,9 +62,11 @@ type File struct {
 	HasHosts bool    // it has a column for hosts
 	// It has those that Columns names.
 	HasDomains, HasStates, HasSettings bool
-	Warnings                           []*sheet.LineError
-	Removed                            Removed
-	Gaps                               Gaps
+	// It is a table without this column. Unlike in Gaps, it need not have a header.
+	OmitsActive, OmitsPlan bool
+	Warnings               []*sheet.LineError
+	Removed                Removed
+	Gaps                   Gaps
 }
 
 // ReadCSV reads a table with the columns name, id, active, plan and hosts, in any form that
@@ -96,6 +98,7 @@ func ReadCSV(content string, columns *Columns) (*File, error) {
 	}
 	f.HasHosts, f.HasDomains, f.HasStates, f.Warnings = r.Has(hostsColumn), r.Has(domainColumn), r.Has(stateColumn), r.Warnings
 	f.HasSettings, f.Gaps = r.Has(settingsColumn), Gaps{NoActive: !r.Has(activeColumn), NoPlan: !r.Has(planColumn)}
+	f.OmitsActive, f.OmitsPlan = !r.Shows(activeColumn), !r.Shows(planColumn)
 	if last := len(f.Entries) - 1; last > 1 && slices.Contains([]string{"total", "totals", "sum", "summe", "gesamt", "totale", "totaal"}, f.Entries[last].Name) {
 		f.Warnings = append(f.Warnings, &sheet.LineError{Line: int(f.Lines[last]), Err: problem.New(text.Quote(f.Entries[last].Name)+" counts as a tenant, but looks like a row of totals", "only tenants")})
 	}

@@ -261,10 +261,10 @@ func readWholeTenants(a *apiCall, path string) (all []order.WholeTenant, list *t
 		e := &f.Entries[i]
 		name := strings.ToLower(e.Name)
 		t := order.WholeTenant{Name: name, ID: int64(e.ID), Keys: keys[name]}
-		if isDirectory || !f.Gaps.NoActive { // the store can have an older copy of the directory
+		if isDirectory || !f.OmitsActive { // the store can have an older copy of the directory
 			t.Active = new(!e.Inactive)
 		}
-		if isDirectory || !f.Gaps.NoPlan {
+		if isDirectory || !f.OmitsPlan {
 			t.Plan = &e.Plan
 		}
 		if delete(keys, name); f.HasHosts { // of two that list a host, only its owner keeps it

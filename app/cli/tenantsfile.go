@@ -373,10 +373,10 @@ of api-keys.csv in the same folder, unless that belongs to other tenants.`,
 		}
 		for _, e := range more.Entries {
 			old := f.Get(e.Name)
-			if more.Gaps.NoActive {
+			if more.OmitsActive {
 				e.Inactive = old.Inactive
 			}
-			if more.Gaps.NoPlan {
+			if more.OmitsPlan {
 				e.Plan = old.Plan
 			}
 			if !more.HasDomains {

@@ -46,7 +46,7 @@ type TenantsFile struct {
 	PlanWarnings []Problem // those of Warnings that are about unknown plans
 	// It has the columns that the configuration names.
 	HasDomains, HasStates, HasSettings bool
-	Gaps                               tenant.Gaps
+	OmitsActive, OmitsPlan             bool // see tenant.File
 
 	lines []int32 // of each entry
 	text  string  // as the file has it
@@ -106,7 +106,8 @@ func (t *Tenants) LoadFile(path string, numbers *tenant.PlanNumbers) (*TenantsFi
 		f.Gaps.Unended = strings.ToLower(strings.Clone(f.Entries[len(f.Entries)-1].Name))
 	}
 	list.SetGaps(f.Gaps)
-	result := &TenantsFile{Entries: f.Entries, HasHosts: f.HasHosts, List: list, HasDomains: f.HasDomains, HasStates: f.HasStates, HasSettings: f.HasSettings, Gaps: f.Gaps, lines: f.Lines, text: saved}
+	result := &TenantsFile{Entries: f.Entries, HasHosts: f.HasHosts, List: list, HasDomains: f.HasDomains, HasStates: f.HasStates, HasSettings: f.HasSettings,
+		OmitsActive: f.OmitsActive, OmitsPlan: f.OmitsPlan, lines: f.Lines, text: saved}
 	inLines := func(warnings []*sheet.LineError) (list []Problem) {
 		for _, w := range warnings {
 			list = append(list, problemInLine(path, w))

@@ -52,6 +52,7 @@ type Reader struct {
 	scanner scanner
 	header  *header // nil: the table has none
 	places  []int   // of the schema's columns in a row; -1: missing
+	widest  int     // cells of the longest row so far
 	warned  map[string]bool
 	err     error
 }
@@ -99,6 +100,7 @@ func (r *Reader) Next() bool {
 			r.checkLineBreaks()
 		}
 		r.values(s.cells)
+		r.widest = max(r.widest, len(s.cells))
 		return true
 	}
 	return false
@@ -161,6 +163,11 @@ func (r *Reader) IsComment() bool { return r.scanner.isComment }
 
 // Has reports whether the table has a column of the schema.
 func (r *Reader) Has(column int) bool { return r.places[column] >= 0 }
+
+// Shows is Has, but a table without a header must have had a cell for the column in one of the rows so far.
+func (r *Reader) Shows(column int) bool {
+	return r.Has(column) && (r.header != nil || r.places[column] < r.widest)
+}
 
 // CheckExtraCells looks at the cells of the current row that are in no column. It warns of
 // them, or fails if matters says that one of them may change what the row means.

@@ -200,6 +200,10 @@ func TestImportKeepsWhatItsTableLacks(t *testing.T) {
 		f("name,id\nacme,1\n", false, true)
 		f("name,id,plan\nacme,1,\n", false, false)
 		f("name,id,active\nacme,1,\n", true, false)
+		f("acme,1,no,gold\n", false, true)
+		f("acme,1\n", false, true)
+		f("acme,1,yes\n", true, true)
+		f("acme,1,,\n", true, false)
 	}
 }
 
