@@ -20,15 +20,17 @@ import (
 // A removed tenant keeps its line as a comment. So no other tenant gets its ID. The line never returns, because its cells, such as
 // hosts and the issuer's IDs, would let its customer into a new tenant with the same name.
 type CSVFile struct {
-	claims  map[string]string // the tenant by each host that a change has given out
-	sheet   *sheet.Editor
-	columns *Columns
-	rows    []*csvRow
-	byName  map[string]*csvRow // without the removed ones
-	undated map[string]ID      // see List.UndatedLosses
-	maxID   ID
-	yesOrNo string // a cell of the column active, whose spelling new ones get
-	err     error  // about the first value that was refused
+	claims    map[string]string // the tenant by each host that a change has given out
+	sheet     *sheet.Editor
+	columns   *Columns
+	rows      []*csvRow
+	byName    map[string]*csvRow // without the removed ones
+	undated   map[string]ID      // see List.UndatedLosses
+	maxID     ID
+	gaps      Gaps   // of the text that was read, without Unended
+	isUnended bool   // that text has no line end at its end
+	yesOrNo   string // a cell of the column active, whose spelling new ones get
+	err       error  // about the first value that was refused
 }
 
 type csvRow struct {
@@ -57,6 +59,7 @@ func ParseCSVFile(content string, columns *Columns) (*CSVFile, error) {
 		f.maxID, f.yesOrNo = max(f.maxID, e.ID), cmp.Or(f.yesOrNo, f.sheet.Values[activeColumn])
 	}
 	f.findUndated(content)
+	f.gaps, f.isUnended = gapsOf(f.sheet.Reader), !strings.HasSuffix(content, "\n") && !strings.HasSuffix(content, "\r")
 	return f, f.sheet.Err()
 }
 
@@ -92,6 +95,9 @@ func (f *CSVFile) Changed() (names []string, removed []ID) {
 	}
 	return names, removed
 }
+
+// HidesGaps reports whether the new text lacks one of the Gaps of the old one. It would then look like a whole file.
+func (f *CSVFile) HidesGaps() bool { return f.isUnended || gapsOf(f.sheet.Reader) != f.gaps }
 
 // Get returns the entry of a tenant; the zero value: there is none.
 func (f *CSVFile) Get(name string) Entry { return cmp.Or(f.current(name), &csvRow{}).Entry }

@@ -97,12 +97,16 @@ func ReadCSV(content string, columns *Columns) (*File, error) {
 		return nil, err
 	}
 	f.HasHosts, f.HasDomains, f.HasStates, f.Warnings = r.Has(hostsColumn), r.Has(domainColumn), r.Has(stateColumn), r.Warnings
-	f.HasSettings, f.Gaps = r.Has(settingsColumn), Gaps{NoActive: !r.Has(activeColumn), NoPlan: !r.Has(planColumn)}
+	f.HasSettings, f.Gaps = r.Has(settingsColumn), gapsOf(r)
 	f.OmitsActive, f.OmitsPlan = !r.Shows(activeColumn), !r.Shows(planColumn)
 	if last := len(f.Entries) - 1; last > 1 && slices.Contains([]string{"total", "totals", "sum", "summe", "gesamt", "totale", "totaal"}, f.Entries[last].Name) {
 		f.Warnings = append(f.Warnings, &sheet.LineError{Line: int(f.Lines[last]), Err: problem.New(text.Quote(f.Entries[last].Name)+" counts as a tenant, but looks like a row of totals", "only tenants")})
 	}
 	return f, nil
+}
+
+func gapsOf(r *sheet.Reader) Gaps {
+	return Gaps{NoActive: !r.Has(activeColumn), NoPlan: !r.Has(planColumn)}
 }
 
 // isDisabledBy reports whether a cell that is in no column may be meant to disable the tenant.

@@ -134,6 +134,9 @@ func editsTenants(c *cobra.Command, args cobra.PositionalArgs, edit func(f *tena
 			return endKeysWithTenants(c.ErrOrStderr(), t, f, func() (err error) {
 				result, err = edit(f, t, args)
 				edited.Tenants, edited.Removed = f.Changed()
+				if err == nil && f.HidesGaps() {
+					err = requireWholeFile(c, file)
+				}
 				return err
 			})
 		}, func() {
@@ -179,13 +182,29 @@ func requireSameFiles(file string, edited *config.Tenants) error {
 
 // requireReloading returns why a running Jetway will not use a file that was just changed.
 func requireReloading(c *cobra.Command, file string) error {
+	if name, reason := whyNotReloading(c, file); reason != "" {
+		return fmt.Errorf("the file is changed, but %s does not use this yet, because %s", name, reason)
+	}
+	return nil
+}
+
+// requireWholeFile refuses an edit while a running Jetway takes the tenants file for incomplete. After the edit it no longer would.
+func requireWholeFile(c *cobra.Command, file string) error {
+	if name, reason := whyNotReloading(c, file); daemon.IsAboutGap(reason) {
+		return fmt.Errorf("nothing is changed; %s does not use the tenants file yet, because %s", name, reason)
+	}
+	return nil
+}
+
+// whyNotReloading returns the name of a running Jetway, and why it will not use its files; empty: it will, or none runs.
+func whyNotReloading(c *cobra.Command, file string) (name, reason string) {
 	cl := &client{file: file, fileGiven: true}
 	var v admin.Overview
 	if cl.setUp(io.Discard) != nil {
-		return nil
+		return "", ""
 	}
 	if _, err := cl.callJSON(c.Context(), http.MethodGet, "/api/v1/overview", &v); err != nil {
-		return nil // it does not run
+		return "", "" // it does not run
 	}
 	refusal, waiting := v.LastReload.Error, v.LastReload.PendingChange // all that is known if the caller may not ask
 	var tried admin.ReloadResponse
@@ -200,11 +219,11 @@ func requireReloading(c *cobra.Command, file string) error {
 	}
 	switch {
 	case refusal != "":
-		return fmt.Errorf("the file is changed, but %s does not use this yet, because it cannot load its configuration: %s", printable(v.Name), printable(refusal))
+		reason = "it cannot load its configuration: " + printable(refusal)
 	case waiting != "":
-		return fmt.Errorf("the file is changed, but %s does not use this yet, because a large change of its configuration is waiting: %s; check it, then run jetway reload", printable(v.Name), printable(waiting))
+		reason = "a large change of its configuration is waiting: " + printable(waiting) + "; check it, then run jetway reload"
 	}
-	return nil
+	return printable(v.Name), reason
 }
 
 // requireReloaded is requireReloading for a change that ends access. It waits until the change is in use, because the

@@ -207,6 +207,27 @@ func TestImportKeepsWhatItsTableLacks(t *testing.T) {
 	}
 }
 
+// TestEditCompletesNoBrokenFile: the line end or the column that a command adds must not make Jetway use the file.
+func TestEditCompletesNoBrokenFile(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	const whole = "name,id,active\nacme,1,no\n"
+	b := start(t, 1, options{directory: "file: t.csv", files: []harness.Option{harness.WithFile("t.csv", whole)}})[0]
+	f := func(table string, isRefused bool) {
+		t.Helper()
+		b.WriteFile(t, "t.csv", table)
+		if _, err := b.run(t, "tenants", "add", "bolt", "--inactive"); (err != nil) != isRefused || isRefused && !strings.Contains(err.Error(), "nothing is changed") {
+			t.Errorf("with %q: %v", table, err)
+		}
+		if got := b.get("acme.app.test", ""); got != "403" {
+			t.Errorf("with %q, the response is %s", table, got)
+		}
+	}
+	f("name,id\nacme,1\n", true)
+	f("name,id,active\nacme,1", true)
+	f("name,id,active\nacme,1,no", false)
+}
+
 // TestBlockFollowsNewID: an import gives IDs to tenants that had none.
 func TestBlockFollowsNewID(t *testing.T) {
 	harness.Thorough(t)
