@@ -188,10 +188,11 @@ func requireReloading(c *cobra.Command, file string) error {
 	return nil
 }
 
-// requireWholeFile refuses an edit while a running Jetway takes the tenants file for incomplete. After the edit it no longer would.
+// requireWholeFile refuses an edit that would hide the gaps of a tenants file, unless a running Jetway has accepted these. Any
+// refusal counts, because it names only its first cause.
 func requireWholeFile(c *cobra.Command, file string) error {
-	if name, reason := whyNotReloading(c, file); daemon.IsAboutGap(reason) {
-		return fmt.Errorf("nothing is changed; %s does not use the tenants file yet, because %s", name, reason)
+	if name, reason := whyNotReloading(c, file); reason != "" {
+		return fmt.Errorf("nothing is changed, as this would add a column or last line end that the tenants file may have lost; %s does not use its files yet, because %s", name, reason)
 	}
 	return nil
 }

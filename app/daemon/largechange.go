@@ -18,17 +18,6 @@ type largeChange string
 
 func (c largeChange) Error() string { return string(c) }
 
-// The words by which IsAboutGap knows a reason.
-const (
-	lostColumnWords = "lost its column"
-	cutLineWords    = "has no line end and may be cut off"
-)
-
-// IsAboutGap reports whether a reload is refused or held because of tenant.Gaps.
-func IsAboutGap(reason string) bool {
-	return strings.Contains(reason, lostColumnWords) || strings.Contains(reason, cutLineWords)
-}
-
 // checkLargeChange returns a largeChange if next removes a domain, changes who
 // must be signed, takes many hosts or tenants away from where they are served, or
 // changes a tenant in a line that does not end.
@@ -36,7 +25,7 @@ func IsAboutGap(reason string) bool {
 func checkLargeChange(old, next *config.Config, oldTenants, nextTenants *tenantDirectory) error {
 	changes := diff.DomainChanges(old, next)
 	if name := oldTenants.list.CutTenant(nextTenants.list); name != "" {
-		changes = append(changes, fmt.Sprintf("tenant %s changes in the last line of the tenants file, which "+cutLineWords, name))
+		changes = append(changes, fmt.Sprintf("tenant %s changes in the last line of the tenants file, which has no line end and may be cut off", name))
 	}
 	names, known, err := cachedTenants(oldTenants.directory())
 	if err != nil {

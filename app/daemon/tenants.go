@@ -214,7 +214,7 @@ func checkShrink(now, next *tenantDirectory, plans []tenant.Plan) error {
 		}
 	}
 	if column, first, n := now.list.LostColumn(next.list, plans); n > 0 {
-		return fmt.Errorf("tenants file %q "+lostColumnWords+" %q, which restricts %d of %d tenants, such as %q; check the file, or keep the column with empty cells",
+		return fmt.Errorf("tenants file %q lost its column %q, which restricts %d of %d tenants, such as %q; check the file, or keep the column with empty cells",
 			next.cfg.TenantsFile, column, n, before, first)
 	}
 	return nil

@@ -18,10 +18,7 @@ const trackLockTimeout = time.Second
 
 // lockTrackFile locks the track file for this process and for Jetway.
 func (g *guard) lockTrackFile() error {
-	if !isLocked(g.trackPath) { // else the guard of another user has the files
-		replaceIfForeign(g.trackPath, standby.TrackNotReady)
-		replaceIfForeign(standby.PriorityLossFile(g.trackPath), "0\n")
-	}
+	replaceForeignFiles(g.trackPath)
 	lock, err := standby.OpenTrackFile(g.trackPath)
 	if err != nil {
 		return err
@@ -46,14 +43,29 @@ func (g *guard) lockTrackFile() error {
 	return nil
 }
 
-// replaceIfForeign replaces a track file that this user may not write. If keepalived starts first, it
-// creates the files for root alone. It follows a file that is renamed to their place.
-func replaceIfForeign(path, text string) {
-	if f, err := os.OpenFile(path, os.O_WRONLY, 0); err == nil {
-		f.Close()
-	} else if errors.Is(err, fs.ErrPermission) {
-		files.ReplaceText(path, 0o600, time.Time{}, text) // if this fails, the next use of the file reports the error
+// replaceForeignFiles replaces the track files that this user may not write. If keepalived starts first, it
+// creates them for root alone. It follows a file that is renamed to their place.
+func replaceForeignFiles(track string) {
+	start := time.Now()
+	for _, f := range [...]struct{ path, text string }{{standby.PriorityLossFile(track), "0\n"}, {track, standby.TrackNotReady}} {
+		if !isForeign(f.path) {
+			continue
+		}
+		for ; isLocked(track); time.Sleep(20 * time.Millisecond) { // the script of keepalived locks it for a moment
+			if time.Since(start) > trackLockTimeout { // the guard of another user has the files
+				return
+			}
+		}
+		files.ReplaceText(f.path, 0o600, time.Time{}, f.text) // if this fails, the next use of the file reports the error
 	}
+}
+
+func isForeign(path string) bool {
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if err == nil {
+		f.Close()
+	}
+	return errors.Is(err, fs.ErrPermission)
 }
 
 // isLocked reports whether a process has a lock on a file, which this one need not be able to open.
