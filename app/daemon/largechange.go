@@ -20,10 +20,13 @@ func (c largeChange) Error() string { return string(c) }
 
 // checkLargeChange returns a largeChange if next removes a domain, changes who
 // must be signed, takes many hosts or tenants away from where they are served, or
-// changes a tenant in a line that does not end.
+// changes tenants by one of tenant.Gaps.
 // The file may be half-written: it can be valid although its end is missing.
 func checkLargeChange(old, next *config.Config, oldTenants, nextTenants *tenantDirectory) error {
 	changes := diff.DomainChanges(old, next)
+	if column, first, n := oldTenants.list.LostColumn(nextTenants.list, next.Tenants.Plans); n > 0 {
+		changes = append(changes, fmt.Sprintf("the tenants file has lost its column %q, which restricts %d of %d tenants, such as %q", column, n, oldTenants.list.Len(), first))
+	}
 	if name := oldTenants.list.CutTenant(nextTenants.list); name != "" {
 		changes = append(changes, fmt.Sprintf("tenant %s changes in the last line of the tenants file, which has no line end and may be cut off", name))
 	}

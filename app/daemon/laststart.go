@@ -146,7 +146,7 @@ func compareSaved(last, next *config.Config) error {
 		}
 		sides[i] = directoryOfFile(c, list)
 	}
-	if err := checkShrink(sides[0], sides[1], next.Tenants.Plans); err != nil || last.ApplyLargeChanges {
+	if err := checkShrink(sides[0], sides[1]); err != nil || last.ApplyLargeChanges {
 		return err
 	}
 	return checkLargeChange(last, next, sides[0], sides[1])

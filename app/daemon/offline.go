@@ -116,7 +116,7 @@ func Refusals(old, next *config.Config, oldTenants, nextTenants *tenant.List) (l
 	before, after := directoryOfFile(old, oldTenants), directoryOfFile(next, nextTenants)
 	if named := after.cfg.TenantsFile; named != "" && filepath.Base(named) == filepath.Base(before.cfg.TenantsFile) {
 		before.cfg.TenantsFile = named
-		if err := checkShrink(before, after, next.Tenants.Plans); err != nil {
+		if err := checkShrink(before, after); err != nil {
 			list = append(list, "a reload would refuse this: "+err.Error())
 		}
 	}

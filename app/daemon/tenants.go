@@ -163,7 +163,7 @@ func (t *tenantComponent) prepareChange(c *change) (commit, abort func(), err er
 	}
 	abort = func() { t.closeUnused(c.directory) }
 	if c.routing, err = t.routingConfig(c.next, c.directory); err == nil && !c.undoes {
-		err = cmp.Or(checkShrink(t.current(), c.directory, c.next.Tenants.Plans), t.checkStoreSwitch(c.old, c.next, t.current(), c.directory), checkKeysShrink(c.old, c.next, t.current().list, c.directory.list), checkLeftKeys(c.old, c.next, t.current().list, c.directory.list, t.revoked), t.checkRenames(c.routing))
+		err = cmp.Or(checkShrink(t.current(), c.directory), t.checkStoreSwitch(c.old, c.next, t.current(), c.directory), checkKeysShrink(c.old, c.next, t.current().list, c.directory.list), checkLeftKeys(c.old, c.next, t.current().list, c.directory.list, t.revoked), t.checkRenames(c.routing))
 	}
 	if err == nil && c.careful {
 		err = checkLargeChange(c.old, c.next, t.current(), c.directory)
@@ -197,9 +197,9 @@ func directoryOfFile(c *config.Config, list *tenant.List) *tenantDirectory {
 	return &tenantDirectory{cfg: c.Tenants.Directory, list: list, hostList: list.Hosts(nil)}
 }
 
-// checkShrink refuses a file that has lost too many tenants, or a column that restricts
-// some, because this is probably a mistake. plans are those that come with next.
-func checkShrink(now, next *tenantDirectory, plans []tenant.Plan) error {
+// checkShrink refuses a file that has lost too many tenants, because this is
+// probably a mistake.
+func checkShrink(now, next *tenantDirectory) error {
 	before := now.list.Len()
 	if before == 0 || now.cfg.TenantsFile != next.cfg.TenantsFile {
 		return nil
@@ -212,10 +212,6 @@ func checkShrink(now, next *tenantDirectory, plans []tenant.Plan) error {
 			return fmt.Errorf("tenants file %q lost %d of %d %s, more than tenants.directory.max_shrink (%g%%) allows; check the file, or raise max_shrink",
 				next.cfg.TenantsFile, l.lost, l.before, l.what, next.cfg.MaxShrink*100)
 		}
-	}
-	if column, first, n := now.list.LostColumn(next.list, plans); n > 0 {
-		return fmt.Errorf("tenants file %q lost its column %q, which restricts %d of %d tenants, such as %q; check the file, or keep the column with empty cells",
-			next.cfg.TenantsFile, column, n, before, first)
 	}
 	return nil
 }

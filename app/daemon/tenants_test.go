@@ -110,8 +110,8 @@ func TestReloadRefusesPlanWithoutNumber(t *testing.T) {
 	}
 }
 
-// TestReloadRefusesLostColumn: an export without it would enable tenants, or end the limits and networks of their plans.
-func TestReloadRefusesLostColumn(t *testing.T) {
+// TestLostColumnWaits: an export without it would enable tenants, or end the limits and networks of their plans.
+func TestLostColumnWaits(t *testing.T) {
 	conf := strings.Replace(reloadConf, "tenants: {", "tenants: {plans: {gold: {allow_from: [10.0.0.0/8]}}, ", 1)
 	r := newReloadFixture(t)
 	f := func(nextConf, tenants, want string) {
@@ -123,8 +123,11 @@ func TestReloadRefusesLostColumn(t *testing.T) {
 		}
 		r.write("lb.conf", nextConf)
 		r.write("tenants.csv", tenants)
-		if err := r.reload("SIGHUP"); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if err := r.reload(causeFileChanged); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", tenants, err, want)
+		}
+		if err := r.reload("SIGHUP"); err != nil {
+			t.Errorf("%q, at the request of an operator: %v", tenants, err)
 		}
 	}
 	const active = `column "active", which restricts 1 of 3 tenants, such as "bolt"`
