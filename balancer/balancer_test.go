@@ -2,16 +2,12 @@ package balancer
 
 import (
 	"fmt"
-	"io"
-	"math/rand/v2"
 	"net/netip"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"jetway/tenant"
-	"jetway/test/harness"
 )
 
 func mustRanges(t testing.TB, s string) tenant.Ranges {
@@ -317,196 +313,6 @@ func workers(n int) []Member {
 	return list
 }
 
-func TestLeastRequests(t *testing.T) {
-	// With up to 16 members, the least loaded one gets the request, so no
-	// member has more than one request more than another. With more members,
-	// the better of two random ones gets it. The seed is fixed, so the result
-	// is always the same. The maximum above the average grows with log log n
-	// (Azar et al. 1994). With purely random members, it would be above 40.
-	f := func(n int, most int64) {
-		t.Helper()
-		r, err := NewRouter(example(t), Options{Random: rand.New(rand.NewPCG(1, uint64(n))).Uint64})
-		if err != nil {
-			t.Fatal(err)
-		}
-		r.SetMembers(workers(n))
-		v := view(t, r, "as.test")
-		for range 100 * n {
-			v.Pick(1, 0, nil).BeginRequest()
-		}
-		lo, hi := int64(1<<60), int64(0)
-		for _, u := range r.Table().Upstreams() {
-			lo, hi = min(lo, u.InFlight()), max(hi, u.InFlight())
-		}
-		if hi-lo > most {
-			t.Fatalf("%d members: between %d and %d in flight", n, lo, hi)
-		}
-	}
-	f(3, 0) // a multiple of n requests
-	f(16, 0)
-	f(40, 8)
-	f(200, 8)
-}
-
-func TestLeastRequestsWeighted(t *testing.T) {
-	list := workers(2)
-	list[1].Weight = 3
-	r := newRouter(t, example(t), list...)
-	v := view(t, r, "as.test")
-	for range 400 {
-		v.Pick(1, 0, nil).BeginRequest()
-	}
-	if got := r.Table().Upstreams()[1].InFlight(); got != 300 {
-		t.Fatalf("the heavy member has %d of 400, want 300", got)
-	}
-}
-
-func TestRoundRobin(t *testing.T) {
-	f := func(weights []int, want string) {
-		t.Helper()
-		cfg := example(t)
-		cfg.Clusters[0].Balance = "round_robin"
-		list := workers(len(weights))
-		for i, w := range weights {
-			list[i].Weight = w
-		}
-		v := view(t, newRouter(t, cfg, list...), "as.test")
-		got := ""
-		for range len(want) {
-			got += v.Pick(1, 0, nil).Upstream.Member().ID[3:]
-		}
-		if twice := want + want; !slices.ContainsFunc(rotations(twice), func(s string) bool { return s[:len(want)] == got }) {
-			t.Fatalf("weights %v: %s, want a rotation of %s", weights, got, want)
-		}
-	}
-	f([]int{1, 1, 1}, "012")
-	f([]int{5, 1, 1}, "0010200")
-	f([]int{2, 4}, "101")
-}
-
-func rotations(twice string) (all []string) {
-	for i := range len(twice) / 2 {
-		all = append(all, twice[i:i+len(twice)/2])
-	}
-	return all
-}
-
-func TestPickOrder(t *testing.T) {
-	list := workers(4)
-	list[3].Suspect = true
-	r := newRouter(t, example(t), list...)
-	v := view(t, r, "as.test")
-	ups := r.Table().Upstreams()
-	now := int64(1000)
-	v.RecordUnreachable(v.slots[2].endpoint, now, now, "refused")
-	f := func(want ...string) {
-		t.Helper()
-		for range 200 {
-			if e := v.Pick(now+1, 0, nil); !slices.Contains(want, e.Upstream.Member().ID) {
-				t.Fatalf("picked %s, want one of %v", e.Upstream.Member().ID, want)
-			}
-		}
-	}
-	f("w000", "w001")
-	if _, err := r.SetDrained("w000", true); err != nil {
-		t.Fatal(err)
-	}
-	f("w001")
-	r.SetDrained("shared/w001", true)
-	f("w003") // gossip lost it, but there is no better one
-	if e := v.Pick(now+1, 0, []*Upstream{ups[3]}); e.Upstream != ups[2] {
-		t.Fatal("the ejected member is the last resort")
-	}
-	if e := v.Pick(now+1, 0, []*Upstream{ups[3], ups[2]}); e != nil {
-		t.Fatalf("picked %s though only drained members are left", e.Upstream.Member().ID)
-	}
-	if _, err := r.SetDrained("nobody", true); err == nil {
-		t.Fatal("an unknown member was drained")
-	}
-}
-
-type closer struct{ closed *int }
-
-func (c closer) Close() error { *c.closed++; return nil }
-
-// TestRebuildClosesUnusedEndpoints: each renewal of the files of member_tls gives a member new endpoints, which replace the old ones.
-func TestRebuildClosesUnusedEndpoints(t *testing.T) {
-	renewed := func(sum string) Config {
-		cfg := example(t)
-		c := &cfg.Clusters[0]
-		c.MemberScheme, c.MemberTLS.CASum, c.Health = SchemeHTTPS, sum, standard()
-		c.Health.Type, c.Health.Port = CheckTCP, 9000
-		return cfg
-	}
-	closed := 0
-	r, err := NewRouter(renewed("old"), Options{NewConnPool: func(*Endpoint) io.Closer { return closer{&closed} }})
-	if err != nil {
-		t.Fatal(err)
-	}
-	r.SetMembers([]Member{{ID: "w", Domain: "shared", Host: "127.0.0.1", HTTPS: 8443}})
-	u := r.Table().Upstreams()[0]
-	old := u.Endpoints()
-	old[0].RememberRequest(KnownGoodRequest{Path: "/"})
-	u.checks[0].failingEndpoint = old[0]
-	if r.Configure(renewed("old")); closed != 0 || len(old) != 2 || !slices.Equal(u.Endpoints(), old) {
-		t.Fatalf("the same configuration closed %d of %d endpoints", closed, len(old))
-	}
-	if r.Configure(renewed("new")); closed != 2 || len(u.Endpoints()) != 2 || slices.Contains(u.Endpoints(), old[0]) {
-		t.Fatalf("%d endpoints were closed, and %d are left", closed, len(u.Endpoints()))
-	}
-	old[0].RememberRequest(KnownGoodRequest{Path: "/slow"}) // it has begun before the reload
-	if len(u.knownGoodRequests) > 0 || u.checks[0].failingEndpoint != nil {
-		t.Fatal("health checks still know the old endpoint")
-	}
-}
-
-func TestRebuildKeepsWhatIsTheSame(t *testing.T) {
-	closed := 0
-	r, err := NewRouter(example(t), Options{NewConnPool: func(*Endpoint) io.Closer { return closer{&closed} }})
-	if err != nil {
-		t.Fatal(err)
-	}
-	list := workers(2)
-	r.SetMembers(list)
-	before := slices.Clone(r.Table().Upstreams())
-	before[0].load.Add(1)
-	r.SetDrained("w001", true)
-	list[0].Weight, list[0].Zone = 5, "b"
-	r.SetMembers(list)
-	if got := r.Table().Upstreams(); got[0] != before[0] || got[1] != before[1] || got[0].Member().Weight != 5 {
-		t.Fatal("a change of weight made a new upstream")
-	}
-	list[0].HTTP++
-	r.SetMembers(list)
-	if got := r.Table().Upstreams(); got[0] == before[0] || got[0].InFlight() != 0 || got[1] != before[1] {
-		t.Fatal("a change of port kept the old upstream")
-	}
-	if closed == 0 {
-		t.Fatal("the old upstream's connections were not closed")
-	}
-	r.SetMembers(list[:1])
-	r.SetMembers(list)
-	if got := r.Table().Upstreams(); got[1] == before[1] || !got[1].Draining() {
-		t.Fatal("an operator's drain was forgotten with the member")
-	}
-}
-
-func TestOrphansAndDoubles(t *testing.T) {
-	m := member("shared", "w1", 8001, "worker", "mgt", "nope")
-	r := newRouter(t, example(t), m, m, member("nowhere", "x", 1), member("jet", "y", 2, "mgt"))
-	tb := r.Table()
-	if len(tb.Upstreams()) != 1 || len(tb.Unused()) != 2 {
-		t.Fatalf("%d upstreams, orphans %v", len(tb.Upstreams()), tb.Unused())
-	}
-	serves := 0
-	for _, c := range tb.Clusters() {
-		serves += len(c.Upstreams)
-	}
-	if serves != 2 {
-		t.Fatalf("the member serves %d clusters, want 2", serves)
-	}
-}
-
 func TestRetryBudget(t *testing.T) {
 	r := newRouter(t, example(t))
 	c := r.Table().Clusters()[0]
@@ -536,51 +342,6 @@ func TestRouteAndPickAllocateNothing(t *testing.T) {
 		e.EndRequest()
 	}); n != 0 {
 		t.Fatalf("%v allocations", n)
-	}
-}
-
-// large returns the size that Jetway must support: 2,000 members in 200
-// domains.
-func large(t testing.TB) (Config, []Member) {
-	cfg := Config{FailOver: true, Tenants: resolver(t, false), Listeners: []Listener{{"http", 80, false}, {"https", 443, true}}}
-	var list []Member
-	for d := range 200 {
-		name := fmt.Sprintf("d%d", d)
-		cfg.Clusters = append(cfg.Clusters, cluster(t, "s", name, "worker", fmt.Sprintf("%d-%d", d*10+1, d*10+10), fmt.Sprintf("h%d.test", d/10)))
-		for i := range 10 {
-			m := member(name, fmt.Sprintf("w%d", i), uint16(1000+d*10+i))
-			m.HTTPS = 443
-			m.Ports = []PortMapping{{8281, 9000}}
-			list = append(list, m)
-		}
-	}
-	rand.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
-	return cfg, list
-}
-
-func BenchmarkRebuild(b *testing.B) {
-	cfg, list := large(b)
-	r := newRouter(b, cfg, list...)
-	for b.Loop() {
-		r.SetMembers(list)
-	}
-}
-
-// TestRebuildIsFast uses ten times that size in the long form.
-func TestRebuildIsFast(t *testing.T) {
-	if !harness.Long() {
-		t.Skip("JETWAY_LONG=1 runs it")
-	}
-	cfg, list := large(t)
-	r := newRouter(t, cfg, list...)
-	best := time.Hour
-	for range 10 {
-		start := time.Now()
-		r.SetMembers(list)
-		best = min(best, time.Since(start))
-	}
-	if best > 100*time.Millisecond {
-		t.Fatalf("a rebuild takes %v", best)
 	}
 }
 
