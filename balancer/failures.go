@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"jetway/internal/connlimit"
 	"jetway/tenant"
 )
 
@@ -53,12 +54,13 @@ func (d *RoutingDecision) Origin(r *Request) RequestOrigin {
 
 func hashTenant(id tenant.ID) uint64 { return max(mix(uint64(id)+1), 1) }
 
-// hashClient hashes the address of a client. For IPv6 it uses the /64 network,
-// because one customer has all of it.
+// hashClient hashes the source that a client counts as. A release chooses clients by it,
+// so it must be the same in all versions.
 func hashClient(addr netip.Addr) uint64 {
-	a := addr.As16()
+	source := connlimit.SourceOf(addr)
+	a := source.Addr().As16()
 	b := a[:]
-	if !addr.Unmap().Is4() {
+	if source.Bits() == 64 || !source.IsValid() {
 		b = a[:8]
 	}
 	return max(hashBytes(2, b), 1)

@@ -6,6 +6,7 @@ import (
 
 	"jetway/balancer"
 	"jetway/balancer/session"
+	"jetway/internal/connlimit"
 	"jetway/proxy/http1"
 	"jetway/tenant"
 )
@@ -297,8 +298,7 @@ func (a *affinity) appendCookiesForMember(b []byte, f *http1.Field) (_ []byte, c
 }
 
 // sourceHash hashes what AffinitySource uses: the configured header or the
-// client's address. For IPv6 this is the /64 network, because one customer has all
-// of it.
+// source that the client counts as.
 func (a *affinity) sourceHash() uint64 {
 	r := a.request
 	if name := a.config.SourceHeader; name != "" {
@@ -306,11 +306,7 @@ func (a *affinity) sourceHash() uint64 {
 			return session.StableHash(v)
 		}
 	}
-	addr := r.routing.Client.Unmap()
-	b := addr.As16()
-	if addr.Is6() {
-		clear(b[8:])
-	}
+	b := connlimit.SourceOf(r.routing.Client).Addr().As16()
 	return session.StableHash(b[:])
 }
 

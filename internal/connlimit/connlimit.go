@@ -6,8 +6,8 @@
 // source that has the most strangers. Authenticated connections stay open and
 // have a separate limit.
 //
-// The package starts no goroutines. proxy uses SourceOf and the descriptor
-// limits, too.
+// The package starts no goroutines. Other packages use SourceOf and the
+// descriptor limits, too.
 package connlimit
 
 import (
@@ -180,20 +180,6 @@ func (c *Conn) Close() error {
 	c.state = ended
 	l.mu.Unlock()
 	return c.Conn.Close()
-}
-
-// SourceOf returns the network that counts as one source: an IPv4 address, or
-// an IPv6 /64, because one customer has all of it.
-func SourceOf(a netip.Addr) netip.Prefix {
-	bits := 32
-	if a.Is6() {
-		bits = 64
-	}
-	p, err := a.Prefix(bits)
-	if err != nil {
-		return netip.Prefix{} // connections without an address count as one source
-	}
-	return p
 }
 
 // AddrOf returns the address without port and zone.

@@ -7,6 +7,8 @@ import (
 	"runtime"
 	"sync/atomic"
 	"time"
+
+	"jetway/internal/connlimit"
 )
 
 // The errors of Gate.Check.
@@ -40,11 +42,7 @@ func NewGate(perSecond, burst int64) *Gate {
 
 // Client returns the hash of an address. For IPv6 only its network counts.
 func (g *Gate) Client(addr netip.Addr) uint64 {
-	a := addr.As16()
-	if !addr.Unmap().Is4() {
-		clear(a[8:])
-	}
-	return maphash.Comparable(g.seed, a)
+	return maphash.Comparable(g.seed, connlimit.SourceOf(addr).Addr().As16())
 }
 
 // Check calls check when it is the client's turn, and returns its result.
