@@ -4,14 +4,13 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/signal"
-	"syscall"
 	"time"
 
 	"github.com/rs/zerolog"
 	"github.com/spf13/cobra"
 
 	"jetway/app/daemon"
+	"jetway/internal/command"
 	"jetway/internal/compat"
 )
 
@@ -45,7 +44,7 @@ func (f *logFlags) logging(c *cobra.Command, w io.Writer) (*daemon.Logging, erro
 // levelAndWriter returns the level, and a writer that converts the lines to the
 // chosen format. If the reader of the log closes its pipe, the process continues.
 func (f *logFlags) levelAndWriter(c *cobra.Command, w io.Writer) (zerolog.Level, io.Writer, error) {
-	signal.Ignore(syscall.SIGPIPE)
+	command.SurviveClosedPipes()
 	level, err := daemon.ParseLevel(f.level)
 	if err != nil {
 		return 0, nil, &usageError{fmt.Errorf("--log-level: %w", err), c.CommandPath()}

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
+
+	"jetway/internal/command"
 )
 
 // exitSecondSignal is the exit code after a second signal.
@@ -23,7 +25,7 @@ const SameSignalTime = 500 * time.Millisecond
 func UntilSignal(parent context.Context, log zerolog.Logger, hangup chan<- struct{}) (context.Context, func()) {
 	ctx, cancel := context.WithCancel(parent)
 	signals := make(chan os.Signal, 8)
-	signal.Ignore(syscall.SIGPIPE)
+	command.SurviveClosedPipes()
 	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)
 	done := make(chan struct{})
 	go func() {
