@@ -378,36 +378,6 @@ func TestOpenSaysWhy(t *testing.T) {
 	}
 }
 
-// TestStdoutByItsPath: under systemd, standard output is a socket, which Linux does not open by a path.
-func TestStdoutByItsPath(t *testing.T) { testByItsPath(t, &os.Stdout) }
-
-func TestStderrByItsPath(t *testing.T) { testByItsPath(t, &os.Stderr) }
-
-func testByItsPath(t *testing.T, stream **os.File) {
-	pair, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	ours, theirs := os.NewFile(uintptr(pair[0]), "ours"), os.NewFile(uintptr(pair[1]), "theirs")
-	defer ours.Close()
-	defer theirs.Close()
-	before := *stream
-	*stream = ours
-	f, err := open(fmt.Sprint("/dev/fd/", pair[0]))
-	if err == nil {
-		_, err = io.WriteString(f, "a\n")
-		f.Close()
-	}
-	*stream = before
-	if err != nil {
-		t.Fatal(err)
-	}
-	ours.Close()
-	if got, _ := io.ReadAll(theirs); string(got) != "a\n" {
-		t.Fatalf("the stream has %q", got)
-	}
-}
-
 func TestAppendAllocatesNothing(t *testing.T) {
 	w := writerTo("x", &sink{})
 	line := []byte("a line\n")

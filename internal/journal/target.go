@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 	"time"
 
 	"jetway/internal/files"
@@ -42,6 +43,11 @@ func open(path string) (io.WriteCloser, error) {
 	flags := os.O_WRONLY | os.O_APPEND | os.O_CREATE
 	if info, err := os.Stat(path); err == nil && info.Mode()&os.ModeNamedPipe != 0 {
 		flags = os.O_RDWR // so that opening does not wait for a reader, and writing works without one
+	} else if err == nil && info.Mode().IsRegular() && strings.HasPrefix(path, "/dev/") {
+		// After ">file 2>&1", standard error does not append. It would overwrite the lines of a second descriptor.
+		if stream := streamAt(path); stream != nil {
+			return stream, nil
+		}
 	}
 	if os.Geteuid() == 0 { // the service must be able to continue a log that root has begun
 		if f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o640); err == nil { // this follows no link
@@ -54,12 +60,20 @@ func open(path string) (io.WriteCloser, error) {
 		return f, nil
 	}
 	// A path such as /dev/stdout opens no socket, as under systemd, and no pipe of another user.
-	if isPathOf(path, os.Stdout) {
-		return stdout{}, nil
-	} else if isPathOf(path, os.Stderr) {
-		return stderr{}, nil
+	if stream := streamAt(path); stream != nil {
+		return stream, nil
 	}
 	return nil, fmt.Errorf("cannot open log %q: %w", path, withoutPath(err))
+}
+
+// streamAt returns standard output or standard error if path leads to it, and otherwise nil.
+func streamAt(path string) io.WriteCloser {
+	if isPathOf(path, os.Stdout) {
+		return stdout{}
+	} else if isPathOf(path, os.Stderr) {
+		return stderr{}
+	}
+	return nil
 }
 
 func isPathOf(path string, f *os.File) bool {

@@ -1,0 +1,60 @@
+package journal
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"syscall"
+	"testing"
+)
+
+// TestStdoutByItsPath: under systemd, standard output is a socket, which Linux does not open by a path.
+func TestStdoutByItsPath(t *testing.T) { testByItsPath(t, &os.Stdout) }
+
+func TestStderrByItsPath(t *testing.T) { testByItsPath(t, &os.Stderr) }
+
+func testByItsPath(t *testing.T, stream **os.File) {
+	pair, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ours, theirs := os.NewFile(uintptr(pair[0]), "ours"), os.NewFile(uintptr(pair[1]), "theirs")
+	defer ours.Close()
+	defer theirs.Close()
+	before := *stream
+	*stream = ours
+	f, err := open(fmt.Sprint("/dev/fd/", pair[0]))
+	if err == nil {
+		_, err = io.WriteString(f, "a\n")
+		f.Close()
+	}
+	*stream = before
+	if err != nil {
+		t.Fatal(err)
+	}
+	ours.Close()
+	if got, _ := io.ReadAll(theirs); string(got) != "a\n" {
+		t.Fatalf("the stream has %q", got)
+	}
+}
+
+func TestStderrThatIsAFile(t *testing.T) {
+	file, err := os.Create(filepath.Join(t.TempDir(), "log"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer file.Close()
+	defer func(before *os.File) { os.Stderr = before }(os.Stderr)
+	os.Stderr = file
+	log, err := open(fmt.Sprint("/dev/fd/", file.Fd()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer log.Close()
+	io.WriteString(log, "request\n")
+	io.WriteString(os.Stderr, "warning\n")
+	if got, _ := os.ReadFile(file.Name()); string(got) != "request\nwarning\n" {
+		t.Fatalf("the file has %q", got)
+	}
+}
