@@ -231,6 +231,15 @@ func TestUseTop(t *testing.T) {
 	}
 }
 
+func TestTopFollowsRename(t *testing.T) {
+	a := New()
+	a.Usage.Count(1, []byte("acme.com"), false)
+	a.Usage.Count(1, []byte("bolt"), false)
+	if top, _ := a.Usage.Top(2); len(top) != 1 || top[0] != (Usage{Name: "bolt", ID: 1, Requests: 2}) {
+		t.Fatalf("the top is %+v", top)
+	}
+}
+
 // TestLimitsWithPeers: two load balancers grant a limit together. Each has the part that its
 // requests have of all, and at least a tenth.
 func TestLimitsWithPeers(t *testing.T) {

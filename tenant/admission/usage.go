@@ -23,7 +23,7 @@ const (
 // separately and all others together, so its size is constant. It is safe for
 // concurrent use.
 type UsageCounter struct {
-	// NameOf returns the name of a tenant that can have been renamed; empty: the one of its first request. May be nil.
+	// NameOf returns the name of a tenant that can have been renamed; empty: the one of its last request. May be nil.
 	NameOf func(tenant.ID) string
 
 	shards [usageShards]usageShard
@@ -69,9 +69,9 @@ func (u *UsageCounter) Count(id tenant.ID, name []byte, overLimit bool) {
 	if c == nil {
 		c = sh.newCount()
 		c.id, c.requests, c.overLimit = id, 0, 0
-		c.nameLength = uint8(copy(c.name[:], name))
 		sh.byID[id] = c
 	}
+	c.nameLength = uint8(copy(c.name[:], name)) // any directory can rename a tenant
 	c.requests++
 	if overLimit {
 		c.overLimit++
