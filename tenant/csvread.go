@@ -62,7 +62,7 @@ type File struct {
 	HasHosts bool    // it has a column for hosts
 	// It has those that Columns names.
 	HasDomains, HasStates, HasSettings bool
-	// It is a table without this column. Unlike in Gaps, it need not have a header.
+	// It lacks this column. Unlike in Gaps, it need not have a header.
 	OmitsActive, OmitsPlan bool
 	Warnings               []*sheet.LineError
 	Removed                Removed

@@ -372,6 +372,7 @@ func tenantsImport() *cobra.Command {
 		Long: `Adds the tenants of a file, .csv or .yaml as tenants.directory.file has it, and
 replaces those of the same name: all of them, or none if something is wrong.
 Tenants keep that for which a table has no column, such as their plan or hosts.
+In YAML, the same holds for a key that no tenant has.
 
 The store also takes the columns that "jetway tenants export" writes, and the keys
 of api-keys.csv in the same folder, unless that belongs to other tenants.`,

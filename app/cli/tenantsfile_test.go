@@ -181,3 +181,26 @@ func TestRevokeKeyFromSavedFile(t *testing.T) {
 		}
 	}
 }
+
+// TestEndOfSuspension: it needs the word, which an empty variable of a script is not.
+func TestEndOfSuspension(t *testing.T) {
+	harness.Thorough(t)
+	file := writeConf(t, goodConf+"tenants: {identify: [{query: t}], directory: {file: tenants.csv, state_column: state}}\n")
+	tenants, more := filepath.Join(filepath.Dir(file), "tenants.csv"), filepath.Join(filepath.Dir(file), "more.yaml")
+	if err := os.WriteFile(more, []byte("- {name: acme, id: 1, state: active}\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	f := func(code int, args ...string) {
+		t.Helper()
+		if err := os.WriteFile(tenants, []byte("name,id,state\nacme,1,suspended\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		var out bytes.Buffer
+		got := execute(append([]string{"tenants", "-c", file}, args...), &out, &out)
+		if content, err := os.ReadFile(tenants); err != nil || got != code || bytes.Contains(content, []byte("suspended")) != (code != 0) {
+			t.Errorf("%q = %d, want %d; the file is %q; %s%v", args, got, code, content, out.String(), err)
+		}
+	}
+	f(0, "import", more)
+	f(0, "set", "acme", "--state", "active")
+}

@@ -213,10 +213,14 @@ func parseTenantsYAML(path string, data []byte, columns *tenant.Columns) (*tenan
 	}
 	f, places := &tenant.File{}, make([]tenant.Entry, len(root.Content))
 	if root.Kind == yaml.SequenceNode {
-		hasIDs := !columns.IDColumnOptional || slices.ContainsFunc(root.Content, func(n *yaml.Node) bool { return valueOf(n, "id") != nil })
+		has := func(key string) bool { // like a column of a table
+			return key != "" && slices.ContainsFunc(root.Content, func(n *yaml.Node) bool { return valueOf(n, key) != nil })
+		}
+		f.HasHosts, f.HasDomains, f.HasStates, f.HasSettings = has("hosts"), has(columns.Domain), has(columns.State), has(columns.Settings)
+		f.OmitsActive, f.OmitsPlan = !has("active"), !has("plan")
+		hasIDs := !columns.IDColumnOptional || has("id")
 		for i, n := range root.Content {
 			places[i].Domain, places[i].State = d.takePlace(n, columns)
-			f.HasSettings = f.HasSettings || columns.Settings != "" && valueOf(n, columns.Settings) != nil
 			places[i].Settings = d.takeSettings(n, columns.Settings)
 		}
 		v := reflect.ValueOf(&file).Elem()
@@ -232,8 +236,7 @@ func parseTenantsYAML(path string, data []byte, columns *tenant.Columns) (*tenan
 	f.Entries = file.Tenants
 	for i, n := range root.Content {
 		f.Entries[i].Domain, f.Entries[i].State, f.Entries[i].Settings = places[i].Domain, places[i].State, places[i].Settings
-		f.HasDomains, f.HasStates = f.HasDomains || places[i].Domain != "", f.HasStates || places[i].State != tenant.Active
-		f.Lines, f.HasHosts = append(f.Lines, int32(n.Line)), f.HasHosts || valueOf(n, "hosts") != nil
+		f.Lines = append(f.Lines, int32(n.Line))
 	}
 	return f, nil
 }

@@ -184,10 +184,11 @@ func TestImportKeepsWhatItsTableLacks(t *testing.T) {
 	harness.Parallel(t)
 	for _, directory := range []string{"store: true", "file: t.csv"} {
 		b := start(t, 1, options{directory: directory, files: []harness.Option{harness.WithFile("t.csv", "name,id,active,plan\n")}})[0]
+		file := "more.csv"
 		f := func(table string, isActive, hasPlan bool) {
 			t.Helper()
-			b.WriteFile(t, "more.csv", table)
-			b.mustRun(t, "tenants", "import", "more.csv")
+			b.WriteFile(t, file, table)
+			b.mustRun(t, "tenants", "import", file)
 			b.mustRun(t, "reload")
 			if got := b.get("acme.app.test", ""); (got != "403") != isActive {
 				t.Errorf("%s, after %q: the response is %s", directory, table, got)
@@ -204,6 +205,11 @@ func TestImportKeepsWhatItsTableLacks(t *testing.T) {
 		f("acme,1\n", false, true)
 		f("acme,1,yes\n", true, true)
 		f("acme,1,,\n", true, false)
+		file = "more.yaml"
+		f("- {name: acme, id: 1, <<: {active: false, plan: gold}}\n", false, true)
+		f("- {name: acme, id: 1}\n", false, true)
+		f("- {name: acme, id: 1, plan: ''}\n", false, false)
+		f("- {name: acme, id: 1}\n- {name: bolt, id: 2, active: false}\n", true, false) // like an empty cell
 	}
 }
 
