@@ -8,6 +8,9 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"unicode/utf8"
+
+	"golang.org/x/net/idna"
 
 	"jetway/internal/problem"
 	"jetway/proxy/http1"
@@ -98,14 +101,33 @@ func (r *redirect) parseURL() error {
 			return problem.New("the port of the URL is wrong", "1 to 65535")
 		}
 	}
+	// With one such character, package url would escape the decoded text, so that %2F became a slash.
+	const unsafe = "\"#<>^`|"
+	u.RawPath, u.RawFragment = escapeURL(u.RawPath, unsafe), escapeURL(u.RawFragment, unsafe)
 	r.Scheme, r.Hostname, r.Path.Full = u.Scheme, u.Hostname(), u.EscapedPath()
+	if name, err := idna.New(idna.MapForLookup(), idna.StrictDomainName(false)).ToASCII(r.Hostname); err == nil {
+		r.Hostname = name
+	}
 	if u.ForceQuery || u.RawQuery != "" {
-		r.query = "?" + u.RawQuery
+		r.query = "?" + escapeURL(u.RawQuery, "")
 	}
 	if u.Fragment != "" {
 		r.fragment = "#" + u.EscapedFragment()
 	}
 	return nil
+}
+
+// escapeURL escapes the bytes that are not ASCII, which clients read in different ways, and those of also.
+func escapeURL(text, also string) string {
+	var b []byte
+	for _, c := range []byte(text) {
+		if c >= utf8.RuneSelf || strings.IndexByte(also, c) >= 0 {
+			b = fmt.Appendf(b, "%%%X", c)
+		} else {
+			b = append(b, c)
+		}
+	}
+	return string(b)
 }
 
 // reply always names scheme and host, so that no path, such as //other.example, can lead to another host.
