@@ -159,7 +159,7 @@ type quicClient struct {
 // countSource counts the connection for its address, once this is proved. It returns false if there are too many.
 func (c *quicClient) countSource() bool {
 	s := c.server
-	if c.sourceNetwork.IsValid() || s.conns.countSource(c.clientConn, s.activeConfig.Load().Limits.ConnectionsPerSource) {
+	if c.sourceNetwork.IsValid() || s.conns.countSource(c.clientConn, s.activeConfig.Load().connectionsMaxFrom(c.clientConn)) {
 		return true
 	}
 	s.stats.refusedConnections[tooManyFromSource].Add(1)

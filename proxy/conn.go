@@ -269,7 +269,7 @@ func (c *clientConn) setUp() bool {
 	if st.TLSInFront {
 		c.tlsInFrontPort = st.PublicPort
 	}
-	perSource := cfg.Limits.ConnectionsPerSource
+	perSource := cfg.connectionsMaxFrom(c)
 	if st.SiteKeyFile != "" {
 		perSource = 0 // all clients of that site use its load balancers
 	}

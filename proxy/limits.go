@@ -37,16 +37,24 @@ const (
 func (cs *connSet) nearLimit(c *clientConn, set *activeConfig) bool {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
-	return nearly(len(cs.conns), set.connectionsMax) || nearly(cs.countBySource[c.sourceNetwork], set.Limits.ConnectionsPerSource)
+	return nearly(len(cs.conns), set.connectionsMax) || nearly(cs.countBySource[c.sourceNetwork], set.connectionsMaxFrom(c))
 }
 
 // isFullFor reports whether a new connection like c would be refused.
 func (cs *connSet) isFullFor(c *clientConn, set *activeConfig) bool {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
-	perSource := set.Limits.ConnectionsPerSource
+	perSource := set.connectionsMaxFrom(c)
 	return set.connectionsMax > 0 && len(cs.conns) >= set.connectionsMax ||
 		perSource > 0 && cs.countBySource[connlimit.SourceOf(c.addr)] >= perSource
+}
+
+// connectionsMaxFrom returns the limit for the source of c; 0: none. The connections of a trusted proxy are those of many clients.
+func (cfg *activeConfig) connectionsMaxFrom(c *clientConn) int {
+	if cfg.Limits.ConnectionsPerSource == 0 || cfg.trusts(c.addr) {
+		return 0
+	}
+	return cfg.Limits.ConnectionsPerSource
 }
 
 // nearly reports whether n is at least three quarters of limit; 0 means no limit.
