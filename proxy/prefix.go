@@ -3,6 +3,7 @@ package proxy
 import (
 	"bytes"
 	"slices"
+	"strings"
 
 	"jetway/proxy/http1"
 	"jetway/tenant"
@@ -106,9 +107,9 @@ func (r *request) isInFolderOfRequest(target []byte, old, new string, ofCookie b
 func replaceParent(path []byte, parent, prefix string, ofCookie bool) []byte {
 	var rest []byte
 	switch {
-	case len(prefix) > len(parent) && http1.IsBelow(path, prefix):
+	case len(prefix) > len(parent) && isBelowEscaped(path, prefix):
 		return path // the application knows the prefix
-	case http1.IsBelow(path, parent):
+	case isBelowEscaped(path, parent):
 		if rest = path[len(parent):]; prefix == "" && len(rest) > 1 && rest[0] == '/' && (rest[1] == '/' || rest[1] == '\\') {
 			return path // browsers take //evil.com for another host; the complete path works, too
 		}
@@ -124,6 +125,20 @@ func replaceParent(path []byte, parent, prefix string, ofCookie bool) []byte {
 		rest = nil // so that it also counts for the prefix itself
 	}
 	return append([]byte(prefix), rest...)
+}
+
+// isBelowEscaped is http1.IsBelow for a path whose escapes can have the other case (RFC 3986, 6.2.2.1).
+func isBelowEscaped(path []byte, parent string) bool {
+	if len(path) < len(parent) {
+		return false
+	}
+	for i := range len(parent) {
+		isDigit := strings.Contains(parent[max(i-2, 0):i], "%")
+		if path[i] != parent[i] && (!isDigit || !http1.EqualFold(path[i:i+1], parent[i:i+1])) {
+			return false
+		}
+	}
+	return http1.IsBelow(path[len(parent):], "")
 }
 
 // leadsToNeighbour reports whether another host pattern or rule claims a path, by a longer prefix than the application's own.

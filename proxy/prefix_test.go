@@ -115,3 +115,15 @@ func TestNeighbourByConditions(t *testing.T) {
 		s.want("GET /?"+strings.Repeat("q=a&", 2000)+"\nX-Long: "+strings.Repeat("a", 8000)+"\n"+name+": "+strings.Repeat("</a>,", 3000), "</v1/a>,</v1/a>")
 	}
 }
+
+// TestPrefixWithOtherEscapes: Apache writes escapes in lower case.
+func TestPrefixWithOtherEscapes(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}, rules: [{path_prefix: /office, url_rewrite: {replace_prefix_match: /b%C3%BCro}},
+			{path_prefix: /café, url_rewrite: {replace_prefix_match: /}}]}`,
+		app: func(w http.ResponseWriter, r *http.Request) { w.Header().Set("Location", r.Header.Get("X-To")) }})
+	s.want("GET /office/a\nX-To: /b%c3%bcro/a/%c3%a9", "Location: /office/a/%c3%a9\n")
+	s.want("GET /office/a\nX-To: /B%c3%bcro/a", "Location: /B%c3%bcro/a\n")
+	s.want("GET /office/a\nX-To: /b%c3%bcros", "Location: /b%c3%bcros\n")
+	s.want("GET /caf%C3%A9/a\nX-To: /caf%c3%a9/b", "Location: /caf%c3%a9/b\n")
+}
