@@ -37,6 +37,10 @@ func (a *affinity) update(e *balancer.Endpoint, head *http1.Response) bool {
 			a.mustSetCookie = false // a CDN could not store the file with the cookie
 			return true
 		}
+		if a.mayHoldCookieBack() && !setsCookie(head) {
+			a.mustSetCookie = false // it would replace that of the session
+			return true
+		}
 	}
 	if a.memberLost {
 		a.result = balancer.SessionBroken
@@ -52,6 +56,17 @@ func (a *affinity) update(e *balancer.Endpoint, head *http1.Response) bool {
 		a.memberLost = false
 	}
 	return true
+}
+
+// mayHoldCookieBack reports whether a browser can have the Jetway cookie although the request lacks it. That is so if another
+// website has sent a form, as after a payment.
+func (a *affinity) mayHoldCookieBack() bool {
+	head := &a.request.head
+	if a.hasSessionCookie || string(head.Method) != "POST" || a.config.Cookie.SameSite == "None" {
+		return false
+	}
+	site, _ := head.Field("sec-fetch-site", 0)
+	return string(site) == "cross-site"
 }
 
 func setsCookie(head *http1.Response) bool {

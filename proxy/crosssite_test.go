@@ -1,0 +1,26 @@
+package proxy_test
+
+import (
+	"net/http"
+	"testing"
+)
+
+// TestFormOfOtherWebsiteKeepsSession: a user returns from a payment, and the browser holds its cookies back.
+func TestFormOfOtherWebsiteKeepsSession(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{members: 2, services: `app: {hosts: [app.test], domains: {web: {}}},
+			open: {hosts: [open.test], affinity: {cookie: {same_site: none}}, domains: {open: {}}}`,
+		app: func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/login" {
+				w.Header().Set("Set-Cookie", "sid=1")
+			}
+		}})
+	const crossSite = "\nSec-Fetch-Site: cross-site"
+	s.want("POST /paid"+crossSite, "status 200", "!JETWAY")
+	s.want("POST /login"+crossSite, "JETWAY") // the application begins a session on this member
+	s.want("GET /"+crossSite, "JETWAY")
+	s.want("POST /paid\nSec-Fetch-Site: same-site", "JETWAY")
+	s.want("POST /paid", "JETWAY")
+	s.want("POST /paid"+crossSite+s.ask("GET /").cookies()+"x", "JETWAY")
+	s.want("POST open.test/paid"+crossSite, "JETWAY")
+}
