@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"bytes"
 	"slices"
 	"strconv"
 	"time"
@@ -85,9 +86,10 @@ func (a *affinity) learn(key session.SessionKey, e *balancer.Endpoint) {
 	r.server.router.Sessions().Learn(a.newSession(key, e.Upstream.SessionMemberID()), r.startedAt)
 }
 
-// editSetCookie reads a Set-Cookie header of the member e. If it changes the
+// editSetCookie reads a Set-Cookie header in the response to an attempt. If it changes the
 // header, it appends the new one to buf.
-func (a *affinity) editSetCookie(buf []byte, f *http1.Field, e *balancer.Endpoint) []byte {
+func (a *affinity) editSetCookie(buf []byte, f *http1.Field, at *attempt) []byte {
+	e := at.endpoint
 	_, name, value, _ := http1.NextCookie(f.Value)
 	value = http1.Unquote(value)
 	switch mode := a.config.Mode; {
@@ -95,7 +97,7 @@ func (a *affinity) editSetCookie(buf []byte, f *http1.Field, e *balancer.Endpoin
 		f.Drop = a.config.IsJetwayCookie(name) // the client must get only the cookie that Jetway sets
 	case !a.config.IsSessionCookie(name):
 	case http1.DeletesCookie(f.Value, a.request.startedAt):
-		if mode == balancer.AffinityLearn {
+		if mode == balancer.AffinityLearn && !at.deletesNamesake(f) {
 			a.forget(name)
 		}
 	case mode == balancer.AffinityRoute:
@@ -119,6 +121,32 @@ func (a *affinity) editSetCookie(buf []byte, f *http1.Field, e *balancer.Endpoin
 		a.noteNew()
 	}
 	return buf
+}
+
+// deletesNamesake reports whether a Set-Cookie deletes another cookie than that of the request's session, with the same name:
+// one that the browser does not send for this path, or one beside which the response has just renewed the session's.
+func (a *attempt) deletesNamesake(deletion *http1.Field) bool {
+	r, s := a.request, &a.request.affinity
+	sent := r.routing.Path
+	if r.routing.Owner != "" {
+		sent = r.routing.SentPath
+	}
+	domain, path := http1.CookieScope(r.withClientPath(a.withClientDomain(deletion.Value)), sent)
+	if !http1.IsBelow(sent, string(bytes.TrimSuffix(path, []byte("/")))) {
+		return true
+	}
+	for i := 0; s.hasKey && &a.head.Fields[i] != deletion; i++ { // these have the client's path and domain already
+		f := &a.head.Fields[i]
+		_, name, value, _ := http1.NextCookie(f.Value)
+		if value = http1.Unquote(value); !http1.EqualFold(f.Name, "set-cookie") || !s.config.IsSessionCookie(name) || len(value) > session.AppCookieSizeMax ||
+			http1.DeletesCookie(f.Value, r.startedAt) || s.config.Keyring.SessionKey(s.scratch(), s.tenantID, value) != s.key {
+			continue
+		}
+		if d, p := http1.CookieScope(f.Value, sent); !bytes.EqualFold(d, domain) || !bytes.Equal(p, path) {
+			return true
+		}
+	}
+	return false
 }
 
 // forget deletes the learned sessions of the request's cookies with this name.

@@ -21,7 +21,7 @@ func (a *attempt) editCookies(sticky bool) {
 			continue
 		}
 		if sticky {
-			s.headerBuffer = s.editSetCookie(s.headerBuffer, f, a.endpoint)
+			s.headerBuffer = s.editSetCookie(s.headerBuffer, f, a)
 		}
 		if !f.Drop && !r.goesElsewhere() {
 			s.headerBuffer = f.SetValue(s.headerBuffer, r.withClientPath(a.withClientDomain(f.Value)))

@@ -49,22 +49,10 @@ func (x *Exchange) memberChangesCookie(line []byte) bool {
 	})
 }
 
-// cookieScope returns the domain and path of a Set-Cookie, by which clients tell cookies with one name apart (RFC 6265, 5.3).
+// cookieScope is http1.CookieScope, with the request's host for a cookie without a domain.
 func (x *Exchange) cookieScope(line []byte) (domain, path []byte) {
-	for _, _, _, rest := http1.NextCookie(line); len(rest) > 0; {
-		var name, value []byte
-		switch _, name, value, rest = http1.NextCookie(rest); {
-		case http1.EqualFold(name, "domain") && len(value) > 0:
-			domain = bytes.TrimPrefix(value, []byte("."))
-		case http1.EqualFold(name, "path"):
-			path = value
-		}
-	}
-	if len(domain) == 0 {
+	if domain, path = http1.CookieScope(line, x.SentPath); len(domain) == 0 {
 		domain = x.Request.Host
-	}
-	if last := bytes.LastIndexByte(x.SentPath, '/'); last >= 0 && !bytes.HasPrefix(path, []byte("/")) {
-		path = x.SentPath[:max(last, 1)]
 	}
 	return domain, path
 }

@@ -73,6 +73,24 @@ func DeletesCookie(line []byte, now time.Time) bool {
 	return expired
 }
 
+// CookieScope returns the domain and path of a Set-Cookie, by which clients tell cookies with one name apart (RFC 6265, 5.3).
+// requested is the path that the client has sent. The domain can be empty.
+func CookieScope(line, requested []byte) (domain, path []byte) {
+	for _, _, _, rest := NextCookie(line); len(rest) > 0; {
+		var name, value []byte
+		switch _, name, value, rest = NextCookie(rest); {
+		case EqualFold(name, "domain") && len(value) > 0:
+			domain = bytes.TrimPrefix(value, []byte("."))
+		case EqualFold(name, "path"):
+			path = value
+		}
+	}
+	if last := bytes.LastIndexByte(requested, '/'); last >= 0 && !bytes.HasPrefix(path, []byte("/")) {
+		path = requested[:max(last, 1)]
+	}
+	return domain, path
+}
+
 // NextPathParameter returns the next path parameter, ";name=value" (RFC 3986,
 // 3.3), at or after from. next is -1 if there is none.
 func NextPathParameter(path []byte, from int) (name, value []byte, next int) {
