@@ -74,9 +74,9 @@ type Agent struct {
 
 // signature is the newest signature and the text that it covers.
 type signature struct {
-	text    string
-	covers  string
-	renewAt time.Time
+	text            string
+	covers          string
+	madeAt, renewAt time.Time
 }
 
 // NewAgent returns an Agent. It validates the configuration as strictly as load
@@ -277,14 +277,15 @@ func (a *Agent) renewSignatureLocked(now time.Time) error {
 		m.Host = s.address.Addr().String()
 	}
 	of := string(announce.SignedText(a.installation, a.serf.name, &m, announce.Validity{})) + string(a.domainKey.Private.Seed())
-	if of == a.signature.covers && now.Before(a.signature.renewAt) {
+	now = now.Round(0) // it ends by the time of day, and the monotonic clock stands still while the machine is suspended
+	if of == a.signature.covers && !now.Before(a.signature.madeAt) && now.Before(a.signature.renewAt) {
 		return nil
 	}
 	text, err := announce.Sign(*a.domainKey, a.installation, a.serf.name, m, now, a.current.Signing.Lifetime)
 	if err != nil {
 		return err
 	}
-	a.signature = signature{text: text, covers: of, renewAt: now.Add(a.current.Signing.Lifetime * 2 / 3)}
+	a.signature = signature{text: text, covers: of, madeAt: now, renewAt: now.Add(a.current.Signing.Lifetime * 2 / 3)}
 	return nil
 }
 

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 	"time"
+	"unsafe"
 
 	"github.com/hashicorp/serf/serf"
 	"github.com/rs/zerolog"
@@ -126,6 +127,29 @@ func TestAgentRenewsInTime(t *testing.T) {
 	f(0, "") // the default
 	f(59*time.Second, "expected at least 1m0s")
 	f(1, "expected at least 1m0s")
+}
+
+// The monotonic clock stands still while a machine is suspended, and does not follow a clock that is set.
+func TestAgentRenewsByTimeOfDay(t *testing.T) {
+	_, _, file := domainKey(t)
+	for _, step := range []time.Duration{25 * time.Hour, -365 * 24 * time.Hour} {
+		a, err := NewAgent(AgentConfig{Gossip: Config{Bind: "127.0.0.1:0"}, Node: "web1",
+			Announcement: Announcement{Member: balancer.Member{Domain: "d", Host: "10.0.0.1", HTTP: 80}, Signing: Signing{KeyFile: file}}}, testLog(t))
+		if err != nil {
+			t.Fatal(err)
+		}
+		before := time.Now()
+		a.currentTags(before)
+		now := before.Add(step)
+		(*[2]int64)(unsafe.Pointer(&now))[1] -= int64(step) // package time cannot make such a value
+		if now.Sub(before) != 0 || now.Round(0).Sub(before) != step {
+			t.Fatal("time.Time has another layout")
+		}
+		tags, _ := a.currentTags(now)
+		if v, _, _ := announce.ParseSignature(tags[announce.TagSignature]); v.Expiry != now.Add(signatureLifetimeDefault).Unix() {
+			t.Errorf("after a step of %s, the signature ends in %s", step, time.Unix(v.Expiry, 0).Sub(now))
+		}
+	}
 }
 
 // A member is announced once its application works, drains after fall
