@@ -4,6 +4,9 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"jetway/tenant/meter"
+	"jetway/test/harness"
 )
 
 // To a load balancer, a clock that is ahead looks like a long stop.
@@ -49,4 +52,33 @@ func TestAgingCatchesUp(t *testing.T) {
 	start(1000 * day)
 	move(1007*day, 88*day)
 	move(1008*day, 1008*day)
+}
+
+// A clock shows another day or month, and is then set right.
+func TestQuotaSurvivesWrongClock(t *testing.T) {
+	harness.Thorough(t)
+	const day = 24 * time.Hour
+	for _, wrongBy := range []time.Duration{day, 31 * day, -day, -365 * day} {
+		synctest.Test(t, func(t *testing.T) {
+			time.Sleep(10*day + time.Hour)
+			cfg := Config{Period: day, Keep: 40 * day}
+			a, b := begin(t, "a", t.TempDir(), cfg), begin(t, "b", t.TempDir(), cfg)
+			connect(a, b)
+			a.serve("t", 10)
+			b.serve("t", 20)
+			time.Sleep(2 * flushEvery)
+			b.stop()
+			time.Sleep(flushEvery + spentEvery)
+			a.mu.Lock()
+			a.takeLocked(time.Now().Add(wrongBy))
+			a.mu.Unlock()
+			if wrongBy > 0 {
+				a.ledger.tidy()
+			}
+			time.Sleep(2 * flushEvery)
+			if s := a.Meter.Spent("t"); s.Day[meter.UseRequests] != 30 || s.Month[meter.UseRequests] != 30 {
+				t.Errorf("wrong by %v: %+v, expected 30 requests", wrongBy, s)
+			}
+		})
+	}
 }

@@ -213,8 +213,10 @@ func (k *Keeper) takeLocked(now time.Time) {
 		}
 		t.add(payer{of.Name, service, ownerOf(of.Who)}, &l)
 	})
+	before := k.takenAt
 	k.takenAt = now
 	k.setDateLocked()
+	k.noteJump(before, now)
 }
 
 func (k *Keeper) pendingLocked(p period) tally {

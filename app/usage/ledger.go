@@ -43,8 +43,7 @@ type spentPart struct {
 // account has the parts of an account of the meter.
 type account struct {
 	parts []spentPart
-	told  meter.Spent // to the meter
-	isNew bool        // bound since the last tidy: the meter can have usage that is not noted here yet
+	isNew bool // bound since the last tidy: the meter can have usage that is not noted here yet
 }
 
 // part returns the part of a node. a can be nil.
@@ -341,18 +340,24 @@ func (l *ledger) setRenames(renames map[string]string) {
 	}
 }
 
-// tellLocked brings the meter up to date for an account.
-func (l *ledger) tellLocked(account string) {
-	a, date := l.accounts[account], l.meter.Date()
+// tellLocked brings the meter up to date for an account, and returns what it has told it.
+func (l *ledger) tellLocked(account string) meter.Spent {
+	date := l.meter.Date()
 	sum := meter.Spent{Date: date}
 	for _, other := range l.ofTenantLocked(account) {
 		sum.Add(l.sumLocked(other, date, other != account))
 		sum.Add(l.inheritedLocked(other, date))
 	}
-	if before := a.told.On(date); sum != before {
-		a.told = sum
-		sum.Add(before.Negative())
-		l.meter.AddSpent(account, sum, false)
+	l.meter.SetPeersSpent(account, sum)
+	return sum
+}
+
+// reload takes the parts of the store again. Those of today were refused or forgotten while the clock showed another day.
+func (l *ledger) reload() {
+	for _, r := range l.table.Select(store.Record.IsOn) {
+		name, p := partOf(r)
+		p.isStored = true
+		l.raise(name, p)
 	}
 }
 
@@ -518,7 +523,7 @@ func (l *ledger) tidy() {
 		})
 	})
 	l.each(names, func(name string, a *account) {
-		if l.tellLocked(name); !a.isNew && len(a.parts) == 0 && a.told.On(l.meter.Date()).Month == (meter.Use{}) {
+		if told := l.tellLocked(name); !a.isNew && len(a.parts) == 0 && told.Month == (meter.Use{}) {
 			l.removeLocked(name)
 		}
 		a.isNew = false

@@ -35,6 +35,7 @@ type quotaState struct {
 	isBusy    atomic.Bool // it is being read, or was a moment ago
 	isReading atomic.Bool // it is being read; set with Keeper.writing
 	corrected atomic.Bool // the meter has got the numbers of the folder, which can have lost some
+	jumped    atomic.Bool // the clock has jumped to another day, and the ledger does not know yet
 	reading   sync.WaitGroup
 	loaded    chan struct{} // closed when it has been read once
 	loadOnce  sync.Once
@@ -85,6 +86,17 @@ func decodeBook(text []byte) (b book, ok bool) {
 }
 
 func (k *Keeper) setDateLocked() { k.Meter.SetDay(meter.DateOf(k.takenAt)) }
+
+// noteJump lets the quotas learn all again if the clock has jumped to another day. That day can have usage already, because the
+// clock was wrong before, and the meter has only that of one day and its month.
+func (k *Keeper) noteJump(from, to time.Time) {
+	passed := to.Round(0).Sub(from) // not by the monotonic clock
+	if meter.DateOf(from) != meter.DateOf(to) && (passed < 0 || passed > 2*flushEvery) {
+		k.quotas.reread.Store(true)
+		k.quotas.jumped.Store(true)
+		loop.Signal(k.wake)
+	}
+}
 
 // CountForTenants makes the Keeper count from now on what the own quotas of tenants need. It does not block.
 func (k *Keeper) CountForTenants(needed tenant.Counting) {
@@ -193,7 +205,7 @@ func (k *Keeper) correctSpent(ctx context.Context, date int32, known map[string]
 	}
 	shared := k.ledger.ownSums()
 	for account, s := range more {
-		if k.Meter.AddSpent(account, s, true); s.Month != (meter.Use{}) {
+		if k.Meter.AddSpent(account, s); s.Month != (meter.Use{}) {
 			k.noteRecent(account, shared[account])
 		}
 	}
@@ -332,6 +344,10 @@ func (k *Keeper) keepPeersSpent(ctx context.Context) {
 		if q.beginRound(); k.Replaced.Err() != nil || !q.on.Load() {
 			continue
 		}
+		if q.jumped.Swap(false) {
+			k.ledger.reload()
+			askedAll = time.Time{}
+		}
 		var question []byte
 		k.ledger.setRenames(k.likelyRenames())
 		k.ledger.noteOwn(k.counted(false))
@@ -377,7 +393,7 @@ func (k *Keeper) restoreOwn() {
 		has := counted[name].On(s.Date)
 		if s = greater(s, has); s != has {
 			s.Add(has.Negative())
-			k.Meter.AddSpent(name, s, true)
+			k.Meter.AddSpent(name, s)
 		}
 	}
 }

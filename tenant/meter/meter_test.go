@@ -182,7 +182,7 @@ func TestQuota(t *testing.T) {
 	}
 	m.SetCounting(tenant.CountTenants)
 	m.SetDay(date)
-	m.AddSpent("a", Spent{date, Use{3}, Use{3}}, false)
+	m.SetPeersSpent("a", Spent{date, Use{3}, Use{3}})
 	for i, want := range []int{7, 6, 10, 6, 0} { // from March 30
 		if got, again := admitted(), admitted(); got != want || again != 0 {
 			t.Errorf("day %d: %d and %d requests admitted, expected %d and 0", i, got, again, want)

@@ -107,15 +107,18 @@ func (m *Meter) SetDay(date int32) {
 	})
 }
 
-// AddSpent adds what this Meter has not counted itself. own says that an earlier process of this load
-// balancer has, and not a peer.
-func (m *Meter) AddSpent(tenant string, more Spent, own bool) {
+// AddSpent adds what another process of this load balancer has counted.
+func (m *Meter) AddSpent(tenant string, more Spent) {
 	more = more.On(m.day.Load())
+	m.shardOf(tenant).locked(func(sh *shard) { sh.account(tenant).own.Add(more) })
+}
+
+// SetPeersSpent takes the sum of what counts for a tenant beside its own account on this load balancer.
+func (m *Meter) SetPeersSpent(tenant string, sum Spent) {
+	sum = sum.On(m.day.Load())
 	m.shardOf(tenant).locked(func(sh *shard) {
-		if a := sh.account(tenant); own {
-			a.own.Add(more)
-		} else {
-			a.peers.Add(more)
+		if sum.Month != (Use{}) || sh.spent[tenant] != nil {
+			sh.account(tenant).peers = sum
 		}
 	})
 }
@@ -174,7 +177,7 @@ func (e *entry) spent(a *account, of scope, date int32, withPeers bool) Spent {
 // Spent returns what a tenant has spent on all load balancers.
 func (m *Meter) Spent(tenant string) Spent { return m.spentBy(tenant, true) }
 
-// SpentHere is Spent without what AddSpent has got of others.
+// SpentHere is Spent without what SetPeersSpent has got.
 func (m *Meter) SpentHere(tenant string) Spent { return m.spentBy(tenant, false) }
 
 func (m *Meter) spentBy(account string, withPeers bool) (s Spent) {
