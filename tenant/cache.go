@@ -92,6 +92,7 @@ type Cache struct {
 	probe                atomic.Pointer[sourceProbe]       // the latest one
 	exchange             atomic.Pointer[DirectoryExchange] // records new entries for peers; nil: none
 	allowsAnyID          atomic.Bool
+	clockSeenAt          int64 // in Unix nanoseconds; only Run uses it
 	stats                cacheStats
 	forced               forcedRefreshes
 }

@@ -151,10 +151,7 @@ func (c *Cache) ForgetUnknown() {
 	for i := 0; c != nil && i < len(c.shards); i++ {
 		sh := &c.shards[i]
 		sh.mu.Lock()
-		entries := sh.unknown.table.Load().entries
-		for n := range entries {
-			entries[n].freshUntil.Store(0)
-		}
+		sh.unknown.expireAll()
 		sh.mu.Unlock()
 	}
 }

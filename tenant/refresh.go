@@ -25,6 +25,7 @@ func (c *Cache) Run(ctx context.Context) error {
 			}
 		})
 	}
+	c.watchClock(ctx)
 	wg.Wait()
 	c.cancel()
 	for !c.queue.idle() { // their context has ended

@@ -194,4 +194,12 @@ func (s *store) anyBut(not ...string) string {
 	return ""
 }
 
+// expireAll makes all entries stale.
+func (s *store) expireAll() {
+	entries := s.table.Load().entries
+	for n := range entries {
+		entries[n].freshUntil.Store(0)
+	}
+}
+
 func (s *store) len() int { return s.table.Load().count }
