@@ -184,12 +184,20 @@ func (u *Upstream) endEjectionLocked(now int64, slowStart time.Duration) {
 	u.beginSlowStartLocked(now, slowStart)
 }
 
+// isEjectionOver reports whether the member is ejected, and must return. Only an operator can choose more than ejectMax, so
+// otherwise the clock was set back.
+func (u *Upstream) isEjectionOver(now int64) bool {
+	flags := u.flags.Load() & ejectedFlags
+	left := u.ejectedUntil.Load() - now
+	return flags != 0 && (left <= 0 || flags != flagEjectedByOperator && left > int64(ejectMax)+setBackMin)
+}
+
 // endExpiredStates ends ejections and waits whose time is over. Picks do this
 // only for members that they look at.
 func (u *Upstream) endExpiredStates(now int64) {
-	if u.flags.Load()&ejectedFlags != 0 && u.ejectedUntil.Load() <= now {
+	if u.isEjectionOver(now) {
 		u.changeState(now, "its ejection has expired", 0, func() bool {
-			if u.flags.Load()&ejectedFlags == 0 || u.ejectedUntil.Load() > now {
+			if !u.isEjectionOver(now) {
 				return false
 			}
 			u.endEjectionLocked(now, u.ejection.slowStart)

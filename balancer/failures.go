@@ -114,7 +114,7 @@ func (v *ListenerView) countFailure(e *Endpoint, from RequestOrigin, begun, now 
 	if v.policy.ComparesLatency {
 		u.recordLatency(now, failureLatency)
 	}
-	if begun <= u.stateChangedAt.Load() {
+	if u.hasChangedSince(begun, now) {
 		return 0
 	}
 	n := int(u.failureRecord.Add(1) &^ failureRecordFlags)

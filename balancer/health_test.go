@@ -520,3 +520,31 @@ func TestCheckBesideEjection(t *testing.T) {
 		w.Restore("w000")
 	}
 }
+
+func TestFailuresAfterClockWasSetBack(t *testing.T) {
+	w := newWard(t, standard(), workers(2)...)
+	v := view(t, w.Router, "as.test")
+	w.now += 3600 * second
+	for i := range 2 {
+		v.RecordUnreachable(v.slots[i].endpoint, w.now, w.now, "refused")
+	}
+	w.now += int64(ejectStep)
+	w.want(t, 0, StateUp)
+	w.want(t, 1, StateUp)
+	w.now -= 3600 * second
+	if n := v.countFailure(v.slots[1].endpoint, origin(0), w.now, w.now); n != 1 {
+		t.Errorf("%d failures count, want 1", n)
+	}
+	v.RecordUnreachable(v.slots[0].endpoint, w.now, w.now, "refused")
+	w.want(t, 0, StateEjected)
+}
+
+func TestEjectionEndsAfterClockWasSetBack(t *testing.T) {
+	w := newWard(t, standard(), workers(2)...)
+	v := view(t, w.Router, "as.test")
+	ahead := w.now + 3600*second
+	v.RecordUnreachable(v.slots[0].endpoint, ahead, ahead, "refused")
+	v.slots[1].endpoint.Upstream.eject(w.now, flagEjectedByOperator, time.Hour, "by an operator")
+	w.want(t, 0, StateUp)
+	w.want(t, 1, StateEjected)
+}

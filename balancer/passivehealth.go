@@ -1,9 +1,20 @@
 package balancer
 
+import "time"
+
 // Requests show whether a member works (passive health check). begun is when
 // the attempt began and now is when it ended, both in Unix nanoseconds.
 // Attempts that began before the last change of state are ignored, because they
 // say nothing about the member as it is now.
+
+// setBackMin is how far after now a stored time must be to show that the clock was set back. Callers read it a little earlier.
+const setBackMin = int64(5 * time.Second)
+
+// hasChangedSince reports whether the state has changed during an attempt.
+func (u *Upstream) hasChangedSince(begun, now int64) bool {
+	at := u.stateChangedAt.Load()
+	return begun <= at && at <= now+setBackMin
+}
 
 // RecordUnreachable records that a connection to the member was refused or
 // timed out. It ejects the member immediately, because requests cannot reach
@@ -11,7 +22,7 @@ package balancer
 func (v *ListenerView) RecordUnreachable(e *Endpoint, begun, now int64, reason string) {
 	u := e.Upstream
 	u.failedAttempts.Add(1)
-	if begun <= u.stateChangedAt.Load() && u.flags.Load()&ejectedFlags == 0 {
+	if u.hasChangedSince(begun, now) && u.flags.Load()&ejectedFlags == 0 {
 		return // the member has returned since then
 	}
 	u.eject(now, flagEjectedUnreachable, 0, reason)
@@ -77,7 +88,7 @@ func (v *ListenerView) RecordSuccess(e *Endpoint, begun, now int64) {
 	if e.load.Load()&hasFlags == 0 {
 		return
 	}
-	if u := e.Upstream; u.flags.Load()&ejectedFlags != 0 && begun > u.stateChangedAt.Load() {
+	if u := e.Upstream; u.flags.Load()&ejectedFlags != 0 && !u.hasChangedSince(begun, now) {
 		u.unejectUnlessByOperator(now, v.config.Health.SlowStart, "it responds to requests")
 	}
 }
