@@ -336,6 +336,9 @@ func (r *reloader) rollbackConfig(id string) error {
 // checkRollbackLocked refuses a rollback that would load a file which is refused or held back, because it skips these checks.
 // It also refuses one that would undo an order.
 func (r *reloader) checkRollbackLocked() error {
+	if len(r.committed.needed) > 0 { // first, because files can change while it waits
+		r.catchUpOrders()
+	}
 	if _, err := r.committed.written(); err != nil {
 		return err
 	}

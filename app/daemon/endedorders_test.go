@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"strings"
 	"testing"
 
 	"jetway/app/admin"
@@ -38,5 +39,22 @@ func TestNoOrderEndsDuringRollback(t *testing.T) {
 	}
 	if err != nil || steps < 3 || !agrees() {
 		t.Errorf("after %d steps: %v", steps, err)
+	}
+}
+
+// TestRollbackAsksForEnds: an order can end at a peer, to which this load balancer has agreed just before the rollback.
+func TestRollbackAsksForEnds(t *testing.T) {
+	r, hasEnded := newReloadFixture(t), false
+	r.neededOrders = func() []neededOrder { return []neededOrder{{"the move", func() bool { return hasEnded }}} }
+	r.catchUpOrders = func() { hasEnded = r.rollingBack.Load() } // an earlier question would leave time to agree again
+	p, err := r.prepareConfig(admin.ConfigFile{Text: reloadConf + "# changed\n"})
+	if err == nil {
+		_, err = r.commitConfig(admin.ApplyStepRequest{ID: p.ID})
+	}
+	if err == nil {
+		err = r.rollbackConfig(p.ID)
+	}
+	if err == nil || !strings.Contains(err.Error(), "the move has ended") {
+		t.Errorf("got %v, want a refusal", err)
 	}
 }

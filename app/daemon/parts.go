@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"context"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -167,6 +168,7 @@ func newLoadBalancer(cfg *config.Config, self identity, files *files.Watcher, lo
 	lb.reloader.components, lb.reloader.renewKeys, lb.reloader.tenants = lb.parts, lb.renewCookieKeys, lb.tenants
 	lb.reloader.applied, lb.reloader.isAnybodyAway, lb.reloader.isUpgrading = lb.orders.Applied, lb.orders.IsAnybodyAway, lb.upgrading.Load
 	lb.reloader.neededOrders = lb.neededOrders
+	lb.reloader.catchUpOrders = func() { lb.orders.Store.CatchUpSettled(context.Background()) }
 	return lb, nil
 }
 

@@ -46,6 +46,7 @@ type reloader struct {
 	isAnybodyAway func() bool          // likewise
 	isUpgrading   func() bool          // see checkNoUpgrade
 	neededOrders  func() []neededOrder // of the configuration in use
+	catchUpOrders func()               // see store.Store.CatchUpSettled
 	hangup        chan struct{}        // requests a reload
 	newCookieKeys chan struct{}        // the peers have shared other cookie keys
 
@@ -73,7 +74,7 @@ type reloader struct {
 func newReloader(cfg *config.Config, files *files.Watcher, log zerolog.Logger) *reloader {
 	r := &reloader{log: log, hangup: make(chan struct{}, 1), newCookieKeys: make(chan struct{}, 1), files: files,
 		applied: func() int64 { return 0 }, isAnybodyAway: func() bool { return false }, isUpgrading: func() bool { return false },
-		neededOrders: func() []neededOrder { return nil }}
+		neededOrders: func() []neededOrder { return nil }, catchUpOrders: func() {}}
 	r.files.Add(cfg.AllFiles())
 	r.current.Store(cfg)
 	r.lastResult.Store(&admin.Reload{Time: time.Now(), OK: true})

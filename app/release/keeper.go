@@ -203,6 +203,7 @@ func merge(a, b store.Record) store.Record {
 func (k *Keeper) follow(ctx context.Context, r *Record, step int32, all bool) error {
 	next, err := r.next()
 	if err == nil && all {
+		defer k.Store.BeginSettling()()
 		var agreed []store.Record
 		if agreed, err = k.Table.Settle(ctx, next); err == nil && len(agreed) == 0 {
 			err = errors.New("a peer has another configuration, or knows more of the release")

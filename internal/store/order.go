@@ -138,7 +138,7 @@ func (t *Table) Follow(key string, from, next Record) bool {
 }
 
 // Settle returns those of the records for which every load balancer has said that Kind.Settled holds. The caller then
-// follows them. The error says who has not answered.
+// follows them, see BeginSettling. The error says who has not answered.
 func (t *Table) Settle(ctx context.Context, records ...Record) ([]Record, error) {
 	body, _ := json.Marshal(proposal{t.Name, records}) // it has only plain values
 	r := t.store.Ask(ctx, Question{Topic: topicSettled, Body: body, Reach: t.Reach})
@@ -156,14 +156,52 @@ func (t *Table) Settle(ctx context.Context, records ...Record) ([]Record, error)
 	return agreed, nil
 }
 
+// BeginSettling notes that this process is about to ask all whether a record can end. Call end when it has acted on the answers.
+func (s *Store) BeginSettling() (end func()) {
+	done := make(chan struct{})
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.settling = append(s.settling, done)
+	return func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.settling = slices.DeleteFunc(s.settling, func(c chan struct{}) bool { return c == done })
+		close(done)
+	}
+}
+
+// CatchUpSettled is CatchUp for a load balancer that agrees no more, see Options.IsUnsettled. Others can be about to act on what it
+// has said before, so each one first finishes that.
+func (s *Store) CatchUpSettled(ctx context.Context) {
+	s.Ask(ctx, Question{Topic: topicSettled, Body: []byte("{}"), Reach: AllSites, isUrgent: true})
+}
+
+// awaitSettling returns when all that BeginSettling has noted so far has ended.
+func (s *Store) awaitSettling(ctx context.Context) error {
+	s.mu.Lock()
+	begun := slices.Clone(s.settling)
+	s.mu.Unlock()
+	for _, done := range begun {
+		select {
+		case <-done:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return nil
+}
+
 // Agrees is the Body with which an earlier release agrees to settle all records of a question.
 const Agrees = "agrees"
 
 // IsSettling reports whether the question is that of Settle.
 func (q *Question) IsSettling() bool { return q.Topic == topicSettled }
 
-func (s *Store) answerSettled(_ context.Context, body []byte) (agrees []byte, err error) {
+func (s *Store) answerSettled(ctx context.Context, body []byte) (agrees []byte, err error) {
 	t, records, err := s.readProposal(body)
+	if err == nil && len(records) == 0 { // see CatchUpSettled
+		return nil, s.awaitSettling(ctx)
+	}
 	mayAgree := !s.Waiting() && (s.opts.IsUnsettled == nil || !s.opts.IsUnsettled())
 	for _, r := range records {
 		agrees = append(agrees, byte(number(t.Settled != nil && mayAgree && t.Get(r.Key).Version == r.Version && t.Settled(r))))

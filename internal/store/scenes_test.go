@@ -159,6 +159,23 @@ func TestPeerCanRefuseAndMustAgree(t *testing.T) {
 	})
 }
 
+// TestCatchUpSettled: a load balancer that takes its agreement back learns of the end that it has allowed.
+func TestCatchUpSettled(t *testing.T) {
+	scene(t, true, setUp, func(t *testing.T, w *storetest.World, a, b *storetest.Host) {
+		for _, h := range []*storetest.Host{a, b} {
+			put(t, a, "moving")
+			table, end := of(h.Process).orders, h.Process.Store.BeginSettling()
+			time.AfterFunc(2*time.Second, func() {
+				defer end()
+				table.Follow("k", table.Get("k"), store.Record{Version: store.Version{Step: 1}, Ended: true})
+			})
+			if b.Process.Store.CatchUpSettled(t.Context()); !of(b.Process).orders.Get("k").Ended {
+				t.Errorf("b lacks the end that %s was about to store", h.Name)
+			}
+		}
+	})
+}
+
 func TestNewOnesDoNotVouchForEachOther(t *testing.T) {
 	scene(t, true, setUp, func(t *testing.T, w *storetest.World, a, b *storetest.Host) {
 		put(t, a, "suspended")

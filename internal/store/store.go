@@ -119,6 +119,7 @@ type Store struct {
 	links    map[string]*link             // by Contact.Way
 	taken    map[string]map[string]uint64 // see TakenFrom
 	missedAt map[string]time.Time         // see noteMissed
+	settling []chan struct{}              // see BeginSettling
 	remote   *remote                      // nil: there is no database
 	joining
 }

@@ -470,6 +470,7 @@ func samePlaces(answers []Answer, force bool) error {
 // Settle removes the places of a cutover that no load balancer needs any more, and returns their services. The error
 // says who has not answered.
 func (d *Desk) Settle(ctx context.Context, o Order) (services []string, err error) {
+	defer d.Book.store.BeginSettling()()
 	before := d.Book.Get(o.Tenant, o.TenantID)
 	r := d.ask(ctx, &o, Question{Places: true, Refresh: true}) // a cached entry can be from before the cutover
 	if len(r.Silent) > 0 || slices.ContainsFunc(r.answers, func(a Answer) bool { return a.RefreshError != "" }) {
