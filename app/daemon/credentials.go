@@ -134,14 +134,50 @@ func checkKeysShrink(old, next *config.Config, oldTenants, nextTenants *tenant.L
 			return false
 		})
 	}
-	switch {
-	case dir.KeysFile != old.Tenants.Directory.KeysFile || before == 0:
-	case keys == nil:
+	if dir.KeysFile != old.Tenants.Directory.KeysFile {
+		return nil
+	}
+	return checkKeysLost(next, lost, before)
+}
+
+func checkKeysLost(next *config.Config, lost, before int) error {
+	switch dir := &next.Tenants.Directory; {
+	case before == 0:
+	case next.OfFiles.Keys == nil:
 		return fmt.Errorf("keys file %q is missing; to end all keys, leave only its header", dir.KeysFile)
 	case lost > fewKeys && float64(lost) > dir.MaxShrink*float64(before):
 		return fmt.Errorf("keys file %q lost %d of %d keys, more than tenants.directory.max_shrink (%g%%) allows; check the file, or raise max_shrink", dir.KeysFile, lost, before, dir.MaxShrink*100)
 	}
 	return nil
+}
+
+// lastKeys is the file in state_dir that has the path of the keys file in use, and its number of keys.
+const lastKeys = "last-keys"
+
+func saveKeyCount(cfg *config.Config) error {
+	path, count := filepath.Join(cfg.StateDir, lastKeys), cfg.OfFiles.Keys.Len()
+	if count == 0 {
+		os.Remove(path) // if it stays, a start can warn without need
+		return nil
+	}
+	file, _ := filepath.Abs(cfg.Tenants.Directory.KeysFile)
+	return files.ReplaceText(path, 0o600, time.Time{}, fmt.Sprintf("%q %d\n", file, count))
+}
+
+// checkKeysSinceLastStart is checkKeysShrink for a new process, which can only warn. There is no copy of the file, because
+// that would bring back the keys that an operator has removed since.
+func checkKeysSinceLastStart(cfg *config.Config) error {
+	if cfg.StateDir == "" {
+		return nil
+	}
+	var last string
+	var before int
+	text, _ := files.ReadMax(filepath.Join(cfg.StateDir, lastKeys), 8<<10) // without it, there is nothing to compare
+	file, _ := filepath.Abs(cfg.Tenants.Directory.KeysFile)
+	if _, err := fmt.Sscanf(string(text), "%q %d\n", &last, &before); err != nil || last != file {
+		return nil
+	}
+	return checkKeysLost(cfg, before-cfg.OfFiles.Keys.Len(), before)
 }
 
 // checkLeftKeys refuses a new tenant that would get keys which were there before it.

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"errors"
 	"io"
 	"os"
 	"path/filepath"
@@ -26,7 +27,7 @@ func (r *reloader) save(stopping bool) {
 	var err error
 	if cfg != r.saved || failedBefore {
 		if err = cfg.SaveCopy(); err == nil && r.tenants != nil {
-			err = r.tenants.current().saveWrittenAt(cfg.StateDir)
+			err = errors.Join(r.tenants.current().saveWrittenAt(cfg.StateDir), saveKeyCount(cfg))
 		}
 	}
 	if err == nil {

@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -214,4 +215,38 @@ func TestDowngradeWithoutState(t *testing.T) {
 	if _, err := Downgrade(path); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("got %v, want a missing folder", err)
 	}
+}
+
+// TestKeysLostSinceLastStart: a start takes a keys file that a reload would refuse, and must say so.
+func TestKeysLostSinceLastStart(t *testing.T) {
+	keys := func(n int) string {
+		text := "tenant,sha256\n"
+		for i := range n {
+			text += fmt.Sprintf("acme,%064x\n", i+1)
+		}
+		return text
+	}
+	dir, lb := loadWithFiles(t, map[string]string{"loadbalancer.conf": withKeys, "api-keys.csv": keys(300)})
+	if err := os.MkdirAll(lb.reloader.current.Load().StateDir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	lb.reloader.save(false)
+	f := func(text, want string) {
+		t.Helper()
+		path := filepath.Join(dir, "api-keys.csv")
+		err := os.Remove(path)
+		if text != "" {
+			err = os.WriteFile(path, []byte(text), 0o600)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		cfg, _ := loadOffline(t, dir)
+		if got := fmt.Sprint(checkKeysSinceLastStart(cfg)); !strings.Contains(got, want) {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+	f(keys(299), "<nil>")
+	f(keys(10), "lost 290 of 300 keys")
+	f("", "is missing")
 }

@@ -131,6 +131,9 @@ func (lb *loadBalancer) run(ctx context.Context) error {
 		lb.tenants.keepOwners()
 	}
 	lb.tenants.noteLeftKeysAtStart(cfg, lb.stateDir)
+	if err := checkKeysSinceLastStart(cfg); err != nil {
+		lb.log.Warn().Err(err).Msg("API keys are gone since the last process; requests with them are refused")
+	}
 	lb.restoreSizes(cfg.StateDir)
 	lb.members.SetStatic(cfg.AllStaticMembers())
 	if lb.before != nil {
