@@ -5,6 +5,8 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -16,6 +18,9 @@ import (
 	"jetway/internal/store"
 )
 
+// nodeFile has the digits of nodeName.
+const nodeFile = "node"
+
 // lockFile is the file whose lock says that a process uses the folder for state.
 const lockFile = "lock"
 
@@ -24,7 +29,7 @@ const lockFile = "lock"
 // its disk is full, they are new at each start, but not in an upgrade: before is the
 // name of the process that this one replaces; empty: none.
 func nodeName(label, stateDir, before string) string {
-	path := filepath.Join(stateDir, "node")
+	path := filepath.Join(stateDir, nodeFile)
 	if stateDir != "" {
 		kept, _ := os.ReadFile(path)
 		if digits := strings.TrimSpace(string(kept)); regexp.MustCompile(`^[0-9a-f]{8}$`).MatchString(digits) {
@@ -47,6 +52,23 @@ func nodeName(label, stateDir, before string) string {
 		files.ReplaceText(path, 0o600, time.Time{}, digits+"\n")
 	}
 	return label + "-" + digits
+}
+
+// checkReadable returns an error if a file of the folder for state is there, but cannot be read. Unlike a damaged one, it can
+// still have its content, so nothing may replace it.
+func checkReadable(stateDir, name string) error {
+	if stateDir == "" {
+		return nil
+	}
+	f, err := os.Open(filepath.Join(stateDir, name))
+	if err == nil {
+		defer f.Close()
+		_, err = f.Read(make([]byte, 4096))
+	}
+	if err == nil || err == io.EOF || errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return fmt.Errorf("cannot read saved state: %w; let Jetway read the file, or move it away to start without it", err)
 }
 
 var errStateInUse = errors.New("another Jetway runs with state_dir")

@@ -145,6 +145,9 @@ func Downgrade(file string) (stateDir string, err error) {
 		return "", err
 	}
 	defer lock.Close()
+	if err := checkReadable(cfg.StateDir, nodeFile); err != nil {
+		return "", err
+	}
 	lb, err := newLoadBalancer(cfg, identity{node: nodeName(cfg.Name, cfg.StateDir, "")}, files.NewWatcher(), zerolog.Nop(), NewLogging(io.Discard, zerolog.ErrorLevel))
 	if err != nil {
 		return "", err

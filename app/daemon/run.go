@@ -72,10 +72,16 @@ func Run(ctx context.Context, file string, logging *Logging) (err error) {
 	if err := compat.MigrateTenants(cfg.Tenants.Directory.TenantsFile); err != nil {
 		log.Warn().Err(err).Msg("cannot migrate the embedded directory to a tenants file; reading its database instead")
 	}
+	if err := checkReadable(cfg.StateDir, nodeFile); err != nil && before == nil { // else that process has the name
+		return err
+	}
 	self.node = before.nodeName(cfg.Name, self.stateDir)
 	lb, err := newLoadBalancer(cfg, self, files, log, logging)
 	logWarnings(cfg, log) // with those of the tenants file
 	if err != nil {
+		return err
+	}
+	if err := checkReadable(cfg.StateDir, cookieKeyFile); err != nil && lb.sessions.secretInMemory() != "" { // else another key is in use
 		return err
 	}
 	lb.program, lb.guard, lb.stateLock = program, guard, lock

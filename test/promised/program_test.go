@@ -1,6 +1,7 @@
 package promised
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -169,6 +170,26 @@ func TestStateFolder(t *testing.T) {
 	<-s.Gone()
 	has(t, s.Log(), "members.json", "a newer Jetway")
 	has(t, s.file("members.json"), `{"version":999}`)
+}
+
+// TestUnreadableState: such a file is not damaged, and a new one would end all sessions or give the load balancer another name.
+func TestUnreadableState(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	for _, name := range []string{"node", "cookie.key"} {
+		s := newSite(t, "")
+		s.write(name, "")
+		path := filepath.Join(s.dir, name)
+		if err := errors.Join(os.Remove(path), os.Symlink(name, path)); err != nil { // permissions would not stop root
+			t.Fatal(err)
+		}
+		s.start(harness.Unready(), harness.ExitCode(1))
+		harness.Eventually(t, "the start fails", func() bool { return strings.Contains(s.Log(), name+": too many levels of symbolic links") })
+		<-s.Gone()
+		if _, err := os.Readlink(path); err != nil {
+			t.Error(err)
+		}
+	}
 }
 
 // TestMemberSignals: only with the flag, SIGUSR1 drains a member and SIGUSR2 ends this.
