@@ -58,11 +58,13 @@ func (d *decoder) takeKeys(guest, owner *clusterAt, keys []memberKey) {
 // keepVerifying lets a guest verify members if its own keys say so, also if the domain or sub-domain of the owner says insecure.
 func (d *decoder) keepVerifying(guest, owner *clusterAt) {
 	isOwn := func(field, ofOwner any) bool { return d.at(field) != nil && d.at(field) != d.at(ofOwner) }
-	verifies := false
+	verifies, isInsecure := false, guest.levels[0].Cluster.MemberTLS.Insecure // below its service, a guest can inherit from the owner
 	for i, level := range guest.levels {
 		own, other := &level.Cluster.MemberTLS, &owner.levels[i].Cluster.MemberTLS
-		if isOwn(&own.CAFile, &other.CAFile) || isOwn(&own.Insecure, &other.Insecure) {
-			verifies = !own.Insecure
+		if isOwn(&own.Insecure, &other.Insecure) {
+			verifies, isInsecure = !own.Insecure, own.Insecure
+		} else if isOwn(&own.CAFile, &other.CAFile) {
+			verifies = !isInsecure
 		}
 	}
 	if verifies {

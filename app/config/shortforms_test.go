@@ -375,6 +375,8 @@ func TestOwnAuthorityOnSharedDomain(t *testing.T) {
 	}
 	f(insecure, "domains: [web], "+authority, false)
 	f("sub_domains: {worker: {"+insecure+"}}", "domains: {d: {"+authority+"}}", false)
+	f(insecure, "domains: {d: {sub_domains: {worker: {"+authority+"}}}}", false)
+	f(insecure, "member_tls: {insecure: true}, domains: {d: {sub_domains: {worker: {"+authority+"}}}}", true)
 	f(insecure, "domains: [web]", true)
 	f(insecure, "domains: [web], member_tls: {ca_file: ca.pem, insecure: true}", true)
 	f("member_tls: {ca_file: ca.pem, insecure: true}", "domains: [web]", true)
