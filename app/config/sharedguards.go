@@ -35,16 +35,21 @@ func (d *decoder) checkReplacedGuards(domain, definition *domainText) {
 					fmt.Sprintf("that one beside the hosts of service %s, or the one that shall count for %s in its own section for this domain or sub-domain", quote(definition.of.name.Value), quote(domain.of.name.Value)))
 			}
 			if rules := valueOf(level, "rules"); isOn(own) && rules != nil && rules != valueOf(domain.section, "rules") {
-				d.warnOfLiftedGuard(domain, rules, key)
+				d.warnOfLiftedGuard(domain, rules, key, own)
 			}
 		}
 	}
 }
 
-// warnOfLiftedGuard warns of the rules of a shared domain that end a guard of another service for some requests.
-func (d *decoder) warnOfLiftedGuard(domain *domainText, rules *yaml.Node, key string) {
+// warnOfLiftedGuard warns of the rules of a shared domain that end or replace a guard of another service for some requests.
+func (d *decoder) warnOfLiftedGuard(domain *domainText, rules *yaml.Node, key string, guard *yaml.Node) {
 	for _, rule := range rules.Content {
-		if v := valueOf(rule, key); v != nil && !isOn(v) || key == "respond" && isOn(valueOf(rule, "redirect_to")) {
+		v := valueOf(rule, key)
+		lifts := v != nil && !isSameText(v, guard)
+		if key == "respond" { // another response keeps clients out, too
+			lifts = v != nil && !isOn(v) || isOn(valueOf(rule, "redirect_to"))
+		}
+		if lifts {
 			d.warn(rule, fmt.Sprintf("this rule also lifts the %s of service %s, which shares domain %s", key, quote(domain.of.name.Value), quote(domain.name.Value)),
 				fmt.Sprintf("the rule beside the hosts of its service, or the rules that shall count for %s in its own section for this domain or sub-domain", quote(domain.of.name.Value)))
 		}

@@ -457,6 +457,8 @@ func TestRulesOfSharedDomain(t *testing.T) {
 	f(open, login+", domains: {d: {"+open+"}}")
 	f(login+", "+open, login+", domains: {d: {"+open+"}}")
 	f("rules: [{path_prefix: /p, respond: 404}]", "respond: 403, domains: [web]")
+	f("rules: [{path_prefix: /p, "+login+"}]", login+", domains: [web]")
+	wantMessage(t, file("rules: [{path_prefix: /p, forward_auth: 'http://other.test/'}]", login+", domains: [web]"), `this rule also lifts the forward_auth`)
 	wantMessage(t, file(open, login+", domains: [web]"), `this rule also lifts the forward_auth of service "api"`)
 	wantMessage(t, file("sub_domains: {worker: {"+open+"}}", "domains: {d: {"+login+"}}"), `this rule also lifts the forward_auth`)
 	wantMessage(t, file("rules: [{path: /p, redirect_to: 'https://x.test'}]", "respond: 403, domains: [web]"), `this rule also lifts the respond`)
