@@ -172,6 +172,21 @@ func TestStopWaitsForRequestsOfPeers(t *testing.T) {
 	})
 }
 
+// TestPeersKnowStopFirst: if the leader dies in the call, the next one must repeat the order with the same ID.
+func TestPeersKnowStopFirst(t *testing.T) {
+	inRig(t, func(r *rig) {
+		peer := withPeer(r)
+		r.stop = func(ctx context.Context, o driver.Order) error {
+			if known := peer.OfPeers()[0].Value.SavedState; !bytes.Contains(known, []byte(o.ID)) {
+				t.Errorf("the peer has %s, which lacks %s", known, o.ID)
+			}
+			return r.world.Stop(ctx, o)
+		}
+		r.scale(new(2))
+		r.want(r.after(10*time.Second), "2 up, 0 draining")
+	})
+}
+
 // TestLeaderAdoptsOrdersOfAnother: that one has led while this one stood still.
 func TestLeaderAdoptsOrdersOfAnother(t *testing.T) {
 	inRig(t, func(r *rig) {

@@ -162,6 +162,7 @@ func (s *Scaler) sendStopLocked(c *cluster, st *PendingStop) {
 	s.queueDriverCallLocked(c, func(ctx context.Context) {
 		err := driver.ErrUnconfirmed
 		defer func() { s.handleStopResult(c, order.ID, err) }()
+		s.coordinator.AwaitPeers(orderSyncTimeout)
 		err = d.Stop(ctx, order)
 	})
 }
