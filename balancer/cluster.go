@@ -77,19 +77,30 @@ func (d *RoutingDecision) TakeRetryToken() bool {
 // BeginRequest counts a request whose headers were complete at now. The caller
 // must call EndRequest when the request ends.
 func (c *Cluster) BeginRequest(now time.Time) {
-	c.State.InFlight.Add(1)
+	c.BeginForeign()
 	if c.Config.Elastic && !c.Config.GuaranteedLoadOnly {
 		c.State.LoadMeter.begin(now)
 	}
+}
+
+// BeginForeign is BeginRequest for a request that only other sites may serve, and
+// that must start no members here. The caller must call EndForeign.
+func (c *Cluster) BeginForeign() {
+	c.State.InFlight.Add(1)
 	c.State.retryBudget.Earn(c.Config.Retry.Budget)
 }
 
 // EndRequest ends a request. status is the one that the client got; 0: none.
 func (c *Cluster) EndRequest(status int) {
-	c.State.InFlight.Add(-1)
 	if c.Config.Elastic && !c.Config.GuaranteedLoadOnly {
 		c.State.LoadMeter.end(time.Now())
 	}
+	c.EndForeign(status)
+}
+
+// EndForeign is EndRequest after BeginForeign.
+func (c *Cluster) EndForeign(status int) {
+	c.State.InFlight.Add(-1)
 	if class := status / 100; class >= 0 && class < len(c.State.Responses) {
 		c.State.Responses[class].Add(1)
 	}

@@ -33,6 +33,7 @@ type exchangeFacts struct {
 	attempts int
 	routed   fault             // result of findDomain
 	cluster  *balancer.Cluster // has admitted the request, and counts it until endCount; nil: it does not count
+	foreign  bool              // cluster counts it with BeginForeign
 	restart  bool              // it has waited for the restart of a member
 	touched  bool              // a member may have received part of the request
 	upgrades bool              // it counts for limits.upgrades
@@ -101,7 +102,11 @@ func (x *exchange) endCount() {
 		return
 	}
 	x.request.decision.EndShare(time.Now)
-	cluster.EndRequest(x.countedStatus())
+	if x.foreign {
+		cluster.EndForeign(x.countedStatus())
+	} else {
+		cluster.EndRequest(x.countedStatus())
+	}
 	x.request.table.Release(&x.request.decision)
 	if x.upgrades {
 		x.request.server.stats.openAndPendingTunnels.Add(-1)

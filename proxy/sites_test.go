@@ -64,6 +64,34 @@ func portOf(t *testing.T, address string) uint16 {
 	return balancer.SiteMembers("x", []string{address})[0].HTTPS
 }
 
+// TestForeignRequestIsNoLoad: no member that autoscaling starts here could serve it.
+func TestForeignRequestIsNoLoad(t *testing.T) {
+	t.Parallel()
+	key, ring := siteKey(t), session.KeyringOf([]byte("secret"))
+	list, _ := tenant.NewList([]tenant.Entry{{Name: "far", ID: 1}, {Name: "near", ID: 2}}, nil)
+	tenants, err := tenant.NewResolver(tenant.Config{Identify: []tenant.Rule{{Path: "**/t/{tenant}/"}},
+		Residency: []tenant.Residency{{Sites: []string{"us"}, Tenants: []string{"far"}}}}, list)
+	if err != nil {
+		t.Fatal(err)
+	}
+	us := startSite(t, "us", key, ring, nil)
+	eu := startSite(t, "eu", key, ring, func(c *balancer.Config) { c.Tenants, c.Clusters[0].Elastic = tenants, true }, us.Addresses()[1].String())
+	passChecks(eu)
+	f := func(name, site string, isLoad bool) {
+		t.Helper()
+		got := say(t, eu.address, "GET /t/"+name+"/ HTTP/1.1\r\nHost: a.test\r\nConnection: close\r\n\r\n")
+		var load uint64
+		for _, c := range eu.router.Table().Pools() {
+			load += c.State.LoadTotals(time.Now()).RequestTime
+		}
+		if !strings.Contains(got, "X-Site: "+site) || (load > 0) != isLoad {
+			t.Errorf("%q with a load of %d, want a member of %s and load: %v", got, load, site, isLoad)
+		}
+	}
+	f("far", "us", false)
+	f("near", "eu", true)
+}
+
 // TestOnlyTheNamedSiteJudgesAge: the clocks of two sites can differ by an hour. A session stays at its site, although
 // its cookie is too old here.
 func TestOnlyTheNamedSiteJudgesAge(t *testing.T) {

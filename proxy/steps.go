@@ -154,8 +154,12 @@ func (x *exchange) admit() fault {
 	if !r.conn.background && r.table.Admit(&r.decision, r.routing.Now) != admission.Admitted {
 		return tenantLimitReached
 	}
-	x.cluster = r.decision.Cluster
-	x.cluster.BeginRequest(r.startedAt)
+	x.cluster, x.foreign = r.decision.Cluster, r.isForeign()
+	if x.foreign {
+		x.cluster.BeginForeign()
+	} else {
+		x.cluster.BeginRequest(r.startedAt)
+	}
 	return noFault
 }
 
