@@ -1,7 +1,6 @@
 package balancer
 
 import (
-	"slices"
 	"sync/atomic"
 	"time"
 )
@@ -87,56 +86,4 @@ func (s *PoolState) LoadTotals(now time.Time) LoadTotals {
 	t.Queued = s.LoadMeter.Queued()
 	t.Refused, t.Ended = s.LoadMeter.Refused.Load(), s.ended()
 	return t
-}
-
-// UpdateDecision updates a decision that was made with an older Table: it finds
-// the same cluster in this one, with its current members.
-func (t *Table) UpdateDecision(r *Request, d *RoutingDecision) RouteResult {
-	c := t.successorOf(d.Cluster.Config)
-	if c == nil {
-		return NoDomainForTenant
-	}
-	return d.useCluster(c, r)
-}
-
-// successorOf returns the cluster for one of an older Table; nil: there is none. Another service can define its domain by now.
-func (t *Table) successorOf(old *ClusterConfig) *Cluster {
-	return t.clusterIn(old.Service, old.Key.Domain, old.Key.SubDomain)
-}
-
-// IsDeserted reports whether a cluster of an older Table still exists, but has no member that does not drain.
-func (t *Table) IsDeserted(old *ClusterConfig) bool {
-	c := t.successorOf(old)
-	return c != nil && !slices.ContainsFunc(c.Upstreams, func(u *Upstream) bool { return !u.Draining() })
-}
-
-// HasLeft reports whether the member that an older Table has chosen for a request no longer belongs to its cluster. A cluster
-// that is gone may just have a new name, so it keeps the members whose addresses have not gone to other tenants.
-func (t *Table) HasLeft(u *Upstream, r *Request, d *RoutingDecision) (left bool) {
-	if c := t.successorOf(d.Cluster.Config); c != nil {
-		return !slices.Contains(c.Upstreams, u)
-	}
-	if d.Host.isAdded || d.Place.domain() != u.key.domain { // the place of the tenant says nothing about this request
-		return false
-	}
-	var place Place
-	if h := t.host(r.name(), r.Path); h != nil {
-		f := t.tenants.Peek(string(d.Tenant.Name()))
-		place = t.PlaceOf(h, &f)
-	}
-	for _, other := range t.upstreams {
-		if k := &other.key; k.host == u.key.host && k.http == u.key.http && k.https == u.key.https {
-			if k.domain == place.domain() {
-				return false
-			}
-			left = true
-		}
-	}
-	return left
-}
-
-// HasAvailableMember reports whether a member of this cluster is available for a request, or probably is.
-func (t *Table) HasAvailableMember(old *ClusterConfig, r *Request, now int64) bool {
-	c := t.successorOf(old)
-	return c != nil && c.view(r.PublicPort, r.TLS).IsAvailable(now)
 }

@@ -181,7 +181,7 @@ func (x *exchange) awaitRestart(table *balancer.Table) bool {
 			r.watchClient(func() {})
 		}
 		time.Sleep(restartPoll)
-		if r.hasLeft(a.endpoint, table) && r.server.router.Table().IsDeserted(r.decision.Cluster.Config) {
+		if r.hasLeft(a.endpoint) && r.server.router.Table().IsDeserted(r.decision.Cluster.Config) {
 			continue // it may return at another address
 		}
 		if p.mayTryAgain(failedAt) || r.decision.View.IsAvailable(time.Now().UnixNano()) || r.hasNewMember(table) { // perhaps only the members that it has tried are down

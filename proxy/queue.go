@@ -15,8 +15,8 @@ import (
 type requestQueues struct {
 	server *Server
 
-	mu              sync.Mutex // guards all below
-	clusters        map[*balancer.PoolState]bool
+	mu              sync.Mutex                                // guards all below
+	clusters        map[*balancer.PoolState]*balancer.Cluster // as it was last seen
 	runs            bool
 	onRequestQueued func(balancer.ClusterID) // called with the empty cluster of each queued request; nil: none
 }
@@ -109,19 +109,23 @@ func (r *request) takePlace(tried []*balancer.Upstream, last *balancer.Endpoint)
 
 // chooseCurrentMember is chooseMember. It routes the request again if that member has left.
 func (r *request) chooseCurrentMember(tried []*balancer.Upstream, last *balancer.Endpoint) (e *balancer.Endpoint, f fault) {
-	for table := r.table; f == noFault; table, f = r.routeAgain() {
-		if e = r.affinity.chooseMember(tried, last); e == nil || !r.hasLeft(e, table) {
+	for f == noFault {
+		if e = r.affinity.chooseMember(tried, last); e == nil || !r.hasLeft(e) {
 			return e, noFault
+		}
+		before := r.decision.Cluster
+		if _, f = r.routeAgain(); r.decision.Cluster == before { // it is gone, and still lists the member
+			tried = append(slices.Clip(tried), e.Upstream)
 		}
 	}
 	return nil, f
 }
 
-// hasLeft reports whether a member has left the cluster since table, as while the request waited for a login, its body or
-// another member. Its address can belong to other tenants by now.
-func (r *request) hasLeft(e *balancer.Endpoint, table *balancer.Table) bool {
+// hasLeft reports whether a member has left the cluster, as while the request waited for a login, its body or another member. Its
+// address can belong to other tenants by now.
+func (r *request) hasLeft(e *balancer.Endpoint) bool {
 	newer := r.server.router.Table()
-	return newer != table && newer.HasLeft(e.Upstream, &r.routing, &r.decision)
+	return newer != r.table && newer.HasLeft(e.Upstream, &r.routing, &r.decision)
 }
 
 // isShortOfRoom reports whether requests have nearly all connections or memory. A fast flood gets there before it is known
@@ -190,9 +194,9 @@ func (qs *requestQueues) watch(c *balancer.Cluster, needsMember bool) {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
 	if qs.clusters == nil {
-		qs.clusters = map[*balancer.PoolState]bool{}
+		qs.clusters = map[*balancer.PoolState]*balancer.Cluster{}
 	}
-	qs.clusters[c.State.PoolState] = true
+	qs.clusters[c.State.PoolState] = c
 	if !qs.runs {
 		qs.runs = true
 		go qs.run()
@@ -226,16 +230,18 @@ func (qs *requestQueues) update(now int64) (more bool) {
 	clusters := qs.server.router.Table().Pools()
 	for state := range qs.clusters {
 		i := slices.IndexFunc(clusters, func(c *balancer.Cluster) bool { return c.State.PoolState == state })
+		if i >= 0 {
+			qs.clusters[state] = clusters[i]
+		}
 		// Requests that wait for a place go on waiting while Jetway stops. In an upgrade, the members
 		// would otherwise get the whole flood.
 		failed := func() (failed bool) {
 			defer func() { qs.server.logPanic("request queue", recover()) }()
-			if failed = true; i >= 0 {
-				clusters[i].UpdateQueue(now)
-			}
+			failed = true
+			qs.clusters[state].UpdateQueue(now) // also if it is gone, because its members can still serve
 			return i < 0
 		}()
-		if failed || qs.server.draining.Load() { // routing the requests again returns the error
+		if failed || qs.server.draining.Load() { // no member will come
 			state.OpenLobby()
 		}
 		if state.Waiting() == 0 {

@@ -33,7 +33,7 @@ func (x *exchange) sendAgain(table *balancer.Table, e *balancer.Endpoint, f faul
 	var refusers []*balancer.Upstream
 	for refusals := 1; ; refusals++ {
 		if refusals > 1 {
-			if r.hasLeft(e, table) {
+			if r.hasLeft(e) {
 				if e, f = r.chooseCurrentMember(x.tried[:x.attempts-1], e); e == nil {
 					return cmp.Or(f, noMember), false
 				}

@@ -3,11 +3,13 @@ package proxy_test
 import (
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 
 	"jetway/balancer"
+	"jetway/proxy/filter"
 	"jetway/tenant"
 	"jetway/tenant/meter"
 	"jetway/test/harness"
@@ -44,7 +46,7 @@ func (s *site) reload(p plan) {
 	next := p.load(s.t)
 	list := must(next.ReadTenantList(new(tenant.PlanNumbers)))
 	routing := must(next.RoutingConfig(list, list.Numbers()))
-	must(s.config.NewFilters(s.filters)).Fill(&routing)
+	must(next.NewFilters(s.filters)).Fill(&routing)
 	for i := range routing.Clusters {
 		routing.Clusters[i].Affinity, routing.Clusters[i].Health.Type = balancer.Affinity{}, balancer.CheckNone
 	}
@@ -128,31 +130,118 @@ func TestMemberLeavesDuringWait(t *testing.T) {
 		func(c client) { io.WriteString(c, "0\r\n\r\n") })
 }
 
+// moveMembers gives the servers of one domain to another one.
+func (s *site) moveMembers(old *balancer.Table, from, to string) {
+	var members []balancer.Member
+	for _, u := range old.Upstreams() {
+		m := *u.Member()
+		if m.Domain == from {
+			m.Domain = to
+		}
+		members = append(members, m)
+	}
+	s.router.SetMembers(members)
+}
+
+// beginUpload returns a client whose request is routed, and waits for its body.
+func (s *site) beginUpload(host string) client {
+	c := s.dial()
+	c.send("POST " + host + "/\nTransfer-Encoding: chunked")
+	harness.Eventually(s.t, "the request is routed", func() bool {
+		return slices.ContainsFunc(s.router.Table().Clusters(), func(c *balancer.Cluster) bool { return c.State.InFlight.Load() > 0 })
+	})
+	return c
+}
+
+func (c client) endUpload() string {
+	io.WriteString(c, "0\r\n\r\n")
+	return c.receive("POST").String()
+}
+
 // The server of a removed domain gets the waiting request only if it still serves the tenant.
 func TestDomainGoesDuringWait(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	f := func(before, after, heir, want string) {
+		t.Helper()
+		with := func(keys string) plan {
+			return plan{services: `app: {hosts: ["*.app.test"], collect_body: 1MiB, ` + strings.Replace(keys, "domains: {", "domains: {private: {tenants: [bolt]}, ", 1) + `}`}
+		}
+		s := start(t, with(before))
+		c, old := s.beginUpload("acme.app.test"), s.router.Table()
+		s.reload(with(after))
+		s.moveMembers(old, "web", heir)
+		if got := c.endUpload(); !strings.Contains(got, want) {
+			t.Errorf("with %s, the server is in %s: %v", after, heir, got)
+		}
+	}
+	const served, refused = "X-Member: web", "no_member"
+	f("domains: {web: {}}", "domains: {next: {}}", "private", refused)
+	f("domains: {web: {}}", "domains: {next: {}}", "next", served)
+	f("domains: {web: {}}", "domains: {next: {}}", "unused", served)
+
+	split := func(domain string) string {
+		return "domains: {usual: {}, " + domain + ": {tenant_range: none}}, rules: [{methods: [POST], split: {usual: 0, " + domain + ": 1}}]"
+	}
+	f(split("web"), split("next"), "private", refused)
+	f(split("web"), split("next"), "next", served)
+	f(split("web"), "domains: {usual: {}}", "private", refused)
+	f(split("web"), "domains: {usual: {}}", "usual", served)
+	f(split("web"), strings.Replace(split("next"), "POST", "PUT", 1), "next", refused) // that rule can have a login
+}
+
+// A pod of a removed backend can lose its address to one of another route.
+func TestAddedDomainGoesDuringWait(t *testing.T) {
+	t.Parallel()
+	f := func(heir, want string) {
+		t.Helper()
+		s := start(t, plan{services: `app: {hosts: [app.test], collect_body: 1MiB, domains: {web: {}}}`})
+		s.addDomains(filter.Config{}, mirror, filter.Rule{Route: balancer.Rule{Domain: "shop"}})
+		c, old := s.beginUpload("added.test"), s.router.Table().Clusters()[1]
+		s.addDomains(filter.Config{}, mirror, filter.Rule{Route: balancer.Rule{Domain: "store"}}, filter.Rule{Match: filter.Match{Prefix: "/blog"}, Route: balancer.Rule{Domain: "blog"}})
+		next := balancer.AddedCluster{Config: *old.Config, Members: []balancer.Member{*old.Upstreams[0].Member()}}
+		next.Config.Service, next.Config.Key.Domain, next.Members[0].Domain = heir, heir, heir
+		s.router.ChangeAdded(balancer.Added{Domains: map[string]*balancer.AddedCluster{"shop": nil, heir: &next}})
+		if got := c.endUpload(); !strings.Contains(got, want) {
+			t.Errorf("the pod is in %s: %v", heir, got)
+		}
+	}
+	f("blog", "no_member")
+	f("store", "X-Member: shop")
+}
+
+// A request in the queue of a removed domain is like any other that waits, and still waits for its place.
+func TestDomainGoesDuringQueue(t *testing.T) {
 	harness.Thorough(t)
 	t.Parallel()
 	f := func(heir, want string) {
 		t.Helper()
 		with := func(domain string) plan {
-			return plan{services: `app: {hosts: ["*.app.test"], collect_body: 1MiB, domains: {` + domain + `: {}, private: {tenants: [bolt]}}}`}
+			return plan{services: `app: {hosts: ["*.app.test"], member_capacity: 1, domains: {` + domain + `: {}, private: {tenants: [core]}}}`}
 		}
-		s := start(t, with("web"))
-		c := s.dial()
-		c.send("POST acme.app.test/\nTransfer-Encoding: chunked")
-		harness.Eventually(t, "the request is routed", func() bool { return s.TenantLoad("acme", 1, "", false).InFlight == 1 })
-		m := *s.router.Table().Upstreams()[1].Member()
-		m.Domain = heir
+		g, p := newGate(), with("web")
+		p.app = func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/slow" {
+				g.pass(r)
+			}
+			mirror(w, r)
+		}
+		s := start(t, p)
+		s.want("GET bolt.app.test/", "status 200")
+		s.dial().send("GET acme.app.test/slow")
+		<-g.reached
+		c, old := s.dial(), s.router.Table()
+		c.send("POST acme.app.test/\n\nrow")
+		harness.Eventually(t, "the request is queued", func() bool { return old.Clusters()[1].State.Waiting() == 1 })
 		s.reload(with("next"))
-		s.router.SetMembers([]balancer.Member{m})
-		io.WriteString(c, "0\r\n\r\n")
+		s.moveMembers(old, "web", heir)
+		close(g.open)
 		if got := c.receive("POST"); !strings.Contains(got.String(), want) {
 			t.Errorf("the server is in %s: %v", heir, got)
 		}
 	}
-	f("private", "no_domain")
 	f("next", "X-Member: web")
-	f("unused", "X-Member: web")
+	f("private", "no_member")
 }
 
 // The question to a login has the secrets of a client, and its answer lets the client in.

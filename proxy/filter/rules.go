@@ -90,6 +90,16 @@ func (list Rules) Splits() (splits []balancer.SplitRule) {
 	return splits
 }
 
+// SplitOf returns the split of the rule with an ID; nil: there is none.
+func (c *Chain) SplitOf(ruleID string) balancer.Split {
+	for i := 0; c.rules != nil && i < len(c.rules.all); i++ {
+		if r := &c.rules.all[i].Route; r.ID == ruleID {
+			return r.Split
+		}
+	}
+	return nil
+}
+
 // keepsOut reports whether the rule keeps clients out. Some members ignore the case of letters, so such a rule does too.
 // Most run the same code for GET and HEAD.
 func (r *Rule) keepsOut() bool {
