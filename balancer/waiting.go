@@ -65,6 +65,11 @@ func (t *Table) destinations(r *Request, d *RoutingDecision) (place string, _ Sp
 	return p.domain(), nil
 }
 
+// HasLeftLogin is HasLeft for a member of a login whose cluster is gone. A domain that old did not have can be its new name.
+func (t *Table) HasLeftLogin(u *Upstream, old *Table) bool {
+	return t.servesOnlyOthers(u, func(domain string) bool { return t.places.domains[domain] && !old.places.domains[domain] })
+}
+
 // servesOnlyOthers reports whether the address of a member is in use, but in no domain that isOwn.
 func (t *Table) servesOnlyOthers(u *Upstream, isOwn func(domain string) bool) (isUsed bool) {
 	for _, other := range t.upstreams {

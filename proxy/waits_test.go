@@ -269,3 +269,32 @@ func TestLoginMemberLeavesDuringWait(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+// The question goes to no server that a removed login domain has lost to others.
+func TestLoginDomainGoesDuringWait(t *testing.T) {
+	t.Parallel()
+	f := func(heir string, want int) {
+		t.Helper()
+		with := func(domain string) plan {
+			return plan{members: 2, services: `app: {hosts: [app.test], domains: {web: {}}, forward_auth: {domain: ` + domain + `, timeout: 1m}}, login: {domains: {` + domain + `: {}}}`}
+		}
+		g, p := newGate(), with("auth")
+		p.app = func(w http.ResponseWriter, r *http.Request) {
+			if g.pass(r) {
+				w.WriteHeader(http.StatusInternalServerError)
+			}
+		}
+		s := start(t, p)
+		c, old := s.dial(), s.router.Table()
+		c.send("GET /")
+		<-g.reached
+		s.reload(with("next"))
+		s.moveMembers(old, "auth", heir)
+		close(g.open)
+		if got := c.receive("GET"); got.StatusCode != want {
+			t.Errorf("the servers are in %s: %v", heir, got)
+		}
+	}
+	f("web", http.StatusServiceUnavailable)
+	f("next", http.StatusOK)
+}

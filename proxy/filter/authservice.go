@@ -189,7 +189,8 @@ func (a *authService) askMembers(x *Exchange, req *fasthttp.Request, res *fastht
 	var tried []*balancer.Upstream
 	for len(tried) < authAttempts && time.Now().Before(by) {
 		// Another server can have the address of a member that has left. A cluster that is gone may just have a new name.
-		if newest := x.Proxy.NewestTable(); newest.HasCluster(a.cluster) {
+		newest := x.Proxy.NewestTable()
+		if newest.HasCluster(a.cluster) {
 			table = newest
 		}
 		members := table.CandidatesOf(a.cluster, x.HTTPS)
@@ -203,6 +204,9 @@ func (a *authService) askMembers(x *Exchange, req *fasthttp.Request, res *fastht
 		}
 		if tried = append(tried, e.Upstream); len(tried) < min(members.Len(), authAttempts) {
 			until = begun.Add(by.Sub(begun) / 2)
+		}
+		if table != newest && newest.HasLeftLogin(e.Upstream, table) {
+			continue
 		}
 		var c *fasthttp.HostClient
 		if c, err = a.clientFor(e, x.Request.Host, members.View.Hosts()); err != nil {
