@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"bytes"
+	"cmp"
 	"io"
 	"slices"
 
@@ -33,7 +34,7 @@ func (r *request) chooseFilters() bool {
 		f.Request, f.Path, f.Route, f.Tenants = &r.head, r.head.Path, &r.decision, r.table.Tenants()
 		f.ID, f.Client, f.CertSubject, f.Now = r.id(), r.forwarding.Client, r.clientCert().subjectForLogins(), r.routedAt()
 		f.HTTPS, f.SelfSigned, f.DryRun = r.clientUsesHTTPS(), r.conn.awaitsCertificate, r.dryRun
-		f.Cache, f.Background, f.Consent = r.server.cache, r.conn.background, r.conn.consent
+		f.Cache, f.Background, f.Consent = r.server.cache, r.conn.background, cmp.Or(r.consent, r.conn.consent)
 		f.Proxy, f.LoggedIn = r, r.conn.memberConn != nil || len(r.clientCert().der) > 0
 		f.Plan, f.Certificates, f.ForOtherHost = r.plan, r.conn.shown, r.conn.tls && r.conn.sni != "" && r.conn.sni != string(r.head.Host)
 		r.showForwarding(f)

@@ -63,6 +63,7 @@ type requestFacts struct {
 	amounts     amountFacts
 	flight      flight
 	site        siteState
+	consent     filter.Consent        // of the login before beginAgain
 	reply       *filter.Reply         // for fault filterReplied
 	maintenance *balancer.Maintenance // for fault inMaintenance
 

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"sync"
@@ -132,6 +133,7 @@ func (x *exchange) refuseBeforeHold() fault {
 // beginAgain forgets what rules and credentials have said, and repeats the steps before findDomain with the newest table.
 func (x *exchange) beginAgain() fault {
 	r := &x.request
+	r.consent = cmp.Or(r.filters.GivenConsent(), r.consent)
 	r.endFilters()
 	r.recordWait()
 	r.table, r.added, x.routed = r.server.router.Table(), nil, noFault

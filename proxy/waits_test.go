@@ -6,12 +6,14 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"jetway/balancer"
 	"jetway/proxy/filter"
 	"jetway/tenant"
 	"jetway/tenant/meter"
+	"jetway/tenant/orders"
 	"jetway/test/harness"
 )
 
@@ -297,4 +299,47 @@ func TestLoginDomainGoesDuringWait(t *testing.T) {
 	}
 	f("web", http.StatusServiceUnavailable)
 	f("next", http.StatusOK)
+}
+
+// A login that has renewed a session before a pause is asked with the new cookie afterwards, and the client gets that.
+func TestLoginRenewsSessionBeforePause(t *testing.T) {
+	t.Parallel()
+	f := func(keys string, second http.HandlerFunc, wantStatus int, wantCookies ...string) {
+		t.Helper()
+		var questions atomic.Int32
+		s := start(t, plan{services: `app: {hosts: ["*.app.test"], domains: {web: {}}, forward_auth: {url: LOGIN, ` + keys + `}}`,
+			login: func(w http.ResponseWriter, r *http.Request) {
+				w.Header().Set("X-Org", "acme")
+				switch sent := strings.Join(r.Header["Cookie"], "|"); {
+				case questions.Add(1) == 1:
+					w.Header()["Set-Cookie"] = []string{"sid=2; Path=/", "part=; Max-Age=0", "more=1", "lang=fr; Path=/other"}
+				case sent != "lang=en; sid=2; more=1":
+					http.Error(w, "stolen: "+sent, http.StatusForbidden)
+				default:
+					second(w, r)
+				}
+			}})
+		s.order(orders.Record{ChangedAt: 1, Pause: orders.Pause{Number: 1, ID: "p", Phase: orders.Holding}})
+		const request = "GET acme.app.test/\nCookie: sid=1; lang=en; part=1"
+		c := s.dial()
+		c.send(request)
+		harness.Eventually(t, "the request is held", func() bool { return s.HeldRequests()["acme"] == 1 })
+		s.order(orders.Record{ChangedAt: 2, Pause: orders.Pause{Number: 1, ID: "p", Phase: orders.Resumed}})
+		got := c.receive("GET")
+		sessions := slices.DeleteFunc(slices.Clone(got.Header["Set-Cookie"]), func(line string) bool { return !strings.HasPrefix(line, "sid=") })
+		if got.StatusCode != wantStatus || !slices.Equal(sessions, wantCookies) {
+			t.Errorf("with %q: %v", keys, got)
+		}
+		s.want(request, "stolen") // no cache has the consent under the old cookie
+	}
+	agree := func(http.ResponseWriter, *http.Request) {}
+	f("", agree, 200, "sid=2; Path=/")
+	f("cache: 1m", agree, 200, "sid=2; Path=/")
+	f("tenant_header: X-Org", agree, 200, "sid=2; Path=/")
+	f("", func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Set-Cookie", "sid=3") }, 200, "sid=2; Path=/", "sid=3")
+	f("", func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(500) }, 503, "sid=2; Path=/")
+	f("", func(w http.ResponseWriter, _ *http.Request) { // the user has logged out meanwhile
+		w.Header().Set("Set-Cookie", "sid=")
+		w.WriteHeader(401)
+	}, 401, "sid=2; Path=/", "sid=")
 }

@@ -46,7 +46,7 @@ type Exchange struct {
 	PublicPort  uint16
 	Cache       *cache.Store
 	Proxy       Proxy
-	Consent     Consent // with Background: that of the request that it repeats
+	Consent     Consent // that it got before it began again; with Background: that of the request that it repeats
 	Background  bool    // no client gets the response; it comes from Refresh
 	Refresh     bool    // a filter sets it in Serve or Replace, so that the request is sent again in the background
 	LoggedIn    bool    // the client's connection has: by a certificate, or at a member, as with NTLM

@@ -98,7 +98,8 @@ func (v *verdict) bindToTenants(x *Exchange, named string) (ok bool) {
 	return true
 }
 
-// Consent is what a login service has said about a request. Its repetition in the background does not ask again.
+// Consent is what a login service has said about a request. Its repetition in the background does not ask again. If it begins
+// again itself, as after a pause, it asks with the cookies of that consent.
 type Consent struct{ verdict *verdict }
 
 // GivenConsent returns that of the request; it is empty if there is none.
@@ -167,6 +168,9 @@ func (a *forwardAuth) check(x *Exchange, early bool) *Reply {
 	v, refusal := a.verdictFor(x, named)
 	switch {
 	case refusal != nil:
+		for _, line := range slices.Backward(x.renewedCookies()) {
+			refusal.Header = slices.Insert(refusal.Header, 0, [2]string{"Set-Cookie", line})
+		}
 		return refusal
 	case v.tenant == "":
 	case early:
@@ -212,7 +216,7 @@ func (a *forwardAuth) verdictFor(x *Exchange, named string) (*verdict, *Reply) {
 		return nil, LoginUnavailable()
 	}
 	var digest proof.Digest
-	if a.Cache > 0 {
+	if a.Cache > 0 && x.renewedCookies() == nil {
 		digest = a.digest(x, named)
 		if v := a.known.Get(digest, x.Now.UnixNano()); v != nil && x.Now.Sub(v.givenAt).Abs() < a.Cache && v.holders == v.holdersNow(x, named) {
 			x.Note("the cache has its consent")
@@ -308,7 +312,7 @@ func beginsWithOneOf(name []byte, prefixes ...string) bool {
 
 // readVerdict returns what a response with status 2xx says, and the size of that.
 func (a *forwardAuth) readVerdict(x *Exchange, h *fasthttp.ResponseHeader) (v *verdict, size int) {
-	v = &verdict{by: a, values: make([]string, len(a.Headers))}
+	v = &verdict{by: a, values: make([]string, len(a.Headers)), cookies: slices.Clip(x.renewedCookies())}
 	for name, value := range h.All() {
 		if http1.EqualFold(name, "set-cookie") {
 			v.cookies = append(v.cookies, x.withRoute(value))

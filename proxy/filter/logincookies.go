@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/valyala/fasthttp"
+
 	"jetway/proxy/http1"
 )
 
@@ -17,6 +19,42 @@ func (a *forwardAuth) addCookies(x *Exchange) {
 		for _, c := range v.cookies {
 			x.AddCookie(c)
 		}
+	}
+}
+
+// renewedCookies returns the cookies that the service has set before the request began again. The client does not have them yet.
+func (x *Exchange) renewedCookies() []string {
+	if v := x.Consent.verdict; v != nil {
+		return v.cookies
+	}
+	return nil
+}
+
+// sendRenewedCookies gives a question the cookies that the client would send if it had got renewedCookies. The service can take a
+// session that it has replaced for a stolen one.
+func (x *Exchange) sendRenewedCookies(question *fasthttp.RequestHeader) {
+	var cookies [][]byte
+	for rest := bytes.Join(question.PeekAll("Cookie"), []byte(";")); len(rest) > 0; {
+		var cookie []byte
+		cookie, _, _, rest = http1.NextCookie(rest)
+		cookies = append(cookies, cookie)
+	}
+	for _, text := range x.renewedCookies() {
+		line := []byte(text)
+		cookie, name, _, _ := http1.NextCookie(line)
+		if _, path := x.cookieScope(line); !bytes.HasPrefix(x.SentPath, path) {
+			continue
+		}
+		cookies = slices.DeleteFunc(cookies, func(other []byte) bool {
+			_, otherName, _, _ := http1.NextCookie(other)
+			return bytes.Equal(otherName, name)
+		})
+		if !http1.DeletesCookie(line, x.Now) {
+			cookies = append(cookies, x.withoutRoutes(&http1.Field{Name: []byte("cookie"), Value: cookie}))
+		}
+	}
+	if question.Del("Cookie"); len(cookies) > 0 {
+		question.AddBytesV("Cookie", bytes.Join(cookies, []byte("; ")))
 	}
 }
 

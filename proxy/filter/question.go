@@ -30,6 +30,9 @@ func (a *forwardAuth) describe(req *fasthttp.Request, x *Exchange, named string)
 			h.AddBytesKV(f.Name, x.withoutRoutes(f))
 		}
 	}
+	if x.renewedCookies() != nil && a.passesOn([]byte("cookie")) {
+		x.sendRenewedCookies(h)
+	}
 	client := x.Forwarding.Known().String() // the service can have networks that need no login
 	for _, f := range [...][2]string{{"X-Forwarded-Method", string(r.Method)}, {"X-Forwarded-Proto", x.scheme()}, {"X-Forwarded-Host", string(r.RawHost)},
 		{"X-Forwarded-Uri", string(r.Target)}, {"X-Forwarded-For", client}, {"X-Forwarded-Tenant", named}, {"X-Real-IP", client},
