@@ -1,6 +1,8 @@
 package proxy
 
 import (
+	"crypto/tls"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -10,6 +12,7 @@ import (
 
 	"jetway/balancer"
 	"jetway/balancer/session"
+	"jetway/proxy/http1"
 	"jetway/tenant"
 	"jetway/test/harness"
 )
@@ -265,6 +268,34 @@ func TestOtherSiteLacksChange(t *testing.T) {
 	f(acme, tenant.Entry{Name: "bolt", ID: 3}, 2, true)  // it has arrived after the routing
 	f(acme, acme, 1, false)                              // the change does not matter
 	f(acme, tenant.Entry{Name: "acme", ID: 9}, 3, false) // eu is behind
+}
+
+// TestClientLeavesWhileSiteLacksChange: the wait ends with the client.
+func TestClientLeavesWhileSiteLacksChange(t *testing.T) {
+	t.Parallel()
+	live, looks := tenant.NewLive(new(tenant.PlanNumbers)), atomic.Int32{}
+	live.Version = func(tenant.ID) int64 { looks.Add(1); return 1 }
+	tenants, err := tenant.NewResolver(tenant.Config{Identify: []tenant.Rule{{Path: "**/t/{tenant}/"}}}, live)
+	if err != nil {
+		t.Fatal(err)
+	}
+	key := siteKey(t)
+	us := startSite(t, "us", key, session.KeyringOf([]byte("secret")), func(c *balancer.Config) { c.Tenants = tenants })
+	secure, err := siteTLS(key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c, err := tls.Dial("tcp", us.Addresses()[1].String(), secure)
+	if err != nil {
+		t.Fatal(err)
+	}
+	fmt.Fprintf(c, "GET /t/acme/ HTTP/1.1\r\nHost: a.test\r\n%s: tenant 0 2 7 acme \"\"\r\n%[1]s: 1 eu 127.0.0.1 80 http client new \r\n\r\n", http1.SiteHeader)
+	harness.Eventually(t, "the request waits", func() bool { return looks.Load() > 0 })
+	c.Close()
+	harness.Eventually(t, "the request ends", func() bool { return us.stats.inFlight.Load() == 0 })
+	if n := us.stats.faults[clientGone].Load(); n != 1 {
+		t.Errorf("%d clients have left after %d looks", n, looks.Load())
+	}
 }
 
 // TestOtherSiteFindsOtherTenant: sites with the same records can have other rules, and no wait ends this.

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -19,7 +20,7 @@ import (
 // version in the store, its ID, its name and its place. Each number is 0 if there is none.
 const siteTenantPrefix = "tenant "
 
-// A request waits so long for a change, and looks for it so often.
+// A request waits so long for a change, and looks for it so often. Only orders announce theirs, not the tenants in the store.
 const (
 	changeWaitMax = 2 * time.Second
 	changePoll    = 50 * time.Millisecond
@@ -57,13 +58,13 @@ const (
 // because routing can ask a login service.
 func (x *exchange) awaitChange() fault {
 	r := &x.request
-	for began := r.waited; r.isPassedOn() && r.lacks() != lacksNothing; {
+	for by := (time.Time{}); r.isPassedOn() && r.lacks() != lacksNothing; {
 		r.flight.leave()
-		for waits := true; waits; waits = r.lacks() == lacksRecord {
-			if r.recordWait(); r.waited-began >= changeWaitMax {
-				return directoryUnavailable
-			}
-			time.Sleep(changePoll)
+		began := time.Now()
+		by = cmp.Or(by, began.Add(changeWaitMax))
+		waits := func() bool { return time.Since(began) < changePoll || r.lacks() == lacksRecord } // routing can have the same result again
+		if f := r.waitWhile(waits, changePoll, by, directoryUnavailable); f != noFault {
+			return f
 		}
 		if f := x.beginAgain(); f != noFault {
 			return f

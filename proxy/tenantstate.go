@@ -224,32 +224,39 @@ func (r *request) hold(table *balancer.Table, since time.Time) fault {
 	}
 	defer r.server.heldPlaces.free(kind)
 	fs.countHeld(name, 1, math.MaxInt)
-	began, gone := time.Now(), make(chan struct{})
-	r.watchClient(func() { close(gone) })
+	began := time.Now()
 	defer func() {
-		r.watch.stop(r.conn, nil)
 		fs.countHeld(name, -1, 0)
-		r.recordWait()
 		r.counted.queueTime += time.Since(began)
 	}()
-	by, book, d := since.Add(limits.Time), table.Orders(), &r.decision
+	by, d := since.Add(limits.Time), &r.decision
 	if end := r.endByOfRoute(); !end.IsZero() && end.Before(by) {
 		by = end
 	}
-	for changed := book.Changed(); table.OrdersOf(&d.Tenant) == d.Orders && (book.Waiting() || d.Orders.Holds(d.Service(), r.isPassedOn())); {
+	return r.waitWhile(func() bool {
+		return table.OrdersOf(&d.Tenant) == d.Orders && (table.Orders().Waiting() || d.Orders.Holds(d.Service(), r.isPassedOn()))
+	}, stopPoll, by, tenantPaused)
+}
+
+// waitWhile waits until waits returns false. It asks after each change of orders, and at least every poll. At by, it returns late.
+func (r *request) waitWhile(waits func() bool, poll time.Duration, by time.Time, late fault) fault {
+	book, gone := r.table.Orders(), make(chan struct{})
+	r.watchClient(func() { close(gone) })
+	defer r.recordWait()
+	defer r.watch.stop(r.conn, nil)
+	for changed := book.Changed(); waits(); changed = book.Changed() {
 		if last := time.Now().Add(r.config.Timeouts.Drain / 4); r.server.draining.Load() && last.Before(by) {
 			by = last // the client gets a response before Jetway closes its connection
 		}
 		if !time.Now().Before(by) {
-			return tenantPaused
+			return late
 		}
 		select {
 		case <-changed:
 		case <-gone:
 			return clientGone
-		case <-time.After(min(time.Until(by), stopPoll)):
+		case <-time.After(min(time.Until(by), poll)):
 		}
-		changed = book.Changed()
 	}
 	return noFault
 }

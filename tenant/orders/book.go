@@ -99,12 +99,13 @@ func (b *Book) use(old, next store.Record, from store.Origin) {
 
 // Changed returns a channel that is closed at the next change of any record, or of Waiting.
 func (b *Book) Changed() <-chan struct{} {
-	for {
+	for b != nil {
 		if c := b.changed.Load(); c != nil {
 			return *c
 		}
 		b.changed.CompareAndSwap(nil, new(make(chan struct{})))
 	}
+	return nil
 }
 
 // Wake closes the channel of Changed.
