@@ -107,14 +107,19 @@ func (r *request) takePlace(tried []*balancer.Upstream, last *balancer.Endpoint)
 	return nil, f
 }
 
-// chooseCurrentMember is chooseMember. It routes the request again if that member has left.
+// chooseCurrentMember is chooseMember. It routes the request again if that member has left, or if there is none and one can have joined.
 func (r *request) chooseCurrentMember(tried []*balancer.Upstream, last *balancer.Endpoint) (e *balancer.Endpoint, f fault) {
 	for f == noFault {
-		if e = r.affinity.chooseMember(tried, last); e == nil || !r.hasLeft(e) {
+		e = r.affinity.chooseMember(tried, last)
+		if e != nil && !r.hasLeft(e) || e == nil && !r.hasNewMember(r.table) {
 			return e, noFault
 		}
 		before := r.decision.Cluster
-		if _, f = r.routeAgain(); r.decision.Cluster == before { // it is gone, and still lists the member
+		switch _, f = r.routeAgain(); {
+		case r.decision.Cluster != before:
+		case e == nil:
+			return nil, f
+		default: // the cluster is gone, and still lists the member
 			tried = append(slices.Clip(tried), e.Upstream)
 		}
 	}

@@ -160,6 +160,38 @@ func (c client) endUpload() string {
 	return c.receive("POST").String()
 }
 
+// In a rolling restart, the only member that can serve a request may have joined after it was routed.
+func TestMemberJoinsDuringWait(t *testing.T) {
+	t.Parallel()
+	f := func(drains bool) {
+		t.Helper()
+		g := newGate()
+		s := start(t, plan{services: `app: {hosts: [app.test], collect_body: 1MiB, affinity: {mode: none}, domains: {web: {}}}`, app: func(_ http.ResponseWriter, r *http.Request) {
+			g.pass(r)
+			panic(http.ErrAbortHandler)
+		}})
+		var c client
+		if drains {
+			c = s.beginUpload("app.test")
+		} else {
+			c = s.dial()
+			c.send("GET /")
+			<-g.reached
+		}
+		old := *s.router.Table().Upstreams()[0].Member()
+		old.Draining = drains
+		s.router.SetMembers([]balancer.Member{old, {ID: "next", Domain: "web", Host: "127.0.0.1", HTTP: serve(t, "next", mirror)}})
+		if close(g.open); drains {
+			io.WriteString(c, "0\r\n\r\n")
+		}
+		if got := c.receive("GET"); !strings.Contains(got.body, "X-Member: next") {
+			t.Errorf("the first member drains: %v; %v", drains, got)
+		}
+	}
+	f(true)
+	f(false) // it fails
+}
+
 // The server of a removed domain gets the waiting request only if it still serves the tenant.
 func TestDomainGoesDuringWait(t *testing.T) {
 	harness.Thorough(t)
