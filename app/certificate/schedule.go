@@ -90,7 +90,7 @@ func (m *Manager) startWork(ctx context.Context, s *settings, ready []task, work
 			m.agenda.Add(t.host, now.Add(checkEvery))
 		case limited != "":
 			m.explainDelay(t.host, limited)
-			m.agenda.Add(t.host, until)
+			m.lookAgain(t.host, until, now)
 		default:
 			m.begin(t, now)
 			workers.Go(func() { m.work(ctx, s, t) })
@@ -240,10 +240,13 @@ func (m *Manager) look(s *settings, host string, now time.Time) (t task, isDue b
 		}
 	}
 	if at.After(now) {
-		m.agenda.Add(host, at)
+		m.lookAgain(host, at, now)
 	}
 	return t, !at.After(now)
 }
+
+// lookAgain plans a look after now. The agenda knows only the time of day, by which at can have passed if the clock was set since.
+func (m *Manager) lookAgain(host string, at, now time.Time) { m.agenda.Add(host, now.Add(at.Sub(now))) }
 
 // isUnused reports whether to forget a host that is not configured: its certificate has expired, nobody has asked for one, or there
 // is a wildcard now.

@@ -11,13 +11,13 @@ import (
 	"strings"
 	"testing"
 	"time"
-	"unsafe"
 
 	"github.com/hashicorp/serf/serf"
 	"github.com/rs/zerolog"
 
 	"jetway/balancer"
 	"jetway/discovery/announce"
+	"jetway/test/harness"
 )
 
 // Load balancers warn once, long before the end.
@@ -140,11 +140,7 @@ func TestAgentRenewsByTimeOfDay(t *testing.T) {
 		}
 		before := time.Now()
 		a.currentTags(before)
-		now := before.Add(step)
-		(*[2]int64)(unsafe.Pointer(&now))[1] -= int64(step) // package time cannot make such a value
-		if now.Sub(before) != 0 || now.Round(0).Sub(before) != step {
-			t.Fatal("time.Time has another layout")
-		}
+		now := harness.Stepped(t, before, step)
 		tags, _ := a.currentTags(now)
 		if v, _, _ := announce.ParseSignature(tags[announce.TagSignature]); v.Expiry != now.Add(signatureLifetimeDefault).Unix() {
 			t.Errorf("after a step of %s, the signature ends in %s", step, time.Unix(v.Expiry, 0).Sub(now))
