@@ -99,7 +99,7 @@ func (m *Manager) attempt(ctx context.Context, s *settings, host string) {
 			if c.before != nil && !r.OnDemand { // the better challenge can work again soon
 				pause = min(pause, networkPauseMax)
 			}
-			pause = max(pause, r.Refusals.allowNext().Sub(now))
+			pause = max(pause, min(r.Refusals.allowNext().Sub(now), retryPauseMax)) // the clock can have been ahead
 		} else {
 			r.Refusals.Detail = ""
 		}

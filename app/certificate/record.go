@@ -77,9 +77,10 @@ func (f *refusals) lastedLong() bool { return f.Last.Sub(f.First) >= week }
 // allowNext returns when the authority allows the next failure. It allows 5, and forgets one each checkPauseMin.
 func (f *refusals) allowNext() time.Time { return f.Forgiven.Add(-4 * checkPauseMin) }
 
-// mustPause reports whether it is too early to order from an authority again.
+// mustPause reports whether it is too early to order from an authority again. A pause that is longer than any can be
+// is from a clock that was ahead.
 func (r *record) mustPause(now time.Time, directory string) bool {
-	return now.Before(r.RetryAt) && (r.RetryFrom == "" || r.RetryFrom == directory)
+	return now.Before(r.RetryAt) && r.RetryAt.Sub(now) <= retryAfterMax+retryPauseMax && (r.RetryFrom == "" || r.RetryFrom == directory)
 }
 
 // overtakes reports whether an order that began with another record is needless: there is a newer certificate, or the tenant is deleted.

@@ -248,8 +248,8 @@ func (m *Manager) look(s *settings, host string, now time.Time) (t task, isDue b
 // lookAgain plans a look after now. The agenda knows only the time of day, by which at can have passed if the clock was set since.
 func (m *Manager) lookAgain(host string, at, now time.Time) { m.agenda.Add(host, now.Add(at.Sub(now))) }
 
-// isUnused reports whether to forget a host that is not configured: its certificate has expired, nobody has asked for one, or there
-// is a wildcard now.
+// isUnused reports whether to forget a host that is not configured: its certificate has expired and is not renewed, nobody has asked
+// for one, or there is a wildcard now.
 func (m *Manager) isUnused(s *settings, r *record, now time.Time) bool {
 	if r.Issued != nil && now.Before(r.Issued.renewAt()) {
 		return false
@@ -259,7 +259,9 @@ func (m *Manager) isUnused(s *settings, r *record, now time.Time) bool {
 	if r.Issued == nil {
 		return !r.OnDemand || hasWildcard
 	}
-	return now.After(r.Issued.notAfter) || hasWildcard && s.hosts[wildcard]
+	// The clock alone must not end the certificates of all tenants, because it can be ahead. A wildcard is soon ordered again.
+	mayRunOut := !r.OnDemand || r.IsRemoved || r.Refusals.IsStopped || wildcard == r.Host
+	return mayRunOut && now.After(r.Issued.notAfter) || hasWildcard && s.hosts[wildcard]
 }
 
 // explainDelay says why the first certificate of a host comes later, so that the clients of
