@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"jetway/internal/loop"
 )
 
 // CacheConfig limits the queries to a Source and the size of the Cache.
@@ -92,7 +94,7 @@ type Cache struct {
 	probe                atomic.Pointer[sourceProbe]       // the latest one
 	exchange             atomic.Pointer[DirectoryExchange] // records new entries for peers; nil: none
 	allowsAnyID          atomic.Bool
-	clockSeenAt          int64 // in Unix nanoseconds; only Run uses it
+	clock                loop.ClockWatch // only Run uses it
 	stats                cacheStats
 	forced               forcedRefreshes
 }

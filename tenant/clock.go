@@ -10,17 +10,14 @@ import (
 
 // All times of a Cache are times of day. After the clock was set back by an hour, each entry and each pause would last an hour longer.
 
-// clockCheckEvery is also the largest step back that can go unnoticed.
 const clockCheckEvery = 5 * time.Second
 
 // watchClock runs until ctx ends.
 func (c *Cache) watchClock(ctx context.Context) {
 	for goesOn := true; goesOn; goesOn = loop.Pause(ctx, clockCheckEvery) {
-		now := time.Now().UnixNano()
-		if now < c.clockSeenAt {
-			c.forgetTimes(now)
+		if now := time.Now(); c.clock.SetBackBy(now) > 0 {
+			c.forgetTimes(now.UnixNano())
 		}
-		c.clockSeenAt = now
 	}
 }
 

@@ -18,6 +18,7 @@ type Agenda struct {
 	mu     sync.Mutex // guards all below
 	byName map[string]*entry
 	queue  queue
+	clock  loop.ClockWatch
 }
 
 type entry struct {
@@ -51,9 +52,15 @@ func (a *Agenda) Add(name string, at time.Time) {
 }
 
 // Take removes and returns the name that has been due for longest. ok is false if none is due.
+// If the clock was set back, all names come earlier by as much, so the caller must check what is planned for a time of day.
 func (a *Agenda) Take(now time.Time) (name string, ok bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	if by := a.clock.SetBackBy(now); by > 0 {
+		for _, e := range a.queue {
+			e.at -= by.Milliseconds()
+		}
+	}
 	if len(a.queue) == 0 || a.queue[0].at > now.UnixMilli() {
 		return "", false
 	}

@@ -31,3 +31,16 @@ func TestEarliestTime(t *testing.T) {
 		}
 	})
 }
+
+func TestClockIsSetBack(t *testing.T) {
+	a, now := New(), time.Now().Round(0)
+	ahead := now.AddDate(1, 0, 0)
+	a.Take(ahead)
+	a.Add("a", ahead.Add(time.Minute))
+	if _, isDue := a.Take(now); isDue {
+		t.Error("it is due at once")
+	}
+	if _, isDue := a.Take(now.Add(time.Minute + time.Second)); !isDue {
+		t.Error("it is not due after its minute")
+	}
+}
