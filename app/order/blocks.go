@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"jetway/balancer"
+	"jetway/internal/loop"
 	"jetway/internal/problem"
 	"jetway/internal/store"
 	"jetway/internal/text"
@@ -52,6 +53,8 @@ func blocks() Kind {
 	begin := Post("/blocks", "refuse the requests of an address or network for a while, on all peers and sites", beginBlocks)
 	end := Post("/blocks/end", "end the block of an address or network", endBlocks)
 	var hadNoID atomic.Bool // there has been a block for a tenant without an ID
+	var clock loop.ClockWatch
+	clock.SetBackBy(time.Now()) // before the records are loaded
 	return Kind{
 		Records: func(e *Env) store.Kind {
 			return store.Kind{Name: Blocks, Lifetime: 31 * 24 * time.Hour, Check: e.checkBlock, Changed: func(old, r store.Record, _ store.Origin) {
@@ -92,6 +95,9 @@ func blocks() Kind {
 		},
 		IDsOf: idsWithBlocks,
 		Tidy: func(_ context.Context, e *Env) {
+			if clock.SetBackBy(time.Now()) > 0 {
+				e.resumeBlocks()
+			}
 			if e.Router.Blocks.RemoveEnded(time.Now().UnixNano()); hadNoID.Load() {
 				e.FollowNewIDs()
 			}
@@ -155,6 +161,16 @@ func parseBlockKey(key string) balancer.Block {
 	network, _ := netip.ParsePrefix(address)
 	id, _ := strconv.ParseInt(number, 10, 64)
 	return balancer.Block{Network: network, Tenant: tenant.ID(id)}
+}
+
+// resumeBlocks puts the blocks into effect again that have ended by a clock that was ahead.
+func (e *Env) resumeBlocks() {
+	e.Store.Take(func(*store.Batch) { // so that no order ends one meanwhile
+		blocks := e.Table(Blocks)
+		for r := range blocks.All() {
+			blocks.Changed(r, r, store.Here)
+		}
+	})
 }
 
 // blockOf returns the Block of a record, if it is in effect.
