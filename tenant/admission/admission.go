@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"jetway/internal/loop"
 	"jetway/internal/replica"
 	"jetway/tenant"
 )
@@ -63,6 +64,7 @@ type Admission struct {
 	// Demand has the recent requests of the busiest tenants with limits, by service.
 	Demand replica.Reports[map[string]map[tenant.ID]float64]
 	shards [admissionShards]admissionShard
+	clock  loop.ClockWatch // only sweep uses it
 }
 
 type admissionShard struct {
@@ -267,7 +269,7 @@ func (a *Admission) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case now := <-tick.C:
-			a.sweep(now.UnixNano())
+			a.sweep(now)
 		}
 	}
 }
@@ -282,13 +284,18 @@ const (
 	reportedTenantsMax = 2000
 )
 
-func (a *Admission) sweep(now int64) {
+func (a *Admission) sweep(at time.Time) {
+	now, setBack := at.UnixNano(), int64(a.clock.SetBackBy(at))
 	own, count := map[string]map[tenant.ID]float64{}, 0
 	peers := a.Demand.OfPeers()
 	for i := range a.shards {
 		sh := &a.shards[i]
 		sh.mu.Lock()
 		for k, st := range sh.states {
+			st.first.theoreticalArrival -= setBack
+			for n := range st.others {
+				st.others[n].theoreticalArrival -= setBack
+			}
 			st.demand, st.arrivals = st.demand*demandMemory+st.arrivals, 0
 			if st.demand >= 1 && count < reportedTenantsMax {
 				if own[k.service] == nil {

@@ -56,7 +56,7 @@ func TestAdmissionRate(t *testing.T) {
 	if n, _ := a.TrackedTenants(); n != 1 {
 		t.Fatalf("%d tenants in memory, want 1", n)
 	}
-	a.sweep(now + int64(time.Second))
+	a.sweep(time.Unix(0, now+int64(time.Second)))
 	if n, _ := a.TrackedTenants(); n != 0 {
 		t.Fatal("an idle tenant costs memory")
 	}
@@ -83,7 +83,7 @@ func TestEachRateHasItsBucket(t *testing.T) {
 	f(100000, Admitted, 1)
 	now += int64(time.Second)
 	f(10, Admitted, 1)
-	a.sweep(now + int64(time.Second))
+	a.sweep(time.Unix(0, now+int64(time.Second)))
 	f(0.05, OverRate, 0) // the other rates have given it nothing back
 }
 
@@ -103,7 +103,7 @@ func TestLimitsLeaveEachOtherAlone(t *testing.T) {
 				}
 				a.Leave(&ticket)
 			}
-			a.sweep(now)
+			a.sweep(time.Unix(0, now))
 		}
 		for i, l := range all {
 			if admitted[i] != l.Burst {
@@ -143,7 +143,7 @@ func TestAdmissionInFlight(t *testing.T) {
 	for _, tk := range []*Ticket{&tickets[0], &tickets[1], &tickets[2], &other, &elsewhere, &elsewhere} {
 		a.Leave(tk)
 	}
-	a.sweep(2)
+	a.sweep(time.Unix(0, 2))
 	if n, inFlight := a.TrackedTenants(); n != 0 || inFlight != 0 {
 		t.Fatalf("%d tenants, %d in flight left", n, inFlight)
 	}
@@ -180,7 +180,7 @@ func TestAdmissionReturnsToZero(t *testing.T) {
 	if _, n := a.TrackedTenants(); n != 0 {
 		t.Fatalf("%d in flight left", n)
 	}
-	a.sweep(time.Now().Add(time.Second).UnixNano())
+	a.sweep(time.Now().Add(time.Second))
 	if n, _ := a.TrackedTenants(); n != 0 {
 		t.Fatalf("%d tenants left", n)
 	}
@@ -265,7 +265,7 @@ func TestLimitsWithPeers(t *testing.T) {
 			}
 			now += int64(time.Second)
 			for i, a := range lbs {
-				a.sweep(now)
+				a.sweep(time.Unix(0, now))
 				b := replica.NewBatch()
 				a.Demand.Walk(0, 0, b)
 				if _, err := lbs[1-i].Demand.Apply(0, b.Count(), b.Records()); err != nil {
@@ -304,4 +304,20 @@ func BenchmarkAdmission(b *testing.B) {
 		a.Enter(&tk, "appserver", id, l, false, now)
 		a.Leave(&tk)
 	}
+}
+
+func TestRateAfterClockWasSetBack(t *testing.T) {
+	a, l, now := New(), &tenant.Limits{Rate: 1, Burst: 1}, time.Unix(1e9, 0)
+	f := func(want Result) {
+		t.Helper()
+		a.sweep(now)
+		if got, _ := a.Enter(&Ticket{}, "s", 1, l, false, now.UnixNano()); got != want {
+			t.Errorf("got %v, want %v", got, want)
+		}
+	}
+	f(Admitted)
+	now = now.Add(-30 * time.Second)
+	f(OverRate)
+	now = now.Add(time.Second)
+	f(Admitted)
 }
