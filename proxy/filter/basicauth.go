@@ -161,7 +161,7 @@ func (b *basicAuth) checkNew(x *Exchange, p *passwords, encoded []byte, digest p
 		}
 		ok := p.users.Check(user, password)
 		if ok && !x.DryRun {
-			p.known.Put(digest, user, len(user), now.Add(passwordsKeptFor).UnixNano())
+			p.known.Put(digest, user, len(user), now, now.Add(passwordsKeptFor))
 		}
 		return ok
 	})

@@ -162,7 +162,7 @@ func (c *clientCert) verify(x *Exchange) *shownCert {
 		text := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: leaf.Raw})
 		shown.whole = strings.ReplaceAll(url.QueryEscape(string(text)), "+", "%20")
 	}
-	c.known.Put(digest, shown, len(shown.subject)+len(shown.issuer)+len(shown.whole), until.UnixNano())
+	c.known.Put(digest, shown, len(shown.subject)+len(shown.issuer)+len(shown.whole), x.Now, until)
 	return &shown
 }
 

@@ -69,7 +69,6 @@ type verdict struct {
 	values  []string  // for Headers
 	cookies []string  // for the client
 	holders [2]holder // in the cache: see holdersNow
-	givenAt time.Time // in the cache, whose own limit would grow if the clock is set back
 }
 
 // holder tells the tenant that has a name from the others that have had it.
@@ -218,7 +217,7 @@ func (a *forwardAuth) verdictFor(x *Exchange, named string) (*verdict, *Reply) {
 	var digest proof.Digest
 	if a.Cache > 0 && x.renewedCookies() == nil {
 		digest = a.digest(x, named)
-		if v := a.known.Get(digest, x.Now.UnixNano()); v != nil && x.Now.Sub(v.givenAt).Abs() < a.Cache && v.holders == v.holdersNow(x, named) {
+		if v := a.known.Get(digest, x.Now.UnixNano()); v != nil && v.holders == v.holdersNow(x, named) {
 			x.Note("the cache has its consent")
 			return v, nil
 		}
@@ -253,8 +252,7 @@ func (a *forwardAuth) verdictFor(x *Exchange, named string) (*verdict, *Reply) {
 		x.Note("it names the tenant " + name)
 	}
 	if a.Cache > 0 && len(v.cookies) == 0 && !x.DryRun && v.bindToTenants(x, named) {
-		v.givenAt = x.Now
-		a.known.Put(digest, *v, size, x.Now.Add(a.Cache).UnixNano())
+		a.known.Put(digest, *v, size, x.Now, x.Now.Add(a.Cache))
 	}
 	return v, nil
 }

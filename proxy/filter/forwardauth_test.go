@@ -19,7 +19,7 @@ func TestConsentEndsAfterClockWasSetBack(t *testing.T) {
 	tenants, _ := tenant.NewResolver(tenant.Config{}, nil)
 	givenAt := time.Unix(1e9, 0)
 	x := &Exchange{Request: &http1.Request{}, Forwarding: &http1.Forwarding{}, Tenants: tenants, Proxy: fullProxy{}, Now: givenAt}
-	a.known.Put(a.digest(x, ""), verdict{givenAt: givenAt}, 0, givenAt.Add(a.Cache).UnixNano())
+	a.known.Put(a.digest(x, ""), verdict{}, 0, givenAt, givenAt.Add(a.Cache))
 	f := func(later time.Duration, counts bool) {
 		t.Helper()
 		x.Now = givenAt.Add(later)

@@ -8,6 +8,7 @@ package proof
 import (
 	"math/rand/v2"
 	"sync/atomic"
+	"time"
 
 	"github.com/dchest/siphash"
 )
@@ -25,15 +26,17 @@ type Memo[T any] struct {
 }
 
 type memoEntry[T any] struct {
-	digest       Digest
-	until, bytes int64
-	value        T
+	digest             Digest
+	from, until, bytes int64
+	value              T
 }
 
 const (
 	memoWays = 4 // an entry can be in so many slots
 	// memoSlotBytes is the memory for each slot, as an average; memoEntryBytes is what an entry needs beside its texts.
 	memoSlotBytes, memoEntryBytes = 256, 128
+	// memoEarlyBy is how long before its check a result counts, for requests that have begun earlier. More means that the clock was set back.
+	memoEarlyBy = 10 * time.Second
 )
 
 // NewMemo returns a Memo for at most size results, a multiple of 4.
@@ -59,15 +62,15 @@ func (m *Memo[T]) ways(d Digest) []atomic.Pointer[memoEntry[T]] {
 func (m *Memo[T]) Get(d Digest, now int64) *T {
 	ways := m.ways(d)
 	for i := range ways {
-		if e := ways[i].Load(); e != nil && e.digest == d && now < e.until {
+		if e := ways[i].Load(); e != nil && e.digest == d && e.from <= now && now < e.until {
 			return &e.value
 		}
 	}
 	return nil
 }
 
-// Put remembers a result until a time, in place of the one that ends first. bytes is the size of its texts.
-func (m *Memo[T]) Put(d Digest, value T, bytes int, until int64) {
+// Put remembers a result from now until a time, in place of the one that ends first. bytes is the size of its texts.
+func (m *Memo[T]) Put(d Digest, value T, bytes int, now, until time.Time) {
 	if m.slots.Load() == nil {
 		slots := make([]atomic.Pointer[memoEntry[T]], m.size)
 		m.slots.CompareAndSwap(nil, &slots)
@@ -83,7 +86,7 @@ func (m *Memo[T]) Put(d Digest, value T, bytes int, until int64) {
 			at, first = i, e.until
 		}
 	}
-	e := &memoEntry[T]{d, until, int64(memoEntryBytes + bytes), value}
+	e := &memoEntry[T]{d, now.Add(-memoEarlyBy).UnixNano(), until.UnixNano(), int64(memoEntryBytes + bytes), value}
 	m.replace(&ways[at], e)
 	for slots := *m.slots.Load(); m.bytes.Load() > int64(m.size)*memoSlotBytes; {
 		m.replace(&slots[rand.IntN(len(slots))], nil)

@@ -185,7 +185,7 @@ func (t *Tokens) checkNew(text string, digest Digest, q *Request) (*Token, error
 	for _, h := range token.Headers {
 		size += len(h[1]) + 32
 	}
-	t.known.Put(digest, *token, size, until.UnixNano())
+	t.known.Put(digest, *token, size, q.Now, until)
 	return token, nil
 }
 

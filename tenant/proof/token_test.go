@@ -461,7 +461,7 @@ func TestMemoIsBounded(t *testing.T) {
 	for _, size := range []int{0, 4000} {
 		m, kept := NewMemo[int](256), 0
 		for i := range 5000 {
-			m.Put(m.Digest(fmt.Append(nil, i)), i, size, int64(10+i))
+			m.Put(m.Digest(fmt.Append(nil, i)), i, size, time.Unix(0, 0), time.Unix(0, int64(10+i)))
 		}
 		for i := range 5000 {
 			if v := m.Get(m.Digest(fmt.Append(nil, i)), 5); v != nil {
@@ -472,6 +472,17 @@ func TestMemoIsBounded(t *testing.T) {
 		}
 		if kept < 10 || kept > 256 || kept*(size+memoEntryBytes) > 256*memoSlotBytes {
 			t.Errorf("%d of size %d are kept", kept, size)
+		}
+	}
+}
+
+// A refusal of a certificate that had expired by a wrong clock must not last, nor a token that began by it.
+func TestMemoForgetsAfterClockWasSetBack(t *testing.T) {
+	m, now := NewMemo[int](4), time.Now()
+	m.Put(Digest{}, 1, 0, now, now.Add(time.Minute))
+	for earlier, want := range map[time.Duration]bool{gateWait: true, time.Hour: false} {
+		if has := m.Get(Digest{}, now.Add(-earlier).UnixNano()) != nil; has != want {
+			t.Errorf("%s earlier, it has the result: %v", earlier, has)
 		}
 	}
 }
