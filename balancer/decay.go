@@ -31,6 +31,9 @@ func (d *decayingValue) update(now int64, decay time.Duration, change func(last,
 
 func unpackDecaying(word uint64, now int64, decay time.Duration) (last, left float64) {
 	age := int32(uint32(now/1e6) - uint32(word)) // below 0 if the clock of another goroutine was slightly ahead
+	if age < -int32(setBackMin/1e6) {            // the clock was set back, or the age has overflowed
+		age = math.MaxInt32
+	}
 	grown := 1 + float64(max(age, 0))/float64(32*decay/time.Millisecond)
 	for range 5 { // (1+x/32)^32 is nearly e^x, and much faster than math.Exp
 		grown *= grown

@@ -548,3 +548,17 @@ func TestEjectionEndsAfterClockWasSetBack(t *testing.T) {
 	w.want(t, 0, StateUp)
 	w.want(t, 1, StateEjected)
 }
+
+func TestMemberGetsItsShareAfterClockWasSetBack(t *testing.T) {
+	w := newWard(t, standard(), workers(2)...)
+	u, ahead := view(t, w.Router, "as.test").slots[0].endpoint.Upstream, w.now+3600*second
+	u.beginSlowStartLocked(ahead, time.Minute)
+	var failures decayingValue
+	failures.update(ahead, time.Second, func(_, _ float64) float64 { return 100 })
+	if share, n := u.slowStartShare(ahead-second), failures.at(ahead-second, time.Second); share != slowStartShareMin || n != 100 {
+		t.Errorf("a request that has begun earlier finds the share %v and %v failures", share, n)
+	}
+	if share, n := u.slowStartShare(w.now), failures.at(w.now, time.Second); share != 1 || n > 0.01 {
+		t.Errorf("the share is %v, and %v failures count", share, n)
+	}
+}

@@ -21,6 +21,9 @@ func (u *Upstream) beginSlowStartLocked(now int64, d time.Duration) {
 // gets. It grows evenly from slowStartShareMin to 1.
 func (u *Upstream) slowStartShare(now int64) float64 {
 	age, d := now-u.slowStartFrom.Load(), u.slowStartFor.Load()
+	if age < -setBackMin { // the flag stays, because now can also be that of a request that has waited
+		return 1
+	}
 	if age >= d {
 		u.changeFlags(0, flagSlowStart)
 		return 1
