@@ -82,3 +82,36 @@ func TestQuotaSurvivesWrongClock(t *testing.T) {
 		})
 	}
 }
+
+// To read all again must add nothing, also if the process is replaced meanwhile.
+func TestJumpCountsNothingTwice(t *testing.T) {
+	harness.Thorough(t)
+	const day = 24 * time.Hour
+	for _, upgrades := range []bool{false, true} {
+		for _, wasStopped := range []time.Duration{0, time.Hour} {
+			synctest.Test(t, func(t *testing.T) {
+				time.Sleep(11*day - time.Minute)
+				cfg := Config{Period: time.Hour, Keep: 40 * day}
+				a, b := begin(t, "a", t.TempDir(), cfg), begin(t, "b", t.TempDir(), cfg)
+				connect(a, b)
+				a.serve("t", 10)
+				b.serve("t", 20)
+				time.Sleep(time.Minute + time.Second)
+				a.serve("t", 1)
+				b.serve("t", 2)
+				a.noteJump(time.Now().Add(-wasStopped), time.Now())
+				if upgrades {
+					old := a
+					a = a.upgrade(t)
+					old.stop()
+				}
+				time.Sleep(2 * allSpentEvery)
+				for _, p := range []*process{a, b} {
+					if s := p.Meter.Spent("t"); s.Day[meter.UseRequests] != 3 || s.Month[meter.UseRequests] != 33 {
+						t.Errorf("stopped for %v, upgrade %v: %s has %+v, expected 3 and 33 requests", wasStopped, upgrades, p.Name, s)
+					}
+				}
+			})
+		}
+	}
+}
