@@ -94,10 +94,10 @@ func withFilesUnread(c *config.Config) *config.Config {
 }
 
 // keepFollowingFileLocked puts the changes of the tenants file into effect while its switch to the store is refused. They are
-// often the cause of that, and their commands have confirmed them.
+// often the cause of that, and their commands have confirmed them. A large change waits, also if an operator has requested the switch.
 func (r *reloader) keepFollowingFileLocked(refused *change, why error) {
 	if errors.Is(why, errSwitchRefused) && r.tenants.current().list != nil {
-		c := &change{old: refused.old, next: withFilesUnread(refused.old), careful: refused.careful}
+		c := &change{old: refused.old, next: withFilesUnread(refused.old), careful: !refused.old.ApplyLargeChanges}
 		if r.changeLocked(c, true) == nil { // else the operator hears of the switch first
 			r.current.Store(c.next)
 		}
