@@ -240,6 +240,9 @@ func (c *Call) importOne(w *stored.Draft, in *WholeTenant, oldNames map[tenant.I
 		return nil, errors.New(`it was deleted after this file was written; remove its line, or run "jetway apply" where it was removed`)
 	case !t.Exists() || t.Name != name:
 		if t, err = w.Create(name, tenant.ID(in.ID), ""); err != nil {
+			if taken, ok := errors.AsType[*stored.TakenError](err); ok && taken.Owner == "" && c.isInFileInUse(name, in.ID) {
+				err = fmt.Errorf(`%w to the store; give it a new one with "jetway tenants set %s --id NUMBER"`, err, name)
+			}
 			return nil, err
 		}
 	case in.ID != 0 && t.ID != tenant.ID(in.ID):
@@ -292,6 +295,11 @@ func (c *Call) importOne(w *stored.Draft, in *WholeTenant, oldNames map[tenant.I
 // isStricter reports whether a state is stricter than the one that a tenant has in all services. s can be nil.
 func (e *Env) isStricter(s *tenant.State, t *stored.Tenant) bool {
 	return s != nil && *s > e.Book.Of([]byte(t.Name), t.ID).StateIn("").State
+}
+
+// isInFileInUse reports whether the directory is a file that has a tenant with this name and ID.
+func (c *Call) isInFileInUse(name string, id int64) bool {
+	return c.DirectoryConfig().TenantsFile != "" && c.Router.Table().Tenants().WhoHas(name).ID == tenant.ID(id)
 }
 
 // isOnlyInOldFile reports whether a tenant is deleted, and the tenants file in use has not added it again.

@@ -19,3 +19,23 @@ func TestRefusedSwitchLetsLargeChangeWait(t *testing.T) {
 	contains(t, fmt.Sprint(err), "the store has no tenant acme")
 	expect(t, []*balancer{b}, "acme.app.test", "", "403")
 }
+
+// TestSwitchWithReturnedID: a file takes the ID of a deleted tenant again, but the store does not.
+func TestSwitchWithReturnedID(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	b := start(t, 1, options{directory: "file: t.csv", files: []harness.Option{harness.WithFile("t.csv", "acme,1\nbolt,2\n")}})[0]
+	b.mustRun(t, "tenants", "import", "--store", "t.csv")
+	b.mustRun(t, "tenants", "remove", "acme")
+	b.mustRun(t, "tenants", "add", "acme", "--id", "1")
+	key := b.mustRun(t, "tenants", "key", "add", "acme")
+	b.mustRun(t, "reload")
+	_, err := b.run(t, "tenants", "import", "--store", "t.csv")
+	contains(t, fmt.Sprint(err), "an ID never returns", "jetway tenants set acme --id NUMBER")
+	b.mustRun(t, "tenants", "set", "acme", "--id", "3")
+	b.mustRun(t, "reload")
+	b.mustRun(t, "tenants", "import", "--store", "t.csv")
+	b.WriteFile(t, "loadbalancer.conf", strings.Replace(b.conf, "file: t.csv", "store: true", 1))
+	b.mustRun(t, "reload")
+	expect(t, []*balancer{b}, "acme.app.test", key, "shared acme 3")
+}
