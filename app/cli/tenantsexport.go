@@ -256,6 +256,9 @@ func readWholeTenants(a *apiCall, path string) (all []order.WholeTenant, list *t
 			daemon.SettleOwners(whole, f.List)
 		}
 	}
+	if isDirectory && !config.IsTable(path) { // it loses a key with the last tenant that has it, whose value the store can still have
+		f.HasHosts, f.HasDomains, f.HasSettings = true, dir.Columns.Domain != "", dir.Columns.Settings != ""
+	}
 	owners := f.List.Hosts(nil)
 	for i := range f.Entries {
 		e := &f.Entries[i]

@@ -39,3 +39,19 @@ func TestSwitchWithReturnedID(t *testing.T) {
 	b.mustRun(t, "reload")
 	expect(t, []*balancer{b}, "acme.app.test", key, "shared acme 3")
 }
+
+// TestSwitchFromYAMLThatLostKeys: the import that a refused switch asks for must end what the last tenant with a key had.
+func TestSwitchFromYAMLThatLostKeys(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	const file = "file: t.yaml, domain_column: domain, settings_column: settings, max_shrink: 100%"
+	b := start(t, 1, options{directory: file, files: []harness.Option{harness.WithFile("t.yaml",
+		"- {name: acme, id: 1, domain: private, hosts: shop.example=acme.app.test, settings: allow_from=10.0.0.0/8}\n")}})[0]
+	b.mustRun(t, "tenants", "import", "--store", "t.yaml")
+	b.WriteFile(t, "t.yaml", "- {name: acme, id: 1}\n")
+	b.mustRun(t, "reload")
+	contains(t, b.mustRun(t, "tenants", "import", "--store", "t.yaml"), "1 changed")
+	b.WriteFile(t, "loadbalancer.conf", strings.Replace(b.conf, file, "store: true", 1))
+	b.mustRun(t, "reload")
+	expect(t, []*balancer{b}, "acme.app.test", "", "shared acme 1")
+}
