@@ -191,7 +191,10 @@ func setState(c *Call, in *struct {
 	IfMatch string `header:"If-Match" doc:"the ETag of a tenant in the store; 412 if it has changed since"`
 }) (v *OrderResult, err error) {
 	s := orders.State{Status: in.Status, Message: string(in.Message)}
-	if err := s.State.UnmarshalText([]byte(cmp.Or(in.State, " "))); err != nil {
+	if in.State == "" { // which would be parsed as active
+		return nil, &FieldError{"state", errors.New("the state is missing; expected state=active, read-only, maintenance or suspended in the query")}
+	}
+	if err := s.State.UnmarshalText([]byte(in.State)); err != nil {
 		return nil, &FieldError{"state", err}
 	}
 	o := orders.Order{Tenant: in.Tenant, Service: in.Service}
