@@ -344,6 +344,9 @@ func (d *decoder) resolveFile(check string, at *yaml.Node, name reflect.Value) {
 	if path == "" || check == "log" && path == journal.Stdout {
 		return
 	}
+	if check == "log" {
+		d.warnOfLogWord(at, path)
+	}
 	if !filepath.IsAbs(path) {
 		path = filepath.Join(d.dir, path)
 	}
