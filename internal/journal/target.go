@@ -43,7 +43,7 @@ func open(path string) (io.WriteCloser, error) {
 	flags := os.O_WRONLY | os.O_APPEND | os.O_CREATE
 	if info, err := os.Stat(path); err == nil && info.Mode()&os.ModeNamedPipe != 0 {
 		flags = os.O_RDWR // so that opening does not wait for a reader, and writing works without one
-	} else if err == nil && info.Mode().IsRegular() && strings.HasPrefix(path, "/dev/") {
+	} else if err == nil && info.Mode().IsRegular() && (strings.HasPrefix(path, "/dev/") || isPathOf(path, os.Stderr)) {
 		// After ">file 2>&1", standard error does not append. It would overwrite the lines of a second descriptor.
 		if stream := streamAt(path); stream != nil {
 			return stream, nil

@@ -40,6 +40,11 @@ func testByItsPath(t *testing.T, stream **os.File) {
 }
 
 func TestStderrThatIsAFile(t *testing.T) {
+	testStderrFile(t, func(f *os.File) string { return fmt.Sprint("/dev/fd/", f.Fd()) })
+	testStderrFile(t, (*os.File).Name)
+}
+
+func testStderrFile(t *testing.T, pathOf func(*os.File) string) {
 	file, err := os.Create(filepath.Join(t.TempDir(), "log"))
 	if err != nil {
 		t.Fatal(err)
@@ -47,7 +52,7 @@ func TestStderrThatIsAFile(t *testing.T) {
 	defer file.Close()
 	defer func(before *os.File) { os.Stderr = before }(os.Stderr)
 	os.Stderr = file
-	log, err := open(fmt.Sprint("/dev/fd/", file.Fd()))
+	log, err := open(pathOf(file))
 	if err != nil {
 		t.Fatal(err)
 	}
