@@ -60,10 +60,10 @@ func (a *affinity) update(e *balancer.Endpoint, head *http1.Response) bool {
 }
 
 // mayHoldCookieBack reports whether a browser can have the Jetway cookie although the request lacks it. That is so if another
-// website has sent a form, as after a payment.
+// website has sent a form, as after a payment. With SameSite=Strict, a link is enough.
 func (a *affinity) mayHoldCookieBack() bool {
-	head := &a.request.head
-	if a.hasSessionCookie || string(head.Method) != "POST" || a.config.Cookie.SameSite == "None" {
+	head, sameSite := &a.request.head, a.config.Cookie.SameSite
+	if a.hasSessionCookie || sameSite == "None" || sameSite != "Strict" && string(head.Method) != "POST" {
 		return false
 	}
 	site, _ := head.Field("sec-fetch-site", 0)

@@ -9,6 +9,7 @@ import (
 func TestFormOfOtherWebsiteKeepsSession(t *testing.T) {
 	t.Parallel()
 	s := start(t, plan{members: 2, services: `app: {hosts: [app.test], domains: {web: {}}},
+			strict: {hosts: [strict.test], affinity: {cookie: {same_site: strict}}, domains: {strict: {}}},
 			open: {hosts: [open.test], affinity: {cookie: {same_site: none}}, domains: {open: {}}}`,
 		app: func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path == "/login" {
@@ -22,5 +23,8 @@ func TestFormOfOtherWebsiteKeepsSession(t *testing.T) {
 	s.want("POST /paid\nSec-Fetch-Site: same-site", "JETWAY")
 	s.want("POST /paid", "JETWAY")
 	s.want("POST /paid"+crossSite+s.ask("GET /").cookies()+"x", "JETWAY")
+	s.want("GET strict.test/paid"+crossSite, "status 200", "!JETWAY")
+	s.want("GET strict.test/login"+crossSite, "JETWAY")
+	s.want("GET strict.test/\nSec-Fetch-Site: none", "JETWAY")
 	s.want("POST open.test/paid"+crossSite, "JETWAY")
 }
