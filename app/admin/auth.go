@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -52,7 +53,9 @@ func (o operator) String() string {
 
 // auth has the credentials of operators. It is immutable; a reload replaces it.
 type auth struct {
-	tokens             []operator  // one for each line of the token file
+	tokenFile          string      // empty: none
+	loaded             []operator  // one for each line of the token file, as of the last reload that succeeded
+	tokens             []operator  // those of them that count; see FollowTokens
 	tls                *tls.Config // nil: plain HTTP
 	acceptsClientCerts bool        // client certificates are accepted
 	socketGroup        int         // group that may use the admin socket; -1: none
@@ -64,7 +67,7 @@ func (a *auth) required() bool { return len(a.tokens) > 0 || a.acceptsClientCert
 
 // newAuth reads the files that cfg names.
 func newAuth(cfg Config) (*auth, error) {
-	a := &auth{socketGroup: -1, omitZeroCounters: cfg.OmitZeroCounters}
+	a := &auth{tokenFile: cfg.TokenFile, socketGroup: -1, omitZeroCounters: cfg.OmitZeroCounters}
 	var err error
 	if cfg.SocketGroup != "" {
 		if a.socketGroup, err = LookupGroup(cfg.SocketGroup); err != nil {
@@ -75,6 +78,7 @@ func newAuth(cfg Config) (*auth, error) {
 		if a.tokens, err = readTokens(cfg.TokenFile); err != nil {
 			return nil, fmt.Errorf("cannot use admin.token_file %q: %w", cfg.TokenFile, err)
 		}
+		a.loaded = a.tokens
 	}
 	if cfg.CertFile != "" {
 		pair, _, err := pemfile.ReadPair(cfg.CertFile, cfg.KeyFile)
@@ -95,6 +99,37 @@ func newAuth(cfg Config) (*auth, error) {
 		a.tls.SessionTicketsDisabled = true // a session from before a reload could not show its certificate
 	}
 	return a, nil
+}
+
+// FollowTokens ends the tokens and rights that the token file in use no longer has, so that a reload that is refused keeps
+// nobody in. It adds none, because the file can be the reason for the refusal. If the file cannot be read, nothing changes,
+// and the reload reports that. It must not run at the same time as the commit of Prepare.
+func (s *Server) FollowTokens() {
+	a := *s.auth.Load()
+	if info, err := os.Stat(a.tokenFile); err != nil || !info.Mode().IsRegular() { // a named pipe would block all reloads
+		return
+	}
+	data, err := text.Read(a.tokenFile, text.SmallFile)
+	if err != nil {
+		return
+	}
+	scopes := map[[sha256.Size]byte]order.Scope{}
+	for line := range strings.Lines(string(data)) { // one by one, because a mistake in another line must keep nobody in
+		if found, err := ParseTokens(line); err == nil {
+			scopes[found[0].token] = found[0].scope
+		}
+	}
+	a.tokens = nil
+	for _, t := range a.loaded {
+		scope, remains := scopes[t.token]
+		if scope == order.ScopeRead {
+			t.scope = scope
+		}
+		if remains {
+			a.tokens = append(a.tokens, t)
+		}
+	}
+	s.auth.Store(&a)
 }
 
 // readTokens reads a token file.

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+
+	"jetway/app/order"
 )
 
 // heldBack sends a request to admin.host, without its body. finish sends that, and returns the response.
@@ -81,6 +83,39 @@ func TestFormerGroupLosesItsConnections(t *testing.T) {
 	f("", own+1, 401)
 	f("", own, 200)
 	f("", 0, 200)
+}
+
+// TestFollowTokens: without a reload that succeeds, the token file can take rights, but give none.
+func TestFollowTokens(t *testing.T) {
+	const ann, bob, eve = "0123456789abcdef-ann", "0123456789abcdef-bob", "0123456789abcdef-eve"
+	const first = "ann " + ann + "\nbob " + bob + " read\n"
+	file := tokens(t, first)
+	s := newFixture(t, Config{TokenFile: file})
+	expect := func(want ...order.Scope) {
+		t.Helper()
+		s.FollowTokens()
+		for i, token := range []string{ann, bob, eve} {
+			if who, _ := s.identify(bearing(token, stranger(http.MethodGet, whoamiPath))); who.scope != want[i] {
+				t.Errorf("%s has the scope %q, want %q", token, who.scope, want[i])
+			}
+		}
+	}
+	f := func(text string, want ...order.Scope) {
+		t.Helper()
+		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		expect(want...)
+	}
+	f("ann "+eve+"\nbob "+bob+" read\n", "", "read", "")
+	f("ann short\nbob "+bob+" read\n", "", "read", "")
+	f("ann "+ann+" read\nbob "+bob+"\n", "read", "read", "")
+	f("# ann "+ann+"\n", "", "", "")
+	f(first, "all", "read", "") // the file was only half written
+	if err := os.Remove(file); err != nil {
+		t.Fatal(err)
+	}
+	expect("all", "read", "")
 }
 
 // TestReplacedProcessTakesNoTokenOfTheFile: after an upgrade, only the new process learns that such a token is removed.

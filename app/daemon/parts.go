@@ -164,6 +164,7 @@ func newLoadBalancer(cfg *config.Config, self identity, files *files.Watcher, lo
 		return nil, err
 	}
 	lb.server.UseAdminHandler(lb.admin.ServeHost)
+	lb.reloader.followUsers = append(lb.reloader.followUsers, lb.admin.FollowTokens)
 	lb.parts = lb.components()
 	lb.reloader.components, lb.reloader.renewKeys, lb.reloader.tenants = lb.parts, lb.renewCookieKeys, lb.tenants
 	lb.reloader.applied, lb.reloader.isAnybodyAway, lb.reloader.isUpgrading = lb.orders.Applied, lb.orders.IsAnybodyAway, lb.upgrading.Load

@@ -41,7 +41,7 @@ type reloader struct {
 	components    []component // those that prepare a change
 	tenants       *tenantComponent
 	renewKeys     func() error         // sets the cookie keys of all clusters again
-	followUsers   []func()             // see filter.Set.FollowUsers
+	followUsers   []func()             // see filter.Set.FollowUsers and admin.Server.FollowTokens
 	applied       func() int64         // see order.Env.Applied
 	isAnybodyAway func() bool          // likewise
 	isUpgrading   func() bool          // see checkNoUpgrade
@@ -129,7 +129,7 @@ func (r *reloader) filesChanged() bool {
 	return r.files.PollForChange(append(r.current.Load().AllFiles(), r.refusedFiles...))
 }
 
-// reload loads the configuration again. On an error, only the passwords that have left their files end.
+// reload loads the configuration again. On an error, only the passwords and admin tokens that have left their files end.
 func (r *reloader) reload(cause string) error { return r.reloadFor(admin.Requester{}, cause) }
 
 // reloadFor is reload for an operator, whom the event names.

@@ -294,6 +294,12 @@ func TestTokens(t *testing.T) {
 		return got == 401
 	})
 	f("GET", "/api/v1/config", "0123456789abcdef-new", 200)
+	// It also ends if the reload is refused, here because the file has no token.
+	if err := os.WriteFile(file, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	run(t, 1, "reload", "--admin", s.Admin, "--token-file", tokenFile(t, "0123456789abcdef-new\n"))
+	f("GET", "/api/v1/config", "0123456789abcdef-new", 401)
 }
 
 // TestBeyondLoopback: on an address that others can reach, the admin API needs
