@@ -41,7 +41,13 @@ With --dry-run, the running Jetway only checks the configuration.`,
 		if dry {
 			path, done, refused = path+"?dry_run=1", "the configuration is valid; nothing was changed", "the configuration has problems"
 		}
-		body, err := cl.call(c.Context(), http.MethodPost, path)
+		status, body, err := cl.request(c.Context(), http.MethodPost, path, nil)
+		if err == nil && status != http.StatusOK {
+			err = cl.responseError(status, body)
+		}
+		if dry && status != http.StatusUnprocessableEntity {
+			refused = "the configuration was not checked"
+		}
 		if cl.progress.end(); err != nil {
 			return fmt.Errorf("%s:\n%w", refused, err)
 		}
