@@ -107,5 +107,8 @@ func (cl *client) findToken(own string) error {
 		}
 		return nil
 	}
+	if cl.tokenFile == "" {
+		return nil // the admin socket needs none
+	}
 	return fmt.Errorf("cannot use token file %q: it contains no token", file)
 }
