@@ -8,13 +8,15 @@ import (
 )
 
 // Coordinator connects the Scaler to the other load balancers of the
-// installation. standby.Mesh implements it.
+// installation.
 type Coordinator interface {
 	// Leader reports whether this load balancer gives the orders now.
 	Leader() bool
 	// AwaitPeers waits until the others have our last report, or until timeout. If
 	// this load balancer dies right after an order, they must know the order.
 	AwaitPeers(timeout time.Duration)
+	// Unreached returns the load balancers that are known to be alive, but whose reports cannot arrive.
+	Unreached() []string
 }
 
 // orderSyncTimeout limits how long an order waits for the peers. While sessions
@@ -49,3 +51,4 @@ type standalone struct{}
 
 func (standalone) Leader() bool             { return true }
 func (standalone) AwaitPeers(time.Duration) {}
+func (standalone) Unreached() []string      { return nil }

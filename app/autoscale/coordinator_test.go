@@ -21,10 +21,11 @@ import (
 
 // relay connects two processes with each other. One of them is the leader.
 type relay struct {
-	mu      sync.Mutex // guards all below
-	leader  string
-	dead    string
-	reports map[string]*replica.Reports[Report]
+	mu        sync.Mutex // guards all below
+	leader    string
+	dead      string
+	unreached []string
+	reports   map[string]*replica.Reports[Report]
 }
 
 type relayPeer struct {
@@ -43,6 +44,12 @@ func (p relayPeer) AwaitPeers(time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.carryLocked()
+}
+
+func (p relayPeer) Unreached() []string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.unreached
 }
 
 // join connects a Scaler with the others.
@@ -169,6 +176,26 @@ func TestStopWaitsForRequestsOfPeers(t *testing.T) {
 		r.scale(new(1))
 		r.want(report(busy), "1 up, 2 draining")
 		r.want(report(nil), "1 up, 0 draining")
+	})
+}
+
+// TestUnreachedPeerKeepsMembers: they may serve its requests. Once it is dead, they are stopped.
+func TestUnreachedPeerKeepsMembers(t *testing.T) {
+	inRig(t, func(r *rig) {
+		both := &relay{leader: "a", unreached: []string{"c"}, reports: map[string]*replica.Reports[Report]{}}
+		r.peers = relayPeer{both, "a"}
+		r.asked.Store(30)
+		r.run()
+		r.want(r.after(20500*time.Millisecond), "3 up, 0 draining")
+		r.asked.Store(5)
+		r.want(r.after(15*time.Minute), "3 up, 0 draining")
+		if why := r.scaler.Status()[0].ScaleDownBlocked; !strings.Contains(why, "c is alive") {
+			t.Errorf("the status says %q", why)
+		}
+		both.mu.Lock()
+		both.unreached = nil
+		both.mu.Unlock()
+		r.want(r.after(15*time.Minute), "1 up, 0 draining")
 	})
 }
 

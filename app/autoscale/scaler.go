@@ -71,6 +71,7 @@ type Scaler struct {
 	report          Report                   // the last one of this load balancer
 	leader          bool                     // this load balancer gives the orders
 	fleetProblem    string                   // last result of Fleet.Problem
+	unreached       []string                 // last result of Coordinator.Unreached
 	lastSaveError   string                   // the last logged error of storing the state
 	sizesChanged    bool                     // since the state was last published
 	isStateChanged  bool                     // startDriverCallsLocked must publish it
@@ -214,10 +215,10 @@ func (s *Scaler) tick() {
 	seen := s.fleet.Observe(now)
 	problem := s.fleet.Problem()
 	reports := s.exchangeReports(now, seen)
-	leader := s.leads()
+	leader, unreached := s.leads(), s.coordinator.Unreached()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.fleetProblem = problem
+	s.fleetProblem, s.unreached = problem, unreached
 	if leader != s.leader {
 		s.setLeaderLocked(leader)
 	}
@@ -270,6 +271,9 @@ func (s *Scaler) updateLocked(c *cluster, now time.Time, o *Observation, reports
 		}
 	}
 	c.measure(now, loads)
+	if len(s.unreached) > 0 { // members that look idle may serve its requests
+		c.scaleDownBlocked = "load balancer " + s.unreached[0] + " is alive but not connected, so its load is unknown"
+	}
 	c.input.Incomplete = c.scaleDownBlocked != ""
 	c.recommendation = c.policy.Decide(c.input)
 }

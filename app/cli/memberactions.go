@@ -221,6 +221,9 @@ func printScaling(w io.Writer, v *admin.AutoscaleList) error {
 	t := newTable(w, "DOMAIN", "SUB-DOMAIN", "POLICY", "MIN", "MAX", "READY", "BOOTING", "STOPPING", "DESIRED", "DEMAND", "REMARK")
 	for _, d := range v.Domains {
 		remark := strings.TrimSpace(d.Paused + " " + d.Reason)
+		if d.ScaleDownBlocked != "" && d.ManualSize == nil {
+			remark = strings.TrimSpace(remark + " (no member is stopped: " + d.ScaleDownBlocked + ")")
+		}
 		if len(d.Lost) > 0 {
 			remark = "lost: " + strings.Join(d.Lost, ", ") + "; " + remark
 		}

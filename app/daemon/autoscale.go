@@ -39,6 +39,9 @@ func (c scalingCoordinator) Leader() bool {
 // AwaitPeers implements autoscale.Coordinator.
 func (c scalingCoordinator) AwaitPeers(timeout time.Duration) { c.lb.mesh.AwaitPeers(timeout) }
 
+// Unreached implements autoscale.Coordinator.
+func (c scalingCoordinator) Unreached() []string { return c.lb.unreachedPeers() }
+
 // whyLoadIncomplete says why there may be more load than measured: Jetway
 // refuses requests of unknown tenants while the directory is down.
 func (lb *loadBalancer) whyLoadIncomplete() string {

@@ -97,6 +97,18 @@ func (lb *loadBalancer) statusForPeers() standby.Status {
 	return s
 }
 
+// unreachedPeers returns the peers that are not connected, although gossip or another peer knows that they are alive.
+func (lb *loadBalancer) unreachedPeers() []string {
+	if lb.replication == nil {
+		return nil
+	}
+	var alive []string
+	if lb.gossip != nil {
+		alive = lb.gossip.PeerNodes()
+	}
+	return lb.mesh.Unreached(alive)
+}
+
 // run shares the state with the peers until ctx ends.
 func (p *replication) run(ctx context.Context) error {
 	p.address.ResumeNewConnections() // a crash during a handover can leave the rule

@@ -1,6 +1,7 @@
 package standby
 
 import (
+	"strings"
 	"testing"
 
 	"jetway/balancer/session"
@@ -38,4 +39,26 @@ func TestIsolated(t *testing.T) {
 	if since := a.IsolatedSince(); !since.IsZero() {
 		t.Errorf("a has all that b knew, but is isolated since %v", since)
 	}
+}
+
+// TestUnreached: a and c are connected only to b.
+func TestUnreached(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	key := keyFile(t, session.NewSecret())
+	var middle addressBook
+	b := newPeer(t, key, "i", "b", nil)
+	middle.add(b.address())
+	a := newPeer(t, key, "i", "a.12", middle.list) // both after an upgrade
+	c := newPeer(t, key, "i", "c.34", middle.list)
+	f := func(p *testPeer, want string, alive ...string) {
+		t.Helper()
+		harness.Eventually(t, "unreached "+want, func() bool { return strings.Join(p.Unreached(alive), " ") == want })
+	}
+	f(a, "c")
+	f(c, "a")
+	f(b, "", "a", "b", "c")
+	f(a, "c d", "d", "c", "b")
+	c.stop()
+	f(a, "")
 }

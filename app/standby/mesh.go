@@ -85,6 +85,7 @@ type Mesh struct {
 	full         sync.Map // when a state has last ignored a value, because it was full; by its name
 	firstRelease sync.Map // addresses at which the next connection must be a firstReleaseConn
 
+	connections       replica.Reports[[]string] // see Unreached
 	configParts       replica.Reports[map[string]string]
 	loggedDifferences map[string]string // last logged difference of each peer, by node; used by Run only
 
@@ -151,6 +152,7 @@ func New(cfg Config, self OwnIdentity, opts Options, log zerolog.Logger) (*Mesh,
 		ownHello: hello{VersionMin: versionMin, VersionMax: versionMax, Installation: self.Installation, NodeID: self.NodeID, Name: self.Name,
 			Generation: uint64(now.UnixNano()), Program: self.Program, Shards: map[string]int{}}}
 	m.Share("config", &m.configParts)
+	m.Share("connections", &m.connections)
 	return m, nil
 }
 
@@ -233,6 +235,7 @@ func (m *Mesh) Run(ctx context.Context) error {
 		m.maintainPeers(ctx, time.Now())
 		if n%10 == 0 {
 			m.shareConfig()
+			m.connections.Publish(m.connectedNodes())
 		}
 		select {
 		case <-ctx.Done():

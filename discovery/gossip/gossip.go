@@ -101,6 +101,7 @@ type Gossip struct {
 type publication struct {
 	nodesAlive int // in the gossip pool, when the list was made
 	at         time.Time
+	peerNodes  []string
 }
 
 // changeableSettings are the settings for publishMembers that a reload can change.
@@ -188,7 +189,7 @@ func (g *Gossip) publishMembers(ctx context.Context, publish func(discovery.Foun
 	found := g.build(nodes, now, reliable)
 	g.serf.saveState(s, false) // a member in service must be found again, even if this process is killed now
 	publish(found)
-	g.published.Store(&publication{alive, time.Now()})
+	g.published.Store(&publication{alive, time.Now(), g.builder.peerNodes(nodes)})
 }
 
 // build makes the list with the current settings.
@@ -216,6 +217,14 @@ func (g *Gossip) WhyIncomplete() string {
 		return "gossip has only just found other nodes"
 	}
 	return ""
+}
+
+// PeerNodes returns the other load balancers that are alive and accept peers. Do not change the result.
+func (g *Gossip) PeerNodes() []string {
+	if last := g.published.Load(); last != nil {
+		return last.peerNodes
+	}
+	return nil
 }
 
 // Addr waits until gossip is up and returns the address at which other nodes

@@ -149,7 +149,7 @@ func (r *memberBuilder) build(nodes []serf.Member, now time.Time, reliable bool)
 // accept peers.
 func (r *memberBuilder) peers(nodes []serf.Member) (addresses []string) {
 	for _, n := range nodes {
-		if n.Name == r.self || n.Status != serf.StatusAlive || n.Tags[announce.TagRole] != announce.RoleBalancer || n.Tags[announce.TagInstallation] != r.policy.Installation {
+		if !r.isPeer(&n) {
 			continue
 		}
 		a, err := netip.ParseAddrPort(n.Tags[announce.TagStandby])
@@ -159,6 +159,22 @@ func (r *memberBuilder) peers(nodes []serf.Member) (addresses []string) {
 	}
 	slices.Sort(addresses)
 	return addresses[:min(len(addresses), announce.PeersMax)]
+}
+
+// isPeer reports whether a node is another load balancer of this installation that is alive and accepts peers.
+func (r *memberBuilder) isPeer(n *serf.Member) bool {
+	return n.Name != r.self && n.Status == serf.StatusAlive && n.Tags[announce.TagRole] == announce.RoleBalancer &&
+		n.Tags[announce.TagInstallation] == r.policy.Installation && n.Tags[announce.TagStandby] != ""
+}
+
+// peerNodes returns the names of the nodes that are peers.
+func (r *memberBuilder) peerNodes(nodes []serf.Member) (names []string) {
+	for _, n := range nodes {
+		if r.isPeer(&n) {
+			names = append(names, n.Name)
+		}
+	}
+	return names
 }
 
 // updateNodes applies the current state of the nodes in the gossip pool.

@@ -281,3 +281,13 @@ func TestKeyOfOtherSubDomain(t *testing.T) {
 		}
 	})
 }
+
+func TestPeerNodes(t *testing.T) {
+	const peer = " role=lb installation=default standby=10.0.0.1:7947"
+	r := newMemberBuilder("self", announce.Policy{Installation: "default"}, zerolog.Nop())
+	got := r.peerNodes(pooledAll("self 10.0.0.1 alive"+peer, "up 10.0.0.2 alive"+peer, "dead 10.0.0.3 failed"+peer, "gone 10.0.0.4 left"+peer,
+		"alone 10.0.0.5 alive role=lb installation=default", "m 10.0.0.6 alive domain=d http=80"))
+	if strings.Join(got, " ") != "up" {
+		t.Errorf("peers %q, want up", got)
+	}
+}
