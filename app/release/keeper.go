@@ -94,6 +94,8 @@ type Options struct {
 	Members Members
 	Site    func() string
 	Ready   func() bool // the members are known
+	// Unreached returns the peers that are alive, but not connected. May be nil.
+	Unreached func() []string
 	// OnChange gets each new record, also those from the disk. It must not change the store. May be nil.
 	OnChange func(*Record)
 	Log      zerolog.Logger

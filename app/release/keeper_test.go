@@ -103,6 +103,31 @@ func TestOwnStepsNameWhatIsLost(t *testing.T) {
 	}
 }
 
+// TestStepWaitsForUnreachedPeer: the new version may fail the tenants that use it.
+func TestStepWaitsForUnreachedPeer(t *testing.T) {
+	k, ctx := newKeeper(t, t.TempDir()), t.Context()
+	k.Unreached = func() []string { return []string{"c"} }
+	if _, _, err := k.Start(ctx, Order{Service: "shop", To: "green", Steps: []float64{50, 100}, Every: time.Minute}); err != nil {
+		t.Fatal(err)
+	}
+	r, _ := k.record("shop")
+	w := &watch{judge: newJudge(r.From, r.To, warmUpMax), figures: k.Usage.Watch(meter.Query{})}
+	if p := k.lookAt(ctx, w, r); p.Verdict != Unclear || !strings.Contains(p.Detail, "c is alive") {
+		t.Errorf("%s: %s", p.Verdict, p.Detail)
+	}
+	f := func(sinceReturn time.Duration, want float64) {
+		t.Helper()
+		w.lookedAt = time.Now().Add(time.Hour)
+		w.incompleteAt = w.lookedAt.Add(-sinceReturn)
+		k.act(ctx, w, r, Progress{Verdict: Good})
+		if now, _ := k.record("shop"); now.Percent() != want {
+			t.Errorf("%v after the peer has returned: at %v%%, want %v", sinceReturn, now.Percent(), want)
+		}
+	}
+	f(time.Second, 50)
+	f(time.Minute, 100)
+}
+
 // TestOrders plays blue to green and back, with wrong orders and restarts between.
 func TestOrders(t *testing.T) {
 	dir, ctx := t.TempDir(), t.Context()

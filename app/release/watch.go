@@ -36,6 +36,7 @@ type watch struct {
 	shares       Shares
 	lookedAt     time.Time
 	lackingSince time.Time // since when the new domain has no member; zero: it has one
+	incompleteAt time.Time // when the figures have last lacked a peer that is alive
 }
 
 // look looks at all releases once.
@@ -105,6 +106,12 @@ func (k *Keeper) lookAt(ctx context.Context, w *watch, r Record) Progress {
 	w.lookedAt = now
 	p := Progress{Number: r.Number, Stage: len(r.Stages), Time: now.UTC(), Shares: w.shares, Old: j.old.side(), New: j.new.side(), WorseTenants: j.worseTenants()}
 	p.Verdict, p.Detail = j.decide(now)
+	if k.Unreached != nil && p.Verdict != Worse {
+		if nodes := k.Unreached(); len(nodes) > 0 {
+			w.incompleteAt = now
+			p.Verdict, p.Detail = Unclear, fmt.Sprintf("load balancer %s is alive but not connected, so its requests are unknown", nodes[0])
+		}
+	}
 	if c, onlyNew := k.lacksMember(&r); !onlyNew {
 		w.lackingSince = time.Time{}
 	} else if p.Verdict, p.Detail = Unclear, fmt.Sprintf("no member of %s is up", c.Config.Key); w.lackingSince.IsZero() {
@@ -127,6 +134,8 @@ func (k *Keeper) act(ctx context.Context, w *watch, r Record, p Progress) Progre
 	case p.Verdict == Worse:
 		r.State, r.Reason = balancer.Aborted, p.Detail
 	case now.Sub(stage.Since) < every, now.Sub(j.began) < every/2, next == 0 && stage.Percent < 100, !j.mayAdvance(p.Verdict, next > 0 && next < 100):
+		return p
+	case now.Sub(w.incompleteAt) < every/2: // the peer that has returned must show its requests first
 		return p
 	case next > 0:
 		_, err = k.addStage(&r, &Order{Percent: next}, nil)
