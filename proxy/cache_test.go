@@ -220,7 +220,7 @@ func TestCacheConditionsAndRanges(t *testing.T) {
 		p.expect(t, "GET /\n"+known, "HTTP/1.1 304 ", "ETag", "!Content-", "!<1>")
 	}
 	for _, other := range []string{"If-None-Match: \"a\"\nIf-Modified-Since: Wed, 01 Jan 2020 00:00:00 GMT", "If-Modified-Since: Tue, 31 Dec 2019 00:00:00 GMT", "Range: bytes=0-1,3-4",
-		"Range: bytes=3-1", "Range: bytes=0-1\nIf-Range: \"a\"", "Range: lines=1-2"} {
+		"Range: bytes=3-1", "Range: bytes=0-1\nIf-Range: \"a\""} {
 		p.expect(t, "GET /\n"+other, "HTTP/1.1 200 ", "<1>0123456789")
 	}
 	for wanted, want := range map[string]string{"3-4": "3-4/13\nContent-Length: 2\n", "-2": "11-12/13\n", "-99": "0-12/13\n", "12-": "12-12/13\n", "5-999\nIf-Range: \"v\"": "5-12/13\n", "13-": "*/13\n"} {
@@ -240,6 +240,30 @@ func TestCacheConditionsAndRanges(t *testing.T) {
 	p.expect(t, "DELETE /", "fwd=method")
 	p.expect(t, "GET /", "fwd=miss")
 	p.expect(t, "GET /\nAccept-Encoding: gzip", "fwd=miss")
+}
+
+// TestCacheKeepsRowsApart: PostgREST and others take Range for the rows of a table, and send each page with status 200.
+func TestCacheKeepsRowsApart(t *testing.T) {
+	t.Parallel()
+	var o origin
+	p := startFiltered(t, balancer.ClusterConfig{}, o.serve, cacheAll())
+	sendRows := func(control string) {
+		o.set(func(r *http.Request, _ int64) string {
+			return withBody("200 OK\nCache-Control: "+control, "<"+r.Header.Get("Range")+">")
+		})
+	}
+	sendRows("max-age=600")
+	for _, status := range []string{"stored", "; hit"} {
+		p.expect(t, "GET /\nRange: 0-2", status, "<0-2>")
+		p.expect(t, "GET /", status, "<>")
+		p.expect(t, "GET /\nRange: items=3-5", status, "HTTP/1.1 200 ", "<items=3-5>")
+	}
+	sendRows("max-age=0, stale-while-revalidate=600")
+	p.expect(t, "GET /old\nRange: 3-5", "stored")
+	sendRows("max-age=600")
+	p.expect(t, "GET /old\nRange: 3-5", "ttl=-")
+	harness.Eventually(t, "nothing runs in the background", func() bool { return p.refreshes.Load() == 0 })
+	p.expect(t, "GET /old\nRange: 3-5", "; hit", "!ttl=-", "<3-5>")
 }
 
 // TestCacheKeepsSignedRange: clients of S3 sign Accept-Encoding, so the member must get it. They still get no compressed entry.

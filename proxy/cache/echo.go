@@ -71,7 +71,7 @@ func (v *Visit) newEchoSearch(inFile bool) *echoSearch {
 			add("authorization", f.Value[bytes.IndexByte(f.Value, ' ')+1:], echoMin)
 			add("authorization", f.Value, echoMin)
 		default:
-			if !f.Drop && v.classOf(name) != unknownHeader && !isWord(f.Value) {
+			if !f.Drop && v.classOf(name, f.Value) != unknownHeader && !isWord(f.Value) {
 				add(string(name), f.Value, echoMin)
 			}
 		}

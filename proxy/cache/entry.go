@@ -180,7 +180,7 @@ func (e *entry) isKnownTo(r *http1.Request) bool {
 // A compressed body has no ranges, because it can differ when it is made again.
 func (e *entry) rangeOf(r *http1.Request) (from, to int64) {
 	text, next := r.Field("range", 0)
-	if next < 0 || e.status != 200 || e.encoding != 0 || string(r.Method) != "GET" || !hasPrefix(text, "bytes=") || len(e.body) == 0 {
+	if next < 0 || e.status != 200 || e.encoding != 0 || string(r.Method) != "GET" || !isOfBytes(text) || len(e.body) == 0 {
 		return -1, 0
 	}
 	if known, next := r.Field("if-range", 0); next >= 0 && (len(known) == 0 || hasPrefix(known, "w/") || !bytes.Equal(known, e.tag) && !bytes.Equal(known, e.header("last-modified"))) {

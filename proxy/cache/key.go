@@ -55,9 +55,12 @@ func classOf(name []byte) headerClass {
 	return unknownHeader
 }
 
-func (v *Visit) classOf(lowerName []byte) headerClass {
+func (v *Visit) classOf(lowerName, value []byte) headerClass {
 	if slices.ContainsFunc(v.Options.IgnoreHeaders, func(name string) bool { return bytes.EqualFold(lowerName, []byte(name)) }) {
 		return usualHeader
+	}
+	if string(lowerName) == "range" && !isOfBytes(value) { // such as the rows of a table, which members send with status 200
+		return unknownHeader
 	}
 	return classOf(lowerName)
 }
@@ -114,7 +117,7 @@ func (v *Visit) buildContext() {
 		if f.Drop { // members do not get it
 			continue
 		}
-		switch v.Context = appendLower(append(v.Context, '\n'), f.Name); v.classOf(v.Context[begin+1:]) {
+		switch v.Context = appendLower(append(v.Context, '\n'), f.Name); v.classOf(v.Context[begin+1:], f.Value) {
 		case usualHeader:
 			v.Context = v.Context[:begin]
 		case unknownHeader:
@@ -126,7 +129,7 @@ func (v *Visit) buildContext() {
 	}
 	v.Personal = v.Personal && !v.IsPublic
 	v.accepted, v.refused = readEncodings(v.Head)
-	if _, next := v.Head.Field("range", 0); next >= 0 && v.accepted != 0 { // preparePart has had to leave Accept-Encoding
+	if v.wantsBytes() && v.accepted != 0 { // preparePart has had to leave Accept-Encoding
 		v.accepted, v.refused = 0, ^encodings(0)
 	}
 	v.kind = v.hash ^ maphash.Bytes(v.Store.seed, v.Context)

@@ -18,15 +18,23 @@ func (v *Visit) preparePart() {
 	r := v.Head
 	has := func(name string) bool { _, next := r.Field(name, 0); return next >= 0 }
 	// A compressed entry has no ranges, and browsers do the same. But Authorization can have a signature of this header.
-	if has("range") && (v.Background || !has("authorization")) {
+	if v.wantsBytes() && (v.Background || !has("authorization")) {
 		r.Drop("accept-encoding")
 	}
-	if v.Background {
+	if v.Background && v.wantsBytes() {
 		r.Drop("range")
 		r.Drop("if-range")
 	}
-	v.isPartial = !v.Background && (has("range") || has("if-none-match") || has("if-modified-since"))
+	v.isPartial = !v.Background && (v.wantsBytes() || has("if-none-match") || has("if-modified-since"))
 }
+
+// wantsBytes reports whether the request has a range that the cache could take from the whole response.
+func (v *Visit) wantsBytes() bool {
+	text, _ := v.Head.Field("range", 0)
+	return isOfBytes(text)
+}
+
+func isOfBytes(rangeText []byte) bool { return hasPrefix(rangeText, "bytes=") }
 
 // partialKind is like kind, for the refusals of 206 and 304. They say less, because a 304 can lack headers.
 func (v *Visit) partialKind() uint64 { return v.kind ^ 0x9e3779b97f4a7c15 }

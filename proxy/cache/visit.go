@@ -344,7 +344,7 @@ func (v *Visit) Explain() (lines []string) {
 		}
 	}
 	for i := range v.Head.Fields {
-		if f := &v.Head.Fields[i]; !f.Drop && v.classOf(appendLower(nil, f.Name)) == unknownHeader {
+		if f := &v.Head.Fields[i]; !f.Drop && v.classOf(appendLower(nil, f.Name), f.Value) == unknownHeader {
 			lines = append(lines, fmt.Sprintf("the value of %s is part of the key", f.Name))
 		}
 	}
