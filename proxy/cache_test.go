@@ -266,6 +266,23 @@ func TestCacheKeepsRowsApart(t *testing.T) {
 	p.expect(t, "GET /old\nRange: 3-5", "; hit", "!ttl=-", "<3-5>")
 }
 
+// TestCacheKnowsPartsWithStatus200: a part is not taken for the whole body, and no response has two Content-Range.
+func TestCacheKnowsPartsWithStatus200(t *testing.T) {
+	t.Parallel()
+	var o origin
+	p := startFiltered(t, balancer.ClusterConfig{}, o.serve, cacheAll())
+	o.set(func(r *http.Request, _ int64) string {
+		if r.Header.Get("Range") != "" {
+			return withBody(lasts+"\nContent-Range: bytes 0-1/10", "01")
+		}
+		return withBody(lasts+"\nContent-Range: bytes 0-9/10", "0123456789")
+	})
+	p.expect(t, "GET /\nRange: bytes=0-1", "\n\n01", "!stored")
+	harness.Eventually(t, "nothing runs in the background", func() bool { return p.refreshes.Load() == 0 })
+	p.expect(t, "GET /", "0123456789")
+	p.expect(t, "GET /\nRange: bytes=3-4", "HTTP/1.1 206 ", "; hit", "Content-Range: bytes 3-4/10", "!bytes 0-", "\n\n34")
+}
+
 // TestCacheKeepsSignedRange: clients of S3 sign Accept-Encoding, so the member must get it. They still get no compressed entry.
 func TestCacheKeepsSignedRange(t *testing.T) {
 	t.Parallel()

@@ -145,7 +145,13 @@ func (e *entry) appendResponse(b []byte, r *http1.Request, now time.Time) (head 
 	case from >= to:
 		b, status = fmt.Appendf(b, "HTTP/1.1 416 Range Not Satisfiable\r\nContent-Range: bytes */%d\r\n", len(e.body)), 416
 	default:
-		b, status, body = fmt.Appendf(b, "HTTP/1.1 206 Partial Content\r\n%sContent-Range: bytes %d-%d/%d\r\n", headers, from, to-1, len(e.body)), 206, e.body[from:to]
+		b, status, body = append(b, "HTTP/1.1 206 Partial Content\r\n"...), 206, e.body[from:to]
+		for line := range bytes.Lines(headers) {
+			if !hasPrefix(line, "content-range:") { // some members send it with the whole body too
+				b = append(b, line...)
+			}
+		}
+		b = fmt.Appendf(b, "Content-Range: bytes %d-%d/%d\r\n", from, to-1, len(e.body))
 	}
 	if status != 304 && status != 204 {
 		b = append(strconv.AppendInt(append(b, "Content-Length: "...), int64(len(body)), 10), "\r\n"...)

@@ -42,7 +42,7 @@ func (v *Visit) Receive(h *http1.Response, ofMember int) (needsBody bool) {
 		if v.entry != nil && h.Status < 500 && h.Status != 304 && h.Status != 429 {
 			v.Store.remove(v.entry)
 		}
-		v.refuse(why, h.Status < 500 && h.Status != 206 && h.Status != 304, now)
+		v.refuse(why, h.Status < 500 && !v.isPart(h) && h.Status != 304, now)
 		return false
 	}
 	e.alias = v.alias()
@@ -76,6 +76,8 @@ func (v *Visit) judge(e *entry, h *http1.Response, ofMember int, now time.Time) 
 	switch why = readDirectives(h.Fields[ofMember:], "cache-control").forbids(); { // filters can forbid, but not allow
 	case why != none:
 		return why
+	case v.isPart(h):
+		return ownStatus
 	case v.Personal && !e.public:
 		return notPublic
 	case h.ContentLength < 0 && !h.Chunked && h.Status != 204: // it would look complete if the member died
@@ -247,7 +249,7 @@ func (v *Visit) put(e *entry, reserved int64, echoes *echoSearch) {
 func (v *Visit) Replace(h *http1.Response) bool {
 	old, now := v.entry, time.Now()
 	switch {
-	case h != nil && v.isPartial && v.mayStore() && (h.Status == 206 || h.Status == 304 && !v.asks):
+	case h != nil && v.isPartial && v.mayStore() && (v.isPart(h) || h.Status == 304 && !v.asks):
 		v.orderWhole(h, now)
 		return false
 	case v.Result != Expired:

@@ -36,10 +36,16 @@ func (v *Visit) wantsBytes() bool {
 
 func isOfBytes(rangeText []byte) bool { return hasPrefix(rangeText, "bytes=") }
 
+// isPart reports whether a response has only a range of the body. Some members send that with status 200.
+func (v *Visit) isPart(h *http1.Response) bool {
+	_, ranges := find(h.Fields, "content-range")
+	return h.Status == 206 || h.Status == 200 && ranges > 0 && v.wantsBytes()
+}
+
 // partialKind is like kind, for the refusals of 206 and 304. They say less, because a 304 can lack headers.
 func (v *Visit) partialKind() uint64 { return v.kind ^ 0x9e3779b97f4a7c15 }
 
-// orderWhole takes a 206 or 304, and sets Refresh if the whole response is worth fetching.
+// orderWhole takes a part or a 304, and sets Refresh if the whole response is worth fetching.
 func (v *Visit) orderWhole(h *http1.Response, now time.Time) {
 	p, why := v.readPolicy(200, h.Fields, now)
 	part, _ := h.Field("content-range", 0)
@@ -48,7 +54,7 @@ func (v *Visit) orderWhole(h *http1.Response, now time.Time) {
 	case why != none:
 	case v.Personal && !p.public:
 		why = notPublic
-	case h.Status == 206 && (!hasSize || size > v.Options.MaxBody):
+	case h.Status != 304 && (!hasSize || size > v.Options.MaxBody):
 		why = tooLarge
 	case v.flight == nil:
 		return
