@@ -259,3 +259,37 @@ func TestKeysURLKeepsItsQuerySecret(t *testing.T) {
 		}
 	})
 }
+
+// TestTwoRulesOfOneIssuer: a good token of one rule is no failure at the other one, and does not wait for its issuer.
+func TestTwoRulesOfOneIssuer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fromFile := func(name string, k signer) *TokenRule {
+			j := usual()
+			j.KeysFile = name
+			file, _ := json.Marshal(k.jwk)
+			return newScene(t, j, file).rules[0]
+		}
+		first, published, last := newSigner("first"), newSigner("published"), newSigner("")
+		s := newScene(t, usual(), nil, published)
+		s.gate = NewGate(20, 5)
+		s.rules = []*TokenRule{fromFile("first", first), s.rules[0], fromFile("last", last)}
+		s.want(t, published.sign(nil), "acme")
+		for _, k := range []signer{first, published, last} {
+			for i := range 10 {
+				if got := s.checkFrom(99, k.sign(nil)); got != "acme" || s.issuer.fetches != 1 {
+					t.Fatalf("token %d of the key %q: %s, after %d fetches", i, k.jwk.Kid, got, s.issuer.fetches)
+				}
+			}
+		}
+		next := newSigner("next")
+		s.issuer.set(false, next)
+		s.want(t, next.sign(nil), "acme")
+		s.want(t, published.sign(nil), "signature")
+
+		s.rules[2].Audiences = []string{"other"}
+		s.want(t, last.sign(nil), "audience")
+		if s.gate.ahead(s.clients.Load()*0x9e3779b97f4a7c15) < -int64(suspectFor) {
+			t.Error("a key of a rule that refuses the token has kept it from counting as a failure")
+		}
+	})
+}

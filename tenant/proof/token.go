@@ -237,6 +237,23 @@ func issuedAt(claims jwt.MapClaims) time.Time {
 }
 
 func (t *Tokens) checkWith(r *TokenRule, claims jwt.MapClaims, s *signature, q *Request) (*Token, error) {
+	token, err := t.checkClaims(r, claims, q)
+	if err != nil {
+		return nil, err
+	}
+	if token.key, err = t.verify(s, token.set, t.keysOfOtherRules(token, claims, *q), q); err != nil {
+		return nil, err
+	}
+	q.note("signature: right, with the key %s", cmp.Or(token.key.jwk.Kid, "that has no name"))
+	token.Headers = r.headersOf(claims, q)
+	if subject := textOf(claims["sub"]); subject != "" {
+		token.User = []byte(textOf(claims["iss"]) + "\n" + subject)
+	}
+	return token, nil
+}
+
+// checkClaims returns what a rule makes of a token, if its signature turns out to be right.
+func (t *Tokens) checkClaims(r *TokenRule, claims jwt.MapClaims, q *Request) (*Token, error) {
 	issuer, _ := claims["iss"].(string)
 	inIssuer, ok := r.matchIssuer(issuer)
 	if !ok {
@@ -263,15 +280,22 @@ func (t *Tokens) checkWith(r *TokenRule, claims jwt.MapClaims, s *signature, q *
 	if r.file == nil {
 		token.set = t.issuers.use(r.sourceFor(inIssuer), r.client, q.Now)
 	}
-	if token.key, err = t.verify(s, token.set, q); err != nil {
-		return nil, err
-	}
-	q.note("signature: right, with the key %s", cmp.Or(token.key.jwk.Kid, "that has no name"))
-	token.Headers = r.headersOf(claims, q)
-	if subject := textOf(claims["sub"]); subject != "" {
-		token.User = []byte(issuer + "\n" + subject)
-	}
 	return token, nil
+}
+
+// keysOfOtherRules returns the known keys with which other rules would accept a token, also with a tenant if it has one.
+// An issuer has two rules while it changes from a secret to published keys, for example.
+func (t *Tokens) keysOfOtherRules(token *Token, claims jwt.MapClaims, q Request) (keys []*key) {
+	q.Notes = nil
+	for _, r := range t.rules {
+		if r.KeysFile == token.rule.KeysFile && r.KeysURL == token.rule.KeysURL {
+			continue
+		}
+		if other, err := t.checkClaims(r, claims, &q); err == nil && (other.claims != nil || token.claims == nil) {
+			keys = append(keys, other.set.current()...)
+		}
+	}
+	return keys
 }
 
 // signature is what is needed to verify a token. Keys and addresses in its header do not count.
@@ -296,8 +320,9 @@ func (s *signature) signer(keys []*key) *key {
 	return nil
 }
 
-// verify returns the key that has made a signature. It asks the issuer if there can be a new one.
-func (t *Tokens) verify(s *signature, set *keySet, q *Request) (signer *key, err error) {
+// verify returns the key that has made a signature. It asks the issuer if there can be a new one. A signature by one
+// of others is wrong here, but it is no failure of the client, and no sign of a new key.
+func (t *Tokens) verify(s *signature, set *keySet, others []*key, q *Request) (signer *key, err error) {
 	check := t.gate.Check
 	if q.Notes != nil {
 		check = t.gate.Predict
@@ -305,7 +330,7 @@ func (t *Tokens) verify(s *signature, set *keySet, q *Request) (signer *key, err
 	try := func() (bool, error) {
 		return check(q.Client, func() bool {
 			signer = s.signer(set.current())
-			return signer != nil
+			return signer != nil || s.signer(others) != nil
 		})
 	}
 	isFetched, asked := set.all != nil, false
@@ -314,6 +339,11 @@ func (t *Tokens) verify(s *signature, set *keySet, q *Request) (signer *key, err
 		q.note("signature: the keys of an issuer are public, so they cannot be a secret for %s", s.method.Alg())
 		return nil, errSignature
 	case isFetched && !isKnown:
+		if !set.isStale(q.Now) && slices.ContainsFunc(others, s.isNameOf) {
+			if ok, err := try(); ok || err != nil {
+				return signer, s.refusal(signer, set, err, q)
+			}
+		}
 		if t.gate.ahead(q.Client) >= t.gate.window {
 			return nil, ErrTooManyFailures
 		}
@@ -329,11 +359,16 @@ func (t *Tokens) verify(s *signature, set *keySet, q *Request) (signer *key, err
 	ok, err := try()
 	// Some issuers give a new key no name, or that of the old one.
 	if !ok && err == nil && isFetched && !asked && (s.kid == "" || set.age() >= fetchInterval) && set.await(newKeyWait) == nil && !slices.Equal(tried, set.current()) {
-		ok, err = try()
+		_, err = try()
 	}
-	if !ok && err == nil {
-		q.note("signature: none of the %d keys has made it; the token names the key %.100q", len(set.current()), s.kid)
-		err = errSignature
+	return signer, s.refusal(signer, set, err, q)
+}
+
+// refusal returns the error of a check that has found signer in set; err is that of the Gate.
+func (s *signature) refusal(signer *key, set *keySet, err error, q *Request) error {
+	if signer != nil || err != nil {
+		return err
 	}
-	return signer, err
+	q.note("signature: none of the %d keys has made it; the token names the key %.100q", len(set.current()), s.kid)
+	return errSignature
 }
