@@ -293,3 +293,12 @@ func TestTwoRulesOfOneIssuer(t *testing.T) {
 		}
 	})
 }
+
+func TestDiscoveryWithoutKeys(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := newSigner("1")
+		s := newScene(t, usual(), nil, k)
+		s.issuer.hasNoURI = true
+		s.want(t, k.sign(nil), "has no jwks_uri")
+	})
+}

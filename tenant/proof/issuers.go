@@ -297,6 +297,8 @@ func (s *keySet) discover(ctx context.Context) error {
 		return fmt.Errorf("%q is no configuration of OpenID", address)
 	case found.Issuer != issuer:
 		return fmt.Errorf("the issuer calls itself %.200q; expected exactly this in the rule", found.Issuer)
+	case found.URL == "":
+		return fmt.Errorf("%q has no jwks_uri; expected it there, or keys_url or keys_file in the rule", address)
 	case checkAddress(found.URL, s.source.AllowHTTP) != nil, !s.source.AllowHTTP && strings.HasPrefix(issuer, "https:") && !strings.HasPrefix(found.URL, "https:"):
 		return fmt.Errorf("the issuer has its keys at %.200q; expected an address with https://, or allow_http: true", withoutQuery(found.URL))
 	}

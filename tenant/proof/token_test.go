@@ -68,11 +68,12 @@ func (s signer) sign(changes fields, header ...fields) string {
 
 // issuer is all issuers in the world.
 type issuer struct {
-	mu      sync.Mutex
-	keys    []jwk
-	isDown  bool
-	fetches int
-	asked   map[string]bool
+	mu       sync.Mutex
+	keys     []jwk
+	isDown   bool
+	hasNoURI bool // its configuration does not say where the keys are
+	fetches  int
+	asked    map[string]bool
 }
 
 func (i *issuer) set(isDown bool, keys ...signer) {
@@ -94,7 +95,9 @@ func (i *issuer) RoundTrip(r *http.Request) (*http.Response, error) {
 		return nil, r.Context().Err()
 	}
 	w := httptest.NewRecorder()
-	if name, ok := strings.CutSuffix(r.URL.String(), "/.well-known/openid-configuration"); ok {
+	if name, ok := strings.CutSuffix(r.URL.String(), "/.well-known/openid-configuration"); ok && i.hasNoURI {
+		json.NewEncoder(w).Encode(fields{"issuer": name})
+	} else if ok {
 		json.NewEncoder(w).Encode(fields{"issuer": name, "jwks_uri": name + "/keys"})
 	} else {
 		i.fetches++
