@@ -231,7 +231,7 @@ func (a *attempt) roundTrip() (f fault, sent bool) {
 	}
 	n, err, responseErr := a.send(from)
 	sent = n > 0 || err == nil || mc.pool.tls != nil && !mc.isStream // TLS reports 0 bytes if it could not send a whole record
-	a.notProcessed = errors.Is(err, http2.ErrNotProcessed)
+	a.notProcessed, a.upload.broken = errors.Is(err, http2.ErrNotProcessed), tcp.Broken(err)
 	if errors.Is(err, http2.ErrHeadersTooLarge) {
 		return fault(http1.HeadersTooLarge), false
 	}

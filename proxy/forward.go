@@ -170,6 +170,9 @@ func (a *attempt) awaitMore() fault {
 	case keepsPlace && tcp.TimedOut(err): // then it waits for longer
 		a.linger(r.conn.readClock())
 	case err == io.EOF && a.body.Framing == http1.UntilClose && !r.conn.left.Load():
+		if a.head.Status < 300 && a.upload.hidesBreak(a.mc) { // a member that refuses a body resets after its whole response
+			return a.readFault(io.ErrUnexpectedEOF)
+		}
 		a.body.Done = true
 	default:
 		return a.readFault(err)

@@ -34,6 +34,7 @@ type upload struct {
 	complete bool  // the member got the whole body; valid if the sender has ended
 	early    bool  // the response came while the client was still sending
 	started  bool  // there is or was a sender, so the request cannot be sent again
+	broken   bool  // a write has found the connection broken, see hidesBreak; valid if the sender has ended
 
 	continueBy time.Time // when the client gets 100 (Continue) if the member does not send it; zero: it does not wait for the member
 
@@ -293,7 +294,15 @@ func (u *upload) write(piece []byte) bool {
 		return false
 	}
 	_, err := u.mc.Write(piece)
+	u.broken = tcp.Broken(err)
 	return err == nil
+}
+
+// hidesBreak reports whether the end that a read has found is not one that the member has sent. The kernel reports a reset
+// only once, so if a write gets it, reads find a plain end. It ends the sender.
+func (u *upload) hidesBreak(mc *memberConn) bool {
+	u.stop(mc)
+	return u.broken
 }
 
 // readFault returns the fault for a failed read from the client.
@@ -364,6 +373,7 @@ func (u *upload) splice() (clientErr, memberErr error) {
 		mc.SetWriteTimeout(limitWait(r.config.Timeouts.ResponseIdle, now, r.endBy), now)
 		checkStop()
 	})
+	u.broken = tcp.Broken(memberErr)
 	r.body.Skip(moved)
 	c.in.BytesRead += moved
 	return clientErr, memberErr

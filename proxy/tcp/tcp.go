@@ -108,6 +108,16 @@ func TCP(c net.Conn) Stream {
 // TimedOut reports whether err means that a deadline has passed.
 func TimedOut(err error) bool { return errors.Is(err, os.ErrDeadlineExceeded) }
 
+// Broken reports whether the error of a write means that the connection was reset or lost. If the other side had ended its
+// stream before, the error is EPIPE.
+func Broken(err error) bool {
+	if err == nil {
+		return false
+	}
+	errno, ok := errors.AsType[syscall.Errno](err)
+	return ok && errno != syscall.EPIPE
+}
+
 // IsLocalShortage reports whether err is a shortage on this host, which says
 // nothing about the other side.
 func IsLocalShortage(err error) bool {
