@@ -34,6 +34,22 @@ func connectByNet(ctx context.Context, address string, slow func()) (net.Conn, e
 	return d.DialContext(ctx, "tcp", address)
 }
 
+var errNoSourceAddress = errors.New("this host has no address to connect from; is IPv6 switched off?")
+
+// connectFromHere is connect, but EADDRNOTAVAIL only means that no port is free. Linux also uses it if this host has no source
+// address, which is no passing shortage. Connecting with UDP tells them apart, and sends nothing.
+func connectFromHere(ctx context.Context, address string, slow func()) (net.Conn, error) {
+	conn, err := connect(ctx, address, slow)
+	if errors.Is(err, syscall.EADDRNOTAVAIL) {
+		if udp, udpErr := new(net.Dialer).DialContext(ctx, "udp", address); udpErr == nil {
+			udp.Close()
+		} else if errors.Is(udpErr, syscall.EADDRNOTAVAIL) {
+			return nil, errNoSourceAddress
+		}
+	}
+	return conn, err
+}
+
 // Dial opens a TCP connection. After secondDialDelay it tries a second one, and
 // the first result of both counts. reserve reports whether there may be another
 // connection, and release is called when there is only one again.
@@ -45,12 +61,12 @@ func Dial(ctx context.Context, address string, reserve func() bool, release func
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var results chan result // nil: there is no second one
-	conn, err := connect(ctx, address, func() {
+	conn, err := connectFromHere(ctx, address, func() {
 		results = make(chan result, 1)
 		go func() {
 			var second result
 			if reserve() {
-				second.conn, second.err = connect(ctx, address, nil)
+				second.conn, second.err = connectFromHere(ctx, address, nil)
 				release()
 				cancel() // ends the first one
 			}
