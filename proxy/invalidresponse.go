@@ -149,12 +149,15 @@ func (x *exchange) logFailure() {
 }
 
 // failureEvent begins a log message about a failed request; nil: there were too many.
-func (s *Server) failureEvent(f fault) *zerolog.Event {
-	ok, dropped := s.failureLogsPerFault[f].allow(time.Now())
+func (s *Server) failureEvent(f fault) *zerolog.Event { return s.failureLogsPerFault[f].warn(&s.log) }
+
+// warn begins a warning; nil: there were too many.
+func (l *failureLogLimiter) warn(log *zerolog.Logger) *zerolog.Event {
+	ok, dropped := l.allow(time.Now())
 	if !ok {
 		return nil
 	}
-	e := s.log.Warn()
+	e := log.Warn()
 	if dropped > 0 {
 		e = e.Int("suppressed_lines", dropped)
 	}

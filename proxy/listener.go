@@ -159,6 +159,7 @@ const (
 // lack of descriptors, it waits and tries again.
 func (l *listener) run(s *Server) {
 	backoff := backoffMin
+	var logs failureLogLimiter // at the limit, each connection that ends lets one more in
 	for {
 		conn, err := l.socket.Accept()
 		if errors.Is(err, net.ErrClosed) {
@@ -167,7 +168,7 @@ func (l *listener) run(s *Server) {
 		if err != nil {
 			s.stats.acceptErrors.Add(1)
 			if backoff == backoffMin {
-				s.log.Warn().Err(err).Str("listener", l.state.Load().Name).Msg("cannot accept connections; retrying")
+				logs.warn(&s.log).Err(err).Str("listener", l.state.Load().Name).Msg("cannot accept connections; retrying")
 			}
 			time.Sleep(backoff)
 			backoff = min(2*backoff, backoffMax)

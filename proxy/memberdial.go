@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"syscall"
 	"time"
 
 	"jetway/balancer"
@@ -40,6 +41,9 @@ func DialMemberTCP(ctx context.Context, e *balancer.Endpoint) (net.Conn, error) 
 func (p *endpointPool) dialTCP(ctx context.Context) (net.Conn, error) {
 	began := time.Since(p.pools.epoch)
 	conn, err := p.dial(ctx)
+	if tcp.IsLocalShortage(err) {
+		p.logShortage(err)
+	}
 	p = p.whole()
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -49,6 +53,14 @@ func (p *endpointPool) dialTCP(ctx context.Context) (net.Conn, error) {
 		err = fmt.Errorf("%w: %w", errTimeoutButReachable, err)
 	}
 	return conn, err
+}
+
+// logShortage names what this host lacks. Requests only say "overloaded", and health checks say nothing.
+func (p *endpointPool) logShortage(err error) {
+	if errors.Is(err, syscall.EADDRNOTAVAIL) {
+		err = fmt.Errorf("%w; all local ports are in use, see net.ipv4.ip_local_port_range", err)
+	}
+	p.pools.shortageLogs.warn(&p.pools.log).Err(err).Msg("cannot connect to a member because of a shortage on this host")
 }
 
 // reachedWithin reports whether the member was reachable at most d ago.

@@ -52,6 +52,7 @@ type ConnPools struct {
 	authenticatedConns  atomic.Int64 // connections that belong to a client, see clientConn.keepMemberConn
 	epoch               time.Time    // memberConn.idleSince is relative to it
 	log                 zerolog.Logger
+	shortageLogs        failureLogLimiter
 	buffers             sync.Pool // of *[]byte, bufferSize each: for HTTP/2 connections
 
 	mu  sync.Mutex // guards all
