@@ -34,8 +34,8 @@ func newMemberConn(p *endpointPool, c net.Conn) *memberConn {
 	mc := &memberConn{pool: p, fd: -1, idleTimeout: idleTimeoutDefault}
 	mc.Conn.Conn, mc.raw = tcp.Direct(c)
 	raw := mc.raw
-	if u, ok := c.(*net.UnixConn); ok {
-		raw, _ = u.SyscallConn()
+	if s, ok := c.(syscall.Conn); ok && raw == nil { // a Unix socket, or any socket if this is not Linux
+		raw, _ = s.SyscallConn()
 	}
 	if raw != nil {
 		raw.Control(func(fd uintptr) { mc.fd = int32(fd) }) // an error leaves it at -1

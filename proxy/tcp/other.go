@@ -24,9 +24,13 @@ func (*WriteReader) WriteRead(net.Conn, syscall.RawConn, []byte, *Buffer, bool) 
 // Direct returns c and nil.
 func Direct(c net.Conn) (net.Conn, syscall.RawConn) { return c, nil }
 
-// Silent always returns true, because this system cannot check without reading. A
-// connection that was closed while idle fails at its next use.
-func Silent(uintptr) bool { return true }
+// Silent reports whether a read from fd would block, which means no data, no end
+// and no error. The socket must not be closed meanwhile.
+func Silent(fd uintptr) bool {
+	var b [1]byte
+	_, _, err := syscall.Recvfrom(int(fd), b[:], syscall.MSG_PEEK|syscall.MSG_DONTWAIT)
+	return err == syscall.EAGAIN
+}
 
 // DiscardInput does nothing. A client may lose the response if the connection is
 // reset.
