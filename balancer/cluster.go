@@ -95,11 +95,16 @@ func (c *Cluster) EndRequest(status int) {
 	if c.Config.Elastic && !c.Config.GuaranteedLoadOnly {
 		c.State.LoadMeter.end(time.Now())
 	}
-	c.EndForeign(status)
+	c.countEnd(status)
 }
 
 // EndForeign is EndRequest after BeginForeign.
 func (c *Cluster) EndForeign(status int) {
+	c.State.LoadMeter.foreignEnded.Add(1)
+	c.countEnd(status)
+}
+
+func (c *Cluster) countEnd(status int) {
 	c.State.InFlight.Add(-1)
 	if class := status / 100; class >= 0 && class < len(c.State.Responses) {
 		c.State.Responses[class].Add(1)

@@ -17,6 +17,8 @@ type LoadMeter struct {
 	_         [48]byte
 	Refused   atomic.Uint64 // requests refused for lack of a member; they count as demand
 	startedAt time.Time     // zero point of the times in inFlight and queued
+
+	foreignEnded atomic.Uint64 // their time is not in inFlight, so they must not count for the mean duration
 }
 
 // requestTime has the number of running requests and the sum of their
@@ -85,5 +87,6 @@ func (s *PoolState) LoadTotals(now time.Time) LoadTotals {
 	t.InFlight, t.RequestTime = s.LoadMeter.inFlight.read(s.LoadMeter.microseconds(now))
 	t.Queued = s.LoadMeter.Queued()
 	t.Refused, t.Ended = s.LoadMeter.Refused.Load(), s.ended()
+	t.Ended -= min(t.Ended, s.LoadMeter.foreignEnded.Load())
 	return t
 }

@@ -85,7 +85,12 @@ func TestForeignRequestIsNoLoad(t *testing.T) {
 		got := say(t, eu.address, "GET /t/"+name+"/ HTTP/1.1\r\nHost: a.test\r\nConnection: close\r\n\r\n")
 		var load uint64
 		for _, c := range eu.router.Table().Pools() {
-			load += c.State.LoadTotals(time.Now()).RequestTime
+			if !c.Config.Elastic {
+				continue
+			}
+			harness.Eventually(t, "the request has ended", func() bool { return c.State.Responses[2].Load() > 0 })
+			totals := c.State.LoadTotals(time.Now())
+			load += totals.RequestTime + totals.Ended // an end without its time would lower the mean duration
 		}
 		if !strings.Contains(got, "X-Site: "+site) || (load > 0) != isLoad {
 			t.Errorf("%q with a load of %d, want a member of %s and load: %v", got, load, site, isLoad)
