@@ -138,7 +138,7 @@ func (x *exchange) logFailure() {
 		return
 	}
 	e = e.Bytes("request_id", r.id()).Int("status", status).Str("reason", f.code()).
-		Bytes("host", r.head.Host).Str("path", escapeLine(r.head.Path))
+		Bytes("host", r.head.Host).Str("path", escapeLine(r.pathWithoutSecrets()))
 	if c := r.decision.Cluster; c != nil {
 		e = e.Str("domain", c.Config.Key.Domain).Str("sub_domain", c.Config.Key.SubDomain)
 	}
@@ -168,11 +168,17 @@ func (l *failureLogLimiter) warn(log *zerolog.Logger) *zerolog.Event {
 func (a *attempt) describe(e *zerolog.Event, rule string, line []byte) *zerolog.Event {
 	m := a.endpoint.Upstream.Member()
 	e = e.Str("domain", m.Domain).Str("member", m.ID).Str("address", a.endpoint.Address).
-		Str("path", escapeLine(a.request.head.Path)).Str("rule", rule)
+		Str("path", escapeLine(a.request.pathWithoutSecrets())).Str("rule", rule)
 	if line != nil {
 		e = e.Str("line", escapeLine(hideCookie(line)))
 	}
 	return e
+}
+
+// pathWithoutSecrets returns the path for the log and for spans: without tokens, and without parameters such as jsessionid.
+func (r *request) pathWithoutSecrets() []byte {
+	path, _, _ := bytes.Cut(r.head.Path, []byte(";"))
+	return tenant.HideTokens(path)
 }
 
 // hideCookie removes the value of a cookie, because logs never have cookies.

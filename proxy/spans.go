@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"bytes"
 	"cmp"
 	"net"
 	"slices"
@@ -177,7 +176,7 @@ func (r *request) commonAttributes(method string) []trace.Attribute {
 	return list
 }
 
-// appendRequestAttributes leaves out the query and the parameters of the path, which can have secrets.
+// appendRequestAttributes leaves out the query, which can have secrets.
 func (x *exchange) appendRequestAttributes(list []trace.Attribute) []trace.Attribute {
 	r, scheme := &x.request, "http"
 	if r.clientUsesHTTPS() {
@@ -186,9 +185,8 @@ func (x *exchange) appendRequestAttributes(list []trace.Attribute) []trace.Attri
 	list = append(list, trace.Text("url.scheme", scheme), trace.Text("network.protocol.version", r.protocolVersion()),
 		trace.Text("client.address", r.forwarding.Client.String()), trace.Text("jetway.request_id", r.id()), trace.Text("jetway.reason", r.describe(x.fault).code))
 	if r.phase != phaseHeaders {
-		path, _, _ := bytes.Cut(r.head.Path, []byte(";"))
 		agent, _ := r.head.Field("user-agent", 0)
-		list = append(list, trace.Text("server.address", r.head.Host), trace.Text("url.path", path), trace.Text("user_agent.original", agent))
+		list = append(list, trace.Text("server.address", r.head.Host), trace.Text("url.path", r.pathWithoutSecrets()), trace.Text("user_agent.original", agent))
 	}
 	if status := x.response.status; status > 0 {
 		list = append(list, trace.Number("http.response.status_code", int64(status)))

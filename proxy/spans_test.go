@@ -98,6 +98,17 @@ func tracedSpans(t *testing.T, sample string, trusted bool, scene func(*testProx
 
 const clientTrace, clientSpan = "0af7651916cd43dd8448eb211c80319c", "b7ad6b7169203331"
 
+// A link in a mail, as for a new password, can have its token in the path.
+func TestSpansHaveNoTokens(t *testing.T) {
+	t.Parallel()
+	spans := tracedSpans(t, "100%", false, func(p *testProxy, _ *trace.Tracer) {
+		say(t, p.address, "GET /reset/eyJhbGciOiJIUzI1NiJ9.eyJhIjoxfQ.s3cret/form HTTP/1.1\r\nHost: a.test\r\nConnection: close\r\n\r\n")
+	})
+	if got := fmt.Sprint(spans); strings.Contains(got, "s3cret") || !strings.Contains(got, "/reset/******/form") {
+		t.Error(got)
+	}
+}
+
 // TestSpans: a request has one span and each attempt one, with useful names; a member continues its own attempt.
 func TestSpans(t *testing.T) {
 	t.Parallel()
