@@ -15,7 +15,7 @@ type HealthConfig struct {
 	// type grpc: name of the service; empty: the whole server
 	Service string `key:"service"`
 	// type http: path with query
-	Path string `key:"path" is:"URL path" default:"/"`
+	Path string `key:"path" is:"URL path" query:"named" default:"/"`
 	// type http: the Host header; empty: the member's address
 	Host string `key:"host" is:"host"`
 	// type http: good status codes, such as 200-299,404

@@ -265,7 +265,7 @@ func withoutQuery(raw string, all bool) string {
 	parameters := strings.Split(query, "&")
 	for i, p := range parameters {
 		begin := strings.IndexByte(p, '=') + 1
-		if isSecret := isSecretKey(strings.ToLower(p[:begin])); all || isSecret && !strings.Contains(p, "{") {
+		if isSecret := isSecretParameter(strings.TrimSuffix(p[:begin], "=")); all || isSecret && !strings.Contains(p, "{") {
 			parameters[i] = p[:begin] + withoutLiterals(p[begin:])
 		} else if isSecret && strings.Contains(p, "${") {
 			parameters[i] = p[:begin] + onlyVariables(p[begin:])
@@ -283,6 +283,16 @@ func withoutPassword(raw string) string {
 	return raw[:at[2]] + withoutLiterals(raw[at[2]:at[3]]) + raw[at[3]:]
 }
 
+// withoutPasswordOfDSN is withoutPassword for the other forms of a DSN: with "password=", and that of MySQL.
+func withoutPasswordOfDSN(raw string) string {
+	at := regexp.MustCompile(`(?i)(?:^|[ ;])(?:password|pwd) *= *('[^']*'|"[^"]*"|[^ ;]+)|^[^:/ ]+:(.+)@(?:tcp|unix)\(`).FindStringSubmatchIndex(raw)
+	if at == nil {
+		return raw
+	}
+	begin, end := max(at[2], at[4]), max(at[3], at[5]) // one of the groups has matched
+	return raw[:begin] + withoutLiterals(raw[begin:end]) + raw[end:]
+}
+
 // isSecretKey reports whether the value of a key with this name must not be
 // shown.
 func isSecretKey(name string) bool {
@@ -294,7 +304,14 @@ func isSecretKey(name string) bool {
 	return false
 }
 
-// isSecretHeader is isSecretKey for a header or parameter.
+// isSecretParameter is isSecretKey for a parameter of a URL, or a variable of a program.
+func isSecretParameter(name string) bool {
+	name = strings.ToLower(name)
+	last := name[strings.LastIndexAny(name, "_-")+1:]
+	return isSecretKey(name) || strings.Contains(name, "pass") || slices.Contains([]string{"pwd", "authorization", "sig", "signature"}, last)
+}
+
+// isSecretHeader is isSecretKey for a header, or a condition of a rule.
 func isSecretHeader(name string) bool {
 	name = strings.ToLower(name)
 	return isSecretKey(name) || strings.Contains(name, "auth") || name == "cookie"

@@ -93,6 +93,35 @@ services: {a: {hosts: [a.test], members: ["10.0.0.1:80"]}}`, nil)
 	}
 }
 
+func TestPrintMasksQueriesOfCollectorAndChecks(t *testing.T) {
+	c := mustParse(t, `loadbalancer: {tracing: "https://c.test/v1/traces?api_key=HIDDEN"}
+services: {a: {hosts: [a.test], members: ["10.0.0.1:80"], health: {type: http, path: "/health?deep=1&token=HIDDEN"}}}`, nil)
+	text := c.EffectiveYAML()
+	if s := string(text); strings.Contains(s, "HIDDEN") || !strings.Contains(s, "/health?deep=1&token=******") {
+		t.Error(s)
+	}
+	if _, err := ParseEffective("f", text); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestPrintMasksOtherFormsOfPasswords(t *testing.T) {
+	f := func(name, value, want string) {
+		t.Helper()
+		p := printer{written: map[expandedValue]string{}}
+		if got := printEnvironment(p, nil, &map[string]string{name: value}, nil).Content[1].Value; got != want {
+			t.Errorf("%s=%s is printed as %s, want %s", name, value, got, want)
+		}
+	}
+	f("DB", "host=db password=HIDDEN user=ann", "host=db password=****** user=ann")
+	f("DB", "host=db password = 'HIDDEN HIDDEN' user=ann", "host=db password = ****** user=ann")
+	f("DB", "Server=db;Pwd=HIDDEN;Database=app", "Server=db;Pwd=******;Database=app")
+	f("DB", "ann:HIDDEN@tcp(db)/app", "ann:******@tcp(db)/app")
+	f("API", "https://a.test/?pass=HIDDEN&auth=basic&sig=HIDDEN&design=2", "https://a.test/?pass=******&auth=basic&sig=******&design=2")
+	f("AUTHORIZATION", "Bearer HIDDEN", "******")
+	f("AUTH_URL", "https://a.test/", "https://a.test/")
+}
+
 // TestTextThatIsNotUTF8: it can come from a variable, or from the name of a folder.
 func TestTextThatIsNotUTF8(t *testing.T) {
 	parts := func(folder, value string) []SharedPart {

@@ -147,10 +147,10 @@ func printEnvironment(p printer, _ *key, field, _ any) *yaml.Node {
 	environment := *field.(*map[string]string)
 	for _, name := range slices.Sorted(maps.Keys(environment)) {
 		text := p.text("environment", environment[name])
-		if lower := strings.ToLower(name); isSecretKey(lower) || strings.Contains(lower, "pass") || strings.HasSuffix(lower, "_pwd") {
+		if isSecretParameter(name) {
 			text = p.secret("environment", environment[name])
 		} else if p.written != nil {
-			text.Value = withoutPassword(withoutQuery(text.Value, false)) // as in DATABASE_URL
+			text.Value = withoutPasswordOfDSN(withoutPassword(withoutQuery(text.Value, false))) // as in DATABASE_URL
 		}
 		add(n, name, text)
 	}

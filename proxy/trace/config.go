@@ -22,7 +22,7 @@ import (
 // Config is what the file says about traces. It counts more than the variables of OpenTelemetry.
 type Config struct {
 	// the collector, for OTLP over HTTP; `/v1/traces` is added if the URL has no path
-	Endpoint string `key:"endpoint,optional" is:"collector" missing:"OTEL_EXPORTER_OTLP_ENDPOINT"`
+	Endpoint string `key:"endpoint,optional" is:"collector" query:"secret" missing:"OTEL_EXPORTER_OTLP_ENDPOINT"`
 	// how spans are encoded
 	Protocol string `key:"protocol,optional" words:"http/json,http/protobuf" missing:"OTEL_EXPORTER_OTLP_PROTOCOL, or JSON unless the collector refuses it"`
 	// share of the requests that are stored
