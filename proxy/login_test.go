@@ -152,6 +152,21 @@ func TestForwardAuth(t *testing.T) {
 	}
 }
 
+// Every user of the machine can ask for an explanation.
+func TestExplainHidesCredentialsOfLogin(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}, forward_auth: {url: LOGIN, headers: [X-Api-Key, X-Db-Password, X-Keycloak-User]}}`,
+		login: func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("X-Api-Key", "s3cret")
+			w.Header().Set("X-Db-Password", "s3cret")
+			w.Header().Set("X-Keycloak-User", "ann")
+		}})
+	if got := string(s.explain("GET /").MemberHeaders); strings.Contains(got, "s3cret") || !strings.Contains(got, "X-Keycloak-User: ann") {
+		t.Error(got)
+	}
+	s.want("GET /", "X-Api-Key: s3cret")
+}
+
 // TestForwardAuthByDomain: another member decides if one fails.
 func TestForwardAuthByDomain(t *testing.T) {
 	t.Parallel()

@@ -2,6 +2,8 @@ package cli
 
 import (
 	"bytes"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 )
@@ -21,4 +23,16 @@ func TestExplainMembers(t *testing.T) {
 	f("http: 9763", "{hash: path}", "hash; lowest score wins", "")
 	f("http: 9763", "round_robin", "round_robin", "")
 	f("https: 9443", "least_requests", "least_requests", "it has no http port; needs http, or member_scheme: auto")
+}
+
+func TestExplainHidesVariablesOfLogin(t *testing.T) {
+	login := httptest.NewServer(http.NotFoundHandler())
+	defer login.Close()
+	t.Setenv("LOGIN_KEY", "s3cret-key")
+	file := writeConf(t, strings.Replace(goodConf, "services:", "services:\n  defaults: {forward_auth: {url: \""+login.URL+"/${LOGIN_KEY}\"}}", 1))
+	var out bytes.Buffer
+	execute([]string{"explain", "GET", "http://a.example.com/", "--offline", "-c", file}, &out, &out)
+	if got := out.String(); strings.Contains(got, "s3cret") || !strings.Contains(got, "/${LOGIN_KEY}") {
+		t.Error(got)
+	}
 }

@@ -15,6 +15,13 @@ import (
 func (lb *loadBalancer) hideCredentials(v *admin.Explanation) {
 	cfg := lb.reloader.current.Load()
 	hideTokensInQuery(v, cfg.Proxy.AccessLog.TokenParameters)
+	for i := range v.Filters { // they quote the configuration, and every user of the machine can ask
+		f := &v.Filters[i]
+		f.About = lb.logging.withoutSecrets(f.About)
+		for j := range f.Notes {
+			f.Notes[j] = lb.logging.withoutSecrets(f.Notes[j])
+		}
+	}
 	headers, cookies := cfg.Tenants.CredentialPlaces()
 	headers = append(headers, "Authorization", "Proxy-Authorization", "X-Api-Key")
 	allCookies := slices.ContainsFunc(v.Filters, func(f admin.ExplainedFilter) bool { return f.Key == "forward_auth" })

@@ -188,12 +188,19 @@ func (a *forwardAuth) check(x *Exchange, early bool) *Reply {
 	}
 	for i, name := range a.Headers {
 		value := v.values[i]
-		if lower := strings.ToLower(name); x.DryRun && value != "" && (lower == "authorization" || lower == "cookie" || strings.Contains(lower, "token")) {
+		if x.DryRun && value != "" && hasCredential(name) {
 			value = Hidden
 		}
 		x.SetHeader(name, value)
 	}
 	return nil
+}
+
+// hasCredential reports whether the name of a header says that it has a secret, and not only who the client is.
+func hasCredential(header string) bool {
+	name := strings.ToLower(header)
+	return strings.Contains(name, "token") || slices.ContainsFunc([]string{"authorization", "cookie", "key", "secret", "password"},
+		func(word string) bool { return strings.HasSuffix(name, word) })
 }
 
 // Hidden stands for a secret in what explain says.
