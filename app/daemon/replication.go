@@ -98,13 +98,18 @@ func (lb *loadBalancer) statusForPeers() standby.Status {
 }
 
 // unreachedPeers returns the peers that are not connected, although gossip or another peer knows that they are alive.
+// Gossip counts only for the listed load balancers of this site, because each member can announce one.
 func (lb *loadBalancer) unreachedPeers() []string {
 	if lb.replication == nil {
 		return nil
 	}
 	var alive []string
 	if lb.gossip != nil {
-		alive = lb.gossip.PeerNodes()
+		for _, node := range lb.gossip.PeerNodes() {
+			if b, ok := lb.orders.Store.Balancer(node); ok && b.End == 0 && b.Site == lb.orders.site() {
+				alive = append(alive, node)
+			}
+		}
 	}
 	return lb.mesh.Unreached(alive)
 }
