@@ -302,3 +302,18 @@ func TestDiscoveryWithoutKeys(t *testing.T) {
 		s.want(t, k.sign(nil), "has no jwks_uri")
 	})
 }
+
+// TestOrderOfRulesAfterNewKey: a token that fits two rules belongs to the first, also if the second knows its key earlier.
+func TestOrderOfRulesAfterNewKey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		old, next := newSigner("old"), newSigner("next")
+		s := newScene(t, tenant.JWT{Issuer: issuerURL, Claim: "acts_for"}, nil, old)
+		s.rules = append(s.rules, newScene(t, tenant.JWT{Issuer: issuerURL, Claim: "org", KeysURL: issuerURL + "/keys"}, nil).rules[0])
+		s.rules[1].client.Transport = s.issuer
+		for _, k := range []signer{old, next} {
+			s.issuer.set(false, old, k)
+			s.want(t, k.sign(nil), "acme")
+			s.want(t, k.sign(fields{"acts_for": "beta"}), "beta")
+		}
+	})
+}

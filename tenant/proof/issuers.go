@@ -83,6 +83,8 @@ type keySet struct {
 	failure atomic.Pointer[error]
 	none    atomic.Pointer[error] // why the last fetch has brought no keys
 
+	changedAt, confirmedAt atomic.Uint64 // Issuers.changes when the keys last changed, and when they last arrived
+
 	mu       sync.Mutex    // guards next
 	next     chan struct{} // closed after the fetch that has not begun yet; nil: there is none
 	fetching chan struct{} // capacity 1: one fetch at a time; guards all below
@@ -251,13 +253,26 @@ func (s *keySet) replace(keys []*key) {
 			keys[i] = old[at]
 		}
 	}
+	changed := !slices.Equal(old, keys)
+	if changed {
+		s.changedAt.Store(s.all.changes.Add(1))
+	}
 	s.keys.Store(&keys)
 	for _, k := range old {
 		k.removed.Store(!slices.Contains(keys, k))
 	}
-	if !slices.Equal(old, keys) {
-		s.all.changes.Add(1)
+	if changed {
+		s.all.changes.Add(1) // only now there is something to save
 	}
+	s.confirmedAt.Store(s.all.changes.Load())
+}
+
+// keysNotNewFor returns the keys, unless they have changed since other was fetched. Then its issuer may have them too by now.
+func (s *keySet) keysNotNewFor(other *keySet) []*key {
+	if keys := s.current(); other.all == nil || s.changedAt.Load() <= other.confirmedAt.Load() {
+		return keys
+	}
+	return nil
 }
 
 func (s *keySet) fetch() (list keyList, err error) {

@@ -292,7 +292,7 @@ func (t *Tokens) keysOfOtherRules(token *Token, claims jwt.MapClaims, q Request)
 			continue
 		}
 		if other, err := t.checkClaims(r, claims, &q); err == nil && (other.claims != nil || token.claims == nil) {
-			keys = append(keys, other.set.current()...)
+			keys = append(keys, other.set.keysNotNewFor(token.set)...)
 		}
 	}
 	return keys
