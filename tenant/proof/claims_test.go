@@ -317,3 +317,20 @@ func TestOrderOfRulesAfterNewKey(t *testing.T) {
 		}
 	})
 }
+
+// TestNewKeyBesideSecret: a token with a new key is no failure because a later rule has a secret.
+func TestNewKeyBesideSecret(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		old, next, j := newSigner("old"), newSigner("next"), usual()
+		j.KeysFile = "secret"
+		file, _ := json.Marshal(jwk{Kty: "oct", K: b64(make([]byte, 32))})
+		s := newScene(t, usual(), nil, old)
+		s.gate, s.rules = NewGate(20, 1), append(s.rules, newScene(t, j, file).rules[0])
+		s.want(t, old.sign(nil), "acme")
+		s.issuer.set(false, next)
+		s.want(t, next.sign(nil), "acme")
+		if s.gate.ahead(s.clients.Load()*0x9e3779b97f4a7c15) > -int64(suspectFor) {
+			t.Error("it has counted as a failure")
+		}
+	})
+}

@@ -310,10 +310,15 @@ func (s *signature) isNameOf(k *key) bool {
 	return s.kid == "" || k.jwk.Kid == "" || k.jwk.Kid == s.kid
 }
 
+// fits reports whether the key has the name and the algorithm of the signature.
+func (s *signature) fits(k *key) bool {
+	return s.isNameOf(k) && slices.Contains(k.algorithms, s.method.Alg())
+}
+
 // signer returns the key that has made the signature; nil: none of these.
 func (s *signature) signer(keys []*key) *key {
 	for _, k := range keys {
-		if s.isNameOf(k) && slices.Contains(k.algorithms, s.method.Alg()) && s.method.Verify(s.text, s.bytes, k.public) == nil {
+		if s.fits(k) && s.method.Verify(s.text, s.bytes, k.public) == nil {
 			return k
 		}
 	}
@@ -339,7 +344,7 @@ func (t *Tokens) verify(s *signature, set *keySet, others []*key, q *Request) (s
 		q.note("signature: the keys of an issuer are public, so they cannot be a secret for %s", s.method.Alg())
 		return nil, errSignature
 	case isFetched && !isKnown:
-		if !set.isStale(q.Now) && slices.ContainsFunc(others, s.isNameOf) {
+		if !set.isStale(q.Now) && slices.ContainsFunc(others, s.fits) {
 			if ok, err := try(); ok || err != nil {
 				return signer, s.refusal(signer, set, err, q)
 			}
