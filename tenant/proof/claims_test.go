@@ -334,3 +334,29 @@ func TestNewKeyBesideSecret(t *testing.T) {
 		}
 	})
 }
+
+// countedDirectory counts its lookups.
+type countedDirectory struct {
+	tenant.Directory
+	lookups int
+}
+
+func (d *countedDirectory) Lookup(name []byte, now int64) (tenant.Facts, tenant.Outcome) {
+	d.lookups++
+	return d.Directory.Lookup(name, now)
+}
+
+// TestLaterRuleAsksNobody: a token that the first rule accepts does not depend on the directory of a later one.
+func TestLaterRuleAsksNobody(t *testing.T) {
+	k := newSigner("k")
+	file, _ := json.Marshal(k.jwk)
+	s := newScene(t, tenant.JWT{Issuer: issuerURL + "/staff", Claim: "org", KeysFile: "staff"}, file)
+	s.rules = append(s.rules, newScene(t, tenant.JWT{Issuer: issuerURL + "/" + placeholder}, nil).rules[0])
+	list, _ := tenant.NewList([]tenant.Entry{{Name: "acme", ID: 1}}, nil)
+	directory := &countedDirectory{Directory: list}
+	s.tenants, _ = tenant.NewResolver(tenant.Config{}, directory)
+	s.want(t, k.sign(fields{"iss": issuerURL + "/staff"}), "acme")
+	if directory.lookups > 0 {
+		t.Errorf("%d lookups", directory.lookups)
+	}
+}

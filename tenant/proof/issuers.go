@@ -130,6 +130,13 @@ func (all *Issuers) use(from source, client *http.Client, now time.Time) *keySet
 	return s
 }
 
+// find returns the keys of a source; nil: nobody uses them.
+func (all *Issuers) find(from source) *keySet {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	return all.sets[from]
+}
+
 func (s *keySet) touch(now time.Time) {
 	if before := s.usedAt.Load(); now.Unix()-before >= 60 {
 		if s.usedAt.Store(now.Unix()); s.all != nil && before/(24*3600) != now.Unix()/(24*3600) {
@@ -229,9 +236,7 @@ func (all *Issuers) Answer(question []byte) ([]byte, error) {
 	if err := json.Unmarshal(question, &from); err != nil {
 		return nil, err
 	}
-	all.mu.Lock()
-	s := all.sets[from]
-	all.mu.Unlock()
+	s := all.find(from)
 	if s == nil {
 		return nil, nil
 	}

@@ -237,9 +237,17 @@ func issuedAt(claims jwt.MapClaims) time.Time {
 }
 
 func (t *Tokens) checkWith(r *TokenRule, claims jwt.MapClaims, s *signature, q *Request) (*Token, error) {
-	token, err := t.checkClaims(r, claims, q)
+	token, inIssuer, err := r.checkClaims(claims, q)
 	if err != nil {
 		return nil, err
+	}
+	if inIssuer != "" { // only the directory can make Jetway ask an issuer
+		if _, err := r.tenantOf(inIssuer, q, errOtherIssuer); err != nil {
+			return nil, err
+		}
+	}
+	if r.file == nil {
+		token.set = t.issuers.use(r.sourceFor(inIssuer), r.client, q.Now)
 	}
 	if token.key, err = t.verify(s, token.set, t.keysOfOtherRules(token, claims, *q), q); err != nil {
 		return nil, err
@@ -252,35 +260,27 @@ func (t *Tokens) checkWith(r *TokenRule, claims jwt.MapClaims, s *signature, q *
 	return token, nil
 }
 
-// checkClaims returns what a rule makes of a token, if its signature turns out to be right.
-func (t *Tokens) checkClaims(r *TokenRule, claims jwt.MapClaims, q *Request) (*Token, error) {
+// checkClaims returns what a rule makes of a token, if its signature turns out to be right. It asks nobody.
+func (r *TokenRule) checkClaims(claims jwt.MapClaims, q *Request) (_ *Token, inIssuer string, _ error) {
 	issuer, _ := claims["iss"].(string)
 	inIssuer, ok := r.matchIssuer(issuer)
 	if !ok {
 		q.note("issuer: %.200q is not %q", issuer, r.Issuer)
-		return nil, errOtherIssuer
+		return nil, "", errOtherIssuer
 	}
 	q.note("issuer: %s", issuer)
 	if err := r.checkRequired(claims, q); err != nil {
-		return nil, err
+		return nil, "", err
 	}
 	tenants, err := r.claimsOf(claims, inIssuer, q)
 	if err != nil {
-		return nil, err
-	}
-	if inIssuer != "" { // only the directory can make Jetway ask an issuer
-		if _, err := r.tenantOf(inIssuer, q, errOtherIssuer); err != nil {
-			return nil, err
-		}
+		return nil, "", err
 	}
 	token := &Token{claims: tenants, issued: issuedAt(claims), rule: r, set: r.file}
 	if r.ClaimIsOptional && !r.IsIssuerID && inIssuer == "" && tenants != nil {
 		_, token.hasOptionalGroups = find(claims, r.Claim).([]any)
 	}
-	if r.file == nil {
-		token.set = t.issuers.use(r.sourceFor(inIssuer), r.client, q.Now)
-	}
-	return token, nil
+	return token, inIssuer, nil
 }
 
 // keysOfOtherRules returns the known keys with which other rules would accept a token, also with a tenant if it has one.
@@ -291,7 +291,14 @@ func (t *Tokens) keysOfOtherRules(token *Token, claims jwt.MapClaims, q Request)
 		if r.KeysFile == token.rule.KeysFile && r.KeysURL == token.rule.KeysURL {
 			continue
 		}
-		if other, err := t.checkClaims(r, claims, &q); err == nil && (other.claims != nil || token.claims == nil) {
+		other, inIssuer, err := r.checkClaims(claims, &q)
+		if err != nil || other.claims == nil && token.claims != nil {
+			continue
+		}
+		if r.file == nil {
+			other.set = t.issuers.find(r.sourceFor(inIssuer))
+		}
+		if other.set != nil {
 			keys = append(keys, other.set.keysNotNewFor(token.set)...)
 		}
 	}
