@@ -300,9 +300,11 @@ func (u *upload) write(piece []byte) bool {
 
 // hidesBreak reports whether the end that a read has found is not one that the member has sent. The kernel reports a reset
 // only once, so if a write gets it, reads find a plain end. It ends the sender.
+//
+// With TLS the end can be the member's close_notify, which package tls does not tell from a plain end, so it always counts as sent.
 func (u *upload) hidesBreak(mc *memberConn) bool {
 	u.stop(mc)
-	return u.broken
+	return u.broken && mc.pool.tls == nil
 }
 
 // readFault returns the fault for a failed read from the client.
