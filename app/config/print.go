@@ -125,7 +125,7 @@ func (p printer) section(s *key, v reflect.Value) (n *yaml.Node, isComplete bool
 				add(n, element.FieldByName("Name").String(), child)
 			}
 		} else if child := p.value(k, v); child != nil {
-			if !p.omitDefaults || !s.hasDefault(k, v) {
+			if !p.omitDefaults || !s.hasDefault(k, v) || p.written != nil && k.isOff(v) { // the text for peers must stay as it is
 				add(n, k.name, child)
 			}
 			isComplete = isComplete && !(k.required && k.index != nil && v.FieldByIndex(k.index).IsZero())
