@@ -26,7 +26,7 @@ type ForwardAuth struct {
 	// with `domain`: its sub-domain
 	SubDomain string `key:"sub_domain,optional" is:"name" missing:"worker"`
 	// with `domain`: the path and query that Jetway asks for
-	Path string `key:"path,optional" is:"URL path" missing:"/"`
+	Path string `key:"path,optional" is:"URL path" query:"named" missing:"/"`
 	// with `url`: PEM, the CAs of the service
 	CAFile string `key:"ca_file,optional" is:"file" check:"certificates" missing:"the system's CAs"`
 	// headers of its response that members get; Jetway always removes the client's headers with these names
@@ -34,7 +34,7 @@ type ForwardAuth struct {
 	// header of its response that names the tenant
 	TenantHeader string `key:"tenant_header,optional" is:"header field"`
 	// where browsers are sent after a 401, such as `/oauth2/start?rd={url}`; `{url}` is the address that they wanted
-	SignIn string `key:"sign_in,optional"`
+	SignIn string `key:"sign_in,optional" query:"named"`
 	// longest wait for the service; then the client gets 503
 	Timeout time.Duration `key:"timeout" default:"5s" min:"1ms" max:"1m"`
 	// how long a 2xx counts for requests with the same credentials, client address, host, tenant, method and path; 0s: no cache
