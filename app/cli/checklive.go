@@ -30,6 +30,7 @@ type configComparison struct {
 	movedTenantsMax int    // -1: no limit
 	output          outputFormat
 	client          *client
+	hidesValues     bool // the running Jetway has masks or variables in its text
 }
 
 func (a *configComparison) addFlags(c *cobra.Command) {
@@ -64,7 +65,10 @@ func (a *configComparison) compareAndPrint(c *cobra.Command, next *config.Config
 		after.UseReleases(v.Releases)
 	}
 	d := diff.Compare(before, after)
-	d.Remarks = append(d.Remarks, daemon.Refusals(before.Config(), next, before.List, after.List)...)
+	d.Remarks = append(d.Remarks, daemon.Refusals(before.Config(), after.Config(), before.List, after.List)...)
+	if a.hidesValues {
+		d.Remarks = append(d.Remarks, "the values of secrets and variables are not compared, because the running Jetway does not show them")
+	}
 	var placed []string
 	for _, t := range ordered.Tenants {
 		if len(t.Cutovers) > 0 {
@@ -121,6 +125,7 @@ func (a *configComparison) loadBefore(c *cobra.Command, dir string) (*diff.Side,
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the configuration of the running Jetway; it may be another version: %w", err)
 	}
+	cfg, a.hidesValues = cfg.Masked(), config.HidesValues(v.YAML) // an earlier release masks less
 	entries, err := a.client.knownTenants(c.Context())
 	if err != nil {
 		return nil, err
@@ -180,6 +185,9 @@ func (a *configComparison) loadAfter(next *config.Config, before *diff.Side) (*d
 	}
 	if list == nil && next.Tenants.Directory.Kind() != "none" {
 		list = before.List
+	}
+	if a.against == "live" {
+		next = next.Masked()
 	}
 	return diff.NewSide(next, list)
 }

@@ -190,15 +190,27 @@ func rulePairs(old, next []*rulePaths) []rulePair {
 
 // twins returns for each rule the index of the first other one that matches the same requests, or len(others).
 func twins(rules, others []*rulePaths) []int {
-	conditions := func(r *rulePaths) string { return fmt.Sprintf("%#v %v", r.Match, r.IgnoresCase()) }
 	index, list := map[string]int{}, make([]int, len(rules))
-	for i, r := range slices.Backward(others) {
-		index[conditions(r)] = i + 1
+	for i, text := range slices.Backward(conditionTexts(others)) {
+		index[text] = i + 1
 	}
-	for i, r := range rules {
-		list[i] = cmp.Or(index[conditions(r)], len(others)+1) - 1
+	for i, text := range conditionTexts(rules) {
+		list[i] = cmp.Or(index[text], len(others)+1) - 1
 	}
 	return list
+}
+
+// conditionTexts returns a text for the conditions of each rule. Equal masks stand for different secrets, so it numbers them.
+func conditionTexts(rules []*rulePaths) []string {
+	texts, counts := make([]string, len(rules)), map[string]int{}
+	for i, r := range rules {
+		texts[i] = fmt.Sprintf("%#v %v", r.Match, r.IgnoresCase())
+		if strings.Contains(strings.ReplaceAll(texts[i], `\`, ""), maskedText) { // a regular expression has it quoted
+			counts[texts[i]]++
+			texts[i] += fmt.Sprint(counts[texts[i]])
+		}
+	}
+	return texts
 }
 
 // keysOverlap reports whether a path can match two results of pathKey.

@@ -45,6 +45,8 @@ type decoder struct {
 	keys    *key     // of loadbalancer.conf; nil: this is another file
 	phrases []phrase // nil until the first guess
 	guesses int
+
+	isPrinted bool // the text has masks, see ParseEffective
 }
 
 // fileCheck is a file that the configuration names. Load checks it.
@@ -275,6 +277,9 @@ func (d *decoder) list(k *key, n *yaml.Node, field reflect.Value) {
 // isAllowed reports whether a list can have another element. first has the
 // earlier ones.
 func (d *decoder) isAllowed(k *key, n *yaml.Node, element reflect.Value, first map[any]*yaml.Node) bool {
+	if d.isPrinted && element.String() == maskedText { // each mask stands for another secret
+		return true
+	}
 	earlier := first[element.Interface()]
 	isCommand := k.tag.Get("is") == ""
 	switch {
@@ -291,6 +296,9 @@ func (d *decoder) isAllowed(k *key, n *yaml.Node, element reflect.Value, first m
 // scalar reads a single value. It returns false after a problem.
 func (d *decoder) scalar(k *key, n *yaml.Node, field reflect.Value) bool {
 	text, expanded, ok := d.text(k, n)
+	if !ok && d.isPrinted && k.tag.Get("is") == "secret" { // the default of its variable is not printed
+		text, ok = maskedText, true
+	}
 	if !ok {
 		return false
 	}

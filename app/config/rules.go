@@ -67,6 +67,8 @@ func conditionsKind(ofHeaders bool, parse func(string) (string, error)) kind {
 				d.problem(at, quote(at.Value)+" cannot be a name in "+k.name, "plain names, each once")
 			} else if readValue(d, value, k.name, textKind("text", parse), &text) {
 				all[name] = text
+			} else if d.isPrinted { // a mask is no regular expression, but the condition must stay
+				all[name] = regexp.QuoteMeta(maskedText)
 			}
 		}
 		if len(all) > 0 {
