@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"jetway/balancer"
+	"jetway/proxy/filter"
 	"jetway/proxy/http1"
 	"jetway/tenant"
 
@@ -170,7 +171,7 @@ func (a *attempt) describe(e *zerolog.Event, rule string, line []byte) *zerolog.
 	e = e.Str("domain", m.Domain).Str("member", m.ID).Str("address", a.endpoint.Address).
 		Str("path", escapeLine(a.request.pathWithoutSecrets())).Str("rule", rule)
 	if line != nil {
-		e = e.Str("line", escapeLine(hideCookie(line)))
+		e = e.Str("line", escapeLine(hideCredential(line)))
 	}
 	return e
 }
@@ -181,11 +182,14 @@ func (r *request) pathWithoutSecrets() []byte {
 	return tenant.HideTokens(path)
 }
 
-// hideCookie removes the value of a cookie, because logs never have cookies.
-func hideCookie(line []byte) []byte {
-	name, _, _ := bytes.Cut(line, []byte(":"))
+// hideCredential removes the value of a cookie, or of a header such as Authorization, because logs never have these.
+func hideCredential(line []byte) []byte {
+	name, _, hasValue := bytes.Cut(line, []byte(":"))
 	if i := bytes.IndexByte(line, '='); i >= 0 && http1.EqualFold(bytes.TrimSpace(name), []byte("set-cookie")) {
 		return append(line[:i+1:i+1], "..."...)
+	}
+	if i := len(name); hasValue && filter.HasCredential(string(bytes.TrimSpace(name))) {
+		return append(line[:i+1:i+1], " ..."...)
 	}
 	return line
 }

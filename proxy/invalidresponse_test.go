@@ -9,12 +9,14 @@ import (
 func TestInvalidLogText(t *testing.T) {
 	f := func(line, want string) {
 		t.Helper()
-		if got := escapeLine(hideCookie([]byte(line))); got != want {
+		if got := escapeLine(hideCredential([]byte(line))); got != want {
 			t.Errorf("%.80q is logged as %q, want %q", line, got, want)
 		}
 	}
 	f("X: \"a\"\x01\xff", `X: \"a\"\x01\xff`)
 	f("set-cookie: id=secret\x01", "set-cookie: id=...")
+	f("Authorization : Basic secret", "Authorization : ...")
+	f("X-Api-Key: secret\x01", "X-Api-Key: ...")
 	f(strings.Repeat("a", 5000), strings.Repeat("a", loggedLineMax))
 }
 

@@ -188,7 +188,7 @@ func (a *forwardAuth) check(x *Exchange, early bool) *Reply {
 	}
 	for i, name := range a.Headers {
 		value := v.values[i]
-		if x.DryRun && value != "" && hasCredential(name) {
+		if x.DryRun && value != "" && HasCredential(name) {
 			value = Hidden
 		}
 		x.SetHeader(name, value)
@@ -196,8 +196,8 @@ func (a *forwardAuth) check(x *Exchange, early bool) *Reply {
 	return nil
 }
 
-// hasCredential reports whether the name of a header says that it has a secret, and not only who the client is.
-func hasCredential(header string) bool {
+// HasCredential reports whether the name of a header says that it has a secret, and not only who the client is.
+func HasCredential(header string) bool {
 	name := strings.ToLower(header)
 	return strings.Contains(name, "token") || slices.ContainsFunc([]string{"authorization", "cookie", "key", "secret", "password"},
 		func(word string) bool { return strings.HasSuffix(name, word) })
