@@ -3,6 +3,7 @@ package tenant
 import (
 	"bytes"
 	"net/url"
+	"runtime"
 	"strings"
 	"testing"
 )
@@ -191,6 +192,23 @@ func TestResolveAllocatesNothing(t *testing.T) {
 	req = &Request{Path: []byte("/"), Query: []byte("a=1&tenant=acme&tenant=ACME;b")}
 	if n := testing.AllocsPerRun(100, func() { r.Resolve(&found, byQuery, req) }); n != 0 || found.Outcome != Ambiguous {
 		t.Fatalf("%v allocations, outcome %v", n, found.Outcome)
+	}
+}
+
+// TestPeekAllocatesLittle: the review of orders peeks at every tenant that has one, again and again.
+func TestPeekAllocatesLittle(t *testing.T) {
+	r := newResolver(t)
+	const times = 10_000
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	for range times {
+		if f := r.Peek("acme"); f.ID != 42 {
+			t.Fatalf("acme has the ID %d", f.ID)
+		}
+	}
+	runtime.ReadMemStats(&after)
+	if each := (after.TotalAlloc - before.TotalAlloc) / times; each > 100 {
+		t.Fatalf("%d bytes each", each)
 	}
 }
 

@@ -1,6 +1,7 @@
 package tenant
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"encoding/binary"
 	"math"
@@ -174,7 +175,7 @@ func (r *Resolver) DirectoryPlaces() bool { return r.directoryPlaces }
 // Peek returns a tenant as far as it is known without a query.
 func (r *Resolver) Peek(name string) (f Found) {
 	f.nameLength = uint8(copy(f.name[:], name))
-	f.Facts, f.Outcome = r.lookup(f.Name(), time.Now().UnixNano())
+	f.Facts, f.Outcome = r.lookup(bytes.Clone(f.Name()), time.Now().UnixNano()) // else all of f would be on the heap
 	return f
 }
 
