@@ -188,6 +188,19 @@ func textOf(raw []byte, name string) (string, error) {
 
 // decodeField stores valid JSON in v. null is the zero value. At a pointer, so is an empty text, and the pointer is not nil.
 func decodeField(raw []byte, v reflect.Value, name string) error {
+	return decoder{}.field(raw, v, name)
+}
+
+// decoder remembers the fields of each struct, because a list can have thousands of the same.
+type decoder map[reflect.Type]structFields
+
+// structFields has the names that the fields of a struct have in JSON, and where they are.
+type structFields struct {
+	names   []string
+	indexes [][]int
+}
+
+func (d decoder) field(raw []byte, v reflect.Value, name string) error {
 	if v.Kind() == reflect.Pointer {
 		if v.Set(reflect.New(v.Type().Elem())); string(raw) == `""` {
 			return nil
@@ -211,7 +224,7 @@ func decodeField(raw []byte, v reflect.Value, name string) error {
 		}
 		err = u.UnmarshalText([]byte(s))
 	default:
-		return decodePlain(raw, v, name)
+		return d.plain(raw, v, name)
 	}
 	if err != nil {
 		return &FieldError{name, fmt.Errorf("field %s: %w", text.Quote(name), err)}
@@ -219,7 +232,7 @@ func decodeField(raw []byte, v reflect.Value, name string) error {
 	return nil
 }
 
-func decodePlain(raw []byte, v reflect.Value, name string) error {
+func (d decoder) plain(raw []byte, v reflect.Value, name string) error {
 	want := "a whole number"
 	switch v.Kind() {
 	case reflect.String:
@@ -227,7 +240,7 @@ func decodePlain(raw []byte, v reflect.Value, name string) error {
 		v.SetString(s)
 		return err
 	case reflect.Struct, reflect.Map:
-		return decodeObject(raw, v, name)
+		return d.object(raw, v, name)
 	case reflect.Slice:
 		if raw[0] != '[' {
 			return mistyped(name, raw, "a list")
@@ -239,7 +252,7 @@ func decodePlain(raw []byte, v reflect.Value, name string) error {
 			if string(part) == "null" {
 				return mistyped(at, part, "a value")
 			}
-			if err := decodeField(part, v.Index(i), at); err != nil {
+			if err := d.field(part, v.Index(i), at); err != nil {
 				return err
 			}
 		}
@@ -255,7 +268,7 @@ func decodePlain(raw []byte, v reflect.Value, name string) error {
 	return nil
 }
 
-func decodeObject(raw []byte, v reflect.Value, name string) error {
+func (d decoder) object(raw []byte, v reflect.Value, name string) error {
 	if raw[0] != '{' {
 		return mistyped(name, raw, "an object")
 	}
@@ -267,7 +280,7 @@ func decodeObject(raw []byte, v reflect.Value, name string) error {
 		v.Set(reflect.MakeMap(v.Type()))
 		for _, f := range fields {
 			key, entry := reflect.New(v.Type().Key()).Elem(), reflect.New(v.Type().Elem()).Elem()
-			if err := cmp.Or(decodeField([]byte(encode(f.Name)), key, name+"."+f.Name), decodeField(f.Value, entry, name+"."+f.Name)); err != nil {
+			if err := cmp.Or(d.field([]byte(encode(f.Name)), key, name+"."+f.Name), d.field(f.Value, entry, name+"."+f.Name)); err != nil {
 				return err
 			}
 			if !lacksNumber(f.Value, entry.Type()) {
@@ -276,17 +289,17 @@ func decodeObject(raw []byte, v reflect.Value, name string) error {
 		}
 		return nil
 	}
-	names, indexes := jsonFields(v.Type())
+	known := d.fieldsOf(v.Type())
 	for _, f := range fields {
-		i := slices.Index(names, f.Name)
+		i := slices.Index(known.names, f.Name)
 		if i < 0 {
-			return UnknownField(name+"."+f.Name, names)
+			return UnknownField(name+"."+f.Name, known.names)
 		}
-		field := v.FieldByIndex(indexes[i])
+		field := v.FieldByIndex(known.indexes[i])
 		if field.Kind() == reflect.Pointer && lacksNumber(f.Value, field.Type().Elem()) {
 			continue
 		}
-		if err := decodeField(f.Value, field, name+"."+f.Name); err != nil {
+		if err := d.field(f.Value, field, name+"."+f.Name); err != nil {
 			return err
 		}
 	}
@@ -302,14 +315,18 @@ func lacksNumber(raw []byte, t reflect.Type) bool {
 	return false
 }
 
-// jsonFields returns the names that the fields of a struct have in JSON, and where they are.
-func jsonFields(t reflect.Type) (names []string, indexes [][]int) {
+func (d decoder) fieldsOf(t reflect.Type) structFields {
+	s, ok := d[t]
+	if ok {
+		return s
+	}
 	for _, f := range reflect.VisibleFields(t) {
 		if name, _, _ := strings.Cut(f.Tag.Get("json"), ","); name != "-" && f.IsExported() && !f.Anonymous {
-			names, indexes = append(names, cmp.Or(name, f.Name)), append(indexes, f.Index)
+			s.names, s.indexes = append(s.names, cmp.Or(name, f.Name)), append(s.indexes, f.Index)
 		}
 	}
-	return names, indexes
+	d[t] = s
+	return s
 }
 
 const depthMax = 16
