@@ -120,13 +120,16 @@ func BenchmarkRebuild(b *testing.B) {
 	}
 }
 
-// TestRebuildIsFast uses ten times that size in the long form.
+// TestRebuildIsFast counts allocations, and in its long form also takes the time.
 func TestRebuildIsFast(t *testing.T) {
-	if !harness.Long() {
-		t.Skip("JETWAY_LONG=1 runs it")
-	}
 	cfg, list := large(t)
 	r := newRouter(t, cfg, list...)
+	if n := testing.AllocsPerRun(1, func() { r.SetMembers(list) }) / float64(len(list)); n > 20 {
+		t.Fatalf("a rebuild allocates %.1f times for each member", n)
+	}
+	if !harness.Long() {
+		return
+	}
 	best := time.Hour
 	for range 10 {
 		start := time.Now()
