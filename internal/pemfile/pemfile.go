@@ -14,7 +14,9 @@ import (
 	"crypto/x509"
 	"encoding/hex"
 	"fmt"
+	"net"
 	"slices"
+	"time"
 
 	"jetway/internal/problem"
 	"jetway/internal/text"
@@ -110,7 +112,16 @@ func (c certificate) issued(other certificate) bool {
 		(len(a.SubjectKeyId) == 0 || len(b.AuthorityKeyId) == 0 || bytes.Equal(a.SubjectKeyId, b.AuthorityKeyId))
 }
 
-// readChain returns each certificate of a file once, and its other blocks.
+// renews reports whether c is a later issue of another certificate, and has begun. Two issuers of an authority are two ways to a root.
+func (c certificate) renews(other certificate) bool {
+	a, b := c.parsed, other.parsed
+	return a != nil && b != nil && a.NotAfter.After(b.NotAfter) && a.NotBefore.Before(time.Now()) &&
+		bytes.Equal(a.RawSubjectPublicKeyInfo, b.RawSubjectPublicKeyInfo) && bytes.Equal(a.RawSubject, b.RawSubject) &&
+		slices.Equal(a.DNSNames, b.DNSNames) && slices.EqualFunc(a.IPAddresses, b.IPAddresses, net.IP.Equal) &&
+		(bytes.Equal(a.RawIssuer, b.RawIssuer) || !b.IsCA && b.NotAfter.Before(time.Now()))
+}
+
+// readChain returns each certificate of a file once, in its latest issue, and its other blocks.
 func readChain(path string) (all []certificate, others []block, err error) {
 	blocks, err := readBlocks(path)
 	if err != nil {
@@ -130,7 +141,9 @@ func readChain(path string) (all []certificate, others []block, err error) {
 	if !slices.ContainsFunc(all, func(c certificate) bool { return c.parsed != nil }) {
 		return nil, nil, noCertificate(path, blocks)
 	}
-	return all, others, nil
+	return slices.DeleteFunc(slices.Clone(all), func(old certificate) bool {
+		return slices.ContainsFunc(all, func(c certificate) bool { return c.renews(old) })
+	}), others, nil
 }
 
 // ReadLeaves returns the certificates of a chain that can be that of a host, for callers
@@ -182,6 +195,11 @@ func ReadPair(certFile, keyFile string) (pair *tls.Certificate, notes []*Error, 
 			notes = append(notes, &Error{certFile, problem.New(fmt.Sprintf("has a certificate for %s in line %d that is no part of the chain of %s", subject(c), c.line, subject(chain[0])),
 				"one certificate with its issuers; an intermediate may be missing")})
 		}
+	}
+	// Further up, an expired one can be a cross-signature, which clients skip.
+	if now := time.Now(); len(chain) > 1 && now.After(chain[1].parsed.NotAfter) && now.Before(pair.Leaf.NotAfter) {
+		notes = append(notes, &Error{certFile, problem.New(fmt.Sprintf("has the issuer %s in line %d, which expired on %s, so clients can reject the chain",
+			subject(chain[1]), chain[1].line, chain[1].parsed.NotAfter.UTC().Format(time.DateOnly)), "the present intermediate of the authority")})
 	}
 	note := func(path string, blocks []block) {
 		for _, b := range blocks {

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 )
 
 type issued struct {
@@ -105,6 +106,49 @@ func TestReadPair(t *testing.T) {
 	f("\xfe\xed\xfe\xed\x00\x00\x00\x02", key, "is a Java key store (JKS); expected PEM without a password; convert it with: keytool -importkeystore")
 	f(encode("PKCS7", []byte{1}), key, "openssl pkcs7 -print_certs")
 	f("", key, "contains no certificate and no key")
+}
+
+// TestRenewedCertificates: people append a renewal to the file that has the old certificate.
+func TestRenewedCertificates(t *testing.T) {
+	root, otherRoot := issue(t, "root", nil), issue(t, "other root", nil)
+	middle := issue(t, "middle", root)
+	host := issue(t, "host", middle)
+	today := time.Now().Truncate(time.Second)
+	again := func(c, by *issued, from, until int, names ...string) string {
+		template := *c.certificate
+		template.NotBefore, template.NotAfter, template.DNSNames = today.AddDate(0, 0, from), today.AddDate(0, 0, until), names
+		der, err := x509.CreateCertificate(rand.Reader, &template, by.certificate, c.key.Public(), by.key)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return encode("CERTIFICATE", der)
+	}
+	t.Chdir(t.TempDir())
+	f := func(chain, want string) {
+		t.Helper()
+		pair, notes, err := ReadPair(write(t, "c.crt", chain), write(t, "k.key", host.keyPEM))
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := ""
+		for _, der := range pair.Certificate {
+			c, _ := x509.ParseCertificate(der)
+			got += fmt.Sprintf("%s:%.0f ", c.Subject.CommonName, c.NotAfter.Sub(today).Hours()/24)
+		}
+		if got += fmt.Sprint(notes); !strings.HasPrefix(got, want) {
+			t.Errorf("got %s\nwant %s", got, want)
+		}
+	}
+	h, m, expired := again(host, middle, -1, 90), again(middle, root, -1, 900), again(middle, root, -900, -1)
+	f(again(host, middle, -90, -1)+m+h+m, "host:90 middle:900 []")
+	f(again(host, middle, -80, 10)+h+m, "host:90 middle:900 []")
+	f(again(host, otherRoot, -90, -1)+h+m, "host:90 middle:900 []")
+	f(h+again(host, middle, 5, 95)+m, "host:90 middle:900 host:95 ")
+	f(h+again(host, middle, -1, 95, "other.test")+m, "host:90 middle:900 host:95 ")
+	f(h+expired+m, "host:90 middle:900 []")
+	f(h+m+again(middle, otherRoot, -1, 999), "host:90 middle:900 middle:999 []")
+	f(h+m+again(root, otherRoot, -900, -1), "host:90 middle:900 root:-1 []")
+	f(h+expired, `host:90 middle:-1 ["c.crt" has the issuer "middle" in line`)
 }
 
 func TestSubjectWithoutCommonName(t *testing.T) {
