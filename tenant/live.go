@@ -46,22 +46,24 @@ func NewLive(numbers *PlanNumbers) *Live {
 }
 
 // Put adds a tenant, or replaces the one with its name.
-func (l *Live) Put(e *Entry) {
-	f := l.numbers.facts(e)
-	l.change(e.Name, func(s *store, k *key) { s.put(k, f, 0, 0) })
-}
+func (l *Live) Put(e *Entry) { l.change(e.Name, new(l.numbers.facts(e))) }
 
 // Remove removes a name.
-func (l *Live) Remove(name string) { l.change(name, (*store).remove) }
+func (l *Live) Remove(name string) { l.change(name, nil) }
 
-func (l *Live) change(name string, f func(*store, *key)) {
+// change gives a name its facts; nil: it removes the name.
+func (l *Live) change(name string, f *Facts) {
 	var k key
 	k.set(l.seed, []byte(name))
 	sh := &l.shards[k.hash%liveShards]
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	before := sh.names.len()
-	f(&sh.names, &k)
+	if f != nil {
+		sh.names.put(&k, *f, 0, 0)
+	} else {
+		sh.names.remove(&k)
+	}
 	l.count.Add(int64(sh.names.len() - before))
 }
 

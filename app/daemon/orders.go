@@ -8,7 +8,6 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
-	"runtime/debug"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -191,9 +190,7 @@ func (k *orderKeeper) restore(dir string) {
 		disk = &k.folder
 	}
 	k.book.UseStore(cfg.Tenants.Directory.Store)
-	percent := debug.SetGCPercent(-1) // nearly all that it allocates stays, and the limit of memory still counts
 	k.Store.Load(disk)
-	debug.SetGCPercent(percent)
 	for _, problem := range k.Store.Problems() {
 		lb.log.Error().Str("problem", problem).Msg("cannot read all orders; only other load balancers can still know them")
 	}

@@ -81,11 +81,11 @@ func (d *Directory) WithID(id tenant.ID) *Tenant {
 }
 
 func (d *Directory) tenantLocked(id tenant.ID) *Tenant {
-	return d.tenantOfLocked(id, decode(d.table.Get(keyOf(id)).Value))
+	return new(d.tenantOfLocked(id, decode(d.table.Get(keyOf(id)).Value)))
 }
 
-func (d *Directory) tenantOfLocked(id tenant.ID, list fields) *Tenant {
-	t := &Tenant{ID: id, Name: list.get(markName).value, fields: list}
+func (d *Directory) tenantOfLocked(id tenant.ID, list fields) Tenant {
+	t := Tenant{ID: id, Name: list.get(markName).value, fields: list}
 	if name, has := d.standIns[id]; has {
 		t.Name = name
 	}

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"math"
 	"slices"
+	"sort"
 	"strconv"
 	"strings"
 
@@ -58,6 +59,9 @@ func idOf(key string) tenant.ID {
 
 // decode returns the fields of a value, as far as it can read them. They keep parts of it.
 func decode(value string) (list fields) {
+	if value == "" {
+		return nil
+	}
 	number := func() (n uint64) {
 		for shift := 0; len(value) > 0; shift += 7 {
 			c := value[0]
@@ -97,7 +101,8 @@ func (list fields) record(id tenant.ID, by string) store.Record {
 }
 
 func (list fields) find(name string) (int, bool) {
-	return slices.BinarySearchFunc(list, name, func(f field, name string) int { return strings.Compare(f.name, name) })
+	i := sort.Search(len(list), func(i int) bool { return list[i].name >= name }) // inlined, unlike slices.BinarySearchFunc
+	return i, i < len(list) && list[i].name == name
 }
 
 // get returns a field; zero: there is none.
