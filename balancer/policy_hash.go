@@ -24,6 +24,9 @@ type hashMember struct {
 	perWeight float64 // 1 / weight
 }
 
+// passedMembers says, by index, which of hashing.members a key has tried.
+type passedMembers [rendezvousMembersMax]bool
+
 func hashPolicy() Policy {
 	return Policy{
 		Name:      "hash",
@@ -37,7 +40,7 @@ const (
 	// while it has more than c times its share in flight (Mirrokni, Thorup and
 	// Zadimoghaddam 2016, "Consistent hashing with bounded loads").
 	loadFactor = 1.25
-	// placesPerKeyMax is how many places are tried for a key.
+	// placesPerKeyMax is how many places of a table are tried for a key.
 	placesPerKeyMax = 64
 	// maglevPlaces is the size of each table. With another size, about half of the keys would get another member.
 	maglevPlaces = 1 << 16
@@ -62,8 +65,9 @@ func (p *hashing) Pick(c *Candidates) int {
 		return p.leastRequests.Pick(c)
 	}
 	inFlight, weight := c.View.state.AllInFlight(), c.View.healthCounts.weightAvailable(c.View, c.now)
-	for n := range placesPerKeyMax {
-		i := p.member(c.Hash, n)
+	var passed passedMembers
+	for n := range p.tries() {
+		i := p.member(c.Hash, n, &passed)
 		u := c.Member(i)
 		own := u.InFlight()
 		if _, ok := c.Load(i); ok && (own == 0 || c.View.config.HashParts != nil || float64(own*weight) < loadFactor*float64(inFlight*int64(u.Weight()))) {
@@ -73,24 +77,34 @@ func (p *hashing) Pick(c *Candidates) int {
 	return -1
 }
 
-// member returns the n-th member that a key tries.
-func (p *hashing) member(hash uint64, n int) int {
-	place := mix(hash + uint64(n)*goldenRatio)
+// tries returns how many members a key tries.
+func (p *hashing) tries() int {
 	if p.table == nil {
-		return p.rendezvous(place)
+		return len(p.members)
 	}
-	return int(p.table[place%maglevPlaces])
+	return placesPerKeyMax
 }
 
-// rendezvous returns the member of a place, by the method of Candidates.HashEndpoint.
-func (p *hashing) rendezvous(place uint64) (at int) {
+// member returns the n-th member that a key tries. Without a table, this is the one that would have the key if the
+// earlier ones had left. So a member that joins slowly, or drains before it leaves, moves a key only once.
+func (p *hashing) member(hash uint64, n int, passed *passedMembers) int {
+	if p.table == nil {
+		i := p.rendezvous(mix(hash), passed)
+		passed[i] = true
+		return i
+	}
+	return int(p.table[mix(hash+uint64(n)*goldenRatio)%maglevPlaces])
+}
+
+// rendezvous returns the member of a place among those not passed, by the method of Candidates.HashEndpoint.
+func (p *hashing) rendezvous(place uint64, passed *passedMembers) (at int) {
 	lowest := math.Inf(1)
 	for i, m := range p.members {
 		uniform := (float64(int64(mix(place^m.hash)>>11)) + 0.5) / (1 << 53)
 		if (1-uniform)*m.perWeight >= lowest { // the score is no lower, so most members need no logarithm
 			continue
 		}
-		if score := -math.Log(uniform) * m.perWeight; score < lowest {
+		if score := -math.Log(uniform) * m.perWeight; score < lowest && !passed[i] {
 			at, lowest = i, score
 		}
 	}
@@ -103,8 +117,9 @@ func (p *hashing) Score(c *Candidates, i int) float64 {
 	if c.Hash == 0 {
 		return p.leastRequests.Score(c, i)
 	}
-	for n := range placesPerKeyMax {
-		if p.member(c.Hash, n) == i {
+	var passed passedMembers
+	for n := range p.tries() {
+		if p.member(c.Hash, n, &passed) == i {
 			return float64(n + 1)
 		}
 	}

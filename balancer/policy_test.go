@@ -325,3 +325,26 @@ func TestHashWithOneMore(t *testing.T) {
 		}
 	}
 }
+
+// TestHashWithUnusedMember: the keys that a member does not take are where they would be without it.
+func TestHashWithUnusedMember(t *testing.T) {
+	f := func(what string, change func(m *Member)) {
+		t.Helper()
+		list := workers(5)
+		change(&list[4])
+		without, with := newWorld(t, "hash", list[:4], 1), newWorld(t, "hash", list[:4], 1)
+		with.now += 60
+		with.SetMembers(list)
+		v := view(t, with.Router, "as.test")
+		for k := range uint64(300) {
+			was, is := without.view.Pick(without.nanos(), mix(k+1), nil).Upstream, v.Pick(with.nanos(), mix(k+1), nil).Upstream
+			if is.key.id != list[4].ID && is.key != was.key {
+				t.Errorf("%s: key %d moved from %s to %s", what, k, was.name, is.name)
+				return
+			}
+		}
+	}
+	f("slow start", func(*Member) {})
+	f("backup", func(m *Member) { m.Backup = true })
+	f("draining", func(m *Member) { m.Draining = true })
+}
