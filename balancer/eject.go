@@ -223,6 +223,7 @@ func (u *Upstream) startServiceLocked(now int64) {
 		u.beginSlowStartLocked(now, u.ejection.slowStart)
 	}
 	u.ejection.domainAgeAtJoin = 0
+	u.starting.Store(false)
 }
 
 // stateLocked returns the state for Status. A member is down if all its checked

@@ -562,3 +562,44 @@ func TestMemberGetsItsShareAfterClockWasSetBack(t *testing.T) {
 		t.Errorf("the share is %v, and %v failures count", share, n)
 	}
 }
+
+// TestStartingMembersAreNotOut: however many new members fail their checks while they start, they
+// get no requests. Those that have worked before, or may have, count for max_ejected.
+func TestStartingMembersAreNotOut(t *testing.T) {
+	h := standard()
+	h.Type = CheckHTTP
+	w := newWard(t, h, workers(1)...)
+	check := func(err error, members ...int) {
+		for range h.Fall {
+			for _, i := range members {
+				w.Table().Checks()[i].RecordResult(w.now, CheckResult{Err: err, RequestSent: true})
+			}
+		}
+		w.now += 60 * second
+	}
+	want := func(what string, members int) {
+		t.Helper()
+		used := map[*Endpoint]bool{}
+		for range 300 {
+			used[view(t, w.Router, "as.test").Pick(w.now, 0, nil)] = true
+		}
+		if len(used) != members {
+			t.Errorf("%s: %d members get requests, want %d", what, len(used), members)
+		}
+	}
+	notReady := errors.New("unexpected status 503")
+	check(nil, 0)
+	w.SetMembers(workers(4))
+	check(notReady, 1, 2, 3)
+	want("three of four start", 1)
+	check(nil, 1)
+	want("two of four start", 2)
+	check(nil, 2, 3)
+	check(notReady, 1, 2, 3)
+	want("three of four fail later", 4)
+
+	w = newWard(t, h, workers(4)...)
+	check(nil, 0)
+	check(notReady, 1, 2, 3)
+	want("three of four fail since Jetway has started", 4)
+}

@@ -26,7 +26,8 @@ type healthCounts struct {
 // cause is probably something they share, such as a database, and the remaining
 // members could not carry the full load. Members that refuse connections stay
 // out. Envoy calls this state "panic mode". If a backup member is available, it takes
-// the load instead.
+// the load instead. New members that are still starting do not count, because the
+// others have carried the load without them.
 func (c *healthCounts) overMaxEjected(v *ListenerView, now int64) bool {
 	c.refreshIfOld(v, now)
 	return c.tooManyOut.Load()
@@ -51,7 +52,7 @@ func (c *healthCounts) refreshIfOld(v *ListenerView, now int64) {
 	if (isFresh || !c.countedAt.CompareAndSwap(at, now)) && c.hasCounts.Load() { // zeros would say that no member is available
 		return
 	}
-	all, out, warm := 0, 0, false
+	all, out, starting, warm := 0, 0, 0, false
 	var weight, weightOut, unchecked, backupWeight int64
 	for i := range c.slots {
 		s := &c.slots[i]
@@ -68,6 +69,9 @@ func (c *healthCounts) refreshIfOld(v *ListenerView, now int64) {
 		case isOut:
 			out++
 			weightOut += w
+			if s.endpoint.Upstream.starting.Load() {
+				starting++
+			}
 		default:
 			weight += w
 			if n&notCheckedFlags != 0 {
@@ -76,7 +80,7 @@ func (c *healthCounts) refreshIfOld(v *ListenerView, now int64) {
 		}
 		all++
 	}
-	c.tooManyOut.Store(out > v.config.Health.ejectedLimit(all) && backupWeight == 0)
+	c.tooManyOut.Store(out-starting > v.config.Health.ejectedLimit(all-starting) && backupWeight == 0)
 	c.fullyStarted.Store(warm)
 	if backupWeight > 0 {
 		share := v.backups.currentShare()

@@ -334,6 +334,7 @@ func (r *Router) updateUpstreamLocked(m *Member) *Upstream {
 		if m.Trusted() && now-r.startedAt < int64(startTime) {
 			u.firstCheckBy.Store(now + int64(firstCheckTimeout))
 		}
+		u.starting.Store(now-r.startedAt >= int64(startTime))
 		if w.drained {
 			u.changeFlags(flagDrainedByOperator, 0)
 			u.drainFrom.Store(now)

@@ -43,6 +43,7 @@ type Upstream struct {
 	tenantsInFlight [tenantCounters]atomic.Int32 // see CountTenant
 
 	passedCheck atomic.Bool // a health check has passed at least once
+	starting    atomic.Bool // it has joined after startTime, and was not in service yet
 
 	failedAttempts atomic.Uint64 // failed attempts, for metrics
 	// Number of ejections by this load balancer, for metrics.
