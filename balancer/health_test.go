@@ -603,3 +603,34 @@ func TestStartingMembersAreNotOut(t *testing.T) {
 	check(notReady, 1, 2, 3)
 	want("three of four fail since Jetway has started", 4)
 }
+
+// TestSlowStartAfterDrain: a member that was restarted while it drained is still cold when the drain ends.
+func TestSlowStartAfterDrain(t *testing.T) {
+	h := standard()
+	h.Type = CheckHTTP
+	w := newWard(t, h, workers(2)...)
+	c := w.Table().Checks()[0]
+	c.RecordResult(w.now, CheckResult{})
+	f := func(restarts bool, want float64) {
+		t.Helper()
+		w.now += 60 * second
+		if _, err := w.SetDrained("w000", true); err != nil {
+			t.Fatal(err)
+		}
+		if w.now += second; restarts {
+			c.RecordResult(w.now, CheckResult{Err: errors.New("connection refused"), Refused: true})
+			for range h.Rise {
+				c.RecordResult(w.now, CheckResult{RequestSent: true})
+			}
+		}
+		w.now += 60 * second
+		if _, err := w.SetDrained("w000", false); err != nil {
+			t.Fatal(err)
+		}
+		if got := c.upstream.Status(w.now).SlowStartFactor; got != want {
+			t.Errorf("it begins with %v of its share, want %v", got, want)
+		}
+	}
+	f(true, slowStartShareMin)
+	f(false, 1)
+}

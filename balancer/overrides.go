@@ -217,7 +217,9 @@ func (u *Upstream) setFlag(now int64, flag uint64, on bool, reason string) {
 		}
 		switch drains := u.flags.Load()&(flagDrainedByOperator|flagDraining) != 0; {
 		case !drains:
-			u.drainFrom.Store(0)
+			if from := u.drainFrom.Swap(0); from != 0 && u.slowStartFrom.Load() >= from { // it has returned meanwhile, but got no load to warm up
+				u.beginSlowStartLocked(now, u.ejection.slowStart)
+			}
 		case u.drainFrom.Load() == 0:
 			u.drainFrom.Store(now)
 		}
