@@ -1,6 +1,6 @@
 // Package signup is a small application that lets customers sign up at Jetway. Copy what you need.
 //
-// It creates a tenant on the plan "trial" and gives it an API key. When a webhook says that the quota is used up, it suspends
+// It creates a tenant on the plan "trial" and gives it an API key. When a webhook says that the trial is used up, it suspends
 // the tenant. A customer can close the account, which deletes the tenant. "jetway demo signup" shows all this, and
 // "go run ./contrib/signup/cmd" runs it beside your own Jetway.
 package signup
@@ -26,6 +26,9 @@ import (
 	"time"
 )
 
+// trial is the plan of new customers.
+const trial = "trial"
+
 // App is the application.
 type App struct {
 	API    string       // of a load balancer, such as http://127.0.0.1:9280
@@ -39,6 +42,7 @@ type App struct {
 type tenant struct {
 	Name string `json:"name"`
 	ID   int64  `json:"id"`
+	Plan string `json:"plan"`
 	ETag string `json:"etag"`
 }
 
@@ -55,7 +59,7 @@ func (a *App) Handler() http.Handler {
 func (a *App) signUp(w http.ResponseWriter, r *http.Request) {
 	var t tenant
 	// Each form has its own attempt. So a customer who sends it twice gets one tenant, and another customer never gets that one.
-	err := a.call(r.Context(), "POST", "/tenants", map[string]string{"name": r.PostFormValue("name"), "plan": "trial"}, &t,
+	err := a.call(r.Context(), "POST", "/tenants", map[string]string{"name": r.PostFormValue("name"), "plan": trial}, &t,
 		"Idempotency-Key", url.QueryEscape(r.PostFormValue("attempt")))
 	var made struct{ Key string }
 	if err == nil {
@@ -106,23 +110,39 @@ func (a *App) hook(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// suspend finds the tenant by its ID, because an event can come late, when another customer has the name.
+// suspend ends a trial. An event can come late, when the customer has paid for another plan, or another customer has the name.
 func (a *App) suspend(ctx context.Context, id int64) error {
-	var list struct{ Tenants []tenant }
-	if err := a.call(ctx, "GET", fmt.Sprint("/tenants?id=", id), nil, &list); err != nil || len(list.Tenants) == 0 {
+	t, err := a.find(ctx, id)
+	if err != nil || t == nil || t.Plan != trial {
 		return err
 	}
-	name := list.Tenants[0].Name
 	state := struct {
 		State   string `json:"state"`
 		Status  int    `json:"status"`
 		Message string `json:"message"`
 	}{"suspended", http.StatusPaymentRequired, "Your trial is used up."}
-	err := a.call(ctx, "POST", "/tenants/"+name+"/state", state, &struct{}{})
+	err = a.call(ctx, "POST", "/tenants/"+t.Name+"/state", state, &struct{}{}, "If-Match", t.ETag)
 	if err == nil {
-		a.Log(name + " has used up its quota, and is suspended")
+		a.Log(t.Name + " has used up its quota, and is suspended")
 	}
 	return err
+}
+
+// find returns a tenant as it is now, or nil if the load balancer has none with this ID.
+func (a *App) find(ctx context.Context, id int64) (*tenant, error) {
+	var list struct {
+		Up      bool
+		Tenants []tenant
+	}
+	switch err := a.call(ctx, "GET", fmt.Sprint("/tenants?id=", id), nil, &list); {
+	case err != nil:
+		return nil, err
+	case len(list.Tenants) > 0:
+		return &list.Tenants[0], nil
+	case !list.Up:
+		return nil, errors.New("the load balancer does not know all tenants yet")
+	}
+	return nil, nil
 }
 
 // isSigned checks a signature of Standard Webhooks. Most languages have a library for this.
