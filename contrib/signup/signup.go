@@ -76,13 +76,22 @@ func (a *App) signUp(w http.ResponseWriter, r *http.Request) {
 }
 
 func (a *App) close(w http.ResponseWriter, r *http.Request) {
-	found, has := a.accounts.Load(r.PostFormValue("account"))
+	account := r.PostFormValue("account")
+	found, has := a.accounts.Load(account)
 	if !has {
 		show(w, http.StatusNotFound, page{Message: "There is no such account."})
 		return
 	}
 	t := found.(tenant)
-	if err := a.call(r.Context(), "DELETE", fmt.Sprintf("/tenants/%s?id=%d", t.Name, t.ID), nil, &struct{}{}); err != nil {
+	now, err := a.find(r.Context(), t.ID)
+	if now != nil { // it can have another name
+		t = *now
+		a.accounts.Store(account, t)
+	}
+	if err == nil {
+		err = a.call(r.Context(), "DELETE", fmt.Sprintf("/tenants/%s?id=%d", t.Name, t.ID), nil, &struct{}{})
+	}
+	if err != nil {
 		show(w, http.StatusServiceUnavailable, page{Message: err.Error()})
 		return
 	}

@@ -84,3 +84,12 @@ func TestLateEvent(t *testing.T) {
 	f(200, "", `200 {"up": true, "tenants": []}`)
 	f(503, "", `200 {"up": false, "tenants": []}`) // this load balancer has not met its peers
 }
+
+func TestCloseAfterRename(t *testing.T) {
+	app, calls := scripted(t, `200 {"up": true, "tenants": [{"name": "bolt", "id": 7}]}`, `200 {}`, `200 {"up": true, "tenants": []}`, `200 {}`)
+	app.accounts.Store("a", tenant{Name: "acme", ID: 7})
+	first, repeat := send(app, "/close", "account=a"), send(app, "/close", "account=a")
+	if first != 200 || repeat != 200 || calls.String() != strings.Repeat("GET /tenants?id=7\nDELETE /tenants/bolt?id=7\n", 2) {
+		t.Errorf("statuses %d and %d after these calls:\n%s", first, repeat, calls)
+	}
+}
