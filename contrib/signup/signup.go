@@ -29,6 +29,9 @@ import (
 // trial is the plan of new customers.
 const trial = "trial"
 
+// errChanged means that the ETag in If-Match is no longer that of the tenant.
+var errChanged = errors.New("the account has just changed; please try again")
+
 // App is the application.
 type App struct {
 	API    string       // of a load balancer, such as http://127.0.0.1:9280
@@ -57,22 +60,30 @@ func (a *App) Handler() http.Handler {
 }
 
 func (a *App) signUp(w http.ResponseWriter, r *http.Request) {
-	var t tenant
-	// Each form has its own attempt. So a customer who sends it twice gets one tenant, and another customer never gets that one.
-	err := a.call(r.Context(), "POST", "/tenants", map[string]string{"name": r.PostFormValue("name"), "plan": trial}, &t,
-		"Idempotency-Key", url.QueryEscape(r.PostFormValue("attempt")))
-	var made struct{ Key string }
-	if err == nil {
-		err = a.call(r.Context(), "POST", "/tenants/"+t.Name+"/keys", map[string]string{"name": "sign-up"}, &made, "If-Match", t.ETag)
+	name, attempt := r.PostFormValue("name"), r.PostFormValue("attempt")
+	t, key, err := a.create(r.Context(), name, attempt)
+	if errors.Is(err, errChanged) { // after a double click, the other request has given the tenant a key
+		t, key, err = a.create(r.Context(), name, attempt)
 	}
 	if err != nil {
-		show(w, http.StatusUnprocessableEntity, page{Message: err.Error(), Attempt: r.PostFormValue("attempt")})
+		show(w, http.StatusUnprocessableEntity, page{Message: err.Error(), Attempt: attempt})
 		return
 	}
 	account := rand.Text()
 	a.accounts.Store(account, t)
 	a.Log(t.Name + " has signed up")
-	show(w, http.StatusCreated, page{Message: "Welcome, " + t.Name + ".", Key: made.Key, Account: account})
+	show(w, http.StatusCreated, page{Message: "Welcome, " + t.Name + ".", Key: key, Account: account})
+}
+
+// create makes a tenant and a key. Each form has its own attempt. So a customer who sends it twice gets one tenant, and another
+// customer never gets that one.
+func (a *App) create(ctx context.Context, name, attempt string) (t tenant, key string, err error) {
+	err = a.call(ctx, "POST", "/tenants", map[string]string{"name": name, "plan": trial}, &t, "Idempotency-Key", url.QueryEscape(attempt))
+	var made struct{ Key string }
+	if err == nil {
+		err = a.call(ctx, "POST", "/tenants/"+t.Name+"/keys", map[string]string{"name": "sign-up"}, &made, "If-Match", t.ETag)
+	}
+	return t, made.Key, err
 }
 
 func (a *App) close(w http.ResponseWriter, r *http.Request) {
@@ -188,6 +199,9 @@ func (a *App) call(ctx context.Context, method, path string, body, into any, hea
 	defer res.Body.Close()
 	if res.StatusCode/100 == 2 {
 		return json.NewDecoder(res.Body).Decode(into)
+	}
+	if res.StatusCode == http.StatusPreconditionFailed {
+		return errChanged
 	}
 	refusal := struct{ Error string }{res.Status}
 	json.NewDecoder(res.Body).Decode(&refusal) // otherwise the status says why

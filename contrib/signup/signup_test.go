@@ -93,3 +93,12 @@ func TestCloseAfterRename(t *testing.T) {
 		t.Errorf("statuses %d and %d after these calls:\n%s", first, repeat, calls)
 	}
 }
+
+// TestDoubleClick: the other request makes its key between the two calls of this one.
+func TestDoubleClick(t *testing.T) {
+	app, calls := scripted(t, `200 {"name": "acme", "etag": "e1"}`, `412 {}`, `200 {"name": "acme", "etag": "e2"}`, `201 {"key": "k"}`)
+	status := send(app, "/signup", "name=acme&attempt=a")
+	if status != 201 || calls.String() != "POST /tenants\nPOST /tenants/acme/keys e1\nPOST /tenants\nPOST /tenants/acme/keys e2\n" {
+		t.Errorf("status %d after these calls:\n%s", status, calls)
+	}
+}
