@@ -133,6 +133,9 @@ the tenant as it does for a request.`,
 		Example: "  jetway tenants show acme.com",
 		Args:    requireTenantName,
 	}, func(args []string) string { return tenantPath(args[0]) }, func(c *cobra.Command, v *admin.TenantView) error {
+		if v.State == "failed" {
+			v.Warnings = append(v.Warnings, `the directory is unavailable for this name, so its state, plan and domains can be others; see "jetway status"`)
+		}
 		printTenantWarnings(c.ErrOrStderr(), v.Warnings)
 		w := c.OutOrStdout()
 		fmt.Fprintf(w, "%s  %s", v.Name, v.State)
@@ -176,7 +179,7 @@ the tenant as it does for a request.`,
 				domain = "none: 404"
 			}
 			state := stateText(d.State)
-			if d.State == nil && (v.State == "unknown" || v.State == "inactive") {
+			if d.State == nil && (v.State == "unknown" || v.State == "inactive" || v.State == "failed") {
 				state = v.State
 			}
 			for _, rule := range d.Rules {

@@ -23,3 +23,16 @@ func TestListWhileFileIsInvalid(t *testing.T) {
 		t.Errorf("exit code %d: %s%s", code, &out, &errs)
 	}
 }
+
+// TestShowWhileDirectoryIsDown: a tenant that could not be looked up can be suspended, or not exist.
+func TestShowWhileDirectoryIsDown(t *testing.T) {
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprint(w, `{"name": "acme", "state": "failed", "domains": [{"service": "app", "host": "*.example.com", "domain": "app"}]}`)
+	}))
+	defer s.Close()
+	var out, errs strings.Builder
+	code := execute([]string{"tenants", "show", "acme", "--admin", s.Listener.Addr().String()}, &out, &errs)
+	if code != 0 || strings.Contains(out.String(), "active") || !strings.Contains(errs.String(), "the directory is unavailable") {
+		t.Errorf("exit code %d: %s%s", code, &out, &errs)
+	}
+}
