@@ -26,6 +26,7 @@ type Cluster struct {
 
 	subDomains     map[string]*Cluster // of its domain in its service, by name
 	namedAllowance string              // see RoutingDecision.allowance
+	edition        edition
 }
 
 // ClusterState has the counters of a cluster. It stays the same when the Table

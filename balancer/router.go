@@ -181,7 +181,8 @@ func compareMembers(a, b *Member) int {
 func (r *Router) rebuildLocked() {
 	t := &Table{zone: r.zone, failOver: r.cfg.FailOver, adminHost: r.cfg.AdminHost, filters: r.cfg.Filters, tenants: r.cfg.Tenants, admission: r.admission, hosts: map[string]*Host{}, folders: map[string][]*Host{}, moves: &r.moves}
 	t.places, t.orders = r.places, r.opts.Orders
-	if old := r.table.Load(); old != nil {
+	old := r.table.Load()
+	if old != nil {
 		t.generation = old.generation + 1
 	}
 	t.added = r.addedHosts
@@ -189,6 +190,7 @@ func (r *Router) rebuildLocked() {
 	gone := r.upstreams
 	r.upstreams = r.buildLocked(t, clusters, members)
 	t.setReleases(r.releases)
+	t.setEditions(old)
 	r.states = make(map[ClusterID]*ClusterState, len(t.byKey))
 	for key, c := range t.byKey {
 		r.states[key] = c.State

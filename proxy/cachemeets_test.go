@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"jetway/balancer"
 	"jetway/test/harness"
 )
 
@@ -110,6 +111,49 @@ func TestHitKeepsVersion(t *testing.T) {
 			t.Errorf("%d entries", stats.Entries)
 		}
 	}
+}
+
+// TestReleasesUseDomainsAgain: the cache has no response of the version that a domain had before.
+func TestReleasesUseDomainsAgain(t *testing.T) {
+	t.Parallel()
+	with := func(domains string) plan {
+		return plan{services: `app: {hosts: ["*.app.test"], cache: true, domains: {web: {}, ` + domains + `}}`, app: lasting()}
+	}
+	const request, both = "GET acme.app.test/", "next: {tenant_range: none}"
+	s := start(t, with(both))
+	release := func(state balancer.ReleaseState, since int64, replaced map[string]string) {
+		s.router.SetReleases([]balancer.Release{{Service: "app", Name: "r", From: "web", To: "next", State: state, Replaced: replaced,
+			Stages: []balancer.Stage{{Percent: 100, Since: time.Unix(since, 0)}}}})
+	}
+	s.want(request, "web <1>")
+	release(balancer.Running, 1, nil)
+	s.want(request, "next <2>")
+	release(balancer.Aborted, 1, nil)
+	s.want(request, "web <1>")
+
+	release(balancer.Running, 2, nil)
+	s.want(request, "next <3>")
+	release(balancer.Running, 3, nil) // this load balancer has missed the abort
+	s.want(request, "next <4>")
+	release(balancer.Finished, 3, map[string]string{"web": "next"})
+	s.reload(with(both))
+	s.want(request, "next <4>")
+
+	// A reload adds members, changes the domains, and then removes members.
+	var members []balancer.Member
+	for _, u := range s.router.Table().Upstreams() {
+		m := *u.Member()
+		m.Domain = "web"
+		members = append(members, m)
+	}
+	s.router.SetMembers(members)
+	s.reload(with(""))
+	s.want(request, "<5>")
+	s.router.SetMembers(members[:1])
+	s.want(request, "next <6>")
+	s.router.SetReleases(nil)
+	s.router.SetMembers(members[1:]) // other changes of members keep the responses
+	s.want(request, "next <6>")
 }
 
 // TestCookiesKeepCDNsOut: whichever feature has added them, also to a response from the cache.

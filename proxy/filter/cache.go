@@ -161,6 +161,7 @@ func (c *Cache) describe(x *Exchange, v *cache.Visit) {
 	}
 	b = append(append(append(append(b, ' '), x.Forwarding.Proto...), ' '), x.Forwarding.Port...)
 	b = strconv.AppendUint(append(b, ' '), uint64(x.PublicPort), 10)
+	b = strconv.AppendUint(append(b, ' '), d.Cluster.Edition(), 16)
 	b = strconv.AppendUint(append(b, ' '), x.chainID, 16) // other filters make other responses
 	if x.rule != nil {
 		b = strconv.AppendUint(append(b, ' '), x.rule.id, 16)
