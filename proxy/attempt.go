@@ -48,6 +48,7 @@ type attemptFacts struct {
 	mc          *memberConn
 	input       tcp.Buffer // data read from the member
 	reconnected bool       // a closed connection was replaced by a new one; once per request
+	isPast      bool       // see outlivesTenant
 
 	memberFields int       // how many of the headers in head are the member's
 	heldForHead  int       // see holdHead
@@ -92,6 +93,9 @@ func (a *attempt) run(e *balancer.Endpoint, first bool) (f fault, sent bool) {
 	if !r.endBy.IsZero() && !r.conn.recentTime.Before(r.endBy) { // it has waited for so long that the member would do the work for nothing
 		return responseTimeout, false
 	}
+	if a.isPast = a.outlivesTenant(first); a.isPast {
+		return unknownTenant, false
+	}
 	e.BeginRequest()
 	r.decision.CountTenant(e, 1)
 	defer a.endRequest()
@@ -129,6 +133,14 @@ func (a *attempt) run(e *balancer.Endpoint, first bool) (f fault, sent bool) {
 	}
 }
 
+// outlivesTenant reports whether the tenant has been deleted, or has lost its name to another one, while the request waited. A
+// member would take the request for one of the next tenant with that name.
+func (a *attempt) outlivesTenant(first bool) bool {
+	r := a.request
+	hasWaited := !first || r.conn.recentTime.Sub(r.startedAt) > time.Millisecond
+	return hasWaited && r.server.router.Table().Tenants().IsPast(&r.decision.Tenant)
+}
+
 // endRequest counts the end of the request at its member.
 func (a *attempt) endRequest() {
 	a.request.decision.CountTenant(a.endpoint, -1)
@@ -160,7 +172,7 @@ func (a *attempt) linger(now time.Time) {
 // mayRepeat reports whether the request may be sent again after a failure. sent
 // says that the member may have received part of it.
 func (a *attempt) mayRepeat(sent bool) bool {
-	return !a.response.started && !a.request.flight.isCut() && !a.request.conn.left.Load() && !a.upload.started && a.upload.fault == noFault && (!sent || a.request.safeToRepeat())
+	return !a.response.started && !a.isPast && !a.request.flight.isCut() && !a.request.conn.left.Load() && !a.upload.started && a.upload.fault == noFault && (!sent || a.request.safeToRepeat())
 }
 
 // connect takes a connection to the member from its pool, or opens one. With

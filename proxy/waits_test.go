@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"jetway/balancer"
 	"jetway/proxy/filter"
@@ -84,6 +85,31 @@ func TestPlaceChangesDuringLogin(t *testing.T) {
 	}
 	f("new", "new", 2)
 	f("old", "old", 1) // a login can renew its session only once
+}
+
+// Members know tenants by their names, so none gets a request of the tenant that had the name before.
+func TestNameChangesHandsDuringWait(t *testing.T) {
+	t.Parallel()
+	f := func(before, after string, deletedAt int64, want string) {
+		t.Helper()
+		p := plan{services: `app: {hosts: ["*.app.test"], collect_body: 1MiB, domains: {web: {}}}`, members: 2, tenantsFile: before}
+		s := start(t, p)
+		c, routed := s.beginUpload("acme.app.test"), time.Now()
+		p.tenantsFile = after
+		s.reload(p)
+		s.router.Table().Tenants().SetDeletions(func([]byte, tenant.ID) int64 { return deletedAt })
+		harness.Eventually(t, "it counts as a wait", func() bool { return time.Since(routed) > time.Millisecond })
+		if got := c.endUpload(); !strings.Contains(got, want) {
+			t.Errorf("from %q to %q: %v", before, after, got)
+		}
+	}
+	const served, refused = "X-Tenant-Name: acme", "unknown_tenant"
+	f("name,id\nacme,1\n", "name,id\nacme,2\n", 0, refused)
+	f("name,id\nacme,1\n", "name,id\nbolt,2\n", 7, refused)
+	f("name\nacme\n", "name\nacme\n", 7, refused)
+	f("name,id\nacme,1\n", "name,id\nacme,1\n", 0, served)
+	f("name,id\nacme,1\n", "name,id\nbolt,2\n", 0, served) // it is only missing
+	f("name\nacme\n", "name,id\nacme,1\n", 0, served)
 }
 
 func TestMemberLeavesDuringWait(t *testing.T) {

@@ -90,6 +90,20 @@ func (r *Resolver) WhoHas(name string) Who {
 	return f.Who()
 }
 
+// IsPast reports whether a tenant that was found earlier has been deleted since, or its name has gone to another one. One
+// that is only missing, or has got its first ID, is still the same. It starts no query.
+func (r *Resolver) IsPast(f *Found) bool {
+	if f.Identity() == 0 {
+		return false
+	}
+	if r.deletedAt != nil && r.deletedAt(f.Name(), f.ID) > f.Since {
+		return true
+	}
+	entry := r.Inspect(f, 0)
+	now, _ := r.afterDeletions(f.Name(), entry.Facts, entry.Outcome)
+	return now.ID != 0 && (now.ID != f.ID && f.HasID() || now.Since > f.Since)
+}
+
 func (r *Resolver) isDeleted(name string, who Who) bool {
 	if r.deletedAt == nil || who.ID == 0 {
 		return false
