@@ -1,6 +1,10 @@
 package driver
 
-import "strconv"
+import (
+	"strconv"
+
+	"jetway/internal/command"
+)
 
 // child is one local process. A PID alone does not identify a process, because
 // the system uses PIDs again. PID and start time together do.
@@ -29,6 +33,18 @@ func (c *child) environmentVariable() string {
 // same PID.
 func (c *child) alive() bool {
 	return !c.Dead && c.PID > 0 && c.StartTime != "" && startTime(c.PID) == c.StartTime
+}
+
+// groupRuns reports whether the process group with the ID of the child has a process. It is the group of the child only if
+// it was so a moment ago, because the system uses the ID again when the last process has ended.
+func (c *child) groupRuns() bool {
+	return command.Find(func(p command.Process) bool { return p.Group == c.PID }) != nil
+}
+
+// hasLeftProcesses is groupRuns for a child that may have ended long ago.
+func (c *child) hasLeftProcesses() bool {
+	return startTime(c.PID) == "" && // else another process has its ID
+		command.Find(func(p command.Process) bool { return p.Group == c.PID && p.Has(c.environmentVariable()) }) != nil
 }
 
 // checkAliveLocked is alive. It also records when a process has ended.

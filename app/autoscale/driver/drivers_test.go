@@ -313,6 +313,47 @@ func TestProcessDriver(t *testing.T) {
 	}
 }
 
+// TestStopEndsProgramsOfScript: a shell does not pass SIGTERM on to the application that it has started.
+func TestStopEndsProgramsOfScript(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	f := func(script string, endsByItself bool, want string) {
+		t.Helper()
+		dir := t.TempDir()
+		d := processOf(t, dir, "/bin/sh", "-c", "cd "+dir+"; app='echo $$ >pid; sleep 60 & wait'; "+script)
+		if want != "" {
+			d.cfg.StopWait = harness.ClientTimeout
+		}
+		names, err := d.Start(t.Context(), startOrder(ownOrders(), 1))
+		if err != nil {
+			t.Fatal(err)
+		}
+		app, c := 0, d.table.all()[0]
+		harness.Eventually(t, "the application runs", func() bool {
+			text, _ := os.ReadFile(filepath.Join(dir, "pid"))
+			app, _ = strconv.Atoi(strings.TrimSpace(string(text)))
+			return app > 0
+		})
+		if endsByItself {
+			<-c.ended
+		}
+		stop := NewOrder(testKey(), ActionStop, 2)
+		stop.Member = names[0]
+		if err := d.Stop(t.Context(), stop); err != nil || startTime(app) != "" {
+			syscall.Kill(-c.PID, syscall.SIGKILL)
+			t.Errorf("the application still runs; error: %v", err)
+		}
+		if got, _ := os.ReadFile(filepath.Join(dir, "ends")); string(got) != want {
+			t.Errorf("ends = %q, want %q", got, want)
+		}
+	}
+	const polite = `sh -c "trap 'echo app >>ends; exit' TERM; $app" & `
+	f(polite+"wait", false, "app\n")
+	f(polite, true, "app\n")
+	f(`trap 'sleep 0.1; echo script >>ends; exit' TERM; `+polite+"wait", false, "script\napp\n")
+	f(`sh -c "trap '' TERM; $app" & wait`, false, "")
+}
+
 // TestProcessDriverKnowsItsOwn: a PID that now belongs to another process is
 // ignored. A process that was started but not recorded is found.
 func TestProcessDriverKnowsItsOwn(t *testing.T) {

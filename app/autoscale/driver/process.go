@@ -31,6 +31,7 @@ const (
 	deadChildrenMax   = 200    // ended ones to remember, so that their order is not executed again
 	logFilesMax       = 50
 	childPollInterval = 20 * time.Millisecond
+	groupPollInterval = 100 * time.Millisecond // longer, because each look reads all processes
 )
 
 // processDriver starts members as processes on this machine. They continue when
@@ -321,34 +322,43 @@ func (d *processDriver) Stop(ctx context.Context, o Order) error {
 }
 
 // stopProcess sends SIGTERM to a process, and SIGKILL if it still runs after
-// wait.
+// wait. The rest of its group gets SIGTERM only when it has ended, so that a
+// script can stop its programs in its own order.
 func (t *processTable) stopProcess(ctx context.Context, c *child, wait time.Duration) error {
-	if !t.signal(c, syscall.SIGTERM) {
+	if !t.signal(c, syscall.SIGTERM) && !c.hasLeftProcesses() {
 		return nil // it has ended
 	}
 	deadline := time.NewTimer(wait)
 	defer deadline.Stop()
 	poll := time.NewTicker(childPollInterval)
 	defer poll.Stop()
-	killed := false
+	ended, groupAsked, killed := c.ended, false, false
 	for {
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("process %d of %q still runs: %w", c.PID, c.Member, ErrUnconfirmed)
-		case <-c.ended: // nil, so never, for a process of an earlier Jetway
-			return nil
+		case <-ended: // nil, so never, for a process of an earlier Jetway
+			ended = nil
 		case <-poll.C:
-			if !t.isAlive(c) {
-				return nil
-			}
 		case <-deadline.C:
 			if killed {
 				return fmt.Errorf("process %d of %q cannot be killed", c.PID, c.Member)
 			}
 			killed = true
 			t.log.Warn().Str("member", c.Member).Int("pid", c.PID).Dur("after", wait).Msg("process did not stop in time; killing it")
-			t.signal(c, syscall.SIGKILL)
+			if !t.signal(c, syscall.SIGKILL) && c.groupRuns() {
+				syscall.Kill(-c.PID, syscall.SIGKILL)
+			}
 			deadline.Reset(5 * time.Second)
+		}
+		switch {
+		case t.isAlive(c):
+		case !c.groupRuns():
+			return nil
+		case !groupAsked:
+			groupAsked = true
+			syscall.Kill(-c.PID, syscall.SIGTERM) // an error means that it has ended meanwhile
+			poll.Reset(groupPollInterval)
 		}
 	}
 }

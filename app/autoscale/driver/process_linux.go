@@ -3,9 +3,10 @@ package driver
 import (
 	"bytes"
 	"os"
-	"path/filepath"
 	"strconv"
 	"syscall"
+
+	"jetway/internal/command"
 )
 
 func canIdentifyProcesses() bool { return true }
@@ -53,31 +54,9 @@ func signalProcess(pid int, started string, sig syscall.Signal) bool {
 // findByEnvironment returns the PID of the process that was started with this
 // environment variable, 0 if there is none.
 func findByEnvironment(variable string) int {
-	list, err := filepath.Glob("/proc/[0-9]*/environ")
-	if err != nil {
-		return 0
-	}
-	for _, path := range list {
-		b, err := os.ReadFile(path)
-		if err != nil {
-			continue // another user's process, or it has ended
-		}
-		for v := range bytes.SplitSeq(b, []byte{0}) {
-			if string(v) != variable {
-				continue
-			}
-			pid, err := strconv.Atoi(filepath.Base(filepath.Dir(path)))
-			if err == nil && isSessionLeader(pid) {
-				return pid
-			}
-		}
+	// Processes started by spawn lead their group; their child processes do not.
+	if found := command.Find(func(p command.Process) bool { return p.Group == p.PID && p.Has(variable) }); found != nil {
+		return found[0]
 	}
 	return 0
-}
-
-// isSessionLeader reports whether a process leads its session. Processes
-// started by spawn do; their child processes do not.
-func isSessionLeader(pid int) bool {
-	group, err := syscall.Getpgid(pid)
-	return err == nil && group == pid && startTime(pid) != ""
 }

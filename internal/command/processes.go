@@ -1,0 +1,38 @@
+package command
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// Process is a process of this machine.
+type Process struct{ PID, Group, Session int }
+
+// Find returns the IDs of the running processes that match; without the /proc of Linux, none. It finds what a program
+// has left behind, which has another parent by then.
+func Find(match func(Process) bool) (found []int) {
+	entries, _ := os.ReadDir("/proc")
+	for _, e := range entries {
+		pid, err := strconv.Atoi(e.Name())
+		if err != nil {
+			continue
+		}
+		p, state, parent := Process{PID: pid}, "", 0
+		stat, _ := os.ReadFile("/proc/" + e.Name() + "/stat") // it may have ended
+		afterName := string(stat[bytes.LastIndexByte(stat, ')')+1:])
+		if _, err := fmt.Sscan(afterName, &state, &parent, &p.Group, &p.Session); err == nil && state != "Z" && state != "X" && match(p) {
+			found = append(found, pid)
+		}
+	}
+	return found
+}
+
+// Has reports whether p was started with a variable, given as NAME=value. Only root sees those of other users.
+func (p Process) Has(variable string) bool {
+	all, _ := os.ReadFile("/proc/" + strconv.Itoa(p.PID) + "/environ")
+	return slices.Contains(strings.Split(string(all), "\x00"), variable)
+}
