@@ -21,9 +21,11 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
 
 	"jetway/app/admin"
 	"jetway/app/order"
+	"jetway/internal/command"
 )
 
 // cutover pauses a tenant, runs a command, and moves the tenant. Only this process decides whether it moves, and it
@@ -37,6 +39,9 @@ type cutover struct {
 
 // cutoverPatience is how long the end of a cutover waits for a Jetway that restarts.
 const cutoverPatience = time.Minute
+
+// commandStopWait is the time between SIGTERM and SIGKILL for the command of a cutover.
+const commandStopWait = 5 * time.Second
 
 func (o *cutover) run(command []string, dryRun bool) error {
 	if len(command) > 0 {
@@ -100,15 +105,19 @@ func (o *cutover) run(command []string, dryRun bool) error {
 	return o.print(fmt.Sprintf("has moved from %s to %s; it was paused for at most %v, of which the command took %v", from, o.to, took, commandTook.Round(time.Millisecond)), &end)
 }
 
+// runCommand runs the copy. If that fails, it ends all its parts, because one that goes on could overwrite the copy
+// of the next cutover.
 func (o *cutover) runCommand(ctx context.Context, command []string, from string) error {
 	c := exec.CommandContext(ctx, command[0], command[1:]...)
-	c.Env = append(c.Environ(), "JETWAY_TENANT="+strings.ToLower(o.tenant), "JETWAY_FROM="+from, "JETWAY_TO="+o.to)
+	mark := "JETWAY_CHILD=" + rand.Text()
+	c.Env = append(c.Environ(), "JETWAY_TENANT="+strings.ToLower(o.tenant), "JETWAY_FROM="+from, "JETWAY_TO="+o.to, mark)
 	if c.Stdin, c.Stdout, c.Stderr = os.Stdin, o.c.OutOrStdout(), o.c.ErrOrStderr(); o.output == outputJSON {
 		c.Stdout = c.Stderr
 	}
-	c.WaitDelay = 5 * time.Second
-	c.Cancel = func() error { // a copy that goes on could overwrite that of the next cutover
-		children := descendants(c.Process.Pid)
+	c.WaitDelay = commandStopWait
+	var children []int
+	c.Cancel = func() error {
+		children = descendants(c.Process.Pid)
 		err := c.Process.Signal(syscall.SIGTERM)
 		for _, pid := range children {
 			syscall.Kill(pid, syscall.SIGTERM) // it may have ended
@@ -116,9 +125,30 @@ func (o *cutover) runCommand(ctx context.Context, command []string, from string)
 		return err
 	}
 	if err := c.Run(); err != nil {
+		endRest(mark, children)
 		return fmt.Errorf("the command failed: %w", err)
 	}
 	return nil
+}
+
+// endRest ends the processes that have mark in their environment, and waits for that. asked have had SIGTERM already.
+// Daemons stay, such as a database that the command has started: they have their own session.
+func endRest(mark string, asked []int) {
+	session, _ := unix.Getsid(0) // cannot fail for this process
+	for began := time.Now(); time.Since(began) < 2*commandStopWait; time.Sleep(50 * time.Millisecond) {
+		rest := command.Find(func(p command.Process) bool { return p.Session == session && p.Has(mark) })
+		if rest == nil {
+			return
+		}
+		for _, pid := range rest { // each may have ended
+			if time.Since(began) > commandStopWait {
+				syscall.Kill(pid, syscall.SIGKILL)
+			} else if !slices.Contains(asked, pid) {
+				syscall.Kill(pid, syscall.SIGTERM)
+				asked = append(asked, pid)
+			}
+		}
+	}
 }
 
 // descendants returns the processes below one; without the /proc of Linux, none. A process group cannot do this

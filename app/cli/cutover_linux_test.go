@@ -30,3 +30,20 @@ func TestInterruptEndsPipeline(t *testing.T) {
 		t.Errorf("%v, %q", err, rest)
 	}
 }
+
+// The shell can end before its background jobs: at an error, and at Ctrl-C, which these ignore.
+func TestFailedCommandLeavesNoCopy(t *testing.T) {
+	out, in, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer out.Close()
+	o := cutover{c: new(cobra.Command)}
+	o.c.SetOut(in)
+	o.c.SetErr(in)
+	err = o.runCommand(t.Context(), []string{"sh", "-c", "(sleep 30 & wait; echo copied) 2>/dev/null & exit 1"}, "old")
+	in.Close()
+	if rest, _ := io.ReadAll(out); err == nil || len(rest) > 0 {
+		t.Errorf("%v, %q", err, rest)
+	}
+}
