@@ -62,7 +62,9 @@ Exit codes: 0 the new file is valid, 1 the old one has a mistake or is ambiguous
 			return errReported
 		}
 		if out == "" {
-			fmt.Fprint(c.OutOrStdout(), r.Text)
+			if _, err := fmt.Fprint(c.OutOrStdout(), r.Text); err != nil {
+				return err
+			}
 		} else if _, err := os.Lstat(out); err == nil {
 			return fmt.Errorf("cannot write %q: the file already exists", out)
 		} else if err := files.ReplaceText(out, 0o644, time.Time{}, r.Text); err != nil {

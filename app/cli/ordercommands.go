@@ -79,7 +79,9 @@ func orderCommand(spec order.Command) *cobra.Command {
 		v := spec.Op.NewResponse()
 		return cl.callAndPrint(c, output, spec.Op.Method, withQuery(path, q), v, func() error {
 			for _, line := range spec.Print(v) {
-				fmt.Fprintln(c.OutOrStdout(), printable(line))
+				if _, err := fmt.Fprintln(c.OutOrStdout(), printable(line)); err != nil && spec.PrintsValue {
+					return notShownError(err)
+				}
 			}
 			if h := v.Header(); spec.PrintsValue {
 				printNotes(c.ErrOrStderr(), h.Notes)

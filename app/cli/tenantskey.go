@@ -160,11 +160,27 @@ func tenantsKeyAdd() *cobra.Command {
 		if err := cmp.Or(err, requireSameFiles(file, t)); err != nil {
 			return err
 		}
-		fmt.Fprintln(c.OutOrStdout(), secret)
-		fmt.Fprintf(c.ErrOrStderr(), "this is key %.*s of %s; it is not shown again\n", keyIDLength, k.Hash, k.Tenant)
+		if err := printNewKey(c, secret, k.Hash.String(), k.Tenant); err != nil {
+			return err
+		}
 		return requireReloading(c, file)
 	}
 	return c
+}
+
+// printNewKey prints a key, and its ID. If the first fails, the user needs the ID to remove the key.
+func printNewKey(c *cobra.Command, secret, hash, owner string) error {
+	_, err := fmt.Fprintln(c.OutOrStdout(), secret)
+	fmt.Fprintf(c.ErrOrStderr(), "this is key %.*s of %s; it is not shown again\n", keyIDLength, hash, owner)
+	if err != nil {
+		return notShownError(err)
+	}
+	return nil
+}
+
+// notShownError is the error of a command that has made a secret, and cannot print it.
+func notShownError(err error) error {
+	return fmt.Errorf("cannot print the new secret: %w; revoke it, and make another one", err)
 }
 
 func tenantsKeyList() *cobra.Command {

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -198,10 +199,11 @@ func removeInStore(a *apiCall, args []string) error {
 func addKeyInStore(a *apiCall, args []string) error {
 	var v order.NewAPIKey
 	name, _ := a.Flags().GetString("name")
-	return a.send(http.MethodPost, tenantPath(args[0])+"/keys", map[string]string{"name": name}, &v, a.ErrOrStderr(), func(w io.Writer) {
-		fmt.Fprintln(w, v.Secret)
-		fmt.Fprintf(a.ErrOrStderr(), "this is key %.*s of %s; it is not shown again\n", keyIDLength, v.Hash, v.Tenant)
+	var notShown error
+	err := a.send(http.MethodPost, tenantPath(args[0])+"/keys", map[string]string{"name": name}, &v, a.ErrOrStderr(), func(io.Writer) {
+		notShown = printNewKey(a.Command, v.Secret, v.Hash, v.Tenant)
 	})
+	return cmp.Or(err, notShown)
 }
 
 func listKeysInStore(a *apiCall, args []string) error {

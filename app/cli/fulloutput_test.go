@@ -1,0 +1,38 @@
+package cli
+
+import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+type fullDisk struct{}
+
+func (fullDisk) Write([]byte) (int, error) { return 0, syscall.ENOSPC }
+
+// A script that saves a secret or a configuration must not go on with an empty file.
+func TestOutputOnFullDisk(t *testing.T) {
+	f := func(args ...string) {
+		t.Helper()
+		var said strings.Builder
+		if code := execute(args, fullDisk{}, &said); code != exitFailure || !strings.Contains(said.String(), syscall.ENOSPC.Error()) {
+			t.Errorf("exit code %d: %s", code, &said)
+		}
+	}
+	api := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, `{"secret": "s"}`) }))
+	defer api.Close()
+	f("tokens", "create", "signup", "--scope", "tenants", "--admin", api.Listener.Addr().String())
+	f("tenants", "key", "add", "acme", "--admin", api.Listener.Addr().String())
+
+	conf := writeConf(t, goodConf+"tenants: {identify: [{query: t}], directory: {file: tenants.csv, keys_file: keys.csv}}\n")
+	if err := os.WriteFile(filepath.Join(filepath.Dir(conf), "tenants.csv"), []byte("name,id\nacme,1\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	f("tenants", "key", "add", "acme", "-c", conf)
+	f("convert", "../config/wso2/testdata/shipped.conf")
+}
