@@ -46,8 +46,9 @@ var errReported = errors.New("failed")
 // exit code.
 func Execute(args []string) int {
 	// Log rotations send SIGUSR1 to all processes named jetway. "run" reopens its
-	// logs; the other commands must not end.
-	signal.Ignore(syscall.SIGUSR1)
+	// logs; the other commands must not end. They catch it, because programs would
+	// inherit an ignored signal.
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGUSR1)
 	cobra.EnableCommandSorting = false // newRoot has the most used ones first
 	return execute(args, os.Stdout, os.Stderr)
 }
