@@ -38,10 +38,10 @@ func UntilSignal(parent context.Context, log zerolog.Logger, hangup chan<- struc
 				if time.Since(stopping) < SameSignalTime {
 					continue
 				}
+				handleSignal(s, ctx, cancel, log, hangup)
 				if s != syscall.SIGHUP {
 					stopping = time.Now()
 				}
-				handleSignal(s, ctx, cancel, log, hangup)
 			}
 		}
 	}()
@@ -61,9 +61,22 @@ func handleSignal(s os.Signal, ctx context.Context, cancel func(), log zerolog.L
 		return
 	}
 	if ctx.Err() != nil {
-		log.Warn().Stringer("signal", s).Msg("second signal; ending immediately")
+		tryToLog(func() { log.Warn().Stringer("signal", s).Msg("second signal; ending immediately") })
 		os.Exit(exitSecondSignal)
 	}
-	log.Info().Stringer("signal", s).Msg("stopping; a second signal ends the process immediately")
+	tryToLog(func() { log.Info().Stringer("signal", s).Msg("stopping; a second signal ends the process immediately") })
 	cancel()
+}
+
+// tryToLog waits at most a second for write. A signal must count even if the reader of the log stalls.
+func tryToLog(write func()) {
+	written := make(chan struct{})
+	go func() {
+		defer close(written)
+		write()
+	}()
+	select {
+	case <-written:
+	case <-time.After(time.Second):
+	}
 }

@@ -1,11 +1,13 @@
 package daemon
 
 import (
+	"context"
 	"io"
 	"os"
 	"path/filepath"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"github.com/rs/zerolog"
 )
@@ -28,4 +30,16 @@ func TestHangupDuringStart(t *testing.T) {
 	if err := Run(t.Context(), path, NewLogging(io.Discard, zerolog.ErrorLevel)); err == nil {
 		t.Error("Run has accepted the file")
 	}
+}
+
+func TestSignalWithStalledLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		reader, log := io.Pipe()
+		defer reader.Close()
+		ctx, cancel := context.WithCancel(t.Context())
+		handleSignal(syscall.SIGTERM, ctx, cancel, zerolog.New(log), nil)
+		if ctx.Err() == nil {
+			t.Error("the stop has not begun")
+		}
+	})
 }
