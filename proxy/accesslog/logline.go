@@ -64,7 +64,7 @@ func (l *Log) appendDecision(b []byte, o *Outcome) []byte {
 		if id, ok := tenantID(f); ok {
 			b = appendInt(append(b, `,"tenant_id":`...), int64(id))
 			if f.TextID != "" {
-				b = append(escapeJSON(append(b, `,"tenant_text_id":"`...), []byte(f.TextID)), '"')
+				b = append(escapeUTF8(append(b, `,"tenant_text_id":"`...), f.TextID), '"')
 			}
 		}
 		b = append(append(append(b, `,"tenant_state":"`...), l.Compatibility.Value(compat.Tenants, f.Outcome.String())...), '"')

@@ -2,6 +2,7 @@ package accesslog
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"net/netip"
 	"path/filepath"
@@ -83,6 +84,18 @@ func TestAccessLogFields(t *testing.T) {
 			member+` kept member_disconnected 1 1/2000/0.003/1.234/1.301 83 `+id+` kept tls bench.test 3`+"\n"; got != want {
 			t.Fatalf("%swant\n%s", got, want)
 		}
+	}
+}
+
+// TestTextIDInAccessLog: a reader of JSON gets the ID that the directory and the bills have.
+func TestTextIDInAccessLog(t *testing.T) {
+	o := servedOutcome(t)
+	f := &o.RoutingDecision.Tenant
+	f.Outcome, f.ID, f.TextID = tenant.Known, 42, `müller "a\b"`
+	line := (&Log{Config: Config{Format: JSON}}).appendJSON(nil, o)
+	var got map[string]any
+	if err := json.Unmarshal(line, &got); err != nil || got["tenant_text_id"] != f.TextID {
+		t.Errorf("%s%v", line, err)
 	}
 }
 

@@ -3,6 +3,7 @@ package accesslog
 import (
 	"strconv"
 	"time"
+	"unicode/utf8"
 )
 
 // appendInt appends a decimal number. It is faster than strconv for short ones,
@@ -63,6 +64,21 @@ func escapeText[T string | []byte](b []byte, s T) []byte { return escape(b, s, '
 // escapeJSON appends the content of a JSON string. It replaces bytes above
 // ASCII with \u00NN, so invalid text stays readable and cannot break the line.
 func escapeJSON[T string | []byte](b []byte, s T) []byte { return escape(b, s, ' ', `\u00`) }
+
+// escapeUTF8 is escapeJSON for valid UTF-8, which a reader must get back as it is.
+func escapeUTF8(b []byte, s string) []byte {
+	if needsNoEscape(s, ' ') {
+		return append(b, s...)
+	}
+	for i := range len(s) {
+		if s[i] >= utf8.RuneSelf {
+			b = append(b, s[i])
+		} else {
+			b = escapeJSON(b, s[i:i+1])
+		}
+	}
+	return b
+}
 
 // escape appends s. It replaces quotes, backslashes and bytes that are not between
 // least and '~' with prefix and two hexadecimal digits.
