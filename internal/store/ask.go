@@ -205,7 +205,7 @@ func (s *Store) sortOut(answers []Answer, without []string) (r Round) {
 // answer answers for this load balancer. With all, its other processes get the records first, because they serve clients too.
 func (s *Store) answer(ctx context.Context, q Question, all bool) Answer {
 	a := Answer{Name: s.opts.Self().Name, Node: s.node, Joined: s.Joined()}
-	if err := s.Save(); err != nil {
+	if err := s.unlessHanging(s.Save); err != nil {
 		a.Unsaved = err.Error()
 	}
 	if all {
@@ -258,7 +258,11 @@ func (s *Store) answerAndRelay(ctx context.Context, m *message, from Path) []Ans
 	for i, c := range contacts {
 		all.Go(func() { parts[i+1], _ = s.visit(ctx, c, q, nil) }) // without an answer, it counts as silent
 	}
-	parts[0] = []Answer{s.answer(ctx, q, from != Process)}
+	if s.diskWatch.hangs() { // it counts as silent, because a handler can need the disk, and an order that waits for it can hold keys
+		parts[0] = []Answer{{Name: s.opts.Self().Name, Node: s.node, Joined: s.Joined(), Problem: errHangs.Error(), Unsaved: errHangs.Error()}}
+	} else {
+		parts[0] = []Answer{s.answer(ctx, q, from != Process)}
+	}
 	all.Wait()
 	return slices.Concat(parts...)
 }

@@ -63,14 +63,18 @@ func (t *Table) carryOut(ctx context.Context, o Order, reached Round) ([]Record,
 	if err != nil || o.DryRun {
 		return nil, err
 	}
-	t.Update(false, func() ([]Record, error) { // the confirmation says if it is not saved
+	numbered := sync.OnceValue(func() []Record {
 		for i := range records {
 			r, next := &records[i], t.nextVersion(records[i].Key)
 			next.Number = max(next.Number, r.Number)
 			r.Version, r.By = next, o.By
 		}
-		return records, nil
+		return records
 	})
+	save := func() error { return t.Update(false, func() ([]Record, error) { return numbered(), nil }) }
+	if t.store.unlessHanging(save) == errHangs { // the confirmation says if it is not saved
+		t.Take(Here, numbered()...)
+	}
 	return records, nil
 }
 

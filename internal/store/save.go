@@ -81,7 +81,7 @@ func (s *Store) write(list, last []*entry) (err error) {
 	for i, e := range list {
 		kinds[e.table.Name] = true
 		if batch = e.appendTo(batch); len(batch) >= 8*batchSize || i == len(list)-1 {
-			if err := s.disk.Append(batch); err != nil {
+			if err := s.appendLocked(batch); err != nil {
 				return err
 			}
 			batch = batch[:0]
@@ -93,6 +93,11 @@ func (s *Store) write(list, last []*entry) (err error) {
 	if err := s.afterSave(kinds); err != nil { // before the last batch, which must not stay after an error
 		return err
 	}
+	return s.appendLocked(batch)
+}
+
+func (s *Store) appendLocked(batch []byte) error {
+	defer s.watchDiskLocked()()
 	return s.disk.Append(batch)
 }
 
@@ -100,6 +105,7 @@ func (s *Store) afterSave(kinds map[string]bool) error {
 	if s.opts.AfterSave == nil {
 		return nil
 	}
+	defer s.watchDiskLocked()()
 	return s.opts.AfterSave(kinds)
 }
 
@@ -129,6 +135,9 @@ func (b *Batch) Add(t *Table, records ...Record) {
 
 // Update is Table.Update for several kinds.
 func (s *Store) Update(mustSave bool, change func(*Batch) error) error {
+	if mustSave && s.diskWatch.hangs() {
+		return &NotSavedError{errHangs}
+	}
 	s.writing.Lock()
 	defer s.writing.Unlock()
 	var b Batch
@@ -193,6 +202,8 @@ func (s *Store) keepSaved(ctx context.Context) {
 	}
 }
 
+const notSavedMessage = "cannot save the orders; until this works, a restart forgets the newest ones"
+
 // logNotSaved logs each message that is not in logged.
 func (s *Store) logNotSaved(err error, logged map[string]bool) {
 	kinds := map[string]bool{}
@@ -209,7 +220,7 @@ func (s *Store) logNotSaved(err error, logged map[string]bool) {
 		if !logged[message] && message != "" {
 			s.opts.Log.Warn().Err(err).Msg(message)
 		} else if !logged[message] {
-			s.opts.Log.Warn().Err(err).Msg("cannot save the orders; until this works, a restart forgets the newest ones")
+			s.opts.Log.Warn().Err(err).Msg(notSavedMessage)
 		}
 		logged[message] = true
 	}
@@ -226,6 +237,7 @@ func (s *Store) rewrite(tidy bool) error {
 	betweenChanges := func(f func()) {
 		s.writing.Lock()
 		defer s.writing.Unlock()
+		defer s.watchDiskLocked()()
 		f()
 	}
 	return s.disk.Rewrite(size, betweenChanges, func(yield func([]byte) bool) {

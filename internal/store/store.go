@@ -10,7 +10,7 @@
 //  1. The higher Version wins, and of equal ones the greater content (record.go). So records can travel on any way, in
 //     any order and more than once. A kind can have a merge of its own, if that keeps these properties.
 //  2. Save, then answer (save.go). The Round of an order names everybody who lacks it or could not save it. Otherwise
-//     a crash takes back what was confirmed.
+//     a crash takes back what was confirmed. A disk that hangs counts as one that cannot save (hang.go).
 //  3. An order first takes what those have who can be reached, and each of them can refuse it (order.go). Its number
 //     is the clock, but above the number that it replaces. Otherwise a slow clock loses to an earlier order. So
 //     clocks matter only in a partition.
@@ -102,6 +102,7 @@ type Store struct {
 	listChanges atomic.Uint64
 	lastDecoded atomic.Pointer[decodedList]
 	holds       holds
+	diskWatch   diskWatch
 	isRobbed    atomic.Bool // files are gone, and cannot be written again
 
 	writing sync.Mutex // one change or save at a time; guards disk and failed; locked before mu
@@ -133,7 +134,7 @@ func New(o Options) *Store {
 		o.Self = func() Balancer { return Balancer{Node: "alone", Name: "alone"} }
 	}
 	s := &Store{opts: o, node: o.Self().Node, run: rand.Uint64() | 1, handlers: map[string]Handler{}, wake: make(chan struct{}, 1), wakeRemote: make(chan struct{}, 1),
-		tables: map[string]*Table{}, links: map[string]*link{}, taken: map[string]map[string]uint64{}}
+		tables: map[string]*Table{}, links: map[string]*link{}, taken: map[string]map[string]uint64{}, diskWatch: diskWatch{hung: make(chan struct{})}}
 	s.list = s.Table(Kind{Name: ListKind, GoesFirst: true, Changed: func(_, _ Record, _ Origin) { s.listChanges.Add(1) }})
 	s.own = s.Table(Kind{Name: "folder", Reach: thisFolder})
 	s.ofDatabase = s.Table(Kind{Name: "database"})
@@ -201,13 +202,17 @@ func (s *Store) Run(ctx context.Context) error {
 
 // Problems returns what an operator must know of the store, one per line.
 func (s *Store) Problems() (lines []string) {
-	if s.disk != nil {
+	if s.disk != nil && !s.diskWatch.hangs() { // it would read the folder
 		lines = s.disk.Problems()
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.saveErr != nil && s.disk != nil && s.maySave() == nil {
-		lines = append(lines, "Jetway cannot save orders, so a restart forgets the newest ones, and no tenant can be paused: "+s.saveErr.Error())
+	err := s.saveErr
+	if s.diskWatch.hangs() {
+		err = errHangs
+	}
+	if err != nil && s.disk != nil && s.maySave() == nil {
+		lines = append(lines, "Jetway cannot save orders, so a restart forgets the newest ones, and no tenant can be paused: "+err.Error())
 	}
 	if s.isRobbed.Load() {
 		lines = append(lines, "files of the store were removed, and Jetway cannot write them again; do not restart it until this is mended")

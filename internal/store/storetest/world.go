@@ -52,6 +52,7 @@ type Host struct {
 type Folder struct {
 	Digits  string
 	Full    bool
+	Hangs   sync.RWMutex // while it is locked; not for synctest, whose time would stand still
 	batches [][]byte
 	doubt   []byte // a batch whose Append has failed, but which a crash would keep
 }
@@ -271,6 +272,8 @@ func (p *Process) Read(take func([]byte) error) (whole bool) {
 
 // Append implements store.Disk.
 func (p *Process) Append(batch []byte) error {
+	p.folder.Hangs.RLock()
+	defer p.folder.Hangs.RUnlock()
 	w := p.world
 	w.Lock()
 	defer w.Unlock()

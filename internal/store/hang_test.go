@@ -1,0 +1,49 @@
+package store_test
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"jetway/internal/store"
+	"jetway/internal/store/storetest"
+	"jetway/test/harness"
+)
+
+// It needs real time, because synctest does not advance while a goroutine waits for a mutex.
+func TestDiskHangs(t *testing.T) {
+	harness.Thorough(t)
+	w := storetest.New(t, 1, setUp)
+	a, b := w.Add("a", "", "a", "b"), w.Add("b", "", "a", "b")
+	here, there := w.Start(a), w.Start(b)
+	harness.Eventually(t, "both have joined", func() bool { return here.Store.Joined() && there.Store.Joined() })
+	a.Folder.Hangs.Lock()
+	thaw := sync.OnceFunc(a.Folder.Hangs.Unlock)
+	defer thaw()
+	defer time.AfterFunc(time.Minute, thaw).Stop() // so that an order which waits for the disk fails the test
+
+	if r := put(t, a, "here"); fmt.Sprint(r.Lacking()) != "[a]" || of(here).orders.Get("k").Value != "here" || of(there).orders.Get("k").Value != "here" {
+		t.Fatalf("order at the disk that hangs: %+v", r)
+	}
+	if r := put(t, b, "there"); !strings.Contains(r.Silence(), "a (its disk has not responded") || of(here).orders.Get("k").Value != "there" {
+		t.Errorf("order at its peer: %+v", r)
+	}
+	err := of(here).orders.Update(true, func() ([]store.Record, error) { return []store.Record{{Key: "refused"}}, nil })
+	if _, ok := errors.AsType[*store.NotSavedError](err); !ok {
+		t.Errorf("change that must be saved: %v", err)
+	}
+	if lines := here.Store.Problems(); len(lines) != 1 || !strings.Contains(lines[0], "its disk has not responded") {
+		t.Errorf("problems: %q", lines)
+	}
+
+	thaw()
+	harness.Eventually(t, "the last order is saved", func() bool {
+		return here.Store.Problems() == nil && w.Saved(a.Folder, store.Kind{Name: "order"}, "k").Value == "there"
+	})
+	if r := put(t, a, "afterwards"); r.Lacking() != nil {
+		t.Errorf("after the disk has returned: %+v", r)
+	}
+}
