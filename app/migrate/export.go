@@ -88,6 +88,7 @@ func (f *Folder) export() error {
 		}
 	}
 	f.isRaised, f.damaged = false, nil
+	f.unread.Store(nil)
 	return nil
 }
 

@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"jetway/app/certificate"
@@ -59,6 +60,9 @@ type Folder struct {
 	Certificates certificate.Earlier
 	// SaveLeftKeys saves the part of revoked-keys.json that is no order.
 	SaveLeftKeys func() error
+
+	// unread is damaged while the old files count. Warnings must not wait for mu, which is held while the disk works.
+	unread atomic.Pointer[[]string]
 
 	mu       sync.Mutex // guards all below
 	isRaised bool
@@ -159,6 +163,7 @@ func (f *Folder) raiseLocked() error {
 		return err
 	}
 	f.isRaised = true
+	f.unread.Store(nil)
 	os.Remove(filepath.Join(f.Dir, exportedFile))
 	for _, file := range oldFiles()[1:] {
 		os.Rename(filepath.Join(f.Dir, file.name), filepath.Join(f.Dir, file.name+keptSuffix)) // with the mark, nobody reads it anyway
@@ -176,13 +181,12 @@ func (f *Folder) WasRaised() bool {
 
 // Warnings has a line for each old file that could not be read, until an operator removes it.
 func (f *Folder) Warnings() (lines []string) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
+	unread := f.unread.Load()
 	for _, file := range oldFiles() {
 		path := filepath.Join(f.Dir, file.name)
 		if _, err := os.Stat(path + ".refused"); err == nil && f.Dir != "" {
 			path += ".refused"
-		} else if _, err := os.Stat(path); err != nil || f.isRaised || !slices.Contains(f.damaged, file.name) {
+		} else if _, err := os.Stat(path); err != nil || unread == nil || !slices.Contains(*unread, file.name) {
 			continue
 		}
 		lines = append(lines, fmt.Sprintf("Jetway could not read %s; only other load balancers can still know it; check \"jetway orders\", and then remove %s", file.what, path))
@@ -206,6 +210,7 @@ func read[T any](f *Folder, name string, decode func([]byte) (T, error)) (v T, a
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		f.damaged = append(f.damaged, name)
+		f.unread.Store(new(f.damaged))
 	}
 	return v, at, false
 }
