@@ -6,6 +6,7 @@ package usage
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -71,6 +72,8 @@ const (
 	flushEvery  = 5 * time.Second // a crash loses the usage of this time
 	reviewEvery = 3 * time.Second
 	askTimeout  = 5 * time.Second // for what peers have in memory
+	// overdueMax is after how many times of flushEvery a disk that reports no error counts as failing.
+	overdueMax = 6
 )
 
 // Keeper looks after the Meter of a process. It is safe for concurrent use.
@@ -85,6 +88,7 @@ type Keeper struct {
 
 	suffering    atomic.Pointer[[]meter.Sufferer] // here
 	failure      atomic.Pointer[string]           // why the files cannot be written; nil: they can
+	overdue      atomic.Int32                     // times of flushEvery since keepFiles has last ended a round
 	wake         chan struct{}                    // for keepFiles
 	flushed      chan struct{}                    // for keepUploaded
 	flushedUntil atomic.Int64                     // in Unix milliseconds
@@ -266,6 +270,9 @@ func (k *Keeper) keepTime(ctx context.Context) {
 		k.mu.Lock()
 		k.takeLocked(time.Now())
 		k.mu.Unlock()
+		if k.overdue.Add(1) == overdueMax {
+			k.noteFailure(errors.New("the disk does not respond, or is too slow"))
+		}
 		loop.Signal(k.wake)
 	}
 }
@@ -285,6 +292,7 @@ func (k *Keeper) keepFiles(ctx context.Context) {
 			}
 			loop.Signal(k.tidied)
 		}
+		k.overdue.Store(0)
 		k.noteFailure(err)
 		loop.Signal(k.flushed)
 		k.tellNextProcess()

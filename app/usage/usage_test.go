@@ -285,6 +285,28 @@ func TestDiskFails(t *testing.T) {
 	})
 }
 
+func TestDiskHangs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := begin(t, "a", t.TempDir(), Config{time.Hour, 24 * time.Hour})
+		if time.Sleep(time.Minute); p.Failure() != "" {
+			t.Errorf("while the disk works: %s", p.Failure())
+		}
+		p.stop()
+		var running sync.WaitGroup
+		defer running.Wait()
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		running.Go(func() { p.keepTime(ctx) }) // keepFiles ends no round
+		if time.Sleep(time.Minute); p.Failure() == "" {
+			t.Error("no failure")
+		}
+		running.Go(func() { p.keepFiles(ctx) })
+		if synctest.Wait(); p.Failure() != "" {
+			t.Errorf("after the disk has returned: %s", p.Failure())
+		}
+	})
+}
+
 // The files of version 1, as a crash at each step leaves them.
 func TestStoredFiles(t *testing.T) {
 	const (
