@@ -2,13 +2,15 @@ package daemon
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"jetway/app/admin"
+	"jetway/app/standby"
 	"jetway/internal/loop"
 )
 
-// serve serves clients as soon as the members and the orders are known. Until then, their
+// serve serves clients as soon as the members, the orders and the learned sessions are known. Until then, their
 // connections wait in the accept queue.
 func (lb *loadBalancer) serve(ctx context.Context) error {
 	select {
@@ -17,13 +19,20 @@ func (lb *loadBalancer) serve(ctx context.Context) error {
 	}
 	end := time.Now().Add(ordersTimeout)
 	lb.usage.AwaitQuotas(ctx)
-	for lb.orders.Store.Waiting() && time.Now().Before(end) && loop.Pause(ctx, membersPoll) {
+	for (lb.orders.Store.Waiting() || lb.isCopyingSessions()) && time.Now().Before(end) && loop.Pause(ctx, membersPoll) {
 	}
 	err := lb.server.Run(ctx)
 	if ctx.Err() != nil && (lb.replication != nil || lb.orders.Store.HasDatabase()) { // an heir must get the usage of both
 		lb.outlivePredecessor()
 	}
 	return err
+}
+
+// isCopyingSessions reports whether a connected peer is about to send newer sessions than those of the file. Until then, a request
+// would miss its session, or renew an outdated one and so move it back to its former member at all peers.
+func (lb *loadBalancer) isCopyingSessions() bool {
+	isSending := func(p standby.PeerView) bool { return p.Connected && p.ShardsToReceive > 0 }
+	return lb.before == nil && lb.sessions.learns() && slices.ContainsFunc(lb.mesh.Peers(), isSending)
 }
 
 const (

@@ -143,6 +143,12 @@ func (s *sessionStorage) currentHTTP3Secret() [32]byte {
 	return s.http3Secret
 }
 
+func (s *sessionStorage) learns() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.anyLearns
+}
+
 // restore loads the learned sessions that the previous process has saved. Call
 // it before the first request.
 //
