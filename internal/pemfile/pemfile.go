@@ -112,13 +112,22 @@ func (c certificate) issued(other certificate) bool {
 		(len(a.SubjectKeyId) == 0 || len(b.AuthorityKeyId) == 0 || bytes.Equal(a.SubjectKeyId, b.AuthorityKeyId))
 }
 
-// renews reports whether c is a later issue of another certificate, and has begun. Two issuers of an authority are two ways to a root.
+// renews reports whether c is a later issue of another certificate, and has begun. Two issuers of an authority are two ways
+// to a root, also if only their keys differ.
 func (c certificate) renews(other certificate) bool {
-	a, b := c.parsed, other.parsed
-	return a != nil && b != nil && a.NotAfter.After(b.NotAfter) && a.NotBefore.Before(time.Now()) &&
+	a, b, now := c.parsed, other.parsed, time.Now()
+	if a == nil || b == nil {
+		return false
+	}
+	isSameWay := bytes.Equal(a.RawIssuer, b.RawIssuer)
+	if b.NotAfter.Before(now) {
+		isSameWay = isSameWay || !b.IsCA
+	} else if b.IsCA {
+		isSameWay = isSameWay && bytes.Equal(a.AuthorityKeyId, b.AuthorityKeyId)
+	}
+	return isSameWay && a.NotAfter.After(b.NotAfter) && a.NotBefore.Before(now) &&
 		bytes.Equal(a.RawSubjectPublicKeyInfo, b.RawSubjectPublicKeyInfo) && bytes.Equal(a.RawSubject, b.RawSubject) &&
-		slices.Equal(a.DNSNames, b.DNSNames) && slices.EqualFunc(a.IPAddresses, b.IPAddresses, net.IP.Equal) &&
-		(bytes.Equal(a.RawIssuer, b.RawIssuer) || !b.IsCA && b.NotAfter.Before(time.Now()))
+		slices.Equal(a.DNSNames, b.DNSNames) && slices.EqualFunc(a.IPAddresses, b.IPAddresses, net.IP.Equal)
 }
 
 // readChain returns each certificate of a file once, in its latest issue, and its other blocks.

@@ -149,6 +149,8 @@ func TestRenewedCertificates(t *testing.T) {
 	f(h+m+again(middle, otherRoot, -1, 999), "host:90 middle:900 middle:999 []")
 	f(h+m+again(root, otherRoot, -900, -1), "host:90 middle:900 root:-1 []")
 	f(h+expired, `host:90 middle:-1 ["c.crt" has the issuer "middle" in line`)
+	f(h+m+again(middle, issue(t, "root", nil), -1, 999), "host:90 middle:900 middle:999 []") // a root has got a new key
+	f(h+expired+again(middle, issue(t, "root", nil), -1, 999), "host:90 middle:999 []")
 }
 
 func TestSubjectWithoutCommonName(t *testing.T) {
