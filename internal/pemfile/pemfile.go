@@ -130,7 +130,7 @@ func (c certificate) renews(other certificate) bool {
 		slices.Equal(a.DNSNames, b.DNSNames) && slices.EqualFunc(a.IPAddresses, b.IPAddresses, net.IP.Equal)
 }
 
-// readChain returns each certificate of a file once, in its latest issue, and its other blocks.
+// readChain returns each certificate of a file once, and its other blocks. A renewal changes places with an earlier issue before it.
 func readChain(path string) (all []certificate, others []block, err error) {
 	blocks, err := readBlocks(path)
 	if err != nil {
@@ -150,13 +150,19 @@ func readChain(path string) (all []certificate, others []block, err error) {
 	if !slices.ContainsFunc(all, func(c certificate) bool { return c.parsed != nil }) {
 		return nil, nil, noCertificate(path, blocks)
 	}
-	return slices.DeleteFunc(slices.Clone(all), func(old certificate) bool {
-		return slices.ContainsFunc(all, func(c certificate) bool { return c.renews(old) })
-	}), others, nil
+	for i := range all {
+		for j := i + 1; j < len(all); j++ {
+			if all[j].renews(all[i]) {
+				all[i], all[j] = all[j], all[i]
+			}
+		}
+	}
+	return all, others, nil
 }
 
 // ReadLeaves returns the certificates of a chain that can be that of a host, for callers
 // without its key: those that have issued none of the others. There is at least one.
+// Earlier issues are among them, because a process uses one until it reads the file again.
 func ReadLeaves(path string) (leaves []*x509.Certificate, err error) {
 	all, _, err := readChain(path)
 	for _, c := range all {
@@ -173,10 +179,13 @@ func ReadLeaves(path string) (leaves []*x509.Certificate, err error) {
 // ReadPair reads a chain and its key, which can be in the same file. The result begins with
 // the certificate of the key, and each one is followed by its issuer.
 func ReadPair(certFile, keyFile string) (pair *tls.Certificate, notes []*Error, err error) {
-	all, others, err := readChain(certFile)
+	issues, others, err := readChain(certFile)
 	if err != nil {
 		return nil, nil, err
 	}
+	all := slices.DeleteFunc(slices.Clone(issues), func(old certificate) bool {
+		return slices.ContainsFunc(issues, func(c certificate) bool { return c.renews(old) })
+	})
 	key, keyBlock, besideKey, err := readKey(keyFile)
 	if err != nil {
 		return nil, nil, err

@@ -151,6 +151,12 @@ func TestRenewedCertificates(t *testing.T) {
 	f(h+expired, `host:90 middle:-1 ["c.crt" has the issuer "middle" in line`)
 	f(h+m+again(middle, issue(t, "root", nil), -1, 999), "host:90 middle:900 middle:999 []") // a root has got a new key
 	f(h+expired+again(middle, issue(t, "root", nil), -1, 999), "host:90 middle:999 []")
+
+	// A process has the old one until its reload. Peers compare the first.
+	leaves, err := ReadLeaves(write(t, "c.crt", again(host, middle, -80, 10)+otherRoot.pem+m+h))
+	if err != nil || len(leaves) != 3 || encode("CERTIFICATE", leaves[0].Raw) != h {
+		t.Errorf("%d leaves, %v", len(leaves), err)
+	}
 }
 
 func TestSubjectWithoutCommonName(t *testing.T) {
