@@ -273,7 +273,7 @@ func (c *Check) handlePassed(now int64, h *HealthConfig, good int, r *CheckResul
 	case n&c.down != 0 && good >= h.Rise:
 		u.changeState(now, "its health checks pass again", 0, func() bool {
 			u.changeFlags(0, c.down)
-			u.starting.Store(false)
+			u.startingUntil.Store(0)
 			if returns && u.flags.Load()&flagEjectedByOperator == 0 { // an operator can have come since n was read
 				u.endEjectionLocked(now, h.SlowStart)
 			} else {

@@ -26,6 +26,8 @@ const (
 	// probably still starting, so it gets no requests before its check.
 	firstCheckTimeout = time.Second
 	startTime         = 10 * time.Second // sources can need some time for their first lists
+	// startingTimeMax is how long such a member counts as starting. If it has passed no check by then, the check can be wrong.
+	startingTimeMax = 5 * time.Minute
 )
 
 // ejectionState is the ejection history of a member. Upstream.mu guards it.
@@ -223,7 +225,7 @@ func (u *Upstream) startServiceLocked(now int64) {
 		u.beginSlowStartLocked(now, u.ejection.slowStart)
 	}
 	u.ejection.domainAgeAtJoin = 0
-	u.starting.Store(false)
+	u.startingUntil.Store(0)
 }
 
 // stateLocked returns the state for Status. A member is down if all its checked

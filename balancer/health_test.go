@@ -602,6 +602,20 @@ func TestStartingMembersAreNotOut(t *testing.T) {
 	check(nil, 0)
 	check(notReady, 1, 2, 3)
 	want("three of four fail since Jetway has started", 4)
+
+	w.SetMembers(workers(13)[3:])
+	check(nil, 0)
+	check(notReady, 1, 2, 3, 4, 5, 6, 7, 8, 9)
+	want("nine of ten start", 1)
+	w.now += 10 * 60 * second
+	want("nine of ten never pass", 10)
+
+	w.SetMembers(workers(17)[13:])
+	check(notReady, 0, 1, 2, 3)
+	want("all are new and fail", 4)
+	if view(t, w.Router, "as.test").HashEndpoint(1, w.now, nil) == nil {
+		t.Error("all are new and fail: none gets sessions")
+	}
 }
 
 // TestSlowStartAfterDrain: a member that was restarted while it drained is still cold when the drain ends.

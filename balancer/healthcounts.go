@@ -69,7 +69,7 @@ func (c *healthCounts) refreshIfOld(v *ListenerView, now int64) {
 		case isOut:
 			out++
 			weightOut += w
-			if s.endpoint.Upstream.starting.Load() {
+			if now < s.endpoint.Upstream.startingUntil.Load() {
 				starting++
 			}
 		default:
@@ -79,6 +79,9 @@ func (c *healthCounts) refreshIfOld(v *ListenerView, now int64) {
 			}
 		}
 		all++
+	}
+	if weight == 0 { // no other member carries the load
+		starting = 0
 	}
 	c.tooManyOut.Store(out-starting > v.config.Health.ejectedLimit(all-starting) && backupWeight == 0)
 	c.fullyStarted.Store(warm)

@@ -336,7 +336,9 @@ func (r *Router) updateUpstreamLocked(m *Member) *Upstream {
 		if m.Trusted() && now-r.startedAt < int64(startTime) {
 			u.firstCheckBy.Store(now + int64(firstCheckTimeout))
 		}
-		u.starting.Store(now-r.startedAt >= int64(startTime))
+		if now-r.startedAt >= int64(startTime) {
+			u.startingUntil.Store(now + int64(startingTimeMax))
+		}
 		if w.drained {
 			u.changeFlags(flagDrainedByOperator, 0)
 			u.drainFrom.Store(now)

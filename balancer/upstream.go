@@ -43,7 +43,8 @@ type Upstream struct {
 	tenantsInFlight [tenantCounters]atomic.Int32 // see CountTenant
 
 	passedCheck atomic.Bool // a health check has passed at least once
-	starting    atomic.Bool // it has joined after startTime, and was not in service yet
+	// Until when it counts as starting, in Unix nanoseconds; 0: it has been in service, or joined before startTime.
+	startingUntil atomic.Int64
 
 	failedAttempts atomic.Uint64 // failed attempts, for metrics
 	// Number of ejections by this load balancer, for metrics.
