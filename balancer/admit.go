@@ -18,10 +18,19 @@ const (
 // the result is not Admitted, the request must be refused, and
 // d.ExceededLimit says when to try again. If it is Admitted, the caller must
 // call Release at the end of the request.
+func (t *Table) Admit(d *RoutingDecision, now int64) admission.Result {
+	v := t.admitInOrder(d, now)
+	if v != admission.Admitted {
+		d.ExceededLimit = t.slowestLimit(d, d.ExceededLimit, now)
+	}
+	return v
+}
+
+// admitInOrder is Admit, but stops at the first limit that refuses the request.
 //
 // The rate of a rule can be much slower than the others. So a refused request must not use it up, or the client would be refused
 // again at the time that it was told.
-func (t *Table) Admit(d *RoutingDecision, now int64) admission.Result {
+func (t *Table) admitInOrder(d *RoutingDecision, now int64) admission.Result {
 	c := d.Cluster
 	d.ticket, d.ruleTicket, d.BodyLimit = admission.Ticket{}, admission.Ticket{}, d.rule.bodyLimit(c.Config.TenantLimits.Body)
 	left, ok := d.checkSource(now, true)
@@ -69,6 +78,32 @@ func (t *Table) admitTenant(d *RoutingDecision, now int64) admission.Result {
 		t.Release(d) // the rule can have counted it
 	}
 	return v
+}
+
+// slowestLimit returns the limit that has refused a request, or a rate that would refuse it for longer. It counts nothing.
+func (t *Table) slowestLimit(d *RoutingDecision, refused admission.ExceededLimit, now int64) admission.ExceededLimit {
+	ofRule, _ := d.checkSourceOfRule(now, false)
+	ofCluster, _ := d.checkSourceOfCluster(now, false)
+	refused = slower(refused, slower(ofRule, ofCluster))
+	if !t.tenants.HasLimits(&d.Tenant) {
+		return refused
+	}
+	limits := t.tenantLimits(d)
+	limits.InFlight = 0 // it would hide the rate
+	_, ofService := t.admission.Peek(d.allowance(), d.Tenant.Key(), &limits, now)
+	if own, name := t.tenantLimitsOfRule(d); name != "" {
+		own.InFlight = 0
+		_, ofRule = t.admission.Peek(name, d.Tenant.Key(), &own, now)
+	}
+	return slower(refused, slower(ofRule, ofService))
+}
+
+// slower returns the limit with the longer wait, or else the first.
+func slower(a, b admission.ExceededLimit) admission.ExceededLimit {
+	if b.RetryAfter > a.RetryAfter {
+		return b
+	}
+	return a
 }
 
 // tenantLimits returns the limits of the tenant, from its cluster, its plan, its settings and the rule.

@@ -123,6 +123,15 @@ func (d *RoutingDecision) TenantRule() string {
 // PeekAdmission returns the result that Admit would have now, and the limits of
 // the tenant. It counts nothing. d must have a cluster.
 func (t *Table) PeekAdmission(d *RoutingDecision, now int64) (tenant.Limits, admission.Result, admission.ExceededLimit) {
+	limits, v, left := t.peekInOrder(d, now)
+	if v != admission.Admitted {
+		left = t.slowestLimit(d, left, now)
+	}
+	return limits, v, left
+}
+
+// peekInOrder is PeekAdmission for admitInOrder.
+func (t *Table) peekInOrder(d *RoutingDecision, now int64) (tenant.Limits, admission.Result, admission.ExceededLimit) {
 	if left, ok := d.checkSource(now, false); !ok && !d.Cluster.Config.LimitsDryRun {
 		return tenant.Limits{}, admission.OverRate, left
 	}

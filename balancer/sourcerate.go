@@ -74,7 +74,7 @@ func (l *SourceLimit) exempts(client netip.Addr) bool {
 	return slices.ContainsFunc(l.Exempt, func(p netip.Prefix) bool { return p.Contains(client.Unmap().WithZone("")) })
 }
 
-// admit is like sourceRates.admit. A request that one rate refuses counts for none.
+// admit is like sourceRates.admit. A request that one rate refuses counts for none, and gets the longest wait.
 func (l *SourceLimit) admit(client netip.Addr, now int64, count bool) (left admission.ExceededLimit, ok bool) {
 	if l.exempts(client) {
 		return left, true
@@ -86,9 +86,11 @@ func (l *SourceLimit) admit(client netip.Addr, now int64, count bool) (left admi
 				at = &l.Counts.byRate[1]
 			}
 			s := sourceRatesIn(at)
-			if left, ok = s.admitAt(mix(hashClient(client)^hashString(s.seed+uint64(i), l.Scope)), rate, now, counts); !ok {
-				return left, false
-			}
+			over, _ := s.admitAt(mix(hashClient(client)^hashString(s.seed+uint64(i), l.Scope)), rate, now, counts)
+			left = slower(left, over)
+		}
+		if left.RetryAfter > 0 {
+			return left, false
 		}
 	}
 	return left, true
@@ -126,7 +128,6 @@ func (s *sourceRates) admitAt(client uint64, rate SourceRate, now int64, count b
 // checkSource checks the limits for the client's address: that of the rule, then that of the cluster. It never counts the
 // request for the SourceRate of the rule.
 func (d *RoutingDecision) checkSource(now int64, count bool) (admission.ExceededLimit, bool) {
-	c := d.Cluster
 	if r := d.rule; r != nil && r.Added != nil && r.Added.Limit != nil {
 		if left, ok := r.Added.Limit.admit(d.client, now, count); !ok {
 			return left, false
@@ -135,6 +136,11 @@ func (d *RoutingDecision) checkSource(now int64, count bool) (admission.Exceeded
 	if left, ok := d.checkSourceOfRule(now, false); !ok {
 		return left, false
 	}
+	return d.checkSourceOfCluster(now, count)
+}
+
+func (d *RoutingDecision) checkSourceOfCluster(now int64, count bool) (admission.ExceededLimit, bool) {
+	c := d.Cluster
 	if c.Config.SourceRate <= 0 {
 		return admission.ExceededLimit{}, true
 	}
