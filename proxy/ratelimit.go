@@ -23,7 +23,7 @@ func (a *allowance) appendName(b []byte) []byte {
 	return append(b, '"')
 }
 
-// appendAllowances tells a client that was served what is left of its rate and its quotas, if the service wants this. See
+// appendAllowances tells a client whose request was admitted what is left of its rate and its quotas, if the service wants this. See
 // appendRateLimitHeaders for the fields.
 func (r *request) appendAllowances(b []byte) []byte {
 	if r.conn.fromSite {

@@ -54,8 +54,12 @@ func (x *exchange) writeOwnHead(f fault, keep bool) (body []byte) {
 	if f != internalError && f != certificateChallenge && r.chooseFiltersForError(f) {
 		b, body = x.filterOwn(b, body, f)
 	}
-	if f == filterReplied && r.reply.Status < 400 && x.cluster != nil {
-		if b = r.appendAllowances(b); r.conn.fromSite && x.attempt.confirmedBy == nil {
+	switch {
+	case x.cluster == nil, f == overQuota, f == internalError: // not admitted, has these headers, or can be a panic of this code
+	case !r.conn.fromSite:
+		b = r.appendAllowances(b)
+	case f == filterReplied && r.reply.Status < 400:
+		if b = r.appendAmountHeaders(b); x.attempt.confirmedBy == nil {
 			b = append(b, amountsNone...)
 		}
 	}

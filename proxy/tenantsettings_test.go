@@ -114,6 +114,29 @@ func TestOwnLimitsAndTheirSources(t *testing.T) {
 	}
 }
 
+// TestRateLimitInErrors: an error after the limits has used up the rate like any other response.
+func TestRateLimitInErrors(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{tenants: withSettings, tenantsFile: "name,id,plan,state,settings\nacme,1,,,\n",
+		services: `app: {hosts: ["*.app.test"], limits: {tenant_rate: 0.01, tenant_burst: 5, body: 4B, headers: true}, cache: true, domains: {web: {}},
+			rules: [{path: /gone, respond: 410}]}`,
+		app: func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/crash" {
+				panic(http.ErrAbortHandler)
+			}
+			w.Header().Set("Cache-Control", "max-age=600")
+			w.WriteHeader(404)
+		}})
+	s.want("GET acme.app.test/", "status 404", `"rate";r=4;`)
+	s.want("GET acme.app.test/", "status 404", "; hit", `"rate";r=3;`)
+	s.want("GET acme.app.test/gone", "status 410", `"rate";r=2;`)
+	s.want("POST acme.app.test/\n\n12345", "status 413", `"rate";r=1;`)
+	s.want("POST acme.app.test/crash", "status 502", `"rate";r=0;`)
+	if r := s.want("GET acme.app.test/", "status 429"); len(r.Header.Values("RateLimit")) != 1 {
+		t.Errorf("want one RateLimit in\n%s", r)
+	}
+}
+
 func TestQuotaOfOneService(t *testing.T) {
 	t.Parallel()
 	s := start(t, plan{tenants: withSettings + ", plans: {free: {daily_quota: {requests: 2, service: api}, monthly_quota: {requests: 6}}}",
