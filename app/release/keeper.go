@@ -216,7 +216,7 @@ func (k *Keeper) follow(ctx context.Context, r *Record, step int32, all bool) er
 	}
 	next.Step, next.By = max(step, r.stored.Step+1), r.stored.By
 	// Unlike Table.Follow, this saves first: "release start --wait" reports the change as soon as it shows.
-	err = k.Table.Update(false, func() ([]store.Record, error) {
+	err = k.Table.UpdateAnyway(func() ([]store.Record, error) {
 		if k.Table.Get(r.Service) != r.stored {
 			return nil, errOvertaken
 		}

@@ -18,6 +18,7 @@ import (
 	"jetway/internal/store/storetest"
 	"jetway/tenant"
 	"jetway/tenant/meter"
+	"jetway/test/harness"
 )
 
 // configure gives a service the domains blue, green and empty. The first two have a member, and shared has all tenants.
@@ -368,4 +369,20 @@ func TestWatchFollowsAnotherRelease(t *testing.T) {
 			t.Errorf("the release to %s is %s, although all requests to green fail", r.To, r.State)
 		}
 	})
+}
+
+// A start follows its announcement like the leader who takes a release back, and a finish saves a second record.
+func TestReleaseWhileTheDiskHangs(t *testing.T) {
+	harness.Thorough(t)
+	w := storetest.New(t, 1, func(p *storetest.Process) { p.Value = keeperWith(t, p.Store) })
+	x, y := w.Add("a", "", "a", "b"), w.Add("b", "", "a", "b")
+	a, b := w.Start(x).Value.(*Keeper), w.Start(y).Value.(*Keeper)
+	harness.Eventually(t, "both have joined", func() bool { return a.Store.Joined() && b.Store.Joined() })
+	defer x.Folder.Hang()()
+	if _, r, err := a.Start(t.Context(), Order{Service: "shop", To: "green", Percent: 5}); err != nil || fmt.Sprint(r.Lacking()) != "[a]" {
+		t.Fatalf("start: %+v, %v", r, err)
+	}
+	if _, _, err := a.Finish(t.Context(), Order{Service: "shop"}); err != nil || b.domainOfAcme() != "green" || a.Store.Problems() == nil {
+		t.Errorf("finish: %v; acme is in %s; problems: %q", err, b.domainOfAcme(), a.Store.Problems())
+	}
 }

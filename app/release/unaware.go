@@ -108,7 +108,7 @@ func (k *Keeper) noteFinishes() {
 	}
 	k.mu.Unlock()
 	if len(changed) > 0 {
-		k.finishTable.Update(false, func() ([]store.Record, error) { return changed, nil }) // the store reports a disk that fails
+		k.finishTable.UpdateAnyway(func() ([]store.Record, error) { return changed, nil }) // the store reports a disk that fails
 	}
 }
 

@@ -58,6 +58,21 @@ func (s *Store) watchDiskLocked() (end func()) {
 	}
 }
 
+// UpdateAnyway is Update without mustSave, for a change that must not wait for a disk that hangs. Then an earlier Update can take
+// effect after it, like one of a peer. So change must not promise that there is none.
+func (t *Table) UpdateAnyway(change func() ([]Record, error)) error {
+	change = sync.OnceValues(change) // the Update goes on when the disk returns
+	if err := t.store.unlessHanging(func() error { return t.Update(false, change) }); err != errHangs {
+		return err
+	}
+	records, err := change()
+	if err != nil || len(records) == 0 {
+		return err
+	}
+	t.Take(Here, records...)
+	return &NotSavedError{errHangs}
+}
+
 // unlessHanging returns the result of save, or errHangs. Then save has not begun, or goes on when the disk returns.
 func (s *Store) unlessHanging(save func() error) error {
 	if s.diskWatch.hangs() {

@@ -4,26 +4,21 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync"
 	"testing"
-	"time"
 
 	"jetway/internal/store"
 	"jetway/internal/store/storetest"
 	"jetway/test/harness"
 )
 
-// It needs real time, because synctest does not advance while a goroutine waits for a mutex.
 func TestDiskHangs(t *testing.T) {
 	harness.Thorough(t)
 	w := storetest.New(t, 1, setUp)
 	a, b := w.Add("a", "", "a", "b"), w.Add("b", "", "a", "b")
 	here, there := w.Start(a), w.Start(b)
 	harness.Eventually(t, "both have joined", func() bool { return here.Store.Joined() && there.Store.Joined() })
-	a.Folder.Hangs.Lock()
-	thaw := sync.OnceFunc(a.Folder.Hangs.Unlock)
+	thaw := a.Folder.Hang()
 	defer thaw()
-	defer time.AfterFunc(time.Minute, thaw).Stop() // so that an order which waits for the disk fails the test
 
 	if r := put(t, a, "here"); fmt.Sprint(r.Lacking()) != "[a]" || of(here).orders.Get("k").Value != "here" || of(there).orders.Get("k").Value != "here" {
 		t.Fatalf("order at the disk that hangs: %+v", r)

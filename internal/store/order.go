@@ -63,18 +63,14 @@ func (t *Table) carryOut(ctx context.Context, o Order, reached Round) ([]Record,
 	if err != nil || o.DryRun {
 		return nil, err
 	}
-	numbered := sync.OnceValue(func() []Record {
+	t.UpdateAnyway(func() ([]Record, error) { // the confirmation says if it is not saved
 		for i := range records {
 			r, next := &records[i], t.nextVersion(records[i].Key)
 			next.Number = max(next.Number, r.Number)
 			r.Version, r.By = next, o.By
 		}
-		return records
+		return records, nil
 	})
-	save := func() error { return t.Update(false, func() ([]Record, error) { return numbered(), nil }) }
-	if t.store.unlessHanging(save) == errHangs { // the confirmation says if it is not saved
-		t.Take(Here, numbered()...)
-	}
 	return records, nil
 }
 

@@ -325,7 +325,11 @@ func (b *Book) nextNumber(r *Record) int64 {
 // change stores an order, and then puts it into effect. order gets the current record, and returns what is to be
 // merged into it; nil: nothing. If the error is a *store.NotSavedError, the order is in effect unless mustSave is set.
 func (b *Book) change(o *Order, mustSave bool, order func(now *Record) (*Record, error)) error {
-	return b.table.Update(mustSave, func() ([]store.Record, error) {
+	return b.table.Update(mustSave, b.changeOf(o, order))
+}
+
+func (b *Book) changeOf(o *Order, order func(now *Record) (*Record, error)) func() ([]store.Record, error) {
+	return func() ([]store.Record, error) {
 		now := b.Get(o.Tenant, o.TenantID)
 		next, err := order(now)
 		if next == nil || err != nil {
@@ -333,5 +337,5 @@ func (b *Book) change(o *Order, mustSave bool, order func(now *Record) (*Record,
 		}
 		next.ChangedAt = max(time.Now().UnixMilli(), now.ChangedAt)
 		return b.writes(o.Tenant, o.TenantID, next, false), nil
-	})
+	}
 }

@@ -97,10 +97,10 @@ func (d *Desk) SetState(ctx context.Context, o Order, s State) (Result, error) {
 			return Result{}, err
 		}
 	}
-	return d.tell(ctx, &o, d.Book.change(&o, false, func(now *Record) (*Record, error) {
+	return d.tell(ctx, &o, d.Book.table.UpdateAnyway(d.Book.changeOf(&o, func(now *Record) (*Record, error) {
 		s.Number, s.By = d.Book.nextNumber(now), o.By
 		return &Record{States: map[string]State{o.Service: s}}, nil
-	}))
+	})))
 }
 
 // Refresh makes all load balancers look the tenant up again. It fails unless all have.

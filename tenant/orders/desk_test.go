@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"jetway/internal/store/storetest"
+	"jetway/tenant"
+	"jetway/test/harness"
 )
 
 // The command of a cutover must not copy from a domain that only some load balancers use.
@@ -50,6 +52,28 @@ func TestFailedCutoverLeavesThePauseAsItWas(t *testing.T) {
 	f("app", "")
 	f("app", "app")
 	f("", "app")
+}
+
+func TestSuspendWhileTheDiskHangs(t *testing.T) {
+	harness.Thorough(t)
+	w := &world{t: t}
+	w.World = storetest.New(t, 1, w.setUp)
+	a, b := w.Add("a", "", "a", "b"), w.Add("b", "", "a", "b")
+	here, there := w.Start(a).Value.(*process), w.Start(b).Value.(*process)
+	harness.Eventually(t, "both have joined", func() bool { return here.Store.Joined() && there.Store.Joined() })
+	thaw := a.Folder.Hang()
+	defer thaw()
+	for _, want := range []tenant.State{tenant.Suspended, tenant.Active, tenant.Suspended} {
+		r, err := here.desk.SetState(t.Context(), acme(), State{State: want})
+		if err != nil || strings.Join(r.Round.Lacking(), ",") != "a" || here.orders().StateIn("app").State != want || there.orders().StateIn("app").State != want {
+			t.Fatalf("%s: %+v, %v", want, r.Round, err)
+		}
+	}
+	thaw()
+	harness.Eventually(t, "the disk has returned", func() bool { return here.Store.Problems() == nil })
+	if err := here.Store.Save(); err != nil || here.orders().StateIn("app").State != tenant.Suspended {
+		t.Errorf("the first write has ended, and the state is %s; error: %v", here.orders().StateIn("app").State, err)
+	}
 }
 
 // TestFinishLostByARestore: only the operator knows where the data is. A restore from before the cutover casts no doubt.

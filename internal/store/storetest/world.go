@@ -52,9 +52,18 @@ type Host struct {
 type Folder struct {
 	Digits  string
 	Full    bool
-	Hangs   sync.RWMutex // while it is locked; not for synctest, whose time would stand still
+	hangs   sync.RWMutex // while it is locked
 	batches [][]byte
 	doubt   []byte // a batch whose Append has failed, but which a crash would keep
+}
+
+// Hang makes writes wait until thaw is called. It ends after a minute, so that a test which waits for the disk can fail.
+// It needs real time, because synctest does not advance while a goroutine waits for a mutex.
+func (f *Folder) Hang() (thaw func()) {
+	f.hangs.Lock()
+	thaw = sync.OnceFunc(f.hangs.Unlock)
+	time.AfterFunc(time.Minute, thaw)
+	return thaw
 }
 
 // NewFolder returns an empty folder.
@@ -272,8 +281,8 @@ func (p *Process) Read(take func([]byte) error) (whole bool) {
 
 // Append implements store.Disk.
 func (p *Process) Append(batch []byte) error {
-	p.folder.Hangs.RLock()
-	defer p.folder.Hangs.RUnlock()
+	p.folder.hangs.RLock()
+	defer p.folder.hangs.RUnlock()
 	w := p.world
 	w.Lock()
 	defer w.Unlock()
