@@ -135,9 +135,11 @@ func (o *cutover) runCommand(ctx context.Context, command []string, from string)
 // Daemons stay, such as a database that the command has started: they have their own session.
 func endRest(mark string, asked []int) {
 	session, _ := unix.Getsid(0) // cannot fail for this process
-	for began := time.Now(); time.Since(began) < 2*commandStopWait; time.Sleep(50 * time.Millisecond) {
+	for began, emptyLooks := time.Now(), 0; time.Since(began) < 2*commandStopWait; time.Sleep(50 * time.Millisecond) {
 		rest := command.Find(func(p command.Process) bool { return p.Session == session && p.Has(mark) })
-		if rest == nil {
+		if rest != nil {
+			emptyLooks = 0
+		} else if emptyLooks++; emptyLooks == 4 { // a process shows no environment while it loads a program
 			return
 		}
 		for _, pid := range rest { // each may have ended
