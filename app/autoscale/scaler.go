@@ -45,6 +45,8 @@ type Options struct {
 	// OwnsState reports whether this process may use the state directory. During an
 	// upgrade, two processes run, but only one may. nil: it always may.
 	OwnsState func() bool
+	// IsListed reports whether the load balancer has a member, also outside the elastic clusters. nil: it has none.
+	IsListed func(domain, member string) bool
 }
 
 // Scaler controls the size of all elastic clusters. It is safe for concurrent
@@ -101,6 +103,9 @@ func New(cfg Config, opts Options) (*Scaler, error) {
 	}
 	if s.drivers = driver.NewFactory(cfg.StateDir, opts.OwnsState, opts.Log); s.newDriver == nil {
 		s.newDriver = s.drivers.NewDriver
+	}
+	if opts.IsListed != nil {
+		s.drivers.FollowMembers(opts.IsListed)
 	}
 	past, err := s.store.load()
 	if err != nil {

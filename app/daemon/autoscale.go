@@ -13,6 +13,10 @@ func (lb *loadBalancer) newScaler(cfg *config.Config) (err error) {
 	fleet := &autoscale.RouterFleet{Router: lb.router, SetDrained: lb.orders.DrainForScaler, MembersKnown: lb.ready.Load,
 		Problems: []func() string{lb.members.WhyIncomplete, lb.whyLoadIncomplete}}
 	opts := autoscale.Options{Fleet: fleet, Sizes: lb.orders, Log: lb.log, Coordinator: scalingCoordinator{lb}, OwnsState: lb.ownsState.Load}
+	opts.IsListed = func(domain, member string) bool {
+		_, err := lb.router.FindMember(domain + "/" + member)
+		return err == nil
+	}
 	if lb.scaler, err = autoscale.New(cfg.Autoscale, opts); err != nil {
 		return err
 	}

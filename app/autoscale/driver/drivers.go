@@ -26,6 +26,12 @@ func NewFactory(dir string, ownsState func() bool, log zerolog.Logger) *Factory 
 	return &Factory{log: log, processes: processes}
 }
 
+// FollowMembers tells the drivers how to ask whether the load balancer has a member, in whatever state. isListed must not
+// block. Call it before NewDriver.
+func (d *Factory) FollowMembers(isListed func(domain, member string) bool) {
+	d.processes.isListed = isListed
+}
+
 // SaveAgain writes the table of local processes if its last change is not on the disk.
 func (d *Factory) SaveAgain() {
 	t := d.processes

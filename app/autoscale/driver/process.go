@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -43,8 +42,9 @@ type processDriver struct {
 
 // processTable holds the processes of all clusters and stores them in a file.
 type processTable struct {
-	dir       string      // empty: no file
-	ownsState func() bool // see NewDriverFactory
+	dir       string                           // empty: no file
+	ownsState func() bool                      // see NewDriverFactory
+	isListed  func(domain, member string) bool // see Factory.FollowMembers
 	log       zerolog.Logger
 
 	mu        sync.Mutex // guards all below
@@ -54,7 +54,7 @@ type processTable struct {
 }
 
 func newProcessTable(dir string, log zerolog.Logger) *processTable {
-	return &processTable{dir: dir, log: log}
+	return &processTable{dir: dir, log: log, isListed: func(string, string) bool { return false }}
 }
 
 func (t *processTable) mayUseFile() bool { return t.ownsState == nil || t.ownsState() }
@@ -129,7 +129,7 @@ func (t *processTable) saveLocked() {
 		}
 	}
 	t.children = slices.DeleteFunc(t.children, func(c *child) bool {
-		if !c.Dead || dead <= deadChildrenMax {
+		if !c.Dead || dead <= deadChildrenMax || t.isListed(c.Domain, c.Member) { // see freePortLocked
 			return false
 		}
 		dead--
@@ -184,7 +184,7 @@ func (t *processTable) startProcessLocked(cfg *ProcessConfig, o *Order, index in
 		Member: o.SubDomain + "-" + strconv.FormatUint(o.Sequence, 36) + "-" + strconv.Itoa(index)}
 	if cfg.Ports.First > 0 {
 		var err error
-		if c.Port, err = t.freePortLocked(cfg); err != nil {
+		if c.Port, err = t.freePortLocked(cfg.Ports, c); err != nil {
 			return nil, err
 		}
 	}
@@ -250,27 +250,6 @@ func (t *processTable) openLog(c *child) (*os.File, error) {
 		os.Remove(filepath.Join(dir, old[i].Name())) // on an error, the next start tries again
 	}
 	return os.OpenFile(filepath.Join(dir, files.Name(c.Member, ".log")), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-}
-
-// freePortLocked returns a port that is in use neither by a child nor by any
-// other process.
-func (t *processTable) freePortLocked(cfg *ProcessConfig) (uint16, error) {
-	taken := map[uint16]bool{}
-	for _, c := range t.children {
-		taken[c.Port] = taken[c.Port] || !c.Dead
-	}
-	for p := int(cfg.Ports.First); p <= int(cfg.Ports.Last); p++ {
-		if taken[uint16(p)] {
-			continue
-		}
-		l, err := net.Listen("tcp", ":"+strconv.Itoa(p))
-		if err != nil {
-			continue
-		}
-		l.Close()
-		return uint16(p), nil
-	}
-	return 0, fmt.Errorf("cannot start a process: no port of %s is free", cfg.Ports)
 }
 
 // awaitEnd waits for the end of a process that this Jetway has started.
