@@ -331,14 +331,14 @@ func (t *Table) HostsOf(services ...string) (list []*Host) {
 // ClusterIn returns the cluster of a domain that has this host; nil: there is none.
 func (h *Host) ClusterIn(domain string) *Cluster { return h.byDomain[domain] }
 
-// CanServe reports whether the cluster has a member that is available or may be, or can start one.
+// CanServe reports whether the cluster has a member that is available or may be.
 func (c *Cluster) CanServe(now int64) bool {
 	for i := range c.views {
 		if v := &c.views[i]; len(v.slots) > 0 && v.IsAvailable(now) {
 			return true
 		}
 	}
-	return c.Config.Elastic
+	return false
 }
 
 // HasRelease reports whether a release has taken the tenant, or can still take it.

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
+
+	"jetway/balancer"
 )
 
 // Decision is something that the Scaler did, or did not do although the load
@@ -165,6 +167,33 @@ type ClusterStatus struct {
 	RetryAt          *time.Time `json:"retry_at,omitempty"`
 	ScaleDownBlocked string     `json:"scale_down_blocked,omitempty"` // why it does not shrink now; empty: it may
 	Orders           []string   `json:"orders"`                       // open orders
+}
+
+// CanStart reports whether a request for a cluster without members can expect one. After a failed start, it can again
+// when the next attempt has begun, or could begin at once.
+func (s *Scaler) CanStart(key balancer.ClusterID) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch c := s.clusters[key]; {
+	case c == nil: // a reload is about to add it
+		return true
+	case c.booting() > 0:
+		return true
+	case !c.canOrder() || s.now().Before(c.saved.RetryAt):
+		return false
+	case c.saved.ManualSize != nil:
+		return *c.saved.ManualSize > 0
+	default:
+		return c.saved.Paused == ""
+	}
+}
+
+// IsStarting reports whether a cluster has ordered members that have not joined yet.
+func (s *Scaler) IsStarting(key balancer.ClusterID) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	c := s.clusters[key]
+	return c != nil && c.booting() > 0
 }
 
 // Status returns the state of all elastic clusters.

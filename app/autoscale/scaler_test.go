@@ -497,3 +497,33 @@ func TestListOlderThanStart(t *testing.T) {
 		r.want(fmt.Sprint(r.scaler.Counts().StartsFailed, " failed"), "0 failed")
 	})
 }
+
+func TestCanStart(t *testing.T) {
+	inRig(t, func(r *rig) {
+		var isMended atomic.Bool
+		r.settings.Min = 0
+		r.start = func(ctx context.Context, o driver.Order) ([]string, error) {
+			if !isMended.Load() {
+				return nil, errors.New("no such program")
+			}
+			return r.world.Start(ctx, o)
+		}
+		r.run()
+		f := func(wait time.Duration, canStart, isStarting bool) {
+			t.Helper()
+			time.Sleep(wait)
+			r.want(fmt.Sprint(r.scaler.CanStart(simKey), r.scaler.IsStarting(simKey)), fmt.Sprint(canStart, isStarting))
+		}
+		f(1500*time.Millisecond, true, false)
+		r.asked.Store(1)
+		f(3*time.Second, false, false)
+		r.asked.Store(0)
+		f(10*time.Minute, true, false) // an old failure does not hinder the next attempt
+		r.scale(new(0))
+		f(time.Second, false, false)
+		isMended.Store(true)
+		r.scale(new(1))
+		f(time.Second, true, true)
+		f(5*time.Second, true, false)
+	})
+}

@@ -83,12 +83,19 @@ func (r *Record) nextStep() float64 {
 
 func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
 
+// Scaler knows what an elastic cluster without members can expect.
+type Scaler interface {
+	CanStart(balancer.ClusterID) bool
+	IsStarting(balancer.ClusterID) bool
+}
+
 // Options connect a Keeper with the rest of the load balancer.
 type Options struct {
 	Router *balancer.Router
 	Usage  *usage.Keeper
 	Peers  *standby.Mesh
 	Store  *store.Store
+	Scaler Scaler // nil: every elastic cluster can start members
 	Node   string // of this load balancer
 	// Members are those of the configuration at the start. Reconfigure replaces them.
 	Members Members

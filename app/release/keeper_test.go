@@ -386,3 +386,40 @@ func TestReleaseWhileTheDiskHangs(t *testing.T) {
 		t.Errorf("finish: %v; acme is in %s; problems: %q", err, b.domainOfAcme(), a.Store.Problems())
 	}
 }
+
+type fixedScaler struct{ canStart, isStarting bool }
+
+func (s *fixedScaler) CanStart(balancer.ClusterID) bool   { return s.canStart }
+func (s *fixedScaler) IsStarting(balancer.ClusterID) bool { return s.isStarting }
+
+// TestReleaseToEmptyElasticDomain: a version that does not start has no figures, so the old one alone would let it advance.
+func TestReleaseToEmptyElasticDomain(t *testing.T) {
+	k, ctx, scaler := newKeeper(t, t.TempDir()), t.Context(), &fixedScaler{}
+	routing, members := configure("blue")
+	routing.Clusters[2].Elastic = true
+	k.Router, _ = balancer.NewRouter(routing, balancer.Options{})
+	k.Router.SetMembers(members)
+	k.Scaler = scaler
+	order := Order{Service: "shop", To: "empty", Steps: []float64{10, 50, 100}, Every: time.Minute}
+	if _, _, err := k.Start(ctx, order); err == nil {
+		t.Fatal("a release has begun to a domain that cannot start members")
+	}
+	scaler.canStart = true
+	if _, _, err := k.Start(ctx, order); err != nil {
+		t.Fatal(err)
+	}
+	r, _ := k.record("shop")
+	w := &watch{judge: newJudge(r.From, r.To, warmUpMax), figures: k.Usage.Watch(meter.Query{})}
+	f := func(state fixedScaler, want Verdict) {
+		t.Helper()
+		*scaler = state
+		if p := k.lookAt(ctx, w, r); p.Verdict != want {
+			t.Errorf("%s (%s), want %s", p.Verdict, p.Detail, want)
+		}
+	}
+	f(fixedScaler{canStart: true}, Unknown) // nobody has asked for it
+	f(fixedScaler{canStart: true, isStarting: true}, Unclear)
+	f(fixedScaler{}, Unclear)
+	w.lackingSince = w.lackingSince.Add(-memberPatience)
+	f(fixedScaler{}, Worse)
+}

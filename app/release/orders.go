@@ -242,9 +242,9 @@ func (k *Keeper) lacksMember(r *Record) (lacking *balancer.Cluster, onlyNew bool
 	now, serves := time.Now().UnixNano(), false
 	for _, h := range hosts {
 		switch to := h.ClusterIn(r.To); {
-		case to.CanServe(now):
+		case k.canServe(to, now):
 			serves = true
-		case h.ClusterIn(r.From).CanServe(now):
+		case k.canServe(h.ClusterIn(r.From), now):
 			return to, true
 		default:
 			lacking = to
@@ -254,6 +254,22 @@ func (k *Keeper) lacksMember(r *Record) (lacking *balancer.Cluster, onlyNew bool
 		return nil, false
 	}
 	return lacking, false
+}
+
+// canServe reports whether a cluster has a member, or can start one.
+func (k *Keeper) canServe(c *balancer.Cluster, now int64) bool {
+	return c.CanServe(now) || c.Config.Elastic && (k.Scaler == nil || k.Scaler.CanStart(c.Config.Key.Pool()))
+}
+
+// awaitedCluster returns a cluster of the new domain that waits for its first member; nil: there is none.
+func (k *Keeper) awaitedCluster(r *Record) *balancer.Cluster {
+	hosts, _ := k.hostsOf(r)
+	for _, h := range hosts {
+		if c := h.ClusterIn(r.To); k.Scaler != nil && !c.CanServe(time.Now().UnixNano()) && k.Scaler.IsStarting(c.Config.Key.Pool()) {
+			return c
+		}
+	}
+	return nil
 }
 
 // addStage adds the tenants of an order to a record.

@@ -112,6 +112,9 @@ func (k *Keeper) lookAt(ctx context.Context, w *watch, r Record) Progress {
 			p.Verdict, p.Detail = Unclear, fmt.Sprintf("load balancer %s is alive but not connected, so its requests are unknown", nodes[0])
 		}
 	}
+	if c := k.awaitedCluster(&r); c != nil && p.Verdict != Worse { // its requests wait, so no figure shows them yet
+		p.Verdict, p.Detail = Unclear, fmt.Sprintf("the first member of %s is starting", c.Config.Key)
+	}
 	if c, onlyNew := k.lacksMember(&r); !onlyNew {
 		w.lackingSince = time.Time{}
 	} else if p.Verdict, p.Detail = Unclear, fmt.Sprintf("no member of %s is up", c.Config.Key); w.lackingSince.IsZero() {
