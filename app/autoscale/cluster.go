@@ -296,9 +296,9 @@ func (c *cluster) assignJoined() (complete []*PendingStart, changed bool) {
 	return complete, changed
 }
 
-// scaleDownCandidates returns up to n members to stop: those with the fewest
+// scaleDownCandidates returns the members that can be stopped: first those with the fewest
 // sessions, then those with the fewest requests.
-func (c *cluster) scaleDownCandidates(n int) []MemberLoad {
+func (c *cluster) scaleDownCandidates() []MemberLoad {
 	var list []MemberLoad
 	for _, m := range c.members {
 		if c.stoppable(&m) && !slices.Contains(c.lost, m.ID) {
@@ -308,7 +308,7 @@ func (c *cluster) scaleDownCandidates(n int) []MemberLoad {
 	slices.SortStableFunc(list, func(a, b MemberLoad) int {
 		return cmp.Or(cmp.Compare(a.Sessions, b.Sessions), cmp.Compare(a.InFlight, b.InFlight), cmp.Compare(b.ID, a.ID))
 	})
-	return list[:min(n, len(list))]
+	return list
 }
 
 // stoppable reports whether the Scaler may drain and stop a member.

@@ -30,15 +30,19 @@ func (s *Scaler) drainMembersLocked(c *cluster, now time.Time, n int) {
 		s.recordDecisionOnceLocked(c, newResult(decisionKeep, "keep"), fmt.Sprintf("%d members are starting", c.booting()))
 		return
 	}
-	candidates := c.scaleDownCandidates(n)
+	candidates, why := c.scaleDownCandidates(), "there is no member that can be stopped"
+	if len(candidates) > 0 {
+		why = "other sub-domains use its members"
+	}
+	candidates = slices.DeleteFunc(candidates, func(m MemberLoad) bool { return s.isUsedElsewhereLocked(c, m.ID) })
 	if len(candidates) == 0 {
-		s.recordDecisionOnceLocked(c, newResult(decisionKeep, "keep"), "there is no member that can be stopped")
+		s.recordDecisionOnceLocked(c, newResult(decisionKeep, "keep"), why)
 		return
 	}
 	if !s.mayDrainLocked(c, now) {
 		return
 	}
-	for _, m := range candidates {
+	for _, m := range candidates[:min(n, len(candidates))] {
 		why := fmt.Sprintf("it has the fewest requests (%d) and sessions (%d)", m.InFlight, m.Sessions)
 		if c.reason() != "" {
 			why = c.reason() + "; " + why
@@ -48,6 +52,24 @@ func (s *Scaler) drainMembersLocked(c *cluster, now time.Time, n int) {
 		}
 	}
 	s.publishStateLocked()
+}
+
+// isUsedElsewhereLocked reports whether c must leave a member to another of its sub-domains, which would start a new one at
+// once. The busiest of them decides, because their policies never want to shrink at the same moment.
+func (s *Scaler) isUsedElsewhereLocked(c *cluster, member string) bool {
+	if c.saved.ManualSize != nil {
+		return false
+	}
+	for key, other := range s.clusters {
+		if other == c || key.Domain != c.key.Domain || !other.canOrder() || other.findMember(member) == nil {
+			continue
+		}
+		least := cmp.Or(other.saved.ManualSize, &other.settings.Min)
+		if other.input.Ready <= *least || other.saved.ManualSize == nil && other.requestSeconds > c.requestSeconds {
+			return true
+		}
+	}
+	return false
 }
 
 func (s *Scaler) drainMemberLocked(c *cluster, now time.Time, m *MemberLoad, why string) bool {
