@@ -33,6 +33,7 @@ type sessionState struct {
 	stripCookies     bool               // the request has Jetway's cookies or routes, or unknown session cookies, which must not reach the member
 	hasSessionCookie bool               // the client sent a session cookie, valid or not
 	mustSetCookie    bool               // the response must set the Jetway cookie
+	otherCookies     int                // how many Jetway cookies it has sent for other tenants and clusters
 	byHash           bool               // choose the member by hash
 	hash             uint64
 	key              session.SessionKey // learned session: its key in the store
@@ -211,6 +212,7 @@ func (a *affinity) readJetwayCookie() {
 // new one. So of several, the newest counts, and readJetwayCookie renews it.
 func (a *affinity) findJetwayCookie() (value []byte, count int) {
 	r := a.request
+	a.otherCookies = 0
 	for name, v := range r.head.Cookies() {
 		if !a.config.IsJetwayCookie(name) {
 			continue
@@ -220,6 +222,8 @@ func (a *affinity) findJetwayCookie() (value []byte, count int) {
 			if count++; count == 1 || count <= cookieLookupsMax && !a.issuedAt(v).Before(a.issuedAt(value)) {
 				value = v
 			}
+		} else {
+			a.otherCookies++
 		}
 	}
 	return value, count

@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 	"strconv"
 	"time"
@@ -16,6 +17,14 @@ import (
 
 // clockSkew is how far the clock of the peer that issued a cookie may be ahead.
 const clockSkew = 5 * time.Minute
+
+const (
+	// cookiesKeptMax is how many Jetway cookies a client keeps for one host. It gets one for each tenant and cluster there. With
+	// more, it would lose those of the application: curl sends only 8 KiB of cookies, and browsers keep 180.
+	cookiesKeptMax = 100
+	// deletionsMax is how many of them one response deletes. Its headers must still pass other proxies.
+	deletionsMax = 16
+)
 
 // update updates the session when the member e has responded with these headers. It
 // reports whether the request has a session that its response can change.
@@ -161,19 +170,48 @@ func (a *affinity) forget(removed []byte) {
 	})
 }
 
-// appendCookie appends the header with the Jetway cookie for the member e.
+// appendCookie appends the header with the Jetway cookie for the member e, and those that make room for it.
 func (a *affinity) appendCookie(b []byte, e *balancer.Endpoint) []byte {
 	c := &a.config.Cookie
 	b = append(append(b, "Set-Cookie: "...), c.Name...)
 	b = append(append(b, '-'), a.cookieNameSuffix[:]...)
 	b = append(b, '=')
 	b = a.config.Keyring.AppendCookieValue(b, a.scratch(), a.tenantID, e.Upstream.SessionMemberID(), a.request.startedAt)
+	return a.appendDeletions(a.appendAttributes(b, c.MaxAge))
+}
+
+// appendDeletions appends headers that delete the client's oldest Jetway cookies, if it has too many.
+func (a *affinity) appendDeletions(b []byte) []byte {
+	excess := min(a.otherCookies+1-cookiesKeptMax, deletionsMax)
+	if excess <= 0 {
+		return b
+	}
+	type cookie struct {
+		name   []byte
+		issued uint32
+	}
+	var others []cookie
+	for name, value := range a.request.head.Cookies() {
+		if a.config.IsJetwayCookie(name) && !bytes.HasSuffix(name, a.cookieNameSuffix[:]) {
+			others = append(others, cookie{name, a.config.Keyring.ClaimedIssue(a.scratch(), value)})
+		}
+	}
+	slices.SortStableFunc(others, func(x, y cookie) int { return cmp.Compare(x.issued, y.issued) }) // each client has its own order
+	for _, old := range others[:min(excess, len(others))] {
+		b = a.appendAttributes(append(append(append(b, "Set-Cookie: "...), old.name...), "=; Max-Age=0"...), 0)
+	}
+	return b
+}
+
+// appendAttributes ends the header with a Jetway cookie. maxAge is 0 for none.
+func (a *affinity) appendAttributes(b []byte, maxAge time.Duration) []byte {
+	c := &a.config.Cookie
 	b = append(append(b, "; Path="...), c.Path...)
 	if c.IsForHost(a.request.head.Host) {
 		b = append(append(b, "; Domain="...), c.Domain...)
 	}
-	if c.MaxAge > 0 {
-		b = strconv.AppendInt(append(b, "; Max-Age="...), int64(c.MaxAge/time.Second), 10)
+	if maxAge > 0 {
+		b = strconv.AppendInt(append(b, "; Max-Age="...), int64(maxAge/time.Second), 10)
 	}
 	b = append(b, "; HttpOnly"...)
 	var flags balancer.CookieFlags

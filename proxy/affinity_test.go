@@ -492,3 +492,31 @@ func TestDrainedClusterIsClosed(t *testing.T) {
 	s.want("status", s.get("/", "").status, 503)
 	harness.Eventually(t, "the count", func() bool { return cluster.State.WhileClosed.Load() == 1 })
 }
+
+// TestCookiesOfManyTenants: a client that visits many tenants of one host must keep room for the cookies of the application.
+func TestCookiesOfManyTenants(t *testing.T) {
+	s := newSticky(t, balancer.Affinity{Mode: balancer.AffinityCookie, Cookie: balancer.StickyCookie{Domain: "a.test", MaxAge: time.Hour}})
+	now := time.Now()
+	f := func(others, deleted int) {
+		t.Helper()
+		var cookies []string
+		for i := range others {
+			n := (i + others/2) % others // the oldest is in the middle
+			value := s.scope.AppendCookieValue(nil, new(session.Scratch), int64(n+1), 1, now.Add(time.Duration(n-others)*time.Second))
+			cookies = append(cookies, fmt.Sprintf("JETWAY-%04d=%s", n, value))
+		}
+		r := s.get("/", "login=ann; "+strings.Join(cookies, "; "))
+		lines := r.header["Set-Cookie"]
+		s.want("cookies seen", r.cookie, "login=ann")
+		s.want("deleted", len(lines)-1, deleted)
+		for n, line := range lines[1:] {
+			s.want("deletion", line, fmt.Sprintf("JETWAY-%04d=; Max-Age=0; Path=/; Domain=a.test; HttpOnly; SameSite=Lax", n))
+		}
+		own, _, _ := strings.Cut(lines[0], ";")
+		s.same(1, "/", strings.Join(append(cookies, own), "; "), r.member)
+	}
+	f(99, 0)
+	f(100, 1)
+	f(105, 6)
+	f(300, 16)
+}

@@ -114,6 +114,20 @@ func (s *ClusterKeyring) openCookie(w *Scratch, key int, tenant int64, text []by
 	return true
 }
 
+// ClaimedIssue returns when a cookie of any cluster and tenant says that it was issued, in Unix seconds; 0: it is of none
+// of the keys. Nothing proves this time, so a client must gain nothing by it.
+func (s *ClusterKeyring) ClaimedIssue(w *Scratch, value []byte) uint32 {
+	for i := range s.keyring.keys {
+		if key := &s.keyring.keys[i]; LooksSealed(value) && value[1] == key.hint && decode(&w.cookie, value[2:]) {
+			copy(w.tag[:], w.cookie[:])
+			plain := w.cookie[blockSize:]
+			key.siv.xorKeyStream(w, plain)
+			return binary.LittleEndian.Uint32(plain[8:])
+		}
+	}
+	return 0
+}
+
 // decode decodes base64url. It accepts only the canonical form: no line breaks,
 // no unused bits.
 func decode(dst *[2 * blockSize]byte, text []byte) bool {
