@@ -247,6 +247,30 @@ func TestAddedListeners(t *testing.T) {
 	}
 }
 
+// TestOptionalCertOnSharedConnection: a browser uses its connection to one host for others too, and was not asked for its certificate there.
+func TestOptionalCertOnSharedConnection(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}}`})
+	s.want("GET app.test/", "status 200") // it accepts connections
+	s.SetAddedListeners([]proxy.ListenerConfig{{Name: "added", Address: "127.0.0.1:0", PublicPort: 443, TLS: new(proxy.TLSConfig)}})
+	s.SetAddedCertificates(proxy.AddedCertificates{ByListener: map[string]certs.Added{"added": {"*": {issue(nil, 1, "*.test")}}}})
+	s.addHost("added", map[string]filter.Rule{"/": {Filters: filter.Config{ClientCert: &filter.ClientCert{Authorities: issue(nil, 1, "ca").Certificate, Optional: true}}}})
+	f := func(name string, http2 bool, want int) {
+		t.Helper()
+		client := &http.Transport{ForceAttemptHTTP2: http2, TLSClientConfig: &tls.Config{ServerName: name, InsecureSkipVerify: true}}
+		defer client.CloseIdleConnections()
+		request := must(http.NewRequest("GET", "https://"+s.Addresses()[1].String(), nil))
+		request.Host = "added.test"
+		r := must(client.RoundTrip(request))
+		if r.Body.Close(); r.StatusCode != want {
+			t.Errorf("on a connection for %s: %s %s", name, r.Proto, r.Status)
+		}
+	}
+	f("added.test", true, 200)
+	f("other.test", true, 421)
+	f("other.test", false, 200) // this client has chosen the name, and would try no other
+}
+
 // TestAddedClientCertInBackground: the cache can refresh a response that only clients with a certificate get.
 func TestAddedClientCertInBackground(t *testing.T) {
 	t.Parallel()

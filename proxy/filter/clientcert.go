@@ -115,7 +115,7 @@ func (c *clientCert) check(x *Exchange) *Reply {
 		shown = c.verify(x)
 	}
 	switch {
-	case len(x.Certificates) == 0 && x.ForOtherHost && !c.Optional: // Jetway may not have asked for one
+	case len(x.Certificates) == 0 && x.ForOtherHost && (!c.Optional || x.Multiplexed): // Jetway may not have asked for one
 		return &Reply{Status: 421, Reason: "misdirected", Text: "This host needs its own connection."}
 	case len(x.Certificates) == 0 && !c.Optional:
 		return c.refusal(credentialRequired, "This needs a client certificate.")

@@ -54,6 +54,7 @@ type Exchange struct {
 
 	Certificates []*x509.Certificate // that the client has shown, its own first; they may not be verified
 	ForOtherHost bool                // its connection has TLS, with another server name
+	Multiplexed  bool                // its connection has HTTP/2 or HTTP/3, which browsers use for several hosts
 
 	// In Response. It is valid until the first write of the body, and has its last form by then, but
 	// for Jetway's session cookie.
