@@ -196,6 +196,26 @@ func (s *Scaler) IsStarting(key balancer.ClusterID) bool {
 	return c != nil && c.booting() > 0
 }
 
+// Warnings names the processes that nothing will stop, because their cluster has lost its driver. They keep their
+// version of the application, and serve again if the name of the domain returns.
+func (s *Scaler) Warnings() (lines []string) {
+	running := s.drivers.RunningProcesses()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for key, pids := range running {
+		if c := s.clusters[key]; c != nil && c.settings.Driver.Process != nil {
+			continue
+		}
+		stop := "kill --"
+		for _, pid := range pids {
+			stop += fmt.Sprintf(" -%d", pid) // with the rest of its group
+		}
+		lines = append(lines, fmt.Sprintf("%s does not have the driver process any more, but members that it has started still run; stop them with %q", key, stop))
+	}
+	slices.Sort(lines)
+	return lines
+}
+
 // Status returns the state of all elastic clusters.
 func (s *Scaler) Status() []ClusterStatus {
 	s.mu.Lock()

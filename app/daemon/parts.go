@@ -195,7 +195,7 @@ func (lb *loadBalancer) components() []component {
 		{name: "filters", stage: stageBackground, run: lb.filters.Run, metrics: lb.filters, warnings: coded(problem.Issuer, lb.filters.Issuers.Warnings)},
 		{name: "members", stage: stageGossip, run: lb.members.Run, metrics: lb.members.Metrics(config.SourceKinds()),
 			warnings: lb.codedWithoutSecrets(problem.Membership, lb.members.Warnings), prepare: lb.prepareMembership},
-		{name: "scaling", stage: stageBackground, run: lb.scaler.Run, prepare: func(c *change) (commit, abort func(), err error) {
+		{name: "scaling", stage: stageBackground, run: lb.scaler.Run, warnings: coded(problem.Membership, lb.scaler.Warnings), prepare: func(c *change) (commit, abort func(), err error) {
 			commit, err = lb.scaler.Prepare(c.next.Autoscale)
 			return commit, nil, err
 		}},

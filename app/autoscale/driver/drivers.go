@@ -5,6 +5,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"jetway/balancer"
 	"jetway/internal/aws"
 )
 
@@ -40,6 +41,20 @@ func (d *Factory) SaveAgain() {
 	if t.isUnsaved {
 		t.saveLocked()
 	}
+}
+
+// RunningProcesses returns the IDs of the processes that the process driver has started and that still run, by cluster.
+func (d *Factory) RunningProcesses() map[balancer.ClusterID][]int {
+	t := d.processes
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	all := map[balancer.ClusterID][]int{}
+	for _, c := range t.children {
+		if key := (balancer.ClusterID{Domain: c.Domain, SubDomain: c.SubDomain}); c.alive() {
+			all[key] = append(all[key], c.PID)
+		}
+	}
+	return all
 }
 
 // NewDriver returns the driver for cfg.
