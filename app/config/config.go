@@ -181,7 +181,11 @@ func Load(path string) (*Config, error) {
 // load checks a configuration with this text, and the files that it names. If
 // savedIn is set, it uses the copy of the tenants file in this folder.
 func load(path string, data []byte, changed time.Time, savedIn string) (*Config, error) {
-	c, d := decodeFile(path, data, variablesOf(path))
+	var unread error
+	c, d := decodeFile(path, data, variablesOrError(path, &unread))
+	if unread != nil { // a default in place of a value can open what the value closes
+		return nil, unread
+	}
 	if c != nil {
 		c.text, c.ModifiedAt, c.tenantsFile = data, changed, c.Tenants.Directory.TenantsFile
 		if savedIn != "" && c.tenantsFile != "" {

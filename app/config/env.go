@@ -2,6 +2,8 @@ package config
 
 import (
 	"cmp"
+	"errors"
+	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
@@ -10,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 
 	"jetway/internal/problem"
 )
@@ -17,8 +20,17 @@ import (
 // variablesOf returns the variables of a configuration: those of the process, and then those of the file "environment" beside
 // it. systemd passes that file on only when it starts the service, so a reload and the commands would lack them.
 func variablesOf(path string) func(string) (string, bool) {
+	return variablesOrError(path, new(error))
+}
+
+// variablesOrError is variablesOf. It sets unread if a variable may be in the file, but the system has failed to read that.
+func variablesOrError(path string, unread *error) func(string) (string, bool) {
 	inFile := sync.OnceValue(func() map[string]string {
-		data, _ := readSmallFile(filepath.Join(filepath.Dir(path), "environment")) // it can be missing, or only for root
+		file := filepath.Join(filepath.Dir(path), "environment")
+		data, err := readSmallFile(file) // it can be missing, or only for root
+		if _, ok := errors.AsType[syscall.Errno](err); ok {
+			*unread = fmt.Errorf("%q %w", file, err)
+		}
 		return parseVariables(string(data))
 	})
 	return func(name string) (string, bool) {

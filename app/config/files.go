@@ -7,12 +7,14 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 
 	"jetway/app/webhook"
 	"jetway/balancer/session"
 	"jetway/discovery/announce"
 	"jetway/discovery/gossip"
 	"jetway/internal/compat"
+	"jetway/internal/files"
 	"jetway/internal/htpasswd"
 	"jetway/internal/pemfile"
 	"jetway/internal/problem"
@@ -244,10 +246,14 @@ func readSaved(path string) (string, error) {
 	return saved, nil
 }
 
+// unreadableError keeps the cause only if it is a failure of the system, and so no mistake in the file.
 func unreadableError(err error) error {
 	var p *fs.PathError
 	if errors.As(err, &p) {
 		err = p.Err
+	}
+	if files.IsShortage(err) || errors.Is(err, syscall.EIO) || errors.Is(err, syscall.ESTALE) {
+		return fmt.Errorf("cannot be read: %w", err)
 	}
 	return problem.New("cannot be read: "+err.Error(), "a readable file")
 }
