@@ -206,6 +206,9 @@ func load(path string, data []byte, changed time.Time, savedIn string) (*Config,
 	if len(d.problems) == 0 {
 		d.tryFilters()
 	}
+	if d.shortage != nil {
+		return nil, causedProblems{d.problems.sortAndCompact(), d.shortage}
+	}
 	if len(d.problems) > 0 {
 		return nil, d.problems.sortAndCompact()
 	}
@@ -214,7 +217,9 @@ func load(path string, data []byte, changed time.Time, savedIn string) (*Config,
 			c.ModifiedAt = info.ModTime()
 		}
 	}
-	c.readFileFingerprints()
+	if err := c.readFileFingerprints(); err != nil {
+		return nil, err
+	}
 	d.warnOldTenants(c)
 	d.warnOfDirectorySecrets(c)
 	d.warnOfAWSFiles()

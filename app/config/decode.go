@@ -13,6 +13,7 @@ import (
 	"gopkg.in/yaml.v3"
 
 	"jetway/internal/command"
+	"jetway/internal/files"
 	"jetway/internal/journal"
 	"jetway/internal/problem"
 	"jetway/internal/value"
@@ -37,6 +38,7 @@ type decoder struct {
 	embedded     *yaml.Node                // see renameOldKeys
 	problems     Problems
 	warnings     Problems
+	shortage     error // see files.IsShortage; with one, a problem need not be a mistake
 
 	filters        []writtenFilter
 	changedHeaders []*yaml.Node // the names of the headers that filters change for members
@@ -390,8 +392,15 @@ func (d *decoder) checkFile(f *fileCheck, path string) {
 			d.warn(f.at, quote(filepath.Base(note.Path))+" "+e.What, e.Want)
 		}
 	} else if err != nil {
+		d.noteShortage(err)
 		e := problem.Of(err)
 		d.problem(f.at, d.quoteAsWritten(f.at, f.path)+" "+e.What, e.Want)
+	}
+}
+
+func (d *decoder) noteShortage(err error) {
+	if files.IsShortage(err) {
+		d.shortage = err
 	}
 }
 

@@ -161,6 +161,7 @@ func (d *decoder) tryFilters() {
 	chains := filter.NewSet(zerolog.Nop()).Prepare(readSmallFile)
 	for _, f := range d.filters {
 		if err := chains.Try(f.entry, f.inRule); err != nil {
+			d.noteShortage(err)
 			e := problem.Of(err)
 			d.problem(f.at, e.What, e.Want)
 		}

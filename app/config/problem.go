@@ -60,6 +60,14 @@ func (ps Problems) Error() string {
 	return strings.Join(lines, "\n")
 }
 
+// causedProblems are Problems with the error of the system behind one of them.
+type causedProblems struct {
+	Problems
+	cause error
+}
+
+func (c causedProblems) Unwrap() []error { return []error{c.Problems, c.cause} }
+
 // add adds a problem, unless there are too many already.
 func (ps *Problems) add(p Problem) {
 	if len(*ps) < problemsKeptMax {

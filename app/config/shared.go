@@ -20,6 +20,7 @@ import (
 	"jetway/app/standby"
 	"jetway/balancer"
 	"jetway/internal/compat"
+	"jetway/internal/files"
 	"jetway/internal/pemfile"
 	"jetway/proxy/filter"
 	"jetway/tenant"
@@ -201,10 +202,11 @@ func comparedAddress(address string, virtual netip.Addr) string {
 type fileFingerprint struct {
 	hash        string
 	certificate *x509.Certificate // that of the host, if the file is a chain
+	err         error             // why it lacks one of them
 }
 
-// readFileFingerprints reads all files that peers compare.
-func (c *Config) readFileFingerprints() {
+// readFileFingerprints reads all files that peers compare. It returns only a shortage, after which equal files would differ.
+func (c *Config) readFileFingerprints() error {
 	c.fileFingerprints, c.filesOfFilters = map[string]fileFingerprint{}, map[string]string{}
 	root, lists := c.sharedTree()
 	lists.eachValue(root, func(key string, value *yaml.Node) {
@@ -223,6 +225,12 @@ func (c *Config) readFileFingerprints() {
 			c.clientAuthorities[l.Name] = pemfile.HashAuthorities(l.TLS.ClientCAFile)
 		}
 	}
+	for _, f := range c.fileFingerprints {
+		if files.IsShortage(f.err) {
+			return f.err
+		}
+	}
+	return nil
 }
 
 // ClientAuthorities returns a hash of each certificate in the client_ca_file of a listener, by its name, as Load has read them.
@@ -270,7 +278,7 @@ func TenantsFileOf(file string, data []byte) string {
 func fingerprintFile(path string) (f fileFingerprint) {
 	file, err := os.Open(path)
 	if err != nil {
-		return f
+		return fileFingerprint{err: err}
 	}
 	defer file.Close()
 	if info, err := file.Stat(); err != nil || info.Size() > TenantsFileSizeMax { // it is refused, so do not read it
@@ -287,7 +295,8 @@ func fingerprintFile(path string) (f fileFingerprint) {
 	f.hash = fmt.Sprintf("%x", hash.Sum(nil))
 	// Earlier releases see no certificate in a file that begins with another block, and peers must agree.
 	if block, _ := pem.Decode(start.Bytes()); block == nil || block.Type == "CERTIFICATE" {
-		if leaves, err := pemfile.ReadLeaves(path); err == nil {
+		leaves, err := pemfile.ReadLeaves(path)
+		if f.err = err; err == nil {
 			f.certificate = leaves[0]
 		}
 	}

@@ -31,3 +31,24 @@ func TestNoDefaultForUnreadVariable(t *testing.T) {
 	}
 	f(syscall.EIO)
 }
+
+// TestShortageStaysVisible: a reload must know that the files may be right.
+func TestShortageStaysVisible(t *testing.T) {
+	const text = "tenants: {directory: {file: tenants.csv}}\nservices: {app: {hosts: [app.test], members: [10.0.0.1:80], basic_auth: {file: users}}}\n"
+	dir := t.TempDir()
+	write(t, dir, "tenants.csv", "acme,1\n")
+	write(t, dir, "users", "ann:{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g=\n")
+	c, err := Load(write(t, dir, "lb.conf", text))
+	if err != nil {
+		t.Fatal(err)
+	}
+	harness.WithoutDescriptors(t, func() {
+		_, err := load(c.File, []byte(text), time.Time{}, "")
+		if _, ok := errors.AsType[Problems](err); !ok || !errors.Is(err, syscall.EMFILE) {
+			t.Errorf("a named file: %v", err)
+		}
+		if err := c.readFileFingerprints(); !errors.Is(err, syscall.EMFILE) {
+			t.Errorf("fingerprints: %v", err)
+		}
+	})
+}

@@ -55,13 +55,14 @@ type reloader struct {
 	rollingBack atomic.Bool                // the configuration in use is about to go, so no order may end because of it
 	lastResult  atomic.Pointer[admin.Reload]
 
-	mu        sync.Mutex    // one reload at a time; guards staged, committed, files and refusedFiles
+	mu        sync.Mutex    // one reload at a time; guards staged, committed, files, refusedFiles and loadAgainAt
 	staged    *stagedConfig // nil: none
 	committed *stagedConfig // the last one, which a later preparation must not keep from its rollback; nil: none
 	files     *files.Watcher
 	// refusedFiles has the files that the last refused configuration names. If one
 	// of them changes or appears, the configuration can be valid.
 	refusedFiles []string
+	loadAgainAt  time.Time // zero: the last reload has not failed for a shortage
 
 	saving      sync.Mutex     // guards all below
 	saved       *config.Config // the copy in the folder for state
@@ -123,10 +124,13 @@ const (
 	causeRollback    = "apply rolled back"
 )
 
+// loadAgainPauseMax is the longest time between two attempts to load large files during a shortage.
+const loadAgainPauseMax = 30 * time.Second
+
 func (r *reloader) filesChanged() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.files.PollForChange(append(r.current.Load().AllFiles(), r.refusedFiles...))
+	return r.files.PollForChange(append(r.current.Load().AllFiles(), r.refusedFiles...)) && !time.Now().Before(r.loadAgainAt)
 }
 
 // reload loads the configuration again. On an error, only the passwords and admin tokens that have left their files end.
@@ -151,7 +155,12 @@ func (r *reloader) checkNoUpgrade() error {
 }
 
 func (r *reloader) reloadLocked(by admin.Requester, cause string) error {
+	began, wasShort := time.Now(), !r.loadAgainAt.IsZero()
 	err := r.applyLocked(cause)
+	if r.loadAgainAt = (time.Time{}); files.IsShortage(err) { // no file changes when it ends
+		r.files.SetOutdated(r.current.Load().File)
+		r.loadAgainAt = time.Now().Add(min(savePauseFactor*time.Since(began), loadAgainPauseMax))
+	}
 	for _, follow := range r.followUsers { // also after a success, which keeps the filters of a file that is as at first again
 		follow()
 	}
@@ -167,8 +176,10 @@ func (r *reloader) reloadLocked(by admin.Requester, cause string) error {
 		if errors.As(err, &restart) {
 			result.KeysNeedingRestart = restart.keys
 		}
-		r.log.Error().Str("code", "config_not_loaded").EmbedObject(by).Str("cause", cause).Strs("problems", strings.Split(err.Error(), "\n")).
-			Msg("configuration not reloaded; still using the previous one")
+		if isRepeat := wasShort && files.IsShortage(err) && cause == causeFileChanged; !isRepeat {
+			r.log.Error().Str("code", "config_not_loaded").EmbedObject(by).Str("cause", cause).Strs("problems", strings.Split(err.Error(), "\n")).
+				Msg("configuration not reloaded; still using the previous one")
+		}
 	} else {
 		r.log.Info().Str("code", "config_reloaded").EmbedObject(by).Str("cause", cause).Str("file", r.current.Load().File).Msg("configuration reloaded")
 		logWarnings(r.current.Load(), r.log)
@@ -290,6 +301,9 @@ func (r *reloader) checkFilesForUpgrade() error {
 		return nil
 	}
 	next, err := loadNext(old)
+	if files.IsShortage(err) { // the new process has descriptors of its own
+		return err
+	}
 	if err != nil { // the new program may understand it
 		return nil
 	}

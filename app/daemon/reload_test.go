@@ -277,6 +277,30 @@ func TestReloadOnFileChange(t *testing.T) {
 	})
 }
 
+// TestReloadAfterShortage: a change arrives by itself when the descriptors are back.
+func TestReloadAfterShortage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newReloadFixture(t)
+		f := func(code string) {
+			t.Helper()
+			time.Sleep(5 * time.Second)
+			synctest.Wait()
+			if strings.Count(r.log.String(), code) != 1 {
+				t.Errorf("want %s once:\n%s", code, r.log.String())
+			}
+		}
+		r.write("tenants.csv", "acme.com,7\njet.com,42\n")
+		harness.WithoutDescriptors(t, func() {
+			go r.Run(t.Context())
+			f("config_not_loaded")
+			if r.checkFilesForUpgrade() == nil {
+				t.Error("an upgrade can take files that were not checked")
+			}
+		})
+		f("config_reloaded")
+	})
+}
+
 // TestLargeChangeWaits: a changed file that removes a domain or moves many hosts
 // or tenants is applied only by an operator.
 func TestLargeChangeWaits(t *testing.T) {
