@@ -30,9 +30,16 @@ func (c *child) environmentVariable() string {
 }
 
 // alive reports whether the process still runs and is not another one with the
-// same PID.
+// same PID. If that cannot be found out now, it still runs.
 func (c *child) alive() bool {
-	return !c.Dead && c.PID > 0 && c.StartTime != "" && startTime(c.PID) == c.StartTime
+	if c.Dead || c.PID <= 0 {
+		return false
+	}
+	started, err := startTime(c.PID)
+	if c.StartTime == "" && c.ended != nil { // it could not be read at the start; a child keeps its PID until awaitEnd
+		c.StartTime = started
+	}
+	return err != nil || started != "" && started == c.StartTime
 }
 
 // groupRuns reports whether the process group with the ID of the child has a process. It is the group of the child only if
@@ -42,9 +49,10 @@ func (c *child) groupRuns() bool {
 }
 
 // hasLeftProcesses is groupRuns for a child that may have ended long ago.
-func (c *child) hasLeftProcesses() bool {
-	return startTime(c.PID) == "" && // else another process has its ID
-		command.Find(func(p command.Process) bool { return p.Group == c.PID && p.Has(c.environmentVariable()) }) != nil
+func (c *child) hasLeftProcesses() (bool, error) {
+	started, err := startTime(c.PID)
+	return err == nil && started == "" && // else another process has its ID
+		command.Find(func(p command.Process) bool { return p.Group == c.PID && p.Has(c.environmentVariable()) }) != nil, err
 }
 
 // checkAliveLocked is alive. It also records when a process has ended.

@@ -96,7 +96,7 @@ func TestExecDriver(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		harness.Eventually(t, "the process is gone", func() bool { return startTime(pid) == "" })
+		harness.Eventually(t, "the process is gone", func() bool { return hasEnded(pid) })
 	}
 
 	d.cfg.Start, d.cfg.Timeout = script(`yes | head -c 1000000`), harness.ClientTimeout
@@ -286,7 +286,7 @@ func TestProcessDriver(t *testing.T) {
 	if err := d.Stop(ctx, stop); err != nil {
 		t.Error(err)
 	}
-	harness.Eventually(t, "the process is gone", func() bool { return startTime(first) == "" }) // this process is its parent and must wait for it
+	harness.Eventually(t, "the process is gone", func() bool { return hasEnded(first) }) // this process is its parent and must wait for it
 	if err := d.Stop(ctx, stop); err != nil {
 		t.Errorf("%v for one that is gone", err)
 	}
@@ -310,6 +310,37 @@ func TestProcessDriver(t *testing.T) {
 	}
 	if l, _ := d.List(ctx, testKey()); len(l.Instances) != 2 || l.Instances[1].Member != names[1] {
 		t.Errorf("%+v", l)
+	}
+}
+
+func hasEnded(pid int) bool {
+	started, err := startTime(pid)
+	return started == "" && err == nil
+}
+
+// TestProcessesOutliveShortage: a process that cannot be looked at has not ended.
+func TestProcessesOutliveShortage(t *testing.T) {
+	dir := t.TempDir()
+	first := processOf(t, dir, "/bin/sleep", "60")
+	names, err := first.Start(t.Context(), startOrder(ownOrders(), 1))
+	if err != nil {
+		t.Fatal(err)
+	}
+	next := processOf(t, dir, "/bin/sleep", "60") // as after a restart
+	stop := NewOrder(testKey(), ActionStop, 2)
+	stop.Member = names[0]
+	harness.WithoutDescriptors(t, func() {
+		for _, d := range []*processDriver{first, next} {
+			if l, err := d.List(t.Context(), testKey()); err != nil || len(l.Instances) != 1 {
+				t.Errorf("list: %+v, %v", l, err)
+			}
+			if err := d.Stop(t.Context(), stop); !errors.Is(err, ErrUnconfirmed) {
+				t.Errorf("stop: %v", err)
+			}
+		}
+	})
+	if err := next.Stop(t.Context(), stop); err != nil || !hasEnded(first.table.all()[0].PID) {
+		t.Errorf("it still runs; error: %v", err)
 	}
 }
 
@@ -339,7 +370,7 @@ func TestStopEndsProgramsOfScript(t *testing.T) {
 		}
 		stop := NewOrder(testKey(), ActionStop, 2)
 		stop.Member = names[0]
-		if err := d.Stop(t.Context(), stop); err != nil || startTime(app) != "" {
+		if err := d.Stop(t.Context(), stop); err != nil || !hasEnded(app) {
 			syscall.Kill(-c.PID, syscall.SIGKILL)
 			t.Errorf("the application still runs; error: %v", err)
 		}
@@ -384,14 +415,14 @@ func TestProcessDriverKnowsItsOwn(t *testing.T) {
 	if err := next.Stop(ctx, stop); err != nil {
 		t.Error(err)
 	}
-	if startTime(a.PID) == "" {
+	if hasEnded(a.PID) {
 		t.Error("another process was killed by its pid")
 	}
 	stop.Member = b.Member
 	if err := next.Stop(ctx, stop); err != nil {
 		t.Error(err)
 	}
-	harness.Eventually(t, "the process is gone", func() bool { return startTime(b.PID) == "" })
+	harness.Eventually(t, "the process is gone", func() bool { return hasEnded(b.PID) })
 }
 
 // TestOutputInBackground: a member that has kept the output of its start command gets a broken pipe, so the log warns.

@@ -105,7 +105,7 @@ func (t *processTable) findRunningLocked() {
 			if c.PID == 0 {
 				return true // it was never started; the order can be sent again
 			}
-			c.StartTime = startTime(c.PID)
+			c.StartTime, _ = startTime(c.PID) // findByEnvironment has just read the same file
 		}
 		if !c.Dead && !c.alive() {
 			c.Dead = true
@@ -196,7 +196,8 @@ func (t *processTable) startProcessLocked(cfg *ProcessConfig, o *Order, index in
 		t.saveLocked()
 		return nil, fmt.Errorf("cannot start a process: %w", err)
 	}
-	c.PID, c.StartTime = cmd.Process.Pid, startTime(cmd.Process.Pid)
+	c.PID = cmd.Process.Pid
+	c.StartTime, _ = startTime(c.PID) // after an error, alive reads it
 	t.saveLocked()
 	t.log.Info().Str("member", c.Member).Int("pid", c.PID).Uint16("port", c.Port).Str("order", o.ID).Msg("member process started")
 	go t.awaitEnd(cmd, c)
@@ -304,8 +305,12 @@ func (d *processDriver) Stop(ctx context.Context, o Order) error {
 // wait. The rest of its group gets SIGTERM only when it has ended, so that a
 // script can stop its programs in its own order.
 func (t *processTable) stopProcess(ctx context.Context, c *child, wait time.Duration) error {
-	if !t.signal(c, syscall.SIGTERM) && !c.hasLeftProcesses() {
-		return nil // it has ended
+	runs, err := t.signal(c, syscall.SIGTERM)
+	if err == nil && !runs {
+		runs, err = c.hasLeftProcesses()
+	}
+	if !runs {
+		return err // nil: it has ended
 	}
 	deadline := time.NewTimer(wait)
 	defer deadline.Stop()
@@ -325,7 +330,9 @@ func (t *processTable) stopProcess(ctx context.Context, c *child, wait time.Dura
 			}
 			killed = true
 			t.log.Warn().Str("member", c.Member).Int("pid", c.PID).Dur("after", wait).Msg("process did not stop in time; killing it")
-			if !t.signal(c, syscall.SIGKILL) && c.groupRuns() {
+			if runs, err := t.signal(c, syscall.SIGKILL); err != nil {
+				return err
+			} else if !runs && c.groupRuns() {
 				syscall.Kill(-c.PID, syscall.SIGKILL)
 			}
 			deadline.Reset(5 * time.Second)
@@ -344,11 +351,11 @@ func (t *processTable) stopProcess(ctx context.Context, c *child, wait time.Dura
 
 // signal sends a signal to a process. SIGKILL also goes to its process group.
 // It returns false if the process has ended.
-func (t *processTable) signal(c *child, sig syscall.Signal) (stillRunning bool) {
+func (t *processTable) signal(c *child, sig syscall.Signal) (stillRunning bool, _ error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if !c.checkAliveLocked(t) {
-		return false
+		return false, nil
 	}
 	return signalProcess(c.PID, c.StartTime, sig)
 }

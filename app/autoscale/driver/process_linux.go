@@ -2,11 +2,13 @@ package driver
 
 import (
 	"bytes"
+	"fmt"
 	"os"
 	"strconv"
 	"syscall"
 
 	"jetway/internal/command"
+	"jetway/internal/files"
 )
 
 func canIdentifyProcesses() bool { return true }
@@ -14,41 +16,50 @@ func canIdentifyProcesses() bool { return true }
 func newSession() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setsid: true} }
 
 // startTime returns the start time of a process in clock ticks since the boot,
-// and the ID of the boot. It returns an empty text if the process has ended.
+// and the ID of the boot. It returns an empty text if the process has ended, and
+// an error if that is not known.
 // See proc(5): field 22 of stat is the start time, field 3 the state.
-func startTime(pid int) string {
+func startTime(pid int) (string, error) {
 	b, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 	if err != nil {
-		return ""
+		return "", onlyShortage(err)
 	}
 	end := bytes.LastIndexByte(b, ')') // the process name before it can contain any character
 	fields := bytes.Fields(b[end+1:])
 	if end < 0 || len(fields) < 20 || fields[0][0] == 'Z' || fields[0][0] == 'X' {
-		return ""
+		return "", nil
 	}
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
-		return ""
+		return "", onlyShortage(err)
 	}
-	return string(fields[19]) + "@" + string(bytes.TrimSpace(boot))
+	return string(fields[19]) + "@" + string(bytes.TrimSpace(boot)), nil
+}
+
+// onlyShortage returns nil for other errors, which mean that the process is gone or belongs to somebody else.
+func onlyShortage(err error) error {
+	if files.IsShortage(err) {
+		return fmt.Errorf("cannot look for a process: %w: %w", err, ErrUnconfirmed)
+	}
+	return nil
 }
 
 // signalProcess sends a signal to the process with this PID and start time. It
 // opens the process before it compares the times, so that another process with
 // the same PID is never hit.
-func signalProcess(pid int, started string, sig syscall.Signal) bool {
+func signalProcess(pid int, started string, sig syscall.Signal) (isSent bool, _ error) {
 	p, err := os.FindProcess(pid)
 	if err != nil {
-		return false
+		return false, nil
 	}
 	defer p.Release()
-	if startTime(pid) != started {
-		return false
+	if now, err := startTime(pid); err != nil || now != started {
+		return false, err
 	}
 	if sig == syscall.SIGKILL {
 		syscall.Kill(-pid, sig) // its child processes; it leads the group and still runs, so the group is its own
 	}
-	return p.Signal(sig) == nil
+	return p.Signal(sig) == nil, nil
 }
 
 // findByEnvironment returns the PID of the process that was started with this

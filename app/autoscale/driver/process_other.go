@@ -8,8 +8,8 @@ func canIdentifyProcesses() bool { return false }
 
 func newSession() *syscall.SysProcAttr { return nil }
 
-func startTime(int) string { return "" }
+func startTime(int) (string, error) { return "", nil }
 
-func signalProcess(int, string, syscall.Signal) bool { return false }
+func signalProcess(int, string, syscall.Signal) (bool, error) { return false, nil }
 
 func findByEnvironment(string) int { return 0 }
