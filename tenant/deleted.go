@@ -239,6 +239,22 @@ func (c *Cache) SourceHas(ctx context.Context, name string) (bool, error) {
 	return err == nil, err
 }
 
+// HasChangedHands reports whether the source has another tenant under a name than the cache, whose entry can be of any age. It
+// changes no entry. A source that fails or lacks the name says nothing of this.
+func (r *Resolver) HasChangedHands(ctx context.Context, name string) (bool, error) {
+	c, isCache := r.directory.(*Cache)
+	cached := r.WhoHas(name).ID
+	if !isCache || cached == 0 || !c.allowSourceQuery(time.Now().UnixNano()) {
+		return false, nil
+	}
+	e, err := c.queryForRefresh(ctx, name)
+	if errors.Is(err, ErrNotFound) {
+		return false, nil
+	}
+	e.Name = name
+	return err == nil && e.Key() != cached, err
+}
+
 // Drop removes the entry of a deleted tenant, and the results of lookups that are under way. id 0 stands for any.
 func (c *Cache) Drop(name string, id ID) {
 	c.forced.mu.Lock()

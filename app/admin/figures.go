@@ -363,6 +363,12 @@ func (s *Server) usage(w http.ResponseWriter, r *http.Request) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), LongRequestTimeout-time.Minute)
 	defer cancel()
+	if q.Tenant != nil {
+		if err := s.deps.Orders.RefreshIfChangedHands(ctx, *q.Tenant); err != nil {
+			respondRefusal(w, err)
+			return
+		}
+	}
 	q.FindWho(s.deps.Router.Table().Tenants())
 	result, err := s.deps.Usage.Usage(ctx, q)
 	if err != nil {

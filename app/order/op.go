@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/http"
 	"reflect"
-	"slices"
 	"strings"
 	"time"
 
@@ -210,8 +209,8 @@ func (op *Op) Run(c *Call) (Response, error) {
 	if op.Method != http.MethodGet && c.State() == Stopping {
 		return nil, Busy("Jetway is stopping; use another load balancer, or")
 	}
-	if op.namesStoredTenant(c) { // the name can have another tenant by now, and an order finds it before it asks the others
-		c.Stored.CatchUp(c)
+	if err := op.catchUpOnNames(c); err != nil {
+		return nil, err
 	}
 	mistyped, hint := op.mistypedNames(c) // first, because the order makes them known
 	r, err := op.run(c)
@@ -236,9 +235,23 @@ func (op *Op) Run(c *Call) (Response, error) {
 	return r, nil
 }
 
-// namesStoredTenant reports whether a call is an order for a tenant of the store.
-func (op *Op) namesStoredTenant(c *Call) bool {
-	return op.Method != http.MethodGet && slices.ContainsFunc(op.Params, func(p Param) bool { return p.namesTenants && c.Param(p) != "" }) && c.usesStore()
+// catchUpOnNames comes before an order for tenants. A name can have another tenant by now, and an order finds it before it asks
+// the others.
+func (op *Op) catchUpOnNames(c *Call) error {
+	var names []string
+	for _, p := range op.Params {
+		if p.namesTenants {
+			names = append(names, value.List(c.Param(p))...)
+		}
+	}
+	switch {
+	case op.Method == http.MethodGet || len(names) == 0:
+	case c.usesStore():
+		c.Stored.CatchUp(c)
+	default:
+		return c.RefreshIfChangedHands(c, names...)
+	}
+	return nil
 }
 
 // warningsMax limits the warnings of mistyped names, because each can ask peers.

@@ -24,7 +24,7 @@ import (
 //
 // With path or header in place of query, it is a part of the path, or a header. A word of doc in single quotes names the
 // value of the flag. A field is a text, a list of texts, a boolean, a number, a duration or an encoding.TextUnmarshaler.
-// With names:"tenant", a name that nobody knows gets a warning, and an order first takes the stored tenants of the others.
+// With names:"tenant", a name that nobody knows gets a warning, and an order first finds out who has the name now.
 //
 // An order takes each query parameter also as a field of a JSON body. With body in place of query, it is only there, has
 // no flag, and can have any type that JSON has.

@@ -2,13 +2,37 @@ package order
 
 import (
 	"cmp"
+	"context"
 	"slices"
+	"strings"
 
 	"jetway/app/release"
 	"jetway/tenant"
+	"jetway/tenant/orders"
 )
 
-// This file shows stored tenants under their names of today, where Jetway has kept an earlier one beside the ID.
+// This file shows stored tenants under their names of today, where Jetway has kept an earlier one beside the ID. It also finds
+// the tenant that has a name today, where the cache of the directory has an earlier one.
+
+// RefreshIfChangedHands refreshes, on all load balancers, those names that a database or service has given to other tenants.
+// Otherwise an order, a token or a bill would be for the former one. While the directory fails, the cache counts.
+func (e *Env) RefreshIfChangedHands(ctx context.Context, names ...string) error {
+	for _, name := range names {
+		name, tenants := strings.ToLower(name), e.Router.Table().Tenants()
+		former := tenants.WhoHas(name).ID
+		switch has, err := tenants.HasChangedHands(ctx, name); {
+		case err != nil: // each further name could wait as long
+			return nil
+		case !has:
+			continue
+		}
+		// Others can be away. They learn of it as of any other change.
+		if _, err := e.Desk().Refresh(ctx, orders.Order{Tenant: name}); err != nil && tenants.WhoHas(name).ID == former {
+			return Busy("the directory has given the name " + name + " to another tenant, and Jetway cannot look it up;")
+		}
+	}
+	return nil
+}
 
 // StoredName returns the name of a tenant in the store; empty: the directory is another one, or lacks it.
 func (e *Env) StoredName(id tenant.ID) string {

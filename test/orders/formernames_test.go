@@ -116,6 +116,32 @@ func TestRefreshFindsNewName(t *testing.T) {
 	}
 }
 
+// TestOrdersAfterNameChangedHands: they are for the tenant that has the name now, although both load balancers have cached the former one.
+func TestOrdersAfterNameChangedHands(t *testing.T) {
+	r := startRenamed(t)
+	a, b := r.all[0], r.all[1]
+	giveName := func(id int) {
+		r.rows.Store(&map[string]string{"/tenants/other": `{"id": 1}`, "/tenants/apex": `{"id": 7}`, "/tenants/acme": fmt.Sprintf(`{"id": %d}`, id)})
+	}
+	giveName(8)
+	a.must(t, "tenants state acme suspended")
+	for _, at := range r.all {
+		at.expect(t, "apex", "a")
+		at.expect(t, "acme", "403")
+	}
+	a.must(t, "tenants state acme active")
+	b.expect(t, "acme", "a")
+	giveName(9)
+	if lines := a.bill(t, "--tenant acme"); len(lines) > 0 {
+		t.Errorf("the bill of a new tenant has %q", lines)
+	}
+	giveName(10)
+	b.must(t, "tokens create usage --tenant acme")
+	if out := a.must(t, "tokens list"); !strings.Contains(out, "acme (ID 10)") {
+		t.Errorf("the token is for another tenant:\n%s", out)
+	}
+}
+
 // TestDeletionOfEarlierID: the refusal does not advise to delete the next tenant with the name.
 func TestDeletionOfEarlierID(t *testing.T) {
 	r := startRenamed(t)
