@@ -8,6 +8,7 @@ import (
 
 	"jetway/balancer/fair"
 	"jetway/tenant"
+	"jetway/tenant/admission"
 )
 
 const (
@@ -48,7 +49,8 @@ func (t *Table) isShared(c *Cluster) bool {
 	return c.Config.Queue.MaxWait > 0 || !c.Config.NotShared && t.tenants.HasDirectory()
 }
 
-// TenantOfLoad returns the ID of the tenant whose requests a Load has, with a credential or without. Other loads match no tenant.
+// TenantOfLoad returns the number of the tenant whose requests a Load has, with a credential or without, see NumberOf. Other
+// loads match no tenant.
 func TenantOfLoad(l fair.Load) tenant.ID {
 	if l.Tenant <= noTenant+clientGroups {
 		return tenant.ID(l.Tenant)
@@ -56,12 +58,22 @@ func TenantOfLoad(l fair.Load) tenant.ID {
 	return tenant.ID(max(l.Tenant, -l.Tenant))
 }
 
+// NumberOf returns what TenantOfLoad has for a tenant, and its key in the Admission. The key can be negative, and differs from the ID
+// if a deleted tenant has had that.
+func (t *Table) NumberOf(u admission.Usage) (number, key tenant.ID) {
+	key = u.ID
+	if who := t.tenants.WhoHas(u.Name); who.ID == u.ID {
+		key = who.Key()
+	}
+	return max(key, -key), key
+}
+
 // claimOf returns the tenant of a request as package fair knows it, and how many of its requests never wait.
 func (t *Table) claimOf(d *RoutingDecision, now int64) (c fair.Claim, guaranteed int) {
 	c = fair.Claim{Tenant: noTenant, Weight: t.tenants.UnknownWeight(), Work: d.rule.IsWork()}
 	switch {
 	case d.Tenant.Outcome == tenant.Known:
-		c.Tenant, c.Weight = int64(d.Tenant.ID), 1
+		c.Tenant, c.Weight = int64(d.Tenant.Key()), 1
 		if p := t.tenants.Terms(&d.Tenant); p != nil {
 			c.Weight, guaranteed = max(p.Weight, 1), p.Guaranteed
 		}
@@ -325,8 +337,7 @@ func (c *Cluster) isOut(u *Upstream, now int64) bool {
 	return u.flags.Load()&u.subDomainMask(c.Config.Key.SubDomain)&out != 0
 }
 
-// Loads returns what each tenant uses of the members of the cluster. Tenant is negative for requests without
-// a known one.
+// Loads returns what each tenant uses of the members of the cluster. See TenantOfLoad for whose they are.
 func (c *Cluster) Loads() map[int64]fair.Load {
 	loads := map[int64]fair.Load{}
 	for _, u := range c.Upstreams {

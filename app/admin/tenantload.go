@@ -34,7 +34,7 @@ func Floods(r *balancer.Router) (floods []Flood) {
 			Percent: 100 * l.InFlight / max(inFlight, 1), Waiting: l.Waiting, Others: waiting - l.Waiting}
 		busiest, _ := r.Admission().Usage.Top(topTenantsMax) // it has the names
 		for _, u := range busiest {
-			if u.ID == balancer.TenantOfLoad(l) {
+			if number, _ := r.Table().NumberOf(u); number == balancer.TenantOfLoad(l) {
 				f.Tenant = u.Name
 			}
 		}

@@ -39,7 +39,7 @@ func BusiestTenants(r *balancer.Router, most int) (top []TenantUsage, others Ten
 	if len(list) == 0 { // the loads would lock each member
 		return nil, others
 	}
-	inFlight, waiting := r.Admission().InFlight(), map[tenant.ID]int{}
+	admitted, inFlight, waiting := r.Admission().InFlight(), map[tenant.ID]int{}, map[tenant.ID]int{}
 	for _, c := range r.Table().Pools() {
 		for _, l := range c.Loads() {
 			id := balancer.TenantOfLoad(l)
@@ -47,7 +47,9 @@ func BusiestTenants(r *balancer.Router, most int) (top []TenantUsage, others Ten
 		}
 	}
 	for _, u := range list {
-		top = append(top, TenantUsage{Name: u.Name, ID: int64(u.ID), Requests: u.Requests, OverLimit: u.OverLimit, InFlight: inFlight[u.ID], Waiting: waiting[u.ID]})
+		number, key := r.Table().NumberOf(u)
+		top = append(top, TenantUsage{Name: u.Name, ID: int64(u.ID), Requests: u.Requests, OverLimit: u.OverLimit,
+			InFlight: max(admitted[key], inFlight[number]), Waiting: waiting[number]})
 	}
 	return top, others
 }
