@@ -288,6 +288,7 @@ func (d *RoutingDecision) LeavePlace(e *Endpoint, isIdle bool, now int64) bool {
 	had := d.HasPlace() || d.rule.IsIdle()
 	if d.share.pass.End(); isIdle {
 		d.share.place.End(false, now)
+		d.share.leaveGuarantee()
 	} else {
 		d.share.place.Linger(now)
 	}
@@ -295,6 +296,14 @@ func (d *RoutingDecision) LeavePlace(e *Endpoint, isIdle bool, now int64) bool {
 		e.Upstream.streams.Add(1)
 	}
 	return had
+}
+
+// leaveGuarantee lets another request of the tenant be a guaranteed one, unless this one orders members as such.
+func (s *share) leaveGuarantee() {
+	if s.counted && !s.guaranteedLoad {
+		s.tenant.InFlight.Add(-1)
+		s.counted = false
+	}
 }
 
 // StreamEnded reports the end of a request that had left its place.

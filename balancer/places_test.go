@@ -88,6 +88,31 @@ func TestPlaces(t *testing.T) {
 	}
 }
 
+// TestTunnelsLeaveGuarantee: they need no worker. But where only guaranteed requests order members, the guarantee limits these.
+func TestTunnelsLeaveGuarantee(t *testing.T) {
+	f := func(isIdle, ordersMembers, want bool) {
+		t.Helper()
+		cfg := example(t)
+		cfg.Tenants.SetPlans([]tenant.Plan{{Name: "gold", Tenants: []string{"t1"}, Weight: 1, Guaranteed: 1}}, nil)
+		cfg.Clusters[0].GuaranteedLoadOnly, cfg.Clusters[0].Elastic = ordersMembers, ordersMembers
+		r := newRouter(t, cfg, workers(1)...)
+		e, long := view(t, r, "as.test").Endpoints()[0], shareOf(t, r, "t1", 1)
+		long.TakePlace(e, r.now())
+		long.LeavePlace(e, isIdle, r.now())
+		page := shareOf(t, r, "t1", 1)
+		if page.claim.Guaranteed != want {
+			t.Errorf("the next request is guaranteed: %v", !want)
+		}
+		long.EndShare(func() time.Time { return time.Unix(0, r.now()) })
+		if n := page.share.tenant.InFlight.Load(); n != 1 {
+			t.Errorf("%d requests count for the guarantee, want 1", n)
+		}
+	}
+	f(true, false, true)
+	f(false, false, false) // a stream can be work
+	f(true, true, false)
+}
+
 // TestUnknownTenants: requests without a known tenant are one tenant, however many names and clients they have.
 // Only where there are no tenants, the clients share.
 func TestUnknownTenants(t *testing.T) {
