@@ -97,6 +97,16 @@ func TestNamesakeWithoutID(t *testing.T) {
 	}
 }
 
+// TestTroubleOfNamesake: the event of a deleted tenant is not that of the next one.
+func TestTroubleOfNamesake(t *testing.T) {
+	fact := func(since int64) string {
+		return trouble{Cause: "slow"}.event("tenant.suffering", "acme", tenant.Who{ID: 7, Since: since}).Fact
+	}
+	if fact(0) != " slow" || fact(1) == fact(0) || fact(1) == fact(2) {
+		t.Errorf("the facts are %q, %q and %q", fact(0), fact(1), fact(2))
+	}
+}
+
 // TestTenantThatStaysNeedsNoCacheEntry: its earlier proofs count, although another site has deleted a tenant with its name.
 func TestTenantThatStaysNeedsNoCacheEntry(t *testing.T) {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -37,11 +37,20 @@ type trouble struct {
 	Cause  string `json:"cause,omitempty"`  // of its suffering
 }
 
+// event returns the Event of a tenant. A deleted one with its name or ID can have had the same trouble in this hour.
+func (t trouble) event(eventType, name string, who tenant.Who) webhook.Event {
+	fact := fmt.Sprint(t.Domain, " ", t.Cause)
+	if who.Since != 0 { // otherwise peers of earlier releases find the same text
+		fact += fmt.Sprint(" ", who.Since)
+	}
+	return webhook.Event{Type: eventType, Fact: fact, Tenant: name, TenantID: who.ID, Data: webhook.Fields(t)}
+}
+
 // announceTroubles tells webhooks of the tenants that are limited, flood or suffer at this load balancer.
 func (lb *loadBalancer) announceTroubles(ctx context.Context) error {
 	troubles := webhook.Troubles{Queue: lb.webhooks}
 	announce := func(eventType, name string, t trouble) {
-		troubles.Announce(webhook.Event{Type: eventType, Fact: fmt.Sprint(t.Domain, " ", t.Cause), Tenant: name, TenantID: lb.orders.idOf(name), Data: webhook.Fields(t)})
+		troubles.Announce(t.event(eventType, name, lb.orders.whoHas(name)))
 	}
 	var floodedBefore map[string]bool
 	for wantedLimited := lb.webhooks.Wants(webhook.TenantLimited); loop.Pause(ctx, time.Second); {
