@@ -39,8 +39,12 @@ func (t *processTable) freePortLocked(ports PortRange, next *child) (uint16, err
 func (t *processTable) lingeringLocked() (list []*child) {
 	groups := map[int]bool{}
 	command.Find(func(p command.Process) bool { groups[p.Group] = true; return false }) // one look for all children
+	mayHaveLeft := func(c *child) bool {
+		has, err := c.hasLeftProcesses()
+		return has || err != nil
+	}
 	for _, c := range t.children {
-		if c.Dead && (t.isListed(c.Domain, c.Member) || groups[c.PID] && c.hasLeftProcesses()) {
+		if c.Dead && (t.isListed(c.Domain, c.Member) || groups[c.PID] && mayHaveLeft(c)) {
 			list = append(list, c)
 		}
 	}

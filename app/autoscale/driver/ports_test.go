@@ -22,7 +22,7 @@ func TestPortOfEndedProcess(t *testing.T) {
 		<-first.ended
 		if !isListed {
 			defer syscall.Kill(-first.PID, syscall.SIGKILL)
-			harness.Eventually(t, "the rest of the group runs", first.hasLeftProcesses)
+			harness.Eventually(t, "the rest of the group runs", func() bool { has, _ := first.hasLeftProcesses(); return has })
 		}
 		d.cfg.Command = []string{"true"}
 		portFor := func(domain, subDomain string) uint16 {
