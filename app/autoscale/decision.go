@@ -169,8 +169,8 @@ type ClusterStatus struct {
 	Orders           []string   `json:"orders"`                       // open orders
 }
 
-// CanStart reports whether a request for a cluster without members can expect one. After a failed start, it can again
-// when the next attempt has begun, or could begin at once.
+// CanStart reports whether a request for a cluster without members can expect one. It can wait for the second attempt.
+// After further failures, it can again when the next attempt has begun, or could begin at once.
 func (s *Scaler) CanStart(key balancer.ClusterID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -179,7 +179,7 @@ func (s *Scaler) CanStart(key balancer.ClusterID) bool {
 		return true
 	case c.booting() > 0:
 		return true
-	case !c.canOrder() || s.now().Before(c.saved.RetryAt):
+	case !c.canOrder() || c.saved.Failures > 1 && s.now().Before(c.saved.RetryAt):
 		return false
 	case c.saved.ManualSize != nil:
 		return *c.saved.ManualSize > 0
@@ -188,12 +188,13 @@ func (s *Scaler) CanStart(key balancer.ClusterID) bool {
 	}
 }
 
-// IsStarting reports whether a cluster has ordered members that have not joined yet.
+// IsStarting reports whether a cluster waits for members: they have not joined yet, have failed to start a moment ago, or
+// requests wait for them.
 func (s *Scaler) IsStarting(key balancer.ClusterID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	c := s.clusters[key]
-	return c != nil && c.booting() > 0
+	return c != nil && (c.booting() > 0 || s.now().Before(c.saved.RetryAt) || c.queued > 0)
 }
 
 // Warnings names the processes that nothing will stop, because their cluster has lost its driver. They keep their

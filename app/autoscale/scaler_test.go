@@ -516,7 +516,8 @@ func TestCanStart(t *testing.T) {
 		}
 		f(1500*time.Millisecond, true, false)
 		r.asked.Store(1)
-		f(3*time.Second, false, false)
+		f(3*time.Second, true, true) // the requests wait for the second attempt
+		f(backoffFirst, false, true)
 		r.asked.Store(0)
 		f(10*time.Minute, true, false) // an old failure does not hinder the next attempt
 		r.scale(new(0))
@@ -525,5 +526,26 @@ func TestCanStart(t *testing.T) {
 		r.scale(new(1))
 		f(time.Second, true, true)
 		f(5*time.Second, true, false)
+	})
+}
+
+// withQueue is a Fleet whose requests all wait.
+type withQueue struct{ *rig }
+
+func (f withQueue) Observe(now time.Time) []Observation {
+	seen := f.rig.Observe(now)
+	seen[0].Totals.Queued = f.asked.Load()
+	return seen
+}
+
+// TestWaitingRequestsCountAsStart: they appear in no figure, whatever keeps their member from starting.
+func TestWaitingRequestsCountAsStart(t *testing.T) {
+	inRig(t, func(r *rig) {
+		r.fleet, r.settings.Min = withQueue{r}, 0
+		r.list = func() (driver.InstanceList, error) { return driver.InstanceList{}, errors.New("no route") }
+		r.run()
+		r.asked.Store(1)
+		time.Sleep(3 * time.Second)
+		r.want(fmt.Sprint(r.scaler.IsStarting(simKey)), "true")
 	})
 }
