@@ -97,6 +97,7 @@ func (in *Input) currentMembers() int { return in.Ready + in.Booting }
 type Recommendation struct {
 	WantedMembers int    // members, within Min and Max
 	NeededMembers int    // members that the load alone needs
+	SpareMembers  int    // members that it could do without, also while it waits for its next step
 	Formula       string // the calculation of NeededMembers
 	Reason        string // why WantedMembers differs from NeededMembers
 }

@@ -31,6 +31,7 @@ type cluster struct {
 	scaleDownBlocked string // why the cluster must not shrink now; empty: it may
 	input            Input
 	recommendation   Recommendation
+	spare            int // how many of its members other sub-domains may stop until the next tick
 
 	// drainingAtPeers has the sums of Report.Draining, and reportAge the age of the oldest of these reports.
 	drainingAtPeers map[string]int64

@@ -106,7 +106,7 @@ func (p *ConcurrencyPolicy) shrink(in *Input, rec *Recommendation) (wantedMember
 	lowest := p.largestNeed.value()
 	switch {
 	case current > in.Max:
-		rec.Reason = "above max_app_instances"
+		rec.Reason, rec.SpareMembers = "above max_app_instances", current-in.Max
 		return in.Max
 	case in.Incomplete:
 		rec.Reason = "no scale-down: the measured load may be incomplete"
@@ -114,7 +114,9 @@ func (p *ConcurrencyPolicy) shrink(in *Input, rec *Recommendation) (wantedMember
 	case !p.largestNeed.coversWindow(in.Now) || lowest >= current:
 		rec.Reason = fmt.Sprintf("fewer members must be enough for %s first (scale_down_delay)", p.cfg.ScaleDownDelay)
 		return current
-	case in.Stopping > 0 || in.Now.Sub(p.lastStepDown) < min(p.cfg.StableWindow, p.cfg.ScaleDownDelay):
+	}
+	rec.SpareMembers = current - lowest
+	if in.Stopping > 0 || in.Now.Sub(p.lastStepDown) < min(p.cfg.StableWindow, p.cfg.ScaleDownDelay) {
 		rec.Reason = "waiting for the effect of the last step"
 		return current
 	}

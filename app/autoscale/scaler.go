@@ -281,6 +281,10 @@ func (s *Scaler) updateLocked(c *cluster, now time.Time, o *Observation, reports
 	}
 	c.input.Incomplete = c.scaleDownBlocked != ""
 	c.recommendation = c.policy.Decide(c.input)
+	if c.spare = c.recommendation.SpareMembers; c.saved.ManualSize != nil {
+		c.spare = c.input.currentMembers() - *c.saved.ManualSize
+	}
+	c.spare -= c.input.Booting // they may never join
 }
 
 // sortedClustersLocked returns the clusters. Those without members come first,

@@ -42,34 +42,40 @@ func (s *Scaler) drainMembersLocked(c *cluster, now time.Time, n int) {
 	if !s.mayDrainLocked(c, now) {
 		return
 	}
-	for _, m := range candidates[:min(n, len(candidates))] {
+	for _, m := range candidates {
+		if n == 0 || s.isUsedElsewhereLocked(c, m.ID) {
+			continue
+		}
+		n--
 		why := fmt.Sprintf("it has the fewest requests (%d) and sessions (%d)", m.InFlight, m.Sessions)
 		if c.reason() != "" {
 			why = c.reason() + "; " + why
 		}
 		if s.drainMemberLocked(c, now, &m, why) {
 			c.input.Ready--
+			c.spare--
+			for _, other := range s.sharingLocked(c, m.ID) { // it sees the drain at the next tick, and takes no step down of its own till then
+				other.spare--
+				other.recommendation.WantedMembers = max(other.recommendation.WantedMembers, other.input.currentMembers())
+			}
 		}
 	}
 	s.publishStateLocked()
 }
 
-// isUsedElsewhereLocked reports whether c must leave a member to another of its sub-domains, which would start a new one at
-// once. The busiest of them decides, because their policies never want to shrink at the same moment.
-func (s *Scaler) isUsedElsewhereLocked(c *cluster, member string) bool {
-	if c.saved.ManualSize != nil {
-		return false
-	}
+// sharingLocked returns the other sub-domains that have a member of c, and would start a new one if they lacked it.
+func (s *Scaler) sharingLocked(c *cluster, member string) (list []*cluster) {
 	for key, other := range s.clusters {
-		if other == c || key.Domain != c.key.Domain || !other.canOrder() || other.findMember(member) == nil {
-			continue
-		}
-		least := cmp.Or(other.saved.ManualSize, &other.settings.Min)
-		if other.input.Ready <= *least || other.saved.ManualSize == nil && other.requestSeconds > c.requestSeconds {
-			return true
+		if other != c && key.Domain == c.key.Domain && other.canOrder() && other.findMember(member) != nil {
+			list = append(list, other)
 		}
 	}
-	return false
+	return list
+}
+
+// isUsedElsewhereLocked reports whether c must leave a member to another of its sub-domains.
+func (s *Scaler) isUsedElsewhereLocked(c *cluster, member string) bool {
+	return c.saved.ManualSize == nil && slices.ContainsFunc(s.sharingLocked(c, member), func(other *cluster) bool { return other.spare <= 0 })
 }
 
 func (s *Scaler) drainMemberLocked(c *cluster, now time.Time, m *MemberLoad, why string) bool {

@@ -32,6 +32,8 @@ type WSO2Policy struct {
 	cfg    WSO2Config
 	window []int64
 	next   time.Time // time of the next round
+	// tooMany is the size that the last round wanted to reduce; 0: it did not.
+	tooMany int
 }
 
 // NewWSO2Policy returns the policy without any measurements.
@@ -39,6 +41,14 @@ func NewWSO2Policy(cfg WSO2Config) *WSO2Policy { return &WSO2Policy{cfg: cfg} }
 
 // Decide implements Policy.
 func (p *WSO2Policy) Decide(in Input) Recommendation {
+	rec, current := p.recommend(in), in.currentMembers()
+	if rec.SpareMembers = max(current-rec.WantedMembers, 0); current > 0 && current == p.tooMany {
+		rec.SpareMembers = max(rec.SpareMembers, 1)
+	}
+	return rec
+}
+
+func (p *WSO2Policy) recommend(in Input) Recommendation {
 	if p.next.IsZero() {
 		p.next = in.Now.Add(p.cfg.Interval)
 	}
@@ -57,7 +67,11 @@ func (p *WSO2Policy) Decide(in Input) Recommendation {
 		rec.Reason = fmt.Sprintf("round %d of %d", len(p.window), p.cfg.RoundsToAverage)
 		return rec
 	}
-	return p.decideRound(&in)
+	rec = p.decideRound(&in)
+	if p.tooMany = 0; rec.WantedMembers < current {
+		p.tooMany = current
+	}
+	return rec
 }
 
 // decideRound makes the decision of one round. The names are those of the
