@@ -255,20 +255,22 @@ func TestOptionalCertOnSharedConnection(t *testing.T) {
 	s.SetAddedListeners([]proxy.ListenerConfig{{Name: "added", Address: "127.0.0.1:0", PublicPort: 443, TLS: new(proxy.TLSConfig)}})
 	s.SetAddedCertificates(proxy.AddedCertificates{ByListener: map[string]certs.Added{"added": {"*": {issue(nil, 1, "*.test")}}}})
 	s.addHost("added", map[string]filter.Rule{"/": {Filters: filter.Config{ClientCert: &filter.ClientCert{Authorities: issue(nil, 1, "ca").Certificate, Optional: true}}}})
-	f := func(name string, http2 bool, want int) {
+	f := func(name string, http2 bool, contentType string, want int) {
 		t.Helper()
 		client := &http.Transport{ForceAttemptHTTP2: http2, TLSClientConfig: &tls.Config{ServerName: name, InsecureSkipVerify: true}}
 		defer client.CloseIdleConnections()
 		request := must(http.NewRequest("GET", "https://"+s.Addresses()[1].String(), nil))
 		request.Host = "added.test"
+		request.Header.Set("Content-Type", contentType)
 		r := must(client.RoundTrip(request))
-		if r.Body.Close(); r.StatusCode != want {
-			t.Errorf("on a connection for %s: %s %s", name, r.Proto, r.Status)
+		if r.Body.Close(); r.StatusCode != want || strings.Contains(r.Header.Get("Grpc-Message"), "misdirected") {
+			t.Errorf("on a connection for %s: %s %s %v", name, r.Proto, r.Status, r.Header)
 		}
 	}
-	f("added.test", true, 200)
-	f("other.test", true, 421)
-	f("other.test", false, 200) // this client has chosen the name, and would try no other
+	f("added.test", true, "text/plain", 200)
+	f("other.test", true, "text/plain", 421)
+	f("other.test", false, "text/plain", 200) // these clients have chosen the name, and would try no other
+	f("other.test", true, "application/grpc", 200)
 }
 
 // TestAddedClientCertInBackground: the cache can refresh a response that only clients with a certificate get.

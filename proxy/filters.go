@@ -37,7 +37,7 @@ func (r *request) chooseFilters() bool {
 		f.Cache, f.Background, f.Consent = r.server.cache, r.conn.background, cmp.Or(r.consent, r.conn.consent)
 		f.Proxy, f.LoggedIn = r, r.conn.memberConn != nil || len(r.clientCert().der) > 0
 		f.Plan, f.Certificates, f.ForOtherHost = r.plan, r.conn.shown, r.conn.tls && r.conn.sni != "" && r.conn.sni != string(r.head.Host)
-		f.Multiplexed = r.conn.carrier != nil
+		f.Multiplexed = r.conn.carrier != nil && !r.grpc.is // a client of gRPC has chosen the server name, and would try no other
 		r.showForwarding(f)
 		if f.Table = r.table; r.decision.Host != nil {
 			f.RoutedHost = r.routing.Host
