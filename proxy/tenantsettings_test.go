@@ -137,6 +137,15 @@ func TestRateLimitInErrors(t *testing.T) {
 	}
 }
 
+func TestNoRateLimitBeforeLogin(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{tenants: withSettings, tenantsFile: "name,id,plan,state,settings\nacme,1,,,\n",
+		services: `app: {hosts: ["*.app.test"], limits: {tenant_rate: 1, headers: true}, basic_auth: users, domains: {web: {}}}`})
+	if r := s.want("GET acme.app.test/", "status 401"); r.Header.Get("RateLimit") != "" {
+		t.Errorf("a stranger sees the rate in\n%s", r)
+	}
+}
+
 func TestQuotaOfOneService(t *testing.T) {
 	t.Parallel()
 	s := start(t, plan{tenants: withSettings + ", plans: {free: {daily_quota: {requests: 2, service: api}, monthly_quota: {requests: 6}}}",
