@@ -15,6 +15,7 @@ import (
 
 	"jetway/app/admin"
 	"jetway/app/cli/show"
+	"jetway/app/order"
 	"jetway/balancer"
 	"jetway/discovery/gossip"
 )
@@ -146,7 +147,7 @@ func gossipLine(g *gossip.GossipStatus) string {
 }
 
 func membersCommand() *cobra.Command {
-	return withGetRequest(&cobra.Command{
+	c := &cobra.Command{
 		Use:   "members",
 		Short: "Show the members that a running Jetway knows",
 		Long: `Shows all members and their state, and the nodes that Jetway has rejected.
@@ -167,9 +168,38 @@ the reason of a failure.`,
 		Example: `  jetway members
   jetway members -o json | jq -r '.members[] | select(.state != "up") | .id'`,
 		Args: noArguments,
-	}, fixedPath("/api/v1/members"), func(c *cobra.Command, v *admin.MemberList) error {
-		return printMembers(c.OutOrStdout(), v, time.Now())
-	})
+	}
+	var output outputFormat
+	cl := clientFlags(c)
+	outputFlag(c, &output)
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		var v admin.MemberList
+		return cl.callAndPrint(c, output, http.MethodGet, "/api/v1/members", &v, func() error {
+			cl.nameDrainsOfScaler(c, v.Members)
+			return printMembers(c.OutOrStdout(), &v, time.Now())
+		})
+	}
+	return c
+}
+
+// nameDrainsOfScaler corrects the reason of members that autoscaling drains. Only the order says who has given it.
+func (cl *client) nameDrainsOfScaler(c *cobra.Command, members []admin.MemberView) {
+	if !slices.ContainsFunc(members, func(m admin.MemberView) bool { return m.DrainedByOperator }) {
+		return
+	}
+	var v order.ItemList
+	cl.callJSON(c.Context(), http.MethodGet, "/api/v1/orders/all?top=10000", &v) // an earlier release has none
+	ofScaler := map[string]bool{}
+	for _, o := range v.Orders {
+		if o.Kind == order.Drains && o.By == order.ByScaler {
+			ofScaler[o.Subject] = true
+		}
+	}
+	for i := range members {
+		if m := &members[i]; m.State == balancer.StateDraining && ofScaler[m.Domain+"/"+m.ID] {
+			m.Reason = "by " + order.ByScaler
+		}
+	}
 }
 
 func printMembers(w io.Writer, v *admin.MemberList, now time.Time) error {

@@ -72,7 +72,7 @@ func followAddresses(kind string) func(context.Context, *Env) {
 			}
 			ofName, _ := m.IDs()
 			old := t.Get(m.Domain + "/" + ofName)
-			if !old.IsOn() || old.Value == byScaler {
+			if !old.IsOn() || old.Value == ByScaler {
 				continue
 			}
 			value, at := MemberValue(old)

@@ -18,11 +18,12 @@ import (
 // The kinds for members. Their key is DOMAIN/ID, or that of balancer.ZoneID. They are two, so that a drain at one side of
 // a partition does not undo a weight at the other.
 const (
-	Drains  = "drain"  // the value is empty, or byScaler
+	Drains  = "drain"  // the value is empty, or ByScaler
 	Weights = "weight" // the value is a number
 )
 
-const byScaler = "autoscaling"
+// ByScaler is who gives the drains of autoscaling.
+const ByScaler = "autoscaling"
 
 // MembersResponse is the response to a change of members.
 type MembersResponse struct {
@@ -134,8 +135,8 @@ func drains() Kind {
 				} else if site, is := strings.CutPrefix(r.Key, balancer.SiteDomain); is && strings.Contains(site, "/") {
 					site = site[strings.LastIndexByte(site, '/')+1:]
 					item.Subject, item.End = "site "+site, "jetway site undrain "+word(site)
-				} else if r.Value == byScaler {
-					item.Since, item.By = time.Time{}, byScaler
+				} else if r.Value == ByScaler {
+					item.Since, item.By = time.Time{}, ByScaler
 				}
 				add(item)
 			}
@@ -158,7 +159,7 @@ func lostDrains(e *Env) (list []problem.Problem) {
 	for _, r := range inEffect(drains) {
 		domain, id, _ := strings.Cut(r.Key, "/")
 		isOfMember := !strings.HasPrefix(r.Key, balancer.ZoneID("")) && !strings.HasPrefix(r.Key, balancer.SiteDomain)
-		if !isOfMember || r.Value == byScaler || slices.ContainsFunc(clusters, func(c *balancer.Cluster) bool { return c.Config.Key.Domain == domain }) {
+		if !isOfMember || r.Value == ByScaler || slices.ContainsFunc(clusters, func(c *balancer.Cluster) bool { return c.Config.Key.Domain == domain }) {
 			continue
 		}
 		hit, err := e.Router.FindMember(id)
@@ -208,7 +209,7 @@ func (e *Env) DrainForScaler(domain, id string, drain bool) error {
 	case drain && gone != nil:
 		return gone
 	case drain:
-		follow(Drains, key, store.Record{Value: byScaler})
+		follow(Drains, key, store.Record{Value: ByScaler})
 	case gone != nil:
 		for _, kind := range []string{Weights, Drains} {
 			follow(kind, key, store.Record{Ended: true})
@@ -216,7 +217,7 @@ func (e *Env) DrainForScaler(domain, id string, drain bool) error {
 				follow(kind, r.Key, store.Record{Ended: true})
 			}
 		}
-	case e.Table(Drains).Get(key).Value == byScaler:
+	case e.Table(Drains).Get(key).Value == ByScaler:
 		follow(Drains, key, store.Record{Ended: true})
 	}
 	return nil
