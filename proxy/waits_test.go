@@ -292,8 +292,10 @@ func TestDomainGoesDuringQueue(t *testing.T) {
 		<-g.reached
 		c, old := s.dial(), s.router.Table()
 		c.send("POST acme.app.test/\n\nrow")
-		harness.Eventually(t, "the request is queued", func() bool { return old.Clusters()[1].State.Waiting() == 1 })
+		isQueued := func() bool { return old.Clusters()[1].State.Waiting() == 1 }
+		harness.Eventually(t, "the request is queued", isQueued)
 		s.reload(with("next"))
+		harness.Eventually(t, "it is queued again, at a member that no table has", isQueued)
 		s.moveMembers(old, "web", heir)
 		close(g.open)
 		if got := c.receive("POST"); !strings.Contains(got.String(), want) {
