@@ -42,6 +42,26 @@ func variablesOrError(path string, unread *error) func(string) (string, bool) {
 	}
 }
 
+// CheckVariables returns an error if next uses a variable that c has from the file "environment", which is still there but can
+// no longer be read. Load accepts such a file, because it can be only for root.
+func (c *Config) CheckVariables(next *Config) error {
+	file := filepath.Join(filepath.Dir(c.File), "environment")
+	for name := range next.environment.variables {
+		_, isOfProcess := os.LookupEnv(name)
+		if _, had := lookupVariable(name, c.environment.lookup); isOfProcess || !had {
+			continue
+		}
+		if _, err := os.Lstat(file); errors.Is(err, os.ErrNotExist) {
+			return nil
+		}
+		if _, err := readSmallFile(file); err != nil {
+			return fmt.Errorf("%q %w", file, err)
+		}
+		break
+	}
+	return nil
+}
+
 // parseVariables reads lines of NAME=VALUE as systemd reads an EnvironmentFile, so that the service and the commands get the
 // same values. It leaves out a line whose quote never ends.
 func parseVariables(text string) map[string]string {

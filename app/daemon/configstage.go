@@ -154,6 +154,9 @@ func stageFiles(old *config.Config, o admin.ConfigFile, drafts drafts) (*config.
 		return nil, nil, err
 	}
 	next, err := config.Load(draft)
+	if err == nil {
+		err = old.CheckVariables(next)
+	}
 	if err != nil {
 		return nil, nil, err
 	}

@@ -193,15 +193,19 @@ func (r *reloader) reloadLocked(by admin.Requester, cause string) error {
 
 // loadNext loads the configuration file again, for a process that runs with old.
 // Commands can read it from a pipe, but here a pipe could block all reloads.
+// If only its variables are lost, it returns both the configuration and an error.
 func loadNext(old *config.Config) (*config.Config, error) {
 	if err := config.CheckRegular(old.File); err != nil {
 		return nil, fmt.Errorf("%s %w", old.File, err)
 	}
 	next, err := config.Load(old.File)
-	if err == nil && old.StateDir == "" {
+	if err != nil {
+		return nil, err
+	}
+	if old.StateDir == "" {
 		next.DisableStateDir()
 	}
-	return next, err
+	return next, old.CheckVariables(next)
 }
 
 // applyLocked loads the configuration and puts it into effect in all components, or
@@ -298,10 +302,10 @@ func (r *reloader) checkFilesForUpgrade() error {
 	defer r.mu.Unlock()
 	old, last := r.current.Load(), r.lastResult.Load()
 	if last.OK && last.PendingChange == "" && !r.files.Changed(old.AllFiles()) { // they are in use, and can be large
-		return nil
+		return old.CheckVariables(old)
 	}
 	next, err := loadNext(old)
-	if files.IsShortage(err) { // the new process has descriptors of its own
+	if files.IsShortage(err) || err != nil && next != nil { // the new process has descriptors of its own, and would take defaults
 		return err
 	}
 	if err != nil { // the new program may understand it

@@ -18,6 +18,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"jetway/app/admin"
 	"jetway/app/config"
 	"jetway/app/release"
 	"jetway/app/standby"
@@ -299,6 +300,31 @@ func TestReloadAfterShortage(t *testing.T) {
 		})
 		f("config_reloaded")
 	})
+}
+
+// TestVariablesStay: no default replaces a value whose file is there, but can no longer be read.
+func TestVariablesStay(t *testing.T) {
+	r := newReloadFixture(t)
+	file, text := filepath.Join(filepath.Dir(r.path), "environment"), strings.Replace(reloadConf, "a.example.com", `"${TEST_HOST:-a.example.com}"`, 1)
+	f := func(create func() error, isRefused bool) {
+		t.Helper()
+		if err := errors.Join(os.RemoveAll(file), create()); err != nil {
+			t.Fatal(err)
+		}
+		_, ofApply := r.prepareConfig(admin.ConfigFile{Text: text})
+		for _, err := range []error{ofApply, r.checkFilesForUpgrade(), r.reload("SIGHUP")} {
+			if (err != nil) != isRefused {
+				t.Errorf("error: %v", err)
+			}
+		}
+	}
+	folder := func() error { return os.Mkdir(file, 0o700) }
+	r.write("lb.conf", text)
+	f(folder, false) // it has never given a value
+	f(func() error { return os.WriteFile(file, []byte("TEST_HOST=b.example.com\n"), 0o600) }, false)
+	f(folder, true)
+	f(func() error { return os.Symlink("gone", file) }, true)
+	f(func() error { return nil }, false)
 }
 
 // TestLargeChangeWaits: a changed file that removes a domain or moves many hosts
