@@ -294,7 +294,7 @@ func (r *reloader) commitConfig(o admin.ApplyStepRequest) (admin.PreparedConfig,
 	if err := st.write(at, !r.isAnybodyAway()); err != nil { // one that is away could come back, and apply its own files
 		return p, err
 	}
-	if err := r.reloadLocked(admin.Requester{}, "apply"); err != nil {
+	if err := r.reloadLocked(admin.Requester{}, causeApply); err != nil {
 		return p, errors.Join(err, st.restore())
 	}
 	r.staged, r.committed, st.expires = nil, st, time.Now().Add(rollbackTime)

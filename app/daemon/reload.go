@@ -121,6 +121,7 @@ func (r *reloader) renewCookieKeys() error {
 // Causes of a reload that change what it accepts.
 const (
 	causeFileChanged = "file changed" // no operator has requested it
+	causeApply       = "apply"        // a failure is final, also if its files cannot be taken back
 	causeRollback    = "apply rolled back"
 )
 
@@ -157,7 +158,7 @@ func (r *reloader) checkNoUpgrade() error {
 func (r *reloader) reloadLocked(by admin.Requester, cause string) error {
 	began, wasShort := time.Now(), !r.loadAgainAt.IsZero()
 	err := r.applyLocked(cause)
-	if r.loadAgainAt = (time.Time{}); files.IsShortage(err) { // no file changes when it ends
+	if r.loadAgainAt = (time.Time{}); files.IsShortage(err) && cause != causeApply { // no file changes when it ends
 		r.files.SetOutdated(r.current.Load().File)
 		r.loadAgainAt = time.Now().Add(min(savePauseFactor*time.Since(began), loadAgainPauseMax))
 	}

@@ -12,6 +12,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -300,6 +301,18 @@ func TestReloadAfterShortage(t *testing.T) {
 		})
 		f("config_reloaded")
 	})
+}
+
+// TestFailedApplyIsNotRepeated: its files can stay, but the operator and the other load balancers count it as refused.
+func TestFailedApplyIsNotRepeated(t *testing.T) {
+	r := newReloadFixture(t)
+	r.write("tenants.csv", "acme.com,7\njet.com,42\n")
+	r.server.err = syscall.EMFILE
+	r.reload(causeApply)
+	r.server.err = nil
+	if r.catchUp(); r.server.committed > 0 {
+		t.Error("the files have come into use")
+	}
 }
 
 // TestVariablesStay: no default replaces a value whose file is there, but can no longer be read.
