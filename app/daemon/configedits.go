@@ -15,15 +15,20 @@ import (
 
 // noteEdits notes what commands have changed in the files that are to be replaced, and returns those whose change would be lost.
 // A file is also replaced if next names another one.
-func (s *stagedConfig) noteEdits(old, next *config.Config, o admin.ConfigFile, drafts drafts) (drops []string) {
+func (s *stagedConfig) noteEdits(old, next *config.Config, o admin.ConfigFile, drafts drafts) (drops []string, shortage error) {
+	note := func(err error) { shortage = cmp.Or(shortage, files.OnlyShortage(err)) }
 	dir, nextDir := &old.Tenants.Directory, &next.Tenants.Directory
 	for _, f := range s.files[1:] { // the first one is the configuration
 		s.edits[f.path] = "" // so that the commit notices a first edit
 	}
 	compareTenants := func(with *config.Config, path string) {
-		edits := order.ReadEdits(dir.TenantsFile)
+		edits, err := order.ReadEdits(dir.TenantsFile)
+		note(err)
 		if s.edits[dir.TenantsFile] = edits; edits != "" {
-			now, then := entriesOf(old, dir.TenantsFile), entriesOf(with, path)
+			now, err := entriesOf(old, dir.TenantsFile)
+			note(err)
+			then, err := entriesOf(with, path)
+			note(err)
 			drops = edits.Dropped(func(name string) bool { return now[name] != then[name] })
 		}
 	}
@@ -36,31 +41,35 @@ func (s *stagedConfig) noteEdits(old, next *config.Config, o admin.ConfigFile, d
 		}
 	}
 	if o.KeysText == "" && isOtherFile(dir.KeysFile, nextDir.KeysFile) {
-		text, _ := os.ReadFile(nextDir.KeysFile) // without it, there are no keys
+		text, err := os.ReadFile(nextDir.KeysFile) // without it, there are no keys
+		note(err)
 		o.KeysText = cmp.Or(string(text), tenant.EmptyKeysFile)
 	}
-	if edits := order.ReadEdits(dir.KeysFile); edits != "" && o.KeysText != "" {
+	edits, err := order.ReadEdits(dir.KeysFile)
+	if note(err); edits != "" && o.KeysText != "" {
 		s.edits[dir.KeysFile] = edits
-		now, _ := os.ReadFile(dir.KeysFile) // without it, there is nothing to lose
+		now, err := os.ReadFile(dir.KeysFile) // without it, there is nothing to lose
+		note(err)
 		drops = append(drops, edits.Dropped(func(hash string) bool {
 			return strings.Contains(string(now), hash) && !strings.Contains(strings.ToLower(o.KeysText), hash)
 		})...)
 	}
-	return drops
+	return drops, shortage
 }
 
 func isOtherFile(old, next string) bool { return old != "" && next != "" && old != next }
 
 // entriesOf returns the tenants of a file by name. One that cannot be read has none.
-func entriesOf(cfg *config.Config, path string) map[string]tenant.Entry {
+func entriesOf(cfg *config.Config, path string) (map[string]tenant.Entry, error) {
 	all := map[string]tenant.Entry{}
-	if f, err := cfg.Tenants.LoadFile(path, nil); err == nil {
+	f, err := cfg.Tenants.LoadFile(path, nil)
+	if err == nil {
 		for _, e := range f.Entries {
 			e.Name, e.Hosts = strings.ToLower(e.Name), strings.Join(strings.Fields(e.Hosts), " ")
 			all[e.Name] = e
 		}
 	}
-	return all
+	return all, err
 }
 
 // forgetEdits is for a commit after which all load balancers have the same files. If it fails, the next apply only asks once more.
@@ -73,7 +82,7 @@ func (s *stagedConfig) forgetEdits() {
 // restoreEdits undoes forgetEdits, and keeps later edits.
 func (s *stagedConfig) restoreEdits() {
 	for path, edits := range s.edits {
-		if now := order.ReadEdits(path); !strings.HasPrefix(string(now), string(edits)) {
+		if now, err := order.ReadEdits(path); err == nil && !strings.HasPrefix(string(now), string(edits)) {
 			files.ReplaceText(order.EditsFile(path), 0o640, time.Time{}, string(edits+now))
 		}
 	}

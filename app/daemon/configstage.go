@@ -140,7 +140,11 @@ func (r *reloader) prepareConfig(o admin.ConfigFile) (admin.PreparedConfig, erro
 	hash := hashConfig(next, time.Now())
 	p := admin.PreparedConfig{ID: r.staged.id, CurrentVersion: configVersion(old), NewVersion: hash.version(), Changed: r.staged.hasChanges(),
 		CurrentEpoch: configEpoch(old), OtherFiles: next.FilesOfFilters(), RouteDefaults: hash.parts[standby.RoutesPart]}
-	p.Applied, p.Drops = new(r.applied()), r.staged.noteEdits(old, next, o, drafts)
+	p.Applied = new(r.applied())
+	if p.Drops, err = r.staged.noteEdits(old, next, o, drafts); err != nil {
+		r.staged = nil
+		return admin.PreparedConfig{}, errors.New(drafts.withRealNames(err.Error()))
+	}
 	for _, w := range next.Warnings {
 		p.Warnings = append(p.Warnings, drafts.withRealNames(w.String()))
 	}

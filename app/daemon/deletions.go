@@ -252,7 +252,8 @@ func (k *orderKeeper) removeCertificatesLocked(tenants *tenant.Resolver) {
 // could not reach this one has not known them.
 func (k *orderKeeper) endKeysMadeHere() {
 	u := k.lb.tenants.current()
-	for _, e := range order.ReadEdits(u.cfg.KeysFile).List() {
+	edits, _ := order.ReadEdits(u.cfg.KeysFile) // each review reads them again
+	for _, e := range edits.List() {
 		hash, isKey := tenant.ParseKeyHash(e.Key)
 		if !isKey || e.Owner == "" || k.book.LastDeletedAt(e.Owner, e.Who.ID) <= e.Who.Since {
 			continue

@@ -263,7 +263,8 @@ func (k *orderKeeper) review(next *config.Config, hasChanged bool) {
 	tenants := k.lb.router.Table().Tenants()
 	removed := sync.OnceValue(func() map[tenant.ID]bool {
 		all := map[tenant.ID]bool{}
-		for _, e := range order.ReadEdits(k.lb.tenants.current().cfg.TenantsFile).List() {
+		edits, _ := order.ReadEdits(k.lb.tenants.current().cfg.TenantsFile) // the comments of the file name removed tenants too
+		for _, e := range edits.List() {
 			for _, id := range e.Removed {
 				all[id] = true
 			}

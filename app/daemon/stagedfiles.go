@@ -80,7 +80,9 @@ func (s *stagedConfig) write(at time.Time, forgetsEdits bool) error {
 	}
 	defer unlock()
 	for path, edits := range s.edits {
-		if order.ReadEdits(path) != edits {
+		if now, err := order.ReadEdits(path); err != nil {
+			return err
+		} else if now != edits {
 			return fmt.Errorf("a command has changed %s meanwhile; try again", path)
 		}
 	}

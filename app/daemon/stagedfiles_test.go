@@ -45,13 +45,31 @@ func TestApplyKeepsLaterChanges(t *testing.T) {
 		if now, _ := os.ReadFile(r.path); (string(now) == reloadConf) != (err == nil || !isCommitted) {
 			t.Errorf("after %v, the configuration is %q", err, now)
 		}
-		if edits := order.ReadEdits(path).List(); err == nil && (len(edits) != 2 || r.tenants.current().writtenAt == 1234) {
+		noted, _ := order.ReadEdits(path)
+		if edits := noted.List(); err == nil && (len(edits) != 2 || r.tenants.current().writtenAt == 1234) {
 			t.Errorf("after the rollback, the file is from %d, and has the edits %v", r.tenants.current().writtenAt, edits)
 		}
 	}
 	f(applied, false, "has changed meanwhile")
 	f(applied, true, "a rollback would undo that")
 	f(old, true, "<nil>")
+}
+
+// TestEditsOutliveShortage: edits that cannot be read do not count as none, which apply would drop without a question.
+func TestEditsOutliveShortage(t *testing.T) {
+	r := newReloadFixture(t)
+	c := r.current.Load()
+	path := c.Tenants.Directory.TenantsFile
+	order.NoteEdit(path, order.Edit{Command: "first", Tenants: []string{"acme.com"}})
+	s := &stagedConfig{files: []stagedFile{{path: c.File}, {path: path}}, edits: map[string]order.Edits{}}
+	harness.WithoutDescriptors(t, func() {
+		if _, err := s.noteEdits(c, c, admin.ConfigFile{}, drafts{path + ".draft": path}); !files.IsShortage(err) {
+			t.Errorf("the edits: %v", err)
+		}
+		if _, err := entriesOf(c, path); !files.IsShortage(err) {
+			t.Errorf("the tenants: %v", err)
+		}
+	})
 }
 
 // TestApplyWaitsForCommand: a command that has read a file would write its old content over the applied one.

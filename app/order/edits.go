@@ -48,13 +48,13 @@ func NoteEdit(path string, e Edit) error {
 // Edits is the content of an EditsFile.
 type Edits string
 
-// ReadEdits returns the edits of the file at path.
-func ReadEdits(path string) Edits {
+// ReadEdits returns the edits of the file at path. Its only error is a shortage.
+func ReadEdits(path string) (Edits, error) {
 	if path == "" {
-		return ""
+		return "", nil
 	}
-	text, _ := files.ReadMax(EditsFile(path), 1<<30) // usually there is none
-	return Edits(text)
+	text, err := files.ReadMax(EditsFile(path), 1<<30) // usually there is none
+	return Edits(text), files.OnlyShortage(err)
 }
 
 // List returns the edits, the oldest first.
