@@ -136,8 +136,8 @@ func (o *cutover) runCommand(ctx context.Context, command []string, from string)
 func endRest(mark string, asked []int) {
 	session, _ := unix.Getsid(0) // cannot fail for this process
 	for began, emptyLooks := time.Now(), 0; time.Since(began) < 2*commandStopWait; time.Sleep(50 * time.Millisecond) {
-		rest := command.Find(func(p command.Process) bool { return p.Session == session && p.Has(mark) })
-		if rest != nil {
+		rest, err := command.Find(func(p command.Process) bool { return p.Session == session && p.Has(mark) })
+		if rest != nil || err != nil {
 			emptyLooks = 0
 		} else if emptyLooks++; emptyLooks == 4 { // a process shows no environment while it loads a program
 			return

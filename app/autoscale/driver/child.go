@@ -1,9 +1,11 @@
 package driver
 
 import (
+	"fmt"
 	"strconv"
 
 	"jetway/internal/command"
+	"jetway/internal/files"
 )
 
 // child is one local process. A PID alone does not identify a process, because
@@ -44,15 +46,33 @@ func (c *child) alive() bool {
 
 // groupRuns reports whether the process group with the ID of the child has a process. It is the group of the child only if
 // it was so a moment ago, because the system uses the ID again when the last process has ended.
-func (c *child) groupRuns() bool {
-	return command.Find(func(p command.Process) bool { return p.Group == c.PID }) != nil
+func (c *child) groupRuns() (bool, error) {
+	return anyProcess(func(p command.Process) bool { return p.Group == c.PID })
+}
+
+// anyProcess reports whether a process matches. It returns an error if that is not known.
+func anyProcess(match func(command.Process) bool) (bool, error) {
+	found, err := command.Find(match)
+	if found != nil {
+		return true, nil
+	}
+	return false, onlyShortage(err)
+}
+
+// onlyShortage returns nil for other errors, which mean that the process is gone or belongs to somebody else.
+func onlyShortage(err error) error {
+	if files.IsShortage(err) {
+		return fmt.Errorf("cannot look for a process: %w: %w", err, ErrUnconfirmed)
+	}
+	return nil
 }
 
 // hasLeftProcesses is groupRuns for a child that may have ended long ago.
 func (c *child) hasLeftProcesses() (bool, error) {
-	started, err := startTime(c.PID)
-	return err == nil && started == "" && // else another process has its ID
-		command.Find(func(p command.Process) bool { return p.Group == c.PID && p.Has(c.environmentVariable()) }) != nil, err
+	if started, err := startTime(c.PID); err != nil || started != "" { // another process can have its ID
+		return false, err
+	}
+	return anyProcess(func(p command.Process) bool { return p.Group == c.PID && p.Has(c.environmentVariable()) })
 }
 
 // checkAliveLocked is alive. It also records when a process has ended.

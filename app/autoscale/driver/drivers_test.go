@@ -344,6 +344,23 @@ func TestProcessesOutliveShortage(t *testing.T) {
 	}
 }
 
+// TestGroupOutlivesShortage: a stop is not confirmed while the programs of an ended script cannot be looked for.
+func TestGroupOutlivesShortage(t *testing.T) {
+	ready := filepath.Join(t.TempDir(), "ready")
+	d := processOf(t, t.TempDir(), "/bin/sh", "-c", "sleep 60 & : >"+ready+"; wait")
+	if _, err := d.Start(t.Context(), startOrder(ownOrders(), 1)); err != nil {
+		t.Fatal(err)
+	}
+	c := d.table.children[0]
+	defer syscall.Kill(-c.PID, syscall.SIGKILL)
+	harness.Eventually(t, "the script has started its program", func() bool { _, err := os.Stat(ready); return err == nil })
+	harness.WithoutDescriptors(t, func() {
+		if runs, err := c.groupRuns(); !runs && !errors.Is(err, ErrUnconfirmed) {
+			t.Errorf("the group counts as ended; error: %v", err)
+		}
+	})
+}
+
 // TestStopEndsProgramsOfScript: a shell does not pass SIGTERM on to the application that it has started.
 func TestStopEndsProgramsOfScript(t *testing.T) {
 	harness.Thorough(t)

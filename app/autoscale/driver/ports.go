@@ -38,13 +38,14 @@ func (t *processTable) freePortLocked(ports PortRange, next *child) (uint16, err
 // can announce them.
 func (t *processTable) lingeringLocked() (list []*child) {
 	groups := map[int]bool{}
-	command.Find(func(p command.Process) bool { groups[p.Group] = true; return false }) // one look for all children
-	mayHaveLeft := func(c *child) bool {
-		has, err := c.hasLeftProcesses()
-		return has || err != nil
-	}
+	_, shortage := command.Find(func(p command.Process) bool { groups[p.Group] = true; return false }) // one look for all children
 	for _, c := range t.children {
-		if c.Dead && (t.isListed(c.Domain, c.Member) || groups[c.PID] && mayHaveLeft(c)) {
+		lingers := c.Dead && t.isListed(c.Domain, c.Member)
+		if c.Dead && !lingers && (groups[c.PID] || shortage != nil) {
+			has, err := c.hasLeftProcesses()
+			lingers = has || err != nil
+		}
+		if lingers {
 			list = append(list, c)
 		}
 	}

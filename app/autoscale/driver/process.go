@@ -330,17 +330,23 @@ func (t *processTable) stopProcess(ctx context.Context, c *child, wait time.Dura
 			}
 			killed = true
 			t.log.Warn().Str("member", c.Member).Int("pid", c.PID).Dur("after", wait).Msg("process did not stop in time; killing it")
-			if runs, err := t.signal(c, syscall.SIGKILL); err != nil {
+			runs, err := t.signal(c, syscall.SIGKILL)
+			if err == nil && !runs {
+				if runs, err = c.groupRuns(); runs {
+					syscall.Kill(-c.PID, syscall.SIGKILL)
+				}
+			}
+			if err != nil {
 				return err
-			} else if !runs && c.groupRuns() {
-				syscall.Kill(-c.PID, syscall.SIGKILL)
 			}
 			deadline.Reset(5 * time.Second)
 		}
-		switch {
-		case t.isAlive(c):
-		case !c.groupRuns():
-			return nil
+		if t.isAlive(c) {
+			continue
+		}
+		switch runs, err := c.groupRuns(); {
+		case !runs:
+			return err // nil: it has ended
 		case !groupAsked:
 			groupAsked = true
 			syscall.Kill(-c.PID, syscall.SIGTERM) // an error means that it has ended meanwhile

@@ -2,13 +2,11 @@ package driver
 
 import (
 	"bytes"
-	"fmt"
 	"os"
 	"strconv"
 	"syscall"
 
 	"jetway/internal/command"
-	"jetway/internal/files"
 )
 
 func canIdentifyProcesses() bool { return true }
@@ -36,14 +34,6 @@ func startTime(pid int) (string, error) {
 	return string(fields[19]) + "@" + string(bytes.TrimSpace(boot)), nil
 }
 
-// onlyShortage returns nil for other errors, which mean that the process is gone or belongs to somebody else.
-func onlyShortage(err error) error {
-	if files.IsShortage(err) {
-		return fmt.Errorf("cannot look for a process: %w: %w", err, ErrUnconfirmed)
-	}
-	return nil
-}
-
 // signalProcess sends a signal to the process with this PID and start time. It
 // opens the process before it compares the times, so that another process with
 // the same PID is never hit.
@@ -66,7 +56,7 @@ func signalProcess(pid int, started string, sig syscall.Signal) (isSent bool, _ 
 // environment variable, 0 if there is none.
 func findByEnvironment(variable string) int {
 	// Processes started by spawn lead their group; their child processes do not.
-	if found := command.Find(func(p command.Process) bool { return p.Group == p.PID && p.Has(variable) }); found != nil {
+	if found, _ := command.Find(func(p command.Process) bool { return p.Group == p.PID && p.Has(variable) }); found != nil {
 		return found[0]
 	}
 	return 0
