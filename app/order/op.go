@@ -34,7 +34,8 @@ type Op struct {
 	IsForTenants, CanCreate bool
 	BodyMax                 int64 // 0: the usual limit
 
-	run func(*Call) (Response, error)
+	run               func(*Call) (Response, error)
+	keepsCachedTenant bool // it ends what an earlier order has begun, so it is not for the next tenant with the name
 }
 
 // Response is the result of an Op. It embeds a Head.
@@ -248,7 +249,7 @@ func (op *Op) catchUpOnNames(c *Call) error {
 	case op.Method == http.MethodGet || len(names) == 0:
 	case c.usesStore():
 		c.Stored.CatchUp(c)
-	default:
+	case !op.keepsCachedTenant:
 		return c.RefreshIfChangedHands(c, names...)
 	}
 	return nil

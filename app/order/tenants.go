@@ -76,7 +76,7 @@ func tenants() Kind {
 		})
 	})
 	endCutover := func(verb, summary string, do deskOrder) *Op {
-		return Post(path+verb, summary, func(c *Call, in *struct {
+		op := Post(path+verb, summary, func(c *Call, in *struct {
 			ofTenant
 			cutoverID
 			without
@@ -86,6 +86,8 @@ func tenants() Kind {
 			}
 			return giveOrder(c, verb, orders.Order{Tenant: in.Tenant, ID: in.ID, Without: in.Without}, do)
 		})
+		op.keepsCachedTenant = true
+		return op
 	}
 	clarify := func(verb, summary string) *Op {
 		return Post(path+"orders/"+verb, summary, func(c *Call, in *ofTenant) (*OrderResult, error) {

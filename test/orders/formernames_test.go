@@ -142,6 +142,28 @@ func TestOrdersAfterNameChangedHands(t *testing.T) {
 	}
 }
 
+// TestCutoverEndsAfterNameChangedHands: its ID says which tenant is meant.
+func TestCutoverEndsAfterNameChangedHands(t *testing.T) {
+	for verb, want := range map[string]string{"finish": "b", "abort": "a"} {
+		t.Run(verb, func(t *testing.T) {
+			r := startRenamed(t)
+			a := r.all[0]
+			r.set("acme", `{"id": 7}`)
+			if err := a.post("/tenants/acme/cutover?to=b&id=the-cutover").err(); err != nil {
+				t.Fatal(err)
+			}
+			r.rows.Store(&map[string]string{"/tenants/other": `{"id": 1}`, "/tenants/apex": `{"id": 7}`, "/tenants/acme": `{"id": 8}`})
+			if err := a.post("/tenants/acme/cutover/" + verb + "?id=the-cutover").err(); err != nil {
+				t.Fatal(err)
+			}
+			if out := a.must(t, "orders"); strings.Contains(out, "paused") {
+				t.Fatalf("the tenant is still paused:\n%s", out)
+			}
+			a.expect(t, "apex", want)
+		})
+	}
+}
+
 // TestDeletionOfEarlierID: the refusal does not advise to delete the next tenant with the name.
 func TestDeletionOfEarlierID(t *testing.T) {
 	r := startRenamed(t)
