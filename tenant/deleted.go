@@ -240,17 +240,17 @@ func (c *Cache) SourceHas(ctx context.Context, name string) (bool, error) {
 }
 
 // HasChangedHands reports whether the source has another tenant under a name than the cache, whose entry can be of any age. It
-// changes no entry. A source that fails or lacks the name says nothing of this.
+// changes no entry. If the source lacks the name, the error is ErrNotFound.
 func (r *Resolver) HasChangedHands(ctx context.Context, name string) (bool, error) {
 	c, isCache := r.directory.(*Cache)
 	cached := r.WhoHas(name).ID
-	if !isCache || cached == 0 || !c.allowSourceQuery(time.Now().UnixNano()) {
+	if !isCache || cached == 0 {
 		return false, nil
 	}
-	e, err := c.queryForRefresh(ctx, name)
-	if errors.Is(err, ErrNotFound) {
-		return false, nil
+	if !c.allowSourceQuery(time.Now().UnixNano()) {
+		return false, ErrLookupFailed
 	}
+	e, err := c.queryForRefresh(context.WithoutCancel(ctx), name) // a caller that leaves is no failure of the source
 	e.Name = name
 	return err == nil && e.Key() != cached, err
 }

@@ -3,8 +3,10 @@ package order
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"strings"
+	"time"
 
 	"jetway/app/release"
 	"jetway/tenant"
@@ -14,14 +16,21 @@ import (
 // This file shows stored tenants under their names of today, where Jetway has kept an earlier one beside the ID. It also finds
 // the tenant that has a name today, where the cache of the directory has an earlier one.
 
+// askForNamesMax is how long an order with many names asks the directory. For the rest of them, the cache counts.
+const askForNamesMax = 5 * time.Second
+
 // RefreshIfChangedHands refreshes, on all load balancers, those names that a database or service has given to other tenants.
 // Otherwise an order, a token or a bill would be for the former one. While the directory fails, the cache counts.
 func (e *Env) RefreshIfChangedHands(ctx context.Context, names ...string) error {
+	began := time.Now()
 	for _, name := range names {
+		if ctx.Err() != nil || time.Since(began) > askForNamesMax {
+			break
+		}
 		name, tenants := strings.ToLower(name), e.Router.Table().Tenants()
 		former := tenants.WhoHas(name).ID
 		switch has, err := tenants.HasChangedHands(ctx, name); {
-		case err != nil: // each further name could wait as long
+		case err != nil && !errors.Is(err, tenant.ErrNotFound): // each further name could wait as long
 			return nil
 		case !has:
 			continue

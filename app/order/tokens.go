@@ -249,10 +249,13 @@ func createToken(c *Call, in *struct {
 	r := store.Record{Key: string(hash[:]), Value: in.Name + " " + string(in.Scope)}
 	if in.Tenant != "" {
 		var f tenant.Found
-		switch err := c.Router.Table().Tenants().ResolveName(&f, in.Tenant, time.Now().UnixNano()); {
-		case err == nil && f.Outcome == tenant.LookupFailed:
+		tenants := c.Router.Table().Tenants()
+		isStale, unconfirmed := tenants.HasChangedHands(c, strings.ToLower(in.Tenant)) // a token lasts, so the cache alone does not count
+		isFree := errors.Is(unconfirmed, tenant.ErrNotFound)
+		switch err := tenants.ResolveName(&f, in.Tenant, time.Now().UnixNano()); {
+		case err == nil && f.Outcome == tenant.LookupFailed, isStale, unconfirmed != nil && !isFree:
 			return nil, Busy("the tenant directory is not available;")
-		case err != nil || f.Identity() == 0:
+		case err != nil || f.Identity() == 0 || isFree:
 			return nil, &FieldError{"tenant", fmt.Errorf("the directory has no tenant %s", text.Quote(in.Tenant))}
 		}
 		r.Value += fmt.Sprintf(" %d %s %d %s", f.ID, f.Name(), f.Since, c.issuerOf(f.ID))

@@ -164,6 +164,22 @@ func TestCutoverEndsAfterNameChangedHands(t *testing.T) {
 	}
 }
 
+// TestTokenNeedsDirectory: a token lasts, so the cache alone does not say whose it is.
+func TestTokenNeedsDirectory(t *testing.T) {
+	r := startRenamed(t)
+	f := func(want int) {
+		t.Helper()
+		if got := r.all[0].post(fmt.Sprint("/tokens?tenant=acme&name=t", want)); got.status != want {
+			t.Errorf("status %d, want %d", got.status, want)
+		}
+	}
+	f(422) // the name is free
+	r.set("acme", "no JSON")
+	f(503)
+	r.set("acme", `{"id": 8}`)
+	f(201)
+}
+
 // TestDeletionOfEarlierID: the refusal does not advise to delete the next tenant with the name.
 func TestDeletionOfEarlierID(t *testing.T) {
 	r := startRenamed(t)
