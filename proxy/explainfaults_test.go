@@ -52,7 +52,7 @@ func refusalScenes() map[string]refusalScene {
 		"no_domain":                 {request: acme, keys: "domains: {web: {tenant_range: 2-3}}"},
 		"unknown_domain":            {request: acme, plan: plan{tenants: "directory: {file: tenants.csv, domain_column: cell}", tenantsFile: "name,id,cell\nacme,1,gone\n"}},
 		"no_member":                 {request: acme, prepare: func(s *site) { s.router.SetMembers(nil) }},
-		"overloaded":                {request: acme, prepare: func(s *site) { s.FillMemory() }},
+		"overloaded":                {request: acme, prepare: func(s *site) { s.t.Cleanup(s.FillMemory()) }},
 		"limited":                   {request: acme, keys: "limits: {tenant_in_flight: 1},", before: []string{acme}},
 		"upgrade_limit":             {request: acme + socket, plan: plan{balancer: "limits: {upgrades: 1},"}, before: []string{acme + socket}},
 		"upload_limit": {request: "PUT acme.app.test/\n\n" + strings.Repeat("x", 100000), plan: plan{balancer: "limits: {uploads_per_source: 1}, timeouts: {header: 300ms, body_min_rate: 0B},"},

@@ -33,8 +33,12 @@ func FaultCodes() (codes []string) {
 	return codes
 }
 
-// FillMemory makes s act as if it had no memory left.
-func (s *Server) FillMemory() { s.memory.full.Store(true) }
+// FillMemory makes s act as if it had no memory left. The lock keeps checkMemory from finding out, until undo is called.
+func (s *Server) FillMemory() (undo func()) {
+	s.memory.mu.Lock()
+	s.memory.full.Store(true)
+	return s.memory.mu.Unlock
+}
 
 // Refreshes returns how many requests run in the background.
 func (s *Server) Refreshes() int { return int(s.refreshes.Load()) }
