@@ -45,7 +45,9 @@ func (g *gate) login(w http.ResponseWriter, r *http.Request) {
 }
 
 // reload changes the routes and tenants, and keeps the members.
-func (s *site) reload(p plan) {
+func (s *site) reload(p plan) { s.router.Configure(s.routingOf(p)) }
+
+func (s *site) routingOf(p plan) balancer.Config {
 	next := p.load(s.t)
 	list := must(next.ReadTenantList(new(tenant.PlanNumbers)))
 	routing := must(next.RoutingConfig(list, list.Numbers()))
@@ -53,7 +55,7 @@ func (s *site) reload(p plan) {
 	for i := range routing.Clusters {
 		routing.Clusters[i].Affinity, routing.Clusters[i].Health.Type = balancer.Affinity{}, balancer.CheckNone
 	}
-	s.router.Configure(routing)
+	return routing
 }
 
 // A request is not in flight before its login has named the tenant, so no pause waits for it.
@@ -96,8 +98,9 @@ func TestNameChangesHandsDuringWait(t *testing.T) {
 		s := start(t, p)
 		c, routed := s.beginUpload("acme.app.test"), time.Now()
 		p.tenantsFile = after
-		s.reload(p)
-		s.router.Table().Tenants().SetDeletions(func([]byte, tenant.ID) int64 { return deletedAt })
+		next := s.routingOf(p)
+		next.Tenants.SetDeletions(func([]byte, tenant.ID) int64 { return deletedAt })
+		s.router.Configure(next)
 		harness.Eventually(t, "it counts as a wait", func() bool { return time.Since(routed) > time.Millisecond })
 		if got := c.endUpload(); !strings.Contains(got, want) {
 			t.Errorf("from %q to %q: %v", before, after, got)
