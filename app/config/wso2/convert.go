@@ -119,8 +119,14 @@ func (c *converter) add(number int, format string, args ...any) {
 	c.lines = append(c.lines, line{strings.Repeat("  ", c.indent) + fmt.Sprintf(format, args...), c.parser.file, number})
 }
 
+// yamlKeyMax is the length above which YAML reads no key, so that package config cannot say what is wrong with it.
+const yamlKeyMax = 1024
+
 // section adds a section and its content.
 func (c *converter) section(number int, name string, content func()) {
+	if len(quoteYAML(name)) > yamlKeyMax {
+		c.problem(number, "the name "+quote(name)+" is too long", "at most 300 letters, digits, dots, hyphens, underscores and colons")
+	}
 	c.add(number, "%s:", quoteYAML(name))
 	first := len(c.lines)
 	c.indent++

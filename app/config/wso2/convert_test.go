@@ -371,6 +371,9 @@ func FuzzConvert(f *testing.F) {
 		}
 		f.Add(data)
 	}
+	for _, size := range []int{yamlKeyMax, yamlKeyMax + 1} {
+		f.Add([]byte("loadbalancer {\n}\nservices {\n" + strings.Repeat("a", size) + " {\nhosts a.test;\ndomains {\nd {\ntenant_range *;\n}\n}\n}\n}\n"))
+	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		r, err := Convert(Input{File: "old", Data: data})
 		if err == nil && (r.Config == nil || r.Text == "") || err != nil && strings.Contains(err.Error(), "YAML") {
