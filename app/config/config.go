@@ -223,6 +223,7 @@ func load(path string, data []byte, changed time.Time, savedIn string) (*Config,
 	d.warnOldTenants(c)
 	d.warnOfDirectorySecrets(c)
 	d.warnOfAWSFiles()
+	d.warnOfUnreadVariables()
 	d.setOrderedHosts(c)
 	c.Warnings = d.warnings.sortAndCompact()
 	return c, nil

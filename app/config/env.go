@@ -45,21 +45,33 @@ func variablesOrError(path string, unread *error) func(string) (string, bool) {
 // CheckVariables returns an error if next uses a variable that c has from the file "environment", which is still there but can
 // no longer be read. Load accepts such a file, because it can be only for root.
 func (c *Config) CheckVariables(next *Config) error {
-	file := filepath.Join(filepath.Dir(c.File), "environment")
-	for name := range next.environment.variables {
-		_, isOfProcess := os.LookupEnv(name)
-		if _, had := lookupVariable(name, c.environment.lookup); isOfProcess || !had {
-			continue
-		}
-		if _, err := os.Lstat(file); errors.Is(err, os.ErrNotExist) {
-			return nil
-		}
-		if _, err := readSmallFile(file); err != nil {
-			return fmt.Errorf("%q %w", file, err)
-		}
-		break
+	if !slices.ContainsFunc(next.environment.notOfProcess(), c.environment.has) {
+		return nil
+	}
+	return checkVariablesFile(c.File)
+}
+
+// checkVariablesFile returns an error if the file "environment" beside a configuration is there, but cannot be read.
+func checkVariablesFile(path string) error {
+	file := filepath.Join(filepath.Dir(path), "environment")
+	if _, err := os.Lstat(file); errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	if _, err := readSmallFile(file); err != nil {
+		return fmt.Errorf("%q %w", file, err)
 	}
 	return nil
+}
+
+// warnOfUnreadVariables warns of defaults that may stand in place of values. systemd has read the file for its service.
+func (d *decoder) warnOfUnreadVariables() {
+	names := slices.DeleteFunc(d.environment.notOfProcess(), d.environment.has)
+	if len(names) == 0 || os.Getenv("INVOCATION_ID") != "" {
+		return
+	}
+	if err := checkVariablesFile(d.file); err != nil {
+		d.warn(d.root, "the default counts for "+strings.Join(names, ", ")+", because "+err.Error(), "")
+	}
 }
 
 // parseVariables reads lines of NAME=VALUE as systemd reads an EnvironmentFile, so that the service and the commands get the
@@ -176,10 +188,12 @@ type environment struct {
 	// variables has the names of all variables, except common ones. It is true for
 	// those in a key that can have a secret.
 	variables map[string]bool
+	// inText has the names of all variables that the text uses.
+	inText map[string]bool
 }
 
 func newEnvironment(lookup func(string) (string, bool)) environment {
-	return environment{lookup, map[expandedValue]string{}, map[string]bool{}}
+	return environment{lookup, map[expandedValue]string{}, map[string]bool{}, map[string]bool{}}
 }
 
 // isCommonVariable reports whether every program needs this variable, and no
@@ -195,18 +209,30 @@ func isCommonVariable(name string) bool {
 // add records a value of a key that was written as raw, and the variables in raw.
 func (e *environment) add(key, value, raw string) {
 	e.written[expandedValue{key, value}] = raw
-	for rest := raw; ; {
-		_, after, found := strings.Cut(rest, "${")
-		if !found {
-			return
-		}
+	for _, after := range strings.Split(raw, "${")[1:] {
 		name, _, _ := strings.Cut(after, "}")
-		name, _, _ = strings.Cut(name, ":-")
-		if isVariableName(name) && !isCommonVariable(name) {
+		if name, _, _ = strings.Cut(name, ":-"); !isVariableName(name) {
+			continue
+		}
+		if e.inText[name] = true; !isCommonVariable(name) {
 			e.variables[name] = e.variables[name] || canHaveSecret(key)
 		}
-		rest = after
 	}
+}
+
+// notOfProcess returns the names of the variables in the text that have their value from the file "environment", or their default.
+func (e *environment) notOfProcess() (names []string) {
+	for _, name := range slices.Sorted(maps.Keys(e.inText)) {
+		if _, isSet := os.LookupEnv(name); !isSet {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+func (e *environment) has(name string) bool {
+	_, has := lookupVariable(name, e.lookup)
+	return has
 }
 
 // addCredentials records the variables in which Jetway itself looks for its credentials

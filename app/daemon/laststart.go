@@ -72,7 +72,13 @@ func startRecord(file string, stopped bool) string {
 // that was in use, and the problem. It always does so if the file would end orders.
 func LoadConfigOrSaved(file string) (cfg *config.Config, problem, err error) {
 	cfg, problem, err = loadConfigOrSaved(file, "/run/systemd/container")
-	if problem == nil && err == nil && config.CheckRegular(file) == nil && usesFile(cfg.StateDir, file) {
+	if err != nil || config.CheckRegular(file) != nil || !usesFile(cfg.StateDir, file) {
+		return cfg, problem, err
+	}
+	if err := cfg.CheckSavedVariables(); err != nil {
+		return nil, nil, err
+	}
+	if problem == nil {
 		if last, problem := checkRenamesSince(cfg); problem != nil {
 			return last, problem, nil
 		}

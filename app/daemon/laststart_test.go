@@ -120,6 +120,45 @@ func TestCrashAfterReload(t *testing.T) {
 	}
 }
 
+// TestStartKeepsVariables: no default replaces a value whose file is there, but can no longer be read.
+func TestStartKeepsVariables(t *testing.T) {
+	t.Setenv("STATE_DIRECTORY", t.TempDir())
+	t.Setenv("INVOCATION_ID", "")
+	r := newReloadFixture(t)
+	file := filepath.Join(filepath.Dir(r.path), "environment")
+	r.write("lb.conf", strings.Replace(reloadConf, "a.example.com", `"${TEST_HOST:-a.example.com}"`, 1))
+	f := func(create func() error, wantError, wantWarning string) {
+		t.Helper()
+		if err := errors.Join(os.MkdirAll(r.current.Load().StateDir, 0o700), os.RemoveAll(file), create()); err != nil {
+			t.Fatal(err)
+		}
+		cfg, _, err := LoadConfigOrSaved(r.path)
+		if err != nil || wantError != "" {
+			if err == nil || wantError == "" || !strings.Contains(err.Error(), wantError) {
+				t.Errorf("error %v, want %q", err, wantError)
+			}
+			return
+		}
+		if got := fmt.Sprint(cfg.Warnings); strings.Contains(got, "environment") != (wantWarning != "") || !strings.Contains(got, wantWarning) {
+			t.Errorf("warnings %s, want %q", got, wantWarning)
+		}
+		r.current.Store(cfg)
+		r.save(false)
+	}
+	folder := func() error { return os.Mkdir(file, 0o700) }
+	values := func() error { return os.WriteFile(file, []byte("TEST_HOST=a.example.com\n"), 0o600) }
+	f(folder, "", "default counts for TEST_HOST") // it has never given a value
+	f(values, "", "")
+	f(folder, "default of TEST_HOST", "")
+	f(func() error { return os.Symlink("gone", file) }, "default of TEST_HOST", "")
+	f(func() error { return nil }, "", "")
+	t.Setenv("INVOCATION_ID", "1")
+	f(folder, "", "")
+	f(values, "", "")
+	t.Setenv("TEST_HOST", "a.example.com")
+	f(folder, "", "")
+}
+
 // TestCopyAfterFullDisk: without the copy, a start would accept a file that ends orders, and fail with an invalid one.
 func TestCopyAfterFullDisk(t *testing.T) {
 	f := func(stopping, isUpgrading bool) {

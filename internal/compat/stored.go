@@ -26,6 +26,7 @@ func storedVersions() map[string]int {
 		"gossip.nodes":        1,
 		"last-keys":           1,
 		"last-start":          1,
+		"last-variables":      1,
 		"tenants-written":     1,
 		"autoscale.json":      1,
 		"processes.json":      1,
