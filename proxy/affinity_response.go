@@ -188,7 +188,7 @@ func (a *affinity) appendDeletions(b []byte) []byte {
 	}
 	type cookie struct {
 		name   []byte
-		issued uint32
+		issued uint64
 	}
 	var others []cookie
 	for name, value := range a.request.head.Cookies() {

@@ -497,12 +497,12 @@ func TestDrainedClusterIsClosed(t *testing.T) {
 func TestCookiesOfManyTenants(t *testing.T) {
 	s := newSticky(t, balancer.Affinity{Mode: balancer.AffinityCookie, Cookie: balancer.StickyCookie{Domain: "a.test", MaxAge: time.Hour}})
 	now := time.Now()
-	f := func(others, deleted int) {
+	f := func(others, deleted int, apart time.Duration) {
 		t.Helper()
 		var cookies []string
 		for i := range others {
 			n := (i + others/2) % others // the oldest is in the middle
-			value := s.scope.AppendCookieValue(nil, new(session.Scratch), int64(n+1), 1, now.Add(time.Duration(n-others)*time.Second))
+			value := s.scope.AppendCookieValue(nil, new(session.Scratch), int64(n+1), 1, now.Add(time.Duration(n-others)*apart))
 			cookies = append(cookies, fmt.Sprintf("JETWAY-%04d=%s", n, value))
 		}
 		r := s.get("/", "login=ann; "+strings.Join(cookies, "; "))
@@ -515,8 +515,10 @@ func TestCookiesOfManyTenants(t *testing.T) {
 		own, _, _ := strings.Cut(lines[0], ";")
 		s.same(1, "/", strings.Join(append(cookies, own), "; "), r.member)
 	}
-	f(99, 0)
-	f(100, 1)
-	f(105, 6)
-	f(300, 16)
+	f(99, 0, time.Second)
+	f(100, 1, time.Second)
+	f(105, 6, time.Second)
+	f(300, 16, time.Second)
+	now = now.Truncate(time.Second)
+	f(105, 6, time.Millisecond)
 }

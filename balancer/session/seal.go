@@ -22,9 +22,9 @@ const (
 )
 
 // The encrypted block has the member's ID (8 bytes), the time when the cookie
-// was issued (Unix seconds, 4 bytes), and 4 random bytes, so that two cookies
-// for the same member look different. If there are several sites, the first two of
-// these bytes are the SiteID instead. Cluster and tenant are associated data
+// was issued (Unix seconds, 4 bytes), and 4 bytes that make two cookies for the same
+// member look different: two random ones, or the SiteID if there are several sites, and
+// the fraction of that second. In 0.3.0 these two are random too. Cluster and tenant are associated data
 // (RFC 5297, 3): the cookie is not valid for others.
 //
 // The cipher is AES-SIV with two AES-128 keys, because load balancers with the same
@@ -58,7 +58,11 @@ func (s *ClusterKeyring) beginSIV(w *Scratch, key int, tenant int64) *siv {
 // AppendCookieValue appends the value of a cookie that keeps a client of this
 // tenant on a member.
 func (s *ClusterKeyring) AppendCookieValue(dst []byte, w *Scratch, tenant int64, member uint64, now time.Time) []byte {
-	return s.appendCookieValue(dst, w, tenant, member, now, rand.Uint32())
+	fraction := uint32(uint64(now.Nanosecond()) << 16 / uint64(time.Second))
+	if s.site != 0 {
+		return s.appendCookieValue(dst, w, tenant, member, now, fraction)
+	}
+	return s.appendCookieValue(dst, w, tenant, member, now, fraction<<16|rand.Uint32()>>16)
 }
 
 func (s *ClusterKeyring) appendCookieValue(dst []byte, w *Scratch, tenant int64, member uint64, now time.Time, salt uint32) []byte {
@@ -114,15 +118,15 @@ func (s *ClusterKeyring) openCookie(w *Scratch, key int, tenant int64, text []by
 	return true
 }
 
-// ClaimedIssue returns when a cookie of any cluster and tenant says that it was issued, in Unix seconds; 0: it is of none
-// of the keys. Nothing proves this time, so a client must gain nothing by it.
-func (s *ClusterKeyring) ClaimedIssue(w *Scratch, value []byte) uint32 {
+// ClaimedIssue returns when a cookie of any cluster and tenant says that it was issued, in 65,536ths of Unix seconds; 0: it is
+// of none of the keys. Nothing proves this time, so a client must gain nothing by it.
+func (s *ClusterKeyring) ClaimedIssue(w *Scratch, value []byte) uint64 {
 	for i := range s.keyring.keys {
 		if key := &s.keyring.keys[i]; LooksSealed(value) && value[1] == key.hint && decode(&w.cookie, value[2:]) {
 			copy(w.tag[:], w.cookie[:])
 			plain := w.cookie[blockSize:]
 			key.siv.xorKeyStream(w, plain)
-			return binary.LittleEndian.Uint32(plain[8:])
+			return uint64(binary.LittleEndian.Uint32(plain[8:]))<<16 | uint64(binary.LittleEndian.Uint16(plain[14:]))
 		}
 	}
 	return 0
