@@ -81,10 +81,12 @@ func tenants() Kind {
 			cutoverID
 			without
 		}) (*OrderResult, error) {
-			if r := c.Router.Table().Orders().TakenAlong(strings.ToLower(in.Tenant)); r.Pause.ID == in.ID && r.Pause.To != "" { // renamed meanwhile
-				in.Tenant = c.nameOfToday(r.Tenant, r.ID)
+			t, o := c.Router.Table(), orders.Order{Tenant: strings.ToLower(in.Tenant), ID: in.ID, Without: in.Without}
+			if r := t.Orders().TakenAlong(o.Tenant); r.Pause.ID == in.ID && r.Pause.To != "" { // renamed meanwhile
+				o.Tenant = c.nameOfToday(r.Tenant, r.ID)
 			}
-			return giveOrder(c, verb, orders.Order{Tenant: in.Tenant, ID: in.ID, Without: in.Without}, do)
+			o.TenantID = t.Orders().OwnerOfCutover(o.Tenant, in.ID, t.Tenants().WhoHas(o.Tenant).ID)
+			return giveOrder(c, verb, o, do)
 		})
 		op.keepsCachedTenant = true
 		return op
@@ -149,7 +151,7 @@ func giveOrder(c *Call, verb string, o orders.Order, do deskOrder) (*OrderResult
 	if t.Tenants().ResolveName(&f, o.Tenant, time.Now().UnixNano()) != nil {
 		return nil, fmt.Errorf("%s is not a tenant name; expected letters, digits, dots, hyphens and underscores", text.Quote(o.Tenant))
 	}
-	o.TenantID = f.Identity()
+	o.TenantID = cmp.Or(o.TenantID, f.Identity())
 	if err := checkOrder(c, verb, &o, &f); err != nil {
 		return nil, err
 	}

@@ -116,6 +116,18 @@ func (b *Book) writes(name string, id tenant.ID, more *Record, keep bool) (list 
 // TakenAlong returns the orders that tenants had when they gave up a name, with the ID of the last one.
 func (b *Book) TakenAlong(name string) *Record { return Orders(b.formerNames.Get(name).Value).Decode() }
 
+// OwnerOfCutover returns the ID under which a cutover of a name was begun; 0: none. By now the name can have another one, holder.
+func (b *Book) OwnerOfCutover(name, cutover string, holder tenant.ID) (owner tenant.ID) {
+	b.table.WithAlias([]byte(name), func(stored store.Record) {
+		r := Orders(stored.Value).Decode()
+		isOwn := r.ID > 0 && !r.IsPassedOn && !b.isForeign(stored.Key) && r.countsForName(holder)
+		if isOwn && r.Pause.ID == cutover && r.Pause.To != "" && (owner == 0 || r.ID == holder) {
+			owner = r.ID
+		}
+	})
+	return owner
+}
+
 // OfEarlierTenants returns what would end the orders that earlier tenants have left under a name.
 func (b *Book) OfEarlierTenants(name string, id tenant.ID) *Record {
 	all := b.TakenAlong(name)

@@ -142,10 +142,29 @@ func TestOrdersAfterNameChangedHands(t *testing.T) {
 	}
 }
 
-// TestCutoverEndsAfterNameChangedHands: its ID says which tenant is meant.
+// TestOrderReachesPeerWithFormerTenant: only the load balancer that gets the order knows who has the name now.
+func TestOrderReachesPeerWithFormerTenant(t *testing.T) {
+	r := startRenamed(t)
+	a := r.all[0]
+	r.rows.Store(&map[string]string{"/tenants/other": `{"id": 1}`, "/tenants/apex": `{"id": 7}`, "/tenants/acme": `{"id": 8}`})
+	a.Stop()
+	a.restart(t)
+	a.must(t, "tenants state acme suspended")
+	for _, at := range r.all {
+		at.expect(t, "acme", "403")
+		at.expect(t, "apex", "a")
+	}
+	r.rows.Store(&map[string]string{"/tenants/other": `{"id": 1}`, "/tenants/apex": `{"id": 7}`, "/tenants/acme": `{"id": 8}`,
+		"/keys/" + hashOf("secret"): `{"tenant": "apex"}`, "/hosts/shop.acme.test": `{"tenant": "apex", "target": "apex.app.test"}`})
+	r.expect(t, "a a 403") // the key and the host of the former tenant
+}
+
+// TestCutoverEndsAfterNameChangedHands: its ID says which tenant is meant, also if the cache has the next one.
 func TestCutoverEndsAfterNameChangedHands(t *testing.T) {
-	for verb, want := range map[string]string{"finish": "b", "abort": "a"} {
-		t.Run(verb, func(t *testing.T) {
+	for _, name := range []string{"finish", "abort", "finish refreshed", "abort refreshed"} {
+		t.Run(name, func(t *testing.T) {
+			verb, _, isRefreshed := strings.Cut(name, " ")
+			want := map[string]string{"finish": "b", "abort": "a"}[verb]
 			r := startRenamed(t)
 			a := r.all[0]
 			r.set("acme", `{"id": 7}`)
@@ -153,8 +172,13 @@ func TestCutoverEndsAfterNameChangedHands(t *testing.T) {
 				t.Fatal(err)
 			}
 			r.rows.Store(&map[string]string{"/tenants/other": `{"id": 1}`, "/tenants/apex": `{"id": 7}`, "/tenants/acme": `{"id": 8}`})
-			if err := a.post("/tenants/acme/cutover/" + verb + "?id=the-cutover").err(); err != nil {
-				t.Fatal(err)
+			if isRefreshed {
+				a.must(t, "tenants refresh acme")
+			}
+			for range 2 { // the first response can get lost
+				if err := a.post("/tenants/acme/cutover/" + verb + "?id=the-cutover").err(); err != nil {
+					t.Fatal(err)
+				}
 			}
 			if out := a.must(t, "orders"); strings.Contains(out, "paused") {
 				t.Fatalf("the tenant is still paused:\n%s", out)
