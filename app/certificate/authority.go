@@ -143,6 +143,9 @@ func (t transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if end, ok := r.Context().Value(refusalKey{}).(context.CancelCauseFunc); ok && resp.StatusCode/100 == 4 {
 		end(acme.Problem{Status: resp.StatusCode})
 	}
+	if has, ok := r.Context().Value(nonceKey{}).(*bool); ok {
+		*has = r.Method == http.MethodPost && resp.Header.Get("Replay-Nonce") != ""
+	}
 	if r.Method == http.MethodPost {
 		simplifyRetryAfter(resp.Header)
 	}
@@ -166,6 +169,20 @@ func (c realClient) GetRenewalInfo(ctx context.Context, leaf *x509.Certificate) 
 		return advice, refusal
 	}
 	return advice, err
+}
+
+// nonceKey is the key of a *bool in the context of requests. It says whether the last response was to a POST and had a nonce.
+type nonceKey struct{}
+
+// RevokeCertificate implements client. The library takes any status 200 for success, also that of a proxy's own page.
+// The response of an authority has no body, but always a nonce (RFC 8555, 6.5).
+func (c realClient) RevokeCertificate(ctx context.Context, a acme.Account, leaf *x509.Certificate, key crypto.Signer, reason int) error {
+	var hasNonce bool
+	err := c.Client.RevokeCertificate(context.WithValue(ctx, nonceKey{}, &hasNonce), a, leaf, key, reason)
+	if err == nil && !hasNonce {
+		return errors.New("the response has no Replay-Nonce, so it may be from a proxy and not from the authority; try again")
+	}
+	return err
 }
 
 // simplifyRetryAfter leaves the library only a pause in seconds. It would poll without any pause after 0 or after a date

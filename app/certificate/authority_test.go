@@ -175,3 +175,42 @@ func TestPausesOfPolling(t *testing.T) {
 		}
 	}
 }
+
+// TestRevokeBehindProxy: a page that a proxy sends in place of the authority revokes nothing.
+func TestRevokeBehindProxy(t *testing.T) {
+	f := func(revoke http.HandlerFunc, want bool) {
+		t.Helper()
+		const host = "shop.example.com"
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			switch r.URL.Path {
+			case "/revoke":
+				revoke(w, r)
+			case "/blocked":
+				fmt.Fprint(w, "<html>Blocked</html>")
+			default:
+				w.Header().Set("Replay-Nonce", "n")
+				w.Header().Set("Content-Type", "application/json")
+				fmt.Fprintf(w, `{"newNonce": "http://%s/n", "newOrder": "http://%[1]s/o", "revokeCert": "http://%[1]s/revoke"}`, r.Host)
+			}
+		}))
+		defer server.Close()
+		m, i := newManager(nil, nil, nil), issue(t, host, 30)
+		i.Directory = server.URL + "/" + rand.Text()
+		m.settings.Store(&settings{Config: &Config{}})
+		m.store.update(host, func(r *record) { r.OnDemand, r.Issued = true, i })
+		err := m.Revoke(t.Context(), host)
+		if revoked := m.store.get(host).Issued.Revoked; revoked != want || (err == nil) != want {
+			t.Errorf("revoked: %t, error: %v", revoked, err)
+		}
+	}
+	f(func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Replay-Nonce", "n") }, true)
+	f(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "<html>Blocked</html>") }, false)
+	f(http.RedirectHandler("/blocked", http.StatusFound).ServeHTTP, false)
+	f(http.RedirectHandler("/n", http.StatusFound).ServeHTTP, false) // net/http makes a GET of it
+	// An authority that sends no nonce says at the second try that it has done it.
+	f(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/problem+json")
+		w.WriteHeader(http.StatusBadRequest)
+		fmt.Fprintf(w, `{"type": %q}`, acme.ProblemTypeAlreadyRevoked)
+	}, true)
+}
