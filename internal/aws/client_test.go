@@ -1,6 +1,7 @@
 package aws
 
 import (
+	"context"
 	"crypto/sha1"
 	"encoding/pem"
 	"errors"
@@ -324,6 +325,29 @@ func TestOwnAuthority(t *testing.T) {
 	if err := describe(t, NewClient(Config{Region: harness.AWSRegion, AccessKey: harness.AWSKey, SecretKey: "s"})); err != nil {
 		t.Error(err)
 	}
+}
+
+// TestSilentConnection: a connection that has not responded is not used again, also if a proxy that ends TLS offers HTTP/2.
+func TestSilentConnection(t *testing.T) {
+	mock(t, nil)
+	server, failOver := harness.NewFailoverServer(t, (&harness.AWS{}).ServeHTTP)
+	server.EnableHTTP2 = true
+	server.StartTLS()
+	t.Setenv("AWS_ENDPOINT_URL_EC2", server.URL)
+	t.Setenv("AWS_CA_BUNDLE", writeFile(t, t.TempDir()+"/ca", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}))))
+	c := NewClient(Config{Region: harness.AWSRegion, AccessKey: harness.AWSKey, SecretKey: "s"})
+	f := func(limit time.Duration, works bool) {
+		t.Helper()
+		ctx, cancel := context.WithTimeout(t.Context(), limit)
+		defer cancel()
+		if _, err := c.Send(ctx, "ec2", url.Values{"Action": {"DescribeInstances"}}); (err == nil) != works {
+			t.Fatalf("the error is %v", err)
+		}
+	}
+	f(harness.ClientTimeout, true)
+	failOver()
+	f(20*time.Millisecond, false)
+	f(harness.ClientTimeout, true)
 }
 
 // TestEndpoint only computes addresses. It sends nothing.

@@ -33,7 +33,11 @@ type setup struct {
 
 // load reads the environment and the profile. It sends no request.
 func (c *Client) load(ctx context.Context, more ...func(*config.LoadOptions) error) (sdk.Config, error) {
-	client := awshttp.NewBuildableClient().WithTimeout(requestTimeout).WithTransportOptions(func(t *http.Transport) { t.Proxy = c.proxy })
+	client := awshttp.NewBuildableClient().WithTimeout(requestTimeout).WithTransportOptions(func(t *http.Transport) {
+		t.Proxy = c.proxy
+		// With HTTP/2, a request that gets no response would leave its connection to the next ones.
+		t.ForceAttemptHTTP2, t.TLSClientConfig.NextProtos = false, nil
+	})
 	cfg, err := withProfileFiles(func(configs, credentials []string) (sdk.Config, error) {
 		return config.LoadDefaultConfig(ctx, append([]func(*config.LoadOptions) error{
 			config.WithSharedConfigFiles(configs), config.WithSharedCredentialsFiles(credentials), c.cfg.withCABundle(ctx),
