@@ -25,9 +25,15 @@ func NewClient(caFile string, timeout time.Duration, connections int) (*http.Cli
 		}
 		verify.RootCAs = roots
 	}
-	return &http.Client{Timeout: timeout, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-		Transport: Watch(&http.Transport{Proxy: http.ProxyFromEnvironment, MaxConnsPerHost: connections, MaxIdleConnsPerHost: connections,
-			IdleConnTimeout: time.Minute, TLSHandshakeTimeout: timeout, TLSClientConfig: verify})}, nil
+	t := NewTransport(verify)
+	t.MaxConnsPerHost, t.MaxIdleConnsPerHost, t.TLSHandshakeTimeout = connections, connections, timeout
+	return &http.Client{Timeout: timeout, Transport: Watch(t), CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}, nil
+}
+
+// NewTransport returns a transport that uses the proxy of the environment. net/http goes on connecting after a request
+// has ended, so the handshake has a limit of its own: otherwise each request to a silent server would leave a connection.
+func NewTransport(verify *tls.Config) *http.Transport {
+	return &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: verify, TLSHandshakeTimeout: 30 * time.Second, IdleConnTimeout: time.Minute}
 }
 
 // Watch returns a transport that closes its idle connections when a request gets no response, and no other one has got

@@ -12,6 +12,8 @@ import (
 	"github.com/libdns/cloudflare"
 	"github.com/libdns/libdns"
 	"github.com/miekg/dns"
+
+	"jetway/internal/outbound"
 )
 
 // Provider adds a TXT record to a zone, or removes it. It leaves all other records of the name as they are.
@@ -40,7 +42,8 @@ type Cloudflare struct {
 func (c *Cloudflare) ChangeText(ctx context.Context, t Text, add bool) (err error) {
 	transport := c.Transport
 	if transport == nil { // the default one would go on using a connection that has fallen silent
-		transport = &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true}
+		fresh := outbound.NewTransport(nil)
+		fresh.DisableKeepAlives, transport = true, fresh
 	}
 	p := &cloudflare.Provider{APIToken: c.Token, HTTPClient: &http.Client{Transport: transport, Timeout: updateTimeout}}
 	records := []libdns.Record{libdns.TXT{Name: libdns.RelativeName(t.Name+".", t.Zone+"."), TTL: TextTTL, Text: t.Value}}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -125,4 +127,22 @@ func TestMistakenEndpoint(t *testing.T) {
 	f("http://c:4318", errors.New("closed"), "closed")
 	f("http://c:4318/v1/traces", nil, "without /v1/traces")
 	f("http://c:4318", nil, "status 404")
+}
+
+// TestSilentHandshake: a request that has given up leaves no connection behind.
+func TestSilentHandshake(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ours, theirs := net.Pipe()
+		defer theirs.Close()
+		_, s := settingsOf(&Config{Endpoint: "https://collector.test"}, "")
+		transport := s.client.Transport.(*http.Transport)
+		transport.Proxy, transport.DialContext = nil, func(context.Context, string, string) (net.Conn, error) { return ours, nil }
+		if s.post(t.Context(), nil, false).err == nil {
+			t.Fatal("it was sent")
+		}
+		theirs.SetReadDeadline(time.Now().Add(time.Minute))
+		if _, err := io.ReadAll(theirs); err != nil {
+			t.Errorf("the connection is still open: %v", err)
+		}
+	})
 }

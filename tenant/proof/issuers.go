@@ -99,9 +99,9 @@ func NewIssuers(log zerolog.Logger) *Issuers {
 
 // newClient returns a client for issuers. It follows no redirects.
 func newClient(roots *x509.CertPool) *http.Client {
-	return &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-		Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: roots},
-			IdleConnTimeout: 30 * time.Second, MaxIdleConns: fetchesAtOnce, MaxResponseHeaderBytes: 64 << 10}}
+	t := outbound.NewTransport(&tls.Config{MinVersion: tls.VersionTLS12, RootCAs: roots})
+	t.IdleConnTimeout, t.MaxIdleConns, t.MaxResponseHeaderBytes = 30*time.Second, fetchesAtOnce, 64<<10
+	return &http.Client{Transport: t, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 }
 
 // checkAddress returns an error unless keys from this address can be trusted.

@@ -1,0 +1,31 @@
+package proof
+
+import (
+	"context"
+	"io"
+	"net"
+	"net/http"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// TestSilentHandshake: a fetch that has given up leaves no connection behind.
+func TestSilentHandshake(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ours, theirs := net.Pipe()
+		defer theirs.Close()
+		client := newClient(nil)
+		transport := client.Transport.(*http.Transport)
+		transport.Proxy, transport.DialContext = nil, func(context.Context, string, string) (net.Conn, error) { return ours, nil }
+		s := newKeySet(source{URL: "https://issuer.test/keys"}, nil)
+		s.client.Store(client)
+		if _, err := s.fetch(); err == nil {
+			t.Fatal("it has keys")
+		}
+		theirs.SetReadDeadline(time.Now().Add(time.Minute))
+		if _, err := io.ReadAll(theirs); err != nil {
+			t.Errorf("the connection is still open: %v", err)
+		}
+	})
+}
