@@ -60,8 +60,9 @@ type authority struct {
 
 // newAuthority reads ca_file. It sends nothing.
 func newAuthority(cfg *Config) (*authority, error) {
-	t := &http.Transport{Proxy: http.ProxyFromEnvironment, DialContext: (&net.Dialer{Timeout: connectTimeout}).DialContext, // so without HTTP/2
-		TLSHandshakeTimeout: connectTimeout, ResponseHeaderTimeout: requestTimeout, MaxIdleConnsPerHost: ordersAtOnce, IdleConnTimeout: time.Minute}
+	t := outbound.NewTransport(nil)
+	t.DialContext = (&net.Dialer{Timeout: connectTimeout}).DialContext // so without HTTP/2
+	t.TLSHandshakeTimeout, t.ResponseHeaderTimeout, t.MaxIdleConnsPerHost = connectTimeout, requestTimeout, ordersAtOnce
 	if cfg.CAFile != "" {
 		roots, _, err := pemfile.ReadAuthorities(cfg.CAFile)
 		if err != nil {

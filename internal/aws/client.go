@@ -28,6 +28,7 @@ import (
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 
 	"jetway/internal/command"
+	"jetway/internal/outbound"
 )
 
 const (
@@ -271,12 +272,16 @@ func explainUnreachable(err error, host, region string) error {
 	var network *net.OpError
 	var failed *url.Error
 	switch {
+	case outbound.IsOfProxy(err) && !errors.As(err, &dns):
+		return noResponse{fmt.Errorf("cannot reach %s through the proxy of HTTPS_PROXY: %w", host, innermost(err))}
+	case outbound.IsOfProxy(err) && dns.IsNotFound:
+		return fmt.Errorf("cannot find %s; check HTTPS_PROXY", dns.Name)
 	case errors.As(err, &dns) && dns.IsNotFound:
 		return fmt.Errorf("cannot find %s; check the region %q", host, region)
 	case errors.Is(err, context.DeadlineExceeded):
 		err = errors.New("no response in time")
 	case errors.As(err, &dns):
-		return noResponse{fmt.Errorf("cannot find %s, because DNS server %s does not answer", host, dns.Server)}
+		return noResponse{fmt.Errorf("cannot find %s, because DNS server %s does not answer", dns.Name, dns.Server)}
 	case errors.As(err, &network):
 		err = network.Err
 	case errors.As(err, &failed):

@@ -403,4 +403,6 @@ func TestUnreachable(t *testing.T) {
 	f(&net.OpError{Op: "dial", Net: "tcp", Err: &net.DNSError{Err: "read udp 10.0.0.1:41234->10.0.0.2:53: i/o timeout", Name: "host", Server: "10.0.0.2:53", IsTimeout: true}},
 		"cannot find host, because DNS server 10.0.0.2:53 does not answer")
 	f(&net.DNSError{IsNotFound: true}, `check the region "eu-test-1"`)
+	f(&net.OpError{Op: "proxyconnect", Err: &net.OpError{Op: "dial", Err: &net.DNSError{Name: "proxy", IsNotFound: true}}}, "cannot find proxy; check HTTPS_PROXY")
+	f(&net.OpError{Op: "proxyconnect", Err: &net.OpError{Op: "read", Source: local, Addr: remote, Err: errors.New("reset")}}, "through the proxy of HTTPS_PROXY: reset")
 }

@@ -17,6 +17,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/feature/ec2/imds"
 	"github.com/aws/smithy-go/logging"
 	"github.com/aws/smithy-go/middleware"
+
+	"jetway/internal/outbound"
 )
 
 const (
@@ -34,7 +36,7 @@ type setup struct {
 // load reads the environment and the profile. It sends no request.
 func (c *Client) load(ctx context.Context, more ...func(*config.LoadOptions) error) (sdk.Config, error) {
 	client := awshttp.NewBuildableClient().WithTimeout(requestTimeout).WithTransportOptions(func(t *http.Transport) {
-		t.Proxy = c.proxy
+		t.Proxy, t.OnProxyConnectResponse = c.proxy, outbound.CheckTunnel
 		// With HTTP/2, a request that gets no response would leave its connection to the next ones.
 		t.ForceAttemptHTTP2, t.TLSClientConfig.NextProtos = false, nil
 	})

@@ -24,6 +24,7 @@ import (
 
 	"k8s.io/client-go/rest"
 
+	"jetway/internal/outbound"
 	"jetway/internal/text"
 )
 
@@ -81,7 +82,8 @@ func (c *Connector) Connect(ctx context.Context) (*Client, error) {
 		return nil, fmt.Errorf("cannot use the certificates for Kubernetes: %w", err)
 	}
 	client.transport = &http.Transport{
-		Proxy: http.ProxyFromEnvironment, DialContext: (&net.Dialer{Timeout: connectTimeout}).DialContext, TLSClientConfig: t,
+		Proxy: http.ProxyFromEnvironment, OnProxyConnectResponse: outbound.CheckTunnel,
+		DialContext: (&net.Dialer{Timeout: connectTimeout}).DialContext, TLSClientConfig: t,
 		TLSHandshakeTimeout: connectTimeout, ResponseHeaderTimeout: headerTimeout, IdleConnTimeout: idleTimeout,
 		ForceAttemptHTTP2: true, HTTP2: &http.HTTP2Config{SendPingTimeout: pingAfter, PingTimeout: pingTimeout},
 	}

@@ -33,7 +33,8 @@ func NewClient(caFile string, timeout time.Duration, connections int) (*http.Cli
 // NewTransport returns a transport that uses the proxy of the environment. net/http goes on connecting after a request
 // has ended, so the handshake has a limit of its own: otherwise each request to a silent server would leave a connection.
 func NewTransport(verify *tls.Config) *http.Transport {
-	return &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: verify, TLSHandshakeTimeout: 30 * time.Second, IdleConnTimeout: time.Minute}
+	return &http.Transport{Proxy: http.ProxyFromEnvironment, OnProxyConnectResponse: CheckTunnel,
+		TLSClientConfig: verify, TLSHandshakeTimeout: 30 * time.Second, IdleConnTimeout: time.Minute}
 }
 
 // Watch returns a transport that closes its idle connections when a request gets no response, and no other one has got
