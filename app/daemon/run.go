@@ -20,6 +20,7 @@ import (
 	"jetway/internal/compat"
 	"jetway/internal/files"
 	"jetway/internal/loop"
+	"jetway/internal/outbound"
 	"jetway/internal/systemd"
 )
 
@@ -76,6 +77,9 @@ func Run(ctx context.Context, file string, logging *Logging) (err error) {
 		return err
 	}
 	self.node = before.nodeName(cfg.Name, self.stateDir)
+	if err := outbound.CheckProxies(os.Getenv); err != nil {
+		log.Warn().Err(err).Msg("cannot use the proxy of the environment")
+	}
 	lb, err := newLoadBalancer(cfg, self, files, log, logging)
 	logWarnings(cfg, log) // with those of the tenants file
 	if err != nil {

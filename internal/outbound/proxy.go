@@ -7,6 +7,9 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"strings"
+
+	"jetway/internal/problem"
 )
 
 // proxyOp is how net/http marks the error of a connection to a proxy.
@@ -25,4 +28,25 @@ func CheckTunnel(_ context.Context, proxy *url.URL, _ *http.Request, res *http.R
 func IsOfProxy(err error) bool {
 	network, ok := errors.AsType[*net.OpError](err)
 	return ok && network.Op == proxyOp
+}
+
+// CheckProxies returns an error if a variable names a proxy in a way that net/http misreads. It says nothing of that, and
+// connects directly or to a wrong host. The error does not repeat the value, which can have a password.
+func CheckProxies(getenv func(string) string) error {
+	for _, name := range []string{"HTTPS_PROXY", "HTTP_PROXY"} {
+		if getenv(name) == "" {
+			name = strings.ToLower(name)
+		}
+		text := getenv(name)
+		if text == "" {
+			continue
+		}
+		if !strings.Contains(text, "://") {
+			text = "http://" + text
+		}
+		if u, err := url.Parse(text); err != nil || u.Hostname() == "" || strings.Contains(u.Path+u.RawQuery+u.Fragment, "@") {
+			return problem.New(name+" is no URL", "one such as http://USER:PASSWORD@proxy:3128, with %23 for #, %25 for %, %2F for / and %3F for ? in the password")
+		}
+	}
+	return nil
 }

@@ -19,3 +19,23 @@ func TestRefusedTunnel(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestCheckProxies(t *testing.T) {
+	f := func(value string, isGood bool) {
+		t.Helper()
+		for _, name := range []string{"HTTPS_PROXY", "https_proxy", "HTTP_PROXY", "http_proxy"} {
+			err := CheckProxies(func(asked string) string { return map[string]string{name: value}[asked] })
+			if (err == nil) != isGood || err != nil && (!strings.HasPrefix(err.Error(), name) || strings.Contains(err.Error(), "den")) {
+				t.Errorf("%s=%s: %v", name, value, err)
+			}
+		}
+	}
+	f("", true)
+	f("proxy:3128", true)
+	f("socks5://[::1]:1080", true)
+	f("http://ann@corp:hid%23den@proxy:3128/", true)
+	f("http://ann:hid%zden@proxy:3128", false) // net/http would use no proxy
+	f("http://ann:hid#den@proxy:3128", false)  // it would use the host "http"
+	f("http://ann:12/den@proxy:3128", false)   // and here the host "ann"
+	f("http://proxy:3128 ", false)
+}
