@@ -193,16 +193,22 @@ func decode(stored store.Record) (r Record, ok bool) {
 }
 
 // merge lets an order that advances a release rank only like its start. So it wins against what the leader has done by
-// itself, but does not bring back what an operator has ended at the other side of a partition.
+// itself, but does not bring back what an operator has ended at the other side of a partition. Nor does it undo the
+// leader's finish, which has all the tenants that it adds.
 func merge(a, b store.Record) store.Record {
-	rank := func(stored store.Record) int64 {
+	rank := func(stored store.Record) []int64 {
 		r, _ := decode(stored)
-		return cmp.Or(r.Rank, stored.Number)
+		var finished int64
+		if r.State == balancer.Finished {
+			finished = 1
+		}
+		// The next release has the same rank if a peer of 0.3.0 starts it, and its clock is behind.
+		return []int64{cmp.Or(r.Rank, stored.Number), int64(r.Number), finished}
 	}
-	switch x, y := rank(a), rank(b); {
-	case x > y:
+	switch c := slices.Compare(rank(a), rank(b)); {
+	case c > 0:
 		return a
-	case x < y:
+	case c < 0:
 		return b
 	}
 	return store.Later(a, b)

@@ -299,6 +299,40 @@ func TestPartition(t *testing.T) {
 	f(byItself(balancer.Finished, stepFinished), byItself(balancer.Running, 0), "running 5") // it cannot finish alone
 }
 
+// TestOwnFinishOutlastsBackup: a peer that is restored alone still shows the release as running, so an operator can advance it there.
+func TestOwnFinishOutlastsBackup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := storetest.New(t, 1, func(p *storetest.Process) { p.Value = keeperWith(t, p.Store) })
+		x, y := w.Add("a", "", "a", "b"), w.Add("b", "", "a", "b")
+		a := w.Start(x).Value.(*Keeper)
+		w.Start(y)
+		time.Sleep(time.Second)
+		if _, _, err := a.Start(t.Context(), Order{Service: "shop", To: "green", Steps: []float64{5, 10, 100}}); err != nil {
+			t.Fatal(err)
+		}
+		backup := y.Folder.Copy()
+		r, _ := a.record("shop")
+		if err := errors.Join(a.finish(&r, "all is well"), a.follow(t.Context(), &r, stepFinished, true)); err != nil {
+			t.Fatal(err)
+		}
+		w.Crash(y)
+		y.Folder = backup
+		w.Isolate(y)
+		b := w.Start(y).Value.(*Keeper)
+		time.Sleep(10 * time.Second)
+		if _, _, err := b.Advance(t.Context(), Order{Service: "shop"}); err != nil {
+			t.Fatal(err)
+		}
+		w.Heal()
+		time.Sleep(3 * time.Second)
+		for _, k := range []*Keeper{a, b} {
+			if r, _ := k.record("shop"); r.State != balancer.Finished || k.domainOfAcme() != "green" {
+				t.Errorf("it is %s at %v, and acme is in %s", r.State, r.Percent(), k.domainOfAcme())
+			}
+		}
+	})
+}
+
 // The lead changes whenever a load balancer is slow for a moment. The next leader must know what has happened before.
 func TestWatchingWithoutTheLead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
