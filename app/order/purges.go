@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -12,7 +13,7 @@ import (
 	"jetway/proxy/cache"
 )
 
-// Purges is the kind whose key is a cache.Purge in JSON, so that a repeated one takes no room.
+// Purges is the kind whose key is a purgeKey in JSON, so that a repeated one takes no room.
 const Purges = "purge"
 
 const (
@@ -23,6 +24,13 @@ const (
 	// purgeTextMax limits each condition of a purge.
 	purgeTextMax = 2000
 )
+
+type purgeKey struct {
+	cache.Purge
+	// Node is set if that load balancer has not reached all others. They can give the same purge meanwhile, and only
+	// the record with the later clock would be carried out everywhere.
+	Node string `json:"node,omitempty"`
+}
 
 // PurgeResult is the result of a purge.
 type PurgeResult struct {
@@ -73,13 +81,21 @@ func purgeCache(c *Call, in *struct {
 		return nil, fmt.Errorf("%s is no prefix; expected the beginning of a path, such as /static/, without *", text.Quote(p.Prefix))
 	}
 	p.ID = max(c.Router.Table().Tenants().WhoHas(p.Tenant).ID, 0)
-	removed, key := c.Cache.Purge(p), encode(p)
-	if t := c.Table(Purges); t.Len() >= purgesMax && t.Get(key).Key == "" {
-		key = encode(cache.Purge{})
-	}
-	if err := c.Order(Purges, store.Put(store.Record{Key: key})); err != nil {
+	removed := c.Cache.Purge(p)
+	if err := c.Order(Purges, func() ([]store.Record, error) { return []store.Record{c.purgeRecord(p)}, nil }); err != nil {
 		return nil, err
 	}
 	c.Audit().Str("tenant", p.Tenant).Str("host", p.Host).Str("prefix", p.Prefix).Int("removed", removed).Msg("operator purged the cache")
 	return &PurgeResult{Removed: removed}, nil
+}
+
+func (e *Env) purgeRecord(p cache.Purge) store.Record {
+	key := purgeKey{Purge: p}
+	if slices.ContainsFunc(e.Store.Standings(), func(s store.Standing) bool { return !s.IsConnected }) {
+		key.Node = e.Node
+	}
+	if t := e.Table(Purges); t.Len() >= purgesMax && t.Get(encode(key)).Key == "" {
+		key.Purge = cache.Purge{}
+	}
+	return store.Record{Key: encode(key)}
 }
