@@ -236,6 +236,7 @@ func (lb *loadBalancer) components() []component {
 	}
 	if lb.replication != nil {
 		list = append(list, component{name: "peers", stage: stageBackground, run: lb.exclusively(lb.replication.run), metrics: lb.replication.address.Metrics()},
+			component{name: "keys of peers", prepare: lb.replication.keys.prepareChange, warnings: lb.replication.keys.warnings},
 			component{name: "traffic of peers", metrics: lb.traffic.Metrics()},
 			component{name: "ready connections", stage: stageBackground, run: lb.server.KeepMembersConnected},
 			component{name: "cache changes", stage: stageBackground, run: lb.sendCacheChanges})

@@ -22,6 +22,7 @@ type replication struct {
 	mesh    *standby.Mesh
 	address *standby.Address
 	tickets certs.TicketKeys
+	keys    peerKeys
 }
 
 const (
@@ -45,10 +46,12 @@ func (lb *loadBalancer) newMesh(cfg *config.Config) (err error) {
 	if cfg.Standby != nil {
 		own = *cfg.Standby
 	}
+	keys := readPeerKeys(cfg) // before the Mesh does, so that no change goes unnoticed
 	if lb.mesh, err = standby.New(own, self, opts, lb.log); err != nil || cfg.Standby == nil {
 		return err
 	}
-	lb.replication = &replication{lb: lb, mesh: lb.mesh, address: standby.NewAddress(own, cfg.TrackFile(), lb.mesh, lb.server, lb.beforeLeft, lb.log)}
+	lb.replication = &replication{lb: lb, mesh: lb.mesh, address: standby.NewAddress(own, cfg.TrackFile(), lb.mesh, lb.server, lb.beforeLeft, lb.log),
+		keys: peerKeys{inUse: keys, log: lb.log}}
 	return nil
 }
 
