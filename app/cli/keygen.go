@@ -22,7 +22,8 @@ bytes in base64. All of them need the same standby.key_file. A load balancer
 with this key can join the installation, so keep the file secret.
 
 To rotate the key, restart all load balancers after each step: add the new key
-below the old one, then move it to the first line, then remove the old key.`, `  jetway keygen peer --out peer.key`)
+below the old one, then move it to the first line, then remove the old key.
+Sessions can depend on it, so wait 1.25 times affinity.timeout before that.`, `  jetway keygen peer --out peer.key`)
 }
 
 func keygenSiteCommand() *cobra.Command {
@@ -32,7 +33,8 @@ load balancer with this key can send requests to all sites in the name of any
 client, so keep the file secret.
 
 To rotate the key, reload all load balancers after each step: add the new key
-below the old one, then move it to the first line, then remove the old key.`, `  jetway keygen site --out site.key`)
+below the old one, then move it to the first line, then remove the old key.
+Sessions can depend on it, so wait 1.25 times affinity.timeout before that.`, `  jetway keygen site --out site.key`)
 }
 
 func keygenAdminCommand() *cobra.Command {
@@ -65,9 +67,9 @@ affinity.key_file. It protects the cookies of affinity mode cookie and the
 session IDs of mode learn. With the same file, load balancers keep each other's
 sessions.
 
-To rotate the key, put a new key above the old one on all load balancers, and
-remove the old key after 1.25 times affinity.timeout. Jetway reads the file again
-when it changes.`, `  jetway keygen cookie --out cookie.key`)
+To rotate the key, finish each step on all load balancers: add the new key below
+the old one, then move it to the first line, then remove the old key after 1.25
+times affinity.timeout. Jetway reads the file again when it changes.`, `  jetway keygen cookie --out cookie.key`)
 }
 
 func keygenGossipCommand() *cobra.Command {
