@@ -96,7 +96,7 @@ func (a *attempt) noteWrite() {
 	r.forgetResponses(target)
 	forget := func(named []byte) {
 		if from, err := url.ParseRequestURI(string(target)); err == nil {
-			if to, err := from.Parse(string(named)); err == nil && (to.Host == "" || http1.EqualFold(r.head.Host, strings.TrimSuffix(to.Hostname(), "."))) {
+			if to, err := from.Parse(string(named)); err == nil && (to.Host == "" || http1.SameHost(r.head.Host, []byte(strings.TrimSuffix(to.Hostname(), ".")))) {
 				r.forgetResponses([]byte(to.RequestURI()))
 				// Package url escapes characters such as |, which browsers send as they are.
 				if plain := asWritten(target, named); string(plain) != to.RequestURI() {

@@ -76,7 +76,7 @@ func (r *request) splitOwnURL(url []byte) (origin, path []byte, ok bool) {
 	if len(path) == 0 || path[0] != '/' {
 		path = append([]byte("/"), path...)
 	}
-	return origin, path, isOwnPort && http1.EqualFold(bytes.TrimSuffix(host, []byte(".")), r.head.Host)
+	return origin, path, isOwnPort && http1.SameHost(bytes.TrimSuffix(host, []byte(".")), r.head.Host)
 }
 
 // clientPath returns a path of the member, which can have a query, as the client must have it.

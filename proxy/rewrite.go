@@ -64,7 +64,7 @@ func (a *attempt) refersToMember(ref []byte) (rest []byte, own bool) {
 	if name := bytes.Trim(host, "[]"); isMemberHost(a.endpoint.Upstream.Member(), name) && a.isMemberPort(name, port, secure, rest) {
 		return rest, true
 	}
-	return rest, http1.EqualFold(bytes.TrimSuffix(host, []byte(".")), a.request.head.Host) && a.hidesClientPort(port, secure, rest)
+	return rest, http1.SameHost(bytes.TrimSuffix(host, []byte(".")), a.request.head.Host) && a.hidesClientPort(port, secure, rest)
 }
 
 // isMemberPort reports whether a URL with the member's host and this port leads to the member. Without a port it
@@ -120,7 +120,7 @@ func (a *attempt) requestsAgain(rest []byte) bool {
 
 // isMemberHost reports whether host is the member's address or DNS name.
 func isMemberHost(m *balancer.Member, host []byte) bool {
-	return http1.EqualFold(host, []byte(m.Host)) || http1.EqualFold(host, []byte(m.CertificateName()))
+	return http1.SameHost(host, []byte(m.Host)) || http1.EqualFold(host, []byte(m.CertificateName()))
 }
 
 // splitPort removes ":port" from host and port.

@@ -230,7 +230,7 @@ func (r *Request) checkFields() Error {
 }
 
 // setHost checks the Host header (RFC 9112, 3.2; no user information) and
-// stores the host name in lower case, without port.
+// stores the host name in lower case, without port. An IPv6 address gets its shortest form, as in host patterns.
 func (r *Request) setHost(raw []byte) bool {
 	name := raw
 	if len(raw) > 0 && raw[0] == '[' {
@@ -261,6 +261,9 @@ func (r *Request) setHost(raw []byte) bool {
 	}
 	r.Host = r.hostBuf[:len(name)]
 	if name[0] == '[' {
+		if addr := parseIPv6(name); addr.IsValid() {
+			r.Host = append(addr.AppendTo(r.Host[:1]), ']')
+		}
 		return true
 	}
 	if name[len(name)-1] == '.' {
