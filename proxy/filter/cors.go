@@ -2,6 +2,7 @@ package filter
 
 import (
 	"bytes"
+	"net/netip"
 	"net/url"
 	"regexp"
 	"slices"
@@ -37,7 +38,7 @@ const ownHosts = "own_hosts"
 
 // ParseOrigin returns an element of allow_origins as browsers would send it.
 func ParseOrigin(s string) (string, error) {
-	s = strings.TrimSuffix(strings.ToLower(s), "/")
+	s = shortenIPv6(strings.TrimSuffix(strings.ToLower(s), "/"))
 	switch {
 	case s == "*", s == ownHosts:
 		return s, nil
@@ -49,6 +50,16 @@ func ParseOrigin(s string) (string, error) {
 		return strings.TrimSuffix(s, ":80"), nil
 	}
 	return s, nil
+}
+
+// shortenIPv6 gives the address in an origin its shortest form. A mapped one stays, because browsers write it without dots.
+func shortenIPv6(origin string) string {
+	_, rest, _ := strings.Cut(origin, "[")
+	text, _, _ := strings.Cut(rest, "]")
+	if addr, err := netip.ParseAddr(text); err == nil && !addr.Is4In6() {
+		return strings.Replace(origin, "["+text, "["+addr.String(), 1)
+	}
+	return origin
 }
 
 // New implements Settings.
