@@ -127,3 +127,20 @@ func TestPathsWithoutTenants(t *testing.T) {
 	f("200 GET /a/b ", "/a/%2E/./b")
 	f("400", "/../x", "/a/.%2e/%2e%2e/x", "/a%2Fb/../../x", "/a/..%5C..%5Cx", "/a//..;b/../x", "/a/../%00", "/a/../%zz", "/.well-known/acme-challenge/../../x")
 }
+
+// TestHiddenClientStaysHidden: without "unknown", the member would take the proxy for the client.
+func TestHiddenClientStaysHidden(t *testing.T) {
+	f := func(field, want string) {
+		t.Helper()
+		x := requestOf(t, "GET / HTTP/1.1\r\nHost: a.test\r\n"+field+"\r\n\r\n", "10.0.0.1", "10.0.0.0/8")
+		x.conn.addrText = "10.0.0.1"
+		if x.writeHead(); !strings.Contains(string(x.toMember), "X-Forwarded-For: "+want+"\r\n") {
+			t.Errorf("%s: the member gets %q, want %s", field, x.toMember, want)
+		}
+	}
+	f("X-Forwarded-For: unknown", "unknown, 10.0.0.1")
+	f("Forwarded: for=unknown", "unknown, 10.0.0.1")
+	f("Forwarded: for=_a, for=10.0.0.2", "unknown, 10.0.0.2, 10.0.0.1")
+	f("Forwarded: for=unknown, for=192.0.2.1", "192.0.2.1, 10.0.0.1")
+	f("Forwarded: proto=https", "10.0.0.1")
+}

@@ -234,8 +234,13 @@ func (r *request) appendForwardedHeaders(b []byte) []byte {
 	b = append(b, "X-Forwarded-For: "...)
 	if c.headerRules.Trusted {
 		from := len(b)
-		if b = r.head.AppendForwardedFor(b); len(b) == from && fw.Client != c.addr { // known from Forwarded
-			b = append(fw.Client.AppendTo(b), ", "...)
+		if b = r.head.AppendForwardedFor(b); len(b) == from { // fw is from Forwarded
+			if fw.IsHidden {
+				b = append(b, "unknown, "...)
+			}
+			if fw.Client != c.addr {
+				b = append(fw.Client.AppendTo(b), ", "...)
+			}
 		}
 	}
 	b = append(r.appendLastHop(b), "\r\n"...)
