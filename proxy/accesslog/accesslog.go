@@ -8,6 +8,7 @@ import (
 
 	"jetway/internal/compat"
 	"jetway/internal/journal"
+	"jetway/proxy/http1"
 	"jetway/tenant"
 )
 
@@ -113,11 +114,29 @@ const loggedTargetMax = 4 << 10
 
 // loggedTarget returns the part of the request target that is logged.
 func (l *Log) loggedTarget(o *Outcome) []byte {
-	t := tenant.HideParameters(o.Target, l.TokenParameters)
+	t := tenant.HideParameters(hideSessionIDs(o), l.TokenParameters)
 	if i := bytes.IndexByte(t, '?'); l.HideQuery && i >= 0 {
 		t = t[:i+1]
 	}
 	return t[:min(len(t), loggedTargetMax)]
+}
+
+// hideSessionIDs returns the target without the values of path parameters that stand for a session cookie. It knows
+// jsessionid also if the request has no cluster.
+func hideSessionIDs(o *Outcome) []byte {
+	path, _, _ := bytes.Cut(o.Target, []byte("?"))
+	d, copied := o.RoutingDecision, 0
+	var hidden []byte
+	for name, value, end := http1.NextPathParameter(path, 0); end >= 0; name, value, end = http1.NextPathParameter(path, end) {
+		isSession := http1.EqualFold(name, "jsessionid") || d != nil && d.Cluster != nil && d.Cluster.Config.Affinity.IsSessionParameter(name)
+		if isSession && len(value) > 0 {
+			hidden, copied = append(append(hidden, path[copied:end-len(value)]...), "******"...), end
+		}
+	}
+	if hidden == nil {
+		return o.Target
+	}
+	return append(hidden, o.Target[copied:]...)
 }
 
 // tenantID returns the ID of the tenant. ok is false if the directory does not

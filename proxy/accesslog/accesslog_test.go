@@ -77,6 +77,22 @@ func TestAccessLogHidesQueries(t *testing.T) {
 	f("/"+strings.Repeat("x", 2*loggedTargetMax), "/"+strings.Repeat("x", loggedTargetMax-1))
 }
 
+func TestAccessLogHidesSessionIDs(t *testing.T) {
+	cluster := &balancer.Cluster{Config: &balancer.ClusterConfig{Affinity: balancer.Affinity{Cookies: []string{"SID"}}}}
+	f := func(c *balancer.Cluster, target, want string) {
+		t.Helper()
+		o := &Outcome{Target: []byte(target), RoutingDecision: &balancer.RoutingDecision{Cluster: c}}
+		if got := string(new(Log).loggedTarget(o)); got != want || string(o.Target) != target {
+			t.Errorf("%q is written as %q, want %q", target, got, want)
+		}
+	}
+	f(nil, "/cart;jsessionid=5F2A", "/cart;jsessionid=******")
+	f(nil, "/a;v=1;JSESSIONID=5F2A/b;jsessionid=7?q=1", "/a;v=1;JSESSIONID=******/b;jsessionid=******?q=1")
+	f(nil, "/a;sid=1;jsessionid=", "/a;sid=1;jsessionid=")
+	f(cluster, "/a;sid=1;jsessionid=2", "/a;sid=******;jsessionid=******")
+	f(cluster, "/a?b;sid=1", "/a?b;sid=1")
+}
+
 func TestAppendFixed(t *testing.T) {
 	f := func(d time.Duration, millis, seconds string) {
 		t.Helper()
