@@ -44,6 +44,33 @@ func TestResetDuringUpload(t *testing.T) {
 	f(true)
 }
 
+// TestResetDuringUploadWithTLS is TestResetDuringUpload for a member that does not end TLS.
+func TestResetDuringUploadWithTLS(t *testing.T) {
+	t.Parallel()
+	cert, wasReset := newTestCert(t, "m.test"), make(chan struct{})
+	member := startMember(t, func(raw net.Conn) {
+		defer close(wasReset)
+		c := tls.Server(raw, &tls.Config{Certificates: []tls.Certificate{cert.Certificate}})
+		http.ReadRequest(bufio.NewReader(c))
+		io.WriteString(c, "HTTP/1.1 200 OK\r\n\r\nhalf")
+		raw.(*net.TCPConn).SetLinger(0)
+		raw.Close()
+	})
+	p := startCluster(t, nil, balancer.ClusterConfig{MemberScheme: balancer.SchemeHTTPS, MemberTLS: balancer.MemberTLS{CAFile: cert.certFile, ServerName: "m.test"}},
+		[]balancer.Member{{ID: "m", Domain: "d", Host: "127.0.0.1", HTTPS: portOf(t, member), Weight: 1}})
+	c := dial(t, p.address)
+	io.WriteString(c, "POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 500000\r\n\r\n")
+	<-wasReset
+	io.WriteString(c, "body")
+	res, err := http.ReadResponse(bufio.NewReader(c), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if body, err := io.ReadAll(res.Body); string(body) != "half" || err == nil {
+		t.Fatalf("%q, %v", body, err)
+	}
+}
+
 // TestResetAfterEndOfTLS: a response without a length is complete if the member has ended TLS before the reset.
 func TestResetAfterEndOfTLS(t *testing.T) {
 	t.Parallel()

@@ -301,10 +301,11 @@ func (u *upload) write(piece []byte) bool {
 // hidesBreak reports whether the end that a read has found is not one that the member has sent. The kernel reports a reset
 // only once, so if a write gets it, reads find a plain end. It ends the sender.
 //
-// With TLS the end can be the member's close_notify, which package tls does not tell from a plain end, so it always counts as sent.
+// With TLS the end can be the member's close_notify. Package tls reports it like a plain end, but does not read beyond it.
 func (u *upload) hidesBreak(mc *memberConn) bool {
 	u.stop(mc)
-	return u.broken && mc.pool.tls == nil
+	s, hasLoop := mc.tcpConn().(*tcp.Socket)
+	return u.broken && (mc.pool.tls == nil || hasLoop && s.AtEnd())
 }
 
 // readFault returns the fault for a failed read from the client.

@@ -116,6 +116,7 @@ func (*Socket) Unwatch() bool      { return false }
 func (*Socket) MayHaveInput() bool { return true }
 func (*Socket) Silent() bool       { return true }
 func (*Socket) Awaited() bool      { return true }
+func (*Socket) AtEnd() bool        { return false }
 func (*Socket) SetNoWait(bool)     {}
 func (*Socket) HoldNextWrite()     {}
 

@@ -15,6 +15,7 @@ type Socket struct {
 	loop   *loop
 	remote netip.AddrPort
 	noWait bool // see SetNoWait; it belongs to the reader
+	atEnd  bool // see AtEnd; it belongs to the reader
 
 	mu       sync.Mutex // guards all below
 	fd       int32

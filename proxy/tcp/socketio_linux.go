@@ -139,10 +139,14 @@ func (s *Socket) read(o *op, waited bool) (int, error) {
 	case o.errno != 0:
 		return 0, o.errno
 	case o.n == 0:
+		s.atEnd = true
 		return 0, io.EOF
 	}
 	return o.n, nil
 }
+
+// AtEnd reports whether a read has returned io.EOF. Only the reader may call it.
+func (s *Socket) AtEnd() bool { return s.atEnd }
 
 // Write implements net.Conn.
 func (s *Socket) Write(b []byte) (int, error) {
