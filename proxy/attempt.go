@@ -23,6 +23,8 @@ const (
 	// clientWatchDelay is how long Jetway waits for a member before it starts to
 	// watch the client.
 	clientWatchDelay = 100 * time.Millisecond
+	// skipBodyTime is how long Jetway waits for a body that a page replaces.
+	skipBodyTime = 100 * time.Millisecond
 )
 
 // attempt is one try to get a response from a member.

@@ -72,6 +72,9 @@ func (a *attempt) forwardResponse() fault {
 	r.grpc.beginResponse(&a.head, w.chunked)
 	a.writeHead()
 	a.bodySince = r.conn.recentTime
+	if r.filters.ReplacesBody() && !a.needsEndOfBody() {
+		a.skipBody()
+	}
 	for {
 		piece, used := body.Next(in.Unread(), a.pieceMax())
 		in.Take(used)
@@ -110,6 +113,30 @@ func (a *attempt) forwardResponse() fault {
 			if f := a.awaitMore(); f != noFault {
 				return f
 			}
+		}
+	}
+}
+
+// needsEndOfBody reports whether the end of a body matters although the client gets another one: it can bring amounts or
+// the status of gRPC, or the member may have begun a login on this connection.
+func (a *attempt) needsEndOfBody() bool {
+	r := a.request
+	return r.takesAmounts() && a.body.Framing == http1.Chunks || r.grpc.is || a.mc.authenticated
+}
+
+// skipBody reads a body that the client does not get, so that the connection can be used again. If the body is late or
+// broken, it ends with the connection.
+func (a *attempt) skipBody() {
+	in, body := &a.input, &a.body
+	by := a.request.waitUntil(time.Now(), skipBodyTime)
+	for !body.Done {
+		piece, used := body.Next(in.Unread(), bufferSize)
+		if in.Take(used); piece != nil || body.Done {
+			continue
+		}
+		a.mc.SetReadBy(by)
+		if body.Invalid || !a.request.conn.readClock().Before(by) || a.mc.fill(bufferSize) != nil {
+			*body = http1.Body{Framing: http1.UntilClose, Done: true}
 		}
 	}
 }

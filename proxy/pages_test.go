@@ -12,6 +12,7 @@ import (
 
 	"jetway/balancer"
 	"jetway/proxy/filter"
+	"jetway/test/harness"
 )
 
 const browser = "\nAccept: text/html,application/xhtml+xml,*/*;q=0.8"
@@ -125,4 +126,43 @@ func TestLargePageNeedsMemory(t *testing.T) {
 	p.expect(t, "GET /"+browser, "(no_member, request ", "!large page")
 	p.memory.estimate.Add(-p.memory.percent(sparePercent))
 	p.expect(t, "GET /"+browser, "large page")
+}
+
+// TestPageNeedsNoBody: a page is complete, whatever becomes of the body that it replaces.
+func TestPageNeedsNoBody(t *testing.T) {
+	t.Parallel()
+	f := func(rest string, then func(net.Conn)) {
+		t.Helper()
+		p := startFiltered(t, balancer.ClusterConfig{}, func(c net.Conn) {
+			defer c.Close()
+			c.Read(make([]byte, 4096))
+			io.WriteString(c, "HTTP/1.1 500 Error\r\n"+rest)
+			then(c)
+		}, &filter.Pages{MemberErrors: []balancer.StatusRange{{Lo: 500, Hi: 599}}})
+		c := dial(t, p.address)
+		in := bufio.NewReader(c)
+		for range 2 { // the connection of the client stays, and that of the member is not used again
+			io.WriteString(c, "GET / HTTP/1.1\r\nHost: a.test\r\nAccept: text/html\r\n\r\n")
+			res, err := http.ReadResponse(in, nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if body, err := io.ReadAll(res.Body); err != nil || res.StatusCode != 500 || !strings.Contains(string(body), "member_error") {
+				t.Fatalf("%q: status %d, %q, %v", rest, res.StatusCode, body, err)
+			}
+		}
+	}
+	f("Content-Length: 9\r\n\r\nhalf", func(net.Conn) {})
+	f("Transfer-Encoding: chunked\r\n\r\nno size\r\n", func(net.Conn) {})
+	harness.Thorough(t)
+	f("Content-Length: 9\r\n\r\nhalf", func(c net.Conn) {
+		if n, _ := io.Copy(io.Discard, c); n > 0 {
+			t.Error("a request follows half a response")
+		}
+	})
+	f("\r\n", func(c net.Conn) {
+		for err := error(nil); err == nil; {
+			_, err = c.Write(make([]byte, 4096))
+		}
+	})
 }

@@ -218,6 +218,14 @@ func (r *Runner) DropBodies() {
 // HasBody reports whether filters must see the body of the response.
 func (r *Runner) HasBody() bool { return len(r.bodies) > 0 }
 
+// ReplacesBody reports whether the client gets a page, whatever the body of the response is.
+func (r *Runner) ReplacesBody() (is bool) {
+	if r.HasBody() {
+		_, is = r.bodies[0].(*replacement)
+	}
+	return is
+}
+
 // BeginBody sets where the filters write the body.
 func (r *Runner) BeginBody(to io.Writer) {
 	for _, b := range slices.Backward(r.bodies) {
