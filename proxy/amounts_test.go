@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -417,4 +418,27 @@ func TestFailedCallLeavesAllowance(t *testing.T) {
 		t.Error(got)
 	}
 	s.wantAmounts("[]")
+}
+
+// TestWaitBehindAQuota: a client that waits as long as it is told must not meet a limit that was reached already.
+func TestWaitBehindAQuota(t *testing.T) {
+	t.Parallel()
+	f := func(quotas, limits string, least, most int, texts ...string) {
+		t.Helper()
+		s := start(t, plan{tenants: "directory: {file: tenants.csv}, amounts: [tokens], plans: {p: {tenants: [acme], " + quotas + "}}",
+			services: `app: {hosts: ["*.app.test"], domains: {web: {}}, limits: {` + limits + `}}`, app: reporter(nil)})
+		s.Meter().SetCounting(tenant.CountTenants)
+		s.Meter().SetDay(meter.DateOf(time.Now()))
+		s.want("GET acme.app.test/?tokens=9", "status 200")
+		s.awaitIdle()
+		r := s.want("GET acme.app.test/", append(texts, "over_quota")...)
+		if wait := must(strconv.Atoi(r.Header.Get("Retry-After"))); wait < least || wait > most {
+			t.Errorf("%s, %s: Retry-After is %d, want %d to %d", quotas, limits, wait, least, most)
+		}
+	}
+	const minute = "minute_quota: {amounts: {tokens: 5}}"
+	f(minute, "tenant_rate: 0.001, tenant_burst: 1", 500, 1000, `"minute-tokens";r=0`)
+	f(minute, "tenant_rate: 0.001, tenant_burst: 2", 1, 60)
+	f("daily_quota: {requests: 1}, monthly_quota: {amounts: {tokens: 5}}", "", 1, 31*86400, `"monthly-tokens";r=0`)
+	f("daily_quota: {requests: 1}, monthly_quota: {amounts: {tokens: 50}}", "", 1, 86400, `"daily";r=0`)
 }

@@ -6,6 +6,7 @@ import (
 
 	"jetway/proxy/cache"
 	"jetway/tenant"
+	"jetway/tenant/admission"
 	"jetway/tenant/meter"
 )
 
@@ -197,9 +198,22 @@ func (x *exchange) checkQuota() fault {
 	over, admitted := r.server.meter.Admit(label, r.decision.Service(), plan, !r.dryRun)
 	if r.counted.admitted = admitted; admitted && plan.LimitsAmounts() {
 		over, admitted = r.reserve(label, plan)
+	} else if !admitted {
+		over = r.longestQuota(label, plan, over)
 	}
 	r.counted.over = over
 	return faultIf(!admitted && !over.IsReserved && r.obeysQuota(), overQuota)
+}
+
+// longestQuota returns over, or the quota of an amount that is used up too and begins again later.
+func (r *request) longestQuota(label []byte, plan *tenant.Plan, over meter.Exceeded) meter.Exceeded {
+	var room [8]tenant.AmountLimit
+	for _, l := range plan.AppendAmountLimits(room[:0]) {
+		if l.Period < over.Period && l.Limits(r.decision.Service()) && r.server.meter.AmountUsed(label, &l) >= l.Limit {
+			return meter.Exceeded{Period: l.Period, Amount: l.Name, Limit: l.Limit}
+		}
+	}
+	return over
 }
 
 // checkReserved refuses a request for what others have reserved, but only if neither the cache nor a rule has responded.
@@ -237,11 +251,11 @@ func (r *request) quotaPlan() *tenant.Plan {
 func (r *request) appendQuotaHeaders(b []byte) []byte {
 	over := &r.counted.over
 	if over.IsReserved {
-		return append(b, "Retry-After: 1\r\n"...)
+		return r.appendRetryAfter(b, 1)
 	}
 	from, to := r.server.meter.Bounds(over.Period)
-	wait := strconv.FormatInt(max(to.Unix()-r.startedAt.Unix(), 1), 10)
-	b = append(b, "Retry-After: "+wait+"\r\n"...)
+	wait := max(to.Unix()-r.startedAt.Unix(), 1)
+	b = r.appendRetryAfter(b, wait)
 	if over.Kind == meter.UseMemberMicros { // the fields have no unit for it
 		return b
 	}
@@ -253,5 +267,13 @@ func (r *request) appendQuotaHeaders(b []byte) []byte {
 		unit = `;qu="content-bytes"`
 	}
 	return append(b, "RateLimit-Policy: "+name+";q="+strconv.FormatInt(over.Limit, 10)+unit+";w="+strconv.FormatInt(to.Unix()-from.Unix(), 10)+
-		"\r\nRateLimit: "+name+";r=0;t="+wait+"\r\n"...)
+		"\r\nRateLimit: "+name+";r=0;t="+strconv.FormatInt(wait, 10)+"\r\n"...)
+}
+
+// appendRetryAfter appends the seconds that a quota makes the client wait, or more if a rate would still refuse it then.
+func (r *request) appendRetryAfter(b []byte, wait int64) []byte {
+	if _, result, limit := r.table.PeekAdmission(&r.decision, r.routing.Now); result != admission.Admitted {
+		wait = max(wait, int64((limit.RetryAfter+time.Second-1)/time.Second))
+	}
+	return append(strconv.AppendInt(append(b, "Retry-After: "...), wait, 10), "\r\n"...)
 }
