@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -19,7 +20,7 @@ type ExplainRequest struct {
 	Method     string
 	Target     string      // path and query, as in the request line
 	Headers    [][2]string // header names and values, including Host
-	Listener   string      // name of the listener; empty: the one for PublicPort and TLS, or the first that matches TLS
+	Listener   string      // name of the listener; empty: the one for PublicPort and TLS, or the first that can serve the scheme
 	PublicPort uint16      // public port
 	TLS        bool
 	Client     netip.Addr // address that the connection comes from
@@ -169,6 +170,8 @@ func (s *Server) simulate(q ExplainRequest) (x *exchange, f fault, err error) {
 	c := &clientConn{server: s, listener: l, tls: l.state.Load().tls != nil, addr: q.Client.Unmap(), addrText: q.Client.Unmap().String()}
 	if st := l.state.Load(); st.TLSInFront {
 		c.tlsInFrontPort = st.PublicPort
+	} else if q.TLS && s.mayBeBehindTLS(st) {
+		c.tlsInFrontPort = q.PublicPort
 	}
 	for _, fl := range q.Headers {
 		if strings.EqualFold(fl[0], "host") {
@@ -241,7 +244,7 @@ func (s *Server) listenerFor(q ExplainRequest) (*listener, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var names []string
-	var found *listener
+	var found, behindTLS *listener
 	for _, l := range s.listeners {
 		st := l.state.Load()
 		if st.SiteKeyFile != "" {
@@ -253,13 +256,20 @@ func (s *Server) listenerFor(q ExplainRequest) (*listener, error) {
 			return l, nil
 		case fits && found == nil:
 			found = l
+		case q.Listener == "" && q.TLS && behindTLS == nil && s.mayBeBehindTLS(st):
+			behindTLS = l
 		}
 	}
-	if found != nil {
+	if found = cmp.Or(found, behindTLS); found != nil {
 		return found, nil
 	}
 	if q.Listener != "" {
 		return nil, fmt.Errorf("cannot find listener %q; the listeners are %s", q.Listener, strings.Join(names, ", "))
 	}
 	return nil, fmt.Errorf("cannot find a listener for this request (TLS: %v); name one of these listeners: %s", q.TLS, strings.Join(names, ", "))
+}
+
+// mayBeBehindTLS reports whether a listener has plain HTTP, but a proxy in front of it can say that a client uses HTTPS.
+func (s *Server) mayBeBehindTLS(st *listenerState) bool {
+	return st.tls == nil && (st.ProxyProtocol || len(s.activeConfig.Load().TrustedProxies) > 0)
 }

@@ -87,3 +87,34 @@ func TestFindSessionWithoutChoice(t *testing.T) {
 	f(s.list, 1)
 	f(s.list[:1], 0)
 }
+
+// TestExplainHTTPSBehindProxy: if a proxy in front ends TLS, the URLs of all users begin with https, but no listener has TLS.
+func TestExplainHTTPSBehindProxy(t *testing.T) {
+	plain := ListenerConfig{Name: "plain", Address: "127.0.0.1:0", PublicPort: 8280, RedirectPort: 443}
+	withHeader := ListenerConfig{Name: "header", Address: "127.0.0.2:0", PublicPort: 8281, RedirectPort: 443, ProxyProtocol: true}
+	secure := ListenerConfig{Name: "secure", Address: "127.0.0.3:0", PublicPort: 8443, TLSInFront: true}
+	trusted := []netip.Prefix{netip.MustParsePrefix("10.0.0.4/32")}
+	f := func(c Config, q ExplainRequest, want string) {
+		t.Helper()
+		s, err := New(c, newTestRouter(t, balancer.ClusterConfig{}), zerolog.Nop())
+		if err != nil {
+			t.Fatal(err)
+		}
+		q.Method, q.Target, q.Headers, q.Client = "GET", "/", [][2]string{{"Host", "a.test"}}, netip.MustParseAddr("192.0.2.1")
+		got := "no listener"
+		if e, err := s.Explain(q); err == nil {
+			got = e.Listener + " " + e.Reason
+		}
+		if got != want {
+			t.Errorf("%s, want %s", got, want)
+		}
+	}
+	https, behindProxy := ExplainRequest{TLS: true, PublicPort: 443}, Config{Listeners: []ListenerConfig{plain}, TrustedProxies: trusted}
+	f(behindProxy, https, "plain no_member")
+	f(behindProxy, ExplainRequest{TLS: true, PublicPort: 443, Listener: "plain"}, "plain no_member")
+	f(behindProxy, ExplainRequest{TLS: true, PublicPort: 443, Listener: "other"}, "no listener")
+	f(behindProxy, ExplainRequest{PublicPort: 80}, "plain redirect_https")
+	f(Config{Listeners: []ListenerConfig{plain}}, https, "no listener")
+	f(Config{Listeners: []ListenerConfig{plain, withHeader}}, https, "header no_member")
+	f(Config{Listeners: []ListenerConfig{plain, secure}, TrustedProxies: trusted}, https, "secure no_member")
+}
