@@ -178,3 +178,25 @@ func TestQueryLeadsToNoOtherPattern(t *testing.T) {
   admin: {hosts: [shop.test/admin], domains: [shop], allow_from: [10.0.0.0/8]}, files: {hosts: [open.test/files], domains: [shop]}`})
 	s.wantStatuses(map[string]string{"/status?q=admin": "200", "/status?p=admin": "400", "shop.test/items?p=items": "200", "shop.test/items?p=admin": "400", "open.test/items?p=other": "200"})
 }
+
+// TestPortPlaceholder: like {scheme}, {port} is what the client has used, also if a proxy in front has ended TLS.
+func TestPortPlaceholder(t *testing.T) {
+	t.Parallel()
+	const services = `app: {hosts: [a.test], domains: {app: {}}, request_headers: {X-Origin: "{scheme}:{port};"}}`
+	s := start(t, plan{balancer: "trusted_proxies: [127.0.0.1],", services: services})
+	const https = "\nX-Forwarded-Proto: https"
+	s.want("GET a.test/", "http:8280;")
+	s.want("GET a.test/"+https, "https:443;")
+	s.want("GET a.test/\nX-Forwarded-Proto: http", "http:80;")
+	s.want("GET a.test:8443/"+https, "https:8443;")
+	s.want("GET a.test/\nX-Forwarded-Host: a.test:9443"+https, "https:9443;")
+	s.want("GET a.test:8280/\nX-Forwarded-Host: a.test"+https, "https:443;")
+	s.want("GET a.test/\nX-Forwarded-Port: 7443"+https, "https:7443;")
+	s.want("GET a.test/\nX-Forwarded-Port: 1@b.test"+https, "https:443;")
+	q, _ := parts("GET a.test/")
+	q.TLS, q.PublicPort = true, 6443 // only the connection has the port, as with the PROXY protocol
+	if got := string(must(s.Explain(q)).MemberHeaders); !strings.Contains(got, "https:6443;") {
+		t.Errorf("the member gets %q", got)
+	}
+	start(t, plan{services: services}).want("GET a.test:8443/\nX-Forwarded-Port: 7443"+https, "http:8280;")
+}

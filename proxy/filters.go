@@ -41,7 +41,7 @@ func (r *request) chooseFilters() bool {
 		r.showForwarding(f)
 		if f.Table = r.table; r.decision.Host != nil {
 			f.RoutedHost = r.routing.Host
-			f.Path, f.Owner, f.PublicPort = r.routing.Path, r.routing.Owner, r.routing.PublicPort
+			f.Path, f.Owner, f.PublicPort = r.routing.Path, r.routing.Owner, cmp.Or(r.conn.tlsInFrontPort, r.routing.PublicPort)
 		}
 		if f.SentPath, f.OwnPath = f.Path, ""; r.decision.Host != nil && r.ownHost.OwnHost != nil {
 			f.SentPath, f.OwnPath = r.routing.SentPath, r.ownPath()

@@ -1,6 +1,7 @@
 package filter
 
 import (
+	"bytes"
 	"fmt"
 	"regexp"
 	"slices"
@@ -165,7 +166,7 @@ func placeholder(name string) part {
 	case "uri":
 		return func(b []byte, x *Exchange) []byte { return append(append(b, x.SentPath...), x.query()...) }
 	case "port":
-		return func(b []byte, x *Exchange) []byte { return strconv.AppendUint(b, uint64(x.PublicPort), 10) }
+		return func(b []byte, x *Exchange) []byte { return strconv.AppendUint(b, x.clientPort(), 10) }
 	case "header_host":
 		return func(b []byte, x *Exchange) []byte { return append(b, x.Request.RawHost...) }
 	}
@@ -180,6 +181,39 @@ func placeholder(name string) part {
 		}
 	}
 	return nil
+}
+
+// clientPort returns the port to which the client has connected. If a trusted proxy names the scheme, that of the listener
+// is only for this proxy.
+func (x *Exchange) clientPort() uint64 {
+	fw := x.Forwarding
+	if port, ok := parsePort(fw.Port); ok {
+		return port
+	}
+	if len(fw.Proto) == 0 {
+		return uint64(x.PublicPort)
+	}
+	host := x.Request.RawHost
+	if len(fw.Host) > 0 {
+		host = fw.Host
+	}
+	if i := bytes.LastIndexByte(host, ':'); i >= 0 {
+		if port, ok := parsePort(host[i+1:]); ok {
+			return port
+		}
+	}
+	if x.HTTPS {
+		return 443
+	}
+	return 80
+}
+
+func parsePort(text []byte) (port uint64, ok bool) {
+	if len(text) == 0 { // the error would allocate
+		return 0, false
+	}
+	port, err := strconv.ParseUint(string(text), 10, 16)
+	return port, err == nil && port > 0
 }
 
 // parseURL is parseValue for a URL, which can also have the groups of a rule, {search} for the query with its question mark,
