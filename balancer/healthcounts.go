@@ -53,7 +53,7 @@ func (c *healthCounts) refreshIfOld(v *ListenerView, now int64) {
 		return
 	}
 	all, out, starting, warm := 0, 0, 0, false
-	var weight, weightOut, unchecked, backupWeight int64
+	var weight, weightOut, weightStarting, unchecked, backupWeight int64
 	for i := range c.slots {
 		s := &c.slots[i]
 		n, w := s.loadState.flags.Load()&s.mask, int64(s.endpoint.Upstream.Weight())
@@ -71,6 +71,7 @@ func (c *healthCounts) refreshIfOld(v *ListenerView, now int64) {
 			weightOut += w
 			if now < s.endpoint.Upstream.startingUntil.Load() {
 				starting++
+				weightStarting += w
 			}
 		default:
 			weight += w
@@ -81,14 +82,14 @@ func (c *healthCounts) refreshIfOld(v *ListenerView, now int64) {
 		all++
 	}
 	if weight == 0 { // no other member carries the load
-		starting = 0
+		starting, weightStarting = 0, 0
 	}
 	c.tooManyOut.Store(out-starting > v.config.Health.ejectedLimit(all-starting) && backupWeight == 0)
 	c.fullyStarted.Store(warm)
 	if backupWeight > 0 {
 		share := v.backups.currentShare()
 		if weight == 0 || weight > unchecked { // otherwise nobody knows yet whether the others are available
-			share = v.updateBackupShare(now, weight, weightOut, backupWeight, all)
+			share = v.updateBackupShare(now, weight, weightOut-weightStarting, backupWeight, all-starting)
 		}
 		weight += int64(float64(backupWeight) * share)
 	}

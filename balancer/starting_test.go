@@ -179,3 +179,32 @@ func TestSlowStartAfterDrain(t *testing.T) {
 	f(true, slowStartShareMin)
 	f(false, 1)
 }
+
+// TestStartingMembersNeedNoBackup: the old members have carried the load without them.
+func TestStartingMembersNeedNoBackup(t *testing.T) {
+	h := standard()
+	h.Type = CheckHTTP
+	list := workers(5)
+	list[0].Backup = true
+	w := newWard(t, h, list[:2]...)
+	f := func(what string, err error, members []int, want float64) {
+		t.Helper()
+		for range h.Fall {
+			for _, i := range members {
+				w.Table().Checks()[i].RecordResult(w.now, CheckResult{Err: err, RequestSent: true})
+			}
+		}
+		w.now += 60 * second
+		if got := view(t, w.Router, "as.test").backupShare(w.now); got != want {
+			t.Errorf("%s: the backup member has %v of its weight, want %v", what, got, want)
+		}
+	}
+	notReady := errors.New("unexpected status 503")
+	f("one serves", nil, []int{0, 1}, 0)
+	w.SetMembers(list)
+	f("three of four start", notReady, []int{2, 3, 4}, 0)
+	f("the old one fails", notReady, []int{1}, 1)
+	f("it returns", nil, []int{1}, 0)
+	w.now += 10 * 60 * second
+	f("three of four never pass", notReady, []int{2, 3, 4}, 1)
+}
