@@ -235,10 +235,11 @@ func (k *Keeper) follow(ctx context.Context, r *Record, step int32, all bool) er
 		}
 		return []store.Record{next}, nil
 	})
-	if k.noteFinishes(); errors.Is(err, errOvertaken) {
-		return err
+	k.noteFinishes()
+	if _, inEffect := errors.AsType[*store.NotSavedError](err); inEffect {
+		return nil // the store reports a disk that fails
 	}
-	return nil // the store reports a disk that fails
+	return err
 }
 
 // checkOrder refuses the order of a peer that would take tenants to a domain that does not exist here.

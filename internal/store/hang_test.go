@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"jetway/internal/store"
 	"jetway/internal/store/storetest"
@@ -41,4 +42,17 @@ func TestDiskHangs(t *testing.T) {
 	if r := put(t, a, "afterwards"); r.Lacking() != nil {
 		t.Errorf("after the disk has returned: %+v", r)
 	}
+}
+
+// TestOrderFailsAfterPanic: the others would confirm that they have all records, although the order is not in effect.
+func TestOrderFailsAfterPanic(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := storetest.New(t, 1, func(p *storetest.Process) {
+			p.Value = p.Store.Table(store.Kind{Name: "order", Changed: func(_, _ store.Record, _ store.Origin) { panic("BUG") }})
+		})
+		orders := w.Start(w.Add("a", "", "a")).Value.(*store.Table)
+		if _, err := orders.Order(t.Context(), store.Order{Plan: store.Put(store.Record{Key: "k", Value: "v"})}); err == nil {
+			t.Error("the order is confirmed")
+		}
+	})
 }

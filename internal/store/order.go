@@ -43,7 +43,7 @@ func (t *Table) Confirm(ctx context.Context, key string) Round {
 	return t.store.Ask(context.WithoutCancel(ctx), Question{Reach: t.Reach, About: Subject{t.Name, key}})
 }
 
-// Order gives an order. It counts even if nobody else answers. After an error, nothing has changed.
+// Order gives an order. It counts even if nobody else answers. After an error other than a panic, nothing has changed.
 func (t *Table) Order(ctx context.Context, o Order) (Round, error) {
 	reached := t.CatchUp(ctx)
 	records, err := t.carryOut(ctx, o, reached)
@@ -63,7 +63,7 @@ func (t *Table) carryOut(ctx context.Context, o Order, reached Round) ([]Record,
 	if err != nil || o.DryRun {
 		return nil, err
 	}
-	t.UpdateAnyway(func() ([]Record, error) { // the confirmation says if it is not saved
+	err = t.UpdateAnyway(func() ([]Record, error) {
 		for i := range records {
 			r, next := &records[i], t.nextVersion(records[i].Key)
 			next.Number = max(next.Number, r.Number)
@@ -71,7 +71,10 @@ func (t *Table) carryOut(ctx context.Context, o Order, reached Round) ([]Record,
 		}
 		return records, nil
 	})
-	return records, nil
+	if _, inEffect := errors.AsType[*NotSavedError](err); inEffect {
+		return records, nil // the confirmation says that it is not saved
+	}
+	return records, err
 }
 
 func (t *Table) nextVersion(key string) Version {
