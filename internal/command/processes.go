@@ -13,7 +13,10 @@ import (
 )
 
 // Process is a process of this machine.
-type Process struct{ PID, Group, Session int }
+type Process struct {
+	PID, Group, Session int
+	shortage            *error // the result of Find
+}
 
 // Find returns the IDs of the running processes that match; without the /proc of Linux, none. It finds what a program
 // has left behind, which has another parent by then. After a shortage, the list can lack some.
@@ -25,7 +28,7 @@ func Find(match func(Process) bool) (found []int, shortage error) {
 		if err != nil {
 			continue
 		}
-		p, state, parent := Process{PID: pid}, "", 0
+		p, state, parent := Process{PID: pid, shortage: &shortage}, "", 0
 		stat, err := os.ReadFile("/proc/" + e.Name() + "/stat") // it may have ended
 		shortage = cmp.Or(shortage, files.OnlyShortage(err))
 		afterName := string(stat[bytes.LastIndexByte(stat, ')')+1:])
@@ -37,7 +40,9 @@ func Find(match func(Process) bool) (found []int, shortage error) {
 }
 
 // Has reports whether p was started with a variable, given as NAME=value. Only root sees those of other users.
+// Call it in the match of Find, which then reports a shortage.
 func (p Process) Has(variable string) bool {
-	all, _ := os.ReadFile("/proc/" + strconv.Itoa(p.PID) + "/environ")
+	all, err := os.ReadFile("/proc/" + strconv.Itoa(p.PID) + "/environ")
+	*p.shortage = cmp.Or(*p.shortage, files.OnlyShortage(err))
 	return slices.Contains(strings.Split(string(all), "\x00"), variable)
 }

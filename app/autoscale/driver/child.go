@@ -31,6 +31,18 @@ func (c *child) environmentVariable() string {
 	return "JETWAY_CHILD=" + c.Order + "#" + strconv.Itoa(c.Index)
 }
 
+// findPID looks for a process whose PID was not saved. The PID stays 0 if there is none, or after an error.
+func (c *child) findPID() error {
+	pid, err := findByEnvironment(c.environmentVariable())
+	if pid == 0 {
+		return err
+	}
+	if c.StartTime, err = startTime(pid); err == nil {
+		c.PID = pid
+	}
+	return err
+}
+
 // alive reports whether the process still runs and is not another one with the
 // same PID. If that cannot be found out now, it still runs.
 func (c *child) alive() bool {

@@ -551,3 +551,18 @@ func TestErrorOfWebhookHasNoQuery(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+// TestUnrecordedProcessOutlivesShortage: if it counted as never started, nothing would stop it, and its order would start a second one.
+func TestUnrecordedProcessOutlivesShortage(t *testing.T) {
+	first := processOf(t, t.TempDir(), "/bin/sleep", "60")
+	if _, err := first.Start(t.Context(), startOrder(ownOrders(), 1)); err != nil {
+		t.Fatal(err)
+	}
+	started, next := first.table.all()[0], newProcessTable("", zerolog.Nop())
+	next.children = []*child{{Order: started.Order}}
+	harness.WithoutDescriptors(t, func() {
+		if err := next.findRunningLocked(); !errors.Is(err, ErrUnconfirmed) || len(next.children) == 0 {
+			t.Errorf("the process is forgotten; error: %v", err)
+		}
+	})
+}

@@ -86,26 +86,31 @@ func (t *processTable) open() error {
 		t.children = nil
 		t.log.Error().Err(err).Str("kept_as", files.KeepDamaged(filepath.Join(t.dir, processFile))).Msg("cannot use the saved list of member processes; stop those that still run yourself")
 	}
+	if err := t.findRunningLocked(); err != nil {
+		t.children = nil // the next call reads the file again
+		return err
+	}
 	t.opened = true
-	t.findRunningLocked()
 	return nil
 }
 
 // findRunningLocked finds out which stored processes still run. If the previous
 // Jetway ended while it started a process, the table has no PID; the process is
 // then found by its environment.
-func (t *processTable) findRunningLocked() {
+func (t *processTable) findRunningLocked() (shortage error) {
 	adopted := 0
 	t.children = slices.DeleteFunc(t.children, func(c *child) bool {
 		if c == nil || c.Order == "" {
 			return true
 		}
 		if c.PID == 0 {
-			c.PID = findByEnvironment(c.environmentVariable())
+			if err := c.findPID(); err != nil {
+				shortage = err
+				return false
+			}
 			if c.PID == 0 {
 				return true // it was never started; the order can be sent again
 			}
-			c.StartTime, _ = startTime(c.PID) // findByEnvironment has just read the same file
 		}
 		if !c.Dead && !c.alive() {
 			c.Dead = true
@@ -115,10 +120,14 @@ func (t *processTable) findRunningLocked() {
 		}
 		return false
 	})
+	if shortage != nil {
+		return shortage
+	}
 	if adopted > 0 {
 		t.log.Info().Int("processes", adopted).Msg("found running members that the previous Jetway process started")
 	}
 	t.saveLocked()
+	return nil
 }
 
 func (t *processTable) saveLocked() {

@@ -53,11 +53,12 @@ func signalProcess(pid int, started string, sig syscall.Signal) (isSent bool, _ 
 }
 
 // findByEnvironment returns the PID of the process that was started with this
-// environment variable, 0 if there is none.
-func findByEnvironment(variable string) int {
+// environment variable, 0 if there is none. It returns an error if that is not known.
+func findByEnvironment(variable string) (int, error) {
 	// Processes started by spawn lead their group; their child processes do not.
-	if found, _ := command.Find(func(p command.Process) bool { return p.Group == p.PID && p.Has(variable) }); found != nil {
-		return found[0]
+	found, err := command.Find(func(p command.Process) bool { return p.Group == p.PID && p.Has(variable) })
+	if found != nil {
+		return found[0], nil
 	}
-	return 0
+	return 0, onlyShortage(err)
 }

@@ -12,4 +12,4 @@ func startTime(int) (string, error) { return "", nil }
 
 func signalProcess(int, string, syscall.Signal) (bool, error) { return false, nil }
 
-func findByEnvironment(string) int { return 0 }
+func findByEnvironment(string) (int, error) { return 0, nil }
