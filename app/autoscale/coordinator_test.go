@@ -364,7 +364,7 @@ func TestSlowDiskIsNoStandstill(t *testing.T) {
 			t.Fatal(err)
 		}
 		s.store.isBehind, s.store.maySave = true, func() bool {
-			time.Sleep(2 * stoodStillMin)
+			time.Sleep(stoodStillMin + time.Second)
 			return false
 		}
 		for i := range 3 {

@@ -30,6 +30,8 @@ type rig struct {
 	peers    Coordinator
 	max      int
 
+	ownsState func() bool // see Options
+
 	fleet   Fleet               // nil: the rig itself
 	driver  driver.Driver       // nil: the rig itself
 	carried map[string][]string // members by order
@@ -112,7 +114,7 @@ func (r *rig) run() {
 	r.t.Helper()
 	var err error
 	r.scaler, err = New(Config{StateDir: r.dir, MaxMembers: r.max, Clusters: []ClusterConfig{{simKey, r.settings}}},
-		Options{Fleet: cmp.Or[Fleet](r.fleet, r), Sizes: &r.sizes, Coordinator: r.peers, Log: zerolog.Nop(), NewDriver: func(driver.Config) (driver.Driver, error) { return cmp.Or[driver.Driver](r.driver, r), nil }})
+		Options{Fleet: cmp.Or[Fleet](r.fleet, r), Sizes: &r.sizes, Coordinator: r.peers, OwnsState: r.ownsState, Log: zerolog.Nop(), NewDriver: func(driver.Config) (driver.Driver, error) { return cmp.Or[driver.Driver](r.driver, r), nil }})
 	if err != nil {
 		r.t.Fatal(err)
 	}

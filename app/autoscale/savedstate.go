@@ -1,6 +1,7 @@
 package autoscale
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
@@ -104,7 +105,13 @@ const (
 	savedStateFile    = "autoscale.json"
 )
 
-var errNewerState = errors.New("a newer Jetway has written the scaling state")
+// hangsAfter is how long a save is waited for. The Scaler holds its lock meanwhile, which the status and releases need too.
+const hangsAfter = 5 * time.Second
+
+var (
+	errNewerState = errors.New("a newer Jetway has written the scaling state")
+	errHangs      = errors.New("the disk has not responded for more than " + hangsAfter.String())
+)
 
 // stateStore stores the saved state in a file. Without a directory it does
 // nothing.
@@ -113,19 +120,58 @@ type stateStore struct {
 	maySave  func() bool // nil: always
 	damage   error       // why the file cannot be used; it stays until the next save
 	isBehind bool        // the last save has written nothing
+	late     *stateWrite // the write for which save has stopped waiting; nil: there is none
 }
 
+// stateWrite is one write of the file.
+type stateWrite struct {
+	text    []byte
+	done    chan struct{} // closed when the results below are set
+	isSaved bool
+	err     error
+}
+
+// save treats a disk that hangs like a full one. A write cannot be taken back, so no other begins until it has ended.
 func (h *stateStore) save(b []byte) error {
-	if h.isBehind = h.dir != ""; h.dir == "" || h.maySave != nil && !h.maySave() {
+	if h.isBehind = h.dir != ""; h.dir == "" {
 		return nil
+	}
+	if w := h.late; w != nil {
+		select {
+		case <-w.done:
+		default:
+			return errHangs
+		}
+		if h.late = nil; w.isSaved && bytes.Equal(w.text, b) {
+			h.isBehind = false
+			return nil
+		}
+	}
+	w := &stateWrite{text: b, done: make(chan struct{})}
+	go func() {
+		defer close(w.done)
+		w.isSaved, w.err = h.write(b)
+	}()
+	select {
+	case <-w.done:
+		h.isBehind = !w.isSaved
+		return w.err
+	case <-time.After(hangsAfter):
+		h.late = w
+		return errHangs
+	}
+}
+
+func (h *stateStore) write(b []byte) (isSaved bool, _ error) {
+	if h.maySave != nil && !h.maySave() {
+		return false, nil
 	}
 	if h.damage != nil {
 		files.KeepDamaged(filepath.Join(h.dir, savedStateFile))
 		h.damage = nil
 	}
 	err := files.ReplaceText(filepath.Join(h.dir, savedStateFile), 0o600, time.Time{}, string(b))
-	h.isBehind = err != nil
-	return err
+	return err == nil, err
 }
 
 // load returns the stored state, or nil if there is none or it is damaged.

@@ -191,7 +191,7 @@ func (s *Scaler) Run(ctx context.Context) error {
 			patience := time.AfterFunc(shutdownTimeout, cancel)
 			defer patience.Stop()
 			s.runningCalls.Wait()
-			s.saveAgain()
+			s.saveLast()
 			return nil
 		case <-tick.C:
 			s.tick()

@@ -213,6 +213,20 @@ func (s *Scaler) saveAgain() {
 	}
 }
 
+// saveLast is saveAgain for the end of the process. It waits for the disk, because there is no later attempt.
+func (s *Scaler) saveLast() {
+	for range 2 { // a write of an earlier state may have to end first
+		s.saveAgain()
+		s.mu.Lock()
+		late := s.store.late
+		s.mu.Unlock()
+		if late == nil {
+			return
+		}
+		<-late.done
+	}
+}
+
 func (h *SavedCluster) empty() bool {
 	return h.LastOrderSequence == 0 && h.Paused == "" && h.ManualSize == nil && h.SizeOrder == 0 && h.Failures == 0
 }

@@ -1,6 +1,7 @@
 package driver
 
 import (
+	"cmp"
 	"errors"
 
 	"github.com/rs/zerolog"
@@ -44,12 +45,10 @@ func (d *Factory) SaveAgain() {
 }
 
 // RunningProcesses returns the IDs of the processes that the process driver has started and that still run, by cluster.
+// It does not wait for the disk.
 func (d *Factory) RunningProcesses() map[balancer.ClusterID][]int {
-	t := d.processes
-	t.mu.Lock()
-	defer t.mu.Unlock()
 	all := map[balancer.ClusterID][]int{}
-	for _, c := range t.children {
+	for _, c := range *cmp.Or(d.processes.copies.Load(), &[]child{}) {
 		if key := (balancer.ClusterID{Domain: c.Domain, SubDomain: c.SubDomain}); c.alive() {
 			all[key] = append(all[key], c.PID)
 		}

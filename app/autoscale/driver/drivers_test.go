@@ -566,3 +566,16 @@ func TestUnrecordedProcessOutlivesShortage(t *testing.T) {
 		}
 	})
 }
+
+// TestRunningProcessesNeedsNoDisk: the status asks for them, also while a save hangs.
+func TestRunningProcessesNeedsNoDisk(t *testing.T) {
+	d := processOf(t, t.TempDir(), "/bin/sleep", "60")
+	if _, err := d.Start(t.Context(), startOrder(ownOrders(), 1)); err != nil {
+		t.Fatal(err)
+	}
+	d.table.mu.Lock() // as during a save
+	defer d.table.mu.Unlock()
+	var found atomic.Int64
+	go func() { found.Store(int64(len((&Factory{processes: d.table}).RunningProcesses()[testKey()]))) }()
+	harness.Eventually(t, "the process is named", func() bool { return found.Load() == 1 })
+}

@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -46,6 +47,7 @@ type processTable struct {
 	ownsState func() bool                      // see NewDriverFactory
 	isListed  func(domain, member string) bool // see Factory.FollowMembers
 	log       zerolog.Logger
+	copies    atomic.Pointer[[]child] // of children at their last change, for readers that must not wait for the disk
 
 	mu        sync.Mutex // guards all below
 	opened    bool
@@ -144,6 +146,11 @@ func (t *processTable) saveLocked() {
 		dead--
 		return true
 	})
+	copies := make([]child, len(t.children))
+	for i, c := range t.children {
+		copies[i] = *c
+	}
+	t.copies.Store(&copies)
 	wasUnsaved := t.isUnsaved
 	if t.isUnsaved = t.dir != ""; t.dir == "" || !t.mayUseFile() {
 		return
