@@ -91,7 +91,7 @@ func (k *Keeper) noteSightings(undoes bool) {
 		}
 	}
 	if len(changed) > 0 {
-		k.sightingTable.Update(false, func() ([]store.Record, error) { return changed, nil }) // the store reports a disk that fails
+		k.sightingTable.UpdateAnyway(func() ([]store.Record, error) { return changed, nil }) // the store reports a disk that fails
 	}
 }
 

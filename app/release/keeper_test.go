@@ -419,6 +419,9 @@ func TestReleaseWhileTheDiskHangs(t *testing.T) {
 	if _, _, err := a.Finish(t.Context(), Order{Service: "shop"}); err != nil || b.domainOfAcme() != "green" || a.Store.Problems() == nil {
 		t.Errorf("finish: %v; acme is in %s; problems: %q", err, b.domainOfAcme(), a.Store.Problems())
 	}
+	if a.keepSightings(); a.sightingTable.Select(store.Record.IsOn) == nil || a.Store.Problems() == nil {
+		t.Error("the next look at the releases has waited for the disk, or has noted nothing")
+	}
 }
 
 type fixedScaler struct{ canStart, isStarting bool }
