@@ -35,6 +35,8 @@ func scalingAlarms(all []autoscale.ClusterStatus) []problem.Problem {
 			See("jetway scale "+c.Domain).OfCluster(c.Domain, c.SubDomain)
 		if c.Alarm {
 			alarms = append(alarms, p.And(fmt.Sprintf("%d starts failed in a row", c.Failures)))
+		} else if c.Leader && c.Limit != "" && c.Ready+c.Booting == 0 {
+			alarms = append(alarms, p.And(c.Limit))
 		} else if c.Failures > 0 && c.Ready < c.Desired {
 			p.Severity = problem.Warning
 			warnings = append(warnings, p.And("the last start failed, and Jetway tries again"))

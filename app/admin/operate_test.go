@@ -477,6 +477,15 @@ func TestFirstFailedStartIsAWarning(t *testing.T) {
 	}
 }
 
+// TestEmptyClusterAtItsLimit: no start fails, but its requests do.
+func TestEmptyClusterAtItsLimit(t *testing.T) {
+	list := scalingAlarms([]autoscale.ClusterStatus{{Domain: "serves", Leader: true, Limit: "full", Ready: 1}, {Domain: "starts", Leader: true, Limit: "full", Booting: 1},
+		{Domain: "sleeps", Leader: true}, {Domain: "former leader", Limit: "full"}, {Domain: "empty", Leader: true, Limit: "full"}})
+	if len(list) != 1 || list[0].Domain != "empty" || list[0].Severity != problem.Critical {
+		t.Errorf("%+v", list)
+	}
+}
+
 // TestHeadOfEvents: HEAD has no body, so it opens no event stream.
 func TestHeadOfEvents(t *testing.T) {
 	s := newFixture(t, Config{})

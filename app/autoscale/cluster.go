@@ -29,6 +29,7 @@ type cluster struct {
 	requestsEnded    float64                  // number of requests; both of about the last minute
 	queued           int64
 	scaleDownBlocked string // why the cluster must not shrink now; empty: it may
+	limit            string // the maximum that keeps it from growing now; empty: none does
 	input            Input
 	recommendation   Recommendation
 	spare            int // how many of its members other sub-domains may stop until the next tick

@@ -33,7 +33,7 @@ const (
 // giveOrdersLocked gives orders that bring a cluster closer to its wanted size.
 // room is how many more members all clusters together may have.
 func (s *Scaler) giveOrdersLocked(c *cluster, now time.Time, room *int) {
-	if !c.canOrder() {
+	if c.limit = ""; !c.canOrder() {
 		s.recordDryRunLocked(c)
 		return
 	}
@@ -94,13 +94,15 @@ func (s *Scaler) addMembersLocked(c *cluster, now time.Time, n int, room *int) {
 	case n <= 0:
 		return
 	case free <= 0:
-		s.recordDecisionOnceLocked(c, newResult(decisionLimited, "limited"), fmt.Sprintf("%d unavailable members count towards max_app_instances", c.countUnavailable()))
+		c.limit = fmt.Sprintf("%d unavailable members count towards max_app_instances", c.countUnavailable())
+		s.recordDecisionOnceLocked(c, newResult(decisionLimited, "limited"), c.limit)
 		return
 	case now.Before(c.saved.RetryAt):
 		s.recordDecisionOnceLocked(c, newResult(decisionWait, "wait"), fmt.Sprintf("%d starts failed in a row; next attempt at %s", c.saved.Failures, c.saved.RetryAt.Format(time.TimeOnly)))
 		return
 	case allowed <= 0:
-		s.recordDecisionOnceLocked(c, newResult(decisionLimited, "limited"), fmt.Sprintf("all clusters together have reached autoscale.max_members (%d)", s.cfg.MaxMembers))
+		c.limit = fmt.Sprintf("all clusters together have reached autoscale.max_members (%d)", s.cfg.MaxMembers)
+		s.recordDecisionOnceLocked(c, newResult(decisionLimited, "limited"), c.limit)
 		return
 	case c.callsInProgress >= driverCallsMax:
 		s.recordDecisionOnceLocked(c, newResult(decisionWait, "wait"), fmt.Sprintf("%d calls of the driver are in progress", c.callsInProgress))

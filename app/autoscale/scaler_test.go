@@ -95,6 +95,10 @@ func TestScalerInDrainedZone(t *testing.T) {
 			r.mu.Unlock()
 		}
 		r.want(r.after(10*time.Second), "0 up, 4 draining")
+		r.want(r.scaler.Status()[0].Limit, "2 unavailable members count towards max_app_instances")
+		r.scale(new(0))
+		r.after(2 * time.Second)
+		r.want(r.scaler.Status()[0].Limit, "")
 	})
 }
 
