@@ -27,7 +27,7 @@ func (s *Server) autoscale(w http.ResponseWriter, _ *http.Request) {
 	respondJSON(w, http.StatusOK, AutoscaleList{SchemaVersion, s.deps.Scaler.Status(), nonNil(s.deps.Scaler.Decisions())})
 }
 
-// scalingAlarms returns a problem for each domain that cannot start members. It is a warning until scaling pauses.
+// scalingAlarms returns a problem for each domain that cannot start members. A failed start is a warning until scaling pauses.
 func scalingAlarms(all []autoscale.ClusterStatus) []problem.Problem {
 	var alarms, warnings []problem.Problem
 	for _, c := range all {

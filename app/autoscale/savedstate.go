@@ -1,7 +1,6 @@
 package autoscale
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
@@ -105,12 +104,9 @@ const (
 	savedStateFile    = "autoscale.json"
 )
 
-// hangsAfter is how long a save is waited for. The Scaler holds its lock meanwhile, which the status and releases need too.
-const hangsAfter = 5 * time.Second
-
 var (
 	errNewerState = errors.New("a newer Jetway has written the scaling state")
-	errHangs      = errors.New("the disk has not responded for more than " + hangsAfter.String())
+	errMayNotSave = errors.New("another process has the state")
 )
 
 // stateStore stores the saved state in a file. Without a directory it does
@@ -120,58 +116,30 @@ type stateStore struct {
 	maySave  func() bool // nil: always
 	damage   error       // why the file cannot be used; it stays until the next save
 	isBehind bool        // the last save has written nothing
-	late     *stateWrite // the write for which save has stopped waiting; nil: there is none
+	saver    files.Saver // the Scaler saves under its lock, which the status and releases need too
 }
 
-// stateWrite is one write of the file.
-type stateWrite struct {
-	text    []byte
-	done    chan struct{} // closed when the results below are set
-	isSaved bool
-	err     error
-}
-
-// save treats a disk that hangs like a full one. A write cannot be taken back, so no other begins until it has ended.
 func (h *stateStore) save(b []byte) error {
-	if h.isBehind = h.dir != ""; h.dir == "" {
+	if h.dir == "" {
+		h.isBehind = false
 		return nil
 	}
-	if w := h.late; w != nil {
-		select {
-		case <-w.done:
-		default:
-			return errHangs
-		}
-		if h.late = nil; w.isSaved && bytes.Equal(w.text, b) {
-			h.isBehind = false
-			return nil
-		}
+	err := h.saver.Save(string(b), h.write)
+	if h.isBehind = err != nil; err == errMayNotSave {
+		return nil
 	}
-	w := &stateWrite{text: b, done: make(chan struct{})}
-	go func() {
-		defer close(w.done)
-		w.isSaved, w.err = h.write(b)
-	}()
-	select {
-	case <-w.done:
-		h.isBehind = !w.isSaved
-		return w.err
-	case <-time.After(hangsAfter):
-		h.late = w
-		return errHangs
-	}
+	return err
 }
 
-func (h *stateStore) write(b []byte) (isSaved bool, _ error) {
+func (h *stateStore) write(text string) error {
 	if h.maySave != nil && !h.maySave() {
-		return false, nil
+		return errMayNotSave
 	}
 	if h.damage != nil {
 		files.KeepDamaged(filepath.Join(h.dir, savedStateFile))
 		h.damage = nil
 	}
-	err := files.ReplaceText(filepath.Join(h.dir, savedStateFile), 0o600, time.Time{}, string(b))
-	return err == nil, err
+	return files.ReplaceText(filepath.Join(h.dir, savedStateFile), 0o600, time.Time{}, text)
 }
 
 // load returns the stored state, or nil if there is none or it is damaged.

@@ -218,12 +218,8 @@ func (s *Scaler) saveLast() {
 	for range 2 { // a write of an earlier state may have to end first
 		s.saveAgain()
 		s.mu.Lock()
-		late := s.store.late
+		s.store.saver.Wait()
 		s.mu.Unlock()
-		if late == nil {
-			return
-		}
-		<-late.done
 	}
 }
 

@@ -44,9 +44,10 @@ type nodeCache struct {
 
 	mu         sync.Mutex // guards what follows
 	nodes      map[netip.AddrPort]cachedNode
-	savedText  string    // content of the file
-	nextSave   time.Time // earliest time of the next write
-	saveFailed bool      // the last write failed
+	savedText  string      // content of the file
+	nextSave   time.Time   // earliest time of the next write
+	saveFailed bool        // the last write failed
+	saver      files.Saver // the list of members waits for each save
 }
 
 type cachedNode struct {
@@ -170,8 +171,13 @@ func (p *nodeCache) save(now time.Time, last bool) error {
 		return nil // keep the old file if there is no node to store
 	}
 	p.nextSave = now.Add(nodesSaveInterval)
-	err := files.ReplaceText(p.path, 0o600, time.Time{}, text.String())
+	if last {
+		p.saver.Wait()
+		defer p.saver.Wait()
+	}
+	err := p.saver.Save(text.String(), func(text string) error { return files.ReplaceText(p.path, 0o600, time.Time{}, text) })
 	if err != nil {
+		p.savedText = "" // the write can still end
 		err = fmt.Errorf("cannot store the addresses of gossip nodes: %w", err)
 		if !p.saveFailed {
 			p.log.Warn().Err(err).Msg("cannot store the addresses of gossip nodes; after a restart only the configured join addresses are left")
