@@ -117,10 +117,11 @@ func (b *Book) writes(name string, id tenant.ID, more *Record, keep bool) (list 
 func (b *Book) TakenAlong(name string) *Record { return Orders(b.formerNames.Get(name).Value).Decode() }
 
 // OwnerOfCutover returns the ID under which a cutover of a name was begun; 0: none. By now the name can have another one, holder.
+// A tenant that is gone does not count: an order with its ID would say that it is back, and the next one with its name would get its orders.
 func (b *Book) OwnerOfCutover(name, cutover string, holder tenant.ID) (owner tenant.ID) {
 	b.table.WithAlias([]byte(name), func(stored store.Record) {
 		r := Orders(stored.Value).Decode()
-		isOwn := r.ID > 0 && !r.IsPassedOn && !b.isForeign(stored.Key) && r.countsForName(holder)
+		isOwn := r.ID > 0 && !r.IsPassedOn && !r.IsGone && !b.isForeign(stored.Key)
 		if isOwn && r.Pause.ID == cutover && r.Pause.To != "" && (owner == 0 || r.ID == holder) {
 			owner = r.ID
 		}

@@ -188,6 +188,29 @@ func TestCutoverEndsAfterNameChangedHands(t *testing.T) {
 	}
 }
 
+// TestCutoverEndsAfterTenantHasGone: the next tenant with its name gets neither its place nor its state.
+func TestCutoverEndsAfterTenantHasGone(t *testing.T) {
+	for _, verb := range []string{"finish", "abort"} {
+		t.Run(verb, func(t *testing.T) {
+			r := startRenamed(t)
+			a := r.all[0]
+			r.set("acme", `{"id": 7}`)
+			a.must(t, "tenants state acme suspended")
+			if err := a.post("/tenants/acme/cutover?to=b&id=the-cutover").err(); err != nil {
+				t.Fatal(err)
+			}
+			r.set("acme", "")
+			a.must(t, "tenants refresh acme")
+			if err := a.post("/tenants/acme/cutover/" + verb + "?id=the-cutover").err(); err != nil {
+				t.Fatal(err)
+			}
+			r.set("acme", `{"id": 8}`)
+			a.must(t, "tenants refresh acme")
+			a.expect(t, "acme", "a")
+		})
+	}
+}
+
 // TestTokenNeedsDirectory: a token lasts, so the cache alone does not say whose it is.
 func TestTokenNeedsDirectory(t *testing.T) {
 	r := startRenamed(t)
