@@ -34,12 +34,12 @@ func (d *Factory) FollowMembers(isListed func(domain, member string) bool) {
 	d.processes.isListed = isListed
 }
 
-// SaveAgain writes the table of local processes if its last change is not on the disk.
+// SaveAgain writes the table of local processes if its last change is not on the disk. Otherwise it does not wait for
+// the lock, which a start holds while the disk hangs.
 func (d *Factory) SaveAgain() {
-	t := d.processes
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.isUnsaved {
+	if t := d.processes; t.isUnsaved.Load() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
 		t.saveLocked()
 	}
 }

@@ -579,3 +579,30 @@ func TestRunningProcessesNeedsNoDisk(t *testing.T) {
 	go func() { found.Store(int64(len((&Factory{processes: d.table}).RunningProcesses()[testKey()]))) }()
 	harness.Eventually(t, "the process is named", func() bool { return found.Load() == 1 })
 }
+
+// TestSaveAgainWaitsForNoOtherSave: the Scaler calls it after each tick, so all clusters would stand still with one start.
+func TestSaveAgainWaitsForNoOtherSave(t *testing.T) {
+	d := processOf(t, t.TempDir(), "/bin/sleep", "60")
+	var hangs, returned atomic.Bool
+	thaw := make(chan struct{})
+	defer close(thaw)
+	d.table.ownsState = func() bool {
+		hangs.Store(true)
+		<-thaw
+		return true
+	}
+	saved := make(chan struct{})
+	t.Cleanup(func() { <-saved })
+	go func() {
+		defer close(saved)
+		d.table.mu.Lock()
+		defer d.table.mu.Unlock()
+		d.table.saveLocked()
+	}()
+	harness.Eventually(t, "a save hangs", hangs.Load)
+	go func() {
+		(&Factory{processes: d.table}).SaveAgain()
+		returned.Store(true)
+	}()
+	harness.Eventually(t, "SaveAgain returns", returned.Load)
+}

@@ -48,11 +48,11 @@ type processTable struct {
 	isListed  func(domain, member string) bool // see Factory.FollowMembers
 	log       zerolog.Logger
 	copies    atomic.Pointer[[]child] // of children at their last change, for readers that must not wait for the disk
+	isUnsaved atomic.Bool             // the last save that has ended has written nothing; set under mu
 
-	mu        sync.Mutex // guards all below
-	opened    bool
-	isUnsaved bool // the file lacks a change
-	children  []*child
+	mu       sync.Mutex // guards all below
+	opened   bool
+	children []*child
 }
 
 func newProcessTable(dir string, log zerolog.Logger) *processTable {
@@ -151,15 +151,15 @@ func (t *processTable) saveLocked() {
 		copies[i] = *c
 	}
 	t.copies.Store(&copies)
-	wasUnsaved := t.isUnsaved
-	if t.isUnsaved = t.dir != ""; t.dir == "" || !t.mayUseFile() {
+	if t.dir == "" || !t.mayUseFile() {
+		t.isUnsaved.Store(t.dir != "")
 		return
 	}
 	b, err := json.Marshal(t.children)
 	if err == nil {
 		err = files.ReplaceText(filepath.Join(t.dir, processFile), 0o600, time.Time{}, string(b))
 	}
-	if t.isUnsaved = err != nil; t.isUnsaved && !wasUnsaved {
+	if wasUnsaved := t.isUnsaved.Swap(err != nil); err != nil && !wasUnsaved {
 		t.log.Error().Err(err).Msg("cannot save the list of member processes; after a restart, Jetway may not find them and cannot stop them; check state_dir")
 	}
 }
