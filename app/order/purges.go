@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -79,6 +80,9 @@ func purgeCache(c *Call, in *struct {
 		return nil, fmt.Errorf("%s is no host name; expected one such as shop.example.com, without scheme, port and path", text.Quote(p.Host))
 	case p.Prefix != "" && p.Prefix[0] != '/' || strings.HasSuffix(p.Prefix, "*"):
 		return nil, fmt.Errorf("%s is no prefix; expected the beginning of a path, such as /static/, without *", text.Quote(p.Prefix))
+	}
+	if addr, err := netip.ParseAddr(strings.Trim(p.Host, "[]")); err == nil && addr.Is6() { // requests have the shortest form
+		p.Host = "[" + addr.String() + "]"
 	}
 	p.ID = max(c.Router.Table().Tenants().WhoHas(p.Tenant).ID, 0)
 	removed := c.Cache.Purge(p)

@@ -1,6 +1,7 @@
 package order
 
 import (
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -44,4 +45,15 @@ func TestSamePurgeAtBothSides(t *testing.T) {
 			t.Errorf("%d of 2 purges have arrived", arrived.Load())
 		}
 	})
+}
+
+// TestPurgeOfIPv6Host: the cache has its responses under the shortest form, however clients write it.
+func TestPurgeOfIPv6Host(t *testing.T) {
+	e := storedTenantsIn(t, store.New(store.Options{}))
+	e.Cache = cache.NewStore(nil)
+	e.Add(purges())
+	mustRun(t, &Call{Context: t.Context(), Env: e}, "POST /cache/purge", "host=[2001:DB8:0:0:0:0:0:1]")
+	if found := e.Table(Purges).Select(func(r store.Record) bool { return strings.Contains(r.Key, `"[2001:db8::1]"`) }); len(found) != 1 {
+		t.Error("the purge is for a host that no response has")
+	}
 }
