@@ -12,13 +12,10 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
-	"os"
-	"os/signal"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -91,7 +88,7 @@ it from the environment: name: ${JETWAY_NAME}.`,
 		if a.file.KeysText, err = keysToApply(config.KeysFileOf(cl.file, []byte(saved))); err != nil {
 			return err
 		}
-		ctx, stop := signal.NotifyContext(c.Context(), os.Interrupt, syscall.SIGTERM)
+		ctx, stop := untilInterrupted(c.Context())
 		defer stop()
 		err = a.run(ctx, dry)
 		if err == nil {

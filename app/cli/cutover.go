@@ -52,7 +52,7 @@ func (o *cutover) run(command []string, dryRun bool) error {
 	if _, err := o.cl.call(o.c.Context(), http.MethodGet, "/version"); err != nil { // so a later error leaves open what has happened
 		return err
 	}
-	ctx, stop := signal.NotifyContext(o.c.Context(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	ctx, stop := untilInterrupted(o.c.Context())
 	defer stop()
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // the tenant must not stay paused because nobody reads the output
 	o.cl.http.Timeout = admin.LongRequestTimeout + time.Minute
