@@ -1,8 +1,8 @@
 package cli
 
 import (
+	"bufio"
 	"cmp"
-	"encoding/csv"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -20,6 +20,7 @@ import (
 	"jetway/app/daemon"
 	"jetway/app/order"
 	"jetway/app/usage"
+	"jetway/internal/sheet"
 )
 
 // usageCommand returns the command "usage".
@@ -183,36 +184,35 @@ func printRecords(w io.Writer, v *admin.UsageReport) (err error) {
 }
 
 func printUsageCSV(w io.Writer, v *admin.UsageReport) error {
-	out := csv.NewWriter(w) // Error returns the first error of all writes
+	out := bufio.NewWriter(w) // Flush returns the first error of all writes
 	names := amountColumnsOf(&v.Total).names
 	titles := strings.Fields("tenant service from to requests status_1xx status_2xx status_3xx status_4xx status_5xx refused bytes_in bytes_out member_seconds queue_seconds tenant_id plan whole_member_seconds after_deletion unknown_amounts")
 	for _, name := range names {
-		titles = append(titles, spreadsheetText("amount_"+name))
+		titles = append(titles, csvCell("amount_"+name))
 	}
-	out.Write(titles)
+	fmt.Fprintln(out, strings.Join(titles, ","))
 	for _, s := range v.Sums {
-		row := []string{spreadsheetText(s.Tenant), spreadsheetText(s.Service), v.From.Format(time.RFC3339), v.To.Format(time.RFC3339)}
+		row := []string{csvCell(s.Tenant), csvCell(s.Service), v.From.Format(time.RFC3339), v.To.Format(time.RFC3339)}
 		for _, n := range []uint64{s.Requests, s.Status1xx, s.Status2xx, s.Status3xx, s.Status4xx, s.Status5xx, s.Refused, s.BytesIn, s.BytesOut} {
 			row = append(row, strconv.FormatUint(n, 10))
 		}
-		id := cmp.Or(spreadsheetText(s.TenantTextID), strings.TrimPrefix(strconv.FormatInt(s.TenantID, 10), "0"))
-		row = append(row, strconv.FormatFloat(s.MemberSeconds, 'f', 6, 64), strconv.FormatFloat(s.QueueSeconds, 'f', 6, 64), id, spreadsheetText(s.Plan),
+		id := cmp.Or(csvCell(s.TenantTextID), strings.TrimPrefix(strconv.FormatInt(s.TenantID, 10), "0"))
+		row = append(row, strconv.FormatFloat(s.MemberSeconds, 'f', 6, 64), strconv.FormatFloat(s.QueueSeconds, 'f', 6, 64), id, csvCell(s.Plan),
 			strconv.FormatFloat(s.WholeMemberSeconds, 'f', 6, 64), afterDeletion(&s.Identity), strconv.FormatUint(s.Unknown, 10))
 		for _, name := range names {
 			row = append(row, strconv.FormatUint(s.Named[name], 10))
 		}
-		out.Write(row)
+		fmt.Fprintln(out, strings.Join(row, ","))
 	}
-	out.Flush()
-	return out.Error()
+	return out.Flush()
 }
 
-// spreadsheetText keeps a spreadsheet from taking a name for a formula. Some divide lines at semicolons, which no
-// valid name has.
-func spreadsheetText(name string) string {
-	name = strings.ReplaceAll(printable(name), ";", "?")
-	if strings.IndexAny(strings.TrimSpace(name), "=+-@") == 0 {
-		return "'" + name
+// csvCell returns a text as a cell that no spreadsheet takes for a formula. Some also divide lines at semicolons, which
+// package csv would not quote.
+func csvCell(text string) string {
+	text = sheet.Harmless(text)
+	if strings.ContainsAny(text, `,;"`) || text != strings.TrimSpace(text) {
+		return `"` + strings.ReplaceAll(text, `"`, `""`) + `"`
 	}
-	return name
+	return text
 }
