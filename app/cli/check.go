@@ -47,13 +47,16 @@ Exit codes: 0 the file is valid, 1 it is not, or more tenants would move than
 				return err
 			}
 			json := a.output == outputJSON
+			check := func() error { return checkAndPrintRoutes(file, show, strict, c.OutOrStdout(), c.ErrOrStderr()) }
 			switch {
 			case json && show:
 				return &usageError{errors.New("--print prints YAML; use it without -o json"), c.CommandPath()}
 			case json && a.against == "":
 				return printCheckReport(file, strict, c.OutOrStdout())
+			case a.against == "" && show:
+				return printChecked(c, check)
 			case a.against == "":
-				return checkAndPrintRoutes(file, show, strict, c.OutOrStdout(), c.ErrOrStderr())
+				return check()
 			}
 			a.client.progress = startProgress(c.ErrOrStderr(), "checking "+file)
 			defer a.client.progress.end()

@@ -371,13 +371,17 @@ func (cl *client) callAndPrint(c *cobra.Command, output outputFormat, method, pa
 		_, err := c.OutOrStdout().Write(body)
 		return err
 	}
-	if err := print(); err != nil {
+	withNotes := func() error {
+		err := print()
+		if r, is := into.(order.Response); is && err == nil {
+			printNotes(c.OutOrStdout(), r.Header().Notes)
+		}
 		return err
 	}
-	if r, is := into.(order.Response); is {
-		printNotes(c.OutOrStdout(), r.Header().Notes)
+	if method == http.MethodGet {
+		return printChecked(c, withNotes)
 	}
-	return nil
+	return withNotes()
 }
 
 func printNotes(w io.Writer, notes []string) {

@@ -75,6 +75,7 @@ func (cl *client) followEvents(c *cobra.Command, path string, output outputForma
 	}
 	lines := bufio.NewScanner(resp.Body)
 	lines.Buffer(nil, 1<<20)
+	out := &checkedWriter{w: c.OutOrStdout()}
 	for lines.Scan() {
 		data, ok := strings.CutPrefix(lines.Text(), "data: ")
 		if !ok {
@@ -83,9 +84,12 @@ func (cl *client) followEvents(c *cobra.Command, path string, output outputForma
 		var e events.Event
 		switch {
 		case output == outputJSON:
-			fmt.Fprintln(c.OutOrStdout(), data)
+			fmt.Fprintln(out, data)
 		case json.Unmarshal([]byte(data), &e) == nil:
-			printEvent(c.OutOrStdout(), &e)
+			printEvent(out, &e)
+		}
+		if out.err != nil {
+			return out.err
 		}
 	}
 	if err := lines.Err(); err != nil {

@@ -35,4 +35,27 @@ func TestOutputOnFullDisk(t *testing.T) {
 	}
 	f("tenants", "key", "add", "acme", "-c", conf)
 	f("convert", "../config/wso2/testdata/shipped.conf")
+	f("check", "--print", "-c", conf)
+	f("orders", "--admin", api.URL)
+	f("tokens", "list", "--admin", api.URL)
+
+	stream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "data: {}\n\n") }))
+	defer stream.Close()
+	f("events", "-f", "--admin", stream.URL)
+	f("events", "-f", "-o", "json", "--admin", stream.URL)
+}
+
+// The exit code of a change or a check says how that went, also if the log of a script is on a full disk.
+func TestVerdictOnFullDisk(t *testing.T) {
+	f := func(args ...string) {
+		t.Helper()
+		var said strings.Builder
+		if code := execute(args, fullDisk{}, &said); code != exitOK {
+			t.Errorf("exit code %d: %s", code, &said)
+		}
+	}
+	api := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "{}") }))
+	defer api.Close()
+	f("maintenance", "on", "shop", "--admin", api.URL)
+	f("check", "-c", writeConf(t, goodConf))
 }
