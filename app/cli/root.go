@@ -60,6 +60,7 @@ func execute(args []string, stdout, stderr io.Writer) int {
 	root.SetArgs(args)
 	root.SetOut(stdout)
 	root.SetErr(stderr)
+	refuseUnknownShell(root)
 	err := root.Execute()
 	var usage *usageError
 	switch {
@@ -151,6 +152,15 @@ func refuseUnknownHelp(root *cobra.Command) {
 		}
 		return nil
 	}
+}
+
+// refuseUnknownShell makes "completion" fail for a shell that it does not know. The library would print its help in
+// place of a script. root must have its output already.
+func refuseUnknownShell(root *cobra.Command) {
+	root.InitDefaultCompletionCmd()
+	c, _, _ := root.Find([]string{"completion"})
+	c.RunE = func(c *cobra.Command, _ []string) error { return c.Help() } // only a command that runs checks its arguments
+	markUsageErrors(c)
 }
 
 // useValueGrammar makes the flags of all commands accept what the configuration file accepts, and warn of a
