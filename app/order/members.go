@@ -145,7 +145,7 @@ func drains() Kind {
 		Warnings: func(e *Env) (list []problem.Problem) {
 			for _, r := range inEffect(e.Table(Drains)) {
 				if zone, is := strings.CutPrefix(r.Key, balancer.ZoneID("")); is {
-					list = append(list, problem.ZoneDrained.Sayf("zone %s is drained; \"jetway undrain --zone %[1]s\" ends this", zone))
+					list = append(list, problem.ZoneDrained.Sayf("zone %s is drained; \"jetway undrain --zone %s\" ends this", zone, word(zone)))
 				}
 			}
 			return append(list, lostDrains(e)...)

@@ -225,3 +225,20 @@ func TestDrainOfRenamedDomain(t *testing.T) {
 	f("new", "new", []string{"old/m2"}, 0)     // it has gone with its domain
 	f("new old", "new", []string{"old/m1"}, 0) // a namesake
 }
+
+// TestWarningOfDrainedZone: the name of a zone is any text, and operators paste the command into a shell.
+func TestWarningOfDrainedZone(t *testing.T) {
+	e := &Env{Store: store.New(store.Options{})}
+	var err error
+	if e.Router, err = balancer.NewRouter(balancer.Config{}, balancer.Options{}); err != nil {
+		t.Fatal(err)
+	}
+	e.Add(drains())
+	e.Store.Load(nil)
+	r := store.Record{Key: balancer.ZoneID("rack 1")}
+	r.Number = 1
+	e.Table(Drains).Take(store.Elsewhere, r)
+	if list := drains().Warnings(e); len(list) != 1 || !strings.Contains(list[0].Text, `"jetway undrain --zone 'rack 1'"`) {
+		t.Error(list)
+	}
+}
