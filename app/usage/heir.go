@@ -256,6 +256,7 @@ func (k *Keeper) noteTaken(node string, f *folder, stem string) {
 		loop.Signal(k.wake)
 		return
 	}
+	k.quotas.recount.Store(true)
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, path := range []string{f.pathOf(stem, recordsSuffix), f.pathOf(stem, sealSuffix), f.path} {

@@ -234,7 +234,8 @@ func (k *Keeper) pendingLocked(p period) tally {
 func (k *Keeper) Run(ctx context.Context) error {
 	var jobs sync.WaitGroup
 	for name, job := range map[string]func(context.Context){"figures": k.keepFigures, "usage": k.keepTime, "usage files": k.keepFiles, "quotas": k.keepPeersSpent,
-		"thresholds": k.keepThresholds, "periods": k.keepPeriods, "uploads": k.keepUploaded, "reservations": k.keepCurrent, "copies": k.keepGivingBack} {
+		"thresholds": k.keepThresholds, "periods": k.keepPeriods, "uploads": k.keepUploaded, "reservations": k.keepCurrent, "copies": k.keepGivingBack,
+		"inherited quotas": k.keepInheritedSpent} {
 		jobs.Go(func() {
 			loop.RunThroughPanics(ctx, k.Log, name, func(ctx context.Context) error { job(ctx); return nil })
 		})

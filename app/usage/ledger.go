@@ -273,6 +273,14 @@ func (l *ledger) raise(account string, p spentPart) {
 	l.raiseLocked(account, p)
 }
 
+// has reports whether a part would add nothing, except maybe a later date.
+func (l *ledger) has(account string, p spentPart) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	known, _ := l.accounts[account].part(p.node, p.Date)
+	return greater(known, p.Spent) == known
+}
+
 func (l *ledger) raiseLocked(account string, p spentPart) {
 	today := meter.DateOf(time.Now())
 	if p.Date > today+1 { // by a wrong clock; it would hide all until that day
@@ -480,6 +488,13 @@ const (
 	ownParts           // only the own ones of changedParts
 )
 
+// lacksQuota reports whether it is certain that no quota needs an account now.
+func (l *ledger) lacksQuota(account string) bool {
+	h := holderOf(account)
+	now, hasQuota := l.find(h.name)
+	return now.ID != 0 && !hasQuota && (h.who.ID == 0 || h.who == now)
+}
+
 // save gives the store the parts that it lacks, if their tenant has a quota.
 func (l *ledger) save(which scope) {
 	l.saving.Lock()
@@ -487,8 +502,7 @@ func (l *ledger) save(which scope) {
 	all := which == allParts
 	var records []store.Record
 	add := func(name string, a *account) {
-		h := holderOf(name)
-		if now, hasQuota := l.find(h.name); now.ID != 0 && !hasQuota && (h.who.ID == 0 || h.who == now) {
+		if l.lacksQuota(name) {
 			return
 		}
 		for _, p := range a.parts {

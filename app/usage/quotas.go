@@ -36,6 +36,7 @@ type quotaState struct {
 	isReading atomic.Bool // it is being read; set with Keeper.writing
 	corrected atomic.Bool // the meter has got the numbers of the folder, which can have lost some
 	jumped    atomic.Bool // the clock has jumped to another day, and the ledger does not know yet
+	recount   atomic.Bool // the copies of load balancers that have left must be read again
 	reading   sync.WaitGroup
 	loaded    chan struct{} // closed when it has been read once
 	loadOnce  sync.Once
@@ -49,6 +50,12 @@ type quotaState struct {
 
 // book has what one load balancer has counted, by account.
 type book map[string]meter.Spent
+
+func (b book) add(account string, s meter.Spent) {
+	sum := b[account]
+	sum.Add(s)
+	b[account] = sum
+}
 
 func encodeSpent(e *replica.Encoder, s meter.Spent) {
 	e.Uint(uint64(s.Date))
@@ -94,6 +101,7 @@ func (k *Keeper) noteJump(from, to time.Time) {
 	if meter.DateOf(from) != meter.DateOf(to) && (passed < 0 || passed > 2*flushEvery) {
 		k.quotas.reread.Store(true)
 		k.quotas.jumped.Store(true)
+		k.quotas.recount.Store(true)
 		loop.Signal(k.wake)
 	}
 }
@@ -113,6 +121,7 @@ func (k *Keeper) setCounting(change func(*quotaState)) {
 		k.Meter.SetCounting(needed)
 		q.on.Store(needed != tenant.CountNothing)
 		q.reread.Store(needed != tenant.CountNothing)
+		q.recount.Store(true)
 		loop.Signal(k.wake)
 	}
 }
@@ -174,17 +183,12 @@ func (k *Keeper) flushAndReread(ctx context.Context) error {
 	})
 }
 
-// correctSpent tells the meter by how much the files differ from what it knew when they were opened.
-func (k *Keeper) correctSpent(ctx context.Context, date int32, known map[string]meter.Spent, list []file) error {
-	more := map[string]meter.Spent{}
-	add := func(tenant string, s meter.Spent) {
-		sum := more[tenant]
-		sum.Add(s.On(date))
-		more[tenant] = sum
-	}
+// spentIn adds up some files of a folder, as they count on a date.
+func (k *Keeper) spentIn(ctx context.Context, f *folder, list []file, date int32) (book, error) {
+	sums := book{}
 	for i := range list {
 		from, _ := list[i].times()
-		_, err := k.folder.read(&list[i], func(p payer, l *line) {
+		_, err := f.read(&list[i], func(p payer, l *line) {
 			if p.tenant == "" {
 				return
 			}
@@ -193,15 +197,24 @@ func (k *Keeper) correctSpent(ctx context.Context, date int32, known map[string]
 				label = meter.Label(p.tenant, p.who(p.tenant))
 			}
 			k.Meter.EachAccount(label, p.service, &l.Counts, l.more, func(account string, use meter.Use) {
-				add(account, meter.Spent{Date: meter.DateOf(from), Day: use, Month: use})
+				sums.add(account, meter.Spent{Date: meter.DateOf(from), Day: use, Month: use}.On(date))
 			})
 		})
 		if err = errors.Join(err, ctx.Err()); err != nil {
-			return err
+			return nil, err
 		}
 	}
-	for tenant, s := range known {
-		add(tenant, s.Negative())
+	return sums, nil
+}
+
+// correctSpent tells the meter by how much the files differ from what it knew when they were opened.
+func (k *Keeper) correctSpent(ctx context.Context, date int32, known map[string]meter.Spent, list []file) error {
+	more, err := k.spentIn(ctx, &k.folder, list, date)
+	if err != nil {
+		return err
+	}
+	for account, s := range known {
+		more.add(account, s.Negative().On(date))
 	}
 	shared := k.ledger.ownSums()
 	for account, s := range more {
