@@ -439,7 +439,7 @@ func (l *ledger) bind(account string) {
 	defer l.mu.Unlock()
 	l.accountLocked(account).isNew = true
 	withoutID := h.with(tenant.Who{})
-	for _, other := range append(l.ofTenantLocked(account)[1:], withoutID) {
+	for _, other := range append(l.formerLocked(h), withoutID) {
 		if s := l.meter.SpentHere(other); s.Month != (meter.Use{}) {
 			l.raiseLocked(other, spentPart{node: l.node, Spent: s})
 		}
@@ -450,6 +450,17 @@ func (l *ledger) bind(account string) {
 		l.offerLocked(h)
 	}
 	l.tellLocked(account)
+}
+
+// formerLocked returns what an account is called under the other names of its tenant. The meter can have these before the ledger.
+func (l *ledger) formerLocked(h holder) (list []string) {
+	for _, account := range l.byTenant[h.who.Key()] {
+		other := holderOf(account)
+		if other.service = h.service; other != h && !slices.Contains(list, other.account()) {
+			list = append(list, other.account())
+		}
+	}
+	return list
 }
 
 // whoHad returns the tenants that have used a quota under a name.

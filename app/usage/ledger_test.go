@@ -299,6 +299,24 @@ func TestRenameBeforeFirstRequest(t *testing.T) {
 	})
 }
 
+// TestNewQuotaAfterRename: it has at once what the tenant has used under its former name, which no quota has limited.
+func TestNewQuotaAfterRename(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var book *orders.Book
+		p, who := beginWithRenames(t, t.TempDir(), daily(), &book), tenant.Who{ID: 1}
+		p.CountForTenants(tenant.CountServices)
+		time.Sleep(2 * spentEvery)
+		p.Meter.Count([]byte(meter.Label("bolt", who)), 0, &meter.Sample{Service: "shop", Amounts: meter.Amounts{{Name: "tokens", N: 50}}})
+		p.ids.Store("volt", who.ID)
+		p.NoteRename("bolt", "volt")
+		for _, service := range []string{"", "shop"} {
+			if got := p.Meter.AmountSpent(meter.Label("volt", who), &tenant.AmountLimit{Period: tenant.Month, Name: "tokens", Service: service}); got != 50 {
+				t.Errorf("the quota for service %q has %d tokens, want 50", service, got)
+			}
+		}
+	})
+}
+
 // TestFolderKnowsDeletions: a load balancer that does not run bills no tenant for an earlier one with its name.
 func TestFolderKnowsDeletions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
