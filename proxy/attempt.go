@@ -92,7 +92,7 @@ func (a *attempt) run(e *balancer.Endpoint, first bool) (f fault, sent bool) {
 		}
 		defer a.upload.uncount()
 	}
-	if !r.endBy.IsZero() && !r.conn.recentTime.Before(r.endBy) { // it has waited for so long that the member would do the work for nothing
+	if r.isOverdue() {
 		return responseTimeout, false
 	}
 	if a.isPast = a.outlivesTenant(first); a.isPast {
@@ -203,6 +203,9 @@ func (a *attempt) connect(p *endpointPool, forceNew bool) fault {
 		return overloaded
 	case err != nil:
 		return a.reportConnectError(err)
+	case !mc.reused && a.request.isOverdue(): // only timeouts.connect ends the wait, because its end ejects the member
+		mc.discard()
+		return responseTimeout
 	}
 	a.mc, a.reused = mc, mc.reused
 	a.request.decision.NoteSending(!mc.reused)

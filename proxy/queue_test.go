@@ -389,3 +389,32 @@ func TestWaitEndsAtTotalTimeout(t *testing.T) {
 		t.Errorf("%d requests wait, and %d count as demand", load.Queued(), load.Refused.Load())
 	}
 }
+
+// TestConnectionAfterTotalTimeout: a write whose client gets 504 must not begin then. The member is not to blame for a short limit.
+func TestConnectionAfterTotalTimeout(t *testing.T) {
+	t.Parallel()
+	const total = 50 * time.Millisecond
+	received := make(chan int64, 1)
+	address := startMember(t, func(c net.Conn) {
+		n, _ := io.Copy(io.Discard, c)
+		received <- n
+	})
+	p := startProxy(t, func(c *Config) { c.Timeouts.Total = total }, address)
+	u := p.router.Table().Upstreams()[0]
+	pools := u.Endpoints()[0].ConnPool.(*endpointPool).pools
+	pools.openConns.Add(pools.limit) // delays the connection
+	got := make(chan string, 1)
+	go func() { got <- say(t, p.address, "POST / HTTP/1.0\r\nHost: a.test\r\nContent-Length: 0\r\n\r\n") }()
+	harness.Eventually(t, "the request connects", func() bool { return pools.reserving.Load() > 0 || len(got) > 0 })
+	if len(got) > 0 {
+		t.Skip("the time was over before the request could connect")
+	}
+	time.Sleep(total)
+	pools.openConns.Add(-pools.limit)
+	if text, n := <-got, <-received; !strings.HasPrefix(text, "HTTP/1.1 504") || n > 0 {
+		t.Errorf("the member got %d bytes, and the client %q", n, text)
+	}
+	if s := u.Status(time.Now().UnixNano()); s.State != balancer.StateUp || pools.openConns.Load() != 0 {
+		t.Errorf("the member is %s, and %d connections are counted", s.State, pools.openConns.Load())
+	}
+}

@@ -185,6 +185,9 @@ func (r *request) waitUntil(now time.Time, wait time.Duration) (by time.Time) {
 	return by
 }
 
+// isOverdue reports whether the request has waited for so long that a member would do the work for nothing.
+func (r *request) isOverdue() bool { return !r.endBy.IsZero() && !r.conn.recentTime.Before(r.endBy) }
+
 // limitWait returns wait, or the time until endBy if that is shorter. Zero means
 // no limit for both.
 func limitWait(wait time.Duration, now, endBy time.Time) time.Duration {
