@@ -20,6 +20,8 @@ type PoolState struct {
 	backups     backupUse
 	use         clusterUse
 	LoadMeter   LoadMeter // load of an elastic cluster
+	// goneReachedAt is nil until a member has left, see GoneReachedAt. Router.mu guards writes.
+	goneReachedAt atomic.Pointer[time.Time]
 	// zoneRequests has the requests of the last seconds of all load balancers by their zone; nil: not known.
 	zoneRequests                atomic.Pointer[map[string]float64]
 	requestRate, requestsBefore float64 // see updateRequestRate
@@ -45,6 +47,31 @@ func (p *PoolState) AllInFlight() (n int64) {
 		n += s.InFlight.Load()
 	}
 	return n
+}
+
+// GoneReachedAt returns when one of the members that have left was last reachable; zero: never. A server that restarts at
+// another address is a new member.
+func (p *PoolState) GoneReachedAt() time.Time {
+	if at := p.goneReachedAt.Load(); at != nil {
+		return *at
+	}
+	return time.Time{}
+}
+
+// noteGoneLocked updates GoneReachedAt for a member that has left. Only its connection pools know when it was reachable.
+func (r *Router) noteGoneLocked(u *Upstream) {
+	for _, e := range u.Endpoints() {
+		conns, knows := e.ConnPool.(interface{ ReachedAt() time.Time })
+		if !knows {
+			continue
+		}
+		at := conns.ReachedAt()
+		for _, sub := range u.Member().SubDomains {
+			if s := r.states[ClusterID{Domain: u.key.domain, SubDomain: sub}]; s != nil && at.After(s.GoneReachedAt()) {
+				s.goneReachedAt.Store(&at)
+			}
+		}
+	}
 }
 
 // ended returns the number of completed requests.

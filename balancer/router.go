@@ -275,6 +275,7 @@ func (r *Router) useLocked(t *Table, earlier iter.Seq[*Upstream]) {
 	r.table.Store(t)
 	for u := range earlier {
 		if r.upstreams[u.key] == nil {
+			r.noteGoneLocked(u)
 			u.closeLocked(r.now())
 		}
 	}

@@ -63,6 +63,7 @@ type attemptFacts struct {
 	// For logs and health checks.
 	brokenRule     string // the rule of HTTP because of which the response is invalid; empty: none
 	refused        bool   // the member refused the connection
+	foundRestart   bool   // a member that has refused it, in any attempt, is probably restarting
 	connectionLost bool   // the network lost the connection, so the member is not to blame
 	neverSent      bool   // and no byte of the request has left this host
 	notProcessed   bool   // the member has refused the request on its HTTP/2 connection

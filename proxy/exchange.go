@@ -34,7 +34,6 @@ type exchangeFacts struct {
 	routed   fault             // result of findDomain
 	cluster  *balancer.Cluster // has admitted the request, and counts it until endCount; nil: it does not count
 	foreign  bool              // cluster counts it with BeginForeign
-	restart  bool              // it has waited for the restart of a member
 	touched  bool              // a member may have received part of the request
 	upgrades bool              // it counts for limits.upgrades
 	fault    fault             // why Jetway responded itself or cut the response off
@@ -164,17 +163,17 @@ const (
 	restartPoll = 100 * time.Millisecond
 )
 
-// awaitRestart waits after all members have refused the connection, if the last one was reachable a
-// short time ago. It reports whether the request can try them again.
+// awaitRestart waits after all members have refused the connection, if one of them, or one that has left,
+// was reachable a short time ago. It reports whether the request can try them again.
 func (x *exchange) awaitRestart(table *balancer.Table) bool {
 	r, a := &x.request, &x.attempt
-	if !a.refused || x.touched || !a.mayRepeat(false) || !r.mayWait() {
+	if !a.refused || !a.foundRestart || x.touched || !a.mayRepeat(false) || !r.mayWait() {
 		return false
 	}
 	p, by := a.endpoint.ConnPool.(*endpointPool), r.waitUntil(r.startedAt, restartWait)
 	defer r.watch.stop(r.conn, nil)
 	for failedAt := time.Since(p.pools.epoch); ; {
-		if r.conn.left.Load() || !time.Now().Before(by) || !x.restart && !p.reachedWithin(restartTime) {
+		if r.conn.left.Load() || !time.Now().Before(by) {
 			return false
 		}
 		if r.watch.ended == nil {
@@ -190,7 +189,7 @@ func (x *exchange) awaitRestart(table *balancer.Table) bool {
 	}
 	r.recordWait()
 	clear(x.tried[:x.attempts])
-	x.attempts, x.restart = 0, true
+	x.attempts = 0
 	return true
 }
 

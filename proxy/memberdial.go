@@ -63,11 +63,14 @@ func (p *endpointPool) logShortage(err error) {
 	p.pools.shortageLogs.warn(&p.pools.log).Err(err).Msg("cannot connect to a member because of a shortage on this host")
 }
 
-// reachedWithin reports whether the member was reachable at most d ago.
-func (p *endpointPool) reachedWithin(d time.Duration) bool {
+// ReachedAt returns when the member was last reachable; zero: never.
+func (p *endpointPool) ReachedAt() time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.lastReachedAt > 0 && time.Since(p.pools.epoch)-p.lastReachedAt < d
+	if p.lastReachedAt == 0 {
+		return time.Time{}
+	}
+	return p.pools.epoch.Add(p.lastReachedAt)
 }
 
 // mayTryAgain reports whether a request that found the member restarting at failedAt may try it

@@ -29,12 +29,18 @@ func (a *attempt) reportConnectError(err error) fault {
 	case errors.Is(err, errHandshake):
 		v.RecordBrokenAttempt(e, r.decision.Origin(&r.routing), a.startedAt, now, err.Error())
 	case errors.Is(err, syscall.ECONNREFUSED):
-		a.refused = true
+		a.refused, a.foundRestart = true, a.foundRestart || a.isRestarting()
 		v.RecordRefused(e, a.startedAt, now)
 	default:
 		v.RecordUnreachable(e, a.startedAt, now, err.Error())
 	}
 	return connectFailed
+}
+
+// isRestarting reports whether the member was reachable a short time ago, or one that it may have replaced.
+func (a *attempt) isRestarting() bool {
+	return time.Since(a.endpoint.ConnPool.(*endpointPool).ReachedAt()) < restartTime ||
+		time.Since(a.request.decision.Cluster.State.GoneReachedAt()) < restartTime
 }
 
 // reportFailure reports an attempt that failed with f after the connection was

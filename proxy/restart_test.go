@@ -46,6 +46,36 @@ func TestAwaitRestart(t *testing.T) {
 	}
 }
 
+// TestAwaitRestartAmongOthers: a request also waits if the member that refuses it last was never reachable, because it has
+// long been dead or has just replaced the one that was.
+func TestAwaitRestartAmongOthers(t *testing.T) {
+	t.Parallel()
+	f := func(name string, keepsOld bool) {
+		t.Helper()
+		m := harness.StartMember(t, "m", nil)
+		old := balancer.Member{ID: "m", Domain: "d", Host: "127.0.0.1", HTTP: uint16(m.Port)}
+		p := startCluster(t, nil, balancer.ClusterConfig{Retry: balancer.Retry{TotalAttempts: 2}}, []balancer.Member{old})
+		say(t, p.address, lastRequest)
+		m.Close()
+		port := harness.FreePort(t)
+		list := []balancer.Member{{ID: "other", Domain: "d", Host: "127.0.0.1", HTTP: uint16(port), Suspect: keepsOld}} // so it comes last
+		if keepsOld {
+			list, port = append(list, old), m.Port
+		}
+		p.router.SetMembers(list)
+		other := p.router.Table().Upstreams()[len(list)-1]
+		got := make(chan string, 1)
+		go func() { got <- say(t, p.address, lastRequest) }()
+		harness.Eventually(t, "it has refused the request", func() bool { return other.Status(time.Now().UnixNano()).State == balancer.StateEjected })
+		harness.StartMemberAt(t, "m", port, nil)
+		if text := <-got; !strings.HasPrefix(text, "HTTP/1.1 200") {
+			t.Errorf("%s: %q", name, text)
+		}
+	}
+	f("beside a dead member", true)
+	f("at a new address", false)
+}
+
 // TestAwaitOtherMember: a request that waits for the restart of the members that it has tried
 // goes to another member as soon as one is available.
 func TestAwaitOtherMember(t *testing.T) {
