@@ -131,8 +131,8 @@ func (c *Candidates) gradeByFlags(i int, load float64) (healthGrade, float64) {
 		load += u.recentFailureLoad(c.now)
 	}
 	g, share := c.View.gradeOf(flags, c.now), 1.0
-	if flags&flagSlowStart != 0 && c.View.healthCounts.someFullyStarted(c.View, c.now) {
-		share = u.slowStartShare(c.now)
+	if flags&flagSlowStart != 0 {
+		share = c.startingShare(i)
 	}
 	if flags&flagBackup != 0 {
 		if share *= c.View.backupShare(c.now); share == 0 {
@@ -150,6 +150,14 @@ func (c *Candidates) gradeByFlags(i int, load float64) (healthGrade, float64) {
 		}
 	}
 	return g, load
+}
+
+// startingShare returns the share of its weight that a member in slow start gets.
+func (c *Candidates) startingShare(i int) float64 {
+	if !c.View.healthCounts.someFullyStarted(c.View, c.now) {
+		return 1
+	}
+	return c.Member(i).slowStartShare(c.now)
 }
 
 // random returns a random number (splitmix64). This is faster than the runtime's
@@ -224,6 +232,9 @@ func (c *Candidates) leastLoaded() (at int, bestGrade healthGrade) {
 		g, load := c.grade(i)
 		if g > bestGrade || g == gradeExcluded {
 			continue
+		}
+		if g == gradeAvailable && !c.full && c.View.slots[i].loadState.flags.Load()&flagSlowStart != 0 {
+			load += 1/c.startingShare(i) - 1 // this request counts more, too; otherwise the member would win whenever it is idle
 		}
 		switch cost := c.Cost(i, load); {
 		case g < bestGrade || cost < best:

@@ -46,6 +46,29 @@ func TestSlowStart(t *testing.T) {
 	f(30, 50, 0.15, 0.25)
 }
 
+// TestSlowStartWhileOthersAreBusy: a new member is nearly always the only idle one then, which must not multiply its share.
+func TestSlowStartWhileOthersAreBusy(t *testing.T) {
+	const members, requests = compareAllMax, 8000
+	w := newWard(t, standard(), workers(members-1)...)
+	w.now += 30 * second
+	w.SetMembers(workers(members))
+	v, count := view(t, w.Router, "as.test"), 0
+	var under [members]*Endpoint
+	for i := range requests {
+		e := v.Pick(w.now, 0, nil)
+		e.BeginRequest()
+		if oldest := under[i%members]; oldest != nil {
+			oldest.EndRequest()
+		}
+		if under[i%members] = e; e == v.slots[members-1].endpoint {
+			count++
+		}
+	}
+	if share := float64(count*members) / requests; share < 0.02 || share > 0.2 {
+		t.Errorf("it gets %.2f of its share, want a tenth", share)
+	}
+}
+
 // TestNewMemberWaitsForCheck: in a domain that is in service, a server that is still starting
 // gets no requests, however long its first health check takes. After a start of Jetway, all
 // members are new, and a slow check must not leave the load to the others.
