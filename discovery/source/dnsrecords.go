@@ -101,14 +101,17 @@ func (d *DNSRecords) addressed(addrs []netip.Addr) (found discovery.Found) {
 // serve, and the others are backup members.
 func (d *DNSRecords) listed(r *dns.Msg) (found discovery.Found) {
 	var records []*dns.SRV
-	heaviest := 0
 	for _, record := range r.Answer {
 		if s, ok := record.(*dns.SRV); ok && s.Target != "." { // ".": there is no such service
-			heaviest = max(heaviest, int(s.Weight))
 			records = append(records, s)
 		}
 	}
 	slices.SortStableFunc(records, func(a, b *dns.SRV) int { return cmp.Compare(a.Priority, b.Priority) })
+	heaviest := map[bool]int{} // by whether they are backup members, whose weights must not round those of the others away
+	for _, s := range records {
+		isBackup := s.Priority > records[0].Priority
+		heaviest[isBackup] = max(heaviest[isBackup], int(s.Weight))
+	}
 	addresses := map[string][]netip.Addr{} // by target; a long list can have the same one again and again
 	for _, s := range records {
 		if _, known := addresses[s.Target]; !known {
@@ -119,8 +122,9 @@ func (d *DNSRecords) listed(r *dns.Msg) (found discovery.Found) {
 			found.Rejected = append(found.Rejected, discovery.Rejection{Node: discovery.Node{Name: announce.Clip(d.Name), Address: announce.Clip(s.Target)}, Reason: err.Error()})
 			continue
 		}
-		m.Backup = m.Backup || s.Priority > records[0].Priority
-		m.Weight = max(int(s.Weight)*balancer.MaxWeight/max(heaviest, balancer.MaxWeight), 1)
+		isBackup := s.Priority > records[0].Priority
+		m.Backup = m.Backup || isBackup
+		m.Weight = max(int(s.Weight)*balancer.MaxWeight/max(heaviest[isBackup], balancer.MaxWeight), 1)
 		found.Members = append(found.Members, m)
 	}
 	return found
