@@ -21,6 +21,8 @@ type Question struct {
 	// Without has names or addresses of load balancers that an operator says are down. Those that are indeed silent
 	// are taken off the list.
 	Without []string `json:",omitempty"`
+	// DryRun leaves them on the list.
+	DryRun bool `json:"-"`
 	// About is the order that is to be confirmed, for Network.AskEarlier.
 	About Subject `json:"-"`
 
@@ -132,7 +134,7 @@ func (s *Store) askOnce(ctx context.Context, q Question, listed []Balancer) Roun
 			answers = append(answers, Answer{Name: c.Address, Address: c.Address, Problem: c.Problem, isReported: true})
 		}
 	}
-	r := s.sortOut(answers, q.Without)
+	r := s.sortOut(answers, q)
 	if r.run = run; err != nil {
 		r.NotInDatabase = err.Error()
 	}
@@ -176,12 +178,12 @@ func (s *Store) askContact(ctx context.Context, c Contact, q Question, relay []s
 }
 
 // sortOut leaves one answer of each load balancer. Of several ways to one, a single one that works is enough.
-func (s *Store) sortOut(answers []Answer, without []string) (r Round) {
+func (s *Store) sortOut(answers []Answer, q Question) (r Round) {
 	slices.SortStableFunc(answers, func(a, b Answer) int { return cmp.Compare(number(a.Problem != ""), number(b.Problem != "")) })
 	isNamed := func(a Answer) bool {
 		return slices.ContainsFunc(answers, func(b Answer) bool {
 			return cmp.Or(b.Node, b.Name) == cmp.Or(a.Node, a.Name) &&
-				slices.ContainsFunc(without, func(name string) bool { return name == b.Name || name == b.Node || name == b.Address })
+				slices.ContainsFunc(q.Without, func(name string) bool { return name == b.Name || name == b.Node || name == b.Address })
 		})
 	}
 	seen := map[string]bool{}
@@ -192,8 +194,9 @@ func (s *Store) sortOut(answers []Answer, without []string) (r Round) {
 		case a.Problem == "":
 			r.Answers = append(r.Answers, a)
 		case a.Node != s.node && isNamed(a):
-			r.Skipped = append(r.Skipped, a.Name)
-			s.end(a.Node, Lost)
+			if r.Skipped = append(r.Skipped, a.Name); !q.DryRun {
+				s.end(a.Node, Lost)
+			}
 		default:
 			r.Silent = append(r.Silent, a)
 		}

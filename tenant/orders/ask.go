@@ -89,7 +89,7 @@ func (d *Desk) ask(ctx context.Context, o *Order, q Question) (r round) {
 		}
 	})
 	body, _ := json.Marshal(q) // it has only plain values
-	r.Round = d.Book.store.Ask(ctx, store.Question{Topic: Topic, Body: body, Without: o.Without})
+	r.Round = d.Book.store.Ask(ctx, store.Question{Topic: Topic, Body: body, Without: o.Without, DryRun: o.DryRun})
 	if d.Book.Of([]byte(o.Tenant), o.TenantID) != "" {
 		r.Round = r.Unsaved()
 	}

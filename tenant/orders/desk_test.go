@@ -136,3 +136,24 @@ func TestFinishLostByARestore(t *testing.T) {
 	f("", 0, true, true)
 	f("", time.Hour, false, false)
 }
+
+// TestDryRunLeavesTheList: later orders would not wait for a load balancer that was taken off it, and that may serve clients.
+func TestDryRunLeavesTheList(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := &world{t: t}
+		w.World = storetest.New(t, 1, w.setUp)
+		a, b := w.Add("a", "", "a"), w.Add("b", "", "a")
+		w.Start(a)
+		w.Start(b)
+		time.Sleep(10 * time.Second)
+		w.Isolate(b)
+		desk, o := &w.processOf(a).desk, acme()
+		o.To, o.Without, o.DryRun = "d1", []string{"b"}, true
+		if r, err := desk.Pause(t.Context(), o); err != nil || len(r.Round.Skipped) != 1 {
+			t.Fatalf("the dry run: %+v, %v", r, err)
+		}
+		if _, err := desk.Pause(t.Context(), acme()); err == nil || !strings.Contains(err.Error(), "--without b") {
+			t.Errorf("a pause after the dry run: %v", err)
+		}
+	})
+}
