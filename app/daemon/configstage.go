@@ -23,6 +23,8 @@ import (
 const (
 	// stagedConfigLifetime is how long a prepared configuration can be committed.
 	stagedConfigLifetime = time.Minute
+	// stagedConfigsMax is how many can be prepared at a time. A dry run prepares one too, and must not end an apply.
+	stagedConfigsMax = 4
 	// rollbackTime is how long a commit can be rolled back. The command first waits more than a minute for a silent peer.
 	rollbackTime = 10 * time.Minute
 )
@@ -136,15 +138,16 @@ func (r *reloader) prepareConfig(o admin.ConfigFile) (admin.PreparedConfig, erro
 	if err != nil {
 		return admin.PreparedConfig{}, errors.New(drafts.withRealNames(err.Error()))
 	}
-	r.staged = &stagedConfig{id: rand.Text(), files: files, edits: map[string]order.Edits{}, expires: time.Now().Add(stagedConfigLifetime)}
+	st := &stagedConfig{id: rand.Text(), files: files, edits: map[string]order.Edits{}, expires: time.Now().Add(stagedConfigLifetime)}
 	hash := hashConfig(next, time.Now())
-	p := admin.PreparedConfig{ID: r.staged.id, CurrentVersion: configVersion(old), NewVersion: hash.version(), Changed: r.staged.hasChanges(),
+	p := admin.PreparedConfig{ID: st.id, CurrentVersion: configVersion(old), NewVersion: hash.version(), Changed: st.hasChanges(),
 		CurrentEpoch: configEpoch(old), OtherFiles: next.FilesOfFilters(), RouteDefaults: hash.parts[standby.RoutesPart]}
 	p.Applied = new(r.applied())
-	if p.Drops, err = r.staged.noteEdits(old, next, o, drafts); err != nil {
-		r.staged = nil
+	if p.Drops, err = st.noteEdits(old, next, o, drafts); err != nil {
 		return admin.PreparedConfig{}, errors.New(drafts.withRealNames(err.Error()))
 	}
+	r.staged = append(slices.DeleteFunc(r.staged, (*stagedConfig).hasExpired), st)
+	r.staged = slices.Delete(r.staged, 0, max(len(r.staged)-stagedConfigsMax, 0))
 	for _, w := range next.Warnings {
 		p.Warnings = append(p.Warnings, drafts.withRealNames(w.String()))
 	}
@@ -273,21 +276,29 @@ func writeTemporaryFile(path string, text []byte) (string, error) {
 
 // is reports whether s has this ID, and can still be used. s may be nil.
 func (s *stagedConfig) is(id string) bool {
-	return s != nil && s.id == id && !time.Now().After(s.expires)
+	return s != nil && s.id == id && !s.hasExpired()
+}
+
+func (s *stagedConfig) hasExpired() bool { return time.Now().After(s.expires) }
+
+// findStagedLocked returns the index of a prepared configuration; -1: there is none.
+func (r *reloader) findStagedLocked(id string) int {
+	return slices.IndexFunc(r.staged, func(s *stagedConfig) bool { return s.is(id) })
 }
 
 // commitConfig writes the prepared files and loads them. On an error, the files
-// keep their old content.
+// keep their old content. Otherwise it ends the other preparations, which are for the former files.
 func (r *reloader) commitConfig(o admin.ApplyStepRequest) (admin.PreparedConfig, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	st, old := r.staged, r.current.Load()
+	i, old := r.findStagedLocked(o.ID), r.current.Load()
 	p := admin.PreparedConfig{ID: o.ID, CurrentVersion: configVersion(old), NewVersion: configVersion(old), CurrentEpoch: configEpoch(old)}
 	if r.committed.is(o.ID) {
 		return p, nil // done already
-	} else if !st.is(o.ID) {
+	} else if i < 0 {
 		return admin.PreparedConfig{}, admin.ErrNotPrepared
 	}
+	st := r.staged[i]
 	at, err := epochTime(o.Epoch)
 	if err = cmp.Or(r.checkNoUpgrade(), err); err != nil {
 		return p, err
@@ -313,8 +324,8 @@ func (r *reloader) rollbackConfig(id string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	st := r.committed
-	if r.staged.is(id) {
-		r.staged = nil
+	if i := r.findStagedLocked(id); i >= 0 {
+		r.staged = slices.Delete(r.staged, i, i+1)
 		return nil
 	} else if !st.is(id) {
 		return admin.ErrNotPrepared

@@ -223,3 +223,37 @@ func TestHashOfRouteDefaults(t *testing.T) {
 		t.Errorf("%v\n%v\n%v", a, b, open)
 	}
 }
+
+// TestDryRunBesideApply: a dry run prepares its file and discards it. That must not end an apply, but a commit ends all others.
+func TestDryRunBesideApply(t *testing.T) {
+	r := newReloadFixture(t)
+	prepare := func(comment string) admin.ApplyStepRequest {
+		t.Helper()
+		p, err := r.prepareConfig(admin.ConfigFile{Text: reloadConf + "# " + comment + "\n"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return admin.ApplyStepRequest{ID: p.ID}
+	}
+	commit := func(step admin.ApplyStepRequest, want error) {
+		t.Helper()
+		if _, err := r.commitConfig(step); err != want {
+			t.Fatalf("%v, want %v", err, want)
+		}
+	}
+	applied, ended, running := prepare("applied"), prepare("ended"), prepare("running")
+	if err := r.rollbackConfig(ended.ID); err != nil {
+		t.Fatal(err)
+	}
+	commit(ended, admin.ErrNotPrepared)
+	commit(applied, nil)
+	commit(running, admin.ErrNotPrepared)
+	if text, _ := os.ReadFile(r.path); !strings.HasSuffix(string(text), "# applied\n") {
+		t.Errorf("the file has %s", text)
+	}
+	oldest := prepare("oldest")
+	for range stagedConfigsMax {
+		prepare("later")
+	}
+	commit(oldest, admin.ErrNotPrepared)
+}

@@ -55,9 +55,9 @@ type reloader struct {
 	rollingBack atomic.Bool                // the configuration in use is about to go, so no order may end because of it
 	lastResult  atomic.Pointer[admin.Reload]
 
-	mu        sync.Mutex    // one reload at a time; guards staged, committed, files, refusedFiles and loadAgainAt
-	staged    *stagedConfig // nil: none
-	committed *stagedConfig // the last one, which a later preparation must not keep from its rollback; nil: none
+	mu        sync.Mutex      // one reload at a time; guards staged, committed, files, refusedFiles and loadAgainAt
+	staged    []*stagedConfig // the oldest first
+	committed *stagedConfig   // the last one, which a later preparation must not keep from its rollback; nil: none
 	files     *files.Watcher
 	// refusedFiles has the files that the last refused configuration names. If one
 	// of them changes or appears, the configuration can be valid.
