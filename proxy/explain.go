@@ -89,7 +89,7 @@ func (s *Server) Explain(q ExplainRequest) (*Explanation, error) {
 	r, table := &x.request, x.request.table
 	defer r.endFilters()
 	st := r.conn.listener.state.Load()
-	e := &Explanation{Listener: st.Name, PublicPort: st.PublicPort, TLS: r.conn.tls, Client: q.Client, Trusted: r.conn.headerRulesFor(r.config).Trusted,
+	e := &Explanation{Listener: st.Name, PublicPort: st.PublicPort, TLS: r.conn.tls, Client: r.forwarding.Client, Trusted: r.conn.headerRulesFor(r.config).Trusted,
 		Host: string(r.head.Host), Now: r.startedAt, RoutingDecision: &r.decision}
 	if r.added != nil {
 		if e.Origin = r.added.Origin; !r.forwarding.Passes(r.added.Allows) {
@@ -97,10 +97,9 @@ func (s *Server) Explain(q ExplainRequest) (*Explanation, error) {
 		}
 	}
 	if f == unknownHost && !st.OnlyAdded && !r.filters.ChangesPath() && r.filters.NewHost() == nil {
-		e.Client, e.ForbiddenHost = r.routing.Client, table.HostIgnoringRestrictions(&r.routing)
+		e.ForbiddenHost = table.HostIgnoringRestrictions(&r.routing)
 	}
 	if r.decision.Host != nil {
-		e.Client = r.routing.Client
 		e.TenantInfo = table.Tenants().Inspect(&r.decision.Tenant, time.Now().UnixNano())
 		e.Settings, e.NotAllowed = table.SettingsOf(&r.decision), !r.forwarding.Passes(table.Tenants().Terms(&r.decision.Tenant).Allows)
 	}

@@ -34,6 +34,19 @@ func TestExplainTellsOutOfReach(t *testing.T) {
 	f("b.test", "127.0.0.1", 404, "")
 }
 
+// TestExplainNamesClientOfProxy: also for a response that comes before routing.
+func TestExplainNamesClientOfProxy(t *testing.T) {
+	s, err := New(Config{Listeners: []ListenerConfig{{Name: "http", Address: "127.0.0.1:0", RedirectPort: 443}},
+		TrustedProxies: []netip.Prefix{netip.MustParsePrefix("10.0.0.4/32")}}, newTestRouter(t, balancer.ClusterConfig{}), zerolog.Nop())
+	if err != nil {
+		t.Fatal(err)
+	}
+	e, err := s.Explain(ExplainRequest{Method: "GET", Target: "/", Headers: [][2]string{{"Host", "a.test"}, {"X-Forwarded-For", "192.0.2.1"}}, Client: netip.MustParseAddr("10.0.0.4")})
+	if err != nil || e.Status != 308 || e.Client.String() != "192.0.2.1" {
+		t.Errorf("%v, %+v", err, e)
+	}
+}
+
 // TestExplainHasServerNameOfHost: with another one, a listener with TLS could respond with 421.
 func TestExplainHasServerNameOfHost(t *testing.T) {
 	p := startCluster(t, nil, balancer.ClusterConfig{}, nil)
