@@ -18,18 +18,21 @@ import (
 	"jetway/test/harness"
 )
 
-// startTwoSites starts two sites with the same plan. Only eu can reach the other one.
-func startTwoSites(t *testing.T, p plan) (eu, us *site) {
+// startTwoSites starts two sites with the same plan. Only eu can reach the other one. changes are for the plan of us.
+func startTwoSites(t *testing.T, p plan, changes ...func(us *plan)) (eu, us *site) {
 	t.Helper()
 	key := filepath.Join(t.TempDir(), "site.key")
 	if err := os.WriteFile(key, []byte(session.NewSecret()+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	const keys = `site: %s, sites: {eu: {balancers: ["127.0.0.1:1"]}, us: {balancers: [%q]}}, site_link: {listen: "127.0.0.1:4700", key_file: %q},`
-	others := p.balancer
-	p.balancer = others + fmt.Sprintf(keys, "us", "127.0.0.1:2", key)
-	us = start(t, p)
-	p.balancer = others + fmt.Sprintf(keys, "eu", us.Addresses()[1], key)
+	other := p
+	for _, change := range changes {
+		change(&other)
+	}
+	other.balancer += fmt.Sprintf(keys, "us", "127.0.0.1:2", key)
+	us = start(t, other)
+	p.balancer += fmt.Sprintf(keys, "eu", us.Addresses()[1], key)
 	return start(t, p), us
 }
 
@@ -228,4 +231,21 @@ func TestOtherSiteHasEndedCutover(t *testing.T) {
 	us.orders.Merge(func(string) tenant.ID { return 1 }, &orders.Record{Tenant: "acme", ChangedAt: 6, Places: map[string]orders.Place{"app": {Number: 6}}})
 	eu.drain()
 	eu.want("GET acme.app.test/", "X-Member: old/worker/0")
+}
+
+// TestSameClientThroughOtherSite: each site trusts its own proxies and has its own listeners, so only the first one knows the client.
+func TestSameClientThroughOtherSite(t *testing.T) {
+	t.Parallel()
+	eu, _ := startTwoSites(t, plan{balancer: "trusted_proxies: [127.0.0.1],", tlsInFront: true,
+		services: `app: {hosts: [app.test], domains: {web: {}}, hsts: 1y, forward_auth: {url: LOGIN, headers: [X-Seen]}}`,
+		login: func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("X-Seen", r.Header.Get("X-Forwarded-Proto")+" "+r.Header.Get("X-Forwarded-For"))
+		}},
+		func(us *plan) { us.balancer = "" })
+	for range 2 {
+		eu.want("GET /\nX-Forwarded-For: unknown", "X-Seen: https 0.0.0.0\n")
+		eu.want("GET /\nX-Forwarded-For: unknown, 192.0.2.1", "X-Seen: https 192.0.2.1\n")
+		eu.want("GET /\nX-Forwarded-Proto: http", "X-Seen: https 127.0.0.1\n", "Strict-Transport-Security")
+		eu.drain()
+	}
 }

@@ -164,7 +164,7 @@ func (r *request) protocol() string {
 // trusted proxy.
 func (r *request) clientUsesHTTPS() bool {
 	proto := r.forwarding.Proto
-	return r.arrivedWithTLS() || r.conn.tlsInFrontPort != 0 || http1.EqualFold(proto, "https") || http1.EqualFold(proto, "wss") // Traefik sends wss for WebSocket
+	return r.arrivedWithTLS() || r.hasTLSInFront() || http1.EqualFold(proto, "https") || http1.EqualFold(proto, "wss") // Traefik sends wss for WebSocket
 }
 
 // isLast reports whether the client connection closes after this request.

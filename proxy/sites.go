@@ -93,6 +93,7 @@ type arrival struct {
 	publicPort uint16
 	tls        bool
 	fromProxy  bool // the client was a trusted proxy
+	tlsInFront bool // only known with fromProxy; otherwise X-Forwarded-Proto says it
 	hasSession bool // this site has its session
 	cert       clientCert
 	added      []string // see appendAddedForSite
@@ -133,14 +134,21 @@ func (r *request) appendArrival(b []byte, hasSession bool) []byte {
 // siteAddedPrefix begins a further http1.SiteHeader, like siteCertPrefix.
 const siteAddedPrefix = "added"
 
+// Words after siteAddedPrefix that are no headers. The other site has its own proxies and listeners, so it cannot find this out.
+const (
+	siteClientHidden = "hidden" // see http1.Forwarding
+	siteTLSInFront   = "tls-in-front"
+)
+
 // appendAddedForSite names the headers that this site writes although its trusted proxy has sent none. Rules must not see them there either.
+// It also says what the headers of that proxy leave open.
 func (r *request) appendAddedForSite(b []byte) []byte {
 	if !r.conn.headerRules.Trusted {
 		return b
 	}
 	b = append(b, http1.SiteHeader+": "+siteAddedPrefix...)
-	add := func(name string, isMissing bool) {
-		if isMissing {
+	add := func(name string, applies bool) {
+		if applies {
 			b = append(append(b, ' '), name...)
 		}
 	}
@@ -150,6 +158,8 @@ func (r *request) appendAddedForSite(b []byte) []byte {
 	add("x-forwarded-port", len(r.forwarding.Port) == 0)
 	add("x-request-id", r.head.ID == nil)
 	add("x-real-ip", realIP < 0)
+	add(siteClientHidden, r.forwarding.IsHidden)
+	add(siteTLSInFront, r.hasTLSInFront())
 	return append(b, "\r\n"...)
 }
 

@@ -39,6 +39,14 @@ func (r *request) arrivedWithTLS() bool {
 	return r.conn.tls
 }
 
+// hasTLSInFront reports whether a TCP proxy in front of the first site has ended TLS.
+func (r *request) hasTLSInFront() bool {
+	if a := r.site.from; a != nil {
+		return a.tlsInFront
+	}
+	return r.conn.tlsInFrontPort != 0
+}
+
 // appendLastHop completes the list in X-Forwarded-For. The member gets the same as from the first site.
 func (r *request) appendLastHop(b []byte) []byte {
 	if r.site.from != nil {
@@ -65,6 +73,8 @@ func (r *request) readArrival() fault {
 		return siteCheck // another version: that site sees that its request was not served
 	}
 	a.cert.der, a.added = r.certFromSite(), strings.Fields(r.fromSite(siteAddedPrefix))
+	a.tlsInFront = slices.Contains(a.added, siteTLSInFront)
+	r.forwarding.IsHidden = r.forwarding.IsHidden || slices.Contains(a.added, siteClientHidden) // an earlier release does not say it
 	if slices.Contains(a.added, "x-real-ip") {
 		r.head.Drop("x-real-ip") // this site writes the same
 	}
