@@ -374,6 +374,8 @@ func FuzzConvert(f *testing.F) {
 	for _, size := range []int{yamlKeyMax, yamlKeyMax + 1} {
 		f.Add([]byte("loadbalancer {\n}\nservices {\n" + strings.Repeat("a", size) + " {\nhosts a.test;\ndomains {\nd {\ntenant_range *;\n}\n}\n}\n}\n"))
 	}
+	f.Add([]byte("loadbalancer {\nservices {\napp {\nclusters {\nc {\nhosts: a.test;\nmembers {\nm {\nip: 10.0.0.1;\nports {\n* https {\nvalue: 8080;\nproxy: 80;\n" +
+		strings.Repeat("}\n", 9)))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		r, err := Convert(Input{File: "old", Data: data})
 		if err == nil && (r.Config == nil || r.Text == "") || err != nil && strings.Contains(err.Error(), "YAML") {

@@ -40,7 +40,7 @@ func (c *converter) listeners() {
 	}
 	explained := false
 	for _, l := range list {
-		text := fmt.Sprintf(`- {name: %s, address: ":%d"`, l.Name, l.Port)
+		text := fmt.Sprintf(`- {name: %s, address: ":%d"`, quoteYAML(l.Name), l.Port)
 		if p := public[l.Port]; p != 0 {
 			text += fmt.Sprintf(", public_port: %d", p)
 		}
