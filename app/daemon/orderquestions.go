@@ -164,6 +164,7 @@ func (k *orderKeeper) addOldProcess(ctx context.Context, q *orders.Question, a *
 		if a.Load.Add(old.Load); !maps.Equal(old.Places, a.Places) {
 			a.RefreshError = "its process from before the upgrade has another place for the tenant; it ends within timeouts.drain"
 		}
+		a.Settled = slices.DeleteFunc(a.Settled, func(service string) bool { return !slices.Contains(old.Settled, service) }) // it reads no files any more
 	}
 	return nil
 }

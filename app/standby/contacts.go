@@ -44,7 +44,8 @@ func (m *Mesh) Contacts() (list []store.Contact) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, p := range m.processes {
-		list = append(list, store.Contact{Way: processWay + p.nodeID, Path: store.Process, Name: p.name})
+		isOlder := p.conn.link.peer.Generation < m.ownHello.Generation
+		list = append(list, store.Contact{Way: processWay + p.nodeID, Path: store.Process, Name: p.name, IsReplaced: isOlder})
 	}
 	find := func(way string) int {
 		return slices.IndexFunc(list, func(c store.Contact) bool { return c.Way == way })

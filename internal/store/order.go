@@ -150,13 +150,18 @@ func (t *Table) Settle(ctx context.Context, records ...Record) ([]Record, error)
 	}
 	var agreed []Record
 	for i, record := range records {
-		if !slices.ContainsFunc(r.Answers, func(a Answer) bool {
-			return a.IsEarlier && string(a.Body) != Agrees || !a.IsEarlier && (i >= len(a.Body) || a.Body[i] != 1)
-		}) {
+		if allAgree(r.Answers, i) {
 			agreed = append(agreed, record)
 		}
 	}
 	return agreed, nil
+}
+
+// allAgree reports whether all answers to the question of Settle agree to its record with this index.
+func allAgree(answers []Answer, i int) bool {
+	return !slices.ContainsFunc(answers, func(a Answer) bool {
+		return a.IsEarlier && string(a.Body) != Agrees || !a.IsEarlier && (i >= len(a.Body) || a.Body[i] != 1)
+	})
 }
 
 // BeginSettling notes that this process is about to ask all whether a record can end. Call end when it has acted on the answers.
@@ -205,11 +210,27 @@ func (s *Store) answerSettled(ctx context.Context, body []byte) (agrees []byte, 
 	if err == nil && len(records) == 0 { // see CatchUpSettled
 		return nil, s.awaitSettling(ctx)
 	}
+	replaced := s.askReplaced(ctx, Question{Topic: topicSettled, Body: body})
 	mayAgree := !s.Waiting() && (s.opts.IsUnsettled == nil || !s.opts.IsUnsettled())
-	for _, r := range records {
-		agrees = append(agrees, byte(number(t.Settled != nil && mayAgree && t.Get(r.Key).Version == r.Version && t.Settled(r))))
+	for i, r := range records {
+		agrees = append(agrees, byte(number(t.Settled != nil && mayAgree && allAgree(replaced, i) && t.Get(r.Key).Version == r.Version && t.Settled(r))))
 	}
 	return agrees, err
+}
+
+// askReplaced asks the process from before an upgrade, which still serves its clients by its own configuration. If it is silent,
+// its answer has no Body.
+func (s *Store) askReplaced(ctx context.Context, q Question) (answers []Answer) {
+	for _, c := range s.contacts() {
+		if c.IsReplaced {
+			theirs, err := s.visit(ctx, c, q, nil)
+			if err != nil {
+				theirs = []Answer{{Problem: err.Error()}}
+			}
+			answers = append(answers, theirs...)
+		}
+	}
+	return answers
 }
 
 // ErrTaken means that another decision for the same key has won.

@@ -42,6 +42,7 @@ type Contact struct {
 	IsSelf     bool
 	Problem    string // why it cannot be called now; empty: it can
 	IsDown     bool   // its host says that nothing runs there
+	IsReplaced bool   // it is the Process that this one has replaced
 }
 
 // Path is the sort of a Contact.

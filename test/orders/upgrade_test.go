@@ -66,3 +66,47 @@ func TestCrashTakesNoHeldChangeOfStore(t *testing.T) {
 	b.restart(t)
 	b.expect(t, "acme", "b")
 }
+
+// TestOrderOutlastsOldProcess: the old process reads no files, so it still needs an order that the new one has followed.
+func TestOrderOutlastsOldProcess(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	f := func(name, domains string, commands ...string) {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			b := newFleet(t, "").start().all[0]
+			for _, line := range commands {
+				b.must(t, line)
+			}
+			b.edit(t, "loadbalancer.conf", "timeouts: {drain: 2s}", "timeouts: {drain: 10m, idle: 10m}")
+			client := harness.Dial(t, b.http)
+			expectB := func() {
+				t.Helper()
+				client.Send("GET / HTTP/1.1\r\nHost: acme.app.test\r\n\r\n")
+				if a, err := client.Await("GET", harness.ClientTimeout); err != nil {
+					t.Fatal(err)
+				} else if string(a.Body) != "b" {
+					t.Fatalf("the tenant is back in %s", a.Body)
+				}
+			}
+			expectB()
+			if out, err := b.Upgrade(t); err != nil {
+				t.Fatalf("%v: %s", err, out)
+			}
+			b.edit(t, "loadbalancer.conf", "{a: {}, b: {tenant_range: none}", domains)
+			// Orders that neither process needs end meanwhile, one in each round. A new process needs 7 for its first look at releases.
+			for range 9 {
+				b.must(t, "move cut0 --to shopb --cutover -- true")
+				b.must(t, "move cut0 --to shopa --cutover -- true")
+				harness.Eventually(t, "the other cutover has ended", func() bool { return !strings.Contains(b.must(t, "orders"), "cut0") })
+			}
+			expectB()
+			harness.Eventually(t, "the order has ended with the old process", func() bool {
+				return !strings.Contains(b.must(t, "orders"), name) && !strings.Contains(b.api("GET", "/releases").text, `"replaced"`)
+			})
+		})
+	}
+	f("cutover", "{a: {}, b: {tenants: [acme]}", "move acme --to b --cutover -- true")
+	f("move", "{a: {}, b: {tenants: [acme]}", "move acme --to b --stay 0s")
+	f("release", `{b: {tenant_range: "*"}`, "release start app --to b --percent 100 --stay 0s", "release finish app")
+}
