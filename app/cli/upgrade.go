@@ -1,7 +1,10 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
+	"io"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -44,7 +47,10 @@ WebSocket ends.`,
 			fmt.Fprintln(c.OutOrStdout(), "starting the new process; the old one continues until it is ready")
 		}
 		var r admin.UpgradeResult
-		if err := cl.postJSON(c, "/api/v1/upgrade", o, &r); err != nil {
+		switch err := cl.postJSON(c, "/api/v1/upgrade", o, &r); {
+		case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, syscall.ECONNRESET):
+			return fmt.Errorf("there was no response, so the new process may have taken over or not; see \"jetway status\": %w", err)
+		case err != nil:
 			return fmt.Errorf("not upgraded, and nothing has changed: %w", err)
 		}
 		switch {
