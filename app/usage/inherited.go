@@ -42,6 +42,9 @@ func (k *Keeper) keepInheritedSpent(ctx context.Context) {
 
 // takeCopy gives the ledger what a node has counted in this month. It adds the labels of tenants without a quota to skipped.
 func (k *Keeper) takeCopy(ctx context.Context, node string, skipped map[string]bool) error {
+	if ctx.Err() != nil { // spentIn would first read a file, and the stop waits for that of each node
+		return ctx.Err()
+	}
 	f, date := &folder{path: k.folderOf(node), node: node}, k.Meter.Date()
 	from, to := meter.Bounds(date, true)
 	list, release, err := f.snapshot(period{from.Unix(), to.Unix()})

@@ -1,7 +1,12 @@
 package usage
 
 import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -58,4 +63,22 @@ func TestLaterQuotaHasUsageOfThoseWhoLeft(t *testing.T) {
 		time.Sleep(2 * spentEvery)
 		expect(17) // and not once more from the copy
 	})
+}
+
+// TestStopEndsReadingOfCopies: a pod has the copies of all pods before it, and little time to hand over its usage.
+func TestStopEndsReadingOfCopies(t *testing.T) {
+	k := &Keeper{Options: Options{Meter: meter.New(time.Now())}, folder: folder{path: t.TempDir()}}
+	from, to := meter.Bounds(k.Meter.Date(), false)
+	unreadable := filepath.Join(k.folderOf("b-2"), period{from.Unix(), to.Unix()}.String()+recordsSuffix)
+	if err := os.MkdirAll(unreadable, 0o750); err != nil {
+		t.Fatal(err)
+	}
+	ctx, stop := context.WithCancel(t.Context())
+	if err := k.takeCopy(ctx, "b-2", nil); !errors.Is(err, syscall.EISDIR) {
+		t.Fatalf("before the stop: %v", err)
+	}
+	stop()
+	if err := k.takeCopy(ctx, "b-2", nil); errors.Is(err, syscall.EISDIR) {
+		t.Error("it reads a file after the stop")
+	}
 }
