@@ -134,7 +134,8 @@ func New(o Options) *Keeper {
 		finishes: map[string]lastFinish{}}
 	k.sightingTable = o.Store.Table(store.Kind{Name: sightingKind, Reach: store.OneSite, Changed: k.useSighting})
 	k.finishTable = o.Store.Table(store.Kind{Name: finishKind, Reach: store.OneSite, GoesFirst: true, Changed: k.useFinish})
-	k.Table = o.Store.Table(store.Kind{Name: KindName, Reach: store.OneSite, Merge: merge, Check: k.checkOrder, Settled: k.agrees, Changed: k.use})
+	k.Table = o.Store.Table(store.Kind{Name: KindName, Reach: store.OneSite, Merge: merge, Check: k.checkOrder, Settled: k.agrees,
+		EndsNothing: k.isFinish, Changed: k.use})
 	o.Peers.Handle(askKnown, func(context.Context, []byte) ([]byte, error) { return nil, nil })
 	return k
 }
@@ -268,6 +269,13 @@ func (k *Keeper) agrees(proposed store.Record) bool {
 		}
 	}
 	return ok
+}
+
+// isFinish reports whether a proposed change finishes a release. The others forget what releases have replaced.
+func (k *Keeper) isFinish(proposed store.Record) bool {
+	next, _ := decode(proposed)
+	now, _ := k.record(next.Service)
+	return now.State == balancer.Running && next.State == balancer.Finished
 }
 
 func (k *Keeper) use(_, stored store.Record, _ store.Origin) {

@@ -213,7 +213,8 @@ func (s *Store) answerSettled(ctx context.Context, body []byte) (agrees []byte, 
 	replaced := s.askReplaced(ctx, Question{Topic: topicSettled, Body: body})
 	mayAgree := !s.Waiting() && (s.opts.IsUnsettled == nil || !s.opts.IsUnsettled())
 	for i, r := range records {
-		agrees = append(agrees, byte(number(t.Settled != nil && mayAgree && allAgree(replaced, i) && t.Get(r.Key).Version == r.Version && t.Settled(r))))
+		isNeeded := !allAgree(replaced, i) && (t.EndsNothing == nil || !t.EndsNothing(r))
+		agrees = append(agrees, byte(number(t.Settled != nil && mayAgree && !isNeeded && t.Get(r.Key).Version == r.Version && t.Settled(r))))
 	}
 	return agrees, err
 }

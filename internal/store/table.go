@@ -30,6 +30,8 @@ type Kind struct {
 	Check func(Record) error
 	// Settled runs at every load balancer for Table.Settle.
 	Settled func(Record) bool
+	// EndsNothing reports whether a record of Table.Settle takes no order away, so that the old process of an upgrade need not agree.
+	EndsNothing func(Record) bool
 	// Changed puts a record into effect. Calls come one at a time, and can only read the Store's tables. next is zero
 	// if the lifetime is over.
 	Changed func(old, next Record, from Origin)

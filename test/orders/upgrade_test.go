@@ -110,3 +110,31 @@ func TestOrderOutlastsOldProcess(t *testing.T) {
 	f("move", "{a: {}, b: {tenants: [acme]}", "move acme --to b --stay 0s")
 	f("release", `{b: {tenant_range: "*"}`, "release start app --to b --percent 100 --stay 0s", "release finish app")
 }
+
+// TestReleaseFinishesBesideOldProcess: that one never gets a domain that is added later, and a finish takes nothing from it.
+func TestReleaseFinishesBesideOldProcess(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	b := newFleet(t, "").start().all[0]
+	b.edit(t, "loadbalancer.conf", "timeouts: {drain: 2s}", "timeouts: {drain: 10m, idle: 10m}")
+	client := harness.Dial(t, b.http)
+	request := func() {
+		t.Helper()
+		client.Send("GET / HTTP/1.1\r\nHost: acme.rel.test\r\n\r\n")
+		if _, err := client.Await("GET", harness.ClientTimeout); err != nil {
+			t.Fatal(err)
+		}
+	}
+	request()
+	if out, err := b.Upgrade(t); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	b.edit(t, "loadbalancer.conf", "domain: relc,", "domain: reld,")
+	b.edit(t, "loadbalancer.conf", "relc: {", "reld: {")
+	b.must(t, "release start rel --to reld --steps 100 --every 1s")
+	harness.Eventually(t, "the release has finished", func() bool {
+		b.get("acme.rel.test")
+		return strings.Contains(b.api("GET", "/releases").text, `"finished"`)
+	})
+	request() // the old process is still there
+}
