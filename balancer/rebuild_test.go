@@ -46,6 +46,38 @@ func TestRebuildClosesUnusedEndpoints(t *testing.T) {
 	}
 }
 
+// reachedPool is a connection pool that says when its member was reachable.
+type reachedPool func() time.Time
+
+func (reachedPool) Close() error           { return nil }
+func (p reachedPool) ReachedAt() time.Time { return p() }
+
+// TestGoneMemberIsKnownBeforeItsSuccessor: a request that the new member refuses asks only once whether this is a restart.
+func TestGoneMemberIsKnownBeforeItsSuccessor(t *testing.T) {
+	var r *Router
+	var before *Table
+	at := time.Now()
+	r, err := NewRouter(example(t), Options{NewConnPool: func(*Endpoint) io.Closer {
+		return reachedPool(func() time.Time {
+			if r.Table() != before {
+				t.Error("requests can go to the new member already")
+			}
+			return at
+		})
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	list := workers(1)
+	r.SetMembers(list)
+	before = r.Table()
+	list[0].HTTP++
+	r.SetMembers(list)
+	if got := view(t, r, "as.test").state.GoneReachedAt(); !got.Equal(at) {
+		t.Errorf("the old member was reachable at %v, want %v", got, at)
+	}
+}
+
 func TestRebuildKeepsWhatIsTheSame(t *testing.T) {
 	closed := 0
 	r, err := NewRouter(example(t), Options{NewConnPool: func(*Endpoint) io.Closer { return closer{&closed} }})

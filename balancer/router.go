@@ -272,12 +272,16 @@ func compareClusters(a, b *Cluster) int {
 // are no longer in use.
 func (r *Router) useLocked(t *Table, earlier iter.Seq[*Upstream]) {
 	t.cookieRoutes = sync.OnceValue(t.indexCookieRoutes)
-	r.table.Store(t)
+	var gone []*Upstream
 	for u := range earlier {
 		if r.upstreams[u.key] == nil {
-			r.noteGoneLocked(u)
-			u.closeLocked(r.now())
+			r.noteGoneLocked(u) // before its successor can refuse a request
+			gone = append(gone, u)
 		}
+	}
+	r.table.Store(t)
+	for _, u := range gone {
+		u.closeLocked(r.now())
 	}
 	if r.opts.OnNewTable != nil {
 		r.opts.OnNewTable()
