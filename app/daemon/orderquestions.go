@@ -66,6 +66,8 @@ func (k *orderKeeper) answerHere(ctx context.Context, q *orders.Question) (a ord
 		if err := k.refresh(ctx, q.Tenant, q); err != nil {
 			a.RefreshError = lb.logging.withoutSecrets(err.Error())
 		}
+	} else if err := k.refreshIfOther(ctx, q); err != nil {
+		return a, err
 	}
 	name, err := k.nameOf(q)
 	if err != nil {

@@ -44,6 +44,21 @@ func (k *orderKeeper) refresh(ctx context.Context, name string, q *orders.Questi
 	return nil
 }
 
+// refreshIfOther looks up a name for which the cache has another tenant than the one who asks. Otherwise the name would go on
+// leading to its former tenant here, and the order would not count for it.
+func (k *orderKeeper) refreshIfOther(ctx context.Context, q *orders.Question) error {
+	if k.lb.tenants.current().cache == nil || q.ID <= 0 || q.Site != k.site() {
+		return nil
+	}
+	if cached := k.whoHas(q.Tenant).ID; cached <= 0 || cached == q.ID {
+		return nil
+	}
+	if err := k.refresh(ctx, q.Tenant, &orders.Question{}); err != nil {
+		return errors.New("it has another tenant under this name, and " + k.lb.logging.withoutSecrets(err.Error()))
+	}
+	return nil
+}
+
 // refreshCached looks a tenant up under all its cached names, because its keys and hosts can still lead to a former one.
 func (k *orderKeeper) refreshCached(ctx context.Context, u *tenantDirectory, name string, withAliases bool) error {
 	before := k.whoHas(name).ID
