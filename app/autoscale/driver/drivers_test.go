@@ -351,7 +351,7 @@ func TestGroupOutlivesShortage(t *testing.T) {
 	if _, err := d.Start(t.Context(), startOrder(ownOrders(), 1)); err != nil {
 		t.Fatal(err)
 	}
-	c := d.table.children[0]
+	c := d.table.all()[0]
 	defer syscall.Kill(-c.PID, syscall.SIGKILL)
 	harness.Eventually(t, "the script has started its program", func() bool { _, err := os.Stat(ready); return err == nil })
 	harness.WithoutDescriptors(t, func() {
