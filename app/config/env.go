@@ -17,6 +17,9 @@ import (
 	"jetway/internal/problem"
 )
 
+// VariablesFile returns the path of the file "environment" beside a configuration.
+func VariablesFile(path string) string { return filepath.Join(filepath.Dir(path), "environment") }
+
 // variablesOf returns the variables of a configuration: those of the process, and then those of the file "environment" beside
 // it. systemd passes that file on only when it starts the service, so a reload and the commands would lack them.
 func variablesOf(path string) func(string) (string, bool) {
@@ -26,7 +29,7 @@ func variablesOf(path string) func(string) (string, bool) {
 // variablesOrError is variablesOf. It sets unread if a variable may be in the file, but the system has failed to read that.
 func variablesOrError(path string, unread *error) func(string) (string, bool) {
 	inFile := sync.OnceValue(func() map[string]string {
-		file := filepath.Join(filepath.Dir(path), "environment")
+		file := VariablesFile(path)
 		data, err := readSmallFile(file) // it can be missing, or only for root
 		if _, ok := errors.AsType[syscall.Errno](err); ok {
 			*unread = fmt.Errorf("%q %w", file, err)
@@ -39,38 +42,6 @@ func variablesOrError(path string, unread *error) func(string) (string, bool) {
 			value, ok = inFile()[name]
 		}
 		return value, ok
-	}
-}
-
-// CheckVariables returns an error if next uses a variable that c has from the file "environment", which is still there but can
-// no longer be read. Load accepts such a file, because it can be only for root.
-func (c *Config) CheckVariables(next *Config) error {
-	if !slices.ContainsFunc(next.environment.notOfProcess(), c.environment.has) {
-		return nil
-	}
-	return checkVariablesFile(c.File)
-}
-
-// checkVariablesFile returns an error if the file "environment" beside a configuration is there, but cannot be read.
-func checkVariablesFile(path string) error {
-	file := filepath.Join(filepath.Dir(path), "environment")
-	if _, err := os.Lstat(file); errors.Is(err, os.ErrNotExist) {
-		return nil
-	}
-	if _, err := readSmallFile(file); err != nil {
-		return fmt.Errorf("%q %w", file, err)
-	}
-	return nil
-}
-
-// warnOfUnreadVariables warns of defaults that may stand in place of values. systemd has read the file for its service.
-func (d *decoder) warnOfUnreadVariables() {
-	names := slices.DeleteFunc(d.environment.notOfProcess(), d.environment.has)
-	if len(names) == 0 || os.Getenv("INVOCATION_ID") != "" {
-		return
-	}
-	if err := checkVariablesFile(d.file); err != nil {
-		d.warn(d.root, "the default counts for "+strings.Join(names, ", ")+", because "+err.Error(), "")
 	}
 }
 
@@ -233,6 +204,12 @@ func (e *environment) notOfProcess() (names []string) {
 func (e *environment) has(name string) bool {
 	_, has := lookupVariable(name, e.lookup)
 	return has
+}
+
+// hasValue reports whether a variable keeps its default from counting.
+func (e *environment) hasValue(name string) bool {
+	value, _ := lookupVariable(name, e.lookup)
+	return value != ""
 }
 
 // addCredentials records the variables in which Jetway itself looks for its credentials

@@ -7,8 +7,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"slices"
-	"strings"
 	"time"
 
 	"jetway/internal/files"
@@ -36,34 +34,6 @@ func (c *Config) SaveCopy() error {
 		return fmt.Errorf("cannot copy %q: %w", c.Tenants.Directory.TenantsFile, errOriginalChanged)
 	}
 	return writeCopy(saved, bytes.NewReader(c.text), c.ModifiedAt, "")
-}
-
-// savedVariables is the file in the folder for state that names the variables from the file "environment", one on each line.
-// It has no values, because they can be secrets.
-const savedVariables = "last-variables"
-
-func (c *Config) saveVariables() error {
-	path := filepath.Join(c.StateDir, savedVariables)
-	names := slices.DeleteFunc(c.environment.notOfProcess(), func(name string) bool { return !c.environment.has(name) })
-	if len(names) == 0 {
-		os.Remove(path) // if it stays, it counts only for an unreadable file
-		return nil
-	}
-	return files.ReplaceText(path, 0o600, time.Time{}, strings.Join(names, "\n")+"\n")
-}
-
-// CheckSavedVariables is CheckVariables for a new process, which compares with the last one.
-func (c *Config) CheckSavedVariables() error {
-	saved, _ := files.ReadMax(filepath.Join(c.StateDir, savedVariables), yamlSizeMax) // without it, there is nothing to compare
-	had := strings.Fields(string(saved))
-	for _, name := range c.environment.notOfProcess() {
-		if !c.environment.has(name) && slices.Contains(had, name) {
-			if err := checkVariablesFile(c.File); err != nil {
-				return fmt.Errorf("the default of %s would replace its value: %w", name, err)
-			}
-		}
-	}
-	return nil
 }
 
 // HasCopy reports whether the folder for state has all that SaveCopy writes.

@@ -75,7 +75,7 @@ func LoadConfigOrSaved(file string) (cfg *config.Config, problem, err error) {
 	if err != nil || config.CheckRegular(file) != nil || !usesFile(cfg.StateDir, file) {
 		return cfg, problem, err
 	}
-	if err := cfg.CheckSavedVariables(); err != nil {
+	if err := cfg.CheckSavedVariables(string(readRecord(cfg.StateDir)) == startRecord(file, false)); err != nil {
 		return nil, nil, err
 	}
 	if problem == nil {

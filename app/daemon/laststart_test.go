@@ -151,12 +151,29 @@ func TestStartKeepsVariables(t *testing.T) {
 	f(values, "", "")
 	f(folder, "default of TEST_HOST", "")
 	f(func() error { return os.Symlink("gone", file) }, "default of TEST_HOST", "")
-	f(func() error { return nil }, "", "")
+	none := func() error { return nil }
+	empty := func() error { return os.WriteFile(file, nil, 0o600) }
+	afterStop := func() error { r.save(true); r.stopping = false; return nil }
+	f(none, "before Jetway crashed", "")
+	f(empty, "before Jetway crashed", "")
+	f(func() error { return os.WriteFile(file, []byte("TEST_HOST="), 0o600) }, "before Jetway crashed", "")
+	f(afterStop, "", "")
+	f(empty, "", "")
 	t.Setenv("INVOCATION_ID", "1")
 	f(folder, "", "")
 	f(values, "", "")
-	t.Setenv("TEST_HOST", "a.example.com")
-	f(folder, "", "")
+	for _, passedOn := range []func() error{values, folder} { // the second is only for root
+		t.Setenv("TEST_HOST", "a.example.com")
+		f(passedOn, "", "")
+		os.Unsetenv("TEST_HOST")
+		f(empty, "before Jetway crashed", "")
+		f(folder, "before Jetway crashed", "")
+		f(func() error { return errors.Join(afterStop(), folder()) }, "", "")
+	}
+	t.Setenv("TEST_HOST", "a.example.com") // of a container
+	f(none, "", "")
+	os.Unsetenv("TEST_HOST")
+	f(none, "", "")
 }
 
 // TestCopyAfterFullDisk: without the copy, a start would accept a file that ends orders, and fail with an invalid one.

@@ -214,7 +214,7 @@ func loadNext(old *config.Config) (*config.Config, error) {
 func (r *reloader) applyLocked(cause string) (err error) {
 	defer r.recoverPanic(&err)
 	old := r.current.Load()
-	r.refusedFiles = config.FilesNamedIn(old.File)
+	r.refusedFiles = append(config.FilesNamedIn(old.File), config.VariablesFile(old.File))
 	r.files.RecordBeforeLoad(append(old.AllFiles(), r.refusedFiles...))
 	next, err := loadNext(old)
 	if err != nil {

@@ -340,6 +340,29 @@ func TestVariablesStay(t *testing.T) {
 	f(func() error { return nil }, false)
 }
 
+// TestLostVariableWaits: a change of another file must not apply an "environment" that is being written.
+func TestLostVariableWaits(t *testing.T) {
+	r := newReloadFixture(t)
+	r.write("lb.conf", strings.Replace(reloadConf, "a.example.com", `"${TEST_HOST:-a.example.com}"`, 1))
+	f := func(variables, cause string, waits bool) {
+		t.Helper()
+		r.write("environment", variables)
+		err := r.reload(cause)
+		if _, isLarge := errors.AsType[largeChange](err); isLarge != waits || (err != nil) != waits {
+			t.Errorf("%q, %s: error %v", variables, cause, err)
+		}
+		if waits && !slices.Contains(r.refusedFiles, config.VariablesFile(r.path)) {
+			t.Error("the return of the value would go unseen")
+		}
+	}
+	f("TEST_HOST=a.example.com\n", causeFileChanged, false)
+	f("", causeFileChanged, true)
+	f("TEST_HOST=", causeFileChanged, true)
+	f("TEST_HOST=a.example.com\n", causeFileChanged, false)
+	f("", "SIGHUP", false)
+	f("", causeFileChanged, false)
+}
+
 // TestLargeChangeWaits: a changed file that removes a domain or moves many hosts
 // or tenants is applied only by an operator.
 func TestLargeChangeWaits(t *testing.T) {

@@ -1,0 +1,105 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"jetway/internal/files"
+)
+
+// LostVariables returns the variables that have a value in c, and none in next, which uses them.
+func (c *Config) LostVariables(next *Config) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(next.environment.inText)), func(name string) bool {
+		return !c.environment.inText[name] || !c.environment.hasValue(name) || next.environment.hasValue(name)
+	})
+}
+
+// CheckVariables returns an error if next uses a variable that c has from the file "environment", which is still there but can
+// no longer be read. Load accepts such a file, because it can be only for root.
+func (c *Config) CheckVariables(next *Config) error {
+	if !slices.ContainsFunc(next.environment.notOfProcess(), c.environment.has) {
+		return nil
+	}
+	return checkVariablesFile(c.File)
+}
+
+// checkVariablesFile returns an error if the file "environment" beside a configuration is there, but cannot be read.
+func checkVariablesFile(path string) error {
+	file := VariablesFile(path)
+	if _, err := os.Lstat(file); errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	if _, err := readSmallFile(file); err != nil {
+		return fmt.Errorf("%q %w", file, err)
+	}
+	return nil
+}
+
+// warnOfUnreadVariables warns of defaults that may stand in place of values. systemd has read the file for its service.
+func (d *decoder) warnOfUnreadVariables() {
+	names := slices.DeleteFunc(d.environment.notOfProcess(), d.environment.has)
+	if len(names) == 0 || os.Getenv("INVOCATION_ID") != "" {
+		return
+	}
+	if err := checkVariablesFile(d.file); err != nil {
+		d.warn(d.root, "the default counts for "+strings.Join(names, ", ")+", because "+err.Error(), "")
+	}
+}
+
+// savedVariables is the file in the folder for state that names the variables from the file "environment", one on each line.
+// It has no values, because they can be secrets.
+const savedVariables = "last-variables"
+
+// passedOn stands before a saved name whose value the process was started with, as systemd does it.
+const passedOn = "$"
+
+func (c *Config) saveVariables() error {
+	var lines []string
+	isOnlyForRoot := os.Getenv("INVOCATION_ID") != "" && checkVariablesFile(c.File) != nil
+	data, _ := readSmallFile(VariablesFile(c.File)) // without it, nothing was passed on from there
+	inFile := parseVariables(string(data))
+	for _, name := range slices.Sorted(maps.Keys(c.environment.inText)) {
+		switch _, isOfProcess := os.LookupEnv(name); {
+		case !c.environment.hasValue(name):
+		case !isOfProcess:
+			lines = append(lines, name)
+		case isOnlyForRoot || inFile[name] != "":
+			lines = append(lines, passedOn+name)
+		}
+	}
+	path := filepath.Join(c.StateDir, savedVariables)
+	if len(lines) == 0 {
+		os.Remove(path) // if it stays, a refusal names it
+		return nil
+	}
+	return files.ReplaceText(path, 0o600, time.Time{}, strings.Join(lines, "\n")+"\n")
+}
+
+// CheckSavedVariables is CheckVariables for a new process, which compares with the last one. If that has crashed, no variable
+// may lose its value, because a crash can empty the file.
+func (c *Config) CheckSavedVariables(hasCrashed bool) error {
+	path := filepath.Join(c.StateDir, savedVariables)
+	saved, _ := files.ReadMax(path, yamlSizeMax) // without it, there is nothing to compare
+	for _, line := range strings.Fields(string(saved)) {
+		name, wasPassedOn := strings.CutPrefix(line, passedOn)
+		if !c.environment.inText[name] || c.environment.hasValue(name) {
+			continue
+		}
+		if _, isOfProcess := os.LookupEnv(name); !wasPassedOn && !isOfProcess {
+			if err := checkVariablesFile(c.File); err != nil {
+				return fmt.Errorf("the default of %s would replace its value: %w", name, err)
+			}
+		}
+		if hasCrashed {
+			return fmt.Errorf("the default of %s would replace the value that it had in %q before Jetway crashed; restore that value, or else remove %q",
+				name, VariablesFile(c.File), path)
+		}
+	}
+	return nil
+}
