@@ -158,7 +158,7 @@ func (p *Plan) AppendAmountLimits(list []AmountLimit) []AmountLimit {
 	for period := Month; period <= Minute; period++ {
 		q := p.amountQuota(period)
 		for name, limit := range q.Amounts.All() {
-			if limit > 0 {
+			if limit > 0 && (p.reported == nil || isAmount(name, *p.reported)) {
 				list = append(list, AmountLimit{period, name, q.Service, limit})
 			}
 		}
@@ -177,15 +177,25 @@ func (l *AmountLimit) Limits(service string) bool { return l.Service == "" || l.
 // UnknownIn returns the first name that is neither Cost nor one that members report; empty: there is none.
 func (a Amounts) UnknownIn(reported []string) string {
 	for name := range a.All() {
-		if name != Cost && !slices.Contains(reported, name) {
+		if !isAmount(name, reported) {
 			return name
 		}
 	}
 	return ""
 }
 
-// SetAmounts sets the names that members report. Call it before the resolver is used.
-func (r *Resolver) SetAmounts(reported []string) { r.amounts = reported }
+func isAmount(name string, reported []string) bool {
+	return name == Cost || slices.Contains(reported, name)
+}
+
+// SetAmounts sets the names that members report. A tenant's own limit for another one does not count. Call it before the
+// resolver is used.
+func (r *Resolver) SetAmounts(reported []string) { r.amounts = &reported }
 
 // Amounts returns the names of SetAmounts.
-func (r *Resolver) Amounts() []string { return r.amounts }
+func (r *Resolver) Amounts() []string {
+	if r.amounts == nil {
+		return nil
+	}
+	return *r.amounts
+}

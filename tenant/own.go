@@ -133,6 +133,7 @@ func (r *Resolver) Terms(f *Found) *Plan {
 		f.terms = *p
 	}
 	f.Own.replace(&f.terms)
+	f.terms.reported = r.amounts
 	if r.hasService(f.Own.values.Daily.Service) {
 		f.Own.replaceQuota(keyDaily, &f.terms.Daily, &f.Own.values.Daily)
 	}
@@ -185,7 +186,7 @@ func (r *Resolver) SettingsProblem(f *Found) string {
 		}
 	}
 	for period := Month; period <= Minute; period++ {
-		if name := f.Own.values.amountQuota(period).Amounts.UnknownIn(r.amounts); name != "" {
+		if name := f.Own.values.amountQuota(period).Amounts.UnknownIn(r.Amounts()); name != "" {
 			return "tenants.amounts has no " + name + ", so its own limit for that does not count"
 		}
 	}

@@ -1,6 +1,9 @@
 package tenant
 
-import "testing"
+import (
+	"fmt"
+	"testing"
+)
 
 func TestOwnQuotaForMissingService(t *testing.T) {
 	r, _ := NewResolver(Config{}, nil)
@@ -17,4 +20,25 @@ func TestOwnQuotaForMissingService(t *testing.T) {
 	f("app", Quota{Requests: 9, AmountQuota: AmountQuota{Service: "app"}}, false)
 	f("*", Quota{Requests: 9}, false)
 	f("ap", Quota{Requests: 2}, true)
+}
+
+// TestOwnQuotaForMissingAmount: what was used of it is still known, and must not refuse the tenant.
+func TestOwnQuotaForMissingAmount(t *testing.T) {
+	f := func(reported []string, want string) {
+		t.Helper()
+		r, _ := NewResolver(Config{}, nil)
+		r.SetAmounts(reported)
+		found := r.Peek("acme")
+		found.Own = ownOf("monthly_quota.amounts=cost:1,rows:2 daily_quota.amounts=rows:3 minute_quota.amounts=tokens:4")
+		got := ""
+		for _, l := range r.Terms(&found).AppendAmountLimits(nil) {
+			got += fmt.Sprint(l.Limit)
+		}
+		if problem := r.SettingsProblem(&found); got != want || (problem == "") != (want == "1234") {
+			t.Errorf("the limits are %s, and the problem is %q", got, problem)
+		}
+	}
+	f([]string{"rows", "tokens"}, "1234")
+	f([]string{"tokens"}, "14")
+	f(nil, "1")
 }

@@ -54,6 +54,9 @@ type Plan struct {
 	AllowFrom []netip.Prefix `key:"allow_from,optional"`
 	// only log and count the other clients, but serve them
 	AllowFromDryRun bool `key:"allow_from_dry_run,optional"`
+
+	// reported has the names of SetAmounts if the plan has a tenant's own settings, which can have others; nil: all count.
+	reported *[]string
 }
 
 // plansMax is the largest number of plans.

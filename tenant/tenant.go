@@ -152,7 +152,7 @@ type Resolver struct {
 	idEndedAt         func(name []byte) int64    // see SetEndsOfIDs; may be nil
 	lossOf            func(name string) NameLoss // nil: no name was lost
 	allServices       map[string]bool            // see SetServices
-	amounts           []string                   // see SetAmounts
+	amounts           *[]string                  // see SetAmounts
 	buffers           sync.Pool                  // see borrow
 	residencies       residencies
 	states            StatesConfig
