@@ -175,8 +175,16 @@ func (r *Resolver) counts(o *Own, k settingKey) bool {
 	return true
 }
 
-// SettingsProblem says why settings of the tenant in f do not count; empty: all do.
+// SettingsProblem says why settings of the tenant in f, or those of its plan, do not count; empty: all do.
 func (r *Resolver) SettingsProblem(f *Found) string {
+	own := r.ownProblem(f)
+	if plan := r.plans.numbers.PlanOf(&f.Facts); own == "" && plan != "" && r.Plan(f) == nil {
+		return "tenants.plans has no " + plan + ", so the limits, quotas and allow_from of its plan do not count"
+	}
+	return own
+}
+
+func (r *Resolver) ownProblem(f *Found) string {
 	if f.Own == nil || f.Own.problem != nil {
 		return f.Own.Problem()
 	}

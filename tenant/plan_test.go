@@ -35,3 +35,23 @@ func TestPlans(t *testing.T) {
 		t.Fatal("plans are not bounded")
 	}
 }
+
+func TestMissingPlanIsAProblem(t *testing.T) {
+	r, _ := NewResolver(Config{}, nil)
+	numbers := new(PlanNumbers)
+	r.SetPlans([]Plan{{Name: "pro", Tenants: []string{"bolt"}}}, numbers)
+	f := func(name, plan, settings, want string) {
+		t.Helper()
+		found := r.Peek(name)
+		found.Plan, found.Own = numbers.FindOrAdd(plan), ownOf(settings)
+		if got := r.SettingsProblem(&found); got != want {
+			t.Errorf("the problem is %q", got)
+		}
+	}
+	const missing = "tenants.plans has no free, so the limits, quotas and allow_from of its plan do not count"
+	f("acme", "free", "", missing)
+	f("acme", "free", "weight=3", missing)
+	f("acme", "Pro", "", "")
+	f("acme", "", "", "")
+	f("bolt", "free", "", "") // another plan lists it
+}
