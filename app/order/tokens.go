@@ -52,7 +52,7 @@ func (s *Scope) UnmarshalText(b []byte) error {
 type Token struct {
 	Name     string    `json:"name"`
 	Scope    Scope     `json:"scope"`
-	Tenant   string    `json:"tenant,omitempty"` // its name when the token was made
+	Tenant   string    `json:"tenant,omitempty"` // its name when the token was made; in a TokenList, its present one
 	TenantID int64     `json:"tenant_id,omitempty"`
 	Created  time.Time `json:"created"`
 	By       string    `json:"by"`
@@ -283,8 +283,36 @@ func listTokens(c *Call, _ *struct{}) (*TokenList, error) {
 			v.Tokens = append(v.Tokens, tokenOf(r))
 		}
 	}
+	c.usePresentNames(v.Tokens)
 	slices.SortStableFunc(v.Tokens, func(a, b Token) int { return strings.Compare(a.Name, b.Name) })
 	return v, nil
+}
+
+// usePresentNames gives tokens the present names of their tenants, as far as these are known without a query. They are then
+// only for display, because IsOf needs the first name.
+func (e *Env) usePresentNames(list []Token) {
+	names := map[tenant.ID][]string{} // with several, a cache does not know which one is stale
+	for _, t := range list {
+		if t.who.ID != 0 {
+			names[t.who.ID] = nil
+		}
+	}
+	if len(names) == 0 {
+		return
+	}
+	tenants := e.Router.Table().Tenants()
+	tenants.EachID(func(name []byte, id tenant.ID) {
+		if known, isWanted := names[id]; isWanted {
+			names[id] = append(known, string(name))
+		}
+	})
+	for i, t := range list {
+		if known := names[t.who.ID]; len(known) == 1 {
+			if f := tenants.Peek(known[0]); t.IsOf(e, &f) {
+				list[i].Tenant = known[0]
+			}
+		}
+	}
 }
 
 // revokeToken returns the tokens that it has revoked; none: they were revoked before.
@@ -312,6 +340,7 @@ func revokeToken(c *Call, in *struct {
 	if err != nil {
 		return nil, err
 	}
+	c.usePresentNames(v.Tokens)
 	c.Audit().Str("token", in.Name).Msg("operator revoked a token")
 	return v, nil
 }

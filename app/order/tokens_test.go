@@ -82,3 +82,29 @@ func TestTokenFollowsRenameAcrossDirectories(t *testing.T) {
 	useFile(t, e, "name,id\ncore,1\n")
 	expect("acme", ofStore, "core", false)
 }
+
+// TestListedTokenHasPresentName: the name for which it was made can be that of another tenant by now.
+func TestListedTokenHasPresentName(t *testing.T) {
+	e, kind := withStoredTenants(t, &batches{}), tokens()
+	e.Add(kind)
+	c := &Call{Context: t.Context(), Env: e, Param: func(p Param) string { return map[string]string{"name": "portal", "tenant": "acme"}[p.Name] }}
+	must := func(_ any, err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	signUp := func(id tenant.ID) {
+		must(nil, c.changeStored(func(w *stored.Draft) error { _, err := w.Create("acme", id, ""); return err }, nil, nil))
+	}
+	signUp(1)
+	must(kind.Ops[0].Run(c))
+	must(c.changeOne(&aTenant{Tenant: "acme"}, func(t *stored.Tenant) error { t.Rename("bolt"); return nil }, nil))
+	signUp(2)
+	for _, op := range kind.Ops[1:] { // list and revoke
+		r, err := op.Run(c)
+		if must(r, err); r.(*TokenList).Tokens[0].ScopeText() != "tenant bolt (ID 1)" {
+			t.Errorf("%+v", r)
+		}
+	}
+}
