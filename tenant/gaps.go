@@ -28,6 +28,25 @@ func (l *List) LostColumn(next *List, plans []Plan) (column, first string, n int
 	return "plan", first, n
 }
 
+// LostGuard returns a plan of before whose allow_from would no longer guard its tenants, because after lacks its name; empty:
+// there is none. l has the tenants; nil: a directory has them, and can name any plan.
+func (l *List) LostGuard(before, after []Plan) string {
+	for i := range before {
+		p := &before[i]
+		if len(p.AllowFrom) == 0 || p.AllowFromDryRun || HasPlan(after, p.Name) {
+			continue
+		}
+		if l == nil {
+			return p.Name
+		}
+		names := l.numbers.names()
+		if _, n := l.countAlsoIn(l, func(f Facts) bool { return f.Plan != 0 && HasPlan(before[i:i+1], names[f.Plan]) }); n > 0 {
+			return p.Name
+		}
+	}
+	return ""
+}
+
 // CutTenant returns the last tenant of next if its file may end before its line does; empty: there is no sign of that. A part
 // of a line can be valid, and then enables the tenant, or gives it the ID of another one.
 func (l *List) CutTenant(next *List) string {

@@ -79,3 +79,38 @@ services: {app: {hosts: ["*.app.test"], domains: {d: {}, private: {tenant_range:
 	f(service+", domain_column: cell", "<nil>")
 	f("store: true", "<nil>")
 }
+
+// TestLostGuardWaits: tenants keep the name of their plan when it is renamed, and would then serve all clients.
+func TestLostGuardWaits(t *testing.T) {
+	f := func(directory, before, after, planInFile string, waits bool) {
+		t.Helper()
+		load := func(plans, planInFile string) (*config.Config, *tenantDirectory) {
+			file := filepath.Join(t.TempDir(), "lb.conf")
+			os.WriteFile(filepath.Join(filepath.Dir(file), "t.csv"), []byte("name,id,plan\nacme,1,"+planInFile+"\n"), 0o600)
+			os.WriteFile(file, []byte(`{tenants: {identify: [{host: "{tenant}.app.test"}], directory: {`+directory+`}, plans: {`+plans+`}},
+services: {app: {hosts: ["*.app.test"], domains: {d: {}}}}}`), 0o600)
+			cfg, err := config.Load(file)
+			if err != nil {
+				t.Fatal(err)
+			}
+			list, err := cfg.ReadTenantList(new(tenant.PlanNumbers))
+			if err != nil {
+				t.Fatal(err)
+			}
+			return cfg, directoryOfFile(cfg, list)
+		}
+		old, oldTenants := load(before, "gold")
+		next, nextTenants := load(after, planInFile)
+		if err := checkLargeChange(old, next, oldTenants, nextTenants); (err != nil) != waits {
+			t.Errorf("%s, %s to %s: %v", directory, before, after, err)
+		}
+	}
+	const office = ": {allow_from: [192.0.2.0/24]}"
+	for _, directory := range []string{"file: t.csv", "store: true", `http: {url: "http://127.0.0.1:1/{tenant}"}`} {
+		f(directory, "gold"+office, "office"+office, "gold", true)
+		f(directory, "Gold"+office, "", "gold", true)
+		f(directory, "gold"+office, "Gold"+office, "gold", false)
+		f(directory, "gold: {}", "", "gold", false)
+	}
+	f("file: t.csv", "gold"+office, "office"+office, "office", false)
+}
