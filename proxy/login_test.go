@@ -382,6 +382,29 @@ func TestLoginDoesNotUndoCookieOfMember(t *testing.T) {
 	f("sid2=bob", "sid=renewed")
 }
 
+// TestCookieForParentOfNewHost: it loses its Domain only if the client would reject it.
+func TestCookieForParentOfNewHost(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}, rules: [{path: /in, url_rewrite: {hostname: www.in.test}}]},
+			sibling: {hosts: [shop.in.test], domains: [app], url_rewrite: {hostname: www.in.test}},
+			known: {hosts: [origin.test], domains: [app], url_rewrite: {hostname: www.in.test}, rewrite: {location: false}}`,
+		app: func(w http.ResponseWriter, r *http.Request) { w.Header().Set("Set-Cookie", r.Header.Get("X-Set")) }})
+	f := func(url, domain string, stays bool) {
+		t.Helper()
+		cookie, want := "a=1; Domain="+domain+"; Path=/", "a=1; Path=/"
+		if stays {
+			want = cookie
+		}
+		s.want("GET "+url+"\nX-Set: "+cookie, want)
+	}
+	f("app.test/in", ".In.test", false)
+	f("app.test/in", "n.test", true)
+	f("app.test/in", "app.test", true)
+	f("shop.in.test/", "in.test", true)
+	f("app.test/", "in.test", true)
+	f("origin.test/", "in.test", true) // the browser uses the new host, through a CDN
+}
+
 // TestLoginCookieWithOtherScopeStays: for a browser, a cookie with another path or domain is another one.
 func TestLoginCookieWithOtherScopeStays(t *testing.T) {
 	t.Parallel()

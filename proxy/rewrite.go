@@ -134,8 +134,8 @@ func splitPort(authority []byte) (host []byte, port string) {
 
 func portText(port uint16) string { return strconv.Itoa(int(port)) }
 
-// withClientDomain returns a cookie without a Domain that the client would reject: the host that a filter has given the member,
-// or with rewrite.cookies the member's own. With that key, it also adds Secure if only the client uses TLS.
+// withClientDomain returns a cookie without a Domain that the client would reject: the host that a filter has given the member, a parent
+// of that, or with rewrite.cookies the member's own. With that key, it also adds Secure if only the client uses TLS.
 func (a *attempt) withClientDomain(cookie []byte) []byte {
 	r := a.request
 	rewrites := r.decision.Cluster.Config.RewriteCookies
@@ -147,11 +147,24 @@ func (a *attempt) withClientDomain(cookie []byte) []byte {
 		name, value, _ := bytes.Cut(part, []byte("="))
 		name, value = http1.Trim(name), bytes.TrimPrefix(http1.Trim(value), []byte("."))
 		secure = secure || http1.EqualFold(name, "secure")
-		return http1.EqualFold(name, "domain") && (r.isRewrittenHost(value) || rewrites && isMemberHost(a.endpoint.Upstream.Member(), value))
+		return http1.EqualFold(name, "domain") &&
+			(r.isRewrittenHost(value) || r.isOnlyAboveNewHost(value) || rewrites && isMemberHost(a.endpoint.Upstream.Member(), value))
 	})
 	cookie = bytes.Join(parts[:1+len(attributes)], []byte(";"))
 	if rewrites && r.clientUsesHTTPS() && !a.endpoint.TLS && !secure {
 		cookie = append(cookie, "; Secure"...)
 	}
 	return cookie
+}
+
+// isOnlyAboveNewHost reports whether a domain contains the host that a filter has given the member, but not the client's. Without
+// rewrite.location, the new host can be the public one, which a proxy in front has replaced.
+func (r *request) isOnlyAboveNewHost(domain []byte) bool {
+	return r.decision.Cluster.Config.RewriteLocation && isInDomain(r.filters.NewHost(), domain) && !isInDomain(r.head.Host, domain)
+}
+
+// isInDomain reports whether a host is this domain or below it (RFC 6265, 5.1.3).
+func isInDomain(host, domain []byte) bool {
+	n := len(host) - len(domain)
+	return len(domain) > 0 && n >= 0 && http1.EqualFold(host[n:], domain) && (n == 0 || host[n-1] == '.')
 }
