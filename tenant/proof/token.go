@@ -27,6 +27,7 @@ func (i Invalid) Error() string { return string(i) }
 
 const (
 	errMalformed     Invalid = "The token is malformed"
+	errPadded        Invalid = "The token is malformed: a JWT must have no padding (=)" // RFC 7515, 2
 	errOtherIssuer   Invalid = "The token is from another issuer"
 	errSignature     Invalid = "The signature of the token is wrong"
 	errNoTenant      Invalid = "The token names no tenant"
@@ -138,6 +139,9 @@ func (t *Tokens) checkNew(text string, digest Digest, q *Request) (*Token, error
 		if t.heavy.Add(memory) > heavyMemoryMax {
 			return nil, ErrBusy
 		}
+	}
+	if strings.HasSuffix(text, "=") || strings.Contains(text, "=.") {
+		return nil, errPadded
 	}
 	claims := jwt.MapClaims{}
 	parsed, parts, err := t.parser.ParseUnverified(text, claims)

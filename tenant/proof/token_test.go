@@ -187,6 +187,7 @@ func TestBadTokens(t *testing.T) {
 			parts, forBeta := strings.Split(token, "."), strings.Split(good.sign(fields{"org": "beta"}), ".")
 			for _, c := range [][2]string{
 				{parts[0] + "." + parts[1] + ".", "malformed"}, {parts[0] + "." + parts[1], "malformed"}, {"", "malformed"}, {token + ".x", "malformed"},
+				{token + "==", "padding"}, {parts[0] + "=." + parts[1] + "." + parts[2], "padding"},
 				{parts[0] + "." + forBeta[1] + "." + parts[2], "signature"}, {other.sign(nil), "signature"},
 				{b64([]byte(`{"alg":"none"}`)) + "." + parts[1] + ".", "algorithm"}, {b64([]byte(`{"alg":"NoNe"}`)) + "." + parts[1] + "." + parts[2], "algorithm"},
 				{signer{good.jwk, jwt.SigningMethodHS256, public}.sign(nil), "signature"}, {signer{good.jwk, jwt.SigningMethodHS256, der}.sign(nil), "signature"},
