@@ -2,7 +2,9 @@ package proxy
 
 import (
 	"crypto/sha256"
+	"encoding/base64"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -24,6 +26,10 @@ func credentialRunnerWith(t testing.TB, rules filter.Identify, headers, subject 
 	chains := filter.NewSet(testLog()).Prepare(func(string) ([]byte, error) {
 		return []byte(`{"keys": [{"kty": "oct", "k": "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA"}]}`), nil
 	})
+	return credentialRunnerIn(t, chains, rules, headers, subject, passed)
+}
+
+func credentialRunnerIn(t testing.TB, chains *filter.Chains, rules filter.Identify, headers, subject string, passed func(*filter.Runner)) func() string {
 	if err := chains.Add(balancer.ClusterID{}, filter.Config{Identify: rules}.Entries()); err != nil {
 		t.Fatal(err)
 	}
@@ -52,6 +58,49 @@ func credentialRunnerWith(t testing.TB, rules filter.Identify, headers, subject 
 		passed(f)
 		return name
 	}
+}
+
+// TestTokenKeysEndWithoutAReload: also for a token that is remembered. New keys wait for the reload.
+func TestTokenKeysEndWithoutAReload(t *testing.T) {
+	secret := func(name rune) []byte { return []byte(strings.Repeat(string(name), 32)) }
+	var file string
+	write := func(names string) {
+		var keys []string
+		for _, name := range names {
+			keys = append(keys, fmt.Sprintf(`{"kty": "oct", "k": %q}`, base64.RawURLEncoding.EncodeToString(secret(name))))
+		}
+		file = `{"keys": [` + strings.Join(keys, ",") + "]}"
+	}
+	write("ab")
+	set := filter.NewSet(testLog())
+	chains := set.Prepare(func(string) ([]byte, error) { return []byte(file), nil })
+	rules := filter.Identify{{JWT: &tenant.JWT{Issuer: "app", Audiences: []string{"api"}, Claim: "org", Header: "Authorization", KeysFile: "keys"}}}
+	runs := map[rune]func() string{}
+	for _, name := range "abc" {
+		token, _ := jwt.NewWithClaims(jwt.SigningMethodHS256, jwt.MapClaims{"iss": "app", "aud": "api", "org": "acme", "exp": time.Now().Add(time.Hour).Unix()}).SignedString(secret(name))
+		runs[name] = credentialRunnerIn(t, chains, rules, "Authorization: Bearer "+token+"\r\n", "", func(*filter.Runner) {})
+	}
+	set.Commit(chains)
+	f := func(good string) {
+		t.Helper()
+		set.FollowUsers()
+		for name, run := range runs {
+			if got := run(); (got == "acme") != strings.ContainsRune(good, name) {
+				t.Errorf("%s: the key %c gives %q", file, name, got)
+			}
+		}
+	}
+	f("ab")
+	write("bc")
+	f("b")
+	file = file[:20] // while it is written
+	f("b")
+	file = ""
+	f("b")
+	write("")
+	f("")
+	write("ab")
+	f("ab")
 }
 
 func TestKnownCredentialsAllocateNothing(t *testing.T) {

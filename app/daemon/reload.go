@@ -134,7 +134,7 @@ func (r *reloader) filesChanged() bool {
 	return r.files.PollForChange(append(r.current.Load().AllFiles(), r.refusedFiles...)) && !time.Now().Before(r.loadAgainAt)
 }
 
-// reload loads the configuration again. On an error, only the passwords and admin tokens that have left their files end.
+// reload loads the configuration again. On an error, only the passwords, keys of tokens and admin tokens that have left their files end.
 func (r *reloader) reload(cause string) error { return r.reloadFor(admin.Requester{}, cause) }
 
 // reloadFor is reload for an operator, whom the event names.

@@ -57,7 +57,7 @@ type Filter struct {
 	// Run is for work in the background. ctx ends when the filter is no longer in use.
 	Run func(ctx context.Context)
 
-	followUsers func(readFile func(path string) ([]byte, error)) // see Set.FollowUsers; nil: it has no file of users
+	followUsers func(readFile func(path string) ([]byte, error)) // see Set.FollowUsers; nil: it has no file of users or keys
 
 	rules *ruleIndex // of the filter Rules
 	adds  bool       // in a rule, it runs after the filter of the service, and not in place of it

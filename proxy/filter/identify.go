@@ -58,7 +58,8 @@ type Identify []tenant.Rule
 
 type identify struct {
 	places  []*place
-	certs   []string // attributes of the subject
+	ofFiles []*proof.TokenRule // those with a KeysFile
+	certs   []string           // attributes of the subject
 	gate    *proof.Gate
 	missing *Reply
 }
@@ -121,7 +122,7 @@ func (list Identify) New(env *Env) (Filter, error) {
 		challenges = append(challenges, certChallenge)
 	}
 	id.missing = challenge(credentialRequired, "This needs a credential.", challenges...)
-	f.About, f.Run = "checks "+strings.Join(about, ", "), id.run
+	f.About, f.Run, f.followUsers = "checks "+strings.Join(about, ", "), id.run, id.followKeys
 	f.Early = func(x *Exchange) *Reply {
 		x.login.missing, x.login.parameters, x.login.refusal = id.missing, parameters, id.check(x)
 		return nil
@@ -143,6 +144,9 @@ func (id *identify) addTokenRule(j *tenant.JWT, env *Env) (err error) {
 		return err
 	}
 	rule, err := proof.NewTokenRule(j, keys, roots)
+	if j.KeysFile != "" {
+		id.ofFiles = append(id.ofFiles, rule)
+	}
 	for kind, name := range []string{inHeader: j.Header, inCookie: j.Cookie, inQuery: j.Query} {
 		if name != "" {
 			p := id.place(name, placeKind(kind))
@@ -150,6 +154,15 @@ func (id *identify) addTokenRule(j *tenant.JWT, env *Env) (err error) {
 		}
 	}
 	return err
+}
+
+// followKeys changes nothing for a file that is missing. The reload reports that.
+func (id *identify) followKeys(readFile func(path string) ([]byte, error)) {
+	for _, rule := range id.ofFiles {
+		if data, err := readFile(rule.KeysFile); err == nil {
+			rule.FollowKeys(data)
+		}
+	}
 }
 
 // place returns the place with this name. It adds it if it is new.

@@ -68,8 +68,8 @@ func (s *Set) Commit(next *Chains) {
 	}
 }
 
-// FollowUsers ends the passwords that are no longer in the files of the filters in use, so that a reload that is refused
-// keeps nobody in. It adds no user. Only one call can run at a time.
+// FollowUsers ends the passwords and the keys of tokens that are no longer in the files of the filters in use, so that a reload
+// that is refused keeps nobody in. It adds no user or key. Only one call can run at a time.
 func (s *Set) FollowUsers() {
 	c := s.Current()
 	for f := range c.all() {

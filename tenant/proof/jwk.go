@@ -27,7 +27,7 @@ type key struct {
 	jwk        jwk              // zero if it is from PEM
 	public     crypto.PublicKey // or the bytes of a secret
 	algorithms []string         // the kind of the key decides, never the token
-	removed    atomic.Bool      // the issuer no longer has it
+	removed    atomic.Bool      // the issuer or the file no longer has it
 }
 
 // jwk is what counts of a key in JSON (RFC 7517, 7518 and 8037).
@@ -76,6 +76,15 @@ func newKey(j jwk, public crypto.PublicKey) *key {
 		return nil
 	}
 	return k
+}
+
+// isSameKey reports whether two keys are equal, whatever their names and formats are.
+func (k *key) isSameKey(other *key) bool {
+	if public, ok := k.public.(interface{ Equal(crypto.PublicKey) bool }); ok {
+		return public.Equal(other.public)
+	}
+	secret, ok := other.public.([]byte)
+	return ok && bytes.Equal(k.public.([]byte), secret)
 }
 
 // decode returns nil for a key that is invalid or of an unknown kind.

@@ -24,6 +24,7 @@ const placeholder = "{tenant}"
 type TokenRule struct {
 	*tenant.JWT
 	file   *keySet // nil: the keys are fetched
+	first  []*key  // those of the file, as NewTokenRule got it
 	client *http.Client
 }
 
@@ -51,7 +52,7 @@ func NewTokenRule(j *tenant.JWT, keys []byte, roots *x509.CertPool) (*TokenRule,
 		if err != nil {
 			return nil, fmt.Errorf("%q %w", j.KeysFile, err)
 		}
-		r.file = &keySet{}
+		r.file, r.first = &keySet{}, list.keys
 		r.file.keys.Store(&list.keys)
 		return r, nil
 	}
@@ -63,6 +64,20 @@ func NewTokenRule(j *tenant.JWT, keys []byte, roots *x509.CertPool) (*TokenRule,
 		return nil, problem.New(fmt.Sprintf("in %q, the tenant could choose any host", address), "your domain after "+placeholder)
 	}
 	return r, nil
+}
+
+// FollowKeys ends the keys that the KeysFile no longer has, and takes them back if they return. It adds no other key, and changes
+// nothing if the file is blank or damaged. Only one call can run at a time.
+func (r *TokenRule) FollowKeys(file []byte) {
+	list, err := parseKeysFile(file)
+	if err != nil && list.none == nil {
+		return
+	}
+	kept := slices.DeleteFunc(slices.Clone(r.first), func(k *key) bool { return !slices.ContainsFunc(list.keys, k.isSameKey) })
+	r.file.keys.Store(&kept)
+	for _, k := range r.first {
+		k.removed.Store(!slices.Contains(kept, k))
+	}
 }
 
 // sourceFor returns where the keys are. inIssuer is the text in place of the placeholder.
