@@ -3,6 +3,7 @@ package driver
 import (
 	"fmt"
 	"strconv"
+	"syscall"
 
 	"jetway/internal/command"
 	"jetway/internal/files"
@@ -49,6 +50,9 @@ func (c *child) alive() bool {
 	if c.Dead || c.PID <= 0 {
 		return false
 	}
+	if !seesProcesses() {
+		return c.ended != nil // awaitEnd sets Dead
+	}
 	started, err := startTime(c.PID)
 	if c.StartTime == "" && c.ended != nil { // it could not be read at the start; a child keeps its PID until awaitEnd
 		c.StartTime = started
@@ -59,6 +63,9 @@ func (c *child) alive() bool {
 // groupRuns reports whether the process group with the ID of the child has a process. It is the group of the child only if
 // it was so a moment ago, because the system uses the ID again when the last process has ended.
 func (c *child) groupRuns() (bool, error) {
+	if !seesProcesses() {
+		return syscall.Kill(-c.PID, 0) == nil, nil // this also counts zombies
+	}
 	return anyProcess(func(p command.Process) bool { return p.Group == c.PID })
 }
 
@@ -81,7 +88,7 @@ func onlyShortage(err error) error {
 
 // hasLeftProcesses is groupRuns for a child that may have ended long ago.
 func (c *child) hasLeftProcesses() (bool, error) {
-	if started, err := startTime(c.PID); err != nil || started != "" { // another process can have its ID
+	if started, err := startTime(c.PID); err != nil || started != "" || !seesProcesses() { // another process can have its ID
 		return false, err
 	}
 	return anyProcess(func(p command.Process) bool { return p.Group == c.PID && p.Has(c.environmentVariable()) })

@@ -71,6 +71,9 @@ func (t *processTable) open() error {
 	if !canIdentifyProcesses() {
 		return errors.New("the scaling driver \"process\" needs Linux; use \"exec\" or \"webhook\" on this system")
 	}
+	if !seesProcesses() {
+		t.log.Warn().Msg("/proc is missing or of another PID namespace: after a restart or upgrade, the scaling driver does not find the processes that it has started")
+	}
 	if t.dir == "" {
 		t.log.Warn().Msg("there is no state_dir: after a restart, the scaling driver does not find the processes that it has started")
 		t.opened = true

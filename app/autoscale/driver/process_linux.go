@@ -7,17 +7,28 @@ import (
 	"syscall"
 
 	"jetway/internal/command"
+	"jetway/internal/files"
 )
 
 func canIdentifyProcesses() bool { return true }
 
+// seesProcesses reports whether /proc has the processes under the IDs that Jetway knows. A chroot can have none, and a
+// PID namespace can have that of its host.
+func seesProcesses() bool {
+	self, err := os.Readlink("/proc/self")
+	return self == strconv.Itoa(os.Getpid()) || files.IsShortage(err)
+}
+
 func newSession() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setsid: true} }
 
 // startTime returns the start time of a process in clock ticks since the boot,
-// and the ID of the boot. It returns an empty text if the process has ended, and
-// an error if that is not known.
+// and the ID of the boot. It returns an empty text if the process has ended or
+// cannot be seen, and an error if that is not known for the moment.
 // See proc(5): field 22 of stat is the start time, field 3 the state.
 func startTime(pid int) (string, error) {
+	if !seesProcesses() {
+		return "", nil
+	}
 	b, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 	if err != nil {
 		return "", onlyShortage(err)
@@ -28,8 +39,8 @@ func startTime(pid int) (string, error) {
 		return "", nil
 	}
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	if err != nil {
-		return "", onlyShortage(err)
+	if err := onlyShortage(err); err != nil { // ProcSubset=pid of systemd hides it; then the start time must do
+		return "", err
 	}
 	return string(fields[19]) + "@" + string(bytes.TrimSpace(boot)), nil
 }

@@ -6,6 +6,8 @@ import "syscall"
 
 func canIdentifyProcesses() bool { return false }
 
+func seesProcesses() bool { return false }
+
 func newSession() *syscall.SysProcAttr { return nil }
 
 func startTime(int) (string, error) { return "", nil }
