@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -118,15 +119,15 @@ func findProgram() program {
 // ProgramPath returns the path by which this program was started. If it has symbolic
 // links, they can point to a new version later.
 func ProgramPath() string {
-	running, _ := os.Executable() // works on all systems that we support
-	own, err := os.Stat(running)
-	if err != nil {
-		return running
-	}
 	path, err := exec.LookPath(os.Args[0])
 	if err == nil {
 		path, err = filepath.Abs(path)
 	}
+	running, unknown := os.Executable()
+	if unknown != nil { // there is no /proc, as in a chroot
+		return cmp.Or(path, os.Args[0])
+	}
+	own, _ := os.Stat(running)
 	if named, _ := os.Stat(path); err != nil || !os.SameFile(own, named) {
 		return running
 	}
