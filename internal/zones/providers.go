@@ -5,15 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/http"
 	"strings"
 	"time"
 
-	"github.com/libdns/cloudflare"
-	"github.com/libdns/libdns"
 	"github.com/miekg/dns"
-
-	"jetway/internal/outbound"
 )
 
 // Provider adds a TXT record to a zone, or removes it. It leaves all other records of the name as they are.
@@ -29,31 +24,6 @@ const (
 	TextTTL       = time.Minute
 	updateTimeout = 30 * time.Second
 )
-
-// Cloudflare has zones at Cloudflare.
-type Cloudflare struct {
-	// an API token that may read the zones and edit their DNS records
-	Token string `key:"token,required" is:"secret"`
-	// Transport replaces the network in tests.
-	Transport http.RoundTripper
-}
-
-// ChangeText implements Provider.
-func (c *Cloudflare) ChangeText(ctx context.Context, t Text, add bool) (err error) {
-	transport := c.Transport
-	if transport == nil { // the default one would go on using a connection that has fallen silent
-		fresh := outbound.NewTransport(nil)
-		fresh.DisableKeepAlives, transport = true, fresh
-	}
-	p := &cloudflare.Provider{APIToken: c.Token, HTTPClient: &http.Client{Transport: transport, Timeout: updateTimeout}}
-	records := []libdns.Record{libdns.TXT{Name: libdns.RelativeName(t.Name+".", t.Zone+"."), TTL: TextTTL, Text: t.Value}}
-	if add {
-		_, err = p.AppendRecords(ctx, t.Zone+".", records)
-	} else if records, err = p.DeleteRecords(ctx, t.Zone+".", records); err == nil && len(records) == 0 { // libdns drops an error of its search
-		err = errors.New("the search for the record at Cloudflare has failed, or found nothing")
-	}
-	return err
-}
 
 // Route53 has zones at Amazon.
 type Route53 struct {

@@ -47,10 +47,20 @@ func (s *standIn) RoundTrip(r *http.Request) (*http.Response, error) {
 		fmt.Fprint(w, `{"errors": [{"code": 9109, "message": "Invalid access token"}]}`)
 	case strings.TrimSuffix(path, ".") == "?name=example.com":
 		respond([]map[string]string{{"id": "z1", "name": "example.com"}})
+	case strings.HasPrefix(path, "?name=down."):
+		w.WriteHeader(http.StatusBadGateway)
+		fmt.Fprint(w, "<html>")
+	case strings.HasPrefix(path, "?name="):
+		respond([]string{})
 	case r.Method == "POST" && path == "/z1/dns_records":
 		var got record
 		if json.NewDecoder(r.Body).Decode(&got); got.Type != "TXT" || strings.TrimSuffix(got.Name, ".example.com") != "_acme-challenge.app" {
 			s.t.Errorf("it creates %+v", got)
+		}
+		if slices.Contains(s.values, got.Content) {
+			w.WriteHeader(http.StatusBadRequest)
+			fmt.Fprint(w, `{"errors": [{"code": 81058, "message": "An identical record already exists."}]}`)
+			break
 		}
 		s.values = append(s.values, got.Content)
 		respond(recordOf(got.Content))
@@ -66,7 +76,7 @@ func (s *standIn) RoundTrip(r *http.Request) (*http.Response, error) {
 	case r.Method == "DELETE":
 		value := `"` + strings.TrimPrefix(path, "/z1/dns_records/") + `"`
 		s.values = slices.DeleteFunc(s.values, func(v string) bool { return v == value })
-		respond(recordOf(value))
+		respond(map[string]string{"id": recordOf(value).ID})
 	default:
 		s.t.Errorf("unexpected: %s %s", r.Method, r.URL)
 	}
@@ -114,7 +124,8 @@ func (s *standIn) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// TestStandIns: two challenges can have the same name, and each removes only its own record. A wrong token or profile is an error.
+// TestStandIns: two challenges can have the same name, and each removes only its own record. After a crash, the record can be there
+// already. A wrong token or profile is an error.
 func TestStandIns(t *testing.T) {
 	s := &standIn{t: t}
 	amazon := httptest.NewServer(s)
@@ -129,7 +140,7 @@ func TestStandIns(t *testing.T) {
 			value string
 			add   bool
 			want  string
-		}{{"one", true, `"one"`}, {"two", true, `"one" "two"`}, {"one", false, `"two"`}, {"two", false, ""}} {
+		}{{"one", true, `"one"`}, {"two", true, `"one" "two"`}, {"two", true, `"one" "two"`}, {"one", false, `"two"`}, {"two", false, ""}} {
 			err := p.ChangeText(t.Context(), zones.Text{"example.com", recordName, step.value}, step.add)
 			s.mu.Lock()
 			if got := strings.Join(s.values, " "); err != nil || got != step.want || step.add && s.isPending {
@@ -150,6 +161,19 @@ func TestFailedSearchAtCloudflare(t *testing.T) {
 	if p.ChangeText(t.Context(), zones.Text{"example.com", recordName, "one"}, false) == nil {
 		t.Error("the record stays without an error")
 	}
+}
+
+func TestErrorsOfCloudflare(t *testing.T) {
+	f := func(zone string, add bool, want string) {
+		t.Helper()
+		p := &zones.Cloudflare{Token: "right", Transport: &standIn{t: t, isBusy: true}}
+		if err := p.ChangeText(t.Context(), zones.Text{zone, recordName, "one"}, add); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want %q", zone, err, want)
+		}
+	}
+	f("down.com", true, "status 502")
+	f("other.com", true, "check that the token")
+	f("example.com", false, "status 429: Please wait (971)")
 }
 
 // TestForbidder: the nearest name with CAA records decides, also through a CNAME record.
