@@ -2,6 +2,7 @@ package files
 
 import (
 	"errors"
+	"fmt"
 	"time"
 )
 
@@ -37,6 +38,11 @@ func (s *Saver) Save(text string, write func(text string) error) error {
 	next := &save{text: text, done: make(chan struct{})}
 	go func() {
 		defer close(next.done)
+		defer func() {
+			if p := recover(); p != nil { // the owner cannot recover in this goroutine
+				next.err = fmt.Errorf("internal error (panic): %v; report this bug", p)
+			}
+		}()
 		next.err = write(text)
 	}()
 	select {

@@ -35,3 +35,10 @@ func TestSaverWithSlowDisk(t *testing.T) {
 		}
 	})
 }
+
+func TestSaverWithPanic(t *testing.T) {
+	var s Saver
+	if err := s.Save("a", func(string) error { panic("BUG") }); err == nil {
+		t.Error("it counts as saved")
+	}
+}
