@@ -49,8 +49,9 @@ type client interface {
 
 // authority is the client of a certificate authority. It is safe for concurrent use.
 type authority struct {
-	cfg    *Config
-	client client
+	cfg     *Config
+	client  client
+	network *http.Transport
 
 	mu      sync.Mutex   // guards account
 	account acme.Account // without a location, it is not registered yet
@@ -70,7 +71,7 @@ func newAuthority(cfg *Config) (*authority, error) {
 		}
 		t.TLSClientConfig = &tls.Config{RootCAs: roots}
 	}
-	a := &authority{cfg: cfg}
+	a := &authority{cfg: cfg, network: t}
 	a.client = realClient{&acme.Client{Directory: cfg.Directory, UserAgent: "jetway", HTTPClient: &http.Client{Transport: transport{outbound.Watch(t), a}, Timeout: 2 * requestTimeout}}}
 	return a, nil
 }
@@ -128,7 +129,11 @@ type retryAfterKey struct{}
 func (t transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	resp, err := t.RoundTripper.RoundTrip(r)
 	if err != nil {
-		if r.Context().Err() == nil {
+		if !errors.Is(r.Context().Err(), context.Canceled) {
+			// Only the limit of the whole request ends the wait for a tunnel, and its error does not name the proxy.
+			if proxy, _ := t.authority.network.Proxy(r); proxy != nil && !outbound.IsOfProxy(err) {
+				err = fmt.Errorf("through the proxy %s: %w", proxy.Host, err)
+			}
 			t.authority.lastFailure.Store(fmt.Sprintf("cannot reach %s: %v", r.URL.Hostname(), err))
 		}
 		return nil, err

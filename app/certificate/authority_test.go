@@ -7,8 +7,10 @@ import (
 	"crypto/rand"
 	"encoding/pem"
 	"fmt"
+	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -52,6 +54,23 @@ func TestSilentConnection(t *testing.T) {
 	failOver()
 	f(20*time.Millisecond, false)
 	f(harness.ClientTimeout, true)
+}
+
+// TestSilentProxy: the error and the hosts that wait name a proxy that never responds to CONNECT.
+func TestSilentProxy(t *testing.T) {
+	proxy, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer proxy.Close()
+	a, _ := newAuthority(&Config{})
+	a.network.Proxy = http.ProxyURL(&url.URL{Scheme: "http", Host: proxy.Addr().String()})
+	client := a.client.(realClient).HTTPClient
+	client.Timeout = 20 * time.Millisecond
+	_, err = client.Get("https://ca.test")
+	if want := "the proxy " + proxy.Addr().String(); err == nil || !strings.Contains(describe(err), want) || !strings.Contains(a.lastFailure.get(), want) {
+		t.Errorf("error: %v; for other hosts: %q", err, a.lastFailure.get())
+	}
 }
 
 // TestRevokeAtPeerThatIsBehind: the certificate that clients get is revoked, also if it arrives only during the command.
