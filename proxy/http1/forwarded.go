@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"iter"
 	"net/netip"
+	"unsafe"
 )
 
 // forwardedAddrsMax is how many addresses of X-Forwarded-For are forwarded. If
@@ -192,12 +193,12 @@ func parseForwarded(b []byte) (netip.Addr, bool) {
 	if last := len(b) - 1; b[0] == '[' && b[last] == ']' {
 		b = b[1:last]
 	}
-	s := string(b)
-	if a, err := netip.ParseAddr(s); err == nil {
-		return a.Unmap().WithZone(""), true
+	// A copy would allocate, and so would the error of the wrong function. Only the error keeps the text.
+	s := unsafe.String(unsafe.SliceData(b), len(b))
+	if bytes.HasPrefix(b, []byte("[")) || bytes.Count(b, []byte(":")) == 1 {
+		ap, err := netip.ParseAddrPort(s)
+		return ap.Addr().Unmap().WithZone(""), err == nil
 	}
-	if ap, err := netip.ParseAddrPort(s); err == nil {
-		return ap.Addr().Unmap().WithZone(""), true
-	}
-	return netip.Addr{}, false
+	a, err := netip.ParseAddr(s)
+	return a.Unmap().WithZone(""), err == nil
 }
