@@ -204,7 +204,7 @@ func (a *attempt) connect(p *endpointPool, forceNew bool) fault {
 		return overloaded
 	case err != nil:
 		return a.reportConnectError(err)
-	case !mc.reused && a.request.isOverdue(): // only timeouts.connect ends the wait, because its end ejects the member
+	case a.request.isOverdue(): // only timeouts.connect ends the wait, because its end ejects the member
 		mc.discard()
 		return responseTimeout
 	}

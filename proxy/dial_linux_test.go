@@ -3,8 +3,10 @@ package proxy
 import (
 	"context"
 	"errors"
+	"io"
 	"net"
 	"strconv"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -105,4 +107,34 @@ func TestTimeoutOfReachableMember(t *testing.T) {
 		p.lastReachedAt = time.Since(p.pools.epoch)
 	}, true)
 	f(func() {}, false)
+}
+
+// TestCrowdAfterTotalTimeout: a request that cannot connect in a crowd takes another connection, but not after its time is over.
+func TestCrowdAfterTotalTimeout(t *testing.T) {
+	t.Parallel()
+	harness.Thorough(t)
+	address, _ := fullListener(t)
+	p := startProxy(t, func(c *Config) { c.Timeouts.Total, c.Timeouts.Connect = 200*time.Millisecond, 400*time.Millisecond }, address)
+	pool := p.router.Table().Upstreams()[0].Endpoints()[0].ConnPool.(*endpointPool)
+	received := make(chan int64, 1)
+	other := dial(t, startMember(t, func(c net.Conn) {
+		n, _ := io.Copy(io.Discard, c)
+		received <- n
+	}))
+	got := make(chan string, 1)
+	go func() { got <- say(t, p.address, "POST / HTTP/1.0\r\nHost: a.test\r\nContent-Length: 0\r\n\r\n") }()
+	harness.Eventually(t, "the request connects", func() bool { return pool.pools.openConns.Load() > 0 || len(got) > 0 })
+	pool.pools.openConns.Add(1)
+	pool.mu.Lock()
+	pool.openConns++
+	pool.mu.Unlock()
+	newMemberConn(pool, other).returnToPool(time.Now())
+	pool.mu.Lock()
+	pool.waiters = append(pool.waiters, make(chan grant, 1))
+	pool.mu.Unlock()
+	text := <-got
+	pool.closeIdle()
+	if n := <-received; !strings.HasPrefix(text, "HTTP/1.1 50") || n > 0 {
+		t.Errorf("the member got %d bytes, and the client %q", n, text)
+	}
 }

@@ -109,13 +109,18 @@ func (p *endpointPool) giveUp(turn chan grant) grant {
 // errBusy means that a connection could not be opened in time, while the member serves a crowd on others.
 var errBusy = errors.New("the member is busy")
 
-// openOrWait opens a connection. If that is too slow in a crowd, the request takes one of the others.
+// openOrWait opens a connection. If that is too slow in a crowd, the request takes one of the others, if it still has time.
 func (p *endpointPool) openOrWait(ctx context.Context, timeout time.Duration, r *request) (*memberConn, error) {
 	mc, err := p.openConn(ctx, timeout)
-	if err == errBusy {
-		return p.getConn(ctx, timeout, false, r)
+	if err != errBusy {
+		return mc, err
 	}
-	return mc, err
+	if r != nil {
+		if r.conn.readClock(); r.isOverdue() {
+			return nil, errOverloaded // as in awaitGrant
+		}
+	}
+	return p.getConn(ctx, timeout, false, r)
 }
 
 // endOpening passes the place on, and returns the error for its request. successes are those of the pool when it began. If the
