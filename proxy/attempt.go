@@ -62,6 +62,7 @@ type attemptFacts struct {
 
 	// For logs and health checks.
 	brokenRule     string // the rule of HTTP because of which the response is invalid; empty: none
+	skipFault      fault  // how the member has broken a body that the client does not get
 	refused        bool   // the member refused the connection
 	foundRestart   bool   // a member that has refused it, in any attempt, is probably restarting
 	connectionLost bool   // the network lost the connection, so the member is not to blame

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"errors"
 	"io"
 	"time"
 
@@ -135,9 +136,17 @@ func (a *attempt) skipBody() {
 			continue
 		}
 		a.mc.SetReadBy(by)
-		if body.Invalid || !a.request.conn.readClock().Before(by) || a.mc.fill(bufferSize) != nil {
-			*body = http1.Body{Framing: http1.UntilClose, Done: true}
+		if body.Invalid {
+			a.skipFault = invalidResponse
+		} else if a.request.conn.readClock().Before(by) {
+			switch err := a.mc.fill(bufferSize); {
+			case err == nil:
+				continue
+			case body.Framing != http1.UntilClose && !tcp.TimedOut(err) && !errors.Is(err, tcp.ErrFull):
+				a.skipFault = memberDisconnected
+			}
 		}
+		*body = http1.Body{Framing: http1.UntilClose, Done: true}
 	}
 }
 

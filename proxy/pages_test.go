@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+	"time"
 
 	"jetway/balancer"
 	"jetway/proxy/filter"
@@ -165,4 +166,26 @@ func TestPageNeedsNoBody(t *testing.T) {
 			_, err = c.Write(make([]byte, 4096))
 		}
 	})
+}
+
+// TestPageHidesNoBrokenBody: a member that breaks off its responses has failed, also if no client notices.
+func TestPageHidesNoBrokenBody(t *testing.T) {
+	t.Parallel()
+	f := func(rest string, want uint64) {
+		t.Helper()
+		p := startFiltered(t, balancer.ClusterConfig{}, func(c net.Conn) {
+			c.Read(make([]byte, 4096))
+			io.WriteString(c, "HTTP/1.1 404 Not Found\r\n"+rest)
+		}, &filter.Pages{MemberErrors: []balancer.StatusRange{{Lo: 404, Hi: 404}}})
+		began := time.Now()
+		got := say(t, p.address, "GET / HTTP/1.0\r\nHost: a.test\r\nAccept: text/html\r\n\r\n")
+		n := p.router.Table().Upstreams()[0].Status(time.Now().UnixNano()).Failures
+		if isLate := time.Since(began) >= skipBodyTime; !strings.Contains(got, "member_error") || n > want || n < want && !isLate {
+			t.Errorf("%q: %d failures, want %d; %q", rest, n, want, got)
+		}
+	}
+	f("Content-Length: 9\r\n\r\nhalf", 1)
+	f("Transfer-Encoding: chunked\r\n\r\nno size\r\n", 1)
+	f("Content-Length: 3\r\n\r\nall", 0)
+	f("\r\nit ends with the connection", 0)
 }

@@ -96,9 +96,13 @@ func (r *request) forCheck() balancer.KnownGoodRequest {
 	return balancer.KnownGoodRequest{Host: string(r.hostForMember()), Path: string(r.filters.Target(r.head.Path)), Headers: string(r.filters.EditRepetition(lines))}
 }
 
-// reportComplete reports a complete response to the balancer.
+// reportComplete reports a response to the balancer that is complete for the client.
 func (a *attempt) reportComplete() {
 	r, v, now := a.request, a.request.decision.View, a.request.conn.recentTime.UnixNano()
+	if a.skipFault != noFault && !r.flight.isCut() {
+		a.reportFailure(a.skipFault, a.reused)
+		return
+	}
 	if v.IsFailureStatus(a.head.Status) {
 		v.RecordFailure(a.endpoint, r.decision.Origin(&r.routing), a.startedAt, now, "it responded with a server error")
 		return
