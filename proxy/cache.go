@@ -42,7 +42,7 @@ func (r *request) filterServe() fault {
 		r.repeatInBackground()
 	}
 	if r.reply == nil {
-		r.conn.readClock()
+		r.recordWait()
 	}
 	return faultIf(r.reply != nil, filterReplied)
 }

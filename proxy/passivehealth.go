@@ -49,7 +49,7 @@ func (a *attempt) isRestarting() bool {
 // request is on its way. It does not count either if the network lost the
 // connection, because a new one shows whether the member works.
 // If a gRPC client has set a short time limit, or the request has used a part of
-// timeouts.total for a login or a queue, the member is not too slow.
+// timeouts.total before this attempt, the member is not too slow.
 func (a *attempt) reportFailure(f fault, stale bool) {
 	r := a.request
 	switch {
@@ -59,7 +59,7 @@ func (a *attempt) reportFailure(f fault, stale bool) {
 		r.decision.View.RecordLastingFailure(a.endpoint, r.decision.Origin(&r.routing), a.startedAt, time.Now().UnixNano(), "the member refused TLS: "+a.refusedTLS().Error())
 	case f == memberDisconnected && (a.connectionLost || stale && a.input.BytesRead == 0):
 	case f != invalidResponse && r.grpc.timeoutPassed(time.Now()):
-	case f == responseTimeout && r.waited > clientWatchDelay && !r.endBy.IsZero() && !time.Now().Before(r.endBy):
+	case f == responseTimeout && a.startedAt-r.startedAt.UnixNano() > int64(clientWatchDelay) && !r.endBy.IsZero() && !time.Now().Before(r.endBy):
 	default:
 		reason := f.code()
 		if a.brokenRule != "" {

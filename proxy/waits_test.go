@@ -406,3 +406,44 @@ func TestLoginRenewsSessionBeforePause(t *testing.T) {
 		w.WriteHeader(401)
 	}, 401, "sid=2; Path=/", "sid=")
 }
+
+// A member is not too slow for a request that has used a part of timeouts.total elsewhere.
+func TestTotalTimeoutAfterWait(t *testing.T) {
+	t.Parallel()
+	harness.Thorough(t)
+	const wait, total = 150 * time.Millisecond, 600 * time.Millisecond
+	f := func(keys string, isFirstCut bool, failures uint64) {
+		t.Helper()
+		g := newGate()
+		s := start(t, plan{members: 2, services: `app: {hosts: ["*.app.test"], domains: {web: {}}, timeouts: {total: ` + total.String() + `}, ` + keys + `}`,
+			app: func(w http.ResponseWriter, r *http.Request) {
+				if !g.pass(r) {
+					<-r.Context().Done()
+				} else if isFirstCut {
+					panic(http.ErrAbortHandler)
+				}
+			}})
+		began, c := time.Now(), s.dial()
+		c.send("GET acme.app.test/")
+		if <-g.reached; !isFirstCut { // another request waits for its response
+			c = s.dial()
+			c.send("GET acme.app.test/")
+			harness.Eventually(t, "both are routed", func() bool { return s.TenantLoad("acme", 1, "", false).InFlight == 2 || time.Since(began) > total })
+		}
+		time.Sleep(wait)
+		if close(g.open); time.Since(began) > total-wait {
+			t.Skip("the first request can time out, because this machine is too slow")
+		}
+		got := c.receive("GET")
+		s.awaitIdle()
+		n := uint64(0)
+		for _, u := range s.router.Table().Upstreams() {
+			n += u.Status(time.Now().UnixNano()).Failures
+		}
+		if got.StatusCode != 504 || n != failures {
+			t.Errorf("%s: %d failures, want %d; %v", keys, n, failures, got)
+		}
+	}
+	f("cache: true", false, 0)
+	f("affinity: {mode: none}", true, 1)
+}
