@@ -24,7 +24,7 @@ type counted struct {
 	out      int64 // bytes to the client
 	status   bool
 	admitted bool // by a quota
-	keptOut  bool // a guard has ended it: a login, CORS or the client's address
+	keptOut  bool // a guard has ended it (a login, CORS or the client's address), or it has ended before its login
 
 	queueTime, memberTime time.Duration
 	longTime              time.Duration // at members, beyond memberTime

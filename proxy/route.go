@@ -16,8 +16,12 @@ func (x *exchange) redirectListener() fault {
 
 // redirectDomain sends the client to HTTPS if the domain wants this.
 func (x *exchange) redirectDomain() fault {
-	c := x.request.decision.Cluster
-	return faultIf(c != nil && x.request.redirects(c.Config.RedirectPort), redirected)
+	r := &x.request
+	if c := r.decision.Cluster; c == nil || !r.redirects(c.Config.RedirectPort) {
+		return noFault
+	}
+	r.counted.keptOut = r.filters.IsActive() && r.filters.HasLogin()
+	return redirected
 }
 
 // redirects reports whether the client must use HTTPS on port instead. port is 0

@@ -267,3 +267,19 @@ func TestUploadWaitsOnlyForTotalTimeout(t *testing.T) {
 	<-reached
 	s.want("POST /pay\nTransfer-Encoding: chunked", "upload_limit")
 }
+
+// Nobody has passed the login when Jetway redirects to HTTPS.
+func TestNoBillBeforeLogin(t *testing.T) {
+	t.Parallel()
+	f := func(keys, request, status, payer string) {
+		t.Helper()
+		s := start(t, plan{balancer: "trusted_proxies: [127.0.0.1],", services: `app: {hosts: ["*.app.test"], domains: {web: {}}, ` + keys + `}`})
+		s.want(request, status)
+		if bill := s.bills()[payer]; bill.Requests() != 1 {
+			t.Errorf("%s: %q does not pay for %q", keys, payer, request)
+		}
+	}
+	f("redirect: https, basic_auth: users", "GET acme.app.test/", "status 308", "")
+	f("redirect: https, forward_auth: LOGIN", "GET acme.app.test/", "status 308", "")
+	f("redirect: https", "GET acme.app.test/", "status 308", "acme")
+}
