@@ -156,7 +156,7 @@ func (x *exchange) filterRouted() fault {
 		return noFault
 	}
 	r.reply = r.filters.RunRouted()
-	r.counted.keptOut = r.reply != nil && r.reply.Reason != ""
+	r.counted.keptOut = r.reply != nil && (r.reply.Reason != "" || r.filters.HasLogin()) // a preflight has passed no login
 	if r.filters.HasLogin() && r.afterLogin() == clientGone {
 		return clientGone
 	}

@@ -268,7 +268,7 @@ func TestUploadWaitsOnlyForTotalTimeout(t *testing.T) {
 	s.want("POST /pay\nTransfer-Encoding: chunked", "upload_limit")
 }
 
-// Nobody has passed the login when Jetway redirects to HTTPS.
+// Nobody has passed the login when Jetway redirects to HTTPS, or responds to a preflight.
 func TestNoBillBeforeLogin(t *testing.T) {
 	t.Parallel()
 	f := func(keys, request, status, payer string) {
@@ -282,4 +282,8 @@ func TestNoBillBeforeLogin(t *testing.T) {
 	f("redirect: https, basic_auth: users", "GET acme.app.test/", "status 308", "")
 	f("redirect: https, forward_auth: LOGIN", "GET acme.app.test/", "status 308", "")
 	f("redirect: https", "GET acme.app.test/", "status 308", "acme")
+
+	const preflight = "OPTIONS acme.app.test/\nOrigin: https://a.test\nAccess-Control-Request-Method: PUT"
+	f("cors: [https://a.test], basic_auth: users", preflight, "status 204", "")
+	f("cors: [https://a.test]", preflight, "status 204", "acme")
 }
