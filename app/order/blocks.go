@@ -112,9 +112,14 @@ func (e *Env) checkBlock(r store.Record) error {
 		return nil
 	}
 	var f tenant.Found
-	e.Router.Table().Tenants().ResolveName(&f, b.Tenant, time.Now().UnixNano()) // after an error it has no ID
+	tenants, now := e.Router.Table().Tenants(), time.Now().UnixNano()
+	tenants.ResolveName(&f, b.Tenant, now) // after an error it has no ID
 	if id := parseBlockKey(r.Key).Tenant; id > 0 && f.Identity() > 0 && f.Identity() != id {
-		return fmt.Errorf("tenant %s has the ID %d, not %d; give it the same ID everywhere, or block the address for all tenants", b.Tenant, f.Identity(), id)
+		advice := "give it the same ID everywhere, or block the address for all tenants"
+		if tenants.Inspect(&f, now).FromCache { // the name can have gone to another tenant since
+			advice = fmt.Sprintf("run %q, %s", "jetway tenants refresh "+word(b.Tenant), advice)
+		}
+		return fmt.Errorf("tenant %s has the ID %d, not %d; %s", b.Tenant, f.Identity(), id, advice)
 	}
 	return nil
 }
