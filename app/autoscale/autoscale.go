@@ -26,7 +26,7 @@ import (
 // Config is the configuration of autoscaling.
 type Config struct {
 	StateDir string // empty: orders are forgotten at a restart
-	// largest number of members in all elastic clusters together, including starting ones; 0: no limit
+	// largest number of members in all elastic clusters together, including starting ones; a member of two clusters counts twice; 0: no limit
 	MaxMembers int `key:"max_members" max:"1000000"`
 	Clusters   []ClusterConfig
 }
