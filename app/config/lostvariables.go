@@ -59,8 +59,15 @@ const savedVariables = "last-variables"
 // passedOn stands before a saved name whose value the process was started with, as systemd does it.
 const passedOn = "$"
 
+// savedVariablesIn returns the lines of savedVariables in a folder for state.
+func savedVariablesIn(stateDir string) []string {
+	saved, _ := files.ReadMax(filepath.Join(stateDir, savedVariables), yamlSizeMax) // without it, there is nothing to compare
+	return strings.Fields(string(saved))
+}
+
 func (c *Config) saveVariables() error {
 	var lines []string
+	before := savedVariablesIn(c.StateDir) // a process keeps a value that the file has lost since its start
 	isOnlyForRoot := os.Getenv("INVOCATION_ID") != "" && checkVariablesFile(c.File) != nil
 	data, _ := readSmallFile(VariablesFile(c.File)) // without it, nothing was passed on from there
 	inFile := parseVariables(string(data))
@@ -69,7 +76,7 @@ func (c *Config) saveVariables() error {
 		case !c.environment.hasValue(name):
 		case !isOfProcess:
 			lines = append(lines, name)
-		case isOnlyForRoot || inFile[name] != "":
+		case isOnlyForRoot || inFile[name] != "" || slices.Contains(before, passedOn+name):
 			lines = append(lines, passedOn+name)
 		}
 	}
@@ -85,8 +92,7 @@ func (c *Config) saveVariables() error {
 // may lose its value, because a crash can empty the file.
 func (c *Config) CheckSavedVariables(hasCrashed bool) error {
 	path := filepath.Join(c.StateDir, savedVariables)
-	saved, _ := files.ReadMax(path, yamlSizeMax) // without it, there is nothing to compare
-	for _, line := range strings.Fields(string(saved)) {
+	for _, line := range savedVariablesIn(c.StateDir) {
 		name, wasPassedOn := strings.CutPrefix(line, passedOn)
 		if !c.environment.inText[name] || c.environment.hasValue(name) {
 			continue

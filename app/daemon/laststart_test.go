@@ -170,6 +170,12 @@ func TestStartKeepsVariables(t *testing.T) {
 		f(folder, "before Jetway crashed", "")
 		f(func() error { return errors.Join(afterStop(), folder()) }, "", "")
 	}
+	t.Setenv("TEST_HOST", "a.example.com")
+	f(values, "", "")
+	f(empty, "", "") // a reload or an upgrade, in which the process keeps the value
+	os.Unsetenv("TEST_HOST")
+	f(empty, "before Jetway crashed", "")
+	f(afterStop, "", "")
 	t.Setenv("TEST_HOST", "a.example.com") // of a container
 	f(none, "", "")
 	os.Unsetenv("TEST_HOST")
