@@ -88,11 +88,29 @@ func (c *Config) saveVariables() error {
 	return files.ReplaceText(path, 0o600, time.Time{}, strings.Join(lines, "\n")+"\n")
 }
 
-// CheckSavedVariables is CheckVariables for a new process, which compares with the last one. If that has crashed, no variable
-// may lose its value, because a crash can empty the file.
-func (c *Config) CheckSavedVariables(hasCrashed bool) error {
-	path := filepath.Join(c.StateDir, savedVariables)
-	for _, line := range savedVariablesIn(c.StateDir) {
+// PossibleStateDirs returns the folders for state that the last process may have used. If the name of the load balancer is
+// the default of a variable, that process may have had a value, and so another folder.
+func (c *Config) PossibleStateDirs() []string {
+	written := c.environment.written[expandedValue{"name", c.Name}]
+	givesDefault := func(name string) bool {
+		return strings.Contains(written, "${"+name+":-") && !c.environment.hasValue(name)
+	}
+	dirs := []string{c.StateDir}
+	if filepath.Base(c.StateDir) != files.Name(c.Name, "") || !slices.ContainsFunc(slices.Collect(maps.Keys(c.environment.inText)), givesDefault) {
+		return dirs
+	}
+	entries, _ := os.ReadDir(filepath.Dir(c.StateDir)) // it is missing before the first start
+	for _, e := range entries {
+		dirs = append(dirs, filepath.Join(filepath.Dir(c.StateDir), e.Name()))
+	}
+	return dirs
+}
+
+// CheckSavedVariables is CheckVariables for a new process, which compares with the last one, whose folder is stateDir. If that
+// has crashed, no variable may lose its value, because a crash can empty the file.
+func (c *Config) CheckSavedVariables(stateDir string, hasCrashed bool) error {
+	path := filepath.Join(stateDir, savedVariables)
+	for _, line := range savedVariablesIn(stateDir) {
 		name, wasPassedOn := strings.CutPrefix(line, passedOn)
 		if !c.environment.inText[name] || c.environment.hasValue(name) {
 			continue

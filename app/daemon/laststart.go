@@ -72,18 +72,31 @@ func startRecord(file string, stopped bool) string {
 // that was in use, and the problem. It always does so if the file would end orders.
 func LoadConfigOrSaved(file string) (cfg *config.Config, problem, err error) {
 	cfg, problem, err = loadConfigOrSaved(file, "/run/systemd/container")
-	if err != nil || config.CheckRegular(file) != nil || !usesFile(cfg.StateDir, file) {
+	if err != nil || config.CheckRegular(file) != nil {
 		return cfg, problem, err
 	}
-	if err := cfg.CheckSavedVariables(string(readRecord(cfg.StateDir)) == startRecord(file, false)); err != nil {
-		return nil, nil, err
+	if dir := lastStateDir(cfg.PossibleStateDirs(), file); dir != "" {
+		if err := cfg.CheckSavedVariables(dir, string(readRecord(dir)) == startRecord(file, false)); err != nil {
+			return nil, nil, err
+		}
 	}
-	if problem == nil {
+	if problem == nil && usesFile(cfg.StateDir, file) {
 		if last, problem := checkRenamesSince(cfg); problem != nil {
 			return last, problem, nil
 		}
 	}
 	return cfg, problem, err
+}
+
+// lastStateDir returns the one of dirs whose process was the last to use a file; empty: none has used it.
+func lastStateDir(dirs []string, file string) (last string) {
+	var lastAt time.Time
+	for _, dir := range dirs {
+		if record, err := os.Stat(filepath.Join(dir, lastStart)); err == nil && record.ModTime().After(lastAt) && usesFile(dir, file) {
+			last, lastAt = dir, record.ModTime()
+		}
+	}
+	return last
 }
 
 // usesFile reports whether the last process with a folder for state has used a file.

@@ -182,6 +182,40 @@ func TestStartKeepsVariables(t *testing.T) {
 	f(none, "", "")
 }
 
+// TestStartKeepsName: the default of the name leads to another folder for state, which does not know of the crash.
+func TestStartKeepsName(t *testing.T) {
+	t.Setenv("STATE_DIRECTORY", t.TempDir())
+	r := newReloadFixture(t)
+	r.write("lb.conf", strings.Replace(reloadConf, "lb1", "${TEST_NAME:-lb1}", 1))
+	now := time.Now().Add(-time.Hour)
+	f := func(variables string, stops bool, wantError string) {
+		t.Helper()
+		r.write("environment", variables)
+		cfg, _, err := LoadConfigOrSaved(r.path)
+		if err != nil || wantError != "" {
+			if err == nil || wantError == "" || !strings.Contains(err.Error(), wantError) {
+				t.Errorf("error %v, want %q", err, wantError)
+			}
+			return
+		}
+		if err := os.MkdirAll(cfg.StateDir, 0o700); err != nil {
+			t.Fatal(err)
+		}
+		r.current.Store(cfg)
+		r.stopping, now = false, now.Add(time.Second)
+		r.save(stops)
+		if err := os.Chtimes(filepath.Join(cfg.StateDir, lastStart), now, now); err != nil {
+			t.Fatal(err)
+		}
+	}
+	f("TEST_NAME=lb2", false, "")
+	f("", false, "lb2/last-variables")
+	f("TEST_NAME=lb3", true, "")
+	f("", false, "") // only the last process counts
+	f("TEST_NAME=lb2", false, "")
+	f("", false, "lb2/last-variables") // although lb1 has a record now
+}
+
 // TestCopyAfterFullDisk: without the copy, a start would accept a file that ends orders, and fail with an invalid one.
 func TestCopyAfterFullDisk(t *testing.T) {
 	f := func(stopping, isUpgrading bool) {
