@@ -1,5 +1,7 @@
 package tenant
 
+import "strings"
+
 // Gaps is what a valid tenants file leaves out. That is harmless by itself, but can be an accident of an export if the
 // file before it said more.
 type Gaps struct {
@@ -28,23 +30,14 @@ func (l *List) LostColumn(next *List, plans []Plan) (column, first string, n int
 	return "plan", first, n
 }
 
-// LostGuard returns a plan of before whose allow_from would no longer guard its tenants, because after lacks its name; empty:
-// there is none. l has the tenants; nil: a directory has them, and can name any plan.
-func (l *List) LostGuard(before, after []Plan) string {
-	for i := range before {
-		p := &before[i]
-		if len(p.AllowFrom) == 0 || p.AllowFromDryRun || HasPlan(after, p.Name) {
-			continue
-		}
-		if l == nil {
-			return p.Name
-		}
-		names := l.numbers.names()
-		if _, n := l.countAlsoIn(l, func(f Facts) bool { return f.Plan != 0 && HasPlan(before[i:i+1], names[f.Plan]) }); n > 0 {
-			return p.Name
-		}
+// MayGivePlan reports whether a tenant can have a plan by its entry. l nil: another directory has the tenants, and can name any plan.
+func (l *List) MayGivePlan(plan string) bool {
+	if l == nil {
+		return true
 	}
-	return ""
+	names := l.numbers.names()
+	_, n := l.countAlsoIn(l, func(f Facts) bool { return f.Plan != 0 && strings.EqualFold(plan, names[f.Plan]) })
+	return n > 0
 }
 
 // CutTenant returns the last tenant of next if its file may end before its line does; empty: there is no sign of that. A part

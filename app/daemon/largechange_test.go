@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"jetway/app/config"
@@ -113,4 +114,53 @@ services: {app: {hosts: ["*.app.test"], domains: {d: {}}}}}`), 0o600)
 		f(directory, "gold: {}", "", "gold", false)
 	}
 	f("file: t.csv", "gold"+office, "office"+office, "office", false)
+}
+
+// changeOf returns what checkLargeChange says of two configurations, each with the tenants file t.csv.
+func changeOf(t *testing.T, before, tenantsBefore, after, tenantsAfter string) string {
+	t.Helper()
+	dir := t.TempDir()
+	os.WriteFile(filepath.Join(dir, "site.key"), []byte(strings.Repeat("A", 43)+"=\n"), 0o600)
+	load := func(text, tenants string) (*config.Config, *tenantDirectory) {
+		os.WriteFile(filepath.Join(dir, "t.csv"), []byte(tenants), 0o600)
+		os.WriteFile(filepath.Join(dir, "lb.conf"), []byte(`{loadbalancer: {site: eu, sites: {eu: {balancers: ["192.0.2.1:4700"]}},
+site_link: {listen: ":4700", key_file: site.key}}, `+text+"}"), 0o600)
+		cfg, err := config.Load(filepath.Join(dir, "lb.conf"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		list, err := cfg.ReadTenantList(new(tenant.PlanNumbers))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return cfg, directoryOfFile(cfg, list)
+	}
+	old, oldTenants := load(before, tenantsBefore)
+	next, nextTenants := load(after, tenantsAfter)
+	if err := checkLargeChange(old, next, oldTenants, nextTenants); err != nil {
+		return err.Error()
+	}
+	return ""
+}
+
+// TestRenamedPlanWaits: the file is valid if all its keys have the new name, but none of them counts for the tenants.
+func TestRenamedPlanWaits(t *testing.T) {
+	f := func(inTenants, inService, lost string) {
+		t.Helper()
+		const tenants = "name,id,plan\nacme,1,gold\n"
+		for _, directory := range []string{"file: t.csv", "store: true"} {
+			before := `tenants: {directory: {` + directory + `}, plans: {gold: {}}, ` + inTenants + `},
+services: {app: {hosts: [app.test], members: ["192.0.2.2:80"], ` + inService + `}}`
+			after := strings.ReplaceAll(before, "gold", "pro")
+			if got := changeOf(t, before, tenants, after, tenants); got != "plan gold is removed, so its tenants lose its "+lost {
+				t.Errorf("%s: %q", directory, got)
+			}
+			if got := changeOf(t, before, tenants, after, "name,id,plan\nacme,1,pro\n"); got != "" && directory == "file: t.csv" {
+				t.Errorf("renamed in both files: %q", got)
+			}
+		}
+	}
+	f("residency: [{sites: [eu], plans: [gold]}]", "", "residency")
+	f("", "rules: [{path_prefix: /export, plans: [gold], respond: 402}]", "rules")
+	f("", `domains: {private: {members: ["192.0.2.3:80"], plans: [gold]}}`, "domain")
 }

@@ -8,6 +8,8 @@ import (
 
 	"jetway/app/config"
 	"jetway/balancer"
+	"jetway/proxy/filter"
+	"jetway/tenant"
 )
 
 // largeChangeShare is the share of hosts or tenants that a changed file can take
@@ -95,6 +97,41 @@ func signatureChanges(old, next *config.Config) (changes []string) {
 		}
 	}
 	return changes
+}
+
+// LostPlans returns the plans that next removes or renames, although tenants still have them, and are guarded or placed by
+// them. list has the tenants of next; nil: another directory has them.
+func LostPlans(old, next *config.Config, list *tenant.List) (changes []string) {
+	for i := range old.Tenants.Plans {
+		p := &old.Tenants.Plans[i]
+		if tenant.HasPlan(next.Tenants.Plans, p.Name) {
+			continue
+		}
+		if uses := usesOfPlan(old, p); uses != nil && list.MayGivePlan(p.Name) {
+			changes = append(changes, fmt.Sprintf("plan %s is removed, so its tenants lose its %s", p.Name, strings.Join(uses, " and ")))
+		}
+	}
+	return changes
+}
+
+// usesOfPlan returns what a plan decides of who reaches its tenants, and where they are served.
+func usesOfPlan(c *config.Config, p *tenant.Plan) (uses []string) {
+	if keepsOut(p) {
+		uses = append(uses, "allow_from")
+	}
+	if slices.ContainsFunc(c.Tenants.Residency, func(r tenant.Residency) bool { return slices.Contains(r.Plans, p.Name) }) {
+		uses = append(uses, "residency")
+	}
+	if slices.ContainsFunc(c.Clusters, func(cl balancer.ClusterConfig) bool { return slices.Contains(cl.Plans, p.Name) }) {
+		uses = append(uses, "domain")
+	}
+	for i := range c.Clusters {
+		filters, _ := c.AccessOf(c.Clusters[i].Key)
+		if slices.ContainsFunc(filters.Rules, func(r filter.Rule) bool { return slices.Contains(r.Match.Plans, p.Name) }) {
+			return append(uses, "rules")
+		}
+	}
+	return uses
 }
 
 // LargeMoves returns what after takes away from where it is served, if that is more
