@@ -20,7 +20,7 @@ func (c largeChange) Error() string { return string(c) }
 
 // checkLargeChange returns a largeChange if next removes a domain, changes who
 // must be signed, takes many hosts or tenants away from where they are served, loses the value of a variable or a
-// plan that guards or places tenants, or changes tenants by one of tenant.Gaps.
+// plan that guards or places tenants, renames a tenant that it lists, or changes tenants by one of tenant.Gaps.
 // The file may be half-written: it can be valid although its end is missing.
 func checkLargeChange(old, next *config.Config, oldTenants, nextTenants *tenantDirectory) error {
 	changes := diff.DomainChanges(old, next)
@@ -30,6 +30,7 @@ func checkLargeChange(old, next *config.Config, oldTenants, nextTenants *tenantD
 	if d := next.Tenants.Directory; nextTenants.list != nil || d.Store || d.SQL != nil || d.HTTP != nil {
 		changes = append(changes, diff.LostPlans(old, next, nextTenants.list)...)
 	}
+	changes = append(changes, diff.RenamedTenants(next, oldTenants.list, nextTenants.list)...)
 	if column, first, n := oldTenants.list.LostColumn(nextTenants.list, next.Tenants.Plans); n > 0 {
 		changes = append(changes, fmt.Sprintf("the tenants file has lost its column %q, which restricts %d of %d tenants, such as %q", column, n, oldTenants.list.Len(), first))
 	}

@@ -164,3 +164,28 @@ services: {app: {hosts: [app.test], members: ["192.0.2.2:80"], ` + inService + `
 	f("", "rules: [{path_prefix: /export, plans: [gold], respond: 402}]", "rules")
 	f("", `domains: {private: {members: ["192.0.2.3:80"], plans: [gold]}}`, "domain")
 }
+
+// TestRenameOfListedTenantWaits: the lists of the configuration go by name, so they do not follow the ID.
+func TestRenameOfListedTenantWaits(t *testing.T) {
+	f := func(inTenants, inService, where string) {
+		t.Helper()
+		text := `tenants: {directory: {file: t.csv}, ` + inTenants + `},
+services: {app: {hosts: [app.test], members: ["192.0.2.2:80"], ` + inService + `}}`
+		check := func(listed, lines, want string) {
+			t.Helper()
+			if got := changeOf(t, text, "name,id,active\nacme,1,\nbolt,2,\n", strings.ReplaceAll(text, "acme", listed), "name,id,active\n"+lines); got != want {
+				t.Errorf("%s lists %s, and the file has %q: %q, want %q", where, listed, lines, got, want)
+			}
+		}
+		waits := "tenant acme is renamed to apex, which " + where + " does not list"
+		check("acme", "apex,1,\nbolt,2,\n", waits)
+		check("acme, apex", "apex,1,\nbolt,2,\n", "")
+		check("apex", "apex,1,\nbolt,2,\n", "")
+		check("acme", "apex,1,no\nbolt,2,\n", "")
+		check("acme", "acme,1,\napex,2,\n", "")
+		check("acme", "bolt,2,\n", "")
+	}
+	f("plans: {office: {tenants: [acme], allow_from: [192.0.2.0/24]}}", "", "plan office")
+	f("residency: [{sites: [eu], tenants: [acme]}]", "", "tenants.residency")
+	f("", `domains: {private: {members: ["192.0.2.3:80"], tenants: [acme]}}`, "domain private")
+}

@@ -134,6 +134,46 @@ func usesOfPlan(c *config.Config, p *tenant.Plan) (uses []string) {
 	return uses
 }
 
+// RenamedTenants returns the first tenant that has kept its ID under another name, while a plan, a residency or a domain of
+// next lists only the former one. before and after are tenants files, and can be nil.
+func RenamedTenants(next *config.Config, before, after *tenant.List) (changes []string) {
+	type listing struct {
+		where, name string
+		all         []string
+	}
+	lost := map[tenant.ID][]listing{}
+	look := func(where string, names []string) {
+		for _, name := range names {
+			was, outcome := before.Lookup([]byte(name), 0)
+			if is, _ := after.Lookup([]byte(name), 0); outcome != tenant.Unknown && is.ID != was.ID {
+				lost[was.ID] = append(lost[was.ID], listing{where, name, names})
+			}
+		}
+	}
+	for i := range next.Tenants.Plans {
+		look("plan "+next.Tenants.Plans[i].Name, next.Tenants.Plans[i].Tenants)
+	}
+	for _, r := range next.Tenants.Residency {
+		look("tenants.residency", r.Tenants)
+	}
+	for i := range next.Clusters {
+		look("domain "+next.Clusters[i].Key.Domain, next.Clusters[i].Tenants)
+	}
+	if len(lost) == 0 || after == nil {
+		return nil
+	}
+	after.Each(func(name []byte, f tenant.Facts) bool {
+		for _, l := range lost[f.ID] {
+			if !f.Inactive && !slices.Contains(l.all, string(name)) { // the end of its access must not wait
+				changes = append(changes, fmt.Sprintf("tenant %s is renamed to %s, which %s does not list", l.name, name, l.where))
+			}
+		}
+		return true
+	})
+	slices.Sort(changes)
+	return changes[:min(len(changes), 1)]
+}
+
 // LargeMoves returns what after takes away from where it is served, if that is more
 // than a small share: host patterns, and those of the named tenants.
 func LargeMoves(before, after *Side, names []string) (changes []string) {
