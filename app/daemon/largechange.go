@@ -20,10 +20,10 @@ func (c largeChange) Error() string { return string(c) }
 
 // checkLargeChange returns a largeChange if next removes a domain, changes who
 // must be signed, takes many hosts or tenants away from where they are served, loses the value of a variable or a
-// plan that guards or places tenants, renames a tenant that it lists, or changes tenants by one of tenant.Gaps.
+// plan that guards or places tenants, renames a tenant that it lists or a field of the directory, or changes tenants by one of tenant.Gaps.
 // The file may be half-written: it can be valid although its end is missing.
 func checkLargeChange(old, next *config.Config, oldTenants, nextTenants *tenantDirectory) error {
-	changes := diff.DomainChanges(old, next)
+	changes := append(diff.DomainChanges(old, next), diff.RenamedFields(old, next)...)
 	if names := old.LostVariables(next); len(names) > 0 {
 		changes = append(changes, fmt.Sprintf("%q has lost the value of %s", config.VariablesFile(old.File), strings.Join(names, ", ")))
 	}

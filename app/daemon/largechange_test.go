@@ -189,3 +189,21 @@ services: {app: {hosts: [app.test], members: ["192.0.2.2:80"], ` + inService + `
 	f("residency: [{sites: [eu], tenants: [acme]}]", "", "tenants.residency")
 	f("", `domains: {private: {members: ["192.0.2.3:80"], tenants: [acme]}}`, "domain private")
 }
+
+// TestRenamedFieldWaits: to an HTTP directory, a misspelt name is like a field that no tenant has.
+func TestRenamedFieldWaits(t *testing.T) {
+	text := func(field string) string {
+		return `tenants: {directory: {http: {url: "http://192.0.2.4/{tenant}"}, ` + field + `}}, services: {app: {hosts: [app.test], members: ["192.0.2.2:80"]}}`
+	}
+	f := func(before, after string, waits bool) {
+		t.Helper()
+		if got := changeOf(t, text(before), "", text(after), ""); (got != "") != waits {
+			t.Errorf("%q to %q: %q", before, after, got)
+		}
+	}
+	for _, key := range []string{"domain_column: ", "state_column: ", "settings_column: "} {
+		f(key+"extra", key+"extar", true)
+		f(key+"extra", key+"Extra", false)
+		f("", key+"extra", false)
+	}
+}

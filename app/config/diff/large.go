@@ -174,6 +174,25 @@ func RenamedTenants(next *config.Config, before, after *tenant.List) (changes []
 	return changes[:min(len(changes), 1)]
 }
 
+// RenamedFields returns the fields of an HTTP directory that next calls differently. A wrong name is an error with a file or a
+// database, but a response may leave out each of these.
+func RenamedFields(old, next *config.Config) (changes []string) {
+	if old.Tenants.Directory.HTTP == nil || next.Tenants.Directory.HTTP == nil {
+		return nil
+	}
+	were, are := &old.Tenants.Directory.Columns, &next.Tenants.Directory.Columns
+	for _, f := range []struct{ key, was, is, lost string }{
+		{"domain_column", were.Domain, are.Domain, "domain"},
+		{"state_column", were.State, are.State, "state"},
+		{"settings_column", were.Settings, are.Settings, "own allow_from, limits and quotas"},
+	} {
+		if f.was != "" && f.is != "" && !strings.EqualFold(f.was, f.is) {
+			changes = append(changes, fmt.Sprintf("%s changes from %q to %q, so tenants lose their %s unless the directory sends that field", f.key, f.was, f.is, f.lost))
+		}
+	}
+	return changes
+}
+
 // LargeMoves returns what after takes away from where it is served, if that is more
 // than a small share: host patterns, and those of the named tenants.
 func LargeMoves(before, after *Side, names []string) (changes []string) {

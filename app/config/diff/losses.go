@@ -33,7 +33,8 @@ func (d *Changes) compareAccess(before, after *Side) {
 		rest      string
 	}
 	losses, seen := map[string]bool{}, map[comparison]bool{}
-	for _, text := range slices.Concat(lostClientCerts(before, after), lostNetworks(&before.cfg.Tenants, &after.cfg.Tenants), lostChecks(before, after), lostByRoutes(before.cfg, after.cfg)) {
+	for _, text := range slices.Concat(lostClientCerts(before, after), lostNetworks(&before.cfg.Tenants, &after.cfg.Tenants), lostChecks(before, after), lostByRoutes(before.cfg, after.cfg),
+		RenamedFields(before.cfg, after.cfg)) {
 		losses[text] = true
 	}
 	ofRules := config.NewAccessChange(before.cfg, after.cfg)
