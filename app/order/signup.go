@@ -378,14 +378,29 @@ func (e *Env) changeSettings(t *stored.Tenant, changes []string) error {
 	if len(changes) == 0 {
 		return nil
 	}
+	var named []string
 	for _, change := range changes {
 		if err := t.ChangeSettings(change); err != nil {
 			return inField("set", err)
 		}
+		named = append(named, tenant.NamedSettings(change)...)
 	}
 	settings, err := tenant.ParseSettings(t.Entry().Settings)
 	if err != nil {
 		return inField("set", err)
+	}
+	// A quota that stays as it is can name an amount or a service that is gone.
+	stays := func(quota string) bool {
+		return !slices.ContainsFunc(named, func(key string) bool { return strings.HasPrefix(key, quota) })
+	}
+	if stays("daily_quota") {
+		settings.Daily = nil
+	}
+	if stays("monthly_quota") {
+		settings.Monthly = nil
+	}
+	if stays("minute_quota") {
+		settings.Minute = nil
 	}
 	return e.checkSettings(&settings)
 }

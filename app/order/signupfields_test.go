@@ -66,3 +66,22 @@ func TestPlaceThatAReleaseHasReplaced(t *testing.T) {
 		f("core", "web", "")
 	})
 }
+
+// TestSetBesideAQuotaThatIsGone: the configuration can lose the amount or the service of a tenant's own quota.
+func TestSetBesideAQuotaThatIsGone(t *testing.T) {
+	f := func(has, change string, isTaken bool) {
+		t.Helper()
+		e := withStates(t)
+		acme := e.Stored.Named("acme")
+		acme.SetSettings(has)
+		if err := e.changeSettings(acme, []string{change}); (err == nil) != isTaken {
+			t.Errorf("%s beside %s: %v", change, has, err)
+		}
+	}
+	f("daily_quota.amounts=gone:5", "allow_from=192.0.2.0/24", true)
+	f("minute_quota.amounts=gone:5", "daily_quota.requests=5", true)
+	f("monthly_quota.service=gone", "tenant_rate=5", true)
+	f("monthly_quota.service=gone", "monthly_quota.requests=5", false) // it would not count
+	f("", "daily_quota.amounts.gone=5", false)
+	f("", `{"minute_quota": {"amounts": {"gone": 5}}}`, false)
+}
