@@ -161,10 +161,12 @@ type environment struct {
 	variables map[string]bool
 	// inText has the names of all variables that the text uses.
 	inText map[string]bool
+	// late has those without a value that a reload has added to the text.
+	late []string
 }
 
 func newEnvironment(lookup func(string) (string, bool)) environment {
-	return environment{lookup, map[expandedValue]string{}, map[string]bool{}, map[string]bool{}}
+	return environment{lookup, map[expandedValue]string{}, map[string]bool{}, map[string]bool{}, nil}
 }
 
 // isCommonVariable reports whether every program needs this variable, and no

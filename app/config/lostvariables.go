@@ -29,6 +29,21 @@ func (c *Config) CheckVariables(next *Config) error {
 	return checkVariablesFile(c.File)
 }
 
+// WarnOfNewVariables adds a warning to next for the defaults of variables that the process did not use at its start. systemd
+// has passed on the file "environment" only as it was then, and it can be only for root.
+func (c *Config) WarnOfNewVariables(next *Config) {
+	e := &next.environment
+	e.late = slices.DeleteFunc(e.notOfProcess(), func(name string) bool {
+		return e.has(name) || c.environment.inText[name] && !slices.Contains(c.environment.late, name)
+	})
+	if len(e.late) == 0 || os.Getenv("INVOCATION_ID") == "" { // see warnOfUnreadVariables
+		return
+	}
+	if err := checkVariablesFile(c.File); err != nil {
+		next.Warnings = append(next.Warnings, Problem{File: c.File, Message: "the default counts for " + strings.Join(e.late, ", ") + " until a restart, because " + err.Error()})
+	}
+}
+
 // checkVariablesFile returns an error if the file "environment" beside a configuration is there, but cannot be read.
 func checkVariablesFile(path string) error {
 	file := VariablesFile(path)

@@ -167,6 +167,7 @@ func stageFiles(old *config.Config, o admin.ConfigFile, drafts drafts) (*config.
 	if err != nil {
 		return nil, nil, err
 	}
+	old.WarnOfNewVariables(next)
 	if old.StateDir == "" {
 		next.DisableStateDir()
 	}

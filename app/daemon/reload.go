@@ -206,6 +206,7 @@ func loadNext(old *config.Config) (*config.Config, error) {
 	if old.StateDir == "" {
 		next.DisableStateDir()
 	}
+	old.WarnOfNewVariables(next)
 	return next, old.CheckVariables(next)
 }
 

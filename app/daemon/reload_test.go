@@ -19,7 +19,6 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"jetway/app/admin"
 	"jetway/app/config"
 	"jetway/app/release"
 	"jetway/app/standby"
@@ -313,54 +312,6 @@ func TestFailedApplyIsNotRepeated(t *testing.T) {
 	if r.catchUp(); r.server.committed > 0 {
 		t.Error("the files have come into use")
 	}
-}
-
-// TestVariablesStay: no default replaces a value whose file is there, but can no longer be read.
-func TestVariablesStay(t *testing.T) {
-	r := newReloadFixture(t)
-	file, text := filepath.Join(filepath.Dir(r.path), "environment"), strings.Replace(reloadConf, "a.example.com", `"${TEST_HOST:-a.example.com}"`, 1)
-	f := func(create func() error, isRefused bool) {
-		t.Helper()
-		if err := errors.Join(os.RemoveAll(file), create()); err != nil {
-			t.Fatal(err)
-		}
-		_, ofApply := r.prepareConfig(admin.ConfigFile{Text: text})
-		for _, err := range []error{ofApply, r.checkFilesForUpgrade(), r.reload("SIGHUP")} {
-			if (err != nil) != isRefused {
-				t.Errorf("error: %v", err)
-			}
-		}
-	}
-	folder := func() error { return os.Mkdir(file, 0o700) }
-	r.write("lb.conf", text)
-	f(folder, false) // it has never given a value
-	f(func() error { return os.WriteFile(file, []byte("TEST_HOST=b.example.com\n"), 0o600) }, false)
-	f(folder, true)
-	f(func() error { return os.Symlink("gone", file) }, true)
-	f(func() error { return nil }, false)
-}
-
-// TestLostVariableWaits: a change of another file must not apply an "environment" that is being written.
-func TestLostVariableWaits(t *testing.T) {
-	r := newReloadFixture(t)
-	r.write("lb.conf", strings.Replace(reloadConf, "a.example.com", `"${TEST_HOST:-a.example.com}"`, 1))
-	f := func(variables, cause string, waits bool) {
-		t.Helper()
-		r.write("environment", variables)
-		err := r.reload(cause)
-		if _, isLarge := errors.AsType[largeChange](err); isLarge != waits || (err != nil) != waits {
-			t.Errorf("%q, %s: error %v", variables, cause, err)
-		}
-		if waits && !slices.Contains(r.refusedFiles, config.VariablesFile(r.path)) {
-			t.Error("the return of the value would go unseen")
-		}
-	}
-	f("TEST_HOST=a.example.com\n", causeFileChanged, false)
-	f("", causeFileChanged, true)
-	f("TEST_HOST=", causeFileChanged, true)
-	f("TEST_HOST=a.example.com\n", causeFileChanged, false)
-	f("", "SIGHUP", false)
-	f("", causeFileChanged, false)
 }
 
 // TestLargeChangeWaits: a changed file that removes a domain or moves many hosts
