@@ -77,6 +77,25 @@ func TestAbortNamesWhatIsLost(t *testing.T) {
 	}
 }
 
+// TestGoingBackSaysHowToEnd: the advice for a finished release would make the bad version the only one.
+func TestGoingBackSaysHowToEnd(t *testing.T) {
+	k := newKeeper(t, t.TempDir())
+	f := func(err error, want string) {
+		t.Helper()
+		if got := k.Statuses()[0].Notes; err != nil || len(got) != 1 || !strings.Contains(got[0], want) {
+			t.Fatalf("%q, %v; want %q", got, err, want)
+		}
+	}
+	if err := startRelease(t, 100)(k); err != nil {
+		t.Fatal(err)
+	}
+	f(finishRelease(t)(k), "move its members to blue")
+	_, _, err := k.Start(t.Context(), Order{Service: "shop", To: "blue", Percent: 100})
+	f(err, `run "jetway release finish shop" before you remove green`)
+	_, _, err = k.Abort(t.Context(), Order{Service: "shop"})
+	f(err, "move its members to blue")
+}
+
 // TestOwnStepsNameWhatIsLost: also a protection that the old domain has got after the start.
 func TestOwnStepsNameWhatIsLost(t *testing.T) {
 	for protected, verdict := range []Verdict{Unclear, Worse} {

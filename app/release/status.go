@@ -138,8 +138,13 @@ func (k *Keeper) status(r Record) Status {
 
 func (k *Keeper) replacedNotes(r *Record) (notes []string) {
 	for _, named := range slices.Sorted(maps.Keys(r.Replaced)) {
-		if _, hasTenants := k.inConfiguration(r, named); hasTenants && !k.isFollowed(r, named, r.Replaced[named]) {
-			notes = append(notes, fmt.Sprintf(`%s serves in place of %s only because of a release; move its members to %[2]s and remove it, or give it the tenants in the configuration and remove %[2]s`, r.Replaced[named], named))
+		serving := r.Replaced[named]
+		switch _, hasTenants := k.inConfiguration(r, named); {
+		case !hasTenants || k.isFollowed(r, named, serving):
+		case r.State == balancer.Running && r.From == serving && r.To == named:
+			notes = append(notes, fmt.Sprintf(`the tenants of %s go back to %s; at 100%%, run "jetway release finish %s" before you remove %[1]s`, serving, named, r.Service))
+		default:
+			notes = append(notes, fmt.Sprintf(`%s serves in place of %s only because of a release; move its members to %[2]s and remove it, or give it the tenants in the configuration and remove %[2]s`, serving, named))
 		}
 	}
 	return notes
