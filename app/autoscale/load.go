@@ -35,6 +35,8 @@ type MemberLoad struct {
 	InFlight  int64
 	Sessions  int  // bound to it; 1 if they cannot be counted
 	IsDrained bool // by an order, and not by itself
+	// HasCookies says that the clients keep its sessions, so Sessions is no count.
+	HasCookies bool
 }
 
 // RouterFleet is the Fleet of a running load balancer.
@@ -67,7 +69,7 @@ func (f *RouterFleet) Observe(now time.Time) []Observation {
 			m := MemberLoad{ID: s.Member.ID, Host: s.Member.Host, State: s.State, Static: s.Member.Source == balancer.SourceStatic, InFlight: s.InFlight, IsDrained: s.Drained}
 			switch c.Config.Affinity.Mode {
 			case balancer.AffinityCookie, balancer.AffinityRoute:
-				m.Sessions = 1 // stored at the clients, so there may be some until the end of the drain
+				m.Sessions, m.HasCookies = 1, true // stored at the clients, so there may be some until the end of the drain
 			default:
 				m.Sessions = f.Router.SessionsOf(u)
 			}

@@ -102,6 +102,22 @@ func TestScalerInDrainedZone(t *testing.T) {
 	})
 }
 
+func TestDecisionsCountNoSessionsOfCookies(t *testing.T) {
+	inRig(t, func(r *rig) {
+		r.members = []MemberLoad{{ID: "a", State: "up", Sessions: 1, HasCookies: true}, {ID: "b", State: "up", Sessions: 1, HasCookies: true}}
+		r.run()
+		if err := r.scale(new(1)); err != nil {
+			t.Fatal(err)
+		}
+		r.want(r.after(time.Minute), "1 up, 0 draining")
+		for _, want := range []string{"it has the fewest requests (0)", "0 requests and any remaining sessions are cut off"} {
+			if d := r.scaler.Decisions(); !slices.ContainsFunc(d, func(d Decision) bool { return strings.HasSuffix(d.Reason, want) }) {
+				t.Errorf("no decision says %q: %+v", want, d)
+			}
+		}
+	})
+}
+
 // TestScalerRespectsUndrain: another member goes in place of the one that an operator wants.
 func TestScalerRespectsUndrain(t *testing.T) {
 	for _, isNewLeader := range []bool{false, true} {

@@ -47,7 +47,10 @@ func (s *Scaler) drainMembersLocked(c *cluster, now time.Time, n int) {
 			continue
 		}
 		n--
-		why := fmt.Sprintf("it has the fewest requests (%d) and sessions (%d)", m.InFlight, m.Sessions)
+		why := fmt.Sprintf("it has the fewest requests (%d)", m.InFlight)
+		if !m.HasCookies {
+			why += fmt.Sprintf(" and sessions (%d)", m.Sessions)
+		}
 		if c.reason() != "" {
 			why = c.reason() + "; " + why
 		}
@@ -147,7 +150,11 @@ func (s *Scaler) followStopsLocked(c *cluster, now time.Time) {
 				s.publishStateLocked()
 			}
 		case !now.Before(st.Deadline):
-			s.orderStopLocked(c, now, st, fmt.Sprintf("the drain time of %s is over; %d requests and %d sessions are cut off", c.settings.DrainTimeout, m.InFlight+atPeers, m.Sessions))
+			sessions := fmt.Sprint(m.Sessions)
+			if m.HasCookies {
+				sessions = "any remaining"
+			}
+			s.orderStopLocked(c, now, st, fmt.Sprintf("the drain time of %s is over; %d requests and %s sessions are cut off", c.settings.DrainTimeout, m.InFlight+atPeers, sessions))
 		case m.InFlight+atPeers == 0 && m.Sessions == 0 && now.Sub(st.DrainingSince) >= idleBeforeStop+c.reportAge:
 			s.orderStopLocked(c, now, st, "it is idle")
 		}
