@@ -13,14 +13,11 @@ func (s *Server) clusters() []ClusterView {
 	now := time.Now().UnixNano()
 	all := []ClusterView{}
 	table, lost := s.deps.Router.Table(), s.deps.LostMembers()
-	var placed map[string]int
-	if e := s.deps.Orders; e != nil && e.DirectoryConfig().Store {
-		placed = e.Stored.Domains()
-	}
+	placed := s.placedByDirectory()
 	for _, c := range table.Clusters() {
 		v := clusterView(c, now)
-		if n := placed[v.Domain]; n > 0 && !c.Config.TenantRanges.HasWildcard() {
-			v.Listed = strings.TrimPrefix(v.Listed+", "+strconv.Itoa(n)+" placed", ", ")
+		if text := placed(v.Domain); text != "" && !c.Config.TenantRanges.HasWildcard() {
+			v.Listed = strings.TrimPrefix(v.Listed+", "+text, ", ")
 		}
 		v.Sharing, v.MemberCapacity = table.Sharing(c, now)
 		if c.Config.Key.IsGuest() {
@@ -34,6 +31,26 @@ func (s *Server) clusters() []ClusterView {
 		all = append(all, v)
 	}
 	return all
+}
+
+// placedByDirectory returns a function that says which tenants the directory places in a domain. Only the store counts them.
+func (s *Server) placedByDirectory() func(domain string) string {
+	var counts map[string]int
+	var column string
+	if e := s.deps.Orders; e != nil && e.DirectoryConfig().Store {
+		counts = e.Stored.Domains()
+	} else if e != nil {
+		column = e.DirectoryConfig().Columns.Domain
+	}
+	return func(domain string) string {
+		switch {
+		case counts[domain] > 0:
+			return strconv.Itoa(counts[domain]) + " placed"
+		case column != "":
+			return "by column " + column
+		}
+		return ""
+	}
 }
 
 // byPool adds the hosts and counters of guests to the cluster whose members they use.

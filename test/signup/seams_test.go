@@ -169,6 +169,15 @@ func TestNameTooLongForDNS(t *testing.T) {
 	}
 }
 
+// TestStatusNamesTheColumnOfDomains: a domain whose tenants are "none" looks as if it could go.
+func TestStatusNamesTheColumnOfDomains(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	file := harness.WithFile("t.csv", "name,id,cell\nacme,1,private\n")
+	b := start(t, 1, options{directory: "file: t.csv, domain_column: cell", files: []harness.Option{file}})[0]
+	contains(t, b.mustRun(t, "status"), "900-999, by column cell")
+}
+
 func TestStatusKnowsTheDomainsOfStoredTenants(t *testing.T) {
 	harness.Thorough(t)
 	harness.Parallel(t)
