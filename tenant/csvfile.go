@@ -20,6 +20,9 @@ import (
 // A removed tenant keeps its line as a comment. So no other tenant gets its ID. The line never returns, because its cells, such as
 // hosts and the issuer's IDs, would let its customer into a new tenant with the same name.
 type CSVFile struct {
+	// Used has the IDs that Add leaves to their former tenants. It can be nil.
+	Used UsedIDs
+
 	claims    map[string]string // the tenant by each host that a change has given out
 	sheet     *sheet.Editor
 	columns   *Columns
@@ -72,15 +75,15 @@ func (f *CSVFile) Add(e Entry) (ID, error) {
 		return 0, fmt.Errorf("tenant %q already exists, with the id %d", old.Name, old.ID)
 	}
 	if f.sheet.Has(idColumn) {
-		e.ID = cmp.Or(e.ID, f.maxID+1)
+		e.ID = cmp.Or(e.ID, f.Used.next(f.maxID, e.Name))
 	}
 	f.Put(e, e.Hosts != "")
 	return e.ID, nil
 }
 
-// NeedsID reports whether Add would give a new tenant the next free ID, and returns the highest one so far.
-func (f *CSVFile) NeedsID() (highest ID, needs bool) {
-	return f.maxID, f.sheet.Has(idColumn)
+// NeedsID reports whether Add would give a new tenant the next free ID, and returns the one before that.
+func (f *CSVFile) NeedsID(name string) (highest ID, needs bool) {
+	return f.Used.next(f.maxID, name) - 1, f.sheet.Has(idColumn)
 }
 
 // Changed returns the tenants that differ from the text that was read, and the IDs of those of them that are removed.

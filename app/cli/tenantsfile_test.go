@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -134,6 +135,24 @@ func TestTenantsEdit(t *testing.T) {
 		f(command, 1, `no such tenant; did you mean "acme"?`, head+"acme,8,true\n#removed zed,9,true\n#deleted zed/9\nother,10,true\nnew,50,true\nzed,51,true\n")
 	}
 	f("remove nobody", 1, "no such tenant", head+"acme,8,true\n#removed zed,9,true\n#deleted zed/9\nother,10,true\nnew,50,true\nzed,51,true\n")
+}
+
+func TestAddAfterRemovalWithEditor(t *testing.T) {
+	file := writeConf(t, strings.Replace(goodConf, "loadbalancer:", "loadbalancer:\n  state_dir: state", 1)+"tenants: {identify: [{query: t}], directory: {file: tenants.csv}}\n")
+	tenants := filepath.Join(filepath.Dir(file), "tenants.csv")
+	os.WriteFile(tenants, []byte("acme,42\nzed,43\n"), 0o600)
+	cfg, err := config.Load(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	list, err := cfg.ReadTenantList(new(tenant.PlanNumbers))
+	if err := errors.Join(err, os.MkdirAll(cfg.StateDir, 0o700), cfg.SaveUsedIDs(list), os.WriteFile(tenants, []byte("acme,42\n"), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	var out bytes.Buffer
+	if code := execute([]string{"tenants", "add", "new", "-c", file}, &out, io.Discard); code != 0 || out.String() != "44\n" {
+		t.Errorf("exit code %d, ID %q", code, out.String())
+	}
 }
 
 // TestHostsWithLastDots: the commands read a host as the directory does.

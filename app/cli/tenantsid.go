@@ -26,7 +26,10 @@ func hasOthers(cfg *config.Config) bool { return cfg.Standby != nil || len(cfg.P
 func uniqueID(c *cobra.Command, f *tenant.CSVFile, name string, wanted tenant.ID) (tenant.ID, error) {
 	file, _ := c.Flags().GetString("config")
 	cfg, err := config.Outline(file)
-	highest, needsOne := f.NeedsID()
+	if err == nil {
+		f.Used = cfg.UsedIDs()
+	}
+	highest, needsOne := f.NeedsID(name)
 	if err != nil || !hasOthers(cfg) || !needsOne && wanted == 0 || f.Get(name).Name != "" && (c.Name() == "add" || f.Get(name).ID == wanted) {
 		return wanted, err
 	}

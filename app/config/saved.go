@@ -5,8 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
+	"strconv"
+	"strings"
 	"time"
 
 	"jetway/internal/files"
@@ -77,6 +80,36 @@ func (c *Config) SavedTenants(stateDir string) (*tenant.List, time.Time) {
 	}
 	f.List.SetWrittenAt(info.ModTime().UnixMilli())
 	return f.List, info.ModTime()
+}
+
+// savedIDs is the file in the folder for state that has the path of the tenants file, and then its tenant.UsedIDs.
+const savedIDs = "last-ids"
+
+func (c *Config) headOfSavedIDs() string {
+	path, _ := filepath.Abs(c.Tenants.Directory.TenantsFile)
+	return strconv.Quote(path) + "\n"
+}
+
+// UsedIDs returns what SaveUsedIDs has saved for the tenants file.
+func (c *Config) UsedIDs() tenant.UsedIDs {
+	saved, _ := files.ReadMax(filepath.Join(c.StateDir, savedIDs), yamlSizeMax) // without it, only the tenants file counts
+	if lines, ok := strings.CutPrefix(string(saved), c.headOfSavedIDs()); ok && c.StateDir != "" {
+		return tenant.ParseUsedIDs(lines)
+	}
+	return tenant.UsedIDs{}
+}
+
+// SaveUsedIDs adds the IDs of the tenants file, whose list can be nil, to those in the folder for state.
+func (c *Config) SaveUsedIDs(list *tenant.List) error {
+	if list == nil || !IsTable(c.Tenants.Directory.TenantsFile) {
+		return nil
+	}
+	used := c.UsedIDs()
+	before := maps.Clone(used)
+	if used.Add(list); maps.Equal(before, used) {
+		return nil
+	}
+	return files.ReplaceText(filepath.Join(c.StateDir, savedIDs), 0o600, time.Time{}, c.headOfSavedIDs()+used.String())
 }
 
 // TenantsFileHash returns that of the tenants file, as it was loaded; empty: there is none.

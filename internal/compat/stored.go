@@ -24,6 +24,7 @@ func storedVersions() map[string]int {
 		"cookie.key":          1,
 		"gossip.keys":         1,
 		"gossip.nodes":        1,
+		"last-ids":            1,
 		"last-keys":           1,
 		"last-start":          1,
 		"last-variables":      1,
