@@ -171,7 +171,7 @@ func (s *Store) forget(node string, usageUntil int64) bool {
 	r := s.list.Get(node)
 	b := s.balancerOf(r)
 	b.End, b.EndedAt, b.UsageUntil = Forgotten, cmp.Or(b.EndedAt, s.opts.Now().UnixMilli()), usageUntil
-	return s.list.Follow(node, r, b.record(Version{Step: int32(Forgotten)}))
+	return s.endEntry(r, b)
 }
 
 // endAsRenamed says that this load balancer has the folder of a node, also if that has ended already.
@@ -194,7 +194,15 @@ func (s *Store) endWithHeir(node string, why End, heir string) bool {
 	if b.End, b.EndedAt = why, cmp.Or(b.EndedAt, s.opts.Now().UnixMilli()); why == Left {
 		b.Heir = heir
 	}
-	return r.Key != "" && s.list.Follow(node, r, b.record(Version{Step: int32(why)}))
+	return r.Key != "" && s.endEntry(r, b)
+}
+
+// endEntry replaces an entry by one that has ended, unless it has changed. Only one that leaves gives the others its last records.
+func (s *Store) endEntry(old Record, b Balancer) bool {
+	if old.IsOn() && b.End != Left && b.Folder != "" {
+		s.doubt() // first, so that whoever sees the end leaves a gap
+	}
+	return s.list.Follow(old.Key, old, b.record(Version{Step: int32(b.End)}))
 }
 
 // Lose takes a load balancer off the list whose pod has ended, unless its entry has changed. b can add the pod to the entry.
@@ -205,7 +213,7 @@ func (s *Store) Lose(b Balancer) bool {
 		return false
 	}
 	now.Pod, now.End, now.EndedAt = b.Pod, Lost, s.opts.Now().UnixMilli()
-	return s.list.Follow(b.Node, r, now.record(Version{Step: int32(Lost)}))
+	return s.endEntry(r, now)
 }
 
 // Forget takes the load balancers with this name, node or address off the list for good. They must not answer.

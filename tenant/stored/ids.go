@@ -61,7 +61,7 @@ const (
 	leaptKey = "leapt"
 )
 
-// SkipUpTo lets no load balancer give out these IDs, because another directory has.
+// SkipUpTo lets no load balancer give out these IDs, because another directory or a lost folder may have.
 func (s *ids) SkipUpTo(id tenant.ID) {
 	if int64(id) > s.blocks.Get(skippedKey).Number {
 		s.blocks.Take(store.Here, store.Record{Key: skippedKey, Version: store.Version{Number: int64(id)}})
@@ -83,16 +83,17 @@ func (d *Directory) giveIDs(tenants []*Tenant) (lacking int) {
 		d.noteID(t.ID)
 	}
 	tenants = slices.DeleteFunc(slices.Clone(tenants), func(t *Tenant) bool { return t.ID != 0 })
-	if at := d.store.DoubtedAt(); len(tenants) > 0 && at > d.blocks.Get(leaptKey).Number {
-		// A backup can lack earlier leaps too, so the clock gives a number that an earlier beginning has not reached.
-		d.SkipUpTo(max(d.afterLeap(), tenant.ID(time.Now().Unix()-clockBegins+rand.Int64N(leap))))
-		d.blocks.Take(store.Here, store.Record{Key: leaptKey, Version: store.Version{Number: at}})
-	}
 	digit := int64(-1)
 	if len(tenants) == 0 || len(d.store.Standings()) == 1 {
 		digit = anyDigit
 	} else if d.OwnDigit != nil {
 		digit = d.OwnDigit()
+	}
+	// The list is read first, because the doubt comes before the end of a lost load balancer.
+	if at := d.store.DoubtedAt(); len(tenants) > 0 && at > d.blocks.Get(leaptKey).Number {
+		// A backup can lack earlier leaps too, so the clock gives a number that an earlier beginning has not reached.
+		d.SkipUpTo(max(d.afterLeap(), tenant.ID(time.Now().Unix()-clockBegins+rand.Int64N(leap))))
+		d.blocks.Take(store.Here, store.Record{Key: leaptKey, Version: store.Version{Number: at}})
 	}
 	if digit < 0 {
 		return d.giveFromBlocks(tenants)
@@ -117,7 +118,8 @@ func (d *Directory) giveFromBlocks(tenants []*Tenant) (lacking int) {
 	s := &d.ids
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.free = slices.DeleteFunc(s.free, func(id tenant.ID) bool { return d.table.Get(keyOf(id)).Key != "" })
+	skipped := Counted(tenant.ID(s.blocks.Get(skippedKey).Number)) // a block can be older than the last leap
+	s.free = slices.DeleteFunc(s.free, func(id tenant.ID) bool { return id <= skipped || d.table.Get(keyOf(id)).Key != "" })
 	if len(s.free) < len(tenants) {
 		return len(tenants) - len(s.free)
 	}

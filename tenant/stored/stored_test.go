@@ -431,6 +431,50 @@ func TestRestoredFolder(t *testing.T) {
 	})
 }
 
+// TestLostFolderLeavesGap: the others lack the last IDs of a load balancer that has ended without an heir.
+func TestLostFolderLeavesGap(t *testing.T) {
+	harness.Thorough(t)
+	f := func(how string, lose func(w *storetest.World, gone *storetest.Host, by *storetest.Process, entry store.Balancer)) {
+		t.Helper()
+		synctest.Test(t, func(t *testing.T) {
+			w := installation(t, 1)
+			a, b := w.ProcessOf(w.Hosts[0]), w.ProcessOf(w.Hosts[1])
+			w.Isolate(a.Host)
+			create(a, "first", 0, "")
+			last, _ := create(a, "last", 0, "")
+			w.Crash(a.Host)
+			w.Heal()
+			lose(w, a.Host, b, b.Store.Listed()[0])
+			time.Sleep(15 * time.Second)
+			if next, err := create(b, "next", 0, ""); err != nil || next.ID <= last.ID {
+				t.Errorf("%s: the ID after %d is %d: %v", how, last.ID, next.ID, err)
+			}
+		})
+	}
+	f("a new folder", func(w *storetest.World, gone *storetest.Host, _ *storetest.Process, _ store.Balancer) {
+		gone.Folder = storetest.NewFolder()
+		w.Start(gone)
+	})
+	f("forgotten", func(_ *storetest.World, gone *storetest.Host, by *storetest.Process, _ store.Balancer) {
+		by.Store.Forget(by.Ctx, gone.Name, nil)
+	})
+	f("a pod has ended", func(_ *storetest.World, _ *storetest.Host, by *storetest.Process, entry store.Balancer) {
+		by.Store.Lose(entry)
+	})
+}
+
+func TestGapEndsEarlierBlock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := installation(t, 1)
+		c := w.ProcessOf(w.Hosts[2])
+		first, _ := create(c, "first", 0, "")
+		at(c).SkipUpTo(first.ID + 10)
+		if next, err := create(c, "next", 0, ""); err != nil || next.ID <= first.ID+10 {
+			t.Errorf("the ID after %d is %d: %v", first.ID, next.ID, err)
+		}
+	})
+}
+
 // TestNewLoadBalancerAlone: one that has reached nobody calls no name free or unknown.
 func TestNewLoadBalancerAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
