@@ -162,7 +162,7 @@ func stageFiles(old *config.Config, o admin.ConfigFile, drafts drafts) (*config.
 	}
 	next, err := config.Load(draft)
 	if err == nil {
-		err = old.CheckVariables(next)
+		err = cmp.Or(old.CheckVariables(next), checkAppliedVariables(old, next))
 	}
 	if err != nil {
 		return nil, nil, err

@@ -257,3 +257,35 @@ func TestDryRunBesideApply(t *testing.T) {
 	}
 	commit(oldest, admin.ErrNotPrepared)
 }
+
+// TestApplyKeepsVariables: nobody sees the file "environment" of a peer when applying a configuration.
+func TestApplyKeepsVariables(t *testing.T) {
+	harness.Thorough(t)
+	r := newReloadFixture(t)
+	const values = "TEST_HOST=a.example.com\n"
+	text := strings.Replace(reloadConf, "a.example.com", `"${TEST_HOST:-a.example.com}"`, 1)
+	r.write("lb.conf", text)
+	r.write("environment", values)
+	if err := r.reload("SIGHUP"); err != nil {
+		t.Fatal(err)
+	}
+	o := admin.ConfigFile{Text: text + "# new\n"}
+	p, err := r.prepareConfig(o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.write("environment", "")
+	_, atPrepare := r.prepareConfig(o)
+	_, atCommit := r.commitConfig(admin.ApplyStepRequest{ID: p.ID})
+	for _, err := range []error{atPrepare, atCommit} {
+		if err == nil || !strings.Contains(err.Error(), "lost the value of TEST_HOST") {
+			t.Errorf("error: %v", err)
+		}
+	}
+	if err := r.reload("SIGHUP"); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := r.prepareConfig(o); err != nil {
+		t.Errorf("after a reload: %v", err)
+	}
+}

@@ -24,8 +24,8 @@ func (c largeChange) Error() string { return string(c) }
 // The file may be half-written: it can be valid although its end is missing.
 func checkLargeChange(old, next *config.Config, oldTenants, nextTenants *tenantDirectory) error {
 	changes := append(diff.DomainChanges(old, next), diff.RenamedFields(old, next)...)
-	if names := old.LostVariables(next); len(names) > 0 {
-		changes = append(changes, fmt.Sprintf("%q has lost the value of %s", config.VariablesFile(old.File), strings.Join(names, ", ")))
+	if loss := lostVariables(old, next); loss != "" {
+		changes = append(changes, loss)
 	}
 	if d := next.Tenants.Directory; nextTenants.list != nil || d.Store || d.SQL != nil || d.HTTP != nil {
 		changes = append(changes, diff.LostPlans(old, next, nextTenants.list)...)
@@ -63,6 +63,24 @@ func checkLargeChange(old, next *config.Config, oldTenants, nextTenants *tenantD
 		return nil
 	}
 	return largeChange(strings.Join(changes, "; "))
+}
+
+// lostVariables says which variables lose their values; empty: none does.
+func lostVariables(old, next *config.Config) string {
+	names := old.LostVariables(next)
+	if len(names) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%q has lost the value of %s", config.VariablesFile(old.File), strings.Join(names, ", "))
+}
+
+// checkAppliedVariables keeps "jetway apply" from taking defaults. Its operator has checked the files that it sends, but not
+// the file "environment" of each load balancer.
+func checkAppliedVariables(old, next *config.Config) error {
+	if loss := lostVariables(old, next); loss != "" && !old.ApplyLargeChanges {
+		return fmt.Errorf("%s; restore that value, or else run jetway reload on that load balancer", loss)
+	}
+	return nil
 }
 
 // storedLosses says which domains and plans a prepared change takes from the tenants in the store.

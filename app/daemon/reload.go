@@ -218,6 +218,9 @@ func (r *reloader) applyLocked(cause string) (err error) {
 	r.refusedFiles = append(config.FilesNamedIn(old.File), config.VariablesFile(old.File))
 	r.files.RecordBeforeLoad(append(old.AllFiles(), r.refusedFiles...))
 	next, err := loadNext(old)
+	if err == nil && cause == causeApply {
+		err = checkAppliedVariables(old, next)
+	}
 	if err != nil {
 		return err
 	}

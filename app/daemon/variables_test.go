@@ -35,6 +35,9 @@ func TestVariablesStay(t *testing.T) {
 	f(func() error { return os.WriteFile(file, []byte("TEST_HOST=b.example.com\n"), 0o600) }, false)
 	f(folder, true)
 	f(func() error { return os.Symlink("gone", file) }, true)
+	if err := errors.Join(os.Remove(file), r.checkFilesForUpgrade(), r.reload("SIGHUP")); err != nil { // apply must wait for this
+		t.Errorf("without the file: %v", err)
+	}
 	f(func() error { return nil }, false)
 }
 
