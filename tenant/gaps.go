@@ -40,6 +40,29 @@ func (l *List) MayGivePlan(plan string) bool {
 	return n > 0
 }
 
+// UnguardedTenant returns the first tenant that leaves one of the plans guards, for a name that neither after nor l
+// has; empty: there is none. That happens if a plan is renamed in the tenants file first.
+func (l *List) UnguardedTenant(next *List, guards, after []Plan) (tenant, plan string) {
+	if l == nil || next == nil || len(guards) == 0 {
+		return "", ""
+	}
+	names, nextNames := l.numbers.names(), next.numbers.names()
+	inUse := map[string]bool{}
+	l.Each(func(_ []byte, f Facts) bool {
+		inUse[names[f.Plan]] = true
+		return true
+	})
+	next.Each(func(name []byte, is Facts) bool {
+		if to := nextNames[is.Plan]; to != "" && !inUse[to] && !is.Inactive && !HasPlan(after, to) {
+			if was, _ := l.Lookup(name, 0); HasPlan(guards, names[was.Plan]) && (tenant == "" || string(name) < tenant) {
+				tenant, plan = string(name), to
+			}
+		}
+		return true
+	})
+	return tenant, plan
+}
+
 // CutTenant returns the last tenant of next if its file may end before its line does; empty: there is no sign of that. A part
 // of a line can be valid, and then enables the tenant, or gives it the ID of another one.
 func (l *List) CutTenant(next *List) string {

@@ -28,7 +28,7 @@ func checkLargeChange(old, next *config.Config, oldTenants, nextTenants *tenantD
 		changes = append(changes, loss)
 	}
 	if d := next.Tenants.Directory; nextTenants.list != nil || d.Store || d.SQL != nil || d.HTTP != nil {
-		changes = append(changes, diff.LostPlans(old, next, nextTenants.list)...)
+		changes = append(changes, diff.LostPlans(old, next, oldTenants.list, nextTenants.list)...)
 	}
 	changes = append(changes, diff.RenamedTenants(next, oldTenants.list, nextTenants.list)...)
 	if column, first, n := oldTenants.list.LostColumn(nextTenants.list, next.Tenants.Plans); n > 0 {

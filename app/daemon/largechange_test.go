@@ -11,6 +11,7 @@ import (
 	"jetway/internal/store"
 	"jetway/tenant"
 	"jetway/tenant/stored"
+	"jetway/test/harness"
 )
 
 func TestDryRunNamesStoredTenants(t *testing.T) {
@@ -206,4 +207,27 @@ func TestRenamedFieldWaits(t *testing.T) {
 		f(key+"extra", key+"Extra", false)
 		f("", key+"extra", false)
 	}
+}
+
+// TestNewPlanOfGuardedTenantWaits: a plan is renamed in two files, and the tenants file can be saved first.
+func TestNewPlanOfGuardedTenantWaits(t *testing.T) {
+	harness.Thorough(t)
+	f := func(lines string, waits bool) {
+		t.Helper()
+		r := newReloadFixture(t)
+		r.write("lb.conf", strings.Replace(reloadConf, "tenants: {", "tenants: {plans: {gold: {allow_from: [192.0.2.0/24]}, pro: {}}, ", 1))
+		r.write("tenants.csv", "name,id,plan\nacme.com,7,gold\nbolt.com,8,free\n")
+		if err := r.reload("SIGHUP"); err != nil {
+			t.Fatal(err)
+		}
+		r.write("tenants.csv", "name,id,plan\n"+lines)
+		if err := r.reload(causeFileChanged); (err != nil) != waits {
+			t.Errorf("%q: %v", lines, err)
+		}
+	}
+	f("acme.com,7,office\nbolt.com,8,free\n", true)
+	f("acme.com,7,Gold\nbolt.com,8,other\n", false)
+	f("acme.com,7,pro\nbolt.com,8,free\n", false)
+	f("acme.com,7,free\nbolt.com,8,free\n", false) // the file had this name, so it is meant to have no settings
+	f("acme.com,7,\nbolt.com,8,free\n", false)
 }

@@ -8,8 +8,6 @@ import (
 
 	"jetway/app/config"
 	"jetway/balancer"
-	"jetway/proxy/filter"
-	"jetway/tenant"
 )
 
 // largeChangeShare is the share of hosts or tenants that a changed file can take
@@ -94,100 +92,6 @@ func signatureChanges(old, next *config.Config) (changes []string) {
 			changes = append(changes, fmt.Sprintf("%s gives no more requests to unsigned members", c.Key))
 		case before != "" && after == "":
 			changes = append(changes, fmt.Sprintf("%s accepts unsigned members", c.Key))
-		}
-	}
-	return changes
-}
-
-// LostPlans returns the plans that next removes or renames, although tenants still have them, and are guarded or placed by
-// them. list has the tenants of next; nil: another directory has them.
-func LostPlans(old, next *config.Config, list *tenant.List) (changes []string) {
-	for i := range old.Tenants.Plans {
-		p := &old.Tenants.Plans[i]
-		if tenant.HasPlan(next.Tenants.Plans, p.Name) {
-			continue
-		}
-		if uses := usesOfPlan(old, p); uses != nil && list.MayGivePlan(p.Name) {
-			changes = append(changes, fmt.Sprintf("plan %s is removed, so its tenants lose its %s", p.Name, strings.Join(uses, " and ")))
-		}
-	}
-	return changes
-}
-
-// usesOfPlan returns what a plan decides of who reaches its tenants, and where they are served.
-func usesOfPlan(c *config.Config, p *tenant.Plan) (uses []string) {
-	if keepsOut(p) {
-		uses = append(uses, "allow_from")
-	}
-	if slices.ContainsFunc(c.Tenants.Residency, func(r tenant.Residency) bool { return slices.Contains(r.Plans, p.Name) }) {
-		uses = append(uses, "residency")
-	}
-	if slices.ContainsFunc(c.Clusters, func(cl balancer.ClusterConfig) bool { return slices.Contains(cl.Plans, p.Name) }) {
-		uses = append(uses, "domain")
-	}
-	for i := range c.Clusters {
-		filters, _ := c.AccessOf(c.Clusters[i].Key)
-		if slices.ContainsFunc(filters.Rules, func(r filter.Rule) bool { return slices.Contains(r.Match.Plans, p.Name) }) {
-			return append(uses, "rules")
-		}
-	}
-	return uses
-}
-
-// RenamedTenants returns the first tenant that has kept its ID under another name, while a plan, a residency or a domain of
-// next lists only the former one. before and after are tenants files, and can be nil.
-func RenamedTenants(next *config.Config, before, after *tenant.List) (changes []string) {
-	type listing struct {
-		where, name string
-		all         []string
-	}
-	lost := map[tenant.ID][]listing{}
-	look := func(where string, names []string) {
-		for _, name := range names {
-			was, outcome := before.Lookup([]byte(name), 0)
-			if is, _ := after.Lookup([]byte(name), 0); outcome != tenant.Unknown && is.ID != was.ID {
-				lost[was.ID] = append(lost[was.ID], listing{where, name, names})
-			}
-		}
-	}
-	for i := range next.Tenants.Plans {
-		look("plan "+next.Tenants.Plans[i].Name, next.Tenants.Plans[i].Tenants)
-	}
-	for _, r := range next.Tenants.Residency {
-		look("tenants.residency", r.Tenants)
-	}
-	for i := range next.Clusters {
-		look("domain "+next.Clusters[i].Key.Domain, next.Clusters[i].Tenants)
-	}
-	if len(lost) == 0 || after == nil {
-		return nil
-	}
-	after.Each(func(name []byte, f tenant.Facts) bool {
-		for _, l := range lost[f.ID] {
-			if !f.Inactive && !slices.Contains(l.all, string(name)) { // the end of its access must not wait
-				changes = append(changes, fmt.Sprintf("tenant %s is renamed to %s, which %s does not list", l.name, name, l.where))
-			}
-		}
-		return true
-	})
-	slices.Sort(changes)
-	return changes[:min(len(changes), 1)]
-}
-
-// RenamedFields returns the fields of an HTTP directory that next calls differently. A wrong name is an error with a file or a
-// database, but a response may leave out each of these.
-func RenamedFields(old, next *config.Config) (changes []string) {
-	if old.Tenants.Directory.HTTP == nil || next.Tenants.Directory.HTTP == nil {
-		return nil
-	}
-	were, are := &old.Tenants.Directory.Columns, &next.Tenants.Directory.Columns
-	for _, f := range []struct{ key, was, is, lost string }{
-		{"domain_column", were.Domain, are.Domain, "domain"},
-		{"state_column", were.State, are.State, "state"},
-		{"settings_column", were.Settings, are.Settings, "own allow_from, limits and quotas"},
-	} {
-		if f.was != "" && f.is != "" && !strings.EqualFold(f.was, f.is) {
-			changes = append(changes, fmt.Sprintf("%s changes from %q to %q, so tenants lose their %s unless the directory sends that field", f.key, f.was, f.is, f.lost))
 		}
 	}
 	return changes
