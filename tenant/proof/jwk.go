@@ -151,6 +151,7 @@ func (j *jwk) isForEncryption() bool {
 // keyList is the keys of a file or an issuer. Its errors continue a sentence that begins with the file or address.
 type keyList struct {
 	keys    []*key
+	flawed  []*key  // ignored ones that are meant for signatures; only good for isSameKey
 	ignored []error // the parts that are probably meant as keys, but do not count
 	none    error   // why it has no keys
 }
@@ -181,6 +182,9 @@ func parseKeySet(data []byte, withSecrets bool) (list keyList, err error) {
 		}
 		if i == 0 {
 			what += ": the first one " + flaw
+		}
+		if j.Use == "" || j.Use == "sig" {
+			list.flawed = append(list.flawed, &key{public: j.decode()})
 		}
 		if !j.isForEncryption() {
 			list.ignored = append(list.ignored, problem.New(fmt.Sprintf("has a key that is ignored: number %d %s", i+1, flaw), want))

@@ -73,7 +73,8 @@ func (r *TokenRule) FollowKeys(file []byte) {
 	if err != nil && list.none == nil {
 		return
 	}
-	kept := slices.DeleteFunc(slices.Clone(r.first), func(k *key) bool { return !slices.ContainsFunc(list.keys, k.isSameKey) })
+	inFile := slices.Concat(list.keys, list.flawed) // a mistake beside a key, as in its kid, does not remove it
+	kept := slices.DeleteFunc(slices.Clone(r.first), func(k *key) bool { return !slices.ContainsFunc(inFile, k.isSameKey) })
 	r.file.keys.Store(&kept)
 	for _, k := range r.first {
 		k.removed.Store(!slices.Contains(kept, k))
