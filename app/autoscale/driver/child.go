@@ -3,6 +3,7 @@ package driver
 import (
 	"fmt"
 	"strconv"
+	"strings"
 	"syscall"
 
 	"jetway/internal/command"
@@ -57,7 +58,14 @@ func (c *child) alive() bool {
 	if c.StartTime == "" && c.ended != nil { // it could not be read at the start; a child keeps its PID until awaitEnd
 		c.StartTime = started
 	}
-	return err != nil || started != "" && started == c.StartTime
+	return err != nil || started != "" && isSameStart(started, c.StartTime)
+}
+
+// isSameStart compares two results of startTime. The boot counts only if both have it.
+func isSameStart(a, b string) bool {
+	ticks, boot, _ := strings.Cut(a, "@")
+	otherTicks, otherBoot, _ := strings.Cut(b, "@")
+	return ticks == otherTicks && (boot == otherBoot || boot == "" || otherBoot == "")
 }
 
 // groupRuns reports whether the process group with the ID of the child has a process. It is the group of the child only if

@@ -54,7 +54,7 @@ func signalProcess(pid int, started string, sig syscall.Signal) (isSent bool, _ 
 		return false, nil
 	}
 	defer p.Release()
-	if now, err := startTime(pid); err != nil || now != started {
+	if now, err := startTime(pid); err != nil || !isSameStart(now, started) {
 		return false, err
 	}
 	if sig == syscall.SIGKILL {

@@ -26,6 +26,39 @@ func TestWithoutBootID(t *testing.T) {
 	}
 }
 
+// TestBootIDGoes: the next Jetway can have other settings than the one that has started a member.
+func TestBootIDGoes(t *testing.T) {
+	dir := t.TempDir()
+	names, err := processOf(t, dir, "/bin/sleep", "10").Start(t.Context(), startOrder(ownOrders(), 1))
+	if err != nil {
+		t.Fatal(err)
+	}
+	harness.HideFolder(t, "/proc/sys")
+	next := processOf(t, dir, "/bin/sleep", "10")
+	if l, err := next.List(t.Context(), testKey()); err != nil || len(l.Instances) != 1 {
+		t.Errorf("list: %+v, %v", l, err)
+	}
+	stop := NewOrder(testKey(), ActionStop, 2)
+	stop.Member = names[0]
+	if err := next.Stop(t.Context(), stop); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestIsSameStart(t *testing.T) {
+	f := func(a, b string, want bool) {
+		t.Helper()
+		if isSameStart(a, b) != want || isSameStart(b, a) != want {
+			t.Errorf("%q and %q: want %v", a, b, want)
+		}
+	}
+	f("12@a", "12@a", true)
+	f("12@a", "12@", true)
+	f("12@a", "12@b", false)
+	f("123@a", "12@", false)
+	f("12@", "", false)
+}
+
 // TestWithoutProc: the driver knows the processes that it has started itself, and a stop ends their programs too.
 func TestWithoutProc(t *testing.T) {
 	harness.Thorough(t)
