@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"jetway/test/harness"
 )
 
@@ -63,6 +65,8 @@ func TestIsSameStart(t *testing.T) {
 func TestWithoutProc(t *testing.T) {
 	harness.Thorough(t)
 	harness.HideFolder(t, "/proc")
+	unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) // the first process of a container may leave zombies, which would count
+	defer unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 0, 0, 0, 0)
 	ready := filepath.Join(t.TempDir(), "ready")
 	d := processOf(t, t.TempDir(), "/bin/sh", "-c", `sleep 5 & echo $! > "$0"; wait`, ready)
 	names, err := d.Start(t.Context(), startOrder(ownOrders(), 1))
