@@ -314,8 +314,12 @@ func (a *attempt) roundTrip() (f fault, sent bool) {
 	if f = a.forwardResponse(); f == noFault {
 		a.reportComplete()
 	}
+	outlasts := a.upload.goesOn && a.upload.sender.running() // a member that does not read the body takes it for the next request
+	if f == noFault && a.upload.goesOn {
+		f = a.upload.finish(a.response)
+	}
 	a.stopHelpers()
-	reuse = f == noFault && err == nil && (r.complete || a.upload.complete) && a.head.KeepAlive() && a.body.Framing != http1.UntilClose &&
+	reuse = f == noFault && err == nil && !outlasts && (r.complete || a.upload.complete) && a.head.KeepAlive() && a.body.Framing != http1.UntilClose &&
 		a.input.Len() == 0 && !a.head.AnnouncesForbiddenBody() && mc.hasNothingDecrypted()
 	if reuse {
 		mc.setIdleTimeout(keepAlive)

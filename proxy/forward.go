@@ -64,7 +64,8 @@ func (a *attempt) forwardResponse() fault {
 	in.Forget() // the headers are copied before new data overwrites them
 	unknownLength := a.filterResponse() || body.Framing == http1.Chunks || body.Framing == http1.UntilClose
 	w.chunked = unknownLength && !r.head.HTTP10
-	w.closesConn = r.isLast() || !a.upload.memberHasRequest() || unknownLength && r.head.HTTP10
+	a.upload.goesOn = a.wantsRestOfBody()
+	w.closesConn = r.isLast() || !a.upload.goesOn && !a.upload.memberHasRequest() || unknownLength && r.head.HTTP10
 	w.status, w.started, r.phase = a.head.Status, true, phaseResponse
 	if w.memory = streamMemory; a.mc.isStream {
 		w.memory += http2.MemberWindow
@@ -116,6 +117,14 @@ func (a *attempt) forwardResponse() fault {
 			}
 		}
 	}
+}
+
+// wantsRestOfBody reports whether a member that has responded before the end of the request may still read it. Some confirm
+// an upload first and store it then. Only a refusal or the end of the connection says that they do not (RFC 9112, 9.5).
+func (a *attempt) wantsRestOfBody() bool {
+	r := a.request
+	isUninvited := r.asksMember && !a.response.continued
+	return a.upload.sender.running() && a.head.Status < 300 && a.head.KeepAlive() && a.body.Framing != http1.UntilClose && !isUninvited && !r.grpc.is
 }
 
 // needsEndOfBody reports whether the end of a body matters although the client gets another one: it can bring amounts or

@@ -65,6 +65,48 @@ func TestEarlyResponseSurvivesUpload(t *testing.T) {
 	}
 }
 
+// TestUploadGoesOnAfterSuccess: a member that confirms an upload before its end gets all of it, and the client keeps its
+// connection. Other early responses end the upload.
+func TestUploadGoesOnAfterSuccess(t *testing.T) {
+	t.Parallel()
+	const size = 2 * resendBytesMax
+	f := func(status, framing, rest string, want int64) {
+		t.Helper()
+		got := make(chan int64, 2)
+		p := startProxy(t, nil, startMember(t, func(c net.Conn) {
+			if q, err := http.ReadRequest(bufio.NewReader(c)); err == nil {
+				io.WriteString(c, "HTTP/1.1 "+status+"\r\nContent-Length: 0\r\n\r\n")
+				n, _ := io.Copy(io.Discard, q.Body)
+				got <- n
+			}
+		}))
+		c := dial(t, p.address)
+		in := bufio.NewReader(c)
+		io.WriteString(c, "POST / HTTP/1.1\r\nHost: a.test\r\n"+framing)
+		response, err := http.ReadResponse(in, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		closes := response.Close
+		io.WriteString(c, strings.Repeat("x", size)+rest)
+		if n := <-got; n != want || closes != (want == 0) {
+			t.Fatalf("%s, %q: the member got %d bytes, want %d; Connection: close is %v", status, framing, n, want, closes)
+		}
+		if !closes {
+			io.WriteString(c, "GET / HTTP/1.1\r\nHost: a.test\r\n\r\n")
+			if _, err := http.ReadResponse(in, nil); err != nil {
+				t.Errorf("%s, %q: the next request: %v", status, framing, err)
+			}
+		}
+	}
+	length := fmt.Sprintf("Content-Length: %d\r\n\r\n", size)
+	f("202 Accepted", length, "", size)
+	f("202 Accepted", fmt.Sprintf("Transfer-Encoding: chunked\r\n\r\n%x\r\n", size), "\r\n0\r\n\r\n", size)
+	f("202 Accepted\r\nConnection: close", length, "", 0)
+	f("202 Accepted", "Expect: 100-continue\r\n"+length, "", 0)
+	f("413 Too Large", length, "", 0)
+}
+
 // endlessConn is a client that never stops sending.
 type endlessConn struct{ net.Conn }
 

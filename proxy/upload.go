@@ -33,6 +33,7 @@ type upload struct {
 	fault    fault // why it failed; valid if the sender has ended
 	complete bool  // the member got the whole body; valid if the sender has ended
 	early    bool  // the response came while the client was still sending
+	goesOn   bool  // the member has accepted the request before its end, and still gets the rest
 	started  bool  // there is or was a sender, so the request cannot be sent again
 	broken   bool  // a write has found the connection broken, see hidesBreak; valid if the sender has ended
 
@@ -49,7 +50,7 @@ type upload struct {
 
 func (u *upload) begin(r *request) {
 	u.request, u.mc, u.fault = r, nil, noFault
-	u.complete, u.early, u.started, u.continueBy = false, false, false, time.Time{}
+	u.complete, u.early, u.goesOn, u.started, u.continueBy = false, false, false, false, time.Time{}
 	u.ending.Store(false)
 	u.writesLast.Store(false)
 }
@@ -188,6 +189,20 @@ func (u *upload) awaitEnd() {
 	case <-u.sender.ended:
 	case <-time.After(wait):
 	}
+}
+
+// finish waits for the end of a body that goes on after its response. The client gets that first, because it may
+// wait for it. The limits of the sender end the wait.
+func (u *upload) finish(w *response) fault {
+	if u.sender.running() {
+		if f := w.flush(); f != noFault {
+			return f
+		}
+		<-u.sender.ended
+		u.request.conn.readClock()
+	}
+	u.early = !u.complete
+	return noFault
 }
 
 // memberHasRequest reports whether the member got the whole request.
