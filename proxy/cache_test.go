@@ -210,6 +210,17 @@ func TestCacheVariesByWhatMembersGet(t *testing.T) {
 	}
 }
 
+// TestCacheRangeWithoutChecksums: a client that checks a part against the checksum of the whole body would refuse it.
+func TestCacheRangeWithoutChecksums(t *testing.T) {
+	t.Parallel()
+	var o origin
+	p := startFiltered(t, balancer.ClusterConfig{}, o.serve, cacheAll())
+	o.send(lasts + "\nContent-Digest: sha-256=:AA==:\nContent-MD5: AA==\nRepr-Digest: sha-256=:AA==:")
+	p.expect(t, "GET /", "stored")
+	p.expect(t, "GET /", "; hit", "Content-Digest", "Content-MD5")
+	p.expect(t, "GET /\nRange: bytes=0-1", "HTTP/1.1 206 ", "; hit", "Repr-Digest", "!Content-Digest", "!Content-MD5")
+}
+
 func TestCacheConditionsAndRanges(t *testing.T) {
 	t.Parallel()
 	var o origin

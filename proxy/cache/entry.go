@@ -147,7 +147,8 @@ func (e *entry) appendResponse(b []byte, r *http1.Request, now time.Time) (head 
 	default:
 		b, status, body = append(b, "HTTP/1.1 206 Partial Content\r\n"...), 206, e.body[from:to]
 		for line := range bytes.Lines(headers) {
-			if !hasPrefix(line, "content-range:") { // some members send it with the whole body too
+			// Some members send Content-Range with the whole body too. The checksums are of the bytes in one message (RFC 9530, 2).
+			if name, _, _ := bytes.Cut(line, []byte(":")); !isOneOf(name, "content-range", "content-digest", "content-md5") {
 				b = append(b, line...)
 			}
 		}
