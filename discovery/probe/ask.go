@@ -248,12 +248,12 @@ func checkGRPC(conn net.Conn, t *balancer.CheckTarget) (string, error) {
 		return "", err
 	}
 	switch status := resp.Header.Peek("Grpc-Status"); {
-	case len(resp.Body()) == 7 && string(resp.Body()[5:]) == "\x08\x01":
-		return "serving", nil
 	case string(status) == "5" && t.Health.Service != "": // NOT_FOUND
 		return "", fmt.Errorf("it does not know the service %q", t.Health.Service)
 	case len(status) > 0 && string(status) != "0":
 		return "", fmt.Errorf("grpc.health.v1.Health/Check returned status %.20q", status)
+	case len(resp.Body()) == 7 && string(resp.Body()[5:]) == "\x08\x01":
+		return "serving", nil
 	case resp.StatusCode() != fasthttp.StatusOK:
 		return "", fmt.Errorf("unexpected status %d", resp.StatusCode())
 	}

@@ -508,14 +508,18 @@ func TestOwnPort(t *testing.T) {
 
 func TestGRPCService(t *testing.T) {
 	member := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if body, _ := io.ReadAll(r.Body); string(body) == "\x00\x00\x00\x00\x06\x0a\x04shop" {
+		body, _ := io.ReadAll(r.Body)
+		if status, knows := map[string]string{"\x00\x00\x00\x00\x06\x0a\x04shop": "0", "\x00\x00\x00\x00\x06\x0a\x04late": "14"}[string(body)]; knows {
+			w.Header().Set("Trailer", "Grpc-Status")
 			io.WriteString(w, "\x00\x00\x00\x00\x02\x08\x01")
+			w.Header().Set("Grpc-Status", status)
 		} else {
 			w.Header().Set("Grpc-Status", "5")
 		}
 	}))
 	defer member.Close()
-	for name, want := range map[string]string{"shop": "serving<nil>", "other": `it does not know the service "other"`} {
+	for name, want := range map[string]string{"shop": "serving<nil>", "other": `it does not know the service "other"`,
+		"late": `grpc.health.v1.Health/Check returned status "14"`} {
 		conn, err := net.Dial("tcp", member.Listener.Addr().String())
 		if err != nil {
 			t.Fatal(err)
