@@ -230,15 +230,23 @@ func (p *endpointPool) handshake(ctx context.Context, conn net.Conn) (*tls.Conn,
 
 // noteTLSError remembers and logs an error of a handshake or a read, if it is a tlsRefusal. With
 // TLS 1.3, a member refuses the certificate of Jetway only after the handshake.
+//
+// If Jetway has sent the alert, it only logs the error. A member that renegotiates for some paths, as IIS does to get a
+// certificate, still serves the others.
 func (p *endpointPool) noteTLSError(err error) {
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	_, notTLS := errors.AsType[tls.RecordHeaderError](err)
 	op, _ := errors.AsType[*net.OpError](err)
-	if !untrusted && !notTLS && err != errNoHTTP2 && (op == nil || op.Op != "remote error") {
+	lasts := untrusted || notTLS || err == errNoHTTP2 || op != nil && op.Op == "remote error"
+	if !lasts && (op == nil || op.Op != "local error") {
 		return
 	}
 	now, latest := time.Now(), &p.tls.refusal
 	refusal, before := &tlsRefusal{err, now, now}, latest.Load()
+	if !lasts {
+		kept := cmp.Or(before, &tlsRefusal{})
+		refusal.err, refusal.at = kept.err, kept.at
+	}
 	if before != nil && now.Sub(before.loggedAt) < refusalLogInterval {
 		refusal.loggedAt = before.loggedAt
 	}

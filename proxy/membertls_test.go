@@ -17,6 +17,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rs/zerolog"
+
 	"jetway/balancer"
 	"jetway/test/harness"
 )
@@ -169,6 +171,23 @@ func TestRefusedTLS(t *testing.T) {
 	f(balancer.MemberTLS{ServerName: "m.test", CertFile: own.certFile, KeyFile: own.keyFile}, "")
 	f(balancer.MemberTLS{ServerName: "other.test"}, "not other.test")
 	f(balancer.MemberTLS{ServerName: "m.test"}, "certificate required")
+}
+
+// TestRefusedRenegotiation: the log names the cause, but the member is not taken for one that refuses all requests.
+func TestRefusedRenegotiation(t *testing.T) {
+	t.Parallel()
+	e := startProxy(t, nil, startMember(t, func(net.Conn) {})).router.Table().Upstreams()[0].Endpoints()[0]
+	var logged bytes.Buffer
+	p := &endpointPool{pools: NewPools(zerolog.New(&logged)), endpoint: e, tls: &memberTLS{Config: &tls.Config{}, endpointTLS: &endpointTLS{}}}
+	for range 2 {
+		p.noteTLSError(&net.OpError{Op: "local error", Err: tls.AlertError(100)})
+	}
+	if strings.Count(logged.String(), "no renegotiation") != 1 {
+		t.Errorf("want the cause once in %q", &logged)
+	}
+	if r := p.tls.refusal.Load(); r != nil && r.err != nil {
+		t.Errorf("it counts as a refusal: %v", r.err)
+	}
 }
 
 // TestHostAsSNI: each host has connections of its own, with a certificate for it or for the member.
