@@ -122,9 +122,13 @@ func (a *attempt) forwardResponse() fault {
 // wantsRestOfBody reports whether a member that has responded before the end of the request may still read it. Some confirm
 // an upload first and store it then. Only a refusal or the end of the connection says that they do not (RFC 9112, 9.5).
 func (a *attempt) wantsRestOfBody() bool {
+	if a.mc.isStream { // its reset would go unnoticed while the client is silent
+		return false
+	}
 	r := a.request
 	isUninvited := r.asksMember && !a.response.continued
-	return a.upload.sender.running() && a.head.Status < 300 && a.head.KeepAlive() && a.body.Framing != http1.UntilClose && !isUninvited && !r.grpc.is
+	isDialogue := r.grpc.is || r.conn.carrier != nil && r.head.Chunked // its client may send until the response ends
+	return a.upload.sender.running() && a.head.Status < 300 && a.head.KeepAlive() && a.body.Framing != http1.UntilClose && !isUninvited && !isDialogue
 }
 
 // needsEndOfBody reports whether the end of a body matters although the client gets another one: it can bring amounts or

@@ -107,6 +107,34 @@ func TestUploadGoesOnAfterSuccess(t *testing.T) {
 	f("413 Too Large", length, "", 0)
 }
 
+// TestStreamGoesOnAfterSuccess: a client with HTTP/2 can leave as soon as it has the confirmation.
+func TestStreamGoesOnAfterSuccess(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	const size = 8 << 20
+	got := make(chan int64, 1)
+	p := startProxy(t, func(c *Config) { c.Listeners[0].HTTP2 = HTTP2Always }, startMember(t, func(c net.Conn) {
+		if q, err := http.ReadRequest(bufio.NewReader(c)); err == nil {
+			io.WriteString(c, "HTTP/1.1 202 Accepted\r\nContent-Length: 0\r\n\r\n")
+			n, _ := io.Copy(io.Discard, q.Body)
+			got <- n
+		}
+	}))
+	transport := &http.Transport{Protocols: new(http.Protocols)}
+	transport.Protocols.SetUnencryptedHTTP2(true)
+	defer transport.CloseIdleConnections()
+	q, _ := http.NewRequest("POST", "http://"+p.address, strings.NewReader(strings.Repeat("x", size)))
+	q.Host = "a.test"
+	response, err := transport.RoundTrip(q)
+	if err != nil || response.StatusCode != 202 {
+		t.Fatal(response, err)
+	}
+	response.Body.Close()
+	if n := <-got; n != size {
+		t.Errorf("the member got %d of %d bytes", n, size)
+	}
+}
+
 // endlessConn is a client that never stops sending.
 type endlessConn struct{ net.Conn }
 
