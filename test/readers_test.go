@@ -12,7 +12,7 @@ import (
 func ownReaders() map[string][]string {
 	ownFiles := []string{"internal/text/",
 		// Jetway's own state and logs
-		"app/autoscale/driver/process.go", "app/autoscale/savedstate.go", "app/certificate/earlier.go", "app/cli/demo/", "app/config/saved.go", "app/daemon/",
+		"app/autoscale/driver/process.go", "app/autoscale/savedstate.go", "app/certificate/earlier.go", "app/cli/demo/", "app/config/lostvariables.go", "app/config/saved.go", "app/daemon/",
 		"app/ingress/saved.go", "app/migrate/", "app/order/", "app/release/", "app/standby/", "app/usage/", "balancer/session/snapshot.go", "discovery/gossip/nodecache.go",
 		"internal/compat/", "internal/files/",
 		"internal/sqlite/", "internal/store/",
