@@ -138,7 +138,8 @@ func TestTenantsEdit(t *testing.T) {
 }
 
 func TestAddAfterRemovalWithEditor(t *testing.T) {
-	file := writeConf(t, strings.Replace(goodConf, "loadbalancer:", "loadbalancer:\n  state_dir: state", 1)+"tenants: {identify: [{query: t}], directory: {file: tenants.csv}}\n")
+	conf := strings.Replace(goodConf, "loadbalancer:", "loadbalancer:\n  state_dir: state", 1) + "tenants: {identify: [{query: t}], directory: {file: tenants.csv}}\n"
+	file := writeConf(t, conf)
 	tenants := filepath.Join(filepath.Dir(file), "tenants.csv")
 	os.WriteFile(tenants, []byte("acme,42\nzed,43\n"), 0o600)
 	cfg, err := config.Load(file)
@@ -149,10 +150,27 @@ func TestAddAfterRemovalWithEditor(t *testing.T) {
 	if err := errors.Join(err, os.MkdirAll(cfg.StateDir, 0o700), cfg.SaveUsedIDs(list), os.WriteFile(tenants, []byte("acme,42\n"), 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	var out bytes.Buffer
-	if code := execute([]string{"tenants", "add", "new", "-c", file}, &out, io.Discard); code != 0 || out.String() != "44\n" {
-		t.Errorf("exit code %d, ID %q", code, out.String())
+	f := func(file, want string) {
+		t.Helper()
+		var out bytes.Buffer
+		if code := execute([]string{"tenants", "add", "new", "-c", file}, &out, io.Discard); code != 0 || out.String() != want+"\n" {
+			t.Errorf("exit code %d, ID %q, want %s", code, out.String(), want)
+		}
+		os.WriteFile(tenants, []byte("acme,42\n"), 0o600)
 	}
+	f(file, "44")
+
+	link := filepath.Join(t.TempDir(), "link")
+	if err := os.Symlink(filepath.Dir(file), link); err != nil {
+		t.Fatal(err)
+	}
+	f(filepath.Join(link, "lb.conf"), "44")
+
+	tenants = filepath.Join(filepath.Dir(file), "renamed.csv")
+	os.WriteFile(tenants, []byte("acme,42\n"), 0o600)
+	conf = strings.Replace(conf, "tenants.csv", "renamed.csv", 1)
+	os.WriteFile(file, []byte(conf), 0o600)
+	f(file, "44")
 }
 
 // TestHostsWithLastDots: the commands read a host as the directory does.

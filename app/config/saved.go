@@ -8,8 +8,6 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"strconv"
-	"strings"
 	"time"
 
 	"jetway/internal/files"
@@ -82,21 +80,17 @@ func (c *Config) SavedTenants(stateDir string) (*tenant.List, time.Time) {
 	return f.List, info.ModTime()
 }
 
-// savedIDs is the file in the folder for state that has the path of the tenants file, and then its tenant.UsedIDs.
+// savedIDs is the file in the folder for state that has the tenant.UsedIDs. Like the orders and bills there, they
+// count for a tenants file with any path.
 const savedIDs = "last-ids"
 
-func (c *Config) headOfSavedIDs() string {
-	path, _ := filepath.Abs(c.Tenants.Directory.TenantsFile)
-	return strconv.Quote(path) + "\n"
-}
-
-// UsedIDs returns what SaveUsedIDs has saved for the tenants file.
+// UsedIDs returns what SaveUsedIDs has saved.
 func (c *Config) UsedIDs() tenant.UsedIDs {
-	saved, _ := files.ReadMax(filepath.Join(c.StateDir, savedIDs), yamlSizeMax) // without it, only the tenants file counts
-	if lines, ok := strings.CutPrefix(string(saved), c.headOfSavedIDs()); ok && c.StateDir != "" {
-		return tenant.ParseUsedIDs(lines)
+	if c.StateDir == "" {
+		return tenant.UsedIDs{}
 	}
-	return tenant.UsedIDs{}
+	saved, _ := files.ReadMax(filepath.Join(c.StateDir, savedIDs), yamlSizeMax) // without it, only the tenants file counts
+	return tenant.ParseUsedIDs(string(saved))
 }
 
 // SaveUsedIDs adds the IDs of the tenants file, whose list can be nil, to those in the folder for state.
@@ -109,7 +103,7 @@ func (c *Config) SaveUsedIDs(list *tenant.List) error {
 	if used.Add(list); maps.Equal(before, used) {
 		return nil
 	}
-	return files.ReplaceText(filepath.Join(c.StateDir, savedIDs), 0o600, time.Time{}, c.headOfSavedIDs()+used.String())
+	return files.ReplaceText(filepath.Join(c.StateDir, savedIDs), 0o600, time.Time{}, used.String())
 }
 
 // TenantsFileHash returns that of the tenants file, as it was loaded; empty: there is none.
