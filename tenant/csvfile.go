@@ -75,7 +75,7 @@ func (f *CSVFile) Add(e Entry) (ID, error) {
 		return 0, fmt.Errorf("tenant %q already exists, with the id %d", old.Name, old.ID)
 	}
 	if f.sheet.Has(idColumn) {
-		e.ID = cmp.Or(e.ID, f.Used.next(f.maxID, e.Name))
+		e.ID = cmp.Or(e.ID, f.Used.Next(f.maxID, e.Name))
 	}
 	f.Put(e, e.Hosts != "")
 	return e.ID, nil
@@ -83,7 +83,7 @@ func (f *CSVFile) Add(e Entry) (ID, error) {
 
 // NeedsID reports whether Add would give a new tenant the next free ID, and returns the one before that.
 func (f *CSVFile) NeedsID(name string) (highest ID, needs bool) {
-	return f.Used.next(f.maxID, name) - 1, f.sheet.Has(idColumn)
+	return f.Used.Next(f.maxID, name) - 1, f.sheet.Has(idColumn)
 }
 
 // Changed returns the tenants that differ from the text that was read, and the IDs of those of them that are removed.

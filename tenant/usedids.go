@@ -59,8 +59,8 @@ func (u UsedIDs) dropLowest() (highest ID) {
 	return highest
 }
 
-// next returns the first ID above another one that no tenant with another name has had.
-func (u UsedIDs) next(above ID, name string) ID {
+// Next returns the first ID above another one that no tenant with another name has had.
+func (u UsedIDs) Next(above ID, name string) ID {
 	id := above + 1
 	if all := slices.Sorted(maps.Keys(u)); len(all) >= usedIDsMax && id < all[0] { // it can be one that was dropped
 		return all[len(all)-1] + 1

@@ -21,7 +21,7 @@ func TestUsedIDs(t *testing.T) {
 			used.Add(list)
 			used = ParseUsedIDs(used.String() + "damaged\n")
 		}
-		if got := used.next(above, name); got != want || len(used) != min(tenants+1, usedIDsMax) {
+		if got := used.Next(above, name); got != want || len(used) != min(tenants+1, usedIDsMax) {
 			t.Errorf("%d tenants, %s above %d: ID %d, want %d; %d are kept", tenants, name, above, got, want, len(used))
 		}
 	}

@@ -138,6 +138,7 @@ func TestTenantsEdit(t *testing.T) {
 }
 
 func TestAddAfterRemovalWithEditor(t *testing.T) {
+	harness.Thorough(t)
 	conf := strings.Replace(goodConf, "loadbalancer:", "loadbalancer:\n  state_dir: state", 1) + "tenants: {identify: [{query: t}], directory: {file: tenants.csv}}\n"
 	file := writeConf(t, conf)
 	tenants := filepath.Join(filepath.Dir(file), "tenants.csv")

@@ -33,6 +33,21 @@ func uniqueID(c *cobra.Command, f *tenant.CSVFile, name string, wanted tenant.ID
 	if err != nil || !hasOthers(cfg) || !needsOne && wanted == 0 || f.Get(name).Name != "" && (c.Name() == "add" || f.Get(name).ID == wanted) {
 		return wanted, err
 	}
+	for {
+		id, err := askForID(c, name, highest, wanted)
+		if err != nil || id == 0 || wanted != 0 {
+			return id, err
+		}
+		// It need not be the next ID, so an editor can have removed a tenant with it.
+		if highest = f.Used.Next(id-1, name) - 1; highest < id {
+			return id, nil
+		}
+	}
+}
+
+// askForID is uniqueID by the running Jetway, or else by its folder. A new ID is above highest.
+func askForID(c *cobra.Command, name string, highest, wanted tenant.ID) (tenant.ID, error) {
+	file, _ := c.Flags().GetString("config")
 	q := url.Values{"above": {strconv.FormatInt(int64(highest), 10)}}
 	if wanted != 0 {
 		q.Set("id", strconv.FormatInt(int64(wanted), 10))
