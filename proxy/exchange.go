@@ -76,6 +76,9 @@ func (x *exchange) serve(head []byte, f fault) (keep bool) {
 	if f != noFault {
 		return x.fail(f)
 	}
+	if u := &x.attempt.upload; u.goesOn && u.early && !x.response.closesConn {
+		u.skipRest()
+	}
 	keep = !x.attempt.upload.early && r.body.Done && !x.response.closesConn
 	// The client may have sent more. If the connection closed immediately, the
 	// reset could destroy the response (RFC 9112, 9.6).

@@ -191,24 +191,6 @@ func (u *upload) awaitEnd() {
 	}
 }
 
-// finish waits for the end of a body that goes on after its response. The limits of the sender end the wait.
-//
-// A client with HTTP/1.1 gets the response first. One with a stream gets the end of it afterwards: if it then closes
-// its connection, what Jetway has not read of the stream is lost.
-func (u *upload) finish(w *response) fault {
-	if u.sender.running() && w.conn.carrier == nil {
-		if f := w.flush(); f != noFault {
-			return f
-		}
-	}
-	if u.sender.running() {
-		<-u.sender.ended
-		u.request.conn.readClock()
-	}
-	u.early = !u.complete
-	return noFault
-}
-
 // memberHasRequest reports whether the member got the whole request.
 func (u *upload) memberHasRequest() bool {
 	return u.request.complete || !u.early && !u.sender.running() && u.complete

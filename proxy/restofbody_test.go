@@ -1,0 +1,64 @@
+package proxy
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+
+	"jetway/test/harness"
+)
+
+// startConfirming starts a member that responds to the headers of a request with its path, and then calls next.
+func startConfirming(t *testing.T, change func(*Config), next func(*http.Request)) (address string) {
+	return startProxy(t, change, startMember(t, func(c net.Conn) {
+		q, err := http.ReadRequest(bufio.NewReader(c))
+		if err != nil {
+			return
+		}
+		connection := "keep-alive"
+		if q.Method == "GET" {
+			connection = "close" // it serves no second request
+		}
+		fmt.Fprintf(c, "HTTP/1.1 200 OK\r\nConnection: %s\r\nContent-Length: %d\r\n\r\n%s", connection, len(q.URL.Path), q.URL.Path)
+		next(q)
+		c.Close()
+	})).address
+}
+
+// wantNextRequest sends a body after its response, and a request behind it. The body consists of requests, too.
+func wantNextRequest(t *testing.T, address string, chunked bool) {
+	t.Helper()
+	body := strings.Repeat("GET /body HTTP/1.1\r\nHost: a.test\r\n\r\n", 400_000) // more than the buffers of two sockets
+	framing := fmt.Sprintf("Content-Length: %d", len(body))
+	if chunked {
+		framing, body = "Transfer-Encoding: chunked", fmt.Sprintf("%x\r\n%s\r\n0\r\n\r\n", len(body), body)
+	}
+	c := dial(t, address)
+	in := bufio.NewReader(c)
+	exchange := func(text, want string) {
+		t.Helper()
+		io.WriteString(c, text)
+		response, err := http.ReadResponse(in, nil)
+		if err != nil {
+			t.Fatalf("%s, %s: %v", framing, want, err)
+		}
+		if got, _ := io.ReadAll(response.Body); string(got) != want {
+			t.Fatalf("%s: got %q, want %q", framing, got, want)
+		}
+	}
+	exchange("POST /first HTTP/1.1\r\nHost: a.test\r\n"+framing+"\r\n\r\n", "/first")
+	exchange(body+"GET /next HTTP/1.1\r\nHost: a.test\r\n\r\n", "/next")
+}
+
+// TestMemberClosesAfterSuccess: the client keeps the connection that the response has promised.
+func TestMemberClosesAfterSuccess(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	address := startConfirming(t, nil, func(q *http.Request) { io.CopyN(io.Discard, q.Body, 1<<20) })
+	wantNextRequest(t, address, false)
+	wantNextRequest(t, address, true)
+}
