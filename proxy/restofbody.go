@@ -1,20 +1,40 @@
 package proxy
 
+import (
+	"time"
+
+	"jetway/proxy/tcp"
+)
+
 // This file has the rest of a request body whose response is complete, see wantsRestOfBody.
 
-// finish waits for the end of a body that goes on after its response. The limits of the sender end the wait.
+// finish waits for the end of a body that goes on after its response. The limits of the sender end the wait. So does a
+// member that takes nothing for timeouts.header: nothing else tells that it will never read the body.
 //
 // A client with HTTP/1.1 gets the response first. One with a stream gets the end of it afterwards: if it then closes
-// its connection, what Jetway has not read of the stream is lost.
+// its connection, what Jetway has not read of the stream is lost. It also gets it if it is silent for timeouts.header,
+// because it may wait for it.
 func (u *upload) finish(w *response) fault {
-	if u.sender.running() && w.conn.carrier == nil {
-		if f := w.flush(); f != noFault {
-			return f
+	patience := u.request.config.Timeouts.Header
+	for wait, responds := patience, w.conn.carrier == nil; u.sender.running(); {
+		if responds {
+			if f := w.flush(); f != noFault {
+				return f
+			}
 		}
-	}
-	if u.sender.running() {
-		<-u.sender.ended
-		u.request.conn.readClock()
+		select {
+		case <-u.sender.ended:
+		case <-time.After(wait):
+		}
+		w.conn.readClock()
+		switch since, waits := tcp.LastSent(u.mc.tcpConn()); {
+		case since < patience:
+			wait = patience - since
+		case waits && !u.awaitsClient.Load():
+			u.stop(u.mc)
+		default:
+			wait, responds = patience, true
+		}
 	}
 	u.early = !u.complete
 	return noFault

@@ -6,8 +6,10 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"runtime"
 	"strings"
 	"testing"
+	"time"
 
 	"jetway/test/harness"
 )
@@ -61,4 +63,36 @@ func TestMemberClosesAfterSuccess(t *testing.T) {
 	address := startConfirming(t, nil, func(q *http.Request) { io.CopyN(io.Discard, q.Body, 1<<20) })
 	wantNextRequest(t, address, false)
 	wantNextRequest(t, address, true)
+}
+
+// TestStandstillAfterSuccess: neither a member that does not read nor a client that waits holds up a complete response.
+func TestStandstillAfterSuccess(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("only Linux tells when it has last sent data")
+	}
+	harness.Thorough(t)
+	t.Parallel()
+	address := startConfirming(t, func(c *Config) {
+		c.Listeners[0].HTTP2, c.Timeouts.Header = HTTP2Always, time.Second
+		c.Timeouts.Idle, c.Timeouts.ResponseIdle = time.Hour, time.Hour
+	}, func(*http.Request) { <-t.Context().Done() })
+	wantNextRequest(t, address, false)
+
+	const size = 16 << 20
+	client := &http.Client{Transport: &http.Transport{Protocols: new(http.Protocols)}, Timeout: 20 * time.Second}
+	client.Transport.(*http.Transport).Protocols.SetUnencryptedHTTP2(true)
+	defer client.CloseIdleConnections()
+	f := func(body io.Reader) {
+		t.Helper()
+		q, _ := http.NewRequest("POST", "http://"+address, body)
+		q.Host, q.ContentLength = "a.test", size
+		response, err := client.Do(q)
+		if err != nil || response.StatusCode != 200 {
+			t.Fatal(response, err)
+		}
+		response.Body.Close()
+	}
+	f(strings.NewReader(strings.Repeat("x", size)))
+	silent, _ := io.Pipe()
+	f(silent)
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -79,6 +80,12 @@ func Unsent(c Stream) (bytes int, sent int64) {
 		return int(i.Notsent_bytes), int64(i.Bytes_acked) - 1 // the SYN counts as one
 	}
 	return 0, 0
+}
+
+// LastSent returns how long ago the kernel has last sent data, and whether more of it waits.
+func LastSent(c Stream) (since time.Duration, waits bool) {
+	i := socketInfo(c)
+	return time.Duration(i.Last_data_sent) * time.Millisecond, i.Notsent_bytes > 0
 }
 
 // isHeldBack reports whether data does not leave this host. If its own firewall drops a packet, the

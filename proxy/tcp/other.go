@@ -45,6 +45,9 @@ func Unacknowledged(Stream) (pending bool, retransmits int) { return false, 0 }
 // Unsent does not know.
 func Unsent(Stream) (bytes int, sent int64) { return 0, 0 }
 
+// LastSent does not know.
+func LastSent(Stream) (since time.Duration, waits bool) { return 0, false }
+
 // Backlog does not know.
 func Backlog(*net.TCPListener) int { return 0 }
 
