@@ -151,9 +151,15 @@ func BenchmarkAccessLogFile(b *testing.B) {
 			go func() { ended <- l.out.Run(ctx, func(err error) { b.Error(err) }) }()
 			o := servedOutcome(b)
 			b.ReportAllocs()
+			var dropped uint64
 			for i := 0; b.Loop(); i++ {
-				if l.Write(1, o); i%64 == 0 {
-					runtime.Gosched() // requests do the same when they wait for clients and members
+				if l.Write(1, o); i%64 != 0 {
+					continue
+				}
+				runtime.Gosched()                            // requests do the same when they wait for clients and members
+				if n := l.out.Stats().Dropped; n > dropped { // a gigabyte a second can be too much for the disk
+					dropped = n
+					time.Sleep(time.Millisecond)
 				}
 			}
 			if n := l.out.Stats().Dropped; n > uint64(b.N/10) {
