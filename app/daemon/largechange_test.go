@@ -86,25 +86,11 @@ services: {app: {hosts: ["*.app.test"], domains: {d: {}, private: {tenant_range:
 func TestLostGuardWaits(t *testing.T) {
 	f := func(directory, before, after, planInFile string, waits bool) {
 		t.Helper()
-		load := func(plans, planInFile string) (*config.Config, *tenantDirectory) {
-			file := filepath.Join(t.TempDir(), "lb.conf")
-			os.WriteFile(filepath.Join(filepath.Dir(file), "t.csv"), []byte("name,id,plan\nacme,1,"+planInFile+"\n"), 0o600)
-			os.WriteFile(file, []byte(`{tenants: {identify: [{host: "{tenant}.app.test"}], directory: {`+directory+`}, plans: {`+plans+`}},
-services: {app: {hosts: ["*.app.test"], domains: {d: {}}}}}`), 0o600)
-			cfg, err := config.Load(file)
-			if err != nil {
-				t.Fatal(err)
-			}
-			list, err := cfg.ReadTenantList(new(tenant.PlanNumbers))
-			if err != nil {
-				t.Fatal(err)
-			}
-			return cfg, directoryOfFile(cfg, list)
+		text := func(plans string) string {
+			return `tenants: {directory: {` + directory + `}, plans: {` + plans + `}}, services: {app: {hosts: [app.test], members: ["192.0.2.2:80"]}}`
 		}
-		old, oldTenants := load(before, "gold")
-		next, nextTenants := load(after, planInFile)
-		if err := checkLargeChange(old, next, oldTenants, nextTenants); (err != nil) != waits {
-			t.Errorf("%s, %s to %s: %v", directory, before, after, err)
+		if got := changeOf(t, text(before), "name,id,plan\nacme,1,gold\n", text(after), "name,id,plan\nacme,1,"+planInFile+"\n"); (got != "") != waits {
+			t.Errorf("%s, %s to %s: %q", directory, before, after, got)
 		}
 	}
 	const office = ": {allow_from: [192.0.2.0/24]}"
