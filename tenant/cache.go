@@ -261,7 +261,7 @@ func (c *Cache) saveLocal(name string, e Entry, err error, mayRemove bool) (_ Fa
 	switch {
 	case err == nil:
 		e.Name = name
-		facts := c.planNumbers.facts(&e)
+		facts := c.factsOf(&e)
 		if facts.Own.IsUnreadable() {
 			if known != nil && sh.known.facts(&k).ID == facts.ID {
 				facts.Own = facts.Own.orLast(sh.known.facts(&k).Own)

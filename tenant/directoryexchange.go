@@ -275,7 +275,7 @@ func (c *Cache) applyRecord(a *directoryRecord, now int64) bool {
 		l.freshUntil.Store(0) // look it up again: a peer's report alone does not remove a tenant
 		return true
 	}
-	facts := c.planNumbers.facts(&a.Entry)
+	facts := c.factsOf(&a.Entry)
 	if l != nil && sh.known.facts(&k).ID == facts.ID {
 		facts.Own = facts.Own.orLast(sh.known.facts(&k).Own)
 	}

@@ -74,6 +74,30 @@ func (c *Cache) Inspect(name []byte, now int64) CacheInfo {
 	return CacheInfo{Outcome: NotCached}
 }
 
+// factsOf returns an entry in its short form, and notes it for MissingPlans.
+func (c *Cache) factsOf(e *Entry) Facts {
+	f := c.planNumbers.facts(e)
+	if f.Plan != 0 {
+		c.stats.lastOfPlan[f.Plan].Store(new(strings.Clone(e.Name)))
+	}
+	return f
+}
+
+// MissingPlans returns the plans that the directory names although r lacks them, each with the tenant that had it last.
+// Without any plan in r, the directory has this field for other programs.
+func (c *Cache) MissingPlans(r *Resolver) map[string]string {
+	missing := map[string]string{}
+	for i := range c.stats.lastOfPlan {
+		if name := c.stats.lastOfPlan[i].Load(); name != nil && len(r.plans.all) > 0 {
+			f := Found{Facts: c.Inspect([]byte(*name), 0).Facts}
+			if f.setName([]byte(*name)); f.Plan != 0 && r.Plan(&f) == nil {
+				missing[c.planNumbers.PlanOf(&f.Facts)] = *name
+			}
+		}
+	}
+	return missing
+}
+
 // Each implements Inspector. It holds the lock of one shard at a time.
 func (c *Cache) Each(f func(name []byte, facts Facts) bool) {
 	for i := range c.shards {

@@ -3,6 +3,8 @@ package tenant
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 func TestPlans(t *testing.T) {
@@ -54,4 +56,29 @@ func TestMissingPlanIsAProblem(t *testing.T) {
 	f("acme", "Pro", "", "")
 	f("acme", "", "", "")
 	f("bolt", "free", "", "") // another plan lists it
+}
+
+func TestCacheNamesMissingPlans(t *testing.T) {
+	s := newFakeSource(0)
+	s.tenants["acme"], s.tenants["bolt"], s.tenants["core"] = Entry{ID: 1, Plan: "gold"}, Entry{ID: 2, Plan: "Pro"}, Entry{ID: 3, Plan: "free"}
+	inCache(t, testCacheConfig(), s, func(c *Cache) {
+		f := func(want string, plans ...Plan) {
+			t.Helper()
+			r, _ := NewResolver(Config{}, c)
+			r.SetPlans(plans, c.Numbers())
+			if got := fmt.Sprint(c.MissingPlans(r)); got != want {
+				t.Errorf("%s, want %s", got, want)
+			}
+		}
+		for name := range s.tenants {
+			ask(c, name)
+		}
+		f("map[]")
+		f("map[gold:acme]", Plan{Name: "pro", Tenants: []string{"core"}})
+		s.set(func(s *fakeSource) { s.tenants["acme"] = Entry{ID: 1, Plan: "pro"} })
+		time.Sleep(time.Hour)
+		ask(c, "acme")
+		synctest.Wait()
+		f("map[free:core]", Plan{Name: "pro"})
+	})
 }

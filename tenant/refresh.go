@@ -125,6 +125,7 @@ type cacheStats struct {
 	invalidResponse                                        atomic.Bool
 	lastError, badSettings                                 atomic.Pointer[SourceError]
 	badRows                                                badRows
+	lastOfPlan                                             [plansMax + 1]atomic.Pointer[string] // a tenant, by Facts.Plan
 }
 
 // SourceError is the last error of a source.

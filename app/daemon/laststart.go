@@ -69,7 +69,7 @@ func startRecord(file string, stopped bool) string {
 // file, whatever it changes. After a crash or a reboot, the file may be
 // half-written, and perhaps no operator has checked it. If it is then invalid
 // or makes a large change, LoadConfigOrSaved returns the last configuration
-// that was in use, and the problem. It always does so if the file would end orders.
+// that was in use, and the problem. It always does so if the file would end orders, or the allow_from of a plan in use.
 func LoadConfigOrSaved(file string) (cfg *config.Config, problem, err error) {
 	cfg, problem, err = loadConfigOrSaved(file, "/run/systemd/container")
 	if err != nil || config.CheckRegular(file) != nil {

@@ -103,6 +103,34 @@ func TestLoadStart(t *testing.T) {
 	f(broken, tenants, "runs", "lb.conf:9")
 }
 
+// TestStartKeepsGuardOfPlan: also after a normal stop, a plan that is renamed in only one file must not open its tenants.
+func TestStartKeepsGuardOfPlan(t *testing.T) {
+	f := func(setting, planInFile string, isHeld bool) {
+		t.Helper()
+		t.Setenv("STATE_DIRECTORY", t.TempDir())
+		dir := t.TempDir()
+		path := filepath.Join(dir, "lb.conf")
+		write := func(plan, planInFile string) {
+			os.WriteFile(filepath.Join(dir, "t.csv"), []byte("name,id,plan\nacme,1,"+planInFile+"\n"), 0o600)
+			os.WriteFile(path, []byte(`{tenants: {directory: {file: t.csv}, plans: {`+plan+`: {`+setting+`}}}, services: {app: {hosts: [app.test], members: ["192.0.2.2:80"]}}}`), 0o600)
+		}
+		write("gold", "gold")
+		cfg, err := config.Load(path)
+		if err = errors.Join(err, os.MkdirAll(cfg.StateDir, 0o700)); err != nil {
+			t.Fatal(err)
+		}
+		newReloader(cfg, files.NewWatcher(), zerolog.Nop()).save(true)
+		write("pro", planInFile)
+		got, problem, err := LoadConfigOrSaved(path)
+		if err != nil || errors.Is(problem, errOpensTenants) != isHeld || (got.Tenants.Plans[0].Name == "gold") != isHeld {
+			t.Errorf("%s, %s: problem %v, error %v", setting, planInFile, problem, err)
+		}
+	}
+	f("allow_from: [192.0.2.0/24]", "Gold", true)
+	f("allow_from: [192.0.2.0/24]", "pro", false)
+	f("weight: 2", "gold", false)
+}
+
 // TestCrashAfterReload: a large change that an operator has confirmed stays, however soon the process ends.
 func TestCrashAfterReload(t *testing.T) {
 	t.Setenv("STATE_DIRECTORY", t.TempDir())

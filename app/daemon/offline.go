@@ -46,7 +46,9 @@ func LoadAndValidate(file string) (*config.Config, error) {
 	for _, w := range warnings {
 		cfg.Warnings = append(cfg.Warnings, config.Problem{File: file, Message: w.Text})
 	}
-	if _, err := checkRenamesSince(cfg); err != nil { // only a warning, because the file can be for another load balancer
+	if _, err := checkRenamesSince(cfg); errors.Is(err, errOpensTenants) {
+		cfg.Warnings = append(cfg.Warnings, config.Problem{File: file, Message: "the load balancer on this machine would wait for jetway reload: " + err.Error()})
+	} else if err != nil { // only a warning, because the file can be for another load balancer
 		cfg.Warnings = append(cfg.Warnings, config.Problem{File: file, Message: "the load balancer on this machine would refuse the file: " + err.Error()})
 	}
 	return cfg, nil

@@ -3,15 +3,23 @@ package daemon
 import (
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 
 	"jetway/app/config"
+	"jetway/app/config/diff"
 	"jetway/balancer"
+	"jetway/tenant"
 )
 
 // This file refuses a configuration that would end orders because it renames their service or domain: in a reload, in an upgrade and at a start.
+// A start also does not apply one that would open tenants because it renames their plan.
 
-var errEndsOrders = errors.New("this changes a service or domain so that its orders would count no more")
+var (
+	errEndsOrders   = errors.New("this changes a service or domain so that its orders would count no more")
+	errOpensTenants = errors.New("its tenants lose its allow_from")
+)
 
 // checkRenames returns errEndsOrders with the first of these orders.
 func (t *tenantComponent) checkRenames(next balancer.Config) error {
@@ -26,15 +34,39 @@ func (t *tenantComponent) checkRenames(next balancer.Config) error {
 	return fmt.Errorf("%w; keep it as it is until none is left\n  %s", errEndsOrders, strings.Join(lost, "\n  "))
 }
 
-// checkRenamesSince compares next with the last configuration that has run with its folder for state, by the orders in this folder.
-// With an error, it returns that configuration.
+// checkRenamesSince compares next with the last configuration that has run with its folder for state, by the orders and tenants
+// in this folder. With an error, it returns that configuration.
 func checkRenamesSince(next *config.Config) (last *config.Config, err error) {
 	if next.StateDir == "" || next.IsSaved() {
 		return nil, nil
 	}
 	last, err = config.LoadSaved(next.StateDir, next.File)
-	if err != nil || len(balancer.Successors(last.Clusters, next.Clusters)) == 0 {
+	if err != nil {
 		return nil, nil
 	}
-	return last, tryChangeOffline(last, next, func(t *tenantComponent, c *change) error { return t.checkRenames(c.routing) })
+	guards := diff.RemovedGuards(last, next)
+	if len(guards) == 0 && len(balancer.Successors(last.Clusters, next.Clusters)) == 0 {
+		return nil, nil
+	}
+	return last, tryChangeOffline(last, next, func(t *tenantComponent, c *change) error {
+		if err := t.checkRenames(c.routing); err != nil || last.ApplyLargeChanges {
+			return err
+		}
+		return t.checkUnused(guards, c.directory)
+	})
+}
+
+// checkUnused returns errOpensTenants if a tenant of a file or the store still has one of some plans with allow_from. Another directory may have
+// their new names already, and the former configuration would then be the one that lets all clients in.
+func (t *tenantComponent) checkUnused(guards []tenant.Plan, d *tenantDirectory) error {
+	var stored []string
+	if d.live != nil {
+		stored = slices.Collect(maps.Keys(t.stored.Plans()))
+	}
+	for _, p := range guards {
+		if d.list != nil && d.list.MayGivePlan(p.Name) || slices.ContainsFunc(stored, func(name string) bool { return strings.EqualFold(name, p.Name) }) {
+			return fmt.Errorf("plan %s is removed, so %w", p.Name, errOpensTenants)
+		}
+	}
+	return nil
 }

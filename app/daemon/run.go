@@ -52,6 +52,8 @@ func Run(ctx context.Context, file string, logging *Logging) (err error) {
 		message := "restarted after a crash or reboot with a changed configuration; still using the previous one; check the file, then run jetway reload"
 		if errors.Is(problem, errEndsOrders) {
 			message = "the changed configuration would end orders; still using the previous one; follow the advice, then run jetway reload"
+		} else if errors.Is(problem, errOpensTenants) {
+			message = "the changed configuration would open tenants to all clients; still using the previous one; check the file, then run jetway reload"
 		}
 		log.Error().Str("file", file).Strs("problems", strings.Split(problem.Error(), "\n")).Msg(message)
 		files.SetOutdated(file) // the reloader tries it again and reports the problem

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"reflect"
 	"slices"
 	"sync"
@@ -263,14 +264,18 @@ func (t *tenantComponent) writeKnownTenants(w io.Writer) error {
 	return tenant.WriteCSV(w, d, &t.plans)
 }
 
-// warnings names tenants whose rows or settings in the directory are invalid, and the owner of a contested host.
-func (u *tenantDirectory) warnings() (list []problem.Problem) {
+// warnings names tenants whose rows or settings in the directory are invalid or whose plans r lacks, and the owner of a contested host.
+func (u *tenantDirectory) warnings(r *tenant.Resolver) (list []problem.Problem) {
 	if u.cache == nil {
 		return u.ownerWarnings()
 	}
 	status := u.cache.Status()
 	for _, row := range status.BadRows {
 		list = append(list, problem.TenantRecord.Sayf("the last lookup of tenant %q in the directory failed: %s", row.Name, row.Cause).OfTenant(row.Name))
+	}
+	missing := u.cache.MissingPlans(r)
+	for _, plan := range slices.Sorted(maps.Keys(missing))[:min(len(missing), 10)] {
+		list = append(list, problem.MissingPlan.Sayf("no plan is called %q, so its tenants, such as %s, get the limits of the service; add it to tenants.plans", plan, missing[plan]))
 	}
 	bad := status.BadSettings
 	if bad == nil || u.cache.Inspect([]byte(bad.Tenant), 0).Own.Problem() == "" {
