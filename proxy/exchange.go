@@ -37,6 +37,7 @@ type exchangeFacts struct {
 	touched  bool              // a member may have received part of the request
 	upgrades bool              // it counts for limits.upgrades
 	fault    fault             // why Jetway responded itself or cut the response off
+	bodyCut  fault             // why the member has not got the whole body of a request that it has confirmed
 }
 
 func (x *exchange) begin(c *clientConn, cfg *activeConfig) {
@@ -76,8 +77,10 @@ func (x *exchange) serve(head []byte, f fault) (keep bool) {
 	if f != noFault {
 		return x.fail(f)
 	}
-	if u := &x.attempt.upload; u.goesOn && u.early && !x.response.closesConn {
-		u.skipRest()
+	if u := &x.attempt.upload; u.goesOn && u.early {
+		if x.bodyCut = cmp.Or(u.fault, memberDisconnected); !x.response.closesConn {
+			u.skipRest()
+		}
 	}
 	keep = !x.attempt.upload.early && r.body.Done && !x.response.closesConn
 	// The client may have sent more. If the connection closed immediately, the

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -63,7 +64,7 @@ func (x *exchange) record() {
 	if !logs && !tellsFilters {
 		return
 	}
-	a := &x.attempt
+	a, end := &x.attempt, cmp.Or(x.fault, x.bodyCut)
 	if x.outcome == nil {
 		x.outcome = new(accesslog.Outcome)
 	}
@@ -74,7 +75,7 @@ func (x *exchange) record() {
 		Endpoint: a.endpoint, Attempts: x.attempts, ReusedConnection: a.reused,
 		HeaderReadTime: c.headerReadTime, TimeBeforeFirstAttempt: r.waited, ConnectTime: a.connectTime, ResponseTime: a.responseTime, TotalTime: total,
 		BytesFromClient: int64(r.headBytes) + r.body.Received, BytesToClient: x.response.bytes,
-		Status: x.response.status, Phase: r.phase.String(), EndedBy: x.fault.endedBy(), Reason: r.describe(x.fault).code, BrokenRule: a.brokenRule,
+		Status: x.response.status, Phase: r.phase.String(), EndedBy: end.endedBy(), Reason: r.describe(end).code, BrokenRule: a.brokenRule,
 	}
 	if r.trace.settings != nil {
 		x.outcome.TraceID = r.trace.Trace[:]

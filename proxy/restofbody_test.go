@@ -2,15 +2,19 @@ package proxy
 
 import (
 	"bufio"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"os"
+	"path/filepath"
 	"runtime"
 	"strings"
 	"testing"
 	"time"
 
+	"jetway/proxy/accesslog"
 	"jetway/test/harness"
 )
 
@@ -63,6 +67,35 @@ func TestMemberClosesAfterSuccess(t *testing.T) {
 	address := startConfirming(t, nil, func(q *http.Request) { io.CopyN(io.Discard, q.Body, 1<<20) })
 	wantNextRequest(t, address, false)
 	wantNextRequest(t, address, true)
+}
+
+func TestCutUploadIsLogged(t *testing.T) {
+	t.Parallel()
+	f := func(memberReads int64, want string) {
+		t.Helper()
+		path := filepath.Join(t.TempDir(), "access.log")
+		address := startConfirming(t, func(c *Config) { c.AccessLog = accesslog.Config{Path: path, Format: accesslog.JSON} },
+			func(q *http.Request) { io.CopyN(io.Discard, q.Body, memberReads) })
+		wantNextRequest(t, address, false)
+		var line struct {
+			Status int
+			Reason string
+		}
+		harness.Eventually(t, "the upload is logged", func() bool {
+			text, _ := os.ReadFile(path)
+			for one := range strings.Lines(string(text)) {
+				if strings.Contains(one, "/first") {
+					return json.Unmarshal([]byte(one), &line) == nil
+				}
+			}
+			return false
+		})
+		if line.Status != 200 || line.Reason != want {
+			t.Errorf("%+v, want the reason %q", line, want)
+		}
+	}
+	f(1, "member_disconnected")
+	f(1<<30, "")
 }
 
 // TestStandstillAfterSuccess: neither a member that does not read nor a client that waits holds up a complete response.
