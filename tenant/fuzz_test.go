@@ -33,7 +33,7 @@ func FuzzKeysFile(f *testing.F) {
 // FuzzTexts: what Jetway writes for a value of a tenant, it reads as the same value.
 func FuzzTexts(f *testing.F) {
 	for _, text := range []string{"1-6, 42", "*", "tenant_rate=2.5 daily_quota.requests=1000 allow_from=10.0.0.0/8,::1", `{"tenant_rate": 5}`,
-		"Shop.acme.test=app.test/t/acme/", "a.test..=b", "00000000000000ff/7/2026-01-01T00:00:00Z/deleted"} {
+		"Shop.acme.test=app.test/t/acme/", "a.test..=b", "00000000000000ff/7/2026-01-01T00:00:00Z/deleted", "7 acme\n9 bolt\n"} {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
@@ -41,6 +41,7 @@ func FuzzTexts(f *testing.F) {
 			"ranges":   func(s string) (string, error) { r, err := ParseRanges(s); return r.String(), err },
 			"settings": func(s string) (string, error) { return ChangeSettings("", s) },
 			"name":     func(s string) (string, error) { l, err := ParseLostName(s); return l.String(), err },
+			"used IDs": func(s string) (string, error) { return ParseUsedIDs(s).String(), nil },
 			"hosts": func(s string) (string, error) {
 				hosts, err := ParseOwnHosts("acme", s)
 				var words []string
