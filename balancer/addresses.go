@@ -63,6 +63,15 @@ func (r *Router) AddressesOf(id string) (hit []*Upstream) {
 	return hit
 }
 
+// formerUpstreamLocked returns the upstream that a machine has had under its other ID; nil: there is none.
+func (r *Router) formerUpstreamLocked(m *Member, key upstreamKey) *Upstream {
+	ofName, ofAddress := m.IDs()
+	if key.id = ofName; m.ID == ofName {
+		key.id = ofAddress
+	}
+	return r.upstreams[key]
+}
+
 // isMeantLocked reports whether an order counts for m that was given for its host name while that had only the address at.
 func (r *Router) isMeantLocked(m *Member, at string) bool {
 	ofName, _ := m.IDs()

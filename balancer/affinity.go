@@ -159,11 +159,7 @@ func (v *ListenerView) indexSessions(a *Affinity) {
 // formerMemberIDLocked returns the number in sessions that the machine of a new upstream has had until now; 0: none. Its ID
 // changes when its host name gets a second address, or has only one left.
 func (r *Router) formerMemberIDLocked(m *Member, key upstreamKey) uint64 {
-	ofName, ofAddress := m.IDs()
-	if key.id = ofName; m.ID == ofName {
-		key.id = ofAddress
-	}
-	if old := r.upstreams[key]; old != nil {
+	if old := r.formerUpstreamLocked(m, key); old != nil {
 		return old.sessionMemberID
 	}
 	return 0

@@ -337,6 +337,9 @@ func (r *Router) updateUpstreamLocked(m *Member) *Upstream {
 		if first := r.domainsSince[m.Domain]; first != 0 {
 			u.ejection.domainAgeAtJoin = time.Duration(now - first)
 		}
+		if former := r.formerUpstreamLocked(m, key); former != nil {
+			u.continueSlowStart(former)
+		}
 		u.firstCheckBy.Store(math.MaxInt64)
 		if m.Trusted() && now-r.startedAt < int64(startTime) {
 			u.firstCheckBy.Store(now + int64(firstCheckTimeout))

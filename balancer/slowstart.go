@@ -17,6 +17,21 @@ func (u *Upstream) beginSlowStartLocked(now int64, d time.Duration) {
 	u.changeFlags(flagSlowStart, 0)
 }
 
+// continueSlowStart lets a new upstream go on where the same machine was under its former ID. One that was out of
+// service begins anew.
+func (u *Upstream) continueSlowStart(former *Upstream) {
+	former.mu.Lock()
+	defer former.mu.Unlock()
+	flags := former.flags.Load()
+	if flags&(ejectedFlags|checkNoResponseFlags|checkFailedFlags) != 0 {
+		return
+	}
+	u.ejection.domainAgeAtJoin = former.ejection.domainAgeAtJoin
+	if flags&flagSlowStart != 0 { // no other goroutine has u yet
+		u.beginSlowStartLocked(former.slowStartFrom.Load(), time.Duration(former.slowStartFor.Load()))
+	}
+}
+
 // slowStartShare returns the share of its weight that a member in slow start
 // gets. It grows evenly from slowStartShareMin to 1.
 func (u *Upstream) slowStartShare(now int64) float64 {

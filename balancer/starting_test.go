@@ -2,6 +2,7 @@ package balancer
 
 import (
 	"errors"
+	"slices"
 	"testing"
 	"time"
 )
@@ -201,6 +202,42 @@ func TestSlowStartAfterDrain(t *testing.T) {
 	}
 	f(true, slowStartShareMin)
 	f(false, 1)
+}
+
+// TestSlowStartOfHostName: a machine is not new when its name gets a second address or loses it, although its ID changes.
+func TestSlowStartOfHostName(t *testing.T) {
+	h := standard()
+	h.Type, h.SlowStart = CheckHTTP, 30*time.Second
+	w := newWard(t, h)
+	f := func(after int64, hosts []string, want ...float64) {
+		t.Helper()
+		w.now += after * second
+		members := slices.Repeat(workers(1), len(hosts))
+		for i, host := range hosts {
+			m := &members[i]
+			if m.ID, m.DNSName, m.Host = "web", "web.test", host; len(hosts) > 1 {
+				m.ID = AddressID(m.ID, host)
+			}
+		}
+		w.SetMembers(members)
+		var got []float64
+		for _, c := range w.Table().Checks() {
+			c.RecordResult(w.now, CheckResult{RequestSent: true})
+			got = append(got, c.upstream.Status(w.now).SlowStartFactor)
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("%v have %v of their share, want %v", hosts, got, want)
+		}
+	}
+	both := []string{"10.0.0.1", "10.0.0.2"}
+	f(0, both[:1], 1)
+	f(60, both, 1, slowStartShareMin)
+	f(15, both[1:], 0.5)
+	f(60, both, slowStartShareMin, 1)
+	for range h.Fall {
+		w.Table().Checks()[1].RecordResult(w.now, CheckResult{Err: errors.New("status 503"), RequestSent: true})
+	}
+	f(60, both[1:], slowStartShareMin) // it returns
 }
 
 // TestStartingMembersNeedNoBackup: the old members have carried the load without them.
