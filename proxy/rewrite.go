@@ -58,13 +58,23 @@ func (a *attempt) refersToMember(ref []byte) (rest []byte, own bool) {
 		return nil, false
 	}
 	host, port := splitPort(authority)
-	if a.request.isRewrittenHost(host) && !a.requestsAgain(rest) {
+	if a.request.isRewrittenHost(host) && (!a.requestsAgain(rest) || a.mayRequestAgain(authority, secure)) {
 		return rest, true
 	}
 	if name := bytes.Trim(host, "[]"); isMemberHost(a.endpoint.Upstream.Member(), name) && a.isMemberPort(name, port, secure, rest) {
 		return rest, true
 	}
 	return rest, http1.SameHost(bytes.TrimSuffix(host, []byte(".")), a.request.head.Host) && a.hidesClientPort(port, secure, rest)
+}
+
+// mayRequestAgain reports whether the client can follow a redirect to the same page at the host that a filter has given the member.
+// It can if the member names the very URL that it has got, as after it has set a cookie, or if the client then changes to HTTPS.
+func (a *attempt) mayRequestAgain(authority []byte, secure bool) bool {
+	r := a.request
+	if secure == a.endpoint.TLS {
+		return http1.EqualFold(authority, r.filters.NewHostHeader())
+	}
+	return secure && !r.clientUsesHTTPS() && r.config.HTTPSPort() != 0
 }
 
 // isMemberPort reports whether a URL with the member's host and this port leads to the member. Without a port it

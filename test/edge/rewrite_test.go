@@ -197,6 +197,24 @@ func TestRewriteCookies(t *testing.T) {
 	}
 }
 
+// TestRedirectToSamePageOfRewrittenHost: the client cannot reach the name that the member has got.
+func TestRedirectToSamePageOfRewrittenHost(t *testing.T) {
+	t.Parallel()
+	r := startRewriting(t, "    url_rewrite: {hostname: inner.test}\n")
+	f := func(secure bool, in, want string) {
+		t.Helper()
+		if got := r.lines(t, secure, "a.test", "Location", "Location: "+in); len(got) != 1 || got[0] != want {
+			t.Errorf("TLS %v, Location %q: %q, want %q", secure, in, got, want)
+		}
+	}
+	f(false, "http://inner.test/", "http://a.test/") // as after it has set a cookie
+	f(true, "http://inner.test/", "https://a.test/")
+	f(false, "https://inner.test/", fmt.Sprintf("https://a.test:%d/", r.secure))
+	// The member wants another scheme or port, and would never get it.
+	f(true, "https://inner.test/", "https://inner.test/")
+	f(false, "http://inner.test:81/", "http://inner.test:81/")
+}
+
 // TestResponseHeaders: response_headers replaces the headers of the member, and hsts adds no
 // second one.
 func TestResponseHeaders(t *testing.T) {
