@@ -67,7 +67,7 @@ func (list ResponseHeaders) New(*Env) (Filter, error) {
 	}
 	changesAltSvc := slices.ContainsFunc(list, func(h Header) bool { return strings.EqualFold(h.Name, "Alt-Svc") })
 	return Filter{About: describe(list), adds: true, changesAltSvc: changesAltSvc, Response: func(x *Exchange) {
-		if x.Reason != "" || x.Response.Status < 200 {
+		if x.Reason != "" {
 			return
 		}
 		for i := range list {

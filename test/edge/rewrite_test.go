@@ -215,6 +215,23 @@ func TestRedirectToSamePageOfRewrittenHost(t *testing.T) {
 	f(false, "http://inner.test:81/", "http://inner.test:81/")
 }
 
+// TestResponseHeadersOfUpgrade: the response that begins a WebSocket is one of the member, too.
+func TestResponseHeadersOfUpgrade(t *testing.T) {
+	t.Parallel()
+	const upgrade = "Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
+	s := newSite(t, harness.StartMember(t, "m", func(c *harness.MemberConn, _ *harness.Request) {
+		c.Send("HTTP/1.1 101 Switching Protocols\r\nServer: m\r\n" + upgrade)
+	}))
+	s.service = "    response_headers: {Server: \"\", X-A: b}\n"
+	s.start(t)
+	c := harness.Dial(t, s.addr())
+	defer c.Close()
+	a, status := ask(t, c, "GET / HTTP/1.1\r\nHost: a.test\r\n"+upgrade)
+	if status != 101 || len(harness.Values(a.Fields, "Server")) != 0 || !slices.Equal(harness.Values(a.Fields, "X-A"), []string{"b"}) {
+		t.Errorf("status %d, headers %v", status, a.Fields)
+	}
+}
+
 // TestResponseHeaders: response_headers replaces the headers of the member, and hsts adds no
 // second one.
 func TestResponseHeaders(t *testing.T) {
