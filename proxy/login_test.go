@@ -238,6 +238,28 @@ func TestLoginHeadersOfService(t *testing.T) {
 	s.want("GET other.test/"+forged, "X-Auth-User: eve")
 }
 
+// TestLoginWithoutTenant: oauth2-proxy leaves out the header for a user without groups. That user is of no tenant.
+func TestLoginWithoutTenant(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: ["*.app.test", app.test], domains: {web: {}}, forward_auth: {url: LOGIN, tenant_header: X-Org, headers: [X-Name, X-Mail], cache: 1h, cache_all_paths: true},
+		rules: [{path: /plain, forward_auth: {url: LOGIN}}]}`,
+		login: func(w http.ResponseWriter, r *http.Request) {
+			if r.Header.Get("Cookie") != "" {
+				w.Header().Set("X-Mail", "eve@other.test")
+			}
+			if r.Header.Get("Cookie") == "sid=empty" {
+				w.Header().Set("X-Org", "")
+			}
+		}})
+	s.want("GET acme.app.test/", "status 200", "X-Tenant-Name: acme", "!X-Tenant-Proof")
+	for _, user := range []string{"\nCookie: sid=none", "\nCookie: sid=empty", "\nCookie: sid=none"} {
+		s.want("GET app.test/"+user, "status 200", "!X-Tenant")
+		s.want("GET acme.app.test/"+user, "status 403", "login_refused")
+		s.want("GET shop.acme.test/"+user, "status 403", "login_refused")
+		s.want("GET acme.app.test/plain"+user, "status 200", "X-Tenant-Name: acme")
+	}
+}
+
 // TestSettingStaysWhereItIs: the login of one rule ends no bills of others, and allow_from of one domain no own hosts of others.
 func TestSettingStaysWhereItIs(t *testing.T) {
 	t.Parallel()

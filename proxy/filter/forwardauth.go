@@ -171,6 +171,9 @@ func (a *forwardAuth) check(x *Exchange, early bool) *Reply {
 			refusal.Header = slices.Insert(refusal.Header, 0, [2]string{"Set-Cookie", line})
 		}
 		return refusal
+	case v.tenant == "" && a.TenantHeader != "" && named != "" && x.login.proof == "" && cmp.Or(v.values...) != "": // without a user, the page is public
+		x.Note(a.TenantHeader + " is missing, and the request names the tenant " + named)
+		return &Reply{Status: 403, Reason: loginRefused, Text: "The login does not belong to a tenant."}
 	case v.tenant == "":
 	case early:
 		x.prove(v.tenant, "forward_auth")

@@ -74,6 +74,7 @@ services:
 	s.expect(t, "GET login.test/\nX-Session: beta"+bearer+both, 200, "X-Tenant-Name: beta\n", "X-User: guest\n")
 	s.expect(t, "GET login.test/\nX-Session: core"+bearer+both, 400, "ambiguous_tenant")
 	s.expect(t, "GET login.test/"+bearer+both, 401)
+	s.expect(t, "GET login.test/"+bearer+guest, 200, "X-Tenant-Name: acme\n", "X-Tenant-Proof: jwt\n")
 
 	// Groups that are no tenants.
 	groups := func(names ...string) string { return i.token("", fields{"org": names, "sub": "guest"}) }
