@@ -226,7 +226,7 @@ func (a *attempt) roundTrip() (f fault, sent bool) {
 	defer func() {
 		a.stopHelpers() // they must not use the connection or its buffer any more
 		mayReuse := false
-		f, mayReuse = r.endFlightAttempt(f, sent && respondedAt.IsZero())
+		f, mayReuse = r.endFlightAttempt(f, sent && respondedAt.IsZero() || a.upload.goesOn)
 		r.addMemberTime(from, respondedAt)
 		a.mc = nil
 		a.input.Release()
@@ -283,7 +283,6 @@ func (a *attempt) roundTrip() (f fault, sent bool) {
 		reuse = err == nil && r.complete && a.head.KeepAlive() && a.head.ContentLength == 0 && a.input.Len() == 0 && mc.hasNothingDecrypted()
 		return noMember, false
 	}
-	r.flight.responded()
 	a.upload.responseBegins()
 	a.restoreLength()
 	a.responseTime = time.Since(from)
@@ -297,6 +296,7 @@ func (a *attempt) roundTrip() (f fault, sent bool) {
 	mc.authenticated = mc.authenticated || a.head.AuthenticatesConnection() || r.authenticatesConnection()
 	keepAlive := a.head.KeepAliveSeconds()
 	if a.head.Status == 101 {
+		r.flight.responded()
 		a.reportComplete()
 		a.tunnel()
 		return noFault, true

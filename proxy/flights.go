@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"jetway/proxy/tcp"
 	"jetway/tenant"
 	"jetway/tenant/orders"
 )
@@ -46,8 +47,9 @@ type flight struct {
 	writes     bool // it could change something
 	isCall     bool // gRPC, whose calls can be streams
 
-	state atomic.Int32
-	mc    atomic.Pointer[memberConn] // nil: it uses none now
+	state  atomic.Int32
+	mc     atomic.Pointer[memberConn] // nil: it uses none now
+	upload atomic.Pointer[upload]     // that goes on after the response; nil: none
 }
 
 // The states of a flight.
@@ -112,6 +114,19 @@ func (f *flight) responded() {
 	}
 }
 
+// owesBody reports whether a member that has confirmed the request still lacks a part of its body.
+func (f *flight) owesBody() bool {
+	u, mc := f.upload.Load(), f.mc.Load()
+	if u == nil || mc == nil {
+		return false
+	}
+	if !u.ending.Load() {
+		return true
+	}
+	_, waits := tcp.LastSent(mc.tcpConn())
+	return waits
+}
+
 // release notes that the request no longer uses its connection. It returns false if a pause may close it.
 func (f *flight) release() bool {
 	if f.shard == nil {
@@ -119,6 +134,9 @@ func (f *flight) release() bool {
 	}
 	f.responded()
 	f.mc.Store(nil)
+	if f.upload.Load() != nil {
+		f.upload.Store(nil)
+	}
 	return !f.isCut()
 }
 
@@ -155,7 +173,7 @@ func (s *Server) TenantLoad(name string, id tenant.ID, service string, cut bool)
 			if !counts(string(f.tenant) == name, f.id, f.service) || f.isCut() {
 				continue
 			}
-			if l.InFlight++; cut && f.state.CompareAndSwap(flightFree, flightCut) {
+			if l.InFlight++; cut && f.state.Load() == flightFree && !f.owesBody() && f.state.CompareAndSwap(flightFree, flightCut) {
 				if mc := f.mc.Load(); mc != nil {
 					go mc.abandon() // with TLS it can block
 					if f.writes {

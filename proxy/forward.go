@@ -64,7 +64,10 @@ func (a *attempt) forwardResponse() fault {
 	in.Forget() // the headers are copied before new data overwrites them
 	unknownLength := a.filterResponse() || body.Framing == http1.Chunks || body.Framing == http1.UntilClose
 	w.chunked = unknownLength && !r.head.HTTP10
-	a.upload.goesOn = a.wantsRestOfBody()
+	if a.upload.goesOn = a.wantsRestOfBody(); a.upload.goesOn && r.flight.shard != nil {
+		r.flight.upload.Store(&a.upload)
+	}
+	r.flight.responded()
 	w.closesConn = r.isLast() || !a.upload.goesOn && !a.upload.memberHasRequest() || unknownLength && r.head.HTTP10
 	w.status, w.started, r.phase = a.head.Status, true, phaseResponse
 	if w.memory = streamMemory; a.mc.isStream {
