@@ -84,3 +84,9 @@ func TestPauseWaitsForConfirmedUpload(t *testing.T) {
 		}
 	}
 }
+
+// TestConfirmedUploadWithoutKeepAlive: the member only repeats what Jetway has said of the connection.
+func TestConfirmedUploadWithoutKeepAlive(t *testing.T) {
+	t.Parallel()
+	beginConfirmed(t, "member_keep_alive: false", false).finish()
+}

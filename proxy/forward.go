@@ -131,7 +131,8 @@ func (a *attempt) wantsRestOfBody() bool {
 	r := a.request
 	isUninvited := r.asksMember && !a.response.continued
 	isDialogue := r.grpc.is || r.conn.carrier != nil && r.head.Chunked // its client may send until the response ends
-	return a.upload.sender.running() && a.head.Status < 300 && a.head.KeepAlive() && a.body.Framing != http1.UntilClose && !isUninvited && !isDialogue
+	isWilling := a.head.KeepAlive() || a.mc.pool.endpoint.NoKeepAlive  // then Jetway has asked for the end
+	return a.upload.sender.running() && a.head.Status < 300 && isWilling && a.body.Framing != http1.UntilClose && !isUninvited && !isDialogue
 }
 
 // needsEndOfBody reports whether the end of a body matters although the client gets another one: it can bring amounts or
