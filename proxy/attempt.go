@@ -473,9 +473,12 @@ func (a *attempt) read(limit int, wait time.Duration, by *time.Time) error {
 			c.readClock()
 		}
 		a.slow = false
-		r.watchClient(func() {
-			if !r.awaitsMember() {
-				mc.abandon() // wakes the reader
+		isConfirmed := a.upload.goesOn
+		r.watchClient(func() { // both wake the reader
+			if isConfirmed {
+				mc.Close() // the kernel still sends the end of the body
+			} else if !r.awaitsMember() {
+				mc.abandon()
 			}
 		})
 		if err := a.readUntilAcknowledged(limit, *by); !tcp.TimedOut(err) {

@@ -90,3 +90,12 @@ func TestConfirmedUploadWithoutKeepAlive(t *testing.T) {
 	t.Parallel()
 	beginConfirmed(t, "member_keep_alive: false", false).finish()
 }
+
+// TestClientLeavesConfirmedUpload: it has sent all, and does not wait for the end of the response.
+func TestClientLeavesConfirmedUpload(t *testing.T) {
+	t.Parallel()
+	u := beginConfirmed(t, "", true)
+	u.client.Write(make([]byte, confirmedBody))
+	u.client.Close()
+	u.wantBody()
+}
