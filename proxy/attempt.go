@@ -319,6 +319,9 @@ func (a *attempt) roundTrip() (f fault, sent bool) {
 		f = a.upload.finish(a.response)
 	}
 	a.stopHelpers()
+	if a.upload.goesOn && r.table.Caches() { // until now, the member could only serve the old content
+		a.forgetTarget()
+	}
 	reuse = f == noFault && err == nil && !outlasts && (r.complete || a.upload.complete) && a.head.KeepAlive() && a.body.Framing != http1.UntilClose &&
 		a.input.Len() == 0 && !a.head.AnnouncesForbiddenBody() && mc.hasNothingDecrypted()
 	if reuse {

@@ -85,15 +85,10 @@ func (a *attempt) isReplaced() bool {
 // response names, such as the page that shows the result (RFC 9111, 4.4). It does not matter whether this request has a cache.
 func (a *attempt) noteWrite() {
 	r := a.request
-	if m := string(r.head.Method); m == "GET" || m == "HEAD" || m == "OPTIONS" || a.head.Status >= 400 {
+	target := a.forgetTarget()
+	if target == nil {
 		return
 	}
-	path := r.routing.Path
-	if r.routing.Owner != "" {
-		path = r.routing.SentPath
-	}
-	target := slices.Concat(path, r.head.Target[len(r.head.Path):])
-	r.forgetResponses(target)
 	forget := func(named []byte) {
 		if from, err := url.ParseRequestURI(string(target)); err == nil {
 			if to, err := from.Parse(string(named)); err == nil && (to.Host == "" || http1.SameHost(r.head.Host, []byte(strings.TrimSuffix(to.Hostname(), ".")))) {
@@ -113,6 +108,21 @@ func (a *attempt) noteWrite() {
 			forget(f.Value)
 		}
 	}
+}
+
+// forgetTarget removes the stored responses for the URL of a successful write, and returns its path and query; nil: it is none.
+func (a *attempt) forgetTarget() []byte {
+	r := a.request
+	if m := string(r.head.Method); m == "GET" || m == "HEAD" || m == "OPTIONS" || a.head.Status >= 400 {
+		return nil
+	}
+	path := r.routing.Path
+	if r.routing.Owner != "" {
+		path = r.routing.SentPath
+	}
+	target := slices.Concat(path, r.head.Target[len(r.head.Path):])
+	r.forgetResponses(target)
+	return target
 }
 
 // asWritten returns the path and query that a URL names in a request for target, with each character as it is.

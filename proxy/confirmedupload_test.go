@@ -99,3 +99,13 @@ func TestClientLeavesConfirmedUpload(t *testing.T) {
 	u.client.Close()
 	u.wantBody()
 }
+
+// TestReadDuringConfirmedUpload: the cache must not keep what the member had before the end of the upload.
+func TestReadDuringConfirmedUpload(t *testing.T) {
+	t.Parallel()
+	u := beginConfirmed(t, "cache: true", false)
+	u.want("GET acme.app.test/file", miss)
+	u.finish()
+	u.awaitIdle()
+	u.want("GET acme.app.test/file", miss)
+}
