@@ -85,6 +85,9 @@ func signatureChanges(old, next *config.Config) (changes []string) {
 	clusters := clustersByKey(next)
 	for _, c := range old.Clusters {
 		if clusters[c.Key] == nil {
+			if old.SignatureKeyFiles[c.Key] != "" {
+				changes = append(changes, unsignedSuccessors(&c, old, next)...)
+			}
 			continue
 		}
 		switch before, after := old.SignatureKeyFiles[c.Key], next.SignatureKeyFiles[c.Key]; {
@@ -92,6 +95,21 @@ func signatureChanges(old, next *config.Config) (changes []string) {
 			changes = append(changes, fmt.Sprintf("%s gives no more requests to unsigned members", c.Key))
 		case before != "" && after == "":
 			changes = append(changes, fmt.Sprintf("%s accepts unsigned members", c.Key))
+		}
+	}
+	return changes
+}
+
+// unsignedSuccessors returns the new clusters without signatures that get the domain or a host of a removed one. A key file
+// that has the name of its cluster does not follow a rename.
+func unsignedSuccessors(removed *balancer.ClusterConfig, old, next *config.Config) (changes []string) {
+	before := clustersByKey(old)
+	for _, c := range next.Clusters {
+		if !c.HasDomain() || c.Key.IsGuest() || before[c.Key] != nil || next.SignatureKeyFiles[c.Key] != "" {
+			continue
+		}
+		if c.Key.Domain == removed.Key.Domain || slices.ContainsFunc(c.Hosts, func(h string) bool { return slices.Contains(removed.Hosts, h) }) {
+			changes = append(changes, fmt.Sprintf("%s accepts unsigned members, unlike %s", c.Key, removed.Key))
 		}
 	}
 	return changes

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"jetway/app/config"
+	"jetway/balancer"
 	"jetway/tenant"
 )
 
@@ -128,4 +129,29 @@ func TestLostListeners(t *testing.T) {
 	f(":8280", "", 0)
 	f("", "", 0)
 	f("", ":80", 0)
+}
+
+// TestRenameLosesSignatures: the key file has the name of its cluster, so it does not follow a rename.
+func TestRenameLosesSignatures(t *testing.T) {
+	load := func(domain, subDomain string, isSigned bool) *config.Config {
+		t.Helper()
+		c, err := config.Parse("lb.conf", []byte(`services: {s: {domains: {`+domain+`: {sub_domains: {worker: {hosts: a.test}, `+subDomain+`: {hosts: b.test}}}}}}`), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if isSigned {
+			c.SignatureKeyFiles[balancer.ClusterID{Domain: domain, SubDomain: subDomain}] = "key.pub"
+		}
+		return c
+	}
+	f := func(old, next *config.Config, want string) {
+		t.Helper()
+		if got := strings.Join(DomainChanges(old, next), "; "); got != want {
+			t.Errorf("%q, want %q", got, want)
+		}
+	}
+	f(load("d", "mgt", true), load("d", "admin", false), "d/admin accepts unsigned members, unlike d/mgt")
+	f(load("d", "mgt", true), load("e", "mgt", false), "domain d is removed; e/mgt accepts unsigned members, unlike d/mgt")
+	f(load("d", "mgt", true), load("d", "admin", true), "")
+	f(load("d", "mgt", false), load("d", "admin", false), "")
 }
