@@ -83,7 +83,7 @@ func checkAppliedVariables(old, next *config.Config) error {
 	return nil
 }
 
-// storedLosses says which domains and plans a prepared change takes from the tenants in the store.
+// storedLosses says which domains, plans and quotas a prepared change takes from the tenants in the store.
 func (t *tenantComponent) storedLosses(c *change) (list []string) {
 	if c.directory.live == nil {
 		return nil
@@ -98,6 +98,47 @@ func (t *tenantComponent) storedLosses(c *change) (list []string) {
 	for _, name := range slices.Sorted(maps.Keys(plans)) {
 		if t.router.Table().Tenants().PlanNamed(name) != nil && c.routing.Tenants.PlanNamed(name) == nil {
 			list = append(list, fmt.Sprintf("%d stored tenants lose the limits and quotas of plan %s", plans[name], name))
+		}
+	}
+	return append(list, t.lostOwnQuotas(c)...)
+}
+
+// lostOwnQuotas says how many tenants in the store have a quota for a service or an amount that a change removes.
+func (t *tenantComponent) lostOwnQuotas(c *change) (list []string) {
+	gone := map[string]int{}
+	for _, name := range c.old.Proxy.Amounts {
+		if name != tenant.Cost && !slices.Contains(c.next.Proxy.Amounts, name) {
+			gone["amount "+name] = 0
+		}
+	}
+	for _, cluster := range c.old.Clusters {
+		gone["service "+cluster.Service] = 0
+	}
+	for _, cluster := range c.next.Clusters {
+		delete(gone, "service "+cluster.Service)
+	}
+	if len(gone) == 0 {
+		return nil
+	}
+	ids, _ := t.stored.IDs()
+	for _, id := range ids {
+		settings, _ := tenant.ParseSettings(t.stored.WithID(id).Entry().Settings) // invalid ones have no quota to lose
+		named := map[string]bool{}
+		for _, q := range settings.AmountQuotas() {
+			named["service "+q.Service] = true
+			for amount := range q.Amounts {
+				named["amount "+amount] = true
+			}
+		}
+		for what := range named {
+			if _, isGone := gone[what]; isGone {
+				gone[what]++
+			}
+		}
+	}
+	for _, what := range slices.Sorted(maps.Keys(gone)) {
+		if gone[what] > 0 {
+			list = append(list, fmt.Sprintf("%d stored tenants lose their own quota for %s", gone[what], what))
 		}
 	}
 	return list

@@ -16,9 +16,10 @@ import (
 
 func TestDryRunNamesStoredTenants(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "lb.conf")
+	service, amount := "app", "tokens"
 	write := func(plans, domains string) {
-		os.WriteFile(file, []byte(`{loadbalancer: {state_dir: state}, tenants: {identify: [{host: "{tenant}.app.test"}], directory: {store: true}, plans: {`+plans+`}},
-services: {app: {hosts: ["*.app.test"], domains: {d: {}, `+domains+`}}}}`), 0o600)
+		os.WriteFile(file, []byte(`{loadbalancer: {state_dir: state}, tenants: {identify: [{host: "{tenant}.app.test"}], directory: {store: true}, plans: {`+plans+`},
+amounts: [`+amount+`]}, services: {`+service+`: {hosts: ["*.app.test"], domains: {d: {}, `+domains+`}}}}`), 0o600)
 	}
 	const private = "private: {tenant_range: none}"
 	write("gold: {}", private)
@@ -38,6 +39,7 @@ services: {app: {hosts: ["*.app.test"], domains: {d: {}, `+domains+`}}}}`), 0o60
 		if err == nil {
 			acme.SetDomain("private")
 			acme.SetPlan("gold")
+			acme.SetSettings("daily_quota.amounts=tokens:8 daily_quota.service=app")
 		}
 		return err
 	}}); err != nil {
@@ -49,6 +51,12 @@ services: {app: {hosts: ["*.app.test"], domains: {d: {}, `+domains+`}}}}`), 0o60
 		if got, err := lb.reloader.dryRun(); got != want || err != nil {
 			t.Errorf("%q: %q, %v", next, got, err)
 		}
+	}
+	service, amount = "shop", "words"
+	write("gold: {}", private)
+	const want = "1 stored tenants lose their own quota for amount tokens; 1 stored tenants lose their own quota for service app"
+	if got, err := lb.reloader.dryRun(); got != want || err != nil {
+		t.Errorf("other names: %q, %v", got, err)
 	}
 }
 
