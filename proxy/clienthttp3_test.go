@@ -62,6 +62,20 @@ func TestHTTP3ShortRequest(t *testing.T) {
 	}
 }
 
+// TestHTTP3RefusedUpload: Chromium never sees a response if it cannot send the whole body. A silent client must stop.
+func TestHTTP3RefusedUpload(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{http3: true, services: "app: {hosts: [app.test], limits: {body: 1KiB}, domains: {web: {}}}"})
+	upload := must(s.quic.Begin(harness.HTTP3Head("POST", "app.test", "/", "content-length", "5000000")))
+	if r := must(harness.AwaitHTTP3(upload, nil)); r.Status != http.StatusRequestEntityTooLarge {
+		t.Fatalf("%+v", r)
+	}
+	if _, err := upload.Write(harness.HTTP3Frame(0, strings.Repeat("x", 300<<10))); err != nil {
+		t.Fatalf("the body cannot be sent: %v", err)
+	}
+	harness.Eventually(t, "the client is told to stop", func() bool { return upload.Context().Err() != nil })
+}
+
 // TestHTTP3ToHTTP2: a call has data in both directions at once, and trailers in both. Jetway's own errors are those of gRPC.
 func TestHTTP3ToHTTP2(t *testing.T) {
 	t.Parallel()

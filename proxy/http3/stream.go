@@ -14,6 +14,9 @@ import (
 	"jetway/proxy/http2"
 )
 
+// As with HTTP/1.1, Jetway lingers until the client is silent for lingerIdle, at most lingerMax.
+const lingerIdle, lingerMax = time.Second, 30 * time.Second
+
 // Stream is a net.Conn for one request and its response, both in HTTP/1.1. Read returns the
 // request, and Write takes the response.
 //
@@ -94,6 +97,28 @@ func (s *Stream) Serve() {
 	}
 	if s.complete { // otherwise a reader may still wait, after a panic
 		pool.Put(s.scratch)
+	} else {
+		s.linger()
+	}
+}
+
+// linger discards the rest of a request whose response is complete. Chromium looks for a response only after it has sent the
+// whole body. If it is told to stop while a part of that waits to be sent, it waits for ever.
+func (s *Stream) linger() {
+	s.mu.Lock()
+	responded := s.sent && !s.closed
+	s.mu.Unlock()
+	if !responded {
+		return
+	}
+	began := time.Now()
+	s.WaitingForClientSince.Store(began.UnixNano())
+	for now := began; now.Sub(began) < lingerMax; now = time.Now() {
+		s.quic.SetReadDeadline(now.Add(lingerIdle))
+		n, err := s.quic.Read(s.out[:]) // the writer has ended
+		if s.conn.arrived.consume(s.pieces, int64(n)); err != nil {
+			return
+		}
 	}
 }
 
