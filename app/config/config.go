@@ -224,6 +224,7 @@ func load(path string, data []byte, changed time.Time, savedIn string) (*Config,
 	d.warnOfDirectorySecrets(c)
 	d.warnOfAWSFiles()
 	d.warnOfUnreadVariables()
+	d.warnOfIgnoredVariables()
 	d.setOrderedHosts(c)
 	c.Warnings = d.warnings.sortAndCompact()
 	return c, nil

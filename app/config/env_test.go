@@ -25,6 +25,30 @@ func TestVariablesOfTheFile(t *testing.T) {
 	}
 }
 
+func TestWarningOfIgnoredVariables(t *testing.T) {
+	dir := t.TempDir()
+	file := write(t, dir, "lb.conf", `services: {app: {hosts: [app.test], members: [10.0.0.1:80], allow_from: ["${TEST_OFFICE:-0.0.0.0/0}"]}}`)
+	f := func(lines string, want bool) {
+		t.Helper()
+		write(t, dir, "environment", lines)
+		c, err := Load(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := fmt.Sprint(c.Warnings); strings.Contains(got, "default counts for TEST_OFFICE, because line 2") != want {
+			t.Errorf("warnings %s", got)
+		}
+	}
+	f("\nexport TEST_OFFICE=10.0.0.0/8\n", true)
+	f("\nTEST_OFFICE: 10.0.0.0/8\n", true)
+	f("\nTEST_OFFICE=\"10.0.0.0/8\n", true)
+	f("A='a\nTEST_OFFICE=10.0.0.0/8\nB='b'\n", true)
+	f("\nTEST_OFFICE=10.0.0.0/8\n", false)
+	f("\nTEST_OFFICE=\n", false)
+	f("\n# TEST_OFFICE=10.0.0.0/8\n", false)
+	f("\nexport OTHER=1\n", false)
+}
+
 func TestVariablesAsSystemdReadsThem(t *testing.T) {
 	equal(t, "variables", parseVariables(`APOSTROPHE=it's
 JSON={"a": "b"} # c

@@ -67,6 +67,25 @@ func (d *decoder) warnOfUnreadVariables() {
 	}
 }
 
+// warnOfIgnoredVariables warns of lines in the file "environment" that name a variable, but leave it at its default.
+func (d *decoder) warnOfIgnoredVariables() {
+	names := slices.DeleteFunc(d.environment.notOfProcess(), d.environment.has)
+	if len(names) == 0 {
+		return
+	}
+	file := VariablesFile(d.file)
+	data, _ := readSmallFile(file) // see warnOfUnreadVariables
+	for i, line := range strings.Split(string(data), "\n") {
+		words := strings.Fields(line[:max(strings.IndexAny(line, "=:"), 0)])
+		if len(words) == 0 || words[0][0] == '#' || words[0][0] == ';' {
+			continue
+		}
+		if name := words[len(words)-1]; slices.Contains(names, name) {
+			d.warn(d.root, fmt.Sprintf("the default counts for %s, because line %d of %q does not set it", name, i+1, file), `NAME=VALUE without "export", and an end for each quote`)
+		}
+	}
+}
+
 // savedVariables is the file in the folder for state that names the variables from the file "environment", one on each line.
 // It has no values, because they can be secrets.
 const savedVariables = "last-variables"
