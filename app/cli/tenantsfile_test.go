@@ -137,6 +137,21 @@ func TestTenantsEdit(t *testing.T) {
 	f("remove nobody", 1, "no such tenant", head+"acme,8,true\n#removed zed,9,true\n#deleted zed/9\nother,10,true\nnew,50,true\nzed,51,true\n")
 }
 
+func TestAddWarnsOfUnreadableIDs(t *testing.T) {
+	file := writeConf(t, strings.Replace(goodConf, "loadbalancer:", "loadbalancer:\n  state_dir: state", 1)+"tenants: {identify: [{query: t}], directory: {file: tenants.csv}}\n")
+	os.WriteFile(filepath.Join(filepath.Dir(file), "tenants.csv"), []byte("acme,42\n"), 0o600)
+	f := func(name string, wantWarning bool) {
+		t.Helper()
+		var notes bytes.Buffer
+		if code := execute([]string{"tenants", "add", name, "-c", file}, io.Discard, &notes); code != 0 || strings.Contains(notes.String(), "last-ids") != wantWarning {
+			t.Errorf("exit code %d: %s", code, notes.String())
+		}
+	}
+	f("one", false)
+	os.MkdirAll(filepath.Join(filepath.Dir(file), "state", "last-ids"), 0o700)
+	f("two", true)
+}
+
 func TestAddAfterRemovalWithEditor(t *testing.T) {
 	harness.Thorough(t)
 	conf := strings.Replace(goodConf, "loadbalancer:", "loadbalancer:\n  state_dir: state", 1) + "tenants: {identify: [{query: t}], directory: {file: tenants.csv}}\n"

@@ -26,10 +26,14 @@ func hasOthers(cfg *config.Config) bool { return cfg.Standby != nil || len(cfg.P
 func uniqueID(c *cobra.Command, f *tenant.CSVFile, name string, wanted tenant.ID) (tenant.ID, error) {
 	file, _ := c.Flags().GetString("config")
 	cfg, err := config.Outline(file)
+	var unread error
 	if err == nil {
-		f.Used = cfg.UsedIDs()
+		f.Used, unread = cfg.UsedIDs()
 	}
 	highest, needsOne := f.NeedsID(name)
+	if unread != nil && needsOne && wanted == 0 {
+		fmt.Fprintf(c.ErrOrStderr(), "the new ID could be that of a tenant whose line an editor has removed: %v (warning)\n", unread)
+	}
 	if err != nil || !hasOthers(cfg) || !needsOne && wanted == 0 || f.Get(name).Name != "" && (c.Name() == "add" || f.Get(name).ID == wanted) {
 		return wanted, err
 	}

@@ -84,13 +84,16 @@ func (c *Config) SavedTenants(stateDir string) (*tenant.List, time.Time) {
 // count for a tenants file with any path.
 const savedIDs = "last-ids"
 
-// UsedIDs returns what SaveUsedIDs has saved.
-func (c *Config) UsedIDs() tenant.UsedIDs {
+// UsedIDs returns what SaveUsedIDs has saved. With an error, the result is empty.
+func (c *Config) UsedIDs() (tenant.UsedIDs, error) {
 	if c.StateDir == "" {
-		return tenant.UsedIDs{}
+		return tenant.UsedIDs{}, nil
 	}
-	saved, _ := files.ReadMax(filepath.Join(c.StateDir, savedIDs), yamlSizeMax) // without it, only the tenants file counts
-	return tenant.ParseUsedIDs(string(saved))
+	saved, err := files.ReadMax(filepath.Join(c.StateDir, savedIDs), yamlSizeMax)
+	if errors.Is(err, os.ErrNotExist) { // only the tenants file counts
+		err = nil
+	}
+	return tenant.ParseUsedIDs(string(saved)), err
 }
 
 // SaveUsedIDs adds the IDs of the tenants file, whose list can be nil, to those in the folder for state.
@@ -98,7 +101,7 @@ func (c *Config) SaveUsedIDs(list *tenant.List) error {
 	if list == nil || !IsTable(c.Tenants.Directory.TenantsFile) {
 		return nil
 	}
-	used := c.UsedIDs()
+	used, _ := c.UsedIDs() // a file that stays unreadable must not keep new IDs from being saved
 	before := maps.Clone(used)
 	if used.Add(list); maps.Equal(before, used) {
 		return nil
