@@ -197,6 +197,11 @@ func (e *Env) OwnDigit() int64 {
 	return -1
 }
 
+// OwnerOfDigit returns the node that may give out the IDs with a last digit alone; empty: none.
+func (e *Env) OwnerOfDigit(digit int64) string {
+	return e.Table(idDigitKind).Get(strconv.FormatInt(digit, 10)).Value
+}
+
 func idDigits() Kind {
 	return Kind{
 		Records: func(*Env) store.Kind { return store.Kind{Name: idDigitKind, DecidesWithoutEarlier: true} },

@@ -16,6 +16,7 @@ import (
 
 // A new ID is above all that are known. A load balancer that is alone takes the next one. With others, it takes the next that
 // ends in a digit of its own, so it needs nobody's answer. One that has no digit takes them from a block that all have agreed to.
+// A database can agree for one that is silent. That one may go on with its digit, so the block leaves it out.
 
 const (
 	anyDigit  = 10
@@ -31,6 +32,8 @@ const (
 type ids struct {
 	// OwnDigit returns the last digit that only this load balancer gives out; -1: it has none. May be nil.
 	OwnDigit func() int64
+	// OwnerOfDigit returns the node that gives out the IDs with a last digit; empty: none. May be nil.
+	OwnerOfDigit func(digit int64) string
 
 	blocks  *store.Table // by the first ID of each
 	highest atomic.Int64
@@ -129,10 +132,11 @@ func (d *Directory) giveFromBlocks(tenants []*Tenant) (lacking int) {
 	return 0
 }
 
-// decideBlocks gets at least n more IDs. It needs all load balancers.
+// decideBlocks gets at least n more IDs. It needs all load balancers, or the database.
 func (s *ids) decideBlocks(ctx context.Context, n int, by string) error {
+	var gapEnd tenant.ID // silent load balancers do not get this far; 0: there is no gap
 	for n > 0 {
-		first := tenant.ID(s.highest.Load()/blockSize+1) * blockSize
+		first := (max(tenant.ID(s.highest.Load()), gapEnd)/blockSize + 1) * blockSize
 		err := s.blocks.Decide(ctx, keyOf(first), by, func(old store.Record) (string, error) {
 			if old.Key != "" {
 				return "", store.ErrTaken
@@ -144,12 +148,31 @@ func (s *ids) decideBlocks(ctx context.Context, n int, by string) error {
 		} else if err != nil {
 			return fmt.Errorf("this load balancer has no ID of its own yet, and cannot get one: %w", err)
 		}
+		var taken []tenant.ID
+		if gapEnd == 0 {
+			taken = s.digitsOf(s.blocks.ConfirmHeld(ctx, store.Question{}).Unsaved().Silent)
+		}
+		if len(taken) == 10 { // no ID of this block is safe
+			gapEnd = s.afterLeap()
+		}
 		s.mu.Lock()
 		for id := first; id < first+blockSize; id++ {
-			s.free = append(s.free, id)
+			if !slices.Contains(taken, id%10) {
+				s.free, n = append(s.free, id), n-1
+			}
 		}
 		s.mu.Unlock()
-		n -= blockSize
 	}
 	return nil
+}
+
+// digitsOf returns the last digits of the IDs that these load balancers give out.
+func (s *ids) digitsOf(balancers []store.Answer) (digits []tenant.ID) {
+	for digit := int64(0); digit < 10 && s.OwnerOfDigit != nil; digit++ {
+		owner := s.OwnerOfDigit(digit)
+		if owner != "" && slices.ContainsFunc(balancers, func(a store.Answer) bool { return a.Node == owner }) {
+			digits = append(digits, tenant.ID(digit))
+		}
+	}
+	return digits
 }

@@ -21,11 +21,16 @@ import (
 
 // installation has three load balancers. The last one has no digit of its own.
 func installation(t *testing.T, seed uint64) *storetest.World {
+	return installationWith(t, seed, nil)
+}
+
+func installationWith(t *testing.T, seed uint64, db *storetest.Database) *storetest.World {
 	w := storetest.New(t, seed, func(p *storetest.Process) {
 		d := New(p.Store, new(tenant.PlanNumbers))
 		d.OwnDigit = func() int64 { return map[string]int64{"a": 3, "b": 7, "c": -1}[p.Host.Name] }
 		p.Value = d
 	})
+	w.Database = db
 	for _, name := range []string{"a", "b", "c"} {
 		w.Add(name, "", "a", "b", "c")
 	}
@@ -473,6 +478,42 @@ func TestGapEndsEarlierBlock(t *testing.T) {
 			t.Errorf("the ID after %d is %d: %v", first.ID, next.ID, err)
 		}
 	})
+}
+
+// TestBlockWithoutSilentDigits: the database agrees to a block for a load balancer that is cut off, and goes on giving IDs.
+func TestBlockWithoutSilentDigits(t *testing.T) {
+	f := func(wantGap bool, digitsOfSilent ...int64) {
+		t.Helper()
+		synctest.Test(t, func(t *testing.T) {
+			w := installationWith(t, 1, storetest.NewDatabase())
+			a, c := w.ProcessOf(w.Hosts[0]), w.ProcessOf(w.Hosts[2])
+			at(c).OwnerOfDigit = func(digit int64) string {
+				return map[bool]string{true: a.Node}[slices.Contains(digitsOfSilent, digit)]
+			}
+			first, _ := create(a, "first", 0, "")
+			w.Isolate(a.Host)
+			w.Lock()
+			w.Database.Cut[a.Host] = true
+			w.Unlock()
+			time.Sleep(15 * time.Second)
+			given := map[tenant.ID]bool{}
+			for _, p := range []*storetest.Process{a, c} {
+				for i := range 25 {
+					next, err := create(p, fmt.Sprint(p.Host.Name, i), 0, "")
+					if err != nil {
+						t.Fatal(err)
+					}
+					if hasGap := next.ID-first.ID >= leap; given[next.ID] || hasGap != (wantGap && p == c) {
+						t.Fatalf("digits %v: %s gives %d after %d; given before: %v", digitsOfSilent, p.Host.Name, next.ID, first.ID, given[next.ID])
+					}
+					given[next.ID] = true
+				}
+			}
+		})
+	}
+	f(false, 3)
+	f(false, 0, 1, 2, 3, 4, 5, 6, 8, 9) // it needs several blocks
+	f(true, 0, 1, 2, 3, 4, 5, 6, 7, 8, 9)
 }
 
 // TestNewLoadBalancerAlone: one that has reached nobody calls no name free or unknown.
