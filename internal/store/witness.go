@@ -70,10 +70,11 @@ func (s *Store) hasOnlyListLocked() bool {
 }
 
 // noteDoubtLocked is for a process that takes the records of the database as all. That can have been restored, or have
-// been down when the last load balancers ended. An empty one can be waiting for its backup.
+// been down when the last load balancers ended. An empty one can be waiting for its backup. Only one that has stayed listed
+// can trust its folder, because others could not begin without it and without a doubt.
 func (s *Store) noteDoubtLocked(hasReachedAll bool) {
 	d, last := s.remote, s.DoubtedAt()
-	if !s.hasUsLocked() || hasReachedAll && !s.isBlank {
+	if !s.hasUsLocked() || hasReachedAll && s.Joined() {
 		return
 	}
 	isLost := func(b Balancer) bool { return b.End != 0 && b.End != Left && b.EndedAt > last }

@@ -1,6 +1,7 @@
 package stored
 
 import (
+	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -514,6 +515,45 @@ func TestBlockWithoutSilentDigits(t *testing.T) {
 	f(false, 3)
 	f(false, 0, 1, 2, 3, 4, 5, 6, 8, 9) // it needs several blocks
 	f(true, 0, 1, 2, 3, 4, 5, 6, 7, 8, 9)
+}
+
+// TestReturnToRestoredDatabase: neither a load balancer that had left nor the backup knows the one that has run meanwhile.
+func TestReturnToRestoredDatabase(t *testing.T) {
+	f := func(isRestored bool) {
+		t.Helper()
+		synctest.Test(t, func(t *testing.T) {
+			w := storetest.New(t, 1, func(p *storetest.Process) { p.Value = New(p.Store, new(tenant.PlanNumbers)) })
+			w.Database = storetest.NewDatabase()
+			a, b := w.Add("a", ""), w.Add("b", "")
+			a.IsAlone, b.IsAlone = true, true
+			run := func(h *storetest.Host, name string) tenant.ID {
+				p := w.Start(h)
+				time.Sleep(5 * time.Second)
+				created, err := create(p, name, 0, "")
+				if err != nil {
+					t.Fatal(err)
+				}
+				p.Store.Stop(p.Ctx, func(context.Context, string) error { return nil })
+				w.Crash(h)
+				return created.ID
+			}
+			run(a, "first")
+			w.Lock()
+			backup := w.Database.Copy()
+			w.Unlock()
+			last := run(b, "last")
+			if isRestored {
+				w.Lock()
+				w.Database.Restore(backup)
+				w.Unlock()
+			}
+			if next := run(a, "next"); next <= last || !isRestored && next != last+1 {
+				t.Errorf("restored: %v; the ID after %d is %d", isRestored, last, next)
+			}
+		})
+	}
+	f(true)
+	f(false)
 }
 
 // TestNewLoadBalancerAlone: one that has reached nobody calls no name free or unknown.
