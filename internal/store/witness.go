@@ -69,16 +69,16 @@ func (s *Store) hasOnlyListLocked() bool {
 	return s.hasUsLocked()
 }
 
-// noteDoubtLocked is for a process that takes the records of the database as all. That can have been restored, or have
-// been down when the last load balancers ended. An empty one can be waiting for its backup. Only one that has stayed listed
-// can trust its folder, because others could not begin without it and without a doubt.
+// noteDoubtLocked is for a process that takes its records and those of the database as all. That can be silent, have been
+// restored, or have been down when the last load balancers ended. An empty one can be waiting for its backup. Only one that has
+// stayed listed can trust its folder, because another that began without it has left a gap.
 func (s *Store) noteDoubtLocked(hasReachedAll bool) {
 	d, last := s.remote, s.DoubtedAt()
-	if !s.hasUsLocked() || hasReachedAll && s.Joined() {
+	if d == nil || hasReachedAll && s.Joined() {
 		return
 	}
 	isLost := func(b Balancer) bool { return b.End != 0 && b.End != Left && b.EndedAt > last }
-	if !hasReachedAll || s.ofDatabase.Get(refilledKey).Value != d.at.Run || slices.ContainsFunc(s.Balancers(), isLost) {
+	if !hasReachedAll || !s.hasUsLocked() || s.ofDatabase.Get(refilledKey).Value != d.at.Run || slices.ContainsFunc(s.Balancers(), isLost) {
 		s.noteOfDatabaseLocked(doubtKey, "")
 	}
 }

@@ -517,9 +517,9 @@ func TestBlockWithoutSilentDigits(t *testing.T) {
 	f(true, 0, 1, 2, 3, 4, 5, 6, 7, 8, 9)
 }
 
-// TestReturnToRestoredDatabase: neither a load balancer that had left nor the backup knows the one that has run meanwhile.
-func TestReturnToRestoredDatabase(t *testing.T) {
-	f := func(isRestored bool) {
+// TestReturnAfterAnother: only the database can tell a load balancer that had left of one that has run meanwhile.
+func TestReturnAfterAnother(t *testing.T) {
+	f := func(database string) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
 			w := storetest.New(t, 1, func(p *storetest.Process) { p.Value = New(p.Store, new(tenant.PlanNumbers)) })
@@ -542,18 +542,19 @@ func TestReturnToRestoredDatabase(t *testing.T) {
 			backup := w.Database.Copy()
 			w.Unlock()
 			last := run(b, "last")
-			if isRestored {
-				w.Lock()
+			w.Lock()
+			if w.Database.IsDown = database == "down"; database == "restored" {
 				w.Database.Restore(backup)
-				w.Unlock()
 			}
-			if next := run(a, "next"); next <= last || !isRestored && next != last+1 {
-				t.Errorf("restored: %v; the ID after %d is %d", isRestored, last, next)
+			w.Unlock()
+			if next := run(a, "next"); next <= last || database == "whole" && next != last+1 {
+				t.Errorf("the database is %s; the ID after %d is %d", database, last, next)
 			}
 		})
 	}
-	f(true)
-	f(false)
+	f("whole")
+	f("restored")
+	f("down")
 }
 
 // TestNewLoadBalancerAlone: one that has reached nobody calls no name free or unknown.
