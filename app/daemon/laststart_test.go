@@ -105,7 +105,7 @@ func TestLoadStart(t *testing.T) {
 
 // TestStartKeepsGuardOfPlan: also after a normal stop, a plan that is renamed in only one file must not open its tenants.
 func TestStartKeepsGuardOfPlan(t *testing.T) {
-	f := func(setting, planInFile string, isHeld bool) {
+	f := func(setting, plan, planInFile string, isHeld bool) {
 		t.Helper()
 		t.Setenv("STATE_DIRECTORY", t.TempDir())
 		dir := t.TempDir()
@@ -120,15 +120,19 @@ func TestStartKeepsGuardOfPlan(t *testing.T) {
 			t.Fatal(err)
 		}
 		newReloader(cfg, files.NewWatcher(), zerolog.Nop()).save(true)
-		write("pro", planInFile)
+		write(plan, planInFile)
 		got, problem, err := LoadConfigOrSaved(path)
-		if err != nil || errors.Is(problem, errOpensTenants) != isHeld || (got.Tenants.Plans[0].Name == "gold") != isHeld {
-			t.Errorf("%s, %s: problem %v, error %v", setting, planInFile, problem, err)
+		if err != nil || errors.Is(problem, errOpensTenants) != isHeld || (got.Tenants.Plans[0].Name == "gold") != (isHeld || plan == "gold") {
+			t.Errorf("%s, %s, %s: problem %v, error %v", setting, plan, planInFile, problem, err)
 		}
 	}
-	f("allow_from: [192.0.2.0/24]", "Gold", true)
-	f("allow_from: [192.0.2.0/24]", "pro", false)
-	f("weight: 2", "gold", false)
+	f("allow_from: [192.0.2.0/24]", "pro", "Gold", true)
+	f("allow_from: [192.0.2.0/24]", "gold", "pro", true)
+	f("allow_from: [192.0.2.0/24]", "pro", "por", true)
+	f("allow_from: [192.0.2.0/24]", "pro", "pro", false)
+	f("allow_from: [192.0.2.0/24]", "gold", "", false)
+	f("weight: 2", "pro", "gold", false)
+	f("weight: 2", "gold", "pro", false)
 }
 
 // TestCrashAfterReload: a large change that an operator has confirmed stays, however soon the process ends.

@@ -37,22 +37,27 @@ func (t *tenantComponent) checkRenames(next balancer.Config) error {
 // checkRenamesSince compares next with the last configuration that has run with its folder for state, by the orders and tenants
 // in this folder. With an error, it returns that configuration.
 func checkRenamesSince(next *config.Config) (last *config.Config, err error) {
-	if next.StateDir == "" || next.IsSaved() {
+	if next.StateDir == "" || next.IsSaved() && len(diff.Guards(next)) == 0 { // the tenants file can rename a plan too
 		return nil, nil
 	}
 	last, err = config.LoadSaved(next.StateDir, next.File)
 	if err != nil {
 		return nil, nil
 	}
-	guards := diff.RemovedGuards(last, next)
-	if len(guards) == 0 && len(balancer.Successors(last.Clusters, next.Clusters)) == 0 {
+	guards := diff.Guards(last)
+	removed := slices.DeleteFunc(slices.Clone(guards), func(p tenant.Plan) bool { return tenant.HasPlan(next.Tenants.Plans, p.Name) })
+	mayLeave := len(guards) > 0 && next.Tenants.Directory.TenantsFile != "" && configVersion(last) != configVersion(next)
+	if len(removed) == 0 && !mayLeave && len(balancer.Successors(last.Clusters, next.Clusters)) == 0 {
 		return nil, nil
 	}
 	return last, tryChangeOffline(last, next, func(t *tenantComponent, c *change) error {
 		if err := t.checkRenames(c.routing); err != nil || last.ApplyLargeChanges {
 			return err
 		}
-		return t.checkUnused(guards, c.directory)
+		if name, plan := t.current().list.UnguardedTenant(c.directory.list, guards, next.Tenants.Plans); name != "" {
+			return fmt.Errorf("the plan of %s is renamed to %s, which tenants.plans lacks, so %w", name, plan, errOpensTenants)
+		}
+		return t.checkUnused(removed, c.directory)
 	})
 }
 

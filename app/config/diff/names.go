@@ -32,9 +32,9 @@ func LostPlans(old, next *config.Config, before, after *tenant.List) (changes []
 	return changes
 }
 
-// RemovedGuards returns the plans of old that keep clients out, and that next does not have.
-func RemovedGuards(old, next *config.Config) []tenant.Plan {
-	return slices.DeleteFunc(slices.Clone(old.Tenants.Plans), func(p tenant.Plan) bool { return !keepsOut(&p) || tenant.HasPlan(next.Tenants.Plans, p.Name) })
+// Guards returns the plans that keep clients out.
+func Guards(c *config.Config) []tenant.Plan {
+	return slices.DeleteFunc(slices.Clone(c.Tenants.Plans), func(p tenant.Plan) bool { return !keepsOut(&p) })
 }
 
 // usesOfPlan returns what a plan decides of who reaches its tenants, and where they are served.
