@@ -555,3 +555,13 @@ func TestLoginDomainGetsNoForgedHeader(t *testing.T) {
 		}
 	}
 }
+
+// TestLoginWithoutTenantAndUnclearName: Jetway finds no tenant in such a request, but its member can.
+func TestLoginWithoutTenantAndUnclearName(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], identify: [{query: org}], domains: {web: {}}, forward_auth: {url: LOGIN, tenant_header: X-Org, headers: [X-Mail]}}`,
+		login: func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("X-Mail", "eve@other.test") }})
+	s.want("GET app.test/", "status 200")
+	s.want("GET app.test/?org=acme", "status 403")
+	s.want("GET app.test/?org=acme%20", "status 403")
+}

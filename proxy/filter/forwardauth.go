@@ -171,8 +171,8 @@ func (a *forwardAuth) check(x *Exchange, early bool) *Reply {
 			refusal.Header = slices.Insert(refusal.Header, 0, [2]string{"Set-Cookie", line})
 		}
 		return refusal
-	case v.tenant == "" && a.TenantHeader != "" && named != "" && x.login.proof == "" && cmp.Or(v.values...) != "": // without a user, the page is public
-		x.Note(a.TenantHeader + " is missing, and the request names the tenant " + named)
+	case v.tenant == "" && a.TenantHeader != "" && x.login.proof == "" && cmp.Or(v.values...) != "" && (named != "" || x.hasName()): // without a user, the page is public
+		x.Note(a.TenantHeader + " is missing, and the request names a tenant")
 		return &Reply{Status: 403, Reason: loginRefused, Text: "The login does not belong to a tenant."}
 	case v.tenant == "":
 	case early:
@@ -214,6 +214,13 @@ func (x *Exchange) namedTenant() string {
 	var f tenant.Found
 	x.Tenants.Identifier(x.Route.Host.Service).Find(&f, &tenant.Request{Host: x.Request.Host, Path: x.Path, Query: x.Request.Query, Fields: x.Request, Trusted: x.FromProxy})
 	return cmp.Or(x.tenant, x.Owner, string(f.Name()))
+}
+
+// hasName reports whether a request names a tenant, even in a way that only its member may understand.
+func (x *Exchange) hasName() bool {
+	var f tenant.Found
+	_, isNamed := x.findName(&f)
+	return isNamed
 }
 
 // verdictFor returns the verdict from the cache or from the service, or else the refusal.
