@@ -68,11 +68,12 @@ func (a *attempt) refersToMember(ref []byte) (rest []byte, own bool) {
 }
 
 // mayRequestAgain reports whether the client can follow a redirect to the same page at the host that a filter has given the member.
-// It can if the member names the very URL that it has got, as after it has set a cookie, or if the client then changes to HTTPS.
+// It can if its next request differs: it has a new cookie for the very URL that the member has got, or it uses HTTPS.
 func (a *attempt) mayRequestAgain(authority []byte, secure bool) bool {
 	r := a.request
 	if secure == a.endpoint.TLS {
-		return http1.EqualFold(authority, r.filters.NewHostHeader())
+		_, cookie := a.head.Field("set-cookie", 0)
+		return (cookie >= 0 || a.head.Status/100 != 3) && http1.EqualFold(authority, r.filters.NewHostHeader())
 	}
 	return secure && !r.clientUsesHTTPS() && r.config.HTTPSPort() != 0
 }

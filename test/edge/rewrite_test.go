@@ -201,14 +201,15 @@ func TestRewriteCookies(t *testing.T) {
 func TestRedirectToSamePageOfRewrittenHost(t *testing.T) {
 	t.Parallel()
 	r := startRewriting(t, "    url_rewrite: {hostname: inner.test}\n")
-	f := func(secure bool, in, want string) {
+	f := func(secure bool, in, want string, more ...string) {
 		t.Helper()
-		if got := r.lines(t, secure, "a.test", "Location", "Location: "+in); len(got) != 1 || got[0] != want {
+		if got := r.lines(t, secure, "a.test", "Location", append(more, "Location: "+in)...); len(got) != 1 || got[0] != want {
 			t.Errorf("TLS %v, Location %q: %q, want %q", secure, in, got, want)
 		}
 	}
-	f(false, "http://inner.test/", "http://a.test/") // as after it has set a cookie
-	f(true, "http://inner.test/", "https://a.test/")
+	f(false, "http://inner.test/", "http://a.test/", "Set-Cookie: a=b")
+	f(true, "http://inner.test/", "https://a.test/", "Set-Cookie: a=b")
+	f(true, "http://inner.test/", "http://inner.test/") // it has read X-Forwarded-Host or -Proto, which would stay the same
 	f(false, "https://inner.test/", fmt.Sprintf("https://a.test:%d/", r.secure))
 	// The member wants another scheme or port, and would never get it.
 	f(true, "https://inner.test/", "https://inner.test/")
