@@ -13,10 +13,10 @@ import (
 //
 // A client with HTTP/1.1 gets the response first. One with a stream gets the end of it afterwards: if it then closes
 // its connection, what Jetway has not read of the stream is lost. It also gets it if it is silent for timeouts.header,
-// because it may wait for it.
+// because it may wait for it. If timeouts.total cuts its upload before that, it gets an error.
 func (u *upload) finish(w *response) fault {
-	patience := u.request.config.Timeouts.Header
-	for wait, responds := patience, w.conn.carrier == nil; u.sender.running(); {
+	patience, responds := u.request.config.Timeouts.Header, w.conn.carrier == nil
+	for wait := patience; u.sender.running(); {
 		if responds {
 			if f := w.flush(); f != noFault {
 				return f
@@ -36,7 +36,10 @@ func (u *upload) finish(w *response) fault {
 			wait, responds = patience, true
 		}
 	}
-	u.early = !u.complete
+	w.conn.readClock()
+	if u.early = !u.complete; u.early && !responds && u.request.isOverdue() {
+		return bodyTimeout
+	}
 	return noFault
 }
 

@@ -129,3 +129,24 @@ func TestStandstillAfterSuccess(t *testing.T) {
 	silent, _ := io.Pipe()
 	f(silent)
 }
+
+// TestTotalCutsConfirmedUpload: a client that still waits for the end of the response must not take its upload for complete.
+func TestTotalCutsConfirmedUpload(t *testing.T) {
+	t.Parallel()
+	address := startConfirming(t, func(c *Config) { c.Listeners[0].HTTP2, c.Timeouts.Total = HTTP2Always, 300*time.Millisecond },
+		func(q *http.Request) { io.Copy(io.Discard, q.Body) })
+	client := &http.Client{Transport: &http.Transport{Protocols: new(http.Protocols)}, Timeout: 20 * time.Second}
+	client.Transport.(*http.Transport).Protocols.SetUnencryptedHTTP2(true)
+	defer client.CloseIdleConnections()
+	slow, _ := io.Pipe()
+	q, _ := http.NewRequest("POST", "http://"+address, slow)
+	q.Host, q.ContentLength = "a.test", 16<<20
+	response, err := client.Do(q)
+	if err != nil {
+		return
+	}
+	defer response.Body.Close()
+	if _, err := io.ReadAll(response.Body); err == nil && response.StatusCode == 200 {
+		t.Error("the response is complete")
+	}
+}
