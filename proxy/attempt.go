@@ -226,7 +226,7 @@ func (a *attempt) roundTrip() (f fault, sent bool) {
 	defer func() {
 		a.stopHelpers() // they must not use the connection or its buffer any more
 		mayReuse := false
-		f, mayReuse = r.endFlightAttempt(f, sent && respondedAt.IsZero() || a.upload.goesOn)
+		f, mayReuse = r.endFlightAttempt(f, sent && respondedAt.IsZero() || a.upload.confirmed.Load())
 		r.addMemberTime(from, respondedAt)
 		a.mc = nil
 		a.input.Release()
@@ -316,7 +316,9 @@ func (a *attempt) roundTrip() (f fault, sent bool) {
 	}
 	outlasts := a.upload.goesOn && a.upload.sender.running() // a member that does not read the body takes it for the next request
 	if f == noFault && a.upload.goesOn {
-		f = a.upload.finish(a.response)
+		if f = tenantPaused; r.flight.use(mc) { // with the end of its response, a stream becomes a write that a pause waits for
+			f = a.upload.finish(a.response)
+		}
 	}
 	a.stopHelpers()
 	if a.upload.goesOn && r.table.Caches() { // until now, the member could only serve the old content
@@ -346,7 +348,7 @@ func (a *attempt) send(now time.Time) (sent int, writeErr, readErr error) {
 	mc.SetWriteTimeout(limitWait(r.config.Timeouts.ResponseIdle, now, r.endBy), now)
 	if mc.raw == nil || !r.complete {
 		if mc.isStream && len(r.toMember) > r.headLength {
-			r.conn.endOnCancel(mc)
+			a.upload.endOnCancel(mc)
 			defer r.conn.stopEndOnCancel()
 		}
 		sent, writeErr = mc.Write(r.toMember)
@@ -476,9 +478,8 @@ func (a *attempt) read(limit int, wait time.Duration, by *time.Time) error {
 			c.readClock()
 		}
 		a.slow = false
-		isConfirmed := a.upload.goesOn
 		r.watchClient(func() { // both wake the reader
-			if isConfirmed {
+			if a.upload.confirmed.Load() {
 				mc.Close() // the kernel still sends the end of the body
 			} else if !r.awaitsMember() {
 				mc.abandon()

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"runtime"
 	"testing"
 	"time"
 
@@ -24,6 +25,11 @@ type confirmedUpload struct {
 
 // beginConfirmed starts a service with more keys. With isStream, the response to the upload never ends.
 func beginConfirmed(t *testing.T, keys string, isStream bool) *confirmedUpload {
+	t.Helper()
+	return beginConfirmedWith(t, keys, fmt.Sprint("Content-Length: ", confirmedBody), isStream)
+}
+
+func beginConfirmedWith(t *testing.T, keys, framing string, isStream bool) *confirmedUpload {
 	t.Helper()
 	u, page := &confirmedUpload{got: make(chan int64, 1)}, lasting()
 	u.site = start(t, plan{services: `app: {hosts: ["*.app.test"], domains: {web: {}}, ` + keys + `}`, app: func(w http.ResponseWriter, r *http.Request) {
@@ -46,7 +52,7 @@ func beginConfirmed(t *testing.T, keys string, isStream bool) *confirmedUpload {
 		<-r.Context().Done()
 	}})
 	u.client = u.dial()
-	u.client.send(fmt.Sprint("PUT acme.app.test/file\nContent-Length: ", confirmedBody))
+	u.client.send("PUT acme.app.test/file\n" + framing)
 	if r, err := http.ReadResponse(u.client.in, nil); err != nil || r.StatusCode != http.StatusOK {
 		t.Fatal(r, err)
 	}
@@ -79,6 +85,9 @@ func TestPauseWaitsForConfirmedUpload(t *testing.T) {
 		}
 		u.finish()
 		harness.Eventually(t, "the request ends", func() bool { return cut() == 0 })
+		if isStream {
+			time.Sleep(1100 * time.Millisecond) // more than a stream gets
+		}
 		if u.TenantLoad("acme", 1, "", false).Abandoned == 0 {
 			t.Error("the member gets no time to store the body")
 		}
@@ -108,4 +117,62 @@ func TestReadDuringConfirmedUpload(t *testing.T) {
 	u.finish()
 	u.awaitIdle()
 	u.want("GET acme.app.test/file", miss)
+}
+
+// TestPauseEndsDialogue: without a length, an upload is a stream for as long as its response is one.
+func TestPauseEndsDialogue(t *testing.T) {
+	t.Parallel()
+	u := beginConfirmedWith(t, "", "Transfer-Encoding: chunked", true)
+	u.TenantLoad("acme", 1, "", true)
+	if n := u.TenantLoad("acme", 1, "", false).InFlight; n != 0 {
+		t.Errorf("%d requests in flight, want 0", n)
+	}
+
+	u = beginConfirmedWith(t, "", "Transfer-Encoding: chunked", false)
+	u.TenantLoad("acme", 1, "", true)
+	fmt.Fprintf(u.client, "%x\r\n%s\r\n0\r\n\r\n", confirmedBody, make([]byte, confirmedBody))
+	u.wantBody()
+}
+
+// TestSentUploadIsConfirmed: Jetway has written the whole body before the response, but the member has only a part of it.
+func TestSentUploadIsConfirmed(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("only Linux tells what it has not sent")
+	}
+	t.Parallel()
+	const size = 1 << 20
+	f := func(disturb func(*site, client)) {
+		t.Helper()
+		sent, disturbed, got := make(chan struct{}), make(chan struct{}), make(chan int64, 1)
+		s := start(t, plan{services: `app: {hosts: ["*.app.test"], domains: {web: {}}}`, app: func(w http.ResponseWriter, r *http.Request) {
+			<-sent
+			time.Sleep(200 * time.Millisecond) // until Jetway watches the client
+			control := http.NewResponseController(w)
+			control.EnableFullDuplex()
+			control.Flush()
+			<-disturbed
+			n, _ := io.Copy(io.Discard, r.Body)
+			got <- n
+		}})
+		c := s.dial()
+		c.send(fmt.Sprint("PUT acme.app.test/file\nContent-Length: ", size))
+		c.Write(make([]byte, size))
+		close(sent)
+		must(http.ReadResponse(c.in, nil))
+		disturb(s, c)
+		close(disturbed)
+		if n := <-got; n != size {
+			t.Errorf("the member got %d of %d bytes", n, size)
+		}
+	}
+	f(func(s *site, c client) {
+		c.Close()
+		s.awaitIdle()
+	})
+	f(func(s *site, _ client) {
+		s.TenantLoad("acme", 1, "", true)
+		if n := s.TenantLoad("acme", 1, "", false).InFlight; n != 1 {
+			t.Errorf("%d requests in flight, want 1", n)
+		}
+	})
 }

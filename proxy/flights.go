@@ -49,7 +49,7 @@ type flight struct {
 
 	state  atomic.Int32
 	mc     atomic.Pointer[memberConn] // nil: it uses none now
-	upload atomic.Pointer[upload]     // that goes on after the response; nil: none
+	upload atomic.Pointer[upload]     // that its member has confirmed before its end; nil: none
 }
 
 // The states of a flight.
@@ -114,14 +114,14 @@ func (f *flight) responded() {
 	}
 }
 
-// owesBody reports whether a member that has confirmed the request still lacks a part of its body.
+// owesBody reports whether a member that has confirmed the request still lacks a part of its body, and that is no stream.
 func (f *flight) owesBody() bool {
 	u, mc := f.upload.Load(), f.mc.Load()
 	if u == nil || mc == nil {
 		return false
 	}
-	if !u.ending.Load() {
-		return true
+	if u.isOpen() {
+		return !u.isStream
 	}
 	_, waits := tcp.LastSent(mc.tcpConn())
 	return waits
@@ -165,7 +165,7 @@ func (s *Server) TenantLoad(name string, id tenant.ID, service string, cut bool)
 	counts := func(hasName bool, itsID tenant.ID, itsService string) bool {
 		return (hasName || id != 0 && itsID == id) && (service == "" || service == itsService)
 	}
-	fs, settle := &s.flights, min(settleTime, s.router.Table().Tenants().Pause().Abandoned)
+	fs, abandoned := &s.flights, s.router.Table().Tenants().Pause().Abandoned
 	for i := range fs.shards {
 		shard := &fs.shards[i]
 		shard.mu.Lock()
@@ -175,10 +175,12 @@ func (s *Server) TenantLoad(name string, id tenant.ID, service string, cut bool)
 			}
 			if l.InFlight++; cut && f.state.Load() == flightFree && !f.owesBody() && f.state.CompareAndSwap(flightFree, flightCut) {
 				if mc := f.mc.Load(); mc != nil {
-					go mc.abandon() // with TLS it can block
-					if f.writes {
-						fs.abandon(f, settle)
+					if u := f.upload.Load(); u != nil && !u.isOpen() {
+						fs.abandon(f, abandoned)
+					} else if f.writes {
+						fs.abandon(f, min(settleTime, abandoned))
 					}
+					go mc.abandon() // with TLS it can block
 				}
 			}
 		}

@@ -64,8 +64,8 @@ func (a *attempt) forwardResponse() fault {
 	in.Forget() // the headers are copied before new data overwrites them
 	unknownLength := a.filterResponse() || body.Framing == http1.Chunks || body.Framing == http1.UntilClose
 	w.chunked = unknownLength && !r.head.HTTP10
-	if a.upload.goesOn = a.wantsRestOfBody(); a.upload.goesOn && r.flight.shard != nil {
-		r.flight.upload.Store(&a.upload)
+	if a.upload.goesOn = a.wantsRestOfBody(); a.upload.goesOn || a.awaitsEndOfBody() {
+		a.upload.confirm(r.head.Chunked && body.Framing == http1.Chunks)
 	}
 	r.flight.responded()
 	w.closesConn = r.isLast() || !a.upload.goesOn && !a.upload.memberHasRequest() || unknownLength && r.head.HTTP10
@@ -133,6 +133,15 @@ func (a *attempt) wantsRestOfBody() bool {
 	isDialogue := r.grpc.is || r.conn.carrier != nil && r.head.Chunked // its client may send until the response ends
 	isWilling := a.head.KeepAlive() || a.mc.pool.endpoint.NoKeepAlive  // then Jetway has asked for the end
 	return a.upload.sender.running() && a.head.Status < 300 && isWilling && a.body.Framing != http1.UntilClose && !isUninvited && !isDialogue
+}
+
+// awaitsEndOfBody reports whether a member has confirmed a request whose body Jetway has written, but the kernel has not sent.
+func (a *attempt) awaitsEndOfBody() bool {
+	if a.request.complete || a.mc.isStream || a.head.Status >= 300 || !a.upload.memberHasRequest() {
+		return false
+	}
+	_, waits := tcp.LastSent(a.mc.tcpConn())
+	return waits
 }
 
 // needsEndOfBody reports whether the end of a body matters although the client gets another one: it can bring amounts or

@@ -35,11 +35,15 @@ func (a *attempt) joinStreams() {
 
 // endOnCancel closes mc if a client with HTTP/2 cancels its request, until stopEndOnCancel. Whoever waits
 // for the member to read the body could not notice this.
-func (c *clientConn) endOnCancel(mc *memberConn) {
+func (u *upload) endOnCancel(mc *memberConn) {
+	c := u.request.conn
 	if s, ok := c.socket.(requestStream); ok {
 		s.WhenCancelled(func() {
-			c.left.Store(true)
-			go mc.abandon()
+			if c.left.Store(true); u.confirmed.Load() {
+				go mc.Close() // the kernel still sends the end of the body
+			} else {
+				go mc.abandon()
+			}
 		})
 	}
 }

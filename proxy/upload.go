@@ -34,6 +34,7 @@ type upload struct {
 	complete bool  // the member got the whole body; valid if the sender has ended
 	early    bool  // the response came while the client was still sending
 	goesOn   bool  // the member has accepted the request before its end, and still gets the rest
+	isStream bool  // with confirmed: neither the body nor the response has a length, so both may never end
 	started  bool  // there is or was a sender, so the request cannot be sent again
 	broken   bool  // a write has found the connection broken, see hidesBreak; valid if the sender has ended
 
@@ -44,6 +45,7 @@ type upload struct {
 	awaitsClient atomic.Bool   // the sender waits for data from the client
 	writesLast   atomic.Bool   // the sender has no more of the body than what it writes now
 	ending       atomic.Bool   // the sender is about to end, and may set a read deadline for the member
+	confirmed    atomic.Bool   // the member has accepted the request before it had the whole body
 	readerWaits  atomic.Bool   // the reader waits for the response or the end of the sender
 	countedFor   *endpointPool // the member for which uploadCounts has counted this upload; nil: none
 }
@@ -53,6 +55,9 @@ func (u *upload) begin(r *request) {
 	u.complete, u.early, u.goesOn, u.started, u.continueBy = false, false, false, false, time.Time{}
 	u.ending.Store(false)
 	u.writesLast.Store(false)
+	if u.confirmed.Load() {
+		u.confirmed.Store(false)
+	}
 }
 
 // start sends the rest of the body to mc, after what was buffered. It returns
@@ -78,7 +83,7 @@ func (u *upload) start(mc *memberConn) fault {
 	}
 	u.started = true
 	r.conn.addMemory(uploadMemory)
-	r.conn.endOnCancel(mc)
+	u.endOnCancel(mc)
 	u.sender.start(func() {
 		defer u.wakeReader()
 		defer func() {
@@ -112,6 +117,18 @@ func (u *upload) responseBegins() {
 		u.forget()
 	}
 }
+
+// confirm notes that the member has accepted the request before it has the whole body.
+func (u *upload) confirm(isStream bool) {
+	u.isStream = isStream
+	u.confirmed.Store(true)
+	if f := &u.request.flight; f.shard != nil && f.writes {
+		f.upload.Store(u)
+	}
+}
+
+// isOpen reports whether the sender has not written the whole body. Other goroutines may call it after confirm.
+func (u *upload) isOpen() bool { return u.started && !u.ending.Load() }
 
 // forget frees the beginning of the body. It is not needed again, and the upload may last for hours.
 func (u *upload) forget() {
