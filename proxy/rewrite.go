@@ -20,7 +20,7 @@ func (a *attempt) withClientOrigin(url []byte) []byte {
 	if !ok {
 		return url
 	}
-	toHTTPS := !a.endpoint.TLS && len(url) > 8 && http1.EqualFold(url[:8], "https://")
+	toHTTPS := len(url) > 8 && http1.EqualFold(url[:8], "https://") && (!a.endpoint.TLS || r.filters.NewHost() != nil && a.requestsAgain(rest))
 	switch port := r.config.HTTPSPort(); {
 	case r.clientUsesHTTPS():
 		return slices.Concat([]byte("https://"), r.head.RawHost, rest)
@@ -71,11 +71,11 @@ func (a *attempt) refersToMember(ref []byte) (rest []byte, own bool) {
 // It can if its next request differs: it has a new cookie for the very URL that the member has got, or it uses HTTPS.
 func (a *attempt) mayRequestAgain(authority []byte, secure bool) bool {
 	r := a.request
-	if secure == a.endpoint.TLS {
-		_, cookie := a.head.Field("set-cookie", 0)
-		return (cookie >= 0 || a.head.Status/100 != 3) && http1.EqualFold(authority, r.filters.NewHostHeader())
+	if secure && !r.clientUsesHTTPS() {
+		return r.config.HTTPSPort() != 0
 	}
-	return secure && !r.clientUsesHTTPS() && r.config.HTTPSPort() != 0
+	_, cookie := a.head.Field("set-cookie", 0)
+	return (cookie >= 0 || a.head.Status/100 != 3) && secure == a.endpoint.TLS && http1.EqualFold(authority, r.filters.NewHostHeader())
 }
 
 // isMemberPort reports whether a URL with the member's host and this port leads to the member. Without a port it

@@ -3,6 +3,8 @@ package edge
 import (
 	"fmt"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
@@ -214,6 +216,24 @@ func TestRedirectToSamePageOfRewrittenHost(t *testing.T) {
 	// The member wants another scheme or port, and would never get it.
 	f(true, "https://inner.test/", "https://inner.test/")
 	f(false, "http://inner.test:81/", "http://inner.test:81/")
+}
+
+// TestRewrittenHostAsksForHTTPS: a member with TLS sees in X-Forwarded-Proto that the client has none.
+func TestRewrittenHostAsksForHTTPS(t *testing.T) {
+	t.Parallel()
+	m := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Set-Cookie", "a=b")
+		http.Redirect(w, r, "https://"+r.Host+"/", http.StatusFound)
+	}))
+	defer m.Close()
+	r := &rewriteSite{site: newSite(t, harness.StartMember(t, "m", nil)), secure: harness.FreePort(t), ca: newAuthority(t, "ca")}
+	r.listeners = fmt.Sprintf("    - {name: tls, address: \"127.0.0.1:%d\", tls: {certificates: [{cert_file: site.crt, key_file: site.key}]}}\n", r.secure)
+	r.static += fmt.Sprintf("    - {id: b, domain: b, host: 127.0.0.1, https: %d}\n", m.Listener.Addr().(*net.TCPAddr).Port)
+	r.services += "  b: {hosts: [b.test], member_scheme: https, member_tls: {insecure: true}, url_rewrite: {hostname: inner.test}, domains: {b: {}}}\n"
+	r.start(t, r.ca.issue(t, nil, "b.test").files("site")...)
+	if got, want := r.lines(t, false, "b.test", "Location"), fmt.Sprintf("https://b.test:%d/", r.secure); !slices.Equal(got, []string{want}) {
+		t.Errorf("%q, want %q", got, want)
+	}
 }
 
 // TestResponseHeadersOfUpgrade: the response that begins a WebSocket is one of the member, too.
