@@ -103,7 +103,7 @@ func TestLoadStart(t *testing.T) {
 	f(broken, tenants, "runs", "lb.conf:9")
 }
 
-// TestStartKeepsGuardOfPlan: also after a normal stop, a plan that is renamed in only one file must not open its tenants.
+// TestStartKeepsGuardOfPlan: also after a normal stop or in an upgrade, a plan that is renamed in only one file must not open its tenants.
 func TestStartKeepsGuardOfPlan(t *testing.T) {
 	f := func(setting, plan, planInFile string, isHeld bool) {
 		t.Helper()
@@ -119,8 +119,16 @@ func TestStartKeepsGuardOfPlan(t *testing.T) {
 		if err = errors.Join(err, os.MkdirAll(cfg.StateDir, 0o700)); err != nil {
 			t.Fatal(err)
 		}
-		newReloader(cfg, files.NewWatcher(), zerolog.Nop()).save(true)
+		lb, err := newOffline(cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		lb.reloader.save(true)
 		write(plan, planInFile)
+		lb.reloader.files.SetOutdated(path)
+		if err := lb.reloader.checkFilesForUpgrade(); errors.Is(err, errOpensTenants) != isHeld {
+			t.Errorf("%s, %s, %s: an upgrade gets %v", setting, plan, planInFile, err)
+		}
 		got, problem, err := LoadConfigOrSaved(path)
 		if err != nil || errors.Is(problem, errOpensTenants) != isHeld || (got.Tenants.Plans[0].Name == "gold") != (isHeld || plan == "gold") {
 			t.Errorf("%s, %s, %s: problem %v, error %v", setting, plan, planInFile, problem, err)

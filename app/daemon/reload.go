@@ -301,7 +301,7 @@ func (r *reloader) dryRun() (changes string, err error) {
 	return strings.Join(losses, "; "), err
 }
 
-// checkFilesForUpgrade refuses the losses that a reload refuses. The new process takes any valid files, and a package starts it without an operator.
+// checkFilesForUpgrade refuses the losses that a reload refuses, and that of a plan's guard. The new process takes any valid files, and a package starts it without an operator.
 func (r *reloader) checkFilesForUpgrade() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -316,7 +316,12 @@ func (r *reloader) checkFilesForUpgrade() error {
 	if err != nil { // the new program may understand it
 		return nil
 	}
-	return r.tenants.tryChange(old, next, r.tenants.checkLosses)
+	return r.tenants.tryChange(old, next, func(c *change) error {
+		if err := r.tenants.checkPlanGuards(c); err != nil {
+			return fmt.Errorf("%w; if you want that, apply this change alone with jetway reload", err)
+		}
+		return r.tenants.checkLosses(c)
+	})
 }
 
 // needsNewProcess reports whether the file is valid, and changes keys that a reload cannot change.

@@ -1,0 +1,49 @@
+package daemon
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"jetway/app/config"
+	"jetway/app/config/diff"
+	"jetway/tenant"
+)
+
+// This file keeps a start or an upgrade from opening tenants to all clients because their plan is renamed in only one place.
+
+var errOpensTenants = errors.New("its tenants lose its allow_from")
+
+// mayOpenTenants reports whether checkPlanGuards can fail, without reading the tenants.
+func mayOpenTenants(old, next *config.Config) bool {
+	return len(removedGuards(old, next)) > 0 ||
+		len(diff.Guards(old)) > 0 && next.Tenants.Directory.TenantsFile != "" && configVersion(old) != configVersion(next)
+}
+
+func removedGuards(old, next *config.Config) []tenant.Plan {
+	return slices.DeleteFunc(diff.Guards(old), func(p tenant.Plan) bool { return tenant.HasPlan(next.Tenants.Plans, p.Name) })
+}
+
+// checkPlanGuards returns errOpensTenants for tenants of a file or the store. Another directory may have the new name already,
+// and the former configuration would then be the one that lets all clients in.
+func (t *tenantComponent) checkPlanGuards(c *change) error {
+	if c.old.ApplyLargeChanges {
+		return nil
+	}
+	list := c.directory.list
+	if name, plan := t.current().list.UnguardedTenant(list, diff.Guards(c.old), c.next.Tenants.Plans); name != "" {
+		return fmt.Errorf("the plan of %s is renamed to %s, which tenants.plans lacks, so %w", name, plan, errOpensTenants)
+	}
+	var stored []string
+	if c.directory.live != nil {
+		stored = slices.Collect(maps.Keys(t.stored.Plans()))
+	}
+	for _, p := range removedGuards(c.old, c.next) {
+		if list != nil && list.MayGivePlan(p.Name) || slices.ContainsFunc(stored, func(name string) bool { return strings.EqualFold(name, p.Name) }) {
+			return fmt.Errorf("plan %s is removed, so %w", p.Name, errOpensTenants)
+		}
+	}
+	return nil
+}
