@@ -49,10 +49,16 @@ func (lb *loadBalancer) prepareHosts(c *change) (commit, abort func(), err error
 type hostDirectory struct{ lb *loadBalancer }
 
 func (d hostDirectory) Claim(host string) (*hosts.Claim, bool) {
-	t, now := d.lb.router.Table(), time.Now().UnixNano()
+	t := d.lb.router.Table()
 	if t.NamesHost([]byte(host)) {
 		return nil, true
 	}
+	return d.listedClaim(t, host)
+}
+
+// listedClaim is Claim, also for a host that the configuration has.
+func (d hostDirectory) listedClaim(t *balancer.Table, host string) (*hosts.Claim, bool) {
+	now := time.Now().UnixNano()
 	h, outcome := t.Tenants().ClaimedHost([]byte(host), 0, now)
 	if h == nil {
 		return nil, outcome != tenant.LookupFailed
@@ -72,7 +78,15 @@ func (d hostDirectory) Find(ctx context.Context, had *hosts.Claim) hosts.Presenc
 	if u.cache != nil && u.cache.Refresh(ctx, had.Tenant) != nil {
 		return hosts.Unsure
 	}
-	tenants := d.lb.router.Table().Tenants()
+	t := d.lb.router.Table()
+	if t.NamesHost([]byte(had.Host)) { // the operator can take that back, and the tenant need not have given the host up
+		if c, isKnown := d.listedClaim(t, had.Host); !isKnown {
+			return hosts.Unsure
+		} else if c != nil && c.Who == had.Who {
+			return hosts.Missing
+		}
+	}
+	tenants := t.Tenants()
 	switch who, outcome := tenants.FindWho(had.Tenant, 0, now); {
 	case who.ID != 0, tenants.FileHasID(had.Who.ID), u.live != nil && d.lb.tenants.stored.WithID(had.Who.ID).Exists():
 		return hosts.Present

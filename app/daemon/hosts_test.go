@@ -140,6 +140,57 @@ func TestProofOfTenantWithoutID(t *testing.T) {
 	}
 }
 
+// TestProofOfHostThatServiceTakes: the proof outlasts a configuration that has the host for a while, unless its tenant gives it up.
+func TestProofOfHostThatServiceTakes(t *testing.T) {
+	f := func(meanwhile string, takenFor time.Duration, want bool) {
+		synctest.Test(t, func(t *testing.T) {
+			const withHost = "acme,7,shop.acme.test=app.test"
+			dir := t.TempDir()
+			write := func(line string) {
+				os.WriteFile(filepath.Join(dir, "tenants.csv"), []byte("name,id,hosts\nzed,9,zed.test=app.test\n"+line+"\n"), 0o600)
+			}
+			write(withHost)
+			const tenants = "own_hosts: {proof: true}, directory: {file: tenants.csv}"
+			free, taken := hostsConfig(t, dir, tenants), hostsConfig(t, dir, tenants)
+			taken.Admin.Host = "shop.acme.test"
+			lb, err := newOffline(free)
+			if err != nil {
+				t.Fatal(err)
+			}
+			var hasRecord atomic.Bool
+			hasRecord.Store(true)
+			lb.hosts.Leads = func() bool { return true }
+			lb.hosts.Inspect = func(context.Context, *hosts.Config, hosts.Question) hosts.Finding {
+				return hosts.Finding{IsProof: hasRecord.Load()}
+			}
+			var running sync.WaitGroup
+			t.Cleanup(running.Wait)
+			running.Go(func() { lb.hosts.Run(t.Context()) })
+			servesAfter := func(old, next *config.Config, line string, wait time.Duration) bool {
+				write(line)
+				if err := lb.reloader.changeLocked(&change{old: old, next: next}, true); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(wait)
+				h, _ := lb.router.Table().Tenants().OwnHost([]byte("shop.acme.test"), 0, 0)
+				return h != nil
+			}
+			if !servesAfter(free, free, withHost, time.Minute) {
+				t.Fatal("it has no proof")
+			}
+			hasRecord.Store(false)
+			servesAfter(free, taken, meanwhile, takenFor)
+			if got := servesAfter(taken, free, withHost, time.Minute); got != want {
+				t.Errorf("after %s with %q, the host serves: %t", takenFor, meanwhile, got)
+			}
+		})
+	}
+	f("acme,7,shop.acme.test=app.test", time.Hour, true)
+	f("acme,7,shop.acme.test=app.test", hosts.MissingMax+time.Hour, false)
+	f("acme,7,", time.Hour, false)
+	f("acme,7,\nbolt,8,shop.acme.test=app.test", time.Hour, false)
+}
+
 // giveCertificate gives a host one that was ordered for acme.
 func giveCertificate(t *testing.T, lb *loadBalancer, host string, who tenant.Who) {
 	t.Helper()

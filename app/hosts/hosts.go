@@ -48,7 +48,7 @@ type Presence uint8
 const (
 	Unsure  Presence = iota // the directory does not answer
 	Present                 // or another one has its name
-	Missing
+	Missing                 // or it still lists the host, but the configuration has taken that
 	// MissingOrRenamed is the answer of a database that has neither the name nor the host for it. Nobody can ask it for an ID.
 	MissingOrRenamed
 )

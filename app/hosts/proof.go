@@ -19,6 +19,7 @@ import (
 //  2. It belongs to the tenant's ID, so it outlasts a rename. A tenant without an ID keeps it when it gets one.
 //  3. It ends when the tenant is seen without the host, when it is deleted or another has its name, when another tenant proves the
 //     host, and when the tenant has been missing for MissingMax. A tenant that a database has lost with its host must return with its name.
+//     While the configuration has the host, a tenant that still lists it counts as missing.
 //  4. Nothing else ends it: no check, no claim without a proof, no restart, no partition and no old entry of a cache.
 //  5. What has ended never returns without rule 1, although the certificate stays.
 //
