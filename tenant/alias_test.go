@@ -25,6 +25,18 @@ func resolverWithKeys(keys *Aliases) *Resolver {
 	return r
 }
 
+func TestRevokedKeyStaysOutWhenASpreadsheetQuotesItsLine(t *testing.T) {
+	keys, err := ReadKeys(fmt.Sprintf("note,tenant,sha256\n\"#removed a\",acme,%s\n\"#2\",acme,%s\n", hashOf(1), hashOf(2)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for key, want := range []error{ErrNotFound, ErrNotFound, nil} {
+		if _, err := resolverWithKeys(keys).TenantOfKey(hashOf(key), 0, 0); err != want {
+			t.Errorf("key %d: %v, want %v", key, err, want)
+		}
+	}
+}
+
 func TestKeysFile(t *testing.T) {
 	f, err := ParseKeysFile(fmt.Sprintf("# keys\r\nSHA256;Tenant;note\r\n%X;Acme;a\r\n%s;gone;b\r\n", [32]byte(hashOf(1)), hashOf(2)))
 	if err != nil {

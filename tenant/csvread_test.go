@@ -67,6 +67,7 @@ func TestReadCSV(t *testing.T) {
 	f("name,id,note\na.test,3,\"x\nb.test,14,y\"\n", `a.test 3 true; warning line 2: "b.test,14,y" looks like a tenant, but is inside the quotes...`)
 	f("a,1\nb,2\nTotal,3\n", `a 1 true; b 2 true; total 3 true; warning line 3: "total" counts as a tenant, but looks like a row of totals...`)
 	f("note,name,id\n#1,a.test,3\n", `warning line 2: "#1,a.test,3" is ignored, because it begins with #...`)
+	f(`"note","name","id"`+"\n"+`"#1","a.test",3`+"\n"+`"#removed B Ltd","b.test",4`+"\n"+`"#deleted b.test/4/2026-01-01T00:00:00.000Z",,`, "a.test 3 true")
 	f("id,name\n#N/A,a.test\n", `warning line 2: "#N/A,a.test" is ignored, because a formula has failed...`)
 
 	f("name,id\na.test,3\nb.test,14,false\n", `error line 3: the row has more cells than the header...`)

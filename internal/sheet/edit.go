@@ -53,7 +53,7 @@ func (e *Editor) Next() (row int, removed bool) {
 	for e.Reader.Next() {
 		cells := s.cells
 		if s.isComment {
-			if !strings.HasPrefix(strings.TrimPrefix(s.row(), `"`), removedMark) || s.start < e.taken {
+			if !s.isRemoved() || s.start < e.taken {
 				continue
 			}
 			cells = e.cut(strings.Replace(s.row(), removedMark, "", 1))
@@ -135,11 +135,10 @@ func (e *Editor) Remove(row int) {
 
 // IsRemoved reports whether the current comment is a row that Editor.Remove has removed. If so, it has Values.
 func (r *Reader) IsRemoved() bool {
-	row := r.scanner.row()
-	if !strings.HasPrefix(strings.TrimPrefix(row, `"`), removedMark) {
+	if !r.scanner.isRemoved() {
 		return false
 	}
-	r.values(r.cut(strings.Replace(row, removedMark, "", 1)))
+	r.values(r.cut(strings.Replace(r.scanner.row(), removedMark, "", 1)))
 	return true
 }
 

@@ -60,7 +60,7 @@ func (s *scanner) scanRow() {
 	s.isComment = strings.HasPrefix(s.text[first:], "#")
 	if !s.isComment {
 		s.err = s.scanCells()
-		s.isComment = s.err == nil && strings.HasPrefix(s.cells[0], "#") && s.quotedComments
+		s.isComment = s.err == nil && strings.HasPrefix(s.cells[0], "#") && (s.quotedComments || s.cannotBeRow())
 	}
 	if s.err != nil || len(s.cells) == 0 {
 		s.nextLine = s.line
@@ -71,6 +71,17 @@ func (s *scanner) scanRow() {
 		s.at++
 	}
 	s.nextLine++
+}
+
+// cannotBeRow reports whether a row whose first cell begins with "#" is a comment, although values of that column can
+// begin so too: it was removed, or has nothing else.
+func (s *scanner) cannotBeRow() bool {
+	return s.isRemoved() || strings.Join(s.cells[1:], "") == ""
+}
+
+// isRemoved reports whether the row has the mark of Editor.Remove, which a spreadsheet can have put in quotes.
+func (s *scanner) isRemoved() bool {
+	return strings.HasPrefix(strings.TrimPrefix(s.row(), `"`), removedMark)
 }
 
 func (s *scanner) scanCells() error {

@@ -114,7 +114,7 @@ func (r *Reader) checkComment() {
 	switch {
 	case hasCells && slices.Contains([]string{"#N/A", "#REF!", "#VALUE!", "#NAME?", "#NUM!", "#DIV/0!"}, strings.Trim(first, `"`)):
 		r.warn("formula", s.line, text.Quote(s.row())+" is ignored, because a formula has failed in its first cell", "a value")
-	case !s.quotedComments && !strings.HasPrefix(s.row(), removedMark) && r.isRow(r.cut("x"+s.row())):
+	case !s.quotedComments && !s.isRemoved() && r.isRow(r.cut("x"+s.row())):
 		r.warn("comment", s.line, text.Quote(s.row())+" is ignored, because it begins with #", "quotes around the first cell, if this is a "+r.schema.Row)
 	}
 }
