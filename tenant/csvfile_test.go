@@ -36,6 +36,16 @@ func TestCSVFileKeepsTheRest(t *testing.T) {
 	f("name,id,active\ra,7,Yes\r", inactive, "name,id,active\ra,7,No\r")
 	f("Tenants\nUM_ID\tUM_DOMAIN_NAME\tUM_ACTIVE\n7.0\ta\t1\n", add("b"), "Tenants\nUM_ID\tUM_DOMAIN_NAME\tUM_ACTIVE\n7.0\ta\t1\n8\tb\t1\n")
 	f(`"name","id"`+"\n"+`"#removed r","9"`+"\n"+`"a","7"`, add("b"), `"name","id"`+"\n"+`"#removed r","9"`+"\n"+`"a","7"`+"\n"+`"b","10"`+"\n")
+	// A spreadsheet has saved the removed rows "r",9 and "R, ""Inc.""",r,9.
+	for _, saved := range []string{"name,id\n" + `"#removed ""r""",9`, "note,name,id,\n" + `"#removed ""R"," """"Inc.""""""",r,9`} {
+		file, err := ParseCSVFile(saved, nil)
+		if id, _ := file.Add(Entry{Name: "b"}); err != nil || id != 10 {
+			t.Errorf("%q: the next ID is %d; %v", saved, id, err)
+		}
+		if read, err := ReadCSV(saved, nil); err != nil || read.Removed.tenants[9] != "r" {
+			t.Errorf("%q has not removed r: %v", saved, err)
+		}
+	}
 	f("name,id,note\na,7,\"x\ny\"\n", func(f *CSVFile) error { return f.Remove("a") }, "name,id,note\n#removed a,7,\"x y\"\n")
 	f("name,id\na,7\nb,8,more\n", inactive, "name,id,,active\na,7,,false\nb,8,more\n")
 	// A script has added columns behind the line ends of Windows.

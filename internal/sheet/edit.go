@@ -56,7 +56,7 @@ func (e *Editor) Next() (row int, removed bool) {
 			if !s.isRemoved() || s.start < e.taken {
 				continue
 			}
-			cells = e.cut(strings.Replace(s.row(), removedMark, "", 1))
+			cells = e.removedCells()
 			e.values(cells)
 		} else {
 			e.quoted = !slices.ContainsFunc(s.written, func(cell string) bool { return !strings.HasPrefix(cell, `"`) })
@@ -138,8 +138,26 @@ func (r *Reader) IsRemoved() bool {
 	if !r.scanner.isRemoved() {
 		return false
 	}
-	r.values(r.cut(strings.Replace(r.scanner.row(), removedMark, "", 1)))
+	r.values(r.removedCells())
 	return true
+}
+
+// removedCells returns the cells that the current row had before it was removed. Behind the mark, a spreadsheet takes the
+// quotes of the first cell for text, and divides that cell at its separators.
+func (r *Reader) removedCells() []string {
+	row := r.scanner.row()
+	cells := r.cut(strings.Replace(row, removedMark, "", 1))
+	if !strings.HasPrefix(row, `"`+removedMark+`""`) {
+		return cells
+	}
+	quotes := 0
+	for i, cell := range cells {
+		if quotes += strings.Count(cell, `"`); quotes%2 == 0 {
+			cells[i] = trim(strings.Trim(strings.Join(cells[:i+1], string(r.scanner.separator)), `"`))
+			return cells[i:]
+		}
+	}
+	return cells
 }
 
 // Comment returns the first word after a mark with which the current comment begins; empty: it has another beginning.
