@@ -163,6 +163,9 @@ func (s *Store) leaveToDatabase(ctx context.Context, handOver func(ctx context.C
 	if run, _ := s.SyncDatabase(ctx); run == "" || !s.endWithHeir(s.node, Left, DatabaseHeir) {
 		return false
 	}
+	if s.Save() != nil { // its folder will say that it has stayed listed, so the others must leave the gap
+		s.doubt()
+	}
 	s.Ask(context.WithoutCancel(ctx), Question{only: s.working()})
 	s.SyncDatabase(ctx) // after an error, a peer writes it, or it stays listed
 	return true

@@ -557,6 +557,43 @@ func TestReturnAfterAnother(t *testing.T) {
 	f("down")
 }
 
+// TestLeaveWithFullDisk: the folder does not say that its load balancer has left, so the successor leaves the gap.
+func TestLeaveWithFullDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := storetest.New(t, 1, func(p *storetest.Process) { p.Value = New(p.Store, new(tenant.PlanNumbers)) })
+		w.Database = storetest.NewDatabase()
+		a, b := w.Add("a", ""), w.Add("b", "")
+		a.IsAlone, b.IsAlone = true, true
+		_, p := startAndCreate(t, w, a, "first")
+		w.Lock()
+		saved := a.Folder.Copy()
+		a.Folder.Full = true
+		w.Unlock()
+		if heir := p.Store.Stop(p.Ctx, func(context.Context, string) error { return nil }); heir != store.DatabaseHeir {
+			t.Fatalf("the heir is %q", heir)
+		}
+		w.Crash(a)
+		ofB, _ := startAndCreate(t, w, b, "second")
+		w.Lock()
+		a.Folder, w.Database.IsDown = saved, true
+		w.Unlock()
+		if ofA, _ := startAndCreate(t, w, a, "third"); ofA == ofB {
+			t.Errorf("two tenants have the ID %d", ofA)
+		}
+	})
+}
+
+func startAndCreate(t *testing.T, w *storetest.World, h *storetest.Host, name string) (tenant.ID, *storetest.Process) {
+	t.Helper()
+	p := w.Start(h)
+	time.Sleep(5 * time.Second)
+	created, err := create(p, name, 0, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return created.ID, p
+}
+
 // TestNewLoadBalancerAlone: one that has reached nobody calls no name free or unknown.
 func TestNewLoadBalancerAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
