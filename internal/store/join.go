@@ -233,6 +233,8 @@ func (s *Store) decideLocked(contacts []Contact, listed []Balancer) (waiting boo
 	if (hasAll || isVouchedFor) && s.list.Get(s.node).IsOn() {
 		if !s.caughtUp {
 			s.noteDoubtLocked(s.whyNotJoined == "")
+		} else if !s.Joined() { // no peer could save our entry, so after a crash it can take itself for the only one
+			s.noteDoubtLocked(false)
 		}
 		s.caughtUp = true
 		s.joined.Store(true)

@@ -583,6 +583,27 @@ func TestLeaveWithFullDisk(t *testing.T) {
 	})
 }
 
+// TestJoinPeerWithFullDisk: a peer that cannot save the new one would take itself for the only one after a crash.
+func TestJoinPeerWithFullDisk(t *testing.T) {
+	f := func(isFull bool) {
+		t.Helper()
+		synctest.Test(t, func(t *testing.T) {
+			w := storetest.New(t, 1, func(p *storetest.Process) { p.Value = New(p.Store, new(tenant.PlanNumbers)) })
+			w.Database = storetest.NewDatabase()
+			a, b := w.Add("a", ""), w.Add("b", "", "a")
+			first, _ := startAndCreate(t, w, a, "first")
+			w.Lock()
+			a.Folder.Full = isFull
+			w.Unlock()
+			if next, _ := startAndCreate(t, w, b, "next"); next-first >= leap != isFull {
+				t.Errorf("full: %v; the ID after %d is %d", isFull, first, next)
+			}
+		})
+	}
+	f(true)
+	f(false)
+}
+
 func startAndCreate(t *testing.T, w *storetest.World, h *storetest.Host, name string) (tenant.ID, *storetest.Process) {
 	t.Helper()
 	p := w.Start(h)
