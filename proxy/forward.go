@@ -68,6 +68,7 @@ func (a *attempt) forwardResponse() fault {
 		a.upload.confirm(r.head.Chunked && body.Framing == http1.Chunks)
 	}
 	r.flight.responded()
+	w.holdsEnd = a.upload.goesOn && r.conn.carrier != nil
 	w.closesConn = r.isLast() || !a.upload.goesOn && !a.upload.memberHasRequest() || unknownLength && r.head.HTTP10
 	w.status, w.started, r.phase = a.head.Status, true, phaseResponse
 	if w.memory = streamMemory; a.mc.isStream {

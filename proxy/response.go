@@ -17,6 +17,7 @@ type response struct {
 	started     bool          // the headers of the final response were sent or are in out
 	chunked     bool          // the body is sent in chunks
 	closesConn  bool          // the client connection closes after it
+	holdsEnd    bool          // write leaves the last byte for flush, see upload.finish
 	memory      int64         // that it needs while the client does not read, if it is long
 	long        bool          // it is long, so its memory is counted
 	continued   bool          // 100 (Continue) was sent
@@ -73,6 +74,10 @@ func (w *response) write(piece []byte) fault {
 		w.becomeLong()
 		if f := w.flushJoined(true); f != noFault {
 			return f
+		}
+		if w.holdsEnd {
+			last := len(piece) - 1
+			piece, w.out = piece[:last], append(w.out, piece[last])
 		}
 		return w.send(piece)
 	}

@@ -150,3 +150,35 @@ func TestTotalCutsConfirmedUpload(t *testing.T) {
 		t.Error("the response is complete")
 	}
 }
+
+// TestLongResponseWaitsForUpload: a client with HTTP/2 may leave when it has the whole response, however long that is.
+func TestLongResponseWaitsForUpload(t *testing.T) {
+	t.Parallel()
+	const size = 8 << 20
+	const head = "HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n"
+	length := bufferSize - len(fmt.Sprintf(head, bufferSize)) // one read gets all, but it does not fit behind the headers with Via
+	got := make(chan int64, 1)
+	p := startProxy(t, func(c *Config) { c.Listeners[0].HTTP2, c.Via = HTTP2Always, true }, startMember(t, func(c net.Conn) {
+		if q, err := http.ReadRequest(bufio.NewReader(c)); err == nil {
+			io.WriteString(c, fmt.Sprintf(head, length)+strings.Repeat("y", length))
+			n, _ := io.Copy(io.Discard, q.Body)
+			got <- n
+		}
+	}))
+	transport := &http.Transport{Protocols: new(http.Protocols)}
+	transport.Protocols.SetUnencryptedHTTP2(true)
+	defer transport.CloseIdleConnections()
+	q, _ := http.NewRequest("POST", "http://"+p.address, strings.NewReader(strings.Repeat("x", size)))
+	q.Host = "a.test"
+	response, err := transport.RoundTrip(q)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if body, err := io.ReadAll(response.Body); err != nil || len(body) != length {
+		t.Fatalf("the client got %d of %d bytes: %v", len(body), length, err)
+	}
+	response.Body.Close()
+	if n := <-got; n != size {
+		t.Errorf("the member got %d of %d bytes", n, size)
+	}
+}
