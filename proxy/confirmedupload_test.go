@@ -32,7 +32,7 @@ func beginConfirmed(t *testing.T, keys string, isStream bool) *confirmedUpload {
 func beginConfirmedWith(t *testing.T, keys, framing string, isStream bool) *confirmedUpload {
 	t.Helper()
 	u, page := &confirmedUpload{got: make(chan int64, 1)}, lasting()
-	u.site = start(t, plan{services: `app: {hosts: ["*.app.test"], domains: {web: {}}, ` + keys + `}`, app: func(w http.ResponseWriter, r *http.Request) {
+	u.site = start(t, plan{services: `app: {hosts: ["*.app.test"], domains: {web: {}}, ` + keys + `}`, tenants: "directory: {file: tenants.csv}, pause: {abandoned: 10m}", app: func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != "PUT" {
 			page(w, r)
 			return

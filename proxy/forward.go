@@ -131,9 +131,10 @@ func (a *attempt) wantsRestOfBody() bool {
 	}
 	r := a.request
 	isUninvited := r.asksMember && !a.response.continued
-	isDialogue := r.grpc.is || r.conn.carrier != nil && r.head.Chunked // its client may send until the response ends
-	isWilling := a.head.KeepAlive() || a.mc.pool.endpoint.NoKeepAlive  // then Jetway has asked for the end
-	return a.upload.sender.running() && a.head.Status < 300 && isWilling && a.body.Framing != http1.UntilClose && !isUninvited && !isDialogue
+	isDialogue := r.grpc.is || r.conn.carrier != nil && r.head.Chunked                        // its client may send until the response ends
+	isWilling := a.head.KeepAlive() || a.mc.pool.endpoint.NoKeepAlive                         // then Jetway has asked for the end
+	isOwed := a.upload.sender.running() || r.conn.carrier != nil && a.upload.fault != noFault // finish reports that fault
+	return isOwed && a.head.Status < 300 && isWilling && a.body.Framing != http1.UntilClose && !isUninvited && !isDialogue
 }
 
 // awaitsEndOfBody reports whether a member has confirmed a request whose body Jetway has written, but the kernel has not sent.

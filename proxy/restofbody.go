@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"time"
 
 	"jetway/proxy/tcp"
@@ -13,7 +14,7 @@ import (
 //
 // A client with HTTP/1.1 gets the response first. One with a stream gets the end of it afterwards: if it then closes
 // its connection, what Jetway has not read of the stream is lost. It also gets it if it is silent for timeouts.header,
-// because it may wait for it. If timeouts.total cuts its upload before that, it gets an error.
+// because it may wait for it. If a limit cuts its upload before that, it gets an error.
 func (u *upload) finish(w *response) fault {
 	patience, responds := u.request.config.Timeouts.Header, w.conn.carrier == nil
 	for wait := patience; u.sender.running(); {
@@ -37,8 +38,8 @@ func (u *upload) finish(w *response) fault {
 		}
 	}
 	w.conn.readClock()
-	if u.early = !u.complete; u.early && !responds && u.request.isOverdue() {
-		return bodyTimeout
+	if u.early = !u.complete; u.early && !responds && (u.fault != noFault || u.request.isOverdue()) {
+		return cmp.Or(u.fault, bodyTimeout)
 	}
 	return noFault
 }
