@@ -41,6 +41,7 @@ const (
 	waitWithSaved, waitWithFile = 3 * time.Second, 30 * time.Second
 	warningsMax                 = 10
 	// From manyHosts on, routes are most of the heap. It need not double then before the garbage is collected.
+	// That costs a change 6 to 20 % more CPU time, see BenchmarkChange.
 	manyHosts, gcPercent = 2000, 40
 )
 

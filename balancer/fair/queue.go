@@ -10,6 +10,7 @@ const (
 	// floodMin is the smallest number of requests at one member that can be a flood.
 	floodMin = 10
 	// A tenant floods if its queue has not shrunk at so many checks in a row. They are half a wait apart.
+	// Watching for 40 s in place of 7.5 s would spare a tenant whose pages have all become slow, but prolong each flood.
 	floodChecks = 3
 	// patience is how many seconds a request waits at most whose tenant does not flood.
 	patience = 60.0
