@@ -565,3 +565,17 @@ func TestLoginWithoutTenantAndUnclearName(t *testing.T) {
 	s.want("GET app.test/?org=acme", "status 403")
 	s.want("GET app.test/?org=acme%20", "status 403")
 }
+
+// TestRefusedUserKeepsSession: the service has replaced the session before Jetway refuses its user.
+func TestRefusedUserKeepsSession(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: ["*.app.test"], domains: {web: {}}, forward_auth: {url: LOGIN, tenant_header: X-Org, headers: [X-Mail]}}`,
+		login: func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Set-Cookie", "sid=new; Path=/")
+			w.Header().Set("X-Mail", "eve@other.test")
+			w.Header()["X-Org"] = r.Header["X-Groups"]
+		}})
+	s.want("GET acme.app.test/", "status 403", "Set-Cookie: sid=new", "!eve")
+	s.want("GET acme.app.test/\nX-Groups: acme,bolt", "status 403", "Set-Cookie: sid=new", "!eve")
+	s.want("GET acme.app.test/\nX-Groups: bolt", "status 400", "Set-Cookie: sid=new", "!eve")
+}

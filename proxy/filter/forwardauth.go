@@ -165,11 +165,15 @@ func (a *forwardAuth) check(x *Exchange, early bool) *Reply {
 		named = ""
 	}
 	v, refusal := a.verdictFor(x, named)
-	switch {
-	case refusal != nil:
+	if v == nil {
 		for _, line := range slices.Backward(x.renewedCookies()) {
 			refusal.Header = slices.Insert(refusal.Header, 0, [2]string{"Set-Cookie", line})
 		}
+		return refusal
+	}
+	x.State = v // also a client that Jetway refuses needs its cookies
+	switch {
+	case refusal != nil:
 		return refusal
 	case v.tenant == "" && a.TenantHeader != "" && x.login.proof == "" && cmp.Or(v.values...) != "" && (named != "" || x.hasName()): // without a user, the page is public
 		x.Note(a.TenantHeader + " is missing, and the request names a tenant")
@@ -183,7 +187,7 @@ func (a *forwardAuth) check(x *Exchange, early bool) *Reply {
 	case v.tenant != named:
 		return &Reply{Status: 400, Reason: "ambiguous_tenant", Text: "The login is of another tenant than the request."}
 	}
-	if x.State, x.login.passed = v, true; len(v.values) > 0 && x.login.user == "" {
+	if x.login.passed = true; len(v.values) > 0 && x.login.user == "" {
 		x.login.user = v.values[0]
 	}
 	for i, name := range a.Headers {
@@ -223,7 +227,8 @@ func (x *Exchange) hasName() bool {
 	return isNamed
 }
 
-// verdictFor returns the verdict from the cache or from the service, or else the refusal.
+// verdictFor returns the verdict from the cache or from the service, or else the refusal. It returns both if the verdict
+// names several tenants.
 func (a *forwardAuth) verdictFor(x *Exchange, named string) (*verdict, *Reply) {
 	if x.Background { // the service may have replaced the session, and take the old one for a stolen one
 		if v := x.Consent.verdict; v != nil && v.by == a {
@@ -264,7 +269,7 @@ func (a *forwardAuth) verdictFor(x *Exchange, named string) (*verdict, *Reply) {
 		name, ok := tenant.CleanName(v.tenant)
 		if v.tenant = name; !ok {
 			x.Note(a.TenantHeader + " is not the name of one tenant")
-			return nil, &Reply{Status: 403, Reason: loginRefused, Text: "The login does not belong to one tenant."}
+			return v, &Reply{Status: 403, Reason: loginRefused, Text: "The login does not belong to one tenant."}
 		}
 		x.Note("it names the tenant " + name)
 	}
