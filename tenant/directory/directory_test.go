@@ -268,3 +268,37 @@ func TestIDsInOtherEncodings(t *testing.T) {
 		}
 	}
 }
+
+// twoOwners is a database in which two tenants have each host.
+type twoOwners struct {
+	oneRow
+	names []string
+}
+
+func (o *twoOwners) Connect(context.Context) (driver.Conn, error) { return o, nil }
+func (o *twoOwners) Prepare(string) (driver.Stmt, error)          { return o, nil }
+func (o *twoOwners) Query([]driver.Value) (driver.Rows, error)    { return o, nil }
+
+func (o *twoOwners) Next(to []driver.Value) error {
+	if len(o.names) == 0 {
+		return io.EOF
+	}
+	to[0], to[1], o.names = o.names[0], "as.example.com", o.names[1:]
+	return nil
+}
+
+// TestHostOfSeveralTenants: without an order, any change of the table could give the host to the other tenant.
+func TestHostOfSeveralTenants(t *testing.T) {
+	f := func(query string, want error, names ...string) {
+		t.Helper()
+		d := &sqlSource{db: sql.OpenDB(&twoOwners{make(oneRow, 2), names}), hostsQuery: query}
+		defer d.Close()
+		if h, err := d.LookupHost(t.Context(), "shop.acme.com"); !errors.Is(err, want) || err == nil && h.Tenant != "acme" {
+			t.Errorf("%+v, %v", h, err)
+		}
+	}
+	const query = "SELECT name, target FROM h WHERE host = ?"
+	f(query, tenant.ErrInvalidResponse, "acme", "acme", "bolt")
+	f(query, nil, "acme", "Acme")
+	f(query+" order\n  by created", nil, "acme", "bolt")
+}

@@ -167,10 +167,27 @@ func scanFirst(rows *sql.Rows, values ...any) error {
 // LookupHost implements tenant.HostSource.
 func (d *sqlSource) LookupHost(ctx context.Context, host string) (tenant.OwnHost, error) {
 	var name, target string
-	if err := d.ask(ctx, d.hostsQuery, host, func(rows *sql.Rows) error { return scanFirst(rows, &name, &target) }); err != nil {
+	err := d.ask(ctx, d.hostsQuery, host, func(rows *sql.Rows) error {
+		if err := scanFirst(rows, &name, &target); err != nil || hasOrder(d.hostsQuery) {
+			return err
+		}
+		for rows.Next() { // any of them could come first next time
+			var other string
+			if rows.Scan(&other, new(any)) != nil || !strings.EqualFold(text(other), text(name)) {
+				return invalidResponse("the query returns several tenants for one host; expected one, or ORDER BY")
+			}
+		}
+		return rows.Err()
+	})
+	if err != nil {
 		return tenant.OwnHost{}, forValue(err, host)
 	}
 	return parseTarget(host, text(name), text(target))
+}
+
+// hasOrder reports whether a query says which row comes first.
+func hasOrder(query string) bool {
+	return strings.Contains(strings.Join(strings.Fields(strings.ToUpper(query)), " "), "ORDER BY")
 }
 
 // idColumn, activeColumn and planColumn convert the values that drivers return
