@@ -338,6 +338,9 @@ func (d *decoder) text(k *key, n *yaml.Node) (text string, expanded, ok bool) {
 	if expanded {
 		d.environment.add(k.name, text, n.Value)
 	}
+	if expanded && text == "" && !strings.Contains(n.Value, ":-") {
+		d.warnOfEmptyVariable(k, n)
+	}
 	if k.kind.isList && strings.ContainsAny(text, "\r\n\t") {
 		text = strings.Join(value.List(text), " ")
 	}

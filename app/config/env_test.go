@@ -185,3 +185,26 @@ func TestWrongValueWithPasswordIsNotQuoted(t *testing.T) {
 		}
 	}
 }
+
+// TestEmptyVariableOpensNothingSilently: these keys let more clients in if they are empty.
+func TestEmptyVariableOpensNothingSilently(t *testing.T) {
+	const app = "\nservices:\n  app:\n    hosts: [app.test]\n    members: [10.0.0.1:80]\n    "
+	const directory = `tenants: {directory: {http: {url: "https://directory.test/{tenant}"}, `
+	empty := func(name string) (string, bool) { return "", name == "E" }
+	for _, text := range []string{
+		app + `rules: [{headers: {X-Secret: VALUE}, basic_auth: off}]`,
+		app + `rules: [{query_params: {key: VALUE}, basic_auth: off}]`,
+		app + `forward_auth: {url: "https://login.test/", tenant_header: VALUE}`,
+		app + `require_signature: {public_key_file: VALUE}`,
+		directory + `state_column: VALUE}}` + app,
+		directory + `settings_column: VALUE}}` + app,
+		directory + `}, identify: [{jwt: {issuer: "https://login.test/{tenant}", audience: api, claim: VALUE}}]}` + app,
+	} {
+		for value, want := range map[string]bool{`"${E}"`: true, `"${E:-}"`: false, `""`: false} {
+			c := mustParse(t, strings.Replace(text, "VALUE", value, 1), empty)
+			if got := fmt.Sprint(c.Warnings); strings.Contains(got, "is empty, so") != want {
+				t.Errorf("%s with %s: warnings %s", text, value, got)
+			}
+		}
+	}
+}
