@@ -43,7 +43,7 @@ func TestRequiredClaims(t *testing.T) {
 			{"scope", "read", []any{"read", "openid read"}, []any{nil, "reader", "read,write"}},
 			{"verified", "true", []any{true, "true"}, []any{nil, false, 1}},
 			{"v", "2", []any{2, "2"}, []any{20, true}},
-			{"sub", "*", []any{"ann", 7}, []any{nil, "", []string{}}},
+			{"sub", "*", []any{"ann", 7, []string{"", "ann"}}, []any{nil, "", []string{}, []string{""}, []any{nil}}},
 		} {
 			j.Required = map[string][]string{"azp": {"web"}, c.name: strings.Fields(c.values)}
 			for _, claim := range c.good {

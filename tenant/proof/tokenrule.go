@@ -163,7 +163,7 @@ func hasScopes(claim any, want string) bool {
 
 // hasValue reports whether a claim is a value, or a list with it.
 func hasValue(claim any, want string) bool {
-	if want == anyValue {
+	if _, isList := claim.([]any); want == anyValue && !isList {
 		return !isEmpty(claim)
 	}
 	switch c := claim.(type) {
