@@ -129,6 +129,9 @@ func deleteTenant(c *Call, in *struct {
 		return nil, badField("id", "is empty; to delete whichever tenant has the name, leave it out")
 	}
 	if c.usesStore() {
+		if c.hasParam("id") && in.ID == 0 { // each stored tenant has one
+			return nil, badField("id", "is 0; to delete whichever tenant has the name, leave it out")
+		}
 		return c.deleteStored(&in.aTenant, tenant.ID(in.ID))
 	}
 	name := strings.ToLower(in.Tenant)

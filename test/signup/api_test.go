@@ -45,6 +45,9 @@ func TestLifeOfTenant(t *testing.T) {
 	expect(t, all, "zed.app.test", key.Key, "401")
 	key = a.must(t, "POST", "/tenants/zed/keys", "")
 	a.must(t, "PATCH", "/tenants/zed", `{"state": "read-only"}`)
+	if unset := a.call("DELETE", "/tenants/zed?id=0", ""); unset.status != 422 || unset.Field != "id" {
+		t.Errorf("a deletion with the ID 0: %s", unset.text)
+	}
 	a.must(t, "DELETE", "/tenants/zed", "")
 	expect(t, all, "zed.app.test", "", "403")
 	expect(t, all, "shop.acme.example", "", "404")
