@@ -92,6 +92,7 @@ func TestHTTPOverTLS(t *testing.T) {
 	}
 	f(`{"id": 42}`, 200, tenant.Entry{ID: 42}, nil)
 	f(`{"id": "42"}`, 200, tenant.Entry{ID: 42}, nil)
+	f(`{"id": 42, "plan": "gold  "}`, 200, tenant.Entry{ID: 42, Plan: "gold"}, nil) // from a column of fixed width
 	f(`{"id": 42, "active": false, "plan": "gold", "name": "ACME.com", "x": []}`, 200, tenant.Entry{ID: 42, Inactive: true, Plan: "gold"}, nil)
 	f(``, 404, tenant.Entry{}, tenant.ErrNotFound)
 	f(`{}`, 200, tenant.Entry{}, tenant.ErrInvalidResponse)

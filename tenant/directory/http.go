@@ -216,7 +216,7 @@ func parseEntry(name string, body []byte) (tenant.Entry, error) {
 	if a.ID == nil {
 		return tenant.Entry{}, invalidResponse("it has no id")
 	}
-	e, id := tenant.Entry{Name: name, Plan: a.Plan, Inactive: a.Active != nil && !*a.Active}, ""
+	e, id := tenant.Entry{Name: name, Plan: strings.TrimSpace(a.Plan), Inactive: a.Active != nil && !*a.Active}, ""
 	if json.Unmarshal(a.ID, &id) != nil {
 		if id = string(a.ID); !isPlainInteger(id) {
 			return tenant.Entry{}, invalidResponse("the id is %.60q", id)
