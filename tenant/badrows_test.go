@@ -40,3 +40,21 @@ func TestInventedNamesHideNoBadRow(t *testing.T) {
 		t.Fatalf("%+v", rows)
 	}
 }
+
+// TestBadRowKeepsNoOtherEntry: a cached entry whose row has become unusable says nothing about the rest of the source.
+func TestBadRowKeepsNoOtherEntry(t *testing.T) {
+	s := newFakeSource(3)
+	inCache(t, testCacheConfig(), s, func(c *Cache) {
+		for _, name := range []string{"t1", "t2", "t3"} {
+			ask(c, name)
+		}
+		s.set(func(s *fakeSource) {
+			s.tenants["t1"] = Entry{ID: -1}
+			delete(s.tenants, "t2")
+		})
+		c.refreshOne(c.ctx, "t2")
+		if c.isKnown("t2") || !c.isKnown("t1") {
+			t.Errorf("the cache has the deleted one: %t, and that with the bad row: %t", c.isKnown("t2"), c.isKnown("t1"))
+		}
+	})
+}

@@ -77,22 +77,23 @@ func (c *Cache) othersExist(ctx context.Context, but string) bool {
 	if now < c.incompleteUntil.Load() {
 		return false
 	}
-	found, missing := 0, 0
+	found, missing, isDoubtful := 0, 0, false
 	for _, name := range c.sampleKnownNames(knownNamesSampleSize, but) {
 		switch _, err := c.queryForRefresh(ctx, name); {
 		case err == nil:
 			found++
 		case errors.Is(err, ErrNotFound):
 			missing++
+		case isOfRow(err): // its entry stays in the cache, so it must not keep all others there
+			isDoubtful = true
 		default:
 			return false
 		}
 	}
-	if found > missing {
-		return true
+	if found <= missing && !isDoubtful {
+		c.markIncomplete()
 	}
-	c.markIncomplete()
-	return false
+	return found > missing
 }
 
 // sampleKnownNames returns up to n known names, except but. They are from
