@@ -26,11 +26,11 @@ func resolverWithKeys(keys *Aliases) *Resolver {
 }
 
 func TestRevokedKeyStaysOutWhenASpreadsheetQuotesItsLine(t *testing.T) {
-	keys, err := ReadKeys(fmt.Sprintf("note,tenant,sha256\n\"#removed a\",acme,%s\n\"#2\",acme,%s\n", hashOf(1), hashOf(2)))
+	keys, err := ReadKeys(fmt.Sprintf("note,tenant,sha256\n\"#removed a\",acme,%s\n\"#2\",acme,%s\n\"#removed\",acme,%s\n", hashOf(1), hashOf(2), hashOf(3)))
 	if err != nil {
 		t.Fatal(err)
 	}
-	for key, want := range []error{ErrNotFound, ErrNotFound, nil} {
+	for key, want := range []error{ErrNotFound, ErrNotFound, nil, ErrNotFound} {
 		if _, err := resolverWithKeys(keys).TenantOfKey(hashOf(key), 0, 0); err != want {
 			t.Errorf("key %d: %v, want %v", key, err, want)
 		}

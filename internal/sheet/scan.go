@@ -74,9 +74,9 @@ func (s *scanner) scanRow() {
 }
 
 // cannotBeRow reports whether a row whose first cell begins with "#" is a comment, although values of that column can
-// begin so too: it was removed, or has nothing else.
+// begin so too: it was removed, or has nothing else. Before an empty cell, a spreadsheet can have trimmed the mark.
 func (s *scanner) cannotBeRow() bool {
-	return s.isRemoved() || strings.Join(s.cells[1:], "") == ""
+	return s.isRemoved() || s.cells[0] == trim(removedMark) || strings.Join(s.cells[1:], "") == ""
 }
 
 // isRemoved reports whether the row has the mark of Editor.Remove, which a spreadsheet can have put in quotes.
