@@ -139,7 +139,7 @@ func (a *attempt) wantsRestOfBody() bool {
 
 // awaitsEndOfBody reports whether a member has confirmed a request whose body Jetway has written, but the kernel has not sent.
 func (a *attempt) awaitsEndOfBody() bool {
-	if a.request.complete || a.mc.isStream || a.head.Status >= 300 || !a.upload.memberHasRequest() {
+	if a.request.complete || a.mc.isStream || a.head.Status >= 300 || a.upload.sender.running() || !a.upload.complete {
 		return false
 	}
 	_, waits := tcp.LastSent(a.mc.tcpConn())

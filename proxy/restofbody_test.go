@@ -182,3 +182,20 @@ func TestLongResponseWaitsForUpload(t *testing.T) {
 		t.Errorf("the member got %d of %d bytes", n, size)
 	}
 }
+
+// TestBodyEndsJustAfterResponse: the sender has waited for the client when the response came, and has ended a moment later.
+func TestBodyEndsJustAfterResponse(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("only Linux tells what it has not sent")
+	}
+	t.Parallel()
+	c := dial(t, startMember(t, func(net.Conn) { <-t.Context().Done() }))
+	a := new(attempt)
+	a.request, a.mc, a.head.Status = new(request), new(memberConn), 200
+	a.mc.Conn.Conn, a.upload.request, a.upload.early, a.upload.complete = c, a.request, true, true
+	harness.Eventually(t, "the end that waits in the kernel counts", func() bool {
+		c.SetWriteDeadline(time.Now().Add(10 * time.Millisecond))
+		c.Write(make([]byte, 1<<20))
+		return a.awaitsEndOfBody()
+	})
+}
