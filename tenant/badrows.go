@@ -55,6 +55,11 @@ func (b *badRows) add(name string, err error) {
 	}
 }
 
+// BadRows returns the latest names for which the source has responded with something unusable, even if it had no other.
+func (c *Cache) BadRows() []BadRow {
+	return slices.DeleteFunc(c.stats.badRows.recent(), func(r BadRow) bool { return !r.IsCertain })
+}
+
 func (b *badRows) recent() []BadRow {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -383,3 +383,19 @@ tenants: {identify: [{host: "{tenant}.app.test"}], directory: {file: tenants.csv
 		})
 	}
 }
+
+// TestUnusableHostIsNamed: its clients get 503, and nothing else says why.
+func TestUnusableHostIsNamed(t *testing.T) {
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, `{"tenant": 7}`) }))
+	defer s.Close()
+	lb, err := newOffline(hostsConfig(t, t.TempDir(), fmt.Sprintf("directory: {timeout: 10s, http: {url: '%s/{tenant}', hosts_url: '%[1]s/hosts/{host}'}}", s.URL)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer lb.tenants.current().close()
+	tenants := lb.router.Table().Tenants()
+	tenants.OwnHost([]byte("shop.acme.test"), 0, time.Now().UnixNano())
+	if got := fmt.Sprint(lb.tenants.current().warnings(tenants)); !strings.Contains(got, `host "shop.acme.test"`) {
+		t.Errorf("the warnings are %s", got)
+	}
+}

@@ -273,6 +273,11 @@ func (u *tenantDirectory) warnings(r *tenant.Resolver) (list []problem.Problem) 
 	for _, row := range status.BadRows {
 		list = append(list, problem.TenantRecord.Sayf("the last lookup of tenant %q in the directory failed: %s", row.Name, row.Cause).OfTenant(row.Name))
 	}
+	if u.hostCache != nil {
+		for _, row := range u.hostCache.BadRows() {
+			list = append(list, problem.TenantRecord.Sayf("the last lookup of host %q in the directory failed: %s", row.Name, row.Cause))
+		}
+	}
 	missing := u.cache.MissingPlans(r)
 	for _, plan := range slices.Sorted(maps.Keys(missing))[:min(len(missing), 10)] {
 		list = append(list, problem.MissingPlan.Sayf("no plan is called %q, so its tenants, such as %s, get the limits of the service; add it to tenants.plans", plan, missing[plan]))
