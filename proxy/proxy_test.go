@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/netip"
+	"os"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -117,7 +118,22 @@ func testLog() zerolog.Logger { return zerolog.Nop() }
 // startMember accepts connections and calls serve for each.
 func startMember(t testing.TB, serve func(net.Conn)) string {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	return startMemberAt(t, "tcp", "127.0.0.1:0", serve)
+}
+
+// socketPath returns a path for a Unix socket. That of t.TempDir can be too long.
+func socketPath(t testing.TB) string {
+	dir, err := os.MkdirTemp("", "j")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	return dir + "/s"
+}
+
+func startMemberAt(t testing.TB, network, address string, serve func(net.Conn)) string {
+	t.Helper()
+	l, err := net.Listen(network, address)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -28,7 +28,7 @@ func (u *upload) finish(w *response) fault {
 		case <-time.After(wait):
 		}
 		w.conn.readClock()
-		switch since, waits := tcp.LastSent(u.mc.tcpConn()); {
+		switch since, waits := u.lastSent(); {
 		case since < patience:
 			wait = patience - since
 		case waits && !u.awaitsClient.Load():
@@ -42,6 +42,14 @@ func (u *upload) finish(w *response) fault {
 		return cmp.Or(u.fault, bodyTimeout)
 	}
 	return noFault
+}
+
+// lastSent is tcp.LastSent while there is a sender. For a Unix socket the kernel does not tell, but its buffer is small.
+func (u *upload) lastSent() (since time.Duration, waits bool) {
+	if c := u.mc.tcpConn(); c != nil {
+		return tcp.LastSent(c)
+	}
+	return time.Since(time.Unix(0, u.writeAt.Load())), u.writing.Load()
 }
 
 // skipRest reads the part of the body that the member has not taken. The response has promised the client that its

@@ -14,13 +14,18 @@ import (
 	"testing"
 	"time"
 
+	"jetway/balancer"
 	"jetway/proxy/accesslog"
 	"jetway/test/harness"
 )
 
 // startConfirming starts a member that responds to the headers of a request with its path, and then calls next.
 func startConfirming(t *testing.T, change func(*Config), next func(*http.Request)) (address string) {
-	return startProxy(t, change, startMember(t, func(c net.Conn) {
+	return startProxy(t, change, startMember(t, confirming(next))).address
+}
+
+func confirming(next func(*http.Request)) func(net.Conn) {
+	return func(c net.Conn) {
 		q, err := http.ReadRequest(bufio.NewReader(c))
 		if err != nil {
 			return
@@ -32,7 +37,7 @@ func startConfirming(t *testing.T, change func(*Config), next func(*http.Request
 		fmt.Fprintf(c, "HTTP/1.1 200 OK\r\nConnection: %s\r\nContent-Length: %d\r\n\r\n%s", connection, len(q.URL.Path), q.URL.Path)
 		next(q)
 		c.Close()
-	})).address
+	}
 }
 
 // wantNextRequest sends a body after its response, and a request behind it. The body consists of requests, too.
@@ -105,10 +110,17 @@ func TestStandstillAfterSuccess(t *testing.T) {
 	}
 	harness.Thorough(t)
 	t.Parallel()
-	address := startConfirming(t, func(c *Config) {
+	change := func(c *Config) {
 		c.Listeners[0].HTTP2, c.Timeouts.Header = HTTP2Always, time.Second
 		c.Timeouts.Idle, c.Timeouts.ResponseIdle = time.Hour, time.Hour
-	}, func(*http.Request) { <-t.Context().Done() })
+	}
+	stall := func(*http.Request) { <-t.Context().Done() }
+	wantEndOfStandstill(t, startConfirming(t, change, stall))
+	socket := balancer.Member{ID: "m", Domain: "d", Host: "unix:" + startMemberAt(t, "unix", socketPath(t), confirming(stall)), Weight: 1, Source: balancer.SourceStatic}
+	wantEndOfStandstill(t, startCluster(t, change, balancer.ClusterConfig{}, []balancer.Member{socket}).address)
+}
+
+func wantEndOfStandstill(t *testing.T, address string) {
 	wantNextRequest(t, address, false)
 
 	const size = 16 << 20

@@ -9,8 +9,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -94,12 +92,7 @@ func TestCollectBody(t *testing.T) {
 // TestUnixSocket: only a static member can have one. Requests wait while it restarts.
 func TestUnixSocket(t *testing.T) {
 	t.Parallel()
-	dir, err := os.MkdirTemp("", "j") // the path of a socket is short
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer os.RemoveAll(dir)
-	path := filepath.Join(dir, "s")
+	path := socketPath(t)
 	serve := func() *http.Server {
 		l, err := net.Listen("unix", path)
 		if err != nil {

@@ -42,6 +42,8 @@ type upload struct {
 
 	sender       clientReader
 	responseAt   atomic.Int64  // when the last part of the response arrived, in Unix nanoseconds
+	writeAt      atomic.Int64  // when the last write began, likewise
+	writing      atomic.Bool   // that write has not ended
 	awaitsClient atomic.Bool   // the sender waits for data from the client
 	writesLast   atomic.Bool   // the sender has no more of the body than what it writes now
 	ending       atomic.Bool   // the sender is about to end, and may set a read deadline for the member
@@ -311,7 +313,10 @@ func (u *upload) write(piece []byte) bool {
 	if u.sender.mustStop.Load() {
 		return false
 	}
+	u.writeAt.Store(now.UnixNano())
+	u.writing.Store(true)
 	_, err := u.mc.Write(piece)
+	u.writing.Store(false)
 	u.broken = tcp.Broken(err)
 	return err == nil
 }
