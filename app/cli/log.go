@@ -12,6 +12,7 @@ import (
 	"jetway/app/daemon"
 	"jetway/internal/command"
 	"jetway/internal/compat"
+	"jetway/internal/journal"
 )
 
 // logFlags are the log flags of commands that keep running.
@@ -42,7 +43,7 @@ func (f *logFlags) logging(c *cobra.Command, w io.Writer) (*daemon.Logging, erro
 }
 
 // levelAndWriter returns the level, and a writer that converts the lines to the
-// chosen format. If the reader of the log closes its pipe, the process continues.
+// chosen format. If the reader of the log stalls or closes its pipe, the process continues.
 func (f *logFlags) levelAndWriter(c *cobra.Command, w io.Writer) (zerolog.Level, io.Writer, error) {
 	command.SurviveClosedPipes()
 	level, err := daemon.ParseLevel(f.level)
@@ -57,7 +58,10 @@ func (f *logFlags) levelAndWriter(c *cobra.Command, w io.Writer) (zerolog.Level,
 	}
 	zerolog.TimeFieldFormat = "2006-01-02T15:04:05.000Z07:00"
 	zerolog.DurationFieldUnit = time.Second
-	return level, w, nil
+	log := zerolog.New(w).With().Timestamp().Logger()
+	return level, journal.NewDirect(w, func(dropped int) {
+		log.Warn().Int("lines", dropped).Msg("dropped lines of this log, because its reader had stalled")
+	}), nil
 }
 
 func isTerminal(w io.Writer) bool {

@@ -61,22 +61,9 @@ func handleSignal(s os.Signal, ctx context.Context, cancel func(), log zerolog.L
 		return
 	}
 	if ctx.Err() != nil {
-		tryToLog(func() { log.Warn().Stringer("signal", s).Msg("second signal; ending immediately") })
+		log.Warn().Stringer("signal", s).Msg("second signal; ending immediately")
 		os.Exit(exitSecondSignal)
 	}
-	tryToLog(func() { log.Info().Stringer("signal", s).Msg("stopping; a second signal ends the process immediately") })
+	log.Info().Stringer("signal", s).Msg("stopping; a second signal ends the process immediately")
 	cancel()
-}
-
-// tryToLog waits at most a second for write. A signal must count even if the reader of the log stalls.
-func tryToLog(write func()) {
-	written := make(chan struct{})
-	go func() {
-		defer close(written)
-		write()
-	}()
-	select {
-	case <-written:
-	case <-time.After(time.Second):
-	}
 }

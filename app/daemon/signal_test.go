@@ -10,6 +10,8 @@ import (
 	"testing/synctest"
 
 	"github.com/rs/zerolog"
+
+	"jetway/internal/journal"
 )
 
 // TestHangupDuringStart: the signal for a reload comes while Run reads its configuration. It must not end this process.
@@ -37,7 +39,7 @@ func TestSignalWithStalledLog(t *testing.T) {
 		reader, log := io.Pipe()
 		defer reader.Close()
 		ctx, cancel := context.WithCancel(t.Context())
-		handleSignal(syscall.SIGTERM, ctx, cancel, zerolog.New(log), nil)
+		handleSignal(syscall.SIGTERM, ctx, cancel, zerolog.New(journal.NewDirect(log, nil)), nil)
 		if ctx.Err() == nil {
 			t.Error("the stop has not begun")
 		}

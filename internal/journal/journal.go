@@ -1,7 +1,7 @@
-// Package journal writes lines to a file, a named pipe or standard output. It
-// never blocks the goroutines that log.
+// Package journal writes lines to a file, a named pipe or standard output. A Writer
+// never blocks the goroutines that log, and a Direct only for a moment.
 //
-// It collects lines in a few buffers in memory, and one goroutine writes them.
+// A Writer collects lines in a few buffers in memory, and one goroutine writes them.
 // If writing is stuck, for example because the disk is full or no process reads
 // the pipe, it drops the lines that do not fit in the buffers and counts them.
 //

@@ -338,18 +338,25 @@ func TestGuardKilledWithBrokenFile(t *testing.T) {
 }
 
 // TestNobodyReadsTheLog: a pipe without a reader ends neither the guard, nor a process that has only just started.
+// And one whose reader stalls does not hold them up.
 func TestNobodyReadsTheLog(t *testing.T) {
 	harness.Thorough(t)
 	t.Parallel()
 	m := harness.StartMember(t, "m", nil)
-	for _, command := range []string{"run", "guard"} {
+	f := func(command string, stalls bool) {
 		s, dir := newSite(t), t.TempDir()
 		conf := oneMember(s, m, "a.example.com") + fmt.Sprintf("standby: {listen: \"127.0.0.1:%d\", key_file: peer.key, track_file: track}\n", harness.FreePort(t))
 		path := filepath.Join(dir, "lb.conf")
 		r, w, err := os.Pipe()
+		defer r.Close()
+		if stalls {
+			fillPipe(w)
+		} else {
+			r.Close()
+		}
 		c := exec.Command(harness.Binary(t), command, "-c", path)
 		c.Stderr = w
-		if err := errors.Join(err, r.Close(), os.WriteFile(filepath.Join(dir, "peer.key"), []byte(run(t, 0, "keygen", "peer")), 0o600),
+		if err := errors.Join(err, os.WriteFile(filepath.Join(dir, "peer.key"), []byte(run(t, 0, "keygen", "peer")), 0o600),
 			os.WriteFile(path, []byte(replace(t, conf, "loadbalancer:\n", "loadbalancer:\n  state_dir: state\n")), 0o600), harness.StartCommand(c), w.Close()); err != nil {
 			t.Fatal(err)
 		}
@@ -365,6 +372,19 @@ func TestNobodyReadsTheLog(t *testing.T) {
 			t.Errorf("%s: %v", command, err)
 		}
 	}
+	f("run", false)
+	f("guard", false)
+	f("guard", true)
+}
+
+// fillPipe writes until the next write would block.
+func fillPipe(w *os.File) {
+	raw, _ := w.SyscallConn()
+	raw.Control(func(fd uintptr) {
+		for err := error(nil); err == nil; {
+			_, err = syscall.Write(int(fd), make([]byte, 512))
+		}
+	})
 }
 
 // TestMissingCertificateAppears: a new configuration names a certificate that is
