@@ -385,3 +385,12 @@ func TestCompressedCopyIsConfirmed(t *testing.T) {
 	s.awaitIdle()
 	s.want(get+"\nIf-None-Match: "+tag, "status 304", hit)
 }
+
+func TestCompressedCopyKeepsVary(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{app: lasting(), services: `app: {hosts: [app.test], cache: true, compress: {min_size: 1B}, response_headers: {Vary: Origin}, domains: {web: {}}}`})
+	for _, result := range []string{"stored", hit} {
+		s.want("GET /\nAccept-Encoding: gzip", result, "Vary: Origin, Accept-Encoding")
+		s.awaitIdle()
+	}
+}

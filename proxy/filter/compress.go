@@ -125,7 +125,7 @@ func (c *Compress) New(env *Env) (Filter, error) {
 		}}, nil
 }
 
-// request gives the member its own ETags back. If-Range keeps Jetway's, so no client joins parts of both forms.
+// request gives the member its own ETags back. If-Range keeps Jetway's, and If-Match loses its range, so no client joins parts of both forms.
 func (c *compressor) request(x *Exchange) *Reply {
 	for _, name := range [...]string{"If-None-Match", "If-Match", "If"} { // the last one is of WebDAV (RFC 4918, 10.4)
 		if !hasText(&x.Request.Header, name, tagMark) {
@@ -139,7 +139,9 @@ func (c *compressor) request(x *Exchange) *Reply {
 		for _, e := range c.encodings {
 			tags = strings.ReplaceAll(tags, e.tagEnd, `"`)
 		}
-		x.SetHeader(name, tags)
+		if x.SetHeader(name, tags); name == "If-Match" {
+			x.SetHeader("Range", "")
+		}
 	}
 	if x.DryRun {
 		if e := c.accepted(x.Request); e != nil {
@@ -156,6 +158,11 @@ func (c *compressor) choose(x *Exchange) *encoding {
 	h := x.Response
 	if h.Status == 304 && !x.Own {
 		c.confirm(x)
+	}
+	if x.Own { // response_headers can have replaced what the cache has stored
+		if _, encoded := h.Field("content-encoding", 0); encoded >= 0 {
+			vary(x, "Accept-Encoding")
+		}
 	}
 	if x.Own || h.Status < 200 || h.Status == 204 || h.Status == 205 || h.Status == 304 || !c.hasType(h) || !mayChange(h) {
 		return nil
