@@ -7,7 +7,6 @@ import (
 	"io"
 	"net"
 	"net/netip"
-	"os"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -119,16 +118,6 @@ func testLog() zerolog.Logger { return zerolog.Nop() }
 func startMember(t testing.TB, serve func(net.Conn)) string {
 	t.Helper()
 	return startMemberAt(t, "tcp", "127.0.0.1:0", serve)
-}
-
-// socketPath returns a path for a Unix socket. That of t.TempDir can be too long.
-func socketPath(t testing.TB) string {
-	dir, err := os.MkdirTemp("", "j")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { os.RemoveAll(dir) })
-	return dir + "/s"
 }
 
 func startMemberAt(t testing.TB, network, address string, serve func(net.Conn)) string {

@@ -116,7 +116,7 @@ func TestStandstillAfterSuccess(t *testing.T) {
 	}
 	stall := func(*http.Request) { <-t.Context().Done() }
 	wantEndOfStandstill(t, startConfirming(t, change, stall))
-	socket := balancer.Member{ID: "m", Domain: "d", Host: "unix:" + startMemberAt(t, "unix", socketPath(t), confirming(stall)), Weight: 1, Source: balancer.SourceStatic}
+	socket := balancer.Member{ID: "m", Domain: "d", Host: "unix:" + startMemberAt(t, "unix", harness.SocketPath(t), confirming(stall)), Weight: 1, Source: balancer.SourceStatic}
 	wantEndOfStandstill(t, startCluster(t, change, balancer.ClusterConfig{}, []balancer.Member{socket}).address)
 }
 

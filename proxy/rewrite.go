@@ -100,8 +100,9 @@ func (a *attempt) hidesClientPort(port string, secure bool, rest []byte) bool {
 	_, clientPort := splitPort(r.head.RawHost)
 	full := cmp.Or(port, defaultPort(secure))
 	toHTTPS := secure && !r.clientUsesHTTPS()
+	isOwnPort := full == a.endpoint.Port() || port == "" && m.Socket() != ""
 	switch {
-	case full == a.endpoint.Port() && (port != "" || secure == a.endpoint.TLS):
+	case isOwnPort && (port != "" || secure == a.endpoint.TLS):
 		return port != "" || !a.requestsAgain(rest)
 	case full == portText(m.HTTP), full == portText(m.HTTPS):
 		if full != "0" && !r.config.HasPublicPort(full, secure) && (port != "" || toHTTPS && r.config.HTTPSPort() != 0) {
@@ -126,6 +127,7 @@ func (a *attempt) requestsAgain(rest []byte) bool {
 		return false
 	}
 	rest, _, _ = bytes.Cut(rest, []byte("#"))
+	rest = a.request.clientPath(rest, false)
 	return bytes.Equal(rest, a.request.head.Target) || len(rest) == 0 && string(a.request.head.Target) == "/"
 }
 

@@ -92,7 +92,7 @@ func TestCollectBody(t *testing.T) {
 // TestUnixSocket: only a static member can have one. Requests wait while it restarts.
 func TestUnixSocket(t *testing.T) {
 	t.Parallel()
-	path := socketPath(t)
+	path := harness.SocketPath(t)
 	serve := func() *http.Server {
 		l, err := net.Listen("unix", path)
 		if err != nil {

@@ -236,6 +236,36 @@ func TestRewrittenHostAsksForHTTPS(t *testing.T) {
 	}
 }
 
+// TestRedirectBelowPrefixAndFromSocket: only the client's path tells whether it would ask again. And a socket has no port to name.
+func TestRedirectBelowPrefixAndFromSocket(t *testing.T) {
+	t.Parallel()
+	secure := httptest.NewTLSServer(http.RedirectHandler("https://b.test/page", http.StatusFound))
+	defer secure.Close()
+	socket, err := net.Listen("unix", harness.SocketPath(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer socket.Close()
+	go http.Serve(socket, http.RedirectHandler("http://c.test/folder/", http.StatusFound))
+	s := newSite(t, harness.StartMember(t, "m", nil))
+	s.static += fmt.Sprintf("    - {id: b, domain: b, host: 127.0.0.1, https: %d}\n", secure.Listener.Addr().(*net.TCPAddr).Port)
+	s.services += "  b: {hosts: [b.test/app], member_scheme: https, member_tls: {insecure: true}, url_rewrite: {replace_prefix_match: /}, domains: {b: {}}}\n"
+	s.services += fmt.Sprintf("  c: {hosts: [c.test], members: [\"unix:%s\"]}\n", socket.Addr())
+	s.start(t)
+	f := func(host, path, want string) {
+		t.Helper()
+		q, _ := http.NewRequest("GET", "http://"+s.addr()+path, nil)
+		q.Host, q.Close = host, true
+		r, err := new(http.Transport).RoundTrip(q)
+		if err != nil || r.Header.Get("Location") != want {
+			t.Fatalf("%v, %v; want %s", r, err, want)
+		}
+		r.Body.Close()
+	}
+	f("b.test", "/app/page", "https://b.test/app/page")
+	f("c.test:8080", "/folder", "http://c.test:8080/folder/")
+}
+
 // TestResponseHeadersOfUpgrade: the response that begins a WebSocket is one of the member, too.
 func TestResponseHeadersOfUpgrade(t *testing.T) {
 	t.Parallel()
