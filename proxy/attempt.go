@@ -235,6 +235,8 @@ func (a *attempt) roundTrip() (f fault, sent bool) {
 		case !reuse && respondedAt.IsZero():
 			mc.abandon()
 			mc.discard()
+		case a.upload.confirmed.Load():
+			a.upload.discardWhenSent(mc)
 		case !reuse || !mayReuse || c.left.Load(): // the watch or a pause may have closed it
 			mc.discard()
 		case mc.authenticated:
@@ -299,7 +301,7 @@ func (a *attempt) roundTrip() (f fault, sent bool) {
 		r.flight.responded()
 		a.reportComplete()
 		a.tunnel()
-		return noFault, true
+		return c.closedBy(), true
 	}
 	a.translateHead()
 	if r.table.Caches() {
@@ -314,7 +316,6 @@ func (a *attempt) roundTrip() (f fault, sent bool) {
 	if f = a.forwardResponse(); f == noFault {
 		a.reportComplete()
 	}
-	outlasts := a.upload.goesOn && a.upload.sender.running() // a member that does not read the body takes it for the next request
 	if f == noFault && a.upload.goesOn {
 		if f = tenantPaused; r.flight.use(mc) { // with the end of its response, a stream becomes a write that a pause waits for
 			f = a.upload.finish(a.response)
@@ -324,7 +325,7 @@ func (a *attempt) roundTrip() (f fault, sent bool) {
 	if a.upload.goesOn && r.table.Caches() { // until now, the member could only serve the old content
 		a.forgetTarget()
 	}
-	reuse = f == noFault && err == nil && !outlasts && (r.complete || a.upload.complete) && a.head.KeepAlive() && a.body.Framing != http1.UntilClose &&
+	reuse = f == noFault && err == nil && (r.complete || a.upload.complete) && a.head.KeepAlive() && a.body.Framing != http1.UntilClose &&
 		a.input.Len() == 0 && !a.head.AnnouncesForbiddenBody() && mc.hasNothingDecrypted()
 	if reuse {
 		mc.setIdleTimeout(keepAlive)

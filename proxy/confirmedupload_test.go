@@ -1,6 +1,7 @@
 package proxy_test
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"net/http"
@@ -175,4 +176,66 @@ func TestSentUploadIsConfirmed(t *testing.T) {
 			t.Errorf("%d requests in flight, want 1", n)
 		}
 	})
+}
+
+// TestSentUploadOutlastsItsRequest: the response is complete, and the end of the body still waits in the kernel.
+func TestSentUploadOutlastsItsRequest(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("only Linux tells what it has not sent")
+	}
+	t.Parallel()
+	const size = 1 << 20
+	sent, got := make(chan struct{}), make(chan int64, 1)
+	reading, read := context.WithCancel(t.Context())
+	defer read()
+	s := start(t, plan{services: `app: {hosts: ["*.app.test"], domains: {web: {}}}`, balancer: "timeouts: {header: 5m},", app: func(w http.ResponseWriter, r *http.Request) {
+		if r.Method != "PUT" {
+			return
+		}
+		<-sent
+		time.Sleep(200 * time.Millisecond) // until Jetway has written all
+		w.Header().Set("Content-Length", "0")
+		control := http.NewResponseController(w)
+		control.EnableFullDuplex()
+		control.Flush()
+		<-reading.Done()
+		n, _ := io.Copy(io.Discard, r.Body)
+		got <- n
+	}})
+	c := s.dial()
+	c.send(fmt.Sprint("PUT acme.app.test/file\nContent-Length: ", size))
+	c.Write(make([]byte, size))
+	close(sent)
+	c.receive("PUT")
+	inFlight := func() int { return s.TenantLoad("acme", 1, "", true).InFlight }
+	if inFlight() == 0 {
+		t.Fatal("a pause does not wait for the end of the body")
+	}
+	s.want("GET bolt.app.test/", "status 200") // not behind the upload
+	if read(); <-got != size {
+		t.Error("the member lacks a part of the body")
+	}
+	harness.Eventually(t, "the upload ends", func() bool { return inFlight() == 0 })
+}
+
+// TestLimitEndsDialogue: the member is not to blame if Jetway ends a request whose response has begun.
+func TestLimitEndsDialogue(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], member_protocol: h2, limits: {body: 1KiB}, domains: {web: {}}}`, app: func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "application/grpc")
+		http.NewResponseController(w).Flush()
+		io.Copy(io.Discard, r.Body)
+	}})
+	transport := &http.Transport{Protocols: new(http.Protocols)}
+	transport.Protocols.SetUnencryptedHTTP2(true)
+	defer transport.CloseIdleConnections()
+	body, messages := io.Pipe()
+	defer messages.Close()
+	q := must(http.NewRequest("POST", "http://"+s.address, body))
+	q.Host, q.Header = "app.test", http.Header{"Content-Type": {"application/grpc"}, "Te": {"trailers"}}
+	r := must(transport.RoundTrip(q))
+	messages.Write(make([]byte, 2000))
+	if io.Copy(io.Discard, r.Body); r.Trailer.Get("Grpc-Status") != "8" {
+		t.Errorf("%v, want RESOURCE_EXHAUSTED", r)
+	}
 }

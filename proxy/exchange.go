@@ -68,7 +68,7 @@ func (x *exchange) serve(head []byte, f fault) (keep bool) {
 		x.endCount()
 		f = x.response.flushLast()
 	}
-	if x.attempt.upload.fault != noFault && !x.response.started {
+	if x.attempt.upload.fault != noFault && (!x.response.started || f == memberDisconnected) { // the sender has closed the connection
 		f = x.attempt.upload.fault
 	}
 	if r.conn.left.Load() {

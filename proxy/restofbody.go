@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"bytes"
 	"cmp"
 	"time"
 
@@ -50,6 +51,37 @@ func (u *upload) lastSent() (since time.Duration, waits bool) {
 		return tcp.LastSent(c)
 	}
 	return time.Since(time.Unix(0, u.writeAt.Load())), u.writing.Load()
+}
+
+// sentPoll is how often discardWhenSent asks the kernel.
+const sentPoll = 100 * time.Millisecond
+
+// discardWhenSent closes the connection of a confirmed upload. Another request must not get it: the member could take an
+// unread body for it, and its cancellation would drop what the kernel has not sent. A pause waits for that part, but not the client.
+func (u *upload) discardWhenSent(mc *memberConn) {
+	r := u.request
+	patience := r.config.Timeouts.Header
+	isSending := func() bool {
+		since, waits := tcp.LastSent(mc.tcpConn())
+		return waits && since < patience
+	}
+	if r.flight.shard == nil || !r.flight.writes || !isSending() {
+		mc.discard()
+		return
+	}
+	fs, abandoned := &r.server.flights, r.table.Tenants().Pause().Abandoned
+	f := &flight{tenant: bytes.Clone(r.flight.tenant), id: r.flight.id, service: r.flight.service}
+	f.state.Store(flightAwaited)
+	// The same shard, because a pause that counts must see this one or the request.
+	fs.enter(f, r.conn.shardKey)
+	go func() {
+		for isSending() {
+			time.Sleep(sentPoll)
+		}
+		fs.abandon(f, abandoned)
+		f.leave()
+		mc.discard()
+	}()
 }
 
 // skipRest reads the part of the body that the member has not taken. The response has promised the client that its

@@ -85,7 +85,7 @@ func Unsent(c Stream) (bytes int, sent int64) {
 // LastSent returns how long ago the kernel has last sent data, and whether more of it waits.
 func LastSent(c Stream) (since time.Duration, waits bool) {
 	i := socketInfo(c)
-	return time.Duration(i.Last_data_sent) * time.Millisecond, i.Notsent_bytes > 0
+	return time.Duration(i.Last_data_sent) * time.Millisecond, i.Notsent_bytes > 0 && i.State != unix.BPF_TCP_CLOSE
 }
 
 // isHeldBack reports whether data does not leave this host. If its own firewall drops a packet, the
