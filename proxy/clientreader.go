@@ -67,20 +67,28 @@ func (cr *clientReader) stop(c *clientConn, mc *memberConn) {
 			mc.ClearDeadlines()
 		}
 	}
+	if cr.ended != nil {
+		c.whenClosed(nil)
+	}
 	cr.ended, cr.watched = nil, nil
 }
+
+// halfCloseTime is how long a watch takes the end of the client's stream for a part of its last request.
+const halfCloseTime = 250 * time.Millisecond
 
 // watchClient calls gone when the client closes its connection, until r.watch is
 // stopped. Data that arrives meanwhile belongs to the client's next request and
 // stays in the read buffer.
 //
-// A client that has announced its last request can close only its sending side, and still wait. Jetway cannot tell this from
-// one that has left, until it writes the response.
+// A client that has announced its last request can close only its sending side, and still wait. It does so right behind the request,
+// and nothing else tells it from one that has left. nginx announces this in all requests, by default.
 func (r *request) watchClient(gone func()) {
 	c, cr := r.conn, &r.watch
 	c.stream.SetReadBy(time.Time{}) // not in the goroutine: this would overwrite the deadline that stop sets
 	socket, _ := c.socket.(watchable)
 	isLast, missing := !r.head.KeepAlive() && c.carrier == nil && !c.background, r.body.Remaining()
+	s, hasLoop := c.socket.(*tcp.Socket)
+	began, hadInput := time.Now(), isLast && hasLoop && !s.Silent()
 	cr.startOnInput(socket, func() {
 		defer func() { c.server.logPanic("client watch", recover()) }()
 		for !cr.mustStop.Load() && c.in.Len() < headBuffer {
@@ -88,12 +96,14 @@ func (r *request) watchClient(gone func()) {
 			if err == nil {
 				continue
 			}
-			mayWait := isLast && err == io.EOF && missing <= int64(c.in.Len())
-			if !cr.mustStop.Load() && !tcp.TimedOut(err) && !mayWait {
-				c.left.Store(true)
-				gone()
+			mayWait := isLast && err == io.EOF && missing <= int64(c.in.Len()) && (hadInput || time.Since(began) < halfCloseTime)
+			if cr.mustStop.Load() || tcp.TimedOut(err) || mayWait {
+				break
 			}
+			c.left.Store(true)
+			gone()
 			return
 		}
+		c.whenClosed(gone)
 	})
 }

@@ -76,6 +76,7 @@ type clientConn struct {
 	headerReadTime        time.Duration // time to receive the request headers; 0: they came in one piece
 
 	memberConn *memberConn // the connection on which a member has logged in this client; nil: none
+	hook       closeHook
 
 	http2   atomic.Pointer[http2.Conn] // nil: the client uses HTTP/1.1
 	carrier *clientConn                // the HTTP/2 connection of which this is a stream; nil: it is none

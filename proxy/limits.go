@@ -131,7 +131,9 @@ func (cs *connSet) closeIf(which func(*clientConn) bool) {
 	cs.each(func(c *clientConn) {
 		if which(c) {
 			c.closedFor.CompareAndSwap(0, uint32(drainTimeout))
-			c.socket.Close()
+			if c.socket.Close(); !c.awaitsRequest.Load() {
+				go c.runCloseHook() // with TLS to the member it can block
+			}
 		}
 	})
 }

@@ -33,27 +33,6 @@ func (a *attempt) joinStreams() {
 	}
 }
 
-// endOnCancel closes mc if a client with HTTP/2 cancels its request, until stopEndOnCancel. Whoever waits
-// for the member to read the body could not notice this.
-func (u *upload) endOnCancel(mc *memberConn) {
-	c := u.request.conn
-	if s, ok := c.socket.(requestStream); ok {
-		s.WhenCancelled(func() {
-			if c.left.Store(true); u.confirmed.Load() {
-				go mc.Close() // the kernel still sends the end of the body
-			} else {
-				go mc.abandon()
-			}
-		})
-	}
-}
-
-func (c *clientConn) stopEndOnCancel() {
-	if s, ok := c.socket.(requestStream); ok {
-		s.WhenCancelled(nil)
-	}
-}
-
 // restoreLength gives a client with HTTP/2 the length of a response that arrives in chunks because trailers may
 // follow. A gRPC call gets none, so that Jetway can end it early with a status.
 func (a *attempt) restoreLength() {

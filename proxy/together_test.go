@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -64,6 +65,29 @@ func TestHalfClosedClient(t *testing.T) {
 		t.Error(r)
 	}
 	<-gone
+}
+
+// TestClientLeavesItsLastRequest: nginx sends such requests, and closes the connection when its own client leaves.
+func TestClientLeavesItsLastRequest(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	var ended atomic.Int32
+	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}}`, app: func(w http.ResponseWriter, r *http.Request) {
+		http.NewResponseController(w).Flush()
+		select {
+		case <-r.Context().Done():
+			ended.Add(1)
+		case <-t.Context().Done():
+		}
+	}})
+	harness.Eventually(t, "the member learns that a client has left", func() bool {
+		c := s.dial()
+		defer c.Close()
+		c.send("GET /\nConnection: close")
+		must(http.ReadResponse(c.in, nil))
+		time.Sleep(600 * time.Millisecond) // an earlier end can belong to the request
+		return ended.Load() > 0
+	})
 }
 
 func TestReleaseKeepsSessionsOfOneMember(t *testing.T) {

@@ -30,6 +30,8 @@ func (a *attempt) tunnel() {
 	r.countReceived(0)
 	a.countSent(0)
 	c.setWaitingForClientSince(time.Time{}) // a tunnel may be silent for long
+	c.whenClosed(func() { mc.Close() })
+	defer c.whenClosed(nil)
 	t := tunnel{idleTimeout: r.config.Timeouts.UpgradeIdle}
 	t.lastDataAt.Store(time.Now().UnixNano())
 	run := func(dst, src *tcp.Conn, in *tcp.Buffer, moved func(int)) {

@@ -73,6 +73,7 @@ func (u *upload) start(mc *memberConn) fault {
 	}
 	if r.body.Remaining() <= sendBeforeResponseMax && u.continueBy.IsZero() && !r.kept.rewound {
 		clientErr, memberErr := u.splice()
+		r.conn.stopEndOnCancel()
 		r.conn.readClock()
 		if clientErr != nil {
 			u.fault = r.conn.readFault(clientErr)
@@ -397,6 +398,7 @@ func (u *upload) splice() (clientErr, memberErr error) {
 	}, func() {
 		now := time.Now()
 		mc.SetWriteTimeout(limitWait(r.config.Timeouts.ResponseIdle, now, r.endBy), now)
+		u.endOnCancel(mc)
 		checkStop()
 	})
 	u.broken = tcp.Broken(memberErr)
