@@ -50,7 +50,7 @@ func (t *Table) PlanMove(o MoveOrder) (c MoveChange, err error) {
 	for _, m := range p.moves {
 		c.Started = append(c.Started, MoveProgress{Move: m, Services: t.servicesOf(&m)})
 	}
-	c.Kept, c.Notes = p.kept, slices.Sorted(slices.Values(p.notes))
+	c.Kept, c.Notes = p.kept, slices.Compact(slices.Sorted(slices.Values(p.notes)))
 	c.Ended = slices.DeleteFunc(p.ended, func(old Move) bool {
 		return slices.ContainsFunc(p.moves, func(m Move) bool { return m.Service == old.Service })
 	})
@@ -148,7 +148,8 @@ func (p *movePlan) planService(service string, hosts []*Host) error {
 	var abandoned []string // hosts that only the current move has
 	replaces := false
 	for _, h := range hosts {
-		old, next, moving := p.table.PlaceOf(h, &found).Cluster, h.clusterOf(m.To, &found), p.table.moveOf(h, &found) != nil
+		place := p.table.PlaceOf(h, &found)
+		old, next, moving := place.Cluster, h.clusterOf(m.To, &found), p.table.moveOf(h, &found) != nil
 		switch {
 		case !chosen || next == nil && old == nil:
 		case next == nil && moving:
@@ -162,6 +163,9 @@ func (p *movePlan) planService(service string, hosts []*Host) error {
 				return err
 			}
 			replaces = replaces || moving
+			if left := place.move; left != nil && left.From != m.From && left.From != m.To && p.now < left.StayTill.UnixNano() {
+				p.notes = append(p.notes, fmt.Sprintf("service %s: this takes the tenant out of the release to %s, so sessions that are still in %s end", service, left.To, left.From))
+			}
 		}
 	}
 	for _, host := range abandoned {

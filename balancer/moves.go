@@ -212,6 +212,26 @@ func (t *Table) EndsByItself(m *Move) bool {
 	return t.IsComplete(&later)
 }
 
+// PlacesWithout returns the domain that a tenant would have without its move, for each service in which that is another one.
+// ok is false if one is not known, or differs between the hosts of a service.
+func (t *Table) PlacesWithout(m *Move) (places map[string]string, ok bool) {
+	found, ok := t.knownTenant(m.Tenant, m.ID)
+	places = map[string]string{}
+	for _, h := range t.hosts {
+		if m.target(h, &found) == nil || t.isVoid(m, h) {
+			continue
+		}
+		c := t.placeWithoutMove(h, &found).Cluster
+		if c == nil || c.Config.Key.Domain == m.To {
+			continue
+		}
+		domain := c.Config.Key.Domain
+		ok = ok && cmp.Or(places[h.Service], domain) == domain
+		places[h.Service] = domain
+	}
+	return places, ok
+}
+
 // IsMoving reports whether the tenant of a routed request moves to another domain. Then the cluster
 // is that of the old domain. Look for the session there. If there is none, call FollowMove.
 func (d *RoutingDecision) IsMoving() bool { return d.move != nil }

@@ -165,3 +165,21 @@ func TestOrdersNeedNoAllocation(t *testing.T) {
 		}
 	}
 }
+
+func TestMoveNamesSessionsOfRelease(t *testing.T) {
+	cfg := example(t)
+	cfg.Clusters = append(cfg.Clusters, cluster(t, "as", "next", "worker", "none", "as.test", "*.as.test"))
+	r := newRouter(t, cfg, member("shared", "w1", 8001), member("jet", "j1", 8002))
+	f := func(to string, percent float64, stay time.Duration, want int) {
+		t.Helper()
+		r.SetReleases([]Release{{Service: "as", From: "shared", To: "next", State: Running, Stages: []Stage{{Percent: percent, StayTill: time.Now().Add(stay)}}}})
+		c, err := r.Table().PlanMove(MoveOrder{Tenant: "t5", ID: 5, To: to})
+		if err != nil || strings.Count(fmt.Sprint(c.Notes), "still in shared end") != want {
+			t.Errorf("%q, %v", c.Notes, err)
+		}
+	}
+	f("jet", 100, time.Hour, 1)
+	f("jet", 100, -time.Hour, 0)
+	f("jet", 0, time.Hour, 0)
+	f("shared", 100, time.Hour, 0)
+}

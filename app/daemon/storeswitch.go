@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"jetway/app/config"
+	"jetway/app/order"
 	"jetway/balancer"
 	"jetway/tenant"
 )
@@ -65,12 +66,11 @@ func (t *tenantComponent) orderLostWithNewID(other tenant.Inspector) (difference
 	table := t.router.Table()
 	t.router.EachMove(func(m *balancer.Move) {
 		if f, _ := other.Lookup([]byte(m.Tenant), 0); m.ID < 0 && f.ID == m.ID && !table.IsComplete(m) {
-			undo := "jetway move " + m.Tenant + " --undo --stay 0s"
-			if m.Service != "" {
-				undo += " --service " + m.Service
-			}
 			difference = fmt.Sprintf("tenant %s has an ID only in the store, where its move to %s would not count", m.Tenant, m.To)
-			advice = fmt.Sprintf(`give it that domain in the directory and wait until "jetway move" no longer lists it, or run %q and move it again afterwards`, undo)
+			advice = `give it that domain in the directory and wait until "jetway move" no longer lists it`
+			if undo := order.EndOfMove(table, m, m.Tenant, " --stay 0s"); undo != "" {
+				advice += fmt.Sprintf(", or run %q and move it again afterwards", undo)
+			}
 		}
 	})
 	if difference != "" {

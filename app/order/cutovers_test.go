@@ -98,3 +98,19 @@ func TestMoveToItsPlaceNeedsNoCommand(t *testing.T) {
 	f("web", "cell", "from web to cell: jetway move acme --undo")
 	f("cell", "web", "from cell to web, until 2999-01-02 00:00:00 UTC: ")
 }
+
+// TestSecondMoveEndsAtItsPlace: to undo it would take the tenant back and forth between two other domains.
+func TestSecondMoveEndsAtItsPlace(t *testing.T) {
+	f := func(want string, services ...string) {
+		t.Helper()
+		e, _ := withDeletions(t, &slowDirectory{})
+		e.Router.Configure(routingWith(onlyAcme, services...))
+		e.Router.SetMove(balancer.Move{Tenant: "acme", ID: 1, From: "b", To: "c", Begun: true}, true)
+		var got string
+		if movesInEffect(e, 10, func(item Item) { got += item.End }); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+	f("jetway move acme --to a --service web", "web: a b c", "api: api a")
+	f("jetway move acme --to b --service api && jetway move acme --to a --service web", "web: a b c", "api: b c")
+}

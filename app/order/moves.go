@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -254,9 +255,30 @@ func movesInEffect(e *Env, most int, add func(Item)) (more int) {
 		case !t.HasDomain(m.Service, m.From):
 			text, end = text+", until the tenant is placed there", end+" --to DOMAIN"+flag
 		default:
-			end += " --undo" + flag
+			if end = EndOfMove(t, m, names[m.ID], ""); end == "" {
+				text += ", until the tenant is placed there"
+			}
 		}
 		add(itemOf("move", names[m.ID], text, end, e.Table(Moves).Get(m.Key())).of(names[m.ID]))
 	}
 	return max(len(list)-most, 0)
+}
+
+// EndOfMove returns the commands that take a tenant back to its place, each with flags; empty: it has no other one.
+func EndOfMove(t *balancer.Table, m *balancer.Move, name, flags string) string {
+	command := func(how, service string) string {
+		if service != "" {
+			service = " --service " + word(service)
+		}
+		return "jetway move " + word(name) + how + flags + service
+	}
+	places, ok := t.PlacesWithout(m)
+	if !ok || slices.Equal(slices.Compact(slices.Collect(maps.Values(places))), []string{m.From}) {
+		return command(" --undo", m.Service)
+	}
+	var commands []string
+	for _, service := range slices.Sorted(maps.Keys(places)) {
+		commands = append(commands, command(" --to "+word(places[service]), service))
+	}
+	return strings.Join(commands, " && ")
 }

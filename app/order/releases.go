@@ -139,10 +139,22 @@ func releases() Kind {
 						continue
 					}
 					add(itemOf("release", r.Service, fmt.Sprintf("%s serves in place of %s, until the configuration says the same", r.Replaced[from], from),
-						fmt.Sprintf("jetway release start %s --to %s --percent 100", word(service), word(from)), stored))
+						e.endOfResult(&r, service, from), stored))
 				}
 			}
 			return 0
 		},
+	}
+}
+
+// endOfResult returns the next command that gives a replaced domain its tenants back; empty: it would get others too.
+func (e *Env) endOfResult(r *release.Record, service, domain string) string {
+	switch serving := r.Replaced[domain]; {
+	case e.Releases.IsMerged(r, domain):
+		return ""
+	case r.State == balancer.Running && r.From == serving && r.To == domain:
+		return "jetway release finish " + word(service)
+	default:
+		return fmt.Sprintf("jetway release start %s --from %s --to %s --percent 100", word(service), word(serving), word(domain))
 	}
 }

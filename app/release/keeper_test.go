@@ -181,7 +181,7 @@ func TestOrders(t *testing.T) {
 	f(finish, Order{}, "was taken back")
 	f(start, Order{To: "green", Percent: 0.01}, "blue running")
 	f(finish, Order{}, "green finished 100 <nil>")
-	f(abort, Order{}, "--to blue --percent 100")
+	f(abort, Order{}, "--from green --to blue --percent 100")
 	f(start, Order{From: "blue", To: "green", Percent: 1}, "begin there")
 	f(start, Order{To: "blue", Percent: 100}, "blue running 100 <nil>")
 	f(abort, Order{}, "green aborted")

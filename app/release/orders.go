@@ -340,7 +340,7 @@ func (k *Keeper) change(ctx context.Context, o Order, apply func(*Record) ([]str
 		case !exists:
 			return nil, fmt.Errorf("service %q has no release", o.Service)
 		case r.State == balancer.Finished:
-			return nil, fmt.Errorf("the release is finished; to go back: jetway release start %s --to %s --percent 100 --stay 0s", o.Service, r.From)
+			return nil, fmt.Errorf("the release is finished; to go back, with all tenants that are in %s: jetway release start %s --from %[1]s --to %[3]s --percent 100 --stay 0s", r.To, o.Service, r.From)
 		case r.State == balancer.Aborted:
 			return nil, errors.New("the release was taken back: " + r.Reason)
 		}

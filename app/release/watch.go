@@ -9,6 +9,7 @@ import (
 
 	"jetway/app/usage"
 	"jetway/balancer"
+	"jetway/tenant"
 	"jetway/tenant/meter"
 )
 
@@ -235,6 +236,26 @@ func (k *Keeper) isFollowed(r *Record, domain, serving string) bool {
 	}
 	exists, hasTenants := k.inConfiguration(r, domain)
 	return !exists || !hasTenants && !k.Router.Table().Tenants().DirectoryPlaces()
+}
+
+// IsMerged reports whether the domain that has replaced one serves other tenants too. A release back would take those along.
+func (k *Keeper) IsMerged(r *Record, domain string) (isMerged bool) {
+	results, serving := k.Results(r), r.Replaced[domain]
+	if results[serving] == "" {
+		results[serving] = serving
+	}
+	maps.DeleteFunc(results, func(named, by string) bool { return named == domain || by != serving })
+	for named := range results {
+		if _, hasTenants := k.inConfiguration(r, named); hasTenants {
+			return true
+		}
+	}
+	if tenants := k.Router.Table().Tenants(); tenants.DirectoryPlaces() {
+		tenants.EachFound(func(f *tenant.Found) {
+			isMerged = isMerged || slices.ContainsFunc(tenants.Domains(f), func(named string) bool { return results[named] != "" })
+		})
+	}
+	return isMerged
 }
 
 // inConfiguration reports whether a service of a release has a domain, and whether the configuration gives it tenants.
