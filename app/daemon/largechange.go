@@ -65,6 +65,16 @@ func checkLargeChange(old, next *config.Config, oldTenants, nextTenants *tenantD
 	return largeChange(strings.Join(changes, "; "))
 }
 
+// checkWaitingFile is checkLargeChange, if the change of the tenants file is large by itself. A large change of the
+// configuration alone passes, because it can include keys that only a new process can apply.
+func (t *tenantComponent) checkWaitingFile(c *change) error {
+	now := t.current()
+	if c.old.ApplyLargeChanges || now.list == nil || c.directory.list == nil || checkLargeChange(c.next, c.next, now, c.directory) == nil {
+		return nil
+	}
+	return checkLargeChange(c.old, c.next, now, c.directory)
+}
+
 // lostVariables says which variables lose their values; empty: none does.
 func lostVariables(old, next *config.Config) string {
 	names := old.LostVariables(next)

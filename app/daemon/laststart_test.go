@@ -386,3 +386,41 @@ func TestKeysLostSinceLastStart(t *testing.T) {
 	f(keys(10), "lost 290 of 300 keys")
 	f("", "is missing")
 }
+
+// TestUpgradeLeavesWaitingTenantsFile: who installs a new version has not checked a file that another program writes.
+func TestUpgradeLeavesWaitingTenantsFile(t *testing.T) {
+	const tenants = "name,id,plan,active\nacme,1,gold,yes\nbolt,2,,yes\ncore,3,,no\n"
+	f := func(setting string, isHeld bool, edits ...string) {
+		t.Helper()
+		dir := t.TempDir()
+		path := filepath.Join(dir, "lb.conf")
+		write := func(r *strings.Replacer) {
+			os.WriteFile(filepath.Join(dir, "t.csv"), []byte(r.Replace(tenants)), 0o600)
+			os.WriteFile(path, []byte(r.Replace(`{loadbalancer: {name: lb1, `+setting+`}, tenants: {directory: {file: t.csv}, plans: {gold: {allow_from: [192.0.2.0/24]}}},
+services: {app: {hosts: [app.test], domains: {shared: {}, private: {tenants: [bolt]}}}}}`)), 0o600)
+		}
+		write(strings.NewReplacer())
+		cfg, err := config.Load(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		lb, err := newOffline(cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		write(strings.NewReplacer(edits...))
+		lb.reloader.files.SetOutdated(path)
+		if err := lb.reloader.checkFilesForUpgrade(); (err != nil) != isHeld {
+			t.Errorf("%q: %v", edits, err)
+		}
+	}
+	f("", true, ",plan,", ",tier,")
+	f("", true, "active", "is_on")
+	f("", true, "active", "is_on", "lb1", "lb2")
+	f("", true, "no\n", "")
+	f("", true, "bolt,2", "apex,2")
+	f("", false, "bolt", "apex")
+	f("", false, "gold", "pro")
+	f("", false, "private", "own", "no\n", "no\ndent,4,,yes\n")
+	f("apply_large_changes: true", false, "active", "is_on")
+}

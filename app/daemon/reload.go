@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -301,7 +302,8 @@ func (r *reloader) dryRun() (changes string, err error) {
 	return strings.Join(losses, "; "), err
 }
 
-// checkFilesForUpgrade refuses the losses that a reload refuses, and that of a plan's guard. The new process takes any valid files, and a package starts it without an operator.
+// checkFilesForUpgrade refuses the losses that a reload refuses, that of a plan's guard, and a tenants file that waits for an operator.
+// The new process takes any valid files, and a package starts it without an operator.
 func (r *reloader) checkFilesForUpgrade() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -317,10 +319,13 @@ func (r *reloader) checkFilesForUpgrade() error {
 		return nil
 	}
 	return r.tenants.tryChange(old, next, func(c *change) error {
-		if err := r.tenants.checkPlanGuards(c); err != nil {
+		if err := r.tenants.checkLosses(c); err != nil {
+			return err
+		}
+		if err := cmp.Or(r.tenants.checkPlanGuards(c), r.tenants.checkWaitingFile(c)); err != nil {
 			return fmt.Errorf("%w; if you want that, apply this change alone with jetway reload", err)
 		}
-		return r.tenants.checkLosses(c)
+		return nil
 	})
 }
 
