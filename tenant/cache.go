@@ -75,6 +75,9 @@ type Cache struct {
 	// OnChange is told of a name that has got another ID, or is newly missing. It must neither block nor use the cache.
 	// Set it before the cache is used. May be nil.
 	OnChange func(name string)
+	// Witness has other entries of the same source. They tell whether it works when the only one of this cache is missing.
+	// Set it before the cache is used. May be nil.
+	Witness *Cache
 
 	cfg             CacheConfig
 	source          Source

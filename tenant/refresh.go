@@ -73,6 +73,13 @@ func (c *Cache) queryForRefresh(ctx context.Context, name string) (Entry, error)
 // returns true if most of them exist. Otherwise no tenant is removed from the
 // cache.
 func (c *Cache) othersExist(ctx context.Context, but string) bool {
+	if c.Witness != nil && !c.hasOtherThan(but) {
+		ctx, cancel := context.WithTimeout(ctx, max(refreshTimeout, c.cfg.Timeout))
+		defer cancel()
+		if c.Witness.hasKnownTenant(ctx) {
+			return true
+		}
+	}
 	now := time.Now().UnixNano()
 	if now < c.incompleteUntil.Load() {
 		return false

@@ -127,6 +127,7 @@ func (t *tenantComponent) addCaches(next, now *tenantDirectory) {
 	next.cache.DeletedAt = t.deletedAt
 	if hosts, ok := next.source.(tenant.HostSource); ok && dir.HasOwnHosts() {
 		next.hostCache = tenant.NewCache(dir.Cache, t.ownHosts.Source(hosts), nil)
+		next.hostCache.Witness = next.cache
 		next.hostCache.OnChange = func(host string) { t.hosts.Changed(host) } // t.hosts is set after the first prepare
 	}
 	var old tenant.Credentials
@@ -274,6 +275,9 @@ func (u *tenantDirectory) warnings(r *tenant.Resolver) (list []problem.Problem) 
 		list = append(list, problem.TenantRecord.Sayf("the last lookup of tenant %q in the directory failed: %s", row.Name, row.Cause).OfTenant(row.Name))
 	}
 	if u.hostCache != nil {
+		if s := u.hostCache.Status(); s.Incomplete && s.Known > 0 {
+			list = append(list, problem.TenantRecord.Say(`many own hosts are missing from the directory, so Jetway keeps the cached ones; if they are removed, run "jetway tenants refresh" for their tenants`))
+		}
 		for _, row := range u.hostCache.BadRows() {
 			list = append(list, problem.TenantRecord.Sayf("the last lookup of host %q in the directory failed: %s", row.Name, row.Cause))
 		}
