@@ -173,10 +173,9 @@ func findDomainKey(dir string, cfg *config.MemberFile) {
 		subs = []string{balancer.DefaultSubDomain}
 	}
 	for _, sub := range subs {
-		path := config.FindDomainKey(dir, balancer.ClusterID{Domain: m.Domain, SubDomain: sub}, config.PrivateKeyExtension)
-		if path != "" {
-			s.KeyFile = path
-			cfg.Files = append(cfg.Files, path)
+		cluster := balancer.ClusterID{Domain: m.Domain, SubDomain: sub}
+		cfg.Files = append(cfg.Files, config.DomainKeyFiles(dir, cluster, config.PrivateKeyExtension)...) // a key can come later
+		if s.KeyFile = config.FindDomainKey(dir, cluster, config.PrivateKeyExtension); s.KeyFile != "" {
 			return
 		}
 	}

@@ -48,8 +48,9 @@ announces it as draining while it is not. To drain the member yourself, create
 the file that --drain-file names. To use the member again, remove the file.
 
 Instead of flags you can use a file (--file). The command reads the file again
-when it changes and on SIGHUP. Changes of weight, state, ports and everything
-else that is announced need no restart; changes of gossip do.
+when it changes and on SIGHUP. Only changes of gossip, installation, state_dir
+and node need a restart. Unless you set node, it changes with id and domain, or
+with the port if there is no id.
 
 If the load balancers require signatures, copy the key of the domain
 (DOMAIN.key, from "jetway keygen domain") beside the key of the gossip pool. The
@@ -266,9 +267,13 @@ func (m *memberRun) reload(agent *gossip.Agent, cause string) {
 	next, err := m.load()
 	if err == nil {
 		m.files.Add(next.Files)
-		if next.Node != m.cfg.Node || next.Installation != m.cfg.Installation || fmt.Sprint(next.Gossip) != fmt.Sprint(m.cfg.Gossip) {
-			err = errors.New("node, installation, state_dir and gossip cannot change while jetway member runs; restart jetway member, or undo the change")
-		} else {
+		const advice = "restart jetway member, or undo the change"
+		switch {
+		case next.Node != m.cfg.Node:
+			err = fmt.Errorf("node cannot change from %s to %s while jetway member runs; by default it is made of id and domain, or of host name and port; %s", m.cfg.Node, next.Node, advice)
+		case next.Installation != m.cfg.Installation || fmt.Sprint(next.Gossip) != fmt.Sprint(m.cfg.Gossip):
+			err = errors.New("installation, state_dir and gossip cannot change while jetway member runs; " + advice)
+		default:
 			err = agent.Announce(next.Announcement)
 		}
 	}

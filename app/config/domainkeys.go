@@ -30,13 +30,17 @@ func DomainKeyName(c balancer.ClusterID) string {
 // that of its domain; empty: there is none. A file that cannot be read counts,
 // because without it unsigned members would be accepted.
 func FindDomainKey(dir string, c balancer.ClusterID, extension string) string {
-	for _, id := range []balancer.ClusterID{c, {Domain: c.Domain}} {
-		path := filepath.Join(dir, DomainKeyName(id)+extension)
+	for _, path := range DomainKeyFiles(dir, c, extension) {
 		if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENAMETOOLONG) {
 			return path
 		}
 	}
 	return ""
+}
+
+// DomainKeyFiles returns the files that FindDomainKey looks for.
+func DomainKeyFiles(dir string, c balancer.ClusterID, extension string) []string {
+	return []string{filepath.Join(dir, DomainKeyName(c)+extension), filepath.Join(dir, DomainKeyName(balancer.ClusterID{Domain: c.Domain})+extension)}
 }
 
 // Outline decodes a configuration file, but not the files that it names, for
