@@ -23,6 +23,10 @@ const (
 
 	logHeaderSize   = 32
 	frameHeaderSize = 24
+	indexHeaderSize = 136 // the longest of all
+
+	// Where the index of the log counts the frames that checkpoints have copied, and those that they have begun to copy.
+	copiedAt, copyingAt = 96, 128
 
 	attemptsMax  = 10
 	attemptPause = 20 * time.Millisecond
@@ -43,14 +47,14 @@ type File struct {
 	utf16     binary.ByteOrder // nil: texts are UTF-8
 }
 
-// Read opens a database and calls read. If the file has changed meanwhile, it calls read
+// Read opens a database and calls read. If pages were overwritten meanwhile, it calls read
 // again, which must then forget what it has read before.
 func Read(path string, read func(*File) error) error {
 	err := errChanging
 	for i := 0; i < attemptsMax && err == errChanging; i++ {
 		time.Sleep(time.Duration(i) * attemptPause)
-		before := Stamp(path)
-		if err = readOnce(path, read); Stamp(path) != before {
+		before := stampOfPages(path)
+		if err = readOnce(path, read); stampOfPages(path) != before {
 			err = errChanging
 		}
 	}
@@ -67,10 +71,27 @@ func Stamp(path string) (stamp string) {
 			stamp += fmt.Sprint(info.Size(), info.ModTime().UnixNano(), start(file)) // the clock is coarse, but the headers count changes
 		}
 	}
-	if info, err := os.Stat(beside(path, "-shm")); err == nil && info.Mode().IsRegular() { // only this header counts the commits in the log
-		stamp += fmt.Sprint(start(beside(path, "-shm")))
+	if isRegular(beside(path, "-shm")) { // only this header counts the commits in the log
+		index := start(beside(path, "-shm"))
+		stamp += fmt.Sprint(index[:copiedAt+4]) // readers change the rest
 	}
 	return stamp
+}
+
+// stampOfPages is like Stamp, but ignores commits that are only added to the log. The pages before them stay as they
+// are, until a checkpoint copies the log or the log begins again.
+func stampOfPages(path string) string {
+	info, err := os.Stat(path)
+	if err != nil || !isRegular(path) || !isRegular(beside(path, "-wal")) || !isRegular(beside(path, "-shm")) {
+		return Stamp(path)
+	}
+	log, index := start(beside(path, "-wal")), start(beside(path, "-shm"))
+	return fmt.Sprint(info.Size(), info.ModTime().UnixNano(), start(path), log[:logHeaderSize], index[copiedAt:][:4], index[copyingAt:][:4])
+}
+
+func isRegular(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.Mode().IsRegular()
 }
 
 // beside returns the name of a file that belongs to a database. SQLite follows links to find it.
@@ -82,7 +103,7 @@ func beside(path, suffix string) string {
 }
 
 // start returns the first bytes of a file, and zeros for those that it does not have.
-func start(path string) (b [headerSize]byte) {
+func start(path string) (b [indexHeaderSize]byte) {
 	if f, err := os.Open(path); err == nil {
 		io.ReadFull(f, b[:])
 		f.Close()

@@ -129,3 +129,36 @@ func TestStampChangesWithinOneTick(t *testing.T) {
 		t.Error("a change has not changed the stamp")
 	}
 }
+
+// TestKeyIsRowID: that is so only if its whole type is INTEGER.
+func TestKeyIsRowID(t *testing.T) {
+	for _, kind := range []string{"INTEGER", "[integer]", `"INTEGER" NOT NULL`, "INTEGER DEFAULT 1", "INTEGER UNSIGNED", "INTEGER AUTO_INCREMENT", "INTEGER(11)", ""} {
+		db := filepath.Join(t.TempDir(), "a.db")
+		want := sqlite3(t, db, "PRAGMA synchronous=off; CREATE TABLE t (id "+kind+", name, n, late, PRIMARY KEY (id));\n"+
+			"INSERT INTO t (id, name) VALUES (7, 'a'), (NULL, 'b'); SELECT * FROM t;")
+		if got, err := rows(db); err != nil || !slices.Equal(got, want) {
+			t.Errorf("%s: %q, %v; want %q", kind, got, err, want)
+		}
+	}
+}
+
+// TestChangeDuringRead: a busy application commits during each read, and that leaves the pages of the reader alone.
+func TestChangeDuringRead(t *testing.T) {
+	f := func(change string, wantReads int) {
+		t.Helper()
+		dir := t.TempDir()
+		sqlite3(t, filepath.Join(dir, "a.db"), "PRAGMA journal_mode=wal; PRAGMA synchronous=off; CREATE TABLE t (n); PRAGMA wal_checkpoint; INSERT INTO t VALUES (1);\n"+
+			".system mkdir before after; cp a.db* before\n"+change+"\n.system cp a.db* after; touch -t 202601010000 before/* after/*\n")
+		reads := 0
+		err := Read(filepath.Join(dir, "before", "a.db"), func(*File) error {
+			reads++
+			return exec.Command("cp", "-Rp", dir+"/after/.", dir+"/before").Run()
+		})
+		if err != nil || reads != wantReads {
+			t.Errorf("%s: %d reads, %v", change, reads, err)
+		}
+	}
+	f("UPDATE t SET n = 2;", 1)
+	f("UPDATE t SET n = 2; PRAGMA wal_checkpoint;", 2)
+	f("PRAGMA wal_checkpoint; UPDATE t SET n = 2;", 2)
+}

@@ -112,10 +112,15 @@ func parseColumns(sql string) (columns []column) {
 	}
 	for i := range columns {
 		c := &columns[i]
-		c.isRowID = len(key) == 1 && key[0] == c.name && len(c.words) > 0 && c.words[0] == "INTEGER" &&
-			!slices.Equal(c.words[1:min(2, len(c.words))], []string{"("}) && after(c.words, "KEY") != "DESC"
+		c.isRowID = len(key) == 1 && key[0] == c.name && isInteger(c.words) && after(c.words, "KEY") != "DESC"
 	}
 	return columns
+}
+
+// isInteger reports whether the whole type of a column is INTEGER. Words that SQLite does not know, such as UNSIGNED, belong to it.
+func isInteger(words []string) bool {
+	constraints := []string{"CONSTRAINT", "PRIMARY", "NOT", "NULL", "UNIQUE", "CHECK", "DEFAULT", "COLLATE", "REFERENCES", "DEFERRABLE"}
+	return len(words) > 0 && unquote(words[0]) == "INTEGER" && (len(words) == 1 || slices.Contains(constraints, words[1]))
 }
 
 // isGenerated reports whether the definition of a column has "AS (". In a CAST, a type follows AS.
