@@ -6,6 +6,7 @@ import (
 	"encoding/asn1"
 	"encoding/base64"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -137,12 +138,23 @@ func convertible(path, what, command string) error {
 		}
 		return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 	}
-	stem := strings.TrimSuffix(path, filepath.Ext(path))
+	stem := path // with its extension, because site.crt and site.key can both need a new name
 	if strings.EqualFold(filepath.Ext(path), ".pem") {
-		stem += "-plain"
+		stem = strings.TrimSuffix(path, filepath.Ext(path)) + "-plain"
 	}
-	command = strings.NewReplacer("FILE", quote(path), "NEW", quote(stem+".pem"), "P12", quote(stem+".p12")).Replace(command)
+	command = strings.NewReplacer("FILE", quote(path), "NEW", quote(freeName(stem, ".pem")), "P12", quote(freeName(stem, ".p12"))).Replace(command)
 	return problem.New(what, "PEM without a password; convert it with: "+command)
+}
+
+// freeName returns a name that no file has, because openssl overwrites one without asking.
+func freeName(stem, extension string) string {
+	name := stem + extension
+	for n := 2; ; n++ {
+		if _, err := os.Lstat(name); err != nil {
+			return name
+		}
+		name = fmt.Sprint(stem, "-", n, extension)
+	}
 }
 
 // otherFormat returns the error for a file that is no PEM; nil: its format is not known.

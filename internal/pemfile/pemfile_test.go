@@ -96,10 +96,10 @@ func TestReadPair(t *testing.T) {
 	f(key, all, `"c.crt" contains no certificate that can be used, but a block "PRIVATE KEY" in line 1`)
 	f(all, all, `"k.key" contains no private key`)
 
-	const decrypt = `"k.key" is encrypted with a password; expected PEM without a password; convert it with: openssl pkey -in k.key -out k.pem`
+	const decrypt = `"k.key" is encrypted with a password; expected PEM without a password; convert it with: openssl pkey -in k.key -out k.key.pem`
 	f(all, encode("ENCRYPTED PRIVATE KEY", []byte{1}), decrypt)
 	f(all, string(pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Headers: map[string]string{"Proc-Type": "4,ENCRYPTED", "DEK-Info": "AES-128-CBC,00"}, Bytes: []byte{1}})), decrypt)
-	f(string(host.certificate.Raw), key, "is a certificate in DER; expected PEM without a password; convert it with: openssl x509 -inform DER -in c.crt -out c.pem")
+	f(string(host.certificate.Raw), key, "is a certificate in DER; expected PEM without a password; convert it with: openssl x509 -inform DER -in c.crt -out c.crt.pem")
 	keyDER, _ := pem.Decode([]byte(key))
 	f(all, string(keyDER.Bytes), "openssl pkey -inform DER")
 	f("\x30\x82\x09\x00\x02\x01\x03\x30\x82\x08\x00\x06\x09\x2a\x86\x48", key, "is PKCS #12 (.pfx, .p12); expected PEM without a password; convert it with: openssl pkcs12")
@@ -194,4 +194,15 @@ func FuzzBlocks(f *testing.F) {
 			t.Fatal("a block is lost")
 		}
 	})
+}
+
+// TestConversionOverwritesNothing: a certificate and its key often differ only in their extensions.
+func TestConversionOverwritesNothing(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for _, name := range []string{"site.pem", "site.cer.pem", "site.cer-2.pem", "site.cer.p12"} {
+		write(t, name, "")
+	}
+	if err := convertible("site.cer", "is other", "FILE P12 NEW"); !strings.HasSuffix(err.Error(), "site.cer site.cer-2.p12 site.cer-3.pem") {
+		t.Error(err)
+	}
 }
