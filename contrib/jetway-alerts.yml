@@ -11,11 +11,11 @@ groups:
           summary: "{{ $labels.instance }} accepts no requests"
           description: "It does not know its members yet, or it is stopping; see jetway status."
       - alert: JetwayDown
-        expr: absent(jetway_build_info)
+        expr: absent(jetway_build_info) or on () (max by (job) (up) == 0 and on (job) max_over_time(jetway_build_info[1d]))
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "Prometheus gets no metrics from any load balancer"
+          summary: "Prometheus gets no metrics from any load balancer{{ with $labels.job }} of {{ . }}{{ end }}"
           description: "No load balancer responds to /metrics."
       - alert: JetwayConfigNotReloaded
         expr: jetway_config_last_reload_success == 0
@@ -49,7 +49,10 @@ groups:
           description: "reason and member in the access log show what fails."
       - alert: JetwayNoMember
         # Longer than the range: the first requests after a restart must not raise it.
-        expr: sum by (instance) (rate(jetway_requests_refused_total{reason=~"no_member|no_port"}[2m])) > 0
+        expr: |
+          sum by (instance) (rate(jetway_requests_refused_total{reason=~"no_member|no_port"}[2m])) > 0
+            or sum by (instance) (rate(jetway_requests_total{code_class="5xx"}[2m])
+              and on (instance, domain) max by (instance, domain) (jetway_member_up) == 0) > 0
         for: 3m
         labels: {severity: critical}
         annotations:
@@ -128,7 +131,12 @@ groups:
           summary: "{{ $labels.domain }} has {{ $value }} members that get no requests but do not stop"
           description: "jetway scale shows them. The driver could not stop them, or other members are unavailable too."
       - alert: JetwayPanics
-        expr: increase(jetway_panics_total[10m]) + increase(jetway_admin_panics_total[10m]) > 0
+        # With omit_zero_counters, a series begins with the first panic.
+        expr: |
+          increase(jetway_panics_total[10m]) > 0 or increase(jetway_admin_panics_total[10m]) > 0
+            or (jetway_panics_total > 0 unless jetway_panics_total offset 10m
+              or jetway_admin_panics_total > 0 unless jetway_admin_panics_total offset 10m)
+              and on (job, instance) jetway_build_info offset 10m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} recovered from a panic"

@@ -98,3 +98,39 @@ tests:
             exp_annotations:
               summary: Tenants of public suffer, while the others are well
               description: jetway status names them.
+
+  - name: all members are down; at lb2 nobody needs them
+    input_series:
+      - {series: 'jetway_member_up{instance="lb1", domain="a", member="m"}', values: 0x10}
+      - {series: 'jetway_member_up{instance="lb2", domain="a", member="m"}', values: 0x10}
+      - {series: 'jetway_requests_total{instance="lb1", domain="a", code_class="5xx"}', values: 0+9x40}
+    interval: 30s
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="JetwayNoMember", alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{labels: '{instance="lb1"}', value: 1}]
+
+  - name: one of two installations is down, and so is another program
+    interval: 1m
+    input_series:
+      - {series: 'jetway_build_info{job="eu"}', values: 1 stale}
+      - {series: 'jetway_build_info{job="us"}', values: 1x10}
+      - {series: 'up{job="eu"}', values: 1 0x9}
+      - {series: 'up{job="us"}', values: 1x10}
+      - {series: 'up{job="other"}', values: 0x10}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="JetwayDown", alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{labels: '{job="eu"}', value: 1}]
+
+  - name: panics with omit_zero_counters
+    interval: 1m
+    input_series:
+      - {series: 'jetway_build_info{instance="first"}', values: 1x20}
+      - {series: 'jetway_panics_total{instance="first"}', values: _x15 1x5}
+      - {series: 'jetway_admin_panics_total{instance="more"}', values: 1+1x20}
+      - {series: 'jetway_panics_total{instance="newly scraped"}', values: _x15 1x5}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="JetwayPanics"})
+        eval_time: 18m
+        exp_samples: [{labels: '{instance="first"}', value: 1}, {labels: '{instance="more"}', value: 1}]
