@@ -9,6 +9,8 @@ import (
 	"bytes"
 	"cmp"
 	"crypto"
+	"crypto/ecdsa"
+	"crypto/rsa"
 	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
@@ -195,7 +197,7 @@ func ReadPair(certFile, keyFile string) (pair *tls.Certificate, notes []*Error, 
 		return ok && c.parsed != nil && public.Equal(c.parsed.PublicKey)
 	})
 	if at < 0 {
-		return nil, nil, &Error{certFile, problem.New(fmt.Sprintf("cannot be used with key_file %q: the private key does not match the public key of any certificate", keyFile), "the key with which the certificate was requested")}
+		return nil, nil, &Error{certFile, problem.New(fmt.Sprintf("cannot be used with key_file %q: the private key does not match the public key of any certificate%s", keyFile, skipped(all, others)), "the key with which the certificate was requested")}
 	}
 	chain, rest := []certificate{all[at]}, slices.Delete(slices.Clone(all), at, at+1)
 	for {
@@ -214,6 +216,9 @@ func ReadPair(certFile, keyFile string) (pair *tls.Certificate, notes []*Error, 
 				"one certificate with its issuers; an intermediate may be missing")})
 		}
 	}
+	if isTooShort(key) { // no error, because the other certificates of a configuration work
+		notes = append(notes, &Error{keyFile, problem.New("has a key that is too short for TLS, so handshakes fail", "RSA with 2048 bits or more, or ECDSA with P-256 or more")})
+	}
 	// Further up, an expired one can be a cross-signature, which clients skip.
 	if now := time.Now(); len(chain) > 1 && now.After(chain[1].parsed.NotAfter) && now.Before(pair.Leaf.NotAfter) {
 		notes = append(notes, &Error{certFile, problem.New(fmt.Sprintf("has the issuer %s in line %d, which expired on %s, so clients can reject the chain",
@@ -231,6 +236,31 @@ func ReadPair(certFile, keyFile string) (pair *tls.Certificate, notes []*Error, 
 		note(keyFile, besideKey)
 	}
 	return pair, notes, nil
+}
+
+// skipped continues a sentence about the certificates of a file with one that does not count; empty: all do.
+func skipped(all []certificate, others []block) string {
+	for _, c := range all {
+		if _, err := x509.ParseCertificate(c.der); err != nil {
+			return fmt.Sprintf(", but the block %s cannot be read: %v", c.block, err)
+		}
+	}
+	for _, b := range others {
+		if b.kind == "TRUSTED CERTIFICATE" {
+			return fmt.Sprintf(`, but the block %s counts only after "openssl x509" has converted it`, &b)
+		}
+	}
+	return ""
+}
+
+func isTooShort(key crypto.Signer) bool {
+	switch key := key.(type) {
+	case *rsa.PrivateKey:
+		return key.N.BitLen() < 1024
+	case *ecdsa.PrivateKey:
+		return key.Params().BitSize < 256
+	}
+	return false
 }
 
 func subject(c certificate) string {
