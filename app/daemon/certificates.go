@@ -10,6 +10,7 @@ import (
 	"jetway/app/certificate"
 	"jetway/app/config"
 	"jetway/app/standby"
+	"jetway/internal/pemfile"
 	"jetway/internal/store"
 	"jetway/proxy/certs"
 )
@@ -59,4 +60,33 @@ func (lb *loadBalancer) certificateFuncs() admin.Certificates {
 		}
 		return list
 	}}
+}
+
+// endingCertificates describes those that expire soon or have expired. Listeners report their own.
+func endingCertificates(cfg *config.Config, now time.Time) (lines []string) {
+	uses := map[[2]string]string{{cfg.Admin.CertFile, cfg.Admin.KeyFile}: "admin.tls"}
+	if s := cfg.Standby; s != nil {
+		uses[[2]string{s.TLS.CertFile, s.TLS.KeyFile}] = "standby.tls"
+	}
+	if s := cfg.Tenants.Directory.SQL; s != nil {
+		uses[[2]string{s.CertFile, s.KeyFile}] = "tenants.directory.sql"
+	}
+	for i := range cfg.Clusters {
+		m := &cfg.Clusters[i].MemberTLS
+		uses[[2]string{m.CertFile, m.KeyFile}] = "member_tls"
+	}
+	delete(uses, [2]string{})
+	for names, use := range uses {
+		loaded, _, err := pemfile.ReadPair(names[0], names[1]) // a reload reports the error
+		// Such certificates often last only a day, and are renewed after two thirds of it.
+		if err != nil || loaded.Leaf.NotAfter.Sub(now) > loaded.Leaf.NotAfter.Sub(loaded.Leaf.NotBefore)/4 {
+			continue
+		}
+		pair := certs.Pair{Certificate: certs.Certificate{CertFile: names[0]}, Loaded: loaded}
+		if what := pair.Warning(now); what != "" {
+			lines = append(lines, use+": "+what)
+		}
+	}
+	slices.Sort(lines)
+	return lines
 }

@@ -228,6 +228,7 @@ func (lb *loadBalancer) components() []component {
 		{name: "sizes", stage: stageBackground, run: lb.exclusively(lb.keepSizes)},
 		{name: "credentials", stage: stageBackground, run: lb.exclusively(lb.keepCredentials), warnings: coded(problem.APIKeys, lb.tenants.revoked.Warnings)},
 		{name: "orders", stage: stageBackground, run: lb.exclusively(lb.orders.Run)},
+		{name: "certificate files", warnings: coded(problem.Certificate, func() []string { return endingCertificates(lb.reloader.current.Load(), time.Now()) })},
 		{name: "shared state", warnings: coded(problem.SharedState, lb.mesh.Warnings)},
 		{name: "process", metrics: lb.panicMetrics(), warnings: lb.processWarnings},
 	}
