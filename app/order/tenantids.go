@@ -210,6 +210,10 @@ func idDigits() Kind {
 				return
 			}
 			all := e.Store.Standings()
+			// Stored tenants need one also when the others have gone, or the database is down.
+			if len(all) <= 1 && !(e.DirectoryConfig().Store && (e.Store.HasHadOthers() || e.Store.HasDatabase())) {
+				return
+			}
 			isFree := func(r store.Record) bool {
 				return r.Value == e.Node || !slices.ContainsFunc(all, func(b store.Standing) bool { return b.Node == r.Value })
 			}
@@ -221,7 +225,7 @@ func idDigits() Kind {
 			slices.SortStableFunc(digits, func(a, b int) int { return cmp.Compare(leftAt(a), leftAt(b)) }) // its owner is the least likely to return
 			for _, digit := range digits {
 				key := strconv.Itoa(digit)
-				if old := e.Table(idDigitKind).Get(key); len(all) > 1 && isFree(old) {
+				if old := e.Table(idDigitKind).Get(key); isFree(old) {
 					e.Table(idDigitKind).Decide(ctx, key, "", func(now store.Record) (string, error) { // after an error, the next time
 						if now != old {
 							return "", store.ErrTaken

@@ -50,6 +50,7 @@ type Answer struct {
 	Unsaved   string `json:",omitempty"` // why a restart would forget some of its records
 	Joined    bool   `json:",omitempty"`
 	IsEarlier bool   `json:",omitempty"` // it has a release without a store
+	IsWitness bool   `json:",omitempty"` // see Store.isWitness
 
 	isReported bool // see reportedContacts
 }
@@ -62,6 +63,7 @@ type Round struct {
 	// NotInDatabase says why the database may lack our records; empty: it has them, or there is none.
 	NotInDatabase string
 	run           string // of the database, if it has answered
+	term          term   // in which it has begun
 }
 
 const (
@@ -77,8 +79,9 @@ func (s *Store) Ask(ctx context.Context, q Question) Round {
 	defer cancel()
 	deadline, _ := ctx.Deadline()
 	for {
-		listed, began := s.Listed(), time.Now()
+		term, listed, began := s.term(), s.Listed(), time.Now()
 		r := s.askOnce(ctx, q, listed)
+		r.term = term
 		hasTime := time.Until(deadline) > 2*(time.Since(began)+reconnectEvery) // a round that is cut off would call all silent
 		if hasTime && s.mayBeStarting(r.Silent) && loop.Pause(ctx, reconnectEvery) {
 			continue
@@ -207,7 +210,7 @@ func (s *Store) sortOut(answers []Answer, q Question) (r Round) {
 
 // answer answers for this load balancer. With all, its other processes get the records first, because they serve clients too.
 func (s *Store) answer(ctx context.Context, q Question, all bool) Answer {
-	a := Answer{Name: s.opts.Self().Name, Node: s.node, Joined: s.Joined()}
+	a := Answer{Name: s.opts.Self().Name, Node: s.node, Joined: s.Joined(), IsWitness: s.isWitness()}
 	if err := s.unlessHanging(s.Save); err != nil {
 		a.Unsaved = err.Error()
 	}

@@ -39,8 +39,9 @@ type holdQuestion struct {
 
 // Hold is CatchUp for an order that must not run beside another one with any of these keys, which can be any texts. It
 // notes them here, and then asks whether another load balancer has noted one. So of two that reach each other, at least
-// one steps back, and so does one of two that reach the database. Call release after ConfirmHeld.
-func (t *Table) Hold(ctx context.Context, keys []string) (release func(), err error) {
+// one steps back, and so does one of two that reach the database. Call release after ConfirmHeld. isWhole says that its
+// round was one, see IsConfirmed.
+func (t *Table) Hold(ctx context.Context, keys []string) (release func(), isWhole bool, err error) {
 	s, q := t.store, holdQuestion{Kind: t.Name, Order: rand.Uint64()}
 	for _, key := range keys {
 		q.Keys = append(q.Keys, []byte(key))
@@ -55,17 +56,17 @@ func (t *Table) Hold(ctx context.Context, keys []string) (release func(), err er
 			if isFree && len(round.Silent) > 0 && round.run != "" {
 				releaseThere, _, err := t.holdInDatabase(ctx, keys...)
 				if err == nil {
-					return func() { releaseThere(); s.holds.release(&q) }, nil
+					return func() { releaseThere(); s.holds.release(&q) }, false, nil
 				}
 				isFree = err != errHeld
 			}
 			if isFree {
-				return release, nil
+				return release, t.Reach == AllSites && s.confirm(ctx, round), nil
 			}
 			release()
 		}
 		if time.Since(began) >= holdPatience || !loop.Pause(ctx, pause/2+rand.N(pause)) {
-			return nil, ErrHeld
+			return nil, false, ErrHeld
 		}
 	}
 }

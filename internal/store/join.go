@@ -34,14 +34,16 @@ const folderKey = "self"
 type joining struct {
 	formerNode   string // see endFormerName; only Load and Run use it
 	folder       string
-	isNew        bool        // its namesakes are still to be replaced
-	isBlank      bool        // its folder has never had all records
-	storedAs     string      // the name of its site, since a database has agreed to it in this run
-	began        time.Time   // to wait for answers
-	listing      int         // how often it has found that it is not listed
-	joined       atomic.Bool // it has been listed ever since it had all records; Joined reads it without the lock
-	hasReturned  bool        // this run has found that its folder was off the list
-	caughtUp     bool        // in this run, and since the last listing, it has had all records
+	isNew        bool                 // its namesakes are still to be replaced
+	isBlank      bool                 // its folder has never had all records
+	storedAs     string               // the name of its site, since a database has agreed to it in this run
+	began        time.Time            // to wait for answers
+	listing      int                  // how often it has found that it is not listed
+	joined       atomic.Bool          // it has been listed ever since it had all records; Joined reads it without the lock
+	hasStayed    atomic.Bool          // it had joined before this run, and has been listed since
+	confirmed    atomic.Pointer[term] // of the last whole round; nil: none since it was off the list
+	hasReturned  bool                 // this run has found that its folder was off the list
+	caughtUp     bool                 // in this run, and since the last listing, it has had all records
 	reachedAll   bool
 	hasPeers     bool
 	copiesPeer   bool // one that has joined is giving its records
@@ -63,6 +65,7 @@ func (s *Store) begin(whole bool) {
 	s.mu.Lock()
 	s.folder, s.isNew, s.hasReturned, s.began = f.ID, !f.Joined, f.Node != s.node, time.Now()
 	s.joined.Store(f.Joined && (!isKnown || b.End == 0))
+	s.hasStayed.Store(s.Joined())
 	s.caughtUp, s.isBlank = s.opts.Continues && s.Joined(), !f.Joined && !f.HasJoined
 	s.waiting.Store((s.opts.HasOthers || s.remote != nil) && !s.opts.Continues)
 	s.mu.Unlock()
@@ -81,6 +84,7 @@ func (s *Store) Accept() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.joined.Store(true)
+	s.hasStayed.Store(true)
 	s.isNew, s.isBlank = false, false
 }
 
@@ -184,6 +188,8 @@ func (s *Store) listSelf() (returns bool) {
 	if isKnown && old.End != 0 { // orders have passed it over since
 		returns, s.caughtUp, s.hasReturned = s.caughtUp, false, true
 		s.joined.Store(false)
+		s.hasStayed.Store(false)
+		s.confirmed.Store(nil)
 		for _, l := range s.links {
 			l.inStep = false
 		}
@@ -231,11 +237,6 @@ func (s *Store) decideLocked(contacts []Contact, listed []Balancer) (waiting boo
 	hasAll := s.whyNotJoined == "" && (!s.opts.HasOthers || listsSelf || age >= startWait)
 	isVouchedFor := s.hasUsLocked() && s.remote.isFilled && (!s.opts.HasOthers || age >= startWait && !s.copiesPeer)
 	if (hasAll || isVouchedFor) && s.list.Get(s.node).IsOn() {
-		if !s.caughtUp {
-			s.noteDoubtLocked(s.whyNotJoined == "")
-		} else if !s.Joined() { // no peer could save our entry, so after a crash it can take itself for the only one
-			s.noteDoubtLocked(false)
-		}
 		s.caughtUp = true
 		s.joined.Store(true)
 	}

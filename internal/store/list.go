@@ -355,6 +355,7 @@ func (s *Store) leaveToPeer(ctx context.Context, r Round, handOver func(ctx cont
 		err := handOver(ctx, c.Node)
 		var answers []Answer
 		if err == nil {
+			s.saveHeir()
 			answers, err = s.visit(ctx, c, Question{Topic: topicInherit, Body: []byte(s.node)}, nil)
 		}
 		if err == nil && answers[0].Problem == "" {
@@ -365,6 +366,14 @@ func (s *Store) leaveToPeer(ctx context.Context, r Round, handOver func(ctx cont
 		why = fmt.Errorf("%s: %w", c.Name, err)
 	}
 	return "", why
+}
+
+// saveHeir lets the folder know whom its next run must ask. If it cannot, that run can have a whole round by itself, so the others
+// must take it for lost.
+func (s *Store) saveHeir() {
+	if s.Save() != nil {
+		s.doubt()
+	}
 }
 
 // connected returns this load balancer and its connected peers.

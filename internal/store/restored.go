@@ -122,13 +122,6 @@ func (s *Store) NoteGoingBack() {
 	}
 }
 
-// doubt raises DoubtedAt.
-func (s *Store) doubt() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.noteOfDatabaseLocked(doubtKey, "")
-}
-
 func bootID() string {
 	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // without one, only copies are noticed
 	return cmp.Or(strings.TrimSpace(string(id)), "unknown")

@@ -260,7 +260,7 @@ func TestOrdersWaitOnceForPeerThatStops(t *testing.T) {
 		heir := b.Process.Store.Stop(t.Context(), func(context.Context, string) error {
 			for _, most := range []time.Duration{2 * time.Second, time.Second / 2} {
 				ctx, cancel := context.WithTimeout(t.Context(), most)
-				if release, err := of(a.Process).orders.Hold(ctx, []string{"k"}); err != nil {
+				if release, _, err := of(a.Process).orders.Hold(ctx, []string{"k"}); err != nil {
 					t.Errorf("within %v: %v", most, err)
 				} else {
 					release()

@@ -38,6 +38,8 @@
 //  12. A Database is one more peer, which no request waits for (database.go). It lets one join and leave while no other runs.
 //     Each decision needs it, and then nobody else (witness.go); but each of its runs must first get the records of all,
 //     because it can be a restored backup.
+//  13. A process counts on from the last record only with a proof that it has got itself (confirmed.go). Otherwise each
+//     fault that hides a record from it gives a number twice.
 package store
 
 import (
@@ -94,6 +96,7 @@ type Store struct {
 	own         *Table // what this folder knows of itself
 	wake        chan struct{}
 	ofDatabase  *Table // see filledKey
+	doubts      *Table // see DoubtedAt
 	restores    *Table // see Restore
 	original    original
 	wakeRemote  chan struct{}
@@ -138,6 +141,7 @@ func New(o Options) *Store {
 	s.list = s.Table(Kind{Name: ListKind, GoesFirst: true, Changed: func(_, _ Record, _ Origin) { s.listChanges.Add(1) }})
 	s.own = s.Table(Kind{Name: "folder", Reach: thisFolder})
 	s.ofDatabase = s.Table(Kind{Name: "database"})
+	s.doubts = s.Table(Kind{Name: "doubt", GoesFirst: true})
 	s.restores = s.Table(Kind{Name: restoresKind, Reach: OneSite})
 	s.Handle(topicCheck, s.answerCheck)
 	s.Handle(topicSettled, s.answerSettled)
@@ -181,7 +185,7 @@ func (s *Store) Run(ctx context.Context) error {
 	defer work.Wait()
 	work.Go(func() { s.keepSaved(ctx) })
 	work.Go(func() { s.keepDatabase(ctx) })
-	work.Go(func() { s.keepRefilled(ctx) })
+	work.Go(func() { s.keepConfirmed(ctx) })
 	work.Go(func() { s.keepMarked(ctx) })
 	for {
 		contacts := s.contacts()

@@ -6,8 +6,6 @@ import (
 	"math/rand/v2"
 	"slices"
 	"time"
-
-	"jetway/internal/loop"
 )
 
 // This file says when a database stands in for load balancers that are silent: for one that joins, and in a decision.
@@ -21,8 +19,6 @@ const (
 	filledKey = "filled"
 	// refilledKey has the last run that has got the records of all.
 	refilledKey = "refilled"
-	// doubtKey says when a load balancer has last begun with a database that may lack the last records.
-	doubtKey = "doubt"
 )
 
 // standing is what the last pass has found.
@@ -39,12 +35,12 @@ func (s *Store) noteStandingLocked(d *remote, listing int) {
 		s.Wake()
 	}
 	if s.Joined() && s.ofDatabase.Get(filledKey).Key == "" && d == s.remote {
-		s.noteOfDatabaseLocked(filledKey, "")
+		s.noteLocked(s.ofDatabase, filledKey, "")
 	}
 }
 
-func (s *Store) noteOfDatabaseLocked(key, value string) {
-	s.mergeLocked(s.ofDatabase, Record{Key: key, Version: s.ofDatabase.nextVersion(key), Value: value}, source{origin: Here})
+func (s *Store) noteLocked(t *Table, key, value string) {
+	s.mergeLocked(t, Record{Key: key, Version: t.nextVersion(key), Value: value}, source{origin: Here})
 }
 
 // hasUsLocked reports whether the database has given its records since this load balancer was last listed.
@@ -69,43 +65,36 @@ func (s *Store) hasOnlyListLocked() bool {
 	return s.hasUsLocked()
 }
 
-// noteDoubtLocked is for a process that takes its records and those of the database as all. That can be silent, have been
-// restored, or have been down when the last load balancers ended. An empty one can be waiting for its backup. Only one that has
-// stayed listed can trust its folder, because another that began without it has left a gap.
-func (s *Store) noteDoubtLocked(hasReachedAll bool) {
-	d, last := s.remote, s.DoubtedAt()
-	if d == nil || hasReachedAll && s.Joined() {
-		return
+// isWitness reports whether this load balancer has the records of all that have left to the database. Either it has run ever since
+// a whole round, or it has stayed listed and none has left. One that it has never heard of has had no whole round.
+func (s *Store) isWitness() bool {
+	if s.list.Get(s.node).Ended {
+		return false
 	}
-	isLost := func(b Balancer) bool { return b.End != 0 && b.End != Left && b.EndedAt > last }
-	if !hasReachedAll || !s.hasUsLocked() || s.ofDatabase.Get(refilledKey).Value != d.at.Run || slices.ContainsFunc(s.Balancers(), isLost) {
-		s.noteOfDatabaseLocked(doubtKey, "")
-	}
+	return s.confirmed.Load() != nil || s.hasStayed.Load() && !slices.ContainsFunc(s.Balancers(), func(b Balancer) bool { return b.End == Left && s.isOther(b) })
 }
 
-// DoubtedAt returns a number that grows whenever the last records may have been lost. Leave a gap in what is counted up.
-func (s *Store) DoubtedAt() int64 { return s.ofDatabase.Get(doubtKey).Number }
-
-// keepRefilled gives each run of the database the records of all.
-func (s *Store) keepRefilled(ctx context.Context) {
-	for loop.Pause(ctx, time.Second) {
-		v, ok := s.DatabaseState()
-		if ok && v.Problem == "" && s.Joined() && !s.leaving.Load() && v.Run != s.ofDatabase.Get(refilledKey).Value {
-			s.refill(ctx, s.Ask(ctx, Question{}))
-		}
-	}
+// isRefilled reports whether a run has got the records of all. It is true for no run.
+func (s *Store) isRefilled(run string) bool {
+	return run == "" || run == s.ofDatabase.Get(refilledKey).Value
 }
 
-// refill notes that the run of a round has got the records of all, if they have answered.
+// refill notes that the run of a round has got the records of all, if they have answered. Each run can be a backup, and an empty
+// one can be waiting for its backup, so it is doubted unless there is a witness.
 func (s *Store) refill(ctx context.Context, r Round) {
-	if r.Err() != nil || r.run == "" || r.run == s.ofDatabase.Get(refilledKey).Value || !s.Joined() {
+	if r.Err() != nil || s.isRefilled(r.run) || !s.Joined() {
 		return
 	}
-	if run, _ := s.SyncDatabase(ctx); run == r.run {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.noteOfDatabaseLocked(refilledKey, run)
+	run, _ := s.SyncDatabase(ctx)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if run != r.run || s.isRefilled(run) {
+		return
 	}
+	if !slices.ContainsFunc(r.Answers, func(a Answer) bool { return a.IsWitness }) {
+		s.noteLocked(s.doubts, doubtKey, "")
+	}
+	s.noteLocked(s.ofDatabase, refilledKey, run)
 }
 
 // errHeld means that another order holds a key in the database.
@@ -163,9 +152,7 @@ func (s *Store) leaveToDatabase(ctx context.Context, handOver func(ctx context.C
 	if run, _ := s.SyncDatabase(ctx); run == "" || !s.endWithHeir(s.node, Left, DatabaseHeir) {
 		return false
 	}
-	if s.Save() != nil { // its folder will say that it has stayed listed, so the others must leave the gap
-		s.doubt()
-	}
+	s.saveHeir()
 	s.Ask(context.WithoutCancel(ctx), Question{only: s.working()})
 	s.SyncDatabase(ctx) // after an error, a peer writes it, or it stays listed
 	return true

@@ -223,7 +223,7 @@ func (d *Directory) Change(ctx context.Context, c Change) (store.Round, error) {
 	w, _ := draft() // others can know what we lack, so only the next attempt can fail
 	for {
 		held := slices.Compact(slices.Sorted(slices.Values(w.read)))
-		release, err := d.table.Hold(ctx, held)
+		release, isWhole, err := d.table.Hold(ctx, held)
 		if err != nil {
 			return store.Round{}, err
 		}
@@ -235,7 +235,7 @@ func (d *Directory) Change(ctx context.Context, c Change) (store.Round, error) {
 			if slices.ContainsFunc(w.read, func(key string) bool { _, has := slices.BinarySearch(held, key); return !has }) {
 				return errNeedsMore
 			}
-			if lackingIDs = d.giveIDs(w.tenants); lackingIDs > 0 {
+			if lackingIDs = d.giveIDs(w.tenants, isWhole); lackingIDs > 0 {
 				return errNeedsMore
 			}
 			if c.Before != nil {

@@ -48,6 +48,7 @@ func New(s *store.Store, numbers *tenant.PlanNumbers) *Directory {
 		noted: map[tenant.ID]struct{}{}, deleted: map[tenant.ID]string{}, renamed: map[string]tenant.ID{}, plans: map[string]int{}, domains: map[string]int{}}
 	d.table = s.Table(store.Kind{Name: KindName, Merge: merge, Changed: d.use})
 	d.blocks = s.Table(store.Kind{Name: "id_block", DecidesWithoutEarlier: true, Changed: d.skipBlock})
+	d.gaps = s.Table(store.Kind{Name: "id_gap", GoesFirst: true, Changed: d.skipGap})
 	d.Version = func(id tenant.ID) int64 { return d.table.Get(keyOf(id)).Number }
 	d.Missing = func() tenant.Outcome {
 		switch {

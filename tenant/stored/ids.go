@@ -14,15 +14,18 @@ import (
 	"jetway/tenant"
 )
 
-// A new ID is above all that are known. A load balancer that is alone takes the next one. With others, it takes the next that
-// ends in a digit of its own, so it needs nobody's answer. One that has no digit takes them from a block that all have agreed to.
-// A database can agree for one that is silent. That one may go on with its digit, so the block leaves it out.
+// A process gives only IDs that nobody else can give. With the proof of store.IsConfirmed, these are the next ones that end in its own
+// digit, also when it seems to be the last load balancer. One that has no digit takes them from a block that all have agreed to.
+// A database can agree for one that is silent. That one may go on with its digit, so the block leaves it out. Only one that has never
+// had others counts through all digits. Others can come and go through a database, so that must answer each time.
+//
+// Without the proof, for whatever reason, any ID near a known one can have been given. So the process leaves a gap, and counts in a range
+// of its own behind it. Whoever hears of one of these IDs has heard of the range, and stays above it.
 
 const (
-	anyDigit  = 10
 	blockSize = 100
-	// leap is at least how many IDs a run leaves out if no peer has confirmed its folder. That can be a backup, which lacks
-	// the last IDs that this load balancer has given. The same holds after each store.DoubtedAt.
+	rangeSize = 100_000
+	// leap is the least size of a gap. The rest is random, because two that do not hear of each other can both leave one.
 	leap        = 1_000_000
 	clockBegins = 1767225600 // 2026-01-01, so that such IDs fit 31 bits for decades
 	// countedMax is the highest ID above which new ones are given. A caller can choose a higher one without using them up.
@@ -36,11 +39,13 @@ type ids struct {
 	OwnerOfDigit func(digit int64) string
 
 	blocks  *store.Table // by the first ID of each
+	gaps    *store.Table // see rangesKey
 	highest atomic.Int64
-	leaps   sync.Once
 
-	mu   sync.Mutex
+	mu   sync.Mutex  // guards all below
 	free []tenant.ID // of the blocks of this run
+	// last is the last ID that this run has given from its range, and end is the highest that it may give; 0: it has none.
+	last, end tenant.ID
 }
 
 // Counted returns an ID if new ones must be above it, and otherwise 0.
@@ -60,7 +65,9 @@ func (s *ids) noteID(id tenant.ID) {
 const (
 	// skippedKey is that of the block which has all IDs up to its number.
 	skippedKey = "skipped"
-	// leaptKey has the last store.DoubtedAt after which IDs were left out.
+	// rangesKey, in gaps, has the end of the highest range.
+	rangesKey = "ranges"
+	// leaptKey, in gaps, has the last store.DoubtedAt after which a confirmed process has left a gap.
 	leaptKey = "leapt"
 )
 
@@ -79,58 +86,97 @@ func (s *ids) skipBlock(_, r store.Record, _ store.Origin) {
 	}
 }
 
-// giveIDs gives each new tenant an ID that nobody has, or will give out. Call it in the Update that writes them. If it
-// returns more than 0, call decideBlocks, and try again.
-func (d *Directory) giveIDs(tenants []*Tenant) (lacking int) {
-	for _, t := range tenants {
-		d.noteID(t.ID)
+func (s *ids) skipGap(_, r store.Record, _ store.Origin) {
+	if r.Key == rangesKey {
+		s.noteID(tenant.ID(r.Number))
 	}
-	tenants = slices.DeleteFunc(slices.Clone(tenants), func(t *Tenant) bool { return t.ID != 0 })
-	digit := int64(-1)
-	if len(tenants) == 0 || len(d.store.Standings()) == 1 {
-		digit = anyDigit
-	} else if d.OwnDigit != nil {
-		digit = d.OwnDigit()
-	}
-	// The list is read first, because the doubt comes before the end of a lost load balancer.
-	if at := d.store.DoubtedAt(); len(tenants) > 0 && at > d.blocks.Get(leaptKey).Number {
-		// A backup can lack earlier leaps too, so the clock gives a number that an earlier beginning has not reached.
-		d.SkipUpTo(max(d.afterLeap(), tenant.ID(time.Now().Unix()-clockBegins+rand.Int64N(leap))))
-		d.blocks.Take(store.Here, store.Record{Key: leaptKey, Version: store.Version{Number: at}})
-	}
-	if digit < 0 {
-		return d.giveFromBlocks(tenants)
-	}
-	if digit != anyDigit && !d.store.CaughtUp() {
-		d.leaps.Do(func() { d.noteID(d.afterLeap()) })
-	}
-	for _, t := range tenants {
-		for t.ID == 0 || d.table.Get(keyOf(t.ID)).Key != "" {
-			if t.ID = max(t.ID, tenant.ID(d.highest.Load())) + 1; digit != anyDigit {
-				t.ID += (tenant.ID(digit) - t.ID%10 + 10) % 10
-			}
-		}
-		d.noteID(t.ID)
-	}
-	return 0
 }
 
-func (s *ids) afterLeap() tenant.ID { return tenant.ID(s.highest.Load() + leap + rand.Int64N(leap)) }
-
-func (d *Directory) giveFromBlocks(tenants []*Tenant) (lacking int) {
-	s := &d.ids
+// giveIDs gives each new tenant an ID that nobody has, or will give out. Call it in the Update that writes them, with the result of
+// their Hold. If it returns more than 0, call decideBlocks, and try again.
+func (d *Directory) giveIDs(tenants []*Tenant, isWhole bool) (lacking int) {
+	s, chosen := &d.ids, map[tenant.ID]bool{}
+	for _, t := range tenants {
+		chosen[t.ID] = true
+		s.noteID(t.ID)
+	}
+	if tenants = slices.DeleteFunc(slices.Clone(tenants), func(t *Tenant) bool { return t.ID != 0 }); len(tenants) == 0 {
+		return 0
+	}
+	isUsed := func(id tenant.ID) bool { return chosen[id] || d.table.Get(keyOf(id)).Key != "" }
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	skipped := Counted(tenant.ID(s.blocks.Get(skippedKey).Number)) // a block can be older than the last leap
-	s.free = slices.DeleteFunc(s.free, func(id tenant.ID) bool { return id <= skipped || d.table.Get(keyOf(id)).Key != "" })
-	if len(s.free) < len(tenants) {
+	next := d.sourceLocked(len(tenants), isWhole, isUsed)
+	if next == nil {
 		return len(tenants) - len(s.free)
 	}
 	for _, t := range tenants {
-		t.ID, s.free = s.free[0], s.free[1:]
+		t.ID = next()
+		s.noteID(t.ID)
 	}
 	return 0
 }
+
+// sourceLocked returns what gives the next n IDs; nil: it needs more blocks.
+func (d *Directory) sourceLocked(n int, isWhole bool, isUsed func(tenant.ID) bool) (next func() tenant.ID) {
+	s, id, digit := &d.ids, tenant.ID(0), tenant.ID(-1)
+	if s.OwnDigit != nil {
+		digit = tenant.ID(s.OwnDigit())
+	}
+	var doubtedAt, leaptAt int64
+	isConfirmed := d.store.IsConfirmed(func() {
+		id, doubtedAt, leaptAt = tenant.ID(s.highest.Load()), d.store.DoubtedAt(), s.gaps.Get(leaptKey).Number
+	})
+	if isConfirmed && doubtedAt > leaptAt {
+		id = d.leaveGap()
+		s.SkipUpTo(id)
+		s.gaps.Take(store.Here, store.Record{Key: leaptKey, Version: store.Version{Number: doubtedAt}})
+	}
+	skipped := Counted(tenant.ID(s.blocks.Get(skippedKey).Number))
+	s.free = slices.DeleteFunc(s.free, func(id tenant.ID) bool { return id <= skipped || isUsed(id) })
+	if s.last < skipped || isConfirmed && isWhole {
+		s.last, s.end = 0, 0
+	}
+	switch {
+	case isConfirmed && !d.store.HasHadOthers() && (isWhole || !d.store.HasDatabase()):
+		return func() tenant.ID { id = nextFree(-1, id, isUsed); return id }
+	case isConfirmed && digit >= 0:
+		return func() tenant.ID { id = nextFree(digit, id, isUsed); return id }
+	case isConfirmed && len(s.free) >= n:
+		return func() tenant.ID { id, s.free = s.free[0], s.free[1:]; return id }
+	case digit < 0 && len(s.free) < n && (isWhole || len(d.store.Standings()) > 1): // else only chance would keep it apart from them
+		return nil
+	}
+	return func() tenant.ID {
+		if s.last = nextFree(digit, s.last, isUsed); s.last > s.end {
+			s.end = d.leaveGap()
+			s.last = nextFree(digit, s.end-rangeSize, isUsed)
+		}
+		return s.last
+	}
+}
+
+// nextFree returns the next free ID with a last digit; -1: any.
+func nextFree(digit, after tenant.ID, isUsed func(tenant.ID) bool) tenant.ID {
+	for id := after + 1; ; id++ {
+		if (digit < 0 || id%10 == digit) && !isUsed(id) {
+			return id
+		}
+	}
+}
+
+// leaveGap reserves a range far above all known IDs, and returns its end.
+func (d *Directory) leaveGap() tenant.ID {
+	first := d.afterLeap()
+	if d.store.DoubtedAt() > d.gaps.Get(leaptKey).Number {
+		// A backup can lack earlier gaps too, so the clock gives a number that an earlier beginning has not reached.
+		first = max(first, tenant.ID(time.Now().Unix()-clockBegins+rand.Int64N(leap)))
+	}
+	d.gaps.Take(store.Here, store.Record{Key: rangesKey, Version: store.Version{Number: int64(first + rangeSize)}})
+	return first + rangeSize
+}
+
+func (s *ids) afterLeap() tenant.ID { return tenant.ID(s.highest.Load() + leap + rand.Int64N(leap)) }
 
 // decideBlocks gets at least n more IDs. It needs all load balancers, or the database.
 func (s *ids) decideBlocks(ctx context.Context, n int, by string) error {

@@ -481,6 +481,23 @@ func TestGapEndsEarlierBlock(t *testing.T) {
 	})
 }
 
+// TestChosenIDInBlock: one call chooses the ID that its other tenant would get.
+func TestChosenIDInBlock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := installation(t, 1)
+		c := w.ProcessOf(w.Hosts[2])
+		first, _ := create(c, "first", 0, "")
+		err := change(c, func(w *Draft) error {
+			_, errChosen := w.Create("chosen", first.ID+1, "")
+			_, errOther := w.Create("other", 0, "")
+			return errors.Join(errChosen, errOther)
+		})
+		if err != nil || at(c).Len() != 3 {
+			t.Errorf("%d tenants: %v", at(c).Len(), err)
+		}
+	})
+}
+
 // TestBlockWithoutSilentDigits: the database agrees to a block for a load balancer that is cut off, and goes on giving IDs.
 func TestBlockWithoutSilentDigits(t *testing.T) {
 	f := func(wantGap bool, digitsOfSilent ...int64) {
@@ -547,7 +564,7 @@ func TestReturnAfterAnother(t *testing.T) {
 				w.Database.Restore(backup)
 			}
 			w.Unlock()
-			if next := run(a, "next"); next <= last || database == "whole" && next != last+1 {
+			if next := run(a, "next"); next <= last || database == "whole" && next != last+blockSize {
 				t.Errorf("the database is %s; the ID after %d is %d", database, last, next)
 			}
 		})

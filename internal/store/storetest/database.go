@@ -17,6 +17,8 @@ import (
 type Database struct {
 	IsDown bool
 	Cut    map[*Host]bool // that cannot reach it
+	// FailsAt counts requests and responses down. The one that takes it to 0 sets IsDown.
+	FailsAt int
 
 	run    int
 	change int64
@@ -67,8 +69,14 @@ func (c connection) call(ctx context.Context, f func(*Database)) error {
 		w.Sleep(10 * time.Millisecond)
 		w.Lock()
 		defer w.Unlock()
+		if c.Host.Process != c.Process {
+			return false
+		}
 		d := w.Database
-		if c.Host.Process != c.Process || d.IsDown || d.Cut[c.Host] || w.Lossy && w.random.IntN(30) == 0 {
+		if d.FailsAt--; d.FailsAt == 0 {
+			d.IsDown = true
+		}
+		if d.IsDown || d.Cut[c.Host] || w.Lossy && w.random.IntN(30) == 0 {
 			return false
 		}
 		f(d)

@@ -29,6 +29,8 @@ type World struct {
 	Setup    func(*Process)
 	Lossy    bool      // one message of 30 gets lost
 	Database *Database // of the processes that start; nil: none
+	// HidesAbsent lets gossip name only the hosts that are connected.
+	HidesAbsent bool
 
 	ctx     context.Context
 	random  *mathrand.Rand
@@ -50,11 +52,12 @@ type Host struct {
 
 // Folder is what survives a crash.
 type Folder struct {
-	Digits  string
-	Full    bool
-	hangs   sync.RWMutex // while it is locked
-	batches [][]byte
-	doubt   []byte // a batch whose Append has failed, but which a crash would keep
+	Digits    string
+	Full      bool
+	KeepsNone bool         // of the batches that fail while it is Full
+	hangs     sync.RWMutex // while it is locked
+	batches   [][]byte
+	doubt     []byte // a batch whose Append has failed, but which a crash would keep
 }
 
 // Hang makes writes wait until thaw is called. It ends after a minute, so that a test which waits for the disk can fail.
@@ -135,14 +138,23 @@ func (w *World) ProcessOf(h *Host) *Process {
 }
 
 // Start starts a host that is down.
-func (w *World) Start(h *Host) *Process {
+func (w *World) Start(h *Host) *Process { return w.start(h, false) }
+
+// Upgrade replaces a process by one that continues it, with the records that it could save.
+func (w *World) Upgrade(p *Process) *Process {
+	p.Store.Save()
+	w.Crash(p.Host)
+	return w.start(p.Host, true)
+}
+
+func (w *World) start(h *Host, continues bool) *Process {
 	w.Lock()
 	p := &Process{AfterMerge: func() {}, OnReturn: func() {}, Host: h, Node: h.Name + "-" + h.Folder.Digits, world: w, folder: h.Folder}
 	hasDatabase := w.Database != nil
 	self := store.Balancer{Node: p.Node, Name: h.Name, Site: h.Site, Address: h.Name, Pod: h.Pod} // a crashed process can still ask when the host is renamed
 	w.Unlock()
 	p.Ctx, p.end = context.WithCancel(w.ctx)
-	p.Store = store.New(store.Options{AfterMerge: func() { p.AfterMerge() }, OnReturn: func() { p.OnReturn() }, Network: p, HasOthers: !h.IsAlone, Log: h.Log,
+	p.Store = store.New(store.Options{AfterMerge: func() { p.AfterMerge() }, OnReturn: func() { p.OnReturn() }, Network: p, HasOthers: !h.IsAlone, Continues: continues, Log: h.Log,
 		Self: func() store.Balancer { return self },
 		Sites: func() store.Sites {
 			w.Lock()
@@ -194,7 +206,7 @@ func (w *World) Heal() {
 	w.Lock()
 	defer w.Unlock()
 	if w.Lossy = false; w.Database != nil {
-		w.Database.IsDown = false
+		w.Database.IsDown, w.Database.FailsAt = false, 0
 		clear(w.Database.Cut)
 	}
 	for _, h := range w.Hosts {
@@ -225,7 +237,7 @@ func (p *Process) Contacts() (list []store.Contact) {
 		default:
 			c.Problem = "it is not connected"
 		}
-		if c.Configured || isGossip {
+		if c.Configured || isGossip && !p.world.HidesAbsent {
 			list = append(list, c)
 		}
 	}
@@ -289,7 +301,7 @@ func (p *Process) Append(batch []byte) error {
 	switch f := p.folder; {
 	case p.Host.Process != p:
 		return errors.New("it has crashed")
-	case f.Full && w.random.IntN(2) == 0:
+	case f.Full && !f.KeepsNone && w.random.IntN(2) == 0:
 		f.doubt = slices.Clone(batch)
 		fallthrough
 	case f.Full:
