@@ -70,6 +70,7 @@ const heldMax = 2500
 func TestStrangers(t *testing.T) {
 	harness.Thorough(t)
 	harness.Parallel(t)
+	harness.Serf(t) // it may have to be built, which must not count as time of the attack
 	conf, ports, accessLog := pairOf(t)
 	file := harness.WithFile("secret", secret+"\n")
 	j := harness.Start(t, conf[0], file)

@@ -163,12 +163,12 @@ func (c *HTTP2Client) response(id uint32) *HTTP2Response {
 }
 
 func (c *HTTP2Client) read() {
-	r := http2.NewFramer(nil, c.Conn)
+	r := http2.NewFramer(c.Conn, c.Conn) // the test can be using the other one without Lock
 	r.ReadMetaHeaders = hpack.NewDecoder(4096, nil)
 	for {
 		f, err := r.ReadFrame()
 		if err == nil {
-			err = c.handle(f)
+			err = c.handle(f, r)
 		}
 		if err != nil {
 			c.mu.Lock()
@@ -181,24 +181,24 @@ func (c *HTTP2Client) read() {
 }
 
 // handle stores what a frame says, and responds to it.
-func (c *HTTP2Client) handle(f http2.Frame) error {
+func (c *HTTP2Client) handle(f http2.Frame, replies *http2.Framer) error {
 	id := f.Header().StreamID
 	switch f := f.(type) {
 	case *http2.SettingsFrame:
 		if !f.IsAck() {
 			defer c.Lock()()
-			return c.WriteSettingsAck()
+			return replies.WriteSettingsAck()
 		}
 	case *http2.PingFrame:
 		if !f.IsAck() {
 			defer c.Lock()()
-			return c.WritePing(true, f.Data)
+			return replies.WritePing(true, f.Data)
 		}
 	}
 	if n := f.Header().Length; f.Header().Type == http2.FrameData && n > 0 && !c.KeepWindows {
 		unlock := c.Lock()
-		c.WriteWindowUpdate(0, n)
-		c.WriteWindowUpdate(id, n)
+		replies.WriteWindowUpdate(0, n)
+		replies.WriteWindowUpdate(id, n)
 		unlock()
 	}
 	c.mu.Lock()
