@@ -394,3 +394,17 @@ func TestCompressedCopyKeepsVary(t *testing.T) {
 		s.awaitIdle()
 	}
 }
+
+// TestVaryOnHeadersOfLogin: a cache in front never sees these headers, so it would take all users for one.
+func TestVaryOnHeadersOfLogin(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{app: lasting(), services: `open: {hosts: ["*.app.test"], domains: {open: {}}, affinity: {mode: none}},
+		app: {hosts: [app.test], domains: {web: {}}, affinity: {mode: none}, cache: true, forward_auth: {url: LOGIN, headers: [X-Auth-User], tenant_header: X-Org}}`})
+	for name, want := range map[string]string{"x-auth-user": "private", "Origin,+X-Tenant-Id": "private", "Origin": "!private"} {
+		for _, result := range []string{"stored", hit} {
+			s.want("GET /?Cache-Control=public,max-age=600&Vary="+name+"\nCookie: sid=ann", result, want)
+			s.awaitIdle()
+		}
+	}
+	s.want("GET acme.app.test/?Vary=X-Tenant-Id", "status 200", "!private") // its host tells the tenant
+}

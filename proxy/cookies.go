@@ -31,7 +31,7 @@ func (a *attempt) editCookies(sticky bool) {
 
 // addCookies is the one place where a response gets the cookies of Jetway: that of the session on the member e, if it is sticky,
 // and that of a release. If it has any, also from a filter, no shared cache may store it, because that would give them to other
-// clients. This comes after the filters, so none of them can allow it again.
+// clients. Nor may it store one whose Vary it cannot follow. This comes after the filters, so none of them can allow it again.
 func (r *request) addCookies(h *http1.Response, e *balancer.Endpoint, sticky bool) {
 	s := &r.affinity
 	buf := s.headerBuffer
@@ -42,7 +42,7 @@ func (r *request) addCookies(h *http1.Response, e *balancer.Endpoint, sticky boo
 	if r.routing.WantsPage {
 		buf = r.appendVersion(buf)
 	}
-	if len(buf) == begin && !r.filters.HasAddedCookie() {
+	if len(buf) == begin && !r.filters.HasAddedCookie() && !r.filters.VariesOnIdentity(h) {
 		return
 	}
 	r.filters.DropOutdatedCookies()

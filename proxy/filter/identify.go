@@ -123,6 +123,7 @@ func (list Identify) New(env *Env) (Filter, error) {
 	}
 	id.missing = challenge(credentialRequired, "This needs a credential.", challenges...)
 	f.About, f.Run, f.followUsers = "checks "+strings.Join(about, ", "), id.run, id.followKeys
+	f.Response = id.varyOnCredentials
 	f.Early = func(x *Exchange) *Reply {
 		x.login.missing, x.login.parameters, x.login.refusal = id.missing, parameters, id.check(x)
 		return nil

@@ -206,7 +206,7 @@ services:
 		t.Error(out)
 	}
 	s.await(t, "GET api.test/\nX-Api-Key: "+keys[1], 200)
-	s.expect(t, "GET api.test/\nX-Api-Key: "+keys[0], 200, "X-Tenant-Name: acme\n", "X-Tenant-Proof: api_key\n")
+	s.expect(t, "GET api.test/\nX-Api-Key: "+keys[0], 200, "X-Tenant-Name: acme\n", "X-Tenant-Proof: api_key\n", "Vary: X-Api-Key")
 	s.expect(t, "GET api.test/"+bearer+keys[1], 200, "X-Tenant-Name: acme\n")
 	for _, bad := range []string{"\nX-Api-Key: x", "\nX_API_KEY: x", "\nX-Api-Key: " + hash(keys[0]), "\nX-Api-Key: " + keys[0] + "\nX-Api-Key: x"} {
 		s.expect(t, "GET api.test/"+bad, 401, `WWW-Authenticate: ApiKey realm="api", header="X-Api-Key"`)

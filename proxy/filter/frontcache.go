@@ -1,0 +1,36 @@
+package filter
+
+import (
+	"slices"
+
+	"jetway/proxy/http1"
+)
+
+// This file keeps a cache in front of Jetway, such as a CDN, from giving one client's response to another. Such a cache takes
+// only Authorization for a credential, and never sees the headers that Jetway adds.
+
+// varyOnCredentials names the other headers with credentials in Vary. The member may not know of them.
+func (id *identify) varyOnCredentials(x *Exchange) {
+	if m := string(x.Request.Method); !x.login.carries || x.login.ignored || x.Response.Status < 200 || m != "GET" && m != "HEAD" {
+		return
+	}
+	for _, p := range id.places {
+		if p.kind == inHeader && !p.isAuthorization() {
+			vary(x, p.name)
+		}
+	}
+}
+
+// VariesOnIdentity reports whether a response says that it depends on a header which Jetway has taken from a credential or login.
+func (r *Runner) VariesOnIdentity(h *http1.Response) bool {
+	return (r.login.verified || r.login.passed) && r.namesIdentity(h)
+}
+
+func (r *Runner) namesIdentity(h *http1.Response) bool {
+	for name := range items(&h.Header, "vary") {
+		if beginsWithOneOf(name, "x-tenant-") || slices.ContainsFunc(r.edits, func(e edit) bool { return len(e.value) > 0 && http1.SameHeader(name, e.name) }) {
+			return true
+		}
+	}
+	return false
+}
