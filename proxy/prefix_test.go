@@ -127,3 +127,16 @@ func TestPrefixWithOtherEscapes(t *testing.T) {
 	s.want("GET /office/a\nX-To: /b%c3%bcros", "Location: /b%c3%bcros\n")
 	s.want("GET /caf%C3%A9/a\nX-To: /caf%c3%a9/b", "Location: /caf%c3%a9/b\n")
 }
+
+// TestSamePageBelowPrefix: only a redirect without a cookie can loop.
+func TestSamePageBelowPrefix(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{tlsInFront: true, services: `app: {hosts: [app.test/app], url_rewrite: {replace_prefix_match: /}, domains: {web: {}}}`, app: func(w http.ResponseWriter, r *http.Request) {
+		if w.Header().Set("Location", "http://app.test"+r.URL.Path); r.URL.Path == "/cookie" {
+			w.Header().Set("Set-Cookie", "a=b")
+			w.WriteHeader(http.StatusFound)
+		}
+	}})
+	s.want("GET /app/cookie", "https://app.test/app/cookie")
+	s.want("GET /app/page", "https://app.test/app/page")
+}

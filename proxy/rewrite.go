@@ -127,7 +127,9 @@ func (a *attempt) requestsAgain(rest []byte) bool {
 		return false
 	}
 	rest, _, _ = bytes.Cut(rest, []byte("#"))
-	rest = a.request.clientPath(rest, false)
+	if _, cookie := a.head.Field("set-cookie", 0); cookie < 0 && a.head.Status/100 == 3 { // below a prefix, only a certain loop counts
+		rest = a.request.clientPath(rest, false)
+	}
 	return bytes.Equal(rest, a.request.head.Target) || len(rest) == 0 && string(a.request.head.Target) == "/"
 }
 
