@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -111,4 +112,19 @@ func TestSplitKeepsSessions(t *testing.T) {
 		s.want(string(mode), s.reached(always("/"), cookie), "[new]")
 		s.want(string(mode)+" with weight 0", s.get("/zero", cookie).member, "d")
 	}
+}
+
+// TestSplitKeepsLostRoute: all requests of a session whose member is gone get one version.
+func TestSplitKeepsLostRoute(t *testing.T) {
+	t.Parallel()
+	s := newSplit(t, balancer.AffinityRoute, map[string]balancer.Rule{"/": {Split: halves("d", "new")}})
+	s.fields("Set-Cookie: JSESSIONID=1")
+	cookie := s.get("/", "").header.Get("Set-Cookie")
+	s.fields()
+	others := slices.Clone(s.list)
+	for i := range others {
+		others[i].ID += "2"
+	}
+	s.router.SetMembers(others)
+	s.want("its requests", s.reached(always("/"), cookie), "["+s.get("/", cookie).member+"]")
 }
