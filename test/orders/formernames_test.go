@@ -146,7 +146,8 @@ func TestOrdersAfterNameChangedHands(t *testing.T) {
 func TestOrderReachesPeerWithFormerTenant(t *testing.T) {
 	r := startRenamed(t)
 	a := r.all[0]
-	r.rows.Store(&map[string]string{"/tenants/other": `{"id": 1}`, "/tenants/apex": `{"id": 7}`, "/tenants/acme": `{"id": 8}`})
+	r.rows.Store(&map[string]string{"/tenants/other": `{"id": 1}`, "/tenants/apex": `{"id": 7}`, "/tenants/acme": `{"id": 8}`,
+		"/keys/" + hashOf("secret"): `{"tenant": "apex"}`, "/hosts/shop.acme.test": `{"tenant": "apex", "target": "apex.app.test"}`})
 	a.Stop()
 	a.restart(t)
 	a.must(t, "tenants state acme suspended")
@@ -154,8 +155,6 @@ func TestOrderReachesPeerWithFormerTenant(t *testing.T) {
 		at.expect(t, "acme", "403")
 		at.expect(t, "apex", "a")
 	}
-	r.rows.Store(&map[string]string{"/tenants/other": `{"id": 1}`, "/tenants/apex": `{"id": 7}`, "/tenants/acme": `{"id": 8}`,
-		"/keys/" + hashOf("secret"): `{"tenant": "apex"}`, "/hosts/shop.acme.test": `{"tenant": "apex", "target": "apex.app.test"}`})
 	r.expect(t, "a a 403") // the key and the host of the former tenant
 }
 
