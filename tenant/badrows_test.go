@@ -58,3 +58,14 @@ func TestBadRowKeepsNoOtherEntry(t *testing.T) {
 		}
 	})
 }
+
+func TestRefreshOfBadRowIsNoOutage(t *testing.T) {
+	s := newFakeSource(1)
+	s.tenants["bad"] = Entry{ID: -1}
+	inCache(t, testCacheConfig(), s, func(c *Cache) {
+		ask(c, "t1")
+		if err := c.Refresh(c.ctx, "bad"); err == nil || !c.Status().Up {
+			t.Errorf("%v, %+v", err, c.Status())
+		}
+	})
+}

@@ -41,6 +41,9 @@ var errOutdated = errors.New("the tenant has changed during each lookup")
 func (c *Cache) refreshOnce(ctx context.Context, name string) error {
 	began := time.Now()
 	e, err := c.queryForRefresh(ctx, name)
+	if errors.Is(err, ErrInvalidResponse) {
+		c.probeOther(ctx, name)
+	}
 	if errors.Is(err, ErrNotFound) && !c.sourceSeemsComplete(ctx, began.UnixNano()) && c.hasOtherThan(name) {
 		err = errIncomplete
 	}
