@@ -42,7 +42,7 @@ type Config struct {
 	// HTTPS; 0s: not sent
 	HSTS HSTS `key:"hsts" is:"age"`
 	// `NAME: value`, set in the responses of members, in place of their own headers with these names; `""` only removes
-	// them
+	// them; no placeholders, and not in 103
 	ResponseHeaders ResponseHeaders `key:"response_headers" is:"headers"`
 	// `NAME: value`, set in the requests to members, in place of the client's headers with these names; also
 	// `add: {NAME: value}` and `remove: [NAME]`; a value can contain `{tenant}`, `{tenant_id}`, `{plan}`, `{client}`,

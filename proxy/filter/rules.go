@@ -37,7 +37,8 @@ type Match struct {
 	Path string `key:"path,optional" is:"rule path"`
 	// the path is this one or below it: `/api` matches `/api/items`, but not `/apis`
 	Prefix string `key:"path_prefix,optional" is:"rule path"`
-	// this regular expression (RE2) matches somewhere in the path, such as `\.php$`
+	// this regular expression (RE2) matches somewhere in the path, such as `\.php$`; it sees no `;parameters`, and a path gets 400 if reading
+	// `%2F` as a slash changes the result
 	Regex string `key:"path_regex,optional" is:"regular expression"`
 	// the tenant has one of these [plans](tenant-settings.md#rules-for-plans); empty: any, or none
 	Plans []string `key:"plans,optional" is:"name"`
