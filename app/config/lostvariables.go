@@ -133,6 +133,32 @@ func (c *Config) PossibleStateDirs() []string {
 	if filepath.Base(c.StateDir) != files.Name(c.Name, "") || !slices.ContainsFunc(slices.Collect(maps.Keys(c.environment.inText)), givesDefault) {
 		return dirs
 	}
+	return append(dirs, c.stateDirsOfAllNames()...)
+}
+
+// FormerStateDirs returns the folders for state of other names, if that of c follows its name and is not there yet.
+func (c *Config) FormerStateDirs() []string {
+	if _, err := os.Lstat(c.StateDir); c.StateDir == "" || c.StateDir != defaultStateDir(c.environment.lookup, c.Name) || !errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	return c.stateDirsOfAllNames()
+}
+
+// HasNameFromVariablesFile reports whether the name has variables, and all have the values of the file "environment".
+func (c *Config) HasNameFromVariablesFile() bool {
+	used := newEnvironment(nil)
+	used.add("name", c.Name, c.environment.written[expandedValue{"name", c.Name}])
+	data, _ := readSmallFile(VariablesFile(c.File)) // it can be missing, or only for root
+	inFile := parseVariables(string(data))
+	for name := range used.inText {
+		if value, _ := c.environment.lookup(name); value == "" || value != inFile[name] {
+			return false
+		}
+	}
+	return len(used.inText) > 0
+}
+
+func (c *Config) stateDirsOfAllNames() (dirs []string) {
 	entries, _ := os.ReadDir(filepath.Dir(c.StateDir)) // it is missing before the first start
 	for _, e := range entries {
 		dirs = append(dirs, filepath.Join(filepath.Dir(c.StateDir), e.Name()))

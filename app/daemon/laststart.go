@@ -52,6 +52,9 @@ const saveAgainPause = 5 * time.Second
 // lastStart is the name of the file that has the startRecord of the last process.
 const lastStart = "last-start"
 
+// systemdContainer is the file that systemd writes when it boots a container.
+const systemdContainer = "/run/systemd/container"
+
 // startRecord says which file a process uses, and whether it was told to stop. A
 // stop counts only until the next boot, because a shutdown stops all processes.
 func startRecord(file string, stopped bool) string {
@@ -71,7 +74,7 @@ func startRecord(file string, stopped bool) string {
 // or makes a large change, LoadConfigOrSaved returns the last configuration
 // that was in use, and the problem. It always does so if the file would end orders, or the allow_from of a plan in use.
 func LoadConfigOrSaved(file string) (cfg *config.Config, problem, err error) {
-	cfg, problem, err = loadConfigOrSaved(file, "/run/systemd/container")
+	cfg, problem, err = loadConfigOrSaved(file, systemdContainer)
 	if err != nil || config.CheckRegular(file) != nil {
 		return cfg, problem, err
 	}
@@ -79,6 +82,12 @@ func LoadConfigOrSaved(file string) (cfg *config.Config, problem, err error) {
 		if err := cfg.CheckSavedVariables(dir, string(readRecord(dir)) == startRecord(file, false)); err != nil {
 			return nil, nil, err
 		}
+	}
+	if last, err := checkNewName(cfg); err != nil {
+		if last == nil || wasStopped(last.StateDir, file, systemdContainer) {
+			return nil, nil, err
+		}
+		return last, err, nil
 	}
 	if problem == nil && usesFile(cfg.StateDir, file) {
 		if last, problem := checkRenamesSince(cfg); problem != nil {
@@ -117,7 +126,7 @@ func loadConfigOrSaved(file, containerFile string) (cfg *config.Config, problem,
 	} else {
 		dir = config.StateDir(file)
 	}
-	if !usesFile(dir, file) || string(readRecord(dir)) == startRecord(file, true) && !hasContainerBooted(containerFile, dir) {
+	if !usesFile(dir, file) || wasStopped(dir, file, containerFile) {
 		return cfg, nil, err
 	}
 	last, lastErr := config.LoadSaved(dir, file)
@@ -131,6 +140,11 @@ func loadConfigOrSaved(file, containerFile string) (cfg *config.Config, problem,
 		return cfg, nil, nil
 	}
 	return last, problem, nil
+}
+
+// wasStopped reports whether an operator has stopped the last process with a folder for state, and no boot has followed.
+func wasStopped(dir, file, containerFile string) bool {
+	return string(readRecord(dir)) == startRecord(file, true) && !hasContainerBooted(containerFile, dir)
 }
 
 // hasContainerBooted reports whether a container with systemd has booted since the record in a folder for state was

@@ -61,6 +61,7 @@ func Run(ctx context.Context, file string, logging *Logging) (err error) {
 	if err := compat.CheckStored(cfg.StateDir); err != nil {
 		return err
 	}
+	warnOfNewName(cfg, log)
 	self := identity{before: before, stateDir: cfg.StateDir}
 	lock, err := before.lockStateDir(cfg.StateDir)
 	if err != nil {

@@ -76,7 +76,9 @@ func (p *predecessor) loadConfig(file string) (cfg *config.Config, problem, err 
 	if p == nil {
 		return LoadConfigOrSaved(file)
 	}
-	cfg, err = config.Load(file)
+	if cfg, err = config.Load(file); err == nil {
+		err = p.checkNewName(cfg)
+	}
 	return cfg, nil, err
 }
 
@@ -86,12 +88,18 @@ func (p *predecessor) lockStateDir(dir string) (*os.File, error) {
 	if p == nil || p.stateLock == nil {
 		return lockStateDir(dir)
 	}
-	own, err := p.stateLock.Stat()
-	if path, otherErr := os.Stat(filepath.Join(dir, lockFile)); dir != "" && err == nil && otherErr == nil && os.SameFile(own, path) {
+	if p.hasLocked(dir) {
 		return p.stateLock, nil
 	}
 	p.stateLock.Close()
 	return lockStateDir(dir)
+}
+
+// hasLocked reports whether the other process uses a folder for state.
+func (p *predecessor) hasLocked(dir string) bool {
+	own, err := p.stateLock.Stat()
+	path, otherErr := os.Stat(filepath.Join(dir, lockFile))
+	return dir != "" && err == nil && otherErr == nil && os.SameFile(own, path)
 }
 
 // nodeName returns the name in the gossip pool.

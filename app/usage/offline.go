@@ -48,6 +48,16 @@ func ReadFolder(path string, q Query) (Result, error) {
 	return noteOtherNames(r, q, read, "the folder does not tell who has this name now")
 }
 
+// HasTenants reports whether a folder has usage of any tenant, as far as it can be read.
+func HasTenants(path string) (has bool) {
+	f := folder{path: path}
+	list, _ := f.list()
+	for i := len(list) - 1; i >= 0 && !has; i-- {
+		f.read(&list[i], func(p payer, _ *line) { has = has || p.tenant != "" })
+	}
+	return has
+}
+
 // explains reports whether the bill for a stored tenant fits the renames and deletions. Otherwise another directory can be in
 // use, in which the ID or the name is that of another tenant.
 func (h history) explains(r Result, q Query, read func(Query) (Result, error)) bool {

@@ -1,0 +1,85 @@
+package daemon
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+
+	"github.com/rs/zerolog"
+
+	"jetway/app/config"
+	"jetway/app/order"
+	"jetway/app/release"
+	"jetway/app/usage"
+	"jetway/internal/store"
+	"jetway/tenant/orders"
+	"jetway/tenant/stored"
+)
+
+// The default folder for state follows the name of the load balancer, so a new name would begin with nothing. Jetway never takes
+// the former folder by itself, because that can belong to a second load balancer on this machine.
+
+// checkNewName returns an error if cfg renames the load balancer that has last used its file, and leaves its state behind.
+// last is the configuration with the former name; nil: there is none.
+func checkNewName(cfg *config.Config) (last *config.Config, err error) {
+	dir := lastStateDir(cfg.FormerStateDirs(), cfg.File)
+	if dir == "" {
+		return nil, nil
+	}
+	// If the former text gives another name today, a variable has changed, and each process can have its own.
+	if last, _ = config.LoadSaved(dir, cfg.File); last != nil && last.StateDir != dir {
+		last = nil
+	}
+	if last == nil && !cfg.HasNameFromVariablesFile() || isLocked(dir) {
+		return nil, nil
+	}
+	return last, checkLeftBehind(dir, cfg)
+}
+
+// checkNewName is that for an upgrade, where the lock shows which folder was in use.
+func (p *predecessor) checkNewName(cfg *config.Config) error {
+	dirs := cfg.FormerStateDirs()
+	if i := slices.IndexFunc(dirs, p.hasLocked); i >= 0 {
+		return checkLeftBehind(dirs[i], cfg)
+	}
+	return nil
+}
+
+// warnOfNewName is for a start that checkNewName has let pass, and that can still be a rename.
+func warnOfNewName(cfg *config.Config, log zerolog.Logger) {
+	if dir := lastStateDir(cfg.FormerStateDirs(), cfg.File); dir != "" && string(readRecord(dir)) != startRecord(cfg.File, false) {
+		log.Warn().Str("state_dir", cfg.StateDir).Str("former", dir).
+			Msg("starting with an empty folder for state; if this load balancer was renamed, stop it, and replace that folder by the former one")
+	}
+}
+
+func checkLeftBehind(dir string, cfg *config.Config) error {
+	if !hasOrders(dir) && !usage.HasTenants(filepath.Join(dir, usage.Folder)) {
+		return nil
+	}
+	return fmt.Errorf("the new loadbalancer.name %s would leave the tenants, orders and usage of %s behind; to keep them, stop Jetway and run: mv %q %q; "+
+		"or, if only this load balancer uses the file, write below loadbalancer: state_dir: %[3]q; to begin without them, create the folder %[4]q",
+		cfg.Name, filepath.Base(dir), dir, cfg.StateDir)
+}
+
+// hasOrders reports whether a folder has tenants or lasting orders. Each store also has records that Jetway writes by itself.
+func hasOrders(dir string) (has bool) {
+	kinds := []string{stored.KindName, orders.KindName, orders.DeletionKind, release.KindName,
+		order.Moves, order.Revocations, order.Tokens, order.Blocks, order.Maintenances, order.Drains, order.Weights}
+	s := store.New(store.Options{})
+	s.Watch(func(kind string, _ store.Record, _ store.Origin) { has = has || slices.Contains(kinds, kind) })
+	s.Read(&store.Folder{Path: filepath.Join(dir, store.FolderName), ReadOnly: true})
+	return has
+}
+
+// isLocked reports whether a process uses a folder for state. It holds the lock for a moment, in which no other can get it.
+func isLocked(dir string) bool {
+	lock, err := os.Open(filepath.Join(dir, lockFile))
+	if err != nil {
+		return false
+	}
+	defer lock.Close()
+	return syscall.Flock(int(lock.Fd()), syscall.LOCK_SH|syscall.LOCK_NB) != nil
+}
