@@ -12,6 +12,7 @@ import (
 	"jetway/tenant"
 	"jetway/tenant/meter"
 	"jetway/tenant/orders"
+	"jetway/tenant/stored"
 )
 
 // TestDayOfTenantWithoutID: a tenant keeps its figures when it gets an ID, but a deleted one leaves none to the next with its name.
@@ -148,4 +149,29 @@ func TestTenantThatStaysNeedsNoCacheEntry(t *testing.T) {
 	if got, err := tenants.WasOfEarlierTenant("cached", now.Add(-time.Hour), 0); !got || err != tenant.ErrLookupFailed {
 		t.Errorf("without the directory: %v, %v", got, err)
 	}
+}
+
+// TestDeletionOfAnotherWithSameID: two load balancers have each counted from 1 before they met.
+func TestDeletionOfAnotherWithSameID(t *testing.T) {
+	dir := t.TempDir()
+	lb, err := newOffline(hostsConfig(t, dir, "directory: {store: true}"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	k := lb.orders
+	t.Cleanup(func() { lb.tenants.current().close(); k.folder.Close() })
+	k.restore(dir)
+	k.Store.Accept()
+	f := func(edit func(*stored.Draft) error, wantEnded int) {
+		t.Helper()
+		if _, err := k.Stored.Change(t.Context(), stored.Change{Edit: edit}); err != nil {
+			t.Fatal(err)
+		}
+		k.book.Delete(orders.Deletion{Tenant: "test", ID: 1, IsFinal: true}) // only the first one is stored
+		if ended := k.book.EndDeleted(k.idOf); len(ended) != wantEnded {
+			t.Errorf("orders end for %v, want %d deletions", ended, wantEnded)
+		}
+	}
+	f(func(w *stored.Draft) error { _, err := w.Create("acme", 1, ""); return err }, 0)
+	f(func(w *stored.Draft) error { w.Named("acme").Delete(); return nil }, 1)
 }

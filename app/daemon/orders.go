@@ -78,6 +78,7 @@ func (lb *loadBalancer) newStore(cfg *config.Config) {
 	}
 	k.Add(order.Kinds()...)
 	lb.tenants.revoked.IsRevoked = k.IsRevoked()
+	k.book.IsStored = func(id tenant.ID) bool { return k.Stored.WithID(id).Exists() }
 	k.Directory, lb.tenants.deletedAt, lb.tenants.nameLoss = k, k.book.DeletedAt, k.book.NameLoss
 	lb.tenants.idEndedAt = k.book.IDEndedAt
 	lb.orders = k

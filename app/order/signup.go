@@ -51,7 +51,7 @@ func signUps() Kind {
 			if len(all) > 10 {
 				list = append(list, problem.TenantConflict.Sayf("%d more tenants have lost something in this way; GET /api/v1/tenants?conflicts=1 lists them", len(all)-10))
 			}
-			return slices.Concat(list, problem.MissingDomain.Each(e.missingDomains()), problem.MissingPlan.Each(e.missingPlans()))
+			return slices.Concat(list, e.sharedIDs(), problem.MissingDomain.Each(e.missingDomains()), problem.MissingPlan.Each(e.missingPlans()))
 		},
 		Tidy: func(ctx context.Context, e *Env) {
 			e.Stored.SettleConflicts(ctx)
@@ -67,6 +67,17 @@ func signUps() Kind {
 func (e *Env) isRenamedInDirectory(t *stored.Tenant) bool {
 	_, owner := e.withoutCurrent([]tenant.ID{t.ID})
 	return owner != "" && owner != t.Name
+}
+
+// sharedIDs warns of the first tenants whose ID a deleted one has had too.
+func (e *Env) sharedIDs() (list []problem.Problem) {
+	for _, t := range e.Stored.SharedIDs() {
+		if len(list) < 10 && e.usesStore() {
+			list = append(list, problem.TenantConflict.Sayf("two load balancers that could not reach each other have both given out the ID %d, to tenant %s and to one that is deleted; "+
+				"check the orders, tokens, hosts, used quota and bill of %[2]s; any change of this tenant ends the warning", t.ID, word(t.Name)).OfTenant(t.Name))
+		}
+	}
+	return list
 }
 
 // missingPlans warns of the first plans of stored tenants that the configuration does not have.

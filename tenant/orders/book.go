@@ -15,6 +15,9 @@ import (
 
 // Book has the records of one load balancer. It is safe for concurrent use. A nil Book has none.
 type Book struct {
+	// IsStored reports whether a stored tenant has an ID. A final deletion ends no orders while one has, because it can be that of
+	// another tenant, to which a load balancer on its own gave the same ID. May be nil.
+	IsStored func(tenant.ID) bool
 	// OnChange is called with each record that changes after the start. It must not give orders. May be nil.
 	OnChange func(old, next Orders)
 	// PeersAhead returns by how much the clock of a peer is ahead of ours at most. May be nil.

@@ -44,8 +44,9 @@ type deletions struct {
 	table *store.Table
 	names lostNames
 
-	mu      sync.Mutex // guards arrived
+	mu      sync.Mutex // guards all below
 	arrived []arrival
+	waiting []Deletion // see Book.IsStored
 }
 
 type arrival struct {
@@ -146,8 +147,8 @@ func (b *Book) eachOf(d *Deletion, f func(key string, r *Record)) {
 // returns the second argument of Of.
 func (b *Book) EndDeleted(idOf func(name string) tenant.ID) (list []Deletion) {
 	b.deleted.mu.Lock()
-	arrived := b.deleted.arrived
-	b.deleted.arrived = nil
+	arrived, due := b.deleted.arrived, b.deleted.waiting
+	b.deleted.arrived, b.deleted.waiting = nil, nil
 	b.deleted.mu.Unlock()
 	for _, a := range arrived {
 		d := deletionOf(b.deleted.table.Get(a.key))
@@ -160,7 +161,15 @@ func (b *Book) EndDeleted(idOf func(name string) tenant.ID) (list []Deletion) {
 		} else {
 			b.noteElsewhere(&d)
 		}
-		if d.IsLoaded && d.Tenant == "" { // all has ended long ago
+		if !d.IsLoaded || d.Tenant != "" || b.mustWait(&d) { // else all has ended long ago
+			due = append(due, d)
+		}
+	}
+	for _, d := range due {
+		if b.mustWait(&d) {
+			b.deleted.mu.Lock()
+			b.deleted.waiting = append(b.deleted.waiting, d)
+			b.deleted.mu.Unlock()
 			continue
 		}
 		if list = append(list, d); !d.IsForeign {
@@ -168,6 +177,10 @@ func (b *Book) EndDeleted(idOf func(name string) tenant.ID) (list []Deletion) {
 		}
 	}
 	return list
+}
+
+func (b *Book) mustWait(d *Deletion) bool {
+	return d.IsFinal && !d.IsForeign && b.IsStored != nil && b.IsStored(d.ID)
 }
 
 func (b *Book) end(d *Deletion, key string, r *Record, idOf func(name string) tenant.ID) {

@@ -143,6 +143,9 @@ func (t *Tenant) AnswerConflicts() {
 	for _, f := range t.fields.marked(markWanted) {
 		t.set(markWanted+f.name, "", true)
 	}
+	for _, birth := range t.fields.unanswered() {
+		t.set(markAnswered+birth, flag(true), true)
+	}
 }
 
 // check returns why the draft cannot count, and adds the new claims to what it has read.

@@ -182,6 +182,18 @@ func (d *Directory) Conflicts() (list []Conflict) {
 	return list
 }
 
+// SharedIDs returns the tenants whose ID was also given to one that is deleted, by ID. Any change of a tenant answers this.
+func (d *Directory) SharedIDs() (list []*Tenant) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, id := range slices.Sorted(maps.Keys(d.noted)) {
+		if t := d.tenantLocked(id); t.Exists() && len(t.fields.unanswered()) > 0 {
+			list = append(list, t)
+		}
+	}
+	return list
+}
+
 // ConflictsOf returns what a tenant has lost.
 func (d *Directory) ConflictsOf(t *Tenant) (list []Conflict) {
 	add := func(c claim, since time.Time) {

@@ -34,7 +34,7 @@ type Directory struct {
 	mu        sync.Mutex             // guards all below, and changes of Live
 	rivals    map[claim][]tenant.ID  // all who have a claim, if these are several
 	standIns  map[tenant.ID]string   // the names of those who have lost theirs
-	noted     map[tenant.ID]struct{} // those with something for Conflicts
+	noted     map[tenant.ID]struct{} // those with something for Conflicts or SharedIDs
 	deleted   map[tenant.ID]string   // see Deleted
 	renamed   map[string]tenant.ID   // by markBirth, those of a call with a key that have been renamed
 	plans     map[string]int         // how many tenants each has
@@ -161,7 +161,7 @@ func (d *Directory) use(old, next store.Record, _ store.Origin) {
 		d.deleted[id] = cmp.Or(oldName, name)
 	}
 	delete(d.noted, id)
-	if is.exists() && len(is.marked(markWanted)) > 0 || len(is.marked(markDisplaced)) > 0 {
+	if is.exists() && len(is.marked(markWanted))+len(is.unanswered()) > 0 || len(is.marked(markDisplaced)) > 0 {
 		d.noted[id] = struct{}{}
 	}
 }

@@ -38,6 +38,7 @@ const (
 	markSetting   = "s" // and its key
 	markWanted    = "w" // and a name, host or other claim that it has lost to another tenant
 	markDisplaced = "x" // and the birth of another tenant that was given this ID; it has its name
+	markAnswered  = "y" // and the birth of a displaced tenant that was deleted; see SharedIDs
 	markDeleted   = "z" // what it had is still to be deleted
 )
 
@@ -156,6 +157,16 @@ func (list fields) exists() bool {
 // ended returns what stays of a deleted tenant. It has no name.
 func (list fields) ended() fields {
 	return slices.DeleteFunc(list, func(f field) bool { return f.name != markBirth && !strings.HasPrefix(f.name, markDisplaced) })
+}
+
+// unanswered returns the births of the deleted tenants that were given the same ID, unless a change has answered that.
+func (list fields) unanswered() (births []string) {
+	for _, f := range list {
+		if birth, is := strings.CutPrefix(f.name, markDisplaced); is && f.stamp == gone && list.get(markAnswered+birth).value == "" {
+			births = append(births, birth)
+		}
+	}
+	return births
 }
 
 // birth returns the two hashes of markBirth. call is empty if the call had no key.

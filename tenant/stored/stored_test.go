@@ -396,6 +396,14 @@ func TestDeletionOfLaterOneWithSameID(t *testing.T) {
 		if own, _ := ownerOfKey(d, "k1"); own != "acme" || len(d.Conflicts()) > 0 {
 			t.Errorf("the key leads to %q; conflicts %v", own, d.Conflicts())
 		}
+		shared := d.SharedIDs()
+		if len(shared) != 1 || shared[0].Name != "acme" {
+			t.Fatalf("shared IDs: %v, want that of acme", shared)
+		}
+		shared[0].AnswerConflicts()
+		if after := merge(d.table.Get("42"), shared[0].fields.record(42, "")); len(decode(after.Value).unanswered()) > 0 {
+			t.Error("a change does not end the report")
+		}
 	})
 }
 
