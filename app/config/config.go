@@ -75,7 +75,7 @@ type Config struct {
 	// how Jetway identifies the tenant of a request
 	Tenants Tenants `key:"tenants"`
 
-	// name of this load balancer in logs and for peers
+	// name of this load balancer in logs, for peers, and in the default of state_dir
 	Name string `key:"loadbalancer.name,restart" is:"name" default:"lb1"`
 	// the zone of this load balancer, such as eu-central-1a; requests stay in it if this does not overload its members,
 	// see [balancing](balancing.md#zones); empty: the one that Kubernetes or AWS reports to membership.kubernetes or

@@ -168,6 +168,8 @@ func (c *Call) changeStored(edit func(*stored.Draft) error, before func(*store.B
 	switch taken, isTaken := errors.AsType[*stored.TakenError](err); {
 	case isTaken:
 		return conflict(&FieldError{fieldOfClaim(taken.Kind), err})
+	case errors.Is(err, stored.ErrLeaving):
+		return Busy(err.Error() + "; use another one, or")
 	case errors.Is(err, store.ErrHeld):
 		return Busy(err.Error())
 	case errors.Is(err, stored.ErrNotJoined):

@@ -49,6 +49,9 @@ func (s *Store) IsConfirmed(read func()) bool {
 	return confirmed != nil && *confirmed == term{s.listing, s.DoubtedAt()} && !s.leaving.Load() && !s.list.Get(s.node).Ended
 }
 
+// IsLeaving reports whether this process has begun to leave the list, which ends its proof.
+func (s *Store) IsLeaving() bool { return s.leaving.Load() }
+
 // HasHadOthers reports whether another load balancer with a store has ever been listed.
 func (s *Store) HasHadOthers() bool { return slices.ContainsFunc(s.Balancers(), s.isOther) }
 
@@ -78,8 +81,9 @@ func (s *Store) confirm(ctx context.Context, r Round) (isWhole bool) {
 	return isWhole
 }
 
-// isWhole leaves our own disk out, because that saves all earlier records before the next one.
+// isWhole leaves our own disk out, because that saves all earlier records before the next one. A silent load balancer
+// without a store counts, because it can have been upgraded since.
 func (s *Store) isWhole(r Round) bool {
 	r.Answers = slices.DeleteFunc(slices.Clone(r.Answers), func(a Answer) bool { return a.Node == s.node })
-	return s.Joined() && s.WithoutEarlier(r.Unsaved()).Err() == nil && r.NotInDatabase == "" && s.isRefilled(r.run)
+	return s.Joined() && r.Unsaved().Err() == nil && r.NotInDatabase == "" && s.isRefilled(r.run)
 }

@@ -199,7 +199,7 @@ func (s *Store) endWithHeir(node string, why End, heir string) bool {
 
 // endEntry replaces an entry by one that has ended, unless it has changed. Only one that leaves gives the others its last records.
 func (s *Store) endEntry(old Record, b Balancer) bool {
-	if old.IsOn() && b.End != Left && b.Folder != "" {
+	if old.IsOn() && b.End != Left {
 		s.doubt() // first, so that whoever sees the end leaves a gap
 	}
 	return s.list.Follow(old.Key, old, b.record(Version{Step: int32(b.End)}))

@@ -238,6 +238,9 @@ func (d *Directory) Change(ctx context.Context, c Change) (store.Round, error) {
 			if slices.ContainsFunc(w.read, func(key string) bool { _, has := slices.BinarySearch(held, key); return !has }) {
 				return errNeedsMore
 			}
+			if d.store.IsLeaving() && slices.ContainsFunc(w.tenants, func(t *Tenant) bool { return t.ID == 0 }) {
+				return ErrLeaving
+			}
 			if lackingIDs = d.giveIDs(w.tenants, isWhole); lackingIDs > 0 {
 				return errNeedsMore
 			}
@@ -268,6 +271,9 @@ func (d *Directory) Change(ctx context.Context, c Change) (store.Round, error) {
 		}
 	}
 }
+
+// ErrLeaving is the error for a new ID during a stop, which would cost a gap.
+var ErrLeaving = errors.New("this load balancer is stopping")
 
 // errNeedsMore means that a draft needs IDs, or must hold more than it seemed before the records of others came.
 var errNeedsMore = errors.New("the tenants have changed")
