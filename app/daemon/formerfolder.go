@@ -21,7 +21,8 @@ import (
 // The default folder for state follows the name of the load balancer, so a new name would begin with nothing. Jetway never takes
 // the former folder by itself, because that can belong to a second load balancer on this machine.
 
-// checkNewName returns an error if cfg renames the load balancer that has last used its file, and leaves its state behind.
+// checkNewName returns an error if cfg renames the load balancer that has last used its file, and leaves stored tenants behind.
+// Other state stops no start, because with 0.3.0 a container can write a new name into its file each time.
 // last is the configuration with the former name; nil: there is none.
 func checkNewName(cfg *config.Config) (last *config.Config, err error) {
 	dir := lastStateDir(cfg.FormerStateDirs(), cfg.File)
@@ -32,17 +33,17 @@ func checkNewName(cfg *config.Config) (last *config.Config, err error) {
 	if last, _ = config.LoadSaved(dir, cfg.File); last != nil && last.StateDir != dir {
 		last = nil
 	}
-	if last == nil && !cfg.HasNameFromVariablesFile() || isLocked(dir) {
+	if last == nil && !cfg.HasNameFromVariablesFile() || isLocked(dir) || !hasRecords(dir, stored.KindName) {
 		return nil, nil
 	}
-	return last, checkLeftBehind(dir, cfg)
+	return last, leftBehind(dir, cfg)
 }
 
-// checkNewName is that for an upgrade, where the lock shows which folder was in use.
+// checkNewName is that for an upgrade, where the lock shows which folder was in use. The old process goes on, so any state counts.
 func (p *predecessor) checkNewName(cfg *config.Config) error {
 	dirs := cfg.FormerStateDirs()
-	if i := slices.IndexFunc(dirs, p.hasLocked); i >= 0 {
-		return checkLeftBehind(dirs[i], cfg)
+	if i := slices.IndexFunc(dirs, p.hasLocked); i >= 0 && (hasOrders(dirs[i]) || usage.HasTenants(filepath.Join(dirs[i], usage.Folder))) {
+		return leftBehind(dirs[i], cfg)
 	}
 	return nil
 }
@@ -55,19 +56,19 @@ func warnOfNewName(cfg *config.Config, log zerolog.Logger) {
 	}
 }
 
-func checkLeftBehind(dir string, cfg *config.Config) error {
-	if !hasOrders(dir) && !usage.HasTenants(filepath.Join(dir, usage.Folder)) {
-		return nil
-	}
+func leftBehind(dir string, cfg *config.Config) error {
 	return fmt.Errorf("the new loadbalancer.name %s would leave the tenants, orders and usage of %s behind; to keep them, stop Jetway and run: mv %q %q; "+
-		"or, if only this load balancer uses the file, write below loadbalancer: state_dir: %[3]q; to begin without them, create the folder %[4]q",
+		"or, if only this load balancer uses the file, write below loadbalancer: state_dir: %[3]q; to begin without them, as a copy of a machine must, create the folder %[4]q",
 		cfg.Name, filepath.Base(dir), dir, cfg.StateDir)
 }
 
 // hasOrders reports whether a folder has tenants or lasting orders. Each store also has records that Jetway writes by itself.
-func hasOrders(dir string) (has bool) {
-	kinds := []string{stored.KindName, orders.KindName, orders.DeletionKind, release.KindName,
-		order.Moves, order.Revocations, order.Tokens, order.Blocks, order.Maintenances, order.Drains, order.Weights}
+func hasOrders(dir string) bool {
+	return hasRecords(dir, stored.KindName, orders.KindName, orders.DeletionKind, release.KindName,
+		order.Moves, order.Revocations, order.Tokens, order.Blocks, order.Maintenances, order.Drains, order.Weights)
+}
+
+func hasRecords(dir string, kinds ...string) (has bool) {
 	s := store.New(store.Options{})
 	s.Watch(func(kind string, _ store.Record, _ store.Origin) { has = has || slices.Contains(kinds, kind) })
 	s.Read(&store.Folder{Path: filepath.Join(dir, store.FolderName), ReadOnly: true})

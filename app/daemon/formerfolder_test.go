@@ -10,6 +10,7 @@ import (
 	"jetway/app/config"
 	"jetway/app/usage"
 	"jetway/tenant/orders"
+	"jetway/tenant/stored"
 )
 
 // TestNewNameLeavesNoStateBehind: a rename is refused, but a second load balancer starts. The first one is always called lb1.
@@ -47,6 +48,15 @@ func TestNewNameLeavesNoStateBehind(t *testing.T) {
 			deleteTenant(orders.Deletion{Tenant: "bolt", ID: 2})
 			must(lb.orders.Store.Save())
 		}
+		if has("tenants") {
+			lb, _ := twoSites(t, old.StateDir, "name,id\n")
+			lb.orders.Store.Accept()
+			_, err := lb.orders.Stored.Change(t.Context(), stored.Change{Edit: func(w *stored.Draft) error {
+				_, err := w.Create("acme", 1, "")
+				return err
+			}})
+			must(err)
+		}
 		var p *predecessor
 		if has("upgrade") {
 			p = &predecessor{stateLock: lock}
@@ -73,17 +83,19 @@ func TestNewNameLeavesNoStateBehind(t *testing.T) {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}
-	f("lb1", "lb2", "usage, stopped", refused)
-	f("lb1", "lb2", "order, stopped", refused)
+	f("lb1", "lb2", "tenants, stopped", refused)
+	f("lb1", "lb2", "usage, order, stopped", "lb2") // as with 0.3.0
+	f("lb1", "lb2", "usage, order, crashed", "lb2")
+	f("lb1", "lb2", "order, upgrade", refused)
 	f("lb1", "lb2", "usage, upgrade", refused)
-	f("lb1", "lb2", "usage, crashed", "lb1")
+	f("lb1", "lb2", "tenants, crashed", "lb1")
 	f("lb1", "lb2", "stopped", "lb2")
-	f("lb1", "lb2", "usage of no tenant, stopped", "lb2")
-	f("lb1", "lb2", "usage, runs", "lb2")
-	f("lb1", "lb2", "usage, stopped, mkdir", "lb2")
-	f("lb1", "lb2\n  state_dir: STATE/other", "usage, stopped", "lb2")
-	f("${TEST_NAME}", "${TEST_NAME}", "usage, stopped, file", refused)
-	f("${TEST_NAME}", "${TEST_NAME}", "usage, stopped, file, process", refused) // as with systemd
-	f("${TEST_NAME}", "${TEST_NAME}", "usage, stopped, process", "lb2")
-	f("${TEST_NAME:-lb2}", "${TEST_NAME:-lb2}", "usage, stopped", "lb2")
+	f("lb1", "lb2", "usage of no tenant, upgrade", "lb2")
+	f("lb1", "lb2", "tenants, runs", "lb2")
+	f("lb1", "lb2", "tenants, stopped, mkdir", "lb2")
+	f("lb1", "lb2\n  state_dir: STATE/other", "tenants, stopped", "lb2")
+	f("${TEST_NAME}", "${TEST_NAME}", "tenants, stopped, file", refused)
+	f("${TEST_NAME}", "${TEST_NAME}", "tenants, stopped, file, process", refused) // as with systemd
+	f("${TEST_NAME}", "${TEST_NAME}", "tenants, stopped, process", "lb2")
+	f("${TEST_NAME:-lb2}", "${TEST_NAME:-lb2}", "tenants, stopped", "lb2")
 }
