@@ -408,3 +408,12 @@ func TestVaryOnHeadersOfLogin(t *testing.T) {
 	}
 	s.want("GET acme.app.test/?Vary=X-Tenant-Id", "status 200", "!private") // its host tells the tenant
 }
+
+func TestVaryOnTenantOfHeader(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{app: lasting(), balancer: "trusted_proxies: [127.0.0.1],",
+		services: `app: {hosts: [app.test], identify: [{header: X-Org}, {cookie: org}, {query: org}], domains: {web: {}}, affinity: {mode: none}}`})
+	for name, want := range map[string]string{"\nX-Org: acme": "private", "\nCookie: org=acme": "private", "&org=acme": "!private"} {
+		s.want("GET /?Vary=X-Tenant-Id"+name, "status 200", want)
+	}
+}

@@ -211,7 +211,7 @@ func (id *Identifier) Find(f *Found, req *Request) bool {
 	f.nameLength, f.rule, f.ambiguous = 0, 0, false
 	for i := range id.rules {
 		if id.rules[i].find(f, req) {
-			f.rule = uint8(i + 1)
+			f.rule, f.inField = uint8(i+1), id.rules[i].header != "" || id.rules[i].cookie != nil
 			if f.ambiguous {
 				f.nameLength = 0
 			}

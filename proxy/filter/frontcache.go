@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"jetway/proxy/http1"
+	"jetway/tenant"
 )
 
 // This file keeps a cache in front of Jetway, such as a CDN, from giving one client's response to another. Such a cache takes
@@ -21,9 +22,10 @@ func (id *identify) varyOnCredentials(x *Exchange) {
 	}
 }
 
-// VariesOnIdentity reports whether a response says that it depends on a header which Jetway has taken from a credential or login.
-func (r *Runner) VariesOnIdentity(h *http1.Response) bool {
-	return (r.login.verified || r.login.passed) && r.namesIdentity(h)
+// VariesOnIdentity reports whether a response says that it depends on a header which Jetway has taken from a credential, a login
+// or another header.
+func (r *Runner) VariesOnIdentity(h *http1.Response, of *tenant.Found) bool {
+	return (r.login.verified || r.login.passed || of.IsNamedByHeader()) && r.namesIdentity(h)
 }
 
 func (r *Runner) namesIdentity(h *http1.Response) bool {
