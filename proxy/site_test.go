@@ -177,6 +177,9 @@ func start(t *testing.T, p plan) *site {
 	s.router.SetMembers(members)
 	settings := s.config.Proxy
 	settings.Listeners[0].Address, settings.Timeouts.Drain = "127.0.0.1:0", time.Millisecond
+	if p.http3 { // the port that TCP chooses can be taken for UDP
+		settings.Listeners[0].Address = harness.Loopback(harness.FreePort(t))
+	}
 	if settings.SiteLink != nil {
 		settings.SiteLink.Listen = "127.0.0.1:0"
 	}

@@ -348,6 +348,9 @@ func TestNobodyReadsTheLog(t *testing.T) {
 		conf := oneMember(s, m, "a.example.com") + fmt.Sprintf("standby: {listen: \"127.0.0.1:%d\", key_file: peer.key, track_file: track}\n", harness.FreePort(t))
 		path := filepath.Join(dir, "lb.conf")
 		r, w, err := os.Pipe()
+		if err != nil {
+			t.Fatal(err)
+		}
 		defer r.Close()
 		if stalls {
 			fillPipe(w)
@@ -356,7 +359,7 @@ func TestNobodyReadsTheLog(t *testing.T) {
 		}
 		c := exec.Command(harness.Binary(t), command, "-c", path)
 		c.Stderr = w
-		if err := errors.Join(err, os.WriteFile(filepath.Join(dir, "peer.key"), []byte(run(t, 0, "keygen", "peer")), 0o600),
+		if err := errors.Join(os.WriteFile(filepath.Join(dir, "peer.key"), []byte(run(t, 0, "keygen", "peer")), 0o600),
 			os.WriteFile(path, []byte(replace(t, conf, "loadbalancer:\n", "loadbalancer:\n  state_dir: state\n")), 0o600), harness.StartCommand(c), w.Close()); err != nil {
 			t.Fatal(err)
 		}
