@@ -162,7 +162,7 @@ func TestUDPBufferWarning(t *testing.T) {
 	if passed(); err != nil {
 		t.Fatal(err)
 	}
-	sockets["packets 127.0.0.1:0"].(*net.UDPConn).SetReadBuffer(100 << 10)
+	sockets["packets "+s.address].(*net.UDPConn).SetReadBuffer(100 << 10)
 	if got := fmt.Sprint(s.Warnings(time.Now())); !strings.Contains(got, "KiB for HTTP/3") || !strings.Contains(got, "net.core.rmem_max") {
 		t.Errorf("the warnings are %s", got)
 	}
