@@ -233,7 +233,7 @@ func (m *Manager) demand(s *settings, name, owner string, who tenant.Who) (order
 	ordered = name
 	wildcard := wildcardOf(name)
 	if domain := registeredDomain(wildcard); domain != "" && cmp.Or(s.challenges(&progress{Host: name})...) == challengeDNS && m.store.get(wildcard).Failures == 0 {
-		if issued, waiting := m.store.countNew(domain); issued+waiting >= siblingsMax {
+		if issued, waiting := m.store.countNew(domain, nil); issued+waiting >= siblingsMax {
 			ordered = wildcard
 		}
 	}

@@ -299,12 +299,7 @@ func (m *Manager) whyLimited(s *settings, t task, now time.Time, full map[string
 		return "", until
 	}
 	if !full[domain] {
-		n, _ := m.store.countNew(domain)
-		for host := range m.running {
-			if zones.IsIn(host, domain) && m.store.get(host).Issued == nil {
-				n++
-			}
-		}
+		n, _ := m.store.countNew(domain, m.running)
 		if full[domain] = n >= most; !full[domain] {
 			return "", until
 		}

@@ -15,6 +15,7 @@ import (
 
 	"jetway/internal/replica"
 	"jetway/internal/store"
+	"jetway/internal/zones"
 )
 
 // KindPrefix begins the names of all kinds of this package. Their values can have private keys. Their keys are hashes,
@@ -304,13 +305,19 @@ func (s *records) noteNewLocked(host string, old, next *record) {
 }
 
 // countNew returns how many hosts under a registered domain have got their first certificate in the last week, and how many wait for it.
-func (s *records) countNew(domain string) (issued, waiting int) {
+// Those that are being ordered count as issued. One look counts both, because an order can end at any moment.
+func (s *records) countNew(domain string, ordering map[string]bool) (issued, waiting int) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	for _, at := range s.recent[domain] {
 		if at.IsZero() {
 			waiting++
 		} else if time.Since(at) < week {
+			issued++
+		}
+	}
+	for host := range ordering {
+		if r := s.hosts[host]; zones.IsIn(host, domain) && (r == nil || r.Issued == nil) {
 			issued++
 		}
 	}
