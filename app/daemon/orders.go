@@ -205,7 +205,8 @@ func (k *orderKeeper) restore(dir string) {
 	f.Certificates = lb.certificates.Earlier()
 	f.Import(k.Store.NodeOfFolder() == "" && len(k.Store.Problems()) == 0, cfg.Standby != nil)
 	if disk != nil && k.Store.NoticeRestore(&k.folder) {
-		lb.log.Warn().Msg("the folder for state is a copy, or the machine has failed; new IDs of tenants leave a gap, and bills can lack the last usage")
+		err := lb.usage.RemoveBilledJournals()
+		lb.log.Warn().Err(err).Msg("the folder for state is a copy, or the machine has failed; new IDs of tenants leave a gap, and bills can lack the last usage")
 	}
 	k.review(cfg, true)
 	if dir != "" && lb.before == nil && len(readRecord(dir)) > 0 {

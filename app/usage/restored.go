@@ -4,7 +4,10 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"slices"
 	"time"
 
@@ -25,6 +28,41 @@ func (k *Keeper) lostTimes(node string) (list []period) {
 }
 
 func (p period) overlaps(other period) bool { return p.to > other.from && p.from < other.to }
+
+// RemoveBilledJournals is for a backup that was unpacked over its folder. It brings journals back that have become records since,
+// and would count again as late usage. Call it before Run.
+func (k *Keeper) RemoveBilledJournals() error {
+	k.writing.Lock()
+	defer k.writing.Unlock()
+	f := &k.folder
+	unlock, err := f.lock()
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	defer unlock()
+	list, err := f.list()
+	for _, in := range list {
+		if in.suffix == openSuffix && f.hasRecords(in.stem) && f.isPartOf(&in, f.fileOf(in.stem, in.period)) {
+			err = errors.Join(err, os.Remove(f.pathOf(in.stem, in.suffix)))
+		}
+	}
+	return err
+}
+
+// isPartOf reports whether a file has at least as much as a journal, of each tenant and service.
+func (f *folder) isPartOf(journal, whole *file) bool {
+	rest := map[[2]string]int64{}
+	_, err1 := f.read(whole, func(p payer, l *line) { rest[[2]string{p.tenant, p.service}] += int64(l.total()) })
+	_, err2 := f.read(journal, func(p payer, l *line) { rest[[2]string{p.tenant, p.service}] -= int64(l.total()) })
+	for _, n := range rest {
+		if n < 0 {
+			return false
+		}
+	}
+	return err1 == nil && err2 == nil
+}
 
 // hasLostCopies reports whether a folder has inherited since its backup. What it got can be of any earlier time.
 func (k *Keeper) hasLostCopies(r store.Restore) bool {

@@ -3,6 +3,7 @@ package usage
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"os"
 	"slices"
 	"testing"
@@ -12,6 +13,7 @@ import (
 	"jetway/app/standby"
 	"jetway/internal/store"
 	"jetway/internal/store/storetest"
+	"jetway/tenant/meter"
 )
 
 // copiedFolder is a Database with what a folder had at one time.
@@ -432,4 +434,31 @@ func TestRefillKeepsAProblem(t *testing.T) {
 			s.Errorf("the bill has %d of 5 requests, and misses %v: %v", r.Total.Requests, r.Missing, err)
 		}
 	})
+}
+
+// A backup that is unpacked over its folder has a journal that has become records since. A late journal looks the same, but can have more.
+func TestJournalBesideItsRecords(t *testing.T) {
+	f := func(name string, requests, want uint64) {
+		t.Helper()
+		k, p := &Keeper{folder: folder{path: t.TempDir()}}, period{0, 60}
+		count := func(name string, n uint64) error {
+			return k.folder.add(p, tally{payer{tenant: name, service: "app"}: {Counts: meter.Counts{meter.Status2xx: n}}})
+		}
+		tidy := func() error { _, err := k.folder.tidy(time.Now(), time.Time{}); return err }
+		if err := errors.Join(count("acme", 45), tidy(), count(name, requests), k.RemoveBilledJournals(), tidy()); err != nil {
+			t.Fatal(err)
+		}
+		var got uint64
+		list, _ := k.folder.list()
+		for _, in := range list {
+			k.folder.recordsOf(&in, func(r *Record) { got += r.Requests })
+		}
+		if got != want {
+			t.Errorf("with %d requests of %s in the journal, the records have %d, want %d", requests, name, got, want)
+		}
+	}
+	f("acme", 20, 45)
+	f("acme", 45, 45)
+	f("acme", 46, 91)
+	f("bolt", 1, 46)
 }
