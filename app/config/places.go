@@ -78,15 +78,19 @@ func (d *decoder) checkListsOfHost(clusters []*clusterAt) {
 	}
 }
 
+// HasIDRanges reports whether a tenant_range has numbers.
+func (c *Config) HasIDRanges() bool {
+	return slices.ContainsFunc(c.Clusters, func(cl balancer.ClusterConfig) bool { return len(cl.TenantRanges.IDRanges()) > 0 })
+}
+
 // checkPlaces checks and completes what places tenants, when the clusters are known.
 func (d *decoder) checkPlaces(c *Config) {
 	t, columns := &c.Tenants, &c.Tenants.Directory.Columns
-	hasRanges := slices.ContainsFunc(c.Clusters, func(cl balancer.ClusterConfig) bool { return len(cl.TenantRanges.IDRanges()) > 0 })
 	hasLists := slices.ContainsFunc(c.Clusters, func(cl balancer.ClusterConfig) bool { return len(cl.Tenants)+len(cl.Plans) > 0 })
 	t.PlacesByName, t.DirectoryPlaces = hasLists || len(t.Residency) > 0, columns.Domain != "" || t.Directory.Store
 	// A lost ID must not take a tenant out of its range unnoticed.
 	columns.IDCellOptional = hasLists || t.DirectoryPlaces
-	columns.IDColumnOptional = columns.IDCellOptional || !hasRanges
+	columns.IDColumnOptional = columns.IDCellOptional || !c.HasIDRanges()
 	for _, name := range []*string{&columns.Domain, &columns.State, &columns.Settings} {
 		switch sql := t.Directory.SQL; {
 		case *name == "":

@@ -69,6 +69,7 @@ func (lb *loadBalancer) newStore(cfg *config.Config) {
 	k.Name, k.Node, k.Log, k.State, k.Held = cfg.Name, lb.node, lb.log, k.state, k.held
 	k.Book, k.Stored = k.book, stored.New(k.Store, &lb.tenants.plans)
 	k.Stored.OwnDigit, k.Stored.OwnerOfDigit, lb.tenants.stored = k.OwnDigit, k.OwnerOfDigit, k.Stored
+	k.Stored.MayBeginHigh = func() bool { return !lb.reloader.current.Load().HasIDRanges() }
 	k.DirectoryConfig = func() *directory.Config { return &lb.tenants.current().cfg }
 	k.CanCertify = func(host string) bool { return lb.reloader.current.Load().CanCertify(host) }
 	lb.tenants.orderedState = func(name []byte, id tenant.ID) tenant.State { return k.book.Of(name, id).StateIn("").State }

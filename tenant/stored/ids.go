@@ -21,6 +21,8 @@ import (
 //
 // Without the proof, for whatever reason, any ID near a known one can have been given. So the process leaves a gap, and counts in a range
 // of its own behind it. Whoever hears of one of these IDs has heard of the range, and stays above it.
+//
+// The first ID has a gap before it too. No empty folder knows whether it replaces a lost one, or will meet one that has begun apart.
 
 const (
 	blockSize = 100
@@ -37,6 +39,8 @@ type ids struct {
 	OwnDigit func() int64
 	// OwnerOfDigit returns the node that gives out the IDs with a last digit; empty: none. May be nil.
 	OwnerOfDigit func(digit int64) string
+	// MayBeginHigh reports whether the first ID need not be 1. May be nil.
+	MayBeginHigh func() bool
 
 	blocks  *store.Table // by the first ID of each
 	gaps    *store.Table // see rangesKey
@@ -127,9 +131,11 @@ func (d *Directory) sourceLocked(n int, isWhole bool, isUsed func(tenant.ID) boo
 	isConfirmed := d.store.IsConfirmed(func() {
 		id, doubtedAt, leaptAt = tenant.ID(s.highest.Load()), d.store.DoubtedAt(), s.gaps.Get(leaptKey).Number
 	})
-	if isConfirmed && doubtedAt > leaptAt {
+	if isConfirmed && (doubtedAt > leaptAt || id == 0 && s.MayBeginHigh != nil && s.MayBeginHigh()) {
 		id = d.leaveGap()
 		s.SkipUpTo(id)
+	}
+	if isConfirmed && doubtedAt > leaptAt {
 		s.gaps.Take(store.Here, store.Record{Key: leaptKey, Version: store.Version{Number: doubtedAt}})
 	}
 	skipped := Counted(tenant.ID(s.blocks.Get(skippedKey).Number))
@@ -168,7 +174,7 @@ func nextFree(digit, after tenant.ID, isUsed func(tenant.ID) bool) tenant.ID {
 // leaveGap reserves a range far above all known IDs, and returns its end.
 func (d *Directory) leaveGap() tenant.ID {
 	first := d.afterLeap()
-	if d.store.DoubtedAt() > d.gaps.Get(leaptKey).Number {
+	if d.store.DoubtedAt() > d.gaps.Get(leaptKey).Number || d.highest.Load() == 0 {
 		// A backup can lack earlier gaps too, so the clock gives a number that an earlier beginning has not reached.
 		first = max(first, tenant.ID(time.Now().Unix()-clockBegins+rand.Int64N(leap)))
 	}

@@ -280,3 +280,22 @@ func TestStopLeavesNoGap(t *testing.T) {
 		}
 	})
 }
+
+// TestBegunApart: an installation that begins a month after another one has none of its IDs, and counts on without a second gap.
+func TestBegunApart(t *testing.T) {
+	var highest tenant.ID
+	for month := range 2 {
+		synctest.Test(t, func(t *testing.T) {
+			time.Sleep(time.Until(time.Unix(clockBegins, 0).AddDate(1, month, 0)))
+			w := installation(t, 1)
+			p := w.ProcessOf(w.Hosts[0])
+			at(p).MayBeginHigh = func() bool { return true }
+			first, _ := create(p, "first", 0, "")
+			second, err := create(p, "second", 0, "")
+			if err != nil || first.ID <= highest || second.ID != first.ID+10 {
+				t.Errorf("after %d, the IDs are %d and %d: %v", highest, first.ID, second.ID, err)
+			}
+			highest = second.ID
+		})
+	}
+}
