@@ -99,6 +99,9 @@ func (l *headerList) change(name, value *yaml.Node, add bool) {
 	if variable := nginxVariableIn(value.Value); variable != "" {
 		l.warn(value, "members get "+variable+" as this text, because it is a variable of nginx", "a placeholder such as {client}, {host} or {scheme}; Jetway sets X-Forwarded-* and X-Real-IP by itself")
 	}
+	if text := regexp.MustCompile(`\{(header_\w+-|http\.|header\.)[\w.-]+\}`).FindString(value.Value); text != "" {
+		l.warn(value, "members get "+text+" as this text, because no placeholder has a hyphen or a dot", "a placeholder such as {host} or {header_X_Real_IP}")
+	}
 	_, fromVariable, _ := expandVariables(value.Value, l.lookupEnv)
 	switch isSecret := isSecretHeader(h.Name); {
 	case fromVariable && isSecret:
