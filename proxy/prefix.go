@@ -174,7 +174,7 @@ func (r *request) memberURL(url []byte) []byte {
 	query := target[len(path):]
 	path = r.routedPath(path)
 	if old, _, ok := r.filters.Prefixes(); ok {
-		if !tenant.IsBelow(path, []byte(old), false) || r.leadsToNeighbour(slices.Concat(path, query), old) {
+		if !tenant.IsBelow(path, tenant.AppendNormalPath(nil, []byte(old)), false) || r.leadsToNeighbour(slices.Concat(path, query), old) {
 			return url
 		}
 		path = r.filters.WithNewPrefix(path)

@@ -16,7 +16,8 @@ func startPrefixed(t *testing.T) *site {
 	return start(t, plan{services: `root: {hosts: [app.test, "*.app.test"], domains: {root: {}, ruled: {hosts: []}, wiki: {hosts: []}},
 			rules: [{path_prefix: /ruled, domain: ruled, ` + strip + `}, {path_prefix: /wiki, domain: wiki}, {path: /login, limits: {body: 1KiB}}]},
 		dex: {hosts: [app.test/dex, app.test/shop/admin], domains: {dex: {}}},
-		shop: {hosts: [app.test/shop], ` + strip + `, domains: {shop: {}}},
+		shop: {hosts: [app.test/shop], ` + strip + `, domains: {shop: {}}, rules: [{path_prefix: /shop/up, url_rewrite: {replace_prefix_match: /up}},
+			{path_prefix: /shop/café, url_rewrite: {replace_prefix_match: /bar}, request_headers: {X-Forwarded-Prefix: /outer}}]},
 		gated: {hosts: [app.test/gated], ` + strip + `, forward_auth: LOGIN, domains: {gated: {}}},
 		kept: {hosts: [app.test/kept], ` + strip + `, rewrite: {location: false}, domains: {kept: {}}},
 		inner: {hosts: [app.test/in], url_rewrite: {replace_prefix_match: /v2, hostname: "inner.test:81"}, domains: {inner: {}}}`,
@@ -50,6 +51,9 @@ func TestPathsInResponses(t *testing.T) {
 	f("/shop", "Set-Cookie", "a=b; Path=/a; Path=; path=/b; Secure", "a=b; Path=/shop/a; Path=; path=/shop/b; Secure")
 	f("/in", "Link", "<http://inner.test:81/v2/a>", "<http://app.test/in/a>")
 	f("www.acme.test", "Refresh", "1; url=/site/a", "1; url=/a")
+	f("/shop/up", "Location", "/cart", "/shop/cart")
+	f("/shop/up", "Location", "/up/a", "/shop/up/a")
+	f("/shop/up", "Set-Cookie", "a=b; Path=/", "a=b; Path=/shop")
 	f("/ruled", "Location", "/login", "/ruled/login")
 	f("/kept", "Location", "/cart", "/kept/cart")
 	stays("/kept", "Location", "http://app.test/cart")
@@ -73,6 +77,11 @@ func TestPathsInRequests(t *testing.T) {
 		s.want("MOVE "+below+"/a\n"+sent, "\n"+want+"\n")
 	}
 	f("/shop", "Destination: http://app.test/shop/b%20c?d", "Destination: http://app.test/b%20c?d")
+	f("/shop/up", "Destination: /shop/b", "Destination: /b")
+	f("/shop", "Destination: /shop/up/b", "Destination: /up/b")
+	f("/shop", "Destination: /shop/caf%C3%A9/b", "Destination: /shop/caf%C3%A9/b")
+	f("/shop/caf%c3%a9", "Destination: /shop/caf%c3%a9/b", "Destination: /bar/b")
+	f("/shop/caf%C3%A9", "X-Forwarded-Prefix: /told", "X-Forwarded-Prefix: /outer")
 	f("/shop", "If: </shop/a> (<urn:uuid:1>)", "If: </a> (<urn:uuid:1>)")
 	f("/in", "Destination: http://app.test/in/b", "Destination: http://inner.test:81/v2/b")
 	f("www.acme.test", "Destination: /b", "Destination: /site/b")

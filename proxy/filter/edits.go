@@ -52,12 +52,15 @@ func (x *Exchange) AuthenticatesConnection() bool {
 	return false
 }
 
+// editOf returns the index of a header's edit; -1: it has none.
+func (x *Exchange) editOf(name string) int {
+	return slices.IndexFunc(x.edits, func(e edit) bool { return len(e.name) == len(name) && http1.SameHeader([]byte(e.name), name) })
+}
+
 // addEdit adds an edit whose value is the end of x.text, from begin. A header has at most one.
 func (x *Exchange) addEdit(name string, begin int, add bool) {
 	e := edit{name, http1.CleanValue(x.text[begin:]), add}
-	i := slices.IndexFunc(x.edits, func(other edit) bool {
-		return len(other.name) == len(name) && http1.SameHeader([]byte(other.name), name)
-	})
+	i := x.editOf(name)
 	if i < 0 {
 		x.edits = append(x.edits, e)
 		return
@@ -189,12 +192,21 @@ func (r *Runner) NewHost() []byte { return r.host }
 func (r *Runner) NewHostHeader() string { return r.hostHeader }
 
 // WithNewPrefix returns another path below the old one of Prefixes, with the new one.
-func (r *Runner) WithNewPrefix(path []byte) []byte { return r.path.appendForMember(nil, path) }
+func (r *Runner) WithNewPrefix(path []byte) []byte {
+	old, new, _ := r.Prefixes()
+	return (&pathChange{old: old, new: new}).appendForMember(nil, path)
+}
 
 // ChangesPath reports whether a filter has given the member another path.
 func (r *Runner) ChangesPath() bool { return r.path.isSet }
 
-// Prefixes returns the arguments of ReplacePrefix, if a filter has called it.
+// Prefixes returns the arguments of ReplacePrefix, if a filter has called it. If its rule only repeats the rewrite of the service, they
+// are those of the service, because the application has paths outside of the rule.
 func (r *Runner) Prefixes() (old, new string, ok bool) {
+	if r.path.isPrefix && r.rule != nil {
+		if new, ok := r.repeatedPrefix(r.rule); ok {
+			return r.Route.Host.Folder(), new, true
+		}
+	}
 	return r.path.old, r.path.new, r.path.isPrefix
 }

@@ -98,7 +98,9 @@ func (s *URLRewrite) New(*Env) (Filter, error) {
 			return redirectTo(302, joinOrigin(x.origin())+string(x.SentPath)+"/"+x.query())
 		default:
 			x.ReplacePrefix(old, s.Path.Prefix)
-			x.SetHeader("X-Forwarded-Prefix", old)
+			if i := x.editOf("X-Forwarded-Prefix"); i < 0 || x.edits[i].add { // else request_headers has said what members get
+				x.SetHeader("X-Forwarded-Prefix", old)
+			}
 		}
 		return nil
 	}}, path.check()
@@ -150,6 +152,17 @@ func (r *Runner) CheckPublicPath(routed *balancer.Request) balancer.RouteResult 
 		}
 	}
 	return balancer.OK
+}
+
+// repeatedPrefix returns the replace_prefix_match of the service, if a rule gives the same members the same paths with its own.
+func (r *Runner) repeatedPrefix(of *rule) (prefix string, ok bool) {
+	own := of.Filters.URLRewrite
+	if own == nil || own.Path.Prefix == "" || of.Route.Split != nil || of.Route.SubDomain != "" {
+		return "", false
+	}
+	below, isBelow := strings.CutPrefix(of.prefix, r.Route.Host.Folder())
+	prefix, ok = strings.CutSuffix(strings.TrimSuffix(own.Path.Prefix, "/"), below)
+	return prefix, ok && isBelow && r.chain.replacesPrefixWith(prefix)
 }
 
 // replacesPrefixWith reports whether the chain has this replace_prefix_match, apart from a slash at its end.
