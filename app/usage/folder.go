@@ -27,9 +27,9 @@ import (
 //	PERIOD[_N].jsonl   the records; they never change
 //	PERIOD[_N].seal    what they were, see seal
 //
-// Counts that come after the records were written, as after a full disk, get a new journal, and their
-// records a number N from 2. With a database, or if a peer may have a later copy, each process has journals with an N of its
-// own. A lock on the folder lets both processes of an upgrade use it.
+// A process has journals with an N of its own if there is a database, if a peer may have a later copy, or if counts come after the
+// records were written, as after a full disk. Release 0.3.0 then begins PERIOD.open again, whose records get an N from 2.
+// A lock on the folder lets both processes of an upgrade use it.
 const (
 	openSuffix    = ".open"
 	closingSuffix = ".closing"
@@ -114,8 +114,11 @@ func (f *folder) useOwnJournals() {
 	}
 }
 
-// journalStem returns the stem of the journal to which this process adds.
+// journalStem returns the stem of the journal to which this process adds. It is never that of records, see RemoveBilledJournals.
 func (f *folder) journalStem(p period) string {
+	if f.hasRecords(p.String()) {
+		f.useOwnJournals()
+	}
 	digits, _ := strconv.ParseUint(folderID(f.node), 16, 32) // see folderOfFile
 	for ; f.number != 0; f.number++ {
 		if stem := fmt.Sprintf("%s_%d%010d", p, f.number, digits); !f.hasRecords(stem) {

@@ -44,7 +44,8 @@ func (k *Keeper) RemoveBilledJournals() error {
 	defer unlock()
 	list, err := f.list()
 	for _, in := range list {
-		if in.suffix == openSuffix && f.hasRecords(in.stem) && f.isPartOf(&in, f.fileOf(in.stem, in.period)) {
+		hasOwners := exists(f.pathOf(in.stem, openSuffix+ownersSuffix)) // the late usage of release 0.3.0 has none
+		if in.suffix == openSuffix && hasOwners && f.hasRecords(in.stem) && f.isPartOf(&in, f.fileOf(in.stem, in.period)) {
 			err = errors.Join(err, os.Remove(f.pathOf(in.stem, in.suffix)))
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -436,29 +437,44 @@ func TestRefillKeepsAProblem(t *testing.T) {
 	})
 }
 
-// A backup that is unpacked over its folder has a journal that has become records since. A late journal looks the same, but can have more.
+// A backup that is unpacked over its folder has a journal that has become records since. Late usage must not be taken for that.
 func TestJournalBesideItsRecords(t *testing.T) {
-	f := func(name string, requests, want uint64) {
+	k, p := &Keeper{folder: folder{path: t.TempDir()}}, period{0, 60}
+	f, backup := &k.folder, map[string][]byte{}
+	usage := func(n uint64) tally {
+		return tally{payer{tenant: "acme", service: "app"}: {Counts: meter.Counts{meter.Status2xx: n}}}
+	}
+	backUp := func() (err error) {
+		paths, _ := filepath.Glob(filepath.Join(f.path, "*"))
+		for clear(backup); len(paths) > 0 && err == nil; paths = paths[1:] {
+			backup[paths[0]], err = os.ReadFile(paths[0])
+		}
+		return err
+	}
+	unpack := func() (err error) {
+		for path, text := range backup {
+			err = errors.Join(err, os.WriteFile(path, text, 0o600))
+		}
+		return err
+	}
+	expect := func(what string, want uint64, steps ...error) {
 		t.Helper()
-		k, p := &Keeper{folder: folder{path: t.TempDir()}}, period{0, 60}
-		count := func(name string, n uint64) error {
-			return k.folder.add(p, tally{payer{tenant: name, service: "app"}: {Counts: meter.Counts{meter.Status2xx: n}}})
-		}
-		tidy := func() error { _, err := k.folder.tidy(time.Now(), time.Time{}); return err }
-		if err := errors.Join(count("acme", 45), tidy(), count(name, requests), k.RemoveBilledJournals(), tidy()); err != nil {
-			t.Fatal(err)
-		}
+		f.number = 0 // a new process
+		steps = append(steps, k.RemoveBilledJournals())
+		_, err := f.tidy(time.Now(), time.Time{})
 		var got uint64
-		list, _ := k.folder.list()
+		list, _ := f.list()
 		for _, in := range list {
-			k.folder.recordsOf(&in, func(r *Record) { got += r.Requests })
+			f.recordsOf(&in, func(r *Record) { got += r.Requests })
 		}
-		if got != want {
-			t.Errorf("with %d requests of %s in the journal, the records have %d, want %d", requests, name, got, want)
+		if err = errors.Join(append(steps, err)...); got != want || err != nil {
+			t.Fatalf("%s: the records have %d requests, want %d: %v", what, got, want, err)
 		}
 	}
-	f("acme", 20, 45)
-	f("acme", 45, 45)
-	f("acme", 46, 91)
-	f("bolt", 1, 46)
+	expect("at first", 45, f.add(p, usage(20)), backUp(), f.add(p, usage(25)))
+	expect("after a restore", 45, unpack())
+	expect("with late usage", 50, f.add(p, usage(5)))
+	expect("with more of it", 150, f.add(p, usage(100)), backUp())
+	expect("after its restore", 150, unpack())
+	expect("with that of 0.3.0", 151, os.WriteFile(f.pathOf(p.String(), openSuffix), usage(1).appendLines([]byte(journalMark)), 0o600))
 }

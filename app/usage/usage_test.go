@@ -456,7 +456,7 @@ func TestChangedRecords(t *testing.T) {
 	os.Remove(path)
 	f.add(p, counts) // late, so it must not get the IDs of the file that was taken away
 	closeAll()
-	if r, _ := ReadFolder(f.path, Query{Records: true}); len(r.Missing) != 1 || !strings.HasSuffix(r.Missing[0].Reason, "is missing") || !strings.Contains(r.Records[0].ID, "_2/") {
+	if r, _ := ReadFolder(f.path, Query{Records: true}); len(r.Missing) != 1 || !strings.HasSuffix(r.Missing[0].Reason, "is missing") || !strings.Contains(r.Records[0].ID, p.String()+"_") {
 		t.Errorf("without the file: %+v", r)
 	}
 	f.tidy(time.Now(), time.Now())
