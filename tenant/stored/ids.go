@@ -39,7 +39,7 @@ type ids struct {
 	OwnDigit func() int64
 	// OwnerOfDigit returns the node that gives out the IDs with a last digit; empty: none. May be nil.
 	OwnerOfDigit func(digit int64) string
-	// MayBeginHigh reports whether the first ID need not be 1. May be nil.
+	// MayBeginHigh reports whether the first ID may follow a gap. May be nil.
 	MayBeginHigh func() bool
 
 	blocks  *store.Table // by the first ID of each
@@ -131,7 +131,7 @@ func (d *Directory) sourceLocked(n int, isWhole bool, isUsed func(tenant.ID) boo
 	isConfirmed := d.store.IsConfirmed(func() {
 		id, doubtedAt, leaptAt = tenant.ID(s.highest.Load()), d.store.DoubtedAt(), s.gaps.Get(leaptKey).Number
 	})
-	if isConfirmed && (doubtedAt > leaptAt || id == 0 && s.MayBeginHigh != nil && s.MayBeginHigh()) {
+	if isConfirmed && (doubtedAt > leaptAt || !s.hasGap() && s.MayBeginHigh != nil && s.MayBeginHigh()) {
 		id = d.leaveGap()
 		s.SkipUpTo(id)
 	}
@@ -174,13 +174,15 @@ func nextFree(digit, after tenant.ID, isUsed func(tenant.ID) bool) tenant.ID {
 // leaveGap reserves a range far above all known IDs, and returns its end.
 func (d *Directory) leaveGap() tenant.ID {
 	first := d.afterLeap()
-	if d.store.DoubtedAt() > d.gaps.Get(leaptKey).Number || d.highest.Load() == 0 {
+	if d.store.DoubtedAt() > d.gaps.Get(leaptKey).Number || !d.hasGap() {
 		// A backup can lack earlier gaps too, so the clock gives a number that an earlier beginning has not reached.
 		first = max(first, tenant.ID(time.Now().Unix()-clockBegins+rand.Int64N(leap)))
 	}
 	d.gaps.Take(store.Here, store.Record{Key: rangesKey, Version: store.Version{Number: int64(first + rangeSize)}})
 	return first + rangeSize
 }
+
+func (s *ids) hasGap() bool { return s.gaps.Get(rangesKey).Key != "" }
 
 func (s *ids) afterLeap() tenant.ID { return tenant.ID(s.highest.Load() + leap + rand.Int64N(leap)) }
 

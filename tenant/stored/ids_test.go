@@ -290,6 +290,7 @@ func TestBegunApart(t *testing.T) {
 			w := installation(t, 1)
 			p := w.ProcessOf(w.Hosts[0])
 			at(p).MayBeginHigh = func() bool { return true }
+			create(p, "imported", 1, "")
 			first, _ := create(p, "first", 0, "")
 			second, err := create(p, "second", 0, "")
 			if err != nil || first.ID <= highest || second.ID != first.ID+10 {
