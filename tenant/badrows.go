@@ -23,6 +23,14 @@ type BadRow struct {
 	at          time.Time
 }
 
+// Shown returns the name for people. That of an API key is a hash.
+func (r BadRow) Shown() string {
+	if len(r.Name) == len(KeyHash{}) && !ValidName(strings.ToLower(r.Name)) {
+		return KeyHash([]byte(r.Name)).String()
+	}
+	return r.Name
+}
+
 // badRows has the latest ones, the oldest first. At most one is not certain, so that invented names hide no other.
 type badRows struct {
 	mu   sync.Mutex

@@ -282,6 +282,11 @@ func (u *tenantDirectory) warnings(r *tenant.Resolver) (list []problem.Problem) 
 			list = append(list, problem.TenantRecord.Sayf("the last lookup of host %q in the directory failed: %s", row.Name, row.Cause))
 		}
 	}
+	if keys := u.aliases.Keys; keys != nil {
+		for _, row := range keys.Cache().BadRows() {
+			list = append(list, problem.TenantRecord.Sayf("the last lookup of API key %.12s in the directory failed, so it still works if it is cached: %s", row.Shown(), row.Cause))
+		}
+	}
 	missing := u.cache.MissingPlans(r)
 	for _, plan := range slices.Sorted(maps.Keys(missing))[:min(len(missing), 10)] {
 		list = append(list, problem.MissingPlan.Sayf("no plan is called %q, so its tenants, such as %s, get the limits of the service; add it to tenants.plans", plan, missing[plan]))
@@ -442,7 +447,7 @@ func (t *tenantComponent) logAvailability(ctx context.Context, c *tenant.Cache, 
 		}
 		for _, row := range now.BadRows {
 			if row.IsCertain && !slices.ContainsFunc(was.BadRows, func(old tenant.BadRow) bool { return old.Name == row.Name }) {
-				log.Warn().Str("tenant", row.Name).Str("error", row.Cause).Msg("the directory has an invalid entry for a tenant")
+				log.Warn().Str("tenant", row.Shown()).Str("error", row.Cause).Msg("the directory has an invalid entry for a tenant")
 			}
 		}
 		was = now

@@ -1,6 +1,7 @@
 package directory
 
 import (
+	"bytes"
 	"context"
 	"database/sql"
 	"encoding/hex"
@@ -69,8 +70,9 @@ func (d *sqlSource) aliasSource(cfg *SQL, query string) tenant.AliasSource {
 }
 
 // queryName runs a query that returns the name of a tenant.
-func (d *sqlSource) queryName(ctx context.Context, query, value string) (name string, err error) {
-	err = d.ask(ctx, query, value, func(rows *sql.Rows) error {
+func (d *sqlSource) queryName(ctx context.Context, query, value string) (string, error) {
+	var name sql.NullString
+	err := d.ask(ctx, query, value, func(rows *sql.Rows) error {
 		err := scanFirst(rows, &name)
 		if err == nil && rows.Next() {
 			return invalidResponse("the query returns several tenants")
@@ -79,8 +81,10 @@ func (d *sqlSource) queryName(ctx context.Context, query, value string) (name st
 	})
 	if err != nil {
 		return "", err
+	} else if !name.Valid { // as after ON DELETE SET NULL
+		return "", tenant.ErrNotFound
 	}
-	return cleanName(text(name))
+	return cleanName(text(name.String))
 }
 
 func (s *httpSource) aliasSource(url, placeholder string) tenant.AliasSource {
@@ -95,11 +99,15 @@ func (s *httpSource) aliasSource(url, placeholder string) tenant.AliasSource {
 		} else if err != nil {
 			return "", err
 		}
-		var a struct{ Tenant string }
-		if err := json.Unmarshal(body, &a); err != nil {
+		// After a failure, a deleted key would go on working. So each usual way to say "none" counts.
+		a := &struct{ Tenant *string }{new("")}
+		switch err := json.Unmarshal(body, &a); {
+		case string(bytes.TrimSpace(body)) == "[]", err == nil && (a == nil || a.Tenant == nil):
+			return "", tenant.ErrNotFound
+		case err != nil:
 			return "", invalidResponse("%v", err)
 		}
-		return cleanName(a.Tenant)
+		return cleanName(*a.Tenant)
 	}
 }
 

@@ -134,6 +134,15 @@ func (s *httpSource) Lookup(ctx context.Context, name string) (tenant.Entry, err
 	if err == nil {
 		err = readPlace(&e, &s.columns, body)
 	}
+	if stem, ok := strings.CutSuffix(name, ".json"); ok && err == nil { // Django and Rails take this for a format, and respond for the stem
+		if ofStem, err := s.get(ctx, s.urlFor(stem)); err == nil {
+			if other, _ := parseEntry(stem, ofStem); other.ID == e.ID && other.TextID == e.TextID {
+				return tenant.Entry{}, tenant.ErrNotFound
+			}
+		} else if !errors.Is(err, tenant.ErrNotFound) {
+			return tenant.Entry{}, refusal{err}
+		}
+	}
 	return e, err
 }
 

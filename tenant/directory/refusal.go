@@ -69,9 +69,9 @@ func (s statusError) Error() string {
 	return fmt.Sprintf("the directory responded with status %d, expected 200 or 404", int(s))
 }
 
-// forAlias is like forName, but an ID of the wrong form is an unknown one.
+// forAlias is like forName, but an ID of the wrong form is an unknown one, and so is a key that is gone.
 func (s statusError) forAlias() error {
-	if s == http.StatusBadRequest || s == http.StatusUnprocessableEntity {
+	if s == http.StatusBadRequest || s == http.StatusUnprocessableEntity || s == http.StatusNoContent || s == http.StatusGone {
 		return tenant.ErrNotFound
 	}
 	return s.forName()
