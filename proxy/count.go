@@ -24,6 +24,7 @@ type counted struct {
 	out      int64 // bytes to the client
 	status   bool
 	admitted bool // by a quota
+	leftHeld bool // its client has left during a pause, so it counts like one that has waited in vain
 	keptOut  bool // a guard has ended it (a login, CORS or the client's address), or it has ended before its login
 
 	queueTime, memberTime time.Duration
@@ -148,7 +149,9 @@ func (x *exchange) countEnd(total time.Duration) {
 	switch {
 	case x.fault == noFault:
 	case x.fault == clientGone:
-		s.Reason = x.fault.code()
+		if s.Reason = x.fault.code(); c.leftHeld {
+			s.Counts[meter.Refused] = 1
+		}
 	case x.response.started:
 		s.Reason, s.Failed = r.describe(x.fault).code, x.fault.endedBy() == "member"
 	case status >= 400:
