@@ -411,9 +411,15 @@ func TestVaryOnHeadersOfLogin(t *testing.T) {
 
 func TestVaryOnTenantOfHeader(t *testing.T) {
 	t.Parallel()
-	s := start(t, plan{app: lasting(), balancer: "trusted_proxies: [127.0.0.1],",
-		services: `app: {hosts: [app.test], identify: [{header: X-Org}, {cookie: org}, {query: org}], domains: {web: {}}, affinity: {mode: none}}`})
-	for name, want := range map[string]string{"\nX-Org: acme": "private", "\nCookie: org=acme": "private", "&org=acme": "!private"} {
-		s.want("GET /?Vary=X-Tenant-Id"+name, "status 200", want)
+	s := start(t, plan{app: lasting(), balancer: "trusted_proxies: [127.0.0.1],", tenants: "directory: {file: tenants.csv}, headers: {id: X-Org-Id}",
+		services: `app: {hosts: [app.test], identify: [{path: "/t/{tenant}"}, {header: X-Tenant-Slug}, {cookie: org}], domains: {web: {}}, affinity: {mode: none},
+			request_headers: {X-Fixed: a, X-Plan: "of {tenant}"}}`})
+	const header, cookie = "\nX-Tenant-Slug: acme", "\nCookie: org=acme"
+	for _, vary := range []string{"X-Org-Id" + header, "X-Org-Id" + cookie, "X-Org-Id", "X-Plan" + header, "X-Org-Id,Cookie" + cookie} {
+		s.want("GET /?Vary="+vary, "status 200", "private")
 	}
+	for _, vary := range []string{"X-Tenant-Slug" + header, "X-Org-Id,X-Tenant-Slug" + header, "X-Fixed" + cookie} {
+		s.want("GET /?Vary="+vary, "status 200", "!private")
+	}
+	s.want("GET /t/acme/?Vary=X-Org-Id", "status 200", "!private")
 }

@@ -42,7 +42,7 @@ func (r *request) addCookies(h *http1.Response, e *balancer.Endpoint, sticky boo
 	if r.routing.WantsPage {
 		buf = r.appendVersion(buf)
 	}
-	if len(buf) == begin && !r.filters.HasAddedCookie() && !r.filters.VariesOnIdentity(h, &r.decision.Tenant) {
+	if len(buf) == begin && !r.filters.HasAddedCookie() && !r.filters.VariesOnIdentity(h, &r.decision.Tenant, &r.config.headerRules) {
 		return
 	}
 	r.filters.DropOutdatedCookies()

@@ -208,13 +208,23 @@ func (id *Identifier) Addresses(name string) (hosts, paths []string) {
 // case. An invalid or ambiguous name is stored as empty. It reports whether any
 // rule found a name.
 func (id *Identifier) Find(f *Found, req *Request) bool {
-	f.nameLength, f.rule, f.ambiguous = 0, 0, false
+	f.nameLength, f.rule, f.ambiguous, f.by = 0, 0, false, id
 	for i := range id.rules {
 		if id.rules[i].find(f, req) {
-			f.rule, f.inField = uint8(i+1), id.rules[i].header != "" || id.rules[i].cookie != nil
+			f.rule = uint8(i + 1)
 			if f.ambiguous {
 				f.nameLength = 0
 			}
+			return true
+		}
+	}
+	return false
+}
+
+// DependsOnHeader reports whether a wanted header could have named another tenant for the same URL. It gets names in lower case.
+func (f *Found) DependsOnHeader(wanted func(name string) bool) bool {
+	for i := 0; f.by != nil && i < len(f.by.rules) && (f.rule == 0 || i < int(f.rule)); i++ {
+		if r := &f.by.rules[i]; r.header != "" && wanted(r.header) || r.cookie != nil && wanted("cookie") {
 			return true
 		}
 	}

@@ -224,6 +224,7 @@ func (r *Resolver) ResolveOwner(f *Found, id *Identifier, req *Request, owner st
 			return
 		}
 	}
+	f.by = nil
 	f.setName([]byte(owner))
 	f.Facts, f.Outcome = r.lookup(f.Name(), req.Now)
 }

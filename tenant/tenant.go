@@ -65,9 +65,9 @@ type Found struct {
 	Outcome    Outcome
 	Facts      // valid if Outcome is Known or Inactive
 	nameLength uint8
-	rule       uint8 // number of the rule that found the name, from 1; 0: none
-	ambiguous  bool  // members could read different names
-	inField    bool  // that rule reads a header or cookie
+	rule       uint8       // number of the rule that found the name, from 1; 0: none
+	ambiguous  bool        // members could read different names
+	by         *Identifier // that has the rule; nil: the name is not from rules
 	name       [MaxName]byte
 	terms      Plan // see Resolver.Terms
 }
@@ -75,9 +75,6 @@ type Found struct {
 // Name returns the name in lower case. It is empty if the request has no name
 // or an invalid one. It is valid until the next Resolve with the same Found.
 func (f *Found) Name() []byte { return f.name[:f.nameLength] }
-
-// IsNamedByHeader reports whether a header or cookie has named the tenant, so that others can have the same URL.
-func (f *Found) IsNamedByHeader() bool { return f.rule != 0 && f.inField }
 
 // Identity returns the ID if the directory has the tenant, and otherwise 0.
 func (f *Found) Identity() ID {

@@ -14,9 +14,10 @@ import (
 
 // edit is the change of one header.
 type edit struct {
-	name  string
-	value []byte // empty: none
-	add   bool   // the values that the header has stay before it
+	name    string
+	value   []byte // empty: none
+	add     bool   // the values that the header has stay before it
+	isFixed bool   // all requests for this URL get the same value
 }
 
 // SetHeader sets a header for the member; "" only removes it. It replaces all that the member could take for
@@ -59,7 +60,7 @@ func (x *Exchange) editOf(name string) int {
 
 // addEdit adds an edit whose value is the end of x.text, from begin. A header has at most one.
 func (x *Exchange) addEdit(name string, begin int, add bool) {
-	e := edit{name, http1.CleanValue(x.text[begin:]), add}
+	e := edit{name: name, value: http1.CleanValue(x.text[begin:]), add: add}
 	i := x.editOf(name)
 	if i < 0 {
 		x.edits = append(x.edits, e)

@@ -23,14 +23,20 @@ func (id *identify) varyOnCredentials(x *Exchange) {
 }
 
 // VariesOnIdentity reports whether a response says that it depends on a header which Jetway has taken from a credential, a login
-// or another header.
-func (r *Runner) VariesOnIdentity(h *http1.Response, of *tenant.Found) bool {
-	return (r.login.verified || r.login.passed || of.IsNamedByHeader()) && r.namesIdentity(h)
+// or a header that Vary lacks.
+func (r *Runner) VariesOnIdentity(h *http1.Response, of *tenant.Found, rules *http1.Rules) bool {
+	isLacking := func(header string) bool {
+		return !variesOn(h, func(name []byte) bool { return http1.EqualFold(name, header) })
+	}
+	return (r.login.verified || r.login.passed || of.DependsOnHeader(isLacking)) && variesOn(h, func(name []byte) bool {
+		return isOneOf(name, rules.TenantHeaders[0], rules.TenantHeaders[1], rules.ProofHeader) ||
+			slices.ContainsFunc(r.edits, func(e edit) bool { return len(e.value) > 0 && !e.isFixed && http1.SameHeader(name, e.name) })
+	})
 }
 
-func (r *Runner) namesIdentity(h *http1.Response) bool {
+func variesOn(h *http1.Response, wanted func(name []byte) bool) bool {
 	for name := range items(&h.Header, "vary") {
-		if beginsWithOneOf(name, "x-tenant-") || slices.ContainsFunc(r.edits, func(e edit) bool { return len(e.value) > 0 && http1.SameHeader(name, e.name) }) {
+		if len(name) > 0 && wanted(name) {
 			return true
 		}
 	}
