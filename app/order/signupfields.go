@@ -285,7 +285,7 @@ func setIssuerIDs(t *stored.Tenant, ids []string) error {
 	}
 	for i, id := range ids {
 		if _, ok := tenant.CleanName(id); !ok {
-			return badField(fmt.Sprintf("issuer_ids[%d]", i), "is "+text.Quote(id)+"; expected letters, digits, dots, hyphens and underscores")
+			return badField(fmt.Sprintf("issuer_ids[%d]", i), "is "+text.Quote(id)+"; expected letters, digits, dots, hyphens and underscores, beginning with a letter or digit")
 		}
 		t.SetIssuerID(id, true)
 	}
