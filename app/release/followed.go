@@ -20,7 +20,8 @@ import (
 
 const sightingKind = "release_result"
 
-// Members has checksums of the members that the configuration gives each domain, with spaces between them. It is empty if they announce themselves.
+// Members has checksums of the members that the configuration gives each domain, with spaces between them: first one of all, then
+// one of each. It is empty if they announce themselves.
 type Members map[string]string
 
 // haveCommon reports whether two values of Members have a member in common.
@@ -54,6 +55,16 @@ type sighting struct {
 
 // hasMovedMembers reports whether the configuration has followed with other members.
 func (s sighting) hasMovedMembers() bool { return s.FollowedAt != 0 && s.Followed != s.Old }
+
+// hasMadeRoom reports whether the released members have gone to Domain, and Serving has others in their place. Domain can
+// still have old members then, in sub-domains that were not released.
+func (s sighting) hasMadeRoom(now Members) bool {
+	_, released, _ := strings.Cut(s.New, " ")
+	if own := slices.DeleteFunc(strings.Fields(released), func(sum string) bool { return haveCommon(sum, s.Old) }); len(own) > 0 {
+		released = strings.Join(own, " ") // the others are in Domain anyway
+	}
+	return s.New != s.Old && haveCommon(now[s.Domain], released) && now[s.Serving] != "" && !haveCommon(now[s.Serving], released)
+}
 
 // Reconfigure calls apply, which gives the Router another configuration, with these members. undoes says that this was in
 // use a moment ago, and that the one since was a mistake.
@@ -140,6 +151,8 @@ func (k *Keeper) hasEndedLocked(of resultID) bool {
 	for _, s := range k.sightings[of] {
 		switch {
 		case haveCommon(members, s.New) && (members == s.New && s.New != s.Old || !haveCommon(members, s.Old)): // released members have replaced the old ones
+			return true
+		case s.hasMadeRoom(k.Members):
 			return true
 		case s.FollowedAt == 0:
 		case s.Node == k.Node:

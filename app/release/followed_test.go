@@ -143,6 +143,31 @@ func TestEndOfFinishedRelease(t *testing.T) {
 		p.reload("a", duringRelease)
 		p.expect("a", "v2")
 	})
+	// The first word is the checksum of all members.
+	workersAlone := Members{"blue": "v1+mgt v1 mgt", "green": "v2+ v2"}
+	nextWorkers := Members{"blue": "v2+mgt v2 mgt", "green": "v3+ v3"}
+	f("a sub-domain was not released", func(p *pair) {
+		p.reload("a", workersAlone, nextWorkers)
+		p.expect("a", nextWorkers["blue"])
+		p.restart("b", nextWorkers)
+		p.expect("b", nextWorkers["blue"])
+		p.reload("a", workersAlone)
+		p.expect("a", workersAlone["green"])
+	})
+	f("the released members are in both domains first", func(p *pair) {
+		p.reload("a", workersAlone, Members{"blue": nextWorkers["blue"], "green": workersAlone["green"]}, nextWorkers)
+		p.expect("a", nextWorkers["blue"])
+	})
+	f("the new domain replaces a member that both have", func(p *pair) {
+		p.reload("a", Members{"blue": "v1+mgt v1 mgt", "green": "v2+mgt v2 mgt"}, Members{"blue": "v1+mgt v1 mgt", "green": "other+ other"})
+		p.expect("a", "other+ other")
+	})
+	f("a file from before a member went to the new domain", func(p *pair) {
+		p.reload("a", workersAlone)
+		p.restart("b", Members{"blue": "v1+v2+mgt v1 v2 mgt"})
+		p.reload("b", workersAlone)
+		p.expect("b", workersAlone["green"])
+	})
 	f("the old servers are updated", func(p *pair) {
 		p.reload("a", beforeRelease, duringRelease)
 		p.expect("a", "v1")
