@@ -40,7 +40,7 @@ func (t *Table) ProtectionLost(service, from, to string) []string {
 	all := func(old, next *ClusterConfig) []string { return LostKeys(old, next, old.guards(), next.guards()) }
 	ofFilters := func(old, next *ClusterConfig) []string { return LostGuards(old.guards(), next.guards()) }
 	for _, h := range t.HostsOf(service) {
-		olds, nexts := h.clustersIn(from), h.clustersIn(to)
+		olds, nexts := h.ClustersIn(from), h.ClustersIn(to)
 		if len(olds) == 0 || len(nexts) == 0 {
 			continue
 		}
@@ -74,7 +74,7 @@ func (s *SplitRule) listsShared(h *Host) bool {
 // clustersOfSplit returns the clusters to which a split can send the requests for a host.
 func (t *Table) clustersOfSplit(h *Host, split Split) (list []*Cluster) {
 	for _, p := range split {
-		switch own, usual := h.clustersIn(p.Domain), t.clusterIn(h.Service, p.Domain, DefaultSubDomain); {
+		switch own, usual := h.ClustersIn(p.Domain), t.clusterIn(h.Service, p.Domain, DefaultSubDomain); {
 		case p.Weight == 0:
 		case len(own) > 0:
 			list = append(list, own...)
@@ -132,7 +132,8 @@ func allowsMore[T any](old, next []T, covers func(old, next T) bool) bool {
 	}))
 }
 
-func (h *Host) clustersIn(domain string) []*Cluster {
+// ClustersIn returns the clusters of a domain that have this host.
+func (h *Host) ClustersIn(domain string) []*Cluster {
 	return slices.DeleteFunc(slices.Clone(h.clusters), func(c *Cluster) bool { return c.Config.Key.Domain != domain })
 }
 
@@ -154,9 +155,9 @@ func (c *ClusterConfig) guards() []Guard {
 // OwnHostsLost returns a note if the own hosts of tenants work in the domain from, but not in the domain to.
 func (t *Table) OwnHostsLost(service, from, to string) (notes []string) {
 	for _, h := range t.HostsOf(service) {
-		nexts := h.clustersIn(to)
+		nexts := h.ClustersIn(to)
 		i := slices.IndexFunc(nexts, (*Cluster).IsRestricted)
-		if i >= 0 && t.tenants.HasOwnHosts() && slices.ContainsFunc(h.clustersIn(from), func(c *Cluster) bool { return !c.IsRestricted() }) {
+		if i >= 0 && t.tenants.HasOwnHosts() && slices.ContainsFunc(h.ClustersIn(from), func(c *Cluster) bool { return !c.IsRestricted() }) {
 			return []string{fmt.Sprintf("own hosts of tenants get 404 in %s, because it has allow_from or listeners", nexts[i].Config.Key.WithGuest())}
 		}
 	}

@@ -205,7 +205,7 @@ func (k *Keeper) checkDomains(r *Record) (notes []string, err error) {
 		return nil, fmt.Errorf("the tenants are already in %s", r.To)
 	}
 	if next, ok := r.Replaced[r.From]; ok && !slices.Contains(slices.Collect(maps.Values(r.Replaced)), r.From) {
-		return nil, fmt.Errorf("an earlier release has taken the tenants of %s to %s; begin there", r.From, next)
+		return nil, fmt.Errorf("an earlier release has taken the tenants of %s to %s; begin there, or let the configuration say the same first", r.From, next)
 	}
 	if _, exists := k.hostsOf(r); !exists {
 		return nil, fmt.Errorf("service %s has no domain %q that shares a host with %s", r.Service, r.From, r.To)
@@ -225,7 +225,24 @@ func (k *Keeper) checkDomains(r *Record) (notes []string, err error) {
 		notes = append(notes, "this counts for site "+r.Site+" only; at the others, start it with the name "+r.Name)
 	}
 	slices.Sort(notes)
-	return notes, nil
+	return notes, k.checkEarlierResults(r, r.Replaced)
+}
+
+// checkEarlierResults refuses a release whose finish would move a host that its steps do not. To then serves in place of the
+// domains that From has replaced, for the hosts that To lists.
+func (k *Keeper) checkEarlierResults(r *Record, results map[string]string) error {
+	for _, named := range slices.Sorted(maps.Keys(results)) {
+		if results[named] != r.From || named == r.To {
+			continue
+		}
+		for _, h := range k.hostsWithTenants(r, named) {
+			if (h.ClusterIn(r.From) == nil) != (h.ClusterIn(r.To) == nil) {
+				return fmt.Errorf("only one of %s and %s lists %s, which the finish would move without a step, because %[1]s serves in place of %[4]s; "+
+					"let the configuration of all load balancers say the same first", r.From, r.To, h.Pattern, named)
+			}
+		}
+	}
+	return nil
 }
 
 // hostsOf returns the hosts that both domains have, and whether there are any.
@@ -403,6 +420,9 @@ func (k *Keeper) lostBy(r *Record) []string {
 func (k *Keeper) finish(r *Record, reason string) error {
 	stages := r.Stages
 	if _, err := k.addStage(r, &Order{Percent: 100}, nil); err != nil {
+		return err
+	}
+	if err := k.checkEarlierResults(r, k.Results(r)); err != nil { // the configuration can have changed since the start
 		return err
 	}
 	if stages[len(stages)-1].Percent == 100 {

@@ -228,14 +228,19 @@ func (k *Keeper) forgetReplaced(ctx context.Context, r Record) bool {
 	return len(r.Replaced) < before && k.follow(ctx, &r, 0, true) == nil
 }
 
-// isFollowed reports whether the configuration sends no tenant to a domain that a release has replaced. So it is if the
-// serving domain is gone: its members can be those of the old one now, and the next release can use its name again.
+// isFollowed reports whether the configuration sends no tenant to a domain that a release has replaced, for the hosts of the serving
+// domain. So it is if that is gone: its members can be those of the old one now, and the next release can use its name again.
 func (k *Keeper) isFollowed(r *Record, domain, serving string) bool {
-	if exists, _ := k.inConfiguration(r, serving); !exists {
-		return true
-	}
-	exists, hasTenants := k.inConfiguration(r, domain)
-	return !exists || !hasTenants && !k.Router.Table().Tenants().DirectoryPlaces()
+	return !slices.ContainsFunc(k.hostsWithTenants(r, domain), func(h *balancer.Host) bool { return h.ClusterIn(serving) != nil })
+}
+
+// hostsWithTenants returns the hosts of a release for which the configuration or the directory can send tenants to a domain.
+func (k *Keeper) hostsWithTenants(r *Record, domain string) []*balancer.Host {
+	table := k.Router.Table()
+	canHaveTenants := func(c *balancer.Cluster) bool { return listsTenants(c.Config) || table.Tenants().DirectoryPlaces() }
+	return slices.DeleteFunc(table.HostsOf(table.ServicesOfReleaseIn(&r.Release, domain)...), func(h *balancer.Host) bool {
+		return !slices.ContainsFunc(h.ClustersIn(domain), canHaveTenants)
+	})
 }
 
 // IsMerged reports whether the domain that has replaced one serves other tenants too. A release back would take those along.
@@ -264,8 +269,12 @@ func (k *Keeper) inConfiguration(r *Record, domain string) (exists, hasTenants b
 	services := table.ServicesOfReleaseIn(&r.Release, domain)
 	for _, c := range table.Clusters() {
 		if c := c.Config; slices.Contains(services, c.Service) && c.Key.Domain == domain && len(c.Hosts) > 0 {
-			exists, hasTenants = true, hasTenants || c.TenantRanges.HasWildcard() || len(c.TenantRanges.IDRanges())+len(c.Tenants)+len(c.Plans) > 0
+			exists, hasTenants = true, hasTenants || listsTenants(c)
 		}
 	}
 	return exists, hasTenants
+}
+
+func listsTenants(c *balancer.ClusterConfig) bool {
+	return c.TenantRanges.HasWildcard() || len(c.TenantRanges.IDRanges())+len(c.Tenants)+len(c.Plans) > 0
 }

@@ -1,0 +1,78 @@
+package release
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"testing"
+
+	"jetway/balancer"
+	"jetway/tenant"
+)
+
+// withClusters returns clusters like "blue/mgt", each with a member and the host of its sub-domain. One that ends in * has the tenants.
+func withClusters(names string) (routing balancer.Config, members []balancer.Member) {
+	routing, _ = configure("")
+	routing.Clusters = nil
+	for name := range strings.FieldsSeq(names) {
+		name, isShared := strings.CutSuffix(name, "*")
+		domain, sub, _ := strings.Cut(name, "/")
+		c := balancer.ClusterConfig{Service: "shop", Key: balancer.ClusterID{Domain: domain, SubDomain: sub}, Hosts: []string{sub + ".test"}, Balance: "round_robin"}
+		if isShared {
+			c.TenantRanges, _ = tenant.ParseRanges("*")
+		}
+		routing.Clusters = append(routing.Clusters, c)
+		members = append(members, balancer.Member{ID: name, Domain: domain, SubDomains: []string{sub}, Host: "127.0.0.1", HTTP: uint16(80 + len(members)), Weight: 1})
+	}
+	return routing, members
+}
+
+func (k *Keeper) useClusters(names string) {
+	routing, members := withClusters(names)
+	k.Router.Configure(routing)
+	k.Router.SetMembers(members)
+}
+
+// releasedToGreen returns a Keeper that has got these clusters after a release from blue to green.
+func releasedToGreen(t *testing.T, clusters string) *Keeper {
+	t.Helper()
+	k := newKeeper(t, t.TempDir())
+	if err := cmp.Or(startRelease(t, 100)(k), finishRelease(t)(k)); err != nil {
+		t.Fatal(err)
+	}
+	k.useClusters(clusters)
+	return k
+}
+
+func TestResultEndsWithItsHosts(t *testing.T) {
+	f := func(clusters string, want bool) {
+		t.Helper()
+		if k := releasedToGreen(t, clusters); k.forgetReplaced(t.Context(), k.all()[0]) != want {
+			t.Errorf("the result is %v", k.all()[0].Replaced)
+		}
+	}
+	f("blue/mgt* green/worker*", true)
+	f("blue/mgt* blue/worker green/worker*", true)
+	f("blue/mgt* blue/worker* green/worker", false)
+	f("blue/mgt* green/mgt green/worker*", false)
+}
+
+func TestFinishMovesOnlyReleasedHosts(t *testing.T) {
+	const blue, refusal = "blue/worker* blue/mgt* ", "lists mgt.test"
+	f := func(clusters, to, want string) *Keeper {
+		t.Helper()
+		k := releasedToGreen(t, clusters)
+		if _, _, err := k.Start(t.Context(), Order{Service: "shop", From: "green", To: to, Percent: 100}); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("got %v, want %s", err, want)
+		}
+		return k
+	}
+	f(blue+"green/worker red/worker red/mgt", "red", refusal)   // it would go to red without a step
+	f(blue+"green/worker green/mgt red/worker", "red", refusal) // it would go back to blue
+	f(blue+"green/worker", "blue", "<nil>")
+	k := f(blue+"green/worker red/worker red/preview", "red", "<nil>")
+	k.useClusters(blue + "green/worker red/worker red/mgt")
+	if err := finishRelease(t)(k); !strings.Contains(fmt.Sprint(err), refusal) {
+		t.Errorf("the finish: %v", err)
+	}
+}
