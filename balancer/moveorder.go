@@ -159,7 +159,10 @@ func (p *movePlan) planService(service string, hosts []*Host) error {
 		case old != nil && old.Config.Key.Domain == m.To:
 			p.isThere = true
 		default:
-			if err := p.planHost(&m, h, old, next, current); err != nil {
+			if c := p.table.lackingCluster(h, &found, next, p.now); c != nil {
+				return fmt.Errorf("no member of %s is up", c.Config.Key)
+			}
+			if err := p.planHost(&m, h, old, current); err != nil {
 				return err
 			}
 			replaces = replaces || moving
@@ -191,11 +194,8 @@ func (p *movePlan) staysNote(host, to string) {
 	p.notes = append(p.notes, host+": stays where it is, because "+to+" does not list this host")
 }
 
-// planHost checks that a host can go from old to next, and sets m.From. old can be nil.
-func (p *movePlan) planHost(m *Move, h *Host, old, next *Cluster, current *activeMove) error {
-	if next.HealthyMembers(p.now) == 0 && !next.Config.Elastic {
-		return fmt.Errorf("no member of %s is up", next.Config.Key)
-	}
+// planHost checks that a host can leave old, and sets m.From. old can be nil.
+func (p *movePlan) planHost(m *Move, h *Host, old *Cluster, current *activeMove) error {
 	if old == nil {
 		return nil
 	}

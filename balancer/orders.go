@@ -110,7 +110,7 @@ func (t *Table) PlanCutover(f *tenant.Found, to, service string) orders.Plan {
 			p.From[h.Service] = from
 		}
 		leaves[[2]string{h.Service, from}] = from != to
-		p.HasMembers = p.HasMembers && (next.HealthyMembers(time.Now().UnixNano()) > 0 || next.Config.Elastic)
+		p.HasMembers = p.HasMembers && t.lackingCluster(h, f, next, time.Now().UnixNano()) == nil
 	}
 	switch {
 	case len(p.From) == 0 && service != "":

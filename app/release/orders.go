@@ -266,6 +266,11 @@ func (k *Keeper) lacksMember(r *Record) (lacking *balancer.Cluster, onlyNew bool
 		default:
 			lacking = to
 		}
+		for _, to := range k.Router.Table().ClustersByRule(h, h.ClusterIn(r.To), nil) {
+			if from := h.ClusterIn(r.From).Counterpart(to); !k.canServe(to, now) && from != nil && k.canServe(from, now) {
+				return to, true
+			}
+		}
 	}
 	if serves {
 		return nil, false
@@ -282,8 +287,11 @@ func (k *Keeper) canServe(c *balancer.Cluster, now int64) bool {
 func (k *Keeper) awaitedCluster(r *Record) *balancer.Cluster {
 	hosts, _ := k.hostsOf(r)
 	for _, h := range hosts {
-		if c := h.ClusterIn(r.To); k.Scaler != nil && !c.CanServe(time.Now().UnixNano()) && k.Scaler.IsStarting(c.Config.Key.Pool()) {
-			return c
+		to := h.ClusterIn(r.To)
+		for _, c := range append(k.Router.Table().ClustersByRule(h, to, nil), to) {
+			if k.Scaler != nil && !c.CanServe(time.Now().UnixNano()) && k.Scaler.IsStarting(c.Config.Key.Pool()) {
+				return c
+			}
 		}
 	}
 	return nil

@@ -76,3 +76,31 @@ func TestFinishMovesOnlyReleasedHosts(t *testing.T) {
 		t.Errorf("the finish: %v", err)
 	}
 }
+
+// ruleToMgt is filters with a rule for the sub-domain mgt.
+type ruleToMgt struct{ balancer.Filters }
+
+func (f ruleToMgt) Common(balancer.Filters) balancer.Filters { return f }
+func (ruleToMgt) SubDomainRules() []balancer.SubDomainRule {
+	return []balancer.SubDomainRule{{SubDomain: "mgt"}}
+}
+
+func TestReleaseNeedsSubDomainOfRule(t *testing.T) {
+	f := func(filters balancer.Filters, membersUp int, want string) {
+		t.Helper()
+		k := newKeeper(t, t.TempDir())
+		routing, members := withClusters("blue/worker* green/worker blue/mgt* green/mgt")
+		for i := range 2 {
+			routing.Clusters[i].Filters, routing.Clusters[2+i].Hosts = filters, nil
+		}
+		k.Router.Configure(routing)
+		k.Router.SetMembers(members[:membersUp])
+		if err := startRelease(t, 10)(k); fmt.Sprint(err) != want {
+			t.Errorf("got %v, want %s", err, want)
+		}
+	}
+	f(ruleToMgt{}, 4, "<nil>")
+	f(ruleToMgt{}, 3, "no member of green/mgt is up")
+	f(ruleToMgt{}, 2, "<nil>") // blue has none either
+	f(nil, 3, "<nil>")
+}
