@@ -110,7 +110,9 @@ func (t *Table) PlanCutover(f *tenant.Found, to, service string) orders.Plan {
 			p.From[h.Service] = from
 		}
 		leaves[[2]string{h.Service, from}] = from != to
-		p.HasMembers = p.HasMembers && t.lackingCluster(h, f, next, time.Now().UnixNano()) == nil
+		if c := t.lackingCluster(h, f, next, time.Now().UnixNano()); c != nil {
+			p.HasMembers, p.Lacking = false, c.Config.Key.String()
+		}
 	}
 	switch {
 	case len(p.From) == 0 && service != "":

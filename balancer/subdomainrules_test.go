@@ -28,7 +28,7 @@ func TestOrdersNeedSubDomainOfRule(t *testing.T) {
 		if _, err := table.PlanMove(MoveOrder{Tenant: "t5", ID: 5, To: "new"}); fmt.Sprint(err) != want {
 			t.Errorf("move: got %v, want %s", err, want)
 		}
-		if p := table.PlanCutover(new(table.Tenants().Peek("t5")), "new", ""); p.HasMembers != (lacking == "") {
+		if p := table.PlanCutover(new(table.Tenants().Peek("t5")), "new", ""); p.HasMembers != (lacking == "") || p.Lacking != lacking {
 			t.Errorf("cutover: %+v", p)
 		}
 	}

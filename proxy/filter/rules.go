@@ -91,6 +91,16 @@ func (list Rules) Splits() (splits []balancer.SplitRule) {
 	return splits
 }
 
+// SubDomainRules returns the rules that have a sub-domain, see balancer.Table.ClustersByRule.
+func (c *Chain) SubDomainRules() (list []balancer.SubDomainRule) {
+	for i := 0; c.rules != nil && i < len(c.rules.all); i++ {
+		if r := c.rules.all[i]; r.Route.SubDomain != "" {
+			list = append(list, balancer.SubDomainRule{SubDomain: r.Route.SubDomain, Split: r.Route.Split, Plans: r.Match.Plans})
+		}
+	}
+	return list
+}
+
 // SplitOf returns the split of the rule with an ID; nil: there is none.
 func (c *Chain) SplitOf(ruleID string) balancer.Split {
 	for i := 0; c.rules != nil && i < len(c.rules.all); i++ {

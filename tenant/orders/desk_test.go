@@ -27,6 +27,15 @@ func TestOldDomainInDoubt(t *testing.T) {
 	}
 }
 
+func TestRefusalNamesClusterWithoutMember(t *testing.T) {
+	for lacking, want := range map[string]string{"new/mgt": "no member of new/mgt is up", "": "no member of new is up"} {
+		answers := []Answer{{Plan: Plan{From: map[string]string{"app": "old"}, Lacking: lacking}}}
+		if _, err := commonPlan(&Order{To: "new"}, answers); err == nil || err.Error() != want {
+			t.Errorf("got %v, want %s", err, want)
+		}
+	}
+}
+
 func TestFailedCutoverLeavesThePauseAsItWas(t *testing.T) {
 	f := func(pausedIn, cutoverIn string) {
 		t.Helper()
