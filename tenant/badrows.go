@@ -19,7 +19,7 @@ const (
 // BadRow is a name whose last lookup has failed.
 type BadRow struct {
 	Name, Cause string
-	IsCertain   bool // the source has responded with something unusable; otherwise a client can have invented the name
+	IsCertain   bool // it is cached, or the source has responded with something unusable; otherwise a client can have invented the name
 	at          time.Time
 }
 
@@ -54,10 +54,13 @@ func isOfRow(err error) bool {
 }
 
 func (b *badRows) add(name string, err error) {
-	row := BadRow{name, errorText(err), isOfRow(err), time.Now()}
+	b.put(BadRow{name, errorText(err), isOfRow(err), time.Now()})
+}
+
+func (b *badRows) put(row BadRow) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.list = append(slices.DeleteFunc(b.list, func(r BadRow) bool { return r.Name == name || !r.IsCertain && !row.IsCertain }), row)
+	b.list = append(slices.DeleteFunc(b.list, func(r BadRow) bool { return r.Name == row.Name || !r.IsCertain && !row.IsCertain }), row)
 	if len(b.list) > badRowsMax {
 		b.list = slices.Delete(b.list, 0, 1)
 	}

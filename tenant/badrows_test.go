@@ -69,3 +69,18 @@ func TestRefreshOfBadRowIsNoOutage(t *testing.T) {
 		}
 	})
 }
+
+// A cached entry that the source refuses stays in use, and the source counts as up. So only its row can tell of it.
+func TestRefusedRefreshIsNamed(t *testing.T) {
+	s := newFakeSource(2)
+	inCache(t, testCacheConfig(), s, func(c *Cache) {
+		ask(c, "t1")
+		ask(c, "t2")
+		s.set(func(s *fakeSource) { s.errOf = map[string]error{"t1": fmt.Errorf("%w: status 403", ErrRefusedName)} })
+		time.Sleep(time.Second)
+		c.refreshOne(c.ctx, "t1")
+		if rows := c.BadRows(); !c.Status().Up || len(rows) != 1 || rows[0].Name != "t1" {
+			t.Errorf("%+v", c.Status())
+		}
+	})
+}

@@ -1,6 +1,7 @@
 package tenant
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,6 +19,7 @@ type fakeSource struct {
 	mu      sync.Mutex // guards all below
 	tenants map[string]Entry
 	err     error
+	errOf   map[string]error // by name
 	delay   time.Duration
 
 	asked, running, most atomic.Int64
@@ -45,7 +47,7 @@ func (s *fakeSource) Lookup(ctx context.Context, name string) (Entry, error) {
 	}
 	s.mu.Lock()
 	e, ok := s.tenants[name]
-	err, delay := s.err, s.delay
+	err, delay := cmp.Or(s.err, s.errOf[name]), s.delay
 	s.mu.Unlock()
 	if delay > 0 {
 		select {

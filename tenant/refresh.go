@@ -44,7 +44,9 @@ func (c *Cache) refreshOne(ctx context.Context, name string) {
 	began, wasUp := time.Now(), c.sourceRetryAt.Load() == 0
 	e, err := c.queryForRefresh(ctx, name)
 	if c.canBeDueToName(err, wasUp) {
-		c.probeOther(ctx, name)
+		if c.probeOther(ctx, name); c.lastSuccessStartedAt.Load() >= began.UnixNano() { // so no outage shows that its entry is kept
+			c.stats.badRows.put(BadRow{name, errorText(err), true, time.Now()})
+		}
 	}
 	gone := errors.Is(err, ErrNotFound) && (c.believesMissing || c.othersExist(ctx, name))
 	if err != nil && !gone {

@@ -134,16 +134,27 @@ func (s *httpSource) Lookup(ctx context.Context, name string) (tenant.Entry, err
 	if err == nil {
 		err = readPlace(&e, &s.columns, body)
 	}
-	if stem, ok := strings.CutSuffix(name, ".json"); ok && err == nil { // Django and Rails take this for a format, and respond for the stem
-		if ofStem, err := s.get(ctx, s.urlFor(stem)); err == nil {
-			if other, _ := parseEntry(stem, ofStem); other.ID == e.ID && other.TextID == e.TextID {
-				return tenant.Entry{}, tenant.ErrNotFound
-			}
-		} else if !errors.Is(err, tenant.ErrNotFound) {
-			return tenant.Entry{}, refusal{err}
-		}
+	if stem, ok := strings.CutSuffix(name, ".json"); ok && err == nil {
+		err = s.checkNotOf(ctx, stem, body)
 	}
 	return e, err
+}
+
+// checkNotOf returns tenant.ErrNotFound if a response is that for another name. Django and Rails take the ending .json for a format.
+func (s *httpSource) checkNotOf(ctx context.Context, name string, body []byte) error {
+	e, err := parseEntry(name, body)
+	if err != nil { // it has its own name
+		return nil
+	}
+	if body, err = s.get(ctx, s.urlFor(name)); errors.Is(err, tenant.ErrNotFound) {
+		return nil
+	} else if err != nil {
+		return refusal{err}
+	}
+	if other, _ := parseEntry(name, body); other == e {
+		return tenant.ErrNotFound
+	}
+	return nil
 }
 
 // LookupHost implements tenant.HostSource.
@@ -161,7 +172,7 @@ func (s *httpSource) LookupHost(ctx context.Context, host string) (tenant.OwnHos
 	return parseTarget(host, a.Tenant, a.Target)
 }
 
-// get returns the body of a response with status 200. For status 404, it returns
+// get returns the body of a response with status 200. For status 404 or 410, it returns
 // tenant.ErrNotFound.
 func (s *httpSource) get(ctx context.Context, url string) ([]byte, error) {
 	var wasSent atomic.Bool
@@ -196,7 +207,7 @@ func (s *httpSource) get(ctx context.Context, url string) ([]byte, error) {
 	switch {
 	case err != nil:
 		return nil, failure(err)
-	case res.StatusCode == http.StatusNotFound:
+	case res.StatusCode == http.StatusNotFound, res.StatusCode == http.StatusGone:
 		return nil, tenant.ErrNotFound
 	case res.StatusCode != http.StatusOK:
 		return nil, statusError(res.StatusCode)

@@ -71,7 +71,7 @@ func (s statusError) Error() string {
 
 // forAlias is like forName, but an ID of the wrong form is an unknown one, and so is a key that is gone.
 func (s statusError) forAlias() error {
-	if s == http.StatusBadRequest || s == http.StatusUnprocessableEntity || s == http.StatusNoContent || s == http.StatusGone {
+	if s == http.StatusBadRequest || s == http.StatusUnprocessableEntity || s == http.StatusNoContent {
 		return tenant.ErrNotFound
 	}
 	return s.forName()
