@@ -413,12 +413,12 @@ func TestVaryOnTenantOfHeader(t *testing.T) {
 	t.Parallel()
 	s := start(t, plan{app: lasting(), balancer: "trusted_proxies: [127.0.0.1],", tenants: "directory: {file: tenants.csv}, headers: {id: X-Org-Id}",
 		services: `app: {hosts: [app.test], identify: [{path: "/t/{tenant}"}, {header: X-Tenant-Slug}, {cookie: org}], domains: {web: {}}, affinity: {mode: none},
-			request_headers: {X-Fixed: a, X-Plan: "of {tenant}"}}`})
+			request_headers: {Accept-Encoding: gzip, X-Database: main}}`})
 	const header, cookie = "\nX-Tenant-Slug: acme", "\nCookie: org=acme"
-	for _, vary := range []string{"X-Org-Id" + header, "X-Org-Id" + cookie, "X-Org-Id", "X-Plan" + header, "X-Org-Id,Cookie" + cookie} {
+	for _, vary := range []string{"X-Org-Id" + header, "X-Org-Id" + cookie, "X-Org-Id", "X-Database" + header, "X-Org-Id,Cookie" + cookie} {
 		s.want("GET /?Vary="+vary, "status 200", "private")
 	}
-	for _, vary := range []string{"X-Tenant-Slug" + header, "X-Org-Id,X-Tenant-Slug" + header, "X-Fixed" + cookie} {
+	for _, vary := range []string{"X-Tenant-Slug" + header, "X-Org-Id,X-Tenant-Slug" + header, "Accept-Encoding" + cookie} {
 		s.want("GET /?Vary="+vary, "status 200", "!private")
 	}
 	s.want("GET /t/acme/?Vary=X-Org-Id", "status 200", "!private")

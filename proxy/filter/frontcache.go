@@ -29,8 +29,8 @@ func (r *Runner) VariesOnIdentity(h *http1.Response, of *tenant.Found, rules *ht
 		return !variesOn(h, func(name []byte) bool { return http1.EqualFold(name, header) })
 	}
 	return (r.login.verified || r.login.passed || of.DependsOnHeader(isLacking)) && variesOn(h, func(name []byte) bool {
-		return isOneOf(name, rules.TenantHeaders[0], rules.TenantHeaders[1], rules.ProofHeader) ||
-			slices.ContainsFunc(r.edits, func(e edit) bool { return len(e.value) > 0 && !e.isFixed && http1.SameHeader(name, e.name) })
+		return isOneOf(name, rules.TenantHeaders[0], rules.TenantHeaders[1], rules.ProofHeader) || !isOneOf(name, "accept-encoding") &&
+			slices.ContainsFunc(r.edits, func(e edit) bool { return len(e.value) > 0 && http1.SameHeader(name, e.name) })
 	})
 }
 

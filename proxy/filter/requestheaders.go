@@ -63,7 +63,6 @@ func (list RequestHeaders) New(*Env) (Filter, error) {
 				}
 			}
 			x.addEdit(h.Name, begin, h.Add)
-			x.edits[x.editOf(h.Name)].isFixed = !h.Add && !strings.Contains(h.Value, "{") && (x.rule == nil || len(x.rule.Match.Plans) == 0)
 		}
 		return nil
 	}}, nil
