@@ -24,7 +24,6 @@ type counted struct {
 	out      int64 // bytes to the client
 	status   bool
 	admitted bool // by a quota
-	leftHeld bool // its client has left during a pause, so it counts like one that has waited in vain
 	keptOut  bool // a guard has ended it (a login, CORS or the client's address), or it has ended before its login
 
 	queueTime, memberTime time.Duration
@@ -149,7 +148,7 @@ func (x *exchange) countEnd(total time.Duration) {
 	switch {
 	case x.fault == noFault:
 	case x.fault == clientGone:
-		if s.Reason = x.fault.code(); c.leftHeld {
+		if s.Reason = x.fault.code(); c.queueTime > 0 && x.attempts == 0 && !c.status && !x.response.started { // like one that has waited in vain
 			s.Counts[meter.Refused] = 1
 		}
 	case x.response.started:

@@ -233,11 +233,9 @@ func (r *request) hold(table *balancer.Table, since time.Time) fault {
 	if end := r.endByOfRoute(); !end.IsZero() && end.Before(by) {
 		by = end
 	}
-	f := r.waitWhile(func() bool {
+	return r.waitWhile(func() bool {
 		return table.OrdersOf(&d.Tenant) == d.Orders && (table.Orders().Waiting() || d.Orders.Holds(d.Service(), r.isPassedOn()))
 	}, stopPoll, by, tenantPaused)
-	r.counted.leftHeld = f == clientGone
-	return f
 }
 
 // waitWhile waits until waits returns false. It asks after each change of orders, and at least every poll. At by, it returns late.
