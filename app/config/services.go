@@ -195,8 +195,16 @@ func (c *Config) keepSessionsForReleases() {
 			}
 		}
 	}
+	domains := map[[2]string]bool{} // with such a host, whose rules can lead to a sub-domain without hosts
 	for i := range c.Clusters {
-		c.Clusters[i].Affinity.SetCookieEvenForOneMember = slices.ContainsFunc(c.Clusters[i].Hosts, func(host string) bool { return hasSpare[host] })
+		if cl := &c.Clusters[i]; slices.ContainsFunc(cl.Hosts, func(host string) bool { return hasSpare[host] }) {
+			cl.Affinity.SetCookieEvenForOneMember, domains[[2]string{cl.Service, cl.Key.Domain}] = true, true
+		}
+	}
+	for i := range c.Clusters {
+		if cl := &c.Clusters[i]; len(cl.Hosts) == 0 {
+			cl.Affinity.SetCookieEvenForOneMember = domains[[2]string{cl.Service, cl.Key.Domain}]
+		}
 	}
 }
 
