@@ -17,6 +17,7 @@ func startPrefixed(t *testing.T) *site {
 			rules: [{path_prefix: /ruled, domain: ruled, ` + strip + `}, {path_prefix: /wiki, domain: wiki}, {path: /login, limits: {body: 1KiB}}]},
 		dex: {hosts: [app.test/dex, app.test/shop/admin], domains: {dex: {}}},
 		shop: {hosts: [app.test/shop], ` + strip + `, domains: {shop: {}}, rules: [{path_prefix: /shop/up, url_rewrite: {replace_prefix_match: /up}},
+			{path_prefix: /shop/blog, url_rewrite: {replace_prefix_match: /blog, hostname: blog.test}, request_headers: {remove: [X-Forwarded-Prefix]}},
 			{path_prefix: /shop/café, url_rewrite: {replace_prefix_match: /bar}, request_headers: {X-Forwarded-Prefix: /outer}}]},
 		gated: {hosts: [app.test/gated], ` + strip + `, forward_auth: LOGIN, domains: {gated: {}}},
 		kept: {hosts: [app.test/kept], ` + strip + `, rewrite: {location: false}, domains: {kept: {}}},
@@ -82,6 +83,8 @@ func TestPathsInRequests(t *testing.T) {
 	f("/shop", "Destination: /shop/caf%C3%A9/b", "Destination: /shop/caf%C3%A9/b")
 	f("/shop/caf%c3%a9", "Destination: /shop/caf%c3%a9/b", "Destination: /bar/b")
 	f("/shop/caf%C3%A9", "X-Forwarded-Prefix: /told", "X-Forwarded-Prefix: /outer")
+	f("/shop/up", "X-Forwarded-Prefix: /told", "X-Forwarded-Prefix: /shop")
+	f("/shop/blog", "X-Forwarded-Prefix: /told", "X-Forwarded-Prefix: /shop/blog")
 	f("/shop", "If: </shop/a> (<urn:uuid:1>)", "If: </a> (<urn:uuid:1>)")
 	f("/in", "Destination: http://app.test/in/b", "Destination: http://inner.test:81/v2/b")
 	f("www.acme.test", "Destination: /b", "Destination: /site/b")

@@ -14,10 +14,9 @@ import (
 
 // edit is the change of one header.
 type edit struct {
-	name    string
-	value   []byte // empty: none
-	add     bool   // the values that the header has stay before it
-	isFixed bool   // all requests for this URL get the same value
+	name  string
+	value []byte // empty: none
+	add   bool   // the values that the header has stay before it
 }
 
 // SetHeader sets a header for the member; "" only removes it. It replaces all that the member could take for
@@ -204,7 +203,7 @@ func (r *Runner) ChangesPath() bool { return r.path.isSet }
 // Prefixes returns the arguments of ReplacePrefix, if a filter has called it. If its rule only repeats the rewrite of the service, they
 // are those of the service, because the application has paths outside of the rule.
 func (r *Runner) Prefixes() (old, new string, ok bool) {
-	if r.path.isPrefix && r.rule != nil {
+	if r.path.isPrefix {
 		if new, ok := r.repeatedPrefix(r.rule); ok {
 			return r.Route.Host.Folder(), new, true
 		}

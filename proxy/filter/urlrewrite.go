@@ -98,7 +98,10 @@ func (s *URLRewrite) New(*Env) (Filter, error) {
 			return redirectTo(302, joinOrigin(x.origin())+string(x.SentPath)+"/"+x.query())
 		default:
 			x.ReplacePrefix(old, s.Path.Prefix)
-			if i := x.editOf("X-Forwarded-Prefix"); i < 0 || x.edits[i].add { // else request_headers has said what members get
+			if _, repeats := x.repeatedPrefix(x.rule); repeats {
+				old = x.Route.Host.Folder()
+			}
+			if i := x.editOf("X-Forwarded-Prefix"); i < 0 || x.edits[i].add || len(x.edits[i].value) == 0 { // else request_headers has set it
 				x.SetHeader("X-Forwarded-Prefix", old)
 			}
 		}
@@ -155,27 +158,38 @@ func (r *Runner) CheckPublicPath(routed *balancer.Request) balancer.RouteResult 
 }
 
 // repeatedPrefix returns the replace_prefix_match of the service, if a rule gives the same members the same paths with its own.
-func (r *Runner) repeatedPrefix(of *rule) (prefix string, ok bool) {
-	own := of.Filters.URLRewrite
-	if own == nil || own.Path.Prefix == "" || of.Route.Split != nil || of.Route.SubDomain != "" {
+// The rule can be nil.
+func (x *Exchange) repeatedPrefix(of *rule) (prefix string, ok bool) {
+	if of == nil || x.Route.Cluster == nil || of.Route.Split != nil || of.Route.SubDomain != "" {
 		return "", false
 	}
-	below, isBelow := strings.CutPrefix(of.prefix, r.Route.Host.Folder())
+	own := of.Filters.URLRewrite
+	chain, _ := x.Route.Cluster.Config.Filters.(*Chain)
+	if own == nil || own.Path.Prefix == "" || chain == nil {
+		return "", false
+	}
+	below, isBelow := strings.CutPrefix(of.prefix, x.Route.Host.Folder())
 	prefix, ok = strings.CutSuffix(strings.TrimSuffix(own.Path.Prefix, "/"), below)
-	return prefix, ok && isBelow && r.chain.replacesPrefixWith(prefix)
+	return prefix, ok && isBelow && chain.replacesPrefixWith(prefix) && chain.urlRewrite().Hostname == own.Hostname
 }
 
 // replacesPrefixWith reports whether the chain has this replace_prefix_match, apart from a slash at its end.
 func (c *Chain) replacesPrefixWith(prefix string) bool {
+	s := c.urlRewrite()
+	return s != nil && s.Path.Prefix != "" && strings.TrimSuffix(s.Path.Prefix, "/") == prefix
+}
+
+// urlRewrite returns that of the chain; nil: it has none.
+func (c *Chain) urlRewrite() *URLRewrite {
 	for _, f := range c.filters {
 		if f == nil {
 			continue
 		}
 		if s, ok := f.settings.(*URLRewrite); ok {
-			return s.Path.Prefix != "" && strings.TrimSuffix(s.Path.Prefix, "/") == prefix
+			return s
 		}
 	}
-	return false
+	return nil
 }
 
 // asksLogin reports whether requests with these filters and this rule have a login. The rule can be nil.
