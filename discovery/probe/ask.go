@@ -77,7 +77,9 @@ func (p *Prober) probe(ctx context.Context, j *job, t *balancer.CheckTarget, sen
 	sendRequest = sendRequest || h.Type == balancer.CheckHTTP || h.Type == balancer.CheckGRPC
 	if h.Type == balancer.CheckTLS || t.Endpoint.TLS && sendRequest {
 		c, err := p.handshake(ctx, conn, j, t.Endpoint, h.Host)
-		if err != nil {
+		if h.Type == balancer.CheckTCP && t.Endpoint.MemberTLS.HostAsSNI && isAlert(err) { // it may accept only the names that clients use
+			return balancer.CheckResult{RequestSent: true, Detail: "responds", Took: time.Since(began)}, true
+		} else if err != nil {
 			return balancer.CheckResult{Err: shortError(err, t), NoResponse: timedOut(err), RequestSent: true}, true
 		}
 		conn = c
@@ -318,6 +320,12 @@ func shortError(err error, t *balancer.CheckTarget) error {
 		return op.Err
 	}
 	return err
+}
+
+// isAlert reports whether the member has refused a handshake.
+func isAlert(err error) bool {
+	op, is := errors.AsType[*net.OpError](err)
+	return is && op.Op == "remote error"
 }
 
 func timedOut(err error) bool {

@@ -530,3 +530,21 @@ func TestGRPCService(t *testing.T) {
 		}
 	}
 }
+
+// A check of type tcp has no host, so with "sni: host" a member can refuse its handshake and still serve all clients.
+func TestMemberThatRefusesOtherNames(t *testing.T) {
+	t.Parallel()
+	m := httptest.NewUnstartedServer(nil)
+	m.TLS = &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return nil, errors.New("unknown name") }}
+	m.StartTLS()
+	defer m.Close()
+	s := newSite(t, standard(balancer.CheckTCP), x509.NewCertPool())
+	for _, byHost := range []bool{true, false} {
+		target := &balancer.CheckTarget{Health: standard(balancer.CheckTCP), Endpoint: &balancer.Endpoint{}}
+		e := target.Endpoint
+		e.Address, e.TLS, e.MemberTLS.HostAsSNI, target.Health.Timeout = m.Listener.Addr().String(), true, byHost, time.Minute
+		if r, _ := s.prober.probe(t.Context(), &job{}, target, true); (r.Err == nil) != byHost {
+			t.Errorf("with the host as the name (%t), the check gives %v", byHost, r.Err)
+		}
+	}
+}
