@@ -295,6 +295,7 @@ func TestWarnings(t *testing.T) {
 	f(strings.Replace(plain, "{address: \":443\"", "{redirect: https, address: \":443\"", 1), "redirects nothing, because it has tls")
 	const app = "services: {app: {hosts: [app.test], members: [10.0.0.1:80], "
 	f(app+"request_headers: {X-Client: $remote_addr, X-Price: $5}}}", "$remote_addr as this text")
+	f(app+`request_headers: {X-Stage: "${A:-{host}}", X-Other: "{host}${A:-b}{host}"}}}`, "ends at the first }")
 	f(app+`request_headers: {X-Client: "{header_X-In}"}}}`, "{header_X-In} as this text")
 	f(app+`rules: [{path_regex: '~* \.php$', respond: 403}]}}`, "begins with the ~ of nginx")
 	f(app+"}}\nloadbalancer: {listeners: [{address: ':443'}]}", "plain HTTP on the port of HTTPS")

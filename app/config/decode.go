@@ -337,6 +337,9 @@ func (d *decoder) text(k *key, n *yaml.Node) (text string, expanded, ok bool) {
 	}
 	if expanded {
 		d.environment.add(k.name, text, n.Value)
+		if hasBraceInDefault(n.Value) {
+			d.warn(n, "the default of a variable ends at the first }, and cannot have another variable", "a default without braces")
+		}
 	}
 	if expanded && text == "" && !strings.Contains(n.Value, ":-") {
 		d.warnOfEmptyVariable(k, n)

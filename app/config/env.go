@@ -126,6 +126,16 @@ func expandVariables(s string, env func(string) (string, bool)) (text string, ex
 	}
 }
 
+// hasBraceInDefault reports whether a value has something like ${A:-${B}}, which a shell would read otherwise.
+func hasBraceInDefault(s string) bool {
+	for part := range strings.SplitSeq(strings.ReplaceAll(s, "$${", ""), "}") {
+		if _, inside, _ := strings.Cut(part, "${"); strings.Contains(inside, "{") {
+			return true
+		}
+	}
+	return false
+}
+
 func lookupVariable(name string, env func(string) (string, bool)) (string, bool) {
 	if env == nil || !isVariableName(name) {
 		return "", false
