@@ -54,7 +54,7 @@ services: {app: {domains: {d: {hosts: [as.example.com]}}}}
 			}
 			return
 		}
-		if code != 0 {
+		if code != 0 || strings.Contains(out, "preferred_lft 0") != strings.Contains(virtual, ":") {
 			t.Fatalf("it exits with %d: %s", code, out)
 		}
 		file := write("keepalived.conf", out)

@@ -43,7 +43,7 @@ type keepalivedValues struct {
 	VirtualRouterID, Priority                              int
 	Peers                                                  []string
 	TrackFile, PriorityLossFile, Flock                     string
-	UseScript                                              bool
+	UseScript, IsIPv6                                      bool
 }
 
 func newKeepalivedValues(cfg *config.Config, file string, more []string) (*keepalivedValues, error) {
@@ -96,7 +96,7 @@ func newKeepalivedValues(cfg *config.Config, file string, more []string) (*keepa
 	if len(k.Peers) > 0 && listen.Addr().IsUnspecified() {
 		return nil, fmt.Errorf("cannot send advertisements from standby.listen %q: expected the address of this host", s.Listen)
 	}
-	k.OwnAddress = listen.Addr().String()
+	k.OwnAddress, k.IsIPv6 = listen.Addr().String(), s.VirtualAddress.Addr().Is6()
 	return k, nil
 }
 
@@ -112,7 +112,7 @@ global_defs {
     enable_script_security
     vrrp_garp_master_repeat 3
     vrrp_garp_master_refresh 10     # for switches that forget the address
-    vrrp_rt_priority 50             # advertisements must not be late
+    vrrp_rt_priority 50             # advertisements must not be late; without CAP_SYS_RESOURCE, restart rather than reload
     vrrp_rlimit_rttime 1000000      # 10 ms, the default, ends keepalived on a busy host
     vrrp_no_swap
 }
@@ -168,7 +168,7 @@ vrrp_instance jetway {
     }
 {{- end}}
     virtual_ipaddress {
-        {{.VirtualAddress}} dev {{.Interface}}
+        {{.VirtualAddress}} dev {{.Interface}}{{if .IsIPv6}} preferred_lft 0   # or connections to members would come from it{{end}}
     }
 {{- if .UseScript}}
     track_script {
