@@ -140,6 +140,9 @@ func (cl *client) findSocket(ctx context.Context, want wantedJetway, paths []str
 	case 0:
 		return nil
 	case 1:
+		if base, err := baseURLFromAddress(match[0].AdminAddress); want.any && err == nil { // the default address was a guess
+			cl.baseURL = base
+		}
 		cl.useSocket(match[0].socket)
 		return nil
 	}
