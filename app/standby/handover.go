@@ -80,7 +80,14 @@ func (a *Address) Handover(ctx context.Context, o HandoverRequest, requestWait t
 	if o.RequestWaitSeconds > 0 {
 		m.requestWait = time.Duration(o.RequestWaitSeconds * float64(time.Second))
 	}
-	return a.moveClients(ctx, m)
+	r, err = a.moveClients(ctx, m)
+	for err == nil && r.Peer == "" && a.cfg.VirtualAddress.IsValid() {
+		if !a.released.Load() || !pause(ctx, 10*time.Millisecond) {
+			return r, fmt.Errorf("no peer reports that it has %s, so this host can take it back; check that keepalived runs at the peers", a.cfg.VirtualAddress)
+		}
+		r.Peer = a.activePeer()
+	}
+	return r, err
 }
 
 // clientMove says how the clients and the address move to a peer.

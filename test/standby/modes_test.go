@@ -157,6 +157,18 @@ func testMembers(t *testing.T, w *world) {
 	})
 }
 
+// TestHandoverToPeerWithoutKeepalived: the command must fail, or the operator would switch off the only host that can have the address.
+func TestHandoverToPeerWithoutKeepalived(t *testing.T) {
+	onlyLong(t)
+	w := newWorld(t, setup{})
+	active, other := w.active()
+	other.killKeepalived()
+	if out, err := active.command("handover", "--drain", "100ms"); err == nil || !strings.Contains(out, "keepalived runs at the peers") {
+		t.Errorf("handover: %v, %s", err, out)
+	}
+	active.takesOver(t)
+}
+
 // TestHandoverWithoutRights: without CAP_NET_ADMIN, a handover loses almost no
 // request, and says what it did instead. A request that does not end prevents
 // it, unless it is forced.
