@@ -8,6 +8,10 @@ import (
 
 // prepareRoutes prepares the routing table, and the filters and static members with it.
 func (lb *loadBalancer) prepareRoutes(c *change) (commit, abort func(), err error) {
+	members := membersForReleases(c.next)
+	if err := lb.releases.CheckMembers(members, c.routing.Clusters); err != nil && !c.undoes {
+		return nil, nil, err
+	}
 	chains, err := c.next.NewFilters(lb.filters)
 	if err != nil {
 		return nil, nil, err
@@ -21,7 +25,7 @@ func (lb *loadBalancer) prepareRoutes(c *change) (commit, abort func(), err erro
 		lb.filters.Commit(chains)
 		lb.members.SetStatic(c.next.AllStaticMembers())
 	}
-	return func() { lb.releases.Reconfigure(c.next.MemberChecksums(), c.undoes, apply) }, nil, nil
+	return func() { lb.releases.Reconfigure(members, c.undoes, apply) }, nil, nil
 }
 
 // memberUnion returns old plus the members of next that are new.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -19,16 +20,6 @@ import (
 // balancer notes what it sees. Only it writes its notes, and they tell a peer that has been away which members are released.
 
 const sightingKind = "release_result"
-
-// Members has checksums of the members that the configuration gives each domain, with spaces between them: first one of all, then
-// one of each. It is empty if they announce themselves.
-type Members map[string]string
-
-// haveCommon reports whether two values of Members have a member in common.
-func haveCommon(a, b string) bool {
-	others := strings.Fields(b)
-	return slices.ContainsFunc(strings.Fields(a), func(sum string) bool { return slices.Contains(others, sum) })
-}
 
 // resultID names a result: that a domain serves in place of another one.
 type resultID struct {
@@ -48,6 +39,8 @@ type sighting struct {
 	// The members of Domain and of Serving, when the result has last counted there.
 	Old string `json:"old"`
 	New string `json:"new"`
+	// The versions of the members. A configuration that is in doubt does not change them.
+	Replacements []replacement `json:"replacements,omitempty"`
 	// When the configuration has followed, in Unix milliseconds, and the members of Domain then. 0: it has not.
 	FollowedAt int64  `json:"followed_at,omitempty"`
 	Followed   string `json:"followed,omitempty"`
@@ -55,16 +48,6 @@ type sighting struct {
 
 // hasMovedMembers reports whether the configuration has followed with other members.
 func (s sighting) hasMovedMembers() bool { return s.FollowedAt != 0 && s.Followed != s.Old }
-
-// hasMadeRoom reports whether the released members have gone to Domain, and Serving has others in their place. Domain can
-// still have old members then, in sub-domains that were not released.
-func (s sighting) hasMadeRoom(now Members) bool {
-	_, released, _ := strings.Cut(s.New, " ")
-	if own := slices.DeleteFunc(strings.Fields(released), func(sum string) bool { return haveCommon(sum, s.Old) }); len(own) > 0 {
-		released = strings.Join(own, " ") // the others are in Domain anyway
-	}
-	return s.New != s.Old && haveCommon(now[s.Domain], released) && now[s.Serving] != "" && !haveCommon(now[s.Serving], released)
-}
 
 // Reconfigure calls apply, which gives the Router another configuration, with these members. undoes says that this was in
 // use a moment ago, and that the one since was a mistake.
@@ -113,10 +96,13 @@ func (k *Keeper) sight(r *Record, domain string, undoes bool) (s sighting, isNew
 	defer k.mu.Unlock()
 	s = sighting{resultID: resultOf(r, domain), Node: k.Node}
 	last, isKnown := k.sightings[s.resultID][k.Node]
-	s.Old, s.New = k.Members[domain], k.Members[s.Serving]
+	s.Old, s.New, s.Replacements = k.Members[domain], k.Members[s.Serving], last.Replacements
 	hasEnded := k.hasEndedLocked(s.resultID)
 	switch {
 	case serves && (!hasEnded || undoes && isKnown && s.Old == last.Old && s.New == last.New):
+		if k.doubtLocked(s.resultID, k.Members) == "" {
+			s.Replacements = k.replacementsLocked(r, domain, last.Replacements)
+		}
 	case isKnown && last.FollowedAt != 0 && (serves || last.Followed == s.Old):
 		return last, false
 	case isKnown:
@@ -126,7 +112,7 @@ func (k *Keeper) sight(r *Record, domain string, undoes bool) (s sighting, isNew
 	default: // the configuration can be older than the release
 		return s, false
 	}
-	return s, s != last
+	return s, !reflect.DeepEqual(s, last)
 }
 
 func (k *Keeper) useSighting(_, stored store.Record, _ store.Origin) {
@@ -146,17 +132,18 @@ func (k *Keeper) useSighting(_, stored store.Record, _ store.Origin) {
 }
 
 // hasEndedLocked reports whether the configuration of this load balancer has followed a result.
-func (k *Keeper) hasEndedLocked(of resultID) bool {
-	members := k.Members[of.Domain]
+func (k *Keeper) hasEndedLocked(of resultID) bool { return k.endsWithLocked(of, k.Members) }
+
+// endsWithLocked is hasEndedLocked for a configuration with these members.
+func (k *Keeper) endsWithLocked(of resultID, now Members) bool {
+	members := now[of.Domain]
 	for _, s := range k.sightings[of] {
 		switch {
-		case haveCommon(members, s.New) && (members == s.New && s.New != s.Old || !haveCommon(members, s.Old)): // released members have replaced the old ones
-			return true
-		case s.hasMadeRoom(k.Members):
+		case haveMoved(s.Replacements, now):
 			return true
 		case s.FollowedAt == 0:
 		case s.Node == k.Node:
-			if isTakenBack := s.hasMovedMembers() && members == s.Old && k.Members[of.Serving] == s.New; !isTakenBack {
+			if isTakenBack := s.hasMovedMembers() && members == s.Old && now[of.Serving] == s.New; !isTakenBack {
 				return true
 			}
 		// If the old members have got the new version, nothing shows this. One that was running gets the change itself.

@@ -2,6 +2,8 @@ package release
 
 import (
 	"cmp"
+	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -30,10 +32,41 @@ type pair struct {
 
 func (p *pair) keeper(name string) *Keeper { return p.ProcessOf(p.hosts[name]).Value.(*Keeper) }
 
-func (p *pair) configure(k *Keeper, members Members, undoes bool) {
-	routing, _ := configure("blue")
-	routing.Clusters = slices.DeleteFunc(routing.Clusters, func(c balancer.ClusterConfig) bool { return members[c.Key.Domain] == "" })
+// withSubDomains returns the configuration of a file. Members like "mgt1" are in a sub-domain of their own.
+func withSubDomains(file Members) (balancer.Config, Members) {
+	members := maps.Clone(file)
+	var clusters []string
+	for domain, list := range file {
+		for member := range strings.FieldsSeq(list) {
+			key := domain + "/worker"
+			if strings.Contains(member, "+") {
+				continue
+			} else if strings.HasPrefix(member, "mgt") {
+				key = domain + "/mgt"
+			}
+			if members[key] += " " + member; domain == "blue" {
+				key += "*"
+			}
+			clusters = append(clusters, key)
+		}
+	}
+	slices.Sort(clusters)
+	routing, _ := withClusters(strings.Join(slices.Compact(clusters), " "))
+	return routing, members
+}
+
+func (p *pair) configure(k *Keeper, file Members, undoes bool) {
+	routing, members := withSubDomains(file)
 	k.Reconfigure(members, undoes, func() { k.Router.Configure(routing) })
+}
+
+func (p *pair) expectRefusal(name string, file Members, want bool) {
+	p.t.Helper()
+	time.Sleep(time.Second)
+	routing, members := withSubDomains(file)
+	if err := p.keeper(name).CheckMembers(members, routing.Clusters); (err != nil) != want {
+		p.t.Errorf("%v: %v", file, err)
+	}
 }
 
 func (p *pair) reload(name string, files ...Members) {
@@ -167,6 +200,55 @@ func TestEndOfFinishedRelease(t *testing.T) {
 		p.restart("b", Members{"blue": "v1+v2+mgt v1 v2 mgt"})
 		p.reload("b", workersAlone)
 		p.expect("b", workersAlone["green"])
+	})
+	both := Members{"blue": "v1 mgt1", "green": "v2 mgt2"}
+	for name, files := range map[string][3]Members{
+		"a typo":                   {workersAlone, {"blue": "typo mgt", "green": "v3 mgt3"}, {"blue": "v2 mgt", "green": "v3 mgt3"}},
+		"one sub-domain at a time": {both, {"blue": "v2 mgt1", "green": "v3 mgt2"}, {"blue": "v2 mgt2", "green": "v3 mgt3"}},
+		"an old member is left":    {duringRelease, {"blue": "v1 v2", "green": "v3"}, nextRelease},
+	} {
+		f(name, func(p *pair) {
+			wrong, right := files[1], files[2]
+			p.reload("a", files[0])
+			p.expectRefusal("a", wrong, true)
+			p.expectRefusal("a", right, false)
+			p.restart("a", wrong)
+			if got := fmt.Sprint(p.keeper("a").Warnings()); !strings.Contains(got, "green/worker that were not released") {
+				p.t.Error(got)
+			}
+			p.expectRefusal("a", wrong, false)
+			p.reload("a", right)
+			p.expect("a", right["blue"])
+		})
+	}
+	f("one sub-domain moves, and the other gets another server", func(p *pair) {
+		half := Members{"blue": "v2 mgt1", "green": "mgt2b"}
+		p.reload("a", both)
+		p.expectRefusal("a", half, false)
+		p.reload("a", half)
+		if a := p.keeper("a"); len(a.Results(&a.all()[0])) == 0 {
+			p.t.Error("mgt is back at the old version")
+		}
+		p.expectRefusal("a", Members{"blue": "v2 mgt1", "green": "v3 mgt2b"}, true)
+	})
+	f("the next version comes too early", func(p *pair) {
+		p.reload("a", Members{"blue": "v1", "green": "v3"}, nextRelease)
+		p.expect("a", "v2")
+	})
+	f("members move one by one", func(p *pair) {
+		p.reload("a", Members{"blue": "v1", "green": "v2 v2b"}, Members{"blue": "v1 v2", "green": "v2b"})
+		p.expect("a", "v2b")
+		p.reload("a", Members{"blue": "v2 v2b", "green": "v3"})
+		p.expect("a", "v2 v2b")
+	})
+	f("both versions get other servers", func(p *pair) {
+		other := Members{"blue": "v1b", "green": "v2b"}
+		p.reload("b", duringRelease)
+		p.reload("a", Members{"blue": "v1", "green": "v2b"})
+		p.expectRefusal("a", other, false)
+		p.reload("a", other)
+		p.expectRefusal("b", other, false)
+		p.expect("a", "v2b")
 	})
 	f("the old servers are updated", func(p *pair) {
 		p.reload("a", beforeRelease, duringRelease)

@@ -14,6 +14,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -118,6 +119,7 @@ type Keeper struct {
 	startedAt     time.Time
 	sightingTable *store.Table
 	finishTable   *store.Table
+	placed        atomic.Pointer[placedDomains]
 	configuring   sync.Mutex // keeps the Router in step with Members while sightings are noted; locked first
 
 	mu        sync.Mutex // guards Members and all below, and keeps the records in step with the Router
@@ -243,15 +245,19 @@ func (k *Keeper) follow(ctx context.Context, r *Record, step int32, all bool) er
 	return err
 }
 
-// checkOrder refuses the order of a peer that would take tenants to a domain that does not exist here.
+// checkOrder refuses the order of a peer that would take tenants to a domain that does not exist here, or to another version without a step.
 func (k *Keeper) checkOrder(stored store.Record) error {
 	r, ok := decode(stored)
 	hasTarget := func(service string) bool { return k.Router.Table().HasDomain(service, r.To) }
 	if ok && r.State != balancer.Aborted && !slices.ContainsFunc(k.servicesOf(&r), hasTarget) {
 		return fmt.Errorf("service %s has no domain %s; %w", r.Service, r.To, errOtherConfiguration)
 	}
-	if !ok || r.State != balancer.Running {
+	if !ok || r.State == balancer.Aborted {
 		return nil
+	}
+	last, _ := k.record(r.Service)
+	if err := k.checkEarlierResults(&r, k.Results(&last)); err != nil || r.State != balancer.Running {
+		return err
 	}
 	return k.checkResultsStay(&r)
 }
@@ -305,6 +311,9 @@ func (k *Keeper) routeLocked() {
 	var all []balancer.Release
 	for _, r := range k.records {
 		r.Replaced = k.routedResultsLocked(&r)
+		if r.State == balancer.Aborted {
+			r.AbortedAt = r.Changed
+		}
 		all = append(all, r.Release)
 	}
 	k.routedAt = time.Now()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -60,7 +61,8 @@ func newKeeper(t *testing.T, dir string) *Keeper {
 
 func (k *Keeper) domainOfAcme() string {
 	table := k.Router.Table()
-	return table.PlaceOf(table.HostsOf("shop")[0], new(table.Tenants().Peek("acme"))).Cluster.Config.Key.Domain
+	hosts := slices.DeleteFunc(table.HostsOf("shop"), func(h *balancer.Host) bool { return h.Pattern == "mgt.test" })
+	return table.PlaceOf(hosts[0], new(table.Tenants().Peek("acme"))).Cluster.Config.Key.Domain
 }
 
 func TestAbortNamesWhatIsLost(t *testing.T) {

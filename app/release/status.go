@@ -139,15 +139,45 @@ func (k *Keeper) status(r Record) Status {
 func (k *Keeper) replacedNotes(r *Record) (notes []string) {
 	for _, named := range slices.Sorted(maps.Keys(r.Replaced)) {
 		serving := r.Replaced[named]
-		switch _, hasTenants := k.inConfiguration(r, named); {
-		case !hasTenants || k.isFollowed(r, named, serving):
+		_, hasTenants := k.inConfiguration(r, named)
+		switch doubt := k.doubt(resultOf(r, named)); {
+		case k.isFollowed(r, named, serving) || !hasTenants && !k.isInDirectory(named):
 		case r.State == balancer.Running && r.From == serving && r.To == named:
 			notes = append(notes, fmt.Sprintf(`the tenants of %s go back to %s; at 100%%, run "jetway release finish %s" before you remove %[1]s`, serving, named, r.Service))
+		case doubt != "":
+			notes = append(notes, fmt.Sprintf("the tenants of %s get members of %s that were not released; %s", named, doubt, howToEnd(resultOf(r, named))))
+		case slices.ContainsFunc(k.hostsWithTenants(r, named), func(h *balancer.Host) bool { return h.ClusterIn(serving) == nil }) || k.isInDirectory(named):
+			notes = append(notes, fmt.Sprintf(`%s serves in place of %s only because of a release; move its members to %[2]s and remove %[1]s`, serving, named))
 		default:
 			notes = append(notes, fmt.Sprintf(`%s serves in place of %s only because of a release; move its members to %[2]s and remove it, or give it the tenants in the configuration and remove %[2]s`, serving, named))
 		}
 	}
 	return notes
+}
+
+// placedDomains has the domains in which the directory places tenants.
+type placedDomains struct {
+	names map[string]bool
+	until time.Time
+}
+
+// isInDirectory reports whether the directory places a tenant in a domain. With many tenants, the answer can be some seconds old.
+func (k *Keeper) isInDirectory(domain string) bool {
+	tenants, began := k.Router.Table().Tenants(), time.Now()
+	if !tenants.DirectoryPlaces() {
+		return false
+	}
+	if p := k.placed.Load(); p != nil && began.Before(p.until) {
+		return p.names[domain]
+	}
+	names := map[string]bool{}
+	tenants.EachFound(func(f *tenant.Found) {
+		for _, name := range tenants.Domains(f) {
+			names[name] = true
+		}
+	})
+	k.placed.Store(&placedDomains{names, began.Add(100 * time.Since(began))}) // a dashboard must not cost a core
+	return names[domain]
 }
 
 // leftBehindNotes tells of tenants that still get a version that was taken back. A move outranks a release, also one that has

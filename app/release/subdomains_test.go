@@ -77,6 +77,36 @@ func TestFinishMovesOnlyReleasedHosts(t *testing.T) {
 	}
 }
 
+func TestPeerRefusesToMoveOtherHosts(t *testing.T) {
+	followed := releasedToGreen(t, "green/worker* green/mgt* red/worker")
+	lagging := releasedToGreen(t, "blue/worker* blue/mgt* green/worker green/mgt red/worker")
+	if _, _, err := followed.Start(t.Context(), Order{Service: "shop", To: "red", Percent: 100}); err != nil {
+		t.Fatal(err)
+	}
+	if err := lagging.checkOrder(followed.Table.Get("shop")); !strings.Contains(fmt.Sprint(err), "lists mgt.test") {
+		t.Error(err)
+	}
+}
+
+func TestReminderKeepsNeededDomain(t *testing.T) {
+	f := func(clusters, placedIn, want string) {
+		t.Helper()
+		k, numbers := releasedToGreen(t, clusters), new(tenant.PlanNumbers)
+		routing, _ := withClusters(clusters)
+		list, _ := tenant.NewList([]tenant.Entry{{Name: "acme", ID: 1, Domain: placedIn}}, numbers)
+		routing.Tenants, _ = tenant.NewResolver(tenant.Config{DirectoryPlaces: true}, list)
+		routing.Tenants.SetPlans(nil, numbers)
+		k.Router.Configure(routing)
+		if got := fmt.Sprint(k.Statuses()[0].Notes); !strings.HasSuffix(got, want) {
+			t.Errorf("%s, want %s", got, want)
+		}
+	}
+	f("blue/worker* green/worker", "", "remove blue]")
+	f("blue/worker* blue/mgt* green/worker", "", "remove green]")
+	f("blue/worker green/worker", "blue", "remove green]")
+	f("blue/worker green/worker", "green", "[]")
+}
+
 // ruleToMgt is filters with a rule for the sub-domain mgt.
 type ruleToMgt struct{ balancer.Filters }
 
