@@ -144,7 +144,7 @@ func (t *Table) setReleases(all []*activeRelease) {
 		}
 	}
 	t.aborted = maps.Clone(t.releases)
-	maps.DeleteFunc(t.aborted, func(_ string, a *activeRelease) bool { return a.whole.AbortedAt.IsZero() })
+	maps.DeleteFunc(t.aborted, func(_ string, a *activeRelease) bool { return a.whole.AbortedAt.IsZero() || len(a.whole.Stages) == 0 })
 	maps.DeleteFunc(t.releases, func(_ string, a *activeRelease) bool { return len(a.Stages)+len(a.Replaced) == 0 })
 }
 

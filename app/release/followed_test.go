@@ -210,7 +210,7 @@ func TestEndOfFinishedRelease(t *testing.T) {
 		f(name, func(p *pair) {
 			wrong, right := files[1], files[2]
 			p.reload("a", files[0])
-			p.expectRefusal("a", wrong, true)
+			p.expectRefusal("a", wrong, name != "a typo") // that looks like new addresses for both versions
 			p.expectRefusal("a", right, false)
 			p.restart("a", wrong)
 			if got := fmt.Sprint(p.keeper("a").Warnings()); !strings.Contains(got, "green/worker that were not released") {

@@ -122,6 +122,20 @@ func (k *Keeper) doubt(of resultID) string {
 	return k.doubtLocked(of, k.Members)
 }
 
+// hasBegunMoveLocked reports whether a replaced sub-domain has a released member. Without one, both versions can just have new
+// addresses, and a refusal would leave them without members.
+func (k *Keeper) hasBegunMoveLocked(of resultID, now Members) bool {
+	hasReleased := func(p replacement) bool {
+		return haveCommon(strings.Fields(now[p.Replaced]), without(p.Released, p.Old))
+	}
+	for _, s := range k.sightings[of] {
+		if slices.ContainsFunc(s.Replacements, hasReleased) {
+			return true
+		}
+	}
+	return false
+}
+
 // CheckMembers refuses a configuration that seems meant to end a finished release and to add the next version, but would
 // give that version the tenants.
 func (k *Keeper) CheckMembers(next Members, clusters []balancer.ClusterConfig) error {
@@ -129,9 +143,9 @@ func (k *Keeper) CheckMembers(next Members, clusters []balancer.ClusterConfig) e
 		for _, domain := range slices.Sorted(maps.Keys(r.Replaced)) {
 			of := resultOf(&r, domain)
 			k.mu.Lock()
-			serving := k.doubtLocked(of, next)
+			serving, hasBegun := k.doubtLocked(of, next), k.hasBegunMoveLocked(of, next)
 			k.mu.Unlock()
-			if serving == "" || k.doubt(of) != "" { // one that has started in doubt must be able to reload
+			if serving == "" || !hasBegun || k.doubt(of) != "" { // one that has started in doubt must be able to reload
 				continue
 			}
 			hasTenants := func(c balancer.ClusterConfig) bool { return c.Key.Domain == domain && listsTenants(&c) }
