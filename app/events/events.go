@@ -5,6 +5,7 @@
 package events
 
 import (
+	"bytes"
 	"encoding/json"
 	"sync"
 	"time"
@@ -67,12 +68,12 @@ func (e *Log) addLocked(line []byte) {
 
 // Event is one state change.
 type Event struct {
-	ID      uint64         `json:"id"` // ascending, also after a restart
-	Time    string         `json:"time"`
-	Level   string         `json:"level"`
-	Message string         `json:"event"`
-	Code    string         `json:"code,omitempty"` // of the events that programs follow; it stays if the message changes
-	Fields  map[string]any `json:"fields"`
+	ID      uint64 `json:"id"` // ascending, also after a restart
+	Time    string `json:"time"`
+	Level   string `json:"level"`
+	Message string `json:"event"`
+	Code    string `json:"code,omitempty"` // of the events that programs follow; it stays if the message changes
+	Fields  Fields `json:"fields"`
 }
 
 // After returns the events after number id, if they are still kept, and a
@@ -109,9 +110,19 @@ func (e *Log) Latest() uint64 {
 	return e.newest
 }
 
+// Fields are those of a log line. Numbers are a json.Number, because a float would round large IDs, and print others with an exponent.
+type Fields map[string]any
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (f *Fields) UnmarshalJSON(text []byte) error {
+	d := json.NewDecoder(bytes.NewReader(text))
+	d.UseNumber()
+	return d.Decode((*map[string]any)(f))
+}
+
 // parseEvent parses a log line.
 func parseEvent(line []byte) (Event, bool) {
-	var fields map[string]any
+	var fields Fields
 	if json.Unmarshal(line, &fields) != nil {
 		return Event{}, false
 	}

@@ -3,6 +3,7 @@ package events
 import (
 	"bytes"
 	"fmt"
+	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -17,11 +18,11 @@ func TestLog(t *testing.T) {
 	first := e.newest + 1
 	log := zerolog.New(e)
 	for i := range eventsMax + 10 {
-		log.Info().Int("n", i).Str("domain", fmt.Sprint(i)).Msg("something changed")
+		log.Info().Int64("n", 1<<60+int64(i)).Str("domain", fmt.Sprint(i)).Msg("something changed")
 	}
 	log.Debug().Msg("a detail")
 	list, newest, _ := e.After(0, bytes.Clone)
-	if newest != first+eventsMax+9 || len(list) != eventsMax || list[0].ID != first+10 || list[0].Fields["n"] != 10.0 || list[0].Message != "something changed" {
+	if newest != first+eventsMax+9 || len(list) != eventsMax || list[0].ID != first+10 || fmt.Sprint(list[0].Fields["n"]) != "1152921504606846986" || list[0].Message != "something changed" {
 		t.Fatalf("%d events up to %d, first %+v", len(list), newest, list[0])
 	}
 	if list, _, _ := e.After(newest-1, bytes.Clone); len(list) != 1 || list[0].ID != newest {
@@ -67,7 +68,7 @@ func TestEventBurst(t *testing.T) {
 		}
 		total := 0
 		for _, v := range list[1:] {
-			more, _ := v.Fields["similar_events"].(float64)
+			more, _ := strconv.ParseFloat(fmt.Sprint(v.Fields["similar_events"]), 64)
 			total += 1 + int(more)
 			if v.Message != "member is back" || !strings.HasPrefix(v.Fields["domain"].(string), "d") {
 				t.Fatalf("event %+v", v)
