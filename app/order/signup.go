@@ -373,7 +373,11 @@ func changeTenant(c *Call, in *struct {
 	if in.Domain != nil && !c.dryRun {
 		c.noteOrderedPlaces(v.Name)
 	}
-	c.Audit().Str("tenant", oldName).Int64("tenant_id", int64(t.ID)).Interface("tenant_now", v.TenantRow).Msg("operator changed a tenant")
+	event := c.Audit()
+	if in.State != nil && !v.IsUnchanged { // the dashboard shows these
+		event = event.Str("code", "tenant_order").Str("order", "state").Str("state", in.State.String())
+	}
+	event.Str("tenant", oldName).Int64("tenant_id", int64(t.ID)).Interface("tenant_now", v.TenantRow).Msg("operator changed a tenant")
 	return v, nil
 }
 
