@@ -193,7 +193,7 @@ func (h CertHeader) Names() []string {
 
 // Timeouts are those that a cluster can have of its own.
 type Timeouts struct {
-	// without progress of a request body
+	// without progress of a request body; at least `timeouts.header` of loadbalancer
 	Idle Timeout `key:"idle,optional" is:"timeout" min:"1ms" missing:"that of loadbalancer"`
 	// to connect to a member
 	Connect Timeout `key:"connect,optional" is:"timeout" min:"1ms" missing:"that of loadbalancer"`

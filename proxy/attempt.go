@@ -326,7 +326,7 @@ func (a *attempt) roundTrip() (f fault, sent bool) {
 		a.forgetTarget()
 	}
 	reuse = f == noFault && err == nil && (r.complete || a.upload.complete) && a.head.KeepAlive() && a.body.Framing != http1.UntilClose &&
-		a.input.Len() == 0 && !a.head.AnnouncesForbiddenBody() && mc.hasNothingDecrypted()
+		a.input.Len() == 0 && !a.mayGetForbiddenBody() && mc.hasNothingDecrypted()
 	if reuse {
 		mc.setIdleTimeout(keepAlive)
 	}

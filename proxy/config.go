@@ -129,11 +129,11 @@ type Timeouts struct {
 	// per second; slowest allowed rate of a request body while connections are short, see
 	// [security](security.md#slow-uploads); 0B: no limit
 	BodyMinRate int64 `key:"body_min_rate" is:"size" default:"512B"`
-	// idle client connection between two requests, or without progress of a request body
+	// idle client connection between two requests, or without progress of a request body, for which it is at least `header`
 	Idle time.Duration `key:"idle" default:"60s" min:"1ms"`
 	// to connect to a member
 	Connect time.Duration `key:"connect" default:"1s" min:"1ms"`
-	// from the end of the request to the response headers; gRPC calls can wait for upgrade_idle
+	// from the end of the request, of which the kernel can still hold megabytes, to the response headers; gRPC calls can wait for upgrade_idle
 	ResponseHeader time.Duration `key:"response_header" default:"60s"`
 	// without progress of a response body
 	ResponseIdle time.Duration `key:"response_idle" default:"5m"`

@@ -70,6 +70,12 @@ func LastInvalidResponse(e *balancer.Endpoint) *InvalidResponse {
 	return nil
 }
 
+// mayGetForbiddenBody reports whether the member may still send a body that its response must not have. Each response to HEAD
+// announces one, so only a member that has sent an invalid response is suspected: that can have been such a body.
+func (a *attempt) mayGetForbiddenBody() bool {
+	return a.head.AnnouncesForbiddenBody() || string(a.request.head.Method) == "HEAD" && LastInvalidResponse(a.endpoint) != nil
+}
+
 // responseRecord returns the record of the endpoint, and creates it if needed.
 func (p *endpointPool) responseRecord() *responseRecord {
 	if p.responses.Load() == nil {

@@ -1,0 +1,29 @@
+package proxy_test
+
+import (
+	"io"
+	"net/http"
+	"testing"
+)
+
+// TestBodyAfterHead: the member's body comes so late that the next request on its connection gets it. That must happen only once.
+func TestBodyAfterHead(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}}`, app: func(w http.ResponseWriter, r *http.Request) {
+		if r.Method != http.MethodHead {
+			return
+		}
+		c, in, _ := http.NewResponseController(w).Hijack()
+		defer c.Close()
+		io.WriteString(c, "HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\n")
+		http.ReadRequest(in.Reader)
+		io.WriteString(c, "a page\r\n\r\n")
+	}})
+	for _, want := range []int{502, 200, 200} {
+		client := s.dial()
+		client.ask("HEAD /")
+		if got := client.ask("GET /").StatusCode; got != want {
+			t.Fatalf("status %d, want %d", got, want)
+		}
+	}
+}
