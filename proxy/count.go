@@ -148,9 +148,7 @@ func (x *exchange) countEnd(total time.Duration) {
 	switch {
 	case x.fault == noFault:
 	case x.fault == clientGone:
-		if s.Reason = x.fault.code(); c.queueTime > 0 && x.attempts == 0 && !c.status && !x.response.started { // like one that has waited in vain
-			s.Counts[meter.Refused] = 1
-		}
+		s.Reason = x.fault.code()
 	case x.response.started:
 		s.Reason, s.Failed = r.describe(x.fault).code, x.fault.endedBy() == "member"
 	case status >= 400:

@@ -287,18 +287,3 @@ func TestNoBillBeforeLogin(t *testing.T) {
 	f("cors: [https://a.test], basic_auth: users", preflight, "status 204", "")
 	f("cors: [https://a.test]", preflight, "status 204", "acme")
 }
-
-func TestClientThatLeavesAPauseIsRefused(t *testing.T) {
-	t.Parallel()
-	s := start(t, plan{services: `app: {hosts: ["*.app.test"], domains: {web: {}}}`})
-	s.order(orders.Record{ChangedAt: 1, Pause: orders.Pause{Number: 1, ID: "p", Phase: orders.Holding}})
-	c := s.dial()
-	c.send("GET acme.app.test/")
-	harness.Eventually(t, "the request is held", func() bool { return s.HeldRequests()["acme"] == 1 })
-	c.Close()
-	s.awaitIdle()
-	var refused uint64
-	if s.Meter().TakeUsage(func(_ *meter.Tenant, _ string, c *meter.Counts, _ meter.Amounts) { refused += c[meter.Refused] }); refused != 1 {
-		t.Errorf("%d requests count as refused, so the quota has this one", refused)
-	}
-}
