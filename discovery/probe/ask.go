@@ -77,7 +77,7 @@ func (p *Prober) probe(ctx context.Context, j *job, t *balancer.CheckTarget, sen
 	sendRequest = sendRequest || h.Type == balancer.CheckHTTP || h.Type == balancer.CheckGRPC
 	if h.Type == balancer.CheckTLS || t.Endpoint.TLS && sendRequest {
 		c, err := p.handshake(ctx, conn, j, t.Endpoint, h.Host)
-		if h.Type == balancer.CheckTCP && t.Endpoint.MemberTLS.HostAsSNI && isAlert(err) { // it may accept only the names that clients use
+		if h.Type == balancer.CheckTCP && t.Endpoint.MemberTLS.HostAsSNI && refusesName(err) { // it may accept only the names that clients use
 			return balancer.CheckResult{RequestSent: true, Detail: "responds", Took: time.Since(began)}, true
 		} else if err != nil {
 			return balancer.CheckResult{Err: shortError(err, t), NoResponse: timedOut(err), RequestSent: true}, true
@@ -322,10 +322,11 @@ func shortError(err error, t *balancer.CheckTarget) error {
 	return err
 }
 
-// isAlert reports whether the member has refused a handshake.
-func isAlert(err error) bool {
+// refusesName reports whether the member has ended a handshake as servers do that have no certificate for its name.
+func refusesName(err error) bool {
+	const internalError, unrecognizedName tls.AlertError = 80, 112 // RFC 8446, 6; servers in Go send the former
 	op, is := errors.AsType[*net.OpError](err)
-	return is && op.Op == "remote error"
+	return is && op.Op == "remote error" && (op.Err.Error() == internalError.Error() || op.Err.Error() == unrecognizedName.Error())
 }
 
 func timedOut(err error) bool {
