@@ -54,19 +54,24 @@ func (cl *client) useSocket(path string) {
 	cl.http.Transport = &http.Transport{DialContext: dial, DialTLSContext: dial} // the socket needs no TLS
 }
 
+// useAddressOf takes the URL from a Jetway that only its socket has found.
+func (cl *client) useAddressOf(j *localJetway) {
+	if base, err := baseURLFromAddress(j.AdminAddress); err == nil {
+		cl.baseURL = base
+	}
+	// Its peers must not get a token without TLS. Nothing else of the file counts, because the command has not named it.
+	if config.CheckRegular(j.ConfigFile) == nil {
+		if own, _ := config.LoadAdmin(j.ConfigFile); own.CertFile != "" {
+			cl.baseURL = strings.Replace(cl.baseURL, "http://", "https://", 1)
+		}
+	}
+}
+
 // connectToSocket uses the socket that --admin names.
 func (cl *client) connectToSocket(ctx context.Context, path string) error {
 	cl.baseURL = "http://localhost"
 	for _, j := range askLocalJetways(ctx, []string{path}, socketTimeout) {
-		if base, err := baseURLFromAddress(j.AdminAddress); err == nil {
-			cl.baseURL = base
-		}
-		// Its peers must not get a token without TLS. Nothing else of the file counts, because the command has not named it.
-		if config.CheckRegular(j.ConfigFile) == nil {
-			if own, _ := config.LoadAdmin(j.ConfigFile); own.CertFile != "" {
-				cl.baseURL = strings.Replace(cl.baseURL, "http://", "https://", 1)
-			}
-		}
+		cl.useAddressOf(&j)
 	}
 	if err := cl.setUpAuth(&config.Admin{}); err != nil { // for the peers of this Jetway
 		return err
@@ -140,8 +145,8 @@ func (cl *client) findSocket(ctx context.Context, want wantedJetway, paths []str
 	case 0:
 		return nil
 	case 1:
-		if base, err := baseURLFromAddress(match[0].AdminAddress); want.any && err == nil { // the default address was a guess
-			cl.baseURL = base
+		if want.any { // the default address was a guess
+			cl.useAddressOf(&match[0])
 		}
 		cl.useSocket(match[0].socket)
 		return nil
