@@ -80,14 +80,18 @@ func (a *Address) Handover(ctx context.Context, o HandoverRequest, requestWait t
 	if o.RequestWaitSeconds > 0 {
 		m.requestWait = time.Duration(o.RequestWaitSeconds * float64(time.Second))
 	}
-	r, err = a.moveClients(ctx, m)
-	for err == nil && r.Peer == "" && a.cfg.VirtualAddress.IsValid() {
-		if !a.released.Load() || !pause(ctx, 10*time.Millisecond) {
-			return r, fmt.Errorf("no peer reports that it has %s, so this host can take it back; check that keepalived runs at the peers", a.cfg.VirtualAddress)
+	return a.moveClients(ctx, m)
+}
+
+// awaitHolder waits until a peer has the address, or this host can take it back.
+func (a *Address) awaitHolder(r *HandoverResult) error {
+	for began := time.Now(); r.Peer == "" && a.cfg.VirtualAddress.IsValid(); r.Peer = a.activePeer() {
+		if time.Since(began) >= retakeAddressDelay {
+			return fmt.Errorf("no peer reports that it has %s, so this host can take it back; check that keepalived runs at the peers", a.cfg.VirtualAddress)
 		}
-		r.Peer = a.activePeer()
+		time.Sleep(10 * time.Millisecond)
 	}
-	return r, err
+	return nil
 }
 
 // clientMove says how the clients and the address move to a peer.
@@ -114,7 +118,9 @@ func (a *Address) moveClients(ctx context.Context, m clientMove) (r HandoverResu
 		a.traffic.CloseClientConnections(a.cfg.VirtualAddress.Addr())
 		err = a.move(&r)
 	}
-	a.ResumeNewConnections()
+	if a.ResumeNewConnections(); err == nil && !m.stopsAfter {
+		err = a.awaitHolder(&r)
+	}
 	if err != nil {
 		a.log.Error().Err(err).Msg("handover failed; this host keeps the virtual address")
 		return r, err
