@@ -143,13 +143,10 @@ func (p *movePlan) planService(service string, hosts []*Host) error {
 	m := Move{Tenant: p.Tenant, ID: p.ID, Service: service, To: p.To, Since: p.since, StayTill: time.Unix(0, p.now).UTC().Add(p.Stay), After: p.record.Last()}
 	if p.To == "" && current != nil {
 		m.To = current.From
-		if current.From == current.To && cmp.Or(p.Service, service) == service {
-			return fmt.Errorf("tenant %q has stayed in %s to keep out of a release; to give it the new version, move it there with --to", p.Tenant, m.To)
-		}
 	}
 	chosen := m.To != "" && (p.Service == "" || p.Service == service)
 	var abandoned []string // hosts that only the current move has
-	replaces, awaitsRelease := false, false
+	replaces := false
 	for _, h := range hosts {
 		place := p.table.PlaceOf(h, &found)
 		old, next, moving := place.Cluster, h.clusterOf(m.To, &found), p.table.moveOf(h, &found) != nil
@@ -161,7 +158,6 @@ func (p *movePlan) planService(service string, hosts []*Host) error {
 			p.staysNote(h.Pattern, m.To)
 		case old != nil && old.Config.Key.Domain == m.To:
 			p.isThere = true
-			awaitsRelease = awaitsRelease || place.hasRunningRelease() && place.release.From == m.To
 		default:
 			if c := p.table.lackingCluster(h, &found, next, p.now); c != nil {
 				return fmt.Errorf("no member of %s is up", c.Config.Key)
@@ -183,9 +179,6 @@ func (p *movePlan) planService(service string, hosts []*Host) error {
 		}
 	}
 	switch {
-	case m.From == "" && awaitsRelease && current == nil:
-		m.From, m.StayTill = m.To, time.Unix(0, p.now).UTC()
-		p.notes = append(p.notes, fmt.Sprintf("service %s: the tenant stays in %s, and this release will not take it", service, m.To))
 	case m.From == "":
 		return nil
 	case current != nil && !replaces:

@@ -17,8 +17,6 @@ import (
 // the old domain is gone, and the configuration sends the tenant to the new domain, too.
 //
 // It begins when all connected peers know it. Until then, they only look for sessions in both domains.
-//
-// If From is To, it keeps the tenant out of a release that had not reached it.
 type Move struct {
 	Tenant   string    `json:"tenant"`
 	ID       tenant.ID `json:"id"`
@@ -184,8 +182,6 @@ func (t *Table) IsComplete(m *Move) bool {
 		p, decides := t.placeOfCutover(h, &found)
 		switch {
 		case decides:
-		case m.From == m.To && new(t.placeWithoutMove(h, &found)).hasRunningRelease():
-			return false
 		case t.predatesRelease(m, h):
 			p = t.ConfiguredPlace(h, &found)
 		default:

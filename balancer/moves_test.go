@@ -183,38 +183,3 @@ func TestMoveNamesSessionsOfRelease(t *testing.T) {
 	f("jet", 0, time.Hour, 0)
 	f("shared", 100, time.Hour, 0)
 }
-
-// TestMoveOutOfRelease: the tenant stays out whether the release has reached it or not, and an abort takes its sessions back.
-func TestMoveOutOfRelease(t *testing.T) {
-	for _, percent := range []float64{0, 100} {
-		r := newRouter(t, example(t), member("shared", "w1", 8001), member("jet", "j1", 8002))
-		release := Release{Service: "as", From: "shared", To: "jet", State: Running, Stages: []Stage{{Percent: percent, Since: time.Now().Add(-time.Minute)}}}
-		r.SetReleases([]Release{release})
-		change, err := r.Table().PlanMove(MoveOrder{Tenant: "t5", ID: 5, To: "shared", Stay: time.Hour})
-		if err != nil {
-			t.Errorf("at %g%%: %v", percent, err)
-			continue
-		}
-		m := change.Started[0].Move
-		m.Begun = true
-		if r.SetMove(m, true); r.Table().EndsByItself(&m) {
-			t.Errorf("at %g%%, the move ends during the release", percent)
-		}
-		sessionsIn := func(want string) {
-			t.Helper()
-			r.SetReleases([]Release{release})
-			var d RoutingDecision
-			if r.Table().Route(&Request{Host: []byte("as.test"), Path: []byte("/t/t5/x"), PublicPort: 80}, &d); d.Cluster.Config.Key.Domain != want || d.PlacedBy() != ByMove {
-				t.Errorf("at %g%%: %s by %s, want %s", percent, d.Cluster.Config.Key, d.PlacedBy(), want)
-			}
-		}
-		release.Stages = append(release.Stages, Stage{Percent: 100})
-		sessionsIn(m.From)
-		release.State, release.AbortedAt = Aborted, m.Since.Add(-time.Second)
-		sessionsIn(m.From)
-		release.AbortedAt = m.Since.Add(time.Second)
-		if sessionsIn("shared"); !r.Table().EndsByItself(&m) {
-			t.Errorf("at %g%%, the move never ends", percent)
-		}
-	}
-}

@@ -27,8 +27,6 @@ type Release struct {
 	Replaced map[string]string `json:"replaced,omitempty"`
 	// SharedWith has the other services that used From at the start. They keep the release if Service is renamed or removed.
 	SharedWith []string `json:"shared_with,omitempty"`
-	// AbortedAt is zero unless State is Aborted.
-	AbortedAt time.Time `json:"-"`
 }
 
 // ReleaseState says whether the stages of a Release count.
@@ -143,8 +141,6 @@ func (t *Table) setReleases(all []*activeRelease) {
 			}
 		}
 	}
-	t.aborted = maps.Clone(t.releases)
-	maps.DeleteFunc(t.aborted, func(_ string, a *activeRelease) bool { return a.whole.AbortedAt.IsZero() || len(a.whole.Stages) == 0 })
 	maps.DeleteFunc(t.releases, func(_ string, a *activeRelease) bool { return len(a.Stages)+len(a.Replaced) == 0 })
 }
 
@@ -264,16 +260,6 @@ func (t *Table) released(h *Host, f *tenant.Found, p Place) Place {
 	return p
 }
 
-// hasLeftAborted reports whether a move has taken its tenant out of a release that was aborted later. Its sessions
-// may not stay in that version either. place is that of the tenant without the move.
-func (t *Table) hasLeftAborted(m *activeMove, h *Host, place *Cluster) bool {
-	if m == nil || t.aborted[h.Service] == nil || place == nil {
-		return false
-	}
-	r := t.aborted[h.Service].whole
-	return m.From == r.To && place.Config.Key.Domain == r.From && !m.Since.Before(r.Stages[0].Since) && m.Since.Before(r.AbortedAt)
-}
-
 // lastingPlace returns where a tenant is without an order of its own. It has no cluster while a release and the
 // configuration disagree, because then such an order must not end.
 func (t *Table) lastingPlace(h *Host, f *tenant.Found) Place {
@@ -357,8 +343,6 @@ func (c *Cluster) CanServe(now int64) bool {
 
 // HasRelease reports whether a release has taken the tenant, or can still take it.
 func (p *Place) HasRelease() bool { return p.release != nil }
-
-func (p *Place) hasRunningRelease() bool { return p.release != nil && p.release.State == Running }
 
 // IsInRelease reports whether a release runs from or to a domain, or has replaced it.
 func (t *Table) IsInRelease(service, domain string) bool {

@@ -35,7 +35,6 @@ type Table struct {
 	orders     *orders.Book
 	moves      *moveSet
 	releases   map[string]*activeRelease // by service
-	aborted    map[string]*activeRelease // by service, if that is its last one
 	sites      []*Cluster                // the other sites
 	cookies    []*Affinity               // one for each name of a session cookie of Jetway
 	routed     []string                  // the names of the application's cookies that get a route
@@ -298,7 +297,7 @@ func (t *Table) routeTenant(r *Request, d *RoutingDecision) RouteResult {
 	d.Place, d.Sites = t.placeWithoutMove(d.Host, &d.Tenant), t.tenants.Sites(&d.Tenant)
 	c := d.Place.Cluster
 	if d.move = nil; !t.moves.isEmpty() && d.Tenant.Outcome == tenant.Known {
-		c = t.clusterOfOwnMove(d)
+		c = d.clusterOfMove(t.moveOf(d.Host, &d.Tenant), c)
 	}
 	if d.Place.release != nil && d.move == nil {
 		c = d.clusterOfRelease(r)
@@ -316,16 +315,6 @@ func (t *Table) routeTenant(r *Request, d *RoutingDecision) RouteResult {
 		return NoDomainForTenant
 	}
 	return d.useCluster(c, r)
-}
-
-// clusterOfOwnMove is clusterOfMove for the move that an operator has ordered, if there is one.
-func (t *Table) clusterOfOwnMove(d *RoutingDecision) *Cluster {
-	m := t.moveOf(d.Host, &d.Tenant)
-	if t.hasLeftAborted(m, d.Host, d.Place.Cluster) {
-		d.Place = Place{Cluster: m.target(d.Host, &d.Tenant), By: ByMove}
-		return d.Place.Cluster
-	}
-	return d.clusterOfMove(m, d.Place.Cluster)
 }
 
 // clusterOfMove returns the cluster to which a request of a moving tenant goes first. c is that of

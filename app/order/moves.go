@@ -252,8 +252,6 @@ func movesInEffect(e *Env, most int, add func(Item)) (more int) {
 		switch t := e.Router.Table(); {
 		case t.EndsByItself(m): // --undo would take the tenant from its place, with a move that never ends
 			text, end = text+", until "+m.StayTill.UTC().Format(time.DateTime)+" UTC", ""
-		case m.From == m.To:
-			text, end = text+", which keeps it out of a release", end+" --to DOMAIN"+flag
 		case !t.HasDomain(m.Service, m.From):
 			text, end = text+", until the tenant is placed there", end+" --to DOMAIN"+flag
 		default:

@@ -311,9 +311,6 @@ func (k *Keeper) routeLocked() {
 	var all []balancer.Release
 	for _, r := range k.records {
 		r.Replaced = k.routedResultsLocked(&r)
-		if r.State == balancer.Aborted {
-			r.AbortedAt = r.Changed
-		}
 		all = append(all, r.Release)
 	}
 	k.routedAt = time.Now()
