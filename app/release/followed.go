@@ -137,9 +137,10 @@ func (k *Keeper) hasEndedLocked(of resultID) bool { return k.endsWithLocked(of, 
 // endsWithLocked is hasEndedLocked for a configuration with these members.
 func (k *Keeper) endsWithLocked(of resultID, now Members) bool {
 	members := now[of.Domain]
+	hasOld := slices.ContainsFunc(k.sightings[of][k.Node].Replacements, func(p replacement) bool { return p.hasOld(now) }) // peers can have other ones
 	for _, s := range k.sightings[of] {
 		switch {
-		case haveMoved(s.Replacements, now):
+		case !hasOld && haveMoved(s.Replacements, now):
 			return true
 		case s.FollowedAt == 0:
 		case s.Node == k.Node:

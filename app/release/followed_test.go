@@ -231,6 +231,13 @@ func TestEndOfFinishedRelease(t *testing.T) {
 		}
 		p.expectRefusal("a", Members{"blue": "v2 mgt1", "green": "v3 mgt2b"}, true)
 	})
+	f("the peers have different old members", func(p *pair) {
+		p.reload("b", Members{"blue": "v1b", "green": "v2"})
+		p.reload("a", duringRelease)
+		p.expect("a", "v2")
+		p.reload("a", Members{"blue": "v1 v2", "green": "v2"})
+		p.expect("a", "v2")
+	})
 	f("the next version comes too early", func(p *pair) {
 		p.reload("a", Members{"blue": "v1", "green": "v3"}, nextRelease)
 		p.expect("a", "v2")

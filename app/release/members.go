@@ -38,13 +38,18 @@ func (p replacement) after(now Members) replacement {
 	return p
 }
 
+// hasOld reports whether the replaced sub-domain still has a member of the old version.
+func (p replacement) hasOld(now Members) bool {
+	return haveCommon(strings.Fields(now[p.Replaced]), without(p.Old, p.Released))
+}
+
 // haveMoved reports whether released members have taken the place of the old ones in all sub-domains.
 func haveMoved(all []replacement, now Members) (moved bool) {
 	for _, p := range all {
 		members, old := strings.Fields(now[p.Replaced]), without(p.Old, p.Released)
 		hasReleased := haveCommon(members, without(p.Released, p.Old))
 		hasOnlyShared := len(members) > 0 && len(without(members, p.Released)) == 0
-		if haveCommon(members, old) || !hasReleased && !hasOnlyShared {
+		if p.hasOld(now) || !hasReleased && !hasOnlyShared {
 			return false
 		}
 		moved = moved || hasReleased || len(old) > 0
