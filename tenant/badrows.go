@@ -23,10 +23,10 @@ type BadRow struct {
 	at          time.Time
 }
 
-// Shown returns the name for people. That of an API key is a hash.
+// Shown returns the name for people. That of an API key is a hash, of which lists show the beginning.
 func (r BadRow) Shown() string {
 	if len(r.Name) == len(KeyHash{}) && !ValidName(strings.ToLower(r.Name)) {
-		return KeyHash([]byte(r.Name)).String()
+		return KeyHash([]byte(r.Name)).String()[:12]
 	}
 	return r.Name
 }

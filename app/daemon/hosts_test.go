@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -396,6 +397,16 @@ func TestUnusableHostIsNamed(t *testing.T) {
 	tenants := lb.router.Table().Tenants()
 	tenants.OwnHost([]byte("shop.acme.test"), 0, time.Now().UnixNano())
 	if got := fmt.Sprint(lb.tenants.current().warnings(tenants)); !strings.Contains(got, `host "shop.acme.test"`) {
+		t.Errorf("the warnings are %s", got)
+	}
+}
+
+// The directory counts as up while names work, so only a warning shows that deleted keys stay in use.
+func TestFailingLookupOfKeysIsReported(t *testing.T) {
+	cfg := tenant.CacheConfig{TTL: time.Minute, Timeout: time.Minute, Entries: 100, Concurrency: 1, Rate: 100}
+	c := tenant.NewAliasCache(cfg, func(context.Context, string) (string, error) { return "", errors.New("no such column") }, nil).Cache()
+	c.Refresh(t.Context(), "key")
+	if got := fmt.Sprint(lookupWarnings("API key", c, true)); !strings.Contains(got, "no such column") || lookupWarnings("API key", c, false) != nil {
 		t.Errorf("the warnings are %s", got)
 	}
 }

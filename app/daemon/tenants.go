@@ -265,6 +265,18 @@ func (t *tenantComponent) writeKnownTenants(w io.Writer) error {
 	return tenant.WriteCSV(w, d, &t.plans)
 }
 
+// lookupWarnings tells of the failures of a lookup beside that of names. Only that one says whether the directory is up.
+func lookupWarnings(what string, c *tenant.Cache, namesWork bool) (list []problem.Problem) {
+	const recent = 5 * time.Minute // without requests, nothing shows that it works again
+	for _, row := range c.BadRows() {
+		list = append(list, problem.TenantRecord.Sayf("the last lookup of %s %q in the directory failed: %s", what, row.Shown(), row.Cause))
+	}
+	if s := c.Status(); list == nil && namesWork && !s.Up && s.LastError != nil && time.Since(s.LastError.Time) < recent {
+		list = append(list, problem.TenantRecord.Sayf("lookups of %ss in the directory fail, so Jetway uses only the cached ones: %s", what, s.LastError.Text))
+	}
+	return list
+}
+
 // warnings names tenants whose rows or settings in the directory are invalid or whose plans r lacks, and the owner of a contested host.
 func (u *tenantDirectory) warnings(r *tenant.Resolver) (list []problem.Problem) {
 	if u.cache == nil {
@@ -278,14 +290,13 @@ func (u *tenantDirectory) warnings(r *tenant.Resolver) (list []problem.Problem) 
 		if s := u.hostCache.Status(); s.Incomplete && s.Known > 0 {
 			list = append(list, problem.TenantRecord.Say(`many own hosts are missing from the directory, so Jetway keeps the cached ones; if they are removed, run "jetway tenants refresh" for their tenants`))
 		}
-		for _, row := range u.hostCache.BadRows() {
-			list = append(list, problem.TenantRecord.Sayf("the last lookup of host %q in the directory failed: %s", row.Name, row.Cause))
-		}
+		list = append(list, lookupWarnings("host", u.hostCache, status.Up)...)
 	}
 	if keys := u.aliases.Keys; keys != nil {
-		for _, row := range keys.Cache().BadRows() {
-			list = append(list, problem.TenantRecord.Sayf("the last lookup of API key %.12s in the directory failed, so it still works if it is cached: %s", row.Shown(), row.Cause))
-		}
+		list = append(list, lookupWarnings("API key", keys.Cache(), status.Up)...)
+	}
+	if ids := u.aliases.IssuerIDs; ids != nil {
+		list = append(list, lookupWarnings("issuer's ID", ids.Cache(), status.Up)...)
 	}
 	missing := u.cache.MissingPlans(r)
 	for _, plan := range slices.Sorted(maps.Keys(missing))[:min(len(missing), 10)] {

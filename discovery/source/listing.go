@@ -138,6 +138,8 @@ func expectedKind(goType string) string {
 		return "a whole number"
 	case goType == "string":
 		return "a string"
+	case goType == "bool":
+		return "true or false"
 	}
 	return "an object"
 }

@@ -75,7 +75,7 @@ func (d *sqlSource) queryName(ctx context.Context, query, value string) (string,
 	err := d.ask(ctx, query, value, func(rows *sql.Rows) error {
 		err := scanFirst(rows, &name)
 		if err == nil && rows.Next() {
-			return invalidResponse("the query returns several tenants")
+			return invalidResponse("the query returns several tenants, or one in several rows")
 		}
 		return err
 	})

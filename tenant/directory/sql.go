@@ -166,14 +166,14 @@ func scanFirst(rows *sql.Rows, values ...any) error {
 
 // LookupHost implements tenant.HostSource.
 func (d *sqlSource) LookupHost(ctx context.Context, host string) (tenant.OwnHost, error) {
-	var name, target string
+	var name, target sql.NullString
 	err := d.ask(ctx, d.hostsQuery, host, func(rows *sql.Rows) error {
 		if err := scanFirst(rows, &name, &target); err != nil || hasOrder(d.hostsQuery) {
 			return err
 		}
 		for rows.Next() { // any of them could come first next time
 			var other string
-			if rows.Scan(&other, new(any)) != nil || !strings.EqualFold(text(other), text(name)) {
+			if rows.Scan(&other, new(any)) != nil || !strings.EqualFold(text(other), text(name.String)) {
 				return invalidResponse("the query returns several tenants for one host; expected one, or ORDER BY")
 			}
 		}
@@ -181,8 +181,10 @@ func (d *sqlSource) LookupHost(ctx context.Context, host string) (tenant.OwnHost
 	})
 	if err != nil {
 		return tenant.OwnHost{}, forValue(err, host)
+	} else if !name.Valid { // after a failure, the host would stay with its former tenant
+		return tenant.OwnHost{}, tenant.ErrNotFound
 	}
-	return parseTarget(host, text(name), text(target))
+	return parseTarget(host, text(name.String), text(target.String))
 }
 
 // hasOrder reports whether a query says which row comes first.
