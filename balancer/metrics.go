@@ -54,7 +54,7 @@ func (r *Router) Metrics() metrics.Collector {
 					send(float64(c.State.RetryResults[i].Load()), outcome)
 				}
 			})),
-		metrics.Histograms("request_duration_seconds{service,domain,sub_domain}", "Duration of requests, from the first byte of the headers to the last byte of the response; without upgraded connections, and for streams over 10 seconds only to their first byte.",
+		metrics.Histograms("request_duration_seconds{service,domain,sub_domain}", "Duration of requests, from the first byte of the headers to the last byte of the response; without upgraded connections.",
 			histogram(func(*Cluster) bool { return true }, func(c *Cluster) *LatencyHistogram { return &c.State.Latency })),
 		metrics.Gauges("queue_length{service,domain,sub_domain}", "Requests that wait because all members are busy, or because there is none yet.",
 			each(func(c *Cluster, send metrics.Send) {

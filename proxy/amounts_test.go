@@ -324,9 +324,6 @@ func TestWholeTimeOfAStream(t *testing.T) {
 			t.Error(of.Name, usual, a)
 		}
 	})
-	if _, all, sum := s.router.Table().Clusters()[0].State.Latency.Counts(); all != 2 || sum > 10*time.Second {
-		t.Errorf("%d streams count as a latency of %v", all, sum)
-	}
 	s.want("GET acme.app.test/", "status 429", "over_quota")
 	s.want("GET bolt.app.test/", "status 200")
 }

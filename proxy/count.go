@@ -130,20 +130,15 @@ func (r *request) addLongTime(s *meter.Sample) {
 	}
 }
 
-// latency returns the duration of a request, but of a tunnel or a long stream only the time until its response began.
-func (r *request) latency(total time.Duration) time.Duration {
-	if after := r.counted.longAfter; after > 0 {
-		return r.conn.headerReadTime + after
-	}
-	return total
-}
-
 // countEnd counts all that is left of a request. total is its duration.
 func (x *exchange) countEnd(total time.Duration) {
 	r, c, status := &x.request, &x.request.counted, x.response.status
-	s := meter.Sample{Ended: true, Took: r.latency(total), Failed: status >= 500 && !x.isRefusedOnPurpose()}
+	s := meter.Sample{Ended: true, Took: total, Failed: status >= 500 && !x.isRefusedOnPurpose()}
 	if x.foundClusterClosed() {
 		r.decision.Cluster.State.WhileClosed.Add(1)
+	}
+	if c.longAfter > 0 {
+		s.Took = r.conn.headerReadTime + c.longAfter
 	}
 	switch {
 	case x.fault == noFault:

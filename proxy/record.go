@@ -44,7 +44,7 @@ func (x *exchange) record() {
 	total := c.headerReadTime + took
 	c.recentTime = r.startedAt.Add(took)                                         // the idle time begins
 	if cluster := r.decision.Cluster; cluster != nil && r.phase != phaseTunnel { // a tunnel's duration is not a latency
-		cluster.State.Latency.Observe(c.shardKey, r.latency(total))
+		cluster.State.Latency.Observe(c.shardKey, total)
 	}
 	if x.fault == filterReplied && r.reply.Reason == "" {
 		x.fault = noFault // a filter has served it
