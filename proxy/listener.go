@@ -160,7 +160,9 @@ const (
 func (l *listener) run(s *Server) {
 	backoff := backoffMin
 	var logs failureLogLimiter // at the limit, each connection that ends lets one more in
+	var brake acceptBrake
 	for {
+		brake.wait(s)
 		conn, err := l.socket.Accept()
 		if errors.Is(err, net.ErrClosed) {
 			return

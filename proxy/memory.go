@@ -180,6 +180,19 @@ func (c *clientConn) waitsForClient() (since int64, idle bool) {
 	return since, since&idleBit != 0
 }
 
+// turnWaitMax is how long a connection may have to wait for a processor in a flood.
+const turnWaitMax = 2 * time.Second
+
+// awaitsItsTurn reports whether a wait for the client, which has lasted so long, is really one for Jetway: the connection could go on.
+func (c *clientConn) awaitsItsTurn(waited time.Duration) bool {
+	socket, hasLoop := c.socket.(*tcp.Socket)
+	if !hasLoop || waited > turnWaitMax || c.streams() != nil {
+		return false
+	}
+	reader, writer := socket.Blocks()
+	return !reader && !writer
+}
+
 // setWaitingForBody is setWaitingForClientSince for a body that began at started
 // and has n bytes so far. The slower it is, the longer Jetway has waited.
 func (c *clientConn) setWaitingForBody(started time.Time, n int64) {
@@ -266,7 +279,7 @@ func (s *Server) shedLocked(need int64) (freed int64) {
 	s.conns.each(func(c *clientConn) {
 		held := c.estimatedMemory.Load()
 		switch since, isIdle := c.waitsForClient(); {
-		case since == 0 || since >= now || c.closedFor.Load() != 0:
+		case since == 0 || since >= now || c.closedFor.Load() != 0 || c.awaitsItsTurn(time.Duration(now-since)):
 		case isIdle:
 			idle = append(idle, waiting{c, float64(now - since)})
 			idleSum += held
@@ -321,6 +334,22 @@ func (s *Server) closeCostliest(list []waiting, most int, need int64) (n int, fr
 		}
 	}
 	return n, freed
+}
+
+// acceptBrake leaves a crowd of new clients in the kernel's queue while those before them need the memory. Otherwise all their requests
+// would begin at once, and fill it. It lets go if that does not help, as with many WebSockets.
+type acceptBrake struct{ waited time.Duration }
+
+func (b *acceptBrake) wait(s *Server) {
+	const step = 5 * time.Millisecond
+	m := &s.memory
+	if s.clientMemory() <= m.percent(clientsPercent) {
+		b.waited = 0
+		return
+	}
+	for ; b.waited < turnWaitMax && s.clientMemory() > m.percent(clientsPercent+2); b.waited += step {
+		time.Sleep(step)
+	}
 }
 
 // shortLocked notes that memory is short, and logs it if this is new.

@@ -7,10 +7,12 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"runtime"
 	"runtime/debug"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"jetway/internal/cgroup"
@@ -229,4 +231,35 @@ func TestRealUseOfMemory(t *testing.T) {
 		t.Fatal(err)
 	}
 	f(95, false) // other processes use most of it
+}
+
+// TestShortMemorySparesWhoWaitsForJetway: in a flood, a request can lie in its socket for long before Jetway reads it.
+func TestShortMemorySparesWhoWaitsForJetway(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("needs event loops")
+	}
+	c := &clientConn{socket: new(tcp.Socket)}
+	if !c.awaitsItsTurn(turnWaitMax/2) || c.awaitsItsTurn(2*turnWaitMax) {
+		t.Error("a connection that nobody reads must be spared, but only for a while")
+	}
+}
+
+func TestCrowdWaitsInTheKernel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, brake := &Server{}, acceptBrake{}
+		s.memory.start(1 << 30)
+		f := func(percent int64, want time.Duration) {
+			t.Helper()
+			s.memory.estimate.Store(s.memory.percent(percent))
+			begun := time.Now()
+			if brake.wait(s); time.Since(begun).Round(100*time.Millisecond) != want {
+				t.Errorf("at %d %%: waited for %v, want %v", percent, time.Since(begun), want)
+			}
+		}
+		f(50, turnWaitMax)
+		f(50, 0) // it has not helped
+		f(30, 0)
+		time.AfterFunc(time.Second, func() { s.memory.estimate.Store(0) })
+		f(50, time.Second)
+	})
 }

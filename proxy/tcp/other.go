@@ -114,14 +114,15 @@ func (*Listener) acceptSocket() (net.Conn, error) { return nil, errors.ErrUnsupp
 // Socket is never used here.
 type Socket struct{ Stream }
 
-func (*Socket) Watch(func()) bool  { return false }
-func (*Socket) Unwatch() bool      { return false }
-func (*Socket) MayHaveInput() bool { return true }
-func (*Socket) Silent() bool       { return true }
-func (*Socket) Awaited() bool      { return true }
-func (*Socket) AtEnd() bool        { return false }
-func (*Socket) SetNoWait(bool)     {}
-func (*Socket) HoldNextWrite()     {}
+func (*Socket) Watch(func()) bool   { return false }
+func (*Socket) Unwatch() bool       { return false }
+func (*Socket) MayHaveInput() bool  { return true }
+func (*Socket) Silent() bool        { return true }
+func (*Socket) Awaited() bool       { return true }
+func (*Socket) Blocks() (_, _ bool) { return true, true }
+func (*Socket) AtEnd() bool         { return false }
+func (*Socket) SetNoWait(bool)      {}
+func (*Socket) HoldNextWrite()      {}
 
 // FillOrPass is Fill.
 func (b *Buffer) FillOrPass(src, _ net.Conn, _ func(int)) error { return b.Fill(src) }

@@ -153,6 +153,13 @@ func (s *Socket) Awaited() bool {
 	return !s.closed && (s.in.waiter != nil || s.in.watcher != nil) && Silent(uintptr(s.fd))
 }
 
+// Blocks reports whether somebody waits until it can be read or written. It makes no system call.
+func (s *Socket) Blocks() (reader, writer bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.in.waiter != nil || s.in.watcher != nil, s.out.waiter != nil
+}
+
 // Close implements net.Conn.
 func (s *Socket) Close() error {
 	s.mu.Lock()
