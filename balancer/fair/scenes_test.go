@@ -18,7 +18,7 @@ type scene struct {
 	workers          []int     // of each member
 	speed            []float64 // factor on the work at each member
 	slices           bool      // the members work on all requests at once, like a processor, instead of having a queue
-	spread           int       // of the work: 0 fixed, 1 within 25 %, 2 exponential, 3 log-normal
+	spread           int       // of the work: 0 fixed, 1 within 25 %, 2 exponential, 3 log-normal, 4 exponential down to no time
 	mean             float64   // work of a request
 	slowPart, slowBy float64   // a part of the requests goes to a page that is so much slower
 	polls            float64   // part of the requests that are long polls
@@ -290,6 +290,8 @@ func (s *scene) work(d dice, tenant int, mean float64) float64 {
 		return mean * d.even(.75, 1.25)
 	case 2:
 		return mean * (.05 + .95*d.ExpFloat64())
+	case 4:
+		return mean * d.ExpFloat64()
 	}
 	return mean * math.Exp(.7*d.NormFloat64()-.245)
 }

@@ -319,17 +319,30 @@ func TestOvertakingProvesNoWorkers(t *testing.T) {
 	for seed := range uint64(3) {
 		s := &scene{seed: seed, workers: []int{100}, speed: []float64{1}, mean: .25, spread: 2, load: .6, connect: .015, files: float64(seed / 2), slowBy: 1, surge: 1, database: 1, balancers: 1,
 			end: eventBegin + 10, tenants: slices.Repeat([]simTenant{{.01, 1, 1}}, 100), floods: []flood{{clients: 1, rate: 800}}}
-		balancers := withSharing(false)
-		var m *Member
-		play(s, false, func(w *world) []sharing {
-			list := balancers(w)
-			m = &list[0].(*simBalancer).members[0]
-			return list
-		})
-		if m.size.known < 90 || m.size.known > 110 {
-			t.Errorf("seed %d: 100 workers are taken for %.0f", seed, m.size.known)
+		if size := measuredSize(s); size < 90 || size > 110 {
+			t.Errorf("seed %d: 100 workers are taken for %.0f", seed, size)
 		}
 	}
+}
+
+// TestQuickPagesProveNoWorkers: responses that are too quick to count do not leave a floor where they were cut off.
+func TestQuickPagesProveNoWorkers(t *testing.T) {
+	harness.SingleGoroutine(t)
+	s := &scene{seed: 1, workers: []int{100}, speed: []float64{1}, mean: .25, spread: 4, load: .6, slowBy: 1, surge: 1, database: 1, balancers: 1,
+		end: eventBegin + 15, tenants: slices.Repeat([]simTenant{{.01, 1, 1}}, 100), floods: []flood{{clients: 1, rate: 800}}}
+	if size := measuredSize(s); size < 95 || size > 105 {
+		t.Errorf("100 workers are taken for %.0f", size)
+	}
+}
+
+// measuredSize plays a scene, and returns what its first member is taken for.
+func measuredSize(s *scene) float64 {
+	var list []sharing
+	play(s, false, func(w *world) []sharing {
+		list = withSharing(false)(w)
+		return list
+	})
+	return list[0].(*simBalancer).members[0].size.known
 }
 
 // TestFloodsAtProcessors plays floods at members that have no queue. Most get far better than without sharing.

@@ -180,14 +180,16 @@ func (s *size) isUnqueued(found float64) bool {
 func (s *size) record(r *Request, served bool, now float64) (least float64, hadWorker bool) {
 	took, found, f := now-r.sent, float64(r.found), r.flow
 	atMember := took - r.delay
-	if slow := s.small.slow(); atMember < min(slow*bypassPart, bypassMax) || r.IsFile && atMember < slow/4 {
+	slow := s.small.slow()
+	bypass := min(slow*bypassPart, bypassMax)
+	if atMember < bypass || r.IsFile && atMember < slow/4 {
 		return 0, false
 	}
 	if s.ends.add(now, s.proven); !served {
 		return 0, true
 	}
 	least = max(s.floor.time, f.floor.time-max(f.time-f.floor.time, 0)*3/(f.floor.known+1))
-	if atMember < least {
+	if atMember < least || least < 2*bypass { // such a floor only shows where the times were cut off
 		least = 0
 	}
 	proof := found - max(float64(s.ends.count-r.ended)-s.ends.since(now-0.98*least), 0) // rule 1
@@ -220,7 +222,8 @@ func (s *size) learnTimes(r *Request, took, now float64) {
 	f := r.flow
 	if r.sent >= s.floorsSince {
 		s.floor.learn(took-r.delay, r.unqueued || s.dipFails || s.floorsSince == 0, s.floorsSince) // the first requests found an idle member
-		f.floor.learn(took-r.delay, r.unqueued, s.floorsSince)
+		// A heavy tenant always finds the member at its limit. If that is too high, the queue must not become part of the floor.
+		f.floor.learn(took-r.delay, r.unqueued && (s.given > 0 || s.stops == 0 || float64(r.found) <= s.base()*dipPart+0.5), s.floorsSince)
 	}
 	if r.unqueued { // each request counts by its time, because that is how long it keeps a worker
 		f.time += (took - f.time) * max(took/(took+4*f.time+1e-9), 0.01)
