@@ -312,6 +312,19 @@ func TestResponsesSeenLate(t *testing.T) {
 	}
 }
 
+// TestWorkAtBusyMember: among hundreds of witnesses a second, some are very quick, very slow or out of order. They do not make work seem idle.
+func TestWorkAtBusyMember(t *testing.T) {
+	harness.Thorough(t)
+	harness.SingleGoroutine(t)
+	for seed := range uint64(12) {
+		s := &scene{seed: seed, workers: []int{100}, speed: []float64{1}, mean: .25, spread: 2 + int(seed%3), load: .6, jitter: .001, connect: .002, slowBy: 1, surge: 1, database: 1, balancers: 1,
+			end: eventBegin + 50, tenants: append([]simTenant{{0, 1, 1}}, slices.Repeat([]simTenant{{.02, 1, 1}}, 50)...), floods: []flood{{clients: 1, rate: 20, work: 10}}}
+		if p99 := play(s, false, withSharing(true)).p99(0); !(p99 < 2) {
+			t.Errorf("seed %d: the others wait for %.1f s", seed, p99)
+		}
+	}
+}
+
 // TestOvertakingProvesNoWorkers: requests that begin together reach the member in any order. And one for a file, which
 // needs no worker, can take as long as a page, because it waits for its connection.
 func TestOvertakingProvesNoWorkers(t *testing.T) {

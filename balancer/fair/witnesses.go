@@ -1,6 +1,9 @@
 package fair
 
-import "slices"
+import (
+	"math"
+	"slices"
+)
 
 const (
 	// countEvery is the shortest time between two witnesses for which all requests in flight are counted.
@@ -42,7 +45,8 @@ func (m *Member) hear(r *Request, served bool, least, now float64) {
 	if t.of != nil && t.filledAt > 0 && f.nature == unknown && r.sent > max(t.filledAt, w.last) && took > 1.5*m.size.small.slow() {
 		t.missed += took / m.size.small.slow() / 2
 	}
-	if r.small && took > max(oldAge, 5*m.size.small.slow()) && t.filledAt == 0 { // the first stage cannot cause that
+	// The member has stalled. The first stage cannot cause that, and a slow page would have been overtaken.
+	if r.small && took > max(oldAge, 5*m.size.small.slow()) && w.last < r.sent+took/2 && t.filledAt == 0 {
 		t.missed, w.calmAt = 0, now+oldAge
 	}
 	if r.small && took < pollAge || took < oldAge {
@@ -61,6 +65,9 @@ func (m *Member) hear(r *Request, served bool, least, now float64) {
 func (m *Member) witness(r *Request, least, now float64) {
 	t, size := &m.try, m.size.given
 	long, short := 0.0, m.countOvertaken(r, now)
+	if r.flow.floor.known < roundRequests { // a few of its requests can all have been slow
+		least = min(least, m.size.floor.time)
+	}
 	for _, f := range m.judged {
 		if !f.isSuspect() {
 			continue
@@ -75,8 +82,11 @@ func (m *Member) witness(r *Request, least, now float64) {
 		}
 		long += float64(f.before)
 	}
+	// A quick witness can be seen before the response that has freed its worker.
+	unseen := m.size.small.rate * max(seenLate-least, 0) / 4
+	unseen = math.Floor(min(unseen+2*math.Sqrt(unseen), short/2))
 	// With the witness, so many surely were in the member at a time, so many probably were, and so many were sent to it.
-	sure, shown, offered := long+short+1, long+short, long+short
+	sure, shown, offered := long+short+1-unseen, long+short-unseen, long+short
 	late := max(0.02*least, min(seenLate, least/4))
 	for _, q := range slices.Backward(m.witnesses.ended) {
 		if q.ended < r.sent {
@@ -122,6 +132,7 @@ func (m *Member) countOvertaken(r *Request, now float64) (others float64) {
 	}
 	for q := m.first; q != nil && q.sent < r.sent; q = q.next {
 		switch f := q.flow; {
+		case q.isUnsent || q.sent+q.delay > r.sent+r.delay: // it has waited for its connection, see underway.go
 		case q.work:
 			others++
 		case f.isSuspect():
