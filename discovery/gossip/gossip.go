@@ -186,7 +186,7 @@ func (g *Gossip) publishMembers(ctx context.Context, publish func(discovery.Foun
 	alive := g.serf.status().Nodes.Alive // before the nodes are read: a node that comes now may be missing in this list
 	nodes := g.rejoinCheck.keepStatusUntilPing(ctx, nodesOf(s), now)
 	reliable := !g.serf.stalls.recentlyStalled(now) && s.Memberlist().GetHealthScore() == 0
-	found := g.build(nodes, now, reliable)
+	found := g.build(g.serf.withPruned(nodes), now, reliable)
 	g.serf.saveState(s, false) // a member in service must be found again, even if this process is killed now
 	publish(found)
 	g.published.Store(&publication{alive, time.Now(), g.builder.peerNodes(nodes)})

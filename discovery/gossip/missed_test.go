@@ -172,3 +172,22 @@ func TestCompleteMeansDelivered(t *testing.T) {
 		}
 	})
 }
+
+func TestPrunedMemberHasLeft(t *testing.T) {
+	inPool(t, func(t *testing.T, n *network, lb *watcher) {
+		see := func(want string, after time.Duration) {
+			t.Helper()
+			if time.Sleep(after); lb.list() != want {
+				t.Fatalf("members %q, want %q", lb.list(), want)
+			}
+		}
+		web, _ := n.join(t, lb, "web")
+		see("web@d", 10*time.Second)
+		s, _ := web.serf.currentSerf()
+		s.Shutdown()
+		see("web@d?", 10*time.Second)
+		s, _ = lb.serf.currentSerf()
+		s.RemoveFailedNodePrune("web")
+		see("", publishDelayMax)
+	})
+}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -44,6 +45,7 @@ func (p *serfRunner) start(tags map[string]string) (*serf.Serf, error) {
 				if q, is := e.(*serf.Query); is && q.Name == unsavedQuery {
 					go p.respondUnsaved(q)
 				}
+				p.notePruned(e)
 				p.requestRefresh()
 				if n := len(events); n >= eventsOverload != many {
 					if many = !many; many {
@@ -134,6 +136,32 @@ func (p *serfRunner) serfConfig(tags map[string]string) (*serf.Config, error) {
 	}
 	conf.MemberlistConfig = ml
 	return conf, nil
+}
+
+// prunedMax is how many pruned nodes wait for the next list. Further ones count as failed.
+const prunedMax = 256
+
+// notePruned keeps the nodes of "serf force-leave -prune". Serf forgets them before anybody can see that they have left.
+func (p *serfRunner) notePruned(e serf.Event) {
+	reap, _ := e.(serf.MemberEvent)
+	for _, n := range reap.Members {
+		if reap.Type == serf.EventMemberReap && n.Status == serf.StatusLeft {
+			select {
+			case p.pruned <- n:
+			default:
+			}
+		}
+	}
+}
+
+// withPruned adds them once, unless they are back. Only one goroutine may call it.
+func (p *serfRunner) withPruned(nodes []serf.Member) []serf.Member {
+	for range len(p.pruned) {
+		if gone := <-p.pruned; !slices.ContainsFunc(nodes, func(n serf.Member) bool { return n.Name == gone.Name }) {
+			nodes = append(nodes, gone)
+		}
+	}
+	return nodes
 }
 
 // nodesOf lists the nodes that Serf knows. A node that is leaving counts as

@@ -69,10 +69,11 @@ type serfRunner struct {
 	filter           *gossipFilter
 	nodes            *nodeCache
 	stalls           stallDetector
-	refreshRequested chan struct{} // capacity 1: the list of nodes may have changed
-	joinRequested    chan struct{} // capacity 1: seeds has changed
-	started          chan struct{} // closed when current is set
-	ended            chan struct{} // closed when run has returned
+	refreshRequested chan struct{}    // capacity 1: the list of nodes may have changed
+	joinRequested    chan struct{}    // capacity 1: seeds has changed
+	pruned           chan serf.Member // nodes that have left, and that Serf lists no more
+	started          chan struct{}    // closed when current is set
+	ended            chan struct{}    // closed when run has returned
 
 	keepsNode   atomic.Bool                 // do not leave the gossip pool at the end
 	current     atomic.Pointer[runningSerf] // nil: Serf is not running
@@ -104,6 +105,7 @@ type gossipProblem struct {
 func newSerfRunner(s gossipSettings, name string, log zerolog.Logger) *serfRunner {
 	p := &serfRunner{
 		settings: s, name: name, log: log, keys: s.keys, filter: newGossipFilter(s.keys), nodes: newNodeCache(s.StateDir, log),
+		pruned:           make(chan serf.Member, prunedMax),
 		refreshRequested: make(chan struct{}, 1), joinRequested: make(chan struct{}, 1), started: make(chan struct{}), ended: make(chan struct{}),
 	}
 	p.seeds.Store(&s.Join)
