@@ -58,9 +58,9 @@ func (c *cells) usePostgres() {
 	c.dbs = map[string]*sql.DB{}
 	for _, domain := range []string{"a", "b"} {
 		port := harness.StartPostgres(c.t).Port
-		db, err := sql.Open("postgres", fmt.Sprintf("host=127.0.0.1 port=%d user=jetway dbname=jetway sslmode=disable", port))
+		db, err := sql.Open("postgres", fmt.Sprintf("host=127.0.0.1 port=%d user=jetway dbname=jetway sslmode=disable search_path=acme", port))
 		if err == nil {
-			_, err = db.Exec("CREATE TABLE rows (n bigint)")
+			_, err = db.Exec("CREATE SCHEMA acme; CREATE TABLE rows (n bigint)")
 		}
 		if err != nil {
 			c.t.Fatal(err)
@@ -116,9 +116,14 @@ func TestCutoverScenes(t *testing.T) {
 				c.usePostgres()
 			}
 			w, home, random := c.startWriters(6), "a", rand.New(rand.NewPCG(seed, uint64(len(sites))))
+			hasMoved := false
 			for i := range rounds {
 				w.await()
 				home = c.playScene(random, home, i)
+				hasMoved = hasMoved || home != "a"
+			}
+			if !hasMoved && rounds >= 10 {
+				t.Error("no cutover has succeeded")
 			}
 			w.await()
 			w.check(home)
