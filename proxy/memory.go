@@ -336,19 +336,16 @@ func (s *Server) closeCostliest(list []waiting, most int, need int64) (n int, fr
 	return n, freed
 }
 
-// acceptBrake leaves a crowd of new clients in the kernel's queue while those before them need the memory. Otherwise all their requests
-// would begin at once, and fill it. It lets go if that does not help, as with many WebSockets.
+// acceptBrake lets in at most 1,000 new clients a second while those before them need the memory. Otherwise all requests of a
+// crowd would begin at once, and fill it. It lets go if that does not help, as with many WebSockets.
 type acceptBrake struct{ waited time.Duration }
 
 func (b *acceptBrake) wait(s *Server) {
-	const step = 5 * time.Millisecond
-	m := &s.memory
-	if s.clientMemory() <= m.percent(clientsPercent) {
+	if s.clientMemory() <= s.memory.percent(clientsPercent) {
 		b.waited = 0
-		return
-	}
-	for ; b.waited < turnWaitMax && s.clientMemory() > m.percent(clientsPercent+2); b.waited += step {
-		time.Sleep(step)
+	} else if b.waited < turnWaitMax {
+		b.waited += time.Millisecond
+		time.Sleep(time.Millisecond)
 	}
 }
 

@@ -248,18 +248,19 @@ func TestCrowdWaitsInTheKernel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, brake := &Server{}, acceptBrake{}
 		s.memory.start(1 << 30)
-		f := func(percent int64, want time.Duration) {
+		f := func(percent int64, clients int, want time.Duration) {
 			t.Helper()
 			s.memory.estimate.Store(s.memory.percent(percent))
 			begun := time.Now()
-			if brake.wait(s); time.Since(begun).Round(100*time.Millisecond) != want {
+			for range clients {
+				brake.wait(s)
+			}
+			if time.Since(begun) != want {
 				t.Errorf("at %d %%: waited for %v, want %v", percent, time.Since(begun), want)
 			}
 		}
-		f(50, turnWaitMax)
-		f(50, 0) // it has not helped
-		f(30, 0)
-		time.AfterFunc(time.Second, func() { s.memory.estimate.Store(0) })
-		f(50, time.Second)
+		f(50, 5000, turnWaitMax) // then it lets go
+		f(30, 100, 0)
+		f(50, 100, 100*time.Millisecond)
 	})
 }
