@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"encoding/json"
 	"net/http"
 	"slices"
 	"strings"
@@ -91,7 +92,7 @@ func hideEventDetails(r *http.Request, list []events.Event) {
 	for _, e := range list {
 		for name, value := range e.Fields {
 			switch value.(type) {
-			case float64, bool:
+			case json.Number, bool:
 			default:
 				if !slices.Contains(public, name) && (name != "name" || e.Code != "started") { // in other events, it can be a tenant's host
 					delete(e.Fields, name)

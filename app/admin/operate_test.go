@@ -516,6 +516,15 @@ func TestEventHidesHost(t *testing.T) {
 	}
 }
 
+func TestEventShowsNumbers(t *testing.T) {
+	t.Parallel()
+	var list []events.Event
+	json.Unmarshal([]byte(`[{"fields": {"sessions": 3, "tenant": "acme"}}]`), &list)
+	if hideEventDetails(stranger("GET", "/api/v1/events"), list); fmt.Sprint(list[0].Fields) != "map[sessions:3]" {
+		t.Errorf("others see %v", list)
+	}
+}
+
 // TestRemovedAuthority: a connection that is older than the reload makes no operator any more.
 func TestRemovedAuthority(t *testing.T) {
 	cert, text, key := harness.Certificate(t, "ann")
