@@ -102,7 +102,7 @@ func (s *httpSource) aliasSource(url, placeholder string) tenant.AliasSource {
 		// After a failure, a deleted key would go on working. So each usual way to say "none" counts.
 		a := &struct{ Tenant *string }{new("")}
 		switch err := json.Unmarshal(body, &a); {
-		case string(bytes.TrimSpace(body)) == "[]", err == nil && (a == nil || a.Tenant == nil):
+		case string(bytes.Join(bytes.Fields(body), nil)) == "[]", err == nil && (a == nil || a.Tenant == nil):
 			return "", tenant.ErrNotFound
 		case err != nil:
 			return "", invalidResponse("%v", err)

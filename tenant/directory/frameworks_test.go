@@ -55,6 +55,6 @@ func TestResponsesForADeletedKey(t *testing.T) {
 		}
 	}
 	f(nil, `200 {"tenant": "acme"}`)
-	f(tenant.ErrNotFound, "204", "404", "410", "200 null", "200 []", `200 {"tenant": null}`)
+	f(tenant.ErrNotFound, "204", "404", "410", "200 null", "200 []", "200 [\n]\n", `200 {"tenant": null}`)
 	f(tenant.ErrInvalidResponse, "200", "200 <html>", `200 {"error": "down"}`, `200 [{"tenant": "acme"}]`)
 }
