@@ -250,7 +250,7 @@ func (b *Book) Review(d Directory) {
 			left := Orders(r.Value).Decode()
 			left.IsPassedOn = true
 			b.table.Take(store.Here, left.stored(r.Key))
-		case is.ID == 0 && b.leaveToRemoved(d, r, f.Identity()):
+		case is.ID == 0 && b.leaveToEarlier(d, r, f.Identity()):
 		case f.Identity() > 0 && is.ID <= 0 && is.countsForName(f.ID):
 			b.table.Take(store.Here, b.writes(name, f.ID, &Record{}, false)...)
 		case b.isForeign(r.Key) && is.IsGone && f.Outcome == tenant.Unknown:
@@ -308,13 +308,27 @@ func (b *Book) noteSuccessor(r store.Record) {
 	}
 }
 
-// leaveToRemoved gives a record without an ID to the removed tenant that had its name then, and reports whether there is one.
+// leaveToEarlier gives a record without an ID to the renamed or removed tenant that had its name then, and reports whether there is one.
 // now has the name today.
-func (b *Book) leaveToRemoved(d Directory, stored store.Record, now tenant.ID) bool {
+func (b *Book) leaveToEarlier(d Directory, stored store.Record, now tenant.ID) bool {
 	r := Orders(stored.Value).Decode()
 	owner := b.earlierOwner(r)
-	if owner == 0 || owner == now || d.WasRemoved == nil || !d.WasRemoved(owner) {
+	if owner == 0 || owner == now {
 		return false
+	}
+	if d.WasRemoved == nil || !d.WasRemoved(owner) {
+		renamed := ""
+		d.Tenants.EachID(func(name []byte, id tenant.ID) {
+			if id == owner && string(name) != r.Tenant {
+				renamed = string(name)
+			}
+		})
+		if renamed != "" {
+			list := b.writes(renamed, owner, r, false)
+			r.IsPassedOn = true
+			b.table.Take(store.Here, append(list, r.stored(stored.Key))...)
+		}
+		return renamed != ""
 	}
 	list := b.writes(r.Tenant, owner, &Record{}, false)
 	b.table.Take(store.Here, list...)
