@@ -60,6 +60,23 @@ func TestHostIsTakenAcrossPartition(t *testing.T) {
 	expect(t, all, "shop.acme.test", "", "404")
 }
 
+// TestCutOffPeerClaimsNothing: the other side can have issued the key, or suspended the tenant.
+func TestCutOffPeerClaimsNothing(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	all, hash := start(t, 2, options{}), strings.Repeat("1", 64)
+	all[0].must(t, "POST", "/tenants", `{"name": "acme"}`)
+	all[0].toPeer.Set(harness.Closed)
+	all[1].toPeer.Set(harness.Closed)
+	harness.Eventually(t, "lb2 says how to revoke the key", func() bool {
+		r := all[1].call("DELETE", "/tenants/acme/keys/"+hash, "")
+		return r.status == 503 && strings.Contains(r.text, hash+"/revoke")
+	})
+	if r := all[1].call("POST", "/tenants/acme/state?state=active", ""); strings.Contains(r.text, "nothing has changed") {
+		t.Error(r.text)
+	}
+}
+
 // TestListsAreReplacedAcrossPartition: a whole list takes away what its side has not heard of, and --set only what it names.
 func TestListsAreReplacedAcrossPartition(t *testing.T) {
 	harness.Thorough(t)
