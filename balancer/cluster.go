@@ -45,7 +45,7 @@ type ClusterState struct {
 	// limits.dry_run is on.
 	Limited, WouldLimit [LimitedAddress + 1]atomic.Uint64
 	sources             atomic.Pointer[sourceRates] // nil: no request had a limit for its client
-	ruleSources         atomic.Pointer[sourceRates] // the same for the limits of rules
+	ruleSources         ratesByWindow               // the same for the limits of rules
 	QueueWaits          LatencyHistogram            // how long requests waited in the queue of an elastic cluster
 	retryBudget         fair.RetryBudget            // of a cluster that is not shared
 	brokenSessions      brokenSessions

@@ -1,6 +1,7 @@
 package balancer
 
 import (
+	"math/bits"
 	"math/rand/v2"
 	"net/netip"
 	"slices"
@@ -36,10 +37,27 @@ type SourceRate struct {
 	AtOnce    int // 0: as many as in sourceWindow
 }
 
+// times returns the nanoseconds between two requests, and in how many there can be atOnce.
+func (r SourceRate) times() (step, window int64, atOnce int) {
+	step = int64(float64(time.Second) / r.PerSecond)
+	if r.AtOnce > 0 {
+		return step, step * int64(r.AtOnce), r.AtOnce
+	}
+	return step, max(int64(sourceWindow), step), max(int(r.PerSecond*sourceWindow.Seconds()), 1)
+}
+
+// ratesByWindow keeps slow rates apart, because their entries lie far in the future: a faster rate would take them for a wrong clock.
+// The windows of one table are below a minute, or differ by less than a factor of two.
+type ratesByWindow [12]atomic.Pointer[sourceRates]
+
+func (t *ratesByWindow) of(rate SourceRate) *sourceRates {
+	_, window, _ := rate.times()
+	return sourceRatesIn(&t[min(bits.Len64(uint64(window/int64(time.Minute))), len(t)-1)])
+}
+
 // SourceCounts has the counts of many SourceLimits. The zero value is ready for use.
 type SourceCounts struct {
-	// Those of slow rates lie far in the future, so they are kept apart.
-	byRate [2]atomic.Pointer[sourceRates]
+	byRate ratesByWindow
 	active atomic.Pointer[sourceRates] // its entries are numbers of requests
 }
 
@@ -81,11 +99,7 @@ func (l *SourceLimit) admit(client netip.Addr, now int64, count bool) (left admi
 	}
 	for _, counts := range [...]bool{false, count} {
 		for i, rate := range l.Rates {
-			at := &l.Counts.byRate[0]
-			if float64(rate.AtOnce) > rate.PerSecond*time.Minute.Seconds() {
-				at = &l.Counts.byRate[1]
-			}
-			s := sourceRatesIn(at)
+			s := l.Counts.byRate.of(rate)
 			over, _ := s.admitAt(mix(hashClient(client)^hashString(s.seed+uint64(i), l.Scope)), rate, now, counts)
 			left = slower(left, over)
 		}
@@ -103,15 +117,11 @@ func (s *sourceRates) admit(client uint64, rate float64, now int64, count bool) 
 }
 
 func (s *sourceRates) admitAt(client uint64, rate SourceRate, now int64, count bool) (admission.ExceededLimit, bool) {
-	step := int64(float64(time.Second) / rate.PerSecond)
-	window, atOnce := max(int64(sourceWindow), step), max(int(rate.PerSecond*sourceWindow.Seconds()), 1)
-	if rate.AtOnce > 0 {
-		window, atOnce = step*int64(rate.AtOnce), rate.AtOnce
-	}
+	step, window, atOnce := rate.times()
 	client ^= mix(uint64(window)) // after a reload, an entry of a longer window would keep the client out
 	a, b := &s.arrivals[client%uint64(len(s.arrivals))], &s.arrivals[client>>32%uint64(len(s.arrivals))]
 	atA, atB := a.Load(), b.Load()
-	if latest := now + window + int64(time.Minute); max(atA, atB) > latest { // the clock was set back, or the entry is of a slower rate
+	if latest := now + 2*window + int64(time.Minute); max(atA, atB) > latest { // the clock was set back, or a reload has raised the rate
 		atA, atB = 0, 0
 	}
 	next := max(min(atA, atB), now) + step
@@ -153,7 +163,7 @@ func (d *RoutingDecision) checkSourceOfRule(now int64, count bool) (admission.Ex
 	if r == nil || r.SourceRate <= 0 {
 		return admission.ExceededLimit{}, true
 	}
-	s := sourceRatesIn(&d.Cluster.State.ruleSources)
+	s := d.Cluster.State.ruleSources.of(SourceRate{PerSecond: r.SourceRate})
 	return s.admit(mix(hashClient(d.client)^hashString(s.seed, r.ID)), r.SourceRate, now, count)
 }
 

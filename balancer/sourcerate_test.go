@@ -69,3 +69,23 @@ func TestRaisedSourceRate(t *testing.T) {
 	f(0.02, 0.05)
 	f(0.001, 100)
 }
+
+func TestFastRateKeepsCountsOfSlowOne(t *testing.T) {
+	const clients, now = 3000, int64(time.Hour)
+	for _, fast := range []float64{0.5, 0.01, 0.001} {
+		var tables ratesByWindow
+		admitted := func(first uint64, rate float64) (n int) {
+			for i := range uint64(clients) {
+				if _, ok := tables.of(SourceRate{PerSecond: rate}).admit(mix(first+i), rate, now, true); ok {
+					n++
+				}
+			}
+			return n
+		}
+		admitted(0, 0.0006)
+		admitted(clients, fast)
+		if n := admitted(0, 0.0006); n > 0 {
+			t.Errorf("beside a rate of %v, %d clients pass again", fast, n)
+		}
+	}
+}
