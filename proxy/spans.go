@@ -122,12 +122,16 @@ func (x *exchange) recordTrace(total time.Duration) {
 	r, t := &x.request, &x.request.trace
 	problem := x.failure()
 	failed := problem != "" && r.phase != phaseHeaders && !r.site.givenBack || len(t.attempts) > 1 // a retry hides an error
-	if !r.isSampled() && !(failed && t.settings.KeepsErrors) || !r.server.tracer.HasRoom(2+len(t.attempts)) {
+	count := 1 + len(t.attempts)
+	if t.login.id != (trace.SpanID{}) {
+		count++
+	}
+	if !r.isSampled() && !(failed && t.settings.KeepsErrors) || !r.server.tracer.HasRoom(count) {
 		return
 	}
 	method, methodName := spanMethod(r.head.Method)
 	begin := r.startedAt.Add(-r.conn.headerReadTime)
-	spans := make([]trace.Span, 1, 2+len(t.attempts))
+	spans := make([]trace.Span, 1, count)
 	spans[0] = trace.Span{Trace: t.Trace, ID: trace.NewSpanID(), Parent: t.Parent, State: t.State(&r.head.Header), Name: methodName, Failed: problem != "", Begin: begin, End: begin.Add(total)}
 	own := &spans[0]
 	common := r.commonAttributes(method)

@@ -167,6 +167,7 @@ func TestCollectorTroubles(t *testing.T) {
 	f(1000, []string{"200"}, "sent 2000, dropped 0, failed 0, warnings 0")
 	f(5, []string{"429", "absent", "200 {}"}, "sent 10, dropped 0, failed 0, warnings 0")
 	f(5, []string{`200 {"partialSuccess":{"rejectedSpans":"3"}}`}, "sent 7, dropped 0, failed 3, warnings 1")
+	f(queueRequestsMax+10, []string{"200"}, fmt.Sprint("sent ", 2*queueRequestsMax, ", dropped 20, failed 0, warnings 1"))
 	f(5, []string{"400"}, "sent 0, dropped 0, failed 10, warnings 1")
 	f(queueRequestsMax+10, []string{"silent"}, fmt.Sprint("sent 0, dropped 20, failed ", 2*queueRequestsMax, ", warnings 1"))
 }

@@ -42,6 +42,7 @@ type Tracer struct {
 	filled    chan struct{} // the queue has enough for a batch
 
 	sent, dropped, failed atomic.Uint64
+	droppedAt             atomic.Int64 // in Unix seconds
 
 	// These belong to Run.
 	wantsProtobuf string    // the URL of a collector that has refused JSON
@@ -104,8 +105,13 @@ func (t *Tracer) HasRoom(spans int) bool {
 	if len(t.queue) < cap(t.queue) {
 		return true
 	}
-	t.dropped.Add(uint64(spans))
+	t.drop(spans)
 	return false
+}
+
+func (t *Tracer) drop(spans int) {
+	t.dropped.Add(uint64(spans))
+	t.droppedAt.Store(time.Now().Unix())
 }
 
 // Add queues the spans of one request, or drops them. It never blocks.
@@ -116,7 +122,7 @@ func (t *Tracer) Add(spans []Span) {
 			loop.Signal(t.filled)
 		}
 	default:
-		t.dropped.Add(uint64(len(spans)))
+		t.drop(len(spans))
 	}
 }
 
@@ -253,6 +259,8 @@ func (t *Tracer) Warnings() []string {
 	lines := slices.Clone(*t.notes.Load())
 	if text := cmp.Or(t.failure.Load(), t.complaint.Load()); text != nil {
 		lines = append(lines, *text)
+	} else if time.Since(time.Unix(t.droppedAt.Load(), 0)) < complaintInterval && t.Settings() != nil {
+		lines = append(lines, "spans were dropped, because the collector is too slow for so many; lower tracing.sample")
 	}
 	return lines
 }
