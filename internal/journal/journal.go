@@ -345,6 +345,9 @@ func (w *Writer) switchFile() {
 	}
 	w.current.close()
 	w.current, w.next, w.hasNext = w.next, target{}, false
+	if w.current.endsWithinLine() {
+		w.cutFile = w.current.file
+	}
 }
 
 // writeAll writes all lines that have been collected.

@@ -514,3 +514,21 @@ func TestOwnerOfNewFile(t *testing.T) {
 		}
 	}
 }
+
+func TestCutLineOfEarlierProcess(t *testing.T) {
+	for before, want := range map[string]string{"": "new\n", "old\n": "old\nnew\n", "ol": "ol\nnew\n"} {
+		path, w := filepath.Join(t.TempDir(), "log"), New()
+		os.WriteFile(path, []byte(before), 0o600)
+		commit, _, err := w.Prepare(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		commit()
+		w.switchFile()
+		w.writeLines(w.current.file, []byte("new\n"))
+		w.current.close()
+		if got, _ := os.ReadFile(path); string(got) != want {
+			t.Errorf("%q, want %q", got, want)
+		}
+	}
+}

@@ -22,6 +22,26 @@ type target struct {
 	file io.WriteCloser // nil: lines are discarded
 }
 
+// endsWithinLine reports whether it is a file whose last line was cut off, as by a full disk before a restart.
+func (t *target) endsWithinLine() bool {
+	written, isFile := t.file.(*os.File)
+	if !isFile {
+		return false
+	}
+	info, err := written.Stat()
+	if err != nil || !info.Mode().IsRegular() || info.Size() == 0 {
+		return false
+	}
+	f, err := os.OpenFile(t.path, os.O_RDONLY|nonBlock, 0)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	last := make([]byte, 2) // there is a second byte if another process is writing
+	n, _ := f.ReadAt(last, info.Size()-1)
+	return n == 1 && last[0] != '\n'
+}
+
 func (t *target) close() {
 	if t.file != nil {
 		t.file.Close() // the file has no buffer, so no error can hide lost data
