@@ -81,7 +81,7 @@ type ClusterConfig struct {
 	Timeouts Timeouts `key:"timeouts"`
 	// limits for requests and tenants
 	TenantLimits tenant.Limits `key:"limits"`
-	// requests of one client address (IPv6: /64 network) per second, as an average of 10 s; others get 429; 0: no limit
+	// requests of one client address (IPv6: /64 network) per second, as an average of 10 s; others get 429, and so do some of other addresses if thousands are at their limit; 0: no limit
 	SourceRate float64 `key:"limits.source_rate" is:"rate"`
 	// only count requests over these limits, including body, but serve them
 	LimitsDryRun bool `key:"limits.dry_run"`
@@ -201,7 +201,7 @@ type Timeouts struct {
 	ResponseHeader Timeout `key:"response_header,optional" is:"timeout" missing:"that of loadbalancer"`
 	// without progress of a response body; 0s: no limit
 	ResponseIdle Timeout `key:"response_idle,optional" is:"timeout" missing:"that of loadbalancer"`
-	// for the whole request; 0s: no limit
+	// for the whole request, but not for a WebSocket; 0s: no limit
 	Total Timeout `key:"total,optional" is:"timeout" missing:"that of loadbalancer"`
 	// upgraded connection (WebSocket) or gRPC call without data; 0s: no limit
 	UpgradeIdle Timeout `key:"upgrade_idle,optional" is:"timeout" missing:"that of loadbalancer"`

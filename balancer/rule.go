@@ -40,7 +40,7 @@ type Rule struct {
 	TenantRate float64 `key:"limits.tenant_rate" is:"rate"`
 	// requests of one tenant allowed at once after a pause; 0: as many as in one second
 	TenantBurst int `key:"limits.tenant_burst" max:"1000000"`
-	// requests of one client address per second, as an average of 10 s; 0: no limit
+	// requests of one client address per second, as an average of 10 s; 0: only the limit of the service
 	SourceRate float64 `key:"limits.source_rate" is:"rate"`
 }
 

@@ -137,7 +137,7 @@ type Timeouts struct {
 	ResponseHeader time.Duration `key:"response_header" default:"60s"`
 	// without progress of a response body
 	ResponseIdle time.Duration `key:"response_idle" default:"5m"`
-	// for the whole request
+	// for the whole request, but not for a WebSocket
 	Total time.Duration `key:"total"`
 	// upgraded connection (WebSocket) or gRPC call without data
 	UpgradeIdle time.Duration `key:"upgrade_idle" default:"1h"`
