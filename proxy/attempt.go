@@ -325,6 +325,7 @@ func (a *attempt) roundTrip() (f fault, sent bool) {
 	if a.upload.goesOn && r.table.Caches() { // until now, the member could only serve the old content
 		a.forgetTarget()
 	}
+	mc.lastWasHEAD = string(r.head.Method) == "HEAD"
 	reuse = f == noFault && err == nil && (r.complete || a.upload.complete) && a.head.KeepAlive() && a.body.Framing != http1.UntilClose &&
 		a.input.Len() == 0 && !a.mayGetForbiddenBody() && mc.hasNothingDecrypted()
 	if reuse {

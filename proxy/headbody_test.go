@@ -27,3 +27,21 @@ func TestBodyAfterHead(t *testing.T) {
 		}
 	}
 }
+
+func TestOtherInvalidResponseKeepsConnectionsAfterHead(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}}`, app: func(w http.ResponseWriter, r *http.Request) {
+		if w.Header().Set("X-From", r.RemoteAddr); r.Method != http.MethodHead {
+			c, _, _ := http.NewResponseController(w).Hijack()
+			io.WriteString(c, "a page\r\n\r\n")
+			c.Close()
+		}
+	}})
+	if got := s.dial().ask("GET /").StatusCode; got != 502 {
+		t.Fatalf("status %d", got)
+	}
+	client := s.dial()
+	if a, b := client.ask("HEAD /").Header.Get("X-From"), client.ask("HEAD /").Header.Get("X-From"); a != b || a == "" {
+		t.Errorf("the connections are from %q and %q", a, b)
+	}
+}

@@ -51,6 +51,7 @@ func (l *failureLogLimiter) allow(now time.Time) (ok bool, dropped int) {
 type responseRecord struct {
 	corrected [http1.MistakeCount]atomic.Uint64
 	invalid   atomic.Pointer[InvalidResponse] // the latest one; nil: none
+	afterHEAD atomic.Bool                     // one has followed a response to HEAD, so it can have been a body of that
 }
 
 // InvalidResponse says why a client got 502 instead of a member's response.
@@ -71,9 +72,14 @@ func LastInvalidResponse(e *balancer.Endpoint) *InvalidResponse {
 }
 
 // mayGetForbiddenBody reports whether the member may still send a body that its response must not have. Each response to HEAD
-// announces one, so only a member that has sent an invalid response is suspected: that can have been such a body.
+// announces one, so only a member that seems to have sent one before is suspected. A login needs its connection in any case.
 func (a *attempt) mayGetForbiddenBody() bool {
-	return a.head.AnnouncesForbiddenBody() || string(a.request.head.Method) == "HEAD" && LastInvalidResponse(a.endpoint) != nil
+	if mc := a.mc; mc.lastWasHEAD && !mc.authenticated {
+		if record := mc.pool.responses.Load(); record != nil && record.afterHEAD.Load() {
+			return true
+		}
+	}
+	return a.head.AnnouncesForbiddenBody()
 }
 
 // responseRecord returns the record of the endpoint, and creates it if needed.
@@ -125,7 +131,10 @@ func (s *Server) correctedResponses() map[correctedSeries]uint64 {
 func (a *attempt) invalid(rule string, line []byte) fault {
 	a.brokenRule = rule
 	now := time.Now()
-	a.mc.pool.responseRecord().invalid.Store(&InvalidResponse{now, rule})
+	record := a.mc.pool.responseRecord()
+	if record.invalid.Store(&InvalidResponse{now, rule}); a.mc.lastWasHEAD {
+		record.afterHEAD.Store(true)
+	}
 	if e := a.request.server.failureEvent(invalidResponse); e != nil {
 		a.describe(e, rule, line).Bytes("request_id", a.request.id()).Msg("rejected an invalid response of a member; the client gets status 502 or an incomplete response; rule and line say what is wrong")
 	}

@@ -23,6 +23,7 @@ type memberConn struct {
 	in                    *tcp.Buffer // buffer of the exchange that uses it; nil: not in use
 	fd                    int32       // file descriptor, for isUsable; -1: not available
 	reused                bool
+	lastWasHEAD           bool          // of the requests that it has completed
 	isStream              bool          // it is a request on an HTTP/2 connection, see http2Conns
 	authenticated         bool          // the member may have logged it in, so only one client may use it, see clientConn.memberConn
 	hasLargeReceiveBuffer bool          // its kernel receive buffer is enlarged, see growReceiveBuffer
