@@ -50,8 +50,8 @@ func (v *ListenerView) updateBackupShare(now, available, out, backup int64, memb
 // at the same time.
 func (b *backupUse) update(now int64, wanted float64, slowStart time.Duration) float64 {
 	share, step := b.currentShare(), 1.0
-	if elapsed := now - b.updatedAt.Swap(now); elapsed < int64(slowStart) {
-		step = float64(max(elapsed, 0)) / float64(slowStart)
+	if elapsed := max(now-b.updatedAt.Swap(now), 0); elapsed < int64(slowStart) {
+		step = float64(elapsed) / float64(slowStart)
 	}
 	share = max(share-step, min(share+step, wanted))
 	b.share.Store(math.Float64bits(share))

@@ -189,3 +189,12 @@ func TestBackupWithHTTPS(t *testing.T) {
 		t.Errorf("%s gets the request", got)
 	}
 }
+
+func TestBackupShareWithTimesOutOfOrder(t *testing.T) {
+	var b backupUse
+	for _, now := range []int64{2, 1, 1, 3} {
+		if share := b.update(now, 0, 0); share != 0 {
+			t.Errorf("at %d: the share is %v", now, share)
+		}
+	}
+}
