@@ -297,17 +297,22 @@ func (r *request) endAmounts(status int, isComplete bool) {
 			r.server.meter.NoteNoUse(b.reservation.Kind, name)
 		}
 	}
+	lacksTrailer := f.isExpected && !isComplete // so a header has reported only a part
 	if f.isOpen = false; !r.conn.fromSite && !r.conn.background {
 		for name, n := range r.cost().All() {
 			if costs && r.owesCost(name) {
 				b.arrived.Add(name, uint64(n))
+			} else if part := b.unlearned.Get(name); costs && lacksTrailer && part < uint64(n) {
+				b.arrived.Add(name, uint64(n)-part)
 			}
 		}
 		if !isComplete && r.takesAmounts() && (f.isExpected || f.reported == 0) {
 			b.arrived.Add(meter.Unknown, 1)
 		}
 	}
-	r.countAmounts()
+	if r.countAmounts(); lacksTrailer {
+		b.unlearned = b.unlearned[:0]
+	}
 	r.learnAmounts()
 	b.reservation.Release()
 }

@@ -135,6 +135,36 @@ func TestReservations(t *testing.T) {
 	s.want("GET acme.app.test/", "status 200")
 }
 
+// TestClientLeavesBeforeTrailer: the header has only a part, which neither replaces the cost nor lowers what later requests reserve.
+func TestClientLeavesBeforeTrailer(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{tenants: "directory: {file: tenants.csv}, amounts: [tokens], plans: {p: {tenants: [acme], daily_quota: {amounts: {tokens: 2000}}}}",
+		services: `app: {hosts: ["*.app.test"], domains: {web: {}}, limits: {headers: true}, rules: [{path: /priced, cost: {tokens: 50}}]}`,
+		app: func(w http.ResponseWriter, r *http.Request) {
+			if w.Header().Set("Jetway-Amounts", r.URL.RawQuery); r.URL.RawQuery != "tokens=1000" {
+				w.Header().Set("Trailer", "Jetway-Amounts")
+				http.NewResponseController(w).Flush()
+				<-r.Context().Done()
+			}
+		}})
+	s.Meter().SetCounting(tenant.CountTenants)
+	s.Meter().SetDay(meter.DateOf(time.Now()))
+	begin := func(target string) client {
+		c := s.dial()
+		c.send("GET acme.app.test" + target)
+		must(http.ReadResponse(c.in, nil))
+		return c
+	}
+	s.want("GET acme.app.test/?tokens=1000", "status 200")
+	s.wantAmounts("[{tokens 1000}]")
+	for target, want := range map[string]int{"/priced?tokens=5": 50, "/priced?tokens=60": 60, "/?tokens=5": 5} {
+		begin(target).Close()
+		s.wantAmounts(fmt.Sprintf("[{+unknown 1} {tokens %d}]", want))
+	}
+	defer begin("/?tokens=5").Close()
+	s.want("GET acme.app.test/?tokens=1000", "status 429", "have reserved", `"daily-tokens";r=`)
+}
+
 // TestHitsPassReservations: the cache and rules respond while others have reserved all that is left.
 func TestHitsPassReservations(t *testing.T) {
 	t.Parallel()

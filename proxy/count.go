@@ -251,7 +251,7 @@ func (r *request) quotaPlan() *tenant.Plan {
 func (r *request) appendQuotaHeaders(b []byte) []byte {
 	over := &r.counted.over
 	if over.IsReserved {
-		return r.appendRetryAfter(b, 1)
+		return r.appendAllowances(r.appendRetryAfter(b, 1))
 	}
 	from, to := r.server.meter.Bounds(over.Period)
 	wait := max(to.Unix()-r.startedAt.Unix(), 1)
