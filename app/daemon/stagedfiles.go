@@ -86,17 +86,17 @@ func (s *stagedConfig) write(at time.Time, forgetsEdits bool) error {
 			return fmt.Errorf("a command has changed %s meanwhile; try again", path)
 		}
 	}
+	var texts []files.Text
 	for _, f := range s.files {
 		if _, isEdited, err := f.look(); err != nil {
 			return err
 		} else if isEdited {
 			return fmt.Errorf("%s has changed meanwhile; try again", f.path)
 		}
+		texts = append(texts, files.Text{Path: f.path, Content: f.content, Modified: at})
 	}
-	for _, f := range s.files {
-		if err := files.ReplaceText(f.path, 0o640, at, string(f.content)); err != nil {
-			return errors.Join(err, s.restoreLocked())
-		}
+	if err := files.ReplaceAll(0o640, texts); err != nil {
+		return errors.Join(err, s.restoreLocked())
 	}
 	if forgetsEdits {
 		s.forgetEdits()
@@ -134,10 +134,10 @@ func (s *stagedConfig) restoreLocked() error {
 	if err != nil {
 		return err
 	}
-	var errs []error
+	var texts []files.Text
 	for _, f := range written {
-		errs = append(errs, files.ReplaceText(f.path, 0o640, f.previousTime, string(f.previous)))
+		texts = append(texts, files.Text{Path: f.path, Content: f.previous, Modified: f.previousTime})
 	}
-	s.restoreEdits()
-	return errors.Join(errs...)
+	defer s.restoreEdits()
+	return files.ReplaceAll(0o640, texts)
 }

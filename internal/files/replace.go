@@ -3,6 +3,7 @@
 package files
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -104,6 +105,29 @@ func ReplaceText(path string, perm fs.FileMode, modified time.Time, text string)
 		_, err := f.WriteString(text)
 		return err
 	})
+}
+
+// Text is the next content of a file.
+type Text struct {
+	Path     string
+	Content  []byte
+	Modified time.Time
+}
+
+// ReplaceAll is Replace for files that belong together. It renames none before all are on the disk, so a full one changes nothing.
+func ReplaceAll(perm fs.FileMode, list []Text) (earlier error) {
+	if len(list) == 0 {
+		return nil
+	}
+	last := list[len(list)-1]
+	err := Replace(last.Path, perm, last.Modified, func(f *os.File) error {
+		_, err := f.Write(last.Content)
+		if err = cmp.Or(err, f.Sync()); err == nil {
+			earlier = ReplaceAll(perm, list[:len(list)-1])
+		}
+		return cmp.Or(err, earlier)
+	})
+	return cmp.Or(earlier, err)
 }
 
 // The names of temporary files begin with a dot, so that programs that read all

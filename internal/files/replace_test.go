@@ -109,3 +109,17 @@ func TestLongNames(t *testing.T) {
 		t.Errorf("%d files, want 10", len(list))
 	}
 }
+
+func TestReplaceAllOrNone(t *testing.T) {
+	dir := t.TempDir()
+	good := Text{Path: filepath.Join(dir, "a"), Content: []byte("new")}
+	bad := Text{Path: filepath.Join(good.Path, "below a file")}
+	write(t, good.Path, "old", 0o600, time.Time{})
+	for _, list := range [][]Text{{good, bad}, {bad, good}} {
+		err := ReplaceAll(0o600, list)
+		text, _ := os.ReadFile(good.Path)
+		if left, _ := os.ReadDir(dir); err == nil || string(text) != "old" || len(left) != 1 {
+			t.Errorf("%q, %v, %v", text, left, err)
+		}
+	}
+}
