@@ -306,7 +306,9 @@ func (s *Server) reload(w http.ResponseWriter, r *http.Request) {
 		respondFailure(w, order.StatusOf(err), err)
 		return
 	}
-	v.Reload = s.deps.LastReload()
+	if v.Reload = s.deps.LastReload(); !v.DryRun {
+		v.Changes = v.Reload.Losses
+	}
 	respondJSON(w, http.StatusOK, v)
 }
 

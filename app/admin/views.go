@@ -24,9 +24,10 @@ type Build struct {
 // Reload is the result of the latest attempt to load the configuration,
 // including the one at the start.
 type Reload struct {
-	Time  time.Time `json:"time"`
-	OK    bool      `json:"ok"`
-	Error string    `json:"error,omitempty"`
+	Time   time.Time `json:"time"`
+	OK     bool      `json:"ok"`
+	Error  string    `json:"error,omitempty"`
+	Losses string    `json:"-"` // what it has taken from stored tenants
 	// KeysNeedingRestart has the changed keys that take effect only after a
 	// restart. Jetway refuses the whole change.
 	KeysNeedingRestart []string `json:"needs_restart,omitempty"`
@@ -129,7 +130,7 @@ type ReloadResponse struct {
 	SchemaVersion int    `json:"schema_version"`
 	Reload        Reload `json:"reload"`
 	DryRun        bool   `json:"dry_run"`           // the file is valid, and nothing was changed
-	Changes       string `json:"changes,omitempty"` // of a dry run: what the reload would take away from clients or members
+	Changes       string `json:"changes,omitempty"` // what the reload takes away from stored tenants; in a dry run also from clients or members
 }
 
 // LogLevel is the lowest level that is logged: debug, info, warn or error.

@@ -57,8 +57,10 @@ With --dry-run, the running Jetway only checks the configuration.`,
 		}
 		fmt.Fprintln(c.OutOrStdout(), done)
 		var v admin.ReloadResponse
-		if json.Unmarshal(body, &v) == nil && v.Changes != "" {
+		if json.Unmarshal(body, &v) == nil && v.Changes != "" && dry {
 			fmt.Fprintln(c.OutOrStdout(), "with a reload,", printable(v.Changes))
+		} else if v.Changes != "" {
+			printTenantWarnings(c.ErrOrStderr(), []string{v.Changes})
 		}
 		return nil
 	}

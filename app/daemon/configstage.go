@@ -38,6 +38,8 @@ type stagedConfig struct {
 	writtenAt int64                    // likewise, see tenantDirectory
 	hash      string                   // likewise
 	needed    []neededOrder            // likewise
+	plans     []tenant.Plan            // likewise
+	planUse   map[string]int           // likewise: how many stored tenants each had
 	edits     map[string]order.Edits   // of the files that it replaces, by path
 	notInUse  error                    // why the files before the commit were not in use; nil: they were
 	expires   time.Time
@@ -306,6 +308,7 @@ func (r *reloader) commitConfig(o admin.ApplyStepRequest) (admin.PreparedConfig,
 	}
 	st.notInUse = r.catchUpLocked()
 	st.needed = r.neededOrders()
+	st.plans, st.planUse = r.current.Load().Tenants.Plans, r.tenants.storedPlans()
 	st.leftKeys, st.writtenAt, st.hash = r.tenants.revoked.Left(), r.tenants.current().writtenAt, r.tenants.current().hash
 	if err := st.write(at, !r.isAnybodyAway()); err != nil { // one that is away could come back, and apply its own files
 		return p, err
@@ -363,6 +366,11 @@ func (r *reloader) checkRollbackLocked() error {
 	}
 	if err := cmp.Or(r.committed.notInUse, r.catchUpLocked()); err != nil {
 		return fmt.Errorf("a rollback would load files that this load balancer has not accepted; apply the files that you want: %w", err)
+	}
+	for plan, n := range r.tenants.storedPlans() {
+		if st := r.committed; n > st.planUse[plan] && !tenant.HasPlan(st.plans, plan) && tenant.HasPlan(r.current.Load().Tenants.Plans, plan) {
+			return fmt.Errorf("a stored tenant has got the new plan %s, and a rollback would lift its limits; apply the files that you want", plan)
+		}
 	}
 	return checkNoneEnded(r.committed.needed)
 }

@@ -93,6 +93,14 @@ func checkAppliedVariables(old, next *config.Config) error {
 	return nil
 }
 
+// storedPlans returns how many tenants each plan has, if the store is the directory.
+func (t *tenantComponent) storedPlans() map[string]int {
+	if t.current().live == nil {
+		return nil
+	}
+	return t.stored.Plans()
+}
+
 // storedLosses says which domains, plans and quotas a prepared change takes from the tenants in the store.
 func (t *tenantComponent) storedLosses(c *change) (list []string) {
 	if c.directory.live == nil {

@@ -33,6 +33,7 @@ type change struct {
 	hash      string           // likewise
 	directory *tenantDirectory // of next
 	routing   balancer.Config  // of next
+	losses    []string         // see storedLosses; set when all have prepared it
 }
 
 // reloader replaces the configuration of a running load balancer, as a whole or
@@ -158,7 +159,7 @@ func (r *reloader) checkNoUpgrade() error {
 
 func (r *reloader) reloadLocked(by admin.Requester, cause string) error {
 	began, wasShort := time.Now(), !r.loadAgainAt.IsZero()
-	err := r.applyLocked(cause)
+	losses, err := r.applyLocked(cause)
 	if r.loadAgainAt = (time.Time{}); files.IsShortage(err) && cause != causeApply { // no file changes when it ends
 		r.files.SetOutdated(r.current.Load().File)
 		r.loadAgainAt = time.Now().Add(min(savePauseFactor*time.Since(began), loadAgainPauseMax))
@@ -166,7 +167,7 @@ func (r *reloader) reloadLocked(by admin.Requester, cause string) error {
 	for _, follow := range r.followUsers { // also after a success, which keeps the filters of a file that is as at first again
 		follow()
 	}
-	result := &admin.Reload{Time: time.Now(), OK: err == nil}
+	result := &admin.Reload{Time: time.Now(), OK: err == nil, Losses: strings.Join(losses, "; ")}
 	var large largeChange
 	if errors.As(err, &large) {
 		result = &admin.Reload{Time: r.lastResult.Load().Time, OK: true, PendingChange: err.Error()}
@@ -213,7 +214,7 @@ func loadNext(old *config.Config) (*config.Config, error) {
 
 // applyLocked loads the configuration and puts it into effect in all components, or
 // in none. It returns a largeChange instead of applying one that nobody has requested.
-func (r *reloader) applyLocked(cause string) (err error) {
+func (r *reloader) applyLocked(cause string) (losses []string, err error) {
 	defer r.recoverPanic(&err)
 	old := r.current.Load()
 	r.refusedFiles = append(config.FilesNamedIn(old.File), config.VariablesFile(old.File))
@@ -223,7 +224,7 @@ func (r *reloader) applyLocked(cause string) (err error) {
 		err = checkAppliedVariables(old, next)
 	}
 	if err != nil {
-		return err
+		return nil, err
 	}
 	r.files.Add(next.AllFiles())
 	c := &change{old: old, next: next, careful: cause == causeFileChanged && !old.ApplyLargeChanges, undoes: cause == causeRollback}
@@ -232,11 +233,11 @@ func (r *reloader) applyLocked(cause string) (err error) {
 	}
 	if err := r.changeLocked(c, true); err != nil {
 		r.keepFollowingFileLocked(c, err)
-		return err
+		return nil, err
 	}
 	r.current.Store(next)
 	r.refusedFiles = nil
-	return nil
+	return c.losses, nil
 }
 
 // changeLocked lets all components prepare a change. If all accept it and commits is set, it puts it into
@@ -264,6 +265,9 @@ func (r *reloader) changeLocked(c *change, commits bool) (err error) {
 			return explainPortInUse(err)
 		}
 		prepared = append(prepared, preparation{commit, abort})
+	}
+	if c.directory != nil {
+		c.losses = r.tenants.storedLosses(c)
 	}
 	for commits && len(prepared) > 0 {
 		commit := prepared[0].commit
@@ -295,7 +299,7 @@ func (r *reloader) dryRun() (changes string, err error) {
 		return "", err
 	}
 	err = checkLargeChange(c.old, c.next, r.tenants.current(), c.directory)
-	losses := r.tenants.storedLosses(c)
+	losses := c.losses
 	if large, ok := errors.AsType[largeChange](err); ok {
 		losses, err = slices.Insert(losses, 0, string(large)), nil
 	}

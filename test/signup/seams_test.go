@@ -2,11 +2,13 @@ package signup
 
 import (
 	"crypto/sha256"
+	"encoding/json"
 	"fmt"
 	"os/exec"
 	"strings"
 	"testing"
 
+	"jetway/app/admin"
 	"jetway/test/harness"
 )
 
@@ -90,6 +92,23 @@ func TestRefusedSwitchNamesTheMissingTenant(t *testing.T) {
 	b.WriteFile(t, "loadbalancer.conf", strings.Replace(b.conf, inFile, "store: true", 1))
 	_, err := b.run(t, "reload")
 	contains(t, fmt.Sprint(err), "the file has no tenant acme", "DELETE")
+}
+
+// TestStoredTenantKeepsItsPlan: no rollback takes the plan away, and a reload says if it does.
+func TestStoredTenantKeepsItsPlan(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	b := start(t, 1, options{})[0]
+	file, _ := json.Marshal(admin.ConfigFile{Text: strings.ReplaceAll(b.conf, "gold", "tin")})
+	var step admin.PreparedConfig
+	json.Unmarshal([]byte(b.call("POST", "/config/prepare", string(file)).text), &step)
+	id := fmt.Sprintf(`{"id": %q}`, step.ID)
+	b.call("POST", "/config/commit", id)
+	b.must(t, "POST", "/tenants", `{"name": "acme", "plan": "tin"}`)
+	contains(t, b.call("POST", "/config/rollback", id).text, "has got the new plan tin")
+	b.mustRun(t, "tenants", "set", "acme", "--domain", "shared")
+	b.WriteFile(t, "loadbalancer.conf", strings.ReplaceAll(b.conf, "shared", "renamed")) // so it waits for the operator
+	contains(t, b.call("POST", "/reload", "").text, "1 stored tenants lose the limits and quotas of plan tin")
 }
 
 func TestMissingPlanOfStoredTenantsWarns(t *testing.T) {
