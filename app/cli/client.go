@@ -11,11 +11,13 @@ import (
 	"io/fs"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"net/netip"
 	"net/url"
 	"os"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -275,8 +277,11 @@ func (cl *client) do(req *http.Request) (*http.Response, error) {
 	} else if cl.token != "" {
 		req.Header.Set("Authorization", "Bearer "+cl.token)
 	}
-	resp, err := cl.http.Do(req)
-	if err != nil {
+	var wasSent atomic.Bool
+	resp, err := cl.http.Do(req.WithContext(httptrace.WithClientTrace(req.Context(), &httptrace.ClientTrace{WroteHeaders: func() { wasSent.Store(true) }})))
+	if isLost := errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || os.IsTimeout(err); isLost && wasSent.Load() && req.Method != http.MethodGet {
+		return nil, fmt.Errorf("%w\nThe request was sent, so it may have taken effect", cl.connectionError(err))
+	} else if err != nil {
 		return nil, cl.connectionError(err)
 	}
 	return resp, nil
@@ -308,6 +313,9 @@ func (cl *client) responseError(status int, body []byte) error {
 	}
 	if len(bytes.TrimSpace(body)) == 0 {
 		return fmt.Errorf("%s (status %d)", strings.ToLower(http.StatusText(status)), status)
+	}
+	if bytes.HasPrefix(bytes.TrimSpace(body), []byte("<")) {
+		return fmt.Errorf("%s (status %d) from another server at %s, such as a proxy", strings.ToLower(http.StatusText(status)), status, cl.baseURL)
 	}
 	said := decodeError(status, body)
 	if said.Error == "" {

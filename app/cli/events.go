@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bufio"
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -55,7 +56,12 @@ interrupt it. With -f -o json it prints one JSON object per line.`,
 
 // followEvents prints events until the stream ends.
 func (cl *client) followEvents(c *cobra.Command, path string, output outputFormat) error {
-	req, err := http.NewRequestWithContext(c.Context(), http.MethodGet, cl.baseURL+path, nil)
+	const silenceMax = 65 * time.Second // Jetway sends something every 15 s
+	ctx, cancel := context.WithCancelCause(c.Context())
+	defer cancel(nil)
+	silence := time.AfterFunc(silenceMax, func() { cancel(fmt.Errorf("nothing has come for %v", silenceMax)) })
+	defer silence.Stop()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, cl.baseURL+path, nil)
 	if err != nil {
 		return fmt.Errorf("cannot send a request to %s: %w", cl.baseURL, err)
 	}
@@ -76,7 +82,8 @@ func (cl *client) followEvents(c *cobra.Command, path string, output outputForma
 	lines := bufio.NewScanner(resp.Body)
 	lines.Buffer(nil, 1<<20)
 	out := &checkedWriter{w: c.OutOrStdout()}
-	for lines.Scan() {
+	for ; lines.Scan(); silence.Reset(silenceMax) {
+		silence.Stop() // the reader of the output can take its time
 		data, ok := strings.CutPrefix(lines.Text(), "data: ")
 		if !ok {
 			continue
