@@ -309,6 +309,7 @@ func TestEditorSchema(t *testing.T) {
 		return all
 	}
 	schema := section(keysOf(reflect.TypeFor[configFile]()), "")
+	schema["patternProperties"] = map[string]any{"^x-": map[string]any{}} // for anchors
 	schema["$schema"], schema["title"] = "http://json-schema.org/draft-07/schema#", "loadbalancer.conf of Jetway"
 	encode := func(v any) string {
 		var b bytes.Buffer
