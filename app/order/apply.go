@@ -3,6 +3,7 @@ package order
 import (
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -55,11 +56,17 @@ func applies() Kind {
 }
 
 // IsAnybodyAway reports whether a load balancer of this site misses an apply, and may come back with its files.
-func (e *Env) IsAnybodyAway() bool {
+func (e *Env) IsAnybodyAway() bool { return e.isAnybodyAway(store.EarlierStay) }
+
+// isAnybodyCutOff reports whether one may have orders that this one lacks. One that has left has given them before.
+func (e *Env) isAnybodyCutOff() bool { return e.isAnybodyAway(math.MinInt64) }
+
+// isAnybodyAway counts those that have left for this time.
+func (e *Env) isAnybodyAway(stay time.Duration) bool {
 	self, _ := e.Store.Balancer(e.Node)
 	all := e.Store.Standings()
 	return slices.ContainsFunc(e.Store.Balancers(), func(b store.Balancer) bool {
-		return b.Site == self.Site && b.End != store.Forgotten && (b.End == 0 || time.Since(time.UnixMilli(b.EndedAt)) < store.EarlierStay) &&
+		return b.Site == self.Site && b.End != store.Forgotten && (b.End == 0 || time.Since(time.UnixMilli(b.EndedAt)) < stay) &&
 			!slices.ContainsFunc(all, func(s store.Standing) bool { return s.Name == b.Name && s.IsConnected })
 	})
 }

@@ -206,7 +206,7 @@ func deleteKey(c *Call, in *struct {
 		return nil, err
 	}
 	t, err := c.changeOne(&in.aTenant, func(t *stored.Tenant) error {
-		if !t.HasHadKey(k.Hash) && c.IsAnybodyAway() {
+		if !t.HasHadKey(k.Hash) && c.isAnybodyCutOff() {
 			return &Refusal{http.StatusServiceUnavailable, fmt.Errorf("tenant %s has no key %.12s here, but a load balancer that is away can have issued it; try again, or POST /api/v1/api-keys/%[2]s/revoke", t.Name, k.Hash)}
 		} else if !t.HasHadKey(k.Hash) {
 			return &Refusal{http.StatusNotFound, fmt.Errorf("tenant %s has no key %.12s", t.Name, k.Hash)}

@@ -213,7 +213,7 @@ func giveState(c *Call, o orders.Order, s orders.State) (*OrderResult, error) {
 	return giveOrder(c, "state", o, func(d *orders.Desk, ctx context.Context, o orders.Order) (orders.Result, error) {
 		before := ViewOrders(d.Book.Get(o.Tenant, o.TenantID), 0).States
 		result, err := d.SetState(ctx, o, s)
-		if slices.Equal(before, ViewOrders(d.Book.Get(o.Tenant, o.TenantID), 0).States) && !c.IsAnybodyAway() {
+		if slices.Equal(before, ViewOrders(d.Book.Get(o.Tenant, o.TenantID), 0).States) && !c.isAnybodyCutOff() {
 			result.Notes = append(result.Notes, "nothing has changed, because the orders said so already")
 		}
 		f := c.Router.Table().Tenants().Peek(o.Tenant)
