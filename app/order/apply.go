@@ -3,7 +3,6 @@ package order
 import (
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"time"
 
@@ -56,17 +55,18 @@ func applies() Kind {
 }
 
 // IsAnybodyAway reports whether a load balancer of this site misses an apply, and may come back with its files.
-func (e *Env) IsAnybodyAway() bool { return e.isAnybodyAway(store.EarlierStay) }
+func (e *Env) IsAnybodyAway() bool { return e.isAnyAway(func(store.Balancer) bool { return true }) }
 
-// isAnybodyCutOff reports whether one may have orders that this one lacks. One that has left has given them before.
-func (e *Env) isAnybodyCutOff() bool { return e.isAnybodyAway(math.MinInt64) }
+// isAnybodyCutOff reports whether one may come back with orders that this one lacks.
+func (e *Env) isAnybodyCutOff() bool {
+	return e.isAnyAway(func(b store.Balancer) bool { return b.End == 0 || b.End == store.Lost && b.Pod == "" })
+}
 
-// isAnybodyAway counts those that have left for this time.
-func (e *Env) isAnybodyAway(stay time.Duration) bool {
+func (e *Env) isAnyAway(counts func(store.Balancer) bool) bool {
 	self, _ := e.Store.Balancer(e.Node)
 	all := e.Store.Standings()
 	return slices.ContainsFunc(e.Store.Balancers(), func(b store.Balancer) bool {
-		return b.Site == self.Site && b.End != store.Forgotten && (b.End == 0 || time.Since(time.UnixMilli(b.EndedAt)) < stay) &&
+		return b.Site == self.Site && b.End != store.Forgotten && (b.End == 0 || time.Since(time.UnixMilli(b.EndedAt)) < store.EarlierStay) && counts(b) &&
 			!slices.ContainsFunc(all, func(s store.Standing) bool { return s.Name == b.Name && s.IsConnected })
 	})
 }
