@@ -38,8 +38,7 @@ type stagedConfig struct {
 	writtenAt int64                    // likewise, see tenantDirectory
 	hash      string                   // likewise
 	needed    []neededOrder            // likewise
-	plans     []tenant.Plan            // likewise
-	planUse   map[string]int           // likewise: how many stored tenants each had
+	previous  *config.Config           // likewise
 	edits     map[string]order.Edits   // of the files that it replaces, by path
 	notInUse  error                    // why the files before the commit were not in use; nil: they were
 	expires   time.Time
@@ -131,8 +130,9 @@ func (r *reloader) prepareConfig(o admin.ConfigFile) (admin.PreparedConfig, erro
 	old, drafts := r.current.Load(), drafts{}
 	defer drafts.remove()
 	next, files, err := stageFiles(old, o, drafts)
+	c := &change{old: old, next: next}
 	if err == nil {
-		err = r.changeLocked(&change{old: old, next: next}, false)
+		err = r.changeLocked(c, false)
 	}
 	if restart, ok := errors.AsType[restartNeeded](err); ok {
 		err = fmt.Errorf("%s: this command cannot change %s; change the file on each load balancer, and run jetway upgrade there", old.File, strings.Join(restart.keys, ", "))
@@ -150,6 +150,7 @@ func (r *reloader) prepareConfig(o admin.ConfigFile) (admin.PreparedConfig, erro
 	}
 	r.staged = append(slices.DeleteFunc(r.staged, (*stagedConfig).hasExpired), st)
 	r.staged = slices.Delete(r.staged, 0, max(len(r.staged)-stagedConfigsMax, 0))
+	p.Warnings = c.losses
 	for _, w := range next.Warnings {
 		p.Warnings = append(p.Warnings, drafts.withRealNames(w.String()))
 	}
@@ -308,7 +309,7 @@ func (r *reloader) commitConfig(o admin.ApplyStepRequest) (admin.PreparedConfig,
 	}
 	st.notInUse = r.catchUpLocked()
 	st.needed = r.neededOrders()
-	st.plans, st.planUse = r.current.Load().Tenants.Plans, r.tenants.storedPlans()
+	st.previous = r.current.Load()
 	st.leftKeys, st.writtenAt, st.hash = r.tenants.revoked.Left(), r.tenants.current().writtenAt, r.tenants.current().hash
 	if err := st.write(at, !r.isAnybodyAway()); err != nil { // one that is away could come back, and apply its own files
 		return p, err
@@ -367,9 +368,9 @@ func (r *reloader) checkRollbackLocked() error {
 	if err := cmp.Or(r.committed.notInUse, r.catchUpLocked()); err != nil {
 		return fmt.Errorf("a rollback would load files that this load balancer has not accepted; apply the files that you want: %w", err)
 	}
-	for plan, n := range r.tenants.storedPlans() {
-		if st := r.committed; n > st.planUse[plan] && !tenant.HasPlan(st.plans, plan) && tenant.HasPlan(r.current.Load().Tenants.Plans, plan) {
-			return fmt.Errorf("a stored tenant has got the new plan %s, and a rollback would lift its limits; apply the files that you want", plan)
+	if r.tenants.current().live != nil {
+		if lost := r.tenants.lostPlansAndDomains(r.current.Load(), r.committed.previous); len(lost) > 0 {
+			return fmt.Errorf("with a rollback, %s; apply the files that you want", lost[0])
 		}
 	}
 	return checkNoneEnded(r.committed.needed)

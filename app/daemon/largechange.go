@@ -93,32 +93,28 @@ func checkAppliedVariables(old, next *config.Config) error {
 	return nil
 }
 
-// storedPlans returns how many tenants each plan has, if the store is the directory.
-func (t *tenantComponent) storedPlans() map[string]int {
-	if t.current().live == nil {
-		return nil
-	}
-	return t.stored.Plans()
-}
-
 // storedLosses says which domains, plans and quotas a prepared change takes from the tenants in the store.
 func (t *tenantComponent) storedLosses(c *change) (list []string) {
 	if c.directory.live == nil {
 		return nil
 	}
+	return append(t.lostPlansAndDomains(c.old, c.next), t.lostOwnQuotas(c)...)
+}
+
+func (t *tenantComponent) lostPlansAndDomains(old, next *config.Config) (list []string) {
 	domains, plans := t.stored.Domains(), t.stored.Plans()
 	for _, name := range slices.Sorted(maps.Keys(domains)) {
 		isIt := func(cluster balancer.ClusterConfig) bool { return cluster.Key.Domain == name }
-		if slices.ContainsFunc(c.old.Clusters, isIt) && !slices.ContainsFunc(c.next.Clusters, isIt) {
+		if slices.ContainsFunc(old.Clusters, isIt) && !slices.ContainsFunc(next.Clusters, isIt) {
 			list = append(list, fmt.Sprintf("%d stored tenants get 503, because they are placed in %s", domains[name], name))
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(plans)) {
-		if t.router.Table().Tenants().PlanNamed(name) != nil && c.routing.Tenants.PlanNamed(name) == nil {
+		if tenant.HasPlan(old.Tenants.Plans, name) && !tenant.HasPlan(next.Tenants.Plans, name) {
 			list = append(list, fmt.Sprintf("%d stored tenants lose the limits and quotas of plan %s", plans[name], name))
 		}
 	}
-	return append(list, t.lostOwnQuotas(c)...)
+	return list
 }
 
 // lostOwnQuotas says how many tenants in the store have a quota for a service or an amount that a change removes.

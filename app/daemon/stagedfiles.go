@@ -136,7 +136,9 @@ func (s *stagedConfig) restoreLocked() error {
 	}
 	var texts []files.Text
 	for _, f := range written {
-		texts = append(texts, files.Text{Path: f.path, Content: f.previous, Modified: f.previousTime})
+		if f.changes() || os.Chtimes(f.path, time.Time{}, f.previousTime) != nil { // the disk can be too full for a needless copy
+			texts = append(texts, files.Text{Path: f.path, Content: f.previous, Modified: f.previousTime})
+		}
 	}
 	defer s.restoreEdits()
 	return files.ReplaceAll(0o640, texts)

@@ -105,7 +105,9 @@ func TestStoredTenantKeepsItsPlan(t *testing.T) {
 	id := fmt.Sprintf(`{"id": %q}`, step.ID)
 	b.call("POST", "/config/commit", id)
 	b.must(t, "POST", "/tenants", `{"name": "acme", "plan": "tin"}`)
-	contains(t, b.call("POST", "/config/rollback", id).text, "has got the new plan tin")
+	contains(t, b.call("POST", "/config/rollback", id).text, "with a rollback, 1 stored tenants lose")
+	file, _ = json.Marshal(admin.ConfigFile{Text: b.conf})
+	contains(t, b.call("POST", "/config/prepare", string(file)).text, "1 stored tenants lose")
 	b.mustRun(t, "tenants", "set", "acme", "--domain", "shared")
 	b.WriteFile(t, "loadbalancer.conf", strings.ReplaceAll(b.conf, "shared", "renamed")) // so it waits for the operator
 	contains(t, b.call("POST", "/reload", "").text, "1 stored tenants lose the limits and quotas of plan tin")
