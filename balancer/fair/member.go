@@ -18,8 +18,8 @@ import (
 const (
 	// few is how many requests each tenant may have at a member in any case. Smaller shares mean nothing.
 	few = 3
-	// pauseMax is the longest result of Request.Pause.
-	pauseMax = 0.01
+	// Request.Pause is this part of the time of a request, and at most so many seconds.
+	pausePart, pauseMax = 0.05, 0.01
 	// tidyEvery is the time between two calls of tidy.
 	tidyEvery = 0.05
 )
@@ -144,7 +144,7 @@ func (m *Member) place(r *Request, f *flow, c *Claim, now float64) {
 	}
 	beyond := !r.unqueued || m.size.known > 0 && float64(m.held) > m.size.known
 	if now < m.contestedUntil || beyond && m.size.isDominated() && len(m.flows) > 1 {
-		r.pause = min(max(f.time, m.size.small.mean)/20, pauseMax)
+		r.pause = min(max(f.time, m.size.small.mean)*pausePart, pauseMax)
 	}
 	if r.isUnsent = r.pause > 0; r.isUnsent {
 		m.underWay.unsent++

@@ -9,9 +9,10 @@ import "math"
 
 // underWay has the requests that have a place, but may not have reached the member.
 type underWay struct {
-	unsent   int
-	opened   float64 // those on new connections; they count less as time passes
-	openedAt float64
+	unsent int
+	opened float64 // those on new connections; they count less as time passes
+	burst  float64 // the same for all that were sent
+	lastAt float64
 }
 
 // Send says that a request has got its connection, which can be a new one.
@@ -29,11 +30,16 @@ func (m *Member) send(r *Request, isNew bool, now float64) {
 		return
 	}
 	r.found, r.ended, r.delay = m.held-u.unsent, m.size.ends.count, now-r.sent
-	if u.opened, u.openedAt = u.opened*math.Exp((u.openedAt-now)/pauseMax), now; isNew {
-		u.opened++ // they are accepted in order
+	u.opened *= math.Exp((u.lastAt - now) / pauseMax)
+	u.burst *= math.Exp((u.lastAt - now) / r.pause)
+	// A step begins many at once, and a member reads them in any order. A steady flow has up to this part within a pause.
+	overtaken := max(u.burst-float64(m.held)*pausePart, 0)
+	if u.burst, u.lastAt = u.burst+1, now; isNew {
+		u.opened++
 	} else {
-		r.found = max(r.found-int(u.opened), 1)
+		overtaken = max(overtaken, u.opened)
 	}
+	r.found = max(r.found-int(overtaken), 1)
 }
 
 // drop reports whether a request has counted as unsent until now.

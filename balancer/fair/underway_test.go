@@ -6,7 +6,7 @@ import (
 )
 
 // TestNewConnectionsAreOvertaken: a member has to accept new connections first, so for a moment their requests are no part of
-// what a request on an old one proves.
+// what a request on an old one proves. And those that are sent at once prove nothing about each other.
 func TestNewConnectionsAreOvertaken(t *testing.T) {
 	var m Member
 	var flood [20]Request
@@ -21,7 +21,7 @@ func TestNewConnectionsAreOvertaken(t *testing.T) {
 		start(&flood[i])
 	}
 	for i := range flood {
-		if flood[i].Send(true, now); flood[i].found != i+1 {
+		if flood[i].Send(true, now); flood[i].found != min(i+1, 2) {
 			t.Fatalf("request %d on a new connection has found %d", i+1, flood[i].found)
 		}
 	}
