@@ -91,7 +91,7 @@ part_loops() {
 
 part_tenants() {
   step "tenants: troubles of every directory, a flood of 1,000,000 names and hosts" env JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 \
-    go test -count=1 -timeout 30m -v -skip 'TestFloods$|TestLongWork|TestCrawler|Cutover|Pause|Resume' ./test/tenants ./tenant/directory ./internal/sqlconn
+    go test -count=1 -timeout 40m -v -skip 'TestFloods$|TestLongWork|TestCrawler|Cutover|Pause|Resume' ./test/tenants ./tenant/directory ./internal/sqlconn
   step "figures of 100,000 tenants for an hour, within 2 KB each" env JETWAY_LONG=1 go test -count=1 -v -run Memory ./tenant/meter
   step "install an OpenID issuer and oauth2-proxy" install_login
   step "credentials: rotated keys, a login in the browser, a flood of bad ones, a million keys" env JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 \

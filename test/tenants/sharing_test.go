@@ -324,7 +324,7 @@ func evenTimes() func() float64 {
 // TestSharingTable attacks a cluster whose 999 other tenants use 60 % of it. It prints a table and checks each row.
 func TestSharingTable(t *testing.T) {
 	if !harness.Long() {
-		t.Skip("needs 4 minutes on a quiet machine, with JETWAY_LONG=1")
+		t.Skip("needs 7 minutes on a quiet machine, with JETWAY_LONG=1")
 	}
 	const places, mean = 100, 250 * time.Millisecond
 	capacity := float64(places) / mean.Seconds()
@@ -337,13 +337,13 @@ func TestSharingTable(t *testing.T) {
 	var usual, long atomic.Int64
 	usual.Store(int64(mean))
 	long.Store(int64(10 * time.Second))
-	var slowP99 [2]time.Duration // of the requests while the database is slow, without sharing and with it
-	for i, sharing := range []string{"off", "fair"} {
+	var slowP99 [3]time.Duration // of the requests while the database is slow, without sharing and with it
+	for i, sharing := range []string{"off", "fair", "given"} {
 		t.Run(sharing, func(t *testing.T) {
 			var slow atomic.Int64
 			slow.Store(int64(mean))
 			m := startSleepers(t, places)
-			addr, jetway := sharingSite(t, "sharing: "+sharing, m)
+			addr, jetway := sharingSite(t, map[string]string{"off": "sharing: off", "fair": "sharing: fair", "given": fmt.Sprint("member_capacity: ", places)}[sharing], m)
 			others := startClients(addr, 0.6*capacity, from(1, 999, &slow))
 			defer others.stop()
 			time.Sleep(21 * time.Second)
@@ -362,7 +362,7 @@ func TestSharingTable(t *testing.T) {
 					line += fmt.Sprintf(" attacker: %.1f %% %v |", 100*part, status)
 				}
 				t.Log(line, "capacity", jetway.Metric(`jetway_member_capacity{domain="d",member="m1"}`))
-				if sharing == "fair" && len(status) > 1 {
+				if sharing != "off" && len(status) > 1 {
 					t.Errorf("%s: requests of the others fail", name)
 				}
 				return p99, part
@@ -406,8 +406,8 @@ func TestSharingTable(t *testing.T) {
 			limit("16 attackers", p99, 1.1)
 		})
 	}
-	if slowP99[0] > 0 && slowP99[1].Seconds() > 1.03*slowP99[0].Seconds() {
-		t.Errorf("slow database: 99 %% of the requests take up to %v, and %v without sharing", slowP99[1], slowP99[0])
+	if shared := max(slowP99[1], slowP99[2]); slowP99[0] > 0 && shared.Seconds() > 1.03*slowP99[0].Seconds() {
+		t.Errorf("slow database: 99 %% of the requests take up to %v, and %v without sharing", shared, slowP99[0])
 	}
 }
 
