@@ -38,7 +38,7 @@ type stagedConfig struct {
 	writtenAt int64                    // likewise, see tenantDirectory
 	hash      string                   // likewise
 	needed    []neededOrder            // likewise
-	previous  *config.Config           // likewise
+	previous  config.Config            // likewise, but only clusters and plans
 	edits     map[string]order.Edits   // of the files that it replaces, by path
 	notInUse  error                    // why the files before the commit were not in use; nil: they were
 	expires   time.Time
@@ -309,7 +309,8 @@ func (r *reloader) commitConfig(o admin.ApplyStepRequest) (admin.PreparedConfig,
 	}
 	st.notInUse = r.catchUpLocked()
 	st.needed = r.neededOrders()
-	st.previous = r.current.Load()
+	old = r.current.Load()
+	st.previous.Clusters, st.previous.Tenants.Plans = old.Clusters, old.Tenants.Plans
 	st.leftKeys, st.writtenAt, st.hash = r.tenants.revoked.Left(), r.tenants.current().writtenAt, r.tenants.current().hash
 	if err := st.write(at, !r.isAnybodyAway()); err != nil { // one that is away could come back, and apply its own files
 		return p, err
@@ -369,7 +370,7 @@ func (r *reloader) checkRollbackLocked() error {
 		return fmt.Errorf("a rollback would load files that this load balancer has not accepted; apply the files that you want: %w", err)
 	}
 	if r.tenants.current().live != nil {
-		if lost := r.tenants.lostPlansAndDomains(r.current.Load(), r.committed.previous); len(lost) > 0 {
+		if lost := r.tenants.lostPlansAndDomains(r.current.Load(), &r.committed.previous); len(lost) > 0 {
 			return fmt.Errorf("with a rollback, %s; apply the files that you want", lost[0])
 		}
 	}
