@@ -135,7 +135,7 @@ func (s *Server) KeepMembersConnected(ctx context.Context) error {
 // connectInAdvance adds an idle connection. Health checks and requests will find and report problems.
 func (p *endpointPool) connectInAdvance(ctx context.Context, timeout time.Duration) {
 	if mc, err := p.get(ctx, timeout, true, nil); err == nil {
-		mc.idleTimeout = advanceIdleTimeout
+		mc.keepFor(advanceIdleTimeout)
 		mc.returnToPool(time.Now())
 	}
 }

@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"crypto/tls"
+	"math"
 	"net"
 	"syscall"
 	"time"
@@ -23,16 +24,24 @@ type memberConn struct {
 	in                    *tcp.Buffer // buffer of the exchange that uses it; nil: not in use
 	fd                    int32       // file descriptor, for isUsable; -1: not available
 	reused                bool
-	lastWasHEAD           bool          // of the requests that it has completed
 	isStream              bool          // it is a request on an HTTP/2 connection, see http2Conns
 	authenticated         bool          // the member may have logged it in, so only one client may use it, see clientConn.memberConn
 	hasLargeReceiveBuffer bool          // its kernel receive buffer is enlarged, see growReceiveBuffer
 	idleSince             time.Duration // when it became idle, relative to ConnPools.epoch
-	idleTimeout           time.Duration
+	idleMillis            int32         // see idleTimeout; small, so that all fits into two cache lines
+	lastWasHEAD           bool          // of the requests that it has completed
+}
+
+func (mc *memberConn) idleTimeout() time.Duration {
+	return time.Duration(mc.idleMillis) * time.Millisecond
+}
+func (mc *memberConn) keepFor(d time.Duration) {
+	mc.idleMillis = int32(min(d.Milliseconds(), math.MaxInt32))
 }
 
 func newMemberConn(p *endpointPool, c net.Conn) *memberConn {
-	mc := &memberConn{pool: p, fd: -1, idleTimeout: idleTimeoutDefault}
+	mc := &memberConn{pool: p, fd: -1}
+	mc.keepFor(idleTimeoutDefault)
 	mc.Conn.Conn, mc.raw = tcp.Direct(c)
 	raw := mc.raw
 	if s, ok := c.(syscall.Conn); ok && raw == nil { // a Unix socket, or any socket if this is not Linux
@@ -141,7 +150,7 @@ func (c *clientConn) takeMemberConn(p *endpointPool) *memberConn {
 	switch {
 	case mc == nil:
 		return nil
-	case c.recentTime.Sub(p.pools.epoch)-mc.idleSince >= mc.idleTimeout, !mc.isUsable():
+	case c.recentTime.Sub(p.pools.epoch)-mc.idleSince >= mc.idleTimeout(), !mc.isUsable():
 		c.discardMemberConn() // also if it is to another endpoint, which may be gone
 		return nil
 	case mc.pool != p:
@@ -189,8 +198,8 @@ func (mc *memberConn) discardList() {
 // the n seconds for which the member keeps it. 0: the member named no time.
 func (mc *memberConn) setIdleTimeout(n int) {
 	if n > 0 {
-		mc.idleTimeout = max(time.Duration(n)*time.Second-time.Second, 500*time.Millisecond)
-	} else if mc.idleTimeout == advanceIdleTimeout { // it is no longer unused
-		mc.idleTimeout = idleTimeoutDefault
+		mc.keepFor(max(time.Duration(n)*time.Second-time.Second, 500*time.Millisecond))
+	} else if mc.idleTimeout() == advanceIdleTimeout { // it is no longer unused
+		mc.keepFor(idleTimeoutDefault)
 	}
 }

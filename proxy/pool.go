@@ -250,7 +250,7 @@ func (p *endpointPool) closeExpired(now time.Time) {
 	for at := &p.idleConns; *at != nil; {
 		mc := *at
 		age := now.Sub(p.pools.epoch) - mc.idleSince
-		if age < mc.idleTimeout && (age < sweepInterval || mc.isUsable()) {
+		if age < mc.idleTimeout() && (age < sweepInterval || mc.isUsable()) {
 			at = &mc.next
 			continue
 		}
