@@ -41,6 +41,8 @@ type sighting struct {
 	New string `json:"new"`
 	// The versions of the members. A configuration that is in doubt does not change them.
 	Replacements []replacement `json:"replacements,omitempty"`
+	// While it is in doubt: the same, if the members that serve have the released version.
+	Assumed []replacement `json:"assumed,omitempty"`
 	// When the configuration has followed, in Unix milliseconds, and the members of Domain then. 0: it has not.
 	FollowedAt int64  `json:"followed_at,omitempty"`
 	Followed   string `json:"followed,omitempty"`
@@ -96,12 +98,14 @@ func (k *Keeper) sight(r *Record, domain string, undoes bool) (s sighting, isNew
 	defer k.mu.Unlock()
 	s = sighting{resultID: resultOf(r, domain), Node: k.Node}
 	last, isKnown := k.sightings[s.resultID][k.Node]
-	s.Old, s.New, s.Replacements = k.Members[domain], k.Members[s.Serving], last.Replacements
+	s.Old, s.New, s.Replacements, s.Assumed = k.Members[domain], k.Members[s.Serving], last.Replacements, last.Assumed
 	hasEnded := k.hasEndedLocked(s.resultID)
 	switch {
 	case serves && (!hasEnded || undoes && isKnown && s.Old == last.Old && s.New == last.New):
 		if k.doubtLocked(s.resultID, k.Members) == "" {
-			s.Replacements = k.replacementsLocked(r, domain, last.Replacements)
+			s.Replacements, s.Assumed = k.replacementsLocked(r, domain, last.Replacements), nil
+		} else {
+			s.Assumed = k.replacementsLocked(r, domain, last.Assumed)
 		}
 	case isKnown && last.FollowedAt != 0 && (serves || last.Followed == s.Old):
 		return last, false
@@ -140,7 +144,7 @@ func (k *Keeper) endsWithLocked(of resultID, now Members) bool {
 	hasOld := slices.ContainsFunc(k.sightings[of][k.Node].Replacements, func(p replacement) bool { return p.hasOld(now) }) // peers can have other ones
 	for _, s := range k.sightings[of] {
 		switch {
-		case !hasOld && haveMoved(s.Replacements, now):
+		case !hasOld && (haveMoved(s.Replacements, now) || haveMoved(s.Assumed, now)):
 			return true
 		case s.FollowedAt == 0:
 		case s.Node == k.Node:

@@ -257,6 +257,15 @@ func TestEndOfFinishedRelease(t *testing.T) {
 		p.expectRefusal("b", other, false)
 		p.expect("a", "v2b")
 	})
+	f("both get other servers at once, and then it ends", func(p *pair) {
+		next := Members{"blue": "v2b", "green": "v3"}
+		p.reload("a", Members{"blue": "v1b", "green": "v2b"}, Members{"blue": "v1b v2b", "green": "v2b"})
+		p.expect("a", "v2b")
+		p.reload("a", next)
+		p.expect("a", "v2b")
+		p.restart("b", next)
+		p.expect("b", "v2b")
+	})
 	f("the old servers are updated", func(p *pair) {
 		p.reload("a", beforeRelease, duringRelease)
 		p.expect("a", "v1")
