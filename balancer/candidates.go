@@ -183,6 +183,24 @@ func (c *Candidates) Draw() int {
 	return i
 }
 
+// drawIdle is Draw for when unavailable members have most of the weight. With little traffic, a comparison would give all requests
+// to the heaviest of the others. It returns -1 if all must be compared: the drawn one has requests, or the weights are equal.
+func (c *Candidates) drawIdle() int {
+	at, sum := -1, 0
+	for i := range c.View.weightSums {
+		if load, ok := c.Load(i); ok {
+			weight := c.Member(i).Weight()
+			if sum += weight; c.randomBelow(sum) >= weight {
+				continue
+			}
+			if at = i; load > 0 {
+				at = -1
+			}
+		}
+	}
+	return at
+}
+
 // Turn takes the next turn and returns its number. All requests of the cluster
 // on this load balancer share the count.
 func (c *Candidates) Turn() uint64 { return c.View.state.turn.Add(1) }
@@ -218,7 +236,7 @@ func (c *Candidates) BetterOfTwo(i int, score func(c *Candidates, i int, cost fl
 		}
 		i = c.Draw()
 	}
-	return -1
+	return c.drawIdle()
 }
 
 // leastLoaded compares all members and returns the least loaded one of the

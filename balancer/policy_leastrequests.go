@@ -35,6 +35,9 @@ func (leastRequests) Pick(c *Candidates) int {
 		return i
 	}
 	if c.Len() <= compareAllMax {
+		if !ok {
+			return c.drawIdle()
+		}
 		return -1
 	}
 	return c.BetterOfTwo(i, func(_ *Candidates, _ int, cost float64) float64 { return cost })

@@ -17,7 +17,7 @@ func (randomChoice) Pick(c *Candidates) int {
 			return i
 		}
 	}
-	return -1
+	return c.drawIdle()
 }
 
 // Score implements Picker.

@@ -38,7 +38,7 @@ func (p *roundRobin) Pick(c *Candidates) int {
 			return i
 		}
 	}
-	return -1
+	return c.drawIdle()
 }
 
 // Score implements Picker.

@@ -294,14 +294,18 @@ func TestPicksAllocateNothing(t *testing.T) {
 
 // TestWeightsWithoutOne: with little traffic, the others divide the share of a draining member by their weights.
 func TestWeightsWithoutOne(t *testing.T) {
-	list := workers(3)
-	list[0].Weight, list[1].Weight, list[2].Weight = 5, 3, 2
-	w := newWorld(t, "least_requests", list, 1)
-	if _, err := w.SetDrained("w000", true); err != nil {
-		t.Fatal(err)
-	}
-	if s := w.shares(4000, 0, func(int) uint64 { return 0 }); s[0] > 0 || math.Abs(s[1]-0.6) > 0.03 {
-		t.Fatalf("members of weight 3 and 2 get %.2f and %.2f of the requests", s[1], s[2])
+	for _, policy := range []string{"least_requests", "random", "round_robin"} {
+		for _, drained := range []int{5, 1000} {
+			list := workers(3)
+			list[0].Weight, list[1].Weight, list[2].Weight = drained, 3, 2
+			w := newWorld(t, policy, list, 1)
+			if _, err := w.SetDrained("w000", true); err != nil {
+				t.Fatal(err)
+			}
+			if s := w.shares(4000, 0, func(int) uint64 { return 0 }); s[0] > 0 || math.Abs(s[1]-0.6) > 0.03 {
+				t.Errorf("%s without %d: members of weight 3 and 2 get %.2f and %.2f of the requests", policy, drained, s[1], s[2])
+			}
+		}
 	}
 }
 
