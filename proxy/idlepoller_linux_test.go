@@ -78,7 +78,7 @@ func TestStopAwaitsNewConnections(t *testing.T) {
 		harness.Eventually(t, "the connection is parked", func() bool { return p.conns.len() == 1 && p.connsWithGoroutine.Load() == 0 })
 		p.stop()
 		harness.Eventually(t, "Jetway stops", p.draining.Load)
-		time.Sleep(lastRequestWait / 5)
+		time.Sleep(lastRequestWait * 3 / 2)
 		io.WriteString(c, "GET / HTTP/1.1\r\nHost: a.test\r\n\r\n")
 		answer, _ := io.ReadAll(c)
 		return strings.Contains(string(answer), " 200 OK\r\n")

@@ -19,6 +19,8 @@ const (
 	// lastRequestWait is how long an active connection that must close, or whose idle
 	// time is over, waits for a request that is on its way.
 	lastRequestWait = 250 * time.Millisecond
+	// firstRequestWait is the same for a new connection in a stop. Clients do not repeat its request.
+	firstRequestWait = time.Second
 	// busyGoroutinesMin is the number of connections with a goroutine from which
 	// idle ones give theirs up sooner, down to moveNewToPollerAfter. The process
 	// would keep the memory of many goroutines for long.
@@ -181,7 +183,11 @@ func (c *clientConn) awaitLastRequest(set *activeConfig) bool {
 		return false // earlier responses have told the client
 	}
 	c.awaitsRequest.Store(false)
-	for by := time.Now().Add(lastRequestWait); ; {
+	wait := lastRequestWait
+	if c.requestCount == 0 && c.server.draining.Load() {
+		wait = max(wait, firstRequestWait-time.Since(c.recentTime))
+	}
+	for by := time.Now().Add(wait); ; {
 		c.stream.ReadInterrupted() // closeIdleIf may have set another deadline
 		c.stream.SetReadBy(by)
 		err := c.fill(set.Limits.HeaderBytes + bufferSize)
