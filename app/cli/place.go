@@ -40,7 +40,7 @@ func whatDecides(before, after balancer.PlacedBy) string {
 // placeFlags adds --domain and --state to a command that edits the tenants file. set gives an entry those that are used.
 func placeFlags(c *cobra.Command) (set func(*tenant.Entry) error) {
 	var domain string
-	var state stateFlag
+	state := stateFlag{of: c}
 	c.Flags().StringVar(&domain, "domain", "", "the `domain` that serves it; a file needs tenants.directory.domain_column")
 	c.Flags().Var(&state, "state", "active, read-only, maintenance or suspended; a file needs tenants.directory.state_column")
 	addSettingsFlag(c)
@@ -71,7 +71,16 @@ func warnIfNoDomain(c *cobra.Command, file string) {
 }
 
 // stateFlag implements pflag.Value.
-type stateFlag struct{ tenant.State }
+type stateFlag struct {
+	tenant.State
+	of *cobra.Command
+}
 
-func (s *stateFlag) Set(word string) error { return s.UnmarshalText([]byte(word)) }
-func (s *stateFlag) Type() string          { return "state" }
+func (s *stateFlag) Set(word string) error {
+	if word == "" && s.of.Name() == "set" { // a variable that is not set would end a suspension unnoticed
+		fmt.Fprintln(s.of.ErrOrStderr(), "--state is empty, which means active (warning)")
+	}
+	return s.UnmarshalText([]byte(word))
+}
+
+func (s *stateFlag) Type() string { return "state" }

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -176,6 +177,17 @@ func TestAddAfterRemovalWithEditor(t *testing.T) {
 	}
 	f(file, "44")
 
+	more := filepath.Join(t.TempDir(), "more.csv")
+	os.WriteFile(more, []byte("new,43\n"), 0o600)
+	for _, command := range []string{"add new --id 43", "import " + more, "add zed --id 43"} {
+		var said bytes.Buffer
+		code := execute(strings.Fields("tenants "+command+" -c "+file), io.Discard, &said)
+		if code != 0 || strings.Contains(said.String(), "zed had the ID 43") == strings.HasPrefix(command, "add zed") {
+			t.Errorf("%s: exit code %d, %s", command, code, &said)
+		}
+		os.WriteFile(tenants, []byte("acme,42\n"), 0o600)
+	}
+
 	link := filepath.Join(t.TempDir(), "link")
 	if err := os.Symlink(filepath.Dir(file), link); err != nil {
 		t.Fatal(err)
@@ -253,7 +265,11 @@ func TestEndOfSuspension(t *testing.T) {
 		if content, err := os.ReadFile(tenants); err != nil || got != code || bytes.Contains(content, []byte("suspended")) != (code != 0) {
 			t.Errorf("%q = %d, want %d; the file is %q; %s%v", args, got, code, content, out.String(), err)
 		}
+		if strings.Contains(out.String(), "--state is empty") != slices.Contains(args, "") {
+			t.Errorf("%q: %s", args, &out)
+		}
 	}
 	f(0, "import", more)
+	f(0, "set", "acme", "--state", "")
 	f(0, "set", "acme", "--state", "active")
 }

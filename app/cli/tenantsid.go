@@ -30,6 +30,7 @@ func uniqueID(c *cobra.Command, f *tenant.CSVFile, name string, wanted tenant.ID
 	if err == nil {
 		f.Used, unread = cfg.UsedIDs()
 	}
+	warnOfUsedID(c, f, name, wanted)
 	highest, needsOne := f.NeedsID(name)
 	if unread != nil && needsOne && wanted == 0 {
 		fmt.Fprintf(c.ErrOrStderr(), "the new ID could be that of a tenant whose line an editor has removed: %v (warning)\n", unread)
@@ -46,6 +47,13 @@ func uniqueID(c *cobra.Command, f *tenant.CSVFile, name string, wanted tenant.ID
 		if highest = f.Used.Next(id-1, name) - 1; highest < id {
 			return id, nil
 		}
+	}
+}
+
+// warnOfUsedID says if a tenant gets the ID of one whose line an editor has removed. That can be meant as a new name.
+func warnOfUsedID(c *cobra.Command, f *tenant.CSVFile, name string, id tenant.ID) {
+	if former := f.Used[id]; former != "" && !strings.EqualFold(former, name) && f.Get(former).ID != id && f.Get(name).ID != id {
+		fmt.Fprintf(c.ErrOrStderr(), "tenant %s had the ID %d, so %s would get its orders and its bill (warning)\n", printable(former), id, printable(name))
 	}
 }
 
@@ -86,7 +94,14 @@ func askForID(c *cobra.Command, name string, highest, wanted tenant.ID) (tenant.
 func checkImportedIDs(c *cobra.Command, f *tenant.CSVFile, more []tenant.Entry) error {
 	file, _ := c.Flags().GetString("config")
 	cfg, _ := config.Load(file) // the caller has reported what it needs
-	if cfg == nil || !hasOthers(cfg) || cfg.StateDir == "" {
+	if cfg == nil || cfg.StateDir == "" {
+		return nil
+	}
+	f.Used, _ = cfg.UsedIDs() // without them, only the warning is missing
+	for _, e := range more {
+		warnOfUsedID(c, f, e.Name, e.ID)
+	}
+	if !hasOthers(cfg) {
 		return nil
 	}
 	given := order.GivenIDs(filepath.Join(cfg.StateDir, store.FolderName))
