@@ -226,7 +226,8 @@ func TestEditorSchema(t *testing.T) {
 		case k.kind.read != nil: // balance
 			return map[string]any{"anyOf": []any{map[string]any{"enum": names[:len(names)-1]}, map[string]any{"type": []string{"string", "object"}}}}
 		case k.kind.name == "true or false":
-			return map[string]any{"type": []string{"boolean", "string"}, "pattern": `\$\{|^(yes|no|on|off|true|false)$`}
+			return map[string]any{"type": []string{"boolean", "string", "integer"}, "minimum": 0, "maximum": 1,
+				"pattern": `\$\{|^([01YyNn]|[Yy]es|YES|[Nn]o|NO|[Oo]n|ON|[Oo]ff|OFF|[Tt]rue|TRUE|[Ff]alse|FALSE)$`}
 		case k.kind.name == "release":
 			text = map[string]any{"anyOf": []any{map[string]any{"enum": releaseWords()}, map[string]any{"type": "number"}, map[string]any{"type": "string", "pattern": `^v?\d+\.\d+(\.\d+)?$`}}}
 		case words != "":
