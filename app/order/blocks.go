@@ -256,7 +256,7 @@ func (in *whomToBlock) tenantID(c *Call) (tenant.ID, error) {
 	case f.Outcome == tenant.LookupFailed:
 		return 0, Busy("the tenant directory is unavailable;")
 	case f.Identity() == 0:
-		return 0, &FieldError{"tenant", errors.New("the directory has no tenant " + in.Tenant)}
+		return 0, &FieldError{"tenant", c.maybeElsewhere(errors.New("the directory has no tenant " + in.Tenant))}
 	}
 	return f.Identity(), nil
 }

@@ -144,6 +144,10 @@ func moveTenant(c *Call, in *struct {
 	var f tenant.Found
 	if err := c.Router.Table().Tenants().ResolveName(&f, in.Tenant, time.Now().UnixNano()); err != nil {
 		return nil, err
+	} else if f.Outcome == tenant.Unknown {
+		return nil, c.maybeElsewhere(fmt.Errorf("cannot move tenant %s: its state is unknown, because the directory lacks it", text.Quote(string(f.Name()))))
+	} else if f.Outcome == tenant.LookupFailed {
+		return nil, fmt.Errorf("cannot move tenant %s: the tenant directory is not available", text.Quote(string(f.Name())))
 	} else if f.Outcome != tenant.Known {
 		return nil, fmt.Errorf("cannot move tenant %s: its state is %s", text.Quote(string(f.Name())), f.Outcome)
 	}

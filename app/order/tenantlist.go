@@ -151,7 +151,15 @@ func (e *Env) noTenant(name string) error {
 	if e.Stored.Missing() != tenant.Unknown {
 		return &Refusal{http.StatusServiceUnavailable, stored.ErrNotJoined}
 	}
-	return &Refusal{http.StatusNotFound, fmt.Errorf("there is no tenant %s", text.Quote(name))}
+	return &Refusal{http.StatusNotFound, e.maybeElsewhere(fmt.Errorf("there is no tenant %s", text.Quote(name)))}
+}
+
+// maybeElsewhere completes the error for a missing tenant, if it can have signed up where this load balancer does not hear of it.
+func (e *Env) maybeElsewhere(missing error) error {
+	if !e.usesStore() || !e.isAnybodyCutOff() {
+		return missing
+	}
+	return fmt.Errorf("%w; a load balancer that is away can have it", missing)
 }
 
 // versionOf changes with all that a Patch can change.

@@ -181,7 +181,7 @@ func checkOrder(c *Call, verb string, o *orders.Order, f *tenant.Found) error {
 	case !t.Tenants().NamesMatter():
 		return ErrNoDirectory
 	case f.Outcome == tenant.Unknown && t.Tenants().HasDirectory() && !slices.ContainsFunc(t.RoutesOf(f), func(r balancer.TenantRoute) bool { return r.By == balancer.ByName }):
-		return fmt.Errorf("tenant %s is not in the directory", text.Quote(o.Tenant))
+		return c.maybeElsewhere(fmt.Errorf("tenant %s is not in the directory", text.Quote(o.Tenant)))
 	}
 	return nil
 }

@@ -256,7 +256,7 @@ func createToken(c *Call, in *struct {
 		case err == nil && f.Outcome == tenant.LookupFailed, isStale, unconfirmed != nil && !isFree:
 			return nil, Busy("the tenant directory is not available;")
 		case err != nil || f.Identity() == 0 || isFree:
-			return nil, &FieldError{"tenant", fmt.Errorf("the directory has no tenant %s", text.Quote(in.Tenant))}
+			return nil, &FieldError{"tenant", c.maybeElsewhere(fmt.Errorf("the directory has no tenant %s", text.Quote(in.Tenant)))}
 		}
 		r.Value += fmt.Sprintf(" %d %s %d %s", f.ID, f.Name(), f.Since, c.issuerOf(f.ID))
 	}

@@ -75,6 +75,10 @@ func TestCutOffPeerClaimsNothing(t *testing.T) {
 	if r := all[1].call("POST", "/tenants/acme/state?state=active", ""); strings.Contains(r.text, "nothing has changed") {
 		t.Error(r.text)
 	}
+	all[1].must(t, "POST", "/tenants/acme/pause?without=lb1", "") // one that is called down can still be running
+	contains(t, all[1].call("DELETE", "/tenants/acme/keys/"+hash, "").text, hash+"/revoke")
+	contains(t, all[1].call("POST", "/tenants/bolt/state?state=suspended", "").text, "that is away can have it")
+	contains(t, all[1].call("PATCH", "/tenants/bolt", `{"plan": "gold"}`).text, "that is away can have it")
 }
 
 // TestListsAreReplacedAcrossPartition: a whole list takes away what its side has not heard of, and --set only what it names.
