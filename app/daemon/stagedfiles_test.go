@@ -55,6 +55,24 @@ func TestApplyKeepsLaterChanges(t *testing.T) {
 	f(old, true, "<nil>")
 }
 
+// TestRollbackCopiesOnlyChangedFiles: the disk can be too full for a copy of the tenants.
+func TestRollbackCopiesOnlyChangedFiles(t *testing.T) {
+	r := newReloadFixture(t)
+	path := filepath.Join(filepath.Dir(r.path), "tenants.csv")
+	before, _ := os.Stat(path)
+	p, err := r.prepareConfig(admin.ConfigFile{Text: reloadConf + "# new\n", TenantsText: "acme.com,7\n"})
+	if err == nil {
+		_, err = r.commitConfig(admin.ApplyStepRequest{ID: p.ID})
+	}
+	applied, _ := os.Stat(path)
+	if err := errors.Join(err, r.rollbackConfig(p.ID)); err != nil {
+		t.Fatal(err)
+	}
+	if after, _ := os.Stat(path); !os.SameFile(applied, after) || !after.ModTime().Equal(before.ModTime()) {
+		t.Error("the tenants file is replaced, or has another time")
+	}
+}
+
 // TestEditsOutliveShortage: edits that cannot be read do not count as none, which apply would drop without a question.
 func TestEditsOutliveShortage(t *testing.T) {
 	r := newReloadFixture(t)

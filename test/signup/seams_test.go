@@ -94,23 +94,38 @@ func TestRefusedSwitchNamesTheMissingTenant(t *testing.T) {
 	contains(t, fmt.Sprint(err), "the file has no tenant acme", "DELETE")
 }
 
+// commit applies a configuration, and returns the body for a rollback.
+func (b *balancer) commit(conf string) string {
+	file, _ := json.Marshal(admin.ConfigFile{Text: conf})
+	var step admin.PreparedConfig
+	json.Unmarshal([]byte(b.call("POST", "/config/prepare", string(file)).text), &step)
+	id := fmt.Sprintf(`{"id": %q}`, step.ID)
+	b.call("POST", "/config/commit", id)
+	return id
+}
+
 // TestStoredTenantKeepsItsPlan: no rollback takes the plan away, and a reload says if it does.
 func TestStoredTenantKeepsItsPlan(t *testing.T) {
 	harness.Thorough(t)
 	harness.Parallel(t)
 	b := start(t, 1, options{})[0]
-	file, _ := json.Marshal(admin.ConfigFile{Text: strings.ReplaceAll(b.conf, "gold", "tin")})
-	var step admin.PreparedConfig
-	json.Unmarshal([]byte(b.call("POST", "/config/prepare", string(file)).text), &step)
-	id := fmt.Sprintf(`{"id": %q}`, step.ID)
-	b.call("POST", "/config/commit", id)
+	id := b.commit(strings.ReplaceAll(b.conf, "gold", "tin"))
 	b.must(t, "POST", "/tenants", `{"name": "acme", "plan": "tin"}`)
 	contains(t, b.call("POST", "/config/rollback", id).text, "with a rollback, 1 stored tenants lose")
-	file, _ = json.Marshal(admin.ConfigFile{Text: b.conf})
+	file, _ := json.Marshal(admin.ConfigFile{Text: b.conf})
 	contains(t, b.call("POST", "/config/prepare", string(file)).text, "1 stored tenants lose")
 	b.mustRun(t, "tenants", "set", "acme", "--domain", "shared")
 	b.WriteFile(t, "loadbalancer.conf", strings.ReplaceAll(b.conf, "shared", "renamed")) // so it waits for the operator
 	contains(t, b.call("POST", "/reload", "").text, "1 stored tenants lose the limits and quotas of plan tin")
+}
+
+func TestRollbackKeepsDomainOfStoredTenant(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	b := start(t, 1, options{})[0]
+	id := b.commit(strings.ReplaceAll(b.conf, "shared", "renamed"))
+	b.must(t, "POST", "/tenants", `{"name": "acme", "domain": "renamed"}`)
+	contains(t, b.call("POST", "/config/rollback", id).text, "with a rollback, 1 stored tenants get 503")
 }
 
 func TestMissingPlanOfStoredTenantsWarns(t *testing.T) {
