@@ -104,6 +104,8 @@ func (k *Keeper) sight(r *Record, domain string, undoes bool) (s sighting, isNew
 	case serves && (!hasEnded || undoes && isKnown && s.Old == last.Old && s.New == last.New):
 		if k.doubtLocked(s.resultID, k.Members) == "" {
 			s.Replacements, s.Assumed = k.replacementsLocked(r, domain, last.Replacements), nil
+		} else if areSwapped(last.Assumed, k.Members) {
+			s.Assumed = k.replacementsLocked(r, domain, nil)
 		} else {
 			s.Assumed = k.replacementsLocked(r, domain, last.Assumed)
 		}
@@ -144,7 +146,7 @@ func (k *Keeper) endsWithLocked(of resultID, now Members) bool {
 	hasOld := slices.ContainsFunc(k.sightings[of][k.Node].Replacements, func(p replacement) bool { return p.hasOld(now) }) // peers can have other ones
 	for _, s := range k.sightings[of] {
 		switch {
-		case !hasOld && (haveMoved(s.Replacements, now) || haveMoved(s.Assumed, now)):
+		case !hasOld && (haveMoved(s.Replacements, now) || haveMoved(s.Assumed, now) && !areSwapped(s.Assumed, now)):
 			return true
 		case s.FollowedAt == 0:
 		case s.Node == k.Node:

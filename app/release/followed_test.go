@@ -266,6 +266,15 @@ func TestEndOfFinishedRelease(t *testing.T) {
 		p.restart("b", next)
 		p.expect("b", "v2b")
 	})
+	f("their new servers are mixed up at first", func(p *pair) {
+		right := Members{"blue": "v1b", "green": "v2b"}
+		p.reload("a", Members{"blue": "v2b", "green": "v1b"}, right)
+		p.expect("a", "v2b")
+		p.restart("a", right)
+		p.expect("a", "v2b")
+		p.reload("a", Members{"blue": "v2b", "green": "v3"})
+		p.expect("a", "v2b")
+	})
 	f("the old servers are updated", func(p *pair) {
 		p.reload("a", beforeRelease, duringRelease)
 		p.expect("a", "v1")

@@ -57,6 +57,13 @@ func haveMoved(all []replacement, now Members) (moved bool) {
 	return moved
 }
 
+// areSwapped reports whether a serving sub-domain has a member of the old version. After a doubt, that can correct a mix-up.
+func areSwapped(all []replacement, now Members) bool {
+	return slices.ContainsFunc(all, func(p replacement) bool {
+		return haveCommon(strings.Fields(now[p.Serving]), without(p.Old, p.Released))
+	})
+}
+
 // isInDoubt reports whether the serving sub-domain has only unknown members, and the replaced one has changed too. That looks
 // like the next version after a move that is incomplete, but can be other servers for both versions.
 func (p replacement) isInDoubt(now Members) bool {
