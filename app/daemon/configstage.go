@@ -38,7 +38,8 @@ type stagedConfig struct {
 	writtenAt int64                    // likewise, see tenantDirectory
 	hash      string                   // likewise
 	needed    []neededOrder            // likewise
-	previous  config.Config            // likewise, but only clusters and plans
+	previous  config.Config            // likewise, but only clusters, plans and amounts
+	lacking   []string                 // likewise: the plans and domains that stored tenants lacked, and that the commit adds
 	edits     map[string]order.Edits   // of the files that it replaces, by path
 	notInUse  error                    // why the files before the commit were not in use; nil: they were
 	expires   time.Time
@@ -310,7 +311,8 @@ func (r *reloader) commitConfig(o admin.ApplyStepRequest) (admin.PreparedConfig,
 	st.notInUse = r.catchUpLocked()
 	st.needed = r.neededOrders()
 	old = r.current.Load()
-	st.previous.Clusters, st.previous.Tenants.Plans = old.Clusters, old.Tenants.Plans
+	st.previous.Clusters, st.previous.Tenants.Plans, st.previous.Proxy.Amounts = old.Clusters, old.Tenants.Plans, old.Proxy.Amounts
+	plans, domains := r.tenants.storedUse()
 	st.leftKeys, st.writtenAt, st.hash = r.tenants.revoked.Left(), r.tenants.current().writtenAt, r.tenants.current().hash
 	if err := st.write(at, !r.isAnybodyAway()); err != nil { // one that is away could come back, and apply its own files
 		return p, err
@@ -318,6 +320,7 @@ func (r *reloader) commitConfig(o admin.ApplyStepRequest) (admin.PreparedConfig,
 	if err := r.reloadLocked(admin.Requester{}, causeApply); err != nil {
 		return p, errors.Join(err, st.restore())
 	}
+	st.lacking = lostPlansAndDomains(plans, domains, r.current.Load(), old)
 	r.staged, r.committed, st.expires = nil, st, time.Now().Add(rollbackTime)
 	p.Changed, p.NewVersion = st.hasChanges(), configVersion(r.current.Load())
 	p.CurrentEpoch = configEpoch(r.current.Load())
@@ -370,7 +373,8 @@ func (r *reloader) checkRollbackLocked() error {
 		return fmt.Errorf("a rollback would load files that this load balancer has not accepted; apply the files that you want: %w", err)
 	}
 	if r.tenants.current().live != nil {
-		if lost := r.tenants.lostPlansAndDomains(r.current.Load(), &r.committed.previous); len(lost) > 0 {
+		lost := r.tenants.lossesBetween(r.current.Load(), &r.committed.previous)
+		if lost = slices.DeleteFunc(lost, func(loss string) bool { return slices.Contains(r.committed.lacking, loss) }); len(lost) > 0 {
 			return fmt.Errorf("with a rollback, %s; apply the files that you want", lost[0])
 		}
 	}

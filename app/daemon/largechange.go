@@ -98,11 +98,22 @@ func (t *tenantComponent) storedLosses(c *change) (list []string) {
 	if c.directory.live == nil {
 		return nil
 	}
-	return append(t.lostPlansAndDomains(c.old, c.next), t.lostOwnQuotas(c)...)
+	return t.lossesBetween(c.old, c.next)
 }
 
-func (t *tenantComponent) lostPlansAndDomains(old, next *config.Config) (list []string) {
-	domains, plans := t.stored.Domains(), t.stored.Plans()
+func (t *tenantComponent) lossesBetween(old, next *config.Config) []string {
+	return append(lostPlansAndDomains(t.stored.Plans(), t.stored.Domains(), old, next), t.lostOwnQuotas(old, next)...)
+}
+
+// storedUse returns how many tenants each plan and domain has, if the store is the directory.
+func (t *tenantComponent) storedUse() (plans, domains map[string]int) {
+	if t.current().live == nil {
+		return nil, nil
+	}
+	return t.stored.Plans(), t.stored.Domains()
+}
+
+func lostPlansAndDomains(plans, domains map[string]int, old, next *config.Config) (list []string) {
 	for _, name := range slices.Sorted(maps.Keys(domains)) {
 		isIt := func(cluster balancer.ClusterConfig) bool { return cluster.Key.Domain == name }
 		if slices.ContainsFunc(old.Clusters, isIt) && !slices.ContainsFunc(next.Clusters, isIt) {
@@ -118,17 +129,17 @@ func (t *tenantComponent) lostPlansAndDomains(old, next *config.Config) (list []
 }
 
 // lostOwnQuotas says how many tenants in the store have a quota for a service or an amount that a change removes.
-func (t *tenantComponent) lostOwnQuotas(c *change) (list []string) {
+func (t *tenantComponent) lostOwnQuotas(old, next *config.Config) (list []string) {
 	gone := map[string]int{}
-	for _, name := range c.old.Proxy.Amounts {
-		if name != tenant.Cost && !slices.Contains(c.next.Proxy.Amounts, name) {
+	for _, name := range old.Proxy.Amounts {
+		if name != tenant.Cost && !slices.Contains(next.Proxy.Amounts, name) {
 			gone["amount "+name] = 0
 		}
 	}
-	for _, cluster := range c.old.Clusters {
+	for _, cluster := range old.Clusters {
 		gone["service "+cluster.Service] = 0
 	}
-	for _, cluster := range c.next.Clusters {
+	for _, cluster := range next.Clusters {
 		delete(gone, "service "+cluster.Service)
 	}
 	if len(gone) == 0 {
