@@ -59,7 +59,14 @@ func (e *Env) IsAnybodyAway() bool { return e.isAnyAway(func(store.Balancer) boo
 
 // isAnybodyCutOff reports whether one may come back with orders that this one lacks.
 func (e *Env) isAnybodyCutOff() bool {
-	return e.isAnyAway(func(b store.Balancer) bool { return b.End == 0 || b.End == store.Lost && b.Pod == "" })
+	return e.isAnyAway(func(b store.Balancer) bool { return b.End == 0 || b.End == store.Lost && b.Pod == "" }) || e.isAnySiteAway()
+}
+
+func (e *Env) isAnySiteAway() bool {
+	all := e.Store.Standings()
+	return slices.ContainsFunc(all, func(away store.Standing) bool {
+		return away.IsConfigured && away.Site != "" && !slices.ContainsFunc(all, func(s store.Standing) bool { return s.Site == away.Site && s.IsConnected })
+	})
 }
 
 func (e *Env) isAnyAway(counts func(store.Balancer) bool) bool {

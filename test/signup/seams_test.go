@@ -306,3 +306,32 @@ func TestCheckNamesLostHostsOfTheStore(t *testing.T) {
 	b.WriteFile(t, "new.conf", strings.ReplaceAll(b.conf, "app.test", "new.test"))
 	contains(t, b.mustRun(t, "check", "-c", "new.conf", "--against", "live"), "no longer reach their tenant: shop.acme.test of acme")
 }
+
+// TestRollbackCountsOnlyLaterChanges: a tenant may lose the plan that it lacked before, but no quota that it has got since.
+func TestRollbackCountsOnlyLaterChanges(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	b := start(t, 1, options{})[0]
+	b.must(t, "POST", "/tenants", `{"name": "acme", "plan": "gold"}`)
+	b.commit(strings.ReplaceAll(b.conf, "gold", "tin"))
+	b.must(t, "POST", "/config/rollback", b.commit(b.conf))
+	id := b.commit(strings.Replace(b.conf, "  app:", "  shop:", 1))
+	b.mustRun(t, "tenants", "set", "acme", "--set", "daily_quota.requests=1", "--set", "daily_quota.service=shop")
+	contains(t, b.call("POST", "/config/rollback", id).text, "lose their own quota for service shop")
+}
+
+func TestSiteThatIsAwayCanHaveTheKey(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	b, own := start(t, 1, options{})[0], harness.Loopback(harness.FreePort(t))
+	b.must(t, "POST", "/tenants", `{"name": "acme"}`)
+	b.WriteFile(t, "loadbalancer.conf", strings.Replace(b.conf, "loadbalancer:\n", fmt.Sprintf(`loadbalancer:
+  site: eu
+  sites: {eu: {balancers: [%q]}, us: {balancers: [%q]}}
+  site_link: {listen: %[1]q, key_file: peer.key}
+`, own, harness.Loopback(harness.FreePort(t))), 1))
+	b.mustRun(t, "reload")
+	harness.Eventually(t, "it says how to revoke the key", func() bool {
+		return strings.Contains(b.call("DELETE", "/tenants/acme/keys/"+strings.Repeat("1", 64), "").text, "/revoke")
+	})
+}
