@@ -183,22 +183,29 @@ func (c *Candidates) Draw() int {
 	return i
 }
 
-// drawIdle is Draw for when unavailable members have most of the weight. With little traffic, a comparison would give all requests
-// to the heaviest of the others. It returns -1 if all must be compared: the drawn one has requests, or the weights are equal.
-func (c *Candidates) drawIdle() int {
+// drawAvailable is Draw for when unavailable members have most of the weight. With little traffic, a comparison would give all
+// requests to the heaviest of the others. It returns -1 if none is available, or the weights are equal.
+func (c *Candidates) drawAvailable() int {
 	at, sum := -1, 0
 	for i := range c.View.weightSums {
-		if load, ok := c.Load(i); ok {
+		if _, ok := c.Load(i); ok {
 			weight := c.Member(i).Weight()
-			if sum += weight; c.randomBelow(sum) >= weight {
-				continue
-			}
-			if at = i; load > 0 {
-				at = -1
+			if sum += weight; c.randomBelow(sum) < weight {
+				at = i
 			}
 		}
 	}
 	return at
+}
+
+// drawIdle is drawAvailable for policies that compare loads. It also returns -1 if that member has requests.
+func (c *Candidates) drawIdle() int {
+	if i := c.drawAvailable(); i >= 0 {
+		if load, _ := c.Load(i); load == 0 {
+			return i
+		}
+	}
+	return -1
 }
 
 // Turn takes the next turn and returns its number. All requests of the cluster

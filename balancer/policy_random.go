@@ -17,7 +17,7 @@ func (randomChoice) Pick(c *Candidates) int {
 			return i
 		}
 	}
-	return c.drawIdle()
+	return c.drawAvailable()
 }
 
 // Score implements Picker.

@@ -38,7 +38,7 @@ func (p *roundRobin) Pick(c *Candidates) int {
 			return i
 		}
 	}
-	return c.drawIdle()
+	return c.drawAvailable()
 }
 
 // Score implements Picker.
