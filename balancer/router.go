@@ -86,13 +86,16 @@ type Router struct {
 	members        []Member
 	added          map[string]*AddedCluster // by domain
 	addedListeners []Listener
-	addedHosts     addedHosts
-	upstreams      map[upstreamKey]*Upstream
-	states         map[ClusterID]*ClusterState
-	domainsSince   map[string]int64       // since when they have members, in Unix nanoseconds
-	overrides      map[memberKey]override // set by operators
-	ejected        map[string]int64       // by operators: for each domain/ID until when, in Unix nanoseconds
-	releases       []*activeRelease
+	// The listeners before their last change, and until when new tables have views for them, in Unix nanoseconds.
+	formerListeners []Listener
+	formerUntil     int64
+	addedHosts      addedHosts
+	upstreams       map[upstreamKey]*Upstream
+	states          map[ClusterID]*ClusterState
+	domainsSince    map[string]int64       // since when they have members, in Unix nanoseconds
+	overrides       map[memberKey]override // set by operators
+	ejected         map[string]int64       // by operators: for each domain/ID until when, in Unix nanoseconds
+	releases        []*activeRelease
 }
 
 // NewRouter returns a Router without members.
@@ -138,11 +141,17 @@ func (r *Router) SessionsOf(u *Upstream) int {
 	return n
 }
 
+// formerListenersStay is for how long connections of a removed listener can still bring a request.
+const formerListenersStay = time.Minute
+
 // Configure replaces the configuration and keeps the members. The caller has
 // checked that no two clusters of a host pattern serve the same tenants.
 func (r *Router) Configure(cfg Config) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if !slices.Equal(r.cfg.Listeners, cfg.Listeners) {
+		r.formerListeners, r.formerUntil = r.cfg.Listeners, r.now()+int64(formerListenersStay)
+	}
 	r.cfg, r.places = cfg, indexPlaces(cfg.Clusters)
 	r.renewAddedHostsLocked()
 	r.rebuildLocked()
