@@ -73,6 +73,7 @@ type clientConn struct {
 	recentTime            time.Time     // a recent time, at most about clientWatchDelay old, to save readings of the clock
 	left                  atomic.Bool   // the client has closed the connection
 	lingerOnClose         bool          // the client may still be sending
+	resetsOnClose         bool          // see resetOnClose
 	headerReadTime        time.Duration // time to receive the request headers; 0: they came in one piece
 
 	memberConn *memberConn // the connection on which a member has logged in this client; nil: none
@@ -352,6 +353,9 @@ func (c *clientConn) serveExchange(cfg *activeConfig, head []byte, f fault) (mor
 // close closes the connection. If the client may still be sending, it first
 // reads for a while.
 func (c *clientConn) close() {
+	if c.resetsOnClose {
+		tcp.TCP(c.socket).SetLinger(-1)
+	}
 	if c.lingerOnClose {
 		c.readBeforeClose()
 	}
@@ -379,8 +383,15 @@ func (c *clientConn) readBeforeClose() {
 // as complete.
 func (c *clientConn) abort(reset bool) {
 	c.lingerOnClose = false
-	if t := tcp.TCP(c.socket); t != nil && reset {
-		t.SetLinger(0)
+	if reset {
+		c.resetOnClose()
 	}
 	c.socket.Close()
+}
+
+// resetOnClose gives the client a TCP reset if anything but close ends the connection, such as timeouts.drain or a crash.
+func (c *clientConn) resetOnClose() {
+	if t := tcp.TCP(c.socket); t != nil {
+		c.resetsOnClose = t.SetLinger(0) == nil
+	}
 }

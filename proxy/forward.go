@@ -63,7 +63,9 @@ func (a *attempt) forwardResponse() fault {
 	a.head.StartBody(body, r.head.Method)
 	in.Forget() // the headers are copied before new data overwrites them
 	unknownLength := a.filterResponse() || body.Framing == http1.Chunks || body.Framing == http1.UntilClose
-	w.chunked = unknownLength && !r.head.HTTP10
+	if w.chunked = unknownLength && !r.head.HTTP10; unknownLength && r.head.HTTP10 { // only the end of the connection ends its body
+		r.conn.resetOnClose()
+	}
 	if a.upload.goesOn = a.wantsRestOfBody(); a.upload.goesOn || a.awaitsEndOfBody() {
 		a.upload.confirm(r.head.Chunked && body.Framing == http1.Chunks)
 	}

@@ -3,9 +3,12 @@ package proxy
 import (
 	"bufio"
 	"crypto/tls"
+	"errors"
 	"io"
 	"net"
 	"net/http"
+	"strings"
+	"syscall"
 	"testing"
 
 	"jetway/balancer"
@@ -95,5 +98,33 @@ func TestResetAfterEndOfTLS(t *testing.T) {
 	}
 	if body, err := io.ReadAll(res.Body); string(body) != "whole" || err != nil {
 		t.Fatalf("%q, %v", body, err)
+	}
+}
+
+// TestCutResponseForHTTP10: only a reset tells such a client, or nginx in front, that a response without a length is incomplete.
+func TestCutResponseForHTTP10(t *testing.T) {
+	t.Parallel()
+	for _, isCut := range []bool{true, false} {
+		rest, goOn := strings.Repeat("x", 1<<20), make(chan struct{})
+		p := startProxy(t, nil, startMember(t, func(c net.Conn) {
+			defer c.Close()
+			http.ReadRequest(bufio.NewReader(c))
+			io.WriteString(c, "HTTP/1.1 200 OK\r\n\r\nhalf")
+			<-goOn
+			io.WriteString(c, rest)
+		}))
+		c := dial(t, p.address)
+		io.WriteString(c, "GET / HTTP/1.0\r\nHost: a.test\r\n\r\n")
+		res, err := http.ReadResponse(bufio.NewReader(c), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if isCut {
+			p.conns.closeIf(anyConn)
+		}
+		close(goOn)
+		if body, err := io.ReadAll(res.Body); errors.Is(err, syscall.ECONNRESET) != isCut || !isCut && string(body) != "half"+rest {
+			t.Errorf("cut: %t; %d bytes, %v", isCut, len(body), err)
+		}
 	}
 }

@@ -328,10 +328,14 @@ func (s *Socket) CloseWrite() error {
 	return s.control(func(fd int) error { return syscall.Shutdown(fd, syscall.SHUT_WR) })
 }
 
-// SetLinger is like that of net.TCPConn, but sec must be 0.
+// SetLinger is like that of net.TCPConn, but sec must not be above 0.
 func (s *Socket) SetLinger(sec int) error {
+	var linger syscall.Linger
+	if sec == 0 {
+		linger.Onoff = 1
+	}
 	return s.control(func(fd int) error {
-		return syscall.SetsockoptLinger(fd, syscall.SOL_SOCKET, syscall.SO_LINGER, &syscall.Linger{Onoff: 1, Linger: int32(sec)})
+		return syscall.SetsockoptLinger(fd, syscall.SOL_SOCKET, syscall.SO_LINGER, &linger)
 	})
 }
 
