@@ -113,7 +113,7 @@ func (a *attempt) noteWrite() {
 // forgetTarget removes the stored responses for the URL of a successful write, and returns its path and query; nil: it is none.
 func (a *attempt) forgetTarget() []byte {
 	r := a.request
-	if m := string(r.head.Method); m == "GET" || m == "HEAD" || m == "OPTIONS" || a.head.Status >= 400 {
+	if r.head.IsSafe() || a.head.Status >= 400 {
 		return nil
 	}
 	path := r.routing.Path

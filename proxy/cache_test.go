@@ -248,6 +248,8 @@ func TestCacheConditionsAndRanges(t *testing.T) {
 	p.expect(t, "GET /\nAccept-Encoding: gzip\nIf-None-Match: \"v-jetway-gzip\"", "HTTP/1.1 304 ", "; hit")
 	p.expect(t, "GET /\nAccept-Encoding: br, gzip;q=0", "stored", "Content-Encoding: br")
 	p.expect(t, "GET /", "<1>")
+	p.expect(t, "PROPFIND /", "fwd=method")
+	p.expect(t, "GET /", "; hit")
 	p.expect(t, "DELETE /", "fwd=method")
 	p.expect(t, "GET /", "fwd=miss")
 	p.expect(t, "GET /\nAccept-Encoding: gzip", "fwd=miss")

@@ -16,11 +16,7 @@ import (
 
 // changesNothing reports whether the method is safe (RFC 9110, 9.2.1), and the connection stays one for HTTP.
 func (r *request) changesNothing() bool {
-	switch string(r.head.Method) {
-	case "GET", "HEAD", "OPTIONS", "TRACE", "PROPFIND", "REPORT", "SEARCH", "QUERY":
-		return r.decision.Cluster == nil || !r.asksForTunnel()
-	}
-	return false
+	return r.head.IsSafe() && (r.decision.Cluster == nil || !r.asksForTunnel())
 }
 
 // asksForTunnel reports whether the member would get a request for an upgrade.

@@ -393,14 +393,19 @@ func (r *Request) checkFraming() Error {
 	return 0
 }
 
-// Idempotent reports whether the request may be repeated (RFC 9110, 9.2.2).
+// IsSafe reports whether the method only reads (RFC 9110, 9.2.1).
 // Methods are case-sensitive: "get" is a different method.
-func (r *Request) Idempotent() bool {
+func (r *Request) IsSafe() bool {
 	switch string(r.Method) {
-	case "GET", "HEAD", "OPTIONS", "PUT", "DELETE":
+	case "GET", "HEAD", "OPTIONS", "TRACE", "PROPFIND", "REPORT", "SEARCH", "QUERY":
 		return true
 	}
 	return false
+}
+
+// Idempotent reports whether the request may be repeated (RFC 9110, 9.2.2).
+func (r *Request) Idempotent() bool {
+	return r.IsSafe() || string(r.Method) == "PUT" || string(r.Method) == "DELETE"
 }
 
 // AcceptsJSON reports whether the client asks for JSON.
