@@ -66,6 +66,8 @@ func TestCompressHeaders(t *testing.T) {
 		html + "\nStatus: 204", html + "\nStatus: 304", html + "\nSend: Cache-Control: public, No-Transform", html + "\nSend: Content-Digest: sha-256=:x:"} {
 		p.expect(t, get+other, plain)
 	}
+	p.expect(t, get+html+"\nSend: Content-Range: bytes 0-4999/9000", plain)
+	p.expect(t, get+html+"\nSend: Content-Range: posts 0-24/319", ": gzip\n")
 	p.expect(t, get+html+"\nSend: ETag: \"v1\"", "ETag", "\nETag: \"v1-jetway-gzip\"\n")
 	p.expect(t, get+html+"\nSend: ETag: W/\"v1\"", "\nETag: W/\"v1-jetway-gzip\"\n")
 	p.expect(t, "GET /\nIf-None-Match: \"a-gzip\", W/\"v1-jetway-br\"\nIf-Match: \"v1-jetway-zstd\"\nIf-Range: \"v1-jetway-gzip\"",

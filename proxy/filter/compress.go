@@ -172,6 +172,9 @@ func (c *compressor) choose(x *Exchange) *encoding {
 	if n, known := http1.ParseLength(length); known && n < max(c.MinSize, 1) || h.Status == 206 || string(x.Request.Method) == "HEAD" {
 		return nil
 	}
+	if span, _ := h.Field("content-range", 0); bytes.HasPrefix(span, []byte("bytes ")) { // some members send a part with 200
+		return nil
+	}
 	return c.accepted(x.Request)
 }
 
