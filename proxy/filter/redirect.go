@@ -119,6 +119,9 @@ func (r *redirect) parseURL() error {
 
 // escapeURL escapes the bytes that are not ASCII, which clients read in different ways, and those of also.
 func escapeURL(text, also string) string {
+	if !strings.ContainsFunc(text, func(c rune) bool { return c >= utf8.RuneSelf }) && !strings.ContainsAny(text, also) {
+		return text
+	}
 	var b []byte
 	for _, c := range []byte(text) {
 		if c >= utf8.RuneSelf || strings.IndexByte(also, c) >= 0 {

@@ -280,12 +280,12 @@ func (r *Runner) LeadsElsewhereIn(filters balancer.Filters, target []byte, own s
 	r.Request.Query, r.looksAround = query, true
 	other := c.rules.findByPath(&r.Exchange, r.normalize(path))
 	r.Request.Query, r.looksAround = sent, false
-	if other == nil || other == r.rule || len(strings.TrimSuffix(other.Match.Path+other.Match.Prefix, "/")) <= len(own) || !other.hasOwnWay() {
+	if other == nil || other == r.rule || len(escapeURL(strings.TrimSuffix(other.Match.Path+other.Match.Prefix, "/"), "")) <= len(own) || !other.hasOwnWay() {
 		return false
 	}
 	_, repeats := r.repeatedPrefix(other)
 	old, _, _ := r.Prefixes()
-	return !repeats || c != r.ofHost || old != r.Route.Host.Folder()
+	return !repeats || c != r.ofHost || old != EscapedFolder(r.Route.Host)
 }
 
 // hasOwnWay reports whether the rule chooses the members of its requests, or the path that they get.
