@@ -257,6 +257,9 @@ func (cl *client) peerAdmins(ctx context.Context) (addresses []string, err error
 // baseURLOfOther is baseURLFromAddress for another load balancer. It uses HTTPS if the first
 // one does.
 func (cl *client) baseURLOfOther(address string) (string, error) {
+	if strings.HasPrefix(address, "unix:") {
+		return "", errors.New("only --admin takes a socket; expected HOST:PORT")
+	}
 	base, err := baseURLFromAddress(address)
 	if strings.HasPrefix(cl.baseURL, "https://") && !strings.Contains(address, "://") {
 		base = strings.Replace(base, "http://", "https://", 1)
