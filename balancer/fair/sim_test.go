@@ -155,6 +155,17 @@ func (r *result) p99(from float64) float64 {
 	return quantile(times, .99)
 }
 
+// mean is like p99 for a span of the event.
+func (r *result) mean(from, to float64) float64 {
+	var sum, n float64
+	for _, q := range r.quiet {
+		if q[0] >= from && q[0] < to {
+			sum, n = sum+q[1], n+1
+		}
+	}
+	return sum / n
+}
+
 // figures has one value of each scene of a kind.
 type figures struct {
 	whole, from3, busy, delay, lastTimeout []float64
@@ -319,8 +330,14 @@ func TestWorkAtBusyMember(t *testing.T) {
 	for seed := range uint64(12) {
 		s := &scene{seed: seed, workers: []int{100}, speed: []float64{1}, mean: .25, spread: 2 + int(seed%3), load: .6, jitter: .001, connect: .002, slowBy: 1, surge: 1, database: 1, balancers: 1,
 			end: eventBegin + 50, tenants: append([]simTenant{{0, 1, 1}}, slices.Repeat([]simTenant{{.02, 1, 1}}, 50)...), floods: []flood{{clients: 1, rate: 20, work: 10}}}
-		if p99 := play(s, false, withSharing(true)).p99(0); !(p99 < 2) {
+		r, calm := play(s, false, withSharing(true)), play(s, true, noSharing)
+		if p99 := r.p99(0); !(p99 < 2) {
 			t.Errorf("seed %d: the others wait for %.1f s", seed, p99)
+		}
+		for from := 0.0; from <= 40; from += 2 { // nor does finding that out make them wait much
+			if added := r.mean(from, from+10) - calm.mean(from, from+10); added > .06 {
+				t.Errorf("seed %d: after %.0f s, the others wait for %.3f s", seed, from, added)
+			}
 		}
 	}
 }

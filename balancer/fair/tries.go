@@ -18,6 +18,8 @@ const (
 	// The first stage takes narrowTime seconds to leave the fewest workers. Where it can tell something, it lasts firstStageMin
 	// seconds, and missDelay more after each miss.
 	narrowTime, firstStageMin, missDelay = 3.0, 8.0, 8.0
+	// If the others need gentleNeed workers, the last spare ones are taken in gentleTime seconds.
+	gentleNeed, gentleTime = 20.0, 20.0
 	// missPause is for how many seconds after a miss the first stage takes no more workers.
 	missPause = 2.0
 	// missesMax is how many witnesses must have missed their chance before the tenant works.
@@ -94,12 +96,20 @@ func (m *Member) narrow(now float64) {
 		least := need + 0.6
 		if t.of.isBusy { // it probably works
 			least += 0.8 * math.Sqrt(need)
+		} else if m.isTryGentle() {
+			least += math.Sqrt(need) * max(1.2*(1-(now-t.began)/gentleTime), min(t.missed/(2*missesMax), 1), 0)
 		}
 		t.spare = max(t.spare-(2*math.Sqrt(need)+1)*tidyEvery/narrowTime, min(t.spare, least))
 	}
 	for t.of.queuedPlain() > 0 && m.fits(m.heldWork()+m.heldBeside(t.of), t.spare+m.size.given-t.shown) {
 		m.finish(t.of.lanes.nextTurn(false), Started, now)
 	}
+}
+
+// isTryGentle reports whether the others are so many that their own peaks give witnesses enough. Without spare workers, all of them
+// would stand in a queue.
+func (m *Member) isTryGentle() bool {
+	return m.needOfOthers() >= gentleNeed && !m.try.of.isSilent && !m.try.of.isBusy
 }
 
 // isDoubtOver reports whether the second stage begins without a hint, while so many requests wait in doubt.
@@ -109,6 +119,9 @@ func (m *Member) isDoubtOver(queued, now float64) bool {
 	othersOverlap := m.size.small.rate*m.needOfOthers() > 0.2
 	if f.isBusy && othersOverlap || !f.isSilent && now-m.blamedAt < workMax { // it probably works
 		isLate = now-t.began > doubtMax
+	}
+	if m.isTryGentle() && now-t.began < gentleTime+firstStageMin {
+		return false
 	}
 	isLikely := f.isSilent && now < m.common.someUntil
 	return isLate && f.oneEndsSoon() && (!othersOverlap || isLikely || now-t.began > firstStageMin) && now-t.missedAt > missDelay*t.missed
