@@ -111,6 +111,8 @@ type clients struct {
 	mu      sync.Mutex
 	idle    []*idleClient
 	took    []time.Duration
+	work    []time.Duration // for how long the same requests have asked the member to sleep
+	workP99 time.Duration   // of those before the last reset
 	status  map[int]int
 	pending sync.WaitGroup
 	stopped atomic.Bool
@@ -137,7 +139,9 @@ func startClients(addr string, rate float64, path func() string) *clients {
 }
 
 func (c *clients) send(due time.Time) {
-	status := c.request(c.path())
+	path := c.path()
+	work, _ := time.ParseDuration(path[strings.LastIndexByte(path, '/')+1:]) // only sleepers have it
+	status := c.request(path)
 	for c.retries && status != 200 && !c.stopped.Load() {
 		status = c.request(c.path())
 	}
@@ -145,7 +149,7 @@ func (c *clients) send(due time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.status[status]++; status == 200 {
-		c.took = append(c.took, took)
+		c.took, c.work = append(c.took, took), append(c.work, work)
 	}
 }
 
@@ -196,9 +200,10 @@ func (c *clients) reset() (p50, p99 time.Duration, status map[int]int) {
 	defer c.mu.Unlock()
 	if slices.Sort(c.took); len(c.took) > 0 {
 		p50, p99 = c.took[len(c.took)/2], c.took[len(c.took)*99/100]
+		c.workP99 = slices.Sorted(slices.Values(c.work))[len(c.work)*99/100]
 	}
 	status = c.status
-	c.took, c.status = nil, map[int]int{}
+	c.took, c.work, c.status = nil, nil, map[int]int{}
 	return p50, p99, status
 }
 
@@ -367,7 +372,8 @@ func TestSharingTable(t *testing.T) {
 				}
 				return p99, part
 			}
-			before, _ := measure("no attack", nil, 20*time.Second)
+			calm, _ := measure("no attack", nil, 20*time.Second)
+			overhead := calm - others.workP99
 			slow.Store(int64(mean * 3 / 2))
 			time.Sleep(3 * time.Second)
 			slowP99[i], _ = measure("slow database", nil, 15*time.Second)
@@ -379,7 +385,8 @@ func TestSharingTable(t *testing.T) {
 			}
 			limit := func(name string, p99 time.Duration, most float64) {
 				t.Helper()
-				if p99.Seconds() > before.Seconds()*most {
+				// The percentile of the work itself differs by 2 % between rows, so compare with the same requests.
+				if before := others.workP99 + overhead; p99.Seconds() > before.Seconds()*most {
 					t.Errorf("%s: 99 %% of the other requests take up to %v instead of %v", name, p99, before)
 				}
 			}
