@@ -6,6 +6,7 @@
 package database
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	_ "embed" // for the tables
@@ -133,7 +134,7 @@ func (db *DB) readHead(ctx context.Context) (h head, err error) {
 		}
 		switch known := len(db.scripts); {
 		case errors.Is(err, sql.ErrNoRows) || err == nil && version == known && !run.Valid:
-			return h, errors.New("its tables are incomplete; unless a restore is running, restore a backup; if you drop them all, running load balancers fill new ones, but without the usage of those that are gone")
+			return h, errors.New("its tables are incomplete; unless a restore is running or row security hides their rows, restore a backup; if you drop them all, running load balancers fill new ones, but without the usage of those that are gone")
 		case err != nil:
 			return h, sqlconn.Explain(err)
 		case version > known:
@@ -160,23 +161,9 @@ func (db *DB) readHead(ctx context.Context) (h head, err error) {
 // readVersion returns 0 if there are no tables.
 func (db *DB) readVersion(ctx context.Context) (version int, err error) {
 	if err = db.orders.QueryRowContext(ctx, `SELECT version FROM jetway_schema`).Scan(&version); hasCode(err, "42P01") {
-		return 0, db.checkSchemas(ctx)
+		return 0, cmp.Or(db.checkSchemas(ctx), db.checkOtherSchemas(ctx))
 	}
 	return version, err
-}
-
-// checkSchemas returns an error if the tables only seem to be missing: the server skips a schema of the search path that the user may not use.
-func (db *DB) checkSchemas(ctx context.Context) error {
-	var schema string
-	err := db.orders.QueryRowContext(ctx, `SELECT n.nspname FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace,
-		regexp_split_to_table(replace(current_setting('search_path'), '$user', current_user), ',') AS item
-		WHERE c.relname = 'jetway_schema' AND btrim(item, ' "') = n.nspname AND NOT has_schema_privilege(n.oid, 'USAGE')`).Scan(&schema)
-	if err == nil {
-		return fmt.Errorf("the user lacks the right USAGE on the schema %q, which has the tables of Jetway", schema)
-	} else if errors.Is(err, sql.ErrNoRows) {
-		return nil
-	}
-	return err
 }
 
 // noteTables reports whether missing tables can be made.
@@ -202,6 +189,9 @@ func (db *DB) migrate(ctx context.Context, from int) (err error) {
 	}
 	if now, _ := db.readVersion(ctx); now > from {
 		return nil
+	}
+	if hasCode(err, "3F000") {
+		return errors.New("cannot make its tables: the schema in search_path does not exist, or the user lacks the right USAGE on it")
 	}
 	return fmt.Errorf("cannot make its tables: %w", sqlconn.Explain(err))
 }

@@ -87,6 +87,21 @@ func TestPostgres(t *testing.T) {
 			t.Errorf("the error is %v", err)
 		}
 	})
+	t.Run("nor are those outside a search path that the DSN has not chosen", func(t *testing.T) {
+		expect(t, open(t, pg, "aside", ""), "", "")
+		defer pg.Query(t, "DROP SCHEMA public CASCADE; CREATE SCHEMA public")
+		f := func(settings, installation, want string) {
+			t.Helper()
+			db, _ := Open(Options{DSN: pg.DSN() + settings, Installation: installation})
+			defer db.Close()
+			if err := db.Check(t.Context()); !strings.Contains(fmt.Sprint(err), want) {
+				t.Errorf("the error is %v, want %s", err, want)
+			}
+		}
+		f("", "test", `in the schema "aside"`)
+		f("&search_path=typo", "test", "the schema in search_path does not exist")
+		f("", "other", "<nil>")
+	})
 	t.Run("emptied tables name the way out, which works", func(t *testing.T) {
 		expect(t, open(t, pg, "cleared", ""), "", "")
 		pg.Query(t, "TRUNCATE cleared.jetway_schema, cleared.jetway_head")
