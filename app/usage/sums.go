@@ -245,7 +245,9 @@ func (k *Keeper) usageOfNames(ctx context.Context, q Query) (r Result, err error
 		}
 		r, gone, err = sumUp(q, askAll(), k.history())
 		k.explainLeft(&r, advice)
-		if r.Notes = slices.Concat(k.forgottenWithUsage(q.From, advice), k.lostWithHeir(q.From), k.restoredIn(&q)); u != nil {
+		if r.Notes = slices.Concat(k.forgottenWithUsage(q.From, advice), k.lostWithHeir(q.From), k.restoredIn(&q)); u != nil && !k.Store.Joined() {
+			r.Missing = append(r.Missing, Missing{"the database", "it cannot be used, and this load balancer does not know yet whose usage it has"})
+		} else if u != nil {
 			r.Notes = append(r.Notes, "the database cannot be used, so it may lack usage"+notBySQL)
 		}
 	}

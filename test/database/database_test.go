@@ -134,6 +134,9 @@ services: {app: {hosts: [app.test], health: {type: none}, members: ["127.0.0.1:1
 	if p.isReady() {
 		t.Error("a new pod is ready without any records")
 	}
+	if bill := p.must("GET", "/usage?from=2020-01", ""); len(bill.Missing) == 0 {
+		t.Errorf("its bill passes for complete: %s", bill.text)
+	}
 	relay.Set(harness.Open)
 	p.awaitReady()
 }
