@@ -57,6 +57,8 @@ func TestCheckPostgres(t *testing.T) {
 }
 
 func TestCheckPostgresAcceptsSettingsOfServer(t *testing.T) {
+	t.Setenv("PGCLIENTENCODING", "LATIN1")
+	t.Setenv("PGDATESTYLE", "ISO, DMY")
 	for _, dsn := range []string{
 		"postgres://u:a;password=b@db/name?search_path=a,b&default_transaction_isolation=serializable&synchronous_commit=off&",
 		"host=/cloudsql/a:b:c,@abstract,::1 user=u@x password='a;b=c' TimeZone=UTC work_mem=4MB role=r app.site=a",

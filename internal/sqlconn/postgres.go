@@ -222,6 +222,13 @@ func (s settings) takeThoseOfLibpq() error {
 	for _, key := range []string{"requiressl", "ssl", "sslcompression", "gsslib", "gssdelegation", "client_encoding"} {
 		delete(s, key)
 	}
+	// lib/pq works with only one value of these, and would refuse variables that are meant for psql.
+	if os.Getenv("PGCLIENTENCODING") != "" {
+		s["client_encoding"] = "UTF8"
+	}
+	if os.Getenv("PGDATESTYLE") != "" {
+		s["datestyle"] = "ISO, MDY"
+	}
 	const verify = "sslmode=verify-full, which also proves who the server is"
 	limits := map[string]struct{ harmless, instead string }{
 		"channel_binding":     {"prefer disable", verify},
