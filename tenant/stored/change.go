@@ -20,7 +20,7 @@ const (
 )
 
 // ErrNotJoined means that the load balancer may lack tenants, and so cannot say what is free.
-var ErrNotJoined = errors.New("this load balancer may lack tenants, because it has not reached its peers yet")
+var ErrNotJoined = errors.New("this load balancer may lack tenants, because it has not reached its peers yet, or its database")
 
 // TakenError means that another tenant has something.
 type TakenError struct {
