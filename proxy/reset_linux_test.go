@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"jetway/balancer"
+	"jetway/test/harness"
 )
 
 // TestResetDuringUpload: a response without a length is incomplete after a reset, also if a write of the request body has
@@ -127,4 +128,30 @@ func TestCutResponseForHTTP10(t *testing.T) {
 			t.Errorf("cut: %t; %d bytes, %v", isCut, len(body), err)
 		}
 	}
+}
+
+// TestTunnelDeliversLastData: the member has closed, and the client still sends while it reads the rest.
+func TestTunnelDeliversLastData(t *testing.T) {
+	t.Parallel()
+	const size = 400_000
+	closed := make(chan struct{})
+	member := startMember(t, func(c net.Conn) {
+		defer close(closed)
+		defer c.Close()
+		http.ReadRequest(bufio.NewReader(c))
+		io.WriteString(c, "HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n"+strings.Repeat("x", size))
+		c.(*net.TCPConn).SetLinger(10) // Close returns when Jetway has all
+	})
+	p := startCluster(t, nil, balancer.ClusterConfig{Upgrades: []string{"websocket"}},
+		[]balancer.Member{{ID: "m", Domain: "d", Host: "127.0.0.1", HTTP: portOf(t, member), Weight: 1}})
+	c := dial(t, p.address)
+	io.WriteString(c, "GET / HTTP/1.1\r\nHost: a.test\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n")
+	<-closed
+	if _, err := c.Write(make([]byte, 16<<20)); err != nil { // more than the kernel keeps, so Jetway has tried to pass it on
+		t.Fatal(err)
+	}
+	if all, _ := io.ReadAll(c); !strings.HasSuffix(string(all), strings.Repeat("x", size)) {
+		t.Errorf("the client has got %d bytes", len(all))
+	}
+	harness.Eventually(t, "the tunnel ends although the client stays", func() bool { return p.InFlight() == 0 })
 }

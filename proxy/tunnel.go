@@ -34,6 +34,7 @@ func (a *attempt) tunnel() {
 	defer c.whenClosed(nil)
 	t := tunnel{idleTimeout: r.config.Timeouts.UpgradeIdle}
 	t.lastDataAt.Store(time.Now().UnixNano())
+	var hasSentAll atomic.Bool
 	run := func(dst, src *tcp.Conn, in *tcp.Buffer, moved func(int)) {
 		defer func() {
 			if c.server.logPanic("tunnel", recover()) {
@@ -41,7 +42,7 @@ func (a *attempt) tunnel() {
 				mc.Close()
 			}
 		}()
-		if !t.copy(dst, src, in, moved) {
+		if end := t.copy(dst, src, in, moved); end == copyFailed || end == copyRefused && (src != &c.stream || !c.awaitDelivery(&hasSentAll)) {
 			c.socket.Close()
 			mc.Close()
 		}
@@ -56,9 +57,39 @@ func (a *attempt) tunnel() {
 		run(&mc.Conn, &c.stream, &in, func(n int) { sent += int64(n); r.countReceived(sent) })
 	}()
 	run(&c.stream, &mc.Conn, &a.input, func(n int) { w.bytes += int64(n); a.countSent(0) })
+	hasSentAll.Store(true)
 	<-up
 	r.body.Received += sent
 }
+
+// awaitDelivery drops what the client sends to a member that has closed, until the client has that member's last data. A close
+// would answer its next byte with a reset, which destroys them. It reports whether the client has ended its stream meanwhile.
+func (c *clientConn) awaitDelivery(hasSentAll *atomic.Bool) bool {
+	b := c.server.buffers.Get().(*[]byte)
+	defer c.server.buffers.Put(b)
+	for end := time.Now().Add(lingerMax); time.Now().Before(end); {
+		if socket := tcp.TCP(c.socket); hasSentAll.Load() {
+			_, waits := tcp.LastSent(socket)
+			if pending, _ := tcp.Unacknowledged(socket); !pending && !waits {
+				break
+			}
+		}
+		c.stream.SetReadBy(time.Now().Add(lingerIdle / 10))
+		if _, err := c.stream.Read(*b); err != nil && !tcp.TimedOut(err) {
+			return err == io.EOF
+		}
+	}
+	return false
+}
+
+// copyEnd says how one direction of a tunnel has ended.
+type copyEnd uint8
+
+const (
+	copyComplete copyEnd = iota
+	copyRefused          // the receiver has closed
+	copyFailed           // also by a timeout
+)
 
 // tunnel is the state that both directions share.
 type tunnel struct {
@@ -67,9 +98,8 @@ type tunnel struct {
 }
 
 // copy copies data until src ends, then closes dst for writing. It calls moved
-// with the number of bytes of each write. If it returns false, the tunnel failed or timed
-// out, and both connections must be closed.
-func (t *tunnel) copy(dst, src *tcp.Conn, in *tcp.Buffer, moved func(int)) bool {
+// with the number of bytes of each write.
+func (t *tunnel) copy(dst, src *tcp.Conn, in *tcp.Buffer, moved func(int)) copyEnd {
 	passed := func(n int) {
 		t.lastDataAt.Store(time.Now().UnixNano())
 		moved(n)
@@ -78,8 +108,10 @@ func (t *tunnel) copy(dst, src *tcp.Conn, in *tcp.Buffer, moved func(int)) bool 
 		if in.Len() > 0 {
 			dst.SetWriteTimeout(t.idleTimeout, now)
 			n, err := dst.Write(in.Unread())
-			if moved(n); err != nil {
-				return false
+			if moved(n); tcp.TimedOut(err) {
+				return copyFailed
+			} else if err != nil {
+				return copyRefused
 			}
 			in.Take(n)
 		}
@@ -90,11 +122,14 @@ func (t *tunnel) copy(dst, src *tcp.Conn, in *tcp.Buffer, moved func(int)) bool 
 			t.lastDataAt.Store(now.UnixNano())
 			continue
 		}
-		if err == io.EOF { // the normal end
-			half, ok := dst.Conn.(interface{ CloseWrite() error })
-			return ok && half.CloseWrite() == nil
+		half, ok := dst.Conn.(interface{ CloseWrite() error })
+		switch {
+		case err != io.EOF || !ok:
+			return copyFailed
+		case half.CloseWrite() != nil:
+			return copyRefused
 		}
-		return false
+		return copyComplete
 	}
 }
 
