@@ -75,12 +75,17 @@ func (f fault) isTenantState() bool {
 // like a new one.
 func (x *exchange) findDomain() (f fault) {
 	r := &x.request
+	var heldFor tenant.ID
 	for heldSince := (time.Time{}); ; {
 		if f = x.route(); f != noFault {
 			return f
 		}
 		if f = x.checkClient(); f != noFault {
 			r.counted.keptOut = true
+			break
+		}
+		if heldFor != 0 && r.decision.Cluster != nil && r.isNoLongerOf(heldFor) {
+			r.counted.keptOut, f = true, tenantPaused
 			break
 		}
 		if r.decision.Cluster == nil && r.decision.Orders == "" || !r.hasTenantName() || x.checkState() != noFault && !r.table.Orders().Waiting() {
@@ -96,6 +101,9 @@ func (x *exchange) findDomain() (f fault) {
 			if heldSince.IsZero() {
 				heldSince = time.Now()
 			}
+			if r.decision.Orders.Holds(r.decision.Service(), r.isPassedOn()) {
+				heldFor = cmp.Or(heldFor, r.decision.Tenant.Identity())
+			}
 			if f = x.refuseBeforeHold(); f != noFault {
 				return f
 			}
@@ -109,6 +117,13 @@ func (x *exchange) findDomain() (f fault) {
 	}
 	r.chooseFilters()
 	return f
+}
+
+// isNoLongerOf reports whether a held request would go on as that of another tenant, or of none, because its name or host has changed
+// hands. A tenant that had only the number made from its name can get its first ID.
+func (r *request) isNoLongerOf(held tenant.ID) bool {
+	now := r.decision.Tenant.Identity()
+	return now != held && (held > 0 || now <= 0)
 }
 
 // refuseBeforeHold gives the responses for which a request need not wait, such as that for a missing login. A login that
