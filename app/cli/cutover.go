@@ -175,7 +175,7 @@ func (o *cutover) finish(allowSignals func()) (order.OrderResult, error) {
 	case err != nil && isClear:
 		err = fmt.Errorf("the tenant has not moved: %w", err)
 	case err != nil:
-		err = fmt.Errorf("%w\nThe tenant is either paused or has moved. Run this on any load balancer: jetway move %s --finish %s", err, o.tenant, o.id)
+		err = fmt.Errorf("%w\nThe tenant is either paused or has moved, unless it was deleted. Run this on any load balancer: jetway move %s --finish %s", err, o.tenant, o.id)
 	}
 	return v, err
 }
@@ -186,6 +186,8 @@ func (o *cutover) abort(allowSignals func(), why error) error {
 	switch {
 	case err != nil:
 		return fmt.Errorf("%w\nThe tenant has not moved, but may still be paused: %w\nTo end this, run: jetway tenants resume %s", why, err, o.tenant)
+	case v.Pause != nil && len(v.Notes) > 0:
+		return fmt.Errorf("%w; %s stays paused: %s", why, o.tenant, printable(strings.Join(v.Notes, "; ")))
 	case v.Pause != nil:
 		return fmt.Errorf("%w; %s has not moved, and stays paused by another order", why, o.tenant)
 	}

@@ -165,7 +165,7 @@ func (d *Desk) Pause(ctx context.Context, o Order) (Result, error) {
 // afterFailedPause ends a cutover that could not begin, and says what the tenant is now.
 func (d *Desk) afterFailedPause(ctx context.Context, o Order, err error) error {
 	if o.To != "" {
-		d.Abort(ctx, o) // after an error, somebody else has ended or replaced it
+		d.abort(ctx, o, false) // after an error, somebody else has ended or replaced it
 	}
 	if d.Book.Get(o.Tenant, o.TenantID).Pause.IsOn() {
 		return fmt.Errorf("%w; the tenant stays paused, so try again or run \"jetway tenants resume %s\"", err, o.Tenant)
@@ -323,15 +323,39 @@ func (r *Record) hasCutover(id string) bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(r.Places)), func(p Place) bool { return p.ID == id && id != "" })
 }
 
-// Abort ends a cutover without moving the tenant. Only its owner may call it, and never after Finish.
+// Abort ends a cutover without moving the tenant. Only its owner may call it, and never after Finish. The tenant stays paused if it was
+// placed in the new domain meanwhile, because its data is incomplete there.
 func (d *Desk) Abort(ctx context.Context, o Order) (Result, error) {
+	p := d.Book.Get(o.Tenant, o.TenantID).Pause
+	if p.ID != o.ID || p.Phase != Quiet || p.To == "" {
+		return d.abort(ctx, o, false)
+	}
+	asking, cancel := context.WithTimeout(ctx, time.Second) // as CatchUp
+	defer cancel()
+	r := d.ask(asking, &o, Question{To: p.To, Service: p.Service, Places: true})
+	isPlaced := false
+	for _, a := range r.answers {
+		isPlaced = isPlaced || len(p.services()) > 0 && !slices.ContainsFunc(p.services(), func(s string) bool { return a.Plan.From[s] != p.To })
+	}
+	isPlaced = isPlaced && r.routes() != p.Routes
+	result, err := d.abort(ctx, o, isPlaced)
+	if isPlaced {
+		result.Notes = append(result.Notes, fmt.Sprintf("the tenant was placed in %s meanwhile; undo that or complete the copy, then run \"jetway tenants resume %s\"", p.To, o.Tenant))
+	}
+	return result, err
+}
+
+func (d *Desk) abort(ctx context.Context, o Order, staysPaused bool) (Result, error) {
 	return d.tell(ctx, &o, d.Book.change(&o, false, func(now *Record) (*Record, error) {
 		switch p := now.Pause; {
 		case p.ID == o.ID && p.Phase == Moved, now.hasCutover(o.ID):
 			return nil, errors.New("this cutover has moved the tenant")
 		case p.ID != o.ID || !p.IsOn() || p.To == "":
 			return nil, nil
-		case p.WasPaused && p.Phase < Cancelled:
+		case (p.WasPaused || staysPaused) && p.Phase < Cancelled:
+			if staysPaused {
+				p.WasIn = ""
+			}
 			return &Record{Pause: Pause{Number: d.Book.nextNumber(now), ID: rand.Text(), Phase: min(p.Phase, Sealed), Since: p.Since, Routes: p.Routes,
 				Service: cmp.Or(p.WasIn, p.Service), By: p.By}}, nil
 		}

@@ -1,0 +1,44 @@
+package signup
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"jetway/test/harness"
+)
+
+// TestHeldRequestKeepsItsTenant: it goes on neither as that of the name's next tenant, nor as that of none.
+func TestHeldRequestKeepsItsTenant(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	f := func(lines, resumed, want string) {
+		t.Helper()
+		b, got := startWithFile(t, 1)[0], make(chan string, 1)
+		b.commit(strings.Replace(b.conf, "unknown: refuse", "", 1))
+		b.mustRun(t, "tenants", "pause", "acme")
+		go func() { got <- b.get("acme.app.test", "") }()
+		harness.Eventually(t, "the request is held", func() bool { return b.Metric("jetway_requests_held") == "1" })
+		b.WriteFile(t, "tenants.csv", "name,id\nbolt,2\ncore,3\n"+lines)
+		b.mustRun(t, "reload")
+		b.mustRun(t, "tenants", "resume", resumed)
+		contains(t, <-got, want)
+	}
+	f("former,1\nacme,9\n", "former", "503")
+	f("former,1\n", "former", "503")
+	f("acme,1\n", "acme", "shared acme 1")
+}
+
+// TestFailedCutoverOfPlacedTenant: nobody may write to the incomplete copy.
+func TestFailedCutoverOfPlacedTenant(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	all := start(t, 2, options{})
+	b := all[0]
+	b.must(t, "POST", "/tenants", `{"name": "acme", "id": 1}`)
+	_, err := b.run(t, "move", "acme", "--to", "private", "--cutover", "--", "sh", "-c", `"$0" tenants set acme --domain private; false`, harness.Binary(t))
+	contains(t, fmt.Sprint(err), "acme stays paused", "placed in private meanwhile")
+	b.mustRun(t, "tenants", "set", "acme", "--domain", "")
+	b.mustRun(t, "tenants", "resume", "acme")
+	expect(t, all, "acme.app.test", "", "shared acme 1")
+}
