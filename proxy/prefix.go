@@ -97,8 +97,11 @@ func (r *request) isInFolderOfRequest(target []byte, old, new string, ofCookie b
 	if i := bytes.IndexAny(target, "?#"); i >= 0 {
 		target = target[:i]
 	}
-	path, isOwn := bytes.CutPrefix(target, []byte(new+"/"))
-	asked, isBelow := bytes.CutPrefix(r.routing.Path, []byte(old+"/"))
+	if !isBelowEscaped(target, new) || !isBelowEscaped(r.routing.Path, old) {
+		return false
+	}
+	path, isOwn := bytes.CutPrefix(target[len(new):], []byte("/"))
+	asked, isBelow := bytes.CutPrefix(r.routing.Path[len(old):], []byte("/"))
 	folder, _, _ := bytes.Cut(path, []byte("/"))
 	askedFolder, _, _ := bytes.Cut(asked, []byte("/"))
 	return isOwn && isBelow && len(folder) > 0 && bytes.Equal(folder, askedFolder) && (ofCookie || !bytes.Equal(path, asked))

@@ -132,13 +132,15 @@ func TestNeighbourByConditions(t *testing.T) {
 func TestPrefixWithOtherEscapes(t *testing.T) {
 	t.Parallel()
 	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}, rules: [{path_prefix: /office, url_rewrite: {replace_prefix_match: /b%C3%BCro}},
-			{path_prefix: /café, url_rewrite: {replace_prefix_match: /}}]},
+			{path_prefix: /café, url_rewrite: {replace_prefix_match: /}}, {path_prefix: /é(1), url_rewrite: {replace_prefix_match: /}}]},
 		books: {hosts: [app.test/bücher], url_rewrite: {replace_prefix_match: /}, domains: {books: {}}}`,
 		app: func(w http.ResponseWriter, r *http.Request) { w.Header().Set("Location", r.Header.Get("X-To")) }})
 	s.want("GET /office/a\nX-To: /b%c3%bcro/a/%c3%a9", "Location: /office/a/%c3%a9\n")
 	s.want("GET /office/a\nX-To: /B%c3%bcro/a", "Location: /B%c3%bcro/a\n")
 	s.want("GET /office/a\nX-To: /b%c3%bcros", "Location: /b%c3%bcros\n")
 	s.want("GET /caf%C3%A9/a\nX-To: /caf%c3%a9/b", "Location: /caf%c3%a9/b\n")
+	s.want("GET /caf%c3%a9/office/a\nX-To: /office/b", "Location: /caf%C3%A9/office/b\n")
+	s.want("GET /%C3%A9(1)/a\nX-To: /b", "Location: /%C3%A9(1)/b\n")
 	s.want("GET /b%C3%BCcher/a\nX-To: /b", "Location: /b%C3%BCcher/b\n")
 	s.want("GET /b%C3%BCcher/a\nX-To: /b%C3%BCcher/b", "Location: /b%C3%BCcher/b\n")
 }

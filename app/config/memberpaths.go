@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -281,7 +282,17 @@ func (all *entrances) missedKeys(d door, public string, g *guardedPath) (_ door,
 }
 
 // newPath returns the rewrite of a door, and the prefix that it replaces.
-func (d door) newPath() (_ filter.NewPath, old string) {
+func (d door) newPath() (to filter.NewPath, old string) {
+	to, old = d.writtenPath()
+	for _, path := range []*string{&to.Prefix, &to.Full} { // guards have no escapes
+		if plain, err := url.PathUnescape(*path); err == nil && !strings.Contains(*path, "%24") { // that would become a group
+			*path = plain
+		}
+	}
+	return to, old
+}
+
+func (d door) writtenPath() (_ filter.NewPath, old string) {
 	if own := d.rule.Filters.URLRewrite; own != nil && len(d.rule.Match.Folder()) > len(d.folder) {
 		return own.Path, d.rule.Match.Folder()
 	} else if own != nil {

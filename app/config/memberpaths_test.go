@@ -36,6 +36,8 @@ func TestSideDoors(t *testing.T) {
 	f("[a.test], rules: [{path_prefix: /app, STRIP}, "+public+"]", "but a.test/admin")
 	f("[m.test/app], STRIP, rules: ["+public+", {path_regex: '^/app/f/(.*)', url_rewrite: {replace_full_path: /$1}}]", "but m.test/app/f/admin")
 	f("[m.test/app], STRIP, rules: ["+public+", {path: /app/f, url_rewrite: {replace_full_path: /admin}}]", "but m.test/app/f leads")
+	f("[m.test/app, a.test], STRIP, rules: [{path_prefix: /app/büro, LOGIN, url_rewrite: {replace_prefix_match: /b%C3%BCro}}]", "but a.test/büro")
+	f("[m.test/app], STRIP, rules: [{path_prefix: /app/büro, LOGIN, url_rewrite: {replace_prefix_match: /b%C3%BCro}}]", "")
 
 	const mgt = "domains: {d: {sub_domains: {worker: {%s}, mgt: {hosts: [a.test/admin%s], allow_from: [10.0.0.0/8]}}}}"
 	f("[a.test], "+fmt.Sprintf(mgt, "", ""), "")

@@ -177,7 +177,7 @@ func (list Rules) New(env *Env) (Filter, error) {
 // newRule keeps the settings, and completes their Route the first time.
 func newRule(settings *Rule, number int, env *Env) (r *rule, err error) {
 	m := &settings.Match
-	r = &rule{Rule: settings, number: number, id: uint64(number), protects: settings.keepsOut(), methods: settings.AllMethods(), prefix: (&url.URL{Path: m.Folder()}).EscapedPath()}
+	r = &rule{Rule: settings, number: number, id: uint64(number), protects: settings.keepsOut(), methods: settings.AllMethods(), prefix: (&url.URL{Path: m.Folder(), RawPath: escapeURL(m.Folder(), "")}).EscapedPath()}
 	if r.Route.ID == "" || number > 0 { // requests can be reading those of an AddedRule
 		r.Route.ID = fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, m.String(), m.Headers, m.Query, m.HeaderRegexes, m.QueryRegexes)))
 		r.Route.Split = r.Route.Portions()
