@@ -423,3 +423,14 @@ func TestVaryOnTenantOfHeader(t *testing.T) {
 	}
 	s.want("GET /t/acme/?Vary=X-Org-Id", "status 200", "!private")
 }
+
+func TestHitKeepsItsEncoding(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], cache: true, compress: true, response_headers: {Content-Encoding: ""}, domains: {web: {}}}`,
+		app: func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Cache-Control", "max-age=600")
+			io.WriteString(w, strings.Repeat("text ", 400))
+		}})
+	s.want("GET /\nAccept-Encoding: br", "Content-Encoding: br")
+	s.want("GET /\nAccept-Encoding: br", "Age: ", "Content-Encoding: br")
+}

@@ -315,12 +315,14 @@ func TestProtectionLost(t *testing.T) {
 func TestHSTSOfOwnResponses(t *testing.T) {
 	t.Parallel()
 	s := start(t, plan{balancer: "trusted_proxies: [127.0.0.1],", services: `defaults: {hsts: 1y},
+		wide: {hosts: [wide.test], basic_auth: users, response_headers: {Strict-Transport-Security: "max-age=5; preload", X-Other: a}, domains: {wide: {}}},
 		app: {hosts: ["*.app.test", app.test/x], basic_auth: users, domains: {web: {}, private: {tenants: [bolt], allow_from: [10.0.0.0/8]}}}`})
 	const https, hsts = "\nX-Forwarded-Proto: https", "Strict-Transport-Security: max-age=31536000"
 	s.want("GET acme.app.test/"+https, "status 401", hsts)
 	s.want("GET app.test/x/a/../b"+https, "bad_path", hsts)
 	s.want("GET acme.app.test/", "status 401", "!"+hsts)
 	s.want("GET bolt.app.test/"+https, "no_host", "!"+hsts)
+	s.want("GET wide.test/"+https, "status 401", "max-age=5; preload", "!"+hsts, "!X-Other")
 }
 
 func TestForwardAuthOverTLS(t *testing.T) {

@@ -15,11 +15,15 @@ func (age HSTS) New(*Env) (Filter, error) {
 	const name = "Strict-Transport-Security"
 	value := fmt.Sprint("max-age=", int64(time.Duration(age)/time.Second))
 	return Filter{About: "adds " + name + ": " + value + " over HTTPS", Response: func(x *Exchange) {
-		if !x.HTTPS || x.SelfSigned || x.Reason == string(balancer.UnknownHost) { // a restricted host must look like a missing one
+		if !x.mayHaveHSTS() {
 			return
 		}
 		if _, next := x.Response.Field("strict-transport-security", 0); next < 0 {
 			x.AddResponseHeader(name, value)
 		}
 	}}, nil
+}
+
+func (x *Exchange) mayHaveHSTS() bool {
+	return x.HTTPS && !x.SelfSigned && x.Reason != string(balancer.UnknownHost) // a restricted host must look like a missing one
 }

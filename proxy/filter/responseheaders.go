@@ -67,11 +67,11 @@ func (list ResponseHeaders) New(*Env) (Filter, error) {
 	}
 	changesAltSvc := slices.ContainsFunc(list, func(h Header) bool { return strings.EqualFold(h.Name, "Alt-Svc") })
 	return Filter{About: describe(list), adds: true, changesAltSvc: changesAltSvc, Response: func(x *Exchange) {
-		if x.Reason != "" {
-			return
-		}
 		for i := range list {
 			h, value := &list[i], list[i].Value
+			if x.isKeptFrom(h) {
+				continue
+			}
 			if h.HasPlaceholders {
 				value = x.fill(values[i])
 			} else if h.DateIn != nil {
@@ -87,4 +87,16 @@ func (list ResponseHeaders) New(*Env) (Filter, error) {
 			}
 		}
 	}}, nil
+}
+
+// isKeptFrom reports whether a change is not for this response.
+func (x *Exchange) isKeptFrom(h *Header) bool {
+	if x.Reason != "" { // browsers would replace the configured policy with the one that hsts adds to an error
+		return !strings.EqualFold(h.Name, "Strict-Transport-Security") || !x.mayHaveHSTS()
+	}
+	if x.Own && strings.EqualFold(h.Name, "Content-Encoding") { // the cache has the response as it was compressed after this change
+		_, at := x.Response.Field("content-encoding", 0)
+		return at >= 0
+	}
+	return false
 }
