@@ -18,11 +18,12 @@ const (
 // Cluster is one sub-domain of a domain in a Table, with its members. It is
 // immutable, except for State and the Upstreams.
 type Cluster struct {
-	Config    *ClusterConfig
-	State     *ClusterState
-	Upstreams []*Upstream // sorted by ID
-	checkAt   []*Endpoint // for each upstream, where to check its health; nil: no listener uses it
-	views     []ListenerView
+	Config       *ClusterConfig
+	State        *ClusterState
+	Upstreams    []*Upstream // sorted by ID
+	checkAt      []*Endpoint // for each upstream, where to check its health; nil: no listener uses it
+	views        []ListenerView
+	currentViews int // the first so many; the others are for removed listeners
 
 	subDomains     map[string]*Cluster // of its domain in its service, by name
 	namedAllowance string              // see RoutingDecision.allowance

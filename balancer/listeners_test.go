@@ -14,6 +14,7 @@ func TestRemovedListenerKeepsItsMembers(t *testing.T) {
 	}
 	cfg.Listeners = []Listener{{PublicPort: 81}}
 	f(true)
+	cfg.Listeners = []Listener{{PublicPort: 82}}
 	f(true)
 	w.now += formerListenersStay.Seconds() + 1
 	f(false)

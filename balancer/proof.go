@@ -37,7 +37,7 @@ func (d *RoutingDecision) TotalTimeout(inherited time.Duration) (longest time.Du
 // The request has the secrets of a client, so if that one uses HTTPS, the ports for such clients come first.
 func (t *Table) CandidatesOf(id ClusterID, https bool) (members Candidates) {
 	c := t.byKey[id]
-	for i := 0; c != nil && i < len(c.views); i++ {
+	for i := 0; c != nil && i < c.currentViews; i++ {
 		if v := &c.views[i]; len(v.slots) > 0 && (members.View == nil || https && v.tls && !members.View.tls) {
 			members.View = v
 		}

@@ -333,7 +333,7 @@ func (h *Host) ClusterIn(domain string) *Cluster { return h.byDomain[domain] }
 
 // CanServe reports whether the cluster has a member that is available or may be.
 func (c *Cluster) CanServe(now int64) bool {
-	for i := range c.views {
+	for i := range c.currentViews {
 		if v := &c.views[i]; len(v.slots) > 0 && v.IsAvailable(now) {
 			return true
 		}

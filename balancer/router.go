@@ -79,16 +79,14 @@ type Router struct {
 	maintenance    atomic.Pointer[map[string]*Maintenance] // by service; nil: none
 	moves          moveSet
 
-	mu             sync.Mutex // serialises writers; guards all below
-	cfg            Config
-	places         placeIndex // of cfg
-	zone           string     // of this load balancer, see SetZone
-	members        []Member
-	added          map[string]*AddedCluster // by domain
-	addedListeners []Listener
-	// The listeners before their last change, and until when new tables have views for them, in Unix nanoseconds.
-	formerListeners []Listener
-	formerUntil     int64
+	mu              sync.Mutex // serialises writers; guards all below
+	cfg             Config
+	places          placeIndex // of cfg
+	zone            string     // of this load balancer, see SetZone
+	members         []Member
+	added           map[string]*AddedCluster // by domain
+	addedListeners  []Listener
+	formerListeners map[Listener]int64 // removed ones: until when new tables have views for them, in Unix nanoseconds
 	addedHosts      addedHosts
 	upstreams       map[upstreamKey]*Upstream
 	states          map[ClusterID]*ClusterState
@@ -106,7 +104,7 @@ func NewRouter(cfg Config, opts Options) (*Router, error) {
 	if opts.Now == nil {
 		opts.Now = func() int64 { return time.Now().UnixNano() }
 	}
-	r := &Router{opts: opts, admission: admission.New(), upstreams: map[upstreamKey]*Upstream{},
+	r := &Router{formerListeners: map[Listener]int64{}, opts: opts, admission: admission.New(), upstreams: map[upstreamKey]*Upstream{},
 		added: map[string]*AddedCluster{}, states: map[ClusterID]*ClusterState{}, domainsSince: map[string]int64{}, overrides: map[memberKey]override{}, ejected: map[string]int64{}, sessions: opts.Sessions}
 	r.startedAt = r.now()
 	if r.sessions == nil {
@@ -149,8 +147,10 @@ const formerListenersStay = time.Minute
 func (r *Router) Configure(cfg Config) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !slices.Equal(r.cfg.Listeners, cfg.Listeners) {
-		r.formerListeners, r.formerUntil = r.cfg.Listeners, r.now()+int64(formerListenersStay)
+	for _, l := range r.cfg.Listeners {
+		if !slices.Contains(cfg.Listeners, l) {
+			r.formerListeners[l] = r.now() + int64(formerListenersStay)
+		}
 	}
 	r.cfg, r.places = cfg, indexPlaces(cfg.Clusters)
 	r.renewAddedHostsLocked()
@@ -232,6 +232,14 @@ func (r *Router) buildLocked(t *Table, clusters []*ClusterConfig, members []*Mem
 		c.checkAt = make([]*Endpoint, len(c.Upstreams))
 		for _, l := range r.listenersOfLocked(c.Config) {
 			c.addView(l, r)
+		}
+		c.currentViews = len(c.views)
+		for l, until := range r.formerListeners {
+			if r.now() >= until {
+				delete(r.formerListeners, l)
+			} else if c.Config.Site == "" && !c.Config.IsAdded {
+				c.addView(l, r)
+			}
 		}
 		t.addSite(c)
 		t.checks = append(t.checks, c.updateChecksLocked(r.now(), r)...)

@@ -56,9 +56,7 @@ func (r *Router) listenersOfLocked(c *ClusterConfig) []Listener {
 	if c.IsAdded { // one view for all listeners
 		return []Listener{{}}
 	}
-	if c.Site == "" && len(r.formerListeners) > 0 && r.now() < r.formerUntil {
-		return slices.Concat(r.cfg.Listeners, r.addedListeners, r.formerListeners)
-	} else if c.Site == "" {
+	if c.Site == "" {
 		return append(slices.Clip(r.cfg.Listeners), r.addedListeners...)
 	}
 	return []Listener{{TLS: false}, {TLS: true}}
