@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
 	"slices"
 	"time"
 
@@ -26,10 +27,13 @@ func (t *tenantComponent) checkStoreSwitch(old, next *config.Config, before, aft
 		other, keys, advice = after, next.OfFiles.Keys, `run "jetway tenants export" first, and name its columns`
 	} else if after.cfg.Store && before.list != nil { // the files can have changed a moment ago, or be gone
 		fresh := withFilesUnread(old)
-		if list, err := fresh.ReadTenantList(&t.plans); err == nil && fresh.ReadAliases() == nil {
+		list, err := fresh.ReadTenantList(&t.plans)
+		if err = cmp.Or(err, fresh.ReadAliases()); err == nil {
 			list.SetWrittenAt(time.Now().UnixMilli())
 			t.settleOwners(list, before.list, before.modified, false)
 			other, keys = directoryOfFile(fresh, list), fresh.OfFiles.Keys
+		} else if _, gone := os.Stat(before.cfg.TenantsFile); gone == nil && after.cfg.MaxShrink < 1 {
+			return fmt.Errorf("cannot compare the store with the files in use; correct them, or set tenants.directory.max_shrink to 100%%: %w", err)
 		}
 	}
 	known, has := other.directory().(tenant.Inspector)

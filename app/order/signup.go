@@ -139,7 +139,7 @@ func (e *Env) usesStore() bool { return e.DirectoryConfig().Store }
 
 // requireStore returns the way to make a change, if Jetway cannot make it. command is the way with a file.
 func (e *Env) requireStore(command string) error {
-	const or = `or let Jetway keep the tenants, with "directory: {store: true}"`
+	const or = `or let Jetway keep the tenants, with "directory: {store: true}"; if you have set that, "jetway status" says why it does not count yet`
 	switch d := e.DirectoryConfig(); {
 	case d.Store:
 		return nil

@@ -92,6 +92,9 @@ func TestRefusedSwitchNamesTheMissingTenant(t *testing.T) {
 	b.WriteFile(t, "loadbalancer.conf", strings.Replace(b.conf, inFile, "store: true", 1))
 	_, err := b.run(t, "reload")
 	contains(t, fmt.Sprint(err), "the file has no tenant acme", "DELETE")
+	b.WriteFile(t, "tenants.csv", "name,id\nbolt,2\ncore,2\n")
+	_, err = b.run(t, "reload")
+	contains(t, fmt.Sprint(err), "cannot compare the store", "tenants.csv:3")
 }
 
 // commit applies a configuration, and returns the body for a rollback.
