@@ -364,7 +364,7 @@ func (d *decoder) resolveFile(check string, at *yaml.Node, name reflect.Value) {
 		d.warnOfLogWord(at, path)
 	}
 	if !filepath.IsAbs(path) {
-		path = filepath.Join(d.dir, path)
+		path = files.Join(d.dir, path)
 	}
 	path = filepath.Clean(path)
 	name.SetString(path)

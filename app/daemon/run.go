@@ -35,6 +35,7 @@ func Run(ctx context.Context, file string, logging *Logging) (err error) {
 	signal.Notify(earlyHangup, syscall.SIGHUP)
 	log := logging.logger()
 	program := findProgram()
+	file = program.followLinks(file)
 	guard := connectGuard()
 	before, inherited, err := connectPredecessor(guard)
 	defer func() { before.fail(err) }()

@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"syscall"
 	"time"
 
 	"jetway/app/admin"
@@ -106,14 +107,30 @@ func (l *processLink) expect(want string) error {
 
 // program is the file of this program when it was started.
 type program struct {
-	path string
-	file os.FileInfo // nil: not known
+	path   string
+	file   os.FileInfo // nil: not known
+	folder string      // in which the next process starts; empty: that of this one
 }
 
 func findProgram() program {
 	path := ProgramPath()
 	file, _ := os.Stat(path)
-	return program{path, file}
+	return program{path: path, file: file}
+}
+
+// followLinks returns the name by which the configuration is read. A working folder such as "current" can be a link that a deployment
+// replaces. A relative name would stay in the former folder, while commands change the files of the new one.
+func (p *program) followLinks(file string) string {
+	named, _ := os.Getwd() // as in $PWD
+	if real, _ := syscall.Getwd(); named == real || !filepath.IsLocal(file) {
+		return file
+	}
+	path := filepath.Join(named, file)
+	if _, err := os.Stat(path); err != nil {
+		return file
+	}
+	p.folder = named
+	return path
 }
 
 // ProgramPath returns the path by which this program was started. If it has symbolic
@@ -254,7 +271,7 @@ func (lb *loadBalancer) hasTenantOrders() bool {
 // startSuccessor starts the program again, with the arguments of this process.
 func (lb *loadBalancer) startSuccessor() (*os.Process, *processLink, error) {
 	c := exec.Command(lb.program.path, os.Args[1:]...)
-	c.Stdin, c.Stdout, c.Stderr = os.Stdin, os.Stdout, os.Stderr
+	c.Dir, c.Stdin, c.Stdout, c.Stderr = lb.program.folder, os.Stdin, os.Stdout, os.Stderr
 	var ours [2]net.Conn // for messages, and for the shared state
 	var theirs []*os.File
 	defer func() {

@@ -49,10 +49,7 @@ func LockFoldersOf(wait time.Duration, paths ...string) (unlock func(), err erro
 
 // folderOf returns the folder of a file, which need not exist, without symbolic links.
 func folderOf(path string) string {
-	if target, err := filepath.EvalSymlinks(path); err == nil {
-		path = target
-	}
-	dir := filepath.Dir(path)
+	dir := filepath.Dir(targetOf(path))
 	if wd, err := syscall.Getwd(); err == nil && !filepath.IsAbs(dir) { // unlike os.Getwd, it has no links
 		dir = filepath.Join(wd, dir)
 	}

@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"time"
 )
 
@@ -19,7 +20,7 @@ import (
 // reader, the file has either the old or the new content. write gets the new file.
 // If write returns an error, the old file stays.
 //
-// An existing file keeps its mode and, if this user may set it, its owner. A symbolic
+// An existing file keeps its mode and ACL and, if this user may set it, its owner. A symbolic
 // link stays a link. A new file gets perm and the owner of its folder. The folder is created if necessary. modified
 // is the modification time of the new content; zero means now.
 func Replace(path string, perm fs.FileMode, modified time.Time, write func(*os.File) error) error {
@@ -44,9 +45,7 @@ func ReplaceCopy(path string, perm fs.FileMode, text string) error {
 
 // replace waits until the file is on the disk if it must be durable.
 func replace(path string, perm fs.FileMode, modified time.Time, durable bool, write func(*os.File) error) (err error) {
-	if target, err := filepath.EvalSymlinks(path); err == nil {
-		path = target
-	}
+	path = targetOf(path)
 	before, err := os.Stat(path)
 	if err == nil {
 		perm = before.Mode().Perm()
@@ -69,6 +68,7 @@ func replace(path string, perm fs.FileMode, modified time.Time, durable bool, wr
 	}()
 	if before != nil {
 		keepOwner(f, before)
+		keepACL(f, path)
 	} else {
 		GiveToFolderOwner(f)
 	}
@@ -86,7 +86,9 @@ func replace(path string, perm fs.FileMode, modified time.Time, durable bool, wr
 			return err
 		}
 	}
-	if err = os.Rename(f.Name(), path); err != nil {
+	if err = os.Rename(f.Name(), path); errors.Is(err, syscall.EBUSY) {
+		return fmt.Errorf("%w; if this one file is mounted, mount its folder instead", err)
+	} else if err != nil {
 		return err
 	}
 	if !durable {
