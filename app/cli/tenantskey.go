@@ -316,7 +316,7 @@ reads the key itself from standard input.`,
 		} else if err == nil {
 			return nil // the order has ended the key, whatever becomes of the file
 		}
-		fmt.Fprintf(c.ErrOrStderr(), "no running Jetway was told: %v (warning)\n", err)
+		fmt.Fprintf(c.ErrOrStderr(), "no running Jetway was told: %v; an older keys file brings the key back, until you run \"jetway tenants key revoke %s\" while Jetway runs (warning)\n", err, hash)
 		return requireReloading(c, cl.file)
 	}
 	return c
