@@ -225,13 +225,7 @@ func (cl *client) callWithBody(ctx context.Context, method, path string, body an
 func (cl *client) request(ctx context.Context, method, path string, body any) (status int, text []byte, err error) {
 	for start := time.Now(); ; {
 		status, text, err = cl.requestOnce(ctx, method, path, body)
-		isBusy := false
-		if status == http.StatusServiceUnavailable {
-			said := decodeError(status, text)
-			if isBusy = said.Code == problem.Busy; isBusy {
-				cl.progress.set("waiting: " + printable(said.Error))
-			}
-		}
+		isBusy := status == http.StatusServiceUnavailable && decodeError(status, text).Code == problem.Busy
 		if !isBusy || cl.progress == nil || time.Since(start) > admin.LongRequestTimeout || !sleep(ctx, time.Second) {
 			return status, text, err
 		}
