@@ -35,8 +35,8 @@ func (db *DB) checkOtherSchemas(ctx context.Context) error {
 		WHERE c.relname = 'jetway_schema' AND NOT pg_table_is_visible(c.oid) AND has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT')
 		AND (SELECT source FROM pg_settings WHERE name = 'search_path') <> 'client'`).Scan(pq.Array(&schemas))
 	for i := 0; err == nil && i < len(schemas); i++ {
-		var isOwn bool
-		err = db.orders.QueryRowContext(ctx, `SELECT EXISTS (SELECT FROM `+pq.QuoteIdentifier(schemas[i])+`.jetway_schema WHERE installation = $1)`, db.opts.Installation).Scan(&isOwn)
+		var isOwn bool // tables of another version can lack the column
+		err = db.orders.QueryRowContext(ctx, `SELECT EXISTS (SELECT FROM `+pq.QuoteIdentifier(schemas[i])+`.jetway_schema s WHERE to_jsonb(s)->>'installation' = $1)`, db.opts.Installation).Scan(&isOwn)
 		if isOwn {
 			return fmt.Errorf("the tables of this installation are in the schema %q, which is not in the search_path of this user; add it, or begin anew with another loadbalancer.installation", schemas[i])
 		}
