@@ -10,6 +10,7 @@ import (
 	"jetway/balancer"
 	"jetway/proxy/filter"
 	"jetway/tenant"
+	"jetway/tenant/orders"
 )
 
 // This file refuses and holds the requests of tenants that are not active.
@@ -75,7 +76,7 @@ func (f fault) isTenantState() bool {
 // like a new one.
 func (x *exchange) findDomain() (f fault) {
 	r := &x.request
-	var heldFor tenant.ID
+	var held heldAs
 	for heldSince := (time.Time{}); ; {
 		if f = x.route(); f != noFault {
 			return f
@@ -84,7 +85,10 @@ func (x *exchange) findDomain() (f fault) {
 			r.counted.keptOut = true
 			break
 		}
-		if heldFor != 0 && r.decision.Cluster != nil && r.isNoLongerOf(heldFor) {
+		if held.id != 0 && r.decision.Cluster != nil && r.isNoLongerOf(held) {
+			if f = x.refuseBeforeHold(); f != noFault { // such as for a revoked key
+				return f
+			}
 			r.counted.keptOut, f = true, tenantPaused
 			break
 		}
@@ -101,8 +105,8 @@ func (x *exchange) findDomain() (f fault) {
 			if heldSince.IsZero() {
 				heldSince = time.Now()
 			}
-			if r.decision.Orders.Holds(r.decision.Service(), r.isPassedOn()) {
-				heldFor = cmp.Or(heldFor, r.decision.Tenant.Identity())
+			if held.id == 0 && r.decision.Orders.Holds(r.decision.Service(), r.isPassedOn()) {
+				held = heldAs{r.decision.Tenant.Identity(), r.decision.Orders}
 			}
 			if f = x.refuseBeforeHold(); f != noFault {
 				return f
@@ -119,11 +123,18 @@ func (x *exchange) findDomain() (f fault) {
 	return f
 }
 
+// heldAs is the tenant of a held request, with the orders that have paused it.
+type heldAs struct {
+	id     tenant.ID
+	orders orders.Orders
+}
+
 // isNoLongerOf reports whether a held request would go on as that of another tenant, or of none, because its name or host has changed
-// hands. A tenant that had only the number made from its name can get its first ID.
-func (r *request) isNoLongerOf(held tenant.ID) bool {
-	now := r.decision.Tenant.Identity()
-	return now != held && (held > 0 || now <= 0)
+// hands. A tenant that has only got another ID has kept its orders, and so that pause.
+func (r *request) isNoLongerOf(held heldAs) bool {
+	t := &r.decision.Tenant
+	id := t.Identity()
+	return id != held.id && (id <= 0 || r.table.Orders().Of(t.Name(), id).Decode().Pause.ID != held.orders.Decode().Pause.ID)
 }
 
 // refuseBeforeHold gives the responses for which a request need not wait, such as that for a missing login. A login that

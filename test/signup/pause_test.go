@@ -27,6 +27,24 @@ func TestHeldRequestKeepsItsTenant(t *testing.T) {
 	f("former,1\nacme,9\n", "former", "503")
 	f("former,1\n", "former", "503")
 	f("acme,1\n", "acme", "shared acme 1")
+	f("acme,9\n", "acme", "shared acme 9")
+}
+
+func TestHeldRequestOfRemovedTenant(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	b, got := startWithFile(t, 1)[0], make(chan string, 1)
+	b.mustRun(t, "tenants", "pause", "acme")
+	go func() { got <- b.get("acme.app.test", "") }()
+	harness.Eventually(t, "the request is held", func() bool { return b.Metric("jetway_requests_held") == "1" })
+	for _, line := range []string{"", "acme,9\n"} {
+		b.WriteFile(t, "tenants.csv", "name,id\nbolt,2\ncore,3\n"+line)
+		b.mustRun(t, "reload")
+	}
+	b.run(t, "tenants", "resume", "acme") // it need not be paused
+	if response := <-got; strings.Contains(response, "shared acme") {
+		t.Errorf("the next tenant has got the request: %s", response)
+	}
 }
 
 // TestFailedCutoverOfPlacedTenant: nobody may write to the incomplete copy.
