@@ -335,7 +335,7 @@ func (d *Desk) Abort(ctx context.Context, o Order) (Result, error) {
 	r := d.ask(asking, &o, Question{To: p.To, Service: p.Service, Places: true})
 	isPlaced := false
 	for _, a := range r.answers {
-		isPlaced = isPlaced || len(p.services()) > 0 && !slices.ContainsFunc(p.services(), func(s string) bool { return a.Plan.From[s] != p.To })
+		isPlaced = isPlaced || slices.ContainsFunc(p.services(), func(s string) bool { return a.Plan.From[s] == p.To })
 	}
 	isPlaced = isPlaced && r.routes() != p.Routes
 	result, err := d.abort(ctx, o, isPlaced)
