@@ -39,7 +39,7 @@ type stagedConfig struct {
 	hash      string                   // likewise
 	needed    []neededOrder            // likewise
 	previous  config.Config            // likewise, but only clusters, plans and amounts
-	lacking   []string                 // likewise: the plans and domains that stored tenants lacked, and that the commit adds
+	use       storedUse                // likewise
 	edits     map[string]order.Edits   // of the files that it replaces, by path
 	notInUse  error                    // why the files before the commit were not in use; nil: they were
 	expires   time.Time
@@ -312,7 +312,7 @@ func (r *reloader) commitConfig(o admin.ApplyStepRequest) (admin.PreparedConfig,
 	st.needed = r.neededOrders()
 	old = r.current.Load()
 	st.previous.Clusters, st.previous.Tenants.Plans, st.previous.Proxy.Amounts = old.Clusters, old.Tenants.Plans, old.Proxy.Amounts
-	plans, domains := r.tenants.storedUse()
+	st.use = r.tenants.storedUse()
 	st.leftKeys, st.writtenAt, st.hash = r.tenants.revoked.Left(), r.tenants.current().writtenAt, r.tenants.current().hash
 	if err := st.write(at, !r.isAnybodyAway()); err != nil { // one that is away could come back, and apply its own files
 		return p, err
@@ -320,7 +320,6 @@ func (r *reloader) commitConfig(o admin.ApplyStepRequest) (admin.PreparedConfig,
 	if err := r.reloadLocked(admin.Requester{}, causeApply); err != nil {
 		return p, errors.Join(err, st.restore())
 	}
-	st.lacking = lostPlansAndDomains(plans, domains, r.current.Load(), old)
 	r.staged, r.committed, st.expires = nil, st, time.Now().Add(rollbackTime)
 	p.Changed, p.NewVersion = st.hasChanges(), configVersion(r.current.Load())
 	p.CurrentEpoch = configEpoch(r.current.Load())
@@ -373,8 +372,7 @@ func (r *reloader) checkRollbackLocked() error {
 		return fmt.Errorf("a rollback would load files that this load balancer has not accepted; apply the files that you want: %w", err)
 	}
 	if r.tenants.current().live != nil {
-		lost := r.tenants.lossesBetween(r.current.Load(), &r.committed.previous)
-		if lost = slices.DeleteFunc(lost, func(loss string) bool { return slices.Contains(r.committed.lacking, loss) }); len(lost) > 0 {
+		if lost := r.tenants.lossesBetween(r.current.Load(), &r.committed.previous, r.committed.use); len(lost) > 0 {
 			return fmt.Errorf("with a rollback, %s; apply the files that you want", lost[0])
 		}
 	}

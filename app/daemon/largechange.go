@@ -98,34 +98,34 @@ func (t *tenantComponent) storedLosses(c *change) (list []string) {
 	if c.directory.live == nil {
 		return nil
 	}
-	return t.lossesBetween(c.old, c.next)
+	return t.lossesBetween(c.old, c.next, storedUse{})
 }
 
-func (t *tenantComponent) lossesBetween(old, next *config.Config) []string {
-	return append(lostPlansAndDomains(t.stored.Plans(), t.stored.Domains(), old, next), t.lostOwnQuotas(old, next)...)
-}
+// storedUse is how many tenants each plan and domain has, if the store is the directory.
+type storedUse struct{ plans, domains map[string]int }
 
-// storedUse returns how many tenants each plan and domain has, if the store is the directory.
-func (t *tenantComponent) storedUse() (plans, domains map[string]int) {
+func (t *tenantComponent) storedUse() storedUse {
 	if t.current().live == nil {
-		return nil, nil
+		return storedUse{}
 	}
-	return t.stored.Plans(), t.stored.Domains()
+	return storedUse{t.stored.Plans(), t.stored.Domains()}
 }
 
-func lostPlansAndDomains(plans, domains map[string]int, old, next *config.Config) (list []string) {
+// lossesBetween says what a change takes from stored tenants. earlier is the use when next was last in effect: so many lacked the same then.
+func (t *tenantComponent) lossesBetween(old, next *config.Config, earlier storedUse) (list []string) {
+	plans, domains := t.stored.Plans(), t.stored.Domains()
 	for _, name := range slices.Sorted(maps.Keys(domains)) {
 		isIt := func(cluster balancer.ClusterConfig) bool { return cluster.Key.Domain == name }
-		if slices.ContainsFunc(old.Clusters, isIt) && !slices.ContainsFunc(next.Clusters, isIt) {
+		if domains[name] > earlier.domains[name] && slices.ContainsFunc(old.Clusters, isIt) && !slices.ContainsFunc(next.Clusters, isIt) {
 			list = append(list, fmt.Sprintf("%d stored tenants get 503, because they are placed in %s", domains[name], name))
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(plans)) {
-		if tenant.HasPlan(old.Tenants.Plans, name) && !tenant.HasPlan(next.Tenants.Plans, name) {
+		if plans[name] > earlier.plans[name] && tenant.HasPlan(old.Tenants.Plans, name) && !tenant.HasPlan(next.Tenants.Plans, name) {
 			list = append(list, fmt.Sprintf("%d stored tenants lose the limits and quotas of plan %s", plans[name], name))
 		}
 	}
-	return list
+	return append(list, t.lostOwnQuotas(old, next)...)
 }
 
 // lostOwnQuotas says how many tenants in the store have a quota for a service or an amount that a change removes.
