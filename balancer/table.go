@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"jetway/balancer/session"
+	"jetway/internal/text"
 	"jetway/tenant"
 	"jetway/tenant/admission"
 	"jetway/tenant/orders"
@@ -48,6 +49,7 @@ type Table struct {
 type Host struct {
 	Pattern       string
 	folder        []byte // its path; nil: all paths
+	EscapedFolder string // the same as clients send it
 	Service       string
 	SubDomains    string  // with commas between them; usually one
 	Filters       Filters // that all its clusters have; nil: none
@@ -479,7 +481,7 @@ func (t *Table) addHost(pattern string, c *Cluster) {
 			byDomain: map[string]*Cluster{}, listed: t.places.services[c.Config.Service]}
 		t.hosts[key] = h
 		if i := strings.IndexByte(key, '/'); i >= 0 {
-			h.folder = []byte(key[i:])
+			h.folder, h.EscapedFolder = []byte(key[i:]), text.EscapeURL(key[i:], "")
 			t.folders[key[:i]] = append(t.folders[key[:i]], h)
 			slices.SortFunc(t.folders[key[:i]], func(a, b *Host) int { return cmp.Compare(len(b.folder), len(a.folder)) })
 		}

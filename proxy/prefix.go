@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"jetway/proxy/filter"
 	"jetway/proxy/http1"
 	"jetway/tenant"
 )
@@ -150,7 +149,7 @@ func isBelowEscaped(path []byte, parent string) bool {
 func (r *request) leadsToNeighbour(target []byte, own string) bool {
 	target, _, _ = bytes.Cut(target, []byte("#"))
 	path, _, _ := bytes.Cut(target, []byte("?"))
-	if h := r.table.HostFor(&r.routing, path); h != nil && h != r.decision.Host && (len(filter.EscapedFolder(h)) > len(own) || r.useOwnFilters().LeadsElsewhereIn(h.Filters, target, own)) {
+	if h := r.table.HostFor(&r.routing, path); h != nil && h != r.decision.Host && (len(h.EscapedFolder) > len(own) || r.useOwnFilters().LeadsElsewhereIn(h.Filters, target, own)) {
 		return true
 	}
 	return r.filters.LeadsElsewhere(target, own)

@@ -193,3 +193,19 @@ func Quote(s string) string {
 	}
 	return fmt.Sprintf("%q", s)
 }
+
+// EscapeURL escapes the bytes that are not ASCII, which clients read in different ways, and those of also.
+func EscapeURL(s, also string) string {
+	if !strings.ContainsFunc(s, func(c rune) bool { return c >= utf8.RuneSelf }) && !strings.ContainsAny(s, also) {
+		return s
+	}
+	var b []byte
+	for _, c := range []byte(s) {
+		if c >= utf8.RuneSelf || strings.IndexByte(also, c) >= 0 {
+			b = fmt.Appendf(b, "%%%X", c)
+		} else {
+			b = append(b, c)
+		}
+	}
+	return string(b)
+}

@@ -205,7 +205,7 @@ func (r *Runner) ChangesPath() bool { return r.path.isSet }
 func (r *Runner) Prefixes() (old, new string, ok bool) {
 	if r.path.isPrefix {
 		if new, ok := r.repeatedPrefix(r.rule); ok {
-			return EscapedFolder(r.Route.Host), new, true
+			return r.Route.Host.EscapedFolder, new, true
 		}
 	}
 	return r.path.old, r.path.new, r.path.isPrefix

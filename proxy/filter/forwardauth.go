@@ -12,6 +12,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"jetway/internal/problem"
+	"jetway/internal/text"
 	"jetway/proxy/http1"
 	"jetway/tenant"
 	"jetway/tenant/proof"
@@ -356,7 +357,7 @@ func (a *forwardAuth) refusal(x *Exchange, res *fasthttp.Response) *Reply {
 	isGRPC := bytes.HasPrefix(contentType, []byte("application/grpc"))
 	switch {
 	case reply.Status == 401 && a.SignIn != "" && !isGRPC && canSignIn(x.Request):
-		reply.Status, reply.Header = 302, [][2]string{{"Location", strings.ReplaceAll(escapeURL(a.SignIn, ""), "{url}", url.QueryEscape(x.urlWithoutTokens()))}}
+		reply.Status, reply.Header = 302, [][2]string{{"Location", strings.ReplaceAll(text.EscapeURL(a.SignIn, ""), "{url}", url.QueryEscape(x.urlWithoutTokens()))}}
 	case reply.Status/100 == 3 && isGRPC:
 		reply.Status = 401
 	case len(res.Body()) > 0:

@@ -8,11 +8,11 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
-	"unicode/utf8"
 
 	"golang.org/x/net/idna"
 
 	"jetway/internal/problem"
+	"jetway/internal/text"
 	"jetway/proxy/http1"
 )
 
@@ -85,14 +85,14 @@ func (s *Redirect) parse() (r *redirect, err error) {
 }
 
 func (r *redirect) parseURL() error {
-	text, hasLoneDollar := r.URL, false
-	if strings.Contains(text, "$") {
-		text = regexp.MustCompile(`^(\$\d)|^(\w+://[^/?#$]*[^/?#$.:-])(\$\d(?:$|[/?#$]))`).ReplaceAllString(text, "$2/$1$3") // a group begins the path
-		hasLoneDollar = regexp.MustCompile(`\$($|[^1-9])`).MatchString(text)
+	target, hasLoneDollar := r.URL, false
+	if strings.Contains(target, "$") {
+		target = regexp.MustCompile(`^(\$\d)|^(\w+://[^/?#$]*[^/?#$.:-])(\$\d(?:$|[/?#$]))`).ReplaceAllString(target, "$2/$1$3") // a group begins the path
+		hasLoneDollar = regexp.MustCompile(`\$($|[^1-9])`).MatchString(target)
 	}
-	u, err := url.Parse(text)
-	if err != nil || u.User != nil || strings.ContainsAny(text, ` \{}*`) || hasLoneDollar || strings.Contains(u.Host+u.Fragment, "$") ||
-		(u.Scheme == "") != (u.Hostname() == "") || u.Scheme == "" && (text[0] != '/' || strings.HasPrefix(text, "//")) {
+	u, err := url.Parse(target)
+	if err != nil || u.User != nil || strings.ContainsAny(target, ` \{}*`) || hasLoneDollar || strings.Contains(u.Host+u.Fragment, "$") ||
+		(u.Scheme == "") != (u.Hostname() == "") || u.Scheme == "" && (target[0] != '/' || strings.HasPrefix(target, "//")) {
 		return problem.New("this is no URL and no path", "https://example.com, https://example.com/new or /new, without spaces and placeholders other than $1 to $9 in path and query; a URL without a path keeps that of the request")
 	}
 	if u.Port() != "" {
@@ -101,36 +101,20 @@ func (r *redirect) parseURL() error {
 			return problem.New("the port of the URL is wrong", "1 to 65535")
 		}
 	}
-	// With one such character, package url would escape the decoded text, so that %2F became a slash.
+	// With one such character, package url would escape the decoded target, so that %2F became a slash.
 	const unsafe = "\"#<>^`|"
-	u.RawPath, u.RawFragment = escapeURL(u.RawPath, unsafe), escapeURL(u.RawFragment, unsafe)
+	u.RawPath, u.RawFragment = text.EscapeURL(u.RawPath, unsafe), text.EscapeURL(u.RawFragment, unsafe)
 	r.Scheme, r.Hostname, r.Path.Full = u.Scheme, u.Hostname(), u.EscapedPath()
 	if name, err := idna.New(idna.MapForLookup(), idna.StrictDomainName(false)).ToASCII(r.Hostname); err == nil {
 		r.Hostname = name
 	}
 	if u.ForceQuery || u.RawQuery != "" {
-		r.query = "?" + escapeURL(u.RawQuery, "")
+		r.query = "?" + text.EscapeURL(u.RawQuery, "")
 	}
 	if u.Fragment != "" {
 		r.fragment = "#" + u.EscapedFragment()
 	}
 	return nil
-}
-
-// escapeURL escapes the bytes that are not ASCII, which clients read in different ways, and those of also.
-func escapeURL(text, also string) string {
-	if !strings.ContainsFunc(text, func(c rune) bool { return c >= utf8.RuneSelf }) && !strings.ContainsAny(text, also) {
-		return text
-	}
-	var b []byte
-	for _, c := range []byte(text) {
-		if c >= utf8.RuneSelf || strings.IndexByte(also, c) >= 0 {
-			b = fmt.Appendf(b, "%%%X", c)
-		} else {
-			b = append(b, c)
-		}
-	}
-	return string(b)
 }
 
 // reply always names scheme and host, so that no path, such as //other.example, can lead to another host.

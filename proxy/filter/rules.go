@@ -15,6 +15,7 @@ import (
 	"jetway/balancer"
 	"jetway/internal/pattern"
 	"jetway/internal/problem"
+	"jetway/internal/text"
 )
 
 // Rules give some requests of a host other settings. At most one rule applies to a request.
@@ -177,7 +178,7 @@ func (list Rules) New(env *Env) (Filter, error) {
 // newRule keeps the settings, and completes their Route the first time.
 func newRule(settings *Rule, number int, env *Env) (r *rule, err error) {
 	m := &settings.Match
-	r = &rule{Rule: settings, number: number, id: uint64(number), protects: settings.keepsOut(), methods: settings.AllMethods(), prefix: (&url.URL{Path: m.Folder(), RawPath: escapeURL(m.Folder(), "")}).EscapedPath()}
+	r = &rule{Rule: settings, number: number, id: uint64(number), protects: settings.keepsOut(), methods: settings.AllMethods(), prefix: (&url.URL{Path: m.Folder(), RawPath: text.EscapeURL(m.Folder(), "")}).EscapedPath()}
 	if r.Route.ID == "" || number > 0 { // requests can be reading those of an AddedRule
 		r.Route.ID = fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, m.String(), m.Headers, m.Query, m.HeaderRegexes, m.QueryRegexes)))
 		r.Route.Split = r.Route.Portions()
@@ -280,12 +281,12 @@ func (r *Runner) LeadsElsewhereIn(filters balancer.Filters, target []byte, own s
 	r.Request.Query, r.looksAround = query, true
 	other := c.rules.findByPath(&r.Exchange, r.normalize(path))
 	r.Request.Query, r.looksAround = sent, false
-	if other == nil || other == r.rule || len(escapeURL(strings.TrimSuffix(other.Match.Path+other.Match.Prefix, "/"), "")) <= len(own) || !other.hasOwnWay() {
+	if other == nil || other == r.rule || len(text.EscapeURL(strings.TrimSuffix(other.Match.Path+other.Match.Prefix, "/"), "")) <= len(own) || !other.hasOwnWay() {
 		return false
 	}
 	_, repeats := r.repeatedPrefix(other)
 	old, _, _ := r.Prefixes()
-	return !repeats || c != r.ofHost || old != EscapedFolder(r.Route.Host)
+	return !repeats || c != r.ofHost || old != r.Route.Host.EscapedFolder
 }
 
 // hasOwnWay reports whether the rule chooses the members of its requests, or the path that they get.

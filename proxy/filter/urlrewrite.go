@@ -46,12 +46,9 @@ func (p NewPath) check() error {
 	return nil
 }
 
-// EscapedFolder returns the path of a host pattern as clients send it.
-func EscapedFolder(h *balancer.Host) string { return escapeURL(h.Folder(), "") }
-
 // matchedPrefix returns the first segments of the path by which the request was routed, without a slash at the end.
 func (x *Exchange) matchedPrefix() string {
-	folder := EscapedFolder(x.Route.Host)
+	folder := x.Route.Host.EscapedFolder
 	if x.rule != nil && len(x.rule.prefix) > len(folder) {
 		return x.rule.prefix
 	}
@@ -102,7 +99,7 @@ func (s *URLRewrite) New(*Env) (Filter, error) {
 		default:
 			x.ReplacePrefix(old, s.Path.Prefix)
 			if _, repeats := x.repeatedPrefix(x.rule); repeats {
-				old = EscapedFolder(x.Route.Host)
+				old = x.Route.Host.EscapedFolder
 			}
 			if i := x.editOf("X-Forwarded-Prefix"); i < 0 || x.edits[i].add || len(x.edits[i].value) == 0 { // else request_headers has set it
 				x.SetHeader("X-Forwarded-Prefix", old)
@@ -138,7 +135,7 @@ func (r *Runner) CheckPublicPath(routed *balancer.Request) balancer.RouteResult 
 	if r.rule == nil {
 		return balancer.OK
 	}
-	folder, rest := EscapedFolder(r.Route.Host), []byte(nil)
+	folder, rest := r.Route.Host.EscapedFolder, []byte(nil)
 	if root, _, hasGroup := strings.Cut(r.path.written, "$"); hasGroup && r.chain.replacesPrefixWith(strings.TrimSuffix(root, "/")) {
 		rest = afterPrefix([]byte(r.path.new), strings.TrimSuffix(root, "/"))
 	} else if r.path.isPrefix && len(r.rule.prefix) > len(folder) && r.chain.replacesPrefixWith(r.path.new) {
@@ -171,7 +168,7 @@ func (x *Exchange) repeatedPrefix(of *rule) (prefix string, ok bool) {
 	if own == nil || own.Path.Prefix == "" || chain == nil {
 		return "", false
 	}
-	below, isBelow := strings.CutPrefix(of.prefix, EscapedFolder(x.Route.Host))
+	below, isBelow := strings.CutPrefix(of.prefix, x.Route.Host.EscapedFolder)
 	prefix, ok = strings.CutSuffix(strings.TrimSuffix(own.Path.Prefix, "/"), below)
 	return prefix, ok && isBelow && chain.replacesPrefixWith(prefix) && chain.urlRewrite().Hostname == own.Hostname
 }
