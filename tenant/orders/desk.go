@@ -165,7 +165,7 @@ func (d *Desk) Pause(ctx context.Context, o Order) (Result, error) {
 // afterFailedPause ends a cutover that could not begin, and says what the tenant is now.
 func (d *Desk) afterFailedPause(ctx context.Context, o Order, err error) error {
 	if o.To != "" {
-		d.abort(ctx, o, false) // after an error, somebody else has ended or replaced it
+		d.Abort(ctx, o) // after an error, somebody else has ended or replaced it
 	}
 	if d.Book.Get(o.Tenant, o.TenantID).Pause.IsOn() {
 		return fmt.Errorf("%w; the tenant stays paused, so try again or run \"jetway tenants resume %s\"", err, o.Tenant)
@@ -323,19 +323,25 @@ func (r *Record) hasCutover(id string) bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(r.Places)), func(p Place) bool { return p.ID == id && id != "" })
 }
 
+// abortWait is how long Abort waits for the places of the tenant. A file that has just been written must rest before it is loaded.
+const abortWait = 3 * time.Second
+
 // Abort ends a cutover without moving the tenant. Only its owner may call it, and never after Finish. The tenant stays paused if it was
 // placed in the new domain meanwhile, because its data is incomplete there.
 func (d *Desk) Abort(ctx context.Context, o Order) (Result, error) {
-	p := d.Book.Get(o.Tenant, o.TenantID).Pause
+	now := d.Book.Get(o.Tenant, o.TenantID)
+	p := now.Pause
 	if p.ID != o.ID || p.Phase != Quiet || p.To == "" {
 		return d.abort(ctx, o, false)
 	}
-	asking, cancel := context.WithTimeout(ctx, time.Second) // as CatchUp
+	asking, cancel := context.WithTimeout(ctx, abortWait)
 	defer cancel()
-	r := d.ask(asking, &o, Question{To: p.To, Service: p.Service, Places: true})
+	r := d.ask(asking, &o, Question{To: p.To, Service: p.Service, Refresh: true, Reload: true, Places: true})
 	isPlaced := false
 	for _, a := range r.answers {
-		isPlaced = isPlaced || slices.ContainsFunc(p.services(), func(s string) bool { return a.Plan.From[s] == p.To })
+		isPlaced = isPlaced || slices.ContainsFunc(p.services(), func(s string) bool {
+			return a.Plan.From[s] == p.To && now.Places[s].Domain != p.To // another cutover has made a whole copy
+		})
 	}
 	isPlaced = isPlaced && r.routes() != p.Routes
 	result, err := d.abort(ctx, o, isPlaced)

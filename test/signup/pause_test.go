@@ -60,3 +60,13 @@ func TestFailedCutoverOfPlacedTenant(t *testing.T) {
 	b.mustRun(t, "tenants", "resume", "acme")
 	expect(t, all, "acme.app.test", "", "shared acme 1")
 }
+
+func TestFailedCutoverOfTenantPlacedInFile(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	b := startWithFile(t, 1)[0]
+	b.WriteFile(t, "tenants.csv", "name,id,domain\nacme,1,\nbolt,2,\ncore,3,\n")
+	b.commit(strings.Replace(b.conf, "file: tenants.csv", "file: tenants.csv, domain_column: domain", 1))
+	_, err := b.run(t, "move", "acme", "--to", "private", "--cutover", "--", "sh", "-c", `"$0" tenants set acme --domain private; false`, harness.Binary(t))
+	contains(t, fmt.Sprint(err), "acme stays paused", "placed in private meanwhile")
+}
