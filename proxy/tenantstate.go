@@ -134,7 +134,8 @@ type heldAs struct {
 func (r *request) isNoLongerOf(held heldAs) bool {
 	t := &r.decision.Tenant
 	id := t.Identity()
-	return id != held.id && (id <= 0 || r.table.Orders().Of(t.Name(), id).Decode().Pause.ID != held.orders.Decode().Pause.ID)
+	return id != held.id && (id == 0 || string(t.Name()) != held.orders.Tenant() ||
+		r.table.Orders().Of(t.Name(), id).Decode().Pause.Since != held.orders.Decode().Pause.Since)
 }
 
 // refuseBeforeHold gives the responses for which a request need not wait, such as that for a missing login. A login that
