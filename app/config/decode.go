@@ -314,7 +314,7 @@ func (d *decoder) scalar(k *key, n *yaml.Node, field reflect.Value) bool {
 		return false
 	}
 	if k.kind.name == "file" || k.kind.name == "directory" {
-		d.resolveFile(k.tag.Get("check"), n, field)
+		d.resolveFile(k, n, field)
 	}
 	if expanded { // its form in the program can differ from the text: host names become lower-case, for example
 		d.environment.add(k.name, k.kind.format(field), n.Value)
@@ -354,16 +354,20 @@ func (d *decoder) text(k *key, n *yaml.Node) (text string, expanded, ok bool) {
 	return text, expanded, true
 }
 
-// resolveFile makes a file name absolute. check is one of fileChecks, for Load.
-func (d *decoder) resolveFile(check string, at *yaml.Node, name reflect.Value) {
-	path := name.String()
+// resolveFile makes a file name absolute, and notes one of fileChecks for Load.
+func (d *decoder) resolveFile(k *key, at *yaml.Node, name reflect.Value) {
+	path, check := name.String(), k.tag.Get("check")
 	if path == "" || check == "log" && path == journal.Stdout {
 		return
 	}
 	if check == "log" {
 		d.warnOfLogWord(at, path)
 	}
-	if !filepath.IsAbs(path) {
+	switch {
+	case filepath.IsAbs(path):
+	case check == "log" || k.kind.name == "directory": // Jetway makes these, so their place must not depend on what exists
+		path = filepath.Join(d.dir, path)
+	default:
 		path = files.Join(d.dir, path)
 	}
 	path = filepath.Clean(path)
