@@ -1,6 +1,7 @@
 package files
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -49,7 +50,8 @@ func LockFoldersOf(wait time.Duration, paths ...string) (unlock func(), err erro
 
 // folderOf returns the folder of a file, which need not exist, without symbolic links.
 func folderOf(path string) string {
-	dir := filepath.Dir(targetOf(path))
+	target, _ := targetOf(path) // a write reports the error
+	dir := filepath.Dir(cmp.Or(target, path))
 	if wd, err := syscall.Getwd(); err == nil && !filepath.IsAbs(dir) { // unlike os.Getwd, it has no links
 		dir = filepath.Join(wd, dir)
 	}

@@ -45,7 +45,9 @@ func ReplaceCopy(path string, perm fs.FileMode, text string) error {
 
 // replace waits until the file is on the disk if it must be durable.
 func replace(path string, perm fs.FileMode, modified time.Time, durable bool, write func(*os.File) error) (err error) {
-	path = targetOf(path)
+	if path, err = targetOf(path); err != nil {
+		return err
+	}
 	before, err := os.Stat(path)
 	if err == nil {
 		perm = before.Mode().Perm()

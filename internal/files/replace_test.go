@@ -127,7 +127,7 @@ func TestReplaceAllOrNone(t *testing.T) {
 func TestReplaceFollowsLinkToNewFile(t *testing.T) {
 	dir := t.TempDir()
 	in := func(name string) string { return filepath.Join(dir, name) }
-	err := errors.Join(os.MkdirAll(in("releases/1"), 0o700), os.Symlink("releases/1", in("current")), os.Symlink("../../keys", in("current/keys")),
+	err := errors.Join(os.MkdirAll(in("releases/1"), 0o700), os.Symlink("releases/1", in("current")), os.Symlink("../../hop", in("current/keys")), os.Symlink("keys", in("hop")),
 		ReplaceText(in("current/keys"), 0o600, time.Time{}, "new"))
 	if text, _ := os.ReadFile(in("keys")); err != nil || string(text) != "new" {
 		t.Errorf("%q, %v", text, err)
