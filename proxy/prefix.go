@@ -103,7 +103,7 @@ func (r *request) isInFolderOfRequest(target []byte, old, new string, ofCookie b
 	asked, isBelow := bytes.CutPrefix(r.routing.Path[len(old):], []byte("/"))
 	folder, _, _ := bytes.Cut(path, []byte("/"))
 	askedFolder, _, _ := bytes.Cut(asked, []byte("/"))
-	return isOwn && isBelow && len(folder) > 0 && bytes.Equal(folder, askedFolder) && (ofCookie || !bytes.Equal(path, asked))
+	return isOwn && isBelow && len(folder) > 0 && isBelowEscaped(folder, string(askedFolder)) && (ofCookie || !bytes.Equal(path, asked))
 }
 
 // replaceParent replaces parent at the beginning of a path with prefix.
