@@ -110,6 +110,17 @@ func (g *grpcCall) beginResponse(h *http1.Response, chunked bool) {
 	}
 }
 
+// statusForHealth returns the status of a response, but 503 if the member has refused a call with UNAVAILABLE. Such a member is never
+// busy, so it would get most calls.
+func (g *grpcCall) statusForHealth(h *http1.Response) int {
+	if g.is {
+		if text, _ := h.Field("grpc-status", 0); string(text) == "14" {
+			return http.StatusServiceUnavailable
+		}
+	}
+	return h.Status
+}
+
 // write forwards a piece of the response, of a call or of any other request.
 func (g *grpcCall) write(w *response, piece []byte) fault {
 	if g.responds {

@@ -8,10 +8,12 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/http/httputil"
+	"net/netip"
 	"strings"
 	"testing"
 	"time"
 
+	"jetway/balancer"
 	"jetway/test/harness"
 
 	h2 "golang.org/x/net/http2"
@@ -198,3 +200,25 @@ type recordingConn struct {
 }
 
 func (c *recordingConn) Write(b []byte) (int, error) { return c.written.Write(b) }
+
+func TestUnavailableMemberIsAvoided(t *testing.T) {
+	var members []balancer.Member
+	for _, status := range []string{"0", "14"} {
+		at := netip.MustParseAddrPort(startFrameMember(t, func(m frameMember) func(h2.Frame) {
+			return func(f h2.Frame) {
+				if request, ok := f.(*h2.MetaHeadersFrame); ok {
+					m.headers(request.StreamID, true, ":status", "200", "content-type", grpcType, "grpc-status", status)
+				}
+			}
+		}))
+		members = append(members, balancer.Member{ID: status, Domain: "d", Host: "127.0.0.1", HTTP: at.Port(), Weight: 1})
+	}
+	cluster := balancer.ClusterConfig{MemberProtocol: balancer.MemberHTTP2, Balance: "least_requests"}
+	p, failed := startCluster(t, func(c *Config) { c.Listeners[0].HTTP2 = HTTP2Always }, cluster, members), 0
+	for range 200 {
+		failed += strings.Count(frameClient(t, p, true, "content-type", grpcType), "grpc-status=14")
+	}
+	if failed == 0 || failed > 60 {
+		t.Errorf("%d of 200 calls have failed", failed)
+	}
+}

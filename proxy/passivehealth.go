@@ -73,7 +73,7 @@ func (a *attempt) reportFailure(f fault, stale bool) {
 // request was sent.
 func (a *attempt) reportHeaders(from time.Time) {
 	r, took := a.request, int64(a.responseTime)
-	if r.decision.View.RecordResponseHeaders(a.endpoint, a.head.Status, took, from.UnixNano()+took) && r.mayRepeatInCheck(a.head.Status) {
+	if r.decision.View.RecordResponseHeaders(a.endpoint, r.grpc.statusForHealth(&a.head), took, from.UnixNano()+took) && r.mayRepeatInCheck(a.head.Status) {
 		a.endpoint.RememberRequest(r.forCheck())
 	}
 }
@@ -103,7 +103,7 @@ func (a *attempt) reportComplete() {
 		a.reportFailure(a.skipFault, a.reused)
 		return
 	}
-	if v.IsFailureStatus(a.head.Status) {
+	if v.IsFailureStatus(r.grpc.statusForHealth(&a.head)) {
 		v.RecordFailure(a.endpoint, r.decision.Origin(&r.routing), a.startedAt, now, "it responded with a server error")
 		return
 	}

@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -87,7 +88,7 @@ func testRouting(t testing.TB, c balancer.ClusterConfig) balancer.Config {
 		t.Fatal(err)
 	}
 	c.Service, c.Key, c.Hosts = "s", balancer.ClusterID{Domain: "d", SubDomain: "worker"}, []string{"a.test"}
-	c.Balance, c.Retry = "round_robin", balancer.Retry{TotalAttempts: 2, Budget: 0.2}
+	c.Balance, c.Retry = cmp.Or(c.Balance, "round_robin"), balancer.Retry{TotalAttempts: 2, Budget: 0.2}
 	if c.TenantRanges, err = tenant.ParseRanges("*"); err != nil {
 		t.Fatal(err)
 	}
