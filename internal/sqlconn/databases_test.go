@@ -47,6 +47,21 @@ func fill(t *testing.T, db *sql.DB, n int) {
 	}
 }
 
+// checkFewConnections expects that all callers are served although the server allows their user only one connection.
+func checkFewConnections(t *testing.T, open func(string, Options) (*sql.DB, error), dsn, slowQuery string) {
+	db := mustOpen(t, open, dsn, Options{Connections: 4})
+	fill(t, db, 1)
+	var callers sync.WaitGroup
+	for range 6 {
+		callers.Go(func() {
+			if _, err := ask(db, time.Minute, slowQuery); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	callers.Wait()
+}
+
 // checkNetwork disturbs the way to a server. dsn has %s for the hosts, and echo returns its parameter.
 func checkNetwork(t *testing.T, server *harness.Database, open func(string, Options) (*sql.DB, error), dsn, echo string) {
 	t.Run("a login takes longer than a caller waits", func(t *testing.T) {
@@ -141,13 +156,14 @@ func TestPostgres(t *testing.T) {
 	t.Parallel()
 	pg := harness.StartPostgres(t)
 	at := harness.Loopback(pg.Port)
-	pg.Query(t, `CREATE TABLE t (n int); CREATE USER lb PASSWORD 's3cret +/@?'`)
-	if err := os.WriteFile(filepath.Join(pg.Dir, "data/pg_hba.conf"), []byte("host all lb all scram-sha-256\nhost all,replication jetway all trust\nlocal all all trust\n"), 0); err != nil {
+	pg.Query(t, `CREATE TABLE t (n int); CREATE USER few CONNECTION LIMIT 1; CREATE USER lb PASSWORD 's3cret +/@?'`)
+	if err := os.WriteFile(filepath.Join(pg.Dir, "data/pg_hba.conf"), []byte("host all lb all scram-sha-256\nhost all,replication jetway,few all trust\nlocal all all trust\n"), 0); err != nil {
 		t.Fatal(err)
 	}
 	pg.Exec(t, "SELECT pg_reload_conf()")
 	checkNetwork(t, pg, Postgres, "postgres://jetway@%s/jetway?connect_timeout=1", "SELECT $1::text")
 	checkCancelled(t, pg, pg.DSN())
+	checkFewConnections(t, Postgres, "postgres://few@"+at+"/jetway", "SELECT pg_sleep(0.05)")
 	closed := harness.Loopback(harness.FreePort(t))
 	checkErrors(t, Postgres, "SELECT count(*) FROM t", map[string]string{
 		"postgres://lb:s3cret@" + closed + "/jetway":                                            closed + ": wrong address",
@@ -214,6 +230,8 @@ func TestMariaDB(t *testing.T) {
 	maria := harness.StartMariaDB(t)
 	at := harness.Loopback(maria.Port)
 	checkNetwork(t, maria, openMySQL, "jetway@tcp(%s)/jetway?timeout=1s", "SELECT ?")
+	maria.Exec(t, "CREATE USER few@'127.0.0.1' WITH MAX_USER_CONNECTIONS 1")
+	checkFewConnections(t, openMySQL, "few@tcp("+at+")/", "SELECT sleep(0.05)")
 	maria.Exec(t, "SET GLOBAL autocommit = 0")
 	limited := mustOpen(t, openMySQL, "jetway@tcp("+at+")/jetway", Options{GiveUpAfter: time.Minute})
 	if got, err := ask(limited, time.Minute, "SELECT concat_ws(' ', @@autocommit + 0, @@lock_wait_timeout, round(@@max_statement_time))"); got != "1 61 61" {

@@ -70,9 +70,11 @@ func TestCheckPostgresAcceptsSettingsOfServer(t *testing.T) {
 	}
 }
 
-func TestFormerParameterOfMySQL(t *testing.T) {
-	if _, err := openMySQL("u:s3cret@tcp(db)/name?strict=true", Options{}); err == nil || strings.Contains(err.Error(), "s3cret") {
-		t.Error(err)
+func TestForeignParametersOfMySQL(t *testing.T) {
+	for _, parameter := range []string{"strict=true", "password=s3cret", "ssl-mode=REQUIRED"} {
+		if _, err := openMySQL("u:s3cret@tcp(db)/name?"+parameter, Options{}); err == nil || strings.Contains(err.Error(), "s3cret") {
+			t.Error(parameter, err)
+		}
 	}
 }
 

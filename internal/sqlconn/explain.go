@@ -58,7 +58,9 @@ func causeOf(err error) string {
 	}
 	if e, ok := errors.AsType[*mysql.MySQLError](err); ok {
 		switch e.Number {
-		case 1045, 1698:
+		case 1045:
+			return login + ", or the server requires TLS"
+		case 1698:
 			return login
 		case 1049:
 			return database
@@ -107,4 +109,19 @@ func isOfServer(err error) bool {
 func isNotReady(err error) bool {
 	e, ok := errors.AsType[*mysql.MySQLError](err)
 	return ok && e.Number == 1047
+}
+
+// lastsForSession reports whether MySQL repeats an error until the next login, also if the operator has renewed the password or given the right.
+func lastsForSession(err error) bool {
+	e, ok := errors.AsType[*mysql.MySQLError](err)
+	return ok && slices.Contains([]uint16{1142, 1143, 1370, 1820}, e.Number)
+}
+
+// isFull reports whether the server has refused a login because it, or the user, has too many connections.
+func isFull(err error) bool {
+	if e, ok := errors.AsType[*pq.Error](err); ok {
+		return e.Code == "53300"
+	}
+	e, ok := errors.AsType[*mysql.MySQLError](err)
+	return ok && slices.Contains([]uint16{1040, 1203, 1226}, e.Number)
 }

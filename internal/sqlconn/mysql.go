@@ -39,6 +39,11 @@ func mysqlHosts(dsn string, readTLS func() (*tls.Config, error), giveUpAfter tim
 		if cfg == nil {
 			return nil, problem.New("cannot read the DSN", `a MySQL DSN, such as "user:password@tcp(db:3306)/name"`)
 		}
+		for name := range cfg.Params { // the driver sends them as SQL, which the server repeats in its error
+			if strings.EqualFold(name, "password") || strings.Contains(name, "-") {
+				return nil, problem.New("the DSN has a parameter of another program", `the password before the @, and "tls=true" in place of ssl-mode`)
+			}
+		}
 		cfg.Logger = &mysql.NopLogger{} // the callers report errors
 		h.timeout = cfg.Timeout
 		h.all = append(h.all, &host{address: cfg.Addr, login: func(ctx context.Context, d *dialer) (driver.Conn, error) {

@@ -162,7 +162,9 @@ func (p *pool) connectLocked() {
 			}
 			return
 		}
-		p.total--
+		if p.total--; isFull(err) && p.total > 0 {
+			return // the callers get the other connections, or their errors
+		}
 		if len(p.waiting) > p.connecting { // otherwise each can hope for a later attempt
 			p.answerLocked(offer{err: err})
 		}

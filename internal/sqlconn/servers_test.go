@@ -167,3 +167,21 @@ func TestNodeOfGaleraIsNotReady(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// TestNewRightOfMySQL: only a new session has it.
+func TestNewRightOfMySQL(t *testing.T) {
+	var sessions atomic.Int32
+	db := mustOpen(t, openMySQL, "u@tcp("+serveMySQL(t, func(statement string) uint16 {
+		if strings.HasPrefix(statement, "SET") {
+			sessions.Add(1)
+		} else if sessions.Load() == 1 {
+			return 1142
+		}
+		return 0
+	})+")/d", Options{})
+	for _, fails := range []bool{true, false} {
+		if _, err := db.ExecContext(t.Context(), "DO 1"); (err != nil) != fails {
+			t.Errorf("fails: %v, but got %v", fails, err)
+		}
+	}
+}
