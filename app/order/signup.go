@@ -119,7 +119,7 @@ func ConflictText(c stored.Conflict) string {
 	if c.Kind == "id" {
 		return fmt.Sprintf(cause+"ID %s, so tenant %s does not exist; add it with another ID, or run \"jetway tenants remove %[2]s\"", c.Value, name)
 	}
-	return fmt.Sprintf(cause+"%s %s; tenant %s has lost it, and keeps all else; any change of this tenant ends the warning", c.Kind, c.Value, name)
+	return fmt.Sprintf(cause+"%s %s; tenant %s has lost it, and keeps all else; when all load balancers are there, any change of this tenant ends the warning", c.Kind, c.Value, name)
 }
 
 func (e *Env) announceConflicts() {

@@ -87,7 +87,7 @@ func (e *Env) ExportTenants(after tenant.ID) *StoredTenants {
 	slices.Sort(v.LostNames)
 	var partly []string
 	for _, id := range ids {
-		t := e.Stored.WithID(id)
+		t := e.Stored.AsServed(id)
 		if !t.Exists() {
 			v.Deleted = append(v.Deleted, int64(id))
 			continue

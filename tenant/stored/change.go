@@ -154,6 +154,11 @@ func (w *Draft) check() error {
 	for _, t := range w.tenants {
 		before := decode(w.d.table.Get(keyOf(t.ID)).Value)
 		for _, c := range t.fields.claims() {
+			if c.mark == markHost && before.has(c) && before.get(c.field()) != t.fields.get(c.field()) {
+				if err := w.checkNewTarget(c, t.ID); err != nil {
+					return err
+				}
+			}
 			if before.has(c) && (c.mark != markName || t.Name != c.what || w.d.owner(c) == t.ID) {
 				continue
 			}
@@ -169,6 +174,19 @@ func (w *Draft) check() error {
 		}
 		if err := t.checkLimits(before); err != nil {
 			return err
+		}
+	}
+	return nil
+}
+
+// checkNewTarget refuses one for a host that another tenant also claims. Its new time would make that one the first.
+func (w *Draft) checkNewTarget(c claim, id tenant.ID) error {
+	w.d.mu.Lock()
+	defer w.d.mu.Unlock()
+	for _, rival := range w.d.rivals[c] {
+		if changed := w.byID[rival]; rival != id && (changed == nil || changed.fields.has(c)) {
+			kind, what := c.words()
+			return &TakenError{kind, what, w.d.tenantLocked(rival).Name}
 		}
 	}
 	return nil

@@ -81,6 +81,17 @@ func (d *Directory) WithID(id tenant.ID) *Tenant {
 	return d.tenantLocked(id)
 }
 
+// AsServed is WithID without the hosts, keys and issuer's IDs that another tenant has won. A file has no times that would decide this again.
+func (d *Directory) AsServed(id tenant.ID) *Tenant {
+	t := d.WithID(id)
+	for _, c := range t.fields.claims() {
+		if owner := d.owner(c); c.mark != markName && owner != 0 && owner != id {
+			t.set(c.field(), "", true)
+		}
+	}
+	return t
+}
+
 func (d *Directory) tenantLocked(id tenant.ID) *Tenant {
 	return new(d.tenantOfLocked(id, decode(d.table.Get(keyOf(id)).Value)))
 }

@@ -1,6 +1,7 @@
 package stored
 
 import (
+	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -283,6 +284,35 @@ func TestOneNameAtBothSides(t *testing.T) {
 		name, id := ownerOfKey(d, "k2")
 		if c := d.Conflicts(); d.Named("acme").ID != first.ID || id != second.ID || name != fmt.Sprint("acme--", id) || len(c) != 1 || c[0].Tenant != name || c[0].Value != "acme" {
 			t.Errorf("acme is %d, the later key leads to %s, and the conflicts are %v", d.Named("acme").ID, name, c)
+		}
+	})
+}
+
+func TestLostClaimIsNotServed(t *testing.T) {
+	inPartition(t, signUp("acme", 0, "", "k"), signUp("bolt", 0, "", "k"), func(d *Directory, first, second *Tenant) {
+		if won, lost := d.AsServed(first.ID).Keys(), d.AsServed(second.ID).Keys(); len(won) != 1 || len(lost) != 0 {
+			t.Errorf("the earlier tenant has %d keys, and the later one %d", len(won), len(lost))
+		}
+	})
+}
+
+func TestNewTargetKeepsContestedHost(t *testing.T) {
+	withHost := func(name string) func(*storetest.Process) (*Tenant, error) {
+		return func(p *storetest.Process) (made *Tenant, err error) {
+			err = change(p, func(w *Draft) (err error) {
+				if made, err = w.Create(name, 0, ""); err == nil {
+					made.SetHost("shop.test", "app.test")
+				}
+				return err
+			})
+			return made, err
+		}
+	}
+	inPartition(t, withHost("acme"), withHost("bolt"), func(d *Directory, first, second *Tenant) {
+		isContested := len(d.WithID(second.ID).Hosts()) > 0
+		_, err := d.Change(context.Background(), Change{Edit: func(w *Draft) error { w.Named("acme").SetHost("shop.test", "api.test"); return nil }})
+		if _, owner := d.Hosts.Get([]byte("shop.test")); owner != first.ID || (err != nil) != isContested {
+			t.Errorf("the host is that of %d, not %d: %v", owner, first.ID, err)
 		}
 	})
 }
