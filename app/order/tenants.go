@@ -216,12 +216,28 @@ func giveState(c *Call, o orders.Order, s orders.State) (*OrderResult, error) {
 		if slices.Equal(before, ViewOrders(d.Book.Get(o.Tenant, o.TenantID), 0).States) && !c.isAnybodyCutOff() {
 			result.Notes = append(result.Notes, "nothing has changed, because the orders said so already")
 		}
+		result.Notes = append(result.Notes, endedSuspensions(before, o.Service, s.State)...)
 		f := c.Router.Table().Tenants().Peek(o.Tenant)
 		if now := StandingOf(&f.Facts, d.Book.Of(f.Name(), o.TenantID)); f.State > s.State || f.Inactive || s.State == tenant.Active && o.Service == "" {
 			result.Notes = append(result.Notes, now.Obstacles(o.Tenant)...)
 		}
 		return result, err
 	})
+}
+
+// endedSuspensions returns a note for each suspension that a state for a service replaces, unless that is plainly its purpose.
+func endedSuspensions(before []StateView, service string, next tenant.State) (notes []string) {
+	for _, was := range before {
+		isMeant := next == tenant.Active && (service == "" || service == was.Service)
+		switch in := cmp.Or(service, was.Service); {
+		case was.State != tenant.Suspended.String() || next == tenant.Suspended || isMeant:
+		case in == "":
+			notes = append(notes, "this replaces the suspension")
+		case was.Service == "" || was.Service == in:
+			notes = append(notes, "this replaces the suspension in service "+in)
+		}
+	}
+	return slices.Compact(notes)
 }
 
 func (in *pauseInput) give(c *Call, verb string, o orders.Order) (*OrderResult, error) {
@@ -273,8 +289,12 @@ func addItemsOf(t *balancer.Table, r *orders.Record, add func(Item)) {
 		add(Item{"pause", r.Tenant, "paused" + text, timeOf(p.Since), p.By, "jetway tenants resume " + name, r.Tenant})
 	}
 	for _, s := range v.States {
-		if text, flag := in(s.Service); s.State != tenant.Active.String() {
-			add(Item{"state", r.Tenant, s.State + text, timeOf(r.States[s.Service].Number), r.States[s.Service].By, "jetway tenants state " + name + " active" + flag, r.Tenant})
+		own, then := r.States[s.Service], r.StateIn("").State // the end of a service's state must not end that for all services there
+		if s.Service == "" {
+			then = tenant.Active
+		}
+		if text, flag := in(s.Service); own.State != then || own.State != tenant.Active && (s.Status != 0 || s.Message != "") {
+			add(Item{"state", r.Tenant, s.State + text, timeOf(own.Number), own.By, "jetway tenants state " + name + " " + then.String() + flag, r.Tenant})
 		}
 	}
 	for _, c := range t.CutoversOf(r.Encode()) {
