@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"strings"
 	"time"
 
@@ -82,11 +83,33 @@ func (k *orderKeeper) refreshCached(ctx context.Context, u *tenantDirectory, nam
 	return nil
 }
 
-// catchUp loads changed files at once, as Run would within two seconds. It returns an error if they are not in use.
+// catchUp loads changed files sooner than Run would. It returns an error if they are not in use.
 func (r *reloader) catchUp() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.catchUpLocked()
+	for range restsMax {
+		wait := r.missingRestLocked()
+		if wait == 0 {
+			return r.catchUpLocked()
+		}
+		r.mu.Unlock()
+		time.Sleep(wait)
+		r.mu.Lock()
+	}
+	return errors.New("its configuration is still being written")
+}
+
+// How long a configuration must be unchanged, and how often catchUp waits for that.
+const restTime, restsMax = time.Second, 5
+
+// missingRestLocked returns how much longer a changed configuration must rest. Its first half can be valid, and lack a login.
+func (r *reloader) missingRestLocked() time.Duration {
+	file := r.current.Load().File
+	info, err := os.Stat(file)
+	if err != nil || time.Now().Before(info.ModTime()) || !r.files.Changed([]string{file}) {
+		return 0
+	}
+	return max(restTime-time.Since(info.ModTime()), 0)
 }
 
 func (r *reloader) catchUpLocked() error {

@@ -314,6 +314,25 @@ func TestFailedApplyIsNotRepeated(t *testing.T) {
 	}
 }
 
+func TestCatchUpAwaitsWholeConfiguration(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, done := newReloadFixture(t), make(chan error)
+		write := func(text string) {
+			r.write("lb.conf", text)
+			if err := os.Chtimes(r.path, time.Now(), time.Now()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		write("services: {")
+		go func() { done <- r.catchUp() }()
+		time.Sleep(restTime / 2)
+		write(reloadConf)
+		if err := <-done; err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 // TestLargeChangeWaits: a changed file that removes a domain or moves many hosts
 // or tenants is applied only by an operator.
 func TestLargeChangeWaits(t *testing.T) {
