@@ -190,6 +190,8 @@ func (o *cutover) abort(allowSignals func(), why error) error {
 		return fmt.Errorf("%w; %s stays paused: %s", why, o.tenant, printable(strings.Join(v.Notes, "; ")))
 	case v.Pause != nil:
 		return fmt.Errorf("%w; %s has not moved, and stays paused by another order", why, o.tenant)
+	case len(v.Notes) > 0:
+		return fmt.Errorf("%w; %s is served where it was; %s", why, o.tenant, printable(strings.Join(v.Notes, "; ")))
 	}
 	return fmt.Errorf("%w; %s is served where it was", why, o.tenant)
 }

@@ -136,6 +136,10 @@ func (r *round) routes() string {
 	if len(r.answers) == 0 {
 		return ""
 	}
-	sum := sha256.Sum256(fmt.Append(nil, r.answers[0].Places)) // sorted by key
+	return r.answers[0].routes()
+}
+
+func (a *Answer) routes() string {
+	sum := sha256.Sum256(fmt.Append(nil, a.Places)) // sorted by key
 	return hex.EncodeToString(sum[:8])
 }

@@ -323,7 +323,7 @@ func (r *Record) hasCutover(id string) bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(r.Places)), func(p Place) bool { return p.ID == id && id != "" })
 }
 
-// abortWait is how long Abort waits for the places of the tenant. A file that has just been written must rest before it is loaded.
+// abortWait is how long Abort waits for the places of the tenant, for which each load balancer reads its directory.
 const abortWait = 3 * time.Second
 
 // Abort ends a cutover without moving the tenant. Only its owner may call it, and never after Finish. The tenant stays paused if it was
@@ -339,14 +339,15 @@ func (d *Desk) Abort(ctx context.Context, o Order) (Result, error) {
 	r := d.ask(asking, &o, Question{To: p.To, Service: p.Service, Refresh: true, Reload: true, Places: true})
 	isPlaced := false
 	for _, a := range r.answers {
-		isPlaced = isPlaced || slices.ContainsFunc(p.services(), func(s string) bool {
+		isPlaced = isPlaced || a.routes() != p.Routes && slices.ContainsFunc(p.services(), func(s string) bool {
 			return a.Plan.From[s] == p.To && now.Places[s].Domain != p.To // another cutover has made a whole copy
 		})
 	}
-	isPlaced = isPlaced && r.routes() != p.Routes
 	result, err := d.abort(ctx, o, isPlaced)
 	if isPlaced {
 		result.Notes = append(result.Notes, fmt.Sprintf("the tenant was placed in %s meanwhile; undo that or complete the copy, then run \"jetway tenants resume %s\"", p.To, o.Tenant))
+	} else if i := slices.IndexFunc(r.answers, func(a Answer) bool { return a.RefreshError != "" }); i >= 0 {
+		result.Notes = append(result.Notes, fmt.Sprintf("if you have placed the tenant in %s, undo that now, because %s cannot tell: %s", p.To, r.answers[i].Name, r.answers[i].RefreshError))
 	}
 	return result, err
 }

@@ -61,12 +61,18 @@ func TestFailedCutoverOfPlacedTenant(t *testing.T) {
 	expect(t, all, "acme.app.test", "", "shared acme 1")
 }
 
+// TestFailedCutoverOfTenantPlacedInFile: the file has just changed, and only at the peer.
 func TestFailedCutoverOfTenantPlacedInFile(t *testing.T) {
 	harness.Thorough(t)
 	harness.Parallel(t)
-	b := startWithFile(t, 1)[0]
-	b.WriteFile(t, "tenants.csv", "name,id,domain\nacme,1,\nbolt,2,\ncore,3,\n")
-	b.commit(strings.Replace(b.conf, "file: tenants.csv", "file: tenants.csv, domain_column: domain", 1))
-	_, err := b.run(t, "move", "acme", "--to", "private", "--cutover", "--", "sh", "-c", `"$0" tenants set acme --domain private; false`, harness.Binary(t))
-	contains(t, fmt.Sprint(err), "acme stays paused", "placed in private meanwhile")
+	const table = "name,id,domain\nbolt,2,\nacme,1,"
+	all := start(t, 2, options{directory: inFile + ", domain_column: domain", files: []harness.Option{harness.WithFile("tenants.csv", table+"\n")}})
+	f := func(domain string, want ...string) {
+		t.Helper()
+		all[1].WriteFile(t, "next.csv", table+domain+"\n")
+		_, err := all[0].run(t, "move", "acme", "--to", "private", "--cutover", "--", "sh", "-c", `cd "$0"; mv next.csv tenants.csv; false`, all[1].Dir)
+		contains(t, fmt.Sprint(err), want...)
+	}
+	f("private\ncore,2,", "served where it was", "if you have placed the tenant in private, undo that now")
+	f("private", "acme stays paused", "placed in private meanwhile")
 }
