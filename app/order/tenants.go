@@ -288,13 +288,15 @@ func addItemsOf(t *balancer.Table, r *orders.Record, add func(Item)) {
 		}
 		add(Item{"pause", r.Tenant, "paused" + text, timeOf(p.Since), p.By, "jetway tenants resume " + name, r.Tenant})
 	}
+	// The end of a service's state restores that for all services, so the command that ends the latter comes last.
+	slices.SortStableFunc(v.States, func(a, b StateView) int { return min(len(b.Service), 1) - min(len(a.Service), 1) })
 	for _, s := range v.States {
-		own, then := r.States[s.Service], r.StateIn("").State // the end of a service's state must not end that for all services there
+		own, then := r.States[s.Service], stateWords(r.StateIn(""))
 		if s.Service == "" {
-			then = tenant.Active
+			then = tenant.Active.String()
 		}
-		if text, flag := in(s.Service); own.State != then || own.State != tenant.Active && (s.Status != 0 || s.Message != "") {
-			add(Item{"state", r.Tenant, s.State + text, timeOf(own.Number), own.By, "jetway tenants state " + name + " " + then.String() + flag, r.Tenant})
+		if text, flag := in(s.Service); stateWords(own) != then {
+			add(Item{"state", r.Tenant, s.State + text, timeOf(own.Number), own.By, "jetway tenants state " + name + " " + then + flag, r.Tenant})
 		}
 	}
 	for _, c := range t.CutoversOf(r.Encode()) {
@@ -306,6 +308,18 @@ func addItemsOf(t *balancer.Table, r *orders.Record, add func(Item)) {
 		add(Item{"cutover", r.Tenant, "placed in " + p.Domain + text + ", until the configuration says the same", timeOf(p.Number), p.By,
 			"jetway move " + name + flag + " --to DOMAIN --cutover -- COMMAND", r.Tenant})
 	}
+}
+
+// stateWords returns the arguments that order a state.
+func stateWords(s orders.State) string {
+	words := s.State.String()
+	if s.State != tenant.Active && s.Status != 0 {
+		words += fmt.Sprint(" --status ", s.Status)
+	}
+	if s.State != tenant.Active && s.Message != "" {
+		words += " --message " + word(s.Message)
+	}
+	return words
 }
 
 // lostCutovers names the first tenants that are back with their old members, because the service of their cutover is gone, and

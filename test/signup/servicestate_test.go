@@ -12,13 +12,14 @@ func TestStateOfServiceInSuspension(t *testing.T) {
 	harness.Thorough(t)
 	harness.Parallel(t)
 	b := startWithFile(t, 1)[0]
-	b.mustRun(t, "tenants", "state", "acme", "suspended")
+	b.mustRun(t, "tenants", "state", "acme", "suspended", "--status", "402")
 	for _, state := range []string{"maintenance", "active"} {
-		const end = "tenants state acme suspended --service app"
+		const end = "tenants state acme suspended --status 402 --service app"
 		contains(t, b.mustRun(t, "tenants", "state", "acme", state, "--service", "app", "-o", "json"), "this replaces the suspension in service app")
-		contains(t, b.mustRun(t, "orders"), state+" in service app", end)
+		beforeLast, _, _ := strings.Cut(b.mustRun(t, "orders"), "tenants state acme active")
+		contains(t, beforeLast, state+" in service app", end)
 		b.mustRun(t, strings.Fields(end)...)
-		contains(t, b.get("acme.app.test", ""), "403")
+		contains(t, b.get("acme.app.test", ""), "402")
 		if list := b.mustRun(t, "orders"); strings.Contains(list, "in service") {
 			t.Error(list)
 		}
