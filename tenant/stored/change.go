@@ -185,8 +185,7 @@ func (w *Draft) checkNewTarget(c claim, id tenant.ID) error {
 	defer w.d.mu.Unlock()
 	for _, rival := range w.d.rivals[c] {
 		if changed := w.byID[rival]; rival != id && (changed == nil || changed.fields.has(c)) {
-			kind, what := c.words()
-			return &TakenError{kind, what, w.d.tenantLocked(rival).Name}
+			return fmt.Errorf("%w too, since a partition; remove it from one of them first", &TakenError{"host", c.what, w.d.tenantLocked(rival).Name})
 		}
 	}
 	return nil
