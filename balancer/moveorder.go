@@ -232,6 +232,9 @@ func (p *movePlan) replaceCurrent() {
 		}
 		p.ended = append(p.ended, m.Move)
 		for _, service := range others {
+			if slices.ContainsFunc(current, func(own *activeMove) bool { return own.Service == service && own.Since.After(m.Since) }) {
+				continue // it was ordered across a partition
+			}
 			rest := m.Move
 			rest.Service = service
 			p.kept = append(p.kept, rest)

@@ -194,6 +194,24 @@ func (t *Table) IsComplete(m *Move) bool {
 	return isOver || hasVoid
 }
 
+// IsReplaced reports whether later moves decide for all hosts of one, as after orders at both sides of a partition. Their end would
+// bring it back.
+func (t *Table) IsReplaced(m *Move) (is bool) {
+	if len(t.moves.of(m.ID)) < 2 {
+		return false
+	}
+	found, _ := t.knownTenant(m.Tenant, m.ID)
+	for _, h := range t.hosts {
+		if m.target(h, &found) != nil {
+			later := t.moveOf(h, &found)
+			if is = later != nil && later.Begun && later.Since.After(m.Since); !is {
+				break
+			}
+		}
+	}
+	return is
+}
+
 // predatesRelease reports whether a move had brought its tenant to the old domain of a release before that began. It was then
 // not meant to keep the tenant out, unless it comes from the new domain, or an earlier release has replaced the old one.
 func (t *Table) predatesRelease(m *Move, h *Host) bool {

@@ -60,9 +60,7 @@ func TestMoveFromRemovedDomain(t *testing.T) {
 	f("removed", "also removed", false) // their service can come back
 }
 
-// TestMovesPerService gives seeded orders. After each, every service sends the tenant where its own
-// last order said, and looks for sessions where it came from. Planning changes nothing.
-func TestMovesPerService(t *testing.T) {
+func threeServices(t *testing.T) (Config, map[string][]string, []Member) {
 	cfg, domains := example(t), map[string][]string{"a": {"shared", "x", "a1"}, "b": {"shared", "x", "b1"}, "c": {"c0", "x"}}
 	cfg.Clusters = nil
 	var members []Member
@@ -72,6 +70,31 @@ func TestMovesPerService(t *testing.T) {
 			members = append(members, member(domain, domain+service, uint16(8001+len(members)), service))
 		}
 	}
+	return cfg, domains, members
+}
+
+// TestMovesOfBothSides: one for all services and one for a single one meet after a partition. The earlier one never returns.
+func TestMovesOfBothSides(t *testing.T) {
+	cfg, _, members := threeServices(t)
+	for _, later := range []time.Duration{-time.Second, time.Second} {
+		r, all := newRouter(t, cfg, members...), Move{ID: 5, Tenant: "t5", Begun: true, Since: time.Now(), From: "shared", To: "x"}
+		one := Move{ID: 5, Tenant: "t5", Begun: true, Since: all.Since.Add(later), Service: "a", From: "shared", To: "a1"}
+		r.SetMove(all, true)
+		r.SetMove(one, true)
+		if r.Table().IsReplaced(&all) || r.Table().IsReplaced(&one) != (later < 0) {
+			t.Errorf("%v: the wrong one is replaced", later)
+		}
+		c, err := r.Table().PlanMove(MoveOrder{ID: 5, Tenant: "t5", Service: "b"})
+		if err != nil || slices.ContainsFunc(c.Kept, func(m Move) bool { return m.Service == "a" }) != (later < 0) {
+			t.Errorf("%v: an undo in another service keeps %+v: %v", later, c.Kept, err)
+		}
+	}
+}
+
+// TestMovesPerService gives seeded orders. After each, every service sends the tenant where its own
+// last order said, and looks for sessions where it came from. Planning changes nothing.
+func TestMovesPerService(t *testing.T) {
+	cfg, domains, members := threeServices(t)
 	for seed := range uint64(30) {
 		random, r := rand.New(rand.NewPCG(seed, 1)), newRouter(t, cfg, members...)
 		want := map[string][2]string{"a": {"", "shared"}, "b": {"", "shared"}, "c": {"", "c0"}} // from, to

@@ -65,7 +65,7 @@ func moves() Kind {
 				},
 				Settled: func(r store.Record) bool {
 					m, on := decode[balancer.Move](r)
-					return on && e.Router.Table().IsComplete(&m)
+					return on && isMoveOver(e.Router.Table(), &m)
 				},
 				Changed: func(_, r store.Record, _ store.Origin) {
 					m, on := decode[balancer.Move](r)
@@ -151,9 +151,14 @@ func moveTenant(c *Call, in *struct {
 	} else if f.Outcome != tenant.Known {
 		return nil, fmt.Errorf("cannot move tenant %s: its state is %s", text.Quote(string(f.Name())), f.Outcome)
 	}
+	release, _, err := c.Table(Moves).Hold(c, []string{fmt.Sprint(f.ID)}) // orders for two services can write the same record
+	if err != nil {
+		return nil, Busy(err.Error())
+	}
+	defer release()
 	var change balancer.MoveChange
 	var keys []string
-	err := c.Order(Moves, func() (list []store.Record, err error) {
+	err = c.Order(Moves, func() (list []store.Record, err error) {
 		change, err = c.Router.Table().PlanMove(balancer.MoveOrder{Tenant: string(f.Name()), ID: f.ID, To: in.To, Service: in.Service, Stay: in.Stay})
 		isAlone := len(c.Store.Standings()) <= 1
 		for _, m := range change.Started {
@@ -209,6 +214,8 @@ func (e *Env) beginMoves(keys []string, tell func()) {
 	}
 }
 
+func isMoveOver(t *balancer.Table, m *balancer.Move) bool { return t.IsComplete(m) || t.IsReplaced(m) }
+
 // settleMax is how many moves one question has.
 const settleMax = 2000
 
@@ -218,7 +225,7 @@ func (e *Env) endMoves(ctx context.Context) {
 	var complete []store.Record
 	t := e.Router.Table()
 	e.Router.EachMove(func(m *balancer.Move) {
-		if t.IsComplete(m) {
+		if isMoveOver(t, m) {
 			complete = append(complete, e.Table(Moves).Get(m.Key()))
 		}
 	})

@@ -143,3 +143,45 @@ var sharedURL = &url.URL{Scheme: "http", Host: "app.test", Path: "/t/acme.com/"}
 
 func (j sharedJar) SetCookies(_ *url.URL, c []*http.Cookie) { j.Jar.SetCookies(sharedURL, c) }
 func (j sharedJar) Cookies(*url.URL) []*http.Cookie         { return j.Jar.Cookies(sharedURL) }
+
+// TestSimultaneousMoves: two operators move a tenant, each in another service and at another peer.
+func TestSimultaneousMoves(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	member, ports := harness.Loopback(harness.StartMember(t, "m", nil).Port), [2]int{harness.FreePort(t), harness.FreePort(t)}
+	var lbs [2]*harness.Jetway
+	for i := range lbs {
+		lbs[i] = harness.Start(t, fmt.Sprintf(`loadbalancer:
+  name: lb%d
+  listeners: [{address: "127.0.0.1:%d"}]
+  admin: {address: "127.0.0.1:%d"}
+standby: {listen: "127.0.0.1:%d", peers: ["127.0.0.1:%d"], key_file: peer.key}
+tenants: {directory: {file: tenants.csv}}
+services:
+  app: {hosts: [app.test], members: [%s], domains: {next0: {members: [%[6]s]}}}
+  api: {hosts: [api.test], members: [%[6]s], domains: {next1: {members: [%[6]s]}}}
+`, i, harness.FreePort(t), harness.FreePort(t), ports[i], ports[1-i], member), harness.WithFile("tenants.csv", "t0,1\nt1,2\nt2,3\nt3,4\n"),
+			harness.WithFile("peer.key", "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=\n"))
+	}
+	for _, lb := range lbs {
+		harness.Eventually(t, "it has its peer", func() bool {
+			_, health := lb.Get("/api/v1/health")
+			return strings.Contains(health, `"peers": 1`) && strings.Contains(health, `"warm": true`)
+		})
+	}
+	for n := range 4 {
+		var operators sync.WaitGroup
+		for i, lb := range lbs {
+			operators.Go(func() {
+				res, err := lb.Operator().Post(fmt.Sprintf("http://localhost/api/v1/tenants/t%d/move?to=next%d", n, i), "", nil)
+				if err != nil || res.Body.Close() != nil || res.StatusCode != 200 {
+					t.Error(res, err)
+				}
+			})
+		}
+		operators.Wait()
+	}
+	if _, list := lbs[0].Get("/api/v1/moves"); strings.Count(list, `"to": "next`) != 8 {
+		t.Errorf("want 8 moves: %s", list)
+	}
+}
