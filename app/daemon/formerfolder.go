@@ -2,10 +2,8 @@ package daemon
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
-	"syscall"
 
 	"github.com/rs/zerolog"
 
@@ -73,14 +71,4 @@ func hasRecords(dir string, kinds ...string) (has bool) {
 	s.Watch(func(kind string, _ store.Record, _ store.Origin) { has = has || slices.Contains(kinds, kind) })
 	s.Read(&store.Folder{Path: filepath.Join(dir, store.FolderName), ReadOnly: true})
 	return has
-}
-
-// isLocked reports whether a process uses a folder for state. It holds the lock for a moment, in which no other can get it.
-func isLocked(dir string) bool {
-	lock, err := os.Open(filepath.Join(dir, lockFile))
-	if err != nil {
-		return false
-	}
-	defer lock.Close()
-	return syscall.Flock(int(lock.Fd()), syscall.LOCK_SH|syscall.LOCK_NB) != nil
 }

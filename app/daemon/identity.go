@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
-	"syscall"
 	"time"
 
 	"jetway/internal/files"
@@ -20,9 +19,6 @@ import (
 
 // nodeFile has the digits of nodeName.
 const nodeFile = "node"
-
-// lockFile is the file whose lock says that a process uses the folder for state.
-const lockFile = "lock"
 
 // nodeName returns the name in the gossip pool: label and eight hexadecimal
 // digits. The digits are made once and stored in stateDir. Without stateDir, or while
@@ -69,29 +65,4 @@ func checkReadable(stateDir, name string) error {
 		return nil
 	}
 	return fmt.Errorf("cannot read saved state: %w; let Jetway read the file, or move it away to start without it", err)
-}
-
-var errStateInUse = errors.New("another Jetway runs with state_dir")
-
-// lockStateDir creates the folder for state and locks it. Two processes that
-// use the same folder would damage each other's state. The lock ends with the
-// process.
-func lockStateDir(dir string) (*os.File, error) {
-	if dir == "" {
-		return nil, errors.New("there is no folder for state; set loadbalancer.state_dir")
-	}
-	if err := files.CreateFolder(dir); err != nil {
-		return nil, fmt.Errorf("cannot create state_dir: %w", err)
-	}
-	// If root starts Jetway, a link must not give another file to the owner of the folder.
-	lock, err := os.OpenFile(filepath.Join(dir, lockFile), os.O_CREATE|os.O_RDWR|syscall.O_NOFOLLOW, 0o600)
-	if err != nil {
-		return nil, fmt.Errorf("cannot use state_dir: %w", err)
-	}
-	files.GiveToFolderOwner(lock)
-	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
-		lock.Close()
-		return nil, fmt.Errorf("%w %q; stop it, or give each a different loadbalancer.name", errStateInUse, dir)
-	}
-	return lock, nil
 }

@@ -59,6 +59,11 @@ func Run(ctx context.Context, file string, logging *Logging) (err error) {
 		log.Error().Str("file", file).Strs("problems", strings.Split(problem.Error(), "\n")).Msg(message)
 		files.SetOutdated(file) // the reloader tries it again and reports the problem
 	}
+	if before == nil && cfg.StateDir != "" {
+		if err := awaitStop(cfg.StateDir, cfg.Proxy.Timeouts.Drain, log); err != nil {
+			return err
+		}
+	}
 	if err := compat.CheckStored(cfg.StateDir); err != nil {
 		return err
 	}
@@ -175,6 +180,9 @@ func (lb *loadBalancer) run(ctx context.Context) error {
 			return err
 		}
 	}
+	if err := lb.before.tryGossipPort(cfg.Gossip); err != nil {
+		return err
+	}
 	lb.logStart(cfg)
 	if lb.before != nil {
 		lb.shareWith(lb.before.state)
@@ -187,6 +195,7 @@ func (lb *loadBalancer) run(ctx context.Context) error {
 		if lb.leaves(untilStop, failed) {
 			return
 		}
+		noteStopping(lb.stateLock)
 		lb.pods.noteStop()
 		lb.manager.Notify("STOPPING=1")
 		if !failed && context.Cause(ctx) != errGuardDied {

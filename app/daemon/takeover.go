@@ -1,14 +1,19 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"jetway/app/admin"
@@ -190,6 +195,24 @@ func (g exclusiveGossip) Run(ctx context.Context, env discovery.Env, publish fun
 		defer g.lb.exclusive.Done()
 		return g.Gossip.Run(ctx, env, publish)
 	})(ctx)
+}
+
+// tryGossipPort returns an error if gossip could not begin. By then the other process has let go, and both would end.
+func (p *predecessor) tryGossipPort(cfg *gossip.Config) error {
+	if p == nil || cfg == nil {
+		return nil
+	}
+	_, port, _ := net.SplitHostPort(cfg.Bind) // it is valid
+	mayBeOurs := p.GossipBind == nil || strings.HasSuffix(*p.GossipBind, ":"+port)
+	check := func(socket io.Closer, err error) error {
+		if err == nil {
+			return socket.Close()
+		} else if mayBeOurs && errors.Is(err, syscall.EADDRINUSE) {
+			return nil
+		}
+		return fmt.Errorf("cannot use gossip.bind: %v", err)
+	}
+	return cmp.Or(check(net.Listen("tcp", cfg.Bind)), check(net.ListenPacket("udp", cfg.Bind)))
 }
 
 // gossipNode identifies this load balancer in the gossip pool. If it stays the same in an

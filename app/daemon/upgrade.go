@@ -47,6 +47,7 @@ type inheritance struct {
 	Members     map[string]discovery.MemberList
 	Addresses   map[string][]netip.Addr // of the members' host names
 	GossipNodes []netip.AddrPort
+	GossipBind  *string                  // empty: no gossip; nil: not known, as from 0.3.0
 	Ejected     map[string]time.Duration // by an operator: member and remaining time
 }
 
@@ -330,9 +331,9 @@ func (lb *loadBalancer) handOverTo(ctx context.Context, l *processLink) (next su
 	stop := context.AfterFunc(ctx, func() { l.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
 	own := inheritance{Protocol: upgradeProtocol, Node: lb.node, CookieKey: lb.sessions.secretInMemory(), Members: lb.members.CurrentLists(),
-		Addresses: lb.members.CurrentAddresses(), Ejected: lb.router.EjectedByOperators()}
+		Addresses: lb.members.CurrentAddresses(), Ejected: lb.router.EjectedByOperators(), GossipBind: new("")}
 	if lb.gossip != nil {
-		own.GossipNodes = lb.gossip.NodeAddresses()
+		own.GossipNodes, own.GossipBind = lb.gossip.NodeAddresses(), &lb.reloader.current.Load().Gossip.Bind
 	}
 	if err = l.out.Encode(own); err == nil {
 		err = l.in.Decode(&next)

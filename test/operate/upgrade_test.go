@@ -249,6 +249,8 @@ func TestFailedUpgrade(t *testing.T) {
 	f("a mistake in the configuration", "servces")
 	s.WriteFile(t, "loadbalancer.conf", strings.Replace(string(conf), s.addr, strings.TrimPrefix(s.addr, "127.0.0.1"), 1))
 	f("the same port with another IP address", "restart Jetway")
+	s.WriteFile(t, "loadbalancer.conf", strings.Replace(string(conf), "membership:", "membership:\n  gossip: {bind: "+harness.Loopback(harness.StartMember(t, "other", nil).Port)+"}", 1))
+	f("a gossip port that is taken", "cannot use gossip.bind")
 	s.WriteFile(t, "loadbalancer.conf", string(conf))
 	load.Reach(t, load.Done.Load()+2)
 
@@ -331,6 +333,26 @@ func TestCrash(t *testing.T) {
 		t.Fatal(err)
 	}
 	harness.Eventually(t, "both older processes end", func() bool { return strings.Count(s.Log(), "the new process has crashed") == 2 })
+}
+
+// TestStartDuringStop: the next process has the orders of one that still finishes a request.
+func TestStartDuringStop(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	s := startUpgraded(t)
+	c := harness.Dial(t, s.addr)
+	c.Send("POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 1\r\n\r\n")
+	harness.Eventually(t, "the request is in flight", func() bool { return s.Metric("jetway_requests_in_flight") == "1" })
+	s.command(t, "maintenance", "on", "learn")
+	s.Signal(syscall.SIGTERM)
+	harness.Eventually(t, "Jetway stops", func() bool { status, _ := s.Get("/ready"); return status == 503 })
+	next := harness.StartToolIn(t, s.Dir, "env", "STATE_DIRECTORY="+filepath.Join(s.Dir, "state"), "RUNTIME_DIRECTORY="+s.RuntimeDir, harness.Binary(t), "run")
+	harness.Eventually(t, "the next process waits", func() bool { return strings.Contains(next.Log(), "waiting for the previous process") })
+	c.Send("x")
+	harness.Eventually(t, "it is ready", func() bool { return strings.Contains(next.Log(), `"ready"`) })
+	if out := s.command(t, "orders"); !strings.Contains(out, "maintenance off learn") {
+		t.Error(out)
+	}
 }
 
 // TestLongRequest: a request that takes longer than timeouts.drain is cut off. The first

@@ -1,0 +1,78 @@
+package daemon
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"syscall"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"jetway/internal/files"
+)
+
+// lockFile is the file whose lock says that a process uses the folder for state. It has a byte while that process stops.
+const lockFile = "lock"
+
+var errStateInUse = errors.New("another Jetway runs with state_dir")
+
+// lockStateDir creates the folder for state and locks it. Two processes that
+// use the same folder would damage each other's state. The lock ends with the
+// process.
+func lockStateDir(dir string) (*os.File, error) {
+	if dir == "" {
+		return nil, errors.New("there is no folder for state; set loadbalancer.state_dir")
+	}
+	if err := files.CreateFolder(dir); err != nil {
+		return nil, fmt.Errorf("cannot create state_dir: %w", err)
+	}
+	// If root starts Jetway, a link must not give another file to the owner of the folder.
+	lock, err := os.OpenFile(filepath.Join(dir, lockFile), os.O_CREATE|os.O_RDWR|syscall.O_NOFOLLOW, 0o600)
+	if err != nil {
+		return nil, fmt.Errorf("cannot use state_dir: %w", err)
+	}
+	files.GiveToFolderOwner(lock)
+	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
+		lock.Close()
+		return nil, fmt.Errorf("%w %q; stop it, or give each a different loadbalancer.name", errStateInUse, dir)
+	}
+	lock.Truncate(0) // after an error, a second process waits in vain
+	return lock, nil
+}
+
+// noteStopping lets the next process wait for the lock, which can be nil. This needs no room on the disk.
+func noteStopping(lock *os.File) { lock.Truncate(1) }
+
+// stopMargin is how much longer than timeouts.drain a start waits for the end of a stop.
+const stopMargin = time.Minute
+
+// awaitStop waits while the process that has locked a folder finishes its requests. Its ports are free by then, so this one
+// would serve without its tenants and orders.
+func awaitStop(dir string, drain time.Duration, log zerolog.Logger) error {
+	for began, isFirst := time.Now(), true; isStopping(dir); isFirst = false {
+		if isFirst {
+			log.Info().Str("state_dir", dir).Msg("waiting for the previous process, which is stopping")
+		} else if time.Since(began) > drain+stopMargin {
+			return fmt.Errorf("the previous process is still stopping, and uses %q; end it, and start again", dir)
+		}
+		time.Sleep(20 * time.Millisecond)
+	}
+	return nil
+}
+
+func isStopping(dir string) bool {
+	info, err := os.Stat(filepath.Join(dir, lockFile))
+	return err == nil && info.Size() > 0 && isLocked(dir)
+}
+
+// isLocked reports whether a process uses a folder for state. It holds the lock for a moment, in which no other can get it.
+func isLocked(dir string) bool {
+	lock, err := os.Open(filepath.Join(dir, lockFile))
+	if err != nil {
+		return false
+	}
+	defer lock.Close()
+	return syscall.Flock(int(lock.Fd()), syscall.LOCK_SH|syscall.LOCK_NB) == syscall.EWOULDBLOCK
+}
