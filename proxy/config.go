@@ -135,7 +135,7 @@ type Timeouts struct {
 	Connect time.Duration `key:"connect" default:"1s" min:"1ms"`
 	// from the end of the request, of which the kernel can still hold megabytes, to the response headers; gRPC calls can wait for upgrade_idle
 	ResponseHeader time.Duration `key:"response_header" default:"60s"`
-	// without progress of a response body
+	// without progress of a response body; a client must read about 200 KiB in this time, or it counts as gone
 	ResponseIdle time.Duration `key:"response_idle" default:"5m"`
 	// for the whole request, but not for a WebSocket
 	Total time.Duration `key:"total"`
