@@ -151,14 +151,9 @@ func moveTenant(c *Call, in *struct {
 	} else if f.Outcome != tenant.Known {
 		return nil, fmt.Errorf("cannot move tenant %s: its state is %s", text.Quote(string(f.Name())), f.Outcome)
 	}
-	release, _, err := c.Table(Moves).Hold(c, []string{fmt.Sprint(f.ID)}) // orders for two services can write the same record
-	if err != nil {
-		return nil, Busy(err.Error())
-	}
-	defer release()
 	var change balancer.MoveChange
 	var keys []string
-	err = c.Order(Moves, func() (list []store.Record, err error) {
+	err := c.orderInTurn(Moves, fmt.Sprint(f.ID), func() (list []store.Record, err error) {
 		change, err = c.Router.Table().PlanMove(balancer.MoveOrder{Tenant: string(f.Name()), ID: f.ID, To: in.To, Service: in.Service, Stay: in.Stay})
 		isAlone := len(c.Store.Standings()) <= 1
 		for _, m := range change.Started {

@@ -260,7 +260,7 @@ func createToken(c *Call, in *struct {
 		}
 		r.Value += fmt.Sprintf(" %d %s %d %s", f.ID, f.Name(), f.Since, c.issuerOf(f.ID))
 	}
-	err := c.Order(Tokens, func() ([]store.Record, error) {
+	err := c.orderInTurn(Tokens, in.Name, func() ([]store.Record, error) {
 		if _, valid := c.tokensNamed(in.Name); len(valid) > 0 {
 			return nil, conflict(&FieldError{"name", fmt.Errorf("there is a token %s already; revoke it, or choose another name", text.Quote(in.Name))})
 		}

@@ -41,6 +41,9 @@ type Order struct {
 
 func (o *Order) addsNothing() bool { return o.Percent == 0 && len(o.Tenants)+len(o.Plans) == 0 }
 
+// turn is the same for all orders, because several services can have one release.
+const turn = "all"
+
 // Start begins a release.
 func (k *Keeper) Start(ctx context.Context, o Order) (_ Status, round store.Round, err error) {
 	if err := k.requireNewPeers(ctx); err != nil && !o.DryRun {
@@ -49,7 +52,7 @@ func (k *Keeper) Start(ctx context.Context, o Order) (_ Status, round store.Roun
 	var r Record
 	var notes []string
 	var announcement store.Record
-	round, err = k.Table.Order(ctx, store.Order{By: o.By, DryRun: o.DryRun, Plan: func() (_ []store.Record, err error) {
+	round, err = k.Table.Order(ctx, store.Order{By: o.By, DryRun: o.DryRun, Turn: turn, Plan: func() (_ []store.Record, err error) {
 		if last, exists := k.LastOf(o.Service); exists && slices.Contains(k.Router.Table().ServicesWith(last.Service, o.To), o.Service) {
 			o.Service = last.Service // services with the same members have one record
 		}
@@ -359,7 +362,7 @@ func (k *Keeper) requireNewPeers(ctx context.Context) error {
 func (k *Keeper) change(ctx context.Context, o Order, apply func(*Record) ([]string, error)) (Status, store.Round, error) {
 	var r Record
 	var notes []string
-	round, err := k.Table.Order(ctx, store.Order{By: o.By, DryRun: o.DryRun, Plan: func() (_ []store.Record, err error) {
+	round, err := k.Table.Order(ctx, store.Order{By: o.By, DryRun: o.DryRun, Turn: turn, Plan: func() (_ []store.Record, err error) {
 		var exists bool
 		switch r, exists = k.LastOf(o.Service); {
 		case !exists:

@@ -146,3 +146,24 @@ func TestLaterFinishReportsNoAbort(t *testing.T) {
 	k.OnChange = func(r *Record) { t.Errorf("the release is reported as %s", r.State) }
 	k.finishTable.Take(store.Elsewhere, store.Record{Key: "shop", Version: store.Version{Number: 20}, Value: `{"began": 20}`})
 }
+
+// TestSimultaneousOrders: of a finish and an abort at connected peers, only one is confirmed.
+func TestSimultaneousOrders(t *testing.T) {
+	for seed := range uint64(10) {
+		synctest.Test(t, func(t *testing.T) {
+			w := storetest.New(t, seed, func(p *storetest.Process) { p.Value = keeperWith(t, p.Store) })
+			x, y := w.Add("a", "", "a", "b"), w.Add("b", "", "a", "b")
+			a, b := w.Start(x).Value.(*Keeper), w.Start(y).Value.(*Keeper)
+			time.Sleep(time.Second)
+			if _, _, err := a.Start(t.Context(), Order{Service: "shop", To: "green", Percent: 5}); err != nil {
+				t.Fatal(err)
+			}
+			aborted := make(chan error)
+			go func() { _, _, err := b.Abort(t.Context(), Order{Service: "shop"}); aborted <- err }()
+			_, _, err := a.Finish(t.Context(), Order{Service: "shop"})
+			if other := <-aborted; (err == nil) == (other == nil) {
+				t.Errorf("seed %d: finish: %v; abort: %v", seed, err, other)
+			}
+		})
+	}
+}

@@ -21,6 +21,8 @@ type Order struct {
 	// Plan returns the keys to change, with their Value or with Ended. It runs when this load balancer has the
 	// records of those that answer. A Number is the least that the record gets.
 	Plan func() ([]Record, error)
+	// Turn is for a Plan that keeps a part of what it reads. Orders with the same text take turns, also at connected peers.
+	Turn string
 }
 
 // Put returns the Plan of an order that depends on no record.
@@ -45,15 +47,22 @@ func (t *Table) Confirm(ctx context.Context, key string) Round {
 
 // Order gives an order. It counts even if nobody else answers. After an error other than a panic, nothing has changed.
 func (t *Table) Order(ctx context.Context, o Order) (Round, error) {
-	reached := t.CatchUp(ctx)
-	records, err := t.carryOut(ctx, o, reached)
+	records, err := t.carryOut(ctx, o)
 	if err != nil || o.DryRun {
 		return Round{}, err
 	}
 	return t.Confirm(ctx, cmp.Or(records...).Key), nil
 }
 
-func (t *Table) carryOut(ctx context.Context, o Order, reached Round) ([]Record, error) {
+func (t *Table) carryOut(ctx context.Context, o Order) ([]Record, error) {
+	if o.Turn != "" && !o.DryRun {
+		release, _, err := t.Hold(ctx, []string{o.Turn})
+		if err != nil {
+			return nil, fmt.Errorf("%w try again", err)
+		}
+		defer release() // the next one gets the records by its CatchUp
+	}
+	reached := t.CatchUp(ctx)
 	t.ordering.Lock()
 	defer t.ordering.Unlock()
 	records, err := o.Plan()
