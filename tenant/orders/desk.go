@@ -324,7 +324,7 @@ func (r *Record) hasCutover(id string) bool {
 }
 
 // abortWait is how long Abort waits for the places of the tenant, for which each load balancer reads its directory.
-const abortWait = 3 * time.Second
+const abortWait = 4 * time.Second
 
 // Abort ends a cutover without moving the tenant. Only its owner may call it, and never after Finish. The tenant stays paused if it was
 // placed in the new domain meanwhile, because its data is incomplete there.
@@ -336,7 +336,13 @@ func (d *Desk) Abort(ctx context.Context, o Order) (Result, error) {
 	}
 	asking, cancel := context.WithTimeout(ctx, abortWait)
 	defer cancel()
-	r := d.ask(asking, &o, Question{To: p.To, Service: p.Service, Refresh: true, Reload: true, Places: true})
+	q, cannotTell := Question{To: p.To, Service: p.Service, Refresh: true, Reload: true, Places: true}, func(a Answer) bool { return a.RefreshError != "" }
+	r := d.ask(asking, &o, q)
+	if slices.ContainsFunc(r.answers, cannotTell) { // it can be loading large files
+		if again := d.ask(asking, &o, q); len(again.answers) >= len(r.answers) {
+			r = again
+		}
+	}
 	isPlaced := false
 	for _, a := range r.answers {
 		isPlaced = isPlaced || a.routes() != p.Routes && slices.ContainsFunc(p.services(), func(s string) bool {
@@ -346,7 +352,7 @@ func (d *Desk) Abort(ctx context.Context, o Order) (Result, error) {
 	result, err := d.abort(ctx, o, isPlaced)
 	if isPlaced {
 		result.Notes = append(result.Notes, fmt.Sprintf("the tenant was placed in %s meanwhile; undo that or complete the copy, then run \"jetway tenants resume %s\"", p.To, o.Tenant))
-	} else if i := slices.IndexFunc(r.answers, func(a Answer) bool { return a.RefreshError != "" }); i >= 0 {
+	} else if i := slices.IndexFunc(r.answers, cannotTell); i >= 0 {
 		result.Notes = append(result.Notes, fmt.Sprintf("if you have placed the tenant in %s, undo that now, because %s cannot tell: %s", p.To, r.answers[i].Name, r.answers[i].RefreshError))
 	}
 	return result, err
