@@ -20,8 +20,9 @@ import (
 // believe that Jetway has ended: a container, a shell, or a service manager other than
 // systemd.
 type Follower struct {
-	stop      *os.File // each process reads one byte if it must stop
-	processes *os.File // each process writes its ID when it takes over
+	stop      *os.File                  // each process reads one byte if it must stop
+	processes *os.File                  // each process writes its ID when it takes over
+	end       func() syscall.WaitStatus // the system tells it only once
 
 	mu  sync.Mutex // guards pid
 	pid int        // of the load balancer
@@ -55,7 +56,7 @@ func (f *Follower) Start(c *exec.Cmd, lock *os.File) error {
 		f.close()
 		return err
 	}
-	f.pid = c.Process.Pid
+	f.pid, f.end = c.Process.Pid, sync.OnceValue(f.awaitEnd)
 	return nil
 }
 
@@ -93,7 +94,9 @@ func (f *Follower) PID() int {
 
 // AwaitEnd waits for the end of the load balancer. Other processes are also children of
 // this one: those that it has replaced, and new ones that did not work.
-func (f *Follower) AwaitEnd() (status syscall.WaitStatus) {
+func (f *Follower) AwaitEnd() syscall.WaitStatus { return f.end() }
+
+func (f *Follower) awaitEnd() (status syscall.WaitStatus) {
 	for {
 		pid, err := syscall.Wait4(-1, &status, 0, nil)
 		if err != nil && !errors.Is(err, syscall.EINTR) || err == nil && pid == f.PID() {

@@ -59,18 +59,16 @@ func Run(ctx context.Context, file string, logging *Logging) (err error) {
 		log.Error().Str("file", file).Strs("problems", strings.Split(problem.Error(), "\n")).Msg(message)
 		files.SetOutdated(file) // the reloader tries it again and reports the problem
 	}
-	if before == nil && cfg.StateDir != "" {
-		if err := awaitStop(cfg.StateDir, cfg.Proxy.Timeouts.Drain, log); err != nil {
-			return err
-		}
-	}
+	needsState := before == nil && awaitStop(cfg, log) || before != nil && before.stateLock != nil && cfg.StateDir != ""
 	if err := compat.CheckStored(cfg.StateDir); err != nil {
 		return err
 	}
 	warnOfNewName(cfg, log)
 	self := identity{before: before, stateDir: cfg.StateDir}
 	lock, err := before.lockStateDir(cfg.StateDir)
-	if err != nil {
+	if err != nil && needsState {
+		return err
+	} else if err != nil {
 		if errors.Is(err, errStateInUse) { // else it may be read-only, and its orders still count
 			self.stateDir = ""
 		}

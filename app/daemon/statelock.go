@@ -10,6 +10,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"jetway/app/config"
 	"jetway/internal/files"
 )
 
@@ -50,21 +51,19 @@ const stopMargin = time.Minute
 
 // awaitStop waits while the process that has locked a folder finishes its requests. Its ports are free by then, so this one
 // would serve without its tenants and orders.
-func awaitStop(dir string, drain time.Duration, log zerolog.Logger) error {
-	for began, isFirst := time.Now(), true; isStopping(dir); isFirst = false {
-		if isFirst {
-			log.Info().Str("state_dir", dir).Msg("waiting for the previous process, which is stopping")
-		} else if time.Since(began) > drain+stopMargin {
-			return fmt.Errorf("the previous process is still stopping, and uses %q; end it, and start again", dir)
+func awaitStop(cfg *config.Config, log zerolog.Logger) (hasWaited bool) {
+	for end := time.Now().Add(cfg.Proxy.Timeouts.Drain + stopMargin); isStopping(cfg.StateDir, cfg.File) && time.Now().Before(end); hasWaited = true {
+		if !hasWaited {
+			log.Info().Str("state_dir", cfg.StateDir).Msg("waiting for the previous process, which is stopping")
 		}
 		time.Sleep(20 * time.Millisecond)
 	}
-	return nil
+	return hasWaited
 }
 
-func isStopping(dir string) bool {
+func isStopping(dir, file string) bool {
 	info, err := os.Stat(filepath.Join(dir, lockFile))
-	return err == nil && info.Size() > 0 && isLocked(dir)
+	return dir != "" && err == nil && (info.Size() > 0 || string(readRecord(dir)) == startRecord(file, true)) && isLocked(dir) // 0.3.0 writes only the record
 }
 
 // isLocked reports whether a process uses a folder for state. It holds the lock for a moment, in which no other can get it.

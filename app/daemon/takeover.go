@@ -193,11 +193,14 @@ func (g exclusiveGossip) Run(ctx context.Context, env discovery.Env, publish fun
 	return g.lb.exclusivelyFrom(g.lb.gossipFree, func(ctx context.Context) error {
 		g.lb.exclusive.Add(1)
 		defer g.lb.exclusive.Done()
+		if g.lb.before != nil {
+			g.KeepTrying()
+		}
 		return g.Gossip.Run(ctx, env, publish)
 	})(ctx)
 }
 
-// tryGossipPort returns an error if gossip could not begin. By then the other process has let go, and both would end.
+// tryGossipPort returns an error if gossip could not get its port, as far as that shows before the other process lets go.
 func (p *predecessor) tryGossipPort(cfg *gossip.Config) error {
 	if p == nil || cfg == nil {
 		return nil

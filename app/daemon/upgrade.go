@@ -391,6 +391,11 @@ func (lb *loadBalancer) leaveTo(next successor, l *processLink) {
 			close(lb.nextStops)
 			return
 		}
+		if lb.follower != nil && lb.follower.PID() != next.PID { // that one was replaced too
+			if close(lb.nextStops); lb.follower.AwaitEnd() == 0 {
+				return
+			}
+		}
 		// The service manager starts Jetway again only when all of its processes have
 		// ended.
 		lb.log.Error().Int("pid", next.PID).Msg("the new process has crashed; this one ends at once, so that Jetway can start again")

@@ -50,7 +50,7 @@ const (
 type Config struct {
 	// UDP and TCP
 	Bind string `key:"bind,required,restart" is:"IP:port"`
-	// the address that other nodes connect to; empty: bind
+	// the address that other nodes connect to; empty: bind, or for 0.0.0.0 a private address of this machine
 	Advertise string `key:"advertise,restart" is:"IP:port"`
 	// at least two addresses of load balancers or members; the own one may be among them
 	Join []string `key:"join" is:"host:port"`
@@ -238,6 +238,9 @@ func (g *Gossip) NodeAddresses() []netip.AddrPort { return g.serf.nodes.addresse
 // KeepNode makes Run end without leaving the gossip pool, because another process
 // continues at once with the same name and address.
 func (g *Gossip) KeepNode() { g.serf.keepsNode.Store(true) }
+
+// KeepTrying lets Run wait for its address instead of failing, for a process that has clients already. Call it before Run.
+func (g *Gossip) KeepTrying() { g.serf.keepsTrying = true }
 
 // Status returns the state of gossip.
 func (g *Gossip) Status() GossipStatus { return g.serf.status() }

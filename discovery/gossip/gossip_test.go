@@ -349,3 +349,21 @@ func TestEncodedSizeIsSerfs(t *testing.T) {
 	many["y"] = strings.Repeat("y", 32)
 	f(many)
 }
+
+func TestKeepTrying(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	other, err := net.Listen("tcp", harness.Loopback(harness.FreePort(t)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	g, err := New(Config{Bind: other.Addr().String()}, Identity{Node: "lb"}, nil, testLog(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	g.KeepTrying()
+	inBackground(t, "lb", func(ctx context.Context) error { return g.Run(ctx, discovery.Env{}, func(discovery.Found) {}) })
+	harness.Eventually(t, "it says why it is down", func() bool { return strings.Contains(g.Status().LastError, "in use") })
+	other.Close()
+	harness.Eventually(t, "it runs", func() bool { st := g.Status(); return !st.StartedAt.IsZero() && st.LastError == "" })
+}

@@ -75,6 +75,7 @@ type serfRunner struct {
 	started          chan struct{}    // closed when current is set
 	ended            chan struct{}    // closed when run has returned
 
+	keepsTrying bool                        // see Gossip.KeepTrying
 	keepsNode   atomic.Bool                 // do not leave the gossip pool at the end
 	current     atomic.Pointer[runningSerf] // nil: Serf is not running
 	multicast   *multicast                  // finds other nodes; nil: not used. Set before it is used
@@ -121,6 +122,15 @@ func (p *serfRunner) run(ctx context.Context, tags map[string]string, farewell f
 		return err
 	}
 	s, err := p.start(tags)
+	if err != nil && p.keepsTrying {
+		p.log.Error().Err(err).Msg("cannot start gossip; using the last known members, and trying again")
+		for ; err != nil; s, err = p.start(tags) {
+			if p.recordError(err); !loop.Pause(ctx, time.Second) {
+				return nil
+			}
+		}
+		p.lastError.Store(nil)
+	}
 	if err != nil {
 		return err
 	}

@@ -251,6 +251,8 @@ func TestFailedUpgrade(t *testing.T) {
 	f("the same port with another IP address", "restart Jetway")
 	s.WriteFile(t, "loadbalancer.conf", strings.Replace(string(conf), "membership:", "membership:\n  gossip: {bind: "+harness.Loopback(harness.StartMember(t, "other", nil).Port)+"}", 1))
 	f("a gossip port that is taken", "cannot use gossip.bind")
+	s.WriteFile(t, "loadbalancer.conf", strings.Replace(string(conf), "  timeouts:", "  state_dir: loadbalancer.conf/state\n  timeouts:", 1))
+	f("a state folder that cannot be made", "state_dir")
 	s.WriteFile(t, "loadbalancer.conf", string(conf))
 	load.Reach(t, load.Done.Load()+2)
 
@@ -333,6 +335,30 @@ func TestCrash(t *testing.T) {
 		t.Fatal(err)
 	}
 	harness.Eventually(t, "both older processes end", func() bool { return strings.Count(s.Log(), "the new process has crashed") == 2 })
+}
+
+// TestCrashOfReplacedProcess: the first and the newest process go on.
+func TestCrashOfReplacedProcess(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	s := startUpgraded(t)
+	upgrade := func() int {
+		if out, err := s.Upgrade(t); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+		return s.Current()
+	}
+	second := upgrade()
+	s.websocket(t)
+	upgrade()
+	if err := syscall.Kill(second, syscall.SIGKILL); err != nil {
+		t.Fatal(err)
+	}
+	harness.Eventually(t, "its parent has noticed it", func() bool { return syscall.Kill(second, 0) != nil })
+	upgrade()
+	if code := s.Stop(); code != 0 {
+		t.Errorf("the exit code is %d", code)
+	}
 }
 
 // TestStartDuringStop: the next process has the orders of one that still finishes a request.
