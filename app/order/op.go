@@ -215,7 +215,9 @@ func (op *Op) Run(c *Call) (Response, error) {
 	}
 	mistyped, hint := op.mistypedNames(c) // first, because the order makes them known
 	r, err := op.run(c)
-	if err != nil {
+	if errors.Is(err, store.ErrHeld) {
+		return nil, Busy(store.ErrHeld.Error())
+	} else if err != nil {
 		if hint != "" {
 			err = fmt.Errorf("%w%s", err, hint)
 		}

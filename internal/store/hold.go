@@ -50,6 +50,7 @@ func (t *Table) Hold(ctx context.Context, keys []string) (release func(), isWhol
 	release = func() { s.holds.release(&q) }
 	began := time.Now()
 	for pause := time.Millisecond; ; pause = min(2*pause, 64*time.Millisecond) {
+		triedAt := time.Now()
 		if s.holds.take(&q) {
 			round := s.askPatiently(ctx, Question{Topic: topicHeld, Body: body, Reach: t.Reach, isUrgent: true}) // it waits longer than CatchUp, because a slow peer can hold a key
 			isFree := ctx.Err() == nil && !slices.ContainsFunc(round.Answers, func(a Answer) bool { return len(a.Body) > 0 && !a.IsEarlier })
@@ -65,7 +66,8 @@ func (t *Table) Hold(ctx context.Context, keys []string) (release func(), isWhol
 			}
 			release()
 		}
-		if time.Since(began) >= holdPatience || !loop.Pause(ctx, pause/2+rand.N(pause)) {
+		spread := pause + min(4*time.Since(triedAt), 2*time.Second) // two that come back within one round would both step back again
+		if time.Since(began) >= holdPatience || !loop.Pause(ctx, pause/2+rand.N(spread)) {
 			return nil, false, ErrHeld
 		}
 	}

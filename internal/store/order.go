@@ -58,7 +58,7 @@ func (t *Table) carryOut(ctx context.Context, o Order) ([]Record, error) {
 	if o.Turn != "" && !o.DryRun {
 		release, _, err := t.Hold(ctx, []string{o.Turn})
 		if err != nil {
-			return nil, fmt.Errorf("%w try again", err)
+			return nil, err
 		}
 		defer release() // the next one gets the records by its CatchUp
 	}

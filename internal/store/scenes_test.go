@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -272,6 +273,29 @@ func TestOrdersWaitOnceForPeerThatStops(t *testing.T) {
 		if heir != "a" {
 			t.Errorf("the heir is %q", heir)
 		}
+	})
+}
+
+func TestDistantPeersTakeTurns(t *testing.T) {
+	scene(t, false, setUp, func(t *testing.T, w *storetest.World, a, b *storetest.Host) {
+		w.Distance.Store(int64(150 * time.Millisecond))
+		var refused atomic.Int32
+		for range 20 {
+			var operators sync.WaitGroup
+			for _, h := range []*storetest.Host{a, b} {
+				operators.Go(func() {
+					if _, err := of(h.Process).orders.Order(t.Context(), store.Order{Turn: "k", Plan: store.Put(store.Record{Key: "k", Value: h.Name})}); err != nil {
+						refused.Add(1)
+					}
+				})
+			}
+			operators.Wait()
+		}
+		if n := refused.Load(); n > 4 { // the pauses are random
+			t.Errorf("%d of 40 orders were refused", n)
+		}
+		w.Distance.Store(0)
+		time.Sleep(time.Second) // for the messages on their way
 	})
 }
 

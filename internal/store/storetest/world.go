@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -31,6 +32,7 @@ type World struct {
 	Database *Database // of the processes that start; nil: none
 	// HidesAbsent lets gossip name only the hosts that are connected.
 	HidesAbsent bool
+	Distance    atomic.Int64 // nanoseconds that each message needs in addition
 
 	ctx     context.Context
 	random  *mathrand.Rand
@@ -247,6 +249,7 @@ func (p *Process) Contacts() (list []store.Contact) {
 // travel takes a message from a process to a host, and returns the process there; nil: it is lost.
 func (w *World) travel(from *Process, to *Host) *Process {
 	w.Sleep(20 * time.Millisecond)
+	time.Sleep(time.Duration(w.Distance.Load()))
 	w.Lock()
 	defer w.Unlock()
 	if from.Host.Process != from || from.Host.Cut[to] || w.Lossy && w.random.IntN(30) == 0 {
