@@ -108,9 +108,15 @@ part_sharing() {
   step "fair sharing simulated at full size" env JETWAY_LONG=1 go test -count=1 -timeout 90m -v ./balancer/fair
 }
 
-part_orders() {
+part_cutovers() {
   step "pauses and cutovers: PostgreSQL, sites, a failure at each step, 5,000 simulated scenes" cutovers
+}
+
+part_orders() {
   step "orders: 100 runs with random faults, and 5,000 simulated ones" orders
+}
+
+part_releases() {
   step "releases: seeded scenes, 100 rounds each" env JETWAY_LONG=1 go test -count=1 -timeout 120m -v ./app/release
 }
 
@@ -165,7 +171,7 @@ part_fuzz() {
   step "fuzzing, $fuzztime each" fuzz_all "$fuzztime"
 }
 
-parts=(build races http loops tenants sharing orders members standby certificates operate kubernetes mixed speed fuzz)
+parts=(build races http loops tenants sharing cutovers orders releases members standby certificates operate kubernetes mixed speed fuzz)
 for part in "$@"; do
   declare -F "part_$part" >/dev/null || { printf 'there is no part "%s"; expected some of: %s\n' "$part" "${parts[*]}" >&2; exit 2; }
 done
