@@ -19,6 +19,7 @@ type MoveOrder struct {
 	To      string // domain; empty: undo the current move
 	Service string // empty: all that have the domain
 	Stay    time.Duration
+	IsApart bool // a peer is silent, and can move the tenant in another service meanwhile
 }
 
 // MoveChange is what a MoveOrder changes.
@@ -99,7 +100,7 @@ func (p *movePlan) make() error {
 	}
 	switch {
 	case len(p.moves) > 0:
-		p.replaceCurrent()
+		p.replaceCurrent(p.IsApart && len(hosts) > 1)
 		return nil
 	case p.isThere:
 		return fmt.Errorf("tenant %q is already in domain %s", p.Tenant, p.To)
@@ -217,8 +218,8 @@ func (p *movePlan) planHost(m *Move, h *Host, old *Cluster, current *activeMove)
 }
 
 // replaceCurrent ends the tenant's moves in the services of the new ones. If the result can be
-// said by one move without a service, it takes that form, which peers of earlier releases know.
-func (p *movePlan) replaceCurrent() {
+// said by one move without a service, it takes that form, which peers of earlier releases know, unless perService is set.
+func (p *movePlan) replaceCurrent(perService bool) {
 	var services []string
 	for _, m := range p.moves {
 		services = append(services, m.Service)
@@ -242,7 +243,7 @@ func (p *movePlan) replaceCurrent() {
 	}
 	one := p.moves[0]
 	one.Service = ""
-	if len(p.ended) == len(current) && len(p.kept) == 0 && slices.Equal(p.table.servicesOf(&one), services) &&
+	if !perService && len(p.ended) == len(current) && len(p.kept) == 0 && slices.Equal(p.table.servicesOf(&one), services) &&
 		!slices.ContainsFunc(p.moves, func(m Move) bool { return m.From != one.From || m.To != one.To }) {
 		p.moves = []Move{one}
 	}

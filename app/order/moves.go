@@ -153,9 +153,20 @@ func moveTenant(c *Call, in *struct {
 	}
 	var change balancer.MoveChange
 	var keys []string
-	err := c.orderInTurn(Moves, fmt.Sprint(f.ID), func() (list []store.Record, err error) {
-		change, err = c.Router.Table().PlanMove(balancer.MoveOrder{Tenant: string(f.Name()), ID: f.ID, To: in.To, Service: in.Service, Stay: in.Stay})
-		isAlone := len(c.Store.Standings()) <= 1
+	var ofAllServices store.Record
+	kept := func() (list []store.Record) {
+		for _, m := range change.Kept {
+			version := store.Later(ofAllServices, c.Table(Moves).Get(m.Key())).Version
+			version.Step++
+			list = append(list, store.Record{Key: m.Key(), Version: version, Value: encode(m), By: ofAllServices.By})
+		}
+		return list
+	}
+	err := c.give(Moves, store.Order{Turn: fmt.Sprint(f.ID), Kept: kept, Plan: func() (list []store.Record, err error) {
+		all := c.Store.Standings()
+		isApart := slices.ContainsFunc(all, func(s store.Standing) bool { return !s.IsConnected && (s.Site == "" || s.Site == *c.Book.Site.Load()) })
+		change, err = c.Router.Table().PlanMove(balancer.MoveOrder{Tenant: string(f.Name()), ID: f.ID, To: in.To, Service: in.Service, Stay: in.Stay, IsApart: isApart})
+		ofAllServices = c.Table(Moves).Get((&balancer.Move{ID: f.ID}).Key())
 		for _, m := range change.Started {
 			for _, service := range m.Services {
 				notes, err := c.Router.Table().CheckProtection(service, m.From, m.To, in.Force || in.To == "") // one can always go back
@@ -164,17 +175,15 @@ func moveTenant(c *Call, in *struct {
 				}
 				change.Notes = append(change.Notes, c.Router.Table().OwnHostsLost(service, m.From, m.To)...)
 			}
-			m.Begun = isAlone
-			list, keys = append(list, store.Record{Key: m.Key(), Value: encode(m.Move)}), append(keys, m.Key())
-		}
-		for _, m := range change.Kept {
-			list = append(list, store.Record{Key: m.Key(), Value: encode(m)})
+			m.Begun = len(all) <= 1
+			list = append(list, store.Record{Key: m.Key(), Version: store.Version{Number: ofAllServices.Number + 1}, Value: encode(m.Move)})
+			keys = append(keys, m.Key())
 		}
 		for _, m := range change.Ended {
 			list = append(list, store.Record{Key: m.Key(), Ended: true})
 		}
 		return list, err
-	})
+	}})
 	if err != nil {
 		return nil, err
 	}

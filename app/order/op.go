@@ -296,12 +296,13 @@ func (c *Call) directoryHas(name string) bool {
 // Order gives an order of a kind, unless this is a dry run. It returns when the order is saved and all others have it, as
 // far as they can.
 func (c *Call) Order(kind string, plan func() ([]store.Record, error)) error {
-	return c.orderInTurn(kind, "", plan)
+	return c.give(kind, store.Order{Plan: plan})
 }
 
-// orderInTurn is Order with a store.Order.Turn.
-func (c *Call) orderInTurn(kind, turn string, plan func() ([]store.Record, error)) (err error) {
-	c.round, err = c.Table(kind).Order(c, store.Order{By: c.By, DryRun: c.dryRun, Turn: turn, Plan: plan})
+// give is Order for one that has more than a Plan.
+func (c *Call) give(kind string, o store.Order) (err error) {
+	o.By, o.DryRun = c.By, c.dryRun
+	c.round, err = c.Table(kind).Order(c, o)
 	return err
 }
 

@@ -170,8 +170,6 @@ func (c *Call) changeStored(edit func(*stored.Draft) error, before func(*store.B
 		return conflict(&FieldError{fieldOfClaim(taken.Kind), err})
 	case errors.Is(err, stored.ErrLeaving):
 		return Busy(err.Error() + "; use another one, or")
-	case errors.Is(err, store.ErrHeld):
-		return Busy(err.Error())
 	case errors.Is(err, stored.ErrNotJoined):
 		return &Refusal{http.StatusServiceUnavailable, fmt.Errorf(`%w; start them, or take them out of standby.peers or sites and run "jetway peers forget" for those that "jetway peers" still lists`, err)}
 	case isSilent:

@@ -260,13 +260,13 @@ func createToken(c *Call, in *struct {
 		}
 		r.Value += fmt.Sprintf(" %d %s %d %s", f.ID, f.Name(), f.Since, c.issuerOf(f.ID))
 	}
-	err := c.orderInTurn(Tokens, in.Name, func() ([]store.Record, error) {
+	err := c.give(Tokens, store.Order{Turn: in.Name, Plan: func() ([]store.Record, error) {
 		if _, valid := c.tokensNamed(in.Name); len(valid) > 0 {
 			return nil, conflict(&FieldError{"name", fmt.Errorf("there is a token %s already; revoke it, or choose another name", text.Quote(in.Name))})
 		}
 		r.Number = c.tokenRevokedAt(in.Name) + 1 // the clock of a peer can be ahead
 		return []store.Record{r}, nil
-	})
+	}})
 	if err != nil {
 		return nil, err
 	}

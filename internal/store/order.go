@@ -21,6 +21,9 @@ type Order struct {
 	// Plan returns the keys to change, with their Value or with Ended. It runs when this load balancer has the
 	// records of those that answer. A Number is the least that the record gets.
 	Plan func() ([]Record, error)
+	// Kept returns, after Plan, what goes on of earlier orders under other keys. These records bring their own Version, so that
+	// they replace no order that this load balancer lacks. It can be nil.
+	Kept func() []Record
 	// Turn is for a Plan that keeps a part of what it reads. Orders with the same text take turns, also at connected peers.
 	Turn string
 }
@@ -77,6 +80,9 @@ func (t *Table) carryOut(ctx context.Context, o Order) ([]Record, error) {
 			r, next := &records[i], t.nextVersion(records[i].Key)
 			next.Number = max(next.Number, r.Number)
 			r.Version, r.By = next, o.By
+		}
+		if o.Kept != nil {
+			return append(o.Kept(), records...), nil
 		}
 		return records, nil
 	})

@@ -41,7 +41,7 @@ type Config struct {
 	// how long browsers must use only HTTPS for these hosts, such as 1y; Jetway sends Strict-Transport-Security over
 	// HTTPS; 0s: not sent
 	HSTS HSTS `key:"hsts" is:"age"`
-	// `NAME: value`, set in all responses but Jetway's errors, in place of the headers with these names; `""` only removes
+	// `NAME: value`, set in all responses (in Jetway's errors, only `Strict-Transport-Security`), in place of the headers with these names; `""` only removes
 	// them; no placeholders, and not in 103
 	ResponseHeaders ResponseHeaders `key:"response_headers" is:"headers"`
 	// `NAME: value`, set in the requests to members, in place of the client's headers with these names; also

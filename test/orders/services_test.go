@@ -35,3 +35,32 @@ func TestPeerLacksService(t *testing.T) {
 		t.Errorf("cannot end a state: %s", r.text)
 	}
 }
+
+// TestMovesOfBothSides: after a partition, a tenant is in each service where the last move for that service has sent it.
+func TestMovesOfBothSides(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	f := newFleet(t, "", "").start()
+	a, b := f.all[0], f.all[1]
+	order := func(at *balancer, path string) {
+		t.Helper()
+		if err := at.post(path).err(); err != nil {
+			t.Fatalf("%s: %v", path, err)
+		}
+	}
+	order(a, "/tenants/moved/move?to=b")
+	f.cut(harness.Closed, a, b)
+	order(a, "/tenants/acme/move?to=b")
+	order(b, "/tenants/acme/move?to=shopc")
+	order(a, "/tenants/moved/move?to=c")
+	order(b, "/tenants/moved/move?to=shopb")
+	f.heal()
+	f.settle()
+	for _, at := range f.all {
+		for host, want := range map[string]string{"acme.app": "b", "acme.shop": "c", "moved.app": "c", "moved.shop": "b"} {
+			if got := at.get(host + ".test"); got != want {
+				t.Errorf("%s sends %s to %s, want %s", at.name, host, got, want)
+			}
+		}
+	}
+}
