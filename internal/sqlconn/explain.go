@@ -120,7 +120,7 @@ func lastsForSession(err error) bool {
 // isFull reports whether the server has refused a login because it, or the user, has too many connections.
 func isFull(err error) bool {
 	if e, ok := errors.AsType[*pq.Error](err); ok {
-		return e.Code == "53300"
+		return e.Code == "53300" || e.Code == "08P01" && strings.HasPrefix(e.Message, "no more connections allowed") // the second is from PgBouncer
 	}
 	e, ok := errors.AsType[*mysql.MySQLError](err)
 	return ok && slices.Contains([]uint16{1040, 1203, 1226}, e.Number)

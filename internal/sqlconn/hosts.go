@@ -101,6 +101,10 @@ func (h *hosts) connectTo(ctx context.Context, one *host) (*conn, error) {
 	defer cancel()
 	d := &dialer{keepAlive: h.keepAlive, isGreeting: h.isGreeting, login: ctx}
 	inner, err := one.tryLogin(ctx, d)
+	if err == nil && len(h.all) > 1 && inner.(driverConn).Ping(context.Background()) != nil { // d ends it in time
+		inner.Close()
+		err = errors.New("it takes logins but no statements, like a PgBouncer without its server")
+	}
 	isInTime := d.endLogin()
 	switch {
 	case err == nil && isInTime:

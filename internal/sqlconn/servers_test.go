@@ -1,6 +1,7 @@
 package sqlconn
 
 import (
+	"context"
 	"database/sql"
 	"encoding/binary"
 	"fmt"
@@ -62,7 +63,11 @@ func servePostgres(t *testing.T, refuse func() (severity, code string)) string {
 		request, ready := make([]byte, 4096), message("Z", "I")
 		c.Read(request)
 		io.WriteString(c, message("R", "\x00\x00\x00\x00")+ready)
-		if c.Read(request); request[0] != 'P' {
+		if c.Read(request); request[0] == 'Q' { // a ping
+			io.WriteString(c, message("I", "")+ready)
+			c.Read(request)
+		}
+		if request[0] != 'P' {
 			return
 		}
 		severity, code := refuse()
@@ -111,6 +116,22 @@ func TestPgBouncerTakesLoginsInVain(t *testing.T) {
 	standby := servePostgres(t, func() (string, string) { return "ERROR", "25006" })
 	checkWrites(t, down+","+servePostgres(t, func() (string, string) { return "", "" }), 0)
 	checkWrites(t, standby+","+servePostgres(t, failOnce("ERROR", "25006")), 3) // the second one is promoted late
+}
+
+func TestPausedPgBouncer(t *testing.T) {
+	t.Parallel()
+	paused := serve(t, func(c net.Conn) {
+		c.Read(make([]byte, 4096))
+		io.WriteString(c, "R\x00\x00\x00\x08\x00\x00\x00\x00Z\x00\x00\x00\x05I")
+		io.Copy(io.Discard, c)
+	})
+	hosts := paused + "," + servePostgres(t, func() (string, string) { return "", "" })
+	db := mustOpen(t, Postgres, "postgres://u@"+hosts+"/d?sslmode=disable&connect_timeout=2", Options{})
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	if _, err := db.ExecContext(ctx, "DELETE FROM t WHERE n = $1", 1); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // serveMySQL lets anyone in. respond returns the number of the error for a statement, or 0.
