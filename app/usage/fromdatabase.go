@@ -303,12 +303,12 @@ func (k *Keeper) lostWithHeir(from time.Time) (notes []string) {
 	return notes
 }
 
-// forgottenWithUsage returns notes on the load balancers whose usage only a database has, and that no bill waits for.
-func (k *Keeper) forgottenWithUsage(from time.Time, reason string) (notes []string) {
+// forgottenWithUsage returns the forgotten load balancers whose usage only a database has.
+func (k *Keeper) forgottenWithUsage(from time.Time) (nodes []string) {
 	for _, b := range k.Store.OfThisSite() {
 		if b.End == store.Forgotten && b.HasDatabase && b.EndedAt >= from.UnixMilli() && k.Store.HeirOf(b) == "" {
-			notes = append(notes, "this lacks "+b.Node+": "+reason)
+			nodes = append(nodes, b.Node)
 		}
 	}
-	return notes
+	return nodes
 }

@@ -245,7 +245,14 @@ func (k *Keeper) usageOfNames(ctx context.Context, q Query) (r Result, err error
 		}
 		r, gone, err = sumUp(q, askAll(), k.history())
 		k.explainLeft(&r, advice)
-		if r.Notes = slices.Concat(k.forgottenWithUsage(q.From, advice), k.lostWithHeir(q.From), k.restoredIn(&q)); u != nil && !k.Store.Joined() {
+		for _, node := range k.forgottenWithUsage(q.From) {
+			if u != nil {
+				r.Missing = append(r.Missing, Missing{node, advice})
+			} else { // the database can be gone for good
+				r.Notes = append(r.Notes, "this lacks "+node+": "+advice)
+			}
+		}
+		if r.Notes = slices.Concat(r.Notes, k.lostWithHeir(q.From), k.restoredIn(&q)); u != nil && !k.Store.Joined() {
 			r.Missing = append(r.Missing, Missing{"the database", "it cannot be used, and this load balancer does not know yet whose usage it has"})
 		} else if u != nil {
 			r.Notes = append(r.Notes, "the database cannot be used, so it may lack usage"+notBySQL)

@@ -117,6 +117,10 @@ func TestRestoreAfterForget(t *testing.T) {
 	if r := a.expectBill("acme", 0); !strings.Contains(r.text, lost) {
 		t.Error(r.text)
 	}
+	pg.Shutdown()
+	if r := a.call("GET", "/usage?from=2020-01", ""); r.status == 200 && len(r.Missing) == 0 {
+		t.Errorf("without the database, the bill counts as whole: %s", r.text)
+	}
 }
 
 // TestRowsAreMissing: a bill warns if the table has lost only some rows of a load balancer that is gone.
