@@ -280,12 +280,14 @@ func (cl *client) do(req *http.Request) (*http.Response, error) {
 	var wasSent atomic.Bool
 	resp, err := cl.http.Do(req.WithContext(httptrace.WithClientTrace(req.Context(), &httptrace.ClientTrace{WroteHeaders: func() { wasSent.Store(true) }})))
 	if isLost := errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || os.IsTimeout(err); isLost && wasSent.Load() && req.Method != http.MethodGet {
-		return nil, fmt.Errorf("%w\nThe request was sent, so it may have taken effect", cl.connectionError(err))
+		return nil, fmt.Errorf("%w\nThe request was sent, so %w", cl.connectionError(err), errMaybeDone)
 	} else if err != nil {
 		return nil, cl.connectionError(err)
 	}
 	return resp, nil
 }
+
+var errMaybeDone = errors.New("it may have taken effect")
 
 // checkFile returns an error if the Jetway at the address uses another file than
 // that of the command. Several configurations can have the same admin address.

@@ -157,10 +157,12 @@ func importToStore(a *apiCall, args []string) error {
 		for done := 0; done == 0 || done < max(len(all), len(removed), len(lost), len(undated)); done += order.ImportBatch {
 			a.progress.set(fmt.Sprintf("%s tenants: %d of %d", map[bool]string{true: "checking", false: "importing"}[isDry], min(done, len(all)), len(all)))
 			var v order.Imported
-			if err := a.importPart(&v, importBody{part(all, done), part(removed, done), part(lost, done), part(undated, done), isDry}); err != nil && (isDry || done == 0) {
+			if err := a.importPart(&v, importBody{part(all, done), part(removed, done), part(lost, done), part(undated, done), isDry}); err != nil && (isDry || done == 0 && !errors.Is(err, errMaybeDone)) {
 				return fmt.Errorf("%s: %w; nothing is imported", args[0], err)
+			} else if err != nil && done == 0 {
+				return fmt.Errorf("%s: %w; you can repeat the command at the same load balancer", args[0], err)
 			} else if err != nil {
-				return fmt.Errorf("%s: %w; the first %d tenants are imported, and you can repeat the command", args[0], err, min(done, len(all)))
+				return fmt.Errorf("%s: %w; the first %d tenants are imported, and you can repeat the command at the same load balancer", args[0], err, min(done, len(all)))
 			}
 			v.Notes = slices.Compact(slices.Sorted(slices.Values(append(v.Notes, sum.Notes...))))
 			sum.Add(v)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"time"
 
 	"jetway/internal/store"
 	"jetway/tenant"
@@ -153,6 +154,7 @@ func importTenants(c *Call, in *struct {
 	var v Imported
 	var all []*stored.Tenant
 	var oldNames map[tenant.ID]string
+	began := time.Now()
 	err = c.changeStored(func(w *stored.Draft) error {
 		for id := range outdated {
 			w.EndCopy(id)
@@ -175,7 +177,11 @@ func importTenants(c *Call, in *struct {
 		c.Book.NoteUndated(removed)
 		for i, t := range all {
 			if s := in.Tenants[i].State; c.isStricter(s, t) {
-				c.Book.RaiseState(b, t.Name, t.ID, *s, c.By)
+				asOf := began
+				if t.IsNew() && c.usesStore() { // no order is older than its tenant
+					asOf = time.Now()
+				}
+				c.Book.RaiseState(b, t.Name, t.ID, *s, c.By, asOf)
 			}
 		}
 	}, func() {
@@ -223,6 +229,10 @@ func (c *Call) followRenames(w *stored.Draft, list []WholeTenant) map[tenant.ID]
 	return oldNames
 }
 
+// importCall is the Idempotency-Key of all imports, and of no request. So if one gets no response and is repeated at a peer, the tenants
+// of the repeat keep their names.
+const importCall = "\nimport"
+
 func (c *Call) importOne(w *stored.Draft, in *WholeTenant, oldNames map[tenant.ID]string, counts *Imported) (t *stored.Tenant, err error) {
 	name, _ := tenant.CleanName(in.Name)
 	if err := (&tenant.Entry{Name: name, ID: tenant.ID(in.ID)}).Check(); err != nil || len(name) != len(in.Name) || len(in.planName()) > tenant.MaxName {
@@ -239,7 +249,11 @@ func (c *Call) importOne(w *stored.Draft, in *WholeTenant, oldNames map[tenant.I
 	case c.isOnlyInOldFile(name, in.ID):
 		return nil, errors.New(`it was deleted after this file was written; remove its line, or run "jetway apply" where it was removed`)
 	case !t.Exists() || t.Name != name:
-		if t, err = w.Create(name, tenant.ID(in.ID), ""); err != nil {
+		call := ""
+		if in.ID == 0 {
+			call = importCall
+		}
+		if t, err = w.Create(name, tenant.ID(in.ID), call); err != nil {
 			if taken, ok := errors.AsType[*stored.TakenError](err); ok && taken.Owner == "" && c.isInFileInUse(name, in.ID) {
 				err = fmt.Errorf(`%w to the store; give it a new one with "jetway tenants set %s --id NUMBER"`, err, name)
 			}

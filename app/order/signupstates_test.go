@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"jetway/tenant"
 	"jetway/tenant/orders"
@@ -97,4 +99,43 @@ func TestDryRunShowsTheState(t *testing.T) {
 	f("POST", "name", "bolt", "suspended")
 	f("PATCH", "tenant", "acme", "suspended")
 	f("PATCH", "tenant", "acme", "active")
+}
+
+// TestSuspensionDuringImport: the import has read the tenant before a peer suspends it, and writes afterwards.
+func TestSuspensionDuringImport(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, a, b := pair(t)
+		importAcme(t, a.Env, tenant.Active)
+		w.Isolate(w.Hosts[1])
+		time.AfterFunc(100*time.Millisecond, func() { b.Book.PutState(nil, "acme", 7, tenant.Suspended, "") })
+		importAcme(t, a.Env, tenant.ReadOnly)
+		w.Heal()
+		time.Sleep(10 * time.Second)
+		if got := a.Book.Get("acme", 7).StateIn("").State; got != tenant.Suspended {
+			t.Errorf("the tenant is %v", got)
+		}
+	})
+}
+
+// TestImportRepeatedAtPeer: the operator goes by the response to the repeat.
+func TestImportRepeatedAtPeer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, a, b := pair(t)
+		importAt := func(c *Call, name string) tenant.ID {
+			c.Param, c.Body = func(Param) string { return "" }, map[string]json.RawMessage{"tenants": []byte(encode([]WholeTenant{{Name: name}}))}
+			if _, err := postTo("/stored-tenants").Run(c); err != nil {
+				t.Fatal(err)
+			}
+			return c.Stored.Named(name).ID
+		}
+		importAt(a, "first") // so both have IDs to give
+		importAt(b, "second")
+		w.Isolate(w.Hosts[1])
+		importAt(a, "acme")
+		want := importAt(b, "acme")
+		w.Heal()
+		if time.Sleep(10 * time.Second); a.Stored.Named("acme").ID != want {
+			t.Errorf("acme has the ID %d, want %d", a.Stored.Named("acme").ID, want)
+		}
+	})
 }

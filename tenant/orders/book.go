@@ -299,13 +299,14 @@ func (b *Book) Merge(idOf func(name string) tenant.ID, records ...*Record) {
 
 // PutState gives a tenant a state in all services, here alone. in can be nil. The caller lets the store confirm this.
 func (b *Book) PutState(in *store.Batch, name string, id tenant.ID, state tenant.State, by string) {
-	in.Add(b.table, b.writes(name, id, b.stateOrder(b.Get(name, id), state, by), false)...)
+	in.Add(b.table, b.writes(name, id, b.stateOrder(b.Get(name, id), state, by, time.Now()), false)...)
 }
 
-// RaiseState is like PutState, but a service keeps its own state if that is at least as strict.
-func (b *Book) RaiseState(in *store.Batch, name string, id tenant.ID, state tenant.State, by string) {
+// RaiseState is like PutState, but a service keeps its own state if that is at least as strict. The order counts as
+// given at asOf, so that it replaces none that a peer has taken since.
+func (b *Book) RaiseState(in *store.Batch, name string, id tenant.ID, state tenant.State, by string, asOf time.Time) {
 	now := b.Get(name, id)
-	next := b.stateOrder(now, state, by)
+	next := b.stateOrder(now, state, by, asOf)
 	for service := range now.States {
 		if own := now.StateIn(service); own.State >= state {
 			own.Number = next.States[""].Number // with a lower one it would end
@@ -316,13 +317,15 @@ func (b *Book) RaiseState(in *store.Batch, name string, id tenant.ID, state tena
 }
 
 // stateOrder returns what gives the tenant of a record a state in all services.
-func (b *Book) stateOrder(now *Record, state tenant.State, by string) *Record {
-	return &Record{States: map[string]State{"": {State: state, Number: b.nextNumber(now), By: by}}, ChangedAt: max(time.Now().UnixMilli(), now.ChangedAt)}
+func (b *Book) stateOrder(now *Record, state tenant.State, by string, at time.Time) *Record {
+	return &Record{States: map[string]State{"": {State: state, Number: b.numberAt(now, at), By: by}}, ChangedAt: max(time.Now().UnixMilli(), now.ChangedAt)}
 }
 
 // nextNumber returns the number for a new order.
-func (b *Book) nextNumber(r *Record) int64 {
-	return max(r.Last()+numberStep, b.NameDeletedAt(r.Tenant)+1, time.Now().UnixMilli())
+func (b *Book) nextNumber(r *Record) int64 { return b.numberAt(r, time.Now()) }
+
+func (b *Book) numberAt(r *Record, at time.Time) int64 {
+	return max(r.Last()+numberStep, b.NameDeletedAt(r.Tenant)+1, at.UnixMilli())
 }
 
 // change stores an order, and then puts it into effect. order gets the current record, and returns what is to be
