@@ -134,11 +134,13 @@ func (d *decoder) checkAccess(order []*filter.Rule, users []*clusterAt, ways map
 			if own.responds || ruleMentions(r, key) && (k.route == "" || k.route == route) { // saves the search
 				continue
 			}
-			if guard := later[k].overlapping(own); guard != nil && !(ruleMentions(r, key) && leadsAsMeant(r, guard, ways, users)) {
-				if key == "respond" && isExceptionForPlans(r, guard) {
+			guard := later[k].overlapping(own, nil)
+			if guard != nil && key == "respond" && isExceptionForPlans(r, guard) {
+				if guard = later[k].overlapping(own, isExceptionForPlans); guard == nil {
 					access.Openings = append(access.Openings, ruleKey(r, key))
-					continue
 				}
+			}
+			if guard != nil && !(ruleMentions(r, key) && leadsAsMeant(r, guard, ways, users)) {
 				name, expected := key, key+" in this rule too: with that value, another one, or off if that is meant"
 				if k.route != "" {
 					name, expected = "domain or sub_domain", key+" in this rule too: that one, or the usual one if that is meant"
@@ -248,7 +250,7 @@ func (g *guards) add(r *rulePaths) { g.addAt(r.pathKey(), r) }
 func (g *guards) addAt(key string, r *rulePaths) {
 	m := &r.Match
 	isSame := func(other *rulePaths) bool {
-		return other.Match.Regex == m.Regex && slices.Equal(other.Match.Methods, m.Methods)
+		return other.Match.Regex == m.Regex && slices.Equal(other.Match.Methods, m.Methods) && slices.Equal(other.Match.Plans, m.Plans)
 	}
 	switch {
 	case m.Regex != "" && !slices.ContainsFunc(g.byPattern, isSame):
@@ -273,11 +275,13 @@ func (r *rulePaths) pathKey() string {
 	return strings.ToLower(r.Match.Folder())
 }
 
-// overlapping returns a guard that can match a request of r, which comes before all of them; nil: there is none.
-func (g *guards) overlapping(r *rulePaths) *filter.Rule {
-	sharesMethod := func(guard *rulePaths) bool {
-		a, b := guard.AllMethods(), r.AllMethods()
-		return a == nil || b == nil || slices.ContainsFunc(a, func(method string) bool { return slices.Contains(b, method) })
+// overlapping returns a guard that can match a request of r, which comes before all of them; nil: there is none. except can be nil.
+func (g *guards) overlapping(r *rulePaths, except func(r, guard *filter.Rule) bool) *filter.Rule {
+	overlap := func(a, b []string) bool {
+		return len(a) == 0 || len(b) == 0 || slices.ContainsFunc(a, func(item string) bool { return slices.Contains(b, item) })
+	}
+	counts := func(guard *rulePaths) bool {
+		return overlap(guard.AllMethods(), r.AllMethods()) && overlap(guard.Match.Plans, r.Match.Plans) && (except == nil || !except(r.Rule, guard.Rule))
 	}
 	keys := []string{r.pathKey()}
 	for folder := strings.TrimPrefix(keys[0], "="); ; folder = folder[:strings.LastIndexByte(folder, '/')] {
@@ -286,13 +290,13 @@ func (g *guards) overlapping(r *rulePaths) *filter.Rule {
 		}
 	}
 	for _, key := range keys {
-		if i := slices.IndexFunc(g.byPath[key], sharesMethod); i >= 0 {
+		if i := slices.IndexFunc(g.byPath[key], counts); i >= 0 {
 			return g.byPath[key][i].Rule
 		}
 	}
 	short, hasSlash := strings.CutSuffix(r.Match.Path, "/")
 	for _, guard := range g.byPattern {
-		if sharesMethod(guard) && (pattern.MayOverlap(guard.paths(), r.paths()) || hasSlash && short != "" && guard.paths().Match([]byte(short))) {
+		if counts(guard) && (pattern.MayOverlap(guard.paths(), r.paths()) || hasSlash && short != "" && guard.paths().Match([]byte(short))) {
 			return guard.Rule
 		}
 	}

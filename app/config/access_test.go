@@ -16,7 +16,7 @@ import (
 
 func parseApp(t *testing.T, service string) *Config {
 	t.Helper()
-	c, err := Parse("f", []byte(`loadbalancer: {listeners: [{address: ":8080"}]}
+	c, err := Parse("f", []byte(`loadbalancer: {listeners: [{address: ":8080"}], trusted_proxies: [10.0.0.1]}
 membership: {exec: [{command: ["true"]}]}
 services:
   app: {hosts: [a.test], `+strings.ReplaceAll(service, "LOGIN", `forward_auth: "http://127.0.0.1:1/"`)+"}\n"), nil)
@@ -173,6 +173,32 @@ func TestRuleInheritsRewrite(t *testing.T) {
 		c := parseApp(t, `url_rewrite: {replace_prefix_match: /v1}, domains: {d: {}, e: {hosts: []}}, rules: [{path_prefix: /e, domain: e}, {`+rule+`}]`)
 		if got := fmt.Sprint(c.Warnings); strings.Contains(got, "whole path_prefix") != warns || warns && !strings.Contains(got, "/v1/x for both /up/x and /x") {
 			t.Errorf("{%s}: %s", rule, got)
+		}
+	}
+}
+
+func TestSubDomainOfRuleLacksGuard(t *testing.T) {
+	f := func(domain, guarded, other string, warns bool) {
+		t.Helper()
+		c := parseApp(t, `rules: [{path_prefix: /admin, sub_domain: mgt}], domains: {old: {sub_domains: {worker: {}, mgt: {hosts: [], `+other+`}}},
+    new: {tenant_range: none, sub_domains: {worker: {}, mgt: {hosts: [], `+guarded+`}}, `+domain+`}}`)
+		if got := fmt.Sprint(c.Warnings); strings.Contains(got, "and others to old/mgt") != warns {
+			t.Errorf("{%s} beside {%s}: %s", guarded, other, got)
+		}
+	}
+	f("", "LOGIN", "", true)
+	f("", "LOGIN", "forward_auth: off", false)
+	f("", "allow_from: [10.0.0.0/8]", "", true)
+	f("", "allow_from: [10.0.0.0/8]", "allow_from: []", false)
+	f("allow_from: [10.0.0.0/8]", "", "", false)
+	f("LOGIN", "", "", false)
+}
+
+func TestRuleLeadsAroundRedirect(t *testing.T) {
+	for mgt, warns := range map[string]bool{"": true, `redirect: ""`: false, "redirect: https": false} {
+		c := parseApp(t, `rules: [{path: /a, sub_domain: mgt}], domains: {d: {sub_domains: {worker: {redirect: https}, mgt: {hosts: [], `+mgt+`}}}}`)
+		if got := fmt.Sprint(c.Warnings); strings.Contains(got, "serves plain HTTP") != warns {
+			t.Errorf("{%s}: %s", mgt, got)
 		}
 	}
 }

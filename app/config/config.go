@@ -156,7 +156,7 @@ type Tenants struct {
 	OwnHosts hosts.Config `key:"own_hosts"`
 	// limits by plan; the directory or this file assigns plans to tenants
 	_ struct{} `key:"plans"`
-	// limits that replace those of the service; missing ones stay as they are; 0: no limit
+	// limits that replace those of the service; missing ones stay as they are, but a new `tenant_rate` has its own burst; 0: no limit
 	Plans []tenant.Plan `key:"plans.<plan>"`
 }
 

@@ -71,6 +71,9 @@ func TestRulesAboutTenantsAreChecked(t *testing.T) {
 	f("", "rules: [{path: /a, plans: [glod]}]", `no plan is called "glod"`)
 	f("", "rules: [{path: /a, plans: []}]", "would match all tenants")
 	f("", "rules: [{path_prefix: /a, plans: [gold]}, {path_prefix: /a, respond: 402}]", "")
+	f("", "rules: [{plans: [gold]}, {methods: [POST], respond: 403}]", "do not get the respond")
+	f("", "rules: [{plans: [gold], methods: [POST]}, {methods: [POST], respond: 403}]", "")
+	f("", "rules: [{path_prefix: /a, plans: [gold]}, {path_prefix: /a, respond: 402}, {path_regex: env, respond: 404}]", "do not get the respond")
 	f("", "rules: [{path_prefix: /a, plans: [gold], respond: 402}, {path: /a/b}]", "do not get the respond")
 	f("", "rules: [{path_prefix: /a, plans: [gold]}, {path_prefix: /a, forward_auth: 'http://127.0.0.1:1/'}]", "do not get the forward_auth")
 	const open, leads = "rules: [{open_when: suspended, ", "leads to all paths"

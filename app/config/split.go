@@ -122,12 +122,45 @@ func (w *ruleWays) find(r *filter.Rule, at *yaml.Node, users []*clusterAt) *way 
 			w.chosen[to] = true
 			if !slices.Contains(found.targets, to) {
 				found.targets = append(found.targets, to)
+				w.d.warnOfLostRedirect(at, c, to)
 			}
 			found.compare(c, to, !onlyShared || c.TenantRanges.HasWildcard() || to.Key.Domain == c.Key.Domain)
 		}
 		found.isValid = found.isValid && ok
 	}
+	if split == nil {
+		w.d.warnOfOpenTwins(r, at, users, found.targets)
+	}
 	return found
+}
+
+// warnOfLostRedirect warns of a rule by which a host that redirects to HTTPS serves plain HTTP.
+func (d *decoder) warnOfLostRedirect(at *yaml.Node, from, to *clusterAt) {
+	isWritten := func(b *block) bool { return d.at(&b.Cluster.RedirectPort) != nil }
+	if from.RedirectPort != 0 && to.RedirectPort == 0 && !slices.ContainsFunc(to.levels, isWritten) {
+		d.warn(at, fmt.Sprintf("the rule takes requests from %s, which redirects to HTTPS, to %s, which serves plain HTTP", from.Key, to.Key),
+			`redirect there: https, or "" if that is meant`)
+	}
+}
+
+// warnOfOpenTwins warns if the sub-domain of a rule keeps clients out in only some domains. A new plan or place would open it.
+func (d *decoder) warnOfOpenTwins(r *filter.Rule, at *yaml.Node, users, twins []*clusterAt) {
+	seen, ofDomain := []string(nil), map[string][]string{}
+	for _, c := range users {
+		ofDomain[c.Key.Domain] = c.guardKeys()
+	}
+	for _, closed := range twins {
+		for _, key := range closed.guardKeys() {
+			if slices.Contains(seen, key) || mentions(&r.Filters, key) || slices.Contains(ofDomain[closed.Key.Domain], key) {
+				continue
+			}
+			seen = append(seen, key)
+			if i := slices.IndexFunc(twins, func(c *clusterAt) bool { return c.Service == closed.Service && !d.clusterMentions(c, key) }); i >= 0 {
+				d.warn(at, fmt.Sprintf("the rule leads some tenants to %s, which has %s, and others to %s, which does not", closed.Key, key, twins[i].Key),
+					key+" there too: with a value, or empty or off if that is meant")
+			}
+		}
+	}
 }
 
 // warnOfUnusedRules warns of the own rules of a sub-domain to which only those of another cluster lead. If it has hosts, checkSideDoors

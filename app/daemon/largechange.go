@@ -93,12 +93,32 @@ func checkAppliedVariables(old, next *config.Config) error {
 	return nil
 }
 
-// storedLosses says which domains, plans and quotas a prepared change takes from the tenants in the store.
+// storedLosses says which domains, plans, quotas and hosts a prepared change takes from the tenants in the store.
 func (t *tenantComponent) storedLosses(c *change) (list []string) {
 	if c.directory.live == nil {
 		return nil
 	}
-	return t.lossesBetween(c.old, c.next, storedUse{})
+	return append(t.lossesBetween(c.old, c.next, storedUse{}), t.takenHosts(c.old, c.next)...)
+}
+
+// takenHosts says which hosts a change takes from a wildcard, and gives to another service, although a stored tenant has their name.
+func (t *tenantComponent) takenHosts(old, next *config.Config) (list []string) {
+	serviceOf := map[string]string{}
+	for _, c := range old.Clusters {
+		for _, host := range c.Hosts {
+			serviceOf[host] = c.Service
+		}
+	}
+	for _, c := range next.Clusters {
+		for _, host := range c.Hosts {
+			name, parent, _ := strings.Cut(host, ".")
+			if was := serviceOf["*."+parent]; was != "" && was != c.Service && serviceOf[host] == "" && t.stored.Named(name).Exists() {
+				serviceOf[host] = c.Service
+				list = append(list, fmt.Sprintf("%s leads to service %s now, and no longer to the stored tenant %s in %s", host, c.Service, name, was))
+			}
+		}
+	}
+	return list
 }
 
 // storedUse is how many tenants each plan and domain has, if the store is the directory.

@@ -52,6 +52,10 @@ amounts: [`+amount+`]}, services: {`+service+`: {hosts: ["*.app.test"], domains:
 			t.Errorf("%q: %q, %v", next, got, err)
 		}
 	}
+	write("gold: {}", private+"}}, site: {hosts: [acme.app.test, www.app.test], domains: {site: {}")
+	if got, err := lb.reloader.dryRun(); got != "acme.app.test leads to service site now, and no longer to the stored tenant acme in app" || err != nil {
+		t.Errorf("a new service: %q, %v", got, err)
+	}
 	service, amount = "shop", "words"
 	write("gold: {}", private)
 	const want = "1 stored tenants lose their own quota for amount tokens; 1 stored tenants lose their own quota for service app"
