@@ -277,6 +277,18 @@ func TestSchemeAuto(t *testing.T) {
 	f("mapping for another listener", mapped(plain, 8281, 9001), https, none, false, "8001 false")
 }
 
+func TestOneSchemeWithMappedPorts(t *testing.T) {
+	m := Member{HTTP: 9763, HTTPS: 9443, Ports: []PortMapping{{80, 9763}, {443, 9443}, {81, 9001}}}
+	for scheme, want := range map[Scheme][3]uint16{SchemeHTTP: {9763, 9763, 9001}, SchemeHTTPS: {9443, 9443, 9001}} {
+		for i, p := range m.Ports {
+			c := ClusterConfig{MemberScheme: scheme}
+			if port, tls := c.PortFor(&m, Listener{PublicPort: p.PublicPort, TLS: p.PublicPort == 443}, true); port != want[i] || tls != (scheme == SchemeHTTPS) {
+				t.Errorf("%s from port %d: port %d, TLS %v", scheme, p.PublicPort, port, tls)
+			}
+		}
+	}
+}
+
 func view(t testing.TB, r *Router, host string) *ListenerView {
 	t.Helper()
 	var d RoutingDecision

@@ -83,7 +83,7 @@ type ClusterConfig struct {
 	TenantLimits tenant.Limits `key:"limits"`
 	// requests of one client address (IPv6: /64 network) per second, as an average of 10 s; others get 429, and so do some of other addresses if thousands are at their limit; 0: no limit
 	SourceRate float64 `key:"limits.source_rate" is:"rate"`
-	// only count requests over these limits, including body, but serve them
+	// only count requests over these limits, including body, those of rules and plans, and quotas, but serve them
 	LimitsDryRun bool `key:"limits.dry_run"`
 	// all responses say in `RateLimit` what is [left](tenant-settings.md#ratelimit) of the tenant's rate and quotas
 	LimitHeaders bool `key:"limits.headers,optional"`

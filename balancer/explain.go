@@ -4,6 +4,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+	"strconv"
 
 	"jetway/internal/value"
 	"jetway/tenant"
@@ -169,6 +170,22 @@ func (t *Table) SettingsOf(d *RoutingDecision) []tenant.Setting {
 	if d.rule != nil && d.rule.Body != 0 {
 		list = slices.DeleteFunc(list, func(s tenant.Setting) bool { return s.Key == "body" })
 		list = slices.Insert(list, 0, tenant.Setting{Key: "body", Value: value.FormatSize(d.rule.bodyLimit(0)), Source: "rule"})
+	}
+	return append(list, d.rule.addedLimits()...)
+}
+
+// addedLimits returns the limits of a rule that count besides those of the tenant. The rule can be nil.
+func (r *Rule) addedLimits() (list []tenant.Setting) {
+	add := func(key string, n float64) {
+		if n > 0 {
+			list = append(list, tenant.Setting{Key: "limits." + key, Value: strconv.FormatFloat(n, 'f', -1, 64), Source: "rule"})
+		}
+	}
+	if r != nil {
+		add("tenant_in_flight", float64(r.TenantInFlight))
+		add("tenant_rate", r.TenantRate)
+		add("tenant_burst", float64(r.TenantBurst))
+		add("source_rate", r.SourceRate)
 	}
 	return list
 }

@@ -18,7 +18,7 @@ type Rule struct {
 	Split Split `key:"split,optional" is:"split"`
 	// tenant: all requests of a tenant go to the same domain of the split; request: its sessions are divided, too
 	SplitByRequest bool `key:"split_by" words:"tenant,request"`
-	// the sub-domain of the tenant's domain that gets the request; its `listeners` and `allow_from` apply too
+	// the sub-domain of the tenant's domain that gets the request; its `listeners` and `allow_from` apply too; without it, a `domain` that does not list the host uses `worker`
 	SubDomain string `key:"sub_domain,optional" is:"name" missing:"that of the host"`
 	// its requests are [served although](tenant-settings.md#paths-that-stay-open) the tenant is suspended, or has used up a quota
 	OpenWhen []string `key:"open_when,optional" words:"suspended,over_quota"`

@@ -37,10 +37,10 @@ func (c *ClusterConfig) PortFor(m *Member, l Listener, https bool) (port uint16,
 	}
 	port, tls = m.mappedPort(l.PublicPort), l.TLS
 	switch c.MemberScheme {
-	case SchemeHTTP:
-		tls = false
-	case SchemeHTTPS:
-		tls = true
+	case SchemeHTTP, SchemeHTTPS:
+		if tls = c.MemberScheme == SchemeHTTPS; port == m.port(!tls) { // it is mapped to the port for the other scheme
+			port = cmp.Or(m.port(tls), port)
+		}
 	case SchemeAuto:
 		if port == 0 {
 			port = cmp.Or(m.port(l.TLS), m.port(!l.TLS))

@@ -15,9 +15,9 @@ func TestRulesReadAsMembersDo(t *testing.T) {
 	}
 	s := start(t, plan{balancer: "trusted_proxies: [127.0.0.1],", services: `app: {hosts: ["*.app.test"], domains: {web: {}}, identify: [], rules: [` + others + `
     {headers: {Host: a.app.test}, respond: 403}, {headers_regex: {Host: '^b\.app\.test$'}, respond: 403}, {headers: {Connection: Upgrade}, respond: 403},
-    {headers: {X-Debug: "1"}, respond: 403}, {headers: {X-Plain: "1"}, respond: {status: 202}}, {query_params_regex: {export: "^a b"}, respond: 403},
+    {headers: {Host: bücher.app.test}, respond: 403}, {headers: {X-Debug: "1"}, respond: 403}, {headers: {X-Plain: "1"}, respond: {status: 202}}, {query_params_regex: {export: "^a b"}, respond: 403},
     {headers: {X-Forwarded-Proto: http}, respond: 403}, {headers: {X-Forwarded-Host: inside.test}, respond: {status: 202}}]}`})
-	for _, host := range []string{"a.app.test", "A.app.test", "a.app.test:8280", "a.app.test.", "B.app.test.:80"} {
+	for _, host := range []string{"a.app.test", "A.app.test", "a.app.test:8280", "a.app.test.", "B.app.test.:80", "xn--bcher-kva.app.test"} {
 		s.want("GET "+host+"/", "status 403")
 	}
 	for request, status := range map[string]string{"": "200", "\nConnection: Upgrade, Connection": "403", "\nX_Debug: 1": "403", "\nX_Plain: 1": "200", "?export=%61+b100%": "403",

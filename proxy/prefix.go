@@ -63,7 +63,7 @@ func (r *request) withClientPath(cookie []byte) []byte {
 }
 
 // splitOwnURL returns the parts of a URL before and from its path. ok is false if it has no absolute path, or leads to another host
-// or to a port that Jetway does not have.
+// or to a port that neither Jetway nor the proxy in front has.
 func (r *request) splitOwnURL(url []byte) (origin, path []byte, ok bool) {
 	origin, authority, path := http1.SplitURL(url)
 	if origin == nil {
@@ -71,8 +71,10 @@ func (r *request) splitOwnURL(url []byte) (origin, path []byte, ok bool) {
 	}
 	host, port := splitPort(authority)
 	_, clientPort := splitPort(r.head.RawHost)
+	_, frontPort := splitPort(r.forwarding.Host)
 	secure := len(origin) > 6 && http1.EqualFold(origin[:6], "https:")
-	isOwnPort := port == "" || port == clientPort || port == defaultPort(secure) || r.config.HasPublicPort(port, secure)
+	isOwnPort := port == "" || port == clientPort || port == frontPort || port == string(r.forwarding.Port) ||
+		port == defaultPort(secure) || r.config.HasPublicPort(port, secure)
 	if len(path) == 0 || path[0] != '/' {
 		path = append([]byte("/"), path...)
 	}

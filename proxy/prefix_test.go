@@ -157,3 +157,14 @@ func TestSamePageBelowPrefix(t *testing.T) {
 	s.want("GET /app/cookie", "https://app.test/app/cookie")
 	s.want("GET /app/page", "https://app.test/app/page")
 }
+
+func TestPrefixBehindProxyOnOtherPort(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{balancer: "trusted_proxies: [127.0.0.1],", services: `app: {hosts: [app.test/shop], url_rewrite: {replace_prefix_match: /}, domains: {web: {}}}`,
+		app: func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Location", "https://app.test:9443/login")
+		}})
+	s.want("GET /shop/\nX-Forwarded-Port: 9443", "Location: https://app.test:9443/shop/login\n")
+	s.want("GET /shop/\nX-Forwarded-Host: app.test:9443", "Location: https://app.test:9443/shop/login\n")
+	s.want("GET /shop/\nX-Forwarded-Port: 8443", "Location: https://app.test:9443/login\n")
+}

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 	"strconv"
+	"strings"
 
 	"jetway/balancer"
 	"jetway/proxy/http1"
@@ -16,6 +17,9 @@ import (
 // withClientOrigin returns a URL with the client's scheme, host and port if it has those of the member, and otherwise as it is.
 func (a *attempt) withClientOrigin(url []byte) []byte {
 	r := a.request
+	if mapped := a.withOtherPublicPort(url); mapped != nil {
+		return mapped
+	}
 	rest, ok := a.refersToMember(url)
 	if !ok {
 		return url
@@ -28,6 +32,33 @@ func (a *attempt) withClientOrigin(url []byte) []byte {
 		return append(r.appendHTTPSOrigin(nil, port), rest...)
 	}
 	return slices.Concat([]byte("http://"), r.head.RawHost, rest)
+}
+
+// withOtherPublicPort returns the URL for the client if it has the client's scheme, and another port of the member that is mapped to a
+// public one; otherwise nil.
+func (a *attempt) withOtherPublicPort(url []byte) []byte {
+	r, m := a.request, a.endpoint.Upstream.Member()
+	if len(m.Ports) == 0 {
+		return nil
+	}
+	origin, authority, rest := http1.SplitURL(url)
+	host, port := splitPort(authority)
+	clientHost, clientPort := splitPort(r.head.RawHost)
+	secure, scheme := r.clientUsesHTTPS(), "http://"
+	if secure {
+		scheme = "https://"
+	}
+	isOwn := isMemberHost(m, bytes.Trim(host, "[]")) || http1.SameHost(host, r.head.Host) && !r.config.HasPublicPort(port, secure)
+	isDirect := cmp.Or(clientPort, defaultPort(secure)) == portText(r.conn.publicPort()) // else the other ports may be out of reach
+	if !isOwn || !isDirect || port == a.endpoint.Port() || !bytes.HasPrefix(origin, []byte(scheme)) {
+		return nil
+	}
+	for _, p := range m.Ports {
+		if public := portText(p.PublicPort); portText(p.MemberPort) == port && r.config.HasPublicPort(public, secure) {
+			return slices.Concat([]byte(scheme), clientHost, []byte(strings.TrimSuffix(":"+public, ":"+defaultPort(secure))), rest)
+		}
+	}
+	return nil
 }
 
 // refersToMember reports whether a URL refers to the member: by its address, or

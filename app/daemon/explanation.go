@@ -13,13 +13,11 @@ import (
 	"strconv"
 	"strings"
 	"time"
-	"unicode"
-
-	"golang.org/x/net/idna"
 
 	"jetway/app/admin"
 	"jetway/app/order"
 	"jetway/balancer"
+	"jetway/internal/text"
 	"jetway/proxy"
 	"jetway/tenant"
 	"jetway/tenant/admission"
@@ -129,7 +127,7 @@ func toProxyRequest(q admin.ExplainRequest) (proxy.ExplainRequest, error) {
 	case host == "" && !hosted:
 		return p, fmt.Errorf("cannot explain %q: it has no host; expected http://HOST/PATH, or a Host header", q.URL)
 	case !hosted:
-		p.Headers = append(p.Headers, [2]string{"Host", asClientsSend(host)})
+		p.Headers = append(p.Headers, [2]string{"Host", text.ASCIIHost(host)})
 	}
 	p.Headers = append(p.Headers, q.Headers...)
 	if q.Client != "" {
@@ -139,19 +137,6 @@ func toProxyRequest(q admin.ExplainRequest) (proxy.ExplainRequest, error) {
 		}
 	}
 	return p, nil
-}
-
-// asClientsSend returns a host, which can have a port, with the xn-- form in place of letters that are not ASCII.
-func asClientsSend(host string) string {
-	if !strings.ContainsFunc(host, func(c rune) bool { return c > unicode.MaxASCII }) {
-		return host
-	}
-	name, _, _ := strings.Cut(host, ":")
-	ascii, err := idna.New(idna.MapForLookup(), idna.StrictDomainName(false)).ToASCII(name)
-	if err != nil {
-		return host
-	}
-	return ascii + host[len(name):]
 }
 
 // portOf returns the port of host, or the default port of the scheme.

@@ -47,13 +47,15 @@ func TestSamePurgeAtBothSides(t *testing.T) {
 	})
 }
 
-// TestPurgeOfIPv6Host: the cache has its responses under the shortest form, however clients write it.
-func TestPurgeOfIPv6Host(t *testing.T) {
+// TestSpellingOfPurgedHost: the cache has its responses under one form of a host, however an operator writes it.
+func TestSpellingOfPurgedHost(t *testing.T) {
 	e := storedTenantsIn(t, store.New(store.Options{}))
 	e.Cache = cache.NewStore(nil)
 	e.Add(purges())
-	mustRun(t, &Call{Context: t.Context(), Env: e}, "POST /cache/purge", "host=[2001:DB8:0:0:0:0:0:1]")
-	if found := e.Table(Purges).Select(func(r store.Record) bool { return strings.Contains(r.Key, `"[2001:db8::1]"`) }); len(found) != 1 {
-		t.Error("the purge is for a host that no response has")
+	for written, want := range map[string]string{"[2001:DB8:0:0:0:0:0:1]": `"[2001:db8::1]"`, "Bücher.test": `"xn--bcher-kva.test"`} {
+		mustRun(t, &Call{Context: t.Context(), Env: e}, "POST /cache/purge", "host="+written)
+		if found := e.Table(Purges).Select(func(r store.Record) bool { return strings.Contains(r.Key, want) }); len(found) != 1 {
+			t.Errorf("%s: the purge is for a host that no response has", written)
+		}
 	}
 }

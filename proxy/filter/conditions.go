@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"jetway/internal/pattern"
+	"jetway/internal/text"
 	"jetway/proxy/http1"
 )
 
@@ -18,6 +19,9 @@ type condition struct {
 
 func newConditions(exact, patterns map[string]string, ofHeaders bool) (list []condition, err error) {
 	for name, value := range exact {
+		if ofHeaders && name == "host" {
+			value = text.ASCIIHost(value)
+		}
 		list = append(list, condition{name: name, value: value})
 	}
 	for name, expr := range patterns {

@@ -9,8 +9,6 @@ import (
 	"strconv"
 	"strings"
 
-	"golang.org/x/net/idna"
-
 	"jetway/internal/problem"
 	"jetway/internal/text"
 	"jetway/proxy/http1"
@@ -104,10 +102,7 @@ func (r *redirect) parseURL() error {
 	// With one such character, package url would escape the decoded target, so that %2F became a slash.
 	const unsafe = "\"#<>^`|"
 	u.RawPath, u.RawFragment = text.EscapeURL(u.RawPath, unsafe), text.EscapeURL(u.RawFragment, unsafe)
-	r.Scheme, r.Hostname, r.Path.Full = u.Scheme, u.Hostname(), u.EscapedPath()
-	if name, err := idna.New(idna.MapForLookup(), idna.StrictDomainName(false)).ToASCII(r.Hostname); err == nil {
-		r.Hostname = name
-	}
+	r.Scheme, r.Hostname, r.Path.Full = u.Scheme, strings.ToLower(text.ASCIIHost(u.Hostname())), u.EscapedPath()
 	if u.ForceQuery || u.RawQuery != "" {
 		r.query = "?" + text.EscapeURL(u.RawQuery, "")
 	}

@@ -38,7 +38,7 @@ type Match struct {
 	Path string `key:"path,optional" is:"rule path"`
 	// the path is this one or below it: `/api` matches `/api/items`, but not `/apis`
 	Prefix string `key:"path_prefix,optional" is:"rule path"`
-	// this regular expression (RE2) matches somewhere in the path, such as `\.php$`; it sees no `;parameters`, and a path gets 400 if reading
+	// this regular expression (RE2) matches somewhere in the path, such as `\.php$`; it sees no `;parameters`, so a group that ends before the path loses its last ones; a path gets 400 if reading
 	// `%2F` as a slash changes the result
 	Regex string `key:"path_regex,optional" is:"regular expression"`
 	// the tenant has one of these [plans](tenant-settings.md#rules-for-plans); empty: any, or none
@@ -60,7 +60,7 @@ type Match struct {
 // String describes the conditions, without values that could be secret.
 func (m *Match) String() string {
 	var words []string
-	for _, part := range [][2]string{{"path", m.Path}, {"path_prefix", m.Prefix}, {"path_regex", m.Regex}, {"plans", strings.Join(m.Plans, " ")}, {"methods", strings.Join(m.Methods, " ")},
+	for _, part := range [][2]string{{"path", m.Path}, {"path_prefix", m.Prefix}, {"path_regex", m.Regex}, {"plans", strings.Join(slices.Sorted(slices.Values(m.Plans)), " ")}, {"methods", strings.Join(m.Methods, " ")},
 		{"headers", strings.Join(slices.Sorted(maps.Keys(m.Headers)), " ")}, {"query_params", strings.Join(slices.Sorted(maps.Keys(m.Query)), " ")},
 		{"headers_regex", strings.Join(slices.Sorted(maps.Keys(m.HeaderRegexes)), " ")}, {"query_params_regex", strings.Join(slices.Sorted(maps.Keys(m.QueryRegexes)), " ")}} {
 		if part[1] != "" {

@@ -3,6 +3,7 @@ package blackbox
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"jetway/test/harness"
@@ -171,4 +172,24 @@ services:
 		t.Errorf("refused connection: %s, want 502 connect_failed", g)
 	}
 	awaitState(t, j, "dead", "down") // before, its first health check has failed
+}
+
+// TestRedirectToOtherMappedPort: the client gets the public port that leads to the port in a member's URL.
+func TestRedirectToOtherMappedPort(t *testing.T) {
+	t.Parallel()
+	first, second := harness.FreePort(t), harness.FreePort(t)
+	member := harness.StartMember(t, "m", func(c *harness.MemberConn, r *harness.Request) {
+		c.Send("HTTP/1.1 201 Created\r\nLocation: http:/" + strings.Fields(r.Line)[1] + "\r\nContent-Length: 0\r\n\r\n")
+	})
+	harness.Start(t, fmt.Sprintf(`loadbalancer: {listeners: [{address: "127.0.0.1:%d", public_port: 80}, {address: "127.0.0.1:%d", public_port: 81}],
+  admin: {address: "127.0.0.1:%d"}}
+membership: {static: [{domain: d, host: 127.0.0.1, http: 9001, port_mapping: {80: 9001, 81: %d}}]}
+services: {app: {hosts: [app.test], health: {type: none}, domains: {d: {}}}}
+`, first, second, harness.FreePort(t), member.Port))
+	for sent, want := range map[string]string{"127.0.0.1:9001": "app.test", "app.test:9001": "app.test", "other.test:9001": "other.test:9001",
+		fmt.Sprint("app.test:", member.Port): "app.test:81"} {
+		if got := web(second, "app.test:81", "/"+sent+"/a").do(t).header.Get("Location"); got != "http://"+want+"/a" {
+			t.Errorf("%s becomes %s", sent, got)
+		}
+	}
 }
