@@ -117,7 +117,10 @@ func (m *Manager) Warnings() (lines []string) {
 		}
 		text := fmt.Sprintf("the certificate of %s is %s", v.Hosts[0], v.State)
 		if v.State == Missing {
-			text = v.Hosts[0] + " has no certificate yet, clients get a self-signed one"
+			text = v.Hosts[0] + " has no certificate yet"
+			if m.store.get(wildcardOf(v.Hosts[0])).Issued == nil {
+				text += ", clients get a self-signed one"
+			}
 		}
 		lines = append(lines, text+": "+cmp.Or(v.Error, "a new one is being ordered"))
 	}

@@ -404,7 +404,7 @@ func (a *rollout) rollBack(ctx context.Context, said string) error {
 			t.result = "replaced"
 		} else if err != nil {
 			t.result = "NOT rolled back"
-			errs = append(errs, fmt.Errorf("%s was not rolled back and has a different configuration now:\n%w", t.client.baseURL, err))
+			errs = append(errs, fmt.Errorf("%s was not rolled back, so its configuration can differ from the others:\n%w", t.client.baseURL, err))
 		}
 	}
 	if isOvertaken {

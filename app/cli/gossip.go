@@ -25,7 +25,8 @@ keys of all nodes: every Jetway, every "jetway member" and every Serf agent.
   jetway gossip keys use new.key       # all nodes encrypt with it
   jetway gossip keys remove old.key    # no node accepts the old key any more
 
-Each step checks the result on every node.
+Each step checks the result on every node. Run them all at one load balancer:
+simultaneous steps at two can split the pool.
 
 Then put the new key into the key files, because nodes read them when they
 start. Jetway and "jetway member" with a state_dir remember the new key; a Serf

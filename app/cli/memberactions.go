@@ -93,7 +93,7 @@ func printChange(w io.Writer, v *order.MembersResponse) {
 	for _, m := range v.Members {
 		state := m.State
 		if m.EjectedUntil != nil {
-			state = "ejected until " + m.EjectedUntil.Local().Format(time.TimeOnly)
+			state = "ejected until " + m.EjectedUntil.Local().Format(time.DateTime)
 			if m.State != balancer.StateEjected {
 				state += " and " + m.State // draining has no end
 			}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"text/tabwriter"
 	"time"
+	"unicode"
 
 	"jetway/internal/store"
 )
@@ -112,7 +113,7 @@ func printItems(r Response) []string {
 			cells[3] = o.Since.Local().Format(time.DateTime)
 		}
 		for i, cell := range cells {
-			if cells[i] = strings.Join(strings.Fields(cell), " "); cell == "" {
+			if cells[i] = strings.Join(strings.FieldsFunc(cell, unicode.IsControl), " "); cell == "" {
 				cells[i] = "-"
 			}
 		}

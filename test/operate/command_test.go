@@ -40,7 +40,7 @@ func everyCommand(t *testing.T, s site, how ...string) {
 	}
 	f("42  acme  true    gold", "tenants", "list")
 	f("w1 is draining", "drain", "w1")
-	if out := run(t, 0, append([]string{"eject", "w1"}, how...)...); !regexp.MustCompile(`w1 is ejected until [0-9:]+ and draining,`).MatchString(out) {
+	if out := run(t, 0, append([]string{"eject", "w1"}, how...)...); !regexp.MustCompile(`w1 is ejected until [0-9-]+ [0-9:]+ and draining,`).MatchString(out) {
 		t.Errorf("a drained member is ejected: %s", out)
 	}
 	f("w1 is draining", "restore", "w1")

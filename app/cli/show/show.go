@@ -11,7 +11,7 @@ import (
 // could otherwise control the terminal.
 func Printable(s string) string {
 	return strings.Map(func(r rune) rune {
-		if !unicode.IsPrint(r) {
+		if !unicode.IsGraphic(r) {
 			return '?'
 		}
 		return r

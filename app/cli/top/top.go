@@ -2,6 +2,7 @@
 package top
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -123,7 +124,7 @@ func readKeys(in io.Reader, stop func(), pressed chan<- struct{}) {
 	key := make([]byte, 16) // some keys send several bytes
 	for {
 		n, err := in.Read(key)
-		if err != nil || n == 1 && (key[0] == 'q' || key[0] == 'Q' || key[0] == 3) {
+		if err != nil || key[0] != '\x1b' && bytes.ContainsAny(key[:n], "qQ\x03") {
 			return
 		}
 		select {
