@@ -88,6 +88,9 @@ func (mc *memberConn) isUsable() bool {
 
 // isUsableFor is isUsable, but saves its system call if attempt.send will look again. r can be nil.
 func (mc *memberConn) isUsableFor(r *request) bool {
+	if limit := mc.idleTimeout(); limit != idleTimeoutDefault && time.Since(mc.pool.pools.epoch)-mc.idleSince >= limit {
+		return false // the member can close it before the next sweep
+	}
 	s, ok := mc.Conn.Conn.(*tcp.Socket)
 	return ok && r != nil && r.complete && !s.MayHaveInput() || mc.isUsable()
 }

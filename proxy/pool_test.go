@@ -66,6 +66,18 @@ func TestPoolTakesTheNewest(t *testing.T) {
 	}
 }
 
+func TestPoolDropsWhatTheMemberIsAboutToClose(t *testing.T) {
+	p := testPool(t, hold)
+	old := mustGet(t, p)
+	old.setIdleTimeout(5)
+	old.returnToPool(time.Now().Add(-4 * time.Second))
+	got := mustGet(t, p)
+	defer got.discard()
+	if got.reused {
+		t.Error("the old connection was used")
+	}
+}
+
 // TestPoolDropsWhatIsNotSilent: a pool does not return a connection that has
 // unexpected data, or that the member has closed.
 func TestPoolDropsWhatIsNotSilent(t *testing.T) {

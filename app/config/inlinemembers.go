@@ -20,8 +20,13 @@ const memberExample = "a host and port, such as 10.0.0.21:8080 or https://app.in
 
 // parseMemberAddress returns an address in its shortest form.
 func parseMemberAddress(s string) (string, error) {
-	if strings.HasPrefix(s, balancer.SocketPrefix+"/") {
+	switch _, words, _ := strings.Cut(s, " "); {
+	case strings.HasPrefix(s, balancer.SocketPrefix+"/") && (strings.Contains(words, "=") || words == "backup"):
+		return "", problem.New("it has more than an address", "only the socket; a member with weight, backup or zone belongs in membership.static")
+	case strings.HasPrefix(s, balancer.SocketPrefix+"/"), strings.HasPrefix(s, balancer.SocketPrefix) && strings.Contains(s, "."):
 		return parseHostOrSocket(s)
+	case strings.HasPrefix(s, "/") && !strings.HasPrefix(s, "//"):
+		return "", problem.New("a socket is written in another way", balancer.SocketPrefix+s)
 	}
 	for _, prefix := range []string{"unix//", "http://unix:/"} { // of Caddy and nginx
 		if path, ok := strings.CutPrefix(s, prefix); ok {

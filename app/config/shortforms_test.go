@@ -101,6 +101,9 @@ func TestMemberAddresses(t *testing.T) {
 	f(`["[::1]:80", "http://[::2]"]`, "::1 80 0;::2 80 0;")
 	f("[unix:/run/app.sock]", "unix:/run/app.sock 0 0;")
 	for members, want := range map[string]string{
+		"[/run/a]":                 "expected unix:/run/a",
+		"[unix:a.sock]":            "an absolute path",
+		"[unix:/a fail_timeout=0]": "more than an address",
 		"[unix//run/a]":            "expected unix:/run/a",
 		`["http://unix:/run/a:/"]`: "expected unix:/run/a",
 		"[app.internal.:80]":       "ends with a dot",

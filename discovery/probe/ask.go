@@ -312,6 +312,8 @@ func shortError(err error, t *balancer.CheckTarget) error {
 		return errors.New("the member does not offer HTTP/2; if it speaks only HTTP/1.1, remove member_protocol: h2")
 	case timedOut(err):
 		return fmt.Errorf("no response within %s", t.Health.Timeout)
+	case errors.Is(err, syscall.ECONNREFUSED) && errors.Is(err, syscall.ENOENT):
+		return errors.New("connection refused, because the socket does not exist")
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return errors.New("connection refused")
 	case errors.Is(err, syscall.ECONNRESET):
