@@ -101,7 +101,7 @@ type ClusterConfig struct {
 	RewriteLocation bool `key:"rewrite.location" default:"true"`
 	// in cookies: remove a Domain that is the member's host; add Secure if only the client uses TLS
 	RewriteCookies bool `key:"rewrite.cookies"`
-	// redirect requests for these hosts from plain HTTP to HTTPS (status 308), see [HTTPS](https.md); empty: serve them
+	// redirect requests for these hosts from plain HTTP to HTTPS (status 308), see [HTTPS](https.md); empty: serve them; if the domains of a host differ, the one that gets the request decides
 	RedirectPort uint16 `key:"redirect" is:"https"` // the public port for HTTPS; 0: none
 	// protocols to which clients can upgrade a connection, such as tcp and SPDY/3.1 for [exec](routing.md#upgrades); never h2c
 	Upgrades []string `key:"upgrades" is:"protocol" default:"websocket"`

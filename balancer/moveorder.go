@@ -243,8 +243,12 @@ func (p *movePlan) replaceCurrent(perService bool) {
 	}
 	one := p.moves[0]
 	one.Service = ""
-	if !perService && len(p.ended) == len(current) && len(p.kept) == 0 && slices.Equal(p.table.servicesOf(&one), services) &&
+	if len(p.ended) == len(current) && len(p.kept) == 0 && slices.Equal(p.table.servicesOf(&one), services) &&
 		!slices.ContainsFunc(p.moves, func(m Move) bool { return m.From != one.From || m.To != one.To }) {
-		p.moves = []Move{one}
+		if !perService {
+			p.moves = []Move{one}
+		} else if p.Service == "" {
+			p.notes = append(p.notes, "a peer is silent, so this does not count for services that get the domain later")
+		}
 	}
 }

@@ -38,7 +38,7 @@ func (a *attempt) withClientOrigin(url []byte) []byte {
 // public one; otherwise nil.
 func (a *attempt) withOtherPublicPort(url []byte) []byte {
 	r, m := a.request, a.endpoint.Upstream.Member()
-	if len(m.Ports) == 0 {
+	if len(m.Ports) == 0 || len(r.decision.Cluster.Config.Listeners) > 0 { // the other listener may not lead there
 		return nil
 	}
 	origin, authority, rest := http1.SplitURL(url)

@@ -113,6 +113,14 @@ func (d *decoder) checkAccess(order []*filter.Rule, users []*clusterAt, ways map
 		}
 		return later[k]
 	}
+	forPlans := slices.DeleteFunc(slices.Clone(order), func(r *filter.Rule) bool { return len(r.Match.Plans) == 0 || r.Filters.Refuses() })
+	arePlansExcepted := func(r, guard *filter.Rule) bool {
+		return isExceptionForPlans(r, guard) || !slices.ContainsFunc(r.Match.Plans, func(plan string) bool {
+			return !slices.ContainsFunc(forPlans, func(other *filter.Rule) bool {
+				return slices.Contains(other.Match.Plans, plan) && isExceptionForPlans(other, guard)
+			})
+		})
+	}
 	for _, r := range order { // a guard takes the other spelling of its path, unless a rule names that, wherever in the order
 		if other := withOtherLastSlash(r.Match.Path); other != "" {
 			for _, key := range guardKeysOfRule(r, ways[r], users) {
@@ -136,7 +144,7 @@ func (d *decoder) checkAccess(order []*filter.Rule, users []*clusterAt, ways map
 			}
 			guard := later[k].overlapping(own, nil)
 			if guard != nil && key == "respond" && isExceptionForPlans(r, guard) {
-				if guard = later[k].overlapping(own, isExceptionForPlans); guard == nil {
+				if guard = later[k].overlapping(own, arePlansExcepted); guard == nil {
 					access.Openings = append(access.Openings, ruleKey(r, key))
 				}
 			}
@@ -249,8 +257,12 @@ func (g *guards) add(r *rulePaths) { g.addAt(r.pathKey(), r) }
 
 func (g *guards) addAt(key string, r *rulePaths) {
 	m := &r.Match
+	isPlain := func(m *filter.Match) bool {
+		return len(m.Headers)+len(m.Query)+len(m.HeaderRegexes)+len(m.QueryRegexes) == 0
+	}
 	isSame := func(other *rulePaths) bool {
-		return other.Match.Regex == m.Regex && slices.Equal(other.Match.Methods, m.Methods) && slices.Equal(other.Match.Plans, m.Plans)
+		return other.Match.Regex == m.Regex && slices.Equal(other.Match.Methods, m.Methods) && slices.Equal(other.Match.Plans, m.Plans) &&
+			isPlain(&other.Match) == isPlain(m)
 	}
 	switch {
 	case m.Regex != "" && !slices.ContainsFunc(g.byPattern, isSame):

@@ -16,7 +16,7 @@ import (
 
 func parseApp(t *testing.T, service string) *Config {
 	t.Helper()
-	c, err := Parse("f", []byte(`loadbalancer: {listeners: [{address: ":8080"}], trusted_proxies: [10.0.0.1]}
+	c, err := Parse("f", []byte(`loadbalancer: {listeners: [{address: ":8080"}]}
 membership: {exec: [{command: ["true"]}]}
 services:
   app: {hosts: [a.test], `+strings.ReplaceAll(service, "LOGIN", `forward_auth: "http://127.0.0.1:1/"`)+"}\n"), nil)
@@ -192,13 +192,5 @@ func TestSubDomainOfRuleLacksGuard(t *testing.T) {
 	f("", "allow_from: [10.0.0.0/8]", "allow_from: []", false)
 	f("allow_from: [10.0.0.0/8]", "", "", false)
 	f("LOGIN", "", "", false)
-}
-
-func TestRuleLeadsAroundRedirect(t *testing.T) {
-	for mgt, warns := range map[string]bool{"": true, `redirect: ""`: false, "redirect: https": false} {
-		c := parseApp(t, `rules: [{path: /a, sub_domain: mgt}], domains: {d: {sub_domains: {worker: {redirect: https}, mgt: {hosts: [], `+mgt+`}}}}`)
-		if got := fmt.Sprint(c.Warnings); strings.Contains(got, "serves plain HTTP") != warns {
-			t.Errorf("{%s}: %s", mgt, got)
-		}
-	}
+	f("", "LOGIN", "respond: 404", false)
 }

@@ -204,7 +204,9 @@ func twins(rules, others []*rulePaths) []int {
 func conditionTexts(rules []*rulePaths) []string {
 	texts, counts := make([]string, len(rules)), map[string]int{}
 	for i, r := range rules {
-		texts[i] = fmt.Sprintf("%#v %v", r.Match, r.IgnoresCase())
+		m := r.Match
+		m.Plans = slices.Sorted(slices.Values(m.Plans))
+		texts[i] = fmt.Sprintf("%#v %v", m, r.IgnoresCase())
 		if strings.Contains(strings.ReplaceAll(texts[i], `\`, ""), maskedText) { // a regular expression has it quoted
 			counts[texts[i]]++
 			texts[i] += fmt.Sprint(counts[texts[i]])

@@ -71,6 +71,9 @@ func TestRulesAboutTenantsAreChecked(t *testing.T) {
 	f("", "rules: [{path: /a, plans: [glod]}]", `no plan is called "glod"`)
 	f("", "rules: [{path: /a, plans: []}]", "would match all tenants")
 	f("", "rules: [{path_prefix: /a, plans: [gold]}, {path_prefix: /a, respond: 402}]", "")
+	const pair = "{path_prefix: /a, plans: [gold]}, {path_prefix: /a, respond: 402}, "
+	f("", "rules: ["+pair+"{path_prefix: /a/b, plans: [gold]}, {path_prefix: /a/b, respond: 402}]", "")
+	f("", "rules: ["+pair+"{path_prefix: /a, query_params: {debug: x}, respond: 403}]", "do not get the respond")
 	f("", "rules: [{plans: [gold]}, {methods: [POST], respond: 403}]", "do not get the respond")
 	f("", "rules: [{plans: [gold], methods: [POST]}, {methods: [POST], respond: 403}]", "")
 	f("", "rules: [{path_prefix: /a, plans: [gold]}, {path_prefix: /a, respond: 402}, {path_regex: env, respond: 404}]", "do not get the respond")

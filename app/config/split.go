@@ -63,6 +63,7 @@ type way struct {
 	restricted bool     // see filter.Rule
 	protects   bool     // it keeps out clients that would get in without it
 	lost       []detour // the opposite
+	uneven     []detour // see openTwins
 	targets    []*clusterAt
 }
 
@@ -96,6 +97,12 @@ func (w *ruleWays) check(rules filter.Rules, users []*clusterAt) map[*filter.Rul
 			known[key] = w.find(r, at, users)
 		}
 		ways[r], r.Restricted = known[key], known[key].restricted
+		for _, u := range ways[r].uneven {
+			if !mentions(&r.Filters, u.key) {
+				w.d.warn(at, fmt.Sprintf("the rule leads some tenants to %s, which has %s, and others to %s, which does not", u.from, u.key, u.to),
+					u.key+" there too: with a value, or empty or off if that is meant")
+			}
+		}
 	}
 	return ways
 }
@@ -122,45 +129,40 @@ func (w *ruleWays) find(r *filter.Rule, at *yaml.Node, users []*clusterAt) *way 
 			w.chosen[to] = true
 			if !slices.Contains(found.targets, to) {
 				found.targets = append(found.targets, to)
-				w.d.warnOfLostRedirect(at, c, to)
 			}
 			found.compare(c, to, !onlyShared || c.TenantRanges.HasWildcard() || to.Key.Domain == c.Key.Domain)
 		}
 		found.isValid = found.isValid && ok
 	}
 	if split == nil {
-		w.d.warnOfOpenTwins(r, at, users, found.targets)
+		found.uneven = w.d.openTwins(users, found.targets)
 	}
 	return found
 }
 
-// warnOfLostRedirect warns of a rule by which a host that redirects to HTTPS serves plain HTTP.
-func (d *decoder) warnOfLostRedirect(at *yaml.Node, from, to *clusterAt) {
-	isWritten := func(b *block) bool { return d.at(&b.Cluster.RedirectPort) != nil }
-	if from.RedirectPort != 0 && to.RedirectPort == 0 && !slices.ContainsFunc(to.levels, isWritten) {
-		d.warn(at, fmt.Sprintf("the rule takes requests from %s, which redirects to HTTPS, to %s, which serves plain HTTP", from.Key, to.Key),
-			`redirect there: https, or "" if that is meant`)
-	}
-}
-
-// warnOfOpenTwins warns if the sub-domain of a rule keeps clients out in only some domains. A new plan or place would open it.
-func (d *decoder) warnOfOpenTwins(r *filter.Rule, at *yaml.Node, users, twins []*clusterAt) {
+// openTwins returns the keys by which the sub-domain of a rule keeps clients out in only some domains. A new plan or place would open it.
+func (d *decoder) openTwins(users, twins []*clusterAt) (list []detour) {
 	seen, ofDomain := []string(nil), map[string][]string{}
 	for _, c := range users {
-		ofDomain[c.Key.Domain] = c.guardKeys()
+		if !slices.Contains(twins, c) {
+			ofDomain[c.Key.Domain] = c.guardKeys()
+		}
 	}
 	for _, closed := range twins {
 		for _, key := range closed.guardKeys() {
-			if slices.Contains(seen, key) || mentions(&r.Filters, key) || slices.Contains(ofDomain[closed.Key.Domain], key) {
+			if slices.Contains(seen, key) || slices.Contains(ofDomain[closed.Key.Domain], key) || key == "respond" {
 				continue
 			}
+			isOpen := func(c *clusterAt) bool {
+				return c.Service == closed.Service && !c.settings.Refuses() && !d.clusterMentions(c, key) && !slices.Contains(ofDomain[c.Key.Domain], key)
+			}
 			seen = append(seen, key)
-			if i := slices.IndexFunc(twins, func(c *clusterAt) bool { return c.Service == closed.Service && !d.clusterMentions(c, key) }); i >= 0 {
-				d.warn(at, fmt.Sprintf("the rule leads some tenants to %s, which has %s, and others to %s, which does not", closed.Key, key, twins[i].Key),
-					key+" there too: with a value, or empty or off if that is meant")
+			if i := slices.IndexFunc(twins, isOpen); i >= 0 {
+				list = append(list, detour{key: key, from: closed.Key, to: twins[i].Key})
 			}
 		}
 	}
+	return list
 }
 
 // warnOfUnusedRules warns of the own rules of a sub-domain to which only those of another cluster lead. If it has hosts, checkSideDoors

@@ -112,9 +112,10 @@ func (t *tenantComponent) takenHosts(old, next *config.Config) (list []string) {
 	for _, c := range next.Clusters {
 		for _, host := range c.Hosts {
 			name, parent, _ := strings.Cut(host, ".")
-			if was := serviceOf["*."+parent]; was != "" && was != c.Service && serviceOf[host] == "" && t.stored.Named(name).Exists() {
+			parent, _, _ = strings.Cut(parent, "/")
+			if was := serviceOf["*."+parent]; was != "" && was != c.Service && serviceOf[host]+serviceOf[name+"."+parent] == "" && t.stored.Named(name).Exists() {
 				serviceOf[host] = c.Service
-				list = append(list, fmt.Sprintf("%s leads to service %s now, and no longer to the stored tenant %s in %s", host, c.Service, name, was))
+				list = append(list, fmt.Sprintf("%s has the name of a stored tenant, and goes from service %s to %s", host, was, c.Service))
 			}
 		}
 	}

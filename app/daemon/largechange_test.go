@@ -53,7 +53,7 @@ amounts: [`+amount+`]}, services: {`+service+`: {hosts: ["*.app.test"], domains:
 		}
 	}
 	write("gold: {}", private+"}}, site: {hosts: [acme.app.test, www.app.test], domains: {site: {}")
-	if got, err := lb.reloader.dryRun(); got != "acme.app.test leads to service site now, and no longer to the stored tenant acme in app" || err != nil {
+	if got, err := lb.reloader.dryRun(); got != "acme.app.test has the name of a stored tenant, and goes from service app to site" || err != nil {
 		t.Errorf("a new service: %q, %v", got, err)
 	}
 	service, amount = "shop", "words"

@@ -2,6 +2,7 @@ package order
 
 import (
 	"cmp"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"net/http"
@@ -154,14 +155,14 @@ func importTenants(c *Call, in *struct {
 	var v Imported
 	var all []*stored.Tenant
 	var oldNames map[tenant.ID]string
-	began := time.Now()
+	began, batch := time.Now(), fmt.Sprintf("%x", sha256.Sum256(c.Body["tenants"]))
 	err = c.changeStored(func(w *stored.Draft) error {
 		for id := range outdated {
 			w.EndCopy(id)
 		}
 		v, all, oldNames = Imported{}, all[:0], c.followRenames(w, in.Tenants)
 		for i := range in.Tenants {
-			t, err := c.importOne(w, &in.Tenants[i], oldNames, &v)
+			t, err := c.importOne(w, &in.Tenants[i], batch, oldNames, &v)
 			if all = append(all, t); err != nil {
 				return &FieldError{fmt.Sprintf("tenants[%d]", i), fmt.Errorf("tenant %.253q: %w", in.Tenants[i].Name, err)}
 			}
@@ -229,11 +230,9 @@ func (c *Call) followRenames(w *stored.Draft, list []WholeTenant) map[tenant.ID]
 	return oldNames
 }
 
-// importCall is the Idempotency-Key of all imports, and of no request. So if one gets no response and is repeated at a peer, the tenants
-// of the repeat keep their names.
-const importCall = "\nimport"
-
-func (c *Call) importOne(w *stored.Draft, in *WholeTenant, oldNames map[tenant.ID]string, counts *Imported) (t *stored.Tenant, err error) {
+// importOne uses batch as the Idempotency-Key. So if an import gets no response and is repeated at a peer, the tenants of the repeat
+// keep their names.
+func (c *Call) importOne(w *stored.Draft, in *WholeTenant, batch string, oldNames map[tenant.ID]string, counts *Imported) (t *stored.Tenant, err error) {
 	name, _ := tenant.CleanName(in.Name)
 	if err := (&tenant.Entry{Name: name, ID: tenant.ID(in.ID)}).Check(); err != nil || len(name) != len(in.Name) || len(in.planName()) > tenant.MaxName {
 		return nil, errors.Join(err, errors.New("its name, ID or plan is invalid"))
@@ -249,11 +248,10 @@ func (c *Call) importOne(w *stored.Draft, in *WholeTenant, oldNames map[tenant.I
 	case c.isOnlyInOldFile(name, in.ID):
 		return nil, errors.New(`it was deleted after this file was written; remove its line, or run "jetway apply" where it was removed`)
 	case !t.Exists() || t.Name != name:
-		call := ""
-		if in.ID == 0 {
-			call = importCall
+		if in.ID != 0 { // that tells a repeat
+			batch = ""
 		}
-		if t, err = w.Create(name, tenant.ID(in.ID), call); err != nil {
+		if t, err = w.Create(name, tenant.ID(in.ID), batch); err != nil {
 			if taken, ok := errors.AsType[*stored.TakenError](err); ok && taken.Owner == "" && c.isInFileInUse(name, in.ID) {
 				err = fmt.Errorf(`%w to the store; give it a new one with "jetway tenants set %s --id NUMBER"`, err, name)
 			}

@@ -121,8 +121,8 @@ func TestSuspensionDuringImport(t *testing.T) {
 func TestImportRepeatedAtPeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, a, b := pair(t)
-		importAt := func(c *Call, name string) tenant.ID {
-			c.Param, c.Body = func(Param) string { return "" }, map[string]json.RawMessage{"tenants": []byte(encode([]WholeTenant{{Name: name}}))}
+		importAt := func(c *Call, name string, more ...WholeTenant) tenant.ID {
+			c.Param, c.Body = func(Param) string { return "" }, map[string]json.RawMessage{"tenants": []byte(encode(append(more, WholeTenant{Name: name})))}
 			if _, err := postTo("/stored-tenants").Run(c); err != nil {
 				t.Fatal(err)
 			}
@@ -132,10 +132,14 @@ func TestImportRepeatedAtPeer(t *testing.T) {
 		importAt(b, "second")
 		w.Isolate(w.Hosts[1])
 		importAt(a, "acme")
-		want := importAt(b, "acme")
+		want := map[string]tenant.ID{"bolt": importAt(a, "bolt"), "acme": importAt(b, "acme")}
+		importAt(b, "bolt", WholeTenant{Name: "of-another-file"})
 		w.Heal()
-		if time.Sleep(10 * time.Second); a.Stored.Named("acme").ID != want {
-			t.Errorf("acme has the ID %d, want %d", a.Stored.Named("acme").ID, want)
+		time.Sleep(10 * time.Second)
+		for name, id := range want {
+			if got := a.Stored.Named(name).ID; got != id {
+				t.Errorf("%s has the ID %d, want %d", name, got, id)
+			}
 		}
 	})
 }
