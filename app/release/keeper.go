@@ -199,22 +199,34 @@ func decode(stored store.Record) (r Record, ok bool) {
 // itself, but does not bring back what an operator has ended at the other side of a partition. Nor does it undo the
 // leader's finish, which has all the tenants that it adds.
 func merge(a, b store.Record) store.Record {
-	rank := func(stored store.Record) []int64 {
-		r, _ := decode(stored)
+	x, _ := decode(a)
+	y, _ := decode(b)
+	rank := func(r *Record) []int64 {
 		var finished int64
 		if r.State == balancer.Finished {
 			finished = 1
 		}
 		// The next release has the same rank if a peer of 0.3.0 starts it, and its clock is behind.
-		return []int64{cmp.Or(r.Rank, stored.Number), int64(r.Number), finished}
+		return []int64{cmp.Or(r.Rank, r.stored.Number), int64(r.Number), finished}
 	}
-	switch c := slices.Compare(rank(a), rank(b)); {
+	switch c := slices.Compare(rank(&x), rank(&y)); {
+	case x.continues(&y): // a copy from a file of 0.3.0 has lost its rank
+		return a
+	case y.continues(&x):
+		return b
 	case c > 0:
 		return a
 	case c < 0:
 		return b
 	}
 	return store.Later(a, b)
+}
+
+// continues reports whether a record was made from an earlier revision of a running release.
+func (r *Record) continues(earlier *Record) bool {
+	n := len(earlier.Stages)
+	return earlier.State == balancer.Running && r.Number == earlier.Number && r.Revision > earlier.Revision &&
+		n > 0 && n <= len(r.Stages) && r.Stages[n-1].Since.Equal(earlier.Stages[n-1].Since) && r.Stages[n-1].Percent == earlier.Stages[n-1].Percent
 }
 
 // follow stores a change that no operator has ordered. With all, every peer must agree to it.

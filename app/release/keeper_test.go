@@ -316,6 +316,14 @@ func TestPartition(t *testing.T) {
 	f(order((*Keeper).Advance, 10), order((*Keeper).Advance, 20), "running 20")
 	f(goBack, order((*Keeper).Advance, 10), "running 10")
 	f(finish, goBack, "finished 100")
+	upgrade := func(k *Keeper) error { // a file of 0.3.0 has no numbers
+		old := k.Table.Get("shop")
+		old.Version = store.Version{Number: old.Number + 50}
+		k.Table.Take(store.Here, old)
+		return nil
+	}
+	f(order((*Keeper).Advance, 10), upgrade, "running 10")
+	f(goBack, upgrade, "aborted 5")
 	f(goBack, byItself(balancer.Running, 0), "aborted 5")
 	f(byItself(balancer.Finished, stepFinished), byItself(balancer.Running, 0), "running 5") // it cannot finish alone
 }
