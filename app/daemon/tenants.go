@@ -131,11 +131,10 @@ func (t *tenantComponent) addCaches(next, now *tenantDirectory) {
 		next.hostCache.OnChange = func(host string) { t.hosts.Changed(host) } // t.hosts is set after the first prepare
 	}
 	var old tenant.Credentials
-	if before := now.cfg; now.cache != nil {
-		before.Cache = dir.Cache
-		if reflect.DeepEqual(before, dir) { // only limits have changed
-			next.cache.CopyFrom(now.cache)
-			old = now.aliases
+	if now.cache != nil && dir.HasTenantsOf(now.cfg) {
+		next.cache.CopyFrom(now.cache)
+		if old = now.aliases; next.hostCache != nil {
+			next.hostCache.CopyFrom(now.hostCache)
 		}
 	}
 	keys, ids := dir.AliasSources(next.source)

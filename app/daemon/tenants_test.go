@@ -18,13 +18,15 @@ import (
 // TestReloadKeepsCachedTenants: a reload keeps the cache if the directory is
 // the same.
 func TestReloadKeepsCachedTenants(t *testing.T) {
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"id": 7}`) }))
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprint(w, `{"id": 7, "tenant": "acme.com", "target": "a.test"}`)
+	}))
 	defer s.Close()
-	tenants := newTenants(zerolog.Nop())
+	tenants, token := newTenants(zerolog.Nop()), "old"
 	reload := func(limits, path string) *tenantDirectory {
 		t.Helper()
 		file := filepath.Join(t.TempDir(), "lb.conf")
-		text := fmt.Sprintf("loadbalancer: {listeners: [{name: http, address: '127.0.0.1:0'}]}\ntenants: {directory: {%s, http: {url: '%s/%s/{tenant}'}}}\nservices: {s: {hosts: [a.test], domains: {d: {}}}}\n", limits, s.URL, path)
+		text := fmt.Sprintf("loadbalancer: {listeners: [{name: http, address: '127.0.0.1:0'}]}\ntenants: {directory: {%s, http: {url: '%s/%s/{tenant}', hosts_url: '%[2]s/{host}', token: %[4]s}}}\nservices: {s: {hosts: [a.test], domains: {d: {}}}}\n", limits, s.URL, path, token)
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -41,8 +43,10 @@ func TestReloadKeepsCachedTenants(t *testing.T) {
 	}
 	first := reload("rate: 1000", "a")
 	first.cache.Fetch([]byte("acme.com"), 0)
-	if second := reload("rate: 2000", "a"); second.cache == first.cache || second.cache.Len() != 1 {
-		t.Error("another rate: the tenant is no longer cached")
+	first.hostCache.Fetch([]byte("shop.acme.com"), 0)
+	token = "new"
+	if second := reload("rate: 2000", "a"); second.cache == first.cache || second.cache.Len() != 1 || second.hostCache.Len() != 1 {
+		t.Error("another rate and token: the tenant or its host is no longer cached")
 	}
 	if reload("rate: 2000", "b").cache.Len() != 0 {
 		t.Error("another directory: the tenant is still cached")

@@ -2,6 +2,7 @@ package sqlconn
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"net/url"
 	"regexp"
@@ -20,6 +21,18 @@ type settings map[string]string
 
 func unreadable(cause string) error {
 	return problem.New("cannot read the DSN: "+cause, `a PostgreSQL DSN, such as "postgres://user:password@db:5432/name"`)
+}
+
+// PostgresWithoutLogin returns a text that is the same for DSNs that differ only in user and password.
+func PostgresWithoutLogin(dsn string) string {
+	s, err := parseDSN(dsn)
+	if err != nil {
+		return dsn
+	}
+	s["dbname"] = cmp.Or(s["dbname"], s["user"])
+	delete(s, "user")
+	delete(s, "password")
+	return fmt.Sprintf("%q", s)
 }
 
 func parseDSN(dsn string) (s settings, err error) {

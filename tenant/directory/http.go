@@ -1,6 +1,7 @@
 package directory
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -214,7 +215,7 @@ func (s *httpSource) get(ctx context.Context, url string) ([]byte, error) {
 	case len(body) > responseMax:
 		return nil, invalidResponse("it is larger than %d KiB", responseMax>>10)
 	}
-	return body, nil
+	return bytes.TrimPrefix(body, []byte("\ufeff")), nil
 }
 
 // response is the response of the service. Other keys are ignored.
