@@ -364,10 +364,14 @@ func (cl *client) callJSON(ctx context.Context, method, path string, into any) (
 	if err != nil {
 		return nil, err
 	}
+	return body, cl.decode(body, into)
+}
+
+func (cl *client) decode(body []byte, into any) error {
 	if err := json.Unmarshal(body, into); err != nil {
-		return nil, fmt.Errorf("invalid response from %s; it may not be the admin API of Jetway: %w", cl.baseURL, err)
+		return fmt.Errorf("invalid response from %s; it may not be the admin API of Jetway: %w", cl.baseURL, err)
 	}
-	return body, nil
+	return nil
 }
 
 // callAndPrint is callJSON, and prints the response: as it is, or as a table with

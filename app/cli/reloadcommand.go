@@ -1,7 +1,7 @@
 package cli
 
 import (
-	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 
@@ -41,9 +41,15 @@ With --dry-run, the running Jetway only checks the configuration.`,
 		if dry {
 			path, done, refused = path+"?dry_run=1", "the configuration is valid; nothing was changed", "the configuration has problems"
 		}
+		var v admin.ReloadResponse
 		status, body, err := cl.request(c.Context(), http.MethodPost, path, nil)
 		if err == nil && status != http.StatusOK {
 			err = cl.responseError(status, body)
+		} else if err == nil {
+			err = cl.decode(body, &v)
+		}
+		if errors.Is(err, errMaybeDone) || status == http.StatusGatewayTimeout {
+			refused = "it is not known whether the configuration was reloaded"
 		}
 		if dry && status != http.StatusUnprocessableEntity {
 			refused = "the configuration was not checked"
@@ -56,8 +62,7 @@ With --dry-run, the running Jetway only checks the configuration.`,
 			return err
 		}
 		fmt.Fprintln(c.OutOrStdout(), done)
-		var v admin.ReloadResponse
-		if json.Unmarshal(body, &v) == nil && v.Changes != "" && dry {
+		if v.Changes != "" && dry {
 			fmt.Fprintln(c.OutOrStdout(), "with a reload,", printable(v.Changes))
 		} else if v.Changes != "" {
 			printTenantWarnings(c.ErrOrStderr(), []string{v.Changes})

@@ -27,3 +27,12 @@ func TestDryRunOfReloadBlamesOnlyCheckedFiles(t *testing.T) {
 	f(http.StatusForbidden, "the configuration was not checked:\nwhy")
 	f(http.StatusUnauthorized, "the configuration was not checked:\nwhy")
 }
+
+func TestReloadAtLoginPage(t *testing.T) {
+	page := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "<p>Please log in") }))
+	defer page.Close()
+	var said strings.Builder
+	if code := execute([]string{"reload", "--admin", page.URL}, &said, &said); code != exitFailure || !strings.Contains(said.String(), "may not be the admin API") {
+		t.Errorf("exit code %d: %s", code, &said)
+	}
+}

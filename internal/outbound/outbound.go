@@ -39,20 +39,32 @@ func NewTransport(verify *tls.Config) *http.Transport {
 
 // Watch returns a transport that closes its idle connections when a request gets no response, and no other one has got
 // any meanwhile. A failover or a firewall silences all connections at once, and net/http would wait for each in turn.
+// It also does so now and then while the server fails, because its name may lead to another one by now.
 // t must not use HTTP/2, whose one connection may never be idle.
-func Watch(t *http.Transport) http.RoundTripper { return &watched{Transport: t} }
+func Watch(t *http.Transport) *Watched { return &Watched{Transport: t} }
 
-type watched struct {
+// Watched is the result of Watch.
+type Watched struct {
 	*http.Transport
 	responses atomic.Uint64
+	failedAt  atomic.Int64 // of the first 5xx since it has closed its connections, in Unix nanoseconds; 0: there is none
 }
 
+// leaveAfter is how long a watched transport keeps its connections after a 5xx.
+const leaveAfter = 5 * time.Second
+
 // RoundTrip implements http.RoundTripper.
-func (w *watched) RoundTrip(r *http.Request) (*http.Response, error) {
+func (w *Watched) RoundTrip(r *http.Request) (*http.Response, error) {
+	if at := w.failedAt.Load(); at != 0 && time.Since(time.Unix(0, at)) >= leaveAfter && w.failedAt.CompareAndSwap(at, 0) {
+		w.CloseIdleConnections()
+	}
 	before := w.responses.Load()
 	res, err := w.Transport.RoundTrip(r)
 	if err == nil {
 		w.responses.Add(1)
+		if res.StatusCode >= 500 {
+			w.failedAt.CompareAndSwap(0, time.Now().UnixNano())
+		}
 	} else if w.responses.Load() == before {
 		w.CloseIdleConnections()
 	}

@@ -164,6 +164,9 @@ func (a *authService) ask(x *Exchange, req *fasthttp.Request, res *fasthttp.Resp
 	})
 	if last := a.loggedAt.Load(); err != nil && !x.DryRun && x.Now.Unix()-last >= 10 && a.loggedAt.CompareAndSwap(last, x.Now.Unix()) {
 		a.log.Warn().Str("service", a.name).Err(err).Msg("the auth service has failed; its requests are refused")
+		if a.client != nil {
+			a.client.CloseIdleConnections() // after a failover, all lead to the former server
+		}
 	}
 	return err
 }
@@ -173,8 +176,10 @@ func (a *authService) send(c *fasthttp.HostClient, req *fasthttp.Request, res *f
 	switch status := res.StatusCode(); {
 	case errors.Is(err, fasthttp.ErrBodyTooLarge):
 		return fmt.Errorf("its response is larger than %d KiB", a.bodyMax>>10)
-	case errors.Is(err, errNotConnected), errors.Is(err, fasthttp.ErrTimeout), errors.Is(err, fasthttp.ErrNoFreeConns), errors.Is(err, fasthttp.ErrConnectionClosed):
+	case errors.Is(err, errNotConnected), errors.Is(err, fasthttp.ErrTimeout), errors.Is(err, fasthttp.ErrNoFreeConns):
 		return err
+	case errors.Is(err, fasthttp.ErrConnectionClosed):
+		return errors.New("it has closed the connection without a response; with TLS, it may want a client certificate")
 	case err != nil: // its text can quote cookies
 		return fmt.Errorf("its response is invalid, incomplete, or has more than %d KiB of headers", authHeaderBytes>>10)
 	case status < 200 || status >= 500 && !a.hasPages:

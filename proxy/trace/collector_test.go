@@ -12,6 +12,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"jetway/internal/outbound"
 )
 
 // exportTo sends two batches, and returns the second and the encoding of each request, and then the warnings.
@@ -135,7 +137,7 @@ func TestSilentHandshake(t *testing.T) {
 		ours, theirs := net.Pipe()
 		defer theirs.Close()
 		_, s := settingsOf(&Config{Endpoint: "https://collector.test"}, "")
-		transport := s.client.Transport.(*http.Transport)
+		transport := s.client.Transport.(*outbound.Watched)
 		transport.Proxy, transport.DialContext = nil, func(context.Context, string, string) (net.Conn, error) { return ours, nil }
 		if s.post(t.Context(), nil, false).err == nil {
 			t.Fatal("it was sent")

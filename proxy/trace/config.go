@@ -134,7 +134,7 @@ func (v *variables) resolve(cfg Config, self []Attribute) *Settings {
 	}
 	s.delay = v.milliseconds("OTEL_BSP_SCHEDULE_DELAY", time.Second)
 	name, _ = v.exporter("TIMEOUT")
-	s.client = &http.Client{Timeout: v.milliseconds(name, 10*time.Second), Transport: outbound.NewTransport(v.tls()),
+	s.client = &http.Client{Timeout: v.milliseconds(name, 10*time.Second), Transport: outbound.Watch(outbound.NewTransport(v.tls())),
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }} // another server must not get the headers
 	return s
 }

@@ -101,7 +101,7 @@ func NewIssuers(log zerolog.Logger) *Issuers {
 func newClient(roots *x509.CertPool) *http.Client {
 	t := outbound.NewTransport(&tls.Config{MinVersion: tls.VersionTLS12, RootCAs: roots})
 	t.IdleConnTimeout, t.MaxIdleConns, t.MaxResponseHeaderBytes = 30*time.Second, fetchesAtOnce, 64<<10
-	return &http.Client{Transport: t, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	return &http.Client{Transport: outbound.Watch(t), CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 }
 
 // checkAddress returns an error unless keys from this address can be trusted.

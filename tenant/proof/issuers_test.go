@@ -4,10 +4,11 @@ import (
 	"context"
 	"io"
 	"net"
-	"net/http"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"jetway/internal/outbound"
 )
 
 // TestSilentHandshake: a fetch that has given up leaves no connection behind.
@@ -16,7 +17,7 @@ func TestSilentHandshake(t *testing.T) {
 		ours, theirs := net.Pipe()
 		defer theirs.Close()
 		client := newClient(nil)
-		transport := client.Transport.(*http.Transport)
+		transport := client.Transport.(*outbound.Watched)
 		transport.Proxy, transport.DialContext = nil, func(context.Context, string, string) (net.Conn, error) { return ours, nil }
 		s := newKeySet(source{URL: "https://issuer.test/keys"}, nil)
 		s.client.Store(client)
