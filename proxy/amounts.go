@@ -139,7 +139,9 @@ func (a *attempt) takeAmounts() {
 	if !isFinal || !r.takesAmounts() || r.goesElsewhere() && h.Site() != nil {
 		return
 	}
-	r.amounts.isExpected = isAnnounced
+	if r.amounts.isExpected = isAnnounced; r.watch.ended != nil {
+		r.watch.wantsTrailer.Store(isAnnounced)
+	}
 	if r.countAmounts(); r.grpc.is {
 		status, _ := h.Field("grpc-status", 0)
 		r.grpc.noteStatus(status)
@@ -274,6 +276,17 @@ func (r *request) countAmounts() {
 	if arrived := &r.amountBuffers.arrived; len(*arrived) > 0 && !r.amounts.forSite {
 		r.countAnyway(&meter.Sample{Amounts: *arrived}, true)
 		*arrived = (*arrived)[:0]
+	}
+}
+
+// trailerWait is how long an announced trailer can still arrive after the client has left. Many close at the last event of a stream.
+const trailerWait = time.Second / 2
+
+// awaitTrailer keeps the watch of the client from ending the response meanwhile.
+func (r *request) awaitTrailer() {
+	w := &r.watch
+	for began := time.Now(); w.wantsTrailer.Load() && !w.mustStop.Load() && r.conn.closedBy() == noFault && time.Since(began) < trailerWait; {
+		time.Sleep(10 * time.Millisecond)
 	}
 }
 

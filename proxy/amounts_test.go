@@ -165,6 +165,37 @@ func TestClientLeavesBeforeTrailer(t *testing.T) {
 	s.want("GET acme.app.test/?tokens=1000", "status 429", "have reserved", `"daily-tokens";r=`)
 }
 
+// TestClientClosesAtLastEvent: it has the whole answer, so it pays what the trailer says.
+func TestClientClosesAtLastEvent(t *testing.T) {
+	t.Parallel()
+	left := make(chan struct{})
+	s := start(t, plan{tenants: "directory: {file: tenants.csv}, amounts: [tokens]", services: `app: {hosts: ["*.app.test"], domains: {web: {}}}`,
+		app: func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Trailer", "Jetway-Amounts")
+			http.NewResponseController(w).Flush()
+			<-left
+			select {
+			case <-r.Context().Done():
+			case <-time.After(200 * time.Millisecond): // Jetway notices meanwhile
+				w.Header().Set("Jetway-Amounts", "tokens=70")
+			}
+		}})
+	s.Meter().SetCounting(tenant.CountTenants)
+	s.Meter().SetDay(meter.DateOf(time.Now()))
+	harness.Eventually(t, "the trailer is billed", func() (is bool) { // on a busy machine, it can be too late
+		c := s.dial()
+		c.send("GET acme.app.test/")
+		must(http.ReadResponse(c.in, nil))
+		c.Close()
+		left <- struct{}{}
+		s.awaitIdle()
+		s.Meter().TakeUsage(func(_ *meter.Tenant, _ string, _ *meter.Counts, a meter.Amounts) {
+			is = is || fmt.Sprint(a) == "[{tokens 70}]"
+		})
+		return is
+	})
+}
+
 // TestHitsPassReservations: the cache and rules respond while others have reserved all that is left.
 func TestHitsPassReservations(t *testing.T) {
 	t.Parallel()

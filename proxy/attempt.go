@@ -480,10 +480,12 @@ func (a *attempt) read(limit int, wait time.Duration, by *time.Time) error {
 			c.readClock()
 		}
 		a.slow = false
+		r.watch.wantsTrailer.Store(r.amounts.isExpected)
 		r.watchClient(func() { // both wake the reader
 			if a.upload.confirmed.Load() {
 				mc.Close() // the kernel still sends the end of the body
 			} else if !r.awaitsMember() {
+				r.awaitTrailer()
 				mc.abandon()
 			}
 		})

@@ -12,9 +12,10 @@ import (
 // the request waits for something else. Meanwhile, each of them uses only one
 // direction of the client connection.
 type clientReader struct {
-	ended    chan struct{} // closed when it ends; nil: there is none
-	mustStop atomic.Bool
-	watched  watchable // the goroutine begins only when this has something to read; nil: it has begun
+	ended        chan struct{} // closed when it ends; nil: there is none
+	mustStop     atomic.Bool
+	wantsTrailer atomic.Bool // see awaitTrailer
+	watched      watchable   // the goroutine begins only when this has something to read; nil: it has begun
 }
 
 // watchable is a connection that can wait without a goroutine, see tcp.Socket.
@@ -69,6 +70,7 @@ func (cr *clientReader) stop(c *clientConn, mc *memberConn) {
 	}
 	if cr.ended != nil {
 		c.whenClosed(nil)
+		cr.wantsTrailer.Store(false)
 	}
 	cr.ended, cr.watched = nil, nil
 }

@@ -94,7 +94,7 @@ function draw(page, figures, filters, after) {
     ['Domain', t => t.served_by?.slice(0, 3).join(', ').concat(t.served_by.length > 3 ? ', …' : ''), 'wider quiet'],
     ['Requests, last hour', hour(f => count(f.requests)), 'n wide'],
     ['Refused', share('refused'), 'n wide'],
-    ['Failed', share('status_5xx'), 'n wide'],
+    ['5xx', share('status_5xx'), 'n wide'],
     ['99 % within', hour(f => ms(f.p99_seconds)), 'n wider'],
   ]);
   $('filters').hidden = page.directory === 'none';

@@ -129,7 +129,7 @@ function summary(name, h, isDay, v) {
           {class: 'figures'},
           figure('requests', count(h.requests)),
           share('refused', h.refused, 'warn'),
-          share('failed', h.status_5xx, 'bad'),
+          share('status 5xx', h.status_5xx, 'bad'),
           figure('median', ms(h.p50_seconds)),
           figure('99 % within', ms(h.p99_seconds)),
           Object.entries(h.amounts ?? {}).map(([amount, n]) => figure(amount, count(n))),
