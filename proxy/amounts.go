@@ -139,9 +139,8 @@ func (a *attempt) takeAmounts() {
 	if !isFinal || !r.takesAmounts() || r.goesElsewhere() && h.Site() != nil {
 		return
 	}
-	if r.amounts.isExpected = isAnnounced; r.watch.ended != nil {
-		r.watch.wantsTrailer.Store(isAnnounced)
-	}
+	r.amounts.isExpected = isAnnounced
+	r.watch.wantsTrailer.Store(isAnnounced)
 	if r.countAmounts(); r.grpc.is {
 		status, _ := h.Field("grpc-status", 0)
 		r.grpc.noteStatus(status)
@@ -280,7 +279,7 @@ func (r *request) countAmounts() {
 }
 
 // trailerWait is how long an announced trailer can still arrive after the client has left. Many close at the last event of a stream.
-const trailerWait = time.Second / 2
+const trailerWait = 200 * time.Millisecond
 
 // awaitTrailer keeps the watch of the client from ending the response meanwhile.
 func (r *request) awaitTrailer() {

@@ -480,7 +480,6 @@ func (a *attempt) read(limit int, wait time.Duration, by *time.Time) error {
 			c.readClock()
 		}
 		a.slow = false
-		r.watch.wantsTrailer.Store(r.amounts.isExpected)
 		r.watchClient(func() { // both wake the reader
 			if a.upload.confirmed.Load() {
 				mc.Close() // the kernel still sends the end of the body

@@ -70,6 +70,8 @@ func (cr *clientReader) stop(c *clientConn, mc *memberConn) {
 	}
 	if cr.ended != nil {
 		c.whenClosed(nil)
+	}
+	if cr.wantsTrailer.Load() {
 		cr.wantsTrailer.Store(false)
 	}
 	cr.ended, cr.watched = nil, nil

@@ -36,7 +36,7 @@ func (u *upload) endOnCancel(mc *memberConn) {
 	s, isStream := c.socket.(requestStream)
 	end := func() {
 		switch c.left.Store(true); {
-		case !isStream && u.ending.Load(): // the watch decides
+		case (!isStream || u.request.watch.wantsTrailer.Load()) && u.ending.Load(): // the watch decides
 		case u.confirmed.Load():
 			go mc.Close() // the kernel still sends the end of the body
 		default:

@@ -1,6 +1,7 @@
 package tenant
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"hash/maphash"
@@ -96,6 +97,7 @@ type Cache struct {
 	lastSuccessStartedAt atomic.Int64                      // when the latest successful lookup began
 	probe                atomic.Pointer[sourceProbe]       // the latest one
 	exchange             atomic.Pointer[DirectoryExchange] // records new entries for peers; nil: none
+	former               atomic.Pointer[Cache]             // see FallBackOn; nil: none
 	allowsAnyID          atomic.Bool
 	clock                loop.ClockWatch // only Run uses it
 	stats                cacheStats
@@ -128,6 +130,7 @@ func NewCache(cfg CacheConfig, s Source, numbers *PlanNumbers) *Cache {
 // CopyFrom copies the tenants of the cache that c replaces. Each is refreshed when
 // it is used.
 func (c *Cache) CopyFrom(old *Cache) {
+	c.former.Store(old.former.Load())
 	for from, more := uint64(0), true; more; {
 		from, more = old.walk(from, func(name string, f Facts, _ *tableEntry) bool {
 			var k key
@@ -138,6 +141,27 @@ func (c *Cache) CopyFrom(old *Cache) {
 			return true
 		})
 	}
+}
+
+// FallBackOn is in place of CopyFrom if the source has another login, which can lead to other tenants. Until it has answered, the
+// entries of old stand in for the lookups that fail.
+func (c *Cache) FallBackOn(old *Cache) { c.former.Store(cmp.Or(old.former.Load(), old)) }
+
+// orFormer returns the result of a lookup, or what stands in for it.
+func (c *Cache) orFormer(name []byte, f Facts, o Outcome) (Facts, Outcome) {
+	old := c.former.Load()
+	if old == nil || o != LookupFailed {
+		return f, o
+	}
+	var k key
+	sh := old.keyAndShard(&k, name)
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	if sh.known.get(&k) == nil {
+		return f, o
+	}
+	f = sh.known.facts(&k)
+	return f, outcomeOf(f)
 }
 
 // negativeEntries returns how many missing names to remember: twice as many as
@@ -193,7 +217,7 @@ func (c *Cache) lookupLocking(sh *cacheShard, k *key, now int64) (Facts, Outcome
 		}
 	}
 	sh.mu.Unlock()
-	return Facts{}, outcome
+	return c.orFormer(k.name, Facts{}, outcome)
 }
 
 // queueRefresh adds a name to the refresh queue. If the queue is full, the old
@@ -245,6 +269,9 @@ var errIncomplete = errors.New("tenants are missing from the directory")
 // save stores the result of a lookup and records it for peers. It returns what
 // Lookup should return. mayRemove means that a known tenant may be removed.
 func (c *Cache) save(name string, e Entry, err error, mayRemove bool) (Facts, Outcome) {
+	if err == nil || errors.Is(err, ErrNotFound) {
+		c.former.Store(nil)
+	}
 	facts, outcome, forPeers := c.saveLocal(name, e, err, mayRemove)
 	if a := c.exchange.Load(); a != nil && forPeers {
 		a.add(name)

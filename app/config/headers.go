@@ -44,9 +44,24 @@ func newHeaderList(d *decoder, k *key, n *yaml.Node, field any) *headerList {
 func readHeaders(d *decoder, k *key, n *yaml.Node, field, _ any) {
 	if l := newHeaderList(d, k, n, field); l != nil {
 		for name, value := range entries(n) {
-			if h, ok := l.read(name, value, false); ok {
-				l.put(h, func(other string) bool { return strings.EqualFold(other, h.Name) })
+			const expected = `NAME: value to set a header, or NAME: "" to remove it`
+			isAction := slices.Contains([]string{"set", "add", "remove"}, name.Value)
+			if isAction && value.Kind != yaml.ScalarNode {
+				d.problem(name, k.name+" has no key "+name.Value, expected)
+				continue
 			}
+			h, ok := l.read(name, value, false)
+			isSame := func(other string) bool { return strings.EqualFold(other, h.Name) }
+			switch {
+			case !ok:
+				continue
+			case isAction || h.Name[0] == '-':
+				d.warn(name, quote(h.Name)+" counts as the name of a header", expected)
+			case slices.ContainsFunc(l.named, func(n *yaml.Node) bool { return isSame(n.Value) }):
+				d.warn(name, "only this last value of the header "+quote(h.Name)+" counts", "each header once, with commas between its values")
+			}
+			l.named = append(l.named, name)
+			l.put(h, isSame)
 		}
 	}
 }
@@ -95,6 +110,9 @@ func (l *headerList) change(name, value *yaml.Node, add bool) {
 	if add && h.Value == "" {
 		l.problem(value, "there is nothing to add to the header "+quote(h.Name), "a value")
 		return
+	}
+	if add && slices.ContainsFunc(*l.headers, func(above filter.Header) bool { return !above.Add && isSame(above.Name) }) {
+		l.warn(name, "this replaces what a higher level does to the header "+quote(h.Name)+", so members get the client's value too", "set in place of add, or no change of it at the higher level")
 	}
 	if variable := nginxVariableIn(value.Value); variable != "" {
 		l.warn(value, "members get "+variable+" as this text, because it is a variable of nginx", "a placeholder such as {client}, {host} or {scheme}; Jetway sets X-Forwarded-* and X-Real-IP by itself")

@@ -6,6 +6,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -13,16 +14,19 @@ import (
 	"github.com/rs/zerolog"
 
 	"jetway/app/config"
+	"jetway/tenant"
 )
 
 // TestReloadKeepsCachedTenants: a reload keeps the cache if the directory is
 // the same.
 func TestReloadKeepsCachedTenants(t *testing.T) {
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		status, _ := strconv.Atoi(strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer "))
+		w.WriteHeader(status)
 		fmt.Fprint(w, `{"id": 7, "tenant": "acme.com", "target": "a.test"}`)
 	}))
 	defer s.Close()
-	tenants, token := newTenants(zerolog.Nop()), "old"
+	tenants, token := newTenants(zerolog.Nop()), "200"
 	reload := func(limits, path string) *tenantDirectory {
 		t.Helper()
 		file := filepath.Join(t.TempDir(), "lb.conf")
@@ -41,12 +45,25 @@ func TestReloadKeepsCachedTenants(t *testing.T) {
 		tenants.commit(next)
 		return next
 	}
-	first := reload("rate: 1000", "a")
+	first := reload("timeout: 10s", "a")
 	first.cache.Fetch([]byte("acme.com"), 0)
 	first.hostCache.Fetch([]byte("shop.acme.com"), 0)
-	token = "new"
 	if second := reload("rate: 2000", "a"); second.cache == first.cache || second.cache.Len() != 1 || second.hostCache.Len() != 1 {
-		t.Error("another rate and token: the tenant or its host is no longer cached")
+		t.Error("another rate: the tenant or its host is no longer cached")
+	}
+	for _, c := range []struct {
+		token string
+		want  tenant.Outcome
+	}{{"401", tenant.Known}, {"503", tenant.Known}, {"404", tenant.Unknown}, {"401", tenant.LookupFailed}, {"200", tenant.Known}} {
+		token = c.token
+		d := reload("timeout: 10s", "a")
+		d.hostCache.OnChange = nil
+		for range 2 {
+			_, ofHost := d.hostCache.Fetch([]byte("shop.acme.com"), 0)
+			if _, got := d.cache.Fetch([]byte("acme.com"), 0); got != c.want || ofHost != c.want {
+				t.Errorf("a new token that gets %s: the tenant is %v, and its host %v", token, got, ofHost)
+			}
+		}
 	}
 	if reload("rate: 2000", "b").cache.Len() != 0 {
 		t.Error("another directory: the tenant is still cached")

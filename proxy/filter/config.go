@@ -42,7 +42,7 @@ type Config struct {
 	// HTTPS; 0s: not sent
 	HSTS HSTS `key:"hsts" is:"age"`
 	// `NAME: value`, set in all responses (in Jetway's errors, only `Strict-Transport-Security`), in place of the headers with these names; `""` only removes
-	// them; no placeholders, and not in 103
+	// them; no placeholders, and not in 103; the cache still adds `Cache-Status` to a miss
 	ResponseHeaders ResponseHeaders `key:"response_headers" is:"headers"`
 	// `NAME: value`, set in the requests to members, in place of the client's headers with these names; also
 	// `add: {NAME: value}` and `remove: [NAME]`; a value can contain `{tenant}`, `{tenant_id}`, `{plan}`, `{client}`,

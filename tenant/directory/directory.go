@@ -165,8 +165,8 @@ func invalidResponse(format string, args ...any) error {
 	return fmt.Errorf("%w: "+format, append([]any{tenant.ErrInvalidResponse}, args...)...)
 }
 
-// HasTenantsOf reports whether two databases or services differ only in their limits and in how Jetway logs in.
-func (c Config) HasTenantsOf(other Config) bool {
+// IsLike reports whether two databases or services differ only in their limits and in how Jetway logs in.
+func (c Config) IsLike(other Config) bool {
 	return reflect.DeepEqual(c.identity(), other.identity())
 }
 

@@ -5,7 +5,7 @@ import "testing"
 func TestNewLoginKeepsTenants(t *testing.T) {
 	f := func(driver Driver, a, b string, want bool) {
 		t.Helper()
-		if (Config{SQL: &SQL{Driver: driver, DSN: a}}).HasTenantsOf(Config{SQL: &SQL{Driver: driver, DSN: b}}) != want {
+		if (Config{SQL: &SQL{Driver: driver, DSN: a}}).IsLike(Config{SQL: &SQL{Driver: driver, DSN: b}}) != want {
 			t.Errorf("%s and %s: want %v", a, b, want)
 		}
 	}
