@@ -38,6 +38,9 @@ func signUp(t *testing.T, all []*balancer, first int, name, attempt string) (s s
 	if s = (signedUp{name: name, id: r.ID}); r.status/100 != 2 {
 		return s, true
 	}
+	if r.Name != name { // it has lost the name already, and any change would end the report of that
+		return s, false
+	}
 	if k := all[first%len(all)].call("POST", "/tenants/"+r.Name+"/keys", "", "If-Match", r.ETag); k.status == 201 {
 		s.key = k.Key
 	}
