@@ -175,10 +175,10 @@ func hasNoMemberUp(c *ClusterView) bool {
 
 // unavailableMembers returns the members that get no requests because something is
 // wrong with them, with their state. It leaves out clusters without any member that
-// is up, because those are a separate problem.
+// is up, because those are a separate problem, unless they are elastic.
 func unavailableMembers(t *balancer.Table, now int64) (names []string) {
 	for _, c := range t.Clusters() {
-		if up := c.HealthyMembers(now); up == 0 || up == len(c.Upstreams) {
+		if up := c.HealthyMembers(now); up == 0 && !c.Config.Elastic || up == len(c.Upstreams) {
 			continue
 		}
 		for _, u := range c.Upstreams {

@@ -101,6 +101,11 @@ func (c *cluster) booting() int {
 // setMembers stores the current members. problem says why there may be more of
 // them; empty: these are all.
 func (c *cluster) setMembers(members []MemberLoad, now time.Time, problem string) {
+	if d, ok := c.driver.(driver.EndWatcher); ok { // gossip lists a killed member for long
+		members = slices.DeleteFunc(slices.Clone(members), func(m MemberLoad) bool {
+			return (m.State == balancer.StateDown || m.State == balancer.StateEjected) && c.findStop(m.ID) == nil && d.HasEnded(c.key.Domain, m.ID)
+		})
+	}
 	c.members = members
 	c.input.Ready, c.input.Stopping, c.drained, c.scaleDownBlocked = 0, 0, 0, problem
 	c.findLost(now)

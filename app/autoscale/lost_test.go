@@ -67,6 +67,24 @@ func TestLostIsReplaced(t *testing.T) {
 	})
 }
 
+// killingDriver says that all its members have ended.
+type killingDriver struct{ *rig }
+
+func (killingDriver) HasEnded(_, _ string) bool { return true }
+
+// TestEndedIsReplacedAtOnce: it does not count towards the maximum either, but only while it is down.
+func TestEndedIsReplacedAtOnce(t *testing.T) {
+	inRig(t, func(r *rig) {
+		r.driver, r.settings.Max = killingDriver{r}, 1
+		r.asked.Store(5)
+		r.run()
+		r.want(r.after(20*time.Second), "1 up, 0 draining")
+		r.turn("down", 0)
+		time.Sleep(20 * time.Second)
+		r.want(r.states(), "1 up, 1 down")
+	})
+}
+
 // TestLostNeedsTime: a member that fails and returns again and again is never
 // lost. Meanwhile, no member is stopped.
 func TestLostNeedsTime(t *testing.T) {

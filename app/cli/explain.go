@@ -152,7 +152,7 @@ func printExplanation(w io.Writer, e *admin.Explanation) error {
 	if h := e.Queued; h != nil && h.Busy {
 		say("queued", "all members are busy, and %d requests wait; those of tenants that have received least go first; a tenant over its share gets 429 after %s", h.Ahead, h.Timeout)
 	} else if h != nil {
-		say("queued", "behind %d others until a member is available; Jetway starts one if necessary; 503 after %s", h.Ahead, h.Timeout)
+		say("queued", "behind %d others until a member is available; Jetway starts one, unless \"jetway scale\" shows a pause or the size 0; 503 after %s", h.Ahead, h.Timeout)
 	}
 	if len(e.Candidates) > 0 {
 		fmt.Fprintln(&b)

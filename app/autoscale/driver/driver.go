@@ -120,6 +120,12 @@ func (l *InstanceList) IsCompleteFor(order string) bool {
 	return l.Complete && (l.CompleteFor == nil || slices.Contains(l.CompleteFor, order))
 }
 
+// EndWatcher is a Driver that sees its members end.
+type EndWatcher interface {
+	// HasEnded reports whether a member that it has started is gone for good. It does not wait.
+	HasEnded(domain, member string) bool
+}
+
 // Instance is one started member. It may have joined already.
 type Instance struct {
 	Order         string `json:"order"`    // ID of its start order

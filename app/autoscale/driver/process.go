@@ -411,3 +411,11 @@ func (d *processDriver) List(_ context.Context, key balancer.ClusterID) (Instanc
 	}
 	return l, nil
 }
+
+// HasEnded implements EndWatcher.
+func (d *processDriver) HasEnded(domain, member string) bool {
+	list := d.table.copies.Load()
+	return list != nil && slices.ContainsFunc(*list, func(c child) bool {
+		return c.Domain == domain && c.Member == member && (c.Dead || c.PID != 0 && !c.alive())
+	})
+}

@@ -124,6 +124,11 @@ func TestProcessDriver(t *testing.T) {
 	if err := d.Stop(ctx, stop); err != nil {
 		t.Error(err)
 	}
+	for name, want := range map[string]bool{names[0]: true, names[1]: false, "foreign": false} {
+		if d.HasEnded(testKey().Domain, name) != want {
+			t.Errorf("%s has ended: want %v", name, want)
+		}
+	}
 	harness.Eventually(t, "the process is gone", func() bool { return hasEnded(first) }) // this process is its parent and must wait for it
 	if err := d.Stop(ctx, stop); err != nil {
 		t.Errorf("%v for one that is gone", err)
