@@ -136,6 +136,9 @@ func (f *agentFlags) config(c *cobra.Command, hostname func() (string, error)) (
 		g.Bind = defaultBind(g.Join)
 	}
 	findDomainKey(filepath.Dir(cmp.Or(f.file, g.KeyFile)), cfg)
+	if f.file != "" && g.KeyFile != "" {
+		findDomainKey(filepath.Dir(g.KeyFile), cfg)
+	}
 	if check := &cfg.Announcement.Check; check.Type != "" && check.Host == "" && cfg.Announcement.Member.Host == "" {
 		check.Host = announcedHost(g) // where the load balancers find the application
 	}
