@@ -133,14 +133,18 @@ func (c *Cache) CopyFrom(old *Cache) {
 	c.former.Store(old.former.Load())
 	for from, more := uint64(0), true; more; {
 		from, more = old.walk(from, func(name string, f Facts, _ *tableEntry) bool {
-			var k key
-			sh := c.keyAndShard(&k, []byte(name))
-			sh.mu.Lock()
-			sh.known.put(&k, f, 0, 0)
-			sh.mu.Unlock()
+			c.putStale([]byte(name), f)
 			return true
 		})
 	}
+}
+
+func (c *Cache) putStale(name []byte, f Facts) {
+	var k key
+	sh := c.keyAndShard(&k, name)
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	sh.known.put(&k, f, 0, 0)
 }
 
 // FallBackOn is in place of CopyFrom if the source has another login, which can lead to other tenants. Until it has answered, the

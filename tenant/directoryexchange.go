@@ -283,6 +283,12 @@ func (c *Cache) applyRecord(a *directoryRecord, now int64) bool {
 	if a.freshFor <= 0 {
 		until = 0
 	}
+	if fresh && l.flags()&fromPeer != 0 && !sh.known.facts(&k).Equal(facts) && time.Duration(until-l.freshUntil.Load()).Abs() <= c.cfg.TTL/10 {
+		select { // lifetimes differ by that much, so only the source knows which is newer
+		case c.namesToRefresh <- strings.Clone(a.Name):
+		default:
+		}
+	}
 	switch {
 	case l == nil && sh.recentlyNotFoundLocked(&k, now):
 		return false

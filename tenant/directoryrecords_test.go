@@ -221,3 +221,17 @@ func TestTenantRecords(t *testing.T) {
 		t.Error("a byte too many is taken")
 	}
 }
+
+// TestPeersDisagree: two entries are about equally fresh, and the older one comes last.
+func TestPeersDisagree(t *testing.T) {
+	s := newFakeSource(0)
+	s.tenants["acme"] = Entry{ID: 1, Inactive: true}
+	inCache(t, testCacheConfig(), s, func(c *Cache) {
+		for i, inactive := range []bool{true, false} {
+			c.applyRecord(&directoryRecord{Entry: Entry{Name: "acme", ID: 1, Inactive: inactive}, freshFor: c.cfg.TTL/2 + time.Duration(i)}, time.Now().UnixNano())
+		}
+		time.Sleep(time.Second)
+		id, o := lookup(c, "acme")
+		want(t, id, o, 1, Inactive)
+	})
+}

@@ -156,6 +156,7 @@ func (lb *loadBalancer) run(ctx context.Context) error {
 	if lb.before != nil {
 		lb.members.Inherit(lb.before.Members)
 		lb.members.InheritAddresses(lb.before.Addresses)
+		lb.tenants.takeOverAliases(&lb.before.Aliases)
 	} else {
 		lb.sessions.restore()
 	}

@@ -24,7 +24,9 @@ func startRenamed(t *testing.T) *renamed {
 	r := &renamed{fleet: newFleet(t, "eu", "eu")}
 	r.set("acme", `{"id": 7}`)
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-		if row := (*r.rows.Load())[req.URL.Path]; row != "" {
+		if rows := r.rows.Load(); rows == nil {
+			w.WriteHeader(http.StatusServiceUnavailable)
+		} else if row := (*rows)[req.URL.Path]; row != "" {
 			fmt.Fprint(w, row)
 		} else {
 			http.NotFound(w, req)
@@ -248,4 +250,12 @@ func TestDeletionSaysWhomItFound(t *testing.T) {
 	if out := r.all[0].must(t, "tenants remove acme -o json"); !strings.Contains(out, `"id": 7`) || strings.Contains(out, "notes") {
 		t.Errorf("the right name gets %q", out)
 	}
+}
+
+// TestUpgradeKeepsKeysAndHosts: the new process serves them without the directory.
+func TestUpgradeKeepsKeysAndHosts(t *testing.T) {
+	r := startRenamed(t)
+	r.rows.Store(nil)
+	r.all[0].upgrade(t)
+	r.expect(t, "a a a")
 }
