@@ -40,9 +40,11 @@ func TestClientBehindProxies(t *testing.T) {
 }
 
 func TestCheckRepeatsNoUnknownClientAsProxy(t *testing.T) {
-	x := requestOf(t, "GET / HTTP/1.1\r\nHost: a.test\r\nX-Forwarded-For: unknown\r\n\r\n", "10.0.0.1", "10.0.0.0/8")
-	if got := x.forCheck().Headers; strings.Contains(got, "10.0.0.1") {
-		t.Errorf("the member gets %q", got)
+	for _, list := range []string{"unknown", "192.0.2.1,"} {
+		x := requestOf(t, "GET / HTTP/1.1\r\nHost: a.test\r\nX-Forwarded-For: "+list+"\r\n\r\n", "10.0.0.1", "10.0.0.0/8")
+		if got := x.forCheck().Headers; strings.Contains(got, "10.0.0.1") {
+			t.Errorf("%s: the member gets %q", list, got)
+		}
 	}
 }
 

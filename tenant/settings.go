@@ -1,6 +1,7 @@
 package tenant
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -71,6 +72,21 @@ func ChangeSettings(text, changes string) (string, error) {
 		return "", err
 	}
 	return o.format(), nil
+}
+
+// CheckRepeats refuses changes of which one would replace the value of another.
+func CheckRepeats(changes []string) error {
+	isSet := map[string]bool{}
+	for _, change := range changes {
+		list, _ := splitAssignments(change) // ChangeSettings reports an error
+		for _, a := range list {
+			if isSet[a.key] {
+				return fmt.Errorf("%.64q is given twice; expected it once, and a list with commas", a.key)
+			}
+			isSet[a.key] = a.value != ""
+		}
+	}
+	return nil
 }
 
 // NamedSettings returns the keys of SplitSettings that valid changes set or remove.

@@ -25,7 +25,7 @@ func withRanking(c *cobra.Command, n *int, printBusiest func(*cobra.Command, *ad
 	outputFlag(c, &output)
 	var by, service string
 	var minutes int
-	c.Flags().StringVar(&by, "by", "", "show the figures of the last hour, in this `order`: "+admin.RankOrders)
+	c.Flags().StringVar(&by, "by", "", "show the figures of the last hour, which also have the refusals by quotas, states and allow_from, in this `order`: "+admin.RankOrders)
 	c.Flags().IntVar(&minutes, "minutes", 60, "with --by: how many `minutes` back")
 	c.Flags().StringVar(&service, "service", "", "with --by: only this `service`")
 	c.RunE = func(c *cobra.Command, _ []string) error {

@@ -23,4 +23,5 @@ func TestSettingsThatDoNotFitTogether(t *testing.T) {
 	}
 	f("add", "a b c d e f g h", 0)
 	f("set", "i j", 1)
+	f("set", "a a", exitUsage)
 }

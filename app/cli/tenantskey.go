@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/sha256"
 	"encoding/json"
@@ -9,6 +10,7 @@ import (
 	"io"
 	"io/fs"
 	"net/http"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -269,7 +271,11 @@ reads the key itself from standard input.`,
 			if len(strings.Fields(string(key))) != 1 {
 				return cmp.Or(err, errors.New("standard input does not have exactly one key"))
 			}
-			id = tenant.KeyHash(sha256.Sum256([]byte(strings.TrimSpace(string(key))))).String()
+			key = bytes.TrimSpace(key)
+			if own := regexp.MustCompile(`jw_[A-Z2-7]{40}`).Find(key); own != nil && len(own) != len(key) {
+				return errors.New("standard input has other characters around the key, such as quotes; expected only the key")
+			}
+			id = tenant.KeyHash(sha256.Sum256(key)).String()
 		}
 		hash, isWhole := tenant.ParseKeyHash(id)
 		var path string // of the file that has the key

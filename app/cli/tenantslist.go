@@ -35,7 +35,7 @@ If the state differs between services, the strictest counts, also for --state.`,
 	c.Flags().String("state", "", "only this `state`: active, read-only, maintenance, suspended, disabled or paused")
 	c.Flags().String("plan", "", "only this `plan`; empty: only tenants without one")
 	c.Flags().String("domain", "", "only tenants that this `domain` serves")
-	c.Flags().Bool("suffering", false, "only tenants whose requests are refused, fail or are slow, with the reason")
+	c.Flags().Bool("suffering", false, "only tenants whose requests are refused, fail or are slow at a connected load balancer, with the reason")
 	cl := clientFlags(c)
 	outputFlag(c, &output)
 	c.RunE = func(c *cobra.Command, _ []string) error {

@@ -187,7 +187,8 @@ func (lb *loadBalancer) upgrade(ctx context.Context, o admin.UpgradeRequest) (r 
 	if o.IfNeeded && !lb.program.changed() && !lb.reloader.needsNewProcess() {
 		var restart restartNeeded
 		err := lb.reloader.reloadFor(by, "admin API")
-		if !errors.As(err, &restart) && !errors.Is(err, admin.ErrNeedsUpgrade) {
+		hasNewKeys := err == nil && lb.replication != nil && lb.replication.keys.outdated.Load()
+		if !hasNewKeys && !errors.As(err, &restart) && !errors.Is(err, admin.ErrNeedsUpgrade) {
 			r.NewVersion, r.NewPID = r.OldVersion, r.OldPID
 			return r, err
 		}

@@ -324,8 +324,9 @@ func endBlocks(c *Call, in *whomToBlock) (*BlockList, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !in.Dry {
-		c.noteOtherBlock(list[0], in.Tenant)
+	for i := 0; i < len(list) && !in.Dry && len(c.notes) < 10; i++ {
+		c.noteOtherBlock(list[i], in.Tenant)
+		c.notes = slices.Compact(c.notes)
 	}
 	v.Count = len(v.Blocks)
 	c.Audit().Strs("address", in.Addresses).Str("tenant", in.Tenant).Msg("operator ended the block of an address")

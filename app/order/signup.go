@@ -393,6 +393,9 @@ func (e *Env) changeSettings(t *stored.Tenant, changes []string) error {
 	if len(changes) == 0 {
 		return nil
 	}
+	if err := tenant.CheckRepeats(changes); err != nil {
+		return inField("set", err)
+	}
 	var named []string
 	for _, change := range changes {
 		if err := t.ChangeSettings(change); err != nil {

@@ -67,8 +67,16 @@ func (r *Request) Forwarding(peer netip.Addr, trusted func(netip.Addr) bool) For
 // that is no trusted proxy. It returns how many trusted proxies forwarded the
 // request.
 func (r *Request) findClient(k kind, fw *Forwarding, trusted func(netip.Addr) bool) (proxies int) {
+	isBlank := false
 	for item := range r.itemsFromEnd(k) {
+		if isBlank { // a proxy has appended an empty address to a list
+			fw.IsHidden = true
+			break
+		}
 		proxies++
+		if isBlank = len(item) == 0; isBlank {
+			continue
+		}
 		if k == kindForwarded {
 			item = forwardedParameter(item, "for")
 		}

@@ -252,6 +252,9 @@ func testRevoke(t *testing.T, directory string) {
 		s.await(t, "GET api.test/\nX-Api-Key: k1", 200)
 		s.await(t, "GET api.test/\nX-Api-Key: k3", 401)
 	}
+	if out, ok := command(t, peers[0].Jetway, `"jw_`+strings.Repeat("A", 40)+`"`, "tenants", "key", "revoke", "-"); ok {
+		t.Errorf("a key in quotes: %s", out)
+	}
 	begin := time.Now()
 	if out, ok := command(t, peers[0].Jetway, "k1\n", "tenants", "key", "revoke", "-"); !ok {
 		t.Fatal(out)

@@ -138,3 +138,16 @@ func TestReleaseFinishesBesideOldProcess(t *testing.T) {
 	})
 	request() // the old process is still there
 }
+
+// TestNewPeerKeyNeedsUpgrade: "systemctl reload" runs this command.
+func TestNewPeerKeyNeedsUpgrade(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	b := newFleet(t, "", "").start().all[0]
+	before := b.Current()
+	key, _ := os.ReadFile(filepath.Join(b.Dir, "peer.key"))
+	b.WriteFile(t, "peer.key", string(key)+"ZmVkY2JhOTg3NjU0MzIxMGZlZGNiYTk4NzY1NDMyMTA=\n")
+	if out, err := b.Upgrade(t, "--if-needed"); err != nil || b.Current() == before {
+		t.Errorf("%v: %s", err, out)
+	}
+}

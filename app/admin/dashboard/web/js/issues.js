@@ -4,7 +4,7 @@ import {before, count, listed, plural, rate} from './text.js';
 import {pauses} from './place.js';
 import {worse} from './states.js';
 
-const NO_MEMBER = 'Clients get error 503.';
+const NO_MEMBER = 'Clients get error 502 or 503.';
 
 // A problem of the server has a code. Its summary and detail are only shown, so their words can change.
 
