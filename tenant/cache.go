@@ -1,7 +1,6 @@
 package tenant
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"hash/maphash"
@@ -97,7 +96,7 @@ type Cache struct {
 	lastSuccessStartedAt atomic.Int64                      // when the latest successful lookup began
 	probe                atomic.Pointer[sourceProbe]       // the latest one
 	exchange             atomic.Pointer[DirectoryExchange] // records new entries for peers; nil: none
-	former               atomic.Pointer[Cache]             // see FallBackOn; nil: none
+	formerRefusals       *sync.Map                         // by name, see KeepRefusalsOf
 	allowsAnyID          atomic.Bool
 	clock                loop.ClockWatch // only Run uses it
 	stats                cacheStats
@@ -116,7 +115,7 @@ type cacheShard struct {
 // NewCache returns an empty Cache. The caller must start Run. numbers are the
 // plans of all tenants.
 func NewCache(cfg CacheConfig, s Source, numbers *PlanNumbers) *Cache {
-	c := &Cache{cfg: cfg, source: s, planNumbers: numbers, seed: maphash.MakeSeed(),
+	c := &Cache{cfg: cfg, source: s, planNumbers: numbers, seed: maphash.MakeSeed(), formerRefusals: &sync.Map{},
 		namesToRefresh: make(chan string, refreshQueueSize),
 		queue:          lookupQueue{cfg: cfg, lookups: map[string]*nameLookup{}, misses: map[uint64]int{}}}
 	for i := range c.shards {
@@ -130,7 +129,7 @@ func NewCache(cfg CacheConfig, s Source, numbers *PlanNumbers) *Cache {
 // CopyFrom copies the tenants of the cache that c replaces. Each is refreshed when
 // it is used.
 func (c *Cache) CopyFrom(old *Cache) {
-	c.former.Store(old.former.Load())
+	c.formerRefusals = old.formerRefusals
 	for from, more := uint64(0), true; more; {
 		from, more = old.walk(from, func(name string, f Facts, _ *tableEntry) bool {
 			c.putStale([]byte(name), f)
@@ -147,25 +146,28 @@ func (c *Cache) putStale(name []byte, f Facts) {
 	sh.known.put(&k, f, 0, 0)
 }
 
-// FallBackOn is in place of CopyFrom if the source has another login, which can lead to other tenants. Until it has answered, the
-// entries of old stand in for the lookups that fail.
-func (c *Cache) FallBackOn(old *Cache) { c.former.Store(cmp.Or(old.former.Load(), old)) }
+// KeepRefusalsOf is in place of CopyFrom if the source has other settings, because even a new login can lead to other tenants. A name that was
+// disabled or suspended stays refused until the source has answered for it.
+func (c *Cache) KeepRefusalsOf(old *Cache) {
+	c.formerRefusals = old.formerRefusals
+	old.Each(func(name []byte, f Facts) bool {
+		if f.Inactive || f.State == Suspended {
+			c.formerRefusals.Store(string(name), true)
+		} else {
+			c.formerRefusals.Delete(string(name))
+		}
+		return true
+	})
+}
 
-// orFormer returns the result of a lookup, or what stands in for it.
-func (c *Cache) orFormer(name []byte, f Facts, o Outcome) (Facts, Outcome) {
-	old := c.former.Load()
-	if old == nil || o != LookupFailed {
-		return f, o
+// orRefusal returns the result of a lookup, see KeepRefusalsOf.
+func (c *Cache) orRefusal(name []byte, f Facts, o Outcome) (Facts, Outcome) {
+	if o == LookupFailed {
+		if _, was := c.formerRefusals.Load(string(name)); was {
+			return Facts{Inactive: true}, Inactive
+		}
 	}
-	var k key
-	sh := old.keyAndShard(&k, name)
-	sh.mu.Lock()
-	defer sh.mu.Unlock()
-	if sh.known.get(&k) == nil {
-		return f, o
-	}
-	f = sh.known.facts(&k)
-	return f, outcomeOf(f)
+	return f, o
 }
 
 // negativeEntries returns how many missing names to remember: twice as many as
@@ -221,7 +223,7 @@ func (c *Cache) lookupLocking(sh *cacheShard, k *key, now int64) (Facts, Outcome
 		}
 	}
 	sh.mu.Unlock()
-	return c.orFormer(k.name, Facts{}, outcome)
+	return c.orRefusal(k.name, Facts{}, outcome)
 }
 
 // queueRefresh adds a name to the refresh queue. If the queue is full, the old
@@ -274,7 +276,7 @@ var errIncomplete = errors.New("tenants are missing from the directory")
 // Lookup should return. mayRemove means that a known tenant may be removed.
 func (c *Cache) save(name string, e Entry, err error, mayRemove bool) (Facts, Outcome) {
 	if err == nil || errors.Is(err, ErrNotFound) {
-		c.former.Store(nil)
+		c.formerRefusals.Delete(name)
 	}
 	facts, outcome, forPeers := c.saveLocal(name, e, err, mayRemove)
 	if a := c.exchange.Load(); a != nil && forPeers {

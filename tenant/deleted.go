@@ -257,9 +257,6 @@ func (r *Resolver) HasChangedHands(ctx context.Context, name string) (bool, erro
 
 // Drop removes the entry of a deleted tenant, and the results of lookups that are under way. id 0 stands for any.
 func (c *Cache) Drop(name string, id ID) {
-	if old := c.former.Load(); old != nil {
-		old.Drop(name, id)
-	}
 	c.forced.mu.Lock()
 	defer c.forced.mu.Unlock()
 	var k key

@@ -14,7 +14,7 @@ func (c *Cache) Fetch(name []byte, client uint64) (Facts, Outcome) {
 		return f, o
 	}
 	f, o, _ := c.fetchAgain(name, client)
-	return c.orFormer(name, f, o)
+	return c.orRefusal(name, f, o)
 }
 
 // fetchAgain waits for a lookup, whatever the cache has. isConfirmed says that the source has just had the name.

@@ -123,9 +123,6 @@ func (c *Cache) Forget(name string) {
 }
 
 func (c *Cache) forget(name string) {
-	if old := c.former.Load(); old != nil {
-		old.forget(name)
-	}
 	var k key
 	sh := c.keyAndShard(&k, []byte(name))
 	sh.mu.Lock()
@@ -138,7 +135,6 @@ func (c *Cache) ForgetAll() {
 	if c == nil {
 		return
 	}
-	c.former.Store(nil)
 	c.forced.mu.Lock()
 	c.forced.allForgottenAt = time.Now()
 	c.forced.mu.Unlock()

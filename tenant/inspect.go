@@ -65,9 +65,6 @@ func (c *Cache) Inspect(name []byte, now int64) CacheInfo {
 		}
 		return n
 	}
-	if f, o := c.orFormer(name, Facts{}, LookupFailed); o != LookupFailed && c.failures.Load() > 0 {
-		return CacheInfo{Facts: f, Outcome: o, FromCache: true, RefreshFailed: true, Age: -1}
-	}
 	if l := sh.unknown.get(&k); l != nil && now < l.freshUntil.Load() {
 		if l.flags()&lookupFailed != 0 {
 			return CacheInfo{Outcome: LookupFailed, FromCache: true, Fresh: true, Age: -1}

@@ -131,13 +131,15 @@ func (t *tenantComponent) addCaches(next, now *tenantDirectory) {
 		next.hostCache.OnChange = func(host string) { t.hosts.Changed(host) } // t.hosts is set after the first prepare
 	}
 	var old tenant.Credentials
-	if before := now.cfg; now.cache != nil && dir.IsLike(before) {
-		inherit := (*tenant.Cache).FallBackOn
-		if before.Cache = dir.Cache; reflect.DeepEqual(before, dir) { // only limits have changed
-			inherit, old = (*tenant.Cache).CopyFrom, now.aliases
-		}
-		if inherit(next.cache, now.cache); next.hostCache != nil {
-			inherit(next.hostCache, now.hostCache)
+	if before := now.cfg; now.cache != nil {
+		before.Cache, before.MaxShrink = dir.Cache, dir.MaxShrink
+		if reflect.DeepEqual(before, dir) { // only limits have changed
+			next.cache.CopyFrom(now.cache)
+			if old = now.aliases; next.hostCache != nil {
+				next.hostCache.CopyFrom(now.hostCache)
+			}
+		} else {
+			next.cache.KeepRefusalsOf(now.cache)
 		}
 	}
 	keys, ids := dir.AliasSources(next.source)

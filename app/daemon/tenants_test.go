@@ -23,7 +23,7 @@ func TestReloadKeepsCachedTenants(t *testing.T) {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		status, _ := strconv.Atoi(strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer "))
 		w.WriteHeader(status)
-		fmt.Fprint(w, `{"id": 7, "tenant": "acme.com", "target": "a.test"}`)
+		fmt.Fprint(w, `{"id": 7, "active": false, "tenant": "acme.com", "target": "a.test"}`)
 	}))
 	defer s.Close()
 	tenants, token := newTenants(zerolog.Nop()), "200"
@@ -54,17 +54,17 @@ func TestReloadKeepsCachedTenants(t *testing.T) {
 	for _, c := range []struct {
 		token string
 		want  tenant.Outcome
-	}{{"401", tenant.Known}, {"503", tenant.Known}, {"404", tenant.Unknown}, {"401", tenant.LookupFailed}, {"200", tenant.Known}} {
+	}{{"401", tenant.Inactive}, {"503", tenant.Inactive}, {"404", tenant.Unknown}, {"401", tenant.LookupFailed}} {
 		token = c.token
 		d := reload("timeout: 10s", "a")
-		d.hostCache.OnChange = nil
 		for range 2 {
-			_, ofHost := d.hostCache.Fetch([]byte("shop.acme.com"), 0)
-			if _, got := d.cache.Fetch([]byte("acme.com"), 0); got != c.want || ofHost != c.want {
-				t.Errorf("a new token that gets %s: the tenant is %v, and its host %v", token, got, ofHost)
+			if f, got := d.cache.Fetch([]byte("acme.com"), 0); got != c.want || f.ID != 0 {
+				t.Errorf("a new token that gets %s: the tenant is %v, with the ID %d", token, got, f.ID)
 			}
 		}
 	}
+	token = "200"
+	reload("timeout: 10s", "a").cache.Fetch([]byte("acme.com"), 0)
 	if reload("rate: 2000", "b").cache.Len() != 0 {
 		t.Error("another directory: the tenant is still cached")
 	}

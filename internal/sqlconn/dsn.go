@@ -2,7 +2,6 @@ package sqlconn
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"net/url"
 	"regexp"
@@ -21,15 +20,6 @@ type settings map[string]string
 
 func unreadable(cause string) error {
 	return problem.New("cannot read the DSN: "+cause, `a PostgreSQL DSN, such as "postgres://user:password@db:5432/name"`)
-}
-
-// PostgresWithoutLogin returns a text that is the same for DSNs with the same servers and database.
-func PostgresWithoutLogin(dsn string) string {
-	s, err := parseDSN(dsn)
-	if err != nil {
-		return dsn
-	}
-	return fmt.Sprintf("%q", []string{s["service"], s["host"], s["hostaddr"], s["port"], cmp.Or(s["dbname"], s["user"])})
 }
 
 func parseDSN(dsn string) (s settings, err error) {

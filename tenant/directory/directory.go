@@ -11,11 +11,8 @@ package directory
 import (
 	"fmt"
 	"io"
-	"reflect"
-	"strings"
 	"time"
 
-	"jetway/internal/sqlconn"
 	"jetway/tenant"
 )
 
@@ -163,30 +160,4 @@ func (c *Config) Kind() string {
 // invalidResponse returns a tenant.ErrInvalidResponse with details.
 func invalidResponse(format string, args ...any) error {
 	return fmt.Errorf("%w: "+format, append([]any{tenant.ErrInvalidResponse}, args...)...)
-}
-
-// IsLike reports whether two databases or services differ only in their limits and in how Jetway logs in.
-func (c Config) IsLike(other Config) bool {
-	return reflect.DeepEqual(c.identity(), other.identity())
-}
-
-func (c Config) identity() Config {
-	c.Cache, c.MaxShrink = tenant.CacheConfig{}, 0
-	if c.HTTP != nil {
-		h := *c.HTTP
-		h.CAFile, h.CASum, h.Token, h.TokenFile = "", "", "", ""
-		c.HTTP = &h
-	}
-	if c.SQL != nil {
-		s := *c.SQL
-		s.DSNFile, s.CAFile, s.CertFile, s.KeyFile, s.Connections, s.IdleFor, s.Lifetime = "", "", "", "", 0, 0, 0
-		switch s.Driver {
-		case Postgres:
-			s.DSN = sqlconn.PostgresWithoutLogin(s.DSN)
-		case MySQL:
-			s.DSN = s.DSN[strings.LastIndexByte(s.DSN[:max(strings.LastIndexByte(s.DSN, '/'), 0)], '@')+1:]
-		}
-		c.SQL = &s
-	}
-	return c
 }
