@@ -61,6 +61,7 @@ const (
 	driverCallsMax  = 4    // calls of one cluster's driver at a time
 	unstoppableMax  = 1e4  // limits cluster.unstoppable
 	lostShareMax    = 0.25 // largest share of the members that can count as lost
+	endedMax        = 2    // ended members that are replaced at once; each holds a port while it is listed, so a loop of crashes must not go on
 	otherMembersMax = 1e4  // limits the members that a start remembers
 	// loadDecay is applied to the sums once a second, so that they cover about one
 	// minute.
@@ -102,8 +103,13 @@ func (c *cluster) booting() int {
 // them; empty: these are all.
 func (c *cluster) setMembers(members []MemberLoad, now time.Time, problem string) {
 	if d, ok := c.driver.(driver.EndWatcher); ok { // gossip lists a killed member for long
+		ended := 0
 		members = slices.DeleteFunc(slices.Clone(members), func(m MemberLoad) bool {
-			return (m.State == balancer.StateDown || m.State == balancer.StateEjected) && c.findStop(m.ID) == nil && d.HasEnded(c.key.Domain, m.ID)
+			if m.State != balancer.StateDown && m.State != balancer.StateEjected || c.findStop(m.ID) != nil || !d.HasEnded(c.key.Domain, m.ID) {
+				return false
+			}
+			ended++
+			return ended <= endedMax
 		})
 	}
 	c.members = members

@@ -82,6 +82,13 @@ func TestEndedIsReplacedAtOnce(t *testing.T) {
 		r.turn("down", 0)
 		time.Sleep(20 * time.Second)
 		r.want(r.states(), "1 up, 1 down")
+		for i := range endedMax {
+			r.turn("down", i+1)
+			time.Sleep(20 * time.Second)
+		}
+		if len(r.there()) != endedMax+1 {
+			t.Errorf("a loop of crashes has left %s", r.states())
+		}
 	})
 }
 
