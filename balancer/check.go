@@ -2,6 +2,7 @@ package balancer
 
 import (
 	"cmp"
+	"errors"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -324,4 +325,33 @@ func (c *Check) mayChangeState(h *HealthConfig, good, bad int) bool {
 		return true
 	}
 	return bad > 0 && bad < h.Fall
+}
+
+// SilentMembers returns those that are down because their checks get no response, as "domain/id sub-domain", with the reason.
+func (r *Router) SilentMembers() map[string]string {
+	all := map[string]string{}
+	for _, c := range r.Table().Checks() {
+		if u := c.upstream; u.flags.Load()&c.down&checkNoResponseFlags != 0 {
+			u.mu.Lock()
+			all[u.name+" "+c.status.SubDomain] = c.status.Detail
+			u.mu.Unlock()
+		}
+	}
+	return all
+}
+
+// InheritSilentMembers sets the result of SilentMembers of the previous process. One that hangs would pass its first TCP check.
+func (r *Router) InheritSilentMembers(all map[string]string) {
+	for _, c := range r.Table().Checks() {
+		u := c.upstream
+		u.mu.Lock()
+		why, isSilent := all[u.name+" "+c.status.SubDomain]
+		h, result := c.target.Health, CheckResult{Err: errors.New(why), NoResponse: true}
+		if isSilent {
+			c.updateStatusLocked(r.now(), &result)
+		}
+		if u.mu.Unlock(); isSilent {
+			c.handleFailed(r.now(), &h, h.Fall, &result)
+		}
+	}
 }

@@ -291,6 +291,13 @@ func TestChecks(t *testing.T) {
 	if !c.MustSendRequest() {
 		t.Fatal("a connection alone would bring it back")
 	}
+	silent := w.SilentMembers()
+	c.RecordResult(w.now, CheckResult{})
+	c.RecordResult(w.now, CheckResult{}) // as in the next process of an upgrade
+	w.want(t, 0, StateUp)
+	w.InheritSilentMembers(silent)
+	w.want(t, 0, StateDown)
+	w.want(t, 1, StateUp)
 	c.RecordResult(w.now, CheckResult{RequestSent: true})
 	c.RecordResult(w.now, CheckResult{RequestSent: true})
 	w.want(t, 0, StateUp)

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -297,5 +299,20 @@ func TestInheritedListIsUsedOnce(t *testing.T) {
 			t.Errorf("members %v, want %d", m.Members(), want)
 		}
 		m.Configure(DNSConfig{}, nil)
+	}
+}
+
+// TestInheritedListIsSaved: the file is older than what the previous process has handed over, and the source does not work.
+func TestInheritedListIsSaved(t *testing.T) {
+	m := NewMembership(discoverytest.Router(t), DNSConfig{}, zerolog.Nop())
+	m.StateDir = t.TempDir()
+	os.WriteFile(filepath.Join(m.StateDir, listsFile), []byte(`{"exec a": {"Members": [{"ID": "old"}]}}`), 0o600)
+	m.Inherit(map[string]MemberList{"exec a": {Members: []balancer.Member{{ID: "new", Domain: "d1", Host: "10.0.0.1", HTTP: 80}}}})
+	m.Configure(DNSConfig{}, []Source{idleSource("exec a")})
+	stopped, stop := context.WithCancel(t.Context())
+	stop()
+	m.saveLists(stopped)
+	if got := m.savedLists()["exec a"].Members; len(got) != 1 || got[0].ID != "new" {
+		t.Errorf("saved: %v", got)
 	}
 }

@@ -150,7 +150,7 @@ type Config struct {
 // Tenants says how to identify tenants, and where they are stored.
 type Tenants struct {
 	tenant.Config `key:",inline"`
-	// where tenant IDs come from: one of store, file, sql and http; if missing: all tenants are unknown
+	// where tenant IDs come from: one of store, file, sql and http; if missing: all tenants are unknown. To change to a database or service with other tenants, stop all load balancers first: peers and upgrades pass cached tenants on
 	Directory directory.Config `key:"directory"` // without the content of secret files, see Config.TenantDirectoryWithSecrets
 	// how Jetway checks the [hosts that tenants bring](hosts.md)
 	OwnHosts hosts.Config `key:"own_hosts"`

@@ -353,6 +353,7 @@ func (lb *loadBalancer) inherit() {
 		lb.replication.address.HandleKeepalivedState(state) // a valid one
 	}
 	lb.router.InheritEjections(lb.before.Ejected)
+	lb.router.InheritSilentMembers(lb.before.Silent)
 	if lb.gossip != nil {
 		for _, node := range lb.before.GossipNodes {
 			lb.gossip.SuggestNode(node)

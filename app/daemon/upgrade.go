@@ -49,6 +49,7 @@ type inheritance struct {
 	GossipNodes []netip.AddrPort
 	GossipBind  *string                  // empty: no gossip; nil: not known, as from 0.3.0
 	Ejected     map[string]time.Duration // by an operator: member and remaining time
+	Silent      map[string]string        // see Router.SilentMembers
 	Aliases     cachedAliases
 }
 
@@ -333,7 +334,8 @@ func (lb *loadBalancer) handOverTo(ctx context.Context, l *processLink) (next su
 	stop := context.AfterFunc(ctx, func() { l.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
 	own := inheritance{Protocol: upgradeProtocol, Node: lb.node, CookieKey: lb.sessions.secretInMemory(), Members: lb.members.CurrentLists(),
-		Addresses: lb.members.CurrentAddresses(), Ejected: lb.router.EjectedByOperators(), GossipBind: new(""), Aliases: lb.tenants.handOverAliases()}
+		Addresses: lb.members.CurrentAddresses(), Ejected: lb.router.EjectedByOperators(), GossipBind: new(""),
+		Silent: lb.router.SilentMembers(), Aliases: lb.tenants.handOverAliases()}
 	if lb.gossip != nil {
 		own.GossipNodes, own.GossipBind = lb.gossip.NodeAddresses(), &lb.reloader.current.Load().Gossip.Bind
 	}
