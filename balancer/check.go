@@ -2,7 +2,6 @@ package balancer
 
 import (
 	"cmp"
-	"errors"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -18,8 +17,9 @@ type Check struct {
 
 	// Guarded by upstream.mu.
 	target     CheckTarget
-	goodInARow int // good checks in a row
-	badInARow  int // bad checks in a row
+	goodInARow int  // good checks in a row
+	badInARow  int  // bad checks in a row
+	hangs      bool // the last one was not even refused
 	status     CheckStatus
 	// failingEndpoint is the endpoint at which requests fail in a row, and
 	// failureText describes this. The next check decides whether the member has
@@ -246,6 +246,7 @@ func (c *Check) updateStatusLocked(now int64, r *CheckResult) {
 	}
 	s.CheckedAt, s.Took, s.Detail = time.Unix(0, now), r.Took, r.Detail
 	s.Checks++
+	c.hangs = r.NoResponse && !r.Refused
 	if ok {
 		c.goodInARow, c.badInARow = min(c.goodInARow+1, 1<<20), 0
 		return
@@ -325,33 +326,4 @@ func (c *Check) mayChangeState(h *HealthConfig, good, bad int) bool {
 		return true
 	}
 	return bad > 0 && bad < h.Fall
-}
-
-// SilentMembers returns those that are down because their checks get no response, as "domain/id sub-domain", with the reason.
-func (r *Router) SilentMembers() map[string]string {
-	all := map[string]string{}
-	for _, c := range r.Table().Checks() {
-		if u := c.upstream; u.flags.Load()&c.down&checkNoResponseFlags != 0 {
-			u.mu.Lock()
-			all[u.name+" "+c.status.SubDomain] = c.status.Detail
-			u.mu.Unlock()
-		}
-	}
-	return all
-}
-
-// InheritSilentMembers sets the result of SilentMembers of the previous process. One that hangs would pass its first TCP check.
-func (r *Router) InheritSilentMembers(all map[string]string) {
-	for _, c := range r.Table().Checks() {
-		u := c.upstream
-		u.mu.Lock()
-		why, isSilent := all[u.name+" "+c.status.SubDomain]
-		h, result := c.target.Health, CheckResult{Err: errors.New(why), NoResponse: true}
-		if isSilent {
-			c.updateStatusLocked(r.now(), &result)
-		}
-		if u.mu.Unlock(); isSilent {
-			c.handleFailed(r.now(), &h, h.Fall, &result)
-		}
-	}
 }

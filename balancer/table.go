@@ -288,7 +288,7 @@ func (t *Table) routeTenant(r *Request, d *RoutingDecision) RouteResult {
 	case tenant.LookupFailed:
 		// A tenant with its own domain must not end in the shared one. Unknown
 		// tenants must not get in if the configuration refuses them, nor clients that a tenant keeps out.
-		if t.needsDirectory(d.Host) || t.tenants.RefuseUnknown() || t.tenants.EntryDecidesAccess() {
+		if t.needsDirectory(d.Host) || t.tenants.RefuseUnknown() || t.tenants.EntryDecidesAccess() || d.Tenant.Inactive {
 			return DirectoryUnavailable
 		}
 	case tenant.Unknown:

@@ -147,11 +147,11 @@ func (c *Cache) putStale(name []byte, f Facts) {
 }
 
 // KeepRefusalsOf is in place of CopyFrom if the source has other settings, because even a new login can lead to other tenants. A name that was
-// disabled or suspended stays refused until the source has answered for it.
+// disabled or had a state stays refused until the source has answered for it.
 func (c *Cache) KeepRefusalsOf(old *Cache) {
 	c.formerRefusals = old.formerRefusals
 	old.Each(func(name []byte, f Facts) bool {
-		if f.Inactive || f.State == Suspended {
+		if f.Inactive || f.State != Active {
 			c.formerRefusals.Store(string(name), true)
 		} else {
 			c.formerRefusals.Delete(string(name))
@@ -160,11 +160,11 @@ func (c *Cache) KeepRefusalsOf(old *Cache) {
 	})
 }
 
-// orRefusal returns the result of a lookup, see KeepRefusalsOf.
+// orRefusal marks the failed lookup of such a name as Facts.Inactive.
 func (c *Cache) orRefusal(name []byte, f Facts, o Outcome) (Facts, Outcome) {
 	if o == LookupFailed {
 		if _, was := c.formerRefusals.Load(string(name)); was {
-			return Facts{Inactive: true}, Inactive
+			f.Inactive = true
 		}
 	}
 	return f, o

@@ -50,3 +50,20 @@ func (a *Aliases) TakeOver(list []Cached[string]) {
 		a.tenants.TakeOver(a.cache, list)
 	}
 }
+
+// HandOverRefusals returns the names of KeepRefusalsOf. c can be nil.
+func (c *Cache) HandOverRefusals() (names []string) {
+	if c != nil {
+		for name := range c.formerRefusals.Range {
+			names = append(names, name.(string))
+		}
+	}
+	return names
+}
+
+// TakeOverRefusals is the reverse of HandOverRefusals.
+func (c *Cache) TakeOverRefusals(names []string) {
+	for i := 0; c != nil && i < len(names); i++ {
+		c.formerRefusals.Store(names[i], true)
+	}
+}

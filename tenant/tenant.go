@@ -63,7 +63,7 @@ type Facts struct {
 // nothing.
 type Found struct {
 	Outcome    Outcome
-	Facts      // valid if Outcome is Known or Inactive
+	Facts      // valid if Outcome is Known or Inactive; for LookupFailed, see Cache.orRefusal
 	nameLength uint8
 	rule       uint8       // number of the rule that found the name, from 1; 0: none
 	ambiguous  bool        // members could read different names

@@ -12,6 +12,7 @@ type cachedAliases struct {
 	Source          string // see sourceSum
 	Keys, IssuerIDs []tenant.Cached[string]
 	Hosts           []tenant.Cached[tenant.OwnHost]
+	Refusals        []string
 }
 
 // sourceSum changes if a lookup can have another result.
@@ -27,12 +28,13 @@ func (u *tenantDirectory) sourceSum() string {
 
 func (t *tenantComponent) handOverAliases() cachedAliases {
 	u := t.current()
-	return cachedAliases{u.sourceSum(), u.aliases.Keys.HandOver(), u.aliases.IssuerIDs.HandOver(), t.ownHosts.HandOver(u.hostCache)}
+	return cachedAliases{u.sourceSum(), u.aliases.Keys.HandOver(), u.aliases.IssuerIDs.HandOver(), t.ownHosts.HandOver(u.hostCache), u.cache.HandOverRefusals()}
 }
 
 // takeOverAliases empties from.
 func (t *tenantComponent) takeOverAliases(from *cachedAliases) {
-	if u := t.current(); from.Source == u.sourceSum() {
+	u := t.current()
+	if u.cache.TakeOverRefusals(from.Refusals); from.Source == u.sourceSum() {
 		u.aliases.Keys.TakeOver(from.Keys)
 		u.aliases.IssuerIDs.TakeOver(from.IssuerIDs)
 		t.ownHosts.TakeOver(u.hostCache, from.Hosts)

@@ -259,3 +259,23 @@ func TestUpgradeKeepsKeysAndHosts(t *testing.T) {
 	r.all[0].upgrade(t)
 	r.expect(t, "a a a")
 }
+
+// TestNewLoginServesNoInactiveTenant: it empties the cache, and tenants that cannot be looked up are served here.
+func TestNewLoginServesNoInactiveTenant(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Authorization") != "Bearer good" {
+			w.WriteHeader(http.StatusUnauthorized)
+		}
+		fmt.Fprint(w, `{"id": 7, "active": false}`)
+	}))
+	t.Cleanup(s.Close)
+	b := newFleet(t, "").start().all[0]
+	b.edit(t, "loadbalancer.conf", "{file: tenants.csv}", fmt.Sprintf(`{timeout: 5s, http: {url: "%s/{tenant}", keys_url: "%[1]s/{sha256}", token: good}}`, s.URL))
+	b.expect(t, "acme", "403")
+	b.edit(t, "loadbalancer.conf", "token: good", "token: bad")
+	b.upgrade(t)
+	b.expect(t, "acme", "503")
+	b.expect(t, "other", "a")
+}
