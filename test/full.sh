@@ -42,10 +42,6 @@ cutovers() {
     JETWAY_REQUIRE_ALL=1 JETWAY_ROUNDS=5000 go test -count=1 -timeout 60m -v ./tenant/orders
 }
 
-orders() {
-  JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 go test -count=1 -parallel 4 -timeout 120m -v ./test/orders ./test/signup ./test/database && JETWAY_REQUIRE_ALL=1 JETWAY_ROUNDS=5000 go test -count=1 -timeout 60m -v ./internal/store
-}
-
 # demo_often runs the demo's check again and again, at most 40 s each.
 demo_often() {
   local i
@@ -113,7 +109,14 @@ part_cutovers() {
 }
 
 part_orders() {
-  step "orders: 100 runs with random faults, and 5,000 simulated ones" orders
+  step "orders: 100 runs with random faults" env JETWAY_REQUIRE_ALL=1 JETWAY_LONG=1 \
+    go test -count=1 -parallel 4 -timeout 120m -v ./test/orders ./test/signup ./test/database
+}
+
+# The simulation needs about 45 minutes of one core. A second thread only slows it down.
+part_store() {
+  step "the store: 5,000 simulated runs, and as many with a database" env JETWAY_REQUIRE_ALL=1 JETWAY_ROUNDS=5000 GOGC=400 \
+    go test -count=1 -cpu 1 -timeout 120m -v ./internal/store
 }
 
 part_releases() {
@@ -171,7 +174,7 @@ part_fuzz() {
   step "fuzzing, $fuzztime each" fuzz_all "$fuzztime"
 }
 
-parts=(build races http loops tenants sharing cutovers orders releases members standby certificates operate kubernetes mixed speed fuzz)
+parts=(build races http loops tenants sharing cutovers orders store releases members standby certificates operate kubernetes mixed speed fuzz)
 for part in "$@"; do
   declare -F "part_$part" >/dev/null || { printf 'there is no part "%s"; expected some of: %s\n' "$part" "${parts[*]}" >&2; exit 2; }
 done

@@ -59,11 +59,12 @@ type remote struct {
 	Database
 
 	at        Position
-	site      string          // see Store.StoredAs; empty: not checked yet
-	lacking   map[*entry]lack // nil: it has not been read yet
-	hasCopied bool            // all rows of this run
-	next      *pass           // that orders wait for; nil: none does
-	failure   error           // of the last pass
+	site      string                     // see Store.StoredAs; empty: not checked yet
+	lacking   map[*entry]lack            // nil: it has not been read yet
+	withheld  map[*Table]map[string]bool // keys that it lacks, but does not take now
+	hasCopied bool                       // all rows of this run
+	next      *pass                      // that orders wait for; nil: none does
+	failure   error                      // of the last pass
 	// passBegan and callBegan are zero between passes and calls.
 	passBegan, callBegan, inStepAt time.Time
 	standing
@@ -120,7 +121,7 @@ func (p *pass) end(run string, err error) {
 	}
 }
 
-// noteLocked notes that an entry has replaced another one, which can be nil, or has been found again.
+// noteLocked notes that an entry has replaced another one, which can be nil, or has been found again. With isThere, next can be nil.
 func (d *remote) noteLocked(old, next *entry, isThere bool, l lack) {
 	if d == nil || d.lacking == nil {
 		return
@@ -129,8 +130,37 @@ func (d *remote) noteLocked(old, next *entry, isThere bool, l lack) {
 		l = lack{min(l.since, before.since), l.isOwn || before.isOwn}
 		delete(d.lacking, old)
 	}
-	if !isThere && next.table.Reach != thisFolder && d.Takes(next.table.Name) {
+	if old != nil {
+		delete(d.withheld[old.table], old.Key)
+	}
+	switch {
+	case isThere || next.table.Reach == thisFolder:
+	case d.Takes(next.table.Name):
 		d.lacking[next] = l
+	default:
+		d.withholdLocked(next)
+	}
+}
+
+func (d *remote) withholdLocked(e *entry) {
+	if d.withheld[e.table] == nil {
+		d.withheld[e.table] = map[string]bool{}
+	}
+	d.withheld[e.table][e.Key] = true
+}
+
+// offerWithheldLocked makes those records due that the database takes by now.
+func (d *remote) offerWithheldLocked() {
+	for t, keys := range d.withheld {
+		if !d.Takes(t.Name) {
+			continue
+		}
+		for key := range keys {
+			if e := t.find(key); e != nil {
+				d.lacking[e] = lack{}
+			}
+		}
+		delete(d.withheld, t)
 	}
 }
 
@@ -248,6 +278,7 @@ func (s *Store) callDatabase(ctx context.Context, d *remote, call func(context.C
 // dueRows returns the entries to write, in their order.
 func (s *Store) dueRows(d *remote, isDue func(lack) bool) (due []*entry) {
 	s.mu.Lock()
+	d.offerWithheldLocked()
 	for e, l := range d.lacking {
 		if d.hasCopied && isDue(l) {
 			due = append(due, e)
@@ -266,8 +297,11 @@ func (s *Store) nextRows(d *remote, due []*entry) (rows []Row, rest []*entry) {
 	for size := 0; len(due) > 0 && size < batchSize && len(rows) < RowsMax; due = due[1:] {
 		t := due[0].table
 		e := t.find(due[0].Key)
-		if _, lacks := d.lacking[e]; !lacks || !d.Takes(t.Name) {
+		if _, lacks := d.lacking[e]; !lacks {
+			continue
+		} else if !d.Takes(t.Name) {
 			delete(d.lacking, e)
+			d.withholdLocked(e)
 			continue
 		}
 		row := Row{Kind: t.Name, Key: e.Key, IsOneSite: t.Reach == OneSite, GoesFirst: t.GoesFirst && !e.Ended, Record: e.appendTo(nil)}
@@ -332,7 +366,7 @@ func (s *Store) mergePage(d *remote, page *Page) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if page.IsFirst { // it can be an older copy, so it lacks all that it does not show
-		d.lacking, d.hasCopied, d.standing = map[*entry]lack{}, false, standing{}
+		d.lacking, d.withheld, d.hasCopied, d.standing = map[*entry]lack{}, map[*Table]map[string]bool{}, false, standing{}
 		for _, t := range s.tables {
 			for shard := 0; shard < shardCount && t.Len() > 0; shard++ {
 				t.byKey.each(shard, func(e *entry) bool { d.noteLocked(nil, e, false, lack{}); return true })

@@ -37,7 +37,7 @@ func TestDiskHangs(t *testing.T) {
 
 	thaw()
 	harness.Eventually(t, "the last order is saved", func() bool {
-		return here.Store.Problems() == nil && w.Saved(a.Folder, store.Kind{Name: "order"}, "k").Value == "there"
+		return here.Store.Problems() == nil && w.Saved(a.Folder, store.Kind{Name: "order"}).Get("k").Value == "there"
 	})
 	if r := put(t, a, "afterwards"); r.Lacking() != nil {
 		t.Errorf("after the disk has returned: %+v", r)

@@ -151,8 +151,14 @@ func (r *trial) excuse(isOld bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.losses++
+	saved := map[string][]*store.Table{}
+	for _, f := range folders {
+		for _, kind := range []string{"order", "id"} {
+			saved[kind] = append(saved[kind], r.Saved(f, store.Kind{Name: kind}))
+		}
+	}
 	isKept := func(kind, key string, is func(store.Record) bool) bool {
-		return slices.ContainsFunc(folders, func(f *storetest.Folder) bool { return is(r.Saved(f, store.Kind{Name: kind}, key)) })
+		return slices.ContainsFunc(saved[kind], func(t *store.Table) bool { return is(t.Get(key)) })
 	}
 	for _, o := range r.orders {
 		o.excused = o.excused || !isKept("order", o.key, func(saved store.Record) bool { return store.Later(saved, o.record) == saved })
@@ -296,10 +302,11 @@ func (r *trial) checkEnd() {
 	}
 	if r.Database != nil {
 		r.Lock()
-		saved := r.Database.Folder()
+		folder := r.Database.Folder()
 		r.Unlock()
+		saved := r.Saved(folder, store.Kind{Name: "order"})
 		for record := range first.orders.All() {
-			if got := r.Saved(saved, store.Kind{Name: "order"}, record.Key); got != record {
+			if got := saved.Get(record.Key); got != record {
 				r.t.Errorf("the database has %+v in place of %+v", got, record)
 			}
 		}

@@ -530,3 +530,44 @@ func TestNewPeersJoinThatReachOnlyOneOther(t *testing.T) {
 		})
 	}
 }
+
+// TestDatabaseGetsWhatItDidNotTake: it takes no secrets while some of its rows have a key that this process lacks.
+func TestDatabaseGetsWhatItDidNotTake(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := storetest.New(t, 1, setUp)
+		w.Database = storetest.NewDatabase()
+		w.Database.RefusedKinds.Store("order", true)
+		a := w.Add("a", "")
+		a.IsAlone = true
+		w.Start(a)
+		time.Sleep(3 * time.Second)
+		put(t, a, "first")
+		put(t, a, "second")
+		for _, want := range []string{"", "second"} {
+			time.Sleep(3 * time.Second)
+			w.Lock()
+			saved := w.Database.Folder()
+			w.Unlock()
+			if got := w.Saved(saved, store.Kind{Name: "order"}).Get("k").Value; got != want {
+				t.Errorf("the database has %q, want %q", got, want)
+			}
+			w.Database.RefusedKinds.Clear()
+		}
+	})
+}
+
+// TestWhatIsKeptReplacesNoOrder: an order carries an earlier one on under another key, for which a silent peer has a newer one.
+func TestWhatIsKeptReplacesNoOrder(t *testing.T) {
+	scene(t, true, setUp, func(t *testing.T, w *storetest.World, a, b *storetest.Host) {
+		earlier := store.Record{Key: "k", Version: store.Version{Number: time.Now().UnixMilli(), Step: 1}, Value: "kept"}
+		w.Isolate(b)
+		time.Sleep(time.Second)
+		put(t, b, "newer")
+		orders := of(a.Process).orders
+		_, err := orders.Order(t.Context(), store.Order{Plan: store.Put(store.Record{Key: "other", Value: "x"}), Kept: func() []store.Record { return []store.Record{earlier} }})
+		if got := orders.Get("k"); err != nil || got != earlier {
+			t.Fatal(got, err)
+		}
+		wantEverywhere(t, w, "newer")
+	})
+}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"jetway/internal/loop"
@@ -19,6 +20,8 @@ type Database struct {
 	Cut    map[*Host]bool // that cannot reach it
 	// FailsAt counts requests and responses down. The one that takes it to 0 sets IsDown.
 	FailsAt int
+	// RefusedKinds has the names of those that it does not take. It needs no lock.
+	RefusedKinds sync.Map
 
 	run    int
 	change int64
@@ -139,7 +142,10 @@ func (c connection) Write(ctx context.Context, site string, known store.Position
 }
 
 // Takes implements store.Database.
-func (connection) Takes(string) bool { return true }
+func (c connection) Takes(kind string) bool {
+	_, refuses := c.world.Database.RefusedKinds.Load(kind)
+	return !refuses
+}
 
 // Hold implements store.Database.
 func (c connection) Hold(ctx context.Context, holder uint64, keys []string) (ok bool, err error) {

@@ -321,13 +321,13 @@ func (p *Process) Rewrite(int64, func(func()), iter.Seq[[]byte]) error { return 
 // Problems implements store.Disk.
 func (p *Process) Problems() []string { return nil }
 
-// Saved returns a record as a folder has it.
-func (w *World) Saved(f *Folder, kind store.Kind, key string) store.Record {
+// Saved returns the records of a kind that a folder has now.
+func (w *World) Saved(f *Folder, kind store.Kind) *store.Table {
 	s := store.New(store.Options{})
 	t := s.Table(kind)
 	w.Lock()
 	backup := f.Copy()
 	w.Unlock()
 	s.Load(&Process{world: w, folder: backup})
-	return t.Get(key)
+	return t
 }
