@@ -53,7 +53,7 @@ type ClusterConfig struct {
 	// host names: exact, or `*.` and a suffix, or `*` for all other hosts and for HTTP/1.0 requests without Host; each
 	// can have a path, see [routing](routing.md#paths); required on the service, domain or sub-domain, not allowed in defaults
 	Hosts []string `key:"hosts,optional" is:"host pattern"`
-	// how Jetway chooses a member, see [balancing](balancing.md)
+	// how Jetway chooses a member, see [balancing](balancing.md); with little traffic, `peak_ewma` takes the faster one whatever its weight
 	Balance string `key:"balance" is:"policy" default:"least_requests"`
 	HashBy  string // KEY of the policy: tenant, path, source, or header: and a name in lower case; empty: none
 	// HashParts is in place of HashBy, see hashParts. Then a key stays with its member, whatever the load is.

@@ -52,7 +52,7 @@ func (c *healthCounts) refreshIfOld(v *ListenerView, now int64) {
 	if (isFresh || !c.countedAt.CompareAndSwap(at, now)) && c.hasCounts.Load() { // zeros would say that no member is available
 		return
 	}
-	all, out, starting, warm := 0, 0, 0, false
+	all, out, starting, warm, hasWarmBackup := 0, 0, 0, false, false
 	var weight, weightOut, weightStarting, unchecked, backupWeight int64
 	for i := range c.slots {
 		s := &c.slots[i]
@@ -61,10 +61,10 @@ func (c *healthCounts) refreshIfOld(v *ListenerView, now int64) {
 		if n&(drainFlags|flagEjectedByOperator) != 0 || isOut && n&flagBackup != 0 {
 			continue
 		}
-		warm = warm || !isOut && (n&flagSlowStart == 0 || s.endpoint.Upstream.slowStartShare(now) == 1)
+		isWarm := !isOut && (n&flagSlowStart == 0 || s.endpoint.Upstream.slowStartShare(now) == 1)
 		switch {
 		case n&flagBackup != 0:
-			backupWeight += w
+			backupWeight, hasWarmBackup = backupWeight+w, hasWarmBackup || isWarm
 			continue
 		case isOut:
 			out++
@@ -74,7 +74,7 @@ func (c *healthCounts) refreshIfOld(v *ListenerView, now int64) {
 				weightStarting += w
 			}
 		default:
-			weight += w
+			weight, warm = weight+w, warm || isWarm
 			if n&notCheckedFlags != 0 {
 				unchecked += w
 			}
@@ -85,14 +85,15 @@ func (c *healthCounts) refreshIfOld(v *ListenerView, now int64) {
 		starting, weightStarting = 0, 0
 	}
 	c.tooManyOut.Store(out-starting > v.config.Health.ejectedLimit(all-starting) && backupWeight == 0)
-	c.fullyStarted.Store(warm)
 	if backupWeight > 0 {
 		share := v.backups.currentShare()
 		if weight == 0 || weight > unchecked { // otherwise nobody knows yet whether the others are available
 			share = v.updateBackupShare(now, weight, weightOut-weightStarting, backupWeight, all-starting)
 		}
 		weight += int64(float64(backupWeight) * share)
+		warm = warm || hasWarmBackup && share > 0
 	}
+	c.fullyStarted.Store(warm)
 	c.availableWeight.Store(weight)
 	c.hasCounts.Store(true)
 }

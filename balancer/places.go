@@ -36,10 +36,11 @@ type sharing struct {
 
 // share is what a request has of its cluster.
 type share struct {
-	tenant *fair.Tenant // nil: the cluster is not shared
-	pass   fair.Pass
-	place  fair.Request
-	moves  int // how often it got the result fair.Moved
+	tenant     *fair.Tenant // nil: the cluster is not shared
+	pass       fair.Pass
+	place      fair.Request
+	moves      int         // how often it got the result fair.Moved
+	isStranded func() bool // see fair.Waiter
 	// The request counts in tenant.InFlight, and in the LoadMeter (see ClusterConfig.GuaranteedLoadOnly).
 	counted, guaranteedLoad bool
 }
@@ -165,6 +166,11 @@ func (d *RoutingDecision) AwaitPlace(e *Endpoint, movable bool, size, now int64,
 		count(-1)
 		done(r)
 	}}
+	flags, failed := &e.Upstream.flags, e.Upstream.subDomainMask(d.Cluster.Config.Key.SubDomain)&(ejectedFlags|checkNoResponseFlags|checkFailedFlags)
+	if failed &^= flags.Load(); s.moves < 2*fair.MovesMax {
+		w.IsStranded = func() bool { return flags.Load()&failed != 0 }
+	}
+	s.isStranded = w.IsStranded
 	s.moves++
 	if count(1); !m.Wait(&s.place, w, crowded, now) {
 		count(-1)
@@ -175,6 +181,11 @@ func (d *RoutingDecision) AwaitPlace(e *Endpoint, movable bool, size, now int64,
 			w.Done(fair.Refused)
 		}
 	}
+}
+
+// IsStranded reports whether the member of the last AwaitPlace has failed or was ejected meanwhile, and another one is available.
+func (d *RoutingDecision) IsStranded(now int64) bool {
+	return d.share.isStranded != nil && d.share.isStranded() && d.View.IsAvailable(now)
 }
 
 // queueLimits returns how long a request of a flood waits, and how many may wait, with how many bytes.
@@ -321,13 +332,21 @@ func (c *Cluster) UpdateQueue(now int64) {
 	if c.updateLobby(now); c.State.sharing.waiting.Load() == 0 {
 		return
 	}
-	var available, others []*fair.Member
+	var available, backups, others []*fair.Member
 	for _, u := range c.Upstreams {
-		if c.isOut(u, now) || u.Member().Backup {
+		switch {
+		case c.isOut(u, now):
 			others = append(others, &u.places)
-		} else {
+		case u.Member().Backup:
+			backups = append(backups, &u.places)
+		default:
 			available = append(available, &u.places)
 		}
+	}
+	if len(available) == 0 {
+		available = backups
+	} else {
+		others = append(others, backups...)
 	}
 	wait, _, _ := c.queueLimits()
 	c.State.sharing.tenants.Tick(available, others, !c.Config.NotShared, wait, now)

@@ -223,3 +223,29 @@ func TestPlacesWithPeers(t *testing.T) {
 		}
 	})
 }
+
+// TestWaitingForFailedMember: also a request with a session leaves its queue, unless it has chosen the member in spite of that.
+func TestWaitingForFailedMember(t *testing.T) {
+	f := func(members int, isBackup, hasFailedBefore, moves bool) {
+		t.Helper()
+		cfg, list := example(t), workers(2)
+		cfg.Clusters[0].MemberCapacity, list[1].Backup = 5, isBackup
+		r := newRouter(t, cfg, list[:members]...)
+		shareOf(t, r, "t3", 1)
+		e := view(t, r, "as.test").Endpoints()[0]
+		if fill(t, r, "t2", e); hasFailedBefore {
+			r.Eject(list[0].ID, time.Hour)
+		}
+		d, result := shareOf(t, r, "t2", 1), fair.Result(-1)
+		d.AwaitPlace(e, false, 1, r.now(), func(is fair.Result) { result = is })
+		r.Eject(list[0].ID, time.Hour)
+		later := r.now() + healthCountsInterval
+		if d.Cluster.UpdateQueue(later); (result == fair.Moved) != moves || d.IsStranded(later) != moves {
+			t.Errorf("the result is %d, stranded: %v", result, d.IsStranded(later))
+		}
+	}
+	f(2, false, false, true)
+	f(2, true, false, true)
+	f(2, false, true, false)
+	f(1, false, false, false)
+}

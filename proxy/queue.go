@@ -98,7 +98,8 @@ func (r *request) takePlace(tried []*balancer.Upstream, last *balancer.Endpoint)
 		switch {
 		case r.conn.left.Load():
 			return nil, clientGone
-		case result == fair.Started && r.hasLeft(e): // the queue of a cluster that is gone does not end for this
+		case result == fair.Started && r.hasLeft(e), // the queue of a cluster that is gone does not end for this
+			result == fair.Started && d.IsStranded(r.conn.recentTime.UnixNano()):
 			d.ReleasePlace(false, time.Now)
 		case result == fair.Started:
 			return e, noFault

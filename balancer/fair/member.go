@@ -66,6 +66,7 @@ type Member struct {
 	stalled        float64  // for how many seconds in all this process did not run
 	tidiedAt       float64
 	checkedAt      float64 // see tick
+	nextStranded   float64 // when moveStranded looks again
 }
 
 // Request is a request that has a place, or waits for one. Its zero value is ready, and can be

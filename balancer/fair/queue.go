@@ -2,6 +2,7 @@ package fair
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"time"
 )
@@ -138,6 +139,9 @@ func (c *Cluster) Tick(available, others []*Member, mayWait bool, wait time.Dura
 		free += m.tick(shared, wait.Seconds(), nanos)
 	}
 	for _, m := range others {
+		if m.Waiting() > 0 && len(available) > 0 {
+			m.moveStranded(nanos)
+		}
 		if m.Waiting() > 0 {
 			m.tick(shared, wait.Seconds(), nanos)
 		}
@@ -269,6 +273,24 @@ func (m *Member) move(most int, nanos int64) (n int) {
 		m.finish(w, Moved, now)
 	}
 	return n
+}
+
+// moveStranded ends the wait of the requests that would not choose this member any more, also of those with a session.
+func (m *Member) moveStranded(nanos int64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	now := m.clock.read(nanos)
+	if now < m.nextStranded {
+		return
+	}
+	m.nextStranded = now + tidyEvery
+	for _, f := range slices.Clone(m.waiting) {
+		for _, w := range f.lanes.waitingSince(math.Inf(1), math.Inf(1)) {
+			if w.IsStranded != nil && w.IsStranded() {
+				m.finish(w, Moved, now)
+			}
+		}
+	}
 }
 
 // EndQueue ends the wait of all requests with the result Moved, because the member is gone.
