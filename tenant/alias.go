@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"strings"
+	"time"
 )
 
 // This file finds tenants by something other than their name: the hash of an API key, or the ID that the issuer of
@@ -65,11 +66,17 @@ type aliasLookup struct {
 
 // Lookup implements Source.
 func (l aliasLookup) Lookup(ctx context.Context, alias string) (Entry, error) {
-	name, err := l.source(ctx, alias)
-	if err != nil {
-		return Entry{}, err
+	for range lookupTriesMax {
+		began := time.Now()
+		name, err := l.source(ctx, alias)
+		if err != nil {
+			return Entry{}, err
+		}
+		if n := l.tenants.number(name, name, Who{}); !l.tenants.isDoubtedSince(name, began) {
+			return Entry{ID: n}, nil
+		}
 	}
-	return Entry{ID: l.tenants.number(name, name, Who{})}, nil
+	return Entry{}, errOutdated
 }
 
 // NewAliasCache returns the Aliases of a source, which gets hashes as 32 bytes; nil if source is. The caller must run its Cache.
@@ -104,11 +111,11 @@ func (a *Aliases) Len() int {
 	return a.list.count
 }
 
-// Outdate makes the cached aliases of a tenant wait for the source at their next use. So do those that it has lacked.
+// Outdate makes the cached aliases of a tenant wait for the source at their next use, also if it is down. So do those that it has lacked.
 func (a *Aliases) Outdate(tenant string) {
 	if a != nil && a.cache != nil {
 		a.cache.ForgetUnknown()
-		a.tenants.outdate(tenant)
+		a.tenants.doubt(tenant)
 	}
 }
 

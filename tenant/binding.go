@@ -2,8 +2,10 @@ package tenant
 
 import (
 	"cmp"
+	"maps"
 	"sync"
 	"sync/atomic"
+	"time"
 )
 
 // This file binds what a cache has of a tenant, such as a key or a host, to the tenant's ID. A source returns only the
@@ -11,18 +13,20 @@ import (
 
 // binding is a result of a source, and the tenant for which it counts.
 type binding[T comparable] struct {
-	value    T
-	tenant   string
-	who      Who         // zero: not known yet
-	outdated atomic.Bool // the source must confirm it before its next use
-	isOrphan atomic.Bool // its tenant was missing at the last use, which has outdated it or the binding before it
+	value     T
+	tenant    string
+	who       Who         // zero: not known yet
+	outdated  atomic.Bool // the source must confirm it before its next use
+	isDoubted atomic.Bool // it is outdated, and does not count during an outage either
+	isOrphan  atomic.Bool // its tenant was missing at the last use, which has outdated it or the binding before it
 }
 
 // bindings gives each binding a number, from 1, which a Cache has as the ID of an entry. It never forgets one.
 type bindings[T comparable] struct {
-	mu     sync.Mutex // guards latest, and changes of list
-	latest map[T]ID
-	list   atomic.Pointer[[]*binding[T]]
+	mu        sync.Mutex // guards the maps, and changes of list
+	latest    map[T]ID
+	doubtedAt map[T]time.Time
+	list      atomic.Pointer[[]*binding[T]]
 }
 
 func (b *bindings[T]) all() []*binding[T] {
@@ -71,6 +75,27 @@ func (b *bindings[T]) outdate(value T) {
 	}
 }
 
+// doubt is outdate for credentials, which the operator may just have deleted.
+func (b *bindings[T]) doubt(value T) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.doubtedAt == nil {
+		b.doubtedAt = map[T]time.Time{}
+	}
+	maps.DeleteFunc(b.doubtedAt, func(_ T, at time.Time) bool { return time.Since(at) > forcedMemory })
+	if b.doubtedAt[value] = time.Now(); b.latest[value] > 0 {
+		last := b.all()[b.latest[value]-1]
+		last.isDoubted.Store(true)
+		last.outdated.Store(true)
+	}
+}
+
+func (b *bindings[T]) isDoubtedSince(value T, since time.Time) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.doubtedAt[value].After(since)
+}
+
 // find returns the binding of an alias, or else nil, and the outcome of its last lookup: that of the tenant if there is a
 // binding. It takes no lock if both caches have fresh entries that agree.
 func (b *bindings[T]) find(r *Resolver, c *Cache, alias []byte, client uint64, now int64) (*binding[T], Outcome) {
@@ -101,7 +126,7 @@ func (b *bindings[T]) find(r *Resolver, c *Cache, alias []byte, client uint64, n
 		case l != nil && l.isMissing: // a change was announced, or its tenant is gone: so it ends even if others are missing too
 			c.save(string(alias), Entry{}, ErrNotFound, true)
 			return nil, Unknown
-		case outcome == Unknown || owner.Who() == found.who: // entries outlast an outage
+		case outcome == Unknown || owner.Who() == found.who && !found.isDoubted.Load(): // entries outlast an outage
 			return found.unlessDeleted(r, outcome)
 		default:
 			return nil, LookupFailed
@@ -110,6 +135,9 @@ func (b *bindings[T]) find(r *Resolver, c *Cache, alias []byte, client uint64, n
 		if owner, outcome = found.findOwner(r, false, client, now); errorOf(outcome) != nil {
 			return found.unlessDeleted(r, outcome)
 		}
+	}
+	if found.isDoubted.Load() { // since the source has answered
+		return found, outcome
 	}
 	n := b.number(found.value, found.tenant, owner.Who())
 	c.saveLocal(string(alias), Entry{ID: n}, nil, false)

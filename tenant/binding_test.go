@@ -86,8 +86,9 @@ func TestCachedAliasesEndWithTheID(t *testing.T) {
 		}
 		want("a.test", false)
 		s.set(2, "b.test", true)
-		outdate()
 		want("b.test", true)
+		outdate()
+		want("b.test", kind == "host") // the operator may have deleted a credential
 		s.set(3, "c.test", true)
 		tenants.Refresh(t.Context(), "acme")
 		want("b.test", false)
@@ -189,6 +190,35 @@ func TestCachedHostOutlastsFormerName(t *testing.T) {
 			table.Store("a.test", "renamed")
 			rename("t1", "renamed")
 			f("renamed", 1)
+		})
+	}
+}
+
+// TestLateAnswerBringsNoKeyBack: a lookup has read the key before its deletion and the refresh of its tenant.
+func TestLateAnswerBringsNoKeyBack(t *testing.T) {
+	for _, isCached := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			cfg, s := CacheConfig{TTL: time.Minute, NegativeTTL: time.Second, Timeout: time.Minute, Entries: 1000, Concurrency: 4}, &oneTenant{id: 1, alias: "old"}
+			r, _ := NewResolver(Config{}, NewCache(cfg, s, nil))
+			keys := NewAliasCache(cfg, func(ctx context.Context, alias string) (string, error) {
+				defer time.Sleep(time.Second)
+				return s.name(ctx, alias)
+			}, nil)
+			r.SetCredentials(Credentials{Keys: keys})
+			go keys.Cache().Run(t.Context())
+			use := func() error { _, err := r.TenantOfKey(hashOf("old"), 1, time.Now().UnixNano()); return err }
+			if isCached {
+				use()
+				time.Sleep(cfg.TTL)
+			}
+			go use()
+			time.Sleep(time.Millisecond)
+			s.set(1, "new", false)
+			keys.Outdate("acme")
+			time.Sleep(10 * time.Second)
+			if err := use(); err != ErrNotFound {
+				t.Errorf("cached %v: %v", isCached, err)
+			}
 		})
 	}
 }

@@ -149,7 +149,7 @@ func (c *Cache) putStale(name []byte, f Facts) {
 // KeepRefusalsOf is in place of CopyFrom if the source has other settings, because even a new login can lead to other tenants. A name that was
 // disabled or had a state stays refused until the source has answered for it.
 func (c *Cache) KeepRefusalsOf(old *Cache) {
-	c.formerRefusals = old.formerRefusals
+	c.TakeOverRefusals(old.HandOverRefusals()) // a copy, because old stays in use after a dry run
 	old.Each(func(name []byte, f Facts) bool {
 		if f.Inactive || f.State != Active {
 			c.formerRefusals.Store(string(name), true)

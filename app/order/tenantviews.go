@@ -200,8 +200,9 @@ answer, because one of them could have finished it.`,
 		{Below: "tenants", Use: "refresh NAME", Op: refresh, Args: name, Check: CheckTenantName, Print: is("is up to date"),
 			Short: "Look a tenant up in the directory again",
 			Long: `Makes all load balancers, at all sites, look a tenant up in the directory at once.
-This includes its own hosts and its API keys. They load a changed tenants file.
-It fails if one of them could not. With acme, Jetway then checks the hosts.`,
+They load a changed tenants file. It fails if one of them could not. Its own hosts
+and API keys are looked up at their next use; if that fails, a key gets 503.
+With acme, Jetway then checks the hosts.`,
 			Example: "  jetway tenants refresh acme"},
 		{Below: "tenants orders", Use: "keep NAME", Op: keep, Args: name, Check: CheckTenantName, Print: is("keeps its orders"),
 			Short:   "Say that a tenant with another ID is still the same one",
