@@ -164,3 +164,17 @@ func TestCommentHasNoIssuerIDs(t *testing.T) {
 		}
 	}
 }
+
+func TestKeysWarnings(t *testing.T) {
+	f := func(content, want string) {
+		t.Helper()
+		got := KeysWarnings(strings.ReplaceAll(content, "HASH", hashOf("a").String()))
+		if said := fmt.Sprint(got); len(got) != min(len(want), 1) || !strings.Contains(said, want) || strings.Contains(said, "jw_") {
+			t.Errorf("%q: %s", content, said)
+		}
+	}
+	f("tenant,sha256,note\n# a comment\n#removed acme,HASH\nacme,HASH,x\n", "")
+	f("acme,HASH,active\n", "")
+	f("tenant;sha256;Expires At\nacme;HASH;2020\n", "the column expires_at is ignored")
+	f("tenant,sha256\n#N/A,jw_secret\n", "line 2: the row is ignored")
+}

@@ -149,6 +149,27 @@ func ReadKeys(content string) (*Aliases, error) {
 	return l.result(), r.Err()
 }
 
+// KeysWarnings says what ReadKeys leaves out, although it was probably meant to count. It quotes no cell, see parseKey.
+func KeysWarnings(content string) (list []*sheet.LineError) {
+	for _, name := range []string{"active", "is_active", "enabled", "disabled", "revoked", "revoked_at", "deleted_at", "expires", "expires_at"} {
+		s := keysSchema()
+		s.Columns = append(s.Columns, sheet.Column{Name: name})
+		if r := sheet.NewReader(content, s); r.Err() == nil && r.Has(len(s.Columns)-1) {
+			list = append(list, &sheet.LineError{Line: 1, Err: problem.New("the column "+name+" is ignored, so each listed key works", "only the rows of valid keys, without this column")})
+		}
+	}
+	if !strings.Contains(content, "#") {
+		return list
+	}
+	r := sheet.NewReader(content, keysSchema())
+	for seen := len(r.Warnings); r.Next(); seen = len(r.Warnings) {
+		if r.IsComment() && len(r.Warnings) > seen {
+			list = append(list, &sheet.LineError{Line: r.Line(), Err: problem.New("the row is ignored, because it begins with #", "another first cell, if this is a key")})
+		}
+	}
+	return list
+}
+
 // ReadIssuerIDs reads a column of a tenants file. A cell can have several IDs, with spaces between them. The error is a
 // *sheet.LineError. others is as for ReadCSV.
 func ReadIssuerIDs(content, column string, others *Columns) (*Aliases, error) {
@@ -192,6 +213,35 @@ func readIssuerIDs(content string, schema sheet.Schema, found func(tenant, id st
 	return l.result(), r.Err()
 }
 
+// SetIssuerIDs replaces the cells of this column, by tenant. Call it after the last Put.
+func (f *CSVFile) SetIssuerIDs(column string, ids map[string][]string) {
+	old, _ := IssuerIDsByTenant(f.sheet.String(), column, f.columns) // Text reports a mistake that stays
+	f.issuerIDColumn, f.issuerIDs = column, map[string]string{}
+	for name, list := range ids {
+		if row := f.current(name); row != nil && !slices.Equal(old[name], list) {
+			row.changed, f.issuerIDs[name] = true, strings.Join(list, " ")
+		}
+	}
+}
+
+// withIssuerIDs returns the text of f with the cells of SetIssuerIDs.
+func (f *CSVFile) withIssuerIDs() (string, error) {
+	if len(f.issuerIDs) == 0 {
+		return f.sheet.String(), nil
+	}
+	e, cells := sheet.NewEditor(f.sheet.String(), issuerIDsSchema(f.issuerIDColumn, f.columns)), map[int]string{}
+	for row, removed := e.Next(); row >= 0; row, removed = e.Next() {
+		if cell, has := f.issuerIDs[strings.ToLower(e.Values[0])]; has && !removed {
+			cells[row] = cell
+		}
+	}
+	for row, cell := range cells {
+		e.Set(row, 1, cell)
+	}
+	_, err := ReadIssuerIDs(e.String(), f.issuerIDColumn, f.columns)
+	return e.String(), err
+}
+
 // KeysFile is the text of a keys file that is being changed. It keeps its form. A revoked key keeps its line as a comment.
 type KeysFile struct {
 	Keys  []Key
@@ -211,6 +261,9 @@ func ParseKeysFile(content string) (*KeysFile, error) {
 	}
 	return f, f.sheet.Err()
 }
+
+// Warnings returns its KeysWarnings.
+func (f *KeysFile) Warnings() []*sheet.LineError { return KeysWarnings(f.sheet.String()) }
 
 // Add adds a key.
 func (f *KeysFile) Add(k Key) error {

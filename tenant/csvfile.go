@@ -34,6 +34,9 @@ type CSVFile struct {
 	isUnended bool   // that text has no line end at its end
 	yesOrNo   string // a cell of the column active, whose spelling new ones get
 	err       error  // about the first value that was refused
+
+	issuerIDColumn string
+	issuerIDs      map[string]string // the new cells, by tenant
 }
 
 type csvRow struct {
@@ -273,7 +276,10 @@ func (f *CSVFile) Text() (string, error) {
 		}
 	}
 	// Never write what Jetway would refuse or read differently.
-	content := f.sheet.String()
+	content, err := f.withIssuerIDs()
+	if err != nil {
+		return "", err
+	}
 	got, err := ReadCSV(content, f.columns)
 	if err != nil {
 		return "", err

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"net/http"
 	"os"
@@ -35,7 +36,7 @@ func tenantsExport() *cobra.Command {
 	c := &cobra.Command{Use: "export FILE", Short: "Write the tenants of the store to a file",
 		Long: `Writes all tenants of the store to a .csv file, with their states, hosts and
 settings. The hashes of their API keys go to api-keys.csv in the same folder.
-"jetway tenants import" reads both again. Jetway need not run for this.
+"jetway tenants import" reads both into a store. Jetway need not run for this.
 It never replaces a file that is in use as the directory.`,
 		Example: "  jetway tenants export tenants.csv"}
 	cl := clientFlags(c)
@@ -99,12 +100,15 @@ type export struct {
 	tenants, keys                  *csv.Writer
 	notes, filesInUse              []string
 	count, keyCount                int
+	width                          int // comments have that many cells too, or a database would refuse them
 }
 
 func newExport() *export {
 	x, columns := &export{}, tenant.WrittenColumns()
 	x.tenants, x.keys = csv.NewWriter(&x.tenantsText), csv.NewWriter(&x.keysText)
-	x.tenants.Write([]string{"name", "id", "active", "plan", "hosts", columns.Domain, columns.State, "settings", issuerIDsColumn})
+	header := []string{"name", "id", "active", "plan", "hosts", columns.Domain, columns.State, "settings", issuerIDsColumn}
+	x.tenants.Write(header)
+	x.width = len(header)
 	x.keysText.WriteString(tenant.EmptyKeysFile)
 	return x
 }
@@ -123,10 +127,10 @@ func (x *export) add(page *order.StoredTenants) {
 		}
 	}
 	for _, id := range page.Deleted {
-		fmt.Fprintf(&x.removed, "#removed %s,%d\n", tenant.RetiredName(tenant.ID(id)), id)
+		fmt.Fprintf(&x.removed, "#removed %s,%d%s\n", tenant.RetiredName(tenant.ID(id)), id, strings.Repeat(",", x.width-2))
 	}
 	for _, lost := range page.LostNames {
-		x.removed.WriteString(tenant.LostNameMark + lost + "\n")
+		x.removed.WriteString(tenant.LostNameMark + lost + strings.Repeat(",", x.width-1) + "\n")
 	}
 }
 
@@ -249,7 +253,7 @@ func readWholeTenants(a *apiCall, path string) (all []order.WholeTenant, list *t
 	if err != nil {
 		return nil, nil, err
 	}
-	keys, err := readKeysByTenant(keysFile)
+	keys, err := readKeysByTenant(a.progress, keysFile)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -321,13 +325,16 @@ func readIssuerIDs(path, column string, others *tenant.Columns) (map[string][]st
 	return all, nil
 }
 
-func readKeysByTenant(path string) (map[string][]order.APIKey, error) {
+func readKeysByTenant(warnings io.Writer, path string) (map[string][]order.APIKey, error) {
 	f, _, err := readKeysFile(path)
 	if err == nil {
 		_, err = f.Text() // it finds a key that is there twice
 	}
 	if err != nil {
 		return nil, err
+	}
+	for _, w := range f.Warnings() {
+		fmt.Fprintf(warnings, "%s:%d: %v (warning)\n", path, w.Line, w.Err)
 	}
 	all := map[string][]order.APIKey{}
 	for _, k := range f.Keys {

@@ -59,7 +59,7 @@ func editTenantsFile(t *config.Tenants, edit func(*tenant.CSVFile) error, change
 	defer unlock()
 	saved, err := text.ReadSaved(path, config.TenantsFileSizeMax)
 	if errors.Is(err, fs.ErrNotExist) {
-		saved, err = strings.Join(slices.DeleteFunc([]string{"name,id,active,plan", columns.Domain, columns.State, columns.Settings}, func(s string) bool { return s == "" }), ",")+"\n", nil
+		saved, err = strings.Join(slices.DeleteFunc([]string{"name,id,active,plan", columns.Domain, columns.State, columns.Settings, t.Directory.IssuerIDColumn}, func(s string) bool { return s == "" }), ",")+"\n", nil
 		if strings.EqualFold(filepath.Ext(path), ".tsv") {
 			saved = strings.ReplaceAll(saved, ",", "\t")
 		}
@@ -364,53 +364,5 @@ func tenantsSet() *cobra.Command {
 			}
 		})
 		return "", errors.Join(err, refused)
-	})
-}
-
-func tenantsImport() *cobra.Command {
-	c := &cobra.Command{Use: "import FILE", Short: "Add or replace many tenants",
-		Long: `Adds the tenants of a file, .csv or .yaml as tenants.directory.file has it, and
-replaces those of the same name: all of them, or none if something is wrong.
-Tenants keep that for which a table has no column, such as their plan or hosts.
-In YAML, the same holds for a key that no tenant has.
-
-The store also takes the columns that "jetway tenants export" writes, and the keys
-of api-keys.csv in the same folder, unless that belongs to other tenants.`,
-		Example: "  jetway tenants import more.csv\n  jetway tenants import --store tenants.csv"}
-	c.Flags().Bool("store", false, "into the store, before the configuration changes to it")
-	one := func(_ *cobra.Command, args []string) error {
-		if len(args) != 1 {
-			return errors.New("expected one file")
-		}
-		return nil
-	}
-	return editsTenants(c, one, func(f *tenant.CSVFile, t *config.Tenants, args []string) (string, error) {
-		more, err := loadTenantsFile(c, t, args[0])
-		if err == nil {
-			err = checkImportedIDs(c, f, more.Entries)
-		}
-		if err != nil {
-			return "", err
-		}
-		for _, e := range more.Entries {
-			old := f.Get(e.Name)
-			if more.OmitsActive {
-				e.Inactive = old.Inactive
-			}
-			if more.OmitsPlan {
-				e.Plan = old.Plan
-			}
-			if !more.HasDomains {
-				e.Domain = old.Domain
-			}
-			if !more.HasStates {
-				e.State = old.State
-			}
-			if !more.HasSettings {
-				e.Settings = old.Settings
-			}
-			f.Put(e, more.HasHosts)
-		}
-		return fmt.Sprintf("%d tenants imported\n", len(more.Entries)), nil
 	})
 }

@@ -154,7 +154,15 @@ func checkKeysFile(path string) error {
 func (c *Config) ReadAliases() (err error) {
 	dir := &c.Tenants.Directory
 	if path := cmp.Or(c.keysFile, dir.KeysFile); path != "" && !isMissing(path) {
-		if c.OfFiles.Keys, err = readAliases(path, tenant.ReadKeys); err != nil {
+		read := func(content string) (*tenant.Aliases, error) {
+			for _, w := range tenant.KeysWarnings(content) {
+				if p := problemInLine(path, w); !slices.Contains(c.Warnings, p) {
+					c.Warnings = append(slices.Clip(c.Warnings), p)
+				}
+			}
+			return tenant.ReadKeys(content)
+		}
+		if c.OfFiles.Keys, err = readAliases(path, read); err != nil {
 			return err
 		}
 	}

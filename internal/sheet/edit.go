@@ -145,7 +145,7 @@ func (r *Reader) IsRemoved() bool {
 // removedCells returns the cells that the current row had before it was removed. Behind the mark, a spreadsheet takes the
 // quotes of the first cell for text, and divides that cell at its separators.
 func (r *Reader) removedCells() []string {
-	row := r.scanner.row()
+	row := r.scanner.unindentedRow()
 	cells := r.cut(strings.Replace(row, removedMark, "", 1))
 	if !strings.HasPrefix(row, `"`+removedMark+`""`) {
 		return cells
@@ -162,7 +162,7 @@ func (r *Reader) removedCells() []string {
 
 // Comment returns the first word after a mark with which the current comment begins; empty: it has another beginning.
 func (r *Reader) Comment(mark string) string {
-	rest, ok := strings.CutPrefix(strings.TrimPrefix(r.scanner.row(), `"`), mark)
+	rest, ok := strings.CutPrefix(strings.TrimPrefix(r.scanner.unindentedRow(), `"`), mark)
 	if !ok {
 		return ""
 	}

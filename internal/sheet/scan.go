@@ -81,8 +81,10 @@ func (s *scanner) cannotBeRow() bool {
 
 // isRemoved reports whether the row has the mark of Editor.Remove, which a spreadsheet can have put in quotes.
 func (s *scanner) isRemoved() bool {
-	return strings.HasPrefix(strings.TrimPrefix(s.row(), `"`), removedMark)
+	return strings.HasPrefix(strings.TrimPrefix(s.unindentedRow(), `"`), removedMark)
 }
+
+func (s *scanner) unindentedRow() string { return s.text[s.skipSpaces(s.start):s.end] }
 
 func (s *scanner) scanCells() error {
 	for at := s.start; len(s.cells) < cellsMax; at = s.end + 1 {

@@ -1,0 +1,73 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"jetway/app/config"
+	"jetway/tenant"
+)
+
+func tenantsImport() *cobra.Command {
+	c := &cobra.Command{Use: "import FILE", Short: "Add or replace many tenants",
+		Long: `Adds the tenants of a file, .csv or .yaml as tenants.directory.file has it, and
+replaces those of the same name: all of them, or none if something is wrong.
+Tenants keep that for which a table has no column, such as their plan or hosts.
+In YAML, the same holds for a key that no tenant has.
+
+The store also takes the columns that "jetway tenants export" writes, and the keys
+of api-keys.csv in the same folder, unless that belongs to other tenants.
+It checks 5,000 rows at a time, so move a host to another tenant in a smaller file.`,
+		Example: "  jetway tenants import more.csv\n  jetway tenants import --store tenants.csv"}
+	c.Flags().Bool("store", false, "into the store, before the configuration changes to it")
+	one := func(_ *cobra.Command, args []string) error {
+		if len(args) != 1 {
+			return errors.New("expected one file")
+		}
+		return nil
+	}
+	return editsTenants(c, one, func(f *tenant.CSVFile, t *config.Tenants, args []string) (string, error) {
+		more, err := loadTenantsFile(c, t, args[0])
+		if err == nil {
+			err = checkImportedIDs(c, f, more.Entries)
+		}
+		if err != nil {
+			return "", err
+		}
+		issuerIDs, err := readIssuerIDs(args[0], t.Directory.IssuerIDColumn, &t.Directory.Columns)
+		if err != nil {
+			return "", err
+		}
+		for _, e := range more.Entries {
+			if issuerIDs != nil && issuerIDs[e.Name] == nil { // its cell is empty
+				issuerIDs[e.Name] = []string{}
+			}
+			old := f.Get(e.Name)
+			if more.OmitsActive {
+				e.Inactive = old.Inactive
+			}
+			if more.OmitsPlan {
+				e.Plan = old.Plan
+			}
+			if !more.HasDomains {
+				e.Domain = old.Domain
+			}
+			if !more.HasStates {
+				e.State = old.State
+			}
+			if !more.HasSettings {
+				e.Settings = old.Settings
+			}
+			f.Put(e, more.HasHosts)
+		}
+		if issuerIDs != nil {
+			f.SetIssuerIDs(t.Directory.IssuerIDColumn, issuerIDs)
+		}
+		if len(more.List.RemovedIDs())+len(more.List.LostNames()) > 0 {
+			fmt.Fprintf(c.ErrOrStderr(), "%s: its comments about deleted IDs and former names are not imported; to keep these from new tenants, use that file as the directory (warning)\n", args[0])
+		}
+		return fmt.Sprintf("%d tenants imported\n", len(more.Entries)), nil
+	})
+}

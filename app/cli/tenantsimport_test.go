@@ -1,0 +1,31 @@
+package cli
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestImportOfIssuerIDs(t *testing.T) {
+	const before = "name,id,org\n#removed acme,9,old\nacme,1,A B\nzed,3,Z\n"
+	f := func(more string, code int, said, want string) {
+		t.Helper()
+		file := writeConf(t, goodConf+"tenants: {directory: {file: tenants.csv, issuer_id_column: org}}\n")
+		path, morePath := filepath.Join(filepath.Dir(file), "tenants.csv"), filepath.Join(t.TempDir(), "more.csv")
+		os.WriteFile(path, []byte(before), 0o600)
+		os.WriteFile(morePath, []byte(more), 0o600)
+		var out bytes.Buffer
+		exit := execute([]string{"tenants", "import", morePath, "-c", file}, &out, &out)
+		if got, _ := os.ReadFile(path); exit != code || string(got) != want || !strings.Contains(out.String(), said) {
+			t.Errorf("%q = %d: %s%s", more, exit, &out, got)
+		}
+	}
+	f("name,id,org\nACME,1,A\nbeta,2,B C\n", 0, "", strings.Replace(before, "A B", "A", 1)+"beta,2,B C\n")
+	f("name,id,org\nAcme,1,\n", 0, "", strings.Replace(before, ",A B", "", 1))
+	f("name,id\nacme,1\n", 0, "", before)
+	f("name,id,org\nbeta,2,Z\n", 1, "listed twice", before)
+	f("name,id\nacme,1\n#removed gone,4\n", 0, "are not imported", before)
+	f(" name | id\n acme | 1\n #removed gone | 4\n", 0, "are not imported", before) // as psql prints it
+}
