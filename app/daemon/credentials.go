@@ -44,9 +44,15 @@ type credentialStorage struct {
 	issuers, revoked uint64
 }
 
+// neverSaved differs from every number of changes.
+const neverSaved = 1<<64 - 1
+
 // restoreCredentials reads what the previous process knew.
 func (lb *loadBalancer) restoreCredentials(dir string) {
-	if v, ok := readState[savedIssuers](lb, dir, issuerKeysFile, "tokens are refused until their issuer responds"); ok {
+	if lb.before != nil && len(lb.before.IssuerKeys) > 0 { // a full disk lacks them
+		lb.filters.Issuers.Restore(lb.before.IssuerKeys)
+		lb.credentials.issuers = neverSaved
+	} else if v, ok := readState[savedIssuers](lb, dir, issuerKeysFile, "tokens are refused until their issuer responds"); ok {
 		lb.filters.Issuers.Restore(v.Issuers)
 	}
 	v, _ := readState[savedLeftKeys](lb, dir, leftKeysFile, "a new tenant can get the API keys of an earlier one with its name")

@@ -18,6 +18,7 @@ import (
 	"jetway/app/admin"
 	"jetway/app/migrate"
 	"jetway/discovery"
+	"jetway/tenant/proof"
 )
 
 // In an upgrade, a new process replaces this one without a lost request. This file is
@@ -51,6 +52,7 @@ type inheritance struct {
 	Ejected     map[string]time.Duration // by an operator: member and remaining time
 	Silent      map[string]string        // see Router.SilentMembers
 	Aliases     cachedAliases
+	IssuerKeys  []proof.SavedKeys
 }
 
 // successor is the new process when it is ready to take over.
@@ -335,7 +337,7 @@ func (lb *loadBalancer) handOverTo(ctx context.Context, l *processLink) (next su
 	defer stop()
 	own := inheritance{Protocol: upgradeProtocol, Node: lb.node, CookieKey: lb.sessions.secretInMemory(), Members: lb.members.CurrentLists(),
 		Addresses: lb.members.CurrentAddresses(), Ejected: lb.router.EjectedByOperators(), GossipBind: new(""),
-		Silent: lb.router.SilentMembers(), Aliases: lb.tenants.handOverAliases()}
+		Silent: lb.router.SilentMembers(), Aliases: lb.tenants.handOverAliases(), IssuerKeys: lb.filters.Issuers.Saved()}
 	if lb.gossip != nil {
 		own.GossipNodes, own.GossipBind = lb.gossip.NodeAddresses(), &lb.reloader.current.Load().Gossip.Bind
 	}

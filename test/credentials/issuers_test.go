@@ -130,3 +130,25 @@ services:
 	s.Stop()
 	requireNoSecret(t, s.Jetway, token[:30])
 }
+
+// TestUpgradeKeepsUnsavedKeys: a full disk has no file with the keys of an issuer.
+func TestUpgradeKeepsUnsavedKeys(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	i := startIssuer(t)
+	s := start(t, "shared", fmt.Sprintf(`
+  identify: [{jwt: {issuer: %q, audience: api, claim: org}}]
+  directory: {file: tenants.csv}
+services:
+  api: {hosts: [api.test], domains: {shared: {}}}
+`, i.URL))
+	s.expect(t, "GET api.test/"+bearer+i.token("acme"), 200)
+	i.Close()
+	removeFile := func() bool { return os.Remove(filepath.Join(s.Dir, "state", "issuer-keys.json")) == nil }
+	harness.Eventually(t, "the keys are saved", removeFile)
+	if out, err := s.Upgrade(t); err != nil {
+		t.Fatal(out, err)
+	}
+	s.expect(t, "GET api.test/"+bearer+i.token("beta"), 200, "X-Tenant-Name: beta\n")
+	harness.Eventually(t, "the new process saves them", removeFile)
+}
