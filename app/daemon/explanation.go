@@ -17,7 +17,7 @@ import (
 	"jetway/app/admin"
 	"jetway/app/order"
 	"jetway/balancer"
-	"jetway/internal/text"
+	"jetway/internal/value"
 	"jetway/proxy"
 	"jetway/tenant"
 	"jetway/tenant/admission"
@@ -127,7 +127,7 @@ func toProxyRequest(q admin.ExplainRequest) (proxy.ExplainRequest, error) {
 	case host == "" && !hosted:
 		return p, fmt.Errorf("cannot explain %q: it has no host; expected http://HOST/PATH, or a Host header", q.URL)
 	case !hosted:
-		p.Headers = append(p.Headers, [2]string{"Host", text.ASCIIHost(host)})
+		p.Headers = append(p.Headers, [2]string{"Host", value.ASCIIHost(host)})
 	}
 	p.Headers = append(p.Headers, q.Headers...)
 	if q.Client != "" {

@@ -11,6 +11,7 @@ import (
 
 	"jetway/internal/store"
 	"jetway/internal/text"
+	"jetway/internal/value"
 	"jetway/proxy/cache"
 )
 
@@ -67,7 +68,7 @@ func purgeCache(c *Call, in *struct {
 	Prefix string `query:"prefix" doc:"only those whose path begins like this"`
 	All    bool   `query:"all" doc:"all responses, in place of the others"`
 }) (*PurgeResult, error) {
-	p := cache.Purge{Tenant: strings.ToLower(in.Tenant), Host: strings.TrimSuffix(strings.ToLower(text.ASCIIHost(in.Host)), "."), Prefix: in.Prefix}
+	p := cache.Purge{Tenant: strings.ToLower(in.Tenant), Host: strings.TrimSuffix(strings.ToLower(value.ASCIIHost(in.Host)), "."), Prefix: in.Prefix}
 	if p != (cache.Purge{}) && c.Param(Param{Name: "all"}) != "true" {
 		in.All = false // release 0.3.0 ignored other spellings beside a condition
 	}

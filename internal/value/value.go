@@ -1,5 +1,5 @@
 // Package value is the one grammar of the values that people type: durations, sizes,
-// booleans and lists. The configuration file, the flags and the admin API all use it, so
+// booleans, hosts and lists. The configuration file, the flags and the admin API all use it, so
 // that a value can be copied from one to another.
 //
 // The functions only read a value. Their caller checks its limits. Their errors are

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"jetway/internal/pattern"
-	"jetway/internal/text"
+	"jetway/internal/value"
 	"jetway/proxy/http1"
 )
 
@@ -18,11 +18,11 @@ type condition struct {
 }
 
 func newConditions(exact, patterns map[string]string, ofHeaders bool) (list []condition, err error) {
-	for name, value := range exact {
+	for name, wanted := range exact {
 		if ofHeaders && name == "host" {
-			value = text.ASCIIHost(value)
+			wanted = value.ASCIIHost(wanted)
 		}
-		list = append(list, condition{name: name, value: value})
+		list = append(list, condition{name: name, value: wanted})
 	}
 	for name, expr := range patterns {
 		flags := "(?s)"

@@ -11,6 +11,7 @@ import (
 
 	"jetway/internal/problem"
 	"jetway/internal/text"
+	"jetway/internal/value"
 	"jetway/proxy/http1"
 )
 
@@ -102,7 +103,7 @@ func (r *redirect) parseURL() error {
 	// With one such character, package url would escape the decoded target, so that %2F became a slash.
 	const unsafe = "\"#<>^`|"
 	u.RawPath, u.RawFragment = text.EscapeURL(u.RawPath, unsafe), text.EscapeURL(u.RawFragment, unsafe)
-	r.Scheme, r.Hostname, r.Path.Full = u.Scheme, strings.ToLower(text.ASCIIHost(u.Hostname())), u.EscapedPath()
+	r.Scheme, r.Hostname, r.Path.Full = u.Scheme, strings.ToLower(value.ASCIIHost(u.Hostname())), u.EscapedPath()
 	if u.ForceQuery || u.RawQuery != "" {
 		r.query = "?" + text.EscapeURL(u.RawQuery, "")
 	}
