@@ -29,6 +29,7 @@ type memberConn struct {
 	hasLargeReceiveBuffer bool          // its kernel receive buffer is enlarged, see growReceiveBuffer
 	idleSince             time.Duration // when it became idle, relative to ConnPools.epoch
 	idleMillis            int32         // see idleTimeout; small, so that all fits into two cache lines
+	hasNamedTimeout       bool          // the member has, in Keep-Alive
 	lastWasHEAD           bool          // of the requests that it has completed
 }
 
@@ -88,7 +89,7 @@ func (mc *memberConn) isUsable() bool {
 
 // isUsableFor is isUsable, but saves its system call if attempt.send will look again. r can be nil.
 func (mc *memberConn) isUsableFor(r *request) bool {
-	if limit := mc.idleTimeout(); limit != idleTimeoutDefault && time.Since(mc.pool.pools.epoch)-mc.idleSince >= limit {
+	if limit := mc.idleTimeout(); (mc.hasNamedTimeout || limit != idleTimeoutDefault) && time.Since(mc.pool.pools.epoch)-mc.idleSince >= limit {
 		return false // the member can close it before the next sweep
 	}
 	s, ok := mc.Conn.Conn.(*tcp.Socket)
@@ -201,6 +202,7 @@ func (mc *memberConn) discardList() {
 // the n seconds for which the member keeps it. 0: the member named no time.
 func (mc *memberConn) setIdleTimeout(n int) {
 	if n > 0 {
+		mc.hasNamedTimeout = true
 		mc.keepFor(max(time.Duration(n)*time.Second-time.Second, 500*time.Millisecond))
 	} else if mc.idleTimeout() == advanceIdleTimeout { // it is no longer unused
 		mc.keepFor(idleTimeoutDefault)

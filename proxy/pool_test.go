@@ -254,3 +254,15 @@ func TestPoolRested(t *testing.T) {
 	a.discard()
 	b.discard()
 }
+
+// TestNamedTimeoutCountsBetweenSweeps: one of these times gives the same limit as the default.
+func TestNamedTimeoutCountsBetweenSweeps(t *testing.T) {
+	mc := mustGet(t, testPool(t, hold))
+	defer mc.discard()
+	for n := 1; n <= 30; n++ {
+		mc.setIdleTimeout(n)
+		if mc.idleSince = time.Since(mc.pool.pools.epoch) - time.Duration(n)*time.Second; mc.isUsableFor(nil) {
+			t.Errorf("it is used after the %d s that the member has named", n)
+		}
+	}
+}
