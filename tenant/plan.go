@@ -44,7 +44,7 @@ type Plan struct {
 	Weight int `key:"weight" default:"1" min:"1" max:"1000"`
 	// requests of a tenant at the same time that never wait for other tenants
 	Guaranteed int `key:"guaranteed" max:"100000"`
-	// what a tenant may use on a day of UTC; after that it gets 429, see [quotas](usage.md#quotas)
+	// what a tenant may use on a day of UTC; after that it gets 429 with the end of the day in `Retry-After`, for which some client libraries wait; see [quotas](usage.md#quotas)
 	Daily Quota `key:"daily_quota"`
 	// the same for a month of UTC
 	Monthly Quota `key:"monthly_quota"`

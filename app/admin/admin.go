@@ -89,7 +89,7 @@ type Config struct {
 	OmitZeroCounters bool `key:"omit_zero_counters"`
 	// how many of the busiest tenants have their own series in /metrics
 	TenantSeries int `key:"tenant_series" default:"20" max:"1000"`
-	// serve profiles of the process under /debug/pprof/
+	// serve profiles of the process under /debug/pprof/; a `read` token of `token_file` gets them too
 	Pprof bool `key:"pprof,restart"`
 	// ConfigFile is the absolute path of the configuration, by which commands find
 	// this load balancer.

@@ -207,6 +207,9 @@ func (s *Server) addFigures(ctx context.Context, v *TenantView, withDay bool) {
 	}
 	var f tenant.Found
 	if tenants := s.deps.Router.Table().Tenants(); tenants.ResolveName(&f, v.Name, time.Now().UnixNano()) == nil {
+		if f.Outcome == tenant.Inactive { // what it has used counts again when it is enabled
+			f.Outcome = tenant.Known
+		}
 		v.Quotas, v.PlanInEffect = quotasOf(tenants.QuotaPlan(&f), s.deps.Usage.Meter, meter.Label(v.Name, f.Who())), tenants.PlanName(v.Name, f.Plan)
 	}
 }

@@ -116,6 +116,7 @@ func askLocalJetways(ctx context.Context, paths []string, timeout time.Duration)
 type wantedJetway struct {
 	baseURL string // of its admin.address; empty: any
 	file    string // its configuration; empty: not known
+	socket  string // that its configuration names; it decides between several
 	any     bool   // the only one, whatever its address is
 }
 
@@ -140,6 +141,9 @@ func (cl *client) findSocket(ctx context.Context, want wantedJetway, paths []str
 	}
 	if len(exact) > 0 {
 		match, cl.fileToCheck = exact, false
+	}
+	if i := slices.IndexFunc(match, func(j localJetway) bool { return j.socket == want.socket }); i >= 0 {
+		match = match[i : i+1]
 	}
 	switch len(match) {
 	case 0:

@@ -47,7 +47,7 @@ not copied; the command warns if they differ.
 
 Jetway finds the other load balancers through the one that --admin names. To
 name them yourself, use --also. If one of them cannot be reached, nothing
-changes.
+changes. Of two commands at the same time, one or both fail; run yours again.
 
 If a command such as "jetway tenants add" has changed the file of a load balancer,
 and the new file lacks that change, nothing changes either, unless you add --force.

@@ -151,7 +151,7 @@ func (cl *client) setUp(stderr io.Writer) error {
 		default:
 			want.any = true
 		}
-		want.file = absolute(cl.file)
+		want.file, want.socket = absolute(cl.file), own.Socket
 	} else if cl.fileGiven {
 		own, _ = config.LoadAdmin(cl.file) // says how to log in; without it, the API says what is missing
 	}
@@ -223,11 +223,15 @@ func (cl *client) callWithBody(ctx context.Context, method, path string, body an
 // request sends a request with body as JSON; nil: no body. It returns the response with
 // any status. A command that waits repeats a request that Jetway was too busy to begin.
 func (cl *client) request(ctx context.Context, method, path string, body any) (status int, text []byte, err error) {
-	for start := time.Now(); ; {
+	for start, said := time.Now(), ""; ; {
 		status, text, err = cl.requestOnce(ctx, method, path, body)
 		isBusy := status == http.StatusServiceUnavailable && decodeError(status, text).Code == problem.Busy
 		if !isBusy || cl.progress == nil || time.Since(start) > admin.LongRequestTimeout || !sleep(ctx, time.Second) {
 			return status, text, err
+		}
+		if why, _, _ := strings.Cut(cl.responseError(status, text).Error(), ";"); why != said && time.Since(start) >= progressInterval/2 {
+			said = why
+			fmt.Fprintf(cl.progress, "jetway: %s; trying again\n", printable(why))
 		}
 	}
 }

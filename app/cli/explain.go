@@ -193,7 +193,7 @@ func printRoute(say func(what, format string, args ...any), e *admin.Explanation
 	if h := e.Host; h != nil {
 		reach := ""
 		if h.Restricted {
-			reach = ", restricted: not for this listener or client (listeners, allow_from)"
+			reach = ", restricted: not for this listener or client (listeners, allow_from), nor for own hosts of tenants"
 		}
 		if h.SubDomain != "" {
 			reach = ", sub-domain " + h.SubDomain + reach

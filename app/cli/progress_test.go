@@ -35,3 +35,14 @@ func TestProgress(t *testing.T) {
 		}
 	})
 }
+
+func TestLongWaitNamesItsCause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var said strings.Builder
+		cl := client{baseURL: "http://localhost", http: http.Client{Transport: &busyJetway{4}}, progress: startProgress(&said, "working")}
+		_, err := cl.call(t.Context(), http.MethodPost, "/api/v1/reload")
+		if cl.progress.end(); err != nil || !strings.Contains(said.String(), "jetway: other words; trying again\n") {
+			t.Errorf("got %q, %v", said.String(), err)
+		}
+	})
+}

@@ -188,7 +188,8 @@ type WebhookConfig struct {
 // ProcessConfig configures the driver "process", which starts members as
 // processes on this machine.
 type ProcessConfig struct {
-	// program and arguments; `{id}`, `{port}`, `{domain}`, `{sub_domain}` and `{order}` are replaced
+	// program and arguments; `{id}`, `{port}`, `{domain}`, `{sub_domain}` and `{order}` are replaced. If it ends by itself, what it has
+	// started can keep running
 	Command []string `key:"command,required"`
 	// working directory; empty: that of this file for a program such as `./start`, otherwise that of Jetway
 	Directory string `key:"directory" is:"directory"`
