@@ -39,8 +39,8 @@ type share struct {
 	tenant     *fair.Tenant // nil: the cluster is not shared
 	pass       fair.Pass
 	place      fair.Request
-	moves      int         // how often it got the result fair.Moved
-	isStranded func() bool // see fair.Waiter
+	moves      int                  // how often it got the result fair.Moved
+	isStranded func(now int64) bool // see fair.Waiter
 	// The request counts in tenant.InFlight, and in the LoadMeter (see ClusterConfig.GuaranteedLoadOnly).
 	counted, guaranteedLoad bool
 }
@@ -166,9 +166,8 @@ func (d *RoutingDecision) AwaitPlace(e *Endpoint, movable bool, size, now int64,
 		count(-1)
 		done(r)
 	}}
-	flags, failed := &e.Upstream.flags, e.Upstream.subDomainMask(d.Cluster.Config.Key.SubDomain)&(ejectedFlags|checkNoResponseFlags|checkFailedFlags)
-	if failed &^= flags.Load(); s.moves < 2*fair.MovesMax {
-		w.IsStranded = func() bool { return flags.Load()&failed != 0 }
+	if s.moves < 2*fair.MovesMax {
+		w.IsStranded = e.Upstream.failsAfter(now, d.Cluster.Config.Key.SubDomain)
 	}
 	s.isStranded = w.IsStranded
 	s.moves++
@@ -183,9 +182,18 @@ func (d *RoutingDecision) AwaitPlace(e *Endpoint, movable bool, size, now int64,
 	}
 }
 
+// failsAfter returns a function that reports whether the member has failed since, or has been unreachable for too long to keep its sessions.
+func (u *Upstream) failsAfter(began int64, subDomain string) func(now int64) bool {
+	failed, before := u.subDomainMask(subDomain)&(ejectedFlags|checkNoResponseFlags|checkFailedFlags), u.flags.Load()
+	return func(now int64) bool {
+		flags, keptUntil := u.flags.Load()&failed, u.unreachableFrom.Load()+int64(unreachablePatience)
+		return flags&^before != 0 || flags != 0 && began < keptUntil && keptUntil <= now
+	}
+}
+
 // IsStranded reports whether the member of the last AwaitPlace has failed or was ejected meanwhile, and another one is available.
 func (d *RoutingDecision) IsStranded(now int64) bool {
-	return d.share.isStranded != nil && d.share.isStranded() && d.View.IsAvailable(now)
+	return d.share.isStranded != nil && d.share.isStranded(now) && d.View.IsAvailable(now)
 }
 
 // queueLimits returns how long a request of a flood waits, and how many may wait, with how many bytes.

@@ -249,3 +249,15 @@ func TestWaitingForFailedMember(t *testing.T) {
 	f(2, false, true, false)
 	f(1, false, false, false)
 }
+
+func TestSessionWaitsOnlyWhileItsMemberKeepsIt(t *testing.T) {
+	r := newRouter(t, example(t), workers(2)...)
+	v, at := view(t, r, "as.test"), r.now()
+	e := v.Endpoints()[0]
+	v.RecordUnreachable(e, at, at, "refused")
+	over := at + int64(unreachablePatience)
+	early, late := e.Upstream.failsAfter(at+1, DefaultSubDomain), e.Upstream.failsAfter(over, DefaultSubDomain)
+	if early(over-1) || !early(over) || late(over+1) {
+		t.Error(early(over-1), early(over), late(over+1))
+	}
+}

@@ -28,7 +28,7 @@ type Rule struct {
 	Background bool `key:"background"`
 	// what a request [costs](usage.md#amounts), such as 5 or `{tokens: 500}`, unless its member reports this amount
 	Cost tenant.Amounts `key:"cost,optional" is:"cost"`
-	// replace those of the service
+	// replace those of the service, and 0s removes one
 	Timeouts Timeouts `key:"timeouts"`
 	// limits for the requests of this rule, which also count for the limits of the service
 	_ struct{} `key:"limits"`

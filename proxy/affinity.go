@@ -99,6 +99,9 @@ func (a *affinity) findSession(failOver bool) fault {
 	return noFault
 }
 
+// now is the time by which the member of a session is judged. The request can have waited since its start.
+func (a *affinity) now() int64 { return a.request.conn.recentTime.UnixNano() }
+
 // chooseMember returns the endpoint for the next attempt, nil if none is left.
 // tried are the members of earlier attempts, and last the endpoint of the last one.
 // If a session lost its member, all its requests go to the same new member,
@@ -192,8 +195,8 @@ func (a *affinity) readJetwayCookie() {
 		a.memberLost = true
 		return
 	}
-	if a.sessionEndpoint = r.decision.View.SessionEndpoint(o.Member, now.UnixNano()); a.sessionEndpoint == nil {
-		a.memberLost, a.drainExpired = true, r.decision.View.DrainExpired(o.Member, now.UnixNano())
+	if a.sessionEndpoint = r.decision.View.SessionEndpoint(o.Member, a.now()); a.sessionEndpoint == nil {
+		a.memberLost, a.drainExpired = true, r.decision.View.DrainExpired(o.Member, a.now())
 		a.byHash, a.hash = true, session.StableHash(value)
 		return
 	}

@@ -88,7 +88,7 @@ func (a *affinity) tryLearnedCookie(_ bool, _, value []byte) (more bool) {
 	if !ok {
 		return true
 	}
-	bound := r.decision.View.SessionEndpoint(member, r.startedAt.UnixNano())
+	bound := r.decision.View.SessionEndpoint(member, a.now())
 	if bound == nil && a.hasKey {
 		return true
 	}
@@ -96,7 +96,7 @@ func (a *affinity) tryLearnedCookie(_ bool, _, value []byte) (more bool) {
 	a.key, a.hasKey, a.sessionEndpoint, a.memberLost = key, true, bound, bound == nil
 	switch {
 	case bound == nil:
-		a.drainExpired = r.decision.View.DrainExpired(member, r.startedAt.UnixNano())
+		a.drainExpired = r.decision.View.DrainExpired(member, a.now())
 	case a.noFailOver && !r.dryRun:
 		store.GetAndExtend(key, r.startedAt, a.config.Timeout)
 	}
@@ -135,19 +135,19 @@ func (a *affinity) tryRouteCookie(inPath bool, _, value []byte) (more bool) {
 	if a.sessionEndpoint != nil || len(route) == 0 {
 		return true
 	}
-	e, known := r.decision.View.CookieRouteEndpoint(route, r.startedAt.UnixNano())
+	e, known := r.decision.View.CookieRouteEndpoint(route, a.now())
 	if ours && !known {
 		if r.table.IsRouteElsewhere(route, r.decision.Cluster) {
 			return true
 		}
 		_, route = cutRoute(id) // an ambiguous ID can stand before it, whose member has changed the domain since
-		e, known = r.decision.View.CookieRouteEndpoint(route, r.startedAt.UnixNano())
+		e, known = r.decision.View.CookieRouteEndpoint(route, a.now())
 	}
 	switch {
 	case e != nil:
 		a.sessionEndpoint, a.memberLost = e, false
 	case known || ours:
-		a.memberLost, a.drainExpired = true, r.decision.View.CookieRouteDrainExpired(route, r.startedAt.UnixNano())
+		a.memberLost, a.drainExpired = true, r.decision.View.CookieRouteDrainExpired(route, a.now())
 	}
 	return true
 }

@@ -147,6 +147,8 @@ func (x *exchange) forwardHere(table *balancer.Table) fault {
 			if table, f = r.beginShare(table); f != noFault {
 				return f
 			}
+		} else if e := r.affinity.sessionEndpoint; e != nil && !r.affinity.hasSessionOn(e) {
+			r.affinity.findSession(true) // it has moved meanwhile
 		}
 		f = x.tryMembers(table)
 	}

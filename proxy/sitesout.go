@@ -145,7 +145,8 @@ func (x *exchange) tryLastResort(table *balancer.Table, f fault) fault {
 // mayTryOtherSites reports whether another site may serve a request that failed here with f.
 func (x *exchange) mayTryOtherSites(table *balancer.Table, f fault) bool {
 	r, a := &x.request, &x.attempt
-	if x.attempts > 0 && !table.FailOverEnabled() || !a.mayRepeat(x.touched) {
+	hasLostSession := r.affinity.memberLost && !r.affinity.drainExpired // while it waited
+	if (x.attempts > 0 || hasLostSession) && !table.FailOverEnabled() || !a.mayRepeat(x.touched) {
 		return false
 	}
 	switch f {

@@ -26,7 +26,7 @@ const EmptyKeysFile = "tenant,sha256,name,created\n"
 
 func keysSchema() sheet.Schema {
 	return sheet.Schema{Row: "key", Unnamed: 4,
-		Columns: []sheet.Column{{Name: "tenant", Required: true}, {Name: "sha256", Required: true}, {Name: "name"}, {Name: "created"}},
+		Columns: []sheet.Column{{Name: "tenant", Required: true}, {Name: "sha256", Required: true}, {Name: "name", IsText: true}, {Name: "created"}},
 		Check: func(values []string) error {
 			_, err := parseKey(values)
 			return err
@@ -155,7 +155,7 @@ func KeysWarnings(content string) (list []*sheet.LineError) {
 		s := keysSchema()
 		s.Columns = append(s.Columns, sheet.Column{Name: name})
 		if r := sheet.NewReader(content, s); r.Err() == nil && r.Has(len(s.Columns)-1) {
-			list = append(list, &sheet.LineError{Line: 1, Err: problem.New("the column "+name+" is ignored, so each listed key works", "only the rows of valid keys, without this column")})
+			list = append(list, &sheet.LineError{Line: r.HeaderLine(), Err: problem.New("the column "+name+" is ignored, so each listed key works", "only the rows of valid keys, without this column")})
 		}
 	}
 	if !strings.Contains(content, "#") {

@@ -46,7 +46,7 @@ func (b *bindings[T]) number(value T, tenant string, who Who) ID {
 		if who = cmp.Or(who, last.who); who == last.who && !last.outdated.Load() {
 			return n
 		}
-		last.outdated.Store(true) // outdate finds only the latest one
+		last.outdated.Store(true)
 		isOrphan = who == last.who && last.isOrphan.Load()
 	}
 	if b.latest == nil {
@@ -66,16 +66,7 @@ func (b *bindings[T]) has(value T) bool {
 	return b.latest[value] > 0
 }
 
-// outdate makes the entries with a value wait for the source at their next use.
-func (b *bindings[T]) outdate(value T) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if n := b.latest[value]; n > 0 {
-		b.all()[n-1].outdated.Store(true)
-	}
-}
-
-// doubt is outdate for credentials, which the operator may just have deleted.
+// doubt makes the entries with a value wait for the source at their next use. It is for credentials, which can have been deleted.
 func (b *bindings[T]) doubt(value T) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -83,10 +74,12 @@ func (b *bindings[T]) doubt(value T) {
 		b.doubtedAt = map[T]time.Time{}
 	}
 	maps.DeleteFunc(b.doubtedAt, func(_ T, at time.Time) bool { return time.Since(at) > forcedMemory })
-	if b.doubtedAt[value] = time.Now(); b.latest[value] > 0 {
-		last := b.all()[b.latest[value]-1]
-		last.isDoubted.Store(true)
-		last.outdated.Store(true)
+	b.doubtedAt[value] = time.Now()
+	for _, e := range b.all()[:b.latest[value]] { // entries that were not used lately can have an earlier one
+		if e.value == value {
+			e.isDoubted.Store(true)
+			e.outdated.Store(true)
+		}
 	}
 }
 

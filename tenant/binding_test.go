@@ -222,3 +222,17 @@ func TestLateAnswerBringsNoKeyBack(t *testing.T) {
 		})
 	}
 }
+
+func TestDoubtReachesEarlierBindings(t *testing.T) {
+	var b bindings[string]
+	for _, name := range []string{"acme", "beta", "acme", "beta"} {
+		n := b.number(name, name, Who{ID: 1})
+		b.all()[n-1].outdated.Store(true) // as when its tenant is missing for a moment
+	}
+	b.doubt("acme")
+	for i, e := range b.all() {
+		if e.isDoubted.Load() != (e.value == "acme") {
+			t.Errorf("binding %d of %s: doubted is %v", i, e.value, e.isDoubted.Load())
+		}
+	}
+}

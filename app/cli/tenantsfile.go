@@ -59,7 +59,13 @@ func editTenantsFile(t *config.Tenants, edit func(*tenant.CSVFile) error, change
 	defer unlock()
 	saved, err := text.ReadSaved(path, config.TenantsFileSizeMax)
 	if errors.Is(err, fs.ErrNotExist) {
-		saved, err = strings.Join(slices.DeleteFunc([]string{"name,id,active,plan", columns.Domain, columns.State, columns.Settings, t.Directory.IssuerIDColumn}, func(s string) bool { return s == "" }), ",")+"\n", nil
+		header := []string{"name", "id", "active", "plan"}
+		for _, name := range []string{columns.Domain, columns.State, columns.Settings, t.Directory.IssuerIDColumn} {
+			if name != "" && !slices.Contains(header, name) {
+				header = append(header, name)
+			}
+		}
+		saved, err = strings.Join(header, ",")+"\n", nil
 		if strings.EqualFold(filepath.Ext(path), ".tsv") {
 			saved = strings.ReplaceAll(saved, ",", "\t")
 		}

@@ -201,8 +201,8 @@ answer, because one of them could have finished it.`,
 			Short: "Look a tenant up in the directory again",
 			Long: `Makes all load balancers, at all sites, look a tenant up in the directory at once.
 They load a changed tenants file. It fails if one of them could not. Its own hosts
-and API keys are looked up at their next use; if that fails, a key gets 503.
-With acme, Jetway then checks the hosts.`,
+and API keys are looked up at their next use; if that fails, a key gets 503, and
+so does an issuer's ID. With acme, Jetway then checks the hosts.`,
 			Example: "  jetway tenants refresh acme"},
 		{Below: "tenants orders", Use: "keep NAME", Op: keep, Args: name, Check: CheckTenantName, Print: is("keeps its orders"),
 			Short:   "Say that a tenant with another ID is still the same one",

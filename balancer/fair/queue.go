@@ -286,7 +286,7 @@ func (m *Member) moveStranded(nanos int64) {
 	m.nextStranded = now + tidyEvery
 	for _, f := range slices.Clone(m.waiting) {
 		for _, w := range f.lanes.waitingSince(math.Inf(1), math.Inf(1)) {
-			if w.IsStranded != nil && w.IsStranded() {
+			if w.IsStranded != nil && w.IsStranded(nanos) {
 				m.finish(w, Moved, now)
 			}
 		}

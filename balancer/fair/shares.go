@@ -66,7 +66,7 @@ type Waiter struct {
 	Movable bool  // another member could serve it
 	Bytes   int64 // its size in memory
 	// IsStranded reports whether its member has failed since the wait began. It can be nil, and must take no lock.
-	IsStranded func() bool
+	IsStranded func(nanos int64) bool
 	// Done is called once, unless the wait is cancelled. It must not block or use this package.
 	Done func(Result)
 

@@ -21,6 +21,7 @@ type Column struct {
 	Name     string   // case, spaces, hyphens and underscores do not count; empty: no table has it
 	Aliases  []string // count only if no column has Name
 	Required bool     // a row is the header if it names all of these
+	IsText   bool     // its values can begin with #
 }
 
 // Schema describes a kind of table.
@@ -114,9 +115,15 @@ func (r *Reader) checkComment() {
 	switch {
 	case hasCells && slices.Contains([]string{"#N/A", "#REF!", "#VALUE!", "#NAME?", "#NUM!", "#DIV/0!"}, strings.Trim(first, `"`)):
 		r.warn("formula", s.line, text.Quote(s.row())+" is ignored, because a formula has failed in its first cell", "a value")
-	case !s.quotedComments && !s.isRemoved() && r.isRow(r.cut("x"+s.row())):
+	case r.beginsWithText() && !s.isRemoved() && r.isRow(r.cut("x"+s.row())):
 		r.warn("comment", s.line, text.Quote(s.row())+" is ignored, because it begins with #", "quotes around the first cell, if this is a "+r.schema.Row)
 	}
+}
+
+// beginsWithText reports whether the first column can have any text.
+func (r *Reader) beginsWithText() bool {
+	first := slices.Index(r.places, 0)
+	return first < 0 || r.schema.Columns[first].IsText
 }
 
 // checkLineBreaks warns if a quote that was not closed has made rows part of a cell.
@@ -157,6 +164,9 @@ func (r *Reader) isRow(cells []string) bool { return r.schema.Check(r.values(cel
 
 // Line returns the line in which the current row begins.
 func (r *Reader) Line() int { return r.scanner.line }
+
+// HeaderLine returns the line of the header; 0: there is none.
+func (r *Reader) HeaderLine() int { return cmp.Or(r.header, &header{}).line }
 
 // IsComment reports whether the current row is a comment. It has no Values.
 func (r *Reader) IsComment() bool { return r.scanner.isComment }

@@ -22,7 +22,8 @@ type Config struct {
 	// other settings for some requests of a host, by path, method, header or query, see [rules](routing.md#rules); a lower
 	// level replaces the whole list
 	Rules Rules `key:"rules,optional" per:"host"`
-	// lets scripts of other sites call this one, see [CORS](routing.md#cors); a list stands for allow_origins
+	// lets scripts of other sites call this one, see [CORS](routing.md#cors); a list stands for allow_origins. A preflight has no values of
+	// headers, so it gets the first rule with their names. A rule with `methods` or `headers` needs its own `cors` if a wider rule has another
 	CORS *CORS `key:"cors" short:"allow_origins"`
 	// required: 401 without a [credential](credentials.md) of `identify`; ignored: Jetway checks none
 	Credential Credential  `key:"credential,optional" words:"optional,required,ignored" missing:"optional"`
