@@ -143,11 +143,19 @@ func (f *Folder) copiedSince(boot string) (since int64, isCopy bool) {
 // markOriginal writes a new file each time, so that an older one that is copied over it does not fit. After an error, the
 // next start can only take the folder for a backup.
 func (f *Folder) markOriginal(state string) {
-	files.Replace(filepath.Join(f.Path, originalFile), 0o600, time.Time{}, func(to *os.File) error {
+	path := filepath.Join(f.Path, originalFile)
+	old, missing := os.OpenFile(path, os.O_WRONLY, 0)
+	if missing == nil {
+		defer old.Close()
+	}
+	err := files.Replace(path, 0o600, time.Time{}, func(to *os.File) error {
 		identity, err := files.Identity(to)
 		if err == nil {
 			_, err = fmt.Fprintf(to, originalFormat, identity, state, time.Now().UnixMilli())
 		}
 		return err
 	})
+	if err == nil && missing == nil { // a backup of hard links still has that file, whose identity must not fit any more
+		old.WriteAt([]byte("x"), int64(strings.Index(originalFormat, "%")))
+	}
 }

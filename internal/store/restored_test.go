@@ -28,6 +28,15 @@ func TestFolderKnowsThatItIsACopy(t *testing.T) {
 		t.Fatal(err)
 	}
 	f("a backup that was copied over it", "one", true)
+
+	folder.markOriginal(stopped)
+	if err := os.Link(path, path+".link"); err != nil {
+		t.Skip(err)
+	}
+	folder.markOriginal(stopped)
+	f("a folder that has a backup of hard links", "one", false)
+	os.Rename(path+".link", path)
+	f("that backup", "one", true)
 }
 
 func TestDamageRaisesDoubt(t *testing.T) {
