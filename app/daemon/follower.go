@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -24,8 +25,9 @@ type Follower struct {
 	processes *os.File                  // each process writes its ID when it takes over
 	end       func() syscall.WaitStatus // the system tells it only once
 
-	mu  sync.Mutex // guards pid
-	pid int        // of the load balancer
+	mu       sync.Mutex // guards all below
+	pid      int        // of the load balancer
+	replaced []int      // those before it that have not ended
 }
 
 // processesMax is how many processes there can be after upgrades, if the old ones still
@@ -85,8 +87,8 @@ func (f *Follower) PID() int {
 		})
 	}
 	for line := range strings.Lines(string(reports[:max(n, 0)])) {
-		if pid, err := strconv.Atoi(strings.TrimSpace(line)); err == nil {
-			f.pid = pid
+		if pid, err := strconv.Atoi(strings.TrimSpace(line)); err == nil && pid != f.pid {
+			f.replaced, f.pid = append(f.replaced, f.pid), pid
 		}
 	}
 	return f.pid
@@ -101,6 +103,21 @@ func (f *Follower) awaitEnd() (status syscall.WaitStatus) {
 		pid, err := syscall.Wait4(-1, &status, 0, nil)
 		if err != nil && !errors.Is(err, syscall.EINTR) || err == nil && pid == f.PID() {
 			return status
+		}
+		f.mu.Lock()
+		f.replaced = slices.DeleteFunc(f.replaced, func(old int) bool { return old == pid })
+		f.mu.Unlock()
+	}
+}
+
+// awaitReplaced follows AwaitEnd. It waits for the processes that still finish their requests, which the end of a container would kill.
+func (f *Follower) awaitReplaced() {
+	f.mu.Lock()
+	replaced := slices.Clone(f.replaced)
+	f.mu.Unlock()
+	for _, pid := range replaced {
+		for err := error(syscall.EINTR); errors.Is(err, syscall.EINTR); {
+			_, err = syscall.Wait4(pid, nil, 0, nil)
 		}
 	}
 }

@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"os/exec"
+	"syscall"
 	"testing"
 
 	"jetway/test/harness"
@@ -22,5 +23,18 @@ func TestFollower(t *testing.T) {
 	f.Stop()
 	if err := c.Wait(); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestFollowerAwaitsReplacedProcess(t *testing.T) {
+	var f Follower
+	c := exec.Command("sh", "-c", `echo 7 >&5; head -c 1 <&3 >/dev/null`)
+	if err := f.Start(c, nil); err != nil {
+		t.Fatal(err)
+	}
+	harness.Eventually(t, "it is replaced", func() bool { return f.PID() == 7 })
+	f.Stop()
+	if f.awaitReplaced(); syscall.Kill(c.Process.Pid, 0) == nil {
+		t.Error("it is still there")
 	}
 }

@@ -9,6 +9,7 @@ package daemon
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"os/signal"
 	"runtime/debug"
@@ -119,7 +120,12 @@ func Run(ctx context.Context, file string, logging *Logging) (err error) {
 		lb.next.endMessages()
 		lock.Close() // the new process has its own copy, if it uses the same folder
 		debug.FreeOSMemory()
-		if lb.follower.AwaitEnd() != 0 {
+		status := lb.follower.AwaitEnd()
+		if status.Signaled() {
+			log.Error().Err(fmt.Errorf("process %d has got the signal %q", lb.follower.PID(), status.Signal())).Msg("stopped with an error")
+			return ErrLogged
+		}
+		if lb.follower.awaitReplaced(); status != 0 {
 			return ErrLogged
 		}
 	case err != nil:
