@@ -117,10 +117,11 @@ type peer struct {
 
 // dialTarget is an address at which there may be a peer.
 type dialTarget struct {
-	nodeID  string     // node ID of the peer at this address
-	isSelf  bool       // this load balancer itself is at this address
-	ip      netip.Addr // that was last dialled
-	refused bool       // its host has said that nothing listens there
+	nodeID  string      // node ID of the peer at this address
+	isSelf  bool        // this load balancer itself is at this address
+	ip      netip.Addr  // that was last dialled
+	refused bool        // its host has said that nothing listens there
+	isInUse atomic.Bool // it has a connection, which outlasts a failure of gossip
 	cancel  context.CancelFunc
 }
 
@@ -314,7 +315,7 @@ func (m *Mesh) maintainPeers(ctx context.Context, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for address, d := range m.dialTargets {
-		if !slices.Contains(wanted, address) {
+		if !slices.Contains(wanted, address) && !d.isInUse.Load() {
 			d.cancel()
 			delete(m.dialTargets, address)
 		}
@@ -341,15 +342,17 @@ func (m *Mesh) maintainPeers(ctx context.Context, now time.Time) {
 // keepDialling connects to an address whenever no peer of this address is
 // connected.
 func (m *Mesh) keepDialling(ctx context.Context, address string, d *dialTarget) {
+	defer d.isInUse.Store(false) // after a panic
 	wait := redialPauseMin
 	for {
 		if !m.isConnected(d) {
 			dialer := net.Dialer{Timeout: dialTimeout, KeepAlive: 15 * time.Second}
 			c, err := dialer.DialContext(ctx, "tcp", address)
 			m.noteDial(d, err)
-			if err == nil && m.handleConnection(ctx, c, true, address, nil) {
+			if d.isInUse.Store(err == nil); err == nil && m.handleConnection(ctx, c, true, address, nil) {
 				wait = redialPauseMin
 			}
+			d.isInUse.Store(false)
 		}
 		if !pause(ctx, wait) {
 			return

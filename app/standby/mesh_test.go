@@ -404,3 +404,28 @@ func TestReplay(t *testing.T) {
 		t.Error("a replay was taken for a peer")
 	}
 }
+
+// TestConnectionOutlastsGossip: an address that is no longer found is forgotten only when its connection ends.
+func TestConnectionOutlastsGossip(t *testing.T) {
+	key := keyFile(t, session.NewSecret())
+	b := newPeer(t, key, "i", "b", nil)
+	var isLost atomic.Bool
+	a := newPeer(t, key, "i", "a", func() []string {
+		if isLost.Load() {
+			return nil
+		}
+		return []string{b.address()}
+	})
+	targets := func() int {
+		a.maintainPeers(t.Context(), time.Now())
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		return len(a.dialTargets)
+	}
+	harness.Eventually(t, "they are connected", func() bool { return a.connected() == 1 })
+	if isLost.Store(true); targets() != 1 || a.connected() != 1 {
+		t.Error("the connection has ended")
+	}
+	b.stop()
+	harness.Eventually(t, "the address is forgotten", func() bool { return targets() == 0 })
+}
