@@ -113,7 +113,7 @@ part_orders() {
     go test -count=1 -parallel 4 -timeout 120m -v ./test/orders ./test/signup ./test/database
 }
 
-# The simulation needs about 45 minutes of one core. A second thread only slows it down.
+# The simulation needs about an hour on a busy machine. A second thread only slows it down.
 part_store() {
   step "the store: 5,000 simulated runs, and as many with a database" env JETWAY_REQUIRE_ALL=1 JETWAY_ROUNDS=5000 GOGC=400 \
     go test -count=1 -cpu 1 -timeout 120m -v ./internal/store

@@ -299,7 +299,7 @@ func tenantsAdd() *cobra.Command {
 	var plan string
 	var hosts []string
 	var inactive bool
-	c := &cobra.Command{Use: "add NAME", Short: "Add a tenant", Long: "Adds a tenant and prints its id: the next free one, unless one is given. With peers\nor sites, it is one that no other load balancer gives out.",
+	c := &cobra.Command{Use: "add NAME", Short: "Add a tenant", Long: "Adds a tenant and prints its id: the next free one, unless one is given. With peers\nor sites, it is one that no other load balancer gives out.\n\nA name whose line an editor has removed can get its id back. An id is remembered\nonly once Jetway has loaded the file.",
 		Example: "  jetway tenants add acme.com\n  jetway tenants add acme.com --id 42 --plan gold --hosts www.acme.com=shop.example.com"}
 	c.Flags().Int64Var(&id, "id", 0, "`number` of the tenant")
 	c.Flags().StringVar(&plan, "plan", "", "`name` of its plan")
@@ -321,6 +321,9 @@ func tenantsAdd() *cobra.Command {
 		got, err := f.Add(e)
 		if got == 0 {
 			return "", err
+		}
+		if id == 0 && strings.EqualFold(f.Used[got], e.Name) {
+			fmt.Fprintf(c.ErrOrStderr(), "%s was only missing from the file, and gets its ID and its bill back; for another customer, remove it and add it again (warning)\n", printable(e.Name))
 		}
 		return fmt.Sprintln(got), err
 	})

@@ -155,7 +155,7 @@ func (t *tenantComponent) differentKey(file *tenant.Aliases, tenants *tenant.Lis
 	}
 	for key, name := range t.stored.Keys.All() {
 		if hash := tenant.KeyHash([]byte(key)); !inFile[hash] && !t.revoked.Has(hash) {
-			return fmt.Sprintf(`the keys file lacks key %s of %s ("jetway tenants key revoke" ends it)`, hash, name)
+			return fmt.Sprintf(`the keys file lacks key %s of %s ("jetway tenants key revoke" ends it, and no import does)`, hash, name)
 		}
 	}
 	return ""
