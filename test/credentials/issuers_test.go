@@ -144,7 +144,7 @@ services:
 `, i.URL))
 	s.expect(t, "GET api.test/"+bearer+i.token("acme"), 200)
 	i.Close()
-	removeFile := func() bool { return os.Remove(filepath.Join(s.Dir, "state", "issuer-keys.json")) == nil }
+	removeFile := func() bool { return os.Remove(filepath.Join(s.Dir, "state", "lb1", "issuer-keys.json")) == nil }
 	harness.Eventually(t, "the keys are saved", removeFile)
 	if out, err := s.Upgrade(t); err != nil {
 		t.Fatal(out, err)
