@@ -29,3 +29,13 @@ func TestImportOfIssuerIDs(t *testing.T) {
 	f("name,id\nacme,1\n#removed gone,4\n", 0, "are not imported", before)
 	f(" name | id\n acme | 1\n #removed gone | 4\n", 0, "are not imported", before) // as psql prints it
 }
+
+// TestIndentedRemarkIsNoRow: release 0.3.0 has edited such a file.
+func TestIndentedRemarkIsNoRow(t *testing.T) {
+	file := writeConf(t, goodConf+"tenants: {directory: {file: tenants.csv}}\n")
+	os.WriteFile(filepath.Join(filepath.Dir(file), "tenants.csv"), []byte("name,id\nacme,1\n  #removed the trials in May\n  #removed gone,2\n"), 0o600)
+	var out bytes.Buffer
+	if code := execute([]string{"tenants", "add", "new", "-c", file}, &out, &out); code != 0 || !strings.HasPrefix(out.String(), "3\n") {
+		t.Errorf("%d: %s", code, &out)
+	}
+}

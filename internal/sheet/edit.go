@@ -56,7 +56,9 @@ func (e *Editor) Next() (row int, removed bool) {
 			if !s.isRemoved() || s.start < e.taken {
 				continue
 			}
-			cells = e.removedCells()
+			if cells = e.removedCells(); s.row() != s.unindentedRow() && !e.isRow(cells) { // somebody's own remark
+				continue
+			}
 			e.values(cells)
 		} else {
 			e.quoted = !slices.ContainsFunc(s.written, func(cell string) bool { return !strings.HasPrefix(cell, `"`) })
