@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"jetway/internal/files"
@@ -144,7 +145,7 @@ func (f *Folder) copiedSince(boot string) (since int64, isCopy bool) {
 // next start can only take the folder for a backup.
 func (f *Folder) markOriginal(state string) {
 	path := filepath.Join(f.Path, originalFile)
-	old, missing := os.OpenFile(path, os.O_WRONLY, 0)
+	old, missing := os.OpenFile(path, os.O_WRONLY|syscall.O_NOFOLLOW, 0)
 	if missing == nil {
 		defer old.Close()
 	}
