@@ -59,7 +59,10 @@ part_build() {
 
 part_races() {
   step "go test -race, three times, nothing skipped" env JETWAY_REQUIRE_ALL=1 go test $race_flags -count=3 -timeout 60m $(go list ./... | grep -v '^jetway/test')
-  step "the same for black-box tests" env JETWAY_REQUIRE_ALL=1 go test -race -count=3 -timeout 120m ./test/...
+}
+
+part_blackbox() {
+  step "black-box tests with -race, three times" env JETWAY_REQUIRE_ALL=1 go test -race -count=3 -timeout 120m ./test/...
   step "black-box tests, $repeat times" env JETWAY_REQUIRE_ALL=1 JETWAY_BINARY="$binary/jetway" \
     go test -count="$repeat" -timeout 120m ./test/blackbox
 }
@@ -174,7 +177,7 @@ part_fuzz() {
   step "fuzzing, $fuzztime each" fuzz_all "$fuzztime"
 }
 
-parts=(build races http loops tenants sharing cutovers orders store releases members standby certificates operate kubernetes mixed speed fuzz)
+parts=(build races blackbox http loops tenants sharing cutovers orders store releases members standby certificates operate kubernetes mixed speed fuzz)
 for part in "$@"; do
   declare -F "part_$part" >/dev/null || { printf 'there is no part "%s"; expected some of: %s\n' "$part" "${parts[*]}" >&2; exit 2; }
 done
