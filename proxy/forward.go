@@ -71,7 +71,8 @@ func (a *attempt) forwardResponse() fault {
 	}
 	r.flight.responded()
 	w.holdsEnd = a.upload.goesOn && r.conn.carrier != nil
-	w.closesConn = r.isLast() || !a.upload.goesOn && !a.upload.memberHasRequest() || unknownLength && r.head.HTTP10
+	expectsRest := a.upload.goesOn && (a.head.KeepAlive() || a.mc.pool.endpoint.NoKeepAlive) // else the client may stop, as it would at the member
+	w.closesConn = r.isLast() || !expectsRest && !a.upload.memberHasRequest() || unknownLength && r.head.HTTP10
 	w.status, w.started, r.phase = a.head.Status, true, phaseResponse
 	if w.memory = streamMemory; a.mc.isStream {
 		w.memory += http2.MemberWindow
@@ -127,6 +128,7 @@ func (a *attempt) forwardResponse() fault {
 
 // wantsRestOfBody reports whether a member that has responded before the end of the request may still read it. Some confirm
 // an upload first and store it then. Only a refusal or the end of the connection says that they do not (RFC 9112, 9.5).
+// "Connection: close" does not: gunicorn sends it with every response.
 func (a *attempt) wantsRestOfBody() bool {
 	if a.mc.isStream { // its reset would go unnoticed while the client is silent
 		return false
@@ -134,9 +136,8 @@ func (a *attempt) wantsRestOfBody() bool {
 	r := a.request
 	isUninvited := r.asksMember && !a.response.continued
 	isDialogue := r.grpc.is || r.conn.carrier != nil && r.head.Chunked                        // its client may send until the response ends
-	isWilling := a.head.KeepAlive() || a.mc.pool.endpoint.NoKeepAlive                         // then Jetway has asked for the end
 	isOwed := a.upload.sender.running() || r.conn.carrier != nil && a.upload.fault != noFault // finish reports that fault
-	return isOwed && a.head.Status < 300 && isWilling && a.body.Framing != http1.UntilClose && !isUninvited && !isDialogue
+	return isOwed && a.head.Status < 300 && a.body.Framing != http1.UntilClose && !isUninvited && !isDialogue
 }
 
 // awaitsEndOfBody reports whether a member has confirmed a request whose body Jetway has written, but the kernel has not sent.

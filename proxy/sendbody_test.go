@@ -66,7 +66,7 @@ func TestEarlyResponseSurvivesUpload(t *testing.T) {
 }
 
 // TestUploadGoesOnAfterSuccess: a member that confirms an upload before its end gets all of it, and the client keeps its
-// connection. Other early responses end the upload.
+// connection unless the member closes its own. Other early responses end the upload.
 func TestUploadGoesOnAfterSuccess(t *testing.T) {
 	t.Parallel()
 	const size = 2 * resendBytesMax
@@ -89,7 +89,7 @@ func TestUploadGoesOnAfterSuccess(t *testing.T) {
 		}
 		closes := response.Close
 		io.WriteString(c, strings.Repeat("x", size)+rest)
-		if n := <-got; n != want || closes != (want == 0) {
+		if n := <-got; n != want || closes != (want == 0 || strings.HasSuffix(status, "close")) {
 			t.Fatalf("%s, %q: the member got %d bytes, want %d; Connection: close is %v", status, framing, n, want, closes)
 		}
 		if !closes {
@@ -102,7 +102,7 @@ func TestUploadGoesOnAfterSuccess(t *testing.T) {
 	length := fmt.Sprintf("Content-Length: %d\r\n\r\n", size)
 	f("202 Accepted", length, "", size)
 	f("202 Accepted", fmt.Sprintf("Transfer-Encoding: chunked\r\n\r\n%x\r\n", size), "\r\n0\r\n\r\n", size)
-	f("202 Accepted\r\nConnection: close", length, "", 0)
+	f("202 Accepted\r\nConnection: close", length, "", size)
 	f("202 Accepted", "Expect: 100-continue\r\n"+length, "", 0)
 	f("413 Too Large", length, "", 0)
 }
