@@ -325,7 +325,9 @@ func (a *attempt) roundTrip() (f fault, sent bool) {
 	if a.upload.goesOn && r.table.Caches() { // until now, the member could only serve the old content
 		a.forgetTarget()
 	}
-	mc.lastWasHEAD = string(r.head.Method) == "HEAD"
+	if mc.lastWasHEAD = string(r.head.Method) == "HEAD"; mc.lastWasHEAD && a.input.Len() > 0 {
+		mc.pool.responseRecord().afterHEAD.Store(true) // next time, that body can be late
+	}
 	reuse = f == noFault && err == nil && (r.complete || a.upload.complete) && a.head.KeepAlive() && a.body.Framing != http1.UntilClose &&
 		a.input.Len() == 0 && !a.mayGetForbiddenBody() && mc.hasNothingDecrypted()
 	if reuse {

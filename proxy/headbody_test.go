@@ -28,6 +28,27 @@ func TestBodyAfterHead(t *testing.T) {
 	}
 }
 
+// TestPromptBodyAfterHeadWarnsOfLateOnes: a late one can look like a response, which nothing would reveal.
+func TestPromptBodyAfterHeadWarnsOfLateOnes(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}}`, app: func(w http.ResponseWriter, r *http.Request) {
+		if r.Method != http.MethodHead {
+			return
+		}
+		c, in, _ := http.NewResponseController(w).Hijack()
+		defer c.Close()
+		io.WriteString(c, "HTTP/1.1 200 OK\r\nContent-Length: 27\r\n\r\n"+r.URL.RawQuery)
+		http.ReadRequest(in.Reader)
+		io.WriteString(c, "HTTP/1.1 204 No Content\r\n\r\n")
+	}})
+	client := s.dial()
+	client.ask("HEAD /?body")
+	client.ask("HEAD /")
+	if got := client.ask("GET /").StatusCode; got != 200 {
+		t.Errorf("status %d", got)
+	}
+}
+
 func TestOtherInvalidResponseKeepsConnectionsAfterHead(t *testing.T) {
 	t.Parallel()
 	s := start(t, plan{services: `app: {hosts: [app.test], domains: {web: {}}}`, app: func(w http.ResponseWriter, r *http.Request) {

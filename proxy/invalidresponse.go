@@ -51,7 +51,7 @@ func (l *failureLogLimiter) allow(now time.Time) (ok bool, dropped int) {
 type responseRecord struct {
 	corrected [http1.MistakeCount]atomic.Uint64
 	invalid   atomic.Pointer[InvalidResponse] // the latest one; nil: none
-	afterHEAD atomic.Bool                     // one has followed a response to HEAD, so it can have been a body of that
+	afterHEAD atomic.Bool                     // a body or an invalid response has followed a response to HEAD
 }
 
 // InvalidResponse says why a client got 502 instead of a member's response.
