@@ -69,7 +69,8 @@ need it. Use this only if it serves no clients. If it returns, it joins again.
 Also remove its address from standby.peers and sites.
 
 Bills then lack the usage that only its state folder has. If it can still run,
-remove its address everywhere, reload, and stop it: it then hands its usage over.`,
+remove its address everywhere, run "jetway upgrade" there, and stop it: it then
+hands its usage over.`,
 		Example: "  jetway peers forget lb3",
 		Print:   func(r Response) []string { return []string{r.(*Forgotten).Name + " is no longer listed"} }}}}
 }

@@ -149,10 +149,14 @@ func (s *Store) listEarlier(a Answer) {
 }
 
 // replaceNamesakes ends the entries of silent load balancers with the name of b, which has lost their folder. Two can
-// have one name by mistake, so unless b is new, they must also have its address.
+// have one name by mistake, and one can be cut off. So they must also have its address, unless b is new and the address says nothing.
 func (s *Store) replaceNamesakes(b Balancer, isNew bool, listed []Balancer) {
 	for _, other := range listed {
-		if other.Name != b.Name || other.Node == b.Node || other.Node == s.node || !isNew && (other.Address != b.Address || b.Address == "") {
+		if other.Name != b.Name || other.Node == b.Node || other.Node == s.node {
+			continue
+		}
+		keepsAddress := other.Address != "" && other.Folder != "" && other.Pod == ""
+		if (!isNew || keepsAddress) && (other.Address != b.Address || b.Address == "") {
 			continue
 		}
 		if other.Site != b.Site && s.sites().has(other.Site) { // else its site can have got another name

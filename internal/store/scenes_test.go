@@ -474,6 +474,28 @@ func TestNewFoldersDecideNothingWhileTheOldOneIsDown(t *testing.T) {
 	})
 }
 
+// TestNamesakeAtAnotherAddress: the silent one can be cut off and still serve, unless it is a pod.
+func TestNamesakeAtAnotherAddress(t *testing.T) {
+	for pod, want := range map[string][]string{"": {"b"}, "cluster/ns/b": nil} {
+		synctest.Test(t, func(t *testing.T) {
+			w := storetest.New(t, 1, setUp)
+			a, old := w.Add("a", "eu"), w.Add("b", "eu", "a")
+			old.Pod = pod
+			s := w.Start(a).Store
+			w.Start(old)
+			time.Sleep(6 * time.Second)
+			w.Crash(old)
+			next := w.Add("c", "eu", "a")
+			next.ListedAs = "b"
+			w.Start(next)
+			time.Sleep(6 * time.Second)
+			if lacking := s.Ask(t.Context(), store.Question{}).Lacking(); !slices.Equal(lacking, want) || !next.Process.Store.Joined() {
+				t.Errorf("pod %q: it misses %q", pod, lacking)
+			}
+		})
+	}
+}
+
 func TestAnAddressThatOnlyAnotherHasIsMissed(t *testing.T) {
 	for _, scene := range []struct {
 		site       string

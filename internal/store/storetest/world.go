@@ -42,6 +42,7 @@ type World struct {
 // Host is a machine or a pod.
 type Host struct {
 	Name, Site string
+	ListedAs   string   // its name on the list, where Name stays its address; empty: Name
 	Peers      []string // names of the hosts that its configuration has
 	Pod        string   // empty: it is none
 	IsAlone    bool     // its configuration has neither peers nor sites
@@ -153,7 +154,7 @@ func (w *World) start(h *Host, continues bool) *Process {
 	w.Lock()
 	p := &Process{AfterMerge: func() {}, OnReturn: func() {}, Host: h, Node: h.Name + "-" + h.Folder.Digits, world: w, folder: h.Folder}
 	hasDatabase := w.Database != nil
-	self := store.Balancer{Node: p.Node, Name: h.Name, Site: h.Site, Address: h.Name, Pod: h.Pod} // a crashed process can still ask when the host is renamed
+	self := store.Balancer{Node: p.Node, Name: cmp.Or(h.ListedAs, h.Name), Site: h.Site, Address: h.Name, Pod: h.Pod} // a crashed process can still ask when the host is renamed
 	w.Unlock()
 	p.Ctx, p.end = context.WithCancel(w.ctx)
 	p.Store = store.New(store.Options{AfterMerge: func() { p.AfterMerge() }, OnReturn: func() { p.OnReturn() }, Network: p, HasOthers: !h.IsAlone, Continues: continues, Log: h.Log,
