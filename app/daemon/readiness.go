@@ -18,9 +18,9 @@ func (lb *loadBalancer) serve(ctx context.Context) error {
 	case <-ctx.Done():
 	}
 	end := time.Now().Add(ordersTimeout)
-	lb.usage.AwaitQuotas(ctx)
 	for (lb.orders.Store.Waiting() || lb.isCopyingSessions()) && time.Now().Before(end) && loop.Pause(ctx, membersPoll) {
 	}
+	lb.usage.AwaitQuotas(ctx)
 	err := lb.server.Run(ctx)
 	if ctx.Err() != nil && (lb.replication != nil || lb.orders.Store.HasDatabase()) { // an heir must get the usage of both
 		lb.outlivePredecessor()

@@ -410,3 +410,18 @@ func TestBillOfOneTenant(t *testing.T) {
 		}
 	})
 }
+
+// TestOldFolderGrantsNothingTwice: what peers know of this load balancer counts from its first request.
+func TestOldFolderGrantsNothingTwice(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := begin(t, "lb", t.TempDir(), Config{Period: time.Hour, Keep: time.Hour})
+		synctest.Wait()
+		p.ids.Store("bolt", tenant.ID(1))
+		known := spentPart{node: p.Node, Spent: meter.Spent{Date: p.Meter.Date(), Day: meter.Use{70}, Month: meter.Use{70}}}
+		p.ledger.table.Take(store.Elsewhere, known.record(meter.Label("bolt", tenant.Who{ID: 1})))
+		p.AwaitQuotas(t.Context())
+		if got := p.serve("bolt", 100); got != 30 {
+			t.Errorf("%d requests are admitted, want 30", got)
+		}
+	})
+}

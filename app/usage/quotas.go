@@ -132,6 +132,9 @@ func (k *Keeper) AwaitQuotas(ctx context.Context) {
 	if k.quotas.on.Load() {
 		select {
 		case <-k.quotas.loaded:
+			if k.ledger.ownArrived.Load() {
+				k.restoreOwn()
+			}
 		case <-ctx.Done():
 		case <-time.After(time.Second):
 		}
