@@ -141,7 +141,7 @@ type Timeouts struct {
 	Total time.Duration `key:"total"`
 	// upgraded connection (WebSocket) or gRPC call without data
 	UpgradeIdle time.Duration `key:"upgrade_idle" default:"1h"`
-	// for running requests when Jetway stops
+	// for running requests when Jetway stops; it also waits for TLS handshakes, and for clients that still read a last response
 	Drain time.Duration `key:"drain" default:"30s"`
 }
 

@@ -373,7 +373,10 @@ func (c *clientConn) readBeforeClose() {
 	for end := now.Add(lingerMax); now.Before(end); now = time.Now() {
 		c.stream.SetReadDeadline(now.Add(lingerIdle))
 		if _, err := c.stream.Read(*b); err != nil {
-			return
+			// A slow reader can send again, such as a WINDOW_UPDATE. The reset for it would drop what the kernel still has.
+			if _, waits := tcp.LastSent(tcp.TCP(c.socket)); !waits || !tcp.TimedOut(err) {
+				return
+			}
 		}
 	}
 }

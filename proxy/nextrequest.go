@@ -39,6 +39,7 @@ func (c *clientConn) readRequestHeaders(cfg *activeConfig) ([]byte, fault) {
 	c.headerReadTime = 0
 	var since, by time.Time // when the first part arrived, and when all must have; since is zero if they came in one piece
 	for scan := (http1.RequestScanner{}); ; {
+		isLeftOver := in.Len() > 0 && since.IsZero() && c.requestCount > 0
 		if in.Len() == 0 && !c.awaitRequest(cfg) {
 			return nil, noFault
 		}
@@ -61,6 +62,9 @@ func (c *clientConn) readRequestHeaders(cfg *activeConfig) ([]byte, fault) {
 			in.Take(n)
 			in.Keep()
 			return head, noFault
+		}
+		if isLeftOver && in.Len() == 0 { // some clients end a body with an empty line, which begins no request
+			continue
 		}
 		if since.IsZero() {
 			since = time.Now()

@@ -282,7 +282,9 @@ func (s *Server) Run(ctx context.Context) error {
 		}
 		l.socket.RestoreQueue()
 		l.socket.UseLoops(s.loops)
-		loops.Go(func() { l.run(s) })
+		if ctx.Err() == nil { // else it has never become ready, and would serve waiting clients without routes or orders
+			loops.Go(func() { l.run(s) })
+		}
 	}
 	for _, l := range s.listeners {
 		s.startAccepting(l)

@@ -11,7 +11,7 @@ type Config struct {
 	Listen string `key:"listen,required,restart" is:"IP:port"`
 	// the address that peers connect to, announced by gossip; empty: listen
 	Advertise string `key:"advertise,restart" is:"IP:port"`
-	// peers that gossip does not announce; it is enough if one of two peers lists the other
+	// peers that gossip does not announce; it is enough if one of two peers lists the other. Only these connect anew while gossip fails, as after an upgrade
 	Peers []string `key:"peers,restart" is:"host:port"`
 	// keys, one per line, the same on all peers, see `jetway keygen peer`; Jetway uses the first one and accepts all
 	KeyFile string `key:"key_file,optional,restart" is:"file" check:"peer keys"`

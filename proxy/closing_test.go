@@ -1,0 +1,74 @@
+package proxy
+
+import (
+	"bufio"
+	"context"
+	"io"
+	"net"
+	"net/http"
+	"runtime"
+	"testing"
+	"time"
+
+	"jetway/balancer"
+	"jetway/test/harness"
+)
+
+// TestStopBeforeStartAcceptsNobody: the routes and orders for these clients may not have arrived.
+func TestStopBeforeStartAcceptsNobody(t *testing.T) {
+	t.Parallel()
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	for range 20 {
+		s, err := New(Config{Listeners: []ListenerConfig{{Name: "http", Address: "127.0.0.1:0", PublicPort: 80}}}, newTestRouter(t, balancer.ClusterConfig{}), testLog())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := s.Listen(); err != nil {
+			t.Fatal(err)
+		}
+		dial(t, s.Addresses()[0].String())
+		if s.Run(ctx); s.stats.acceptedConnections.Load() > 0 {
+			t.Fatal("a client is accepted")
+		}
+	}
+}
+
+func TestEmptyLineAfterBodyLeavesConnectionIdle(t *testing.T) {
+	t.Parallel()
+	p := startProxy(t, nil, startMember(t, confirming(func(*http.Request) {})))
+	c := dial(t, p.address)
+	io.WriteString(c, "POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 1\r\n\r\nx\r\n")
+	if _, err := http.ReadResponse(bufio.NewReader(c), nil); err != nil {
+		t.Fatal(err)
+	}
+	harness.Eventually(t, "it is idle", func() (isIdle bool) {
+		p.conns.each(func(c *clientConn) { isIdle = c.awaitsRequest.Load() })
+		return isIdle
+	})
+}
+
+// TestSlowReaderGetsLastResponse: what it sends meanwhile must cause no reset.
+func TestSlowReaderGetsLastResponse(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("only Linux tells what it has not sent")
+	}
+	harness.Thorough(t)
+	t.Parallel()
+	p := startProxy(t, nil, startMember(t, func(c net.Conn) {
+		http.ReadRequest(bufio.NewReader(c))
+		io.WriteString(c, "HTTP/1.1 200 OK\r\nContent-Length: 200000\r\n\r\n")
+		c.Write(make([]byte, 200000))
+	}))
+	c := dial(t, p.address)
+	io.WriteString(c, "GET / HTTP/1.1\r\nHost: a.test\r\nConnection: close\r\n\r\n")
+	time.Sleep(3 * lingerIdle / 2) // the client's silence
+	io.WriteString(c, "\r\n")
+	response, err := http.ReadResponse(bufio.NewReader(c), nil)
+	if err == nil {
+		_, err = io.Copy(io.Discard, response.Body)
+	}
+	if err != nil {
+		t.Error(err)
+	}
+}
