@@ -249,6 +249,20 @@ func TestRedirectWithCanary(t *testing.T) {
 	}
 }
 
+func TestCanaryWhosePodsEnd(t *testing.T) {
+	for main, want := range map[string]string{"a": "a", "empty": "old"} {
+		w := newWorld(t)
+		for _, name := range []string{"old", "empty"} {
+			put(t, &w.Services, `{"metadata": {"namespace": "ns", "name": "`+name+`"}, "spec": {"ports": [{"port": 80}]}}`)
+		}
+		put(t, &w.Slices, `{"metadata": {"namespace": "ns", "name": "old", "labels": {"kubernetes.io/service-name": "old"}}, "addressType": "IPv4",
+			"ports": [{"port": 80}], "endpoints": [{"addresses": ["192.0.2.5"], "conditions": {"ready": false, "serving": true, "terminating": true}}]}`)
+		w.ingress("own", "Prefix / "+main)
+		w.ingress("bird", "Prefix / old", "canary", "true", "canary-weight", "100")
+		w.want("/", want)
+	}
+}
+
 func TestHeadersForPods(t *testing.T) {
 	w := newWorld(t)
 	w.ingress("own", "Prefix / a", "upstream-vhost", "$service_name.$namespace.svc:$service_port", "configuration-snippet",

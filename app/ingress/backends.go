@@ -21,15 +21,16 @@ const fileGroup = "jetway.dev"
 
 // backend is the pods of one port of a Service, as a cluster.
 type backend struct {
-	domain   string
-	service  *service
-	slices   []*endpointSlice
-	options  backendOptions
-	external []netip.Addr // of its ExternalName
-	hasPods  bool
-	misfit   string                 // why it has no members, although it has pods or an ExternalName; empty: there is no such reason
-	filters  balancer.Filters       // if they are not the defaults
-	cluster  *balancer.AddedCluster // nil: it is in effect
+	domain     string
+	service    *service
+	slices     []*endpointSlice
+	options    backendOptions
+	external   []netip.Addr // of its ExternalName
+	hasPods    bool
+	allPodsEnd bool
+	misfit     string                 // why it has no members, although it has pods or an ExternalName; empty: there is no such reason
+	filters    balancer.Filters       // if they are not the defaults
+	cluster    *balancer.AddedCluster // nil: it is in effect
 }
 
 // backendOptions is how a route wants to use a Service. Routes with equal ones share the cluster.
@@ -239,7 +240,7 @@ func (t *translation) members(b *backend, port *servicePort) (list []balancer.Me
 			known[m.ID], list = len(list), append(list, m)
 		}
 	}
-	if !slices.ContainsFunc(list, func(m balancer.Member) bool { return !m.Draining }) { // as kube-proxy does, use them rather than none
+	if b.allPodsEnd = !slices.ContainsFunc(list, func(m balancer.Member) bool { return !m.Draining }); b.allPodsEnd { // as kube-proxy does, use them rather than none
 		for i := range list {
 			list[i].Draining = false
 		}

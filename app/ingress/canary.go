@@ -58,7 +58,7 @@ func (all *ingresses) checkCanary(in *ingress) {
 	}
 }
 
-// findCanary notes the canary of a path, if it has one with pods.
+// findCanary notes the canary of a path, if it has one with pods. Those that end count only if there are no others.
 func (all *ingresses) findCanary(s *pathState, in *ingress, path *parsedPath, options backendOptions) {
 	if len(all.canaries) == 0 {
 		return
@@ -74,7 +74,8 @@ func (all *ingresses) findCanary(s *pathState, in *ingress, path *parsedPath, op
 		}
 	}
 	b, f := all.backendOfPath(c.ingress, c.path, options)
-	if all.report("Ingress", &c.ingress.Metadata, f); f == nil && b.hasPods {
+	main := all.backends[s.to.domain]
+	if all.report("Ingress", &c.ingress.Metadata, f); f == nil && b.hasPods && (!b.allPodsEnd || main == nil || main.allPodsEnd) {
 		s.canary, s.canaryDomain = c.ingress.parsed().canary, b.domain
 	}
 }

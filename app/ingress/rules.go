@@ -60,11 +60,15 @@ func parseRoute(kind string, r *route) []parsedRule {
 		if rule.Retry != nil {
 			p.ignored = faultf("Ignored", "%s: retry is ignored; the settings of Jetway apply", name)
 		}
-		if slices.ContainsFunc(rule.Filters, func(f routeFilter) bool { return f.Type == "RequestMirror" }) {
+		if hasMirror(rule.Filters) || slices.ContainsFunc(rule.BackendRefs, func(ref backendRef) bool { return hasMirror(ref.Filters) }) {
 			p.ignored = faultf("Ignored", "%s: Jetway serves the requests, but does not mirror them", name)
 		}
 	}
 	return list
+}
+
+func hasMirror(list []routeFilter) bool {
+	return slices.ContainsFunc(list, func(f routeFilter) bool { return f.Type == "RequestMirror" })
 }
 
 // parseMatches keeps those that are valid, and returns the error of another one.
