@@ -175,10 +175,10 @@ func (t *Table) DeepHostsOf(name string) []string {
 // LabelSizeMax is the length of the longest part of a DNS name between two dots (RFC 1035, 2.3.4).
 const LabelSizeMax = 63
 
-// LongHostsOf is like DeepHostsOf for hosts that DNS cannot have, because a label is too long.
-func (t *Table) LongHostsOf(name string) []string {
+// InvalidHostsOf is like DeepHostsOf for hosts that DNS cannot have, because a label is empty or too long.
+func (t *Table) InvalidHostsOf(name string) []string {
 	return t.oddHostsOf(name, func(host, _ string) bool {
-		return slices.ContainsFunc(strings.Split(host, "."), func(label string) bool { return len(label) > LabelSizeMax })
+		return slices.ContainsFunc(strings.Split(host, "."), func(label string) bool { return label == "" || len(label) > LabelSizeMax })
 	})
 }
 

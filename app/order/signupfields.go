@@ -66,7 +66,10 @@ func (e *Env) newName(given string) (string, error) {
 	if hosts := e.Router.Table().DeepHostsOf(name); len(hosts) > 0 && !slices.ContainsFunc(hosts, e.CanCertify) && !e.Stored.Named(name).Exists() {
 		return "", badField("name", fmt.Sprintf("has a dot, so no wildcard certificate covers %s; expected a name without dots", hosts[0]))
 	}
-	if hosts := e.Router.Table().LongHostsOf(name); len(hosts) > 0 && !e.Stored.Named(name).Exists() {
+	if hosts := e.Router.Table().InvalidHostsOf(name); len(hosts) > 0 && !e.Stored.Named(name).Exists() {
+		if slices.Contains(strings.Split(hosts[0], "."), "") {
+			return "", badField("name", fmt.Sprintf("would have the invalid host %s; expected no dot at an end of the name, or beside another", hosts[0]))
+		}
 		return "", badField("name", fmt.Sprintf("is too long for the host %s; expected one in which no part has more than %d characters", hosts[0], balancer.LabelSizeMax))
 	}
 	return name, nil

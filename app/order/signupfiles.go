@@ -154,6 +154,7 @@ func importTenants(c *Call, in *struct {
 	}
 	var v Imported
 	var all []*stored.Tenant
+	var stay []string
 	var oldNames map[tenant.ID]string
 	began, batch := time.Now(), fmt.Sprintf("%x", sha256.Sum256(c.Body["tenants"]))
 	err = c.changeStored(func(w *stored.Draft) error {
@@ -167,8 +168,12 @@ func importTenants(c *Call, in *struct {
 				return &FieldError{fmt.Sprintf("tenants[%d]", i), fmt.Errorf("tenant %.253q: %w", in.Tenants[i].Name, err)}
 			}
 		}
+		stay = nil
 		for _, id := range in.Deleted {
 			if id > 0 {
+				if t := w.WithID(tenant.ID(id)); t.Exists() {
+					stay = append(stay, t.Name)
+				}
 				w.Retire(tenant.ID(id))
 			}
 		}
@@ -196,6 +201,9 @@ func importTenants(c *Call, in *struct {
 	}
 	if i := slices.IndexFunc(in.Tenants, func(t WholeTenant) bool { _, err := c.planNamed(t.planName()); return err != nil }); i >= 0 {
 		c.Note(fmt.Sprintf("no plan is called %q, so its tenants get the limits of the service", in.Tenants[i].planName()))
+	}
+	if len(stay) > 0 {
+		c.Note(fmt.Sprintf(`%d tenants, such as %s, stay although the file has their IDs as deleted; "jetway tenants remove" deletes them`, len(stay), stay[0]))
 	}
 	if len(outdated) > 0 {
 		c.Note(fmt.Sprintf("%d tenants that are removed from the tenants file have left the store too", len(outdated)))

@@ -206,6 +206,17 @@ func TestNameTooLongForDNS(t *testing.T) {
 		_, err := b.run(t, args...)
 		contains(t, fmt.Sprint(err), "is too long for the host "+name+"b.app.test")
 	}
+	_, err := b.run(t, "tenants", "add", "inc.")
+	contains(t, fmt.Sprint(err), "invalid host inc..app.test")
+}
+
+func TestImportNamesTenantsThatItDoesNotDelete(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	b := start(t, 1, options{})[0]
+	b.mustRun(t, "tenants", "add", "gone", "--id", "7")
+	b.WriteFile(t, "more.csv", "name,id\nlate,8\n#removed gone,7\n")
+	contains(t, b.mustRun(t, "tenants", "import", "more.csv"), "1 tenants, such as gone, stay")
 }
 
 // TestStatusNamesTheColumnOfDomains: a domain whose tenants are "none" looks as if it could go.
