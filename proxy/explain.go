@@ -125,6 +125,9 @@ func (s *Server) Explain(q ExplainRequest) (*Explanation, error) {
 		i := r.describe(f)
 		e.Status, e.Reason, e.Text = i.status, i.code, i.text
 	}
+	if o := r.ownHost.OwnHost; f == unknownHost && o != nil && e.ForbiddenHost == nil && r.decision.Host == nil {
+		e.Text += fmt.Sprintf(" It is an own host of %s, but no service has its target %s.", o.Tenant, o.Target+o.Path)
+	}
 	if s.conns.isFullFor(r.conn, r.config) {
 		e.Status, e.Reason, e.Text = 503, "connection_limit", "Too many connections."
 	}

@@ -203,6 +203,15 @@ func TestLoginSeesPathOfOwnHost(t *testing.T) {
 	s.want("GET shop.acme.test/admin?a", "status 200")
 }
 
+func TestExplainOwnHostWithoutTarget(t *testing.T) {
+	t.Parallel()
+	s := start(t, plan{services: `app: {hosts: [bolt.app.test], domains: {web: {}}}`})
+	s.want("GET www.acme.test/", "status 404", "!acme.app.test")
+	if e := s.explain("GET www.acme.test/"); !strings.Contains(e.Text, "its target acme.app.test/site") {
+		t.Error(e.Text)
+	}
+}
+
 // TestRedirectToItselfAtOwnHost: there, the client's path is not the one that the rule matches.
 func TestRedirectToItselfAtOwnHost(t *testing.T) {
 	t.Parallel()

@@ -81,6 +81,7 @@ type TenantRoute struct {
 	PlacedBy      balancer.PlacedBy `json:"placed_by"`                // move, cutover, release, tenants, directory, tenant_range, plans or default
 	MissingDomain string            `json:"missing_domain,omitempty"` // it is placed in this domain, which does not exist
 	State         *order.StateView  `json:"state,omitempty"`          // missing: it is active
+	ServiceClosed bool              `json:"service_closed,omitempty"` // the whole service is in maintenance
 	Rules         []balancer.Detour `json:"rules,omitempty"`          // that send requests to other domains
 }
 

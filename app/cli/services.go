@@ -182,6 +182,9 @@ the tenant as it does for a request.`,
 			if d.State == nil && (v.State == "unknown" || v.State == "inactive" || v.State == "failed") {
 				state = v.State
 			}
+			if d.ServiceClosed {
+				state += "; the service is in maintenance"
+			}
 			for _, rule := range d.Rules {
 				t.row(d.Service, d.Host, strings.Join(rule.Domains, " or "), "-", "rule for "+rule.Conditions, state)
 			}

@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"context"
+	"net/netip"
 	"slices"
 	"sync"
 	"time"
@@ -123,6 +124,7 @@ func (lb *loadBalancer) tenant(ctx context.Context, name string) (admin.TenantVi
 		}
 		route := admin.TenantRoute{Service: p.Host.Service, Host: p.Host.Pattern, SubDomain: p.Host.SubDomains, PlacedBy: p.By, MissingDomain: p.Missing, Rules: p.Host.Detours(&f, p.Place)}
 		route.State = order.ViewCondition(p.Host.Service, t.ConditionOf(&f, record, p.Host.Service))
+		route.ServiceClosed = lb.router.ClosedFor(p.Host.Service, netip.Addr{}) != nil
 		if p.Cluster != nil {
 			route.Domain, route.SubDomain = p.Cluster.Config.Key.Domain, p.Cluster.Config.Key.SubDomain
 		}

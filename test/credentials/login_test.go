@@ -201,4 +201,7 @@ services:
 	s.expect(t, "GET b.test/\nCookie: s=acme", 503, "auth_unavailable")
 	s.run(t, "maintenance", "on", "b", "--message", "Back soon.")
 	s.expect(t, "GET b.test/\nCookie: s=acme", 503, "Back soon.")
+	if out := s.run(t, "tenants", "show", "acme"); strings.Count(out, "the service is in maintenance") != 1 {
+		t.Error(out)
+	}
 }
