@@ -1,9 +1,11 @@
 package proxy_test
 
 import (
+	"io"
 	"net/http"
 	"slices"
 	"testing"
+	"time"
 
 	"jetway/test/harness"
 )
@@ -53,4 +55,30 @@ func TestTurns(t *testing.T) {
 	if want := []string{"user", "usual", "rule", "header"}; !slices.Equal(order, want) {
 		t.Errorf("work has begun in the order %q, want %q", order, want)
 	}
+}
+
+// TestWaitingSessionLeavesFailedMember: that costs no attempt, and the session stays where it has gone.
+func TestWaitingSessionLeavesFailedMember(t *testing.T) {
+	t.Parallel()
+	began, over := make(chan bool, 2), make(chan bool)
+	defer close(over)
+	s := start(t, plan{members: 2, services: `app: {hosts: ["*.app.test"], member_capacity: 2, retry: {attempts: 1}, rules: [{path_prefix: /, long_requests: work}], domains: {web: {}}}`,
+		app: func(w http.ResponseWriter, r *http.Request) {
+			if io.WriteString(w, r.Header.Get("X-Member")); r.URL.Path == "/slow" {
+				began <- true
+				<-over
+			}
+		}})
+	s.want("GET bolt.app.test/", "status 200")
+	first, waiting := s.ask("GET acme.app.test/"), s.dial()
+	s.dial().send("GET acme.app.test/slow" + first.cookies())
+	harness.Eventually(t, "the member is busy", func() bool { return len(began) > 0 })
+	waiting.send("GET acme.app.test/" + first.cookies())
+	harness.Eventually(t, "a request waits", func() bool { return s.router.Table().Clusters()[0].State.Waiting() == 1 })
+	s.router.Eject(first.body, time.Hour)
+	moved := waiting.receive("GET")
+	if moved.StatusCode != 200 || moved.body == first.body || moved.cookies() == "" {
+		t.Fatal(moved)
+	}
+	s.want("GET acme.app.test/"+moved.cookies(), moved.body, "!Set-Cookie")
 }

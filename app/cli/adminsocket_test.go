@@ -124,3 +124,27 @@ func TestInvalidFileMeansNoOtherJetway(t *testing.T) {
 		}
 	}
 }
+
+// TestSocketOfTheFileDecides: load balancers in several containers can have the same address.
+func TestSocketOfTheFileDecides(t *testing.T) {
+	t.Parallel()
+	s := http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		json.NewEncoder(w).Encode(admin.Version{AdminAddress: "127.0.0.1:9280"})
+	})}
+	defer s.Close()
+	paths := []string{filepath.Join(t.TempDir(), "jetway-a.sock"), filepath.Join(t.TempDir(), "jetway-b.sock")}
+	for _, path := range paths {
+		l, err := net.Listen("unix", path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		go s.Serve(l)
+	}
+	for _, want := range append(paths, "") {
+		var cl client
+		err := cl.findSocket(t.Context(), wantedJetway{baseURL: "http://127.0.0.1:9280", socket: want}, paths, harness.ClientTimeout)
+		if cl.socket != want || (err != nil) != (want == "") {
+			t.Errorf("socket %q, want %q: %v", cl.socket, want, err)
+		}
+	}
+}

@@ -2,10 +2,13 @@ package cli
 
 import (
 	"bytes"
+	"encoding/csv"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"jetway/app/order"
 )
 
 func TestImportOfIssuerIDs(t *testing.T) {
@@ -37,5 +40,15 @@ func TestIndentedRemarkIsNoRow(t *testing.T) {
 	var out bytes.Buffer
 	if code := execute([]string{"tenants", "add", "new", "-c", file}, &out, &out); code != 0 || !strings.HasPrefix(out.String(), "3\n") {
 		t.Errorf("%d: %s", code, &out)
+	}
+}
+
+// TestExportIsATable: a database refuses rows with another number of cells, also comments.
+func TestExportIsATable(t *testing.T) {
+	x := newExport()
+	x.add(&order.StoredTenants{Deleted: []int64{4}, LostNames: []string{"gone"}})
+	x.tenants.Flush()
+	if rows, err := csv.NewReader(strings.NewReader(x.tenantsText.String() + x.removed.String())).ReadAll(); err != nil || len(rows) != 3 {
+		t.Errorf("got %q, %v", rows, err)
 	}
 }

@@ -13,6 +13,7 @@ import (
 )
 
 // The rules of all filters:
+//   - Changes apply only to what a member gets. Routing, other filters and other sites see the client's request.
 //   - A filter sees a response only if it has let the request pass.
 //   - Until the domain is known, a request has the filters that all domains of its host share.
 //   - If a request goes to another site, both sites run its filters, but only the one with the member runs Response.
