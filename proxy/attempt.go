@@ -318,7 +318,7 @@ func (a *attempt) roundTrip() (f fault, sent bool) {
 	}
 	if f == noFault && a.upload.goesOn {
 		if f = tenantPaused; r.flight.use(mc) { // with the end of its response, a stream becomes a write that a pause waits for
-			f = a.upload.finish(a.response)
+			f = a.upload.finish(a.response, !a.head.KeepAlive() && (a.response.closesConn || r.conn.carrier != nil))
 		}
 	}
 	a.stopHelpers()

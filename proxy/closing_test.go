@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"runtime"
+	"strings"
 	"testing"
 	"time"
 
@@ -70,5 +71,26 @@ func TestSlowReaderGetsLastResponse(t *testing.T) {
 	}
 	if err != nil {
 		t.Error(err)
+	}
+}
+
+// TestClientStopsUploadAtLastResponse: it may, and then waits for the end of the connection.
+func TestClientStopsUploadAtLastResponse(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("only Linux tells when it has last sent data")
+	}
+	harness.Thorough(t)
+	t.Parallel()
+	never := func(c *Config) {
+		c.Timeouts.Header, c.Timeouts.Idle, c.Timeouts.ResponseIdle = time.Hour, time.Hour, time.Hour
+	}
+	c := dial(t, startProxy(t, never, startMember(t, func(c net.Conn) {
+		http.ReadRequest(bufio.NewReader(c))
+		io.WriteString(c, "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\nok")
+		c.Close()
+	})).address)
+	io.WriteString(c, "POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 2000000\r\n\r\nx")
+	if text, err := io.ReadAll(c); err != nil || !strings.HasSuffix(string(text), "ok") {
+		t.Errorf("got %q, %v", text, err)
 	}
 }

@@ -72,6 +72,7 @@ type clientConn struct {
 	requestCount          int           // number of requests
 	recentTime            time.Time     // a recent time, at most about clientWatchDelay old, to save readings of the clock
 	left                  atomic.Bool   // the client has closed the connection
+	mayGetEmptyLine       bool          // once after each request; some clients end a body with it, and the connection stays idle
 	lingerOnClose         bool          // the client may still be sending
 	resetsOnClose         bool          // see resetOnClose
 	headerReadTime        time.Duration // time to receive the request headers; 0: they came in one piece

@@ -39,7 +39,6 @@ func (c *clientConn) readRequestHeaders(cfg *activeConfig) ([]byte, fault) {
 	c.headerReadTime = 0
 	var since, by time.Time // when the first part arrived, and when all must have; since is zero if they came in one piece
 	for scan := (http1.RequestScanner{}); ; {
-		isLeftOver := in.Len() > 0 && since.IsZero() && c.requestCount > 0
 		if in.Len() == 0 && !c.awaitRequest(cfg) {
 			return nil, noFault
 		}
@@ -61,9 +60,11 @@ func (c *clientConn) readRequestHeaders(cfg *activeConfig) ([]byte, fault) {
 			head := in.Unread()[:n]
 			in.Take(n)
 			in.Keep()
+			c.mayGetEmptyLine = true
 			return head, noFault
 		}
-		if isLeftOver && in.Len() == 0 { // some clients end a body with an empty line, which begins no request
+		if c.mayGetEmptyLine && in.Len() == 0 && since.IsZero() {
+			c.mayGetEmptyLine = false
 			continue
 		}
 		if since.IsZero() {

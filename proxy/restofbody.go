@@ -16,7 +16,9 @@ import (
 // A client with HTTP/1.1 gets the response first. One with a stream gets the end of it afterwards: if it then closes
 // its connection, what Jetway has not read of the stream is lost. It also gets it if it is silent for timeouts.header,
 // because it may wait for it. If a limit cuts its upload before that, it gets an error.
-func (u *upload) finish(w *response) fault {
+//
+// After "Connection: close", a client may stop sending and wait for the end. So its silence ends the wait once the member has closed.
+func (u *upload) finish(w *response, memberCloses bool) fault {
 	patience, responds := u.request.config.Timeouts.Header, w.conn.carrier == nil
 	for wait := patience; u.sender.running(); {
 		if responds {
@@ -24,12 +26,17 @@ func (u *upload) finish(w *response) fault {
 				return f
 			}
 		}
+		if memberCloses {
+			wait = min(wait, sentPoll)
+		}
 		select {
 		case <-u.sender.ended:
 		case <-time.After(wait):
 		}
 		w.conn.readClock()
 		switch since, waits := u.lastSent(); {
+		case memberCloses && since >= lingerIdle && u.awaitsClient.Load() && !u.mc.isUsable():
+			u.stop(u.mc)
 		case since < patience:
 			wait = patience - since
 		case waits && !u.awaitsClient.Load():
@@ -53,7 +60,7 @@ func (u *upload) lastSent() (since time.Duration, waits bool) {
 	return time.Since(time.Unix(0, u.writeAt.Load())), u.writing.Load()
 }
 
-// sentPoll is how often discardWhenSent asks the kernel.
+// sentPoll is how often Jetway asks the kernel about a confirmed upload.
 const sentPoll = 100 * time.Millisecond
 
 // discardWhenSent closes the connection of a confirmed upload. Another request must not get it: the member could take an

@@ -289,7 +289,9 @@ func (s *Server) Run(ctx context.Context) error {
 	for _, l := range s.listeners {
 		s.startAccepting(l)
 	}
-	s.useUDPPortsLocked()
+	if ctx.Err() == nil {
+		s.useUDPPortsLocked()
+	}
 	s.mu.Unlock()
 	loops.Go(func() { s.idleConns.Run(ctx) })
 	loops.Go(func() { s.watchMemory(ctx, s.memoryGroup) })
