@@ -367,7 +367,7 @@ func (k *orderKeeper) warnings() []problem.Problem {
 		}
 	}
 	for _, b := range k.Store.Standings() {
-		isKnown := slices.ContainsFunc(peers, func(p standby.PeerView) bool { return p.Name == b.Name }) // then it is a problem already
+		isKnown := slices.ContainsFunc(peers, func(p standby.PeerView) bool { return standby.StableNode(p.NodeID) == b.Node }) // then it is a problem already
 		if b.IsListed && !b.IsConnected && b.Site == k.site() && !isKnown && (k.lb.replication != nil || k.Store.HasDatabase()) && time.Since(k.lb.started) > reviewEvery {
 			list = append(list, problem.PeerListed.Say("load balancer "+b.Name+" is listed but not connected, so pauses and cutovers fail; if it is gone for good, run \"jetway peers forget "+b.Node+"\""))
 		}

@@ -74,6 +74,8 @@ func (e *Env) isAnyAway(counts func(store.Balancer) bool) bool {
 	all := e.Store.Standings()
 	return slices.ContainsFunc(e.Store.Balancers(), func(b store.Balancer) bool {
 		return b.Site == self.Site && b.End != store.Forgotten && (b.End == 0 || time.Since(time.UnixMilli(b.EndedAt)) < store.EarlierStay) && counts(b) &&
-			!slices.ContainsFunc(all, func(s store.Standing) bool { return s.Name == b.Name && s.IsConnected })
+			!slices.ContainsFunc(all, func(s store.Standing) bool {
+				return s.IsConnected && s.Name == b.Name && (b.End != 0 || s.Node == b.Node)
+			})
 	})
 }

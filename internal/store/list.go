@@ -149,14 +149,16 @@ func (s *Store) listEarlier(a Answer) {
 }
 
 // replaceNamesakes ends the entries of silent load balancers with the name of b, which has lost their folder. Two can
-// have one name by mistake, and one can be cut off. So they must also have its address, unless b is new and the address says nothing.
+// have one name by mistake, and one can be cut off. So they must also have its address, unless b is new and they are pods,
+// have no peers, or have an earlier release.
 func (s *Store) replaceNamesakes(b Balancer, isNew bool, listed []Balancer) {
 	for _, other := range listed {
 		if other.Name != b.Name || other.Node == b.Node || other.Node == s.node {
 			continue
 		}
-		keepsAddress := other.Address != "" && other.Folder != "" && other.Pod == ""
-		if (!isNew || keepsAddress) && (other.Address != b.Address || b.Address == "") {
+		isPeer := other.Address != "" || slices.ContainsFunc(s.contacts(), func(c Contact) bool { return c.Path == Peer })
+		needsAddress := !isNew || isPeer && other.Folder != "" && other.Pod == ""
+		if needsAddress && (other.Address != b.Address || b.Address == "") {
 			continue
 		}
 		if other.Site != b.Site && s.sites().has(other.Site) { // else its site can have got another name

@@ -489,8 +489,9 @@ func TestNamesakeAtAnotherAddress(t *testing.T) {
 			next.ListedAs = "b"
 			w.Start(next)
 			time.Sleep(6 * time.Second)
-			if lacking := s.Ask(t.Context(), store.Question{}).Lacking(); !slices.Equal(lacking, want) || !next.Process.Store.Joined() {
-				t.Errorf("pod %q: it misses %q", pod, lacking)
+			r := s.Ask(t.Context(), store.Question{})
+			if !slices.Equal(r.Lacking(), want) || !next.Process.Store.Joined() || strings.Contains(r.Silence(), "peers forget b-") != (pod == "") {
+				t.Errorf("pod %q: it misses %q", pod, r.Silence())
 			}
 		})
 	}
