@@ -133,6 +133,8 @@ func (t *memberFrames) checkDelivery() {
 	switch pending, retransmits := tcp.Unacknowledged(mc.tcpConn()); {
 	case retransmits > 0 && t.http2.Idle(): // the kernel repeats only requests that are given up, see abandon
 		t.http2.Leave()
+	case retransmits > 1 && mc.pool.acceptsConnections(): // a firewall on the way has probably forgotten it
+		t.http2.Leave()
 	case pending:
 		t.watchDelivery()
 	}

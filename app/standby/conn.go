@@ -95,7 +95,7 @@ func (m *Mesh) handshake(ctx context.Context, raw net.Conn, dialled bool, addres
 		tc = tls.Server(raw, m.tls)
 	}
 	if err := tc.HandshakeContext(ctx); err != nil {
-		return nil, nil, fmt.Errorf("%w: %w", errUntrusted, err)
+		return nil, nil, handshakeError(err)
 	}
 	c := newConn(tc, dialled)
 	c.shown = new(tc.ConnectionState())
@@ -111,7 +111,7 @@ func (m *Mesh) handshake(ctx context.Context, raw net.Conn, dialled bool, addres
 		writeBye(c.Conn, err)
 		return nil, nil, err
 	case err != nil && dialled: // with TLS 1.3, the client learns only now that it was refused
-		return nil, nil, fmt.Errorf("%w: %w", errUntrusted, err)
+		return nil, nil, handshakeError(err)
 	case err != nil:
 		return nil, nil, err
 	}

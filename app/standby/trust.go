@@ -3,6 +3,8 @@ package standby
 import (
 	"crypto/tls"
 	"errors"
+	"fmt"
+	"net"
 
 	"jetway/internal/sharedkey"
 )
@@ -22,4 +24,12 @@ func newPeerTLS(cfg *Config) (*tls.Config, error) {
 		return nil, err
 	}
 	return sharedkey.Peers.TLS(secrets)
+}
+
+// handshakeError blames the keys only if the other side has said something.
+func handshakeError(err error) error {
+	if e, is := errors.AsType[net.Error](err); is && e.Timeout() {
+		return fmt.Errorf("the handshake has got no answer (the peer hangs, or the network drops large packets): %w", err)
+	}
+	return fmt.Errorf("%w: %w", errUntrusted, err)
 }

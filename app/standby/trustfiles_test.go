@@ -1,6 +1,7 @@
 package standby
 
 import (
+	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -9,6 +10,7 @@ import (
 	"crypto/x509/pkix"
 	"encoding/pem"
 	"errors"
+	"io"
 	"math/big"
 	"net"
 	"os"
@@ -216,4 +218,12 @@ func TestLinkEndsWithItsAuthority(t *testing.T) {
 		t.Fatalf("the link goes on: %v", c.endReason())
 	}
 	harness.Eventually(t, "the link ends", func() bool { return a.connected() == 0 })
+}
+
+func TestSilenceDoesNotBlameTheKey(t *testing.T) {
+	for err, want := range map[error]bool{os.ErrDeadlineExceeded: false, context.DeadlineExceeded: false, io.EOF: true} {
+		if got := handshakeError(err); errors.Is(got, errUntrusted) != want {
+			t.Error(got)
+		}
+	}
 }

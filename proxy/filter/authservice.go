@@ -173,6 +173,9 @@ func (a *authService) ask(x *Exchange, req *fasthttp.Request, res *fasthttp.Resp
 
 func (a *authService) send(c *fasthttp.HostClient, req *fasthttp.Request, res *fasthttp.Response, by time.Time) error {
 	err := c.DoDeadline(req, res, by)
+	if errors.Is(err, fasthttp.ErrTimeout) {
+		c.CloseIdleConnections() // a firewall can have forgotten them all
+	}
 	switch status := res.StatusCode(); {
 	case errors.Is(err, fasthttp.ErrBodyTooLarge):
 		return fmt.Errorf("its response is larger than %d KiB", a.bodyMax>>10)

@@ -390,6 +390,22 @@ func TestNoFlood(t *testing.T) {
 	f("empty parts of a body", func(f *h2.Framer) error { return f.WriteData(1, false, nil) }, true)
 }
 
+func TestInvalidRequestsThroughProxy(t *testing.T) {
+	for _, isShared := range []bool{false, true} {
+		c := startServer(t, func(*Stream) {})
+		c.config.IsShared, c.config.Streams = isShared, overheadMax
+		var err error
+		for id := uint32(1); id < overheadMax && err == nil; id += 2 {
+			err = receive(c, func(f *h2.Framer) {
+				f.WriteHeaders(h2.HeadersFrameParam{StreamID: id, BlockFragment: []byte{0x82}, EndHeaders: true, EndStream: true}) // only a method
+			})
+		}
+		if IsFlood(err) == isShared || isShared && err != nil {
+			t.Errorf("shared %v: %v", isShared, err)
+		}
+	}
+}
+
 // TestHTTP1Member: the error says that a member does not speak HTTP/2.
 func TestHTTP1Member(t *testing.T) {
 	ours, theirs := net.Pipe()

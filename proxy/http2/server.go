@@ -128,7 +128,7 @@ func (c *Conn) endRequestLocked() error {
 	c.streams[id] = s
 	c.total++
 	c.arrived = append(c.arrived, s)
-	if s.fault != 0 {
+	if s.fault != 0 && !c.config.IsShared {
 		return c.overhead.count(invalidRequest)
 	}
 	return nil

@@ -438,5 +438,31 @@ services:
 		if delivered.Wait(); got.Load() != 42 || !dropped(t) {
 			t.Errorf("%s: the member got %d of 42 requests; dropped packets: %v", scheme, got.Load(), dropped(t))
 		}
+		if scheme == "http" {
+			s.wantNewConnectionBesideLostRequest(t, &got)
+		}
+	}
+}
+
+// wantNewConnectionBesideLostRequest: if a firewall on the way forgets a connection, new requests avoid it before its own ones fail.
+func (s *lossySite) wantNewConnectionBesideLostRequest(t *testing.T, arrived *atomic.Int32) {
+	s.forget(t, "input")
+	before := arrived.Load()
+	var clients []net.Conn
+	for arrived.Load() == before && len(clients) < 300 {
+		c, err := net.Dial("tcp", harness.Loopback(s.http))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		fmt.Fprint(c, "POST / HTTP/1.1\r\nHost: h.test\r\nContent-Length: 0\r\n\r\n")
+		clients = append(clients, c)
+		clients[0].SetReadDeadline(time.Now().Add(200 * time.Millisecond))
+		if n, _ := clients[0].Read(make([]byte, 1)); n > 0 {
+			t.Fatal("the first request has ended before a later one reached the member")
+		}
+	}
+	if arrived.Load() == before {
+		t.Error("no request has reached the member")
 	}
 }
