@@ -7,6 +7,8 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"jetway/tenant"
 )
 
 // This file finds out whom one domain would let in that another one keeps out.
@@ -173,6 +175,25 @@ func (t *Table) CheckProtection(service, from, to string, force bool) (notes []s
 		notes = []string{lostText(lost)}
 	}
 	return notes, nil
+}
+
+// ProtectionLostByEntry returns a note if the new entry of a tenant gives it a place that lets more clients in.
+func (t *Table) ProtectionLostByEntry(was, is *tenant.Found) []string {
+	var lost []string
+	compared := map[[3]string]bool{}
+	for _, old := range t.RoutesOf(was) {
+		next := t.PlaceOf(old.Host, is).Cluster
+		if old.Cluster == nil || next == nil || old.Cluster == next {
+			continue
+		}
+		if step := [3]string{old.Host.Service, old.Cluster.Config.Key.Domain, next.Config.Key.Domain}; !compared[step] {
+			compared[step], lost = true, append(lost, t.ProtectionLost(step[0], step[1], step[2])...)
+		}
+	}
+	if len(lost) == 0 {
+		return nil
+	}
+	return []string{lostText(lost)}
 }
 
 func lostText(lost []string) string { return "this lets more clients in: " + strings.Join(lost, "; ") }

@@ -332,6 +332,8 @@ func changeTenant(c *Call, in *struct {
 	}
 	var before TenantRow
 	var statesBefore []StateView
+	table := c.Router.Table()
+	was := table.Tenants().Peek(oldName)
 	t, err := c.changeOne(&in.aTenant, func(t *stored.Tenant) error {
 		if before, statesBefore = c.rowOfStored(t), c.statesOf(t); in.Name != nil {
 			t.Rename(name)
@@ -370,6 +372,10 @@ func changeTenant(c *Call, in *struct {
 	}
 	if in.Domain != nil && !c.dryRun {
 		c.noteOrderedPlaces(v.Name)
+	}
+	if (in.Domain != nil || in.Plan != nil) && !c.dryRun {
+		is := table.Tenants().Peek(v.Name)
+		c.Note(table.ProtectionLostByEntry(&was, &is)...)
 	}
 	event := c.Audit()
 	if in.State != nil && !v.IsUnchanged { // the dashboard shows these

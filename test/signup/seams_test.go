@@ -349,3 +349,17 @@ func TestSiteThatIsAwayCanHaveTheKey(t *testing.T) {
 		return strings.Contains(b.call("DELETE", "/tenants/acme/keys/"+strings.Repeat("1", 64), "").text, "/revoke")
 	})
 }
+
+func TestNewPlaceNamesLostGuards(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	b := start(t, 1, options{})[0]
+	b.WriteFile(t, "loadbalancer.conf", strings.Replace(b.conf, "shared: {}, private: {", "shared: {credential: required}, private: {plans: [gold], ", 1))
+	b.mustRun(t, "reload")
+	b.mustRun(t, "tenants", "add", "acme")
+	for i, change := range []string{"--domain=private", "--domain=", "--plan=gold", "--plan=small"} {
+		if out := b.mustRun(t, "tenants", "set", "acme", change); strings.Contains(out, "lets more clients in: shared/worker has credential") != (i%2 == 0) {
+			t.Errorf("%s: %s", change, out)
+		}
+	}
+}
