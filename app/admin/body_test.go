@@ -103,6 +103,9 @@ func TestJSONBodies(t *testing.T) {
 		f("POST /log-level", body, 400, field)
 	}
 	f("GET /tenants", `{"top":"all"}`, 422, "top")
+	f("GET /usage?tenant=a%", "", 422, "tenant")
+	f("POST /reload", "dry_run=true", 422, "dry_run")
+	f("POST /blocks?address=192.0.2.1", "tenant=a", 422, "tenant")
 	f("POST /reload", `{"dryrun":true}`, 422, "dryrun")
 	if w := send("POST /members/w2/eject", `{"dry_run":true}`, ""); !strings.Contains(w.Body.String(), `"dry_run": true`) {
 		t.Errorf("a dry run: %s", w.Body)

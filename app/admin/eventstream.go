@@ -77,6 +77,7 @@ func (s *Server) mayStream(r *http.Request) bool {
 func (s *Server) streamEvents(w http.ResponseWriter, r *http.Request, id uint64) {
 	out := http.NewResponseController(w)
 	w.Header().Set("Content-Type", "text/event-stream")
+	w.Header().Set("X-Accel-Buffering", "no") // for nginx in front
 	w.WriteHeader(http.StatusOK)
 	beat := time.NewTicker(streamKeepAlive)
 	defer beat.Stop()

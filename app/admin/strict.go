@@ -29,7 +29,7 @@ func (r *route) withParameters(handle http.HandlerFunc) http.HandlerFunc {
 		var body requestBody
 		query, err := r.checkQuery(req.URL.RawQuery)
 		if r.method == http.MethodGet {
-			query, err = req.URL.Query(), nil
+			query, err = req.URL.Query(), r.checkFilters(req.URL.RawQuery)
 		}
 		if err == nil && r.body == nil {
 			body, err = r.readBody(req, query)
@@ -65,7 +65,7 @@ func (r *route) readBody(req *http.Request, query url.Values) (body requestBody,
 	case len(trimmed) == 0 || string(trimmed) == "null":
 		return body, nil
 	case (r.method == http.MethodPost || r.method == http.MethodGet) && !r.creates && r.fields == nil && !isMeantAsJSON(req, trimmed): // as in earlier releases
-		return requestBody{ignored: true}, nil
+		return requestBody{ignored: true}, r.checkForm(string(trimmed), query)
 	}
 	fields, err := order.ReadObject(data)
 	if err != nil {
@@ -93,6 +93,28 @@ func (r *route) readBody(req *http.Request, query url.Values) (body requestBody,
 	}
 	req.URL.RawQuery = query.Encode()
 	return body, nil
+}
+
+// checkForm refuses a form without which a request would do more than it means.
+func (r *route) checkForm(text string, query url.Values) error {
+	form, _ := url.ParseQuery(text) // any other text is ignored too
+	for _, name := range []string{dryRunParameter, "tenant"} {
+		if form.Has(name) && !query.Has(name) && indexOf(r.query, name) >= 0 {
+			return &order.FieldError{Field: name, Err: fmt.Errorf("%s is in a form; expected it in the query, or in a JSON body", quote(name))}
+		}
+	}
+	return nil
+}
+
+// checkFilters refuses a known parameter that is malformed. Without it, the response could have the bills of all tenants.
+func (r *route) checkFilters(raw string) error {
+	for pair := range strings.SplitSeq(raw, "&") {
+		name, _, _ := strings.Cut(pair, "=")
+		if _, err := url.ParseQuery(pair); err != nil && indexOf(r.query, name) >= 0 {
+			return &order.FieldError{Field: name, Err: fmt.Errorf("parameter %s is malformed; expected %%25 for a percent sign, and %%3B for a semicolon", quote(name))}
+		}
+	}
+	return nil
 }
 
 // isMeantAsJSON tells JSON, also broken JSON, from a form. curl calls both a form.

@@ -64,7 +64,7 @@ Without a tenant, it shows the progress of all moves.`,
 	c.Flags().StringVar(&to, "to", "", "the new `domain`")
 	c.Flags().StringVar(&service, "service", "", "move it only in this `service` (default: in all that have the domain)")
 	c.Flags().DurationVar(&stay, "stay", 24*time.Hour, "how long sessions may stay in the old domain")
-	c.Flags().BoolVar(&undo, "undo", false, "move the tenant back")
+	c.Flags().BoolVar(&undo, "undo", false, "reverse the last move, also one by --undo")
 	c.Flags().BoolVar(&dry, "dry-run", false, "show what would happen, and change nothing")
 	c.Flags().BoolVar(&isCutover, "cutover", false, "pause the tenant, run the command, and move all its requests at once")
 	c.Flags().StringVar(&finish, "finish", "", "finish the cutover with this `id`, whose command has succeeded")
