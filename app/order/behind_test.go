@@ -1,7 +1,10 @@
 package order
 
 import (
+	"context"
 	"crypto/sha256"
+	"errors"
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -30,6 +33,14 @@ func cutOffPair(t *testing.T) (w *storetest.World, a, b *Call) {
 // mustRun calls a route, with parameters as NAME=VALUE.
 func mustRun(t *testing.T, c *Call, route, params string) Response {
 	t.Helper()
+	r, err := runRoute(c, route, params)
+	if err != nil {
+		t.Fatalf("%s %s: %v", route, params, err)
+	}
+	return r
+}
+
+func runRoute(c *Call, route, params string) (Response, error) {
 	method, path, _ := strings.Cut(route, " ")
 	ops, values := slices.Concat(c.Ops(), signUps().Ops, tenants().Ops), map[string]string{}
 	for param := range strings.FieldsSeq(params) {
@@ -37,11 +48,7 @@ func mustRun(t *testing.T, c *Call, route, params string) Response {
 		values[name] = value
 	}
 	op := ops[slices.IndexFunc(ops, func(op *Op) bool { return op.Method == method && op.Path == "/api/v1"+path })]
-	r, err := op.Run(&Call{Context: c.Context, Env: c.Env, Param: func(p Param) string { return values[p.Name] }, Has: func(p Param) bool { return values[p.Name] != "" }})
-	if err != nil {
-		t.Fatalf("%s %s: %v", route, params, err)
-	}
-	return r
+	return op.Run(&Call{Context: c.Context, Env: c.Env, Param: func(p Param) string { return values[p.Name] }, Has: func(p Param) bool { return values[p.Name] != "" }})
 }
 
 // healSoon lets the peers meet while the next call runs, as they do when a process continues after a pause.
@@ -113,5 +120,39 @@ func TestTokenForNameWithNewOwner(t *testing.T) {
 		expect(false)
 		mustRun(t, a, renameRoute, "tenant=acme name=core")
 		expect(false)
+	})
+}
+
+// TestChangeAfterHandOverIsNotConfirmed: a call can have waited since before the stop, and the heir has taken all without it.
+func TestChangeAfterHandOverIsNotConfirmed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, _, _ := cutOffPair(t)
+		w.Heal()
+		third := w.Add("c", "", "a", "b")
+		c := w.Start(third).Value.(*Call)
+		time.Sleep(6 * time.Second)
+		if c.Store.Stop(c, func(context.Context, string) error { return nil }) == "" {
+			t.Fatal("it has no heir")
+		}
+		w.Isolate(third)
+		for _, route := range []string{"POST /tenants/{tenant}/state", "POST /tenants", "POST /blocks"} {
+			_, err := runRoute(c, route, "tenant=acme state=suspended name=bolt id=7 address=192.0.2.1")
+			if r, is := errors.AsType[*Refusal](err); !is || r.Status != http.StatusServiceUnavailable {
+				t.Errorf("%s: %v", route, err)
+			}
+		}
+	})
+}
+
+func TestNamesakeHidesNobodyWhoIsAway(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, a, _ := cutOffPair(t)
+		next := w.Add("c", "", "a")
+		next.ListedAs = "b"
+		w.Start(next)
+		w.Isolate(w.Hosts[1])
+		if time.Sleep(6 * time.Second); !a.isAnybodyCutOff() {
+			t.Errorf("nobody is away: %+v", a.Store.Standings())
+		}
 	})
 }

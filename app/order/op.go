@@ -223,6 +223,9 @@ func (op *Op) Run(c *Call) (Response, error) {
 		}
 		return nil, err
 	}
+	if isConfirmed := len(c.round.Answers) > 0 && len(c.round.Silent) == 0; op.Method != http.MethodGet && !c.dryRun && !isConfirmed && c.Store.IsLeaving() {
+		return nil, &Refusal{http.StatusServiceUnavailable, errors.New("this load balancer has stopped meanwhile, so the others may or may not have the change; repeat it at another one")}
+	}
 	for _, m := range mistyped {
 		if !c.directoryHas(m.name) { // a refresh can have found it
 			c.Note(m.warnings...)
