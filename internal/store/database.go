@@ -67,6 +67,7 @@ type remote struct {
 	failure   error                      // of the last pass
 	// passBegan and callBegan are zero between passes and calls.
 	passBegan, callBegan, inStepAt time.Time
+	cancelCall                     func() // of callBegan
 	standing
 }
 
@@ -259,15 +260,15 @@ func (s *Store) exchangeRows(ctx context.Context, d *remote, isAwaited bool, isD
 var errNoAnswer = errors.New("it does not answer")
 
 func (s *Store) callDatabase(ctx context.Context, d *remote, call func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, databaseCallTimeout)
+	defer cancel()
 	note := func(began time.Time) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		d.callBegan = began
+		d.callBegan, d.cancelCall = began, cancel
 	}
 	note(time.Now())
 	defer note(time.Time{})
-	ctx, cancel := context.WithTimeout(ctx, databaseCallTimeout)
-	defer cancel()
 	err := call(ctx)
 	if err != nil && ctx.Err() != nil {
 		return fmt.Errorf("%w: %w", errNoAnswer, err)

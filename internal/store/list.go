@@ -331,6 +331,9 @@ func (s *Store) Stop(ctx context.Context, handOver func(ctx context.Context, hei
 			err = cmp.Or(again, err)
 		}
 	}
+	if heirName == "" && s.leaveToLateDatabase(ctx, handOver) {
+		return DatabaseHeir
+	}
 	if heirName == "" && err != nil {
 		s.opts.Log.Warn().Err(err).Msg("cannot hand over to a peer; only the folder for state has the usage of this load balancer")
 	}

@@ -240,6 +240,32 @@ func TestPodLeavesToHeirThatHasNotJoined(t *testing.T) {
 	}
 }
 
+// TestLastOneWaitsForTheDatabase: its folder can end with it.
+func TestLastOneWaitsForTheDatabase(t *testing.T) {
+	for staysDown, want := range map[bool]string{false: store.DatabaseHeir, true: ""} {
+		synctest.Test(t, func(t *testing.T) {
+			w := storetest.New(t, 1, setUp)
+			w.Database = storetest.NewDatabase()
+			setDown := func(is bool) {
+				w.Lock()
+				defer w.Unlock()
+				w.Database.IsDown = is
+			}
+			a := w.Add("a", "")
+			a.IsAlone = true
+			s := w.Start(a).Store
+			time.Sleep(3 * time.Second)
+			setDown(true)
+			put(t, a, "revoked")
+			setDown(staysDown)
+			began := time.Now()
+			if heir := s.Stop(t.Context(), func(context.Context, string) error { return nil }); heir != want || time.Since(began) > 10*time.Second {
+				t.Errorf("down %v: the heir is %q after %v", staysDown, heir, time.Since(began))
+			}
+		})
+	}
+}
+
 func TestOneFailureLeavesNobodyWithoutHeir(t *testing.T) {
 	scene(t, false, setUp, func(t *testing.T, w *storetest.World, a, b *storetest.Host) {
 		stopped, stop := context.WithCancel(t.Context())

@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"time"
+
+	"jetway/internal/loop"
 )
 
 // This file says when a database stands in for load balancers that are silent: for one that joins, and in a decision.
@@ -156,4 +158,28 @@ func (s *Store) leaveToDatabase(ctx context.Context, handOver func(ctx context.C
 	s.Ask(context.WithoutCancel(ctx), Question{only: s.working()})
 	s.SyncDatabase(ctx) // after an error, a peer writes it, or it stays listed
 	return true
+}
+
+// lateDatabaseWait is how long a stop without another heir waits for the database. In a restart, clients wait too.
+const lateDatabaseWait = 5 * time.Second
+
+// leaveToLateDatabase is leaveToDatabase for one that is slow, or has come back since its last failure.
+func (s *Store) leaveToLateDatabase(ctx context.Context, handOver func(ctx context.Context, heir string) error) bool {
+	if !s.HasDatabase() {
+		return false
+	}
+	s.mu.Lock()
+	if d := s.remote; d != nil && !d.callBegan.IsZero() && time.Since(d.callBegan) >= readTimeout {
+		d.cancelCall() // its connection can be lost, and it would outlast the wait
+	}
+	s.mu.Unlock()
+	for end := time.Now().Add(lateDatabaseWait); time.Now().Before(end) && loop.Pause(ctx, lookEvery); {
+		if s.leaveToDatabase(ctx, handOver) {
+			return true
+		}
+	}
+	if v, _ := s.DatabaseState(); v.Problem != "" {
+		s.opts.Log.Warn().Str("error", v.Problem).Msg("cannot hand over to the database; keep the folder for state, because only it may have the newest orders")
+	}
+	return false
 }
