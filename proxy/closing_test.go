@@ -74,7 +74,7 @@ func TestSlowReaderGetsLastResponse(t *testing.T) {
 	}
 }
 
-// TestClientStopsUploadAtLastResponse: it may, and then waits for the end of the connection.
+// TestClientStopsUploadAtLastResponse: it may, and then waits for the end of the connection. It may also go on.
 func TestClientStopsUploadAtLastResponse(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("only Linux tells when it has last sent data")
@@ -84,13 +84,21 @@ func TestClientStopsUploadAtLastResponse(t *testing.T) {
 	never := func(c *Config) {
 		c.Timeouts.Header, c.Timeouts.Idle, c.Timeouts.ResponseIdle = time.Hour, time.Hour, time.Hour
 	}
+	got := make(chan int64, 1)
 	c := dial(t, startProxy(t, never, startMember(t, func(c net.Conn) {
-		http.ReadRequest(bufio.NewReader(c))
-		io.WriteString(c, "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\nok")
-		c.Close()
+		if q, err := http.ReadRequest(bufio.NewReader(c)); err == nil {
+			io.WriteString(c, "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\nok")
+			c.(*net.TCPConn).CloseWrite()
+			n, _ := io.Copy(io.Discard, q.Body)
+			got <- n
+		}
 	})).address)
 	io.WriteString(c, "POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 2000000\r\n\r\nx")
 	if text, err := io.ReadAll(c); err != nil || !strings.HasSuffix(string(text), "ok") {
 		t.Errorf("got %q, %v", text, err)
+	}
+	c.Write(make([]byte, 2000000-1))
+	if n := <-got; n != 2000000 {
+		t.Errorf("after the pause, the member has got %d bytes", n)
 	}
 }

@@ -17,10 +17,11 @@ import (
 // its connection, what Jetway has not read of the stream is lost. It also gets it if it is silent for timeouts.header,
 // because it may wait for it. If a limit cuts its upload before that, it gets an error.
 //
-// After "Connection: close", a client may stop sending and wait for the end. So its silence ends the wait once the member has closed.
+// After "Connection: close", a client may stop sending and wait for the end. So a silent one learns that the member has closed.
+// That member can still read, so the upload gets its usual time.
 func (u *upload) finish(w *response, memberCloses bool) fault {
 	patience, responds := u.request.config.Timeouts.Header, w.conn.carrier == nil
-	for wait := patience; u.sender.running(); {
+	for wait, hasClosed := patience, false; u.sender.running(); {
 		if responds {
 			if f := w.flush(); f != noFault {
 				return f
@@ -35,11 +36,14 @@ func (u *upload) finish(w *response, memberCloses bool) fault {
 		}
 		w.conn.readClock()
 		switch since, waits := u.lastSent(); {
-		case memberCloses && since >= lingerIdle && u.awaitsClient.Load() && !u.mc.isUsable():
-			u.stop(u.mc)
+		case memberCloses && !hasClosed && since >= lingerIdle && u.awaitsClient.Load() && !u.mc.isUsable():
+			hasClosed, responds = true, true
+			if half, ok := w.conn.stream.Conn.(interface{ CloseWrite() error }); ok && w.conn.carrier == nil {
+				half.CloseWrite() // after an error, the sender fails too
+			}
 		case since < patience:
 			wait = patience - since
-		case waits && !u.awaitsClient.Load():
+		case hasClosed, waits && !u.awaitsClient.Load():
 			u.stop(u.mc)
 		default:
 			wait, responds = patience, true
@@ -71,6 +75,9 @@ func (u *upload) discardWhenSent(mc *memberConn) {
 	isSending := func() bool {
 		since, waits := tcp.LastSent(mc.tcpConn())
 		return waits && since < patience
+	}
+	if c := mc.tcpConn(); c != nil {
+		tcp.DiscardInput(c) // such as a stray line end, for which the kernel would drop the rest with a reset
 	}
 	if r.flight.shard == nil || !r.flight.writes || !isSending() {
 		mc.discard()
