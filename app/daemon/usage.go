@@ -10,7 +10,7 @@ import (
 func (lb *loadBalancer) newUsage(cfg *config.Config) {
 	lb.usage = usage.New(usage.Options{Meter: lb.server.Meter(), Peers: lb.mesh, Store: lb.orders.Store, FindTenant: lb.findTenant, FindPlan: lb.findPlan, Webhooks: lb.webhooks, Site: lb.orders.site,
 		DeletedAt: lb.orders.book.LastDeletedAt, NextLoss: lb.orders.book.NextLoss, PlanName: lb.planName, TextID: lb.tenants.plans.TextID, PlanOfToday: lb.planOfToday,
-		Name: cfg.Name, Node: lb.node, StateDir: cfg.StateDir, Replaced: lb.replaced, Log: lb.log})
+		SignedUpAt: lb.orders.Stored.SignedUpAt, Name: cfg.Name, Node: lb.node, StateDir: cfg.StateDir, Replaced: lb.replaced, Log: lb.log})
 	lb.usage.Meter.WhoHas, lb.usage.Meter.IsPast = lb.orders.whoHas, lb.orders.isPast
 	lb.configureUsage(cfg)
 	lb.tenants.plans.OnOwnQuota(lb.usage.CountForTenants)

@@ -259,6 +259,9 @@ func createTenant(c *Call, in *struct {
 		if t, err = w.Create(name, tenant.ID(in.ID), in.Call); err != nil {
 			return err
 		}
+		if in.ID == 0 {
+			t.NoteSignUp()
+		}
 		return in.apply(c, t)
 	}, func(b *store.Batch) {
 		if !isRepeat {

@@ -331,3 +331,16 @@ func TestStateOnlyWithItsTenant(t *testing.T) {
 		}
 	}
 }
+
+// TestOnlyASignUpIsKnownToBeNew: bills give other tenants the earlier usage of their names. A deletion must not change that.
+func TestOnlyASignUpIsKnownToBeNew(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, a, b := pair(t)
+		mustRun(t, a, "POST /tenants", "name=old id=1")
+		id := tenant.ID(mustRun(t, a, "POST /tenants", "name=new").(*TenantResult).ID)
+		mustRun(t, a, "DELETE /tenants/{tenant}", "tenant=new")
+		if b.Stored.SignedUpAt(1) != 0 || b.Stored.SignedUpAt(id) == 0 || !b.Stored.WasDeleted(id) {
+			t.Errorf("they have signed up at %d and %d", b.Stored.SignedUpAt(1), b.Stored.SignedUpAt(id))
+		}
+	})
+}

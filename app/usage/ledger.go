@@ -226,7 +226,7 @@ func (l *ledger) heirLocked(h holder) (heir string) {
 // offerLocked makes a tenant the heir of its name, unless there is one, or another tenant has lost that name in this month.
 func (l *ledger) offerLocked(h holder) {
 	month, _ := meter.Bounds(l.meter.Date(), true)
-	if account := h.account(); account != h.with(tenant.Who{}) && l.heirLocked(h) == "" && h.who.Since < month.UnixMilli() && l.hasKept(h) {
+	if account := h.account(); account != h.with(tenant.Who{}) && l.heirLocked(h) == "" && l.past.isOlder(ownerOf(h.who), month.UnixMilli()) && l.hasKept(h) {
 		l.raiseLocked(account, spentPart{node: heirNode, Spent: meter.Spent{Date: l.meter.Date()}})
 	}
 }

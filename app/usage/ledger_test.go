@@ -147,6 +147,26 @@ func TestLinesWithoutID(t *testing.T) {
 	})
 }
 
+// TestSignUpInheritsNothing: an editor has taken the name from its former tenant, whose usage has no ID.
+func TestSignUpInheritsNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir, now := t.TempDir(), time.Now()
+		os.Mkdir(filepath.Join(dir, Folder), 0o700)
+		text := appendJournalLine([]byte(journalMark), payer{tenant: "bolt", service: "shop"}, &meter.Counts{meter.Status2xx: 60})
+		if err := os.WriteFile(filepath.Join(dir, Folder, periodAt(now, time.Hour).String()+openSuffix), text, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		p := beginWith(t, "lb", dir, Config{Period: time.Hour, Keep: time.Hour}, func(o *Options) { o.SignedUpAt = func(tenant.ID) int64 { return now.UnixMilli() } })
+		p.ids.Store("bolt", tenant.ID(1))
+		for _, n := range []int{0, 50} {
+			admitted := p.serve("bolt", n)
+			if bill, _ := p.billOf(t, "bolt", 1); admitted != n || bill["bolt"] != uint64(n) {
+				t.Errorf("%d of %d requests are admitted, and the bill is %v", admitted, n, bill)
+			}
+		}
+	})
+}
+
 // lossesOfBolt returns Options.NextLoss for a sorted list.
 func lossesOfBolt(list *[]tenant.LostName) func(string, int64) (tenant.LostName, bool) {
 	return func(name string, from int64) (tenant.LostName, bool) {

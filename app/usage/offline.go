@@ -80,13 +80,10 @@ func (h history) explains(r Result, q Query, read func(Query) (Result, error)) b
 func historyIn(path string, name *string) (h history, who tenant.Who) {
 	s := store.New(store.Options{Self: func() store.Balancer { return store.Balancer{} }, Log: zerolog.Nop()})
 	book := orders.NewBook(s)
-	var tenants *stored.Directory
-	if name != nil {
-		tenants = stored.New(s, new(tenant.PlanNumbers))
-	}
+	tenants := stored.New(s, new(tenant.PlanNumbers))
 	s.Read(&store.Folder{Path: path, ReadOnly: true})
 	book.EndDeleted(func(string) tenant.ID { return 0 })
-	h = history{deletedAt: book.LastDeletedAt, nextLoss: book.NextLoss}
+	h = history{deletedAt: book.LastDeletedAt, nextLoss: book.NextLoss, signedUpAt: tenants.SignedUpAt}
 	if name == nil {
 		return h, who
 	}

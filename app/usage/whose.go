@@ -24,12 +24,20 @@ func (o owner) who(name string) tenant.Who {
 
 // history is what is known of the tenants beside their records. Its functions can be nil.
 type history struct {
-	deletedAt func(name string, id tenant.ID) int64 // see Options.DeletedAt
-	planOf    func(name string) string              // of today
-	nextLoss  func(name string, from int64) (tenant.LostName, bool)
+	deletedAt  func(name string, id tenant.ID) int64 // see Options.DeletedAt
+	planOf     func(name string) string              // of today
+	nextLoss   func(name string, from int64) (tenant.LostName, bool)
+	signedUpAt func(tenant.ID) int64
 }
 
-func (o *Options) history() history { return history{o.DeletedAt, o.PlanOfToday, o.NextLoss} }
+func (o *Options) history() history {
+	return history{o.DeletedAt, o.PlanOfToday, o.NextLoss, o.SignedUpAt}
+}
+
+// isOlder reports whether a tenant can have existed before a time. An editor or release 0.3.0 can free a name without a trace.
+func (h history) isOlder(o owner, than int64) bool {
+	return o.since < than && (h.signedUpAt == nil || o.id == 0 || h.signedUpAt(tenant.ID(o.id)) < than)
+}
 
 // endOf returns when a tenant was deleted; 0: it was not. For the zero owner, it is about any with this name.
 func (h history) endOf(name string, o owner) int64 {
@@ -150,13 +158,13 @@ func (a adopter) whose(name string, from, until int64) owner {
 			return owner{}
 		}
 		list = slices.DeleteFunc(slices.Clone(list), func(o owner) bool { return o.id != loss.ID.Public() || o.since >= loss.At })
-		if len(list) == 0 && loss.IsRename {
-			return owner{id: loss.ID.Public()}
+		if o := (owner{id: loss.ID.Public()}); len(list) == 0 && loss.IsRename && a.isOlder(o, max(from, 1)) {
+			return o
 		}
 	} else if len(list) == 1 && a.renamed[list[0]] { // before or after it, a tenant without an ID can have had the name
 		return owner{}
 	}
-	if len(list) != 1 || list[0].since >= from || a.outlastsDeletion(name, list[0], from) {
+	if len(list) != 1 || !a.isOlder(list[0], from) || a.outlastsDeletion(name, list[0], from) {
 		return owner{}
 	}
 	return list[0]
@@ -182,7 +190,7 @@ func (h history) oneTenant(t tally, q *Query) (is func(name string, o owner) boo
 		wanted = h.lastRenamed(name, wanted, lastAt)
 	}
 	_, hasNameless := lastAt[owner{}]
-	alsoNameless := hasNameless && len(lastAt) == 1 && wanted.since < q.From.UnixMilli() && h.hasKept(name, wanted, q.From.UnixMilli()) &&
+	alsoNameless := hasNameless && len(lastAt) == 1 && h.isOlder(wanted, q.From.UnixMilli()) && h.hasKept(name, wanted, q.From.UnixMilli()) &&
 		!h.outlastsDeletion(name, wanted, q.From.UnixMilli())
 	is = func(tenant string, o owner) bool {
 		return o == wanted && (o.id != 0 || tenant == name) || alsoNameless && o == owner{} && tenant == name

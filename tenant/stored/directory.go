@@ -110,6 +110,11 @@ func (d *Directory) WasDeleted(id tenant.ID) bool {
 	return r.Key != "" && !decode(r.Value).exists()
 }
 
+// SignedUpAt returns the time of Tenant.NoteSignUp in Unix milliseconds, also after a deletion; 0: there was none. It takes no lock.
+func (d *Directory) SignedUpAt(id tenant.ID) int64 {
+	return decode(d.table.Get(keyOf(id)).Value).get(markSignedUp).stamp
+}
+
 // IDs returns those of all tenants, sorted, and apart from them those of the deleted ones.
 func (d *Directory) IDs() (existing, deleted []tenant.ID) {
 	for r := range d.table.All() {

@@ -36,6 +36,7 @@ const (
 	markName      = "n"
 	markPlan      = "p"
 	markSetting   = "s" // and its key
+	markSignedUp  = "u" // it was no tenant before its birth, unlike one that is imported
 	markWanted    = "w" // and a name, host or other claim that it has lost to another tenant
 	markDisplaced = "x" // and the birth of another tenant that was given this ID; it has its name
 	markAnswered  = "y" // and the birth of a displaced tenant that was deleted; see SharedIDs
@@ -156,7 +157,9 @@ func (list fields) exists() bool {
 
 // ended returns what stays of a deleted tenant. It has no name.
 func (list fields) ended() fields {
-	return slices.DeleteFunc(list, func(f field) bool { return f.name != markBirth && !strings.HasPrefix(f.name, markDisplaced) })
+	return slices.DeleteFunc(list, func(f field) bool {
+		return f.name != markBirth && f.name != markSignedUp && !strings.HasPrefix(f.name, markDisplaced)
+	})
 }
 
 // unanswered returns the births of the deleted tenants that were given the same ID, unless a change has answered that.

@@ -42,6 +42,9 @@ func (t *Tenant) settings() string {
 // Created returns when it has signed up.
 func (t *Tenant) Created() time.Time { return time.UnixMilli(t.fields.get(markBirth).stamp).UTC() }
 
+// NoteSignUp says of a new tenant that it comes from no other directory.
+func (t *Tenant) NoteSignUp() { t.setPlain(markSignedUp, flag(true)) }
+
 // NamedAt returns when it has asked for its name.
 func (t *Tenant) NamedAt() time.Time { return time.UnixMilli(t.fields.get(markName).stamp).UTC() }
 
