@@ -214,6 +214,7 @@ func (op *Op) Run(c *Call) (Response, error) {
 		return nil, err
 	}
 	mistyped, hint := op.mistypedNames(c) // first, because the order makes them known
+	targets := op.targets(c)
 	r, err := op.run(c)
 	if errors.Is(err, store.ErrHeld) {
 		return nil, Busy(store.ErrHeld.Error())
@@ -223,8 +224,8 @@ func (op *Op) Run(c *Call) (Response, error) {
 		}
 		return nil, err
 	}
-	if isConfirmed := len(c.round.Answers) > 0 && len(c.round.Silent) == 0; op.Method != http.MethodGet && !c.dryRun && !isConfirmed && c.Store.IsLeaving() {
-		return nil, &Refusal{http.StatusServiceUnavailable, errors.New("this load balancer has stopped meanwhile, so the others may or may not have the change; repeat it at another one")}
+	if err := op.checkNotOvertaken(c, targets); err != nil {
+		return nil, err
 	}
 	for _, m := range mistyped {
 		if !c.directoryHas(m.name) { // a refresh can have found it

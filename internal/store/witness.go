@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -178,8 +179,7 @@ func (s *Store) leaveToLateDatabase(ctx context.Context, handOver func(ctx conte
 			return true
 		}
 	}
-	if v, _ := s.DatabaseState(); v.Problem != "" {
-		s.opts.Log.Warn().Str("error", v.Problem).Msg("cannot hand over to the database; keep the folder for state, because only it may have the newest orders")
-	}
+	v, _ := s.DatabaseState()
+	s.opts.Log.Warn().Str("error", cmp.Or(v.Problem, "it has not taken all in time")).Msg("cannot hand over to the database; keep the folder for state, because only it may have the newest orders")
 	return false
 }

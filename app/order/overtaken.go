@@ -1,0 +1,41 @@
+package order
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+)
+
+// A change can wait seconds for a silent load balancer. This file keeps it from being confirmed if a stop or a reload has come between.
+
+// targets returns the service and the domain that a change names, as far as they exist now.
+func (op *Op) targets(c *Call) (list []string) {
+	for _, p := range op.Params {
+		switch {
+		case op.Method == http.MethodGet:
+		case p.Name == "service" && c.Param(p) != "" && c.checkService(c.Param(p)) == nil:
+			list = append(list, "service "+c.Param(p))
+		case p.Name == "to" && c.Param(p) != "" && slices.Contains(c.domainNames(), c.Param(p)):
+			list = append(list, "domain "+c.Param(p))
+		}
+	}
+	return list
+}
+
+// checkNotOvertaken is for a change that has succeeded. before has its targets at its beginning.
+func (op *Op) checkNotOvertaken(c *Call, before []string) error {
+	if op.Method == http.MethodGet || c.dryRun {
+		return nil
+	}
+	isLacking := len(c.round.Silent) > 0
+	if isLacking && c.State() == Stopping || (isLacking || len(c.round.Answers) == 0) && c.Store.IsLeaving() {
+		return &Refusal{http.StatusServiceUnavailable, errors.New("this process has stopped meanwhile, so the change may or may not last; repeat it")}
+	}
+	for _, target := range before {
+		if !slices.Contains(op.targets(c), target) {
+			return conflict(fmt.Errorf(`a reload has removed %s meanwhile, so the change has no effect; repeat it with the new name, and see "jetway orders"`, target))
+		}
+	}
+	return nil
+}
