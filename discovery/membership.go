@@ -68,6 +68,7 @@ type sourceState struct {
 	runs      uint64
 	failures  uint64
 	problem   error     // of the last run
+	hadList   bool      // before its settings changed
 	goodAt    time.Time // when the source last found something; zero: not yet
 }
 
@@ -97,7 +98,7 @@ func (m *Membership) Configure(dns DNSConfig, sources []Source) {
 			if old := m.sources[i]; reflect.DeepEqual(old.source, source) {
 				s = old
 			} else {
-				s.found = old.found
+				s.found, s.hadList = old.found, old.hadList || !old.goodAt.IsZero()
 			}
 		} else if l, ok := m.inherited[s.name]; ok {
 			s.found, s.inherited = Found{Members: l.Members, Announced: l.Announced, Peers: l.Peers, Zone: l.Zone}, true

@@ -3,6 +3,7 @@ package discovery
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -314,5 +315,20 @@ func TestInheritedListIsSaved(t *testing.T) {
 	m.saveLists(stopped)
 	if got := m.savedLists()["exec a"].Members; len(got) != 1 || got[0].ID != "new" {
 		t.Errorf("saved: %v", got)
+	}
+}
+
+func TestChangedSourceGetsNoOlderList(t *testing.T) {
+	m := NewMembership(discoverytest.Router(t), DNSConfig{}, zerolog.Nop())
+	m.StateDir = t.TempDir()
+	text, _ := json.Marshal(map[string]savedList{"exec a": {time.Now(), []balancer.Member{{ID: "old", Domain: "d1", Host: "10.0.0.1", HTTP: 80}}}})
+	os.WriteFile(filepath.Join(m.StateDir, listsFile), text, 0o600)
+	m.Configure(DNSConfig{}, []Source{idleSource("exec a")})
+	m.receive(m.sources[1], Found{})
+	m.Configure(DNSConfig{}, []Source{new(idleSource("exec a"))})
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.useSavedListLocked(m.sources[1]); len(m.sources[1].found.Members) > 0 {
+		t.Error("a removed member is back")
 	}
 }

@@ -66,7 +66,7 @@ func (m *Membership) saveLists(ctx context.Context) {
 
 // useSavedListLocked gives a source without a list the one of the previous process.
 func (m *Membership) useSavedListLocked(s *sourceState) {
-	if !s.goodAt.IsZero() || len(s.found.Members) > 0 {
+	if !s.goodAt.IsZero() || s.hadList || len(s.found.Members) > 0 {
 		return
 	}
 	if l := m.savedLists()[s.name]; time.Since(l.At) < savedListTTL && len(l.Members) > 0 {

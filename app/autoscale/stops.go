@@ -267,6 +267,9 @@ func (s *Scaler) finishStopLocked(c *cluster, st *PendingStop) {
 		what = newResult(decisionRestStopped, "stopped the rest of %s", st.Order.FailedStart)
 	} else {
 		s.fleet.Drain(c.key, st.Member, false)
+		for _, start := range c.saved.Starts { // it can wake the same member again
+			start.OtherMembers = slices.DeleteFunc(start.OtherMembers, func(id string) bool { return id == st.Member })
+		}
 	}
 	s.removeStopLocked(c, st)
 	s.recordDecisionLocked(c, what, fmt.Sprintf("took %s in total", s.now().Sub(st.DrainingSince).Round(100*time.Millisecond)), st.Order.ID, zerolog.InfoLevel)

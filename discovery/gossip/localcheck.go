@@ -92,7 +92,7 @@ func (c *LocalCheck) runOnce(ctx context.Context) error {
 	req.SetRequestURI("http://" + address + c.Path)
 	req.Header.SetUserAgent("jetway-member")
 	req.SetConnectionClose()
-	client := fasthttp.HostClient{Addr: address, Dial: dial, ReadBufferSize: localCheckHeaderBytes, StreamResponseBody: true, MaxIdemponentCallAttempts: 1}
+	client := fasthttp.HostClient{Addr: address, Dial: dial, DisablePathNormalizing: true, ReadBufferSize: localCheckHeaderBytes, StreamResponseBody: true, MaxIdemponentCallAttempts: 1}
 	deadline, _ := ctx.Deadline()
 	err := client.DoDeadline(&req, &resp, deadline)
 	if errors.Is(err, fasthttp.ErrTimeout) {

@@ -13,7 +13,7 @@ import (
 
 // Exec is the Source of members that a command prints.
 type Exec struct {
-	// name in logs and metrics; must be unique
+	// name in logs and metrics; must be unique. A source with a new name begins without members, so set it before the program can change
 	Name string `key:"name" is:"name" missing:"the program"`
 	// program and arguments; Jetway runs it in the directory of this file, without a shell
 	Command []string `key:"command,required"`
