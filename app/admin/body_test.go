@@ -104,6 +104,8 @@ func TestJSONBodies(t *testing.T) {
 	}
 	f("GET /tenants", `{"top":"all"}`, 422, "top")
 	f("GET /usage?tenant=a%", "", 422, "tenant")
+	f("GET /usage?x=1;tenant=a", "", 422, "tenant")
+	f("POST /reload", "--b\r\nContent-Disposition: form-data; name=\"dry_run\"\r\n\r\n1\r\n--b--", 422, "dry_run")
 	f("POST /reload", "dry_run=true", 422, "dry_run")
 	f("POST /blocks?address=192.0.2.1", "tenant=a", 422, "tenant")
 	f("POST /reload", `{"dryrun":true}`, 422, "dryrun")
@@ -137,6 +139,8 @@ func TestEmptyChoice(t *testing.T) {
 	f(advance, `{"tenants":[],"percent":5}`, accepted)
 	f(advance+"?percent=0&plans=gold", "", accepted)
 	f("/blocks?address=192.0.2.1&tenant=", "", `"field": "tenant"`)
+	f("/cache/purge?tenant=a,b", "", "one at a time")
+	f("/cache/purge?host=a.test,b.test", "", "one at a time")
 	f("/blocks/end", `{"address":"192.0.2.1","tenant":""}`, `"field": "tenant"`)
 	f("/blocks", `{"address":"192.0.2.1","tenant":null}`, `"count": 1`)
 	if w := s.do(request("DELETE", "/api/v1/tenants/acme?id=")); !strings.Contains(w.Body.String(), `"field": "id"`) {

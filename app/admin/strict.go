@@ -99,7 +99,8 @@ func (r *route) readBody(req *http.Request, query url.Values) (body requestBody,
 func (r *route) checkForm(text string, query url.Values) error {
 	form, _ := url.ParseQuery(text) // any other text is ignored too
 	for _, name := range []string{dryRunParameter, "tenant"} {
-		if form.Has(name) && !query.Has(name) && indexOf(r.query, name) >= 0 {
+		isPart := strings.Contains(text, `form-data; name="`+name+`"`)
+		if (form.Has(name) || isPart) && !query.Has(name) && indexOf(r.query, name) >= 0 {
 			return &order.FieldError{Field: name, Err: fmt.Errorf("%s is in a form; expected it in the query, or in a JSON body", quote(name))}
 		}
 	}
@@ -109,9 +110,11 @@ func (r *route) checkForm(text string, query url.Values) error {
 // checkFilters refuses a known parameter that is malformed. Without it, the response could have the bills of all tenants.
 func (r *route) checkFilters(raw string) error {
 	for pair := range strings.SplitSeq(raw, "&") {
-		name, _, _ := strings.Cut(pair, "=")
-		if _, err := url.ParseQuery(pair); err != nil && indexOf(r.query, name) >= 0 {
-			return &order.FieldError{Field: name, Err: fmt.Errorf("parameter %s is malformed; expected %%25 for a percent sign, and %%3B for a semicolon", quote(name))}
+		_, err := url.ParseQuery(pair)
+		for part := range strings.SplitSeq(pair, ";") {
+			if name, _, _ := strings.Cut(part, "="); err != nil && indexOf(r.query, name) >= 0 {
+				return &order.FieldError{Field: name, Err: fmt.Errorf("parameter %s is malformed; expected %%25 for a percent sign, and %%3B for a semicolon", quote(name))}
+			}
 		}
 	}
 	return nil

@@ -148,3 +148,11 @@ func TestSocketOfTheFileDecides(t *testing.T) {
 		}
 	}
 }
+
+func TestEmptyVariablesOfScripts(t *testing.T) {
+	var out strings.Builder
+	code := execute([]string{"move", "", "--to", "v2", "--admin", ""}, &out, &out)
+	if code != 2 || !strings.Contains(out.String(), "the name is empty") || !strings.Contains(out.String(), "--admin is empty") {
+		t.Errorf("%d: %s", code, &out)
+	}
+}

@@ -51,7 +51,7 @@ Without a tenant, it shows the progress of all moves.`,
 		case !isCutover && (given("drain", "timeout", "without") || dash > 0 && len(args) > 1):
 			return errors.New("a command, --drain, --timeout and --without are only for --cutover")
 		case !isCutover:
-			return cobra.MaximumNArgs(1)(c, args)
+			return optionalName(c, args)
 		case to == "" || given("undo", "stay") || dash != 1 && (dash >= 0 || len(args) != 1):
 			return errors.New("expected TENANT --to DOMAIN --cutover -- COMMAND, without --undo and --stay")
 		case dash == len(args):

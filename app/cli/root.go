@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -181,6 +182,9 @@ func markUsageErrors(c *cobra.Command) {
 			if err := missingValue(c.Flags()); err != nil {
 				return &usageError{err, c.CommandPath()}
 			}
+			if f := c.Flags().Lookup("admin"); f != nil && f.Changed && f.Value.String() == "" {
+				fmt.Fprintln(c.ErrOrStderr(), "warning: --admin is empty, so this is for the Jetway on this machine")
+			}
 			if err := check(c, args); err != nil {
 				return &usageError{err, c.CommandPath()}
 			}
@@ -210,6 +214,14 @@ func missingValue(flags *pflag.FlagSet) (err error) {
 		}
 	})
 	return err
+}
+
+// optionalName accepts one name that is not empty, or none.
+func optionalName(c *cobra.Command, args []string) error {
+	if slices.Contains(args, "") {
+		return errors.New("the name is empty")
+	}
+	return cobra.MaximumNArgs(1)(c, args)
 }
 
 // noArguments refuses positional arguments. If the command has subcommands, the

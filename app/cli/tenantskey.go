@@ -188,7 +188,7 @@ func notShownError(err error) error {
 func tenantsKeyList() *cobra.Command {
 	var file string
 	var output outputFormat
-	c := &cobra.Command{Use: "list [TENANT]", Short: "Show the keys, without their secrets", Args: cobra.MaximumNArgs(1),
+	c := &cobra.Command{Use: "list [TENANT]", Short: "Show the keys, without their secrets", Args: optionalName,
 		Long: "Shows the keys of the store or the keys file; as JSON, one per line. The ID of\na key is the beginning of its SHA-256. A key that has ended does not work, even if\nan older file lists it.", Example: "  jetway tenants key list acme.com"}
 	configFlag(c, &file)
 	outputFlag(c, &output)
@@ -250,7 +250,8 @@ there is a keys file, the command also removes the key there, even if Jetway
 does not run.
 
 Name the key by its ID, or by its whole SHA-256. With "-", the command
-reads the key itself from standard input.`,
+reads the key itself from standard input. A token with the scope "tenants"
+needs the whole SHA-256, which "jetway tenants key list NAME -o json" shows.`,
 		Example: "  jetway tenants key revoke 9f86d081884c\n  jetway tenants key revoke - < leaked.txt"}
 	c.Args = func(_ *cobra.Command, args []string) error {
 		if len(args) != 1 || args[0] != "-" && (len(args[0]) < keyIDMin || len(args[0]) > 64 || strings.Trim(strings.ToLower(args[0]), "0123456789abcdef") != "") {

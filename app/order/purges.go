@@ -77,6 +77,8 @@ func purgeCache(c *Call, in *struct {
 		return nil, errors.New("expected a tenant, a host or a prefix, or else all")
 	case max(len(p.Tenant), len(p.Host), len(p.Prefix)) > purgeTextMax:
 		return nil, fmt.Errorf("a condition is too long; expected at most %d characters", purgeTextMax)
+	case strings.Contains(p.Tenant+p.Host, ","):
+		return nil, errors.New("there are several tenants or hosts; expected one at a time")
 	case strings.ContainsAny(p.Host, "/* ") || strings.Contains(p.Host, ":") && !strings.HasSuffix(p.Host, "]"):
 		return nil, fmt.Errorf("%s is no host name; expected one such as shop.example.com, without scheme, port and path", text.Quote(p.Host))
 	case p.Prefix != "" && p.Prefix[0] != '/' || strings.HasSuffix(p.Prefix, "*"):

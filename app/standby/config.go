@@ -9,7 +9,7 @@ import (
 type Config struct {
 	// address for connections from peers, with TLS
 	Listen string `key:"listen,required,restart" is:"IP:port"`
-	// the address that peers connect to, announced by gossip; empty: listen
+	// the address that peers connect to, announced by gossip; empty: listen. If that is 0.0.0.0 and `peers` lacks the own address, a rebuilt peer needs `jetway peers forget`
 	Advertise string `key:"advertise,restart" is:"IP:port"`
 	// peers that gossip does not announce; it is enough if one of two peers lists the other. Only these connect anew while gossip fails, as after an upgrade
 	Peers []string `key:"peers,restart" is:"host:port"`

@@ -1,6 +1,7 @@
 package standby
 
 import (
+	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -28,6 +29,9 @@ func newPeerTLS(cfg *Config) (*tls.Config, error) {
 
 // handshakeError blames the keys only if the other side has said something.
 func handshakeError(err error) error {
+	if errors.Is(err, context.Canceled) {
+		return err
+	}
 	if e, is := errors.AsType[net.Error](err); is && e.Timeout() {
 		return fmt.Errorf("the handshake has got no answer (the peer hangs, or the network drops large packets): %w", err)
 	}

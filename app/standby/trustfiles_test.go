@@ -221,7 +221,7 @@ func TestLinkEndsWithItsAuthority(t *testing.T) {
 }
 
 func TestSilenceDoesNotBlameTheKey(t *testing.T) {
-	for err, want := range map[error]bool{os.ErrDeadlineExceeded: false, context.DeadlineExceeded: false, io.EOF: true} {
+	for err, want := range map[error]bool{os.ErrDeadlineExceeded: false, context.DeadlineExceeded: false, context.Canceled: false, io.EOF: true} {
 		if got := handshakeError(err); errors.Is(got, errUntrusted) != want {
 			t.Error(got)
 		}

@@ -20,7 +20,7 @@ import (
 
 // ForwardAuth lets a service decide about each request.
 type ForwardAuth struct {
-	// the address that Jetway asks with GET; 2xx lets the request pass. The system resolves its name, so `timeout` must be longer
+	// the address that Jetway asks with GET; 2xx lets the request pass. Unlike those of members, malformed responses are not corrected, and a second one can pass for the next. The system resolves its name, so `timeout` must be longer
 	// than that of resolv.conf, or a silent first name server fails new connections
 	URL string `key:"url,optional" is:"URL" query:"named"`
 	// in place of `url`: a domain whose members Jetway asks, with its health checks and retries
