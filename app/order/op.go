@@ -214,7 +214,7 @@ func (op *Op) Run(c *Call) (Response, error) {
 		return nil, err
 	}
 	mistyped, hint := op.mistypedNames(c) // first, because the order makes them known
-	targets := op.targets(c)
+	targets, state := op.targets(c), c.State()
 	r, err := op.run(c)
 	if errors.Is(err, store.ErrHeld) {
 		return nil, Busy(store.ErrHeld.Error())
@@ -224,7 +224,7 @@ func (op *Op) Run(c *Call) (Response, error) {
 		}
 		return nil, err
 	}
-	if err := op.checkNotOvertaken(c, targets); err != nil {
+	if err := op.checkNotOvertaken(c, targets, state); err != nil {
 		return nil, err
 	}
 	for _, m := range mistyped {

@@ -7,7 +7,7 @@ import (
 	"slices"
 )
 
-// A change can wait seconds for a silent load balancer. This file keeps it from being confirmed if a stop or a reload has come between.
+// A change can wait seconds for a silent load balancer. This file keeps it from being confirmed if a stop, an upgrade or a reload has come between.
 
 // targets returns the service and the domain that a change names, as far as they exist now.
 func (op *Op) targets(c *Call) (list []string) {
@@ -23,14 +23,17 @@ func (op *Op) targets(c *Call) (list []string) {
 	return list
 }
 
-// checkNotOvertaken is for a change that has succeeded. before has its targets at its beginning.
-func (op *Op) checkNotOvertaken(c *Call, before []string) error {
+// checkNotOvertaken is for a change that has succeeded. before and was are from its beginning.
+func (op *Op) checkNotOvertaken(c *Call, before []string, was State) error {
 	if op.Method == http.MethodGet || c.dryRun {
 		return nil
 	}
 	isLacking := len(c.round.Silent) > 0
 	if isLacking && c.State() == Stopping || (isLacking || len(c.round.Answers) == 0) && c.Store.IsLeaving() {
 		return &Refusal{http.StatusServiceUnavailable, errors.New("this process has stopped meanwhile, so the change may or may not last; repeat it")}
+	}
+	if isLacking && len(before) > 0 && was != Upgrading && c.State() == Upgrading {
+		return &Refusal{http.StatusServiceUnavailable, fmt.Errorf("an upgrade has come between, so the change counts only if the new process still has %s; repeat it", before[0])}
 	}
 	for _, target := range before {
 		if !slices.Contains(op.targets(c), target) {

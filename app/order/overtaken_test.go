@@ -44,4 +44,5 @@ func TestOvertakenChangeIsNotConfirmed(t *testing.T) {
 	f(http.StatusConflict, func(c *Call) { route(c, "shop", "web") })
 	f(http.StatusConflict, func(c *Call) { route(c, "app", "v2") })
 	f(http.StatusServiceUnavailable, func(c *Call) { c.State = func() State { return Stopping } })
+	f(http.StatusServiceUnavailable, func(c *Call) { c.State = func() State { return Upgrading } })
 }
