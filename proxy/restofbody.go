@@ -36,9 +36,10 @@ func (u *upload) finish(w *response, memberCloses bool) fault {
 		}
 		w.conn.readClock()
 		switch since, waits := u.lastSent(); {
-		case memberCloses && !hasClosed && since >= lingerIdle && u.awaitsClient.Load() && !u.mc.isUsable():
+		case memberCloses && !hasClosed && since >= lingerIdle && u.awaitsClient.Load() && !u.mc.dropStrayInput():
 			hasClosed, responds = true, true
-			if half, ok := w.conn.stream.Conn.(interface{ CloseWrite() error }); ok && w.conn.carrier == nil {
+			// Below TLS: a client that closes with an unread alert sends a reset, and so drops the end of its upload.
+			if half, ok := w.conn.socket.(interface{ CloseWrite() error }); ok && w.conn.carrier == nil {
 				half.CloseWrite() // after an error, the sender fails too
 			}
 		case since < patience:
@@ -54,6 +55,14 @@ func (u *upload) finish(w *response, memberCloses bool) fault {
 		return cmp.Or(u.fault, bodyTimeout)
 	}
 	return noFault
+}
+
+// dropStrayInput drops what a member has sent after its last response, such as a line end.
+func (mc *memberConn) dropStrayInput() (isOpen bool) {
+	if c := mc.tcpConn(); c != nil {
+		tcp.DiscardInput(c)
+	}
+	return mc.isUsable()
 }
 
 // lastSent is tcp.LastSent while there is a sender. For a Unix socket the kernel does not tell, but its buffer is small.
@@ -76,9 +85,7 @@ func (u *upload) discardWhenSent(mc *memberConn) {
 		since, waits := tcp.LastSent(mc.tcpConn())
 		return waits && since < patience
 	}
-	if c := mc.tcpConn(); c != nil {
-		tcp.DiscardInput(c) // such as a stray line end, for which the kernel would drop the rest with a reset
-	}
+	mc.dropStrayInput() // for that, the kernel would drop the rest with a reset
 	if r.flight.shard == nil || !r.flight.writes || !isSending() {
 		mc.discard()
 		return

@@ -204,7 +204,9 @@ func Silent(fd uintptr) bool {
 // client may then drop the response.
 func DiscardInput(c net.Conn) {
 	d, raw := Direct(c)
-	if raw == nil {
+	if own, is := c.(*direct); is {
+		raw = own.raw
+	} else if raw == nil {
 		return
 	}
 	d.SetReadDeadline(time.Time{}) // with a deadline in the past, Read would not look at the socket
