@@ -39,7 +39,7 @@ func (m *Membership) saveLists(ctx context.Context) {
 		m.mu.Lock()
 		for _, s := range m.sources {
 			if l, ok := before[s.name]; ok && s.goodAt.IsZero() { // it has not returned a list yet
-				if s.inherited && len(s.found.Members) > 0 { // the previous process may not have saved that one yet
+				if s.hadList || s.inherited && len(s.found.Members) > 0 { // the previous process may not have saved that one yet
 					l.Members = s.found.Members
 				}
 				lists[s.name] = l

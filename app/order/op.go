@@ -214,7 +214,10 @@ func (op *Op) Run(c *Call) (Response, error) {
 		return nil, err
 	}
 	mistyped, hint := op.mistypedNames(c) // first, because the order makes them known
-	targets, state := op.targets(c), c.State()
+	targets := op.targets(c)
+	if len(targets) > 0 && c.State() == Upgrading { // the new process can have other names, and has checked only the orders so far
+		return nil, Busy("Jetway is being upgraded;")
+	}
 	r, err := op.run(c)
 	if errors.Is(err, store.ErrHeld) {
 		return nil, Busy(store.ErrHeld.Error())
@@ -224,7 +227,7 @@ func (op *Op) Run(c *Call) (Response, error) {
 		}
 		return nil, err
 	}
-	if err := op.checkNotOvertaken(c, targets, state); err != nil {
+	if err := op.checkNotOvertaken(c, targets); err != nil {
 		return nil, err
 	}
 	for _, m := range mistyped {

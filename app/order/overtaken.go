@@ -23,8 +23,8 @@ func (op *Op) targets(c *Call) (list []string) {
 	return list
 }
 
-// checkNotOvertaken is for a change that has succeeded. before and was are from its beginning.
-func (op *Op) checkNotOvertaken(c *Call, before []string, was State) error {
+// checkNotOvertaken is for a change that has succeeded. before has its targets at its beginning.
+func (op *Op) checkNotOvertaken(c *Call, before []string) error {
 	if op.Method == http.MethodGet || c.dryRun {
 		return nil
 	}
@@ -32,7 +32,7 @@ func (op *Op) checkNotOvertaken(c *Call, before []string, was State) error {
 	if isLacking && c.State() == Stopping || (isLacking || len(c.round.Answers) == 0) && c.Store.IsLeaving() {
 		return &Refusal{http.StatusServiceUnavailable, errors.New("this process has stopped meanwhile, so the change may or may not last; repeat it")}
 	}
-	if isLacking && len(before) > 0 && was != Upgrading && c.State() == Upgrading {
+	if isLacking && len(before) > 0 && c.State() == Upgrading {
 		return &Refusal{http.StatusServiceUnavailable, fmt.Errorf("an upgrade has come between, so the change counts only if the new process still has %s; repeat it", before[0])}
 	}
 	for _, target := range before {

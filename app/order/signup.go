@@ -259,9 +259,7 @@ func createTenant(c *Call, in *struct {
 		if t, err = w.Create(name, tenant.ID(in.ID), in.Call); err != nil {
 			return err
 		}
-		if in.ID == 0 {
-			t.NoteSignUp()
-		}
+		t.NoteSignUp()
 		return in.apply(c, t)
 	}, func(b *store.Batch) {
 		if !isRepeat {

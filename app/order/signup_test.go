@@ -336,8 +336,10 @@ func TestStateOnlyWithItsTenant(t *testing.T) {
 func TestOnlyASignUpIsKnownToBeNew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, a, b := pair(t)
-		mustRun(t, a, "POST /tenants", "name=old id=1")
-		id := tenant.ID(mustRun(t, a, "POST /tenants", "name=new").(*TenantResult).ID)
+		if err := a.changeStored(func(w *stored.Draft) error { _, err := w.Create("imported", 1, ""); return err }, nil, nil); err != nil {
+			t.Fatal(err)
+		}
+		id := tenant.ID(mustRun(t, a, "POST /tenants", "name=new id=2").(*TenantResult).ID)
 		mustRun(t, a, "DELETE /tenants/{tenant}", "tenant=new")
 		if b.Stored.SignedUpAt(1) != 0 || b.Stored.SignedUpAt(id) == 0 || !b.Stored.WasDeleted(id) {
 			t.Errorf("they have signed up at %d and %d", b.Stored.SignedUpAt(1), b.Stored.SignedUpAt(id))
