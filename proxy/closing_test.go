@@ -3,6 +3,7 @@ package proxy
 import (
 	"bufio"
 	"context"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -100,5 +101,22 @@ func TestClientStopsUploadAtLastResponse(t *testing.T) {
 	c.Write(make([]byte, 2000000-1))
 	if n := <-got; n != 2000000 {
 		t.Errorf("after the pause, the member has got %d bytes", n)
+	}
+}
+
+func TestReloadKeepsListenersWithAnyPortApart(t *testing.T) {
+	t.Parallel()
+	var cfg Config
+	p := startProxy(t, func(c *Config) {
+		c.Listeners = append(c.Listeners, ListenerConfig{Name: "inner", Address: "127.0.0.1:0", PublicPort: 81})
+		cfg = *c
+	})
+	before := fmt.Sprint(p.Addresses())
+	commit, _, err := p.Prepare(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if commit(); fmt.Sprint(p.Addresses()) != before {
+		t.Errorf("the addresses are %v, and were %s", p.Addresses(), before)
 	}
 }

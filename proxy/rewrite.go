@@ -25,7 +25,7 @@ func (a *attempt) withClientOrigin(url []byte) []byte {
 		return url
 	}
 	toHTTPS := len(url) > 8 && http1.EqualFold(url[:8], "https://") && (!a.endpoint.TLS || r.filters.NewHost() != nil && a.requestsAgain(rest))
-	switch port := r.config.HTTPSPort(); {
+	switch port := cmp.Or(r.config.HTTPSPort(r.decision.Cluster.Config.Listeners...), r.config.HTTPSPort()); {
 	case r.clientUsesHTTPS():
 		return slices.Concat([]byte("https://"), r.head.RawHost, rest)
 	case toHTTPS && port != 0: // with http, the client would request the same URL again
@@ -140,7 +140,7 @@ func (a *attempt) hidesClientPort(port string, secure bool, rest []byte) bool {
 			return true
 		}
 	}
-	onlyScheme := port == clientPort || full == defaultPort(secure) && clientPort == ""
+	onlyScheme := port == clientPort || clientPort == "" && (full == defaultPort(secure) || port == defaultPort(r.clientUsesHTTPS()))
 	return onlyScheme && secure == a.endpoint.TLS && secure != r.clientUsesHTTPS() && !a.requestsAgain(rest)
 }
 

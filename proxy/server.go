@@ -395,7 +395,10 @@ func (s *Server) Prepare(cfg Config) (commit, abort func(), err error) {
 		s.mu.Unlock()
 	}
 	for _, lc := range cfg.allListeners() {
-		i := slices.IndexFunc(s.listeners, func(l *listener) bool { return l.state.Load().Address == lc.Address })
+		i := slices.IndexFunc(s.listeners, func(l *listener) bool {
+			st := l.state.Load()
+			return st.Address == lc.Address && (st.Name == lc.Name || !strings.HasSuffix(lc.Address, ":0")) // several can have any free port
+		})
 		if i < 0 {
 			added = append(added, &listener{})
 			next = append(next, added[len(added)-1])

@@ -132,6 +132,7 @@ func TestRewrite(t *testing.T) {
 	loc("a.test", "http://127.0.0.1:9763/x", "http://a.test/x")
 	f("127.0.0.1:8243", "Location", "http://127.0.0.1:8243/x", "https://127.0.0.1:8243/x", true)
 	f("a.test", "Location", "http://a.test:80/x", "https://a.test/x", true)
+	f("a.test", "Location", "http://a.test:443/x", "https://a.test/x", true)
 	member.HTTP, member.HTTPS = 80, 443
 	listeners = []ListenerConfig{{PublicPort: 8280}, {PublicPort: 8243, TLS: &TLSConfig{}}}
 	loc("a.test:8280", "http://a.test/x", "http://a.test:8280/x")

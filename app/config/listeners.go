@@ -113,17 +113,11 @@ func addressesConflict(a, b string) bool {
 	if portA != portB || portA == 0 {
 		return false
 	}
-	return hostA == hostB || includesHost(hostA, hostB) || includesHost(hostB, hostA)
+	return hostA == hostB || isAnyHost(hostA) || isAnyHost(hostB)
 }
 
-// includesHost reports whether wide includes the address other.
-func includesHost(wide, other string) bool {
-	if wide == "" || wide == "::" {
-		return true
-	}
-	a, err := netip.ParseAddr(other)
-	return wide == "0.0.0.0" && (other == "" || err != nil || a.Is4())
-}
+// isAnyHost reports whether a listener gets the connections to all addresses. That with 0.0.0.0 has IPv6 too.
+func isAnyHost(host string) bool { return host == "" || host == "::" || host == "0.0.0.0" }
 
 // isLoopback reports whether a listen address is reachable only from this host.
 func isLoopback(address string) bool {

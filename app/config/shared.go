@@ -192,7 +192,7 @@ func comparedAddress(address string, virtual netip.Addr) string {
 		return ""
 	}
 	host, port, _ := splitHostPort(address)
-	if host == virtual.String() || includesHost(host, virtual.String()) {
+	if host == virtual.String() || isAnyHost(host) && (host != "0.0.0.0" || virtual.Is4()) { // as peers of earlier releases have it
 		return fmt.Sprint("virtual address:", port)
 	}
 	return fmt.Sprint("own address:", port)
