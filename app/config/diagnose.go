@@ -160,6 +160,10 @@ func (s *syntaxError) explain(p Problem) (what, expected string) {
 		return "this line is a code fence of Markdown", "the file without it"
 	case strings.HasPrefix(s.parserMessage, "exceeded max depth"):
 		return "sections and lists are nested too deep", "fewer levels"
+	case s.parserMessage == "found invalid Unicode character escape code":
+		return `a \u here is no whole character`, "the character itself"
+	case s.parserMessage == "found incompatible YAML document":
+		return "this version of YAML cannot be named", "the file without the line %YAML"
 	case strings.Contains(s.parserMessage, "tab character"):
 		return "there is a tab in the indentation", "spaces"
 	case s.insideBrackets() && strings.Contains(line, "${"):

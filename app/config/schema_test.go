@@ -221,7 +221,7 @@ func TestEditorSchema(t *testing.T) {
 			return map[string]any{"type": "object"}
 		case k.kind.name == "number or section":
 			return map[string]any{"type": []string{"integer", "string", "object"}}
-		case k.kind.name == "text or list":
+		case k.kind.name == "text or list", k.kind.name == "status codes":
 			return map[string]any{"type": []string{"string", "number", "array"}}
 		case k.kind.read != nil: // balance
 			return map[string]any{"anyOf": []any{map[string]any{"enum": names[:len(names)-1]}, map[string]any{"type": []string{"string", "object"}}}}
@@ -231,15 +231,21 @@ func TestEditorSchema(t *testing.T) {
 		case k.kind.name == "release":
 			text = map[string]any{"anyOf": []any{map[string]any{"enum": releaseWords()}, map[string]any{"type": "number"}, map[string]any{"type": "string", "pattern": `^v?\d+\.\d+(\.\d+)?$`}}}
 		case words != "":
-			text = map[string]any{"enum": strings.Split(strings.ToLower(words), ",")}
+			list := strings.Split(strings.ToLower(words), ",")
+			anyCase := regexp.MustCompile(`[a-z]`).ReplaceAllStringFunc(strings.Join(list, "|"), func(c string) string { return "[" + c + strings.ToUpper(c) + "]" })
+			forms := []any{map[string]any{"enum": list}, map[string]any{"type": "string", "pattern": `\$\{|^(` + anyCase + `)$`}}
+			if slices.Contains(list, "off") { // Helm reads it as false
+				forms = append(forms, map[string]any{"const": false})
+			}
+			return map[string]any{"anyOf": forms}
 		case k.kind.name == "number" && k.field.Type.Kind() != reflect.Float64, k.kind.name == "port":
 			text = number("integer")
 		case k.kind.name == "number", k.kind.name == "rate":
 			text = map[string]any{"type": "number"}
 		case k.kind.name == "duration":
-			text = map[string]any{"type": "string", "pattern": `^([0-9.]+ ?[A-Za-z]+ ?)+$`}
+			text = map[string]any{"type": []string{"string", "integer"}, "minimum": 0, "maximum": 0, "pattern": `^([0-9.]+ ?[A-Za-z]+ ?)+$`}
 		case k.kind.name == "size":
-			text = map[string]any{"type": "string", "pattern": `^[0-9.]+ ?([KMGTkmgt]i?[Bb]|[KMGT]i|B)$`}
+			text = map[string]any{"type": []string{"string", "integer"}, "minimum": 0, "maximum": 0, "pattern": `^[0-9.]+ ?([KMGTkmgt]i?[Bb]|[KMGT]i|B)$`}
 		case k.kind.name == "percentage":
 			text = map[string]any{"type": "string", "pattern": `^[0-9.]+%$`}
 		default:

@@ -253,7 +253,7 @@ func TestCanaryWhosePodsEnd(t *testing.T) {
 	for main, want := range map[string]string{"a": "a", "empty": "old"} {
 		w := newWorld(t)
 		for _, name := range []string{"old", "empty"} {
-			put(t, &w.Services, `{"metadata": {"namespace": "ns", "name": "`+name+`"}, "spec": {"ports": [{"port": 80}]}}`)
+			put(t, &w.Services, `{"metadata": {"namespace": "ns", "name": %q}, "spec": {"ports": [{"port": 80}]}}`, name)
 		}
 		put(t, &w.Slices, `{"metadata": {"namespace": "ns", "name": "old", "labels": {"kubernetes.io/service-name": "old"}}, "addressType": "IPv4",
 			"ports": [{"port": 80}], "endpoints": [{"addresses": ["192.0.2.5"], "conditions": {"ready": false, "serving": true, "terminating": true}}]}`)

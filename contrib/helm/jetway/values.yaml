@@ -4,6 +4,7 @@
 #image:
 
 # This is loadbalancer.conf, see docs/configuration.md. Helm adds your keys to these.
+# Put the values of headers in quotes, or Helm changes off to false and 1.10 to 1.1.
 config:
   loadbalancer:
     name: "${HOSTNAME}"                     # the name of the pod
