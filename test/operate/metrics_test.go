@@ -193,8 +193,13 @@ func TestLogs(t *testing.T) {
 	}
 	s.Signal(syscall.SIGUSR1)
 	harness.Eventually(t, "the log opened again", func() bool { _, err := os.Stat(access); return err == nil })
-	s.ask(t, "GET /second HTTP/1.1\r\nHost: "+host+"\r\n\r\n")
-	harness.Eventually(t, "a line in the new file", holds(access, "/second"))
+	for i := 0; !holds(access, "/second")(); i++ { // the file exists a moment before it gets the lines, but none may be lost
+		path := fmt.Sprintf("/second%d ", i)
+		s.ask(t, "GET "+path+"HTTP/1.1\r\nHost: "+host+"\r\n\r\n")
+		harness.Eventually(t, "a line in the new file, or one of the first in the old one", func() bool {
+			return holds(access, path)() || i < 3 && holds(access+".1", path)()
+		})
+	}
 	run(t, 0, "drain", "w1", "--admin", s.Admin)
 	harness.Eventually(t, "the audit log tells who did what", holds(audit, `"path":"/api/v1/members/w1/drain","status":200`))
 	// A reload changes the format. Another one switches the log off.
