@@ -176,3 +176,9 @@ func StateDir(path string) string {
 		}
 	}
 }
+
+// HasFileChanged reports whether the file now has another text, or cannot be read.
+func (c *Config) HasFileChanged() bool {
+	now, err := readFileMax(c.File, yamlSizeMax)
+	return err != nil || !bytes.Equal(now, c.text)
+}

@@ -215,7 +215,7 @@ func (op *Op) Run(c *Call) (Response, error) {
 	}
 	mistyped, hint := op.mistypedNames(c) // first, because the order makes them known
 	targets := op.targets(c)
-	if len(targets) > 0 && c.State() == Upgrading { // the new process can have other names, and has checked only the orders so far
+	if len(targets) > 0 && c.mayGetOtherNames() {
 		return nil, Busy("Jetway is being upgraded;")
 	}
 	r, err := op.run(c)

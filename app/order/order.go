@@ -75,6 +75,8 @@ type Env struct {
 
 	// State says whether the process takes orders.
 	State func() State
+	// HasFileChanged reports whether a new process would get another configuration.
+	HasFileChanged func() bool
 	// Held returns the held requests of this load balancer and its peers, by tenant.
 	Held func(context.Context) map[string]int
 	// DirectoryConfig says where the tenants are.

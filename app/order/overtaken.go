@@ -32,7 +32,7 @@ func (op *Op) checkNotOvertaken(c *Call, before []string) error {
 	if isLacking && c.State() == Stopping || (isLacking || len(c.round.Answers) == 0) && c.Store.IsLeaving() {
 		return &Refusal{http.StatusServiceUnavailable, errors.New("this process has stopped meanwhile, so the change may or may not last; repeat it")}
 	}
-	if isLacking && len(before) > 0 && c.State() == Upgrading {
+	if isLacking && len(before) > 0 && c.mayGetOtherNames() {
 		return &Refusal{http.StatusServiceUnavailable, fmt.Errorf("an upgrade has come between, so the change counts only if the new process still has %s; repeat it", before[0])}
 	}
 	for _, target := range before {
@@ -42,3 +42,6 @@ func (op *Op) checkNotOvertaken(c *Call, before []string) error {
 	}
 	return nil
 }
+
+// mayGetOtherNames reports whether a new process is starting with a changed file. It checks its names only against the orders so far.
+func (e *Env) mayGetOtherNames() bool { return e.State() == Upgrading && e.HasFileChanged() }

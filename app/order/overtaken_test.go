@@ -44,5 +44,9 @@ func TestOvertakenChangeIsNotConfirmed(t *testing.T) {
 	f(http.StatusConflict, func(c *Call) { route(c, "shop", "web") })
 	f(http.StatusConflict, func(c *Call) { route(c, "app", "v2") })
 	f(http.StatusServiceUnavailable, func(c *Call) { c.State = func() State { return Stopping } })
-	f(http.StatusServiceUnavailable, func(c *Call) { c.State = func() State { return Upgrading } })
+	for hasChanged, want := range map[bool]int{false: http.StatusOK, true: http.StatusServiceUnavailable} {
+		f(want, func(c *Call) {
+			c.State, c.HasFileChanged = func() State { return Upgrading }, func() bool { return hasChanged }
+		})
+	}
 }
