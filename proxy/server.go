@@ -397,7 +397,9 @@ func (s *Server) Prepare(cfg Config) (commit, abort func(), err error) {
 	for _, lc := range cfg.allListeners() {
 		i := slices.IndexFunc(s.listeners, func(l *listener) bool {
 			st := l.state.Load()
-			return st.Address == lc.Address && (st.Name == lc.Name || !strings.HasSuffix(lc.Address, ":0")) // several can have any free port
+			staysAs := func(other ListenerConfig) bool { return other.Address == st.Address && other.Name == st.Name }
+			// Several can have port 0.
+			return staysAs(lc) || st.Address == lc.Address && !slices.Contains(next, l) && !slices.ContainsFunc(cfg.Listeners, staysAs)
 		})
 		if i < 0 {
 			added = append(added, &listener{})

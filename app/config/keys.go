@@ -16,7 +16,8 @@ import (
 //	HeaderFields int `key:"header_fields" default:"100" min:"1" max:"10000"`
 //
 // The comment above the field, or else the one behind it, describes the key for
-// users. These are the tags:
+// users. A value that depends on other keys needs a check like checkListeners.
+// These are the tags:
 //
 //   - key is the name in the section around it, with a dot after each section
 //     that has no struct. Options follow after commas. "required" and "restart"

@@ -182,7 +182,7 @@ func TestMalformed(t *testing.T) {
 	f("listener twice", `  timeouts`, "    - {name: http, address: \":8281\"}\n  timeouts", "6:14", `listener name "http" is used twice, first at line 4 column 13`)
 	f("listener twice", `  timeouts`, "    - {name: h2, address: \":8280\"}\n  timeouts", "6:27", `address ":8280" is already used by ":8280" at line 5 column 16`)
 	f("listener twice", `  timeouts`, "    - {name: h2, address: \"127.0.0.1:8280\"}\n  timeouts", "6:27", `address "127.0.0.1:8280" is already used by ":8280"`)
-	f("both IP versions", `  timeouts`, "    - {address: \"0.0.0.0:81\"}\n    - {address: \"[::1]:81\"}\n  timeouts", "7:17", `is already used by "0.0.0.0:81"`)
+	f("listener twice", `  timeouts`, "    - {address: \"0.0.0.0:81\"}\n    - {address: \"[::1]:81\"}\n  timeouts", "7:17", `is already used by "0.0.0.0:81"`)
 	f("listener twice", `  timeouts`, "  admin: {address: \"localhost:8280\"}\n  timeouts", "6:20", `is already used by ":8280" at line 5 column 16`)
 
 	f("bad address", `":8280"`, `"8280"`, "5:16", `"8280" is wrong for "address"; expected an address and port to listen on`)

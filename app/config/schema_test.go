@@ -243,7 +243,7 @@ func TestEditorSchema(t *testing.T) {
 		case k.kind.name == "number", k.kind.name == "rate":
 			text = map[string]any{"type": "number"}
 		case k.kind.name == "duration":
-			text = map[string]any{"type": []string{"string", "integer"}, "minimum": 0, "maximum": 0, "pattern": `^([0-9.]+ ?[A-Za-z]+ ?)+$`}
+			text = map[string]any{"type": []string{"string", "integer"}, "minimum": 0, "maximum": 0, "pattern": `^0$|^([0-9.]+ ?[A-Za-z]+ ?)+$`}
 		case k.kind.name == "size":
 			text = map[string]any{"type": []string{"string", "integer"}, "minimum": 0, "maximum": 0, "pattern": `^[0-9.]+ ?([KMGTkmgt]i?[Bb]|[KMGT]i|B)$`}
 		case k.kind.name == "percentage":

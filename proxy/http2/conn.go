@@ -101,6 +101,7 @@ type Conn struct {
 	total        int       // requests so far
 	endedAt      time.Time // when the last request of a client has ended
 	lastID       uint32    // the newest stream
+	openPings    uint32    // of awaitRestLocked; their answers are no flood
 	lastCutID    uint32    // the newest stream that Jetway has reset or ignored; more of its request can be on its way
 	window       receiveWindow
 	unread       int   // bytes of bodies that have arrived but were not read

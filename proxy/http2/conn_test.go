@@ -385,6 +385,11 @@ func TestNoFlood(t *testing.T) {
 	}
 	f("a client that reads 4 KiB at a time", func(f *h2.Framer) error { return f.WriteWindowUpdate(0, 4<<10) }, false)
 	f("a body whose request has its response", func(f *h2.Framer) error { return f.WriteData(1, false, make([]byte, 1000)) }, false)
+	answer := func(f *h2.Framer) error { return f.WritePing(true, [8]byte{}) }
+	c.openPings = 5 * overheadMax
+	f("answers to pings", answer, false)
+	f("answers without pings", answer, true)
+	c.overhead = overhead{}
 	f("useless updates", func(f *h2.Framer) error { return f.WriteWindowUpdate(0, 1) }, true)
 	f("updates of an old stream", func(f *h2.Framer) error { return f.WriteWindowUpdate(1, 4<<10) }, true)
 	f("empty parts of a body", func(f *h2.Framer) error { return f.WriteData(1, false, nil) }, true)

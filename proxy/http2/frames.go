@@ -63,6 +63,9 @@ func (c *Conn) handle(f frame) error {
 			c.output.addFrame(pingFrame, flagAck, 0, f.payload)
 		case string(f.payload) == shutdownPing && c.shutdown == shutdownAnnounced:
 			c.finishShutdownLocked()
+		case c.openPings > 0:
+			c.openPings--
+			return nil
 		}
 	case priorityFrame:
 		if number == id { // the stream depends on itself

@@ -89,8 +89,8 @@ func (s *Stream) awaitRestLocked() {
 		s.dropInputLocked()
 		s.reader.wait(&s.conn.mu)
 	}
-	// curl 7.88 sees the end only with another frame. Answers to many of these would count as a flood.
-	if c := s.conn; s.received && s.err == nil && c.total <= overheadMax/10 {
+	if c := s.conn; s.received && s.err == nil { // curl 7.88 sees the end only with another frame
+		c.openPings++
 		c.output.addFrame(pingFrame, 0, 0, make([]byte, len(shutdownPing)))
 	}
 }
