@@ -1,6 +1,7 @@
 package ingress
 
 import (
+	"encoding/json"
 	"fmt"
 	"regexp"
 	"testing"
@@ -49,4 +50,12 @@ func TestEventOfCanaryByHiddenHeader(t *testing.T) {
 	w.ingress("bird", "Prefix / b", "canary", "true", "canary-by-header", "X-Forwarded-For", "canary-by-header-value", "10.0.0.1")
 	w.want("/", "a")
 	w.wrote("removes the header X-Forwarded-For")
+}
+
+func TestMirrorOfBackendIsReported(t *testing.T) {
+	var r route
+	json.Unmarshal([]byte(`{"spec": {"rules": [{"backendRefs": [{"name": "a", "port": 80, "filters": [{"type": "RequestMirror"}]}]}]}}`), &r)
+	if rules := parseRoute("HTTPRoute", &r); len(rules) != 1 || rules[0].ignored == nil {
+		t.Errorf("the rules are %+v", rules)
+	}
 }
