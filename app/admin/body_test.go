@@ -139,6 +139,7 @@ func TestEmptyChoice(t *testing.T) {
 	f(advance, `{"tenants":[],"percent":5}`, accepted)
 	f(advance+"?percent=0&plans=gold", "", accepted)
 	f("/blocks?address=192.0.2.1&tenant=", "", `"field": "tenant"`)
+	f("/members/w2/eject", "dry_run=false", `"dry_run": false`)
 	f("/cache/purge?tenant=a,b", "", "one at a time")
 	f("/cache/purge?host=a.test,b.test", "", "one at a time")
 	f("/blocks/end", `{"address":"192.0.2.1","tenant":""}`, `"field": "tenant"`)

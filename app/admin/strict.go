@@ -97,7 +97,10 @@ func (r *route) readBody(req *http.Request, query url.Values) (body requestBody,
 
 // checkForm refuses a form without which a request would do more than it means.
 func (r *route) checkForm(text string, query url.Values) error {
-	form, _ := url.ParseQuery(text) // any other text is ignored too
+	form, _ := url.ParseQuery(text)                                                // any other text is ignored too
+	if isDry, err := value.Bool(form.Get(dryRunParameter)); err == nil && !isDry { // it means what happens anyway
+		form.Del(dryRunParameter)
+	}
 	for _, name := range []string{dryRunParameter, "tenant"} {
 		isPart := strings.Contains(text, `form-data; name="`+name+`"`)
 		if (form.Has(name) || isPart) && !query.Has(name) && indexOf(r.query, name) >= 0 {
