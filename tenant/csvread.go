@@ -67,6 +67,7 @@ type File struct {
 	Warnings               []*sheet.LineError
 	Removed                Removed
 	Gaps                   Gaps
+	EndsShort              bool // its last row is a tenant, and has no cell for a column of the header
 }
 
 // ReadCSV reads a table with the columns name, id, active, plan and hosts, in any form that
@@ -79,7 +80,7 @@ func ReadCSV(content string, columns *Columns) (*File, error) {
 	r := sheet.NewReader(content, csvSchema(columns, content))
 	var hosts []OwnHost
 	for r.Next() {
-		if r.IsComment() {
+		if f.EndsShort = !r.IsComment() && r.IsShort(); r.IsComment() {
 			f.Removed.note(r, columns)
 			continue
 		}
@@ -89,6 +90,9 @@ func ReadCSV(content string, columns *Columns) (*File, error) {
 		}
 		if err != nil {
 			r.Fail(err)
+		}
+		if name := r.Values[nameColumn]; len(name) != len(e.Name) && err == nil {
+			r.Warn("name", "the name "+text.Quote(name)+" counts as "+text.Quote(e.Name), "only letters of ASCII")
 		}
 		r.CheckExtraCells(e.isDisabledBy)
 		f.Entries, f.Lines = append(f.Entries, e), append(f.Lines, int32(r.Line()))

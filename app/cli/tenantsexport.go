@@ -215,6 +215,7 @@ func (a *apiCall) importPart(into *order.Imported, body importBody) error {
 				err = a.importPart(into, importBody{Tenants: tenants[len(tenants)/2:], IsDry: body.IsDry})
 			}
 			into.Add(first)
+			into.Notes = append(first.Notes, into.Notes...)
 			return err
 		case status != http.StatusTooManyRequests || !sleep(a.Context(), time.Second/4):
 			return a.responseError(status, text)
@@ -241,6 +242,9 @@ func readWholeTenants(a *apiCall, path string) (all []order.WholeTenant, list *t
 	}
 	dir.Columns.IDColumnOptional, dir.Columns.IDCellOptional = true, true
 	f, err := section.LoadFile(path, nil)
+	if err == nil && !isDirectory {
+		err = f.CheckImport(path)
+	}
 	if err != nil {
 		return nil, nil, err
 	}
@@ -258,9 +262,11 @@ func readWholeTenants(a *apiCall, path string) (all []order.WholeTenant, list *t
 		return nil, nil, err
 	}
 	if _, n := f.List.RepeatedHosts(); n > 0 {
-		if whole, err := config.Load(a.file); err == nil {
-			daemon.SettleOwners(whole, f.List)
+		whole, err := config.Load(a.file)
+		if err != nil {
+			return nil, nil, fmt.Errorf("cannot find the owner of a host that is listed twice: %w", err)
 		}
+		daemon.SettleOwners(whole, f.List)
 	}
 	if isDirectory && !config.IsTable(path) { // it loses a key with the last tenant that has it, whose value the store can still have
 		f.HasHosts, f.HasDomains, f.HasSettings = true, dir.Columns.Domain != "", dir.Columns.Settings != ""

@@ -214,13 +214,14 @@ func TestHostsWithLastDots(t *testing.T) {
 	f("a.test=t.test/shop", "a.test..", "a.test=t.test/shop")
 	f("", "10.1.2.3.", "10.1.2.3 is an IP address")
 
-	path := filepath.Join(t.TempDir(), "tenants.csv")
+	file := writeConf(t, goodConf+"tenants: {directory: {file: tenants.csv}}\n")
+	path := filepath.Join(filepath.Dir(file), "tenants.csv")
 	if err := os.WriteFile(path, []byte("name,id,hosts\nacme,1,A.test.=t.test b.test..=t.test\nzed,2,a.test..=t.test\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	progress := startProgress(io.Discard, "")
 	defer progress.end()
-	all, _, err := readWholeTenants(&apiCall{client: &client{file: path + ".conf", progress: progress}}, path)
+	all, _, err := readWholeTenants(&apiCall{client: &client{file: file, progress: progress}}, path)
 	if err != nil || cellOfHosts(*all[0].Hosts) != "A.test=t.test b.test=t.test" || len(*all[1].Hosts) > 0 {
 		t.Errorf("an import has %+v, %v", all, err)
 	}

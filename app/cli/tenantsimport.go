@@ -36,6 +36,9 @@ It checks 5,000 rows at a time, so move a host to another tenant in a smaller fi
 		if err != nil {
 			return "", err
 		}
+		if err := more.CheckLastRow(args[0]); err != nil { // earlier releases take it
+			fmt.Fprintf(c.ErrOrStderr(), "%s (warning)\n", err)
+		}
 		issuerIDs, err := readIssuerIDs(args[0], t.Directory.IssuerIDColumn, &t.Directory.Columns)
 		if err != nil {
 			return "", err

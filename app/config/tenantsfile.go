@@ -48,8 +48,9 @@ type TenantsFile struct {
 	HasDomains, HasStates, HasSettings bool
 	OmitsActive, OmitsPlan             bool // see tenant.File
 
-	lines []int32 // of each entry
-	text  string  // as the file has it
+	lines    []int32 // of each entry
+	mayBeCut bool
+	text     string // as the file has it
 }
 
 // ReadTenantList reads the tenants file, and adds its warnings to those of c. It returns nil if
@@ -107,7 +108,7 @@ func (t *Tenants) LoadFile(path string, numbers *tenant.PlanNumbers) (*TenantsFi
 	}
 	list.SetGaps(f.Gaps)
 	result := &TenantsFile{Entries: f.Entries, HasHosts: f.HasHosts, List: list, HasDomains: f.HasDomains, HasStates: f.HasStates, HasSettings: f.HasSettings,
-		OmitsActive: f.OmitsActive, OmitsPlan: f.OmitsPlan, lines: f.Lines, text: saved}
+		OmitsActive: f.OmitsActive, OmitsPlan: f.OmitsPlan, lines: f.Lines, text: saved, mayBeCut: f.EndsShort && f.Gaps.Unended != ""}
 	inLines := func(warnings []*sheet.LineError) (list []Problem) {
 		for _, w := range warnings {
 			list = append(list, problemInLine(path, w))
@@ -117,6 +118,25 @@ func (t *Tenants) LoadFile(path string, numbers *tenant.PlanNumbers) (*TenantsFi
 	result.PlanWarnings = inLines(t.unknownPlans(f))
 	result.Warnings = slices.Concat(inLines(f.Warnings), result.PlanWarnings, inLines(repeatedHosts(f, list)))
 	return result, nil
+}
+
+// CheckImport refuses what a directory settles by the file before it. An import has no such file.
+func (f *TenantsFile) CheckImport(path string) error {
+	h, n := f.List.RepeatedHosts()
+	if n == 0 {
+		return f.CheckLastRow(path)
+	}
+	at := slices.IndexFunc(f.Entries, func(e tenant.Entry) bool { return strings.EqualFold(e.Name, h.Tenant) })
+	return Problems{{File: path, Line: int(f.lines[at]), Expected: "each host once",
+		Message: fmt.Sprintf("the host %s of tenant %s is listed before, for tenant %s", quote(h.Host), quote(h.Tenant), quote(f.List.Hosts(nil).Find(h.Host).Tenant))}}
+}
+
+// CheckLastRow refuses a table that looks cut off. The missing cells would count as empty ones.
+func (f *TenantsFile) CheckLastRow(path string) error {
+	if !f.mayBeCut {
+		return nil
+	}
+	return Problems{{File: path, Line: int(f.lines[len(f.lines)-1]), Message: "the last row lacks cells and a line end, so the file may be cut off", Expected: "a line end, if it is whole"}}
 }
 
 func problemInLine(path string, at *sheet.LineError) Problem {

@@ -156,14 +156,16 @@ func importTenants(c *Call, in *struct {
 	var all []*stored.Tenant
 	var stay []string
 	var oldNames map[tenant.ID]string
+	var notes importNotes
+	compare := c.watchImport(in.Tenants)
 	began, batch := time.Now(), fmt.Sprintf("%x", sha256.Sum256(c.Body["tenants"]))
 	err = c.changeStored(func(w *stored.Draft) error {
 		for id := range outdated {
 			w.EndCopy(id)
 		}
-		v, all, oldNames = Imported{}, all[:0], c.followRenames(w, in.Tenants)
+		v, notes, all, oldNames = Imported{}, nil, all[:0], c.followRenames(w, in.Tenants)
 		for i := range in.Tenants {
-			t, err := c.importOne(w, &in.Tenants[i], batch, oldNames, &v)
+			t, err := c.importOne(w, &in.Tenants[i], batch, oldNames, &v, &notes)
 			if all = append(all, t); err != nil {
 				return &FieldError{fmt.Sprintf("tenants[%d]", i), fmt.Errorf("tenant %.253q: %w", in.Tenants[i].Name, err)}
 			}
@@ -202,6 +204,8 @@ func importTenants(c *Call, in *struct {
 	if i := slices.IndexFunc(in.Tenants, func(t WholeTenant) bool { _, err := c.planNamed(t.planName()); return err != nil }); i >= 0 {
 		c.Note(fmt.Sprintf("no plan is called %q, so its tenants get the limits of the service", in.Tenants[i].planName()))
 	}
+	compare(&notes)
+	c.Note(notes.texts()...)
 	if len(stay) > 0 {
 		c.Note(fmt.Sprintf(`%d tenants, such as %s, stay although the file has their IDs as deleted; "jetway tenants remove" deletes them`, len(stay), stay[0]))
 	}
@@ -240,7 +244,7 @@ func (c *Call) followRenames(w *stored.Draft, list []WholeTenant) map[tenant.ID]
 
 // importOne uses batch as the Idempotency-Key. So if an import gets no response and is repeated at a peer, the tenants of the repeat
 // keep their names.
-func (c *Call) importOne(w *stored.Draft, in *WholeTenant, batch string, oldNames map[tenant.ID]string, counts *Imported) (t *stored.Tenant, err error) {
+func (c *Call) importOne(w *stored.Draft, in *WholeTenant, batch string, oldNames map[tenant.ID]string, counts *Imported, notes *importNotes) (t *stored.Tenant, err error) {
 	name, _ := tenant.CleanName(in.Name)
 	if err := (&tenant.Entry{Name: name, ID: tenant.ID(in.ID)}).Check(); err != nil || len(name) != len(in.Name) || len(in.planName()) > tenant.MaxName {
 		return nil, errors.Join(err, errors.New("its name, ID or plan is invalid"))
@@ -290,7 +294,7 @@ func (c *Call) importOne(w *stored.Draft, in *WholeTenant, batch string, oldName
 		}
 	}
 	if err = fields.apply(c, t); err == nil && in.Hosts != nil {
-		err = c.setHosts(t, *in.Hosts, false)
+		err = c.importHosts(t, *in.Hosts, notes)
 	}
 	noteLists(t, in.Hosts, in.IssuerIDs)
 	for i := 0; i < len(in.Keys) && err == nil; i++ {

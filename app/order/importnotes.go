@@ -1,0 +1,75 @@
+package order
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"jetway/tenant"
+	"jetway/tenant/stored"
+)
+
+// An import must take any export, also one of another configuration. So it only notes what a command for one tenant refuses.
+
+// importNotes has the first tenant for each kind of surprise.
+type importNotes []importNote
+
+type importNote struct {
+	kind, tenant, detail string
+	count                int
+}
+
+// add does nothing if detail is empty.
+func (n *importNotes) add(kind, tenant, detail string) {
+	switch i := slices.IndexFunc(*n, func(o importNote) bool { return o.kind == kind }); {
+	case detail == "":
+	case i < 0:
+		*n = append(*n, importNote{kind, tenant, detail, 1})
+	default:
+		(*n)[i].count++
+	}
+}
+
+func (n importNotes) texts() (list []string) {
+	for _, o := range n {
+		list = append(list, fmt.Sprintf("%d tenants, such as %s, %s: %s", o.count, o.tenant, o.kind, o.detail))
+	}
+	return list
+}
+
+// importHosts is setHosts for an import.
+func (c *Call) importHosts(t *stored.Tenant, hosts []Host, notes *importNotes) error {
+	if c.usesStore() {
+		err := c.setHosts(t, hosts, true)
+		if err == nil {
+			return nil
+		}
+		notes.add("have a host that may not work", t.Name, err.Error())
+	}
+	return c.setHosts(t, hosts, false)
+}
+
+// watchImport comes before an import. Its result comes afterwards, and compares how each tenant is served.
+func (c *Call) watchImport(list []WholeTenant) func(*importNotes) {
+	if c.dryRun || !c.usesStore() {
+		return func(*importNotes) {}
+	}
+	table, before := c.Router.Table(), make([]tenant.Found, len(list))
+	for i := range list {
+		before[i] = table.Tenants().Peek(strings.ToLower(list[i].Name))
+	}
+	return func(notes *importNotes) {
+		for i := range list {
+			name := strings.ToLower(list[i].Name)
+			was, is := &before[i], table.Tenants().Peek(name)
+			if was.ID == 0 {
+				notes.add("have an address that is used for something else", name, table.TakenAddress(name))
+			} else if was.Plan != is.Plan || was.Domain != is.Domain {
+				notes.add("have a new place", name, strings.Join(table.ProtectionLostByEntry(was, &is), "; "))
+			}
+			if s := list[i].State; s != nil && *s < c.Book.Of([]byte(name), is.ID).StateIn("").State {
+				notes.add("keep a stricter state", name, fmt.Sprintf(`"jetway tenants state %s %s" ends it`, name, s))
+			}
+		}
+	}
+}
