@@ -177,8 +177,15 @@ func StateDir(path string) string {
 	}
 }
 
-// HasFileChanged reports whether the file now has another text, or cannot be read.
+// HasFileChanged reports whether the file now has another text or other values for its variables, or cannot be read.
 func (c *Config) HasFileChanged() bool {
+	lookup := variablesOf(c.File)
+	for _, name := range c.environment.notOfProcess() {
+		was, _ := c.environment.lookup(name)
+		if is, _ := lookup(name); is != was {
+			return true
+		}
+	}
 	now, err := readFileMax(c.File, yamlSizeMax)
 	return err != nil || !bytes.Equal(now, c.text)
 }

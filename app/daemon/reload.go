@@ -47,6 +47,7 @@ type reloader struct {
 	applied       func() int64         // see order.Env.Applied
 	isAnybodyAway func() bool          // likewise
 	isUpgrading   func() bool          // see checkNoUpgrade
+	upgradesFile  atomic.Bool          // the last upgrade has begun with a changed file
 	neededOrders  func() []neededOrder // of the configuration in use
 	catchUpOrders func()               // see store.Store.CatchUpSettled
 	hangup        chan struct{}        // requests a reload
@@ -312,7 +313,8 @@ func (r *reloader) checkFilesForUpgrade() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	old, last := r.current.Load(), r.lastResult.Load()
-	if last.OK && last.PendingChange == "" && !r.files.Changed(old.AllFiles()) { // they are in use, and can be large
+	r.upgradesFile.Store(old.HasFileChanged())
+	if last.OK && last.PendingChange == "" && !r.files.Changed(old.AllFiles()) && !r.upgradesFile.Load() { // they are in use, and can be large
 		return old.CheckVariables(old)
 	}
 	next, err := loadNext(old)

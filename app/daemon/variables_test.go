@@ -88,3 +88,19 @@ func TestNewVariableUnderSystemd(t *testing.T) {
 	r.current.Store(restarted)
 	f(false)
 }
+
+// TestUpgradeNoticesChangedVariables: they can end orders just as the text can.
+func TestUpgradeNoticesChangedVariables(t *testing.T) {
+	r := newReloadFixture(t)
+	r.write("environment", "TEST_HOST=a.example.com\n")
+	r.write("lb.conf", strings.Replace(reloadConf, "a.example.com", `"${TEST_HOST}"`, 1))
+	if err := r.reload("SIGHUP"); err != nil {
+		t.Fatal(err)
+	}
+	for text, want := range map[string]bool{"TEST_HOST=a.example.com\nUNUSED=1\n": false, "TEST_HOST=b.example.com\n": true} {
+		r.write("environment", text)
+		if err := r.checkFilesForUpgrade(); err != nil || r.upgradesFile.Load() != want {
+			t.Errorf("%q: %v; want it to count as a change: %t", text, err, want)
+		}
+	}
+}

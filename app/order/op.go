@@ -215,7 +215,7 @@ func (op *Op) Run(c *Call) (Response, error) {
 	}
 	mistyped, hint := op.mistypedNames(c) // first, because the order makes them known
 	targets := op.targets(c)
-	if len(targets) > 0 && c.mayGetOtherNames() {
+	if len(targets) > 0 && c.mayGetOtherNames() && !op.isDryRun(c) {
 		return nil, Busy("Jetway is being upgraded;")
 	}
 	r, err := op.run(c)

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+
+	"jetway/internal/value"
 )
 
 // A change can wait seconds for a silent load balancer. This file keeps it from being confirmed if a stop, an upgrade or a reload has come between.
@@ -21,6 +23,14 @@ func (op *Op) targets(c *Call) (list []string) {
 		}
 	}
 	return list
+}
+
+// isDryRun is for a call whose parameters are not read yet.
+func (op *Op) isDryRun(c *Call) bool {
+	return slices.ContainsFunc(op.Params, func(p Param) bool {
+		is, _ := value.Bool(c.Param(p))
+		return is && p.Name == "dry_run"
+	})
 }
 
 // checkNotOvertaken is for a change that has succeeded. before has its targets at its beginning.
