@@ -107,6 +107,7 @@ func TestJSONBodies(t *testing.T) {
 	f("GET /usage?x=1;tenant=a", "", 422, "tenant")
 	f("POST /reload", "--b\r\nContent-Disposition: form-data; name=\"dry_run\"\r\n\r\n1\r\n--b--", 422, "dry_run")
 	f("POST /reload", "dry_run=true", 422, "dry_run")
+	f("POST /reload", "dry_run=0&dry_run=1", 422, "dry_run")
 	f("POST /blocks?address=192.0.2.1", "tenant=a", 422, "tenant")
 	f("POST /reload", `{"dryrun":true}`, 422, "dryrun")
 	if w := send("POST /members/w2/eject", `{"dry_run":true}`, ""); !strings.Contains(w.Body.String(), `"dry_run": true`) {
@@ -140,6 +141,7 @@ func TestEmptyChoice(t *testing.T) {
 	f(advance+"?percent=0&plans=gold", "", accepted)
 	f("/blocks?address=192.0.2.1&tenant=", "", `"field": "tenant"`)
 	f("/members/w2/eject", "dry_run=false", `"dry_run": false`)
+	f("/members/w2/eject", "--b\r\nContent-Disposition: form-data; name=\"dry_run\"\r\n\r\nfalse\r\n--b--", `"dry_run": false`)
 	f("/cache/purge?tenant=a,b", "", "one at a time")
 	f("/cache/purge?host=a.test,b.test", "", "one at a time")
 	f("/blocks/end", `{"address":"192.0.2.1","tenant":""}`, `"field": "tenant"`)

@@ -332,6 +332,9 @@ func TestEventStream(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
+	if resp.Header.Get("X-Accel-Buffering") != "no" {
+		t.Error("nginx would hold the events back")
+	}
 	lines, ended := make(chan string, 100), make(chan error, 1)
 	go func() {
 		in := bufio.NewScanner(resp.Body)

@@ -42,6 +42,21 @@ func (r *route) withParameters(handle http.HandlerFunc) http.HandlerFunc {
 	}
 }
 
+// withPlainNames refuses the two letters outside of ASCII whose lower case is inside. The store refuses a sign-up as İzmir, so that
+// name must not reach izmir. In a tenants file, it has always meant izmir.
+func (s *Server) withPlainNames(handle http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		query := r.URL.Query()
+		for _, name := range [...]string{"tenant", "tenants", "host"} {
+			if given := cmp.Or(r.PathValue(name), query.Get(name)); strings.ContainsAny(given, "\u0130\u212a") && s.deps.Orders.DirectoryConfig().Store {
+				respondRefusal(w, &order.FieldError{Field: name, Err: fmt.Errorf("%s is %s; expected only letters of ASCII", name, quote(given))})
+				return
+			}
+		}
+		handle(w, r)
+	}
+}
+
 // requestBody is what remains of a body that readBody has read.
 type requestBody struct {
 	fields  map[string]json.RawMessage // that cannot be in the query
@@ -97,13 +112,18 @@ func (r *route) readBody(req *http.Request, query url.Values) (body requestBody,
 
 // checkForm refuses a form without which a request would do more than it means.
 func (r *route) checkForm(text string, query url.Values) error {
-	form, _ := url.ParseQuery(text)                                                // any other text is ignored too
-	if isDry, err := value.Bool(form.Get(dryRunParameter)); err == nil && !isDry { // it means what happens anyway
-		form.Del(dryRunParameter)
-	}
+	form, _ := url.ParseQuery(text) // any other text is ignored too
 	for _, name := range []string{dryRunParameter, "tenant"} {
-		isPart := strings.Contains(text, `form-data; name="`+name+`"`)
-		if (form.Has(name) || isPart) && !query.Has(name) && indexOf(r.query, name) >= 0 {
+		for _, part := range strings.Split(text, `form-data; name="`+name+`"`)[1:] {
+			_, part, _ = strings.Cut(part, "\r\n\r\n")
+			part, _, _ = strings.Cut(part, "\r\n")
+			form.Add(name, part)
+		}
+		matters := func(given string) bool {
+			isDry, err := value.Bool(given)
+			return name != dryRunParameter || isDry || err != nil // false means what happens anyway
+		}
+		if slices.ContainsFunc(form[name], matters) && !query.Has(name) && indexOf(r.query, name) >= 0 {
 			return &order.FieldError{Field: name, Err: fmt.Errorf("%s is in a form; expected it in the query, or in a JSON body", quote(name))}
 		}
 	}

@@ -363,3 +363,15 @@ func TestNewPlaceNamesLostGuards(t *testing.T) {
 		}
 	}
 }
+
+func TestRefusedNameReachesNoOtherTenant(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	b := start(t, 1, options{})[0]
+	b.mustRun(t, "tenants", "add", "izmir")
+	for _, line := range []string{"tenants add İzmir", "tenants key add İzmir", "tokens create own --tenant İzmir", "tenants set İzmir --plan gold",
+		"tenants state İzmir suspended", "tenants show İzmir", "usage --tenant İzmir", "tenants remove İzmir"} {
+		_, err := b.run(t, strings.Fields(line)...)
+		contains(t, fmt.Sprint(line, err), "letters")
+	}
+}
