@@ -553,3 +553,16 @@ func TestCacheHitAllocatesNothing(t *testing.T) {
 	o.send(lasts)
 	requireNoAllocations(t, startFiltered(t, balancer.ClusterConfig{}, o.serve, cacheAll()))
 }
+
+func TestCacheKeepsNonceOfItsBody(t *testing.T) {
+	t.Parallel()
+	var o origin
+	p := startFiltered(t, balancer.ClusterConfig{}, o.serve, cacheAll())
+	for path, want := range map[string]string{"nonce": "'nonce-1'", "sha256": "'sha256-2'"} {
+		policy := "\nContent-Security-Policy: script-src '" + path
+		o.send(lasts + "\nAge: 700\nETag: \"v\"" + policy + "-1'")
+		p.expect(t, "GET /"+path, "stored")
+		o.send("304 Same" + policy + "-2'")
+		p.expect(t, "GET /"+path, "fwd-status=304", want)
+	}
+}

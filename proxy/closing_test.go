@@ -3,6 +3,7 @@ package proxy
 import (
 	"bufio"
 	"context"
+	"crypto/tls"
 	"fmt"
 	"io"
 	"net"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"jetway/balancer"
+	"jetway/proxy/certs"
 	"jetway/test/harness"
 )
 
@@ -82,21 +84,45 @@ func TestClientStopsUploadAtLastResponse(t *testing.T) {
 	}
 	harness.Thorough(t)
 	t.Parallel()
-	never := func(c *Config) {
-		c.Timeouts.Header, c.Timeouts.Idle, c.Timeouts.ResponseIdle = time.Hour, time.Hour, time.Hour
+	for _, stray := range []string{"", "\r\n"} {
+		for _, isSecure := range []bool{false, true} {
+			t.Run(fmt.Sprintf("%q after the response, TLS %t", stray, isSecure), func(t *testing.T) {
+				t.Parallel()
+				pauseUploadAtLastResponse(t, stray, isSecure)
+			})
+		}
 	}
-	got := make(chan int64, 1)
-	c := dial(t, startProxy(t, never, startMember(t, func(c net.Conn) {
+}
+
+func pauseUploadAtLastResponse(t *testing.T, stray string, isSecure bool) {
+	cert, got, isRead := newTestCert(t, "a.test"), make(chan int64, 1), make(chan struct{})
+	p := startProxy(t, func(c *Config) {
+		c.Timeouts.Header, c.Timeouts.Idle, c.Timeouts.ResponseIdle = time.Hour, time.Hour, time.Hour
+		if isSecure {
+			c.Listeners[0].TLS = &TLSConfig{Certificates: []certs.Certificate{{CertFile: cert.certFile, KeyFile: cert.keyFile}}}
+		}
+	}, startMember(t, func(c net.Conn) {
 		if q, err := http.ReadRequest(bufio.NewReader(c)); err == nil {
 			io.WriteString(c, "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\nok")
+			<-isRead
+			io.WriteString(c, stray)
 			c.(*net.TCPConn).CloseWrite()
 			n, _ := io.Copy(io.Discard, q.Body)
 			got <- n
 		}
-	})).address)
+	}))
+	var c net.Conn = dial(t, p.address)
+	if isSecure {
+		routing := testRouting(t, balancer.ClusterConfig{MemberScheme: balancer.SchemeHTTP})
+		routing.Listeners[0].TLS = true
+		p.router.Configure(routing)
+		c = tls.Client(c, &tls.Config{RootCAs: cert.pool, ServerName: "a.test"})
+	}
 	io.WriteString(c, "POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 2000000\r\n\r\nx")
+	c.Read(make([]byte, 1))
+	close(isRead)
 	if text, err := io.ReadAll(c); err != nil || !strings.HasSuffix(string(text), "ok") {
-		t.Errorf("got %q, %v", text, err)
+		t.Fatalf("got %q, %v", text, err)
 	}
 	c.Write(make([]byte, 2000000-1))
 	if n := <-got; n != 2000000 {
@@ -111,12 +137,15 @@ func TestReloadKeepsListenersWithAnyPortApart(t *testing.T) {
 		c.Listeners = append(c.Listeners, ListenerConfig{Name: "inner", Address: "127.0.0.1:0", PublicPort: 81})
 		cfg = *c
 	})
-	before := fmt.Sprint(p.Addresses())
-	commit, _, err := p.Prepare(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if commit(); fmt.Sprint(p.Addresses()) != before {
-		t.Errorf("the addresses are %v, and were %s", p.Addresses(), before)
+	for removed := range 2 {
+		want := fmt.Sprint(p.Addresses()[removed:])
+		cfg.Listeners = cfg.Listeners[removed:]
+		commit, _, err := p.Prepare(cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if commit(); fmt.Sprint(p.Addresses()) != want {
+			t.Errorf("the addresses are %v, want %s", p.Addresses(), want)
+		}
 	}
 }

@@ -64,6 +64,7 @@ func (a *attempt) forwardResponse() fault {
 	in.Forget() // the headers are copied before new data overwrites them
 	unknownLength := a.filterResponse() || body.Framing == http1.Chunks || body.Framing == http1.UntilClose
 	if w.chunked = unknownLength && !r.head.HTTP10; unknownLength && r.head.HTTP10 { // only the end of the connection ends its body
+		w.lacksEnd = true
 		r.conn.resetOnClose()
 	}
 	if a.upload.goesOn = a.wantsRestOfBody(); a.upload.goesOn || a.awaitsEndOfBody() {

@@ -240,3 +240,9 @@ func (s *Server) resumeNewConnectionsLocked() {
 		}
 	}
 }
+
+// staysAs reports whether a new configuration means this listener. The address is not enough, because several can have port 0.
+func (l *listener) staysAs(next ListenerConfig) bool {
+	st := l.state.Load()
+	return next.Address == st.Address && next.Name == st.Name
+}

@@ -38,7 +38,7 @@ func (u *upload) finish(w *response, memberCloses bool) fault {
 		switch since, waits := u.lastSent(); {
 		case memberCloses && !hasClosed && since >= lingerIdle && u.awaitsClient.Load() && !u.mc.dropStrayInput():
 			hasClosed, responds = true, true
-			u.request.endOutput()
+			w.endOutput()
 		case since < patience:
 			wait = patience - since
 		case hasClosed, waits && !u.awaitsClient.Load():
@@ -55,13 +55,13 @@ func (u *upload) finish(w *response, memberCloses bool) fault {
 }
 
 // endOutput closes half of the client's connection, below TLS: a client that closes with an unread alert sends a reset, and so drops
-// the end of its upload. Only HTTP/1.0 can need that alert to know that the response is whole.
-func (r *request) endOutput() {
-	c := r.conn.socket
-	if r.head.HTTP10 {
-		c = r.conn.stream.Conn
+// the end of its upload. If only that alert ends the response, the client reads it.
+func (w *response) endOutput() {
+	c := w.conn.socket
+	if w.lacksEnd {
+		c = w.conn.stream.Conn
 	}
-	if half, ok := c.(interface{ CloseWrite() error }); ok && r.conn.carrier == nil {
+	if half, ok := c.(interface{ CloseWrite() error }); ok && w.conn.carrier == nil {
 		half.CloseWrite() // after an error, the sender fails too
 	}
 }

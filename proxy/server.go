@@ -395,12 +395,12 @@ func (s *Server) Prepare(cfg Config) (commit, abort func(), err error) {
 		s.mu.Unlock()
 	}
 	for _, lc := range cfg.allListeners() {
-		i := slices.IndexFunc(s.listeners, func(l *listener) bool {
-			st := l.state.Load()
-			staysAs := func(other ListenerConfig) bool { return other.Address == st.Address && other.Name == st.Name }
-			// Several can have port 0.
-			return staysAs(lc) || st.Address == lc.Address && !slices.Contains(next, l) && !slices.ContainsFunc(cfg.Listeners, staysAs)
-		})
+		i := slices.IndexFunc(s.listeners, func(l *listener) bool { return l.staysAs(lc) })
+		if i < 0 { // it can be renamed
+			i = slices.IndexFunc(s.listeners, func(l *listener) bool {
+				return l.state.Load().Address == lc.Address && !slices.Contains(next, l) && !slices.ContainsFunc(cfg.Listeners, l.staysAs)
+			})
+		}
 		if i < 0 {
 			added = append(added, &listener{})
 			next = append(next, added[len(added)-1])

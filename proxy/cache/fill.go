@@ -284,6 +284,9 @@ func (v *Visit) renew(update *http1.Response, now time.Time) {
 	new(http1.ResponseParser).Parse(&h, slices.Concat(old.head, []byte("\r\n"))) // it was valid before
 	var news []http1.Field
 	for _, f := range update.Fields {
+		if isOneOf(f.Name, "content-security-policy", "content-security-policy-report-only") && bytes.Contains(old.head, []byte("'nonce-")) {
+			continue // the scripts in the body have the old nonce
+		}
 		if !f.Drop && !isOneOf(f.Name, "content-length", "content-encoding", "content-md5", "content-digest", "content-range", "content-type", "etag", "vary", "location", "content-location", "accept-ranges") {
 			h.Drop(string(bytes.ToLower(f.Name)))
 			news = append(news, f)

@@ -35,7 +35,8 @@ type Config struct {
 	ForwardAuth *ForwardAuth `key:"forward_auth" short:"url"`
 	// `true` [stores responses](cache.md) that members allow a shared cache to store; a single value stands for ttl
 	Cache *Cache `key:"cache" short:"ttl"`
-	// `true` compresses the responses of members, see [compression](routing.md#compression)
+	// `true` compresses the responses of members, see [compression](routing.md#compression). An ETag without quotes is dropped. With this or `cors`,
+	// members must repeat their `Vary` in a 304, because Jetway adds its own
 	Compress *Compress `key:"compress" short:"encodings"`
 	// HTML that browsers get for errors, see [pages](routing.md#error-pages); a single value stands for file
 	Pages *Pages `key:"pages" short:"file" also:"no host"`

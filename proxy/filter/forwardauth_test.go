@@ -1,8 +1,14 @@
 package filter
 
 import (
+	"net/http"
+	"net/http/httptest"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/valyala/fasthttp"
 
 	"jetway/proxy/http1"
 	"jetway/tenant"
@@ -31,4 +37,41 @@ func TestConsentEndsAfterClockWasSetBack(t *testing.T) {
 	f(time.Minute, false)
 	f(-time.Second, true) // this request has begun earlier
 	f(-time.Hour, false)
+}
+
+// TestForgottenConnectionsFailOnce: a firewall has forgotten all idle connections to the login service.
+func TestForgottenConnectionsFailOnce(t *testing.T) {
+	var arrived sync.WaitGroup
+	var isForgotten atomic.Bool
+	var old sync.Map
+	arrived.Add(3)
+	service := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		if !isForgotten.Load() {
+			old.Store(r.RemoteAddr, true)
+			arrived.Done()
+			arrived.Wait()
+		} else if _, is := old.Load(r.RemoteAddr); is {
+			<-r.Context().Done()
+		}
+	}))
+	defer service.Close()
+	a, err := newAuthService(&ForwardAuth{URL: service.URL, Timeout: time.Minute}, &Env{set: &Set{common: new(common)}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ask := func(patience time.Duration, want error) {
+		var req fasthttp.Request
+		req.SetRequestURI(service.URL)
+		if err := a.send(a.client, &req, new(fasthttp.Response), time.Now().Add(patience)); (err == nil) != (want == nil) {
+			t.Errorf("got %v, want %v", err, want)
+		}
+	}
+	var first sync.WaitGroup
+	for range 3 {
+		first.Go(func() { ask(time.Minute, nil) })
+	}
+	first.Wait()
+	isForgotten.Store(true)
+	ask(10*time.Millisecond, fasthttp.ErrTimeout)
+	ask(time.Minute, nil)
 }
