@@ -235,3 +235,29 @@ func TestUndrainSurvivesRestart(t *testing.T) {
 		r.want(r.Observe(time.Now())[0].Members[0].ID, "b")
 	})
 }
+
+// TestMemberWakesWithItsID: a request comes while the only member is being stopped, and the driver starts the same one again.
+func TestMemberWakesWithItsID(t *testing.T) {
+	inRig(t, func(r *rig) {
+		r.settings.Min, r.members = 0, []MemberLoad{{ID: "a", State: "up"}}
+		r.stop = func(ctx context.Context, o driver.Order) error {
+			r.asked.Store(1)
+			time.Sleep(5 * time.Second)
+			return r.world.Stop(ctx, o)
+		}
+		r.start = func(context.Context, driver.Order) ([]string, error) {
+			time.AfterFunc(15*time.Second, func() {
+				r.mu.Lock()
+				defer r.mu.Unlock()
+				r.members = []MemberLoad{{ID: "a", State: "up"}}
+			})
+			return nil, nil
+		}
+		r.run()
+		r.want(r.after(5*time.Minute), "1 up, 0 draining")
+		r.orders.Lock()
+		given := len(r.given)
+		r.orders.Unlock()
+		r.want(fmt.Sprint(given, " orders"), "2 orders")
+	})
+}

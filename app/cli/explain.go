@@ -211,7 +211,9 @@ func printRoute(say func(what, format string, args ...any), e *admin.Explanation
 		if t.State != nil {
 			say("state", "%s", stateText(t.State))
 		}
-		if t.Pause != nil {
+		if t.Pause != nil && e.Response != nil {
+			say("pause", "%s", pauseText(t.Pause))
+		} else if t.Pause != nil {
 			say("pause", "%s; this one would wait too, and then be routed anew", pauseText(t.Pause))
 		}
 		sayTenantSettings(say, t.SettingsInEffect, t.SettingsProblem)

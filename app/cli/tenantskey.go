@@ -20,6 +20,7 @@ import (
 	"jetway/app/admin"
 	"jetway/app/config"
 	"jetway/app/order"
+	"jetway/internal/command"
 	"jetway/internal/files"
 	"jetway/internal/text"
 	"jetway/internal/value"
@@ -172,6 +173,7 @@ func tenantsKeyAdd() *cobra.Command {
 
 // printNewKey prints a key, and its ID. If the first fails, the user needs the ID to remove the key.
 func printNewKey(c *cobra.Command, secret, hash, owner string) error {
+	command.SurviveClosedPipes()
 	_, err := fmt.Fprintln(c.OutOrStdout(), secret)
 	fmt.Fprintf(c.ErrOrStderr(), "this is key %.*s of %s; it is not shown again\n", keyIDLength, hash, owner)
 	if err != nil {

@@ -16,7 +16,8 @@ func topCommand() *cobra.Command {
 		Short: "Watch a running Jetway in the terminal",
 		Long: `Shows on one screen what is wrong, whether clients notice it, the domains with
 their members, the busiest tenants and the last events. It is updated every
-second. Domains and members with problems come first.
+second. Domains and members with problems come first. It watches the 200 tenants
+with the most requests since the start; "jetway tenants top" ranks all.
 
 Press q to end it. Any other key draws the screen again.
 

@@ -13,7 +13,7 @@ func ASCIIHost(host string) string {
 		return host
 	}
 	name, _, _ := strings.Cut(host, ":")
-	ascii, err := idna.New(idna.MapForLookup(), idna.StrictDomainName(false)).ToASCII(name)
+	ascii, err := idna.New(idna.MapForLookup(), idna.StrictDomainName(false), idna.CheckHyphens(false)).ToASCII(name)
 	if err != nil {
 		return host
 	}

@@ -459,6 +459,8 @@ func (s *screen) show(v *topView) (int, error) {
 	columns, rows, err := term.GetSize(int(s.out.Fd()))
 	if err != nil {
 		return 0, err
+	} else if columns == 0 || rows == 0 { // a serial line does not know
+		columns, rows = terminalSize()
 	}
 	var b strings.Builder
 	if columns != s.columns || rows != s.rows {
