@@ -45,6 +45,7 @@ import (
 	"jetway/discovery/gossip"
 	"jetway/internal/compat"
 	"jetway/internal/connlimit"
+	"jetway/internal/loop"
 	"jetway/internal/metrics"
 	"jetway/internal/problem"
 	"jetway/proxy/cache"
@@ -171,6 +172,7 @@ type Server struct {
 	keepsSocket    atomic.Bool                       // another process uses the admin socket
 	socket         atomic.Pointer[adminSocket]       // nil: there is none
 	auth           atomic.Pointer[auth]
+	standstill     loop.Standstill
 	routes         []route
 	mux            *http.ServeMux
 	routeByPattern map[string]*route // by method and path
@@ -373,6 +375,7 @@ func (s *Server) Run(ctx context.Context) error {
 	defer serving.Wait()
 	defer cancel()
 	serving.Go(func() { s.serveSocket(ctx) })
+	serving.Go(func() { s.standstill.Watch(ctx, func(time.Duration) {}) })
 	failed := make(chan error, 1)
 	if s.listener != nil {
 		serving.Go(func() { failed <- s.http.Serve(s.listener) }) // net/http recovers panics of its handlers

@@ -62,7 +62,7 @@ func (s *Server) handler() (http.Handler, error) {
 		if methods[r.path] == nil {
 			methods[r.path] = map[string]http.HandlerFunc{}
 		}
-		methods[r.path][r.method] = r.withParameters(s.withPlainNames(r.byScope))
+		methods[r.path][r.method] = r.withParameters(s.withPlainNames(s.unlessAbandoned(r.byScope)))
 		s.routeByPattern[r.method+" "+r.path] = &r
 	}
 	for path, handlers := range methods {

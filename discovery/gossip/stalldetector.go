@@ -11,11 +11,7 @@ import (
 	"jetway/internal/loop"
 )
 
-const (
-	stallTick         = 250 * time.Millisecond
-	stallAfter        = 2 * time.Second  // a tick this late means that the process was paused
-	ignoreFailuresFor = 30 * time.Second // after a pause, ignore gossip failures for this time
-)
+const ignoreFailuresFor = 30 * time.Second // after a pause, ignore gossip failures for this time
 
 // stallDetector detects that this process did not run for some seconds, for
 // example because it was stopped or had no CPU time. After such a pause, gossip
@@ -27,16 +23,12 @@ type stallDetector struct {
 
 // watch runs until ctx ends.
 func (s *stallDetector) watch(ctx context.Context, log zerolog.Logger, onProblem func(string)) {
-	for last := time.Now(); loop.Pause(ctx, stallTick); {
-		now := time.Now()
-		if gap := now.Sub(last); gap >= stallAfter {
-			s.stalls.Add(1)
-			s.ignoreFailuresUntil.Store(now.Add(ignoreFailuresFor).UnixNano())
-			onProblem(fmt.Sprintf("the process was paused for %s", gap.Round(100*time.Millisecond)))
-			log.Warn().Dur("gap", gap).Msg("process was paused; ignoring gossip failures for 30 seconds")
-		}
-		last = now
-	}
+	new(loop.Standstill).Watch(ctx, func(gap time.Duration) {
+		s.stalls.Add(1)
+		s.ignoreFailuresUntil.Store(time.Now().Add(ignoreFailuresFor).UnixNano())
+		onProblem(fmt.Sprintf("the process was paused for %s", gap.Round(100*time.Millisecond)))
+		log.Warn().Dur("gap", gap).Msg("process was paused; ignoring gossip failures for 30 seconds")
+	})
 }
 
 // recentlyStalled reports whether this process was paused in the last 30
