@@ -165,8 +165,7 @@ func loginCookieName(r *http.Request) string {
 }
 
 func (s *Server) setLoginCookie(w http.ResponseWriter, r *http.Request, value string) {
-	// Without a path, it counts for the folder of the login: /api/v1, also below a prefix that a proxy in front removes.
-	c := &http.Cookie{Name: loginCookieName(r), Value: value, HttpOnly: true, Secure: r.TLS != nil, SameSite: http.SameSiteStrictMode}
+	c := &http.Cookie{Name: loginCookieName(r), Value: value, Path: "/api/", HttpOnly: true, Secure: r.TLS != nil, SameSite: http.SameSiteStrictMode}
 	if isOnHost(r) {
 		c.Path, c.Secure = "/", true
 	}

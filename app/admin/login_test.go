@@ -63,7 +63,7 @@ func TestLoginLink(t *testing.T) {
 	s := newLoginFixture(t)
 	secret := s.link(t)
 	login := s.logIn(secret)
-	if c := login.Header().Get("Set-Cookie"); login.Code != 200 || !strings.HasPrefix(c, "jetway-9280=") || strings.Contains(c, "Path=") || !strings.HasSuffix(c, "; HttpOnly; SameSite=Strict") {
+	if c := login.Header().Get("Set-Cookie"); login.Code != 200 || !strings.HasPrefix(c, "jetway-9280=") || !strings.HasSuffix(c, "; Path=/api/; HttpOnly; SameSite=Strict") {
 		t.Fatalf("%d %s, cookie %q", login.Code, login.Body, c)
 	}
 	f := func(why string, r *http.Request, status int) {

@@ -19,7 +19,8 @@ func dashboardCommand() *cobra.Command {
 		Long: `Prints a link to the dashboard of a running Jetway. Open it in a browser. It logs
 you in without a token. It works once and for 5 minutes, so do not share it.
 
-This login can change nothing. At admin.host, the dashboard needs a token instead.`,
+This login can change nothing. At admin.host, the dashboard needs a token instead.
+A proxy that puts it below a path must add that path to the cookie.`,
 		Example: "  jetway dashboard",
 		Args:    noArguments,
 	}
