@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -30,7 +31,8 @@ type Jetway struct {
 	Name       string // of the load balancer; "" if it is the only one in RuntimeDir
 
 	settings settings
-	upgraded int // ID of the process after the last upgrade; 0: there was none
+	upgraded int          // ID of the process after the last upgrade; 0: there was none
+	serving  atomic.Int64 // Current, for clients that run beside a restart; 0: this package has not started it
 }
 
 // Option changes how Start runs Jetway.
@@ -112,6 +114,7 @@ func (j *Jetway) StartAgain(t testing.TB) {
 	cmd.Dir = j.Dir
 	cmd.Env = append(append(os.Environ(), "STATE_DIRECTORY="+filepath.Join(j.Dir, "state"), "RUNTIME_DIRECTORY="+j.RuntimeDir), s.env...)
 	j.Process, j.upgraded = startProcess(t, cmd), 0
+	j.serving.Store(int64(j.PID()))
 	t.Cleanup(j.check) // runs before the cleanup of startProcess
 
 	switch {
@@ -188,7 +191,7 @@ func (j *Jetway) Socket() string {
 func (j *Jetway) Operator() *http.Client {
 	return &http.Client{Timeout: ClientTimeout, Transport: &http.Transport{DisableKeepAlives: true,
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			for j.Socket() == "" && ctx.Err() == nil && j.Process != nil && Running(j.Current()) { // the listeners open before it
+			for j.Socket() == "" && ctx.Err() == nil && j.serving.Load() != 0 && Running(int(j.serving.Load())) { // the listeners open before it
 				time.Sleep(5 * time.Millisecond)
 			}
 			return new(net.Dialer).DialContext(ctx, "unix", j.Socket())

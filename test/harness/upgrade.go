@@ -25,6 +25,7 @@ func (j *Jetway) Upgrade(t testing.TB, args ...string) (output string, err error
 		t.Fatalf("invalid output of jetway upgrade: %v: %s", err, out)
 	}
 	j.upgraded = result.PID
+	j.serving.Store(int64(result.PID))
 	return string(out), nil
 }
 
