@@ -87,6 +87,8 @@ type ApplyStepRequest struct {
 	// Epoch is the epoch of the new version, the same on all load balancers. It is
 	// a time in milliseconds since 1970; 0: the time of the commit.
 	Epoch uint64 `json:"epoch,omitempty"`
+	// OthersFollow keeps the notes of commands that have edited the files, until the commit is repeated without it.
+	OthersFollow bool `json:"others_follow,omitempty"`
 }
 
 // OKResponse is the response if there is no other data.

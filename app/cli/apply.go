@@ -338,8 +338,13 @@ func (a *rollout) run(ctx context.Context, dry bool) error {
 	for _, t := range a.targets { // newer than all others, even if a clock is wrong
 		epoch = max(epoch, t.CurrentEpoch+1)
 	}
-	for _, t := range a.targets {
-		err := t.sendStep(whole, "commit", admin.ApplyStepRequest{ID: t.ID, Epoch: epoch})
+	var waiting []*rolloutTarget
+	for i, t := range a.targets {
+		step := admin.ApplyStepRequest{ID: t.ID, Epoch: epoch, OthersFollow: i < len(a.targets)-1 && t.Applied != nil} // an earlier release has no edits
+		if step.OthersFollow {
+			waiting = append(waiting, t)
+		}
+		err := t.sendStep(whole, "commit", step)
 		code := problem.CodeOf(err)
 		if t.mayHaveIt = code != problem.Conflict && code != problem.Busy; err != nil {
 			t.result = "failed"
@@ -348,6 +353,9 @@ func (a *rollout) run(ctx context.Context, dry bool) error {
 		if t.result = "applied"; !t.Changed && t.CurrentVersion == t.NewVersion {
 			t.result = "no change"
 		}
+	}
+	for _, t := range waiting { // after an error, the next apply only asks once more
+		t.post(whole, "/api/v1/config/commit", admin.ApplyStepRequest{ID: t.ID}, new(admin.PreparedConfig))
 	}
 	return nil
 }

@@ -79,6 +79,24 @@ func (s *stagedConfig) forgetEdits() {
 	}
 }
 
+// forgetKeptEdits is forgetEdits after the commit of the last load balancer, unless a command has come between.
+func (s *stagedConfig) forgetKeptEdits() {
+	if !s.keepsEdits {
+		return
+	}
+	unlock, err := s.lockFolders()
+	if err != nil {
+		return
+	}
+	defer unlock()
+	s.keepsEdits = false
+	for path, edits := range s.edits {
+		if now, err := order.ReadEdits(path); err == nil && now == edits {
+			os.Remove(order.EditsFile(path))
+		}
+	}
+}
+
 // restoreEdits undoes forgetEdits, and keeps later edits.
 func (s *stagedConfig) restoreEdits() {
 	for path, edits := range s.edits {

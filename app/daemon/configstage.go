@@ -32,6 +32,8 @@ const (
 // stagedConfig is a prepared configuration that is not active yet, or has just
 // been committed.
 type stagedConfig struct {
+	keepsEdits bool // until the other load balancers have committed
+
 	id        string
 	files     []stagedFile
 	leftKeys  map[string]tenant.LeftBy // before the commit
@@ -298,8 +300,12 @@ func (r *reloader) commitConfig(o admin.ApplyStepRequest) (admin.PreparedConfig,
 	defer r.mu.Unlock()
 	i, old := r.findStagedLocked(o.ID), r.current.Load()
 	p := admin.PreparedConfig{ID: o.ID, CurrentVersion: configVersion(old), NewVersion: configVersion(old), CurrentEpoch: configEpoch(old)}
-	if r.committed.is(o.ID) {
-		return p, nil // done already
+	forgetsEdits := !o.OthersFollow && !r.isAnybodyAway() // one that lacks the new files could apply its own
+	if r.committed.is(o.ID) {                             // done already
+		if forgetsEdits {
+			r.committed.forgetKeptEdits()
+		}
+		return p, nil
 	} else if i < 0 {
 		return admin.PreparedConfig{}, admin.ErrNotPrepared
 	}
@@ -314,9 +320,10 @@ func (r *reloader) commitConfig(o admin.ApplyStepRequest) (admin.PreparedConfig,
 	st.previous.Clusters, st.previous.Tenants.Plans, st.previous.Proxy.Amounts = old.Clusters, old.Tenants.Plans, old.Proxy.Amounts
 	st.use = r.tenants.storedUse()
 	st.leftKeys, st.writtenAt, st.hash = r.tenants.revoked.Left(), r.tenants.current().writtenAt, r.tenants.current().hash
-	if err := st.write(at, !r.isAnybodyAway()); err != nil { // one that is away could come back, and apply its own files
+	if err := st.write(at, forgetsEdits); err != nil {
 		return p, err
 	}
+	st.keepsEdits = o.OthersFollow && !r.isAnybodyAway()
 	if err := r.reloadLocked(admin.Requester{}, causeApply); err != nil {
 		return p, errors.Join(err, st.restore())
 	}

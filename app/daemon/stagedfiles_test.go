@@ -209,3 +209,25 @@ func TestApplyOfOtherKeysFileNamesDrops(t *testing.T) {
 		t.Errorf("drops %q, %v", p.Drops, err)
 	}
 }
+
+// TestEditsStayUntilAllHaveCommitted: if the command is killed before that, a peer can apply its own files.
+func TestEditsStayUntilAllHaveCommitted(t *testing.T) {
+	for _, isEditedAgain := range []bool{false, true} {
+		r := newReloadFixture(t)
+		path, edit := filepath.Join(filepath.Dir(r.path), "tenants.csv"), order.Edit{Command: "set", Tenants: []string{"acme.com"}}
+		order.NoteEdit(path, edit)
+		p, _ := r.prepareConfig(admin.ConfigFile{Text: reloadConf, TenantsText: "acme.com,7\nbolt,8\n"})
+		commit := func(othersFollow, wantsEdits bool) {
+			t.Helper()
+			_, err := r.commitConfig(admin.ApplyStepRequest{ID: p.ID, OthersFollow: othersFollow})
+			if edits, _ := order.ReadEdits(path); err != nil || (edits != "") != wantsEdits {
+				t.Errorf("the edits are %q, %v", edits, err)
+			}
+		}
+		commit(true, true)
+		if commit(true, true); isEditedAgain {
+			order.NoteEdit(path, edit)
+		}
+		commit(false, isEditedAgain)
+	}
+}
