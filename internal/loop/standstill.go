@@ -2,6 +2,7 @@ package loop
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 	"time"
 )
@@ -9,6 +10,8 @@ import (
 const (
 	standstillTick = 250 * time.Millisecond
 	standstillMin  = 2 * time.Second
+	backlogTime    = 5 * time.Second        // after a standstill, the requests that have waited in the kernel arrive within it
+	noticeClosed   = 250 * time.Millisecond // net/http needs a moment to notice that a client has left
 )
 
 // Standstill notices that this process has not run for some seconds, because it was stopped or had no CPU time.
@@ -27,8 +30,26 @@ func (s *Standstill) Watch(ctx context.Context, woke func(gap time.Duration)) {
 	}
 }
 
-// EndedWithin reports whether a standstill has ended less than d ago, even if Watch has not run since.
-func (s *Standstill) EndedWithin(d time.Duration) bool {
-	ran, woke := s.ranAt.Load(), s.wokeAt.Load()
-	return ran != nil && time.Since(*ran) >= standstillMin || woke != nil && time.Since(*woke) < d
+type standstillKey struct{}
+
+// ForRequest returns a context for CheckAbandoned. ctx must end when the client leaves.
+func (s *Standstill) ForRequest(ctx context.Context) context.Context {
+	return context.WithValue(ctx, standstillKey{}, s)
+}
+
+// ErrAbandoned is the result of CheckAbandoned.
+var ErrAbandoned = errors.New("this process has stood still, and the client has closed its connection")
+
+// CheckAbandoned refuses a change whose client has left while this process stood still. It would count as the newest order, and so
+// undo what was ordered at a peer meanwhile. At other times, a client may close its half of the connection after the request.
+func CheckAbandoned(ctx context.Context) error {
+	s, has := ctx.Value(standstillKey{}).(*Standstill)
+	if !has {
+		return nil
+	}
+	ran, woke := s.ranAt.Load(), s.wokeAt.Load() // Watch may not have run since
+	if (ran != nil && time.Since(*ran) >= standstillMin || woke != nil && time.Since(*woke) < backlogTime) && !Pause(ctx, noticeClosed) {
+		return ErrAbandoned
+	}
+	return nil
 }

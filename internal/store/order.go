@@ -66,6 +66,9 @@ func (t *Table) carryOut(ctx context.Context, o Order) ([]Record, error) {
 		defer release() // the next one gets the records by its CatchUp
 	}
 	reached := t.CatchUp(ctx)
+	if err := loop.CheckAbandoned(ctx); err != nil {
+		return nil, err
+	}
 	t.ordering.Lock()
 	defer t.ordering.Unlock()
 	records, err := o.Plan()

@@ -97,6 +97,9 @@ func (d *Desk) SetState(ctx context.Context, o Order, s State) (Result, error) {
 			return Result{}, err
 		}
 	}
+	if err := loop.CheckAbandoned(ctx); err != nil {
+		return Result{}, err
+	}
 	return d.tell(ctx, &o, d.Book.table.UpdateAnyway(d.Book.changeOf(&o, func(now *Record) (*Record, error) {
 		s.Number, s.By = d.Book.nextNumber(now), o.By
 		return &Record{States: map[string]State{o.Service: s}}, nil
