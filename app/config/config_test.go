@@ -301,6 +301,7 @@ func TestWarnings(t *testing.T) {
 	f(app+`request_headers: {X-Stage: "${A:-{host}}", X-Other: "{host}${A:-b}{host}"}}}`, "ends at the first }")
 	f(app+`request_headers: {X-Client: "{header_X-In}"}}}`, "{header_X-In} as this text")
 	f(app+`rules: [{path_regex: '~* \.php$', respond: 403}]}}`, "begins with the ~ of nginx")
+	f(app+`rules: [{path_regex: '^/doc/[^a-z]', respond: 403}]}}`, "does not match A")
 	f(app+"}}\nloadbalancer: {listeners: [{address: ':443'}]}", "plain HTTP on the port of HTTPS")
 	// One machine alone has nobody else to restart for.
 	f(strings.Replace(smallest, "{static:", `{gossip: {bind: "127.0.0.1:1"}, static:`, 1))

@@ -227,6 +227,12 @@ func (d *decoder) checkRulePath(r *filter.Rule, clusters []*clusterAt) {
 		d.problem(d.at(r), "the rule has several of path, path_prefix and path_regex", "at most one")
 		return
 	}
+	if strings.Contains(m.Regex, "[^") || strings.Contains(m.Regex, `\P`) {
+		if c := pattern.LostLetter(m.Regex); c != 0 && r.IgnoresCase() && !strings.Contains(m.Regex, "(?-i") {
+			d.warn(d.at(r), fmt.Sprintf("a rule that keeps clients out ignores case, so a negated class of its path_regex does not match %c", c),
+				"(?-i:...) around the class, or both cases in it")
+		}
+	}
 	if strings.HasPrefix(m.Regex, "~ ") || strings.HasPrefix(m.Regex, "~* ") {
 		d.warn(d.at(r), "the rule can never match, because its path_regex begins with the ~ of nginx", `only the expression, and (?i) in place of ~*`)
 	} else if own := (&rulePaths{Rule: r}); !slices.ContainsFunc(clusters, func(c *clusterAt) bool { return canMatch(own, c.Hosts) }) {

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"unicode"
 	"unicode/utf8"
 )
 
@@ -173,4 +174,24 @@ func lastRunes(text []byte, n int) []byte {
 		from -= size
 	}
 	return text[from:]
+}
+
+// LostLetter returns a letter that a negated class has, but not with (?i), such as A for [^a-z]; 0: there is none.
+func LostLetter(expr string) rune {
+	tree, err := syntax.Parse(expr, syntax.Perl)
+	if err != nil {
+		return 0
+	}
+	for open := []*syntax.Regexp{tree}; len(open) > 0; open = append(open[1:], open[0].Sub...) {
+		has := func(c rune) bool {
+			at, isEnd := slices.BinarySearch(open[0].Rune, c) // the ends of its ranges
+			return isEnd || at%2 == 1
+		}
+		for c := 'A'; c <= 'z' && open[0].Op == syntax.OpCharClass && has(unicode.MaxRune); c++ {
+			if unicode.IsLetter(c) && has(c) && !has(c^('a'-'A')) {
+				return c
+			}
+		}
+	}
+	return 0
 }

@@ -158,3 +158,11 @@ func TestDeepestPattern(t *testing.T) {
 		}
 	}
 }
+
+func TestLostLetter(t *testing.T) {
+	for expr, want := range map[string]rune{"^/(a|b[^x]+)": 'X', `\P{Lu}`: 'a', "[^a-zA-Z]": 0, "[^/]*[a-z]": 0, "(?i)[^a-z]": 0, `\W\S.`: 0} {
+		if got := LostLetter(expr); got != want {
+			t.Errorf("%s loses %q, want %q", expr, got, want)
+		}
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"iter"
 	"net/netip"
+	"strings"
 	"unsafe"
 )
 
@@ -206,6 +207,9 @@ func parseForwarded(b []byte) (netip.Addr, bool) {
 	if bytes.HasPrefix(b, []byte("[")) || bytes.Count(b, []byte(":")) == 1 {
 		ap, err := netip.ParseAddrPort(s)
 		return ap.Addr().Unmap().WithZone(""), err == nil
+	}
+	if colon := strings.LastIndexByte(s, ':'); colon > 0 && strings.Contains(s[:colon], ".") { // some write a mapped address and its port without brackets
+		s = s[:colon]
 	}
 	a, err := netip.ParseAddr(s)
 	return a.Unmap().WithZone(""), err == nil
