@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"jetway/internal/problem"
 	"jetway/internal/sheet"
@@ -67,7 +68,15 @@ type File struct {
 	Warnings               []*sheet.LineError
 	Removed                Removed
 	Gaps                   Gaps
-	EndsShort              bool // its last row is a tenant, and has no cell for a column of the header
+	EndsShort              bool             // its last row is a tenant, and has no cell for a column of the header
+	Folded                 *sheet.LineError // see NoteName
+}
+
+// NoteName notes the first name that is valid only in lower case, such as İzmir. It can be meant as another tenant than izmir.
+func (f *File) NoteName(written string, line int) {
+	if f.Folded == nil && utf8.RuneCountInString(written) != len(written) {
+		f.Folded = &sheet.LineError{Line: line, Err: problem.New("the name "+text.Quote(written)+" counts as "+text.Quote(strings.ToLower(written)), "only letters of ASCII")}
+	}
 }
 
 // ReadCSV reads a table with the columns name, id, active, plan and hosts, in any form that
@@ -91,9 +100,7 @@ func ReadCSV(content string, columns *Columns) (*File, error) {
 		if err != nil {
 			r.Fail(err)
 		}
-		if name := r.Values[nameColumn]; len(name) != len(e.Name) && err == nil {
-			r.Warn("name", "the name "+text.Quote(name)+" counts as "+text.Quote(e.Name), "only letters of ASCII")
-		}
+		f.NoteName(r.Values[nameColumn], r.Line())
 		r.CheckExtraCells(e.isDisabledBy)
 		f.Entries, f.Lines = append(f.Entries, e), append(f.Lines, int32(r.Line()))
 	}

@@ -47,6 +47,7 @@ func (r *route) withParameters(handle http.HandlerFunc) http.HandlerFunc {
 func (s *Server) withPlainNames(handle http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		query := r.URL.Query()
+		query.Del("host") // a purge converts it as browsers do
 		for _, name := range [...]string{"tenant", "tenants", "host"} {
 			if given := cmp.Or(r.PathValue(name), query.Get(name)); strings.ContainsAny(given, "\u0130\u212a") && s.deps.Orders.DirectoryConfig().Store {
 				respondRefusal(w, &order.FieldError{Field: name, Err: fmt.Errorf("%s is %s; expected only letters of ASCII", name, quote(given))})

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
+	"sync"
 
 	"github.com/spf13/cobra"
 
@@ -61,10 +61,10 @@ func placeFlags(c *cobra.Command) (set func(*tenant.Entry) error) {
 }
 
 // warnIfNoDomain warns if the configuration lacks a domain of the flag --domain.
-func warnIfNoDomain(c *cobra.Command, file string) {
-	names, _ := c.Flags().GetString("domain")
-	for name := range strings.FieldsSeq(names) {
-		if cfg, err := config.Outline(file); err == nil && !slices.ContainsFunc(cfg.Clusters, func(cl balancer.ClusterConfig) bool { return cl.Key.Domain == name }) {
+func warnIfNoDomain(c *cobra.Command, file string, names []string) {
+	outline := sync.OnceValues(func() (*config.Config, error) { return config.Outline(file) })
+	for _, name := range names {
+		if cfg, err := outline(); err == nil && !slices.ContainsFunc(cfg.Clusters, func(cl balancer.ClusterConfig) bool { return cl.Key.Domain == name }) {
 			fmt.Fprintf(c.ErrOrStderr(), "%s: no domain is called %q, so the tenant gets 503 (warning)\n", file, name)
 		}
 	}

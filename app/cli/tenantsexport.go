@@ -49,8 +49,8 @@ It never replaces a file that is in use as the directory.`,
 	c.RunE = func(c *cobra.Command, args []string) error {
 		cl.progress = startProgress(c.ErrOrStderr(), "reading the tenants")
 		defer cl.progress.end()
-		x := newExport()
-		if err := eachPageOfStore(c, cl, x.add); err != nil {
+		x, err := readExport(func(take func(*order.StoredTenants)) error { return eachPageOfStore(c, cl, take) })
+		if err != nil {
 			return err
 		}
 		if x.count == 0 && !usesStore(c.Context(), cl.file) && cl.address == "" { // it must not empty the file that is in use
@@ -80,6 +80,17 @@ It never replaces a file that is in use as the directory.`,
 	return c
 }
 
+// readExport reads all pages, and again if a name has passed to a later tenant meanwhile. The keys of both would have that name.
+func readExport(eachPage func(take func(*order.StoredTenants)) error) (*export, error) {
+	for range 3 {
+		x := newExport()
+		if err := eachPage(x.add); err != nil || len(x.names) == x.count {
+			return x, err
+		}
+	}
+	return nil, errors.New("names keep passing to other tenants during the export, so nothing is written; try again")
+}
+
 func eachPageOfStore(c *cobra.Command, cl *client, take func(*order.StoredTenants)) error {
 	if cl.address != "" || cl.isRunning(c) {
 		return cl.eachStoredPage(c.Context(), take)
@@ -99,12 +110,13 @@ type export struct {
 	tenantsText, removed, keysText strings.Builder
 	tenants, keys                  *csv.Writer
 	notes, filesInUse              []string
+	names                          map[string]bool
 	count, keyCount                int
 	width                          int // comments have that many cells too, or a database would refuse them
 }
 
 func newExport() *export {
-	x, columns := &export{}, tenant.WrittenColumns()
+	x, columns := &export{names: map[string]bool{}}, tenant.WrittenColumns()
 	x.tenants, x.keys = csv.NewWriter(&x.tenantsText), csv.NewWriter(&x.keysText)
 	header := []string{"name", "id", "active", "plan", "hosts", columns.Domain, columns.State, "settings", issuerIDsColumn}
 	x.tenants.Write(header)
@@ -119,6 +131,7 @@ func (x *export) add(page *order.StoredTenants) {
 	x.notes, x.filesInUse = append(x.notes, page.Notes...), append(x.filesInUse, page.FilesInUse...)
 	for _, t := range page.Tenants {
 		x.count++
+		x.names[t.Name] = true
 		x.tenants.Write([]string{t.Name, strconv.FormatInt(t.ID, 10), strconv.FormatBool(valueOf(t.Active)), sheet.Harmless(valueOf(t.Plan)), cellOfHosts(valueOf(t.Hosts)),
 			sheet.Harmless(valueOf(t.Domain)), valueOf(t.State).String(), valueOf(t.Settings), strings.Join(valueOf(t.IssuerIDs), " ")})
 		for _, k := range t.Keys {

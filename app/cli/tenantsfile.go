@@ -157,7 +157,8 @@ func editsTenants(c *cobra.Command, args cobra.PositionalArgs, edit func(f *tena
 			if plan, _ := c.Flags().GetString("plan"); plan != "" && !tenant.HasPlan(t.Plans, plan) {
 				fmt.Fprintf(c.ErrOrStderr(), "%s: no plan is called %s, so the tenant gets the limits of the service (warning)\n", file, text.Quote(plan))
 			}
-			if warnIfNoDomain(c, file); c.Name() == "set" && len(edited.Tenants) == 0 {
+			domains, _ := c.Flags().GetString("domain")
+			if warnIfNoDomain(c, file, strings.Fields(domains)); c.Name() == "set" && len(edited.Tenants) == 0 {
 				fmt.Fprintln(c.OutOrStdout(), "nothing has changed, because the file said so already")
 			}
 			if c.Name() == "set" && (c.Flags().Changed("state") || c.Flags().Changed("active")) {

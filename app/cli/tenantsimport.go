@@ -3,6 +3,9 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -19,7 +22,8 @@ In YAML, the same holds for a key that no tenant has.
 
 The store also takes the columns that "jetway tenants export" writes, and the keys
 of api-keys.csv in the same folder, unless that belongs to other tenants.
-It checks 5,000 rows at a time, so move a host to another tenant in a smaller file.`,
+It checks 5,000 rows at a time, so move a host to another tenant in a smaller file.
+Of their first 500 new names, it notes those that "jetway tenants add" refuses.`,
 		Example: "  jetway tenants import more.csv\n  jetway tenants import --store tenants.csv"}
 	c.Flags().Bool("store", false, "into the store, before the configuration changes to it")
 	one := func(_ *cobra.Command, args []string) error {
@@ -43,7 +47,11 @@ It checks 5,000 rows at a time, so move a host to another tenant in a smaller fi
 		if err != nil {
 			return "", err
 		}
+		domains := map[string]bool{}
 		for _, e := range more.Entries {
+			for name := range strings.FieldsSeq(e.Domain) {
+				domains[name] = true
+			}
 			if issuerIDs != nil && issuerIDs[e.Name] == nil { // its cell is empty
 				issuerIDs[e.Name] = []string{}
 			}
@@ -65,6 +73,8 @@ It checks 5,000 rows at a time, so move a host to another tenant in a smaller fi
 			}
 			f.Put(e, more.HasHosts)
 		}
+		file, _ := c.Flags().GetString("config")
+		warnIfNoDomain(c, file, slices.Sorted(maps.Keys(domains)))
 		if issuerIDs != nil {
 			f.SetIssuerIDs(t.Directory.IssuerIDColumn, issuerIDs)
 		}

@@ -52,3 +52,31 @@ func TestExportIsATable(t *testing.T) {
 		t.Errorf("got %q, %v", rows, err)
 	}
 }
+
+func TestExportHasEachNameOnce(t *testing.T) {
+	for renames, works := range map[int]bool{0: true, 2: true, 3: false} {
+		x, err := readExport(func(take func(*order.StoredTenants)) error {
+			first := "old"
+			if renames--; renames >= 0 {
+				first = "acme"
+			}
+			take(&order.StoredTenants{Tenants: []order.WholeTenant{{Name: first, ID: 1}, {Name: "acme", ID: 2}}})
+			return nil
+		})
+		if (err == nil) != works || works && !x.names["old"] {
+			t.Errorf("got %+v, %v", x, err)
+		}
+	}
+}
+
+func TestImportIntoFileWarns(t *testing.T) {
+	for table, want := range map[string]string{"acme,1,typo\n": `no domain is called "typo"`, "acme,1": "may be cut off", "İzmir,1,\n": `counts as "izmir"`} {
+		file := writeConf(t, goodConf+"tenants: {directory: {file: tenants.csv, domain_column: cell}}\n")
+		more := filepath.Join(t.TempDir(), "more.csv")
+		os.WriteFile(more, []byte("name,id,cell\n"+table), 0o600)
+		var out bytes.Buffer
+		if exit := execute([]string{"tenants", "import", more, "-c", file}, &out, &out); exit != 0 || !strings.Contains(out.String(), want) {
+			t.Errorf("%q = %d: %s", table, exit, &out)
+		}
+	}
+}

@@ -49,6 +49,7 @@ type TenantsFile struct {
 	OmitsActive, OmitsPlan             bool // see tenant.File
 
 	lines    []int32 // of each entry
+	folded   *sheet.LineError
 	mayBeCut bool
 	text     string // as the file has it
 }
@@ -101,6 +102,12 @@ func (t *Tenants) LoadFile(path string, numbers *tenant.PlanNumbers) (*TenantsFi
 	if wrong, ok := errors.AsType[*tenant.EntryError](err); ok {
 		return nil, Problems{problemInLine(path, &sheet.LineError{Line: int(f.Lines[wrong.Index]), Err: wrong.Err})}
 	}
+	for i := range f.Entries { // YAML keeps the case
+		f.NoteName(f.Entries[i].Name, int(f.Lines[i]))
+	}
+	if f.Folded != nil {
+		f.Warnings = append(f.Warnings, f.Folded)
+	}
 	list.SetRemoved(f.Removed)
 	// UTF-16 has a zero byte beside each line end.
 	if end := strings.TrimRight(saved, "\x00"); len(f.Entries) > 0 && !strings.HasSuffix(end, "\n") && !strings.HasSuffix(end, "\r") {
@@ -108,7 +115,7 @@ func (t *Tenants) LoadFile(path string, numbers *tenant.PlanNumbers) (*TenantsFi
 	}
 	list.SetGaps(f.Gaps)
 	result := &TenantsFile{Entries: f.Entries, HasHosts: f.HasHosts, List: list, HasDomains: f.HasDomains, HasStates: f.HasStates, HasSettings: f.HasSettings,
-		OmitsActive: f.OmitsActive, OmitsPlan: f.OmitsPlan, lines: f.Lines, text: saved, mayBeCut: f.EndsShort && f.Gaps.Unended != ""}
+		OmitsActive: f.OmitsActive, OmitsPlan: f.OmitsPlan, lines: f.Lines, text: saved, folded: f.Folded, mayBeCut: f.EndsShort && f.Gaps.Unended != ""}
 	inLines := func(warnings []*sheet.LineError) (list []Problem) {
 		for _, w := range warnings {
 			list = append(list, problemInLine(path, w))
@@ -120,13 +127,16 @@ func (t *Tenants) LoadFile(path string, numbers *tenant.PlanNumbers) (*TenantsFi
 	return result, nil
 }
 
-// CheckImport refuses what a directory settles by the file before it. An import has no such file.
+// CheckImport refuses what a directory settles by the file before it. An import has no such file, and replaces tenants by name.
 func (f *TenantsFile) CheckImport(path string) error {
+	if f.folded != nil {
+		return Problems{problemInLine(path, f.folded)}
+	}
 	h, n := f.List.RepeatedHosts()
 	if n == 0 {
 		return f.CheckLastRow(path)
 	}
-	at := slices.IndexFunc(f.Entries, func(e tenant.Entry) bool { return strings.EqualFold(e.Name, h.Tenant) })
+	at := indexOfTenant(f.Entries, h.Tenant)
 	return Problems{{File: path, Line: int(f.lines[at]), Expected: "each host once",
 		Message: fmt.Sprintf("the host %s of tenant %s is listed before, for tenant %s", quote(h.Host), quote(h.Tenant), quote(f.List.Hosts(nil).Find(h.Host).Tenant))}}
 }
@@ -214,8 +224,15 @@ func repeatedHosts(f *tenant.File, list *tenant.List) []*sheet.LineError {
 	if n > 1 {
 		what += fmt.Sprintf(" (the same for %d more)", n-1)
 	}
-	at := slices.IndexFunc(f.Entries, func(e tenant.Entry) bool { return strings.EqualFold(e.Name, h.Tenant) })
+	at := indexOfTenant(f.Entries, h.Tenant)
 	return []*sheet.LineError{{Line: int(f.Lines[at]), Err: problem.New(what, "each host once")}}
+}
+
+func indexOfTenant(list []tenant.Entry, name string) int {
+	return slices.IndexFunc(list, func(e tenant.Entry) bool {
+		own, _ := tenant.CleanName(e.Name)
+		return own == name
+	})
 }
 
 func parseTenantsYAML(path string, data []byte, columns *tenant.Columns) (*tenant.File, error) {

@@ -9,7 +9,10 @@ import (
 	"jetway/tenant/stored"
 )
 
-// An import must take any export, also one of another configuration. So it only notes what a command for one tenant refuses.
+// An import takes the names and hosts that a tenants file can have, and notes those that a sign-up refuses.
+
+// checkedNamesMax is for the new names of one call, because each is compared with all hosts.
+const checkedNamesMax = 500
 
 // importNotes has the first tenant for each kind of surprise.
 type importNotes []importNote
@@ -55,16 +58,25 @@ func (c *Call) watchImport(list []WholeTenant) func(*importNotes) {
 		return func(*importNotes) {}
 	}
 	table, before := c.Router.Table(), make([]tenant.Found, len(list))
-	for i := range list {
-		before[i] = table.Tenants().Peek(strings.ToLower(list[i].Name))
+	var ofNames importNotes
+	for i, checked := 0, 0; i < len(list); i++ {
+		name := strings.ToLower(list[i].Name)
+		if before[i] = table.Tenants().Peek(name); before[i].ID <= 0 && checked < checkedNamesMax {
+			checked++
+			if _, err := c.newName(name); err != nil {
+				ofNames.add("have a name that a sign-up refuses", name, err.Error())
+			}
+		}
 	}
 	return func(notes *importNotes) {
+		*notes = append(*notes, ofNames...)
 		for i := range list {
 			name := strings.ToLower(list[i].Name)
 			was, is := &before[i], table.Tenants().Peek(name)
-			if was.ID == 0 {
-				notes.add("have an address that is used for something else", name, table.TakenAddress(name))
-			} else if was.Plan != is.Plan || was.Domain != is.Domain {
+			if was.Inactive && !is.Inactive {
+				notes.add("are enabled again", name, `a file without "active" leaves them as they are`)
+			}
+			if was.ID > 0 && (was.Plan != is.Plan || was.Domain != is.Domain) {
 				notes.add("have a new place", name, strings.Join(table.ProtectionLostByEntry(was, &is), "; "))
 			}
 			if s := list[i].State; s != nil && *s < c.Book.Of([]byte(name), is.ID).StateIn("").State {

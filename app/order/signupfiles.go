@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"jetway/internal/store"
@@ -281,6 +282,11 @@ func (c *Call) importOne(w *stored.Draft, in *WholeTenant, batch string, oldName
 		before = t.Content()
 	}
 	if in.Plan != nil {
+		if before != "" && c.usesStore() && !strings.EqualFold(*in.Plan, t.Entry().Plan) { // a typing error would end its limits and guards
+			if _, err := c.planNamed(*in.Plan); err != nil {
+				return nil, err
+			}
+		}
 		t.SetPlan(*in.Plan)
 	}
 	if in.Active != nil {
@@ -292,6 +298,15 @@ func (c *Call) importOne(w *stored.Draft, in *WholeTenant, batch string, oldName
 		if fields.Settings = &settings; err != nil {
 			return nil, err
 		}
+	}
+	// What a tenant has can name a domain or service that is gone.
+	if in.Domain != nil && *in.Domain == t.Entry().Domain {
+		t.SetDomain(*in.Domain)
+		fields.Domain = nil
+	}
+	if s := fields.Settings; s != nil && s.Text() == t.Entry().Settings {
+		t.SetSettings(s.Text())
+		fields.Settings = nil
 	}
 	if err = fields.apply(c, t); err == nil && in.Hosts != nil {
 		err = c.importHosts(t, *in.Hosts, notes)

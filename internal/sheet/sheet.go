@@ -202,11 +202,9 @@ func (r *Reader) CheckExtraCells(matters func(cell string) bool) {
 
 // IsShort reports whether the current row ends before a column that the header names.
 func (r *Reader) IsShort() bool {
-	return r.header != nil && slices.Max(r.places) >= len(r.scanner.cells)
+	h, cells := r.header, len(r.scanner.cells)
+	return h != nil && cells < len(h.names) && slices.ContainsFunc(h.names[cells:], func(name string) bool { return name != "" })
 }
-
-// Warn adds a warning about the current row, if it is the first of its kind.
-func (r *Reader) Warn(kind, what, want string) { r.warn(kind, r.Line(), what, want) }
 
 func (r *Reader) warn(kind string, line int, what, want string) {
 	if !r.warned[kind] {
