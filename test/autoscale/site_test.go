@@ -3,6 +3,7 @@
 package autoscale
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -29,10 +30,11 @@ type site struct {
 	state               string // state_dir
 	min, max            int
 	drain, affinity     string
-	stable, delay       string // stable_window, scale_down_delay
-	startup             string // server_startup_delay
-	driver              string // with all keys of autoscale after it
-	name, join, standby string // if there are several load balancers
+	stable, delay       string        // stable_window, scale_down_delay
+	work                time.Duration // of each request of load; with a long one, the demand does not fall when clients lack CPU time
+	startup             string        // server_startup_delay
+	driver              string        // with all keys of autoscale after it
+	name, join, standby string        // if there are several load balancers
 	options             []harness.Option
 	jetway              *harness.Jetway
 }
@@ -209,7 +211,7 @@ func (s *site) load(clients int) *load {
 			c := s.client()
 			defer c.CloseIdleConnections()
 			for ctx.Err() == nil {
-				if _, err := s.ask(context.Background(), c, 50*time.Millisecond); err != nil {
+				if _, err := s.ask(context.Background(), c, cmp.Or(s.work, 50*time.Millisecond)); err != nil {
 					l.failed.Add(1)
 					text := err.Error()
 					l.first.CompareAndSwap(nil, &text)
