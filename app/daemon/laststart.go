@@ -89,7 +89,7 @@ func LoadConfigOrSaved(file string) (cfg *config.Config, problem, err error) {
 		}
 		return last, err, nil
 	}
-	if problem == nil && usesFile(cfg.StateDir, file) {
+	if problem == nil && hasUsedFile(cfg.StateDir, file) {
 		if last, problem := checkRenamesSince(cfg); problem != nil {
 			return last, problem, nil
 		}
@@ -112,6 +112,13 @@ func lastStateDir(dirs []string, file string) (last string) {
 func usesFile(dir, file string) bool {
 	path, _ := filepath.Abs(file)
 	return dir != "" && strings.HasPrefix(string(readRecord(dir)), path+"\n")
+}
+
+// hasUsedFile is usesFile, also for a folder that is read-only now. Its orders still count, so the file must not end them.
+func hasUsedFile(dir, file string) bool {
+	path, _ := filepath.Abs(file)
+	record, _ := os.ReadFile(filepath.Join(dir, lastStart)) // it is missing before the first start
+	return dir != "" && strings.HasPrefix(string(record), path+"\n")
 }
 
 // loadConfigOrSaved also gets the file that systemd writes when it boots a container.

@@ -20,10 +20,10 @@ import (
 func TestReadOnlyRecord(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, lastStart)
-	if err := os.WriteFile(path, []byte("runs"), 0o644); err != nil {
+	if err := os.WriteFile(path, []byte(startRecord("lb.conf", false)), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if got := readRecord(dir); string(got) != "runs" {
+	if got := readRecord(dir); string(got) != startRecord("lb.conf", false) {
 		t.Errorf("record %q", got)
 	}
 	if err := os.Chmod(path, 0o444); err != nil {
@@ -46,6 +46,9 @@ func TestReadOnlyRecord(t *testing.T) {
 	}
 	if got := readRecord(dir); got != nil {
 		t.Errorf("record %q of a read-only file", got)
+	}
+	if !hasUsedFile(dir, "lb.conf") || hasUsedFile(dir, "other.conf") {
+		t.Error("it does not tell to which file the orders of its folder belong")
 	}
 }
 

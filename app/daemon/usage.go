@@ -1,6 +1,9 @@
 package daemon
 
 import (
+	"os"
+	"path/filepath"
+
 	"jetway/app/config"
 	"jetway/app/usage"
 	"jetway/tenant"
@@ -10,7 +13,8 @@ import (
 func (lb *loadBalancer) newUsage(cfg *config.Config) {
 	lb.usage = usage.New(usage.Options{Meter: lb.server.Meter(), Peers: lb.mesh, Store: lb.orders.Store, FindTenant: lb.findTenant, FindPlan: lb.findPlan, Webhooks: lb.webhooks, Site: lb.orders.site,
 		DeletedAt: lb.orders.book.LastDeletedAt, NextLoss: lb.orders.book.NextLoss, PlanName: lb.planName, TextID: lb.tenants.plans.TextID, PlanOfToday: lb.planOfToday,
-		SignedUpAt: lb.orders.Stored.SignedUpAt, Name: cfg.Name, Node: lb.node, StateDir: cfg.StateDir, Replaced: lb.replaced, Log: lb.log})
+		SignedUpAt: lb.orders.Stored.SignedUpAt, Name: cfg.Name, Node: lb.node, StateDir: cfg.StateDir, IsReadOnly: cfg.StateDir == "" && hasUsage(lb.stateDir),
+		Replaced: lb.replaced, Log: lb.log})
 	lb.usage.Meter.WhoHas, lb.usage.Meter.IsPast = lb.orders.whoHas, lb.orders.isPast
 	lb.configureUsage(cfg)
 	lb.tenants.plans.OnOwnQuota(lb.usage.CountForTenants)
@@ -44,4 +48,9 @@ func (lb *loadBalancer) planOfToday(name string) string {
 
 func (lb *loadBalancer) prepareUsage(c *change) (commit, abort func(), err error) {
 	return func() { lb.configureUsage(c.next) }, nil, nil
+}
+
+func hasUsage(stateDir string) bool {
+	saved, _ := os.ReadDir(filepath.Join(stateDir, usage.Folder)) // it can be missing
+	return stateDir != "" && len(saved) > 0
 }

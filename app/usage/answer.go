@@ -22,7 +22,9 @@ func (k *Keeper) answerUsage(ctx context.Context, question []byte) ([]byte, erro
 	k.mu.Lock()
 	saves, keep := k.savesLocked(), k.cfg.Keep
 	k.mu.Unlock()
-	if !saves {
+	if k.IsReadOnly {
+		return nil, errReadOnly
+	} else if !saves {
 		return nil, errors.New("it writes no usage, because usage.keep is 0s or it has no state_dir")
 	}
 	giving, cancel := context.WithTimeout(ctx, askTimeout)

@@ -50,9 +50,13 @@ type offer struct {
 
 func allTime() period { return period{0, lastSecond} }
 
+var errReadOnly = errors.New("it has not opened its usage, because it could not write its state_dir at its start")
+
 // HandOver gives all usage to a peer, or to store.DatabaseHeir. Call it after Run has ended.
 func (k *Keeper) HandOver(ctx context.Context, heir string) error {
-	if k.StateDir == "" {
+	if k.IsReadOnly {
+		return errReadOnly
+	} else if k.StateDir == "" {
 		return nil
 	}
 	if err := k.flush(nil); err != nil {

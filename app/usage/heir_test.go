@@ -366,3 +366,12 @@ func TestForgetAfterTheHeirIsLost(t *testing.T) {
 		}
 	})
 }
+
+func TestReadOnlyFolderIsNotHandedOver(t *testing.T) {
+	for _, isReadOnly := range []bool{false, true} {
+		k := &Keeper{Options: Options{IsReadOnly: isReadOnly}}
+		if err := k.HandOver(t.Context(), "peer"); (err != nil) != isReadOnly {
+			t.Errorf("read-only: %t; got %v", isReadOnly, err)
+		}
+	}
+}

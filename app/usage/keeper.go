@@ -62,6 +62,7 @@ type Options struct {
 	Site       func() string
 	Name, Node string          // of this load balancer
 	StateDir   string          // empty: nothing is saved
+	IsReadOnly bool            // StateDir is empty only because that folder cannot be written
 	Replaced   context.Context // ends when a new process has taken over
 	Log        zerolog.Logger
 }
