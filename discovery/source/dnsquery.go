@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"slices"
 	"strings"
 
@@ -87,21 +88,33 @@ func hasRecord(records []dns.RR, kind uint16) bool {
 func queryServers(ctx context.Context, cfg discovery.DNSConfig, query *dns.Msg) (response *dns.Msg, err error) {
 	err = errors.New("the system has no DNS server")
 	for _, server := range cfg.Servers[:min(len(cfg.Servers), discovery.DNSServersMax)] {
-		for _, network := range []string{"tcp", "udp"} {
-			if response, err = queryServer(ctx, cfg, network, server, query); err == nil {
-				return response, nil
+		if response, err = queryServer(ctx, cfg, "tcp", server, query); err == nil {
+			return response, nil
+		}
+		isBlocked := err == errNoConnection
+		if response, err = queryServer(ctx, cfg, "udp", server, query); err != nil {
+			err = fmt.Errorf("%s: %w", server, err)
+			continue
+		}
+		if !isBlocked && len(response.Answer) > 0 { // the server can have just come back
+			if whole, err := queryServer(ctx, cfg, "tcp", server, query); err == nil {
+				return whole, nil
 			}
 		}
-		err = fmt.Errorf("%s: %w", server, err)
+		return response, nil
 	}
 	return nil, err
 }
+
+var errNoConnection = errors.New("no connection in time")
 
 // queryServer returns the response of one server.
 func queryServer(ctx context.Context, cfg discovery.DNSConfig, network, server string, query *dns.Msg) (*dns.Msg, error) {
 	client := dns.Client{Net: network, Timeout: cfg.Timeout}
 	conn, err := client.DialContext(ctx, server)
-	if err != nil {
+	if os.IsTimeout(err) {
+		return nil, errNoConnection
+	} else if err != nil {
 		return nil, shortNetError(err)
 	}
 	defer conn.Close()

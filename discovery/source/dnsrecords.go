@@ -20,7 +20,7 @@ import (
 // DNSRecords is the Source of members that DNS lists: in the SRV records of a name, or as
 // its addresses.
 type DNSRecords struct {
-	// the name that Jetway looks up; must be unique
+	// the name that Jetway looks up; must be unique. The ID of a target lacks the labels that it shares with this name, so `web1.east.test` and `web1.west.test` can clash
 	Name   string          `key:"name,required" is:"DNS name"`
 	Member balancer.Member `key:",inline" only:"domain,sub_domain,http,https,capacity,backup,zone"` // what all members have in common
 	// for plain HTTP; without http and https, Jetway looks up SRV records, which have the ports

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -255,4 +256,21 @@ func FuzzDNSRecords(f *testing.F) {
 			}
 		}
 	})
+}
+
+// TestServerThatComesBackIsAskedByTCP: by UDP, Consul sends a part of the records, and does not say so.
+func TestServerThatComesBackIsAskedByTCP(t *testing.T) {
+	var queries atomic.Int32
+	all := records(t, "a.test. 1 A 10.0.0.1\na.test. 1 A 10.0.0.2")
+	server := startDNS(t, func(_, r *dns.Msg, tcp bool) {
+		if r.Answer = all; queries.Add(1) == 1 {
+			r.Rcode = dns.RcodeServerFailure
+		} else if !tcp {
+			r.Answer = all[:1]
+		}
+	})
+	r, err := queryDNS(t.Context(), discovery.DNSConfig{Servers: []string{server}, Timeout: time.Minute}, "a.test", "", dns.TypeA)
+	if err != nil || len(r.Answer) != len(all) {
+		t.Errorf("got %v, %v", r, err)
+	}
 }
