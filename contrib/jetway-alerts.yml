@@ -32,7 +32,7 @@ groups:
           summary: "{{ $labels.instance }} has not applied a large change of its configuration"
           description: "The file may be half-written. jetway status shows what would change; jetway reload applies it."
       - alert: JetwayCertificateNotIssued
-        expr: sum by (instance, state) (jetway_certificates{state=~"missing|overdue|expired"}) > 0
+        expr: sum by (instance, state) (jetway_certificates{state=~"missing|overdue|expired|revoked"}) > 0
         for: 1h
         labels: {severity: warning}
         annotations:
@@ -133,8 +133,9 @@ groups:
       - alert: JetwayPanics
         # With omit_zero_counters, a series begins with the first panic.
         expr: |
-          increase(jetway_panics_total[10m]) > 0 or increase(jetway_admin_panics_total[10m]) > 0
+          increase(jetway_panics_total[10m]) > 0 or increase(jetway_admin_panics_total[10m]) > 0 or increase(jetway_component_panics_total[10m]) > 0
             or (jetway_panics_total > 0 unless jetway_panics_total offset 10m
+              or jetway_component_panics_total > 0 unless jetway_component_panics_total offset 10m
               or jetway_admin_panics_total > 0 unless jetway_admin_panics_total offset 10m)
               and on (job, instance) jetway_build_info offset 10m
         labels: {severity: critical}

@@ -60,6 +60,9 @@ func TestContrib(t *testing.T) {
 	if err != nil || !json.Valid(b) {
 		t.Errorf("the board is no JSON (%v)", err)
 	}
+	if strings.Count(string(b), "$instance") > strings.Count(string(b), "$job") {
+		t.Error("a panel mixes the jobs")
+	}
 	if !harness.Full() {
 		return
 	}
