@@ -221,6 +221,8 @@ func (op *Op) Run(c *Call) (Response, error) {
 	r, err := op.run(c)
 	if errors.Is(err, store.ErrHeld) {
 		return nil, Busy(store.ErrHeld.Error())
+	} else if errors.Is(err, loop.ErrAbandoned) {
+		return nil, Busy(loop.ErrAbandoned.Error() + ";")
 	} else if err != nil {
 		if hint != "" {
 			err = fmt.Errorf("%w%s", err, hint)

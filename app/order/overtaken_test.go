@@ -1,14 +1,19 @@
 package order
 
 import (
+	"context"
 	"errors"
 	"net/http"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"jetway/balancer"
+	"jetway/internal/loop"
+	"jetway/internal/problem"
 	"jetway/internal/store"
 	"jetway/tenant"
+	"jetway/tenant/orders"
 )
 
 func routeTo(t *testing.T, c *Call, service, domain string) {
@@ -72,4 +77,36 @@ func TestOnlyDryRunsBeginInUpgradeWithChangedFile(t *testing.T) {
 			}
 		}
 	})
+}
+
+// slowContext makes each tick of a loop.Standstill late.
+type slowContext struct{ context.Context }
+
+func (c slowContext) Done() <-chan struct{} {
+	loop.Pause(c.Context, 3*time.Second)
+	return c.Context.Done()
+}
+
+// TestAbandonedChangesEnd: after a standstill, net/http notices only with a delay that their client has left.
+func TestAbandonedChangesEnd(t *testing.T) {
+	for route, params := range map[string]string{"POST /tenants/{tenant}/state": "state=suspended", "PATCH /tenants/{tenant}": "active=false", "DELETE /tenants/{tenant}": "",
+		"POST /tenants/{tenant}/pause": "", "POST /tenants/{tenant}/resume": "", "POST /blocks": "address=192.0.2.1"} {
+		synctest.Test(t, func(t *testing.T) {
+			w, c, peer := cutOffPair(t)
+			for _, c := range []*Call{c, peer} {
+				c.Store.Handle(orders.Topic, func(context.Context, []byte) ([]byte, error) { return []byte("{}"), nil })
+			}
+			w.Heal()
+			var s loop.Standstill
+			go s.Watch(slowContext{t.Context()}, func(time.Duration) {})
+			time.Sleep(10 * time.Second)
+			mustRun(t, c, "POST /tenants/{tenant}/pause", "tenant=acme")
+			ctx, leave := context.WithCancel(c)
+			defer time.AfterFunc(200*time.Millisecond, leave).Stop()
+			_, err := runRoute(&Call{Context: s.ForRequest(ctx), Env: c.Env}, route, "tenant=acme "+params)
+			if problem.CodeOf(err) != problem.Busy {
+				t.Errorf("%s: %v", route, err)
+			}
+		})
+	}
 }

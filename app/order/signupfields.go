@@ -191,7 +191,7 @@ func (e *Env) setHosts(t *stored.Tenant, hosts []Host, mustWork bool) error {
 	}
 	old, kept := t.Hosts(), map[string]bool{}
 	for i, h := range hosts {
-		isOld := slices.ContainsFunc(old, func(o tenant.OwnHost) bool { return h == Host{o.Host, o.Target + o.Path} })
+		isOld := slices.ContainsFunc(old, func(o tenant.OwnHost) bool { return h.Host == o.Host && h.Target == o.Target+o.Path })
 		host, err := e.setHost(t, h, mustWork && !isOld)
 		if err == nil && kept[host] {
 			err = fmt.Errorf("%s is there twice", host)
@@ -221,8 +221,8 @@ func (e *Env) setHost(t *stored.Tenant, h Host, mustWork bool) (string, error) {
 	}
 	if h.Target == "" {
 		var err error
-		if at := slices.IndexFunc(t.Hosts(), func(o tenant.OwnHost) bool { return strings.EqualFold(o.Host, h.Host) }); at >= 0 {
-			return t.Hosts()[at].Host, nil // it keeps its target
+		if hasHost(t, h.Host) {
+			return strings.ToLower(h.Host), nil // it keeps its target
 		} else if h.Target, err = e.Router.Table().OnlyTarget(t.Name); err != nil {
 			return "", targetError{err}
 		}

@@ -2,6 +2,7 @@ package order
 
 import (
 	"encoding/json"
+	"fmt"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -84,4 +85,23 @@ func TestSetBesideAQuotaThatIsGone(t *testing.T) {
 	f("monthly_quota.service=gone", "monthly_quota.requests=5", false) // it would not count
 	f("", "daily_quota.amounts.gone=5", false)
 	f("", `{"minute_quota": {"amounts": {"gone": 5}}}`, false)
+}
+
+func TestReplacedHostsCountForTheLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, c, _ := pair(t)
+		c.Param = func(Param) string { return "" }
+		var err error
+		for round := 0; round < 4 && err == nil; round++ {
+			var hosts []Host
+			for i := range 1000 {
+				hosts = append(hosts, Host{fmt.Sprint(strings.Repeat("long.", 40), round, "-", i, ".test"), "a.test"})
+			}
+			c.Body = map[string]json.RawMessage{"tenants": []byte(encode([]WholeTenant{{Name: "acme", ID: 1, Hosts: &hosts}}))}
+			_, err = postTo("/stored-tenants").Run(c)
+		}
+		if !strings.Contains(fmt.Sprint(err), "512 KiB") {
+			t.Errorf("got %v", err)
+		}
+	})
 }

@@ -24,7 +24,7 @@ type aHost struct {
 }
 
 func hasHost(t *stored.Tenant, host string) bool {
-	return slices.ContainsFunc(t.Hosts(), func(h tenant.OwnHost) bool { return strings.EqualFold(h.Host, strings.TrimSuffix(host, ".")) })
+	return t.TargetOf(strings.ToLower(strings.TrimSuffix(host, "."))) != ""
 }
 
 func putHost(c *Call, in *struct {

@@ -30,25 +30,36 @@ func (s *Standstill) Watch(ctx context.Context, woke func(gap time.Duration)) {
 	}
 }
 
-type standstillKey struct{}
+// request is the key and the value in a context.
+type request struct {
+	*Standstill
+	readAt time.Time
+}
 
 // ForRequest returns a context for CheckAbandoned. ctx must end when the client leaves.
 func (s *Standstill) ForRequest(ctx context.Context) context.Context {
-	return context.WithValue(ctx, standstillKey{}, s)
+	return context.WithValue(ctx, request{}, request{s, time.Now()})
 }
 
-// ErrAbandoned is the result of CheckAbandoned.
-var ErrAbandoned = errors.New("this process has stood still, and the client has closed its connection")
+// ErrAbandoned says that nothing has changed, because nobody waits for it any more.
+var ErrAbandoned = errors.New("the client has closed its connection before the change could begin")
 
 // CheckAbandoned refuses a change whose client has left while this process stood still. It would count as the newest order, and so
-// undo what was ordered at a peer meanwhile. At other times, a client may close its half of the connection after the request.
+// undo what was ordered at a peer meanwhile. Call it after the last wait before a change. At other times it refuses nothing, because a
+// client may close its half of the connection after the request.
 func CheckAbandoned(ctx context.Context) error {
-	s, has := ctx.Value(standstillKey{}).(*Standstill)
+	r, has := ctx.Value(request{}).(request)
 	if !has {
 		return nil
 	}
-	ran, woke := s.ranAt.Load(), s.wokeAt.Load() // Watch may not have run since
-	if (ran != nil && time.Since(*ran) >= standstillMin || woke != nil && time.Since(*woke) < backlogTime) && !Pause(ctx, noticeClosed) {
+	ran, woke := r.ranAt.Load(), r.wokeAt.Load()
+	if ran != nil && time.Since(*ran) >= standstillMin { // Watch has not run since
+		woke = new(time.Now())
+	}
+	if woke == nil || r.readAt.Sub(*woke) >= backlogTime {
+		return nil
+	}
+	if Pause(ctx, noticeClosed-min(time.Since(*woke), time.Since(r.readAt))); errors.Is(ctx.Err(), context.Canceled) {
 		return ErrAbandoned
 	}
 	return nil

@@ -13,8 +13,8 @@ func TestOnlyAStandstillEndsAbandonedChanges(t *testing.T) {
 		go s.Watch(t.Context(), func(time.Duration) {})
 		f := func(want error) {
 			t.Helper()
-			left, cancel := context.WithTimeout(t.Context(), noticeClosed/2)
-			defer cancel()
+			left, cancel := context.WithCancel(t.Context())
+			defer time.AfterFunc(noticeClosed/2, cancel).Stop()
 			if got, awaited := CheckAbandoned(s.ForRequest(left)), CheckAbandoned(s.ForRequest(t.Context())); got != want || awaited != nil {
 				t.Errorf("got %v, and for a client that waits %v; want %v", got, awaited, want)
 			}

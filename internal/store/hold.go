@@ -68,6 +68,9 @@ func (t *Table) Hold(ctx context.Context, keys []string) (release func(), isWhol
 		}
 		spread := pause + min(4*time.Since(triedAt), 2*time.Second) // two that come back within one round would both step back again
 		if time.Since(began) >= holdPatience || !loop.Pause(ctx, pause/2+rand.N(spread)) {
+			if errors.Is(ctx.Err(), context.Canceled) {
+				return nil, false, loop.ErrAbandoned
+			}
 			return nil, false, ErrHeld
 		}
 	}

@@ -73,7 +73,7 @@ func (t *Table) carryOut(ctx context.Context, o Order) ([]Record, error) {
 	defer t.ordering.Unlock()
 	records, err := o.Plan()
 	if err == nil && t.Check != nil && len(reached.Answers) > 1 {
-		err = t.checkAt(ctx, reached.Answers, records)
+		err = cmp.Or(t.checkAt(ctx, reached.Answers, records), loop.CheckAbandoned(ctx))
 	}
 	if err != nil || o.DryRun {
 		return nil, err

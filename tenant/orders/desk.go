@@ -136,7 +136,7 @@ func (d *Desk) Pause(ctx context.Context, o Order) (Result, error) {
 	if o.HasSites {
 		p.Phase = Holding
 	}
-	if err == nil {
+	if err = cmp.Or(err, loop.CheckAbandoned(ctx)); err == nil {
 		err = d.Book.change(&o, true, func(now *Record) (next *Record, err error) {
 			if p, err = now.pauseFor(p, d.Book.nextNumber(now)); err != nil || o.DryRun || p == now.Pause {
 				return nil, err
@@ -413,6 +413,9 @@ func (d *Desk) Resume(ctx context.Context, o Order) (Result, error) {
 		if time.Since(began) >= patience || !loop.Pause(ctx, 10*retryPause) {
 			return Result{}, check(&r)
 		}
+	}
+	if err := loop.CheckAbandoned(ctx); err != nil {
+		return Result{}, err
 	}
 	if p.To != "" {
 		if err := d.cancel(ctx, &o, p); err != nil {

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"jetway/internal/loop"
 	"jetway/internal/store"
 	"jetway/tenant"
 )
@@ -389,6 +390,9 @@ func (b *Book) Doubts() []string {
 func (d *Desk) Clarify(ctx context.Context, o Order, keep bool) (Result, error) {
 	b := d.Book
 	b.table.CatchUp(ctx)
+	if err := loop.CheckAbandoned(ctx); err != nil {
+		return Result{}, err
+	}
 	err := b.table.Update(false, func() (list []store.Record, _ error) {
 		b.each([]byte(o.Tenant), o.TenantID, func(key string, orders Orders) {
 			if r := orders.Decode(); r.ID > 0 && r.ID != o.TenantID && o.TenantID != 0 && !b.isForeign(key) {

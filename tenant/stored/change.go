@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"jetway/internal/loop"
 	"jetway/internal/store"
 	"jetway/tenant"
 )
@@ -200,7 +201,8 @@ func (t *Tenant) checkLimits(before fields) error {
 			return fmt.Errorf("tenant %s would have %d %s; expected at most %d", t.Name, n, l.what, l.most)
 		}
 	}
-	if len(t.fields.claims()) > len(before.claims()) && len(t.fields) > 100 && len(t.Version()) > recordMax {
+	isNew := func(c claim) bool { return c.mark != markName && !before.has(c) }
+	if len(t.fields) > 100 && slices.ContainsFunc(t.fields.claims(), isNew) && len(t.Version()) > recordMax {
 		return fmt.Errorf("tenant %s would need more than %d KiB, with the hosts and keys that it has had", t.Name, recordMax>>10)
 	}
 	return nil
@@ -245,6 +247,10 @@ func (d *Directory) Change(ctx context.Context, c Change) (store.Round, error) {
 		held := slices.Compact(slices.Sorted(slices.Values(w.read)))
 		release, isWhole, err := d.table.Hold(ctx, held)
 		if err != nil {
+			return store.Round{}, err
+		}
+		if err := loop.CheckAbandoned(ctx); err != nil {
+			release()
 			return store.Round{}, err
 		}
 		lackingIDs := 0
