@@ -102,8 +102,12 @@ func (p *movePlan) make() error {
 	case len(p.moves) > 0:
 		p.replaceCurrent(p.IsApart && len(hosts) > 1)
 		return nil
+	case p.isThere && p.To != "" && slices.ContainsFunc(p.table.moves.of(p.ID), func(m *activeMove) bool { return m.To == p.To && m.StayTill.UnixNano() > p.now }):
+		return fmt.Errorf("tenant %q is already in domain %s; to change how long its sessions stay, undo that move and make it again", p.Tenant, p.To)
 	case p.isThere:
 		return fmt.Errorf("tenant %q is already in domain %s", p.Tenant, p.To)
+	case len(p.notes) == 0 && p.To == "":
+		return fmt.Errorf("the move of tenant %q counts no more, so there is nothing to undo", p.Tenant)
 	case len(p.notes) == 0:
 		return fmt.Errorf("no service sends tenant %q anywhere", p.Tenant)
 	case p.To == "":

@@ -120,6 +120,8 @@ func (m *Manager) Warnings() (lines []string) {
 			text = v.Hosts[0] + " has no certificate yet"
 			if m.store.get(wildcardOf(v.Hosts[0])).Issued == nil {
 				text += ", clients get a self-signed one"
+			} else {
+				text += ", clients get that of " + wildcardOf(v.Hosts[0])
 			}
 		}
 		lines = append(lines, text+": "+cmp.Or(v.Error, "a new one is being ordered"))

@@ -227,7 +227,7 @@ func (d *decoder) checkRulePath(r *filter.Rule, clusters []*clusterAt) {
 		d.problem(d.at(r), "the rule has several of path, path_prefix and path_regex", "at most one")
 		return
 	}
-	if strings.Contains(m.Regex, "[^") || strings.Contains(m.Regex, `\P`) {
+	if strings.Contains(m.Regex, "[^") || strings.Contains(m.Regex, "[:^") || strings.Contains(m.Regex, `\P`) {
 		if c := pattern.LostLetter(m.Regex); c != 0 && r.IgnoresCase() && !strings.Contains(m.Regex, "(?-i") {
 			d.warn(d.at(r), fmt.Sprintf("a rule that keeps clients out ignores case, so a negated class of its path_regex does not match %c", c),
 				"(?-i:...) around the class, or both cases in it")
