@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -90,7 +91,9 @@ func LoadConfigOrSaved(file string) (cfg *config.Config, problem, err error) {
 		return last, err, nil
 	}
 	if problem == nil && hasUsedFile(cfg.StateDir, file) {
-		if last, problem := checkRenamesSince(cfg); problem != nil {
+		if last, problem := checkRenamesSince(cfg); problem != nil && !usesFile(cfg.StateDir, file) { // its copy can lack any number of reloads
+			return nil, nil, fmt.Errorf("cannot start with this change while %q is read-only; undo it, or make the folder writable: %w", cfg.StateDir, problem)
+		} else if problem != nil {
 			return last, problem, nil
 		}
 	}
