@@ -110,3 +110,16 @@ func TestAbandonedChangesEnd(t *testing.T) {
 		})
 	}
 }
+
+func TestClientMayCloseItsHalf(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, c, _ := cutOffPair(t)
+		w.Heal()
+		time.Sleep(10 * time.Second)
+		ctx, closeHalf := context.WithCancel(c)
+		closeHalf()
+		if mustRun(t, &Call{Context: ctx, Env: c.Env}, renameRoute, "tenant=acme name=bolt"); !c.Stored.Named("bolt").Exists() {
+			t.Error("it is not renamed")
+		}
+	})
+}

@@ -42,6 +42,8 @@ type holdQuestion struct {
 // one steps back, and so does one of two that reach the database. Call release after ConfirmHeld. isWhole says that its
 // round was one, see IsConfirmed.
 func (t *Table) Hold(ctx context.Context, keys []string) (release func(), isWhole bool, err error) {
+	ctx, cancel := withGrace(ctx)
+	defer cancel()
 	s, q := t.store, holdQuestion{Kind: t.Name, Order: rand.Uint64()}
 	for _, key := range keys {
 		q.Keys = append(q.Keys, []byte(key))
@@ -74,6 +76,13 @@ func (t *Table) Hold(ctx context.Context, keys []string) (release func(), isWhol
 			return nil, false, ErrHeld
 		}
 	}
+}
+
+// withGrace returns a context that ends readTimeout after its parent. A client may close its half of the connection after the request.
+func withGrace(parent context.Context) (context.Context, func()) {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(parent))
+	stop := context.AfterFunc(parent, func() { time.AfterFunc(readTimeout, cancel) })
+	return ctx, func() { stop(); cancel() }
 }
 
 // ConfirmHeld is Confirm for a kind that no earlier release knows. Like Hold, it does not wait for those that have long been silent.
