@@ -1,10 +1,13 @@
 package daemon
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"fmt"
 	"io"
 	stdlog "log"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -66,7 +69,9 @@ func (g *Logging) Write(p []byte) (int, error) { return g.WriteLevel(zerolog.NoL
 func (g *Logging) WriteLevel(level zerolog.Level, line []byte) (int, error) {
 	p := line
 	if g.hide.Load() != nil {
-		p = []byte(g.withoutSecrets(string(line)))
+		if p = []byte(g.withoutSecrets(string(line))); !bytes.Equal(p, line) && !json.Valid(p) { // a number has the digits of a secret
+			p = []byte(regexp.MustCompile(`"(?:[^"\\]|\\.)*"`).ReplaceAllStringFunc(string(line), g.withoutSecrets))
+		}
 	}
 	g.events.WriteLevel(level, p)
 	p = g.release.LogLine(p)

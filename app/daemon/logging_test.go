@@ -24,3 +24,13 @@ func TestWarningOfAuditLog(t *testing.T) {
 		}
 	}
 }
+
+func TestSecretOfDigitsLeavesNumbers(t *testing.T) {
+	var out strings.Builder
+	g := NewLogging(&out, zerolog.InfoLevel)
+	g.hide.Store(new(strings.NewReplacer("123456", "${V}").Replace))
+	log := zerolog.New(g)
+	if log.Warn().Str("url", `/"123456`).Int("id", 31234567).Send(); !strings.Contains(out.String(), `"url":"/\"${V}","id":31234567}`) {
+		t.Error(&out)
+	}
+}

@@ -7,6 +7,8 @@ package events
 import (
 	"bytes"
 	"encoding/json"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -43,16 +45,30 @@ func (e *Log) Write(p []byte) (int, error) { return len(p), nil }
 
 // WriteLevel implements zerolog.LevelWriter. p is one line of JSON.
 func (e *Log) WriteLevel(level zerolog.Level, p []byte) (int, error) {
-	if level < zerolog.InfoLevel || level > zerolog.PanicLevel || len(p) > eventSizeMax {
+	if level < zerolog.InfoLevel || level > zerolog.PanicLevel {
 		return len(p), nil
 	}
-	line := append([]byte(nil), p...)
+	line := withoutLongFields(p)
+	if len(line) > eventSizeMax {
+		return len(p), nil
+	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if !e.joinBurstLocked(line) {
 		e.addLocked(line)
 	}
 	return len(p), nil
+}
+
+// withoutLongFields returns a copy of a line. If that is too long for an event, only the log has its longest fields.
+func withoutLongFields(line []byte) []byte {
+	var fields map[string]json.RawMessage
+	if len(line) <= eventSizeMax || json.Unmarshal(line, &fields) != nil {
+		return slices.Clone(line)
+	}
+	maps.DeleteFunc(fields, func(_ string, value json.RawMessage) bool { return len(value) > eventSizeMax/4 })
+	line, _ = json.Marshal(fields) // they are valid
+	return line
 }
 
 func (e *Log) addLocked(line []byte) {

@@ -79,3 +79,12 @@ func TestEventBurst(t *testing.T) {
 		}
 	})
 }
+
+func TestLongEventStays(t *testing.T) {
+	e := NewLog(time.Now())
+	log := zerolog.New(e)
+	log.Info().Strs("address", make([]string, eventSizeMax)).Str("tenant", "acme").Msg("blocked")
+	if list, _, _ := e.After(0, bytes.Clone); len(list) != 1 || list[0].Message != "blocked" || len(list[0].Fields) != 1 {
+		t.Errorf("got %+v", list)
+	}
+}
