@@ -29,7 +29,7 @@ func TestSettingsHaveOneText(t *testing.T) {
 			}
 		}
 	}
-	for _, none := range []string{"", " ", "{}", "null", "allow_from=", `{"allow_from": [], "body": null, "daily_quota": null}`} {
+	for _, none := range []string{"", " ", "{}", "null", "[]", `{"daily_quota": []}`, "allow_from=", `{"allow_from": [], "body": null, "daily_quota": null}`} {
 		f(none, "")
 	}
 	f("tenant_rate=0.50; body=1024 KiB\ntenant_in_flight=0", "body=1MiB tenant_in_flight=0 tenant_rate=0.5")

@@ -180,7 +180,7 @@ func splitAssignments(s string) (list []assignment, err error) {
 	switch s = strings.TrimSpace(s); {
 	case len(s) > settingsSizeMax:
 		err = problem.New("the settings are too long", "at most "+value.FormatSize(settingsSizeMax))
-	case s == "null":
+	case s == "null", s == "[]": // PHP writes an empty object so
 	case strings.HasPrefix(s, "{"):
 		list, err = splitJSON(s)
 	default:
@@ -292,6 +292,8 @@ func appendJSON(list []assignment, prefix string, object json.RawMessage) ([]ass
 		var elements []string
 		switch isQuota := a.key == "daily_quota" || a.key == "monthly_quota"; {
 		case err != nil:
+		case (isQuota || a.key == "minute_quota") && string(raw) == "[]":
+			continue
 		case isQuota && raw[0] == 'n':
 			list = new(QuotaSettings).appendTo(list, a.key+".")
 			continue

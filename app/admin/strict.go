@@ -103,7 +103,7 @@ func (r *route) readBody(req *http.Request, query url.Values) (body requestBody,
 		if err != nil {
 			return body, err
 		}
-		if string(f.Value) != "null" || r.query[i].Clears {
+		if string(f.Value) != "null" || r.query[i].Clears || r.method == http.MethodDelete { // a null ID must not delete any tenant with the name
 			query.Set(f.Name, text)
 		}
 	}

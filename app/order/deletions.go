@@ -160,6 +160,9 @@ func (c *Call) deleteMissing(name string, id tenant.ID) (*DeletedTenant, error) 
 		json.Unmarshal(a.Body, &theirs) // an earlier release says nothing
 		ids, keys = append(ids, theirs.IDs...), append(keys, theirs.Keys...)
 	}
+	if i := slices.IndexFunc(ids, func(known tenant.ID) bool { return float64(known) == float64(id) }); i >= 0 && !slices.Contains(ids, id) {
+		return nil, conflict(fmt.Errorf("id is %d, which looks like %d after JavaScript has rounded it; nothing is deleted", id, ids[i]))
+	}
 	if id != 0 {
 		ids = []tenant.ID{id}
 	}

@@ -202,3 +202,15 @@ func TestDeletionsShareOneSearch(t *testing.T) {
 		t.Errorf("the searches were for %v tenants, want one for all", d.searches)
 	}
 }
+
+type directoryWithLongID struct{ slowDirectory }
+
+func (*directoryWithLongID) FormerIDs(string) []tenant.ID { return []tenant.ID{1<<60 + 1} }
+
+func TestRoundedIDDeletesNothing(t *testing.T) {
+	e, _ := withDeletions(t, new(directoryWithLongID))
+	e.State = func() State { return Running }
+	if _, err := (&Call{Context: t.Context(), Env: e}).deleteMissing("acme", 1<<60); StatusOf(err) != http.StatusConflict {
+		t.Errorf("got %v", err)
+	}
+}
