@@ -47,14 +47,18 @@ func (l *List) UnguardedTenant(next *List, guards, after []Plan) (tenant, plan s
 		return "", ""
 	}
 	names, nextNames := l.numbers.names(), next.numbers.names()
-	inUse := map[string]bool{}
-	l.Each(func(_ []byte, f Facts) bool {
-		inUse[names[f.Plan]] = true
+	inUse, renamed := map[string]bool{}, map[ID]bool{}
+	l.Each(func(name []byte, f Facts) bool {
+		if inUse[names[f.Plan]] = true; HasPlan(guards, names[f.Plan]) {
+			if is, _ := next.Lookup(name, 0); is.ID != f.ID {
+				renamed[f.ID] = true
+			}
+		}
 		return true
 	})
 	next.Each(func(name []byte, is Facts) bool {
 		if to := nextNames[is.Plan]; to != "" && !inUse[to] && !is.Inactive && !HasPlan(after, to) {
-			if was, _ := l.Lookup(name, 0); HasPlan(guards, names[was.Plan]) && (tenant == "" || string(name) < tenant) {
+			if was, _ := l.Lookup(name, 0); (renamed[is.ID] || HasPlan(guards, names[was.Plan])) && (tenant == "" || string(name) < tenant) {
 				tenant, plan = string(name), to
 			}
 		}

@@ -189,6 +189,21 @@ services: {app: {hosts: [app.test], members: ["192.0.2.2:80"], ` + inService + `
 	f("", `domains: {private: {members: ["192.0.2.3:80"], tenants: [acme]}}`, "domain private")
 }
 
+func TestRenameOfGuardedTenantWaits(t *testing.T) {
+	f := func(identify, rules string, waits bool) {
+		t.Helper()
+		text := `tenants: {directory: {file: t.csv}, identify: [{path: "` + identify + `"}]}, services: {app: {hosts: [app.test], members: ["192.0.2.2:80"], rules: [` + rules + `]}}`
+		if got := changeOf(t, text, "acme,1\nbolt,2\n", text, "apex,1\nbolt,2\n"); strings.Contains(got, "its guard in service app") != waits {
+			t.Errorf("%s with %s: %q", identify, rules, got)
+		}
+	}
+	f("/t/{tenant}/", "{path_prefix: /t/Acme, respond: 403}", true)
+	f("**/t/{tenant}/", "{path: /x/t/acme/admin, respond: 403}", true)
+	f("/t/{tenant}/", "{path: /x/t/acme/admin, respond: 403}", false)
+	f("/t/{tenant}/", "{path_prefix: /t/acme, respond: 200}", false)
+	f("/t/{tenant}/", "{path_prefix: /t/acme, respond: 403}, {path_prefix: /t/apex, respond: 403}", false)
+}
+
 // TestRenamedFieldWaits: to an HTTP directory, a misspelt name is like a field that no tenant has.
 func TestRenamedFieldWaits(t *testing.T) {
 	text := func(field string) string {

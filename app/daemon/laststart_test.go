@@ -416,6 +416,7 @@ services: {app: {hosts: [app.test], domains: {shared: {}, private: {tenants: [bo
 	}
 	f("", true, ",plan,", ",tier,")
 	f("", true, "active", "is_on")
+	f("", true, "acme,1,gold", "apex,1,glod")
 	f("", true, "active", "is_on", "lb1", "lb2")
 	f("", true, "no\n", "")
 	f("", true, "bolt,2", "apex,2")

@@ -77,6 +77,8 @@ type Env struct {
 	State func() State
 	// HasFileChanged reports whether a new process would get another configuration.
 	HasFileChanged func() bool
+	// GuardedNames is that of the configuration. It can be nil.
+	GuardedNames func() map[string][]string
 	// Held returns the held requests of this load balancer and its peers, by tenant.
 	Held func(context.Context) map[string]int
 	// DirectoryConfig says where the tenants are.

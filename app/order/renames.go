@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -68,4 +69,17 @@ func (e *Env) withNamesOfToday(list []release.Status) []release.Status {
 		}
 	}
 	return list
+}
+
+// checkGuardsFollow refuses a rename that would take a tenant away from a rule with a login or allow_from.
+func (e *Env) checkGuardsFollow(old, next string) error {
+	if old == next || e.GuardedNames == nil {
+		return nil
+	}
+	for service, names := range e.GuardedNames() {
+		if slices.Contains(names, old) && !slices.Contains(names, next) {
+			return conflict(&FieldError{"name", fmt.Errorf("a rule of service %s guards %s by name, so it would lose that; add such a rule for %s first", service, old, next)})
+		}
+	}
+	return nil
 }

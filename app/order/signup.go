@@ -345,7 +345,7 @@ func changeTenant(c *Call, in *struct {
 		if where := c.Router.Table().ListsName(before.Name); where != "" && t.Name != before.Name {
 			return conflict(&FieldError{"name", fmt.Errorf("the configuration lists %s by name in %s, so it would lose that; list its ID or its plan there, or remove the name", before.Name, where)})
 		}
-		if err := in.apply(c, t); err != nil {
+		if err := cmp.Or(c.checkGuardsFollow(before.Name, t.Name), in.apply(c, t)); err != nil {
 			return err
 		}
 		noteLists(t, in.Hosts, in.IssuerIDs)

@@ -375,3 +375,24 @@ func TestRefusedNameReachesNoOtherTenant(t *testing.T) {
 		contains(t, fmt.Sprint(line, err), "letters")
 	}
 }
+
+func TestRenameKeepsGuardOfName(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	b := start(t, 1, options{})[0]
+	guards := "rules: [{headers: {Host: acme.app.test}, respond: 403}, {headers: {Host: apex.app.test}, respond: 403}]"
+	b.WriteFile(t, "loadbalancer.conf", strings.Replace(b.conf, "domains: {", guards+", domains: {", 1))
+	b.mustRun(t, "reload")
+	b.mustRun(t, "tenants", "add", "acme")
+	_, err := b.run(t, "tenants", "set", "acme", "--name", "bolt")
+	contains(t, fmt.Sprint(err), "guards acme by name")
+	b.mustRun(t, "tenants", "set", "acme", "--name", "apex")
+}
+
+func TestNullIDDeletesNobody(t *testing.T) {
+	harness.Thorough(t)
+	harness.Parallel(t)
+	b := start(t, 1, options{})[0]
+	b.mustRun(t, "tenants", "add", "acme")
+	contains(t, b.call("DELETE", "/tenants/acme", `{"id":null}`).text, "leave it out")
+}

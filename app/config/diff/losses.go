@@ -148,10 +148,20 @@ func lostChecks(before, after *Side) (losses []string) {
 func (d *Changes) compareNetworks(before, after *Side, names []string) {
 	var lost []string
 	old, next := before.table.Tenants(), after.table.Tenants()
+	formerNames := map[tenant.ID]string{}
+	for _, name := range names {
+		if id := old.Peek(name).ID; id != 0 && id != next.Peek(name).ID {
+			formerNames[id] = name
+		}
+	}
 	for _, name := range slices.AppendSeq(slices.Clip(names), old.NamesInPlans()) {
 		was, is := old.Peek(name), next.Peek(name)
+		former := cmp.Or(formerNames[is.ID], name)
+		if former != name {
+			was = old.Peek(former)
+		}
 		isRefused := is.Outcome == tenant.Inactive || is.Outcome == tenant.Unknown && next.RefuseUnknown()
-		if !isRefused && allowsMore(old.Terms(&was), next.Terms(&is)) && (was.Own != nil || is.Own != nil || old.PlanName(name, was.Plan) != next.PlanName(name, is.Plan)) {
+		if !isRefused && allowsMore(old.Terms(&was), next.Terms(&is)) && (was.Own != nil || is.Own != nil || old.PlanName(former, was.Plan) != next.PlanName(name, is.Plan)) {
 			lost = append(lost, name)
 		}
 	}

@@ -57,7 +57,7 @@ func usesOfPlan(c *config.Config, p *tenant.Plan) (uses []string) {
 	return uses
 }
 
-// RenamedTenants returns the first tenant that has kept its ID under another name, while a plan, a residency or a domain of
+// RenamedTenants returns the first tenant that has kept its ID under another name, while a plan, a residency, a domain or a guard of
 // next lists only the former one. before and after are tenants files, and can be nil.
 func RenamedTenants(next *config.Config, before, after *tenant.List) (changes []string) {
 	type listing struct {
@@ -81,6 +81,9 @@ func RenamedTenants(next *config.Config, before, after *tenant.List) (changes []
 	}
 	for i := range next.Clusters {
 		look("domain "+next.Clusters[i].Key.Domain, next.Clusters[i].Tenants)
+	}
+	for service, names := range next.GuardedNames() {
+		look("its guard in service "+service, names)
 	}
 	if len(lost) == 0 || after == nil {
 		return nil
