@@ -202,7 +202,7 @@ func CheckSocket(path string, uid int) error {
 	case uid == -1 && dir.Mode().Perm()&0o001 == 0:
 		return fmt.Errorf("only its owner can enter folder %q", filepath.Dir(path))
 	case owner != 0 && owner != uid && !ownFolder:
-		return fmt.Errorf("%q belongs to %s; expected root or the user who runs the command", path, userName(owner))
+		return fmt.Errorf("%q belongs to %s; expected root or the user who runs the command, so try sudo -u", path, userName(owner))
 	}
 	return nil
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"slices"
 	"strings"
 
@@ -91,12 +90,11 @@ func queryServers(ctx context.Context, cfg discovery.DNSConfig, query *dns.Msg) 
 		if response, err = queryServer(ctx, cfg, "tcp", server, query); err == nil {
 			return response, nil
 		}
-		isBlocked := err == errNoConnection
 		if response, err = queryServer(ctx, cfg, "udp", server, query); err != nil {
 			err = fmt.Errorf("%s: %w", server, err)
 			continue
 		}
-		if !isBlocked && len(response.Answer) > 0 { // the server can have just come back
+		if cfg.Timeout /= 8; len(response.Answer) > 0 { // the server can have just come back
 			if whole, err := queryServer(ctx, cfg, "tcp", server, query); err == nil {
 				return whole, nil
 			}
@@ -106,15 +104,11 @@ func queryServers(ctx context.Context, cfg discovery.DNSConfig, query *dns.Msg) 
 	return nil, err
 }
 
-var errNoConnection = errors.New("no connection in time")
-
 // queryServer returns the response of one server.
 func queryServer(ctx context.Context, cfg discovery.DNSConfig, network, server string, query *dns.Msg) (*dns.Msg, error) {
 	client := dns.Client{Net: network, Timeout: cfg.Timeout}
 	conn, err := client.DialContext(ctx, server)
-	if os.IsTimeout(err) {
-		return nil, errNoConnection
-	} else if err != nil {
+	if err != nil {
 		return nil, shortNetError(err)
 	}
 	defer conn.Close()

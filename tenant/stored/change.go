@@ -201,8 +201,10 @@ func (t *Tenant) checkLimits(before fields) error {
 			return fmt.Errorf("tenant %s would have %d %s; expected at most %d", t.Name, n, l.what, l.most)
 		}
 	}
-	isNew := func(c claim) bool { return c.mark != markName && !before.has(c) }
-	if len(t.fields) > 100 && slices.ContainsFunc(t.fields.claims(), isNew) && len(t.Version()) > recordMax {
+	hasGrown := func(c claim) bool {
+		return c.mark != markName && len(t.fields.get(c.field()).value) > len(before.get(c.field()).value)
+	}
+	if len(t.fields) > 100 && slices.ContainsFunc(t.fields.claims(), hasGrown) && len(t.Version()) > recordMax {
 		return fmt.Errorf("tenant %s would need more than %d KiB, with the hosts and keys that it has had", t.Name, recordMax>>10)
 	}
 	return nil
