@@ -86,7 +86,11 @@ func (q *quota) acquireSlot(ctx context.Context) bool {
 	select {
 	case q.requestSlots <- struct{}{}:
 	case <-ctx.Done():
-		return false
+		select {
+		case q.requestSlots <- struct{}{}: // the client may have closed only its half
+		default:
+			return false
+		}
 	}
 	if q.within != nil && !q.within.acquireSlot(ctx) {
 		<-q.requestSlots

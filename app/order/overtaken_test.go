@@ -123,3 +123,21 @@ func TestClientMayCloseItsHalf(t *testing.T) {
 		}
 	})
 }
+
+// TestAbandonedChangeWaitsForNoTurn: a later one could get that turn first.
+func TestAbandonedChangeWaitsForNoTurn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, c, _ := cutOffPair(t)
+		table := c.Table(Blocks)
+		release, _, err := table.Hold(c, []string{"acme"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		ctx, leave := context.WithCancel(c)
+		time.AfterFunc(100*time.Millisecond, leave)
+		time.AfterFunc(200*time.Millisecond, release)
+		if _, _, err := table.Hold(ctx, []string{"acme"}); !errors.Is(err, loop.ErrAbandoned) {
+			t.Errorf("got %v", err)
+		}
+	})
+}

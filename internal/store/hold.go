@@ -42,7 +42,7 @@ type holdQuestion struct {
 // one steps back, and so does one of two that reach the database. Call release after ConfirmHeld. isWhole says that its
 // round was one, see IsConfirmed.
 func (t *Table) Hold(ctx context.Context, keys []string) (release func(), isWhole bool, err error) {
-	ctx, cancel := withGrace(ctx)
+	asking, cancel := withGrace(ctx) // but no new attempt begins after ctx, because a later order can have had its turn
 	defer cancel()
 	s, q := t.store, holdQuestion{Kind: t.Name, Order: rand.Uint64()}
 	for _, key := range keys {
@@ -54,17 +54,17 @@ func (t *Table) Hold(ctx context.Context, keys []string) (release func(), isWhol
 	for pause := time.Millisecond; ; pause = min(2*pause, 64*time.Millisecond) {
 		triedAt := time.Now()
 		if s.holds.take(&q) {
-			round := s.askPatiently(ctx, Question{Topic: topicHeld, Body: body, Reach: t.Reach, isUrgent: true}) // it waits longer than CatchUp, because a slow peer can hold a key
-			isFree := ctx.Err() == nil && !slices.ContainsFunc(round.Answers, func(a Answer) bool { return len(a.Body) > 0 && !a.IsEarlier })
+			round := s.askPatiently(asking, Question{Topic: topicHeld, Body: body, Reach: t.Reach, isUrgent: true}) // it waits longer than CatchUp, because a slow peer can hold a key
+			isFree := asking.Err() == nil && !slices.ContainsFunc(round.Answers, func(a Answer) bool { return len(a.Body) > 0 && !a.IsEarlier })
 			if isFree && len(round.Silent) > 0 && round.run != "" {
-				releaseThere, _, err := t.holdInDatabase(ctx, keys...)
+				releaseThere, _, err := t.holdInDatabase(asking, keys...)
 				if err == nil {
 					return func() { releaseThere(); s.holds.release(&q) }, false, nil
 				}
 				isFree = err != errHeld
 			}
 			if isFree {
-				return release, t.Reach == AllSites && s.confirm(ctx, round), nil
+				return release, t.Reach == AllSites && s.confirm(asking, round), nil
 			}
 			release()
 		}
