@@ -226,7 +226,7 @@ func (a *attempt) roundTrip() (f fault, sent bool) {
 	defer func() {
 		a.stopHelpers() // they must not use the connection or its buffer any more
 		mayReuse := false
-		f, mayReuse = r.endFlightAttempt(f, sent && respondedAt.IsZero() || a.upload.confirmed.Load())
+		f, mayReuse = r.endFlightAttempt(f, sent && respondedAt.IsZero() || a.upload.confirmed.Load(), a.connectionLost && !a.neverSent && !a.notProcessed)
 		r.addMemberTime(from, respondedAt)
 		a.mc = nil
 		a.input.Release()

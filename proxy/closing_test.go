@@ -149,3 +149,19 @@ func TestReloadKeepsListenersWithAnyPortApart(t *testing.T) {
 		}
 	}
 }
+
+// TestPauseWaitsForWriteOfLostConnection: unlike a member that has closed it, that one may still work.
+func TestPauseWaitsForWriteOfLostConnection(t *testing.T) {
+	t.Parallel()
+	p := startProxy(t, nil)
+	for want, isLost := range []bool{false, true} {
+		r := new(request)
+		r.server, r.table, r.conn = p.Server, p.router.Table(), new(clientConn)
+		r.flight.tenant, r.flight.writes = []byte("acme"), true
+		p.flights.enter(&r.flight, 0)
+		r.endFlightAttempt(memberDisconnected, true, isLost)
+		if r.flight.leave(); len(p.flights.abandoned) != want {
+			t.Errorf("lost: %t; a pause waits for %v", isLost, p.flights.abandoned)
+		}
+	}
+}

@@ -292,9 +292,9 @@ func (r *request) awaitsMember() bool {
 }
 
 // endFlightAttempt notes the end of an attempt with result f, and returns the result to use. open says that the member
-// may have the request and has not responded, or has done so before its end.
-func (r *request) endFlightAttempt(f fault, open bool) (_ fault, mayReuse bool) {
-	if open && r.flight.writes && r.flight.shard != nil && !r.flight.isCut() && (f != memberDisconnected || r.conn.left.Load()) {
+// may have the request and has not responded, or has done so before its end. isLost says that it has not closed the connection itself.
+func (r *request) endFlightAttempt(f fault, open, isLost bool) (_ fault, mayReuse bool) {
+	if open && r.flight.writes && r.flight.shard != nil && !r.flight.isCut() && (f != memberDisconnected || isLost || r.conn.left.Load()) {
 		r.server.flights.abandon(&r.flight, r.table.Tenants().Pause().Abandoned)
 	}
 	if mayReuse = r.flight.release(); !mayReuse && f != noFault {
