@@ -195,7 +195,11 @@ func (h *headerReader) addField(name, value string) {
 			h.problem = http1.BadHeader
 		}
 	case "host":
-		if strings.EqualFold(value, h.authority) {
+		port := ":443"
+		if h.scheme == "http" {
+			port = ":80"
+		}
+		if strings.EqualFold(strings.TrimSuffix(value, port), strings.TrimSuffix(h.authority, port)) {
 			return // with another value there are two hosts, which http1 refuses
 		}
 	case "trailer":
