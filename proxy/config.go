@@ -82,7 +82,7 @@ type ListenerConfig struct {
 	// clients that may use HTTP/2: `tls`: those with TLS; `always`: also those without TLS that begin with HTTP/2, such as
 	// gRPC clients; `never`: none
 	HTTP2 HTTP2Mode `key:"http2" words:"tls,always,never" default:"tls"`
-	// also offer [HTTP/3](https.md#http3), on the same port with UDP; needs tls
+	// also offer [HTTP/3](https.md#http3), on the same port with UDP; needs tls. A connection stalls if the MTU of its path falls
 	HTTP3 bool `key:"http3"`
 	// redirect all requests over plain HTTP to HTTPS (status 308) at the first listener with TLS, unless they have no Host, see [HTTPS](https.md); empty: serve them
 	RedirectPort uint16 `key:"redirect" is:"https"` // the public port for HTTPS; 0: none
@@ -148,7 +148,7 @@ type Timeouts struct {
 
 // Limits limit what clients can use. 0 means no limit, unless noted.
 type Limits struct {
-	// largest size of the request headers
+	// largest size of the request headers; in HTTP/2 each cookie counts 10 bytes more, and far more bytes or fields than allowed end the connection
 	HeaderBytes int `key:"header_bytes" is:"size" default:"32KiB" min:"1KiB" max:"1MiB"`
 	// largest number of request headers
 	HeaderFields int `key:"header_fields" default:"100" min:"1" max:"10000"`

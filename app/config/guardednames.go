@@ -6,10 +6,10 @@ import (
 	"jetway/tenant"
 )
 
-// GuardedNames returns, by service, the names of tenants in the path or Host of rules that keep clients out. These rules do not
+// GuardedNames counts, by service and name, the rules that keep clients out and have a tenant in their path or Host. These rules do not
 // follow a rename.
-func (c *Config) GuardedNames() map[string][]string {
-	all := map[string][]string{}
+func (c *Config) GuardedNames() map[string]map[string]int {
+	all := map[string]map[string]int{}
 	for i := range c.Clusters {
 		service, identify := c.Clusters[i].Service, c.Tenants.Identify
 		if own := c.Tenants.Services[service]; own != nil {
@@ -20,7 +20,10 @@ func (c *Config) GuardedNames() map[string][]string {
 			for j := 0; j < len(identify) && rules[k].IgnoresCase(); j++ {
 				m := &rules[k].Match
 				if name, ok := tenant.CleanName(nameBy(&identify[j], m.Headers["host"], m.Path+m.Folder())); ok {
-					all[service] = append(all[service], name)
+					if all[service] == nil {
+						all[service] = map[string]int{}
+					}
+					all[service][name]++
 				}
 			}
 		}

@@ -92,7 +92,7 @@ func LoadConfigOrSaved(file string) (cfg *config.Config, problem, err error) {
 	}
 	if problem == nil && hasUsedFile(cfg.StateDir, file) {
 		if last, problem := checkRenamesSince(cfg); problem != nil && !usesFile(cfg.StateDir, file) { // its copy can lack any number of reloads
-			return nil, nil, fmt.Errorf("cannot start with this change while %q is read-only; undo it, or make the folder writable: %w", cfg.StateDir, problem)
+			return nil, nil, fmt.Errorf("cannot start with this change while %q is read-only; undo it, start, and make it again with \"jetway reload\": %w", cfg.StateDir, problem)
 		} else if problem != nil {
 			return last, problem, nil
 		}

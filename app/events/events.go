@@ -7,7 +7,7 @@ package events
 import (
 	"bytes"
 	"encoding/json"
-	"maps"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -66,8 +66,12 @@ func withoutLongFields(line []byte) []byte {
 	if len(line) <= eventSizeMax || json.Unmarshal(line, &fields) != nil {
 		return slices.Clone(line)
 	}
-	maps.DeleteFunc(fields, func(_ string, value json.RawMessage) bool { return len(value) > eventSizeMax/4 })
-	line, _ = json.Marshal(fields) // they are valid
+	line = slices.Clone(line)
+	for name, value := range fields { // the order stays, for eventKind
+		if len(value) > eventSizeMax/4 {
+			line = bytes.Replace(line, fmt.Appendf(nil, ",%q:%s", name, value), nil, 1)
+		}
+	}
 	return line
 }
 

@@ -78,7 +78,7 @@ type Env struct {
 	// HasFileChanged reports whether a new process would get another configuration.
 	HasFileChanged func() bool
 	// GuardedNames is that of the configuration. It can be nil.
-	GuardedNames func() map[string][]string
+	GuardedNames func() map[string]map[string]int
 	// Held returns the held requests of this load balancer and its peers, by tenant.
 	Held func(context.Context) map[string]int
 	// DirectoryConfig says where the tenants are.

@@ -76,9 +76,9 @@ func (e *Env) checkGuardsFollow(old, next string) error {
 	if old == next || e.GuardedNames == nil {
 		return nil
 	}
-	for service, names := range e.GuardedNames() {
-		if slices.Contains(names, old) && !slices.Contains(names, next) {
-			return conflict(&FieldError{"name", fmt.Errorf("a rule of service %s guards %s by name, so it would lose that; add such a rule for %s first", service, old, next)})
+	for service, guards := range e.GuardedNames() {
+		if guards[next] < guards[old] {
+			return conflict(&FieldError{"name", fmt.Errorf("a rule of service %s guards %s by name, so it would lose that; copy each such rule for %s first", service, old, next)})
 		}
 	}
 	return nil

@@ -2,6 +2,7 @@ package diff
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -63,34 +64,35 @@ func RenamedTenants(next *config.Config, before, after *tenant.List) (changes []
 	type listing struct {
 		where, name string
 		all         []string
+		guards      map[string]int
 	}
 	lost := map[tenant.ID][]listing{}
-	look := func(where string, names []string) {
+	look := func(where string, names []string, guards map[string]int) {
 		for _, name := range names {
 			was, outcome := before.Lookup([]byte(name), 0)
 			if is, _ := after.Lookup([]byte(name), 0); outcome != tenant.Unknown && is.ID != was.ID {
-				lost[was.ID] = append(lost[was.ID], listing{where, name, names})
+				lost[was.ID] = append(lost[was.ID], listing{where, name, names, guards})
 			}
 		}
 	}
 	for i := range next.Tenants.Plans {
-		look("plan "+next.Tenants.Plans[i].Name, next.Tenants.Plans[i].Tenants)
+		look("plan "+next.Tenants.Plans[i].Name, next.Tenants.Plans[i].Tenants, nil)
 	}
 	for _, r := range next.Tenants.Residency {
-		look("tenants.residency", r.Tenants)
+		look("tenants.residency", r.Tenants, nil)
 	}
 	for i := range next.Clusters {
-		look("domain "+next.Clusters[i].Key.Domain, next.Clusters[i].Tenants)
+		look("domain "+next.Clusters[i].Key.Domain, next.Clusters[i].Tenants, nil)
 	}
-	for service, names := range next.GuardedNames() {
-		look("its guard in service "+service, names)
+	for service, guards := range next.GuardedNames() {
+		look("its guard in service "+service, slices.Collect(maps.Keys(guards)), guards)
 	}
 	if len(lost) == 0 || after == nil {
 		return nil
 	}
 	after.Each(func(name []byte, f tenant.Facts) bool {
 		for _, l := range lost[f.ID] {
-			if !f.Inactive && !slices.Contains(l.all, string(name)) { // the end of its access must not wait
+			if !f.Inactive && (!slices.Contains(l.all, string(name)) || l.guards[string(name)] < l.guards[l.name]) { // the end of its access must not wait
 				changes = append(changes, fmt.Sprintf("tenant %s is renamed to %s, which %s does not list", l.name, name, l.where))
 			}
 		}
