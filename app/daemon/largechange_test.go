@@ -203,6 +203,9 @@ func TestRenameOfGuardedTenantWaits(t *testing.T) {
 	f("/t/{tenant}/", "{path_prefix: /t/acme, respond: 200}", false)
 	f("/t/{tenant}/", "{path_prefix: /t/acme, respond: 403}, {path_prefix: /t/apex, respond: 403}", false)
 	f("/t/{tenant}/", "{path: /t/acme/a, respond: 403}, {path: /t/acme/b, respond: 403}, {path: /t/apex/a, respond: 403}", true)
+	f("/t/{tenant}/", "{path_prefix: /t/acme/ab, respond: 403}, {path_prefix: /t/apex/a, respond: 403}", true)
+	f("/t/{tenant}/", "{path_prefix: /t/acme/a, respond: 403}, {path: /t/apex/a, respond: 403}", true)
+	f("/t/{tenant}/", "{path: /t/acme/a/b, respond: 403}, {path_prefix: /t/acme/a/c, respond: 403}, {path_prefix: /t/apex/a/, respond: 403}", false)
 }
 
 // TestRenamedFieldWaits: to an HTTP directory, a misspelt name is like a field that no tenant has.

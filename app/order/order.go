@@ -77,8 +77,8 @@ type Env struct {
 	State func() State
 	// HasFileChanged reports whether a new process would get another configuration.
 	HasFileChanged func() bool
-	// GuardedNames is that of the configuration. It can be nil.
-	GuardedNames func() map[string]map[string]int
+	// GuardLostBy returns a service in which a rename takes a tenant away from a guard; empty: there is none. It can be nil.
+	GuardLostBy func(old, next string) (service string)
 	// Held returns the held requests of this load balancer and its peers, by tenant.
 	Held func(context.Context) map[string]int
 	// DirectoryConfig says where the tenants are.

@@ -73,13 +73,11 @@ func (e *Env) withNamesOfToday(list []release.Status) []release.Status {
 
 // checkGuardsFollow refuses a rename that would take a tenant away from a rule with a login or allow_from.
 func (e *Env) checkGuardsFollow(old, next string) error {
-	if old == next || e.GuardedNames == nil {
+	if old == next || e.GuardLostBy == nil {
 		return nil
 	}
-	for service, guards := range e.GuardedNames() {
-		if guards[next] < guards[old] {
-			return conflict(&FieldError{"name", fmt.Errorf("a rule of service %s guards %s by name, so it would lose that; copy each such rule for %s first", service, old, next)})
-		}
+	if service := e.GuardLostBy(old, next); service != "" {
+		return conflict(&FieldError{"name", fmt.Errorf("a rule of service %s guards %s by name, so it would lose that; copy each such rule for %s first", service, old, next)})
 	}
 	return nil
 }

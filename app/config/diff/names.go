@@ -2,7 +2,6 @@ package diff
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -64,35 +63,42 @@ func RenamedTenants(next *config.Config, before, after *tenant.List) (changes []
 	type listing struct {
 		where, name string
 		all         []string
-		guards      map[string]int
 	}
 	lost := map[tenant.ID][]listing{}
-	look := func(where string, names []string, guards map[string]int) {
+	look := func(where string, names []string) {
 		for _, name := range names {
 			was, outcome := before.Lookup([]byte(name), 0)
 			if is, _ := after.Lookup([]byte(name), 0); outcome != tenant.Unknown && is.ID != was.ID {
-				lost[was.ID] = append(lost[was.ID], listing{where, name, names, guards})
+				lost[was.ID] = append(lost[was.ID], listing{where, name, names})
 			}
 		}
 	}
 	for i := range next.Tenants.Plans {
-		look("plan "+next.Tenants.Plans[i].Name, next.Tenants.Plans[i].Tenants, nil)
+		look("plan "+next.Tenants.Plans[i].Name, next.Tenants.Plans[i].Tenants)
 	}
 	for _, r := range next.Tenants.Residency {
-		look("tenants.residency", r.Tenants, nil)
+		look("tenants.residency", r.Tenants)
 	}
 	for i := range next.Clusters {
-		look("domain "+next.Clusters[i].Key.Domain, next.Clusters[i].Tenants, nil)
+		look("domain "+next.Clusters[i].Key.Domain, next.Clusters[i].Tenants)
 	}
-	for service, guards := range next.GuardedNames() {
-		look("its guard in service "+service, slices.Collect(maps.Keys(guards)), guards)
+	guards, guarded := next.GuardedNames(), map[tenant.ID]string{}
+	for name := range guards {
+		if was, outcome := before.Lookup([]byte(name), 0); outcome != tenant.Unknown {
+			guarded[was.ID] = name
+		}
 	}
-	if len(lost) == 0 || after == nil {
+	if len(lost)+len(guarded) == 0 || after == nil {
 		return nil
 	}
 	after.Each(func(name []byte, f tenant.Facts) bool {
+		if old := guarded[f.ID]; old != "" && old != string(name) && !f.Inactive {
+			if service := guards.LostBy(old, string(name)); service != "" {
+				changes = append(changes, fmt.Sprintf("tenant %s is renamed to %s, and so loses its guard in service %s", old, name, service))
+			}
+		}
 		for _, l := range lost[f.ID] {
-			if !f.Inactive && (!slices.Contains(l.all, string(name)) || l.guards[string(name)] < l.guards[l.name]) { // the end of its access must not wait
+			if !f.Inactive && !slices.Contains(l.all, string(name)) { // the end of its access must not wait
 				changes = append(changes, fmt.Sprintf("tenant %s is renamed to %s, which %s does not list", l.name, name, l.where))
 			}
 		}
