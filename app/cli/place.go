@@ -60,7 +60,7 @@ func placeFlags(c *cobra.Command) (set func(*tenant.Entry) error) {
 	}
 }
 
-// warnIfNoDomain warns if the configuration lacks a domain of the flag --domain.
+// warnIfNoDomain warns if the configuration lacks one of these domains.
 func warnIfNoDomain(c *cobra.Command, file string, names []string) {
 	outline := sync.OnceValues(func() (*config.Config, error) { return config.Outline(file) })
 	for _, name := range names {
