@@ -63,6 +63,7 @@ type attemptFacts struct {
 	// For logs and health checks.
 	brokenRule     string // the rule of HTTP because of which the response is invalid; empty: none
 	skipFault      fault  // how the member has broken a body that the client does not get
+	hadConnection  bool   // in any attempt
 	refused        bool   // the member refused the connection
 	foundRestart   bool   // a member that has refused it, in any attempt, is probably restarting
 	connectionLost bool   // the network lost the connection, so the member is not to blame
@@ -96,9 +97,6 @@ func (a *attempt) run(e *balancer.Endpoint, first bool) (f fault, sent bool) {
 	}
 	if r.isOverdue() {
 		return responseTimeout, false
-	}
-	if a.isPast = a.outlivesTenant(first); a.isPast {
-		return unknownTenant, false
 	}
 	e.BeginRequest()
 	r.decision.CountTenant(e, 1)
@@ -139,9 +137,9 @@ func (a *attempt) run(e *balancer.Endpoint, first bool) (f fault, sent bool) {
 
 // outlivesTenant reports whether the tenant has been deleted, or has lost its name to another one, while the request waited. A
 // member would take the request for one of the next tenant with that name.
-func (a *attempt) outlivesTenant(first bool) bool {
+func (a *attempt) outlivesTenant() bool {
 	r := a.request
-	hasWaited := !first || r.conn.recentTime.Sub(r.startedAt) > time.Millisecond
+	hasWaited := a.hadConnection || r.conn.recentTime.Sub(r.startedAt) > time.Millisecond
 	return hasWaited && r.server.router.Table().Tenants().IsPast(&r.decision.Tenant)
 }
 
@@ -200,6 +198,7 @@ func (a *attempt) connect(p *endpointPool, forceNew bool) fault {
 		}
 	}
 	a.connectTime += c.recentTime.Sub(began)
+	a.isPast = a.outlivesTenant() // here, because no wait follows
 	switch {
 	case errors.Is(err, errOverloaded), tcp.IsLocalShortage(err):
 		return overloaded
@@ -208,8 +207,11 @@ func (a *attempt) connect(p *endpointPool, forceNew bool) fault {
 	case a.request.isOverdue(): // only timeouts.connect ends the wait, because its end ejects the member
 		mc.discard()
 		return responseTimeout
+	case a.isPast:
+		mc.discard()
+		return unknownTenant
 	}
-	a.mc, a.reused = mc, mc.reused
+	a.mc, a.reused, a.hadConnection = mc, mc.reused, true
 	a.request.decision.NoteSending(!mc.reused)
 	a.input = tcp.Buffer{Pool: &a.request.server.buffers}
 	mc.in = &a.input

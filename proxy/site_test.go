@@ -48,6 +48,7 @@ type plan struct {
 	tracer               *trace.Tracer
 	http3                bool // ask uses HTTP/3; the listener has TLS
 	tlsInFront           bool
+	deletedAt            tenant.DeletedAt
 }
 
 // site is a running proxy. The users ann and bob have the password "secret" in the file users. The tenants acme, bolt and core are
@@ -157,6 +158,7 @@ func start(t *testing.T, p plan) *site {
 	if hosts := list.Hosts(nil); hosts != nil {
 		routing.Tenants.SetOwnHosts(hosts, nil)
 	}
+	routing.Tenants.SetDeletions(p.deletedAt)
 	chains.Fill(&routing)
 	filters.Commit(chains)
 	s.filters = filters
