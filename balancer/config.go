@@ -227,5 +227,5 @@ func (t Timeout) Or(inherited time.Duration) time.Duration {
 // Retry limits repeated requests.
 type Retry struct {
 	TotalAttempts int     `key:"attempts" default:"2" min:"1" max:"10"` // members per request, including the first
-	Budget        float64 `key:"budget" is:"percentage" default:"20%"`  // share of the requests that Jetway may repeat
+	Budget        float64 `key:"budget" is:"percentage" default:"20%"`  // share of the requests that Jetway may repeat; one safe repeat after a kept connection has closed counts neither here nor in `attempts`
 }

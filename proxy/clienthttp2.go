@@ -45,7 +45,7 @@ func (c *clientConn) usesHTTP1(cfg *activeConfig) bool {
 		c.startHTTP2(cfg)
 		return false
 	}
-	return bytes.Contains(line, []byte(" HTTP/"))
+	return bytes.Contains(line, []byte(" HTTP/")) || len(line) >= cfg.Limits.HeaderBytes
 }
 
 // startHTTP2 makes this an HTTP/2 connection.

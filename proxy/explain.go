@@ -42,6 +42,8 @@ type Explanation struct {
 	Status int
 	Reason string
 	Text   string
+	// RetryAfter is that header of the response, in seconds; 0: it has none.
+	RetryAfter int
 
 	// MaxQueueTime is how long the request could wait for a member of an empty
 	// elastic cluster, and RequestsAhead is the number of requests before it. 0:
@@ -123,13 +125,14 @@ func (s *Server) Explain(q ExplainRequest) (*Explanation, error) {
 	}
 	if e.Filters, e.Proof = r.filters.Explain(), r.filters.Proof(); f != noFault {
 		i := r.describe(f)
-		e.Status, e.Reason, e.Text = i.status, i.code, i.text
+		r.decision.ExceededLimit = e.ExceededLimit
+		e.Status, e.Reason, e.Text, e.RetryAfter = i.status, i.code, i.text, r.predictRetryAfter(f)
 	}
 	if o := r.ownHost.OwnHost; f == unknownHost && o != nil && e.ForbiddenHost == nil && r.decision.Host == nil {
 		e.Text += fmt.Sprintf(" It is an own host of %s, but no service has its target %s.", o.Tenant, o.Target+o.Path)
 	}
 	if s.conns.isFullFor(r.conn, r.config) {
-		e.Status, e.Reason, e.Text = 503, "connection_limit", "Too many connections."
+		e.Status, e.Reason, e.Text, e.RetryAfter = 503, "connection_limit", "Too many connections.", 1
 	}
 	return e, nil
 }
@@ -147,6 +150,17 @@ func (x *exchange) predict(e *Explanation) fault {
 		f = r.predictQueue(e, r.table, f)
 	}
 	return f
+}
+
+// predictRetryAfter reads the seconds from the refusal that the client would get.
+func (r *request) predictRetryAfter(f fault) (seconds int) {
+	var head []byte
+	if f != filterReplied || r.reply.Reason != "" && r.reply.Head == nil && r.reply.Body == nil {
+		head, _ = r.appendRefusal(nil, f, "")
+	}
+	_, value, _ := strings.Cut(string(head), "\nRetry-After: ")
+	fmt.Sscan(value, &seconds) // it stays 0 without the header
+	return seconds
 }
 
 // predictLimits returns what prepareAttempts would refuse.

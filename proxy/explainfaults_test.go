@@ -5,6 +5,7 @@ import (
 	"math"
 	"net/http"
 	"net/netip"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -132,5 +133,8 @@ func (c refusalScene) play(t *testing.T, code string) {
 	said, got := s.explain(c.request), client.ask(c.request)
 	if said.Reason != code || said.Status != got.StatusCode || !strings.Contains(got.body, "("+code) {
 		t.Errorf("explain says %d %s, and the client gets %d %.200s", said.Status, cmp.Or(said.Reason, "nothing"), got.StatusCode, got.body)
+	}
+	if seconds, _ := strconv.Atoi(got.Header.Get("Retry-After")); (seconds > 0) != (said.RetryAfter > 0) {
+		t.Errorf("explain says Retry-After %d, and the client gets %d", said.RetryAfter, seconds)
 	}
 }

@@ -63,7 +63,7 @@ type ExplainedResponse struct {
 	Status     int    `json:"status"`
 	Reason     string `json:"reason"`
 	Text       string `json:"text"`
-	RetryAfter int    `json:"retry_after_seconds,omitempty"` // only if a limit is reached
+	RetryAfter int    `json:"retry_after_seconds,omitempty"` // of a limit, a quota or an outage
 }
 
 // ExplainedQueue says how a request waits for a member that is starting.

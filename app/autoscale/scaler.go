@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -45,6 +46,8 @@ type Options struct {
 	// OwnsState reports whether this process may use the state directory. During an
 	// upgrade, two processes run, but only one may. nil: it always may.
 	OwnsState func() bool
+	// MayLackState is for a check of the configuration, whose user need not have access to the state directory.
+	MayLackState bool
 	// IsListed reports whether the load balancer has a member, also outside the elastic clusters. nil: it has none.
 	IsListed func(domain, member string) bool
 }
@@ -108,7 +111,7 @@ func New(cfg Config, opts Options) (*Scaler, error) {
 		s.drivers.FollowMembers(opts.IsListed)
 	}
 	past, err := s.store.load()
-	if err != nil {
+	if err != nil && !(opts.MayLackState && errors.Is(err, fs.ErrPermission)) {
 		return nil, err
 	}
 	if s.store.damage != nil {

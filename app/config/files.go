@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+	"time"
 
 	"jetway/app/webhook"
 	"jetway/balancer/session"
@@ -264,6 +265,9 @@ func checkKeyPair(certFile, keyFile string) error {
 	if err := checkReadable(certFile); err != nil || checkReadable(keyFile) != nil {
 		return err
 	}
-	_, notes, err := pemfile.ReadPair(certFile, keyFile)
+	pair, notes, err := pemfile.ReadPair(certFile, keyFile)
+	if err == nil && time.Now().After(pair.Leaf.NotAfter) {
+		notes = append(notes, &pemfile.Error{Path: certFile, Err: problem.New("expired on "+pair.Leaf.NotAfter.UTC().Format(time.DateOnly), "a renewed certificate")})
+	}
 	return pemResult(certFile, notes, err)
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 )
 
 // TestFilesThatCannotWork: such a configuration loads, and a warning has the cause.
@@ -50,4 +51,20 @@ func TestMistypedTenants(t *testing.T) {
 	}
 	equal(t, "warnings", got, []string{`domain own lists the tenant "acmee": "acme"`, `plan gold lists the tenant "bolr": "bolt"`,
 		`plan gold lists the tenant "stranger": the same name in both`})
+}
+
+func TestExpiredCertificateWarns(t *testing.T) {
+	t.Parallel()
+	for days, warns := range map[int]bool{-1: true, 1: false} {
+		dir := t.TempDir()
+		writeCertificate(t, dir, "app.test", time.Now().AddDate(0, 0, days))
+		c, err := Load(write(t, dir, "lb.conf", `loadbalancer: {listeners: [{address: ":443", tls: {certificates: [{cert_file: site.crt, key_file: site.key}]}}]}
+services: {app: {hosts: [app.test], members: ["10.0.0.1:80"]}}`))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := fmt.Sprint(c.Warnings); strings.Contains(got, "expired on") != warns {
+			t.Errorf("with %d days left: %s", days, got)
+		}
+	}
 }

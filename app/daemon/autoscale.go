@@ -17,6 +17,7 @@ func (lb *loadBalancer) newScaler(cfg *config.Config) (err error) {
 		_, err := lb.router.FindMember(domain + "/" + member)
 		return err == nil
 	}
+	opts.MayLackState = lb.stateDir == ""
 	if lb.scaler, err = autoscale.New(cfg.Autoscale, opts); err != nil {
 		return err
 	}

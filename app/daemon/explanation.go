@@ -20,7 +20,6 @@ import (
 	"jetway/internal/value"
 	"jetway/proxy"
 	"jetway/tenant"
-	"jetway/tenant/admission"
 )
 
 // explain simulates a request. The load balancer does not have to run.
@@ -39,10 +38,7 @@ func (lb *loadBalancer) explain(q admin.ExplainRequest) (v admin.Explanation, er
 	v = admin.Explanation{Live: lb.ready.Load(), Site: e.Site, SiteReason: e.SiteReason, TableGeneration: lb.router.Table().Generation(), Request: q,
 		Arrival: admin.ExplainedArrival{Listener: e.Listener, PublicPort: e.PublicPort, TLS: e.TLS, Client: e.Client.String(), FromTrustedProxy: e.Trusted}}
 	if v.Route = e.Origin; e.Status != 0 {
-		v.Response = &admin.ExplainedResponse{Status: e.Status, Reason: e.Reason, Text: e.Text}
-		if e.LimitResult != admission.Admitted {
-			v.Response.RetryAfter = max(int((e.ExceededLimit.RetryAfter+time.Second-1)/time.Second), 1)
-		}
+		v.Response = &admin.ExplainedResponse{Status: e.Status, Reason: e.Reason, Text: e.Text, RetryAfter: e.RetryAfter}
 	}
 	for _, f := range e.Filters {
 		v.Filters = append(v.Filters, admin.ExplainedFilter(f))
