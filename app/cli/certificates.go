@@ -25,7 +25,7 @@ orders by itself (section acme).
   overdue  should have been renewed long ago; LAST ERROR says why it was not
   expired  clients refuse it
   revoked  a new one is being ordered
-  removed  no tenant has the host any more, so it is not renewed
+  removed  no tenant had the host when its renewal was due
 
 If Jetway has refused a renewed file, "jetway status" says why.` + c.Long
 	c.Example = "  jetway certificates\n  jetway certificates renew shop.example.com"

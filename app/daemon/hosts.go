@@ -19,10 +19,10 @@ import (
 func (lb *loadBalancer) newHosts(cfg *config.Config) {
 	lb.hosts = hosts.New(hosts.Options{Store: lb.orders.Store, Directory: hostDirectory{lb}, Certificates: lb.certificates, Installation: cfg.Installation,
 		NeedsCertificate: func(host string) bool { return lb.reloader.current.Load().OrdersFor(host) }, Announce: lb.webhooks.Announce, Log: lb.log,
-		Serves: func(target string) bool {
+		Serves: func(target, tenant string) bool {
 			host, path, _ := strings.Cut(target, "/")
-			_, isServed := lb.router.Table().TenantsAt(host, "/"+path)
-			return isServed
+			named, isServed := lb.router.Table().TenantsAt(host, "/"+path)
+			return isServed && (len(named) == 0 || slices.Contains(named, tenant))
 		},
 		IsDeleted: lb.isDeleted,
 		Leads: func() bool {

@@ -61,8 +61,8 @@ type Options struct {
 	Installation string
 	// NeedsCertificate reports whether a listener with TLS has no file for a host.
 	NeedsCertificate func(host string) bool
-	// Serves reports whether a service takes own hosts at a target, which can have a path; nil: it always does.
-	Serves func(target string) bool
+	// Serves reports whether a service takes own hosts of a tenant at a target, which can have a path; nil: it always does.
+	Serves func(target, tenant string) bool
 	// IsDeleted reports whether a tenant is deleted; nil: none is. It must not block.
 	IsDeleted func(name string, who tenant.Who) bool
 	Leads     func() bool

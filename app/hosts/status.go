@@ -128,8 +128,8 @@ func (w *Watcher) status(cfg *Config, f facts) Status {
 	if v.State, v.Reason = f.state(); v.State == f.State {
 		v.Since = new(f.Since)
 	}
-	if w.Serves != nil && !w.Serves(f.Target) { // the state stays, because the customer can do nothing about it
-		v.Reason = fmt.Sprintf("No service takes own hosts at the target %s. The operator must change it.", f.Target)
+	if w.Serves != nil && !w.Serves(f.Target, f.Tenant) { // the state stays, because the customer can do nothing about it
+		v.Reason = fmt.Sprintf("No service takes own hosts of this account at the target %s. The operator must change it.", f.Target)
 	}
 	if f.hasCertificate() {
 		v.CertificateUntil = new(f.cert.NotAfter)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -338,6 +339,9 @@ func TestHandOverMakesFewCalls(t *testing.T) {
 		}
 		if got != batchFilesMax+7 {
 			s.Errorf("the heir has %d requests", got)
+		}
+		if r, err := ReadFolder(a.folder.path, Query{}); !strings.Contains(fmt.Sprint(r.Notes, err), "that have left") {
+			s.Errorf("the bill of its folder does not name the copies: %q, %v", r.Notes, err)
 		}
 	})
 }

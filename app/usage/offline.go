@@ -4,8 +4,10 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -25,10 +27,15 @@ func ReadFolder(path string, q Query) (Result, error) {
 	if list, err := f.list(); err != nil {
 		return Result{}, err
 	} else if len(list) == 0 {
-		return Result{}, fmt.Errorf("%q has no usage; expected the folder %q in the state_dir of a load balancer", path, Folder)
+		advice := append(noteCopies(path), fmt.Sprintf("expected the folder %q in the state_dir of a load balancer", Folder))
+		return Result{}, fmt.Errorf("%q has no usage; %s", path, advice[0])
+	}
+	stateDir := filepath.Join(path, "..")
+	if abs, _ := filepath.Abs(stateDir); strings.HasSuffix(abs, filepath.Join("/", Folder, leftFolder)) {
+		stateDir = filepath.Join(stateDir, "..", "..")
 	}
 	var h history
-	h, q.Who = historyIn(filepath.Join(path, "..", store.FolderName), q.Tenant)
+	h, q.Who = historyIn(filepath.Join(stateDir, store.FolderName), q.Tenant)
 	read := func(q Query) (Result, error) {
 		p, err := f.answer(context.Background(), q, h, time.Now())
 		body, _ := json.Marshal(p) // never fails
@@ -45,7 +52,17 @@ func ReadFolder(path string, q Query) (Result, error) {
 	if err != nil {
 		return r, err
 	}
+	r.Notes = append(r.Notes, noteCopies(path)...)
 	return noteOtherNames(r, q, read, "the folder does not tell who has this name now")
+}
+
+// noteCopies names the copies in a folder. They do not count, because its reader may add up the folders of all load balancers.
+func noteCopies(path string) []string {
+	left := filepath.Join(path, leftFolder)
+	if copies, _ := os.ReadDir(left); len(copies) == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("this lacks the usage of load balancers that have left; each has a folder in %q", left)}
 }
 
 // HasTenants reports whether a folder has usage of any tenant, as far as it can be read.
