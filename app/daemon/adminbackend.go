@@ -95,6 +95,8 @@ func (lb *loadBalancer) processWarnings() (list []problem.Problem) {
 	}
 	if lb.stateLock == nil {
 		list = append(list, problem.StateDir.Say("Jetway cannot save its state, so a restart forgets members, sessions and keys, and bills lack its requests; the log has the reason"))
+	} else if !isLockOf(lb.stateLock, lb.stateDir) {
+		list = append(list, problem.StateDir.Say("state_dir was moved or replaced, or cannot be read, so bills can lack its earlier usage; keep the former folder for jetway usage --folder, and restart Jetway"))
 	}
 	if err := lb.logging.auditError.Load(); err != nil && *err != nil && lb.logging.audit.Path() != "" {
 		list = append(list, problem.AuditLog.Sayf("the audit log loses lines: %v", *err))

@@ -198,6 +198,6 @@ func checkLeftKeys(old, next *config.Config, before, after *tenant.List, revoked
 	if before == nil || name == "" {
 		return nil
 	}
-	return fmt.Errorf("tenant %q is new, but keys file %q still has key %.12s of an earlier tenant of this name; %s",
+	return fmt.Errorf("tenant %q is new, but keys file %q still has key %.12s, which can be that of an earlier tenant of this name; %s",
 		name, next.Tenants.Directory.KeysFile, hash, tenant.LeftKeysAdvice)
 }

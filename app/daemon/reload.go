@@ -29,6 +29,7 @@ type change struct {
 	old, next *config.Config
 	careful   bool             // refuse a large change, because no operator has requested this one
 	undoes    bool             // next was in use a moment ago, so what it lacks is no mistake
+	mayRepeat bool             // end with errSwapped if that applies
 	writtenAt int64            // with undoes, that of the tenants file then
 	hash      string           // likewise
 	directory *tenantDirectory // of next
@@ -160,7 +161,10 @@ func (r *reloader) checkNoUpgrade() error {
 
 func (r *reloader) reloadLocked(by admin.Requester, cause string) error {
 	began, wasShort := time.Now(), !r.loadAgainAt.IsZero()
-	losses, err := r.applyLocked(cause)
+	losses, err := r.applyLocked(cause, true)
+	if err == errSwapped { // only once, so that files which always change still take effect
+		losses, err = r.applyLocked(cause, false)
+	}
 	if r.loadAgainAt = (time.Time{}); files.IsShortage(err) && cause != causeApply { // no file changes when it ends
 		r.files.SetOutdated(r.current.Load().File)
 		r.loadAgainAt = time.Now().Add(min(savePauseFactor*time.Since(began), loadAgainPauseMax))
@@ -213,9 +217,11 @@ func loadNext(old *config.Config) (*config.Config, error) {
 	return next, old.CheckVariables(next)
 }
 
+var errSwapped = errors.New("the files were replaced while they were read")
+
 // applyLocked loads the configuration and puts it into effect in all components, or
 // in none. It returns a largeChange instead of applying one that nobody has requested.
-func (r *reloader) applyLocked(cause string) (losses []string, err error) {
+func (r *reloader) applyLocked(cause string, mayRepeat bool) (losses []string, err error) {
 	defer r.recoverPanic(&err)
 	old := r.current.Load()
 	r.refusedFiles = append(config.FilesNamedIn(old.File), config.VariablesFile(old.File))
@@ -228,7 +234,7 @@ func (r *reloader) applyLocked(cause string) (losses []string, err error) {
 		return nil, err
 	}
 	r.files.Add(next.AllFiles())
-	c := &change{old: old, next: next, careful: cause == causeFileChanged && !old.ApplyLargeChanges, undoes: cause == causeRollback}
+	c := &change{old: old, next: next, careful: cause == causeFileChanged && !old.ApplyLargeChanges, undoes: cause == causeRollback, mayRepeat: mayRepeat}
 	if c.undoes {
 		c.writtenAt, c.hash = r.committed.writtenAt, r.committed.hash
 	}
@@ -266,6 +272,9 @@ func (r *reloader) changeLocked(c *change, commits bool) (err error) {
 			return explainPortInUse(err)
 		}
 		prepared = append(prepared, preparation{commit, abort})
+	}
+	if c.mayRepeat && r.files.Swapped(c.next.AllFiles()) {
+		return errSwapped
 	}
 	if c.directory != nil {
 		c.losses = r.tenants.storedLosses(c)

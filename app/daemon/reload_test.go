@@ -436,3 +436,16 @@ func TestRefusedFileIsTriedAgain(t *testing.T) {
 		t.Error("a line in the access log counts as a change of the configuration")
 	}
 }
+
+// TestSwapDuringReload: the old configuration with the new tenants is a version that nobody has deployed.
+func TestSwapDuringReload(t *testing.T) {
+	r, loads := newReloadFixture(t), 0
+	r.components = slices.Insert(r.components, 0, component{prepare: func(*change) (commit, abort func(), err error) {
+		loads++
+		return nil, nil, errors.Join(files.ReplaceText(r.path, 0o600, time.Time{}, strings.Replace(reloadConf, "a.example", "b.example", 1)),
+			files.ReplaceText(filepath.Join(filepath.Dir(r.path), "tenants.csv"), 0o600, time.Time{}, "acme.com,8\n"))
+	}})
+	if err := r.reload("test"); err != nil || loads != 2 || r.server.committed != 1 || r.server.aborted != 1 || r.table() != "d/worker [b.example.com] w1" {
+		t.Errorf("%v after %d loads; %+v, %s", err, loads, r.server, r.table())
+	}
+}

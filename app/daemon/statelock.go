@@ -43,6 +43,13 @@ func lockStateDir(dir string) (*os.File, error) {
 	return lock, nil
 }
 
+// isLockOf reports whether a lock, which can be nil, is that of the folder that has this path now.
+func isLockOf(lock *os.File, dir string) bool {
+	own, err := lock.Stat()
+	path, otherErr := os.Stat(filepath.Join(dir, lockFile))
+	return dir != "" && err == nil && otherErr == nil && os.SameFile(own, path)
+}
+
 // noteStopping lets the next process wait for the lock, which can be nil. This needs no room on the disk.
 func noteStopping(lock *os.File) { lock.Truncate(1) }
 

@@ -8,7 +8,6 @@ import (
 	"io"
 	"net"
 	"os"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
@@ -101,11 +100,7 @@ func (p *predecessor) lockStateDir(dir string) (*os.File, error) {
 }
 
 // hasLocked reports whether the other process uses a folder for state.
-func (p *predecessor) hasLocked(dir string) bool {
-	own, err := p.stateLock.Stat()
-	path, otherErr := os.Stat(filepath.Join(dir, lockFile))
-	return dir != "" && err == nil && otherErr == nil && os.SameFile(own, path)
-}
+func (p *predecessor) hasLocked(dir string) bool { return isLockOf(p.stateLock, dir) }
 
 // nodeName returns the name in the gossip pool.
 func (p *predecessor) nodeName(label, stateDir string) string {

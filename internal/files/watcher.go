@@ -53,6 +53,18 @@ func (w *Watcher) Changed(files []string) bool {
 	return slices.ContainsFunc(files, func(f string) bool { return w.loaded[f] != w.stat(f) })
 }
 
+// Swapped reports whether several of the files have been replaced since RecordBeforeLoad, as by a new link to their folder. The
+// load can then have read a mix that has never existed.
+func (w *Watcher) Swapped(files []string) bool {
+	replaced := map[uint64]bool{}
+	for _, f := range files {
+		if now := w.stat(f); !now.missing && now.inode != w.loaded[f].inode {
+			replaced[now.inode] = true
+		}
+	}
+	return len(replaced) > 1
+}
+
 // RecordBeforeLoad records the state of the files. Call it just before you read
 // them.
 func (w *Watcher) RecordBeforeLoad(files []string) {

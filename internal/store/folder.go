@@ -249,13 +249,13 @@ func (f *Folder) Append(batch []byte) error {
 	return nil
 }
 
-// noticeRemoval gives up a file that somebody has removed, or whose folder has been moved away.
+// noticeRemoval gives up a file that somebody has removed or overwritten with a backup, or whose folder has been moved away.
 func (f *Folder) noticeRemoval() {
 	if f.file == nil {
 		return
 	}
 	open, _ := f.file.Stat()
-	if named, err := os.Stat(pathOf(f.file)); errors.Is(err, fs.ErrNotExist) || err == nil && !os.SameFile(open, named) {
+	if named, err := os.Stat(pathOf(f.file)); errors.Is(err, fs.ErrNotExist) || err == nil && (!os.SameFile(open, named) || open.Size() < f.length) {
 		f.Close()
 		f.length, f.tooLong, f.isRobbed = 0, false, true
 	}

@@ -120,6 +120,13 @@ func TestRemovedFiles(t *testing.T) {
 		func() { os.RemoveAll(dir) },
 		func() { order(t, table, "c", "1"); os.RemoveAll(dir); order(t, table, "d", "1") },
 		func() { order(t, table, "e", "1"); os.Rename(dir, filepath.Join(t.TempDir(), "moved")) },
+		func() {
+			order(t, table, "in backup", "1")
+			path := pathOf(s.disk.(*Folder).file)
+			backup, _ := os.ReadFile(path)
+			order(t, table, "after backup", "1")
+			os.WriteFile(path, backup, 0o600)
+		},
 	} {
 		remove()
 		if err := s.rewrite(false); err != nil {
