@@ -326,3 +326,26 @@ func TestNewPeersJoinThatReachOnlyOneOther(t *testing.T) {
 		})
 	}
 }
+
+type onlyContact struct {
+	store.Network
+	contact store.Contact
+}
+
+func (n onlyContact) Contacts() []store.Contact { return []store.Contact{n.contact} }
+
+// One that has left can return behind a firewall, and serve. Only gossip then tells of it.
+func TestReturnThatOnlyGossipSees(t *testing.T) {
+	f := func(c store.Contact, isMissed bool) {
+		t.Helper()
+		c.Address, c.Problem = "10.0.0.2:7947", "it cannot be reached"
+		s := store.New(store.Options{Self: func() store.Balancer { return store.Balancer{Node: "a-1"} }, Network: onlyContact{contact: c}})
+		s.Import(store.Balancer{Node: "b-1", Name: "b", Address: c.Address, End: store.Left}, time.Now())
+		if all := s.Standings(); slices.ContainsFunc(all, func(b store.Standing) bool { return !b.IsSelf }) != isMissed {
+			t.Errorf("with %+v it expects %+v", c, all)
+		}
+	}
+	f(store.Contact{}, true)
+	f(store.Contact{Node: "b-1"}, false) // gossip has not given it up yet
+	f(store.Contact{IsDown: true}, false)
+}
