@@ -37,7 +37,8 @@ func tenantsExport() *cobra.Command {
 		Long: `Writes all tenants of the store to a .csv file, with their states, hosts and
 settings. The hashes of their API keys go to api-keys.csv in the same folder.
 "jetway tenants import" reads both into a store. Jetway need not run for this.
-It never replaces a file that is in use as the directory.`,
+It never replaces a file that is in use as the directory. Give each export its
+own folder: one that is killed can leave new tenants beside old keys.`,
 		Example: "  jetway tenants export tenants.csv"}
 	cl := clientFlags(c)
 	c.Args = func(_ *cobra.Command, args []string) error {
@@ -65,30 +66,32 @@ It never replaces a file that is in use as the directory.`,
 		printTenantWarnings(c.ErrOrStderr(), x.notes)
 		x.tenants.Flush()
 		x.keys.Flush()
-		if _, err := os.Stat(keys); err == nil || x.keyCount > 0 { // an older one would bring revoked keys back
-			if err := files.ReplaceText(keys, 0o640, time.Time{}, x.keysText.String()); err != nil {
-				return err
-			}
-			defer fmt.Fprintf(c.OutOrStdout(), "%d keys are in %s\n", x.keyCount, keys)
+		if old, err := os.Stat(args[0]); err == nil && x.count+x.removed.Len() == 0 && old.Size() > int64(x.tenantsText.Len()) {
+			return fmt.Errorf("this store has never had a tenant, so it may have lost its folder; %s stays as it is", args[0])
 		}
-		if err := files.ReplaceText(args[0], 0o640, time.Time{}, x.tenantsText.String()+x.removed.String()); err != nil {
+		texts, done := []files.Text{{Path: args[0], Content: []byte(x.tenantsText.String() + x.removed.String())}}, fmt.Sprintf("%d tenants are in %s\n", x.count, args[0])
+		if _, err := os.Stat(keys); err == nil || x.keyCount > 0 { // an older one would bring revoked keys back
+			texts, done = append(texts, files.Text{Path: keys, Content: []byte(x.keysText.String())}), done+fmt.Sprintf("%d keys are in %s\n", x.keyCount, keys)
+		}
+		if err := files.ReplaceAll(0o640, texts); err != nil {
 			return err
 		}
-		fmt.Fprintf(c.OutOrStdout(), "%d tenants are in %s\n", x.count, args[0])
+		fmt.Fprint(c.OutOrStdout(), done)
 		return nil
 	}
 	return c
 }
 
-// readExport reads all pages, and again if a name has passed to a later tenant meanwhile. The keys of both would have that name.
+// readExport reads all pages, and again if a name, host or issuer's ID has passed to a later tenant meanwhile, so that both have it.
 func readExport(eachPage func(take func(*order.StoredTenants)) error) (*export, error) {
+	var x *export
 	for range 3 {
-		x := newExport()
-		if err := eachPage(x.add); err != nil || len(x.names) == x.count {
+		x = newExport()
+		if err := eachPage(x.add); err != nil || x.shared == "" {
 			return x, err
 		}
 	}
-	return nil, errors.New("names keep passing to other tenants during the export, so nothing is written; try again")
+	return nil, fmt.Errorf("%q has passed to another tenant during the export, so nothing is written; try again", x.shared)
 }
 
 func eachPageOfStore(c *cobra.Command, cl *client, take func(*order.StoredTenants)) error {
@@ -110,13 +113,14 @@ type export struct {
 	tenantsText, removed, keysText strings.Builder
 	tenants, keys                  *csv.Writer
 	notes, filesInUse              []string
-	names                          map[string]bool
+	owners                         map[string]int64 // of names, hosts and issuer's IDs
+	shared                         string           // one that has two
 	count, keyCount                int
 	width                          int // comments have that many cells too, or a database would refuse them
 }
 
 func newExport() *export {
-	x, columns := &export{names: map[string]bool{}}, tenant.WrittenColumns()
+	x, columns := &export{owners: map[string]int64{}}, tenant.WrittenColumns()
 	x.tenants, x.keys = csv.NewWriter(&x.tenantsText), csv.NewWriter(&x.keysText)
 	header := []string{"name", "id", "active", "plan", "hosts", columns.Domain, columns.State, "settings", issuerIDsColumn}
 	x.tenants.Write(header)
@@ -127,11 +131,24 @@ func newExport() *export {
 
 func valueOf[T any](p *T) T { return *cmp.Or(p, new(T)) }
 
+func (x *export) claim(what string, id int64) {
+	if owner, has := x.owners[what]; has && owner != id {
+		x.shared = what
+	}
+	x.owners[what] = id
+}
+
 func (x *export) add(page *order.StoredTenants) {
 	x.notes, x.filesInUse = append(x.notes, page.Notes...), append(x.filesInUse, page.FilesInUse...)
 	for _, t := range page.Tenants {
 		x.count++
-		x.names[t.Name] = true
+		x.claim(t.Name, t.ID)
+		for _, h := range valueOf(t.Hosts) {
+			x.claim("host "+h.Host, t.ID)
+		}
+		for _, id := range valueOf(t.IssuerIDs) {
+			x.claim("ID "+id, t.ID)
+		}
 		x.tenants.Write([]string{t.Name, strconv.FormatInt(t.ID, 10), strconv.FormatBool(valueOf(t.Active)), sheet.Harmless(valueOf(t.Plan)), cellOfHosts(valueOf(t.Hosts)),
 			sheet.Harmless(valueOf(t.Domain)), valueOf(t.State).String(), valueOf(t.Settings), strings.Join(valueOf(t.IssuerIDs), " ")})
 		for _, k := range t.Keys {

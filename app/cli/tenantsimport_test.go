@@ -63,9 +63,37 @@ func TestExportHasEachNameOnce(t *testing.T) {
 			take(&order.StoredTenants{Tenants: []order.WholeTenant{{Name: first, ID: 1}, {Name: "acme", ID: 2}}})
 			return nil
 		})
-		if (err == nil) != works || works && !x.names["old"] {
+		if (err == nil) != works || works && x.owners["old"] != 1 {
 			t.Errorf("got %+v, %v", x, err)
 		}
+	}
+}
+
+func TestExportHasEachHostOnce(t *testing.T) {
+	for _, a := range []order.WholeTenant{{Hosts: &[]order.Host{{Host: "a.test"}}}, {IssuerIDs: &[]string{"org"}}} {
+		b := a
+		a.Name, a.ID, b.Name, b.ID = "acme", 1, "bolt", 2
+		if _, err := readExport(func(take func(*order.StoredTenants)) error {
+			take(&order.StoredTenants{Tenants: []order.WholeTenant{a, b}})
+			return nil
+		}); err == nil {
+			t.Errorf("two tenants are exported like %+v", a)
+		}
+	}
+}
+
+func TestBlankFolderKeepsExport(t *testing.T) {
+	file, to := writeConf(t, `loadbalancer: {state_dir: state, admin: {address: "127.0.0.1:1"}}
+tenants: {directory: {store: true}}
+services: {app: {hosts: [app.test], members: ["10.0.0.1:80"]}}`), filepath.Join(t.TempDir(), "t.csv")
+	var out bytes.Buffer
+	export := func() int { return execute([]string{"tenants", "export", to, "-c", file}, &out, &out) }
+	first, second := export(), export()
+	header, _ := os.ReadFile(to)
+	os.WriteFile(to, append(header, "acme,1\n"...), 0o600)
+	third := export()
+	if text, _ := os.ReadFile(to); first+second != 0 || third != 1 || !bytes.Contains(text, []byte("acme")) {
+		t.Errorf("exit codes %d, %d and %d: %s", first, second, third, &out)
 	}
 }
 

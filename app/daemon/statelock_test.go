@@ -17,7 +17,7 @@ func TestMovedStateDirWarns(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer lock.Close()
-	lb := &loadBalancer{stateDir: dir, logging: NewLogging(io.Discard, zerolog.ErrorLevel)}
+	lb := &loadBalancer{succession: newSuccession(nil), stateDir: dir, logging: NewLogging(io.Discard, zerolog.ErrorLevel)}
 	lb.stateLock = lock
 	before := lb.processWarnings()
 	err = os.Rename(dir, dir+".old")

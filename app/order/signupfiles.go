@@ -66,7 +66,11 @@ func exportTenants(c *Call, in *struct {
 	if c.Stored.Missing() != tenant.Unknown {
 		return nil, c.noTenant("")
 	}
-	return c.ExportTenants(tenant.ID(in.After)), nil
+	v := c.ExportTenants(tenant.ID(in.After))
+	if in.After == 0 && slices.ContainsFunc(c.Store.Standings(), func(s store.Standing) bool { return !s.IsConnected }) {
+		v.Notes = append(v.Notes, "this can lack the changes of load balancers that are not connected, and have keys that they have revoked")
+	}
+	return v, nil
 }
 
 // ExportTenants returns a page of the stored tenants. It needs only Stored, Book and DirectoryConfig of its Env.
