@@ -21,7 +21,7 @@ type Columns struct {
 	Domain string `key:"domain_column"`
 	// the column or JSON field with its [state](placement.md#states); empty: there is none
 	State string `key:"state_column"`
-	// the column or JSON field with its own [limits, quotas and networks](tenant-settings.md); empty: there is none
+	// the column or JSON field with its own [limits, quotas and networks](tenant-settings.md); write whole numbers as plain digits, not as `1e3` or `10.0`; empty: there is none
 	Settings string `key:"settings_column,optional"`
 	// other columns of the file; Jetway warns of those that it ignores, unless they are listed here
 	Ignored []string `key:"ignore_columns" is:"text"`

@@ -129,6 +129,7 @@ func TestLostNetworks(t *testing.T) {
 
 // TestLossesOfTenants: they can come from another plan or entry, although no list of networks and no host changes.
 func TestLossesOfTenants(t *testing.T) {
+	name := "bank"
 	side := func(keys, plan, settings string) *Side {
 		t.Helper()
 		keys, proxies, _ := strings.Cut(keys, " BEHIND ")
@@ -137,7 +138,7 @@ tenants: {identify: [{host: "{tenant}.a.test"}], directory: {file: t.csv, settin
 		if err != nil {
 			t.Fatal(err)
 		}
-		list, err := tenant.NewList([]tenant.Entry{{Name: "acme", ID: 1, Hosts: "acme.test=acme.a.test"}, {Name: "bank", ID: 2, Plan: plan, Settings: settings}}, new(tenant.PlanNumbers))
+		list, err := tenant.NewList([]tenant.Entry{{Name: "acme", ID: 1, Hosts: "acme.test=acme.a.test"}, {Name: name, ID: 2, Plan: plan, Settings: settings}}, new(tenant.PlanNumbers))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -170,6 +171,14 @@ tenants: {identify: [{host: "{tenant}.a.test"}], directory: {file: t.csv, settin
 	f(behind, side(plans+"}} BEHIND 10.0.0.0/8", "open", ""), "trusted_proxies has more")
 	f(behind, side(plans+"}} BEHIND 10.1.2.3", "open", ""), "")
 	f(behind, open, "")
+	listed := side(plans+", tenants: [bank]}}", "", "")
+	name = "renamed"
+	for names, isOpened := range map[string]bool{"bank": true, "bank, renamed": false} {
+		got := Compare(listed, side(plans+", tenants: ["+names+"]}}", "", "")).Losses // its former host loses the bill in both
+		if strings.Contains(strings.Join(got, ""), "can let other clients in: renamed") != isOpened {
+			t.Errorf("the plan lists %s: %q", names, got)
+		}
+	}
 }
 
 func TestLossesOfRoutes(t *testing.T) {

@@ -8,7 +8,7 @@
 config:
   loadbalancer:
     name: "${HOSTNAME}"                     # the name of the pod
-    listeners:
+    listeners:                              # if only the IP of an address changes, run kubectl rollout restart
       - {address: ":8080", public_port: 80}
       # For HTTPS, name the Secret with your certificate in "files", and add:
       #- {address: ":8443", public_port: 443, tls: {certificates: [{cert_file: tls.crt, key_file: tls.key}]}}
