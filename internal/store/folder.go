@@ -34,11 +34,12 @@ type Folder struct {
 	// ReadOnly says that this process must not write there.
 	ReadOnly bool
 
-	file     *os.File // nil: the next batch begins one
-	length   int64    // of the part of file that counts
-	tooLong  bool     // file can have more than that
-	taken    []string // files that never grow again, and all of which this process has in memory
-	damaged  []string // the same for files that were not whole
+	file     *os.File         // nil: the next batch begins one
+	length   int64            // of the part of file that counts
+	tooLong  bool             // file can have more than that
+	taken    []string         // files that never grow again, and all of which this process has in memory
+	damaged  []string         // the same for files that were not whole
+	sizes    map[string]int64 // of the files that others have written, as last seen
 	problems []string
 	isRobbed bool // somebody has removed a file with records that only this process has now
 }
@@ -80,7 +81,9 @@ func (f *Folder) Read(take func(batch []byte) error) (whole bool) {
 	if err != nil {
 		f.problems = append(f.problems, fmt.Sprintf("Jetway cannot read %s: %v; %s", f.Path, err, mayLack))
 	}
+	f.sizes = map[string]int64{}
 	for _, file := range list {
+		f.sizes[file.Name()] = 0
 		isIdle := syscall.Flock(int(file.Fd()), syscall.LOCK_SH|syscall.LOCK_NB) == nil
 		switch isWhole := readFile(file, take); {
 		case !isWhole:
@@ -90,6 +93,7 @@ func (f *Folder) Read(take func(batch []byte) error) (whole bool) {
 		}
 		file.Close()
 	}
+	f.noticeShrinking()
 	return err == nil && isComplete && len(f.damaged) == 0
 }
 
@@ -261,6 +265,17 @@ func (f *Folder) noticeRemoval() {
 	}
 }
 
+// noticeShrinking finds a backup that somebody has copied over the files of earlier processes.
+func (f *Folder) noticeShrinking() {
+	for path, size := range f.sizes {
+		if info, err := os.Stat(path); err == nil {
+			f.sizes[path], f.isRobbed = info.Size(), f.isRobbed || info.Size() < size
+		} else if errors.Is(err, fs.ErrNotExist) {
+			delete(f.sizes, path)
+		}
+	}
+}
+
 // cutBack removes what a failed Append has written.
 func (f *Folder) cutBack() error {
 	if !f.tooLong {
@@ -341,6 +356,7 @@ func (f *Folder) Rewrite(size int64, begin func(func()), batches iter.Seq[[]byte
 	}()
 	begin(func() {
 		f.noticeRemoval()
+		f.noticeShrinking()
 		used := f.length
 		for _, path := range f.taken {
 			if info, err := os.Stat(path); err == nil {

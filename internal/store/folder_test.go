@@ -1,6 +1,7 @@
 package store
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -168,5 +169,23 @@ func TestReading(t *testing.T) {
 func TestHashNeverChanges(t *testing.T) {
 	if got := fmt.Sprintf("%x", checksum("kind", &Record{Key: "a key of some length", Version: Version{1, 2, 3}, Value: "value", By: "ann"})); got != "ae0755cb1c15f1df" {
 		t.Error(got)
+	}
+}
+
+func TestBackupOverEarlierFile(t *testing.T) {
+	for _, isUpgrade := range []bool{false, true} {
+		dir := t.TempDir()
+		old, table := open(t, dir)
+		order(t, table, "in backup", "1")
+		path := filesIn(dir)[0]
+		backup, _ := os.ReadFile(path)
+		if order(t, table, "after backup", "1"); !isUpgrade {
+			old.disk.(*Folder).Close()
+		}
+		s, _ := open(t, dir)
+		err := errors.Join(os.WriteFile(path, backup, 0o600), s.rewrite(false))
+		if _, got := open(t, dir); got.Len() != 2 || err != nil {
+			t.Errorf("upgrade %v: %d records; %v", isUpgrade, got.Len(), err)
+		}
 	}
 }
