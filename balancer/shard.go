@@ -36,7 +36,10 @@ func (c *Candidates) findShard(now int64) {
 	found := highest[:0]
 	for i := range c.View.slots {
 		u := c.Member(i)
-		switch g := c.View.gradeOf(c.View.slots[i].currentFlags(now), now); {
+		flags := c.View.slots[i].currentFlags(now)
+		switch g := c.View.gradeOf(flags, now); {
+		case flags&flagBackup != 0 && c.View.backupShare(now) == 0:
+			continue
 		case g <= gradeChecking:
 		case g != gradeFailing && g != gradeUnreachable || !u.crashedFor(c.tenantHash, now):
 			continue

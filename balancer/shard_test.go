@@ -1,6 +1,7 @@
 package balancer
 
 import (
+	"fmt"
 	"testing"
 )
 
@@ -96,4 +97,22 @@ func testShards(t *testing.T, members int) {
 func shardByHash(d *RoutingDecision, hash uint64, now int64) *Endpoint {
 	d.Hash = hash
 	return d.Pick(now, nil)
+}
+
+func TestShardsHaveNoIdleBackup(t *testing.T) {
+	cfg, members, now := example(t), workers(4), int64(1000*second)
+	cfg.Clusters[0].TenantMembers, cfg.Clusters[0].Health = 1, standard()
+	members[0].Backup, members[1].Backup = true, true
+	r, err := NewRouter(cfg, Options{Now: func() int64 { return now }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.SetMembers(members)
+	for i := 1; i <= 10; i++ {
+		var d RoutingDecision
+		r.Table().Route(&Request{Host: []byte("as.test"), Path: fmt.Appendf(nil, "/t/t%d/", i), Listener: "http", PublicPort: 80, Now: now}, &d)
+		if m := d.Pick(now, nil).Upstream.Member(); m.Backup {
+			t.Errorf("tenant %d gets the backup %s", i, m.ID)
+		}
+	}
 }
