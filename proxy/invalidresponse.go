@@ -197,7 +197,7 @@ func (r *request) pathWithoutSecrets() []byte {
 	return tenant.HideTokens(path)
 }
 
-// hideCredential removes the value of a cookie, or of a header such as Authorization, because logs never have these.
+// hideCredential removes the value of a cookie or of a header such as Authorization, and the parameters of a redirect, because logs never have these.
 func hideCredential(line []byte) []byte {
 	name, _, hasValue := bytes.Cut(line, []byte(":"))
 	if i := bytes.IndexByte(line, '='); i >= 0 && http1.EqualFold(bytes.TrimSpace(name), []byte("set-cookie")) {
@@ -205,6 +205,9 @@ func hideCredential(line []byte) []byte {
 	}
 	if i := len(name); hasValue && filter.HasCredential(string(bytes.TrimSpace(name))) {
 		return append(line[:i+1:i+1], " ..."...)
+	}
+	if i := bytes.IndexAny(line, ";?"); i >= 0 && http1.EqualFold(bytes.TrimSpace(name), []byte("location")) {
+		return append(line[:i+1:i+1], "..."...)
 	}
 	return line
 }

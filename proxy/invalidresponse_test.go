@@ -16,6 +16,7 @@ func TestInvalidLogText(t *testing.T) {
 	f("X: \"a\"\x01\xff", `X: \"a\"\x01\xff`)
 	f("set-cookie: id=secret\x01", "set-cookie: id=...")
 	f("Authorization : Basic secret", "Authorization : ...")
+	f("Location : /a;jsessionid=secret?b", "Location : /a;...")
 	f("X-Api-Key: secret\x01", "X-Api-Key: ...")
 	f(strings.Repeat("a", 5000), strings.Repeat("a", loggedLineMax))
 }

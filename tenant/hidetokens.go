@@ -9,7 +9,7 @@ func HideTokens(text []byte) []byte {
 	var hidden []byte
 	copied := 0
 	for at := 0; ; {
-		i := bytes.Index(text[at:], []byte("ey"))
+		i := indexOfObject(text[at:], "e")
 		if i < 0 {
 			break
 		}
@@ -17,7 +17,7 @@ func HideTokens(text []byte) []byte {
 		for at = begin; at < len(text) && isInToken(text[at]); {
 			at++
 		}
-		if bytes.Contains(text[min(begin+headerMin, at):at], []byte(".ey")) {
+		if indexOfObject(text[min(begin+headerMin, at):at], ".e") >= 0 {
 			hidden, copied = append(append(hidden, text[copied:begin]...), "******"...), at
 		}
 	}
@@ -25,6 +25,17 @@ func HideTokens(text []byte) []byte {
 		return text
 	}
 	return append(hidden, text[copied:]...)
+}
+
+// indexOfObject finds a prefix whose last "e" begins a JSON object in Base64: "{" and a quote, a space or a line end.
+func indexOfObject(text []byte, prefix string) int {
+	for rest, has := text, true; has; {
+		_, rest, has = bytes.Cut(rest, []byte(prefix))
+		if bytes.HasPrefix(rest, []byte("y")) || bytes.HasPrefix(rest, []byte("wo")) || bytes.HasPrefix(rest, []byte("w0")) {
+			return len(text) - len(rest) - len(prefix)
+		}
+	}
+	return -1
 }
 
 func isInToken(c byte) bool {

@@ -16,3 +16,9 @@ func TestHideTokens(t *testing.T) {
 		}
 	}
 }
+
+func TestHideIndentedToken(t *testing.T) {
+	if got := string(HideTokens([]byte("/news/ewogICJhbGciOiAiSFMyNTYiCn0.ew0KImEiOjF9.c2ln/e"))); got != "/news/******/e" {
+		t.Error(got)
+	}
+}

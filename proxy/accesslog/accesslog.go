@@ -3,6 +3,7 @@ package accesslog
 
 import (
 	"bytes"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -114,11 +115,24 @@ const loggedTargetMax = 4 << 10
 
 // loggedTarget returns the part of the request target that is logged.
 func (l *Log) loggedTarget(o *Outcome) []byte {
-	t := tenant.HideParameters(hideSessionIDs(o), l.TokenParameters)
+	t := hideUser(tenant.HideParameters(hideSessionIDs(o), l.TokenParameters))
 	if i := bytes.IndexByte(t, '?'); l.HideQuery && i >= 0 {
 		t = t[:i+1]
 	}
 	return t[:min(len(t), loggedTargetMax)]
+}
+
+// hideUser returns the target without the user and password that a whole URL can have.
+func hideUser(target []byte) []byte {
+	if len(target) == 0 || target[0] == '/' {
+		return target
+	}
+	scheme, rest, _ := bytes.Cut(target, []byte("://"))
+	authority, _, _ := bytes.Cut(rest, []byte("/"))
+	if at := bytes.LastIndexByte(authority, '@'); at >= 0 {
+		return slices.Concat(scheme, []byte("://******"), rest[at:])
+	}
+	return target
 }
 
 // hideSessionIDs returns the target without the values of path parameters that stand for a session cookie. It knows

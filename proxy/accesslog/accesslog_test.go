@@ -74,6 +74,7 @@ func TestAccessLogHidesQueries(t *testing.T) {
 	}
 	f("/a?token=x", "/a?")
 	f("/a", "/a")
+	f("http://ann:secret@a.test/@ann", "http://******@a.test/@ann")
 	f("/"+strings.Repeat("x", 2*loggedTargetMax), "/"+strings.Repeat("x", loggedTargetMax-1))
 }
 

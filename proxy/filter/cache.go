@@ -20,7 +20,7 @@ type Cache struct {
 	// paths, with all below them, that are the same for all tenants and hosts of a domain, such as `/static`
 	SharedPaths []string `key:"shared_paths,optional" is:"rule path"`
 	// paths, with all below them, whose responses count as `public`: they are the same with any cookie or login, see
-	// [static files](cache.md#static-files)
+	// [static files](cache.md#static-files); `{tenant}` has no meaning here, so use a rule with `path_regex`
 	PublicPaths []string `key:"public_paths,optional" is:"rule path"`
 }
 

@@ -411,6 +411,20 @@ func TestInvalidRequestsThroughProxy(t *testing.T) {
 	}
 }
 
+func TestManyFieldsThroughProxy(t *testing.T) {
+	for _, isShared := range []bool{false, true} {
+		c := startServer(t, func(*Stream) {})
+		c.config.IsShared = isShared
+		err := receive(c, func(f *h2.Framer) {
+			cookies := bytes.Repeat([]byte{0x80 | 32}, 4*c.config.HeaderFields+1)
+			f.WriteHeaders(h2.HeadersFrameParam{StreamID: 1, BlockFragment: cookies, EndHeaders: true, EndStream: true})
+		})
+		if (err == nil) != isShared {
+			t.Errorf("shared %v: %v", isShared, err)
+		}
+	}
+}
+
 // TestHTTP1Member: the error says that a member does not speak HTTP/2.
 func TestHTTP1Member(t *testing.T) {
 	ours, theirs := net.Pipe()

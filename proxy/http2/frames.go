@@ -131,7 +131,7 @@ func (c *Conn) readBlock(part []byte, last bool) error {
 	if c.headers.decode(part) != nil {
 		return compressionError
 	}
-	if c.headers.count > 4*c.config.HeaderFields {
+	if c.headers.count > 4*c.config.HeaderFields && !c.config.IsShared { // a proxy sends each cookie of a user as a field
 		return enhanceYourCalm
 	}
 	c.mu.Lock()

@@ -9,9 +9,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/url"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -94,7 +96,7 @@ func (s *Settings) explain(err error) error {
 
 // printable returns the beginning of a collector's message as one line, without the secrets of the request.
 func (s *Settings) printable(message string) string {
-	for _, values := range s.headers {
+	for _, values := range slices.AppendSeq(slices.AppendSeq([][]string{{s.url.RawQuery}}, maps.Values(s.url.Query())), maps.Values(s.headers)) {
 		for secret := range strings.FieldsSeq(strings.Join(values, " ")) {
 			if len(secret) >= 8 {
 				message = strings.ReplaceAll(message, secret, "******")

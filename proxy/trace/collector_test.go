@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -147,4 +148,11 @@ func TestSilentHandshake(t *testing.T) {
 			t.Errorf("the connection is still open: %v", err)
 		}
 	})
+}
+
+func TestMessageHasNoSecretOfURL(t *testing.T) {
+	s := &Settings{url: &url.URL{RawQuery: "key=s3cret%2Bkey"}}
+	if got := s.printable("/v1?key=s3cret%2Bkey: s3cret+key has expired"); got != "/v1?******: ****** has expired" {
+		t.Error(got)
+	}
 }
