@@ -66,12 +66,14 @@ own folder: one that is killed can leave new tenants beside old keys.`,
 		printTenantWarnings(c.ErrOrStderr(), x.notes)
 		x.tenants.Flush()
 		x.keys.Flush()
-		if old, err := os.Stat(args[0]); err == nil && x.count+x.removed.Len() == 0 && old.Size() > int64(x.tenantsText.Len()) {
-			return fmt.Errorf("this store has never had a tenant, so it may have lost its folder; %s stays as it is", args[0])
-		}
 		texts, done := []files.Text{{Path: args[0], Content: []byte(x.tenantsText.String() + x.removed.String())}}, fmt.Sprintf("%d tenants are in %s\n", x.count, args[0])
 		if _, err := os.Stat(keys); err == nil || x.keyCount > 0 { // an older one would bring revoked keys back
 			texts, done = append(texts, files.Text{Path: keys, Content: []byte(x.keysText.String())}), done+fmt.Sprintf("%d keys are in %s\n", x.keyCount, keys)
+		}
+		for _, next := range texts {
+			if old, err := os.Stat(next.Path); err == nil && x.count+x.removed.Len() == 0 && old.Size() > int64(len(next.Content)) {
+				return fmt.Errorf("this store has never had a tenant, so it may have lost its folder; %s stays as it is", next.Path)
+			}
 		}
 		if err := files.ReplaceAll(0o640, texts); err != nil {
 			return err

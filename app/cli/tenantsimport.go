@@ -23,7 +23,10 @@ In YAML, the same holds for a key that no tenant has.
 The store also takes the columns that "jetway tenants export" writes, and the keys
 of api-keys.csv in the same folder, unless that belongs to other tenants.
 It checks 5,000 rows at a time, so move a host to another tenant in a smaller file.
-Of their first 500 new names, it notes those that "jetway tenants add" refuses.`,
+Of their first 500 new names, it notes those that "jetway tenants add" refuses.
+
+Do not import the export of a test system into production. Both then give out the
+same IDs, and its deleted names end the tokens of tenants with these names.`,
 		Example: "  jetway tenants import more.csv\n  jetway tenants import --store tenants.csv"}
 	c.Flags().Bool("store", false, "into the store, before the configuration changes to it")
 	one := func(_ *cobra.Command, args []string) error {

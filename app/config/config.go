@@ -79,7 +79,7 @@ type Config struct {
 	Name string `key:"loadbalancer.name,restart" is:"name" default:"lb1"`
 	// the zone of this load balancer, such as eu-central-1a; requests stay in it if this does not overload its members,
 	// see [balancing](balancing.md#zones); empty: the one that Kubernetes or AWS reports to membership.kubernetes or
-	// membership.aws
+	// membership.aws. If all members of the zone respond with 503, only a health check sends their requests elsewhere
 	Zone string `key:"loadbalancer.zone"`
 	// Jetway rejects members and peers with another installation name
 	Installation string `key:"loadbalancer.installation,restart" is:"name" default:"default"`

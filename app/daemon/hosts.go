@@ -22,7 +22,7 @@ func (lb *loadBalancer) newHosts(cfg *config.Config) {
 		Serves: func(target, tenant string) bool {
 			host, path, _ := strings.Cut(target, "/")
 			named, isServed := lb.router.Table().TenantsAt(host, "/"+path)
-			return isServed && (len(named) == 0 || slices.Contains(named, tenant))
+			return isServed && (len(named) == 0 || named[0] == tenant)
 		},
 		IsDeleted: lb.isDeleted,
 		Leads: func() bool {

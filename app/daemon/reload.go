@@ -371,7 +371,11 @@ type restartNeeded struct {
 }
 
 func (e restartNeeded) Error() string {
-	return fmt.Sprintf("%s: a reload cannot change %s; run jetway upgrade, or undo the change", e.file, strings.Join(e.keys, ", "))
+	advice := "run jetway upgrade"
+	if slices.Contains(e.keys, "loadbalancer.state_dir") && !slices.Contains(e.keys, "loadbalancer.name") { // an upgrade leaves the usage behind
+		advice = "stop Jetway and move its folder"
+	}
+	return fmt.Sprintf("%s: a reload cannot change %s; %s, or undo the change", e.file, strings.Join(e.keys, ", "), advice)
 }
 
 func logWarnings(c *config.Config, log zerolog.Logger) {
