@@ -27,7 +27,7 @@ func checkLargeChange(old, next *config.Config, oldTenants, nextTenants *tenantD
 	if loss := lostVariables(old, next); loss != "" {
 		changes = append(changes, loss)
 	}
-	if d := next.Tenants.Directory; nextTenants.list != nil || d.Store || d.SQL != nil || d.HTTP != nil {
+	if d := next.Tenants.Directory; nextTenants.list != nil || d.Store && !nextTenants.hasMovedOn || d.SQL != nil || d.HTTP != nil {
 		changes = append(changes, diff.LostPlans(old, next, oldTenants.list, nextTenants.list)...)
 	}
 	changes = append(changes, diff.RenamedTenants(next, oldTenants.list, nextTenants.list)...)
@@ -143,7 +143,11 @@ func (t *tenantComponent) lossesBetween(old, next *config.Config, earlier stored
 	}
 	for _, name := range slices.Sorted(maps.Keys(plans)) {
 		if plans[name] > earlier.plans[name] && tenant.HasPlan(old.Tenants.Plans, name) && !tenant.HasPlan(next.Tenants.Plans, name) {
-			list = append(list, fmt.Sprintf("%d stored tenants lose the limits and quotas of plan %s", plans[name], name))
+			lost := "limits and quotas"
+			if tenant.HasPlan(diff.Guards(old), name) {
+				lost = "allow_from, " + lost
+			}
+			list = append(list, fmt.Sprintf("%d stored tenants lose the %s of plan %s", plans[name], lost, name))
 		}
 	}
 	return append(list, t.lostOwnQuotas(old, next)...)

@@ -47,3 +47,18 @@ func (t *tenantComponent) checkPlanGuards(c *change) error {
 	}
 	return nil
 }
+
+// hasMovedOn reports whether the stored tenants have left all plans that next removes, and some have a guard that only next knows.
+// Peers have renamed a plan then, and it is the old configuration that lets all clients in.
+func (t *tenantComponent) hasMovedOn(old, next *config.Config) bool {
+	if !old.Tenants.Directory.Store || !next.Tenants.Directory.Store {
+		return false
+	}
+	names := slices.Collect(maps.Keys(t.stored.Plans()))
+	isUsed := func(p tenant.Plan) bool {
+		return slices.ContainsFunc(names, func(name string) bool { return strings.EqualFold(name, p.Name) })
+	}
+	return slices.ContainsFunc(removedGuards(next, old), isUsed) && !slices.ContainsFunc(old.Tenants.Plans, func(p tenant.Plan) bool {
+		return !tenant.HasPlan(next.Tenants.Plans, p.Name) && (isUsed(p) || len(p.Tenants) > 0)
+	})
+}

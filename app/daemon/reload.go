@@ -66,7 +66,8 @@ type reloader struct {
 	// refusedFiles has the files that the last refused configuration names. If one
 	// of them changes or appears, the configuration can be valid.
 	refusedFiles []string
-	loadAgainAt  time.Time // zero: the last reload has not failed for a shortage
+	awaitsPlans  *config.Config // a large change that is tried again when tenantComponent.hasMovedOn; nil: none
+	loadAgainAt  time.Time      // zero: the last reload has not failed for a shortage
 
 	saving      sync.Mutex     // guards all below
 	saved       *config.Config // the copy in the folder for state
@@ -135,6 +136,9 @@ const loadAgainPauseMax = 30 * time.Second
 func (r *reloader) filesChanged() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if old := r.current.Load(); r.awaitsPlans != nil && r.tenants.hasMovedOn(old, r.awaitsPlans) {
+		r.files.SetOutdated(old.File)
+	}
 	return r.files.PollForChange(append(r.current.Load().AllFiles(), r.refusedFiles...)) && !time.Now().Before(r.loadAgainAt)
 }
 
@@ -224,6 +228,7 @@ var errSwapped = errors.New("the files were replaced while they were read")
 func (r *reloader) applyLocked(cause string, mayRepeat bool) (losses []string, err error) {
 	defer r.recoverPanic(&err)
 	old := r.current.Load()
+	r.awaitsPlans = nil
 	r.refusedFiles = append(config.FilesNamedIn(old.File), config.VariablesFile(old.File))
 	r.files.RecordBeforeLoad(append(old.AllFiles(), r.refusedFiles...))
 	next, err := loadNext(old)
@@ -239,6 +244,9 @@ func (r *reloader) applyLocked(cause string, mayRepeat bool) (losses []string, e
 		c.writtenAt, c.hash = r.committed.writtenAt, r.committed.hash
 	}
 	if err := r.changeLocked(c, true); err != nil {
+		if _, isLarge := errors.AsType[largeChange](err); isLarge && next.Tenants.Directory.Store && c.directory != nil && !c.directory.hasMovedOn {
+			r.awaitsPlans = next
+		}
 		r.keepFollowingFileLocked(c, err)
 		return nil, err
 	}

@@ -74,6 +74,8 @@ type tenantDirectory struct {
 	hostCache *tenant.Cache    // the same from source
 
 	aliases tenant.Credentials // from source, or live
+
+	hasMovedOn bool // see tenantComponent.hasMovedOn
 }
 
 func newTenants(log zerolog.Logger) *tenantComponent {
@@ -160,6 +162,7 @@ func (t *tenantComponent) prepareChange(c *change) (commit, abort func(), err er
 		u.list.SetWrittenAt(u.writtenAt)
 	}
 	abort = func() { t.closeUnused(c.directory) }
+	c.directory.hasMovedOn = t.hasMovedOn(c.old, c.next)
 	if c.routing, err = t.routingConfig(c.next, c.directory); err == nil && !c.undoes {
 		err = t.checkLosses(c)
 	}
