@@ -111,10 +111,10 @@ func (r *route) readBody(req *http.Request, query url.Values) (body requestBody,
 	return body, nil
 }
 
-// checkForm refuses a form without which a request would do more than it means.
+// checkForm refuses a form without which a request would do something else than it means.
 func (r *route) checkForm(text string, query url.Values) error {
 	form, _ := url.ParseQuery(text) // any other text is ignored too
-	for _, name := range []string{dryRunParameter, "tenant"} {
+	for _, name := range namesOf(r.query) {
 		for _, part := range strings.Split(text, `form-data; name="`+name+`"`)[1:] {
 			_, part, _ = strings.Cut(part, "\r\n\r\n")
 			part, _, _ = strings.Cut(part, "\r\n")
@@ -122,9 +122,12 @@ func (r *route) checkForm(text string, query url.Values) error {
 		}
 		matters := func(given string) bool {
 			isDry, err := value.Bool(given)
-			return name != dryRunParameter || isDry || err != nil // false means what happens anyway
+			if name == dryRunParameter {
+				return isDry || err != nil // false means what happens anyway
+			}
+			return name == "tenant" || given != "" && r.method == http.MethodPost
 		}
-		if slices.ContainsFunc(form[name], matters) && !query.Has(name) && indexOf(r.query, name) >= 0 {
+		if slices.ContainsFunc(form[name], matters) && !query.Has(name) {
 			return &order.FieldError{Field: name, Err: fmt.Errorf("%s is in a form; expected it in the query, or in a JSON body", quote(name))}
 		}
 	}
