@@ -32,13 +32,14 @@ func (c *Candidates) findShard(now int64) {
 	if c.shardLevel = 0; c.tenantHash == 0 || size == 0 || size >= c.Len() {
 		return
 	}
+	c.now = now
 	var highest [shardSizeMax]uint64 // sorted, the highest first
 	found := highest[:0]
 	for i := range c.View.slots {
 		u := c.Member(i)
 		flags := c.View.slots[i].currentFlags(now)
 		switch g := c.View.gradeOf(flags, now); {
-		case flags&flagBackup != 0 && c.View.backupShare(now) == 0:
+		case c.isIdleBackup(flags, now):
 			continue
 		case g <= gradeChecking:
 		case g != gradeFailing && g != gradeUnreachable || !u.crashedFor(c.tenantHash, now):
@@ -62,7 +63,11 @@ func (c *Candidates) findShard(now int64) {
 
 // inShard reports whether the member with index i can serve the tenant.
 func (c *Candidates) inShard(i int) bool {
-	return c.shardLevel == 0 || mix(c.tenantHash^c.Member(i).hash) >= c.shardLevel
+	return c.shardLevel == 0 || mix(c.tenantHash^c.Member(i).hash) >= c.shardLevel && !c.isIdleBackup(c.View.slots[i].currentFlags(c.now), c.now)
+}
+
+func (c *Candidates) isIdleBackup(flags uint64, now int64) bool {
+	return flags&flagBackup != 0 && c.View.backupShare(now) == 0
 }
 
 // RecordBroken records that the member closed the connection while it handled a request. If it
@@ -80,6 +85,13 @@ func (v *ListenerView) RecordBroken(e *Endpoint, from RequestOrigin, now int64) 
 	if u.brokenAt = now; len(u.brokenTenants) < brokenTenantsMax {
 		u.brokenTenants[from.Tenant] = true
 	}
+}
+
+// RecordRepeated undoes RecordBroken, because the member has served the same request on a new connection.
+func (v *ListenerView) RecordRepeated(e *Endpoint, from RequestOrigin) {
+	e.Upstream.mu.Lock()
+	defer e.Upstream.mu.Unlock()
+	delete(e.Upstream.brokenTenants, from.Tenant)
 }
 
 // forgetBrokenLocked forgets the broken requests if the member fails now for another reason.

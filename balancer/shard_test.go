@@ -58,6 +58,8 @@ func testShards(t *testing.T, members int) {
 	d := route("t1")
 	before := shard("t1")
 	gone := d.Pick(now, nil)
+	d.View.RecordBroken(gone, d.Origin(&Request{}), now) // it has only closed an idle connection
+	d.View.RecordRepeated(gone, d.Origin(&Request{}))
 	d.View.RecordUnreachable(gone, now, now, "its host is down")
 	if after := shard("t1"); len(after) != size || after[gone] {
 		t.Errorf("%d members are left, want %d, because another one replaces %s", len(after), size, gone.Upstream.Member().ID)
@@ -111,8 +113,9 @@ func TestShardsHaveNoIdleBackup(t *testing.T) {
 	for i := 1; i <= 10; i++ {
 		var d RoutingDecision
 		r.Table().Route(&Request{Host: []byte("as.test"), Path: fmt.Appendf(nil, "/t/t%d/", i), Listener: "http", PublicPort: 80, Now: now}, &d)
-		if m := d.Pick(now, nil).Upstream.Member(); m.Backup {
-			t.Errorf("tenant %d gets the backup %s", i, m.ID)
+		first := d.Pick(now, nil).Upstream
+		if next := d.Pick(now, []*Upstream{first}); first.Member().Backup || next != nil {
+			t.Errorf("tenant %d gets %s; a second member: %v", i, first.Member().ID, next != nil)
 		}
 	}
 }

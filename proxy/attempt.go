@@ -125,6 +125,8 @@ func (a *attempt) run(e *balancer.Endpoint, first bool) (f fault, sent bool) {
 		sent, a.notProcessed = sent && !a.neverSent, false
 		if f == memberDisconnected && sent && !a.guessesProtocol() {
 			r.decision.View.RecordBroken(e, r.decision.Origin(&r.routing), r.conn.recentTime.UnixNano())
+		} else if f == noFault && forceNew {
+			r.decision.View.RecordRepeated(e, r.decision.Origin(&r.routing))
 		}
 		if f == memberDisconnected && stale && !forceNew && !a.reconnected && a.mayRepeat(sent) {
 			a.reconnected = true
