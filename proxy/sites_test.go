@@ -251,7 +251,9 @@ func TestOtherSiteLacksChange(t *testing.T) {
 		ours.Version = func(tenant.ID) int64 { return 2 }
 		theirs.Version = func(tenant.ID) int64 {
 			if looks.Add(1) == 1 {
-				theirs.Put(&atEU) // the request is routed already
+				if versionAtUS <= 2 { // an older entry replaces no newer one
+					theirs.Put(&atEU) // the request is routed already
+				}
 				return versionAtUS
 			}
 			return 2

@@ -14,7 +14,7 @@ import (
 type Limits struct {
 	// largest request body; larger ones get 413; 0B: no limit
 	Body int64 `key:"body" is:"size"`
-	// largest number of requests and WebSockets of one tenant at the same time; others get 429; 0: no limit
+	// largest number of requests and WebSockets of one tenant at the same time; others get 429; 0: no limit, and such requests do not count for a later one
 	InFlight int `key:"tenant_in_flight"`
 	// requests of one tenant per second, such as 50 or 0.5; others get 429; 0: no limit
 	Rate float64 `key:"tenant_rate" is:"rate"`

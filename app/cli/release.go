@@ -50,8 +50,8 @@ No tenant goes back.`, "  jetway release advance shop\n  jetway release advance 
 to the old domain in the configuration, and remove the new domain.`, "  jetway release finish shop", func(*pflag.FlagSet) {}),
 		releaseStatus())
 	c.Long = `Takes the tenants of a service from one domain to another one, which has a new
-version. A tenant never sees both versions in turn. With peers, run the commands
-on one of them.`
+version. A tenant never sees both versions in turn, unless it has a session at
+only one of two sub-domains. With peers, run the commands on one of them.`
 	c.Example = "  jetway release start shop --to shop-v2 --steps 1,10,50,100\n  jetway release status"
 	return c
 }

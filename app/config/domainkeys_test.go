@@ -1,6 +1,7 @@
 package config
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -82,5 +83,21 @@ func TestLongestNames(t *testing.T) {
 	}
 	if err != nil {
 		t.Fatal(err)
+	}
+}
+
+func TestOrderDecidesGuard(t *testing.T) {
+	for keys, warns := range map[string]bool{"": true, `, tenant_range: "*"`: false} {
+		c, err := Parse("f", []byte(`membership: {static: [{domain: pool, host: 10.0.0.1, http: 80}]}
+services:
+  api: {hosts: [api.test], domains: {pool: {allow_from: []}}}
+  ops: {hosts: [ops.test], domains: [web]}
+  web: {hosts: [web.test], domains: {pool: {allow_from: [10.0.0.0/8]`+keys+`}}}`), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := fmt.Sprint(c.Warnings); strings.Contains(got, `"ops" gets allow_from from service "api" only because`) != warns {
+			t.Errorf("with %q: %s", keys, got)
+		}
 	}
 }

@@ -162,8 +162,11 @@ func LoadSaved(stateDir, path string) (*Config, error) {
 // StateDir returns the folder for state of a configuration file that can be
 // invalid or unreadable. If the YAML is damaged, it uses the lines before the damage.
 func StateDir(path string) string {
-	data, _ := readFileMax(path, 64<<10) // the name of the load balancer is at the beginning
-	data, _ = text.Normalize(data[:min(len(data), 64<<10)])
+	data, _ := readFileMax(path, yamlSizeMax)
+	if c, _ := decodeFile(path, data, variablesOf(path)); c != nil { // the beginning of JSON cannot be read alone
+		return c.StateDir
+	}
+	data, _ = text.Normalize(data[:min(len(data), 64<<10)]) // the name of the load balancer is at the beginning
 	for {
 		c, d := decodeFile(path, data, variablesOf(path))
 		if c != nil {

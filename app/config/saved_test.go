@@ -27,3 +27,10 @@ func TestCopyOnFullDisk(t *testing.T) {
 		t.Errorf("the previous copy is now %q", b)
 	}
 }
+
+func TestStateDirOfLargeJSON(t *testing.T) {
+	file := write(t, t.TempDir(), "lb.conf", `{"loadbalancer": {"state_dir": "/edge"},`+strings.Repeat(" ", 70_000)+`"srvices": {}}`)
+	if got := StateDir(file); got != "/edge" {
+		t.Error(got)
+	}
+}

@@ -242,7 +242,7 @@ func weights() Kind {
 		}) (*MembersResponse, error) {
 			weight, err := strconv.Atoi(in.Weight)
 			if err != nil || weight < 0 || weight > balancer.MaxWeight {
-				return nil, fmt.Errorf(`parameter "weight" is %s; expected 1 to %d, or 0 for the announced weight`, text.Quote(in.Weight), balancer.MaxWeight)
+				return nil, &FieldError{"weight", fmt.Errorf(`parameter "weight" is %s; expected 1 to %d, or 0 for the announced weight`, text.Quote(in.Weight), balancer.MaxWeight)}
 			}
 			return changeMember(c, &in.ofMember, Weights, "weight", WeightRecord(weight))
 		}),

@@ -15,7 +15,7 @@ type TenantQuery struct {
 	Limit     int     `query:"limit" default:"100" min:"1" max:"10000" doc:"largest number of tenants in the list"`
 	After     string  `query:"after" doc:"the field next of the page before"`
 	Search    string  `query:"search" doc:"only tenants whose name contains this; with a dot, also those with such an own host"`
-	ID        int64   `query:"id" doc:"only the tenant with this ID"`
+	ID        int64   `query:"id" doc:"only the tenant with this ID; 0 or empty: all"`
 	Plan      *string `query:"plan" doc:"only tenants with this plan; empty: without one"`
 	State     string  `query:"state" doc:"only tenants with this current_state, or paused; active leaves out the paused ones"`
 	Domain    string  `query:"domain" doc:"only tenants that this domain serves"`

@@ -15,7 +15,7 @@ type Respond struct {
 	Status int `key:"status" default:"200" min:"200" max:"599"`
 	// one line of text
 	Body string `key:"body,optional"`
-	// has the body, in place of `body`; Jetway keeps it in memory
+	// has the body, in place of `body`; Jetway keeps it in memory; text becomes UTF-8 with Unix line ends, and PDF and archives are refused
 	File string `key:"file,optional" is:"file" check:"any"`
 	// of the body
 	ContentType string `key:"content_type,optional" missing:"by the file's extension, or plain text"`
@@ -34,7 +34,7 @@ func (s *Respond) New(env *Env) (f Filter, err error) {
 			return f, err
 		}
 	}
-	if len(reply.Body) > 0 || s.ContentType != "" {
+	if len(reply.Body) > 0 || s.ContentType+s.File != "" {
 		reply.Header = [][2]string{{"Content-Type", cmp.Or(s.ContentType, mime.TypeByExtension(filepath.Ext(s.File)), "text/plain; charset=utf-8")}}
 	}
 	return Filter{About: fmt.Sprintf("responds with status %d and %d bytes", s.Status, len(reply.Body)), Request: func(*Exchange) *Reply { return reply }}, nil
