@@ -422,7 +422,7 @@ func (s *Store) Standings() (list []Standing) {
 	}
 	for _, c := range s.contacts() {
 		b, _ := s.balancerAt(c)
-		if b.End != 0 && c.Node == "" && !c.Configured && !c.IsDown { // gossip has found the address anew, so somebody can serve there
+		if b.End == Left && c.Node == "" && !c.Configured { // gossip has found the address anew, so somebody can serve there
 			b = Balancer{}
 		}
 		node := cmp.Or(c.Node, b.Node)

@@ -346,6 +346,6 @@ func TestReturnThatOnlyGossipSees(t *testing.T) {
 		}
 	}
 	f(store.Contact{}, true)
-	f(store.Contact{Node: "b-1"}, false)  // gossip has not given it up yet
-	f(store.Contact{IsDown: true}, false) // the same, after a restart of this one
+	f(store.Contact{Node: "b-1"}, false) // gossip has not given it up yet
+	f(store.Contact{IsDown: true}, true) // a firewall can refuse too
 }
