@@ -93,7 +93,8 @@ func TestJSONBodies(t *testing.T) {
 		f(post, body, 400, "")
 	}
 	f(patch, `color=red`, 400, "")
-	f(post, `coats=1`, 201, `{}`)
+	f(post, `coats=1`, 422, "coats")
+	f(post, `other=1&coats=`, 201, `{}`)
 	f(post, `{"coats":null}`, 201, `{}`)
 	large := "{" + strings.Repeat(" ", bodySizeMax) + "}"
 	f(patch, large, 413, "")
