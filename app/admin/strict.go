@@ -115,7 +115,8 @@ func (r *route) readBody(req *http.Request, query url.Values) (body requestBody,
 func (r *route) checkForm(text string, query url.Values) error {
 	form, _ := url.ParseQuery(text) // any other text is ignored too
 	for _, name := range namesOf(r.query) {
-		for _, part := range strings.Split(text, `form-data; name="`+name+`"`)[1:] {
+		mark := `form-data; name="` + name + `"`
+		for _, part := range strings.Split(strings.ReplaceAll(text, "form-data; name="+name+"\r", mark+"\r"), mark)[1:] {
 			_, part, _ = strings.Cut(part, "\r\n\r\n")
 			part, _, _ = strings.Cut(part, "\r\n")
 			form.Add(name, part)

@@ -87,12 +87,12 @@ func TestLongestNames(t *testing.T) {
 }
 
 func TestOrderDecidesGuard(t *testing.T) {
-	for keys, warns := range map[string]bool{"": true, `, tenant_range: "*"`: false} {
+	for keys, warns := range map[string]bool{"[10.0.0.0/8]": true, "[]": false, `[10.0.0.0/8], tenant_range: "*"`: false} {
 		c, err := Parse("f", []byte(`membership: {static: [{domain: pool, host: 10.0.0.1, http: 80}]}
 services:
   api: {hosts: [api.test], domains: {pool: {allow_from: []}}}
   ops: {hosts: [ops.test], domains: [web]}
-  web: {hosts: [web.test], domains: {pool: {allow_from: [10.0.0.0/8]`+keys+`}}}`), nil)
+  web: {hosts: [web.test], domains: {pool: {allow_from: `+keys+`}}}`), nil)
 		if err != nil {
 			t.Fatal(err)
 		}

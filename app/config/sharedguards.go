@@ -106,3 +106,19 @@ func isOn(n *yaml.Node) bool {
 func isSameText(a, b *yaml.Node) bool {
 	return a.Kind == b.Kind && a.Value == b.Value && slices.EqualFunc(a.Content, b.Content, isSameText)
 }
+
+// warnOfRivalGuards names a guard that only the order of the services decides, because many tools sort keys.
+func (d *decoder) warnOfRivalGuards(domain, definition *domainText, candidates []*domainText) {
+	for _, key := range []string{"allow_from", "listeners", "basic_auth", "forward_auth", "credential", "respond", "rules", "sub_domains"} {
+		if !definition.hasAny(key) || domain.hasAny(key) {
+			continue
+		}
+		for _, rival := range candidates {
+			if rival.hasAny(key) && !isSameText(valueOf(rival.section, key), valueOf(definition.section, key)) && definitionOf(domain, []*domainText{rival, definition}) == rival {
+				d.warn(domain.name, fmt.Sprintf("service %s gets %s from service %s only because that stands above service %s", quote(domain.of.name.Value), key,
+					quote(definition.of.name.Value), quote(rival.of.name.Value)), "its own "+key+" on this domain")
+				break
+			}
+		}
+	}
+}

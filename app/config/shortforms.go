@@ -219,22 +219,6 @@ func definitionOf(domain *domainText, candidates []*domainText) *domainText {
 	return best
 }
 
-// warnOfRivalGuards names a guard that only the order of the services decides, because many tools sort keys.
-func (d *decoder) warnOfRivalGuards(domain, definition *domainText, candidates []*domainText) {
-	for _, key := range []string{"allow_from", "listeners", "basic_auth", "forward_auth", "credential", "respond"} {
-		if !definition.hasAny(key) || domain.hasAny(key) {
-			continue
-		}
-		for _, rival := range candidates {
-			if rival != definition && rival.hasAny(key) && definitionOf(domain, []*domainText{rival, definition}) == rival {
-				d.warn(domain.name, fmt.Sprintf("service %s gets %s from service %s only because that stands above service %s", quote(domain.of.name.Value), key,
-					quote(definition.of.name.Value), quote(rival.of.name.Value)), "its own "+key+" on this domain")
-				break
-			}
-		}
-	}
-}
-
 func (t *domainText) subDomains() (names []string) {
 	for name := range entries(valueOf(t.section, "sub_domains")) {
 		names = append(names, name.Value)

@@ -58,7 +58,11 @@ func (t *tenantComponent) hasMovedOn(old, next *config.Config) bool {
 	isUsed := func(p tenant.Plan) bool {
 		return slices.ContainsFunc(names, func(name string) bool { return strings.EqualFold(name, p.Name) })
 	}
-	return slices.ContainsFunc(removedGuards(next, old), isUsed) && !slices.ContainsFunc(old.Tenants.Plans, func(p tenant.Plan) bool {
-		return !tenant.HasPlan(next.Tenants.Plans, p.Name) && (isUsed(p) || len(p.Tenants) > 0)
+	added := removedGuards(next, old)
+	isLeftOut := func(name string) bool {
+		return !slices.ContainsFunc(added, func(p tenant.Plan) bool { return slices.Contains(p.Tenants, name) })
+	}
+	return slices.ContainsFunc(added, isUsed) && !slices.ContainsFunc(old.Tenants.Plans, func(p tenant.Plan) bool {
+		return !tenant.HasPlan(next.Tenants.Plans, p.Name) && (isUsed(p) || slices.ContainsFunc(p.Tenants, isLeftOut))
 	})
 }

@@ -15,7 +15,7 @@ func TestHeldPlanFollowsStore(t *testing.T) {
 	file := t.TempDir() + "/lb.conf"
 	write := func(plan string) {
 		os.WriteFile(file, []byte(`{loadbalancer: {state_dir: state}, tenants: {identify: [{host: "{tenant}.app.test"}], directory: {store: true},
-plans: {`+plan+`: {allow_from: [192.0.2.0/24]}}}, services: {app: {hosts: ["*.app.test"], domains: {d: {}}}}}`), 0o600)
+plans: {`+plan+`: {allow_from: [192.0.2.0/24], tenants: [core]}}}, services: {app: {hosts: ["*.app.test"], domains: {d: {}}}}}`), 0o600)
 	}
 	write("vip")
 	cfg, err := config.Load(file)

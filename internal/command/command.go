@@ -21,7 +21,7 @@ import (
 
 // Settings say with which rights a program runs.
 type Settings struct {
-	// user that runs the program, by name or number; this needs root rights; empty: the user of Jetway
+	// existing user that runs the program, by name or number; this needs root rights; empty: the user of Jetway
 	User string `key:"user" is:"name"`
 	// `NAME: value`, added to the environment of Jetway; variables that this file uses, such as `${DB_PASSWORD}`, are
 	// removed from it

@@ -54,7 +54,7 @@ type Config struct {
 	Redirect *Redirect `key:"redirect_to" short:"url" whole:"respond"`
 	// Jetway sends a [fixed response](routing.md#fixed-responses); a single value is the `status`
 	Respond *Respond `key:"respond" short:"status" whole:"redirect_to"`
-	// members get [another path or Host](routing.md#changed-paths)
+	// members get [another path or Host](routing.md#changed-paths); parameters of `Link`, such as `imagesrcset`, are not translated
 	URLRewrite *URLRewrite `key:"url_rewrite" whole:""`
 
 	Off []string // keys that the file has switched off

@@ -17,7 +17,7 @@ type Respond struct {
 	Body string `key:"body,optional"`
 	// has the body, in place of `body`; Jetway keeps it in memory; text becomes UTF-8 with Unix line ends, and PDF and archives are refused
 	File string `key:"file,optional" is:"file" check:"any"`
-	// of the body
+	// of the body; rare extensions such as .woff2 need this key, or the system's list of types
 	ContentType string `key:"content_type,optional" missing:"by the file's extension, or plain text"`
 }
 

@@ -26,7 +26,7 @@ type Config struct {
 	Endpoint string `key:"endpoint,optional" is:"collector" query:"secret" missing:"OTEL_EXPORTER_OTLP_ENDPOINT"`
 	// how spans are encoded
 	Protocol string `key:"protocol,optional" words:"http/json,http/protobuf" missing:"OTEL_EXPORTER_OTLP_PROTOCOL, or JSON unless the collector refuses it"`
-	// share of the requests that are stored
+	// share of the requests that are stored; chance decides, not the trace ID, also with `traceidratio`
 	Sample string `key:"sample,optional" is:"percentage as text" missing:"OTEL_TRACES_SAMPLER, or 100%"`
 	// false: requests that fail are sampled like the others, and not always stored
 	SkipErrors bool `key:"errors" words:"true,false"`
