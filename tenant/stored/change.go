@@ -251,6 +251,11 @@ func (d *Directory) Change(ctx context.Context, c Change) (store.Round, error) {
 		if err != nil {
 			return store.Round{}, err
 		}
+		freesName := false
+		w.eachFreedName(func(string, *Tenant) { freesName = true })
+		if freesName && isWhole && !c.DryRun { // a partition can have ended a moment ago
+			d.SettleConflicts(ctx)
+		}
 		if err := loop.CheckAbandoned(ctx); err != nil {
 			release()
 			return store.Round{}, err

@@ -288,6 +288,19 @@ func TestOneNameAtBothSides(t *testing.T) {
 	})
 }
 
+func TestDeletionJustAfterPartition(t *testing.T) {
+	inPartition(t, signUp("acme", 0, "x", "k"), signUp("acme", 0, "y", "k"), func(d *Directory, first, _ *Tenant) {
+		if d.WithID(first.ID).Exists() {
+			if _, err := d.Change(context.Background(), Change{Edit: func(w *Draft) error { w.WithID(first.ID).Delete(); return nil }}); err != nil {
+				t.Error(err)
+			}
+		}
+		if name, _ := ownerOfKey(d, "k"); name != "" || d.Named("acme").Exists() {
+			t.Errorf("the key leads to %q, and the name to %d", name, d.Named("acme").ID)
+		}
+	})
+}
+
 func TestLostClaimIsNotServed(t *testing.T) {
 	inPartition(t, signUp("acme", 0, "", "k"), signUp("bolt", 0, "", "k"), func(d *Directory, first, second *Tenant) {
 		if won, lost := d.AsServed(first.ID).Keys(), d.AsServed(second.ID).Keys(); len(won) != 1 || len(lost) != 0 {
