@@ -114,7 +114,11 @@ func (r *route) readBody(req *http.Request, query url.Values) (body requestBody,
 // checkForm refuses a form without which a request would do something else than it means.
 func (r *route) checkForm(text string, query url.Values) error {
 	form, _ := url.ParseQuery(text) // any other text is ignored too
-	for _, name := range namesOf(r.query) {
+	names := namesOf(r.query)
+	if r.method == http.MethodPost { // also if the route has no dry run
+		names = append(names, dryRunParameter)
+	}
+	for _, name := range names {
 		mark := `form-data; name="` + name + `"`
 		for _, part := range strings.Split(strings.ReplaceAll(text, "form-data; name="+name+"\r", mark+"\r"), mark)[1:] {
 			_, part, _ = strings.Cut(part, "\r\n\r\n")
