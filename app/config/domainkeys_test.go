@@ -1,9 +1,9 @@
 package config
 
 import (
-	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -86,18 +86,29 @@ func TestLongestNames(t *testing.T) {
 	}
 }
 
-func TestOrderDecidesGuard(t *testing.T) {
-	for keys, warns := range map[string]bool{"[10.0.0.0/8]": true, "[]": false, `[10.0.0.0/8], tenant_range: "*"`: false} {
-		c, err := Parse("f", []byte(`membership: {static: [{domain: pool, host: 10.0.0.1, http: 80}]}
-services:
-  api: {hosts: [api.test], domains: {pool: {allow_from: []}}}
-  ops: {hosts: [ops.test], domains: [web]}
-  web: {hosts: [web.test], domains: {pool: {allow_from: `+keys+`}}}`), nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if got := fmt.Sprint(c.Warnings); strings.Contains(got, `"ops" gets allow_from from service "api" only because`) != warns {
-			t.Errorf("with %q: %s", keys, got)
+// TestOrderDecidesNoGuard: a file is refused in any order of its services if that decides who gets in.
+func TestOrderDecidesNoGuard(t *testing.T) {
+	f := func(web, api string, isRefused bool) {
+		t.Helper()
+		lines := []string{"web: {hosts: [web.test], domains: {pool: {" + web + "}}}", "ops: {hosts: [ops.test], domains: [web]}", "api: {hosts: [api.test], domains: {pool: {" + api + "}}}"}
+		for range 2 {
+			_, err := Parse("f", []byte("membership: {static: [{domain: pool, host: 10.0.0.1, http: 80}]}\nservices:\n  "+strings.Join(lines, "\n  ")), nil)
+			if (err != nil) != isRefused || isRefused && !strings.Contains(err.Error(), "would depend on whether") {
+				t.Errorf("%q: %v", lines, err)
+			}
+			slices.Reverse(lines)
 		}
 	}
+	const guard, other, rule = "allow_from: [10.0.0.0/8]", "timeouts: {total: 5m}", "rules: [{path_prefix: /a, respond: 403}]"
+	f(guard, "allow_from: []", true)
+	f(guard, other, true)
+	f(other, "allow_from: []", true)
+	f(rule, other, true)
+	f(`redirect_to: "https://x.test/"`, other, true)
+	f("sub_domains: {worker: {"+guard+"}}", other, true)
+	f(guard, guard, false)
+	f(guard, "", false)
+	f(guard+`, tenant_range: "*"`, "allow_from: []", false)
+	f(rule, "rules: [{respond: 403, path_prefix: /a}]", false)
+	f("sub_domains: {worker: {"+other+"}}", "sub_domains: {worker: {timeouts: {total: 1m}}}", false)
 }

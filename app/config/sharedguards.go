@@ -23,7 +23,7 @@ func (d *decoder) checkReplacedGuards(domain, definition *domainText) {
 			levels = append(levels, sub)
 		}
 	}
-	for _, key := range []string{"allow_from", "listeners", "basic_auth", "forward_auth", "credential", "respond"} {
+	for _, key := range guardKeys() {
 		own := cmp.Or(valueOf(domain.section, key), valueOf(domain.of.section, key))
 		for _, level := range levels {
 			other := valueOf(level, key)
@@ -103,22 +103,58 @@ func isOn(n *yaml.Node) bool {
 	return on || err != nil
 }
 
+// isSameText ignores the order of keys.
 func isSameText(a, b *yaml.Node) bool {
-	return a.Kind == b.Kind && a.Value == b.Value && slices.EqualFunc(a.Content, b.Content, isSameText)
+	if a == b || a == nil || b == nil || a.Kind != b.Kind || a.Value != b.Value || len(a.Content) != len(b.Content) {
+		return a == b
+	}
+	for name, v := range entries(a) {
+		if !isSameText(v, valueOf(b, name.Value)) {
+			return false
+		}
+	}
+	return a.Kind == yaml.MappingNode || slices.EqualFunc(a.Content, b.Content, isSameText)
 }
 
-// warnOfRivalGuards names a guard that only the order of the services decides, because many tools sort keys.
-func (d *decoder) warnOfRivalGuards(domain, definition *domainText, candidates []*domainText) {
-	for _, key := range []string{"allow_from", "listeners", "basic_auth", "forward_auth", "credential", "respond", "rules", "sub_domains"} {
-		if !definition.hasAny(key) || domain.hasAny(key) {
+// guardKeys returns the keys that keep clients out.
+func guardKeys() []string {
+	return []string{"allow_from", "listeners", "basic_auth", "forward_auth", "credential", "respond"}
+}
+
+// checkRivalGuards refuses a guard that only the order of the services decides, because many tools sort keys.
+func (d *decoder) checkRivalGuards(domain, definition *domainText, candidates []*domainText) {
+	if definition.rivals == nil {
+		definition.rivals = slices.DeleteFunc(slices.Clone(candidates), func(c *domainText) bool {
+			return c.rank() != definition.rank() || c.hasMembers() != definition.hasMembers() || differentGuard(c.section, definition.section) == ""
+		})
+	}
+	for _, rival := range definition.rivals {
+		if definitionOf(domain, []*domainText{rival, definition}) != rival {
 			continue
 		}
-		for _, rival := range candidates {
-			if rival.hasAny(key) && !isSameText(valueOf(rival.section, key), valueOf(definition.section, key)) && definitionOf(domain, []*domainText{rival, definition}) == rival {
-				d.warn(domain.name, fmt.Sprintf("service %s gets %s from service %s only because that stands above service %s", quote(domain.of.name.Value), key,
-					quote(definition.of.name.Value), quote(rival.of.name.Value)), "its own "+key+" on this domain")
-				break
+		if key := differentGuard(domain.completedBy(definition), domain.completedBy(rival)); key != "" {
+			d.problem(domain.name, fmt.Sprintf("the %s of service %s in domain %s would depend on whether service %s stands above service %s", key, quote(domain.of.name.Value),
+				quote(domain.name.Value), quote(definition.of.name.Value), quote(rival.of.name.Value)),
+				fmt.Sprintf(`%s beside the hosts of each service that needs it; or, if it is for all, its section as the only one that names tenants, such as tenant_range: "*"`, key))
+			return
+		}
+	}
+}
+
+// differentGuard returns a key with which two sections of a domain can let different clients in; empty: there is none.
+func differentGuard(a, b *yaml.Node) string {
+	for _, key := range append(guardKeys(), "redirect_to", "rules") {
+		if !isSameText(valueOf(a, key), valueOf(b, key)) {
+			return key
+		}
+	}
+	subs := [2]*yaml.Node{valueOf(a, "sub_domains"), valueOf(b, "sub_domains")}
+	for i := range subs {
+		for name, sub := range entries(subs[i]) {
+			if key := differentGuard(sub, valueOf(subs[1-i], name.Value)); key != "" {
+				return key
 			}
 		}
 	}
+	return ""
 }

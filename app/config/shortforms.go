@@ -62,7 +62,8 @@ type serviceText struct {
 type domainText struct {
 	name, section *yaml.Node
 	of            *serviceText
-	isListed      bool // the service only names it
+	isListed      bool          // the service only names it
+	rivals        []*domainText // of the same rank, with other guards; nil: checkRivalGuards has not looked yet
 }
 
 // withDomains returns the section services, in which each service has a section for each of its domains.
@@ -89,13 +90,13 @@ func (d *decoder) withDomains(services *yaml.Node) *yaml.Node {
 				if definition != domain {
 					d.checkReplacedGuards(domain, definition)
 					d.warnOfLostHeaders(domain, definition)
-					d.warnOfRivalGuards(domain, definition, defined[domain.name.Value])
 					d.levelAbove[completed] = definition.changedBy(domain)
 				}
 				if domain.hasMembers() && !definition.hasMembers() {
 					d.problem(definition.name, fmt.Sprintf("service %s names the tenants of domain %s first, so its keys would count in place of those beside the members", quote(definition.of.name.Value), quote(domain.name.Value)),
 						fmt.Sprintf("service %s above this one", quote(s.name.Value)))
 				}
+				d.checkRivalGuards(domain, definition, defined[domain.name.Value])
 				n.Content, d.borrowed[domain.name] = append(n.Content, domain.name, completed), definition != domain
 			}
 			section = with(section, "domains", n)
@@ -151,7 +152,7 @@ func (d *decoder) domainsOf(s *serviceText, services map[string]*serviceText, de
 	list := slices.Clone(s.domains)
 	add := func(at *yaml.Node, name string) {
 		if !slices.ContainsFunc(list, func(other *domainText) bool { return other.name.Value == name }) {
-			list = append(list, &domainText{textAt(at, name), sectionAt(at), s, true})
+			list = append(list, &domainText{name: textAt(at, name), section: sectionAt(at), of: s, isListed: true})
 		}
 	}
 	for _, at := range s.names {
