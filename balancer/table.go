@@ -87,6 +87,7 @@ const (
 	NoDomainForTenant    RouteResult = "no_domain"             // no tenant range includes the tenant
 	InvalidBackend       RouteResult = "invalid_backend"       // the split of the rule has chosen a domain that does not exist
 	UnknownDomain        RouteResult = "unknown_domain"        // the tenant is placed in a domain that does not exist
+	UnknownPlan          RouteResult = "unknown_plan"          // see tenant.Resolver.AwaitsPlan
 	NoMember             RouteResult = "no_member"             // the cluster has no available member
 	NoPortForListener    RouteResult = "no_port"               // no member has a port for this listener
 )
@@ -295,6 +296,9 @@ func (t *Table) routeTenant(r *Request, d *RoutingDecision) RouteResult {
 		if t.tenants.RefuseUnknown() {
 			return UnknownTenant
 		}
+	}
+	if t.tenants.AwaitsPlan(&d.Tenant) {
+		return UnknownPlan
 	}
 	d.Place, d.Sites = t.placeWithoutMove(d.Host, &d.Tenant), t.tenants.Sites(&d.Tenant)
 	c := d.Place.Cluster

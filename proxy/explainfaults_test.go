@@ -52,6 +52,7 @@ func refusalScenes() map[string]refusalScene {
 		"inactive_tenant":           {request: acme, plan: plan{tenantsFile: "name,id,active\nacme,1,false\n"}},
 		"no_domain":                 {request: acme, keys: "domains: {web: {tenant_range: 2-3}}"},
 		"unknown_domain":            {request: acme, plan: plan{tenants: "directory: {file: tenants.csv, domain_column: cell}", tenantsFile: "name,id,cell\nacme,1,gone\n"}},
+		"unknown_plan":              {request: acme, plan: plan{tenantsFile: "name,id,plan\nacme,1,Gold\n"}, prepare: func(s *site) { s.numbers.SetAwaited([]string{"gold"}) }},
 		"no_member":                 {request: acme, prepare: func(s *site) { s.router.SetMembers(nil) }},
 		"overloaded":                {request: acme, prepare: func(s *site) { s.t.Cleanup(s.FillMemory()) }},
 		"limited":                   {request: acme, keys: "limits: {tenant_in_flight: 1},", before: []string{acme}},

@@ -49,6 +49,7 @@ const (
 	inMaintenance
 	invalidBackend
 	unknownDomain
+	unknownPlan
 	wrongSite
 	tenantSuspended
 	tenantReadOnly
@@ -121,6 +122,7 @@ func (f fault) info() (i faultInfo) {
 		drainTimeout:         {503, "drain_timeout", "The load balancer stopped before the request was complete.", traits{}},
 		inMaintenance:        {503, "maintenance", "This service is closed for maintenance. Try again later.", traits{retryAfter: 60, byOperator: true, foreignText: true}},
 		invalidBackend:       {500, "invalid_backend", "The route for this request names a backend that is not valid.", traits{}},
+		unknownPlan:          {503, "unknown_plan", "The plan of this tenant is not set up. Try again later.", traits{}},
 		unknownDomain:        {503, "unknown_domain", "The servers of this tenant are not set up. Try again later.", traits{}},
 		wrongSite:            {503, "wrong_site", "No data centre that may serve this tenant is available. Try again in a moment.", traits{}},
 		tenantSuspended:      {403, "tenant_suspended", "This account is suspended.", traits{retryAfter: 60, byOperator: true, foreignText: true}},

@@ -54,6 +54,7 @@ type plan struct {
 // site is a running proxy. The users ann and bob have the password "secret" in the file users. The tenants acme, bolt and core are
 // named by TENANT.app.test, and acme has the own hosts shop.acme.test and www.acme.test.
 type site struct {
+	numbers tenant.PlanNumbers
 	*proxy.Server
 	t       *testing.T
 	config  *config.Config
@@ -153,7 +154,7 @@ services: {` + services + "}\n"} {
 func start(t *testing.T, p plan) *site {
 	t.Helper()
 	s, filters := &site{t: t, config: p.load(t)}, filter.NewSet(zerolog.Nop())
-	list := must(s.config.ReadTenantList(new(tenant.PlanNumbers)))
+	list := must(s.config.ReadTenantList(&s.numbers))
 	routing, chains, ring := must(s.config.RoutingConfig(list, list.Numbers())), must(s.config.NewFilters(filters)), must(session.ParseKeyring([]byte(session.NewSecret())))
 	if hosts := list.Hosts(nil); hosts != nil {
 		routing.Tenants.SetOwnHosts(hosts, nil)

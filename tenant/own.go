@@ -178,7 +178,9 @@ func (r *Resolver) counts(o *Own, k settingKey) bool {
 // SettingsProblem says why settings of the tenant in f, or those of its plan, do not count; empty: all do.
 func (r *Resolver) SettingsProblem(f *Found) string {
 	own := r.ownProblem(f)
-	if plan := r.plans.numbers.PlanOf(&f.Facts); own == "" && plan != "" && r.Plan(f) == nil {
+	if plan := r.plans.numbers.PlanOf(&f.Facts); r.AwaitsPlan(f) {
+		return "only a configuration that is not in use yet has plan " + plan + ", so the tenant gets 503; run jetway reload"
+	} else if own == "" && plan != "" && r.Plan(f) == nil {
 		return "tenants.plans has no " + plan + ", so the limits, quotas and allow_from of its plan do not count"
 	}
 	return own

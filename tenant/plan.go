@@ -71,6 +71,8 @@ type PlanNumbers struct {
 	numbers map[string]uint8
 	// anyCase has for each number the first one whose name differs at most in case.
 	anyCase [plansMax + 1]atomic.Uint32
+	// awaited has the numbers in anyCase of the plans of SetAwaited; nil: none.
+	awaited atomic.Pointer[[]uint32]
 	domains domainNumbers
 	ids     textIDs
 	quotas  quotaNotice
@@ -103,6 +105,29 @@ func (p *PlanNumbers) FindOrAdd(name string) uint8 {
 	p.anyCase[n].Store(uint32(first))
 	p.numbers[strings.Clone(name)] = n // name can be part of a large file
 	return n
+}
+
+// SetAwaited names the plans that guard or place tenants in a configuration that is not in use yet.
+func (p *PlanNumbers) SetAwaited(names []string) {
+	if len(names) == 0 {
+		p.awaited.Store(nil)
+		return
+	}
+	var numbers []uint32
+	for _, name := range names {
+		numbers = append(numbers, p.anyCase[p.FindOrAdd(name)].Load())
+	}
+	p.awaited.Store(&numbers)
+}
+
+// AwaitsPlan reports whether the tenant in f has a plan of SetAwaited, and would be served without it.
+func (r *Resolver) AwaitsPlan(f *Found) bool {
+	p := r.plans.numbers
+	if f.Plan == 0 || p == nil {
+		return false
+	}
+	awaited := p.awaited.Load()
+	return awaited != nil && slices.Contains(*awaited, p.anyCase[f.Plan].Load()) && r.Plan(f) == nil
 }
 
 // planIndex has the plans of one configuration.

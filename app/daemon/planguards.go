@@ -48,6 +48,13 @@ func (t *tenantComponent) checkPlanGuards(c *change) error {
 	return nil
 }
 
+// awaitPlansOfFile does before the first request what a refused reload does, for a process that starts with a saved configuration.
+func (t *tenantComponent) awaitPlansOfFile(saved *config.Config) {
+	if next, _ := loadNext(saved); next != nil { // the reloader reports the error
+		t.plans.SetAwaited(diff.AwaitedPlans(saved, next))
+	}
+}
+
 // hasMovedOn reports whether the stored tenants have left all plans that next removes, and some have a guard that only next knows.
 // Peers have renamed a plan then, and it is the old configuration that lets all clients in.
 func (t *tenantComponent) hasMovedOn(old, next *config.Config) bool {

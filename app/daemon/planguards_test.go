@@ -31,6 +31,12 @@ plans: {`+plan+`: {allow_from: [192.0.2.0/24], tenants: [core]}}}, services: {ap
 	lb.orders.Store.Read(folder)
 	r.components = []component{{prepare: lb.tenants.prepareChange}}
 	write("gold")
+	lb.tenants.awaitPlansOfFile(cfg)
+	isRefused := func(name string) bool {
+		tenants := lb.router.Table().Tenants()
+		f := tenants.Peek(name)
+		return tenants.AwaitsPlan(&f)
+	}
 	for i, step := range [][3]string{{"acme", "vip", "vip"}, {"bolt", "gold", "vip"}, {"acme", "gold", "gold"}} {
 		_, err := lb.tenants.stored.Change(t.Context(), stored.Change{Edit: func(d *stored.Draft) (err error) {
 			one := d.Named(step[0])
@@ -42,11 +48,17 @@ plans: {`+plan+`: {allow_from: [192.0.2.0/24], tenants: [core]}}}, services: {ap
 			one.SetPlan(step[1])
 			return nil
 		}})
+		if isRefused(step[0]) != (step[1] == "gold") {
+			t.Errorf("%s with plan %s is refused: %v", step[0], step[1], isRefused(step[0]))
+		}
 		if r.filesChanged(); r.filesChanged() {
 			r.reload(causeFileChanged)
 		}
 		if got := r.current.Load().Tenants.Plans[0].Name; got != step[2] || err != nil || r.filesChanged() {
 			t.Errorf("after %s has got %s, the plan is %s: %v, %+v", step[0], step[1], got, err, r.lastResult.Load())
 		}
+	}
+	if isRefused("bolt") {
+		t.Error("bolt is still refused")
 	}
 }

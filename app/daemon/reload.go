@@ -18,6 +18,7 @@ import (
 
 	"jetway/app/admin"
 	"jetway/app/config"
+	"jetway/app/config/diff"
 	"jetway/app/order"
 	"jetway/balancer"
 	"jetway/internal/files"
@@ -247,9 +248,13 @@ func (r *reloader) applyLocked(cause string, mayRepeat bool) (losses []string, e
 		if _, isLarge := errors.AsType[largeChange](err); isLarge && next.Tenants.Directory.Store && c.directory != nil && !c.directory.hasMovedOn {
 			r.awaitsPlans = next
 		}
+		if cause != causeApply { // that takes its files back
+			r.tenants.plans.SetAwaited(diff.AwaitedPlans(old, next))
+		}
 		r.keepFollowingFileLocked(c, err)
 		return nil, err
 	}
+	r.tenants.plans.SetAwaited(nil)
 	r.current.Store(next)
 	r.refusedFiles = nil
 	return c.losses, nil

@@ -96,6 +96,9 @@ func Run(ctx context.Context, file string, logging *Logging) (err error) {
 	if err := checkReadable(cfg.StateDir, cookieKeyFile); err != nil && lb.sessions.secretInMemory() != "" { // else another key is in use
 		return err
 	}
+	if problem != nil {
+		lb.tenants.awaitPlansOfFile(cfg)
+	}
 	lb.program, lb.guard, lb.stateLock = program, guard, lock
 	if lb.manager, err = systemd.Connect(inherited); err != nil {
 		log.Warn().Err(err).Msg("cannot connect to systemd")

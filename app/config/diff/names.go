@@ -32,6 +32,23 @@ func LostPlans(old, next *config.Config, before, after *tenant.List) (changes []
 	return changes
 }
 
+// AwaitedPlans returns the plans that guard or place tenants and that only next has, if the directory can be ahead of old.
+// The store has its plans from a peer's configuration. Other directories can have had a name for long, so only a rename counts there.
+func AwaitedPlans(old, next *config.Config) []string {
+	onlyIn := func(c, other *config.Config) (names []string) {
+		for _, p := range c.Tenants.Plans {
+			if !tenant.HasPlan(other.Tenants.Plans, p.Name) && usesOfPlan(c, &p) != nil {
+				names = append(names, p.Name)
+			}
+		}
+		return names
+	}
+	if d := old.Tenants.Directory; d.Store || (d.SQL != nil || d.HTTP != nil) && onlyIn(old, next) != nil {
+		return onlyIn(next, old)
+	}
+	return nil
+}
+
 // Guards returns the plans that keep clients out.
 func Guards(c *config.Config) []tenant.Plan {
 	return slices.DeleteFunc(slices.Clone(c.Tenants.Plans), func(p tenant.Plan) bool { return !keepsOut(&p) })

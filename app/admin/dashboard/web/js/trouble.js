@@ -22,6 +22,7 @@ const REASONS = {
   no_host: 'unknown host',
   no_domain: 'no domain serves it',
   unknown_domain: 'domain is missing',
+  unknown_plan: 'plan waits for a reload',
   no_member: 'no member is up',
   member_error: 'errors of members',
   connect_failed: 'no connection',
