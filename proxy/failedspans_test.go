@@ -75,3 +75,16 @@ func TestSpansOfLoginsAndCalls(t *testing.T) {
 		}
 	}
 }
+
+func TestLoginGetsStateOfItsTrace(t *testing.T) {
+	t.Parallel()
+	tracer, states := trace.New(zerolog.Nop()), make(chan string, 1)
+	tracer.Configure(&trace.Config{Endpoint: "http://127.0.0.1:1", Sample: "100%"}, func(string) string { return "" }) // it never runs
+	s := start(t, plan{tracer: tracer, services: `app: {hosts: [app.test], domains: {web: {}}, forward_auth: LOGIN}`,
+		login: func(_ http.ResponseWriter, r *http.Request) { states <- strings.Join(r.Header["Tracestate"], " and ") }})
+	for parent, want := range map[string]string{"00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01": "a=1", "broken": ""} {
+		if s.want("GET /\ntracestate: a=1\ntraceparent: "+parent, "status 200"); <-states != want {
+			t.Errorf("with %s, the state is not %q", parent, want)
+		}
+	}
+}

@@ -44,9 +44,9 @@ func (r *request) endByOfRoute() (by time.Time) {
 func (r *request) NewestTable() *balancer.Table { return r.server.router.Table() }
 
 // AskService implements filter.Proxy.
-func (r *request) AskService(ask func(by time.Time, traceparent string) (status int)) {
+func (r *request) AskService(ask func(by time.Time, traceparent, tracestate string) (status int)) {
 	if r.dryRun {
-		ask(r.endByOfRoute(), "")
+		ask(r.endByOfRoute(), "", "")
 		return
 	}
 	watching := make(chan struct{})
@@ -62,12 +62,12 @@ func (r *request) AskService(ask func(by time.Time, traceparent string) (status 
 	}()
 	t := &r.trace
 	if t.settings == nil {
-		ask(r.endByOfRoute(), "")
+		ask(r.endByOfRoute(), "", "")
 		return
 	}
 	r.isSampled()
 	t.login = tracedAttempt{id: trace.NewSpanID(), begin: time.Now()}
 	line := t.AppendHeader(nil, t.login.id)
-	t.login.status = ask(r.endByOfRoute(), string(line[len("traceparent: "):len(line)-2]))
+	t.login.status = ask(r.endByOfRoute(), string(line[len("traceparent: "):len(line)-2]), t.State(&r.head.Header))
 	t.login.end = time.Now()
 }

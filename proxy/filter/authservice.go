@@ -144,13 +144,16 @@ func (a *authService) ask(x *Exchange, req *fasthttp.Request, res *fasthttp.Resp
 			req.SetConnectionClose() // the service would take the next client on it for this user
 		}
 	}
-	x.Proxy.AskService(func(by time.Time, traceparent string) int {
+	x.Proxy.AskService(func(by time.Time, traceparent, tracestate string) int {
 		if own := time.Now().Add(a.timeout); by.IsZero() || own.Before(by) {
 			by = own
 		}
 		if traceparent != "" {
 			req.Header.Del("Traceparent")
 			req.Header.Add("Traceparent", traceparent)
+			if req.Header.Del("Tracestate"); tracestate != "" {
+				req.Header.Add("Tracestate", tracestate)
+			}
 		}
 		if a.client != nil {
 			err = a.send(a.client, req, res, by)

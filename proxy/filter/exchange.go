@@ -107,7 +107,7 @@ type Proxy interface {
 	AppendAddedHeaders(b []byte) []byte
 	// AskService calls ask, which asks a login service, as a part of the request. by is when the request ends; zero: never.
 	// traceparent is empty without traces. The status is 0 if the service has failed.
-	AskService(ask func(by time.Time, traceparent string) (status int))
+	AskService(ask func(by time.Time, traceparent, tracestate string) (status int))
 	// Hold counts n bytes that the request cannot do without, until it ends. If memory is used up, it returns false, and the
 	// request must be refused.
 	Hold(n int) bool
