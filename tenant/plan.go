@@ -130,6 +130,14 @@ func (r *Resolver) AwaitsPlan(f *Found) bool {
 	return awaited != nil && slices.Contains(*awaited, p.anyCase[f.Plan].Load()) && r.Plan(f) == nil
 }
 
+// WithoutPlan says what tenants get whose plan the configuration lacks, and what to do.
+func (r *Resolver) WithoutPlan(name string) string {
+	if r.AwaitsPlan(&Found{Facts: Facts{Plan: r.plans.numbers.FindOrAdd(name)}}) {
+		return "503; put the changed configuration into effect"
+	}
+	return "the limits of the service; add it to tenants.plans"
+}
+
 // planIndex has the plans of one configuration.
 type planIndex struct {
 	byNumber     map[uint8]*Plan

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"mime/multipart"
 	"net/http"
 	"net/url"
 	"path"
@@ -113,18 +114,11 @@ func (r *route) readBody(req *http.Request, query url.Values) (body requestBody,
 
 // checkForm refuses a form without which a request would do something else than it means.
 func (r *route) checkForm(text string, query url.Values) error {
-	form, _ := url.ParseQuery(text) // any other text is ignored too
-	names := namesOf(r.query)
+	form, names := readForm(text), namesOf(r.query)
 	if r.method == http.MethodPost { // also if the route has no dry run
 		names = append(names, dryRunParameter)
 	}
 	for _, name := range names {
-		mark := `form-data; name="` + name + `"`
-		for _, part := range strings.Split(strings.ReplaceAll(text, "form-data; name="+name+"\r", mark+"\r"), mark)[1:] {
-			_, part, _ = strings.Cut(part, "\r\n\r\n")
-			part, _, _ = strings.Cut(part, "\r\n")
-			form.Add(name, part)
-		}
 		matters := func(given string) bool {
 			isDry, err := value.Bool(given)
 			if name == dryRunParameter {
@@ -137,6 +131,22 @@ func (r *route) checkForm(text string, query url.Values) error {
 		}
 	}
 	return nil
+}
+
+// readForm returns the fields of a form in either encoding, as far as it is valid.
+func readForm(text string) url.Values {
+	form, _ := url.ParseQuery(text)
+	first, _, _ := strings.Cut(text, "\n")
+	boundary, hasParts := strings.CutPrefix(strings.TrimSpace(first), "--")
+	if !hasParts {
+		return form
+	}
+	parts := multipart.NewReader(strings.NewReader(text), boundary)
+	for part, err := parts.NextPart(); err == nil; part, err = parts.NextPart() {
+		content, _ := io.ReadAll(part)
+		form.Add(part.FormName(), string(content))
+	}
+	return form
 }
 
 // checkFilters refuses a known parameter that is malformed. Without it, the response could have the bills of all tenants.

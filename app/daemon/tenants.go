@@ -307,7 +307,7 @@ func (u *tenantDirectory) warnings(r *tenant.Resolver) (list []problem.Problem) 
 	}
 	missing := u.cache.MissingPlans(r)
 	for _, plan := range slices.Sorted(maps.Keys(missing))[:min(len(missing), 10)] {
-		list = append(list, problem.MissingPlan.Sayf("no plan is called %q, so its tenants, such as %s, get the limits of the service; add it to tenants.plans", plan, missing[plan]))
+		list = append(list, problem.MissingPlan.Sayf("no plan is called %q, so its tenants, such as %s, get %s", plan, missing[plan], r.WithoutPlan(plan)))
 	}
 	bad := status.BadSettings
 	if bad == nil || u.cache.Inspect([]byte(bad.Tenant), 0).Own.Problem() == "" {

@@ -82,10 +82,10 @@ func (e *Env) sharedIDs() (list []problem.Problem) {
 
 // missingPlans warns of the first plans of stored tenants that the configuration does not have.
 func (e *Env) missingPlans() (lines []string) {
-	counts := e.Stored.Plans()
+	counts, tenants := e.Stored.Plans(), e.Router.Table().Tenants()
 	for _, plan := range slices.Sorted(maps.Keys(counts)) {
-		if len(lines) < 10 && e.usesStore() && e.Router.Table().Tenants().PlanNamed(plan) == nil {
-			lines = append(lines, fmt.Sprintf("no plan is called %q, so its %d stored tenants get the limits of the service; add it to tenants.plans, or give them another one", plan, counts[plan]))
+		if len(lines) < 10 && e.usesStore() && tenants.PlanNamed(plan) == nil {
+			lines = append(lines, fmt.Sprintf("no plan is called %q, so its %d stored tenants get %s, or give them another one", plan, counts[plan], tenants.WithoutPlan(plan)))
 		}
 	}
 	return lines
