@@ -81,7 +81,7 @@ type Config struct {
 	// socket
 	TokenFile string `key:"token_file" is:"file" check:"tokens"`
 	// the admin socket, through which operators on this machine use the API; empty: /run/jetway-NAME.sock, or a folder
-	// of the user of Jetway, see [who can use it](admin-api.md#who-can-use-it)
+	// of the user of Jetway, see [who can use it](admin-api.md#who-can-use-it); set it for commands of other users, or of a unit with its own `RuntimeDirectory`
 	Socket string `key:"socket,restart" is:"file"`
 	// group whose members are operators, in addition to root and the user of Jetway: they can open the admin socket
 	SocketGroup string `key:"group" is:"group"`

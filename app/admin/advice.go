@@ -11,6 +11,7 @@ import (
 
 	"jetway/app/usage"
 	"jetway/balancer"
+	"jetway/internal/value"
 	"jetway/tenant"
 	"jetway/tenant/meter"
 )
@@ -147,9 +148,9 @@ func (s *Server) adviseService(service string, domains []*usage.Domain, requests
 		default:
 			m.Reason += "; the members of " + to + " have less to do"
 		}
-		m.Command = "jetway move " + step.Tenant + " --to " + shellWord(to)
+		m.Command = "jetway move " + step.Tenant + " --to " + value.ShellWord(to)
 		if len(s.deps.Router.Table().ServicesWith(service, step.From)) == 1 { // otherwise it must move in all of them
-			m.Command += " --service " + shellWord(service)
+			m.Command += " --service " + value.ShellWord(service)
 		}
 		v.Moves = append(v.Moves, m)
 	}
@@ -177,12 +178,4 @@ func (s *Server) mayMove(service, name, from, to string) bool {
 	}
 	change, err := s.deps.Router.Table().PlanMove(balancer.MoveOrder{Tenant: name, ID: f.ID, To: to, Service: service})
 	return err == nil && slices.ContainsFunc(change.Started, func(m balancer.MoveProgress) bool { return m.From == from })
-}
-
-// shellWord quotes a name if a shell would change it.
-func shellWord(name string) string {
-	if strings.Trim(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-/:") == "" {
-		return name
-	}
-	return "'" + strings.ReplaceAll(name, "'", `'\''`) + "'"
 }

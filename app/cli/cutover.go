@@ -13,19 +13,15 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
-	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/sys/unix"
 
 	"jetway/app/admin"
 	"jetway/app/order"
-	"jetway/internal/command"
 )
 
 // cutover pauses a tenant, runs a command, and moves the tenant. Only this process decides whether it moves, and it
@@ -103,69 +99,6 @@ func (o *cutover) run(command []string, dryRun bool) error {
 	end.From, end.Notes = v.From, slices.Compact(slices.Sorted(slices.Values(append(v.Notes, end.Notes...))))
 	took := time.Since(began).Round(time.Millisecond)
 	return o.print(fmt.Sprintf("has moved from %s to %s; it was paused for at most %v, of which the command took %v", from, o.to, took, commandTook.Round(time.Millisecond)), &end)
-}
-
-// runCommand runs the copy. If that fails, it ends all its parts, because one that goes on could overwrite the copy
-// of the next cutover.
-func (o *cutover) runCommand(ctx context.Context, command []string, from string) error {
-	c := exec.CommandContext(ctx, command[0], command[1:]...)
-	mark := "JETWAY_CHILD=" + rand.Text()
-	c.Env = append(c.Environ(), "JETWAY_TENANT="+strings.ToLower(o.tenant), "JETWAY_FROM="+from, "JETWAY_TO="+o.to, mark)
-	if c.Stdin, c.Stdout, c.Stderr = os.Stdin, o.c.OutOrStdout(), o.c.ErrOrStderr(); o.output == outputJSON {
-		c.Stdout = c.Stderr
-	}
-	c.WaitDelay = commandStopWait
-	var children []int
-	c.Cancel = func() error {
-		children = descendants(c.Process.Pid)
-		err := c.Process.Signal(syscall.SIGTERM)
-		for _, pid := range children {
-			syscall.Kill(pid, syscall.SIGTERM) // it may have ended
-		}
-		return err
-	}
-	if err := c.Run(); err != nil {
-		endRest(mark, children)
-		return fmt.Errorf("the command failed: %w", err)
-	}
-	return nil
-}
-
-// endRest ends the processes that have mark in their environment, and waits for that. asked have had SIGTERM already.
-// Daemons stay, such as a database that the command has started: they have their own session.
-func endRest(mark string, asked []int) {
-	session, _ := unix.Getsid(0) // cannot fail for this process
-	for began, emptyLooks := time.Now(), 0; time.Since(began) < 2*commandStopWait; time.Sleep(50 * time.Millisecond) {
-		rest, err := command.Find(func(p command.Process) bool { return p.Session == session && p.Has(mark) })
-		if rest != nil || err != nil {
-			emptyLooks = 0
-		} else if emptyLooks++; emptyLooks == 4 { // a process shows no environment while it loads a program
-			return
-		}
-		for _, pid := range rest { // each may have ended
-			if time.Since(began) > commandStopWait {
-				syscall.Kill(pid, syscall.SIGKILL)
-			} else if !slices.Contains(asked, pid) {
-				syscall.Kill(pid, syscall.SIGTERM)
-				asked = append(asked, pid)
-			}
-		}
-	}
-}
-
-// descendants returns the processes below one; without the /proc of Linux, none. A process group cannot do this
-// here, because the command must be able to ask for a password at the terminal.
-func descendants(pid int) (all []int) {
-	lists, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", pid))
-	for _, path := range lists {
-		text, _ := os.ReadFile(path) // the thread may have ended
-		for field := range strings.FieldsSeq(string(text)) {
-			if child, err := strconv.Atoi(field); err == nil {
-				all = append(append(all, child), descendants(child)...)
-			}
-		}
-	}
-	return all
 }
 
 // finish moves the tenant. Once it is called, the cutover must not be aborted.

@@ -21,6 +21,7 @@ import (
 	"jetway/internal/problem"
 	"jetway/internal/sharedkey"
 	"jetway/internal/text"
+	"jetway/internal/value"
 	"jetway/proxy/certs"
 	"jetway/proxy/filter"
 	"jetway/tenant/proof"
@@ -136,7 +137,7 @@ func sharedKeys[T any](kind string, parse func([]byte) (T, error)) func(path str
 	check := fileContent(parse)
 	return func(path string) error {
 		if isMissing(path) {
-			return fmt.Errorf("does not exist; create it with \"jetway keygen %s --out %s\", or copy it from another load balancer", kind, path)
+			return fmt.Errorf("does not exist; create it with \"jetway keygen %s --out %s\", or copy it from another load balancer", kind, value.ShellWord(path))
 		}
 		return check(path)
 	}

@@ -134,6 +134,9 @@ func Downgrade(file string) (stateDir string, err error) {
 	if err := compat.CheckStored(cfg.StateDir); err != nil {
 		return "", err
 	}
+	if cfg.StateDir == "" {
+		return "", fmt.Errorf("cannot find the state of %s; expected HOME or state_dir", cfg.Name)
+	}
 	if _, err := os.Stat(cfg.StateDir); err != nil { // the service has another one, which would stay as it is
 		return "", fmt.Errorf("cannot find the state of %s: %w; expected the user, name and state_dir with which Jetway has run", cfg.Name, err)
 	}

@@ -9,6 +9,7 @@ import (
 	"unicode"
 
 	"jetway/internal/store"
+	"jetway/internal/value"
 )
 
 // Item is an order that is in effect.
@@ -48,13 +49,7 @@ func timeOf(number int64) time.Time {
 	return time.UnixMilli(number).UTC()
 }
 
-// word returns a text as one word for a shell.
-func word(s string) string {
-	if s != "" && strings.Trim(s, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-/:@") == "" {
-		return s
-	}
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
-}
+func word(s string) string { return value.ShellWord(s) }
 
 func overview() Kind {
 	list := Get("/orders/all", "all orders that are in effect, with who gave them and the command that ends them", func(c *Call, in *struct {

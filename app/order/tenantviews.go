@@ -135,7 +135,7 @@ func CheckTenantName(args []string) error {
 		return errors.New("expected the name of one tenant")
 	}
 	if !tenant.ValidName(strings.ToLower(args[0])) {
-		return fmt.Errorf("invalid tenant name %q; expected letters, digits, dots, hyphens and underscores", args[0])
+		return fmt.Errorf("invalid tenant name %q; expected letters, digits, dots, hyphens and underscores, beginning with a letter or digit", args[0])
 	}
 	return nil
 }
