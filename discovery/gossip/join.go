@@ -22,6 +22,7 @@ const (
 	joinTimeout      = 5 * time.Second  // for one address
 	rejoinEvery      = 30 * time.Second // heals long partitions
 	reachTimeout     = 3 * time.Second  // for a TCP connection to each of them
+	frozenDelay      = 2 * time.Second  // see awaitClose
 	reachConcurrency = 32               // connections at a time
 	seedAddressesMax = 16               // addresses used of one host name
 )
@@ -165,7 +166,7 @@ func (p *serfRunner) checkReachable(ctx context.Context, addrs []netip.AddrPort)
 				var d net.Dialer
 				conn, err := d.DialContext(ctx, "tcp", addrs[i].String())
 				if err == nil {
-					conn.Close()
+					awaitClose(ctx, conn.(*net.TCPConn))
 				}
 				errs[i] = err
 				known <- i
@@ -182,4 +183,14 @@ func (p *serfRunner) checkReachable(ctx context.Context, addrs []netip.AddrPort)
 // anyOtherAlive reports whether any other node is alive.
 func anyOtherAlive(nodes []serf.Member, self string) bool {
 	return slices.ContainsFunc(nodes, func(n serf.Member) bool { return n.Name != self && n.Status == serf.StatusAlive })
+}
+
+// awaitClose ends a connection, and waits a moment for the other process to do so too. The kernel also accepts connections
+// for a frozen one, which must come after the others.
+func awaitClose(ctx context.Context, conn *net.TCPConn) {
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { conn.Close() })()
+	conn.CloseWrite() // the join reports any error
+	conn.SetReadDeadline(time.Now().Add(frozenDelay))
+	conn.Read(make([]byte, 1))
 }
