@@ -1,6 +1,7 @@
 package config
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -104,6 +105,8 @@ func TestOrderDecidesNoGuard(t *testing.T) {
 	f(guard, other, true)
 	f(other, "allow_from: []", true)
 	f(rule, other, true)
+	f("request_headers: {remove: [X-User]}", other, true)
+	f("tenant_range: 1-5", "tenant_range: 1-9", true)
 	f(`redirect_to: "https://x.test/"`, other, true)
 	f("sub_domains: {worker: {"+guard+"}}", other, true)
 	f(guard, guard, false)
@@ -111,4 +114,29 @@ func TestOrderDecidesNoGuard(t *testing.T) {
 	f(guard+`, tenant_range: "*"`, "allow_from: []", false)
 	f(rule, "rules: [{respond: 403, path_prefix: /a}]", false)
 	f("sub_domains: {worker: {"+other+"}}", "sub_domains: {worker: {timeouts: {total: 1m}}}", false)
+}
+
+// TestListedDomainKeepsSubDomain: two services have different sub-domains of one domain, and a third names it.
+func TestListedDomainKeepsSubDomain(t *testing.T) {
+	f := func(ofWeb, listed, want string) {
+		t.Helper()
+		lines := []string{"admin: {hosts: [admin.test], domains: {pool: {sub_domains: {mgt: {members: [10.0.0.2:80]}}}}}", "api: {hosts: [api.test], domains: [" + listed + "]}",
+			"web: {hosts: [web.test], domains: {pool: {sub_domains: {" + ofWeb + ": {members: [10.0.0.1:80]}}}}}"}
+		for range 2 {
+			c, err := Parse("f", []byte("services:\n  "+strings.Join(lines, "\n  ")), nil)
+			got := fmt.Sprint(err)
+			if err == nil {
+				got = c.Clusters[slices.IndexFunc(c.Clusters, func(c balancer.ClusterConfig) bool { return c.Service == "api" })].Key.SubDomain
+			}
+			if !strings.Contains(got, want) {
+				t.Errorf("%q: %s", lines, got)
+			}
+			slices.Reverse(lines)
+		}
+	}
+	f("worker", "web", "worker")
+	f("worker", "pool", "worker")
+	f("worker", "admin", "mgt")
+	f("front", "web", "front")
+	f("front", "pool", "have different sub-domains")
 }

@@ -135,15 +135,15 @@ func (d *decoder) checkRivalGuards(domain, definition *domainText, candidates []
 		if key := differentGuard(domain.completedBy(definition), domain.completedBy(rival)); key != "" {
 			d.problem(domain.name, fmt.Sprintf("the %s of service %s in domain %s would depend on whether service %s stands above service %s", key, quote(domain.of.name.Value),
 				quote(domain.name.Value), quote(definition.of.name.Value), quote(rival.of.name.Value)),
-				fmt.Sprintf(`%s beside the hosts of each service that needs it; or, if it is for all, its section as the only one that names tenants, such as tenant_range: "*"`, key))
+				`only one section of this domain that names its tenants, such as tenant_range: "*", with the keys for all; or each service's keys beside its hosts`)
 			return
 		}
 	}
 }
 
-// differentGuard returns a key with which two sections of a domain can let different clients in; empty: there is none.
+// differentGuard returns a key with which two sections of a domain can let clients reach different things; empty: there is none.
 func differentGuard(a, b *yaml.Node) string {
-	for _, key := range append(guardKeys(), "redirect_to", "rules") {
+	for _, key := range append(guardKeys(), "redirect_to", "rules", "request_headers", "url_rewrite", "cache", "cors", "tenant_range", "tenants", "plans") {
 		if !isSameText(valueOf(a, key), valueOf(b, key)) {
 			return key
 		}

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -62,7 +63,7 @@ type serviceText struct {
 type domainText struct {
 	name, section *yaml.Node
 	of            *serviceText
-	isListed      bool          // the service only names it
+	source        *domainText   // if the service only names it, a section with the sub-domains that it means
 	rivals        []*domainText // of the same rank, with other guards; nil: checkRivalGuards has not looked yet
 }
 
@@ -150,9 +151,9 @@ func (d *decoder) namesIn(n *yaml.Node) (names []*yaml.Node) {
 // above are the services that have led to it.
 func (d *decoder) domainsOf(s *serviceText, services map[string]*serviceText, defined map[string][]*domainText, above []*serviceText) []*domainText {
 	list := slices.Clone(s.domains)
-	add := func(at *yaml.Node, name string) {
+	add := func(at *yaml.Node, name string, source *domainText) {
 		if !slices.ContainsFunc(list, func(other *domainText) bool { return other.name.Value == name }) {
-			list = append(list, &domainText{name: textAt(at, name), section: sectionAt(at), of: s, isListed: true})
+			list = append(list, &domainText{name: textAt(at, name), section: sectionAt(at), of: s, source: source})
 		}
 	}
 	for _, at := range s.names {
@@ -172,7 +173,7 @@ func (d *decoder) domainsOf(s *serviceText, services map[string]*serviceText, de
 				isListed := slices.ContainsFunc(s.names, func(n *yaml.Node) bool { return n.Value == domain.name.Value })
 				switch {
 				case takesAll || !domain.hasOtherJob():
-					add(at, domain.name.Value)
+					add(at, domain.name.Value, cmp.Or(domain.source, domain))
 				case domain.hasAny("tenants", "plans") && !isListed:
 					d.warn(at, fmt.Sprintf("service %s does not get domain %s, which has other hosts, so it sends the tenants of that domain to other members", quote(s.name.Value), quote(domain.name.Value)),
 						fmt.Sprintf("domains: [%s, %s]; if it is meant, a section for each domain of this service", at.Value, domain.name.Value))
@@ -184,11 +185,11 @@ func (d *decoder) domainsOf(s *serviceText, services map[string]*serviceText, de
 		case len(domains) == 0:
 			d.problem(at, fmt.Sprintf("no other service and no domain is called %s", quote(at.Value)), similarOr(at.Value, knownNames(s, services, defined), "a section that defines it, such as domains: {"+at.Value+": {}}"))
 		default:
-			add(at, at.Value)
+			add(at, at.Value, d.meantSection(at, domains))
 		}
 	}
 	if len(list) == 0 && len(s.names) > 0 { // there is a problem already
-		add(s.names[0], s.name.Value)
+		add(s.names[0], s.name.Value, nil)
 	}
 	return list
 }
@@ -211,13 +212,30 @@ func knownNames(s *serviceText, services map[string]*serviceText, defined map[st
 func definitionOf(domain *domainText, candidates []*domainText) *domainText {
 	best, bestRank := domain, -1
 	for _, c := range candidates {
-		if domain.isListed || slices.ContainsFunc(c.subDomains(), func(name string) bool { return slices.Contains(domain.subDomains(), name) }) {
+		if c.sharesWith(cmp.Or(domain.source, domain)) {
 			if rank := c.rank(); rank > bestRank {
 				best, bestRank = c, rank
 			}
 		}
 	}
 	return best
+}
+
+// meantSection returns the source for the name of a domain in a list; nil: it means the sub-domain worker.
+func (d *decoder) meantSection(at *yaml.Node, sections []*domainText) *domainText {
+	if slices.ContainsFunc(sections, func(t *domainText) bool { return slices.Contains(t.subDomains(), balancer.DefaultSubDomain) }) {
+		return nil
+	}
+	first := sections[0]
+	if i := slices.IndexFunc(sections, func(t *domainText) bool { return !t.sharesWith(first) }); i >= 0 {
+		d.problem(at, fmt.Sprintf("services %s and %s have different sub-domains of domain %s", quote(first.of.name.Value), quote(sections[i].of.name.Value), quote(at.Value)),
+			"the name of one of these services")
+	}
+	return first
+}
+
+func (t *domainText) sharesWith(other *domainText) bool {
+	return slices.ContainsFunc(t.subDomains(), func(name string) bool { return slices.Contains(other.subDomains(), name) })
 }
 
 func (t *domainText) subDomains() (names []string) {
