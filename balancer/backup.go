@@ -25,12 +25,12 @@ func (b *backupUse) currentShare() float64 { return math.Float64frombits(b.share
 
 // updateBackupShare calculates how much the backup members are needed now. available and
 // out are the weights of the other members, members is their number, and backup is the
-// weight of the available backup members.
+// weight of the available backup members. warming is how long the warmest of the others has served.
 //
 // Backup members replace the weight that is missing: if more members are out than
 // max_ejected allows, or if an elastic cluster has more requests in flight than its
 // members should have. If no other member is available, they take everything.
-func (v *ListenerView) updateBackupShare(now, available, out, backup int64, members int) float64 {
+func (v *ListenerView) updateBackupShare(now, available, out, backup, warming int64, members int) float64 {
 	if available == 0 {
 		return v.backups.update(now, 1, 0)
 	}
@@ -42,7 +42,11 @@ func (v *ListenerView) updateBackupShare(now, available, out, backup int64, memb
 	if limit := v.config.Queue.MemberInFlight; limit > 0 {
 		needed = max(needed, all/float64(members)*float64(v.state.AllInFlight())/float64(limit))
 	}
-	return v.backups.update(now, min(max(needed-float64(available), 0)/float64(backup), 1), slowStart)
+	wanted := min(max(needed-float64(available), 0)/float64(backup), 1)
+	if warming < int64(slowStart) { // a time without requests would else count as fading, also before the others came back
+		wanted = max(wanted, min(v.backups.currentShare(), 1-float64(warming)/float64(slowStart)))
+	}
+	return v.backups.update(now, wanted, slowStart)
 }
 
 // update changes the share to wanted. This takes up to slowStart, in both directions,

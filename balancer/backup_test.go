@@ -198,3 +198,23 @@ func TestBackupShareWithTimesOutOfOrder(t *testing.T) {
 		}
 	}
 }
+
+func TestBackupFadesAfterQuietTime(t *testing.T) {
+	list := workers(2)
+	list[1].Backup = true
+	w := newWorld(t, "least_requests", list, 1)
+	w.cluster.Config.Health.SlowStart = 10 * time.Second
+	e := w.view.slots[0].endpoint
+	w.view.RecordUnreachable(e, w.nanos(), w.nanos(), "refused")
+	w.now++
+	w.view.backupShare(w.nanos())
+	w.now += 20
+	e.Upstream.confirmFailure()
+	e.Upstream.unejectUnlessByOperator(w.nanos(), 10*time.Second, "it is back")
+	for _, want := range []float64{0.5, 0} {
+		w.now += 5
+		if got := w.view.backupShare(w.nanos()); got != want {
+			t.Errorf("the backup member has %v of its weight, want %v", got, want)
+		}
+	}
+}

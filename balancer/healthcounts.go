@@ -1,6 +1,7 @@
 package balancer
 
 import (
+	"math"
 	"sync/atomic"
 	"time"
 )
@@ -53,7 +54,7 @@ func (c *healthCounts) refreshIfOld(v *ListenerView, now int64) {
 		return
 	}
 	all, out, starting, warm, hasWarmBackup := 0, 0, 0, false, false
-	var weight, weightOut, weightStarting, unchecked, backupWeight int64
+	var weight, weightOut, weightStarting, unchecked, backupWeight, warming int64
 	for i := range c.slots {
 		s := &c.slots[i]
 		n, w := s.loadState.flags.Load()&s.mask, int64(s.endpoint.Upstream.Weight())
@@ -75,6 +76,9 @@ func (c *healthCounts) refreshIfOld(v *ListenerView, now int64) {
 			}
 		default:
 			weight, warm = weight+w, warm || isWarm
+			if warming = max(warming, now-s.endpoint.Upstream.slowStartFrom.Load()); isWarm {
+				warming = math.MaxInt64
+			}
 			if n&notCheckedFlags != 0 {
 				unchecked += w
 			}
@@ -88,7 +92,7 @@ func (c *healthCounts) refreshIfOld(v *ListenerView, now int64) {
 	if backupWeight > 0 {
 		share := v.backups.currentShare()
 		if weight == 0 || weight > unchecked { // otherwise nobody knows yet whether the others are available
-			share = v.updateBackupShare(now, weight, weightOut-weightStarting, backupWeight, all-starting)
+			share = v.updateBackupShare(now, weight, weightOut-weightStarting, backupWeight, warming, all-starting)
 		}
 		weight += int64(float64(backupWeight) * share)
 		warm = warm || hasWarmBackup && share > 0
