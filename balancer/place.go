@@ -222,3 +222,12 @@ func (t *Table) knownTenant(name string, id tenant.ID) (f tenant.Found, isWhole 
 	f.Outcome, f.ID = tenant.Known, id
 	return f, isWhole
 }
+
+// ServeSameServices reports whether each service of the domain old also has one of the domains.
+func (t *Table) ServeSameServices(domains []string, old string) bool {
+	served := map[string]bool{}
+	for _, c := range t.clusters {
+		served[c.Config.Service] = served[c.Config.Service] || slices.Contains(domains, c.Config.Key.Domain)
+	}
+	return !slices.ContainsFunc(t.clusters, func(c *Cluster) bool { return c.Config.Key.Domain == old && !served[c.Config.Service] })
+}

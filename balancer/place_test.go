@@ -1,6 +1,7 @@
 package balancer
 
 import (
+	"strings"
 	"testing"
 
 	"jetway/tenant"
@@ -33,4 +34,13 @@ func TestPlacesElsewhereWithoutCache(t *testing.T) {
 	}
 	f(42, func(r *Router) { r.SetMembers(nil) }, false)
 	f(1, func(r *Router) { r.Configure(config(42)) }, true)
+}
+
+func TestServeSameServices(t *testing.T) {
+	table := newRouter(t, example(t)).Table()
+	for domains, want := range map[string]bool{"jet": true, "group": true, "esb": false, "esb shared": true} {
+		if table.ServeSameServices(strings.Fields(domains), "jet") != want {
+			t.Errorf("%s in place of jet: want %v", domains, want)
+		}
+	}
 }

@@ -94,7 +94,7 @@ func (j copyJobs) end(mark string, asked []int) (left []int) {
 	session, _ := unix.Getsid(0) // cannot fail for this process
 	for began, emptyLooks := time.Now(), 0; time.Since(began) < 2*commandStopWait; time.Sleep(50 * time.Millisecond) {
 		jobs = descendants(os.Getpid(), j.others)
-		rest, err := command.Find(func(p command.Process) bool { return p.Session == session && isJob(p) })
+		rest, err := command.Find(func(p command.Process) bool { return (p.Session == session || hasLostTerminal(p)) && isJob(p) })
 		if rest != nil || err != nil {
 			emptyLooks = 0
 		} else if emptyLooks++; emptyLooks == 4 { // a process shows no environment while it loads a program
@@ -111,6 +111,11 @@ func (j copyJobs) end(mark string, asked []int) (left []int) {
 	}
 	left, _ = command.Find(isJob) // only for a warning
 	return left
+}
+
+// hasLostTerminal tells a job in a session that sudo has made and left from a daemon, which is in the first group of its own.
+func hasLostTerminal(p command.Process) bool {
+	return p.Group != p.Session && syscall.Kill(p.Session, 0) == syscall.ESRCH
 }
 
 // descendants returns the processes below one, apart from the branches of except; without the /proc of Linux, none. A process group cannot do this

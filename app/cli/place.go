@@ -41,7 +41,7 @@ func whatDecides(before, after balancer.PlacedBy) string {
 func placeFlags(c *cobra.Command) (set func(*tenant.Entry) error) {
 	var domain string
 	state := stateFlag{of: c}
-	c.Flags().StringVar(&domain, "domain", "", "the `domain` that serves it; a file needs tenants.directory.domain_column")
+	c.Flags().StringVar(&domain, "domain", "", "the `domain` that serves it, or one for each service, of which the first that fits counts; a file needs tenants.directory.domain_column")
 	c.Flags().Var(&state, "state", "active, read-only, maintenance or suspended; a file needs tenants.directory.state_column")
 	addSettingsFlag(c)
 	return func(e *tenant.Entry) error {

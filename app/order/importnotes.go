@@ -42,6 +42,12 @@ func (n importNotes) texts() (list []string) {
 
 // importHosts is setHosts for an import.
 func (c *Call) importHosts(t *stored.Tenant, hosts []Host, notes *importNotes) error {
+	for _, old := range t.Hosts() {
+		if len(hosts) > 0 && !slices.ContainsFunc(hosts, func(h Host) bool { return strings.EqualFold(strings.TrimSuffix(h.Host, "."), old.Host) }) {
+			notes.add("lose a host", t.Name, "the new list lacks "+old.Host)
+			break
+		}
+	}
 	if c.usesStore() {
 		err := c.setHosts(t, hosts, true)
 		if err == nil {

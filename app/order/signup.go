@@ -14,6 +14,7 @@ import (
 	"jetway/app/webhook"
 	"jetway/internal/problem"
 	"jetway/internal/store"
+	"jetway/internal/value"
 	"jetway/tenant"
 	"jetway/tenant/orders"
 	"jetway/tenant/stored"
@@ -366,6 +367,11 @@ func changeTenant(c *Call, in *struct {
 	for _, old := range before.Hosts {
 		if in.Hosts != nil && len(*in.Hosts) > 0 && !hasHost(t, old.Host) {
 			c.Note("the tenant loses the host " + old.Host + ", because the new list replaces the old one")
+		}
+	}
+	for _, old := range value.List(before.Domain) {
+		if now := value.List(v.Domain); len(now) > 0 && !table.ServeSameServices(now, old) {
+			c.Note("the tenant leaves " + old + ", because the new list replaces the old one; list one domain for each service")
 		}
 	}
 	if in.Active != nil && *in.Active && in.State == nil || in.State != nil && *in.State == tenant.Active {

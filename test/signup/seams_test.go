@@ -248,6 +248,7 @@ func TestReplacedHostIsNamed(t *testing.T) {
 	b := start(t, 1, options{})[0]
 	b.mustRun(t, "tenants", "add", "acme", "--hosts", "a.acme.test")
 	contains(t, b.mustRun(t, "tenants", "set", "acme", "--hosts", "b.acme.test", "-o", "json"), "loses the host a.acme.test")
+	contains(t, b.must(t, "POST", "/stored-tenants", `{"tenants": [{"name": "acme", "hosts": [{"host": "c.acme.test"}]}]}`).text, "lacks b.acme.test")
 }
 
 func TestLackingNamesPeerWithFile(t *testing.T) {
