@@ -71,7 +71,7 @@ type ClusterConfig struct {
 	MemberTLS MemberTLS `key:"member_tls"`
 	// false: each request gets a new connection to its member; only for http/1.1
 	NoKeepAlive bool `key:"member_keep_alive" words:"true,false"`
-	// Jetway receives a request body without a length completely, and sends it with Content-Length, as uWSGI needs it; a
+	// Jetway receives a request body without a length completely, and sends it with Content-Length, as uWSGI needs it; such a
 	// body above this size gets 413; 0B: it passes on the body as it arrives
 	CollectBody int64 `key:"collect_body" is:"size" max:"1GiB"`
 	// members also get the client's whole certificate; rfc9440: as Client-Cert; wso2: as X-WSO2-CLIENT-CERTIFICATE, in
@@ -85,7 +85,8 @@ type ClusterConfig struct {
 	SourceRate float64 `key:"limits.source_rate" is:"rate"`
 	// only count requests over these limits, including body, those of rules and plans, and quotas, but serve them
 	LimitsDryRun bool `key:"limits.dry_run"`
-	// all responses say in `RateLimit` what is [left](tenant-settings.md#ratelimit) of the tenant's rate and quotas
+	// responses to admitted requests say in `RateLimit` what is [left](tenant-settings.md#ratelimit) of the tenant's rate and quotas, after
+	// a member's own header; Jetway's errors can say one request too few
 	LimitHeaders bool `key:"limits.headers,optional"`
 	// fair: while all members are busy, requests wait if their tenant uses more than its share, see
 	// [fair sharing](sharing.md)

@@ -3,15 +3,16 @@ package proxy
 import (
 	"time"
 
+	"jetway/balancer"
 	"jetway/proxy/tcp"
 )
 
 // collectBody receives a whole body without a length, if the members need to know its length. From then
-// on, the request looks as if it had come with one. gRPC calls are streams, so they stay as they are.
+// on, the request looks as if it had come with one. gRPC calls are streams, so they stay as they are for members with HTTP/2.
 func (x *exchange) collectBody() fault {
 	r := &x.request
 	c, limit := r.conn, r.decision.Cluster.Config.CollectBody
-	if limit == 0 || !r.head.Chunked || r.grpc.is || r.dryRun {
+	if limit == 0 || !r.head.Chunked || r.grpc.is && r.decision.Cluster.Config.MemberProtocol == balancer.MemberHTTP2 || r.dryRun {
 		return noFault
 	}
 	x.response.sendContinue(&r.head)

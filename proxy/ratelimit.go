@@ -23,6 +23,9 @@ func (a *allowance) appendName(b []byte) []byte {
 	return append(b, '"')
 }
 
+// windowSeconds rounds up, so that a client which follows the policy stays within the rate. A millisecond can be an error of rounding.
+func windowSeconds(d time.Duration) int64 { return int64((d-time.Millisecond)/time.Second) + 1 }
+
 // appendAllowances tells a client whose request was admitted what is left of its rate and its quotas, if the service wants this. See
 // appendRateLimitHeaders for the fields.
 func (r *request) appendAllowances(b []byte) []byte {
@@ -36,7 +39,7 @@ func (r *request) appendAllowances(b []byte) []byte {
 	var room [8]allowance
 	list := room[:0]
 	if rate, has := r.table.RateLeft(&r.decision, max(r.routing.Now, r.conn.recentTime.UnixNano())); has {
-		list = append(list, allowance{"rate", "", "", int64(rate.Limit), int64(rate.Left), max(int64((rate.Window+time.Second/2)/time.Second), 1), int64((rate.FullAfter + time.Second - 1) / time.Second)})
+		list = append(list, allowance{"rate", "", "", int64(rate.Limit), int64(rate.Left), windowSeconds(rate.Window), int64((rate.FullAfter + time.Second - 1) / time.Second)})
 	}
 	if plan := r.quotaPlan(); plan != nil {
 		var room [meter.LabelMax]byte

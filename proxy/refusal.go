@@ -154,7 +154,7 @@ func (r *request) appendRateLimitHeaders(b []byte) []byte {
 		return append(b, ";qu=\"concurrent-requests\"\r\nRateLimit: \"in_flight\";r=0\r\n"...)
 	}
 	b = strconv.AppendInt(append(b, "\r\nRateLimit-Policy: \"rate\";q="...), int64(a.Limit), 10)
-	b = strconv.AppendInt(append(b, ";w="...), max(int64((a.Window+time.Second/2)/time.Second), 1), 10)
+	b = strconv.AppendInt(append(b, ";w="...), windowSeconds(a.Window), 10)
 	b = strconv.AppendInt(append(b, "\r\nRateLimit: \"rate\";r=0;t="...), wait, 10)
 	return append(b, "\r\n"...)
 }

@@ -287,3 +287,11 @@ func TestNoBillBeforeLogin(t *testing.T) {
 	f("cors: [https://a.test], basic_auth: users", preflight, "status 204", "")
 	f("cors: [https://a.test]", preflight, "status 204", "acme")
 }
+
+func TestPolicyPromisesNoMoreThanRate(t *testing.T) {
+	t.Parallel()
+	for rate, want := range map[string]string{"0.7": "q=1;w=2", "3": "q=3;w=1", "7": "q=7;w=1", "100, tenant_burst: 140": "q=140;w=2"} {
+		s := start(t, plan{services: `app: {hosts: ["*.app.test"], limits: {headers: true, tenant_rate: ` + rate + `}, domains: {web: {}}}`})
+		s.want("GET acme.app.test/", `Ratelimit-Policy: "rate";`+want)
+	}
+}
