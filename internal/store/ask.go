@@ -25,6 +25,8 @@ type Question struct {
 	DryRun bool `json:"-"`
 	// About is the order that is to be confirmed, for Network.AskEarlier.
 	About Subject `json:"-"`
+	// Onward asks a replaced process to tell the one that it has replaced itself, which can still serve too.
+	Onward bool `json:",omitempty"`
 
 	only     []Answer // if not nil, only these are asked
 	isUrgent bool     // see ConfirmHeld
@@ -214,10 +216,13 @@ func (s *Store) answer(ctx context.Context, q Question, all bool) Answer {
 	if err := s.unlessHanging(s.Save); err != nil {
 		a.Unsaved = err.Error()
 	}
-	if all {
-		if err := s.tellProcesses(ctx, q.About); err != nil {
+	if all || q.Onward {
+		if err := s.tellProcesses(ctx, Question{About: q.About, Onward: true}, all); err != nil {
 			a.Problem = err.Error()
 		}
+	}
+	if q.Onward { // the one who asks answers all else
+		return a
 	}
 	switch h := s.handlers[q.Topic]; {
 	case s.leaving.Load() && q.Topic != topicConfigured:
@@ -234,14 +239,20 @@ func (s *Store) answer(ctx context.Context, q Question, all bool) Answer {
 }
 
 // TellProcesses returns when the other processes of this load balancer have all records.
-func (s *Store) TellProcesses(ctx context.Context) error { return s.tellProcesses(ctx, Subject{}) }
+func (s *Store) TellProcesses(ctx context.Context) error {
+	return s.tellProcesses(ctx, Question{}, true)
+}
 
-func (s *Store) tellProcesses(ctx context.Context, about Subject) error {
+func (s *Store) tellProcesses(ctx context.Context, q Question, alsoNewer bool) error {
 	for _, c := range s.contacts() {
-		if c.Path != Process {
+		if c.Path != Process || !c.IsReplaced && !alsoNewer {
 			continue
 		}
-		_, err := s.visit(ctx, c, Question{About: about}, nil)
+		onward := q.Onward && c.IsReplaced
+		answers, err := s.visit(ctx, c, Question{About: q.About, Onward: onward}, nil)
+		if err == nil && onward && !answers[0].IsEarlier && answers[0].Problem != "" {
+			return errors.New(answers[0].Problem)
+		}
 		for try := 0; err != nil && slices.ContainsFunc(s.contacts(), func(now Contact) bool { return now.Way == c.Way }); try++ { // else it has ended
 			if try > 10 || !loop.Pause(ctx, 10*time.Millisecond) {
 				return fmt.Errorf("it is being upgraded, and its other process has not confirmed this: %w", err)

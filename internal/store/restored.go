@@ -3,7 +3,9 @@ package store
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -131,8 +133,8 @@ func bootID() string {
 // copiedSince reports whether the folder may be a backup, and a time before it was made.
 func (f *Folder) copiedSince(boot string) (since int64, isCopy bool) {
 	file, err := os.Open(filepath.Join(f.Path, originalFile))
-	if err != nil { // the folder is new
-		return 0, false
+	if err != nil { // a new folder has none
+		return 0, errors.Is(err, fs.ErrPermission)
 	}
 	defer file.Close()
 	var was, state string
