@@ -289,7 +289,8 @@ func (lb *loadBalancer) endSharing() {
 // takeOver waits until this process can replace the other one, and replaces it.
 func (lb *loadBalancer) takeOver(ctx context.Context) error {
 	p := lb.before
-	defer context.AfterFunc(ctx, func() { p.SetDeadline(time.Unix(1, 0)) })()
+	keepLink := context.AfterFunc(ctx, func() { p.SetDeadline(time.Unix(1, 0)) })
+	defer keepLink()
 	for !lb.mesh.HasProcessState() || lb.orders.Store.TellProcesses(ctx) != nil {
 		select {
 		case <-ctx.Done():
@@ -315,6 +316,10 @@ func (lb *loadBalancer) takeOver(ctx context.Context) error {
 	}
 	lb.orders.Store.Save() // what it has imported; the store reports an error
 	lb.reloader.save(false)
+	if !keepLink() { // the other process continues, so the parent must keep watching that one
+		lb.ownsState.Store(false)
+		return nil
+	}
 	close(lb.inCharge)
 	close(lb.membersKnown)
 	if err := lb.guard.watchThis(); err != nil {
