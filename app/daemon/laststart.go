@@ -28,7 +28,7 @@ func (r *reloader) save(stopping bool) {
 	var err error
 	if cfg != r.saved || failedBefore {
 		if err = cfg.SaveCopy(); err == nil && r.tenants != nil {
-			err = errors.Join(r.tenants.current().saveWrittenAt(cfg.StateDir), saveKeyCount(cfg), cfg.SaveUsedIDs(r.tenants.current().list))
+			err = errors.Join(r.tenants.current().saveWrittenAt(cfg.StateDir), r.saveFilesAge(cfg.StateDir), saveKeyCount(cfg), cfg.SaveUsedIDs(r.tenants.current().list))
 		}
 	}
 	if err == nil {

@@ -283,11 +283,7 @@ func (k *orderKeeper) review(next *config.Config, hasChanged bool) {
 	if next != nil {
 		k.book.Site.Store(new(next.Proxy.Site))
 		k.book.UseStore(next.Tenants.Directory.Store)
-		modified := next.ModifiedAt
-		if info, err := os.Stat(next.File); err == nil && !tenants.DirectoryPlaces() && info.ModTime().Before(modified) { // a new tenant moves nobody
-			modified = info.ModTime()
-		}
-		k.book.FilesAt.Store(k.filesAge.update(modified, true))
+		k.noteFiles(next, tenants)
 	}
 	if !k.Store.Waiting() {
 		k.book.CopyPutOff(k.idOf)
@@ -323,25 +319,6 @@ func (k *orderKeeper) keepIDsFromStore(tenants *tenant.Resolver) {
 // followName lets the orders that have a name follow the directory at once.
 func (k *orderKeeper) followName(name string) {
 	k.book.Review(orders.Directory{Tenants: k.lb.router.Table().Tenants(), At: time.Now().UnixMilli(), HasChanged: true, Only: name})
-}
-
-// fileAge says how new the content of a file is.
-type fileAge struct {
-	modified time.Time
-	at       int64
-}
-
-// update returns that in Unix milliseconds. isInUse says that the file with this time has been loaded. One that replaces
-// another while Jetway runs is new, whatever its time says. So is one without a real time, as some packages have them.
-func (a *fileAge) update(modified time.Time, isInUse bool) int64 {
-	switch {
-	case !isInUse || a.at != 0 && modified.Equal(a.modified):
-	case modified.Before(a.modified) || modified.Year() < 2001:
-		a.modified, a.at = modified, time.Now().UnixMilli()
-	default:
-		a.modified, a.at = modified, min(modified.UnixMilli(), time.Now().UnixMilli())
-	}
-	return a.at
 }
 
 // noteTenants notes whose the orders so far are, and ends those of deleted tenants, before the directory changes.

@@ -52,8 +52,9 @@ type reloader struct {
 	upgradesFile  atomic.Bool          // the last upgrade has begun with a changed file
 	neededOrders  func() []neededOrder // of the configuration in use
 	catchUpOrders func()               // see store.Store.CatchUpSettled
-	hangup        chan struct{}        // requests a reload
-	newCookieKeys chan struct{}        // the peers have shared other cookie keys
+	saveFilesAge  func(stateDir string) error
+	hangup        chan struct{} // requests a reload
+	newCookieKeys chan struct{} // the peers have shared other cookie keys
 
 	current     atomic.Pointer[config.Config]
 	currentHash atomic.Pointer[configHash] // see configHashes
@@ -81,7 +82,7 @@ type reloader struct {
 func newReloader(cfg *config.Config, files *files.Watcher, log zerolog.Logger) *reloader {
 	r := &reloader{log: log, hangup: make(chan struct{}, 1), newCookieKeys: make(chan struct{}, 1), files: files,
 		applied: func() int64 { return 0 }, isAnybodyAway: func() bool { return false }, isUpgrading: func() bool { return false },
-		neededOrders: func() []neededOrder { return nil }, catchUpOrders: func() {}}
+		neededOrders: func() []neededOrder { return nil }, catchUpOrders: func() {}, saveFilesAge: func(string) error { return nil }}
 	r.files.Add(cfg.AllFiles())
 	r.current.Store(cfg)
 	r.lastResult.Store(&admin.Reload{Time: time.Now(), OK: true})

@@ -22,7 +22,7 @@ var errSwitchRefused = errors.New("the store and the other tenant directory diff
 
 // checkStoreSwitch refuses such a change, unless both directories say the same. A max_shrink of 100 % allows it.
 func (t *tenantComponent) checkStoreSwitch(old, next *config.Config, before, after *tenantDirectory) error {
-	other, keys, advice := before, old.OfFiles.Keys, `run "jetway tenants import --store FILE" first`
+	other, keys, advice := before, old.OfFiles.Keys, `run "jetway tenants import --store FILE" first, while the configuration names the former directory`
 	if before.cfg.Store {
 		other, keys, advice = after, next.OfFiles.Keys, `run "jetway tenants export" first, and name its columns`
 	} else if after.cfg.Store && before.list != nil { // the files can have changed a moment ago, or be gone

@@ -82,7 +82,7 @@ func TestCopyKeepsTheAgeOfTenants(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		r := &reloader{tenants: newTenants(zerolog.Nop())}
+		r := &reloader{saveFilesAge: func(string) error { return nil }, tenants: newTenants(zerolog.Nop())}
 		if r.tenants.inUse, err = r.tenants.prepare(cfg); err != nil {
 			t.Fatal(err)
 		}

@@ -28,6 +28,7 @@ func storedVersions() map[string]int {
 		"last-keys":           1,
 		"last-start":          1,
 		"last-variables":      1,
+		"places-written":      1,
 		"tenants-written":     1,
 		"autoscale.json":      1,
 		"processes.json":      1,

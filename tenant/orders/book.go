@@ -26,6 +26,8 @@ type Book struct {
 	HadName func(name string, at int64) tenant.ID
 	// FilesAt is when the configuration or the tenants file was last written, in Unix milliseconds.
 	FilesAt atomic.Int64
+	// Files is a hash of what places tenants in them; nil: not known.
+	Files atomic.Pointer[string]
 
 	// Site is the name of this site, for questions; nil: there are none.
 	Site atomic.Pointer[string]
@@ -140,10 +142,17 @@ func (b *Book) Of(name []byte, id tenant.ID) (o Orders) {
 // DomainOf returns the domain in which a cutover places a tenant; empty: the configuration decides.
 func (b *Book) DomainOf(o Orders, service string) string {
 	p := o.PlaceIn(service)
-	if p.Was != "" && b.FilesAt.Load() < p.FilesAt {
+	if p.Was != "" && b.FilesAt.Load() < p.FilesAt && (p.Files == "" || p.Files != b.filesHash()) {
 		return p.Was
 	}
 	return p.Domain
+}
+
+func (b *Book) filesHash() string {
+	if hash := b.Files.Load(); hash != nil {
+		return *hash
+	}
+	return ""
 }
 
 // each calls f with the records that count for a tenant, and their keys.

@@ -514,8 +514,11 @@ func samePlaces(answers []Answer, force bool) error {
 // says who has not answered.
 func (d *Desk) Settle(ctx context.Context, o Order) (services []string, err error) {
 	defer d.Book.store.BeginSettling()()
-	before := d.Book.Get(o.Tenant, o.TenantID)
+	before, files := d.Book.Get(o.Tenant, o.TenantID), d.Book.filesHash()
 	r := d.ask(ctx, &o, Question{Places: true, Refresh: true}) // a cached entry can be from before the cutover
+	if files != d.Book.filesHash() {
+		files = ""
+	}
 	if len(r.Silent) > 0 || slices.ContainsFunc(r.answers, func(a Answer) bool { return a.RefreshError != "" }) {
 		return nil, r.Err()
 	}
@@ -527,7 +530,7 @@ func (d *Desk) Settle(ctx context.Context, o Order) (services []string, err erro
 		next := &Record{Places: map[string]Place{}}
 		for service, p := range before.Places {
 			if now.sameOrders(before) && !now.Pause.IsOn() && p.Domain != "" && !slices.ContainsFunc(r.answers, func(a Answer) bool { return !slices.Contains(a.Settled, service) }) {
-				next.Places[service], services = Place{Number: p.Number + numberEnded - numberMoved, Cutover: p.Cutover, ID: p.ID, Was: p.Domain, FilesAt: min(filesAt, p.Number)}, append(services, service)
+				next.Places[service], services = Place{Number: p.Number + numberEnded - numberMoved, Cutover: p.Cutover, ID: p.ID, Was: p.Domain, FilesAt: min(filesAt, p.Number), Files: files}, append(services, service)
 			}
 		}
 		if len(services) == 0 {

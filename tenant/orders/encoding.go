@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"maps"
 	"slices"
+	"strings"
 
 	"jetway/internal/replica"
 	"jetway/tenant"
@@ -40,7 +41,7 @@ func (r *Record) Encode() Orders {
 		w.Uint(uint64(p.Cutover))
 		w.Text(p.ID)
 		w.Text(p.By)
-		w.Text(p.Was)
+		w.Text(strings.TrimSuffix(p.Was+" "+p.Files, " "))
 		w.Uint(uint64(p.FilesAt))
 	}
 	w.Uint(uint64(len(r.States)))
@@ -98,7 +99,9 @@ func (r *reader) identity() (name string, id Identity) {
 }
 
 func (r *reader) place() (service string, p Place) {
-	return r.text(), Place{r.number(), r.text(), r.number(), r.text(), r.text(), r.text(), r.number()}
+	service, p = r.text(), Place{r.number(), r.text(), r.number(), r.text(), r.text(), r.text(), r.number(), ""}
+	p.Was, p.Files, _ = strings.Cut(p.Was, " ")
+	return service, p
 }
 
 func (r *reader) state() (service string, s State) {

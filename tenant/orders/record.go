@@ -93,9 +93,10 @@ type Place struct {
 	ID      string `json:"id,omitempty"`      // of the cutover
 	By      string `json:"-"`
 	// Was is the Domain before the configuration decided again. It goes on deciding at a load balancer whose files are
-	// from before FilesAt, because that one was away.
+	// from before FilesAt, because that one was away, unless they have the hash Files.
 	Was     string `json:"-"`
 	FilesAt int64  `json:"-"`
+	Files   string `json:"-"`
 }
 
 // LastCutover returns the number of the cutover, also if the configuration decides again; 0: there was none.
