@@ -17,7 +17,7 @@ import (
 type Admin struct {
 	admin.Config `key:",inline"`
 	// a file or named pipe, `-` for standard output, for all state changes and actions of operators, one JSON object per
-	// line; SIGUSR1 opens it again
+	// line; edits of a tenants file show only as reloads; SIGUSR1 opens it again
 	AuditLog string `key:"audit_log" is:"file" check:"log"`
 }
 

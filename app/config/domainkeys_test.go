@@ -120,7 +120,7 @@ func TestOrderDecidesNoGuard(t *testing.T) {
 func TestListedDomainKeepsSubDomain(t *testing.T) {
 	f := func(ofWeb, listed, want string) {
 		t.Helper()
-		lines := []string{"admin: {hosts: [admin.test], domains: {pool: {sub_domains: {mgt: {members: [10.0.0.2:80]}}}}}", "api: {hosts: [api.test], domains: [" + listed + "]}",
+		lines := []string{"admin: {hosts: [admin.test], domains: {pool: {sub_domains: {mgt: {}}}}}", "api: {hosts: [api.test], domains: [" + listed + "]}",
 			"web: {hosts: [web.test], domains: {pool: {sub_domains: {" + ofWeb + ": {members: [10.0.0.1:80]}}}}}"}
 		for range 2 {
 			c, err := Parse("f", []byte("services:\n  "+strings.Join(lines, "\n  ")), nil)
@@ -138,5 +138,20 @@ func TestListedDomainKeepsSubDomain(t *testing.T) {
 	f("worker", "pool", "worker")
 	f("worker", "admin", "mgt")
 	f("front", "web", "front")
+	f("mgt: {hosts: [mgt.test]}, worker", "web", "worker")
+	f("mgt: {hosts: [mgt.test]}, worker", "admin", "mgt")
 	f("front", "pool", "have different sub-domains")
+}
+
+func TestPrintsGuestsWithOwnTenants(t *testing.T) {
+	c, err := Parse("f", []byte(`services:
+  a: {hosts: [a.test], domains: {pool: {tenant_range: "*"}}}
+  b: {hosts: [b.test], domains: {pool: {tenant_range: "*"}}}
+  c: {hosts: [c.test], domains: {pool: {tenant_range: 1-9}}}`), nil)
+	if err == nil {
+		_, err = Parse("printed", c.EffectiveYAML(), nil)
+	}
+	if err != nil {
+		t.Error(err)
+	}
 }

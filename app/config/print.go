@@ -264,6 +264,7 @@ func (c *Config) printServices(p printer) *yaml.Node {
 	var domains, subs *yaml.Node
 	var domainRange string
 	short := printer{written: p.written, omitDefaults: p.omitDefaults || p.shortServices, lists: p.lists}
+	hasOwnTenants := c.domainsWithOwnTenants()
 	for i, cl := range c.Clusters {
 		b := block{Cluster: cl, Filters: c.filters[cl.Key], Scaling: c.scaling[cl.Key], SignatureKeyFile: c.SignatureKeyFiles[cl.Key.Pool()]}
 		rules := b.Filters.Rules
@@ -313,7 +314,7 @@ func (c *Config) printServices(p printer) *yaml.Node {
 			add(domains, cl.Key.Domain, domain)
 			domainRange = cl.TenantRanges.String()
 			add(domain, "tenant_range", p.text("tenant_range", domainRange))
-			if cl.Key.IsGuest() && c.hasTenantsOfPool(&cl) { // so that the same service defines the domain
+			if cl.Key.IsGuest() && !hasOwnTenants[cl.Key.Domain] { // so that the same service defines the domain
 				remove(domain, "tenant_range", "tenants", "plans")
 			}
 			subs = add(domain, "sub_domains", section())

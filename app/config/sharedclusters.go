@@ -165,6 +165,19 @@ func (c *Config) poolIndex(guest *balancer.ClusterConfig) int {
 	return slices.IndexFunc(c.Clusters, func(other balancer.ClusterConfig) bool { return other.Key == guest.Key.Pool() })
 }
 
+// domainsWithOwnTenants returns those in which some guest has other tenants than the definition.
+func (c *Config) domainsWithOwnTenants() map[string]bool {
+	domains := map[string]bool{}
+	for i := range c.Clusters {
+		cl := &c.Clusters[i]
+		isFirst := i == 0 || c.Clusters[i-1].Service != cl.Service || c.Clusters[i-1].Key.Domain != cl.Key.Domain
+		if isFirst && cl.Key.IsGuest() && !c.hasTenantsOfPool(cl) {
+			domains[cl.Key.Domain] = true
+		}
+	}
+	return domains
+}
+
 // hasTenantsOfPool reports whether a guest has the tenants that the definition of its domain has.
 func (c *Config) hasTenantsOfPool(guest *balancer.ClusterConfig) bool {
 	i := c.poolIndex(guest)

@@ -210,9 +210,12 @@ func knownNames(s *serviceText, services map[string]*serviceText, defined map[st
 // definitionOf returns the section that defines a domain for all services that share it: the first one that says which servers or
 // tenants it has, or else that of the service with its name, or else the first one with keys. Services share it if they have a sub-domain in common.
 func definitionOf(domain *domainText, candidates []*domainText) *domainText {
-	best, bestRank := domain, -1
+	best, bestRank, meant := domain, -1, domain.source.servingSubDomains()
+	if meant == nil {
+		meant = cmp.Or(domain.source, domain).subDomains()
+	}
 	for _, c := range candidates {
-		if c.sharesWith(cmp.Or(domain.source, domain)) {
+		if c.hasAnySubDomain(meant) {
 			if rank := c.rank(); rank > bestRank {
 				best, bestRank = c, rank
 			}
@@ -227,15 +230,34 @@ func (d *decoder) meantSection(at *yaml.Node, sections []*domainText) *domainTex
 		return nil
 	}
 	first := sections[0]
-	if i := slices.IndexFunc(sections, func(t *domainText) bool { return !t.sharesWith(first) }); i >= 0 {
+	if i := slices.IndexFunc(sections, func(t *domainText) bool { return !slices.Equal(t.servingSubDomains(), first.servingSubDomains()) }); i >= 0 {
 		d.problem(at, fmt.Sprintf("services %s and %s have different sub-domains of domain %s", quote(first.of.name.Value), quote(sections[i].of.name.Value), quote(at.Value)),
 			"the name of one of these services")
 	}
 	return first
 }
 
-func (t *domainText) sharesWith(other *domainText) bool {
-	return slices.ContainsFunc(t.subDomains(), func(name string) bool { return slices.Contains(other.subDomains(), name) })
+func (t *domainText) hasAnySubDomain(names []string) bool {
+	return slices.ContainsFunc(t.subDomains(), func(name string) bool { return slices.Contains(names, name) })
+}
+
+// servingSubDomains returns those to which the hosts of the service lead; nil: this is not clear, or t is nil.
+func (t *domainText) servingSubDomains() (names []string) {
+	if t == nil {
+		return nil
+	}
+	for name, sub := range entries(valueOf(t.section, "sub_domains")) {
+		if valueOf(sub, "hosts") == nil {
+			names = append(names, name.Value)
+		}
+	}
+	switch all := t.subDomains(); {
+	case len(all) == 1:
+		return all
+	case names == nil && slices.Contains(all, balancer.DefaultSubDomain):
+		return []string{balancer.DefaultSubDomain}
+	}
+	return names
 }
 
 func (t *domainText) subDomains() (names []string) {
@@ -281,7 +303,7 @@ func (t *domainText) withRange() *yaml.Node {
 }
 
 // completedBy returns the section with the keys of the definition that it does not have itself. Of the sub-domains of the
-// definition, it gets those that have no hosts of their own, and worker.
+// definition, it gets those that have no hosts of their own, and worker; with a source, those that serve it, and those for rules.
 func (t *domainText) completedBy(definition *domainText) *yaml.Node {
 	section := definition.withRange()
 	if definition == t {
@@ -294,9 +316,13 @@ func (t *domainText) completedBy(definition *domainText) *yaml.Node {
 	if isOn(valueOf(t.section, "respond")) {
 		section = without(section, "redirect_to")
 	}
-	subs, taken := valueOf(section, "sub_domains"), sectionAt(t.name)
+	subs, taken, meant := valueOf(section, "sub_domains"), sectionAt(t.name), t.source.servingSubDomains()
 	for name, sub := range entries(subs) {
-		if name.Value == balancer.DefaultSubDomain || !hasOwnHosts(sub) || len(subs.Content) == 2 {
+		takes := name.Value == balancer.DefaultSubDomain || !hasOwnHosts(sub) || len(subs.Content) == 2
+		if isForRules := valueOf(sub, "hosts") != nil && !hasOwnHosts(sub); meant != nil && !isForRules {
+			takes = slices.Contains(meant, name.Value)
+		}
+		if takes {
 			taken.Content = append(taken.Content, textAt(t.name, name.Value), forGuest(sub))
 		}
 	}
