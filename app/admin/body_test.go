@@ -108,7 +108,7 @@ func TestJSONBodies(t *testing.T) {
 	f("GET /usage?x=1;tenant=a", "", 422, "tenant")
 	f("POST /reload", "--b\r\nContent-Disposition: form-data; name=\"dry_run\"\r\n\r\n1\r\n--b--", 422, "dry_run")
 	f("POST /members/w2/eject", "for=1s", 422, "for")
-	f("POST /reload", "--b\r\nContent-Disposition: form-data; name=dry_run\r\n\r\n1\r\n--b--", 422, "dry_run")
+	f("POST /reload", "a preamble\r\n--b\r\nContent-Disposition: form-data; name=dry_run\r\n\r\n1\r\n--b--", 422, "dry_run")
 	f("POST /tenants/a/state?state=suspended", "dry_run=true", 422, "dry_run")
 	f("POST /reload", "dry_run=true", 422, "dry_run")
 	f("POST /reload", "dry_run=0&dry_run=1", 422, "dry_run")

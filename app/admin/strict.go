@@ -136,12 +136,12 @@ func (r *route) checkForm(text string, query url.Values) error {
 // readForm returns the fields of a form in either encoding, as far as it is valid.
 func readForm(text string) url.Values {
 	form, _ := url.ParseQuery(text)
-	first, _, _ := strings.Cut(text, "\n")
-	boundary, hasParts := strings.CutPrefix(strings.TrimSpace(first), "--")
+	_, rest, hasParts := strings.Cut("\n"+text, "\n--") // the content type can be wrong
+	boundary, _, _ := strings.Cut(rest, "\n")
 	if !hasParts {
 		return form
 	}
-	parts := multipart.NewReader(strings.NewReader(text), boundary)
+	parts := multipart.NewReader(strings.NewReader(text), strings.TrimSpace(boundary))
 	for part, err := parts.NextPart(); err == nil; part, err = parts.NextPart() {
 		content, _ := io.ReadAll(part)
 		form.Add(part.FormName(), string(content))

@@ -55,8 +55,8 @@ func TestFailedCommandLeavesNoCopy(t *testing.T) {
 	}
 	f("(sleep 30 & wait; echo copied) 2>/dev/null & exit 1")
 	if _, err := os.Stat("/proc/thread-self/children"); err == nil {
-		f("env -i sh -c 'sleep 30 & wait; echo copied' 2>/dev/null & exit 1")   // as under sudo
-		f("setsid -w bash -mc '(sleep 30; echo copied) &' 2>/dev/null; exit 1") // with its own terminal
+		f("env -i sh -c 'sleep 30 & wait; echo copied' 2>/dev/null & exit 1")          // as under sudo
+		f("setsid -w bash -c 'set -m; (sleep 30; echo copied) &' 2>/dev/null; exit 1") // with its own terminal
 		f("job=$(sleep 30 >/dev/null & echo $!); kill $job; while kill -0 $job 2>/dev/null; do :; done; exit 1")
 	}
 	for range 20 { // the job is likely to be loading a program when the shell ends

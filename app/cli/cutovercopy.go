@@ -54,12 +54,15 @@ func (o *cutover) runCommand(ctx context.Context, command []string, from string)
 
 // copyJobs finds what a command has left behind, also if sudo has cleared its environment: this process becomes the parent.
 type copyJobs struct {
-	others []int // were below this process before, such as a "tee" of the shell that it has replaced
+	others  []int // were below this process before, such as a "tee" of the shell that it has replaced
+	isAlone bool  // none of them runs, so each orphan is of the command
 }
 
 func adoptJobs() copyJobs {
 	command.AdoptOrphans(true)
-	return copyJobs{descendants(os.Getpid(), nil)}
+	others := descendants(os.Getpid(), nil)
+	running, err := command.Find(func(p command.Process) bool { return slices.Contains(others, p.PID) })
+	return copyJobs{others, running == nil && err == nil}
 }
 
 func (copyJobs) release() { command.AdoptOrphans(false) }
@@ -79,10 +82,14 @@ func (j copyJobs) run(c *exec.Cmd) error {
 		case err := <-result:
 			return err
 		case <-ended:
-			for _, pid := range descendants(os.Getpid(), others) {
-				syscall.Wait4(pid, nil, syscall.WNOHANG, nil) // it may still run, or have another parent
-			}
+			collectEnded(descendants(os.Getpid(), others))
 		}
+	}
+}
+
+func collectEnded(pids []int) {
+	for _, pid := range pids {
+		syscall.Wait4(pid, nil, syscall.WNOHANG, nil) // it may still run, or have another parent
 	}
 }
 
@@ -94,7 +101,10 @@ func (j copyJobs) end(mark string, asked []int) (left []int) {
 	session, _ := unix.Getsid(0) // cannot fail for this process
 	for began, emptyLooks := time.Now(), 0; time.Since(began) < 2*commandStopWait; time.Sleep(50 * time.Millisecond) {
 		jobs = descendants(os.Getpid(), j.others)
-		rest, err := command.Find(func(p command.Process) bool { return (p.Session == session || hasLostTerminal(p)) && isJob(p) })
+		collectEnded(jobs) // for hasLostTerminal
+		rest, err := command.Find(func(p command.Process) bool {
+			return isJob(p) && (j.isAlone || p.Has(mark)) && (p.Session == session || hasLostTerminal(p))
+		})
 		if rest != nil || err != nil {
 			emptyLooks = 0
 		} else if emptyLooks++; emptyLooks == 4 { // a process shows no environment while it loads a program
@@ -115,7 +125,7 @@ func (j copyJobs) end(mark string, asked []int) (left []int) {
 
 // hasLostTerminal tells a job in a session that sudo has made and left from a daemon, which is in the first group of its own.
 func hasLostTerminal(p command.Process) bool {
-	return p.Group != p.Session && syscall.Kill(p.Session, 0) == syscall.ESRCH
+	return p.Session > 1 && syscall.Kill(-p.Session, 0) == syscall.ESRCH
 }
 
 // descendants returns the processes below one, apart from the branches of except; without the /proc of Linux, none. A process group cannot do this
