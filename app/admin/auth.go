@@ -161,6 +161,10 @@ func ParseTokens(text string) ([]operator, error) {
 		switch {
 		case len(words) > 3 || len(words) == 3 && words[2] != "read":
 			return nil, problem.New(fmt.Sprintf("line %d is invalid", n), `"TOKEN", "NAME TOKEN" or "NAME TOKEN read"`)
+		case len(t.name) >= 7 && strings.Trim(t.name, "<|>") == "":
+			return nil, problem.New(fmt.Sprintf("line %d is the mark of a merge conflict", n), "only tokens")
+		case len(words) == 1 && strings.Contains(line, secret+" ") && strings.Trim(secret, "abcdefghijklmnopqrstuvwxyz-_.@") == "": // from a template with an empty variable
+			return nil, problem.New(fmt.Sprintf("line %d seems to have a name without its token", n), "the token after the blank, or no blank")
 		case len(secret) < tokenSizeMin:
 			return nil, problem.New(fmt.Sprintf("line %d has a token of %d bytes", n, len(secret)), fmt.Sprintf("at least %d, such as those of jetway keygen admin", tokenSizeMin))
 		case strings.ContainsFunc(secret, func(r rune) bool { return r < ' ' || r == 0x7f }):
