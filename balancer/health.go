@@ -36,7 +36,7 @@ type HealthConfig struct {
 	ServerErrors bool `key:"server_errors"`
 	// share of the members that may be out for bad responses at the same time; if more are, Jetway uses them again
 	MaxEjected float64 `key:"max_ejected" is:"percentage" default:"50%"`
-	// time in which the load of a new or returned member grows to its full share; 0s: no slow start; one that has begun keeps its time, unless `jetway restore` ends it; `affinity: source` has none
+	// time in which the load of a new or returned member grows to its full share; 0s: no slow start; one that has begun keeps its time, unless `jetway restore` ends it; `affinity: source` has none, nor has a member that was only drained
 	SlowStart time.Duration `key:"slow_start" default:"30s"`
 }
 

@@ -38,7 +38,8 @@ all load balancers have the change.
 Otherwise they edit the tenants file of this machine (tenants.directory.file) if
 it is a CSV file. They keep its form and comments. Jetway need not run for this.
 If it runs, it uses a change within two seconds. "jetway apply" copies the file
-to the other load balancers.
+to the other load balancers. They fail if another program changes the file
+meanwhile, but one that saves later can undo them. A missing file counts as new.
 
 Exit codes: 0 success, 1 failure, 2 the command line is wrong.`
 	c.Example = "  jetway tenants top\n  jetway tenants add acme.com"
@@ -57,6 +58,7 @@ func editTenantsFile(t *config.Tenants, edit func(*tenant.CSVFile) error, change
 		return err
 	}
 	defer unlock()
+	file := files.BeginEdit(path)
 	saved, err := text.ReadSaved(path, config.TenantsFileSizeMax)
 	if errors.Is(err, fs.ErrNotExist) {
 		header := []string{"name", "id", "active", "plan"}
@@ -87,7 +89,7 @@ func editTenantsFile(t *config.Tenants, edit func(*tenant.CSVFile) error, change
 	if content, err = f.Text(); err != nil {
 		return fmt.Errorf("tenants file %q not changed: %w", path, err)
 	}
-	if err = files.ReplaceText(path, 0o640, time.Time{}, encoding.Encode(content)); err == nil {
+	if err = file.Replace(0o640, encoding.Encode(content)); err == nil {
 		changed()
 	}
 	return err

@@ -79,6 +79,7 @@ func editKeysFile(path string, isLocked bool, edit func(*tenant.KeysFile) (chang
 		}
 		defer unlock()
 	}
+	file := files.BeginEdit(path)
 	f, encoding, err := readKeysFile(path)
 	if err != nil {
 		return err
@@ -90,7 +91,7 @@ func editKeysFile(path string, isLocked bool, edit func(*tenant.KeysFile) (chang
 	if err != nil {
 		return fmt.Errorf("keys file %q not changed: %w", path, err)
 	}
-	return files.ReplaceText(path, 0o640, time.Time{}, encoding.Encode(content))
+	return file.Replace(0o640, encoding.Encode(content))
 }
 
 // endKeysWithTenants calls edit, and removes the keys of each name that it adds to the tenants or removes from them. So

@@ -261,7 +261,7 @@ func printObstacles(c *cobra.Command, file, name string) {
 	}
 	s := order.Standing{Paused: v.Pause != nil}
 	for _, r := range v.Routes {
-		if r.State != nil && r.State.SetBy == "operator" {
+		if r.State != nil && r.State.SetBy == "operator" && c.Flag("state").Value.String() != tenant.Suspended.String() { // no order is stricter
 			s.Current, s.From = r.State.State, r.State.SetBy
 		}
 	}

@@ -1,0 +1,5 @@
+//go:build !linux
+
+package files
+
+func isOpenForWriting(string) bool { return false }
