@@ -459,6 +459,9 @@ func (s *Server) removeListener(l *listener, drain time.Duration) {
 	time.AfterFunc(drain, func() { s.conns.closeIf(of) })
 }
 
+// CutClients ends all connections at once.
+func (s *Server) CutClients() { s.conns.closeIf(anyConn) }
+
 func anyConn(*clientConn) bool { return true }
 
 // Warnings describes the problems of the listeners at now, for

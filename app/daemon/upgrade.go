@@ -398,6 +398,7 @@ func (lb *loadBalancer) leaveTo(next successor, l *processLink) {
 			return
 		}
 		if lb.follower != nil && lb.follower.PID() != next.PID { // that one was replaced too
+			lb.server.CutClients() // no order reaches this process any more
 			if close(lb.nextStops); lb.follower.AwaitEnd() == 0 {
 				return
 			}

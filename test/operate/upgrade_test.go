@@ -1,7 +1,10 @@
 package operate
 
 import (
+	"errors"
 	"fmt"
+	"io"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -416,4 +419,34 @@ func (s *upgradedSite) command(t *testing.T, args ...string) string {
 		t.Errorf("%v: %v: %s", args, err, out)
 	}
 	return string(out)
+}
+
+// TestFirstProcessLosesItsSuccessor: no order reaches it any more, so it must not serve.
+func TestFirstProcessLosesItsSuccessor(t *testing.T) {
+	harness.Thorough(t)
+	t.Parallel()
+	s := startUpgraded(t)
+	socket, err := net.Dial("tcp", s.addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer socket.Close()
+	io.WriteString(socket, request("/", "Connection: Upgrade", "Upgrade: websocket"))
+	if _, err := socket.Read(make([]byte, 1)); err != nil {
+		t.Fatal(err)
+	}
+	var middle int
+	for range 2 {
+		middle = s.Current()
+		if out, err := s.Upgrade(t); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+	}
+	s.command(t, "status")
+	syscall.Kill(middle, syscall.SIGKILL)
+	socket.SetDeadline(time.Now().Add(30 * time.Second)) // before timeouts.drain
+	if _, err := io.ReadAll(socket); errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Error("its client stays")
+	}
+	s.command(t, "status")
 }
