@@ -93,9 +93,10 @@ func (r *request) watchClient(gone func()) {
 	isLast, missing := !r.head.KeepAlive() && c.carrier == nil && !c.background, r.body.Remaining()
 	s, hasLoop := c.socket.(*tcp.Socket)
 	began, hadInput := time.Now(), isLast && hasLoop && !s.Silent()
+	room := headBuffer + int(max(0, min(missing, int64(c.in.Len())))) // the body that has come is no next request
 	cr.startOnInput(socket, func() {
 		defer func() { c.server.logPanic("client watch", recover()) }()
-		for !cr.mustStop.Load() && c.in.Len() < headBuffer {
+		for !cr.mustStop.Load() && c.in.Len() < room {
 			err := c.fill(c.in.Size() + headBuffer)
 			if err == nil {
 				continue

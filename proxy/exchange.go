@@ -317,8 +317,10 @@ func (x *exchange) abort(f fault) {
 	if closed != noFault {
 		f = closed
 	}
-	x.fault = f
-	c.server.stats.faults[f].Add(1)
+	if x.fault = f; f == responseTimeout && x.request.grpc.timeoutPassed(time.Now()) { // its client leaves, whoever notices this first
+		x.fault = clientGone
+	}
+	c.server.stats.faults[x.fault].Add(1)
 	if (f == clientGone || closed != noFault) && !w.started {
 		w.status = f.status()
 	}

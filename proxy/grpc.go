@@ -190,7 +190,7 @@ func (g *grpcCall) status(status int) int {
 		return 13 // INTERNAL
 	case http.StatusUnauthorized:
 		return 16 // UNAUTHENTICATED
-	case http.StatusForbidden:
+	case http.StatusForbidden, http.StatusPaymentRequired:
 		return 7 // PERMISSION_DENIED
 	case http.StatusNotFound:
 		return 12 // UNIMPLEMENTED

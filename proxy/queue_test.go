@@ -264,6 +264,14 @@ func TestWaitTime(t *testing.T) {
 	}
 }
 
+func TestRefusalWithoutQueueIsDemand(t *testing.T) {
+	t.Parallel()
+	w := startWaiting(t, balancer.QueueLimits{})
+	if status, _ := w.ask("/", ""); status != 503 || w.state.LoadMeter.Refused.Load() != 1 {
+		t.Errorf("status %d, %d refused", status, w.state.LoadMeter.Refused.Load())
+	}
+}
+
 // TestWaitClientsLeave: the queue removes requests whose client has left, and
 // the server can stop while requests wait.
 func TestWaitClientsLeave(t *testing.T) {
@@ -271,12 +279,13 @@ func TestWaitClientsLeave(t *testing.T) {
 	t.Parallel()
 	w := startWaiting(t, balancer.QueueLimits{MaxWait: far, Requests: 100, MemberInFlight: 5})
 	var conns []net.Conn
-	for range 10 {
+	for i := range 10 {
 		c, err := net.Dial("tcp", w.address)
 		if err != nil {
 			t.Fatal(err)
 		}
-		io.WriteString(c, "GET / HTTP/1.1\r\nHost: a.test\r\n\r\n")
+		size := i % 3 * 10_000
+		fmt.Fprintf(c, "POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: %d\r\n\r\n%s", size, strings.Repeat("x", size))
 		conns = append(conns, c)
 	}
 	w.await(10)

@@ -140,6 +140,9 @@ func (x *exchange) lacksMember() fault {
 		return noFault
 	case !r.dryRun:
 		r.decision.Cluster.State.Unavailable.Add(1)
+		if f == noMember && !r.isPassedOn() && r.table.MayOrderMembers(&r.decision) { // an elastic cluster without a queue must wake too
+			r.decision.Cluster.State.LoadMeter.Refused.Add(1)
+		}
 	}
 	return f
 }
