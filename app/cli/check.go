@@ -20,8 +20,9 @@ func checkCommand() *cobra.Command {
 		Use:   "check",
 		Short: "Check the configuration and show the routes",
 		Long: `Checks the configuration file and all files that it names: certificates, keys
-and the tenants file. For each host pattern it shows to which domain each tenant
-goes, and which tenants have no domain. For a file in /etc/jetway, the user of
+and the tenants file, but no programs or sockets. For each host pattern it shows
+to which domain each tenant goes, and which tenants have no domain.
+For a file in /etc/jetway, the user of
 the service must be able to read all files. It prints problems to stderr, one
 per line:
 

@@ -121,7 +121,7 @@ func TestListedDomainKeepsSubDomain(t *testing.T) {
 	f := func(ofWeb, listed, want string) {
 		t.Helper()
 		lines := []string{"admin: {hosts: [admin.test], domains: {pool: {sub_domains: {mgt: {}}}}}", "api: {hosts: [api.test], domains: [" + listed + "]}",
-			"web: {hosts: [web.test], domains: {pool: {sub_domains: {" + ofWeb + ": {members: [10.0.0.1:80]}}}}}"}
+			"web: {hosts: [web.test], domains: {pool: {sub_domains: {" + ofWeb + "}}}}"}
 		for range 2 {
 			c, err := Parse("f", []byte("services:\n  "+strings.Join(lines, "\n  ")), nil)
 			got := fmt.Sprint(err)
@@ -134,13 +134,14 @@ func TestListedDomainKeepsSubDomain(t *testing.T) {
 			slices.Reverse(lines)
 		}
 	}
-	f("worker", "web", "worker")
-	f("worker", "pool", "worker")
-	f("worker", "admin", "mgt")
-	f("front", "web", "front")
-	f("mgt: {hosts: [mgt.test]}, worker", "web", "worker")
-	f("mgt: {hosts: [mgt.test]}, worker", "admin", "mgt")
-	f("front", "pool", "have different sub-domains")
+	f("worker: {}", "web", "worker")
+	f("worker: {}", "pool", "worker")
+	f("worker: {}", "admin", "mgt")
+	f("front: {}", "web", "front")
+	f("front: {hosts: [web.test]}, worker: {hosts: [jobs.test]}", "web", "front")
+	f("mgt: {hosts: [mgt.test]}, worker: {}", "web", "worker")
+	f("mgt: {hosts: [mgt.test]}, worker: {}", "admin", "mgt")
+	f("front: {}", "pool", "have different sub-domains")
 }
 
 func TestPrintsGuestsWithOwnTenants(t *testing.T) {

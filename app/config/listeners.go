@@ -113,7 +113,8 @@ func addressesConflict(a, b string) bool {
 	if portA != portB || portA == 0 {
 		return false
 	}
-	return hostA == hostB || isAnyHost(hostA) || isAnyHost(hostB)
+	isLocal := func(host string) bool { return host == "localhost" || host == "127.0.0.1" }
+	return hostA == hostB || isLocal(hostA) && isLocal(hostB) || isAnyHost(hostA) || isAnyHost(hostB)
 }
 
 // isAnyHost reports whether a listener gets the connections to all addresses. That with 0.0.0.0 has IPv6 too.

@@ -169,9 +169,7 @@ func (c *Config) poolIndex(guest *balancer.ClusterConfig) int {
 func (c *Config) domainsWithOwnTenants() map[string]bool {
 	domains := map[string]bool{}
 	for i := range c.Clusters {
-		cl := &c.Clusters[i]
-		isFirst := i == 0 || c.Clusters[i-1].Service != cl.Service || c.Clusters[i-1].Key.Domain != cl.Key.Domain
-		if isFirst && cl.Key.IsGuest() && !c.hasTenantsOfPool(cl) {
+		if cl := &c.Clusters[i]; cl.Key.IsGuest() && !c.hasTenantsOfPool(cl) {
 			domains[cl.Key.Domain] = true
 		}
 	}

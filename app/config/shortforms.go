@@ -224,10 +224,12 @@ func definitionOf(domain *domainText, candidates []*domainText) *domainText {
 	return best
 }
 
-// meantSection returns the source for the name of a domain in a list; nil: it means the sub-domain worker.
+// meantSection returns the source for the name of a domain in a list. One that the sub-domain worker serves comes first.
 func (d *decoder) meantSection(at *yaml.Node, sections []*domainText) *domainText {
-	if slices.ContainsFunc(sections, func(t *domainText) bool { return slices.Contains(t.subDomains(), balancer.DefaultSubDomain) }) {
-		return nil
+	if i := slices.IndexFunc(sections, func(t *domainText) bool {
+		return slices.Equal(t.servingSubDomains(), []string{balancer.DefaultSubDomain})
+	}); i >= 0 {
+		return sections[i]
 	}
 	first := sections[0]
 	if i := slices.IndexFunc(sections, func(t *domainText) bool { return !slices.Equal(t.servingSubDomains(), first.servingSubDomains()) }); i >= 0 {
@@ -247,14 +249,14 @@ func (t *domainText) servingSubDomains() (names []string) {
 		return nil
 	}
 	for name, sub := range entries(valueOf(t.section, "sub_domains")) {
-		if valueOf(sub, "hosts") == nil {
+		if valueOf(sub, "hosts") == nil || slices.ContainsFunc(hostsOf(sub), func(host string) bool { return slices.Contains(hostsOf(t.of.section), host) }) {
 			names = append(names, name.Value)
 		}
 	}
 	switch all := t.subDomains(); {
 	case len(all) == 1:
 		return all
-	case names == nil && slices.Contains(all, balancer.DefaultSubDomain):
+	case (names == nil || slices.Contains(names, balancer.DefaultSubDomain)) && slices.Contains(all, balancer.DefaultSubDomain):
 		return []string{balancer.DefaultSubDomain}
 	}
 	return names
