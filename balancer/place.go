@@ -97,10 +97,13 @@ func (t *Table) placeOfCutover(h *Host, f *tenant.Found) (p Place, decides bool)
 		return p, false
 	}
 	record := t.OrdersOf(f)
-	if domain := t.orders.DomainOf(record, h.serviceOfCutover(record)); domain != "" {
-		return t.placeIn([]string{domain}, h, f, ByCutover)
+	service := h.serviceOfCutover(record)
+	domain := t.orders.DomainOf(record, service)
+	// An ended one stands in for old files, but the store is never old.
+	if domain == "" || record.PlaceIn(service).Domain == "" && t.orders.UsesStore() && t.ConfiguredPlace(h, f).By == ByDirectory {
+		return p, false
 	}
-	return p, false
+	return t.placeIn([]string{domain}, h, f, ByCutover)
 }
 
 // ConfiguredPlace returns where the configuration and the directory put a tenant.

@@ -295,3 +295,15 @@ func TestPolicyPromisesNoMoreThanRate(t *testing.T) {
 		s.want("GET acme.app.test/", `Ratelimit-Policy: "rate";`+want)
 	}
 }
+
+// TestEndedCutoverYieldsToStore: the files are older than its end, but the store has placed the tenant since.
+func TestEndedCutoverYieldsToStore(t *testing.T) {
+	t.Parallel()
+	for usesStore, want := range map[bool]string{false: "X-Member: b/", true: "X-Member: c/"} {
+		s := start(t, plan{tenants: "directory: {file: tenants.csv, domain_column: cell}", tenantsFile: "name,id,cell\nacme,1,c\n",
+			services: `app: {hosts: ["*.app.test"], domains: {a: {}, b: {tenant_range: none}, c: {tenant_range: none}}}`})
+		s.orders.UseStore(usesStore)
+		s.orders.Merge(func(string) tenant.ID { return 1 }, &orders.Record{Tenant: "acme", ChangedAt: time.Now().UnixMilli(), Places: map[string]orders.Place{"app": {Number: 5, Was: "b", FilesAt: 4}}})
+		s.want("GET acme.app.test/", want)
+	}
+}

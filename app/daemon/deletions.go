@@ -7,12 +7,14 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"path/filepath"
 	"slices"
 	"time"
 
 	"jetway/app/config"
 	"jetway/app/order"
 	"jetway/balancer/session"
+	"jetway/internal/files"
 	"jetway/internal/problem"
 	"jetway/tenant"
 	"jetway/tenant/meter"
@@ -281,7 +283,7 @@ func (u *tenantDirectory) follow(before *tenantDirectory, stateDir string) {
 		u.writtenAt = before.writtenAt
 	}
 	if before.list == nil {
-		u.writtenAt = cmp.Or(savedAge(stateDir, tenantsWritten, u.hash), u.writtenAt)
+		u.writtenAt = cmp.Or(u.savedWrittenAt(stateDir), u.writtenAt)
 	}
 	u.list.SetWrittenAt(u.writtenAt)
 	note := func(name string, id tenant.ID) {
@@ -307,5 +309,18 @@ func (u *tenantDirectory) saveWrittenAt(stateDir string) error {
 	if u.hash == "" {
 		return nil
 	}
-	return saveAge(stateDir, tenantsWritten, u.hash, u.writtenAt)
+	return files.ReplaceText(filepath.Join(stateDir, tenantsWritten), 0o600, time.Time{}, fmt.Sprintf("%q %d\n", u.hash, u.writtenAt))
+}
+
+// savedWrittenAt returns 0 if the last process has had another file.
+func (u *tenantDirectory) savedWrittenAt(stateDir string) (at int64) {
+	if stateDir == "" {
+		return 0
+	}
+	var hash string
+	text, _ := files.ReadMax(filepath.Join(stateDir, tenantsWritten), 1024) // without it, the time of the file counts
+	if _, err := fmt.Sscanf(string(text), "%q %d\n", &hash, &at); err != nil || hash != u.hash {
+		return 0
+	}
+	return at
 }

@@ -36,10 +36,11 @@ func (a *fileAge) update(modified time.Time, isInUse bool) int64 {
 	return a.at
 }
 
-// placesWritten is the file that has orders.Book.Files and FilesAt. A copy of an old configuration must not undo a cutover.
+// placesWritten is the file that has the fileAge of what places tenants, so that a backup without times undoes no cutover. Its own
+// time is that of the fileAge. While it has this, a file with another time is one that an operator has written.
 const placesWritten = "places-written"
 
-// noteFiles sets these two for a configuration that has just come into use.
+// noteFiles sets orders.Book.Files and FilesAt for a configuration that has just come into use.
 func (k *orderKeeper) noteFiles(cfg *config.Config, tenants *tenant.Resolver) {
 	modified, sum := cfg.ModifiedAt, sha256.New()
 	if tenants.DirectoryPlaces() || slices.ContainsFunc(cfg.Clusters, func(c balancer.ClusterConfig) bool { return len(c.Plans) > 0 }) {
@@ -56,31 +57,35 @@ func (k *orderKeeper) noteFiles(cfg *config.Config, tenants *tenant.Resolver) {
 	}
 	hash, isFirst := fmt.Sprintf("%.8x", sum.Sum(nil)), k.filesAge.at == 0
 	if k.filesAge.update(modified, true); isFirst && cfg.IsSaved() {
-		k.filesAge.at = cmp.Or(savedAge(cfg.StateDir, placesWritten, hash), k.filesAge.at)
+		k.filesAge.at = cmp.Or(savedPlacesAge(cfg.StateDir, hash, modified), k.filesAge.at)
 	}
+	k.filesModified.Store(modified.UnixMilli())
 	k.book.Files.Store(&hash)
 	k.book.FilesAt.Store(k.filesAge.at)
 }
 
+const placesWrittenFormat = "%q %d %d\n"
+
 func (k *orderKeeper) saveFilesAge(stateDir string) error {
-	if hash := k.book.Files.Load(); hash != nil {
-		return saveAge(stateDir, placesWritten, *hash, k.book.FilesAt.Load())
+	hash, at := k.book.Files.Load(), k.book.FilesAt.Load()
+	if hash == nil {
+		return nil
 	}
-	return nil
+	return files.ReplaceText(filepath.Join(stateDir, placesWritten), 0o600, time.UnixMilli(at), fmt.Sprintf(placesWrittenFormat, *hash, at, k.filesModified.Load()))
 }
 
-func saveAge(stateDir, name, hash string, at int64) error {
-	return files.ReplaceText(filepath.Join(stateDir, name), 0o600, time.Time{}, fmt.Sprintf("%q %d\n", hash, at))
-}
-
-// savedAge returns 0 if the last process has had other content.
-func savedAge(stateDir, name, hash string) (at int64) {
-	if stateDir == "" {
+// savedPlacesAge returns 0 unless the files are those of the last process, or were copied together with its folder.
+func savedPlacesAge(stateDir, hash string, modified time.Time) (at int64) {
+	path := filepath.Join(stateDir, placesWritten)
+	info, err := os.Stat(path)
+	if err != nil || stateDir == "" {
 		return 0
 	}
-	var saved string
-	text, _ := files.ReadMax(filepath.Join(stateDir, name), 1024) // without it, the time of the file counts
-	if _, err := fmt.Sscanf(string(text), "%q %d\n", &saved, &at); err != nil || saved != hash {
+	var hashThen string
+	var modifiedThen int64
+	text, _ := files.ReadMax(path, 1024) // without it, the time of the file counts
+	_, err = fmt.Sscanf(string(text), placesWrittenFormat, &hashThen, &at, &modifiedThen)
+	if isCopy := info.ModTime().Unix() != at/1000; err != nil || hashThen != hash || !isCopy && modified.UnixMilli() != modifiedThen {
 		return 0
 	}
 	return at

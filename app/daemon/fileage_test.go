@@ -38,7 +38,9 @@ services: {app: {hosts: [app.test], domains: {a: {}, b: {tenants: [`+listed+`]}}
 		}
 	}
 	f("bolt", 2*time.Hour, "b")
-	f("bolt", 0, "b") // a copy
+	os.Chtimes(away+"/state/"+placesWritten, time.Time{}, time.Now())
+	f("bolt", time.Minute, "b") // a copy of both
+	f("bolt", 0, "")            // an operator wants it so
 	f("acme", 2*time.Hour, "")
 	f("core", 0, "")
 }

@@ -28,6 +28,9 @@ func (b *Book) UseStore(uses bool) {
 	}
 }
 
+// UsesStore reports what UseStore has set.
+func (b *Book) UsesStore() bool { return b.usesStore.Load() }
+
 // tags returns those of this site, sorted. There are several only if peers made their first records apart.
 func (b *Book) tags() []string { return *b.ownTags.Load() }
 
