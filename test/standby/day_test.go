@@ -236,6 +236,7 @@ func (d *day) balancerEvents() []event {
 			harness.Eventually(t, "the other host has the address", other.has)
 			end()
 			w.try(active.ns, "ip", "addr", "del", w.net+"9"+w.bits, "dev", "eth0")
+			w.try(active.ns, "ss", "--tcp", "--kill") // else its kernel delivers old responses when it has the address again
 			w.in("sw", "ip", "link", "set", "p-"+active.ns, "up")
 			active.start()
 		}),
