@@ -206,3 +206,31 @@ func TestMoveNamesSessionsOfRelease(t *testing.T) {
 	f("jet", 0, time.Hour, 0)
 	f("shared", 100, time.Hour, 0)
 }
+
+func TestMoveIgnoresHeirOfName(t *testing.T) {
+	for idOfName, isComplete := range map[tenant.ID]bool{5: true, 6: false} {
+		cfg, _, members := threeServices(t)
+		cfg.Clusters[2].Tenants = []string{"acme"}
+		list, _ := tenant.NewList([]tenant.Entry{{Name: "acme", ID: idOfName}}, nil)
+		cfg.Tenants, _ = tenant.NewResolver(tenant.Config{}, list)
+		m := Move{ID: 5, Tenant: "acme", Begun: true, Service: "a", From: "shared", To: "a1"}
+		if newRouter(t, cfg, members...).Table().IsComplete(&m) != isComplete {
+			t.Errorf("the name has ID %d, want complete: %v", idOfName, isComplete)
+		}
+	}
+}
+
+func TestEndedCutoverVoidsEarlierMove(t *testing.T) {
+	cfg, _, members := threeServices(t)
+	r, now := newRouter(t, cfg, members...), time.Now()
+	r.opts.Orders = orders.NewBook(store.New(store.Options{}))
+	r.rebuildLocked()
+	at := now.UnixMilli()
+	r.opts.Orders.Merge(func(string) tenant.ID { return 5 }, &orders.Record{Tenant: "t5", ChangedAt: at, Places: map[string]orders.Place{"a": {Number: at, Cutover: at, Was: "x"}}})
+	for _, later := range []time.Duration{-time.Second, time.Second} {
+		m := Move{ID: 5, Tenant: "t5", Since: now.Add(later), Service: "a", From: "shared", To: "a1"}
+		if r.Table().IsComplete(&m) != (later < 0) {
+			t.Errorf("a move %v after the cutover", later)
+		}
+	}
+}

@@ -70,7 +70,7 @@ func (h *Host) serviceOfCutover(record orders.Orders) string {
 func (t *Table) isVoid(m *Move, h *Host) bool {
 	record := t.orders.Of([]byte(m.Tenant), m.ID)
 	p := record.PlaceIn(h.serviceOfCutover(record))
-	return p.Domain != "" && m.After < p.Cutover
+	return m.After < p.Cutover && (p.Domain != "" || p.Was != "" && m.Since.UnixMilli() < p.Cutover) // a peer can bring it after the end
 }
 
 // PlanCutover returns what a cutover of a tenant to a domain would do. service is empty for all that have the domain.
